@@ -1,17 +1,17 @@
-// Holds every figure of a screen against the command line. A figure is a <data> element.
+// Compares every number on a console screen with the output of the CLI. Numbers are <data> elements.
 import assert from 'node:assert/strict';
 import { settled, tally } from './browser.mjs';
 
 const pick = (rows, fields) => [rows ?? []].flat().slice(0, 50).flatMap((row) => fields.split(' ').map((f) => row[f]).filter((v) => v !== undefined));
 const plotted = (rows) => pick(rows.filter((r) => r.currency), 'requests cost');
 
-// The requests that a role sees: the tenant's own log, or the platform's list.
+// requests returns the requests that a role can see: the tenant's own log, or the platform-wide list.
 async function requests({ cli, role, tenant, scope }, flags = '') {
   if (['owner', 'power', 'token'].includes(role) && tenant) return cli(`logs ${scope} ${flags} ${role === 'power' ? '--env test' : ''}`);
   return (await cli(`logs ${flags || '--since 1h'}`)).filter((r) => !tenant || r.tenant === tenant);
 }
 
-// Each function returns the figures of its screen in their order. Screens without one must have no figures.
+// expected has a function for each screen that returns its numbers in order. Other screens must have none.
 const expected = {
   async overview({ cli, scope }) {
     const o = await cli(`overview ${scope}`);
@@ -35,14 +35,14 @@ const expected = {
   async request(at) {
     const [r] = await requests(at, `--request ${at.query.get('request')}`);
     const sent = r.tried ? r.tried.at(-1).start_ms + r.tried.at(-1).latency_ms : r.queue_ms;
-    const answer = r.stream && r.first_ms ? [r.first_ms - sent, r.latency_ms - r.first_ms] : r.latency_ms - sent;
-    return [r.latency_ms, r.queue_ms, pick(r.tried, 'latency_ms'), answer, pick(r, 'attempts status input_tokens output_tokens cost')];
+    const responseTimes = r.stream && r.first_ms ? [r.first_ms - sent, r.latency_ms - r.first_ms] : r.latency_ms - sent;
+    return [r.latency_ms, r.queue_ms, pick(r.tried, 'latency_ms'), responseTimes, pick(r, 'attempts status input_tokens output_tokens cost')];
   },
   keys: async ({ cli, scope }) => [pick((await cli(`key list ${scope}`)).filter((k) => !k.revoked_at), 'requests'), pick(await cli(`key rotations ${scope}`), 'requests_since')],
   routes: async ({ cli, scope }) => pick((await cli(`usage report ${scope} --by provider,upstream_model --from today`)).filter((r) => r.provider), 'served failed timed_out'),
   async gpus({ cli, role, tenant, scope }) {
-    const cards = ['admin', 'auditor', 'token'].includes(role) ? (await cli('gpu list')).nodes.flatMap((n) => n.gpus ?? []) : [];
-    return [cards.map((c) => [c.memory_bytes, pick(c.free, 'count')]), tenant ? pick((await cli(`gpu models ${scope}`)).models, 'requests waiting') : []];
+    const gpus = ['admin', 'auditor', 'token'].includes(role) ? (await cli('gpu list')).nodes.flatMap((n) => n.gpus ?? []) : [];
+    return [gpus.map((c) => [c.memory_bytes, pick(c.free, 'count')]), tenant ? pick((await cli(`gpu models ${scope}`)).models, 'requests waiting') : []];
   },
   async cluster({ cli }) {
     const c = await cli('cluster status');
@@ -55,8 +55,8 @@ const expected = {
   },
 };
 
-// compare opens url and compares its figures with what cli prints. It fails if they change in between, as they
-// do at the full hour. The memory of a running process never stands still, so it may differ by half.
+// compare opens url and compares its numbers with the output of cli. It fails if they change in between, as
+// they do on the hour. The memory of a running process changes constantly, so it may differ by half.
 export async function compare(page, url, cli, role) {
   assert.equal((await page.goto(url)).status(), 200, url);
   await settled(page);

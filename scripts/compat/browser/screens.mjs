@@ -1,17 +1,18 @@
-// Every screen by role, on the bank of TestBrowser in supervisor/internal/console, which runs this.
-// A screen is inspected in all looks for one role. The other roles take the looks in turn, or all with FULL=1.
+// Checks every console screen for every role. The browser test of supervisor/internal/console runs this script
+// against its sample data. One role checks each screen in all variants. The other roles rotate through the
+// variants, or check all of them with FULL=1.
 import assert from 'node:assert/strict';
-import { browser, commandLine, inspect, looks, newPage, tally, until } from './browser.mjs';
+import { browser, commandLine, inspect, variants, newPage, tally, until } from './browser.mjs';
 import { compare } from './figures.mjs';
 
 const [origin, request, month] = process.argv.slice(2);
-const everybody = 'overview tenant keys people policies routes gpus tenants';
+const commonScreens = 'overview tenant keys people policies routes gpus tenants';
 const roles = {
-  admin: `${everybody} requests request cluster audit statements statement launch`,
-  owner: `${everybody} requests request audit statements statement launch`,
-  auditor: `${everybody} requests request cluster audit statements statement`,
-  power: `${everybody} requests`,
-  user: everybody,
+  admin: `${commonScreens} requests request cluster audit statements statement launch`,
+  owner: `${commonScreens} requests request audit statements statement launch`,
+  auditor: `${commonScreens} requests request cluster audit statements statement`,
+  power: `${commonScreens} requests`,
+  user: commonScreens,
 };
 const shownByOwner = ['requests', 'request', 'people'];
 const acrossTenants = ['overview', 'tenants', 'policies', 'routes', 'cluster', 'statements'];
@@ -28,9 +29,9 @@ async function walk(role, screens) {
     const url = role === 'admin' && acrossTenants.includes(screen) ? screen : `${screen}?tenant=fraud${unlisted[screen] ?? ''}`;
     await until(() => compare(page, url, cli, role));
     const first = role === (shownByOwner.includes(screen) ? 'owner' : 'admin');
-    await inspect(page, `${screen}-${role}`, first || process.env.FULL ? looks : [looks[tally.pages % looks.length]], first && screen);
+    await inspect(page, `${screen}-${role}`, first || process.env.FULL ? variants : [variants[tally.pages % variants.length]], first && screen);
   }
-  if (role === 'admin') { // a drain shows without a reload
+  if (role === 'admin') { // A drain must appear without a reload.
     await page.goto('cluster');
     await cli('cluster drain n2');
     await page.getByRole('heading', { name: 'Draining n2' }).waitFor();

@@ -1,18 +1,18 @@
-// A team's first day, on a real node with real workers and a real OpenID provider.
+// Walks through a team's first day in the console, with a real node, real workers and a real OpenID provider.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { browser, commandLine, file, inspect, looks, newPage, settled, tally, until } from './browser.mjs';
+import { browser, commandLine, file, inspect, variants, newPage, settled, tally, until } from './browser.mjs';
 import { compare } from './figures.mjs';
 
 const dir = mkdtempSync(`${tmpdir()}/console-`);
-chmodSync(dir, 0o755); // workers have uids of their own
+chmodSync(dir, 0o755); // Workers run under their own user IDs.
 const running = [];
 
-// start runs a program until the story ends, and returns the match once it has printed pattern.
+// start runs a program until stopAll, waits for its output to match pattern, and returns the match.
 function start(pattern, program, ...args) {
   const child = spawn(program, args);
   let output = '';
@@ -29,8 +29,8 @@ async function stopAll() {
 }
 
 async function startProvider() {
-  const people = [{ Email: 'ada@bank.example', Groups: ['admins'] }, { Email: 'olga@bank.example', Groups: ['leads'] }];
-  const [, issuer] = await start(/^issuer (\S+)\n/m, 'node', file('scripts/compat/idp/oidc-provider/server.mjs'), '0', JSON.stringify(people));
+  const users = [{ Email: 'ada@bank.example', Groups: ['admins'] }, { Email: 'olga@bank.example', Groups: ['leads'] }];
+  const [, issuer] = await start(/^issuer (\S+)\n/m, 'node', file('scripts/compat/idp/oidc-provider/server.mjs'), '0', JSON.stringify(users));
   return issuer;
 }
 
@@ -47,7 +47,7 @@ async function startNode(issuer) {
   return { data: `http://${data}`, origin: `http://${admin}`, cli };
 }
 
-// press reaches a link or button with the Tab key alone, presses Enter and waits for the next page.
+// press focuses a link or button using only the Tab key, presses Enter and waits for the next page.
 async function press(page, name) {
   const target = await page.getByRole('link', { name }).or(page.getByRole('button', { name })).first().elementHandle();
   for (let tabs = 0; !await target.evaluate((e) => e === document.activeElement); tabs++) {
@@ -57,18 +57,19 @@ async function press(page, name) {
   await Promise.all([page.waitForEvent('load'), page.keyboard.press('Enter')]);
 }
 
-// submit fills in a form by its labels, inspects it and sends it.
+// submit fills in a form by its labels, inspects the page and submits the form.
 async function submit(page, fields, button, doc) {
   for (const [label, value] of Object.entries(fields)) await page.getByLabel(label).fill(value);
-  await inspect(page, `story-${tally.pages}`, doc ? looks : [looks[tally.pages % looks.length]], doc);
+  await inspect(page, `walkthrough-${tally.pages}`, doc ? variants : [variants[tally.pages % variants.length]], doc);
   await press(page, button);
 }
 
 async function signIn(origin, issuer, email, wanted) {
   const page = await newPage(origin);
-  await page.route((url) => ![origin, issuer].includes(url.origin), (route) => route.abort()); // the provider's pages want a web font
+// The provider's pages load a web font.
+  await page.route((url) => ![origin, issuer].includes(url.origin), (route) => route.abort());
   await page.goto(wanted);
-  await inspect(page, 'sign-in', looks.slice(0, 3), 'sign-in');
+  await inspect(page, 'sign-in', variants.slice(0, 3), 'sign-in');
   await press(page, 'Continue with');
   const forged = await page.request.get('callback?code=stolen&state=guessed');
   assert.equal(forged.status(), 400);
@@ -81,22 +82,22 @@ async function signIn(origin, issuer, email, wanted) {
   return page;
 }
 
-async function devPrintsALink() {
+async function testDevSignInLink() {
   const [link, origin] = await start(/(http:\S+)\/console\/\S+(?=\s)/, file('bin/bulkhead'), 'dev', '--data', `${dir}/dev`, '--listen', '127.0.0.1:0', '--admin-listen', '127.0.0.1:0');
   const page = await newPage(origin);
-  // Another site cannot sign its visitor in: the link stays unused.
+  // A link from another site must not sign the visitor in.
   const lured = await newPage(origin);
   await lured.goto(`data:text/html,<a href="${encodeURIComponent(link)}">prize</a>`);
   await lured.getByText('prize').click();
   await until(async () => assert.notEqual(await lured.locator('#link').inputValue(), ''));
-  await inspect(lured, 'lured', [looks[0]]);
+  await inspect(lured, 'lured', [variants[0]]);
   await lured.close();
   await page.goto(link, { waitUntil: 'commit' });
   await page.waitForURL('overview');
-  await inspect(page, 'dev', [looks[0]]);
+  await inspect(page, 'dev', [variants[0]]);
   const bytes = await page.evaluate(() => performance.getEntries().reduce((sum, e) => sum + (e.encodedBodySize ?? 0), 0));
   assert.ok(bytes > 0 && bytes < 100_000, `the first page has ${bytes} bytes`);
-  // The policy is enforced, and this suite sees a violation.
+  // The Content Security Policy is enforced, and this suite detects violations.
   await assert.rejects(page.evaluate(() => { document.body.innerHTML = '<b>injected</b>'; }), /TrustedHTML/);
   await page.evaluate(() => document.body.setAttribute('style', 'color: red'));
   await until(() => assert.match(page.faults.join(), /Content Security Policy/));
@@ -104,7 +105,7 @@ async function devPrintsALink() {
   await stopAll();
 }
 
-async function firstDay() {
+async function testFirstDay() {
   const issuer = await startProvider();
   const { data, origin, cli } = await startNode(issuer);
   const ada = await signIn(origin, issuer, 'ada@bank.example', 'tenants');
@@ -118,26 +119,26 @@ async function firstDay() {
   const key = await olga.locator('#secret').inputValue();
   await submit(olga, {}, 'Requests');
   await settled(olga);
-  async function ask() {
+  async function sendRequest() {
     const body = JSON.stringify({ model: 'echo', stream: true, messages: [{ role: 'user', content: '[[echo latency=40ms chunks=5 delay=10ms]] one two three four five' }] });
     const response = await fetch(`${data}/v1/chat/completions`, { method: 'POST', body, headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json' } });
     await response.text();
     return { status: response.status, id: response.headers.get('x-request-id') };
   }
-  await olga.locator(`#${(await ask()).id}`).getByText('refused limit').waitFor();
+  await olga.locator(`#${(await sendRequest()).id}`).getByText('refused limit').waitFor();
 
   await press(ada, 'Change limits');
   await submit(ada, { 'Cost per day': '25.00' }, 'Show the plan');
   await submit(ada, { 'to confirm': 'payments' }, 'Apply the plan', 'plan');
   await ada.goto('requests');
   await settled(ada);
-  const served = await ask();
+  const served = await sendRequest();
   for (const page of [olga, ada]) await page.locator(`#${served.id}`).getByText('served').waitFor();
 
   for (const screen of ['overview', 'tenant', 'requests', 'request', 'keys', 'routes', 'gpus', 'cluster', 'audit']) {
     const [page, role] = ['gpus', 'cluster'].includes(screen) ? [ada, 'admin'] : [olga, 'owner'];
     await until(() => compare(page, `${screen}?tenant=payments${screen === 'request' ? `&request=${served.id}` : ''}`, cli, role));
-    await inspect(page, `story-${screen}`, [looks[0]]);
+    await inspect(page, `walkthrough-${screen}`, [variants[0]]);
   }
   assert.ok((await cli('tenant worker payments')).memory_bytes > 1 << 20);
   await press(olga, 'Verify');
@@ -151,7 +152,7 @@ async function firstDay() {
   await submit(olga, {}, 'Keys', 'findings');
   await press(olga, /^Revoke/);
   await submit(olga, { 'to confirm': new URL(olga.url()).searchParams.get('id'), Reason: 'leaked' }, 'Revoke the key');
-  assert.equal((await ask()).status, 401);
+  assert.equal((await sendRequest()).status, 401);
   await until(async () => assert.ok((await cli('audit --tenant payments --action revoke-key')).some((r) => r.reason === 'leaked' && r.actor.name === 'olga@bank.example')));
   await press(olga, 'Sign out');
   await olga.goto('keys');
@@ -159,9 +160,9 @@ async function firstDay() {
 }
 
 try {
-  await devPrintsALink();
-  await firstDay();
-  console.log('story:', tally);
+  await testDevSignInLink();
+  await testFirstDay();
+  console.log('walkthrough:', tally);
 } finally {
   await browser.close();
   await stopAll();

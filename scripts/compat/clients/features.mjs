@@ -1,5 +1,5 @@
-// What each client is asked to do. A feature fails by an exception; what a model's provider
-// cannot do must be refused with a clear error, whose code the table shows.
+// The features that each SDK is tested for. A feature test fails by throwing. If a provider does not
+// support a feature, the gateway must return a clear error, whose code appears in the matrix.
 
 import assert from 'node:assert/strict';
 import OpenAI from 'openai';
@@ -18,26 +18,26 @@ import { z } from 'zod';
 import { models } from './sim/all.mjs';
 
 globalThis.AI_SDK_LOG_WARNINGS = false;
-const said = (text, words = 'hello there') => assert.match(text ?? '', new RegExp(`You said: .*${words}`));
-const pixel = 'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==';
+const assertEchoed = (text, words = 'hello there') => assert.match(text ?? '', new RegExp(`You said: .*${words}`));
+const base64PNG = 'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==';
 const schema = { type: 'object', properties: { city: { type: 'string' }, degrees: { type: 'integer' } }, required: ['city', 'degrees'], additionalProperties: false };
-const cities = { type: 'object', properties: { city: { type: 'string' } }, required: ['city'], additionalProperties: false };
-const counted = (n) => assert.ok(n > 0, 'usage is missing');
+const citySchema = { type: 'object', properties: { city: { type: 'string' } }, required: ['city'], additionalProperties: false };
+const assertUsage = (n) => assert.ok(n > 0, 'usage is missing');
 
-const paper = `data:application/pdf;base64,${btoa('%PDF-1.4')}`;
-const story = 'tell me a story about a ship that survives a flooded compartment because its bulkheads hold the water';
-const openaiTools = [{ type: 'function', function: { name: 'get_weather', parameters: cities } }];
+const pdfURL = `data:application/pdf;base64,${btoa('%PDF-1.4')}`;
+const longPrompt = 'tell me about a ship that survives a flooded compartment because its bulkheads hold back all of the water';
+const openaiTools = [{ type: 'function', function: { name: 'get_weather', parameters: citySchema } }];
 
-// moved lets every model but the given one go on with a conversation, and says which one fails.
-async function moved(model, go) {
+// continueOnOthers continues a conversation on every model except the given one. An error names the model.
+async function continueOnOthers(model, go) {
   for (const other of models.filter((m) => m !== model)) {
     await go(other).catch((error) => { throw Object.assign(error, { message: `on ${other}: ${error.message}` }); });
   }
 }
 
-// troubles are what goes wrong, at a provider if a text asks for it; want says whether the
-// client's own error has a status and a code.
-const troubles = (ask, stream, want) => ({
+// errorFeatures returns tests for the errors that certain prompts trigger at a provider. want reports
+// whether the SDK's error has the expected status and code.
+const errorFeatures = (ask, stream, want) => ({
   models: async (client, model) => {
     assert.ok((await client.models.list()).data.some((m) => m.id === model));
     assert.equal((await client.models.retrieve(model)).id, model);
@@ -46,10 +46,10 @@ const troubles = (ask, stream, want) => ({
   },
   'rate limit': (client, model) => assert.rejects(ask(client, model, 'you ask too often'), (e) => want(e, 429, 'upstream_rate_limited') && e.constructor.name === 'RateLimitError'),
   'long prompt': (client, model) => assert.rejects(ask(client, model, 'this is too much'), (e) => want(e, 400, 'context_length_exceeded') && /prompt is too long|maximum context length/i.test(e.message)),
-  'broken stream': (client, model) => assert.rejects(stream(client, model, `${story}, then it breaks off`), (e) => want(e, undefined, 'upstream_interrupted')),
+  'broken stream': (client, model) => assert.rejects(stream(client, model, `${longPrompt}, then it breaks off`), (e) => want(e, undefined, 'upstream_interrupted')),
 });
-const inOpenAI = (e, status, code) => e.status === status && e.code === code;
-const inAnthropic = (e, status, code) => e.status === status && (status || JSON.stringify(e.error).includes(code));
+const isOpenAIError = (e, status, code) => e.status === status && e.code === code;
+const isAnthropicError = (e, status, code) => e.status === status && (status || JSON.stringify(e.error).includes(code));
 
 async function toolTurn(client, model, prompt, want) {
   const messages = [{ role: 'system', content: 'Be brief.' }, { role: 'user', content: prompt }];
@@ -65,15 +65,15 @@ async function toolTurn(client, model, prompt, want) {
 const chat = {
   plain: async (client, model) => {
     const r = await client.chat.completions.create({ model, messages: [{ role: 'developer', content: 'Be brief.' }, { role: 'user', content: 'hello there' }], temperature: 0.5, max_completion_tokens: 300 });
-    said(r.choices[0].message.content);
-    counted(r.usage.prompt_tokens);
+    assertEchoed(r.choices[0].message.content);
+    assertUsage(r.usage.prompt_tokens);
     assert.equal(r.choices[0].finish_reason, 'stop');
   },
   stream: async (client, model) => {
     const s = client.chat.completions.stream({ model, messages: [{ role: 'user', content: 'hello there' }], stream_options: { include_usage: true } });
     const r = await s.finalChatCompletion();
-    said(r.choices[0].message.content);
-    counted(r.usage.completion_tokens);
+    assertEchoed(r.choices[0].message.content);
+    assertUsage(r.usage.completion_tokens);
   },
   tools: (client, model) => toolTurn(client, model, 'weather in Rome?', ['Rome']),
   'parallel tools': (client, model) => toolTurn(client, model, 'weather in both?', ['Rome', 'Oslo']),
@@ -86,21 +86,21 @@ const chat = {
     const r = await client.chat.completions.parse({ model, messages: [{ role: 'user', content: 'where?' }], response_format: { type: 'json_schema', json_schema: { name: 'place', strict: true, schema } } });
     assert.deepEqual(JSON.parse(r.choices[0].message.content), { city: 'Rome', degrees: 7 });
   },
-  picture: async (client, model) => {
-    const r = await client.chat.completions.create({ model, messages: [{ role: 'user', content: [{ type: 'text', text: 'hello there' }, { type: 'image_url', image_url: { url: `data:image/png;base64,${pixel}` } }] }] });
-    assert.match(r.choices[0].message.content, /I see a picture/);
+  image: async (client, model) => {
+    const r = await client.chat.completions.create({ model, messages: [{ role: 'user', content: [{ type: 'text', text: 'hello there' }, { type: 'image_url', image_url: { url: `data:image/png;base64,${base64PNG}` } }] }] });
+    assert.match(r.choices[0].message.content, /I see an image/);
   },
   embeddings: async (client, model) => {
     const r = await client.embeddings.create({ model, input: ['one', 'two'] });
     assert.deepEqual(r.data.map((d) => [...d.embedding]), [[0.25, -0.5, 1], [0.25, -0.5, 1]]);
   },
-  completions: async (client, model) => said((await client.completions.create({ model, prompt: 'hello there' })).choices[0].text),
+  completions: async (client, model) => assertEchoed((await client.completions.create({ model, prompt: 'hello there' })).choices[0].text),
   'JSON object': async (client, model) => {
     const r = await client.chat.completions.create({ model, messages: [{ role: 'user', content: 'a city, as JSON' }], response_format: { type: 'json_object' } });
     assert.deepEqual(JSON.parse(r.choices[0].message.content), { city: 'Rome' });
   },
   document: async (client, model) => {
-    const r = await client.chat.completions.create({ model, messages: [{ role: 'user', content: [{ type: 'file', file: { filename: 'a.pdf', file_data: paper } }, { type: 'text', text: 'hello there' }] }] });
+    const r = await client.chat.completions.create({ model, messages: [{ role: 'user', content: [{ type: 'file', file: { filename: 'a.pdf', file_data: pdfURL } }, { type: 'text', text: 'hello there' }] }] });
     assert.match(r.choices[0].message.content, /I read a document/);
   },
   'custom tool': async (client, model) => {
@@ -111,8 +111,8 @@ const chat = {
     messages.push(message, { role: 'tool', tool_call_id: message.tool_calls[0].id, content: 'sunny' });
     assert.match((await client.chat.completions.create({ model, messages, tools })).choices[0].message.content, /sunny/);
   },
-  ceiling: async (client, model) => {
-    const r = await client.chat.completions.create({ model, messages: [{ role: 'user', content: story }], max_completion_tokens: 16 });
+  'max tokens': async (client, model) => {
+    const r = await client.chat.completions.create({ model, messages: [{ role: 'user', content: longPrompt }], max_completion_tokens: 16 });
     assert.equal(r.choices[0].finish_reason, 'length');
   },
   'thinking, moved to others': async (client, model) => {
@@ -120,26 +120,26 @@ const chat = {
     const ask = (m) => client.chat.completions.create({ model: m, messages, tools: openaiTools, reasoning_effort: 'high' });
     const { message } = (await ask(model)).choices[0];
     messages.push(message, ...message.tool_calls.map((c) => ({ role: 'tool', tool_call_id: c.id, content: 'sunny' })));
-    await moved(model, async (other) => assert.match((await ask(other)).choices[0].message.content, /sunny.*sunny/));
+    await continueOnOthers(model, async (other) => assert.match((await ask(other)).choices[0].message.content, /sunny.*sunny/));
   },
-  ...troubles(
+  ...errorFeatures(
     (client, model, content) => client.chat.completions.create({ model, messages: [{ role: 'user', content }] }),
-    (client, model, content) => client.chat.completions.stream({ model, messages: [{ role: 'user', content }] }).finalChatCompletion(), inOpenAI),
+    (client, model, content) => client.chat.completions.stream({ model, messages: [{ role: 'user', content }] }).finalChatCompletion(), isOpenAIError),
 };
 
 const responses = {
   plain: async (client, model) => {
     const r = await client.responses.create({ model, instructions: 'Be brief.', input: 'hello there', store: false });
-    said(r.output_text);
-    counted(r.usage.input_tokens);
+    assertEchoed(r.output_text);
+    assertUsage(r.usage.input_tokens);
   },
   stream: async (client, model) => {
     const r = await client.responses.stream({ model, input: 'hello there', store: false }).finalResponse();
-    said(r.output_text);
-    counted(r.usage.output_tokens);
+    assertEchoed(r.output_text);
+    assertUsage(r.usage.output_tokens);
   },
   tools: async (client, model) => {
-    const tools = [{ type: 'function', name: 'get_weather', parameters: cities, strict: true }];
+    const tools = [{ type: 'function', name: 'get_weather', parameters: citySchema, strict: true }];
     const input = [{ role: 'user', content: 'weather in both?' }];
     const first = await client.responses.stream({ model, input, tools, store: false }).finalResponse();
     const calls = first.output.filter((i) => i.type === 'function_call');
@@ -152,12 +152,12 @@ const responses = {
     const r = await client.responses.parse({ model, input: 'where?', text: { format: { type: 'json_schema', name: 'place', strict: true, schema } }, store: false });
     assert.deepEqual(JSON.parse(r.output_text), { city: 'Rome', degrees: 7 });
   },
-  picture: async (client, model) => {
-    const content = [{ type: 'input_image', image_url: `data:image/png;base64,${pixel}`, detail: 'auto' }, { type: 'input_text', text: 'hello there' }];
-    assert.match((await client.responses.create({ model, input: [{ role: 'user', content }], store: false })).output_text, /I see a picture/);
+  image: async (client, model) => {
+    const content = [{ type: 'input_image', image_url: `data:image/png;base64,${base64PNG}`, detail: 'auto' }, { type: 'input_text', text: 'hello there' }];
+    assert.match((await client.responses.create({ model, input: [{ role: 'user', content }], store: false })).output_text, /I see an image/);
   },
   document: async (client, model) => {
-    const content = [{ type: 'input_file', filename: 'a.pdf', file_data: paper }, { type: 'input_text', text: 'hello there' }];
+    const content = [{ type: 'input_file', filename: 'a.pdf', file_data: pdfURL }, { type: 'input_text', text: 'hello there' }];
     assert.match((await client.responses.create({ model, input: [{ role: 'user', content }], store: false })).output_text, /I read a document/);
   },
   'custom tool': async (client, model) => {
@@ -169,44 +169,44 @@ const responses = {
     input.push(...output, { type: 'custom_tool_call_output', call_id: call.call_id, output: 'sunny' });
     assert.match((await client.responses.create({ model, input, tools, store: false })).output_text, /sunny/);
   },
-  ceiling: async (client, model) => {
-    const r = await client.responses.stream({ model, input: story, max_output_tokens: 16, store: false }).finalResponse();
+  'max tokens': async (client, model) => {
+    const r = await client.responses.stream({ model, input: longPrompt, max_output_tokens: 16, store: false }).finalResponse();
     assert.equal(r.incomplete_details.reason, 'max_output_tokens');
   },
   'thinking, moved to others': async (client, model) => {
     const input = [{ role: 'user', content: 'think: weather in both?' }];
-    const tools = [{ type: 'function', name: 'get_weather', parameters: cities, strict: true }];
+    const tools = [{ type: 'function', name: 'get_weather', parameters: citySchema, strict: true }];
     const ask = (m) => client.responses.stream({ model: m, input, tools, reasoning: { effort: 'high', summary: 'auto' }, include: ['reasoning.encrypted_content'], store: false }).finalResponse();
     const { output } = await ask(model);
     input.push(...output, ...output.filter((i) => i.call_id).map((c) => ({ type: 'function_call_output', call_id: c.call_id, output: 'sunny' })));
     assert.match((await ask(model)).output_text, /sunny.*sunny/);
-    await moved(model, async (other) => assert.match((await ask(other)).output_text, /sunny.*sunny/));
+    await continueOnOthers(model, async (other) => assert.match((await ask(other)).output_text, /sunny.*sunny/));
   },
-  ...troubles(
+  ...errorFeatures(
     (client, model, input) => client.responses.create({ model, input, store: false }),
-    (client, model, input) => client.responses.stream({ model, input, store: false }).finalResponse(), inOpenAI),
+    (client, model, input) => client.responses.stream({ model, input, store: false }).finalResponse(), isOpenAIError),
   'stored, continued, deleted': async (client, model) => {
     const first = await client.responses.create({ model, input: 'hello there' });
-    said((await client.responses.create({ model, input: 'hello there', previous_response_id: first.id })).output_text);
+    assertEchoed((await client.responses.create({ model, input: 'hello there', previous_response_id: first.id })).output_text);
     assert.equal((await client.responses.retrieve(first.id)).id, first.id);
     await client.responses.delete(first.id);
     await assert.rejects(client.responses.retrieve(first.id), { status: 404 });
   },
 };
 
-const anthropicTools = [{ name: 'get_weather', input_schema: cities, cache_control: { type: 'ephemeral' } }];
+const anthropicTools = [{ name: 'get_weather', input_schema: citySchema, cache_control: { type: 'ephemeral' } }];
 
 const messages = {
   plain: async (client, model) => {
     const r = await client.messages.create({ model, max_tokens: 300, system: [{ type: 'text', text: 'Be brief.', cache_control: { type: 'ephemeral' } }], messages: [{ role: 'user', content: 'hello there' }] });
-    said(r.content[0].text);
-    counted(r.usage.input_tokens);
+    assertEchoed(r.content[0].text);
+    assertUsage(r.usage.input_tokens);
     assert.equal(r.stop_reason, 'end_turn');
   },
   stream: async (client, model) => {
     const r = await client.messages.stream({ model, max_tokens: 300, messages: [{ role: 'user', content: 'hello there' }] }).finalMessage();
-    said(r.content[0].text);
-    counted(r.usage.output_tokens);
+    assertEchoed(r.content[0].text);
+    assertUsage(r.usage.output_tokens);
   },
   tools: async (client, model) => {
     const turn = [{ role: 'user', content: 'weather in both?' }];
@@ -223,15 +223,15 @@ const messages = {
     const thinking = { type: 'enabled', budget_tokens: 1024 };
     const first = await client.messages.create({ model, max_tokens: 2000, thinking, messages: turn });
     turn.push({ role: 'assistant', content: first.content }, { role: 'user', content: 'hello there' });
-    said((await client.messages.create({ model, max_tokens: 2000, thinking, messages: turn })).content.at(-1).text);
+    assertEchoed((await client.messages.create({ model, max_tokens: 2000, thinking, messages: turn })).content.at(-1).text);
   },
-  picture: async (client, model) => {
-    const source = { type: 'base64', media_type: 'image/png', data: pixel };
+  image: async (client, model) => {
+    const source = { type: 'base64', media_type: 'image/png', data: base64PNG };
     const r = await client.messages.create({ model, max_tokens: 300, messages: [{ role: 'user', content: [{ type: 'image', source }, { type: 'text', text: 'hello there' }] }] });
-    assert.match(r.content[0].text, /I see a picture/);
+    assert.match(r.content[0].text, /I see an image/);
   },
   document: async (client, model) => {
-    const source = { type: 'base64', media_type: 'application/pdf', data: paper.split(',')[1] };
+    const source = { type: 'base64', media_type: 'application/pdf', data: pdfURL.split(',')[1] };
     const r = await client.messages.create({ model, max_tokens: 300, messages: [{ role: 'user', content: [{ type: 'document', source }, { type: 'text', text: 'hello there' }] }] });
     assert.match(r.content[0].text, /I read a document/);
   },
@@ -239,8 +239,8 @@ const messages = {
     const r = await client.messages.create({ model, max_tokens: 300, messages: [{ role: 'user', content: 'where?' }], output_config: { format: { type: 'json_schema', schema } } });
     assert.deepEqual(JSON.parse(r.content[0].text), { city: 'Rome', degrees: 7 });
   },
-  ceiling: async (client, model) => {
-    const r = await client.messages.create({ model, max_tokens: 16, messages: [{ role: 'user', content: story }] });
+  'max tokens': async (client, model) => {
+    const r = await client.messages.create({ model, max_tokens: 16, messages: [{ role: 'user', content: longPrompt }] });
     assert.equal(r.stop_reason, 'max_tokens');
   },
   'thinking, moved to others': async (client, model) => {
@@ -249,20 +249,20 @@ const messages = {
     const { content } = await ask(model);
     turn.push({ role: 'assistant', content }, { role: 'user', content: content.filter((b) => b.type === 'tool_use').map((c) => ({ type: 'tool_result', tool_use_id: c.id, content: 'sunny' })) });
     assert.match((await ask(model)).content.at(-1).text, /sunny.*sunny/);
-    await moved(model, async (other) => assert.match((await ask(other)).content.at(-1).text, /sunny.*sunny/));
+    await continueOnOthers(model, async (other) => assert.match((await ask(other)).content.at(-1).text, /sunny.*sunny/));
   },
-  ...troubles(
+  ...errorFeatures(
     (client, model, content) => client.messages.create({ model, max_tokens: 300, messages: [{ role: 'user', content }] }),
-    (client, model, content) => client.messages.stream({ model, max_tokens: 300, messages: [{ role: 'user', content }] }).finalMessage(), inAnthropic),
-  'count tokens': async (client, model) => counted((await client.messages.countTokens({ model, messages: [{ role: 'user', content: 'hello there' }] })).input_tokens),
+    (client, model, content) => client.messages.stream({ model, max_tokens: 300, messages: [{ role: 'user', content }] }).finalMessage(), isAnthropicError),
+  'count tokens': async (client, model) => assertUsage((await client.messages.countTokens({ model, messages: [{ role: 'user', content: 'hello there' }] })).input_tokens),
 };
 
-const weather = tool({ description: 'weather', inputSchema: jsonSchema(cities), execute: async ({ city }) => `sunny in ${city}` });
+const weather = tool({ description: 'weather', inputSchema: jsonSchema(citySchema), execute: async ({ city }) => `sunny in ${city}` });
 
 async function twoTurns(model, providerOptions) {
   const messages = [{ role: 'user', content: 'hello' }];
   const first = await generateText({ model, messages, maxRetries: 0, providerOptions });
-  said((await generateText({ model, messages: [...messages, ...first.response.messages, { role: 'user', content: 'hello there' }], maxRetries: 0, providerOptions })).text);
+  assertEchoed((await generateText({ model, messages: [...messages, ...first.response.messages, { role: 'user', content: 'hello there' }], maxRetries: 0, providerOptions })).text);
 }
 
 const sdk = {
@@ -283,8 +283,8 @@ const sdk = {
       if (part.type === 'error') throw part.error;
       if (part.type === 'text-delta') text += part.text;
     }
-    said(text);
-    counted((await r.totalUsage).outputTokens);
+    assertEchoed(text);
+    assertUsage((await r.totalUsage).outputTokens);
   },
   structured: async (provider, model) => {
     const r = await generateText({ model: provider(model), prompt: 'where?', output: Output.object({ schema: jsonSchema(schema) }), maxRetries: 0 });
@@ -304,8 +304,8 @@ const langchain = {
   stream: async (make, model) => {
     let all;
     for await (const chunk of await make(model).stream('hello there')) all = all ? all.concat(chunk) : chunk;
-    said(all.text);
-    counted(all.usage_metadata.output_tokens);
+    assertEchoed(all.text);
+    assertUsage(all.usage_metadata.output_tokens);
   },
 };
 
@@ -317,7 +317,7 @@ const agents = {
   },
 };
 
-// clients returns [name, client, features] for a gateway and a key.
+// clients returns [name, client, features] for each SDK, configured for a gateway URL and a key.
 export function clients(url, apiKey) {
   const openai = { baseURL: `${url}/v1`, apiKey, maxRetries: 0 };
   const anthropic = { baseURL: url, apiKey, maxRetries: 0 };

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as sims from './sim/all.mjs';
 
-// start runs a node of the programs in a folder, with the simulators as its providers. It
-// returns { url, key, work, servers, stop }: work is a folder that stop removes.
+// start runs `bulkhead dev` from the directory programs, with the simulators as its providers. It
+// returns { url, key, work, servers, stop }, where work is a temporary directory that stop removes.
 export async function start(programs) {
   const work = mkdtempSync(join(tmpdir(), 'clients-'));
   const servers = await sims.start();
@@ -14,7 +14,7 @@ export async function start(programs) {
   const ended = new Promise((resolve) => { node.on('exit', resolve); });
   const stop = async () => {
     node.kill();
-    await ended; // it writes until then
+    await ended; // The node writes files until it exits.
     Object.values(servers).forEach((s) => s.close());
     rmSync(work, { recursive: true, force: true });
   };
@@ -22,10 +22,13 @@ export async function start(programs) {
   try {
     let log = '';
     await new Promise((resolve, reject) => {
-      const hear = (chunk) => { log += chunk; if (log.includes('curl')) resolve(); };
-      node.stdout.on('data', hear);
-      node.stderr.on('data', hear);
-      node.on('exit', () => reject(new Error(`the node ended:\n${log}`)));
+      const collect = (chunk) => {
+        log += chunk;
+        if (log.includes('curl')) resolve();
+      };
+      node.stdout.on('data', collect);
+      node.stderr.on('data', collect);
+      node.on('exit', () => reject(new Error(`the node exited:\n${log}`)));
     });
     const env = Object.fromEntries([...readFileSync(join(work, 'data/dev.env'), 'utf8').matchAll(/^(?:export )?(\w+)=['"]?(.*?)['"]?$/gm)].map((m) => [m[1], m[2]]));
     const run = (...a) => execFileSync(join(programs, 'bulkhead'), a, { env: { ...process.env, ...env, ...sims.secrets }, encoding: 'utf8' });

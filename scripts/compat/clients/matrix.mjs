@@ -1,13 +1,15 @@
-// Real clients against every adapter, through a gateway of their own:
+// Tests real SDKs against every adapter, through a gateway that this script starts:
 //
-//   node matrix.mjs PROGRAMS
+//   node matrix.mjs BIN_DIR
 //
-// PROGRAMS is the folder with the built programs. It prints the table of clients, features and
-// providers, and fails where that differs from matrix.md. Each provider is a simulator that
-// refuses what the published API does not have. UPDATE=1 writes matrix.md. ONLY=WORDS tries the
-// rows that have the words, SHORT=1 leaves out the clients for Go, which take minutes to compile:
-// then only what was tried must be in matrix.md. MODELS=gpt,claude tries two providers and
-// compares nothing. VERBOSE=1 shows errors whole.
+// It prints the matrix of clients, features and providers, and fails if that differs from
+// matrix.md. Each provider is a simulator that rejects anything outside its published API.
+//
+//   UPDATE=1           rewrites matrix.md
+//   ONLY=TEXT          runs only the rows that contain TEXT
+//   SHORT=1            skips the Go SDKs, which take minutes to compile
+//   MODELS=gpt,claude  runs only these providers and skips the comparison
+//   VERBOSE=1          prints complete errors
 
 import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -19,7 +21,7 @@ import { models } from './sim/all.mjs';
 const { ONLY = '', MODELS, SHORT, UPDATE, VERBOSE } = process.env;
 const file = new URL('matrix.md', import.meta.url);
 
-// outcome is "ok", or what the client was told.
+// outcome runs a feature and returns "ok", or a short description of the client's error.
 async function outcome(feature, client, model) {
   try {
     await feature(client, model);
@@ -56,7 +58,7 @@ async function goRows({ url, key }) {
     const { client, feature, cells } = JSON.parse(line);
     rows.push(row(client, feature, cells));
   }
-  if (await ended !== 0) throw new Error('the clients for Go have failed');
+  if (await ended !== 0) throw new Error('the Go clients failed');
   return rows;
 }
 
@@ -66,11 +68,11 @@ try {
   const head = [`| client | feature | ${models.join(' | ')} |`, `|--|--|${'--|'.repeat(models.length)}`];
   const text = readFileSync(file, 'utf8');
   const next = text.replace(/\| client \|[\s\S]*$/, `${[...head, ...rows].join('\n')}\n`);
-  const whole = !ONLY && !SHORT && !MODELS;
-  const news = rows.filter((line) => !MODELS && !text.includes(`${line}\n`));
-  if (whole && UPDATE) writeFileSync(file, next);
-  else if (news.length || whole && next !== text) {
-    console.error(`\nThe table in scripts/compat/clients/matrix.md says otherwise; \`make clients UPDATE=1\` writes it.\n${news.join('\n')}`);
+  const isComplete = !ONLY && !SHORT && !MODELS;
+  const changedRows = rows.filter((line) => !MODELS && !text.includes(`${line}\n`));
+  if (isComplete && UPDATE) writeFileSync(file, next);
+  else if (changedRows.length || (isComplete && next !== text)) {
+    console.error(`\nThese results differ from scripts/compat/clients/matrix.md; \`make clients UPDATE=1\` updates it.\n${changedRows.join('\n')}`);
     process.exitCode = 1;
   }
 } finally {

@@ -10,57 +10,67 @@ import (
 	"github.com/anthropics/anthropic-sdk-go/v2/option"
 )
 
-func clients(url, key string) []client {
-	return append(openaiClients(url, key), goOpenAI(url, key), anthropicClient(url, key))
-}
-
 func anthropicClient(url, key string) client {
-	c := anthropic.NewClient(option.WithBaseURL(url), option.WithAPIKey(key), option.WithMaxRetries(0))
-	count := func(t *talk, model string) error {
-		r, err := c.Messages.CountTokens(t, anthropic.MessageCountTokensParams{Model: model, Messages: []anthropic.MessageParam{anthropic.NewUserMessage(anthropic.NewTextBlock("hello there"))}})
+	sdk := anthropic.NewClient(option.WithBaseURL(url), option.WithAPIKey(key), option.WithMaxRetries(0))
+	testCountTokens := func(s *session, model string) error {
+		messages := []anthropic.MessageParam{anthropic.NewUserMessage(anthropic.NewTextBlock("hello there"))}
+		count, err := sdk.Messages.CountTokens(s, anthropic.MessageCountTokensParams{Model: model, Messages: messages})
 		if err != nil {
-			return byAnthropic(err)
+			return convertAnthropicError(err)
 		}
-		return want(r.InputTokens > 0, "tokens", r)
+		return expect(count.InputTokens > 0, "tokens", count)
 	}
-	return client{name: "anthropic-sdk-go 2", api: &messages, more: []feature{{"count tokens", count}}, ask: func(ctx context.Context, body []byte, stream bool) (*answer, error) {
-		var p anthropic.MessageNewParams
-		if err := json.Unmarshal(body, &p); err != nil {
-			return nil, err
-		}
-		m, err := new(anthropic.Message), error(nil)
-		if stream {
-			s := c.Messages.NewStreaming(ctx, p)
-			for s.Next() {
-				if err := m.Accumulate(s.Current()); err != nil {
-					return nil, err
-				}
-			}
-			err = s.Err()
-		} else {
-			m, err = c.Messages.New(ctx, p)
-		}
-		if err != nil {
-			return nil, byAnthropic(err)
-		}
-		a := &answer{Why: string(m.StopReason), Output: m.Usage.OutputTokens, Said: []any{m.ToParam()}}
-		for _, b := range m.Content {
-			a.Text += b.Text
-			if b.Type == "tool_use" {
-				a.Calls = append(a.Calls, call{b.ID, string(b.Input)})
-			}
-		}
-		return a, nil
-	}}
+	return client{
+		name:          "anthropic-sdk-go 2",
+		api:           &messagesAPI,
+		extraFeatures: []feature{{"count tokens", testCountTokens}},
+		send: func(ctx context.Context, body []byte, stream bool) (*response, error) {
+			return sendMessage(ctx, &sdk, body, stream)
+		},
+	}
 }
 
-func byAnthropic(err error) error {
+func sendMessage(ctx context.Context, sdk *anthropic.Client, body []byte, stream bool) (*response, error) {
+	var params anthropic.MessageNewParams
+	err := json.Unmarshal(body, &params)
+	if err != nil {
+		return nil, err
+	}
+
+	message := new(anthropic.Message)
+	if stream {
+		events := sdk.Messages.NewStreaming(ctx, params)
+		for events.Next() {
+			if err := message.Accumulate(events.Current()); err != nil {
+				return nil, err
+			}
+		}
+		err = events.Err()
+	} else {
+		message, err = sdk.Messages.New(ctx, params)
+	}
+	if err != nil {
+		return nil, convertAnthropicError(err)
+	}
+
+	resp := &response{FinishReason: string(message.StopReason), OutputTokens: message.Usage.OutputTokens, History: []any{message.ToParam()}}
+	for _, block := range message.Content {
+		resp.Text += block.Text
+		if block.Type == "tool_use" {
+			resp.ToolCalls = append(resp.ToolCalls, toolCall{block.ID, string(block.Input)})
+		}
+	}
+	return resp, nil
+}
+
+// convertAnthropicError turns the SDK's API error into an apiError, and returns others unchanged.
+func convertAnthropicError(err error) error {
 	var e *anthropic.Error
 	if !errors.As(err, &e) {
 		return err
 	}
-	if e.StatusCode == http.StatusOK { // the stream had begun
+	if e.StatusCode == http.StatusOK { // The error occurred within a stream.
 		e.StatusCode = 0
 	}
-	return &refused{e.StatusCode, string(e.Details.ErrorCode), "", e.Message}
+	return &apiError{e.StatusCode, string(e.Details.ErrorCode), "", e.Message}
 }

@@ -9,114 +9,120 @@ import (
 	"strings"
 )
 
-// client is one of the Go clients.
+// client is one Go SDK together with the API that it is used for.
 type client struct {
-	name  string
-	api   *api
-	lacks string // names of features that the client has no types for
-	more  []feature
+	name          string
+	api           *apiFormat
+	unsupported   []string  // names of features that the SDK has no types for
+	extraFeatures []feature // features that only this client has
 
-	// ask sends the request in body, by way of the client's own types.
-	ask func(ctx context.Context, body []byte, stream bool) (*answer, error)
+	// send decodes a request body into the SDK's own types and sends it with the SDK.
+	send func(ctx context.Context, body []byte, stream bool) (*response, error)
 }
 
-// answer is what a client has read of an answer.
-type answer struct {
-	Text   string
-	Why    string // the API's word for the end
-	Output int64  // tokens
-	Calls  []call
-	Said   []any // what the next request has of it
+// response is a model's response as an SDK has parsed it.
+type response struct {
+	Text         string
+	FinishReason string
+	OutputTokens int64
+	ToolCalls    []toolCall
+	History      []any // the messages with which a follow-up request repeats this response
 }
 
-type call struct{ ID, Arguments string }
+type toolCall struct{ ID, Arguments string }
 
+// featureTest checks one feature with one model. It returns nil if the feature works.
+type featureTest func(s *session, model string) error
+
+// feature is one row of the compatibility matrix for each client.
 type feature struct {
 	name string
-	run  func(t *talk, model string) error
+	test featureTest
 }
 
-// talk is what a feature has.
-type talk struct {
+// session is the context in which a featureTest runs.
+type session struct {
 	context.Context
 	*client
-	models []string
+	models []string // all models of the matrix
 }
 
-// say asks a model. members are more members of the request.
-func (t *talk) say(model string, stream bool, said []any, members ...string) (*answer, error) {
-	raw, err := json.Marshal(said)
+// request sends a conversation to a model. members are additional JSON members of the request.
+func (s *session) request(model string, stream bool, conversation []any, members ...string) (*response, error) {
+	encoded, err := json.Marshal(conversation)
 	if err != nil {
 		return nil, err
 	}
-	body := fmt.Sprintf(`{"model":%q,%q:%s`, model, t.api.said, raw)
-	if !slices.Contains(members, t.api.ceiling) && t.api.always != "" {
-		members = append(members, t.api.always)
+	if !slices.Contains(members, s.api.maxTokens) && s.api.defaults != "" {
+		members = append(members, s.api.defaults)
 	}
-	return t.ask(t, []byte(strings.Join(append([]string{body}, members...), ",")+"}"), stream)
+	members = slices.Insert(members, 0, fmt.Sprintf(`"model":%q,%q:%s`, model, s.api.conversationField, encoded))
+	return s.send(s, []byte("{"+strings.Join(members, ",")+"}"), stream)
 }
 
-// user returns a message of the person. parts stand before the text.
-func (t *talk) user(text string, parts ...string) []any {
-	parts = append(parts, fmt.Sprintf(t.api.text, text))
-	return []any{json.RawMessage(fmt.Sprintf(t.api.user, strings.Join(parts, ",")))}
+// userMessage returns a conversation of one user message, in which parts precede the text.
+func (s *session) userMessage(text string, parts ...string) []any {
+	parts = append(parts, fmt.Sprintf(s.api.text, text))
+	return []any{json.RawMessage(fmt.Sprintf(s.api.userMessage, strings.Join(parts, ",")))}
 }
 
-// results returns what follows an answer with calls.
-func (t *talk) results(calls []call) (list []any) {
+// toolResults returns the messages that report the weather for each call.
+func (s *session) toolResults(calls []toolCall) []any {
 	var results []string
-	for _, c := range calls {
-		var in struct{ City string }
-		_ = json.Unmarshal([]byte(c.Arguments), &in) // the model's answer shows what is missing
-		results = append(results, fmt.Sprintf(t.api.result, c.ID, "sunny in "+in.City))
+	for _, call := range calls {
+		var arguments struct{ City string }
+		_ = json.Unmarshal([]byte(call.Arguments), &arguments) // A missing city shows in the model's next response.
+		results = append(results, fmt.Sprintf(s.api.toolResult, call.ID, "sunny in "+arguments.City))
 	}
-	for r := range strings.SplitSeq(fmt.Sprintf(t.api.results, strings.Join(results, t.api.between)), "\n") {
-		list = append(list, json.RawMessage(r))
+
+	var messages []any
+	joined := fmt.Sprintf(s.api.toolResultMessages, strings.Join(results, s.api.toolResultSeparator))
+	for message := range strings.SplitSeq(joined, "\n") {
+		messages = append(messages, json.RawMessage(message))
 	}
-	return list
+	return messages
 }
 
-// hears is a feature: the model answers a message with the given words.
-func hears(words string, stream bool, parts func(*api) []string) func(*talk, string) error {
-	return func(t *talk, model string) error {
-		a, err := t.say(model, stream, t.user("hello there", parts(t.api)...))
-		if err != nil {
-			return err
-		}
-		return want(strings.Contains(a.Text, words) && a.Output > 0, words, a)
-	}
-}
-
-func nothing(*api) []string { return nil }
-
-// tools is a feature: the model calls a tool for each city, and reads the results.
-func tools(prompt string, stream bool, cities ...string) func(*talk, string) error {
-	return func(t *talk, model string) error {
-		said := t.user(prompt)
-		a, err := t.say(model, stream, said, t.api.tools)
-		if err != nil {
-			return err
-		}
-		var last *answer
-		if last, err = t.say(model, false, slices.Concat(said, a.Said, t.results(a.Calls)), t.api.tools); err != nil {
-			return err
-		}
-		return want(last.Text == "The tools say: sunny in "+strings.Join(cities, " and sunny in "), "the weather of "+fmt.Sprint(cities), last)
-	}
-}
-
-// moved is a feature: what one model has thought and called, all others take.
-func moved(t *talk, model string) error {
-	said := t.user("think: weather in both?")
-	a, err := t.say(model, true, said, t.api.tools, t.api.thinking)
+// expectText sends a greeting after the given content parts, and requires text in the response.
+func (s *session) expectText(model, text string, stream bool, parts ...string) error {
+	resp, err := s.request(model, stream, s.userMessage("hello there", parts...))
 	if err != nil {
 		return err
 	}
-	said = slices.Concat(said, a.Said, t.results(a.Calls))
-	for _, other := range t.models {
-		last, err := t.say(other, true, said, t.api.tools, t.api.thinking)
+	return expect(strings.Contains(resp.Text, text) && resp.OutputTokens > 0, text, resp)
+}
+
+// toolUseTest requires the model to call the weather tool for each city and to use the results.
+func toolUseTest(prompt string, stream bool, cities ...string) featureTest {
+	return func(s *session, model string) error {
+		conversation := s.userMessage(prompt)
+		first, err := s.request(model, stream, conversation, s.api.tools)
+		if err != nil {
+			return err
+		}
+		last, err := s.request(model, false, slices.Concat(conversation, first.History, s.toolResults(first.ToolCalls)), s.api.tools)
+		if err != nil {
+			return err
+		}
+		want := "The tools say: sunny in " + strings.Join(cities, " and sunny in ")
+		return expect(last.Text == want, want, last)
+	}
+}
+
+// testThinkingAcrossModels requires every model to continue a conversation that contains the
+// reasoning and the tool calls of the given model.
+func testThinkingAcrossModels(s *session, model string) error {
+	conversation := s.userMessage("think: weather in both?")
+	first, err := s.request(model, true, conversation, s.api.tools, s.api.thinking)
+	if err != nil {
+		return err
+	}
+
+	conversation = slices.Concat(conversation, first.History, s.toolResults(first.ToolCalls))
+	for _, other := range s.models {
+		last, err := s.request(other, true, conversation, s.api.tools, s.api.thinking)
 		if err == nil {
-			err = want(strings.Contains(last.Text, "sunny in Rome and sunny in Oslo"), "the weather", last)
+			err = expect(strings.Contains(last.Text, "sunny in Rome and sunny in Oslo"), "the weather", last)
 		}
 		if err != nil {
 			return fmt.Errorf("on %s: %w", other, err)
@@ -125,54 +131,58 @@ func moved(t *talk, model string) error {
 	return nil
 }
 
-const story = "tell me a story about a ship that survives a flooded compartment because its bulkheads hold the water"
+// longPrompt makes the simulated models, which repeat the prompt, exceed 16 output tokens.
+const longPrompt = "tell me about a ship that survives a flooded compartment because its bulkheads hold back all of the water"
 
-func ceiling(t *talk, model string) error {
-	a, err := t.say(model, false, t.user(story), t.api.ceiling)
+func testMaxTokens(s *session, model string) error {
+	resp, err := s.request(model, false, s.userMessage(longPrompt), s.api.maxTokens)
 	if err != nil {
 		return err
 	}
-	return want(a.Why == t.api.cut, t.api.cut, a)
+	return expect(resp.FinishReason == s.api.maxTokensReason, s.api.maxTokensReason, resp)
 }
 
-func structured(t *talk, model string) error {
-	a, err := t.say(model, false, t.user("where?"), t.api.schema)
+func testStructuredOutput(s *session, model string) error {
+	resp, err := s.request(model, false, s.userMessage("where?"), s.api.schema)
 	if err != nil {
 		return err
 	}
-	var place struct {
+	var weather struct {
 		City    string
 		Degrees int
 	}
-	err = json.Unmarshal([]byte(a.Text), &place)
-	return errors.Join(err, want(place.City == "Rome" && place.Degrees == 7, "a place", a))
+	err = json.Unmarshal([]byte(resp.Text), &weather)
+	return errors.Join(err, expect(weather.City == "Rome" && weather.Degrees == 7, "a weather object", resp))
 }
 
-// trouble is a feature: the client has an error of its own with the code and the words.
-func trouble(prompt string, stream bool, status int, code, words string) func(*talk, string) error {
-	return func(t *talk, model string) error {
-		a, err := t.say(model, stream, t.user(prompt))
-		var r *refused
-		if !errors.As(err, &r) {
-			return want(false, code, fmt.Sprint(a, err))
+// errorTest requires the SDK to return its own API error with the status, the code and a message
+// that contains text.
+func errorTest(prompt string, stream bool, status int, code, text string) featureTest {
+	return func(s *session, model string) error {
+		resp, err := s.request(model, stream, s.userMessage(prompt))
+		var apiErr *apiError
+		if !errors.As(err, &apiErr) {
+			return expect(false, code, fmt.Sprint(resp, err))
 		}
-		return want(r.Status == status && r.Code == code && strings.Contains(r.Message, words), code, r)
+		return expect(apiErr.Status == status && apiErr.Code == code && strings.Contains(apiErr.Message, text), code, apiErr)
 	}
 }
 
-// features are those of every client, by their names in ../features.mjs.
-var features = []feature{
-	{"plain", hears("You said: hello there", false, nothing)},
-	{"stream", hears("You said: hello there", true, nothing)},
-	{"tools", tools("weather in Rome?", false, "Rome")},
-	{"parallel tools", tools("weather in both?", false, "Rome", "Oslo")},
-	{"streamed tools", tools("weather in both?", true, "Rome", "Oslo")},
-	{"structured", structured},
-	{"picture", hears("I see a picture", false, func(a *api) []string { return []string{a.picture} })},
-	{"document", hears("I read a document", false, func(a *api) []string { return []string{a.document} })},
-	{"ceiling", ceiling},
-	{"thinking, moved to others", moved},
-	{"rate limit", trouble("you ask too often", false, 429, "upstream_rate_limited", "")},
-	{"long prompt", trouble("this is too much", false, 400, "context_length_exceeded", "rompt is too long")},
-	{"broken stream", trouble(story+", then it breaks off", true, 0, "upstream_interrupted", "")},
+// commonFeatures are tested with every client. Their names match those in ../features.mjs.
+var commonFeatures = []feature{
+	{"plain", func(s *session, model string) error { return s.expectText(model, "You said: hello there", false) }},
+	{"stream", func(s *session, model string) error { return s.expectText(model, "You said: hello there", true) }},
+	{"tools", toolUseTest("weather in Rome?", false, "Rome")},
+	{"parallel tools", toolUseTest("weather in both?", false, "Rome", "Oslo")},
+	{"streamed tools", toolUseTest("weather in both?", true, "Rome", "Oslo")},
+	{"structured", testStructuredOutput},
+	{"image", func(s *session, model string) error { return s.expectText(model, "I see an image", false, s.api.image) }},
+	{"document", func(s *session, model string) error {
+		return s.expectText(model, "I read a document", false, s.api.document)
+	}},
+	{"max tokens", testMaxTokens},
+	{"thinking, moved to others", testThinkingAcrossModels},
+	{"rate limit", errorTest("you ask too often", false, 429, "upstream_rate_limited", "")},
+	{"long prompt", errorTest("this is too much", false, 400, "context_length_exceeded", "rompt is too long")},
+	{"broken stream", errorTest(longPrompt+", then it breaks off", true, 0, "upstream_interrupted", "")},
 }

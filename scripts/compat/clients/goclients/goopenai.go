@@ -10,58 +10,65 @@ import (
 	openai "github.com/sashabaranov/go-openai"
 )
 
-// goOpenAI is the client with the most users before OpenAI had its own.
-func goOpenAI(url, key string) client {
+// goOpenAIClient uses the community SDK that predates OpenAI's own.
+func goOpenAIClient(url, key string) client {
 	config := openai.DefaultConfig(key)
 	config.BaseURL = url + "/v1"
-	c := openai.NewClientWithConfig(config)
-	return client{name: "go-openai, chat", api: &chat, lacks: "document", ask: func(ctx context.Context, body []byte, stream bool) (*answer, error) {
-		var r openai.ChatCompletionRequest
-		if err := json.Unmarshal(body, &r); err != nil {
+	sdk := openai.NewClientWithConfig(config)
+	send := func(ctx context.Context, body []byte, stream bool) (*response, error) {
+		var req openai.ChatCompletionRequest
+		if err := json.Unmarshal(body, &req); err != nil {
 			return nil, err
 		}
-		a, err := new(answer), error(nil)
 		if stream {
-			a, err = chunks(ctx, c, r)
-		} else {
-			var got openai.ChatCompletionResponse
-			if got, err = c.CreateChatCompletion(ctx, r); err == nil {
-				a = read(got.Choices[0].Message, got.Choices[0].FinishReason, got.Usage.CompletionTokens)
-			}
+			resp, err := accumulateStream(ctx, sdk, req)
+			return resp, convertGoOpenAIError(err)
 		}
-		var e *openai.APIError
-		if errors.As(err, &e) {
-			param := ""
-			if e.Param != nil {
-				param = *e.Param
-			}
-			return nil, &refused{e.HTTPStatusCode, fmt.Sprint(e.Code), param, e.Message}
+		completion, err := sdk.CreateChatCompletion(ctx, req)
+		if err != nil {
+			return nil, convertGoOpenAIError(err)
 		}
-		return a, err
-	}}
-}
-
-func read(m openai.ChatCompletionMessage, why openai.FinishReason, output int) *answer {
-	a := &answer{Text: m.Content, Why: string(why), Output: int64(output), Said: []any{m}}
-	for _, t := range m.ToolCalls {
-		a.Calls = append(a.Calls, call{t.ID, t.Function.Arguments})
+		return newResponse(completion.Choices[0].Message, completion.Choices[0].FinishReason, completion.Usage.CompletionTokens), nil
 	}
-	return a
+	return client{name: "go-openai, chat", api: &chatAPI, unsupported: []string{"document"}, send: send}
 }
 
-// chunks puts a stream together, which the client leaves to its users.
-func chunks(ctx context.Context, c *openai.Client, r openai.ChatCompletionRequest) (*answer, error) {
+// convertGoOpenAIError turns the SDK's API error into an apiError, and returns others unchanged.
+func convertGoOpenAIError(err error) error {
+	var e *openai.APIError
+	if !errors.As(err, &e) {
+		return err
+	}
+	converted := &apiError{Status: e.HTTPStatusCode, Code: fmt.Sprint(e.Code), Message: e.Message}
+	if e.Param != nil {
+		converted.Param = *e.Param
+	}
+	return converted
+}
+
+func newResponse(m openai.ChatCompletionMessage, finishReason openai.FinishReason, output int) *response {
+	resp := &response{Text: m.Content, FinishReason: string(finishReason), OutputTokens: int64(output), History: []any{m}}
+	for _, t := range m.ToolCalls {
+		resp.ToolCalls = append(resp.ToolCalls, toolCall{t.ID, t.Function.Arguments})
+	}
+	return resp
+}
+
+// accumulateStream assembles a streaming response, because this SDK has no accumulator.
+func accumulateStream(ctx context.Context, c *openai.Client, r openai.ChatCompletionRequest) (*response, error) {
 	r.StreamOptions = &openai.StreamOptions{IncludeUsage: true}
 	s, err := c.CreateChatCompletionStream(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	m, why, output := openai.ChatCompletionMessage{Role: "assistant"}, openai.FinishReason(""), 0
+	m := openai.ChatCompletionMessage{Role: "assistant"}
+	var finishReason openai.FinishReason
+	var output int
 	for {
 		e, err := s.Recv()
 		if errors.Is(err, io.EOF) {
-			return read(m, why, output), nil
+			return newResponse(m, finishReason, output), nil
 		}
 		if err != nil {
 			return nil, err
@@ -70,12 +77,13 @@ func chunks(ctx context.Context, c *openai.Client, r openai.ChatCompletionReques
 			output = e.Usage.CompletionTokens
 		}
 		for _, choice := range e.Choices {
-			why = choice.FinishReason
+			finishReason = choice.FinishReason
 			m.Content += choice.Delta.Content
 			m.ReasoningContent += choice.Delta.ReasoningContent
 			for _, t := range choice.Delta.ToolCalls {
 				if *t.Index == len(m.ToolCalls) {
-					m.ToolCalls = append(m.ToolCalls, openai.ToolCall{ID: t.ID, Type: t.Type, Function: openai.FunctionCall{Name: t.Function.Name}})
+					call := openai.ToolCall{ID: t.ID, Type: t.Type, Function: openai.FunctionCall{Name: t.Function.Name}}
+					m.ToolCalls = append(m.ToolCalls, call)
 				}
 				m.ToolCalls[*t.Index].Function.Arguments += t.Function.Arguments
 			}

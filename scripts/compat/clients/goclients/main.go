@@ -1,8 +1,9 @@
-// Command goclients does with Go clients what ../features.mjs does with those for Node:
+// Command goclients tests Go SDKs against a gateway, as ../features.mjs does for npm packages:
 //
 //	BULKHEAD_URL=http://... BULKHEAD_KEY=bh_... MODELS=gpt,claude go run .
 //
-// It prints a line of JSON for each row of the table. ONLY=WORDS leaves out rows without the words.
+// It prints one JSON line for each row of the compatibility matrix. ONLY=TEXT selects the rows whose
+// client or feature contains that text.
 package main
 
 import (
@@ -12,11 +13,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 )
 
-// row is a line of the table, with a cell for each model.
+// row is one row of the matrix, with one cell for each model.
 type row struct {
 	Client  string   `json:"client"`
 	Feature string   `json:"feature"`
@@ -25,15 +27,16 @@ type row struct {
 
 func main() {
 	models := strings.Split(os.Getenv("MODELS"), ",")
-	for _, c := range clients(os.Getenv("BULKHEAD_URL"), os.Getenv("BULKHEAD_KEY")) {
-		for _, f := range append(features, c.more...) {
-			if !strings.Contains(c.name+" "+f.name, os.Getenv("ONLY")) || strings.Contains(c.lacks, f.name) {
+	url, key := os.Getenv("BULKHEAD_URL"), os.Getenv("BULKHEAD_KEY")
+	for _, c := range append(openaiClients(url, key), goOpenAIClient(url, key), anthropicClient(url, key)) {
+		for _, f := range slices.Concat(commonFeatures, c.extraFeatures) {
+			if !strings.Contains(c.name+" "+f.name, os.Getenv("ONLY")) || slices.Contains(c.unsupported, f.name) {
 				continue
 			}
 			r := row{c.name, f.name, make([]string, len(models))}
 			var all sync.WaitGroup
 			for i, model := range models {
-				all.Go(func() { r.Cells[i] = outcome(f.run(&talk{context.Background(), &c, models}, model)) })
+				all.Go(func() { r.Cells[i] = formatCell(f.test(&session{context.Background(), &c, models}, model)) })
 			}
 			all.Wait()
 			if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
@@ -44,23 +47,23 @@ func main() {
 	}
 }
 
-// refused is what a client was told by the gateway. Status is 0 in a stream that had begun.
-type refused struct {
+// apiError is an error of the gateway as an SDK reports it. Status is 0 for an error within a stream.
+type apiError struct {
 	Status               int
 	Code, Param, Message string
 }
 
-func (r *refused) Error() string { return fmt.Sprint(r.Status, " ", r.Code, ": ", r.Message) }
+func (r *apiError) Error() string { return fmt.Sprint(r.Status, " ", r.Code, ": ", r.Message) }
 
-// outcome returns a cell: "ok", or what the client was told.
-func outcome(err error) string {
+// formatCell returns "ok" for a nil error, and otherwise a short description of it.
+func formatCell(err error) string {
 	if err == nil {
 		return "ok"
 	}
 	if os.Getenv("VERBOSE") != "" {
 		fmt.Fprintln(os.Stderr, err)
 	}
-	var r *refused
+	var r *apiError
 	if errors.As(err, &r) && r.Status != 0 {
 		return strings.Join(strings.Fields(fmt.Sprint(r.Status, " ", r.Code, " ", r.Param)), " ")
 	}
@@ -68,10 +71,10 @@ func outcome(err error) string {
 	return "FAILS: " + text[:min(len(text), 60)]
 }
 
-// want returns an error unless ok.
-func want(ok bool, what string, got any) error {
+// expect returns an error that describes want and got, unless ok is true.
+func expect(ok bool, want string, got any) error {
 	if ok {
 		return nil
 	}
-	return fmt.Errorf("want %s, got %.300s", what, cmp.Or(fmt.Sprint(got), "nothing"))
+	return fmt.Errorf("want %s, got %.300s", want, cmp.Or(fmt.Sprint(got), "nothing"))
 }

@@ -11,33 +11,42 @@ import (
 	oai "github.com/openai/openai-go/v3/responses"
 )
 
+// openaiClients returns OpenAI's SDK as a client of Chat Completions and of the Responses API.
 func openaiClients(url, key string) []client {
 	c := openai.NewClient(option.WithBaseURL(url+"/v1"), option.WithAPIKey(key), option.WithMaxRetries(0))
 	return []client{
-		{name: "openai-go 3, chat", api: &chat, more: []feature{{"embeddings", func(t *talk, model string) error { return embed(t, &c, model) }}},
-			ask: func(ctx context.Context, body []byte, stream bool) (*answer, error) {
-				return complete(ctx, &c, body, stream)
-			}},
-		{name: "openai-go 3, responses", api: &responses,
-			ask: func(ctx context.Context, body []byte, stream bool) (*answer, error) {
-				return respond(ctx, &c, body, stream)
-			}},
+		{
+			name:          "openai-go 3, chat",
+			api:           &chatAPI,
+			extraFeatures: []feature{{"embeddings", func(s *session, model string) error { return testEmbeddings(s, &c, model) }}},
+			send: func(ctx context.Context, body []byte, stream bool) (*response, error) {
+				return sendChatCompletion(ctx, &c, body, stream)
+			},
+		},
+		{
+			name: "openai-go 3, responses",
+			api:  &responsesAPI,
+			send: func(ctx context.Context, body []byte, stream bool) (*response, error) {
+				return sendResponsesRequest(ctx, &c, body, stream)
+			},
+		},
 	}
 }
 
-func complete(ctx context.Context, c *openai.Client, body []byte, stream bool) (*answer, error) {
+func sendChatCompletion(ctx context.Context, c *openai.Client, body []byte, stream bool) (*response, error) {
 	var p openai.ChatCompletionNewParams
 	if err := json.Unmarshal(body, &p); err != nil {
 		return nil, err
 	}
-	r, err := new(openai.ChatCompletion), error(nil)
+	var r *openai.ChatCompletion
+	var err error
 	if stream {
 		p.StreamOptions.IncludeUsage = openai.Bool(true)
 		s := c.Chat.Completions.NewStreaming(ctx, p)
 		var all openai.ChatCompletionAccumulator
 		for s.Next() {
 			if !all.AddChunk(s.Current()) {
-				return nil, errors.New("the accumulator does not take a chunk")
+				return nil, errors.New("the accumulator rejected a chunk")
 			}
 		}
 		r, err = &all.ChatCompletion, s.Err()
@@ -45,28 +54,29 @@ func complete(ctx context.Context, c *openai.Client, body []byte, stream bool) (
 		r, err = c.Chat.Completions.New(ctx, p)
 	}
 	if err != nil {
-		return nil, byOpenAI(err)
+		return nil, convertOpenAIError(err)
 	}
 	m := r.Choices[0].Message
-	a := &answer{Text: m.Content, Why: r.Choices[0].FinishReason, Output: r.Usage.CompletionTokens, Said: []any{m.ToParam()}}
+	resp := &response{Text: m.Content, FinishReason: r.Choices[0].FinishReason, OutputTokens: r.Usage.CompletionTokens, History: []any{m.ToParam()}}
 	for _, t := range m.ToolCalls {
-		a.Calls = append(a.Calls, call{t.ID, t.Function.Arguments})
+		resp.ToolCalls = append(resp.ToolCalls, toolCall{t.ID, t.Function.Arguments})
 	}
-	return a, nil
+	return resp, nil
 }
 
-func respond(ctx context.Context, c *openai.Client, body []byte, stream bool) (*answer, error) {
+func sendResponsesRequest(ctx context.Context, c *openai.Client, body []byte, stream bool) (*response, error) {
 	var p oai.ResponseNewParams
 	if err := json.Unmarshal(body, &p); err != nil {
 		return nil, err
 	}
-	r, err := new(oai.Response), error(nil)
+	r := new(oai.Response)
+	var err error
 	if stream {
 		s := c.Responses.NewStreaming(ctx, p)
 		for s.Next() {
 			switch e := s.Current(); e.Type {
 			case "error":
-				return nil, &refused{Code: e.Code, Message: e.Message}
+				return nil, &apiError{Code: e.Code, Message: e.Message}
 			case "response.completed", "response.incomplete":
 				r = &e.Response
 			}
@@ -76,34 +86,36 @@ func respond(ctx context.Context, c *openai.Client, body []byte, stream bool) (*
 		r, err = c.Responses.New(ctx, p)
 	}
 	if err != nil {
-		return nil, byOpenAI(err)
+		return nil, convertOpenAIError(err)
 	}
-	a := &answer{Text: r.OutputText(), Why: r.IncompleteDetails.Reason, Output: r.Usage.OutputTokens}
+	resp := &response{Text: r.OutputText(), FinishReason: r.IncompleteDetails.Reason, OutputTokens: r.Usage.OutputTokens}
 	for _, item := range r.Output {
-		a.Said = append(a.Said, json.RawMessage(item.RawJSON()))
+		resp.History = append(resp.History, json.RawMessage(item.RawJSON()))
 		if item.Type == "function_call" {
-			a.Calls = append(a.Calls, call{item.CallID, item.Arguments.OfString})
+			resp.ToolCalls = append(resp.ToolCalls, toolCall{item.CallID, item.Arguments.OfString})
 		}
 	}
-	return a, nil
+	return resp, nil
 }
 
-func embed(t *talk, c *openai.Client, model string) error {
-	r, err := c.Embeddings.New(t, openai.EmbeddingNewParams{Model: model, Input: openai.EmbeddingNewParamsInputUnion{OfArrayOfStrings: []string{"one", "two"}}})
+func testEmbeddings(s *session, c *openai.Client, model string) error {
+	input := openai.EmbeddingNewParamsInputUnion{OfArrayOfStrings: []string{"one", "two"}}
+	r, err := c.Embeddings.New(s, openai.EmbeddingNewParams{Model: model, Input: input})
 	if err != nil {
-		return byOpenAI(err)
+		return convertOpenAIError(err)
 	}
-	return want(len(r.Data) == 2 && len(r.Data[1].Embedding) == 3 && r.Data[1].Embedding[1] == -0.5, "two vectors", r.RawJSON())
+	return expect(len(r.Data) == 2 && len(r.Data[1].Embedding) == 3 && r.Data[1].Embedding[1] == -0.5, "two vectors", r.RawJSON())
 }
 
-func byOpenAI(err error) error {
+// convertOpenAIError turns the SDK's API and stream errors into an apiError, and returns others unchanged.
+func convertOpenAIError(err error) error {
 	var e *openai.Error
 	var s *ssestream.StreamError
 	switch {
 	case errors.As(err, &e):
-		return &refused{e.StatusCode, e.Code, e.Param, e.Message}
+		return &apiError{e.StatusCode, e.Code, e.Param, e.Message}
 	case errors.As(err, &s):
-		var in struct{ Error refused }
+		var in struct{ Error apiError }
 		return errors.Join(json.Unmarshal(s.Event.Data, &in), &in.Error)
 	}
 	return err

@@ -1,14 +1,14 @@
-// The simulated providers and the desired state that makes them models of a tenant.
+// Starts all simulated providers, and defines the manifests that make them a tenant's models.
 
 import * as anthropic from './anthropic.mjs';
 import * as bedrock from './bedrock.mjs';
 import * as gemini from './gemini.mjs';
 import * as openai from './openai.mjs';
 
-// secrets are the credentials, by the names of the environment that the manifest has.
+// secrets maps the environment variables that the manifests refer to, to the providers' credentials.
 export const secrets = { SIM_KEY: 'sim-secret', SIM_AWS: 'AKIASIM:aws-secret' };
 
-// models are the routes: OpenAI, a server with chat completions only, Anthropic, Gemini, Bedrock.
+// models lists the routes: OpenAI, a server with only Chat Completions, Anthropic, Gemini and Bedrock.
 export const models = (process.env.MODELS ?? 'gpt,local,claude,gemini,nova').split(',');
 
 export async function start() {
@@ -19,6 +19,7 @@ export async function start() {
   };
 }
 
+// specs holds, for each route, the provider's spec, the path of its base URL, and the upstream model.
 const specs = {
   gpt: ['adapter: openai', '/v1', 'gpt-5'], local: ['adapter: openai, options: {responses: "off"}', '/v1', 'qwen'],
   claude: ['adapter: anthropic', '', 'claude-sonnet'], gemini: ['adapter: gemini', '/v1beta', 'gemini-flash'],

@@ -1,7 +1,7 @@
 // A simulator of Anthropic's Messages API, after platform.claude.com/docs/en/api/messages and
 // /docs/en/build-with-claude (tool use, extended thinking, prompt caching, structured outputs).
 
-import { Refusal, decide, events, need, only, pieces, reply, serve, tokens } from './brain.mjs';
+import { ApiError, decide, events, validate, allowOnly, pieces, reply, serve, tokens } from './model.mjs';
 
 const fields = ['model', 'messages', 'max_tokens', 'system', 'stream', 'temperature', 'top_p', 'top_k', 'stop_sequences', 'metadata', 'tools',
   'tool_choice', 'thinking', 'service_tier', 'output_config', 'cache_control', 'container', 'inference_geo'];
@@ -14,45 +14,45 @@ const blocks = {
 
 function checkBlock(block, path, role) {
   const allowed = blocks[block?.type];
-  need(allowed, `${path}.type: Input tag '${block?.type}' found using 'type' does not match any of the expected tags`);
-  only(block, ['type', ...allowed], `${path}.`);
-  if (block.type === 'text') need(block.text !== '', 'messages: text content blocks must be non-empty');
-  if (block.type === 'tool_use') need(role === 'assistant' && /^[a-zA-Z0-9_-]{1,128}$/.test(block.name) && block.input && typeof block.input === 'object', `${path}.input: Input should be a valid dictionary`);
-  if (block.type === 'tool_result') need(role === 'user', `${path}: tool_result blocks can only be in user messages`);
-  if (block.type === 'thinking') need(block.signature === 'sig-1', `${path}: Invalid \`signature\` in \`thinking\` block`);
-  if (block.type === 'image' && block.source.type === 'base64') only(block.source, ['type', 'media_type', 'data'], `${path}.source.`);
+  validate(allowed, `${path}.type: Input tag '${block?.type}' found using 'type' does not match any of the expected tags`);
+  allowOnly(block, ['type', ...allowed], `${path}.`);
+  if (block.type === 'text') validate(block.text !== '', 'messages: text content blocks must be non-empty');
+  if (block.type === 'tool_use') validate(role === 'assistant' && /^[a-zA-Z0-9_-]{1,128}$/.test(block.name) && block.input && typeof block.input === 'object', `${path}.input: Input should be a valid dictionary`);
+  if (block.type === 'tool_result') validate(role === 'user', `${path}: tool_result blocks can only be in user messages`);
+  if (block.type === 'thinking') validate(block.signature === 'sig-1', `${path}: Invalid \`signature\` in \`thinking\` block`);
+  if (block.type === 'image' && block.source.type === 'base64') allowOnly(block.source, ['type', 'media_type', 'data'], `${path}.source.`);
 }
 
 const list = (content) => (typeof content === 'string' ? [{ type: 'text', text: content }] : content ?? []);
 
 function check(body, beta) {
-  for (const [name, flag] of Object.entries(betas)) need(!(name in body) || beta.includes(flag), `${name}: Extra inputs are not permitted`);
-  only(body, [...fields, ...Object.keys(betas)]);
-  need(Number.isInteger(body.max_tokens), 'max_tokens: Field required');
-  need(body.messages?.length, 'messages: at least one message is required');
-  need(body.temperature === undefined || (body.temperature >= 0 && body.temperature <= 1), 'temperature: range: 0..1');
-  need(body.thinking?.type !== 'enabled' || body.thinking.budget_tokens < body.max_tokens, '`max_tokens` must be greater than `thinking.budget_tokens`');
+  for (const [name, flag] of Object.entries(betas)) validate(!(name in body) || beta.includes(flag), `${name}: Extra inputs are not permitted`);
+  allowOnly(body, [...fields, ...Object.keys(betas)]);
+  validate(Number.isInteger(body.max_tokens), 'max_tokens: Field required');
+  validate(body.messages?.length, 'messages: at least one message is required');
+  validate(body.temperature === undefined || (body.temperature >= 0 && body.temperature <= 1), 'temperature: range: 0..1');
+  validate(body.thinking?.type !== 'enabled' || body.thinking.budget_tokens < body.max_tokens, '`max_tokens` must be greater than `thinking.budget_tokens`');
   for (const [i, tool] of (body.tools ?? []).entries()) {
     if (tool.type && tool.type !== 'custom') continue;
-    only(tool, ['type', 'name', 'description', 'input_schema', 'cache_control', 'strict', 'eager_input_streaming', 'defer_loading', 'input_examples', 'allowed_callers'], `tools.${i}.`);
-    need(/^[a-zA-Z0-9_-]{1,128}$/.test(tool.name), `tools.${i}.name: String should match pattern '^[a-zA-Z0-9_-]{1,128}$'`);
-    need(tool.input_schema?.type === 'object', `tools.${i}.input_schema.type: Field required`);
+    allowOnly(tool, ['type', 'name', 'description', 'input_schema', 'cache_control', 'strict', 'eager_input_streaming', 'defer_loading', 'input_examples', 'allowed_callers'], `tools.${i}.`);
+    validate(/^[a-zA-Z0-9_-]{1,128}$/.test(tool.name), `tools.${i}.name: String should match pattern '^[a-zA-Z0-9_-]{1,128}$'`);
+    validate(tool.input_schema?.type === 'object', `tools.${i}.input_schema.type: Field required`);
   }
   let open = [];
   for (const [i, message] of body.messages.entries()) {
-    only(message, ['role', 'content'], `messages.${i}.`);
-    need(['user', 'assistant'].includes(message.role), `messages: Unexpected role "${message.role}". The Messages API accepts a top-level \`system\` parameter, not "system" as an input message role.`);
+    allowOnly(message, ['role', 'content'], `messages.${i}.`);
+    validate(['user', 'assistant'].includes(message.role), `messages: Unexpected role "${message.role}". The Messages API accepts a top-level \`system\` parameter, not "system" as an input message role.`);
     const content = list(message.content);
     for (const [j, block] of content.entries()) checkBlock(block, `messages.${i}.content.${j}`, message.role);
     const results = content.filter((b) => b.type === 'tool_result').map((b) => b.tool_use_id);
-    need(results.every((id) => open.includes(id)), `messages.${i}.content: unexpected \`tool_use_id\` found in \`tool_result\` blocks`);
-    need(open.every((id) => results.includes(id)), `messages.${i}: \`tool_use\` ids were found without \`tool_result\` blocks immediately after: ${open}`);
+    validate(results.every((id) => open.includes(id)), `messages.${i}.content: unexpected \`tool_use_id\` found in \`tool_result\` blocks`);
+    validate(open.every((id) => results.includes(id)), `messages.${i}: \`tool_use\` ids were found without \`tool_result\` blocks immediately after: ${open}`);
     open = content.filter((b) => b.type === 'tool_use').map((b) => b.id);
   }
-  need(!open.length, 'messages: the final tool_use has no tool_result');
+  validate(!open.length, 'messages: the final tool_use has no tool_result');
 }
 
-const refusals = {
+const errors = {
   'too often': [429, "This request would exceed your organization's rate limit of 30,000 input tokens per minute", 'rate_limit_error', { headers: { 'retry-after': '2' } }],
   'too much': [400, 'prompt is too long: 201000 tokens > 200000 maximum'],
 };
@@ -63,14 +63,14 @@ function turn(body) {
   const schema = body.output_config?.format?.schema;
   return decide({
     history: body.messages,
-    refusals, max: body.max_tokens, document: content.some((b) => b.type === 'document'),
+    errors, max: body.max_tokens, document: content.some((b) => b.type === 'document'),
     prompt: content.filter((b) => b.type === 'text').map((b) => b.text).join('\n'), results, schema, image: content.some((b) => b.type === 'image'),
     forced: ['any', 'tool'].includes(body.tool_choice?.type),
     tools: (body.tools ?? []).filter((t) => t.input_schema && (body.tool_choice?.name ?? t.name) === t.name).map((t) => ({ name: t.name, schema: t.input_schema })),
   });
 }
 
-function answer(body) {
+function generateTurn(body) {
   const say = turn(body);
   const content = [];
   if (say.thinking && body.thinking && body.thinking.type !== 'disabled') content.push({ type: 'thinking', thinking: say.thinking, signature: 'sig-1' });
@@ -112,11 +112,11 @@ function stream(res, message) {
 
 // start returns { port, seen, close }; seen lists the requests.
 export const start = (key) => serve(({ method, url, headers, body }, res) => {
-  if (headers['x-api-key'] !== key && headers.authorization !== `Bearer ${key}`) throw new Refusal(401, 'invalid x-api-key', 'authentication_error');
-  need(headers['anthropic-version'], 'anthropic-version: header is required');
+  if (headers['x-api-key'] !== key && headers.authorization !== `Bearer ${key}`) throw new ApiError(401, 'invalid x-api-key', 'authentication_error');
+  validate(headers['anthropic-version'], 'anthropic-version: header is required');
   if (method === 'POST' && url.pathname === '/v1/messages/count_tokens') return reply(res, { input_tokens: tokens(body.messages) });
-  if (method !== 'POST' || url.pathname !== '/v1/messages') throw new Refusal(404, 'Not found', 'not_found_error');
+  if (method !== 'POST' || url.pathname !== '/v1/messages') throw new ApiError(404, 'Not found', 'not_found_error');
   check(body, headers['anthropic-beta'] ?? '');
-  const message = answer(body);
+  const message = generateTurn(body);
   return body.stream ? stream(res, message) : reply(res, message, { 'request-id': 'req_sim' });
 }, (refusal) => ({ type: 'error', error: { type: refusal.type, message: refusal.message }, request_id: 'req_sim' }));

@@ -4,7 +4,7 @@
 
 import { createHash, createHmac } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import { Refusal, decide, need, only, pieces, reply, serve, tokens } from './brain.mjs';
+import { ApiError, decide, validate, allowOnly, pieces, reply, serve, tokens } from './model.mjs';
 
 const sha = (data) => createHash('sha256').update(data).digest('hex');
 const hmac = (key, data) => createHmac('sha256', key).update(data).digest();
@@ -14,50 +14,50 @@ const encode = (text) => encodeURIComponent(text).replace(/[!'()*]/g, (c) => `%$
 function verify({ method, rawURL, headers, raw }, { id, secret }) {
   const [, credential, signed, signature] = /^AWS4-HMAC-SHA256 Credential=(\S+), ?SignedHeaders=(\S+), ?Signature=(\w+)$/.exec(headers.authorization ?? '') ?? [];
   const [who, day, region, service, end] = (credential ?? '').split('/');
-  if (who !== id) throw new Refusal(403, 'The security token included in the request is invalid.', 'UnrecognizedClientException');
+  if (who !== id) throw new ApiError(403, 'The security token included in the request is invalid.', 'UnrecognizedClientException');
   const [path, query = ''] = rawURL.split('?');
   const canonical = [method, path.split('/').map(encode).join('/'), query, ...signed.split(';').map((h) => `${h}:${headers[h].trim()}`), '', signed, headers['x-amz-content-sha256'] ?? sha(raw)].join('\n');
   const scope = [day, region, service, end].join('/');
   const key = [region, service, end].reduce(hmac, hmac(`AWS4${secret}`, day));
   const want = hmac(key, ['AWS4-HMAC-SHA256', headers['x-amz-date'], scope, sha(canonical)].join('\n')).toString('hex');
-  if (want !== signature || service !== 'bedrock') throw new Refusal(403, 'The request signature we calculated does not match the signature you provided.', 'InvalidSignatureException');
+  if (want !== signature || service !== 'bedrock') throw new ApiError(403, 'The request signature we calculated does not match the signature you provided.', 'InvalidSignatureException');
 }
 
 const blocks = { text: 0, image: ['format', 'source'], document: ['format', 'name', 'source', 'context', 'citations'], toolUse: ['toolUseId', 'name', 'input'], toolResult: ['toolUseId', 'content', 'status', 'type'], reasoningContent: ['reasoningText', 'redactedContent'], cachePoint: ['type', 'ttl'] };
 
 function check(body) {
-  only(body, ['messages', 'system', 'inferenceConfig', 'toolConfig', 'additionalModelRequestFields', 'additionalModelResponseFieldPaths', 'guardrailConfig', 'performanceConfig', 'promptVariables', 'requestMetadata', 'serviceTier', 'outputConfig']);
-  only(body.inferenceConfig ?? {}, ['maxTokens', 'temperature', 'topP', 'stopSequences'], 'inferenceConfig.');
-  only(body.additionalModelRequestFields ?? {}, ['inferenceConfig', 'reasoningConfig']);
-  need(body.additionalModelRequestFields?.reasoningConfig?.maxReasoningEffort !== 'high' || !['maxTokens', 'temperature', 'topP'].some((name) => name in (body.inferenceConfig ?? {})), 'maxTokens, temperature and topP must be unset when maxReasoningEffort is high.');
+  allowOnly(body, ['messages', 'system', 'inferenceConfig', 'toolConfig', 'additionalModelRequestFields', 'additionalModelResponseFieldPaths', 'guardrailConfig', 'performanceConfig', 'promptVariables', 'requestMetadata', 'serviceTier', 'outputConfig']);
+  allowOnly(body.inferenceConfig ?? {}, ['maxTokens', 'temperature', 'topP', 'stopSequences'], 'inferenceConfig.');
+  allowOnly(body.additionalModelRequestFields ?? {}, ['inferenceConfig', 'reasoningConfig']);
+  validate(body.additionalModelRequestFields?.reasoningConfig?.maxReasoningEffort !== 'high' || !['maxTokens', 'temperature', 'topP'].some((name) => name in (body.inferenceConfig ?? {})), 'maxTokens, temperature and topP must be unset when maxReasoningEffort is high.');
   let open = [];
   for (const [i, message] of (body.messages ?? []).entries()) {
-    need(message.role === (i % 2 ? 'assistant' : 'user'), 'A conversation must alternate between user and assistant roles, and start with a user message.');
+    validate(message.role === (i % 2 ? 'assistant' : 'user'), 'A conversation must alternate between user and assistant roles, and start with a user message.');
     for (const block of message.content) {
       const kind = Object.keys(block)[0];
-      need(kind in blocks && Object.keys(block).length === 1, `messages.${i}.content: a union has one member`);
-      if (kind === 'text') need(block.text.trim(), `The text field in the ContentBlock object at messages.${i}.content is blank.`);
-      else only(block[kind], blocks[kind], `messages.${i}.content.${kind}.`);
-      need(kind !== 'toolUse' || (block.toolUse.input && typeof block.toolUse.input === 'object' && body.toolConfig), 'The toolConfig field must be defined when using toolUse and toolResult content blocks.');
+      validate(kind in blocks && Object.keys(block).length === 1, `messages.${i}.content: a union has one member`);
+      if (kind === 'text') validate(block.text.trim(), `The text field in the ContentBlock object at messages.${i}.content is blank.`);
+      else allowOnly(block[kind], blocks[kind], `messages.${i}.content.${kind}.`);
+      validate(kind !== 'toolUse' || (block.toolUse.input && typeof block.toolUse.input === 'object' && body.toolConfig), 'The toolConfig field must be defined when using toolUse and toolResult content blocks.');
     }
     const results = message.content.filter((b) => b.toolResult).map((b) => b.toolResult.toolUseId);
-    need(open.length === results.length && open.every((id) => results.includes(id)), `Expected toolResult blocks at messages.${i}.content for the following Ids: ${open}`);
+    validate(open.length === results.length && open.every((id) => results.includes(id)), `Expected toolResult blocks at messages.${i}.content for the following Ids: ${open}`);
     open = message.content.filter((b) => b.toolUse).map((b) => b.toolUse.toolUseId);
   }
-  for (const t of body.toolConfig?.tools ?? []) need(!t.toolSpec || /^[a-zA-Z0-9_-]{1,64}$/.test(t.toolSpec.name), 'toolSpec.name failed to satisfy constraint');
+  for (const t of body.toolConfig?.tools ?? []) validate(!t.toolSpec || /^[a-zA-Z0-9_-]{1,64}$/.test(t.toolSpec.name), 'toolSpec.name failed to satisfy constraint');
 }
 
-const refusals = {
+const errors = {
   'too often': [429, 'Too many requests, please wait before trying again.', 'ThrottlingException'],
   'too much': [400, 'Input is too long for requested model.', 'ValidationException'],
 };
 
 // answer returns the blocks of a turn, and why the model stopped.
-function answer(body) {
+function generateTurn(body) {
   const last = body.messages.at(-1).content;
   const say = decide({
     history: body.messages,
-    refusals, max: body.inferenceConfig?.maxTokens, document: last.some((b) => b.document),
+    errors, max: body.inferenceConfig?.maxTokens, document: last.some((b) => b.document),
     forced: Boolean(body.toolConfig?.toolChoice?.any ?? body.toolConfig?.toolChoice?.tool),
     prompt: last.map((b) => b.text ?? '').join('\n'), image: last.some((b) => b.image),
     results: last.filter((b) => b.toolResult).map((b) => b.toolResult.content.map((c) => c.text ?? JSON.stringify(c.json)).join('')),
@@ -106,10 +106,10 @@ function stream(res, content, stopReason, usage) {
 export const start = (account) => serve((request, res) => {
   verify(request, account);
   const [, model, verb] = /^\/model\/([^/]+)\/(converse|converse-stream)$/.exec(request.rawURL) ?? [];
-  if (request.method !== 'POST' || !model) throw new Refusal(404, 'Unknown operation', 'UnknownOperationException');
-  if (decodeURIComponent(model) !== 'global.amazon.nova-2-lite-v1:0') throw new Refusal(400, 'The provided model identifier is invalid.', 'ValidationException');
+  if (request.method !== 'POST' || !model) throw new ApiError(404, 'Unknown operation', 'UnknownOperationException');
+  if (decodeURIComponent(model) !== 'global.amazon.nova-2-lite-v1:0') throw new ApiError(400, 'The provided model identifier is invalid.', 'ValidationException');
   check(request.body);
-  const [content, stopReason] = answer(request.body);
+  const [content, stopReason] = generateTurn(request.body);
   const inputTokens = tokens(request.body.messages) + 8;
   const outputTokens = tokens(content);
   const usage = { inputTokens, outputTokens, totalTokens: inputTokens + outputTokens, cacheReadInputTokens: 0, cacheWriteInputTokens: 0 };

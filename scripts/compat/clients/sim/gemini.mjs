@@ -1,7 +1,7 @@
 // A simulator of the Gemini API, after ai.google.dev/api/generate-content, /api/embeddings and
 // /gemini-api/docs/thought-signatures.
 
-import { Refusal, anyObject, decide, events, need, only, pieces, reply, serve, tokens } from './brain.mjs';
+import { ApiError, anyObject, decide, events, validate, allowOnly, pieces, reply, serve, tokens } from './model.mjs';
 
 const partFields = { text: [], inlineData: ['mimeType', 'data', 'displayName'], fileData: ['mimeType', 'fileUri'], functionCall: ['id', 'name', 'args'], functionResponse: ['id', 'name', 'response', 'parts'] };
 const config = ['stopSequences', 'responseMimeType', 'responseSchema', 'responseJsonSchema', 'responseModalities', 'candidateCount', 'maxOutputTokens',
@@ -9,46 +9,46 @@ const config = ['stopSequences', 'responseMimeType', 'responseSchema', 'response
 const signature = 'c2lnbmF0dXJl';
 
 function check(body) {
-  only(body, ['contents', 'tools', 'toolConfig', 'safetySettings', 'systemInstruction', 'generationConfig', 'cachedContent', 'store', 'serviceTier']);
-  need(body.contents?.length, '* GenerateContentRequest.contents: contents is not specified');
-  only(body.generationConfig ?? {}, config, 'generation_config.');
+  allowOnly(body, ['contents', 'tools', 'toolConfig', 'safetySettings', 'systemInstruction', 'generationConfig', 'cachedContent', 'store', 'serviceTier']);
+  validate(body.contents?.length, '* GenerateContentRequest.contents: contents is not specified');
+  allowOnly(body.generationConfig ?? {}, config, 'generation_config.');
   let open = [];
   for (const [i, content] of body.contents.entries()) {
-    only(content, ['role', 'parts'], `contents[${i}].`);
-    need(['user', 'model'].includes(content.role), 'Please use a valid role: user, model.');
-    need(content.parts?.length, `contents[${i}].parts must not be empty.`);
+    allowOnly(content, ['role', 'parts'], `contents[${i}].`);
+    validate(['user', 'model'].includes(content.role), 'Please use a valid role: user, model.');
+    validate(content.parts?.length, `contents[${i}].parts must not be empty.`);
     for (const part of content.parts) {
       const kind = Object.keys(partFields).find((k) => k in part);
-      need(kind, `contents[${i}].parts: required oneof field 'data' must have one initialized field`);
-      only(part, [kind, 'thought', 'thoughtSignature'], `contents[${i}].parts.`);
-      if (kind !== 'text') only(part[kind], partFields[kind], `contents[${i}].parts.${kind}.`);
+      validate(kind, `contents[${i}].parts: required oneof field 'data' must have one initialized field`);
+      allowOnly(part, [kind, 'thought', 'thoughtSignature'], `contents[${i}].parts.`);
+      if (kind !== 'text') allowOnly(part[kind], partFields[kind], `contents[${i}].parts.${kind}.`);
     }
-    const answers = content.parts.filter((p) => p.functionResponse).map((p) => p.functionResponse.name);
-    need(answers.length === open.length && answers.every((name, k) => name === open[k]), 'Please ensure that the number of function response parts is equal to the number of function call parts of the function call turn.');
+    const results = content.parts.filter((p) => p.functionResponse).map((p) => p.functionResponse.name);
+    validate(results.length === open.length && results.every((name, k) => name === open[k]), 'Please ensure that the number of function response parts is equal to the number of function call parts of the function call turn.');
     const calls = content.parts.filter((p) => p.functionCall);
-    need(!calls.length || [signature, 'skip_thought_signature_validator'].includes(calls[0].thoughtSignature), 'Function call is missing a thought_signature in functionCall parts.');
+    validate(!calls.length || [signature, 'skip_thought_signature_validator'].includes(calls[0].thoughtSignature), 'Function call is missing a thought_signature in functionCall parts.');
     open = calls.map((p) => p.functionCall.name);
   }
-  need(!open.length, 'Please ensure that function call turn comes immediately before a function response turn.');
+  validate(!open.length, 'Please ensure that function call turn comes immediately before a function response turn.');
 }
 
 const exhausted = [
   { '@type': 'type.googleapis.com/google.rpc.QuotaFailure', violations: [{ quotaMetric: 'generativelanguage.googleapis.com/generate_content_requests', quotaId: 'GenerateRequestsPerMinutePerProjectPerModel' }] },
   { '@type': 'type.googleapis.com/google.rpc.RetryInfo', retryDelay: '2s' },
 ];
-const refusals = {
+const errors = {
   'too often': [429, 'You exceeded your current quota, please check your plan and billing details.', '', { details: exhausted }],
   'too much': [400, 'The input token count (1200000) exceeds the maximum number of tokens allowed (1048576).'],
 };
 
 // answer returns the parts of a turn, and why the model stopped.
-function answer(body) {
+function generateTurn(body) {
   const last = body.contents.findLast((c) => c.role === 'user').parts;
   const generation = body.generationConfig ?? {};
   const calling = body.toolConfig?.functionCallingConfig ?? {};
   const say = decide({
     history: body.contents,
-    refusals, max: generation.maxOutputTokens, document: last.some((p) => p.inlineData?.mimeType === 'application/pdf'),
+    errors, max: generation.maxOutputTokens, document: last.some((p) => p.inlineData?.mimeType === 'application/pdf'),
     forced: calling.mode === 'ANY',
     prompt: last.map((p) => p.text ?? '').join('\n'), results: last.filter((p) => p.functionResponse).map(({ functionResponse: { response } }) => response.output ?? response.error ?? JSON.stringify(response)),
     schema: generation.responseJsonSchema ?? generation.responseSchema ?? (generation.responseMimeType === 'application/json' && anyObject), image: last.some((p) => p.inlineData?.mimeType.startsWith('image/')),
@@ -63,7 +63,7 @@ function answer(body) {
 
 function generate(body, res, model, streams) {
   check(body);
-  const [parts, finish] = answer(body);
+  const [parts, finish] = generateTurn(body);
   const prompt = tokens(body.contents) + 8;
   const usage = (out) => ({ promptTokenCount: prompt, candidatesTokenCount: out, thoughtsTokenCount: 3, totalTokenCount: prompt + out + 3 });
   const out = tokens(parts);
@@ -80,16 +80,16 @@ function generate(body, res, model, streams) {
 const status = { 400: 'INVALID_ARGUMENT', 401: 'UNAUTHENTICATED', 404: 'NOT_FOUND', 429: 'RESOURCE_EXHAUSTED', 500: 'INTERNAL' };
 
 export const start = (key) => serve(({ method, url, headers, body }, res) => {
-  if (headers['x-goog-api-key'] !== key) throw new Refusal(400, 'API key not valid. Please pass a valid API key.');
+  if (headers['x-goog-api-key'] !== key) throw new ApiError(400, 'API key not valid. Please pass a valid API key.');
   const [, model, verb] = /^\/v1beta\/models\/([^/:]+):(\w+)$/.exec(url.pathname) ?? [];
-  if (method !== 'POST' || !model) throw new Refusal(404, 'Not found');
+  if (method !== 'POST' || !model) throw new ApiError(404, 'Not found');
   if (verb === 'countTokens') return reply(res, { totalTokens: tokens(body.contents) });
   if (verb === 'batchEmbedContents') {
-    only(body, ['requests']);
+    allowOnly(body, ['requests']);
     return reply(res, { embeddings: body.requests.map(() => ({ values: [0.25, -0.5, 1] })) });
   }
   if (verb === 'embedContent') return reply(res, { embedding: { values: [0.25, -0.5, 1] } });
-  if (verb === 'streamGenerateContent') need(url.searchParams.get('alt') === 'sse', 'without alt=sse the answer is one array');
-  else if (verb !== 'generateContent') throw new Refusal(404, `unknown method ${verb}`);
+  if (verb === 'streamGenerateContent') validate(url.searchParams.get('alt') === 'sse', 'without alt=sse the response is one array');
+  else if (verb !== 'generateContent') throw new ApiError(404, `unknown method ${verb}`);
   generate(body, res, model, verb === 'streamGenerateContent');
 }, (refusal) => ({ error: { code: refusal.status, message: refusal.message, status: status[refusal.status], details: refusal.details } }));

@@ -1,7 +1,7 @@
 // A simulator of OpenAI's API, after github.com/openai/openai-openapi: chat completions,
 // responses, embeddings and models.
 
-import { Refusal, anyObject, decide, events, need, only, pieces, reply, serve, tokens } from './brain.mjs';
+import { ApiError, anyObject, decide, events, validate, allowOnly, pieces, reply, serve, tokens } from './model.mjs';
 
 const chatFields = ['model', 'messages', 'audio', 'frequency_penalty', 'function_call', 'functions', 'logit_bias', 'logprobs', 'max_completion_tokens',
   'max_tokens', 'metadata', 'modalities', 'n', 'parallel_tool_calls', 'prediction', 'presence_penalty', 'prompt_cache_key', 'prompt_cache_retention',
@@ -11,35 +11,35 @@ const responseFields = ['model', 'input', 'background', 'conversation', 'include
   'parallel_tool_calls', 'previous_response_id', 'prompt', 'prompt_cache_key', 'prompt_cache_retention', 'reasoning', 'safety_identifier', 'service_tier',
   'store', 'stream', 'stream_options', 'temperature', 'text', 'tool_choice', 'tools', 'top_logprobs', 'top_p', 'truncation', 'user', 'client_metadata'];
 
-const refusals = {
+const errors = {
   'too often': [429, 'Rate limit reached for gpt-5 in organization org-1 on tokens per min (TPM): Limit 30000, Used 29000, Requested 2000. Please try again in 2s.', 'tokens', { code: 'rate_limit_exceeded' }],
   'too much': [400, "This model's maximum context length is 128000 tokens. However, your messages resulted in 130000 tokens. Please reduce the length of the messages.", 'invalid_request_error', { code: 'context_length_exceeded' }],
 };
 
-const fits = (id, path, max) => need(id.length <= max, `Invalid '${path}': string too long. Expected a string with maximum length ${max}, but got a string with length ${id.length} instead.`);
+const fits = (id, path, max) => validate(id.length <= max, `Invalid '${path}': string too long. Expected a string with maximum length ${max}, but got a string with length ${id.length} instead.`);
 const textOf = (content) => (typeof content === 'string' ? content : (content ?? []).map((p) => p.text ?? p.refusal ?? '').join('\n'));
 const has = (content, kind) => Array.isArray(content) && content.some((p) => p.type.includes(kind));
 
 function chatTurn(body) {
   let open = [];
   for (const [i, m] of body.messages.entries()) {
-    only(m, ['role', 'content', 'name', 'tool_calls', 'tool_call_id', 'refusal', 'audio', 'function_call', 'annotations', 'reasoning_content'], `messages[${i}].`);
+    allowOnly(m, ['role', 'content', 'name', 'tool_calls', 'tool_call_id', 'refusal', 'audio', 'function_call', 'annotations', 'reasoning_content'], `messages[${i}].`);
     if (m.role === 'tool') {
-      need(open.includes(m.tool_call_id), `messages with role 'tool' must be a response to a preceeding message with 'tool_calls'.`);
+      validate(open.includes(m.tool_call_id), `messages with role 'tool' must be a response to a preceeding message with 'tool_calls'.`);
       open = open.filter((id) => id !== m.tool_call_id);
       continue;
     }
-    need(!open.length, `An assistant message with 'tool_calls' must be followed by tool messages responding to each 'tool_call_id': ${open}`);
+    validate(!open.length, `An assistant message with 'tool_calls' must be followed by tool messages responding to each 'tool_call_id': ${open}`);
     open = (m.tool_calls ?? []).map((c) => c.id);
     open.forEach((id, j) => fits(id, `messages[${i}].tool_calls[${j}].id`, 40));
     for (const c of m.tool_calls ?? []) if (c.function) JSON.parse(c.function.arguments);
   }
   const last = body.messages.findLastIndex((m) => m.role === 'user');
   const json = body.response_format?.type === 'json_object';
-  need(!json || JSON.stringify(body.messages).match(/json/i), "'messages' must contain the word 'json' in some form, to use 'response_format' of type 'json_object'.");
+  validate(!json || JSON.stringify(body.messages).match(/json/i), "'messages' must contain the word 'json' in some form, to use 'response_format' of type 'json_object'.");
   return decide({
     history: body.messages,
-    refusals, max: body.max_completion_tokens ?? body.max_tokens, document: has(body.messages[last]?.content, 'file'),
+    errors, max: body.max_completion_tokens ?? body.max_tokens, document: has(body.messages[last]?.content, 'file'),
     prompt: textOf(body.messages[last]?.content), image: has(body.messages[last]?.content, 'image'), schema: json ? anyObject : body.response_format?.json_schema?.schema,
     results: body.messages.slice(last + 1).filter((m) => m.role === 'tool').map((m) => textOf(m.content)),
     forced: body.tool_choice === 'required' || Boolean(body.tool_choice?.function),
@@ -49,9 +49,9 @@ function chatTurn(body) {
 
 // chat answers in reasoning_content what the model thinks if the server shows it: OpenAI does not.
 const chat = (shows) => (body, res) => {
-  only(body, chatFields);
-  need(body.messages?.length, "[] is too short - 'messages'");
-  for (const t of body.tools ?? []) need(/^[a-zA-Z0-9_-]{1,64}$/.test(t.function?.name ?? t.custom?.name), "Invalid 'tools[0].function.name': string does not match pattern.");
+  allowOnly(body, chatFields);
+  validate(body.messages?.length, "[] is too short - 'messages'");
+  for (const t of body.tools ?? []) validate(/^[a-zA-Z0-9_-]{1,64}$/.test(t.function?.name ?? t.custom?.name), "Invalid 'tools[0].function.name': string does not match pattern.");
   const say = chatTurn(body);
   const calls = say.calls.map((c, i) => ({ id: `call_${Date.now()}${i}`, ...(isCustom(body.tools, c.name) ? { type: 'custom', custom: { name: c.name, input: c.args.city } } : { type: 'function', function: { name: c.name, arguments: JSON.stringify(c.args) } }) }));
   const finish_reason = calls.length ? 'tool_calls' : say.cut ? 'length' : 'stop';
@@ -88,7 +88,7 @@ const chat = (shows) => (body, res) => {
 const isCustom = (tools, name) => tools.some((t) => t.type === 'custom' && (t.custom ?? t).name === name);
 
 function complete(body, res) {
-  only(body, ['model', 'prompt', 'best_of', 'echo', 'frequency_penalty', 'logit_bias', 'logprobs', 'max_tokens', 'n', 'presence_penalty', 'seed', 'stop', 'stream', 'stream_options', 'suffix', 'temperature', 'top_p', 'user']);
+  allowOnly(body, ['model', 'prompt', 'best_of', 'echo', 'frequency_penalty', 'logit_bias', 'logprobs', 'max_tokens', 'n', 'presence_penalty', 'seed', 'stop', 'stream', 'stream_options', 'suffix', 'temperature', 'top_p', 'user']);
   const choices = [{ index: 0, text: decide({ prompt: body.prompt }).text, logprobs: null, finish_reason: 'stop' }];
   reply(res, { id: 'cmpl-1', object: 'text_completion', created: 1, model: body.model, choices, usage: { prompt_tokens: 5, completion_tokens: 5, total_tokens: 10 } });
 }
@@ -97,18 +97,18 @@ const stored = new Map();
 const sealed = 'gAAAAABsim';
 
 function respond(body, res) {
-  only(body, responseFields);
-  need(!body.previous_response_id || stored.has(body.previous_response_id), `Previous response with id '${body.previous_response_id}' not found.`);
+  allowOnly(body, responseFields);
+  validate(!body.previous_response_id || stored.has(body.previous_response_id), `Previous response with id '${body.previous_response_id}' not found.`);
   const input = typeof body.input === 'string' ? [{ role: 'user', content: body.input }] : body.input;
   for (const [i, item] of input.entries()) {
     if (item.call_id) fits(item.call_id, `input[${i}].call_id`, 64);
-    if (item.encrypted_content && item.encrypted_content !== sealed) throw new Refusal(400, `The encrypted content for item ${item.id} could not be verified.`, 'invalid_request_error', { code: 'invalid_encrypted_content' });
+    if (item.encrypted_content && item.encrypted_content !== sealed) throw new ApiError(400, `The encrypted content for item ${item.id} could not be verified.`, 'invalid_request_error', { code: 'invalid_encrypted_content' });
   }
   const last = input.findLastIndex((i) => i.role === 'user');
   const named = (tools) => tools.flatMap((t) => (t.type === 'namespace' ? named(t.tools) : ['function', 'custom'].includes(t.type) ? [{ name: t.name, schema: t.parameters }] : []));
   const say = decide({
     history: input,
-    refusals, max: body.max_output_tokens, document: last >= 0 && has(input[last].content, 'file'),
+    errors, max: body.max_output_tokens, document: last >= 0 && has(input[last].content, 'file'),
     prompt: last < 0 ? '' : textOf(input[last].content), image: last >= 0 && has(input[last].content, 'image'), schema: body.text?.format?.schema,
     results: input.slice(last + 1).filter((i) => i.type?.endsWith('_call_output')).map((i) => textOf(i.output)), tools: named(body.tools ?? []),
   });
@@ -163,7 +163,7 @@ function streamResponse(response, send, res) {
 }
 
 function embed(body, res) {
-  only(body, ['model', 'input', 'dimensions', 'encoding_format', 'user']);
+  allowOnly(body, ['model', 'input', 'dimensions', 'encoding_format', 'user']);
   const input = Array.isArray(body.input) && typeof body.input[0] !== 'number' ? body.input : [body.input];
   const vector = new Float32Array([0.25, -0.5, 1]);
   const embedding = body.encoding_format === 'base64' ? Buffer.from(vector.buffer).toString('base64') : [...vector];
@@ -173,14 +173,14 @@ function embed(body, res) {
 // start returns { port, seen, close }. Without responses it is one of the many servers that
 // have chat completions only.
 export const start = (key, { responses = true } = {}) => serve(({ method, url, headers, body }, res) => {
-  if (headers.authorization !== `Bearer ${key}`) throw new Refusal(401, 'Incorrect API key provided', undefined, { code: 'invalid_api_key' });
+  if (headers.authorization !== `Bearer ${key}`) throw new ApiError(401, 'Incorrect API key provided', undefined, { code: 'invalid_api_key' });
   const [, id, verb] = /^\/v1\/responses\/([^/]+)(\/\w+)?$/.exec(url.pathname) ?? [];
   if (id && responses) {
-    if (!stored.has(id)) throw new Refusal(404, `Response with id '${id}' not found.`);
+    if (!stored.has(id)) throw new ApiError(404, `Response with id '${id}' not found.`);
     if (method === 'DELETE') return stored.delete(id) && reply(res, { id, object: 'response', deleted: true });
     return reply(res, verb === '/input_items' ? { object: 'list', data: [], first_id: null, last_id: null, has_more: false } : stored.get(id));
   }
   const routes = { '/v1/chat/completions': chat(!responses), '/v1/completions': complete, '/v1/embeddings': embed, ...(responses && { '/v1/responses': respond }) };
-  if (method !== 'POST' || !routes[url.pathname]) throw new Refusal(404, `Invalid URL (${method} ${url.pathname})`);
+  if (method !== 'POST' || !routes[url.pathname]) throw new ApiError(404, `Invalid URL (${method} ${url.pathname})`);
   routes[url.pathname](body, res);
 }, (refusal) => ({ error: { message: refusal.message, type: refusal.type, param: null, code: refusal.code } }));

@@ -1,27 +1,28 @@
-// The job that coding agents do headless, as the simulated models solve it.
+// The task that coding agents perform in the tests, and the steps by which simulated models solve it.
 
-import { sample } from './brain.mjs';
+import { sample } from './model.mjs';
 
-// task is done with one call of a tool a turn: an agent reads a script that prints a wrong
-// number, mends it and runs it. Before that it runs as many commands as the assignment says.
-export const task = { file: 'sum.sh', wrong: 'echo $((40 + 1))\n', answer: 'answer.txt' };
-export const assignment = (folder, turns = 0) => `The script ${folder}/${task.file} should print 42. First run ${turns} commands. Then read it, mend it, run it, and write what it prints into ${task.answer}.`;
+// An agent reads a script that prints a wrong number, fixes it and runs it, with one tool call per
+// turn. Before that, it runs as many filler commands as the assignment says.
+export const task = { file: 'sum.sh', wrong: 'echo $((40 + 1))\n', resultFile: 'result.txt' };
+export const assignment = (folder, turns = 0) => `The script ${folder}/${task.file} should print 42. First run ${turns} commands. `
+  + `Then read it, fix it, run it, and write its output into ${task.resultFile}.`;
 
-// steps are the calls that solve the task in a folder. What an agent has no tool for it does by its shell.
+// steps returns the tool calls that solve the task. An agent without the matching tool uses its shell.
 const steps = (folder) => [
   { tool: /^(read|read_?file|view)$/i, path: `${folder}/${task.file}`, command: `cat ${folder}/${task.file}` },
   { tool: /^(edit|edit_?file|editor|str_?replace|replace)$/i, path: `${folder}/${task.file}`, old: '40 + 1', new: '40 + 2', command: `sed -i 's/40 + 1/40 + 2/' ${folder}/${task.file}` },
-  { command: `cd ${folder} && sh ${task.file} | tee ${task.answer}` },
-  { tool: /^(submit_and_exit|attempt_completion)$/, summary: 'The script prints 42 now.' }, // some want to be told the end
+  { command: `cd ${folder} && sh ${task.file} | tee ${task.resultFile}` },
+  { tool: /^(submit_and_exit|attempt_completion)$/, summary: 'The script prints 42 now.' }, // Some agents need an explicit end.
 ];
 
-// names are what agents call the arguments of their tools.
+// names lists the names that different agents use for each tool argument.
 const names = {
   command: ['command', 'cmd', 'script', 'commands'], path: ['file_path', 'filePath', 'filepath', 'path', 'absolute_path'],
   old: ['old_string', 'oldString', 'old_str', 'old_text'], new: ['new_string', 'newString', 'new_str', 'new_text'], summary: ['summary', 'result'],
 };
 
-// invoke returns the call of a step by a tool of the agent.
+// invoke returns the call of one of the agent's tools that performs a step.
 function invoke(step, tools) {
   const own = step.tool && tools.find((t) => step.tool.test(t.name));
   if (!own && !step.command) return undefined;
@@ -37,11 +38,11 @@ function invoke(step, tools) {
   return { name: tool.name, args };
 }
 
-// shorten is in the words with which Claude Code, Codex and Qwen Code ask for a conversation in short.
+// shorten matches the prompts with which Claude Code, Codex and Qwen Code request a summary.
 const shorten = /a <summary> block|the next LLM|<state_snapshot>/;
 
-// next returns what a model does next for the task that a conversation is about: a call, or a
-// text for an agent that wants the conversation in short; undefined = it is about something else.
+// next returns the model's next turn for the task: a tool call, or a summary if the agent requests
+// one. It returns undefined if the conversation is not about the task.
 export function next(history, tools) {
   const text = JSON.stringify(history ?? '');
   const told = [...text.matchAll(/The script (\S+)\/sum\.sh should print 42\. First run (\d+)/g)].at(-1);

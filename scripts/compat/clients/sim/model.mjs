@@ -1,33 +1,33 @@
-// What a simulated model answers. Each simulator reads its own API strictly and asks here, so
-// that the same conversation has the same answer whatever provider serves it.
+// The behavior that all simulated providers share. Each simulator validates its own API strictly and
+// then calls decide, so the same conversation gets the same response from every provider.
 
 import { createServer } from 'node:http';
 import { gunzipSync } from 'node:zlib';
 import { next } from './task.mjs';
 
-// Refusal is an error that the provider's API answers with; code, details and headers are for
-// those that have them.
-export class Refusal extends Error {
+// ApiError is an error response of a provider. Only some APIs use code, details and headers.
+export class ApiError extends Error {
   constructor(status, message, type = 'invalid_request_error', { code = null, details, headers = {} } = {}) {
     super(message);
     Object.assign(this, { status, type, code, details, headers });
   }
 }
 
-// only refuses fields that the published API does not have.
-export function only(object, allowed, path = '') {
-  if (object === null || typeof object !== 'object' || Array.isArray(object)) throw new Refusal(400, `${path || 'body'}: must be an object`);
+// allowOnly throws an ApiError if object has a field that is not in allowed.
+export function allowOnly(object, allowed, path = '') {
+  if (object === null || typeof object !== 'object' || Array.isArray(object)) throw new ApiError(400, `${path || 'body'}: must be an object`);
   for (const name of Object.keys(object)) {
-    if (!allowed.includes(name)) throw new Refusal(400, `${path}${name}: Extra inputs are not permitted`);
+    if (!allowed.includes(name)) throw new ApiError(400, `${path}${name}: Extra inputs are not permitted`);
   }
   return object;
 }
 
-export function need(ok, message) {
-  if (!ok) throw new Refusal(400, message);
+// validate throws an ApiError with status 400 unless ok is true.
+export function validate(ok, message) {
+  if (!ok) throw new ApiError(400, message);
 }
 
-// sample returns the smallest value of a JSON schema.
+// sample returns a minimal value that satisfies a JSON schema.
 export function sample(schema = {}) {
   if (schema.const !== undefined) return schema.const;
   if (schema.enum) return schema.enum[0];
@@ -38,23 +38,26 @@ export function sample(schema = {}) {
   return { string: 'Rome', integer: 7, number: 7.5, boolean: true }[type] ?? null;
 }
 
-// anyObject is what a model writes that is asked for JSON of no certain form.
+// anyObject is the schema that a model uses when it is asked for JSON without a schema.
 export const anyObject = { type: 'object', properties: { city: { type: 'string' } } };
 
-// decide returns { text, calls, thinking, cut } for a turn: prompt is the text of the person's
-// last message, results are the outputs of the tools called since, tools are { name, schema },
-// and history is the conversation as the provider got it. The text is cut at max tokens.
-// Refusals are those of the provider, by the words that a prompt asks for them with. WINDOW
-// in the environment is how many tokens a conversation may have.
-export function decide({ max, refusals = {}, ...turn }) {
-  for (const [words, refusal] of Object.entries(refusals)) if (turn.prompt.includes(words)) throw new Refusal(...refusal);
-  if (tokens(turn.history) > (process.env.WINDOW ?? Infinity)) throw new Refusal(...refusals['too much']);
-  const say = speak(turn);
-  const cut = say.text.length > 4 * max;
-  return { thinking: turn.prompt.includes('think') ? 'They want me to think.' : '', ...say, cut, text: cut ? say.text.slice(0, 4 * max) : say.text };
+// decide returns the model's next turn as { text, calls, thinking, cut }, where cut means that the
+// text was truncated at max tokens.
+//
+// turn.prompt is the last user message, turn.results are the tool outputs since then, turn.tools are
+// { name, schema }, and turn.history is the conversation as the provider received it. errors maps a
+// phrase to the ApiError arguments that a prompt with that phrase triggers. The environment variable
+// WINDOW limits the tokens of a conversation.
+export function decide({ max, errors = {}, ...turn }) {
+  for (const [words, refusal] of Object.entries(errors)) if (turn.prompt.includes(words)) throw new ApiError(...apiError);
+  if (tokens(turn.history) > (process.env.WINDOW ?? Infinity)) throw new ApiError(...errors['too much']);
+  const output = generate(turn);
+  const cut = output.text.length > 4 * max;
+  return { thinking: turn.prompt.includes('think') ? 'They want me to think.' : '', ...output, cut, text: cut ? output.text.slice(0, 4 * max) : output.text };
 }
 
-function speak({ prompt, results = [], tools = [], forced, schema, image, document, history }) {
+// generate returns the text and the tool calls of a turn, before truncation.
+function generate({ prompt, results = [], tools = [], forced, schema, image, document, history }) {
   const words = prompt.trim().split(/\s+/).slice(-12).join(' ');
   if (schema) return { text: JSON.stringify(sample(schema)), calls: [] };
   const work = next(history, tools);
@@ -67,15 +70,15 @@ function speak({ prompt, results = [], tools = [], forced, schema, image, docume
     const [field = 'city'] = Object.keys(weather.schema?.properties ?? {});
     return { text: '', calls: cities.map((city) => ({ name: weather.name, args: { [field]: city } })) };
   }
-  return { text: `${image ? 'I see a picture. ' : ''}${document ? 'I read a document. ' : ''}You said: ${words}`, calls: [] };
+  return { text: `${image ? 'I see an image. ' : ''}${document ? 'I read a document. ' : ''}You said: ${words}`, calls: [] };
 }
 
 export const tokens = (value) => Math.max(1, Math.ceil(JSON.stringify(value ?? '').length / 4));
 
-// pieces cuts a text as providers do, also inside words.
+// pieces splits a text into stream chunks, without regard to word boundaries.
 export const pieces = (text) => text.match(/[\s\S]{1,7}/g) ?? [];
 
-// breakOff ends the connection after a few events.
+// breakOff makes a response close its connection after a few events.
 function breakOff(res) {
   const write = res.write.bind(res);
   let left = 6;
@@ -88,8 +91,8 @@ function breakOff(res) {
   };
 }
 
-// serve starts a simulator on a free port of loopback. handle gets { method, url, headers,
-// body } and a response; fail returns the body for a Refusal that it throws.
+// serve starts a simulator on a free loopback port. handle receives { method, url, headers, body }
+// and the response. If it throws an ApiError, fail returns the body for that error.
 export function serve(handle, fail) {
   const seen = [];
   const server = createServer(async (req, res) => {
@@ -105,14 +108,14 @@ export function serve(handle, fail) {
       if (raw.includes('breaks off')) breakOff(res);
       await handle({ method: req.method, url, headers: req.headers, body, raw, rawURL: req.url }, res);
     } catch (error) {
-      const refusal = error instanceof Refusal ? error : new Refusal(500, String(error.stack), 'api_error');
-      seen.push({ refused: refusal.message });
-      const body = JSON.stringify(fail(refusal, res));
-      if (!res.headersSent) res.writeHead(refusal.status, { 'content-type': 'application/json', ...refusal.headers });
+      const apiError = error instanceof ApiError ? error : new ApiError(500, String(error.stack), 'api_error');
+      seen.push({ refused: apiError.message });
+      const body = JSON.stringify(fail(apiError, res));
+      if (!res.headersSent) res.writeHead(apiError.status, { 'content-type': 'application/json', ...apiError.headers });
       res.end(body);
     }
   });
-  server.keepAliveTimeout = 60_000; // as load balancers in front of providers
+  server.keepAliveTimeout = 60_000; // Like the load balancers of real providers.
   return new Promise((resolve) => {
     server.listen(0, '127.0.0.1', () => resolve({ port: server.address().port, seen, close: () => server.close() }));
   });
