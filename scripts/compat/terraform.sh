@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
-# The Terraform provider's acceptance tests: a real OpenTofu against a real admin
-# API. Arguments are handed to go test.
+# Runs the Terraform provider's acceptance tests with a real OpenTofu and a real admin API.
+# Arguments are passed to go test.
 #
 #   scripts/compat/terraform.sh [-run REGEXP]
 #
-# OpenTofu is built from its module, once for each version, into
-# ${XDG_CACHE_HOME:-$HOME/.cache}/bulkhead: five to ten minutes of CPU, and the
-# module proxy. TOFU names a program to use instead.
+# OpenTofu is built once per version into ${XDG_CACHE_HOME:-$HOME/.cache}/bulkhead, which takes five
+# to ten CPU minutes and needs the module proxy. Set TOFU to use an existing program instead.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 version=v1.12.6
@@ -14,7 +13,7 @@ module=github.com/opentofu/opentofu
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/bulkhead
 tofu=${TOFU:-$cache/tofu-$version}
 if [ ! -x "$tofu" ]; then
-  [ -z "${TOFU:-}" ] || { echo "terraform: $TOFU is no program" >&2; exit 1; }
+  [ -z "${TOFU:-}" ] || { echo "terraform: $TOFU is not executable" >&2; exit 1; }
   # `go install MODULE@VERSION` refuses a module with replace directives.
   mkdir -p "$cache"
   work=$(mktemp -d "$cache/build.XXXXXX")
@@ -30,8 +29,7 @@ if [ ! -x "$tofu" ]; then
 fi
 config=$(mktemp)
 trap 'rm -f "$config"' EXIT
-# The file of the command line's own settings must exist and say nothing: another
-# one's warnings end up in what the tests read.
+# An empty CLI configuration keeps warnings from the user's own out of the output that tests parse.
 TF_ACC=1 TF_ACC_TERRAFORM_PATH=$tofu TF_ACC_PROVIDER_HOST=registry.opentofu.org TF_ACC_PROVIDER_NAMESPACE=bulkhead-ai \
   CHECKPOINT_DISABLE=1 TF_CLI_CONFIG_FILE=$config \
   go -C supervisor/terraform test -count=1 -v -run "${RUN:-^TestAcc}" . "$@"

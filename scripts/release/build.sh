@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Packs the programs in bin/ into dist/: deb, rpm, tarball, OCI image, SBOM and checksums, which are
-# signed if SIGNING_KEY names an SSH key. Needs jq and Debian's ca-certificates; no root, no daemon.
-# Every time in the output is SOURCE_DATE_EPOCH, by default that of the last commit.
+# Packages the programs in bin/ into dist/ as a deb, an rpm, a tarball and an OCI image, with an SBOM
+# and checksums. The checksums are signed if SIGNING_KEY names an SSH key. Needs jq and Debian's
+# ca-certificates, but neither root nor a container daemon. For reproducibility, all timestamps are
+# SOURCE_DATE_EPOCH, which defaults to the time of the last commit.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 umask 022
@@ -24,11 +25,11 @@ trap 'rm -rf "$work"' EXIT
 STAGE=$work/usr
 doc=$STAGE/share/doc/bulkhead
 
-# archive ARGS writes a tar file that does not tell who made it, where or when.
+# archive ARGS writes a reproducible tar file, without owners or real timestamps.
 archive() { tar --format=gnu --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c "$@"; }
 digest() { sha256sum "$1" | cut -d' ' -f1; }
 
-# stage lays out what is installed below /usr. The worker has the common adapters built in.
+# stage creates the tree that is installed below /usr. The common adapters are linked into the worker.
 stage() {
 	install -D -t "$STAGE/bin" bin/bulkhead bin/bulkhead-worker
 	if [ -e bin/bulkhead-gpu ]; then install -t "$STAGE/bin" bin/bulkhead-gpu; fi
@@ -58,8 +59,8 @@ sbom() {
 		dependencies: map({ref: .name, dependsOn: [.modules[].purl]})}'
 }
 
-# licences prints Bulkhead's licence and those of the modules in the programs.
-licences() {
+# licenses prints Bulkhead's license and those of the modules in the programs.
+licenses() {
 	local module dir
 	cat LICENSE
 	go version -m "$STAGE"/bin/* | awk '$1 == "dep" {print $2}' | sort -u | xargs go list -m -f '{{.Path}} {{.Dir}}' | while read -r module dir; do
@@ -82,7 +83,7 @@ image() {
 	mkdir -m 1777 "$root/tmp"
 	install -D -t "$root/usr/bin" bin/bulkhead bin/bulkhead-worker
 	install -D -m 644 -t "$root/usr/share/doc/bulkhead" "$doc/copyright"
-	# Not this machine's bundle, to which its owner may have added authorities.
+	# Use Mozilla's certificates, because this machine's bundle may contain private authorities.
 	cat /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
 	archive -C "$root" data etc tmp usr >"$work/layer"
 	layer=$(gzip -n <"$work/layer" | blob layer.v1.tar+gzip)
@@ -103,7 +104,7 @@ image() {
 rm -rf dist
 mkdir dist
 stage
-licences >"$doc/copyright"
+licenses >"$doc/copyright"
 sbom >"dist/$name.cdx.json"
 find "$STAGE" -exec touch -d "$created" {} +
 for format in deb rpm; do
@@ -115,7 +116,7 @@ image >"dist/$name.oci.tar"
 cd dist
 sha256sum bulkhead_* | tee SHA256SUMS
 if [ -z "${SIGNING_KEY:-}" ]; then
-	echo "release: SHA256SUMS is not signed: SIGNING_KEY names no key" >&2
+	echo "release: SHA256SUMS is not signed: SIGNING_KEY is not set" >&2
 else
 	(cd .. && ssh-keygen -q -Y sign -n file -f "$SIGNING_KEY" dist/SHA256SUMS)
 fi

@@ -1,6 +1,5 @@
 #!/bin/sh
-# The README's first commands, in order, in the checkout that is the current
-# folder; ends with the status of the first one that fails.
+# Runs the README's first commands in the current directory, and stops at the first failure.
 set -eu
 make run >node.out 2>&1 &
 until grep -q curl node.out; do
@@ -8,20 +7,21 @@ until grep -q curl node.out; do
 	sleep 0.2
 done
 cat node.out
+# shellcheck source=/dev/null
 . ./.bulkhead/dev.env
 
-# ask [BODY] sends the printed curl line, which has to be answered by 200.
-ask() {
+# send_chat FIELDS runs the printed curl command with additional JSON fields, and requires status 200.
+send_chat() {
 	sh -c "$(grep curl node.out | sed "s/curl -s/curl -sSf/; s/\"model\":\"echo\"/&$1/")"
 	echo
 }
-ask ''
-ask ',"stream":true'
+send_chat ''
+send_chat ',"stream":true'
 until bin/bulkhead usage --by tenant,model -o csv | grep -q '^acme,echo,2,'; do sleep 0.2; done
 test "$(bin/bulkhead logs --tenant acme -o json | wc -l)" = 2
-bin/bulkhead doctor || true # says which layers are missing here
+bin/bulkhead doctor || true # It reports the sandbox layers that a container does not allow.
 
-# A story of the tests, run as make test does: they build programs and start nodes.
+# Run one end-to-end test as `make test` does, which builds programs and starts a node.
 CGO_ENABLED=0 GOFLAGS='-buildvcs=false -trimpath' go test -short -run 'TestCLIScenarios/dev' ./supervisor/e2e
 pkill -INT -x bulkhead
 wait

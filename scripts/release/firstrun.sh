@@ -1,31 +1,30 @@
 #!/usr/bin/env bash
-# The README's first commands as strangers meet them: a container with Docker's
-# capabilities and seccomp profile and a checkout of another owner, without any
-# setting of Go's; once as root, once as an ordinary user. Needs root, podman and
-# runc, and Docker's profile from its Go module. The containers see this machine's
-# programs through an overlay and leave nothing behind.
+# Tests the README's first commands as a new user runs them: in a container with Docker's default
+# capabilities and seccomp profile, in a checkout that another user owns, and without any Go
+# settings. It runs once as root and once as an ordinary user. Needs root, podman and runc. The
+# containers see this machine's programs through an overlay and leave nothing behind.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 if [ "$(id -u)" != 0 ] || ! command -v podman >/dev/null || ! command -v runc >/dev/null; then
-	echo "firstrun: left out: it needs root, podman and runc"
+	echo "firstrun: skipped: it needs root, podman and runc"
 	exit "$([ "${CI:-}" = true ] && echo 1 || echo 0)"
 fi
 
 module=github.com/moby/profiles/seccomp@v0.3.0
-profile=$(go mod download -json $module | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')/default.json || { echo "firstrun: $module cannot be had"; exit 1; }
-work=$(mktemp -d /var/tmp/bulkhead-firstrun-XXXXXX) # not /tmp: the overlay's own
+profile=$(go mod download -json $module | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')/default.json || { echo "firstrun: cannot download $module"; exit 1; }
+work=$(mktemp -d /var/tmp/bulkhead-firstrun-XXXXXX) # The container has its own /tmp.
 trap 'rm -rf "$work"' EXIT
 chmod 755 "$work"
 
-# What builds of the last hours used, so that a build takes seconds: Go marks a file
-# that it uses once an hour. The whole cache may be larger than the disk's room.
+# Copy the recently used part of Go's build cache, so that a build takes seconds. Go refreshes the
+# modification time of a used file once an hour. The entire cache may not fit on the disk.
 mkdir "$work/cache"
 (cd "$(go env GOCACHE)" && find . -type d -print0 -o -type f -mmin -120 -print0 | tar --null --no-recursion --files-from=- --ignore-failed-read -c) | tar -x -C "$work/cache"
 chown -R 1000:1000 "$work/cache"
 
-# visit UID runs the commands of the README in a copy of this checkout that belongs
-# to uid 1000. What the container writes, into the cache as well, ends with it.
-visit() {
+# run_as UID runs the README's commands in a copy of this checkout that belongs to uid 1000.
+# Everything that the container writes is discarded, including changes to the cache.
+run_as() {
 	local here=$work/$1
 	mkdir -p "$here/src"
 	git -c safe.directory='*' ls-files -z | tar --null --files-from=- --ignore-failed-read -c | tar -x -C "$here/src"
@@ -40,5 +39,5 @@ visit() {
 
 for uid in 0 1000; do
 	echo "firstrun: uid $uid in a container"
-	visit "$uid" 2>&1 | sed -u 's/^/  /'
+	run_as "$uid" 2>&1 | sed -u 's/^/  /'
 done

@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# Makes the release twice, in two folders, and wants the same bytes. Then the deb is installed into
-# an empty root file system, started by its unit's command line, upgraded and removed; the rpm is
-# installed and removed; the tarball and the image run. The builds share Go's cache unless COLD=1.
+# Builds the release twice in different directories and requires identical files. It then installs
+# the deb into an empty root file system, starts it with its unit's command line, upgrades it and
+# removes it. It also installs and removes the rpm, and runs the tarball and the image. The two builds
+# share Go's cache unless COLD=1.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/release/checks.sh
 for program in podman runc dpkg rpm jq curl nsenter ssh-keygen systemd-sysusers; do
 	if [ "$(id -u)" != 0 ] || ! command -v $program >/dev/null; then
-		echo "packages: left out: it needs root and $program"
+		echo "packages: skipped: it needs root and $program"
 		exit "$([ "${CI:-}" = true ] && echo 1 || echo 0)"
 	fi
 done
@@ -32,7 +33,7 @@ fresh() {
 	mkdir -p "$root"/{etc,dev,usr/bin,var/lib/dpkg}
 	mkdir -m 1777 "$root/tmp"
 	ln -s usr/bin "$root/bin"
-	head -c 32 /dev/urandom >"$root/dev/urandom" # not every root may make devices
+	head -c 32 /dev/urandom >"$root/dev/urandom" # In a container, root may be unable to create devices.
 	echo root:x:0:0::/:/bin/sh >"$root/etc/passwd"
 	echo root:x:0: >"$root/etc/group"
 	for program in $(type -P sh ls cat od tr install chown systemd-sysusers); do
@@ -41,7 +42,7 @@ fresh() {
 	done
 }
 
-# start ARGS runs a container until stop, which wants it to end with status 0.
+# start ARGS starts the node in a container. stop stops it and requires exit status 0.
 start() {
 	podman run -d --name node --network none --log-driver k8s-file --ulimit nofile=1024:4096 --ulimit nproc=4096:4096 "$@" >/dev/null
 	pid=$(podman inspect -f '{{.State.Pid}}' node)
@@ -54,7 +55,11 @@ stop() {
 }
 node() { nsenter -t "$pid" -n "$root/usr/bin/bulkhead" --addr http://127.0.0.1:8081 --token-file "$root/var/lib/bulkhead/admin.token" "$@"; }
 unit() { sed -n "s/^$1=//p" "$root/usr/lib/systemd/system/bulkhead.service"; }
-start_unit() { start --user "$(unit User)" --cap-drop all --security-opt seccomp=unconfined --rootfs "$root" $(unit ExecStart); }
+start_unit() {
+	local command
+	read -ra command <<<"$(unit ExecStart)"
+	start --user "$(unit User)" --cap-drop all --security-opt seccomp=unconfined --rootfs "$root" "${command[@]}"
+}
 deb() { dpkg --root "$root" --log /dev/null --path-include '*' --force-depends "$@" >"$work/log" 2>&1 </dev/null || die "$(cat "$work/log")"; }
 
 echo "packages: two builds are equal, and signed"
@@ -69,9 +74,9 @@ diff -r "$dist" "$work/and/another/dist"
 echo "release $(cat "$work/key.pub")" >"$work/signers"
 (cd "$dist" && ssh-keygen -q -Y verify -f "$work/signers" -I release -n file -s SHA256SUMS.sig <SHA256SUMS && sha256sum -c SHA256SUMS)
 
-echo "packages: the deb is installed and answers"
+echo "packages: the deb installs and serves requests"
 fresh deb
-# The release before is this one with another version, in the package and in the program.
+# Simulate the previous release by changing the version in the package and in the program.
 dpkg-deb -R "$dist"/*.deb "$work/old"
 sed -i 's/^Version: .*/Version: 1.0.0/' "$work/old/DEBIAN/control"
 LC_ALL=C sed -i 's/v1\.1\.0-rc1/v1.0.0-old/g' "$work/old/usr/bin/bulkhead"
@@ -79,48 +84,49 @@ dpkg-deb -Znone -b "$work/old" "$work/old.deb" >/dev/null
 deb -i "$work/old.deb"
 start_unit
 first_key
-answers
+check_served
 
-echo "packages: an upgrade keeps key, books and configuration"
+echo "packages: an upgrade keeps the key, the usage and the configuration"
 echo 'log: {level: warn}' >>"$root/etc/bulkhead/server.yaml"
 deb -i "$dist"/*.deb
-answers
+check_served
 node upgrade --check --config "$root/etc/bulkhead/server.yaml" | grep -F 'restart with v1.1.0-rc1: node-1 (v1.0.0-old)'
 stop
 start_unit
-answers
-await booked 3
+check_served
+await has_served 3
 node upgrade --check | grep -F 'every node runs v1.1.0-rc1'
 stop
 [ "$(dpkg --root "$root" --verify bulkhead | awk '{print $NF}')" = /etc/bulkhead/server.yaml ] || die "the configuration, and no other file, must differ from the package"
 ls "$root"/usr/share/{man/man1/bulkhead-key-create.1.gz,bash-completion/completions/bulkhead,bulkhead/{root.conf,monitoring/board.json}} >/dev/null
-grep -q "$(sha256sum <"$root/usr/bin/bulkhead" | cut -c-64)" "$dist"/*.cdx.json && grep -q pkg:golang/github.com/hashicorp/raft@ "$dist"/*.cdx.json || die "the SBOM is not this program's"
+grep -q "$(sha256sum <"$root/usr/bin/bulkhead" | cut -c-64)" "$dist"/*.cdx.json || die "the SBOM does not have the program's checksum"
+grep -q pkg:golang/github.com/hashicorp/raft@ "$dist"/*.cdx.json || die "the SBOM does not list the dependencies"
 
 echo "packages: removal keeps the data"
 deb --remove bulkhead
-[ ! -e "$root/usr/bin/bulkhead" ] && [ -e "$root/etc/bulkhead/server.yaml" ] || die "remove must take the programs and leave the configuration"
+[[ ! -e $root/usr/bin/bulkhead && -e $root/etc/bulkhead/server.yaml ]] || die "remove must delete the programs and keep the configuration"
 deb --purge bulkhead
-[ ! -e "$root/etc/bulkhead" ] && [ -s "$root/var/lib/bulkhead/cluster.key" ] || die "purge must take the configuration and leave the data"
+[[ ! -e $root/etc/bulkhead && -s $root/var/lib/bulkhead/cluster.key ]] || die "purge must delete the configuration and keep the data"
 
 echo "packages: rpm and tarball"
 fresh rpm
 rpm --root "$root" --nodeps -i "$dist"/*.rpm >"$work/log" 2>&1 || die "$(cat "$work/log")"
 rpm --root "$root" --nodeps --verify bulkhead
 rpm --root "$root" --erase bulkhead
-[ ! -e "$root/usr/bin/bulkhead" ] && [ -s "$root/var/lib/bulkhead/cluster.key" ] || die "erase must take the programs and leave the data"
+[[ ! -e $root/usr/bin/bulkhead && -s $root/var/lib/bulkhead/cluster.key ]] || die "erase must delete the programs and keep the data"
 mkdir "$work/tar"
 tar -xf "$dist"/*.tar.gz --strip-components 1 -C "$work/tar"
-chroot "$work/tar" /bin/bulkhead --version # there is no library in it
+chroot "$work/tar" /bin/bulkhead --version # This works only if the program is static.
 
-echo "packages: the image answers with Docker's seccomp profile"
+echo "packages: the image serves requests with Docker's seccomp profile"
 profile=$(go mod download -json github.com/moby/profiles/seccomp@v0.3.0 | jq -r .Dir)/default.json
 podman load -q -i "$dist"/*.oci.tar
 start --security-opt "seccomp=$profile" --pull never localhost/bulkhead
-greeted() { podman logs node | grep 'are isolated by'; }
-await greeted
-greeted
+printed_isolation() { podman logs node | grep 'are isolated by'; }
+await printed_isolation
+printed_isolation
 key=$(sed -n 's/^ACME_PROD_KEY=//p' "/proc/$pid/root/data/dev.env")
-answers
+check_served
 podman exec node bulkhead tenant list >/dev/null
 stop
-echo "packages: all holds"
+echo "packages: all checks passed"

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes the user and, on a machine without a node, a cluster key. Nothing is started or
-# restarted: the nodes of a cluster are upgraded one by one.
+# Creates the user and, on a machine without a node, a cluster key. It starts and restarts nothing,
+# because the nodes of a cluster must be upgraded one at a time.
 set -e
 systemd-sysusers bulkhead.conf
 if [ -z "$(ls -A /var/lib/bulkhead 2>/dev/null)" ] && [ ! -e /etc/bulkhead/cluster-key.cred ]; then

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Boots a copy of the Debian in the folder $1 under systemd-nspawn, installs the deb of dist/ with apt and
-# runs the real unit: as it comes, then with root.conf and the key as a credential. Needs root, and once:
+# Boots a copy of the Debian system in the directory $1 under systemd-nspawn, installs the deb from
+# dist/ with apt, and runs the real unit: first as shipped, then with root.conf and the cluster key as
+# a systemd credential. Needs root, and a system created with:
 #   debootstrap --variant=minbase --include=systemd bookworm DIR
-# Cgroups are not required: nspawn delegates none on a host with cgroup v1.
+# Cgroups are not required, because nspawn delegates none on a host with cgroup v1.
 set -euo pipefail
-debian=$(realpath "${1:?a folder with Debian in it}")
+debian=$(realpath "${1:?usage: systemd.sh DEBIAN_DIR}")
 cd "$(dirname "$0")/../.."
 . scripts/release/checks.sh
 work=$(mktemp -d /var/tmp/bulkhead-systemd-XXXXXX)
@@ -22,10 +23,10 @@ inside apt-get install -qq --no-install-recommends /bulkhead.deb >/dev/null
 inside systemctl enable --now bulkhead
 ready
 first_key
-answers
+check_served
 inside install -d -m 700 -o bulkhead /var/backups/bulkhead
 inside systemctl start bulkhead-backup
-echo "systemd: the unit answers, and a backup is made"
+echo "systemd: the unit serves requests, and the backup works"
 
 inside sh -e <<'STRICT'
 systemctl stop bulkhead
@@ -37,10 +38,10 @@ systemctl daemon-reload
 systemctl start bulkhead
 STRICT
 ready
-answers
-await booked 2
-echo "systemd: it answers with root.conf and an encrypted key"
+check_served
+await has_served 2
+echo "systemd: it serves requests with root.conf and an encrypted key"
 
 inside apt-get purge -qq bulkhead >/dev/null
 ! inside systemctl is-active --quiet bulkhead || die "the node outlives its package"
-echo "systemd: all holds"
+echo "systemd: all checks passed"

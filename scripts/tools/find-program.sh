@@ -1,9 +1,12 @@
 #!/usr/bin/env bash
 # Usage: find-program.sh [--no-path] PROGRAM PACKAGE [ARG...]
 #
-# Prints the path of PROGRAM. It prefers the program on the PATH, provided that `PROGRAM ARG...`
-# succeeds and --no-path is not given. Otherwise it installs the conda-forge package PACKAGE into the
-# user's cache with micromamba. It fails if neither is possible.
+# Prints the path of a program, installing it if necessary:
+#
+#   find-program.sh PROGRAM CONDA_PACKAGE [PROBE_ARG ...]
+#
+# It uses the program on the PATH if `PROGRAM PROBE_ARG ...` succeeds. Otherwise it installs the
+# conda-forge package into the user's cache with micromamba, and fails if there is no micromamba.
 set -euo pipefail
 
 if [ "$1" = --no-path ]; then

@@ -1,6 +1,6 @@
-#!/bin/sh
-# Tests the console in the system's Chromium, after `make build`. Screenshots go to $BROWSER_SHOTS
-# (default bin/screenshots). UPDATE=1 also writes those of docs/console, for which it needs pngquant.
+#!/usr/bin/env bash
+# Tests the console in the system's Chromium. Run `make build` first. Screenshots are saved in
+# $BROWSER_SHOTS (default: bin/screenshots). UPDATE=1 also updates docs/console and needs pngquant.
 set -eu
 cd "$(dirname "$0")/../../.."
 CHROMIUM=${CHROMIUM:-$(command -v chromium || command -v chromium-browser)} || { echo "Chromium is needed: apt install chromium"; exit 1; }

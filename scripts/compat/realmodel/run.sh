@@ -1,20 +1,22 @@
 #!/usr/bin/env bash
-# The main job on real input: tenant "real" on a real language model, tenant
-# "globex" on the echo adapter, both through openai-go, streaming and not; prints
-# the transcript and what was booked.
+# Sends streaming and non-streaming requests through openai-go to a real language model (tenant
+# "real") and to the echo adapter (tenant "globex"). Prints the responses and the recorded usage.
 #
 #   MODEL=FILE.gguf scripts/compat/realmodel/run.sh
 #
-# MODEL is any small GGUF model. Node and npm are needed, and the npm registry
-# once (RUNTIME names a folder that keeps what is installed; default: a temporary one).
+# MODEL is any small GGUF model. Needs Node.js, npm and access to the npm registry. Set RUNTIME to a
+# directory to keep the installed packages between runs.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 : "${MODEL:?the path of a GGUF model file}"
 MODEL=$(readlink -f "$MODEL")
-work=$(mktemp -d); node=; model=
+. scripts/tools/devnode.sh
+work=$(mktemp -d)
+node=
+model=
 cleanup() {
-  [ -n "$node" ] && kill "$node" 2>/dev/null && wait "$node" || true
-  [ -n "$model" ] && kill "$model" 2>/dev/null && wait "$model" || true
+  stop_process "$node"
+  stop_process "$model"
   rm -rf "$work"
 }
 trap cleanup EXIT
@@ -30,7 +32,7 @@ port=$(free); data=$(free); admin=$(free)
 bin/bulkhead dev --data "$work/data" --listen "127.0.0.1:$data" --admin-listen "127.0.0.1:$admin" > "$work/node.log" 2>&1 & node=$!
 for _ in $(seq 300); do grep -q ready "$work/model.log" && grep -q curl "$work/node.log" && break; sleep 0.1; done
 grep -q ready "$work/model.log" || { cat "$work/model.log" >&2; exit 1; }
-set -a; . "$work/data/dev.env"; set +a
+load_dev_env "$work/data"
 bulkhead() { bin/bulkhead "$@"; }
 bulkhead apply -f - <<YAML
 kind: Tenant
@@ -38,11 +40,11 @@ metadata: {name: real}
 spec: {owner: owner@real.example, cost_center: CC-1, limits: {daily: {tokens: 100000, cost: "1.00"}}}
 ---
 kind: Project
-metadata: {name: stories, tenant: real}
+metadata: {name: assistant, tenant: real}
 spec: {environments: {prod: {}}}
 ---
 kind: ServiceAccount
-metadata: {name: writer, tenant: real, project: stories}
+metadata: {name: writer, tenant: real, project: assistant}
 spec: {owner: dev@real.example}
 ---
 kind: Provider
@@ -62,11 +64,11 @@ spec:
     - {provider: local, model: tiny, per: 1000000, input: "0.25", output: "2.00"}
     - {provider: echo, model: echo, per: 1000000, input: "0.25", output: "2.00"}
 YAML
-key=$(bulkhead key create --tenant real --project stories --env prod --service-account writer -o json | sed 's/.*"key": *"\([^"]*\)".*/\1/' | grep -o 'bh_[A-Za-z0-9_]*' | head -1)
+key=$(bulkhead key create --tenant real --project assistant --env prod --service-account writer -o json | sed 's/.*"key": *"\([^"]*\)".*/\1/' | grep -o 'bh_[A-Za-z0-9_]*' | head -1)
 export BASE_URL="$BULKHEAD_URL/v1" REAL_KEY=$key ECHO_KEY=$GLOBEX_PROD_KEY
 go run ./scripts/compat/realmodel/transcript
-sleep 1.5 # receipts are booked once a second
-say() { echo; echo "\$ bulkhead $*"; bulkhead "$@"; }
-say usage report --by tenant,model
-say logs --tenant real
-say logs --tenant globex
+sleep 1.5 # Receipts are committed once a second.
+show() { echo; echo "\$ bulkhead $*"; bulkhead "$@"; }
+show usage report --by tenant,model
+show logs --tenant real
+show logs --tenant globex

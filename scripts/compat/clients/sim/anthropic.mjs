@@ -119,4 +119,4 @@ export const start = (key) => serve(({ method, url, headers, body }, res) => {
   check(body, headers['anthropic-beta'] ?? '');
   const message = generateTurn(body);
   return body.stream ? stream(res, message) : reply(res, message, { 'request-id': 'req_sim' });
-}, (refusal) => ({ type: 'error', error: { type: refusal.type, message: refusal.message }, request_id: 'req_sim' }));
+}, (apiError) => ({ type: 'error', error: { type: apiError.type, message: apiError.message }, request_id: 'req_sim' }));

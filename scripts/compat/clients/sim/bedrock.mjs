@@ -52,7 +52,7 @@ const errors = {
   'too much': [400, 'Input is too long for requested model.', 'ValidationException'],
 };
 
-// answer returns the blocks of a turn, and why the model stopped.
+// generateTurn returns the content blocks of the next turn and the stop reason.
 function generateTurn(body) {
   const last = body.messages.at(-1).content;
   const say = decide({
@@ -115,7 +115,7 @@ export const start = (account) => serve((request, res) => {
   const usage = { inputTokens, outputTokens, totalTokens: inputTokens + outputTokens, cacheReadInputTokens: 0, cacheWriteInputTokens: 0 };
   if (verb === 'converse-stream') return stream(res, content, stopReason, usage);
   return reply(res, { output: { message: { role: 'assistant', content } }, stopReason, usage, metrics: { latencyMs: 12 } });
-}, (refusal, res) => {
-  res.setHeader('x-amzn-errortype', refusal.type);
-  return { message: refusal.message };
+}, (apiError, res) => {
+  res.setHeader('x-amzn-errortype', apiError.type);
+  return { message: apiError.message };
 });

@@ -41,7 +41,7 @@ const errors = {
   'too much': [400, 'The input token count (1200000) exceeds the maximum number of tokens allowed (1048576).'],
 };
 
-// answer returns the parts of a turn, and why the model stopped.
+// generateTurn returns the parts of the next turn and the finish reason.
 function generateTurn(body) {
   const last = body.contents.findLast((c) => c.role === 'user').parts;
   const generation = body.generationConfig ?? {};
@@ -73,7 +73,7 @@ function generate(body, res, model, streams) {
   const send = events(res);
   const cut = parts.flatMap((p) => (p.text ? pieces(p.text).map((text) => ({ ...p, text })) : [p]));
   cut.forEach((part, i) => send({ candidates: [candidate([part])], usageMetadata: usage(Math.min(out, i + 1)), ...head }));
-  send({ candidates: [candidate([{ text: '' }], finish)], usageMetadata: usage(out), ...head }); // the end in a chunk of its own
+  send({ candidates: [candidate([{ text: '' }], finish)], usageMetadata: usage(out), ...head }); // The finish reason has its own chunk.
   res.end();
 }
 
@@ -92,4 +92,4 @@ export const start = (key) => serve(({ method, url, headers, body }, res) => {
   if (verb === 'streamGenerateContent') validate(url.searchParams.get('alt') === 'sse', 'without alt=sse the response is one array');
   else if (verb !== 'generateContent') throw new ApiError(404, `unknown method ${verb}`);
   generate(body, res, model, verb === 'streamGenerateContent');
-}, (refusal) => ({ error: { code: refusal.status, message: refusal.message, status: status[refusal.status], details: refusal.details } }));
+}, (apiError) => ({ error: { code: apiError.status, message: apiError.message, status: status[apiError.status], details: apiError.details } }));

@@ -49,7 +49,7 @@ export const anyObject = { type: 'object', properties: { city: { type: 'string' 
 // phrase to the ApiError arguments that a prompt with that phrase triggers. The environment variable
 // WINDOW limits the tokens of a conversation.
 export function decide({ max, errors = {}, ...turn }) {
-  for (const [words, refusal] of Object.entries(errors)) if (turn.prompt.includes(words)) throw new ApiError(...apiError);
+  for (const [words, apiError] of Object.entries(errors)) if (turn.prompt.includes(words)) throw new ApiError(...apiError);
   if (tokens(turn.history) > (process.env.WINDOW ?? Infinity)) throw new ApiError(...errors['too much']);
   const output = generate(turn);
   const cut = output.text.length > 4 * max;

@@ -47,7 +47,7 @@ function chatTurn(body) {
   });
 }
 
-// chat answers in reasoning_content what the model thinks if the server shows it: OpenAI does not.
+// chat returns a Chat Completions handler. If shows is true, it includes reasoning_content, which OpenAI omits.
 const chat = (shows) => (body, res) => {
   allowOnly(body, chatFields);
   validate(body.messages?.length, "[] is too short - 'messages'");
@@ -170,8 +170,8 @@ function embed(body, res) {
   reply(res, { object: 'list', model: body.model, data: input.map((_, index) => ({ object: 'embedding', index, embedding })), usage: { prompt_tokens: 5, total_tokens: 5 } });
 }
 
-// start returns { port, seen, close }. Without responses it is one of the many servers that
-// have chat completions only.
+// start returns { port, seen, close }. With responses: false, it simulates a server that has only
+// Chat Completions.
 export const start = (key, { responses = true } = {}) => serve(({ method, url, headers, body }, res) => {
   if (headers.authorization !== `Bearer ${key}`) throw new ApiError(401, 'Incorrect API key provided', undefined, { code: 'invalid_api_key' });
   const [, id, verb] = /^\/v1\/responses\/([^/]+)(\/\w+)?$/.exec(url.pathname) ?? [];
@@ -183,4 +183,4 @@ export const start = (key, { responses = true } = {}) => serve(({ method, url, h
   const routes = { '/v1/chat/completions': chat(!responses), '/v1/completions': complete, '/v1/embeddings': embed, ...(responses && { '/v1/responses': respond }) };
   if (method !== 'POST' || !routes[url.pathname]) throw new ApiError(404, `Invalid URL (${method} ${url.pathname})`);
   routes[url.pathname](body, res);
-}, (refusal) => ({ error: { message: refusal.message, type: refusal.type, param: null, code: refusal.code } }));
+}, (apiError) => ({ error: { message: apiError.message, type: apiError.type, param: null, code: apiError.code } }));
