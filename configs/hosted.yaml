@@ -11,11 +11,11 @@ metadata: {name: library}
 spec: {owner: owner@library.example, cost_center: CC-7, limits: {daily: {tokens: 1000000}}}
 ---
 kind: Project
-metadata: {name: stories, tenant: library}
+metadata: {name: assistant, tenant: library}
 spec: {environments: {prod: {}}}
 ---
 kind: ServiceAccount
-metadata: {name: writer, tenant: library, project: stories}
+metadata: {name: writer, tenant: library, project: assistant}
 spec: {owner: dev@library.example}
 ---
 kind: SliceClaim

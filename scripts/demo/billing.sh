@@ -28,11 +28,13 @@ replace() {
   OLD=$2 NEW=$3 awk '{ i = index($0, ENVIRON["OLD"]); if (i) $0 = substr($0, 1, i-1) ENVIRON["NEW"] substr($0, i+length(ENVIRON["OLD"])); print }' "$1" > "$to"
   overlay+="${overlay:+,}\"$PWD/$1\":\"$to\""
 }
-replace worker/internal/call/call.go 'StartedAt: start.UnixMilli()' 'StartedAt: arrival(r.Feature)'
-replace worker/internal/call/request.go 'v.Day(q.start)' 'v.Day(time.UnixMilli(q.line.StartedAt))'
-cat >> "$work/call.go" <<'GO'
+replace worker/internal/call/request.go 'StartedAt: arrival.UnixMilli()' 'StartedAt: simulatedArrival(in.Feature)'
+replace worker/internal/call/stage_authenticate.go 'view.Day(req.arrival)' 'view.Day(unixMilli(r.StartedAt))'
+cat >> "$work/request.go" <<'GO'
 
-func arrival(day string) int64 {
+var unixMilli = time.UnixMilli
+
+func simulatedArrival(day string) int64 {
 	t, err := time.Parse(time.DateOnly, day)
 	if err != nil {
 		panic(err)

@@ -35,7 +35,7 @@ send_chat() {
 }
 show weights add tiny "$model" --reason "to try it"
 show apply -f configs/hosted.yaml
-key=$(bin/bulkhead key create --tenant library --project stories --env prod --service-account writer -o json | grep -o 'bh_[A-Za-z0-9_]*' | head -1)
+key=$(bin/bulkhead key create --tenant library --project assistant --env prod --service-account writer -o json | grep -o 'bh_[A-Za-z0-9_]*' | head -1)
 send_chat "the server starts"
 send_chat "it runs"
 show gpu slices --tenant library

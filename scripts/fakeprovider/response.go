@@ -89,8 +89,8 @@ func chatResponse(c *Charge, stream bool) []string {
 	}
 
 	chunk := func(choices, usage string) string {
-		return sseEvent(fmt.Sprintf(`{"id":"chatcmpl-1","object":"chat.completion.chunk","created":1,"model":"%s","choices":[%s],"usage":%s}`,
-			c.Model, choices, usage))
+		return sseEvent(fmt.Sprintf(`{"id":"chatcmpl-1","object":"chat.completion.chunk","created":1,`+
+			`"model":"%s","choices":[%s],"usage":%s}`, c.Model, choices, usage))
 	}
 	var out []string
 	var generated int64

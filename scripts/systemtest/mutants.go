@@ -37,8 +37,8 @@ var mutants = []mutant{
 	{
 		name:        "respond-before-settle",
 		file:        "worker/internal/accounting/settle.go",
-		original:    "if err := e.b.wait(ctx, p); err != nil {\n\t\treturn nil, err\n\t}\n\treturn &Settled{",
-		replacement: "_ = p\n\treturn &Settled{",
+		original:    "e.b.wait(ctx, p); err != nil {\n\t\treturn nil, err\n\t}\n\treturn &Settlement{",
+		replacement: "ctx.Err(); err != nil {\n\t\treturn nil, err\n\t}\n\t_ = p\n\treturn &Settlement{",
 		test:        "powercut -cuts 6",
 		finding:     lostRecordFinding,
 	},

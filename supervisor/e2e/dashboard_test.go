@@ -25,7 +25,7 @@ const monitoringDir = "../../configs/monitoring/"
 var conditionalMetrics = map[string]string{
 	"usage_cardinality_limit_reached": "../internal/node/daemon/metrics.go",      // needs a hostile worker
 	"tls_not_after_seconds":           "../internal/node/daemon/certificate.go",  // needs a certificate
-	"watch_failing_seconds":           "../internal/billing/alerting/watcher.go", // needs an undelivered alert
+	"alert_delivery_failing_seconds":  "../internal/billing/alerting/monitor.go", // needs an undelivered alert
 	"invoice_off_percent":             "../internal/cli/reconcile.go",            // written to a file for the node exporter
 	"invoice_compared_seconds":        "../internal/cli/reconcile.go",
 }

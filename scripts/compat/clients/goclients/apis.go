@@ -31,9 +31,10 @@ const (
 
 var (
 	chatAPI = apiFormat{
-		conversationField:   "messages",
-		tools:               `"tools":[{"type":"function","function":{"name":"get_weather","parameters":` + citySchema + `}}]`,
-		schema:              `"response_format":{"type":"json_schema","json_schema":{"name":"place","strict":true,"schema":` + weatherSchema + `}}`,
+		conversationField: "messages",
+		tools:             `"tools":[{"type":"function","function":{"name":"get_weather","parameters":` + citySchema + `}}]`,
+		schema: `"response_format":{"type":"json_schema","json_schema":{"name":"place","strict":true,"schema":` +
+			weatherSchema + `}}`,
 		thinking:            `"reasoning_effort":"high"`,
 		maxTokens:           `"max_completion_tokens":16`,
 		maxTokensReason:     "length",

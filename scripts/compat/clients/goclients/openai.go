@@ -57,7 +57,9 @@ func sendChatCompletion(ctx context.Context, c *openai.Client, body []byte, stre
 		return nil, convertOpenAIError(err)
 	}
 	m := r.Choices[0].Message
-	resp := &response{Text: m.Content, FinishReason: r.Choices[0].FinishReason, OutputTokens: r.Usage.CompletionTokens, History: []any{m.ToParam()}}
+	resp := &response{
+		Text: m.Content, FinishReason: r.Choices[0].FinishReason, OutputTokens: r.Usage.CompletionTokens, History: []any{m.ToParam()},
+	}
 	for _, t := range m.ToolCalls {
 		resp.ToolCalls = append(resp.ToolCalls, toolCall{t.ID, t.Function.Arguments})
 	}

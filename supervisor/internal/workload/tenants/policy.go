@@ -166,6 +166,9 @@ func (b *builder) checkers(rules []control.Policy) (out []control.Provider) {
 // if the tenant has a provider of the same name.
 func (b *builder) checkPrices(policies []control.Policy, checkers []control.Provider) (prices []control.Price) {
 	for _, policy := range policies {
+		if policy.Spec.Check == nil {
+			continue
+		}
 		i := slices.IndexFunc(checkers, func(p control.Provider) bool { return p.Name == policy.CheckProviderName() })
 		if i < 0 {
 			continue
