@@ -47,34 +47,11 @@ func TestAuditLogRecordsChangesFailuresAndReads(t *testing.T) {
 		"apply", "-f", "-", "--reason", "case 5: they asked for less")
 	served := n.chat(200, fraud.Key, chatBody("x"))
 	n.waitForLogRecord("fraud", served.RequestID())
-	if r := n.run("", "key", "create", "--tenant", "fraud", "--project", "nowhere", "--env", "prod", "--service-account", "bot"); r.ExitCode != 1 {
-		t.Errorf("key for an unknown project: exit %d %s", r.ExitCode, r.Stdout)
-	}
-	if r := n.run("", "tenant", "suspend", "absent"); r.ExitCode != 1 {
-		t.Errorf("suspending an unknown tenant: exit %d %s", r.ExitCode, r.Stdout)
-	}
+	n.expectFailure(1, "", "key", "create", "--tenant", "fraud", "--project", "nowhere", "--env", "prod", "--service-account", "bot")
+	n.expectFailure(1, "", "tenant", "suspend", "absent")
 
 	all := n.auditLog("--tenant", "fraud")
-	change := slices.IndexFunc(all, func(r auditRecord) bool { return r.Reason == "case 5: they asked for less" && r.Phase == "intent" })
-	if change < 0 {
-		t.Fatalf("the change is not in the log: %+v", all)
-	}
-	intent, outcome := all[change], auditRecord{}
-	for _, r := range all[change+1:] {
-		if r.Op == intent.Op {
-			outcome = r
-		}
-	}
-	before, after := fmt.Sprint(intent.Before, outcome.Before), fmt.Sprint(intent.After, outcome.After)
-	if !strings.Contains(before, "41") || !strings.Contains(after, "17") {
-		t.Errorf("before %s, after %s", before, after)
-	}
-	isPair := intent.Result == "pending" && outcome.Phase == "outcome" && outcome.Result == "done" && outcome.Action == "apply"
-	namesActor := intent.Actor.Method == "token" && intent.Actor.Role == "platform-admin" &&
-		strings.HasPrefix(intent.Actor.Address, "127.0.0.1")
-	if !isPair || !namesActor || intent.Request == "" || intent.Node != "node-1" {
-		t.Errorf("intent %+v, outcome %+v", intent, outcome)
-	}
+	checkLimitChangeAudited(t, all)
 	if !slices.ContainsFunc(all, func(r auditRecord) bool { return r.Action == "logs" && r.Result == "done" }) {
 		t.Error("reading the request log was not audited")
 	}
@@ -101,6 +78,33 @@ func TestAuditLogRecordsChangesFailuresAndReads(t *testing.T) {
 	n.checkRejectionsAreAudited()
 }
 
+// checkLimitChangeAudited requires the intent and the outcome of lowering a limit from 41 to 17.
+func checkLimitChangeAudited(t *testing.T, records []auditRecord) {
+	t.Helper()
+	index := slices.IndexFunc(records, func(r auditRecord) bool { return r.Reason == "case 5: they asked for less" && r.Phase == "intent" })
+	if index < 0 {
+		t.Fatalf("the change is not in the log: %+v", records)
+	}
+	intent := records[index]
+	var outcome auditRecord
+	for _, r := range records[index+1:] {
+		if r.Op == intent.Op {
+			outcome = r
+		}
+	}
+
+	before, after := fmt.Sprint(intent.Before, outcome.Before), fmt.Sprint(intent.After, outcome.After)
+	if !strings.Contains(before, "41") || !strings.Contains(after, "17") {
+		t.Errorf("before %s, after %s", before, after)
+	}
+	isPair := intent.Result == "pending" && outcome.Phase == "outcome" && outcome.Result == "done" && outcome.Action == "apply"
+	namesActor := intent.Actor.Method == "token" && intent.Actor.Role == "platform-admin" &&
+		strings.HasPrefix(intent.Actor.Address, "127.0.0.1")
+	if !isPair || !namesActor || intent.Request == "" || intent.Node != "node-1" {
+		t.Errorf("intent %+v, outcome %+v", intent, outcome)
+	}
+}
+
 // checkAuditExport checks that an export of the log verifies offline, and that a modified one fails.
 func (n *node) checkAuditExport(log string) {
 	t := n.t
@@ -116,16 +120,15 @@ func (n *node) checkAuditExport(log string) {
 	if at < 0 {
 		t.Fatalf("record 3 is not in the export: %.500s", complete)
 	}
-	for what, changed := range map[string][][]byte{
+	for defect, changed := range map[string][][]byte{
 		"a changed record":    slices.Concat(lines[:at], [][]byte{bytes.Replace(lines[at], []byte(`"action":"`), []byte(`"action":"x`), 1)}, lines[at+1:]),
 		"a missing record":    slices.Concat(lines[:at], lines[at+1:]),
 		"two swapped records": slices.Concat(lines[:at], [][]byte{lines[at+1], lines[at]}, lines[at+2:]),
 		"a truncated end":     lines[:len(lines)-2],
 	} {
+		t.Logf("verifying an export with %s", defect)
 		writeFile(t, file, string(bytes.Join(changed, nil)))
-		if result := offline.run("", "audit", "verify", "--file", file, "--key", key); result.ExitCode != 1 {
-			t.Errorf("an export of %s with %s: exit %d %s", log, what, result.ExitCode, result.Stdout)
-		}
+		offline.expectFailure(1, "", "audit", "verify", "--file", file, "--key", key)
 	}
 	writeFile(t, file, string(complete))
 	offline.mustRun("", "audit", "verify", "--file", file, "--key", key)
@@ -150,9 +153,7 @@ func (n *node) checkUnwritableAuditLog(key testbed.APIKey) {
 	if result := n.run(tenant, "apply", "-f", "-"); result.ExitCode != 1 || !strings.Contains(result.Stderr, "audit") {
 		t.Errorf("apply without an audit log: exit %d %s%s", result.ExitCode, result.Stdout, result.Stderr)
 	}
-	if result := n.run("", "key", "revoke", key.ID); result.ExitCode != 1 {
-		t.Errorf("revoke without an audit log: exit %d %s", result.ExitCode, result.Stdout)
-	}
+	n.expectFailure(1, "", "key", "revoke", key.ID)
 	n.chat(200, key.Key, chatBody("x"))
 	if m := n.adminGet("/metrics", "").Body; !strings.Contains(m, "\nbulkhead_audit_unwritable 1\n") {
 		t.Error("the metrics do not report the unwritable audit log")
@@ -242,7 +243,7 @@ func (n *node) closedAuditSegment() (file string) {
 				return nil
 			}
 		}
-		return fmt.Errorf("%d files, %v", len(all), err)
+		return unexpectedResult(all, err)
 	})
 	return file
 }
@@ -285,9 +286,7 @@ func TestEditedAuditLogIsDetected(t *testing.T) {
 		writeFile(t, file, string(bytes.Join(d.edit(lines, at), nil)))
 		n.start()
 		want := fmt.Sprintf("log tenant/fraud, records %d to ", d.first)
-		if result := n.run("", "audit", "verify"); result.ExitCode != 1 || !strings.Contains(result.Stderr, want) {
-			t.Errorf("%s: exit %d, want 1 and %q: %s%s", d.name, result.ExitCode, want, result.Stdout, result.Stderr)
-		}
+		n.expectFailure(1, want, "audit", "verify")
 		eventually(t, "the damage is audited: "+d.name, func() error {
 			reports := n.auditLog("--action", "audit.damaged", "--object", "log tenant/fraud")
 			if len(reports) == 0 || !strings.Contains(fmt.Sprint(reports[len(reports)-1].After), fmt.Sprint("from:", d.first)) {

@@ -308,7 +308,7 @@ func TestDevClusterSurvivesLossOfANode(t *testing.T) {
 	ask := func(url string) error {
 		resp, err := clientAt(t, url).Send(t.Context(), n.DevEnv["ACME_PROD_KEY"], "chat/completions", echoBody("x"))
 		if err != nil || resp.Status != 200 {
-			return fmt.Errorf("%v, %v", resp, err)
+			return unexpectedResult(resp, err)
 		}
 		return nil
 	}

@@ -21,7 +21,7 @@ func (c *cluster) follower() *node {
 	eventually(c.t, "there is a leader", func() error {
 		s, err := c.runningNode().CLI().ClusterStatus()
 		if err != nil || s.Leader == "" {
-			return fmt.Errorf("%+v, %v", s, err)
+			return unexpectedResult(s, err)
 		}
 		for _, n := range c.nodes {
 			if n.Running() && n.ID != s.Leader {
@@ -99,7 +99,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	eventually(t, "the newer key is rejected", func() error {
 		for _, n := range c.nodes {
 			if resp, err := n.Send(t.Context(), late.Key, "chat/completions", chatBody("x")); err != nil || resp.Status != 401 {
-				return fmt.Errorf("%v, %v", resp, err)
+				return unexpectedResult(resp, err)
 			}
 		}
 		return nil
@@ -194,7 +194,7 @@ func (n *node) removeMember(id string, more ...string) error {
 func (n *node) tryChat(key testbed.APIKey) error {
 	resp, err := n.Send(n.t.Context(), key.Key, "chat/completions", chatBody("x"))
 	if err != nil || resp.Status != 200 {
-		return fmt.Errorf("%v, %v", resp, err)
+		return unexpectedResult(resp, err)
 	}
 	return nil
 }
@@ -205,7 +205,7 @@ func (c *cluster) waitUntilReplicated() {
 	eventually(c.t, "all journals are replicated", func() error {
 		s, err := c.runningNode().CLI().ClusterStatus()
 		if err != nil || s.UnderReplicated > 0 {
-			return fmt.Errorf("%+v, %v", s, err)
+			return unexpectedResult(s, err)
 		}
 		for _, n := range c.nodes {
 			if n.journalSegmentCount() == 0 {

@@ -50,7 +50,7 @@ func TestPrivateProviderAddressesAreNotDialed(t *testing.T) {
 	n, canary := startDev(t), listenCanary(t)
 	key := n.createTenant("bank", "{}", nil)
 	port := canary.url[strings.LastIndexByte(canary.url, ':')+1:]
-	dialled := 0
+	dialed := 0
 	for i, host := range []string{
 		"127.0.0.1", "localhost", "[::1]", "[::ffff:127.0.0.1]", "0x7f.1", "2130706433", "0.0.0.0", "10.0.0.1",
 		"169.254.169.254", "[::ffff:10.0.0.1]", "[64:ff9b::7f00:1]",
@@ -74,20 +74,20 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 				}
 				continue
 			}
-			dialled++
+			dialed++
 			resp := n.chat(502, key.Key, chatBodyFor(name, "x"))
 			if strings.Contains(resp.Body, port) || strings.Contains(resp.Body, strings.Trim(host, "[]")) {
 				t.Errorf("%s: the response reveals the provider's address: %s", host, resp)
 			}
 		}
 	}
-	if dialled == 0 {
+	if dialed == 0 {
 		t.Fatal("no address passed validation, so the test proves nothing")
 	}
 	if canary.connections() != 0 {
 		t.Errorf("%d connections to a private address", canary.connections())
 	}
-	if r := n.waitForUsage("bank", int64(dialled)); r.Failed != int64(dialled) || r.InputTokens != 0 || r.Unknown != 0 {
+	if r := n.waitForUsage("bank", int64(dialed)); r.Failed != int64(dialed) || r.InputTokens != 0 || r.Unknown != 0 {
 		t.Errorf("usage is %+v", r)
 	}
 

@@ -33,14 +33,10 @@ func TestErasureResumesAfterCrashes(t *testing.T) {
 
 	// A legal hold prevents the erasure.
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 9: a court asks")
-	if result := n.run("", "tenant", "delete", "fraud", "--reason", "x", "--yes"); result.ExitCode != 1 || !strings.Contains(result.Stderr, "hold") {
-		t.Errorf("deleted under a legal hold: exit %d %s%s", result.ExitCode, result.Stdout, result.Stderr)
-	}
+	n.expectFailure(1, "hold", "tenant", "delete", "fraud", "--reason", "x", "--yes")
 	n.chat(200, key.Key, chatBody("x"))
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 9: the court has it", "--release")
-	if result := n.run("", "tenant", "delete", "fraud", "--yes"); result.ExitCode != 2 || !strings.Contains(result.Stderr, "--reason") {
-		t.Errorf("deleted without a reason: exit %d %s%s", result.ExitCode, result.Stdout, result.Stderr)
-	}
+	n.expectFailure(2, "--reason", "tenant", "delete", "fraud", "--yes")
 
 	// The erasure waits for the export, but the keys are already revoked.
 	n.mustRun("", "tenant", "delete", "fraud", "--reason", "case 12: the team has left", "--recipient", recipient, "--yes")
@@ -114,9 +110,7 @@ func TestErasureWaitsForEveryNode(t *testing.T) {
 	for _, n := range c.others(absent) {
 		n.chat(401, key.Key, chatBody("x"))
 	}
-	if result := c.runningNode().run("", "tenant", "certificate", "fraud"); result.ExitCode != 1 {
-		t.Errorf("certificate of an unfinished erasure: exit %d %s", result.ExitCode, result.Stdout)
-	}
+	c.runningNode().expectFailure(1, "", "tenant", "certificate", "fraud")
 	shares := filepath.Join(absent.DataDir, "shares", "fraud.*.share")
 	if left, _ := filepath.Glob(shares); len(left) != 1 {
 		t.Fatalf("the stopped node has %d key shares, so the test proves nothing", len(left))

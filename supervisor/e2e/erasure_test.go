@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // erasureResult is the output of `tenant delete -o json` for a finished erasure.
@@ -65,7 +67,7 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 		}
 	}
 
-	inside := map[string][]byte{"prompt": needles["prompt"], "person": needles["person"], "feature": needles["feature"]}
+	inside := map[string][]byte{"prompt": needles["prompt"], "user": needles["user"], "feature": needles["feature"]}
 	for _, trace := range c.searchDataDirs(inside) {
 		t.Errorf("unencrypted before the erasure: %s", trace)
 	}
@@ -99,43 +101,13 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 		}
 	}
 	c.nodes[2].mustRun("", "audit", "verify", "--tenant", "fraud")
-	if result := first.run("", "logs", "--tenant", "fraud"); result.ExitCode != 1 {
-		t.Errorf("the log of an erased tenant: exit %d %s", result.ExitCode, result.Stdout)
-	}
+	first.expectFailure(1, "", "logs", "--tenant", "fraud")
 	for _, trace := range c.searchDataDirs(needles) {
 		t.Errorf("after the erasure: %s", trace)
 	}
 
-	// The snapshot contains the tenant, its key and its wrapped data key. The journal is restored too.
-	c.restoreTenantFiles("fraud")
-	follower := c.follower()
-	if result := follower.run("", "cluster", "snapshot", "restore", backup, "--yes"); result.ExitCode != 1 || !strings.Contains(result.Stderr, "reason") {
-		t.Errorf("a restore without a reason: exit %d %s", result.ExitCode, result.Stderr)
-	}
-	follower.mustRun("", "cluster", "snapshot", "restore", backup, "--yes", "--reason", "drill")
-	again := 0
-	eventually(t, "the tenant is erased again", func() error {
-		for _, n := range c.nodes {
-			if resp, err := n.Send(t.Context(), fraud.Key, "chat/completions", chatBody("x")); err == nil && resp.Status == 200 {
-				again++
-			}
-		}
-		if result := first.run("", "logs", "--tenant", "fraud", "-o", "json"); result.ExitCode == 0 && strings.Contains(result.Stdout, "req_") {
-			t.Errorf("the log is readable again: %.300s", result.Stdout)
-		}
-		e, err := first.latestErasure("fraud")
-		if err != nil || e.Step != "done" || e.ID == end.Erasure.ID {
-			return fmt.Errorf("%+v, %v", e, err)
-		}
-		return nil
-	})
-	if again > 0 {
-		t.Errorf("the key of the erased tenant worked %d times after the restore", again)
-	}
+	c.checkRestoreErasesAgain(backup, fraud, end.Erasure.ID)
 	c.nodes[1].chat(200, risk.Key, chatBody("x"))
-	if auditRecords := first.mustRun("", "audit", "--tenant", "fraud", "--action", "tenant.restored", "-o", "json"); !strings.Contains(auditRecords, "fraud") {
-		t.Errorf("the tenant's reappearance was not audited: %s", auditRecords)
-	}
 	requireNoError(t, os.Remove(backup))
 	for _, n := range c.nodes {
 		requireNoError(t, os.RemoveAll(n.backupDir()))
@@ -143,6 +115,38 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 	}
 	for _, trace := range c.searchDataDirs(needles) {
 		t.Errorf("after the restore: %s", trace)
+	}
+}
+
+// checkRestoreErasesAgain restores the journal of the erased tenant "fraud", and a snapshot that has
+// its key and its wrapped data key. A second erasure must follow, and neither the key nor the log
+// may be usable meanwhile.
+func (c *cluster) checkRestoreErasesAgain(snapshot string, key testbed.APIKey, firstErasureID string) {
+	t := c.t
+	t.Helper()
+	first := c.nodes[0]
+	c.restoreTenantFiles("fraud")
+	follower := c.follower()
+	follower.expectFailure(1, "reason", "cluster", "snapshot", "restore", snapshot, "--yes")
+	follower.mustRun("", "cluster", "snapshot", "restore", snapshot, "--yes", "--reason", "drill")
+
+	eventually(t, "the tenant is erased again", func() error {
+		for _, n := range c.nodes {
+			if n.tryChat(key) == nil {
+				t.Errorf("%s accepts the key of the erased tenant", n.ID)
+			}
+		}
+		if logs := first.run("", "logs", "--tenant", "fraud", "-o", "json"); logs.ExitCode == 0 && strings.Contains(logs.Stdout, "req_") {
+			t.Errorf("the log is readable again: %.300s", logs.Stdout)
+		}
+		latest, err := first.latestErasure("fraud")
+		if err != nil || latest.Step != "done" || latest.ID == firstErasureID {
+			return unexpectedResult(latest, err)
+		}
+		return nil
+	})
+	if len(first.auditLog("--tenant", "fraud", "--action", "tenant.restored")) == 0 {
+		t.Error("the tenant's reappearance was not audited")
 	}
 }
 
@@ -170,9 +174,7 @@ func (n *node) checkErasureCertificate(end erasureResult) {
 		changed := []byte(end.Certificate)
 		changed[i] ^= 1
 		writeFile(t, file, string(changed))
-		if result := offline.run("", "tenant", "certificate", "--verify", file, "--key", end.Key); result.ExitCode != 1 {
-			t.Errorf("a certificate with %s changed: exit %d %s", what, result.ExitCode, result.Stdout)
-		}
+		offline.expectFailure(1, "", "tenant", "certificate", "--verify", file, "--key", end.Key)
 	}
 	requireNoError(t, os.Remove(file))
 }
@@ -201,7 +203,7 @@ func (c *cluster) erasureNeedles(key, backup string) map[string][]byte {
 		"key":                         []byte(key),
 		"credential":                  []byte(erasedCredential),
 		"prompt":                      []byte(erasedPrompt),
-		"person":                      []byte(erasedUser),
+		"user":                        []byte(erasedUser),
 		"feature":                     []byte(erasedFeature),
 		"SHA-256 of the key (raw)":    sum[:],
 		"SHA-256 of the key (hex)":    []byte(hex.EncodeToString(sum[:])),

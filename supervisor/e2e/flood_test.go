@@ -117,7 +117,7 @@ func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
 	flood.waitForServed(t, 64) // 64 MiB take longer to cross the link than a lease lasts.
 	for name, tr := range unaffected {
 		tr.stop()
-		if bad := append(tr.unknown, tr.other...); len(bad) > 0 {
+		if bad := tr.failures(); len(bad) > 0 {
 			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.served), bad[0])
 		}
 		if pid := c.workerNode(name).onlyProcess(testbed.WorkerTitle + name); pid != workers[name] {

@@ -146,6 +146,9 @@ type traffic struct {
 	clients sync.WaitGroup
 }
 
+// failures lists the requests that were not served. The clients must have stopped.
+func (tr *traffic) failures() []string { return slices.Concat(tr.unknown, tr.other) }
+
 // startTraffic starts clientsPerNode clients for each of the nodes.
 func startTraffic(nodes []*node, clientsPerNode int, key, body string) *traffic {
 	tr := &traffic{stopped: make(chan struct{})}

@@ -276,6 +276,16 @@ func (n *node) mustRun(stdin string, args ...string) string {
 	return out
 }
 
+// expectFailure runs the CLI against the node, and requires the exit status and an error message that
+// contains wantError.
+func (n *node) expectFailure(wantExitCode int, wantError string, args ...string) {
+	n.t.Helper()
+	result := n.run("", args...)
+	if result.ExitCode != wantExitCode || !strings.Contains(result.Stderr, wantError) {
+		n.t.Errorf("bulkhead %s: want exit status %d and %q, got %+v", strings.Join(args, " "), wantExitCode, wantError, result)
+	}
+}
+
 // apply formats manifests like fmt.Sprintf and applies them.
 func (n *node) apply(format string, args ...any) {
 	n.t.Helper()

@@ -157,3 +157,12 @@ func chatBodyFor(model, prompt string, fields ...string) string {
 }
 
 func quote(s string) string { return fmt.Sprintf("%q", s) }
+
+// unexpectedResult explains why a polled condition does not hold yet. It returns err if the poll
+// failed, and otherwise an error that shows the result.
+func unexpectedResult(result any, err error) error {
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("unexpected result: %+v", result)
+}

@@ -33,17 +33,17 @@ func (n *node) skipUnlessCanHost() {
 	}
 }
 
-// createHostingTenant creates a tenant with the hosted model "story", which responds with the text
-// "the story of <tenant>". See applyHostedModel for options and more.
+// createHostingTenant creates a tenant with the hosted model "notes", which responds with the text
+// "the notes of <tenant>". See applyHostedModel for options and more.
 func (n *node) createHostingTenant(tenant, options, more string) testbed.APIKey {
 	n.t.Helper()
 	key := n.createTenant(tenant, "{}", nil)
-	n.mustRun("", "weights", "add", "story", n.createFile("story.txt", "the story of "+tenant), "--tenant", tenant, "--reason", "test")
+	n.mustRun("", "weights", "add", "notes", n.createFile("notes.txt", "the notes of "+tenant), "--tenant", tenant, "--reason", "test")
 	n.applyHostedModel(tenant, options, more)
 	return key
 }
 
-// applyHostedModel applies the model "story" with its claim and route. options holds YAML list
+// applyHostedModel applies the model "notes" with its claim and route. options holds YAML list
 // items for the server's command line, each followed by a comma. more is appended to the spec.
 func (n *node) applyHostedModel(tenant, options, more string) {
 	n.t.Helper()
@@ -52,12 +52,12 @@ metadata: {name: small, tenant: %[1]s}
 spec: {cpu: 1, memory: 128MiB}
 ---
 kind: Model
-metadata: {name: story, tenant: %[1]s}
-spec: {claim: small, engine: command, command: [%[2]s, %[3]s "{socket}", "{weights}"], weights: story%[4]s}
+metadata: {name: notes, tenant: %[1]s}
+spec: {claim: small, engine: command, command: [%[2]s, %[3]s "{socket}", "{weights}"], weights: notes%[4]s}
 ---
 kind: Route
-metadata: {name: story, tenant: %[1]s}
-spec: {targets: [{provider: story, model: story}]}
+metadata: {name: notes, tenant: %[1]s}
+spec: {targets: [{provider: notes, model: notes}]}
 `, tenant, program("modelserver"), options, more)
 }
 
@@ -84,16 +84,16 @@ func TestHostedModelsAreIsolatedPerTenant(t *testing.T) {
 	for tenant, key := range keys {
 		asking.Go(func() {
 			c, user := n.openAIClient(key.Key), []openai.ChatCompletionMessageParamUnion{openai.UserMessage("tell")}
-			got, err := c.Chat.Completions.New(context.Background(), openai.ChatCompletionNewParams{Model: "story", Messages: user})
-			if err != nil || got.Choices[0].Message.Content != "the story of "+tenant {
+			got, err := c.Chat.Completions.New(context.Background(), openai.ChatCompletionNewParams{Model: "notes", Messages: user})
+			if err != nil || got.Choices[0].Message.Content != "the notes of "+tenant {
 				t.Errorf("%s got %+v, %v", tenant, got, err)
 			}
-			s := c.Chat.Completions.NewStreaming(context.Background(), openai.ChatCompletionNewParams{Model: "story", Messages: user})
+			s := c.Chat.Completions.NewStreaming(context.Background(), openai.ChatCompletionNewParams{Model: "notes", Messages: user})
 			var acc openai.ChatCompletionAccumulator
 			for s.Next() {
 				acc.AddChunk(s.Current())
 			}
-			if err := s.Err(); err != nil || acc.Choices[0].Message.Content != "the story of "+tenant {
+			if err := s.Err(); err != nil || acc.Choices[0].Message.Content != "the notes of "+tenant {
 				t.Errorf("%s, streamed: %+v, %v", tenant, acc.Choices, err)
 			}
 		})
@@ -105,7 +105,7 @@ func TestHostedModelsAreIsolatedPerTenant(t *testing.T) {
 	if row := n.waitForUsage("bank", 2); row.Served != 2 || row.InputTokens != 6 || row.OutputTokens != 4 {
 		t.Errorf("usage is %+v", row)
 	}
-	if resp := n.post(keys["bank"].Key, "slots", `{"model":"story"}`); resp.Status != http.StatusNotFound || resp.ErrorCode() != "unknown_url" {
+	if resp := n.post(keys["bank"].Key, "slots", `{"model":"notes"}`); resp.Status != http.StatusNotFound || resp.ErrorCode() != "unknown_url" {
 		t.Errorf("a model server's internal endpoint: %s", resp)
 	}
 
@@ -115,7 +115,7 @@ spec: {cpu: 1, memory: 128MiB}
 ---
 kind: Model
 metadata: {name: secret, tenant: bank}
-spec: {claim: own, engine: llama.cpp, weights: story}
+spec: {claim: own, engine: llama.cpp, weights: notes}
 `)
 	const foreignRoute = "kind: Route\nmetadata: {name: theirs, tenant: shop}\nspec: {targets: [{provider: secret, model: m}]}\n"
 	if result := n.run(foreignRoute, "apply", "-f", "-"); result.ExitCode == 0 {
@@ -124,19 +124,19 @@ spec: {claim: own, engine: llama.cpp, weights: story}
 
 	slow := make(chan testbed.Response, 1)
 	go func() {
-		resp, _ := n.Send(context.Background(), keys["shop"].Key, "chat/completions", chatBodyFor("story", "slow"))
+		resp, _ := n.Send(context.Background(), keys["shop"].Key, "chat/completions", chatBodyFor("notes", "slow"))
 		slow <- resp
 	}()
-	if resp := n.post(keys["bank"].Key, "chat/completions", chatBodyFor("story", "crash")); resp.Status != 502 {
+	if resp := n.post(keys["bank"].Key, "chat/completions", chatBodyFor("notes", "crash")); resp.Status != 502 {
 		t.Errorf("the request that crashes its server: %s", resp)
 	}
-	n.chat(200, keys["bank"].Key, chatBodyFor("story", "again"))
-	killProcess(t, n.onlyProcess("bulkhead-worker init tenant=bank model=story"))
-	n.chat(200, keys["bank"].Key, chatBodyFor("story", "again"))
+	n.chat(200, keys["bank"].Key, chatBodyFor("notes", "again"))
+	killProcess(t, n.onlyProcess("bulkhead-worker init tenant=bank model=notes"))
+	n.chat(200, keys["bank"].Key, chatBodyFor("notes", "again"))
 	if resp := <-slow; resp.Status != 200 {
 		t.Errorf("the neighbor's request: %s", resp)
 	}
-	if out := n.mustRun("", "gpu", "models", "--tenant", "bank", "--log", "story"); strings.Count(out, "listening") != 3 {
+	if out := n.mustRun("", "gpu", "models", "--tenant", "bank", "--log", "notes"); strings.Count(out, "listening") != 3 {
 		t.Errorf("output of bank's servers:\n%s", out)
 	}
 }
@@ -147,18 +147,18 @@ func TestHostedModelSleepsRestartsAndReportsFailures(t *testing.T) {
 	longParallelTest(t)
 	n := startHostingNode(t)
 	key := n.createHostingTenant("bank", "", ", idle: {sleep_after: 1s}")
-	n.chat(200, key.Key, chatBodyFor("story", "x"))
+	n.chat(200, key.Key, chatBodyFor("notes", "x"))
 	eventually(t, "the server sleeps", func() error {
 		if state, _ := n.modelState("bank"); state != "asleep" {
 			return errors.New(state)
 		}
 		return nil
 	})
-	n.chat(200, key.Key, chatBodyFor("story", "wake"))
+	n.chat(200, key.Key, chatBodyFor("notes", "wake"))
 
 	slow := make(chan testbed.Response, 1)
 	go func() {
-		resp, _ := n.Send(context.Background(), key.Key, "chat/completions", chatBodyFor("story", "slow"))
+		resp, _ := n.Send(context.Background(), key.Key, "chat/completions", chatBodyFor("notes", "slow"))
 		slow <- resp
 	}()
 	eventually(t, "the request runs", func() error {
@@ -168,17 +168,17 @@ func TestHostedModelSleepsRestartsAndReportsFailures(t *testing.T) {
 		return nil
 	})
 	n.applyHostedModel("bank", "", "")
-	n.chat(200, key.Key, chatBodyFor("story", "x"))
+	n.chat(200, key.Key, chatBodyFor("notes", "x"))
 	if resp := <-slow; resp.Status != 200 {
 		t.Errorf("the request that ran during the change: %s", resp)
 	}
 
 	n.stop()
 	n.start()
-	n.chat(200, key.Key, chatBodyFor("story", "x"))
+	n.chat(200, key.Key, chatBodyFor("notes", "x"))
 
 	n.applyHostedModel("bank", `"-die",`, "")
-	if resp := n.chat(503, key.Key, chatBodyFor("story", "x")); resp.ErrorCode() != "model_failed" || resp.Header.Get("Retry-After") == "" {
+	if resp := n.chat(503, key.Key, chatBodyFor("notes", "x")); resp.ErrorCode() != "model_failed" || resp.Header.Get("Retry-After") == "" {
 		t.Errorf("a server that does not start: %s", resp)
 	}
 	state, reason := n.modelState("bank")
@@ -187,7 +187,7 @@ func TestHostedModelSleepsRestartsAndReportsFailures(t *testing.T) {
 		t.Errorf("%s: %s", state, reason)
 	}
 	n.applyHostedModel("bank", `"-load", "1h",`, ", cold_start_wait: 100ms")
-	if resp := n.chat(503, key.Key, chatBodyFor("story", "x")); resp.ErrorCode() != "model_starting" {
+	if resp := n.chat(503, key.Key, chatBodyFor("notes", "x")); resp.ErrorCode() != "model_starting" {
 		t.Errorf("a server that is still starting: %s", resp)
 	}
 	n.apply(`kind: Provider
@@ -195,10 +195,10 @@ metadata: {name: echo, tenant: bank}
 spec: {adapter: echo}
 ---
 kind: Route
-metadata: {name: story, tenant: bank}
-spec: {targets: [{provider: story, model: story}, {provider: echo, model: echo}]}
+metadata: {name: notes, tenant: bank}
+spec: {targets: [{provider: notes, model: notes}, {provider: echo, model: echo}]}
 `)
-	if resp := n.chat(200, key.Key, chatBodyFor("story", "x")); resp.Header.Get("X-Bulkhead-Route") != "echo/echo" {
+	if resp := n.chat(200, key.Key, chatBodyFor("notes", "x")); resp.Header.Get("X-Bulkhead-Route") != "echo/echo" {
 		t.Errorf("with another target: %v", resp.Header)
 	}
 }
@@ -211,7 +211,7 @@ func TestHostedModelFailsOverWithItsTenant(t *testing.T) {
 	c.nodes[0].skipUnlessCanHost()
 	key := c.nodes[0].createHostingTenant("bank", "", "")
 	for _, n := range c.nodes {
-		n.chat(200, key.Key, chatBodyFor("story", "x"))
+		n.chat(200, key.Key, chatBodyFor("notes", "x"))
 		if state, _ := n.modelState("bank"); state != "ready" {
 			t.Errorf("%s reports the model as %s", n.ID, state)
 		}
@@ -220,7 +220,7 @@ func TestHostedModelFailsOverWithItsTenant(t *testing.T) {
 	survivor := c.others(owner)[0]
 	owner.kill()
 	eventually(t, "another node hosts the model", func() error {
-		if resp := survivor.post(key.Key, "chat/completions", chatBodyFor("story", "x")); resp.Status != 200 || !strings.Contains(resp.Body, "the story of bank") {
+		if resp := survivor.post(key.Key, "chat/completions", chatBodyFor("notes", "x")); resp.Status != 200 || !strings.Contains(resp.Body, "the notes of bank") {
 			return errors.New(resp.String())
 		}
 		return nil

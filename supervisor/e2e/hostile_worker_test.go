@@ -38,11 +38,11 @@ func TestCompromisedWorkersAreConfinedToTheirQuotas(t *testing.T) {
 					return nil
 				}
 			}
-			return fmt.Errorf("%v, %d bytes of log", err, len(log))
+			return unexpectedResult(fmt.Sprintf("%d bytes of log", len(log)), err)
 		})
 	}
 	served.stop()
-	if bad := append(served.unknown, served.other...); len(bad) > 0 {
+	if bad := served.failures(); len(bad) > 0 {
 		t.Errorf("calm: %d of %d requests failed: %s", len(bad), len(bad)+len(served.served), bad[0])
 	}
 }

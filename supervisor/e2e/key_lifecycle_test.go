@@ -53,12 +53,7 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	if r.ExitCode != 1 || r.Stdout != "" {
 		t.Errorf("a link was used twice: exit %d %s", r.ExitCode, r.Stdout)
 	}
-	opened := first.auditLog("--tenant", "fraud", "--action", "unwrap-key")
-	attempts := append(opened, first.auditLog("--action", "unwrap-key")...)
-	if !slices.ContainsFunc(opened, func(r auditRecord) bool { return r.Result == "done" }) ||
-		!slices.ContainsFunc(attempts, func(r auditRecord) bool { return r.Result != "done" && r.Status == 404 }) {
-		t.Errorf("the audit log must have both uses of the link: %+v", attempts)
-	}
+	first.checkLinkUsesAudited()
 
 	// A source restriction applies to the real client address.
 	near, far := first.issueKey(append(create, "--source", "127.0.0.0/8")...), first.issueKey(append(create, "--source", "192.0.2.0/24")...)
@@ -80,18 +75,7 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 		ask(200, n, next.Key)
 		ask(200, n, old.Key)
 	}
-	eventually(t, "the report shows the old key in use", func() error {
-		out := third.mustRun("", "key", "rotations", "--tenant", "fraud", "-o", "json")
-		for _, r := range decode[[]struct {
-			ID, Successor string
-			InUse         bool `json:"in_use"`
-		}](t, out) {
-			if r.ID == old.ID && r.Successor == next.ID && r.InUse {
-				return nil
-			}
-		}
-		return errors.New(out)
-	})
+	third.waitForRotationInUse(old.ID, next.ID)
 
 	// The old key expires at the end of the overlap.
 	later := second.issueKey("key", "rotate", brief.ID, "--overlap", "2s")
@@ -155,6 +139,34 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	for _, n := range c.nodes {
 		n.checkNoSecretsExposed(secrets)
 	}
+}
+
+// checkLinkUsesAudited requires audit records of a successful and of a failed use of a one-time link.
+func (n *node) checkLinkUsesAudited() {
+	n.t.Helper()
+	tenantRecords := n.auditLog("--tenant", "fraud", "--action", "unwrap-key")
+	allRecords := slices.Concat(tenantRecords, n.auditLog("--action", "unwrap-key"))
+	hasSuccess := slices.ContainsFunc(tenantRecords, func(r auditRecord) bool { return r.Result == "done" })
+	hasFailure := slices.ContainsFunc(allRecords, func(r auditRecord) bool { return r.Result != "done" && r.Status == 404 })
+	if !hasSuccess || !hasFailure {
+		n.t.Errorf("the audit log must have both uses of the link: %+v", allRecords)
+	}
+}
+
+// waitForRotationInUse waits until `key rotations` shows that a rotated key is still being used.
+func (n *node) waitForRotationInUse(oldID, successorID string) {
+	n.t.Helper()
+	type rotation struct {
+		ID, Successor string
+		InUse         bool `json:"in_use"`
+	}
+	eventually(n.t, "the report shows the old key in use", func() error {
+		out := n.mustRun("", "key", "rotations", "--tenant", "fraud", "-o", "json")
+		if !slices.Contains(decode[[]rotation](n.t, out), rotation{ID: oldID, Successor: successorID, InUse: true}) {
+			return errors.New(out)
+		}
+		return nil
+	})
 }
 
 // checkNoSecretsExposed searches the node's log, metrics, audit exports, CLI output and process

@@ -34,8 +34,12 @@ func waitForShare(t testing.TB, tenant string, good []byte, nodes ...*node) {
 			if err != nil {
 				return err
 			}
-			if b, err := os.ReadFile(file); err != nil || string(b) != string(good) {
-				return fmt.Errorf("%s has a different share (%v)", n.ID, err)
+			share, err := os.ReadFile(file)
+			if err != nil {
+				return err
+			}
+			if string(share) != string(good) {
+				return fmt.Errorf("%s has a different share", n.ID)
 			}
 		}
 		return nil
@@ -94,7 +98,7 @@ func TestLastNodeWithKeyShareCannotBeRemoved(t *testing.T) {
 		eventually(t, "the new node has everything except the share", func() error {
 			s, err := last.CLI().ClusterStatus()
 			if err != nil || len(s.Nodes) != 3 || s.UnderReplicated != 1 || s.FailureTolerance != 1-i {
-				return fmt.Errorf("%+v, %v", s, err)
+				return unexpectedResult(s, err)
 			}
 			for _, n := range s.Nodes {
 				reportsShare := n.ID != fresh.ID || slices.Equal(n.Lacks, []string{"share/bank"})

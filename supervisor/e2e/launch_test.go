@@ -123,9 +123,7 @@ func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 		n.apply("kind: Project\nmetadata: {name: shop, tenant: risk}\nspec: {environments: {prod: {}}}\n")
 	}, restore)
 	n.runLaunchCheck(0)
-	if result := n.run("", "doctor", "--launch", "--team", "fraud/app"); result.ExitCode != 2 || !strings.Contains(result.Stderr, "--yes") {
-		t.Errorf("in a pipe, without --yes: exit %d %s", result.ExitCode, result.Stderr)
-	}
+	n.expectFailure(2, "--yes", "doctor", "--launch", "--team", "fraud/app")
 }
 
 // runLaunchCheck checks both teams and requires the exit status code.

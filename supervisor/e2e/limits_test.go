@@ -181,9 +181,9 @@ func TestTokenLimitIsExact(t *testing.T) {
 				t.Errorf("usage is %+v", r)
 			}
 		})
-		t.Run(c.model+" cancelled", func(t *testing.T) {
+		t.Run(c.model+" canceled", func(t *testing.T) {
 			n := n.forSubtest(t)
-			name := "cancelled-" + c.model
+			name := "canceled-" + c.model
 			key := n.createTenant(name, limit, upstream)
 			n.sendBurst(key, 1000, true, c.body)
 			n.exhaustLimit(key, c.body(0, false))

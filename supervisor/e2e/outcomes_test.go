@@ -13,7 +13,7 @@ func TestEveryOutcomeIsLoggedAndCounted(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDev(t), startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)
-	n.addProvider("bank", "hurried", upstream, `, timeout: "200ms"`)
+	n.addProvider("bank", "impatient", upstream, `, timeout: "200ms"`)
 	n.apply(`kind: Project
 metadata: {name: app, tenant: bank}
 spec: {environments: {prod: {}, test: {limits: {daily: {requests: 1}}}}}
@@ -35,37 +35,29 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000, 
 	s.requireComplete()
 	failed := n.chat(502, key.Key, chatBody("[[up status=500]]"))
 	cut := n.chat(502, key.Key, chatBody("[[up cut=1]]"))
-	timedOut := n.chat(504, key.Key, chatBodyFor("hurried", "[[up gate=never]]"))
+	timedOut := n.chat(504, key.Key, chatBodyFor("impatient", "[[up gate=never]]"))
 	policy := n.chat(404, key.Key, chatBodyFor("nowhere", "x"))
 	n.chat(200, test.Key, chatBody("[[up in=1 out=1]]"))
 	limit := n.chat(429, test.Key, chatBody("x"))
-	cancelled := n.openStream(key.Key, chatBody("[[up in=50 gate=never]]", `"stream":true`))
-	cancelled.next()
-	cancelled.cancel()
+	canceled := n.openStream(key.Key, chatBody("[[up in=50 gate=never]]", `"stream":true`))
+	canceled.next()
+	canceled.cancel()
 
 	for id, want := range map[string]testbed.LogRecord{
 		served.RequestID(): {
 			Outcome: "served", Status: 200, InputTokens: 100, OutputTokens: 10, Cost: "0.12", Attempts: 1, Model: "model", Provider: "up",
 			Feature: "summary", User: "ann@bank.example", KeyID: key.ID, KeyOwner: "dev@bank.example", Project: "app", Env: "prod", Account: "bot",
 		},
-		s.id():               {Outcome: "served", Status: 200, InputTokens: 200, OutputTokens: 20, Cost: "0.24", Attempts: 1, Model: "model", Provider: "up"},
+		s.id(): {
+			Outcome: "served", Status: 200, InputTokens: 200, OutputTokens: 20, Cost: "0.24", Attempts: 1, Model: "model", Provider: "up",
+		},
 		failed.RequestID():   {Outcome: "failed", Status: 502, Attempts: 1, Model: "model", Provider: "up", Code: "upstream_error", Cost: "0.00"},
-		timedOut.RequestID(): {Outcome: "timed_out", Status: 504, Attempts: 1, Model: "hurried", Provider: "hurried", Code: "upstream_timeout"},
+		timedOut.RequestID(): {Outcome: "timed_out", Status: 504, Attempts: 1, Model: "impatient", Provider: "impatient", Code: "upstream_timeout"},
 		policy.RequestID():   {Outcome: "refused_policy", Status: 404, Code: "model_not_found"},
 		limit.RequestID():    {Outcome: "refused_limit", Status: 429, Code: "daily_requests_exceeded"},
-		cancelled.id():       {Outcome: "cancelled", Status: 499, Attempts: 1, Model: "model", Provider: "up"},
+		canceled.id():        {Outcome: "cancelled", Status: 499, Attempts: 1, Model: "model", Provider: "up"},
 	} {
-		got := n.waitForLogRecord("bank", id)
-		codeMatches := want.Code == "" || got.Code == want.Code
-		outcomeMatches := got.Outcome == want.Outcome && got.Status == want.Status && got.Attempts == want.Attempts && codeMatches
-		chargeMatches := got.InputTokens == want.InputTokens && got.OutputTokens == want.OutputTokens &&
-			got.Cost == want.Cost && got.Provider == want.Provider
-		callerMatches := got.Feature == want.Feature && got.User == want.User && got.KeyID == want.KeyID && got.KeyOwner == want.KeyOwner &&
-			got.Project == want.Project && got.Env == want.Env && got.Account == want.Account && got.Tenant == "bank"
-
-		wrongCharge := want.Outcome == "served" && !chargeMatches
-		wrongCaller := want.Feature != "" && !callerMatches
-		if !outcomeMatches || wrongCharge || wrongCaller {
+		if got := n.waitForLogRecord("bank", id); got.Tenant != "bank" || !recordMatches(got, want) {
 			t.Errorf("log record is %+v, want %+v", got, want)
 		}
 	}
@@ -87,6 +79,25 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000, 
 	if r := byEnv["test"]; r.Served != 1 || r.RefusedLimit != 1 || r.Cost != "0.003" {
 		t.Errorf("environment test: %+v", r)
 	}
+}
+
+// recordMatches compares the outcome of two log records. It also compares the error code if want has
+// one, the charge if want was served, and the caller if want has a feature tag.
+func recordMatches(got, want testbed.LogRecord) bool {
+	if got.Outcome != want.Outcome || got.Status != want.Status || got.Attempts != want.Attempts {
+		return false
+	}
+	if want.Code != "" && got.Code != want.Code {
+		return false
+	}
+	chargeMatches := got.InputTokens == want.InputTokens && got.OutputTokens == want.OutputTokens &&
+		got.Cost == want.Cost && got.Provider == want.Provider
+	if want.Outcome == "served" && !chargeMatches {
+		return false
+	}
+	callerMatches := got.Feature == want.Feature && got.User == want.User && got.KeyID == want.KeyID && got.KeyOwner == want.KeyOwner &&
+		got.Project == want.Project && got.Env == want.Env && got.Account == want.Account
+	return want.Feature == "" || callerMatches
 }
 
 // With two tenants under load, each tenant's log and usage report match its clients' requests and

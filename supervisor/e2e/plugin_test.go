@@ -98,18 +98,14 @@ func TestReplacedPluginFileIsNotExecuted(t *testing.T) {
 	requireNoError(t, os.Remove(stored))
 	requireNoError(t, os.Symlink(program("bulkhead-provider-echo"), stored))
 	n.chat(502, key.Key, chatBodyFor("plugged", "x"))
-	if result := n.run("", "plugin", "remove", "openai"); result.ExitCode != 1 {
-		t.Errorf("a plugin in use was removed: %+v", result)
-	}
+	n.expectFailure(1, "", "plugin", "remove", "openai")
 }
 
 func TestCrashingPluginFailsOnlyItsProvider(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startDev(t), startUpstream(t)
 	// toygguf only prints its usage, so it cannot be registered.
-	if r := n.run("", "plugin", "add", "broken", program("toygguf")); r.ExitCode != 1 || !strings.Contains(r.Stderr, "exits during startup") {
-		t.Errorf("a program that is not a plugin: %+v", r)
-	}
+	n.expectFailure(1, "exits during startup", "plugin", "add", "broken", program("toygguf"))
 	n.mustRun("", "plugin", "add", "broken", program("escape")) // It passes registration, but exits when it is used.
 	key := n.createTenant("bank", "{}", upstream)
 	n.apply(`kind: Provider

@@ -58,9 +58,7 @@ func TestSnapshotRestoresOnSameAndNewNodes(t *testing.T) {
 			if lost := strings.Contains(drill, "will start new logs"); lost != (to.node != origin) {
 				t.Errorf("%d to %s: the drill printed\n%s", from, to.name, drill)
 			}
-			if result := to.node.run("", "cluster", "snapshot", "restore", file, "--reason", "drill"); result.ExitCode != 2 || !strings.Contains(result.Stderr, "--yes") {
-				t.Errorf("%d to %s: no confirmation was required: %+v", from, to.name, result)
-			}
+			to.node.expectFailure(2, "--yes", "cluster", "snapshot", "restore", file, "--reason", "drill")
 			to.node.mustRun("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill")
 			for _, key := range []testbed.APIKey{used, idle} {
 				eventually(t, fmt.Sprintf("%d to %s: the tenants are served", from, to.name), func() error { return to.node.tryChat(key) })
@@ -92,9 +90,7 @@ func TestClusterKeyRotatesUnderLoad(t *testing.T) {
 	next := first.mustRun("", "cluster", "rekey", "--next", first.ConfigPath)
 	give := func(n *node, key string) { writeFile(t, filepath.Join(n.Dir, "cluster.key"), key) }
 	give(first, next)
-	if result := first.run("", "cluster", "rekey", "--reason", "yearly"); result.ExitCode != 1 || !strings.Contains(result.Stderr, "first line") {
-		t.Errorf("while other nodes have only the old key: %+v", result)
-	}
+	first.expectFailure(1, "first line", "cluster", "rekey", "--reason", "yearly")
 	for _, n := range c.nodes {
 		give(n, next)
 	}
@@ -138,9 +134,7 @@ func TestRemovedNodeExitsPermanently(t *testing.T) {
 	if status := gone.ProcessState.ExitCode(); status != 4 {
 		t.Errorf("exit status %d, want 4", status)
 	}
-	if result := gone.run("", gone.Args...); result.ExitCode != 4 {
-		t.Errorf("started again: exit status %d, want 4: %s", result.ExitCode, result.Stderr)
-	}
+	gone.expectFailure(4, "", gone.Args...)
 }
 
 // Two tenants' journals are damaged beyond repair, which `tenant list` reports. One tenant continues

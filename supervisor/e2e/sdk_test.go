@@ -16,7 +16,7 @@ import (
 )
 
 // The OpenAI SDK needs only a different base URL and key.
-func TestOpenAISDKWorksWithTextEndpoints(t *testing.T) {
+func TestOpenAISDKWorksWithChatCompletions(t *testing.T) {
 	t.Parallel()
 	n, tenant := sharedDev(t)
 	key := n.createTenant(tenant, "{}", startUpstream(t))
@@ -29,7 +29,7 @@ func TestOpenAISDKWorksWithTextEndpoints(t *testing.T) {
 		if m := got.Choices[0].Message; m.Content != "reply" || got.Usage.PromptTokens != 11 || got.Usage.CompletionTokens != 7 {
 			t.Errorf("got %s", got.RawJSON())
 		}
-		if raw := got.Choices[0].Message.ToolCalls[0].RawJSON(); !strings.Contains(testbed.ToolCallsJSON, raw) {
+		if raw := got.Choices[0].Message.ToolCalls[0].RawJSON(); `"tool_calls":[`+raw+`]` != testbed.ToolCallsJSON {
 			t.Errorf("tool call came as %s", raw)
 		}
 	})
@@ -57,6 +57,14 @@ func TestOpenAISDKWorksWithTextEndpoints(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOpenAISDKWorksWithOtherTextEndpoints(t *testing.T) {
+	t.Parallel()
+	n, tenant := sharedDev(t)
+	key := n.createTenant(tenant, "{}", startUpstream(t))
+	c, ctx := n.openAIClient(key.Key), context.Background()
+
 	t.Run("completions", func(t *testing.T) {
 		p := openai.CompletionNewParams{Model: "model", Prompt: openai.CompletionNewParamsPromptUnion{OfString: openai.String("say")}}
 		got, err := c.Completions.New(ctx, p)

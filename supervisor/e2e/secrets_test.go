@@ -35,7 +35,7 @@ func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
 	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
 	n.addProvider("bank", "up", upstream, ", credential: {env: UPSTREAM_KEY}")
 	n.addProvider("bank", "plugged", upstream, ", plugin: true, credential: {env: UPSTREAM_KEY}")
-	n.addProvider("bank", "hurried", upstream, `, timeout: "100ms", credential: {env: UPSTREAM_KEY}`)
+	n.addProvider("bank", "impatient", upstream, `, timeout: "100ms", credential: {env: UPSTREAM_KEY}`)
 	n.addProvider("bank", "nowhere", &testbed.Upstream{URL: "https://127.0.0.1:1"}, `, credential: {env: UPSTREAM_KEY}`)
 	revoked := n.createKey("bank", "prod")
 	n.mustRun("", "key", "revoke", revoked.ID)
@@ -44,9 +44,9 @@ func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
 		a, err := n.Send(context.Background(), key, "chat/completions", body, header...)
 		fmt.Fprintln(&responses, a.Status, a.Header, a.Body, err)
 	}
-	for _, model := range []string{"model", "plugged", "hurried", "nowhere", "unknown"} {
+	for _, model := range []string{"model", "plugged", "impatient", "nowhere", "unknown"} {
 		for _, directive := range []string{"", "[[up status=401]]", "[[up status=500]]", "[[up cut=1]]", "[[up status=429]]"} {
-			if model == "hurried" {
+			if model == "impatient" {
 				directive = "[[up gate=never]]"
 			}
 			for _, stream := range []bool{false, true} {

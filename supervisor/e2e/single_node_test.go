@@ -58,9 +58,7 @@ func TestSingleNodeIsAClusterOfOneWithoutAClusterPort(t *testing.T) {
 	if ports := countListeningPorts(t, n.Process.Pid); ports != 2 {
 		t.Errorf("the node listens on %d TCP ports, want the data port and the admin port", ports)
 	}
-	if result := n.run("", "cluster", "token"); result.ExitCode != 1 || !strings.Contains(result.Stderr, "cluster.advertise") {
-		t.Errorf("a join token for a node without a cluster port: %+v", result)
-	}
+	n.expectFailure(1, "cluster.advertise", "cluster", "token")
 }
 
 // countListeningPorts returns the number of TCP sockets on which a process listens.

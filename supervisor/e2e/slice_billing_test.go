@@ -77,14 +77,14 @@ func TestSliceTimeIsAttributedToProjects(t *testing.T) {
 	longParallelTest(t)
 	n := startHostingNode(t)
 	key := n.createHostingTenant("bank", "", ", idle: {release_after: 1s}") // Releasing the slice bills its time.
-	n.chat(200, key.Key, chatBodyFor("story", "slow"))
+	n.chat(200, key.Key, chatBodyFor("notes", "slow"))
 	eventually(t, "the project pays for a part of the time", func() error {
 		rows := n.sliceUsage("bank", "project,model,profile")
 		held := map[string]int64{}
 		for _, r := range rows {
 			held[r.Project+"/"+r.Model] += r.HeldMS
 		}
-		if held["app/story"] == 0 || held["/story"] == 0 {
+		if held["app/notes"] == 0 || held["/notes"] == 0 {
 			return fmt.Errorf("%+v", rows)
 		}
 		return nil

@@ -40,8 +40,8 @@ const rulesByEmail = `        - {claim: email, value: admin@bank.example, role: 
 const rulesByGroup = `        - {group: platform, role: platform-admin}
         - {group: fraud-leads, role: tenant-owner, tenant: fraud}`
 
-// Users sign in with Dex and can do exactly what their roles allow. Each read of a tenant's request
-// log is recorded in that tenant's audit log.
+// Users sign in with Dex and have exactly the permissions of their roles. Each read of a tenant's
+// request log is recorded in that tenant's audit log.
 func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	longParallelTest(t)
 	dex := idps.startDex(t, dexOptions{emails: []string{
@@ -107,9 +107,7 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	n.chat(200, made.Key, helloBody)
 
 	// With an issuer configured, the admin token no longer reads tenants' logs.
-	if result := n.run("", "logs", "--tenant", "fraud"); result.ExitCode != 1 {
-		t.Errorf("the node's token reads a tenant's log: %d %s", result.ExitCode, result.Stdout)
-	}
+	n.expectFailure(1, "", "logs", "--tenant", "fraud")
 	olga.mustRun("logout")
 	if result := olga.run("key", "list"); result.ExitCode != 2 {
 		t.Errorf("after the logout: exit %d %s", result.ExitCode, result.Stderr)

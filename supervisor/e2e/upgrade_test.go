@@ -64,9 +64,7 @@ func TestRollingUpgradeRaisesFeatureLevelLast(t *testing.T) {
 	c.nodes[0].mustRun("", "cluster", "token")
 	last := c.nodes[2]
 	last.stop()
-	if result := last.run("", last.Args...); result.ExitCode != 4 || !strings.Contains(result.Stderr, "build_too_old") {
-		t.Errorf("the old build after the upgrade: exit %d, %s", result.ExitCode, result.Stderr)
-	}
+	last.expectFailure(4, "build_too_old", last.Args...)
 	last.start()
 	c.waitUntilHealthy()
 	last.chat(200, key.Key, chatBody("x"))
@@ -87,7 +85,7 @@ func (c *cluster) restartUnderLoad(n *node, to, key string) {
 	c.others(n)[0].mustRun("", "cluster", "drain", id, "--off")
 	c.waitUntilHealthy()
 	tr.stop()
-	if bad := append(tr.unknown, tr.other...); len(bad) > 0 {
+	if bad := tr.failures(); len(bad) > 0 {
 		c.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.served), id, bad[:1])
 	}
 }

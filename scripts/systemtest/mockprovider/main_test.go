@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -25,7 +26,7 @@ func TestStreamIsWrittenEventByEvent(t *testing.T) {
 	buf := make([]byte, 64<<10)
 	for i := 0; ; i++ {
 		n, err := ours.Read(buf)
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			// Headers, five content events, finish reason, usage, [DONE] and the last chunk.
 			if i != 10 {
 				t.Errorf("%d writes, want 10", i)
