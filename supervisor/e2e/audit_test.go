@@ -121,7 +121,8 @@ func (n *node) checkAuditExport(log string) {
 		t.Fatalf("record 3 is not in the export: %.500s", complete)
 	}
 	for defect, changed := range map[string][][]byte{
-		"a changed record":    slices.Concat(lines[:at], [][]byte{bytes.Replace(lines[at], []byte(`"action":"`), []byte(`"action":"x`), 1)}, lines[at+1:]),
+		"a changed record": slices.Concat(lines[:at], [][]byte{bytes.Replace(lines[at], []byte(`"action":"`), []byte(`"action":"x`), 1)},
+			lines[at+1:]),
 		"a missing record":    slices.Concat(lines[:at], lines[at+1:]),
 		"two swapped records": slices.Concat(lines[:at], [][]byte{lines[at+1], lines[at]}, lines[at+2:]),
 		"a truncated end":     lines[:len(lines)-2],

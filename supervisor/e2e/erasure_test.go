@@ -76,7 +76,8 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 	neighbor.next()
 	leaving := c.nodes[2].openStream(fraud.Key, chatBody("[[up gate=never]]", `"stream":true`))
 	leaving.next()
-	end := decode[erasureResult](t, first.mustRun("", "tenant", "delete", "fraud", "--reason", "case 12: the team has left", "--yes", "-o", "json"))
+	end := decode[erasureResult](t, first.mustRun("", "tenant", "delete", "fraud",
+		"--reason", "case 12: the team has left", "--yes", "-o", "json"))
 	if end.Erasure.Step != "done" || end.Erasure.KeysRevoked != 1 {
 		t.Errorf("the erasure ended as %+v", end.Erasure)
 	}

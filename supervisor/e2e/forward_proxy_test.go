@@ -36,8 +36,9 @@ func newCertAuthority(t testing.TB) *certAuthority {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	requireNoError(t, err)
 	a := &certAuthority{t: t, key: key, cert: &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Bank Root"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Bank Root"}, NotBefore: time.Now().Add(-time.Hour),
+		NotAfter: time.Now().Add(time.Hour),
+		IsCA:     true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}}
 	der, err := x509.CreateCertificate(rand.Reader, a.cert, a.cert, key.Public(), key)
 	requireNoError(t, err)
@@ -134,7 +135,8 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 		"no-proxy":  {map[string]any{"proxy": "nowhere"}, "no proxy nowhere"},
 		"authority": {map[string]any{"ca": newCertAuthority(t).certificatePEM()}, "its certificate is signed by an unknown authority"},
 		"name":      {map[string]any{"server_name": "other.bank.example"}, "its certificate is for another name"},
-		"stranger":  {map[string]any{"credential": map[string]any{"file": filepath.Join(n.Dir, "stranger.pem")}}, "(it refuses the TLS handshake: tls: |broken pipe|reset by peer)"},
+		"stranger": {map[string]any{"credential": map[string]any{"file": filepath.Join(n.Dir, "stranger.pem")}},
+			"(it refuses the TLS handshake: tls: |broken pipe|reset by peer)"},
 		// The connection may close before the TLS alert arrives.
 		"no-identity": {map[string]any{"auth": nil, "credential": nil}, "(it refuses the TLS handshake: tls: |broken pipe|reset by peer)"},
 	}

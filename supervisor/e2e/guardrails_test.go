@@ -71,7 +71,8 @@ spec: {version: 3, text: Cite.}
 	if !strings.Contains(sums, "style@3,2,2,") || !strings.Contains(sums, ",2,0.75") {
 		t.Errorf("sums: %s", sums)
 	}
-	if auditRecords := n.mustRun("", "audit", "--tenant", "bank", "-o", "json"); !strings.Contains(auditRecords, "grep") || strings.Contains(auditRecords, "falcon") {
+	auditRecords := n.mustRun("", "audit", "--tenant", "bank", "-o", "json")
+	if !strings.Contains(auditRecords, "grep") || strings.Contains(auditRecords, "falcon") {
 		t.Errorf("the audit log must record the search, but not the search terms: %s", auditRecords)
 	}
 }

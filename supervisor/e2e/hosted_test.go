@@ -79,7 +79,8 @@ func (n *node) modelState(tenant string) (state, reason string) {
 func TestHostedModelsAreIsolatedPerTenant(t *testing.T) {
 	t.Parallel()
 	n := startHostingNode(t)
-	keys := map[string]testbed.APIKey{"bank": n.createHostingTenant("bank", "", ""), "shop": n.createHostingTenant("shop", `"-load", "200ms",`, "")}
+	keys := map[string]testbed.APIKey{"bank": n.createHostingTenant("bank", "", ""),
+		"shop": n.createHostingTenant("shop", `"-load", "200ms",`, "")}
 	var asking sync.WaitGroup
 	for tenant, key := range keys {
 		asking.Go(func() {
@@ -105,7 +106,8 @@ func TestHostedModelsAreIsolatedPerTenant(t *testing.T) {
 	if row := n.waitForUsage("bank", 2); row.Served != 2 || row.InputTokens != 6 || row.OutputTokens != 4 {
 		t.Errorf("usage is %+v", row)
 	}
-	if resp := n.post(keys["bank"].Key, "slots", `{"model":"notes"}`); resp.Status != http.StatusNotFound || resp.ErrorCode() != "unknown_url" {
+	resp := n.post(keys["bank"].Key, "slots", `{"model":"notes"}`)
+	if resp.Status != http.StatusNotFound || resp.ErrorCode() != "unknown_url" {
 		t.Errorf("a model server's internal endpoint: %s", resp)
 	}
 
@@ -220,7 +222,8 @@ func TestHostedModelFailsOverWithItsTenant(t *testing.T) {
 	survivor := c.others(owner)[0]
 	owner.kill()
 	eventually(t, "another node hosts the model", func() error {
-		if resp := survivor.post(key.Key, "chat/completions", chatBodyFor("notes", "x")); resp.Status != 200 || !strings.Contains(resp.Body, "the notes of bank") {
+		resp := survivor.post(key.Key, "chat/completions", chatBodyFor("notes", "x"))
+		if resp.Status != 200 || !strings.Contains(resp.Body, "the notes of bank") {
 			return errors.New(resp.String())
 		}
 		return nil

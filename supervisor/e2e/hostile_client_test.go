@@ -93,7 +93,8 @@ func TestAmbiguousHTTPRequestsAreRejected(t *testing.T) {
 		{"absolute form", "GET http://e/admin/v1/keys HTTP/1.1\r\nHost: h\r\n" + auth + "\r\n", 400, "malformed_request"},
 		{"NUL in a tag", start + auth + "X-Bulkhead-User: a\x00b\r\n" + length + "\r\n" + body, 400, "malformed_request"},
 		{"long tag", start + auth + "X-Bulkhead-User: " + strings.Repeat("u", 200) + "\r\n" + length + "\r\n" + body, 400, "invalid_tag"},
-		{"upgrade", "GET /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n", 426, "upgrade_not_supported"},
+		{"upgrade", "GET /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
+			426, "upgrade_not_supported"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := n.forSubtest(t)
@@ -141,7 +142,8 @@ func TestInvalidCredentialsAreIndistinguishable(t *testing.T) {
 	flipped := map[bool]string{true: "b", false: "a"}[last == "a"]
 	for _, cred := range []string{
 		"' OR 1=1--", "%00", "null", "undefined", "\xc3\xa9\xe2\x82\xac", "Bearer", key.ID, strings.Repeat("x", 4000),
-		key.Key[:20], key.Key[:40], key.Key[:len(key.Key)-1], key.Key[:len(key.Key)-1] + flipped, key.Key + "a", strings.ToLower(key.Key), key.Key + " " + key.Key,
+		key.Key[:20], key.Key[:40], key.Key[:len(key.Key)-1], key.Key[:len(key.Key)-1] + flipped,
+		key.Key + "a", strings.ToLower(key.Key), key.Key + " " + key.Key,
 		n.Token,
 	} {
 		if a := n.post(cred, "chat/completions", chatBody("x")); a.Status != 401 || plain(a) != want {
@@ -149,7 +151,8 @@ func TestInvalidCredentialsAreIndistinguishable(t *testing.T) {
 		}
 	}
 	// The node stops reading oversized headers, so the client may see a broken connection instead.
-	if a, err := n.Send(t.Context(), strings.Repeat("x", 64<<10), "chat/completions", chatBody("x")); err == nil && a.Status != 431 && a.Status != 401 {
+	a, err := n.Send(t.Context(), strings.Repeat("x", 64<<10), "chat/completions", chatBody("x"))
+	if err == nil && a.Status != 431 && a.Status != 401 {
 		t.Errorf("64 KB: %s", a)
 	}
 	for _, scheme := range []string{"Basic " + key.Key, key.Key, "Bearer\t" + key.Key} {
@@ -235,7 +238,8 @@ func TestInvalidBodiesAreRejected(t *testing.T) {
 			}
 		})
 	}
-	if resp := n.post(key.Key, "responses", `{"model":"model","input":"x","background":true}`); resp.Status != 403 || resp.ErrorCode() != "parameter_not_allowed" {
+	resp := n.post(key.Key, "responses", `{"model":"model","input":"x","background":true}`)
+	if resp.Status != 403 || resp.ErrorCode() != "parameter_not_allowed" {
 		t.Errorf("background: %s", resp)
 	}
 	n.checkNothingCharged(upstream)
@@ -256,18 +260,21 @@ func TestOversizedAndCompressedBodiesAreLimited(t *testing.T) {
 	if a := n.sendRaw(head + "Content-Length: 200000000\r\n\r\n"); len(a) != 1 || a[0].StatusCode != 413 {
 		t.Errorf("200 MB: %v", a)
 	}
-	if a := n.post(key.Key, "chat/completions", chatBody(strings.Repeat("x", 1<<20))); a.Status != 413 || a.ErrorCode() != "request_too_large" {
+	a := n.post(key.Key, "chat/completions", chatBody(strings.Repeat("x", 1<<20)))
+	if a.Status != 413 || a.ErrorCode() != "request_too_large" {
 		t.Errorf("over the cap: %.300s", a)
 	}
 	var bomb bytes.Buffer
 	z := gzip.NewWriter(&bomb)
 	z.Write(bytes.Repeat([]byte(" "), 16<<20))
 	requireNoError(t, z.Close())
-	if a := n.post(key.Key, "chat/completions", bomb.String(), "Content-Encoding", "gzip"); a.Status != 413 || a.ErrorCode() != "request_too_large" {
+	a = n.post(key.Key, "chat/completions", bomb.String(), "Content-Encoding", "gzip")
+	if a.Status != 413 || a.ErrorCode() != "request_too_large" {
 		t.Errorf("gzip bomb: %.300s", a)
 	}
 	for _, coding := range []string{"zstd", "br", "deflate", "gzip, gzip"} {
-		if a := n.post(key.Key, "chat/completions", bomb.String(), "Content-Encoding", coding); a.Status != 415 || a.ErrorCode() != "unsupported_content_encoding" {
+		a := n.post(key.Key, "chat/completions", bomb.String(), "Content-Encoding", coding)
+		if a.Status != 415 || a.ErrorCode() != "unsupported_content_encoding" {
 			t.Errorf("%s: %.300s", coding, a)
 		}
 		if a := n.post("wrong", "chat/completions", bomb.String(), "Content-Encoding", coding); a.Status != 401 {

@@ -41,7 +41,8 @@ func TestImplausibleUsageIsBounded(t *testing.T) {
 				key := n.createTenant(name, "{daily: {tokens: 2000}}", upstream)
 				resp := n.chat(200, key.Key, chatBody("[[up usage="+usage+"]]", `"max_tokens":50`, streamField(stream)))
 				record := n.waitForLogRecord(name, resp.RequestID())
-				if record.Outcome != "served" || record.InputTokens < 0 || record.OutputTokens < 0 || record.InputTokens+record.OutputTokens > 2000 || record.OutputTokens > 50 {
+				if record.Outcome != "served" || record.InputTokens < 0 || record.OutputTokens < 0 ||
+					record.InputTokens+record.OutputTokens > 2000 || record.OutputTokens > 50 {
 					t.Errorf("log record is %+v", record)
 				}
 				if !strings.Contains(usage, "-5") && record.InputTokens+record.OutputTokens == 0 {
@@ -191,7 +192,8 @@ func TestCanceledStreamIsChargedAndReleasesUpstream(t *testing.T) {
 		return !slices.ContainsFunc(upstream.Calls(), func(c testbed.UpstreamCall) bool { return !c.Disconnected })
 	})
 	for _, id := range ids {
-		if record := n.waitForLogRecord(tenant, id); record.Outcome != "cancelled" || record.Status != 499 || record.InputTokens+record.OutputTokens == 0 {
+		record := n.waitForLogRecord(tenant, id)
+		if record.Outcome != "cancelled" || record.Status != 499 || record.InputTokens+record.OutputTokens == 0 {
 			t.Errorf("log record is %+v", record)
 		}
 	}

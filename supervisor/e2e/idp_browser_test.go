@@ -71,7 +71,8 @@ func fillForm(doc *html.Node, email, code string) *formSubmission {
 	if form == nil {
 		return nil
 	}
-	s := &formSubmission{method: strings.ToUpper(attribute(form, "method")), action: html.UnescapeString(attribute(form, "action")), values: url.Values{}}
+	s := &formSubmission{method: strings.ToUpper(attribute(form, "method")),
+		action: html.UnescapeString(attribute(form, "action")), values: url.Values{}}
 	if s.method == "" {
 		s.method = http.MethodGet
 	}

@@ -400,7 +400,8 @@ func TestRateLimitHeadersReportRemainderAndRetryTime(t *testing.T) {
 	for i, left := range []string{"1", "0"} {
 		resp := n.chat(200, key.Key, chatBody("[[up in=10 out=5]]", `"max_tokens":5`, `"seed":`+fmt.Sprint(i)), "Anthropic-Beta", "x")
 		h := resp.Header
-		if h.Get("X-Ratelimit-Limit-Requests") != "2" || h.Get("X-Ratelimit-Remaining-Requests") != left || h.Get("X-Ratelimit-Limit-Tokens") != "5000" {
+		if h.Get("X-Ratelimit-Limit-Requests") != "2" || h.Get("X-Ratelimit-Remaining-Requests") != left ||
+			h.Get("X-Ratelimit-Limit-Tokens") != "5000" {
 			t.Errorf("headers %v", h)
 		}
 		for _, what := range []string{"Requests", "Tokens"} {

@@ -178,7 +178,8 @@ func TestMaskedValuesNeverLeaveTheWorker(t *testing.T) {
 		upstream := httptest.NewServer(p)
 		t.Cleanup(upstream.Close)
 		key := n.createTenant(tenant, "{}", &testbed.Upstream{URL: upstream.URL})
-		n.apply("kind: Project\nmetadata: {name: app, tenant: %s}\nspec: {environments: {prod: {log_content: %s, trace_content: true}}}\n", tenant, content)
+		n.apply("kind: Project\nmetadata: {name: app, tenant: %s}\nspec: {environments: {prod: {log_content: %s, trace_content: true}}}\n",
+			tenant, content)
 		if tenant == "bank" {
 			n.apply("kind: Policy\nmetadata: {name: pii, tenant: bank}\n" +
 				"spec: {masking: {detectors: [card, iban, email, phone, ip, iin, national_id, passport, secret]}}\n")

@@ -94,7 +94,8 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 	if got := test("house", 0); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	if got := test("dead", 1); !strings.HasPrefix(got, "connection and credential FAIL\nqwen4: 502 upstream_unreachable (The provider could not be reached: nothing listens at its address.") {
+	got := test("dead", 1)
+	if !strings.HasPrefix(got, "connection and credential FAIL\nqwen4: 502 upstream_unreachable (The provider could not be reached: nothing listens at its address.") {
 		t.Errorf("unreachable provider: %s", got)
 	}
 	for name, c := range map[string]struct {
@@ -102,14 +103,17 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 		more   string
 		want   string
 	}{
-		"key":     {httptest.NewServer(fixedResponse(401, `{"error":{"message":"sk-secret"}}`)), ", allow_private: true", "(The provider refused the gateway's credential.) Check the credential"},
-		"model":   {httptest.NewServer(fixedResponse(404, `{}`)), ", allow_private: true", "Check the model name"},
-		"login":   {httptest.NewServer(fixedResponse(200, `<html>`)), ", allow_private: true", "it may point to another service"},
-		"tls":     {httptest.NewTLSServer(fixedResponse(200, `{}`)), ", allow_private: true", "its certificate is signed by an unknown authority.) Check base_url"},
+		"key": {httptest.NewServer(fixedResponse(401, `{"error":{"message":"sk-secret"}}`)),
+			", allow_private: true", "(The provider refused the gateway's credential.) Check the credential"},
+		"model": {httptest.NewServer(fixedResponse(404, `{}`)), ", allow_private: true", "Check the model name"},
+		"login": {httptest.NewServer(fixedResponse(200, `<html>`)), ", allow_private: true", "it may point to another service"},
+		"tls": {httptest.NewTLSServer(fixedResponse(200, `{}`)), ", allow_private: true",
+			"its certificate is signed by an unknown authority.) Check base_url"},
 		"private": {httptest.NewServer(fixedResponse(200, `{}`)), "", "its configuration does not allow its address.) Check base_url"},
 	} {
 		t.Cleanup(c.server.Close)
-		n.apply("kind: Provider\nmetadata: {name: %s, tenant: fraud}\nspec: {preset: vllm, base_url: %q, models: [to-%[1]s]%[3]s}\n", name, c.server.URL+"/v1", c.more)
+		n.apply("kind: Provider\nmetadata: {name: %s, tenant: fraud}\nspec: {preset: vllm, base_url: %q, models: [to-%[1]s]%[3]s}\n",
+			name, c.server.URL+"/v1", c.more)
 		if got := test(name, 1); !strings.Contains(got, c.want) || strings.Contains(got, "sk-secret") {
 			t.Errorf("%s: %s", name, got)
 		}

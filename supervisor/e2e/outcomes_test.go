@@ -51,11 +51,12 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000, 
 		s.id(): {
 			Outcome: "served", Status: 200, InputTokens: 200, OutputTokens: 20, Cost: "0.24", Attempts: 1, Model: "model", Provider: "up",
 		},
-		failed.RequestID():   {Outcome: "failed", Status: 502, Attempts: 1, Model: "model", Provider: "up", Code: "upstream_error", Cost: "0.00"},
-		timedOut.RequestID(): {Outcome: "timed_out", Status: 504, Attempts: 1, Model: "impatient", Provider: "impatient", Code: "upstream_timeout"},
-		policy.RequestID():   {Outcome: "refused_policy", Status: 404, Code: "model_not_found"},
-		limit.RequestID():    {Outcome: "refused_limit", Status: 429, Code: "daily_requests_exceeded"},
-		canceled.id():        {Outcome: "cancelled", Status: 499, Attempts: 1, Model: "model", Provider: "up"},
+		failed.RequestID(): {Outcome: "failed", Status: 502, Attempts: 1, Model: "model", Provider: "up", Code: "upstream_error", Cost: "0.00"},
+		timedOut.RequestID(): {Outcome: "timed_out", Status: 504, Attempts: 1, Model: "impatient",
+			Provider: "impatient", Code: "upstream_timeout"},
+		policy.RequestID(): {Outcome: "refused_policy", Status: 404, Code: "model_not_found"},
+		limit.RequestID():  {Outcome: "refused_limit", Status: 429, Code: "daily_requests_exceeded"},
+		canceled.id():      {Outcome: "cancelled", Status: 499, Attempts: 1, Model: "model", Provider: "up"},
 	} {
 		if got := n.waitForLogRecord("bank", id); got.Tenant != "bank" || !recordMatches(got, want) {
 			t.Errorf("log record is %+v, want %+v", got, want)

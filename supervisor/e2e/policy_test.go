@@ -62,7 +62,8 @@ func TestTenantCannotLoosenPlatformPolicy(t *testing.T) {
 		if resp := n.chat(403, prod.Key, chatBodyFor("forbidden", "x"), tags...); resp.ErrorCode() != "model_not_allowed" {
 			t.Errorf("%s: %s", round, resp)
 		}
-		if resp := n.post(prod.Key, "embeddings", `{"model":"model","input":"x"}`, tags...); resp.Status != 403 || resp.ErrorCode() != "endpoint_not_allowed" {
+		resp := n.post(prod.Key, "embeddings", `{"model":"model","input":"x"}`, tags...)
+		if resp.Status != 403 || resp.ErrorCode() != "endpoint_not_allowed" {
 			t.Errorf("%s: %s", round, resp)
 		}
 	}
@@ -74,7 +75,8 @@ func TestTenantCannotLoosenPlatformPolicy(t *testing.T) {
 	}
 
 	// The owner cannot change a platform policy.
-	olga.expectDenied("", "apply", "-f", n.createFile("house.yaml", strings.Replace(platformPolicy, "required_tags: [feature, user], ", "", 1)))
+	olga.expectDenied("", "apply", "-f",
+		n.createFile("house.yaml", strings.Replace(platformPolicy, "required_tags: [feature, user], ", "", 1)))
 	olga.expectDenied("", "delete", "policy", "house")
 
 	// The test environment is separated from production, for keys and for users.

@@ -189,14 +189,16 @@ func TestOperatorFindsFailedRequestsAcrossTenants(t *testing.T) {
 		n.waitForUsage(id, 2)
 	}
 	out := n.mustRun("", "logs", "--failed", "--since", "10m")
-	if strings.Count(out, "gtp-5") != 2 || strings.Count(out, "model_not_found") != 2 || strings.Contains(out, " 200 ") || strings.Contains(out, "canary") {
+	if strings.Count(out, "gtp-5") != 2 || strings.Count(out, "model_not_found") != 2 ||
+		strings.Contains(out, " 200 ") || strings.Contains(out, "canary") {
 		t.Errorf("failures:\n%s", out)
 	}
 	details := n.mustRun("", "logs", "--request", ids[1][:20])
 	if !strings.Contains(details, ids[1]) || !strings.Contains(details, "shop") || strings.Contains(details, ids[0]) {
 		t.Errorf("request details:\n%s", details)
 	}
-	if one := n.mustRun("", "logs", "--tenant", "bank", "--request", ids[0][:20]); !strings.Contains(one, ids[0]) || !strings.Contains(one, "gtp-5") {
+	one := n.mustRun("", "logs", "--tenant", "bank", "--request", ids[0][:20])
+	if !strings.Contains(one, ids[0]) || !strings.Contains(one, "gtp-5") {
 		t.Errorf("of one tenant:\n%s", one)
 	}
 	if resp := n.adminGet("/admin/v1/logs?tenant=bank&request=foo", n.Token); resp.Status != 400 {

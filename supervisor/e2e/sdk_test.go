@@ -93,7 +93,8 @@ func TestOpenAISDKWorksWithOtherTextEndpoints(t *testing.T) {
 		}
 	})
 	t.Run("responses", func(t *testing.T) {
-		p := responses.ResponseNewParams{Model: "model", Input: responses.ResponseNewParamsInputUnion{OfString: openai.String("[[up in=4 out=2]]")}}
+		p := responses.ResponseNewParams{Model: "model",
+			Input: responses.ResponseNewParamsInputUnion{OfString: openai.String("[[up in=4 out=2]]")}}
 		got, err := c.Responses.New(ctx, p)
 		requireNoError(t, err)
 		if got.OutputText() != "reply" || got.Usage.TotalTokens != 6 {
@@ -180,7 +181,8 @@ func TestErrorsParseInSDKs(t *testing.T) {
 			RequestID string `json:"request_id"`
 		}
 		requireNoError(t, json.Unmarshal([]byte(resp.Body), &e))
-		if resp.Status != 404 || e.Type != "error" || e.Error.Type != "not_found_error" || e.Error.Message == "" || e.RequestID != resp.Header.Get("Request-Id") {
+		if resp.Status != 404 || e.Type != "error" || e.Error.Type != "not_found_error" ||
+			e.Error.Message == "" || e.RequestID != resp.Header.Get("Request-Id") {
 			t.Errorf("got %s", resp)
 		}
 		resp = n.post("wrong", "messages", `{}`)
@@ -201,7 +203,8 @@ func TestSDKDoesNotRetryExhaustedDailyLimit(t *testing.T) {
 		Model: "echo", Messages: []openai.ChatCompletionMessageParamUnion{openai.UserMessage("x")},
 	})
 	var e *openai.Error
-	if !errors.As(err, &e) || e.StatusCode != 429 || e.Response.Header.Get("X-Should-Retry") != "false" || e.Response.Header.Get("Retry-After") != "" {
+	if !errors.As(err, &e) || e.StatusCode != 429 || e.Response.Header.Get("X-Should-Retry") != "false" ||
+		e.Response.Header.Get("Retry-After") != "" {
 		t.Fatalf("got %v", err)
 	}
 	n.chat(429, day.Key, echoBody("x")) // Any retries are recorded before this request.
@@ -285,7 +288,8 @@ func TestKeyIsAcceptedInEveryVendorHeader(t *testing.T) {
 			t.Errorf("%v: %s", h[0], a)
 		}
 	}
-	if a := n.post(key, "chat/completions", body, "X-Api-Key", n.DevEnv["GLOBEX_PROD_KEY"]); a.Status != 400 || a.ErrorCode() != "ambiguous_credentials" {
+	a := n.post(key, "chat/completions", body, "X-Api-Key", n.DevEnv["GLOBEX_PROD_KEY"])
+	if a.Status != 400 || a.ErrorCode() != "ambiguous_credentials" {
 		t.Errorf("two keys: %s", a)
 	}
 	for _, path := range []string{"/v1/chat/completions", "/chat/completions", "/openai/v1/chat/completions"} {

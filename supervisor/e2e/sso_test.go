@@ -58,7 +58,8 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	admin.signIn()
 	olga.signIn("--device")
 	dev.signIn()
-	if result := n.newCLIUser("nobody@bank.example").run("key", "list"); result.ExitCode != 2 || !strings.Contains(result.Stderr, "bulkhead login") {
+	result := n.newCLIUser("nobody@bank.example").run("key", "list")
+	if result.ExitCode != 2 || !strings.Contains(result.Stderr, "bulkhead login") {
 		t.Errorf("without a sign-in: exit %d %s", result.ExitCode, result.Stderr)
 	}
 
@@ -80,12 +81,14 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	admin.expectDenied("", "logs", "--tenant", "fraud", "--reason", "curious")
 	olga.mustRun("grant", "create", "--tenant", "fraud", "--to", admin.email, "--expires-in", "1h", "--reason", "case 7")
 	admin.expectDenied("reason", "logs", "--tenant", "fraud")
-	if log := admin.mustRun("logs", "--tenant", "fraud", "--reason", "case 7: slow answers", "-o", "json"); !strings.Contains(log, served.RequestID()) {
+	log := admin.mustRun("logs", "--tenant", "fraud", "--reason", "case 7: slow answers", "-o", "json")
+	if !strings.Contains(log, served.RequestID()) {
 		t.Errorf("with a grant: %s", log)
 	}
 	admin.expectDenied("", "logs", "--tenant", "risk", "--reason", "case 7")
 	auditRecords := olga.mustRun("audit", "--tenant", "fraud", "--action", "logs", "-o", "json")
-	if !strings.Contains(auditRecords, "case 7: slow answers") || !strings.Contains(auditRecords, admin.email) || !strings.Contains(auditRecords, `"denied"`) {
+	if !strings.Contains(auditRecords, "case 7: slow answers") || !strings.Contains(auditRecords, admin.email) ||
+		!strings.Contains(auditRecords, `"denied"`) {
 		t.Errorf("the tenant's audit log does not record the reads: %s", auditRecords)
 	}
 
@@ -153,8 +156,9 @@ func TestForgedUserTokensAreRejected(t *testing.T) {
 			"signature of another":   f.encoded[0] + "." + f.encoded[1] + "." + parseJWT(t, other).encoded[2],
 			"no signature":           f.encoded[0] + "." + f.encoded[1] + ".",
 			"truncated":              good[:len(good)-4],
-			"kid of a file":          f.encodePart(map[string]any{"alg": "RS256", "kid": "../../../../dev/null"}) + "." + f.encoded[1] + "." + f.encoded[2],
-			"made up":                "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJ4In0.AAAA",
+			"kid of a file": f.encodePart(map[string]any{"alg": "RS256", "kid": "../../../../dev/null"}) +
+				"." + f.encoded[1] + "." + f.encoded[2],
+			"made up": "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJ4In0.AAAA",
 		}
 		for what, token := range bad {
 			var resp testbed.Response

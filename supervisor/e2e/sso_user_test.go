@@ -71,7 +71,8 @@ func (p *cliUser) expectDenied(want string, args ...string) {
 	p.node.t.Helper()
 	result := p.run(args...)
 	if result.ExitCode != 1 || !strings.Contains(result.Stderr, want) || result.Stdout != "" {
-		p.node.t.Errorf("%s: bulkhead %s: exit %d, want 1 and %q\n%s%s", p.email, strings.Join(args, " "), result.ExitCode, want, result.Stdout, result.Stderr)
+		p.node.t.Errorf("%s: bulkhead %s: exit %d, want 1 and %q\n%s%s", p.email, strings.Join(args, " "),
+			result.ExitCode, want, result.Stdout, result.Stderr)
 	}
 }
 

@@ -99,7 +99,8 @@ func TestInvalidObjectNamesAreRejected(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
 	for _, name := range []string{"аdmin", "Acme", `a\u200b`, "..", "a/b", "a b", strings.Repeat("a", 64), `\u202eemca`, "-a", "a_b", "a\\0"} {
-		result := n.run(fmt.Sprintf("kind: Tenant\nmetadata: {name: \"%s\"}\nspec: {owner: o@bank.example, cost_center: CC-1}\n", name), "apply", "-f", "-")
+		result := n.run(fmt.Sprintf("kind: Tenant\nmetadata: {name: \"%s\"}\nspec: {owner: o@bank.example, cost_center: CC-1}\n", name),
+			"apply", "-f", "-")
 		if result.ExitCode != 1 || !strings.Contains(result.Stderr, "standard input:2") {
 			t.Errorf("%q: exit %d, %s", name, result.ExitCode, result.Stderr)
 		}
@@ -112,7 +113,8 @@ func TestInvalidObjectNamesAreRejected(t *testing.T) {
 			t.Errorf("%s: %s", path, resp)
 		}
 	}
-	if _, err := n.Send(context.Background(), n.DevEnv["ACME_PROD_KEY"], "chat/completions", echoBody("x")); err != nil && !errors.Is(err, context.Canceled) {
+	_, err := n.Send(context.Background(), n.DevEnv["ACME_PROD_KEY"], "chat/completions", echoBody("x"))
+	if err != nil && !errors.Is(err, context.Canceled) {
 		t.Errorf("the node no longer serves requests: %v", err)
 	}
 }

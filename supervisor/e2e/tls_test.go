@@ -41,7 +41,8 @@ func TestBothPortsServeTLS(t *testing.T) {
 		transport := &http.Transport{TLSClientConfig: conf, ForceAttemptHTTP2: h2, DisableKeepAlives: !h2}
 		defer transport.CloseIdleConnections()
 		proto := ""
-		sdk := openai.NewClient(option.WithBaseURL(n.URL+"/v1"), option.WithAPIKey(key.Key), option.WithHTTPClient(&http.Client{Transport: transport}),
+		sdk := openai.NewClient(option.WithBaseURL(n.URL+"/v1"), option.WithAPIKey(key.Key),
+			option.WithHTTPClient(&http.Client{Transport: transport}),
 			option.WithMiddleware(func(r *http.Request, next option.MiddlewareNext) (*http.Response, error) {
 				resp, err := next(r)
 				if err == nil {
@@ -82,8 +83,10 @@ func writeSelfSignedCert(t *testing.T, dir string) *x509.CertPool {
 	requireNoError(t, err)
 	now := time.Now()
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "bulkhead test"}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "bulkhead test"},
+		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(time.Hour),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
+		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	requireNoError(t, err)

@@ -85,7 +85,8 @@ spec: {environments: {prod: {log_content: masked}}}`)
 	model.checkAttributes(t, semconv.GenAIOperationNameChat, semconv.GenAIProviderNameOpenAI, semconv.GenAIRequestModel("upstream-model"),
 		semconv.GenAIUsageInputTokens(3), semconv.GenAIUsageOutputTokens(5), otel.String("bulkhead.tenant", "bank"))
 	timeToFirstChunk, _ := model.attributes[string(semconv.GenAIResponseTimeToFirstChunkKey)].(float64)
-	if timeToFirstChunk <= 0 || model.Status != nil || server.Kind != tracepb.Span_SPAN_KIND_SERVER || model.Kind != tracepb.Span_SPAN_KIND_CLIENT {
+	if timeToFirstChunk <= 0 || model.Status != nil || server.Kind != tracepb.Span_SPAN_KIND_SERVER ||
+		model.Kind != tracepb.Span_SPAN_KIND_CLIENT {
 		t.Errorf("%v\n%v", server, model)
 	}
 	if server.parent != clientSpan || worker.parent != server.id || model.parent != worker.id || spans["first token"].parent != model.id {
@@ -106,7 +107,8 @@ spec: {environments: {prod: {log_content: masked}}}`)
 
 	first := c.waitForTrace(t, spare, workerSpanNames(serverSpan, "chat first", "journal", modelSpan)...)["chat first"]
 	first.checkAttributes(t, semconv.ErrorTypeKey.String("upstream_unreachable"))
-	if s := c.waitForTrace(t, cut, workerSpanNames(modelSpan)...)["worker"]; s.parent != clientSpan || s.Status.GetCode() != tracepb.Status_STATUS_CODE_ERROR {
+	s := c.waitForTrace(t, cut, workerSpanNames(modelSpan)...)["worker"]
+	if s.parent != clientSpan || s.Status.GetCode() != tracepb.Status_STATUS_CODE_ERROR {
 		t.Errorf("span of a broken stream: %v", s)
 	}
 	c.waitForTrace(t, unknown, serverSpan, "worker", "prepare")["worker"].checkAttributes(t, semconv.ErrorTypeKey.String("model_not_found"))

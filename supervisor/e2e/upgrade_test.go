@@ -51,7 +51,8 @@ func TestRollingUpgradeRaisesFeatureLevelLast(t *testing.T) {
 			t.Errorf("feature level %d with %d of 3 nodes on the next release", level, i)
 		}
 		c.restartUnderLoad(n, next, key.Key)
-		if result := n.run("", "cluster", "token"); i < 2 && (result.ExitCode == 0 || !strings.Contains(result.Stderr, "Finish the upgrade first")) {
+		result := n.run("", "cluster", "token")
+		if i < 2 && (result.ExitCode == 0 || !strings.Contains(result.Stderr, "Finish the upgrade first")) {
 			t.Errorf("the new feature with %d of 3 nodes upgraded: exit %d, %s%s", i+1, result.ExitCode, result.Stdout, result.Stderr)
 		}
 	}
