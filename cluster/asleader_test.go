@@ -6,21 +6,20 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// What only a leader may decide is carried out by the leader and by nobody for
-// it.
 func TestOnlyTheLeaderProposesAsLeader(t *testing.T) {
-	tr := newTrio(t)
+	t.Parallel()
+	tr := newTestCluster(t)
 	leader := tr.leader(t, "")
 	ctx := testContext(t)
 	if err := leader.VerifyLeader(ctx); err != nil {
 		t.Errorf("leader: %v", err)
 	}
-	if _, err := leader.ProposeAsLeader(ctx, acme()); err != nil {
+	if _, err := leader.ProposeAsLeader(ctx, createAcme()); err != nil {
 		t.Errorf("leader: %v", err)
 	}
-	_, err := leader.ProposeAsLeader(ctx, key("bad id", 1))
+	_, err := leader.ProposeAsLeader(ctx, createKey("bad id", 1))
 	if e := bulkhead.AsError(err); err == nil || e.Kind == bulkhead.Unavailable || e.Kind == bulkhead.Internal {
-		t.Errorf("what the state machine refuses: %v", err)
+		t.Errorf("a command that the state machine rejects: %v", err)
 	}
 	for _, id := range tr.ids {
 		n := tr.node(id)

@@ -15,6 +15,7 @@ func initCluster(id string) *command.InitCluster {
 		Node: command.Node{ID: "n1", Addr: "127.0.0.1:8082", DiskID: "r1", Level: 1}}
 }
 
+// save returns a saved snapshot of the node's state.
 func save(t *testing.T, n *Node) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -24,19 +25,20 @@ func save(t *testing.T, n *Node) []byte {
 	return b.Bytes()
 }
 
-func wantRefusal(t *testing.T, err error, code string) {
+// wantRejection fails the test unless err is a *bulkhead.Error with the given code.
+func wantRejection(t *testing.T, err error, code string) {
 	t.Helper()
 	var e *bulkhead.Error
 	if !errors.As(err, &e) || string(e.Code) != code {
-		t.Errorf("error %v, want the refusal %s", err, code)
+		t.Errorf("error %v, want the code %s", err, code)
 	}
 }
 
-func TestSnapshotFileTellsWhatIsInIt(t *testing.T) {
+func TestInspectSnapshotDescribesContents(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	propose(t, n, initCluster("c-one"))
-	propose(t, n, key("k1", 1))
+	propose(t, n, createKey("k1", 1))
 	info, err := InspectSnapshot(bytes.NewReader(save(t, n)))
 	if err != nil {
 		t.Fatal(err)
@@ -46,44 +48,46 @@ func TestSnapshotFileTellsWhatIsInIt(t *testing.T) {
 	}
 }
 
-func TestSnapshotFileDamagedAnywhere(t *testing.T) {
+func TestSnapshotCorruptionIsDetectedAtAnyOffset(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
-	propose(t, n, key("k1", 1))
+	propose(t, n, createAcme())
+	propose(t, n, createKey("k1", 1))
 	good := save(t, n)
-	for i := range good {
+	stride := 1
+	if testing.Short() {
+		stride = 7
+	}
+	for i := 0; i < len(good); i += stride {
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x10
 		if _, err := InspectSnapshot(bytes.NewReader(bad)); err == nil {
-			t.Fatalf("byte %d of %d changed, and nobody saw it", i, len(good))
+			t.Fatalf("a change of byte %d of %d was not detected", i, len(good))
 		}
-	}
-	for i := range good {
 		if _, err := InspectSnapshot(bytes.NewReader(good[:i])); err == nil {
-			t.Fatalf("cut to %d of %d bytes, and nobody saw it", i, len(good))
+			t.Fatalf("truncation to %d of %d bytes was not detected", i, len(good))
 		}
 	}
 	if _, err := InspectSnapshot(io.MultiReader(bytes.NewReader(good), bytes.NewReader([]byte{0}))); err == nil {
-		t.Error("a byte too many, and nobody saw it")
+		t.Error("a trailing byte was not detected")
 	}
 	err := n.RestoreSnapshot(testContext(t), bytes.NewReader(good[:len(good)-1]))
-	wantRefusal(t, err, "snapshot_damaged")
+	wantRejection(t, err, "snapshot_damaged")
 	if _, ok := n.State().View().Key("k1"); !ok {
 		t.Error("the state is gone")
 	}
 }
 
-func TestRestoreGoesBackAndOn(t *testing.T) {
+func TestRestoreRollsBackAndAcceptsNewCommands(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
-	propose(t, n, key("k1", 1))
+	propose(t, n, createAcme())
+	propose(t, n, createKey("k1", 1))
 	propose(t, n, &command.RevokeKey{ID: "k1"})
 	want, err := n.State().View().Sum()
 	if err != nil {
 		t.Fatal(err)
 	}
 	saved := save(t, n)
-	propose(t, n, key("k2", 2))
+	propose(t, n, createKey("k2", 2))
 	if err := n.RestoreSnapshot(testContext(t), bytes.NewReader(saved)); err != nil {
 		t.Fatal(err)
 	}
@@ -93,22 +97,21 @@ func TestRestoreGoesBackAndOn(t *testing.T) {
 	if err := n.WaitApplied(testContext(t), n.Status().CommitIndex); err != nil {
 		t.Errorf("the state's index is behind its place in the log: %v", err)
 	}
-	propose(t, n, key("k3", 3))
+	propose(t, n, createKey("k3", 3))
 	n = reopen(t, n)
 	wantRevoked(t, n.State(), "k1")
 	_, k2 := n.State().View().Key("k2")
 	_, k3 := n.State().View().Key("k3")
 	if k2 || !k3 {
-		t.Errorf("after a restart: k2 %v, k3 %v; want k3 alone", k2, k3)
+		t.Errorf("after a restart: k2 %v, k3 %v; want only k3", k2, k3)
 	}
 }
 
-// TestForeignSnapshotIsRefused where another cluster has tenants; without any, the machines
-// are new ones for the tenants of the backup.
-func TestForeignSnapshotIsRefused(t *testing.T) {
+// A cluster without tenants accepts another cluster's snapshot, so that a lost cluster can be rebuilt.
+func TestForeignSnapshotIsRejectedIfClusterHasTenants(t *testing.T) {
 	one, two := openNode(t, Config{Dir: t.TempDir(), Version: "v7"}), openNode(t, Config{Dir: t.TempDir()})
 	propose(t, one, initCluster("c-one"))
-	propose(t, one, acme())
+	propose(t, one, createAcme())
 	saved := save(t, one)
 	if info, err := InspectSnapshot(bytes.NewReader(saved)); err != nil || info.Version != "v7" || info.ClusterID != "c-one" {
 		t.Errorf("%+v, %v", info, err)
@@ -127,7 +130,7 @@ func TestForeignSnapshotIsRefused(t *testing.T) {
 	if c, ok := three.State().View().Cluster(); !ok || c.ID != "c-three" || len(three.State().View().Tenants()) != 1 {
 		t.Errorf("the new cluster has become %+v", c)
 	}
-	wantRefusal(t, three.RestoreSnapshot(testContext(t), bytes.NewReader(saved)), "foreign_snapshot")
+	wantRejection(t, three.RestoreSnapshot(testContext(t), bytes.NewReader(saved)), "foreign_snapshot")
 }
 
 func FuzzInspectSnapshot(f *testing.F) {
@@ -146,7 +149,7 @@ func TestSnapshotOfEarlierBuildIsRefused(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	old := save(t, n)
 	old[len(backupMagic)+1] = backupVersion - 1
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 
 	if err := n.RestoreSnapshot(testContext(t), bytes.NewReader(old)); !errors.Is(err, ErrOldSnapshot) {
 		t.Errorf("got %v, want ErrOldSnapshot", err)

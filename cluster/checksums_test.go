@@ -8,11 +8,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// A node takes its state's sums at a fixed index, and finds the same when it applies
-// the log again.
-func TestStateSums(t *testing.T) {
+// A node computes its state's checksums at a fixed index and gets the same ones when it replays the log.
+func TestStateChecksumsAreReproducedOnReplay(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir(), SnapshotThreshold: 1 << 30})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	var all sync.WaitGroup
 	for range 64 {
 		all.Go(func() {
@@ -25,7 +24,7 @@ func TestStateSums(t *testing.T) {
 		})
 	}
 	all.Wait()
-	n.crash(t) // waits for what runs
+	n.crash(t) // Abort waits for the background computation
 	sums := n.StateChecksums()
 	if len(sums) != 1 || sums[0].Index != checksumInterval || len(sums[0].Sections) < 10 {
 		t.Fatalf("%+v", sums)

@@ -14,13 +14,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// childDir names the directory in which the test binary, started again, runs a
-// node until it is killed.
+// childDir is the environment variable that makes the test binary run a node in the given directory until
+// it is killed.
 const childDir = "BULKHEAD_CLUSTER_TEST_CHILD"
 
-// child creates and revokes keys as fast as it can, printing the number of each
-// acknowledged revocation.
-func child(dir string) int {
+// runChildNode creates and revokes keys as fast as possible and prints the ID of each key whose revocation
+// was acknowledged. It returns the exit status.
+func runChildNode(dir string) int {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	n, err := Open(ctx, Config{NodeID: "n1", Dir: dir, FailStop: func(err error) { fmt.Fprintln(os.Stderr, err); os.Exit(3) }})
@@ -28,12 +28,12 @@ func child(dir string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if _, err := n.Propose(ctx, acme()); err != nil {
+	if _, err := n.Propose(ctx, createAcme()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	for i := len(n.State().View().Keys("acme")); ; i++ {
-		cmd := key(fmt.Sprintf("k%06d", i), 0)
+		cmd := createKey(fmt.Sprintf("k%06d", i), 0)
 		copy(cmd.Key.Hash, fmt.Sprintf("%d", i))
 		_, err := n.Propose(ctx, cmd)
 		if err == nil {
@@ -47,11 +47,15 @@ func child(dir string) int {
 	}
 }
 
-// A node that is killed while it works has everything that it acknowledged.
-func TestKillLosesNothingAcknowledged(t *testing.T) {
+func TestAcknowledgedCommandsSurviveKill(t *testing.T) {
+	t.Parallel()
+	rounds := 4
+	if testing.Short() {
+		rounds = 2
+	}
 	dir := t.TempDir()
 	acked := map[string]bool{}
-	for round := range 4 {
+	for round := range rounds {
 		for _, id := range runAndKill(t, dir, 20+30*round) {
 			acked[id] = true
 		}
@@ -60,11 +64,13 @@ func TestKillLosesNothingAcknowledged(t *testing.T) {
 	for id := range acked {
 		wantRevoked(t, n.State(), bulkhead.KeyID(id))
 	}
-	if len(acked) < 100 {
-		t.Errorf("only %d acknowledged revocations: the test saw nothing", len(acked))
+	if len(acked) < 25*rounds {
+		t.Errorf("only %d revocations were acknowledged, too few for a meaningful test", len(acked))
 	}
 }
 
+// runAndKill runs a node in a child process and kills it after the given number of acknowledgments. It
+// returns the IDs of the keys whose revocation was acknowledged.
 func runAndKill(t *testing.T, dir string, after int) (acked []string) {
 	t.Helper()
 	cmd := exec.CommandContext(testContext(t), os.Args[0])

@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// trio is three voters over TCP on loopback, which forward to each other.
-type trio struct {
+// testCluster is a cluster of three voters that communicate over loopback TCP.
+type testCluster struct {
 	ids   []string
 	mu    sync.Mutex
 	nodes map[string]*Node
@@ -22,15 +22,15 @@ type trio struct {
 	cfgs  map[string]Config
 }
 
-func newTrio(t *testing.T) *trio {
+func newTestCluster(t *testing.T) *testCluster {
 	t.Helper()
-	tr := &trio{ids: []string{"n1", "n2", "n3"}, nodes: map[string]*Node{}, cfgs: map[string]Config{}}
+	tr := &testCluster{ids: []string{"n1", "n2", "n3"}, nodes: map[string]*Node{}, cfgs: map[string]Config{}}
 	dir := t.TempDir()
 	for i, s := range listen(t, tr.ids...) {
 		tr.peers = s.peers
 		tr.cfgs[tr.ids[i]] = Config{
-			NodeID: tr.ids[i], Dir: filepath.Join(dir, tr.ids[i]), FailStop: fatal(t), Forward: tr.forward,
-			StallTimeout: 20 * time.Second, // of a loaded machine
+			NodeID: tr.ids[i], Dir: filepath.Join(dir, tr.ids[i]), FailStop: failTestOnStop(t), Forward: tr.forward,
+			StallTimeout: 20 * time.Second, // tolerate a heavily loaded test machine
 		}
 		tr.start(t, tr.ids[i], s)
 	}
@@ -44,7 +44,7 @@ func newTrio(t *testing.T) *trio {
 	return tr
 }
 
-func (tr *trio) start(t *testing.T, id string, s loopback) {
+func (tr *testCluster) start(t *testing.T, id string, s loopback) {
 	t.Helper()
 	cfg := tr.cfgs[id]
 	cfg.Stream = s
@@ -57,13 +57,13 @@ func (tr *trio) start(t *testing.T, id string, s loopback) {
 	tr.nodes[id] = n
 }
 
-func (tr *trio) node(id string) *Node {
+func (tr *testCluster) node(id string) *Node {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	return tr.nodes[id]
 }
 
-func (tr *trio) crash(t *testing.T, id string) {
+func (tr *testCluster) crash(t *testing.T, id string) {
 	t.Helper()
 	n := tr.node(id)
 	tr.mu.Lock()
@@ -72,7 +72,7 @@ func (tr *trio) crash(t *testing.T, id string) {
 	n.crash(t)
 }
 
-func (tr *trio) restart(t *testing.T, id string) {
+func (tr *testCluster) restart(t *testing.T, id string) {
 	t.Helper()
 	tr.mu.Lock()
 	addr := tr.peers[id]
@@ -84,7 +84,7 @@ func (tr *trio) restart(t *testing.T, id string) {
 	tr.start(t, id, loopback{l, tr.peers})
 }
 
-func (tr *trio) forward(ctx context.Context, leader string, raw []byte) (ForwardResult, error) {
+func (tr *testCluster) forward(ctx context.Context, leader string, raw []byte) (ForwardResult, error) {
 	n := tr.node(leader)
 	if n == nil {
 		return ForwardResult{}, bulkhead.NewError(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
@@ -92,8 +92,8 @@ func (tr *trio) forward(ctx context.Context, leader string, raw []byte) (Forward
 	return n.HandleForward(ctx, raw)
 }
 
-// leader waits for a leader other than one.
-func (tr *trio) leader(t *testing.T, other string) *Node {
+// leader waits for and returns a leader whose ID differs from other.
+func (tr *testCluster) leader(t *testing.T, other string) *Node {
 	t.Helper()
 	ctx := testContext(t)
 	for ctx.Err() == nil {
@@ -110,7 +110,7 @@ func (tr *trio) leader(t *testing.T, other string) *Node {
 	return nil
 }
 
-// writers propose through nodes and keep what was acknowledged.
+// writers proposes commands from several goroutines and records their outcomes.
 type writers struct {
 	mu      sync.Mutex
 	acked   map[bulkhead.Epoch]int
@@ -123,15 +123,15 @@ func (w *writers) write(ctx context.Context, n *Node) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		r, err := n.Propose(ctx, beginEpoch())
-		var doubt *UnknownOutcomeError
-		for ctx.Err() == nil && errors.As(err, &doubt) {
-			r, err = n.ProposeID(ctx, doubt.ID, beginEpoch())
+		var unknownErr *UnknownOutcomeError
+		for ctx.Err() == nil && errors.As(err, &unknownErr) {
+			r, err = n.ProposeID(ctx, unknownErr.ID, beginEpoch())
 		}
-		w.note(r, err, time.Since(began))
+		w.record(r, err, time.Since(began))
 	}
 }
 
-func (w *writers) note(r any, err error, took time.Duration) {
+func (w *writers) record(r any, err error, took time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -143,12 +143,17 @@ func (w *writers) note(r any, err error, took time.Duration) {
 	}
 }
 
-// Leaders are killed while proposals arrive through all nodes: whatever was
-// acknowledged is applied, once, everywhere.
-func TestKilledLeadersLoseNothingAcknowledged(t *testing.T) {
-	tr := newTrio(t)
-	propose(t, tr.leader(t, ""), acme())
-	for round := range 3 {
+// Leaders are killed while followers forward proposals. Every acknowledged command must be applied exactly
+// once on every node.
+func TestAcknowledgedCommandsSurviveLeaderKills(t *testing.T) {
+	t.Parallel()
+	rounds := 3
+	if testing.Short() {
+		rounds = 1
+	}
+	tr := newTestCluster(t)
+	propose(t, tr.leader(t, ""), createAcme())
+	for round := range rounds {
 		w := &writers{acked: map[bulkhead.Epoch]int{}}
 		ctx, cancel := context.WithCancel(testContext(t))
 		old := tr.leader(t, "")
@@ -157,20 +162,20 @@ func TestKilledLeadersLoseNothingAcknowledged(t *testing.T) {
 				w.running.Go(func() { w.write(ctx, n) })
 			}
 		}
-		w.await(t, 20)
+		w.waitForAcks(t, 20)
 		before := w.count()
 		began := time.Now()
 		tr.crash(t, old.cfg.NodeID)
 		next := tr.leader(t, old.cfg.NodeID)
 		elected := time.Since(began)
-		w.await(t, before+20)
+		w.waitForAcks(t, before+20)
 		cancel()
 		w.running.Wait()
 		t.Logf("round %d: next leader after %s, slowest acknowledged proposal %s, %d acknowledged, %d unknown",
 			round, elected.Round(time.Millisecond), w.longest.Round(time.Millisecond), w.count(), w.unknown)
-		w.check(t, next)
+		w.checkAppliedOnce(t, next)
 		tr.restart(t, old.cfg.NodeID)
-		tr.wantEqual(t)
+		tr.wantEqualStates(t)
 	}
 }
 
@@ -180,7 +185,8 @@ func (w *writers) count() int {
 	return len(w.acked)
 }
 
-func (w *writers) await(t *testing.T, count int) {
+// waitForAcks waits until at least count commands have been acknowledged.
+func (w *writers) waitForAcks(t *testing.T, count int) {
 	t.Helper()
 	for ctx := testContext(t); w.count() < count; time.Sleep(time.Millisecond) {
 		if ctx.Err() != nil {
@@ -189,7 +195,8 @@ func (w *writers) await(t *testing.T, count int) {
 	}
 }
 
-func (w *writers) check(t *testing.T, n *Node) {
+// checkAppliedOnce verifies that the leader n has applied each acknowledged command exactly once.
+func (w *writers) checkAppliedOnce(t *testing.T, n *Node) {
 	t.Helper()
 	if err := n.Barrier(testContext(t)); err != nil {
 		t.Fatal(err)
@@ -208,7 +215,8 @@ func (w *writers) check(t *testing.T, n *Node) {
 	}
 }
 
-func (tr *trio) wantEqual(t *testing.T) {
+// wantEqualStates waits until all three nodes have the same state.
+func (tr *testCluster) wantEqualStates(t *testing.T) {
 	t.Helper()
 	var cause string
 	for ctx := testContext(t); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
@@ -228,12 +236,13 @@ func (tr *trio) wantEqual(t *testing.T) {
 	t.Fatalf("states differ: %s", cause)
 }
 
-func TestPlannedTransferIsFast(t *testing.T) {
-	tr := newTrio(t)
-	propose(t, tr.leader(t, ""), acme())
+func TestLeadershipTransferKeepsClusterWritable(t *testing.T) {
+	t.Parallel()
+	tr := newTestCluster(t)
+	propose(t, tr.leader(t, ""), createAcme())
 	for range 5 {
 		old := tr.leader(t, "")
-		for len(old.successors()) < 2 { // it has heard of both
+		for len(old.successors()) < 2 { // wait until both followers have responded
 			time.Sleep(time.Millisecond)
 		}
 		began := time.Now()
@@ -242,10 +251,11 @@ func TestPlannedTransferIsFast(t *testing.T) {
 		}
 		next := tr.leader(t, old.cfg.NodeID)
 		propose(t, old, beginEpoch())
-		t.Logf("%s to %s, next proposal through the old leader answered after %s", old.cfg.NodeID, next.cfg.NodeID, time.Since(began).Round(time.Microsecond))
+		t.Logf("%s to %s, next proposal through the old leader completed after %s",
+			old.cfg.NodeID, next.cfg.NodeID, time.Since(began).Round(time.Microsecond))
 	}
 	if changes := tr.leader(t, "").Status().LeaderChanges; changes < 5 {
 		t.Errorf("%d leader changes counted, there were 5", changes)
 	}
-	tr.wantEqual(t)
+	tr.wantEqualStates(t)
 }

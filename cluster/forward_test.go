@@ -15,24 +15,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestCommandAboveTheLevelIsRefused(t *testing.T) {
+func TestCommandAboveFeatureLevelIsRejected(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	type ofNextLevel struct{}
-	if err := n.checkFeatureLevel(&ofNextLevel{}); err != nil {
-		t.Errorf("alone, its own build is all there is: %v", err)
+	type futureCommand struct{}
+	if err := n.checkFeatureLevel(&futureCommand{}); err != nil {
+		t.Errorf("before InitCluster there is no feature level to check: %v", err)
 	}
 	propose(t, n, initCluster("c-one"))
-	wantRefusal(t, n.checkFeatureLevel(&ofNextLevel{}), "level_too_low")
-	if err := n.checkFeatureLevel(key("k1", 1)); err != nil {
+	wantRejection(t, n.checkFeatureLevel(&futureCommand{}), "level_too_low")
+	if err := n.checkFeatureLevel(createKey("k1", 1)); err != nil {
 		t.Error(err)
 	}
 }
 
-// A newer build forwards what this one does not know: it must not get into the
-// log, where it would stop this node.
+// A command forwarded by a newer build must not enter the log, where it would stop this node.
 func TestUnknownCommandDoesNotEnterTheLog(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	raw, err := state.Encode(acme(), "x", time.Now())
+	raw, err := state.Encode(createAcme(), "x", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,15 +43,15 @@ func TestUnknownCommandDoesNotEnterTheLog(t *testing.T) {
 		}
 	}
 	_, err = n.HandleForward(testContext(t), []byte("nonsense"))
-	wantRefusal(t, err, "invalid_command")
-	propose(t, n, acme())
+	wantRejection(t, err, "invalid_command")
+	propose(t, n, createAcme())
 }
 
-// What crosses the network is what the local caller would have got.
-func TestForwardedResultsAreTheSame(t *testing.T) {
+// A forwarded command must produce the same result and error as a local one.
+func TestForwardedResultsMatchLocalResults(t *testing.T) {
 	n, twin := openNode(t, Config{Dir: t.TempDir()}), openNode(t, Config{Dir: t.TempDir()})
 	for i, cmd := range []command.Command{
-		acme(), key("k1", 1), &command.RevokeKey{ID: "k1"}, &command.RevokeKey{ID: "none"},
+		createAcme(), createKey("k1", 1), &command.RevokeKey{ID: "k1"}, &command.RevokeKey{ID: "none"},
 		&command.SetSuspended{Tenant: "acme"}, &command.SetDataKey{Tenant: "acme", Wrapped: []byte("w"), ShareID: make([]byte, 32)},
 		beginEpoch(), initCluster("c-one"),
 	} {
@@ -83,7 +82,7 @@ func TestForwardedResultsAreTheSame(t *testing.T) {
 	}
 }
 
-func TestOutcomesOfSending(t *testing.T) {
+func TestForwardResultsAreClassified(t *testing.T) {
 	unreachable := bulkhead.NewError(bulkhead.CodeNodeUnreachable, "no")
 	for _, c := range []struct {
 		what   string
@@ -92,7 +91,7 @@ func TestOutcomesOfSending(t *testing.T) {
 		want   outcome
 	}{
 		{"not sent", ForwardResult{}, unreachable, outcome{status: statusNotApplied}},
-		{"no answer", ForwardResult{}, errors.New("reset"), outcome{status: statusUnknown, inFlight: true}},
+		{"no response", ForwardResult{}, errors.New("reset"), outcome{status: statusUnknown, inFlight: true}},
 		{"another leader", ForwardResult{NotApplied: "not the leader"}, nil, outcome{status: statusNotApplied}},
 		{"lost leadership", ForwardResult{Unknown: "leadership lost"}, nil, outcome{status: statusUnknown}},
 		{"refused", ForwardResult{Index: 3, Rejection: toRejection(unreachable)}, nil, outcome{status: statusRejected, index: 3}},
@@ -108,8 +107,8 @@ func TestOutcomesOfSending(t *testing.T) {
 	}
 }
 
-// A refusal is no answer while an earlier attempt may still be applied.
-func TestRefusalBehindALostAttemptIsUnknown(t *testing.T) {
+// A rejection is not final while an earlier attempt may still be applied.
+func TestRejectionAfterLostAttemptIsUnknownOutcome(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	rejection := &bulkhead.Error{Kind: bulkhead.Conflict, Code: "some_conflict", Message: "no"}
 	for _, inFlight := range []bool{false, true} {
@@ -117,16 +116,16 @@ func TestRefusalBehindALostAttemptIsUnknown(t *testing.T) {
 		if errors.Is(err, ErrUnknownOutcome) != inFlight {
 			t.Errorf("in flight %v: %v", inFlight, err)
 		}
-		wantRefusal(t, err, "some_conflict")
+		wantRejection(t, err, "some_conflict")
 	}
 }
 
-func TestStableMembersKeepUp(t *testing.T) {
+func TestMemberIsStableOnlyAfterStayingCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := uint64(5000)
 		c := newContactTracker(func() uint64 { return end }, time.Second)
 		n := &Node{cfg: Config{StableFor: 10 * time.Second}, contacts: c}
-		hear := func(seconds int, last uint64) {
+		respondFor := func(seconds int, last uint64) {
 			for range seconds * 10 {
 				c.record("n2", last)
 				time.Sleep(100 * time.Millisecond)
@@ -140,26 +139,26 @@ func TestStableMembersKeepUp(t *testing.T) {
 			}
 		}
 		if _, alive := c.latest("n2"); alive {
-			t.Error("alive before it was heard")
+			t.Error("alive before its first response")
 		}
-		hear(20, 10)
+		respondFor(20, 10)
 		stable(false, "far behind")
-		hear(9, 4500)
+		respondFor(9, 4500)
 		stable(false, "keeping up for 9 s")
-		hear(2, 4500)
+		respondFor(2, 4500)
 		stable(true, "keeping up for 11 s")
 		time.Sleep(1500 * time.Millisecond)
 		if _, alive := c.latest("n2"); alive {
 			t.Error("alive after a long silence")
 		}
-		hear(9, 5000)
+		respondFor(9, 5000)
 		stable(false, "after a gap")
-		hear(2, 5000)
+		respondFor(2, 5000)
 		stable(true, "a while after the gap")
 	})
 }
 
-func TestVoteIsNotGrantedAfterTheStop(t *testing.T) {
+func TestVoteIsNotStoredAfterDiskFailure(t *testing.T) {
 	store := &memLog{InmemStore: raft.NewInmemStore()}
 	g := &stallGuard{logStore: store, limit: time.Minute, onFailure: func(error) {}}
 	votes := guardedStable{store.InmemStore, g}

@@ -21,13 +21,13 @@ import (
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(childDir); dir != "" {
-		os.Exit(child(dir))
+		os.Exit(runChildNode(dir))
 	}
 	goleak.VerifyTestMain(m)
 }
 
-// fatal is a FailStop for tests in which nothing may fail.
-func fatal(t *testing.T) func(error) {
+// failTestOnStop returns a Config.FailStop that fails the test.
+func failTestOnStop(t *testing.T) func(error) {
 	return func(err error) { t.Errorf("node stopped itself: %v", err) }
 }
 
@@ -43,9 +43,9 @@ func openNode(t *testing.T, cfg Config) *Node {
 		cfg.NodeID = "n1"
 	}
 	if cfg.FailStop == nil {
-		cfg.FailStop = fatal(t)
+		cfg.FailStop = failTestOnStop(t)
 	}
-	cfg.StallTimeout = time.Minute // of a loaded machine
+	cfg.StallTimeout = time.Minute // tolerate a heavily loaded test machine
 	n, err := Open(testContext(t), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,8 @@ func propose(t *testing.T, n *Node, cmd command.Command) any {
 	return r
 }
 
-func acme() *command.Apply {
+// createAcme returns a command that creates the tenant acme with one project and one service account.
+func createAcme() *command.Apply {
 	return &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
 		{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: "acme", Name: "chat"}, Spec: &manifest.Project{
@@ -86,7 +87,8 @@ func acme() *command.Apply {
 	}}
 }
 
-func key(id string, hash byte) *command.CreateKey {
+// createKey returns a command that creates a key for the service account of createAcme.
+func createKey(id string, hash byte) *command.CreateKey {
 	h := make([]byte, 32)
 	h[0] = hash
 	return &command.CreateKey{Key: command.Key{
@@ -102,11 +104,11 @@ func wantRevoked(t *testing.T, st *state.State, id bulkhead.KeyID) {
 	}
 }
 
-func TestRestartKeepsEverything(t *testing.T) {
+func TestStateSurvivesRestart(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
-	propose(t, n, key("k1", 1))
-	propose(t, n, key("k2", 2))
+	propose(t, n, createAcme())
+	propose(t, n, createKey("k1", 1))
+	propose(t, n, createKey("k2", 2))
 	propose(t, n, &command.RevokeKey{ID: "k1"})
 	propose(t, n, &command.SetSuspended{Tenant: "acme", Suspended: true})
 	propose(t, n, &command.SetDataKey{Tenant: "acme", Wrapped: []byte("wrapped"), ShareID: make([]byte, 32)})
@@ -132,8 +134,8 @@ func TestRestartKeepsEverything(t *testing.T) {
 
 func TestSnapshotTruncatesAndRestores(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
-	propose(t, n, key("k1", 1))
+	propose(t, n, createAcme())
+	propose(t, n, createKey("k1", 1))
 	propose(t, n, &command.RevokeKey{ID: "k1"})
 	if err := n.raft.ReloadConfig(raft.ReloadableConfig{
 		TrailingLogs: 0, SnapshotInterval: time.Minute, SnapshotThreshold: 16384,
@@ -146,7 +148,7 @@ func TestSnapshotTruncatesAndRestores(t *testing.T) {
 	if err := n.disk.logs.GetLog(3, &l); err == nil {
 		t.Fatal("the log before the snapshot is still there")
 	}
-	propose(t, n, &command.SetSuspended{Tenant: "acme", Suspended: true}) // the tail behind the snapshot
+	propose(t, n, &command.SetSuspended{Tenant: "acme", Suspended: true}) // an entry after the snapshot
 	n = reopen(t, n)
 	wantRevoked(t, n.State(), "k1")
 	if tenant, _ := n.State().View().Tenant("acme"); !tenant.Suspended {
@@ -157,7 +159,7 @@ func TestSnapshotTruncatesAndRestores(t *testing.T) {
 func TestFilesArePrivate(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
 	n := openNode(t, Config{Dir: dir})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	reopen(t, n)
 	files := 0
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -179,7 +181,7 @@ func TestFilesArePrivate(t *testing.T) {
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsUnusableDirectories(t *testing.T) {
 	t.Run("a directory in use", func(t *testing.T) {
 		n := openNode(t, Config{Dir: t.TempDir()})
 		wantOpenError(t, n.cfg, "another process uses it")
@@ -201,7 +203,7 @@ func TestOpenRefuses(t *testing.T) {
 		wantOpenError(t, n.cfg, "has lost its log")
 	})
 	t.Run("no node id", func(t *testing.T) {
-		wantOpenError(t, Config{Dir: t.TempDir(), FailStop: fatal(t)}, "node id")
+		wantOpenError(t, Config{Dir: t.TempDir(), FailStop: failTestOnStop(t)}, "node ID")
 	})
 }
 
@@ -216,9 +218,9 @@ func wantOpenError(t *testing.T, cfg Config, text string) {
 	}
 }
 
-func TestRefusalsAreValues(t *testing.T) {
+func TestRejectedCommandsLeaveNodeHealthy(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	_, err := n.Propose(testContext(t), key("k1", 1))
+	_, err := n.Propose(testContext(t), createKey("k1", 1))
 	var rejection *bulkhead.Error
 	if !errors.As(err, &rejection) || rejection.Kind != bulkhead.NotFound {
 		t.Errorf("key without a tenant: %v", err)
@@ -232,16 +234,16 @@ func TestRefusalsAreValues(t *testing.T) {
 	}
 }
 
-// The apply goroutine is held so that the deadline passes while the command is
-// on its way: the caller cannot know, and must be able to repeat.
-func TestUnknownOutcomeRepeatedAppliesOnce(t *testing.T) {
+// The test blocks the apply goroutine so that the deadline passes while the command is in progress. The
+// caller must then be able to retry safely.
+func TestRetryAfterUnknownOutcomeAppliesOnce(t *testing.T) {
 	var hold atomic.Pointer[chan struct{}]
 	n := openNode(t, Config{Dir: t.TempDir(), OnApply: func(*state.State) {
 		if c := hold.Load(); c != nil {
 			<-*c
 		}
 	}})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	release := make(chan struct{})
 	hold.Store(&release)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
@@ -261,7 +263,7 @@ func TestUnknownOutcomeRepeatedAppliesOnce(t *testing.T) {
 	if tenant, _ := n.State().View().Tenant("acme"); tenant.Epoch != 1 {
 		t.Errorf("the tenant is in epoch %d: the command was applied twice", tenant.Epoch)
 	}
-	n = reopen(t, n) // and the answer survives a restart
+	n = reopen(t, n) // the cached result survives a restart
 	if epoch, err := n.ProposeID(testContext(t), unknown.ID, begin); err != nil || epoch != bulkhead.Epoch(1) {
 		t.Errorf("repeated after a restart: epoch %v, %v; want 1", epoch, err)
 	}
@@ -280,12 +282,12 @@ func TestOnApplyRunsBeforeProposeReturns(t *testing.T) {
 	}
 }
 
-func TestChangedIsLevelTriggered(t *testing.T) {
+func TestChangeNotificationsAreCoalesced(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	other, stop := n.Watch()
 	defer stop()
-	propose(t, n, acme())
-	propose(t, n, key("k1", 1))
+	propose(t, n, createAcme())
+	propose(t, n, createKey("k1", 1))
 	for name, c := range map[string]<-chan struct{}{"Changed": n.Changed(), "Watch": other} {
 		select {
 		case <-c:
@@ -303,7 +305,7 @@ func TestChangedIsLevelTriggered(t *testing.T) {
 func TestUnknownCommandStopsTheNode(t *testing.T) {
 	stopped := make(chan error, 1)
 	n := openNode(t, Config{Dir: t.TempDir(), FailStop: func(err error) { stopped <- err }})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	before := n.State().Index()
 	f := n.raft.Apply([]byte{99, 1, 0, 0}, time.Minute)
 	if err := f.Error(); err != nil {
@@ -315,7 +317,7 @@ func TestUnknownCommandStopsTheNode(t *testing.T) {
 	if err := n.Healthy(); !errors.Is(err, errStopped) {
 		t.Errorf("Healthy = %v", err)
 	}
-	if _, err := n.Propose(testContext(t), key("k1", 1)); err == nil {
+	if _, err := n.Propose(testContext(t), createKey("k1", 1)); err == nil {
 		t.Error("a stopped node took a command")
 	}
 	if got := n.State().Index(); got != before {
@@ -328,7 +330,7 @@ func TestCloseIsIdempotentAndFinal(t *testing.T) {
 	if err := errors.Join(n.Close(), n.Close()); err != nil {
 		t.Fatal(err)
 	}
-	_, err := n.Propose(testContext(t), acme())
+	_, err := n.Propose(testContext(t), createAcme())
 	var e *bulkhead.Error
 	if !errors.As(err, &e) || e.Kind != bulkhead.Unavailable {
 		t.Errorf("Propose on a closed node = %v, want unavailable", err)
@@ -365,7 +367,7 @@ func BenchmarkPropose(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer n.Close()
-	if _, err := n.Propose(b.Context(), acme()); err != nil {
+	if _, err := n.Propose(b.Context(), createAcme()); err != nil {
 		b.Fatal(err)
 	}
 	for b.Loop() {

@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// canary is what must be gone: bytes as they are, and as JSON shows them.
+// canaries returns the secrets that Purge must remove from disk, both raw and in base64 as JSON stores them.
 func canaries() [][]byte {
 	var out [][]byte
 	for _, secret := range [][]byte{keyCanary(), []byte("wrapped data key that must go")} {
@@ -29,8 +29,8 @@ func canaries() [][]byte {
 
 func keyCanary() []byte { return []byte("hash of a key that must go, 32 B") }
 
-// found lists the files of a directory that hold a canary.
-func found(t *testing.T, dir string) (files []string) {
+// filesWithCanary returns the files under dir that contain a canary.
+func filesWithCanary(t *testing.T, dir string) (files []string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
@@ -55,12 +55,12 @@ func found(t *testing.T, dir string) (files []string) {
 	return files
 }
 
-// sow writes the canaries and erases their tenant up to the step at which the
-// state has forgotten them.
-func sow(t *testing.T, n *Node, nodes ...string) {
+// plantAndEraseCanaries stores the canaries in a tenant and erases that tenant until it is deleted from the
+// state. The canaries then remain only in the log and the snapshots.
+func plantAndEraseCanaries(t *testing.T, n *Node, nodes ...string) {
 	t.Helper()
-	propose(t, n, acme())
-	k := key("k1", 0)
+	propose(t, n, createAcme())
+	k := createKey("k1", 0)
 	k.Key.Hash = keyCanary()
 	propose(t, n, k)
 	propose(t, n, &command.SetDataKey{Tenant: "acme", Wrapped: canaries()[2], ShareID: make([]byte, 32)})
@@ -76,8 +76,8 @@ func sow(t *testing.T, n *Node, nodes ...string) {
 	step(command.StepDeleteState, command.StepSnapshots, "")
 }
 
-// another is a tenant that has nothing to do with it.
-func another() *command.Apply {
+// createGlobex returns a command that creates an unrelated tenant.
+func createGlobex() *command.Apply {
 	return &command.Apply{Upsert: []manifest.Object{{
 		Ref:  manifest.Ref{Kind: manifest.KindTenant, Name: "globex"},
 		Spec: &manifest.Tenant{Owner: "o@globex.example", CostCenter: "CC-2"},
@@ -86,7 +86,7 @@ func another() *command.Apply {
 
 func wantPurged(t *testing.T, n *Node) {
 	t.Helper()
-	if files := found(t, n.cfg.Dir); len(files) > 0 {
+	if files := filesWithCanary(t, n.cfg.Dir); len(files) > 0 {
 		t.Errorf("canaries in %v", files)
 	}
 	if got := n.raft.ReloadableConfig().TrailingLogs; got != trailingLogs {
@@ -94,13 +94,13 @@ func wantPurged(t *testing.T, n *Node) {
 	}
 }
 
-func TestPurgeForgetsThePast(t *testing.T) {
+func TestPurgeRemovesErasedDataFromDisk(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	sow(t, n, "n1")
-	if len(found(t, n.cfg.Dir)) == 0 {
-		t.Fatal("the canaries are nowhere: the test sees nothing")
+	plantAndEraseCanaries(t, n, "n1")
+	if len(filesWithCanary(t, n.cfg.Dir)) == 0 {
+		t.Fatal("no file contains a canary before the purge, so the test proves nothing")
 	}
-	for range 2 { // nothing new is no obstacle
+	for range 2 { // a second purge without new entries must succeed too
 		if err := n.Purge(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
@@ -114,22 +114,21 @@ func TestPurgeForgetsThePast(t *testing.T) {
 	if got, err := n.State().View().Sum(); err != nil || got != want {
 		t.Errorf("after the restart: sum %x, %v; want %x", got, err, want)
 	}
-	propose(t, n, another())
+	propose(t, n, createGlobex())
 	wantPurged(t, n)
 }
 
-// Under load there is always an entry behind the snapshot that shares its file
-// with what must go.
-func TestPurgeUnderLoad(t *testing.T) {
+// Under load, there is always an entry after the snapshot in the same segment file as the erased data.
+func TestPurgeRemovesErasedDataUnderLoad(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	sow(t, n, "n1")
+	plantAndEraseCanaries(t, n, "n1")
 	ctx, stop := context.WithCancel(testContext(t))
 	var load sync.WaitGroup
 	for w := range 4 {
 		load.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
 				cmd := &command.SetLegalHold{Tenant: "nobody", Reason: fmt.Sprint(w, i), By: "admin"}
-				_, _ = n.Propose(ctx, cmd) // refused, but in the log
+				_, _ = n.Propose(ctx, cmd) // rejected, but still appended to the log
 			}
 		})
 	}
@@ -141,12 +140,13 @@ func TestPurgeUnderLoad(t *testing.T) {
 	}
 	wantPurged(t, n)
 	last := n.State().Index()
-	if n = reopen(t, n); n.State().Index() < last {
+	n = reopen(t, n)
+	if n.State().Index() < last {
 		t.Errorf("applied up to %d after the restart, %d before", n.State().Index(), last)
 	}
 }
 
-// At each point of a rotation a crash leaves the whole log.
+// A crash at any point of a rotation must preserve the whole log.
 func TestRotationSurvivesCrashes(t *testing.T) {
 	for name, crash := range map[string]func(t *testing.T, d *disk, entries []*raft.Log){
 		"before the log is emptied": func(*testing.T, *disk, []*raft.Log) {},
@@ -166,8 +166,8 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := openNode(t, Config{Dir: t.TempDir()})
-			propose(t, n, acme())
-			propose(t, n, key("k1", 1))
+			propose(t, n, createAcme())
+			propose(t, n, createKey("k1", 1))
 			propose(t, n, &command.RevokeKey{ID: "k1"})
 			if err := n.Abort(); err != nil {
 				t.Fatal(err)
@@ -206,7 +206,7 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 
 func TestOpenClearsUnfinishedFiles(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -221,16 +221,17 @@ func TestOpenClearsUnfinishedFiles(t *testing.T) {
 		}
 	}
 	n = openNode(t, n.cfg)
-	if files := found(t, n.cfg.Dir); len(files) > 0 {
+	if files := filesWithCanary(t, n.cfg.Dir); len(files) > 0 {
 		t.Errorf("left: %v", files)
 	}
 }
 
-// Every node forgets on its own, whoever leads, and goes on with the others.
-func TestPurgeInACluster(t *testing.T) {
-	tr := newTrio(t)
+// Each node purges its own disk, whether or not it is the leader, and stays a working member.
+func TestPurgeWorksOnLeaderAndFollowers(t *testing.T) {
+	t.Parallel()
+	tr := newTestCluster(t)
 	leader := tr.leader(t, "")
-	sow(t, leader, "n1")
+	plantAndEraseCanaries(t, leader, "n1")
 	for _, id := range []string{"n1", "n2", "n3"} {
 		n := tr.node(id)
 		if err := n.waitApplied(testContext(t), leader.State().Index()); err != nil {
@@ -243,8 +244,8 @@ func TestPurgeInACluster(t *testing.T) {
 	}
 	tr.crash(t, "n2")
 	tr.restart(t, "n2")
-	propose(t, tr.leader(t, ""), another())
-	tr.wantEqual(t)
+	propose(t, tr.leader(t, ""), createGlobex())
+	tr.wantEqualStates(t)
 	for _, id := range []string{"n1", "n2", "n3"} {
 		wantPurged(t, tr.node(id))
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// loopback is a Stream between nodes of one test.
+// loopback is a Stream over TCP on the loopback interface.
 type loopback struct {
 	net.Listener
 	peers map[string]string
@@ -29,6 +29,7 @@ func (l loopback) DialNode(id string, timeout time.Duration) (net.Conn, error) {
 	return net.DialTimeout("tcp", addr, timeout)
 }
 
+// listen returns one loopback Stream per node ID. Each can dial all the others.
 func listen(t *testing.T, ids ...string) []loopback {
 	t.Helper()
 	peers := map[string]string{}
@@ -51,31 +52,32 @@ func (n *Node) crash(t *testing.T) {
 	}
 }
 
-func TestStreamCarriesASingleVoter(t *testing.T) {
+func TestSingleVoterWorksWithStream(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir(), Stream: listen(t, "n1")[0]})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	if tenant, ok := n.State().View().Tenant("acme"); !ok || tenant.Slot != 0 {
 		t.Errorf("tenant: %+v, %v", tenant, ok)
 	}
 }
 
-// Of three nodes one comes back alone: it cannot be asked for consent, but what
-// was committed before, above all revocations, must hold on it.
-func TestAloneWithoutQuorumKeepsWhatWasCommitted(t *testing.T) {
+// One of three nodes restarts without a quorum. It cannot commit new commands, but it must apply those that
+// were committed before, especially revocations.
+func TestRestartWithoutQuorumAppliesCommittedEntries(t *testing.T) {
+	t.Parallel()
 	ids := []string{"n1", "n2", "n3"}
 	var nodes []*Node
 	dir := t.TempDir()
 	for i, s := range listen(t, ids...) {
-		n, err := start(Config{NodeID: ids[i], Dir: filepath.Join(dir, ids[i]), Stream: s, FailStop: fatal(t)}, ids)
+		n, err := start(Config{NodeID: ids[i], Dir: filepath.Join(dir, ids[i]), Stream: s, FailStop: failTestOnStop(t)}, ids)
 		if err != nil {
 			t.Fatal(err)
 		}
 		nodes = append(nodes, n)
 	}
 	leader := waitLeader(t, nodes)
-	propose(t, leader, acme())
+	propose(t, leader, createAcme())
 	last := epochsUntilSnapshot(t, leader)
-	propose(t, leader, key("k1", 1))
+	propose(t, leader, createKey("k1", 1))
 	propose(t, leader, &command.RevokeKey{ID: "k1"})
 	for range 10 {
 		last = propose(t, leader, beginEpoch()).(bulkhead.Epoch)
@@ -83,23 +85,23 @@ func TestAloneWithoutQuorumKeepsWhatWasCommitted(t *testing.T) {
 	for _, n := range nodes {
 		n.crash(t)
 	}
-	cfg := leader.cfgOn(listen(t, leader.cfg.NodeID)[0])
+	cfg := leader.configWithStream(listen(t, leader.cfg.NodeID)[0])
 	cfg.ProposeTimeout = 500 * time.Millisecond
-	alone, err := start(cfg, ids)
+	survivor, err := start(cfg, ids)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer alone.crash(t)
-	awaitEpoch(t, alone, last-1) // the last commit is known with the write after it
-	wantRevoked(t, alone.State(), "k1")
-	_, err = alone.Propose(testContext(t), beginEpoch())
+	defer survivor.crash(t)
+	awaitEpoch(t, survivor, last-1) // a commit index is persisted only with the following write
+	wantRevoked(t, survivor.State(), "k1")
+	_, err = survivor.Propose(testContext(t), beginEpoch())
 	var e *bulkhead.Error
 	if !errors.As(err, &e) || e.Kind != bulkhead.Unavailable {
 		t.Errorf("a command without a quorum: %v, want unavailable", err)
 	}
 }
 
-func (n *Node) cfgOn(s Stream) Config {
+func (n *Node) configWithStream(s Stream) Config {
 	c := n.cfg
 	c.Stream = s
 	return c
@@ -124,8 +126,8 @@ func waitLeader(t *testing.T, nodes []*Node) *Node {
 	}
 }
 
-// epochsUntilSnapshot keeps the log growing until the node has taken, by
-// itself, the snapshot that holds its configuration.
+// epochsUntilSnapshot proposes commands until the node has automatically taken the snapshot that contains its
+// configuration. It returns the last epoch.
 func epochsUntilSnapshot(t *testing.T, n *Node) (last bulkhead.Epoch) {
 	t.Helper()
 	for ctx := testContext(t); ctx.Err() == nil; {
@@ -151,17 +153,17 @@ func awaitEpoch(t *testing.T, n *Node, want bulkhead.Epoch) {
 		case <-changed:
 		case <-ctx.Done():
 			tenant, _ := n.State().View().Tenant("acme")
-			t.Fatalf("alone, the node knows epoch %d of %d", tenant.Epoch, want)
+			t.Fatalf("without a quorum, the node reached epoch %d of %d", tenant.Epoch, want)
 		}
 	}
 }
 
-// raft v1.8.0 forgets the voters of a log whose configuration it restores as
-// committed; a node without a snapshot would never lead again.
-func TestRestartWithoutAnySnapshot(t *testing.T) {
+// Regression test: raft v1.8.0 ignores a configuration entry that it restores as committed, so a node without
+// a snapshot would never become the leader again.
+func TestRestartWithoutSnapshotKeepsVoters(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
-	propose(t, n, key("k1", 1))
+	propose(t, n, createAcme())
+	propose(t, n, createKey("k1", 1))
 	propose(t, n, &command.RevokeKey{ID: "k1"})
 	n.crash(t)
 	if err := os.RemoveAll(filepath.Join(n.cfg.Dir, "snapshots")); err != nil {
@@ -171,18 +173,16 @@ func TestRestartWithoutAnySnapshot(t *testing.T) {
 	wantRevoked(t, n.State(), "k1")
 }
 
-// maySkip is the bit of a command's number that lets builds skip what they do not
-// know.
+// maySkip is the bit of a command number that allows builds to skip the command if they do not support it.
 const maySkip = 0x80
 
-// raft v1.8.0 hangs at its start when more than 128 batches are to be restored
-// as committed.
-func TestRestartWithALongTail(t *testing.T) {
+// Regression test: raft v1.8.0 hangs at startup if it has to restore more than 128 batches of committed entries.
+func TestRestartWithManyUnsnapshottedEntriesDoesNotHang(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 36,000 commands")
 	}
 	n := openNode(t, Config{Dir: t.TempDir(), SnapshotThreshold: 1 << 30})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	epochsUntilSnapshot(t, n)
 	ignorable := []byte{maySkip | 99, 1, 0, 0}
 	copy(ignorable[2:], []byte{0, byte(len(`{"id":"x","at_ms":1}`))})

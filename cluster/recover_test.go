@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-func clustered(t *testing.T, dir string) Config {
+// networkedConfig returns the configuration of a node that listens for other nodes.
+func networkedConfig(t *testing.T, dir string) Config {
 	return Config{NodeID: "n1", Dir: dir, Stream: listen(t, "n1")[0], ProposeTimeout: 20 * time.Second}
 }
 
-// What a node on its own has is what it goes on with in a cluster.
-func TestAloneGoesOnAsAClusterOfOne(t *testing.T) {
+func TestReopenedSoleMemberKeepsStateAndReportsStatus(t *testing.T) {
 	dir := t.TempDir()
 	n := openNode(t, Config{Dir: dir})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	last := n.Status().LastIndex
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
@@ -29,14 +29,14 @@ func TestAloneGoesOnAsAClusterOfOne(t *testing.T) {
 	if onDisk, err := lastIndexOnDisk(dir); err != nil || onDisk < last {
 		t.Errorf("last index on disk %d, %v; want at least %d", onDisk, err, last)
 	}
-	n = openNode(t, clustered(t, dir))
+	n = openNode(t, networkedConfig(t, dir))
 	if _, ok := n.State().View().Tenant("acme"); !ok {
-		t.Error("opened without what the disk knows to be committed")
+		t.Error("Open returned before the committed entries were applied")
 	}
 	if n.OpenedAt() < last {
 		t.Errorf("opened at %d, want at least %d", n.OpenedAt(), last)
 	}
-	propose(t, n, key("k1", 1)) // held until it leads
+	propose(t, n, createKey("k1", 1))
 	s := n.Status()
 	if s.Role != "leader" || s.Voters != 1 || s.FailureTolerance != 0 || s.Leader != "n1" || s.AppliedIndex < n.State().Index() {
 		t.Errorf("status: %+v", s)
@@ -49,20 +49,21 @@ func TestAloneGoesOnAsAClusterOfOne(t *testing.T) {
 	}
 }
 
-// A node that waits to be taken in goes on waiting, whatever it is started with.
-func TestJoinerBeginsNoCluster(t *testing.T) {
-	cfg := clustered(t, t.TempDir())
+// A node that is waiting to join keeps waiting, even if it is restarted without Config.Join.
+func TestJoiningNodeNeverBootstraps(t *testing.T) {
+	t.Parallel()
+	cfg := networkedConfig(t, t.TempDir())
 	cfg.Join = true
 	n := openNode(t, cfg)
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
 	for _, join := range []bool{true, false} {
-		cfg := clustered(t, cfg.Dir)
-		cfg.Join, cfg.ProposeTimeout = join, 1500*time.Millisecond // a cluster of one would lead after one second
+		cfg := networkedConfig(t, cfg.Dir)
+		cfg.Join, cfg.ProposeTimeout = join, 1500*time.Millisecond // a bootstrapped node would become the leader within one second
 		n := openNode(t, cfg)
-		_, err := n.Propose(testContext(t), acme())
-		wantRefusal(t, err, "cluster_unavailable")
+		_, err := n.Propose(testContext(t), createAcme())
+		wantRejection(t, err, "cluster_unavailable")
 		if m, err := n.Members(); err != nil || len(m) != 0 {
 			t.Errorf("members %v, %v", m, err)
 		}
@@ -79,7 +80,7 @@ func TestJoinerBeginsNoCluster(t *testing.T) {
 	}
 }
 
-func TestRecoverRefuses(t *testing.T) {
+func TestRecoverRejectsInvalidArguments(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	dir := n.cfg.Dir
 	for _, c := range []struct {
@@ -107,10 +108,9 @@ func TestRecoverRefuses(t *testing.T) {
 	}
 }
 
-// The file that the node keeps is what a recovery needs: renaming it is one.
-func TestRecoveryIsARename(t *testing.T) {
+func TestRenamingPeersInfoRecoversCluster(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	info := filepath.Join(n.cfg.Dir, peersInfoFile)
 	ctx := testContext(t)
 	for ctx.Err() == nil {
@@ -127,12 +127,12 @@ func TestRecoveryIsARename(t *testing.T) {
 	}
 	n = openNode(t, n.cfg)
 	if _, ok := n.State().View().Tenant("acme"); !ok {
-		t.Error("the recovery lost what was acknowledged")
+		t.Error("the recovery lost an acknowledged command")
 	}
 	if _, err := os.Stat(filepath.Join(n.cfg.Dir, peersFile)); err == nil {
 		t.Error("the file would be read again")
 	}
-	propose(t, n, key("k1", 1))
+	propose(t, n, createKey("k1", 1))
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -145,11 +145,11 @@ func TestRecoveryIsARename(t *testing.T) {
 
 func TestWaitAppliedHasADeadline(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, acme())
+	propose(t, n, createAcme())
 	if err := n.Barrier(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.WaitApplied(testContext(t), n.Status().LastIndex); err != nil { // the barrier's, no command
+	if err := n.WaitApplied(testContext(t), n.Status().LastIndex); err != nil { // the last entry is the barrier, not a command
 		t.Error(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -159,14 +159,13 @@ func TestWaitAppliedHasADeadline(t *testing.T) {
 	}
 }
 
-// A disk that hangs for ever must not make the end hang for ever.
-func TestCloseBesideAHungDisk(t *testing.T) {
-	t.Parallel() // it only waits
+func TestCloseReturnsWhenDiskHangs(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	hang := make(chan struct{})
 	var stalled atomic.Bool
 	failed := make(chan error, 1)
 	n, err := Open(testContext(t), Config{
-		NodeID: "n1", Dir: t.TempDir(), StallTimeout: 4 * time.Second, // the writes of Open must fit
+		NodeID: "n1", Dir: t.TempDir(), StallTimeout: 4 * time.Second, // long enough for the writes of Open
 		FailStop: func(err error) { failed <- err },
 		BeforeWrite: func() error {
 			if stalled.Load() {
@@ -179,7 +178,7 @@ func TestCloseBesideAHungDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	stalled.Store(true)
-	if _, err := n.Propose(testContext(t), acme()); !errors.Is(err, ErrUnknownOutcome) {
+	if _, err := n.Propose(testContext(t), createAcme()); !errors.Is(err, ErrUnknownOutcome) {
 		t.Errorf("a proposal on a hung disk: %v", err)
 	}
 	if err := <-failed; !strings.Contains(err.Error(), "the disk has not responded") {
@@ -192,12 +191,12 @@ func TestCloseBesideAHungDisk(t *testing.T) {
 		t.Errorf("role %s", s.Role)
 	}
 	close(hang)
-	n.running.Wait() // raft and the files end behind Close's back
+	n.running.Wait() // raft and the files are closed in the background after Close has given up
 	n.calls.Wait()
 }
 
-// Raft never answers some calls that meet its shutdown: nobody may wait for them.
-func TestCloseEndsTheWaitForRaft(t *testing.T) {
+// Raft never completes some calls that race with its shutdown, so callers must not wait for them.
+func TestCloseUnblocksPendingRaftCalls(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	result, closed := make(chan struct{}), make(chan error, 1)
 	err := n.callRaft(testContext(t), "call", func() error {

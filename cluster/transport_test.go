@@ -11,9 +11,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// A follower that refuses entries now and then, as one with a slow disk does, still
-// gets all of them, and the leader can be stopped.
-func TestRefusedEntriesAreSentAgain(t *testing.T) {
+// A follower that occasionally rejects entries, as it does with a slow disk, must still receive all of them,
+// and the leader must be able to shut down.
+func TestRejectedEntriesAreResent(t *testing.T) {
+	t.Parallel()
 	var ends [2]*raft.NetworkTransport
 	var servers [2]raft.Server
 	for i, stream := range listen(t, "n1", "n2") {
@@ -27,7 +28,7 @@ func TestRefusedEntriesAreSentAgain(t *testing.T) {
 	defer follower.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	follower.Go(func() { refuse(ctx, ends[1]) })
+	follower.Go(func() { runFlakyFollower(ctx, ends[1]) })
 
 	cfg := raft.DefaultConfig()
 	cfg.LocalID, cfg.Logger = servers[0].ID, hclog.NewNullLogger()
@@ -61,8 +62,8 @@ func TestRefusedEntriesAreSentAgain(t *testing.T) {
 	}
 }
 
-// refuse votes for everybody and refuses every third request with entries.
-func refuse(ctx context.Context, follower raft.Transport) {
+// runFlakyFollower grants every vote and rejects every third AppendEntries request that has entries.
+func runFlakyFollower(ctx context.Context, follower raft.Transport) {
 	var last uint64
 	for requests := 0; ; {
 		var rpc raft.RPC
@@ -80,8 +81,8 @@ func refuse(ctx context.Context, follower raft.Transport) {
 			ok := true
 			if n := len(r.Entries); n > 0 {
 				requests++
-				if ok = requests%3 != 0; ok {
-					last = r.Entries[n-1].Index
+				ok = requests%3 != 0
+				if ok {
 				}
 			}
 			rpc.Respond(&raft.AppendEntriesResponse{Term: r.Term, LastLog: last, Success: ok}, nil)

@@ -22,6 +22,9 @@ const stableFor = 3 * time.Second
 // Cluster is a set of nodes on one Network. Its methods must be called from one goroutine.
 type Cluster struct {
 	Net *Network
+	// LoadInterval is the pause between two proposals of each writer that the step "begin" starts.
+	LoadInterval time.Duration
+
 	dir string
 
 	mu    sync.Mutex
@@ -40,7 +43,7 @@ type machine struct {
 
 // New returns a cluster without nodes. The nodes' directories are created under dir.
 func New(dir string) *Cluster {
-	return &Cluster{Net: NewNetwork(200 * time.Microsecond), dir: dir, nodes: map[string]*machine{}}
+	return &Cluster{Net: NewNetwork(200 * time.Microsecond), LoadInterval: 10 * time.Millisecond, dir: dir, nodes: map[string]*machine{}}
 }
 
 // Start starts a node. A node with an empty directory bootstraps a new cluster or, if join is true, waits

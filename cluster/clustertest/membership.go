@@ -15,7 +15,7 @@ const waitTimeout = 20 * time.Second
 
 // eventually polls check until it returns nil. After waitTimeout it returns the last error.
 func (s *scenario) eventually(check func() error) error {
-	for end := time.Now().Add(waitTimeout); ; time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
 		err := check()
 		if err == nil || time.Now().After(end) {
 			return err

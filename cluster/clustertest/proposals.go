@@ -158,7 +158,7 @@ func (s *scenario) beginLoad(a []string) error {
 				if took := time.Since(began); took > 500*time.Millisecond && ctx.Err() == nil {
 					s.logf("          a proposal took %s: %v", took.Round(time.Millisecond), err)
 				}
-				time.Sleep(10 * time.Millisecond)
+				time.Sleep(s.LoadInterval)
 			}
 		})
 	}

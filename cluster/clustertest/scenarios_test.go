@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 func TestClusterSurvivesFaultScenarios(t *testing.T) {
@@ -26,6 +27,9 @@ func runInBubble(t *testing.T, text string) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(dir)
+		if testing.Short() {
+			c.LoadInterval = 250 * time.Millisecond
+		}
 		if err := c.RunScenario(t.Context(), text, t.Logf); err != nil {
 			t.Error(err)
 		}
