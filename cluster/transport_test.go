@@ -83,6 +83,7 @@ func runFlakyFollower(ctx context.Context, follower raft.Transport) {
 				requests++
 				ok = requests%3 != 0
 				if ok {
+					last = r.Entries[n-1].Index
 				}
 			}
 			rpc.Respond(&raft.AppendEntriesResponse{Term: r.Term, LastLog: last, Success: ok}, nil)

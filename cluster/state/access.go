@@ -14,23 +14,24 @@ const (
 	day = 24 * 3600 * 1000 // milliseconds
 
 	maxWraps     = 4096
-	maxSealed    = 4 << 10  // bytes of a wrapped secret
+	maxSealed    = 4 << 10  // maximum size of a wrapped key in bytes
 	maxWrapLife  = 30 * day // milliseconds
 	maxGrants    = 1024     // per tenant, including those that ended within a year
 	maxGrantLife = 30 * day
-	keepGrant    = 365 * day // after the end of a grant
+	keepGrant    = 365 * day // how long a grant is kept after it ends
 )
 
 // scopeLogs is the only scope that a grant can have.
 const scopeLogs = "logs"
 
+// createWrappedKey stores a wrapped API key and deletes the expired ones.
 func (t *tx) createWrap(cmd *command.CreateWrappedKey) error {
 	w := *cmd
 	if err := checkWrap(&w); err != nil {
 		return err
 	}
 	if w.ExpiresAt <= t.now || w.ExpiresAt > t.now+maxWrapLife {
-		return invalid("expires_at", "A wrapped secret expires within 30 days, and not before now.")
+		return invalid("expires_at", "A wrapped key must expire in the future and within 30 days.")
 	}
 	if _, err := t.usableTenant(w.Tenant); err != nil {
 		return err
@@ -44,7 +45,7 @@ func (t *tx) createWrap(cmd *command.CreateWrappedKey) error {
 		return bulkhead.NewError(bulkhead.CodeWrapExists, "A wrapped secret with this ID already exists.")
 	}
 	if t.wraps.len() >= maxWraps {
-		return bulkhead.NewError(bulkhead.CodeTooManyWraps, "There are 4096 wrapped secrets. Wait until one is read or expires.")
+		return bulkhead.NewError(bulkhead.CodeTooManyWraps, "The limit of 4096 wrapped keys is reached. Wait until one is read or expires.")
 	}
 	t.wraps = t.wraps.put(w.ID, &w)
 	return nil
@@ -53,20 +54,20 @@ func (t *tx) createWrap(cmd *command.CreateWrappedKey) error {
 func checkWrap(w *command.CreateWrappedKey) error {
 	switch {
 	case !validRandom(w.ID):
-		return invalid("id", "The id of a wrapped secret has 1 to 64 printable ASCII characters.")
+		return invalid("id", "The ID of a wrapped key must have 1 to 64 printable ASCII characters.")
 	case len(w.Hash) != sha256.Size:
-		return invalid("hash", "The secret of a link is stored as a SHA-256 hash of 32 bytes.")
+		return invalid("hash", "The link's secret must be given as a 32-byte SHA-256 hash.")
 	case len(w.Sealed) == 0 || len(w.Sealed) > maxSealed:
-		return invalid("sealed", "A wrapped secret has 1 to 4096 bytes.")
+		return invalid("sealed", "A wrapped key must have 1 to 4096 bytes.")
 	case !bulkhead.ValidName(string(w.Tenant)) || w.Key == "" || !printable(string(w.Key), maxIDLen):
-		return invalid("key", "A wrapped secret hands over a key of a tenant.")
+		return invalid("key", "A wrapped key must name a tenant and an API key.")
 	case w.ExpiresAt < 0:
-		return invalid("expires_at", "A time is not negative.")
+		return invalid("expires_at", "Times must not be negative.")
 	}
 	return nil
 }
 
-// openWrap deletes a wrapped secret and returns it. All failures give the same error,
+// unwrapKey deletes a wrapped key and returns its sealed bytes. All failures return the same error,
 // so that guessing reveals nothing.
 func (t *tx) openWrap(cmd *command.UnwrapKey) ([]byte, error) {
 	w, ok := t.wraps.get(cmd.ID)
@@ -79,7 +80,7 @@ func (t *tx) openWrap(cmd *command.UnwrapKey) ([]byte, error) {
 	return w.Sealed, nil
 }
 
-// forgetWraps deletes the wrapped secrets that have expired.
+// deleteExpiredWrappedKeys deletes the wrapped keys that have expired.
 func (t *tx) forgetWraps() {
 	t.wraps.scan("", func(id string, w *command.CreateWrappedKey) bool {
 		if w.ExpiresAt <= t.now {
@@ -96,7 +97,7 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 		return err
 	}
 	if g.ExpiresAt <= t.now || g.ExpiresAt > t.now+maxGrantLife {
-		return invalid("expires_at", "A grant ends within 30 days, and not before now.")
+		return invalid("expires_at", "A grant must end in the future and within 30 days.")
 	}
 	if _, err := t.liveTenant(g.Tenant); err != nil {
 		return err
@@ -116,19 +117,19 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 func checkGrant(g *command.AccessGrant) error {
 	switch {
 	case !validRandom(g.ID):
-		return invalid("id", "The id of a grant has 1 to 64 printable ASCII characters.")
+		return invalid("id", "The ID of a grant must have 1 to 64 printable ASCII characters.")
 	case !bulkhead.ValidName(string(g.Tenant)):
-		return invalid("tenant", "A grant is of a tenant.")
+		return invalid("tenant", "A grant must name a valid tenant.")
 	case g.Grantee == "" || len(g.Grantee) > maxText || g.By == "" || len(g.By) > maxText:
-		return invalid("grantee", "A grant names who gets it and who gives it, in 1 to 256 bytes each.")
+		return invalid("grantee", "A grant must name its grantee and its grantor, each in 1 to 256 bytes.")
 	case g.Scope != scopeLogs:
-		return invalid("scope", "The scope of a grant is logs.")
-	case slices.ContainsFunc(g.Envs, func(e string) bool { return e != "prod" && e != "test" && e != "sandbox" }) || len(g.Envs) > 3:
-		return invalid("envs", "The environments are prod, test and sandbox.")
+		return invalid("scope", "The scope of a grant must be logs.")
+	case len(g.Envs) > 3 || slices.ContainsFunc(g.Envs, func(e string) bool { return e != "prod" && e != "test" && e != "sandbox" }):
+		return invalid("envs", "Environments must be prod, test or sandbox.")
 	case g.Reason == "" || len(g.Reason) > audit.MaxText:
-		return invalid("reason", "A grant has a reason of 1 to 512 bytes.")
+		return invalid("reason", "A grant must have a reason of 1 to 512 bytes.")
 	case g.CreatedAt < 0 || g.ExpiresAt < 0:
-		return invalid("expires_at", "A time is not negative.")
+		return invalid("expires_at", "Times must not be negative.")
 	}
 	return nil
 }
@@ -148,7 +149,7 @@ func (t *tx) endAccess(cmd *command.RevokeAccess) error {
 	return nil
 }
 
-// forgetGrants deletes the tenant's grants that ended more than a year ago.
+// deleteOldGrants deletes the tenant's grants that ended more than a year ago.
 func (t *tx) forgetGrants(tenant bulkhead.TenantID) {
 	t.grants.prefix(grantKey(tenant, ""), func(key string, g *command.AccessGrant) bool {
 		if g.ExpiresAt+keepGrant <= t.now {
@@ -158,8 +159,8 @@ func (t *tx) forgetGrants(tenant bulkhead.TenantID) {
 	})
 }
 
-// WrappedKey returns the wrapped secret with this id, even if it has expired. It reports
-// false if there is none or if it was read already.
+// WrappedKey returns the wrapped key with the given ID, even if it has expired. It reports false if
+// there is none or if it has already been read.
 func (v *View) WrappedKey(id string) (command.CreateWrappedKey, bool) {
 	w, ok := v.wraps.get(id)
 	if !ok {
@@ -168,7 +169,7 @@ func (v *View) WrappedKey(id string) (command.CreateWrappedKey, bool) {
 	return *w, true
 }
 
-// Grants returns the grants of a tenant, sorted by id. Grants that ended within the
+// Grants returns the grants of a tenant, sorted by ID. Grants that ended within the
 // last year are included.
 func (v *View) Grants(tenant bulkhead.TenantID) []command.AccessGrant {
 	return values(v.grants, grantKey(tenant, ""))

@@ -8,20 +8,21 @@ import (
 )
 
 const (
-	keepAlert     = 40 * day // longer than a month, so that no budget is told of twice in one
-	maxAlerts     = 512      // of a tenant
+	keepAlert     = 40 * day // longer than a month, so that a monthly budget alert is not sent twice
+	maxAlerts     = 512      // per tenant
 	maxAlertText  = 4 << 10  // bytes
 	maxAlertSinks = 64
 )
 
-// Alerts lists the alerts about the usage of a tenant, or of all tenants for "", the oldest first.
+// Alerts returns a tenant's alerts, oldest first. If tenant is empty, it returns those of all
+// tenants.
 func (v *View) Alerts(tenant bulkhead.TenantID) []command.Alert {
 	out := values(v.alerts, ofTenant(tenant))
 	slices.SortStableFunc(out, func(a, b command.Alert) int { return int(a.At - b.At) })
 	return out
 }
 
-// Alert returns the tenant's alert with this id.
+// Alert returns the tenant's alert with this ID.
 func (v *View) Alert(tenant bulkhead.TenantID, id string) (command.Alert, bool) {
 	if a, ok := v.alerts.get(alertID(tenant, id)); ok {
 		return *a, true
@@ -31,46 +32,68 @@ func (v *View) Alert(tenant bulkhead.TenantID, id string) (command.Alert, bool) 
 
 func (t *tx) setAlerts(cmd *command.SetAlerts) error {
 	if len(cmd.Alerts) > command.MaxAlerts {
-		return invalid("alerts", "A command has at most 256 alerts.")
+		return invalid("alerts", "A command can have at most 256 alerts.")
 	}
 	for i := range cmd.Alerts {
-		a := cmd.Alerts[i]
-		old, known := t.alerts.get(alertID(a.Tenant, a.ID))
-		if known {
-			sent, seen := a.Sent, a.Ack
-			a = *old
-			if a.Ack == nil {
-				a.Ack = seen
-			}
-			a.Sent = slices.Clone(a.Sent)
-			for _, name := range sent {
-				if slices.Contains(a.Sinks, name) && !slices.Contains(a.Sent, name) {
-					a.Sent = append(a.Sent, name)
-				}
-			}
-		} else {
-			if _, err := t.liveTenant(a.Tenant); err != nil {
-				return err
-			}
-			a.At, a.Sent, a.Ack = t.now, nil, nil
-			t.forgetAlerts(a.Tenant)
-		}
-		if err := checkAlert(&a); err != nil {
+		if err := t.setAlert(cmd.Alerts[i]); err != nil {
 			return err
-		}
-		t.alerts = t.alerts.put(alertID(a.Tenant, a.ID), &a)
-		if a.Limits != nil && (!known || a.Ack != old.Ack) {
-			t.bumpTenant(a.Tenant)
 		}
 	}
 	return nil
 }
 
-// forgetAlerts deletes the tenant's alerts that are too old, and makes room for another one.
+// setAlert stores a new alert, or merges the deliveries and the acknowledgment of update into the
+// stored alert with the same ID.
+func (t *tx) setAlert(update command.Alert) error {
+	key := alertID(update.Tenant, update.ID)
+	old, exists := t.alerts.get(key)
+
+	a := update
+	if exists {
+		a = mergeAlert(*old, update)
+	} else {
+		if _, err := t.liveTenant(a.Tenant); err != nil {
+			return err
+		}
+		a.At = t.now
+		a.Sent, a.Ack = nil, nil
+		t.forgetAlerts(a.Tenant)
+	}
+	if err := checkAlert(&a); err != nil {
+		return err
+	}
+
+	t.alerts = t.alerts.put(key, &a)
+	limitsChanged := a.Limits != nil && (!exists || a.Ack != old.Ack)
+	if limitsChanged {
+		t.bumpTenant(a.Tenant)
+	}
+	return nil
+}
+
+// mergeAlert returns stored with the deliveries of update added. It takes the acknowledgment of update
+// unless stored already has one.
+func mergeAlert(stored, update command.Alert) command.Alert {
+	if stored.Ack == nil {
+		stored.Ack = update.Ack
+	}
+	stored.Sent = slices.Clone(stored.Sent)
+	for _, name := range update.Sent {
+		if slices.Contains(stored.Sinks, name) && !slices.Contains(stored.Sent, name) {
+			stored.Sent = append(stored.Sent, name)
+		}
+	}
+	return stored
+}
+
+// pruneAlerts deletes the tenant's outdated alerts and makes room for one more.
 func (t *tx) forgetAlerts(tenant bulkhead.TenantID) {
 	all := t.Alerts(tenant)
 	for i, a := range all {
-		if a.At+keepAlert < t.now || a.Rule == command.DigestRule && a.ExpiresAt < t.now || len(all)-i >= maxAlerts {
+		tooOld := a.At+keepAlert < t.now
+		expiredDigest := a.Rule == command.DigestRule && a.ExpiresAt < t.now
+		overQuota := len(all)-i >= maxAlerts
+		if tooOld || expiredDigest || overQuota {
 			t.alerts = t.alerts.del(alertID(tenant, a.ID))
 		}
 	}
@@ -79,19 +102,21 @@ func (t *tx) forgetAlerts(tenant bulkhead.TenantID) {
 func checkAlert(a *command.Alert) error {
 	switch {
 	case !bulkhead.ValidName(string(a.Tenant)):
-		return invalid("tenant", "Not the name of a tenant.")
+		return invalid("tenant", "The tenant name is not valid.")
 	case !validRandom(a.ID) || a.Rule == "" || a.ExpiresAt <= 0 || a.At < 0:
-		return invalid("id", "An alert has an id, a rule and an end.")
+		return invalid("id", "An alert must have an ID, a rule and an expiry.")
 	case len(a.Rule)+len(a.Subject)+len(a.Text) > maxAlertText || len(a.Sinks) > maxAlertSinks:
-		return invalid("text", "An alert has at most 4096 bytes of text and 64 sinks.")
+		return invalid("text", "An alert can have at most 4096 bytes of text and 64 sinks.")
 	case a.Ack != nil && len(a.Ack.By)+len(a.Ack.Reason) > maxAlertText:
-		return invalid("seen", "The reason has at most 4096 bytes.")
+		return invalid("ack", "The reason can have at most 4096 bytes.")
 	}
 	return nil
 }
 
+// alertRecordKey validates an alert from a snapshot and returns its tree key.
 func alertKey(_ *View, a *command.Alert) (string, error) {
 	return alertID(a.Tenant, a.ID), checkAlert(a)
 }
 
+// alertKey returns the tree key of an alert. Alerts are sorted by tenant.
 func alertID(tenant bulkhead.TenantID, id string) string { return string(tenant) + "\x00" + id }

@@ -13,24 +13,25 @@ import (
 )
 
 const (
-	maxNote   = 2 << 10 // bytes of a signed checkpoint
-	maxClosed = 1 << 16 // files that one command names
+	maxNote   = 2 << 10 // maximum size of a signed checkpoint in bytes
+	maxClosed = 1 << 16 // maximum number of files in one ArchiveAudit
 )
 
-// AuditLine is one record of the audit trail, as it was written.
+// AuditLine is one encoded audit record with its position.
 type AuditLine struct {
-	N    uint64 // position among the records of all logs, from 1
+	N    uint64 // position among the records of all logs, starting at 1
 	Log  string
-	Seq  uint64 // position in its own log, from 1
+	Seq  uint64 // position in its own log, starting at 1
 	Line []byte // encoded audit.Record, without a newline
 }
 
-// trail holds the latest lines of all logs, and names the files that have the others.
+// auditRecords holds the recent records of all audit logs and lists the archive files with the
+// older ones.
 type trail struct {
-	lines  tree[*AuditLine] // by big-endian N; never emptied
+	lines  tree[*AuditLine] // keyed by big-endian N; once non-empty, it always keeps the latest record
 	bytes  int
 	count  uint64                      // N of the last line
-	closed tree[*command.ArchiveAudit] // by big-endian First
+	closed tree[*command.ArchiveAudit] // keyed by big-endian First
 }
 
 func (r trail) add(l *AuditLine) trail {
@@ -40,7 +41,7 @@ func (r trail) add(l *AuditLine) trail {
 	return r
 }
 
-// drop removes the oldest line.
+// dropOldest removes the oldest record.
 func (r trail) drop() trail {
 	oldest := r.lines.first()
 	old, _ := r.lines.get(oldest)
@@ -49,8 +50,9 @@ func (r trail) drop() trail {
 	return r
 }
 
-// closeAudit records the files of closed records. Those of the newest files stay in the state as
-// well, so that another leader can write the files again.
+// archiveAudit registers archive files and removes the records of earlier archives from the state.
+// The records of the newest archive stay, so that another leader can rewrite its files if they are
+// lost.
 func (t *tx) closeAudit(cmd *command.ArchiveAudit) error {
 	if err := checkClosed(cmd); err != nil {
 		return err
@@ -60,8 +62,10 @@ func (t *tx) closeAudit(cmd *command.ArchiveAudit) error {
 		last = closed[len(closed)-1]
 	}
 	first := indexKey(cmd.First)
-	if cmd.First != last.First && cmd.First != last.Last+1 || cmd.Last > t.trail.count || indexKey(cmd.Last+1) < t.trail.lines.first() {
-		return invalid("first", "The files do not go on where the closed part of the audit trail ends.")
+	replacesOrContinues := cmd.First == last.First || cmd.First == last.Last+1
+	leavesNoGap := indexKey(cmd.Last+1) >= t.trail.lines.first()
+	if !replacesOrContinues || !leavesNoGap || cmd.Last > t.trail.count {
+		return invalid("first", "The files must continue or replace the latest audit archive.")
 	}
 	for t.trail.lines.first() < first {
 		t.trail = t.trail.drop()
@@ -72,11 +76,11 @@ func (t *tx) closeAudit(cmd *command.ArchiveAudit) error {
 
 func checkClosed(c *command.ArchiveAudit) error {
 	if c.First == 0 || c.Last < c.First || len(c.Files) == 0 || len(c.Files) > maxClosed {
-		return invalid("files", "A command closes records of the audit trail with 1 to 65536 files.")
+		return invalid("files", "An audit archive must cover at least one record and have 1 to 65536 files.")
 	}
 	for _, f := range c.Files {
 		if !validSum(f.SHA256) || f.Size < 1 {
-			return invalid("files", "A file is named by its SHA-256.")
+			return invalid("files", "A file must have a SHA-256 digest as its name and must not be empty.")
 		}
 	}
 	return nil
@@ -85,7 +89,7 @@ func checkClosed(c *command.ArchiveAudit) error {
 // appendAudit appends the events to their logs. Every node computes the same records.
 func (t *tx) appendAudit(cmd *command.AppendAudit) error {
 	if n := len(cmd.Entries); n == 0 || n > command.MaxAuditEntries {
-		return invalid("entries", "A command carries 1 to 256 events.")
+		return invalid("entries", "A command must have 1 to 256 events.")
 	}
 	for i := range cmd.Entries {
 		e := &cmd.Entries[i]
@@ -98,7 +102,7 @@ func (t *tx) appendAudit(cmd *command.AppendAudit) error {
 		}
 		next, line, err := log.Append(t.now, e.Event)
 		if err != nil {
-			return fmt.Errorf("append to the audit trail: %w", err) // our own bytes: the node must stop
+			return fmt.Errorf("append to the audit log: %w", err) // the state is corrupt, so the node must stop
 		}
 		t.logs = t.logs.put(e.Log, &next)
 		t.trail = t.trail.add(&AuditLine{N: t.trail.count + 1, Log: e.Log, Seq: next.Size, Line: line})
@@ -106,11 +110,10 @@ func (t *tx) appendAudit(cmd *command.AppendAudit) error {
 	return nil
 }
 
-// checkEntry returns an error if an event is malformed or too long for one line of the
-// audit trail.
+// checkAuditEntry returns an error if an event is malformed or too large for an audit record.
 func checkEntry(e *command.AuditEntry) error {
 	if !validLog(e.Log) {
-		return invalid("log", "A log of the audit trail is platform, or tenant/ and a name.")
+		return invalid("log", "The name of an audit log must be platform or tenant/NAME.")
 	}
 	v := &e.Event
 	for _, s := range [...]string{
@@ -118,29 +121,29 @@ func checkEntry(e *command.AuditEntry) error {
 		v.Actor.Subject, v.Actor.Name, v.Actor.Method, v.Actor.Issuer, v.Actor.Role, v.Actor.Address,
 	} {
 		if len(s) > audit.MaxText {
-			return invalid("event", "A text of an event has at most 512 bytes.")
+			return invalid("event", "The strings of an event can have at most 512 bytes each.")
 		}
 	}
 	for _, raw := range [...]json.RawMessage{v.Before, v.After} {
 		if !validDetail(raw) {
-			return invalid("event", "What an event shows is JSON of at most 32768 bytes.")
+			return invalid("event", "The details of an event must be valid JSON of at most 32768 bytes.")
 		}
 	}
 	switch {
 	case v.Op == "" || v.Action == "" || v.Actor.Method == "" || v.Node == "":
-		return invalid("event", "An event names its action, its actor's method and its node.")
+		return invalid("event", "An event must have an operation ID, an action, an authentication method and a node.")
 	case v.Phase != audit.Intent && v.Phase != audit.Outcome && v.Phase != audit.Single:
-		return invalid("phase", "The phase of an event is intent, outcome or single.")
+		return invalid("phase", "The phase of an event must be intent, outcome or single.")
 	case !validResult(v.Result):
-		return invalid("result", "The result of an event is pending, done, denied, failed or unknown.")
+		return invalid("result", "The result of an event must be pending, done, denied, failed or unknown.")
 	case v.Status < 0 || v.Status > 999 || v.Count < 0:
-		return invalid("event", "Status or count of the event is out of range.")
+		return invalid("event", "The status or count of the event is out of range.")
 	}
 	return nil
 }
 
-// validDetail reports whether raw is valid and short enough in the form that a line
-// contains. There, characters that a browser might read as markup take six bytes.
+// validDetail reports whether raw is valid JSON that fits audit.MaxDetail once it is encoded in a
+// record. The encoding escapes HTML characters, which then take six bytes each.
 func validDetail(raw json.RawMessage) bool {
 	if len(raw) == 0 {
 		return true
@@ -151,7 +154,7 @@ func validDetail(raw json.RawMessage) bool {
 
 func validLog(name string) bool {
 	tenant, ok := strings.CutPrefix(name, audit.TenantLog(""))
-	return name == audit.Platform || ok && bulkhead.ValidName(tenant)
+	return name == audit.Platform || (ok && bulkhead.ValidName(tenant))
 }
 
 func validResult(r audit.Result) bool {
@@ -166,7 +169,7 @@ func validResult(r audit.Result) bool {
 // but it ignores a checkpoint that is larger than its log.
 func (t *tx) anchorAudit(cmd *command.AnchorAudit) error {
 	if n := len(cmd.Anchors); n == 0 || n > command.MaxAuditEntries {
-		return invalid("anchors", "A command carries 1 to 256 checkpoints.")
+		return invalid("anchors", "A command must have 1 to 256 checkpoints.")
 	}
 	for i := range cmd.Anchors {
 		a := cmd.Anchors[i]
@@ -187,11 +190,11 @@ func (t *tx) anchorAudit(cmd *command.AnchorAudit) error {
 func checkAnchor(a *command.Anchor) error {
 	switch {
 	case !validLog(a.Log):
-		return invalid("log", "A log of the audit trail is platform, or tenant/ and a name.")
+		return invalid("log", "The name of an audit log must be platform or tenant/NAME.")
 	case a.Size == 0:
-		return invalid("size", "A checkpoint is of a log that is not empty.")
+		return invalid("size", "A checkpoint must cover at least one record.")
 	case len(a.Note) == 0 || len(a.Note) > maxNote:
-		return invalid("note", "A signed checkpoint has 1 to 2048 bytes.")
+		return invalid("note", "A signed checkpoint must have 1 to 2048 bytes.")
 	}
 	return nil
 }
@@ -221,14 +224,14 @@ func (v *View) Anchor(log string) (command.Anchor, bool) {
 	return *a, true
 }
 
-// AuditCount returns the N of the last line of the audit trail, or 0 if there is none.
+// AuditCount returns the total number of records in all audit logs.
 func (v *View) AuditCount() uint64 { return v.trail.count }
 
-// AuditSince calls fn for each stored line after the n-th, in order, until fn returns
-// false. The state stores the lines that are not archived yet and those of the newest archive.
-// AuditSince returns false
-// if lines after the n-th are no longer stored, or if there is no n-th line because an
-// older state was restored.
+// AuditSince calls fn for each stored audit record after the n-th, in order, until fn returns
+// false. The state stores the records that are not archived yet and those of the newest archive.
+//
+// It returns false if some records after the n-th are no longer stored, or if there is no n-th
+// record because an older state was restored.
 func (v *View) AuditSince(n uint64, fn func(AuditLine) bool) (whole bool) {
 	if n > v.trail.count {
 		return false
@@ -241,10 +244,10 @@ func (v *View) AuditSince(n uint64, fn func(AuditLine) bool) (whole bool) {
 	return n+1 >= first
 }
 
-// AuditRetained returns the number of lines that the state still has, and their bytes.
+// AuditRetained returns the number and total size of the audit records that the state stores.
 func (v *View) AuditRetained() (records, bytes int) { return v.trail.lines.len(), v.trail.bytes }
 
-// AuditArchives returns which files have the closed part of the audit trail, the oldest first.
+// AuditArchives returns the registered archives of the audit log, oldest first.
 func (v *View) AuditArchives() []command.ArchiveAudit {
 	return values(v.trail.closed, "")
 }

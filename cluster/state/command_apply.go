@@ -25,20 +25,20 @@ type ApplyResult struct {
 // change, so an abandoned tx has no effect.
 type tx struct {
 	View
-	now     int64 // time of this command in Unix milliseconds, never before that of an earlier one
+	now     int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
 	touched change
-	secret  bulkhead.TenantID        // tenant whose secrets are in the command's result, "" for none
-	answer  func(*done) (any, error) // (*done).decode; a field, because a direct call from a command's function would be an initialization cycle with the table of commands
+	secret  bulkhead.TenantID        // tenant whose secrets are in the command's result, if any
+	answer  func(*done) (any, error) // (*cachedResult).decode; a direct call would form an initialization cycle with commands
 }
 
-// Apply applies the command at a log index and returns its result. The result is nil
-// for a command without one, and for an unknown command that may be skipped.
+// Apply applies the command at a log index and returns its result. The result is nil if the command
+// has none, or if it is an unknown command that may be skipped.
 //
-// A command whose id was applied before changes nothing and gets the stored result.
-// Stored are the last 4096 results, up to 16 MiB.
+// A command whose ID was applied before changes nothing and returns the cached result. The cache
+// holds the last 4096 results, up to 16 MiB.
 //
-// A *bulkhead.Error means that the command was refused and changed nothing. Any other
-// error means that this node must stop; the state is then unchanged.
+// A *bulkhead.Error means that the command was rejected and changed nothing. Any other error means
+// that this node must stop; the state is then unchanged.
 func (s *State) Apply(index uint64, env Envelope) (result any, err error) {
 	v := s.view.Load()
 	if index <= v.index {
@@ -58,14 +58,15 @@ func (s *State) Apply(index uint64, env Envelope) (result any, err error) {
 	return result, err
 }
 
-// DryRun returns the state that cmd would lead to, or the refusal that it would meet. It changes
-// nothing.
+// DryRun returns the View that cmd would produce, or the error with which it would be rejected. It
+// does not modify v.
 func (v *View) DryRun(cmd command.Command) (*View, error) {
 	next := v.begin(v.index+1, Envelope{At: time.UnixMilli(v.clock)})
 	_, err := rowFor(cmd).apply(next, cmd)
 	return &next.View, err
 }
 
+// beginTx starts a transaction for the command env at the given log index.
 func (v *View) begin(index uint64, env Envelope) *tx {
 	next := &tx{View: *v, answer: (*done).decode}
 	next.index = index
@@ -74,9 +75,10 @@ func (v *View) begin(index uint64, env Envelope) *tx {
 	return next
 }
 
+// execute applies the command, or returns its cached result if it was applied before.
 func (t *tx) do(env Envelope) (any, error) {
 	if env.Command == nil {
-		return nil, nil // a newer build's, and it may be skipped
+		return nil, nil // a skippable command of a newer build
 	}
 	row := rowFor(env.Command)
 	if row == nil {
@@ -96,10 +98,12 @@ func (t *tx) do(env Envelope) (any, error) {
 	}
 	raw, err := json.Marshal(result)
 	if err != nil {
-		return nil, fmt.Errorf("keep the answer of command %s: %w", env.ID, err)
+		return nil, fmt.Errorf("cache the result of command %s: %w", env.ID, err)
 	}
-	t.done = t.done.add(&done{ID: env.ID, Index: t.index, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.secret})
-	touched := t.touched
+	t.done = t.done.add(&done{
+		ID: env.ID, Index: t.index, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.secret,
+	})
+	touched := t.touched // copy, so that the feed does not keep the whole tx alive
 	t.changes = t.changes.add(t.index, &touched)
 	return result, nil
 }

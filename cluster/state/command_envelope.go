@@ -13,23 +13,23 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// The layout of an encoded command. The body is JSON; only BookReceipts, which is
-// frequent, has its raw batch there.
+// An encoded command has the following layout. The body is JSON, except for the frequent
+// CommitReceipts, whose body is its raw batch.
 //
 //	+------+---------+----------------+--------------------+------+
 //	| type | version | header length  | header (JSON)      | body |
 //	| 1 B  | 1 B     | 2 B big endian | {id, at_ms,tenant} | ...  |
 //	+------+---------+----------------+--------------------+------+
 
-// MaxSize is the maximum size of an encoded command in bytes. Raft holds whole commands
-// in memory and resends them, so they must stay small.
+// MaxSize is the maximum size of an encoded command in bytes. Commands must stay small, because
+// Raft holds them in memory and resends them whole.
 const MaxSize = 1 << 20
 
-// MaxIDLen is the maximum length of a command's id in bytes.
+// MaxIDLen is the maximum length of a command's ID in bytes.
 const MaxIDLen = 128
 
-// ignorable is the bit of a command's number that lets a build skip the command if it
-// does not know it.
+// ignorable is the bit of a command number that allows a build to skip the command if it does not
+// support it.
 const ignorable = 0x80
 
 const (
@@ -37,7 +37,7 @@ const (
 	prefixLen  = 4
 	maxHeader  = 1 << 10
 	maxTimeMs  = 1 << 52 // about the year 144,000; keeps times within what time.Time can hold
-	typeUnused = 0       // a zeroed file never decodes
+	typeUnused = 0       // reserved, so that zeroed bytes never decode as a command
 )
 
 var (
@@ -50,24 +50,23 @@ var (
 	ErrTooLarge = errors.New("command too large")
 )
 
-// Envelope is a decoded command with its id and time.
+// Envelope is a decoded command with its ID and time.
 type Envelope struct {
-	ID      string          // unique for each command; a repeated id is applied once
-	At      time.Time       // the proposer's time in UTC, to the millisecond; the state machine has no other clock
-	Command command.Command // nil for a newer build's command that may be skipped
-	Sum     [32]byte        // SHA-256 of type, version and body; detects that an id was reused for another command; zero for BookReceipts
+	ID      string          // idempotency key: a repeated ID is applied only once
+	At      time.Time       // the proposer's time in UTC with millisecond precision; the state machine's only clock
+	Command command.Command // nil for a skippable command of a newer build
+	Sum     [32]byte        // SHA-256 of type, version and body, to detect reuse of an ID; zero for CommitReceipts
 }
 
 type header struct {
 	ID     string `json:"id"`
 	At     int64  `json:"at_ms"`
-	Tenant string `json:"tenant,omitempty"` // BookReceipts only: its body is raw
+	Tenant string `json:"tenant,omitempty"` // set only for CommitReceipts, whose body is not JSON
 }
 
-// Encode calls the command's Check and returns the encoded command, ready to be
-// proposed. id has 1 to MaxIDLen printable ASCII characters; at is the time of the
-// proposal. Errors are the *bulkhead.Error of Check, or wrap ErrUnknown or ErrTooLarge,
-// or name the invalid argument.
+// Encode validates a command with its Check method and encodes it for the log. id must have 1 to
+// MaxIDLen printable ASCII characters, and at is the time of the proposal. An error is the
+// *bulkhead.Error from Check, wraps ErrUnknown or ErrTooLarge, or describes an invalid argument.
 func Encode(cmd command.Command, id string, at time.Time) ([]byte, error) {
 	if err := check(cmd); err != nil {
 		return nil, err
@@ -75,6 +74,7 @@ func Encode(cmd command.Command, id string, at time.Time) ([]byte, error) {
 	return encode(cmd, id, at)
 }
 
+// checkCommand calls the command's Check method, if it has one.
 func check(cmd command.Command) error {
 	if c, ok := cmd.(interface{ Check() error }); ok {
 		return c.Check()
@@ -82,6 +82,7 @@ func check(cmd command.Command) error {
 	return nil
 }
 
+// encodeUnchecked is like Encode but does not call the command's Check method.
 func encode(cmd command.Command, id string, at time.Time) ([]byte, error) {
 	row := rowFor(cmd)
 	if row == nil {
@@ -121,7 +122,7 @@ func encodeBody(cmd command.Command, h *header) ([]byte, error) {
 	return json.Marshal(cmd)
 }
 
-// Decode decodes a command that Encode returned. The batch of BookReceipts aliases raw.
+// Decode decodes a command that Encode returned. The batch of CommitReceipts aliases raw.
 // Errors wrap ErrUnknown, ErrMalformed or ErrTooLarge.
 func Decode(raw []byte) (Envelope, error) {
 	if len(raw) > MaxSize {
@@ -161,7 +162,7 @@ func (e *Envelope) decodeBody(h header, t, ver byte, body []byte) error {
 	if b, ok := cmd.(*command.CommitReceipts); ok {
 		b.Batch = body
 		b.Tenant = bulkhead.TenantID(h.Tenant)
-		return nil // its sequence numbers, not its id, make it apply once
+		return nil // deduplicated by its sequence numbers, not by its ID
 	}
 	sum := sha256.New()
 	sum.Write([]byte{t, ver})
@@ -188,10 +189,9 @@ func (h header) check() error {
 	return nil
 }
 
-// decodeStrict decodes JSON and returns an error for unknown fields and trailing data.
-// To ignore an unknown field would apply another command than the proposed one. A
-// command with a new field needs a new version number, so an unknown field here is
-// damage.
+// decodeStrict decodes JSON and rejects unknown fields and trailing data. Ignoring an unknown field
+// would apply a different command than the one proposed. A new field requires a new command
+// version, so an unknown field here means corruption.
 func decodeStrict(raw []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.DisallowUnknownFields()

@@ -7,22 +7,22 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// The limits of the window, which stores the results of the latest commands. A proposer
-// that does not know whether its command was applied can repeat it with the same id.
-// Refusals are not stored: they changed nothing, and a repeated command is checked
-// again. Results of repeatable commands are not stored either.
+// These constants limit the cache of command results, which lets a proposer safely retry a command
+// under the same ID. Rejections are not cached: they change nothing, so a retry is simply evaluated
+// again. The results of idempotent commands are not cached either.
 const (
 	windowLen   = 4096
 	windowBytes = 16 << 20
 )
 
+// resultCache holds the results of the latest commands. It is immutable.
 type window struct {
 	byID  tree[*done]
-	order tree[string] // ids by big-endian index, oldest first
+	order tree[string] // command IDs keyed by big-endian log index, oldest first
 	bytes int
 }
 
-// done is the stored result of an applied command.
+// cachedResult is the stored result of an applied command.
 type done struct {
 	ID     string          `json:"id"`
 	Index  uint64          `json:"index"`
@@ -30,16 +30,17 @@ type done struct {
 	Sum    []byte          `json:"sum"`
 	Result json.RawMessage `json:"result"`
 
-	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // tenant whose secrets are in Result, "" for none
+	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // tenant whose secrets are in Result, if any
 }
 
 func (d *done) size() int { return len(d.ID) + len(d.Result) + 128 }
 
+// add returns the cache with d added and with the oldest results evicted as needed.
 func (w window) add(d *done) window {
 	w.byID = w.byID.put(d.ID, d)
 	w.order = w.order.put(indexKey(d.Index), d.ID)
 	w.bytes += d.size()
-	for w.byID.len() > windowLen || w.bytes > windowBytes && w.byID.len() > 1 {
+	for w.byID.len() > windowLen || (w.bytes > windowBytes && w.byID.len() > 1) {
 		oldest := w.order.first()
 		id, _ := w.order.get(oldest)
 		old, _ := w.byID.get(id)
@@ -50,7 +51,7 @@ func (w window) add(d *done) window {
 	return w
 }
 
-// replace replaces the stored result that has the same id as d.
+// replace returns the cache with d in place of the result that has the same ID.
 func (w window) replace(d *done) window {
 	old, _ := w.byID.get(d.ID)
 	w.bytes += d.size() - old.size()
@@ -58,9 +59,9 @@ func (w window) replace(d *done) window {
 	return w
 }
 
-// answered returns the stored result of a repeated command and reports whether its id
-// is known. It returns an error if the id was used for a different command, because the
-// stored result would claim that this one was applied.
+// lookup returns the cached result of a repeated command and reports whether its ID is in the
+// cache. It returns an error if the ID was used for a different command, whose result would wrongly
+// suggest that this command was applied.
 func (w window) answered(row *commandRow, env *Envelope) (result any, known bool, err error) {
 	d, ok := w.byID.get(env.ID)
 	if !ok {
@@ -77,11 +78,11 @@ func (w window) answered(row *commandRow, env *Envelope) (result any, known bool
 func (d *done) decode() (any, error) {
 	row := rowOfNumber(d.Type)
 	if row == nil || row.unkept {
-		return nil, fmt.Errorf("answer of command %s: type %d has none", d.ID, d.Type)
+		return nil, fmt.Errorf("result of command %s: type %d has no cached results", d.ID, d.Type)
 	}
 	result, err := row.result(d.Result)
 	if err != nil {
-		return nil, fmt.Errorf("answer of command %s: %w", d.ID, err)
+		return nil, fmt.Errorf("result of command %s: %w", d.ID, err)
 	}
 	return result, nil
 }

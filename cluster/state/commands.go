@@ -8,18 +8,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// commandRow describes one type of command. Every later build applies old logs again,
-// and its function must then compute the same state as before. So the function may
-// depend only on the state and on rules in this package. A rule that becomes stricter
-// belongs in the command's Check or in a new row.
+// commandRow describes one type of command. Later builds replay old logs, so a command's function
+// must always compute the same state. It may therefore depend only on the state and on rules that
+// never change. A rule that may become stricter belongs in the command's Check method or in a new
+// command.
 type commandRow struct {
 	number byte   // first byte of the command in the log; never reused
-	since  uint32 // feature level that every member's build must know before the command is proposed
+	since  uint32 // feature level that the cluster needs before the command is proposed
 	handler
 }
 
-// commands lists all commands of the log. A new command gets a row with the next number
-// and the next feature level.
+// commands lists all command types. A new command gets the next number and the next feature level.
 var commands = [...]commandRow{
 	{1, 1, on((*tx).apply)},
 	{2, 1, on((*tx).createKey)},
@@ -69,11 +68,11 @@ type handler struct {
 	apply  func(*tx, command.Command) (any, error)
 	result func(raw []byte) (any, error) // decodes the JSON of a result of apply
 
-	needsCluster bool // the command is refused on a node without a cluster
-	unkept       bool // the result is not stored, because applying the command twice has no further effect
+	needsCluster bool // the command is rejected before InitCluster
+	unkept       bool // applying the command twice has no further effect, so its result is not cached
 }
 
-// on returns the handler for a function with a result, which the proposer receives.
+// withResult returns the handler for a command function that returns a result to the proposer.
 func on[C, R any](fn func(*tx, *C) (R, error)) handler {
 	return handler{
 		fresh: func() command.Command { return new(C) },
@@ -87,7 +86,8 @@ func on[C, R any](fn func(*tx, *C) (R, error)) handler {
 	}
 }
 
-// do returns the handler for a function without a result. The proposer receives nil.
+// withoutResult returns the handler for a command function without a result. The proposer receives
+// nil.
 func do[C any](fn func(*tx, *C) error) handler {
 	return on(func(t *tx, cmd *C) (any, error) { return nil, fn(t, cmd) })
 }
@@ -95,7 +95,7 @@ func do[C any](fn func(*tx, *C) error) handler {
 func (h handler) clustered() handler  { h.needsCluster = true; return h }
 func (h handler) repeatable() handler { h.unkept = true; return h }
 
-// rowFor returns the row of a command, nil if there is none.
+// rowFor returns the row for the type of cmd, or nil if there is none.
 func rowFor(cmd command.Command) *commandRow {
 	for i := range commands {
 		if commands[i].is(cmd) {
@@ -105,7 +105,7 @@ func rowFor(cmd command.Command) *commandRow {
 	return nil
 }
 
-// rowOfNumber returns the row with a number, nil if there is none.
+// rowOfNumber returns the row with the command number n, or nil if there is none.
 func rowOfNumber(n byte) *commandRow {
 	for i := range commands {
 		if commands[i].number == n {
@@ -115,7 +115,7 @@ func rowOfNumber(n byte) *commandRow {
 	return nil
 }
 
-// Level returns the newest feature level that this build knows.
+// Level returns the highest feature level that this build supports.
 func Level() (newest uint32) {
 	newest = manifest.MaxLevel()
 	for i := range commands {
@@ -124,8 +124,8 @@ func Level() (newest uint32) {
 	return newest
 }
 
-// LevelOf returns the feature level that every member's build must know before cmd may
-// be proposed. A build below that level would stop at the command.
+// LevelOf returns the feature level that the cluster needs before cmd may be proposed. A build that
+// does not support that level would have to stop at the command.
 func LevelOf(cmd command.Command) uint32 {
 	row := rowFor(cmd)
 	if row == nil {

@@ -6,12 +6,11 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
-	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// forgetTenant deletes a tenant's data from the state, except sums of its usage, its
-// ledger's position and its audit trail. Its keys stay without their hashes, because bills and
-// logs refer to them for ever.
+// deleteErasedTenant deletes a tenant's data from the state, except its usage totals, its ledger
+// position and its audit log. Its keys stay without their hashes, because bills and logs refer to
+// them.
 func (t *tx) forgetTenant(id bulkhead.TenantID) error {
 	t.objects.scan("", func(key string, o *object) bool {
 		if tenantOf(o.Object.Ref) == id {
@@ -37,17 +36,14 @@ func (t *tx) forgetTenant(id bulkhead.TenantID) error {
 		}
 		return true
 	})
-	t.grants.prefix(grantKey(id, ""), func(key string, _ *command.AccessGrant) bool {
-		t.grants = t.grants.del(key)
-		return true
-	})
-	t.prices.prefix(string(manifest.KindPriceBook)+"\x00"+string(id)+"\x00", func(key string, _ *oldBook) bool { t.prices = t.prices.del(key); return true })
+	t.grants = t.grants.delPrefix(grantKey(id, ""))
+	t.prices = t.prices.delPrefix(priceBookPrefix(id))
 	return t.forgetAnswers(id)
 }
 
-// forgetAnswers deletes key hashes, sealed secrets and the sealed data key of a tenant
-// from the stored results of commands. The results themselves stay, so that a repeated
-// command is not applied again.
+// redactCachedResults removes a tenant's key hashes, wrapped keys and sealed data key from the
+// cached command results. The cache entries stay, so that a retried command is still not applied
+// again.
 func (t *tx) forgetAnswers(id bulkhead.TenantID) error {
 	var err error
 	t.done.byID.scan("", func(_ string, d *done) bool {
@@ -59,6 +55,7 @@ func (t *tx) forgetAnswers(id bulkhead.TenantID) error {
 	return err
 }
 
+// redactCachedResult removes the secret from one cached result.
 func (t *tx) forgetAnswer(d *done) error {
 	result, err := t.answer(d)
 	if err != nil {
@@ -77,7 +74,7 @@ func (t *tx) forgetAnswer(d *done) error {
 	}
 	raw, err := json.Marshal(result)
 	if err != nil {
-		return fmt.Errorf("forget the answer of command %s: %w", d.ID, err)
+		return fmt.Errorf("result of command %s: %w", d.ID, err)
 	}
 	clean := *d
 	clean.Result = raw

@@ -21,7 +21,7 @@ type erasure struct {
 	Index uint64 `json:"index"`
 }
 
-// hold is a legal hold: while it exists, the tenant's data is not destroyed.
+// legalHold prevents the destruction of a tenant's data for as long as it exists.
 type hold struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	Reason string            `json:"reason"`
@@ -44,8 +44,9 @@ func before(step, other string) bool {
 	return slices.Index(steps(), step) < slices.Index(steps(), other)
 }
 
-// beginErasure revokes the tenant's keys, marks the tenant as being erased and stores
-// the erasure. One command does all of it, so that no access remains in between.
+// beginErasure revokes the tenant's keys, marks the tenant as being erased and stores the erasure.
+// All of this happens in one command, so that there is no window in which the tenant is still
+// accessible.
 func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err error) {
 	rec, err := t.liveTenant(cmd.Tenant)
 	if err != nil {
@@ -67,7 +68,8 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 		return e, PlanChangedError()
 	}
 	plan := erasure{Index: t.index, Erasure: command.Erasure{
-		ID: cmd.ID, Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By, Recipient: cmd.Recipient, NotBefore: cmd.NotBefore, AcceptLoss: cmd.AcceptLoss,
+		ID: cmd.ID, Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By,
+		Recipient: cmd.Recipient, NotBefore: cmd.NotBefore, AcceptLoss: cmd.AcceptLoss,
 		Step: command.StepDrain, StartedAt: t.now, StepAt: t.now, ShareID: rec.ShareID,
 	}}
 	if err := checkPlan(&plan.Erasure); err != nil {
@@ -91,22 +93,21 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 func checkPlan(e *command.Erasure) error {
 	switch {
 	case !validRandom(e.ID):
-		return invalid("id", "The id of an erasure has 1 to 64 printable ASCII characters.")
+		return invalid("id", "The ID of an erasure must have 1 to 64 printable ASCII characters.")
 	case e.Reason == "" || len(e.Reason) > audit.MaxText:
-		return invalid("reason", "An erasure has a reason of 1 to 512 bytes.")
+		return invalid("reason", "An erasure must have a reason of 1 to 512 bytes.")
 	case e.By == "" || len(e.By) > maxText:
-		return invalid("by", "An erasure names who asked for it, in 1 to 256 bytes.")
+		return invalid("by", "An erasure must name its requester in 1 to 256 bytes.")
 	case !printable(e.Recipient, maxRecipient):
-		return invalid("recipient", "The recipient of the export is an age public key.")
+		return invalid("recipient", "The recipient of the export must be an age public key.")
 	case e.NotBefore < 0 || e.StartedAt < 0 || e.StepAt < 0 || e.FinishedAt < 0 || e.KeysRevoked < 0:
-		return invalid("not_before", "A time is not negative.")
+		return invalid("not_before", "Times must not be negative.")
 	}
 	return nil
 }
 
-// advanceErasure records what the command reports. If the command names a next step,
-// the erasure moves there, or an error is returned if the conditions for it are not
-// met.
+// advanceErasure records the reported progress and, if the command names a next step, moves the
+// erasure to it. It returns an error if the conditions for that step are not met.
 func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err error) {
 	old, ok := t.lastErasure(cmd.Tenant)
 	if !ok || old.ID != cmd.ID {
@@ -128,7 +129,8 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 		if cmd.Next == command.StepShred {
 			t.nameKeys(&plan.Erasure)
 		}
-		plan.Step, plan.StepAt, plan.Waiting = cmd.Next, t.now, cmd.Waiting
+		plan.Step, plan.StepAt = cmd.Next, t.now
+		plan.Waiting = cmd.Waiting
 		if cmd.Next == command.StepSnapshots {
 			if err := t.forgetTenant(cmd.Tenant); err != nil {
 				return e, err
@@ -143,8 +145,8 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 	return plan.Erasure, nil
 }
 
-// nameKeys records which data key and key share are destroyed. This is final only when
-// StepShred begins: until then a worker that starts for the export can create the
+// recordDestroyedKeys records which data key and key share will be destroyed. They are final only
+// when StepShred begins, because until then a worker that starts for the export can create the
 // tenant's first data key.
 func (t *tx) nameKeys(e *command.Erasure) {
 	rec, ok := t.tenants.get(string(e.Tenant))
@@ -155,18 +157,18 @@ func (t *tx) nameKeys(e *command.Erasure) {
 	e.ShareID, e.DataKeySHA = rec.ShareID, sum[:]
 }
 
-// noteStep records what the command reports about the current step.
+// recordProgress copies the command's report about the current step into e.
 func (t *tx) noteStep(e *command.Erasure, cmd *command.AdvanceErasure) error {
 	switch {
 	case len(cmd.Waiting) > audit.MaxText:
-		return invalid("waiting", "What a step waits for is said in at most 512 bytes.")
+		return invalid("waiting", "The reason for waiting can have at most 512 bytes.")
 	case len(cmd.ExportSHA256) != 0 && (len(cmd.ExportSHA256) != 32 || e.Step != command.StepExport):
-		return invalid("export_sha256", "The SHA-256 of the archive has 32 bytes and belongs to the step export.")
-	case len(cmd.Certificate) > maxCertificate || len(cmd.Certificate) != 0 && e.Step != command.StepCertify:
-		return invalid("certificate", "A certificate has at most 16384 bytes and belongs to the step certify.")
+		return invalid("export_sha256", "The archive's SHA-256 must have 32 bytes and is allowed only in the export step.")
+	case len(cmd.Certificate) > maxCertificate || (len(cmd.Certificate) != 0 && e.Step != command.StepCertify):
+		return invalid("certificate", "A certificate can have at most 16384 bytes and is allowed only in the certify step.")
 	}
 	if cmd.ExportLost && e.Step != command.StepExport {
-		return invalid("export_lost", "That nothing can be exported any more belongs to the step export.")
+		return invalid("export_lost", "export_lost is allowed only in the export step.")
 	}
 	e.Waiting, e.ExportLost = cmd.Waiting, e.ExportLost || cmd.ExportLost
 	if len(cmd.ExportSHA256) != 0 {
@@ -178,8 +180,9 @@ func (t *tx) noteStep(e *command.Erasure, cmd *command.AdvanceErasure) error {
 	if cmd.Node == "" || confirmed(e, cmd.Node) {
 		return nil
 	}
-	if len(cmd.Node) > maxNodeLen || e.Step != command.StepDrain && e.Step != command.StepShred && e.Step != command.StepSnapshots {
-		return invalid("node", "Nodes confirm the steps drain, shred and snapshots.")
+	needsConfirmation := e.Step == command.StepDrain || e.Step == command.StepShred || e.Step == command.StepSnapshots
+	if len(cmd.Node) > maxNodeLen || !needsConfirmation {
+		return invalid("node", "Nodes can confirm only the steps drain, shred and snapshots.")
 	}
 	if _, err := t.member(cmd.Node); t.cluster != nil && err != nil {
 		return err
@@ -188,23 +191,23 @@ func (t *tx) noteStep(e *command.Erasure, cmd *command.AdvanceErasure) error {
 	return nil
 }
 
-// confirmed reports whether the node has done its part of the current step. An empty
-// node stands for any node.
+// isConfirmedBy reports whether the node has confirmed the erasure's current step. An empty node
+// matches any node.
 func confirmed(e *command.Erasure, node string) bool {
 	return slices.ContainsFunc(e.Confirmed, func(c command.Confirmation) bool {
 		return c.Step == e.Step && (node == "" || c.Node == node)
 	})
 }
 
-// leaveStep returns an error if the erasure may not move to next yet. No step that
-// destroys data can be skipped, and no step that keeps data can be left early.
+// checkTransition returns an error if the erasure cannot move to the step next yet. A step that
+// destroys data cannot be skipped, and a step that retains data cannot be left early.
 func (t *tx) leaveStep(e *command.Erasure, next string) error {
 	if !isStep(next) || !before(e.Step, next) {
-		return invalid("next", "The next step is a later one.")
+		return invalid("next", "The next step must come after the current step.")
 	}
 	for _, s := range [...]string{command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify} {
 		if before(e.Step, s) && before(s, next) {
-			return invalid("next", "The step "+s+" cannot be passed over.")
+			return invalid("next", "The step "+s+" cannot be skipped.")
 		}
 	}
 	if before(e.Step, command.StepShred) && next == command.StepShred {
@@ -225,8 +228,8 @@ func (t *tx) leaveStep(e *command.Erasure, next string) error {
 	return nil
 }
 
-// mayDestroy returns an error if the data must still be kept: because of a legal hold,
-// until NotBefore, or until the requested export was taken.
+// checkDestroyable returns an error if the data must still be kept: during a legal hold, before
+// NotBefore, or until the requested export has been downloaded.
 func (t *tx) mayDestroy(e *command.Erasure) error {
 	if err := t.notHeld(e.Tenant); err != nil {
 		return err
@@ -240,8 +243,8 @@ func (t *tx) mayDestroy(e *command.Erasure) error {
 	return nil
 }
 
-// unconfirmed names a member that has not done its part of the current step. It returns
-// "" if there is none.
+// unconfirmedNode describes a member that has not confirmed the current step, for an error message.
+// It returns "" if all have.
 func (t *tx) unconfirmed(e *command.Erasure) (missing string) {
 	if !confirmed(e, "") {
 		return "Every node"
@@ -273,13 +276,13 @@ func (t *tx) cancelErasure(cmd *command.CancelErasure) error {
 	return nil
 }
 
-// setHold puts a tenant under legal hold or ends the hold. A hold cannot begin once the
-// tenant's data is being destroyed.
+// setLegalHold places or lifts a legal hold. A hold cannot be placed once the destruction of the
+// tenant's data has begun.
 func (t *tx) setHold(cmd *command.SetLegalHold) error {
 	if _, err := t.liveTenant(cmd.Tenant); err != nil {
 		return err
 	}
-	t.bumpTenant(cmd.Tenant) // a hold suspends the retention of its log
+	t.bumpTenant(cmd.Tenant) // a hold suspends the retention limits of the tenant's request log
 	if !cmd.Hold {
 		t.holds = t.holds.del(string(cmd.Tenant))
 		return nil
@@ -297,7 +300,7 @@ func (t *tx) setHold(cmd *command.SetLegalHold) error {
 
 func checkHold(h *hold) error {
 	if h.Reason == "" || len(h.Reason) > audit.MaxText || h.By == "" || len(h.By) > maxText {
-		return invalid("reason", "A hold has a reason of 1 to 512 bytes and says who put it, in 1 to 256.")
+		return invalid("reason", "A legal hold must have a reason of 1 to 512 bytes and an author of 1 to 256 bytes.")
 	}
 	return nil
 }
@@ -319,8 +322,8 @@ func (t *tx) usableTenant(id bulkhead.TenantID) (tenant, error) {
 	return rec, err
 }
 
-// notDestroyed returns an error if the tenant's data is being destroyed. Before that, a
-// worker may still run for the export.
+// checkNotShredding returns an error if the destruction of the tenant's data has begun. Before
+// that, a worker may still run to produce the export.
 func (t *tx) notDestroyed(id bulkhead.TenantID) error {
 	if plan, ok := t.running(id); ok && !before(plan.Step, command.StepShred) {
 		return tenantErasing(id)

@@ -42,7 +42,7 @@ func (v *View) lastErasure(tenant bulkhead.TenantID) (last *erasure, ok bool) {
 	return last, last != nil
 }
 
-// running returns the tenant's unfinished erasure. It reports false if there is none.
+// runningErasure returns the tenant's unfinished erasure and reports whether there is one.
 func (v *View) running(tenant bulkhead.TenantID) (*erasure, bool) {
 	e, ok := v.lastErasure(tenant)
 	return e, ok && e.Step != command.StepDone

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"strconv"
 	"strings"
@@ -11,10 +12,11 @@ import (
 )
 
 const (
-	maxText  = 256 // bytes of a key's owner and display
-	maxIDLen = 64  // bytes of a key id
+	maxText  = 256 // maximum length of a key's owner, label and similar fields
+	maxIDLen = 64  // maximum length of a key ID
 
-	// maxForeignLife is in milliseconds. The hour is for a proposer whose clock is ahead.
+	// maxImportedLife is the maximum lifetime of an imported key in milliseconds. The extra hour
+	// allows for a proposer whose clock is ahead.
 	maxForeignLife = 90*day + day/24
 )
 
@@ -27,15 +29,16 @@ func (t *tx) createKey(cmd *command.CreateKey) (command.Key, error) {
 // addKey validates k and stores it. CreatedAt is the command's timestamp; an empty
 // Owner or Service is inherited from the service account.
 func (t *tx) addKey(k command.Key) (command.Key, error) {
-	k.CreatedAt, k.RevokedAt, k.Successor, k.Suspended = t.now, 0, "", false
+	k.CreatedAt, k.RevokedAt = t.now, 0
+	k.Successor, k.Suspended = "", false
 	if err := checkKey(&k); err != nil {
 		return k, err
 	}
 	if k.ExpiresAt != 0 && k.ExpiresAt <= t.now {
-		return k, invalid("expires_at", "The key would be expired already.")
+		return k, invalid("expires_at", "The key's expiry is in the past.")
 	}
 	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxForeignLife) {
-		return k, invalid("expires_at", "A key of another gateway ends within 90 days.")
+		return k, invalid("expires_at", "An imported key must expire within 90 days.")
 	}
 	if err := t.checkPersonal(&k); err != nil {
 		return k, err
@@ -53,15 +56,15 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 	if _, ok := t.hashes.get(string(k.Hash)); ok {
 		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "This key exists already.")
 	}
-	k.Owner = or(k.Owner, account.Owner)
-	k.Service = or(k.Service, or(account.Service, k.Account))
+	k.Owner = cmp.Or(k.Owner, account.Owner)
+	k.Service = cmp.Or(k.Service, account.Service, k.Account)
 	t.hashes = t.hashes.put(string(k.Hash), k.ID)
 	t.putKey(&k)
 	return k, nil
 }
 
-// revokeKey revokes a key. The key stays stored for ever, so that its id is not used
-// again and a revoked key can be told from an unknown one.
+// revokeKey revokes a key. The key is kept forever, so that its ID is not reused and a revoked key
+// can be distinguished from an unknown one.
 func (t *tx) revokeKey(cmd *command.RevokeKey) (command.Key, error) {
 	old, ok := t.keys.get(string(cmd.ID))
 	if !ok {
@@ -92,21 +95,23 @@ func (t *tx) suspendKey(cmd *command.SetSuspended) error {
 	return nil
 }
 
-// handOver gives the keys of a service account to the owner that o names. Keys of people and
-// keys that somebody else was to answer for stay with them.
+// transferKeyOwnership gives the keys of a service account to its new owner, if o changes the
+// owner. Personal keys and keys with an explicitly different owner are not affected.
 func (t *tx) handOver(o *manifest.Object) {
-	is, ok := o.Spec.(*manifest.ServiceAccount)
+	account, ok := o.Spec.(*manifest.ServiceAccount)
 	old, exists := t.objects.get(refKey(o.Ref))
 	if !ok || !exists {
 		return
 	}
-	was := old.Object.Spec.(*manifest.ServiceAccount)
-	if was.Owner == is.Owner {
-		return // an apply may name every account, and a tenant have many keys
+	oldOwner := old.Object.Spec.(*manifest.ServiceAccount).Owner
+	if oldOwner == account.Owner {
+		return // avoid scanning the tenant's keys for every account in a large apply
 	}
 	for _, k := range t.Keys(o.Tenant) {
-		if k.Project == o.Project && k.Account == o.Name && !k.Personal && k.RevokedAt == 0 && k.Owner == was.Owner {
-			k.Owner = is.Owner
+		ofAccount := k.Project == o.Project && k.Account == o.Name
+		inheritedOwner := !k.Personal && k.Owner == oldOwner
+		if ofAccount && inheritedOwner && k.RevokedAt == 0 {
+			k.Owner = account.Owner
 			t.putKey(&k)
 		}
 	}
@@ -119,8 +124,8 @@ func (t *tx) putKey(k *command.Key) {
 	t.bumpTenant(k.Tenant)
 }
 
-// account returns the service account that k names. It returns an error if the tenant,
-// project, environment or account does not exist.
+// serviceAccountOf returns the service account that k belongs to. It returns an error if the
+// tenant, project, environment or account does not exist.
 func (t *tx) account(k *command.Key) (*manifest.ServiceAccount, error) {
 	if _, err := t.liveTenant(k.Tenant); err != nil {
 		return nil, err
@@ -147,17 +152,17 @@ func (t *tx) account(k *command.Key) (*manifest.ServiceAccount, error) {
 func checkKey(k *command.Key) error {
 	switch {
 	case !printable(string(k.ID), maxIDLen) || k.ID == "":
-		return invalid("id", "A key id has 1 to 64 printable ASCII characters.")
+		return invalid("id", "A key ID must have 1 to 64 printable ASCII characters.")
 	case strings.HasPrefix(string(k.ID), bulkhead.UserIDPrefix):
-		return invalid("id", "No key id begins with user_: so the ids of people begin who have a token of their own.")
+		return invalid("id", "A key ID must not start with the prefix that is reserved for signed-in users.")
 	case len(k.Hash) != sha256.Size && (len(k.Hash) != 0 || k.RevokedAt == 0): // an erasure deletes the hash
-		return invalid("hash", "A key is stored as a SHA-256 hash of 32 bytes.")
-	case len(k.Display) > maxText || len(k.Owner) > maxText || len(k.Service) > maxText || len(k.Label) > maxText || len(k.CreatedBy) > maxText:
-		return invalid("owner", "Owner, service, label, maker and display of a key have at most 256 bytes each.")
+		return invalid("hash", "A key must be given as a 32-byte SHA-256 hash.")
+	case max(len(k.Display), len(k.Owner), len(k.Service), len(k.Label), len(k.CreatedBy)) > maxText:
+		return invalid("owner", "The owner, service, label, creator and display text of a key can have at most 256 bytes each.")
 	case !printable(string(k.Successor), maxIDLen) || !printable(string(k.Predecessor), maxIDLen):
-		return invalid("successor", "A key id has 1 to 64 printable ASCII characters.")
+		return invalid("successor", "A key ID must have 1 to 64 printable ASCII characters.")
 	case k.ExpiresAt < 0:
-		return invalid("expires_at", "A time is not negative.")
+		return invalid("expires_at", "Times must not be negative.")
 	}
 	return nil
 }
@@ -173,8 +178,8 @@ func printable(s string, limit int) bool {
 	return len(s) <= limit
 }
 
-// quote returns s in quotes, for an error message. It cuts names of more than 80 bytes,
-// so that long input does not make long messages.
+// quote returns s in quotes for an error message. It truncates s after 80 bytes, so that long input
+// does not produce long messages.
 func quote(s string) string {
 	if len(s) > 80 {
 		s = s[:80] + "..."

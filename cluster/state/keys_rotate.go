@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -10,7 +11,7 @@ import (
 
 const maxPersonalLife = 30 * day // milliseconds
 
-// keyUse is the use of one key, according to its receipts.
+// keyStats holds the usage statistics of one key, derived from its receipts.
 type keyUse struct {
 	Key      bulkhead.KeyID `json:"key"`
 	Last     int64          `json:"last"`     // arrival of the latest request, Unix milliseconds
@@ -30,13 +31,17 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	}
 	k := cmd.Key
 	if k.Tenant != old.Tenant || k.Project != old.Project || k.Env != old.Env || k.Account != old.Account {
-		return made, invalid("key", "The successor of a key belongs where the key belongs.")
+		return made, invalid("key", "The successor must have the same tenant, project, environment and account as the old key.")
 	}
 	if cmd.OldExpiresAt < 0 {
-		return made, invalid("old_expires_at", "A time is not negative.")
+		return made, invalid("old_expires_at", "Times must not be negative.")
 	}
-	k.Models, k.Endpoints, k.Sources, k.Personal, k.Limits = old.Models, old.Endpoints, old.Sources, old.Personal, old.Limits
-	k.Owner, k.Service, k.Label = or(k.Owner, old.Owner), or(k.Service, old.Service), or(k.Label, old.Label)
+	k.Models, k.Endpoints = old.Models, old.Endpoints
+	k.Sources, k.Limits = old.Sources, old.Limits
+	k.Personal = old.Personal
+	k.Owner = cmp.Or(k.Owner, old.Owner)
+	k.Service = cmp.Or(k.Service, old.Service)
+	k.Label = cmp.Or(k.Label, old.Label)
 	k.Predecessor = old.ID
 	t.secret = k.Tenant
 	if made, err = t.addKey(k); err != nil {
@@ -56,6 +61,7 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	return made, nil
 }
 
+// checkRotatable returns an error if the key is revoked, expired, suspended or already rotated.
 func (t *tx) rotatable(old *command.Key) error {
 	switch {
 	case old.RevokedAt != 0:
@@ -78,15 +84,15 @@ func (t *tx) checkPersonal(k *command.Key) error {
 	case !k.Personal:
 		return nil
 	case k.Env == "prod":
-		return invalid("env", "A personal key is not for prod.")
+		return invalid("env", "A personal key cannot be used in prod.")
 	case k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxPersonalLife:
-		return invalid("expires_at", "A personal key expires within 30 days.")
+		return invalid("expires_at", "A personal key must expire within 30 days.")
 	}
 	return nil
 }
 
-// noteUse adds s to the use of its key and returns the changed tree. Last is never later
-// than the command, even if the worker's clock is ahead.
+// addKeyStats adds s to the statistics of its key in uses and returns the updated tree. The time of
+// the last use is capped at the command's time, in case the worker's clock is ahead.
 func (t *tx) noteUse(uses tree[*keyUse], s *receipt.Sum) tree[*keyUse] {
 	u, ok := uses.get(s.Key)
 	if !ok {
@@ -101,20 +107,13 @@ func (t *tx) noteUse(uses tree[*keyUse], s *receipt.Sum) tree[*keyUse] {
 	return uses
 }
 
-// LastUsed returns when the latest booked request of a key arrived (Unix milliseconds)
-// and how many requests were booked. Both are 0 if the key was never used. Receipts are
-// booked a moment after the request.
+// LastUsed returns the arrival time of a key's latest committed request in Unix milliseconds, and
+// the number of its committed requests. Both are 0 for an unused key. Receipts are committed
+// shortly after their request.
 func (v *View) LastUsed(id bulkhead.KeyID) (ms int64, requests int64) {
 	u, ok := v.uses.get(string(id))
 	if !ok {
 		return 0, 0
 	}
 	return u.Last, u.Requests
-}
-
-func or(a, b string) string {
-	if a != "" {
-		return a
-	}
-	return b
 }

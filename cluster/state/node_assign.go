@@ -9,21 +9,21 @@ import (
 )
 
 const (
-	maxMoves    = 4096 // in one command
-	maxReplicas = 7    // voters, or learners, of a tenant
+	maxMoves    = 4096 // maximum number of moves in one command
+	maxReplicas = 7    // maximum number of voters, and of learners, per tenant
 )
 
-// Replicas lists the copies of a tenant's journal, sorted by node.
+// Replicas lists the replicas of a tenant's journal, sorted by node.
 type Replicas struct {
 	Voters   []command.Replica `json:"voters"`
 	Learners []command.Replica `json:"learners,omitempty"`
 }
 
-// assign makes every move that is possible and returns the tenants that moved. It
-// changes no Rev, because no policy depends on the node.
+// assign performs every valid move and returns the tenants that moved. It does not raise their Rev,
+// because a tenant's configuration does not depend on its node.
 func (t *tx) assign(cmd *command.Assign) (moved []bulkhead.TenantID, err error) {
 	if len(cmd.Moves) == 0 || len(cmd.Moves) > maxMoves {
-		return moved, invalid("moves", "A command moves 1 to 4096 tenants.")
+		return moved, invalid("moves", "A command must move 1 to 4096 tenants.")
 	}
 	moved = []bulkhead.TenantID{}
 	var refusal error
@@ -80,7 +80,7 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (inForce Replicas, err error)
 		return inForce, bulkhead.NewError(bulkhead.CodeStaleEpoch, "Only the owner of the tenant's current epoch may report on its replicas.")
 	}
 	if len(cmd.Voters) == 0 {
-		return inForce, invalid("voters", "A journal has 1 to 7 voters.")
+		return inForce, invalid("voters", "A journal must have 1 to 7 voters.")
 	}
 	voters, err := t.freshReplicas(rec.Voters, cmd.Voters)
 	if err != nil {
@@ -91,11 +91,11 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (inForce Replicas, err error)
 		return inForce, err
 	}
 	if slices.ContainsFunc(learners, func(r command.Replica) bool { return slices.Contains(voters, r) }) {
-		return inForce, invalid("learners", "A copy counts or does not.")
+		return inForce, invalid("learners", "A replica cannot be both a voter and a learner.")
 	}
 	if !slices.Equal(voters, rec.Voters) {
 		if !slices.Equal(sorted(cmd.OldVoters), rec.Voters) {
-			return inForce, conflict("The voters of tenant " + quote(string(cmd.Tenant)) + " are others by now.")
+			return inForce, conflict("The voters of tenant " + quote(string(cmd.Tenant)) + " have changed.")
 		}
 		if err := t.checkStep(cmd.AcceptLoss, rec.Voters, voters); err != nil {
 			return inForce, err
@@ -108,8 +108,8 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (inForce Replicas, err error)
 	return Replicas{Voters: rec.Voters, Learners: rec.Learners}, nil
 }
 
-// checkStep returns an error if the change from the voters old to voters could lose
-// acknowledged records.
+// checkVoterChange returns an error if replacing the voters old with voters could lose acknowledged
+// records.
 func (t *tx) checkStep(acceptLoss bool, old, voters []command.Replica) error {
 	if !acceptLoss {
 		if lacking(old, voters) > 1 || lacking(voters, old) > 1 {
@@ -118,19 +118,19 @@ func (t *tx) checkStep(acceptLoss bool, old, voters []command.Replica) error {
 		return nil
 	}
 	if lacking(voters, old) > 0 {
-		return conflict("To accept a loss brings no new voter.")
+		return conflict("A voter cannot be added while accepting a loss.")
 	}
 	for _, r := range old {
 		if n, ok := t.nodes.get(r.Node); ok && n.DiskID == r.DiskID && !slices.Contains(voters, r) {
-			return conflict("The copy of node " + quote(r.Node) + " is not lost: the node is a member.")
+			return conflict("The replica on node " + quote(r.Node) + " is not lost, because the node is still a member.")
 		}
 	}
 	return nil
 }
 
-// freshReplicas returns set sorted, or an error if it is invalid. Replicas that are
-// also in old may stay although their node was removed. New ones must name a member and
-// its current disk.
+// validatedReplicas returns a sorted copy of set, or an error if it is invalid. A replica that is
+// also in old may stay even if its node was removed. A new replica must name a member and its
+// current disk.
 func (t *tx) freshReplicas(old, set []command.Replica) ([]command.Replica, error) {
 	set = sorted(set)
 	if err := checkReplicas(set); err != nil {
@@ -145,7 +145,7 @@ func (t *tx) freshReplicas(old, set []command.Replica) ([]command.Replica, error
 			return nil, err
 		}
 		if n.DiskID != r.DiskID {
-			return nil, conflict("Node " + quote(r.Node) + " has another disk by now.")
+			return nil, conflict("Node " + quote(r.Node) + " has a different disk now.")
 		}
 	}
 	return set, nil
@@ -154,21 +154,21 @@ func (t *tx) freshReplicas(old, set []command.Replica) ([]command.Replica, error
 // checkReplicas returns an error if a sorted set is malformed.
 func checkReplicas(set []command.Replica) error {
 	if len(set) > maxReplicas {
-		return invalid("voters", "A journal has at most 7 voters and 7 learners.")
+		return invalid("voters", "A journal can have at most 7 voters and 7 learners.")
 	}
 	for i, r := range set {
 		if !bulkhead.ValidName(r.Node) || !validRandom(r.DiskID) {
-			return invalid("voters", "A copy is named by its node and the identity of its disk.")
+			return invalid("voters", "A replica must have a valid node ID and disk ID.")
 		}
 		if i > 0 && set[i-1].Node >= r.Node {
-			return invalid("voters", "A node keeps one copy.")
+			return invalid("voters", "A node can hold only one replica of a journal.")
 		}
 	}
 	return nil
 }
 
-// sorted returns a sorted copy of set, or nil if set is empty, so that equal sets have
-// one form.
+// sortedReplicas returns a sorted copy of set, or nil if set is empty, so that equal sets have
+// equal encodings.
 func sorted(set []command.Replica) []command.Replica {
 	if len(set) == 0 {
 		return nil
@@ -180,7 +180,7 @@ func sorted(set []command.Replica) []command.Replica {
 	return set
 }
 
-// lacking returns how many elements of a are not in b.
+// countMissing returns how many elements of a are not in b.
 func lacking(a, b []command.Replica) (n int) {
 	for _, r := range a {
 		if !slices.Contains(b, r) {

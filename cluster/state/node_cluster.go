@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	maxCert      = 64 << 10              // bytes of the authority's certificate
-	maxCAKey     = 16 << 10              // bytes of its sealed key
-	maxTokens    = 256                   // stored join tokens
+	maxCert      = 64 << 10              // maximum size of the CA certificate in bytes
+	maxCAKey     = 16 << 10              // maximum size of the sealed CA key in bytes
+	maxTokens    = 256                   // maximum number of stored join tokens
 	maxTokenLife = 30 * 24 * 3600 * 1000 // milliseconds
 )
 
@@ -21,7 +21,7 @@ type Cluster struct {
 	ID     string `json:"id"`
 	CACert []byte `json:"ca_cert"` // PEM
 	CAKey  []byte `json:"ca_key"`  // sealed with the cluster key
-	Level  uint32 `json:"level"`   // feature level that every member's build knows
+	Level  uint32 `json:"level"`   // feature level in effect; every member's build supports it
 }
 
 // joinToken is a stored join token. It stays until it expires, even if it was used, so
@@ -63,11 +63,11 @@ func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 func checkCluster(c *Cluster) error {
 	switch {
 	case !bulkhead.ValidName(c.ID):
-		return invalid("id", "The id of a cluster is 1 to 63 of a-z, 0-9 and inner hyphens.")
+		return invalid("id", "The cluster ID must have 1 to 63 characters of a-z, 0-9 and inner hyphens.")
 	case len(c.CACert) == 0 || len(c.CACert) > maxCert:
-		return invalid("ca_cert", "The certificate of an authority has 1 to 65536 bytes.")
+		return invalid("ca_cert", "The CA certificate must have 1 to 65536 bytes.")
 	case len(c.CAKey) == 0 || len(c.CAKey) > maxCAKey:
-		return invalid("ca_key", "The sealed key of an authority has 1 to 16384 bytes.")
+		return invalid("ca_key", "The sealed CA key must have 1 to 16384 bytes.")
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 		return err
 	}
 	if cmd.ExpiresAt <= t.now || cmd.ExpiresAt > t.now+maxTokenLife {
-		return invalid("expires_at", "A join token expires within 30 days, and not before now.")
+		return invalid("expires_at", "A join token must expire in the future and within 30 days.")
 	}
 	kept := t.tokens
 	t.tokens.scan("", func(id string, old *joinToken) bool {
@@ -105,11 +105,11 @@ func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 func checkToken(token *joinToken) error {
 	switch {
 	case !validRandom(token.ID):
-		return invalid("id", "The id of a join token has 1 to 64 printable ASCII characters.")
+		return invalid("id", "The ID of a join token must have 1 to 64 printable ASCII characters.")
 	case len(token.Key) != sha256.Size:
-		return invalid("key", "A join token is stored as a SHA-256 hash of 32 bytes.")
+		return invalid("key", "A join token must be given as a 32-byte SHA-256 hash.")
 	case token.ExpiresAt < 0:
-		return invalid("expires_at", "A time is not negative.")
+		return invalid("expires_at", "Times must not be negative.")
 	}
 	return nil
 }
@@ -128,8 +128,8 @@ func (t *tx) liveToken(id string) (*joinToken, error) {
 	return token, nil
 }
 
-// setLevel raises the cluster's feature level. It returns an error if a member's build
-// does not know the new level.
+// setLevel raises the cluster's feature level. It returns an error if a member's build does not
+// support the new level.
 func (t *tx) setLevel(cmd *command.SetLevel) error {
 	if cmd.Level == t.cluster.Level {
 		return nil
@@ -156,8 +156,8 @@ func (t *tx) setLevel(cmd *command.SetLevel) error {
 	return nil
 }
 
-// checkLevel returns an error if the cluster's feature level is above known, the newest
-// level that a node's build knows.
+// checkLevel returns an error if the cluster's feature level is above supported, the highest level
+// that a node's build supports.
 func (t *tx) checkLevel(known uint32) error {
 	if known >= t.cluster.Level {
 		return nil

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	maxNodes    = 7       // members; more would make every write slower and nothing safer
+	maxNodes    = 7       // maximum number of members; more would slow down writes without adding safety
 	maxAddr     = 300     // bytes of a node's address
 	maxVersion  = 128     // bytes of a build's version
-	maxRandom   = 64      // bytes of a receiver's, boot's, token's or cluster's id
+	maxRandom   = 64      // maximum length of a disk, boot, token or cluster ID
 	maxCapacity = 1 << 60 // bytes or thousandths of a core
 )
 
-// removedNode is a former member of the cluster. Incarnation keeps its certificates
-// invalid. Receiver keeps its old disk, which may lack records, from joining again.
+// removedNode is a former member of the cluster. Incarnation keeps its old certificates invalid.
+// DiskID prevents its old disk, which may be missing records, from joining again.
 type removedNode struct {
 	ID          string `json:"id"`
 	Incarnation uint64 `json:"incarnation"`
@@ -25,8 +25,8 @@ type removedNode struct {
 	RemovedAt   int64  `json:"removed_at"` // Unix milliseconds
 }
 
-// joinNode adds a node to the cluster and marks its join token as used. A former member
-// keeps only its count of incarnations.
+// joinNode adds a node to the cluster and marks its join token as used. If the ID belonged to a
+// former member, only its incarnation number carries over.
 func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 	token, err := t.liveToken(cmd.Token)
 	if err != nil {
@@ -64,10 +64,11 @@ func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 	return n, nil
 }
 
-// newNode returns n as a new member: the fields that only the state machine sets get
-// their first values.
+// newNode returns n with initial values in the fields that only the state machine sets.
 func newNode(n command.Node, now int64) command.Node {
-	n.RaftIndex, n.Draining, n.JoinedAt, n.Incarnation, n.Starts = 0, false, now, 1, 0
+	n.JoinedAt, n.Incarnation = now, 1
+	n.RaftIndex, n.Starts = 0, 0
+	n.Draining = false
 	if n.Boot != "" {
 		n.Starts = 1
 	}
@@ -82,7 +83,9 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 		return n, err
 	}
 	n = *old
-	n.Addr, n.Version, n.Level, n.DiskID, n.Boot = cmd.Addr, cmd.Version, cmd.Level, cmd.DiskID, cmd.Boot
+	n.Addr = cmd.Addr
+	n.Version, n.Level = cmd.Version, cmd.Level
+	n.DiskID, n.Boot = cmd.DiskID, cmd.Boot
 	n.Capacity, n.Labels = cmd.Capacity, cmd.Labels
 	if err := checkNode(&n); err != nil {
 		return n, err
@@ -91,7 +94,7 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 		return n, missingAddr()
 	}
 	if cmd.Boot == "" {
-		return n, invalid("boot", "A start has an id of its own.")
+		return n, invalid("boot", "The boot ID is missing.")
 	}
 	if err := t.checkLevel(n.Level); err != nil {
 		return n, err
@@ -110,15 +113,15 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 	return n, nil
 }
 
-// markNodes records up to which index each member has stored the Raft log. Only
-// startNode needs this, so NodesRev does not change.
+// recordRaftIndexes records how much of the Raft log each member has stored. Only startNode uses
+// this, so NodesRev does not change.
 func (t *tx) markNodes(cmd *command.RecordRaftIndexes) error {
 	var err error
 	marked := t.nodes
 	t.nodes.scan("", func(id string, old *command.Node) bool {
 		mark := cmd.RaftIndex[id]
 		if mark >= t.index {
-			err = invalid("raft_index", "Nobody holds what is not committed yet.")
+			err = invalid("raft_index", "The Raft index must be that of a committed entry.")
 			return false
 		}
 		if mark > old.RaftIndex {
@@ -187,8 +190,8 @@ func (t *tx) member(id string) (*command.Node, error) {
 	return nil, bulkhead.NewError(bulkhead.CodeNodeUnknown, "The cluster has no node "+quote(id)+".")
 }
 
-// receiverKnown reports whether a disk belongs to a current or former member, or to a
-// copy of a tenant's journal.
+// diskKnown reports whether a disk ID belongs to a current or former member, or to a replica of any
+// journal.
 func (t *tx) receiverKnown(receiver string) bool {
 	known := t.receiverElsewhere("", receiver)
 	t.tenants.scan("", func(_ string, rec *tenant) bool {
@@ -202,8 +205,8 @@ func (t *tx) receiverKnown(receiver string) bool {
 	return known
 }
 
-// receiverElsewhere reports whether a disk belongs to a member other than id, or was
-// the last disk of a former member.
+// diskUsedByOtherNode reports whether a disk ID belongs to a member other than ID, or was the last
+// disk of a former member.
 func (t *tx) receiverElsewhere(id, receiver string) bool {
 	found := false
 	t.nodes.scan("", func(_ string, n *command.Node) bool {
@@ -224,17 +227,17 @@ func (t *tx) receiverElsewhere(id, receiver string) bool {
 func checkNode(n *command.Node) error {
 	switch {
 	case !bulkhead.ValidName(n.ID):
-		return invalid("id", "The id of a node is 1 to 63 of a-z, 0-9 and inner hyphens.")
+		return invalid("id", "The node ID must have 1 to 63 characters of a-z, 0-9 and inner hyphens.")
 	case n.Addr != "" && !validAddr(n.Addr): // the only member of a cluster needs no address
-		return invalid("addr", "The address of a node is host:port, as the others reach it.")
+		return invalid("addr", "The address of a node must be a host:port that the other nodes can reach.")
 	case !validRandom(n.DiskID):
-		return invalid("disk_id", "The identity of a disk has 1 to 64 printable ASCII characters.")
+		return invalid("disk_id", "The disk ID must have 1 to 64 printable ASCII characters.")
 	case !printable(n.Boot, maxRandom):
-		return invalid("boot", "The id of a start has at most 64 printable ASCII characters.")
+		return invalid("boot", "The boot ID can have at most 64 printable ASCII characters.")
 	case !printable(n.Version, maxVersion):
-		return invalid("version", "The version of a build has at most 128 printable ASCII characters.")
+		return invalid("version", "The build version can have at most 128 printable ASCII characters.")
 	case !within(n.Capacity.MemoryBytes, maxCapacity) || !within(n.Capacity.CPUMilli, maxCapacity):
-		return invalid("capacity", "A capacity is not negative, and believable.")
+		return invalid("capacity", "The capacity is negative or implausibly large.")
 	}
 	return nil
 }
@@ -244,9 +247,10 @@ func missingAddr() error {
 	return invalid("addr", "Every node of a cluster with several nodes needs an address (cluster.advertise).")
 }
 
+// inRange reports whether n is between 0 and limit.
 func within(n, most int64) bool { return n >= 0 && n <= most }
 
-// validRandom reports whether s is a valid random id: 1 to 64 printable ASCII
+// validRandom reports whether s is a valid random ID: 1 to 64 printable ASCII
 // characters.
 func validRandom(s string) bool { return s != "" && printable(s, maxRandom) }
 

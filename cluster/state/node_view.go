@@ -16,16 +16,16 @@ func (v *View) Cluster() (Cluster, bool) {
 	return *v.cluster, true
 }
 
-// NodesRev returns the index of the last command that changed the cluster or a node, or
-// 0 without a cluster. MarkNodes does not count. Changes does not report these changes.
+// NodesRev returns the index of the last command that changed the cluster or a node, not counting
+// RecordRaftIndexes. Changes does not report such changes.
 func (v *View) NodesRev() uint64 { return v.nodesRev }
 
-// Nodes lists the members, sorted by id.
+// Nodes lists the members, sorted by ID.
 func (v *View) Nodes() []command.Node {
 	return values(v.nodes, "")
 }
 
-// Node returns the member with this id. It reports false if there is none.
+// Node returns the member with this ID. It reports false if there is none.
 func (v *View) Node(id string) (command.Node, bool) {
 	n, ok := v.nodes.get(id)
 	if !ok {

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	maxNamePart = 256 // bytes of any part of a Ref
-	maxNamed    = 20  // keys that an error names
+	maxNamePart = 256 // maximum length of any part of a Ref in bytes
+	maxNamed    = 20  // maximum number of keys listed in an error
 )
 
-// apply deletes and upserts objects of the desired state, all or none. Deletions come
-// first. It returns an error if afterwards an object names one that does not exist.
+// applyObjects atomically deletes and then upserts manifest objects. It returns an error if an
+// object would afterward refer to a missing one.
 func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
 	if cmd.IfDigest != "" && cmd.IfDigest != t.ApplyDigest(cmd) {
 		return res, PlanChangedError()
@@ -47,8 +47,8 @@ func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
 	return res, t.checkKeyHomes(&res)
 }
 
-// checkRefs returns an error if the command names an object twice or with invalid
-// characters, which would break the order of the state. Check does not look at these.
+// checkRefs returns an error if the command names an object twice, or with characters that would
+// break the order of the tree keys. Apply.Check does not cover these cases.
 func checkRefs(cmd *command.Apply) error {
 	var seen tree[bool]
 	for _, ref := range cmd.Delete {
@@ -62,24 +62,26 @@ func checkRefs(cmd *command.Apply) error {
 		}
 		if o.Spec == nil {
 			return bulkhead.NewError(bulkhead.CodeInvalidManifest,
-				o.Ref.String()+": want exactly one spec, that of its kind")
+				o.Ref.String()+": must have exactly one spec, of its own kind")
 		}
 	}
 	return nil
 }
 
+// checkRef validates one reference and adds it to seen.
 func note(seen *tree[bool], ref manifest.Ref) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
-		if free := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part); !free && !printable(part, maxNamePart) {
-			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name holds characters that no name may hold.")
+		isModelName := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part) // may contain spaces and non-ASCII letters
+		if !isModelName && !printable(part, maxNamePart) {
+			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name contains characters that are not allowed.")
 		}
 	}
 	if ref.Kind == manifest.KindTenant && (!bulkhead.ValidName(ref.Name) || ref.Tenant != "" || ref.Project != "") {
-		return bulkhead.NewError(bulkhead.CodeInvalidManifest, ref.String()+": no name of a tenant")
+		return bulkhead.NewError(bulkhead.CodeInvalidManifest, ref.String()+": not a valid tenant name")
 	}
 	key := refKey(ref)
 	if _, twice := seen.get(key); twice || ref.Name == "" {
-		return bulkhead.NewError(bulkhead.CodeInvalidManifest, ref.String()+": named twice, or not at all")
+		return bulkhead.NewError(bulkhead.CodeInvalidManifest, ref.String()+": the name is empty or occurs twice")
 	}
 	*seen = seen.put(key, true)
 	return nil
@@ -95,8 +97,8 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 		return err
 	}
 	t.objects = t.objects.del(key)
-	named := ref.Kind == manifest.KindProvider || ref.Kind == manifest.KindModel // in usage that is not booked yet
-	if ref.Kind == manifest.KindPriceBook || named {
+	// Receipts refer to price book versions forever, and uncommitted receipts may name a deleted provider.
+	if ref.Kind == manifest.KindPriceBook || ref.Kind == manifest.KindProvider || ref.Kind == manifest.KindModel {
 		t.retired = t.retired.put(key, o.Meta.Generation)
 	}
 	if ref.Kind == manifest.KindTenant {
@@ -109,8 +111,8 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 	return nil
 }
 
-// neverUsed returns an error if a tenant has data. Such a tenant can only be deleted by
-// an erasure, which records who asked for it and proves that the data was destroyed.
+// checkTenantHasNoData returns an error if a tenant has data. Such a tenant can be deleted only by
+// an erasure, which records the requester and certifies the destruction.
 func (t *tx) neverUsed(id bulkhead.TenantID) error {
 	if err := t.notHeld(id); err != nil {
 		return err
@@ -137,7 +139,8 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 			return nil
 		}
 		if revision != 0 && revision != old.Meta.Generation {
-			return bulkhead.NewError(bulkhead.CodeObjectChanged, o.Ref.String()+" was changed after this was read: get it again, or leave its revision out to replace it.")
+			return bulkhead.NewError(bulkhead.CodeObjectChanged,
+				o.Ref.String()+" was changed after this was read: get it again, or leave its revision out to replace it.")
 		}
 		if book, ok := o.Spec.(*manifest.PriceBook); ok {
 			if err := t.keepBook(old, book); err != nil {
@@ -166,8 +169,8 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 	return nil
 }
 
-// touchObject raises the Rev of every tenant whose policy depends on the object. A claim
-// loses its binding, which was made for what the claim asked before.
+// touchObject raises the Rev of every tenant whose configuration depends on the object. A changed
+// slice claim loses its binding, which was made for the previous spec.
 func (t *tx) touchObject(ref manifest.Ref) {
 	if ref.Kind == manifest.KindSliceClaim {
 		t.bindings = t.bindings.del(bindingKey(ref.Tenant, ref.Name))
@@ -189,8 +192,8 @@ func tenantOf(ref manifest.Ref) bulkhead.TenantID {
 	return ref.Tenant
 }
 
-// sameSpec reports whether two objects have the same JSON, the form in which they are
-// stored and sent. Fields that JSON leaves out make no difference.
+// sameSpec reports whether two objects have the same JSON encoding, which is how they are stored
+// and replicated.
 func sameSpec(a, b manifest.Object) (bool, error) {
 	ja, err := json.Marshal(a)
 	if err != nil {
@@ -203,9 +206,9 @@ func sameSpec(a, b manifest.Object) (bool, error) {
 	return bytes.Equal(ja, jb), nil
 }
 
-// checkKeyHomes returns an error if the change would leave a key that is not revoked
-// without its tenant, project, environment or account. Such a key must be revoked
-// first, so that its users get a clear error.
+// checkKeysNotOrphaned returns an error if the change would remove the tenant, project, environment
+// or account of an unrevoked key. Such a key must be revoked first, so that its users get a clear
+// error.
 func (t *tx) checkKeyHomes(res *ApplyResult) error {
 	var tenants tree[bool]
 	for _, refs := range [...][]manifest.Ref{res.Updated, res.Deleted} {
@@ -232,12 +235,12 @@ func (t *tx) checkKeyHomes(res *ApplyResult) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	text := "Key " + keys[0] + " belongs to what would go. Revoke it first."
+	text := "Key " + keys[0] + " belongs to an object that would be deleted. Revoke it first."
 	if more := len(keys) - maxNamed; more > 0 {
 		keys = append(keys[:maxNamed], strconv.Itoa(more)+" more")
 	}
 	if len(keys) > 1 {
-		text = "Keys belong to what would go: " + strings.Join(keys, ", ") + ". Revoke them first."
+		text = "These keys belong to objects that would be deleted: " + strings.Join(keys, ", ") + ". Revoke them first."
 	}
 	return bulkhead.NewError(bulkhead.CodeKeyInUse, text).WithCause(why)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// PriceBookLabel names a version of a price book as receipts do: name@generation, after TENANT/ for a
-// tenant's own.
+// PriceBookLabel returns the name by which receipts refer to a price book version: NAME@GENERATION
+// for the platform, or TENANT/NAME@GENERATION.
 func PriceBookLabel(ref manifest.Ref, generation uint64) string {
 	version := fmt.Sprintf("%s@%d", ref.Name, generation)
 	if ref.Tenant != "" {
@@ -19,21 +19,28 @@ func PriceBookLabel(ref manifest.Ref, generation uint64) string {
 	return version
 }
 
-// PriceBookVersion is a version of a price book.
+// PriceBookVersion is a current or former version of a price book.
 type PriceBookVersion struct {
 	manifest.Ref
 	Generation uint64
-	From       int64 // Unix milliseconds at which it came in force
-	Until      int64 // Unix milliseconds; 0 = it still is in force
+	From       int64 // when the version took effect, in Unix milliseconds
+	Until      int64 // when it was replaced or deleted, in Unix milliseconds; 0 for the current version
 	Spec       *manifest.PriceBook
 }
 
-// RangePriceBooks calls fn for every version of every price book, sorted by tenant and name, the newest first, until fn
-// returns false.
+// RangePriceBooks calls fn for every version of every price book until fn returns false. The
+// versions are sorted by tenant and name, and then from newest to oldest.
 func (v *View) RangePriceBooks(fn func(b PriceBookVersion) bool) {
-	var names tree[*object] // nil = deleted
-	v.prices.scan("", func(_ string, old *oldBook) bool { names = names.put(refKey(old.Ref), nil); return true })
-	v.objects.prefix(string(manifest.KindPriceBook)+"\x00", func(key string, o *object) bool { names = names.put(key, o); return true })
+	var names tree[*object] // current version of each price book; nil if it was deleted
+	v.prices.scan("", func(_ string, old *oldBook) bool {
+		names = names.put(refKey(old.Ref), nil)
+		return true
+	})
+	v.objects.prefix(string(manifest.KindPriceBook)+"\x00", func(key string, o *object) bool {
+		names = names.put(key, o)
+		return true
+	})
+
 	names.scan("", func(key string, o *object) bool {
 		next := new(manifest.PriceBook)
 		if o != nil {
@@ -42,10 +49,10 @@ func (v *View) RangePriceBooks(fn func(b PriceBookVersion) bool) {
 				return false
 			}
 		}
-		var kept []*oldBook
-		v.prices.prefix(key+"\x00", func(_ string, old *oldBook) bool { kept = append(kept, old); return true })
-		for _, old := range slices.Backward(kept) {
-			if next = old.restore(next); !fn(PriceBookVersion{old.Ref, old.Generation, old.From, old.Until, next}) {
+		// Each old version is stored as a delta against its successor, so expand them newest first.
+		for _, old := range slices.Backward(values(v.prices, key+"\x00")) {
+			next = old.restore(next)
+			if !fn(PriceBookVersion{old.Ref, old.Generation, old.From, old.Until, next}) {
 				return false
 			}
 		}
@@ -53,59 +60,79 @@ func (v *View) RangePriceBooks(fn func(b PriceBookVersion) bool) {
 	})
 }
 
-// oldBook is a version of a price book that is no longer in force. It has only the prices that the
-// next version lacks.
+// priceBookDelta is a former version of a price book. To save memory, Spec holds only the prices
+// that the following version does not have.
 type oldBook struct {
 	manifest.Ref
 	Generation uint64              `json:"generation"`
 	From       int64               `json:"from"`  // Unix milliseconds
 	Until      int64               `json:"until"` // Unix milliseconds
 	Spec       *manifest.PriceBook `json:"spec"`
-	Order      []int               `json:"order"` // where each of its prices is: the Nth of the next version, or 0 = the next one in Spec
+	Order      []int               `json:"order"` // for each price, its 1-based position in the following version, or 0 for the next price in Spec
 }
 
-// size returns roughly how many bytes of memory b takes.
+// size returns the approximate memory use of b in bytes.
 func (b *oldBook) size() int { return 8*len(b.Order) + 512*len(b.Spec.Prices) }
 
-// maxKept is how many bytes the former versions of a tenant's own price books may take on every node.
+// maxPriceHistoryBytes limits the memory that the former versions of a tenant's price books use on
+// each node.
 const maxKept = 64 << 20
 
-// keepBook keeps a version of a price book that next replaces; an empty one = it is deleted. Receipts
-// refer to it for ever.
+// savePriceBookVersion stores o as a former version if it is a price book, because receipts keep
+// referring to it. next is the version that replaces it, or an empty price book if it is deleted.
 func (t *tx) keepBook(o *object, next *manifest.PriceBook) error {
 	book, ok := o.Object.Spec.(*manifest.PriceBook)
 	if !ok {
 		return nil
 	}
-	var places tree[int] // in next, from 1, by price
-	spec := *book
-	spec.Prices = nil
-	old := &oldBook{Ref: o.Object.Ref, Generation: o.Meta.Generation, From: o.Meta.UpdatedAt, Until: t.now, Spec: &spec}
-	for i, p := range slices.Concat(next.Prices, book.Prices) {
+	var positions tree[int] // 1-based position of each price in next, keyed by the price's JSON
+	for i, p := range next.Prices {
 		raw, err := json.Marshal(p)
 		if err != nil {
 			return fmt.Errorf("encode price: %w", err)
 		}
-		if i < len(next.Prices) {
-			places = places.put(string(raw), i+1)
-			continue
+		positions = positions.put(string(raw), i+1)
+	}
+
+	spec := *book
+	spec.Prices = nil
+	old := &oldBook{Ref: o.Object.Ref, Generation: o.Meta.Generation, From: o.Meta.UpdatedAt, Until: t.now, Spec: &spec}
+	for _, p := range book.Prices {
+		raw, err := json.Marshal(p)
+		if err != nil {
+			return fmt.Errorf("encode price: %w", err)
 		}
-		place, _ := places.get(string(raw))
-		if old.Order = append(old.Order, place); place == 0 {
+		position, _ := positions.get(string(raw))
+		old.Order = append(old.Order, position)
+		if position == 0 {
 			spec.Prices = append(spec.Prices, p)
 		}
 	}
-	if size := old.size(); old.Tenant != "" {
-		t.prices.prefix(string(manifest.KindPriceBook)+"\x00"+string(old.Tenant)+"\x00", func(_ string, b *oldBook) bool { size += b.size(); return true })
-		if size > maxKept {
-			return bulkhead.NewError(bulkhead.CodeInvalidManifest, old.Ref.String()+": the tenant's prices have changed too often to keep what they were; the platform's price books may have its next ones")
-		}
+
+	if old.Tenant != "" && t.priceHistorySize(old.Tenant)+old.size() > maxKept {
+		return bulkhead.NewError(bulkhead.CodeInvalidManifest, old.Ref.String()+
+			": the tenant's price history has reached its size limit; put further prices in the platform's price book")
 	}
 	t.prices = t.prices.put(bookKey(old), old)
 	return nil
 }
 
-// restore returns the whole version. It leaves out prices that next should have and has not.
+// priceHistorySize returns the approximate memory use of a tenant's old price book versions in bytes.
+func (v *View) priceHistorySize(tenant bulkhead.TenantID) (size int) {
+	v.prices.prefix(priceBookPrefix(tenant), func(_ string, b *oldBook) bool {
+		size += b.size()
+		return true
+	})
+	return size
+}
+
+// priceBookPrefix returns the common prefix of the tree keys of a tenant's price books.
+func priceBookPrefix(tenant bulkhead.TenantID) string {
+	return string(manifest.KindPriceBook) + "\x00" + string(tenant) + "\x00"
+}
+
+// expand returns the complete version, given the following version next. It skips positions that
+// next does not have.
 func (b *oldBook) restore(next *manifest.PriceBook) *manifest.PriceBook {
 	spec, own := *b.Spec, b.Spec.Prices
 	spec.Prices = nil
@@ -119,9 +146,11 @@ func (b *oldBook) restore(next *manifest.PriceBook) *manifest.PriceBook {
 	return &spec
 }
 
-// bookKey returns the tree key of an old version; they are sorted as objects, then by generation.
+// priceBookDeltaKey returns the tree key of a former version. Versions are sorted like objects and
+// then by generation.
 func bookKey(b *oldBook) string { return refKey(b.Ref) + "\x00" + indexKey(b.Generation) }
 
+// priceBookRecordKey validates a former version from a snapshot and returns its tree key.
 func checkBook(v *View, b *oldBook) (string, error) {
 	if b.Kind != manifest.KindPriceBook || b.Spec == nil || b.Generation == 0 || b.From > b.Until || b.Until > v.clock {
 		return "", fmt.Errorf("price book %q out of range", PriceBookLabel(b.Ref, b.Generation))

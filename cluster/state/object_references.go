@@ -8,17 +8,20 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// checkReferences returns an error if the command leaves an object that names a missing
-// one. It runs when the command is applied, so no other command can come in between,
-// and it must never change. manifest.Check runs before the proposal, checks more and
-// may become stricter.
+// checkReferences returns an error if the command leaves an object that refers to a missing object.
+// It runs inside the state machine, so no other command can interleave, and its rules must never
+// change. manifest.Check runs before the proposal, checks more and may become stricter.
 func (t *tx) checkReferences(cmd *command.Apply) error {
 	var err error
 	check := func(o *manifest.Object) bool {
-		if missing := t.missing(o, cmd); missing != "" && len(cmd.Upsert) == 0 {
-			err = bulkhead.NewError(bulkhead.CodeStillReferenced, "Nothing was deleted, for "+quote(o.Ref.String())+" names "+missing+".")
-		} else if missing != "" {
-			err = bulkhead.NewError(bulkhead.CodeInvalidManifest, o.Ref.String()+" names "+missing+", which does not exist.")
+		missing := t.missing(o, cmd)
+		switch {
+		case missing == "":
+		case len(cmd.Upsert) == 0:
+			err = bulkhead.NewError(bulkhead.CodeStillReferenced,
+				"Nothing was deleted, because "+quote(o.Ref.String())+" refers to "+missing+".")
+		default:
+			err = bulkhead.NewError(bulkhead.CodeInvalidManifest, o.Ref.String()+" refers to "+missing+", which does not exist.")
 		}
 		return err == nil
 	}
@@ -33,11 +36,11 @@ func (t *tx) checkReferences(cmd *command.Apply) error {
 	return err
 }
 
-// missing returns the first object that o names and that does not exist after the
-// command, or "" if all exist.
+// missingReference describes the first object that o refers to and that does not exist after the
+// command. It returns "" if all exist.
 func (t *tx) missing(o *manifest.Object, cmd *command.Apply) string {
 	has := func(ref manifest.Ref) bool { _, ok := t.objects.get(refKey(ref)); return ok }
-	visible := func(kind manifest.Kind, name string) bool { // for the object's tenant
+	visible := func(kind manifest.Kind, name string) bool { // owned by the platform or by o's tenant
 		return has(manifest.Ref{Kind: kind, Name: name}) || has(manifest.Ref{Kind: kind, Tenant: o.Tenant, Name: name})
 	}
 	if o.Tenant != "" && !has(tenantRef(o.Tenant)) {
@@ -57,9 +60,13 @@ func (t *tx) missing(o *manifest.Object, cmd *command.Apply) string {
 			return "project " + quote(o.Project)
 		}
 	case *manifest.Provider:
+		// The set of built-in adapters can grow, so this rule does not use manifest.LinkedIn. Providers of
+		// the other built-in adapters are checked before the proposal.
 		plugin := manifest.Ref{Kind: manifest.KindPlugin, Name: s.Adapter}
-		linked := s.Adapter == "openai" || s.Adapter == "echo" // adapters that only some builds include are checked before the proposal
-		if s.Plugin && !has(plugin) || !linked && slices.Contains(cmd.Delete, plugin) {
+		alwaysBuiltIn := s.Adapter == "openai" || s.Adapter == "echo"
+		pluginMissing := s.Plugin && !has(plugin)
+		pluginDeleted := !alwaysBuiltIn && slices.Contains(cmd.Delete, plugin)
+		if pluginMissing || pluginDeleted {
 			return "plugin " + quote(s.Adapter)
 		}
 	case *manifest.Model:
@@ -79,8 +86,8 @@ func (t *tx) missing(o *manifest.Object, cmd *command.Apply) string {
 	return ""
 }
 
-// unrouted reports whether a provider of the tenant or of the platform has the model in the
-// list of those that need no route.
+// providerListsModel reports whether a provider of the tenant or the platform lists the model as
+// usable without a route.
 func (t *tx) unrouted(tenant bulkhead.TenantID, model string) (found bool) {
 	t.objects.prefix(string(manifest.KindProvider)+"\x00", func(_ string, o *object) bool {
 		p := o.Object.Spec.(*manifest.Provider)

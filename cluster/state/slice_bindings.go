@@ -12,30 +12,29 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Offer is what a node offers to slices.
+// Offer is the inventory that a node offers for slices.
 type Offer = command.OfferSlices
 
-// Binding is what has become of a claim on the node that runs its tenant. When the tenant
-// moves, or its claim is changed or deleted, the binding is gone.
+// Binding is the state and placement of a slice claim on the node that runs its tenant. It is
+// deleted when the tenant moves or the claim is changed or deleted.
 type Binding struct {
 	command.BindSlice
-	Generation uint64 `json:"generation"` // index of the command that gave the claim its place or took it; newer bindings have higher ones
+	Generation uint64 `json:"generation"` // log index of the command that last changed the placement
 }
 
-// Offers lists what the nodes offer to slices, sorted by node.
+// Offers returns the inventories that the nodes offer, sorted by node.
 func (v *View) Offers() []Offer {
 	return values(v.offers, "")
 }
 
-// Bindings lists the bindings of a tenant's claims, sorted by claim. A claim that its node
-// has not looked at yet has none.
+// Bindings returns the bindings of a tenant's claims, sorted by claim. A claim that its node has
+// not processed yet has no binding.
 func (v *View) Bindings(id bulkhead.TenantID) []Binding {
 	return values(v.bindings, bindingKey(id, ""))
 }
 
-// offerSlices replaces a node's offer. Its claims keep their places, also those that are not
-// offered any more: the node says what has become of them. A node that stands alone may have
-// another name than before, and then it has no bindings.
+// offerSlices replaces a node's offer. Existing bindings keep their placements, even those that are
+// no longer offered; the node reports the loss with BindSlice.
 func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	if t.cluster != nil {
 		if _, err := t.member(cmd.Node); err != nil {
@@ -51,8 +50,8 @@ func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	return nil
 }
 
-// bindSlice records what has become of a claim. A place that the claim has already is not
-// checked again, so a node can report its loss.
+// bindSlice records the state and placement of a claim. An unchanged placement is not checked
+// again, so that a node can report it as lost.
 func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	if err := checkBinding(cmd); err != nil {
 		return b, err
@@ -66,7 +65,7 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 		return b, bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+claimRef(cmd.Tenant, cmd.Claim).String()+".")
 	}
 	if cmd.ClaimGeneration != claim.Meta.Generation {
-		return b, taken("The claim asks for something else by now.")
+		return b, taken("The claim has changed since it was read.")
 	}
 	offer, ok := t.offers.get(cmd.Node)
 	if !ok || t.cluster != nil && rec.Assigned != cmd.Node {
@@ -96,7 +95,7 @@ func (t *tx) unbind(id bulkhead.TenantID, keep string) {
 	})
 }
 
-// claim returns a tenant's claim, nil if there is none.
+// claim returns a tenant's slice claim, or nil if it does not exist.
 func (v *View) claim(id bulkhead.TenantID, name string) *manifest.SliceClaim {
 	o, ok := v.objects.get(refKey(claimRef(id, name)))
 	if !ok {
@@ -112,19 +111,25 @@ func claimRef(id bulkhead.TenantID, name string) manifest.Ref {
 // bindingKey returns the tree key of a binding; bindings are sorted by tenant and claim.
 func bindingKey(id bulkhead.TenantID, claim string) string { return string(id) + "\x00" + claim }
 
-func samePlace(a, b *gpu.SlicePlacement) bool { return a == b || a != nil && b != nil && *a == *b }
+// samePlacement reports whether a and b are both nil or point to equal placements.
+func samePlace(a, b *gpu.SlicePlacement) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return *a == *b
+}
 
 func checkBinding(b *command.BindSlice) error {
 	placed := b.Placement != nil
 	switch {
 	case !slices.Contains([]string{"pending", "bound", "ready", "lost"}, b.State):
-		return invalid("state", "A claim is pending, bound, ready or lost.")
+		return invalid("state", "The state must be pending, bound, ready or lost.")
 	case (b.State == "bound" || b.State == "ready") != placed && b.State != "lost":
-		return invalid("place", "A claim that is bound or ready has a place, a pending one has none.")
+		return invalid("placement", "A bound or ready claim must have a placement, and a pending claim must not.")
 	case len(b.Reason) > audit.MaxText:
-		return invalid("reason", "A reason has at most 512 bytes.")
-	case placed && !(within(b.Placement.CPUMilli, maxCapacity) && within(b.Placement.MemoryBytes, maxCapacity)):
-		return invalid("place", "A share of a host is not negative, and believable.")
+		return invalid("reason", "The reason can have at most 512 bytes.")
+	case placed && (!within(b.Placement.CPUMilli, maxCapacity) || !within(b.Placement.MemoryBytes, maxCapacity)):
+		return invalid("placement", "The slice's CPU or memory is negative or implausibly large.")
 	}
 	return nil
 }
@@ -134,7 +139,7 @@ func (v *View) checkSlices() error {
 	var err error
 	v.offers.scan("", func(node string, _ *Offer) bool {
 		if _, ok := v.nodes.get(node); v.cluster != nil && !ok {
-			err = fmt.Errorf("an offer of %q, which is no member", node)
+			err = fmt.Errorf("offer from %q, which is not a member", node)
 		}
 		return err == nil
 	})
@@ -147,7 +152,7 @@ func (v *View) checkSlices() error {
 		case !offered || v.cluster != nil && rec.Assigned != b.Node:
 			err = fmt.Errorf("it is bound on %q, which does not run its tenant", b.Node)
 		case b.Placement != nil && slices.ContainsFunc(v.neighbours(b), func(o *Binding) bool { return overlap(b.Placement, o.Placement) }):
-			err = errors.New("another one has its place")
+			err = errors.New("it overlaps another binding")
 		}
 		if err != nil {
 			err = fmt.Errorf("claim %q of tenant %q: %w", b.Claim, b.Tenant, err)

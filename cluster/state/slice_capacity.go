@@ -11,12 +11,12 @@ import (
 
 const (
 	maxCards  = 64 // of a node
-	maxSlices = 64 // of a card; bounds every number of its layout
+	maxSlices = 64 // maximum number of slices per GPU; also limits every number in its layout
 )
 
-// checkRoom returns an error if the node does not offer the place of b, or if what is left
-// of it is too little. These rules are those of old logs: they must never change, so they do
-// not use the arithmetic of package gpu, by which nodes choose places.
+// checkCapacity returns an error if the node does not offer the placement of b or has too few
+// resources left for it. These rules also apply when old logs are replayed, so they must never
+// change. For that reason they do not use package gpu, with which the nodes choose placements.
 func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
 	others, left := t.neighbours(b), inv.Host
 	for _, o := range others {
@@ -25,32 +25,32 @@ func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventor
 	}
 	p := b.Placement
 	if p.CPUMilli > left.CPUMilli || p.MemoryBytes > left.MemoryBytes {
-		return taken("Node " + quote(b.Node) + " has too little processor time or memory left for the slice.")
+		return taken("Node " + quote(b.Node) + " has too little CPU or memory left for the slice.")
 	}
 	if p.GPU == "" {
 		if *p != (gpu.SlicePlacement{Resources: p.Resources}) {
-			return taken("A slice without a card has no profile.")
+			return taken("A slice without a GPU cannot have a MIG profile.")
 		}
 		return nil
 	}
 	i := slices.IndexFunc(inv.GPUs, func(c gpu.Device) bool { return c.UUID == p.GPU })
 	if i < 0 || inv.GPUs[i].Fault != "" {
-		return taken("Node " + quote(b.Node) + " does not offer the card " + quote(p.GPU) + ".")
+		return taken("Node " + quote(b.Node) + " does not offer the GPU " + quote(p.GPU) + ".")
 	}
 	others = slices.DeleteFunc(others, func(o *Binding) bool { return o.Placement.GPU != p.GPU })
 	for _, o := range others {
 		if theirs := t.claim(o.Tenant, o.Claim); o.Tenant != b.Tenant && (claim.ExclusiveGPU || theirs.ExclusiveGPU) {
-			return taken("The card " + quote(p.GPU) + " is shared with no other tenant.")
+			return taken("The GPU " + quote(p.GPU) + " cannot be shared with another tenant.")
 		}
 	}
 	if !cardHolds(&inv.GPUs[i], p, others) {
-		return taken("The place on the card " + quote(p.GPU) + " is taken, or the card does not offer it.")
+		return taken("The placement on the GPU " + quote(p.GPU) + " is taken, or the GPU does not offer it.")
 	}
 	return nil
 }
 
-// cardHolds reports whether the card offers the place beside the other bindings on it and
-// the instances that are not the node's own.
+// gpuFits reports whether the GPU can hold the placement p in addition to the other bindings on it
+// and the MIG instances that Bulkhead did not create.
 func cardHolds(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
 	places := make([]gpu.SlicePlacement, 0, len(others)+len(c.Instances))
 	for _, o := range others {
@@ -89,7 +89,7 @@ func profileOf(c *gpu.Device, id int) *gpu.Profile {
 	return &c.Profiles[i]
 }
 
-// neighbours returns the other bindings with a place on the node of b.
+// otherBindingsOnNode returns the bindings other than b that have a placement on b's node.
 func (v *View) neighbours(b *Binding) (list []*Binding) {
 	v.bindings.scan("", func(_ string, o *Binding) bool {
 		if o.Node == b.Node && o.Placement != nil && (o.Tenant != b.Tenant || o.Claim != b.Claim) {
@@ -100,25 +100,32 @@ func (v *View) neighbours(b *Binding) (list []*Binding) {
 	return list
 }
 
-// overlap reports whether two places are on one card and have a memory slice in common. A
-// whole card has one in common with every place on it.
+// overlap reports whether two placements are on the same GPU and share a memory slice. A whole GPU
+// overlaps every placement on it.
 func overlap(a, b *gpu.SlicePlacement) bool {
-	return a.GPU != "" && a.GPU == b.GPU && (a.Size == 0 || b.Size == 0 || a.Start < b.Start+b.Size && b.Start < a.Start+a.Size)
+	if a.GPU == "" || a.GPU != b.GPU {
+		return false
+	}
+	wholeGPU := a.Size == 0 || b.Size == 0
+	rangesIntersect := a.Start < b.Start+b.Size && b.Start < a.Start+a.Size
+	return wholeGPU || rangesIntersect
 }
 
-// checkOffer returns an error if an offer holds numbers with which checkRoom cannot count.
+// checkOffer returns an error if an offer has numbers that could overflow the arithmetic of
+// checkCapacity.
 func checkOffer(o *command.OfferSlices) error {
 	host := o.Inventory.Host
 	if !bulkhead.ValidName(o.Node) || !within(host.CPUMilli, maxCapacity) || !within(host.MemoryBytes, maxCapacity) {
-		return invalid("host", "An offer names its node, and a share of it that is not negative, and believable.")
+		return invalid("host", "An offer must have a valid node ID and plausible, nonnegative resources.")
 	}
 	cards := o.Inventory.GPUs
 	if len(cards) > maxCards {
-		return invalid("cards", "A node offers at most 64 cards.")
+		return invalid("gpus", "A node can offer at most 64 GPUs.")
 	}
 	for i := range cards {
-		if !validCard(&cards[i]) || i > 0 && cards[i-1].UUID >= cards[i].UUID {
-			return invalid("cards", "Cards have a UUID each, by which they are sorted, and at most 64 slices.")
+		inOrder := i == 0 || cards[i-1].UUID < cards[i].UUID
+		if !validCard(&cards[i]) || !inOrder {
+			return invalid("gpus", "GPUs must be sorted by unique UUIDs and have at most 64 slices each.")
 		}
 	}
 	return nil

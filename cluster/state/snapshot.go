@@ -24,7 +24,7 @@ import (
 //	| 1       | 8     |          4       ...      | 4   |
 //	+---------+-------+---------------------------+-----+
 //
-// Usage rows and lines of the audit trail are binary (see appendRow and
+// Usage rows and audit lines are binary (see appendRow and
 // appendLine), because they are many; the rest is JSON.
 const (
 	snapshotMagic   = "BHST"
@@ -72,8 +72,8 @@ func (v *View) Checksums() (Checksums, error) {
 	return Checksums{v.index, sums}, err
 }
 
-// Diff returns the names of the sections whose checksums differ. Both arguments must
-// be of the same index.
+// Diff returns the names of the sections whose checksums differ between s and o. Both must have the
+// same Index.
 func (s Checksums) Diff(o Checksums) (names []string) {
 	for _, x := range slices.Concat(s.Sections, o.Sections) {
 		same := slices.Contains(s.Sections, x) && slices.Contains(o.Sections, x)
@@ -87,7 +87,7 @@ func (s Checksums) Diff(o Checksums) (names []string) {
 // write writes a snapshot to w. It returns the number of bytes written and the
 // checksums of the sections.
 func (v *View) write(w io.Writer) (int64, []SectionChecksum, error) {
-	sw := &sectionWriter{w: bufio.NewWriterSize(w, 256<<10)}
+	sw := &sectionWriter{w: bufio.NewWriterSize(w, 64<<10)}
 	sw.header(v)
 	for _, s := range sections() {
 		if n := s.count(v); n > 0 || s.since == 1 {
@@ -109,7 +109,7 @@ func (v *View) write(w io.Writer) (int64, []SectionChecksum, error) {
 type sectionWriter struct {
 	w    *bufio.Writer
 	crc  uint32
-	sums []SectionChecksum // of the header and sections that are complete
+	sums []SectionChecksum // checksums of the header and the completed sections
 	size [4]byte
 	n    int64
 	err  error
@@ -125,7 +125,7 @@ func (w *sectionWriter) put(b []byte) {
 	w.err = err
 }
 
-// sum ends a header or section with its CRC.
+// writeChecksum ends the named header or section with its CRC.
 func (w *sectionWriter) sum(name string) {
 	w.sums = append(w.sums, SectionChecksum{name, w.crc})
 	w.put(binary.BigEndian.AppendUint32(nil, w.crc))
@@ -162,5 +162,5 @@ func (w *sectionWriter) section(id byte, name string, n int, write func(put func
 	w.sum(name)
 }
 
-// castagnoli returns the table of CRC-32C, which most processors compute in hardware.
+// castagnoli returns the CRC-32C table. Most CPUs compute this checksum in hardware.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }

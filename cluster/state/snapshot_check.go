@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// derive builds the indexes and counters that no snapshot contains.
+// buildIndexes builds the indexes and counters that are not stored in snapshots.
 func (v *View) derive() error {
 	v.done.byID.scan("", func(id string, d *done) bool {
 		v.done.order = v.done.order.put(indexKey(d.Index), id)
@@ -21,7 +21,7 @@ func (v *View) derive() error {
 		return true
 	})
 	if v.done.order.len() != v.done.byID.len() {
-		return errors.New("two answers at one index")
+		return errors.New("two cached results have the same index")
 	}
 	v.tenants.scan("", func(id string, rec *tenant) bool {
 		if rec.Assigned != "" {
@@ -57,8 +57,8 @@ func (v *View) indexKeys() error {
 	return nil
 }
 
-// check returns an error if sections of the state contradict each other. Commands rely
-// on their consistency.
+// checkConsistency returns an error if the sections of the state contradict each other. Commands
+// rely on their consistency.
 func (v *View) check() error {
 	err := errors.Join(v.checkNodes(), v.checkTrail(), v.checkSlices())
 	objects := v.Objects(manifest.KindTenant)
@@ -71,9 +71,13 @@ func (v *View) check() error {
 		err = fmt.Errorf("%d tenants, but %d records of tenants", len(objects), living)
 	}
 	slots := make([]uint32, 0, v.tenants.len())
-	v.tenants.scan("", func(_ string, rec *tenant) bool { slots = append(slots, rec.Slot); return true })
-	if slices.Sort(slots); len(slices.Compact(slots)) < v.tenants.len() {
-		err = errors.New("two tenants in one slot")
+	v.tenants.scan("", func(_ string, rec *tenant) bool {
+		slots = append(slots, rec.Slot)
+		return true
+	})
+	slices.Sort(slots)
+	if len(slices.Compact(slots)) < v.tenants.len() {
+		err = errors.New("two tenants have the same slot")
 	}
 	v.tenants.scan("", func(id string, rec *tenant) bool {
 		if wrong := errors.Join(v.checkPlace(rec), v.checkErasing(bulkhead.TenantID(id), rec)); wrong != nil {
@@ -83,7 +87,7 @@ func (v *View) check() error {
 	})
 	v.erasures.scan("", func(_ string, e *erasure) bool {
 		if _, ok := v.tenants.get(string(e.Tenant)); !ok {
-			err = fmt.Errorf("an erasure of tenant %q, which never was", e.Tenant)
+			err = fmt.Errorf("erasure of tenant %q, which never existed", e.Tenant)
 		}
 		return err == nil
 	})
@@ -96,13 +100,13 @@ func (v *View) check() error {
 	return err
 }
 
-// checkTrail returns an error if the number of the trail's last line differs from the
-// number of records in all logs.
+// checkAuditCount returns an error if the number of the last audit line differs from the total size
+// of all logs.
 func (v *View) checkTrail() error {
 	var records uint64
 	v.logs.scan("", func(_ string, l *audit.Log) bool { records += l.Size; return true })
 	if records != v.trail.count {
-		return fmt.Errorf("%d records in the audit trail, the last one is line %d", records, v.trail.count)
+		return fmt.Errorf("the audit logs have %d records, but the last line has the number %d", records, v.trail.count)
 	}
 	return nil
 }
@@ -123,22 +127,21 @@ func (v *View) checkNodes() error {
 		if v.Removed(id) {
 			err = fmt.Errorf("node %q is a member and a former member", id)
 		} else if n.Level < v.cluster.Level {
-			err = fmt.Errorf("node %q does not know feature level %d", id, v.cluster.Level)
+			err = fmt.Errorf("node %q does not support feature level %d", id, v.cluster.Level)
 		}
 		return err == nil
 	})
 	return err
 }
 
-// checkPlace returns an error if a tenant's node or the copies of its journal are
-// invalid.
+// checkPlacement returns an error if a tenant's node assignment or journal replicas are invalid.
 func (v *View) checkPlace(rec *tenant) error {
 	replicas := slices.Concat(rec.Voters, rec.Learners)
 	if (v.cluster == nil || rec.Deleted) && (rec.Assigned != "" || len(replicas) > 0) {
-		return errors.New("it is placed, but it cannot be")
+		return errors.New("it has a placement although it cannot have one")
 	}
 	if _, ok := v.nodes.get(rec.Assigned); rec.Assigned != "" && !ok {
-		return fmt.Errorf("assigned to %q, which is no member", rec.Assigned)
+		return fmt.Errorf("assigned to %q, which is not a member", rec.Assigned)
 	}
 	for _, set := range [...][]command.Replica{rec.Voters, rec.Learners} {
 		if err := checkReplicas(set); err != nil {
@@ -147,10 +150,10 @@ func (v *View) checkPlace(rec *tenant) error {
 	}
 	for i, r := range replicas {
 		if _, ok := v.nodes.get(r.Node); !ok && !v.Removed(r.Node) {
-			return fmt.Errorf("node %q, which keeps a copy, never was a member", r.Node)
+			return fmt.Errorf("replica on node %q, which was never a member", r.Node)
 		}
 		if slices.Contains(replicas[:i], r) {
-			return fmt.Errorf("the copy of node %q counts and does not", r.Node)
+			return fmt.Errorf("the replica on node %q is both a voter and a learner", r.Node)
 		}
 	}
 	return nil
@@ -161,9 +164,9 @@ func (v *View) checkErasing(id bulkhead.TenantID, rec *tenant) error {
 	gone := ok && !before(plan.Step, command.StepSnapshots)
 	switch {
 	case rec.Erasing != (ok && !gone), gone && !rec.Deleted:
-		return errors.New("its erasure and its record differ")
+		return errors.New("its record does not match its erasure")
 	case rec.Deleted && len(rec.DataKey)+len(rec.ShareID) > 0:
-		return errors.New("it is gone, and its data key is not")
+		return errors.New("it is deleted but still has a data key")
 	}
 	return nil
 }

@@ -10,21 +10,23 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// PreserveOnRestore copies from present what the restore of s must not undo: the members of the
-// cluster, the audit trail, and where the tenants' logs are and what opens them. Call it
-// before anybody reads s. On an error s is unchanged.
+// PreserveOnRestore copies from present the data that restoring the backup s must not roll back:
+// the cluster's members, the audit log, and the placement and data keys of the tenants' journals.
+// Call it before s has any readers. After an error, s is unchanged.
 //
-// If present does not continue the history of s, as on new machines, it has none of the
-// logs: the tenants begin new ones, and only the members are kept.
+// If present does not continue the history of s, as on new machines, its nodes have none of the
+// journals. Only the members are then preserved, and every tenant starts a new journal.
 func (s *State) PreserveOnRestore(present *View) error {
 	v := *s.view.Load()
 	same := present.Continues(&v)
-	v.cluster, v.nodes, v.removed, v.tokens = present.cluster, present.nodes, present.removed, present.tokens
-	v.offers, v.bindings, v.nodesRev = present.offers, tree[*Binding]{}, v.index
+	v.cluster, v.nodesRev = present.cluster, v.index
+	v.nodes, v.removed = present.nodes, present.removed
+	v.tokens = present.tokens
+	v.offers, v.bindings = present.offers, tree[*Binding]{}
 	v.slots = max(v.slots, present.slots)
 	present.nodes.scan("", func(id string, n *command.Node) bool {
 		kept := *n
-		kept.RaftIndex = min(n.RaftIndex, v.index) // the log goes on behind the present one, and MarkNodes with it
+		kept.RaftIndex = min(n.RaftIndex, v.index) // must not exceed the restored index; RecordRaftIndexes raises it again
 		v.nodes = v.nodes.put(id, &kept)
 		return true
 	})
@@ -40,79 +42,93 @@ func (s *State) PreserveOnRestore(present *View) error {
 		err = v.check()
 	}
 	if err != nil {
-		return fmt.Errorf("keep what is younger than the snapshot: %w", err)
+		return fmt.Errorf("preserve the current state in the snapshot: %w", err)
 	}
 	s.view.Store(&v)
 	return nil
 }
 
-// newLogs begins a new log for every tenant of v. Its number is new for the disks of
-// present, too, so that they delete what they have under the tenant's name.
+// resetAllLogs starts a new journal for every tenant of v. Each journal's generation is also new to
+// the disks of present, so that they delete any data under the tenant's name.
 func (v *View) newLogs(present *View) {
 	v.tenants.scan("", func(id string, rec *tenant) bool {
-		if next := *rec; !rec.Deleted {
-			if is, ok := present.tenants.get(id); ok {
-				next.Log = max(next.Log, is.Log)
-			}
-			v.beginLog(bulkhead.TenantID(id), &next)
-			v.tenants = v.tenants.put(id, &next)
+		if rec.Deleted {
+			return true
 		}
+		next := *rec
+		if current, ok := present.tenants.get(id); ok {
+			next.Log = max(next.Log, current.Log)
+		}
+		v.beginLog(bulkhead.TenantID(id), &next)
+		v.tenants = v.tenants.put(id, &next)
 		return true
 	})
 }
 
-// leaveGone takes the tenants away from nodes that are no members of v.
+// unassignOrphans clears the placement of tenants whose nodes are not cluster members.
 func (v *View) leaveGone() {
 	v.tenants.scan("", func(id string, rec *tenant) bool {
-		if next := *rec; v.checkPlace(rec) != nil {
-			next.Assigned, next.Voters, next.Learners = "", nil, nil
+		if v.checkPlace(rec) != nil {
+			next := *rec
+			next.clearPlacement()
 			v.tenants = v.tenants.put(id, &next)
 		}
 		return true
 	})
 }
 
-// keepTrail replaces the audit trail of v by that of present. A restore must not remove
-// records of what was done.
+// preserveAudit replaces the audit log of v with that of present, because a restore must not remove
+// records.
 func (v *View) keepTrail(present *View) {
 	if present.trail.count == 0 {
 		return
 	}
-	v.trail, v.logs, v.anchors = present.trail, present.logs, present.anchors
+	v.trail = present.trail
+	v.logs, v.anchors = present.logs, present.anchors
 	v.clock = max(v.clock, present.clock) // no record may be later than the clock
 }
 
-// keepLogs copies the data key and the placement of every tenant log: its files still
-// exist, and no other key opens them. What the ledger of v lacks is booked again. A tenant
-// that v lacks, or whose name belongs to another tenant in v, is added without its keys
-// and its other objects.
-func (v *View) keepLogs(present *View) (failed error) {
-	present.tenants.scan("", func(id string, is *tenant) bool {
-		was, known := v.tenants.get(id)
-		same := known && !was.Deleted && was.Slot == is.Slot // not another tenant with the same name
-		if len(is.DataKey) == 0 && !(same && is.Log != was.Log) {
+// preserveLogs copies the data key and placement of every tenant's journal from present, because
+// the journal's files still exist and no other key can decrypt them. Receipts that the restored
+// ledger lacks are committed again by the workers. A tenant that v does not have, or whose name
+// belongs to another tenant in v, is added without its API keys and other objects.
+func (v *View) keepLogs(present *View) (err error) {
+	present.tenants.scan("", func(id string, current *tenant) bool {
+		saved, exists := v.tenants.get(id)
+		sameTenant := exists && !saved.Deleted && saved.Slot == current.Slot // not merely the same name
+		logWasReset := sameTenant && current.Log != saved.Log
+		if len(current.DataKey) == 0 && !logWasReset {
 			return true
 		}
+
 		var next tenant
-		if !same {
-			if next, failed = v.revive(present, id, is); failed != nil {
+		if sameTenant {
+			next = *saved
+		} else {
+			next, err = v.revive(present, id, current)
+			if err != nil {
 				return false
 			}
-		} else if next = *was; is.Log != was.Log {
+		}
+		if logWasReset {
 			v.beginLog(bulkhead.TenantID(id), &next)
 		}
+
 		next.Rev = v.index
-		next.Log, next.DataKey, next.ShareID, next.Epoch, next.Node, next.PublicKey = is.Log, is.DataKey, is.ShareID, is.Epoch, is.Node, is.PublicKey
-		next.Assigned, next.Voters, next.Learners = is.Assigned, is.Voters, is.Learners
+		next.Log = current.Log
+		next.DataKey, next.ShareID = current.DataKey, current.ShareID
+		next.Epoch, next.PublicKey = current.Epoch, current.PublicKey
+		next.Node, next.Assigned = current.Node, current.Assigned
+		next.Voters, next.Learners = current.Voters, current.Learners
 		v.tenants = v.tenants.put(id, &next)
 		return true
 	})
-	return failed
+	return err
 }
 
-// revive adds a tenant of present to v, with an empty ledger. It first deletes the
-// objects, keys and grants of an earlier tenant of the same name, because those keys
-// would give access to the present one.
+// reviveTenant adds a tenant of present to v and returns its record with an empty ledger. It first
+// deletes the objects, keys and grants of any earlier tenant with the same name, because they would
+// give access to the current tenant.
 func (v *View) revive(present *View, id string, is *tenant) (tenant, error) {
 	for _, kind := range manifest.Kinds() {
 		for _, o := range v.ObjectsOf(kind, bulkhead.TenantID(id)) {
@@ -140,9 +156,10 @@ func (v *View) Continues(saved *View) bool {
 	if saved.cluster != nil && (v.cluster == nil || v.cluster.ID != saved.cluster.ID) {
 		return false
 	}
-	for _, was := range saved.AuditLogs() {
-		is, ok := v.AuditLog(was.Name)
-		if !ok || is.Size < was.Size || is.Size == was.Size && !bytes.Equal(is.Head, was.Head) {
+	for _, savedLog := range saved.AuditLogs() {
+		log, ok := v.AuditLog(savedLog.Name)
+		forked := log.Size == savedLog.Size && !bytes.Equal(log.Head, savedLog.Head)
+		if !ok || log.Size < savedLog.Size || forked {
 			return false
 		}
 	}

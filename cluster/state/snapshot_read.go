@@ -17,7 +17,7 @@ var ErrSnapshot = errors.New("damaged snapshot")
 // whole snapshot first; on an error the state is unchanged. Errors wrap ErrSnapshot or
 // the reader's error, except for an unsupported version.
 func (s *State) Restore(r io.Reader) error {
-	sr := &sectionReader{r: bufio.NewReaderSize(r, 256<<10)}
+	sr := &sectionReader{r: bufio.NewReaderSize(r, 64<<10)}
 	v, err := sr.view()
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
@@ -31,6 +31,7 @@ func (s *State) Restore(r io.Reader) error {
 	return nil
 }
 
+// sectionReader reads a snapshot and verifies its checksums.
 type sectionReader struct {
 	r   *bufio.Reader
 	crc uint32
@@ -62,10 +63,10 @@ func (r *sectionReader) view() (*View, error) {
 	return v, nil
 }
 
-// take reads exactly len(b) bytes. It returns ErrSnapshot if the input ends early.
+// readFull reads exactly len(b) bytes. It returns ErrSnapshot if the input ends early.
 func (r *sectionReader) take(b []byte) error {
 	if _, err := io.ReadFull(r.r, b); err != nil {
-		if err == io.EOF || err == io.ErrUnexpectedEOF {
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return fmt.Errorf("%w: it ends early", ErrSnapshot)
 		}
 		return fmt.Errorf("read snapshot: %w", err)
@@ -74,8 +75,8 @@ func (r *sectionReader) take(b []byte) error {
 	return nil
 }
 
-// sum reads the CRC at the end of a header or section and returns an error if it is
-// wrong.
+// verifyChecksum reads the CRC at the end of the named header or section and returns an error if it
+// does not match.
 func (r *sectionReader) sum(what string) error {
 	want := r.crc
 	var b [4]byte
@@ -113,7 +114,7 @@ func (r *sectionReader) header(v *View) error {
 	return nil
 }
 
-// section reads the section id and calls fn for each record. rec is valid only during
+// section reads the section ID and calls fn for each record. rec is valid only during
 // the call.
 func (r *sectionReader) section(id byte, fn func(rec []byte) error) error {
 	var head [sectionHead]byte
@@ -149,7 +150,7 @@ func (r *sectionReader) end() error {
 	if err != nil {
 		return err
 	}
-	if _, err := r.r.ReadByte(); err != io.EOF {
+	if _, err := r.r.ReadByte(); !errors.Is(err, io.EOF) {
 		return fmt.Errorf("%w: bytes after the end", ErrSnapshot)
 	}
 	return nil

@@ -15,12 +15,15 @@ import (
 type sectionRow struct {
 	id    byte // first byte of the section; never reused, and never 0, so that zeroed bytes are invalid
 	name  string
-	since uint32 // feature level; above 1, an empty section is left out, so that older builds can read the snapshot
+	since uint32 // feature level; above level 1, an empty section is omitted so that older builds can read the snapshot
 	records
 }
 
-// sections returns the sections of a snapshot in order. A record may be checked against
-// earlier sections.
+// sections returns the sections of a snapshot in order. A section's records may be validated
+// against earlier sections.
+//
+// The functions named ...RecordKey validate a record that was read from a snapshot and return its
+// tree key.
 func sections() []sectionRow {
 	return []sectionRow{
 		{1, "objects", 1, documents(func(v *View) *tree[*object] { return &v.objects }, objectKey)},
@@ -34,7 +37,7 @@ func sections() []sectionRow {
 		{9, "removed nodes", 1, documents(func(v *View) *tree[*removedNode] { return &v.removed }, removedKey)},
 		{10, "join tokens", 1, documents(func(v *View) *tree[*joinToken] { return &v.tokens }, tokenKey)},
 		{11, "audit logs", 1, documents(func(v *View) *tree[*audit.Log] { return &v.logs }, logKey)},
-		{12, "audit trail", 1, stored(func(v *View) *tree[*AuditLine] { return &v.trail.lines }, appendTrail, parseTrail)},
+		{12, "audit records", 1, stored(func(v *View) *tree[*AuditLine] { return &v.trail.lines }, appendTrail, parseTrail)},
 		{13, "checkpoints", 1, documents(func(v *View) *tree[*command.Anchor] { return &v.anchors }, anchorKey)},
 		{14, "key use", 1, documents(func(v *View) *tree[*keyUse] { return &v.uses }, useKey)},
 		{15, "wrapped secrets", 1, documents(func(v *View) *tree[*command.CreateWrappedKey] { return &v.wraps }, wrapKey)},
@@ -54,18 +57,20 @@ func sections() []sectionRow {
 	}
 }
 
-// records holds the functions that count, write and read the records of a section.
+// sectionCodec holds the functions that count, write and read the records of a section.
 type records struct {
 	count func(v *View) int
 	write func(v *View, put func(rec []byte, err error) bool) // calls put for each record until put returns false
 	read  func(v *View) (add func(rec []byte) error, end func())
 }
 
-// stored returns the functions for a section whose records are the values of a tree.
-// encode appends a record to buf. decode returns a record's key and value; it must not
-// keep rec, whose bytes are reused.
+// treeCodec returns the codec for a section whose records are the values of a tree. encode appends
+// a record to buf. decode returns a record's key and value; it must not retain rec, whose bytes are
+// reused.
 func stored[V any](
-	at func(*View) *tree[V], encode func(buf []byte, key string, val V) ([]byte, error), decode func(v *View, rec []byte) (string, V, error),
+	at func(*View) *tree[V],
+	encode func(buf []byte, key string, val V) ([]byte, error),
+	decode func(v *View, rec []byte) (string, V, error),
 ) records {
 	return records{
 		count: func(v *View) int { return at(v).len() },
@@ -90,8 +95,8 @@ func stored[V any](
 	}
 }
 
-// documents returns the functions for a section whose records are JSON. key validates a
-// value and returns its key in the tree.
+// jsonCodec returns the codec for a section whose records are JSON. key validates a value and
+// returns its tree key.
 func documents[V any](at func(*View) *tree[*V], key func(v *View, x *V) (string, error)) records {
 	return stored(at,
 		func(_ []byte, _ string, x *V) ([]byte, error) { return json.Marshal(x) },
@@ -167,7 +172,7 @@ func parseUsage(_ *View, rec []byte) (string, packed, error) {
 
 func answerKey(v *View, d *done) (string, error) {
 	if d.Index > v.index {
-		return "", fmt.Errorf("answer of command %s is of the future", d.ID)
+		return "", fmt.Errorf("result of command %s has an index beyond the snapshot", d.ID)
 	}
 	_, err := d.decode()
 	return d.ID, err
@@ -178,8 +183,7 @@ type clusterRecord struct {
 	Rev uint64 `json:"rev"`
 }
 
-// theCluster returns the functions for the section with the cluster's common data,
-// which has at most one record.
+// clusterCodec returns the codec for the section with the Cluster, which has at most one record.
 func theCluster() records {
 	return records{
 		count: func(v *View) int {
@@ -200,7 +204,7 @@ func theCluster() records {
 					return err
 				}
 				if v.cluster != nil || c.Rev > v.index {
-					return errors.New("two clusters, or one of the future")
+					return errors.New("more than one cluster record, or one with an index beyond the snapshot")
 				}
 				v.cluster, v.nodesRev = &c.Cluster, c.Rev
 				return checkCluster(v.cluster)
@@ -238,18 +242,18 @@ func logKey(v *View, l *audit.Log) (string, error) {
 
 func appendTrail(buf []byte, _ string, l *AuditLine) ([]byte, error) { return appendLine(buf, l), nil }
 
-// parseTrail decodes a line of the audit trail and adds it to the trail's counters. It
-// returns an error if a line before it is missing.
+// parseAuditRecord decodes an audit line and adds it to the counters of v. It returns an error if
+// the preceding line is missing.
 func parseTrail(v *View, rec []byte) (string, *AuditLine, error) {
 	l, err := parseLine(rec)
 	if err != nil {
 		return "", nil, err
 	}
 	if v.trail.count != 0 && l.N != v.trail.count+1 {
-		return "", nil, fmt.Errorf("line %d after line %d of the audit trail", l.N, v.trail.count)
+		return "", nil, fmt.Errorf("audit line %d follows line %d", l.N, v.trail.count)
 	}
 	if log, ok := v.logs.get(l.Log); !ok || l.Seq > log.Size || l.Seq > l.N {
-		return "", nil, fmt.Errorf("line %d of the audit trail is of no log", l.N)
+		return "", nil, fmt.Errorf("audit line %d belongs to no log", l.N)
 	}
 	v.trail.count = l.N
 	v.trail.bytes += len(l.Line)
@@ -258,14 +262,14 @@ func parseTrail(v *View, rec []byte) (string, *AuditLine, error) {
 
 func closedKey(v *View, c *command.ArchiveAudit) (string, error) {
 	if c.Last > v.trail.count {
-		return "", fmt.Errorf("files of line %d of the audit trail are of the future", c.Last)
+		return "", fmt.Errorf("audit archive ends at line %d, beyond the last line", c.Last)
 	}
 	return indexKey(c.First), checkClosed(c)
 }
 
 func anchorKey(v *View, a *command.Anchor) (string, error) {
 	if log, ok := v.logs.get(a.Log); !ok || a.Size > log.Size {
-		return "", fmt.Errorf("checkpoint %d of log %q is of the future", a.Size, a.Log)
+		return "", fmt.Errorf("checkpoint of size %d exceeds the log %q", a.Size, a.Log)
 	}
 	return a.Log, checkAnchor(a)
 }
@@ -296,7 +300,7 @@ func offerKey(_ *View, o *Offer) (string, error) { return o.Node, checkOffer(o) 
 
 func placeKey(v *View, b *Binding) (string, error) {
 	if b.Generation > v.index {
-		return "", fmt.Errorf("binding of claim %q is of the future", b.Claim)
+		return "", fmt.Errorf("binding of claim %q has an index beyond the snapshot", b.Claim)
 	}
 	return bindingKey(b.Tenant, b.Claim), checkBinding(&b.BindSlice)
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// State is the replicated state machine. Apply and Restore must be called by one
-// goroutine; all other methods may be called concurrently. Each read method uses the
-// newest View. To read several values that belong together, take one View.
+// State is the replicated state machine. Apply and Restore must be called from one goroutine; all
+// other methods are safe for concurrent use. To read several values consistently, read them from
+// one View.
 type State struct {
 	view atomic.Pointer[View]
 }
@@ -24,15 +24,15 @@ type View struct {
 	slots       uint32 // number of slots assigned so far
 
 	objects  tree[*object]                  // by refKey
-	retired  tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey: bills refer to them for ever
+	retired  tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey
 	tenants  tree[*tenant]                  // by tenant; deleted ones stay as tombstones
-	keys     tree[*command.Key]             // by key id
-	hashes   tree[bulkhead.KeyID]           // by hash: no two keys share one
-	byTenant tree[*command.Key]             // by tenant NUL key id
+	keys     tree[*command.Key]             // by key ID
+	hashes   tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
+	byTenant tree[*command.Key]             // keys by tenantKeyIndex
 	usage    tree[packed]                   // by UsageRow.key
 	closings tree[*command.ArchiveUsage]    // by closingKey
 	archived tree[*command.ArchiveReceipts] // by archivedKey
-	settled  tree[packed]                   // sums of closed days without projects, keys and models, by UsageRow.key
+	settled  tree[packed]                   // monthly totals of archived usage, by UsageRow.key
 	done     window                         // results of the latest commands
 
 	corrections tree[*Correction]         // by correctionKey
@@ -41,24 +41,24 @@ type View struct {
 	prices      tree[*oldBook]            // former versions of price books, by bookKey
 
 	cluster  *Cluster            // nil for a node without a cluster
-	nodesRev uint64              // index of the last change of the cluster or its nodes, except by MarkNodes
-	nodes    tree[*command.Node] // members, by id
-	removed  tree[*removedNode]  // former members, by id
-	tokens   tree[*joinToken]    // by id
+	nodesRev uint64              // index of the last change of the cluster or its nodes, except by RecordRaftIndexes
+	nodes    tree[*command.Node] // members, by ID
+	removed  tree[*removedNode]  // former members, by ID
+	tokens   tree[*joinToken]    // by ID
 	byNode   tree[bool]          // assigned tenants, by node NUL tenant
 
-	trail    trail                           // last lines of the audit trail
+	trail    trail                           // recent audit records
 	logs     tree[*audit.Log]                // size and last hash of each audit log, by name
 	anchors  tree[*command.Anchor]           // newest checkpoints, by log
-	uses     tree[*keyUse]                   // by key id
-	wraps    tree[*command.CreateWrappedKey] // by id
+	uses     tree[*keyUse]                   // by key ID
+	wraps    tree[*command.CreateWrappedKey] // by ID
 	grants   tree[*command.AccessGrant]      // by tenant NUL id
 	erasures tree[*erasure]                  // by erasureKey
 	holds    tree[*hold]                     // by tenant
-	offers   tree[*Offer]                    // to slices, by node
+	offers   tree[*Offer]                    // by node
 	bindings tree[*Binding]                  // by bindingKey
 
-	changes feed   // what the latest commands changed; not replicated
+	changes feed   // changes made by the latest commands; not replicated
 	rewound uint64 // number of restores of an older state; not replicated
 }
 
@@ -70,39 +70,39 @@ type object struct {
 
 // Meta is the metadata of an object.
 type Meta struct {
-	Generation uint64 `json:"generation"`            // starts at 1 and grows with every change of the spec
+	Generation uint64 `json:"generation"`            // starts at 1 and increases with every change of the spec
 	CreatedAt  int64  `json:"created_at"`            // Unix milliseconds
 	UpdatedAt  int64  `json:"updated_at"`            // Unix milliseconds
-	LaunchedAt int64  `json:"launched_at,omitempty"` // Unix milliseconds: when a project last passed the launch check
+	LaunchedAt int64  `json:"launched_at,omitempty"` // for a project: when it last passed the launch check, in Unix milliseconds
 }
 
-// Tenant is a tenant with its configuration, its worker's epoch and its ledger's
-// position.
+// Tenant is a tenant's configuration together with its worker's epoch and its ledger position.
 type Tenant struct {
 	ID            bulkhead.TenantID
 	Spec          manifest.Tenant
 	Suspended     bool
-	Erasing       bool           // an erasure is running: requests are refused, and from StepShred on no worker runs
+	Erasing       bool           // an erasure is running: requests are rejected, and from StepShred on no worker runs
 	CreatedAt     int64          // Unix milliseconds
-	Rev           uint64         // index of the last command that changed anything the tenant's policy depends on
-	Epoch         bulkhead.Epoch // 0 = no worker was ever started
+	Rev           uint64         // index of the last command that affected the worker's configuration
+	Epoch         bulkhead.Epoch // 0 if no worker has ever started
 	Node          string         // node that began the epoch
-	Assigned      string         // node that may begin an epoch; "" = none, or there is no cluster
+	Assigned      string         // node that may begin an epoch; empty if the tenant is unassigned
 	PublicKey     []byte         // Ed25519 key of the epoch
-	DataKey       []byte         // sealed with the cluster key and the key share; nil = not created yet
+	DataKey       []byte         // sealed with the cluster key and the key share; nil until it is created
 	ShareID       []byte         // SHA-256 of the key share that is needed to open DataKey
 	Slot          uint32         // small unique number, never reused; the worker's uid is a base plus Slot
-	LogGeneration uint32         // how often the tenant's log was given up and begun anew
-	AppliedSeq    uint64         // sequence number of the last booked journal record
-	TreeSize      uint64         // number of booked receipts
-	TreeRoot      []byte         // RFC 6962 root of the booked receipts; nil if there are none
-	Frontier      []byte         // encoded receipt.Frontier of the booked receipts; never empty
+	LogGeneration uint32         // number of times the tenant's journal has been reset
+	AppliedSeq    uint64         // sequence number of the last committed journal record
+	TreeSize      uint64         // number of committed receipts
+	TreeRoot      []byte         // RFC 6962 root of the committed receipts; nil if there are none
+	Frontier      []byte         // encoded receipt.Frontier of the committed receipts; never empty
 
-	Voters   []command.Replica // copies of the journal that count for a majority, sorted by node
-	Learners []command.Replica // copies that do not count for a majority, sorted by node
+	Voters   []command.Replica // journal replicas that count toward a majority, sorted by node
+	Learners []command.Replica // journal replicas that do not count toward a majority, sorted by node
 }
 
-// LogID returns a number that no other log of the cluster has or had.
+// LogID returns an ID of the tenant's current journal that is unique in the cluster and never
+// reused.
 func (t *Tenant) LogID() uint64 { return uint64(t.LogGeneration)<<32 | uint64(t.Slot) }
 
 // New returns the empty state before the first command.
@@ -115,5 +115,5 @@ func New() *State {
 // View returns the newest View.
 func (s *State) View() *View { return s.view.Load() }
 
-// Index returns the index of the last applied command.
+// log index of the last applied command
 func (s *State) Index() uint64 { return s.View().Index() }

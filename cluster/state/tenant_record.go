@@ -17,38 +17,44 @@ const (
 	maxEpochStep = 1 << 32 // maximum number of epochs that a restored state may be behind
 )
 
-// tenant is the stored record of a tenant, apart from its object. The record of a
-// deleted tenant stays, without its data key. So its last receipts can still be booked,
-// and its epochs and its slot are never used again by a later tenant of the same name.
+// tenant is the stored record of a tenant, separate from its manifest object. The record of a
+// deleted tenant is kept without its data key. Its last receipts can thus still be committed, and a
+// later tenant with the same name never reuses its epochs or its slot.
 type tenant struct {
 	Deleted    bool           `json:"deleted,omitempty"`
 	Suspended  bool           `json:"suspended,omitempty"`
 	Erasing    bool           `json:"erasing,omitempty"`
 	Rev        uint64         `json:"rev"`
 	Slot       uint32         `json:"slot"`
-	Log        uint32         `json:"log,omitempty"` // see Tenant
+	Log        uint32         `json:"log,omitempty"` // see Tenant.LogGeneration
 	Epoch      bulkhead.Epoch `json:"epoch,omitempty"`
 	Node       string         `json:"node,omitempty"`
-	Assigned   string         `json:"assigned,omitempty"` // a member, or nobody
+	Assigned   string         `json:"assigned,omitempty"` // ID of a member, or empty
 	PublicKey  []byte         `json:"public_key,omitempty"`
 	DataKey    []byte         `json:"data_key,omitempty"`
-	ShareID    []byte         `json:"share_id,omitempty"` // with DataKey only
+	ShareID    []byte         `json:"share_id,omitempty"` // set only together with DataKey
 	AppliedSeq uint64         `json:"applied_seq,omitempty"`
 	TreeSize   uint64         `json:"tree_size,omitempty"`
 	TreeRoot   []byte         `json:"tree_root,omitempty"`
 	Frontier   []byte         `json:"frontier"` // receipt.Frontier, encoded
 
 	RowsDay    int64    `json:"rows_day,omitempty"` // the latest day with new usage rows, in days since 1970
-	Rows       int      `json:"rows,omitempty"`     // new usage rows on RowsDay, refused ones included
+	Rows       int      `json:"rows,omitempty"`     // number of new usage rows on RowsDay, including those over the limit
 	Currencies []string `json:"currencies,omitempty"`
 
 	Voters   []command.Replica `json:"voters,omitempty"` // sorted
 	Learners []command.Replica `json:"learners,omitempty"`
 }
 
-// createTenant creates the record of a tenant, with a new slot and an empty ledger. If
-// a deleted tenant had the same name, the epochs continue after its last one, so that a
-// worker of the old tenant stays shut out, and the new one is not charged for its usage.
+// clearPlacement removes the tenant's node assignment and journal replicas from the record.
+func (t *tenant) clearPlacement() {
+	t.Assigned = ""
+	t.Voters, t.Learners = nil, nil
+}
+
+// createTenant creates a tenant's record with a new slot and an empty ledger. If a deleted tenant
+// had the same name, the epochs continue from its last one, which keeps its workers fenced, and its
+// usage is moved aside so that the new tenant is not charged for it.
 func (t *tx) createTenant(id bulkhead.TenantID) error {
 	frontier, err := new(receipt.Frontier).MarshalBinary()
 	if err != nil {
@@ -70,27 +76,28 @@ func (t *tx) createTenant(id bulkhead.TenantID) error {
 func (t *tx) dropTenant(id bulkhead.TenantID) {
 	rec, _ := t.tenants.get(string(id))
 	next := *rec
-	next.Deleted, next.Erasing, next.DataKey, next.ShareID = true, false, nil, nil
-	next.Assigned, next.Voters, next.Learners = "", nil, nil
+	next.Deleted, next.Erasing = true, false
+	next.DataKey, next.ShareID = nil, nil
+	next.clearPlacement()
 	t.putTenant(id, &next)
 	t.unbind(id, "")
-	t.alerts.prefix(alertID(id, ""), func(key string, _ *command.Alert) bool { t.alerts = t.alerts.del(key); return true })
+	t.alerts = t.alerts.delPrefix(alertID(id, ""))
 }
 
-// putTenant stores a record and sets its Rev to the index of this command.
+// putTenant stores a record and sets its Rev to this command's index.
 func (t *tx) putTenant(id bulkhead.TenantID, rec *tenant) {
 	rec.Rev = t.index
 	t.keepTenant(id, rec)
 }
 
+// touchTenant adds the tenant to this command's entry in the change feed.
 func (t *tx) touchTenant(id bulkhead.TenantID) {
 	if n := len(t.touched.tenants); n == 0 || t.touched.tenants[n-1] != id {
 		t.touched.tenants = append(t.touched.tenants, id)
 	}
 }
 
-// bumpTenant raises the tenant's Rev, because something that its policy depends on has
-// changed.
+// bumpTenantRev raises the tenant's Rev after a change that affects its worker's configuration.
 func (t *tx) bumpTenant(id bulkhead.TenantID) {
 	if rec, ok := t.tenants.get(string(id)); ok && rec.Rev != t.index {
 		next := *rec
@@ -136,10 +143,10 @@ func (t *tx) setDataKey(cmd *command.SetDataKey) (inForce command.DataKey, err e
 		return inForce, err
 	}
 	if n := len(cmd.Wrapped); n == 0 || n > maxWrapped {
-		return inForce, invalid("wrapped", "A wrapped data key has 1 to 4096 bytes.")
+		return inForce, invalid("wrapped", "A sealed data key must have 1 to 4096 bytes.")
 	}
 	if len(cmd.ShareID) != sha256.Size {
-		return inForce, invalid("share_id", "A key share is named by its SHA-256 of 32 bytes.")
+		return inForce, invalid("share_id", "The share ID must be a 32-byte SHA-256 hash.")
 	}
 	rec.DataKey, rec.ShareID = cmd.Wrapped, cmd.ShareID
 	t.keepTenant(cmd.Tenant, &rec)
@@ -152,10 +159,10 @@ func (t *tx) beginEpoch(cmd *command.BeginEpoch) (epoch bulkhead.Epoch, err erro
 		return epoch, err
 	}
 	if len(cmd.PublicKey) != ed25519.PublicKeySize {
-		return epoch, invalid("public_key", "The key of an epoch is an Ed25519 public key of 32 bytes.")
+		return epoch, invalid("public_key", "The key of an epoch must be a 32-byte Ed25519 public key.")
 	}
 	if cmd.Node == "" || len(cmd.Node) > maxNodeLen {
-		return epoch, invalid("node", "An epoch runs on a node with a name of at most 128 bytes.")
+		return epoch, invalid("node", "The node ID must have 1 to 128 bytes.")
 	}
 	if t.cluster != nil && rec.Assigned != cmd.Node {
 		return epoch, notAssigned(cmd.Tenant, cmd.Node)
@@ -164,7 +171,7 @@ func (t *tx) beginEpoch(cmd *command.BeginEpoch) (epoch bulkhead.Epoch, err erro
 		return epoch, err
 	}
 	if cmd.After > rec.Epoch+maxEpochStep {
-		return epoch, invalid("after", "No copy of a journal can know an epoch so far ahead.")
+		return epoch, invalid("after", "The replica's epoch is implausibly far ahead of the cluster state.")
 	}
 	rec.Epoch = max(rec.Epoch, cmd.After) + 1
 	rec.Node, rec.PublicKey = cmd.Node, cmd.PublicKey
@@ -172,9 +179,9 @@ func (t *tx) beginEpoch(cmd *command.BeginEpoch) (epoch bulkhead.Epoch, err erro
 	return rec.Epoch, nil
 }
 
-// keepTenant stores a record without changing its Rev. It is for changes that do not
-// affect the tenant's policy, so that the worker is not asked to apply an unchanged
-// one.
+// storeTenant stores a record without changing its Rev and keeps the index by node up to date. Use
+// it for changes that do not affect the worker's configuration, so that the worker is not asked to
+// reapply it.
 func (t *tx) keepTenant(id bulkhead.TenantID, rec *tenant) {
 	was := ""
 	if old, ok := t.tenants.get(string(id)); ok {
@@ -195,6 +202,7 @@ func notAssigned(id bulkhead.TenantID, node string) error {
 	return bulkhead.NewError(bulkhead.CodeNotAssigned, "Tenant "+quote(string(id))+" is not assigned to node "+quote(node)+".")
 }
 
+// invalidCommand returns an invalid_command error about the command's field param.
 func invalid(param, message string) error {
 	return bulkhead.NewError(bulkhead.CodeInvalidCommand, message).WithParam(param)
 }

@@ -6,13 +6,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// renewLog gives up the log of a suspended tenant.
+// resetLog abandons the journal of a suspended tenant.
 func (t *tx) renewLog(cmd *command.ResetLog) error {
 	rec, err := t.liveTenant(cmd.Tenant)
-	if err == nil {
-		err = t.notDestroyed(cmd.Tenant)
-	}
 	if err != nil {
+		return err
+	}
+	if err := t.notDestroyed(cmd.Tenant); err != nil {
 		return err
 	}
 	if !rec.Suspended {
@@ -23,16 +23,19 @@ func (t *tx) renewLog(cmd *command.ResetLog) error {
 	return nil
 }
 
-// beginLog changes the record of a tenant so that its next worker begins a new log, with a
-// new data key, wherever that is. What is booked stays, but receipts that no file of the archive has cannot be
-// proven any more.
+// startNewLog changes a tenant's record so that its next worker starts a new journal with a new
+// data key, on any node. Committed usage stays, but receipts that were not archived can no longer
+// be proven.
 func (v *View) beginLog(id bulkhead.TenantID, rec *tenant) {
 	rec.Log++
-	rec.DataKey, rec.ShareID, rec.AppliedSeq = nil, nil, 0
-	rec.Assigned, rec.Voters, rec.Learners = "", nil, nil
+	rec.DataKey, rec.ShareID = nil, nil
+	rec.AppliedSeq = 0
+	rec.clearPlacement()
+
 	next := uint64(0)
 	for _, a := range v.ReceiptArchives(id) {
-		next, a.Seq = a.First+a.Count, 0 // of the old log
+		next = a.First + a.Count
+		a.Seq = 0 // sequence numbers of the old journal do not apply to the new one
 		v.putArchived(&a)
 	}
 	for _, gone := range MissingReceiptRanges(id, next, rec.TreeSize, rec.Frontier) {
@@ -40,16 +43,17 @@ func (v *View) beginLog(id bulkhead.TenantID, rec *tenant) {
 	}
 }
 
-// MissingReceiptRanges returns what stands in the archive for a tenant's receipts from leaf first of their tree to its
-// end that are in no file: the complete subtrees. frontier is the encoded receipt.Frontier of the tree, which
-// has their roots if first is 0; else the roots are zero.
+// MissingReceiptRanges returns placeholder archive entries without files for a tenant's receipts
+// from leaf first up to size, one for each complete subtree. frontier is the tree's encoded
+// receipt.Frontier. It supplies the subtrees' roots if first is 0; otherwise the roots are zero.
 func MissingReceiptRanges(id bulkhead.TenantID, first, size uint64, frontier []byte) (gone []command.ArchiveReceipts) {
 	var roots []receipt.Hash
 	if f := new(receipt.Frontier); first == 0 && f.UnmarshalBinary(frontier) == nil {
 		roots = f.Subtrees()
 	}
 	for first < size {
-		a := command.ArchiveReceipts{Tenant: id, First: first, Count: LargestSubtree(first, size-first), Root: make([]byte, len(receipt.Hash{}))}
+		count := LargestSubtree(first, size-first)
+		a := command.ArchiveReceipts{Tenant: id, First: first, Count: count, Root: make([]byte, len(receipt.Hash{}))}
 		if len(roots) > 0 {
 			a.Root, roots = roots[0][:], roots[1:]
 		}
@@ -58,8 +62,8 @@ func MissingReceiptRanges(id bulkhead.TenantID, first, size uint64, frontier []b
 	return gone
 }
 
-// LargestSubtree returns the size of the largest complete subtree that begins with leaf first and has at most
-// most leaves.
+// LargestSubtree returns the size of the largest complete subtree that starts at leaf first and has
+// at most limit leaves.
 func LargestSubtree(first, most uint64) uint64 {
 	n := uint64(1)
 	for 2*n <= most && first%(2*n) == 0 {

@@ -57,6 +57,16 @@ func (t tree[V]) del(key string) tree[V] {
 	return t
 }
 
+// delPrefix returns a tree without the keys that start with p.
+func (t tree[V]) delPrefix(p string) tree[V] {
+	result := t
+	t.prefix(p, func(key string, _ V) bool {
+		result = result.del(key)
+		return true
+	})
+	return result
+}
+
 // scan calls fn for each key >= from, in order, until fn returns false.
 func (t tree[V]) scan(from string, fn func(key string, val V) bool) {
 	scan(t.root, from, fn)
@@ -76,8 +86,8 @@ func values[V any](t tree[*V], prefix string) []V {
 	return out
 }
 
-// ofTenant returns what the keys of a tenant's values begin with, where they are sorted by tenant;
-// "" returns that of all tenants.
+// tenantPrefix returns the common prefix of a tenant's keys in a tree that is sorted by tenant. If
+// tenant is empty, the prefix matches all tenants.
 func ofTenant(tenant bulkhead.TenantID) string {
 	if tenant == "" {
 		return ""
@@ -85,7 +95,7 @@ func ofTenant(tenant bulkhead.TenantID) string {
 	return string(tenant) + "\x00"
 }
 
-// first returns the smallest key, "" of an empty tree.
+// first returns the smallest key, or "" if the tree is empty.
 func (t tree[V]) first() (key string) {
 	for n := t.root; n != nil; n = n.left {
 		key = n.key
@@ -112,7 +122,7 @@ func insert[V any](n, x *node[V]) (*node[V], bool) {
 		x.left, x.right = n.left, n.right
 		return x, false
 	}
-	if above(x, n) { // a present key is never below x: equal keys have equal priorities
+	if above(x, n) { // the key cannot exist below n, because equal keys have equal priorities
 		x.left, x.right = split(n, x.key)
 		return x, true
 	}
@@ -178,10 +188,13 @@ func join[V any](l, r *node[V]) *node[V] {
 	}
 }
 
-// above reports whether a belongs above b in the tree. The key decides between equal
-// priorities, so that the shape depends only on the keys.
+// hasHigherPriority reports whether a belongs above b in the tree. Keys break ties, so that the
+// shape depends only on the keys.
 func above[V any](a, b *node[V]) bool {
-	return a.prio > b.prio || a.prio == b.prio && a.key < b.key
+	if a.prio != b.prio {
+		return a.prio > b.prio
+	}
+	return a.key < b.key
 }
 
 // priority returns the FNV-1a hash of key with a final mix, which separates keys that

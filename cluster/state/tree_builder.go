@@ -2,9 +2,9 @@ package state
 
 import "fmt"
 
-// builder builds a tree from keys in strictly ascending order, each in constant
-// amortised time. It keeps the right spine of the tree. A new node replaces the spine's
-// nodes that belong below it.
+// treeBuilder builds a tree from keys in strictly ascending order, in amortized constant time per
+// key. It keeps the tree's right spine. A new node takes the spine's nodes of lower priority as its
+// left subtree.
 type builder[V any] struct {
 	spine []*node[V]
 	last  string

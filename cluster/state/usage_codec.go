@@ -119,6 +119,8 @@ func parseTotals(b []byte, f *receipt.Totals) error {
 	return nil
 }
 
+// consumeCount decodes a uvarint from the start of *b into *to and advances *b. It reports false if
+// the input is invalid.
 func takeCount(b *[]byte, to *int64) bool {
 	n, size := binary.Uvarint(*b)
 	if size <= 0 || n > math.MaxInt64 {
@@ -128,6 +130,8 @@ func takeCount(b *[]byte, to *int64) bool {
 	return true
 }
 
+// consumeString decodes a length-prefixed string from the start of *b into *to and advances *b. It
+// reports false if the input is invalid.
 func takeName(b *[]byte, to *string) bool {
 	n, size := binary.Uvarint(*b)
 	if size <= 0 || n > maxNameBytes || n > uint64(len(*b)-size) {
@@ -138,10 +142,9 @@ func takeName(b *[]byte, to *string) bool {
 	return true
 }
 
-// An encoded line of the audit trail consists of N, Seq, the name of its log and the
-// line itself.
+// An encoded AuditLine consists of N, Seq, the name of its log and the record.
 
-var errLine = errors.New("malformed line of the audit trail")
+var errLine = errors.New("malformed audit line")
 
 func appendLine(b []byte, l *AuditLine) []byte {
 	b = binary.AppendUvarint(b, l.N)
@@ -150,7 +153,7 @@ func appendLine(b []byte, l *AuditLine) []byte {
 	return append(b, l.Line...)
 }
 
-// parseLine decodes a line of the audit trail. It does not check the text of the line.
+// parseAuditLine decodes the output of appendAuditLine. It does not validate the record itself.
 func parseLine(b []byte) (*AuditLine, error) {
 	l := new(AuditLine)
 	for _, to := range [...]*uint64{&l.N, &l.Seq} {

@@ -12,20 +12,20 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// CommitResult is the position of a tenant's ledger.
+// CommitResult is the position of a tenant's ledger after a CommitReceipts command.
 type CommitResult struct {
-	AppliedSeq uint64 // sequence number of the last booked journal record
-	TreeSize   uint64 // number of booked receipts
-	TreeRoot   []byte // RFC 6962 root of the booked receipts; nil if there are none
+	AppliedSeq uint64 // sequence number of the last committed journal record
+	TreeSize   uint64 // number of committed receipts
+	TreeRoot   []byte // RFC 6962 root of the committed receipts; nil if there are none
 }
 
-// book adds a batch of receipts to the tenant's ledger exactly once. The batch must be
-// signed by the tenant's current epoch, continue where the ledger ends, and lead to the
-// tree that it claims. A batch that is booked already changes nothing; the result is
-// then the ledger's position.
+// commitReceipts adds a batch of receipts to the tenant's ledger exactly once. The batch must be
+// signed with the key of the tenant's current epoch, start where the ledger ends, and produce the
+// Merkle root that it claims. A batch that is already committed changes nothing and returns the
+// ledger's position.
 //
-// Workers are not trusted. A batch is refused as a whole if it names a key of another
-// tenant, or a key with the wrong project, environment or account.
+// Workers are not trusted. The whole batch is rejected if it names another tenant's key, or a key
+// with the wrong project, environment or account.
 func (t *tx) book(cmd *command.CommitReceipts) (booked CommitResult, err error) {
 	old, ok := t.tenants.get(string(cmd.Tenant))
 	if !ok {
@@ -62,24 +62,26 @@ func (t *tx) book(cmd *command.CommitReceipts) (booked CommitResult, err error) 
 	return rec.booked(), nil
 }
 
+// ledgerPosition returns the end of the tenant's ledger.
 func (t *tenant) booked() CommitResult {
 	return CommitResult{AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: slices.Clone(t.TreeRoot)}
 }
 
-// extend moves the ledger's position and tree to the end of the batch.
+// extendLedger advances the ledger's position and Merkle tree to the end of the batch.
 func (t *tenant) extend(batch *receipt.Batch) error {
 	var f receipt.Frontier
 	if err := f.UnmarshalBinary(t.Frontier); err != nil {
-		return fmt.Errorf("tree of tenant %s: %w", batch.Tenant, err) // our own bytes: the node must stop
+		return fmt.Errorf("tree of tenant %s: %w", batch.Tenant, err) // the state is corrupt, so the node must stop
 	}
 	if !batch.Extends(&f) {
-		return badBatch(fmt.Errorf("tree of %d receipts with another root", batch.TreeSize))
+		return badBatch(fmt.Errorf("the tree of %d receipts has a different root", batch.TreeSize))
 	}
 	frontier, err := f.MarshalBinary()
 	if err != nil {
 		return fmt.Errorf("tree of tenant %s: %w", batch.Tenant, err)
 	}
-	t.AppliedSeq, t.TreeSize, t.Frontier = batch.To, batch.TreeSize, frontier
+	t.AppliedSeq = batch.To
+	t.TreeSize, t.Frontier = batch.TreeSize, frontier
 	if batch.TreeSize > 0 {
 		t.TreeRoot = slices.Clone(batch.Root[:])
 	}
@@ -89,8 +91,8 @@ func (t *tenant) extend(batch *receipt.Batch) error {
 // addUsage adds the sums of a batch to the tenant's usage rows. It writes each row to the
 // tree only once.
 func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
-	var fresh tree[*UsageRow] // rows of this batch, not yet published
-	var uses tree[*keyUse]    // likewise
+	var fresh tree[*UsageRow] // rows changed by this batch; modified in place until they are stored
+	var uses tree[*keyUse]    // key statistics changed by this batch
 	for i := range batch.Sums {
 		s := &batch.Sums[i]
 		row := &UsageRow{Tenant: string(batch.Tenant), Dimensions: s.Dimensions}
@@ -99,7 +101,8 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 			return badBatch(err)
 		}
 		if !known {
-			row.Project, row.Env, row.Account, row.Key = "", "", "", ""
+			row.Project, row.Env = "", ""
+			row.Account, row.Key = "", ""
 		} else if _, ok := t.keys.get(row.Key); ok && row.Profile == "" {
 			uses = t.noteUse(uses, s)
 		}
@@ -130,7 +133,7 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 	return nil
 }
 
-// booked returns the row with the names of row, from fresh or else from the state. It
+// findRow returns the row with the same dimensions as row, from pending or else from the state. It
 // returns nil if there is none.
 func (t *tx) booked(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 	key := row.key()
@@ -143,14 +146,14 @@ func (t *tx) booked(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 	return nil
 }
 
-// The bounds of what a hostile worker can put into the memory of all nodes.
+// These limits bound the memory that a compromised worker can consume on every node.
 const (
-	maxRows       = 16384    // new usage rows of a tenant in a day (UTC); what would need more is added up in rows with the model Other
-	maxCurrencies = 16       // of a tenant's usage
-	maxAge        = 62 * day // milliseconds; older usage in rows with the model Other is booked for the first day within
+	maxRows       = 16384    // new usage rows per tenant and UTC day; further usage is merged under the model OtherName
+	maxCurrencies = 16       // currencies per tenant
+	maxAge        = 62 * day // milliseconds; merged usage that is older is attributed to the oldest day in this range
 )
 
-// beginRow reports whether the tenant's ledger may have another row today, and counts it.
+// countNewRow counts a new usage row and reports whether it is within the tenant's daily limit.
 func (t *tenant) beginRow(now int64) bool {
 	if today := now / day; today != t.RowsDay {
 		t.RowsDay, t.Rows = today, 0
@@ -159,9 +162,12 @@ func (t *tenant) beginRow(now int64) bool {
 	return t.Rows <= maxRows
 }
 
-// crowded reports whether the tenant's ledger may have no more new rows on the day of now.
+// atCardinalityLimit reports whether the tenant has reached its limit of new usage rows on the day
+// of now.
 func (t *tenant) crowded(now int64) bool { return t.Rows >= maxRows && t.RowsDay == now/day }
 
+// addCurrency records that the tenant has usage in a currency. It returns an error beyond
+// maxCurrencies.
 func (t *tenant) useCurrency(name string) error {
 	if name == "" || slices.Contains(t.Currencies, name) {
 		return nil
@@ -173,13 +179,13 @@ func (t *tenant) useCurrency(name string) error {
 	return nil
 }
 
-// checkHome reports whether the state knows the row's key. It returns an error if the key
-// belongs to another tenant, project, environment or account, so that a worker can neither
-// charge others nor invent names.
+// checkRowKey reports whether the row's key exists. It returns an error if the key belongs to
+// another tenant, project, environment or account, so that a worker can neither charge others nor
+// invent names.
 //
-// An unknown key was created after the backup that was restored. Its usage is booked to
-// the tenant, in a row without a key, because a refusal would block the tenant's ledger
-// for ever. People who use a token have no stored key; for them known means that their
+// A key can be unknown because it was created after a backup that has since been restored. The
+// caller attributes its usage to the tenant without a key, because a rejection would block the
+// tenant's ledger forever. Signed-in users have no stored key; for them, known means that their
 // service account exists.
 func (t *tx) checkHome(r *UsageRow) (known bool, err error) {
 	if r.Key == "" {
@@ -197,9 +203,9 @@ func (t *tx) checkHome(r *UsageRow) (known bool, err error) {
 	case !ok:
 		return false, nil
 	case string(k.Tenant) != r.Tenant:
-		return false, fmt.Errorf("key %s is not of the tenant", r.Key)
+		return false, fmt.Errorf("key %s belongs to another tenant", r.Key)
 	case r.Project != k.Project || r.Env != k.Env || r.Account != k.Account:
-		return false, fmt.Errorf("key %s belongs elsewhere", r.Key)
+		return false, fmt.Errorf("key %s belongs to another project, environment or account", r.Key)
 	}
 	return true, nil
 }

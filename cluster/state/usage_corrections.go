@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Correction is a booked command.CorrectUsage.
+// Correction is an applied command.CorrectUsage with the attribution that the state machine added.
 type Correction struct {
 	command.CorrectUsage
 	CostCenter string `json:"cost_center,omitempty"`
@@ -17,7 +17,8 @@ type Correction struct {
 	At         int64  `json:"at"` // Unix milliseconds
 }
 
-// Corrections calls fn for the corrections of a tenant, or of all if it is empty, sorted by tenant and day.
+// Corrections calls fn for each correction of a tenant, sorted by day. If tenant is empty, it does
+// so for all tenants.
 func (v *View) Corrections(tenant bulkhead.TenantID, fn func(c *Correction)) {
 	v.corrections.prefix(string(tenant), func(_ string, c *Correction) bool {
 		if tenant == "" || c.Tenant == tenant {
@@ -27,7 +28,7 @@ func (v *View) Corrections(tenant bulkhead.TenantID, fn func(c *Correction)) {
 	})
 }
 
-// Row returns the correction as a usage row without any usage.
+// Row returns the correction as a usage row whose only nonzero total is the corrected amount.
 func (c *Correction) Row() UsageRow {
 	return UsageRow{
 		Tenant: string(c.Tenant), CostCenter: c.CostCenter, Hosting: c.Hosting, Totals: receipt.Totals{Corrected: c.Amount},
@@ -47,7 +48,8 @@ func (t *tx) correct(cmd *command.CorrectUsage) error {
 	if _, ok := t.corrections.get(key); ok {
 		return bulkhead.NewError(bulkhead.CodeCorrectionExists, "This evidence has already been used to correct this model's usage on this day.")
 	}
-	if sum := c.Amount; cmd.Kind == "unknown" {
+	if cmd.Kind == "unknown" {
+		sum := c.Amount
 		t.corrections.prefix(strings.TrimSuffix(key, cmd.Evidence), func(_ string, old *Correction) bool {
 			if old.Currency == cmd.Currency {
 				sum = sum.Plus(old.Amount)
@@ -55,7 +57,7 @@ func (t *tx) correct(cmd *command.CorrectUsage) error {
 			return true
 		})
 		if c.Amount.Cmp(bulkhead.Total{}) <= 0 || sum.Cmp(c.Bound) > 0 {
-			return invalid("cost", "Attempts whose charge is not known cannot have cost so much.")
+			return invalid("cost", "The correction must be positive and must not exceed the upper bound of the attempts with an unknown charge.")
 		}
 	}
 	row := c.Row()
@@ -65,19 +67,22 @@ func (t *tx) correct(cmd *command.CorrectUsage) error {
 	return nil
 }
 
-// partCorrections gives the corrections of a tenant to another name, without what people wrote.
+// detachCorrections moves a tenant's corrections to the tenant name to and removes their reason and
+// author.
 func (t *tx) partCorrections(tenant bulkhead.TenantID, to string) {
 	t.corrections.prefix(string(tenant)+"\x00", func(key string, old *Correction) bool {
 		c := *old
-		c.Tenant, c.Reason, c.By = bulkhead.TenantID(to), "", ""
+		c.Tenant = bulkhead.TenantID(to)
+		c.Reason, c.By = "", ""
 		t.corrections = t.corrections.del(key).put(to+strings.TrimPrefix(key, string(tenant)), &c)
 		return true
 	})
 }
 
+// correctionKey validates a correction and returns its tree key.
 func correctionKey(_ *View, c *Correction) (string, error) {
 	if _, err := time.Parse(time.DateOnly, c.Day); err != nil || len(c.Evidence) != 64 {
-		return "", invalid("day", "Want a day as YYYY-MM-DD, and the SHA-256 of the evidence.")
+		return "", invalid("day", "A correction must have a day in the form YYYY-MM-DD and the SHA-256 of its evidence.")
 	}
 	return strings.Join([]string{string(c.Tenant), c.Day, c.Provider, c.Model, c.Kind, c.Evidence}, "\x00"), nil
 }

@@ -3,42 +3,50 @@ package state
 import (
 	"crypto/sha256"
 	"fmt"
-	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// ReceiptArchives lists the files with receipts of a tenant, or of all tenants for "", in their order.
+// ReceiptArchives returns a tenant's receipt archive files in receipt order. If tenant is empty, it
+// returns those of all tenants.
 func (v *View) ReceiptArchives(tenant bulkhead.TenantID) []command.ArchiveReceipts {
 	return values(v.archived, ofTenant(tenant))
 }
 
-// A file with less than smallFile receipts counts as smallRows new usage rows of its tenant: a worker in
-// foreign hands may want one for each receipt.
-const smallFile, smallRows = 1 << 10, 8
+// An archive file with fewer than smallArchiveReceipts receipts counts as smallArchiveRows usage rows against
+// its tenant's daily limit. Otherwise a compromised worker could fill the state with one file per receipt.
+const (
+	smallFile = 1 << 10
+	smallRows = 8
+)
 
-// CheckArchive returns an error if a file with count more receipts of a tenant would be one small file too many today.
+// CheckArchive returns an error if a file with count receipts is small and the tenant has reached
+// its daily limit of new usage rows, against which small files count.
 func (v *View) CheckArchive(id bulkhead.TenantID, count uint64) error {
 	if t, ok := v.tenants.get(string(id)); ok && count < smallFile && t.crowded(v.clock) {
-		return bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker wants too many small files of receipts today.")
+		return bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker has archived too many small receipt files today.")
 	}
 	return nil
 }
 
-// archiveReceipts adds a file, which must follow the last one of its tenant and hold only what is booked.
+// archiveReceipts registers a receipt file. It must continue the tenant's last file and contain
+// only committed receipts.
 func (t *tx) archiveReceipts(cmd *command.ArchiveReceipts) error {
 	key, err := archivedKey(nil, cmd)
 	if err != nil {
 		return err
 	}
 	tenant, ok := t.Tenant(cmd.Tenant)
-	next, after := uint64(0), uint64(0)
+	var nextLeaf, lastSeq uint64
+	// Scan instead of calling ReceiptArchives, which would copy a possibly long list.
 	t.archived.prefix(string(cmd.Tenant)+"\x00", func(_ string, a *command.ArchiveReceipts) bool {
-		next, after = a.First+a.Count, a.Seq // without a copy of all: a worker in foreign hands may have many small ones
+		nextLeaf, lastSeq = a.First+a.Count, a.Seq
 		return true
 	})
-	if !ok || cmd.First != next || cmd.Count > tenant.TreeSize-next || cmd.Seq < after || cmd.Seq > tenant.AppliedSeq {
+	contiguous := cmd.First == nextLeaf && cmd.Seq >= lastSeq
+	committed := cmd.Count <= tenant.TreeSize-nextLeaf && cmd.Seq <= tenant.AppliedSeq
+	if !ok || !contiguous || !committed {
 		return bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder, "The receipts do not follow those in the archive, or are not booked.")
 	}
 	if cmd.Count < smallFile {
@@ -55,14 +63,15 @@ func (t *tx) archiveReceipts(cmd *command.ArchiveReceipts) error {
 	return nil
 }
 
+// receiptArchiveKey validates a receipt archive and returns its tree key.
 func archivedKey(_ *View, a *command.ArchiveReceipts) (string, error) {
 	switch {
 	case !bulkhead.ValidName(string(a.Tenant)):
-		return "", invalid("tenant", "Not the name of a tenant.")
+		return "", invalid("tenant", "The tenant name is not valid.")
 	case a.Count == 0 || a.Count&(a.Count-1) != 0 || a.First%a.Count != 0 || len(a.Root) != sha256.Size:
-		return "", invalid("count", "The receipts are not a subtree.")
-	case a.File != "" && (len(a.File) != 2*sha256.Size || strings.Trim(a.File, "0123456789abcdef") != "" || a.Size < 1):
-		return "", invalid("file", "A file is named by its SHA-256.")
+		return "", invalid("count", "The receipts must form a complete subtree of the Merkle tree.")
+	case a.File != "" && (!validSum(a.File) || a.Size < 1):
+		return "", invalid("file", "A file must have a SHA-256 digest as its name and must not be empty.")
 	}
 	return fmt.Sprintf("%s\x00%020d", a.Tenant, a.First), nil
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -10,15 +11,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// UsageRow is the sum of all receipts that agree in the names, from Tenant to Hosting.
-// Amounts of different currencies are in different rows and never added.
+// UsageRow is the sum of all receipts that have the same dimensions, which are the fields from
+// Tenant to ArchiveMark. Amounts in different currencies are in different rows and are never added.
 type UsageRow struct {
-	Tenant string // in parentheses if another tenant has the name now
+	Tenant string // "(NAME)" if the tenant was deleted and its name reused
 	receipt.Dimensions
-	CostCenter  string // who paid when the receipts were booked
-	Tier        string // of the tenant then
-	Hosting     string // Own or External; "" = no provider, or one that was deleted before the receipts were booked
-	ArchiveMark string // "+" = the tenant's next file has the row; later receipts are in another one
+	CostCenter  string // the paying cost center at the time of the commit
+	Tier        string // the tenant's tier at the time of the commit
+	Hosting     string // HostingOwn or HostingExternal; empty without a provider, or if it was deleted before the commit
+	ArchiveMark string // "+" if the row is in the pending archive file; later usage goes into another row
 	receipt.Totals
 }
 
@@ -28,8 +29,8 @@ const (
 	HostingExternal = "external"
 )
 
-// OtherName is the name of a provider that the state never had, and the model of the row that
-// takes the usage beyond maxRows.
+// OtherName replaces the name of a provider that never existed. It is also the model of the rows
+// that collect usage beyond a tenant's daily limit of new rows.
 const OtherName = "(other)"
 
 // names returns pointers to the row's dimensions, in sort order.
@@ -40,8 +41,8 @@ func (r *UsageRow) names() [16]*string {
 	}
 }
 
-// key returns the tree key of the row; rows are sorted by their names. No name contains
-// NUL, because receipts with control characters are refused.
+// key returns the tree key of the row, which sorts rows by their dimensions. No dimension contains
+// NUL, because receipts with control characters are rejected.
 func (r *UsageRow) key() string {
 	names := r.names()
 	var parts [len(names)]string
@@ -51,13 +52,14 @@ func (r *UsageRow) key() string {
 	return strings.Join(parts[:], "\x00")
 }
 
-// packed holds the figures of a usage row, whose names are its key in the tree. There are
-// many rows, and every node has them in memory. It must not be modified.
+// packedTotals holds the encoded totals of a usage row, whose dimensions are in its tree key. Every
+// node keeps many rows in memory, so the encoding is compact. It must not be modified.
 type packed []byte
 
+// pack encodes the row's totals.
 func (r *UsageRow) pack() packed {
 	var room [256]byte
-	return slices.Clone(appendTotals(room[:0], &r.Totals)) // without spare capacity
+	return slices.Clone(appendTotals(room[:0], &r.Totals)) // an exact-size copy
 }
 
 // unpack sets r to the row that is packed under key, and returns r.
@@ -74,16 +76,17 @@ func (r *UsageRow) unpack(key string, p packed) *UsageRow {
 
 func dateOf(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) }
 
-// place sets the names of a row that the state knows better than the worker.
+// attributeRow sets the dimensions of a row that the worker is not trusted with: the cost center,
+// tier and hosting. It also caps the day and replaces the name of an unknown provider.
 func (t *tx) place(r *UsageRow) {
 	r.Day = min(r.Day, dateOf(t.now+day)) // some time zones are ahead of UTC
 	tenant := bulkhead.TenantID(r.Tenant)
 	if o, ok := t.objects.get(refKey(tenantRef(tenant))); ok {
 		spec := o.Object.Spec.(*manifest.Tenant)
-		r.CostCenter, r.Tier = spec.CostCenter, or(spec.Tier, "standard")
+		r.CostCenter, r.Tier = spec.CostCenter, cmp.Or(spec.Tier, "standard")
 	}
 	if o, ok := t.objects.get(refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: tenant, Name: r.Project})); ok {
-		r.CostCenter = or(o.Object.Spec.(*manifest.Project).CostCenter, r.CostCenter)
+		r.CostCenter = cmp.Or(o.Object.Spec.(*manifest.Project).CostCenter, r.CostCenter)
 	}
 	known := r.Provider == ""
 	for _, ref := range [...]manifest.Ref{

@@ -31,8 +31,8 @@ func (v *View) Objects(kind manifest.Kind) []manifest.Object {
 	return out
 }
 
-// ObjectsOf lists the objects of a kind that belong to a tenant ("" = to the
-// platform), sorted by project and name.
+// ObjectsOf returns the objects of a kind that belong to a tenant, or to the platform if tenant is
+// empty. They are sorted by project and name.
 func (v *View) ObjectsOf(kind manifest.Kind, tenant bulkhead.TenantID) []manifest.Object {
 	var out []manifest.Object
 	v.objects.prefix(string(kind)+"\x00"+string(tenant)+"\x00", func(_ string, o *object) bool {
@@ -61,7 +61,7 @@ func (v *View) Object(ref manifest.Ref) (manifest.Object, Meta, bool) {
 	return o.Object, o.Meta, true
 }
 
-// Tenant returns the tenant with this id. It reports false if there is none or if it
+// Tenant returns the tenant with this ID. It reports false if there is none or if it
 // was deleted.
 func (v *View) Tenant(id bulkhead.TenantID) (Tenant, bool) {
 	t, ok := v.tenants.get(string(id))
@@ -70,15 +70,17 @@ func (v *View) Tenant(id bulkhead.TenantID) (Tenant, bool) {
 		return Tenant{}, false
 	}
 	return Tenant{
-		ID: id, Spec: *o.Object.Spec.(*manifest.Tenant), Suspended: t.Suspended, Erasing: t.Erasing, CreatedAt: o.Meta.CreatedAt, Rev: max(t.Rev, v.platformRev),
-		Epoch: t.Epoch, Node: t.Node, Assigned: t.Assigned, PublicKey: t.PublicKey, DataKey: t.DataKey, ShareID: t.ShareID, Slot: t.Slot, LogGeneration: t.Log,
+		ID: id, Spec: *o.Object.Spec.(*manifest.Tenant), CreatedAt: o.Meta.CreatedAt, Rev: max(t.Rev, v.platformRev),
+		Suspended: t.Suspended, Erasing: t.Erasing,
+		Epoch: t.Epoch, Node: t.Node, Assigned: t.Assigned, PublicKey: t.PublicKey,
+		DataKey: t.DataKey, ShareID: t.ShareID, Slot: t.Slot, LogGeneration: t.Log,
 		AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: t.TreeRoot, Frontier: t.Frontier,
 		Voters: t.Voters, Learners: t.Learners,
 	}, true
 }
 
-// TenantsAtCardinalityLimit returns the tenants with so many new usage rows today (UTC) that what comes later
-// is added up in rows with the model Other.
+// TenantsAtCardinalityLimit returns the tenants that have reached their limit of new usage rows for
+// the current UTC day. Their further usage is merged into rows with the model OtherName.
 func (v *View) TenantsAtCardinalityLimit() (out []bulkhead.TenantID) {
 	v.tenants.scan("", func(id string, t *tenant) bool {
 		if t.crowded(v.clock) {
@@ -89,7 +91,7 @@ func (v *View) TenantsAtCardinalityLimit() (out []bulkhead.TenantID) {
 	return out
 }
 
-// Tenants returns the ids of all tenants, sorted. Deleted tenants are left out.
+// Tenants returns the IDs of all tenants, sorted. Deleted tenants are left out.
 func (v *View) Tenants() []bulkhead.TenantID {
 	out := make([]bulkhead.TenantID, 0, v.tenants.len())
 	v.tenants.scan("", func(id string, t *tenant) bool {
@@ -101,7 +103,7 @@ func (v *View) Tenants() []bulkhead.TenantID {
 	return out
 }
 
-// RangeTenantSpecs calls fn for the object of every tenant, sorted by id. fn must not modify spec.
+// RangeTenantSpecs calls fn with the spec of every tenant, sorted by ID. fn must not modify spec.
 func (v *View) RangeTenantSpecs(fn func(id bulkhead.TenantID, spec *manifest.Tenant)) {
 	v.objects.prefix(string(manifest.KindTenant)+"\x00", func(_ string, o *object) bool {
 		fn(bulkhead.TenantID(o.Object.Name), o.Object.Spec.(*manifest.Tenant))
@@ -109,7 +111,7 @@ func (v *View) RangeTenantSpecs(fn func(id bulkhead.TenantID, spec *manifest.Ten
 	})
 }
 
-// Keys returns the keys of a tenant, including revoked ones, sorted by id.
+// Keys returns the keys of a tenant, including revoked ones, sorted by ID.
 func (v *View) Keys(tenant bulkhead.TenantID) []command.Key {
 	var out []command.Key
 	v.rangeTenantKeys(tenant, func(k *command.Key) bool {
@@ -123,7 +125,7 @@ func (v *View) rangeTenantKeys(tenant bulkhead.TenantID, fn func(k *command.Key)
 	v.byTenant.prefix(string(tenant)+"\x00", func(_ string, k *command.Key) bool { return fn(k) })
 }
 
-// Key returns the key with this id, even if it is revoked. It reports false if there is
+// Key returns the key with this ID, even if it is revoked. It reports false if there is
 // none.
 func (v *View) Key(id bulkhead.KeyID) (command.Key, bool) {
 	k, ok := v.keys.get(string(id))
@@ -133,8 +135,7 @@ func (v *View) Key(id bulkhead.KeyID) (command.Key, bool) {
 	return copyKey(k), true
 }
 
-// copyKey returns a copy of k with lists of its own, so that callers cannot modify the
-// shared ones.
+// copyKey returns a copy of k with cloned slices, so that callers cannot modify the shared state.
 func copyKey(k *command.Key) command.Key {
 	c := *k
 	c.Hash = slices.Clone(k.Hash)
@@ -147,7 +148,7 @@ func copyKey(k *command.Key) command.Key {
 // KeyCount returns the number of keys, including revoked ones.
 func (v *View) KeyCount() int { return v.keys.len() }
 
-// RangeKeys calls fn for every key, sorted by id, until fn returns false. fn must not
+// RangeKeys calls fn for every key, sorted by ID, until fn returns false. fn must not
 // modify k.
 func (v *View) RangeKeys(fn func(k *command.Key) bool) {
 	v.keys.scan("", func(_ string, k *command.Key) bool { return fn(k) })
@@ -177,6 +178,7 @@ func tenantRef(id bulkhead.TenantID) manifest.Ref {
 	return manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}
 }
 
+// tenantKeyIndex returns the key under which an API key is stored in View.keysByTenant.
 func tenantKeyKey(tenant bulkhead.TenantID, id bulkhead.KeyID) string {
 	return string(tenant) + "\x00" + string(id)
 }

@@ -6,18 +6,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// feedLen is the maximum number of commands whose changes the feed stores.
+// changeFeedLength is the maximum number of commands whose changes the feed stores.
 const feedLen = 1024
 
-// feed stores what the latest commands changed, so that readers can update their copies
-// of the state cheaply. It is local to this node: no snapshot contains it, and it is
-// empty after a restore.
+// changeFeed records the changes of the latest commands, so that readers can update their copies of
+// the state incrementally. It is local to this node: snapshots do not contain it, and it is empty
+// after a restore.
 type feed struct {
 	byIndex tree[*change] // by big-endian index
 	floor   uint64        // changes up to this index are no longer stored
 }
 
-// change lists what one command changed.
+// change lists the keys and tenants that one command changed.
 type change struct {
 	keys     []bulkhead.KeyID
 	tenants  []bulkhead.TenantID
@@ -37,14 +37,14 @@ func (f feed) add(index uint64, c *change) feed {
 	return f
 }
 
-// Changes calls fn for each command after the index since that changed something. keys
-// are those that were created or changed. tenants are those whose record changed,
-// including their node and replicas, which do not raise Rev. platform reports whether
-// an object without a tenant changed, which raises every tenant's Rev.
+// Changes calls fn for each command after the index since that changed something. keys lists the
+// keys that were created or changed. tenants lists the tenants whose record changed, including
+// changes of their node and replicas, which do not raise Rev. platform is true if a platform object
+// changed, which raises every tenant's Rev.
 //
-// Changes returns false without calling fn if it no longer knows all changes, or if a
-// state was restored since then. The caller must then read everything again. For
-// changes of nodes see NodesRev.
+// Changes returns false without calling fn if it no longer has all changes since that index, or if
+// a state was restored in between. The caller must then reread everything. For changes of nodes,
+// see NodesRev.
 func (v *View) Changes(since uint64, fn func(keys []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool)) bool {
 	if since < v.changes.floor || since > v.index {
 		return false
@@ -56,14 +56,14 @@ func (v *View) Changes(since uint64, fn func(keys []bulkhead.KeyID, tenants []bu
 	return true
 }
 
-// RestoreCount returns how often an older state was restored since this node started. When
-// it grows, discard everything that was derived from earlier views: epochs and
-// revisions, which otherwise only grow, have gone back.
+// RestoreCount returns how many times an older state has been restored since this node started.
+// When it increases, discard everything derived from earlier views, because epochs and revisions
+// may have decreased.
 func (v *View) RestoreCount() uint64 { return v.rewound }
 
-// floorAfter returns the floor of the feed after v was restored in place of old. It is
-// above every earlier index, so that readers of old read everything again. If old was
-// empty, it is the index of v.
+// feedFloorAfterRestore returns the floor of the change feed after v was restored in place of old.
+// It is above every earlier index, so that readers of old reread everything. If old was empty, it
+// is the index of v.
 func (v *View) floorAfter(old *View) uint64 {
 	if old.index == 0 {
 		return v.index
@@ -71,6 +71,7 @@ func (v *View) floorAfter(old *View) uint64 {
 	return max(old.index, v.index) + 1
 }
 
+// indexKey encodes i as a tree key that sorts in numeric order.
 func indexKey(i uint64) string {
 	return string(binary.BigEndian.AppendUint64(nil, i))
 }
