@@ -175,7 +175,7 @@ bench: build ## Measure cost and isolation beside a bare Go reverse proxy
 .PHONY: ledger
 ledger: ## Measure reports over RECEIPTS (default 10000000) beside DuckDB and SQLite
 	DUCKDB=$$(scripts/tools/find-program.sh duckdb duckdb-cli --version) RECEIPTS=$(or $(RECEIPTS),10000000) \
-	$(GO_TEST) -count=1 -v -timeout 4h -run 'TestReportPerformanceAtScale|TestMemory' ./supervisor/internal/billing/archive ./cluster/state
+	$(GO_TEST) -count=1 -v -timeout 4h -run 'TestReportPerformanceAtScale|TestUsageRowTakes' ./supervisor/internal/billing/archive ./cluster/state
 
 ##@ Compatibility with other software
 

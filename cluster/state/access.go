@@ -13,25 +13,25 @@ import (
 const (
 	day = 24 * 3600 * 1000 // milliseconds
 
-	maxWraps     = 4096
-	maxSealed    = 4 << 10  // maximum size of a wrapped key in bytes
-	maxWrapLife  = 30 * day // milliseconds
-	maxGrants    = 1024     // per tenant, including those that ended within a year
-	maxGrantLife = 30 * day
-	keepGrant    = 365 * day // how long a grant is kept after it ends
+	maxWrappedKeys    = 4096
+	maxCiphertext     = 4 << 10  // maximum size of a wrapped key in bytes
+	maxWrappedKeyLife = 30 * day // milliseconds
+	maxGrants         = 1024     // per tenant, including those that ended within a year
+	maxGrantLife      = 30 * day
+	grantRetention    = 365 * day // how long a grant is kept after it ends
 )
 
 // scopeLogs is the only scope that a grant can have.
 const scopeLogs = "logs"
 
 // createWrappedKey stores a wrapped API key and deletes the expired ones.
-func (t *tx) createWrap(cmd *command.CreateWrappedKey) error {
+func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
 	w := *cmd
-	if err := checkWrap(&w); err != nil {
+	if err := checkWrappedKey(&w); err != nil {
 		return err
 	}
-	if w.ExpiresAt <= t.now || w.ExpiresAt > t.now+maxWrapLife {
-		return invalid("expires_at", "A wrapped key must expire in the future and within 30 days.")
+	if w.ExpiresAt <= t.now || w.ExpiresAt > t.now+maxWrappedKeyLife {
+		return invalidCommandError("expires_at", "A wrapped key must expire in the future and within 30 days.")
 	}
 	if _, err := t.usableTenant(w.Tenant); err != nil {
 		return err
@@ -40,51 +40,51 @@ func (t *tx) createWrap(cmd *command.CreateWrappedKey) error {
 	if !ok || k.Tenant != w.Tenant {
 		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "The tenant has no key "+quote(string(w.Key))+".")
 	}
-	t.forgetWraps()
-	if _, ok := t.wraps.get(w.ID); ok {
-		return bulkhead.NewError(bulkhead.CodeWrapExists, "A wrapped secret with this ID already exists.")
+	t.deleteExpiredWrappedKeys()
+	if _, ok := t.wrappedKeys.get(w.ID); ok {
+		return bulkhead.NewError(bulkhead.CodeWrapExists, "A wrapped key with this ID already exists.")
 	}
-	if t.wraps.len() >= maxWraps {
+	if t.wrappedKeys.len() >= maxWrappedKeys {
 		return bulkhead.NewError(bulkhead.CodeTooManyWraps, "The limit of 4096 wrapped keys is reached. Wait until one is read or expires.")
 	}
-	t.wraps = t.wraps.put(w.ID, &w)
+	t.wrappedKeys = t.wrappedKeys.put(w.ID, &w)
 	return nil
 }
 
-func checkWrap(w *command.CreateWrappedKey) error {
+func checkWrappedKey(w *command.CreateWrappedKey) error {
 	switch {
-	case !validRandom(w.ID):
-		return invalid("id", "The ID of a wrapped key must have 1 to 64 printable ASCII characters.")
+	case !validRandomID(w.ID):
+		return invalidCommandError("id", "The ID of a wrapped key must have 1 to 64 printable ASCII characters.")
 	case len(w.Hash) != sha256.Size:
-		return invalid("hash", "The link's secret must be given as a 32-byte SHA-256 hash.")
-	case len(w.Sealed) == 0 || len(w.Sealed) > maxSealed:
-		return invalid("sealed", "A wrapped key must have 1 to 4096 bytes.")
+		return invalidCommandError("hash", "The link's secret must be given as a 32-byte SHA-256 hash.")
+	case len(w.Sealed) == 0 || len(w.Sealed) > maxCiphertext:
+		return invalidCommandError("sealed", "A wrapped key must have 1 to 4096 bytes.")
 	case !bulkhead.ValidName(string(w.Tenant)) || w.Key == "" || !printable(string(w.Key), maxIDLen):
-		return invalid("key", "A wrapped key must name a tenant and an API key.")
+		return invalidCommandError("key", "A wrapped key must name a tenant and an API key.")
 	case w.ExpiresAt < 0:
-		return invalid("expires_at", "Times must not be negative.")
+		return invalidCommandError("expires_at", "Times must not be negative.")
 	}
 	return nil
 }
 
 // unwrapKey deletes a wrapped key and returns its sealed bytes. All failures return the same error,
 // so that guessing reveals nothing.
-func (t *tx) openWrap(cmd *command.UnwrapKey) ([]byte, error) {
-	w, ok := t.wraps.get(cmd.ID)
+func (t *tx) unwrapKey(cmd *command.UnwrapKey) ([]byte, error) {
+	w, ok := t.wrappedKeys.get(cmd.ID)
 	if !ok || w.ExpiresAt <= t.now || subtle.ConstantTimeCompare(w.Hash, cmd.Hash) != 1 {
-		return nil, bulkhead.NewError(bulkhead.CodeWrapNotFound, "The link is not valid, has expired or was used already.")
+		return nil, bulkhead.NewError(bulkhead.CodeWrapNotFound, "The link is not valid, has expired or has already been used.")
 	}
-	t.wraps = t.wraps.del(w.ID)
-	t.secret = w.Tenant
-	t.forgetWraps()
+	t.wrappedKeys = t.wrappedKeys.del(w.ID)
+	t.secretsOwner = w.Tenant
+	t.deleteExpiredWrappedKeys()
 	return w.Sealed, nil
 }
 
 // deleteExpiredWrappedKeys deletes the wrapped keys that have expired.
-func (t *tx) forgetWraps() {
-	t.wraps.scan("", func(id string, w *command.CreateWrappedKey) bool {
+func (t *tx) deleteExpiredWrappedKeys() {
+	t.wrappedKeys.scan("", func(id string, w *command.CreateWrappedKey) bool {
 		if w.ExpiresAt <= t.now {
-			t.wraps = t.wraps.del(id)
+			t.wrappedKeys = t.wrappedKeys.del(id)
 		}
 		return true
 	})
@@ -97,12 +97,12 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 		return err
 	}
 	if g.ExpiresAt <= t.now || g.ExpiresAt > t.now+maxGrantLife {
-		return invalid("expires_at", "A grant must end in the future and within 30 days.")
+		return invalidCommandError("expires_at", "A grant must end in the future and within 30 days.")
 	}
 	if _, err := t.liveTenant(g.Tenant); err != nil {
 		return err
 	}
-	t.forgetGrants(g.Tenant)
+	t.deleteOldGrants(g.Tenant)
 	key := grantKey(g.Tenant, g.ID)
 	if _, ok := t.grants.get(key); ok {
 		return bulkhead.NewError(bulkhead.CodeGrantExists, "A grant with this ID already exists.")
@@ -116,26 +116,26 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 
 func checkGrant(g *command.AccessGrant) error {
 	switch {
-	case !validRandom(g.ID):
-		return invalid("id", "The ID of a grant must have 1 to 64 printable ASCII characters.")
+	case !validRandomID(g.ID):
+		return invalidCommandError("id", "The ID of a grant must have 1 to 64 printable ASCII characters.")
 	case !bulkhead.ValidName(string(g.Tenant)):
-		return invalid("tenant", "A grant must name a valid tenant.")
+		return invalidCommandError("tenant", "A grant must name a valid tenant.")
 	case g.Grantee == "" || len(g.Grantee) > maxText || g.By == "" || len(g.By) > maxText:
-		return invalid("grantee", "A grant must name its grantee and its grantor, each in 1 to 256 bytes.")
+		return invalidCommandError("grantee", "A grant must name its grantee and its grantor, each in 1 to 256 bytes.")
 	case g.Scope != scopeLogs:
-		return invalid("scope", "The scope of a grant must be logs.")
+		return invalidCommandError("scope", "The scope of a grant must be logs.")
 	case len(g.Envs) > 3 || slices.ContainsFunc(g.Envs, func(e string) bool { return e != "prod" && e != "test" && e != "sandbox" }):
-		return invalid("envs", "Environments must be prod, test or sandbox.")
+		return invalidCommandError("envs", "Environments must be prod, test or sandbox.")
 	case g.Reason == "" || len(g.Reason) > audit.MaxText:
-		return invalid("reason", "A grant must have a reason of 1 to 512 bytes.")
+		return invalidCommandError("reason", "A grant must have a reason of 1 to 512 bytes.")
 	case g.CreatedAt < 0 || g.ExpiresAt < 0:
-		return invalid("expires_at", "Times must not be negative.")
+		return invalidCommandError("expires_at", "Times must not be negative.")
 	}
 	return nil
 }
 
-func (t *tx) endAccess(cmd *command.RevokeAccess) error {
-	t.forgetGrants(cmd.Tenant)
+func (t *tx) revokeAccess(cmd *command.RevokeAccess) error {
+	t.deleteOldGrants(cmd.Tenant)
 	key := grantKey(cmd.Tenant, cmd.ID)
 	old, ok := t.grants.get(key)
 	if !ok {
@@ -150,9 +150,9 @@ func (t *tx) endAccess(cmd *command.RevokeAccess) error {
 }
 
 // deleteOldGrants deletes the tenant's grants that ended more than a year ago.
-func (t *tx) forgetGrants(tenant bulkhead.TenantID) {
+func (t *tx) deleteOldGrants(tenant bulkhead.TenantID) {
 	t.grants.prefix(grantKey(tenant, ""), func(key string, g *command.AccessGrant) bool {
-		if g.ExpiresAt+keepGrant <= t.now {
+		if g.ExpiresAt+grantRetention <= t.now {
 			t.grants = t.grants.del(key)
 		}
 		return true
@@ -162,7 +162,7 @@ func (t *tx) forgetGrants(tenant bulkhead.TenantID) {
 // WrappedKey returns the wrapped key with the given ID, even if it has expired. It reports false if
 // there is none or if it has already been read.
 func (v *View) WrappedKey(id string) (command.CreateWrappedKey, bool) {
-	w, ok := v.wraps.get(id)
+	w, ok := v.wrappedKeys.get(id)
 	if !ok {
 		return command.CreateWrappedKey{}, false
 	}

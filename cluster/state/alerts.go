@@ -8,23 +8,23 @@ import (
 )
 
 const (
-	keepAlert     = 40 * day // longer than a month, so that a monthly budget alert is not sent twice
-	maxAlerts     = 512      // per tenant
-	maxAlertText  = 4 << 10  // bytes
-	maxAlertSinks = 64
+	alertRetention = 40 * day // longer than a month, so that a monthly budget alert is not sent twice
+	maxAlerts      = 512      // per tenant
+	maxAlertText   = 4 << 10  // bytes
+	maxAlertSinks  = 64
 )
 
 // Alerts returns a tenant's alerts, oldest first. If tenant is empty, it returns those of all
 // tenants.
 func (v *View) Alerts(tenant bulkhead.TenantID) []command.Alert {
-	out := values(v.alerts, ofTenant(tenant))
+	out := values(v.alerts, tenantPrefix(tenant))
 	slices.SortStableFunc(out, func(a, b command.Alert) int { return int(a.At - b.At) })
 	return out
 }
 
 // Alert returns the tenant's alert with this ID.
 func (v *View) Alert(tenant bulkhead.TenantID, id string) (command.Alert, bool) {
-	if a, ok := v.alerts.get(alertID(tenant, id)); ok {
+	if a, ok := v.alerts.get(alertKey(tenant, id)); ok {
 		return *a, true
 	}
 	return command.Alert{}, false
@@ -32,7 +32,7 @@ func (v *View) Alert(tenant bulkhead.TenantID, id string) (command.Alert, bool) 
 
 func (t *tx) setAlerts(cmd *command.SetAlerts) error {
 	if len(cmd.Alerts) > command.MaxAlerts {
-		return invalid("alerts", "A command can have at most 256 alerts.")
+		return invalidCommandError("alerts", "A command can have at most 256 alerts.")
 	}
 	for i := range cmd.Alerts {
 		if err := t.setAlert(cmd.Alerts[i]); err != nil {
@@ -45,7 +45,7 @@ func (t *tx) setAlerts(cmd *command.SetAlerts) error {
 // setAlert stores a new alert, or merges the deliveries and the acknowledgment of update into the
 // stored alert with the same ID.
 func (t *tx) setAlert(update command.Alert) error {
-	key := alertID(update.Tenant, update.ID)
+	key := alertKey(update.Tenant, update.ID)
 	old, exists := t.alerts.get(key)
 
 	a := update
@@ -57,7 +57,7 @@ func (t *tx) setAlert(update command.Alert) error {
 		}
 		a.At = t.now
 		a.Sent, a.Ack = nil, nil
-		t.forgetAlerts(a.Tenant)
+		t.pruneAlerts(a.Tenant)
 	}
 	if err := checkAlert(&a); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (t *tx) setAlert(update command.Alert) error {
 	t.alerts = t.alerts.put(key, &a)
 	limitsChanged := a.Limits != nil && (!exists || a.Ack != old.Ack)
 	if limitsChanged {
-		t.bumpTenant(a.Tenant)
+		t.bumpTenantRev(a.Tenant)
 	}
 	return nil
 }
@@ -87,14 +87,14 @@ func mergeAlert(stored, update command.Alert) command.Alert {
 }
 
 // pruneAlerts deletes the tenant's outdated alerts and makes room for one more.
-func (t *tx) forgetAlerts(tenant bulkhead.TenantID) {
+func (t *tx) pruneAlerts(tenant bulkhead.TenantID) {
 	all := t.Alerts(tenant)
 	for i, a := range all {
-		tooOld := a.At+keepAlert < t.now
+		tooOld := a.At+alertRetention < t.now
 		expiredDigest := a.Rule == command.DigestRule && a.ExpiresAt < t.now
 		overQuota := len(all)-i >= maxAlerts
 		if tooOld || expiredDigest || overQuota {
-			t.alerts = t.alerts.del(alertID(tenant, a.ID))
+			t.alerts = t.alerts.del(alertKey(tenant, a.ID))
 		}
 	}
 }
@@ -102,21 +102,21 @@ func (t *tx) forgetAlerts(tenant bulkhead.TenantID) {
 func checkAlert(a *command.Alert) error {
 	switch {
 	case !bulkhead.ValidName(string(a.Tenant)):
-		return invalid("tenant", "The tenant name is not valid.")
-	case !validRandom(a.ID) || a.Rule == "" || a.ExpiresAt <= 0 || a.At < 0:
-		return invalid("id", "An alert must have an ID, a rule and an expiry.")
+		return invalidCommandError("tenant", "The tenant name is not valid.")
+	case !validRandomID(a.ID) || a.Rule == "" || a.ExpiresAt <= 0 || a.At < 0:
+		return invalidCommandError("id", "An alert must have an ID, a rule and an expiry.")
 	case len(a.Rule)+len(a.Subject)+len(a.Text) > maxAlertText || len(a.Sinks) > maxAlertSinks:
-		return invalid("text", "An alert can have at most 4096 bytes of text and 64 sinks.")
+		return invalidCommandError("text", "An alert can have at most 4096 bytes of text and 64 sinks.")
 	case a.Ack != nil && len(a.Ack.By)+len(a.Ack.Reason) > maxAlertText:
-		return invalid("ack", "The reason can have at most 4096 bytes.")
+		return invalidCommandError("ack", "The reason can have at most 4096 bytes.")
 	}
 	return nil
 }
 
 // alertRecordKey validates an alert from a snapshot and returns its tree key.
-func alertKey(_ *View, a *command.Alert) (string, error) {
-	return alertID(a.Tenant, a.ID), checkAlert(a)
+func alertRecordKey(_ *View, a *command.Alert) (string, error) {
+	return alertKey(a.Tenant, a.ID), checkAlert(a)
 }
 
-// alertKey returns the tree key of an alert. Alerts are sorted by tenant.
-func alertID(tenant bulkhead.TenantID, id string) string { return string(tenant) + "\x00" + id }
+// alertRecordKey returns the tree key of an alert. Alerts are sorted by tenant.
+func alertKey(tenant bulkhead.TenantID, id string) string { return string(tenant) + "\x00" + id }

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	maxNote   = 2 << 10 // maximum size of a signed checkpoint in bytes
-	maxClosed = 1 << 16 // maximum number of files in one ArchiveAudit
+	maxCheckpointLen = 2 << 10 // maximum size of a signed checkpoint in bytes
+	maxAuditArchives = 1 << 16 // maximum number of files in one ArchiveAudit
 )
 
 // AuditLine is one encoded audit record with its position.
@@ -27,14 +27,14 @@ type AuditLine struct {
 
 // auditRecords holds the recent records of all audit logs and lists the archive files with the
 // older ones.
-type trail struct {
-	lines  tree[*AuditLine] // keyed by big-endian N; once non-empty, it always keeps the latest record
-	bytes  int
-	count  uint64                      // N of the last line
-	closed tree[*command.ArchiveAudit] // keyed by big-endian First
+type auditRecords struct {
+	lines    tree[*AuditLine] // keyed by big-endian N; once non-empty, it always keeps the latest record
+	bytes    int
+	count    uint64                      // N of the last line
+	archives tree[*command.ArchiveAudit] // keyed by big-endian First
 }
 
-func (r trail) add(l *AuditLine) trail {
+func (r auditRecords) add(l *AuditLine) auditRecords {
 	r.count = l.N
 	r.lines = r.lines.put(indexKey(l.N), l)
 	r.bytes += len(l.Line)
@@ -42,7 +42,7 @@ func (r trail) add(l *AuditLine) trail {
 }
 
 // dropOldest removes the oldest record.
-func (r trail) drop() trail {
+func (r auditRecords) dropOldest() auditRecords {
 	oldest := r.lines.first()
 	old, _ := r.lines.get(oldest)
 	r.lines = r.lines.del(oldest)
@@ -53,8 +53,8 @@ func (r trail) drop() trail {
 // archiveAudit registers archive files and removes the records of earlier archives from the state.
 // The records of the newest archive stay, so that another leader can rewrite its files if they are
 // lost.
-func (t *tx) closeAudit(cmd *command.ArchiveAudit) error {
-	if err := checkClosed(cmd); err != nil {
+func (t *tx) archiveAudit(cmd *command.ArchiveAudit) error {
+	if err := checkAuditArchive(cmd); err != nil {
 		return err
 	}
 	var last command.ArchiveAudit
@@ -63,24 +63,24 @@ func (t *tx) closeAudit(cmd *command.ArchiveAudit) error {
 	}
 	first := indexKey(cmd.First)
 	replacesOrContinues := cmd.First == last.First || cmd.First == last.Last+1
-	leavesNoGap := indexKey(cmd.Last+1) >= t.trail.lines.first()
-	if !replacesOrContinues || !leavesNoGap || cmd.Last > t.trail.count {
-		return invalid("first", "The files must continue or replace the latest audit archive.")
+	leavesNoGap := indexKey(cmd.Last+1) >= t.auditRecords.lines.first()
+	if !replacesOrContinues || !leavesNoGap || cmd.Last > t.auditRecords.count {
+		return invalidCommandError("first", "The files must continue or replace the latest audit archive.")
 	}
-	for t.trail.lines.first() < first {
-		t.trail = t.trail.drop()
+	for t.auditRecords.lines.first() < first {
+		t.auditRecords = t.auditRecords.dropOldest()
 	}
-	t.trail.closed = t.trail.closed.put(first, cmd)
+	t.auditRecords.archives = t.auditRecords.archives.put(first, cmd)
 	return nil
 }
 
-func checkClosed(c *command.ArchiveAudit) error {
-	if c.First == 0 || c.Last < c.First || len(c.Files) == 0 || len(c.Files) > maxClosed {
-		return invalid("files", "An audit archive must cover at least one record and have 1 to 65536 files.")
+func checkAuditArchive(c *command.ArchiveAudit) error {
+	if c.First == 0 || c.Last < c.First || len(c.Files) == 0 || len(c.Files) > maxAuditArchives {
+		return invalidCommandError("files", "An audit archive must cover at least one record and have 1 to 65536 files.")
 	}
 	for _, f := range c.Files {
-		if !validSum(f.SHA256) || f.Size < 1 {
-			return invalid("files", "A file must have a SHA-256 digest as its name and must not be empty.")
+		if !validChecksum(f.SHA256) || f.Size < 1 {
+			return invalidCommandError("files", "A file must have a SHA-256 digest as its name and must not be empty.")
 		}
 	}
 	return nil
@@ -89,31 +89,31 @@ func checkClosed(c *command.ArchiveAudit) error {
 // appendAudit appends the events to their logs. Every node computes the same records.
 func (t *tx) appendAudit(cmd *command.AppendAudit) error {
 	if n := len(cmd.Entries); n == 0 || n > command.MaxAuditEntries {
-		return invalid("entries", "A command must have 1 to 256 events.")
+		return invalidCommandError("entries", "A command must have 1 to 256 events.")
 	}
 	for i := range cmd.Entries {
 		e := &cmd.Entries[i]
-		if err := checkEntry(e); err != nil {
+		if err := checkAuditEntry(e); err != nil {
 			return err
 		}
 		log := audit.Log{Name: e.Log}
-		if old, ok := t.logs.get(e.Log); ok {
+		if old, ok := t.auditLogs.get(e.Log); ok {
 			log = *old
 		}
 		next, line, err := log.Append(t.now, e.Event)
 		if err != nil {
 			return fmt.Errorf("append to the audit log: %w", err) // the state is corrupt, so the node must stop
 		}
-		t.logs = t.logs.put(e.Log, &next)
-		t.trail = t.trail.add(&AuditLine{N: t.trail.count + 1, Log: e.Log, Seq: next.Size, Line: line})
+		t.auditLogs = t.auditLogs.put(e.Log, &next)
+		t.auditRecords = t.auditRecords.add(&AuditLine{N: t.auditRecords.count + 1, Log: e.Log, Seq: next.Size, Line: line})
 	}
 	return nil
 }
 
 // checkAuditEntry returns an error if an event is malformed or too large for an audit record.
-func checkEntry(e *command.AuditEntry) error {
+func checkAuditEntry(e *command.AuditEntry) error {
 	if !validLog(e.Log) {
-		return invalid("log", "The name of an audit log must be platform or tenant/NAME.")
+		return invalidCommandError("log", "The name of an audit log must be platform or tenant/NAME.")
 	}
 	v := &e.Event
 	for _, s := range [...]string{
@@ -121,23 +121,23 @@ func checkEntry(e *command.AuditEntry) error {
 		v.Actor.Subject, v.Actor.Name, v.Actor.Method, v.Actor.Issuer, v.Actor.Role, v.Actor.Address,
 	} {
 		if len(s) > audit.MaxText {
-			return invalid("event", "The strings of an event can have at most 512 bytes each.")
+			return invalidCommandError("event", "The strings of an event can have at most 512 bytes each.")
 		}
 	}
 	for _, raw := range [...]json.RawMessage{v.Before, v.After} {
 		if !validDetail(raw) {
-			return invalid("event", "The details of an event must be valid JSON of at most 32768 bytes.")
+			return invalidCommandError("event", "The details of an event must be valid JSON of at most 32768 bytes.")
 		}
 	}
 	switch {
 	case v.Op == "" || v.Action == "" || v.Actor.Method == "" || v.Node == "":
-		return invalid("event", "An event must have an operation ID, an action, an authentication method and a node.")
+		return invalidCommandError("event", "An event must have an operation ID, an action, an authentication method and a node.")
 	case v.Phase != audit.Intent && v.Phase != audit.Outcome && v.Phase != audit.Single:
-		return invalid("phase", "The phase of an event must be intent, outcome or single.")
+		return invalidCommandError("phase", "The phase of an event must be intent, outcome or single.")
 	case !validResult(v.Result):
-		return invalid("result", "The result of an event must be pending, done, denied, failed or unknown.")
+		return invalidCommandError("result", "The result of an event must be pending, done, denied, failed or unknown.")
 	case v.Status < 0 || v.Status > 999 || v.Count < 0:
-		return invalid("event", "The status or count of the event is out of range.")
+		return invalidCommandError("event", "The status or count of the event is out of range.")
 	}
 	return nil
 }
@@ -169,14 +169,14 @@ func validResult(r audit.Result) bool {
 // but it ignores a checkpoint that is larger than its log.
 func (t *tx) anchorAudit(cmd *command.AnchorAudit) error {
 	if n := len(cmd.Anchors); n == 0 || n > command.MaxAuditEntries {
-		return invalid("anchors", "A command must have 1 to 256 checkpoints.")
+		return invalidCommandError("anchors", "A command must have 1 to 256 checkpoints.")
 	}
 	for i := range cmd.Anchors {
 		a := cmd.Anchors[i]
 		if err := checkAnchor(&a); err != nil {
 			return err
 		}
-		log, ok := t.logs.get(a.Log)
+		log, ok := t.auditLogs.get(a.Log)
 		if !ok || a.Size > log.Size {
 			continue
 		}
@@ -190,11 +190,11 @@ func (t *tx) anchorAudit(cmd *command.AnchorAudit) error {
 func checkAnchor(a *command.Anchor) error {
 	switch {
 	case !validLog(a.Log):
-		return invalid("log", "The name of an audit log must be platform or tenant/NAME.")
+		return invalidCommandError("log", "The name of an audit log must be platform or tenant/NAME.")
 	case a.Size == 0:
-		return invalid("size", "A checkpoint must cover at least one record.")
-	case len(a.Note) == 0 || len(a.Note) > maxNote:
-		return invalid("note", "A signed checkpoint must have 1 to 2048 bytes.")
+		return invalidCommandError("size", "A checkpoint must cover at least one record.")
+	case len(a.Note) == 0 || len(a.Note) > maxCheckpointLen:
+		return invalidCommandError("note", "A signed checkpoint must have 1 to 2048 bytes.")
 	}
 	return nil
 }
@@ -202,7 +202,7 @@ func checkAnchor(a *command.Anchor) error {
 // AuditLog returns the size and the last hash of a log. It reports false if the log is
 // empty.
 func (v *View) AuditLog(name string) (audit.Log, bool) {
-	l, ok := v.logs.get(name)
+	l, ok := v.auditLogs.get(name)
 	if !ok {
 		return audit.Log{Name: name}, false
 	}
@@ -211,7 +211,7 @@ func (v *View) AuditLog(name string) (audit.Log, bool) {
 
 // AuditLogs lists the logs that are not empty, sorted by name.
 func (v *View) AuditLogs() []audit.Log {
-	return values(v.logs, "")
+	return values(v.auditLogs, "")
 }
 
 // Anchor returns the newest signed checkpoint of a log. It reports false if there is
@@ -225,7 +225,7 @@ func (v *View) Anchor(log string) (command.Anchor, bool) {
 }
 
 // AuditCount returns the total number of records in all audit logs.
-func (v *View) AuditCount() uint64 { return v.trail.count }
+func (v *View) AuditCount() uint64 { return v.auditRecords.count }
 
 // AuditSince calls fn for each stored audit record after the n-th, in order, until fn returns
 // false. The state stores the records that are not archived yet and those of the newest archive.
@@ -233,21 +233,23 @@ func (v *View) AuditCount() uint64 { return v.trail.count }
 // It returns false if some records after the n-th are no longer stored, or if there is no n-th
 // record because an older state was restored.
 func (v *View) AuditSince(n uint64, fn func(AuditLine) bool) (whole bool) {
-	if n > v.trail.count {
+	if n > v.auditRecords.count {
 		return false
 	}
-	first := v.trail.count + 1
-	if oldest := v.trail.lines.first(); oldest != "" {
+	first := v.auditRecords.count + 1
+	if oldest := v.auditRecords.lines.first(); oldest != "" {
 		first = binary.BigEndian.Uint64([]byte(oldest))
 	}
-	v.trail.lines.scan(indexKey(n+1), func(_ string, l *AuditLine) bool { return fn(*l) })
+	v.auditRecords.lines.scan(indexKey(n+1), func(_ string, l *AuditLine) bool { return fn(*l) })
 	return n+1 >= first
 }
 
 // AuditRetained returns the number and total size of the audit records that the state stores.
-func (v *View) AuditRetained() (records, bytes int) { return v.trail.lines.len(), v.trail.bytes }
+func (v *View) AuditRetained() (records, bytes int) {
+	return v.auditRecords.lines.len(), v.auditRecords.bytes
+}
 
 // AuditArchives returns the registered archives of the audit log, oldest first.
 func (v *View) AuditArchives() []command.ArchiveAudit {
-	return values(v.trail.closed, "")
+	return values(v.auditRecords.archives, "")
 }

@@ -19,6 +19,7 @@ func auditEvent(op string) audit.Event {
 	}
 }
 
+// appendAudit returns a command that appends one event to each of the logs.
 func appendAudit(logs ...string) *command.AppendAudit {
 	cmd := new(command.AppendAudit)
 	for i, log := range logs {
@@ -27,31 +28,48 @@ func appendAudit(logs ...string) *command.AppendAudit {
 	return cmd
 }
 
-// since collects the lines after the n-th.
-// manyLines is a number of audit records that fills several archive files.
-const manyLines = 4096
+// manyAuditRecords is a number of audit records that fills several archive files.
+const manyAuditRecords = 4096
 
-func since(st *State, n uint64) (lines []AuditLine, whole bool) {
+// auditRecordsSince returns the audit records after the first n, and whether the state still has all of them.
+func auditRecordsSince(st *State, n uint64) (lines []AuditLine, whole bool) {
 	whole = st.View().AuditSince(n, func(l AuditLine) bool { lines = append(lines, l); return true })
 	return lines, whole
 }
 
-func TestAuditTrailIsKeptAndVerifies(t *testing.T) {
-	m := newMachine(t)
-	if lines, whole := since(m.st, 0); !whole || lines != nil || m.st.View().AuditCount() != 0 {
-		t.Errorf("an empty trail: %d lines, whole %v", len(lines), whole)
+func TestAuditRecordsAreStoredAndVerifiable(t *testing.T) {
+	fx := newFixture(t)
+	if lines, whole := auditRecordsSince(fx.state, 0); !whole || lines != nil || fx.state.View().AuditCount() != 0 {
+		t.Errorf("empty state: %d records, complete %v", len(lines), whole)
 	}
-	acme := audit.TenantLog("acme") // which never was
-	m.must(appendAudit(audit.Platform, acme, audit.Platform))
-	m.must(appendAudit(acme))
-	m.st = restored(t, m.st)
-	m.must(appendAudit(acme, audit.Platform))
-	lines, whole := since(m.st, 0)
-	if !whole || len(lines) != 6 || m.st.View().AuditCount() != 6 {
-		t.Fatalf("%d lines, whole %v, count %d", len(lines), whole, m.st.View().AuditCount())
+	acme := audit.TenantLog("acme") // the tenant does not have to exist
+	fx.mustApply(appendAudit(audit.Platform, acme, audit.Platform))
+	fx.mustApply(appendAudit(acme))
+	fx.state = restoredCopy(t, fx.state)
+	fx.mustApply(appendAudit(acme, audit.Platform))
+	lines, whole := auditRecordsSince(fx.state, 0)
+	if !whole || len(lines) != 6 || fx.state.View().AuditCount() != 6 {
+		t.Fatalf("%d lines, whole %v, count %d", len(lines), whole, fx.state.View().AuditCount())
 	}
+	verifyAuditRecords(t, fx, lines)
+
+	if lines, whole = auditRecordsSince(fx.state, 4); !whole || len(lines) != 2 || lines[0].N != 5 {
+		t.Errorf("after the 4th: %d, %v", len(lines), whole)
+	}
+	if lines, whole = auditRecordsSince(fx.state, 7); whole || lines != nil {
+		t.Errorf("after a record that does not exist: %d records, complete %v", len(lines), whole)
+	}
+	if l, ok := fx.state.View().AuditLog("tenant/nobody"); ok || l.Name != "tenant/nobody" || l.Size != 0 {
+		t.Errorf("a log without records: %+v, %v", l, ok)
+	}
+}
+
+// verifyAuditRecords checks the records against the Merkle roots of their logs, each of which must have
+// three records.
+func verifyAuditRecords(t *testing.T, fx *fixture, lines []AuditLine) {
+	t.Helper()
 	verifiers := map[string]*audit.Verifier{}
-	for _, l := range m.st.View().AuditLogs() {
+	for _, l := range fx.state.View().AuditLogs() {
 		root, err := l.Root()
 		if err != nil || l.Size != 3 {
 			t.Fatalf("%+v, %v", l, err)
@@ -64,12 +82,12 @@ func TestAuditTrailIsKeptAndVerifies(t *testing.T) {
 	}
 	for i, l := range lines {
 		if l.N != uint64(i+1) {
-			t.Errorf("line %d is the %d-th", i+1, l.N)
+			t.Errorf("record %d has number %d", i+1, l.N)
 		}
 		if err := verifiers[l.Log].Add(l.Line); err != nil {
 			t.Error(err)
 		}
-		if r, err := audit.ReadRecord(l.Line); err != nil || r.Seq != l.Seq || r.Log != l.Log || r.At > m.now.UnixMilli() || r.At == 0 {
+		if r, err := audit.ReadRecord(l.Line); err != nil || r.Seq != l.Seq || r.Log != l.Log || r.At > fx.now.UnixMilli() || r.At == 0 {
 			t.Errorf("%+v, %v", r, err)
 		}
 	}
@@ -78,23 +96,14 @@ func TestAuditTrailIsKeptAndVerifies(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if lines, whole = since(m.st, 4); !whole || len(lines) != 2 || lines[0].N != 5 {
-		t.Errorf("after the 4th: %d, %v", len(lines), whole)
-	}
-	if lines, whole = since(m.st, 7); whole || lines != nil {
-		t.Errorf("after one that never was: %d, %v", len(lines), whole)
-	}
-	if l, ok := m.st.View().AuditLog("tenant/nobody"); ok || l.Name != "tenant/nobody" || l.Size != 0 {
-		t.Errorf("a log without records: %+v, %v", l, ok)
-	}
 }
 
-func TestAuditTimeNeverGoesBack(t *testing.T) {
-	m := newMachine(t)
-	m.must(appendAudit(audit.Platform))
-	m.now = m.now.Add(-1e15)
-	m.must(appendAudit(audit.Platform))
-	lines, _ := since(m.st, 0)
+func TestAuditTimestampsAreMonotonic(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(appendAudit(audit.Platform))
+	fx.now = fx.now.Add(-1e15)
+	fx.mustApply(appendAudit(audit.Platform))
+	lines, _ := auditRecordsSince(fx.state, 0)
 	first, _ := audit.ReadRecord(lines[0].Line)
 	second, _ := audit.ReadRecord(lines[1].Line)
 	if second.At < first.At || first.At == 0 {
@@ -102,49 +111,53 @@ func TestAuditTimeNeverGoesBack(t *testing.T) {
 	}
 }
 
-func TestAuditRefusesWhatIsNoEvent(t *testing.T) {
-	m := newMachine(t)
-	m.must(appendAudit(audit.Platform))
+func TestInvalidAuditEventIsRejected(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(appendAudit(audit.Platform))
 	long := strings.Repeat("x", audit.MaxText+1)
 	for name, edit := range map[string]func(*command.AuditEntry){
-		"no such log":      func(e *command.AuditEntry) { e.Log = "plat" },
-		"log without name": func(e *command.AuditEntry) { e.Log = "tenant/" },
-		"log of no tenant": func(e *command.AuditEntry) { e.Log = "tenant/A b" },
-		"long reason":      func(e *command.AuditEntry) { e.Event.Reason = long },
-		"long address":     func(e *command.AuditEntry) { e.Event.Actor.Address = long },
-		"no action":        func(e *command.AuditEntry) { e.Event.Action = "" },
-		"phase":            func(e *command.AuditEntry) { e.Event.Phase = "later" },
-		"result":           func(e *command.AuditEntry) { e.Event.Result = "" },
-		"status":           func(e *command.AuditEntry) { e.Event.Status = 1000 },
-		"count":            func(e *command.AuditEntry) { e.Event.Count = -1 },
-		"much shown":       func(e *command.AuditEntry) { e.Event.After = quoted(audit.MaxDetail) },
-		"bad UTF-8 shown":  func(e *command.AuditEntry) { e.Event.Before = json.RawMessage("\"\xff\"") },
+		"no such log":          func(e *command.AuditEntry) { e.Log = "plat" },
+		"log without name":     func(e *command.AuditEntry) { e.Log = "tenant/" },
+		"invalid tenant name":  func(e *command.AuditEntry) { e.Log = "tenant/A b" },
+		"long reason":          func(e *command.AuditEntry) { e.Event.Reason = long },
+		"long address":         func(e *command.AuditEntry) { e.Event.Actor.Address = long },
+		"no action":            func(e *command.AuditEntry) { e.Event.Action = "" },
+		"phase":                func(e *command.AuditEntry) { e.Event.Phase = "later" },
+		"result":               func(e *command.AuditEntry) { e.Event.Result = "" },
+		"status":               func(e *command.AuditEntry) { e.Event.Status = 1000 },
+		"count":                func(e *command.AuditEntry) { e.Event.Count = -1 },
+		"detail too large":     func(e *command.AuditEntry) { e.Event.After = jsonString(audit.MaxDetail) },
+		"invalid UTF-8 detail": func(e *command.AuditEntry) { e.Event.Before = json.RawMessage("\"\xff\"") },
 	} {
 		cmd := appendAudit(audit.Platform, audit.Platform)
 		edit(&cmd.Entries[1])
-		t.Run(name, func(t *testing.T) { m.refused("invalid_command", cmd) })
+		t.Run(name, func(t *testing.T) { fx.mustReject("invalid_command", cmd) })
 	}
-	m.refused("invalid_command", &command.AppendAudit{})
-	m.refused("invalid_command", appendAudit(slices.Repeat([]string{audit.Platform}, command.MaxAuditEntries+1)...))
-	if m.st.View().AuditCount() != 1 {
-		t.Errorf("%d records", m.st.View().AuditCount())
+	fx.mustReject("invalid_command", &command.AppendAudit{})
+	fx.mustReject("invalid_command", appendAudit(slices.Repeat([]string{audit.Platform}, command.MaxAuditEntries+1)...))
+	if fx.state.View().AuditCount() != 1 {
+		t.Errorf("%d records", fx.state.View().AuditCount())
 	}
-	cmd := appendAudit(audit.Platform) // the most that an event can be
+
+	// The largest valid event is accepted.
+	cmd := appendAudit(audit.Platform)
 	e := &cmd.Entries[0].Event
-	full := strings.Repeat("\u2028", audit.MaxText/3) // six bytes each in a line
-	e.Op, e.Action, e.Object, e.Reason, e.Code, e.Request, e.Node = full, full, full, full, full, full, full
+	full := strings.Repeat("\u2028", audit.MaxText/3) // JSON escapes each of these characters to six bytes
+	for _, field := range []*string{&e.Op, &e.Action, &e.Object, &e.Reason, &e.Code, &e.Request, &e.Node} {
+		*field = full
+	}
 	e.Actor = audit.Actor{Subject: full, Name: full, Method: full, Issuer: full, Role: full, Address: full}
-	e.Before, e.After = quoted(audit.MaxDetail-2), quoted(audit.MaxDetail-2)
-	m.must(cmd)
+	e.Before, e.After = jsonString(audit.MaxDetail-2), jsonString(audit.MaxDetail-2)
+	fx.mustApply(cmd)
 }
 
-// quoted is a JSON text of n letters.
-func quoted(n int) json.RawMessage { return json.RawMessage(`"` + strings.Repeat("x", n) + `"`) }
+// jsonString returns a JSON string of n letters.
+func jsonString(n int) json.RawMessage { return json.RawMessage(`"` + strings.Repeat("x", n) + `"`) }
 
-func TestAnchors(t *testing.T) {
-	m := newMachine(t)
+func TestOnlyNewerAuditCheckpointIsStored(t *testing.T) {
+	fx := newFixture(t)
 	acme := audit.TenantLog("acme")
-	m.must(appendAudit(acme, acme, acme))
+	fx.mustApply(appendAudit(acme, acme, acme))
 	anchor := func(size uint64, note string) *command.AnchorAudit {
 		return &command.AnchorAudit{Anchors: []command.Anchor{{Log: acme, Size: size, Note: []byte(note)}}}
 	}
@@ -153,66 +166,66 @@ func TestAnchors(t *testing.T) {
 		note string
 		want string
 	}{{4, "future", ""}, {2, "two", "two"}, {1, "one", "two"}, {2, "again", "two"}, {3, "three", "three"}} {
-		m.must(anchor(step.size, step.note))
-		if a, ok := m.st.View().Anchor(acme); string(a.Note) != step.want || ok != (step.want != "") {
+		fx.mustApply(anchor(step.size, step.note))
+		if a, ok := fx.state.View().Anchor(acme); string(a.Note) != step.want || ok != (step.want != "") {
 			t.Errorf("after %s: %+v", step.note, a)
 		}
 	}
-	m.must(&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("x")}}})
-	if _, ok := m.st.View().Anchor(audit.Platform); ok {
-		t.Error("a checkpoint of a log without records")
+	fx.mustApply(&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("x")}}})
+	if _, ok := fx.state.View().Anchor(audit.Platform); ok {
+		t.Error("a checkpoint was stored for a log without records")
 	}
-	m.refused("invalid_command", anchor(0, "none"))
-	m.refused("invalid_command", anchor(3, ""))
-	m.refused("invalid_command", anchor(3, strings.Repeat("x", maxNote+1)))
-	m.refused("invalid_command", &command.AnchorAudit{})
-	if a, ok := restored(t, m.st).View().Anchor(acme); !ok || a.Size != 3 {
+	fx.mustReject("invalid_command", anchor(0, "none"))
+	fx.mustReject("invalid_command", anchor(3, ""))
+	fx.mustReject("invalid_command", anchor(3, strings.Repeat("x", maxCheckpointLen+1)))
+	fx.mustReject("invalid_command", &command.AnchorAudit{})
+	if a, ok := restoredCopy(t, fx.state).View().Anchor(acme); !ok || a.Size != 3 {
 		t.Errorf("restored: %+v, %v", a, ok)
 	}
 }
 
-// Audit records are not what readers of desired state follow.
-func TestAuditIsNotInTheFeed(t *testing.T) {
-	m := newMachine(t)
-	m.must(team("acme"))
-	at := m.index
-	m.must(appendAudit(audit.TenantLog("acme")))
-	if !m.st.View().Changes(at, func(_ []bulkhead.KeyID, _ []bulkhead.TenantID, _ bool) { t.Error("a change") }) {
-		t.Error("the feed does not know")
+func TestAuditRecordsAreNotInChangeFeed(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(createTenant("acme"))
+	at := fx.index
+	fx.mustApply(appendAudit(audit.TenantLog("acme")))
+	unexpected := func([]bulkhead.KeyID, []bulkhead.TenantID, bool) { t.Error("the change feed reports a change") }
+	if !fx.state.View().Changes(at, unexpected) {
+		t.Error("the change feed does not cover the index")
 	}
 }
 
-// TestAuditIsClosed: records leave the state once files name them and those after them, and none is
-// forgotten any more.
-func TestAuditIsClosed(t *testing.T) {
-	m := newMachine(t)
-	closing := func(first, last uint64) *command.ArchiveAudit {
+// TestAuditRecordsAreDroppedOnlyAfterArchiving checks that records leave the state only when both they
+// and the records after them are in archive files.
+func TestAuditRecordsAreDroppedOnlyAfterArchiving(t *testing.T) {
+	fx := newFixture(t)
+	archive := func(first, last uint64) *command.ArchiveAudit {
 		return &command.ArchiveAudit{First: first, Last: last, Files: []command.AuditFile{{SHA256: strings.Repeat("5a", 32), Size: 7}}}
 	}
 	kept := func(want int) {
 		t.Helper()
-		if got, _ := m.st.View().AuditRetained(); got != want {
+		if got, _ := fx.state.View().AuditRetained(); got != want {
 			t.Errorf("the state has %d records, want %d", got, want)
 		}
 	}
-	for range manyLines/command.MaxAuditEntries + 1 {
-		m.must(appendAudit(slices.Repeat([]string{audit.Platform}, command.MaxAuditEntries)...))
+	for range manyAuditRecords/command.MaxAuditEntries + 1 {
+		fx.mustApply(appendAudit(slices.Repeat([]string{audit.Platform}, command.MaxAuditEntries)...))
 	}
 	kept(4352) // no record leaves the state before it is archived
-	m.refused("invalid_command", closing(2, 300))
-	m.refused("invalid_command", closing(1, 4353))
-	m.refused("invalid_command", &command.ArchiveAudit{First: 1, Last: 300})
-	m.must(closing(1, 300))
-	m.must(closing(1, 400)) // written again
+	fx.mustReject("invalid_command", archive(2, 300))
+	fx.mustReject("invalid_command", archive(1, 4353))
+	fx.mustReject("invalid_command", &command.ArchiveAudit{First: 1, Last: 300})
+	fx.mustApply(archive(1, 300))
+	fx.mustApply(archive(1, 400)) // replaces the previous archive
 	kept(4352)
-	m.must(appendAudit(audit.Platform))
+	fx.mustApply(appendAudit(audit.Platform))
 	kept(4353)
-	m.refused("invalid_command", closing(402, 500))
-	m.must(closing(401, 4353))
+	fx.mustReject("invalid_command", archive(402, 500))
+	fx.mustApply(archive(401, 4353))
 	kept(4353 - 400)
-	m.st = restored(t, m.st)
-	m.refused("invalid_command", closing(1, 4353))
-	if all := m.st.View().AuditArchives(); len(all) != 2 || all[0].Last != 400 || all[1].First != 401 {
+	fx.state = restoredCopy(t, fx.state)
+	fx.mustReject("invalid_command", archive(1, 4353))
+	if all := fx.state.View().AuditArchives(); len(all) != 2 || all[0].Last != 400 || all[1].First != 401 {
 		t.Errorf("%+v", all)
 	}
 }

@@ -25,10 +25,10 @@ type ApplyResult struct {
 // change, so an abandoned tx has no effect.
 type tx struct {
 	View
-	now     int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
-	touched change
-	secret  bulkhead.TenantID        // tenant whose secrets are in the command's result, if any
-	answer  func(*done) (any, error) // (*cachedResult).decode; a direct call would form an initialization cycle with commands
+	now          int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
+	change       change
+	secretsOwner bulkhead.TenantID                // tenant whose secrets are in the command's result, if any
+	decodeResult func(*cachedResult) (any, error) // (*cachedResult).decode; a direct call would form an initialization cycle with commands
 }
 
 // Apply applies the command at a log index and returns its result. The result is nil if the command
@@ -42,17 +42,17 @@ type tx struct {
 func (s *State) Apply(index uint64, env Envelope) (result any, err error) {
 	v := s.view.Load()
 	if index <= v.index {
-		return nil, fmt.Errorf("apply index %d: the state is at %d already", index, v.index)
+		return nil, fmt.Errorf("apply index %d: the state is already at index %d", index, v.index)
 	}
-	next := v.begin(index, env)
-	result, err = next.do(env)
+	next := v.beginTx(index, env)
+	result, err = next.execute(env)
 	if err != nil {
-		var refusal *bulkhead.Error
-		if !errors.As(err, &refusal) {
+		var rejection *bulkhead.Error
+		if !errors.As(err, &rejection) {
 			return nil, fmt.Errorf("apply index %d: %w", index, err)
 		}
-		result, err = nil, refusal
-		next = v.begin(index, env)
+		result, err = nil, rejection
+		next = v.beginTx(index, env)
 	}
 	s.view.Store(&next.View)
 	return result, err
@@ -61,14 +61,14 @@ func (s *State) Apply(index uint64, env Envelope) (result any, err error) {
 // DryRun returns the View that cmd would produce, or the error with which it would be rejected. It
 // does not modify v.
 func (v *View) DryRun(cmd command.Command) (*View, error) {
-	next := v.begin(v.index+1, Envelope{At: time.UnixMilli(v.clock)})
-	_, err := rowFor(cmd).apply(next, cmd)
+	next := v.beginTx(v.index+1, Envelope{At: time.UnixMilli(v.clock)})
+	_, err := rowForCommand(cmd).apply(next, cmd)
 	return &next.View, err
 }
 
 // beginTx starts a transaction for the command env at the given log index.
-func (v *View) begin(index uint64, env Envelope) *tx {
-	next := &tx{View: *v, answer: (*done).decode}
+func (v *View) beginTx(index uint64, env Envelope) *tx {
+	next := &tx{View: *v, decodeResult: (*cachedResult).decode}
 	next.index = index
 	next.clock = max(v.clock, env.At.UnixMilli())
 	next.now = next.clock
@@ -76,34 +76,34 @@ func (v *View) begin(index uint64, env Envelope) *tx {
 }
 
 // execute applies the command, or returns its cached result if it was applied before.
-func (t *tx) do(env Envelope) (any, error) {
+func (t *tx) execute(env Envelope) (any, error) {
 	if env.Command == nil {
 		return nil, nil // a skippable command of a newer build
 	}
-	row := rowFor(env.Command)
+	row := rowForCommand(env.Command)
 	if row == nil {
 		return nil, fmt.Errorf("%w: %T", ErrUnknown, env.Command)
 	}
-	if !row.unkept {
-		if result, known, err := t.done.answered(row, &env); known {
+	if !row.isIdempotent {
+		if result, known, err := t.results.lookup(row, &env); known {
 			return result, err
 		}
 	}
 	if row.needsCluster && t.cluster == nil {
-		return nil, noCluster()
+		return nil, noClusterError()
 	}
 	result, err := row.apply(t, env.Command)
-	if err != nil || row.unkept {
+	if err != nil || row.isIdempotent {
 		return result, err
 	}
 	raw, err := json.Marshal(result)
 	if err != nil {
 		return nil, fmt.Errorf("cache the result of command %s: %w", env.ID, err)
 	}
-	t.done = t.done.add(&done{
-		ID: env.ID, Index: t.index, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.secret,
+	t.results = t.results.add(&cachedResult{
+		ID: env.ID, Index: t.index, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.secretsOwner,
 	})
-	touched := t.touched // copy, so that the feed does not keep the whole tx alive
+	touched := t.change // copy, so that the feed does not keep the whole tx alive
 	t.changes = t.changes.add(t.index, &touched)
 	return result, nil
 }

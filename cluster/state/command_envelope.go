@@ -28,15 +28,15 @@ const MaxSize = 1 << 20
 // MaxIDLen is the maximum length of a command's ID in bytes.
 const MaxIDLen = 128
 
-// ignorable is the bit of a command number that allows a build to skip the command if it does not
+// ignorableBit is the bit of a command number that allows a build to skip the command if it does not
 // support it.
-const ignorable = 0x80
+const ignorableBit = 0x80
 
 const (
 	version    = 1
 	prefixLen  = 4
 	maxHeader  = 1 << 10
-	maxTimeMs  = 1 << 52 // about the year 144,000; keeps times within what time.Time can hold
+	maxTimeMs  = 1 << 52 // about the year 144,000; keeps times within the range of time.Time
 	typeUnused = 0       // reserved, so that zeroed bytes never decode as a command
 )
 
@@ -68,14 +68,14 @@ type header struct {
 // MaxIDLen printable ASCII characters, and at is the time of the proposal. An error is the
 // *bulkhead.Error from Check, wraps ErrUnknown or ErrTooLarge, or describes an invalid argument.
 func Encode(cmd command.Command, id string, at time.Time) ([]byte, error) {
-	if err := check(cmd); err != nil {
+	if err := checkCommand(cmd); err != nil {
 		return nil, err
 	}
-	return encode(cmd, id, at)
+	return encodeUnchecked(cmd, id, at)
 }
 
 // checkCommand calls the command's Check method, if it has one.
-func check(cmd command.Command) error {
+func checkCommand(cmd command.Command) error {
 	if c, ok := cmd.(interface{ Check() error }); ok {
 		return c.Check()
 	}
@@ -83,8 +83,8 @@ func check(cmd command.Command) error {
 }
 
 // encodeUnchecked is like Encode but does not call the command's Check method.
-func encode(cmd command.Command, id string, at time.Time) ([]byte, error) {
-	row := rowFor(cmd)
+func encodeUnchecked(cmd command.Command, id string, at time.Time) ([]byte, error) {
+	row := rowForCommand(cmd)
 	if row == nil {
 		return nil, fmt.Errorf("encode command: %w: %T", ErrUnknown, cmd)
 	}
@@ -128,7 +128,7 @@ func Decode(raw []byte) (Envelope, error) {
 	if len(raw) > MaxSize {
 		return Envelope{}, fmt.Errorf("decode command: %w: %d bytes, at most %d", ErrTooLarge, len(raw), MaxSize)
 	}
-	if len(raw) < prefixLen || raw[0]&^ignorable == typeUnused {
+	if len(raw) < prefixLen || raw[0]&^ignorableBit == typeUnused {
 		return Envelope{}, fmt.Errorf("decode command: %w: no type", ErrMalformed)
 	}
 	n := int(binary.BigEndian.Uint16(raw[2:]))
@@ -152,12 +152,12 @@ func Decode(raw []byte) (Envelope, error) {
 func (e *Envelope) decodeBody(h header, t, ver byte, body []byte) error {
 	row := rowOfNumber(t)
 	if row == nil || ver != version {
-		if t&ignorable != 0 {
+		if t&ignorableBit != 0 {
 			return nil
 		}
 		return fmt.Errorf("decode command: %w: type %d, version %d", ErrUnknown, t, ver)
 	}
-	cmd := row.fresh()
+	cmd := row.newCommand()
 	e.Command = cmd
 	if b, ok := cmd.(*command.CommitReceipts); ok {
 		b.Batch = body
@@ -176,11 +176,11 @@ func (e *Envelope) decodeBody(h header, t, ver byte, body []byte) error {
 
 func (h header) check() error {
 	if len(h.ID) == 0 || len(h.ID) > MaxIDLen {
-		return fmt.Errorf("id of %d bytes, want 1 to %d", len(h.ID), MaxIDLen)
+		return fmt.Errorf("ID has %d bytes, must have 1 to %d", len(h.ID), MaxIDLen)
 	}
 	for i := range len(h.ID) {
 		if c := h.ID[i]; c <= ' ' || c >= 0x7f {
-			return errors.New("id: want printable ASCII without spaces")
+			return errors.New("ID must be printable ASCII without spaces")
 		}
 	}
 	if h.At < 0 || h.At > maxTimeMs {

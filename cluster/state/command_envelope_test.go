@@ -13,17 +13,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-var at = time.UnixMilli(1_700_000_000_123).UTC()
+var testTime = time.UnixMilli(1_700_000_000_123).UTC()
 
-// The numbers and the layout are on disks: what was written reads back as it was,
-// and is written again as it was.
-func TestCommandsOnDisk(t *testing.T) {
+// TestStoredCommandsRoundTrip protects the on-disk format: every command of the golden logs must decode
+// and then encode to the same bytes.
+func TestStoredCommandsRoundTrip(t *testing.T) {
 	for _, raw := range goldenCommands(t) {
 		env, err := Decode(raw)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again, err := encode(env.Command, env.ID, env.At); err != nil || !bytes.Equal(again, raw) {
+		if again, err := encodeUnchecked(env.Command, env.ID, env.At); err != nil || !bytes.Equal(again, raw) {
 			t.Errorf("%q became %q, %v", raw, again, err)
 		}
 	}
@@ -34,7 +34,7 @@ func TestCommandsOnDisk(t *testing.T) {
 	}
 }
 
-func TestSumTellsCommandsApart(t *testing.T) {
+func TestChecksumDependsOnlyOnCommand(t *testing.T) {
 	sum := func(cmd command.Command, id string, when time.Time) [32]byte {
 		raw, err := Encode(cmd, id, when)
 		if err != nil {
@@ -46,17 +46,17 @@ func TestSumTellsCommandsApart(t *testing.T) {
 		}
 		return env.Sum
 	}
-	a := sum(&command.RevokeKey{ID: "k1"}, "one", at)
-	if b := sum(&command.RevokeKey{ID: "k1"}, "two", at.Add(time.Hour)); a != b {
-		t.Error("the sum depends on id or time: a repeated command would look like another")
+	a := sum(&command.RevokeKey{ID: "k1"}, "one", testTime)
+	if b := sum(&command.RevokeKey{ID: "k1"}, "two", testTime.Add(time.Hour)); a != b {
+		t.Error("the checksum depends on the ID or time, so a retry would look like a different command")
 	}
-	if b := sum(&command.RevokeKey{ID: "k2"}, "one", at); a == b {
-		t.Error("two commands, one sum")
+	if b := sum(&command.RevokeKey{ID: "k2"}, "one", testTime); a == b {
+		t.Error("different commands have the same checksum")
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
-	good, err := encode(&command.RevokeKey{ID: "k1"}, "id", at)
+func TestDecodeRejectsMalformedCommands(t *testing.T) {
+	good, err := encodeUnchecked(&command.RevokeKey{ID: "k1"}, "id", testTime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,11 +73,11 @@ func TestDecodeRefuses(t *testing.T) {
 	}{
 		{"empty", nil, ErrMalformed},
 		{"zeros", make([]byte, 100), ErrMalformed},
-		{"only the ignorable bit", edit(func(b []byte) []byte { b[0] = ignorable; return b }), ErrMalformed},
+		{"only the ignorable bit", edit(func(b []byte) []byte { b[0] = ignorableBit; return b }), ErrMalformed},
 		{"unknown type", edit(func(b []byte) []byte { b[0] = 99; return b }), ErrUnknown},
 		{"newer version", edit(func(b []byte) []byte { b[1] = 2; return b }), ErrUnknown},
-		{"torn header", good[:10], ErrMalformed},
-		{"torn body", good[:len(good)-1], ErrMalformed},
+		{"truncated header", good[:10], ErrMalformed},
+		{"truncated body", good[:len(good)-1], ErrMalformed},
 		{"trailing data", append(bytes.Clone(good), '{'), ErrMalformed},
 		{"too large", make([]byte, MaxSize+1), ErrTooLarge},
 		{"no id", with(`{"id":"","at_ms":1}`, `{"id":"k"}`), ErrMalformed},
@@ -97,14 +97,14 @@ func TestDecodeRefuses(t *testing.T) {
 		})
 	}
 	if _, err := Decode(with(head, `{"id":"k"}`)); err != nil {
-		t.Errorf("the control: %v", err)
+		t.Errorf("a valid command was rejected: %v", err)
 	}
 }
 
 func TestIgnorableCommandsAreSkipped(t *testing.T) {
 	for _, raw := range [][]byte{
-		append([]byte{ignorable | 99, 7, 0, 20}, `{"id":"x","at_ms":1}whatever it is`...),
-		append([]byte{ignorable | 3, 1, 0, 20}, `{"id":"x","at_ms":1}`...),
+		append([]byte{ignorableBit | 99, 7, 0, 20}, `{"id":"x","at_ms":1}whatever it is`...),
+		append([]byte{ignorableBit | 3, 1, 0, 20}, `{"id":"x","at_ms":1}`...),
 	} {
 		env, err := Decode(raw)
 		if err != nil || env.Command != nil || env.ID != "x" {
@@ -113,51 +113,51 @@ func TestIgnorableCommandsAreSkipped(t *testing.T) {
 	}
 }
 
-func TestEncodeRefuses(t *testing.T) {
+func TestEncodeRejectsInvalidEnvelopes(t *testing.T) {
 	revoke := &command.RevokeKey{ID: "k1"}
 	for name, err := range map[string]error{
-		"no id":       second(Encode(revoke, "", at)),
-		"long id":     second(Encode(revoke, strings.Repeat("i", MaxIDLen+1), at)),
-		"newline":     second(Encode(revoke, "a\nb", at)),
-		"no time":     second(Encode(revoke, "x", time.Time{})),
-		"long tenant": second(Encode(&command.CommitReceipts{Tenant: bulkhead.TenantID(strings.Repeat("t", 2000))}, "x", at)),
+		"no id":       errorOf(Encode(revoke, "", testTime)),
+		"long id":     errorOf(Encode(revoke, strings.Repeat("i", MaxIDLen+1), testTime)),
+		"newline":     errorOf(Encode(revoke, "a\nb", testTime)),
+		"no time":     errorOf(Encode(revoke, "x", time.Time{})),
+		"long tenant": errorOf(Encode(&command.CommitReceipts{Tenant: bulkhead.TenantID(strings.Repeat("t", 2000))}, "x", testTime)),
 	} {
 		if err == nil {
 			t.Errorf("%s: encoded", name)
 		}
 	}
-	if _, err := Encode(&command.CommitReceipts{Batch: make([]byte, MaxSize)}, "x", at); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("above the bound: %v", err)
+	if _, err := Encode(&command.CommitReceipts{Batch: make([]byte, MaxSize)}, "x", testTime); !errors.Is(err, ErrTooLarge) {
+		t.Errorf("oversized command: %v, want ErrTooLarge", err)
 	}
 }
 
-func second(_ []byte, err error) error { return err }
+func errorOf(_ []byte, err error) error { return err }
 
 func FuzzDecode(f *testing.F) {
 	for _, raw := range goldenCommands(f) {
 		f.Add(raw)
 	}
-	f.Add([]byte{ignorable | 99, 7, 0, 20})
+	f.Add([]byte{ignorableBit | 99, 7, 0, 20})
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		env, err := Decode(raw)
 		if err != nil {
 			if env != (Envelope{}) {
-				t.Errorf("a command beside %v", err)
+				t.Errorf("Decode returned an envelope together with the error %v", err)
 			}
 			return
 		}
 		if env.Command == nil {
 			return
 		}
-		again, err := encode(env.Command, env.ID, env.At)
+		again, err := encodeUnchecked(env.Command, env.ID, env.At)
 		if errors.Is(err, ErrTooLarge) {
-			return // escapes can make a command longer than it came
+			return // escaping can make the encoding longer than the input
 		}
 		if err != nil {
 			t.Fatalf("decoded %+v does not encode: %v", env, err)
 		}
 		back, err := Decode(again)
-		if err != nil || back.ID != env.ID || !back.At.Equal(env.At) || rowFor(back.Command) != rowFor(env.Command) {
+		if err != nil || back.ID != env.ID || !back.At.Equal(env.At) || rowForCommand(back.Command) != rowForCommand(env.Command) {
 			t.Fatalf("%+v became %+v, %v", env, back, err)
 		}
 	})

@@ -11,19 +11,19 @@ import (
 // under the same ID. Rejections are not cached: they change nothing, so a retry is simply evaluated
 // again. The results of idempotent commands are not cached either.
 const (
-	windowLen   = 4096
-	windowBytes = 16 << 20
+	resultCacheLen   = 4096
+	resultCacheBytes = 16 << 20
 )
 
 // resultCache holds the results of the latest commands. It is immutable.
-type window struct {
-	byID  tree[*done]
+type resultCache struct {
+	byID  tree[*cachedResult]
 	order tree[string] // command IDs keyed by big-endian log index, oldest first
 	bytes int
 }
 
 // cachedResult is the stored result of an applied command.
-type done struct {
+type cachedResult struct {
 	ID     string          `json:"id"`
 	Index  uint64          `json:"index"`
 	Type   byte            `json:"type"`
@@ -33,14 +33,14 @@ type done struct {
 	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // tenant whose secrets are in Result, if any
 }
 
-func (d *done) size() int { return len(d.ID) + len(d.Result) + 128 }
+func (d *cachedResult) size() int { return len(d.ID) + len(d.Result) + 128 }
 
 // add returns the cache with d added and with the oldest results evicted as needed.
-func (w window) add(d *done) window {
+func (w resultCache) add(d *cachedResult) resultCache {
 	w.byID = w.byID.put(d.ID, d)
 	w.order = w.order.put(indexKey(d.Index), d.ID)
 	w.bytes += d.size()
-	for w.byID.len() > windowLen || (w.bytes > windowBytes && w.byID.len() > 1) {
+	for w.byID.len() > resultCacheLen || (w.bytes > resultCacheBytes && w.byID.len() > 1) {
 		oldest := w.order.first()
 		id, _ := w.order.get(oldest)
 		old, _ := w.byID.get(id)
@@ -52,7 +52,7 @@ func (w window) add(d *done) window {
 }
 
 // replace returns the cache with d in place of the result that has the same ID.
-func (w window) replace(d *done) window {
+func (w resultCache) replace(d *cachedResult) resultCache {
 	old, _ := w.byID.get(d.ID)
 	w.bytes += d.size() - old.size()
 	w.byID = w.byID.put(d.ID, d)
@@ -62,7 +62,7 @@ func (w window) replace(d *done) window {
 // lookup returns the cached result of a repeated command and reports whether its ID is in the
 // cache. It returns an error if the ID was used for a different command, whose result would wrongly
 // suggest that this command was applied.
-func (w window) answered(row *commandRow, env *Envelope) (result any, known bool, err error) {
+func (w resultCache) lookup(row *commandRow, env *Envelope) (result any, known bool, err error) {
 	d, ok := w.byID.get(env.ID)
 	if !ok {
 		return nil, false, nil
@@ -75,9 +75,9 @@ func (w window) answered(row *commandRow, env *Envelope) (result any, known bool
 	return result, true, err
 }
 
-func (d *done) decode() (any, error) {
+func (d *cachedResult) decode() (any, error) {
 	row := rowOfNumber(d.Type)
-	if row == nil || row.unkept {
+	if row == nil || row.isIdempotent {
 		return nil, fmt.Errorf("result of command %s: type %d has no cached results", d.ID, d.Type)
 	}
 	result, err := row.result(d.Result)

@@ -10,25 +10,28 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-func begin() *command.BeginEpoch {
+// beginEpoch returns a command that begins an epoch of acme on node n1.
+func beginEpoch() *command.BeginEpoch {
 	return &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)}
 }
 
 func TestRepeatedIDAppliesOnce(t *testing.T) {
-	m := newMachine(t)
+	fx := newFixture(t)
 	commands := []command.Command{
-		team("acme"), testKey("acme", "k1"), &command.RevokeKey{ID: "k1"}, begin(),
-		dataKey("acme", "w"), &command.SetSuspended{Tenant: "acme", Suspended: true},
-		testKey("acme", "k2"), rotate("k2", "k3"), wrap(m, "w1"), grant(m, "g1", "a@bank.example", day), &command.RevokeAccess{Tenant: "acme", ID: "g1"},
+		createTenant("acme"), createKey("acme", "k1"), &command.RevokeKey{ID: "k1"}, beginEpoch(),
+		setDataKey("acme", "w"), &command.SetSuspended{Tenant: "acme", Suspended: true},
+		createKey("acme", "k2"), rotateKey("k2", "k3"), wrapKey(fx, "w1"),
+		grantAccess(fx, "g1", "a@bank.example", day), &command.RevokeAccess{Tenant: "acme", ID: "g1"},
 		appendAudit("platform"), &command.AnchorAudit{Anchors: []command.Anchor{{Log: "platform", Size: 1, Note: []byte("note")}}},
 		&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"}, &command.SetLegalHold{Tenant: "acme"},
 	}
 	wrapped := commands[8].(*command.CreateWrappedKey)
 	wrapped.Key = "k3"
-	commands = append(commands, open(wrapped), beginErasure("acme"), &command.AdvanceErasure{Tenant: "acme", ID: "e-acme", Step: command.StepDrain, Node: "n1"})
+	commands = append(commands, unwrapKey(wrapped), beginErasure("acme"),
+		&command.AdvanceErasure{Tenant: "acme", ID: "e-acme", Step: command.StepDrain, Node: "n1"})
 	var first []any
 	for i, cmd := range commands {
-		r, err := m.tryID(fmt.Sprint("c", i), cmd)
+		r, err := fx.applyWithID(fmt.Sprint("c", i), cmd)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,142 +39,142 @@ func TestRepeatedIDAppliesOnce(t *testing.T) {
 	}
 	repeat := func(st *State) {
 		t.Helper()
-		m.st = st
-		before := m.sumWithout()
+		fx.state = st
+		before := fx.contentChecksum()
 		for i, cmd := range commands {
-			r, err := m.tryID(fmt.Sprint("c", i), cmd)
+			r, err := fx.applyWithID(fmt.Sprint("c", i), cmd)
 			if err != nil || fmt.Sprintf("%#v", r) != fmt.Sprintf("%#v", first[i]) {
 				t.Errorf("%T repeated: %#v, %v; first %#v", cmd, r, err, first[i])
 			}
 		}
-		if m.sumWithout() != before {
+		if fx.contentChecksum() != before {
 			t.Error("repeated commands changed the state")
 		}
 	}
-	repeat(m.st)
-	repeat(restored(t, m.st))
+	repeat(fx.state)
+	repeat(restoredCopy(t, fx.state))
 }
 
-func TestReusedIDIsRefused(t *testing.T) {
-	m := newMachine(t)
-	m.must(team("acme"))
-	if _, err := m.tryID("same", begin()); err != nil {
+func TestIDReusedForDifferentCommandIsRejected(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(createTenant("acme"))
+	if _, err := fx.applyWithID("same", beginEpoch()); err != nil {
 		t.Fatal(err)
 	}
-	other := begin()
+	other := beginEpoch()
 	other.Node = "n2"
 	for _, cmd := range []command.Command{other, &command.SetSuspended{Tenant: "acme"}} {
-		_, err := m.tryID("same", cmd)
-		var refusal *bulkhead.Error
-		if !errors.As(err, &refusal) || refusal.Code != "command_id_reused" {
+		_, err := fx.applyWithID("same", cmd)
+		var rejection *bulkhead.Error
+		if !errors.As(err, &rejection) || rejection.Code != "command_id_reused" {
 			t.Errorf("%T under a used id: %v", cmd, err)
 		}
 	}
 }
 
-func TestRefusalMayBeRepeated(t *testing.T) {
-	m := newMachine(t)
-	if _, err := m.tryID("early", begin()); err == nil {
-		t.Fatal("an epoch without a tenant")
+func TestRejectedCommandCanBeRetriedWithSameID(t *testing.T) {
+	fx := newFixture(t)
+	if _, err := fx.applyWithID("early", beginEpoch()); err == nil {
+		t.Fatal("an epoch began for a tenant that does not exist")
 	}
-	m.must(team("acme"))
-	if r, err := m.tryID("early", begin()); err != nil || r != bulkhead.Epoch(1) {
-		t.Errorf("repeated after the reason is gone: %v, %v", r, err)
+	fx.mustApply(createTenant("acme"))
+	if r, err := fx.applyWithID("early", beginEpoch()); err != nil || r != bulkhead.Epoch(1) {
+		t.Errorf("retry after the tenant was created: %v, %v", r, err)
 	}
 }
 
-func TestWindowIsBounded(t *testing.T) {
-	m := newMachine(t)
-	m.must(team("acme"))
-	for i := range windowLen + 10 {
-		if _, err := m.tryID(fmt.Sprint("w", i), begin()); err != nil {
+func TestResultCacheIsBounded(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(createTenant("acme"))
+	for i := range resultCacheLen + 10 {
+		if _, err := fx.applyWithID(fmt.Sprint("w", i), beginEpoch()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w := m.st.View().done
-	if w.byID.len() != windowLen || w.order.len() != windowLen {
-		t.Fatalf("%d answers, %d in order", w.byID.len(), w.order.len())
+	w := fx.state.View().results
+	if w.byID.len() != resultCacheLen || w.order.len() != resultCacheLen {
+		t.Fatalf("%d results by ID and %d in order, want %d", w.byID.len(), w.order.len(), resultCacheLen)
 	}
-	last, _ := m.st.View().Tenant("acme")
-	if r, err := m.tryID("w4100", begin()); err != nil || r != bulkhead.Epoch(4101) {
-		t.Errorf("an answer of the window: %v, %v", r, err)
+	last, _ := fx.state.View().Tenant("acme")
+	if r, err := fx.applyWithID("w4100", beginEpoch()); err != nil || r != bulkhead.Epoch(4101) {
+		t.Errorf("cached ID: %v, %v", r, err)
 	}
-	if r, err := m.tryID("w0", begin()); err != nil || r != last.Epoch+1 {
-		t.Errorf("an id beyond the window: %v, %v", r, err)
+	if r, err := fx.applyWithID("w0", beginEpoch()); err != nil || r != last.Epoch+1 {
+		t.Errorf("evicted ID: %v, %v", r, err)
 	}
 
-	var big window
+	var big resultCache
+	result := bytes.Repeat([]byte{' '}, 1<<20)
 	for i := range 40 {
-		big = big.add(&done{ID: fmt.Sprint(i), Index: uint64(i + 1), Result: bytes.Repeat([]byte{' '}, 1<<20)})
+		big = big.add(&cachedResult{ID: fmt.Sprint(i), Index: uint64(i + 1), Result: result})
 	}
-	if big.bytes > windowBytes || big.byID.len() == 0 {
-		t.Errorf("window of %d bytes in %d answers", big.bytes, big.byID.len())
+	if big.bytes > resultCacheBytes || big.byID.len() == 0 {
+		t.Errorf("the cache has %d bytes in %d results", big.bytes, big.byID.len())
 	}
 }
 
-// TestRewound counts restores of older states alone, whatever was applied since.
-func TestRewound(t *testing.T) {
-	m := newMachine(t)
-	m.must(team("acme"))
-	older := snapshotOf(t, m.st)
-	m.must(begin())
+func TestRestoreCountIncludesOnlyOlderStates(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(createTenant("acme"))
+	older := snapshotOf(t, fx.state)
+	fx.mustApply(beginEpoch())
 	put := func(file []byte, want uint64) {
 		t.Helper()
-		if err := m.st.Restore(bytes.NewReader(file)); err != nil {
+		if err := fx.state.Restore(bytes.NewReader(file)); err != nil {
 			t.Fatal(err)
 		}
-		m.must(begin())
-		if got := m.st.View().RestoreCount(); got != want {
-			t.Errorf("%d times, want %d", got, want)
+		fx.mustApply(beginEpoch())
+		if got := fx.state.View().RestoreCount(); got != want {
+			t.Errorf("RestoreCount() = %d, want %d", got, want)
 		}
 	}
-	put(snapshotOf(t, m.st), 0) // the same
+	put(snapshotOf(t, fx.state), 0) // the current state
 	put(older, 1)
 	put(older, 2)
-	if restored(t, m.st).View().RestoreCount() != 0 {
-		t.Error("a state that was read at the start of a node counts")
+	if restoredCopy(t, fx.state).View().RestoreCount() != 0 {
+		t.Error("restoring a snapshot at startup was counted")
 	}
 }
 
-func TestChangesTellWhatMoved(t *testing.T) {
-	m := newMachine(t)
-	m.must(team("acme"))
-	since := m.index
-	m.must(testKey("acme", "k1"))
-	m.must(upsert(providerObject("", "main")))
-	m.refused("key_not_found", &command.RevokeKey{ID: "k9"})
+func TestChangeFeedReportsAffectedKeysAndTenants(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(createTenant("acme"))
+	since := fx.index
+	fx.mustApply(createKey("acme", "k1"))
+	fx.mustApply(upsert(providerObject("", "main")))
+	fx.mustReject("key_not_found", &command.RevokeKey{ID: "k9"})
 	var got []string
-	ok := m.st.View().Changes(since, func(keys []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool) {
+	ok := fx.state.View().Changes(since, func(keys []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool) {
 		got = append(got, fmt.Sprint(keys, tenants, platform))
 	})
 	if !ok || fmt.Sprint(got) != "[[k1] [acme] false [] [] true]" {
 		t.Errorf("changes %v, %v", got, ok)
 	}
-	for i := range feedLen {
-		m.must(&command.SetSuspended{Tenant: "acme", Suspended: i%2 == 0})
+	for i := range changeFeedLength {
+		fx.mustApply(&command.SetSuspended{Tenant: "acme", Suspended: i%2 == 0})
 	}
-	never := func([]bulkhead.KeyID, []bulkhead.TenantID, bool) { t.Error("called without knowledge") }
-	if m.st.View().Changes(since, never) {
-		t.Error("the feed claims to know what it has forgotten")
+	never := func([]bulkhead.KeyID, []bulkhead.TenantID, bool) { t.Error("the feed reports an unexpected change") }
+	if fx.state.View().Changes(since, never) {
+		t.Error("the feed covers an index that it has evicted")
 	}
-	if !m.st.View().Changes(m.index, never) {
-		t.Error("nothing changed since now, and the feed does not know it")
+	if !fx.state.View().Changes(fx.index, never) {
+		t.Error("the feed does not cover the current index")
 	}
-	if restored(t, m.st).View().Changes(since, never) {
-		t.Error("a restored feed claims to know the past")
+	if restoredCopy(t, fx.state).View().Changes(since, never) {
+		t.Error("the feed covers an index from before the restore")
 	}
-	if m.st.View().Changes(m.index+1, never) {
-		t.Error("the feed knows the future")
+	if fx.state.View().Changes(fx.index+1, never) {
+		t.Error("the feed covers a future index")
 	}
-	if err := m.st.Restore(bytes.NewReader(snapshotOf(t, m.st))); err != nil {
+	if err := fx.state.Restore(bytes.NewReader(snapshotOf(t, fx.state))); err != nil {
 		t.Fatal(err)
 	}
-	if m.st.View().Changes(m.index, never) {
-		t.Error("what was read before a restore at the same index passes for what was restored")
+	if fx.state.View().Changes(fx.index, never) {
+		t.Error("after a restore at the same index, the feed reports that nothing changed")
 	}
-	m.must(begin())
-	m.must(begin())
-	if !m.st.View().Changes(m.index-1, func([]bulkhead.KeyID, []bulkhead.TenantID, bool) {}) {
-		t.Error("the feed does not begin again after a restore")
+	fx.mustApply(beginEpoch())
+	fx.mustApply(beginEpoch())
+	if !fx.state.View().Changes(fx.index-1, func([]bulkhead.KeyID, []bulkhead.TenantID, bool) {}) {
+		t.Error("the feed does not cover commands applied after a restore")
 	}
 }

@@ -20,64 +20,64 @@ type commandRow struct {
 
 // commands lists all command types. A new command gets the next number and the next feature level.
 var commands = [...]commandRow{
-	{1, 1, on((*tx).apply)},
-	{2, 1, on((*tx).createKey)},
-	{3, 1, on((*tx).revokeKey)},
-	{4, 1, do((*tx).setSuspended)},
-	{5, 1, on((*tx).setDataKey)},
-	{6, 1, on((*tx).beginEpoch)},
-	{7, 1, on((*tx).book).repeatable()},
-	{8, 1, on((*tx).initCluster)},
-	{9, 1, do((*tx).createJoinToken).clustered()},
-	{10, 1, on((*tx).joinNode).clustered()},
-	{11, 1, on((*tx).startNode).clustered()},
-	{12, 1, do((*tx).markNodes).clustered().repeatable()},
-	{13, 1, do((*tx).setDraining).clustered()},
-	{14, 1, do((*tx).removeNode).clustered()},
-	{15, 1, on((*tx).assign).clustered()},
-	{16, 1, on((*tx).setReplicas).clustered()},
-	{17, 1, do((*tx).setLevel).clustered()},
-	{18, 1, do((*tx).appendAudit)},
-	{19, 1, do((*tx).anchorAudit)},
-	{20, 1, on((*tx).rotateKey)},
-	{21, 1, do((*tx).createWrap)},
-	{22, 1, on((*tx).openWrap)},
-	{23, 1, do((*tx).grantAccess)},
-	{24, 1, do((*tx).endAccess)},
-	{25, 1, on((*tx).beginErasure)},
-	{26, 1, on((*tx).advanceErasure)},
-	{27, 1, do((*tx).cancelErasure)},
-	{28, 1, do((*tx).setHold)},
-	{29, 1, do((*tx).offerSlices)},
-	{30, 1, on((*tx).bindSlice)},
-	{31, 1, do((*tx).closeUsage)},
-	{32, 1, do((*tx).archiveReceipts)},
-	{33, 1, do((*tx).setAlerts)},
-	{34, 1, do((*tx).correct)},
-	{35, 1, do((*tx).closeAudit)},
-	{36, 1, do((*tx).renewLog)},
-	{37, 1, do((*tx).rekey).repeatable()},
-	{38, 1, do((*tx).shareCosts)},
-	{39, 1, do((*tx).passLaunch)},
+	{1, 1, withResult((*tx).applyObjects)},
+	{2, 1, withResult((*tx).createKey)},
+	{3, 1, withResult((*tx).revokeKey)},
+	{4, 1, withoutResult((*tx).setSuspended)},
+	{5, 1, withResult((*tx).setDataKey)},
+	{6, 1, withResult((*tx).beginEpoch)},
+	{7, 1, withResult((*tx).commitReceipts).idempotent()},
+	{8, 1, withResult((*tx).initCluster)},
+	{9, 1, withoutResult((*tx).createJoinToken).requiringCluster()},
+	{10, 1, withResult((*tx).joinNode).requiringCluster()},
+	{11, 1, withResult((*tx).startNode).requiringCluster()},
+	{12, 1, withoutResult((*tx).recordRaftIndexes).requiringCluster().idempotent()},
+	{13, 1, withoutResult((*tx).setDraining).requiringCluster()},
+	{14, 1, withoutResult((*tx).removeNode).requiringCluster()},
+	{15, 1, withResult((*tx).assign).requiringCluster()},
+	{16, 1, withResult((*tx).setReplicas).requiringCluster()},
+	{17, 1, withoutResult((*tx).setLevel).requiringCluster()},
+	{18, 1, withoutResult((*tx).appendAudit)},
+	{19, 1, withoutResult((*tx).anchorAudit)},
+	{20, 1, withResult((*tx).rotateKey)},
+	{21, 1, withoutResult((*tx).createWrappedKey)},
+	{22, 1, withResult((*tx).unwrapKey)},
+	{23, 1, withoutResult((*tx).grantAccess)},
+	{24, 1, withoutResult((*tx).revokeAccess)},
+	{25, 1, withResult((*tx).beginErasure)},
+	{26, 1, withResult((*tx).advanceErasure)},
+	{27, 1, withoutResult((*tx).cancelErasure)},
+	{28, 1, withoutResult((*tx).setLegalHold)},
+	{29, 1, withoutResult((*tx).offerSlices)},
+	{30, 1, withResult((*tx).bindSlice)},
+	{31, 1, withoutResult((*tx).archiveUsage)},
+	{32, 1, withoutResult((*tx).archiveReceipts)},
+	{33, 1, withoutResult((*tx).setAlerts)},
+	{34, 1, withoutResult((*tx).correctUsage)},
+	{35, 1, withoutResult((*tx).archiveAudit)},
+	{36, 1, withoutResult((*tx).resetLog)},
+	{37, 1, withoutResult((*tx).rekeySecrets).idempotent()},
+	{38, 1, withoutResult((*tx).shareCosts)},
+	{39, 1, withoutResult((*tx).recordLaunchCheck)},
 }
 
 // handler holds the functions for one type of command.
 type handler struct {
-	fresh  func() command.Command
-	is     func(command.Command) bool
-	apply  func(*tx, command.Command) (any, error)
-	result func(raw []byte) (any, error) // decodes the JSON of a result of apply
+	newCommand func() command.Command
+	matches    func(command.Command) bool
+	apply      func(*tx, command.Command) (any, error)
+	result     func(raw []byte) (any, error) // decodes the JSON of a result of apply
 
 	needsCluster bool // the command is rejected before InitCluster
-	unkept       bool // applying the command twice has no further effect, so its result is not cached
+	isIdempotent bool // applying the command twice has no further effect, so its result is not cached
 }
 
 // withResult returns the handler for a command function that returns a result to the proposer.
-func on[C, R any](fn func(*tx, *C) (R, error)) handler {
+func withResult[C, R any](fn func(*tx, *C) (R, error)) handler {
 	return handler{
-		fresh: func() command.Command { return new(C) },
-		is:    func(cmd command.Command) bool { _, ok := cmd.(*C); return ok },
-		apply: func(t *tx, cmd command.Command) (any, error) { return fn(t, cmd.(*C)) },
+		newCommand: func() command.Command { return new(C) },
+		matches:    func(cmd command.Command) bool { _, ok := cmd.(*C); return ok },
+		apply:      func(t *tx, cmd command.Command) (any, error) { return fn(t, cmd.(*C)) },
 		result: func(raw []byte) (any, error) {
 			var r R
 			err := json.Unmarshal(raw, &r)
@@ -88,17 +88,17 @@ func on[C, R any](fn func(*tx, *C) (R, error)) handler {
 
 // withoutResult returns the handler for a command function without a result. The proposer receives
 // nil.
-func do[C any](fn func(*tx, *C) error) handler {
-	return on(func(t *tx, cmd *C) (any, error) { return nil, fn(t, cmd) })
+func withoutResult[C any](fn func(*tx, *C) error) handler {
+	return withResult(func(t *tx, cmd *C) (any, error) { return nil, fn(t, cmd) })
 }
 
-func (h handler) clustered() handler  { h.needsCluster = true; return h }
-func (h handler) repeatable() handler { h.unkept = true; return h }
+func (h handler) requiringCluster() handler { h.needsCluster = true; return h }
+func (h handler) idempotent() handler       { h.isIdempotent = true; return h }
 
-// rowFor returns the row for the type of cmd, or nil if there is none.
-func rowFor(cmd command.Command) *commandRow {
+// rowForCommand returns the row for the type of cmd, or nil if there is none.
+func rowForCommand(cmd command.Command) *commandRow {
 	for i := range commands {
-		if commands[i].is(cmd) {
+		if commands[i].matches(cmd) {
 			return &commands[i]
 		}
 	}
@@ -127,7 +127,7 @@ func Level() (newest uint32) {
 // LevelOf returns the feature level that the cluster needs before cmd may be proposed. A build that
 // does not support that level would have to stop at the command.
 func LevelOf(cmd command.Command) uint32 {
-	row := rowFor(cmd)
+	row := rowForCommand(cmd)
 	if row == nil {
 		return Level() + 1
 	}
@@ -140,7 +140,7 @@ func LevelOf(cmd command.Command) uint32 {
 // DecodeResult decodes the JSON of a result that Apply returned for cmd. Nodes forward
 // results to each other in this form.
 func DecodeResult(cmd command.Command, raw []byte) (any, error) {
-	row := rowFor(cmd)
+	row := rowForCommand(cmd)
 	if row == nil {
 		return nil, fmt.Errorf("decode result: %w: %T", ErrUnknown, cmd)
 	}

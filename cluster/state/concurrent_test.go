@@ -11,10 +11,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Readers beside Apply, for the race detector; and what they see is never half
-// of a command: the tenant and its project come together.
-func TestReadersBesideApply(t *testing.T) {
-	m := newMachine(t)
+// TestConcurrentReadersSeeWholeCommands reads while commands are applied, for the race detector. It also
+// checks that a tenant and its project, which one command creates, always appear together.
+func TestConcurrentReadersSeeWholeCommands(t *testing.T) {
+	fx := newFixture(t)
 	stop := make(chan struct{})
 	var readers sync.WaitGroup
 	for range 2 {
@@ -25,8 +25,8 @@ func TestReadersBesideApply(t *testing.T) {
 					return
 				default:
 				}
-				v := m.st.View()
-				read(m.st)
+				v := fx.state.View()
+				callAllQueries(fx.state)
 				if _, err := v.WriteTo(io.Discard); err != nil {
 					t.Error(err)
 				}
@@ -38,42 +38,43 @@ func TestReadersBesideApply(t *testing.T) {
 			}
 		})
 	}
-	for i := range 60 {
+	for i := range testSize(15, 60) {
 		name := fmt.Sprintf("t%02d", i)
-		m.must(team(name))
-		m.must(testKey(name, name))
-		w := newWorker(m, name, name)
-		w.book(w.receipt())
-		m.must(&command.RevokeKey{ID: w.key})
+		fx.mustApply(createTenant(name))
+		fx.mustApply(createKey(name, name))
+		w := newFakeWorker(fx, name, name)
+		w.commit(w.nextReceipt())
+		fx.mustApply(&command.RevokeKey{ID: w.key})
 	}
 	close(stop)
 	readers.Wait()
 }
 
-// large is a state with n usage rows and as many keys.
-func large(b *testing.B, n int) *State {
+// largeState returns a state with n usage rows and n keys.
+func largeState(b *testing.B, n int) *State {
 	b.Helper()
-	m := newMachine(b)
-	m.must(team("acme"))
-	v := *m.st.View()
+	fx := newFixture(b)
+	fx.mustApply(createTenant("acme"))
+	v := *fx.state.View()
 	for i := range n {
-		k := testKey("acme", fmt.Sprintf("key-%08d", i)).Key
+		k := createKey("acme", fmt.Sprintf("key-%08d", i)).Key
 		v.keys = v.keys.put(string(k.ID), &k)
-		v.byTenant = v.byTenant.put(tenantKeyKey(k.Tenant, k.ID), &k)
+		v.keysByTenant = v.keysByTenant.put(tenantKeyIndex(k.Tenant, k.ID), &k)
 		v.hashes = v.hashes.put(string(k.Hash), k.ID)
 		r := &UsageRow{Tenant: "acme", CostCenter: "CC-1042", Hosting: HostingExternal, Dimensions: receipt.Dimensions{
-			Project: "chat", Env: "prod", Account: "bot", Key: string(k.ID), Model: "tiny", Day: "2026-01-01", Currency: "USD", Provider: "main", UpstreamModel: "tiny",
+			Project: "chat", Env: "prod", Account: "bot", Key: string(k.ID), Model: "tiny", Day: "2026-01-01",
+			Currency: "USD", Provider: "main", UpstreamModel: "tiny",
 		}, Totals: receipt.Totals{Requests: 1, Served: 1, InputTokens: 9, OutputTokens: 9}}
 		r.Cost = r.Cost.Add(123456789)
 		v.usage = v.usage.put(r.key(), r.pack())
 	}
-	m.st.view.Store(&v)
-	return m.st
+	fx.state.view.Store(&v)
+	return fx.state
 }
 
 func BenchmarkLargeState(b *testing.B) {
 	const n = 200_000
-	st := large(b, n)
+	st := largeState(b, n)
 	raw := snapshotOf(b, st)
 	b.Run("snapshot stall", func(b *testing.B) {
 		for b.Loop() {
@@ -102,29 +103,29 @@ func BenchmarkLargeState(b *testing.B) {
 		b.ReportAllocs()
 		v := st.View()
 		keys := make([]string, 0, n)
-		v.usage.scan("", func(key string, _ packed) bool { keys = append(keys, key); return true })
+		v.usage.scan("", func(key string, _ packedTotals) bool { keys = append(keys, key); return true })
 		for i := 0; b.Loop(); i++ {
-			v.usage.put(keys[i*7919%n], packed{})
+			v.usage.put(keys[i*7919%n], packedTotals{})
 		}
 	})
 }
 
-func BenchmarkBookBatchOf64(b *testing.B) {
-	_, w := ledger(b)
+func BenchmarkCommitBatchOf64(b *testing.B) {
+	_, w := newLedgerFixture(b)
 	for b.Loop() {
 		b.StopTimer()
 		rs := []receipt.Receipt{}
 		for range 64 {
-			rs = append(rs, w.receipt())
+			rs = append(rs, w.nextReceipt())
 		}
 		b.StartTimer()
-		w.book(rs...)
+		w.commit(rs...)
 	}
 }
 
 func BenchmarkReadUsage(b *testing.B) {
 	const n = 50_000
-	v := large(b, n).View()
+	v := largeState(b, n).View()
 	for b.Loop() {
 		v.Usage(func(UsageRow) bool { return true })
 	}

@@ -15,8 +15,8 @@ import (
 	"testing"
 )
 
-// allowedImports are the packages that the state machine may use, each with
-// the reason why it cannot make two nodes differ.
+// allowedImports lists the packages that the state machine may import, each with the reason why it
+// cannot make the states of two nodes diverge.
 var allowedImports = map[string]string{
 	"bufio":           "buffers the reader and writer of snapshots",
 	"bytes":           "pure",
@@ -27,29 +27,29 @@ var allowedImports = map[string]string{
 	"encoding/binary": "pure",
 	"encoding/json":   "structs in field order, maps sorted by key",
 	"errors":          "pure",
-	"fmt":             "texts of refusals; prints maps sorted",
+	"fmt":             "formats error messages; prints maps in sorted order",
 	"hash/crc32":      "pure",
 	"io":              "interfaces of the snapshot's reader and writer",
 	"math":            "constants",
-	"net/netip":       "parses texts",
+	"net/netip":       "only parses strings",
 	"slices":          "pure",
 	"strconv":         "pure",
 	"strings":         "pure",
 	"sync/atomic":     "publishes views; Apply itself runs on one goroutine",
 	"unicode/utf8":    "pure",
-	"time":            "the type; reading the clock is forbidden below",
+	"time":            "only the types; forbiddenCalls excludes reading the clock",
 
-	"github.com/bulkhead-ai/bulkhead":                  "vocabulary",
+	"github.com/bulkhead-ai/bulkhead":                  "shared types",
 	"github.com/bulkhead-ai/bulkhead/cluster/audit":    "Append is pure",
 	"github.com/bulkhead-ai/bulkhead/cluster/command":  "the commands",
 	"github.com/bulkhead-ai/bulkhead/configs/manifest": "Check is pure",
-	"github.com/bulkhead-ai/bulkhead/gpu":              "the types of offers and places",
+	"github.com/bulkhead-ai/bulkhead/gpu":              "the types of inventories and placements",
 	"github.com/bulkhead-ai/bulkhead/worker/receipt":   "OpenBatch and Frontier are pure",
 }
 
-// forbiddenCalls are functions of allowed packages that look at the world.
+// forbiddenCalls lists the functions of allowed packages that are not deterministic, with the reason.
 var forbiddenCalls = map[string]string{
-	"time.Now": "nodes apply a command at different times; use the command's stamp", "time.Since": "reads the clock",
+	"time.Now": "nodes apply a command at different times; use the command's timestamp", "time.Since": "reads the clock",
 	"time.Until": "reads the clock", "time.After": "waits", "time.AfterFunc": "waits", "time.Sleep": "waits",
 	"time.Tick": "waits", "time.NewTimer": "waits", "time.NewTicker": "waits",
 	"time.LoadLocation":   "reads a file that differs between machines",
@@ -60,9 +60,9 @@ var forbiddenCalls = map[string]string{
 	"bulkhead.NewRequestID": "random",
 }
 
-// purity lists what in the files would make two nodes that apply the same
-// commands differ.
-func purity(fset *token.FileSet, files []*ast.File, info *types.Info) (found []string) {
+// findNondeterminism returns the position and description of every construct in the files that could make two
+// nodes diverge when they apply the same commands.
+func findNondeterminism(fset *token.FileSet, files []*ast.File, info *types.Info) (found []string) {
 	for _, f := range files {
 		for _, imp := range f.Imports {
 			if path := strings.Trim(imp.Path.Value, `"`); allowedImports[path] == "" {
@@ -70,8 +70,8 @@ func purity(fset *token.FileSet, files []*ast.File, info *types.Info) (found []s
 			}
 		}
 		ast.Inspect(f, func(n ast.Node) bool {
-			if why := impure(n, info); why != "" {
-				found = append(found, fmt.Sprintf("%s: %s", fset.Position(n.Pos()), why))
+			if reason := nondeterminismReason(n, info); reason != "" {
+				found = append(found, fmt.Sprintf("%s: %s", fset.Position(n.Pos()), reason))
 			}
 			return true
 		})
@@ -79,7 +79,8 @@ func purity(fset *token.FileSet, files []*ast.File, info *types.Info) (found []s
 	return found
 }
 
-func impure(n ast.Node, info *types.Info) string {
+// nondeterminismReason returns the reason why a syntax node is not deterministic, or "" if it is.
+func nondeterminismReason(n ast.Node, info *types.Info) string {
 	switch n := n.(type) {
 	case *ast.GoStmt:
 		return "starts a goroutine: the order of its effects is not in the log"
@@ -95,8 +96,8 @@ func impure(n ast.Node, info *types.Info) string {
 		}
 	case *ast.SelectorExpr:
 		if pkg, ok := n.X.(*ast.Ident); ok {
-			if why := forbiddenCalls[pkg.Name+"."+n.Sel.Name]; why != "" {
-				return pkg.Name + "." + n.Sel.Name + ": " + why
+			if reason := forbiddenCalls[pkg.Name+"."+n.Sel.Name]; reason != "" {
+				return pkg.Name + "." + n.Sel.Name + ": " + reason
 			}
 		}
 	case *ast.BasicLit:
@@ -111,7 +112,7 @@ func impure(n ast.Node, info *types.Info) string {
 	return ""
 }
 
-func TestPackageIsPure(t *testing.T) {
+func TestPackageIsDeterministic(t *testing.T) {
 	fset := token.NewFileSet()
 	var files []*ast.File
 	names, err := fs.Glob(os.DirFS("."), "*.go")
@@ -129,15 +130,15 @@ func TestPackageIsPure(t *testing.T) {
 		files = append(files, f)
 	}
 	if len(files) < 10 {
-		t.Fatalf("only %d files: the walk sees nothing", len(files))
+		t.Fatalf("found only %d source files", len(files))
 	}
-	for _, problem := range purity(fset, files, typesOf(t, fset, files)) {
+	for _, problem := range findNondeterminism(fset, files, typeCheck(t, fset, files)) {
 		t.Error(problem)
 	}
 }
 
-// typesOf checks the files against the export data of what they import.
-func typesOf(t *testing.T, fset *token.FileSet, files []*ast.File) *types.Info {
+// typeCheck type-checks the files against the export data of their imports.
+func typeCheck(t *testing.T, fset *token.FileSet, files []*ast.File) *types.Info {
 	t.Helper()
 	out, err := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", ".").Output()
 	if err != nil {
@@ -156,8 +157,7 @@ func typesOf(t *testing.T, fset *token.FileSet, files []*ast.File) *types.Info {
 	return info
 }
 
-// The walk must see each kind of violation.
-func TestPurityIsSeenThrough(t *testing.T) {
+func TestDeterminismCheckDetectsEveryKindOfViolation(t *testing.T) {
 	const source = `package state
 import ("time"; "os")
 func f(m map[string]int, c chan int) {
@@ -174,12 +174,12 @@ func f(m map[string]int, c chan int) {
 		t.Fatal(err)
 	}
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}, Defs: map[*ast.Ident]types.Object{}}
-	conf := types.Config{Importer: importer.Default(), Error: func(error) {}} // the imports need not resolve
+	conf := types.Config{Error: func(error) {}} // the imports do not have to resolve
 	_, _ = conf.Check("state", fset, []*ast.File{f}, info)
-	found := strings.Join(purity(fset, []*ast.File{f}, info), "\n")
+	found := strings.Join(findNondeterminism(fset, []*ast.File{f}, info), "\n")
 	for _, want := range []string{"imports os", "goroutine", "over a map", "time.Now", "select chooses", "channel", "float"} {
 		if !strings.Contains(found, want) {
-			t.Errorf("not seen: %s; found:\n%s", want, found)
+			t.Errorf("violation %q was not detected; found:\n%s", want, found)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 // deleteErasedTenant deletes a tenant's data from the state, except its usage totals, its ledger
 // position and its audit log. Its keys stay without their hashes, because bills and logs refer to
 // them.
-func (t *tx) forgetTenant(id bulkhead.TenantID) error {
+func (t *tx) deleteErasedTenant(id bulkhead.TenantID) error {
 	t.objects.scan("", func(key string, o *object) bool {
 		if tenantOf(o.Object.Ref) == id {
 			t.objects = t.objects.del(key)
@@ -19,8 +19,8 @@ func (t *tx) forgetTenant(id bulkhead.TenantID) error {
 		return true
 	})
 	t.dropTenant(id)
-	t.forgetUsage(id)
-	t.partCorrections(id, string(id))
+	t.anonymizeUsage(id)
+	t.detachCorrections(id, string(id))
 	t.rangeTenantKeys(id, func(old *command.Key) bool {
 		if len(old.Hash) > 0 {
 			t.hashes = t.hashes.del(string(old.Hash))
@@ -30,25 +30,25 @@ func (t *tx) forgetTenant(id bulkhead.TenantID) error {
 		}
 		return true
 	})
-	t.wraps.scan("", func(key string, w *command.CreateWrappedKey) bool {
+	t.wrappedKeys.scan("", func(key string, w *command.CreateWrappedKey) bool {
 		if w.Tenant == id {
-			t.wraps = t.wraps.del(key)
+			t.wrappedKeys = t.wrappedKeys.del(key)
 		}
 		return true
 	})
 	t.grants = t.grants.delPrefix(grantKey(id, ""))
-	t.prices = t.prices.delPrefix(priceBookPrefix(id))
-	return t.forgetAnswers(id)
+	t.priceHistory = t.priceHistory.delPrefix(priceBookPrefix(id))
+	return t.redactCachedResults(id)
 }
 
 // redactCachedResults removes a tenant's key hashes, wrapped keys and sealed data key from the
 // cached command results. The cache entries stay, so that a retried command is still not applied
 // again.
-func (t *tx) forgetAnswers(id bulkhead.TenantID) error {
+func (t *tx) redactCachedResults(id bulkhead.TenantID) error {
 	var err error
-	t.done.byID.scan("", func(_ string, d *done) bool {
+	t.results.byID.scan("", func(_ string, d *cachedResult) bool {
 		if d.Tenant == id {
-			err = t.forgetAnswer(d)
+			err = t.redactCachedResult(d)
 		}
 		return err == nil
 	})
@@ -56,8 +56,8 @@ func (t *tx) forgetAnswers(id bulkhead.TenantID) error {
 }
 
 // redactCachedResult removes the secret from one cached result.
-func (t *tx) forgetAnswer(d *done) error {
-	result, err := t.answer(d)
+func (t *tx) redactCachedResult(d *cachedResult) error {
+	result, err := t.decodeResult(d)
 	if err != nil {
 		return err
 	}
@@ -74,10 +74,10 @@ func (t *tx) forgetAnswer(d *done) error {
 	}
 	raw, err := json.Marshal(result)
 	if err != nil {
-		return fmt.Errorf("result of command %s: %w", d.ID, err)
+		return fmt.Errorf("redact the result of command %s: %w", d.ID, err)
 	}
 	clean := *d
 	clean.Result = raw
-	t.done = t.done.replace(&clean)
+	t.results = t.results.replace(&clean)
 	return nil
 }

@@ -22,26 +22,26 @@ type erasure struct {
 }
 
 // legalHold prevents the destruction of a tenant's data for as long as it exists.
-type hold struct {
+type legalHold struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	Reason string            `json:"reason"`
 	By     string            `json:"by"`
 	At     int64             `json:"at"` // Unix milliseconds
 }
 
-// steps returns the steps of an erasure in order.
-func steps() []string {
+// erasureSteps returns the steps of an erasure in order.
+func erasureSteps() []string {
 	return []string{
 		command.StepDrain, command.StepExport, command.StepRetain, command.StepShred,
 		command.StepDeleteState, command.StepSnapshots, command.StepCertify, command.StepDone,
 	}
 }
 
-func isStep(step string) bool { return slices.Contains(steps(), step) }
+func isErasureStep(step string) bool { return slices.Contains(erasureSteps(), step) }
 
-// before reports whether step comes before other in an erasure.
-func before(step, other string) bool {
-	return slices.Index(steps(), step) < slices.Index(steps(), other)
+// stepPrecedes reports whether step comes before other in an erasure.
+func stepPrecedes(step, other string) bool {
+	return slices.Index(erasureSteps(), step) < slices.Index(erasureSteps(), other)
 }
 
 // beginErasure revokes the tenant's keys, marks the tenant as being erased and stores the erasure.
@@ -52,27 +52,27 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 	if err != nil {
 		return e, err
 	}
-	if old, ok := t.running(cmd.Tenant); ok {
-		plan := *old
-		if cmd.AcceptLoss && !plan.AcceptLoss {
-			plan.AcceptLoss = true
-			t.putErasure(&plan)
+	if old, ok := t.runningErasure(cmd.Tenant); ok {
+		record := *old
+		if cmd.AcceptLoss && !record.AcceptLoss {
+			record.AcceptLoss = true
+			t.putErasure(&record)
 			t.touchTenant(cmd.Tenant)
 		}
-		return plan.Erasure, nil
+		return record.Erasure, nil
 	}
-	if err := t.notHeld(cmd.Tenant); err != nil {
+	if err := t.checkNoLegalHold(cmd.Tenant); err != nil {
 		return e, err
 	}
 	if cmd.IfDigest != "" && cmd.IfDigest != t.InventoryDigest(cmd.Tenant) {
 		return e, PlanChangedError()
 	}
-	plan := erasure{Index: t.index, Erasure: command.Erasure{
+	record := erasure{Index: t.index, Erasure: command.Erasure{
 		ID: cmd.ID, Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By,
 		Recipient: cmd.Recipient, NotBefore: cmd.NotBefore, AcceptLoss: cmd.AcceptLoss,
 		Step: command.StepDrain, StartedAt: t.now, StepAt: t.now, ShareID: rec.ShareID,
 	}}
-	if err := checkPlan(&plan.Erasure); err != nil {
+	if err := checkErasure(&record.Erasure); err != nil {
 		return e, err
 	}
 	t.rangeTenantKeys(cmd.Tenant, func(old *command.Key) bool {
@@ -80,28 +80,28 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 			k := *old
 			k.RevokedAt = max(t.now, 1)
 			t.putKey(&k)
-			plan.KeysRevoked++
+			record.KeysRevoked++
 		}
 		return true
 	})
 	rec.Erasing = true
 	t.putTenant(cmd.Tenant, &rec)
-	t.putErasure(&plan)
-	return plan.Erasure, nil
+	t.putErasure(&record)
+	return record.Erasure, nil
 }
 
-func checkPlan(e *command.Erasure) error {
+func checkErasure(e *command.Erasure) error {
 	switch {
-	case !validRandom(e.ID):
-		return invalid("id", "The ID of an erasure must have 1 to 64 printable ASCII characters.")
+	case !validRandomID(e.ID):
+		return invalidCommandError("id", "The ID of an erasure must have 1 to 64 printable ASCII characters.")
 	case e.Reason == "" || len(e.Reason) > audit.MaxText:
-		return invalid("reason", "An erasure must have a reason of 1 to 512 bytes.")
+		return invalidCommandError("reason", "An erasure must have a reason of 1 to 512 bytes.")
 	case e.By == "" || len(e.By) > maxText:
-		return invalid("by", "An erasure must name its requester in 1 to 256 bytes.")
+		return invalidCommandError("by", "An erasure must name its requester in 1 to 256 bytes.")
 	case !printable(e.Recipient, maxRecipient):
-		return invalid("recipient", "The recipient of the export must be an age public key.")
+		return invalidCommandError("recipient", "The recipient of the export must be an age public key.")
 	case e.NotBefore < 0 || e.StartedAt < 0 || e.StepAt < 0 || e.FinishedAt < 0 || e.KeysRevoked < 0:
-		return invalid("not_before", "Times must not be negative.")
+		return invalidCommandError("not_before", "Times must not be negative.")
 	}
 	return nil
 }
@@ -111,44 +111,44 @@ func checkPlan(e *command.Erasure) error {
 func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err error) {
 	old, ok := t.lastErasure(cmd.Tenant)
 	if !ok || old.ID != cmd.ID {
-		return e, erasureNotFound(cmd.Tenant)
+		return e, erasureNotFoundError(cmd.Tenant)
 	}
 	if old.Step != cmd.Step || old.Step == command.StepDone {
 		return e, bulkhead.NewError(bulkhead.CodeErasureStepMismatch,
-			"The erasure of tenant "+quote(string(cmd.Tenant))+" is at the step "+old.Step+".")
+			"The erasure of tenant "+quote(string(cmd.Tenant))+" is at step "+old.Step+".")
 	}
-	plan := *old
-	if err := t.noteStep(&plan.Erasure, cmd); err != nil {
+	record := *old
+	if err := t.recordProgress(&record.Erasure, cmd); err != nil {
 		return e, err
 	}
 	if cmd.Next != "" {
-		if err := t.leaveStep(&plan.Erasure, cmd.Next); err != nil {
+		if err := t.checkTransition(&record.Erasure, cmd.Next); err != nil {
 			return e, err
 		}
-		plan.Passed = append(slices.Clip(plan.Passed), command.Confirmation{Step: plan.Step, At: t.now})
+		record.Passed = append(slices.Clip(record.Passed), command.Confirmation{Step: record.Step, At: t.now})
 		if cmd.Next == command.StepShred {
-			t.nameKeys(&plan.Erasure)
+			t.recordDestroyedKeys(&record.Erasure)
 		}
-		plan.Step, plan.StepAt = cmd.Next, t.now
-		plan.Waiting = cmd.Waiting
+		record.Step, record.StepAt = cmd.Next, t.now
+		record.Waiting = cmd.Waiting
 		if cmd.Next == command.StepSnapshots {
-			if err := t.forgetTenant(cmd.Tenant); err != nil {
+			if err := t.deleteErasedTenant(cmd.Tenant); err != nil {
 				return e, err
 			}
 		}
 		if cmd.Next == command.StepDone {
-			plan.FinishedAt = t.now
+			record.FinishedAt = t.now
 		}
 	}
-	t.putErasure(&plan)
+	t.putErasure(&record)
 	t.touchTenant(cmd.Tenant)
-	return plan.Erasure, nil
+	return record.Erasure, nil
 }
 
 // recordDestroyedKeys records which data key and key share will be destroyed. They are final only
 // when StepShred begins, because until then a worker that starts for the export can create the
 // tenant's first data key.
-func (t *tx) nameKeys(e *command.Erasure) {
+func (t *tx) recordDestroyedKeys(e *command.Erasure) {
 	rec, ok := t.tenants.get(string(e.Tenant))
 	if !ok || len(rec.DataKey) == 0 {
 		return
@@ -158,17 +158,17 @@ func (t *tx) nameKeys(e *command.Erasure) {
 }
 
 // recordProgress copies the command's report about the current step into e.
-func (t *tx) noteStep(e *command.Erasure, cmd *command.AdvanceErasure) error {
+func (t *tx) recordProgress(e *command.Erasure, cmd *command.AdvanceErasure) error {
 	switch {
 	case len(cmd.Waiting) > audit.MaxText:
-		return invalid("waiting", "The reason for waiting can have at most 512 bytes.")
+		return invalidCommandError("waiting", "The reason for waiting can have at most 512 bytes.")
 	case len(cmd.ExportSHA256) != 0 && (len(cmd.ExportSHA256) != 32 || e.Step != command.StepExport):
-		return invalid("export_sha256", "The archive's SHA-256 must have 32 bytes and is allowed only in the export step.")
+		return invalidCommandError("export_sha256", "The archive's SHA-256 must have 32 bytes and is allowed only in the export step.")
 	case len(cmd.Certificate) > maxCertificate || (len(cmd.Certificate) != 0 && e.Step != command.StepCertify):
-		return invalid("certificate", "A certificate can have at most 16384 bytes and is allowed only in the certify step.")
+		return invalidCommandError("certificate", "A certificate can have at most 16384 bytes and is allowed only in the certify step.")
 	}
 	if cmd.ExportLost && e.Step != command.StepExport {
-		return invalid("export_lost", "export_lost is allowed only in the export step.")
+		return invalidCommandError("export_lost", "export_lost is allowed only in the export step.")
 	}
 	e.Waiting, e.ExportLost = cmd.Waiting, e.ExportLost || cmd.ExportLost
 	if len(cmd.ExportSHA256) != 0 {
@@ -177,12 +177,12 @@ func (t *tx) noteStep(e *command.Erasure, cmd *command.AdvanceErasure) error {
 	if len(cmd.Certificate) != 0 {
 		e.Certificate = cmd.Certificate
 	}
-	if cmd.Node == "" || confirmed(e, cmd.Node) {
+	if cmd.Node == "" || isConfirmedBy(e, cmd.Node) {
 		return nil
 	}
 	needsConfirmation := e.Step == command.StepDrain || e.Step == command.StepShred || e.Step == command.StepSnapshots
 	if len(cmd.Node) > maxNodeLen || !needsConfirmation {
-		return invalid("node", "Nodes can confirm only the steps drain, shred and snapshots.")
+		return invalidCommandError("node", "Nodes can confirm only the steps drain, shred and snapshots.")
 	}
 	if _, err := t.member(cmd.Node); t.cluster != nil && err != nil {
 		return err
@@ -193,7 +193,7 @@ func (t *tx) noteStep(e *command.Erasure, cmd *command.AdvanceErasure) error {
 
 // isConfirmedBy reports whether the node has confirmed the erasure's current step. An empty node
 // matches any node.
-func confirmed(e *command.Erasure, node string) bool {
+func isConfirmedBy(e *command.Erasure, node string) bool {
 	return slices.ContainsFunc(e.Confirmed, func(c command.Confirmation) bool {
 		return c.Step == e.Step && (node == "" || c.Node == node)
 	})
@@ -201,23 +201,23 @@ func confirmed(e *command.Erasure, node string) bool {
 
 // checkTransition returns an error if the erasure cannot move to the step next yet. A step that
 // destroys data cannot be skipped, and a step that retains data cannot be left early.
-func (t *tx) leaveStep(e *command.Erasure, next string) error {
-	if !isStep(next) || !before(e.Step, next) {
-		return invalid("next", "The next step must come after the current step.")
+func (t *tx) checkTransition(e *command.Erasure, next string) error {
+	if !isErasureStep(next) || !stepPrecedes(e.Step, next) {
+		return invalidCommandError("next", "The next step must come after the current step.")
 	}
 	for _, s := range [...]string{command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify} {
-		if before(e.Step, s) && before(s, next) {
-			return invalid("next", "The step "+s+" cannot be skipped.")
+		if stepPrecedes(e.Step, s) && stepPrecedes(s, next) {
+			return invalidCommandError("next", "The step "+s+" cannot be skipped.")
 		}
 	}
-	if before(e.Step, command.StepShred) && next == command.StepShred {
-		if err := t.mayDestroy(e); err != nil {
+	if stepPrecedes(e.Step, command.StepShred) && next == command.StepShred {
+		if err := t.checkDestroyable(e); err != nil {
 			return err
 		}
 	}
 	switch e.Step {
 	case command.StepShred, command.StepSnapshots:
-		if missing := t.unconfirmed(e); missing != "" {
+		if missing := t.unconfirmedNode(e); missing != "" {
 			return bulkhead.NewError(bulkhead.CodeErasureUnconfirmed, missing+" has not confirmed the step "+e.Step+" yet.")
 		}
 	case command.StepCertify:
@@ -230,8 +230,8 @@ func (t *tx) leaveStep(e *command.Erasure, next string) error {
 
 // checkDestroyable returns an error if the data must still be kept: during a legal hold, before
 // NotBefore, or until the requested export has been downloaded.
-func (t *tx) mayDestroy(e *command.Erasure) error {
-	if err := t.notHeld(e.Tenant); err != nil {
+func (t *tx) checkDestroyable(e *command.Erasure) error {
+	if err := t.checkNoLegalHold(e.Tenant); err != nil {
 		return err
 	}
 	if t.now < e.NotBefore {
@@ -245,12 +245,12 @@ func (t *tx) mayDestroy(e *command.Erasure) error {
 
 // unconfirmedNode describes a member that has not confirmed the current step, for an error message.
 // It returns "" if all have.
-func (t *tx) unconfirmed(e *command.Erasure) (missing string) {
-	if !confirmed(e, "") {
+func (t *tx) unconfirmedNode(e *command.Erasure) (missing string) {
+	if !isConfirmedBy(e, "") {
 		return "Every node"
 	}
 	t.nodes.scan("", func(id string, _ *command.Node) bool {
-		if !confirmed(e, id) {
+		if !isConfirmedBy(e, id) {
 			missing = "Node " + quote(id)
 		}
 		return missing == ""
@@ -259,18 +259,18 @@ func (t *tx) unconfirmed(e *command.Erasure) (missing string) {
 }
 
 func (t *tx) cancelErasure(cmd *command.CancelErasure) error {
-	plan, ok := t.running(cmd.Tenant)
-	if !ok || plan.ID != cmd.ID {
-		return erasureNotFound(cmd.Tenant)
+	record, ok := t.runningErasure(cmd.Tenant)
+	if !ok || record.ID != cmd.ID {
+		return erasureNotFoundError(cmd.Tenant)
 	}
-	if !before(plan.Step, command.StepShred) {
-		return erasureBegun(cmd.Tenant)
+	if !stepPrecedes(record.Step, command.StepShred) {
+		return erasureInProgressError(cmd.Tenant)
 	}
 	rec, err := t.liveTenant(cmd.Tenant)
 	if err != nil {
 		return err
 	}
-	t.erasures = t.erasures.del(erasureKey(cmd.Tenant, plan.Index))
+	t.erasures = t.erasures.del(erasureKey(cmd.Tenant, record.Index))
 	rec.Erasing = false
 	t.putTenant(cmd.Tenant, &rec)
 	return nil
@@ -278,35 +278,35 @@ func (t *tx) cancelErasure(cmd *command.CancelErasure) error {
 
 // setLegalHold places or lifts a legal hold. A hold cannot be placed once the destruction of the
 // tenant's data has begun.
-func (t *tx) setHold(cmd *command.SetLegalHold) error {
+func (t *tx) setLegalHold(cmd *command.SetLegalHold) error {
 	if _, err := t.liveTenant(cmd.Tenant); err != nil {
 		return err
 	}
-	t.bumpTenant(cmd.Tenant) // a hold suspends the retention limits of the tenant's request log
+	t.bumpTenantRev(cmd.Tenant) // a hold suspends the retention limits of the tenant's request log
 	if !cmd.Hold {
-		t.holds = t.holds.del(string(cmd.Tenant))
+		t.legalHolds = t.legalHolds.del(string(cmd.Tenant))
 		return nil
 	}
-	h := hold{Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By, At: t.now}
-	if err := checkHold(&h); err != nil {
+	h := legalHold{Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By, At: t.now}
+	if err := checkLegalHold(&h); err != nil {
 		return err
 	}
-	if plan, ok := t.running(cmd.Tenant); ok && !before(plan.Step, command.StepShred) {
-		return erasureBegun(cmd.Tenant)
+	if record, ok := t.runningErasure(cmd.Tenant); ok && !stepPrecedes(record.Step, command.StepShred) {
+		return erasureInProgressError(cmd.Tenant)
 	}
-	t.holds = t.holds.put(string(cmd.Tenant), &h)
+	t.legalHolds = t.legalHolds.put(string(cmd.Tenant), &h)
 	return nil
 }
 
-func checkHold(h *hold) error {
+func checkLegalHold(h *legalHold) error {
 	if h.Reason == "" || len(h.Reason) > audit.MaxText || h.By == "" || len(h.By) > maxText {
-		return invalid("reason", "A legal hold must have a reason of 1 to 512 bytes and an author of 1 to 256 bytes.")
+		return invalidCommandError("reason", "A legal hold must have a reason of 1 to 512 bytes and an author of 1 to 256 bytes.")
 	}
 	return nil
 }
 
-func (t *tx) notHeld(tenant bulkhead.TenantID) error {
-	if _, held := t.holds.get(string(tenant)); held {
+func (t *tx) checkNoLegalHold(tenant bulkhead.TenantID) error {
+	if _, held := t.legalHolds.get(string(tenant)); held {
 		return bulkhead.NewError(bulkhead.CodeLegalHold, "Tenant "+quote(string(tenant))+" is under legal hold.")
 	}
 	return nil
@@ -317,28 +317,28 @@ func (t *tx) notHeld(tenant bulkhead.TenantID) error {
 func (t *tx) usableTenant(id bulkhead.TenantID) (tenant, error) {
 	rec, err := t.liveTenant(id)
 	if err == nil && rec.Erasing {
-		err = tenantErasing(id)
+		err = tenantErasingError(id)
 	}
 	return rec, err
 }
 
 // checkNotShredding returns an error if the destruction of the tenant's data has begun. Before
 // that, a worker may still run to produce the export.
-func (t *tx) notDestroyed(id bulkhead.TenantID) error {
-	if plan, ok := t.running(id); ok && !before(plan.Step, command.StepShred) {
-		return tenantErasing(id)
+func (t *tx) checkNotShredding(id bulkhead.TenantID) error {
+	if record, ok := t.runningErasure(id); ok && !stepPrecedes(record.Step, command.StepShred) {
+		return tenantErasingError(id)
 	}
 	return nil
 }
 
-func tenantErasing(id bulkhead.TenantID) error {
+func tenantErasingError(id bulkhead.TenantID) error {
 	return bulkhead.NewError(bulkhead.CodeTenantErasing, "Tenant "+quote(string(id))+" is being erased.")
 }
 
-func erasureBegun(id bulkhead.TenantID) error {
-	return bulkhead.NewError(bulkhead.CodeErasureInProgress, "The data of tenant "+quote(string(id))+" is being destroyed already.")
+func erasureInProgressError(id bulkhead.TenantID) error {
+	return bulkhead.NewError(bulkhead.CodeErasureInProgress, "The data of tenant "+quote(string(id))+" is already being destroyed.")
 }
 
-func erasureNotFound(id bulkhead.TenantID) error {
+func erasureNotFoundError(id bulkhead.TenantID) error {
 	return bulkhead.NewError(bulkhead.CodeErasureNotFound, "Tenant "+quote(string(id))+" has no such erasure.")
 }

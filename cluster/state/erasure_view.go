@@ -27,7 +27,7 @@ func (v *View) Erasures() []command.Erasure {
 
 // LegalHold reports whether a tenant is under legal hold, and why.
 func (v *View) LegalHold(tenant bulkhead.TenantID) (reason string, held bool) {
-	h, ok := v.holds.get(string(tenant))
+	h, ok := v.legalHolds.get(string(tenant))
 	if !ok {
 		return "", false
 	}
@@ -43,7 +43,7 @@ func (v *View) lastErasure(tenant bulkhead.TenantID) (last *erasure, ok bool) {
 }
 
 // runningErasure returns the tenant's unfinished erasure and reports whether there is one.
-func (v *View) running(tenant bulkhead.TenantID) (*erasure, bool) {
+func (v *View) runningErasure(tenant bulkhead.TenantID) (*erasure, bool) {
 	e, ok := v.lastErasure(tenant)
 	return e, ok && e.Step != command.StepDone
 }

@@ -4,7 +4,9 @@ import (
 	"crypto/ed25519"
 	"crypto/sha256"
 	"errors"
+	"flag"
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -15,80 +17,106 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// machine applies commands one after another, each through its encoding.
-type machine struct {
+// TestMain reduces the number of cases per property test under -short, unless the command line sets it.
+func TestMain(m *testing.M) {
+	flag.Parse()
+	explicit := false
+	flag.Visit(func(f *flag.Flag) { explicit = explicit || f.Name == "rapid.checks" })
+	if testing.Short() && !explicit {
+		if err := flag.Set("rapid.checks", "50"); err != nil { // rapid divides the number by five under -short
+			panic(err)
+		}
+	}
+	os.Exit(m.Run())
+}
+
+// testSize returns short under -short and full otherwise.
+func testSize(short, full int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
+// fixture applies commands to a State in sequence. It encodes and decodes each command, as the Raft log
+// does, and advances the index by one and the time by one second.
+type fixture struct {
 	t     testing.TB
-	st    *State
+	state *State
 	index uint64
 	now   time.Time
-	log   [][]byte // the commands so far, encoded
+	log   [][]byte // encoded commands applied so far
 }
 
-func newMachine(t testing.TB) *machine {
-	return &machine{t: t, st: New(), now: time.UnixMilli(1_700_000_000_000)}
+func newFixture(t testing.TB) *fixture {
+	return &fixture{t: t, state: New(), now: time.UnixMilli(1_700_000_000_000)}
 }
 
-func (m *machine) envelope(id string, cmd command.Command) Envelope {
-	m.t.Helper()
-	raw, err := encode(cmd, id, m.now)
+// envelope encodes a command, appends it to the log and returns it decoded.
+func (fx *fixture) envelope(id string, cmd command.Command) Envelope {
+	fx.t.Helper()
+	raw, err := encodeUnchecked(cmd, id, fx.now)
 	if err != nil {
-		m.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
-	m.log = append(m.log, raw)
+	fx.log = append(fx.log, raw)
 	env, err := Decode(raw)
 	if err != nil {
-		m.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	return env
 }
 
-func (m *machine) try(cmd command.Command) (any, error) {
-	m.t.Helper()
-	return m.tryID(fmt.Sprintf("id-%d", m.index+1), cmd)
+// apply applies a command under a new ID.
+func (fx *fixture) apply(cmd command.Command) (any, error) {
+	fx.t.Helper()
+	return fx.applyWithID(fmt.Sprintf("id-%d", fx.index+1), cmd)
 }
 
-func (m *machine) tryID(id string, cmd command.Command) (any, error) {
-	m.t.Helper()
-	if err := check(cmd); err != nil {
+// applyWithID validates a command and applies it under the given ID.
+func (fx *fixture) applyWithID(id string, cmd command.Command) (any, error) {
+	fx.t.Helper()
+	if err := checkCommand(cmd); err != nil {
 		return nil, err
 	}
-	m.index++
-	m.now = m.now.Add(time.Second)
-	return m.st.Apply(m.index, m.envelope(id, cmd))
+	fx.index++
+	fx.now = fx.now.Add(time.Second)
+	return fx.state.Apply(fx.index, fx.envelope(id, cmd))
 }
 
-func (m *machine) must(cmd command.Command) any {
-	m.t.Helper()
-	r, err := m.try(cmd)
+// mustApply applies a command and fails the test if it is rejected.
+func (fx *fixture) mustApply(cmd command.Command) any {
+	fx.t.Helper()
+	r, err := fx.apply(cmd)
 	if err != nil {
-		m.t.Fatalf("%T: %v", cmd, err)
+		fx.t.Fatalf("%T: %v", cmd, err)
 	}
 	return r
 }
 
-// refused applies a command that must be refused with the code, changing
-// nothing but the index and the clock.
-func (m *machine) refused(code string, cmd command.Command) {
-	m.t.Helper()
-	before := m.sumWithout()
-	_, err := m.try(cmd)
-	var refusal *bulkhead.Error
-	if !errors.As(err, &refusal) || string(refusal.Code) != code {
-		m.t.Fatalf("%T: %v, want the refusal %s", cmd, err, code)
+// mustReject applies a command and fails the test unless it is rejected with the error code and changes
+// nothing except the index and the clock.
+func (fx *fixture) mustReject(code string, cmd command.Command) {
+	fx.t.Helper()
+	before := fx.contentChecksum()
+	_, err := fx.apply(cmd)
+	var rejection *bulkhead.Error
+	if !errors.As(err, &rejection) || string(rejection.Code) != code {
+		fx.t.Fatalf("%T: %v, want error code %s", cmd, err, code)
 	}
-	if m.sumWithout() != before {
-		m.t.Fatalf("%T: refused with %s, but it changed the state", cmd, code)
+	if fx.contentChecksum() != before {
+		fx.t.Fatalf("%T was rejected with %s but changed the state", cmd, code)
 	}
 }
 
-// sumWithout is the view's sum but for index and clock.
-func (m *machine) sumWithout() [32]byte {
-	v := *m.st.View()
+// contentChecksum returns the checksum of the state, ignoring its index and clock.
+func (fx *fixture) contentChecksum() [32]byte {
+	v := *fx.state.View()
 	v.index, v.clock = 1<<60, 0
-	return sumOf(m.t, &v)
+	return checksumOf(fx.t, &v)
 }
 
-func sumOf(t testing.TB, v *View) [32]byte {
+func checksumOf(t testing.TB, v *View) [32]byte {
 	t.Helper()
 	s, err := v.Sum()
 	if err != nil {
@@ -128,7 +156,7 @@ func providerObject(tenant, name string) manifest.Object {
 	}
 }
 
-func bookObject(input string) manifest.Object {
+func priceBookObject(input string) manifest.Object {
 	return manifest.Object{
 		Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: "default"},
 		Spec: &manifest.PriceBook{Currency: "USD", Prices: []manifest.Price{
@@ -139,15 +167,18 @@ func bookObject(input string) manifest.Object {
 
 func upsert(objects ...manifest.Object) *command.Apply { return &command.Apply{Upsert: objects} }
 
-func remove1(o manifest.Object) *command.Apply { return &command.Apply{Delete: []manifest.Ref{o.Ref}} }
+func deleteObject(o manifest.Object) *command.Apply {
+	return &command.Apply{Delete: []manifest.Ref{o.Ref}}
+}
 
-// team makes a tenant with project chat, environments prod and test and the
-// account bot.
-func team(name string) *command.Apply {
+// createTenant returns a command that creates a tenant with the project chat, the environments prod and test,
+// and the service account bot.
+func createTenant(name string) *command.Apply {
 	return upsert(tenantObject(name), projectObject(name, "chat", "prod", "test"), accountObject(name, "chat", "bot"))
 }
 
-func testKey(tenant, id string) *command.CreateKey {
+// createKey returns a command that creates a prod key for the tenant's service account bot.
+func createKey(tenant, id string) *command.CreateKey {
 	h := sha256.Sum256([]byte(id))
 	return &command.CreateKey{Key: command.Key{
 		ID: bulkhead.KeyID(id), Hash: h[:], Display: "bh_...abcd", Tenant: bulkhead.TenantID(tenant),
@@ -155,42 +186,43 @@ func testKey(tenant, id string) *command.CreateKey {
 	}}
 }
 
-func dataKey(tenant, wrapped string) *command.SetDataKey {
+func setDataKey(tenant, wrapped string) *command.SetDataKey {
 	h := sha256.Sum256([]byte(wrapped))
 	return &command.SetDataKey{Tenant: bulkhead.TenantID(tenant), Wrapped: []byte(wrapped), ShareID: h[:]}
 }
 
-// erase erases a tenant as a whole, with the confirmation of every node.
-func (m *machine) erase(tenant string) command.Erasure {
-	m.t.Helper()
-	e := m.must(beginErasure(tenant)).(command.Erasure)
-	return m.finish(e)
+// erase runs all steps of a tenant's erasure.
+func (fx *fixture) erase(tenant string) command.Erasure {
+	fx.t.Helper()
+	e := fx.mustApply(beginErasure(tenant)).(command.Erasure)
+	return fx.finishErasure(e)
 }
 
-// finish leads an erasure to its end.
-func (m *machine) finish(e command.Erasure) command.Erasure {
-	m.t.Helper()
-	steps := steps()
+// finishErasure runs the remaining steps of an erasure.
+func (fx *fixture) finishErasure(e command.Erasure) command.Erasure {
+	fx.t.Helper()
+	steps := erasureSteps()
 	for i := slices.Index(steps, e.Step); i+1 < len(steps); i++ {
 		cmd := &command.AdvanceErasure{Tenant: e.Tenant, ID: e.ID, Step: steps[i]}
 		switch cmd.Step {
 		case command.StepExport:
 			cmd.ExportSHA256 = make([]byte, 32)
 		case command.StepShred, command.StepSnapshots:
-			m.confirm(*cmd)
+			fx.confirmOnAllNodes(*cmd)
 		case command.StepCertify:
 			cmd.Certificate = []byte("certificate of " + e.Tenant)
 		}
 		cmd.Next = steps[i+1]
-		e = m.must(cmd).(command.Erasure)
+		e = fx.mustApply(cmd).(command.Erasure)
 	}
 	return e
 }
 
-func (m *machine) confirm(cmd command.AdvanceErasure) {
-	m.t.Helper()
+// confirmOnAllNodes applies cmd once for every node, as that node's confirmation of the step.
+func (fx *fixture) confirmOnAllNodes(cmd command.AdvanceErasure) {
+	fx.t.Helper()
 	nodes := []string{"n1"}
-	if members := m.st.View().Nodes(); len(members) > 0 {
+	if members := fx.state.View().Nodes(); len(members) > 0 {
 		nodes = nil
 		for _, n := range members {
 			nodes = append(nodes, n.ID)
@@ -198,7 +230,7 @@ func (m *machine) confirm(cmd command.AdvanceErasure) {
 	}
 	for _, n := range nodes {
 		cmd.Node = n
-		m.must(&cmd)
+		fx.mustApply(&cmd)
 	}
 }
 
@@ -206,37 +238,39 @@ func beginErasure(tenant string) *command.BeginErasure {
 	return &command.BeginErasure{ID: "e-" + tenant, Tenant: bulkhead.TenantID(tenant), Reason: "the team left", By: "admin@bank.example"}
 }
 
-// worker signs batches of receipts for one epoch as a tenant's worker does.
-type worker struct {
-	m      *machine
-	tenant bulkhead.TenantID
-	key    bulkhead.KeyID
-	epoch  bulkhead.Epoch
-	sign   ed25519.PrivateKey
-	seq    uint64
-	tree   receipt.Frontier
+// fakeWorker signs batches of receipts for one epoch, as a tenant's worker does.
+type fakeWorker struct {
+	m          *fixture
+	tenant     bulkhead.TenantID
+	key        bulkhead.KeyID
+	epoch      bulkhead.Epoch
+	signingKey ed25519.PrivateKey
+	seq        uint64
+	tree       receipt.Frontier
 }
 
-// newWorker begins an epoch of a tenant and goes on where its ledger ends.
-func newWorker(m *machine, tenant, key string) *worker { return newWorkerOn(m, "n1", tenant, key) }
+// newFakeWorker begins an epoch of a tenant on node n1 and returns a worker that continues its ledger.
+func newFakeWorker(fx *fixture, tenant, key string) *fakeWorker {
+	return newFakeWorkerOn(fx, "n1", tenant, key)
+}
 
-func newWorkerOn(m *machine, node, tenant, key string) *worker {
-	m.t.Helper()
-	seed := sha256.Sum256([]byte(fmt.Sprint(tenant, m.index)))
-	w := &worker{m: m, tenant: bulkhead.TenantID(tenant), key: bulkhead.KeyID(key), sign: ed25519.NewKeyFromSeed(seed[:])}
-	w.epoch = m.must(&command.BeginEpoch{
-		Tenant: w.tenant, Node: node, PublicKey: w.sign.Public().(ed25519.PublicKey),
+func newFakeWorkerOn(fx *fixture, node, tenant, key string) *fakeWorker {
+	fx.t.Helper()
+	seed := sha256.Sum256([]byte(fmt.Sprint(tenant, fx.index)))
+	w := &fakeWorker{m: fx, tenant: bulkhead.TenantID(tenant), key: bulkhead.KeyID(key), signingKey: ed25519.NewKeyFromSeed(seed[:])}
+	w.epoch = fx.mustApply(&command.BeginEpoch{
+		Tenant: w.tenant, Node: node, PublicKey: w.signingKey.Public().(ed25519.PublicKey),
 	}).(bulkhead.Epoch)
-	t, _ := m.st.View().Tenant(w.tenant)
+	t, _ := fx.state.View().Tenant(w.tenant)
 	w.seq = t.AppliedSeq
 	if err := w.tree.UnmarshalBinary(t.Frontier); err != nil {
-		m.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	return w
 }
 
-// receipt is the final receipt of a served request, changed by each edit.
-func (w *worker) receipt(edit ...func(*receipt.Receipt)) receipt.Receipt {
+// nextReceipt returns the next receipt: that of a served request, with the edits applied.
+func (w *fakeWorker) nextReceipt(edit ...func(*receipt.Receipt)) receipt.Receipt {
 	w.seq++
 	r := receipt.Receipt{
 		Tenant: w.tenant, Seq: w.seq, Epoch: w.epoch,
@@ -253,11 +287,11 @@ func (w *worker) receipt(edit ...func(*receipt.Receipt)) receipt.Receipt {
 	return r
 }
 
-// batch seals receipts that cover everything from the ledger's end to the last
-// sequence number; each edit may spoil it before it is signed.
-func (w *worker) batch(receipts []receipt.Receipt, edit ...func(*receipt.Batch)) *command.CommitReceipts {
+// signBatch returns a signed batch that covers the records from the end of the ledger to the worker's latest
+// sequence number. The edits are applied before signing.
+func (w *fakeWorker) signBatch(receipts []receipt.Receipt, edit ...func(*receipt.Batch)) *command.CommitReceipts {
 	w.m.t.Helper()
-	t, _ := w.m.st.View().Tenant(w.tenant)
+	t, _ := w.m.state.View().Tenant(w.tenant)
 	b := &receipt.Batch{Tenant: w.tenant, Epoch: w.epoch, From: t.AppliedSeq + 1, To: w.seq}
 	tree := w.tree.Clone()
 	for _, r := range receipts {
@@ -269,32 +303,38 @@ func (w *worker) batch(receipts []receipt.Receipt, edit ...func(*receipt.Batch))
 	for _, e := range edit {
 		e(b)
 	}
-	raw, err := receipt.SignBatch(b, w.sign)
+	raw, err := receipt.SignBatch(b, w.signingKey)
 	if err != nil {
 		w.m.t.Fatal(err)
 	}
 	return &command.CommitReceipts{Tenant: w.tenant, Batch: raw}
 }
 
-// book books receipts and follows the tree.
-func (w *worker) book(receipts ...receipt.Receipt) CommitResult {
+// commit commits the receipts and adds them to the worker's Merkle tree.
+func (w *fakeWorker) commit(receipts ...receipt.Receipt) CommitResult {
 	w.m.t.Helper()
-	r := w.m.must(w.batch(receipts)).(CommitResult)
+	r := w.m.mustApply(w.signBatch(receipts)).(CommitResult)
 	for _, x := range receipts {
 		w.tree.Append(receipt.LeafHash(x.AppendJSON(nil)))
 	}
 	return r
 }
 
-// beginEpoch is the command by which a worker with this seed begins its epoch.
-func (w *worker) beginEpoch(seed byte) *command.BeginEpoch {
+// beginEpoch gives the worker a signing key derived from seed and returns the command that begins its epoch.
+func (w *fakeWorker) beginEpoch(seed byte) *command.BeginEpoch {
 	var s [ed25519.SeedSize]byte
 	s[0] = seed
-	w.sign = ed25519.NewKeyFromSeed(s[:])
-	return &command.BeginEpoch{Tenant: w.tenant, Node: "n1", PublicKey: w.sign.Public().(ed25519.PublicKey)}
+	w.signingKey = ed25519.NewKeyFromSeed(s[:])
+	return &command.BeginEpoch{Tenant: w.tenant, Node: "n1", PublicKey: w.signingKey.Public().(ed25519.PublicKey)}
 }
 
-func refs(objects ...manifest.Object) (out []manifest.Ref) {
+// withoutAttribution removes the key, project, environment and service account from a receipt.
+func withoutAttribution(r *receipt.Receipt) {
+	r.Key, r.Account = "", ""
+	r.Project, r.Env = "", ""
+}
+
+func refsOf(objects ...manifest.Object) (out []manifest.Ref) {
 	for _, o := range objects {
 		out = append(out, o.Ref)
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Whatever a snapshot holds, Restore refuses it or leads to a state that can be
-// used and that writes itself the same way again.
+// FuzzRestore checks that Restore either rejects its input or produces a state that can be read and
+// that survives another snapshot.
 func FuzzRestore(f *testing.F) {
-	raw := snapshotOf(f, full(f).st)
+	raw := snapshotOf(f, newPopulatedFixture(f).state)
 	f.Add(raw)
 	f.Add(snapshotOf(f, New()))
 	f.Add([]byte(snapshotMagic))
@@ -24,18 +24,18 @@ func FuzzRestore(f *testing.F) {
 		if st.Restore(bytes.NewReader(raw)) != nil {
 			return
 		}
-		read(st)
-		if sumOf(t, st.View()) != sumOf(t, restored(t, st).View()) {
+		callAllQueries(st)
+		if checksumOf(t, st.View()) != checksumOf(t, restoredCopy(t, st).View()) {
 			t.Error("the restored state does not survive another snapshot")
 		}
 	})
 }
 
-// The CRCs stop a fuzzer, so records are also fuzzed below them.
+// FuzzParseRow tests the usage row parser directly, because checksums keep FuzzRestore from reaching it.
 func FuzzParseRow(f *testing.F) {
-	m, w := ledger(f)
-	w.book(w.receipt())
-	m.st.View().Usage(func(r UsageRow) bool { f.Add(appendRow(nil, &r)); return true })
+	fx, w := newLedgerFixture(f)
+	w.commit(w.nextReceipt())
+	fx.state.View().Usage(func(r UsageRow) bool { f.Add(appendRow(nil, &r)); return true })
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		var r, again UsageRow
 		if r.parse(raw) != nil {
@@ -47,33 +47,34 @@ func FuzzParseRow(f *testing.F) {
 	})
 }
 
-// Any command is applied or refused; nothing panics, and the state can always
-// be written and read again.
+// FuzzApply checks that no command causes a panic or produces a state that does not survive a snapshot.
 func FuzzApply(f *testing.F) {
-	m, w := ledger(f)
-	m.must(initCluster("n1"))
-	m.join(testNode("n2"))
-	m.must(m.token("unused"))
+	fx, w := newLedgerFixture(f)
+	fx.mustApply(initCluster("n1"))
+	fx.join(testNode("n2"))
+	fx.mustApply(fx.createJoinToken("unused"))
 	for _, cmd := range []command.Command{
-		team("acme"), testKey("acme", "k2"), &command.RevokeKey{ID: "k1"}, begin(), w.batch([]receipt.Receipt{w.receipt()}),
-		&command.SetSuspended{Tenant: "acme", Suspended: true}, dataKey("acme", "w"),
-		upsert(providerObject("", "main"), bookObject("0.25")), remove1(projectObject("acme", "chat")),
-		initCluster("n1"), m.token("next"), &command.JoinNode{Token: "unused", Node: testNode("n3")}, startOf(testNode("n2"), "boot-2"),
+		createTenant("acme"), createKey("acme", "k2"), &command.RevokeKey{ID: "k1"}, beginEpoch(), w.signBatch([]receipt.Receipt{w.nextReceipt()}),
+		&command.SetSuspended{Tenant: "acme", Suspended: true}, setDataKey("acme", "w"),
+		upsert(providerObject("", "main"), priceBookObject("0.25")), deleteObject(projectObject("acme", "chat")),
+		initCluster("n1"), fx.createJoinToken("next"), &command.JoinNode{Token: "unused", Node: testNode("n3")}, startNode(testNode("n2"), "boot-2"),
 		&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": 2, "n2": 1}}, &command.SetDraining{ID: "n2", Draining: true},
-		&command.RemoveNode{ID: "n2"}, move("acme", "n1", "n2"), &command.SetLevel{Level: 1},
-		&command.SetReplicas{Tenant: "acme", Epoch: 1, OldVoters: replicas(m, "n1"), Voters: replicas(m, "n1", "n2")},
-		appendAudit(audit.Platform, "tenant/acme"), &command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("x")}}},
-		rotate("k1", "k2"), wrap(m, "w1"), open(wrap(m, "w1")), grant(m, "g1", "a@bank.example", day), &command.RevokeAccess{ID: "g1", Tenant: "acme"},
+		&command.RemoveNode{ID: "n2"}, moveTenant("acme", "n1", "n2"), &command.SetLevel{Level: 1},
+		&command.SetReplicas{Tenant: "acme", Epoch: 1, OldVoters: replicasOn(fx, "n1"), Voters: replicasOn(fx, "n1", "n2")},
+		appendAudit(audit.Platform, "tenant/acme"),
+		&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("x")}}},
+		rotateKey("k1", "k2"), wrapKey(fx, "w1"), unwrapKey(wrapKey(fx, "w1")),
+		grantAccess(fx, "g1", "a@bank.example", day), &command.RevokeAccess{ID: "g1", Tenant: "acme"},
 		beginErasure("acme"), &command.AdvanceErasure{Tenant: "acme", ID: "e-acme", Step: command.StepDrain, Next: command.StepShred},
 		&command.CancelErasure{Tenant: "acme", ID: "e-acme"}, &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "r", By: "b"},
 	} {
-		raw, err := Encode(cmd, "id", m.now)
+		raw, err := Encode(cmd, "id", fx.now)
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(raw, raw)
 	}
-	base := snapshotOf(f, m.st)
+	base := snapshotOf(f, fx.state)
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		st := New()
 		if err := st.Restore(bytes.NewReader(base)); err != nil {
@@ -88,15 +89,15 @@ func FuzzApply(f *testing.F) {
 			index++
 			_, _ = st.Apply(index, env)
 		}
-		read(st)
-		if sumOf(t, st.View()) != sumOf(t, restored(t, st).View()) {
+		callAllQueries(st)
+		if checksumOf(t, st.View()) != checksumOf(t, restoredCopy(t, st).View()) {
 			t.Error("the state does not survive a snapshot")
 		}
 	})
 }
 
-// read calls every reader.
-func read(st *State) {
+// callAllQueries calls the query methods of the state's view, to detect panics and data races.
+func callAllQueries(st *State) {
 	v := st.View()
 	for _, id := range v.Tenants() {
 		v.Tenant(id)
@@ -128,38 +129,38 @@ func read(st *State) {
 	v.Usage(func(UsageRow) bool { return true })
 }
 
-// Records of the members' sections with right checksums: they are refused, or
-// lead to a state that survives another snapshot.
+// FuzzRestoreMembers restores arbitrary membership records with correct checksums. Restore must either
+// reject them or produce a state that survives another snapshot.
 func FuzzRestoreMembers(f *testing.F) {
-	base := full(f).st.View()
-	acme := *must(base.tenants.get("acme"))
-	acme.Learners = nil // of a second node, and there is room for one
+	base := newPopulatedFixture(f).state.View()
+	acme := *mustFind(base.tenants.get("acme"))
+	acme.Learners = nil // the snapshot has only one node
 	seed := [5][]byte{
-		jsonOf(f, clusterRecord{*base.cluster, base.nodesRev}), jsonOf(f, must(base.nodes.get("n1"))),
-		jsonOf(f, must(base.removed.get("n3"))), jsonOf(f, must(base.tokens.get("unused"))), jsonOf(f, tenantRecord{"acme", &acme}),
+		jsonOf(f, clusterRecord{*base.cluster, base.nodesRev}), jsonOf(f, mustFind(base.nodes.get("n1"))),
+		jsonOf(f, mustFind(base.removedNodes.get("n3"))), jsonOf(f, mustFind(base.joinTokens.get("unused"))), jsonOf(f, tenantRecord{"acme", &acme}),
 	}
-	if err := New().Restore(oneOfEach(f, base, seed)); err != nil {
+	if err := New().Restore(membershipSnapshot(f, base, seed)); err != nil {
 		f.Fatalf("the seed: %v", err)
 	}
 	f.Add(seed[0], seed[1], seed[2], seed[3], seed[4])
 	f.Fuzz(func(t *testing.T, cluster, node, former, token, tenant []byte) {
 		st := New()
-		if st.Restore(oneOfEach(t, base, [5][]byte{cluster, node, former, token, tenant})) != nil {
+		if st.Restore(membershipSnapshot(t, base, [5][]byte{cluster, node, former, token, tenant})) != nil {
 			return
 		}
-		read(st)
-		if sumOf(t, st.View()) != sumOf(t, restored(t, st).View()) {
+		callAllQueries(st)
+		if checksumOf(t, st.View()) != checksumOf(t, restoredCopy(t, st).View()) {
 			t.Error("the restored state does not survive another snapshot")
 		}
 	})
 }
 
-// oneOfEach is a snapshot with one record in each section about members, none
-// where a record is empty.
-func oneOfEach(t testing.TB, base *View, records [5][]byte) *bytes.Buffer {
+// membershipSnapshot returns a snapshot whose cluster, node, removed node, join token and tenant sections each
+// contain the corresponding record. An empty record leaves its section empty.
+func membershipSnapshot(t testing.TB, base *View, records [5][]byte) *bytes.Buffer {
 	t.Helper()
 	one := map[string][]byte{
-		"objects": jsonOf(t, must(base.objects.get(refKey(tenantRef("acme"))))), "tenants": records[4],
+		"objects": jsonOf(t, mustFind(base.objects.get(refKey(tenantRef("acme"))))), "tenants": records[4],
 		"cluster": records[0], "nodes": records[1], "removed nodes": records[2], "join tokens": records[3],
 	}
 	var out bytes.Buffer
@@ -189,7 +190,7 @@ func jsonOf(t testing.TB, v any) []byte {
 	return raw
 }
 
-// A result of another node is read or refused.
+// FuzzDecodeResult checks that every command result that decodes also survives a round trip.
 func FuzzDecodeResult(f *testing.F) {
 	f.Add(byte(15), []byte(`["acme"]`))
 	f.Add(byte(16), []byte(`{"voters":[{"node":"n1","disk_id":"r"}]}`))
@@ -199,7 +200,7 @@ func FuzzDecodeResult(f *testing.F) {
 		if row == nil {
 			return
 		}
-		result, err := DecodeResult(row.fresh(), raw)
+		result, err := DecodeResult(row.newCommand(), raw)
 		if err != nil {
 			return
 		}
@@ -207,7 +208,7 @@ func FuzzDecodeResult(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%#v does not encode: %v", result, err)
 		}
-		if _, err := DecodeResult(row.fresh(), again); err != nil {
+		if _, err := DecodeResult(row.newCommand(), again); err != nil {
 			t.Errorf("%s became %s: %v", raw, again, err)
 		}
 	})

@@ -17,12 +17,12 @@ const (
 
 	// maxImportedLife is the maximum lifetime of an imported key in milliseconds. The extra hour
 	// allows for a proposer whose clock is ahead.
-	maxForeignLife = 90*day + day/24
+	maxImportedLife = 90*day + day/24
 )
 
 func (t *tx) createKey(cmd *command.CreateKey) (command.Key, error) {
 	k := cmd.Key
-	k.Predecessor, t.secret = "", k.Tenant
+	k.Predecessor, t.secretsOwner = "", k.Tenant
 	return t.addKey(k)
 }
 
@@ -35,15 +35,15 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 		return k, err
 	}
 	if k.ExpiresAt != 0 && k.ExpiresAt <= t.now {
-		return k, invalid("expires_at", "The key's expiry is in the past.")
+		return k, invalidCommandError("expires_at", "The key's expiry is in the past.")
 	}
-	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxForeignLife) {
-		return k, invalid("expires_at", "An imported key must expire within 90 days.")
+	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxImportedLife) {
+		return k, invalidCommandError("expires_at", "An imported key must expire within 90 days.")
 	}
 	if err := t.checkPersonal(&k); err != nil {
 		return k, err
 	}
-	account, err := t.account(&k)
+	account, err := t.serviceAccountOf(&k)
 	if err != nil {
 		return k, err
 	}
@@ -51,10 +51,10 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 		return k, err
 	}
 	if _, ok := t.keys.get(string(k.ID)); ok {
-		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "There is a key "+quote(string(k.ID))+" already.")
+		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "Key "+quote(string(k.ID))+" already exists.")
 	}
 	if _, ok := t.hashes.get(string(k.Hash)); ok {
-		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "This key exists already.")
+		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "This key already exists.")
 	}
 	k.Owner = cmp.Or(k.Owner, account.Owner)
 	k.Service = cmp.Or(k.Service, account.Service, k.Account)
@@ -70,7 +70,7 @@ func (t *tx) revokeKey(cmd *command.RevokeKey) (command.Key, error) {
 	if !ok {
 		return command.Key{}, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.ID))+".")
 	}
-	t.secret = old.Tenant
+	t.secretsOwner = old.Tenant
 	if old.RevokedAt != 0 {
 		return *old, nil
 	}
@@ -97,7 +97,7 @@ func (t *tx) suspendKey(cmd *command.SetSuspended) error {
 
 // transferKeyOwnership gives the keys of a service account to its new owner, if o changes the
 // owner. Personal keys and keys with an explicitly different owner are not affected.
-func (t *tx) handOver(o *manifest.Object) {
+func (t *tx) transferKeyOwnership(o *manifest.Object) {
 	account, ok := o.Spec.(*manifest.ServiceAccount)
 	old, exists := t.objects.get(refKey(o.Ref))
 	if !ok || !exists {
@@ -119,14 +119,14 @@ func (t *tx) handOver(o *manifest.Object) {
 
 func (t *tx) putKey(k *command.Key) {
 	t.keys = t.keys.put(string(k.ID), k)
-	t.byTenant = t.byTenant.put(tenantKeyKey(k.Tenant, k.ID), k)
-	t.touched.keys = append(t.touched.keys, k.ID)
-	t.bumpTenant(k.Tenant)
+	t.keysByTenant = t.keysByTenant.put(tenantKeyIndex(k.Tenant, k.ID), k)
+	t.change.keys = append(t.change.keys, k.ID)
+	t.bumpTenantRev(k.Tenant)
 }
 
 // serviceAccountOf returns the service account that k belongs to. It returns an error if the
 // tenant, project, environment or account does not exist.
-func (t *tx) account(k *command.Key) (*manifest.ServiceAccount, error) {
+func (t *tx) serviceAccountOf(k *command.Key) (*manifest.ServiceAccount, error) {
 	if _, err := t.liveTenant(k.Tenant); err != nil {
 		return nil, err
 	}
@@ -152,17 +152,17 @@ func (t *tx) account(k *command.Key) (*manifest.ServiceAccount, error) {
 func checkKey(k *command.Key) error {
 	switch {
 	case !printable(string(k.ID), maxIDLen) || k.ID == "":
-		return invalid("id", "A key ID must have 1 to 64 printable ASCII characters.")
+		return invalidCommandError("id", "A key ID must have 1 to 64 printable ASCII characters.")
 	case strings.HasPrefix(string(k.ID), bulkhead.UserIDPrefix):
-		return invalid("id", "A key ID must not start with the prefix that is reserved for signed-in users.")
+		return invalidCommandError("id", "A key ID must not start with the prefix that is reserved for signed-in users.")
 	case len(k.Hash) != sha256.Size && (len(k.Hash) != 0 || k.RevokedAt == 0): // an erasure deletes the hash
-		return invalid("hash", "A key must be given as a 32-byte SHA-256 hash.")
+		return invalidCommandError("hash", "A key must be given as a 32-byte SHA-256 hash.")
 	case max(len(k.Display), len(k.Owner), len(k.Service), len(k.Label), len(k.CreatedBy)) > maxText:
-		return invalid("owner", "The owner, service, label, creator and display text of a key can have at most 256 bytes each.")
+		return invalidCommandError("owner", "The owner, service, label, creator and display text of a key can have at most 256 bytes each.")
 	case !printable(string(k.Successor), maxIDLen) || !printable(string(k.Predecessor), maxIDLen):
-		return invalid("successor", "A key ID must have 1 to 64 printable ASCII characters.")
+		return invalidCommandError("successor", "A key ID must have 1 to 64 printable ASCII characters.")
 	case k.ExpiresAt < 0:
-		return invalid("expires_at", "Times must not be negative.")
+		return invalidCommandError("expires_at", "Times must not be negative.")
 	}
 	return nil
 }

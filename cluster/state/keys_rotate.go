@@ -12,7 +12,7 @@ import (
 const maxPersonalLife = 30 * day // milliseconds
 
 // keyStats holds the usage statistics of one key, derived from its receipts.
-type keyUse struct {
+type keyStats struct {
 	Key      bulkhead.KeyID `json:"key"`
 	Last     int64          `json:"last"`     // arrival of the latest request, Unix milliseconds
 	Requests int64          `json:"requests"` // number of requests so far
@@ -26,15 +26,15 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	if !ok {
 		return made, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.Old))+".")
 	}
-	if err := t.rotatable(old); err != nil {
+	if err := t.checkRotatable(old); err != nil {
 		return made, err
 	}
 	k := cmd.Key
 	if k.Tenant != old.Tenant || k.Project != old.Project || k.Env != old.Env || k.Account != old.Account {
-		return made, invalid("key", "The successor must have the same tenant, project, environment and account as the old key.")
+		return made, invalidCommandError("key", "The successor must have the same tenant, project, environment and account as the old key.")
 	}
 	if cmd.OldExpiresAt < 0 {
-		return made, invalid("old_expires_at", "Times must not be negative.")
+		return made, invalidCommandError("old_expires_at", "Times must not be negative.")
 	}
 	k.Models, k.Endpoints = old.Models, old.Endpoints
 	k.Sources, k.Limits = old.Sources, old.Limits
@@ -43,7 +43,7 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	k.Service = cmp.Or(k.Service, old.Service)
 	k.Label = cmp.Or(k.Label, old.Label)
 	k.Predecessor = old.ID
-	t.secret = k.Tenant
+	t.secretsOwner = k.Tenant
 	if made, err = t.addKey(k); err != nil {
 		return made, err
 	}
@@ -62,7 +62,7 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 }
 
 // checkRotatable returns an error if the key is revoked, expired, suspended or already rotated.
-func (t *tx) rotatable(old *command.Key) error {
+func (t *tx) checkRotatable(old *command.Key) error {
 	switch {
 	case old.RevokedAt != 0:
 		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quote(string(old.ID))+" is revoked.")
@@ -72,7 +72,7 @@ func (t *tx) rotatable(old *command.Key) error {
 		return bulkhead.NewError(bulkhead.CodeKeySuspended, "Key "+quote(string(old.ID))+" is suspended.")
 	case old.Successor != "":
 		return bulkhead.NewError(bulkhead.CodeKeyRotated,
-			"Key "+quote(string(old.ID))+" has the successor "+quote(string(old.Successor))+". Rotate that one.")
+			"Key "+quote(string(old.ID))+" was already rotated to "+quote(string(old.Successor))+". Rotate that key instead.")
 	}
 	return nil
 }
@@ -84,20 +84,20 @@ func (t *tx) checkPersonal(k *command.Key) error {
 	case !k.Personal:
 		return nil
 	case k.Env == "prod":
-		return invalid("env", "A personal key cannot be used in prod.")
+		return invalidCommandError("env", "A personal key cannot be used in prod.")
 	case k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxPersonalLife:
-		return invalid("expires_at", "A personal key must expire within 30 days.")
+		return invalidCommandError("expires_at", "A personal key must expire within 30 days.")
 	}
 	return nil
 }
 
 // addKeyStats adds s to the statistics of its key in uses and returns the updated tree. The time of
 // the last use is capped at the command's time, in case the worker's clock is ahead.
-func (t *tx) noteUse(uses tree[*keyUse], s *receipt.Sum) tree[*keyUse] {
+func (t *tx) addKeyStats(uses tree[*keyStats], s *receipt.Sum) tree[*keyStats] {
 	u, ok := uses.get(s.Key)
 	if !ok {
-		u = &keyUse{Key: bulkhead.KeyID(s.Key)}
-		if old, known := t.uses.get(s.Key); known {
+		u = &keyStats{Key: bulkhead.KeyID(s.Key)}
+		if old, known := t.keyStats.get(s.Key); known {
 			*u = *old
 		}
 		uses = uses.put(s.Key, u)
@@ -111,7 +111,7 @@ func (t *tx) noteUse(uses tree[*keyUse], s *receipt.Sum) tree[*keyUse] {
 // the number of its committed requests. Both are 0 for an unused key. Receipts are committed
 // shortly after their request.
 func (v *View) LastUsed(id bulkhead.KeyID) (ms int64, requests int64) {
-	u, ok := v.uses.get(string(id))
+	u, ok := v.keyStats.get(string(id))
 	if !ok {
 		return 0, 0
 	}

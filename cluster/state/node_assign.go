@@ -23,19 +23,19 @@ type Replicas struct {
 // because a tenant's configuration does not depend on its node.
 func (t *tx) assign(cmd *command.Assign) (moved []bulkhead.TenantID, err error) {
 	if len(cmd.Moves) == 0 || len(cmd.Moves) > maxMoves {
-		return moved, invalid("moves", "A command must move 1 to 4096 tenants.")
+		return moved, invalidCommandError("moves", "A command must move 1 to 4096 tenants.")
 	}
 	moved = []bulkhead.TenantID{}
-	var refusal error
+	var rejection error
 	for i := range cmd.Moves {
 		if err := t.move(&cmd.Moves[i]); err == nil {
 			moved = append(moved, cmd.Moves[i].Tenant)
-		} else if refusal == nil {
-			refusal = err
+		} else if rejection == nil {
+			rejection = err
 		}
 	}
 	if len(moved) == 0 {
-		return moved, refusal
+		return moved, rejection
 	}
 	return moved, nil
 }
@@ -47,7 +47,7 @@ func (t *tx) move(m *command.Move) error {
 	}
 	if rec.Assigned != m.From {
 		return bulkhead.NewError(bulkhead.CodeMoved,
-			"Tenant "+quote(string(m.Tenant))+" is not on node "+quote(m.From)+" any more.")
+			"Tenant "+quote(string(m.Tenant))+" is not on node "+quote(m.From)+" anymore.")
 	}
 	if m.To != "" && m.To != m.From {
 		to, err := t.member(m.To)
@@ -55,74 +55,74 @@ func (t *tx) move(m *command.Move) error {
 			return err
 		}
 		if to.Draining {
-			return bulkhead.NewError(bulkhead.CodeNodeDraining, "Node "+quote(m.To)+" takes no tenant: it is draining.")
+			return bulkhead.NewError(bulkhead.CodeNodeDraining, "Node "+quote(m.To)+" is draining and cannot take more tenants.")
 		}
 	}
 	if len(rec.Voters) == 0 && len(m.Voters) > 0 {
-		if rec.Voters, err = t.freshReplicas(nil, m.Voters); err != nil {
+		if rec.Voters, err = t.validatedReplicas(nil, m.Voters); err != nil {
 			return err
 		}
 	}
 	rec.Assigned = m.To
-	t.keepTenant(m.Tenant, &rec)
+	t.storeTenant(m.Tenant, &rec)
 	return nil
 }
 
 // setReplicas replaces the voters and learners of a tenant's journal. At most one voter
 // changes at a time, so every majority of the old voters overlaps every majority of the
 // new ones.
-func (t *tx) setReplicas(cmd *command.SetReplicas) (inForce Replicas, err error) {
+func (t *tx) setReplicas(cmd *command.SetReplicas) (current Replicas, err error) {
 	rec, err := t.liveTenant(cmd.Tenant)
 	if err != nil {
-		return inForce, err
+		return current, err
 	}
 	if cmd.Epoch != rec.Epoch {
-		return inForce, bulkhead.NewError(bulkhead.CodeStaleEpoch, "Only the owner of the tenant's current epoch may report on its replicas.")
+		return current, bulkhead.NewError(bulkhead.CodeStaleEpoch, "Only the owner of the tenant's current epoch may change its replicas.")
 	}
 	if len(cmd.Voters) == 0 {
-		return inForce, invalid("voters", "A journal must have 1 to 7 voters.")
+		return current, invalidCommandError("voters", "A journal must have 1 to 7 voters.")
 	}
-	voters, err := t.freshReplicas(rec.Voters, cmd.Voters)
+	voters, err := t.validatedReplicas(rec.Voters, cmd.Voters)
 	if err != nil {
-		return inForce, err
+		return current, err
 	}
-	learners, err := t.freshReplicas(rec.Learners, cmd.Learners)
+	learners, err := t.validatedReplicas(rec.Learners, cmd.Learners)
 	if err != nil {
-		return inForce, err
+		return current, err
 	}
 	if slices.ContainsFunc(learners, func(r command.Replica) bool { return slices.Contains(voters, r) }) {
-		return inForce, invalid("learners", "A replica cannot be both a voter and a learner.")
+		return current, invalidCommandError("learners", "A replica cannot be both a voter and a learner.")
 	}
 	if !slices.Equal(voters, rec.Voters) {
-		if !slices.Equal(sorted(cmd.OldVoters), rec.Voters) {
-			return inForce, conflict("The voters of tenant " + quote(string(cmd.Tenant)) + " have changed.")
+		if !slices.Equal(sortedReplicas(cmd.OldVoters), rec.Voters) {
+			return current, conflictError("The voters of tenant " + quote(string(cmd.Tenant)) + " have changed.")
 		}
-		if err := t.checkStep(cmd.AcceptLoss, rec.Voters, voters); err != nil {
-			return inForce, err
+		if err := t.checkVoterChange(cmd.AcceptLoss, rec.Voters, voters); err != nil {
+			return current, err
 		}
 	}
 	if !slices.Equal(voters, rec.Voters) || !slices.Equal(learners, rec.Learners) {
 		rec.Voters, rec.Learners = voters, learners
-		t.keepTenant(cmd.Tenant, &rec)
+		t.storeTenant(cmd.Tenant, &rec)
 	}
 	return Replicas{Voters: rec.Voters, Learners: rec.Learners}, nil
 }
 
 // checkVoterChange returns an error if replacing the voters old with voters could lose acknowledged
 // records.
-func (t *tx) checkStep(acceptLoss bool, old, voters []command.Replica) error {
+func (t *tx) checkVoterChange(acceptLoss bool, old, voters []command.Replica) error {
 	if !acceptLoss {
-		if lacking(old, voters) > 1 || lacking(voters, old) > 1 {
-			return conflict("Only one voter can be replaced at a time.")
+		if countMissing(old, voters) > 1 || countMissing(voters, old) > 1 {
+			return conflictError("Only one voter can be replaced at a time.")
 		}
 		return nil
 	}
-	if lacking(voters, old) > 0 {
-		return conflict("A voter cannot be added while accepting a loss.")
+	if countMissing(voters, old) > 0 {
+		return conflictError("A voter cannot be added while accepting a loss.")
 	}
 	for _, r := range old {
 		if n, ok := t.nodes.get(r.Node); ok && n.DiskID == r.DiskID && !slices.Contains(voters, r) {
-			return conflict("The replica on node " + quote(r.Node) + " is not lost, because the node is still a member.")
+			return conflictError("The replica on node " + quote(r.Node) + " is not lost, because the node is still a member.")
 		}
 	}
 	return nil
@@ -131,8 +131,8 @@ func (t *tx) checkStep(acceptLoss bool, old, voters []command.Replica) error {
 // validatedReplicas returns a sorted copy of set, or an error if it is invalid. A replica that is
 // also in old may stay even if its node was removed. A new replica must name a member and its
 // current disk.
-func (t *tx) freshReplicas(old, set []command.Replica) ([]command.Replica, error) {
-	set = sorted(set)
+func (t *tx) validatedReplicas(old, set []command.Replica) ([]command.Replica, error) {
+	set = sortedReplicas(set)
 	if err := checkReplicas(set); err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (t *tx) freshReplicas(old, set []command.Replica) ([]command.Replica, error
 			return nil, err
 		}
 		if n.DiskID != r.DiskID {
-			return nil, conflict("Node " + quote(r.Node) + " has a different disk now.")
+			return nil, conflictError("Node " + quote(r.Node) + " has a different disk now.")
 		}
 	}
 	return set, nil
@@ -154,14 +154,14 @@ func (t *tx) freshReplicas(old, set []command.Replica) ([]command.Replica, error
 // checkReplicas returns an error if a sorted set is malformed.
 func checkReplicas(set []command.Replica) error {
 	if len(set) > maxReplicas {
-		return invalid("voters", "A journal can have at most 7 voters and 7 learners.")
+		return invalidCommandError("voters", "A journal can have at most 7 voters and 7 learners.")
 	}
 	for i, r := range set {
-		if !bulkhead.ValidName(r.Node) || !validRandom(r.DiskID) {
-			return invalid("voters", "A replica must have a valid node ID and disk ID.")
+		if !bulkhead.ValidName(r.Node) || !validRandomID(r.DiskID) {
+			return invalidCommandError("voters", "A replica must have a valid node ID and disk ID.")
 		}
 		if i > 0 && set[i-1].Node >= r.Node {
-			return invalid("voters", "A node can hold only one replica of a journal.")
+			return invalidCommandError("voters", "A node can hold only one replica of a journal.")
 		}
 	}
 	return nil
@@ -169,7 +169,7 @@ func checkReplicas(set []command.Replica) error {
 
 // sortedReplicas returns a sorted copy of set, or nil if set is empty, so that equal sets have
 // equal encodings.
-func sorted(set []command.Replica) []command.Replica {
+func sortedReplicas(set []command.Replica) []command.Replica {
 	if len(set) == 0 {
 		return nil
 	}
@@ -181,7 +181,7 @@ func sorted(set []command.Replica) []command.Replica {
 }
 
 // countMissing returns how many elements of a are not in b.
-func lacking(a, b []command.Replica) (n int) {
+func countMissing(a, b []command.Replica) (n int) {
 	for _, r := range a {
 		if !slices.Contains(b, r) {
 			n++
@@ -190,7 +190,7 @@ func lacking(a, b []command.Replica) (n int) {
 	return n
 }
 
-func conflict(message string) error {
+func conflictError(message string) error {
 	return bulkhead.NewError(bulkhead.CodeReplicasConflict, message)
 }
 

@@ -35,7 +35,7 @@ type joinToken struct {
 // node and makes it the only voter of their journals.
 func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 	if t.cluster != nil {
-		return n, bulkhead.NewError(bulkhead.CodeClusterExists, "This node is in a cluster already.")
+		return n, bulkhead.NewError(bulkhead.CodeClusterExists, "This node is already in a cluster.")
 	}
 	n = newNode(cmd.Node, t.now)
 	c := Cluster{ID: cmd.ID, CACert: cmd.CACert, CAKey: cmd.CAKey, Level: n.Level}
@@ -52,7 +52,7 @@ func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 		rec, _ := t.tenants.get(string(id))
 		next := *rec
 		next.Assigned, next.Voters = n.ID, only
-		t.keepTenant(id, &next)
+		t.storeTenant(id, &next)
 	}
 	if _, ok := t.offers.get(n.ID); !ok {
 		t.offers = tree[*Offer]{} // made under the name that the node had alone
@@ -63,16 +63,16 @@ func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 func checkCluster(c *Cluster) error {
 	switch {
 	case !bulkhead.ValidName(c.ID):
-		return invalid("id", "The cluster ID must have 1 to 63 characters of a-z, 0-9 and inner hyphens.")
+		return invalidCommandError("id", "The cluster ID must have 1 to 63 characters of a-z, 0-9 and inner hyphens.")
 	case len(c.CACert) == 0 || len(c.CACert) > maxCert:
-		return invalid("ca_cert", "The CA certificate must have 1 to 65536 bytes.")
+		return invalidCommandError("ca_cert", "The CA certificate must have 1 to 65536 bytes.")
 	case len(c.CAKey) == 0 || len(c.CAKey) > maxCAKey:
-		return invalid("ca_key", "The sealed CA key must have 1 to 16384 bytes.")
+		return invalidCommandError("ca_key", "The sealed CA key must have 1 to 16384 bytes.")
 	}
 	return nil
 }
 
-func noCluster() error {
+func noClusterError() error {
 	return bulkhead.NewError(bulkhead.CodeNoCluster, "The cluster has not been initialized yet.")
 }
 
@@ -83,45 +83,45 @@ func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 		return err
 	}
 	if cmd.ExpiresAt <= t.now || cmd.ExpiresAt > t.now+maxTokenLife {
-		return invalid("expires_at", "A join token must expire in the future and within 30 days.")
+		return invalidCommandError("expires_at", "A join token must expire in the future and within 30 days.")
 	}
-	kept := t.tokens
-	t.tokens.scan("", func(id string, old *joinToken) bool {
+	kept := t.joinTokens
+	t.joinTokens.scan("", func(id string, old *joinToken) bool {
 		if old.ExpiresAt <= t.now {
 			kept = kept.del(id)
 		}
 		return true
 	})
 	if _, ok := kept.get(cmd.ID); ok {
-		return bulkhead.NewError(bulkhead.CodeTokenExists, "There is such a join token already.")
+		return bulkhead.NewError(bulkhead.CodeTokenExists, "A join token with this ID already exists.")
 	}
 	if kept.len() >= maxTokens {
-		return bulkhead.NewError(bulkhead.CodeTooManyTokens, "There are 256 join tokens. Wait until one expires.")
+		return bulkhead.NewError(bulkhead.CodeTooManyTokens, "The limit of 256 join tokens is reached. Wait until one expires.")
 	}
-	t.tokens = kept.put(cmd.ID, &token)
+	t.joinTokens = kept.put(cmd.ID, &token)
 	return nil
 }
 
 func checkToken(token *joinToken) error {
 	switch {
-	case !validRandom(token.ID):
-		return invalid("id", "The ID of a join token must have 1 to 64 printable ASCII characters.")
+	case !validRandomID(token.ID):
+		return invalidCommandError("id", "The ID of a join token must have 1 to 64 printable ASCII characters.")
 	case len(token.Key) != sha256.Size:
-		return invalid("key", "A join token must be given as a 32-byte SHA-256 hash.")
+		return invalidCommandError("key", "A join token must be given as a 32-byte SHA-256 hash.")
 	case token.ExpiresAt < 0:
-		return invalid("expires_at", "Times must not be negative.")
+		return invalidCommandError("expires_at", "Times must not be negative.")
 	}
 	return nil
 }
 
 // liveToken returns a join token that is neither used nor expired, or an error.
 func (t *tx) liveToken(id string) (*joinToken, error) {
-	token, ok := t.tokens.get(id)
+	token, ok := t.joinTokens.get(id)
 	switch {
 	case !ok:
 		return nil, bulkhead.NewError(bulkhead.CodeTokenUnknown, "The join token is not valid.")
 	case token.UsedBy != "":
-		return nil, bulkhead.NewError(bulkhead.CodeTokenUsed, "The join token was used already.")
+		return nil, bulkhead.NewError(bulkhead.CodeTokenUsed, "The join token has already been used.")
 	case token.ExpiresAt <= t.now:
 		return nil, bulkhead.NewError(bulkhead.CodeTokenExpired, "The join token has expired.")
 	}
@@ -136,7 +136,7 @@ func (t *tx) setLevel(cmd *command.SetLevel) error {
 	}
 	if cmd.Level < t.cluster.Level {
 		return bulkhead.NewError(bulkhead.CodeLevelLowered,
-			"The feature level is "+level(t.cluster.Level)+" and never goes back.")
+			"The feature level is "+formatLevel(t.cluster.Level)+" and never goes back.")
 	}
 	lowest, behind := uint32(math.MaxUint32), ""
 	t.nodes.scan("", func(id string, n *command.Node) bool {
@@ -147,7 +147,7 @@ func (t *tx) setLevel(cmd *command.SetLevel) error {
 	})
 	if lowest < cmd.Level {
 		return bulkhead.NewError(bulkhead.CodeLevelUnsupported,
-			"The build of node "+quote(behind)+" knows feature level "+level(lowest)+" only.")
+			"The build of node "+quote(behind)+" supports only feature level "+formatLevel(lowest)+".")
 	}
 	c := *t.cluster
 	c.Level = cmd.Level
@@ -158,12 +158,13 @@ func (t *tx) setLevel(cmd *command.SetLevel) error {
 
 // checkLevel returns an error if the cluster's feature level is above supported, the highest level
 // that a node's build supports.
-func (t *tx) checkLevel(known uint32) error {
-	if known >= t.cluster.Level {
+func (t *tx) checkLevel(supported uint32) error {
+	if supported >= t.cluster.Level {
 		return nil
 	}
 	return bulkhead.NewError(bulkhead.CodeBuildTooOld,
-		"The cluster is at feature level "+level(t.cluster.Level)+"; this build knows "+level(known)+" only. Upgrade it.")
+		"The cluster is at feature level "+formatLevel(t.cluster.Level)+
+			", but this build supports only level "+formatLevel(supported)+". Upgrade the node.")
 }
 
-func level(n uint32) string { return strconv.FormatUint(uint64(n), 10) }
+func formatLevel(n uint32) string { return strconv.FormatUint(uint64(n), 10) }

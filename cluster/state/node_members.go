@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	maxNodes    = 7       // maximum number of members; more would slow down writes without adding safety
-	maxAddr     = 300     // bytes of a node's address
-	maxVersion  = 128     // bytes of a build's version
-	maxRandom   = 64      // maximum length of a disk, boot, token or cluster ID
-	maxCapacity = 1 << 60 // bytes or thousandths of a core
+	maxNodes       = 7       // maximum number of members; more would slow down writes without adding safety
+	maxAddr        = 300     // bytes of a node's address
+	maxVersion     = 128     // bytes of a build's version
+	maxRandomIDLen = 64      // maximum length of a disk, boot, token or cluster ID
+	maxCapacity    = 1 << 60 // bytes or thousandths of a core
 )
 
 // removedNode is a former member of the cluster. Incarnation keeps its old certificates invalid.
@@ -21,7 +21,7 @@ const (
 type removedNode struct {
 	ID          string `json:"id"`
 	Incarnation uint64 `json:"incarnation"`
-	Receiver    string `json:"disk_id"`
+	DiskID      string `json:"disk_id"`
 	RemovedAt   int64  `json:"removed_at"` // Unix milliseconds
 }
 
@@ -41,25 +41,25 @@ func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 	}
 	if _, ok := t.nodes.get(n.ID); ok {
 		return n, bulkhead.NewError(bulkhead.CodeNodeExists,
-			"Node "+quote(n.ID)+" is in the cluster. Remove it before another machine takes its name.")
+			"Node "+quote(n.ID)+" is already a member. Remove it before another machine joins with its name.")
 	}
 	if t.nodes.len() >= maxNodes {
-		return n, bulkhead.NewError(bulkhead.CodeClusterFull, "A cluster has at most 7 nodes.")
+		return n, bulkhead.NewError(bulkhead.CodeClusterFull, "A cluster can have at most 7 nodes.")
 	}
 	if err := t.checkLevel(n.Level); err != nil {
 		return n, err
 	}
-	if t.receiverKnown(n.DiskID) {
+	if t.diskKnown(n.DiskID) {
 		return n, bulkhead.NewError(bulkhead.CodeDiskIDInUse,
 			"The disk of node "+quote(n.ID)+" was in the cluster before. Join with an empty data directory.")
 	}
-	if old, ok := t.removed.get(n.ID); ok {
+	if old, ok := t.removedNodes.get(n.ID); ok {
 		n.Incarnation = old.Incarnation + 1
-		t.removed = t.removed.del(n.ID)
+		t.removedNodes = t.removedNodes.del(n.ID)
 	}
 	used := *token
 	used.UsedBy = n.ID
-	t.tokens = t.tokens.put(used.ID, &used)
+	t.joinTokens = t.joinTokens.put(used.ID, &used)
 	t.putNode(&n)
 	return n, nil
 }
@@ -94,18 +94,19 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 		return n, missingAddr()
 	}
 	if cmd.Boot == "" {
-		return n, invalid("boot", "The boot ID is missing.")
+		return n, invalidCommandError("boot", "The boot ID is missing.")
 	}
 	if err := t.checkLevel(n.Level); err != nil {
 		return n, err
 	}
-	if n.DiskID != old.DiskID && t.receiverElsewhere(n.ID, n.DiskID) {
-		return n, bulkhead.NewError(bulkhead.CodeDiskIDInUse, "The disk of node "+quote(n.ID)+" is that of another node.")
+	if n.DiskID != old.DiskID && t.diskUsedByOtherNode(n.ID, n.DiskID) {
+		return n, bulkhead.NewError(bulkhead.CodeDiskIDInUse, "The disk of node "+quote(n.ID)+" belongs to another node.")
 	}
 	if n.Boot != old.Boot {
 		if cmd.RaftIndex < old.RaftIndex {
 			return n, bulkhead.NewError(bulkhead.CodeDiskRolledBack,
-				"The disk of node "+quote(n.ID)+" holds less than it acknowledged: it was restored from a copy. Remove the node and join it with an empty data directory.")
+				"The disk of node "+quote(n.ID)+" has fewer log entries than it acknowledged, so it was restored from a copy. "+
+					"Remove the node and join it with an empty data directory.")
 		}
 		n.Starts++
 	}
@@ -115,13 +116,13 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 
 // recordRaftIndexes records how much of the Raft log each member has stored. Only startNode uses
 // this, so NodesRev does not change.
-func (t *tx) markNodes(cmd *command.RecordRaftIndexes) error {
+func (t *tx) recordRaftIndexes(cmd *command.RecordRaftIndexes) error {
 	var err error
 	marked := t.nodes
 	t.nodes.scan("", func(id string, old *command.Node) bool {
 		mark := cmd.RaftIndex[id]
 		if mark >= t.index {
-			err = invalid("raft_index", "The Raft index must be that of a committed entry.")
+			err = invalidCommandError("raft_index", "The Raft index must be that of a committed entry.")
 			return false
 		}
 		if mark > old.RaftIndex {
@@ -162,12 +163,12 @@ func (t *tx) removeNode(cmd *command.RemoveNode) error {
 		rec, _ := t.tenants.get(string(id))
 		next := *rec
 		next.Assigned = ""
-		t.keepTenant(id, &next)
+		t.storeTenant(id, &next)
 	}
 	t.nodes = t.nodes.del(n.ID)
 	t.offers = t.offers.del(n.ID)
-	t.removed = t.removed.put(n.ID, &removedNode{
-		ID: n.ID, Incarnation: n.Incarnation, Receiver: n.DiskID, RemovedAt: t.now,
+	t.removedNodes = t.removedNodes.put(n.ID, &removedNode{
+		ID: n.ID, Incarnation: n.Incarnation, DiskID: n.DiskID, RemovedAt: t.now,
 	})
 	t.nodesRev = t.index
 	return nil
@@ -184,7 +185,7 @@ func (t *tx) member(id string) (*command.Node, error) {
 	if n, ok := t.nodes.get(id); ok {
 		return n, nil
 	}
-	if _, ok := t.removed.get(id); ok {
+	if _, ok := t.removedNodes.get(id); ok {
 		return nil, bulkhead.NewError(bulkhead.CodeNodeRemoved, "Node "+quote(id)+" was removed from the cluster.")
 	}
 	return nil, bulkhead.NewError(bulkhead.CodeNodeUnknown, "The cluster has no node "+quote(id)+".")
@@ -192,12 +193,12 @@ func (t *tx) member(id string) (*command.Node, error) {
 
 // diskKnown reports whether a disk ID belongs to a current or former member, or to a replica of any
 // journal.
-func (t *tx) receiverKnown(receiver string) bool {
-	known := t.receiverElsewhere("", receiver)
+func (t *tx) diskKnown(diskID string) bool {
+	known := t.diskUsedByOtherNode("", diskID)
 	t.tenants.scan("", func(_ string, rec *tenant) bool {
 		for _, set := range [...][]command.Replica{rec.Voters, rec.Learners} {
 			for _, r := range set {
-				known = known || r.DiskID == receiver
+				known = known || r.DiskID == diskID
 			}
 		}
 		return !known
@@ -207,17 +208,17 @@ func (t *tx) receiverKnown(receiver string) bool {
 
 // diskUsedByOtherNode reports whether a disk ID belongs to a member other than ID, or was the last
 // disk of a former member.
-func (t *tx) receiverElsewhere(id, receiver string) bool {
+func (t *tx) diskUsedByOtherNode(id, diskID string) bool {
 	found := false
 	t.nodes.scan("", func(_ string, n *command.Node) bool {
-		found = n.ID != id && n.DiskID == receiver
+		found = n.ID != id && n.DiskID == diskID
 		return !found
 	})
 	if found {
 		return true
 	}
-	t.removed.scan("", func(_ string, n *removedNode) bool {
-		found = n.Receiver == receiver
+	t.removedNodes.scan("", func(_ string, n *removedNode) bool {
+		found = n.DiskID == diskID
 		return !found
 	})
 	return found
@@ -227,32 +228,32 @@ func (t *tx) receiverElsewhere(id, receiver string) bool {
 func checkNode(n *command.Node) error {
 	switch {
 	case !bulkhead.ValidName(n.ID):
-		return invalid("id", "The node ID must have 1 to 63 characters of a-z, 0-9 and inner hyphens.")
+		return invalidCommandError("id", "The node ID must have 1 to 63 characters of a-z, 0-9 and inner hyphens.")
 	case n.Addr != "" && !validAddr(n.Addr): // the only member of a cluster needs no address
-		return invalid("addr", "The address of a node must be a host:port that the other nodes can reach.")
-	case !validRandom(n.DiskID):
-		return invalid("disk_id", "The disk ID must have 1 to 64 printable ASCII characters.")
-	case !printable(n.Boot, maxRandom):
-		return invalid("boot", "The boot ID can have at most 64 printable ASCII characters.")
+		return invalidCommandError("addr", "The address of a node must be a host:port that the other nodes can reach.")
+	case !validRandomID(n.DiskID):
+		return invalidCommandError("disk_id", "The disk ID must have 1 to 64 printable ASCII characters.")
+	case !printable(n.Boot, maxRandomIDLen):
+		return invalidCommandError("boot", "The boot ID can have at most 64 printable ASCII characters.")
 	case !printable(n.Version, maxVersion):
-		return invalid("version", "The build version can have at most 128 printable ASCII characters.")
-	case !within(n.Capacity.MemoryBytes, maxCapacity) || !within(n.Capacity.CPUMilli, maxCapacity):
-		return invalid("capacity", "The capacity is negative or implausibly large.")
+		return invalidCommandError("version", "The build version can have at most 128 printable ASCII characters.")
+	case !inRange(n.Capacity.MemoryBytes, maxCapacity) || !inRange(n.Capacity.CPUMilli, maxCapacity):
+		return invalidCommandError("capacity", "The capacity is negative or implausibly large.")
 	}
 	return nil
 }
 
 // missingAddr returns the error for a node without an address in a cluster of several nodes.
 func missingAddr() error {
-	return invalid("addr", "Every node of a cluster with several nodes needs an address (cluster.advertise).")
+	return invalidCommandError("addr", "Every node of a cluster with several nodes needs an address (cluster.advertise).")
 }
 
 // inRange reports whether n is between 0 and limit.
-func within(n, most int64) bool { return n >= 0 && n <= most }
+func inRange(n, limit int64) bool { return n >= 0 && n <= limit }
 
-// validRandom reports whether s is a valid random ID: 1 to 64 printable ASCII
+// validRandomID reports whether s is a valid random ID: 1 to 64 printable ASCII
 // characters.
-func validRandom(s string) bool { return s != "" && printable(s, maxRandom) }
+func validRandomID(s string) bool { return s != "" && printable(s, maxRandomIDLen) }
 
 // validAddr reports whether s is host:port with a port from 1 to 65535.
 func validAddr(s string) bool {

@@ -37,14 +37,14 @@ func (v *View) Node(id string) (command.Node, bool) {
 // Removed reports whether the node was removed from the cluster and has not joined
 // again.
 func (v *View) Removed(id string) bool {
-	_, ok := v.removed.get(id)
+	_, ok := v.removedNodes.get(id)
 	return ok
 }
 
 // JoinToken returns a stored join token. The token may be used or expired; JoinNode
 // checks that.
 func (v *View) JoinToken(id string) (command.CreateJoinToken, bool) {
-	token, ok := v.tokens.get(id)
+	token, ok := v.joinTokens.get(id)
 	if !ok {
 		return command.CreateJoinToken{}, false
 	}
@@ -58,7 +58,7 @@ func (v *View) JoinToken(id string) (command.CreateJoinToken, bool) {
 func (v *View) AssignedTo(node string) []bulkhead.TenantID {
 	var out []bulkhead.TenantID
 	prefix := nodeTenantKey(node, "")
-	v.byNode.prefix(prefix, func(key string, _ bool) bool {
+	v.tenantsByNode.prefix(prefix, func(key string, _ bool) bool {
 		out = append(out, bulkhead.TenantID(key[len(prefix):]))
 		return true
 	})

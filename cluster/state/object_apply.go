@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	maxNamePart = 256 // maximum length of any part of a Ref in bytes
-	maxNamed    = 20  // maximum number of keys listed in an error
+	maxNamePart    = 256 // maximum length of any part of a Ref in bytes
+	maxKeysInError = 20  // maximum number of keys listed in an error
 )
 
 // applyObjects atomically deletes and then upserts manifest objects. It returns an error if an
 // object would afterward refer to a missing one.
-func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
+func (t *tx) applyObjects(cmd *command.Apply) (res ApplyResult, err error) {
 	if cmd.IfDigest != "" && cmd.IfDigest != t.ApplyDigest(cmd) {
 		return res, PlanChangedError()
 	}
@@ -33,7 +33,7 @@ func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
 		res.Deleted = append(res.Deleted, ref)
 	}
 	for _, o := range cmd.Upsert {
-		t.handOver(&o)
+		t.transferKeyOwnership(&o)
 		if err := t.upsertObject(o, &res); err != nil {
 			return res, err
 		}
@@ -44,7 +44,7 @@ func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
 	if err := t.checkReferences(cmd); err != nil {
 		return res, err
 	}
-	return res, t.checkKeyHomes(&res)
+	return res, t.checkKeysNotOrphaned(&res)
 }
 
 // checkRefs returns an error if the command names an object twice, or with characters that would
@@ -52,12 +52,12 @@ func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
 func checkRefs(cmd *command.Apply) error {
 	var seen tree[bool]
 	for _, ref := range cmd.Delete {
-		if err := note(&seen, ref); err != nil {
+		if err := checkRef(&seen, ref); err != nil {
 			return err
 		}
 	}
 	for _, o := range cmd.Upsert {
-		if err := note(&seen, o.Ref); err != nil {
+		if err := checkRef(&seen, o.Ref); err != nil {
 			return err
 		}
 		if o.Spec == nil {
@@ -69,7 +69,7 @@ func checkRefs(cmd *command.Apply) error {
 }
 
 // checkRef validates one reference and adds it to seen.
-func note(seen *tree[bool], ref manifest.Ref) error {
+func checkRef(seen *tree[bool], ref manifest.Ref) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
 		isModelName := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part) // may contain spaces and non-ASCII letters
 		if !isModelName && !printable(part, maxNamePart) {
@@ -93,16 +93,16 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 	if !ok {
 		return bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+ref.String()+".")
 	}
-	if err := t.keepBook(o, new(manifest.PriceBook)); err != nil {
+	if err := t.savePriceBookVersion(o, new(manifest.PriceBook)); err != nil {
 		return err
 	}
 	t.objects = t.objects.del(key)
 	// Receipts refer to price book versions forever, and uncommitted receipts may name a deleted provider.
 	if ref.Kind == manifest.KindPriceBook || ref.Kind == manifest.KindProvider || ref.Kind == manifest.KindModel {
-		t.retired = t.retired.put(key, o.Meta.Generation)
+		t.retiredGenerations = t.retiredGenerations.put(key, o.Meta.Generation)
 	}
 	if ref.Kind == manifest.KindTenant {
-		if err := t.neverUsed(bulkhead.TenantID(ref.Name)); err != nil {
+		if err := t.checkTenantHasNoData(bulkhead.TenantID(ref.Name)); err != nil {
 			return err
 		}
 		t.dropTenant(bulkhead.TenantID(ref.Name))
@@ -113,8 +113,8 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 
 // checkTenantHasNoData returns an error if a tenant has data. Such a tenant can be deleted only by
 // an erasure, which records the requester and certifies the destruction.
-func (t *tx) neverUsed(id bulkhead.TenantID) error {
-	if err := t.notHeld(id); err != nil {
+func (t *tx) checkTenantHasNoData(id bulkhead.TenantID) error {
+	if err := t.checkNoLegalHold(id); err != nil {
 		return err
 	}
 	rec, ok := t.tenants.get(string(id))
@@ -140,10 +140,10 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 		}
 		if revision != 0 && revision != old.Meta.Generation {
 			return bulkhead.NewError(bulkhead.CodeObjectChanged,
-				o.Ref.String()+" was changed after this was read: get it again, or leave its revision out to replace it.")
+				o.Ref.String()+" has changed since it was read. Get it again, or omit its revision to replace it.")
 		}
 		if book, ok := o.Spec.(*manifest.PriceBook); ok {
-			if err := t.keepBook(old, book); err != nil {
+			if err := t.savePriceBookVersion(old, book); err != nil {
 				return err
 			}
 		}
@@ -153,12 +153,12 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 		t.touchObject(o.Ref)
 		return nil
 	}
-	last, _ := t.retired.get(key)
-	t.retired = t.retired.del(key)
+	last, _ := t.retiredGenerations.get(key)
+	t.retiredGenerations = t.retiredGenerations.del(key)
 	t.objects = t.objects.put(key, &object{o, Meta{Generation: last + 1, CreatedAt: t.now, UpdatedAt: t.now}})
 	if o.Kind == manifest.KindTenant {
-		if _, ok := t.running(bulkhead.TenantID(o.Name)); ok {
-			return tenantErasing(bulkhead.TenantID(o.Name))
+		if _, ok := t.runningErasure(bulkhead.TenantID(o.Name)); ok {
+			return tenantErasingError(bulkhead.TenantID(o.Name))
 		}
 		if err := t.createTenant(bulkhead.TenantID(o.Name)); err != nil {
 			return err
@@ -177,10 +177,10 @@ func (t *tx) touchObject(ref manifest.Ref) {
 	}
 	switch id := tenantOf(ref); {
 	case id != "":
-		t.bumpTenant(id)
+		t.bumpTenantRev(id)
 	default:
 		t.platformRev = t.index
-		t.touched.platform = true
+		t.change.platform = true
 	}
 }
 
@@ -209,7 +209,7 @@ func sameSpec(a, b manifest.Object) (bool, error) {
 // checkKeysNotOrphaned returns an error if the change would remove the tenant, project, environment
 // or account of an unrevoked key. Such a key must be revoked first, so that its users get a clear
 // error.
-func (t *tx) checkKeyHomes(res *ApplyResult) error {
+func (t *tx) checkKeysNotOrphaned(res *ApplyResult) error {
 	var tenants tree[bool]
 	for _, refs := range [...][]manifest.Ref{res.Updated, res.Deleted} {
 		for _, ref := range refs {
@@ -220,12 +220,12 @@ func (t *tx) checkKeyHomes(res *ApplyResult) error {
 		}
 	}
 	var keys []string
-	var why error
+	var reason error
 	tenants.scan("", func(id string, _ bool) bool {
 		t.rangeTenantKeys(bulkhead.TenantID(id), func(k *command.Key) bool {
 			if k.RevokedAt == 0 {
-				if _, homeless := t.account(k); homeless != nil {
-					keys, why = append(keys, quote(string(k.ID))), homeless
+				if _, orphaned := t.serviceAccountOf(k); orphaned != nil {
+					keys, reason = append(keys, quote(string(k.ID))), orphaned
 				}
 			}
 			return true
@@ -236,16 +236,16 @@ func (t *tx) checkKeyHomes(res *ApplyResult) error {
 		return nil
 	}
 	text := "Key " + keys[0] + " belongs to an object that would be deleted. Revoke it first."
-	if more := len(keys) - maxNamed; more > 0 {
-		keys = append(keys[:maxNamed], strconv.Itoa(more)+" more")
+	if more := len(keys) - maxKeysInError; more > 0 {
+		keys = append(keys[:maxKeysInError], strconv.Itoa(more)+" more")
 	}
 	if len(keys) > 1 {
 		text = "These keys belong to objects that would be deleted: " + strings.Join(keys, ", ") + ". Revoke them first."
 	}
-	return bulkhead.NewError(bulkhead.CodeKeyInUse, text).WithCause(why)
+	return bulkhead.NewError(bulkhead.CodeKeyInUse, text).WithCause(reason)
 }
 
-func (t *tx) passLaunch(cmd *command.RecordLaunchCheck) error {
+func (t *tx) recordLaunchCheck(cmd *command.RecordLaunchCheck) error {
 	key := refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: cmd.Tenant, Name: cmd.Project})
 	old, ok := t.objects.get(key)
 	if !ok {

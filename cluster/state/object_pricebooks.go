@@ -32,7 +32,7 @@ type PriceBookVersion struct {
 // versions are sorted by tenant and name, and then from newest to oldest.
 func (v *View) RangePriceBooks(fn func(b PriceBookVersion) bool) {
 	var names tree[*object] // current version of each price book; nil if it was deleted
-	v.prices.scan("", func(_ string, old *oldBook) bool {
+	v.priceHistory.scan("", func(_ string, old *priceBookDelta) bool {
 		names = names.put(refKey(old.Ref), nil)
 		return true
 	})
@@ -50,8 +50,8 @@ func (v *View) RangePriceBooks(fn func(b PriceBookVersion) bool) {
 			}
 		}
 		// Each old version is stored as a delta against its successor, so expand them newest first.
-		for _, old := range slices.Backward(values(v.prices, key+"\x00")) {
-			next = old.restore(next)
+		for _, old := range slices.Backward(values(v.priceHistory, key+"\x00")) {
+			next = old.expand(next)
 			if !fn(PriceBookVersion{old.Ref, old.Generation, old.From, old.Until, next}) {
 				return false
 			}
@@ -62,7 +62,7 @@ func (v *View) RangePriceBooks(fn func(b PriceBookVersion) bool) {
 
 // priceBookDelta is a former version of a price book. To save memory, Spec holds only the prices
 // that the following version does not have.
-type oldBook struct {
+type priceBookDelta struct {
 	manifest.Ref
 	Generation uint64              `json:"generation"`
 	From       int64               `json:"from"`  // Unix milliseconds
@@ -72,15 +72,15 @@ type oldBook struct {
 }
 
 // size returns the approximate memory use of b in bytes.
-func (b *oldBook) size() int { return 8*len(b.Order) + 512*len(b.Spec.Prices) }
+func (b *priceBookDelta) size() int { return 8*len(b.Order) + 512*len(b.Spec.Prices) }
 
 // maxPriceHistoryBytes limits the memory that the former versions of a tenant's price books use on
 // each node.
-const maxKept = 64 << 20
+const maxPriceHistoryBytes = 64 << 20
 
 // savePriceBookVersion stores o as a former version if it is a price book, because receipts keep
 // referring to it. next is the version that replaces it, or an empty price book if it is deleted.
-func (t *tx) keepBook(o *object, next *manifest.PriceBook) error {
+func (t *tx) savePriceBookVersion(o *object, next *manifest.PriceBook) error {
 	book, ok := o.Object.Spec.(*manifest.PriceBook)
 	if !ok {
 		return nil
@@ -96,7 +96,7 @@ func (t *tx) keepBook(o *object, next *manifest.PriceBook) error {
 
 	spec := *book
 	spec.Prices = nil
-	old := &oldBook{Ref: o.Object.Ref, Generation: o.Meta.Generation, From: o.Meta.UpdatedAt, Until: t.now, Spec: &spec}
+	old := &priceBookDelta{Ref: o.Object.Ref, Generation: o.Meta.Generation, From: o.Meta.UpdatedAt, Until: t.now, Spec: &spec}
 	for _, p := range book.Prices {
 		raw, err := json.Marshal(p)
 		if err != nil {
@@ -109,17 +109,17 @@ func (t *tx) keepBook(o *object, next *manifest.PriceBook) error {
 		}
 	}
 
-	if old.Tenant != "" && t.priceHistorySize(old.Tenant)+old.size() > maxKept {
+	if old.Tenant != "" && t.priceHistorySize(old.Tenant)+old.size() > maxPriceHistoryBytes {
 		return bulkhead.NewError(bulkhead.CodeInvalidManifest, old.Ref.String()+
 			": the tenant's price history has reached its size limit; put further prices in the platform's price book")
 	}
-	t.prices = t.prices.put(bookKey(old), old)
+	t.priceHistory = t.priceHistory.put(priceBookDeltaKey(old), old)
 	return nil
 }
 
 // priceHistorySize returns the approximate memory use of a tenant's old price book versions in bytes.
 func (v *View) priceHistorySize(tenant bulkhead.TenantID) (size int) {
-	v.prices.prefix(priceBookPrefix(tenant), func(_ string, b *oldBook) bool {
+	v.priceHistory.prefix(priceBookPrefix(tenant), func(_ string, b *priceBookDelta) bool {
 		size += b.size()
 		return true
 	})
@@ -133,7 +133,7 @@ func priceBookPrefix(tenant bulkhead.TenantID) string {
 
 // expand returns the complete version, given the following version next. It skips positions that
 // next does not have.
-func (b *oldBook) restore(next *manifest.PriceBook) *manifest.PriceBook {
+func (b *priceBookDelta) expand(next *manifest.PriceBook) *manifest.PriceBook {
 	spec, own := *b.Spec, b.Spec.Prices
 	spec.Prices = nil
 	for _, place := range b.Order {
@@ -148,12 +148,14 @@ func (b *oldBook) restore(next *manifest.PriceBook) *manifest.PriceBook {
 
 // priceBookDeltaKey returns the tree key of a former version. Versions are sorted like objects and
 // then by generation.
-func bookKey(b *oldBook) string { return refKey(b.Ref) + "\x00" + indexKey(b.Generation) }
+func priceBookDeltaKey(b *priceBookDelta) string {
+	return refKey(b.Ref) + "\x00" + indexKey(b.Generation)
+}
 
 // priceBookRecordKey validates a former version from a snapshot and returns its tree key.
-func checkBook(v *View, b *oldBook) (string, error) {
+func priceBookRecordKey(v *View, b *priceBookDelta) (string, error) {
 	if b.Kind != manifest.KindPriceBook || b.Spec == nil || b.Generation == 0 || b.From > b.Until || b.Until > v.clock {
-		return "", fmt.Errorf("price book %q out of range", PriceBookLabel(b.Ref, b.Generation))
+		return "", fmt.Errorf("invalid former version of price book %q", PriceBookLabel(b.Ref, b.Generation))
 	}
-	return bookKey(b), nil
+	return priceBookDeltaKey(b), nil
 }

@@ -12,14 +12,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestBooksAreKept: every version of a price book is to be had again as it was applied, whatever changed,
-// also after the book was deleted and the state restored.
-func TestBooksAreKept(t *testing.T) {
+// TestEveryPriceBookVersionIsRetained checks that each version can be read exactly as it was applied,
+// even after the price book is deleted and the state is restored from a snapshot.
+func TestEveryPriceBookVersionIsRetained(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		m := newMachine(t)
+		fx := newFixture(t)
 		want, generation := map[string]string{}, 0
 		for range rapid.IntRange(1, 12).Draw(rt, "changes") {
-			book := bookObject("")
+			book := priceBookObject("")
 			spec := &manifest.PriceBook{Currency: "USD"}
 			for _, n := range rapid.SliceOfNDistinct(rapid.IntRange(0, 9), 0, 10, rapid.ID).Draw(rt, "models") {
 				spec.Prices = append(spec.Prices, manifest.Price{
@@ -27,19 +27,19 @@ func TestBooksAreKept(t *testing.T) {
 				})
 			}
 			book.Spec = spec
-			_, meta, ok := m.st.View().Object(book.Ref)
+			_, meta, ok := fx.state.View().Object(book.Ref)
 			cmd := upsert(book)
 			if ok && rapid.IntRange(0, 3).Draw(rt, "delete") == 0 {
-				cmd = remove1(book)
+				cmd = deleteObject(book)
 			}
-			m.must(cmd)
-			if _, now, ok := m.st.View().Object(book.Ref); ok && now != meta {
+			fx.mustApply(cmd)
+			if _, now, ok := fx.state.View().Object(book.Ref); ok && now != meta {
 				generation++
 				raw, _ := json.Marshal(spec)
 				want[PriceBookLabel(book.Ref, uint64(generation))] = string(raw)
 			}
 		}
-		for _, st := range []*State{m.st, restored(t, m.st)} {
+		for _, st := range []*State{fx.state, restoredCopy(t, fx.state)} {
 			got := map[string]string{}
 			st.View().RangePriceBooks(func(b PriceBookVersion) bool {
 				raw, _ := json.Marshal(b.Spec)
@@ -53,18 +53,31 @@ func TestBooksAreKept(t *testing.T) {
 	})
 }
 
-// TestFormerPricesAreBounded: the people of a tenant cannot fill every node's memory with former versions of
-// their own price book.
-func TestFormerPricesAreBounded(t *testing.T) {
+// TestTenantPriceHistoryIsBounded checks that a tenant cannot fill the memory of every node with former
+// versions of its own price book. The limit does not apply to the platform's price books.
+func TestTenantPriceHistoryIsBounded(t *testing.T) {
 	t.Parallel()
-	m, _ := ledger(t)
+	fx, _ := newLedgerFixture(t)
+	prices, wantChanges := testSize(100, 10_000), testSize(2, 13)
+	if testing.Short() {
+		// Start with histories that have room for only one more version of the smaller price book.
+		v := *fx.state.View()
+		order := make([]int, (maxPriceHistoryBytes-100_000)/8)
+		for _, tenant := range []bulkhead.TenantID{"acme", ""} {
+			ref := manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: "old"}
+			delta := &priceBookDelta{Ref: ref, Generation: 1, Spec: new(manifest.PriceBook), Order: order}
+			v.priceHistory = v.priceHistory.put(refKey(ref)+"\x00"+indexKey(1), delta)
+		}
+		fx.state.view.Store(&v)
+	}
+
 	change := func(tenant bulkhead.TenantID, n int) error {
 		spec := &manifest.PriceBook{Currency: "USD"}
-		for i := range 10_000 {
+		for i := range prices {
 			spec.Prices = append(spec.Prices, manifest.Price{Provider: "main", Model: fmt.Sprint(i), Per: 1, Input: fmt.Sprint(n), Output: "0"})
 		}
 		cmd := upsert(manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: "big"}, Spec: spec})
-		_, err := m.try(cmd)
+		_, err := fx.apply(cmd)
 		return err
 	}
 	changes := map[bulkhead.TenantID]int{}
@@ -73,7 +86,7 @@ func TestFormerPricesAreBounded(t *testing.T) {
 			changes[tenant]++
 		}
 	}
-	if changes["acme"] != 13 || changes[""] != 16 {
-		t.Errorf("changes: %v", changes)
+	if changes["acme"] != wantChanges || changes[""] != 16 {
+		t.Errorf("accepted changes: %v, want %d for acme and 16 for the platform", changes, wantChanges)
 	}
 }

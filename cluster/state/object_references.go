@@ -14,7 +14,7 @@ import (
 func (t *tx) checkReferences(cmd *command.Apply) error {
 	var err error
 	check := func(o *manifest.Object) bool {
-		missing := t.missing(o, cmd)
+		missing := t.missingReference(o, cmd)
 		switch {
 		case missing == "":
 		case len(cmd.Upsert) == 0:
@@ -38,7 +38,7 @@ func (t *tx) checkReferences(cmd *command.Apply) error {
 
 // missingReference describes the first object that o refers to and that does not exist after the
 // command. It returns "" if all exist.
-func (t *tx) missing(o *manifest.Object, cmd *command.Apply) string {
+func (t *tx) missingReference(o *manifest.Object, cmd *command.Apply) string {
 	has := func(ref manifest.Ref) bool { _, ok := t.objects.get(refKey(ref)); return ok }
 	visible := func(kind manifest.Kind, name string) bool { // owned by the platform or by o's tenant
 		return has(manifest.Ref{Kind: kind, Name: name}) || has(manifest.Ref{Kind: kind, Tenant: o.Tenant, Name: name})
@@ -50,7 +50,7 @@ func (t *tx) missing(o *manifest.Object, cmd *command.Apply) string {
 	case *manifest.Project:
 		for _, env := range [...]string{"prod", "test", "sandbox"} {
 			for _, model := range s.Environments[env].Models {
-				if !visible(manifest.KindRoute, model) && !t.unrouted(o.Tenant, model) {
+				if !visible(manifest.KindRoute, model) && !t.providerListsModel(o.Tenant, model) {
 					return "route " + quote(model)
 				}
 			}
@@ -88,7 +88,7 @@ func (t *tx) missing(o *manifest.Object, cmd *command.Apply) string {
 
 // providerListsModel reports whether a provider of the tenant or the platform lists the model as
 // usable without a route.
-func (t *tx) unrouted(tenant bulkhead.TenantID, model string) (found bool) {
+func (t *tx) providerListsModel(tenant bulkhead.TenantID, model string) (found bool) {
 	t.objects.prefix(string(manifest.KindProvider)+"\x00", func(_ string, o *object) bool {
 		p := o.Object.Spec.(*manifest.Provider)
 		found = (o.Object.Tenant == "" || o.Object.Tenant == tenant) && slices.Contains(p.Models, model)

@@ -5,13 +5,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// rekey replaces sealed secrets with their resealed versions. A secret that has changed since the
+// rekeySecrets replaces sealed secrets with their resealed versions. A secret that has changed since the
 // proposer read it is left as it is.
-func (t *tx) rekey(cmd *command.Rekey) error {
+func (t *tx) rekeySecrets(cmd *command.Rekey) error {
 	now := map[string][]byte{}
 	for _, s := range cmd.Secrets {
-		if len(s.Old) == 0 || len(s.New) == 0 || len(s.New) > maxCAKey+maxWrapped+manifest.MaxSealed {
-			return invalid("secrets", "Each secret must have an old and a new sealed value.")
+		if len(s.Old) == 0 || len(s.New) == 0 || len(s.New) > maxCAKey+maxWrappedDataKey+manifest.MaxSealed {
+			return invalidCommandError("secrets", "Each secret must have an old and a new sealed value.")
 		}
 		now[string(s.Old)] = s.New
 	}

@@ -65,18 +65,18 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 		return b, bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+claimRef(cmd.Tenant, cmd.Claim).String()+".")
 	}
 	if cmd.ClaimGeneration != claim.Meta.Generation {
-		return b, taken("The claim has changed since it was read.")
+		return b, sliceTakenError("The claim has changed since it was read.")
 	}
 	offer, ok := t.offers.get(cmd.Node)
-	if !ok || t.cluster != nil && rec.Assigned != cmd.Node {
-		return b, notAssigned(cmd.Tenant, cmd.Node)
+	if !ok || !t.runsOn(&rec, cmd.Node) {
+		return b, notAssignedError(cmd.Tenant, cmd.Node)
 	}
 	b = Binding{BindSlice: *cmd, Generation: t.index}
 	key := bindingKey(cmd.Tenant, cmd.Claim)
-	if old, ok := t.bindings.get(key); ok && samePlace(old.Placement, cmd.Placement) {
+	if old, ok := t.bindings.get(key); ok && samePlacement(old.Placement, cmd.Placement) {
 		b.Generation = old.Generation
 	} else if cmd.Placement != nil {
-		if err := t.checkRoom(&b, claim.Object.Spec.(*manifest.SliceClaim), &offer.Inventory); err != nil {
+		if err := t.checkCapacity(&b, claim.Object.Spec.(*manifest.SliceClaim), &offer.Inventory); err != nil {
 			return Binding{}, err
 		}
 	}
@@ -112,7 +112,7 @@ func claimRef(id bulkhead.TenantID, name string) manifest.Ref {
 func bindingKey(id bulkhead.TenantID, claim string) string { return string(id) + "\x00" + claim }
 
 // samePlacement reports whether a and b are both nil or point to equal placements.
-func samePlace(a, b *gpu.SlicePlacement) bool {
+func samePlacement(a, b *gpu.SlicePlacement) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
@@ -123,18 +123,18 @@ func checkBinding(b *command.BindSlice) error {
 	placed := b.Placement != nil
 	switch {
 	case !slices.Contains([]string{"pending", "bound", "ready", "lost"}, b.State):
-		return invalid("state", "The state must be pending, bound, ready or lost.")
+		return invalidCommandError("state", "The state must be pending, bound, ready or lost.")
 	case (b.State == "bound" || b.State == "ready") != placed && b.State != "lost":
-		return invalid("placement", "A bound or ready claim must have a placement, and a pending claim must not.")
+		return invalidCommandError("placement", "A bound or ready claim must have a placement, and a pending claim must not.")
 	case len(b.Reason) > audit.MaxText:
-		return invalid("reason", "The reason can have at most 512 bytes.")
-	case placed && (!within(b.Placement.CPUMilli, maxCapacity) || !within(b.Placement.MemoryBytes, maxCapacity)):
-		return invalid("placement", "The slice's CPU or memory is negative or implausibly large.")
+		return invalidCommandError("reason", "The reason can have at most 512 bytes.")
+	case placed && (!inRange(b.Placement.CPUMilli, maxCapacity) || !inRange(b.Placement.MemoryBytes, maxCapacity)):
+		return invalidCommandError("placement", "The slice's CPU or memory is negative or implausibly large.")
 	}
 	return nil
 }
 
-// checkSlices returns an error if bindings contradict each other or the rest of the state.
+// checkSliceInvariants returns an error if bindings contradict each other or the rest of the state.
 func (v *View) checkSlices() error {
 	var err error
 	v.offers.scan("", func(node string, _ *Offer) bool {
@@ -149,9 +149,9 @@ func (v *View) checkSlices() error {
 		switch {
 		case !ok || v.claim(b.Tenant, b.Claim) == nil:
 			err = errors.New("it does not exist")
-		case !offered || v.cluster != nil && rec.Assigned != b.Node:
+		case !offered || !v.runsOn(rec, b.Node):
 			err = fmt.Errorf("it is bound on %q, which does not run its tenant", b.Node)
-		case b.Placement != nil && slices.ContainsFunc(v.neighbours(b), func(o *Binding) bool { return overlap(b.Placement, o.Placement) }):
+		case v.overlapsOtherBinding(b):
 			err = errors.New("it overlaps another binding")
 		}
 		if err != nil {
@@ -160,4 +160,16 @@ func (v *View) checkSlices() error {
 		return err == nil
 	})
 	return err
+}
+
+// runsOn reports whether a tenant may run on a node. Before the cluster is initialized, tenants are
+// not assigned to nodes, so any node qualifies.
+func (v *View) runsOn(rec *tenant, node string) bool { return v.cluster == nil || rec.Assigned == node }
+
+// overlapsOtherBinding reports whether b shares part of a GPU with another binding on its node.
+func (v *View) overlapsOtherBinding(b *Binding) bool {
+	if b.Placement == nil {
+		return false
+	}
+	return slices.ContainsFunc(v.otherBindingsOnNode(b), func(other *Binding) bool { return overlap(b.Placement, other.Placement) })
 }

@@ -17,8 +17,8 @@ import (
 
 const gib = 1 << 30
 
-// card is a card of 7 compute and 8 memory slices with three of its profiles.
-func card(uuid string) gpu.Device {
+// testGPU returns a MIG-enabled GPU with 7 compute slices, 8 memory slices and three profiles.
+func testGPU(uuid string) gpu.Device {
 	return gpu.Device{UUID: uuid, Model: "NVIDIA H200", MemoryBytes: 141 * gib, MIG: true, Compute: 7, Memory: 8, Profiles: []gpu.Profile{
 		{ID: 0, Name: "1g.18gb", Compute: 1, MemoryBytes: 16 * gib, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 7},
 		{ID: 2, Name: "3g.71gb", Compute: 3, MemoryBytes: 69 * gib, Starts: []int{0, 4}, Size: 4, Max: 2},
@@ -26,13 +26,14 @@ func card(uuid string) gpu.Device {
 	}}
 }
 
-func offer(node string, cards ...gpu.Device) *command.OfferSlices {
+func offerGPUs(node string, gpus ...gpu.Device) *command.OfferSlices {
 	host := gpu.Resources{CPUMilli: 16_000, MemoryBytes: 64 * gib}
-	return &command.OfferSlices{Node: node, Inventory: gpu.Inventory{Boot: "b1", Host: host, GPUs: cards}}
+	return &command.OfferSlices{Node: node, Inventory: gpu.Inventory{Boot: "b1", Host: host, GPUs: gpus}}
 }
 
 func claimObject(tenant, name string, exclusive bool) manifest.Object {
-	return manifest.Object{Ref: claimRef(bulkhead.TenantID(tenant), name), Spec: &manifest.SliceClaim{Profile: "1g.18gb", ExclusiveGPU: exclusive}}
+	spec := &manifest.SliceClaim{Profile: "1g.18gb", ExclusiveGPU: exclusive}
+	return manifest.Object{Ref: claimRef(bulkhead.TenantID(tenant), name), Spec: spec}
 }
 
 func modelObject(tenant, name, claim string) manifest.Object {
@@ -44,19 +45,23 @@ func modelObject(tenant, name, claim string) manifest.Object {
 
 func weightsObject() manifest.Object {
 	file := manifest.WeightFile{Name: "a.gguf", Size: 9, SHA256: strings.Repeat("a", 64)}
-	return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWeights, Name: "tiny"}, Spec: &manifest.Weights{Files: []manifest.WeightFile{file}}}
+	spec := &manifest.Weights{Files: []manifest.WeightFile{file}}
+	return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWeights, Name: "tiny"}, Spec: spec}
 }
 
-// eighth is the place of a 1g slice on a card, half that of a 3g one.
-func eighth(uuid string, start int) *gpu.SlicePlacement {
-	return &gpu.SlicePlacement{Resources: gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 * gib}, GPU: uuid, Profile: "1g.18gb", Start: start, Size: 1}
+// eighthOfGPU returns the placement of a 1g slice, which takes an eighth of a GPU's memory.
+func eighthOfGPU(uuid string, start int) *gpu.SlicePlacement {
+	host := gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 * gib}
+	return &gpu.SlicePlacement{Resources: host, GPU: uuid, Profile: "1g.18gb", Start: start, Size: 1}
 }
 
-func half(uuid string, start int) *gpu.SlicePlacement {
+// halfOfGPU returns the placement of a 3g slice, which takes half of a GPU's memory.
+func halfOfGPU(uuid string, start int) *gpu.SlicePlacement {
 	return &gpu.SlicePlacement{GPU: uuid, Profile: "3g.71gb", ID: 2, Start: start, Size: 4}
 }
 
-func bind(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindSlice {
+// bindClaim returns a command that binds a claim to placement p, or marks it as pending if p is nil.
+func bindClaim(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindSlice {
 	cmd := &command.BindSlice{Tenant: bulkhead.TenantID(tenant), Claim: claim, ClaimGeneration: 1, Node: node, Placement: p, State: "bound"}
 	if p == nil {
 		cmd.State, cmd.Reason = "pending", "no GPU has room"
@@ -64,245 +69,270 @@ func bind(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindSlice 
 	return cmd
 }
 
-// slices adds the commands about slices to a history. acme is on n2.
-func (m *machine) slices() {
-	m.t.Helper()
-	m.must(offer("n2", card("GPU-a"), card("GPU-b")))
-	m.refused("node_unknown", offer("n9"))
-	m.must(upsert(weightsObject(), claimObject("acme", "c1", false), claimObject("acme", "c2", true), modelObject("acme", "own", "c1")))
-	m.refused("still_referenced", remove1(claimObject("acme", "c1", false)))
-	m.must(bind("acme", "c1", "n2", nil))
-	m.must(bind("acme", "c1", "n2", eighth("GPU-a", 3)))
-	m.refused("slice_taken", bind("acme", "c2", "n2", half("GPU-a", 0)))
-	m.must(bind("acme", "c2", "n2", half("GPU-a", 4)))
-	m.refused("not_assigned", bind("acme", "c2", "n1", nil))
+// applySliceCommands applies the slice commands of the golden log. It requires acme to be assigned to n2.
+func (fx *fixture) applySliceCommands() {
+	fx.t.Helper()
+	fx.mustApply(offerGPUs("n2", testGPU("GPU-a"), testGPU("GPU-b")))
+	fx.mustReject("node_unknown", offerGPUs("n9"))
+	fx.mustApply(upsert(weightsObject(), claimObject("acme", "c1", false), claimObject("acme", "c2", true), modelObject("acme", "own", "c1")))
+	fx.mustReject("still_referenced", deleteObject(claimObject("acme", "c1", false)))
+	fx.mustApply(bindClaim("acme", "c1", "n2", nil))
+	fx.mustApply(bindClaim("acme", "c1", "n2", eighthOfGPU("GPU-a", 3)))
+	fx.mustReject("slice_taken", bindClaim("acme", "c2", "n2", halfOfGPU("GPU-a", 0)))
+	fx.mustApply(bindClaim("acme", "c2", "n2", halfOfGPU("GPU-a", 4)))
+	fx.mustReject("not_assigned", bindClaim("acme", "c2", "n1", nil))
 }
 
-// shared is a node n1 that stands alone, with two cards and two tenants, acme with the claims
-// c1 to c3 and globex with c1 and only, which is exclusive.
-func shared(t testing.TB) *machine {
-	m := newMachine(t)
-	m.must(team("acme"))
-	m.must(team("globex"))
-	m.must(upsert(claimObject("acme", "c1", false), claimObject("acme", "c2", false), claimObject("acme", "c3", false),
+// newGPUFixture returns a fixture in which node n1 offers two GPUs. The tenant acme has the claims c1, c2 and
+// c3; globex has the claim c1 and the exclusive claim "only".
+func newGPUFixture(t testing.TB) *fixture {
+	fx := newFixture(t)
+	fx.mustApply(createTenant("acme"))
+	fx.mustApply(createTenant("globex"))
+	fx.mustApply(upsert(claimObject("acme", "c1", false), claimObject("acme", "c2", false), claimObject("acme", "c3", false),
 		claimObject("globex", "c1", false), claimObject("globex", "only", true)))
-	m.must(offer("n1", card("GPU-a"), card("GPU-b")))
-	return m
+	fx.mustApply(offerGPUs("n1", testGPU("GPU-a"), testGPU("GPU-b")))
+	return fx
 }
 
-func TestBindSlice(t *testing.T) {
+func TestSliceIsBoundOnlyWhereItFits(t *testing.T) {
+	type inventory = gpu.Inventory
+	acme := func(claim string, p *gpu.SlicePlacement) *command.BindSlice { return bindClaim("acme", claim, "n1", p) }
+	globex := func(claim string, p *gpu.SlicePlacement) *command.BindSlice {
+		return bindClaim("globex", claim, "n1", p)
+	}
+	withState := func(state string, generation uint64, p *gpu.SlicePlacement) *command.BindSlice {
+		return &command.BindSlice{Tenant: "acme", Claim: "c1", ClaimGeneration: generation, Node: "n1", State: state, Placement: p}
+	}
+	disableMIG := func(i *inventory) { i.GPUs[0].MIG = false }
 	whole := &gpu.SlicePlacement{GPU: "GPU-a"}
+	const taken = "slice_taken"
+
 	for _, c := range []struct {
 		name  string
-		offer func(*gpu.Inventory)
-		first []*command.BindSlice
+		offer func(*inventory)   // edits the node's inventory, if not nil
+		first *command.BindSlice // applied before cmd, if not nil
 		cmd   *command.BindSlice
-		code  string // of the refusal, or "" if it is bound
+		code  string // expected error code, or "" if cmd succeeds
 	}{
-		{"a free place", nil, nil, bind("acme", "c1", "n1", eighth("GPU-a", 6)), ""},
-		{"beside another", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 3))}, bind("globex", "c1", "n1", half("GPU-a", 4)), ""},
-		{"over another", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 3))}, bind("globex", "c1", "n1", half("GPU-a", 0)), "slice_taken"},
-		{"the same on another card", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 3))}, bind("globex", "c1", "n1", eighth("GPU-b", 3)), ""},
-		{"no start of the profile", nil, nil, bind("acme", "c1", "n1", half("GPU-a", 1)), "slice_taken"},
-		{"no profile of the card", nil, nil, bind("acme", "c1", "n1", &gpu.SlicePlacement{GPU: "GPU-a", Profile: "2g.35gb", ID: 1, Size: 2}), "slice_taken"},
-		{"no card of the node", nil, nil, bind("acme", "c1", "n1", eighth("GPU-c", 0)), "slice_taken"},
-		{"a card with a fault", func(i *gpu.Inventory) { i.GPUs[0].Fault = "XID 79" }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 0)), "slice_taken"},
-		{"over somebody else's instance", func(i *gpu.Inventory) { i.GPUs[0].Instances = []gpu.Instance{{ID: 2, Start: 0, Size: 4}} }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 3)), "slice_taken"},
-		{"too many compute slices", func(i *gpu.Inventory) { i.GPUs[0].Compute = 3 }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
-			bind("acme", "c2", "n1", half("GPU-a", 4)), "slice_taken"},
-		{"too many of a profile", func(i *gpu.Inventory) { i.GPUs[0].Profiles[0].Max = 1 }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
-			bind("acme", "c2", "n1", eighth("GPU-a", 1)), "slice_taken"},
-		{"a whole card that is cut", nil, nil, bind("acme", "c1", "n1", whole), "slice_taken"},
-		{"a whole card", func(i *gpu.Inventory) { i.GPUs[0].MIG = false }, nil, bind("acme", "c1", "n1", whole), ""},
-		{"a whole card twice", func(i *gpu.Inventory) { i.GPUs[0].MIG = false }, []*command.BindSlice{bind("acme", "c1", "n1", whole)}, bind("acme", "c2", "n1", whole), "slice_taken"},
-		{"a slice of a whole card", func(i *gpu.Inventory) { i.GPUs[0].MIG = false }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 0)), "slice_taken"},
-		{"more memory than the host has left", func(i *gpu.Inventory) { i.Host.MemoryBytes = 7 * gib }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
-			bind("acme", "c2", "n1", eighth("GPU-b", 0)), "slice_taken"},
-		{"no card, but a profile", nil, nil, bind("acme", "c1", "n1", &gpu.SlicePlacement{Profile: "1g.18gb"}), "slice_taken"},
-		{"the host only", nil, nil, bind("acme", "c1", "n1", &gpu.SlicePlacement{Resources: gpu.Resources{CPUMilli: 16_000}}), ""},
-		{"an exclusive card that another tenant has", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))}, bind("globex", "only", "n1", eighth("GPU-a", 1)), "slice_taken"},
-		{"a card that is exclusive to another tenant", nil, []*command.BindSlice{bind("globex", "only", "n1", eighth("GPU-a", 0))}, bind("acme", "c1", "n1", eighth("GPU-a", 1)), "slice_taken"},
-		{"an exclusive card of the same tenant", nil, []*command.BindSlice{bind("globex", "only", "n1", eighth("GPU-a", 0))}, bind("globex", "c1", "n1", eighth("GPU-a", 1)), ""},
-		{"a claim that does not exist", nil, nil, bind("acme", "c9", "n1", nil), "object_not_found"},
-		{"the answer to an earlier claim", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", Node: "n1", ClaimGeneration: 2, State: "pending"}, "slice_taken"},
-		{"a tenant that does not exist", nil, nil, bind("nobody", "c1", "n1", nil), "tenant_not_found"},
-		{"a node that offers nothing", nil, nil, bind("acme", "c1", "n2", nil), "not_assigned"},
-		{"bound nowhere", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", ClaimGeneration: 1, Node: "n1", State: "bound"}, "invalid_command"},
-		{"pending somewhere", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", ClaimGeneration: 1, Node: "n1", State: "pending", Placement: eighth("GPU-a", 0)}, "invalid_command"},
-		{"an unknown state", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", ClaimGeneration: 1, Node: "n1", State: "asleep"}, "invalid_command"},
+		{"free placement", nil, nil, acme("c1", eighthOfGPU("GPU-a", 6)), ""},
+		{"next to another slice", nil, acme("c1", eighthOfGPU("GPU-a", 3)), globex("c1", halfOfGPU("GPU-a", 4)), ""},
+		{"overlapping another slice", nil, acme("c1", eighthOfGPU("GPU-a", 3)), globex("c1", halfOfGPU("GPU-a", 0)), taken},
+		{"same position on another GPU", nil, acme("c1", eighthOfGPU("GPU-a", 3)), globex("c1", eighthOfGPU("GPU-b", 3)), ""},
+		{"invalid start for the profile", nil, nil, acme("c1", halfOfGPU("GPU-a", 1)), taken},
+		{"unknown profile", nil, nil, acme("c1", &gpu.SlicePlacement{GPU: "GPU-a", Profile: "2g.35gb", ID: 1, Size: 2}), taken},
+		{"unknown GPU", nil, nil, acme("c1", eighthOfGPU("GPU-c", 0)), taken},
+		{"faulty GPU", func(i *inventory) { i.GPUs[0].Fault = "XID 79" }, nil, acme("c1", eighthOfGPU("GPU-a", 0)), taken},
+		{
+			"overlapping an unmanaged instance", func(i *inventory) { i.GPUs[0].Instances = []gpu.Instance{{ID: 2, Start: 0, Size: 4}} },
+			nil, acme("c1", eighthOfGPU("GPU-a", 3)), taken,
+		},
+		{
+			"too many compute slices", func(i *inventory) { i.GPUs[0].Compute = 3 },
+			acme("c1", eighthOfGPU("GPU-a", 0)), acme("c2", halfOfGPU("GPU-a", 4)), taken,
+		},
+		{
+			"too many slices of a profile", func(i *inventory) { i.GPUs[0].Profiles[0].Max = 1 },
+			acme("c1", eighthOfGPU("GPU-a", 0)), acme("c2", eighthOfGPU("GPU-a", 1)), taken,
+		},
+		{"whole GPU with MIG enabled", nil, nil, acme("c1", whole), taken},
+		{"whole GPU", disableMIG, nil, acme("c1", whole), ""},
+		{"whole GPU twice", disableMIG, acme("c1", whole), acme("c2", whole), taken},
+		{"slice with MIG disabled", disableMIG, nil, acme("c1", eighthOfGPU("GPU-a", 0)), taken},
+		{
+			"not enough host memory", func(i *inventory) { i.Host.MemoryBytes = 7 * gib },
+			acme("c1", eighthOfGPU("GPU-a", 0)), acme("c2", eighthOfGPU("GPU-b", 0)), taken,
+		},
+		{"profile without a GPU", nil, nil, acme("c1", &gpu.SlicePlacement{Profile: "1g.18gb"}), taken},
+		{"host resources only", nil, nil, acme("c1", &gpu.SlicePlacement{Resources: gpu.Resources{CPUMilli: 16_000}}), ""},
+		{"exclusive claim on another tenant's GPU", nil, acme("c1", eighthOfGPU("GPU-a", 0)), globex("only", eighthOfGPU("GPU-a", 1)), taken},
+		{"GPU exclusive to another tenant", nil, globex("only", eighthOfGPU("GPU-a", 0)), acme("c1", eighthOfGPU("GPU-a", 1)), taken},
+		{"GPU exclusive to the same tenant", nil, globex("only", eighthOfGPU("GPU-a", 0)), globex("c1", eighthOfGPU("GPU-a", 1)), ""},
+		{"unknown claim", nil, nil, acme("c9", nil), "object_not_found"},
+		{"wrong claim generation", nil, nil, withState("pending", 2, nil), taken},
+		{"unknown tenant", nil, nil, bindClaim("nobody", "c1", "n1", nil), "tenant_not_found"},
+		{"node without an offer", nil, nil, bindClaim("acme", "c1", "n2", nil), "not_assigned"},
+		{"bound without a placement", nil, nil, withState("bound", 1, nil), "invalid_command"},
+		{"pending with a placement", nil, nil, withState("pending", 1, eighthOfGPU("GPU-a", 0)), "invalid_command"},
+		{"unknown state", nil, nil, withState("asleep", 1, nil), "invalid_command"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m := shared(t)
+			fx := newGPUFixture(t)
 			if c.offer != nil {
-				o := offer("n1", card("GPU-a"), card("GPU-b"))
+				o := offerGPUs("n1", testGPU("GPU-a"), testGPU("GPU-b"))
 				c.offer(&o.Inventory)
-				m.must(o)
+				fx.mustApply(o)
 			}
-			for _, cmd := range c.first {
-				m.must(cmd)
+			if c.first != nil {
+				fx.mustApply(c.first)
 			}
 			if c.code != "" {
-				m.refused(c.code, c.cmd)
+				fx.mustReject(c.code, c.cmd)
 				return
 			}
-			b := m.must(c.cmd).(Binding)
-			if list := m.st.View().Bindings(c.cmd.Tenant); b.Generation != m.index || !slices.Contains(list, b) {
+			b := fx.mustApply(c.cmd).(Binding)
+			if list := fx.state.View().Bindings(c.cmd.Tenant); b.Generation != fx.index || !slices.Contains(list, b) {
 				t.Errorf("bound as %+v, the state has %+v", b, list)
 			}
 		})
 	}
 }
 
-// A place keeps its generation, whatever its node says of it: the node's driver refuses calls
-// for an older one.
-func TestGenerationIsThatOfThePlace(t *testing.T) {
-	m := shared(t)
-	first := m.must(bind("acme", "c1", "n1", eighth("GPU-a", 0))).(Binding)
-	m.must(offer("n1")) // both cards are gone
-	lost := bind("acme", "c1", "n1", eighth("GPU-a", 0))
+// TestBindingGenerationChangesOnlyWithPlacement checks that a change of state keeps the generation,
+// because the node's driver rejects calls with an outdated generation.
+func TestBindingGenerationChangesOnlyWithPlacement(t *testing.T) {
+	fx := newGPUFixture(t)
+	first := fx.mustApply(bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0))).(Binding)
+	fx.mustApply(offerGPUs("n1")) // both GPUs have disappeared
+	lost := bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0))
 	lost.State, lost.Reason = "lost", "the GPU has failed"
-	if b := m.must(lost).(Binding); b.Generation != first.Generation || b.State != "lost" {
+	if b := fx.mustApply(lost).(Binding); b.Generation != first.Generation || b.State != "lost" {
 		t.Errorf("%+v after %+v", b, first)
 	}
-	if b := m.must(bind("acme", "c1", "n1", nil)).(Binding); b.Generation != m.index {
-		t.Errorf("%+v: without its place it is another binding", b)
+	if b := fx.mustApply(bindClaim("acme", "c1", "n1", nil)).(Binding); b.Generation != fx.index {
+		t.Errorf("the generation did not change when the placement was removed: %+v", b)
 	}
 }
 
-// Whatever ends what a binding rests on ends the binding.
-func TestBindingsEnd(t *testing.T) {
+func TestBindingEndsWithItsClaimTenantOrNode(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		end  func(m *machine)
+		end  func(fx *fixture)
 	}{
-		{"the claim is deleted", func(m *machine) { m.must(remove1(claimObject("acme", "c1", false))) }},
-		{"the claim asks for something else", func(m *machine) { m.must(upsert(claimObject("acme", "c1", true))) }},
-		{"the tenant moves", func(m *machine) { m.must(move("acme", "n2", "n3")) }},
-		{"the tenant is erased", func(m *machine) { m.erase("acme") }},
-		{"the tenant is deleted", func(m *machine) {
-			m.must(&command.Apply{Delete: refs(append(team("acme").Upsert, claimObject("acme", "c1", false))...)})
+		{"the claim is deleted", func(fx *fixture) { fx.mustApply(deleteObject(claimObject("acme", "c1", false))) }},
+		{"the claim is changed", func(fx *fixture) { fx.mustApply(upsert(claimObject("acme", "c1", true))) }},
+		{"the tenant moves", func(fx *fixture) { fx.mustApply(moveTenant("acme", "n2", "n3")) }},
+		{"the tenant is erased", func(fx *fixture) { fx.erase("acme") }},
+		{"the tenant is deleted", func(fx *fixture) {
+			fx.mustApply(&command.Apply{Delete: refsOf(append(createTenant("acme").Upsert, claimObject("acme", "c1", false))...)})
 		}},
-		{"the node is removed", func(m *machine) { m.must(&command.RemoveNode{ID: "n2"}) }},
+		{"the node is removed", func(fx *fixture) { fx.mustApply(&command.RemoveNode{ID: "n2"}) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m := three(t)
-			m.must(upsert(claimObject("acme", "c1", false)))
-			if at, _ := m.st.View().Tenant("acme"); at.Assigned != "n2" {
-				m.must(move("acme", at.Assigned, "n2"))
+			fx := newThreeNodeFixture(t)
+			fx.mustApply(upsert(claimObject("acme", "c1", false)))
+			if at, _ := fx.state.View().Tenant("acme"); at.Assigned != "n2" {
+				fx.mustApply(moveTenant("acme", at.Assigned, "n2"))
 			}
-			m.must(offer("n2", card("GPU-a")))
-			m.must(bind("acme", "c1", "n2", eighth("GPU-a", 0)))
-			m.must(offer("n3", card("GPU-c")))
-			m.refused("not_assigned", bind("acme", "c1", "n3", eighth("GPU-c", 0)))
-			c.end(m)
-			if list := m.st.View().Bindings("acme"); len(list) > 0 {
-				t.Errorf("still there: %+v", list)
+			fx.mustApply(offerGPUs("n2", testGPU("GPU-a")))
+			fx.mustApply(bindClaim("acme", "c1", "n2", eighthOfGPU("GPU-a", 0)))
+			fx.mustApply(offerGPUs("n3", testGPU("GPU-c")))
+			fx.mustReject("not_assigned", bindClaim("acme", "c1", "n3", eighthOfGPU("GPU-c", 0)))
+			c.end(fx)
+			if list := fx.state.View().Bindings("acme"); len(list) > 0 {
+				t.Errorf("the binding still exists: %+v", list)
 			}
-			restored(t, m.st)
+			restoredCopy(t, fx.state)
 		})
 	}
 }
 
-func TestInitKeepsSlices(t *testing.T) {
-	for node, want := range map[string]int{"n1": 1, "n2": 0} { // n2: the node gets another name in the cluster
-		m := shared(t)
-		m.must(bind("acme", "c1", "n1", eighth("GPU-a", 0)))
-		m.must(initCluster(node))
-		if v := m.st.View(); len(v.Bindings("acme")) != want || len(v.Offers()) != want {
+func TestInitClusterKeepsOnlySlicesOfFirstNode(t *testing.T) {
+	for node, want := range map[string]int{"n1": 1, "n2": 0} { // the slices were offered by n1
+		fx := newGPUFixture(t)
+		fx.mustApply(bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0)))
+		fx.mustApply(initCluster(node))
+		if v := fx.state.View(); len(v.Bindings("acme")) != want || len(v.Offers()) != want {
 			t.Errorf("as %s: offers %v, bindings %v, want %d of each", node, v.Offers(), v.Bindings("acme"), want)
 		}
-		restored(t, m.st)
+		restoredCopy(t, fx.state)
 	}
 }
 
-func TestRefusedOffers(t *testing.T) {
+func TestInvalidOfferIsRejected(t *testing.T) {
 	for name, edit := range map[string]func(*command.OfferSlices){
-		"no node":           func(o *command.OfferSlices) { o.Node = "" },
-		"negative memory":   func(o *command.OfferSlices) { o.Inventory.Host.MemoryBytes = -1 },
-		"one card twice":    func(o *command.OfferSlices) { o.Inventory.GPUs[1].UUID = "GPU-a" },
-		"too many slices":   func(o *command.OfferSlices) { o.Inventory.GPUs[0].Memory = 65 },
-		"a negative start":  func(o *command.OfferSlices) { o.Inventory.GPUs[0].Profiles[0].Starts[0] = -1 },
-		"a vast instance":   func(o *command.OfferSlices) { o.Inventory.GPUs[0].Instances = []gpu.Instance{{Size: 1 << 60}} },
-		"a vast profile":    func(o *command.OfferSlices) { o.Inventory.GPUs[0].Profiles[0].Size = 1 << 60 },
-		"too many cards":    func(o *command.OfferSlices) { o.Inventory.GPUs = make([]gpu.Device, maxCards+1) },
-		"a card by no name": func(o *command.OfferSlices) { o.Inventory.GPUs[0].UUID = "" },
+		"no node":            func(o *command.OfferSlices) { o.Node = "" },
+		"negative memory":    func(o *command.OfferSlices) { o.Inventory.Host.MemoryBytes = -1 },
+		"duplicate GPU":      func(o *command.OfferSlices) { o.Inventory.GPUs[1].UUID = "GPU-a" },
+		"too many slices":    func(o *command.OfferSlices) { o.Inventory.GPUs[0].Memory = 65 },
+		"negative start":     func(o *command.OfferSlices) { o.Inventory.GPUs[0].Profiles[0].Starts[0] = -1 },
+		"instance too large": func(o *command.OfferSlices) { o.Inventory.GPUs[0].Instances = []gpu.Instance{{Size: 1 << 60}} },
+		"profile too large":  func(o *command.OfferSlices) { o.Inventory.GPUs[0].Profiles[0].Size = 1 << 60 },
+		"too many GPUs":      func(o *command.OfferSlices) { o.Inventory.GPUs = make([]gpu.Device, maxGPUs+1) },
+		"GPU without a UUID": func(o *command.OfferSlices) { o.Inventory.GPUs[0].UUID = "" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := shared(t)
-			o := offer("n1", card("GPU-a"), card("GPU-b"))
+			fx := newGPUFixture(t)
+			o := offerGPUs("n1", testGPU("GPU-a"), testGPU("GPU-b"))
 			edit(o)
-			m.refused("invalid_command", o)
+			fx.mustReject("invalid_command", o)
 		})
 	}
 }
 
-// Hosted models are providers to routes and price books, and names of others hold them.
-func TestModelsAreReferred(t *testing.T) {
-	m := shared(t)
-	book := bookObject("1")
+// TestHostedModelReferencesAreEnforced checks that routes and price books can name a hosted model as their
+// provider, and that neither a referenced model nor its weights can be deleted.
+func TestHostedModelReferencesAreEnforced(t *testing.T) {
+	fx := newGPUFixture(t)
+	book := priceBookObject("1")
 	book.Spec.(*manifest.PriceBook).Prices[0].Provider = "own"
-	route := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindRoute, Tenant: "acme", Name: "r"}, Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "own", Model: "m"}}}}
-	m.refused("invalid_manifest", upsert(route))
-	m.refused("invalid_manifest", upsert(modelObject("acme", "own", "c1"))) // no weights
-	m.refused("invalid_manifest", upsert(weightsObject(), modelObject("acme", "own", "c9")))
-	m.must(upsert(weightsObject(), modelObject("acme", "own", "c1"), route))
-	m.must(upsert(book))
-	m.refused("still_referenced", remove1(weightsObject()))
-	m.refused("still_referenced", remove1(modelObject("acme", "own", "c1")))
+	route := manifest.Object{
+		Ref:  manifest.Ref{Kind: manifest.KindRoute, Tenant: "acme", Name: "r"},
+		Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "own", Model: "m"}}},
+	}
+	fx.mustReject("invalid_manifest", upsert(route))
+	fx.mustReject("invalid_manifest", upsert(modelObject("acme", "own", "c1"))) // no weights
+	fx.mustReject("invalid_manifest", upsert(weightsObject(), modelObject("acme", "own", "c9")))
+	fx.mustApply(upsert(weightsObject(), modelObject("acme", "own", "c1"), route))
+	fx.mustApply(upsert(book))
+	fx.mustReject("still_referenced", deleteObject(weightsObject()))
+	fx.mustReject("still_referenced", deleteObject(modelObject("acme", "own", "c1")))
 }
 
-// In whatever order commands come, no two slices share a part of a card, no card has two
-// tenants if one of them has it for itself, and the state can be restored.
+// TestSlicesNeverOverlap applies random commands and checks that no two slices share part of a GPU, that
+// an exclusive GPU has only one tenant, and that the state survives a snapshot.
 func TestSlicesNeverOverlap(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		m := shared(t)
+		fx := newGPUFixture(t)
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
-			_, _ = m.try(drawSlices(rt, m)) // refusals are part of the game
-			checkSlices(rt, m.st.View())
+			_, _ = fx.apply(drawSliceCommand(rt, fx)) // rejections are expected
+			checkSliceInvariants(rt, fx.state.View())
 		}
-		if sumOf(t, restored(t, m.st).View()) != sumOf(t, m.st.View()) {
+		if checksumOf(t, restoredCopy(t, fx.state).View()) != checksumOf(t, fx.state.View()) {
 			rt.Fatal("a restored state differs")
 		}
 	})
 }
 
-// drawSlices returns a command about slices.
-func drawSlices(rt *rapid.T, m *machine) command.Command {
-	cmd := drawSlice(rt)
+// drawSliceCommand draws a slice command. A BindSlice command gets the current generation of its claim.
+func drawSliceCommand(rt *rapid.T, fx *fixture) command.Command {
+	cmd := drawRawSliceCommand(rt)
 	if b, ok := cmd.(*command.BindSlice); ok {
-		_, meta, _ := m.st.View().Object(claimRef(b.Tenant, b.Claim))
+		_, meta, _ := fx.state.View().Object(claimRef(b.Tenant, b.Claim))
 		b.ClaimGeneration = meta.Generation
 	}
 	return cmd
 }
 
-func drawSlice(rt *rapid.T) command.Command {
+func drawRawSliceCommand(rt *rapid.T) command.Command {
 	pick := func(of ...string) string { return rapid.SampledFrom(of).Draw(rt, "one") }
-	tenant, claim, uuid := pick("acme", "globex"), pick("c1", "c2", "c3", "only"), pick("GPU-a", "GPU-b")
+	tenant, claim := pick("acme", "globex"), pick("c1", "c2", "c3", "only")
+	uuid := pick("GPU-a", "GPU-b")
 	switch rapid.IntRange(0, 12).Draw(rt, "slice command") {
 	case 0:
 		return upsert(claimObject(tenant, claim, rapid.Bool().Draw(rt, "exclusive")))
 	case 1:
-		return remove1(claimObject(tenant, claim, false))
+		return deleteObject(claimObject(tenant, claim, false))
 	case 2:
-		c := card(uuid)
+		c := testGPU(uuid)
 		c.MIG = rapid.Bool().Draw(rt, "mig")
-		return offer("n1", c)
+		return offerGPUs("n1", c)
 	case 3:
-		return offer("n1", card("GPU-a"), card("GPU-b"))
+		return offerGPUs("n1", testGPU("GPU-a"), testGPU("GPU-b"))
 	case 4:
-		return bind(tenant, claim, "n1", nil)
+		return bindClaim(tenant, claim, "n1", nil)
 	case 5:
-		return bind(tenant, claim, "n1", &gpu.SlicePlacement{GPU: uuid})
+		return bindClaim(tenant, claim, "n1", &gpu.SlicePlacement{GPU: uuid})
 	case 6, 7:
-		return bind(tenant, claim, "n1", half(uuid, rapid.IntRange(0, 5).Draw(rt, "start")))
+		return bindClaim(tenant, claim, "n1", halfOfGPU(uuid, rapid.IntRange(0, 5).Draw(rt, "start")))
 	}
-	return bind(tenant, claim, "n1", eighth(uuid, rapid.IntRange(0, 7).Draw(rt, "start")))
+	return bindClaim(tenant, claim, "n1", eighthOfGPU(uuid, rapid.IntRange(0, 7).Draw(rt, "start")))
 }
 
-func checkSlices(rt *rapid.T, v *View) {
-	owner := map[string]string{} // by card and memory slice
-	tenants, alone := map[string]map[bulkhead.TenantID]bool{}, map[string]bool{}
+// checkSliceInvariants fails the test if two bindings overlap or if two tenants share an exclusive GPU.
+func checkSliceInvariants(rt *rapid.T, v *View) {
+	owner := map[string]string{} // by GPU and memory slice
+	tenants, exclusive := map[string]map[bulkhead.TenantID]bool{}, map[string]bool{}
 	for _, id := range v.Tenants() {
 		for _, b := range v.Bindings(id) {
 			if b.Placement == nil {
@@ -323,30 +353,30 @@ func checkSlices(rt *rapid.T, v *View) {
 				tenants[b.Placement.GPU] = map[bulkhead.TenantID]bool{}
 			}
 			tenants[b.Placement.GPU][id] = true
-			alone[b.Placement.GPU] = alone[b.Placement.GPU] || v.claim(id, b.Claim).ExclusiveGPU
+			exclusive[b.Placement.GPU] = exclusive[b.Placement.GPU] || v.claim(id, b.Claim).ExclusiveGPU
 		}
 	}
 	for uuid := range tenants {
-		if alone[uuid] && len(tenants[uuid]) > 1 {
-			rt.Fatalf("%s is exclusive, and %v have it", uuid, tenants[uuid])
+		if exclusive[uuid] && len(tenants[uuid]) > 1 {
+			rt.Fatalf("%s is exclusive but is shared by %v", uuid, tenants[uuid])
 		}
 	}
 }
 
-func TestRestoreRefusesImpossibleSlices(t *testing.T) {
-	base := *full(t).st.View()
+func TestRestoreRejectsInconsistentSlices(t *testing.T) {
+	base := *newPopulatedFixture(t).state.View()
 	bound := func(v *View, edit func(*Binding)) {
-		b := *must(v.bindings.get(bindingKey("acme", "c1")))
+		b := *mustFind(v.bindings.get(bindingKey("acme", "c1")))
 		edit(&b)
 		v.bindings = v.bindings.put(bindingKey(b.Tenant, b.Claim), &b)
 	}
 	for name, edit := range map[string]func(*View){
-		"an offer of a stranger": func(v *View) { v.offers = v.offers.put("n9", offer("n9")) },
-		"a binding of no claim":  func(v *View) { bound(v, func(b *Binding) { b.Claim = "c9" }) },
-		"a binding elsewhere":    func(v *View) { bound(v, func(b *Binding) { b.Node = "n2" }) },
-		"a binding of no state":  func(v *View) { bound(v, func(b *Binding) { b.State = "" }) },
-		"of the future":          func(v *View) { bound(v, func(b *Binding) { b.Generation = v.index + 1 }) },
-		"two claims in one place": func(v *View) {
+		"offer of an unknown node":    func(v *View) { v.offers = v.offers.put("n9", offerGPUs("n9")) },
+		"binding of an unknown claim": func(v *View) { bound(v, func(b *Binding) { b.Claim = "c9" }) },
+		"binding on another node":     func(v *View) { bound(v, func(b *Binding) { b.Node = "n2" }) },
+		"binding without a state":     func(v *View) { bound(v, func(b *Binding) { b.State = "" }) },
+		"generation in the future":    func(v *View) { bound(v, func(b *Binding) { b.Generation = v.index + 1 }) },
+		"two claims with one placement": func(v *View) {
 			o := claimObject("acme", "c2", false)
 			v.objects = v.objects.put(refKey(o.Ref), &object{o, Meta{Generation: 1}})
 			bound(v, func(b *Binding) { b.Claim = "c2" })
@@ -360,7 +390,7 @@ func TestRestoreRefusesImpossibleSlices(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := New().Restore(&raw); !errors.Is(err, ErrSnapshot) {
-				t.Errorf("restored, or refused for another reason: %v", err)
+				t.Errorf("Restore returned %v, want ErrSnapshot", err)
 			}
 		})
 	}

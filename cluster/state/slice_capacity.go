@@ -10,71 +10,71 @@ import (
 )
 
 const (
-	maxCards  = 64 // of a node
+	maxGPUs   = 64 // maximum number of GPUs per node
 	maxSlices = 64 // maximum number of slices per GPU; also limits every number in its layout
 )
 
 // checkCapacity returns an error if the node does not offer the placement of b or has too few
 // resources left for it. These rules also apply when old logs are replayed, so they must never
 // change. For that reason they do not use package gpu, with which the nodes choose placements.
-func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
-	others, left := t.neighbours(b), inv.Host
+func (t *tx) checkCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
+	others, left := t.otherBindingsOnNode(b), inv.Host
 	for _, o := range others {
 		left.CPUMilli -= o.Placement.CPUMilli
 		left.MemoryBytes -= o.Placement.MemoryBytes
 	}
 	p := b.Placement
 	if p.CPUMilli > left.CPUMilli || p.MemoryBytes > left.MemoryBytes {
-		return taken("Node " + quote(b.Node) + " has too little CPU or memory left for the slice.")
+		return sliceTakenError("Node " + quote(b.Node) + " has too little CPU or memory left for the slice.")
 	}
 	if p.GPU == "" {
 		if *p != (gpu.SlicePlacement{Resources: p.Resources}) {
-			return taken("A slice without a GPU cannot have a MIG profile.")
+			return sliceTakenError("A slice without a GPU cannot have a MIG profile.")
 		}
 		return nil
 	}
 	i := slices.IndexFunc(inv.GPUs, func(c gpu.Device) bool { return c.UUID == p.GPU })
 	if i < 0 || inv.GPUs[i].Fault != "" {
-		return taken("Node " + quote(b.Node) + " does not offer the GPU " + quote(p.GPU) + ".")
+		return sliceTakenError("Node " + quote(b.Node) + " does not offer the GPU " + quote(p.GPU) + ".")
 	}
 	others = slices.DeleteFunc(others, func(o *Binding) bool { return o.Placement.GPU != p.GPU })
 	for _, o := range others {
 		if theirs := t.claim(o.Tenant, o.Claim); o.Tenant != b.Tenant && (claim.ExclusiveGPU || theirs.ExclusiveGPU) {
-			return taken("The GPU " + quote(p.GPU) + " cannot be shared with another tenant.")
+			return sliceTakenError("The GPU " + quote(p.GPU) + " cannot be shared with another tenant.")
 		}
 	}
-	if !cardHolds(&inv.GPUs[i], p, others) {
-		return taken("The placement on the GPU " + quote(p.GPU) + " is taken, or the GPU does not offer it.")
+	if !gpuFits(&inv.GPUs[i], p, others) {
+		return sliceTakenError("The placement on the GPU " + quote(p.GPU) + " is taken, or the GPU does not offer it.")
 	}
 	return nil
 }
 
 // gpuFits reports whether the GPU can hold the placement p in addition to the other bindings on it
 // and the MIG instances that Bulkhead did not create.
-func cardHolds(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
-	places := make([]gpu.SlicePlacement, 0, len(others)+len(c.Instances))
+func gpuFits(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
+	placement := make([]gpu.SlicePlacement, 0, len(others)+len(c.Instances))
 	for _, o := range others {
-		places = append(places, *o.Placement)
+		placement = append(placement, *o.Placement)
 	}
 	for _, i := range c.Instances {
-		places = append(places, gpu.SlicePlacement{GPU: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size})
+		placement = append(placement, gpu.SlicePlacement{GPU: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size})
 	}
 	if p.Size == 0 {
-		return !c.MIG && len(places) == 0 && *p == gpu.SlicePlacement{Resources: p.Resources, GPU: p.GPU}
+		return !c.MIG && len(placement) == 0 && *p == gpu.SlicePlacement{Resources: p.Resources, GPU: p.GPU}
 	}
 	profile := profileOf(c, p.ID)
 	if !c.MIG || profile == nil || profile.Name != p.Profile || profile.Size != p.Size || !slices.Contains(profile.Starts, p.Start) {
 		return false
 	}
 	compute, same := profile.Compute, 1
-	for i := range places {
-		if overlap(p, &places[i]) {
+	for i := range placement {
+		if overlap(p, &placement[i]) {
 			return false
 		}
-		if other := profileOf(c, places[i].ID); other != nil {
+		if other := profileOf(c, placement[i].ID); other != nil {
 			compute += other.Compute
 		}
-		if places[i].ID == p.ID {
+		if placement[i].ID == p.ID {
 			same++
 		}
 	}
@@ -90,7 +90,7 @@ func profileOf(c *gpu.Device, id int) *gpu.Profile {
 }
 
 // otherBindingsOnNode returns the bindings other than b that have a placement on b's node.
-func (v *View) neighbours(b *Binding) (list []*Binding) {
+func (v *View) otherBindingsOnNode(b *Binding) (list []*Binding) {
 	v.bindings.scan("", func(_ string, o *Binding) bool {
 		if o.Node == b.Node && o.Placement != nil && (o.Tenant != b.Tenant || o.Claim != b.Claim) {
 			list = append(list, o)
@@ -115,29 +115,31 @@ func overlap(a, b *gpu.SlicePlacement) bool {
 // checkCapacity.
 func checkOffer(o *command.OfferSlices) error {
 	host := o.Inventory.Host
-	if !bulkhead.ValidName(o.Node) || !within(host.CPUMilli, maxCapacity) || !within(host.MemoryBytes, maxCapacity) {
-		return invalid("host", "An offer must have a valid node ID and plausible, nonnegative resources.")
+	if !bulkhead.ValidName(o.Node) || !inRange(host.CPUMilli, maxCapacity) || !inRange(host.MemoryBytes, maxCapacity) {
+		return invalidCommandError("host", "An offer must have a valid node ID and plausible, nonnegative resources.")
 	}
-	cards := o.Inventory.GPUs
-	if len(cards) > maxCards {
-		return invalid("gpus", "A node can offer at most 64 GPUs.")
+	gpus := o.Inventory.GPUs
+	if len(gpus) > maxGPUs {
+		return invalidCommandError("gpus", "A node can offer at most 64 GPUs.")
 	}
-	for i := range cards {
-		inOrder := i == 0 || cards[i-1].UUID < cards[i].UUID
-		if !validCard(&cards[i]) || !inOrder {
-			return invalid("gpus", "GPUs must be sorted by unique UUIDs and have at most 64 slices each.")
+	for i := range gpus {
+		inOrder := i == 0 || gpus[i-1].UUID < gpus[i].UUID
+		if !validGPU(&gpus[i]) || !inOrder {
+			return invalidCommandError("gpus", "GPUs must be sorted by unique UUIDs and have at most 64 slices each.")
 		}
 	}
 	return nil
 }
 
-func validCard(c *gpu.Device) bool {
+func validGPU(c *gpu.Device) bool {
 	small := func(numbers ...int) bool {
 		return !slices.ContainsFunc(numbers, func(n int) bool { return n < 0 || n > maxSlices })
 	}
-	return validRandom(c.UUID) && small(c.Compute, c.Memory, len(c.Profiles), len(c.Instances)) &&
+	return validRandomID(c.UUID) && small(c.Compute, c.Memory, len(c.Profiles), len(c.Instances)) &&
 		!slices.ContainsFunc(c.Profiles, func(p gpu.Profile) bool { return !small(p.Compute, p.Size, p.Max) || !small(p.Starts...) }) &&
 		!slices.ContainsFunc(c.Instances, func(i gpu.Instance) bool { return !small(i.Start, i.Size) })
 }
 
-func taken(message string) error { return bulkhead.NewError(bulkhead.CodeSliceTaken, message) }
+func sliceTakenError(message string) error {
+	return bulkhead.NewError(bulkhead.CodeSliceTaken, message)
+}

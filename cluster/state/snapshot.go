@@ -25,14 +25,14 @@ import (
 //	+---------+-------+---------------------------+-----+
 //
 // Usage rows and audit lines are binary (see appendRow and
-// appendLine), because they are many; the rest is JSON.
+// appendAuditLine), because they are many; the rest is JSON.
 const (
-	snapshotMagic   = "BHST"
-	snapshotVersion = 1
-	snapshotHead    = 36
-	sectionHead     = 9
-	sectionEnd      = 0xff
-	maxRecord       = 8 << 20
+	snapshotMagic     = "BHST"
+	snapshotVersion   = 1
+	snapshotHeaderLen = 36
+	sectionHeaderLen  = 9
+	sectionEnd        = 0xff
+	maxRecord         = 8 << 20
 )
 
 // WriteTo writes a snapshot of the view to w and returns the number of bytes written.
@@ -126,14 +126,14 @@ func (w *sectionWriter) put(b []byte) {
 }
 
 // writeChecksum ends the named header or section with its CRC.
-func (w *sectionWriter) sum(name string) {
+func (w *sectionWriter) writeChecksum(name string) {
 	w.sums = append(w.sums, SectionChecksum{name, w.crc})
 	w.put(binary.BigEndian.AppendUint32(nil, w.crc))
 	w.crc = 0
 }
 
 func (w *sectionWriter) header(v *View) {
-	b := make([]byte, 0, snapshotHead)
+	b := make([]byte, 0, snapshotHeaderLen)
 	b = append(b, snapshotMagic...)
 	b = binary.BigEndian.AppendUint16(b, snapshotVersion)
 	b = binary.BigEndian.AppendUint16(b, 0)
@@ -142,7 +142,7 @@ func (w *sectionWriter) header(v *View) {
 	b = binary.BigEndian.AppendUint64(b, v.platformRev)
 	b = binary.BigEndian.AppendUint32(b, v.slots)
 	w.put(b)
-	w.sum("header")
+	w.writeChecksum("header")
 }
 
 // section writes a section of n records, which write passes to put. A nil write means
@@ -159,7 +159,7 @@ func (w *sectionWriter) section(id byte, name string, n int, write func(put func
 			return w.err == nil
 		})
 	}
-	w.sum(name)
+	w.writeChecksum(name)
 }
 
 // castagnoli returns the CRC-32C table. Most CPUs compute this checksum in hardware.

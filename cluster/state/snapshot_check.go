@@ -14,18 +14,18 @@ import (
 )
 
 // buildIndexes builds the indexes and counters that are not stored in snapshots.
-func (v *View) derive() error {
-	v.done.byID.scan("", func(id string, d *done) bool {
-		v.done.order = v.done.order.put(indexKey(d.Index), id)
-		v.done.bytes += d.size()
+func (v *View) buildIndexes() error {
+	v.results.byID.scan("", func(id string, d *cachedResult) bool {
+		v.results.order = v.results.order.put(indexKey(d.Index), id)
+		v.results.bytes += d.size()
 		return true
 	})
-	if v.done.order.len() != v.done.byID.len() {
+	if v.results.order.len() != v.results.byID.len() {
 		return errors.New("two cached results have the same index")
 	}
 	v.tenants.scan("", func(id string, rec *tenant) bool {
 		if rec.Assigned != "" {
-			v.byNode = v.byNode.put(nodeTenantKey(rec.Assigned, bulkhead.TenantID(id)), true)
+			v.tenantsByNode = v.tenantsByNode.put(nodeTenantKey(rec.Assigned, bulkhead.TenantID(id)), true)
 		}
 		return true
 	})
@@ -35,15 +35,15 @@ func (v *View) derive() error {
 func (v *View) indexKeys() error {
 	all := make([]*command.Key, 0, v.keys.len())
 	v.RangeKeys(func(k *command.Key) bool { all = append(all, k); return true })
-	var tenants builder[*command.Key]
+	var tenants treeBuilder[*command.Key]
 	slices.SortStableFunc(all, func(a, b *command.Key) int { return strings.Compare(string(a.Tenant), string(b.Tenant)) })
 	for _, k := range all {
-		if err := tenants.add(tenantKeyKey(k.Tenant, k.ID), k); err != nil {
+		if err := tenants.add(tenantKeyIndex(k.Tenant, k.ID), k); err != nil {
 			return fmt.Errorf("key %s: %w", k.ID, err)
 		}
 	}
-	v.byTenant = tenants.tree()
-	var hashes builder[bulkhead.KeyID]
+	v.keysByTenant = tenants.tree()
+	var hashes treeBuilder[bulkhead.KeyID]
 	slices.SortFunc(all, func(a, b *command.Key) int { return bytes.Compare(a.Hash, b.Hash) })
 	for _, k := range all {
 		if len(k.Hash) == 0 {
@@ -59,8 +59,8 @@ func (v *View) indexKeys() error {
 
 // checkConsistency returns an error if the sections of the state contradict each other. Commands
 // rely on their consistency.
-func (v *View) check() error {
-	err := errors.Join(v.checkNodes(), v.checkTrail(), v.checkSlices())
+func (v *View) checkConsistency() error {
+	err := errors.Join(v.checkNodes(), v.checkAuditCount(), v.checkSlices())
 	objects := v.Objects(manifest.KindTenant)
 	for _, o := range objects {
 		if rec, ok := v.tenants.get(o.Name); !ok || rec.Deleted {
@@ -80,7 +80,7 @@ func (v *View) check() error {
 		err = errors.New("two tenants have the same slot")
 	}
 	v.tenants.scan("", func(id string, rec *tenant) bool {
-		if wrong := errors.Join(v.checkPlace(rec), v.checkErasing(bulkhead.TenantID(id), rec)); wrong != nil {
+		if wrong := errors.Join(v.checkPlacement(rec), v.checkErasing(bulkhead.TenantID(id), rec)); wrong != nil {
 			err = fmt.Errorf("tenant %q: %w", id, wrong)
 		}
 		return err == nil
@@ -91,9 +91,9 @@ func (v *View) check() error {
 		}
 		return err == nil
 	})
-	v.holds.scan("", func(id string, _ *hold) bool {
+	v.legalHolds.scan("", func(id string, _ *legalHold) bool {
 		if rec, ok := v.tenants.get(id); !ok || rec.Deleted {
-			err = fmt.Errorf("a hold on tenant %q, which does not exist", id)
+			err = fmt.Errorf("legal hold on tenant %q, which does not exist", id)
 		}
 		return err == nil
 	})
@@ -102,11 +102,11 @@ func (v *View) check() error {
 
 // checkAuditCount returns an error if the number of the last audit line differs from the total size
 // of all logs.
-func (v *View) checkTrail() error {
+func (v *View) checkAuditCount() error {
 	var records uint64
-	v.logs.scan("", func(_ string, l *audit.Log) bool { records += l.Size; return true })
-	if records != v.trail.count {
-		return fmt.Errorf("the audit logs have %d records, but the last line has the number %d", records, v.trail.count)
+	v.auditLogs.scan("", func(_ string, l *audit.Log) bool { records += l.Size; return true })
+	if records != v.auditRecords.count {
+		return fmt.Errorf("the audit logs have %d records, but the last line has the number %d", records, v.auditRecords.count)
 	}
 	return nil
 }
@@ -114,13 +114,13 @@ func (v *View) checkTrail() error {
 func (v *View) checkNodes() error {
 	n := v.nodes.len()
 	if v.cluster == nil {
-		if n+v.removed.len()+v.tokens.len() > 0 {
+		if n+v.removedNodes.len()+v.joinTokens.len() > 0 {
 			return errors.New("nodes without a cluster")
 		}
 		return nil
 	}
-	if n < 1 || n > maxNodes || v.tokens.len() > maxTokens {
-		return fmt.Errorf("cluster of %d nodes with %d join tokens", n, v.tokens.len())
+	if n < 1 || n > maxNodes || v.joinTokens.len() > maxTokens {
+		return fmt.Errorf("cluster of %d nodes with %d join tokens", n, v.joinTokens.len())
 	}
 	var err error
 	v.nodes.scan("", func(id string, n *command.Node) bool {
@@ -135,7 +135,7 @@ func (v *View) checkNodes() error {
 }
 
 // checkPlacement returns an error if a tenant's node assignment or journal replicas are invalid.
-func (v *View) checkPlace(rec *tenant) error {
+func (v *View) checkPlacement(rec *tenant) error {
 	replicas := slices.Concat(rec.Voters, rec.Learners)
 	if (v.cluster == nil || rec.Deleted) && (rec.Assigned != "" || len(replicas) > 0) {
 		return errors.New("it has a placement although it cannot have one")
@@ -160,8 +160,8 @@ func (v *View) checkPlace(rec *tenant) error {
 }
 
 func (v *View) checkErasing(id bulkhead.TenantID, rec *tenant) error {
-	plan, ok := v.running(id)
-	gone := ok && !before(plan.Step, command.StepSnapshots)
+	record, ok := v.runningErasure(id)
+	gone := ok && !stepPrecedes(record.Step, command.StepSnapshots)
 	switch {
 	case rec.Erasing != (ok && !gone), gone && !rec.Deleted:
 		return errors.New("its record does not match its erasure")

@@ -20,8 +20,8 @@ func (s *State) PreserveOnRestore(present *View) error {
 	v := *s.view.Load()
 	same := present.Continues(&v)
 	v.cluster, v.nodesRev = present.cluster, v.index
-	v.nodes, v.removed = present.nodes, present.removed
-	v.tokens = present.tokens
+	v.nodes, v.removedNodes = present.nodes, present.removedNodes
+	v.joinTokens = present.joinTokens
 	v.offers, v.bindings = present.offers, tree[*Binding]{}
 	v.slots = max(v.slots, present.slots)
 	present.nodes.scan("", func(id string, n *command.Node) bool {
@@ -32,14 +32,14 @@ func (s *State) PreserveOnRestore(present *View) error {
 	})
 	var err error
 	if same {
-		v.keepTrail(present)
-		err = v.keepLogs(present)
+		v.preserveAudit(present)
+		err = v.preserveLogs(present)
 	} else {
-		v.newLogs(present)
+		v.resetAllLogs(present)
 	}
 	if err == nil {
-		v.leaveGone()
-		err = v.check()
+		v.unassignOrphans()
+		err = v.checkConsistency()
 	}
 	if err != nil {
 		return fmt.Errorf("preserve the current state in the snapshot: %w", err)
@@ -50,7 +50,7 @@ func (s *State) PreserveOnRestore(present *View) error {
 
 // resetAllLogs starts a new journal for every tenant of v. Each journal's generation is also new to
 // the disks of present, so that they delete any data under the tenant's name.
-func (v *View) newLogs(present *View) {
+func (v *View) resetAllLogs(present *View) {
 	v.tenants.scan("", func(id string, rec *tenant) bool {
 		if rec.Deleted {
 			return true
@@ -59,16 +59,16 @@ func (v *View) newLogs(present *View) {
 		if current, ok := present.tenants.get(id); ok {
 			next.Log = max(next.Log, current.Log)
 		}
-		v.beginLog(bulkhead.TenantID(id), &next)
+		v.startNewLog(bulkhead.TenantID(id), &next)
 		v.tenants = v.tenants.put(id, &next)
 		return true
 	})
 }
 
 // unassignOrphans clears the placement of tenants whose nodes are not cluster members.
-func (v *View) leaveGone() {
+func (v *View) unassignOrphans() {
 	v.tenants.scan("", func(id string, rec *tenant) bool {
-		if v.checkPlace(rec) != nil {
+		if v.checkPlacement(rec) != nil {
 			next := *rec
 			next.clearPlacement()
 			v.tenants = v.tenants.put(id, &next)
@@ -79,12 +79,12 @@ func (v *View) leaveGone() {
 
 // preserveAudit replaces the audit log of v with that of present, because a restore must not remove
 // records.
-func (v *View) keepTrail(present *View) {
-	if present.trail.count == 0 {
+func (v *View) preserveAudit(present *View) {
+	if present.auditRecords.count == 0 {
 		return
 	}
-	v.trail = present.trail
-	v.logs, v.anchors = present.logs, present.anchors
+	v.auditRecords = present.auditRecords
+	v.auditLogs, v.anchors = present.auditLogs, present.anchors
 	v.clock = max(v.clock, present.clock) // no record may be later than the clock
 }
 
@@ -92,7 +92,7 @@ func (v *View) keepTrail(present *View) {
 // the journal's files still exist and no other key can decrypt them. Receipts that the restored
 // ledger lacks are committed again by the workers. A tenant that v does not have, or whose name
 // belongs to another tenant in v, is added without its API keys and other objects.
-func (v *View) keepLogs(present *View) (err error) {
+func (v *View) preserveLogs(present *View) (err error) {
 	present.tenants.scan("", func(id string, current *tenant) bool {
 		saved, exists := v.tenants.get(id)
 		sameTenant := exists && !saved.Deleted && saved.Slot == current.Slot // not merely the same name
@@ -105,13 +105,13 @@ func (v *View) keepLogs(present *View) (err error) {
 		if sameTenant {
 			next = *saved
 		} else {
-			next, err = v.revive(present, id, current)
+			next, err = v.reviveTenant(present, id, current)
 			if err != nil {
 				return false
 			}
 		}
 		if logWasReset {
-			v.beginLog(bulkhead.TenantID(id), &next)
+			v.startNewLog(bulkhead.TenantID(id), &next)
 		}
 
 		next.Rev = v.index
@@ -129,14 +129,14 @@ func (v *View) keepLogs(present *View) (err error) {
 // reviveTenant adds a tenant of present to v and returns its record with an empty ledger. It first
 // deletes the objects, keys and grants of any earlier tenant with the same name, because they would
 // give access to the current tenant.
-func (v *View) revive(present *View, id string, is *tenant) (tenant, error) {
+func (v *View) reviveTenant(present *View, id string, is *tenant) (tenant, error) {
 	for _, kind := range manifest.Kinds() {
 		for _, o := range v.ObjectsOf(kind, bulkhead.TenantID(id)) {
 			v.objects = v.objects.del(refKey(o.Ref))
 		}
 	}
 	for _, k := range v.Keys(bulkhead.TenantID(id)) {
-		v.keys, v.uses = v.keys.del(string(k.ID)), v.uses.del(string(k.ID))
+		v.keys, v.keyStats = v.keys.del(string(k.ID)), v.keyStats.del(string(k.ID))
 	}
 	for _, g := range v.Grants(bulkhead.TenantID(id)) {
 		v.grants = v.grants.del(grantKey(g.Tenant, g.ID))
@@ -144,7 +144,7 @@ func (v *View) revive(present *View, id string, is *tenant) (tenant, error) {
 	frontier, err := new(receipt.Frontier).MarshalBinary()
 	ref := refKey(tenantRef(bulkhead.TenantID(id)))
 	if o, ok := present.objects.get(ref); ok {
-		v.objects, v.retired = v.objects.put(ref, o), v.retired.del(ref)
+		v.objects, v.retiredGenerations = v.objects.put(ref, o), v.retiredGenerations.del(ref)
 	}
 	return tenant{Slot: is.Slot, Suspended: is.Suspended, Frontier: frontier}, err
 }

@@ -9,138 +9,139 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestTrailGoesOnOverARestore: a backup brings back an old state, but not an old
-// trail; one that has nothing in common with the present trail keeps its own.
-func TestTrailGoesOnOverARestore(t *testing.T) {
-	m := newMachine(t)
-	m.must(appendAudit(audit.Platform, audit.Platform))
-	old := restored(t, m.st)
-	m.must(appendAudit(audit.Platform))
-	if err := old.PreserveOnRestore(m.st.View()); err != nil {
+// TestRestoreKeepsLongerAuditLog checks that restoring a backup keeps the current audit log if that log
+// extends the backup's log. Otherwise the backup's log is used.
+func TestRestoreKeepsLongerAuditLog(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(appendAudit(audit.Platform, audit.Platform))
+	old := restoredCopy(t, fx.state)
+	fx.mustApply(appendAudit(audit.Platform))
+	if err := old.PreserveOnRestore(fx.state.View()); err != nil {
 		t.Fatal(err)
 	}
 	if log, _ := old.View().AuditLog(audit.Platform); log.Size != 3 || old.View().AuditCount() != 3 {
-		t.Errorf("after the restore the trail has %d records, %d in all", log.Size, old.View().AuditCount())
+		t.Errorf("after the restore, the log has %d records and the state %d, want 3", log.Size, old.View().AuditCount())
 	}
-	if again := restored(t, old); again.View().AuditCount() != 3 {
+	if again := restoredCopy(t, old); again.View().AuditCount() != 3 {
 		t.Errorf("after another snapshot it has %d records", again.View().AuditCount())
 	}
-	shorter, another := newMachine(t), newMachine(t)
-	shorter.must(appendAudit(audit.Platform))
-	another.must(appendAudit(audit.Platform))
-	another.must(appendAudit(audit.Platform)) // two first events, not a first and a second
-	for name, present := range map[string]*machine{"shorter": shorter, "another": another} {
-		m := newMachine(t)
-		m.must(appendAudit(audit.Platform, audit.Platform))
-		want, _ := m.st.View().AuditLog(audit.Platform)
-		if err := m.st.PreserveOnRestore(present.st.View()); err != nil {
+	shorter, another := newFixture(t), newFixture(t)
+	shorter.mustApply(appendAudit(audit.Platform))
+	another.mustApply(appendAudit(audit.Platform))
+	another.mustApply(appendAudit(audit.Platform)) // the second event differs from the backup's
+	for name, present := range map[string]*fixture{"shorter": shorter, "another": another} {
+		fx := newFixture(t)
+		fx.mustApply(appendAudit(audit.Platform, audit.Platform))
+		want, _ := fx.state.View().AuditLog(audit.Platform)
+		if err := fx.state.PreserveOnRestore(present.state.View()); err != nil {
 			t.Fatal(err)
 		}
-		if log, _ := m.st.View().AuditLog(audit.Platform); log.Size != 2 || string(log.Head) != string(want.Head) {
-			t.Errorf("%s trail: %d records took the place of the saved two", name, log.Size)
+		if log, _ := fx.state.View().AuditLog(audit.Platform); log.Size != 2 || string(log.Head) != string(want.Head) {
+			t.Errorf("%s log: %d records replaced the two in the backup", name, log.Size)
 		}
 	}
 }
 
-// TestLogsOutliveARestore: of tenants that first wrote after the backup, or are not in
-// it at all, the key to what is on the disks stays, and the ledger begins anew.
-func TestLogsOutliveARestore(t *testing.T) {
-	m := newMachine(t)
-	m.must(initCluster("n1"))
-	m.must(team("served"))
-	m.must(dataKey("served", "old"))
-	m.must(team("quiet"))
-	m.must(team("gone"))
-	m.erase("gone")
-	old := restored(t, m.st)
+// TestRestoreKeepsDataKeysCreatedAfterBackup checks that tenants that first wrote data after the backup,
+// or are missing from it, keep the keys that decrypt their data on disk.
+func TestRestoreKeepsDataKeysCreatedAfterBackup(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(initCluster("n1"))
+	fx.mustApply(createTenant("served"))
+	fx.mustApply(setDataKey("served", "old"))
+	fx.mustApply(createTenant("quiet"))
+	fx.mustApply(createTenant("gone"))
+	fx.erase("gone")
+	old := restoredCopy(t, fx.state)
 	for _, id := range []string{"young", "gone"} {
-		m.must(team(id))
+		fx.mustApply(createTenant(id))
 	}
 	for _, id := range []string{"quiet", "young", "gone"} {
-		m.must(dataKey(id, id))
-		m.must(move(id, "", "n1"))
+		fx.mustApply(setDataKey(id, id))
+		fx.mustApply(moveTenant(id, "", "n1"))
 	}
-	m.must(&command.RemoveNode{ID: m.join(testNode("n2")).ID})
-	if err := old.PreserveOnRestore(m.st.View()); err != nil {
+	fx.mustApply(&command.RemoveNode{ID: fx.join(testNode("n2")).ID})
+	if err := old.PreserveOnRestore(fx.state.View()); err != nil {
 		t.Fatal(err)
 	}
-	again := restored(t, old)
+	again := restoredCopy(t, old)
 	for _, id := range []bulkhead.TenantID{"served", "quiet", "young", "gone"} {
-		is, ok := again.View().Tenant(id)
-		want, _ := m.st.View().Tenant(id)
-		if !ok || string(is.DataKey) != string(want.DataKey) || string(is.ShareID) != string(want.ShareID) || is.Assigned != want.Assigned {
-			t.Errorf("%s: %+v, want %+v", id, is, want)
+		rec, ok := again.View().Tenant(id)
+		want, _ := fx.state.View().Tenant(id)
+		if !ok || string(rec.DataKey) != string(want.DataKey) || string(rec.ShareID) != string(want.ShareID) || rec.Assigned != want.Assigned {
+			t.Errorf("%s: %+v, want %+v", id, rec, want)
 		}
 	}
 	if projects := again.View().ObjectsOf(manifest.KindProject, "young"); len(projects) != 0 {
-		t.Errorf("what was applied after the backup is still there: %v", projects)
+		t.Errorf("objects applied after the backup still exist: %v", projects)
 	}
 }
 
-// TestNothingOfAnotherHistoryIsKept: a new node has served tenants of its own when the
-// backup of a lost cluster is restored on it. Their slots are those of others there.
-func TestNothingOfAnotherHistoryIsKept(t *testing.T) {
-	lost, fresh := newMachine(t), newMachine(t)
-	lost.must(initCluster("n1"))
-	lost.must(team("a"))
-	fresh.must(team("b"))
-	fresh.must(dataKey("b", "b"))
-	old := restored(t, lost.st)
-	if err := old.PreserveOnRestore(fresh.st.View()); err != nil {
+// TestRestoreDropsTenantsOfUnrelatedCluster restores the backup of a lost cluster on a new node that has
+// its own tenants. They cannot be kept, because their slots belong to other tenants in the backup.
+func TestRestoreDropsTenantsOfUnrelatedCluster(t *testing.T) {
+	lost, fresh := newFixture(t), newFixture(t)
+	lost.mustApply(initCluster("n1"))
+	lost.mustApply(createTenant("a"))
+	fresh.mustApply(createTenant("b"))
+	fresh.mustApply(setDataKey("b", "b"))
+	old := restoredCopy(t, lost.state)
+	if err := old.PreserveOnRestore(fresh.state.View()); err != nil {
 		t.Fatal(err)
 	}
-	if tenants := restored(t, old).View().Tenants(); len(tenants) != 1 {
+	if tenants := restoredCopy(t, old).View().Tenants(); len(tenants) != 1 {
 		t.Errorf("tenants %v", tenants)
 	}
 }
 
-// TestTenantMadeAgain: since the backup a tenant was deleted and another one has its
-// name. That one's log is kept, and no key of the first one opens it.
-func TestTenantMadeAgain(t *testing.T) {
-	m := newMachine(t)
-	m.must(team("x"))
-	m.must(testKey("x", "k1"))
-	old := restored(t, m.st)
-	m.erase("x")
-	m.must(team("x"))
-	m.must(dataKey("x", "new"))
-	if err := old.PreserveOnRestore(m.st.View()); err != nil {
+// TestRestoreKeepsRecreatedTenant covers a tenant that was erased after the backup and whose name was then
+// reused. The new tenant's log must be kept, and the old tenant's API keys must not return.
+func TestRestoreKeepsRecreatedTenant(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(createTenant("x"))
+	fx.mustApply(createKey("x", "k1"))
+	old := restoredCopy(t, fx.state)
+	fx.erase("x")
+	fx.mustApply(createTenant("x"))
+	fx.mustApply(setDataKey("x", "new"))
+	if err := old.PreserveOnRestore(fx.state.View()); err != nil {
 		t.Fatal(err)
 	}
-	v := restored(t, old).View()
-	is, _ := v.Tenant("x")
-	want, _ := m.st.View().Tenant("x")
-	if is.Slot != want.Slot || string(is.DataKey) != "new" || len(v.Keys("x")) != 0 {
-		t.Errorf("%+v with the keys %v, want %+v", is, v.Keys("x"), want)
+	v := restoredCopy(t, old).View()
+	rec, _ := v.Tenant("x")
+	want, _ := fx.state.View().Tenant("x")
+	if rec.Slot != want.Slot || string(rec.DataKey) != "new" || len(v.Keys("x")) != 0 {
+		t.Errorf("%+v with the keys %v, want %+v", rec, v.Keys("x"), want)
 	}
 }
 
-// TestNewLogsGoOnWithTheLedger: a log is given up, by an operator or since a backup comes
-// to new machines. The tenant keeps what is booked, and a worker with an empty journal goes
-// on from there.
-func TestNewLogsGoOnWithTheLedger(t *testing.T) {
-	m, w := ledger(t)
-	m.must(appendAudit(audit.Platform))
-	m.must(dataKey("acme", "old"))
-	w.book(w.receipt(), w.receipt(), w.receipt())
-	w.book(w.receipt(), w.receipt())
-	m.must(archived("acme", 0, 2, 2))
-	m.must(initCluster("n1"))
-	was, _ := m.st.View().Tenant("acme")
+// TestLedgerContinuesAfterLogReset abandons a tenant's log, once with ResetLog and once by restoring a
+// backup on new machines. In both cases a worker with an empty journal continues the committed ledger.
+func TestLedgerContinuesAfterLogReset(t *testing.T) {
+	fx, w := newLedgerFixture(t)
+	fx.mustApply(appendAudit(audit.Platform))
+	fx.mustApply(setDataKey("acme", "old"))
+	w.commit(w.nextReceipt(), w.nextReceipt(), w.nextReceipt())
+	w.commit(w.nextReceipt(), w.nextReceipt())
+	fx.mustApply(archiveReceipts("acme", 0, 2, 2))
+	fx.mustApply(initCluster("n1"))
+	previous, _ := fx.state.View().Tenant("acme")
 
-	moved, fresh := restored(t, m.st), newMachine(t)
-	fresh.must(initCluster("n1")) // a machine may have the name of a lost one
-	if err := moved.PreserveOnRestore(fresh.st.View()); err != nil {
+	moved, fresh := restoredCopy(t, fx.state), newFixture(t)
+	fresh.mustApply(initCluster("n1")) // a new machine may reuse the name of a lost node
+	if err := moved.PreserveOnRestore(fresh.state.View()); err != nil {
 		t.Fatal(err)
 	}
-	m.refused("tenant_not_suspended", &command.ResetLog{Tenant: "acme"})
-	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
-	m.must(&command.ResetLog{Tenant: "acme"})
-	for what, st := range map[string]*State{"new machines": restored(t, moved), "renewed": restored(t, m.st)} {
+	fx.mustReject("tenant_not_suspended", &command.ResetLog{Tenant: "acme"})
+	fx.mustApply(&command.SetSuspended{Tenant: "acme", Suspended: true})
+	fx.mustApply(&command.ResetLog{Tenant: "acme"})
+	for what, st := range map[string]*State{"new machines": restoredCopy(t, moved), "reset": restoredCopy(t, fx.state)} {
 		node := st.View().Nodes()[0].ID
-		is, ok := st.View().Tenant("acme")
-		if !ok || len(is.DataKey)+len(is.ShareID) != 0 || is.AppliedSeq != 0 || is.TreeSize != was.TreeSize || is.LogID() == was.LogID() || is.Slot != was.Slot || is.Assigned != "" {
-			t.Errorf("%s: %+v, it was %+v", what, is, was)
+		rec, ok := st.View().Tenant("acme")
+		emptyLog := len(rec.DataKey)+len(rec.ShareID) == 0 && rec.AppliedSeq == 0 && rec.LogID() != previous.LogID()
+		sameLedger := rec.TreeSize == previous.TreeSize && rec.Slot == previous.Slot
+		if !ok || !emptyLog || !sameLedger || rec.Assigned != "" {
+			t.Errorf("%s: %+v, previously %+v", what, rec, previous)
 		}
 		next := uint64(0)
 		for _, a := range st.View().ReceiptArchives("acme") {
@@ -149,96 +150,96 @@ func TestNewLogsGoOnWithTheLedger(t *testing.T) {
 			}
 			next = a.First + a.Count
 		}
-		if next != was.TreeSize {
-			t.Errorf("%s: %d of %d receipts are accounted for", what, next, was.TreeSize)
+		if next != previous.TreeSize {
+			t.Errorf("%s: %d of %d receipts are accounted for", what, next, previous.TreeSize)
 		}
-		on := newMachine(t)
-		on.st, on.index, on.now = st, st.Index(), m.now
-		on.must(move("acme", "", node))
-		on.must(dataKey("acme", "new"))
-		sign := newWorkerOn(on, node, "acme", string(w.key))
-		if got := sign.book(sign.receipt()); got.AppliedSeq != 1 || got.TreeSize != was.TreeSize+1 {
-			t.Errorf("%s: the ledger goes on at %+v", what, got)
+		on := newFixture(t)
+		on.state, on.index = st, st.Index()
+		on.now = fx.now
+		on.mustApply(moveTenant("acme", "", node))
+		on.mustApply(setDataKey("acme", "new"))
+		sign := newFakeWorkerOn(on, node, "acme", string(w.key))
+		if got := sign.commit(sign.nextReceipt()); got.AppliedSeq != 1 || got.TreeSize != previous.TreeSize+1 {
+			t.Errorf("%s: the ledger continues at %+v", what, got)
 		}
 	}
 }
 
-// TestARestoreKeepsTheMembers: who is in the cluster is no matter of a backup, also of one
-// that is older than the cluster.
-func TestARestoreKeepsTheMembers(t *testing.T) {
-	m := newMachine(t)
-	m.must(appendAudit(audit.Platform))
-	m.must(team("acme"))
-	m.must(dataKey("acme", "k"))
-	old := restored(t, m.st)
-	m.must(initCluster("n1"))
-	m.join(testNode("n2"))
-	m.must(move("acme", "n1", "n2"))
-	m.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": m.index}})
-	if err := old.PreserveOnRestore(m.st.View()); err != nil {
+// TestRestoreKeepsCurrentMembers checks that a backup never changes the membership, even if the backup
+// predates InitCluster.
+func TestRestoreKeepsCurrentMembers(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(appendAudit(audit.Platform))
+	fx.mustApply(createTenant("acme"))
+	fx.mustApply(setDataKey("acme", "k"))
+	old := restoredCopy(t, fx.state)
+	fx.mustApply(initCluster("n1"))
+	fx.join(testNode("n2"))
+	fx.mustApply(moveTenant("acme", "n1", "n2"))
+	fx.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": fx.index}})
+	if err := old.PreserveOnRestore(fx.state.View()); err != nil {
 		t.Fatal(err)
 	}
-	v := restored(t, old).View()
-	is, _ := v.Tenant("acme")
-	if c, ok := v.Cluster(); !ok || c.ID == "" || len(v.Nodes()) != 2 || is.Assigned != "n2" || len(is.Voters) != 1 {
-		t.Errorf("%+v, %v, %+v", c, v.Nodes(), is)
+	v := restoredCopy(t, old).View()
+	rec, _ := v.Tenant("acme")
+	if c, ok := v.Cluster(); !ok || c.ID == "" || len(v.Nodes()) != 2 || rec.Assigned != "n2" || len(rec.Voters) != 1 {
+		t.Errorf("%+v, %v, %+v", c, v.Nodes(), rec)
 	}
 }
 
-// TestRestoreAfterANewLog: since the backup a log was given up. The tenant goes on with the new one, whose
-// first records are booked.
-func TestRestoreAfterANewLog(t *testing.T) {
-	m, w := ledger(t)
-	m.must(appendAudit(audit.Platform))
-	m.must(dataKey("acme", "old"))
-	w.book(w.receipt(), w.receipt())
-	saved := restored(t, m.st)
-	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
-	m.must(&command.ResetLog{Tenant: "acme"})
+// TestRestoreKeepsLogThatWasResetAfterBackup checks that the tenant continues with its new log and that
+// the log's records are committed from the beginning.
+func TestRestoreKeepsLogThatWasResetAfterBackup(t *testing.T) {
+	fx, w := newLedgerFixture(t)
+	fx.mustApply(appendAudit(audit.Platform))
+	fx.mustApply(setDataKey("acme", "old"))
+	w.commit(w.nextReceipt(), w.nextReceipt())
+	saved := restoredCopy(t, fx.state)
+	fx.mustApply(&command.SetSuspended{Tenant: "acme", Suspended: true})
+	fx.mustApply(&command.ResetLog{Tenant: "acme"})
 	for _, opened := range []bool{false, true} {
 		if opened {
-			m.must(dataKey("acme", "new"))
+			fx.mustApply(setDataKey("acme", "new"))
 		}
-		st := restored(t, saved)
-		if err := st.PreserveOnRestore(m.st.View()); err != nil {
+		st := restoredCopy(t, saved)
+		if err := st.PreserveOnRestore(fx.state.View()); err != nil {
 			t.Fatal(err)
 		}
-		is, _ := st.View().Tenant("acme")
-		want, _ := m.st.View().Tenant("acme")
-		if is.LogID() != want.LogID() || string(is.DataKey) != string(want.DataKey) || is.AppliedSeq != 0 || is.TreeSize != 2 {
-			t.Errorf("opened %v: %+v, want %+v", opened, is, want)
+		rec, _ := st.View().Tenant("acme")
+		want, _ := fx.state.View().Tenant("acme")
+		if rec.LogID() != want.LogID() || string(rec.DataKey) != string(want.DataKey) || rec.AppliedSeq != 0 || rec.TreeSize != 2 {
+			t.Errorf("opened %v: %+v, want %+v", opened, rec, want)
 		}
 	}
-	// On machines that have a tenant of this name, the log has a number that their disks have not seen.
-	other := newMachine(t)
-	other.must(team("acme"))
-	other.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
-	other.must(&command.ResetLog{Tenant: "acme"})
-	other.must(initCluster("n9"))
-	if err := saved.PreserveOnRestore(other.st.View()); err != nil {
+	// If an unrelated cluster has a tenant with the same name, the restored log gets an ID that is new to its disks.
+	other := newFixture(t)
+	other.mustApply(createTenant("acme"))
+	other.mustApply(&command.SetSuspended{Tenant: "acme", Suspended: true})
+	other.mustApply(&command.ResetLog{Tenant: "acme"})
+	other.mustApply(initCluster("n9"))
+	if err := saved.PreserveOnRestore(other.state.View()); err != nil {
 		t.Fatal(err)
 	}
-	is, _ := saved.View().Tenant("acme")
-	if there, _ := other.st.View().Tenant("acme"); is.LogID() <= there.LogID() {
-		t.Errorf("log %d is on the disks as %d", is.LogGeneration, there.LogGeneration)
+	rec, _ := saved.View().Tenant("acme")
+	if there, _ := other.state.View().Tenant("acme"); rec.LogID() <= there.LogID() {
+		t.Errorf("log generation %d is not above generation %d on the disks", rec.LogGeneration, there.LogGeneration)
 	}
 }
 
-// TestRestoreLeavesGoneNodes: a tenant that no present node ever served is not placed on one that has left.
-func TestRestoreLeavesGoneNodes(t *testing.T) {
-	m := newMachine(t)
-	m.must(appendAudit(audit.Platform))
-	m.must(initCluster("n1"))
-	m.join(testNode("n2"))
-	m.must(team("acme"))
-	m.must(move("acme", "", "n2"))
-	saved := restored(t, m.st)
-	m.must(move("acme", "n2", "n1"))
-	m.must(&command.RemoveNode{ID: "n2"})
-	if err := saved.PreserveOnRestore(m.st.View()); err != nil {
+func TestRestoreUnassignsTenantsOfRemovedNodes(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(appendAudit(audit.Platform))
+	fx.mustApply(initCluster("n1"))
+	fx.join(testNode("n2"))
+	fx.mustApply(createTenant("acme"))
+	fx.mustApply(moveTenant("acme", "", "n2"))
+	saved := restoredCopy(t, fx.state)
+	fx.mustApply(moveTenant("acme", "n2", "n1"))
+	fx.mustApply(&command.RemoveNode{ID: "n2"})
+	if err := saved.PreserveOnRestore(fx.state.View()); err != nil {
 		t.Fatal(err)
 	}
-	if is, _ := restored(t, saved).View().Tenant("acme"); is.Assigned == "n2" {
-		t.Errorf("%+v", is)
+	if rec, _ := restoredCopy(t, saved).View().Tenant("acme"); rec.Assigned == "n2" {
+		t.Errorf("%+v", rec)
 	}
 }

@@ -23,9 +23,9 @@ func (s *State) Restore(r io.Reader) error {
 		return fmt.Errorf("restore: %w", err)
 	}
 	old := s.view.Load()
-	v.changes.floor, v.rewound = v.floorAfter(old), old.rewound
+	v.changes.floor, v.rollbacks = v.feedFloorAfterRestore(old), old.rollbacks
 	if v.index < old.index {
-		v.rewound++
+		v.rollbacks++
 	}
 	s.view.Store(v)
 	return nil
@@ -57,17 +57,17 @@ func (r *sectionReader) view() (*View, error) {
 	if err := r.end(); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(v.derive(), v.check()); err != nil {
+	if err := errors.Join(v.buildIndexes(), v.checkConsistency()); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
 	return v, nil
 }
 
 // readFull reads exactly len(b) bytes. It returns ErrSnapshot if the input ends early.
-func (r *sectionReader) take(b []byte) error {
+func (r *sectionReader) readFull(b []byte) error {
 	if _, err := io.ReadFull(r.r, b); err != nil {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return fmt.Errorf("%w: it ends early", ErrSnapshot)
+			return fmt.Errorf("%w: unexpected end", ErrSnapshot)
 		}
 		return fmt.Errorf("read snapshot: %w", err)
 	}
@@ -77,10 +77,10 @@ func (r *sectionReader) take(b []byte) error {
 
 // verifyChecksum reads the CRC at the end of the named header or section and returns an error if it
 // does not match.
-func (r *sectionReader) sum(what string) error {
+func (r *sectionReader) verifyChecksum(what string) error {
 	want := r.crc
 	var b [4]byte
-	if err := r.take(b[:]); err != nil {
+	if err := r.readFull(b[:]); err != nil {
 		return err
 	}
 	r.crc = 0
@@ -91,11 +91,11 @@ func (r *sectionReader) sum(what string) error {
 }
 
 func (r *sectionReader) header(v *View) error {
-	var b [snapshotHead]byte
-	if err := r.take(b[:]); err != nil {
+	var b [snapshotHeaderLen]byte
+	if err := r.readFull(b[:]); err != nil {
 		return err
 	}
-	if err := r.sum("the header"); err != nil {
+	if err := r.verifyChecksum("the header"); err != nil {
 		return err
 	}
 	if string(b[:4]) != snapshotMagic {
@@ -117,8 +117,8 @@ func (r *sectionReader) header(v *View) error {
 // section reads the section ID and calls fn for each record. rec is valid only during
 // the call.
 func (r *sectionReader) section(id byte, fn func(rec []byte) error) error {
-	var head [sectionHead]byte
-	if err := r.take(head[:]); err != nil {
+	var head [sectionHeaderLen]byte
+	if err := r.readFull(head[:]); err != nil {
 		return err
 	}
 	if head[0] != id {
@@ -127,7 +127,7 @@ func (r *sectionReader) section(id byte, fn func(rec []byte) error) error {
 	var buf []byte
 	for range binary.BigEndian.Uint64(head[1:]) {
 		var size [4]byte
-		if err := r.take(size[:]); err != nil {
+		if err := r.readFull(size[:]); err != nil {
 			return err
 		}
 		n := int(binary.BigEndian.Uint32(size[:]))
@@ -135,18 +135,18 @@ func (r *sectionReader) section(id byte, fn func(rec []byte) error) error {
 			return fmt.Errorf("%w: record of %d bytes in section %d", ErrSnapshot, n, id)
 		}
 		buf = slices.Grow(buf[:0], n)[:n]
-		if err := r.take(buf); err != nil {
+		if err := r.readFull(buf); err != nil {
 			return err
 		}
 		if err := fn(buf); err != nil {
 			return fmt.Errorf("%w: section %d: %w", ErrSnapshot, id, err)
 		}
 	}
-	return r.sum(fmt.Sprintf("section %d", id))
+	return r.verifyChecksum(fmt.Sprintf("section %d", id))
 }
 
 func (r *sectionReader) end() error {
-	err := r.section(sectionEnd, func([]byte) error { return errors.New("a record at the end") })
+	err := r.section(sectionEnd, func([]byte) error { return errors.New("record in the end section") })
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ type sectionRow struct {
 	id    byte // first byte of the section; never reused, and never 0, so that zeroed bytes are invalid
 	name  string
 	since uint32 // feature level; above level 1, an empty section is omitted so that older builds can read the snapshot
-	records
+	sectionCodec
 }
 
 // sections returns the sections of a snapshot in order. A section's records may be validated
@@ -26,39 +26,42 @@ type sectionRow struct {
 // tree key.
 func sections() []sectionRow {
 	return []sectionRow{
-		{1, "objects", 1, documents(func(v *View) *tree[*object] { return &v.objects }, objectKey)},
-		{2, "deleted objects", 1, stored(func(v *View) *tree[uint64] { return &v.retired }, appendRetired, parseRetired)},
-		{3, "tenants", 1, stored(func(v *View) *tree[*tenant] { return &v.tenants }, appendTenant, parseTenant)},
-		{4, "keys", 1, documents(func(v *View) *tree[*command.Key] { return &v.keys }, keyKey)},
-		{5, "usage", 1, stored(func(v *View) *tree[packed] { return &v.usage }, appendUsage, parseUsage)},
-		{6, "command results", 1, documents(func(v *View) *tree[*done] { return &v.done.byID }, answerKey)},
-		{7, "cluster", 1, theCluster()},
-		{8, "nodes", 1, documents(func(v *View) *tree[*command.Node] { return &v.nodes }, nodeKey)},
-		{9, "removed nodes", 1, documents(func(v *View) *tree[*removedNode] { return &v.removed }, removedKey)},
-		{10, "join tokens", 1, documents(func(v *View) *tree[*joinToken] { return &v.tokens }, tokenKey)},
-		{11, "audit logs", 1, documents(func(v *View) *tree[*audit.Log] { return &v.logs }, logKey)},
-		{12, "audit records", 1, stored(func(v *View) *tree[*AuditLine] { return &v.trail.lines }, appendTrail, parseTrail)},
-		{13, "checkpoints", 1, documents(func(v *View) *tree[*command.Anchor] { return &v.anchors }, anchorKey)},
-		{14, "key use", 1, documents(func(v *View) *tree[*keyUse] { return &v.uses }, useKey)},
-		{15, "wrapped secrets", 1, documents(func(v *View) *tree[*command.CreateWrappedKey] { return &v.wraps }, wrapKey)},
-		{16, "grants", 1, documents(func(v *View) *tree[*command.AccessGrant] { return &v.grants }, accessKey)},
-		{17, "erasures", 1, documents(func(v *View) *tree[*erasure] { return &v.erasures }, planKey)},
-		{18, "holds", 1, documents(func(v *View) *tree[*hold] { return &v.holds }, holdKey)},
-		{19, "offers", 1, documents(func(v *View) *tree[*Offer] { return &v.offers }, offerKey)},
-		{20, "bindings", 1, documents(func(v *View) *tree[*Binding] { return &v.bindings }, placeKey)},
-		{21, "usage archives", 1, documents(func(v *View) *tree[*command.ArchiveUsage] { return &v.closings }, closingOf)},
-		{22, "archived totals", 1, stored(func(v *View) *tree[packed] { return &v.settled }, appendUsage, parseUsage)},
-		{23, "archived receipts", 1, documents(func(v *View) *tree[*command.ArchiveReceipts] { return &v.archived }, archivedKey)},
-		{24, "alerts", 1, documents(func(v *View) *tree[*command.Alert] { return &v.alerts }, alertKey)},
-		{25, "corrections", 1, documents(func(v *View) *tree[*Correction] { return &v.corrections }, correctionKey)},
-		{26, "audit archives", 1, documents(func(v *View) *tree[*command.ArchiveAudit] { return &v.trail.closed }, closedKey)},
-		{27, "price books", 1, documents(func(v *View) *tree[*oldBook] { return &v.prices }, checkBook)},
-		{28, "shared costs", 1, documents(func(v *View) *tree[*command.ShareCosts] { return &v.shared }, sharedKey)},
+		{1, "objects", 1, jsonCodec(func(v *View) *tree[*object] { return &v.objects }, objectRecordKey)},
+		{2, "deleted objects", 1, treeCodec(func(v *View) *tree[uint64] { return &v.retiredGenerations }, appendRetired, parseRetired)},
+		{3, "tenants", 1, treeCodec(func(v *View) *tree[*tenant] { return &v.tenants }, appendTenant, parseTenant)},
+		{4, "keys", 1, jsonCodec(func(v *View) *tree[*command.Key] { return &v.keys }, apiKeyRecordKey)},
+		{5, "usage", 1, treeCodec(func(v *View) *tree[packedTotals] { return &v.usage }, appendUsage, parseUsage)},
+		{6, "command results", 1, jsonCodec(func(v *View) *tree[*cachedResult] { return &v.results.byID }, resultRecordKey)},
+		{7, "cluster", 1, clusterCodec()},
+		{8, "nodes", 1, jsonCodec(func(v *View) *tree[*command.Node] { return &v.nodes }, nodeRecordKey)},
+		{9, "removed nodes", 1, jsonCodec(func(v *View) *tree[*removedNode] { return &v.removedNodes }, removedNodeRecordKey)},
+		{10, "join tokens", 1, jsonCodec(func(v *View) *tree[*joinToken] { return &v.joinTokens }, joinTokenRecordKey)},
+		{11, "audit logs", 1, jsonCodec(func(v *View) *tree[*audit.Log] { return &v.auditLogs }, logRecordKey)},
+		{12, "audit records", 1, treeCodec(func(v *View) *tree[*AuditLine] { return &v.auditRecords.lines },
+			appendAuditRecord, parseAuditRecord)},
+		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.anchors }, anchorRecordKey)},
+		{14, "key statistics", 1, jsonCodec(func(v *View) *tree[*keyStats] { return &v.keyStats }, keyStatsRecordKey)},
+		{15, "wrapped keys", 1, jsonCodec(func(v *View) *tree[*command.CreateWrappedKey] { return &v.wrappedKeys }, wrappedKeyRecordKey)},
+		{16, "grants", 1, jsonCodec(func(v *View) *tree[*command.AccessGrant] { return &v.grants }, accessRecordKey)},
+		{17, "erasures", 1, jsonCodec(func(v *View) *tree[*erasure] { return &v.erasures }, erasureRecordKey)},
+		{18, "holds", 1, jsonCodec(func(v *View) *tree[*legalHold] { return &v.legalHolds }, legalHoldRecordKey)},
+		{19, "offers", 1, jsonCodec(func(v *View) *tree[*Offer] { return &v.offers }, offerRecordKey)},
+		{20, "bindings", 1, jsonCodec(func(v *View) *tree[*Binding] { return &v.bindings }, placementRecordKey)},
+		{21, "usage archives", 1, jsonCodec(func(v *View) *tree[*command.ArchiveUsage] { return &v.usageArchives }, usageArchiveRecordKey)},
+		{22, "archived totals", 1, treeCodec(func(v *View) *tree[packedTotals] { return &v.archivedTotals }, appendUsage, parseUsage)},
+		{23, "archived receipts", 1, jsonCodec(func(v *View) *tree[*command.ArchiveReceipts] { return &v.receiptArchives },
+			receiptArchiveKey)},
+		{24, "alerts", 1, jsonCodec(func(v *View) *tree[*command.Alert] { return &v.alerts }, alertRecordKey)},
+		{25, "corrections", 1, jsonCodec(func(v *View) *tree[*Correction] { return &v.corrections }, correctionKey)},
+		{26, "audit archives", 1, jsonCodec(func(v *View) *tree[*command.ArchiveAudit] { return &v.auditRecords.archives },
+			auditArchiveRecordKey)},
+		{27, "price books", 1, jsonCodec(func(v *View) *tree[*priceBookDelta] { return &v.priceHistory }, priceBookRecordKey)},
+		{28, "shared costs", 1, jsonCodec(func(v *View) *tree[*command.ShareCosts] { return &v.sharedCosts }, sharedCostsKey)},
 	}
 }
 
 // sectionCodec holds the functions that count, write and read the records of a section.
-type records struct {
+type sectionCodec struct {
 	count func(v *View) int
 	write func(v *View, put func(rec []byte, err error) bool) // calls put for each record until put returns false
 	read  func(v *View) (add func(rec []byte) error, end func())
@@ -67,12 +70,12 @@ type records struct {
 // treeCodec returns the codec for a section whose records are the values of a tree. encode appends
 // a record to buf. decode returns a record's key and value; it must not retain rec, whose bytes are
 // reused.
-func stored[V any](
+func treeCodec[V any](
 	at func(*View) *tree[V],
 	encode func(buf []byte, key string, val V) ([]byte, error),
 	decode func(v *View, rec []byte) (string, V, error),
-) records {
-	return records{
+) sectionCodec {
+	return sectionCodec{
 		count: func(v *View) int { return at(v).len() },
 		write: func(v *View, put func([]byte, error) bool) {
 			var buf []byte
@@ -83,7 +86,7 @@ func stored[V any](
 			})
 		},
 		read: func(v *View) (func([]byte) error, func()) {
-			var b builder[V]
+			var b treeBuilder[V]
 			return func(rec []byte) error {
 				key, val, err := decode(v, rec)
 				if err != nil {
@@ -97,8 +100,8 @@ func stored[V any](
 
 // jsonCodec returns the codec for a section whose records are JSON. key validates a value and
 // returns its tree key.
-func documents[V any](at func(*View) *tree[*V], key func(v *View, x *V) (string, error)) records {
-	return stored(at,
+func jsonCodec[V any](at func(*View) *tree[*V], key func(v *View, x *V) (string, error)) sectionCodec {
+	return treeCodec(at,
 		func(_ []byte, _ string, x *V) ([]byte, error) { return json.Marshal(x) },
 		func(v *View, rec []byte) (string, *V, error) {
 			x := new(V)
@@ -110,9 +113,9 @@ func documents[V any](at func(*View) *tree[*V], key func(v *View, x *V) (string,
 		})
 }
 
-func objectKey(_ *View, o *object) (string, error) {
+func objectRecordKey(_ *View, o *object) (string, error) {
 	if o.Object.Spec == nil {
-		return "", fmt.Errorf("%s without its spec", o.Object.Ref)
+		return "", fmt.Errorf("%s has no spec", o.Object.Ref)
 	}
 	return refKey(o.Object.Ref), nil
 }
@@ -156,13 +159,13 @@ func parseTenant(v *View, rec []byte) (string, *tenant, error) {
 	return x.ID, x.Tenant, nil
 }
 
-func keyKey(_ *View, k *command.Key) (string, error) { return string(k.ID), checkKey(k) }
+func apiKeyRecordKey(_ *View, k *command.Key) (string, error) { return string(k.ID), checkKey(k) }
 
-func appendUsage(buf []byte, key string, p packed) ([]byte, error) {
+func appendUsage(buf []byte, key string, p packedTotals) ([]byte, error) {
 	return appendRow(buf, new(UsageRow).unpack(key, p)), nil
 }
 
-func parseUsage(_ *View, rec []byte) (string, packed, error) {
+func parseUsage(_ *View, rec []byte) (string, packedTotals, error) {
 	var r UsageRow
 	if err := r.parse(rec); err != nil {
 		return "", nil, err
@@ -170,7 +173,7 @@ func parseUsage(_ *View, rec []byte) (string, packed, error) {
 	return r.key(), r.pack(), nil
 }
 
-func answerKey(v *View, d *done) (string, error) {
+func resultRecordKey(v *View, d *cachedResult) (string, error) {
 	if d.Index > v.index {
 		return "", fmt.Errorf("result of command %s has an index beyond the snapshot", d.ID)
 	}
@@ -184,8 +187,8 @@ type clusterRecord struct {
 }
 
 // clusterCodec returns the codec for the section with the Cluster, which has at most one record.
-func theCluster() records {
-	return records{
+func clusterCodec() sectionCodec {
+	return sectionCodec{
 		count: func(v *View) int {
 			if v.cluster == nil {
 				return 0
@@ -213,25 +216,27 @@ func theCluster() records {
 	}
 }
 
-func nodeKey(v *View, n *command.Node) (string, error) {
+func nodeRecordKey(v *View, n *command.Node) (string, error) {
 	if n.RaftIndex > v.index || n.Incarnation == 0 || n.JoinedAt < 0 {
-		return "", fmt.Errorf("node %q out of range", n.ID)
+		return "", fmt.Errorf("invalid record of node %q", n.ID)
 	}
 	return n.ID, checkNode(n)
 }
 
-func removedKey(_ *View, n *removedNode) (string, error) {
-	if !bulkhead.ValidName(n.ID) || !validRandom(n.Receiver) || n.Incarnation == 0 || n.RemovedAt < 0 {
-		return "", fmt.Errorf("former node %q out of range", n.ID)
+func removedNodeRecordKey(_ *View, n *removedNode) (string, error) {
+	if !bulkhead.ValidName(n.ID) || !validRandomID(n.DiskID) || n.Incarnation == 0 || n.RemovedAt < 0 {
+		return "", fmt.Errorf("invalid record of removed node %q", n.ID)
 	}
 	return n.ID, nil
 }
 
-func tokenKey(_ *View, token *joinToken) (string, error) { return token.ID, checkToken(token) }
+func joinTokenRecordKey(_ *View, token *joinToken) (string, error) {
+	return token.ID, checkToken(token)
+}
 
-func logKey(v *View, l *audit.Log) (string, error) {
+func logRecordKey(v *View, l *audit.Log) (string, error) {
 	if !validLog(l.Name) || l.Size == 0 || l.At < 0 || l.At > v.clock || len(l.Head) != 32 {
-		return "", fmt.Errorf("log %q out of range", l.Name)
+		return "", fmt.Errorf("invalid record of audit log %q", l.Name)
 	}
 	var f receipt.Frontier
 	if err := f.UnmarshalBinary(l.Frontier); err != nil || f.Size() != l.Size {
@@ -240,65 +245,71 @@ func logKey(v *View, l *audit.Log) (string, error) {
 	return l.Name, nil
 }
 
-func appendTrail(buf []byte, _ string, l *AuditLine) ([]byte, error) { return appendLine(buf, l), nil }
+func appendAuditRecord(buf []byte, _ string, l *AuditLine) ([]byte, error) {
+	return appendAuditLine(buf, l), nil
+}
 
 // parseAuditRecord decodes an audit line and adds it to the counters of v. It returns an error if
 // the preceding line is missing.
-func parseTrail(v *View, rec []byte) (string, *AuditLine, error) {
-	l, err := parseLine(rec)
+func parseAuditRecord(v *View, rec []byte) (string, *AuditLine, error) {
+	l, err := parseAuditLine(rec)
 	if err != nil {
 		return "", nil, err
 	}
-	if v.trail.count != 0 && l.N != v.trail.count+1 {
-		return "", nil, fmt.Errorf("audit line %d follows line %d", l.N, v.trail.count)
+	if v.auditRecords.count != 0 && l.N != v.auditRecords.count+1 {
+		return "", nil, fmt.Errorf("audit line %d follows line %d", l.N, v.auditRecords.count)
 	}
-	if log, ok := v.logs.get(l.Log); !ok || l.Seq > log.Size || l.Seq > l.N {
+	if log, ok := v.auditLogs.get(l.Log); !ok || l.Seq > log.Size || l.Seq > l.N {
 		return "", nil, fmt.Errorf("audit line %d belongs to no log", l.N)
 	}
-	v.trail.count = l.N
-	v.trail.bytes += len(l.Line)
+	v.auditRecords.count = l.N
+	v.auditRecords.bytes += len(l.Line)
 	return indexKey(l.N), l, nil
 }
 
-func closedKey(v *View, c *command.ArchiveAudit) (string, error) {
-	if c.Last > v.trail.count {
+func auditArchiveRecordKey(v *View, c *command.ArchiveAudit) (string, error) {
+	if c.Last > v.auditRecords.count {
 		return "", fmt.Errorf("audit archive ends at line %d, beyond the last line", c.Last)
 	}
-	return indexKey(c.First), checkClosed(c)
+	return indexKey(c.First), checkAuditArchive(c)
 }
 
-func anchorKey(v *View, a *command.Anchor) (string, error) {
-	if log, ok := v.logs.get(a.Log); !ok || a.Size > log.Size {
+func anchorRecordKey(v *View, a *command.Anchor) (string, error) {
+	if log, ok := v.auditLogs.get(a.Log); !ok || a.Size > log.Size {
 		return "", fmt.Errorf("checkpoint of size %d exceeds the log %q", a.Size, a.Log)
 	}
 	return a.Log, checkAnchor(a)
 }
 
-func useKey(v *View, u *keyUse) (string, error) {
+func keyStatsRecordKey(v *View, u *keyStats) (string, error) {
 	if _, ok := v.keys.get(string(u.Key)); !ok || u.Last < 0 || u.Requests < 0 {
-		return "", fmt.Errorf("use of key %q out of range", u.Key)
+		return "", fmt.Errorf("invalid statistics of key %q", u.Key)
 	}
 	return string(u.Key), nil
 }
 
-func wrapKey(_ *View, w *command.CreateWrappedKey) (string, error) { return w.ID, checkWrap(w) }
+func wrappedKeyRecordKey(_ *View, w *command.CreateWrappedKey) (string, error) {
+	return w.ID, checkWrappedKey(w)
+}
 
-func accessKey(_ *View, g *command.AccessGrant) (string, error) {
+func accessRecordKey(_ *View, g *command.AccessGrant) (string, error) {
 	return grantKey(g.Tenant, g.ID), checkGrant(g)
 }
 
-func planKey(v *View, e *erasure) (string, error) {
-	if !bulkhead.ValidName(string(e.Tenant)) || e.Index > v.index || !isStep(e.Step) {
-		return "", fmt.Errorf("erasure of tenant %q out of range", e.Tenant)
+func erasureRecordKey(v *View, e *erasure) (string, error) {
+	if !bulkhead.ValidName(string(e.Tenant)) || e.Index > v.index || !isErasureStep(e.Step) {
+		return "", fmt.Errorf("invalid erasure of tenant %q", e.Tenant)
 	}
-	return erasureKey(e.Tenant, e.Index), checkPlan(&e.Erasure)
+	return erasureKey(e.Tenant, e.Index), checkErasure(&e.Erasure)
 }
 
-func holdKey(_ *View, h *hold) (string, error) { return string(h.Tenant), checkHold(h) }
+func legalHoldRecordKey(_ *View, h *legalHold) (string, error) {
+	return string(h.Tenant), checkLegalHold(h)
+}
 
-func offerKey(_ *View, o *Offer) (string, error) { return o.Node, checkOffer(o) }
+func offerRecordKey(_ *View, o *Offer) (string, error) { return o.Node, checkOffer(o) }
 
-func placeKey(v *View, b *Binding) (string, error) {
+func placementRecordKey(v *View, b *Binding) (string, error) {
 	if b.Generation > v.index {
 		return "", fmt.Errorf("binding of claim %q has an index beyond the snapshot", b.Claim)
 	}

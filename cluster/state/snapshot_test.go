@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 	"testing"
+	"testing/iotest"
+	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
@@ -24,7 +26,8 @@ func snapshotOf(t testing.TB, st *State) []byte {
 	return b.Bytes()
 }
 
-func restored(t testing.TB, st *State) *State {
+// restoredCopy returns a new state that is restored from a snapshot of st.
+func restoredCopy(t testing.TB, st *State) *State {
 	t.Helper()
 	out := New()
 	if err := out.Restore(bytes.NewReader(snapshotOf(t, st))); err != nil {
@@ -33,193 +36,195 @@ func restored(t testing.TB, st *State) *State {
 	return out
 }
 
-// full is a state with a record in every section.
-func full(t testing.TB) *machine {
-	m, w := ledger(t)
-	w.book(w.receipt(), w.receipt(func(r *receipt.Receipt) { r.Unknown, r.Cost, r.UpperBound = true, 0, 9 }))
-	m.must(team("gone"))
-	m.must(&command.Apply{Delete: refs(team("gone").Upsert...)})
-	m.must(upsert(providerObject("", "main"), bookObject("0.25")))
-	m.must(remove1(bookObject("")))
-	m.must(&command.RevokeKey{ID: "k1"})
-	m.must(initCluster("n1"))
-	m.join(testNode("n2"))
-	m.join(testNode("n3"))
-	m.must(&command.RemoveNode{ID: "n3"})
-	m.must(m.token("unused"))
-	m.must(&command.SetReplicas{Tenant: "acme", Epoch: 1, Voters: replicas(m, "n1"), Learners: replicas(m, "n2")})
-	m.must(appendAudit(audit.Platform))
-	m.must(&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("note")}}})
-	m.must(wrap(m, "w1"))
-	m.must(grant(m, "g1", "a@bank.example", day))
-	m.must(&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
-	m.must(team("left"))
-	m.must(beginErasure("left"))
-	m.must(upsert(claimObject("acme", "c1", false)))
-	m.must(offer("n1", card("GPU-a")))
-	m.must(bind("acme", "c1", "n1", eighth("GPU-a", 0)))
-	return m
+// newPopulatedFixture returns a fixture with records in most snapshot sections.
+func newPopulatedFixture(t testing.TB) *fixture {
+	fx, w := newLedgerFixture(t)
+	w.commit(w.nextReceipt(), w.nextReceipt(unknownCost(9)))
+	fx.mustApply(createTenant("gone"))
+	fx.mustApply(&command.Apply{Delete: refsOf(createTenant("gone").Upsert...)})
+	fx.mustApply(upsert(providerObject("", "main"), priceBookObject("0.25")))
+	fx.mustApply(deleteObject(priceBookObject("")))
+	fx.mustApply(&command.RevokeKey{ID: "k1"})
+	fx.mustApply(initCluster("n1"))
+	fx.join(testNode("n2"))
+	fx.join(testNode("n3"))
+	fx.mustApply(&command.RemoveNode{ID: "n3"})
+	fx.mustApply(fx.createJoinToken("unused"))
+	fx.mustApply(&command.SetReplicas{Tenant: "acme", Epoch: 1, Voters: replicasOn(fx, "n1"), Learners: replicasOn(fx, "n2")})
+	fx.mustApply(appendAudit(audit.Platform))
+	fx.mustApply(&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("note")}}})
+	fx.mustApply(wrapKey(fx, "w1"))
+	fx.mustApply(grantAccess(fx, "g1", "a@bank.example", day))
+	fx.mustApply(&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
+	fx.mustApply(createTenant("left"))
+	fx.mustApply(beginErasure("left"))
+	fx.mustApply(upsert(claimObject("acme", "c1", false)))
+	fx.mustApply(offerGPUs("n1", testGPU("GPU-a")))
+	fx.mustApply(bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0)))
+	return fx
 }
 
-func TestRestoreRefusesDamage(t *testing.T) {
-	m := full(t)
-	raw := snapshotOf(t, m.st)
+func TestRestoreRejectsCorruptSnapshot(t *testing.T) {
+	fx := newPopulatedFixture(t)
+	raw := snapshotOf(t, fx.state)
 	st := New()
-	before := sumOf(t, st.View())
-	// Each try reads up to the damage: all bytes of the first records, and then
-	// every seventh, which meets every field of the others.
-	for i := 0; i < len(raw); i += 1 + 6*min(i/512, 1) {
-		for _, damaged := range [][]byte{flipped(raw, i), raw[:i]} {
+	before := checksumOf(t, st.View())
+	// Each attempt parses everything before the corruption, so testing every byte would be slow. Test
+	// every byte at the start and then use a stride, which is short enough to hit every field unless
+	// -short is set.
+	exhaustive, stride := testSize(128, 512), testSize(127, 7)
+	for i := range len(raw) {
+		if i >= exhaustive && i%stride != 0 {
+			continue
+		}
+		for _, damaged := range [][]byte{flipBit(raw, i), raw[:i]} {
 			if err := st.Restore(bytes.NewReader(damaged)); err == nil {
-				t.Fatalf("damage at byte %d of %d (%d bytes given) was not seen", i, len(raw), len(damaged))
+				t.Fatalf("corruption at byte %d of %d (input of %d bytes) was not detected", i, len(raw), len(damaged))
 			}
 		}
 	}
 	if err := st.Restore(bytes.NewReader(append(bytes.Clone(raw), 0))); !errors.Is(err, ErrSnapshot) {
 		t.Errorf("a byte after the end: %v", err)
 	}
-	if sumOf(t, st.View()) != before {
-		t.Error("a refused snapshot changed the state")
+	if checksumOf(t, st.View()) != before {
+		t.Error("a rejected snapshot changed the state")
 	}
 	broken := errors.New("disk")
-	if err := st.Restore(io.MultiReader(bytes.NewReader(raw[:100]), failing{broken})); !errors.Is(err, broken) || errors.Is(err, ErrSnapshot) {
-		t.Errorf("a failing disk: %v", err)
+	err := st.Restore(io.MultiReader(bytes.NewReader(raw[:100]), iotest.ErrReader(broken)))
+	if !errors.Is(err, broken) || errors.Is(err, ErrSnapshot) {
+		t.Errorf("read error: %v", err)
 	}
 }
 
-type failing struct{ err error }
-
-func (f failing) Read([]byte) (int, error) { return 0, f.err }
-
-func flipped(b []byte, i int) []byte {
+// flipBit returns a copy of b with one bit of byte i inverted.
+func flipBit(b []byte, i int) []byte {
 	c := bytes.Clone(b)
 	c[i] ^= 0x40
 	return c
 }
 
-func TestApplyNeverGoesBack(t *testing.T) {
-	m := full(t)
-	before := sumOf(t, m.st.View())
-	for _, index := range []uint64{0, 1, m.index} {
-		_, err := m.st.Apply(index, m.envelope("again", begin()))
-		var refusal *bulkhead.Error
-		if err == nil || errors.As(err, &refusal) {
-			t.Errorf("index %d after %d: %v", index, m.index, err)
+func TestApplyFailsForIndexAlreadyApplied(t *testing.T) {
+	fx := newPopulatedFixture(t)
+	before := checksumOf(t, fx.state.View())
+	for _, index := range []uint64{0, 1, fx.index} {
+		_, err := fx.state.Apply(index, fx.envelope("again", beginEpoch()))
+		var rejection *bulkhead.Error
+		if err == nil || errors.As(err, &rejection) {
+			t.Errorf("index %d after %d: %v", index, fx.index, err)
 		}
 	}
-	if sumOf(t, m.st.View()) != before {
-		t.Error("the state moved")
+	if checksumOf(t, fx.state.View()) != before {
+		t.Error("the state changed")
 	}
 }
 
-func TestClockNeverGoesBack(t *testing.T) {
-	m := newMachine(t)
-	m.must(team("acme"))
-	late := m.now
-	m.now = late.Add(-1e12)
-	k := m.must(testKey("acme", "k1")).(command.Key)
-	if k.CreatedAt != late.UnixMilli() || !m.st.View().Time().Equal(late) {
-		t.Errorf("created at %d with a clock that fell behind %d", k.CreatedAt, late.UnixMilli())
+func TestStateClockIsMonotonic(t *testing.T) {
+	fx := newFixture(t)
+	fx.mustApply(createTenant("acme"))
+	late := fx.now
+	fx.now = late.Add(-1e12)
+	k := fx.mustApply(createKey("acme", "k1")).(command.Key)
+	if k.CreatedAt != late.UnixMilli() || !fx.state.View().Time().Equal(late) {
+		t.Errorf("created at %d, want the latest timestamp %d", k.CreatedAt, late.UnixMilli())
 	}
 }
 
-func TestIgnorableCommandOnlyMovesTheIndex(t *testing.T) {
-	m := full(t)
-	before := m.sumWithout()
-	if r, err := m.st.Apply(m.index+1, Envelope{ID: "x", At: m.now}); r != nil || err != nil {
+func TestIgnorableCommandOnlyAdvancesIndex(t *testing.T) {
+	fx := newPopulatedFixture(t)
+	before := fx.contentChecksum()
+	if r, err := fx.state.Apply(fx.index+1, Envelope{ID: "x", At: fx.now}); r != nil || err != nil {
 		t.Errorf("%v, %v", r, err)
 	}
-	if m.sumWithout() != before || m.st.Index() != m.index+1 {
-		t.Error("it did more")
+	if fx.contentChecksum() != before || fx.state.Index() != fx.index+1 {
+		t.Error("the command changed the state or did not advance the index")
 	}
 }
 
-// sumIndex is what the indexes and counts say that are in no snapshot.
-func sumIndex(v *View) string {
+// formatIndexes formats the derived indexes and counters of a view, which are not part of its snapshot.
+func formatIndexes(v *View) string {
 	var all []string
-	v.byNode.scan("", func(key string, _ bool) bool { all = append(all, key); return true })
+	v.tenantsByNode.scan("", func(key string, _ bool) bool { all = append(all, key); return true })
 	v.hashes.scan("", func(hash string, id bulkhead.KeyID) bool {
 		all = append(all, fmt.Sprintf("%x %s", hash, id))
 		return true
 	})
-	all = append(all, fmt.Sprint(v.trail.count, v.trail.bytes, v.done.bytes))
+	all = append(all, fmt.Sprint(v.auditRecords.count, v.auditRecords.bytes, v.results.bytes))
 	return fmt.Sprint(all)
 }
 
-// A random history leads to the same bytes however it is applied: twice, or
-// through snapshots taken at random places.
+// TestReplayEqualsSnapshotAndTail applies the same random commands to two states, one of which is restored
+// from its own snapshot at random points. Both must end with the same content.
 func TestReplayEqualsSnapshotAndTail(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		m, first := ledger(t)
-		if rapid.Bool().Draw(rt, "with an erasure that goes on") {
-			m.must(dataKey("acme", "w"))
-			e := m.must(beginErasure("acme")).(command.Erasure)
-			e = m.must(advance(e, command.StepShred)).(command.Erasure)
-			m.confirm(*advance(e, ""))
-			m.must(advance(e, command.StepDeleteState))
+		fx, first := newLedgerFixture(t)
+		if rapid.Bool().Draw(rt, "with an erasure in progress") {
+			fx.mustApply(setDataKey("acme", "w"))
+			e := fx.mustApply(beginErasure("acme")).(command.Erasure)
+			e = fx.mustApply(advanceErasure(e, command.StepShred)).(command.Erasure)
+			fx.confirmOnAllNodes(*advanceErasure(e, ""))
+			fx.mustApply(advanceErasure(e, command.StepDeleteState))
 		}
-		twin := restored(t, m.st)
-		workers := []*worker{first}
+		twin := restoredCopy(t, fx.state)
+		workers := []*fakeWorker{first}
 		steps := rapid.IntRange(1, 60).Draw(rt, "steps")
 		for range steps {
-			cmd := drawCommand(rt, m, &workers)
-			m.index++
-			m.now = m.now.Add(1e9)
-			env := m.envelope(fmt.Sprint("c", rapid.IntRange(0, 400).Draw(rt, "id")), cmd)
-			r1, err1 := m.st.Apply(m.index, env)
-			r2, err2 := twin.Apply(m.index, env)
+			cmd := drawCommand(rt, fx, &workers)
+			fx.index++
+			fx.now = fx.now.Add(time.Second)
+			env := fx.envelope(fmt.Sprint("c", rapid.IntRange(0, 400).Draw(rt, "id")), cmd)
+			r1, err1 := fx.state.Apply(fx.index, env)
+			r2, err2 := twin.Apply(fx.index, env)
 			if fmt.Sprint(r1, err1) != fmt.Sprint(r2, err2) {
 				rt.Fatalf("%T: %v, %v on one node; %v, %v on the other", cmd, r1, err1, r2, err2)
 			}
 			if rapid.IntRange(0, 4).Draw(rt, "snapshot") == 0 {
-				twin = restored(t, twin)
+				twin = restoredCopy(t, twin)
 			}
 		}
-		if sumIndex(m.st.View()) != sumIndex(twin.View()) {
+		if formatIndexes(fx.state.View()) != formatIndexes(twin.View()) {
 			rt.Fatal("the indexes differ")
 		}
-		if sumOf(t, m.st.View()) != sumOf(t, twin.View()) {
-			rt.Fatal("two nodes with one history hold different states")
+		if checksumOf(t, fx.state.View()) != checksumOf(t, twin.View()) {
+			rt.Fatal("two nodes that applied the same commands have different states")
 		}
 	})
 }
 
-func drawCommand(rt *rapid.T, m *machine, workers *[]*worker) command.Command {
+func drawCommand(rt *rapid.T, fx *fixture, workers *[]*fakeWorker) command.Command {
 	name := func() string { return rapid.SampledFrom([]string{"acme", "globex"}).Draw(rt, "tenant") }
 	key := func() string { return rapid.SampledFrom([]string{"k1", "k2", "k3"}).Draw(rt, "key") }
 	if rapid.IntRange(0, 2).Draw(rt, "of the cluster") == 0 {
-		return drawMembers(rt, m, name())
+		return drawMembershipCommand(rt, fx, name())
 	}
 	if rapid.IntRange(0, 2).Draw(rt, "of access") == 0 {
-		return drawAccess(rt, m, name(), key())
+		return drawAccessCommand(rt, fx, name(), key())
 	}
 	switch rapid.IntRange(0, 16).Draw(rt, "command") {
 	case 15, 16:
-		return drawSlices(rt, m)
+		return drawSliceCommand(rt, fx)
 	case 0, 1:
-		return team(name())
+		return createTenant(name())
 	case 2:
-		return upsert(providerObject("", "main"), bookObject(rapid.SampledFrom([]string{"0.1", "0.2"}).Draw(rt, "price")))
+		return upsert(providerObject("", "main"), priceBookObject(rapid.SampledFrom([]string{"0.1", "0.2"}).Draw(rt, "price")))
 	case 3:
 		n := name()
-		return &command.Apply{Delete: refs(tenantObject(n), projectObject(n, "chat"), accountObject(n, "chat", "bot"))}
+		return &command.Apply{Delete: refsOf(tenantObject(n), projectObject(n, "chat"), accountObject(n, "chat", "bot"))}
 	case 4:
-		return remove1(bookObject(""))
+		return deleteObject(priceBookObject(""))
 	case 5:
-		return testKey(name(), key())
+		return createKey(name(), key())
 	case 6:
 		return &command.RevokeKey{ID: bulkhead.KeyID(key())}
 	case 7:
 		return &command.SetSuspended{Tenant: bulkhead.TenantID(name()), Suspended: rapid.Bool().Draw(rt, "suspended")}
 	case 8:
-		return dataKey(name(), key())
+		return setDataKey(name(), key())
 	}
-	return drawBatch(rt, m, workers, name(), key())
+	return drawBatch(rt, fx, workers, name(), key())
 }
 
-// drawAccess returns a command about who may do what, about the audit trail or
-// about an erasure.
-func drawAccess(rt *rapid.T, m *machine, name, key string) command.Command {
+// drawAccessCommand draws a command that concerns key rotation, access grants, the audit log or an erasure.
+func drawAccessCommand(rt *rapid.T, fx *fixture, name, key string) command.Command {
 	tenant, id := bulkhead.TenantID(name), rapid.SampledFrom([]string{"a", "b"}).Draw(rt, "id")
 	switch rapid.IntRange(0, 16).Draw(rt, "access command") {
 	case 0, 1:
@@ -229,19 +234,19 @@ func drawAccess(rt *rapid.T, m *machine, name, key string) command.Command {
 			Log: audit.TenantLog(tenant), Size: rapid.Uint64Range(0, 5).Draw(rt, "size"), Note: []byte(id),
 		}}}
 	case 3, 4:
-		cmd := rotate(key, rapid.SampledFrom([]string{"k2", "k3", "k4", "k5"}).Draw(rt, "next"))
+		cmd := rotateKey(key, rapid.SampledFrom([]string{"k2", "k3", "k4", "k5"}).Draw(rt, "next"))
 		cmd.Key.Tenant = tenant
-		cmd.OldExpiresAt = rapid.SampledFrom([]int64{0, 1, m.in(5000), m.in(day)}).Draw(rt, "end")
+		cmd.OldExpiresAt = rapid.SampledFrom([]int64{0, 1, fx.timeAfter(5000), fx.timeAfter(day)}).Draw(rt, "end")
 		return cmd
 	case 5:
-		cmd := wrap(m, id)
+		cmd := wrapKey(fx, id)
 		cmd.Tenant, cmd.Key = tenant, bulkhead.KeyID(key)
-		cmd.ExpiresAt = m.in(rapid.SampledFrom([]int64{5000, day}).Draw(rt, "life"))
+		cmd.ExpiresAt = fx.timeAfter(rapid.SampledFrom([]int64{5000, day}).Draw(rt, "life"))
 		return cmd
 	case 6:
-		return open(wrap(m, id))
+		return unwrapKey(wrapKey(fx, id))
 	case 7:
-		cmd := grant(m, id, key, rapid.SampledFrom([]int64{5000, day}).Draw(rt, "life"))
+		cmd := grantAccess(fx, id, key, rapid.SampledFrom([]int64{5000, day}).Draw(rt, "life"))
 		cmd.Grant.Tenant = tenant
 		return cmd
 	case 8:
@@ -253,18 +258,18 @@ func drawAccess(rt *rapid.T, m *machine, name, key string) command.Command {
 	case 11:
 		return &command.CancelErasure{Tenant: tenant, ID: "e-" + name}
 	}
-	return drawStep(rt, m, tenant)
+	return drawErasureStep(rt, fx, tenant)
 }
 
-// drawStep moves the erasure of a tenant on, if there is one.
-func drawStep(rt *rapid.T, m *machine, tenant bulkhead.TenantID) command.Command {
-	e, ok := m.st.View().Erasure(tenant)
+// drawErasureStep draws a command that advances the tenant's erasure, or begins an erasure if there is none.
+func drawErasureStep(rt *rapid.T, fx *fixture, tenant bulkhead.TenantID) command.Command {
+	e, ok := fx.state.View().Erasure(tenant)
 	if !ok {
 		return beginErasure(string(tenant))
 	}
-	cmd := advance(e, rapid.SampledFrom(append(steps(), "")).Draw(rt, "next"))
-	if i := slices.Index(steps(), e.Step); i+1 < len(steps()) && rapid.Bool().Draw(rt, "in order") {
-		cmd.Next = steps()[i+1]
+	cmd := advanceErasure(e, rapid.SampledFrom(append(erasureSteps(), "")).Draw(rt, "next"))
+	if i := slices.Index(erasureSteps(), e.Step); i+1 < len(erasureSteps()) && rapid.Bool().Draw(rt, "in order") {
+		cmd.Next = erasureSteps()[i+1]
 	}
 	switch e.Step {
 	case command.StepShred, command.StepSnapshots:
@@ -275,11 +280,11 @@ func drawStep(rt *rapid.T, m *machine, tenant bulkhead.TenantID) command.Command
 	return cmd
 }
 
-// drawBatch returns a batch of some worker, the last one of its tenant or one
-// that is fenced, or the begin of another worker's epoch.
-func drawBatch(rt *rapid.T, m *machine, workers *[]*worker, tenant, key string) command.Command {
+// drawBatch draws a batch of receipts from the latest worker or from a fenced worker, or a command that
+// begins the epoch of a new worker.
+func drawBatch(rt *rapid.T, fx *fixture, workers *[]*fakeWorker, tenant, key string) command.Command {
 	if rapid.IntRange(0, 5).Draw(rt, "epoch") == 0 {
-		w := &worker{m: m, tenant: bulkhead.TenantID(tenant), key: bulkhead.KeyID(key)}
+		w := &fakeWorker{m: fx, tenant: bulkhead.TenantID(tenant), key: bulkhead.KeyID(key)}
 		*workers = append(*workers, w)
 		return w.beginEpoch(byte(len(*workers)))
 	}
@@ -287,9 +292,9 @@ func drawBatch(rt *rapid.T, m *machine, workers *[]*worker, tenant, key string) 
 	if rapid.IntRange(0, 5).Draw(rt, "fenced") == 0 {
 		w = rapid.SampledFrom(*workers).Draw(rt, "worker")
 	}
-	t, ok := m.st.View().Tenant(w.tenant)
+	t, ok := fx.state.View().Tenant(w.tenant)
 	if !ok || t.Epoch == 0 {
-		return team(string(w.tenant))
+		return createTenant(string(w.tenant))
 	}
 	w.epoch, w.seq = t.Epoch, t.AppliedSeq
 	if err := w.tree.UnmarshalBinary(t.Frontier); err != nil {
@@ -297,7 +302,7 @@ func drawBatch(rt *rapid.T, m *machine, workers *[]*worker, tenant, key string) 
 	}
 	var rs []receipt.Receipt
 	for range rapid.IntRange(1, 4).Draw(rt, "receipts") {
-		rs = append(rs, w.receipt())
+		rs = append(rs, w.nextReceipt())
 	}
-	return w.batch(rs)
+	return w.signBatch(rs)
 }

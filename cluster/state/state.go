@@ -23,43 +23,43 @@ type View struct {
 	platformRev uint64 // index of the last change of an object that belongs to no tenant
 	slots       uint32 // number of slots assigned so far
 
-	objects  tree[*object]                  // by refKey
-	retired  tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey
-	tenants  tree[*tenant]                  // by tenant; deleted ones stay as tombstones
-	keys     tree[*command.Key]             // by key ID
-	hashes   tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
-	byTenant tree[*command.Key]             // keys by tenantKeyIndex
-	usage    tree[packed]                   // by UsageRow.key
-	closings tree[*command.ArchiveUsage]    // by closingKey
-	archived tree[*command.ArchiveReceipts] // by archivedKey
-	settled  tree[packed]                   // monthly totals of archived usage, by UsageRow.key
-	done     window                         // results of the latest commands
+	objects            tree[*object]                  // by refKey
+	retiredGenerations tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey
+	tenants            tree[*tenant]                  // by tenant; deleted ones stay as tombstones
+	keys               tree[*command.Key]             // by key ID
+	hashes             tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
+	keysByTenant       tree[*command.Key]             // keys by tenantKeyIndex
+	usage              tree[packedTotals]             // by UsageRow.key
+	usageArchives      tree[*command.ArchiveUsage]    // by usageArchiveKey
+	receiptArchives    tree[*command.ArchiveReceipts] // by receiptArchiveKey
+	archivedTotals     tree[packedTotals]             // monthly totals of archived usage, by UsageRow.key
+	results            resultCache                    // results of the latest commands
 
-	corrections tree[*Correction]         // by correctionKey
-	alerts      tree[*command.Alert]      // by alertID
-	shared      tree[*command.ShareCosts] // by month
-	prices      tree[*oldBook]            // former versions of price books, by bookKey
+	corrections  tree[*Correction]         // by correctionKey
+	alerts       tree[*command.Alert]      // by alertKey
+	sharedCosts  tree[*command.ShareCosts] // by month
+	priceHistory tree[*priceBookDelta]     // former versions of price books, by priceBookDeltaKey
 
-	cluster  *Cluster            // nil for a node without a cluster
-	nodesRev uint64              // index of the last change of the cluster or its nodes, except by RecordRaftIndexes
-	nodes    tree[*command.Node] // members, by ID
-	removed  tree[*removedNode]  // former members, by ID
-	tokens   tree[*joinToken]    // by ID
-	byNode   tree[bool]          // assigned tenants, by node NUL tenant
+	cluster       *Cluster            // nil for a node without a cluster
+	nodesRev      uint64              // index of the last change of the cluster or its nodes, except by RecordRaftIndexes
+	nodes         tree[*command.Node] // members, by ID
+	removedNodes  tree[*removedNode]  // former members, by ID
+	joinTokens    tree[*joinToken]    // by ID
+	tenantsByNode tree[bool]          // assigned tenants, by node NUL tenant
 
-	trail    trail                           // recent audit records
-	logs     tree[*audit.Log]                // size and last hash of each audit log, by name
-	anchors  tree[*command.Anchor]           // newest checkpoints, by log
-	uses     tree[*keyUse]                   // by key ID
-	wraps    tree[*command.CreateWrappedKey] // by ID
-	grants   tree[*command.AccessGrant]      // by tenant NUL id
-	erasures tree[*erasure]                  // by erasureKey
-	holds    tree[*hold]                     // by tenant
-	offers   tree[*Offer]                    // by node
-	bindings tree[*Binding]                  // by bindingKey
+	auditRecords auditRecords                    // recent audit records
+	auditLogs    tree[*audit.Log]                // size and last hash of each audit log, by name
+	anchors      tree[*command.Anchor]           // newest checkpoints, by log
+	keyStats     tree[*keyStats]                 // by key ID
+	wrappedKeys  tree[*command.CreateWrappedKey] // by ID
+	grants       tree[*command.AccessGrant]      // by tenant NUL id
+	erasures     tree[*erasure]                  // by erasureKey
+	legalHolds   tree[*legalHold]                // by tenant
+	offers       tree[*Offer]                    // by node
+	bindings     tree[*Binding]                  // by bindingKey
 
-	changes feed   // changes made by the latest commands; not replicated
-	rewound uint64 // number of restores of an older state; not replicated
+	changes   changeFeed // changes made by the latest commands; not replicated
+	rollbacks uint64     // number of restores of an older state; not replicated
 }
 
 // object is a stored object of desired state.

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	maxWrapped = 4 << 10 // bytes of a wrapped data key
-	maxNodeLen = 128     // bytes of a node's name
+	maxWrappedDataKey = 4 << 10 // bytes of a wrapped data key
+	maxNodeLen        = 128     // bytes of a node's name
 
 	maxEpochStep = 1 << 32 // maximum number of epochs that a restored state may be behind
 )
@@ -63,8 +63,8 @@ func (t *tx) createTenant(id bulkhead.TenantID) error {
 	rec := tenant{Slot: t.slots, Frontier: frontier}
 	if old, ok := t.tenants.get(string(id)); ok {
 		rec.Epoch = old.Epoch
-		t.partUsage(id)
-		t.partCorrections(id, "("+string(id)+")")
+		t.detachUsage(id)
+		t.detachCorrections(id, "("+string(id)+")")
 	}
 	t.slots++
 	t.putTenant(id, &rec)
@@ -81,24 +81,24 @@ func (t *tx) dropTenant(id bulkhead.TenantID) {
 	next.clearPlacement()
 	t.putTenant(id, &next)
 	t.unbind(id, "")
-	t.alerts = t.alerts.delPrefix(alertID(id, ""))
+	t.alerts = t.alerts.delPrefix(alertKey(id, ""))
 }
 
 // putTenant stores a record and sets its Rev to this command's index.
 func (t *tx) putTenant(id bulkhead.TenantID, rec *tenant) {
 	rec.Rev = t.index
-	t.keepTenant(id, rec)
+	t.storeTenant(id, rec)
 }
 
 // touchTenant adds the tenant to this command's entry in the change feed.
 func (t *tx) touchTenant(id bulkhead.TenantID) {
-	if n := len(t.touched.tenants); n == 0 || t.touched.tenants[n-1] != id {
-		t.touched.tenants = append(t.touched.tenants, id)
+	if n := len(t.change.tenants); n == 0 || t.change.tenants[n-1] != id {
+		t.change.tenants = append(t.change.tenants, id)
 	}
 }
 
 // bumpTenantRev raises the tenant's Rev after a change that affects its worker's configuration.
-func (t *tx) bumpTenant(id bulkhead.TenantID) {
+func (t *tx) bumpTenantRev(id bulkhead.TenantID) {
 	if rec, ok := t.tenants.get(string(id)); ok && rec.Rev != t.index {
 		next := *rec
 		t.putTenant(id, &next)
@@ -130,26 +130,26 @@ func (t *tx) setSuspended(cmd *command.SetSuspended) error {
 	return nil
 }
 
-func (t *tx) setDataKey(cmd *command.SetDataKey) (inForce command.DataKey, err error) {
+func (t *tx) setDataKey(cmd *command.SetDataKey) (current command.DataKey, err error) {
 	rec, err := t.liveTenant(cmd.Tenant)
 	if err != nil {
-		return inForce, err
+		return current, err
 	}
-	t.secret = cmd.Tenant
+	t.secretsOwner = cmd.Tenant
 	if len(rec.DataKey) > 0 {
 		return command.DataKey{Wrapped: rec.DataKey, ShareID: rec.ShareID}, nil
 	}
-	if err := t.notDestroyed(cmd.Tenant); err != nil {
-		return inForce, err
+	if err := t.checkNotShredding(cmd.Tenant); err != nil {
+		return current, err
 	}
-	if n := len(cmd.Wrapped); n == 0 || n > maxWrapped {
-		return inForce, invalid("wrapped", "A sealed data key must have 1 to 4096 bytes.")
+	if n := len(cmd.Wrapped); n == 0 || n > maxWrappedDataKey {
+		return current, invalidCommandError("wrapped", "A sealed data key must have 1 to 4096 bytes.")
 	}
 	if len(cmd.ShareID) != sha256.Size {
-		return inForce, invalid("share_id", "The share ID must be a 32-byte SHA-256 hash.")
+		return current, invalidCommandError("share_id", "The share ID must be a 32-byte SHA-256 hash.")
 	}
 	rec.DataKey, rec.ShareID = cmd.Wrapped, cmd.ShareID
-	t.keepTenant(cmd.Tenant, &rec)
+	t.storeTenant(cmd.Tenant, &rec)
 	return command.DataKey{Wrapped: rec.DataKey, ShareID: rec.ShareID}, nil
 }
 
@@ -159,38 +159,38 @@ func (t *tx) beginEpoch(cmd *command.BeginEpoch) (epoch bulkhead.Epoch, err erro
 		return epoch, err
 	}
 	if len(cmd.PublicKey) != ed25519.PublicKeySize {
-		return epoch, invalid("public_key", "The key of an epoch must be a 32-byte Ed25519 public key.")
+		return epoch, invalidCommandError("public_key", "The key of an epoch must be a 32-byte Ed25519 public key.")
 	}
 	if cmd.Node == "" || len(cmd.Node) > maxNodeLen {
-		return epoch, invalid("node", "The node ID must have 1 to 128 bytes.")
+		return epoch, invalidCommandError("node", "The node ID must have 1 to 128 bytes.")
 	}
 	if t.cluster != nil && rec.Assigned != cmd.Node {
-		return epoch, notAssigned(cmd.Tenant, cmd.Node)
+		return epoch, notAssignedError(cmd.Tenant, cmd.Node)
 	}
-	if err := t.notDestroyed(cmd.Tenant); err != nil {
+	if err := t.checkNotShredding(cmd.Tenant); err != nil {
 		return epoch, err
 	}
 	if cmd.After > rec.Epoch+maxEpochStep {
-		return epoch, invalid("after", "The replica's epoch is implausibly far ahead of the cluster state.")
+		return epoch, invalidCommandError("after", "The replica's epoch is implausibly far ahead of the cluster state.")
 	}
 	rec.Epoch = max(rec.Epoch, cmd.After) + 1
 	rec.Node, rec.PublicKey = cmd.Node, cmd.PublicKey
-	t.keepTenant(cmd.Tenant, &rec)
+	t.storeTenant(cmd.Tenant, &rec)
 	return rec.Epoch, nil
 }
 
 // storeTenant stores a record without changing its Rev and keeps the index by node up to date. Use
 // it for changes that do not affect the worker's configuration, so that the worker is not asked to
 // reapply it.
-func (t *tx) keepTenant(id bulkhead.TenantID, rec *tenant) {
-	was := ""
+func (t *tx) storeTenant(id bulkhead.TenantID, rec *tenant) {
+	previous := ""
 	if old, ok := t.tenants.get(string(id)); ok {
-		was = old.Assigned
+		previous = old.Assigned
 	}
-	if rec.Assigned != was {
-		t.byNode = t.byNode.del(nodeTenantKey(was, id))
+	if rec.Assigned != previous {
+		t.tenantsByNode = t.tenantsByNode.del(nodeTenantKey(previous, id))
 		if rec.Assigned != "" {
-			t.byNode = t.byNode.put(nodeTenantKey(rec.Assigned, id), true)
+			t.tenantsByNode = t.tenantsByNode.put(nodeTenantKey(rec.Assigned, id), true)
 		}
 		t.unbind(id, rec.Assigned)
 	}
@@ -198,11 +198,11 @@ func (t *tx) keepTenant(id bulkhead.TenantID, rec *tenant) {
 	t.touchTenant(id)
 }
 
-func notAssigned(id bulkhead.TenantID, node string) error {
+func notAssignedError(id bulkhead.TenantID, node string) error {
 	return bulkhead.NewError(bulkhead.CodeNotAssigned, "Tenant "+quote(string(id))+" is not assigned to node "+quote(node)+".")
 }
 
-// invalidCommand returns an invalid_command error about the command's field param.
-func invalid(param, message string) error {
+// invalidCommandError returns an invalid_command error about the command's field param.
+func invalidCommandError(param, message string) error {
 	return bulkhead.NewError(bulkhead.CodeInvalidCommand, message).WithParam(param)
 }

@@ -7,18 +7,18 @@ import (
 )
 
 // resetLog abandons the journal of a suspended tenant.
-func (t *tx) renewLog(cmd *command.ResetLog) error {
+func (t *tx) resetLog(cmd *command.ResetLog) error {
 	rec, err := t.liveTenant(cmd.Tenant)
 	if err != nil {
 		return err
 	}
-	if err := t.notDestroyed(cmd.Tenant); err != nil {
+	if err := t.checkNotShredding(cmd.Tenant); err != nil {
 		return err
 	}
 	if !rec.Suspended {
-		return bulkhead.NewError(bulkhead.CodeTenantNotSuspended, "A tenant begins a new log while it is suspended.")
+		return bulkhead.NewError(bulkhead.CodeTenantNotSuspended, "A tenant must be suspended before its log is reset.")
 	}
-	t.beginLog(cmd.Tenant, &rec)
+	t.startNewLog(cmd.Tenant, &rec)
 	t.putTenant(cmd.Tenant, &rec)
 	return nil
 }
@@ -26,7 +26,7 @@ func (t *tx) renewLog(cmd *command.ResetLog) error {
 // startNewLog changes a tenant's record so that its next worker starts a new journal with a new
 // data key, on any node. Committed usage stays, but receipts that were not archived can no longer
 // be proven.
-func (v *View) beginLog(id bulkhead.TenantID, rec *tenant) {
+func (v *View) startNewLog(id bulkhead.TenantID, rec *tenant) {
 	rec.Log++
 	rec.DataKey, rec.ShareID = nil, nil
 	rec.AppliedSeq = 0
@@ -64,16 +64,16 @@ func MissingReceiptRanges(id bulkhead.TenantID, first, size uint64, frontier []b
 
 // LargestSubtree returns the size of the largest complete subtree that starts at leaf first and has
 // at most limit leaves.
-func LargestSubtree(first, most uint64) uint64 {
+func LargestSubtree(first, limit uint64) uint64 {
 	n := uint64(1)
-	for 2*n <= most && first%(2*n) == 0 {
+	for 2*n <= limit && first%(2*n) == 0 {
 		n *= 2
 	}
 	return n
 }
 
 func (v *View) putArchived(a *command.ArchiveReceipts) {
-	if key, err := archivedKey(nil, a); err == nil {
-		v.archived = v.archived.put(key, a)
+	if key, err := receiptArchiveKey(nil, a); err == nil {
+		v.receiptArchives = v.receiptArchives.put(key, a)
 	}
 }

@@ -88,7 +88,7 @@ func values[V any](t tree[*V], prefix string) []V {
 
 // tenantPrefix returns the common prefix of a tenant's keys in a tree that is sorted by tenant. If
 // tenant is empty, the prefix matches all tenants.
-func ofTenant(tenant bulkhead.TenantID) string {
+func tenantPrefix(tenant bulkhead.TenantID) string {
 	if tenant == "" {
 		return ""
 	}
@@ -122,7 +122,7 @@ func insert[V any](n, x *node[V]) (*node[V], bool) {
 		x.left, x.right = n.left, n.right
 		return x, false
 	}
-	if above(x, n) { // the key cannot exist below n, because equal keys have equal priorities
+	if hasHigherPriority(x, n) { // the key cannot exist below n, because equal keys have equal priorities
 		x.left, x.right = split(n, x.key)
 		return x, true
 	}
@@ -177,7 +177,7 @@ func join[V any](l, r *node[V]) *node[V] {
 		return r
 	case r == nil:
 		return l
-	case above(l, r):
+	case hasHigherPriority(l, r):
 		c := *l
 		c.right = join(l.right, r)
 		return &c
@@ -190,7 +190,7 @@ func join[V any](l, r *node[V]) *node[V] {
 
 // hasHigherPriority reports whether a belongs above b in the tree. Keys break ties, so that the
 // shape depends only on the keys.
-func above[V any](a, b *node[V]) bool {
+func hasHigherPriority[V any](a, b *node[V]) bool {
 	if a.prio != b.prio {
 		return a.prio > b.prio
 	}

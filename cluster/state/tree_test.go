@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The tree against a map: same content, sorted order, old versions untouched,
-// and a shape that depends on the keys alone.
+// TestTreeIsAnImmutableSortedMap compares a tree with a map. It also checks that keys are sorted, that
+// old versions never change, and that the shape of the tree depends only on its keys.
 func TestTreeIsAnImmutableSortedMap(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		want := map[string]int{}
@@ -35,13 +35,13 @@ func TestTreeIsAnImmutableSortedMap(t *testing.T) {
 		}
 		past = append(past, version{now, want})
 		for _, v := range past {
-			sameContent(rt, v.tree, v.want)
+			checkSameContent(rt, v.tree, v.want)
 		}
-		sameShape(rt, now.root, rebuilt(rt, now).root)
+		checkSameShape(rt, now.root, rebuildTree(rt, now).root)
 	})
 }
 
-func sameContent(rt *rapid.T, got tree[int], want map[string]int) {
+func checkSameContent(rt *rapid.T, got tree[int], want map[string]int) {
 	keys := slices.Sorted(maps.Keys(want))
 	var seen []string
 	got.scan("", func(key string, val int) bool {
@@ -78,8 +78,8 @@ func sameContent(rt *rapid.T, got tree[int], want map[string]int) {
 	}
 }
 
-func rebuilt(rt *rapid.T, t tree[int]) tree[int] {
-	var b builder[int]
+func rebuildTree(rt *rapid.T, t tree[int]) tree[int] {
+	var b treeBuilder[int]
 	t.scan("", func(key string, val int) bool {
 		if err := b.add(key, val); err != nil {
 			rt.Fatal(err)
@@ -89,7 +89,7 @@ func rebuilt(rt *rapid.T, t tree[int]) tree[int] {
 	return b.tree()
 }
 
-func sameShape(rt *rapid.T, a, b *node[int]) {
+func checkSameShape(rt *rapid.T, a, b *node[int]) {
 	if a == nil || b == nil {
 		if a != b {
 			rt.Fatal("two trees of the same keys have different shapes")
@@ -99,18 +99,18 @@ func sameShape(rt *rapid.T, a, b *node[int]) {
 	if a.key != b.key || a.val != b.val {
 		rt.Fatalf("%s=%d where the other has %s=%d", a.key, a.val, b.key, b.val)
 	}
-	sameShape(rt, a.left, b.left)
-	sameShape(rt, a.right, b.right)
+	checkSameShape(rt, a.left, b.left)
+	checkSameShape(rt, a.right, b.right)
 }
 
-func TestBuilderRefusesDisorder(t *testing.T) {
-	var b builder[int]
+func TestTreeBuilderRejectsUnsortedKeys(t *testing.T) {
+	var b treeBuilder[int]
 	if err := b.add("b", 1); err != nil {
 		t.Fatal(err)
 	}
 	for _, key := range []string{"b", "a", ""} {
 		if b.add(key, 2) == nil {
-			t.Errorf("%q after \"b\" was taken", key)
+			t.Errorf("%q was accepted after \"b\"", key)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func depth[V any](n *node[V]) int {
 	return 1 + max(depth(n.left), depth(n.right))
 }
 
-// Sequential keys are what a naive tree dies of.
+// TestTreeStaysShallow inserts sequential keys, the worst case for an unbalanced tree.
 func TestTreeStaysShallow(t *testing.T) {
 	var tr tree[int]
 	for i := range 1 << 14 {

@@ -12,28 +12,28 @@ import (
 )
 
 const (
-	monthForm = "2006-01"
-	saltSize  = 32 // size of an archive file's salt in bytes
+	monthLayout = "2006-01"
+	saltSize    = 32 // size of an archive file's salt in bytes
 
 	// maxArchivedTotals limits the totals that archiving a month or erasing a tenant leaves in the
 	// state, because a compromised worker can invent model names.
-	maxSettled = 256
+	maxArchivedTotals = 256
 
-	keepShared = 12 // number of months whose shared costs are kept; longer than any statement takes
+	sharedCostsRetention = 12 // number of months whose shared costs are kept; longer than any statement takes
 )
 
 // UsageArchives returns a tenant's usage archive files: first the pending file, if any, whose Moved
 // is false, and then the current file of each month in order. If tenant is empty, it returns the
 // files of all tenants, grouped by tenant.
 func (v *View) UsageArchives(tenant bulkhead.TenantID) []command.ArchiveUsage {
-	return values(v.closings, ofTenant(tenant))
+	return values(v.usageArchives, tenantPrefix(tenant))
 }
 
 // ArchivedTotals returns the totals that the state keeps for the rows in a month's archive file.
 // They have no project, key or client model, and are dated on the first day of the month.
 func (v *View) ArchivedTotals(c *command.ArchiveUsage) []UsageRow {
 	var out []UsageRow
-	v.settled.prefix(string(c.Tenant)+"\x00", func(key string, p packed) bool {
+	v.archivedTotals.prefix(string(c.Tenant)+"\x00", func(key string, p packedTotals) bool {
 		if r := new(UsageRow).unpack(key, p); strings.HasPrefix(r.Day, c.Month) {
 			out = append(out, *r)
 		}
@@ -48,10 +48,10 @@ func (v *View) ArchivedTotals(c *command.ArchiveUsage) []UsageRow {
 func (v *View) UsageUntil(tenant bulkhead.TenantID, until string, fn func(row *UsageRow)) []byte {
 	sum := sha256.New()
 	var buf []byte
-	if c, ok := v.closings.get(closingKey(tenant, until[:len(monthForm)])); ok {
+	if c, ok := v.usageArchives.get(usageArchiveKey(tenant, until[:len(monthLayout)])); ok {
 		sum.Write([]byte(c.File))
 	}
-	v.usage.prefix(string(tenant)+"\x00", func(key string, p packed) bool {
+	v.usage.prefix(string(tenant)+"\x00", func(key string, p packedTotals) bool {
 		if r := new(UsageRow).unpack(key, p); r.Day <= until {
 			buf = appendRow(buf[:0], r)
 			sum.Write(buf)
@@ -66,13 +66,13 @@ func (v *View) UsageUntil(tenant bulkhead.TenantID, until string, fn func(row *U
 // pending file and marks the rows in it. The second makes that file current and deletes the marked
 // rows. Their totals by cost center and provider stay in the state, because only those remain after
 // an erasure.
-func (t *tx) closeUsage(cmd *command.ArchiveUsage) error {
-	if err := checkClosing(cmd); err != nil {
+func (t *tx) archiveUsage(cmd *command.ArchiveUsage) error {
+	if err := checkUsageArchive(cmd); err != nil {
 		return err
 	}
-	key, nextKey := closingKey(cmd.Tenant, cmd.Month), closingKey(cmd.Tenant, nextFile)
-	current, hasCurrent := t.closings.get(key)
-	pending, hasPending := t.closings.get(nextKey)
+	key, nextKey := usageArchiveKey(cmd.Tenant, cmd.Month), usageArchiveKey(cmd.Tenant, pendingArchive)
+	current, hasCurrent := t.usageArchives.get(key)
+	pending, hasPending := t.usageArchives.get(nextKey)
 
 	alreadyArchived := hasCurrent && (current.Final || current.Until > cmd.Until)
 	notRegistered := cmd.Moved && (!hasPending || pending.File != cmd.File)
@@ -83,7 +83,7 @@ func (t *tx) closeUsage(cmd *command.ArchiveUsage) error {
 
 	if cmd.Moved {
 		t.deleteArchivedRows(cmd)
-		t.closings = t.closings.del(nextKey).put(key, cmd)
+		t.usageArchives = t.usageArchives.del(nextKey).put(key, cmd)
 		return nil
 	}
 
@@ -94,7 +94,7 @@ func (t *tx) closeUsage(cmd *command.ArchiveUsage) error {
 		return bulkhead.NewError(bulkhead.CodeUsageChanged, "The tenant's usage up to this day does not match the file.")
 	}
 	t.markArchivedRows(rows)
-	t.closings = t.closings.put(nextKey, cmd)
+	t.usageArchives = t.usageArchives.put(nextKey, cmd)
 	return nil
 }
 
@@ -106,8 +106,8 @@ func (t *tx) markArchivedRows(rows []*UsageRow) {
 			continue
 		}
 		t.usage = t.usage.del(r.key())
-		r.ArchiveMark = nextFile
-		if marked := t.booked(tree[*UsageRow]{}, r); marked != nil { // marked for an earlier file that was lost
+		r.ArchiveMark = pendingArchive
+		if marked := t.findRow(tree[*UsageRow]{}, r); marked != nil { // marked for an earlier file that was lost
 			r.Add(&marked.Totals)
 		}
 		t.usage = t.usage.put(r.key(), r.pack())
@@ -116,11 +116,11 @@ func (t *tx) markArchivedRows(rows []*UsageRow) {
 
 // deleteArchivedRows replaces the tenant's marked rows with their monthly totals.
 func (t *tx) deleteArchivedRows(cmd *command.ArchiveUsage) {
-	room := maxSettled - len(t.ArchivedTotals(cmd))
+	room := maxArchivedTotals - len(t.ArchivedTotals(cmd))
 	t.UsageOf(cmd.Tenant, func(r UsageRow) bool {
 		if r.ArchiveMark != "" {
 			t.usage = t.usage.del(r.key())
-			t.addSettled(&r, cmd.Month, &room)
+			t.addToArchivedTotals(&r, cmd.Month, &room)
 		}
 		return true
 	})
@@ -129,72 +129,72 @@ func (t *tx) deleteArchivedRows(cmd *command.ArchiveUsage) {
 // addToArchivedTotals adds r to the month's totals, which have no project, key or client model.
 // *room is the number of totals that may still be created. Once it is used up, r is added to the
 // total of the provider OtherName.
-func (t *tx) addSettled(r *UsageRow, month string, room *int) {
+func (t *tx) addToArchivedTotals(r *UsageRow, month string, room *int) {
 	bare := &UsageRow{Tenant: r.Tenant, CostCenter: r.CostCenter, Hosting: r.Hosting, Dimensions: receipt.Dimensions{
 		Day: month + "-01", Currency: r.Currency, Profile: r.Profile, Provider: r.Provider, UpstreamModel: r.UpstreamModel,
 	}}
-	if _, known := t.settled.get(bare.key()); !known {
+	if _, known := t.archivedTotals.get(bare.key()); !known {
 		*room--
 		if *room < 0 {
 			bare.Dimensions, bare.Hosting = receipt.Dimensions{Day: bare.Day, Currency: r.Currency, Provider: OtherName}, ""
 		}
 	}
-	if old, ok := t.settled.get(bare.key()); ok {
+	if old, ok := t.archivedTotals.get(bare.key()); ok {
 		bare = new(UsageRow).unpack(bare.key(), old)
 	}
 	bare.Add(&r.Totals)
-	t.settled = t.settled.put(bare.key(), bare.pack())
+	t.archivedTotals = t.archivedTotals.put(bare.key(), bare.pack())
 }
 
 // SharedCosts returns the tenants' shares of the platform's costs for a month (YYYY-MM). It reports
 // false if they have not been recorded or are no longer retained.
-func (v *View) SharedCosts(month string) (*command.ShareCosts, bool) { return v.shared.get(month) }
+func (v *View) SharedCosts(month string) (*command.ShareCosts, bool) { return v.sharedCosts.get(month) }
 
 func (t *tx) shareCosts(cmd *command.ShareCosts) error {
-	month, err := sharedKey(nil, cmd)
+	month, err := sharedCostsKey(nil, cmd)
 	if err != nil {
 		return err
 	}
-	if _, ok := t.shared.get(month); ok {
-		return bulkhead.NewError(bulkhead.CodeUsageChanged, "The month's costs were shared already.")
+	if _, ok := t.sharedCosts.get(month); ok {
+		return bulkhead.NewError(bulkhead.CodeUsageChanged, "The month's costs have already been shared.")
 	}
-	t.shared = t.shared.put(month, cmd)
-	if t.shared.len() > keepShared {
-		t.shared = t.shared.del(t.shared.first())
+	t.sharedCosts = t.sharedCosts.put(month, cmd)
+	if t.sharedCosts.len() > sharedCostsRetention {
+		t.sharedCosts = t.sharedCosts.del(t.sharedCosts.first())
 	}
 	return nil
 }
 
 // sharedCostsKey validates the month of c and returns it as the tree key.
-func sharedKey(_ *View, c *command.ShareCosts) (string, error) {
-	if _, err := time.Parse(monthForm, c.Month); err != nil {
-		return "", invalid("month", "The month must have the form YYYY-MM.")
+func sharedCostsKey(_ *View, c *command.ShareCosts) (string, error) {
+	if _, err := time.Parse(monthLayout, c.Month); err != nil {
+		return "", invalidCommandError("month", "The month must have the form YYYY-MM.")
 	}
 	return c.Month, nil
 }
 
 // anonymizeUsage replaces all usage of an erased tenant with monthly totals. It also removes the
 // tenant's archive files from the state, together with the salts that are needed to decrypt them.
-func (t *tx) forgetUsage(tenant bulkhead.TenantID) {
-	prefix, room := string(tenant)+"\x00", maxSettled
-	t.usage.prefix(prefix, func(key string, p packed) bool {
+func (t *tx) anonymizeUsage(tenant bulkhead.TenantID) {
+	prefix, room := string(tenant)+"\x00", maxArchivedTotals
+	t.usage.prefix(prefix, func(key string, p packedTotals) bool {
 		r := new(UsageRow).unpack(key, p)
 		t.usage = t.usage.del(key)
-		t.addSettled(r, r.Day[:len(monthForm)], &room)
+		t.addToArchivedTotals(r, r.Day[:len(monthLayout)], &room)
 		return true
 	})
-	t.settled.prefix(prefix, func(key string, p packed) bool {
-		t.settled, t.usage = t.settled.del(key), t.usage.put(key, p)
+	t.archivedTotals.prefix(prefix, func(key string, p packedTotals) bool {
+		t.archivedTotals, t.usage = t.archivedTotals.del(key), t.usage.put(key, p)
 		return true
 	})
-	t.closings = t.closings.delPrefix(prefix)
-	t.archived = t.archived.delPrefix(prefix)
+	t.usageArchives = t.usageArchives.delPrefix(prefix)
+	t.receiptArchives = t.receiptArchives.delPrefix(prefix)
 }
 
 // detachUsage moves the usage of a deleted tenant to "(NAME)", which is not a valid tenant name, so
 // that a new tenant with the same name does not inherit it.
-func (t *tx) partUsage(tenant bulkhead.TenantID) {
-	t.usage.prefix(string(tenant)+"\x00", func(key string, p packed) bool {
+func (t *tx) detachUsage(tenant bulkhead.TenantID) {
+	t.usage.prefix(string(tenant)+"\x00", func(key string, p packedTotals) bool {
 		r := new(UsageRow).unpack(key, p)
 		t.usage = t.usage.del(key)
 		r.Tenant = "(" + r.Tenant + ")"
@@ -206,41 +206,41 @@ func (t *tx) partUsage(tenant bulkhead.TenantID) {
 	})
 }
 
-func checkClosing(c *command.ArchiveUsage) error {
-	_, err := time.Parse(monthForm, c.Month)
+func checkUsageArchive(c *command.ArchiveUsage) error {
+	_, err := time.Parse(monthLayout, c.Month)
 	switch {
 	case !bulkhead.ValidName(string(c.Tenant)):
-		return invalid("tenant", "The tenant name is not valid.")
+		return invalidCommandError("tenant", "The tenant name is not valid.")
 	case err != nil || len(c.Until) != len(time.DateOnly) || !strings.HasPrefix(c.Until, c.Month+"-"):
-		return invalid("until", "The day must have the form YYYY-MM-DD and lie in the given month.")
-	case !validSum(c.File) || len(c.Digest) != sha256.Size || c.Size < 1:
-		return invalid("file", "A file must have a SHA-256 digest as its name and must not be empty.")
+		return invalidCommandError("until", "The day must have the form YYYY-MM-DD and lie in the given month.")
+	case !validChecksum(c.File) || len(c.Digest) != sha256.Size || c.Size < 1:
+		return invalidCommandError("file", "A file must have a SHA-256 digest as its name and must not be empty.")
 	case len(c.Salt) != saltSize || len(c.First) != len(time.DateOnly) || len(c.Last) != len(time.DateOnly):
-		return invalid("salt", "The file must have a salt, a first day and a last day.")
+		return invalidCommandError("salt", "The file must have a salt, a first day and a last day.")
 	}
 	return nil
 }
 
-// validSum reports whether s is a SHA-256 in lower-case hex.
-func validSum(s string) bool {
+// validChecksum reports whether s is a SHA-256 in lower-case hex.
+func validChecksum(s string) bool {
 	return len(s) == 2*sha256.Size && strings.Trim(s, "0123456789abcdef") == ""
 }
 
 // usageArchiveRecordKey validates a usage archive from a snapshot and returns its tree key.
-func closingOf(_ *View, c *command.ArchiveUsage) (string, error) {
+func usageArchiveRecordKey(_ *View, c *command.ArchiveUsage) (string, error) {
 	month := c.Month
 	if !c.Moved {
-		month = nextFile
+		month = pendingArchive
 	}
-	return closingKey(c.Tenant, month), checkClosing(c)
+	return usageArchiveKey(c.Tenant, month), checkUsageArchive(c)
 }
 
 // pendingArchive replaces the month in the tree key of a tenant's pending archive file. It is also
 // the UsageRow.ArchiveMark of the rows in that file.
-const nextFile = "+"
+const pendingArchive = "+"
 
 // usageArchiveKey returns the tree key of a month's archive file. Files are sorted by tenant and
 // month.
-func closingKey(tenant bulkhead.TenantID, month string) string {
+func usageArchiveKey(tenant bulkhead.TenantID, month string) string {
 	return string(tenant) + "\x00" + month
 }

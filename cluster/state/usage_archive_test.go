@@ -11,179 +11,187 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// closeMonth returns the command that names the last file of a month and the rows that it gets.
-func closeMonth(m *machine, tenant bulkhead.TenantID, month string) (*command.ArchiveUsage, []UsageRow) {
-	c, in := closeDays(m, tenant, month+"-31")
+// archiveMonth returns the command that registers a month's final archive file, and the rows in that file.
+func archiveMonth(fx *fixture, tenant bulkhead.TenantID, month string) (*command.ArchiveUsage, []UsageRow) {
+	c, in := archiveDays(fx, tenant, month+"-31")
 	c.Final = true
 	return c, in
 }
 
-// closeDays returns the command that names a file with the tenant's usage until a day, and the
-// rows that it gets.
-func closeDays(m *machine, tenant bulkhead.TenantID, until string) (*command.ArchiveUsage, []UsageRow) {
+// archiveDays returns the command that registers an archive file with the tenant's usage through the day
+// until, and the rows in that file.
+func archiveDays(fx *fixture, tenant bulkhead.TenantID, until string) (*command.ArchiveUsage, []UsageRow) {
 	var in []UsageRow
-	digest := m.st.View().UsageUntil(tenant, until, func(r *UsageRow) { in = append(in, *r) })
-	return &command.ArchiveUsage{Tenant: tenant, Month: until[:7], Until: until, Digest: digest, File: strings.Repeat("0a", 32), Size: 7, First: until[:7] + "-01", Last: until, Salt: make([]byte, 32)}, in
+	digest := fx.state.View().UsageUntil(tenant, until, func(r *UsageRow) { in = append(in, *r) })
+	month := until[:7]
+	return &command.ArchiveUsage{
+		Tenant: tenant, Month: month, Until: until, Digest: digest,
+		File: strings.Repeat("0a", 32), Size: 7, First: month + "-01", Last: until, Salt: make([]byte, 32),
+	}, in
 }
 
-func moved(c *command.ArchiveUsage) *command.ArchiveUsage {
+// completeArchive returns the command that completes the archiving that c began, which deletes the rows from the state.
+func completeArchive(c *command.ArchiveUsage) *command.ArchiveUsage {
 	done := *c
 	done.Moved = true
 	return &done
 }
 
-func total(rows []UsageRow) (f receipt.Totals) {
+func sumRows(rows []UsageRow) (f receipt.Totals) {
 	for i := range rows {
 		f.Add(&rows[i].Totals)
 	}
 	return f
 }
 
-// TestCloseUsage: rows leave the state once, when the file that has them is named, and no later
-// receipt is lost or counted twice.
-func TestCloseUsage(t *testing.T) {
+// TestArchivingUsageCountsEveryReceiptOnce checks that rows leave the state only when their archive file
+// is complete, and that receipts that arrive in the meantime are neither lost nor counted twice.
+func TestArchivingUsageCountsEveryReceiptOnce(t *testing.T) {
 	t.Parallel()
-	m, w := ledger(t)
-	on := func(day string) receipt.Receipt { return w.receipt(func(r *receipt.Receipt) { r.Day = day }) }
-	w.book(on("2023-10-31"), on("2023-10-02"), on("2023-11-01"))
-	c, in := closeMonth(m, "acme", "2023-10")
+	fx, w := newLedgerFixture(t)
+	on := func(day string) receipt.Receipt { return w.nextReceipt(func(r *receipt.Receipt) { r.Day = day }) }
+	w.commit(on("2023-10-31"), on("2023-10-02"), on("2023-11-01"))
+	c, in := archiveMonth(fx, "acme", "2023-10")
 	if len(in) != 2 {
 		t.Fatalf("October has %+v", in)
 	}
-	m.refused("usage_changed", moved(c)) // no node was asked to fetch it
-	none, _ := closeMonth(m, "acme", "2023-09")
-	m.refused("usage_changed", none)
+	fx.mustReject("usage_changed", completeArchive(c)) // the file was never registered
+	none, _ := archiveMonth(fx, "acme", "2023-09")
+	fx.mustReject("usage_changed", none)
 	bare := *c
-	bare.Salt = nil // its file could not be read, or not be forgotten
-	m.refused("invalid_command", &bare)
-	m.must(c)
-	w.book(on("2023-10-31"))
-	m.refused("usage_changed", c)
-	before, _ := closeDays(m, "acme", "2023-10-30")
-	m.refused("usage_changed", before) // it would delete rows that it lacks
-	c, in = closeMonth(m, "acme", "2023-10")
-	if m.must(c); len(in) != 3 { // if the file before was lost: with what came since
+	bare.Salt = nil // the salt is needed to decrypt the file and to erase it
+	fx.mustReject("invalid_command", &bare)
+	fx.mustApply(c)
+	w.commit(on("2023-10-31"))
+	fx.mustReject("usage_changed", c)
+	before, _ := archiveDays(fx, "acme", "2023-10-30")
+	fx.mustReject("usage_changed", before) // the file lacks rows that it would delete
+	c, in = archiveMonth(fx, "acme", "2023-10")
+	fx.mustApply(c) // replaces the first file, as if that were lost, and includes the receipt committed since
+	if len(in) != 3 {
 		t.Errorf("October has %+v", in)
 	}
-	w.book(on("2023-10-31")) // stays
-	other := moved(c)
+	w.commit(on("2023-10-31")) // stays in the state
+	other := completeArchive(c)
 	other.File = strings.Repeat("0b", 32)
-	m.refused("usage_changed", other)
-	m.must(moved(c))
-	m.refused("usage_changed", c)
-	left := rows(m.st)
-	if all := append(slices.Clone(left), in...); len(left) != 2 || total(left).Requests != 2 || total(all).Requests != 5 {
+	fx.mustReject("usage_changed", other)
+	fx.mustApply(completeArchive(c))
+	fx.mustReject("usage_changed", c)
+	left := usageRows(fx.state)
+	if all := append(slices.Clone(left), in...); len(left) != 2 || sumRows(left).Requests != 2 || sumRows(all).Requests != 5 {
 		t.Errorf("left %+v, closed %+v", left, in)
 	}
-	w.book(on("2023-10-31")) // very late: it is a correction of the next month
-	again, _ := closeMonth(m, "acme", "2023-10")
-	m.refused("usage_changed", again) // it would forget the file of the closed month
-	if _, in := closeMonth(m, "acme", "2023-11"); len(in) != 2 || total(in).Requests != 3 {
+	w.commit(on("2023-10-31")) // arrives after the month is final, so it is archived with the next month
+	again, _ := archiveMonth(fx, "acme", "2023-10")
+	fx.mustReject("usage_changed", again) // it would replace the month's final file
+	if _, in := archiveMonth(fx, "acme", "2023-11"); len(in) != 2 || sumRows(in).Requests != 3 {
 		t.Errorf("November has %+v", in)
 	}
-	if got := m.st.View().UsageArchives("acme"); len(got) != 1 || !got[0].Moved || got[0].Month != "2023-10" {
+	if got := fx.state.View().UsageArchives("acme"); len(got) != 1 || !got[0].Moved || got[0].Month != "2023-10" {
 		t.Errorf("closed: %+v", got)
 	}
 }
 
-// TestCloseDays: the files of a month follow each other, each with the rows that the state still has;
-// the last one needs none.
-func TestCloseDays(t *testing.T) {
+// TestMonthIsArchivedInSuccessiveFiles checks that each file of a month takes the rows that are still in
+// the state, and that the final file may add no rows.
+func TestMonthIsArchivedInSuccessiveFiles(t *testing.T) {
 	t.Parallel()
-	m, w := ledger(t)
-	w.book(w.receipt(func(r *receipt.Receipt) { r.Day = "2023-11-10" }), w.receipt())
-	first, in := closeDays(m, "acme", "2023-11-12")
-	m.must(first)
-	m.must(moved(first))
-	if len(in) != 1 || len(rows(m.st)) != 1 {
-		t.Errorf("closed %+v, left %+v", in, rows(m.st))
+	fx, w := newLedgerFixture(t)
+	w.commit(w.nextReceipt(func(r *receipt.Receipt) { r.Day = "2023-11-10" }), w.nextReceipt())
+	first, in := archiveDays(fx, "acme", "2023-11-12")
+	fx.mustApply(first)
+	fx.mustApply(completeArchive(first))
+	if len(in) != 1 || len(usageRows(fx.state)) != 1 {
+		t.Errorf("closed %+v, left %+v", in, usageRows(fx.state))
 	}
-	m.refused("usage_changed", first) // nothing is left until then
-	w.book(w.receipt(func(r *receipt.Receipt) { r.Day = "2023-11-10" }))
-	m.refused("usage_changed", first) // the same rows again, but it would forget the file that has the others
-	back, _ := closeDays(m, "acme", "2023-11-11")
-	m.refused("usage_changed", back)
-	next, in := closeDays(m, "acme", "2023-11-14")
+	fx.mustReject("usage_changed", first) // no rows remain up to that day
+	w.commit(w.nextReceipt(func(r *receipt.Receipt) { r.Day = "2023-11-10" }))
+	fx.mustReject("usage_changed", first) // the rows are identical, but the command would replace the file with the earlier rows
+	back, _ := archiveDays(fx, "acme", "2023-11-11")
+	fx.mustReject("usage_changed", back)
+	next, in := archiveDays(fx, "acme", "2023-11-14")
 	next.File = strings.Repeat("0b", 32)
-	m.must(next)
-	if files := m.st.View().UsageArchives("acme"); len(in) != 2 || len(files) != 2 || files[0].File != next.File || files[1].File != first.File {
-		t.Errorf("while the nodes fetch the next file with %+v, the state names %+v", in, files)
+	fx.mustApply(next)
+	if files := fx.state.View().UsageArchives("acme"); len(in) != 2 || len(files) != 2 || files[0].File != next.File || files[1].File != first.File {
+		t.Errorf("while the file with %+v is pending, the archives are %+v", in, files)
 	}
-	if again := restored(t, m.st); sumOf(t, again.View()) != sumOf(t, m.st.View()) || len(again.View().UsageArchives("acme")) != 2 {
+	if again := restoredCopy(t, fx.state); checksumOf(t, again.View()) != checksumOf(t, fx.state.View()) || len(again.View().UsageArchives("acme")) != 2 {
 		t.Error("a snapshot loses files")
 	}
-	m.must(moved(next))
-	last, in := closeMonth(m, "acme", "2023-11")
-	m.must(last)
-	m.must(moved(last))
-	m.refused("usage_changed", last)
-	if files := m.st.View().UsageArchives("acme"); len(in) != 0 || len(files) != 1 || !files[0].Final || len(rows(m.st)) != 0 {
+	fx.mustApply(completeArchive(next))
+	last, in := archiveMonth(fx, "acme", "2023-11")
+	fx.mustApply(last)
+	fx.mustApply(completeArchive(last))
+	fx.mustReject("usage_changed", last)
+	if files := fx.state.View().UsageArchives("acme"); len(in) != 0 || len(files) != 1 || !files[0].Final || len(usageRows(fx.state)) != 0 {
 		t.Errorf("in the end: %+v", files)
 	}
-	m.erase("acme")
-	if left := rows(m.st); total(left).Requests != 3 {
+	fx.erase("acme")
+	if left := usageRows(fx.state); sumRows(left).Requests != 3 {
 		t.Errorf("an erasure leaves %+v", left)
 	}
 }
 
-// TestSettledIsBounded: what a hostile worker has invented does not stay in the state for ever.
-func TestSettledIsBounded(t *testing.T) {
+// TestArchivedTotalsAreBounded checks that model names invented by a compromised worker do not stay in the
+// state forever.
+func TestArchivedTotalsAreBounded(t *testing.T) {
 	t.Parallel()
-	m, w := ledger(t)
-	const invented = 2 * maxSettled
+	fx, w := newLedgerFixture(t)
+	const invented = 2 * maxArchivedTotals
 	for _, day := range []string{"2023-10-31", "2023-11-01"} {
 		var batch []receipt.Receipt
 		for i := range invented {
-			batch = append(batch, w.receipt(func(r *receipt.Receipt) { r.Day, r.UpstreamModel = day, fmt.Sprint(i) }))
+			batch = append(batch, w.nextReceipt(func(r *receipt.Receipt) { r.Day, r.UpstreamModel = day, fmt.Sprint(i) }))
 		}
-		w.book(batch...)
+		w.commit(batch...)
 	}
-	c, _ := closeMonth(m, "acme", "2023-10")
-	m.must(c)
-	m.must(moved(c))
-	m.erase("acme")
-	if left := rows(m.st); len(left) != 2*(maxSettled+1) || total(left).Requests != 2*invented {
-		t.Errorf("%d sums of %d requests", len(left), total(left).Requests)
+	c, _ := archiveMonth(fx, "acme", "2023-10")
+	fx.mustApply(c)
+	fx.mustApply(completeArchive(c))
+	fx.erase("acme")
+	if left := usageRows(fx.state); len(left) != 2*(maxArchivedTotals+1) || sumRows(left).Requests != 2*invented {
+		t.Errorf("%d totals with %d requests", len(left), sumRows(left).Requests)
 	}
 }
 
-// TestErasureLeavesSums: of closed and open months of an erased tenant only sums stay that name
-// neither project, key, service nor model of clients.
-func TestErasureLeavesSums(t *testing.T) {
+// TestErasureLeavesOnlyMonthlyTotals checks that, for both archived and open months, an erased tenant
+// leaves only totals without a project, key, service account or requested model.
+func TestErasureLeavesOnlyMonthlyTotals(t *testing.T) {
 	t.Parallel()
-	m, w := ledger(t)
-	w.book(w.receipt(func(r *receipt.Receipt) { r.Day = "2023-10-31" }), w.receipt(), w.receipt())
-	before := total(rows(m.st))
-	c, _ := closeMonth(m, "acme", "2023-10")
-	m.must(c)
-	m.must(moved(c))
-	m.must(dataKey("acme", "w"))
-	m.must(beginErasure("acme"))
-	e, _ := m.st.View().Erasure("acme")
-	m.finish(e)
-	left := rows(m.st)
-	after := total(left)
+	fx, w := newLedgerFixture(t)
+	w.commit(w.nextReceipt(func(r *receipt.Receipt) { r.Day = "2023-10-31" }), w.nextReceipt(), w.nextReceipt())
+	before := sumRows(usageRows(fx.state))
+	c, _ := archiveMonth(fx, "acme", "2023-10")
+	fx.mustApply(c)
+	fx.mustApply(completeArchive(c))
+	fx.mustApply(setDataKey("acme", "w"))
+	fx.mustApply(beginErasure("acme"))
+	e, _ := fx.state.View().Erasure("acme")
+	fx.finishErasure(e)
+	left := usageRows(fx.state)
+	after := sumRows(left)
 	if len(left) != 2 || after.Requests != before.Requests || after.Cost.Cmp(before.Cost) != 0 || after.Usage != before.Usage {
 		t.Errorf("left %+v, want the sums of %+v", left, before)
 	}
 	for _, r := range left {
-		if r.Project+r.Env+r.Account+r.Key+r.Model != "" || r.CostCenter != "CC-1" || r.Provider != "main" || !strings.HasSuffix(r.Day, "-01") {
+		anonymous := r.Project+r.Env+r.Account+r.Key+r.Model == ""
+		if !anonymous || r.CostCenter != "CC-1" || r.Provider != "main" || !strings.HasSuffix(r.Day, "-01") {
 			t.Errorf("%+v", r)
 		}
 	}
-	if got := m.st.View().UsageArchives(""); len(got) != 0 {
-		t.Errorf("the salts of its files are still there: %+v", got)
+	if got := fx.state.View().UsageArchives(""); len(got) != 0 {
+		t.Errorf("the salts of the archive files still exist: %+v", got)
 	}
-	for n := range int64(3) { // whoever has the name next is not charged
-		m.must(team("acme"))
-		if _, in := closeMonth(m, "acme", "2023-12"); len(in) != 0 {
+	for n := range int64(3) { // later tenants with the same name are not charged
+		fx.mustApply(createTenant("acme"))
+		if _, in := archiveMonth(fx, "acme", "2023-12"); len(in) != 0 {
 			t.Errorf("a new tenant begins with %+v", in)
 		}
-		wantRequests(t, m.st, func(r UsageRow) string { return r.Tenant }, map[string]int64{"(acme)": before.Requests + n})
+		checkRequests(t, fx.state, func(r UsageRow) string { return r.Tenant }, map[string]int64{"(acme)": before.Requests + n})
 		key := fmt.Sprint("k", n+2)
-		m.must(testKey("acme", key))
-		w := newWorker(m, "acme", key)
-		w.book(w.receipt())
-		m.erase("acme")
+		fx.mustApply(createKey("acme", key))
+		w := newFakeWorker(fx, "acme", key)
+		w.commit(w.nextReceipt())
+		fx.erase("acme")
 	}
 }

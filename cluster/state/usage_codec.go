@@ -20,7 +20,7 @@ import (
 // maxNameBytes is the maximum length of a string in an encoded row. Names in receipts are shorter.
 const maxNameBytes = 1 << 10
 
-var errRow = errors.New("malformed usage row")
+var errMalformedRow = errors.New("malformed usage row")
 
 // counters returns pointers to the counters of f, in encoding order.
 func counters(f *receipt.Totals) [16]*int64 {
@@ -39,7 +39,7 @@ func amounts(f *receipt.Totals) [2]*bulkhead.Total {
 // appendRow appends the encoding of r to b.
 func appendRow(b []byte, r *UsageRow) []byte {
 	for _, name := range r.names() {
-		b = appendName(b, *name)
+		b = appendString(b, *name)
 	}
 	return appendTotals(b, &r.Totals)
 }
@@ -51,9 +51,9 @@ func appendTotals(b []byte, f *receipt.Totals) []byte {
 	}
 	for _, amount := range amounts(f) {
 		if amount.IsZero() {
-			b = appendName(b, "")
+			b = appendString(b, "")
 		} else {
-			b = appendName(b, amount.String())
+			b = appendString(b, amount.String())
 		}
 	}
 
@@ -68,15 +68,15 @@ func appendTotals(b []byte, f *receipt.Totals) []byte {
 	return b
 }
 
-func appendName(b []byte, s string) []byte {
+func appendString(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
 // parse decodes the encoded row b into r, which must be the zero value.
 func (r *UsageRow) parse(b []byte) error {
 	for _, name := range r.names() {
-		if !takeName(&b, name) {
-			return errRow
+		if !consumeString(&b, name) {
+			return errMalformedRow
 		}
 	}
 	return parseTotals(b, &r.Totals)
@@ -85,14 +85,14 @@ func (r *UsageRow) parse(b []byte) error {
 // parseTotals decodes the output of appendTotals into f, which must be the zero value.
 func parseTotals(b []byte, f *receipt.Totals) error {
 	for _, n := range counters(f) {
-		if !takeCount(&b, n) {
-			return errRow
+		if !consumeCount(&b, n) {
+			return errMalformedRow
 		}
 	}
 	for _, amount := range amounts(f) {
 		var decimal string
-		if !takeName(&b, &decimal) {
-			return errRow
+		if !consumeString(&b, &decimal) {
+			return errMalformedRow
 		}
 		if decimal == "" {
 			continue
@@ -105,23 +105,23 @@ func parseTotals(b []byte, f *receipt.Totals) error {
 	}
 
 	var classes int64
-	if !takeCount(&b, &classes) || classes > int64(bulkhead.NumClasses) {
-		return errRow
+	if !consumeCount(&b, &classes) || classes > int64(bulkhead.NumClasses) {
+		return errMalformedRow
 	}
 	for c := range bulkhead.Class(classes) {
-		if !takeCount(&b, f.Usage.Counter(c)) {
-			return errRow
+		if !consumeCount(&b, f.Usage.Counter(c)) {
+			return errMalformedRow
 		}
 	}
 	if len(b) != 0 {
-		return errRow
+		return errMalformedRow
 	}
 	return nil
 }
 
 // consumeCount decodes a uvarint from the start of *b into *to and advances *b. It reports false if
 // the input is invalid.
-func takeCount(b *[]byte, to *int64) bool {
+func consumeCount(b *[]byte, to *int64) bool {
 	n, size := binary.Uvarint(*b)
 	if size <= 0 || n > math.MaxInt64 {
 		return false
@@ -132,7 +132,7 @@ func takeCount(b *[]byte, to *int64) bool {
 
 // consumeString decodes a length-prefixed string from the start of *b into *to and advances *b. It
 // reports false if the input is invalid.
-func takeName(b *[]byte, to *string) bool {
+func consumeString(b *[]byte, to *string) bool {
 	n, size := binary.Uvarint(*b)
 	if size <= 0 || n > maxNameBytes || n > uint64(len(*b)-size) {
 		return false
@@ -144,27 +144,27 @@ func takeName(b *[]byte, to *string) bool {
 
 // An encoded AuditLine consists of N, Seq, the name of its log and the record.
 
-var errLine = errors.New("malformed audit line")
+var errMalformedAuditLine = errors.New("malformed audit line")
 
-func appendLine(b []byte, l *AuditLine) []byte {
+func appendAuditLine(b []byte, l *AuditLine) []byte {
 	b = binary.AppendUvarint(b, l.N)
 	b = binary.AppendUvarint(b, l.Seq)
-	b = appendName(b, l.Log)
+	b = appendString(b, l.Log)
 	return append(b, l.Line...)
 }
 
 // parseAuditLine decodes the output of appendAuditLine. It does not validate the record itself.
-func parseLine(b []byte) (*AuditLine, error) {
+func parseAuditLine(b []byte) (*AuditLine, error) {
 	l := new(AuditLine)
 	for _, to := range [...]*uint64{&l.N, &l.Seq} {
 		n, size := binary.Uvarint(b)
 		if size <= 0 || n == 0 {
-			return nil, errLine
+			return nil, errMalformedAuditLine
 		}
 		*to, b = n, b[size:]
 	}
-	if !takeName(&b, &l.Log) || len(b) == 0 || len(b) > audit.MaxLine {
-		return nil, errLine
+	if !consumeString(&b, &l.Log) || len(b) == 0 || len(b) > audit.MaxLine {
+		return nil, errMalformedAuditLine
 	}
 	l.Line = slices.Clone(b)
 	return l, nil

@@ -26,55 +26,55 @@ type CommitResult struct {
 //
 // Workers are not trusted. The whole batch is rejected if it names another tenant's key, or a key
 // with the wrong project, environment or account.
-func (t *tx) book(cmd *command.CommitReceipts) (booked CommitResult, err error) {
+func (t *tx) commitReceipts(cmd *command.CommitReceipts) (corrections CommitResult, err error) {
 	old, ok := t.tenants.get(string(cmd.Tenant))
 	if !ok {
-		return booked, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
+		return corrections, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
 	}
 	if old.Epoch == 0 || len(old.PublicKey) != ed25519.PublicKeySize {
-		return booked, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The tenant has no epoch whose key could have signed.")
+		return corrections, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The tenant has no epoch, so the signature cannot be verified.")
 	}
 	batch, err := receipt.VerifyBatch(cmd.Batch, old.PublicKey)
 	if err != nil {
-		return booked, badBatch(err)
+		return corrections, invalidBatchError(err)
 	}
 	if batch.Tenant != cmd.Tenant {
-		return booked, badBatch(fmt.Errorf("batch of tenant %s", batch.Tenant))
+		return corrections, invalidBatchError(fmt.Errorf("batch of tenant %s", batch.Tenant))
 	}
 	if batch.Epoch != old.Epoch {
-		return booked, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The receipts are not of the tenant's current epoch.")
+		return corrections, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The receipts do not belong to the tenant's current epoch.")
 	}
 	if batch.To <= old.AppliedSeq {
-		return old.booked(), nil
+		return old.ledgerPosition(), nil
 	}
 	if batch.From != old.AppliedSeq+1 {
-		return booked, bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder,
+		return corrections, bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder,
 			fmt.Sprintf("The ledger continues at record %d; the batch begins at %d.", old.AppliedSeq+1, batch.From))
 	}
 	rec := *old
-	if err := rec.extend(batch); err != nil {
-		return booked, err
+	if err := rec.extendLedger(batch); err != nil {
+		return corrections, err
 	}
 	if err := t.addUsage(batch, &rec); err != nil {
-		return booked, err
+		return corrections, err
 	}
 	t.tenants = t.tenants.put(string(cmd.Tenant), &rec)
-	return rec.booked(), nil
+	return rec.ledgerPosition(), nil
 }
 
 // ledgerPosition returns the end of the tenant's ledger.
-func (t *tenant) booked() CommitResult {
+func (t *tenant) ledgerPosition() CommitResult {
 	return CommitResult{AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: slices.Clone(t.TreeRoot)}
 }
 
 // extendLedger advances the ledger's position and Merkle tree to the end of the batch.
-func (t *tenant) extend(batch *receipt.Batch) error {
+func (t *tenant) extendLedger(batch *receipt.Batch) error {
 	var f receipt.Frontier
 	if err := f.UnmarshalBinary(t.Frontier); err != nil {
 		return fmt.Errorf("tree of tenant %s: %w", batch.Tenant, err) // the state is corrupt, so the node must stop
 	}
 	if !batch.Extends(&f) {
-		return badBatch(fmt.Errorf("the tree of %d receipts has a different root", batch.TreeSize))
+		return invalidBatchError(fmt.Errorf("the tree of %d receipts has a different root", batch.TreeSize))
 	}
 	frontier, err := f.MarshalBinary()
 	if err != nil {
@@ -92,29 +92,29 @@ func (t *tenant) extend(batch *receipt.Batch) error {
 // tree only once.
 func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 	var fresh tree[*UsageRow] // rows changed by this batch; modified in place until they are stored
-	var uses tree[*keyUse]    // key statistics changed by this batch
+	var uses tree[*keyStats]  // key statistics changed by this batch
 	for i := range batch.Sums {
 		s := &batch.Sums[i]
 		row := &UsageRow{Tenant: string(batch.Tenant), Dimensions: s.Dimensions}
-		known, err := t.checkHome(row)
+		known, err := t.checkRowKey(row)
 		if err != nil {
-			return badBatch(err)
+			return invalidBatchError(err)
 		}
 		if !known {
 			row.Project, row.Env = "", ""
 			row.Account, row.Key = "", ""
 		} else if _, ok := t.keys.get(row.Key); ok && row.Profile == "" {
-			uses = t.noteUse(uses, s)
+			uses = t.addKeyStats(uses, s)
 		}
-		t.place(row)
-		if err := rec.useCurrency(row.Currency); err != nil {
-			return badBatch(err)
+		t.attributeRow(row)
+		if err := rec.addCurrency(row.Currency); err != nil {
+			return invalidBatchError(err)
 		}
-		sum := t.booked(fresh, row)
-		if sum == nil && !rec.beginRow(t.now) {
-			row.Dimensions = receipt.Dimensions{Model: OtherName, Day: max(row.Day, dateOf(t.now-maxAge)), Currency: row.Currency}
+		sum := t.findRow(fresh, row)
+		if sum == nil && !rec.countNewRow(t.now) {
+			row.Dimensions = receipt.Dimensions{Model: OtherName, Day: max(row.Day, dateOf(t.now-maxUsageAge)), Currency: row.Currency}
 			row.Hosting = ""
-			sum = t.booked(fresh, row)
+			sum = t.findRow(fresh, row)
 		}
 		if sum == nil {
 			sum = row
@@ -126,8 +126,8 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 		t.usage = t.usage.put(key, row.pack())
 		return true
 	})
-	uses.scan("", func(key string, u *keyUse) bool {
-		t.uses = t.uses.put(key, u)
+	uses.scan("", func(key string, u *keyStats) bool {
+		t.keyStats = t.keyStats.put(key, u)
 		return true
 	})
 	return nil
@@ -135,7 +135,7 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 
 // findRow returns the row with the same dimensions as row, from pending or else from the state. It
 // returns nil if there is none.
-func (t *tx) booked(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
+func (t *tx) findRow(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 	key := row.key()
 	if sum, ok := fresh.get(key); ok {
 		return sum
@@ -150,11 +150,11 @@ func (t *tx) booked(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 const (
 	maxRows       = 16384    // new usage rows per tenant and UTC day; further usage is merged under the model OtherName
 	maxCurrencies = 16       // currencies per tenant
-	maxAge        = 62 * day // milliseconds; merged usage that is older is attributed to the oldest day in this range
+	maxUsageAge   = 62 * day // milliseconds; merged usage that is older is attributed to the oldest day in this range
 )
 
 // countNewRow counts a new usage row and reports whether it is within the tenant's daily limit.
-func (t *tenant) beginRow(now int64) bool {
+func (t *tenant) countNewRow(now int64) bool {
 	if today := now / day; today != t.RowsDay {
 		t.RowsDay, t.Rows = today, 0
 	}
@@ -164,11 +164,11 @@ func (t *tenant) beginRow(now int64) bool {
 
 // atCardinalityLimit reports whether the tenant has reached its limit of new usage rows on the day
 // of now.
-func (t *tenant) crowded(now int64) bool { return t.Rows >= maxRows && t.RowsDay == now/day }
+func (t *tenant) atCardinalityLimit(now int64) bool { return t.Rows >= maxRows && t.RowsDay == now/day }
 
 // addCurrency records that the tenant has usage in a currency. It returns an error beyond
 // maxCurrencies.
-func (t *tenant) useCurrency(name string) error {
+func (t *tenant) addCurrency(name string) error {
 	if name == "" || slices.Contains(t.Currencies, name) {
 		return nil
 	}
@@ -187,7 +187,7 @@ func (t *tenant) useCurrency(name string) error {
 // caller attributes its usage to the tenant without a key, because a rejection would block the
 // tenant's ledger forever. Signed-in users have no stored key; for them, known means that their
 // service account exists.
-func (t *tx) checkHome(r *UsageRow) (known bool, err error) {
+func (t *tx) checkRowKey(r *UsageRow) (known bool, err error) {
 	if r.Key == "" {
 		if r.Project != "" || r.Env != "" || r.Account != "" {
 			return false, errors.New("a project without a key")
@@ -195,7 +195,7 @@ func (t *tx) checkHome(r *UsageRow) (known bool, err error) {
 		return true, nil
 	}
 	if strings.HasPrefix(r.Key, bulkhead.UserIDPrefix) {
-		_, err := t.account(&command.Key{Tenant: bulkhead.TenantID(r.Tenant), Project: r.Project, Env: r.Env, Account: r.Account})
+		_, err := t.serviceAccountOf(&command.Key{Tenant: bulkhead.TenantID(r.Tenant), Project: r.Project, Env: r.Env, Account: r.Account})
 		return err == nil && printable(r.Key, maxIDLen), nil
 	}
 	k, ok := t.keys.get(r.Key)
@@ -210,6 +210,6 @@ func (t *tx) checkHome(r *UsageRow) (known bool, err error) {
 	return true, nil
 }
 
-func badBatch(err error) error {
-	return bulkhead.NewError(bulkhead.CodeReceiptsInvalid, "The receipts do not verify.").WithCause(err)
+func invalidBatchError(err error) error {
+	return bulkhead.NewError(bulkhead.CodeReceiptsInvalid, "The receipts failed verification.").WithCause(err)
 }

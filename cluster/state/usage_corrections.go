@@ -36,7 +36,7 @@ func (c *Correction) Row() UsageRow {
 	}
 }
 
-func (t *tx) correct(cmd *command.CorrectUsage) error {
+func (t *tx) correctUsage(cmd *command.CorrectUsage) error {
 	c := &Correction{CorrectUsage: *cmd, At: t.now}
 	key, err := correctionKey(nil, c)
 	if err != nil {
@@ -46,7 +46,8 @@ func (t *tx) correct(cmd *command.CorrectUsage) error {
 		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
 	}
 	if _, ok := t.corrections.get(key); ok {
-		return bulkhead.NewError(bulkhead.CodeCorrectionExists, "This evidence has already been used to correct this model's usage on this day.")
+		return bulkhead.NewError(bulkhead.CodeCorrectionExists,
+			"This evidence has already been used to correct this model's usage on this day.")
 	}
 	if cmd.Kind == "unknown" {
 		sum := c.Amount
@@ -57,11 +58,12 @@ func (t *tx) correct(cmd *command.CorrectUsage) error {
 			return true
 		})
 		if c.Amount.Cmp(bulkhead.Total{}) <= 0 || sum.Cmp(c.Bound) > 0 {
-			return invalid("cost", "The correction must be positive and must not exceed the upper bound of the attempts with an unknown charge.")
+			return invalidCommandError("cost",
+				"The correction must be positive and must not exceed the upper bound of the attempts with an unknown charge.")
 		}
 	}
 	row := c.Row()
-	t.place(&row)
+	t.attributeRow(&row)
 	c.CostCenter, c.Hosting = row.CostCenter, row.Hosting
 	t.corrections = t.corrections.put(key, c)
 	return nil
@@ -69,7 +71,7 @@ func (t *tx) correct(cmd *command.CorrectUsage) error {
 
 // detachCorrections moves a tenant's corrections to the tenant name to and removes their reason and
 // author.
-func (t *tx) partCorrections(tenant bulkhead.TenantID, to string) {
+func (t *tx) detachCorrections(tenant bulkhead.TenantID, to string) {
 	t.corrections.prefix(string(tenant)+"\x00", func(key string, old *Correction) bool {
 		c := *old
 		c.Tenant = bulkhead.TenantID(to)
@@ -82,7 +84,7 @@ func (t *tx) partCorrections(tenant bulkhead.TenantID, to string) {
 // correctionKey validates a correction and returns its tree key.
 func correctionKey(_ *View, c *Correction) (string, error) {
 	if _, err := time.Parse(time.DateOnly, c.Day); err != nil || len(c.Evidence) != 64 {
-		return "", invalid("day", "A correction must have a day in the form YYYY-MM-DD and the SHA-256 of its evidence.")
+		return "", invalidCommandError("day", "A correction must have a day in the form YYYY-MM-DD and the SHA-256 of its evidence.")
 	}
 	return strings.Join([]string{string(c.Tenant), c.Day, c.Provider, c.Model, c.Kind, c.Evidence}, "\x00"), nil
 }

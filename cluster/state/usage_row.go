@@ -54,16 +54,16 @@ func (r *UsageRow) key() string {
 
 // packedTotals holds the encoded totals of a usage row, whose dimensions are in its tree key. Every
 // node keeps many rows in memory, so the encoding is compact. It must not be modified.
-type packed []byte
+type packedTotals []byte
 
 // pack encodes the row's totals.
-func (r *UsageRow) pack() packed {
+func (r *UsageRow) pack() packedTotals {
 	var room [256]byte
 	return slices.Clone(appendTotals(room[:0], &r.Totals)) // an exact-size copy
 }
 
 // unpack sets r to the row that is packed under key, and returns r.
-func (r *UsageRow) unpack(key string, p packed) *UsageRow {
+func (r *UsageRow) unpack(key string, p packedTotals) *UsageRow {
 	*r = UsageRow{}
 	if err := parseTotals(p, &r.Totals); err != nil {
 		panic("internal error: packed usage row: " + err.Error())
@@ -78,7 +78,7 @@ func dateOf(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateO
 
 // attributeRow sets the dimensions of a row that the worker is not trusted with: the cost center,
 // tier and hosting. It also caps the day and replaces the name of an unknown provider.
-func (t *tx) place(r *UsageRow) {
+func (t *tx) attributeRow(r *UsageRow) {
 	r.Day = min(r.Day, dateOf(t.now+day)) // some time zones are ahead of UTC
 	tenant := bulkhead.TenantID(r.Tenant)
 	if o, ok := t.objects.get(refKey(tenantRef(tenant))); ok {
@@ -100,8 +100,8 @@ func (t *tx) place(r *UsageRow) {
 			}
 			return
 		}
-		_, was := t.retired.get(refKey(ref))
-		known = known || was
+		_, previous := t.retiredGenerations.get(refKey(ref))
+		known = known || previous
 	}
 	if !known {
 		r.Provider = OtherName

@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// heldTime makes a receipt one of a slice that was held for a second.
-func heldTime(r *receipt.Receipt) {
+// asSliceTime turns a receipt into a receipt for a GPU slice that was held for one second.
+func asSliceTime(r *receipt.Receipt) {
 	*r = receipt.Receipt{
 		Tenant: r.Tenant, Seq: r.Seq, Epoch: r.Epoch, Request: r.Request, Outcome: bulkhead.Served, Status: 200,
 		StartedAt: r.StartedAt + 1000, SettledAt: r.SettledAt, Day: r.Day, Project: r.Project, Env: r.Env, Account: r.Account, Key: r.Key,
@@ -17,16 +17,16 @@ func heldTime(r *receipt.Receipt) {
 	}
 }
 
-func TestBookHeldTime(t *testing.T) {
-	m, w := ledger(t)
-	idle := func(r *receipt.Receipt) { r.Key, r.Project, r.Env, r.Account = "", "", "", "" }
-	w.book(w.receipt(), w.receipt(heldTime), w.receipt(heldTime), w.receipt(heldTime, idle),
-		w.receipt(heldTime, func(r *receipt.Receipt) { r.Profile = "cpu" }))
-	before, requests := m.st.View().LastUsed("k1")
+func TestSliceTimeIsCommittedSeparatelyFromRequests(t *testing.T) {
+	fx, w := newLedgerFixture(t)
+	w.commit(w.nextReceipt(), w.nextReceipt(asSliceTime), w.nextReceipt(asSliceTime), w.nextReceipt(asSliceTime, withoutAttribution),
+		w.nextReceipt(asSliceTime, func(r *receipt.Receipt) { r.Profile = "cpu" }))
+	before, requests := fx.state.View().LastUsed("k1")
 	got := map[string]int64{}
-	for _, r := range rows(m.st) {
+	for _, r := range usageRows(fx.state) {
 		got[r.Project+"/"+r.Profile] = r.HeldMS
-		if held := r.Profile != ""; held != (r.Requests == 0) || held && r.Unpriced == 0 {
+		held := r.Profile != ""
+		if held != (r.Requests == 0) || (held && r.Unpriced == 0) {
 			t.Errorf("row %+v", r)
 		}
 	}
@@ -37,18 +37,18 @@ func TestBookHeldTime(t *testing.T) {
 		}
 	}
 	if before != 1_700_000_000_000 || requests != 1 {
-		t.Errorf("the key was used %d times, last at %d: held time is no use of it", requests, before)
+		t.Errorf("the key was used %d times, last at %d; slice time must not count as a use", requests, before)
 	}
-	if again := restored(t, m.st); sumOf(t, again.View()) != sumOf(t, m.st.View()) || len(rows(again)) != len(got) {
+	if again := restoredCopy(t, fx.state); checksumOf(t, again.View()) != checksumOf(t, fx.state.View()) || len(usageRows(again)) != len(got) {
 		t.Error("a snapshot loses rows")
 	}
-	m.refused("receipts_invalid", w.batch([]receipt.Receipt{w.receipt(heldTime, func(r *receipt.Receipt) { r.Project = "other" })}))
+	fx.mustReject("receipts_invalid", w.signBatch([]receipt.Receipt{w.nextReceipt(asSliceTime, func(r *receipt.Receipt) { r.Project = "other" })}))
 }
 
 func TestUsageRowEncodingRoundTrips(t *testing.T) {
-	m, w := ledger(t)
-	w.book(w.receipt())
-	row := rows(m.st)[0]
+	fx, w := newLedgerFixture(t)
+	w.commit(w.nextReceipt())
+	row := usageRows(fx.state)[0]
 	row.Profile, row.HeldMS = "cpu", 300
 	*row.Usage.Counter(bulkhead.NumClasses - 1) = 7
 	raw := appendRow(nil, &row)

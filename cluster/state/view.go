@@ -83,7 +83,7 @@ func (v *View) Tenant(id bulkhead.TenantID) (Tenant, bool) {
 // the current UTC day. Their further usage is merged into rows with the model OtherName.
 func (v *View) TenantsAtCardinalityLimit() (out []bulkhead.TenantID) {
 	v.tenants.scan("", func(id string, t *tenant) bool {
-		if t.crowded(v.clock) {
+		if t.atCardinalityLimit(v.clock) {
 			out = append(out, bulkhead.TenantID(id))
 		}
 		return true
@@ -122,7 +122,7 @@ func (v *View) Keys(tenant bulkhead.TenantID) []command.Key {
 }
 
 func (v *View) rangeTenantKeys(tenant bulkhead.TenantID, fn func(k *command.Key) bool) {
-	v.byTenant.prefix(string(tenant)+"\x00", func(_ string, k *command.Key) bool { return fn(k) })
+	v.keysByTenant.prefix(string(tenant)+"\x00", func(_ string, k *command.Key) bool { return fn(k) })
 }
 
 // Key returns the key with this ID, even if it is revoked. It reports false if there is
@@ -158,14 +158,14 @@ func (v *View) RangeKeys(fn func(k *command.Key) bool) {
 // key, model, day and currency, until fn returns false.
 func (v *View) Usage(fn func(row UsageRow) bool) {
 	var r UsageRow
-	v.usage.scan("", func(key string, p packed) bool { return fn(*r.unpack(key, p)) })
+	v.usage.scan("", func(key string, p packedTotals) bool { return fn(*r.unpack(key, p)) })
 }
 
 // UsageOf calls fn for every usage row of a tenant, sorted as by Usage, until fn
 // returns false.
 func (v *View) UsageOf(tenant bulkhead.TenantID, fn func(row UsageRow) bool) {
 	var r UsageRow
-	v.usage.prefix(string(tenant)+"\x00", func(key string, p packed) bool { return fn(*r.unpack(key, p)) })
+	v.usage.prefix(string(tenant)+"\x00", func(key string, p packedTotals) bool { return fn(*r.unpack(key, p)) })
 }
 
 // refKey returns the tree key of an object; objects are sorted by kind, tenant, project
@@ -179,6 +179,6 @@ func tenantRef(id bulkhead.TenantID) manifest.Ref {
 }
 
 // tenantKeyIndex returns the key under which an API key is stored in View.keysByTenant.
-func tenantKeyKey(tenant bulkhead.TenantID, id bulkhead.KeyID) string {
+func tenantKeyIndex(tenant bulkhead.TenantID, id bulkhead.KeyID) string {
 	return string(tenant) + "\x00" + string(id)
 }

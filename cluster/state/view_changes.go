@@ -7,12 +7,12 @@ import (
 )
 
 // changeFeedLength is the maximum number of commands whose changes the feed stores.
-const feedLen = 1024
+const changeFeedLength = 1024
 
 // changeFeed records the changes of the latest commands, so that readers can update their copies of
 // the state incrementally. It is local to this node: snapshots do not contain it, and it is empty
 // after a restore.
-type feed struct {
+type changeFeed struct {
 	byIndex tree[*change] // by big-endian index
 	floor   uint64        // changes up to this index are no longer stored
 }
@@ -24,12 +24,12 @@ type change struct {
 	platform bool // an object without a tenant changed, which raises every tenant's Rev
 }
 
-func (f feed) add(index uint64, c *change) feed {
+func (f changeFeed) add(index uint64, c *change) changeFeed {
 	if len(c.keys) == 0 && len(c.tenants) == 0 && !c.platform {
 		return f
 	}
 	f.byIndex = f.byIndex.put(indexKey(index), c)
-	if f.byIndex.len() > feedLen {
+	if f.byIndex.len() > changeFeedLength {
 		oldest := f.byIndex.first()
 		f.floor = binary.BigEndian.Uint64([]byte(oldest))
 		f.byIndex = f.byIndex.del(oldest)
@@ -59,12 +59,12 @@ func (v *View) Changes(since uint64, fn func(keys []bulkhead.KeyID, tenants []bu
 // RestoreCount returns how many times an older state has been restored since this node started.
 // When it increases, discard everything derived from earlier views, because epochs and revisions
 // may have decreased.
-func (v *View) RestoreCount() uint64 { return v.rewound }
+func (v *View) RestoreCount() uint64 { return v.rollbacks }
 
 // feedFloorAfterRestore returns the floor of the change feed after v was restored in place of old.
 // It is above every earlier index, so that readers of old reread everything. If old was empty, it
 // is the index of v.
-func (v *View) floorAfter(old *View) uint64 {
+func (v *View) feedFloorAfterRestore(old *View) uint64 {
 	if old.index == 0 {
 		return v.index
 	}

@@ -21,8 +21,8 @@ func buildNextRelease(t testing.TB) string {
 	file := filepath.Join(root, "cluster", "state", "commands.go")
 	source, err := os.ReadFile(file)
 	requireNoError(t, err)
-	const row = "{9, 1, do((*tx).createJoinToken)"
-	changed := fmt.Sprintf("{9, %d, do((*tx).createJoinToken)", state.Level()+1)
+	const row = "{9, 1, withoutResult((*tx).createJoinToken)"
+	changed := fmt.Sprintf("{9, %d, withoutResult((*tx).createJoinToken)", state.Level()+1)
 	if strings.Count(string(source), row) != 1 {
 		t.Fatalf("%s must contain %q exactly once", file, row)
 	}
