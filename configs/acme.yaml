@@ -1,16 +1,15 @@
-# Desired state of one tenant: `UPSTREAM_KEY=sk-... bulkhead apply -f acme.yaml`.
-# Applying it twice changes nothing; `--dry-run` prints what would change. A
-# server that wants no key still needs UPSTREAM_KEY set to something, or the line
-# `credential` removed.
+# The desired state of one tenant. Apply it with `UPSTREAM_KEY=sk-... bulkhead apply -f acme.yaml`.
+# Applying it again changes nothing, and `--dry-run` prints the changes without making them. If the
+# upstream needs no key, set UPSTREAM_KEY to any value or remove the `credential` line.
 kind: Tenant
 metadata: {name: acme}
 spec:
   display_name: Acme
   owner: owner@acme.example
-  cost_center: CC-1042             # a project may name another one
+  cost_center: CC-1042             # a project can override it
   tier: standard                   # standard | dedicated
-  time_zone: Europe/Berlin         # calendar windows and report days
-  limits:                          # fits Tenant, Project, an environment and ServiceAccount; all that apply must hold
+  time_zone: Europe/Berlin         # used for calendar limit windows and for days in reports
+  limits:                          # also allowed on projects, environments and service accounts; all of them apply
     requests_per_minute: 600
     tokens_per_minute: 200000
     burst: 50
@@ -22,9 +21,9 @@ kind: Provider
 metadata: {name: main, tenant: acme}
 spec:
   adapter: openai                  # any OpenAI-compatible upstream
-  base_url: http://127.0.0.1:21434/v1   # until something listens there, `fast` returns 502
-  allow_private: true              # loopback and private addresses are refused otherwise
-  credential: {env: UPSTREAM_KEY}  # read by the command line, sealed before it is sent
+  base_url: http://127.0.0.1:21434/v1   # `fast` returns 502 until a server listens at this address
+  allow_private: true              # required for loopback and private addresses
+  credential: {env: UPSTREAM_KEY}  # the CLI reads the variable and encrypts it before sending it
 ---
 kind: Route
 metadata: {name: fast, tenant: acme}
@@ -32,7 +31,7 @@ spec: {targets: [{provider: main, model: tiny}]}
 ---
 kind: Provider
 metadata: {name: echo, tenant: acme}
-spec: {adapter: echo}              # built in: for trying things without an upstream
+spec: {adapter: echo}              # built-in provider for testing without an upstream
 ---
 kind: Route
 metadata: {name: echo, tenant: acme}
@@ -41,10 +40,10 @@ spec: {targets: [{provider: echo, model: echo}]}
 kind: Project
 metadata: {name: web, tenant: acme}
 spec:
-  # What is not written differs by the environment's name. Every request has an
-  # owner, and in prod and test a cost centre and a service; required_tags adds to
-  # them. prod takes no keys of people, test and sandbox do, for up to 30 days.
-  # sandbox logs usage only: who used what for what stays out (log: usage).
+  # The defaults depend on the environment's name. Every request needs an owner; in prod and test it
+  # also needs a cost center and a service, and required_tags can require more. Personal keys are
+  # rejected in prod and last up to 30 days in test and sandbox. The request log of sandbox omits
+  # the user, the feature and the client's address (log: usage).
   environments:
     prod: {models: [fast], max_key_life: 8760h}
     test: {models: [fast, echo], limits: {daily: {cost: "1.00"}}}
@@ -54,8 +53,8 @@ kind: ServiceAccount
 metadata: {name: bot, tenant: acme, project: web}
 spec: {owner: dev@acme.example, service: Web assistant}
 ---
-# All policies that apply must hold: one of the platform (without tenant) counts
-# for every tenant, and a tenant can only tighten. It may name environments,
+# A request must satisfy every policy that applies. A platform policy (one without a tenant) applies
+# to all tenants, and a tenant's policy can only add restrictions. A policy can set environments,
 # required_tags, models, endpoints, limits, max_key_life and personal_keys: false.
 kind: Policy
 metadata: {name: tryouts, tenant: acme}
@@ -65,7 +64,7 @@ spec:
   limits: {concurrency: 8, monthly: {cost: "10.00"}}
 ---
 kind: PriceBook
-metadata: {name: default, tenant: acme}     # of its own providers; without a price a limit of cost refuses the model
+metadata: {name: default, tenant: acme}     # prices of the tenant's providers; a cost limit rejects unpriced models
 spec:
   currency: USD
   prices:

@@ -1,11 +1,12 @@
-# A language model on this node: a server of the tenant's own, in a sandbox without a network,
-# on a share of the processor. `make hosted` does all that it takes; by hand, first
+# A language model hosted on this node. The tenant gets its own model server, in a sandbox without
+# network access, on a share of the CPU. `make hosted` runs all the steps. To do it by hand, add the
+# weights:
 #
 #   bulkhead weights add tiny FILE.gguf --reason "to try it"
 #
-# and llama-server on the PATH of the node, or its folder in the node's setting `engines`.
-# Its tokens are counted. For them to cost something, the PriceBook in force needs a price for
-# provider tiny, model tiny; without one a limit of cost refuses it.
+# and put llama-server on the node's PATH, or list its directory in the node setting `engines`.
+# Tokens are always counted. To charge for them, the current PriceBook needs a price for provider
+# tiny and model tiny. Without a price, a cost limit rejects requests to the model.
 kind: Tenant
 metadata: {name: library}
 spec: {owner: owner@library.example, cost_center: CC-7, limits: {daily: {tokens: 1000000}}}
@@ -26,11 +27,11 @@ kind: Model
 metadata: {name: tiny, tenant: library}
 spec:
   claim: small
-  engine: llama.cpp                # or vllm, or command: any server with OpenAI's API
+  engine: llama.cpp                # or vllm, or command for any OpenAI-compatible server
   weights: tiny
-  cold_start_wait: 2m              # the first request starts the server, and waits for it
-  idle: {sleep_after: 10m, release_after: 1h}   # min_ready: 1 keeps it running instead
+  cold_start_wait: 2m              # how long the first request waits for the server to start
+  idle: {sleep_after: 10m, release_after: 1h} # set min_ready: 1 to keep the server running
 ---
 kind: Route
 metadata: {name: tiny, tenant: library}
-spec: {targets: [{provider: tiny, model: tiny}]}   # a Model is a provider
+spec: {targets: [{provider: tiny, model: tiny}]} # a route uses a Model like a provider

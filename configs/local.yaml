@@ -1,7 +1,7 @@
-# The smallest useful node: loopback only, without TLS; root is not needed, but
-# DATA_DIR must be yours. The cluster key is made by the package, or by you, once:
+# A minimal node that listens on loopback only, without TLS. It does not need root, but you must own
+# DATA_DIR. The distribution packages create the cluster key; otherwise create it once:
 #   (umask 077; mkdir -p /var/lib/bulkhead; openssl rand -hex 32 > /var/lib/bulkhead/cluster.key)
-# The first start makes DATA_DIR/admin.token, for --token-file of the command line.
+# The first start creates DATA_DIR/admin.token. Pass it to the CLI with --token-file.
 node_id: node-1
 data_dir: /var/lib/bulkhead
 listen: 127.0.0.1:8080

@@ -1,35 +1,35 @@
-# One node of Bulkhead in production; `bulkhead server --config FILE` reads it,
-# strictly. From `worker` on the values are the defaults.
+# A production node. Start it with `bulkhead server --config FILE`; unknown fields are errors. All
+# values from `worker` onward are the defaults.
 
 node_id: node-1
-data_dir: /var/lib/bulkhead            # ids, Raft log, journals and request logs; keep it on a local disk
+data_dir: /var/lib/bulkhead            # IDs, Raft log, journals and request logs; use a local disk
 
-listen: ":8080"                        # clients; host:port
-tls:                                   # of this port and the admin port
+listen: ":8080"                        # host:port of the inference API
+tls:                                   # used for the inference and admin ports
   cert_file: /etc/bulkhead/tls.crt
   key_file: /etc/bulkhead/tls.key
 
 admin:
   listen: ":8081"
-  # token_file: PATH                   # default: DATA_DIR/admin.token; made on first start where it is missing
+  # token_file: PATH                   # default: DATA_DIR/admin.token; created on first start if missing
 
 cluster:
-  name: bank-prod                      # secrets are bound to it: never change it
+  name: bank-prod                      # never change it: encrypted secrets are bound to it
   # advertise: n1.example:8082         # opens the cluster port so that other nodes can join; see cluster/n1.yaml
-  key_credential: cluster-key          # from systemd; or key_file: PATH (mode 0600)
+  key_credential: cluster-key          # a systemd credential; or use key_file: PATH (mode 0600)
 
-slices:                                # what the model servers of all tenants together may have of this machine
+slices:                                # total resources of this machine for all tenants' model servers
   cpu: 0                               # cores; 0 = all
-  memory: 0                            # 0 = half of it
+  memory: 0                            # 0 = half of the machine's memory
   mig: []                              # UUIDs of the GPUs that `bulkhead gpu prepare` puts into MIG mode, or [all]
 
-engines: []                            # folders of programs that serve models, such as /opt/llama, beside /usr and the PATH
+engines: []                            # directories with model server programs besides /usr and PATH, e.g. /opt/llama
 
 isolation:
-  mode: standard                       # strict: every layer or no start; standard: all that need no root; best-effort
-  require: [cgroup]                    # layers to insist on beside the mode's; systemd delegates the cgroup
+  mode: standard                       # strict: require all layers; standard: those that work without root; best-effort
+  require: [cgroup]                    # layers to require in addition to the mode's; systemd delegates the cgroup
 
-worker:                                # bounds of every tenant's process
+worker:                                # limits of each tenant's worker process
   idle_timeout: 15m                    # 0s = never hibernate
   memory_max: 192MiB
   cpu_weight: 100
@@ -38,46 +38,46 @@ worker:                                # bounds of every tenant's process
   nofile: 8192
   queue_len: 1024
   queue_timeout: 30s
-  keep_alive: 15s                      # a comment in a stream that is silent for so long
-  receipt_interval: 1s                 # longest time until usage reaches the ledger
+  keep_alive: 15s                      # send an SSE comment when a stream is idle for this long
+  receipt_interval: 1s                 # maximum delay before usage reaches the ledger
 
 gateway:                               # per-tenant limits of the shared listener
   connections: 1024
   in_flight: 128
   buffered_bytes: 16MiB
   max_body: 32MiB
-  min_body_rate: 1KiB                  # per second; slower clients are cut
+  min_body_rate: 1KiB                  # per second; slower clients are disconnected
   header_timeout: 5s
-  write_timeout: 30s                   # for a client to take a chunk
-  response_timeout: 15m                  # longest silence of an upstream
-  rejection_delay: 100ms                          # a refusal over these is held back so long
+  write_timeout: 30s                   # maximum time for a client to accept a chunk
+  response_timeout: 15m                # maximum time without data from an upstream
+  rejection_delay: 100ms               # delay before rejecting a request that exceeds these limits
   max_delayed_rejections: 512
-  drain_notice: 0s                     # with a balancer 10s: from the end of readiness to the end of service
+  drain_notice: 0s                     # time between failing readiness and draining; use 10s behind a load balancer
   drain_timeout: 30s
-  origins: []                          # web pages that may call the API from a browser, e.g. [https://chat.bank.example]
+  origins: []                          # CORS origins that may call the API from a browser, e.g. [https://chat.bank.example]
 
-balancer:                              # who may say from which address a client comes
+balancer:                              # load balancers that are trusted to report the client's address
   addresses: []                        # such as [10.20.0.1/32]
   client: ""                           # proxy-protocol, or x-forwarded-for
 
-egress:                                # the way out to the providers
+egress:                                # outbound connections to providers
   proxies: {}                          # such as corp: {url: "http://proxy.bank.example:3128", user: bulkhead, password_file: /etc/bulkhead/proxy.pw}
-  proxy: ""                            # of providers that name none; "": they are reached directly
-  no_proxy: []                         # hosts, .domains and networks that it does not count for
+  proxy: ""                            # default proxy for providers; "" = connect directly
+  no_proxy: []                         # hosts, .domains and networks that bypass the default proxy
   allow: []                            # reserved networks that providers may be in, such as [100.64.0.0/10]
 
-journal:                               # of each tenant
+journal:                               # settings of each tenant's journal
   segment: 4MiB
-  quota: 1GiB                          # responses above 16 KiB that are kept for retries take at most a quarter of it in 24 hours
-  min_free: 256MiB                     # below this much free disk requests are refused
+  quota: 1GiB                          # responses over 16 KiB stored for retries use at most a quarter of it per 24 hours
+  min_free: 256MiB                     # requests are rejected when less disk space is free
 
 telemetry:                             # see docs/monitoring.md
-  endpoint: ""                         # of an OpenTelemetry collector, such as http://collector:4318
+  endpoint: ""                         # URL of an OpenTelemetry collector, such as http://collector:4318
   ca_file: ""
-  trace_one_in: 100                    # and every error
-  interval: 1m                         # between two exports of metrics
-  tenants: 250                         # that metrics name; later ones are merged
-  token_file: ""                       # that /metrics wants; set it where tenants' people reach the admin port
+  trace_one_in: 100                    # sampling rate; errors are always traced
+  interval: 1m                         # interval between metric exports
+  tenants: 250                         # maximum number of tenant labels in metrics; further tenants are merged
+  token_file: ""                       # token required by /metrics; set it if tenant users can reach the admin port
 
 log:
   level: info

@@ -53,7 +53,8 @@ func (v *validator) checkIdentityAndFiles(s Server) {
 	for n, dir := range s.Engines {
 		containsData := strings.HasPrefix(filepath.Clean(s.DataDir)+"/", strings.TrimSuffix(filepath.Clean(dir), "/")+"/")
 		if !filepath.IsAbs(dir) || containsData {
-			v.add(fmt.Sprintf("engines[%d]", n), "must be an absolute path that does not contain data_dir, because model servers can read it")
+			v.add(fmt.Sprintf("engines[%d]", n),
+				"must be an absolute path that does not contain data_dir, because model servers can read it")
 		}
 	}
 	if (s.TLS.CertFile == "") != (s.TLS.KeyFile == "") {

@@ -116,7 +116,8 @@ func (v *Verifier) checkRoot(root receipt.Hash) error {
 		return err
 	}
 	if have != root {
-		return v.corrupt(v.log.Size, fmt.Sprintf("does not match the signed checkpoint: the log was changed after record %d", v.verifiedSize))
+		return v.corrupt(v.log.Size,
+			fmt.Sprintf("does not match the signed checkpoint: the log was changed after record %d", v.verifiedSize))
 	}
 	v.verifiedSize = v.log.Size
 	return nil

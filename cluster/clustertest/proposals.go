@@ -78,7 +78,10 @@ func (s *scenario) ensureTenant(ctx context.Context, n *cluster.Node) error {
 	s.proposals.base = 1
 	s.proposals.mu.Unlock()
 	_, err := n.ProposeID(ctx, "the-tenant", &command.Apply{Upsert: []manifest.Object{
-		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(tenant)}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
+		{
+			Ref:  manifest.Ref{Kind: manifest.KindTenant, Name: string(tenant)},
+			Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"},
+		},
 		{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: tenant, Name: "chat"},
 			Spec: &manifest.Project{Environments: map[string]manifest.Environment{"prod": {}}}},
 		{Ref: manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: tenant, Project: "chat", Name: "bot"},

@@ -226,7 +226,9 @@ func simulate(t *testing.T, seed uint64, v mutation) (errs []string, calls, loss
 		time.Sleep(20 * time.Second) // let requests in flight finish
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		errs, calls, losses = w.errs, w.expirations, w.node.losses
+		errs = w.errs
+		calls = w.expirations
+		losses = w.node.losses
 	})
 	return errs, calls, losses
 }

@@ -36,7 +36,9 @@ func (n *nodeState) allocateClaims(t *Tenant) (allocations []gpu.Allocation, all
 			allFit = false
 			continue
 		}
-		allocations = append(allocations, gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, Exclusive: c.Exclusive, SlicePlacement: placement})
+		allocations = append(allocations, gpu.Allocation{
+			Tenant: c.Tenant, Claim: c.Claim, Exclusive: c.Exclusive, SlicePlacement: placement,
+		})
 	}
 	return allocations, allFit
 }

@@ -40,14 +40,22 @@ func TestPlanPrefersNodeThatFitsClaims(t *testing.T) {
 			n[0].Allocations = []gpu.Allocation{allocationOf(halfGPUClaim("x", "c1"), "a", 0), allocationOf(halfGPUClaim("x", "c2"), "a", 4)}
 		}, []Claim{halfGPUClaim("acme", "c1")}, "n2"},
 		{"the only one with room for both", func(n []Node) {
-			n[0].Offer, n[1].Offer, n[2].Offer = offer("a"), offer("b"), offer("c")
+			n[0].Offer = offer("a")
+			n[1].Offer = offer("b")
+			n[2].Offer = offer("c")
 			n[0].Allocations, n[2].Allocations = []gpu.Allocation{allocationOf(halfGPUClaim("x", "c1"), "a", 0)}, []gpu.Allocation{allocationOf(halfGPUClaim("x", "c2"), "c", 4)}
 		}, []Claim{halfGPUClaim("acme", "c1"), halfGPUClaim("acme", "c2")}, "n2"},
 		{"the only one with the claim's label", func(n []Node) {
-			n[0].Offer, n[1].Offer, n[2].Offer = offer("a"), offer("b"), offer("c")
+			n[0].Offer = offer("a")
+			n[1].Offer = offer("b")
+			n[2].Offer = offer("c")
 			n[1].Labels = labeled.Labels
 		}, []Claim{labeled}, "n2"},
-		{"a node without room is better than a full disk", func(n []Node) { n[0].Offer, n[0].Full, n[1].Full = offer("a"), true, true }, []Claim{halfGPUClaim("acme", "c1")}, "n3"},
+		{"a node without room is better than a full disk", func(n []Node) {
+			n[0].Offer = offer("a")
+			n[0].Full = true
+			n[1].Full = true
+		}, []Claim{halfGPUClaim("acme", "c1")}, "n3"},
 		{"a flapping node with room is better than one without", func(n []Node) { n[0].Offer, n[0].Flapping = offer("a"), true }, []Claim{halfGPUClaim("acme", "c1")}, "n1"},
 		{"no node has room, and the tenant is served", func(n []Node) { n[0].Alive, n[2].Alive = false, false }, []Claim{halfGPUClaim("acme", "c1")}, "n2"},
 	} {
@@ -103,7 +111,9 @@ func TestRelocateMovesTenantToNodeThatFitsClaims(t *testing.T) {
 			n[1].Allocations = []gpu.Allocation{allocationOf(halfGPUClaim("x", "c2"), "b", 0)}
 		}, []Claim{mine, halfGPUClaim("acme", "c2")}, ""},
 		{"its node drains", func(n []Node) {
-			n[0].Offer, n[2].Offer, n[0].Draining = offer("a"), offer("c"), true
+			n[0].Offer = offer("a")
+			n[2].Offer = offer("c")
+			n[0].Draining = true
 			n[0].Allocations = []gpu.Allocation{allocationOf(mine, "a", 0)}
 		}, []Claim{mine}, "n3"},
 	} {

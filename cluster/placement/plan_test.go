@@ -47,23 +47,47 @@ func TestPlanRespectsNodeHealthAndConstraints(t *testing.T) {
 		{"only one is up to date", func(n []Node) { n[0].Outdated, n[2].Outdated = true, true }, Tenant{}, "n2", ""},
 		{"silent nodes get nothing", func(n []Node) { n[0].Silent, n[1].Silent = true, true }, Tenant{}, "n3", ""},
 		{"flapping nodes get nothing if there is another", func(n []Node) { n[0].Flapping, n[1].Flapping = true, true }, Tenant{}, "n3", ""},
-		{"a flapping node is better than none", func(n []Node) { n[0].Alive, n[1].Alive, n[2].Flapping = false, false, true }, Tenant{}, "n3", ""},
+		{"a flapping node is better than none", func(n []Node) {
+			n[0].Alive = false
+			n[1].Alive = false
+			n[2].Flapping = true
+		}, Tenant{}, "n3", ""},
 		{"full disks get nothing if there is another", func(n []Node) { n[0].Full, n[1].Full = true, true }, Tenant{}, "n3", ""},
-		{"a flapping node is better than a full disk", func(n []Node) { n[0].Full, n[1].Full, n[2].Flapping = true, true, true }, Tenant{}, "n3", ""},
-		{"a full disk is better than none", func(n []Node) { n[0].Alive, n[1].Alive, n[2].Full = false, false, true }, Tenant{}, "n3", ""},
+		{"a flapping node is better than a full disk", func(n []Node) {
+			n[0].Full = true
+			n[1].Full = true
+			n[2].Flapping = true
+		}, Tenant{}, "n3", ""},
+		{"a full disk is better than none", func(n []Node) {
+			n[0].Alive = false
+			n[1].Alive = false
+			n[2].Full = true
+		}, Tenant{}, "n3", ""},
 		{"memory", func(n []Node) {
-			n[0].Capacity.MemoryBytes, n[1].Capacity.MemoryBytes, n[2].Capacity.MemoryBytes = gib, 2*gib, gib
+			n[0].Capacity.MemoryBytes = gib
+			n[1].Capacity.MemoryBytes = 2 * gib
+			n[2].Capacity.MemoryBytes = gib
 		},
 			Tenant{Reserve: command.Capacity{MemoryBytes: 2 * gib}}, "n2", ""},
 		{"no memory", func(n []Node) {
-			n[0].Capacity.MemoryBytes, n[1].Capacity.MemoryBytes, n[2].Capacity.MemoryBytes = gib, gib, gib
+			n[0].Capacity.MemoryBytes = gib
+			n[1].Capacity.MemoryBytes = gib
+			n[2].Capacity.MemoryBytes = gib
 		},
 			Tenant{Reserve: command.Capacity{MemoryBytes: 2 * gib}}, "", "n1 has 1024 MiB of memory left; n2"},
-		{"no cpu", func(n []Node) { n[0].Capacity.CPUMilli, n[1].Capacity.CPUMilli, n[2].Capacity.CPUMilli = 100, 100, 100 },
+		{"no cpu", func(n []Node) {
+			n[0].Capacity.CPUMilli = 100
+			n[1].Capacity.CPUMilli = 100
+			n[2].Capacity.CPUMilli = 100
+		},
 			Tenant{Reserve: command.Capacity{CPUMilli: 200}}, "", "100 thousandths of a core left"},
 		{"the journal is elsewhere", func([]Node) {}, Tenant{Epoch: 1, Voters: replicas("n2")}, "n2", ""},
 		{"the journal's only node is down", func(n []Node) { n[1].Alive = false }, Tenant{Epoch: 1, Voters: replicas("n2")}, "", "n1 has no replica"},
-		{"a wiped disk", func(n []Node) { n[0].DiskID, n[1].Alive, n[2].Alive = "new", false, false },
+		{"a wiped disk", func(n []Node) {
+			n[0].DiskID = "new"
+			n[1].Alive = false
+			n[2].Alive = false
+		},
 			Tenant{Epoch: 1, Voters: all}, "", "n1 has a new disk"},
 		{"the longest replica", func([]Node) {}, Tenant{Epoch: 2, Voters: all,
 			Positions: map[string]Position{"n1": {2, 10}, "n2": {2, 90_000}, "n3": {1, 200_000}}}, "n2", ""},

@@ -88,7 +88,9 @@ func rebalanceOnce(f Input) (command.Move, bool) {
 			continue
 		}
 		if peak := max(from.weight-weight(t), to.weight+weight(t)); peak < from.weight && (best == nil || peak < worst) {
-			best, target, worst = t, to, peak
+			best = t
+			target = to
+			worst = peak
 		}
 	}
 	if best == nil {

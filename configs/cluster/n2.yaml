@@ -1,5 +1,5 @@
-# Node 2 of three; n1.yaml explains every field. It differs in node_id, advertise
-# and what the machine has.
+# The second of three nodes; n1.yaml explains every field. Only node_id, advertise and the machine's
+# labels and capacity differ.
 node_id: n2
 data_dir: /var/lib/bulkhead
 

@@ -1,5 +1,5 @@
-# Node 3 of three; n1.yaml explains every field. It differs in node_id, advertise
-# and what the machine has.
+# The third of three nodes; n1.yaml explains every field. Only node_id, advertise and the machine's
+# labels and capacity differ.
 node_id: n3
 data_dir: /var/lib/bulkhead
 

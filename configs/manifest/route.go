@@ -87,7 +87,8 @@ func (r *Route) check(c *objectChecker) {
 	c.checkOptionalDuration("spec.max_latency", r.MaxLatency, time.Millisecond, maxTimeout)
 	c.checkOptionalDuration("spec.max_ttft", r.MaxTTFT, time.Millisecond, maxTimeout)
 	c.checkSettings("spec.parameters", r.Parameters, validParameter, "values must have at most 16 KiB")
-	c.checkSettings("spec.permissions", r.Permissions, validPermission, "values must be allow, strip or refuse (media_urls cannot be stripped)")
+	c.checkSettings("spec.permissions", r.Permissions, validPermission,
+		"values must be allow, strip or refuse (media_urls cannot be stripped)")
 	for i, t := range r.Targets {
 		field := fmt.Sprintf("spec.targets[%d]", i)
 		c.checkName(field+".provider", t.Provider, bulkhead.ValidName, "use the name of a provider")

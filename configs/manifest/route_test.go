@@ -9,7 +9,11 @@ import (
 
 func TestInvalidRouteSettingsAreRejected(t *testing.T) {
 	for want, change := range map[string]func(r *manifest.Route){
-		"":                               func(r *manifest.Route) { r.Order, r.MaxTTFT, r.Targets[0].Weight = "fastest", "300ms", 3 },
+		"": func(r *manifest.Route) {
+			r.Order = "fastest"
+			r.MaxTTFT = "300ms"
+			r.Targets[0].Weight = 3
+		},
 		"spec.order":                     func(r *manifest.Route) { r.Order = "cheapest" },
 		"spec.max_latency":               func(r *manifest.Route) { r.MaxLatency = "soon" },
 		"spec.max_ttft":                  func(r *manifest.Route) { r.MaxTTFT = "0s" },

@@ -1,4 +1,4 @@
-# Alerts for Prometheus. "Alarms" in OPERATIONS.md says what to do about each.
+# Prometheus alerting rules. OPERATIONS.md describes how to respond to each alert.
 groups:
   - name: bulkhead
     rules:
@@ -16,7 +16,7 @@ groups:
         expr: bulkhead_cluster_failure_tolerance < 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "The next loss of a node stops the cluster."}
+        annotations: {summary: "The cluster stops if one more node fails."}
       - alert: BulkheadLeaderFlaps
         expr: increase(bulkhead_cluster_leader_changes_total[10m]) > 3
         labels: {severity: warning}
@@ -30,7 +30,7 @@ groups:
         expr: bulkhead_cluster_lease_left_seconds == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The node serves nothing."}
+        annotations: {summary: "The node has no lease and cannot serve requests."}
       - alert: BulkheadNodeBehind
         expr: bulkhead_cluster_raft_lag > 1000
         for: 5m
@@ -40,7 +40,7 @@ groups:
         expr: min_over_time(bulkhead_cluster_replica_lag[5m]) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Copies of journals are incomplete."}
+        annotations: {summary: "Journal replicas are lagging."}
       - alert: BulkheadDiskFull
         expr: bulkhead_cluster_disk_free_ratio < 0.1
         for: 5m
@@ -60,7 +60,7 @@ groups:
         expr: bulkhead_limit_used_ratio > 0.9
         for: 5m
         labels: {severity: info}
-        annotations: {summary: "A tenant will soon be refused."}
+        annotations: {summary: "A tenant is close to a limit."}
       - alert: BulkheadProviderOverruns
         expr: increase(bulkhead_provider_target_overruns_total[1h]) > 0
         labels: {severity: info}
@@ -73,20 +73,20 @@ groups:
       - alert: BulkheadUsageCardinalityLimit
         expr: bulkhead_usage_cardinality_limit_reached > 0
         labels: {severity: critical}
-        annotations: {summary: "A tenant's worker names more than its clients can."}
+        annotations: {summary: "A tenant's worker reports too many distinct usage rows."}
       - alert: BulkheadInvoiceDiffers
         expr: bulkhead_invoice_off_percent > 1 or time() - bulkhead_invoice_compared_seconds > 172800
         labels: {severity: warning}
-        annotations: {summary: "A provider's invoice differs, or was not compared."}
+        annotations: {summary: "A provider's invoice does not match usage or was not reconciled."}
       - alert: BulkheadAuditUnwritable
         expr: bulkhead_audit_unwritable > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The node can record nothing."}
+        annotations: {summary: "The node cannot write audit records."}
       - alert: BulkheadAuditDamaged
         expr: bulkhead_audit_damaged_logs > 0
         labels: {severity: critical}
-        annotations: {summary: "A copy of the audit trail does not hold."}
+        annotations: {summary: "A copy of the audit log failed verification."}
       - alert: BulkheadAlertDeliveryFailing
         expr: bulkhead_alert_delivery_failing_seconds > 3600
         labels: {severity: warning}
@@ -94,7 +94,7 @@ groups:
       - alert: BulkheadOutcomeUnrecorded
         expr: increase(bulkhead_admin_outcomes_unrecorded_total[1h]) > 0
         labels: {severity: warning}
-        annotations: {summary: "The outcome of a change is missing in the audit trail."}
+        annotations: {summary: "The outcome of a change is missing from the audit log."}
       - alert: BulkheadIdentityProviderDown
         expr: bulkhead_sso_keys_age_seconds > 900 or bulkhead_sso_keys_age_seconds < 0
         for: 5m
@@ -103,9 +103,9 @@ groups:
       - alert: BulkheadCertificateExpiring
         expr: bulkhead_tls_not_after_seconds - time() < 14 * 86400
         labels: {severity: warning}
-        annotations: {summary: "The certificate ends within two weeks."}
+        annotations: {summary: "The certificate expires within two weeks."}
       - alert: BulkheadExportFails
         expr: rate(bulkhead_telemetry_export_failures_total[5m]) > 0
         for: 10m
         labels: {severity: info}
-        annotations: {summary: "The collector takes no traces or metrics."}
+        annotations: {summary: "Traces or metrics cannot be exported to the collector."}

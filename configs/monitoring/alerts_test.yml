@@ -1,5 +1,6 @@
 # promtool test rules alerts_test.yml
-# Each alert fires for the series that is wrong, not before its time, and not for the one that is just right.
+# Each alert must fire for a failing series, but not early and not for a series just within its
+# threshold.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -37,7 +38,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The next loss of a node stops the cluster."}
+            exp_annotations: {summary: "The cluster stops if one more node fails."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_leader_changes_total{instance="wrong"}', values: '0+1x20'}
@@ -69,7 +70,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong}
-            exp_annotations: {summary: "The node serves nothing."}
+            exp_annotations: {summary: "The node has no lease and cannot serve requests."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_raft_lag{instance="wrong"}', values: '1001+0x20'}
@@ -91,7 +92,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "Copies of journals are incomplete."}
+            exp_annotations: {summary: "Journal replicas are lagging."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_disk_free_ratio{instance="wrong"}', values: '0.09+0x20'}
@@ -135,7 +136,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: info, instance: wrong, tenant: acme}
-            exp_annotations: {summary: "A tenant will soon be refused."}
+            exp_annotations: {summary: "A tenant is close to a limit."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_provider_target_overruns_total{instance="wrong",tenant="acme",provider="main",model="big"}', values: '0+1x20'}
@@ -166,7 +167,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong, tenant: acme}
-            exp_annotations: {summary: "A tenant's worker names more than its clients can."}
+            exp_annotations: {summary: "A tenant's worker reports too many distinct usage rows."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_invoice_off_percent{instance="wrong",provider="main"}', values: '2+0x20'}
@@ -178,9 +179,9 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong, provider: main}
-            exp_annotations: {summary: "A provider's invoice differs, or was not compared."}
+            exp_annotations: {summary: "A provider's invoice does not match usage or was not reconciled."}
           - exp_labels: {severity: warning, instance: stale, provider: main}
-            exp_annotations: {summary: "A provider's invoice differs, or was not compared."}
+            exp_annotations: {summary: "A provider's invoice does not match usage or was not reconciled."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_audit_unwritable{instance="wrong"}', values: '1+0x20'}
@@ -191,7 +192,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong}
-            exp_annotations: {summary: "The node can record nothing."}
+            exp_annotations: {summary: "The node cannot write audit records."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_audit_damaged_logs{instance="wrong"}', values: '1+0x20'}
@@ -201,7 +202,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong}
-            exp_annotations: {summary: "A copy of the audit trail does not hold."}
+            exp_annotations: {summary: "A copy of the audit log failed verification."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_alert_delivery_failing_seconds{instance="wrong",alert_rule="finance"}', values: '3601+0x20'}
@@ -221,7 +222,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The outcome of a change is missing in the audit trail."}
+            exp_annotations: {summary: "The outcome of a change is missing from the audit log."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_sso_keys_age_seconds{instance="wrong"}', values: '901+0x20'}
@@ -245,7 +246,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The certificate ends within two weeks."}
+            exp_annotations: {summary: "The certificate expires within two weeks."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_telemetry_export_failures_total{instance="wrong",signal="traces"}', values: '0+1x20'}
@@ -256,4 +257,4 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: info, instance: wrong, signal: traces}
-            exp_annotations: {summary: "The collector takes no traces or metrics."}
+            exp_annotations: {summary: "Traces or metrics cannot be exported to the collector."}

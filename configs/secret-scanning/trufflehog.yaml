@@ -2,8 +2,7 @@
 #
 #   trufflehog filesystem --config trufflehog.yaml PATH
 #
-# See gitleaks.toml beside this file for the checksum that tells keys from
-# look-alikes.
+# See gitleaks.toml in this directory for the checksum that rules out false positives.
 detectors:
   - name: Bulkhead API key
     keywords: [bh_]

@@ -1,4 +1,4 @@
-# One team as code: the objects of ../acme.yaml for another team, and a key.
+# A team defined in Terraform: the objects of ../acme.yaml for another tenant, and an API key.
 #
 #   BULKHEAD_ADDR=http://127.0.0.1:8081 BULKHEAD_TOKEN=... TF_VAR_upstream_key=sk-... tofu apply
 
@@ -10,7 +10,7 @@ terraform {
 }
 
 provider "bulkhead" {
-  reason = "team fraud as code" # for the audit trail
+  reason = "team fraud as code" # recorded in the audit log
 }
 
 variable "upstream_key" {
@@ -43,7 +43,7 @@ resource "bulkhead_provider" "main" {
   base_url              = "http://127.0.0.1:21434/v1"
   allow_private         = true
   credential_wo         = var.upstream_key
-  credential_wo_version = "1" # another text when the credential is another one
+  credential_wo_version = "1" # change this value whenever the credential changes
 }
 
 resource "bulkhead_route" "fast" {
@@ -52,8 +52,8 @@ resource "bulkhead_route" "fast" {
   targets = [{ provider = bulkhead_provider.main.name, model = "tiny" }]
 }
 
-# Of the platform, one for all teams. Where there is one already, write its prices
-# here too and take it over first: tofu import bulkhead_price_book.default default
+# The platform's price book, shared by all teams. If it already exists, copy its prices here and
+# import it first: tofu import bulkhead_price_book.default default
 resource "bulkhead_price_book" "default" {
   name     = "default"
   currency = "USD"
@@ -87,7 +87,7 @@ resource "bulkhead_service_account" "bot" {
   service = "Web assistant"
 }
 
-# Handed over by a link that works once, so that the key is not in the state.
+# Delivered through a single-use link, so that the key is not stored in the Terraform state.
 resource "bulkhead_key" "bot" {
   tenant          = bulkhead_tenant.fraud.name
   project         = bulkhead_project.web.name
