@@ -96,7 +96,8 @@ func TestInvalidAccessSettingsAreRejected(t *testing.T) {
 			}
 		})
 	}
-	twice := validIssuerConfig + validIssuerConfig[strings.Index(validIssuerConfig, "  - issuer"):]
+	_, issuer, _ := strings.Cut(validIssuerConfig, "  - issuer")
+	twice := validIssuerConfig + "  - issuer" + issuer
 	if _, err := Decode("s.yaml", strings.NewReader(twice)); err == nil || !strings.Contains(err.Error(), "access.issuers[1].issuer: duplicates") {
 		t.Errorf("one issuer twice: %v", err)
 	}

@@ -33,7 +33,7 @@ func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
 	if w.ExpiresAt <= t.now || w.ExpiresAt > t.now+maxWrappedKeyLife {
 		return invalidCommandError("expires_at", "A wrapped key must expire in the future and within 30 days.")
 	}
-	if _, err := t.usableTenant(w.Tenant); err != nil {
+	if err := t.checkTenantUsable(w.Tenant); err != nil {
 		return err
 	}
 	k, ok := t.keys.get(string(w.Key))

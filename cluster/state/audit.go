@@ -112,7 +112,7 @@ func (t *tx) appendAudit(cmd *command.AppendAudit) error {
 
 // checkAuditEntry returns an error if an event is malformed or too large for an audit record.
 func checkAuditEntry(e *command.AuditEntry) error {
-	if !validLog(e.Log) {
+	if !validAuditLogName(e.Log) {
 		return invalidCommandError("log", "The name of an audit log must be platform or tenant/NAME.")
 	}
 	v := &e.Event
@@ -134,7 +134,7 @@ func checkAuditEntry(e *command.AuditEntry) error {
 		return invalidCommandError("event", "An event must have an operation ID, an action, an authentication method and a node.")
 	case v.Phase != audit.Intent && v.Phase != audit.Outcome && v.Phase != audit.Single:
 		return invalidCommandError("phase", "The phase of an event must be intent, outcome or single.")
-	case !validResult(v.Result):
+	case !validAuditResult(v.Result):
 		return invalidCommandError("result", "The result of an event must be pending, done, denied, failed or unknown.")
 	case v.Status < 0 || v.Status > 999 || v.Count < 0:
 		return invalidCommandError("event", "The status or count of the event is out of range.")
@@ -152,12 +152,12 @@ func validDetail(raw json.RawMessage) bool {
 	return err == nil && len(shown) <= audit.MaxDetail && utf8.Valid(shown)
 }
 
-func validLog(name string) bool {
+func validAuditLogName(name string) bool {
 	tenant, ok := strings.CutPrefix(name, audit.TenantLog(""))
 	return name == audit.Platform || (ok && bulkhead.ValidName(tenant))
 }
 
-func validResult(r audit.Result) bool {
+func validAuditResult(r audit.Result) bool {
 	switch r {
 	case audit.Pending, audit.Done, audit.Denied, audit.Failed, audit.Unknown:
 		return true
@@ -189,7 +189,7 @@ func (t *tx) anchorAudit(cmd *command.AnchorAudit) error {
 
 func checkAnchor(a *command.Anchor) error {
 	switch {
-	case !validLog(a.Log):
+	case !validAuditLogName(a.Log):
 		return invalidCommandError("log", "The name of an audit log must be platform or tenant/NAME.")
 	case a.Size == 0:
 		return invalidCommandError("size", "A checkpoint must cover at least one record.")

@@ -33,6 +33,7 @@ type cachedResult struct {
 	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // tenant whose secrets are in Result, if any
 }
 
+// size returns the approximate memory use of the entry in bytes.
 func (d *cachedResult) size() int { return len(d.ID) + len(d.Result) + 128 }
 
 // add returns the cache with d added and with the oldest results evicted as needed.
@@ -75,6 +76,7 @@ func (w resultCache) lookup(row *commandRow, env *Envelope) (result any, known b
 	return result, true, err
 }
 
+// decode returns the cached result as the result type of its command.
 func (d *cachedResult) decode() (any, error) {
 	row := rowOfNumber(d.Type)
 	if row == nil || row.isIdempotent {

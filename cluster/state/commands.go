@@ -92,8 +92,17 @@ func withoutResult[C any](fn func(*tx, *C) error) handler {
 	return withResult(func(t *tx, cmd *C) (any, error) { return nil, fn(t, cmd) })
 }
 
-func (h handler) requiringCluster() handler { h.needsCluster = true; return h }
-func (h handler) idempotent() handler       { h.isIdempotent = true; return h }
+// requiringCluster returns a copy of h that rejects its command before InitCluster.
+func (h handler) requiringCluster() handler {
+	h.needsCluster = true
+	return h
+}
+
+// idempotent returns a copy of h whose results are not cached, because a retry has no further effect.
+func (h handler) idempotent() handler {
+	h.isIdempotent = true
+	return h
+}
 
 // rowForCommand returns the row for the type of cmd, or nil if there is none.
 func rowForCommand(cmd command.Command) *commandRow {

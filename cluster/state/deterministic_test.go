@@ -25,6 +25,7 @@ var allowedImports = map[string]string{
 	"crypto/sha256":   "pure",
 	"crypto/subtle":   "pure",
 	"encoding/binary": "pure",
+	"encoding/hex":    "pure",
 	"encoding/json":   "structs in field order, maps sorted by key",
 	"errors":          "pure",
 	"fmt":             "formats error messages; prints maps in sorted order",

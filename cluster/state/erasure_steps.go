@@ -312,14 +312,13 @@ func (t *tx) checkNoLegalHold(tenant bulkhead.TenantID) error {
 	return nil
 }
 
-// usableTenant returns the record of a tenant, or an error if the tenant does not exist
-// or is being erased.
-func (t *tx) usableTenant(id bulkhead.TenantID) (tenant, error) {
+// checkTenantUsable returns an error if the tenant does not exist or is being erased.
+func (t *tx) checkTenantUsable(id bulkhead.TenantID) error {
 	rec, err := t.liveTenant(id)
 	if err == nil && rec.Erasing {
-		err = tenantErasingError(id)
+		return tenantErasingError(id)
 	}
-	return rec, err
+	return err
 }
 
 // checkNotShredding returns an error if the destruction of the tenant's data has begun. Before

@@ -165,16 +165,16 @@ func membershipSnapshot(t testing.TB, base *View, records [5][]byte) *bytes.Buff
 	}
 	var out bytes.Buffer
 	w := &sectionWriter{w: bufio.NewWriter(&out)}
-	w.header(base)
+	w.writeHeader(base)
 	for _, s := range sections() {
 		rec := one[s.name]
-		w.section(s.id, s.name, min(len(rec), 1), func(put func([]byte, error) bool) {
+		w.writeSection(s.id, s.name, min(len(rec), 1), func(put func([]byte, error) bool) {
 			if len(rec) > 0 {
 				put(rec, nil)
 			}
 		})
 	}
-	w.section(sectionEnd, "end", 0, nil)
+	w.writeSection(sectionEnd, "end", 0, nil)
 	if err := w.w.Flush(); err != nil || w.err != nil {
 		t.Fatal(err, w.err)
 	}

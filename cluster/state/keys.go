@@ -47,7 +47,7 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 	if err != nil {
 		return k, err
 	}
-	if _, err := t.usableTenant(k.Tenant); err != nil {
+	if err := t.checkTenantUsable(k.Tenant); err != nil {
 		return k, err
 	}
 	if _, ok := t.keys.get(string(k.ID)); ok {

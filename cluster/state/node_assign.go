@@ -28,7 +28,7 @@ func (t *tx) assign(cmd *command.Assign) (moved []bulkhead.TenantID, err error) 
 	moved = []bulkhead.TenantID{}
 	var rejection error
 	for i := range cmd.Moves {
-		if err := t.move(&cmd.Moves[i]); err == nil {
+		if err := t.applyMove(&cmd.Moves[i]); err == nil {
 			moved = append(moved, cmd.Moves[i].Tenant)
 		} else if rejection == nil {
 			rejection = err
@@ -40,7 +40,8 @@ func (t *tx) assign(cmd *command.Assign) (moved []bulkhead.TenantID, err error) 
 	return moved, nil
 }
 
-func (t *tx) move(m *command.Move) error {
+// applyMove reassigns one tenant, provided that it is still on the node that the move expects.
+func (t *tx) applyMove(m *command.Move) error {
 	rec, err := t.liveTenant(m.Tenant)
 	if err != nil {
 		return err
@@ -95,7 +96,7 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (current Replicas, err error)
 	}
 	if !slices.Equal(voters, rec.Voters) {
 		if !slices.Equal(sortedReplicas(cmd.OldVoters), rec.Voters) {
-			return current, conflictError("The voters of tenant " + quote(string(cmd.Tenant)) + " have changed.")
+			return current, replicasConflictError("The voters of tenant " + quote(string(cmd.Tenant)) + " have changed.")
 		}
 		if err := t.checkVoterChange(cmd.AcceptLoss, rec.Voters, voters); err != nil {
 			return current, err
@@ -113,16 +114,16 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (current Replicas, err error)
 func (t *tx) checkVoterChange(acceptLoss bool, old, voters []command.Replica) error {
 	if !acceptLoss {
 		if countMissing(old, voters) > 1 || countMissing(voters, old) > 1 {
-			return conflictError("Only one voter can be replaced at a time.")
+			return replicasConflictError("Only one voter can be replaced at a time.")
 		}
 		return nil
 	}
 	if countMissing(voters, old) > 0 {
-		return conflictError("A voter cannot be added while accepting a loss.")
+		return replicasConflictError("A voter cannot be added while accepting a loss.")
 	}
 	for _, r := range old {
 		if n, ok := t.nodes.get(r.Node); ok && n.DiskID == r.DiskID && !slices.Contains(voters, r) {
-			return conflictError("The replica on node " + quote(r.Node) + " is not lost, because the node is still a member.")
+			return replicasConflictError("The replica on node " + quote(r.Node) + " is not lost, because the node is still a member.")
 		}
 	}
 	return nil
@@ -145,7 +146,7 @@ func (t *tx) validatedReplicas(old, set []command.Replica) ([]command.Replica, e
 			return nil, err
 		}
 		if n.DiskID != r.DiskID {
-			return nil, conflictError("Node " + quote(r.Node) + " has a different disk now.")
+			return nil, replicasConflictError("Node " + quote(r.Node) + " has a different disk now.")
 		}
 	}
 	return set, nil
@@ -190,7 +191,7 @@ func countMissing(a, b []command.Replica) (n int) {
 	return n
 }
 
-func conflictError(message string) error {
+func replicasConflictError(message string) error {
 	return bulkhead.NewError(bulkhead.CodeReplicasConflict, message)
 }
 

@@ -79,7 +79,7 @@ func noClusterError() error {
 // createJoinToken stores a join token and deletes the expired ones.
 func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 	token := joinToken{CreateJoinToken: *cmd}
-	if err := checkToken(&token); err != nil {
+	if err := checkJoinToken(&token); err != nil {
 		return err
 	}
 	if cmd.ExpiresAt <= t.now || cmd.ExpiresAt > t.now+maxTokenLife {
@@ -102,7 +102,7 @@ func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 	return nil
 }
 
-func checkToken(token *joinToken) error {
+func checkJoinToken(token *joinToken) error {
 	switch {
 	case !validRandomID(token.ID):
 		return invalidCommandError("id", "The ID of a join token must have 1 to 64 printable ASCII characters.")

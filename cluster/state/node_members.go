@@ -37,7 +37,7 @@ func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 		return n, err
 	}
 	if n.Addr == "" {
-		return n, missingAddr()
+		return n, missingAddrError()
 	}
 	if _, ok := t.nodes.get(n.ID); ok {
 		return n, bulkhead.NewError(bulkhead.CodeNodeExists,
@@ -91,7 +91,7 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 		return n, err
 	}
 	if n.Addr == "" && t.nodes.len() > 1 {
-		return n, missingAddr()
+		return n, missingAddrError()
 	}
 	if cmd.Boot == "" {
 		return n, invalidCommandError("boot", "The boot ID is missing.")
@@ -237,19 +237,19 @@ func checkNode(n *command.Node) error {
 		return invalidCommandError("boot", "The boot ID can have at most 64 printable ASCII characters.")
 	case !printable(n.Version, maxVersion):
 		return invalidCommandError("version", "The build version can have at most 128 printable ASCII characters.")
-	case !inRange(n.Capacity.MemoryBytes, maxCapacity) || !inRange(n.Capacity.CPUMilli, maxCapacity):
+	case !validCapacity(n.Capacity.MemoryBytes) || !validCapacity(n.Capacity.CPUMilli):
 		return invalidCommandError("capacity", "The capacity is negative or implausibly large.")
 	}
 	return nil
 }
 
-// missingAddr returns the error for a node without an address in a cluster of several nodes.
-func missingAddr() error {
+// missingAddrError returns the error for a node without an address in a cluster of several nodes.
+func missingAddrError() error {
 	return invalidCommandError("addr", "Every node of a cluster with several nodes needs an address (cluster.advertise).")
 }
 
-// inRange reports whether n is between 0 and limit.
-func inRange(n, limit int64) bool { return n >= 0 && n <= limit }
+// validCapacity reports whether n is a plausible amount of memory or CPU.
+func validCapacity(n int64) bool { return n >= 0 && n <= maxCapacity }
 
 // validRandomID reports whether s is a valid random ID: 1 to 64 printable ASCII
 // characters.

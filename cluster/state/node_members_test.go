@@ -114,7 +114,6 @@ func TestInitClusterRejectsInvalidFields(t *testing.T) {
 		"no key":         func(c *command.InitCluster) { c.CAKey = nil },
 		"key":            func(c *command.InitCluster) { c.CAKey = make([]byte, maxCAKey+1) },
 		"node id":        func(c *command.InitCluster) { c.Node.ID = "N1" },
-		"no address":     func(c *command.InitCluster) { c.Node.Addr = "" },
 		"no host":        func(c *command.InitCluster) { c.Node.Addr = ":8082" },
 		"no port":        func(c *command.InitCluster) { c.Node.Addr = "n1:" },
 		"port 0":         func(c *command.InitCluster) { c.Node.Addr = "n1:0" },
@@ -378,4 +377,23 @@ func TestNodesRevChangesOnlyWithMembership(t *testing.T) {
 	if !fx.node("n1").Draining || fx.state.View().NodesRev() != fx.index {
 		t.Error("draining a node did not change the node and NodesRev")
 	}
+}
+
+func TestOnlySingleNodeMayOmitAddress(t *testing.T) {
+	withoutAddr := func(id string) command.Node {
+		n := testNode(id)
+		n.Addr = ""
+		return n
+	}
+	fx := newFixture(t)
+	first := initCluster("n1")
+	first.Node = withoutAddr("n1")
+	fx.mustApply(first)
+	fx.mustApply(startNode(withoutAddr("n1"), "boot-2"))
+	fx.mustApply(startNode(testNode("n1"), "boot-3"))
+
+	fx.mustApply(fx.createJoinToken("token"))
+	fx.mustReject("invalid_command", &command.JoinNode{Token: "token", Node: withoutAddr("n2")})
+	fx.mustApply(&command.JoinNode{Token: "token", Node: testNode("n2")})
+	fx.mustReject("invalid_command", startNode(withoutAddr("n1"), "boot-4"))
 }

@@ -19,7 +19,7 @@ func TestRestoreRejectsOtherSnapshotVersions(t *testing.T) {
 	for _, version := range []uint16{0, snapshotVersion - 1, snapshotVersion + 1} {
 		var out bytes.Buffer
 		w := &sectionWriter{w: bufio.NewWriter(&out)}
-		w.header(new(View))
+		w.writeHeader(new(View))
 		head := bytes.Clone(flushedBytes(t, w, &out))
 		binary.BigEndian.PutUint16(head[4:], version)
 		head = binary.BigEndian.AppendUint32(head[:snapshotHeaderLen], crc32.Checksum(head[:snapshotHeaderLen], castagnoli()))

@@ -62,7 +62,7 @@ func checkRefs(cmd *command.Apply) error {
 		}
 		if o.Spec == nil {
 			return bulkhead.NewError(bulkhead.CodeInvalidManifest,
-				o.Ref.String()+": must have exactly one spec, of its own kind")
+				o.String()+": must have exactly one spec, of its own kind")
 		}
 	}
 	return nil
@@ -140,7 +140,7 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 		}
 		if revision != 0 && revision != old.Meta.Generation {
 			return bulkhead.NewError(bulkhead.CodeObjectChanged,
-				o.Ref.String()+" has changed since it was read. Get it again, or omit its revision to replace it.")
+				o.String()+" has changed since it was read. Get it again, or omit its revision to replace it.")
 		}
 		if book, ok := o.Spec.(*manifest.PriceBook); ok {
 			if err := t.savePriceBookVersion(old, book); err != nil {

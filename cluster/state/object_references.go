@@ -19,9 +19,9 @@ func (t *tx) checkReferences(cmd *command.Apply) error {
 		case missing == "":
 		case len(cmd.Upsert) == 0:
 			err = bulkhead.NewError(bulkhead.CodeStillReferenced,
-				"Nothing was deleted, because "+quote(o.Ref.String())+" refers to "+missing+".")
+				"Nothing was deleted, because "+quote(o.String())+" refers to "+missing+".")
 		default:
-			err = bulkhead.NewError(bulkhead.CodeInvalidManifest, o.Ref.String()+" refers to "+missing+", which does not exist.")
+			err = bulkhead.NewError(bulkhead.CodeInvalidManifest, o.String()+" refers to "+missing+", which does not exist.")
 		}
 		return err == nil
 	}

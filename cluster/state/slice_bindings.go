@@ -128,7 +128,7 @@ func checkBinding(b *command.BindSlice) error {
 		return invalidCommandError("placement", "A bound or ready claim must have a placement, and a pending claim must not.")
 	case len(b.Reason) > audit.MaxText:
 		return invalidCommandError("reason", "The reason can have at most 512 bytes.")
-	case placed && (!inRange(b.Placement.CPUMilli, maxCapacity) || !inRange(b.Placement.MemoryBytes, maxCapacity)):
+	case placed && (!validCapacity(b.Placement.CPUMilli) || !validCapacity(b.Placement.MemoryBytes)):
 		return invalidCommandError("placement", "The slice's CPU or memory is negative or implausibly large.")
 	}
 	return nil

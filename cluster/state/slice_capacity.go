@@ -62,7 +62,7 @@ func gpuFits(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
 	if p.Size == 0 {
 		return !c.MIG && len(placement) == 0 && *p == gpu.SlicePlacement{Resources: p.Resources, GPU: p.GPU}
 	}
-	profile := profileOf(c, p.ID)
+	profile := findProfile(c, p.ID)
 	if !c.MIG || profile == nil || profile.Name != p.Profile || profile.Size != p.Size || !slices.Contains(profile.Starts, p.Start) {
 		return false
 	}
@@ -71,7 +71,7 @@ func gpuFits(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
 		if overlap(p, &placement[i]) {
 			return false
 		}
-		if other := profileOf(c, placement[i].ID); other != nil {
+		if other := findProfile(c, placement[i].ID); other != nil {
 			compute += other.Compute
 		}
 		if placement[i].ID == p.ID {
@@ -81,7 +81,7 @@ func gpuFits(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
 	return compute <= c.Compute && same <= profile.Max
 }
 
-func profileOf(c *gpu.Device, id int) *gpu.Profile {
+func findProfile(c *gpu.Device, id int) *gpu.Profile {
 	i := slices.IndexFunc(c.Profiles, func(p gpu.Profile) bool { return p.ID == id })
 	if i < 0 {
 		return nil
@@ -115,7 +115,7 @@ func overlap(a, b *gpu.SlicePlacement) bool {
 // checkCapacity.
 func checkOffer(o *command.OfferSlices) error {
 	host := o.Inventory.Host
-	if !bulkhead.ValidName(o.Node) || !inRange(host.CPUMilli, maxCapacity) || !inRange(host.MemoryBytes, maxCapacity) {
+	if !bulkhead.ValidName(o.Node) || !validCapacity(host.CPUMilli) || !validCapacity(host.MemoryBytes) {
 		return invalidCommandError("host", "An offer must have a valid node ID and plausible, nonnegative resources.")
 	}
 	gpus := o.Inventory.GPUs

@@ -88,13 +88,13 @@ func (s Checksums) Diff(o Checksums) (names []string) {
 // checksums of the sections.
 func (v *View) write(w io.Writer) (int64, []SectionChecksum, error) {
 	sw := &sectionWriter{w: bufio.NewWriterSize(w, 64<<10)}
-	sw.header(v)
+	sw.writeHeader(v)
 	for _, s := range sections() {
 		if n := s.count(v); n > 0 || s.since == 1 {
-			sw.section(s.id, s.name, n, func(put func([]byte, error) bool) { s.write(v, put) })
+			sw.writeSection(s.id, s.name, n, func(put func([]byte, error) bool) { s.write(v, put) })
 		}
 	}
-	sw.section(sectionEnd, "end", 0, nil)
+	sw.writeSection(sectionEnd, "end", 0, nil)
 	if sw.err == nil {
 		sw.err = sw.w.Flush()
 	}
@@ -132,7 +132,7 @@ func (w *sectionWriter) writeChecksum(name string) {
 	w.crc = 0
 }
 
-func (w *sectionWriter) header(v *View) {
+func (w *sectionWriter) writeHeader(v *View) {
 	b := make([]byte, 0, snapshotHeaderLen)
 	b = append(b, snapshotMagic...)
 	b = binary.BigEndian.AppendUint16(b, snapshotVersion)
@@ -145,9 +145,9 @@ func (w *sectionWriter) header(v *View) {
 	w.writeChecksum("header")
 }
 
-// section writes a section of n records, which write passes to put. A nil write means
+// writeSection writes a section of n records, which write passes to put. A nil write means
 // that there are none.
-func (w *sectionWriter) section(id byte, name string, n int, write func(put func(rec []byte, err error) bool)) {
+func (w *sectionWriter) writeSection(id byte, name string, n int, write func(put func(rec []byte, err error) bool)) {
 	w.put(binary.BigEndian.AppendUint64([]byte{id}, uint64(n)))
 	if write != nil {
 		write(func(rec []byte, err error) bool {

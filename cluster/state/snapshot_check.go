@@ -159,6 +159,7 @@ func (v *View) checkPlacement(rec *tenant) error {
 	return nil
 }
 
+// checkErasing returns an error if a tenant's record contradicts the state of its erasure.
 func (v *View) checkErasing(id bulkhead.TenantID, rec *tenant) error {
 	record, ok := v.runningErasure(id)
 	gone := ok && !stepPrecedes(record.Step, command.StepSnapshots)

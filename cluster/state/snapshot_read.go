@@ -18,7 +18,7 @@ var ErrSnapshot = errors.New("damaged snapshot")
 // the reader's error, except for an unsupported version.
 func (s *State) Restore(r io.Reader) error {
 	sr := &sectionReader{r: bufio.NewReaderSize(r, 64<<10)}
-	v, err := sr.view()
+	v, err := sr.readView()
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
@@ -37,9 +37,10 @@ type sectionReader struct {
 	crc uint32
 }
 
-func (r *sectionReader) view() (*View, error) {
+// readView reads a whole snapshot and returns its content.
+func (r *sectionReader) readView() (*View, error) {
 	v := new(View)
-	if err := r.header(v); err != nil {
+	if err := r.readHeader(v); err != nil {
 		return nil, err
 	}
 	for _, s := range sections() {
@@ -49,12 +50,12 @@ func (r *sectionReader) view() (*View, error) {
 			}
 		}
 		add, end := s.read(v)
-		if err := r.section(s.id, add); err != nil {
+		if err := r.readSection(s.id, add); err != nil {
 			return nil, err
 		}
 		end()
 	}
-	if err := r.end(); err != nil {
+	if err := r.readEnd(); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(v.buildIndexes(), v.checkConsistency()); err != nil {
@@ -90,7 +91,7 @@ func (r *sectionReader) verifyChecksum(what string) error {
 	return nil
 }
 
-func (r *sectionReader) header(v *View) error {
+func (r *sectionReader) readHeader(v *View) error {
 	var b [snapshotHeaderLen]byte
 	if err := r.readFull(b[:]); err != nil {
 		return err
@@ -114,9 +115,9 @@ func (r *sectionReader) header(v *View) error {
 	return nil
 }
 
-// section reads the section ID and calls fn for each record. rec is valid only during
+// readSection reads the section ID and calls fn for each record. rec is valid only during
 // the call.
-func (r *sectionReader) section(id byte, fn func(rec []byte) error) error {
+func (r *sectionReader) readSection(id byte, fn func(rec []byte) error) error {
 	var head [sectionHeaderLen]byte
 	if err := r.readFull(head[:]); err != nil {
 		return err
@@ -145,8 +146,9 @@ func (r *sectionReader) section(id byte, fn func(rec []byte) error) error {
 	return r.verifyChecksum(fmt.Sprintf("section %d", id))
 }
 
-func (r *sectionReader) end() error {
-	err := r.section(sectionEnd, func([]byte) error { return errors.New("record in the end section") })
+// readEnd reads the end section and checks that no bytes follow it.
+func (r *sectionReader) readEnd() error {
+	err := r.readSection(sectionEnd, func([]byte) error { return errors.New("record in the end section") })
 	if err != nil {
 		return err
 	}

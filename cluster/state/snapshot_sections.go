@@ -27,7 +27,8 @@ type sectionRow struct {
 func sections() []sectionRow {
 	return []sectionRow{
 		{1, "objects", 1, jsonCodec(func(v *View) *tree[*object] { return &v.objects }, objectRecordKey)},
-		{2, "deleted objects", 1, treeCodec(func(v *View) *tree[uint64] { return &v.retiredGenerations }, appendRetired, parseRetired)},
+		{2, "deleted objects", 1, treeCodec(func(v *View) *tree[uint64] { return &v.retiredGenerations },
+			appendRetiredGeneration, parseRetiredGeneration)},
 		{3, "tenants", 1, treeCodec(func(v *View) *tree[*tenant] { return &v.tenants }, appendTenant, parseTenant)},
 		{4, "keys", 1, jsonCodec(func(v *View) *tree[*command.Key] { return &v.keys }, apiKeyRecordKey)},
 		{5, "usage", 1, treeCodec(func(v *View) *tree[packedTotals] { return &v.usage }, appendUsage, parseUsage)},
@@ -36,17 +37,17 @@ func sections() []sectionRow {
 		{8, "nodes", 1, jsonCodec(func(v *View) *tree[*command.Node] { return &v.nodes }, nodeRecordKey)},
 		{9, "removed nodes", 1, jsonCodec(func(v *View) *tree[*removedNode] { return &v.removedNodes }, removedNodeRecordKey)},
 		{10, "join tokens", 1, jsonCodec(func(v *View) *tree[*joinToken] { return &v.joinTokens }, joinTokenRecordKey)},
-		{11, "audit logs", 1, jsonCodec(func(v *View) *tree[*audit.Log] { return &v.auditLogs }, logRecordKey)},
+		{11, "audit logs", 1, jsonCodec(func(v *View) *tree[*audit.Log] { return &v.auditLogs }, auditLogRecordKey)},
 		{12, "audit records", 1, treeCodec(func(v *View) *tree[*AuditLine] { return &v.auditRecords.lines },
 			appendAuditRecord, parseAuditRecord)},
 		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.anchors }, anchorRecordKey)},
 		{14, "key statistics", 1, jsonCodec(func(v *View) *tree[*keyStats] { return &v.keyStats }, keyStatsRecordKey)},
 		{15, "wrapped keys", 1, jsonCodec(func(v *View) *tree[*command.CreateWrappedKey] { return &v.wrappedKeys }, wrappedKeyRecordKey)},
-		{16, "grants", 1, jsonCodec(func(v *View) *tree[*command.AccessGrant] { return &v.grants }, accessRecordKey)},
+		{16, "grants", 1, jsonCodec(func(v *View) *tree[*command.AccessGrant] { return &v.grants }, grantRecordKey)},
 		{17, "erasures", 1, jsonCodec(func(v *View) *tree[*erasure] { return &v.erasures }, erasureRecordKey)},
 		{18, "holds", 1, jsonCodec(func(v *View) *tree[*legalHold] { return &v.legalHolds }, legalHoldRecordKey)},
 		{19, "offers", 1, jsonCodec(func(v *View) *tree[*Offer] { return &v.offers }, offerRecordKey)},
-		{20, "bindings", 1, jsonCodec(func(v *View) *tree[*Binding] { return &v.bindings }, placementRecordKey)},
+		{20, "bindings", 1, jsonCodec(func(v *View) *tree[*Binding] { return &v.bindings }, bindingRecordKey)},
 		{21, "usage archives", 1, jsonCodec(func(v *View) *tree[*command.ArchiveUsage] { return &v.usageArchives }, usageArchiveRecordKey)},
 		{22, "archived totals", 1, treeCodec(func(v *View) *tree[packedTotals] { return &v.archivedTotals }, appendUsage, parseUsage)},
 		{23, "archived receipts", 1, jsonCodec(func(v *View) *tree[*command.ArchiveReceipts] { return &v.receiptArchives },
@@ -125,11 +126,11 @@ type retiredRecord struct {
 	Generation uint64 `json:"generation"`
 }
 
-func appendRetired(_ []byte, ref string, gen uint64) ([]byte, error) {
+func appendRetiredGeneration(_ []byte, ref string, gen uint64) ([]byte, error) {
 	return json.Marshal(retiredRecord{ref, gen})
 }
 
-func parseRetired(_ *View, rec []byte) (string, uint64, error) {
+func parseRetiredGeneration(_ *View, rec []byte) (string, uint64, error) {
 	var x retiredRecord
 	err := json.Unmarshal(rec, &x)
 	return x.Ref, x.Generation, err
@@ -231,11 +232,11 @@ func removedNodeRecordKey(_ *View, n *removedNode) (string, error) {
 }
 
 func joinTokenRecordKey(_ *View, token *joinToken) (string, error) {
-	return token.ID, checkToken(token)
+	return token.ID, checkJoinToken(token)
 }
 
-func logRecordKey(v *View, l *audit.Log) (string, error) {
-	if !validLog(l.Name) || l.Size == 0 || l.At < 0 || l.At > v.clock || len(l.Head) != 32 {
+func auditLogRecordKey(v *View, l *audit.Log) (string, error) {
+	if !validAuditLogName(l.Name) || l.Size == 0 || l.At < 0 || l.At > v.clock || len(l.Head) != 32 {
 		return "", fmt.Errorf("invalid record of audit log %q", l.Name)
 	}
 	var f receipt.Frontier
@@ -292,7 +293,7 @@ func wrappedKeyRecordKey(_ *View, w *command.CreateWrappedKey) (string, error) {
 	return w.ID, checkWrappedKey(w)
 }
 
-func accessRecordKey(_ *View, g *command.AccessGrant) (string, error) {
+func grantRecordKey(_ *View, g *command.AccessGrant) (string, error) {
 	return grantKey(g.Tenant, g.ID), checkGrant(g)
 }
 
@@ -309,7 +310,7 @@ func legalHoldRecordKey(_ *View, h *legalHold) (string, error) {
 
 func offerRecordKey(_ *View, o *Offer) (string, error) { return o.Node, checkOffer(o) }
 
-func placementRecordKey(v *View, b *Binding) (string, error) {
+func bindingRecordKey(v *View, b *Binding) (string, error) {
 	if b.Generation > v.index {
 		return "", fmt.Errorf("binding of claim %q has an index beyond the snapshot", b.Claim)
 	}

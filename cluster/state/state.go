@@ -40,7 +40,7 @@ type View struct {
 	sharedCosts  tree[*command.ShareCosts] // by month
 	priceHistory tree[*priceBookDelta]     // former versions of price books, by priceBookDeltaKey
 
-	cluster       *Cluster            // nil for a node without a cluster
+	cluster       *Cluster            // nil until InitCluster is applied
 	nodesRev      uint64              // index of the last change of the cluster or its nodes, except by RecordRaftIndexes
 	nodes         tree[*command.Node] // members, by ID
 	removedNodes  tree[*removedNode]  // former members, by ID

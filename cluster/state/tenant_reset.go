@@ -36,10 +36,10 @@ func (v *View) startNewLog(id bulkhead.TenantID, rec *tenant) {
 	for _, a := range v.ReceiptArchives(id) {
 		next = a.First + a.Count
 		a.Seq = 0 // sequence numbers of the old journal do not apply to the new one
-		v.putArchived(&a)
+		v.putReceiptArchive(&a)
 	}
 	for _, gone := range MissingReceiptRanges(id, next, rec.TreeSize, rec.Frontier) {
-		v.putArchived(&gone)
+		v.putReceiptArchive(&gone)
 	}
 }
 
@@ -72,7 +72,7 @@ func LargestSubtree(first, limit uint64) uint64 {
 	return n
 }
 
-func (v *View) putArchived(a *command.ArchiveReceipts) {
+func (v *View) putReceiptArchive(a *command.ArchiveReceipts) {
 	if key, err := receiptArchiveKey(nil, a); err == nil {
 		v.receiptArchives = v.receiptArchives.put(key, a)
 	}

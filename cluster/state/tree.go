@@ -103,6 +103,8 @@ func (t tree[V]) first() (key string) {
 	return key
 }
 
+// scan calls fn in key order for the keys of subtree n that are not less than from. It returns
+// false if fn stopped the scan.
 func scan[V any](n *node[V], from string, fn func(string, V) bool) bool {
 	if n == nil {
 		return true
@@ -136,6 +138,7 @@ func insert[V any](n, x *node[V]) (*node[V], bool) {
 	return &c, grown
 }
 
+// remove returns subtree n without key, and whether the key was present.
 func remove[V any](n *node[V], key string) (*node[V], bool) {
 	if n == nil {
 		return nil, false

@@ -74,6 +74,7 @@ func (r *UsageRow) unpack(key string, p packedTotals) *UsageRow {
 	return r
 }
 
+// dateOf returns the UTC date, as YYYY-MM-DD, of a Unix time in milliseconds.
 func dateOf(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) }
 
 // attributeRow sets the dimensions of a row that the worker is not trusted with: the cost center,

@@ -169,7 +169,9 @@ func TestInvalidManifestErrorsHaveLineAndReason(t *testing.T) {
 			if es, ok := AsErrors(err); !ok || len(es) == 0 {
 				t.Errorf("error %v is no Errors", err)
 			}
-			if got := err.Error(); got != tt.want && !(tt.name == "several documents" && strings.HasPrefix(got, tt.want)) {
+			got := err.Error()
+			prefixSuffices := tt.name == "several documents" && strings.HasPrefix(got, tt.want)
+			if got != tt.want && !prefixSuffices {
 				t.Errorf("got\n%s\nwant\n%s", got, tt.want)
 			}
 		})

@@ -4,6 +4,7 @@ package monitoring
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -96,7 +97,10 @@ func TestDashboardIsCurrentAndValid(t *testing.T) {
 	}
 	cog.NewRuntime().RegisterPanelcfgVariant(timeseries.VariantConfig())
 	faults := func(text string) cog.BuildErrors { // the SDK returns an empty list instead of nil
-		list, _ := new(dashboard.Dashboard).UnmarshalJSONStrict([]byte(text)).(cog.BuildErrors)
+		var list cog.BuildErrors
+		if err := new(dashboard.Dashboard).UnmarshalJSONStrict([]byte(text)); err != nil && !errors.As(err, &list) {
+			t.Fatal(err)
+		}
 		return list
 	}
 	if list := faults(have); len(list) > 0 {

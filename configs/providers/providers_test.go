@@ -4,7 +4,6 @@ import (
 	"maps"
 	"net/url"
 	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -26,7 +25,7 @@ var placeholderValues = strings.NewReplacer("{resource}", "bank", "{region}", "e
 func TestEveryPresetIsValid(t *testing.T) {
 	for _, p := range Presets() {
 		t.Run(p.Name, func(t *testing.T) {
-			text, err := os.ReadFile(filepath.Join(p.Name + ".yaml"))
+			text, err := os.ReadFile(p.Name + ".yaml")
 			if err != nil || !strings.HasPrefix(string(text), "# Source: https://") {
 				t.Errorf("its first line must name the source: %v", err)
 			}
