@@ -8,14 +8,13 @@ import (
 	"time"
 )
 
-func newEntrance(limit *int) *admission { return &admission{limit: func() int { return *limit }} }
+func newTestAdmission(limit *int) *admission { return &admission{limit: func() int { return *limit }} }
 
-// TestEntranceIsALine: no more than the limit are inside, those who wait enter in
-// the order in which they came, and one who gives up leaves no hole.
-func TestEntranceIsALine(t *testing.T) {
+// Waiting requests get slots in arrival order, and a canceled request does not use one up.
+func TestAdmissionIsFIFOAndLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := 2
-		e := newEntrance(&limit)
+		e := newTestAdmission(&limit)
 		first, _ := e.acquire(t.Context(), time.Hour)
 		second, _ := e.acquire(t.Context(), time.Hour)
 		gone, cancel := context.WithCancel(t.Context())
@@ -43,14 +42,14 @@ func TestEntranceIsALine(t *testing.T) {
 		cancel()
 		synctest.Wait()
 		first()
-		first() // again: nothing
+		first() // A second release does nothing.
 		synctest.Wait()
 		if i := <-order; i != 1 {
 			t.Fatalf("waiter %d entered, want 1", i)
 		}
 		select {
 		case i := <-order:
-			t.Fatalf("waiter %d entered with one place left", i)
+			t.Fatalf("waiter %d was admitted although no slot is free", i)
 		default:
 		}
 		second()
@@ -60,54 +59,52 @@ func TestEntranceIsALine(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if e.inUse != 0 || e.waiting.Len() != 0 {
-			t.Errorf("%d inside, %d waiting at the end", e.inUse, e.waiting.Len())
+			t.Errorf("%d slots in use and %d waiting at the end", e.inUse, e.waiting.Len())
 		}
 	})
 }
 
-// TestEnteringEndsByItself: a request that waits for a slow upstream does not
-// keep others out.
-func TestEnteringEndsByItself(t *testing.T) {
+// A request that waits for a slow provider must not block other requests.
+func TestAdmissionSlotIsReleasedAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := 1
-		e := newEntrance(&limit)
+		e := newTestAdmission(&limit)
 		slow, _ := e.acquire(t.Context(), 20*time.Millisecond)
 		start := time.Now()
 		next, err := e.acquire(t.Context(), 20*time.Millisecond)
 		if err != nil || time.Since(start) != 20*time.Millisecond {
 			t.Fatalf("entered after %v, %v; want 20ms", time.Since(start), err)
 		}
-		slow() // late: its place is gone already
+		slow() // The slot has already been released by the timeout.
 		synctest.Wait()
 		if e.inUse != 1 {
-			t.Errorf("%d inside, want 1", e.inUse)
+			t.Errorf("%d slots in use, want 1", e.inUse)
 		}
 		next()
 	})
 }
 
-// TestCrowd: the admission is wide while a tenant is alone and narrow from the
-// moment a second one comes until it has been away for a second.
-func TestCrowd(t *testing.T) {
+// The lower limit applies from a second tenant's request until contentionWindow has passed.
+func TestAdmissionLimitDropsUnderContention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		caps := TenantLimits{}.withDefaults()
+		limits := TenantLimits{}.withDefaults()
 		var c contention
 		a, b := &tenant{}, &tenant{}
 		for range 3 {
 			c.recordRequest(a, time.Now())
 		}
-		if got := c.limit(&caps); got != caps.UncontendedAdmissionSlots {
-			t.Errorf("alone: %d, want %d", got, caps.UncontendedAdmissionSlots)
+		if got := c.limit(&limits); got != limits.UncontendedAdmissionSlots {
+			t.Errorf("alone: %d, want %d", got, limits.UncontendedAdmissionSlots)
 		}
 		c.recordRequest(b, time.Now())
-		if got := c.limit(&caps); got != caps.AdmissionSlots {
-			t.Errorf("two tenants: %d, want %d", got, caps.AdmissionSlots)
+		if got := c.limit(&limits); got != limits.AdmissionSlots {
+			t.Errorf("two tenants: %d, want %d", got, limits.AdmissionSlots)
 		}
 		c.recordRequest(a, time.Now())
 		time.Sleep(contentionWindow)
 		c.recordRequest(a, time.Now())
-		if got := c.limit(&caps); got != caps.UncontendedAdmissionSlots {
-			t.Errorf("alone again: %d, want %d", got, caps.UncontendedAdmissionSlots)
+		if got := c.limit(&limits); got != limits.UncontendedAdmissionSlots {
+			t.Errorf("alone again: %d, want %d", got, limits.UncontendedAdmissionSlots)
 		}
 	})
 }

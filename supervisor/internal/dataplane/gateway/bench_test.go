@@ -14,13 +14,12 @@ import (
 	"testing"
 )
 
-// BenchmarkHop puts the gateway beside the bare reverse proxy of the standard
-// library, before the same worker and with the same client: 64 connections,
-// 1 KiB in, 1 KiB out, and 100-chunk streams. The metric cpu-us/op is the CPU of
-// the whole process; what the client and the worker cost is the direct case,
-// which is to be subtracted.
+// BenchmarkHop compares the gateway with the standard library's reverse proxy, using the same
+// worker and client: 64 connections, 1 KiB requests, and either 1 KiB responses or streams of 100
+// chunks. cpu-us/op is the CPU time of the whole process. Subtract the "direct" case, which
+// measures the client and the worker alone.
 func BenchmarkHop(b *testing.B) {
-	answer := strings.Repeat("a", 1024)
+	response := strings.Repeat("a", 1024)
 	event := "data: " + strings.Repeat("b", 120) + "\n\n"
 	for _, kind := range []struct {
 		name string
@@ -29,7 +28,7 @@ func BenchmarkHop(b *testing.B) {
 		{"plain", func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
 			w.Header().Set("Content-Type", "application/json")
-			io.WriteString(w, answer)
+			io.WriteString(w, response)
 		}},
 		{"stream", func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
@@ -40,13 +39,13 @@ func BenchmarkHop(b *testing.B) {
 			}
 		}},
 	} {
-		rig := newRig(b, nil)
-		worker := rig.fleet.start("acme", kind.h)
+		gw := newTestGateway(b, nil)
+		worker := gw.workers.start("acme", kind.h)
 		direct := serve(b, kind.h)
 		proxy := serve(b, unixProxy(worker.path))
 		b.Run(kind.name+"/direct", func(b *testing.B) { load(b, direct) })
 		b.Run(kind.name+"/proxy", func(b *testing.B) { load(b, proxy) })
-		b.Run(kind.name+"/gateway", func(b *testing.B) { load(b, rig.addr) })
+		b.Run(kind.name+"/gateway", func(b *testing.B) { load(b, gw.addr) })
 	}
 }
 
@@ -90,7 +89,7 @@ func load(b *testing.B, addr string) {
 				io.WriteString(c, request)
 				res, err := http.ReadResponse(r, nil)
 				if err != nil || res.StatusCode != 200 {
-					b.Errorf("answer: %v %v", res, err)
+					b.Errorf("response: %v %v", res, err)
 					return
 				}
 				if _, err := io.Copy(io.Discard, res.Body); err != nil {
@@ -102,17 +101,17 @@ func load(b *testing.B, addr string) {
 	}
 	b.ReportAllocs()
 	b.ResetTimer()
-	before := cpu(b)
+	before := cpuMicros(b)
 	for range b.N {
 		jobs <- struct{}{}
 	}
 	close(jobs)
 	wg.Wait()
-	b.ReportMetric((cpu(b)-before)/float64(b.N), "cpu-us/op")
+	b.ReportMetric((cpuMicros(b)-before)/float64(b.N), "cpu-us/op")
 }
 
-// cpu is the process's user and system time in microseconds.
-func cpu(b *testing.B) float64 {
+// cpuMicros returns the process's user and system time in microseconds.
+func cpuMicros(b *testing.B) float64 {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		b.Fatal(err)
@@ -120,10 +119,10 @@ func cpu(b *testing.B) float64 {
 	return float64(u.Utime.Nano()+u.Stime.Nano()) / 1e3
 }
 
-// BenchmarkInspect is the cost of the inspector alone, per 500-byte head.
-func BenchmarkInspect(b *testing.B) {
+// BenchmarkStrictConn measures the validation of 500 bytes of request headers.
+func BenchmarkStrictConn(b *testing.B) {
 	head := []byte("POST /v1/chat/completions HTTP/1.1\r\nHost: 127.0.0.1:8080\r\nUser-Agent: OpenAI/Go 3.52.0\r\n" +
-		"Accept: application/json\r\n" + auth + "Content-Type: application/json\r\nX-Stainless-Arch: x64\r\nX-Stainless-Lang: go\r\n" +
+		"Accept: application/json\r\n" + authHeader + "Content-Type: application/json\r\nX-Stainless-Arch: x64\r\nX-Stainless-Lang: go\r\n" +
 		"X-Stainless-Os: Linux\r\nX-Stainless-Package-Version: 3.52.0\r\nX-Stainless-Retry-Count: 0\r\nX-Stainless-Runtime: go\r\n" +
 		"X-Stainless-Runtime-Version: go1.26.8\r\nAccept-Encoding: gzip\r\nContent-Length: 0\r\n\r\n")
 	src := &repeatConn{text: head}
@@ -138,7 +137,7 @@ func BenchmarkInspect(b *testing.B) {
 	}
 }
 
-// repeatConn gives the same bytes on every Read.
+// repeatConn returns the same bytes from every Read.
 type repeatConn struct {
 	net.Conn
 	text []byte

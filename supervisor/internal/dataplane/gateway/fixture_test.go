@@ -22,30 +22,30 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// keyring is a table of keys by name.
-type keyring struct {
-	mu     sync.Mutex
-	grants map[hash]Identity
-	down   atomic.Bool
+// fakeKeys implements Keys with a map.
+type fakeKeys struct {
+	mu         sync.Mutex
+	identities map[hash]Identity
+	stale      atomic.Bool // makes Ready return false
 }
 
-func (k *keyring) Lookup(h *[32]byte) (Identity, bool) {
+func (k *fakeKeys) Lookup(h *[32]byte) (Identity, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	g, ok := k.grants[*h]
+	g, ok := k.identities[*h]
 	return g, ok
 }
 
-func (k *keyring) Ready() bool { return !k.down.Load() }
+func (k *fakeKeys) Ready() bool { return !k.stale.Load() }
 
-func (k *keyring) add(key string, g Identity) {
+func (k *fakeKeys) add(key string, g Identity) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.grants[sha256.Sum256([]byte(key))] = g
+	k.identities[sha256.Sum256([]byte(key))] = g
 }
 
-// fleet is one worker per tenant: an http.Server behind a unix socket.
-type fleet struct {
+// fakeWorkers implements Workers with one http.Server per tenant behind a unix socket.
+type fakeWorkers struct {
 	tb       testing.TB
 	mu       sync.Mutex
 	workers  map[bulkhead.TenantID]*fakeWorker
@@ -54,7 +54,7 @@ type fleet struct {
 }
 
 type fakeWorker struct {
-	fleet    *fleet
+	owner    *fakeWorkers
 	epoch    bulkhead.Epoch
 	path     string
 	server   *http.Server
@@ -69,11 +69,11 @@ func (w *fakeWorker) Dial(ctx context.Context) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "unix", w.path)
 }
 
-func (w *fakeWorker) Release() { w.fleet.released.Add(1) }
+func (w *fakeWorker) Release() { w.owner.released.Add(1) }
 
 var errNoWorker = errors.New("no such worker")
 
-func (f *fleet) Acquire(_ context.Context, call AcquireRequest) (Worker, error) {
+func (f *fakeWorkers) Acquire(_ context.Context, call AcquireRequest) (Worker, error) {
 	t := call.Tenant
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -86,7 +86,7 @@ func (f *fleet) Acquire(_ context.Context, call AcquireRequest) (Worker, error) 
 }
 
 // start runs a tenant's worker; a second call replaces it with the next epoch.
-func (f *fleet) start(t bulkhead.TenantID, h http.HandlerFunc) *fakeWorker {
+func (f *fakeWorkers) start(t bulkhead.TenantID, h http.HandlerFunc) *fakeWorker {
 	f.tb.Helper()
 	path := filepath.Join(f.tb.TempDir(), "w.sock")
 	l, err := net.Listen("unix", path)
@@ -95,7 +95,7 @@ func (f *fleet) start(t bulkhead.TenantID, h http.HandlerFunc) *fakeWorker {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	w := &fakeWorker{fleet: f, epoch: 1, path: path, listener: l, server: &http.Server{Handler: h}}
+	w := &fakeWorker{owner: f, epoch: 1, path: path, listener: l, server: &http.Server{Handler: h}}
 	if old := f.workers[t]; old != nil {
 		w.epoch = old.epoch + 1
 	}
@@ -106,9 +106,8 @@ func (f *fleet) start(t bulkhead.TenantID, h http.HandlerFunc) *fakeWorker {
 	return w
 }
 
-// raw runs a worker that speaks bytes: it reads one request head and answers
-// with what serve writes.
-func (f *fleet) raw(t bulkhead.TenantID, serve func(net.Conn, *bufio.Reader)) {
+// startRaw runs a worker that passes each connection to serve, which handles the raw bytes.
+func (f *fakeWorkers) startRaw(t bulkhead.TenantID, serve func(net.Conn, *bufio.Reader)) {
 	f.tb.Helper()
 	path := filepath.Join(f.tb.TempDir(), "raw.sock")
 	l, err := net.Listen("unix", path)
@@ -116,7 +115,7 @@ func (f *fleet) raw(t bulkhead.TenantID, serve func(net.Conn, *bufio.Reader)) {
 		f.tb.Fatal(err)
 	}
 	f.mu.Lock()
-	f.workers[t] = &fakeWorker{fleet: f, epoch: 100, path: path, listener: l}
+	f.workers[t] = &fakeWorker{owner: f, epoch: 100, path: path, listener: l}
 	f.mu.Unlock()
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -131,13 +130,13 @@ func (f *fleet) raw(t bulkhead.TenantID, serve func(net.Conn, *bufio.Reader)) {
 	f.tb.Cleanup(func() { l.Close(); wg.Wait() })
 }
 
-// rig is a gateway on loopback with tenants acme and globex.
-type rig struct {
+// testGateway is a running gateway on loopback with keys for the tenants acme and globex.
+type testGateway struct {
 	tb       testing.TB
 	g        *Gateway
 	addr     string
-	keys     *keyring
-	fleet    *fleet
+	keys     *fakeKeys
+	workers  *fakeWorkers
 	registry *prometheus.Registry
 }
 
@@ -146,18 +145,18 @@ const (
 	globexKey = "bh_globex_0123456789abcdefghijklmnopqrstuvw"
 )
 
-func newRig(tb testing.TB, change func(*Config)) *rig {
+func newTestGateway(tb testing.TB, change func(*Config)) *testGateway {
 	tb.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
 	}
-	r := &rig{tb: tb, addr: l.Addr().String(), registry: prometheus.NewRegistry(),
-		keys:  &keyring{grants: map[hash]Identity{}},
-		fleet: &fleet{tb: tb, workers: map[bulkhead.TenantID]*fakeWorker{}}}
+	r := &testGateway{tb: tb, addr: l.Addr().String(), registry: prometheus.NewRegistry(),
+		keys:    &fakeKeys{identities: map[hash]Identity{}},
+		workers: &fakeWorkers{tb: tb, workers: map[bulkhead.TenantID]*fakeWorker{}}}
 	r.keys.add(acmeKey, Identity{Tenant: "acme", Key: "k_acme", Rev: 7})
 	r.keys.add(globexKey, Identity{Tenant: "globex", Key: "k_globex", Rev: 7})
-	cfg := Config{Listener: l, Keys: r.keys, Workers: r.fleet, Metrics: r.registry}
+	cfg := Config{Listener: l, Keys: r.keys, Workers: r.workers, Metrics: r.registry}
 	if change != nil {
 		change(&cfg)
 	}
@@ -175,7 +174,7 @@ func newRig(tb testing.TB, change func(*Config)) *rig {
 	return r
 }
 
-// echo answers with what the worker saw.
+// echo responds with the request line, headers and body that the worker received.
 func echo(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -186,37 +185,37 @@ func echo(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "\n%s", body)
 }
 
-// wire is a raw client connection.
-type wire struct {
+// clientConn is a raw client connection.
+type clientConn struct {
 	net.Conn
 	tb testing.TB
 	r  *bufio.Reader
 }
 
-func (r *rig) dial(tb testing.TB) *wire {
+func (r *testGateway) dial(tb testing.TB) *clientConn {
 	tb.Helper()
 	c, err := net.Dial("tcp", r.addr)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	c.SetDeadline(time.Now().Add(20 * time.Second)) // a bound on hanging
+	c.SetDeadline(time.Now().Add(20 * time.Second)) // Fail instead of hanging.
 	tb.Cleanup(func() { c.Close() })
-	return &wire{Conn: c, tb: tb, r: bufio.NewReader(c)}
+	return &clientConn{Conn: c, tb: tb, r: bufio.NewReader(c)}
 }
 
-func (w *wire) send(s string) {
+func (w *clientConn) send(s string) {
 	w.tb.Helper()
 	if _, err := io.WriteString(w, s); err != nil {
 		w.tb.Fatal(err)
 	}
 }
 
-// answer reads one answer with its body.
-func (w *wire) answer() (*http.Response, string) {
+// readResponse reads one response and its body.
+func (w *clientConn) readResponse() (*http.Response, string) {
 	w.tb.Helper()
 	res, err := http.ReadResponse(w.r, nil)
 	if err != nil {
-		w.tb.Fatalf("read answer: %v", err)
+		w.tb.Fatalf("read response: %v", err)
 	}
 	body, err := io.ReadAll(res.Body)
 	if err != nil {
@@ -225,36 +224,26 @@ func (w *wire) answer() (*http.Response, string) {
 	return res, string(body)
 }
 
-// ends checks that nothing comes any more.
-func (w *wire) ends() {
+// expectClosed checks that the gateway sends no more data on the connection.
+func (w *clientConn) expectClosed() {
 	w.tb.Helper()
 	if rest, err := io.ReadAll(w.r); len(rest) > 0 || errors.Is(err, context.DeadlineExceeded) {
 		w.tb.Fatalf("connection goes on: %q %v", rest, err)
 	}
 }
 
-// post is a request with acme's key.
+// post returns the text of a POST request with acme's key.
 func post(path, body string, headers ...string) string {
 	return "POST " + path + " HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer " + acmeKey + "\r\n" +
 		strings.Join(append(headers, fmt.Sprintf("Content-Length: %d", len(body))), "\r\n") + "\r\n\r\n" + body
 }
 
-// count reads a counter of the tenant.
-func (r *rig) count(tenant string, want result) float64 {
+// count returns the number of a tenant's requests with the result want.
+func (r *testGateway) count(tenant string, want result) float64 {
 	r.tb.Helper()
 	var m dto.Metric
 	if err := r.g.metrics.requests.WithLabelValues(tenant, want.String()).Write(&m); err != nil {
 		r.tb.Fatal(err)
 	}
 	return m.GetCounter().GetValue()
-}
-
-// eventually waits for something that another goroutine does.
-func eventually(tb testing.TB, what string, ok func() bool) {
-	tb.Helper()
-	for end := time.Now().Add(15 * time.Second); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			tb.Fatalf("never: %s", what)
-		}
-	}
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// piecesConn gives its text in pieces of one size.
+// piecesConn returns its text in reads of at most size bytes.
 type piecesConn struct {
 	net.Conn
 	text []byte
@@ -32,14 +32,13 @@ func (c *piecesConn) Read(p []byte) (int, error) {
 
 func (c *piecesConn) SetReadDeadline(time.Time) error { return nil }
 
-func inspectBytes(b []byte, size int) *strictConn {
+func strictConnOver(b []byte, size int) *strictConn {
 	return &strictConn{Conn: &piecesConn{text: b, size: size}, pool: new(bufferPool)}
 }
 
-// FuzzHead holds the inspector to its word: what it hands on is a prefix of what
-// came in, the same in any pieces, and net/http reads every request in it with
-// the framing that the inspector saw.
-func FuzzHead(f *testing.F) {
+// The output of strictConn must be a prefix of its input, must not depend on how the input is split
+// into reads, and must be framed by net/http in the same way as by strictConn.
+func FuzzStrictConnAgreesWithNetHTTP(f *testing.F) {
 	for _, s := range []string{
 		post("/v1/chat/completions", "body"),
 		post("/v1/chat/completions", "body") + "GET /v1/models HTTP/1.0\r\nHost: h\r\n\r\n",
@@ -53,46 +52,46 @@ func FuzzHead(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, in []byte, size int) {
 		size = max(1, size%5000)
-		c := inspectBytes(in, size)
-		out, _ := io.ReadAll(c) // an error is a body that is refused
+		c := strictConnOver(in, size)
+		out, _ := io.ReadAll(c) // An error means that a body was rejected.
 		if c.rejection != nil {
 			out = bytes.TrimSuffix(out, []byte(rejectedRequest))
 		}
 		if !bytes.HasPrefix(in, out) {
-			t.Fatalf("handed on %q, which is not what came", out)
+			t.Fatalf("output %q is not a prefix of the input", out)
 		}
-		whole := inspectBytes(in, len(in)+1)
+		whole := strictConnOver(in, len(in)+1)
 		if again, _ := io.ReadAll(whole); !bytes.Equal(bytes.TrimSuffix(again, []byte(rejectedRequest)), out) || whole.rejection != c.rejection {
 			t.Fatalf("pieces of %d: %q %v; whole: %q %v", size, out, c.rejection, again, whole.rejection)
 		}
-		sameReading(t, out)
+		checkSameFraming(t, out)
 	})
 }
 
-// sameReading parses accepted bytes with net/http and a framing of our own.
-func sameReading(t *testing.T, out []byte) {
+// checkSameFraming checks that net/http and framing split the accepted bytes into the same requests.
+func checkSameFraming(t *testing.T, out []byte) {
 	r := bufio.NewReader(bytes.NewReader(out))
 	for len(out) > 0 {
 		var f framing
 		var h headerScanner
 		end, rejection := h.scan(out)
 		if rejection != nil {
-			t.Fatalf("accepted head %q is refused now: %v", out, rejection)
+			t.Fatalf("accepted headers %q are now rejected: %v", out, rejection)
 		}
 		if end < 0 {
-			t.Fatalf("part of a head was handed on: %q", out)
+			t.Fatalf("incomplete headers were passed on: %q", out)
 		}
 		n, rejection := f.advance(out)
 		if rejection != nil {
 			t.Fatalf("accepted bytes are refused now: %v", rejection)
 		}
-		q, err := http.ReadRequest(r)
+		req, err := http.ReadRequest(r)
 		if err != nil {
 			t.Fatalf("net/http refuses %q: %v", out[:end], err)
 		}
-		sameHead(t, q, &h, string(out[:end]))
-		body, err := io.ReadAll(q.Body)
-		if f.phase != inHeaders { // the body breaks off: net/http must not find its end
+		checkSameHeaders(t, req, &h, string(out[:end]))
+		body, err := io.ReadAll(req.Body)
+		if f.phase != inHeaders { // The body is incomplete, so net/http must not find its end.
 			if err == nil {
 				t.Fatalf("net/http sees an end in %q", out)
 			}
@@ -111,14 +110,16 @@ func sameReading(t *testing.T, out []byte) {
 	}
 }
 
-func sameHead(t *testing.T, q *http.Request, h *headerScanner, head string) {
+func checkSameHeaders(t *testing.T, req *http.Request, h *headerScanner, head string) {
 	line, fields, _ := strings.Cut(head, "\r\n")
-	if line != q.Method+" "+q.RequestURI+" "+q.Proto || q.Host == "" && !h.http10 || q.URL.Host != "" {
-		t.Fatalf("net/http reads %s %s %s of host %q from %q", q.Method, q.RequestURI, q.Proto, q.Host, line)
+	missingHost := req.Host == "" && !h.http10
+	if line != req.Method+" "+req.RequestURI+" "+req.Proto || missingHost || req.URL.Host != "" {
+		t.Fatalf("net/http reads %s %s %s of host %q from %q", req.Method, req.RequestURI, req.Proto, req.Host, line)
 	}
-	chunked := len(q.TransferEncoding) == 1 && q.TransferEncoding[0] == "chunked"
-	if chunked != h.chunked || !chunked && q.ContentLength != h.length {
-		t.Fatalf("net/http frames %v %d, the inspector %v %d", q.TransferEncoding, q.ContentLength, h.chunked, h.length)
+	chunked := len(req.TransferEncoding) == 1 && req.TransferEncoding[0] == "chunked"
+	wrongLength := !chunked && req.ContentLength != h.length
+	if chunked != h.chunked || wrongLength {
+		t.Fatalf("net/http frames %v %d, strictConn %v %d", req.TransferEncoding, req.ContentLength, h.chunked, h.length)
 	}
 	want := http.Header{}
 	for line := range strings.SplitSeq(fields, "\r\n") {
@@ -129,18 +130,17 @@ func sameHead(t *testing.T, q *http.Request, h *headerScanner, head string) {
 		want.Add(name, strings.Trim(value, " \t"))
 	}
 	delete(want, "Host")
-	delete(want, "Transfer-Encoding") // q.TransferEncoding has it
+	delete(want, "Transfer-Encoding") // net/http moves it to req.TransferEncoding.
 	if _, ok := want["Cache-Control"]; !ok {
-		q.Header.Del("Cache-Control") // net/http makes it of Pragma
+		req.Header.Del("Cache-Control") // net/http derives it from Pragma.
 	}
-	if !reflect.DeepEqual(q.Header, want) {
-		t.Fatalf("net/http reads %q of %q", q.Header, head)
+	if !reflect.DeepEqual(req.Header, want) {
+		t.Fatalf("net/http reads %q of %q", req.Header, head)
 	}
 }
 
-// FuzzCredential: the credentials are the values that were sent, each once, and nothing
-// else; a value that can be none becomes an empty one.
-func FuzzCredential(f *testing.F) {
+// findCredentials must return each value that was sent exactly once, and "" for a malformed value.
+func FuzzFindCredentials(f *testing.F) {
 	f.Add("Bearer "+acmeKey, "", "", "")
 	f.Add("bearer a", "a", "a", "a")
 	f.Add("Bearer a", "b", "", "")
@@ -152,7 +152,9 @@ func FuzzCredential(f *testing.F) {
 		if scheme, token, _ := strings.Cut(authorization, " "); strings.EqualFold(scheme, "bearer") {
 			sent[strings.TrimLeft(token, " ")] = true
 		}
-		sent[a], sent[b], sent[c] = true, true, true
+		for _, v := range []string{a, b, c} {
+			sent[v] = true
+		}
 		delete(sent, "")
 		creds, err := findCredentials(nil, http.Header{"Authorization": {authorization}, "X-Api-Key": {a}, "Api-Key": {b}, "X-Goog-Api-Key": {c}})
 		if err != nil || len(creds) == 0 {
@@ -172,21 +174,22 @@ func FuzzCredential(f *testing.F) {
 	})
 }
 
-// FuzzPath: the worker's net/http reads the path that the gateway means, and no other
-// server can take an accepted path for one above or beside it.
-func FuzzPath(f *testing.F) {
+// An accepted path must contain no dot segments or backslashes, and the worker's net/http must
+// decode it to the same path.
+func FuzzCleanPath(f *testing.F) {
 	for _, s := range []string{"/", "//v1//models/", "/v1/models/org%2Fm2", "/v1/models/%2e%2e", "/a%252e/b;c", "/a%5c", "/a/..;/b", "/%E9%80%9A%20x", "/%2F"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, raw string) {
 		if raw == "" || raw[0] != '/' || strings.Contains(raw, "?") || !validTarget([]byte(raw)) {
-			return // refused before
+			return // headerScanner rejects these earlier.
 		}
 		p, plain, err := cleanPath(raw)
 		if err != nil {
 			return
 		}
-		if path.Clean(p) != strings.TrimSuffix(p, "/") && p != "/" || strings.ContainsAny(p, "\\\x00\r\n") {
+		unclean := p != "/" && path.Clean(p) != strings.TrimSuffix(p, "/")
+		if unclean || strings.ContainsAny(p, "\\\x00\r\n") {
 			t.Fatalf("%q means %q", raw, p)
 		}
 		if plain > len(p) || strings.Contains(p[:plain], "%") {

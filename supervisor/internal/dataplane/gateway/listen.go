@@ -27,28 +27,28 @@ func newConnQueue(addr net.Addr) *connQueue {
 	return &connQueue{addr: addr, conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
-func (q *connQueue) Accept() (net.Conn, error) {
+func (req *connQueue) Accept() (net.Conn, error) {
 	select {
-	case c := <-q.conns:
+	case c := <-req.conns:
 		return c, nil
-	case <-q.done:
+	case <-req.done:
 		return nil, net.ErrClosed
 	}
 }
 
-func (q *connQueue) Close() error {
-	q.once.Do(func() { close(q.done) })
+func (req *connQueue) Close() error {
+	req.once.Do(func() { close(req.done) })
 	return nil
 }
 
-func (q *connQueue) Addr() net.Addr { return q.addr }
+func (req *connQueue) Addr() net.Addr { return req.addr }
 
 // push passes c to the HTTP server that accepts from the queue, or closes c if the
 // queue is closed.
-func (q *connQueue) push(c net.Conn) {
+func (req *connQueue) push(c net.Conn) {
 	select {
-	case q.conns <- c:
-	case <-q.done:
+	case req.conns <- c:
+	case <-req.done:
 		c.Close()
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -13,18 +14,17 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestMetricsAndLog: everything is counted at its tenant, and neither metrics nor
-// the most talkative log hold a key, a prompt or a query.
-func TestMetricsAndLog(t *testing.T) {
+// Even at debug level, the log contains no key, prompt or query.
+func TestRequestsAreCountedAndLoggedWithoutSecrets(t *testing.T) {
 	var logged bytes.Buffer
 	sink := zapcore.Lock(zapcore.AddSync(&logged))
 	log := zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), sink, zap.DebugLevel))
-	r := newRig(t, func(c *Config) { c.Log = log })
-	r.fleet.start("acme", echo)
-	r.ask(t, post("/v1/completions?secret=query", "secret prompt"))
-	r.ask(t, get("/v1/models", "x-api-key: secret-wrong-key"))
-	r.ask(t, strings.Replace(post("/v1/completions", "secret prompt"), acmeKey, globexKey, 1)) // no worker
-	eventually(t, "three are counted", func() bool {
+	r := newTestGateway(t, func(c *Config) { c.Log = log })
+	r.workers.start("acme", echo)
+	r.roundTrip(t, post("/v1/completions?secret=query", "secret prompt"))
+	r.roundTrip(t, get("/v1/models", "x-api-key: secret-wrong-key"))
+	r.roundTrip(t, strings.Replace(post("/v1/completions", "secret prompt"), acmeKey, globexKey, 1)) // no worker
+	testbed.Eventually(t, "three requests to be counted", func() bool {
 		return r.count("acme", resultCompleted) == 1 && r.count("", resultRefusedAuth) == 1 && r.count("globex", resultNoWorker) == 1
 	})
 	families, err := r.registry.Gather()
@@ -37,7 +37,7 @@ func TestMetricsAndLog(t *testing.T) {
 			t.Errorf("metrics lack %s", want)
 		}
 	}
-	if err := r.g.Shutdown(t.Context()); err != nil { // every handler has ended
+	if err := r.g.Shutdown(t.Context()); err != nil { // Wait for all handlers to return.
 		t.Fatal(err)
 	}
 	text := logged.String()

@@ -35,9 +35,9 @@ func (x *exchange) appendHeaders(b []byte) ([]byte, *bulkhead.Error) {
 	b = append(b, method...)
 	b = append(b, ' ')
 	b = append(b, (&url.URL{Path: x.path}).EscapedPath()...)
-	if q := x.r.URL.RawQuery; q != "" {
+	if req := x.r.URL.RawQuery; req != "" {
 		b = append(b, '?')
-		b = append(b, q...)
+		b = append(b, req...)
 	}
 	b = append(b, " HTTP/1.1\r\nHost: worker\r\n"...)
 	h := x.requestMeta()

@@ -8,16 +8,16 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestEventsPassOneByOne: every event reaches the client before the worker sends
-// the next.
-func TestEventsPassOneByOne(t *testing.T) {
-	r := newRig(t, nil)
+func TestEventsAreForwardedWithoutBuffering(t *testing.T) {
+	r := newTestGateway(t, nil)
 	next := make(chan struct{})
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream; charset=utf-8")
-		w.(http.Flusher).Flush() // the head comes first, alone
+		w.(http.Flusher).Flush() // Send the headers on their own.
 		for i := range 20 {
 			<-next
 			fmt.Fprintf(w, "data: {\"n\":%d}\n\n", i)
@@ -46,18 +46,18 @@ func TestEventsPassOneByOne(t *testing.T) {
 	if rest, err := io.ReadAll(lines); string(rest) != "data: [DONE]\n\n" || err != nil {
 		t.Fatalf("%q %v", rest, err)
 	}
-	w.send(get("/v1/nothing", "x-api-key: "+acmeKey)) // the connection goes on
-	if res, _ := w.answer(); res.StatusCode != 404 {
+	w.send(get("/v1/nothing", "x-api-key: "+acmeKey)) // The connection is still usable.
+	if res, _ := w.readResponse(); res.StatusCode != 404 {
 		t.Errorf("after the stream: %d", res.StatusCode)
 	}
 }
 
-// TestAnswersPassUnchanged in sizes around every buffer.
-func TestAnswersPassUnchanged(t *testing.T) {
-	r := newRig(t, nil)
+// The sizes lie around the boundaries of the buffers.
+func TestResponsesAreForwardedUnchanged(t *testing.T) {
+	r := newTestGateway(t, nil)
 	body := ""
 	chunked := false
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("X-Big", strings.Repeat("h", 10_000)) // more than a small buffer
 		if !chunked {
 			w.Header().Set("Content-Length", fmt.Sprint(len(body)))
@@ -70,37 +70,36 @@ func TestAnswersPassUnchanged(t *testing.T) {
 		for _, chunked = range []bool{false, true} {
 			body = strings.Repeat("0123456789abcdef", size/16+1)[:size]
 			w.send(post("/v1/embeddings", "{}"))
-			res, got := w.answer()
+			res, got := w.readResponse()
 			if res.StatusCode != 201 || got != body || len(res.Header.Get("X-Big")) != 10_000 {
 				t.Fatalf("size %d chunked %v: %d, %d bytes", size, chunked, res.StatusCode, len(got))
 			}
 		}
 	}
-	if n := r.fleet.workers["acme"].dials.Load(); n != 1 {
+	if n := r.workers.workers["acme"].dials.Load(); n != 1 {
 		t.Errorf("%d connections to the worker, want 1", n)
 	}
 }
 
-// brokenWorker answers with fixed bytes and hangs up.
+// brokenWorker returns a raw worker that responds with text and closes the connection.
 func brokenWorker(text string) func(net.Conn, *bufio.Reader) {
 	return func(c net.Conn, r *bufio.Reader) {
-		q, err := http.ReadRequest(r)
+		req, err := http.ReadRequest(r)
 		if err != nil {
 			return
 		}
-		io.Copy(io.Discard, q.Body)
+		io.Copy(io.Discard, req.Body)
 		io.WriteString(c, text)
 	}
 }
 
-const sseHead = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
+const sseHeaders = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 func chunkOf(s string) string { return fmt.Sprintf("%x\r\n%s\r\n", len(s), s) }
 
-// TestBrokenStream: the worker dies within a stream. What was whole is passed on,
-// then an error event in the client's form, and no [DONE].
-func TestBrokenStream(t *testing.T) {
-	const openAI = `data: {"error":{"message":"` // and so on
+// The client gets the complete lines, then an error event in its API format, and no [DONE].
+func TestTruncatedEventStreamEndsWithErrorEvent(t *testing.T) {
+	const openAI = `data: {"error":{"message":"` // start of an OpenAI error event
 	const created = `data: {"type":"response.created","sequence_number":4,"response":{"id":"resp_1","created_at":7,"model":"m"}}` + "\n\n"
 	for _, row := range []struct{ name, path, sent, passed, event string }{
 		{"between events", "/v1/chat/completions", chunkOf("data: 1\n\n"), "data: 1\n\n", openAI},
@@ -109,43 +108,47 @@ func TestBrokenStream(t *testing.T) {
 		{"before any event", "/v1/chat/completions", "", "", openAI},
 		{"within a chunk", "/v1/chat/completions", "40\r\ndata: 1\n\nda", "data: 1\n\n", openAI},
 		{"bad chunk", "/v1/chat/completions", chunkOf("data: 1\n\n") + "zz\r\n", "data: 1\n\n", openAI},
-		{"anthropic", "/v1/messages", chunkOf("event: a\ndata: 1\n\n"), "event: a\ndata: 1\n\n", "event: error\ndata: {\"type\":\"error\",\"error\":{"},
-		{"responses", "/v1/responses", chunkOf(created), created, "event: response.failed\ndata: {\"type\":\"response.failed\",\"sequence_number\":5,\"response\":{\"id\":\"resp_1\",\"object\":\"response\",\"created_at\":7,\"status\":\"failed\",\"error\":{\"code\":\"server_error\","},
+		{"anthropic", "/v1/messages", chunkOf("event: a\ndata: 1\n\n"), "event: a\ndata: 1\n\n",
+			"event: error\n" + `data: {"type":"error","error":{`},
+		{"responses", "/v1/responses", chunkOf(created), created,
+			"event: response.failed\n" + `data: {"type":"response.failed","sequence_number":5,"response":{"id":"resp_1",` +
+				`"object":"response","created_at":7,"status":"failed","error":{"code":"server_error",`},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			r := newRig(t, nil)
-			r.fleet.raw("acme", brokenWorker(sseHead+row.sent))
-			res, body := r.ask(t, post(row.path, "{}"))
-			if res.StatusCode != 200 || !strings.HasPrefix(body, row.passed+row.event) || !strings.HasSuffix(body, "}\n\n") || strings.Contains(body, "[DONE]") {
+			r := newTestGateway(t, nil)
+			r.workers.startRaw("acme", brokenWorker(sseHeaders+row.sent))
+			res, body := r.roundTrip(t, post(row.path, "{}"))
+			endsWithError := strings.HasPrefix(body, row.passed+row.event) && strings.HasSuffix(body, "}\n\n")
+			if res.StatusCode != 200 || !endsWithError || strings.Contains(body, "[DONE]") {
 				t.Errorf("%d %q", res.StatusCode, body)
 			}
-			eventually(t, "it is counted", func() bool { return r.count("acme", resultTruncated) == 1 })
+			testbed.Eventually(t, "the result to be counted", func() bool { return r.count("acme", resultTruncated) == 1 })
 		})
 	}
 }
 
-func TestHugeLineIsPassed(t *testing.T) {
-	r := newRig(t, nil)
+func TestVeryLongEventLineIsForwarded(t *testing.T) {
+	r := newTestGateway(t, nil)
 	event := "data: " + strings.Repeat("x", 200_000) + "\n\n"
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		io.WriteString(w, event+"data: [DONE]\n\n")
 	})
-	if res, body := r.ask(t, post("/v1/responses", "{}")); res.StatusCode != 200 || body != event+"data: [DONE]\n\n" {
+	if res, body := r.roundTrip(t, post("/v1/responses", "{}")); res.StatusCode != 200 || body != event+"data: [DONE]\n\n" {
 		t.Errorf("%d, %d bytes", res.StatusCode, len(body))
 	}
 }
 
-// TestBrokenAnswer: what is not a stream is cut, so that it does not look whole.
-func TestBrokenAnswer(t *testing.T) {
+// The response must not look complete to the client.
+func TestTruncatedResponseAbortsConnection(t *testing.T) {
 	for name, text := range map[string]string{
 		"length":    "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf",
 		"chunked":   "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n",
-		"long line": sseHead + chunkOf(strings.Repeat("x", 100_000)),
+		"long line": sseHeaders + chunkOf(strings.Repeat("x", 100_000)),
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, nil)
-			r.fleet.raw("acme", brokenWorker(text))
+			r := newTestGateway(t, nil)
+			r.workers.startRaw("acme", brokenWorker(text))
 			w := r.dial(t)
 			w.send(post("/v1/chat/completions", "{}"))
 			res, err := http.ReadResponse(w.r, nil)
@@ -153,18 +156,17 @@ func TestBrokenAnswer(t *testing.T) {
 				t.Fatal(err)
 			}
 			if body, err := io.ReadAll(res.Body); err == nil {
-				t.Errorf("a broken answer looks whole: %q", body)
+				t.Errorf("the truncated response looks complete: %q", body)
 			}
 		})
 	}
 }
 
-// TestBadAnswers: a worker's nonsense before its answer is 502, with nothing of
-// it in the client's hands.
-func TestBadAnswers(t *testing.T) {
+// None of the worker's headers may reach the client.
+func TestMalformedWorkerResponseBecomes502(t *testing.T) {
 	for name, text := range map[string]string{
 		"nothing":          "",
-		"half a head":      "HTTP/1.1 200 OK\r\nContent-",
+		"partial headers":  "HTTP/1.1 200 OK\r\nContent-",
 		"not HTTP":         "hello\r\n\r\n",
 		"two framings":     "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
 		"two lengths":      "HTTP/1.1 200 OK\r\nX-Evil: a\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab",
@@ -172,14 +174,14 @@ func TestBadAnswers(t *testing.T) {
 		"no end":           "HTTP/1.1 200 OK\r\n\r\nendless",
 		"control byte":     "HTTP/1.1 200 OK\r\nX-Evil: a\x01\r\nContent-Length: 0\r\n\r\n",
 		"bare LF":          "HTTP/1.1 200 OK\r\nX-Evil: a\nX-B: c\r\nContent-Length: 0\r\n\r\n",
-		"endless head":     "HTTP/1.1 200 OK\r\n" + strings.Repeat("X-Evil: a\r\n", 10_000),
+		"endless headers":  "HTTP/1.1 200 OK\r\n" + strings.Repeat("X-Evil: a\r\n", 10_000),
 		"switch protocols": "HTTP/1.1 101 OK\r\nUpgrade: x\r\n\r\n",
 		"status":           "HTTP/1.1 2x0 OK\r\nContent-Length: 0\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, nil)
-			r.fleet.raw("acme", brokenWorker(text))
-			res, body := r.ask(t, post("/v1/chat/completions", "{}"))
+			r := newTestGateway(t, nil)
+			r.workers.startRaw("acme", brokenWorker(text))
+			res, body := r.roundTrip(t, post("/v1/chat/completions", "{}"))
 			if res.StatusCode != 502 || !strings.Contains(body, "upstream_outcome_unknown") || res.Header.Get("X-Evil") != "" {
 				t.Errorf("%d %v %s", res.StatusCode, res.Header, body)
 			}
@@ -188,11 +190,10 @@ func TestBadAnswers(t *testing.T) {
 	}
 }
 
-// FuzzAnswer: no bytes of a worker make the gateway hang, panic or pass on a
-// header with control bytes.
-func FuzzAnswer(f *testing.F) {
+// No input from a worker may make the parser hang or panic, or yield a header with control bytes.
+func FuzzWorkerResponse(f *testing.F) {
 	f.Add([]byte("HTTP/1.1 200 OK\r\nContent-Length: 4\r\nX-A: b\r\n\r\nabcd"), 3)
-	f.Add([]byte(sseHead+chunkOf("data: 1\n\n")+"0\r\n\r\n"), 100)
+	f.Add([]byte(sseHeaders+chunkOf("data: 1\n\n")+"0\r\n\r\n"), 100)
 	f.Add([]byte("HTTP/1.1 103 Early\r\nLink: x\r\n\r\nHTTP/1.1 204 No\r\n\r\n"), 5)
 	f.Fuzz(func(t *testing.T, in []byte, size int) {
 		pool := new(bufferPool)
@@ -210,7 +211,10 @@ func FuzzAnswer(f *testing.F) {
 		}
 		for n := 0; !a.ended(); n++ {
 			piece, err := a.next()
-			if err != nil || len(piece) == 0 && !a.ended() && a.fill() != nil {
+			if err != nil {
+				return
+			}
+			if len(piece) == 0 && !a.ended() && a.fill() != nil {
 				return
 			}
 			if n > 3*len(in)+10 {

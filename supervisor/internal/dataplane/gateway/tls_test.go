@@ -12,11 +12,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 )
 
-// testTLS borrows the certificate of httptest.
+// testTLS returns a server configuration and a root pool for httptest's certificate.
 func testTLS(t *testing.T) (*tls.Config, *x509.CertPool) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)
@@ -26,9 +27,9 @@ func testTLS(t *testing.T) (*tls.Config, *x509.CertPool) {
 	return &tls.Config{Certificates: s.TLS.Certificates}, pool
 }
 
-func newTLSRig(t *testing.T, change func(*Config)) (*rig, *tls.Config) {
+func newTLSGateway(t *testing.T, change func(*Config)) (*testGateway, *tls.Config) {
 	cfg, pool := testTLS(t)
-	r := newRig(t, func(c *Config) {
+	r := newTestGateway(t, func(c *Config) {
 		c.TLS = cfg
 		if change != nil {
 			change(c)
@@ -37,22 +38,23 @@ func newTLSRig(t *testing.T, change func(*Config)) (*rig, *tls.Config) {
 	return r, &tls.Config{RootCAs: pool, ServerName: "example.com"}
 }
 
-func TestProtocols(t *testing.T) {
-	r, client := newTLSRig(t, nil)
-	r.fleet.start("acme", echo)
-	r.fleet.start("globex", echo)
+func TestBodiesAreForwardedOverHTTP1AndHTTP2(t *testing.T) {
+	r, client := newTLSGateway(t, nil)
+	r.workers.start("acme", echo)
+	r.workers.start("globex", echo)
 	for _, proto := range []int{1, 2} {
 		tr := &http.Transport{TLSClientConfig: client.Clone(), ForceAttemptHTTP2: proto == 2}
 		for _, size := range []int{0, 10, maxBufferedBody, maxBufferedBody + 1, 1_000_000} {
 			for _, key := range []string{acmeKey, globexKey} {
 				want := strings.Repeat("x", size)
-				for _, body := range []io.Reader{strings.NewReader(want), io.MultiReader(strings.NewReader(want))} { // known length, unknown
-					q, err := http.NewRequest("POST", "https://"+r.addr+"/v1/completions", body)
+				// with and without a known length
+				for _, body := range []io.Reader{strings.NewReader(want), io.MultiReader(strings.NewReader(want))} {
+					req, err := http.NewRequest("POST", "https://"+r.addr+"/v1/completions", body)
 					if err != nil {
 						t.Fatal(err)
 					}
-					q.Header.Set("Authorization", "Bearer "+key)
-					res, err := tr.RoundTrip(q)
+					req.Header.Set("Authorization", "Bearer "+key)
+					res, err := tr.RoundTrip(req)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -66,15 +68,14 @@ func TestProtocols(t *testing.T) {
 		}
 		tr.CloseIdleConnections()
 	}
-	eventually(t, "all shares come back", func() bool {
+	testbed.Eventually(t, "all capacity to be released", func() bool {
 		return r.g.tenantOf("acme").inFlight.Load() == 0 && r.g.tenantOf("acme").connections.Load() == 0 &&
 			r.g.tenantOf("globex").connections.Load() == 0
 	})
 }
 
-// TestInspectorStandsBehindTLS: HTTP/1.1 over TLS is inspected as well.
-func TestInspectorStandsBehindTLS(t *testing.T) {
-	r, client := newTLSRig(t, nil)
+func TestAmbiguousRequestIsRejectedOverTLS(t *testing.T) {
+	r, client := newTLSGateway(t, nil)
 	client.NextProtos = []string{"http/1.1"}
 	c, err := tls.Dial("tcp", r.addr, client)
 	if err != nil {
@@ -87,8 +88,8 @@ func TestInspectorStandsBehindTLS(t *testing.T) {
 	}
 }
 
-// h2Conn speaks HTTP/2 frames.
-func h2Conn(t *testing.T, r *rig, client *tls.Config) (*tls.Conn, *http2.Framer) {
+// h2Conn opens an HTTP/2 connection on which the test reads and writes frames directly.
+func h2Conn(t *testing.T, r *testGateway, client *tls.Config) (*tls.Conn, *http2.Framer) {
 	t.Helper()
 	client.NextProtos = []string{"h2"}
 	c, err := tls.Dial("tcp", r.addr, client)
@@ -105,7 +106,7 @@ func h2Conn(t *testing.T, r *rig, client *tls.Config) (*tls.Conn, *http2.Framer)
 	return c, fr
 }
 
-func h2Head(fields ...string) []byte {
+func h2HeaderBlock(fields ...string) []byte {
 	var b bytes.Buffer
 	e := hpack.NewEncoder(&b)
 	for i := 0; i < len(fields); i += 2 {
@@ -114,11 +115,10 @@ func h2Head(fields ...string) []byte {
 	return b.Bytes()
 }
 
-// TestHTTP2Heads: what the inspector refuses on HTTP/1 cannot come in by HTTP/2.
-func TestHTTP2Heads(t *testing.T) {
-	r, client := newTLSRig(t, nil)
+func TestInvalidHostOrPathIsRejectedOverHTTP2(t *testing.T) {
+	r, client := newTLSGateway(t, nil)
 	called := make(chan string, 100)
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) { called <- q.RequestURI })
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) { called <- req.RequestURI })
 	for name, row := range map[string][2]string{
 		"host":         {"x/#@e", "/v1/models"},
 		"query":        {"h", "/v1/models?a b"},
@@ -128,7 +128,7 @@ func TestHTTP2Heads(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, fr := h2Conn(t, r, client.Clone())
-			fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, EndStream: true, EndHeaders: true, BlockFragment: h2Head(
+			fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, EndStream: true, EndHeaders: true, BlockFragment: h2HeaderBlock(
 				":method", "GET", ":scheme", "https", ":authority", row[0], ":path", row[1], "x-api-key", acmeKey)})
 			for {
 				f, err := fr.ReadFrame()
@@ -152,37 +152,36 @@ func TestHTTP2Heads(t *testing.T) {
 	}
 }
 
-// TestRapidReset is V57: the connection of a client that resets its streams as
-// fast as it opens them is closed, and workers see no more than the bound.
-func TestRapidReset(t *testing.T) {
-	r, client := newTLSRig(t, func(c *Config) { c.ListenerLimits.Streams = 8 })
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) { <-q.Context().Done() })
+// The connection of a client that resets streams as fast as it opens them is closed, and only a
+// bounded number of its requests reach the worker.
+func TestHTTP2RapidResetClosesConnection(t *testing.T) {
+	r, client := newTLSGateway(t, func(c *Config) { c.ListenerLimits.Streams = 8 })
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) { <-req.Context().Done() })
 	c, fr := h2Conn(t, r, client)
 	go func() {
 		for id := uint32(1); id < 200_000; id += 2 {
-			if fr.WriteHeaders(http2.HeadersFrameParam{StreamID: id, EndStream: true, EndHeaders: true, BlockFragment: h2Head(
+			if fr.WriteHeaders(http2.HeadersFrameParam{StreamID: id, EndStream: true, EndHeaders: true, BlockFragment: h2HeaderBlock(
 				":method", "GET", ":scheme", "https", ":authority", "h", ":path", "/v1/models", "x-api-key", acmeKey)}) != nil ||
 				fr.WriteRSTStream(id, http2.ErrCodeCancel) != nil {
 				return
 			}
 		}
 	}()
-	// The server says GOAWAY(ENHANCE_YOUR_CALM) or just closes; either ends the reading.
+	// The server sends GOAWAY(ENHANCE_YOUR_CALM) or just closes the connection; both end the copy.
 	io.Copy(io.Discard, c)
-	eventually(t, "nothing is left in flight", func() bool { return r.g.tenantOf("acme").inFlight.Load() == 0 })
-	if n := r.fleet.acquired.Load(); n > 1000 {
+	testbed.Eventually(t, "all requests to end", func() bool { return r.g.tenantOf("acme").inFlight.Load() == 0 })
+	if n := r.workers.acquired.Load(); n > 1000 {
 		t.Errorf("%d requests reached the worker", n)
 	}
 }
 
-// TestContinuationFlood is V57: a head that never ends is cut by its size.
-func TestContinuationFlood(t *testing.T) {
-	r, client := newTLSRig(t, nil)
+func TestHTTP2ContinuationFloodClosesConnection(t *testing.T) {
+	r, client := newTLSGateway(t, nil)
 	c, fr := h2Conn(t, r, client)
 	go func() {
-		fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: h2Head(":method", "GET", ":scheme", "https", ":authority", "h", ":path", "/")})
+		fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: h2HeaderBlock(":method", "GET", ":scheme", "https", ":authority", "h", ":path", "/")})
 		for range 100_000 {
-			if fr.WriteContinuation(1, false, h2Head("x-a", strings.Repeat("b", 8000))) != nil {
+			if fr.WriteContinuation(1, false, h2HeaderBlock("x-a", strings.Repeat("b", 8000))) != nil {
 				return
 			}
 		}
@@ -192,19 +191,19 @@ func TestContinuationFlood(t *testing.T) {
 	}
 }
 
-func TestPlainIsForLoopback(t *testing.T) {
+func TestPlainHTTPRequiresLoopbackOrAllowPlain(t *testing.T) {
 	l, err := net.Listen("tcp", "0.0.0.0:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	cfg := Config{Listener: l, Keys: &keyring{}, Workers: &fleet{}}
+	cfg := Config{Listener: l, Keys: &fakeKeys{}, Workers: &fakeWorkers{}}
 	if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), "loopback") {
 		t.Errorf("plain on every address: %v", err)
 	}
 	cfg.AllowPlain = true
 	if _, err := New(cfg); err != nil {
-		t.Errorf("told to: %v", err)
+		t.Errorf("with AllowPlain: %v", err)
 	}
 	cfg.AllowPlain = false
 	cfg.TLS, _ = testTLS(t)

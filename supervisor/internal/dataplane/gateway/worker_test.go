@@ -13,58 +13,61 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-func TestWorkerUnavailable(t *testing.T) {
-	r := newRig(t, nil)
+func TestUnreachableWorkerReturns503(t *testing.T) {
+	r := newTestGateway(t, nil)
 	check := func(name string, status int, code string) {
 		t.Helper()
-		res, body := r.ask(t, post("/v1/completions", "{}"))
-		if res.StatusCode != status || !strings.Contains(body, code) || status == 503 && res.Header.Get("Retry-After") == "" {
+		res, body := r.roundTrip(t, post("/v1/completions", "{}"))
+		missingRetryAfter := status == 503 && res.Header.Get("Retry-After") == ""
+		if res.StatusCode != status || !strings.Contains(body, code) || missingRetryAfter {
 			t.Errorf("%s: %d %s", name, res.StatusCode, body)
 		}
 		checkIDs(t, res, body)
 	}
 	check("no worker", 503, "worker_unavailable")
-	w := r.fleet.start("acme", echo)
+	w := r.workers.start("acme", echo)
 	check("running", 200, "")
-	w.server.Close() // the pooled connection is stale, its neighbours too, and nobody listens
+	w.server.Close() // The pooled connections are now stale, and dialing fails.
 	check("crashed", 503, "worker_unavailable")
-	r.fleet.start("acme", echo)
+	r.workers.start("acme", echo)
 	check("next epoch", 200, "")
 	if n := r.count("acme", resultNoWorker); n != 2 {
 		t.Errorf("%v counted as no worker, want 2", n)
 	}
 }
 
-// TestStaleConnectionIsReplaced: the same process may have closed an idle
-// connection; not a byte of the request was taken, so it is sent again.
+// The worker has closed an idle connection. No byte was accepted on it, so the request is sent on
+// a new connection.
 func TestStaleConnectionIsReplaced(t *testing.T) {
-	r := newRig(t, nil)
+	r := newTestGateway(t, nil)
 	var seen atomic.Int64
-	r.fleet.raw("acme", func(c net.Conn, b *bufio.Reader) {
-		q, err := http.ReadRequest(b)
+	r.workers.startRaw("acme", func(c net.Conn, b *bufio.Reader) {
+		req, err := http.ReadRequest(b)
 		if err != nil {
 			return
 		}
-		io.Copy(io.Discard, q.Body)
+		io.Copy(io.Discard, req.Body)
 		seen.Add(1)
-		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n") // and hangs up behind a reusable answer
+		// The connection then closes, although the response allows reuse.
+		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 	})
 	w := r.dial(t)
 	for i := range 5 {
 		w.send(post("/v1/completions", "{}"))
-		if res, body := w.answer(); res.StatusCode != 200 {
+		if res, body := w.readResponse(); res.StatusCode != 200 {
 			t.Fatalf("request %d: %d %s", i, res.StatusCode, body)
 		}
-		eventually(t, "the worker hangs up", func() bool { return idleLinksAreClosed(r.g.tenantOf("acme")) })
+		testbed.Eventually(t, "the worker to close the connection", func() bool { return idleConnsAreClosed(r.g.tenantOf("acme")) })
 	}
 	if seen.Load() != 5 {
 		t.Errorf("worker saw %d requests, want 5", seen.Load())
 	}
 }
 
-func idleLinksAreClosed(t *tenant) bool {
+func idleConnsAreClosed(t *tenant) bool {
 	t.pool.mu.Lock()
 	defer t.pool.mu.Unlock()
 	for _, l := range t.pool.idle {
@@ -76,7 +79,7 @@ func idleLinksAreClosed(t *tenant) bool {
 	return len(t.pool.idle) > 0
 }
 
-func TestAcquireErrors(t *testing.T) {
+func TestAcquireErrorsAreMappedToClientErrors(t *testing.T) {
 	for name, row := range map[string]struct {
 		err    error
 		status int
@@ -88,8 +91,8 @@ func TestAcquireErrors(t *testing.T) {
 		"wrong kind":  {&bulkhead.Error{Kind: bulkhead.Unauthenticated, Code: "x", Message: "y"}, 503, "worker_unavailable"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, func(c *Config) { c.Workers = acquireFunc(func() error { return row.err }) })
-			res, body := r.ask(t, post("/v1/completions", "{}"))
+			r := newTestGateway(t, func(c *Config) { c.Workers = acquireFunc(func() error { return row.err }) })
+			res, body := r.roundTrip(t, post("/v1/completions", "{}"))
 			if res.StatusCode != row.status || !strings.Contains(body, row.code) || strings.Contains(body, "secret") {
 				t.Errorf("%d %s", res.StatusCode, body)
 			}
@@ -101,15 +104,14 @@ type acquireFunc func() error
 
 func (f acquireFunc) Acquire(context.Context, AcquireRequest) (Worker, error) { return nil, f() }
 
-// TestClientLeaves: the worker's request context ends when the client does, in
-// every phase of the request.
-func TestClientLeaves(t *testing.T) {
-	r := newRig(t, nil)
+// The client disconnects in each phase of the request.
+func TestClientDisconnectCancelsWorkerRequest(t *testing.T) {
+	r := newTestGateway(t, nil)
 	entered, gone := make(chan struct{}), make(chan struct{})
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {
 		entered <- struct{}{}
-		if _, err := io.Copy(io.Discard, q.Body); err == nil {
-			<-q.Context().Done()
+		if _, err := io.Copy(io.Discard, req.Body); err == nil {
+			<-req.Context().Done()
 		}
 		gone <- struct{}{}
 	})
@@ -127,22 +129,21 @@ func TestClientLeaves(t *testing.T) {
 			select {
 			case <-gone:
 			case <-time.After(20 * time.Second):
-				t.Fatal("the worker was not told")
+				t.Fatal("the worker's request was not canceled")
 			}
-			eventually(t, "it is counted", func() bool { return r.count("acme", resultCanceled) == before+1 })
+			testbed.Eventually(t, "the result to be counted", func() bool { return r.count("acme", resultCanceled) == before+1 })
 		})
 	}
-	eventually(t, "every hold is released", func() bool { return r.fleet.acquired.Load() == r.fleet.released.Load() })
+	testbed.Eventually(t, "every worker to be released", func() bool { return r.workers.acquired.Load() == r.workers.released.Load() })
 	if n := r.g.metrics.workerConns.Load(); n != 0 {
 		t.Errorf("%d connections to the worker are still open", n)
 	}
 }
 
-// TestLargeBodies stream through a gateway that may hold far less than they are.
-func TestLargeBodies(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.TenantLimits.BufferedBytes = 256 << 10; c.TenantLimits.MaxBody = 20 << 20 })
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
-		body, err := io.ReadAll(q.Body)
+func TestBodiesLargerThanBufferLimitAreStreamed(t *testing.T) {
+	r := newTestGateway(t, func(c *Config) { c.TenantLimits.BufferedBytes = 256 << 10; c.TenantLimits.MaxBody = 20 << 20 })
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {
+		body, err := io.ReadAll(req.Body)
 		if err != nil {
 			panic(http.ErrAbortHandler)
 		}
@@ -151,17 +152,16 @@ func TestLargeBodies(t *testing.T) {
 	for _, size := range []int{smallBody, smallBody + 1, maxBufferedBody, maxBufferedBody + 1, 5 << 20} {
 		want := strings.Repeat("0123456789abcdef", size/16+1)[:size]
 		w := r.dial(t)
-		go io.WriteString(w.Conn, post("/v1/responses", want)) // ends with the test's connection
-		if res, got := w.answer(); res.StatusCode != 200 || got != want {
+		go io.WriteString(w.Conn, post("/v1/responses", want)) // This returns when the test closes the connection.
+		if res, got := w.readResponse(); res.StatusCode != 200 || got != want {
 			t.Errorf("size %d: %d, %d bytes back", size, res.StatusCode, len(got))
 		}
 	}
 }
 
-// TestEarlyAnswer: a worker may refuse a body that it has not read.
-func TestEarlyAnswer(t *testing.T) {
-	r := newRig(t, nil)
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) { http.Error(w, "no", http.StatusTeapot) })
+func TestWorkerCanRespondBeforeReadingBody(t *testing.T) {
+	r := newTestGateway(t, nil)
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) { http.Error(w, "no", http.StatusTeapot) })
 	w := r.dial(t)
 	go io.WriteString(w.Conn, post("/v1/responses", strings.Repeat("x", 8<<20)))
 	res, err := http.ReadResponse(w.r, nil)
@@ -170,40 +170,39 @@ func TestEarlyAnswer(t *testing.T) {
 	}
 }
 
-func TestExpectContinue(t *testing.T) {
-	r := newRig(t, nil)
-	r.fleet.start("acme", echo)
+func TestContinueIsSentOnlyToAuthenticatedClients(t *testing.T) {
+	r := newTestGateway(t, nil)
+	r.workers.start("acme", echo)
 	w := r.dial(t)
-	w.send("POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Expect: 100-continue\r\nContent-Length: 2\r\n\r\n")
+	w.send("POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + authHeader + "Expect: 100-continue\r\nContent-Length: 2\r\n\r\n")
 	if res, err := http.ReadResponse(w.r, nil); err != nil || res.StatusCode != 100 {
 		t.Fatal(res, err)
 	}
 	w.send("{}")
-	if res, body := w.answer(); res.StatusCode != 200 || !strings.HasSuffix(body, "\n{}") {
+	if res, body := w.readResponse(); res.StatusCode != 200 || !strings.HasSuffix(body, "\n{}") {
 		t.Errorf("%d %s", res.StatusCode, body)
 	}
-	// Without a key nobody is asked to send a body.
+	// An unauthenticated client gets no 100 Continue.
 	w = r.dial(t)
 	w.send("POST /v1/responses HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
-	if res, _ := w.answer(); res.StatusCode != 401 {
+	if res, _ := w.readResponse(); res.StatusCode != 401 {
 		t.Errorf("%d", res.StatusCode)
 	}
 }
 
-// TestDrain: Shutdown lets what runs finish, and takes nothing new.
-func TestDrain(t *testing.T) {
-	r := newRig(t, nil)
+func TestShutdownWaitsForRunningRequests(t *testing.T) {
+	r := newTestGateway(t, nil)
 	entered, release := make(chan struct{}, 1), make(chan struct{})
-	r.fleet.start("acme", hanging(entered, release))
+	r.workers.start("acme", blockingWorker(entered, release))
 	idle, busy := r.dial(t), r.dial(t)
 	idle.send(get("/v1/nothing", "x-api-key: "+acmeKey))
-	idle.answer()
+	idle.readResponse()
 	busy.send(post("/v1/completions", "{}"))
 	<-entered
 	drained := make(chan error, 1)
 	go func() { drained <- r.g.Shutdown(context.Background()) }()
-	idle.ends()
-	eventually(t, "the port is closed", func() bool {
+	idle.expectClosed()
+	testbed.Eventually(t, "the listener to close", func() bool {
 		c, err := net.Dial("tcp", r.addr)
 		if err == nil {
 			c.Close()
@@ -216,7 +215,7 @@ func TestDrain(t *testing.T) {
 	default:
 	}
 	close(release)
-	if res, body := busy.answer(); res.StatusCode != 200 || !res.Close {
+	if res, body := busy.readResponse(); res.StatusCode != 200 || !res.Close {
 		t.Errorf("%d close=%v %s", res.StatusCode, res.Close, body)
 	}
 	if err := <-drained; err != nil {
@@ -227,10 +226,10 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-func TestDrainDeadline(t *testing.T) {
-	r := newRig(t, nil)
+func TestShutdownClosesConnectionsAtDeadline(t *testing.T) {
+	r := newTestGateway(t, nil)
 	entered := make(chan struct{}, 1)
-	r.fleet.start("acme", hanging(entered, nil))
+	r.workers.start("acme", blockingWorker(entered, nil))
 	w := r.dial(t)
 	w.send(post("/v1/completions", "{}"))
 	<-entered
@@ -239,5 +238,5 @@ func TestDrainDeadline(t *testing.T) {
 	if err := r.g.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("shutdown: %v", err)
 	}
-	w.ends()
+	w.expectClosed()
 }

@@ -15,18 +15,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// people knows tokens by their whole text.
-type people struct {
+// fakeTokens implements Tokens with a map, and records the tokens that it is called with.
+type fakeTokens struct {
 	mu    sync.Mutex
 	known map[string]Identity
-	asked []string
-	err   error // for what is unknown
+	calls []string
+	err   error // error for unknown tokens
 }
 
-func (p *people) Authenticate(_ context.Context, token string) (Identity, error) {
+func (p *fakeTokens) Authenticate(_ context.Context, token string) (Identity, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.asked = append(p.asked, token)
+	p.calls = append(p.calls, token)
 	g, ok := p.known[token]
 	if !ok {
 		return Identity{}, p.err
@@ -36,63 +36,67 @@ func (p *people) Authenticate(_ context.Context, token string) (Identity, error)
 
 var (
 	errBadToken = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
-	token       = "eyJhbGciOiJSUzI1NiJ9." + strings.Repeat("eyJ_-", 800) + ".c2lnbmF0dXJl" // 4 KiB: no key is as long
+	token       = "eyJhbGciOiJSUzI1NiJ9." + strings.Repeat("eyJ_-", 800) + ".c2lnbmF0dXJl" // 4 KiB, longer than any key
 )
 
-const personKey = "user_0123456789abcdef"
+const userKeyID = "user_0123456789abcdef"
 
-func member() *control.User {
-	return &control.User{Project: "scoring", Env: "test", Account: "people", Owner: "ann@bank.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
+func testUser() *control.User {
+	return &control.User{
+		Project: "scoring", Env: "test", Account: "people", Owner: "ann@bank.example",
+		ExpiresAt: time.Now().Add(time.Hour).UnixMilli(),
+	}
 }
 
-// refusals collects the addresses of refused credentials.
-type refusals struct {
-	mu sync.Mutex
-	of []netip.Addr
+// authFailures collects the addresses that are passed to Config.OnAuthFailure.
+type authFailures struct {
+	mu    sync.Mutex
+	addrs []netip.Addr
 }
 
-func (r *refusals) add(a netip.Addr) {
+func (r *authFailures) add(a netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.of = append(r.of, a)
+	r.addrs = append(r.addrs, a)
 }
 
-func (r *refusals) take() []netip.Addr {
+func (r *authFailures) take() []netip.Addr {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := r.of
-	r.of = nil
+	out := r.addrs
+	r.addrs = nil
 	return out
 }
 
-func personRig(t *testing.T) (*rig, *people, *refusals) {
-	m := member()
-	p := &people{err: errBadToken, known: map[string]Identity{
-		token: {Tenant: "acme", Key: personKey, Rev: 9, User: m, ExpiresAt: m.ExpiresAt},
+func newTokenGateway(t *testing.T) (*testGateway, *fakeTokens, *authFailures) {
+	m := testUser()
+	p := &fakeTokens{err: errBadToken, known: map[string]Identity{
+		token: {Tenant: "acme", Key: userKeyID, Rev: 9, User: m, ExpiresAt: m.ExpiresAt},
 	}}
-	refused := new(refusals)
-	r := newRig(t, func(c *Config) {
+	refused := new(authFailures)
+	r := newTestGateway(t, func(c *Config) {
 		c.Tokens, c.OnAuthFailure = p, refused.add
 		c.ListenerLimits.FailuresPerMin = 1 << 30
 	})
 	return r, p, refused
 }
 
-// TestPerson: a person's request reaches the worker of the tenant, which learns
-// who it is and never sees the token.
-func TestPerson(t *testing.T) {
-	r, _, refused := personRig(t)
-	heads := make(chan http.Header, 1)
-	r.fleet.start("acme", func(_ http.ResponseWriter, q *http.Request) { heads <- q.Header.Clone() })
+func TestWorkerGetsUserIdentityButNotToken(t *testing.T) {
+	r, _, refused := newTokenGateway(t)
+	received := make(chan http.Header, 1)
+	r.workers.start("acme", func(_ http.ResponseWriter, req *http.Request) { received <- req.Header.Clone() })
 	for _, header := range []string{"Authorization: Bearer " + token, "x-api-key: " + token, "api-key: " + token} {
-		res, body := r.ask(t, get("/v1/models", header, "X-Bulkhead-Request: forged "+personKey+" 1 YQ YQ YQ YQ 1"))
+		res, body := r.roundTrip(t, get("/v1/models", header, "X-Bulkhead-Request: forged "+userKeyID+" 1 YQ YQ YQ YQ 1"))
 		if res.StatusCode != 200 {
 			t.Fatalf("%.30s: %d %s", header, res.StatusCode, body)
 		}
-		h := <-heads
+		h := <-received
 		d, err := control.ParseRequestMeta(h)
-		if err != nil || string(d.Request) != res.Header.Get("X-Request-Id") || d.Key != personKey || d.Rev != 9 || d.User == nil || d.User.Owner != "ann@bank.example" {
-			t.Errorf("head %+v %v", d, err)
+		if err != nil || d.User == nil {
+			t.Fatalf("request metadata %+v %v", d, err)
+		}
+		if string(d.Request) != res.Header.Get("X-Request-Id") || d.Key != userKeyID || d.Rev != 9 || d.User.Owner != "ann@bank.example" {
+			t.Errorf("request metadata %+v", d)
 		}
 		if strings.Contains(fmt.Sprint(h), "eyJ_-") {
 			t.Error("the worker saw the token")
@@ -103,10 +107,10 @@ func TestPerson(t *testing.T) {
 	}
 }
 
-func TestBadPersons(t *testing.T) {
-	r, p, refused := personRig(t)
-	r.fleet.start("acme", echo)
-	r.keys.add("a.b.c", Identity{Tenant: "acme", Key: "k"}) // what looks like a token is never a key
+func TestInvalidTokensAreRejected(t *testing.T) {
+	r, p, refused := newTokenGateway(t)
+	r.workers.start("acme", echo)
+	r.keys.add("a.b.c", Identity{Tenant: "acme", Key: "k"}) // A credential in the form of a token is never looked up as a key.
 	add := func(name string, g Identity) string {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -121,16 +125,16 @@ func TestBadPersons(t *testing.T) {
 		err        error
 		status     int
 		code       string
-		person     bool // Tokens is asked
-		counted    bool
+		isToken    bool // Tokens.Authenticate is called
+		counted    bool // OnAuthFailure is called
 	}{
 		{"unknown", "e30.e30.c2ln", errBadToken, 401, "invalid_token", true, true},
 		{"unsigned", "e30.e30.", errBadToken, 401, "invalid_token", true, true},
 		{"looks like a token", "a.b.c", errBadToken, 401, "invalid_token", true, true},
-		{"expired since", add("late", Identity{Tenant: "acme", Key: personKey, User: member(), ExpiresAt: past}), nil, 401, "invalid_token", true, true},
-		{"no tenant", add("none", Identity{Key: personKey, User: member(), ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
-		{"no member", add("key", Identity{Tenant: "acme", Key: personKey, ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
-		{"suspended", add("off", Identity{Tenant: "acme", Key: personKey, User: member(), ExpiresAt: ends, TenantSuspended: true}), nil, 403, "tenant_suspended", true, false},
+		{"expired since", add("late", Identity{Tenant: "acme", Key: userKeyID, User: testUser(), ExpiresAt: past}), nil, 401, "invalid_token", true, true},
+		{"no tenant", add("none", Identity{Key: userKeyID, User: testUser(), ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
+		{"no member", add("key", Identity{Tenant: "acme", Key: userKeyID, ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
+		{"suspended", add("off", Identity{Tenant: "acme", Key: userKeyID, User: testUser(), ExpiresAt: ends, TenantSuspended: true}), nil, 403, "tenant_suspended", true, false},
 		{"no place", "e30.e30.c2ln", bulkhead.NewError(bulkhead.CodeMemberNotAllowed, "No."), 403, "member_not_allowed", true, true},
 		{"issuer down", "e30.e30.c2ln", &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeIdentityProviderUnavailable, RetryAfter: time.Second}, 503, "identity_provider_unavailable", true, false},
 		{"bug", "e30.e30.c2ln", errors.New("dial tcp 10.0.0.7: no"), 503, "identity_provider_unavailable", true, false},
@@ -144,70 +148,70 @@ func TestBadPersons(t *testing.T) {
 		p.mu.Lock()
 		p.err = row.err
 		p.mu.Unlock()
-		res, body := r.ask(t, get("/v1/models", "Authorization: Bearer "+row.cred))
+		res, body := r.roundTrip(t, get("/v1/models", "Authorization: Bearer "+row.cred))
 		if res.StatusCode != row.status || !strings.Contains(body, row.code) || strings.Contains(body, "10.0.0.7") {
 			t.Errorf("%s: %d %s", row.name, res.StatusCode, body)
 		}
 		if row.status == 503 && res.Header.Get("Retry-After") == "" {
 			t.Errorf("%s: no Retry-After", row.name)
 		}
-		if row.person {
+		if row.isToken {
 			asked++
 		}
 		p.mu.Lock()
-		if len(p.asked) != asked {
-			t.Errorf("%s: asked for %d tokens, want %d", row.name, len(p.asked), asked)
+		if len(p.calls) != asked {
+			t.Errorf("%s: asked for %d tokens, want %d", row.name, len(p.calls), asked)
 		}
 		p.mu.Unlock()
 		want := 0
 		if row.counted {
 			want = 1
 		}
-		if got := refused.take(); len(got) != want || want > 0 && got[0] != netip.MustParseAddr("127.0.0.1") {
+		got := refused.take()
+		wrongAddr := len(got) > 0 && got[0] != netip.MustParseAddr("127.0.0.1")
+		if len(got) != want || wrongAddr {
 			t.Errorf("%s: refused %v", row.name, got)
 		}
 	}
-	other := add("other", Identity{Tenant: "globex", Key: personKey, User: member(), ExpiresAt: ends})
+	other := add("other", Identity{Tenant: "globex", Key: userKeyID, User: testUser(), ExpiresAt: ends})
 	for name, row := range map[string]struct {
 		bearer, key string
 		status      int
 	}{
-		"V33 a token and a key":        {token, acmeKey, 400},
-		"V33 two tokens":               {token, other, 400},
+		"a token and a key":            {token, acmeKey, 400},
+		"two tokens":                   {token, other, 400},
 		"unknown token beside a token": {token, "e30.e30.c2ln", 200},
 		"a proxy's token beside a key": {"e30.e30.c2ln", acmeKey, 200},
 		"unknown token, unknown key":   {"e30.e30.c2ln", "dummy", 401},
 		"a token beside a dummy":       {token, "dummy", 200},
 	} {
-		res, body := r.ask(t, get("/v1/models", "Authorization: Bearer "+row.bearer, "x-api-key: "+row.key))
-		if res.StatusCode != row.status || row.status == 400 && !strings.Contains(body, "ambiguous_credentials") {
+		res, body := r.roundTrip(t, get("/v1/models", "Authorization: Bearer "+row.bearer, "x-api-key: "+row.key))
+		wrongCode := row.status == 400 && !strings.Contains(body, "ambiguous_credentials")
+		if res.StatusCode != row.status || wrongCode {
 			t.Errorf("%s: %d %s", name, res.StatusCode, body)
 		}
 	}
 }
 
-// TestPersonWhileTableIsDown is V40: a node that may have missed something does
-// not say that the person's tenant is suspended.
-func TestPersonWhileTableIsDown(t *testing.T) {
-	r, p, _ := personRig(t)
-	r.fleet.start("acme", echo)
-	r.keys.down.Store(true)
-	if res, body := r.ask(t, get("/v1/models", "x-api-key: "+token)); res.StatusCode != 200 {
+func TestStaleKeyTableReturns503ForUserOfSuspendedTenant(t *testing.T) {
+	r, p, _ := newTokenGateway(t)
+	r.workers.start("acme", echo)
+	r.keys.stale.Store(true)
+	if res, body := r.roundTrip(t, get("/v1/models", "x-api-key: "+token)); res.StatusCode != 200 {
 		t.Errorf("known: %d %s", res.StatusCode, body)
 	}
-	p.known["e30.e30.c2ln"] = Identity{Tenant: "acme", Key: personKey, User: member(), TenantSuspended: true, ExpiresAt: member().ExpiresAt}
-	if res, body := r.ask(t, get("/v1/models", "x-api-key: e30.e30.c2ln")); res.StatusCode != 503 || !strings.Contains(body, "cluster_unavailable") {
+	p.known["e30.e30.c2ln"] = Identity{Tenant: "acme", Key: userKeyID, User: testUser(), TenantSuspended: true, ExpiresAt: testUser().ExpiresAt}
+	if res, body := r.roundTrip(t, get("/v1/models", "x-api-key: e30.e30.c2ln")); res.StatusCode != 503 || !strings.Contains(body, "cluster_unavailable") {
 		t.Errorf("suspended: %d %s", res.StatusCode, body)
 	}
 }
 
-// TestTokensAreDamped is V47 for tokens: wrong ones of an address are answered 429
-// beyond the limit, good ones and keys of the same address are not disturbed.
-func TestTokensAreDamped(t *testing.T) {
-	m := member()
-	p := &people{err: errBadToken, known: map[string]Identity{token: {Tenant: "acme", Key: personKey, User: m, ExpiresAt: m.ExpiresAt}}}
-	r := newRig(t, func(c *Config) { c.Tokens, c.ListenerLimits.FailuresPerMin = p, 5 })
-	r.fleet.start("acme", echo)
+// Valid tokens and keys from the same address keep working.
+func TestInvalidTokensAreRateLimitedPerAddress(t *testing.T) {
+	m := testUser()
+	p := &fakeTokens{err: errBadToken, known: map[string]Identity{token: {Tenant: "acme", Key: userKeyID, User: m, ExpiresAt: m.ExpiresAt}}}
+	r := newTestGateway(t, func(c *Config) { c.Tokens, c.ListenerLimits.FailuresPerMin = p, 5 })
+	r.workers.start("acme", echo)
 	w := r.dial(t)
 	for i := range 10 {
 		w.send(get("/v1/models", "x-api-key: e30.e30.c2ln"))
@@ -215,35 +219,32 @@ func TestTokensAreDamped(t *testing.T) {
 		if i >= 5 {
 			want = 429
 		}
-		if res, body := w.answer(); res.StatusCode != want {
+		if res, body := w.readResponse(); res.StatusCode != want {
 			t.Fatalf("attempt %d: %d %s", i, res.StatusCode, body)
 		}
 		for _, cred := range []string{acmeKey, token} {
 			w.send(get("/v1/models", "x-api-key: "+cred))
-			if res, body := w.answer(); res.StatusCode != 200 {
+			if res, body := w.readResponse(); res.StatusCode != 200 {
 				t.Fatalf("a good one after attempt %d: %d %s", i, res.StatusCode, body)
 			}
 		}
 	}
 }
 
-// TestNoTokens: without an identity provider what looks like a token is an
-// unknown key.
-func TestNoTokens(t *testing.T) {
-	r := newRig(t, nil)
+func TestTokenIsUnknownKeyWithoutIdentityProvider(t *testing.T) {
+	r := newTestGateway(t, nil)
 	for _, cred := range []string{token, "e30.e30.c2ln", "e30.e30."} {
-		if res, body := r.ask(t, get("/v1/models", "x-api-key: "+cred)); res.StatusCode != 401 || !strings.Contains(body, "invalid_api_key") {
+		if res, body := r.roundTrip(t, get("/v1/models", "x-api-key: "+cred)); res.StatusCode != 401 || !strings.Contains(body, "invalid_api_key") {
 			t.Errorf("%d %s", res.StatusCode, body)
 		}
 	}
 }
 
-// TestSources: a key that may be used from some addresses only is refused from
-// others, whatever headers say, and nothing of the request is handed on.
-func TestSources(t *testing.T) {
-	refused := new(refusals)
-	r := newRig(t, func(c *Config) { c.OnAuthFailure = refused.add })
-	r.fleet.start("acme", echo)
+// Headers such as X-Forwarded-For from an untrusted client have no effect.
+func TestKeyIsRejectedOutsideItsSourceRanges(t *testing.T) {
+	refused := new(authFailures)
+	r := newTestGateway(t, func(c *Config) { c.OnAuthFailure = refused.add })
+	r.workers.start("acme", echo)
 	prefixes := func(s ...string) (out []netip.Prefix) {
 		for _, p := range s {
 			out = append(out, netip.MustParsePrefix(p))
@@ -264,13 +265,13 @@ func TestSources(t *testing.T) {
 	} {
 		key := "bh_" + strings.ReplaceAll(name, " ", "_")
 		r.keys.add(key, Identity{Tenant: "acme", Key: "k_src", Sources: row.sources})
-		before := r.fleet.acquired.Load()
-		res, body := r.ask(t, get("/v1/models", "x-api-key: "+key, "X-Forwarded-For: 10.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-Ip: 10.0.0.1"))
+		before := r.workers.acquired.Load()
+		res, body := r.roundTrip(t, get("/v1/models", "x-api-key: "+key, "X-Forwarded-For: 10.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-Ip: 10.0.0.1"))
 		switch {
 		case row.ok && res.StatusCode != 200:
 			t.Errorf("%s: %d %s", name, res.StatusCode, body)
-		case !row.ok && (res.StatusCode != 403 || !strings.Contains(body, "source_not_allowed") || r.fleet.acquired.Load() != before):
-			t.Errorf("%s: %d %s, the worker was asked for: %v", name, res.StatusCode, body, r.fleet.acquired.Load() != before)
+		case !row.ok && (res.StatusCode != 403 || !strings.Contains(body, "source_not_allowed") || r.workers.acquired.Load() != before):
+			t.Errorf("%s: %d %s, the worker was asked for: %v", name, res.StatusCode, body, r.workers.acquired.Load() != before)
 		}
 		if got := refused.take(); (len(got) == 0) != row.ok {
 			t.Errorf("%s: refused %v", name, got)
@@ -278,27 +279,26 @@ func TestSources(t *testing.T) {
 	}
 }
 
-// TestRefusedKeysAreTold: every refused credential, whatever it was answered.
-func TestRefusedKeysAreTold(t *testing.T) {
-	refused := new(refusals)
-	r := newRig(t, func(c *Config) { c.OnAuthFailure, c.ListenerLimits.FailuresPerMin = refused.add, 1 })
-	r.fleet.start("acme", echo)
+// This includes failures that get 429 instead of 401.
+func TestEveryAuthFailureIsReported(t *testing.T) {
+	refused := new(authFailures)
+	r := newTestGateway(t, func(c *Config) { c.OnAuthFailure, c.ListenerLimits.FailuresPerMin = refused.add, 1 })
+	r.workers.start("acme", echo)
 	for _, headers := range [][]string{{"x-api-key: wrong"}, {"x-api-key: wrong"}, {}} {
-		r.ask(t, get("/v1/models", headers...))
+		r.roundTrip(t, get("/v1/models", headers...))
 	}
 	if n := len(refused.take()); n != 3 {
-		t.Errorf("%d refusals told, want 3", n)
+		t.Errorf("%d failures reported, want 3", n)
 	}
-	r.ask(t, get("/v1/models", "x-api-key: "+acmeKey))
+	r.roundTrip(t, get("/v1/models", "x-api-key: "+acmeKey))
 	if n := len(refused.take()); n != 0 {
-		t.Errorf("a good key is told %d times", n)
+		t.Errorf("%d failures reported for a valid key", n)
 	}
 }
 
-// TestLookupIsByHash is V46: no step compares characters of a credential. What is
-// looked up is the hash of all of it, so the time tells nothing of how much of a
-// key was right.
-func TestLookupIsByHash(t *testing.T) {
+// Only the hash of the whole credential is compared, so timing does not reveal how much of a key
+// was correct.
+func TestKeysAreLookedUpByHashOfWholeKey(t *testing.T) {
 	for _, cred := range []string{acmeKey, acmeKey[:len(acmeKey)-1] + "!", acmeKey[:20], "x" + acmeKey[1:]} {
 		sum, ok := hashKey(cred)
 		other, _ := hashKey(acmeKey)
@@ -308,8 +308,8 @@ func TestLookupIsByHash(t *testing.T) {
 				same++
 			}
 		}
-		if !ok || cred == acmeKey && same != len(sum) || cred != acmeKey && same > 8 {
-			t.Errorf("%q: %d of %d bytes of what is looked up are those of the right key", cred, same, len(sum))
+		if !ok || (cred == acmeKey) != (same > 8) {
+			t.Errorf("%q: %d of %d bytes of the hash equal those of the valid key", cred, same, len(sum))
 		}
 	}
 	empty, ok := hashKey(strings.Repeat("a", maxCredential+1))
@@ -319,8 +319,7 @@ func TestLookupIsByHash(t *testing.T) {
 	}
 }
 
-// TestKeysStayFree: the look at keys got no dearer by tokens.
-func TestKeysStayFree(t *testing.T) {
+func TestKeyParsingDoesNotAllocate(t *testing.T) {
 	h := http.Header{"Authorization": {"Bearer " + acmeKey}}
 	if n := testing.AllocsPerRun(1000, func() {
 		var room [4]string
@@ -336,8 +335,8 @@ func TestKeysStayFree(t *testing.T) {
 	}
 }
 
-// FuzzToken: what has the form of a token is three parts that decode one way.
-func FuzzToken(f *testing.F) {
+// isToken must accept exactly the strings of three base64url parts.
+func FuzzIsToken(f *testing.F) {
 	for _, s := range []string{token, "e30.e30.", "e30.e30.c2ln", "..", "a.b", "a.b.c.d", acmeKey, "a=.b.c", "a.b.c\n"} {
 		f.Add(s)
 	}

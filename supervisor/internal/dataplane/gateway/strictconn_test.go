@@ -9,41 +9,41 @@ import (
 	"testing"
 )
 
-const auth = "Authorization: Bearer " + acmeKey + "\r\n"
+const authHeader = "Authorization: Bearer " + acmeKey + "\r\n"
 
-// TestHostileHeads sends heads that parsers disagree on. None may reach the
-// worker, nor anything behind it on the same connection.
-func TestHostileHeads(t *testing.T) {
-	r := newRig(t, nil)
+// HTTP parsers disagree on these requests. Neither they nor any later request on the same
+// connection may reach the worker.
+func TestAmbiguousHeadersAreRejected(t *testing.T) {
+	r := newTestGateway(t, nil)
 	var calls atomic.Int64
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) { calls.Add(1); echo(w, q) })
-	const start = "POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\n" + auth
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) { calls.Add(1); echo(w, req) })
+	const start = "POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\n" + authHeader
 	rows := []struct{ name, send, code string }{
-		{"V32 length and coding", start + "Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
-		{"V32 coding and length", start + "Transfer-Encoding: chunked\r\nContent-Length: 4\r\n\r\n0\r\n\r\n", "ambiguous_request"},
-		{"V32 two lengths", start + "Content-Length: 1\r\nContent-Length: 1\r\n\r\na", "ambiguous_request"},
-		{"V32 length list", start + "Content-Length: 1, 1\r\n\r\na", "ambiguous_request"},
-		{"V32 signed length", start + "Content-Length: +1\r\n\r\na", "ambiguous_request"},
-		{"V32 empty length", start + "Content-Length:\r\n\r\na", "ambiguous_request"},
-		{"V32 huge length", start + "Content-Length: 99999999999999999999\r\n\r\na", "ambiguous_request"},
-		{"V32 obs-fold", start + "X-A: b\r\n c\r\n\r\n", "ambiguous_request"},
-		{"V32 obs-fold with tab", start + "X-A: b\r\n\tc\r\n\r\n", "ambiguous_request"},
-		{"V32 bare LF request line", "POST /v1/chat/completions HTTP/1.1\nHost: h\n\n", "malformed_request"},
-		{"V32 bare LF header", start + "X-A: b\nX-B: c\r\n\r\n", "malformed_request"},
-		{"V32 bare LF end", start + "\n", "malformed_request"},
-		{"V32 bare CR", start + "X-A: b\rX-B: c\r\n\r\n", "malformed_request"},
-		{"V32 xchunked", start + "Transfer-Encoding: xchunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
-		{"V32 two codings", start + "Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
-		{"V32 coding twice", start + "Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
-		{"V32 identity", start + "Transfer-Encoding: identity\r\n\r\n", "ambiguous_request"},
-		{"V32 coding on HTTP/1.0", "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
-		{"V32 trailer announced", start + "Transfer-Encoding: chunked\r\nTrailer: X-A\r\n\r\n0\r\n\r\n", "ambiguous_request"},
+		{"length and coding", start + "Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
+		{"coding and length", start + "Transfer-Encoding: chunked\r\nContent-Length: 4\r\n\r\n0\r\n\r\n", "ambiguous_request"},
+		{"two lengths", start + "Content-Length: 1\r\nContent-Length: 1\r\n\r\na", "ambiguous_request"},
+		{"length list", start + "Content-Length: 1, 1\r\n\r\na", "ambiguous_request"},
+		{"signed length", start + "Content-Length: +1\r\n\r\na", "ambiguous_request"},
+		{"empty length", start + "Content-Length:\r\n\r\na", "ambiguous_request"},
+		{"huge length", start + "Content-Length: 99999999999999999999\r\n\r\na", "ambiguous_request"},
+		{"obs-fold", start + "X-A: b\r\n c\r\n\r\n", "ambiguous_request"},
+		{"obs-fold with tab", start + "X-A: b\r\n\tc\r\n\r\n", "ambiguous_request"},
+		{"bare LF request line", "POST /v1/chat/completions HTTP/1.1\nHost: h\n\n", "malformed_request"},
+		{"bare LF header", start + "X-A: b\nX-B: c\r\n\r\n", "malformed_request"},
+		{"bare LF end", start + "\n", "malformed_request"},
+		{"bare CR", start + "X-A: b\rX-B: c\r\n\r\n", "malformed_request"},
+		{"xchunked", start + "Transfer-Encoding: xchunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
+		{"two codings", start + "Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
+		{"coding twice", start + "Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
+		{"identity", start + "Transfer-Encoding: identity\r\n\r\n", "ambiguous_request"},
+		{"coding on HTTP/1.0", "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "ambiguous_request"},
+		{"trailer announced", start + "Transfer-Encoding: chunked\r\nTrailer: X-A\r\n\r\n0\r\n\r\n", "ambiguous_request"},
 		{"space before colon", start + "Content-Length : 1\r\n\r\na", "malformed_request"},
 		{"NUL", start + "X-A: b\x00c\r\n\r\n", "malformed_request"},
-		{"V1 NUL in the credential", "POST / HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer a\x00b\r\n\r\n", "malformed_request"},
-		{"V2 fragment in Host", "GET /v1/models HTTP/1.1\r\nHost: x/#@e\r\n\r\n", "malformed_request"},
-		{"V2 user in Host", "GET /v1/models HTTP/1.1\r\nHost: localhost:4000/#@a\r\n\r\n", "malformed_request"},
-		{"V2 absolute form", "GET http://e/admin/x HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
+		{"NUL in the credential", "POST / HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer a\x00b\r\n\r\n", "malformed_request"},
+		{"fragment in Host", "GET /v1/models HTTP/1.1\r\nHost: x/#@e\r\n\r\n", "malformed_request"},
+		{"user in Host", "GET /v1/models HTTP/1.1\r\nHost: localhost:4000/#@a\r\n\r\n", "malformed_request"},
+		{"absolute form", "GET http://e/admin/x HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"two hosts", "GET /v1/models HTTP/1.1\r\nHost: a\r\nHost: a\r\n\r\n", "ambiguous_request"},
 		{"no host", "GET /v1/models HTTP/1.1\r\n\r\n", "malformed_request"},
 		{"empty host", "GET /v1/models HTTP/1.1\r\nHost:\r\n\r\n", "malformed_request"},
@@ -63,16 +63,16 @@ func TestHostileHeads(t *testing.T) {
 	next := post("/v1/chat/completions", "next")
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
-			for _, lead := range []int{0, 1} { // first on its connection, and behind an accepted request
+			for _, lead := range []int{0, 1} { // as the first request of a connection, and after a valid request
 				before := calls.Load()
 				w := r.dial(t)
 				w.send(strings.Repeat(post("/v1/embeddings", "fine"), lead) + row.send + next)
 				for range lead {
-					if res, body := w.answer(); res.StatusCode != 200 {
+					if res, body := w.readResponse(); res.StatusCode != 200 {
 						t.Fatalf("request before the refused one: %d %s", res.StatusCode, body)
 					}
 				}
-				res, body := w.answer()
+				res, body := w.readResponse()
 				want := 400
 				if row.code == "headers_too_large" {
 					want = 431
@@ -81,7 +81,7 @@ func TestHostileHeads(t *testing.T) {
 					t.Errorf("%d close=%v %s, want %d %s", res.StatusCode, res.Close, body, want, row.code)
 				}
 				checkIDs(t, res, body)
-				w.ends()
+				w.expectClosed()
 				if n := calls.Load() - before; n != int64(lead) {
 					t.Errorf("worker was called %d times, want %d", n, lead)
 				}
@@ -97,16 +97,15 @@ func checkIDs(t *testing.T, res *http.Response, body string) {
 		t.Errorf("request ids %q and %q", id, res.Header.Get("Request-Id"))
 	}
 	if res.StatusCode >= 400 && (res.Header.Get("Content-Type") != "application/json" || !strings.Contains(body, id)) {
-		t.Errorf("refusal is %q without its id: %s", res.Header.Get("Content-Type"), body)
+		t.Errorf("error response of type %q lacks its request ID: %s", res.Header.Get("Content-Type"), body)
 	}
 }
 
-// TestHostileChunks: V58 and V32 inside a body. The worker may have been reached
-// by then, but must see the body break off.
-func TestHostileChunks(t *testing.T) {
-	r := newRig(t, nil)
+// The request may already have reached the worker, which must then see an incomplete body.
+func TestAmbiguousChunkFramingIsRejected(t *testing.T) {
+	r := newTestGateway(t, nil)
 	var whole atomic.Int64
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) { echo(w, q); whole.Add(1) })
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) { echo(w, req); whole.Add(1) })
 	for name, chunks := range map[string]string{
 		"bare LF size line":   "4\nabcd\r\n0\r\n\r\n",
 		"bare LF after data":  "4\r\nabcd\n0\r\n\r\n",
@@ -124,14 +123,14 @@ func TestHostileChunks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := r.dial(t)
-			w.send("POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\n" + auth + "Transfer-Encoding: chunked\r\n\r\n" + chunks +
+			w.send("POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\n" + authHeader + "Transfer-Encoding: chunked\r\n\r\n" + chunks +
 				post("/v1/chat/completions", "next"))
-			res, body := w.answer()
+			res, body := w.readResponse()
 			if res.StatusCode != 400 || !strings.Contains(body, "ambiguous_request") || !res.Close {
 				t.Errorf("%d close=%v %s", res.StatusCode, res.Close, body)
 			}
 			checkIDs(t, res, body)
-			w.ends()
+			w.expectClosed()
 		})
 	}
 	if whole.Load() != 0 {
@@ -139,9 +138,9 @@ func TestHostileChunks(t *testing.T) {
 	}
 }
 
-func TestChunkedBodies(t *testing.T) {
-	r := newRig(t, nil)
-	r.fleet.start("acme", echo)
+func TestChunkedBodiesAreForwarded(t *testing.T) {
+	r := newTestGateway(t, nil)
+	r.workers.start("acme", echo)
 	w := r.dial(t)
 	for _, size := range []int{0, 1, 5000, maxBufferedBody, maxBufferedBody + 1, 300_000} {
 		want := strings.Repeat("x", size)
@@ -151,37 +150,39 @@ func TestChunkedBodies(t *testing.T) {
 			fmt.Fprintf(&b, "%x\r\n%s\r\n", n, rest[:n])
 			rest = rest[n:]
 		}
-		w.send("POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Transfer-Encoding: chunked\r\n\r\n" + b.String() + "0\r\n\r\n")
-		res, body := w.answer()
-		if _, got, _ := strings.Cut(body, "\n\n"); res.StatusCode != 200 && size > 0 || !strings.HasSuffix(body, want) {
-			t.Fatalf("size %d: %d, %d bytes came back", size, res.StatusCode, len(got))
+		w.send("POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + authHeader + "Transfer-Encoding: chunked\r\n\r\n" + b.String() + "0\r\n\r\n")
+		res, body := w.readResponse()
+		if res.StatusCode != 200 || !strings.HasSuffix(body, want) {
+			t.Fatalf("size %d: %d, %d bytes came back", size, res.StatusCode, len(body))
 		}
 	}
 }
 
-// TestHeadByteByByte: heads in any pieces read the same, also behind another.
-func TestHeadByteByByte(t *testing.T) {
-	r := newRig(t, nil)
-	r.fleet.start("acme", echo)
+func TestHeadersCanArriveByteByByte(t *testing.T) {
+	r := newTestGateway(t, nil)
+	r.workers.start("acme", echo)
 	w := r.dial(t)
+	size := 6000 // more than net/http's read buffer
+	if testing.Short() {
+		size = 600
+	}
 	for range 2 {
-		for _, c := range []byte(post("/v1/completions", "slow", "X-Big: "+strings.Repeat("b", 6000))) {
+		for _, c := range []byte(post("/v1/completions", "slow", "X-Big: "+strings.Repeat("b", size))) {
 			w.send(string(c))
 		}
-		if res, body := w.answer(); res.StatusCode != 200 || !strings.HasSuffix(body, "\nslow") {
+		if res, body := w.readResponse(); res.StatusCode != 200 || !strings.HasSuffix(body, "\nslow") {
 			t.Fatalf("%d %s", res.StatusCode, body)
 		}
 	}
 }
 
-// TestPaths: V9, unknown paths, aliases, methods.
-func TestPaths(t *testing.T) {
-	r := newRig(t, nil)
-	r.fleet.start("acme", echo)
+func TestPathsAreNormalizedAndRouted(t *testing.T) {
+	r := newTestGateway(t, nil)
+	r.workers.start("acme", echo)
 	for _, row := range []struct {
 		method, path string
 		status       int
-		worker       string // path the worker sees, or the refusal's code
+		worker       string // path that the worker sees, or the error code
 	}{
 		{"POST", "/v1/chat/completions", 200, "/v1/chat/completions"},
 		{"POST", "/chat/completions", 200, "/v1/chat/completions"},
@@ -195,7 +196,7 @@ func TestPaths(t *testing.T) {
 		{"GET", "/v1/models/a%2Fb", 200, "/v1/models/a/b"},
 		{"GET", "/v1/models/Local%20LLM%3f", 200, "/v1/models/Local%20LLM%3F"},
 		{"GET", "/v1/models/%E9%80%9A", 200, "/v1/models/%E9%80%9A"},
-		{"GET", "/v1/models/a%252e%252e", 200, "/v1/models/a%252e%252e"}, // resolved once
+		{"GET", "/v1/models/a%252e%252e", 200, "/v1/models/a%252e%252e"}, // decoded only once
 		{"GET", "/v1/models/org/m@v1+x", 200, "/v1/models/org/m@v1+x"},
 		{"GET", "/v1/models/a%5Cb", 400, "invalid_id"},
 		{"GET", "/v1/models/a%FF", 400, "invalid_id"},
@@ -247,7 +248,7 @@ func TestPaths(t *testing.T) {
 	} {
 		t.Run(row.method+" "+row.path, func(t *testing.T) {
 			w := r.dial(t)
-			w.send(row.method + " " + row.path + " HTTP/1.1\r\nHost: h\r\n" + auth + "Connection: close\r\n\r\n")
+			w.send(row.method + " " + row.path + " HTTP/1.1\r\nHost: h\r\n" + authHeader + "Connection: close\r\n\r\n")
 			res, err := http.ReadResponse(w.r, &http.Request{Method: row.method})
 			if err != nil {
 				t.Fatal(err)
@@ -257,7 +258,8 @@ func TestPaths(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := string(body)
-			if res.StatusCode != row.status || row.status != 200 && !strings.Contains(got, row.worker) {
+			wrongCode := row.status != 200 && !strings.Contains(got, row.worker)
+			if res.StatusCode != row.status || wrongCode {
 				t.Errorf("%d %s", res.StatusCode, got)
 			}
 			if row.method == "HEAD" {

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
 	"strings"
@@ -13,20 +12,20 @@ import (
 
 var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
 
-// TestForwardedFor: of the addresses in the header the last one that is no balancer's counts, and
-// none counts unless a balancer sends it.
-func TestForwardedFor(t *testing.T) {
+// The client is the last address that is not a trusted proxy. The header is ignored unless a
+// trusted proxy sends it.
+func TestClientAddrHonorsOnlyTrustedProxies(t *testing.T) {
 	t.Parallel()
 	hops := append([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, loopback...)
 	for lines, want := range map[string]string{
 		"192.0.2.7":                       "192.0.2.7",
-		"203.0.113.9, 192.0.2.7":          "192.0.2.7", // the first is the client's own word
+		"203.0.113.9, 192.0.2.7":          "192.0.2.7", // The client wrote the first address itself.
 		"192.0.2.7, 10.1.2.3":             "192.0.2.7",
-		"203.0.113.9|192.0.2.7|10.1.2.3":  "192.0.2.7", // several lines are one list
+		"203.0.113.9|192.0.2.7|10.1.2.3":  "192.0.2.7", // Several lines form one list.
 		"192.0.2.7:4711":                  "192.0.2.7",
 		"[2001:db8::7]:4711, 10.1.2.3:80": "2001:db8::7",
 		"::ffff:192.0.2.7":                "192.0.2.7",
-		"192.0.2.7, unknown":              "127.0.0.1", // who cannot be told apart is the balancer
+		"192.0.2.7, unknown":              "127.0.0.1", // An unparsable address falls back to the proxy's.
 		"":                                "127.0.0.1",
 		"10.1.2.3":                        "10.1.2.3",
 	} {
@@ -35,18 +34,18 @@ func TestForwardedFor(t *testing.T) {
 			t.Errorf("%q: %s, want %s", lines, got, want)
 		}
 		if got := g.clientAddr(netip.MustParseAddr("192.0.2.1"), strings.Split(lines, "|")); got.String() != "192.0.2.1" {
-			t.Errorf("%q from a stranger: %s", lines, got)
+			t.Errorf("%q from an untrusted peer: %s", lines, got)
 		}
 	}
 }
 
-// TestClientBehindBalancer: keys that are bound to an address, and what the worker is told, follow
-// the client, in both ways that a balancer can name it.
-func TestClientBehindBalancer(t *testing.T) {
+// Source restrictions and the address passed to the worker use the client's address, both with
+// X-Forwarded-For and with the PROXY protocol.
+func TestClientAddressIsUsedBehindProxy(t *testing.T) {
 	t.Parallel()
 	for _, forwarded := range []bool{false, true} {
-		r := newRig(t, func(c *Config) { c.TrustedProxies, c.UseForwardedFor = loopback, forwarded })
-		r.fleet.start("acme", echo)
+		r := newTestGateway(t, func(c *Config) { c.TrustedProxies, c.UseForwardedFor = loopback, forwarded })
+		r.workers.start("acme", echo)
 		r.keys.add("bh_bound", Identity{Tenant: "acme", Key: "k_src", Sources: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")}})
 		for client, status := range map[string]int{"192.0.2.7": 200, "192.0.2.8": 403} {
 			w, header := r.dial(t), ""
@@ -59,21 +58,25 @@ func TestClientBehindBalancer(t *testing.T) {
 				}
 			}
 			w.send("GET /v1/models HTTP/1.1\r\nHost: h\r\n" + header + "x-api-key: bh_bound\r\n\r\n")
-			if res, body := w.answer(); res.StatusCode != status || status == 200 && !strings.Contains(body, "X-Bulkhead-Client: "+client) {
+			res, body := w.readResponse()
+			missingClient := status == 200 && !strings.Contains(body, "X-Bulkhead-Client: "+client)
+			if res.StatusCode != status || missingClient {
 				t.Errorf("forwarded %t, from %s: %d %s", forwarded, client, res.StatusCode, body)
 			}
 		}
 	}
 }
 
-// TestCrowdBehindBalancer: a client that holds all connections that an address may have shuts out
-// nobody else who comes through the same balancer.
-func TestCrowdBehindBalancer(t *testing.T) {
+// A client at its per-address connection limit must not lock out others behind the same proxy.
+func TestPerAddressLimitDoesNotApplyToProxy(t *testing.T) {
 	t.Parallel()
 	for _, forwarded := range []bool{false, true} {
-		r := newRig(t, func(c *Config) { c.TrustedProxies, c.UseForwardedFor, c.ListenerLimits.PerIP = loopback, forwarded, 4 })
-		r.fleet.start("acme", echo)
-		open := func(client string) *wire {
+		r := newTestGateway(t, func(c *Config) {
+			c.TrustedProxies, c.UseForwardedFor = loopback, forwarded
+			c.ListenerLimits.PerIP = 4
+		})
+		r.workers.start("acme", echo)
+		open := func(client string) *clientConn {
 			w := r.dial(t)
 			if !forwarded {
 				w.send(fmt.Sprintf("PROXY TCP4 %s 192.0.2.1 4711 443\r\n", client))
@@ -85,50 +88,52 @@ func TestCrowdBehindBalancer(t *testing.T) {
 		}
 		w := open("192.0.2.7")
 		w.send(get("/v1/models", "x-api-key: "+acmeKey))
-		if res, body := w.answer(); res.StatusCode != 200 {
+		if res, body := w.readResponse(); res.StatusCode != 200 {
 			t.Errorf("forwarded %t: %d %s", forwarded, res.StatusCode, body)
 		}
 	}
 }
 
-// TestProxyLineIsRequired: a client cannot reach a node past the balancer's word, and cannot
-// speak it itself from another address.
-func TestProxyLineIsRequired(t *testing.T) {
+func TestProxyHeaderIsRequiredFromAndLimitedToTrustedProxies(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *Config) { c.TrustedProxies = loopback })
+	r := newTestGateway(t, func(c *Config) { c.TrustedProxies = loopback })
 	w := r.dial(t)
 	w.send(get("/v1/models", "x-api-key: "+acmeKey))
-	w.ends()
-	r = newRig(t, nil)
+	w.expectClosed()
+	r = newTestGateway(t, nil)
 	w = r.dial(t)
 	w.send("PROXY TCP4 192.0.2.7 192.0.2.1 4711 443\r\n" + get("/v1/models", "x-api-key: "+acmeKey))
-	if res, _ := w.answer(); res.StatusCode != 400 {
-		t.Errorf("a stranger's PROXY line: %d", res.StatusCode)
+	if res, _ := w.readResponse(); res.StatusCode != 400 {
+		t.Errorf("PROXY header from an untrusted peer: %d", res.StatusCode)
 	}
 }
 
-// TestHealthChecks: what balancers ask, in the words that they ask it, needs no key and counts as no
-// failure.
-func TestHealthChecks(t *testing.T) {
+// The requests are the default probes of common load balancers. They do not count as failed logins.
+func TestHealthChecksNeedNoKey(t *testing.T) {
 	t.Parallel()
-	well := true
-	refused := new(refusals)
-	r := newRig(t, func(c *Config) {
-		c.Available, c.OnAuthFailure, c.ListenerLimits.FailuresPerMin = func() bool { return well }, refused.add, 1
+	available := true
+	refused := new(authFailures)
+	r := newTestGateway(t, func(c *Config) {
+		c.Available = func() bool { return available }
+		c.OnAuthFailure = refused.add
+		c.ListenerLimits.FailuresPerMin = 1
 	})
-	for _, well = range []bool{true, false} {
+	for _, available = range []bool{true, false} {
 		for request, ready := range map[string]bool{
-			"GET /healthz HTTP/1.1\r\nHost: h\r\n\r\n": false, "GET /healthz HTTP/1.0\r\n\r\n": false, "HEAD /readyz HTTP/1.1\r\nHost: h\r\n\r\n": true,
-			"GET /readyz HTTP/1.0\r\n\r\n": true, "OPTIONS / HTTP/1.0\r\n\r\n": true,
+			"GET /healthz HTTP/1.1\r\nHost: h\r\n\r\n": false,
+			"GET /healthz HTTP/1.0\r\n\r\n":            false,
+			"HEAD /readyz HTTP/1.1\r\nHost: h\r\n\r\n": true,
+			"GET /readyz HTTP/1.0\r\n\r\n":             true,
+			"OPTIONS / HTTP/1.0\r\n\r\n":               true,
 		} {
 			want := 200
-			if ready && !well {
+			if ready && !available {
 				want = 503
 			}
 			w := r.dial(t)
 			w.send(request)
 			line, err := w.r.ReadString('\n')
-			if err != nil && err != io.EOF || !strings.Contains(line, fmt.Sprintf(" %d ", want)) {
+			if err != nil || !strings.Contains(line, fmt.Sprintf(" %d ", want)) {
 				t.Errorf("%q: %q, %v, want %d", request, line, err, want)
 			}
 		}
@@ -138,22 +143,20 @@ func TestHealthChecks(t *testing.T) {
 	}
 }
 
-// TestClosing: clients of a node that is about to end, and those whose request names two keys, are told
-// not to use their connection again.
-func TestClosing(t *testing.T) {
+func TestConnectionClosesWhenUnavailableOrCredentialsAreAmbiguous(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		well, closed bool
-		headers      string
+		available, closed bool
+		headers           string
 	}{
 		{true, false, "x-api-key: " + acmeKey}, {false, true, "x-api-key: " + acmeKey},
 		{true, true, "Authorization: Bearer " + acmeKey + "\r\nAuthorization: Bearer " + acmeKey},
 	} {
-		r := newRig(t, func(cfg *Config) { cfg.Available = func() bool { return c.well } })
-		r.fleet.start("acme", echo)
+		r := newTestGateway(t, func(cfg *Config) { cfg.Available = func() bool { return c.available } })
+		r.workers.start("acme", echo)
 		w := r.dial(t)
 		w.send(get("/v1/models", c.headers))
-		if res, body := w.answer(); res.Close != c.closed {
+		if res, body := w.readResponse(); res.Close != c.closed {
 			t.Errorf("%+v: close %t, %d %s", c, res.Close, res.StatusCode, body)
 		}
 	}

@@ -14,15 +14,15 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// sample is a request that can be sent over each version of HTTP.
+// sample is a request that can be sent over both HTTP/1.1 and HTTP/2.
 type sample struct {
 	method, path string
-	header       []string // names in lower case, each followed by its value
+	header       []string // alternating lowercase names and values
 	body         string
 }
 
-// over1 sends a sample over HTTP/1.1.
-func (q *sample) over1(t *testing.T, r *rig, client *tls.Config) (status int, answer string) {
+// sendHTTP1 sends the request over HTTP/1.1 and returns the response.
+func (req *sample) sendHTTP1(t *testing.T, r *testGateway, client *tls.Config) (status int, body string) {
 	t.Helper()
 	client.NextProtos = []string{"http/1.1"}
 	c, err := tls.Dial("tcp", r.addr, client)
@@ -30,14 +30,14 @@ func (q *sample) over1(t *testing.T, r *rig, client *tls.Config) (status int, an
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(20 * time.Second)) // a bound on hanging
+	c.SetDeadline(time.Now().Add(20 * time.Second)) // Fail instead of hanging.
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\n", q.method, q.path)
-	for i := 0; i < len(q.header); i += 2 {
-		fmt.Fprintf(&b, "%s: %s\r\n", q.header[i], q.header[i+1])
+	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\n", req.method, req.path)
+	for i := 0; i < len(req.header); i += 2 {
+		fmt.Fprintf(&b, "%s: %s\r\n", req.header[i], req.header[i+1])
 	}
-	io.WriteString(c, b.String()+"\r\n"+q.body)
-	res, err := http.ReadResponse(bufio.NewReader(c), &http.Request{Method: q.method})
+	io.WriteString(c, b.String()+"\r\n"+req.body)
+	res, err := http.ReadResponse(bufio.NewReader(c), &http.Request{Method: req.method})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,29 +48,29 @@ func (q *sample) over1(t *testing.T, r *rig, client *tls.Config) (status int, an
 	return res.StatusCode, string(text)
 }
 
-// over2 sends a sample over HTTP/2.
-func (q *sample) over2(t *testing.T, r *rig, client *tls.Config) (status int, answer string) {
+// sendHTTP2 sends the request over HTTP/2 and returns the response.
+func (req *sample) sendHTTP2(t *testing.T, r *testGateway, client *tls.Config) (status int, body string) {
 	t.Helper()
 	c, fr := h2Conn(t, r, client)
-	c.SetDeadline(time.Now().Add(20 * time.Second)) // a bound on hanging
-	fields := []string{":method", q.method, ":scheme", "https", ":path", q.path}
-	for i := 0; i < len(q.header); i += 2 {
-		if name := q.header[i]; name == "host" {
-			fields = append(fields[:6:6], append([]string{":authority", q.header[i+1]}, fields[6:]...)...)
+	c.SetDeadline(time.Now().Add(20 * time.Second)) // Fail instead of hanging.
+	fields := []string{":method", req.method, ":scheme", "https", ":path", req.path}
+	for i := 0; i < len(req.header); i += 2 {
+		if name := req.header[i]; name == "host" {
+			fields = append(fields[:6:6], append([]string{":authority", req.header[i+1]}, fields[6:]...)...)
 		} else {
-			fields = append(fields, name, q.header[i+1])
+			fields = append(fields, name, req.header[i+1])
 		}
 	}
-	head := h2Head(fields...)
+	head := h2HeaderBlock(fields...)
 	first := min(len(head), 16<<10)
-	fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, EndStream: q.body == "", EndHeaders: first == len(head), BlockFragment: head[:first]})
+	fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, EndStream: req.body == "", EndHeaders: first == len(head), BlockFragment: head[:first]})
 	for rest := head[first:]; len(rest) > 0; {
 		n := min(len(rest), 16<<10)
 		fr.WriteContinuation(1, n == len(rest), rest[:n])
 		rest = rest[n:]
 	}
-	if q.body != "" {
-		fr.WriteData(1, true, []byte(q.body))
+	if req.body != "" {
+		fr.WriteData(1, true, []byte(req.body))
 	}
 	for {
 		f, err := fr.ReadFrame()
@@ -81,23 +81,21 @@ func (q *sample) over2(t *testing.T, r *rig, client *tls.Config) (status int, an
 		case *http2.MetaHeadersFrame:
 			fmt.Sscan(f.PseudoValue("status"), &status)
 		case *http2.DataFrame:
-			answer += string(f.Data())
+			body += string(f.Data())
 		case *http2.RSTStreamFrame:
 			t.Fatalf("reset with %s after status %d", f.ErrCode, status)
 		}
 		if s, ok := f.(interface{ StreamEnded() bool }); ok && s.StreamEnded() {
-			return status, answer
+			return status, body
 		}
 	}
 }
 
-// TestBothVersions: HTTP/1.1 and HTTP/2 accept and refuse the same requests, and the
-// worker sees no difference.
-func TestBothVersions(t *testing.T) {
+func TestHTTP1AndHTTP2AcceptTheSameRequests(t *testing.T) {
 	t.Parallel()
-	r, client := newTLSRig(t, func(c *Config) { c.TenantLimits.MaxBody = 1000; c.ListenerLimits.FailuresPerMin = 1 << 30 })
-	r.fleet.start("acme", echo)
-	r.fleet.start("globex", echo)
+	r, client := newTLSGateway(t, func(c *Config) { c.TenantLimits.MaxBody = 1000; c.ListenerLimits.FailuresPerMin = 1 << 30 })
+	r.workers.start("acme", echo)
+	r.workers.start("globex", echo)
 	head := func(more ...string) []string { return append([]string{"host", "h", "x-api-key", acmeKey}, more...) }
 	get := func(path string, more ...string) sample { return sample{"GET", path, head(more...), ""} }
 	post := func(path, body string, more ...string) sample {
@@ -107,19 +105,19 @@ func TestBothVersions(t *testing.T) {
 	for name, row := range map[string]struct {
 		sample
 		status int
-		want   string // what the worker sees, or the code of the refusal
+		want   string // part of the request that the worker sees, or the error code
 	}{
 		"list":                   {get("/v1/models"), 200, "GET /v1/models\n"},
 		"list, doubled slash":    {get("//v1//models/"), 200, "GET /v1/models\n"},
 		"escaped id":             {get("/v1/models/org%2Fm2"), 200, "GET /v1/models/org/m2\n"},
 		"id with a blank":        {get("/v1/models/Local%20LLM"), 200, "GET /v1/models/Local%20LLM\n"},
 		"HEAD":                   {sample{"HEAD", "/v1/models", head(), ""}, 200, ""},
-		"HEAD of a refusal":      {sample{"HEAD", "/v1/none", head(), ""}, 404, ""},
+		"HEAD of an error":       {sample{"HEAD", "/v1/none", head(), ""}, 404, ""},
 		"chat, slash at the end": {post(chat+"/", "{}"), 200, "POST " + chat + "\n"},
 		"gzip":                   {post(chat, "{}", "content-encoding", "gzip"), 200, "Content-Encoding: gzip\r\n"},
 		"identity":               {post(chat, "{}", "content-encoding", "identity"), 200, "POST " + chat + "\nContent-Length: 2\r\n"},
-		"person in UTF-8":        {post(chat, "{}", "x-bulkhead-user", "jörg@bank.example"), 200, "X-Bulkhead-User: jörg@bank.example\r\n"},
-		"person in Latin-1":      {post(chat, "{}", "x-bulkhead-user", "j\xf6rg"), 200, "X-Bulkhead-User: jörg\r\n"},
+		"user in UTF-8":          {post(chat, "{}", "x-bulkhead-user", "jörg@bank.example"), 200, "X-Bulkhead-User: jörg@bank.example\r\n"},
+		"user in Latin-1":        {post(chat, "{}", "x-bulkhead-user", "j\xf6rg"), 200, "X-Bulkhead-User: jörg\r\n"},
 		"feature, 128 letters":   {post(chat, "{}", "x-bulkhead-feature", strings.Repeat("智", 128)), 200, strings.Repeat("智", 128)},
 		"invisible in a tag":     {post(chat, "{}", "x-bulkhead-user", "a\u202eb"), 200, "X-Bulkhead-User: ab\r\n"},
 		"idempotency key":        {post(chat, "{}", "idempotency-key", "jörg-1"), 200, "Idempotency-Key: jörg-1\r\n"},
@@ -145,7 +143,7 @@ func TestBothVersions(t *testing.T) {
 		"two lengths":      {post(chat, "{}", "content-length", "2"), 400, "ambiguous_request"},
 		"length with sign": {sample{"GET", "/v1/models", head("content-length", "+0"), ""}, 400, "ambiguous_request"},
 		"many fields":      {get("/v1/models", strings.Split(strings.Repeat("x-a b ", maxHeaderLines), " ")[:2*maxHeaderLines]...), 431, "headers_too_large"},
-		"long head":        {get("/v1/models", "x-a", strings.Repeat("a", maxHeaderBytes)), 431, "headers_too_large"},
+		"long headers":     {get("/v1/models", "x-a", strings.Repeat("a", maxHeaderBytes)), 431, "headers_too_large"},
 		"long key":         {get("/v1/models", "authorization", strings.Repeat("a", 64<<10)), 431, "headers_too_large"},
 		"compressed oddly": {post(chat, "{}", "content-encoding", "br"), 415, "unsupported_content_encoding"},
 		"long body":        {post(chat, strings.Repeat("a", 1001)), 413, "request_too_large"},
@@ -154,8 +152,10 @@ func TestBothVersions(t *testing.T) {
 		"nothing":          {sample{"GET", "/v1/models", []string{"host", "h"}, ""}, 401, "invalid_api_key"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for version, send := range []func(*testing.T, *rig, *tls.Config) (int, string){row.over1, row.over2} {
-				if status, got := send(t, r, client.Clone()); status != row.status || !strings.Contains(got, row.want) || row.method == "HEAD" && got != "" {
+			for version, send := range []func(*testing.T, *testGateway, *tls.Config) (int, string){row.sendHTTP1, row.sendHTTP2} {
+				status, got := send(t, r, client.Clone())
+				unexpectedBody := row.method == "HEAD" && got != ""
+				if status != row.status || !strings.Contains(got, row.want) || unexpectedBody {
 					t.Errorf("HTTP/%d: %d %.300s, want %d %.100s", version+1, status, got, row.status, row.want)
 				}
 			}
@@ -163,32 +163,30 @@ func TestBothVersions(t *testing.T) {
 	}
 }
 
-// TestOfferedUpgrades: a request that offers another protocol is served in this one.
-func TestOfferedUpgrades(t *testing.T) {
+func TestUpgradeHeaderIsIgnored(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, nil)
-	r.fleet.start("acme", echo)
+	r := newTestGateway(t, nil)
+	r.workers.start("acme", echo)
 	w := r.dial(t)
 	for _, offer := range []string{"h2c", "h2c, websocket", "TLS/1.0", "websocket"} {
 		w.send(post("/v1/responses", "{}", "Connection: Upgrade, HTTP2-Settings", "Upgrade: "+offer, "HTTP2-Settings: AAMAAABkAAQAAP__"))
-		if res, body := w.answer(); res.StatusCode != 200 || !strings.HasSuffix(body, "\n{}") || strings.Contains(body, "Upgrade") {
+		if res, body := w.readResponse(); res.StatusCode != 200 || !strings.HasSuffix(body, "\n{}") || strings.Contains(body, "Upgrade") {
 			t.Errorf("POST offering %s: %d %s", offer, res.StatusCode, body)
 		}
 		w.send(get("/v1/models", "x-api-key: "+acmeKey, "Connection: Upgrade", "Upgrade: "+offer))
-		if res, body := w.answer(); res.StatusCode != 200 {
+		if res, body := w.readResponse(); res.StatusCode != 200 {
 			t.Errorf("GET offering %s: %d %s", offer, res.StatusCode, body)
 		}
 	}
 }
 
-// TestBrowsers: pages of configured origins, and of no others, may call the API.
-func TestBrowsers(t *testing.T) {
+func TestCORSAllowsOnlyConfiguredOrigins(t *testing.T) {
 	t.Parallel()
 	const page = "https://chat.bank.example"
-	r := newRig(t, func(c *Config) { c.Origins = []string{page} })
-	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
+	r := newTestGateway(t, func(c *Config) { c.Origins = []string{page} })
+	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {
 		w.Header()["Access-Control-Allow-Origin"] = []string{"*"}
-		echo(w, q)
+		echo(w, req)
 	})
 	ask := []string{"Access-Control-Request-Method: POST", "Access-Control-Request-Headers: authorization,x-stainless-os"}
 	for _, row := range []struct {
@@ -206,7 +204,7 @@ func TestBrowsers(t *testing.T) {
 		{"from another page", post("/v1/responses", "{}", "Origin: http://chat.bank.example"), 200, ""},
 		{"from no page", post("/v1/responses", "{}"), 200, ""},
 	} {
-		res, body := r.ask(t, row.send)
+		res, body := r.roundTrip(t, row.send)
 		h := res.Header
 		if res.StatusCode != row.status || strings.Join(h["Access-Control-Allow-Origin"], "|") != row.allowed || h.Get("Vary") != "Origin" {
 			t.Errorf("%s: %d %v %s", row.name, res.StatusCode, h, body)
@@ -214,20 +212,21 @@ func TestBrowsers(t *testing.T) {
 		if h.Get("Access-Control-Allow-Credentials") != "" {
 			t.Errorf("%s: cookies are allowed", row.name)
 		}
-		if row.status == 204 && (h.Get("Access-Control-Allow-Headers") != "authorization,x-stainless-os" || !strings.Contains(h.Get("Access-Control-Allow-Methods"), "POST")) {
+		headersAllowed := h.Get("Access-Control-Allow-Headers") == "authorization,x-stainless-os"
+		postAllowed := strings.Contains(h.Get("Access-Control-Allow-Methods"), "POST")
+		if row.status == 204 && (!headersAllowed || !postAllowed) {
 			t.Errorf("%s: %v", row.name, h)
 		}
 	}
 }
 
-// TestRefusalBeforeReset: an HTTP/2 client that goes on sending gets the whole refusal
-// before its stream ends, and so before the reset that ends it.
-func TestRefusalBeforeReset(t *testing.T) {
+// The client keeps sending its body, and must still get the whole error before the stream is reset.
+func TestHTTP2RejectionArrivesBeforeStreamReset(t *testing.T) {
 	t.Parallel()
-	r, client := newTLSRig(t, nil)
+	r, client := newTLSGateway(t, nil)
 	c, fr := h2Conn(t, r, client)
-	c.SetDeadline(time.Now().Add(20 * time.Second)) // a bound on hanging
-	fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, EndHeaders: true, BlockFragment: h2Head(
+	c.SetDeadline(time.Now().Add(20 * time.Second)) // Fail instead of hanging.
+	fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, EndHeaders: true, BlockFragment: h2HeaderBlock(
 		":method", "POST", ":scheme", "https", ":authority", "h", ":path", "/v1/responses", "x-api-key", acmeKey, "content-length", "99999999")})
 	var length, got int
 	for sent := 0; ; {
@@ -249,8 +248,9 @@ func TestRefusalBeforeReset(t *testing.T) {
 				fr.WriteData(1, false, bytes.Repeat([]byte("a"), 16<<10))
 			}
 		case *http2.DataFrame:
-			if got += len(f.Data()); f.StreamEnded() && len(f.Data()) > 0 {
-				t.Error("the stream ends with the refusal")
+			got += len(f.Data())
+			if f.StreamEnded() && len(f.Data()) > 0 {
+				t.Error("the stream ended together with the error body")
 			}
 		case *http2.RSTStreamFrame:
 			if f.ErrCode != http2.ErrCodeNo || got != length || length == 0 {

@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// TestWorkerDiesBeforeItAnswers: the next worker gets the same request, marked as sent
-// before, if the gateway could keep it, and otherwise a question without a body.
-func TestWorkerDiesBeforeItAnswers(t *testing.T) {
+// The next worker receives the request marked as resent: with its body if the gateway could buffer
+// it, and without a body otherwise.
+func TestRequestIsResentIfWorkerDiesBeforeResponding(t *testing.T) {
 	for name, row := range map[string]struct {
 		size    int
 		chunked bool
@@ -32,26 +32,26 @@ func TestWorkerDiesBeforeItAnswers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t, nil)
+			r := newTestGateway(t, nil)
 			died := make(chan struct{})
-			r.fleet.raw("acme", func(_ net.Conn, b *bufio.Reader) {
-				q, err := http.ReadRequest(b)
+			r.workers.startRaw("acme", func(_ net.Conn, b *bufio.Reader) {
+				req, err := http.ReadRequest(b)
 				if err != nil {
 					return
 				}
-				if len(q.Header[control.HeaderRetried]) > 0 {
+				if len(req.Header[control.HeaderRetried]) > 0 {
 					t.Error("sent again to the worker that has died")
 					return
 				}
-				io.Copy(io.Discard, q.Body)
+				io.Copy(io.Discard, req.Body)
 				go func() {
 					defer close(died)
-					for r.fleet.acquired.Load() < 3 { // the dead one is still reported as serving
+					for r.workers.acquired.Load() < 3 { // The dead worker is still reported as serving.
 						time.Sleep(time.Millisecond)
 					}
-					r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
-						d, err := control.ParseRequestMeta(q.Header)
-						n, _ := io.Copy(io.Discard, q.Body)
+					r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {
+						d, err := control.ParseRequestMeta(req.Header)
+						n, _ := io.Copy(io.Discard, req.Body)
 						fmt.Fprintf(w, "%v %v %d", err, d.Retried, n)
 					})
 				}()
@@ -59,14 +59,14 @@ func TestWorkerDiesBeforeItAnswers(t *testing.T) {
 			body := strings.Repeat("x", row.size)
 			text := post("/v1/completions", body)
 			if row.chunked {
-				text = "POST /v1/completions HTTP/1.1\r\nHost: h\r\n" + auth + "Transfer-Encoding: chunked\r\n\r\n" +
+				text = "POST /v1/completions HTTP/1.1\r\nHost: h\r\n" + authHeader + "Transfer-Encoding: chunked\r\n\r\n" +
 					fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body)
 			}
 			want := "<nil> true 0"
 			if row.kept {
 				want = fmt.Sprintf("<nil> true %d", row.size)
 			}
-			res, got := r.ask(t, text)
+			res, got := r.roundTrip(t, text)
 			if res.StatusCode != 200 || got != want {
 				t.Errorf("%d %s, want %s", res.StatusCode, got, want)
 			}
@@ -75,33 +75,31 @@ func TestWorkerDiesBeforeItAnswers(t *testing.T) {
 	}
 }
 
-// TestNoWorkerAfterADeath: where nobody can say what became of a request, the client is not
-// told to send it again.
-func TestNoWorkerAfterADeath(t *testing.T) {
-	r := newRig(t, nil)
-	r.fleet.raw("acme", func(_ net.Conn, b *bufio.Reader) {
+// The request may have been executed, so the client gets 502 and not a retryable 503.
+func TestOutcomeIsUnknownIfResendFindsNoWorker(t *testing.T) {
+	r := newTestGateway(t, nil)
+	r.workers.startRaw("acme", func(_ net.Conn, b *bufio.Reader) {
 		_, _ = http.ReadRequest(b)
-		r.fleet.mu.Lock()
-		defer r.fleet.mu.Unlock()
-		delete(r.fleet.workers, "acme")
+		r.workers.mu.Lock()
+		defer r.workers.mu.Unlock()
+		delete(r.workers.workers, "acme")
 	})
-	if res, body := r.ask(t, post("/v1/completions", "{}")); res.StatusCode != 502 || !strings.Contains(body, "upstream_outcome_unknown") {
+	if res, body := r.roundTrip(t, post("/v1/completions", "{}")); res.StatusCode != 502 || !strings.Contains(body, "upstream_outcome_unknown") {
 		t.Errorf("%d %s", res.StatusCode, body)
 	}
 }
 
-// TestRequestThatKillsWorkers: a request that ends each worker that reads it gets two of
-// them, and is then only asked about.
-func TestRequestThatKillsWorkers(t *testing.T) {
-	r := newRig(t, nil)
+// The request crashes every worker that reads it. The third try therefore has no body.
+func TestRequestBodyIsSentAtMostTwice(t *testing.T) {
+	r := newTestGateway(t, nil)
 	seen := make(chan int64, maxTries+1)
-	r.fleet.raw("acme", func(_ net.Conn, b *bufio.Reader) {
-		if q, err := http.ReadRequest(b); err == nil {
-			n, _ := io.Copy(io.Discard, q.Body)
+	r.workers.startRaw("acme", func(_ net.Conn, b *bufio.Reader) {
+		if req, err := http.ReadRequest(b); err == nil {
+			n, _ := io.Copy(io.Discard, req.Body)
 			seen <- n
 		}
 	})
-	res, body := r.ask(t, post("/v1/completions", "{}"))
+	res, body := r.roundTrip(t, post("/v1/completions", "{}"))
 	if res.StatusCode != 502 || !strings.Contains(body, "upstream_outcome_unknown") {
 		t.Errorf("%d %s", res.StatusCode, body)
 	}
