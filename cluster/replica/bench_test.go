@@ -12,29 +12,28 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// BenchmarkQuorumAppend appends one record after the other: written and synced
-// here, and acknowledged by one of two peers over loopback. Beside it a plain
-// fdatasync of the same size into zeroed space, of the same run. All three nodes
-// share this machine's disk.
+// BenchmarkQuorumAppend appends records sequentially. Each record is written and synced locally
+// and acknowledged by one of two peers over loopback. For comparison, it also measures a plain
+// fdatasync of the same size into preallocated space. All three nodes share one disk.
 func BenchmarkQuorumAppend(b *testing.B) {
 	for _, size := range []int{200, 4000} {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
-			plain := plainSyncs(b, size, b.N)
-			r := newRig(b, 3)
-			o, err := r.own(0, OwnerConfig{})
+			plain := measurePlainSyncs(b, size, b.N)
+			r := newTestCluster(b, 3)
+			o, err := r.startOwner(0, OwnerConfig{})
 			must(b, err)
-			must(b, o.catchUp("n1"))
-			must(b, o.catchUp("n2"))
+			must(b, o.waitForCatchUp("n1"))
+			must(b, o.waitForCatchUp("n2"))
 			var took []time.Duration
 			b.ResetTimer()
 			for range b.N {
 				at := time.Now()
-				must(b, o.writeBeside(size))
+				must(b, o.writeAndSyncConcurrently(size))
 				took = append(took, time.Since(at))
 			}
 			b.StopTimer()
-			report(b, "quorum", took)
-			report(b, "fdatasync", plain)
+			reportPercentiles(b, "quorum", took)
+			reportPercentiles(b, "fdatasync", plain)
 			b.ReportMetric(float64(percentile(took, 50))/float64(percentile(plain, 50)), "p50-ratio")
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "appends/s")
 			o.close()
@@ -45,42 +44,42 @@ func BenchmarkQuorumAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkQuorumThroughput appends groups of 16 records without waiting for
-// each: the stream is pipelined, a sync serves what has come meanwhile.
+// BenchmarkQuorumThroughput appends groups of 16 records without waiting for acknowledgements,
+// so that the stream is pipelined and one sync on a peer covers several groups.
 func BenchmarkQuorumThroughput(b *testing.B) {
-	r := newRig(b, 3)
-	o, err := r.own(0, OwnerConfig{})
+	r := newTestCluster(b, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(b, err)
-	must(b, o.catchUp("n1"))
-	must(b, o.catchUp("n2"))
+	must(b, o.waitForCatchUp("n1"))
+	must(b, o.waitForCatchUp("n2"))
 	ids := make([]uint64, 16)
 	b.ResetTimer()
 	for range b.N {
-		must(b, o.p.write(ids, 16*200))
-		must(b, o.p.sync())
+		must(b, o.writer.write(ids, 16*200))
+		must(b, o.writer.sync())
 	}
-	must(b, o.wait(o.p.j.head.Seq))
+	must(b, o.waitForAck(o.writer.journal.head.Seq))
 	b.StopTimer()
 	b.ReportMetric(float64(16*b.N)/b.Elapsed().Seconds(), "records/s")
 }
 
-// writeBeside appends a record and syncs it here while the peers do.
-func (o *rigOwner) writeBeside(size int) error {
-	if err := o.p.write([]uint64{1}, size); err != nil {
+// writeAndSyncConcurrently appends a record and syncs it locally while waiting for the quorum.
+func (o *testOwner) writeAndSyncConcurrently(size int) error {
+	if err := o.writer.write([]uint64{1}, size); err != nil {
 		return err
 	}
-	var own error
+	var syncErr error
 	var syncing sync.WaitGroup
-	syncing.Go(func() { own = o.p.sync() })
-	err := o.wait(o.p.j.head.Seq)
+	syncing.Go(func() { syncErr = o.writer.sync() })
+	err := o.waitForAck(o.writer.journal.head.Seq)
 	syncing.Wait()
-	if own != nil {
-		return own
+	if syncErr != nil {
+		return syncErr
 	}
 	return err
 }
 
-func plainSyncs(b *testing.B, size, n int) (took []time.Duration) {
+func measurePlainSyncs(b *testing.B, size, n int) (took []time.Duration) {
 	b.Helper()
 	name := filepath.Join(b.TempDir(), "plain")
 	must(b, os.WriteFile(name, make([]byte, 4<<20), 0o600))
@@ -104,8 +103,8 @@ func percentile(took []time.Duration, p int) time.Duration {
 	return sorted[(len(sorted)-1)*p/100]
 }
 
-func report(b *testing.B, what string, took []time.Duration) {
+func reportPercentiles(b *testing.B, name string, took []time.Duration) {
 	for _, p := range []int{50, 99} {
-		b.ReportMetric(float64(percentile(took, p).Microseconds()), fmt.Sprintf("%s-p%d-us", what, p))
+		b.ReportMetric(float64(percentile(took, p).Microseconds()), fmt.Sprintf("%s-p%d-us", name, p))
 	}
 }

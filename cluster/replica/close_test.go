@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// TestCloseDoesNotWaitForAFence: a stream that waits for the end of a worker, or
-// for a state that no longer follows the log, must not keep the node from ending.
-func TestCloseDoesNotWaitForAFence(t *testing.T) {
+// An incoming stream can block in Fence, waiting for a worker to exit or for a replicated state
+// that has stopped advancing. That must not prevent the node from shutting down.
+func TestCloseInterruptsStreamBlockedInFence(t *testing.T) {
 	waiting := make(chan struct{})
 	there, err := OpenStore(StoreConfig{
 		Node: "n1", MetaDir: t.TempDir(), MinFree: -1, Dir: func(bulkhead.TenantID) string { return t.TempDir() },
@@ -28,7 +28,10 @@ func TestCloseDoesNotWaitForAFence(t *testing.T) {
 		Node: "n0", MetaDir: t.TempDir(), MinFree: -1, Dir: func(bulkhead.TenantID) string { return t.TempDir() },
 		Open: func(context.Context, string) (net.Conn, error) {
 			a, b := net.Pipe()
-			go func() { defer close(served); there.HandleStream(context.Background(), "n0", b) }()
+			go func() {
+				defer close(served)
+				there.HandleStream(context.Background(), "n0", b)
+			}()
 			return a, nil
 		},
 	})

@@ -7,44 +7,47 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
 const tenant = bulkhead.TenantID("acme")
 
-// rig is three keepers on the real disk, connected by loopback sockets.
-type rig struct {
-	t     testing.TB
-	nodes []*rigNode
-	mu    sync.Mutex // of what Open reads
-	epoch bulkhead.Epoch
-	ids   uint64
+// testCluster is a set of Stores on the real disk, connected by loopback sockets.
+type testCluster struct {
+	t      testing.TB
+	nodes  []*testNode
+	mu     sync.Mutex     // guards store, ln and down of each node
+	epoch  bulkhead.Epoch // epoch of the latest failover
+	lastID uint64         // ID of the latest record written
 }
 
-type rigNode struct {
-	rig    *rig
-	id     string
-	dir    string
-	k      *Store
-	ln     net.Listener
-	tasks  sync.WaitGroup
-	cancel context.CancelFunc
-	fence  func(bulkhead.Epoch)
-	faults *faultDisk
-	down   bool
-	most   int64
+// testNode is one node of a testCluster. It can be stopped and restarted on the same directory.
+type testNode struct {
+	cluster  *testCluster
+	id       string
+	dir      string
+	store    *Store
+	ln       net.Listener
+	tasks    sync.WaitGroup
+	cancel   context.CancelFunc
+	fence    func(bulkhead.Epoch) // called by StoreConfig.Fence with the new epoch
+	faults   *faultDisk
+	down     bool
+	maxBytes int64 // StoreConfig.MaxBytes at the next start
 }
 
-func newRig(t testing.TB, n int) *rig {
-	r := &rig{t: t}
+func newTestCluster(t testing.TB, n int) *testCluster {
+	r := &testCluster{t: t}
 	for i := range n {
-		r.nodes = append(r.nodes, &rigNode{rig: r, id: fmt.Sprintf("n%d", i), dir: t.TempDir(), down: true, faults: &faultDisk{FS: Disk()}})
+		r.nodes = append(r.nodes, &testNode{cluster: r, id: fmt.Sprintf("n%d", i), dir: t.TempDir(), down: true, faults: &faultDisk{FS: Disk()}})
 	}
 	for _, n := range r.nodes {
 		n.start()
@@ -57,11 +60,11 @@ func newRig(t testing.TB, n int) *rig {
 	return r
 }
 
-func (n *rigNode) journalDir() string {
+func (n *testNode) journalDir() string {
 	return filepath.Join(n.dir, "tenants", string(tenant), "data", "journal")
 }
 
-func (r *rig) addr(node string) string {
+func (r *testCluster) addr(node string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, to := range r.nodes {
@@ -72,13 +75,13 @@ func (r *rig) addr(node string) string {
 	return ""
 }
 
-func (n *rigNode) start() {
-	n.rig.t.Helper()
-	k, err := OpenStore(StoreConfig{
-		Node: n.id, MetaDir: filepath.Join(n.dir, "replica"), MinFree: -1, MaxBytes: n.most, FS: n.faults,
+func (n *testNode) start() {
+	n.cluster.t.Helper()
+	store, err := OpenStore(StoreConfig{
+		Node: n.id, MetaDir: filepath.Join(n.dir, "replica"), MinFree: -1, MaxBytes: n.maxBytes, FS: n.faults,
 		Dir: func(bulkhead.TenantID) string { return n.journalDir() },
 		Open: func(ctx context.Context, node string) (net.Conn, error) {
-			addr := n.rig.addr(node)
+			addr := n.cluster.addr(node)
 			if addr == "" {
 				return nil, errors.New("unreachable")
 			}
@@ -92,63 +95,64 @@ func (n *rigNode) start() {
 		},
 	})
 	if err != nil {
-		n.rig.t.Fatal(err)
+		n.cluster.t.Fatal(err)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		n.rig.t.Fatal(err)
+		n.cluster.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n.rig.mu.Lock()
-	n.k, n.ln, n.cancel, n.down = k, ln, cancel, false
-	n.rig.mu.Unlock()
+	n.cluster.mu.Lock()
+	n.store, n.ln = store, ln
+	n.cancel, n.down = cancel, false
+	n.cluster.mu.Unlock()
 	n.tasks.Go(func() {
 		for {
 			c, err := ln.Accept()
 			if err != nil {
 				return
 			}
-			n.tasks.Go(func() { k.HandleStream(ctx, "peer", c) })
+			n.tasks.Go(func() { store.HandleStream(ctx, "peer", c) })
 		}
 	})
 }
 
-func (n *rigNode) stop() {
+func (n *testNode) stop() {
 	if n.down {
 		return
 	}
-	n.rig.mu.Lock()
+	n.cluster.mu.Lock()
 	n.down = true
-	n.rig.mu.Unlock()
+	n.cluster.mu.Unlock()
 	n.cancel()
 	n.ln.Close()
 	n.tasks.Wait()
-	if err := n.k.Close(); err != nil {
-		n.rig.t.Errorf("close keeper of %s: %v", n.id, err)
+	if err := n.store.Close(); err != nil {
+		n.cluster.t.Errorf("close store of %s: %v", n.id, err)
 	}
 }
 
-func (r *rig) voters() (all []command.Replica) {
+func (r *testCluster) voters() (all []command.Replica) {
 	for _, n := range r.nodes {
-		all = append(all, command.Replica{Node: n.id, DiskID: n.k.DiskID()})
+		all = append(all, command.Replica{Node: n.id, DiskID: n.store.DiskID()})
 	}
 	return all
 }
 
-// owner is a worker with its replication.
-type rigOwner struct {
-	n     *rigNode
-	p     *penman
-	sock  *pieceSocket
-	acks  chan uint64
-	acked uint64
-	done  chan struct{} // Own has ended
-	err   error         // with this
-	once  sync.Once
+// testOwner is a fake worker together with the Store.Replicate call that serves it.
+type testOwner struct {
+	node   *testNode
+	writer *journalWriter
+	sock   *chunkSocket
+	acks   chan uint64
+	acked  uint64
+	done   chan struct{} // closed when Replicate returns
+	err    error         // result of Replicate
+	once   sync.Once
 }
 
-// own takes over and starts a worker on node i.
-func (r *rig) own(i int, cfg OwnerConfig) (*rigOwner, error) {
+// startOwner fails the tenant over to node i in a new epoch and starts a fake worker there.
+func (r *testCluster) startOwner(i int, cfg OwnerConfig) (*testOwner, error) {
 	r.epoch++
 	n := r.nodes[i]
 	if cfg.Voters == nil {
@@ -156,22 +160,24 @@ func (r *rig) own(i int, cfg OwnerConfig) (*rigOwner, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if _, err := n.k.Failover(ctx, FailoverRequest{Tenant: tenant, Epoch: r.epoch, Voters: cfg.Voters}); err != nil {
+	if _, err := n.store.Failover(ctx, FailoverRequest{Tenant: tenant, Epoch: r.epoch, Voters: cfg.Voters}); err != nil {
 		return nil, err
 	}
 	here, there := net.Pipe()
-	o := &rigOwner{n: n, sock: newPieceSocket(here), acks: make(chan uint64, 1<<16), done: make(chan struct{})}
+	o := &testOwner{node: n, sock: newChunkSocket(here), acks: make(chan uint64, 1<<16), done: make(chan struct{})}
 	dir, err := Disk().OpenDir(n.journalDir(), true)
 	if err != nil {
 		return nil, err
 	}
-	if o.p, err = openPenman(dir, r.epoch, 64<<10, func(p control.JournalChunk) { o.sock.queue <- p }); err != nil {
+	o.writer, err = openJournalWriter(dir, r.epoch, 64<<10, func(p control.JournalChunk) { o.sock.queue <- p })
+	if err != nil {
 		return nil, err
 	}
-	cfg.Tenant, cfg.Epoch, cfg.WorkerConn = tenant, r.epoch, there
+	cfg.Tenant, cfg.Epoch = tenant, r.epoch
+	cfg.WorkerConn = there
 	go func() {
 		defer close(o.done)
-		o.err = n.k.Replicate(context.Background(), cfg)
+		o.err = n.store.Replicate(context.Background(), cfg)
 	}()
 	go func() {
 		defer close(o.acks)
@@ -184,7 +190,7 @@ func (r *rig) own(i int, cfg OwnerConfig) (*rigOwner, error) {
 		}
 	}()
 	n.fence = func(e bulkhead.Epoch) {
-		if e > o.p.epoch {
+		if e > o.writer.epoch {
 			o.close()
 		}
 	}
@@ -192,31 +198,32 @@ func (r *rig) own(i int, cfg OwnerConfig) (*rigOwner, error) {
 	return o, o.write(1, 0)
 }
 
-func (o *rigOwner) close() {
+func (o *testOwner) close() {
 	o.once.Do(func() {
 		o.sock.Close()
 		<-o.done
-		o.p.Close()
+		o.writer.Close()
 	})
 }
 
 // write appends a group of n records, syncs, and waits for the quorum.
-func (o *rigOwner) write(n, padding int) error {
+func (o *testOwner) write(n, padding int) error {
 	var ids []uint64
 	for range n {
-		o.n.rig.ids++
-		ids = append(ids, o.n.rig.ids)
+		o.node.cluster.lastID++
+		ids = append(ids, o.node.cluster.lastID)
 	}
-	if err := o.p.write(ids, padding); err != nil {
+	if err := o.writer.write(ids, padding); err != nil {
 		return err
 	}
-	if err := o.p.sync(); err != nil {
+	if err := o.writer.sync(); err != nil {
 		return err
 	}
-	return o.wait(o.p.j.head.Seq)
+	return o.waitForAck(o.writer.journal.head.Seq)
 }
 
-func (o *rigOwner) wait(seq uint64) error {
+// waitForAck waits until a quorum has acknowledged record seq.
+func (o *testOwner) waitForAck(seq uint64) error {
 	timeout := time.After(time.Minute)
 	for o.acked < seq {
 		select {
@@ -232,32 +239,55 @@ func (o *rigOwner) wait(seq uint64) error {
 	return nil
 }
 
-// catchUp waits until a peer holds everything.
-func (o *rigOwner) catchUp(node string) error {
-	return o.sees(node, func(p PeerStatus) bool { return p.Connected && p.Counted && p.Acked == o.p.j.head.Seq })
+// waitForCatchUp waits until the peer has acknowledged every record and counts toward the quorum.
+func (o *testOwner) waitForCatchUp(node string) error {
+	return o.waitForPeer(node, func(p PeerStatus) bool { return p.Connected && p.Counted && p.Acked == o.writer.journal.head.Seq })
 }
 
-// misses waits until the owner knows that a peer is gone.
-func (o *rigOwner) misses(node string) error {
-	return o.sees(node, func(p PeerStatus) bool { return !p.Connected })
+// waitForDisconnect waits until the owner has noticed that the peer is unreachable.
+func (o *testOwner) waitForDisconnect(node string) error {
+	return o.waitForPeer(node, func(p PeerStatus) bool { return !p.Connected })
 }
 
-// sees waits until a peer's status is as wanted.
-func (o *rigOwner) sees(node string, wanted func(PeerStatus) bool) error {
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		s, _ := o.n.k.Status(tenant)
-		for _, p := range s.Peers {
-			if p.Replica.Node == node && wanted(p) {
-				return nil
-			}
-		}
+// waitForPeer waits until the owner's status of the peer satisfies the condition.
+func (o *testOwner) waitForPeer(node string, condition func(PeerStatus) bool) error {
+	err := testbed.WaitFor(time.Minute, "the expected status of "+node, func() bool {
+		status, _ := o.node.store.Status(tenant)
+		return slices.ContainsFunc(status.Peers, func(p PeerStatus) bool { return p.Replica.Node == node && condition(p) })
+	})
+	if err != nil {
+		status, _ := o.node.store.Status(tenant)
+		return fmt.Errorf("%w: %+v", err, status)
 	}
-	s, _ := o.n.k.Status(tenant)
-	return fmt.Errorf("the owner waits in vain for %s: %+v", node, s)
+	return nil
 }
 
-// sameFiles fails unless the segments of all nodes are equal.
-func (r *rig) sameFiles(of ...int) {
+// reportsError reports whether the status of a replica on this node has the given error.
+func (n *testNode) reportsError(target error) bool {
+	return slices.ContainsFunc(n.store.LocalStatuses(), func(s LocalStatus) bool { return errors.Is(s.Err, target) })
+}
+
+// waitForError waits until the status of a replica on this node has the given error.
+func (n *testNode) waitForError(target error) {
+	n.cluster.t.Helper()
+	testbed.Eventually(n.cluster.t, fmt.Sprintf("%s to report %q", n.id, target), func() bool { return n.reportsError(target) })
+}
+
+// writeSeveralSegments writes enough records to fill at least three segments. Under -short it
+// writes fewer and larger records.
+func (o *testOwner) writeSeveralSegments(t testing.TB) {
+	t.Helper()
+	groups, minPadding := 300, 0
+	if testing.Short() {
+		groups, minPadding = 30, 6000
+	}
+	for i := range groups {
+		must(t, o.write(1+i%3, minPadding+i*13%2500))
+	}
+}
+
+// requireSameSegments fails the test unless the given nodes have identical segment files.
+func (r *testCluster) requireSameSegments(of ...int) {
 	r.t.Helper()
 	var want map[string]string
 	for _, i := range of {
@@ -294,94 +324,92 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func TestThreeKeepers(t *testing.T) {
-	r := newRig(t, 3)
-	o, err := r.own(0, OwnerConfig{})
+func TestFailoverKeepsRecordsAndFencesOldOwner(t *testing.T) {
+	r := newTestCluster(t, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
-	for i := range 300 {
-		must(t, o.write(1+i%3, i*7%3000))
-	}
-	must(t, o.catchUp("n1"))
-	must(t, o.catchUp("n2"))
-	r.sameFiles(0, 1, 2)
-	head := o.p.j.head
-	o2, err := r.own(1, OwnerConfig{}) // n0's worker is fenced by it
+	o.writeSeveralSegments(t)
+	must(t, o.waitForCatchUp("n1"))
+	must(t, o.waitForCatchUp("n2"))
+	r.requireSameSegments(0, 1, 2)
+	head := o.writer.journal.head
+	o2, err := r.startOwner(1, OwnerConfig{}) // fences the worker on n0
 	must(t, err)
 	<-o.done
 	if !errors.Is(o.err, ErrFenced) {
 		t.Errorf("the old owner ended with %v", o.err)
 	}
-	if o2.p.j.head.Seq != head.Seq+1 {
-		t.Errorf("the new owner began behind record %d, not %d", o2.p.j.head.Seq-1, head.Seq)
+	if o2.writer.journal.head.Seq != head.Seq+1 {
+		t.Errorf("the new owner continued after record %d, want %d", o2.writer.journal.head.Seq-1, head.Seq)
 	}
-	must(t, o2.catchUp("n0"))
-	must(t, o2.catchUp("n2"))
-	r.sameFiles(0, 1, 2)
+	must(t, o2.waitForCatchUp("n0"))
+	must(t, o2.waitForCatchUp("n2"))
+	r.requireSameSegments(0, 1, 2)
 }
 
-// TestPromised: who takes over with an epoch that is too low learns from whichever
-// copy it is, its own too, above which one to begin; then everything is there.
-func TestPromised(t *testing.T) {
-	r := newRig(t, 3)
+// A failover with a stale epoch returns the highest epoch that any replica has promised,
+// including the local replica. A retry above that epoch finds all records.
+func TestStaleFailoverReportsPromisedEpoch(t *testing.T) {
+	t.Parallel() // waits for the quorum timeout
+	r := newTestCluster(t, 3)
 	r.epoch = 29
-	o, err := r.own(0, OwnerConfig{})
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 20 {
 		must(t, o.write(2, 500))
 	}
-	head := o.p.j.head.Seq
-	must(t, o.catchUp("n1"))
-	must(t, o.catchUp("n2"))
-	for i := range r.nodes { // an older snapshot was restored: the epochs begin again
-		_, err := r.nodes[i].k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 10, Voters: r.voters()})
+	head := o.writer.journal.head.Seq
+	must(t, o.waitForCatchUp("n1"))
+	must(t, o.waitForCatchUp("n2"))
+	for i := range r.nodes { // as after restoring an older Raft snapshot, which resets the epoch
+		_, err := r.nodes[i].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 10, Voters: r.voters()})
 		if got := PromisedEpoch(err); got != 30 || !errors.Is(err, ErrFenced) {
 			t.Errorf("node %d: promised %d, %v", i, got, err)
 		}
 	}
-	wiped := r.nodes[1] // knows nothing itself; the others tell
+	wiped := r.nodes[1] // learns the promised epoch only from its peers
 	wiped.stop()
 	must(t, os.RemoveAll(wiped.dir))
 	wiped.start()
-	_, err = wiped.k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 11, Voters: r.voters()})
+	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 11, Voters: r.voters()})
 	if got := PromisedEpoch(err); got != 30 {
 		t.Errorf("wiped node: promised %d, %v", got, err)
 	}
-	pos, err := wiped.k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: r.voters()})
+	pos, err := wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: r.voters()})
 	if err != nil || pos.Seq != head {
 		t.Errorf("took over record %d of %d: %v", pos.Seq, head, err)
 	}
-	_, err = wiped.k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: r.voters()})
+	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: r.voters()})
 	if got := PromisedEpoch(err); got != 31 { // the same epoch twice
 		t.Errorf("again: promised %d, %v", got, err)
 	}
 	r.nodes[2].stop()
 	r.nodes[0].stop()
-	_, err = wiped.k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 40, Voters: r.voters()})
+	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 40, Voters: r.voters()})
 	if got := PromisedEpoch(err); got != 0 || !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("alone: promised %d, %v", got, err)
 	}
 }
 
-func TestLaggardCatchesUp(t *testing.T) {
-	r := newRig(t, 3)
-	o, err := r.own(0, OwnerConfig{})
+func TestLaggingReplicaCatchesUp(t *testing.T) {
+	t.Parallel() // waits for the quorum timeout
+	r := newTestCluster(t, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.write(2, 100))
-	must(t, o.catchUp("n2"))
+	must(t, o.waitForCatchUp("n2"))
 	voters := r.voters()
 	r.nodes[2].stop()
-	for i := range 400 { // several segments
-		must(t, o.write(1, i*11%2000))
-	}
+	o.writeSeveralSegments(t)
 	r.nodes[2].start()
-	must(t, o.catchUp("n2"))
-	r.sameFiles(0, 2)
+	must(t, o.waitForCatchUp("n2"))
+	r.requireSameSegments(0, 2)
 	r.nodes[1].stop()
-	must(t, o.write(1, 0)) // n2 is the quorum now
+	must(t, o.write(1, 0)) // the quorum now depends on n2
 	o.close()
 	r.nodes[0].stop()
-	if _, err := r.own(2, OwnerConfig{Voters: voters}); !errors.Is(err, ErrNoQuorum) {
-		t.Errorf("took over without a quorum: %v", err)
+	if _, err := r.startOwner(2, OwnerConfig{Voters: voters}); !errors.Is(err, ErrNoQuorum) {
+		t.Errorf("failover without a quorum: %v", err)
 	}
 	var e *bulkhead.Error
 	if !errors.As(err, &e) && err != nil {

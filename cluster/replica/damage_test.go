@@ -19,7 +19,7 @@ import (
 )
 
 // segments lists a node's segment files, oldest first.
-func (n *rigNode) segments(t testing.TB) []string {
+func (n *testNode) segments(t testing.TB) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(n.journalDir(), "*.seg"))
 	if err != nil || len(names) == 0 {
@@ -29,8 +29,8 @@ func (n *rigNode) segments(t testing.TB) []string {
 	return names
 }
 
-// change edits a file.
-func change(t testing.TB, name string, edit func(b []byte)) {
+// editFile applies edit to the contents of a file.
+func editFile(t testing.TB, name string, edit func(b []byte)) {
 	t.Helper()
 	b, err := os.ReadFile(name)
 	must(t, err)
@@ -38,20 +38,19 @@ func change(t testing.TB, name string, edit func(b []byte)) {
 	must(t, os.WriteFile(name, b, 0o600))
 }
 
-// used is the length of a segment up to its last byte that is not zero.
-func used(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
+// usedLength returns the length of a segment without its trailing zeros.
+func usedLength(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
 
-// TestDamagedCopyIsRepaired: whatever bit is wrong on a peer's disk, its owner
-// makes the copy equal again, and until then it is not counted.
-func TestDamagedCopyIsRepaired(t *testing.T) {
-	r := newRig(t, 3)
-	o, err := r.own(0, OwnerConfig{})
+// The owner repairs each kind of damage on a peer's disk, after which the replica counts toward
+// the quorum again.
+func TestDamagedReplicaIsRepaired(t *testing.T) {
+	t.Parallel()
+	r := newTestCluster(t, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
-	for i := range 200 {
-		must(t, o.write(1, i*13%2500))
-	}
-	must(t, o.catchUp("n1"))
-	must(t, o.catchUp("n2"))
+	o.writeSeveralSegments(t)
+	must(t, o.waitForCatchUp("n1"))
+	must(t, o.waitForCatchUp("n2"))
 	rng := rand.New(rand.NewPCG(7, 7))
 	for _, at := range []string{"newest", "oldest", "header", "torn", "gone"} {
 		t.Run(at, func(t *testing.T) {
@@ -60,108 +59,110 @@ func TestDamagedCopyIsRepaired(t *testing.T) {
 			names := n.segments(t)
 			newest := names[len(names)-1]
 			flip := func(from int) func([]byte) {
-				return func(b []byte) { b[from+rng.IntN(used(b)-from)] ^= 1 << rng.IntN(8) }
+				return func(b []byte) { b[from+rng.IntN(usedLength(b)-from)] ^= 1 << rng.IntN(8) }
 			}
 			switch at {
 			case "newest":
-				change(t, newest, flip(segment.SectorSize))
+				editFile(t, newest, flip(segment.SectorSize))
 			case "oldest":
-				change(t, names[0], flip(segment.SectorSize))
+				editFile(t, names[0], flip(segment.SectorSize))
 			case "header":
-				change(t, newest, func(b []byte) { b[rng.IntN(segment.SectorSize)] ^= 4 })
+				editFile(t, newest, func(b []byte) { b[rng.IntN(segment.SectorSize)] ^= 4 })
 			case "torn":
-				change(t, newest, func(b []byte) { clear(b[(used(b)-1)/segment.SectorSize*segment.SectorSize:]) })
+				editFile(t, newest, func(b []byte) { clear(b[(usedLength(b)-1)/segment.SectorSize*segment.SectorSize:]) })
 			case "gone":
 				must(t, os.Remove(names[len(names)/2]))
 			}
 			n.start()
-			if at == "oldest" || at == "gone" { // not seen when the copy is opened
-				if err := n.k.Scrub(t.Context(), tenant); !errors.Is(err, ErrDamaged) {
-					t.Fatalf("scrub of a damaged copy: %v", err)
+			if at == "oldest" || at == "gone" { // opening a replica does not detect this damage
+				if err := n.store.Scrub(t.Context(), tenant); !errors.Is(err, ErrDamaged) {
+					t.Fatalf("scrub of a damaged replica: %v", err)
 				}
-				n.stop() // the streams of before
+				n.stop() // closes the existing streams
 				n.start()
 			}
 			must(t, o.write(1, 100))
-			must(t, o.catchUp("n2"))
-			r.sameFiles(0, 2)
-			if err := n.k.Scrub(t.Context(), tenant); err != nil {
-				t.Errorf("scrub of a repaired copy: %v", err)
+			must(t, o.waitForCatchUp("n2"))
+			r.requireSameSegments(0, 2)
+			if err := n.store.Scrub(t.Context(), tenant); err != nil {
+				t.Errorf("scrub of a repaired replica: %v", err)
 			}
-			for _, c := range n.k.LocalStatuses() {
+			for _, c := range n.store.LocalStatuses() {
 				if c.Incomplete {
-					t.Error("a repaired copy is not counted")
+					t.Error("a repaired replica is still marked incomplete")
 				}
 			}
 		})
 	}
 }
 
-// TestTakeOverRepairsOwnCopy: a node whose own copy is damaged takes over from
-// the two others, and not from one of them.
-func TestTakeOverRepairsOwnCopy(t *testing.T) {
-	r := newRig(t, 3)
-	o, err := r.own(0, OwnerConfig{})
+// A damaged local replica does not count toward the quorum, so the failover needs both peers.
+func TestFailoverRepairsLocalReplica(t *testing.T) {
+	t.Parallel() // waits for the quorum timeout
+	r := newTestCluster(t, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 50 {
 		must(t, o.write(1, 700))
 	}
-	must(t, o.catchUp("n1"))
-	must(t, o.catchUp("n2"))
+	must(t, o.waitForCatchUp("n1"))
+	must(t, o.waitForCatchUp("n2"))
 	o.close()
 	voters := r.voters()
 	n := r.nodes[1]
 	n.stop()
 	names := n.segments(t)
-	change(t, names[len(names)-1], func(b []byte) { b[segment.SectorSize+30] ^= 1 })
+	editFile(t, names[len(names)-1], func(b []byte) { b[segment.SectorSize+30] ^= 1 })
 	n.start()
 	r.nodes[0].stop()
-	if _, err := r.own(1, OwnerConfig{Voters: voters}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("took over with a damaged copy and one other: %v", err)
+	if _, err := r.startOwner(1, OwnerConfig{Voters: voters}); !errors.Is(err, ErrDamaged) {
+		t.Errorf("failover with a damaged replica and one peer: %v", err)
 	}
 	r.nodes[0].start()
-	o, err = r.own(1, OwnerConfig{Voters: voters})
+	o, err = r.startOwner(1, OwnerConfig{Voters: voters})
 	must(t, err)
-	must(t, o.catchUp("n0"))
-	r.sameFiles(0, 1)
+	must(t, o.waitForCatchUp("n0"))
+	r.requireSameSegments(0, 1)
 }
 
-func TestPromisesSurviveRestarts(t *testing.T) {
-	r := newRig(t, 3)
+func TestPromisedEpochSurvivesRestart(t *testing.T) {
+	r := newTestCluster(t, 3)
 	r.epoch = 6
-	o, err := r.own(0, OwnerConfig{})
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.write(1, 0))
 	o.close()
 	for _, n := range r.nodes {
-		receiver := n.k.DiskID()
+		diskID := n.store.DiskID()
 		n.stop()
 		n.start()
-		if n.k.DiskID() != receiver {
-			t.Errorf("%s has become another disk", n.id)
+		if n.store.DiskID() != diskID {
+			t.Errorf("the disk ID of %s changed", n.id)
 		}
 	}
-	_, err = r.nodes[1].k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 6, Voters: r.voters()})
+	_, err = r.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 6, Voters: r.voters()})
 	var e *bulkhead.Error
 	if !errors.Is(err, ErrFenced) || !errors.As(err, &e) || e.Code != "fenced" || e.Kind != bulkhead.Unavailable {
 		t.Errorf("an epoch below the promised one: %v", err)
 	}
-	_, err = r.nodes[1].k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 3})
+	_, err = r.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 3})
 	if !errors.Is(err, ErrBehindLedger) {
-		t.Errorf("without a record that is booked: %v", err)
+		t.Errorf("failover with MinSeq beyond the journal: %v", err)
 	}
-	if pos, err := r.nodes[1].k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 2}); err != nil || pos.Seq != 2 {
-		t.Errorf("with all that is booked: %+v, %v", pos, err)
+	pos, err := r.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 2})
+	if err != nil || pos.Seq != 2 {
+		t.Errorf("failover with MinSeq at the end of the journal: %+v, %v", pos, err)
 	}
 }
 
-// TestWipedDiskIsReplaced: a new disk is not counted as the old one, and becomes
-// a voter when it holds everything.
-func TestWipedDiskIsReplaced(t *testing.T) {
-	r := newRig(t, 3)
+// A wiped disk gets a new ID, so it does not count as the old voter. It is promoted once it has
+// caught up, and the promotion is retried if its outcome is unknown.
+func TestWipedDiskRejoinsAsNewVoter(t *testing.T) {
+	t.Parallel()
+	r := newTestCluster(t, 3)
 	updates := make(chan Replicas, 1)
 	asked := make(chan Replicas, 4)
-	o, err := r.own(0, OwnerConfig{Updates: updates, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
+	o, err := r.startOwner(0, OwnerConfig{Updates: updates, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
 		asked <- want
 		if len(asked) == 1 {
 			return Replicas{}, errors.New("outcome unknown")
@@ -169,19 +170,17 @@ func TestWipedDiskIsReplaced(t *testing.T) {
 		return want, nil
 	}})
 	must(t, err)
-	for range 100 {
-		must(t, o.write(1, 900))
-	}
+	o.writeSeveralSegments(t)
 	n, voters := r.nodes[2], r.voters()
 	n.stop()
 	must(t, os.RemoveAll(n.dir))
 	must(t, os.MkdirAll(n.dir, 0o700))
 	n.start()
-	if n.k.DiskID() == voters[2].DiskID {
+	if n.store.DiskID() == voters[2].DiskID {
 		t.Fatal("a wiped disk keeps its identity")
 	}
-	fresh := command.Replica{Node: "n2", DiskID: n.k.DiskID()}
-	must(t, o.write(1, 0)) // n1 is the quorum
+	fresh := command.Replica{Node: "n2", DiskID: n.store.DiskID()}
+	must(t, o.write(1, 0)) // n0 and n1 form the quorum
 	updates <- Replicas{Voters: voters, Learners: []command.Replica{fresh}}
 	for try := range 2 {
 		select {
@@ -193,101 +192,86 @@ func TestWipedDiskIsReplaced(t *testing.T) {
 				asked <- want // the second call sees that there was a first
 			}
 		case <-time.After(time.Minute):
-			t.Fatal("nobody asked for the promotion")
+			t.Fatal("Promote was not called")
 		}
 	}
-	must(t, o.catchUp("n2"))
+	must(t, o.waitForCatchUp("n2"))
 	r.nodes[1].stop()
-	must(t, o.write(1, 0)) // the new disk is the quorum now
-	r.sameFiles(0, 2)
+	must(t, o.write(1, 0)) // the quorum now depends on the new disk
+	r.requireSameSegments(0, 2)
 }
 
-func TestDiskErrorPoisons(t *testing.T) {
-	r := newRig(t, 3)
-	o, err := r.own(0, OwnerConfig{})
+func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
+	t.Parallel() // waits for the quorum timeout
+	r := newTestCluster(t, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
-	must(t, o.catchUp("n1"))
-	must(t, o.catchUp("n2"))
+	must(t, o.waitForCatchUp("n1"))
+	must(t, o.waitForCatchUp("n2"))
 	n := r.nodes[2]
 	n.faults.fail(syscall.EIO, nil)
-	must(t, o.write(1, 0)) // n1 is enough
-	poisoned := func() bool {
-		return slices.ContainsFunc(n.k.LocalStatuses(), func(c LocalStatus) bool { return errors.Is(c.Err, ErrPoisoned) })
-	}
-	for end := time.Now().Add(time.Minute); !poisoned() && time.Now().Before(end); time.Sleep(time.Millisecond) {
-	}
-	if !poisoned() {
-		t.Fatal("a failed sync is not reported")
-	}
+	must(t, o.write(1, 0)) // n0 and n1 form the quorum
+	n.waitForError(ErrPoisoned)
 	n.faults.fail(nil, nil)
-	syncs := n.faults.count()
+	syncs := n.faults.datasyncCount()
 	for range 5 {
 		must(t, o.write(1, 0))
 	}
 	r.nodes[1].stop()
-	if _, err := r.own(0, OwnerConfig{}); !errors.Is(err, ErrNoQuorum) {
-		t.Errorf("took over with a poisoned copy as the quorum: %v", err)
+	if _, err := r.startOwner(0, OwnerConfig{}); !errors.Is(err, ErrNoQuorum) {
+		t.Errorf("failover that needs the poisoned replica for its quorum: %v", err)
 	}
-	if again := n.faults.count(); again != syncs {
-		t.Errorf("a poisoned copy was synced %d times more", again-syncs)
+	if again := n.faults.datasyncCount(); again != syncs {
+		t.Errorf("a poisoned replica was synced %d more times", again-syncs)
 	}
 	n.stop()
-	n.start() // a restart reads what is really there
-	o, err = r.own(0, OwnerConfig{})
+	n.start() // a restart rereads the files from disk
+	o, err = r.startOwner(0, OwnerConfig{})
 	must(t, err)
-	must(t, o.catchUp("n2"))
-	r.sameFiles(0, 2)
+	must(t, o.waitForCatchUp("n2"))
+	r.requireSameSegments(0, 2)
 }
 
-func (d *faultDisk) count() int {
+func (d *faultDisk) datasyncCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.datasyncs
 }
 
-func TestFullDisk(t *testing.T) {
-	r := newRig(t, 3)
-	o, err := r.own(0, OwnerConfig{})
+func TestReplicaRecoversFromFullDisk(t *testing.T) {
+	r := newTestCluster(t, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
-	must(t, o.catchUp("n2"))
+	must(t, o.waitForCatchUp("n2"))
 	n := r.nodes[2]
 	n.faults.fail(nil, syscall.ENOSPC)
-	for i := range 120 { // beyond the segment that is there
-		must(t, o.write(1, 1000+i))
-	}
-	low := func() bool {
-		return slices.ContainsFunc(n.k.LocalStatuses(), func(c LocalStatus) bool { return errors.Is(c.Err, ErrLowSpace) })
-	}
-	for end := time.Now().Add(time.Minute); !low() && time.Now().Before(end); time.Sleep(time.Millisecond) {
-	}
-	if !low() {
-		t.Error("a full disk is not reported")
-	}
+	o.writeSeveralSegments(t)
+	n.waitForError(ErrLowSpace)
 	n.faults.fail(nil, nil)
-	must(t, o.catchUp("n2"))
-	if low() {
-		t.Error("the disk is still called full")
+	must(t, o.waitForCatchUp("n2"))
+	if n.reportsError(ErrLowSpace) {
+		t.Error("the disk is still reported as full")
 	}
-	r.sameFiles(0, 2)
+	r.requireSameSegments(0, 2)
 }
 
-// TestTornTails: a copy whose last group was torn anywhere by a power cut opens
-// without it; nothing before is given up.
-func TestTornTails(t *testing.T) {
+// If a power failure loses any sectors of the last group, opening the journal drops that group
+// and keeps all earlier groups.
+func TestOpenDropsPartiallyWrittenLastGroup(t *testing.T) {
 	d := newMemDisk()
 	dir, err := d.view().OpenDir("journal", true)
 	must(t, err)
-	p, err := openPenman(dir, 1, 64<<10, func(control.JournalChunk) {})
+	p, err := openJournalWriter(dir, 1, 64<<10, func(control.JournalChunk) {})
 	must(t, err)
 	for i := range 5 {
 		must(t, p.write([]uint64{uint64(i + 1)}, 300))
 		must(t, p.sync())
 	}
-	before := p.j.head
-	from := p.j.off
+	before := p.journal.head
+	from := p.journal.off
 	must(t, p.write([]uint64{6}, 5000))
-	after := p.j.head
-	to := p.j.off
+	after := p.journal.head
+	to := p.journal.off
 	p.Close()
 	f := d.dirs["journal"].live[segment.SegmentName(1)]
 	whole := slices.Clone(f.data)
@@ -319,7 +303,7 @@ func TestTornTails(t *testing.T) {
 	}
 }
 
-func TestDiskFollowsNoLinks(t *testing.T) {
+func TestDiskRejectsLinksAndSpecialFiles(t *testing.T) {
 	base := t.TempDir()
 	outside := filepath.Join(t.TempDir(), "outside")
 	must(t, os.WriteFile(outside, []byte("secret"), 0o600))
@@ -356,7 +340,7 @@ func TestDiskFollowsNoLinks(t *testing.T) {
 	}
 }
 
-func TestLockExcludes(t *testing.T) {
+func TestDirLockIsExclusive(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data", "journal")
 	var dirs []Dir
 	for range 2 {
@@ -373,30 +357,23 @@ func TestLockExcludes(t *testing.T) {
 	must(t, dirs[1].Lock())
 }
 
-// TestNoRoomForAPromise: a promise that finds the disk full is refused, and
-// nothing else: as soon as there is room the copy counts again.
-func TestNoRoomForAPromise(t *testing.T) {
-	r := newRig(t, 3)
-	o, err := r.own(0, OwnerConfig{})
+// A promise that cannot be written because the disk is full is rejected, but the replica is not
+// poisoned. It counts toward the quorum again as soon as there is space.
+func TestReplicaRecoversFromFullDiskDuringFailover(t *testing.T) {
+	r := newTestCluster(t, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
-	must(t, o.catchUp("n1"))
-	must(t, o.catchUp("n2"))
+	must(t, o.waitForCatchUp("n1"))
+	must(t, o.waitForCatchUp("n2"))
 	n := r.nodes[2]
-	n.faults.failSmall(syscall.ENOSPC)
-	_, err = r.own(0, OwnerConfig{})
+	n.faults.failMetadataWrites(syscall.ENOSPC)
+	_, err = r.startOwner(0, OwnerConfig{})
 	must(t, err)
-	low := func() bool {
-		return slices.ContainsFunc(n.k.LocalStatuses(), func(c LocalStatus) bool { return errors.Is(c.Err, ErrLowSpace) })
-	}
-	for end := time.Now().Add(time.Minute); !low() && time.Now().Before(end); time.Sleep(time.Millisecond) {
-	}
-	if !low() {
-		t.Fatal("the full disk is not reported")
-	}
-	n.faults.failSmall(nil)
+	n.waitForError(ErrLowSpace)
+	n.faults.failMetadataWrites(nil)
 	r.nodes[1].stop()
-	o, err = r.own(0, OwnerConfig{})
+	o, err = r.startOwner(0, OwnerConfig{})
 	must(t, err)
-	must(t, o.catchUp("n2"))
-	r.sameFiles(0, 2)
+	must(t, o.waitForCatchUp("n2"))
+	r.requireSameSegments(0, 2)
 }

@@ -7,21 +7,20 @@ import (
 	"testing"
 )
 
-// TestForgetClosesTheCopyForGood: neither an owner elsewhere that goes on, nor one
-// of the same epoch here, nor a restart brings the copy back; a later tenant of the
-// name goes on above.
-func TestForgetClosesTheCopyForGood(t *testing.T) {
-	r := newRig(t, 3)
-	o, err := r.own(0, OwnerConfig{})
+// A deleted replica is not recreated by a remote owner that is still running, by a failover in
+// the same epoch, or by a restart. A new tenant with the same name continues at a higher epoch.
+func TestDeletedReplicaIsNotRecreated(t *testing.T) {
+	r := newTestCluster(t, 3)
+	o, err := r.startOwner(0, OwnerConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(o.write(10, 100), o.catchUp("n1"), o.catchUp("n2")); err != nil {
+	if err := errors.Join(o.write(10, 100), o.waitForCatchUp("n1"), o.waitForCatchUp("n2")); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range r.nodes[1:] {
 		for range 2 {
-			if err := n.k.DeleteTenant(tenant, r.epoch); err != nil {
+			if err := n.store.DeleteTenant(tenant, r.epoch); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.RemoveAll(filepath.Join(n.dir, "tenants", string(tenant))); err != nil {
@@ -30,7 +29,7 @@ func TestForgetClosesTheCopyForGood(t *testing.T) {
 		}
 	}
 	if err := o.write(1, 0); err == nil {
-		t.Fatal("acknowledged by copies that were forgotten")
+		t.Fatal("deleted replicas acknowledged a write")
 	}
 	<-o.done
 	if !errors.Is(o.err, ErrFenced) {
@@ -38,7 +37,7 @@ func TestForgetClosesTheCopyForGood(t *testing.T) {
 	}
 	for _, n := range r.nodes {
 		o.close()
-		if err := n.k.DeleteTenant(tenant, r.epoch); err != nil {
+		if err := n.store.DeleteTenant(tenant, r.epoch); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.RemoveAll(filepath.Join(n.dir, "tenants", string(tenant))); err != nil {
@@ -47,19 +46,19 @@ func TestForgetClosesTheCopyForGood(t *testing.T) {
 		n.stop()
 		n.start()
 		if _, err := os.Stat(n.journalDir()); !errors.Is(err, os.ErrNotExist) {
-			t.Fatalf("%s has made the folder again: %v", n.id, err)
+			t.Fatalf("%s recreated the directory: %v", n.id, err)
 		}
 	}
-	r.epoch-- // the epoch that was destroyed, once more
-	if _, err := r.own(1, OwnerConfig{}); !errors.Is(err, ErrFenced) || PromisedEpoch(err) != r.epoch+1 {
-		t.Fatalf("a straggler takes over: %v", err)
+	r.epoch-- // reuse the epoch of the deleted tenant
+	if _, err := r.startOwner(1, OwnerConfig{}); !errors.Is(err, ErrFenced) || PromisedEpoch(err) != r.epoch+1 {
+		t.Fatalf("failover in the deleted epoch: %v", err)
 	}
-	later, err := r.own(2, OwnerConfig{})
+	later, err := r.startOwner(2, OwnerConfig{})
 	if err != nil {
-		t.Fatalf("a later tenant of the name: %v", err)
+		t.Fatalf("failover of a new tenant with the same name: %v", err)
 	}
-	if err := errors.Join(later.write(3, 100), later.catchUp("n0"), later.catchUp("n1")); err != nil {
+	if err := errors.Join(later.write(3, 100), later.waitForCatchUp("n0"), later.waitForCatchUp("n1")); err != nil {
 		t.Fatal(err)
 	}
-	r.sameFiles(0, 1, 2)
+	r.requireSameSegments(0, 1, 2)
 }

@@ -10,23 +10,23 @@ import (
 // faultDisk is a disk that fails on demand.
 type faultDisk struct {
 	FS
-	mu        sync.Mutex
-	sync      error // of segments
-	allocate  error
-	small     error // of writes to anything else, promises for instance
-	datasyncs int   // of segments, also failed ones
+	mu          sync.Mutex
+	syncErr     error // returned by Datasync on segments
+	allocateErr error // returned by Allocate
+	metadataErr error // returned by WriteAt on files other than segments, such as the promise file
+	datasyncs   int   // number of Datasync calls on segments, including failed calls
 }
 
 func (d *faultDisk) fail(sync, allocate error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sync, d.allocate = sync, allocate
+	d.syncErr, d.allocateErr = sync, allocate
 }
 
-func (d *faultDisk) failSmall(write error) {
+func (d *faultDisk) failMetadataWrites(write error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.small = write
+	d.metadataErr = write
 }
 
 func (d *faultDisk) OpenDir(path string, create bool) (Dir, error) {
@@ -46,8 +46,8 @@ func (d faultDir) wrap(name string, f File, err error) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, segment := segment.ParseSegmentName(name)
-	return faultFile{f, d.d, segment || strings.HasPrefix(name, sparePrefix)}, nil
+	_, isSegment := segment.ParseSegmentName(name)
+	return faultFile{f, d.d, isSegment || strings.HasPrefix(name, sparePrefix)}, nil
 }
 
 func (d faultDir) Open(name string, write bool) (File, error) {
@@ -62,13 +62,13 @@ func (d faultDir) Create(name string) (File, error) {
 
 type faultFile struct {
 	File
-	d       *faultDisk
-	segment bool
+	d         *faultDisk
+	isSegment bool
 }
 
 func (f faultFile) Allocate(size int64) error {
 	f.d.mu.Lock()
-	err := f.d.allocate
+	err := f.d.allocateErr
 	f.d.mu.Unlock()
 	if err != nil {
 		return err
@@ -78,9 +78,9 @@ func (f faultFile) Allocate(size int64) error {
 
 func (f faultFile) WriteAt(b []byte, off int64) (int, error) {
 	f.d.mu.Lock()
-	err := f.d.small
+	err := f.d.metadataErr
 	f.d.mu.Unlock()
-	if err != nil && !f.segment {
+	if err != nil && !f.isSegment {
 		return 0, err
 	}
 	return f.File.WriteAt(b, off)
@@ -88,12 +88,12 @@ func (f faultFile) WriteAt(b []byte, off int64) (int, error) {
 
 func (f faultFile) Datasync() error {
 	f.d.mu.Lock()
-	err := f.d.sync
-	if f.segment {
+	err := f.d.syncErr
+	if f.isSegment {
 		f.d.datasyncs++
 	}
 	f.d.mu.Unlock()
-	if err != nil && f.segment {
+	if err != nil && f.isSegment {
 		return err
 	}
 	return f.File.Datasync()

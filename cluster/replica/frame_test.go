@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func frames() []frame {
+func sampleFrames() []frame {
 	p := Point{7, [32]byte{1, 2}}
 	return []frame{
 		{typ: typeHello, hello: hello{"acme", 9, "abc"}},
@@ -31,22 +31,22 @@ func frames() []frame {
 
 func TestFramesRoundTrip(t *testing.T) {
 	var wire []byte
-	for _, f := range frames() {
+	for _, f := range sampleFrames() {
 		wire = f.appendTo(wire)
 	}
 	r := bufio.NewReader(bytes.NewReader(wire))
-	for _, want := range frames() {
+	for _, want := range sampleFrames() {
 		got, _, err := readFrame(r, nil)
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("frame %d: read %+v, %v; wrote %+v", want.typ, got, err, want)
 		}
 	}
-	if _, _, err := readFrame(r, nil); err != io.EOF {
+	if _, _, err := readFrame(r, nil); !errors.Is(err, io.EOF) {
 		t.Errorf("at the end: %v", err)
 	}
 }
 
-func TestFramesRefused(t *testing.T) {
+func TestMalformedFramesAreRejected(t *testing.T) {
 	good := (&frame{typ: typeSeal, epoch: 3}).appendTo(nil)
 	version := (&frame{typ: typeHello, hello: hello{"acme", 9, "abc"}}).appendTo(nil)
 	version[5]++
@@ -67,7 +67,7 @@ func TestFramesRefused(t *testing.T) {
 	}
 }
 
-func TestRefusalsCrossTheWire(t *testing.T) {
+func TestPeerErrorsRoundTrip(t *testing.T) {
 	for code, want := range wireErrors {
 		r := newPeerError(want, 5)
 		if r.code != code {
@@ -85,8 +85,8 @@ func TestRefusalsCrossTheWire(t *testing.T) {
 	}
 }
 
-func FuzzFrame(f *testing.F) {
-	for _, fr := range frames() {
+func FuzzFrameRoundTrip(f *testing.F) {
+	for _, fr := range sampleFrames() {
 		f.Add(fr.appendTo(nil)[4:])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -103,7 +103,7 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-func FuzzPromise(f *testing.F) {
+func FuzzPromiseRoundTrip(f *testing.F) {
 	f.Add(promise{7, true, 9}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := parsePromise(b)

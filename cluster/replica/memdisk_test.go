@@ -12,18 +12,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// memDisk is a disk that forgets what was not synced when its power is cut:
-// sectors one by one, changes of a folder from some point on.
+// memDisk is an in-memory disk that simulates power failures. A failure loses a random subset of
+// the unsynced sectors and a random suffix of the unsynced directory operations.
 type memDisk struct {
 	mu     sync.Mutex
 	dirs   map[string]*memDir
-	noSync bool // the mutant whose syncs of a journal do nothing: the kernel writes, a little later
+	noSync bool // makes Datasync on journal files flush only the sectors that were dirty at the previous call
 }
 
 type memDir struct {
 	live    map[string]*memFile
 	durable map[string]*memFile
-	ops     []dirOp // since the last sync
+	ops     []dirOp // operations since the last sync
 	lock    *memView
 }
 
@@ -35,14 +35,14 @@ type dirOp struct {
 type memFile struct {
 	data    []byte
 	durable []byte
-	dirty   map[int]bool // sectors
-	late    map[int]bool // dirty ones that the kernel writes at its next turn
+	dirty   map[int]bool // sectors that have not been synced
+	delayed map[int]bool // sectors that the next Datasync flushes if noSync is set
 }
 
 func newMemDisk() *memDisk { return &memDisk{dirs: map[string]*memDir{}} }
 
-// cut is a power cut; nobody may have the disk open.
-func (d *memDisk) cut(rng *rand.Rand) {
+// powerFail simulates a power failure. The disk must not be in use.
+func (d *memDisk) powerFail(rng *rand.Rand) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, path := range slices.Sorted(maps.Keys(d.dirs)) {
@@ -53,7 +53,8 @@ func (d *memDisk) cut(rng *rand.Rand) {
 				delete(dir.durable, op.name)
 			}
 		}
-		dir.live, dir.ops, dir.lock = maps.Clone(dir.durable), nil, nil
+		dir.live = maps.Clone(dir.durable)
+		dir.ops, dir.lock = nil, nil
 		for _, name := range slices.Sorted(maps.Keys(dir.live)) {
 			f := dir.live[name]
 			for _, s := range slices.Sorted(maps.Keys(f.dirty)) {
@@ -66,9 +67,10 @@ func (d *memDisk) cut(rng *rand.Rand) {
 	}
 }
 
-// view is the disk as one process sees it; kill takes it away.
+// view returns a new process's access to the disk.
 func (d *memDisk) view() *memView { return &memView{d: d} }
 
+// memView implements FS for one simulated process. After kill, its operations fail.
 type memView struct {
 	d    *memDisk
 	dead bool
@@ -104,7 +106,7 @@ func (v *memView) OpenDir(path string, create bool) (Dir, error) {
 	return &memHandle{v: v, dir: dir}, nil
 }
 
-// memHandle is an open folder.
+// memHandle is an open directory.
 type memHandle struct {
 	v      *memView
 	dir    *memDir
@@ -139,17 +141,20 @@ func (h *memHandle) Lock() error {
 }
 
 func (h *memHandle) List() (names []string, err error) {
-	err = h.do(func() error { names = slices.Sorted(maps.Keys(h.dir.live)); return nil })
+	err = h.do(func() error {
+		names = slices.Sorted(maps.Keys(h.dir.live))
+		return nil
+	})
 	return names, err
 }
 
 func (h *memHandle) Open(name string, _ bool) (f File, err error) {
 	err = h.do(func() error {
-		is := h.dir.live[name]
-		if is == nil {
+		file := h.dir.live[name]
+		if file == nil {
 			return fs.ErrNotExist
 		}
-		f = &memOpen{h, is}
+		f = &memOpenFile{h, file}
 		return nil
 	})
 	return f, err
@@ -157,9 +162,9 @@ func (h *memHandle) Open(name string, _ bool) (f File, err error) {
 
 func (h *memHandle) Create(name string) (f File, err error) {
 	err = h.do(func() error {
-		is := &memFile{dirty: map[int]bool{}}
-		h.set(name, is)
-		f = &memOpen{h, is}
+		file := &memFile{dirty: map[int]bool{}}
+		h.set(name, file)
+		f = &memOpenFile{h, file}
 		return nil
 	})
 	return f, err
@@ -206,13 +211,13 @@ func (h *memHandle) Close() error {
 	return nil
 }
 
-// memOpen is an open file.
-type memOpen struct {
+// memOpenFile is an open file.
+type memOpenFile struct {
 	h *memHandle
 	f *memFile
 }
 
-func (o *memOpen) ReadAt(b []byte, off int64) (n int, err error) {
+func (o *memOpenFile) ReadAt(b []byte, off int64) (n int, err error) {
 	err = o.h.do(func() error {
 		if off < int64(len(o.f.data)) {
 			n = copy(b, o.f.data[off:])
@@ -225,7 +230,7 @@ func (o *memOpen) ReadAt(b []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-func (o *memOpen) WriteAt(b []byte, off int64) (int, error) {
+func (o *memOpenFile) WriteAt(b []byte, off int64) (int, error) {
 	return len(b), o.h.do(func() error {
 		o.grow(off + int64(len(b)))
 		copy(o.f.data[off:], b)
@@ -236,29 +241,35 @@ func (o *memOpen) WriteAt(b []byte, off int64) (int, error) {
 	})
 }
 
-func (o *memOpen) grow(size int64) {
+func (o *memOpenFile) grow(size int64) {
 	if n := size - int64(len(o.f.data)); n > 0 {
 		o.f.data = append(o.f.data, make([]byte, n)...)
 		o.f.durable = append(o.f.durable, make([]byte, n)...)
 	}
 }
 
-func (o *memOpen) Close() error { return nil }
+func (o *memOpenFile) Close() error { return nil }
 
-func (o *memOpen) Size() (n int64, err error) {
-	err = o.h.do(func() error { n = int64(len(o.f.data)); return nil })
+func (o *memOpenFile) Size() (n int64, err error) {
+	err = o.h.do(func() error {
+		n = int64(len(o.f.data))
+		return nil
+	})
 	return n, err
 }
 
-func (o *memOpen) Allocate(size int64) error {
-	return o.h.do(func() error { o.grow(size); return nil })
+func (o *memOpenFile) Allocate(size int64) error {
+	return o.h.do(func() error {
+		o.grow(size)
+		return nil
+	})
 }
 
-func (o *memOpen) Datasync() error {
+func (o *memOpenFile) Datasync() error {
 	return o.h.do(func() error {
 		if o.h.v.d.noSync && o.h.dir == o.h.v.d.dirs["journal"] {
-			o.flush(o.f.late)
-			o.f.late = maps.Clone(o.f.dirty)
+			o.flush(o.f.delayed)
+			o.f.delayed = maps.Clone(o.f.dirty)
 			return nil
 		}
 		o.flush(o.f.dirty)
@@ -266,7 +277,7 @@ func (o *memOpen) Datasync() error {
 	})
 }
 
-func (o *memOpen) flush(sectors map[int]bool) {
+func (o *memOpenFile) flush(sectors map[int]bool) {
 	for s := range sectors {
 		end := min(len(o.f.data), (s+1)*segment.SectorSize)
 		copy(o.f.durable[s*segment.SectorSize:end], o.f.data[s*segment.SectorSize:end])

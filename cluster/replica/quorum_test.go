@@ -8,14 +8,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-func replicas(nodes string) (all []command.Replica) {
+func replicasNamed(nodes string) (all []command.Replica) {
 	for _, c := range nodes {
 		all = append(all, command.Replica{Node: string(c), DiskID: "r" + string(c)})
 	}
 	return all
 }
 
-func TestHeld(t *testing.T) {
+func TestQuorumSeqIsHighestSeqStoredByMajority(t *testing.T) {
 	acked := map[string]uint64{"b": 7, "c": 5, "d": 3, "e": 9}
 	for _, c := range []struct {
 		voters string
@@ -23,39 +23,40 @@ func TestHeld(t *testing.T) {
 	}{
 		{"a", 10}, {"ab", 7}, {"abc", 7}, {"abcde", 7}, {"bc", 5}, {"bcd", 5}, {"", 0}, {"acd", 5}, {"abcd", 5}, {"x", 0}, {"axy", 0},
 	} {
-		got := quorumSeq(replicas(c.voters), replicas("a")[0], 10, func(r command.Replica) uint64 { return acked[r.Node] })
+		got := quorumSeq(replicasNamed(c.voters), replicasNamed("a")[0], 10, func(r command.Replica) uint64 { return acked[r.Node] })
 		if got != c.want {
 			t.Errorf("a quorum of %q holds %d, want %d", c.voters, got, c.want)
 		}
 	}
 }
 
-func TestWith(t *testing.T) {
+func TestWithVoterAddsOrReplacesReplica(t *testing.T) {
 	for _, c := range []struct{ voters, learner, want string }{
 		{"ab", "c", "abc"}, {"abc", "b", "abc"},
 	} {
-		if got := withVoter(replicas(c.voters), replicas(c.learner)[0]); !sameSet(got, replicas(c.want)) {
+		if got := withVoter(replicasNamed(c.voters), replicasNamed(c.learner)[0]); !sameSet(got, replicasNamed(c.want)) {
 			t.Errorf("%s with %s: %v", c.voters, c.learner, got)
 		}
 	}
 	wiped := command.Replica{Node: "b", DiskID: "new"}
-	got := withVoter(replicas("abc"), wiped)
+	got := withVoter(replicasNamed("abc"), wiped)
 	if len(got) != 3 || got[1] != wiped {
 		t.Errorf("a wiped disk takes its node's place: %v", got)
 	}
 }
 
-func TestBetter(t *testing.T) {
+func TestMoreAdvancedComparesEpochBeforeLength(t *testing.T) {
 	long, late := Position{Epoch: 2, Point: Point{Seq: 90}}, Position{Epoch: 3, Point: Point{Seq: 10}}
 	if moreAdvanced(long, late) || !moreAdvanced(late, long) {
-		t.Error("the later epoch wins over the longer copy")
+		t.Error("a later epoch must win over a longer journal")
 	}
-	if longer := (Position{Epoch: 2, Point: Point{Seq: 91}}); !moreAdvanced(longer, long) || moreAdvanced(long, long) {
-		t.Error("in one epoch the longer copy wins")
+	longer := Position{Epoch: 2, Point: Point{Seq: 91}}
+	if !moreAdvanced(longer, long) || moreAdvanced(long, long) {
+		t.Error("within an epoch, the longer journal must win")
 	}
 }
 
-func TestBudget(t *testing.T) {
+func TestByteLimiterEnforcesRateAndBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newByteLimiter(RateLimit{Rate: 1000, Burst: 4000})
 		began := time.Now()
@@ -73,7 +74,7 @@ func TestBudget(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took < 900*time.Millisecond {
-			t.Errorf("an hour of rest saves no more than the burst, but 5000 took %v", took)
+			t.Errorf("5000 bytes after an idle hour took %v, so more than the burst was saved up", took)
 		}
 	})
 }

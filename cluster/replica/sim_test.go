@@ -19,58 +19,58 @@ import (
 
 const simNodes = 3
 
-// errLoss: what was promised is broken.
-var errLoss = errors.New("promise broken")
+// errSafetyViolation marks a lost or conflicting record, as opposed to any other failure of a run.
+var errSafetyViolation = errors.New("safety violation")
 
-func lossf(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", errLoss, fmt.Sprintf(format, args...))
+func violationf(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", errSafetyViolation, fmt.Sprintf(format, args...))
 }
 
-// mutant is a way in which a node of the simulator is broken.
+// mutant is a deliberate bug in the simulated nodes, which the simulation must detect.
 type mutant string
 
 const (
-	sound           mutant = ""
-	unbroken        mutant = "none" // sound, and run as the mutants are
-	forgetsPromise  mutant = "no fencing promise"
-	acksByOne       mutant = "acknowledged by one"
-	skipsSync       mutant = "skipped fsync"
-	takesLongest    mutant = "longest copy"
-	ignoresIdentity mutant = "ignored replica identity"
+	noMutant              mutant = ""
+	controlMutant         mutant = "none" // no bug, but with the same random choices as a mutant run
+	forgetsPromise        mutant = "no fencing promise"
+	acksWithoutQuorum     mutant = "acknowledged by one"
+	skipsSync             mutant = "skipped fsync"
+	prefersLongestJournal mutant = "longest copy"
+	ignoresDiskID         mutant = "ignored replica identity"
 )
 
-// sim is one run: three nodes with the real keepers and owners on disks and a
-// network of its own, a replicated state that is only a few variables, and
-// workers that write numbers. Everything is chosen by a seed.
+// sim is one run of the fault simulation. Three nodes run the real Store on simulated disks and a
+// simulated network. A few fields stand in for the Raft state, and fake workers write numbered
+// records. A seed determines all random choices.
 type sim struct {
-	rng     *rand.Rand
-	mutant  mutant
-	net     *simNet
-	nodes   [simNodes]*simNode
-	size    int64 // of segments
-	flips   bool  // this run damages one disk instead of replacing some
-	flipped bool
+	rng          *rand.Rand
+	mutant       mutant
+	net          *simNet
+	nodes        [simNodes]*simNode
+	segmentSize  int64 // size of a segment in bytes
+	corruptsDisk bool  // this run corrupts one disk instead of wiping disks
+	corrupted    bool  // the disk has been corrupted
 
-	mu       sync.Mutex // of the replicated state and the events
-	epoch    bulkhead.Epoch
-	set      Replicas
-	unsure   bool // Promote loses its answer
-	events   []taken
-	ending   bool
-	workers  []*simWorker
-	acked    map[uint64]record // by number
-	ackedMax uint64
-	logs     []taken
-	synced   [simNodes]map[record]bool // on each disk, since it was new
-	late     map[record]bool           // workers have taken them from tails
-	id       uint64
-	trace    func(string, ...any)
+	mu                   sync.Mutex // guards epoch, set, loseNextPromoteReply and events
+	epoch                bulkhead.Epoch
+	set                  Replicas
+	loseNextPromoteReply bool             // the next Promote succeeds but returns an error
+	events               []failoverResult // finished failovers that settle has not processed yet
+	ending               bool
+	workers              []*simWorker
+	acked                map[uint64]record // acknowledged records by sequence number
+	ackedMax             uint64
+	history              []failoverResult          // all successful failovers
+	synced               [simNodes]map[record]bool // records synced on each disk since it was last wiped
+	recovered            map[record]bool           // records that workers recovered from truncated suffixes
+	lastID               uint64                    // ID of the latest record written
+	trace                func(string, ...any)
 
-	records, takeovers, faults int
+	records, failovers, faults int
 }
 
-// taken is the outcome of a take-over.
-type taken struct {
+// failoverResult is the outcome of one Store.Failover call.
+type failoverResult struct {
 	node    *simNode
 	boot    int
 	epoch   bulkhead.Epoch
@@ -82,26 +82,26 @@ type taken struct {
 }
 
 type simNode struct {
-	s      *sim
-	index  int
-	id     string
-	disk   *memDisk
-	view   *memView
-	k      *Store
-	ctx    context.Context // of the process
-	cancel context.CancelFunc
-	up     bool
-	boot   int
-	taking int
-	tasks  sync.WaitGroup
-	worker *simWorker
+	s                *sim
+	index            int
+	id               string
+	disk             *memDisk
+	view             *memView
+	store            *Store
+	ctx              context.Context // of the process
+	cancel           context.CancelFunc
+	up               bool
+	boot             int // increases with each start of the node
+	pendingFailovers int // number of failovers in progress
+	tasks            sync.WaitGroup
+	worker           *simWorker
 }
 
 func newSim(seed uint64, m mutant, trace func(string, ...any)) *sim {
-	s := &sim{rng: rand.New(rand.NewPCG(seed, 1)), mutant: m, acked: map[uint64]record{}, late: map[record]bool{}, trace: trace}
+	s := &sim{rng: rand.New(rand.NewPCG(seed, 1)), mutant: m, acked: map[uint64]record{}, recovered: map[record]bool{}, trace: trace}
 	s.net = &simNet{s: s}
-	s.size = []int64{4 << 10, 8 << 10, 64 << 10}[s.rng.IntN(3)]
-	s.flips = m == sound && s.rng.IntN(3) == 0
+	s.segmentSize = []int64{4 << 10, 8 << 10, 64 << 10}[s.rng.IntN(3)]
+	s.corruptsDisk = m == noMutant && s.rng.IntN(3) == 0
 	for i := range s.nodes {
 		s.nodes[i] = &simNode{s: s, index: i, id: fmt.Sprintf("n%d", i), disk: newMemDisk()}
 		s.nodes[i].disk.noSync = m == skipsSync
@@ -112,8 +112,8 @@ func newSim(seed uint64, m mutant, trace func(string, ...any)) *sim {
 	return s
 }
 
-// zapTrace is what the keeper logs, for a run that is looked at.
-func (n *simNode) zapTrace() *zap.Logger {
+// traceLogger returns a logger for the Store if -sim.seed is set, and nil otherwise.
+func (n *simNode) traceLogger() *zap.Logger {
 	if *simSeed == 0 {
 		return nil
 	}
@@ -121,28 +121,28 @@ func (n *simNode) zapTrace() *zap.Logger {
 }
 
 func (n *simNode) replica() command.Replica {
-	return command.Replica{Node: n.id, DiskID: n.k.DiskID()}
+	return command.Replica{Node: n.id, DiskID: n.store.DiskID()}
 }
 
 func (n *simNode) start() {
 	n.view = n.disk.view()
-	k, err := OpenStore(StoreConfig{Node: n.id, MetaDir: "meta", MinFree: -1, FS: n.view, Log: n.zapTrace(),
+	k, err := OpenStore(StoreConfig{Node: n.id, MetaDir: "meta", MinFree: -1, FS: n.view, Log: n.traceLogger(),
 		Dir: func(bulkhead.TenantID) string { return "journal" }, Open: n.dial, Fence: n.fence,
 		RateLimit: RateLimit{Rate: -1}})
 	if err != nil {
 		panic(err)
 	}
-	if n.s.mutant == takesLongest {
+	if n.s.mutant == prefersLongestJournal {
 		k.prefer = func(a, b Position) bool { return a.Seq > b.Seq }
 	}
 	n.s.net.mu.Lock()
 	defer n.s.net.mu.Unlock()
-	n.k, n.up = k, true
+	n.store, n.up = k, true
 	n.boot++
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 }
 
-// kill ends the node's process and what it had open.
+// kill simulates a crash of the node's process, which closes its files and connections.
 func (n *simNode) kill() {
 	if !n.up {
 		return
@@ -155,9 +155,9 @@ func (n *simNode) kill() {
 	if n.worker != nil {
 		n.worker.kill()
 	}
-	n.s.net.cut(func(c *simConn) bool { return c.from == n.index || c.to == n.index })
+	n.s.net.disconnect(func(c *simConn) bool { return c.from == n.index || c.to == n.index })
 	n.tasks.Wait()
-	n.k.Close() // its disk is gone: nothing is written
+	n.store.Close() // writes nothing, because the disk view is dead
 }
 
 func (n *simNode) fence(_ context.Context, _ bulkhead.TenantID, e bulkhead.Epoch) (bool, error) {
@@ -170,15 +170,15 @@ func (n *simNode) fence(_ context.Context, _ bulkhead.TenantID, e bulkhead.Epoch
 	return false, nil
 }
 
-// assign begins an epoch on a node.
+// assign starts a failover to the node in a new epoch.
 func (s *sim) assign(n *simNode) {
 	s.mu.Lock()
 	s.epoch++
-	t := taken{node: n, boot: n.boot, epoch: s.epoch, set: Replicas{slices.Clone(s.set.Voters), slices.Clone(s.set.Learners)}}
+	t := failoverResult{node: n, boot: n.boot, epoch: s.epoch, set: Replicas{slices.Clone(s.set.Voters), slices.Clone(s.set.Learners)}}
 	s.mu.Unlock()
-	n.taking++
+	n.pendingFailovers++
 	n.tasks.Go(func() {
-		t.pos, t.err = n.k.Failover(n.ctx, FailoverRequest{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters})
+		t.pos, t.err = n.store.Failover(n.ctx, FailoverRequest{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters})
 		if t.err == nil {
 			if dir, err := n.view.OpenDir("journal", false); err == nil {
 				t.records, t.base, _, t.err = readRecords(dir)
@@ -192,42 +192,51 @@ func (s *sim) assign(n *simNode) {
 	})
 }
 
-// opened checks a take-over and starts its worker.
-func (s *sim) opened(t taken) error {
-	t.node.taking--
+// finishFailover checks that a failover kept all acknowledged records, and starts its worker.
+func (s *sim) finishFailover(t failoverResult) error {
+	t.node.pendingFailovers--
 	if t.err != nil || !t.node.up || t.node.boot != t.boot {
-		s.trace("take-over %d on %s: %v", t.epoch, t.node.id, t.err)
+		s.trace("failover %d on %s: %v", t.epoch, t.node.id, t.err)
 		return nil
 	}
-	s.takeovers++
-	s.trace("take-over %d on %s up to %d", t.epoch, t.node.id, t.pos.Seq)
+	s.failovers++
+	s.trace("failover %d on %s up to %d", t.epoch, t.node.id, t.pos.Seq)
 	for seq, r := range s.acked {
-		if r.epoch < t.epoch && seq > t.base.Seq && t.records[seq] != r {
-			return lossf("epoch %d begins on %s without acknowledged record %d of epoch %d", t.epoch, t.node.id, seq, r.epoch)
+		mustBePresent := r.epoch < t.epoch && seq > t.base.Seq
+		if mustBePresent && t.records[seq] != r {
+			return violationf("epoch %d begins on %s without acknowledged record %d of epoch %d", t.epoch, t.node.id, seq, r.epoch)
 		}
 	}
-	s.logs = append(s.logs, t)
+	s.history = append(s.history, t)
 	n := t.node
 	dir, err := n.view.OpenDir("journal", false)
 	if err != nil {
 		return err
 	}
 	here, there := net.Pipe()
-	w := &simWorker{n: n, epoch: t.epoch, sock: newPieceSocket(here), updates: make(chan Replicas, 16), mine: map[uint64]record{}, tails: map[string]uint64{}}
-	if w.pen, err = openPenman(dir, t.epoch, s.size, func(p control.JournalChunk) { w.sock.queue <- p }); err != nil {
+	w := &simWorker{
+		n:        n,
+		epoch:    t.epoch,
+		sock:     newChunkSocket(here),
+		updates:  make(chan Replicas, 16),
+		written:  map[uint64]record{},
+		suffixes: map[string]uint64{},
+	}
+	w.writer, err = openJournalWriter(dir, t.epoch, s.segmentSize, func(p control.JournalChunk) { w.sock.queue <- p })
+	if err != nil {
 		w.sock.Close()
 		if errors.Is(err, ErrBusy) {
-			return nil // fenced already, the keeper has it
+			return nil // already fenced: the Store holds the directory lock
 		}
-		return fmt.Errorf("epoch %d: worker cannot open what was taken over: %w", t.epoch, err)
+		return fmt.Errorf("epoch %d: worker cannot open the journal after failover: %w", t.epoch, err)
 	}
 	s.mu.Lock()
 	n.worker = w
 	s.workers = append(s.workers, w)
-	w.updates <- s.set // it may have changed since the epoch began
+	w.updates <- s.set // the replica set may have changed since the epoch began
 	s.mu.Unlock()
 	n.tasks.Go(func() {
-		err := n.k.Replicate(n.ctx, OwnerConfig{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters, Learners: t.set.Learners,
+		err := n.store.Replicate(n.ctx, OwnerConfig{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters, Learners: t.set.Learners,
 			WorkerConn: there, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
 				return s.promote(t.epoch, want)
 			}, Updates: w.updates})
@@ -243,7 +252,7 @@ func (s *sim) opened(t taken) error {
 				return
 			}
 			w.mu.Lock()
-			w.held = seq
+			w.quorumSeq = seq
 			w.mu.Unlock()
 		}
 	})
@@ -257,15 +266,15 @@ func (s *sim) promote(epoch bulkhead.Epoch, want Replicas) (Replicas, error) {
 		return Replicas{}, errors.New("refused: not the tenant's epoch")
 	}
 	s.set = want
-	if s.unsure {
-		s.unsure = false
+	if s.loseNextPromoteReply {
+		s.loseNextPromoteReply = false
 		return Replicas{}, errors.New("outcome unknown")
 	}
 	s.trace("promoted: %v", want)
 	return want, nil
 }
 
-// settle lets everything run until it waits, and looks at what happened.
+// settle runs all goroutines until they block, checks the invariants and processes finished failovers.
 func (s *sim) settle() error {
 	for {
 		synctest.Wait()
@@ -275,40 +284,40 @@ func (s *sim) settle() error {
 		s.mu.Lock()
 		events := s.events
 		s.events = nil
-		s.workers = slices.DeleteFunc(s.workers, func(w *simWorker) bool { return w.gone })
+		s.workers = slices.DeleteFunc(s.workers, func(w *simWorker) bool { return w.killed })
 		s.mu.Unlock()
 		if s.mutant == forgetsPromise {
-			s.forget()
+			s.forgetPromises()
 		}
 		if len(events) == 0 {
 			return nil
 		}
 		for _, t := range events {
-			if err := s.opened(t); err != nil {
+			if err := s.finishFailover(t); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// forget makes the keepers forget what they promised.
-func (s *sim) forget() {
+// forgetPromises clears the promised epoch on all idle nodes, for the forgetsPromise mutant.
+func (s *sim) forgetPromises() {
 	for _, n := range s.nodes {
-		if n.up && n.taking == 0 && n.k.replicas[tenant] != nil {
-			if b := n.k.replicas[tenant]; b.ownedEpoch == 0 {
+		if n.up && n.pendingFailovers == 0 && n.store.replicas[tenant] != nil {
+			if b := n.store.replicas[tenant]; b.ownedEpoch == 0 {
 				b.promise.epoch = 0
 			}
 		}
 	}
 }
 
-// step does one thing.
+// step performs one random action: a delivery, a write, a sync, a delay, a failover or a fault.
 func (s *sim) step() error {
 	n := s.nodes[s.rng.IntN(simNodes)]
 	switch x := s.rng.IntN(1000); {
 	case x < 560:
-		if lanes := s.net.ready(); len(lanes) > 0 {
-			s.net.deliver(lanes[s.rng.IntN(len(lanes))])
+		if queues := s.net.ready(); len(queues) > 0 {
+			s.net.deliver(queues[s.rng.IntN(len(queues))])
 		}
 	case x < 740:
 		if len(s.workers) > 0 {
@@ -319,8 +328,8 @@ func (s *sim) step() error {
 			w := s.workers[s.rng.IntN(len(s.workers))]
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			if !w.gone {
-				return w.pen.sync()
+			if !w.killed {
+				return w.writer.sync()
 			}
 		}
 	case x < 900:
@@ -332,7 +341,7 @@ func (s *sim) step() error {
 			s.assign(n)
 		}
 	default:
-		return s.fault(n, x)
+		return s.injectFault(n, x)
 	}
 	return nil
 }
@@ -351,7 +360,7 @@ func (s *sim) run(steps int) (err error) {
 	if err := s.settle(); err != nil {
 		return err
 	}
-	if s.mutant != sound {
+	if s.mutant != noMutant {
 		return nil
 	}
 	return s.finish()
@@ -364,6 +373,6 @@ func (s *sim) end() {
 	for _, n := range s.nodes {
 		n.kill()
 	}
-	s.net.cut(func(*simConn) bool { return true })
+	s.net.disconnect(func(*simConn) bool { return true })
 	s.net.tasks.Wait()
 }

@@ -4,17 +4,19 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-func (s *sim) fault(n *simNode, x int) error {
+// injectFault injects the fault that x, a random number from 925 to 999, selects.
+func (s *sim) injectFault(n *simNode, x int) error {
 	s.faults++
 	switch {
 	case x < 940:
-		if lanes := s.net.ready(); len(lanes) > 0 {
-			s.net.spoil(lanes[s.rng.IntN(len(lanes))], s.rng.IntN(3))
+		if queues := s.net.ready(); len(queues) > 0 {
+			s.net.disturb(queues[s.rng.IntN(len(queues))], s.rng.IntN(3))
 		}
 	case x < 950:
 		m := s.rng.IntN(simNodes)
@@ -27,21 +29,21 @@ func (s *sim) fault(n *simNode, x int) error {
 		s.net.mu.Unlock()
 	case x < 964:
 		m := s.rng.IntN(simNodes)
-		s.net.cut(func(c *simConn) bool { return c.from == n.index && c.to == m })
+		s.net.disconnect(func(c *simConn) bool { return c.from == n.index && c.to == m })
 	case x < 974:
-		if len(s.net.old) > 0 {
-			s.net.haunt(s.net.old[s.rng.IntN(len(s.net.old))])
+		if len(s.net.closed) > 0 {
+			s.net.replay(s.net.closed[s.rng.IntN(len(s.net.closed))])
 		}
 	case x < 978:
 		s.mu.Lock()
-		s.unsure = true
+		s.loseNextPromoteReply = true
 		s.mu.Unlock()
 	case x < 985:
 		n.kill()
 	case x < 992:
 		if n.up {
 			n.kill()
-			n.disk.cut(s.rng)
+			n.disk.powerFail(s.rng)
 			s.trace("power cut on %s", n.id)
 		}
 	case x < 994:
@@ -50,7 +52,7 @@ func (s *sim) fault(n *simNode, x int) error {
 		s.trace("power cut on all")
 		for _, n := range s.nodes {
 			n.kill()
-			n.disk.cut(s.rng)
+			n.disk.powerFail(s.rng)
 		}
 		for _, n := range s.nodes {
 			n.start()
@@ -66,27 +68,27 @@ func (s *sim) fault(n *simNode, x int) error {
 	return nil
 }
 
-// replaceDisk wipes a node's disk, or flips a bit of its newest segment, if all
-// copies are good: more than that no quorum of two can stand.
+// replaceDisk wipes a node's disk or flips a bit in its newest segment. It does nothing unless
+// all replicas are healthy, because a quorum of two survives the loss of only one disk.
 func (s *sim) replaceDisk(n *simNode) {
-	if s.flipped {
+	if s.corrupted {
 		return
 	}
 	for _, m := range s.nodes {
 		if !m.up || !slices.Contains(s.set.Voters, m.replica()) || len(s.set.Learners) > 0 {
 			return
 		}
-		if b := m.k.replicas[tenant]; b != nil && b.promise.incomplete {
+		if b := m.store.replicas[tenant]; b != nil && b.promise.incomplete {
 			return
 		}
 	}
-	old := n.k.DiskID()
+	old := n.store.DiskID()
 	clear(s.synced[n.index])
 	n.kill()
-	n.disk.cut(s.rng)
-	if s.flips {
-		s.flipped = true
-		s.flip(n)
+	n.disk.powerFail(s.rng)
+	if s.corruptsDisk {
+		s.corrupted = true
+		s.flipBit(n)
 		n.start()
 		return
 	}
@@ -94,12 +96,12 @@ func (s *sim) replaceDisk(n *simNode) {
 	noSync := n.disk.noSync
 	n.disk = newMemDisk()
 	n.disk.noSync = noSync
-	if s.mutant == ignoresIdentity {
+	if s.mutant == ignoresDiskID {
 		dir, _ := n.disk.view().OpenDir("meta", true)
 		writeFileAtomic(dir, diskIDFile, []byte(old))
 	}
 	n.start()
-	if s.mutant == ignoresIdentity {
+	if s.mutant == ignoresDiskID {
 		return
 	}
 	s.mu.Lock()
@@ -113,14 +115,15 @@ func (s *sim) replaceDisk(n *simNode) {
 	}
 }
 
-func (s *sim) flip(n *simNode) {
+func (s *sim) flipBit(n *simNode) {
 	dir := n.disk.dirs["journal"]
 	if dir == nil {
 		return
 	}
 	names := slices.Sorted(maps.Keys(dir.live))
 	for _, name := range slices.Backward(names) {
-		if f := dir.live[name]; len(name) > 4 && name[len(name)-4:] == ".seg" {
+		f := dir.live[name]
+		if strings.HasSuffix(name, ".seg") {
 			var used []int
 			for i, b := range f.data {
 				if b != 0 {
@@ -136,11 +139,11 @@ func (s *sim) flip(n *simNode) {
 	}
 }
 
-// finish repairs the world and wants the tenant to be served with all copies
-// whole again: safety by refusing everything is no solution.
+// finish removes all faults and checks liveness: the tenant must be served again and all
+// replicas must be complete. Otherwise a Store that rejects everything would pass.
 func (s *sim) finish() error {
 	s.mu.Lock()
-	s.unsure = false
+	s.loseNextPromoteReply = false
 	s.mu.Unlock()
 	s.net.mu.Lock()
 	s.net.blocked = [simNodes][simNodes]bool{}
@@ -158,18 +161,18 @@ func (s *sim) finish() error {
 			if err := s.settle(); err != nil {
 				return err
 			}
-			lanes := s.net.ready()
-			if len(lanes) == 0 {
+			queues := s.net.ready()
+			if len(queues) == 0 {
 				time.Sleep(200 * time.Millisecond)
 				continue
 			}
-			for _, l := range lanes {
+			for _, l := range queues {
 				s.net.deliver(l)
 			}
 			for _, w := range s.workers {
 				w.mu.Lock()
-				if !w.gone {
-					if err := w.pen.sync(); err != nil {
+				if !w.killed {
+					if err := w.writer.sync(); err != nil {
 						w.mu.Unlock()
 						return err
 					}
@@ -178,23 +181,27 @@ func (s *sim) finish() error {
 			}
 		}
 		if s.healed() {
-			return s.complete()
+			return s.checkNoSyncedRecordLost()
 		}
 	}
 	text := ""
 	for _, n := range s.nodes {
-		text += fmt.Sprintf("; %s: %+v %+v", n.id, n.k.Statuses(), n.k.LocalStatuses())
+		text += fmt.Sprintf("; %s: %+v %+v", n.id, n.store.Statuses(), n.store.LocalStatuses())
 	}
 	return fmt.Errorf("not served after everything was repaired: epoch %d%s", s.epoch, text)
 }
 
+// healed reports whether the current owner has replicated all its records to all voters.
 func (s *sim) healed() bool {
 	for _, w := range s.workers {
 		if w.epoch != s.epoch {
 			continue
 		}
-		st, ok := w.n.k.Status(tenant)
-		if !ok || st.Committed != st.Head || len(s.set.Learners) > 0 || w.counted != st.Head || len(st.Peers) != simNodes-1 {
+		st, ok := w.n.store.Status(tenant)
+		if !ok || len(s.set.Learners) > 0 || len(st.Peers) != simNodes-1 {
+			return false
+		}
+		if st.Committed != st.Head || w.checkedSeq != st.Head {
 			return false
 		}
 		for _, p := range st.Peers {

@@ -11,62 +11,64 @@ import (
 	"sync"
 )
 
-// simNet carries frames between the nodes only when the simulator says so. It
-// drops, repeats, swaps and delays them, also beyond the end of their stream.
+// simNet delivers frames between nodes only when the simulation tells it to. It can drop,
+// duplicate, reorder and delay frames, and replay them after their stream has closed.
 type simNet struct {
 	s       *sim
 	mu      sync.Mutex
 	conns   []*simConn
-	old     []ghost // what was sent on streams that have ended
+	closed  []recordedStream // the most recently closed streams, for replay
 	blocked [simNodes][simNodes]bool
 	tasks   sync.WaitGroup
 }
 
-// ghost is what an asker sent on a stream.
-type ghost struct {
+// recordedStream holds the first frames that the dialing node sent on a stream.
+type recordedStream struct {
 	to     int
 	frames [][]byte
 }
 
-// simConn is a stream; lane 0 goes from the asker to the keeper.
+// simConn is a simulated stream. Queue 0 carries frames from the dialing node, queue 1 to it.
 type simConn struct {
 	from, to int
 	ends     [4]net.Conn
-	lanes    [2]lane
+	queues   [2]frameQueue
 	sent     [][]byte
 }
 
-type lane struct {
+// frameQueue holds the undelivered frames of one direction of a stream.
+type frameQueue struct {
 	frames [][]byte
 	out    chan []byte
 	eof    bool // the sender has closed
-	done   bool // and the receiver knows
+	done   bool // the close has been delivered to the receiver
 }
 
-var errCut = errors.New("the network does not carry it")
+var errUnreachable = errors.New("network is unreachable")
 
 func (n *simNet) open(from, to int) (net.Conn, error) {
 	target := n.s.nodes[to]
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.blocked[from][to] || n.blocked[to][from] || !target.up || n.s.ending {
-		return nil, errCut
+	partitioned := n.blocked[from][to] || n.blocked[to][from]
+	if partitioned || !target.up || n.s.ending {
+		return nil, errUnreachable
 	}
 	c := &simConn{from: from, to: to}
 	c.ends[0], c.ends[1] = net.Pipe()
 	c.ends[2], c.ends[3] = net.Pipe()
 	n.conns = append(n.conns, c)
-	for i := range c.lanes {
-		c.lanes[i].out = make(chan []byte, 1<<14)
+	for i := range c.queues {
+		c.queues[i].out = make(chan []byte, 1<<14)
 		n.tasks.Go(func() { n.collect(c, i, c.ends[1+i]) })
-		n.tasks.Go(func() { n.pass(c.lanes[i].out, c.ends[2-i]) })
+		n.tasks.Go(func() { n.forward(c.queues[i].out, c.ends[2-i]) })
 	}
-	k, ctx := target.k, target.ctx
+	k, ctx := target.store, target.ctx
 	n.tasks.Go(func() { k.HandleStream(ctx, n.s.nodes[from].id, c.ends[3]) })
 	return c.ends[0], nil
 }
 
-// collect takes frames from a sender.
+// collect reads frames from src into queue i of the stream.
 func (n *simNet) collect(c *simConn, i int, src net.Conn) {
 	r := bufio.NewReader(src)
 	for {
@@ -80,11 +82,11 @@ func (n *simNet) collect(c *simConn, i int, src net.Conn) {
 		}
 		n.mu.Lock()
 		if err != nil {
-			c.lanes[i].eof = true
+			c.queues[i].eof = true
 			n.mu.Unlock()
 			return
 		}
-		c.lanes[i].frames = append(c.lanes[i].frames, body)
+		c.queues[i].frames = append(c.queues[i].frames, body)
 		if i == 0 && len(c.sent) < 64 {
 			c.sent = append(c.sent, body)
 		}
@@ -92,8 +94,8 @@ func (n *simNet) collect(c *simConn, i int, src net.Conn) {
 	}
 }
 
-// pass gives frames to a receiver.
-func (n *simNet) pass(out chan []byte, dst net.Conn) {
+// forward writes delivered frames to dst, and closes dst when out is closed.
+func (n *simNet) forward(out chan []byte, dst net.Conn) {
 	for f := range out {
 		if _, err := dst.Write(f); err != nil {
 			for range out {
@@ -103,16 +105,18 @@ func (n *simNet) pass(out chan []byte, dst net.Conn) {
 	dst.Close()
 }
 
-// ready lists the lanes that have something to deliver.
-func (n *simNet) ready() (all []*lane) {
+// ready returns the queues that have a frame or a close to deliver.
+func (n *simNet) ready() (all []*frameQueue) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.conns {
 		if n.blocked[c.from][c.to] || n.blocked[c.to][c.from] {
 			continue
 		}
-		for i := range c.lanes {
-			if l := &c.lanes[i]; !l.done && (len(l.frames) > 0 || l.eof) {
+		for i := range c.queues {
+			l := &c.queues[i]
+			pending := len(l.frames) > 0 || l.eof
+			if pending && !l.done {
 				all = append(all, l)
 			}
 		}
@@ -120,8 +124,8 @@ func (n *simNet) ready() (all []*lane) {
 	return all
 }
 
-// deliver gives the receiver the next frame, or the end.
-func (n *simNet) deliver(l *lane) {
+// deliver passes the next frame to the receiver, or closes the stream if there is none.
+func (n *simNet) deliver(l *frameQueue) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(l.frames) > 0 {
@@ -133,8 +137,8 @@ func (n *simNet) deliver(l *lane) {
 	close(l.out)
 }
 
-// spoil drops, repeats or swaps the next frame of a lane.
-func (n *simNet) spoil(l *lane, how int) {
+// disturb drops (how = 0), duplicates (1) or reorders (2) the next frame of a queue.
+func (n *simNet) disturb(l *frameQueue, how int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
@@ -148,8 +152,8 @@ func (n *simNet) spoil(l *lane, how int) {
 	}
 }
 
-// cut ends streams at once; what was on its way is lost, or comes much later.
-func (n *simNet) cut(which func(*simConn) bool) {
+// disconnect closes the selected streams. Their undelivered frames are lost unless replayed later.
+func (n *simNet) disconnect(which func(*simConn) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conns = slices.DeleteFunc(n.conns, func(c *simConn) bool {
@@ -159,28 +163,28 @@ func (n *simNet) cut(which func(*simConn) bool) {
 		for _, e := range c.ends {
 			e.Close()
 		}
-		for i := range c.lanes {
-			if !c.lanes[i].done {
-				close(c.lanes[i].out)
+		for i := range c.queues {
+			if !c.queues[i].done {
+				close(c.queues[i].out)
 			}
 		}
 		if len(c.sent) > 0 {
-			n.old = append(n.old, ghost{c.to, c.sent})
-			n.old = n.old[max(0, len(n.old)-16):]
+			n.closed = append(n.closed, recordedStream{c.to, c.sent})
+			n.closed = n.closed[max(0, len(n.closed)-16):]
 		}
 		return true
 	})
 }
 
-// haunt delivers what was sent on an ended stream once more.
-func (n *simNet) haunt(g ghost) {
+// replay delivers the frames of a closed stream again, on a new connection.
+func (n *simNet) replay(g recordedStream) {
 	target := n.s.nodes[g.to]
 	if !target.up {
 		return
 	}
 	here, there := net.Pipe()
-	k, ctx := target.k, target.ctx
-	n.tasks.Go(func() { k.HandleStream(ctx, "ghost", there) })
+	k, ctx := target.store, target.ctx
+	n.tasks.Go(func() { k.HandleStream(ctx, "replay", there) })
 	n.tasks.Go(func() { io.Copy(io.Discard, here) })
 	n.tasks.Go(func() {
 		for _, f := range g.frames {
@@ -198,5 +202,5 @@ func (n *simNode) dial(_ context.Context, node string) (net.Conn, error) {
 			return n.s.net.open(n.index, i)
 		}
 	}
-	return nil, errCut
+	return nil, errUnreachable
 }

@@ -10,7 +10,7 @@ import (
 var (
 	simSeeds = flag.Int("sim.seeds", 60, "runs of the simulator")
 	simSteps = flag.Int("sim.steps", 1500, "steps of a run")
-	simSeed  = flag.Uint64("sim.seed", 0, "one run with this seed, with what happened in it")
+	simSeed  = flag.Uint64("sim.seed", 0, "run only this seed and log its events")
 )
 
 func simulate(t *testing.T, seed uint64, m mutant, steps int, trace func(string, ...any)) (s *sim, err error) {
@@ -21,33 +21,43 @@ func simulate(t *testing.T, seed uint64, m mutant, steps int, trace func(string,
 	return s, err
 }
 
-func silent(string, ...any) {}
+func discardTrace(string, ...any) {}
 
-// TestSimulation: whatever happens, no acknowledged record is lost and none of
-// an old epoch is acknowledged after a newer one has begun without it.
-func TestSimulation(t *testing.T) {
-	seeds, from, trace := *simSeeds, uint64(1), silent
-	if *simSeed != 0 {
-		seeds, from, trace = 1, *simSeed, t.Logf
+// Under random faults, no acknowledged record is lost, and no record of an old epoch is
+// acknowledged after a newer epoch has begun without it.
+func TestSimulatedFaultsLoseNoAcknowledgedRecord(t *testing.T) {
+	seeds, from := *simSeeds, uint64(1)
+	if testing.Short() {
+		seeds = min(seeds, 6)
 	}
-	records, takeovers, faults := 0, 0, 0
+	trace := discardTrace
+	if *simSeed != 0 {
+		seeds, from = 1, *simSeed
+		trace = t.Logf
+	}
+
+	var records, failovers, faults int
 	for seed := from; seed < from+uint64(seeds); seed++ {
-		s, err := simulate(t, seed, sound, *simSteps, trace)
+		s, err := simulate(t, seed, noMutant, *simSteps, trace)
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		records, takeovers, faults = records+s.records, takeovers+s.takeovers, faults+s.faults
+		records += s.records
+		failovers += s.failovers
+		faults += s.faults
 	}
-	t.Logf("%d runs, %d acknowledged records, %d take-overs, %d faults: nothing lost", seeds, records, takeovers, faults)
+	t.Logf("%d runs, %d acknowledged records, %d failovers, %d faults: nothing lost", seeds, records, failovers, faults)
 }
 
-// TestMutants: the simulator sees each of the known ways to lose a record.
-func TestMutants(t *testing.T) {
-	for _, m := range []mutant{forgetsPromise, acksByOne, skipsSync, takesLongest, ignoresIdentity} {
+func TestSimulationDetectsInjectedBugs(t *testing.T) {
+	for _, m := range []mutant{forgetsPromise, acksWithoutQuorum, skipsSync, prefersLongestJournal, ignoresDiskID} {
 		t.Run(string(m), func(t *testing.T) {
+			if testing.Short() && m == forgetsPromise {
+				t.Skip("needs more than 20 runs")
+			}
 			for seed := uint64(1); seed <= 2000; seed++ {
-				if _, err := simulate(t, seed, m, *simSteps, silent); errors.Is(err, errLoss) {
-					if _, err := simulate(t, seed, unbroken, *simSteps, silent); err != nil {
+				if _, err := simulate(t, seed, m, *simSteps, discardTrace); errors.Is(err, errSafetyViolation) {
+					if _, err := simulate(t, seed, controlMutant, *simSteps, discardTrace); err != nil {
 						t.Fatalf("seed %d without the mutation: %v", seed, err)
 					}
 					t.Logf("caught with seed %d: %v", seed, err)

@@ -13,91 +13,91 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// simWorker writes numbers on a node of the simulator.
+// simWorker is a fake worker that writes numbered records on a simulated node.
 type simWorker struct {
-	n       *simNode
-	epoch   bulkhead.Epoch
-	pen     *penman
-	sock    *pieceSocket
-	updates chan Replicas
-	mu      sync.Mutex
-	held    uint64 // told by Own
-	counted uint64 // checked up to here
-	mine    map[uint64]record
-	gone    bool
-	noted   uint64            // of mine, those up to here are in sim.synced
-	tails   map[string]uint64 // tails that it has read, by the record that says so
+	n          *simNode
+	epoch      bulkhead.Epoch
+	writer     *journalWriter
+	sock       *chunkSocket
+	updates    chan Replicas
+	mu         sync.Mutex
+	quorumSeq  uint64            // highest sequence number that Replicate has acknowledged
+	checkedSeq uint64            // highest sequence number that sim.check has verified
+	written    map[uint64]record // records that this worker wrote, by sequence number
+	killed     bool
+	syncedSeq  uint64            // highest sequence number that has been added to sim.synced
+	suffixes   map[string]uint64 // for each truncated suffix, the record that must be acknowledged before the file is removed
 }
 
 func (w *simWorker) kill() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.gone {
+	if w.killed {
 		return
 	}
-	w.gone = true
+	w.killed = true
 	w.sock.Close()
-	w.pen.Close()
+	w.writer.Close()
 }
 
 // write appends a group of n records.
 func (s *sim) write(w *simWorker, n int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.gone {
+	if w.killed {
 		return nil
 	}
 	var ids []uint64
-	first := w.pen.j.head.Seq + 1
+	first := w.writer.journal.head.Seq + 1
 	for i := range n {
-		s.id++
-		ids = append(ids, s.id)
-		w.mine[first+uint64(i)] = record{w.epoch, s.id}
+		s.lastID++
+		ids = append(ids, s.lastID)
+		w.written[first+uint64(i)] = record{w.epoch, s.lastID}
 	}
-	if s.rng.IntN(16) == 0 && s.ackedMax > 0 { // retention: only what was acknowledged, whole segments
-		for _, h := range w.pen.j.segments[1:] {
-			if h.First > w.pen.oldest && h.First <= s.ackedMax && s.rng.IntN(2) == 0 {
-				w.pen.oldest = h.First
+	if s.rng.IntN(16) == 0 && s.ackedMax > 0 { // simulate retention, which deletes only whole segments of acknowledged records
+		for _, h := range w.writer.journal.segments[1:] {
+			if h.First > w.writer.oldest && h.First <= s.ackedMax && s.rng.IntN(2) == 0 {
+				w.writer.oldest = h.First
 			}
 		}
 	}
-	w.pen.held = w.held
-	if err := w.pen.write(ids, s.rng.IntN(1500)); err != nil {
+	w.writer.quorumSeq = w.quorumSeq
+	if err := w.writer.write(ids, s.rng.IntN(1500)); err != nil {
 		return fmt.Errorf("worker of epoch %d: %w", w.epoch, err)
 	}
 	return nil
 }
 
-// check counts what the workers may acknowledge now.
+// check records the newly acknowledged records and verifies that they conflict with no failover.
 func (s *sim) check() error {
 	for _, w := range s.workers {
 		w.mu.Lock()
-		upTo := min(w.pen.synced, w.held)
-		if s.mutant == acksByOne {
-			upTo = w.pen.synced
+		upTo := min(w.writer.synced, w.quorumSeq)
+		if s.mutant == acksWithoutQuorum {
+			upTo = w.writer.synced
 		}
-		if w.gone {
+		if w.killed {
 			upTo = 0
 		}
-		for ; !w.gone && w.noted < w.pen.synced; w.noted++ {
-			if r, ok := w.mine[w.noted+1]; ok {
+		for ; !w.killed && w.syncedSeq < w.writer.synced; w.syncedSeq++ {
+			if r, ok := w.written[w.syncedSeq+1]; ok {
 				s.synced[w.n.index][r] = true
 			}
 		}
 		w.mu.Unlock()
-		s.book(w)
-		for ; w.counted < upTo; w.counted++ {
-			seq := w.counted + 1
-			r, ok := w.mine[seq]
+		s.recoverSuffixes(w)
+		for ; w.checkedSeq < upTo; w.checkedSeq++ {
+			seq := w.checkedSeq + 1
+			r, ok := w.written[seq]
 			if !ok {
-				continue // of an older epoch: acknowledged then or never
+				continue // written in an older epoch
 			}
 			if old, ok := s.acked[seq]; ok && old != r {
-				return lossf("two acknowledged records %d: of epochs %d and %d", seq, old.epoch, r.epoch)
+				return violationf("two acknowledged records %d: of epochs %d and %d", seq, old.epoch, r.epoch)
 			}
-			for _, t := range s.logs {
+			for _, t := range s.history {
 				if t.epoch > r.epoch && seq > t.base.Seq && t.records[seq] != r {
-					return lossf("record %d of epoch %d was acknowledged after epoch %d had begun on %s without it", seq, r.epoch, t.epoch, t.node.id)
+					return violationf("record %d of epoch %d was acknowledged after epoch %d had begun on %s without it", seq, r.epoch, t.epoch, t.node.id)
 				}
 			}
 			s.acked[seq] = r
@@ -108,37 +108,37 @@ func (s *sim) check() error {
 	return nil
 }
 
-// book does with tails what a worker does: it removes one when what it wrote about it
-// is acknowledged.
-func (s *sim) book(w *simWorker) {
+// recoverSuffixes treats truncated suffixes as a real worker does: it removes a suffix file once
+// the record that accounts for it has been acknowledged.
+func (s *sim) recoverSuffixes(w *simWorker) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.gone || w.counted == 0 {
+	if w.killed || w.checkedSeq == 0 {
 		return
 	}
-	names, err := tails(w.pen.j.dir)
+	names, err := listSuffixes(w.writer.journal.dir)
 	if err != nil {
-		return // its disk is gone
+		return // the node has crashed
 	}
 	for _, name := range names {
-		if at, read := w.tails[name]; !read {
-			w.tails[name] = w.pen.j.head.Seq + 1
-		} else if w.counted >= at {
-			maps.Copy(s.late, readTail(w.pen.j.dir, name))
-			w.pen.j.dir.Remove(name)
-			delete(w.tails, name)
+		if at, read := w.suffixes[name]; !read {
+			w.suffixes[name] = w.writer.journal.head.Seq + 1
+		} else if w.checkedSeq >= at {
+			maps.Copy(s.recovered, readSuffix(w.writer.journal.dir, name))
+			w.writer.journal.dir.Remove(name)
+			delete(w.suffixes, name)
 		}
 	}
 }
 
-// tails lists the tails in a folder.
-func tails(dir Dir) ([]string, error) {
+// listSuffixes returns the names of the truncated suffix files in a directory.
+func listSuffixes(dir Dir) ([]string, error) {
 	names, err := dir.List()
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.TruncatedExt) }), err
 }
 
-// readTail reads the records of a tail.
-func readTail(dir Dir, name string) map[record]bool {
+// readSuffix returns the records in a truncated suffix file.
+func readSuffix(dir Dir, name string) map[record]bool {
 	all := map[record]bool{}
 	f, err := dir.Open(name, false)
 	if err != nil {
@@ -164,17 +164,17 @@ func readTail(dir Dir, name string) map[record]bool {
 	return all
 }
 
-// complete wants every record that was ever synced on a disk that is still there:
-// acknowledged, in the journal, or in a tail, read or not.
-func (s *sim) complete() error {
-	have := maps.Clone(s.late)
-	lasting := map[bulkhead.Epoch]bool{} // what these began with is acknowledged, too
+// checkNoSyncedRecordLost verifies that every record synced on a surviving disk was acknowledged,
+// is in a journal, or is or was in a truncated suffix.
+func (s *sim) checkNoSyncedRecordLost() error {
+	have := maps.Clone(s.recovered)
+	committedEpochs := map[bulkhead.Epoch]bool{} // epochs with an acknowledged record, which also commits the records they began with
 	for _, r := range s.acked {
-		have[r], lasting[r.epoch] = true, true
+		have[r], committedEpochs[r.epoch] = true, true
 	}
-	for _, t := range s.logs {
+	for _, t := range s.history {
 		for _, r := range t.records {
-			have[r] = have[r] || lasting[t.epoch]
+			have[r] = have[r] || committedEpochs[t.epoch]
 		}
 	}
 	for _, n := range s.nodes {
@@ -186,15 +186,15 @@ func (s *sim) complete() error {
 		for _, r := range records {
 			have[r] = true
 		}
-		names, _ := tails(dir)
+		names, _ := listSuffixes(dir)
 		for _, name := range names {
-			maps.Copy(have, readTail(dir, name))
+			maps.Copy(have, readSuffix(dir, name))
 		}
 	}
 	for i, records := range s.synced {
 		for r := range records {
 			if !have[r] {
-				return lossf("record %d of epoch %d was synced on n%d and is nowhere", r.id, r.epoch, i)
+				return violationf("record %d of epoch %d was synced on n%d and is nowhere", r.id, r.epoch, i)
 			}
 		}
 	}

@@ -12,26 +12,26 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// record is what the tests write: a number that is nowhere else, under an epoch.
+// record identifies a test record by its epoch and a unique ID.
 type record struct {
 	epoch bulkhead.Epoch
 	id    uint64
 }
 
-// penman writes a journal as a worker does, in the same format, without
-// encrypting: the sealed text of a group is the ids of its records.
-type penman struct {
-	j      *journal
-	epoch  bulkhead.Epoch
-	size   int64 // of new segments
-	salt   uint64
-	oldest uint64
-	synced uint64 // floor
-	held   uint64 // by a quorum: what retention may go by
-	pieces func(control.JournalChunk)
+// journalWriter writes a journal in the worker's format, but without encryption. The ciphertext
+// of a group contains the IDs of its records.
+type journalWriter struct {
+	journal     *journal
+	epoch       bulkhead.Epoch
+	segmentSize int64 // size of new segments in bytes
+	salt        uint64
+	oldest      uint64 // first sequence number that retention keeps
+	synced      uint64 // highest sequence number synced locally
+	quorumSeq   uint64 // highest sequence number stored by a quorum, which limits retention
+	onChunk     func(control.JournalChunk)
 }
 
-func openPenman(dir Dir, epoch bulkhead.Epoch, size int64, pieces func(control.JournalChunk)) (*penman, error) {
+func openJournalWriter(dir Dir, epoch bulkhead.Epoch, size int64, onChunk func(control.JournalChunk)) (*journalWriter, error) {
 	if err := dir.Lock(); err != nil {
 		return nil, err
 	}
@@ -42,18 +42,24 @@ func openPenman(dir Dir, epoch bulkhead.Epoch, size int64, pieces func(control.J
 	if j.damage != nil {
 		return nil, j.damage
 	}
-	return &penman{j: j, epoch: epoch, size: size, oldest: max(j.oldest, 1), synced: j.head.Seq, pieces: pieces}, nil
+	return &journalWriter{journal: j, epoch: epoch, segmentSize: size, oldest: max(j.oldest, 1), synced: j.head.Seq, onChunk: onChunk}, nil
 }
 
-// write puts down one group, with padding bytes in its text.
-func (p *penman) write(ids []uint64, padding int) error {
+// write appends one group of records with the given number of padding bytes.
+func (p *journalWriter) write(ids []uint64, padding int) error {
 	text := binary.BigEndian.AppendUint64(nil, uint64(len(ids)))
 	for _, id := range ids {
 		text = binary.BigEndian.AppendUint64(text, id)
 	}
 	text = append(text, bytes.Repeat([]byte{7}, padding)...)
-	j := p.j
-	g := segment.Group{First: j.head.Seq + 1, Last: j.head.Seq + uint64(len(ids)), Epoch: p.epoch, Oldest: p.oldest, Incarnation: uint64(p.epoch)}
+	j := p.journal
+	g := segment.Group{
+		First:       j.head.Seq + 1,
+		Last:        j.head.Seq + uint64(len(ids)),
+		Epoch:       p.epoch,
+		Oldest:      p.oldest,
+		Incarnation: uint64(p.epoch),
+	}
 	body := append(g.AppendHeader(nil, len(text), &j.head.Hash), text...)
 	var h segment.Header
 	fits := false
@@ -61,10 +67,10 @@ func (p *penman) write(ids []uint64, padding int) error {
 		h = j.segments[len(j.segments)-1]
 		fits = j.off+int64(segment.SectorsFor(len(text)))*segment.SectorSize <= h.Size
 	}
-	r := chunk{prev: j.head, segment: h.First, offset: j.off, committed: p.held}
+	r := chunk{prev: j.head, segment: h.First, offset: j.off, committed: p.quorumSeq}
 	if fits {
 		r.data = segment.AppendSectors(nil, h.Seed(), g.First, p.synced, body)
-		if r.offset == segment.SectorSize { // the header of an empty journal
+		if r.offset == segment.SectorSize { // an empty journal has only a header, which is rewritten
 			fits = false
 		}
 	}
@@ -72,14 +78,18 @@ func (p *penman) write(ids []uint64, padding int) error {
 		if err := p.sync(); err != nil {
 			return err
 		}
-		next := segment.Header{Size: p.size, First: g.First, Chain: j.head.Hash}
+		next := segment.Header{Size: p.segmentSize, First: g.First, Chain: j.head.Hash}
 		if len(j.segments) > 0 && g.First > 1 {
 			next.PrevFirst, next.PrevEnd = h.First, j.off
 		}
 		p.salt++
 		next.Salt = sha256.Sum256(fmt.Appendf(nil, "%d %d %d", p.epoch, p.salt, ids[0]))
-		data := next.Append(nil, func(body []byte) []byte { s := sha256.Sum256(body); return s[:] })
-		r = chunk{prev: j.head, segment: next.First, committed: p.held, data: segment.AppendSectors(data, next.Seed(), g.First, g.First-1, body)}
+		data := next.Append(nil, func(body []byte) []byte {
+			sum := sha256.Sum256(body)
+			return sum[:]
+		})
+		data = segment.AppendSectors(data, next.Seed(), g.First, g.First-1, body)
+		r = chunk{prev: j.head, segment: next.First, committed: p.quorumSeq, data: data}
 	}
 	if err := j.append(r, p.epoch); err != nil {
 		return err
@@ -87,23 +97,23 @@ func (p *penman) write(ids []uint64, padding int) error {
 	if r.offset == 0 {
 		p.synced = j.synced
 	}
-	p.pieces(control.JournalChunk{Segment: r.segment, Offset: r.offset, Data: bytes.Clone(r.data)})
+	p.onChunk(control.JournalChunk{Segment: r.segment, Offset: r.offset, Data: bytes.Clone(r.data)})
 	return nil
 }
 
-func (p *penman) sync() error {
-	if err := p.j.sync(); err != nil {
+func (p *journalWriter) sync() error {
+	if err := p.journal.sync(); err != nil {
 		return err
 	}
-	p.synced = p.j.synced
+	p.synced = p.journal.synced
 	return nil
 }
 
-// Close leaves the files as they are.
-func (p *penman) Close() {
-	p.j.dirty = false
-	p.j.Close()
-	p.j.dir.Close()
+// Close closes the files without syncing them.
+func (p *journalWriter) Close() {
+	p.journal.dirty = false
+	p.journal.Close()
+	p.journal.dir.Close()
 }
 
 // readRecords reads the records of a journal from its files.
@@ -142,15 +152,15 @@ func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
 	}
 }
 
-// pieceSocket connects a penman with Own: what it writes is queued without a
-// bound, as the kernel's buffer of a socket would be for so little.
-type pieceSocket struct {
+// chunkSocket is the worker's end of the replication socket. It queues chunks so that writes do
+// not block, as the kernel's socket buffer would for this little data.
+type chunkSocket struct {
 	conn  net.Conn
 	queue chan control.JournalChunk
 }
 
-func newPieceSocket(conn net.Conn) *pieceSocket {
-	s := &pieceSocket{conn: conn, queue: make(chan control.JournalChunk, 1<<16)}
+func newChunkSocket(conn net.Conn) *chunkSocket {
+	s := &chunkSocket{conn: conn, queue: make(chan control.JournalChunk, 1<<16)}
 	go func() {
 		var buf []byte
 		for p := range s.queue {
@@ -165,7 +175,7 @@ func newPieceSocket(conn net.Conn) *pieceSocket {
 	return s
 }
 
-func (s *pieceSocket) Close() {
+func (s *chunkSocket) Close() {
 	close(s.queue)
 	s.conn.Close()
 }

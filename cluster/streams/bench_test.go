@@ -7,10 +7,9 @@ import (
 	"testing"
 )
 
-// A record of 1 KiB and its acknowledgement over a stream that stays open: what
-// the replication of a journal does.
+// BenchmarkRoundTrip echoes 1 KiB over an open stream, which resembles journal replication.
 func BenchmarkRoundTrip(b *testing.B) {
-	a, _, _ := pair(b)
+	a, _, _ := startPair(b)
 	c := open(b, a, "b", "echo")
 	defer c.Close()
 	buf := make([]byte, 1<<10)
@@ -25,7 +24,7 @@ func BenchmarkRoundTrip(b *testing.B) {
 }
 
 func BenchmarkThroughput(b *testing.B) {
-	a, far, _ := pair(b)
+	a, far, _ := startPair(b)
 	far.HandleStream("sink", func(_ context.Context, _ string, c net.Conn) { _, _ = io.Copy(io.Discard, c) })
 	c := open(b, a, "b", "sink")
 	defer c.Close()

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func FuzzPreface(f *testing.F) {
+func FuzzPrefaceRoundTrip(f *testing.F) {
 	f.Add(appendPreface(nil, "replica"))
 	f.Add(appendPreface(nil, "call"))
 	f.Add([]byte{0})
@@ -19,7 +19,7 @@ func FuzzPreface(f *testing.F) {
 			return
 		}
 		if !validService(name) {
-			t.Fatalf("took %q", name)
+			t.Fatalf("accepted %q", name)
 		}
 		read := data[:len(data)-r.Len()]
 		if !bytes.Equal(appendPreface(nil, name), read) {
@@ -28,7 +28,7 @@ func FuzzPreface(f *testing.F) {
 	})
 }
 
-func FuzzWireJoinsHeaderAndBody(f *testing.F) {
+func FuzzSessionConnPreservesWrittenBytes(f *testing.F) {
 	f.Add([]byte("body"), true)
 	f.Add([]byte{}, false)
 	f.Add(make([]byte, frameHeaderBytes), true)
@@ -61,7 +61,7 @@ func FuzzWireJoinsHeaderAndBody(f *testing.F) {
 	})
 }
 
-// sinkConn keeps what is written.
+// sinkConn records all data written to it.
 type sinkConn struct {
 	net.Conn
 	data []byte

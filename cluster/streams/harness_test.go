@@ -16,11 +16,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const bound = 60 * time.Second // on hanging, generous
+const testTimeout = 60 * time.Second // limits operations that would otherwise hang
 
-// bubble runs f under synctest with yamux's pool of timers empty: a timer of
-// another bubble must not be used.
-func bubble(t *testing.T, f func(*testing.T)) {
+// runInBubble runs f under synctest. Two garbage collections before and after empty yamux's
+// sync.Pool of timers, because a timer must not be used outside the bubble that created it.
+func runInBubble(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	runtime.GC()
 	runtime.GC()
@@ -29,14 +29,16 @@ func bubble(t *testing.T, f func(*testing.T)) {
 	runtime.GC()
 }
 
-// start runs a node that echoes on the service "echo". stop ends it and its
-// connections.
+// start runs a node with an "echo" service. stop shuts down the node and its connections.
 func start(t testing.TB, n *memnet.Net, node string) (m *Mux, stop func()) {
 	port := n.Port(node)
 	m = New(port, nil)
 	m.HandleStream("echo", func(_ context.Context, _ string, c net.Conn) { _, _ = io.Copy(c, c) })
 	ended := make(chan struct{})
-	go func() { defer close(ended); m.Run() }()
+	go func() {
+		defer close(ended)
+		m.Run()
+	}()
 	stop = sync.OnceFunc(func() {
 		_ = port.Close()
 		<-ended
@@ -45,8 +47,8 @@ func start(t testing.TB, n *memnet.Net, node string) (m *Mux, stop func()) {
 	return m, stop
 }
 
-// pair is two nodes that reach each other.
-func pair(t testing.TB) (a, b *Mux, n *memnet.Net) {
+// startPair starts the nodes "a" and "b" on one in-memory network.
+func startPair(t testing.TB) (a, b *Mux, n *memnet.Net) {
 	n = memnet.New()
 	a, _ = start(t, n, "a")
 	b, _ = start(t, n, "b")
@@ -62,17 +64,17 @@ func open(t testing.TB, m *Mux, node, service string) net.Conn {
 	return c
 }
 
-// ping sends a word to a node's echo and back.
+// ping sends a message to a node's echo service and reads the reply.
 func ping(t testing.TB, m *Mux, node string) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, err := m.Open(ctx, node, "echo")
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(bound))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	if _, err := c.Write([]byte("hello")); err != nil {
 		return err
 	}
@@ -84,15 +86,5 @@ func mustPing(t testing.TB, m *Mux, node string) {
 	t.Helper()
 	if err := ping(t, m, node); err != nil {
 		t.Fatalf("reach %s: %v", node, err)
-	}
-}
-
-// eventually waits for what other goroutines bring about.
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(bound); !f(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
 	}
 }

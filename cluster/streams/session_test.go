@@ -11,14 +11,18 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/memnet"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// However many streams are opened at once, a service has one connection to a
-// node, and another service has its own.
-func TestAServiceHasOneConnection(t *testing.T) {
-	for range 20 {
-		bubble(t, func(t *testing.T) {
-			a, b, _ := pair(t)
+// Concurrent streams of one service share one connection to a node. Each service has its own.
+func TestEachServiceUsesOneConnectionPerNode(t *testing.T) {
+	rounds := 20
+	if testing.Short() {
+		rounds = 3
+	}
+	for range rounds {
+		runInBubble(t, func(t *testing.T) {
+			a, b, _ := startPair(t)
 			var wg sync.WaitGroup
 			for range 4 {
 				wg.Go(func() { mustPing(t, a, "b") })
@@ -26,10 +30,10 @@ func TestAServiceHasOneConnection(t *testing.T) {
 			}
 			wg.Wait()
 			first := a.outbounds[[2]string{"b", "echo"}].session
-			time.Sleep(time.Minute) // an idle session stays
+			time.Sleep(time.Minute) // an idle session stays open
 			mustPing(t, a, "b")
 			if a.outbounds[[2]string{"b", "echo"}].session != first {
-				t.Error("the session did not stand")
+				t.Error("the session was replaced")
 			}
 			b.HandleStream("other", func(context.Context, string, net.Conn) {})
 			_ = open(t, a, "b", "other").Close()
@@ -40,9 +44,9 @@ func TestAServiceHasOneConnection(t *testing.T) {
 	}
 }
 
-func TestCutCableIsNoticedAndHealed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		a, b, n := pair(t)
+func TestPartitionIsDetectedAndSessionReconnects(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		a, b, n := startPair(t)
 		ended := make(chan struct{})
 		b.HandleStream("hold", func(ctx context.Context, _ string, c net.Conn) {
 			_, _ = c.Write([]byte("x"))
@@ -57,7 +61,7 @@ func TestCutCableIsNoticedAndHealed(t *testing.T) {
 		n.Partition("a", "b", true)
 		at := time.Now()
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, ErrBroken) {
-			t.Fatalf("read over a cut: %v", err)
+			t.Fatalf("read during a partition: %v", err)
 		}
 		<-ended
 		if d := time.Since(at); d > 5*time.Second {
@@ -66,7 +70,7 @@ func TestCutCableIsNoticedAndHealed(t *testing.T) {
 		_ = c.Close()
 
 		if _, err := a.Open(t.Context(), "b", "hold"); err == nil {
-			t.Fatal("opened over a cut")
+			t.Fatal("opened a stream during a partition")
 		}
 		at = time.Now()
 		if _, err := a.Open(t.Context(), "b", "hold"); err == nil || time.Since(at) > 0 {
@@ -74,19 +78,17 @@ func TestCutCableIsNoticedAndHealed(t *testing.T) {
 		}
 		n.Partition("a", "b", false)
 		at = time.Now()
-		for ping(t, a, "b") != nil {
-			time.Sleep(50 * time.Millisecond)
-		}
+		testbed.Eventually(t, "the nodes to reconnect", func() bool { return ping(t, a, "b") == nil })
 		if d := time.Since(at); d > 3*time.Second {
 			t.Fatalf("healed after %v", d)
 		}
 	})
 }
 
-// A node lost its power and is back before the other has noticed: it gets through
-// at once, and the other one within the time of the watch.
-func TestRestartedNodeIsFound(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+// A node loses power and restarts before its peer has noticed. The restarted node reaches the
+// peer immediately, and the peer reaches it within the keepalive timeout.
+func TestSessionReconnectsToRestartedNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		n := memnet.New()
 		a, _ := start(t, n, "a")
 		_, stop := start(t, n, "b")
@@ -106,10 +108,10 @@ func TestRestartedNodeIsFound(t *testing.T) {
 	})
 }
 
-// A dial that hangs is given up by those who wait, each at its own time.
-func TestOpenEndsWithItsContext(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		a, _, n := pair(t)
+// Open returns when its context ends, even though the shared dial continues.
+func TestOpenHonorsContextDeadline(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		a, _, n := startPair(t)
 		n.Partition("a", "b", true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -123,7 +125,7 @@ func TestOpenEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestClosedPortEndsHandlers(t *testing.T) {
+func TestClosingPortCancelsHandlers(t *testing.T) {
 	n := memnet.New()
 	a, _ := start(t, n, "a")
 	b, stop := start(t, n, "b")

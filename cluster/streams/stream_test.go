@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// Sixteen uploads of 4 MB that nobody reads; streams of the same service go by.
-func TestStuckStreamsHoldUpNoOther(t *testing.T) {
-	a, b, _ := pair(t)
+// Sixteen unread uploads of 4 MiB do not delay other streams of the same service.
+func TestStalledStreamsDoNotBlockOthers(t *testing.T) {
+	a, b, _ := startPair(t)
 	release := make(chan struct{})
 	b.HandleStream("upload", func(_ context.Context, _ string, c net.Conn) {
 		word := make([]byte, 5)
@@ -32,17 +33,19 @@ func TestStuckStreamsHoldUpNoOther(t *testing.T) {
 		stuck[i] = open(t, a, "b", "upload")
 		uploads.Go(func() {
 			if n, err := stuck[i].Write(make([]byte, 4<<20)); err == nil || n > 2*streamWindow {
-				t.Errorf("wrote %d of an upload that nobody reads: %v", n, err)
+				t.Errorf("wrote %d bytes of an unread upload: %v", n, err)
 			}
 		})
 	}
-	eventually(t, "uploads under way", func() bool { return a.outbounds[[2]string{"b", "upload"}].session.mux.NumStreams() >= 16 })
+	testbed.Eventually(t, "the uploads to start", func() bool {
+		return a.outbounds[[2]string{"b", "upload"}].session.mux.NumStreams() >= 16
+	})
 	for range 20 {
 		c := open(t, a, "b", "upload")
 		if _, err := c.Write([]byte("quick")); err != nil {
 			t.Fatal(err)
 		}
-		_ = c.SetReadDeadline(time.Now().Add(bound))
+		_ = c.SetReadDeadline(time.Now().Add(testTimeout))
 		if _, err := io.ReadFull(c, make([]byte, 5)); err != nil {
 			t.Fatal(err)
 		}
@@ -56,13 +59,12 @@ func TestStuckStreamsHoldUpNoOther(t *testing.T) {
 	uploads.Wait()
 }
 
-// What was written before Close arrives whole, however slow the reader is.
-func TestCloseLosesNothing(t *testing.T) {
-	a, b, _ := pair(t)
+func TestDataWrittenBeforeCloseIsDelivered(t *testing.T) {
+	a, b, _ := startPair(t)
 	data := bytes.Repeat([]byte("0123456789abcdef"), streamWindow/16)
 	given := make(chan struct{})
 	b.HandleStream("give", func(_ context.Context, _ string, c net.Conn) {
-		_, _ = c.Write(data[1:]) // 1: the verdict came before
+		_, _ = c.Write(data[1:]) // the status byte has already used one byte of the window
 		_ = c.Close()
 		close(given)
 	})
@@ -75,8 +77,8 @@ func TestCloseLosesNothing(t *testing.T) {
 	}
 }
 
-func TestFireAndForgetArrives(t *testing.T) {
-	a, b, _ := pair(t)
+func TestStreamClosedRightAfterWriteIsDelivered(t *testing.T) {
+	a, b, _ := startPair(t)
 	got := make(chan string, 100)
 	b.HandleStream("note", func(_ context.Context, _ string, c net.Conn) {
 		data, _ := io.ReadAll(c)
@@ -97,7 +99,7 @@ func TestFireAndForgetArrives(t *testing.T) {
 }
 
 func TestHalfCloseKeepsTheOtherDirection(t *testing.T) {
-	a, b, _ := pair(t)
+	a, b, _ := startPair(t)
 	b.HandleStream("sum", func(_ context.Context, _ string, c net.Conn) {
 		if data, err := io.ReadAll(c); err == nil {
 			_, _ = c.Write(bytes.ToUpper(data))
@@ -119,10 +121,10 @@ func TestHalfCloseKeepsTheOtherDirection(t *testing.T) {
 	}
 }
 
-// The reader goes away: the other node's reader learns it, closes, and so stops
-// its own writer, without anything having timed out.
-func TestCloseStopsThePeersWriting(t *testing.T) {
-	a, b, _ := pair(t)
+// When the reader closes the stream, the handler sees EOF and closes its end, which stops its
+// writer. No timeout is involved.
+func TestCloseStopsRemoteWriter(t *testing.T) {
+	a, b, _ := startPair(t)
 	ended := make(chan error, 1)
 	b.HandleStream("pour", func(_ context.Context, _ string, c net.Conn) {
 		go func() {
@@ -145,16 +147,24 @@ func TestCloseStopsThePeersWriting(t *testing.T) {
 	if err := <-ended; !errors.Is(err, net.ErrClosed) {
 		t.Fatalf("writer got %v", err)
 	}
-	eventually(t, "the stream is freed", func() bool { return a.outbounds[[2]string{"b", "pour"}].session.mux.NumStreams() == 0 })
+	testbed.Eventually(t, "the stream to be released", func() bool {
+		return a.outbounds[[2]string{"b", "pour"}].session.mux.NumStreams() == 0
+	})
 }
 
-func TestCloseWakesReadAndWrite(t *testing.T) {
-	a, b, _ := pair(t)
+func TestCloseUnblocksReadAndWrite(t *testing.T) {
+	a, b, _ := startPair(t)
 	b.HandleStream("hold", func(ctx context.Context, _ string, _ net.Conn) { <-ctx.Done() })
 	c := open(t, a, "b", "hold")
 	results := make(chan error, 2)
-	go func() { _, err := c.Read(make([]byte, 1)); results <- err }()
-	go func() { _, err := c.Write(make([]byte, 2*streamWindow)); results <- err }()
+	go func() {
+		_, err := c.Read(make([]byte, 1))
+		results <- err
+	}()
+	go func() {
+		_, err := c.Write(make([]byte, 2*streamWindow))
+		results <- err
+	}()
 	_ = c.Close()
 	for range 2 {
 		if err := <-results; !errors.Is(err, net.ErrClosed) {
@@ -166,8 +176,8 @@ func TestCloseWakesReadAndWrite(t *testing.T) {
 	}
 }
 
-func TestDeadlines(t *testing.T) {
-	a, b, _ := pair(t)
+func TestReadAndWriteHonorDeadline(t *testing.T) {
+	a, b, _ := startPair(t)
 	b.HandleStream("hold", func(ctx context.Context, _ string, _ net.Conn) { <-ctx.Done() })
 	c := open(t, a, "b", "hold")
 	defer c.Close()
@@ -182,13 +192,14 @@ func TestDeadlines(t *testing.T) {
 	}
 }
 
-func TestUnknownService(t *testing.T) {
-	a, _, _ := pair(t)
+func TestUnknownServiceFailsOnRead(t *testing.T) {
+	a, _, _ := startPair(t)
 	for _, name := range []string{"nonesuch", "No Such"} {
 		c := open(t, a, "b", name)
 		for range 2 {
 			_, err := c.Read(make([]byte, 1))
-			if name == "nonesuch" && bulkhead.AsError(err).Code != "service_unknown" || err == nil {
+			wrongCode := name == "nonesuch" && bulkhead.AsError(err).Code != "service_unknown"
+			if err == nil || wrongCode {
 				t.Errorf("%s: got %v", name, err)
 			}
 		}

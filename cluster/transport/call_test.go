@@ -15,11 +15,13 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/memnet"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-func TestErrorsCrossTheWire(t *testing.T) {
-	w := newWorld(t, nil)
-	a, b := w.node("a"), w.node("b")
+func TestCallPreservesHandlerErrors(t *testing.T) {
+	t.Parallel()
+	tc := newTestCluster(t, nil)
+	a, b := tc.node("a"), tc.node("b")
 	give := func(_ context.Context, _ string, in json.RawMessage) (any, error) {
 		switch strings.Trim(string(in), `"`) {
 		case "own":
@@ -36,7 +38,7 @@ func TestErrorsCrossTheWire(t *testing.T) {
 	}
 	a.HandleCall("give", give)
 	b.HandleCall("give", give)
-	for _, node := range []string{"b", "a"} { // a: its own handler
+	for _, node := range []string{"b", "a"} { // a call to "a" is a call to the local handler
 		call := func(in string) (*bulkhead.Error, error) {
 			err := a.Call(t.Context(), node, "give", in, nil)
 			return bulkhead.AsError(err), err
@@ -52,25 +54,40 @@ func TestErrorsCrossTheWire(t *testing.T) {
 		if e, err := call("unknown outcome"); !errors.Is(err, ErrNoResponse) || e.Kind != bulkhead.Unavailable {
 			t.Errorf("%s: unknown outcome: %v", node, err)
 		}
-		if e, _ := call("huge"); e.Code != "message_too_large" {
-			t.Errorf("%s: huge: %v", node, e)
+		if !testing.Short() || node == "b" { // encoding the oversized response is slow
+			if e, _ := call("huge"); e.Code != "message_too_large" {
+				t.Errorf("%s: huge: %v", node, e)
+			}
 		}
-		if err := a.Call(t.Context(), node, "nonesuch", nil, nil); bulkhead.AsError(err).Code != "method_unknown" || errors.Is(err, ErrNoResponse) {
+		err := a.Call(t.Context(), node, "nonesuch", nil, nil)
+		if bulkhead.AsError(err).Code != "method_unknown" || errors.Is(err, ErrNoResponse) {
 			t.Errorf("%s: no such method: %v", node, err)
 		}
 	}
+}
+
+func TestCallEnforcesMessageSizeLimit(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
+	tc.node("b")
+
 	err := a.Call(t.Context(), "b", "echo", strings.Repeat("x", maxMessageBytes), nil)
 	if bulkhead.AsError(err).Code != "message_too_large" {
-		t.Errorf("huge input: %v", err)
+		t.Errorf("oversized input: %v", err)
 	}
-	var out string
-	big := strings.Repeat("x", maxMessageBytes-2)
-	if err := a.Call(t.Context(), "b", "echo", big, &out); err != nil || out != big {
-		t.Errorf("largest input: %d bytes, %v", len(out), err)
+
+	size := maxMessageBytes - len(`""`)
+	if testing.Short() {
+		size = 1 << 20
+	}
+	input := strings.Repeat("x", size)
+	var output string
+	if err := a.Call(t.Context(), "b", "echo", input, &output); err != nil || output != input {
+		t.Errorf("input of %d bytes: got %d bytes, %v", size, len(output), err)
 	}
 }
 
-func TestEveryKindCrossesByName(t *testing.T) {
+func TestErrorKindNamesRoundTrip(t *testing.T) {
 	for k := bulkhead.Internal; k <= bulkhead.UpgradeRequired; k++ {
 		if name := kindName(k); parseKind(name) != k {
 			t.Errorf("kind %d becomes %q becomes %d", k, name, parseKind(name))
@@ -83,8 +100,8 @@ func TestEveryKindCrossesByName(t *testing.T) {
 
 func TestDeadlineAndCancellationReachTheHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, memnet.New())
-		a, b := w.node("a"), w.node("b")
+		tc := newTestCluster(t, memnet.New())
+		a, b := tc.node("a"), tc.node("b")
 		left, ended := make(chan time.Duration, 1), make(chan struct{})
 		b.HandleCall("wait", func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
 			d, ok := ctx.Deadline()
@@ -111,15 +128,15 @@ func TestDeadlineAndCancellationReachTheHandler(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		if err := <-result; !errors.Is(err, ErrNoResponse) || !errors.Is(err, context.Canceled) {
-			t.Errorf("cancelled: %v", err)
+			t.Errorf("canceled: %v", err)
 		}
 		<-ended
 	})
 }
 
-func TestCallEndsWithTheConnection(t *testing.T) {
-	w := newWorld(t, nil)
-	a, b := w.node("a"), w.node("b")
+func TestCallFailsWhenConnectionCloses(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a, b := tc.node("a"), tc.node("b")
 	begun := make(chan struct{})
 	b.HandleCall("wait", func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
 		close(begun)
@@ -135,11 +152,11 @@ func TestCallEndsWithTheConnection(t *testing.T) {
 	}
 }
 
-func TestUnreachable(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
+func TestCallToUnreachableNodeIsRetryable(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
 	l := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
-	w.set(func() { w.addrs["b"] = l.Addr().String() })
+	tc.update(func() { tc.addrs["b"] = l.Addr().String() })
 	_ = l.Close()
 	for _, node := range []string{"b", "stranger"} {
 		err := a.Call(t.Context(), node, "echo", nil, nil)
@@ -150,13 +167,13 @@ func TestUnreachable(t *testing.T) {
 	}
 }
 
-// A call that was sent before the cut was noticed has no known outcome.
-func TestCallOverAFreshCutHasNoAnswer(t *testing.T) {
+// A call that is sent before the partition is detected has an unknown outcome.
+func TestCallDuringUndetectedPartitionReturnsErrNoResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		w := newWorld(t, n)
-		a := w.node("a")
-		w.node("b")
+		tc := newTestCluster(t, n)
+		a := tc.node("a")
+		tc.node("b")
 		mustPing(t, a, "b")
 		n.Partition("a", "b", true)
 		err := ping(t, a, "b")
@@ -168,22 +185,21 @@ func TestCallOverAFreshCutHasNoAnswer(t *testing.T) {
 	})
 }
 
-// A caller whose connection died with the peer's host, and the peer's next run.
-func TestRestartedNodeIsCalled(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
+func TestCallReachesRestartedNode(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
 	for range 3 {
-		_, stop := w.start(w.config("b"))
-		eventually(t, "b answers", func() bool { return ping(t, a, "b") == nil })
+		_, stop := tc.start(tc.config("b"))
+		testbed.Eventually(t, "b to respond", func() bool { return ping(t, a, "b") == nil })
 		mustPing(t, a, "b")
 		stop()
 	}
 }
 
-func TestCloseEndsHandlersAndRefusesWork(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
-	b, stop := w.start(w.config("b"))
+func TestCloseCancelsHandlersAndRejectsCalls(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
+	b, stop := tc.start(tc.config("b"))
 	begun, ended := make(chan struct{}), make(chan struct{})
 	b.HandleCall("hold", func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
 		close(begun)
@@ -207,11 +223,11 @@ func TestCloseEndsHandlersAndRefusesWork(t *testing.T) {
 	}
 }
 
-// Nodes that find each other again have many things to say at once.
-func TestManyCallsAtOnce(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
-	w.node("b")
+// When nodes reconnect, many calls start at the same time on a connection that does not exist yet.
+func TestConcurrentCallsSucceed(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
+	tc.node("b")
 	var all sync.WaitGroup
 	for range 200 {
 		all.Go(func() {
@@ -223,29 +239,33 @@ func TestManyCallsAtOnce(t *testing.T) {
 	all.Wait()
 }
 
-// A node that is closing acknowledges nothing that it did not do.
-func TestClosingNodeDoesWhatItSays(t *testing.T) {
-	for range 20 {
-		w := newWorld(t, nil)
-		a := w.node("a")
-		b, stop := w.start(w.config("b"))
-		var done, told atomic.Int64
-		b.HandleCall("put", func(context.Context, string, json.RawMessage) (any, error) { done.Add(1); return nil, nil })
+func TestClosingNodeAcknowledgesOnlyHandledCalls(t *testing.T) {
+	rounds := 20
+	if testing.Short() {
+		rounds = 3
+	}
+	for range rounds {
+		tc := newTestCluster(t, nil)
+		a := tc.node("a")
+		b, stop := tc.start(tc.config("b"))
+		var handled, acknowledged atomic.Int64
+		b.HandleCall("put", func(context.Context, string, json.RawMessage) (any, error) {
+			handled.Add(1)
+			return nil, nil
+		})
 		var callers sync.WaitGroup
 		for range 8 {
 			callers.Go(func() {
 				for a.Call(t.Context(), "b", "put", "x", nil) == nil {
-					told.Add(1)
+					acknowledged.Add(1)
 				}
 			})
 		}
-		for done.Load() < 50 {
-			time.Sleep(time.Millisecond)
-		}
+		testbed.Eventually(t, "50 calls to be handled", func() bool { return handled.Load() >= 50 })
 		stop()
 		callers.Wait()
-		if told.Load() > done.Load() {
-			t.Fatalf("%d calls are acknowledged, %d were carried out", told.Load(), done.Load())
+		if acknowledged.Load() > handled.Load() {
+			t.Fatalf("%d calls are acknowledged, %d were carried out", acknowledged.Load(), handled.Load())
 		}
 	}
 }

@@ -107,9 +107,9 @@ func (t *Transport) serveCalls(p *Port) {
 //   - ErrNoResponse, if the call may have been executed. It is wrapped in a *bulkhead.Error of
 //     kind Unavailable with the code no_response.
 func (t *Transport) Call(ctx context.Context, node, method string, in, out any) error {
-	answer, err := t.call(ctx, node, method, in)
+	output, err := t.call(ctx, node, method, in)
 	if err == nil && out != nil {
-		err = json.Unmarshal(answer, out)
+		err = json.Unmarshal(output, out)
 	}
 	if err != nil {
 		return fmt.Errorf("call %s of %s: %w", method, node, err)
@@ -131,11 +131,11 @@ func (t *Transport) call(ctx context.Context, node, method string, in any) ([]by
 		return nil, err
 	}
 	defer resp.Body.Close()
-	answer, err := readAll(resp.Body)
+	output, err := readAll(resp.Body)
 	if err != nil {
 		return nil, noResponseError(node, err)
 	}
-	return answer, nil
+	return output, nil
 }
 
 // request sends an HTTP request to a node and returns the response, or the error with which the

@@ -57,7 +57,7 @@ func (t *Transport) HandleFiles(class, dir string) {
 func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64, w io.Writer, nodes ...string) error {
 	sum := sha256.New()
 	d := download{t: t, path: "/files/" + class + "/" + digest, remaining: limit, dst: io.MultiWriter(w, sum)}
-	failures := []error{fmt.Errorf("fetch %s: no node has it", digest)}
+	failures := []error{fmt.Errorf("fetch %s: no node could provide the file", digest)}
 	for _, node := range nodes {
 		for retry := true; retry && ctx.Err() == nil; {
 			before := d.received

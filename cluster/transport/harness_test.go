@@ -19,30 +19,30 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const bound = 60 * time.Second // on hanging, generous
+const testTimeout = 60 * time.Second // limits operations that would otherwise hang
 
-// world is a cluster's table of nodes, its authority and its addresses.
-type world struct {
+// testCluster holds the membership, the CA and the addresses of a test's nodes.
+type testCluster struct {
 	t    testing.TB
 	ca   *ca.CA
 	pool *x509.CertPool
 	net  *memnet.Net // nil: loopback TCP
 
-	mu      sync.Mutex
-	removed map[string]bool
-	addrs   map[string]string
-	ids     map[string]*tls.Certificate
-	clock   time.Duration // added to the time by which certificates are judged
+	mu          sync.Mutex
+	removed     map[string]bool
+	addrs       map[string]string
+	certs       map[string]*tls.Certificate
+	clockOffset time.Duration // offset added to the time at which certificates are verified
 }
 
 var errRemoved = errors.New("is not a node of this cluster")
 
-func newWorld(t testing.TB, n *memnet.Net) *world {
+func newTestCluster(t testing.TB, n *memnet.Net) *testCluster {
 	t.Helper()
-	w := &world{t: t, net: n, removed: map[string]bool{}, addrs: map[string]string{}, ids: map[string]*tls.Certificate{}}
-	w.ca = newCA(t, "c1")
-	w.pool = must[*x509.CertPool](t)(ca.Roots(w.ca.CertPEM()))
-	return w
+	tc := &testCluster{t: t, net: n, removed: map[string]bool{}, addrs: map[string]string{}, certs: map[string]*tls.Certificate{}}
+	tc.ca = newCA(t, "c1")
+	tc.pool = must[*x509.CertPool](t)(ca.Roots(tc.ca.CertPEM()))
+	return tc
 }
 
 func must[T any](t testing.TB) func(T, error) T {
@@ -68,87 +68,91 @@ func issue(t testing.TB, by *ca.CA, node string, ttl time.Duration) *tls.Certifi
 	return must[*tls.Certificate](t)(ca.Identity(chain, key))
 }
 
-func (w *world) member(node string) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.removed[node] || w.addrs[node] == "" {
+func (tc *testCluster) member(node string) error {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	if tc.removed[node] || tc.addrs[node] == "" {
 		return errRemoved
 	}
 	return nil
 }
 
-func (w *world) set(f func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (tc *testCluster) update(f func()) {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
 	f()
 }
 
-func (w *world) now() time.Time {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return time.Now().Add(w.clock)
+func (tc *testCluster) now() time.Time {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	return time.Now().Add(tc.clockOffset)
 }
 
-func (w *world) listen(node string) (net.Listener, func(context.Context, string) (net.Conn, error)) {
-	if w.net != nil {
-		return w.net.Listen(node), w.net.Dialer(node)
+func (tc *testCluster) listen(node string) (net.Listener, func(context.Context, string) (net.Conn, error)) {
+	if tc.net != nil {
+		return tc.net.Listen(node), tc.net.Dialer(node)
 	}
-	return must[net.Listener](w.t)(net.Listen("tcp", "127.0.0.1:0")), nil
+	return must[net.Listener](tc.t)(net.Listen("tcp", "127.0.0.1:0")), nil
 }
 
-func (w *world) config(node string) Config {
-	l, dial := w.listen(node)
-	w.set(func() {
-		w.addrs[node] = l.Addr().String()
-		if w.ids[node] == nil {
-			w.ids[node] = issue(w.t, w.ca, node, ca.NodeTTL)
+func (tc *testCluster) config(node string) Config {
+	l, dial := tc.listen(node)
+	tc.update(func() {
+		tc.addrs[node] = l.Addr().String()
+		if tc.certs[node] == nil {
+			tc.certs[node] = issue(tc.t, tc.ca, node, ca.NodeTTL)
 		}
 	})
 	return Config{
-		ClusterID: "c1", NodeID: node, Listener: l, Dial: dial, Member: w.member, Now: w.now,
-		Identity: func() *tls.Certificate { w.mu.Lock(); defer w.mu.Unlock(); return w.ids[node] },
-		Roots:    func() *x509.CertPool { return w.pool },
+		ClusterID: "c1", NodeID: node, Listener: l, Dial: dial, Member: tc.member, Now: tc.now,
+		Identity: func() *tls.Certificate {
+			tc.mu.Lock()
+			defer tc.mu.Unlock()
+			return tc.certs[node]
+		},
+		Roots: func() *x509.CertPool { return tc.pool },
 		Resolve: func(n string) (string, bool) {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			addr, ok := w.addrs[n]
+			tc.mu.Lock()
+			defer tc.mu.Unlock()
+			addr, ok := tc.addrs[n]
 			return addr, ok
 		},
 	}
 }
 
-// node starts a node that answers the call "echo".
-func (w *world) node(id string) *Transport {
-	w.t.Helper()
-	tr, _ := w.start(w.config(id))
+// node starts a node that handles the "echo" call.
+func (tc *testCluster) node(id string) *Transport {
+	tc.t.Helper()
+	tr, _ := tc.start(tc.config(id))
 	return tr
 }
 
-func (w *world) start(cfg Config) (tr *Transport, stop func()) {
-	w.t.Helper()
-	tr = must[*Transport](w.t)(New(cfg))
+func (tc *testCluster) start(cfg Config) (tr *Transport, stop func()) {
+	tc.t.Helper()
+	tr = must[*Transport](tc.t)(New(cfg))
 	tr.HandleCall("echo", func(_ context.Context, _ string, in json.RawMessage) (any, error) { return in, nil })
-	ctx, cancel := context.WithCancel(w.t.Context())
+	ctx, cancel := context.WithCancel(tc.t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- tr.Run(ctx) }()
 	stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			w.t.Errorf("run %s: %v", cfg.NodeID, err)
+			tc.t.Errorf("run %s: %v", cfg.NodeID, err)
 		}
 	})
-	w.t.Cleanup(stop)
+	tc.t.Cleanup(stop)
 	return tr, stop
 }
 
 func ping(t testing.TB, from *Transport, to string) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	var out string
 	err := from.Call(ctx, to, "echo", "hello", &out)
 	if err == nil && out != "hello" {
-		t.Fatalf("echo answers %q", out)
+		t.Fatalf("echo returned %q", out)
 	}
 	return err
 }
@@ -160,8 +164,8 @@ func mustPing(t testing.TB, from *Transport, to string) {
 	}
 }
 
-// connections counts what a node has on record with another one.
-func connections(t *Transport, peer string) (n int) {
+// countConns returns the number of connections to peer that the transport tracks.
+func countConns(t *Transport, peer string) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.conns {
@@ -170,14 +174,4 @@ func connections(t *Transport, peer string) (n int) {
 		}
 	}
 	return n
-}
-
-// eventually waits for what other goroutines bring about.
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(bound); !f(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
 }

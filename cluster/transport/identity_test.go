@@ -18,9 +18,10 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// forge signs with the cluster's own key what the authority never would.
+// forge uses the CA's key to sign a modified certificate for node b that CA.Sign would never issue.
 func forge(t *testing.T, by *ca.CA, change func(*x509.Certificate)) *tls.Certificate {
 	t.Helper()
 	caKey := must[*ecdsa.PrivateKey](t)(ca.ParseKey(must[[]byte](t)(by.KeyPEM())))
@@ -37,109 +38,110 @@ func forge(t *testing.T, by *ca.CA, change func(*x509.Certificate)) *tls.Certifi
 	return &tls.Certificate{Certificate: [][]byte{der, block.Bytes}, PrivateKey: key}
 }
 
-func path(p string) func(*x509.Certificate) {
+func withURIPath(p string) func(*x509.Certificate) {
 	return func(c *x509.Certificate) { c.URIs[0].Path = p }
 }
 
-// strangers are identities with which b must get nowhere, and nobody to b.
-var strangers = []struct {
+// invalidIdentities are certificates with which node b can neither make nor accept connections.
+var invalidIdentities = []struct {
 	name string
-	id   func(t *testing.T, w *world) *tls.Certificate
+	id   func(t *testing.T, tc *testCluster) *tls.Certificate
 }{
-	{"another authority of the same cluster id", func(t *testing.T, _ *world) *tls.Certificate {
+	{"another authority of the same cluster id", func(t *testing.T, _ *testCluster) *tls.Certificate {
 		return issue(t, newCA(t, "c1"), "b", ca.NodeTTL)
 	}},
-	{"another cluster", func(t *testing.T, _ *world) *tls.Certificate { return issue(t, newCA(t, "c2"), "b", ca.NodeTTL) }},
-	{"our key, another cluster's name", func(t *testing.T, w *world) *tls.Certificate {
-		return forge(t, w.ca, func(c *x509.Certificate) { c.URIs[0].Host = "c2" })
+	{"another cluster", func(t *testing.T, _ *testCluster) *tls.Certificate { return issue(t, newCA(t, "c2"), "b", ca.NodeTTL) }},
+	{"our key, another cluster's name", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, func(c *x509.Certificate) { c.URIs[0].Host = "c2" })
 	}},
-	{"a worker", func(t *testing.T, w *world) *tls.Certificate { return forge(t, w.ca, path("/worker/b")) }},
-	{"an administrator", func(t *testing.T, w *world) *tls.Certificate { return forge(t, w.ca, path("/admin/b")) }},
-	{"a path below a node", func(t *testing.T, w *world) *tls.Certificate { return forge(t, w.ca, path("/node/b/worker")) }},
-	{"two names", func(t *testing.T, w *world) *tls.Certificate {
-		return forge(t, w.ca, func(c *x509.Certificate) {
+	{"a worker", func(t *testing.T, tc *testCluster) *tls.Certificate { return forge(t, tc.ca, withURIPath("/worker/b")) }},
+	{"an administrator", func(t *testing.T, tc *testCluster) *tls.Certificate { return forge(t, tc.ca, withURIPath("/admin/b")) }},
+	{"a path below a node", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, withURIPath("/node/b/worker"))
+	}},
+	{"two names", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, func(c *x509.Certificate) {
 			c.URIs = append(c.URIs, &url.URL{Scheme: "spiffe", Host: "c1", Path: "/worker/b"})
 		})
 	}},
-	{"a host name besides", func(t *testing.T, w *world) *tls.Certificate {
-		return forge(t, w.ca, func(c *x509.Certificate) { c.DNSNames = []string{"b"} })
+	{"an additional DNS name", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, func(c *x509.Certificate) { c.DNSNames = []string{"b"} })
 	}},
-	{"no name", func(t *testing.T, w *world) *tls.Certificate {
-		return forge(t, w.ca, func(c *x509.Certificate) { c.URIs = nil })
+	{"no name", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, func(c *x509.Certificate) { c.URIs = nil })
 	}},
-	{"a node that is not in the table", func(t *testing.T, w *world) *tls.Certificate {
-		return issue(t, w.ca, "x", ca.NodeTTL)
+	{"a node that is not in the table", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return issue(t, tc.ca, "x", ca.NodeTTL)
 	}},
-	{"expired", func(t *testing.T, w *world) *tls.Certificate {
-		return forge(t, w.ca, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Second) })
+	{"expired", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Second) })
 	}},
-	{"not yet valid", func(t *testing.T, w *world) *tls.Certificate {
-		return forge(t, w.ca, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(30 * time.Minute) })
+	{"not yet valid", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(30 * time.Minute) })
 	}},
-	{"for servers only", func(t *testing.T, w *world) *tls.Certificate {
-		return forge(t, w.ca, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[1:] })
+	{"for servers only", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[1:] })
 	}},
-	{"for code only", func(t *testing.T, w *world) *tls.Certificate {
-		return forge(t, w.ca, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning} })
+	{"for code only", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forge(t, tc.ca, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning} })
 	}},
-	{"the authority itself", func(t *testing.T, w *world) *tls.Certificate {
-		key := must[*ecdsa.PrivateKey](t)(ca.ParseKey(must[[]byte](t)(w.ca.KeyPEM())))
-		block, _ := pem.Decode(w.ca.CertPEM())
+	{"the authority itself", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		key := must[*ecdsa.PrivateKey](t)(ca.ParseKey(must[[]byte](t)(tc.ca.KeyPEM())))
+		block, _ := pem.Decode(tc.ca.CertPEM())
 		return &tls.Certificate{Certificate: [][]byte{block.Bytes}, PrivateKey: key}
 	}},
 }
 
-func TestStrangersAreRefused(t *testing.T) {
-	for _, s := range strangers {
+func TestInvalidCertificatesAreRejected(t *testing.T) {
+	for _, s := range invalidIdentities {
 		t.Run(s.name, func(t *testing.T) {
-			w := newWorld(t, nil)
-			a, b := w.node("a"), w.node("b")
-			mustPing(t, b, "a") // with its own certificate it works
+			tc := newTestCluster(t, nil)
+			a, b := tc.node("a"), tc.node("b")
+			mustPing(t, b, "a") // succeeds with the valid certificate
 			a.Disconnect("b")
-			eventually(t, "b notices", func() bool { return connections(b, "a") == 0 })
-			w.set(func() { w.ids["b"] = s.id(t, w) })
+			testbed.Eventually(t, "b to notice the disconnect", func() bool { return countConns(b, "a") == 0 })
+			tc.update(func() { tc.certs["b"] = s.id(t, tc) })
 			err := ping(t, b, "a")
 			if !errors.Is(err, ErrUnreachable) || !errors.Is(err, ErrRefused) {
 				t.Errorf("b calls a: %v", err)
 			}
-			if _, err := b.Raft().DialNode("a", bound); !errors.Is(err, ErrRefused) {
+			if _, err := b.Raft().DialNode("a", testTimeout); !errors.Is(err, ErrRefused) {
 				t.Errorf("b dials a's raft: %v", err)
 			}
 			if s.name == "for servers only" {
-				return // as a server it is good
+				return // the certificate is valid for accepting connections
 			}
 			if err := ping(t, a, "b"); !errors.Is(err, ErrUnreachable) {
 				t.Errorf("a calls b: %v", err)
 			}
-			if _, err := a.Raft().DialNode("b", bound); !errors.Is(err, ErrUnreachable) {
+			if _, err := a.Raft().DialNode("b", testTimeout); !errors.Is(err, ErrUnreachable) {
 				t.Errorf("a dials b's raft: %v", err)
 			}
 		})
 	}
 }
 
-// A member answers at another member's address: its certificate is good, but it
-// is not who was wanted.
-func TestDiallerGetsTheNodeItWanted(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
-	w.node("b")
-	w.node("c")
-	w.set(func() { w.addrs["b"] = w.addrs["c"] })
+// Node c listens at the address of node b. Its certificate is valid but names the wrong node.
+func TestDialRejectsCertificateOfAnotherNode(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
+	tc.node("b")
+	tc.node("c")
+	tc.update(func() { tc.addrs["b"] = tc.addrs["c"] })
 	if err := ping(t, a, "b"); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("call: %v", err)
 	}
-	if _, err := a.Raft().DialNode("b", bound); !errors.Is(err, ErrUnreachable) {
+	if _, err := a.Raft().DialNode("b", testTimeout); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("raft: %v", err)
 	}
 	mustPing(t, a, "c")
 }
 
-func TestRemovedNodeIsCutOffAndKeptOut(t *testing.T) {
-	w := newWorld(t, nil)
-	a, b := w.node("a"), w.node("b")
+func TestRemovedNodeIsDisconnectedAndRejected(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a, b := tc.node("a"), tc.node("b")
 	ra, rb := a.Raft(), b.Raft()
-	out := must[net.Conn](t)(rb.DialNode("a", bound))
+	out := must[net.Conn](t)(rb.DialNode("a", testTimeout))
 	in := must[net.Conn](t)(ra.Accept())
 	a.Recheck()
 	if _, err := out.Write([]byte("x")); err != nil {
@@ -157,24 +159,24 @@ func TestRemovedNodeIsCutOffAndKeptOut(t *testing.T) {
 	held := make(chan error, 1)
 	go func() { held <- b.Call(t.Context(), "a", "hold", nil, nil) }()
 	<-begun
-	w.set(func() { w.removed["b"] = true })
+	tc.update(func() { tc.removed["b"] = true })
 	a.Recheck()
 	if err := <-held; !errors.Is(err, ErrNoResponse) {
 		t.Errorf("call: %v", err)
 	}
 	for _, conn := range []net.Conn{in, out} {
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
-			t.Error("raft connection stands")
+			t.Error("the Raft connection is still open")
 		}
 		_ = conn.Close()
 	}
-	w.set(func() { w.removed["b"] = false; w.removed["a"] = false })
-	mustPing(t, a, "b") // taken in again
+	tc.update(func() { tc.removed["b"] = false })
+	mustPing(t, a, "b") // b is a member again
 	a.Disconnect("b")
-	eventually(t, "b notices", func() bool { return connections(b, "a") == 0 })
+	testbed.Eventually(t, "b to notice the disconnect", func() bool { return countConns(b, "a") == 0 })
 
-	// b does not know that it was removed: a keeps it out.
-	w.set(func() { w.removed["b"] = true })
+	// Node a rejects b even though b is unaware of its removal.
+	tc.update(func() { tc.removed["b"] = true })
 	if err := ping(t, b, "a"); !errors.Is(err, ErrRefused) {
 		t.Errorf("call by a removed node: %v", err)
 	}
@@ -183,11 +185,11 @@ func TestRemovedNodeIsCutOffAndKeptOut(t *testing.T) {
 	}
 }
 
-// The removal falls between the handshake and the entry of the connection: what
-// Recheck could not see is closed all the same.
-func TestRemovalDuringTheHandshake(t *testing.T) {
-	w := newWorld(t, nil)
-	cfg := w.config("a")
+// The node is removed after the handshake but before its connection is registered, so Recheck
+// cannot see the connection. It must be closed anyway.
+func TestNodeRemovedDuringHandshakeIsDisconnected(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	cfg := tc.config("a")
 	var asked atomic.Int32
 	cfg.Member = func(string) error {
 		if asked.Add(1) > 1 {
@@ -195,52 +197,52 @@ func TestRemovalDuringTheHandshake(t *testing.T) {
 		}
 		return nil
 	}
-	a, _ := w.start(cfg)
-	b := w.node("b")
-	if _, err := b.Raft().DialNode("a", bound); !errors.Is(err, ErrUnreachable) {
+	a, _ := tc.start(cfg)
+	b := tc.node("b")
+	if _, err := b.Raft().DialNode("a", testTimeout); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("raft: %v", err)
 	}
-	if n := connections(a, "b"); n != 0 {
-		t.Errorf("%d connections on record", n)
+	if n := countConns(a, "b"); n != 0 {
+		t.Errorf("%d connections are still tracked", n)
 	}
 	asked.Store(0)
 	if err := ping(t, b, "a"); err == nil {
-		t.Error("a call of a removed node is answered")
+		t.Error("a call from a removed node succeeded")
 	}
-	eventually(t, "no connection", func() bool { return connections(a, "b") == 0 })
+	testbed.Eventually(t, "all connections to close", func() bool { return countConns(a, "b") == 0 })
 }
 
 func TestCertificateExpiresAndIsRenewedWithoutRestart(t *testing.T) {
-	w := newWorld(t, nil)
-	a, b := w.node("a"), w.node("b")
+	tc := newTestCluster(t, nil)
+	a, b := tc.node("a"), tc.node("b")
 	mustPing(t, a, "b")
-	w.set(func() { w.clock = ca.NodeTTL + time.Hour })
-	mustPing(t, a, "b") // the connection stands
+	tc.update(func() { tc.clockOffset = ca.NodeTTL + time.Hour })
+	mustPing(t, a, "b") // the existing connection stays open
 	a.Disconnect("b")
-	eventually(t, "b notices", func() bool { return connections(b, "a") == 0 })
+	testbed.Eventually(t, "b to notice the disconnect", func() bool { return countConns(b, "a") == 0 })
 	if err := ping(t, a, "b"); !errors.Is(err, ErrUnreachable) {
 		t.Fatalf("with expired certificates: %v", err)
 	}
-	w.set(func() {
-		w.ids["a"], w.ids["b"] = issue(t, w.ca, "a", 2*ca.NodeTTL), issue(t, w.ca, "b", 2*ca.NodeTTL)
+	tc.update(func() {
+		tc.certs["a"], tc.certs["b"] = issue(t, tc.ca, "a", 2*ca.NodeTTL), issue(t, tc.ca, "b", 2*ca.NodeTTL)
 	})
-	eventually(t, "renewed certificates work", func() bool { return ping(t, a, "b") == nil })
+	testbed.Eventually(t, "the renewed certificates to work", func() bool { return ping(t, a, "b") == nil })
 }
 
 func TestRotationTrustsOldAndNewRoot(t *testing.T) {
-	w := newWorld(t, nil)
-	a, b := w.node("a"), w.node("b")
+	tc := newTestCluster(t, nil)
+	a, b := tc.node("a"), tc.node("b")
 	next := newCA(t, "c1")
-	both := must[*x509.CertPool](t)(ca.Roots(w.ca.CertPEM(), next.CertPEM()))
-	w.set(func() { w.ids["b"] = issue(t, next, "b", ca.NodeTTL) })
+	both := must[*x509.CertPool](t)(ca.Roots(tc.ca.CertPEM(), next.CertPEM()))
+	tc.update(func() { tc.certs["b"] = issue(t, next, "b", ca.NodeTTL) })
 	if err := ping(t, a, "b"); !errors.Is(err, ErrUnreachable) {
 		t.Fatalf("before the new root is trusted: %v", err)
 	}
-	w.pool.AddCert(mustParse(t, next.CertPEM()))
-	if !w.pool.Equal(both) {
+	tc.pool.AddCert(mustParse(t, next.CertPEM()))
+	if !tc.pool.Equal(both) {
 		t.Fatal("pools differ")
 	}
-	eventually(t, "new certificate beside an old one", func() bool { return ping(t, b, "a") == nil })
+	testbed.Eventually(t, "the new certificate to work alongside the old one", func() bool { return ping(t, b, "a") == nil })
 }
 
 func mustParse(t *testing.T, data []byte) *x509.Certificate {
@@ -249,12 +251,11 @@ func mustParse(t *testing.T, data []byte) *x509.Certificate {
 	return must[*x509.Certificate](t)(x509.ParseCertificate(block.Bytes))
 }
 
-// What a client of another kind gets: nothing.
-func TestHandshakesOfOtherKindsAreRefused(t *testing.T) {
-	w := newWorld(t, nil)
-	w.node("a")
-	w.config("b")
-	good := w.ids["b"]
+func TestHandshakeRequiresTLS13ALPNAndClientCertificate(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	tc.node("a")
+	tc.config("b")
+	good := tc.certs["b"]
 	for _, c := range []struct {
 		name   string
 		change func(*tls.Config)
@@ -272,11 +273,11 @@ func TestHandshakesOfOtherKindsAreRefused(t *testing.T) {
 				cfg := &tls.Config{
 					InsecureSkipVerify: true, NextProtos: []string{proto}, Certificates: []tls.Certificate{*good},
 				}
-				if !admits(t, w.addrs["a"], cfg) {
-					t.Fatal("the right handshake is refused")
+				if !admits(t, tc.addrs["a"], cfg) {
+					t.Fatal("the valid handshake was rejected")
 				}
 				c.change(cfg)
-				if admits(t, w.addrs["a"], cfg) {
+				if admits(t, tc.addrs["a"], cfg) {
 					t.Error("admitted")
 				}
 			})
@@ -284,10 +285,10 @@ func TestHandshakesOfOtherKindsAreRefused(t *testing.T) {
 	}
 }
 
-// admits tells whether a handshake leads to admission.
+// admits reports whether the node at addr admits a client with the given TLS configuration.
 func admits(t *testing.T, addr string, cfg *tls.Config) bool {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	conn, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", addr)
 	if err != nil {

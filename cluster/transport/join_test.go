@@ -16,8 +16,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
 )
 
-// desk handles joins as a cluster does: token by id, proof, expiry, single use.
-type desk struct {
+// fakeJoinServer handles joins as a cluster does: it checks the token's proof, expiry and single use.
+type fakeJoinServer struct {
 	ca *ca.CA
 
 	mu      sync.Mutex
@@ -26,7 +26,7 @@ type desk struct {
 	proofs  [][]byte
 }
 
-func (d *desk) token(t *testing.T, ttl time.Duration) ca.Token {
+func (d *fakeJoinServer) token(t *testing.T, ttl time.Duration) ca.Token {
 	t.Helper()
 	tok := must[ca.Token](t)(ca.NewToken(d.ca.SPKI()))
 	d.mu.Lock()
@@ -35,9 +35,9 @@ func (d *desk) token(t *testing.T, ttl time.Duration) ca.Token {
 	return tok
 }
 
-var errToken = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: "bad_token", Message: "The join token is not good."}
+var errToken = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: "bad_token", Message: "The join token is invalid."}
 
-func (d *desk) join(_ context.Context, r JoinRequest) (a JoinResponse, err error) {
+func (d *fakeJoinServer) join(_ context.Context, r JoinRequest) (a JoinResponse, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.proofs = append(d.proofs, r.Proof)
@@ -53,80 +53,80 @@ func (d *desk) join(_ context.Context, r JoinRequest) (a JoinResponse, err error
 	return a, err
 }
 
-func newDesk(w *world, at *Transport) *desk {
-	d := &desk{ca: w.ca, tokens: map[string][]byte{}, expires: map[string]time.Time{}}
+func newFakeJoinServer(tc *testCluster, at *Transport) *fakeJoinServer {
+	d := &fakeJoinServer{ca: tc.ca, tokens: map[string][]byte{}, expires: map[string]time.Time{}}
 	at.HandleJoin(d.join)
 	return d
 }
 
-func joinConfig(t *testing.T, w *world, tok ca.Token) JoinConfig {
+func joinConfig(t *testing.T, tc *testCluster, tok ca.Token) JoinConfig {
 	t.Helper()
-	tok = must[ca.Token](t)(ca.ParseToken(tok.Encode())) // as an operator passes it on
+	tok = must[ca.Token](t)(ca.ParseToken(tok.Encode())) // round-trip through the text form that an operator copies
 	return JoinConfig{
-		Addr: w.addrs["a"], Token: tok, Node: "n", Key: must[*ecdsa.PrivateKey](t)(ca.NewKey()),
+		Addr: tc.addrs["a"], Token: tok, Node: "n", Key: must[*ecdsa.PrivateKey](t)(ca.NewKey()),
 		Payload: map[string]string{"addr": "n:1"},
 	}
 }
 
-func TestJoinThenTalk(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
-	d := newDesk(w, a)
-	cfg := joinConfig(t, w, d.token(t, time.Hour))
+func TestJoinIssuesWorkingCertificateOnce(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
+	d := newFakeJoinServer(tc, a)
+	cfg := joinConfig(t, tc, d.token(t, time.Hour))
 	j := must[JoinResult](t)(Join(t.Context(), cfg))
 	if j.ClusterID != "c1" || string(j.Payload) != `{"addr":"n:1"}` {
 		t.Errorf("joined: %q, %s", j.ClusterID, j.Payload)
 	}
-	w.set(func() { w.ids["n"] = must[*tls.Certificate](t)(ca.Identity(j.Chain, cfg.Key)) })
-	mustPing(t, w.node("n"), "a")
+	tc.update(func() { tc.certs["n"] = must[*tls.Certificate](t)(ca.Identity(j.Chain, cfg.Key)) })
+	mustPing(t, tc.node("n"), "a")
 
 	if _, err := Join(t.Context(), cfg); bulkhead.AsError(err).Code != "bad_token" {
 		t.Errorf("second use: %v", err)
 	}
 }
 
-func TestJoinIsRefused(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
-	if _, err := Join(t.Context(), joinConfig(t, w, must[ca.Token](t)(ca.NewToken(w.ca.SPKI())))); bulkhead.AsError(err).Code != "join_unavailable" {
-		t.Errorf("nobody handles joins: %v", err)
+func TestInvalidJoinIsRejected(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
+	_, err := Join(t.Context(), joinConfig(t, tc, must[ca.Token](t)(ca.NewToken(tc.ca.SPKI()))))
+	if bulkhead.AsError(err).Code != "join_unavailable" {
+		t.Errorf("without a join handler: %v", err)
 	}
-	d := newDesk(w, a)
+	d := newFakeJoinServer(tc, a)
 	good := d.token(t, time.Hour)
-	wrong := must[ca.Token](t)(ca.NewToken(w.ca.SPKI()))
+	wrong := must[ca.Token](t)(ca.NewToken(tc.ca.SPKI()))
 	wrong.ID = good.ID
 	for name, tok := range map[string]ca.Token{
 		"wrong secret": wrong, "expired": d.token(t, -time.Second),
-		"unknown": must[ca.Token](t)(ca.NewToken(w.ca.SPKI())),
+		"unknown": must[ca.Token](t)(ca.NewToken(tc.ca.SPKI())),
 	} {
-		_, err := Join(t.Context(), joinConfig(t, w, tok))
+		_, err := Join(t.Context(), joinConfig(t, tc, tok))
 		if e := bulkhead.AsError(err); e.Code != "bad_token" || errors.Is(err, ErrNoResponse) {
 			t.Errorf("%s: %v", name, err)
 		} else if e.Err != nil && e.Err.Error() != "" {
-			t.Errorf("%s: detail goes to a stranger: %v", name, e.Err)
+			t.Errorf("%s: internal detail was sent to an unauthenticated client: %v", name, e.Err)
 		}
 	}
 	seen := len(d.proofs)
 	other := good
 	other.CA = newCA(t, "c1").SPKI()
-	if _, err := Join(t.Context(), joinConfig(t, w, other)); err == nil {
+	if _, err := Join(t.Context(), joinConfig(t, tc, other)); err == nil {
 		t.Error("joined a cluster that the token does not pin")
 	}
 	if len(d.proofs) != seen {
 		t.Error("a proof was sent to a cluster that the token does not pin")
 	}
-	cfg := joinConfig(t, w, good)
+	cfg := joinConfig(t, tc, good)
 	cfg.Node = "../n"
 	if _, err := Join(t.Context(), cfg); err == nil {
-		t.Error("joined under a name that is none")
+		t.Error("joined with an invalid node name")
 	}
 }
 
-// A proof taken from one connection is worth nothing on another.
-func TestJoinProofHoldsForItsConnectionOnly(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
-	d := newDesk(w, a)
+func TestJoinProofCannotBeReplayed(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
+	d := newFakeJoinServer(tc, a)
 	tok := d.token(t, time.Hour)
 	var seen [][]byte
 	a.HandleJoin(func(_ context.Context, r JoinRequest) (JoinResponse, error) {
@@ -142,63 +142,62 @@ func TestJoinProofHoldsForItsConnectionOnly(t *testing.T) {
 		return JoinResponse{}, errToken
 	})
 	for range 3 {
-		_, _ = Join(t.Context(), joinConfig(t, w, tok))
+		_, _ = Join(t.Context(), joinConfig(t, tc, tok))
 	}
 	if len(seen) != 3 || slices.Equal(seen[0], seen[1]) {
 		t.Errorf("proofs: %x", seen)
 	}
 }
 
-// A member of the cluster that answers rubbish is not believed.
-func TestJoinerChecksTheAnswer(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
+func TestJoinRejectsInvalidResponse(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
 	foreign := newCA(t, "c1")
 	for name, f := range map[string]JoinHandler{
 		"another node's name": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
-			chain, err := w.ca.Sign(r.CSR, "m", ca.NodeTTL)
-			return JoinResponse{Chain: chain, Roots: w.ca.CertPEM()}, err
+			chain, err := tc.ca.Sign(r.CSR, "m", ca.NodeTTL)
+			return JoinResponse{Chain: chain, Roots: tc.ca.CertPEM()}, err
 		},
 		"another key": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
 			csr, err := ca.NewCSR(must[*ecdsa.PrivateKey](t)(ca.NewKey()))
 			if err != nil {
 				return JoinResponse{}, err
 			}
-			chain, err := w.ca.Sign(csr, r.Node, ca.NodeTTL)
-			return JoinResponse{Chain: chain, Roots: w.ca.CertPEM()}, err
+			chain, err := tc.ca.Sign(csr, r.Node, ca.NodeTTL)
+			return JoinResponse{Chain: chain, Roots: tc.ca.CertPEM()}, err
 		},
 		"another authority": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
 			chain, err := foreign.Sign(r.CSR, r.Node, ca.NodeTTL)
 			return JoinResponse{Chain: chain, Roots: foreign.CertPEM()}, err
 		},
 		"roots without ours": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
-			chain, err := w.ca.Sign(r.CSR, r.Node, ca.NodeTTL)
+			chain, err := tc.ca.Sign(r.CSR, r.Node, ca.NodeTTL)
 			return JoinResponse{Chain: chain, Roots: foreign.CertPEM()}, err
 		},
 		"nothing": func(context.Context, JoinRequest) (JoinResponse, error) { return JoinResponse{}, nil },
 	} {
 		a.HandleJoin(f)
-		if _, err := Join(t.Context(), joinConfig(t, w, must[ca.Token](t)(ca.NewToken(w.ca.SPKI())))); err == nil {
-			t.Errorf("%s is believed", name)
+		if _, err := Join(t.Context(), joinConfig(t, tc, must[ca.Token](t)(ca.NewToken(tc.ca.SPKI())))); err == nil {
+			t.Errorf("%s: the response was accepted", name)
 		}
 	}
 }
 
-// Joins that take long keep other joiners out, and no member.
-func TestJoinsAreFewAtATime(t *testing.T) {
-	w := newWorld(t, nil)
-	a, b := w.node("a"), w.node("b")
+// Slow joins block further joins but do not affect calls from members.
+func TestConcurrentJoinsAreLimited(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a, b := tc.node("a"), tc.node("b")
 	release, begun := make(chan struct{}), make(chan struct{}, maxJoins)
 	a.HandleJoin(func(context.Context, JoinRequest) (JoinResponse, error) {
 		begun <- struct{}{}
 		<-release
 		return JoinResponse{}, errToken
 	})
-	tok := must[ca.Token](t)(ca.NewToken(w.ca.SPKI()))
+	tok := must[ca.Token](t)(ca.NewToken(tc.ca.SPKI()))
 	var wg sync.WaitGroup
 	for range maxJoins {
 		wg.Go(func() {
-			if _, err := Join(t.Context(), joinConfig(t, w, tok)); bulkhead.AsError(err).Code != "bad_token" {
+			if _, err := Join(t.Context(), joinConfig(t, tc, tok)); bulkhead.AsError(err).Code != "bad_token" {
 				t.Errorf("join: %v", err)
 			}
 		})
@@ -206,7 +205,7 @@ func TestJoinsAreFewAtATime(t *testing.T) {
 	for range maxJoins {
 		<-begun
 	}
-	if _, err := Join(t.Context(), joinConfig(t, w, tok)); bulkhead.AsError(err).Code != "node_busy" {
+	if _, err := Join(t.Context(), joinConfig(t, tc, tok)); bulkhead.AsError(err).Code != "node_busy" {
 		t.Errorf("one too many: %v", err)
 	}
 	mustPing(t, b, "a")
@@ -214,23 +213,24 @@ func TestJoinsAreFewAtATime(t *testing.T) {
 	wg.Wait()
 }
 
-// Whoever says nothing, at any stage, blocks nobody and is gone after 5 s.
-func TestDawdlersBlockNobody(t *testing.T) {
-	w := newWorld(t, nil)
-	a := w.node("a")
-	d := newDesk(w, a)
+// Clients that go silent at any stage of the handshake block no other client and are closed after 5 s.
+func TestIdleHandshakesDoNotBlockOtherClients(t *testing.T) {
+	t.Parallel()
+	tc := newTestCluster(t, nil)
+	a := tc.node("a")
+	d := newFakeJoinServer(tc, a)
 	var idle []net.Conn
 	for i := range 3 * maxPendingPerHost {
-		c := must[net.Conn](t)(net.Dial("tcp", w.addrs["a"]))
+		c := must[net.Conn](t)(net.Dial("tcp", tc.addrs["a"]))
 		if i%3 == 1 {
 			_, _ = c.Write([]byte{22, 3, 1, 2, 0}) // the beginning of a handshake
 		}
 		idle = append(idle, c)
 	}
-	for silent, tries := 0, 0; silent < maxJoins*2; tries++ { // through the handshake, then silent
-		conn, err := tls.Dial("tcp", w.addrs["a"], &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protoJoin}})
+	for silent, tries := 0, 0; silent < maxJoins*2; tries++ { // clients that complete the handshake and then go silent
+		conn, err := tls.Dial("tcp", tc.addrs["a"], &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protoJoin}})
 		if err != nil && tries < 100 {
-			continue // on a busy machine the server may take it for older than the others, and close it to make room
+			continue // on a busy machine the server may evict this connection to make room
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -238,20 +238,20 @@ func TestDawdlersBlockNobody(t *testing.T) {
 		silent++
 		idle = append(idle, conn)
 	}
-	mustPing(t, w.node("b"), "a")
-	if _, err := Join(t.Context(), joinConfig(t, w, d.token(t, time.Hour))); err != nil {
+	mustPing(t, tc.node("b"), "a")
+	if _, err := Join(t.Context(), joinConfig(t, tc, d.token(t, time.Hour))); err != nil {
 		t.Errorf("join: %v", err)
 	}
-	for _, c := range idle { // all are closed by the server, most of them early
-		_ = c.SetReadDeadline(time.Now().Add(bound))
+	for _, c := range idle { // the server closes all of them, most by eviction
+		_ = c.SetReadDeadline(time.Now().Add(testTimeout))
 		if _, err := c.Read(make([]byte, 1024)); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Error("a dawdler stays")
+			t.Error("an idle connection is still open")
 		}
 		_ = c.Close()
 	}
 }
 
-func TestPendingEvictsTheOldest(t *testing.T) {
+func TestPendingConnsEvictsOldestOfHost(t *testing.T) {
 	var p pendingConns
 	conns := make([]net.Conn, maxPendingPerHost+1)
 	for i := range conns {
@@ -269,7 +269,7 @@ func TestPendingEvictsTheOldest(t *testing.T) {
 	p.closeAll()
 	for e := p.conns.Front(); e != nil; e = p.conns.Front() {
 		p.remove(e)
-		p.remove(e) // twice does no harm
+		p.remove(e) // remove is idempotent
 	}
 	if len(p.sources) != 0 {
 		t.Errorf("sources left: %v", p.sources)

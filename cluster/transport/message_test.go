@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzReadMessage: whatever a peer sends, no more is read than a message may have.
-func FuzzReadMessage(f *testing.F) {
+func FuzzReadMessageRespectsLimit(f *testing.F) {
 	const limit = 1 << 10
 	f.Add([]byte("\x00\x00\x00\x02{}"))
 	f.Add([]byte("\x00\x00\x00\x02{}GET /"))

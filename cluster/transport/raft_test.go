@@ -9,22 +9,23 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/memnet"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// What package cluster asks of a stream.
+// Port must provide the methods that package cluster requires of its Raft stream layer.
 var _ interface {
 	net.Listener
 	DialNode(id string, timeout time.Duration) (net.Conn, error)
 } = (*Port)(nil)
 
-func TestRaftConnections(t *testing.T) {
-	w := newWorld(t, nil)
-	a, b := w.node("a"), w.node("b")
+func TestRaftPortDialsAcceptsAndReopens(t *testing.T) {
+	tc := newTestCluster(t, nil)
+	a, b := tc.node("a"), tc.node("b")
 	ra, rb := a.Raft(), b.Raft()
 	if ra.Addr().String() != "a" {
 		t.Errorf("addr %v", ra.Addr())
 	}
-	out := must[net.Conn](t)(ra.DialNode("b", bound))
+	out := must[net.Conn](t)(ra.DialNode("b", testTimeout))
 	in := must[net.Conn](t)(rb.Accept())
 	if _, err := out.Write([]byte("vote")); err != nil {
 		t.Fatal(err)
@@ -35,64 +36,64 @@ func TestRaftConnections(t *testing.T) {
 	}
 	_ = out.Close()
 	if _, err := in.Read(buf); err == nil {
-		t.Error("the other end stands")
+		t.Error("the other end is still open")
 	}
 	_ = in.Close()
 
-	// A Raft node that is opened again takes another stream.
+	// A reopened Raft node gets a new Port.
 	_ = rb.Close()
 	if _, err := rb.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("accept after close: %v", err)
 	}
 	again := b.Raft()
-	out = must[net.Conn](t)(ra.DialNode("b", bound))
+	out = must[net.Conn](t)(ra.DialNode("b", testTimeout))
 	in = must[net.Conn](t)(again.Accept())
 	_, _ = out.Close(), in.Close()
-	if n := connections(a, "b") + connections(b, "a"); n != 0 {
-		t.Errorf("%d connections on record", n)
+	if n := countConns(a, "b") + countConns(b, "a"); n != 0 {
+		t.Errorf("%d connections are still tracked", n)
 	}
 }
 
-// Connections of a peer that are left over from before a cut make room.
+// Stale connections, such as those left over from a partition, are evicted oldest first.
 func TestRaftConnectionsOfAPeerAreBounded(t *testing.T) {
-	w := newWorld(t, nil)
-	a, b := w.node("a"), w.node("b")
+	tc := newTestCluster(t, nil)
+	a, b := tc.node("a"), tc.node("b")
 	ra, rb := a.Raft(), b.Raft()
 	var all []net.Conn
 	for range maxRaftConns + 1 {
-		all = append(all, must[net.Conn](t)(rb.DialNode("a", bound)), must[net.Conn](t)(ra.Accept()))
+		all = append(all, must[net.Conn](t)(rb.DialNode("a", testTimeout)), must[net.Conn](t)(ra.Accept()))
 	}
-	if n := connections(a, "b"); n != maxRaftConns {
-		t.Errorf("%d connections stand", n)
+	if n := countConns(a, "b"); n != maxRaftConns {
+		t.Errorf("%d connections are open", n)
 	}
 	if _, err := all[0].Read(make([]byte, 1)); err == nil {
-		t.Error("the oldest stands")
+		t.Error("the oldest connection is still open")
 	}
 	for _, c := range all {
 		_ = c.Close()
 	}
-	eventually(t, "nothing on record", func() bool { return connections(a, "b")+connections(b, "a") == 0 })
+	testbed.Eventually(t, "all connections to close", func() bool { return countConns(a, "b")+countConns(b, "a") == 0 })
 }
 
-// A node whose Raft is not open yet, or any more, lets go of connections.
-func TestRaftConnectionNobodyAccepts(t *testing.T) {
+// A node whose Raft is not running closes incoming Raft connections.
+func TestUnacceptedRaftConnectionIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, memnet.New())
-		w.node("a")
-		conn := must[net.Conn](t)(w.node("b").Raft().DialNode("a", bound))
+		tc := newTestCluster(t, memnet.New())
+		tc.node("a")
+		conn := must[net.Conn](t)(tc.node("b").Raft().DialNode("a", testTimeout))
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
-			t.Error("somebody speaks")
+			t.Error("read data from a connection that was never accepted")
 		}
 		_ = conn.Close()
 	})
 }
 
-func TestRaftDialOverACutEndsInTime(t *testing.T) {
+func TestRaftDialTimesOutDuringPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		w := newWorld(t, n)
-		w.node("a")
-		b := w.node("b")
+		tc := newTestCluster(t, n)
+		tc.node("a")
+		b := tc.node("b")
 		n.Partition("a", "b", true)
 		at := time.Now()
 		if _, err := b.Raft().DialNode("a", 500*time.Millisecond); !errors.Is(err, ErrUnreachable) {

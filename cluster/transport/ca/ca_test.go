@@ -23,7 +23,7 @@ func newCA(t *testing.T, id string) *CA {
 	return c
 }
 
-func signed(t *testing.T, c *CA, node string, ttl time.Duration) []*x509.Certificate {
+func issueChain(t *testing.T, c *CA, node string, ttl time.Duration) []*x509.Certificate {
 	t.Helper()
 	key, err := NewKey()
 	if err != nil {
@@ -47,7 +47,7 @@ func signed(t *testing.T, c *CA, node string, ttl time.Duration) []*x509.Certifi
 	return certs
 }
 
-func TestSignAndVerify(t *testing.T) {
+func TestVerifyAcceptsOnlyValidNodeCertificates(t *testing.T) {
 	c := newCA(t, "c1")
 	key, err := c.KeyPEM()
 	if err != nil {
@@ -61,7 +61,7 @@ func TestSignAndVerify(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	chain := signed(t, c, "n1", NodeTTL)
+	chain := issueChain(t, c, "n1", NodeTTL)
 	now := time.Now()
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth} {
 		if node, err := Verify(roots, "c1", chain, now, usage); err != nil || node != "n1" {
@@ -77,7 +77,7 @@ func TestSignAndVerify(t *testing.T) {
 		"no roots":        func() (string, error) { return Verify(nil, "c1", chain, now, x509.ExtKeyUsageClientAuth) },
 		"the root itself": func() (string, error) { return Verify(roots, "c1", chain[1:], now, x509.ExtKeyUsageAny) },
 		"other authority": func() (string, error) {
-			return Verify(roots, "c1", signed(t, newCA(t, "c1"), "n1", NodeTTL), now, x509.ExtKeyUsageClientAuth)
+			return Verify(roots, "c1", issueChain(t, newCA(t, "c1"), "n1", NodeTTL), now, x509.ExtKeyUsageClientAuth)
 		},
 	} {
 		if node, err := f(); err == nil {
@@ -89,21 +89,21 @@ func TestSignAndVerify(t *testing.T) {
 	}
 }
 
-func TestRotation(t *testing.T) {
+func TestOldAndNewRootsVerifyDuringRotation(t *testing.T) {
 	old, next := newCA(t, "c1"), newCA(t, "c1")
 	both, err := Roots(append(old.CertPEM(), next.CertPEM()...))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []*CA{old, next} {
-		if _, err := Verify(both, "c1", signed(t, c, "n1", NodeTTL), time.Now(), x509.ExtKeyUsageClientAuth); err != nil {
+		if _, err := Verify(both, "c1", issueChain(t, c, "n1", NodeTTL), time.Now(), x509.ExtKeyUsageClientAuth); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// Whatever a request asks for, its key alone is taken, and only a good one.
-func TestSignTakesNothingButTheKey(t *testing.T) {
+// Sign ignores everything in the CSR except the public key, and it accepts only P-256 keys.
+func TestSignUsesOnlyPublicKeyOfCSR(t *testing.T) {
 	c := newCA(t, "c1")
 	key, err := NewKey()
 	if err != nil {
@@ -125,7 +125,8 @@ func TestSignTakesNothingButTheKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	leaf := certs[0]
-	if len(leaf.DNSNames) > 0 || leaf.Subject.CommonName != "" || len(leaf.URIs) != 1 || leaf.URIs[0].String() != "spiffe://c1/node/n1" || leaf.IsCA {
+	hasOtherNames := len(leaf.DNSNames) > 0 || leaf.Subject.CommonName != "" || len(leaf.URIs) != 1
+	if hasOtherNames || leaf.URIs[0].String() != "spiffe://c1/node/n1" || leaf.IsCA {
 		t.Errorf("leaf: %v %v %v", leaf.Subject, leaf.DNSNames, leaf.URIs)
 	}
 	bad := bytes.Clone(greedy)
@@ -152,7 +153,7 @@ func TestSignTakesNothingButTheKey(t *testing.T) {
 		ttl  time.Duration
 	}{
 		"forged signature": {bad, "n1", NodeTTL}, "RSA": {rsaCSR, "n1", NodeTTL}, "P-384": {otherCurve, "n1", NodeTTL},
-		"rubbish": {[]byte("x"), "n1", NodeTTL}, "bad node": {greedy, "n/1", NodeTTL}, "no node": {greedy, "", NodeTTL},
+		"garbage": {[]byte("x"), "n1", NodeTTL}, "bad node": {greedy, "n/1", NodeTTL}, "no node": {greedy, "", NodeTTL},
 		"dots": {greedy, "..", NodeTTL}, "no time": {greedy, "n1", 0},
 	} {
 		if _, err := c.Sign(r.csr, r.node, r.ttl); err == nil {
@@ -161,14 +162,14 @@ func TestSignTakesNothingButTheKey(t *testing.T) {
 	}
 }
 
-func TestBadInput(t *testing.T) {
+func TestInvalidKeysRootsAndClusterIDsAreRejected(t *testing.T) {
 	a, b := newCA(t, "c1"), newCA(t, "c1")
 	key, err := b.KeyPEM()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Load(a.CertPEM(), key); err == nil {
-		t.Error("loaded with another's key")
+		t.Error("loaded with the key of another CA")
 	}
 	if _, err := Load(append(a.CertPEM(), b.CertPEM()...), key); err == nil {
 		t.Error("loaded two roots")
@@ -177,9 +178,9 @@ func TestBadInput(t *testing.T) {
 		t.Error("loaded nothing")
 	}
 	if _, err := Roots([]byte("x")); err == nil {
-		t.Error("rubbish is trusted")
+		t.Error("accepted invalid PEM data as a root")
 	}
-	if _, err := Roots(encodeCert(signed(t, a, "n1", NodeTTL)[0].Raw)); err == nil {
+	if _, err := Roots(encodeCert(issueChain(t, a, "n1", NodeTTL)[0].Raw)); err == nil {
 		t.Error("a node is trusted as a root")
 	}
 	for _, id := range []string{"", "C1", "a/b", "a.b", strings.Repeat("a", 64)} {
@@ -189,16 +190,16 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-func TestVerifyPinned(t *testing.T) {
+func TestVerifyPinnedRequiresChainToPinnedRoot(t *testing.T) {
 	c := newCA(t, "c1")
-	chain := signed(t, c, "n1", NodeTTL)
+	chain := issueChain(t, c, "n1", NodeTTL)
 	id, root, err := VerifyPinned(c.SPKI(), chain, time.Now())
 	if err != nil || id != "c1" || !bytes.Equal(root, c.CertPEM()) {
 		t.Fatalf("%q, %v", id, err)
 	}
 	other := newCA(t, "c1")
 	for name, chain := range map[string][]*x509.Certificate{
-		"pinned root beside a foreign leaf": {signed(t, other, "n1", NodeTTL)[0], chain[1]},
+		"pinned root beside a foreign leaf": {issueChain(t, other, "n1", NodeTTL)[0], chain[1]},
 		"no root":                           chain[:1],
 		"the root alone":                    chain[1:],
 		"nothing":                           nil,
@@ -208,6 +209,6 @@ func TestVerifyPinned(t *testing.T) {
 		}
 	}
 	if _, _, err := VerifyPinned(other.SPKI(), chain, time.Now()); err == nil {
-		t.Error("another's pin: verified")
+		t.Error("verified against the pin of another CA")
 	}
 }

@@ -30,7 +30,7 @@ func TestTokenRoundTrip(t *testing.T) {
 	}
 }
 
-func TestTokenIsNotPrinted(t *testing.T) {
+func TestFormattedTokenOmitsSecret(t *testing.T) {
 	tok := newToken(t)
 	secret := strings.Split(tok.Encode(), ".")[3]
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
@@ -40,7 +40,7 @@ func TestTokenIsNotPrinted(t *testing.T) {
 	}
 }
 
-func TestBadTokens(t *testing.T) {
+func TestMalformedTokensAreRejected(t *testing.T) {
 	good := newToken(t, "n1:8082").Encode()
 	parts := strings.Split(good, ".")
 	with := func(i int, s string) string {
@@ -54,7 +54,7 @@ func TestBadTokens(t *testing.T) {
 		good + ".x", " " + good, good + "\n", strings.Repeat("a", maxToken+1),
 	} {
 		if _, err := ParseToken(s); err == nil {
-			t.Errorf("took %q", s)
+			t.Errorf("accepted %q", s)
 		} else if strings.Contains(err.Error(), parts[3]) {
 			t.Errorf("the error repeats the secret: %v", err)
 		}
@@ -67,7 +67,7 @@ func TestBadTokens(t *testing.T) {
 	}
 }
 
-func TestProof(t *testing.T) {
+func TestProofIsBoundToTokenAndConnection(t *testing.T) {
 	tok, other := newToken(t), newToken(t)
 	exporter, elsewhere := make([]byte, ExporterBytes), make([]byte, ExporterBytes)
 	_, _ = rand.Read(exporter)

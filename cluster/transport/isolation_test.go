@@ -12,13 +12,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/streams"
 )
 
-// The connection on which tenants' bytes travel moves nothing any more. A lease
-// renewal does not notice.
-func TestStuckUploadDelaysNoCall(t *testing.T) {
+// Calls such as lease renewals use their own connection, so a stalled connection that carries
+// tenant traffic does not delay them.
+func TestStalledStreamDoesNotDelayCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		w := newWorld(t, n)
-		a, b := w.node("a"), w.node("b")
+		tc := newTestCluster(t, n)
+		a, b := tc.node("a"), tc.node("b")
 		from, to := streams.New(a.Streams(), nil), streams.New(b.Streams(), nil)
 		to.HandleStream("upload", func(_ context.Context, _ string, c net.Conn) {
 			_, _ = c.Write([]byte("x"))
