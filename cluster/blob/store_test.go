@@ -188,7 +188,8 @@ func TestOpenLogsNoWarningForCompleteBlobs(t *testing.T) {
 	tc.addBlob(t, "n2", "one ")
 	cfg, logged := tc.stores["n2"].cfg, new(bytes.Buffer)
 	cfg.Log = zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(logged), zap.WarnLevel))
-	if Open(cfg); logged.Len() > 0 {
+	Open(cfg)
+	if logged.Len() > 0 {
 		t.Error(logged)
 	}
 }

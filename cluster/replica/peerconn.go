@@ -27,7 +27,9 @@ type peerConn struct {
 
 // dial opens a stream to another node's store, seals its replica with epoch and returns the
 // replica's position.
-func (st *Store) dial(ctx context.Context, to command.Replica, tenant bulkhead.TenantID, epoch bulkhead.Epoch) (*peerConn, Position, error) {
+func (st *Store) dial(
+	ctx context.Context, to command.Replica, tenant bulkhead.TenantID, epoch bulkhead.Epoch,
+) (*peerConn, Position, error) {
 	conn, err := st.cfg.Open(ctx, to.Node)
 	if err != nil {
 		return nil, Position{}, fmt.Errorf("reach node %s: %w", to.Node, err)

@@ -185,7 +185,13 @@ func (st *Store) LocalStatuses() []LocalStatus {
 }
 
 func (tr *tenantReplica) localStatus() LocalStatus {
-	s := LocalStatus{Tenant: tr.tenant, Promised: tr.promise.epoch, Owned: tr.ownedEpoch, Incomplete: tr.promise.incomplete, Err: tr.lastErr}
+	s := LocalStatus{
+		Tenant:     tr.tenant,
+		Promised:   tr.promise.epoch,
+		Owned:      tr.ownedEpoch,
+		Incomplete: tr.promise.incomplete,
+		Err:        tr.lastErr,
+	}
 	tr.ownerMu.Lock()
 	o := tr.owner
 	tr.ownerMu.Unlock()

@@ -171,7 +171,8 @@ func (tr *tenantReplica) open() error {
 	if err := dir.Lock(); err != nil {
 		return errors.Join(err, dir.Close())
 	}
-	j, err := openJournal(dir, &preallocator{dir: dir, minFree: tr.store.cfg.MinFree, maxBytes: tr.store.cfg.MaxBytes}, tr.promise.resetAt, tr.promise.incomplete)
+	allocator := &preallocator{dir: dir, minFree: tr.store.cfg.MinFree, maxBytes: tr.store.cfg.MaxBytes}
+	j, err := openJournal(dir, allocator, tr.promise.resetAt, tr.promise.incomplete)
 	if err == nil && j.damage != nil && !tr.promise.incomplete {
 		tr.lastErr = j.damage
 		err = tr.savePromise(tr.promise.withIncomplete())

@@ -37,10 +37,12 @@ type Config struct {
 	Member   func(node string) error          // required; returns an error if the node is not a cluster member
 	Resolve  func(node string) (string, bool) // required; returns a node's host:port, false if unknown
 
-	Listener net.Listener                                             // nil: no connections from other nodes are accepted; the Transport closes it
-	Dial     func(ctx context.Context, addr string) (net.Conn, error) // opens a connection; nil uses TCP
-	Now      func() time.Time                                         // clock for checking certificates; nil uses time.Now
-	Log      *zap.Logger                                              // nil disables logging
+	// Listener accepts connections from other nodes, and the Transport closes it. It may be nil.
+	Listener net.Listener
+
+	Dial func(ctx context.Context, addr string) (net.Conn, error) // opens a connection; nil uses TCP
+	Now  func() time.Time                                         // clock for checking certificates; nil uses time.Now
+	Log  *zap.Logger                                              // nil disables logging
 }
 
 func (c Config) withDefaults() (Config, error) {

@@ -48,7 +48,8 @@ func handleFileRequests(node *Transport, ranges chan<- string, f http.HandlerFun
 // node makes progress, and then moves to the next node.
 func TestFetchResumesInterruptedDownload(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b, c := tc.node("a"), tc.node("b"), tc.node("c")
+	a, b := tc.node("a"), tc.node("b")
+	c := tc.node("c")
 	data, digest := sampleFile()
 	parts := make(chan string, 10)
 	left := []int{2 << 20, 1000} // number of bytes after which each response is aborted
@@ -152,7 +153,8 @@ func TestFetchRejectsMissingCorruptAndOversizedFiles(t *testing.T) {
 func TestFetchSwitchesAwayFromStalledNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, memnet.New())
-		a, b, c := tc.node("a"), tc.node("b"), tc.node("c")
+		a, b := tc.node("a"), tc.node("b")
+		c := tc.node("c")
 		data, digest := sampleFile()
 		handleFileRequests(b, make(chan string, 1), func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", "5000")

@@ -29,7 +29,8 @@ func cleanPath(raw string) (path string, firstEscape int, err *bulkhead.Error) {
 		firstEscape = len(raw)
 	}
 	path, unescapeErr := url.PathUnescape(raw)
-	if unescapeErr != nil || strings.ContainsFunc(path, func(r rune) bool { return r == '\\' || r == utf8.RuneError || !unicode.IsPrint(r) }) {
+	isForbidden := func(r rune) bool { return r == '\\' || r == utf8.RuneError || !unicode.IsPrint(r) }
+	if unescapeErr != nil || strings.ContainsFunc(path, isForbidden) {
 		return raw, firstEscape, errInvalidID
 	}
 	for rest := path[1:]; rest != ""; {

@@ -16,7 +16,8 @@ var (
 	errUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeTenantUnavailable, RetryAfter: time.Second,
 		Message: "The tenant is moving to another node or starting. Try again."}
 	errSuspended      = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
-	errTenantNotFound = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound, Message: "The tenant does not exist."}
+	errTenantNotFound = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound,
+		Message: "The tenant does not exist."}
 )
 
 // retryableError is a failure before the request was handed over to a worker. Another attempt, on

@@ -82,12 +82,13 @@ const (
 // dialFirst connects to the first of addrs that accepts a connection. Each address is checked
 // immediately before its connect call, so DNS rebinding cannot bypass the address policy.
 func (c *Config) dialFirst(ctx context.Context, t Target, addrs []netip.Addr) (*net.TCPConn, error) {
-	d := net.Dialer{LocalAddr: c.localAddr(), ControlContext: func(ctx context.Context, network, address string, conn syscall.RawConn) error {
+	checkBeforeConnect := func(ctx context.Context, network, address string, conn syscall.RawConn) error {
 		if err := checkAttempt(c.addressPolicy(t), network, address); err != nil {
 			return err
 		}
 		return setUserTimeout(ctx, network, address, conn)
-	}}
+	}
+	d := net.Dialer{LocalAddr: c.localAddr(), ControlContext: checkBeforeConnect}
 	d.SetMultipathTCP(false) // An MPTCP socket could open paths to unchecked addresses.
 	type result struct {
 		conn net.Conn

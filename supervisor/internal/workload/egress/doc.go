@@ -17,7 +17,7 @@
 // If the node is configured with a forward proxy, the proxy resolves names, and its rules replace
 // the address checks.
 //
-// The broker does not control what a worker sends over a connection. If a provider's host also
+// The broker does not inspect the data that a worker sends. If a provider's host also
 // serves other sites, as a CDN does, the worker can reach those too. A worker that conceals that it
 // has closed a connection only uses up its own tenant's limit.
 package egress

@@ -58,7 +58,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Stats counts what a tenant's broker did since the supervisor started.
+// Stats holds the counters of a tenant's broker since the supervisor started.
 type Stats struct {
 	Dials    uint64 // connections passed to a worker
 	Denied   uint64 // requests for a denied address or an unknown provider

@@ -70,8 +70,9 @@ const (
 func (m *Manager) ineligibleReason(view *state.View, id claimID) string {
 	t, ok := view.Tenant(id.Tenant)
 	_, clustered := view.Cluster()
+	onOtherNode := clustered && t.Assigned != m.cfg.Node
 	switch {
-	case !ok || t.Erasing || clustered && t.Assigned != m.cfg.Node:
+	case !ok || t.Erasing || onOtherNode:
 		return reasonOtherNode
 	case t.Suspended:
 		return reasonSuspended

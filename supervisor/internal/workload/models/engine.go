@@ -55,7 +55,9 @@ func (j *launchSpec) command(engineDirs []string) (argv, env, read []string, err
 	length := strconv.FormatInt(j.spec.Context, 10)
 	switch j.spec.Engine {
 	case "llama.cpp":
-		argv = []string{"llama-server", "-m", j.ggufPath(), "--host", control.ModelSocket, "--alias", j.name, "-t", j.threads(), "-c", length}
+		argv = []string{
+			"llama-server", "-m", j.ggufPath(), "--host", control.ModelSocket, "--alias", j.name, "-t", j.threads(), "-c", length,
+		}
 		if j.placement.GPU != "" {
 			argv = append(argv, "-ngl", "999")
 		}
@@ -137,7 +139,9 @@ func (s *server) start(ctx context.Context, p desiredServer) (*spawn.Process, er
 		Limits: spawn.Limits{MemoryBytes: j.placement.MemoryBytes, CPUPercent: j.placement.CPUMilli / 10, Pids: maxThreads},
 	}
 	if p.spec.Weights != "" {
-		if spec.Weights, err = s.manager.cfg.Weights.Open(ctx, s.id.Tenant, p.spec.Weights, s.manager.cfg.Spawner.ServerUID(p.slot)); err != nil {
+		uid := s.manager.cfg.Spawner.ServerUID(p.slot)
+		spec.Weights, err = s.manager.cfg.Weights.Open(ctx, s.id.Tenant, p.spec.Weights, uid)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -116,7 +116,9 @@ type desiredServer struct {
 // desired returns the configuration for the Model o, or false if it should not run on this node.
 func (m *Manager) desired(view *state.View, o manifest.Object) (desiredServer, bool) {
 	t, ok := view.Tenant(o.Tenant)
-	if _, clustered := view.Cluster(); !ok || t.Suspended || t.Erasing || clustered && t.Assigned != m.cfg.Node {
+	_, clustered := view.Cluster()
+	onOtherNode := clustered && t.Assigned != m.cfg.Node
+	if !ok || t.Suspended || t.Erasing || onOtherNode {
 		return desiredServer{}, false
 	}
 	p := desiredServer{spec: o.Spec.(*manifest.Model), weights: &manifest.Weights{}, slot: t.Slot}

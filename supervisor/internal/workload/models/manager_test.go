@@ -120,7 +120,7 @@ func newNode(t testing.TB, cfg models.Config) *node {
 	t.Cleanup(n.Close)
 	for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
 		n.apply(object(manifest.KindTenant, "", string(tenant), &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}))
-		n.setWeights(tenant, "story of "+string(tenant))
+		n.setWeights(tenant, "weights of "+string(tenant))
 	}
 	return n
 }
@@ -164,7 +164,7 @@ func (n *node) apply(objects ...manifest.Object) {
 	}
 }
 
-// setWeights gives a tenant the Weights "story", which consist of one file that contains text.
+// setWeights gives a tenant the Weights "sample", which consist of one file that contains text.
 func (n *node) setWeights(tenant bulkhead.TenantID, text string) {
 	n.Helper()
 	sum := sha256.Sum256([]byte(text))
@@ -173,7 +173,7 @@ func (n *node) setWeights(tenant bulkhead.TenantID, text string) {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, digest), []byte(text), 0o400)); err != nil {
 		n.Fatal(err)
 	}
-	n.apply(object(manifest.KindWeights, tenant, "story", &manifest.Weights{
+	n.apply(object(manifest.KindWeights, tenant, "sample", &manifest.Weights{
 		Files: []manifest.WeightFile{{Name: "model.gguf", SHA256: digest, Size: int64(len(text))}}}))
 }
 
@@ -182,7 +182,7 @@ func (n *node) setWeights(tenant bulkhead.TenantID, text string) {
 func (n *node) applyModel(tenant bulkhead.TenantID, change func(*manifest.Model), args ...string) {
 	n.Helper()
 	argv := append(append([]string{filepath.Join(programs, "server")}, args...), "{socket}", "{weights}")
-	m := &manifest.Model{Claim: "small", Engine: "command", Command: argv, Weights: "story", ColdStartWait: "30s"}
+	m := &manifest.Model{Claim: "small", Engine: "command", Command: argv, Weights: "sample", ColdStartWait: "30s"}
 	if change != nil {
 		change(m)
 	}
@@ -266,7 +266,7 @@ func TestEachTenantHasItsOwnServer(t *testing.T) {
 	}
 	for range 2 {
 		for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
-			if text := n.mustComplete(tenant, "x"); !strings.Contains(text, "story of "+string(tenant)) {
+			if text := n.mustComplete(tenant, "x"); !strings.Contains(text, "weights of "+string(tenant)) {
 				t.Errorf("%s got %s", tenant, text)
 			}
 		}
@@ -386,8 +386,8 @@ func TestModelChangeDrainsRunningRequests(t *testing.T) {
 	for n.waitForState("acme", models.Ready).Requests == 0 {
 		time.Sleep(time.Millisecond)
 	}
-	n.setWeights("acme", "another story")
-	if text := n.mustComplete("acme", "x"); !strings.Contains(text, "another story") {
+	n.setWeights("acme", "new weights")
+	if text := n.mustComplete("acme", "x"); !strings.Contains(text, "new weights") {
 		t.Errorf("after the change: %s", text)
 	}
 	if err := <-done; err != nil {

@@ -26,7 +26,8 @@ var probeRequests = [...]struct{ path, body, marker string }{
 
 // probe checks that a process can generate one token or one embedding.
 func (s *server) probe(ctx context.Context, process *spawn.Process) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, s.manager.cfg.ProbeTimeout, errors.New("the server accepts connections but does not respond"))
+	errUnresponsive := errors.New("the server accepts connections but does not respond")
+	ctx, cancel := context.WithTimeoutCause(ctx, s.manager.cfg.ProbeTimeout, errUnresponsive)
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,

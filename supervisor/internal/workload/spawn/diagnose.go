@@ -31,11 +31,11 @@ type capability struct {
 	name string
 }
 
-// uidBlocker describes what prevents this process from giving children their own UIDs. It returns
+// uidBlocker returns the reason why this process cannot give children their own UIDs. It returns
 // "" if no cause is known.
 func uidBlocker() string { return missingCapabilities(uidCapabilities) }
 
-// namespaceBlocker describes what prevents this process from creating user namespaces. It returns
+// namespaceBlocker returns the reason why this process cannot create user namespaces. It returns
 // "" if no cause is known.
 func namespaceBlocker() string {
 	for _, s := range namespaceSysctls {

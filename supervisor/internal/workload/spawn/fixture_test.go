@@ -23,10 +23,10 @@ import (
 )
 
 // envFixture passes the path of the escape program to a test binary that another test has started.
-// nobody is the UID of an unprivileged user.
+// unprivilegedUID is the UID of an unprivileged user.
 const (
-	envFixture = "BULKHEAD_TEST_FIXTURE"
-	nobody     = 65534
+	envFixture      = "BULKHEAD_TEST_FIXTURE"
+	unprivilegedUID = 65534
 )
 
 // testTimeout limits operations that could hang.
@@ -277,7 +277,7 @@ func asNobody(cmd *exec.Cmd) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
-	if testbed.CanSwitchUser(nobody) {
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
+	if testbed.CanSwitchUser(unprivilegedUID) {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: unprivilegedUID, Gid: unprivilegedUID}
 	}
 }

@@ -100,7 +100,9 @@ const (
 // and returns its stdout. If the process fails, the error contains its stderr. The process may
 // write to the subdirectory writableDir. It can read input from descriptor 3, and extraFiles get
 // the following descriptors.
-func (s *server) runAndCapture(h hostFeatures, scratch, writableDir string, argv []string, input []byte, extraFiles ...*os.File) ([]byte, error) {
+func (s *server) runAndCapture(
+	h hostFeatures, scratch, writableDir string, argv []string, input []byte, extraFiles ...*os.File,
+) ([]byte, error) {
 	dir, err := os.MkdirTemp(scratch, "bulkhead-probe-")
 	if err != nil {
 		return nil, fmt.Errorf("use the data directory (--data, or data_dir in the configuration file): %w", err)

@@ -107,7 +107,8 @@ func (s *Spawner) StartWorker(spec WorkerSpec) (*Process, error) {
 	r := request{Op: opWorker, Worker: &workerRequest{
 		Tenant: string(spec.Tenant), Slot: spec.Slot, Dir: spec.Dir, Env: spec.Env, Limits: spec.Limits,
 	}}
-	if _, err := s.startProcess(p, r, spec.Log, spec.Control, spec.Requests, spec.Queries, spec.Broker, spec.Replica, spec.Lease); err != nil {
+	files := []*os.File{spec.Log, spec.Control, spec.Requests, spec.Queries, spec.Broker, spec.Replica, spec.Lease}
+	if _, err := s.startProcess(p, r, files...); err != nil {
 		return nil, fmt.Errorf("start the worker of %s: %w", spec.Tenant, err)
 	}
 	return p, nil

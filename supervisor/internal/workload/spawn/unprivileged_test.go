@@ -14,7 +14,7 @@ func TestSpawnerWorksWithoutRoot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("repeats the whole package; `make check` runs it")
 	}
-	if !testbed.CanSwitchUser(nobody) {
+	if !testbed.CanSwitchUser(unprivilegedUID) {
 		t.Skip("needs CAP_SETUID to become an ordinary user, or is one already")
 	}
 	const skip = "-test.skip=^(TestSpawnerWorksWithoutRoot|TestEscapeAttemptsWorkOutsideSandbox)$"

@@ -16,7 +16,12 @@ import (
 // rejectedTypes lists file name suffixes that are rejected with a specific explanation.
 var rejectedTypes = []struct{ suffix, reason string }{
 	{".py", "Python files are not accepted: code that comes with weights is never run"},
-	{".bin", pickleReason}, {".pt", pickleReason}, {".pth", pickleReason}, {".ckpt", pickleReason}, {".pkl", pickleReason}, {".pickle", pickleReason},
+	{".bin", pickleReason},
+	{".pt", pickleReason},
+	{".pth", pickleReason},
+	{".ckpt", pickleReason},
+	{".pkl", pickleReason},
+	{".pickle", pickleReason},
 }
 
 const pickleReason = "pickle files are not accepted: loading them runs code; convert the file to safetensors"
