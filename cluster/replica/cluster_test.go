@@ -273,13 +273,13 @@ func (n *testNode) waitForError(target error) {
 	testbed.Eventually(n.cluster.t, fmt.Sprintf("%s to report %q", n.id, target), func() bool { return n.reportsError(target) })
 }
 
-// writeSeveralSegments writes enough records to fill at least three segments. Under -short it
-// writes fewer and larger records.
+// writeSeveralSegments writes more than recentBufferBytes, which fills several segments, so that
+// a lagging peer must be served from disk. Under -short it writes fewer and larger records.
 func (o *testOwner) writeSeveralSegments(t testing.TB) {
 	t.Helper()
 	groups, minPadding := 300, 0
 	if testing.Short() {
-		groups, minPadding = 30, 6000
+		groups, minPadding = 50, 6000
 	}
 	for i := range groups {
 		must(t, o.write(1+i%3, minPadding+i*13%2500))
