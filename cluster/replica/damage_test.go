@@ -331,7 +331,7 @@ func TestDiskRejectsLinksAndSpecialFiles(t *testing.T) {
 	must(t, os.Symlink(base, path))
 	if d, err := Disk().OpenDir(path, true); err == nil {
 		d.Close()
-		t.Error("opened a folder through a link")
+		t.Error("opened a directory through a link")
 	}
 	info, err := os.Stat(path + ".away")
 	must(t, err)

@@ -94,11 +94,11 @@ func TestFetchStaysInsideServedDirectory(t *testing.T) {
 	a, b := tc.node("a"), tc.node("b")
 	data, digest := sampleFile()
 	dir := t.TempDir()
-	for _, folder := range []string{"class/acme", "other"} {
-		if err := os.MkdirAll(filepath.Join(dir, folder), 0o700); err != nil {
+	for _, subdir := range []string{"class/acme", "other"} {
+		if err := os.MkdirAll(filepath.Join(dir, subdir), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, folder, digest), data, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, subdir, digest), data, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -241,7 +241,7 @@ func TestReadDeadlinesDoNotCancelRunningRequest(t *testing.T) {
 		select {
 		case <-time.After(2 * time.Second):
 		case <-req.Context().Done():
-			t.Error("the request was cancelled")
+			t.Error("the request was canceled")
 		}
 	})
 	w := r.dial(t)

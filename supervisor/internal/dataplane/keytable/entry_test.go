@@ -29,7 +29,7 @@ func TestTenantIsSuspendedDuringErasure(t *testing.T) {
 	m.apply(&command.CancelErasure{ID: "e1", Tenant: "acme"})
 	table.Sync(m.st)
 	if table.Tenant("acme").Suspended() {
-		t.Error("the erasure is cancelled, and the tenant is still suspended")
+		t.Error("the tenant is still suspended after the erasure was canceled")
 	}
 	m.apply(&command.SetSuspended{Tenant: "acme", Suspended: true})
 	table.Sync(m.st)
@@ -51,7 +51,7 @@ func TestEntryHasSourceRangesOfItsKey(t *testing.T) {
 		t.Errorf("sources %v", got)
 	}
 	if got := table.find("k2").Sources; got != nil {
-		t.Errorf("a key for everywhere: %v", got)
+		t.Errorf("key without source ranges: %v", got)
 	}
 }
 

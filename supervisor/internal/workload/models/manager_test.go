@@ -383,9 +383,7 @@ func TestModelChangeDrainsRunningRequests(t *testing.T) {
 		_, err := n.complete("acme", "slow")
 		done <- err
 	}()
-	for n.waitForState("acme", models.Ready).Requests == 0 {
-		time.Sleep(time.Millisecond)
-	}
+	testbed.Eventually(t, "the request to start", func() bool { return n.waitForState("acme", models.Ready).Requests > 0 })
 	n.setWeights("acme", "new weights")
 	if text := n.mustComplete("acme", "x"); !strings.Contains(text, "new weights") {
 		t.Errorf("after the change: %s", text)

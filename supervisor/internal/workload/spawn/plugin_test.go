@@ -268,7 +268,7 @@ func TestDialPluginFailsWhenDirectoryClosesConcurrently(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		dir.Close()
 		if err := <-ended; !errors.Is(err, fs.ErrClosed) {
-			t.Fatalf("dial in a closed folder: %v", err)
+			t.Fatalf("dial in a closed directory: %v", err)
 		}
 	}
 }
