@@ -74,7 +74,7 @@ var reconcileCases = []struct {
 		}
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
 		time.Sleep(1500 * time.Millisecond)
-		s.expect("a", "lost", "exhausted")
+		s.expect("a", "lost", "the placement is taken")
 		s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse) // The partial instance must be destroyed first.
 		time.Sleep(20 * time.Second)
 		s.expectOnlyInstance("a")
@@ -132,7 +132,7 @@ var reconcileCases = []struct {
 		}
 		s.settle()
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
-		s.expect("a", "pending", "no card has room")
+		s.expect("a", "pending", "no GPU has room")
 		s.sim.RemoveUnused(s.gpuUUID())
 		s.expectOnlyInstance("a")
 	}},
@@ -140,7 +140,7 @@ var reconcileCases = []struct {
 		got := s.mustAcquire("a", "tiny")
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: "7g.141gb"}))
 		s.expectRevoked(got)
-		s.expect("a", "pending", "no card has room")
+		s.expect("a", "pending", "no GPU has room")
 		if is := s.instances(); len(is) != 1 || is[0].UUID != got.UUID {
 			s.Errorf("the GPU has %+v; want %s until its server has ended", is, got.UUID)
 		}
@@ -155,7 +155,7 @@ var reconcileCases = []struct {
 			s.propose(&command.SetSuspended{Tenant: "acme", Suspended: suspended})
 			s.settle()
 		}
-		s.expect("a", "pending", "no card has room")
+		s.expect("a", "pending", "no GPU has room")
 		got.Release(false)
 		s.expectOnlyInstance("a")
 	}},
@@ -181,9 +181,9 @@ var reconcileCases = []struct {
 		end := s.sim.Use(s.expectOnlyInstance("a").UUID, 1)
 		s.deleteClaim("a")
 		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: "7g.141gb"}))
-		s.expect("b", "pending", "no card has room")
+		s.expect("b", "pending", "no GPU has room")
 		time.Sleep(10 * time.Minute)
-		s.expect("b", "pending", "no card has room")
+		s.expect("b", "pending", "no GPU has room")
 		if o, _ := s.storedOffer(); len(o.GPUs[0].Instances) != 1 {
 			s.Errorf("the offer does not show the stuck instance: %+v", o.GPUs[0])
 		}
