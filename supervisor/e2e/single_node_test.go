@@ -109,7 +109,7 @@ func TestSingleNodeGrowsToThreeUnderLoad(t *testing.T) {
 	longParallelTest(t)
 	c := newCluster(t, 3, "")
 	first := c.nodes[0]
-	writeFile(t, filepath.Join(first.Dir, "cluster.key"), strings.Repeat("8f", 32))
+	writeFile(t, filepath.Join(first.Dir, "cluster.key"), strings.Repeat("0123456789abcdef", 4))
 	first.start()
 	key := first.createTenant("bank", "{}", startUpstream(t))
 	early := first.chat(200, key.Key, chatBody("on one node"))

@@ -9,7 +9,10 @@ import { chromium } from 'playwright-core';
 
 const timeout = 120_000; // milliseconds; only a hanging test waits this long
 export const file = (path) => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
-export const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu', '--disable-lcd-text', '--font-render-hinting=none'] });
+export const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM,
+  args: ['--disable-gpu', '--disable-lcd-text', '--font-render-hinting=none'],
+});
 export const tally = { pages: 0, figures: 0, axe: 0 };
 
 // until repeats check until it does not throw, and returns its result.
@@ -25,8 +28,15 @@ export async function until(check) {
 
 // commandLine returns a function that runs `bulkhead WORDS -o json` and parses the output.
 export const commandLine = (addr, token) => async (words) => {
-  const { stdout } = await promisify(execFile)(file('bin/bulkhead'), [...words.trim().split(/ +/), '-o', 'json'], { env: { BULKHEAD_ADDR: addr, BULKHEAD_TOKEN: token } });
-  return /^(logs|audit)/.test(words) ? stdout.split('\n').filter(Boolean).map((line) => JSON.parse(line)) : JSON.parse(stdout);
+  const { stdout } = await promisify(execFile)(file('bin/bulkhead'), [...words.trim().split(/ +/), '-o', 'json'], {
+    env: { BULKHEAD_ADDR: addr, BULKHEAD_TOKEN: token },
+  });
+  return /^(logs|audit)/.test(words)
+    ? stdout
+        .split('\n')
+        .filter(Boolean)
+        .map((line) => JSON.parse(line))
+    : JSON.parse(stdout);
 };
 
 // newPage returns a page with its own cookies. page.faults collects the events that pages of origin must
@@ -38,7 +48,10 @@ export async function newPage(origin) {
   page.faults = [];
   page.on('console', (m) => m.type() === 'error' && ours(m.location().url || page.url()) && page.faults.push(m.text()));
   page.on('pageerror', (error) => page.faults.push(error.message));
-  page.on('request', (r) => !r.isNavigationRequest() && !ours(r.url()) && ours(r.frame().url()) && page.faults.push(r.url()));
+  page.on(
+    'request',
+    (r) => !r.isNavigationRequest() && !ours(r.url()) && ours(r.frame().url()) && page.faults.push(r.url()),
+  );
   return page;
 }
 
@@ -49,7 +62,12 @@ export async function settled(page) {
 }
 
 // variants lists the color schemes and viewport widths in which pages are checked.
-export const variants = [['light', 1440], ['dark', 1440], ['dark', 375], ['light', 375]];
+export const variants = [
+  ['light', 1440],
+  ['dark', 1440],
+  ['dark', 375],
+  ['light', 375],
+];
 
 // inspect checks the page's accessibility and layout in each chosen variant, and saves screenshots. If doc is
 // set, the wide screenshots are saved under that name for the documentation.
@@ -60,12 +78,24 @@ export async function inspect(page, name, chosen = variants, doc = '') {
     const where = `${name}-${colorScheme}-${width}`;
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 760 });
-    await until(async () => { // A live region may be replaced while axe reads it.
-      const violations = await page.evaluate(async () => (await axe.run({ preload: false, resultTypes: ['violations'] })).violations.map((v) => `${v.id}: ${v.nodes[0].html}`));
+    await until(async () => {
+      // A live region may be replaced while axe reads it.
+      const violations = await page.evaluate(async () =>
+        (await axe.run({ preload: false, resultTypes: ['violations'] })).violations.map(
+          (v) => `${v.id}: ${v.nodes[0].html}`,
+        ),
+      );
       assert.deepEqual(violations, [], `${where}: ${violations}`);
     });
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${where} scrolls sideways`);
-    await page.screenshot({ path: `${process.env.BROWSER_SHOTS}/${doc && width > 375 ? `docs/${doc}-${colorScheme}` : where}.png`, fullPage: true, caret: 'initial' });
+    assert.ok(
+      await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth),
+      `${where} scrolls sideways`,
+    );
+    await page.screenshot({
+      path: `${process.env.BROWSER_SHOTS}/${doc && width > 375 ? `docs/${doc}-${colorScheme}` : where}.png`,
+      fullPage: true,
+      caret: 'initial',
+    });
     tally.axe++;
   }
   assert.deepEqual(page.faults, [], `${name}: ${page.faults}`);

@@ -26,12 +26,19 @@ async function walk(role, screens) {
   const listed = await page.$$eval('nav a', (all) => all.map((a) => a.pathname.split('/').pop()));
   assert.deepEqual(listed.sort(), screens.filter((s) => !(s in unlisted)).sort());
   for (const screen of screens) {
-    const url = role === 'admin' && acrossTenants.includes(screen) ? screen : `${screen}?tenant=fraud${unlisted[screen] ?? ''}`;
+    const url =
+      role === 'admin' && acrossTenants.includes(screen) ? screen : `${screen}?tenant=fraud${unlisted[screen] ?? ''}`;
     await until(() => compare(page, url, cli, role));
     const first = role === (shownByOwner.includes(screen) ? 'owner' : 'admin');
-    await inspect(page, `${screen}-${role}`, first || process.env.FULL ? variants : [variants[tally.pages % variants.length]], first && screen);
+    await inspect(
+      page,
+      `${screen}-${role}`,
+      first || process.env.FULL ? variants : [variants[tally.pages % variants.length]],
+      first && screen,
+    );
   }
-  if (role === 'admin') { // A drain must appear without a reload.
+  if (role === 'admin') {
+    // A drain must appear without a reload.
     await page.goto('cluster');
     await cli('cluster drain n2');
     await page.getByRole('heading', { name: 'Draining n2' }).waitFor();

@@ -37,7 +37,10 @@ function setupScript(agent, model) {
   const [, text] = new RegExp(`\\n# ${agent}\\b.*\\n([^]*?)\\n(?:\\n#|\`\`\`)`).exec(page);
   const at = text.lastIndexOf('\n') + 1;
   const [program, ...args] = text.slice(at).split(' ');
-  const last = agent === 'opencode' ? `${program} ${headlessFlags[agent]} ${args.join(' ')}` : `${program} ${args.join(' ')} ${headlessFlags[agent]}`;
+  const last =
+    agent === 'opencode'
+      ? `${program} ${headlessFlags[agent]} ${args.join(' ')}`
+      : `${program} ${args.join(' ')} ${headlessFlags[agent]}`;
   return (text.slice(0, at) + last).replace(/\bfast\b/g, model).replace(/200000/g, process.env.WINDOW ?? '200000');
 }
 
@@ -47,8 +50,14 @@ function runShell(script, options) {
     const child = spawn('bash', ['-ec', script], { ...options, stdio: ['ignore', 'pipe', 'pipe'], detached: true });
     const timer = setTimeout(() => process.kill(-child.pid, 'SIGKILL'), 180_000 + turns * 5_000);
     let output = '';
-    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => { output += chunk; });
-    child.on('close', (code) => { clearTimeout(timer); resolve({ code, output }); });
+    for (const stream of [child.stdout, child.stderr])
+      stream.on('data', (chunk) => {
+        output += chunk;
+      });
+    child.on('close', (code) => {
+      clearTimeout(timer);
+      resolve({ code, output });
+    });
   });
 }
 
@@ -60,8 +69,14 @@ async function runTask(node, agent, model) {
   writeFileSync(join(folder, task.file), task.wrong);
   const before = node.servers[model].seen.length;
   const env = {
-    PATH: `${bin}:${process.env.PATH}`, HOME: home, BULKHEAD_URL: node.url, BULKHEAD_KEY: node.key, PROMPT: assignment(folder, turns),
-    CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC: '1', DISABLE_AUTOUPDATER: '1', IS_SANDBOX: '1',
+    PATH: `${bin}:${process.env.PATH}`,
+    HOME: home,
+    BULKHEAD_URL: node.url,
+    BULKHEAD_KEY: node.key,
+    PROMPT: assignment(folder, turns),
+    CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC: '1',
+    DISABLE_AUTOUPDATER: '1',
+    IS_SANDBOX: '1',
   };
   const begun = Date.now();
   const { code, output } = await runShell(setupScript(agent, model), { cwd: folder, env });
@@ -69,7 +84,9 @@ async function runTask(node, agent, model) {
   const seen = node.servers[model].seen.slice(before);
   if (process.env.SEEN) writeFileSync(join(process.env.SEEN, `${agent}-${model}.json`), JSON.stringify(seen));
   const done = code === 0 && existsSync(resultFile) && readFileSync(resultFile, 'utf8').trim() === '42';
-  console.log(`${agent} on ${model}: ${done ? 'ok' : 'FAILS'}, ${seen.filter((s) => s.path).length} requests in ${Math.round((Date.now() - begun) / 1000)} s`);
+  console.log(
+    `${agent} on ${model}: ${done ? 'ok' : 'FAILS'}, ${seen.filter((s) => s.path).length} requests in ${Math.round((Date.now() - begun) / 1000)} s`,
+  );
   if (done) return 'ok';
   console.log(output.slice(-3000), JSON.stringify(seen.filter((s) => s.refused)).slice(0, 1500));
   return 'FAILS';
@@ -93,7 +110,9 @@ try {
 }
 if (process.env.UPDATE && !isPartialRun) writeFileSync(file, table);
 else if (wrong.length) {
-  console.error(`\nThese results differ from scripts/compat/clients/matrix.md; \`make agents UPDATE=1\` updates it.\n${wrong.join('\n')}`);
+  console.error(
+    `\nThese results differ from scripts/compat/clients/matrix.md; \`make agents UPDATE=1\` updates it.\n${wrong.join('\n')}`,
+  );
   process.exitCode = 1;
 }
 process.exit();

@@ -9,7 +9,10 @@ for (let i = 0; i < Number(CALLS); i++) {
   const start = performance.now();
   let outcome;
   try {
-    const completion = await client.chat.completions.create({ model: MODEL, messages: [{ role: 'user', content: 'hello' }] });
+    const completion = await client.chat.completions.create({
+      model: MODEL,
+      messages: [{ role: 'user', content: 'hello' }],
+    });
     outcome = completion.choices?.[0]?.message.content ? 'ok' : 'invalid';
   } catch (e) {
     outcome = e.status ? `error ${e.status}` : e.constructor.name;

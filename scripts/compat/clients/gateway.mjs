@@ -11,7 +11,9 @@ export async function start(programs) {
   const servers = await sims.start();
   const args = ['dev', '--data', join(work, 'data'), '--listen', '127.0.0.1:0', '--admin-listen', '127.0.0.1:0'];
   const node = spawn(join(programs, 'bulkhead'), args, { stdio: ['ignore', 'pipe', 'pipe'] });
-  const ended = new Promise((resolve) => { node.on('exit', resolve); });
+  const ended = new Promise((resolve) => {
+    node.on('exit', resolve);
+  });
   const stop = async () => {
     node.kill();
     await ended; // The node writes files until it exits.
@@ -30,11 +32,34 @@ export async function start(programs) {
       node.stderr.on('data', collect);
       node.on('exit', () => reject(new Error(`the node exited:\n${log}`)));
     });
-    const env = Object.fromEntries([...readFileSync(join(work, 'data/dev.env'), 'utf8').matchAll(/^(?:export )?(\w+)=['"]?(.*?)['"]?$/gm)].map((m) => [m[1], m[2]]));
-    const run = (...a) => execFileSync(join(programs, 'bulkhead'), a, { env: { ...process.env, ...env, ...sims.secrets }, encoding: 'utf8' });
+    const env = Object.fromEntries(
+      [...readFileSync(join(work, 'data/dev.env'), 'utf8').matchAll(/^(?:export )?(\w+)=['"]?(.*?)['"]?$/gm)].map(
+        (m) => [m[1], m[2]],
+      ),
+    );
+    const run = (...a) =>
+      execFileSync(join(programs, 'bulkhead'), a, {
+        env: { ...process.env, ...env, ...sims.secrets },
+        encoding: 'utf8',
+      });
     writeFileSync(join(work, 'team.yaml'), sims.manifest(servers));
     run('apply', '-f', join(work, 'team.yaml'));
-    const { key } = JSON.parse(run('key', 'create', '--tenant', 'clients', '--project', 'app', '--env', 'prod', '--service-account', 'bot', '-o', 'json'));
+    const { key } = JSON.parse(
+      run(
+        'key',
+        'create',
+        '--tenant',
+        'clients',
+        '--project',
+        'app',
+        '--env',
+        'prod',
+        '--service-account',
+        'bot',
+        '-o',
+        'json',
+      ),
+    );
     return { url: env.BULKHEAD_URL, key, work, servers, stop };
   } catch (error) {
     await stop();

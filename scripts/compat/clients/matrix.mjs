@@ -30,7 +30,11 @@ async function outcome(feature, client, model) {
     if (VERBOSE) console.error(model, error.message?.slice(0, 600));
     const { code, param, details } = error.error?.error ?? error.error ?? error.data?.error ?? {};
     const status = error.status ?? error.statusCode;
-    return status ? [status, code ?? details?.error_code, param].filter(Boolean).join(' ') : `FAILS: ${String(error.message ?? error).split('\n')[0].slice(0, 60)}`;
+    return status
+      ? [status, code ?? details?.error_code, param].filter(Boolean).join(' ')
+      : `FAILS: ${String(error.message ?? error)
+          .split('\n')[0]
+          .slice(0, 60)}`;
   }
 }
 
@@ -43,7 +47,8 @@ function row(client, feature, cells) {
 async function nodeRows([name, client, features]) {
   const rows = [];
   for (const [feature, run] of Object.entries(features)) {
-    if (`${name} ${feature}`.includes(ONLY)) rows.push(row(name, feature, await Promise.all(models.map((model) => outcome(run, client, model)))));
+    if (`${name} ${feature}`.includes(ONLY))
+      rows.push(row(name, feature, await Promise.all(models.map((model) => outcome(run, client, model)))));
   }
   return rows;
 }
@@ -51,14 +56,20 @@ async function nodeRows([name, client, features]) {
 async function goRows({ url, key }) {
   if (SHORT) return [];
   const env = { ...process.env, BULKHEAD_URL: url, BULKHEAD_KEY: key, MODELS: models.join(',') };
-  const child = spawn('go', ['run', '.'], { cwd: new URL('goclients', import.meta.url), env, stdio: ['ignore', 'pipe', 'inherit'] });
-  const ended = new Promise((resolve) => { child.on('close', resolve); });
+  const child = spawn('go', ['run', '.'], {
+    cwd: new URL('goclients', import.meta.url),
+    env,
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const ended = new Promise((resolve) => {
+    child.on('close', resolve);
+  });
   const rows = [];
   for await (const line of createInterface(child.stdout)) {
     const { client, feature, cells } = JSON.parse(line);
     rows.push(row(client, feature, cells));
   }
-  if (await ended !== 0) throw new Error('the Go clients failed');
+  if ((await ended) !== 0) throw new Error('the Go clients failed');
   return rows;
 }
 
@@ -72,7 +83,9 @@ try {
   const changedRows = rows.filter((line) => !MODELS && !text.includes(`${line}\n`));
   if (isComplete && UPDATE) writeFileSync(file, next);
   else if (changedRows.length || (isComplete && next !== text)) {
-    console.error(`\nThese results differ from scripts/compat/clients/matrix.md; \`make clients UPDATE=1\` updates it.\n${changedRows.join('\n')}`);
+    console.error(
+      `\nThese results differ from scripts/compat/clients/matrix.md; \`make clients UPDATE=1\` updates it.\n${changedRows.join('\n')}`,
+    );
     process.exitCode = 1;
   }
 } finally {

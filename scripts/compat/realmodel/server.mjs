@@ -27,7 +27,11 @@ async function generate(request, signal, onText) {
     const text = await new LlamaCompletion({ contextSequence: sequence }).generateCompletion(prompt, {
       maxTokens: request.max_completion_tokens ?? request.max_tokens ?? 64,
       temperature: request.temperature ?? 0,
-      signal, onTextChunk: onText, onToken: (tokens) => { output += tokens.length; },
+      signal,
+      onTextChunk: onText,
+      onToken: (tokens) => {
+        output += tokens.length;
+      },
     });
     return { text, usage: usageOf(model.tokenize(prompt).length, output) };
   } finally {
@@ -44,19 +48,33 @@ async function respond(req, res) {
     const { text, usage } = await generate(request, disconnected.signal);
     const message = { role: 'assistant', content: text };
     res.setHeader('content-type', 'application/json');
-    res.end(JSON.stringify({ ...common, object: 'chat.completion', choices: [{ index: 0, message, finish_reason: 'length' }], usage }));
+    res.end(
+      JSON.stringify({
+        ...common,
+        object: 'chat.completion',
+        choices: [{ index: 0, message, finish_reason: 'length' }],
+        usage,
+      }),
+    );
     return;
   }
-  const event = (choices, more) => res.write(`data: ${JSON.stringify({ ...common, object: 'chat.completion.chunk', choices, ...more })}\n\n`);
+  const event = (choices, more) =>
+    res.write(`data: ${JSON.stringify({ ...common, object: 'chat.completion.chunk', choices, ...more })}\n\n`);
   res.writeHead(200, { 'content-type': 'text/event-stream' });
   event([{ index: 0, delta: { role: 'assistant' }, finish_reason: null }]);
-  const { usage } = await generate(request, disconnected.signal, (content) => event([{ index: 0, delta: { content }, finish_reason: null }]));
+  const { usage } = await generate(request, disconnected.signal, (content) =>
+    event([{ index: 0, delta: { content }, finish_reason: null }]),
+  );
   event([{ index: 0, delta: {}, finish_reason: 'length' }]);
   if (request.stream_options?.include_usage) event([], { usage });
   res.end('data: [DONE]\n\n');
 }
 
-http.createServer((req, res) => respond(req, res).catch((err) => {
-  if (!res.headersSent) res.statusCode = 500;
-  res.end(JSON.stringify({ error: { message: String(err), type: 'server_error' } }));
-})).listen(Number(port), '127.0.0.1', () => console.log('ready'));
+http
+  .createServer((req, res) =>
+    respond(req, res).catch((err) => {
+      if (!res.headersSent) res.statusCode = 500;
+      res.end(JSON.stringify({ error: { message: String(err), type: 'server_error' } }));
+    }),
+  )
+  .listen(Number(port), '127.0.0.1', () => console.log('ready'));

@@ -13,16 +13,20 @@ export const models = (process.env.MODELS ?? 'gpt,local,claude,gemini,nova').spl
 
 export async function start() {
   return {
-    gpt: await openai.start(secrets.SIM_KEY), local: await openai.start(secrets.SIM_KEY, { responses: false }),
-    claude: await anthropic.start(secrets.SIM_KEY), gemini: await gemini.start(secrets.SIM_KEY),
+    gpt: await openai.start(secrets.SIM_KEY),
+    local: await openai.start(secrets.SIM_KEY, { responses: false }),
+    claude: await anthropic.start(secrets.SIM_KEY),
+    gemini: await gemini.start(secrets.SIM_KEY),
     nova: await bedrock.start({ id: 'AKIASIM', secret: 'aws-secret' }),
   };
 }
 
 // specs holds, for each route, the provider's spec, the path of its base URL, and the upstream model.
 const specs = {
-  gpt: ['adapter: openai', '/v1', 'gpt-5'], local: ['adapter: openai, options: {responses: "off"}', '/v1', 'qwen'],
-  claude: ['adapter: anthropic', '', 'claude-sonnet'], gemini: ['adapter: gemini', '/v1beta', 'gemini-flash'],
+  gpt: ['adapter: openai', '/v1', 'gpt-5'],
+  local: ['adapter: openai, options: {responses: "off"}', '/v1', 'qwen'],
+  claude: ['adapter: anthropic', '', 'claude-sonnet'],
+  gemini: ['adapter: gemini', '/v1beta', 'gemini-flash'],
   nova: ['adapter: bedrock, auth: aws, options: {region: eu-west-1}', '', '"global.amazon.nova-2-lite-v1:0"'],
 };
 
@@ -37,7 +41,9 @@ spec: {environments: {prod: {}}}
 kind: ServiceAccount
 metadata: {name: bot, tenant: clients, project: app}
 spec: {owner: dev@example.com}
-${models.map((name) => `---
+${models
+  .map(
+    (name) => `---
 kind: Provider
 metadata: {name: ${name}, tenant: clients}
 spec: {${specs[name][0]}, base_url: "http://127.0.0.1:${servers[name].port}${specs[name][1]}", allow_private: true, credential: {env: ${name === 'nova' ? 'SIM_AWS' : 'SIM_KEY'}}}
@@ -45,4 +51,6 @@ spec: {${specs[name][0]}, base_url: "http://127.0.0.1:${servers[name].port}${spe
 kind: Route
 metadata: {name: ${name}, tenant: clients}
 spec: {targets: [{provider: ${name}, model: ${specs[name][2]}, context: ${process.env.WINDOW ?? 200000}}]}
-`).join('')}`;
+`,
+  )
+  .join('')}`;

@@ -15,7 +15,8 @@ export class ApiError extends Error {
 
 // allowOnly throws an ApiError if object has a field that is not in allowed.
 export function allowOnly(object, allowed, path = '') {
-  if (object === null || typeof object !== 'object' || Array.isArray(object)) throw new ApiError(400, `${path || 'body'}: must be an object`);
+  if (object === null || typeof object !== 'object' || Array.isArray(object))
+    throw new ApiError(400, `${path || 'body'}: must be an object`);
   for (const name of Object.keys(object)) {
     if (!allowed.includes(name)) throw new ApiError(400, `${path}${name}: Extra inputs are not permitted`);
   }
@@ -33,7 +34,8 @@ export function sample(schema = {}) {
   if (schema.enum) return schema.enum[0];
   if (schema.anyOf) return sample(schema.anyOf[0]);
   const type = String(Array.isArray(schema.type) ? schema.type[0] : schema.type).toLowerCase();
-  if (type === 'object') return Object.fromEntries(Object.entries(schema.properties ?? {}).map(([name, s]) => [name, sample(s)]));
+  if (type === 'object')
+    return Object.fromEntries(Object.entries(schema.properties ?? {}).map(([name, s]) => [name, sample(s)]));
   if (type === 'array') return schema.items ? [sample(schema.items)] : [];
   return { string: 'Rome', integer: 7, number: 7.5, boolean: true }[type] ?? null;
 }
@@ -49,11 +51,17 @@ export const anyObject = { type: 'object', properties: { city: { type: 'string' 
 // phrase to the ApiError arguments that a prompt with that phrase triggers. The environment variable
 // WINDOW limits the tokens of a conversation.
 export function decide({ max, errors = {}, ...turn }) {
-  for (const [words, apiError] of Object.entries(errors)) if (turn.prompt.includes(words)) throw new ApiError(...apiError);
+  for (const [words, apiError] of Object.entries(errors))
+    if (turn.prompt.includes(words)) throw new ApiError(...apiError);
   if (tokens(turn.history) > (process.env.WINDOW ?? Infinity)) throw new ApiError(...errors['too much']);
   const output = generate(turn);
   const cut = output.text.length > 4 * max;
-  return { thinking: turn.prompt.includes('think') ? 'They want me to think.' : '', ...output, cut, text: cut ? output.text.slice(0, 4 * max) : output.text };
+  return {
+    thinking: turn.prompt.includes('think') ? 'They want me to think.' : '',
+    ...output,
+    cut,
+    text: cut ? output.text.slice(0, 4 * max) : output.text,
+  };
 }
 
 // generate returns the text and the tool calls of a turn, before truncation.
@@ -70,7 +78,10 @@ function generate({ prompt, results = [], tools = [], forced, schema, image, doc
     const [field = 'city'] = Object.keys(weather.schema?.properties ?? {});
     return { text: '', calls: cities.map((city) => ({ name: weather.name, args: { [field]: city } })) };
   }
-  return { text: `${image ? 'I see an image. ' : ''}${document ? 'I read a document. ' : ''}You said: ${words}`, calls: [] };
+  return {
+    text: `${image ? 'I see an image. ' : ''}${document ? 'I read a document. ' : ''}You said: ${words}`,
+    calls: [],
+  };
 }
 
 export const tokens = (value) => Math.max(1, Math.ceil(JSON.stringify(value ?? '').length / 4));
@@ -128,5 +139,6 @@ export function reply(res, body, headers = {}) {
 
 export function events(res) {
   res.writeHead(200, { 'content-type': 'text/event-stream; charset=utf-8' });
-  return (data, name) => res.write(`${name ? `event: ${name}\n` : ''}data: ${typeof data === 'string' ? data : JSON.stringify(data)}\n\n`);
+  return (data, name) =>
+    res.write(`${name ? `event: ${name}\n` : ''}data: ${typeof data === 'string' ? data : JSON.stringify(data)}\n\n`);
 }

@@ -29,13 +29,28 @@ const provider = new Provider(`http://127.0.0.1:${server.address().port}`, {
   claims: { openid: ['sub'], email: ['email', 'email_verified'], groups: ['groups', 'tenant'] },
   features: { deviceFlow: { enabled: true }, devInteractions: { enabled: true } },
   enabledJWA: { idTokenSigningAlgValues: ['ES256'] },
-  ttl: { IdToken: 3600, AccessToken: 3600, Grant: 3600, Interaction: 3600, Session: 3600, DeviceCode: 600, RefreshToken: 3600 },
+  ttl: {
+    IdToken: 3600,
+    AccessToken: 3600,
+    Grant: 3600,
+    Interaction: 3600,
+    Session: 3600,
+    DeviceCode: 600,
+    RefreshToken: 3600,
+  },
   rotateRefreshToken: true,
   issueRefreshToken: async () => true,
-  findAccount: async (_, id) => users.has(id) && {
-    accountId: id,
-    claims: async () => ({ sub: id, email: id, email_verified: true, groups: users.get(id).Groups, tenant: users.get(id).Tenant }),
-  },
+  findAccount: async (_, id) =>
+    users.has(id) && {
+      accountId: id,
+      claims: async () => ({
+        sub: id,
+        email: id,
+        email_verified: true,
+        groups: users.get(id).Groups,
+        tenant: users.get(id).Tenant,
+      }),
+    },
 });
 server.on('request', provider.callback());
 console.log(`issuer ${provider.issuer}`);
