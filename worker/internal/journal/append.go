@@ -9,40 +9,42 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Durability says how safe a record is. Higher levels include the lower ones.
+// Durability is the kind of failure that a record survives. Each level includes the lower ones.
 type Durability uint8
 
 // The levels of durability.
 const (
-	Written    Durability = iota // given to the kernel: survives a crash of the process
-	Synced                       // on stable storage: survives a restart of the machine
-	Replicated                   // also in a quorum of copies: survives the loss of the machine. Same as Synced where no copies are kept
+	Written    Durability = iota // passed to the kernel; survives a crash of the process
+	Synced // on stable storage; survives a power failure
+	Replicated // also on a quorum of replicas; the same as Synced if there are no replicas
 
 	levels = 3
 )
 
-// batch collects records until the writer takes them. It is guarded by Journal.mu until
-// then, and owned by the writer afterwards. failed[level] is set at most once, before
-// done[level] is closed.
+// batch collects records until the writer goroutine takes them. Until then Journal.mu guards it, and
+// afterwards the writer owns it.
 type batch struct {
-	plain  []byte
-	ends   []int  // end of each record in plain
-	first  uint64 // number of the first record
+	plain  []byte // encoded, unencrypted records
+	ends   []int  // end offset of each record in plain
+	first  uint64 // sequence number of the first record
 	marks  []mark
-	room   int64  // disk space that its records count in Journal.queued
-	last   uint64 // newest record in the journal after the batch was written, set by the writer
+	room   int64  // the batch's contribution to Journal.queuedBytes
+	last   uint64 // last sequence number in the journal once the batch is written
 	sync   bool   // a caller waits for Synced or Replicated
 	copied bool   // a caller waits for Replicated
-	asked  bool   // Flush was called: the writer handles the batch even if it is empty
+	asked  bool   // Flush was called, so the writer processes the batch even if it is empty
+
+	// done[level] is closed when the batch has reached the level or failed to. In the latter case,
+	// errs[level] is set first.
 	done   [levels]chan struct{}
 	failed [levels]error
 }
+}
 
-// mark describes a record that changes the headers of its group and of all later
-// groups.
+// headerUpdate describes a record that changes a header field of its group and of all later groups.
 type mark struct {
-	index      int            // of the record in the batch
-	checkpoint uint64         // number of a KindCheckpoint record
+	index      int // position of the record in the batch
+	checkpoint uint64 // sequence number of a KindCheckpoint record
 	oldest     uint64         // first record that a KindRetention record keeps
 	epoch      bulkhead.Epoch // epoch that a KindEpoch record begins
 }
@@ -57,6 +59,7 @@ func (j *Journal) newBatch(buf []byte) *batch {
 	return b
 }
 
+// finish wakes the callers that wait for b to reach level. Only the first call per level has an effect.
 func (b *batch) finish(level Durability, err error) {
 	if b.done[level] == nil {
 		return
@@ -69,18 +72,17 @@ func (b *batch) finish(level Durability, err error) {
 	}
 }
 
-// Pending is an appended record that may not have reached its level yet.
+// Pending is a handle for an appended record that may not be durable yet.
 type Pending struct {
 	Seq   uint64
 	b     *batch
 	level Durability
 }
 
-// Reached reports whether the record is known to have reached the level by now. It does
-// not block.
+// Reached reports whether the record has reached the given level. It does not block.
 func (p Pending) Reached(level Durability) bool {
 	done := p.b.done[level]
-	if done == nil { // no copies are kept
+	if done == nil { // the journal has no replicas
 		level, done = Synced, p.b.done[Synced]
 	}
 	select {
@@ -91,9 +93,8 @@ func (p Pending) Reached(level Durability) bool {
 	}
 }
 
-// Wait blocks until the record has reached the level that it was appended with. After
-// an error, ctx's included, the record may or may not be durable; only opening the
-// journal again tells.
+// Wait blocks until the record has reached the level that it was appended with, or ctx ends. After an
+// error, only reopening the journal reveals whether the record is durable.
 func (p Pending) Wait(ctx context.Context) error {
 	select {
 	case <-p.b.done[p.level]:
@@ -108,10 +109,9 @@ func (p Pending) Wait(ctx context.Context) error {
 	}
 }
 
-// Begin starts the epoch e. It appends an epoch record that contains data, at level
-// Replicated, and every later record carries e. It fails with ErrEpoch unless e is
-// greater than every epoch in the journal. So a worker that was replaced cannot
-// continue the journal of its successor.
+// Begin starts the epoch e by appending a KindEpoch record with data at level Replicated. All later
+// records belong to e. Begin fails with ErrEpoch unless e is greater than every epoch in the journal,
+// so a worker that has been replaced cannot continue its successor's journal.
 func (j *Journal) Begin(e bulkhead.Epoch, data []byte) (Pending, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -124,6 +124,7 @@ func (j *Journal) Begin(e bulkhead.Epoch, data []byte) (Pending, error) {
 	if err := j.admitLocked(KindEpoch); err != nil {
 		return Pending{}, err
 	}
+
 	was := j.epoch
 	j.epoch = e
 	p, err := j.addLocked(nil, KindEpoch, Replicated, func(dst []byte, _ uint64) []byte { return append(dst, data...) })
@@ -135,35 +136,35 @@ func (j *Journal) Begin(e bulkhead.Epoch, data []byte) (Pending, error) {
 	return p, nil
 }
 
-// Append gives a record the next sequence number and queues it for writing. Records
-// reach the disk in the order of their numbers. Pending.Wait waits for the level.
+// Append assigns the next sequence number to a record and queues it for writing. Records reach the
+// disk in order. Use Pending.Wait to wait until the record has reached level.
 //
-// build appends the record's data to dst and returns the result. It runs under the
-// journal's lock, so it must be quick and must not call the journal. For KindCheckpoint
-// and KindSnapshot it may run twice.
+// build must append the record's data to dst and return the result. It runs under the journal's lock,
+// so it must be fast and must not call the journal. For kinds other than intents and receipts, it may
+// be called twice.
 //
-// An intent reserves disk space for one settlement (KindSettle or KindUnknown), which
-// is then never refused for lack of space. Other records may wait up to 5 seconds while
-// a segment is prepared. After that, Append fails with ErrLowSpace.
+// An intent reserves disk space for one settlement (KindSettle or KindUnknown), which therefore never
+// fails for lack of space. Other records wait up to 5 seconds for a new segment, and then fail with
+// ErrLowSpace.
 func (j *Journal) Append(kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
 	return j.AppendWithDetails(nil, kind, level, build)
 }
 
-// AppendWithDetails appends a record as Append does, together with details of it, which
-// callbacks get as Record.Details. Empty details are none; longer ones than MaxDetails
-// are ErrTooLarge.
+// AppendWithDetails is like Append, but also stores details, which readers get as Record.Details.
+// details may be empty. If it is longer than MaxDetails, the error is ErrTooLarge.
 func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
 	if kind.isInternal() || !kind.valid() {
-		return Pending{}, fmt.Errorf("append record: kind %q is not for callers", byte(kind))
+		return Pending{}, fmt.Errorf("append record: kind %q is reserved or unknown", byte(kind))
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if !j.began {
-		return Pending{}, fmt.Errorf("%w: no epoch was begun", ErrEpoch)
+		return Pending{}, fmt.Errorf("%w: Begin has not been called", ErrEpoch)
 	}
+
 	var p Pending
 	err := errNoRoom
-	for err == errNoRoom { // at most twice: then j.longest covers this record
+	for errors.Is(err, errNoRoom) { // at most twice, because the first pass raises j.longestRecord
 		if err := j.admitLocked(kind); err != nil {
 			return Pending{}, err
 		}
@@ -172,6 +173,7 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 	if err != nil {
 		return Pending{}, err
 	}
+
 	switch kind {
 	case KindIntent:
 		j.open++
@@ -184,47 +186,55 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 	return p, nil
 }
 
-// errNoRoom means that a checkpoint is longer than all before it and needs more space
-// than admitLocked has checked.
-var errNoRoom = errors.New("no room for this checkpoint yet")
+// errNoRoom means that a record is the longest so far and needs more space than waitForSpaceLocked
+// has ensured.
+var errNoRoom = errors.New("no space for a record of this size yet")
 
-// addLocked encodes a record into the current batch, after its details, if any. The
-// caller has checked with admitLocked that there is space.
+// addLocked encodes a record, preceded by its details if it has any, into the current batch. The
+// caller must have called waitForSpaceLocked.
 func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
-	b := j.fill
+	if len(details) > MaxDetails {
+		return Pending{}, fmt.Errorf("%w: %d bytes of details", ErrTooLarge, len(details))
+	}
 	if level == Replicated && j.cfg.Replicator == nil {
 		level = Synced
 	}
-	first, start, seq := len(b.ends) == 0, len(b.plain), j.seq+1
-	before := b.plain
-	if len(details) > MaxDetails {
-		return Pending{}, fmt.Errorf("%w: %d bytes of details", ErrTooLarge, len(details))
-	} else if len(details) > 0 {
-		before = appendDetails(before, details)
+
+	// Encode beyond the end of b.plain, so that b is unchanged if build panics or the record is rejected.
+	b := j.fill
+	seq := j.seq + 1
+	withDetails := b.plain
+	if len(details) > 0 {
+		withDetails = appendDetails(withDetails, details)
 		seq++
 	}
-	head := append(before, byte(kind), 0, 0, 0, 0)
-	plain := build(head, seq) // if it panics, b is unchanged
-	size := len(plain) - len(head)
+	plain := append(withDetails, byte(kind), 0, 0, 0, 0)
+	dataStart := len(plain)
+	plain = build(plain, seq)
+	size := len(plain) - dataStart
 	if size < 0 || size > kind.maxData() {
 		return Pending{}, fmt.Errorf("%w: %d bytes of kind %c", ErrTooLarge, size, kind)
 	}
-	cost := bytesFor(len(plain) - start)
+	binary.BigEndian.PutUint32(plain[dataStart-4:], uint32(size))
+
+	space := bytesFor(len(plain) - len(b.plain))
 	if kind.isLarge() {
-		cost *= 2 // it may not fit into the rest of a segment
-		j.longest = max(j.longest, cost/2)
+		j.longest = max(j.longest, space)
+		space *= 2 // if the record does not fit into the rest of a segment, that rest is lost
 		if j.availableLocked() < j.neededLocked(kind) {
 			return Pending{}, errNoRoom
 		}
 	}
-	binary.BigEndian.PutUint32(plain[len(head)-4:], uint32(size))
-	if first {
+
+	if len(b.ends) == 0 {
 		b.first = j.seq + 1
+		j.wake.Signal()
 	}
 	if len(details) > 0 {
-		b.ends = append(b.ends, len(before))
+		b.ends = append(b.ends, len(withDetails))
 	}
-	b.plain, b.ends = plain, append(b.ends, len(plain))
+	b.plain = plain
+	b.ends = append(b.ends, len(plain))
 	switch kind {
 	case KindCheckpoint:
 		b.marks = append(b.marks, mark{index: len(b.ends) - 1, checkpoint: seq})
@@ -233,13 +243,11 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build f
 	case KindEpoch:
 		b.marks = append(b.marks, mark{index: len(b.ends) - 1, epoch: j.epoch})
 	}
-	b.room += cost
-	j.queued += cost
+	b.room += space
 	b.sync = b.sync || level >= Synced
 	b.copied = b.copied || level == Replicated
+
+	j.queued += space
 	j.seq = seq
-	if first {
-		j.wake.Signal()
-	}
 	return Pending{Seq: seq, b: b, level: level}, nil
 }

@@ -2,16 +2,16 @@ package journal
 
 import (
 	"bytes"
+	"fmt"
 	"sync"
 	"syscall"
 	"testing"
 )
 
-// BenchmarkAppend shows the CPU time of the whole process for one record of 600
-// bytes that is waited for, synced.
+// BenchmarkAppend reports the process's CPU time per synced record of 600 bytes.
 func BenchmarkAppend(b *testing.B) {
 	for _, workers := range []int{1, 64} {
-		b.Run(map[int]string{1: "alone", 64: "64 at once"}[workers], func(b *testing.B) {
+		b.Run(fmt.Sprint(workers, " writers"), func(b *testing.B) {
 			cfg := testConfig(b)
 			cfg.MaxBytes = 1 << 40
 			j := mustOpen(b, cfg)
@@ -40,7 +40,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkOpen opens a journal whose newest segment is full-grown and in use.
+// BenchmarkOpen opens a journal whose newest segment has the maximum size and is partly filled.
 func BenchmarkOpen(b *testing.B) {
 	cfg := testConfig(b)
 	j := mustOpen(b, cfg)
@@ -63,7 +63,7 @@ func BenchmarkOpen(b *testing.B) {
 	}
 }
 
-// cpu is the process's CPU time in nanoseconds.
+// cpuTime returns the process's CPU time in nanoseconds.
 func cpu(t testing.TB) int64 {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// image is the content of a journal's directory.
+// dirImage holds the files of a journal's directory by name.
 type image map[string][]byte
 
 func readImage(t testing.TB, dir string) image {
@@ -43,7 +43,7 @@ func (im image) write(t testing.TB, dir string) {
 	}
 }
 
-// seqsOf opens a journal and counts its records, or says why not.
+// verifyRecords opens a journal, checks the data of its records and returns their number.
 func seqsOf(t testing.TB, cfg Config) (n uint64, err error) {
 	t.Helper()
 	j, err := Open(cfg)
@@ -61,8 +61,8 @@ func seqsOf(t testing.TB, cfg Config) (n uint64, err error) {
 	return n, err
 }
 
-// smallJournal writes three short groups, each acknowledged as synced, and
-// returns the directory's image with the end of each group.
+// smallJournal writes an epoch record and three short synced groups. It returns the directory's image,
+// the name of the segment, and the end offset of each group.
 func smallJournal(t testing.TB) (cfg Config, im image, name string, ends []int64) {
 	t.Helper()
 	cfg = testConfig(t)
@@ -92,9 +92,8 @@ func smallJournal(t testing.TB) (cfg Config, im image, name string, ends []int64
 	return cfg, readImage(t, cfg.Dir), segment.SegmentName(1), ends
 }
 
-// TestTornWrite cuts the last group at every sector, in every way a disk may
-// leave it: what was synced before is kept, the rest is gone, and the journal
-// goes on.
+// TestTornLastGroupIsDiscarded loses every possible subset of the last group's sectors. Earlier records
+// must survive, and the journal must accept new ones.
 func TestTornWrite(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	first, last := ends[len(ends)-2], ends[len(ends)-1]
@@ -106,7 +105,7 @@ func TestTornWrite(t *testing.T) {
 	if sectors < 2 {
 		t.Fatalf("the last group has %d sectors: nothing to tear", sectors)
 	}
-	for lost := 1; lost < 1<<sectors; lost++ { // a set of sectors that did not reach the disk
+	for lost := 1; lost < 1<<sectors; lost++ { // bit mask of the sectors that did not reach the disk
 		torn := maps.Clone(im)
 		torn[name] = slices.Clone(im[name])
 		for s := range sectors {
@@ -129,6 +128,7 @@ func TestTornWrite(t *testing.T) {
 	}
 }
 
+// countRecords opens a journal and returns the number of its records.
 func countRaw(t testing.TB, cfg Config) (n uint64, err error) {
 	t.Helper()
 	j, err := Open(cfg)
@@ -140,10 +140,9 @@ func countRaw(t testing.TB, cfg Config) (n uint64, err error) {
 	return n, err
 }
 
-// TestTornByteByByte zeroes the file from every byte of the last groups on.
-// Inside a sector that is no power cut but damage, and must be refused. At a
-// sector's border it looks like an older state of the disk, which only an anchor
-// can tell, or like a torn last group, which may be cut.
+// TestZeroingFromAnyByteIsDetectedOrRecovered zeroes the file from each byte offset on. Within a sector,
+// a power failure cannot cause that, so Open must fail. At a sector boundary, it looks like a rollback,
+// which only an anchor reveals, or like a torn last group, which is discarded.
 func TestTornByteByByte(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	whole, err := countRaw(t, cfg)
@@ -158,7 +157,7 @@ func TestTornByteByByte(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	for cut := ends[0]; cut < last; cut++ {
+	for cut := ends[0]; cut < last; cut += int64(fullOrShort(1, 32)) {
 		if segment.AllZero(im[name][cut:last]) {
 			continue // only padding would be cut
 		}
@@ -184,7 +183,7 @@ func TestTornByteByByte(t *testing.T) {
 	}
 }
 
-// TestZeroedSyncedGroup loses a group that a later one knew to be synced.
+// TestLossOfSyncedGroupIsDamage zeroes sectors of groups that the floor of a later group covers.
 func TestZeroedSyncedGroup(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	for i := range len(ends) - 2 {
@@ -203,8 +202,6 @@ func TestZeroedSyncedGroup(t *testing.T) {
 	}
 }
 
-// TestBitFlips changes one bit in every place that was written: no record that
-// was synced may be missing or different without an error.
 func TestBitFlips(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	whole, err := countRaw(t, cfg)
@@ -219,7 +216,7 @@ func TestBitFlips(t *testing.T) {
 	}
 	defer f.Close()
 	end := ends[len(ends)-1] + segment.SectorSize
-	for at := int64(0); at < end; at++ {
+	for at := int64(0); at < end; at += int64(fullOrShort(1, 37)) {
 		bit := byte(1) << (at % 8)
 		b := []byte{im[name][at] ^ bit}
 		if _, err := f.WriteAt(b, at); err != nil {
@@ -238,7 +235,7 @@ func TestBitFlips(t *testing.T) {
 	}
 }
 
-// longJournal spans several segments.
+// longJournal writes a journal of several segments and returns its image and the segments' names.
 func longJournal(t testing.TB) (Config, image, []string) {
 	t.Helper()
 	cfg := testConfig(t)
@@ -285,8 +282,8 @@ func TestDamagedSegments(t *testing.T) {
 	}
 	for what, hurt := range damage {
 		for i, name := range names {
-			if what == "swapped" && i == 1 || what == "flip" && i == len(names)-1 {
-				continue // no change, or behind the end
+			if (what == "swapped" && i == 1) || (what == "flip" && i == len(names)-1) {
+				continue // this would change nothing, or only unused space
 			}
 			bad := image{}
 			for n, b := range im {
@@ -320,7 +317,7 @@ func TestRollBackIsSeenByTheAnchor(t *testing.T) {
 		t.Errorf("another hash: %v", err)
 	}
 	early := cfg
-	early.AnchorSeq = 1 // a head, but of another hash
+	early.AnchorSeq = 1 // the end of a group, but with a different hash
 	if _, err := Open(early); !errors.Is(err, ErrDamaged) {
 		t.Errorf("another record: %v", err)
 	}
@@ -351,7 +348,7 @@ func TestAnchorInOlderSegments(t *testing.T) {
 		anchors = append(anchors, a)
 	}
 	j.Close()
-	for i := 0; i < len(anchors); i += 31 {
+	for i := 0; i < len(anchors); i += fullOrShort(31, 211) {
 		cfg.AnchorSeq, cfg.AnchorHash = anchors[i].seq, anchors[i].hash
 		mustOpen(t, cfg).Close()
 		cfg.AnchorHash[31] ^= 1
@@ -361,8 +358,8 @@ func TestAnchorInOlderSegments(t *testing.T) {
 	}
 }
 
-// TestNoncesAreNotRepeated: a record that takes the number of one that was cut
-// off must not be sealed like it, or both could be read from their difference.
+// A record that reuses the number of a discarded record must get a different nonce. Otherwise the XOR
+// of the two ciphertexts would leak both records.
 func TestNoncesAreNotRepeated(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	at := ends[len(ends)-2]
@@ -375,7 +372,7 @@ func TestNoncesAreNotRepeated(t *testing.T) {
 	now := readImage(t, cfg.Dir)[name]
 	incarnation := func(b []byte) string { return string(b[at+24+8 : at+24+16]) }
 	if incarnation(now) == incarnation(im[name]) {
-		t.Fatal("the same incarnation after a cut")
+		t.Fatal("the incarnation was reused after recovery")
 	}
 }
 

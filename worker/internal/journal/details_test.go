@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestDetails fills several segments with records that have details of all lengths, some
-// none. Each record comes back with its own, from wherever the reading begins.
+// TestDetailsStayWithTheirRecords fills several segments with records whose details have many different
+// lengths, and replays them from several positions.
 func TestDetails(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
@@ -17,7 +17,7 @@ func TestDetails(t *testing.T) {
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	want := map[uint64]string{}
-	for i := range 3000 {
+	for i := range fullOrShort(3000, 1000) {
 		details := bytes.Repeat([]byte{byte('a' + i%26)}, i%(MaxDetails+1))
 		kind := []Kind{KindIntent, KindSettle, KindRefuse}[i%3]
 		p, err := j.AppendWithDetails(details, kind, Written, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
@@ -45,14 +45,14 @@ func TestDetails(t *testing.T) {
 			}
 			return nil
 		})
-		if err != nil || seen == 0 || from == 0 && seen != len(want) {
+		if err != nil || seen == 0 || (from == 0 && seen != len(want)) {
 			t.Errorf("from %d: %d records, %v", from, seen, err)
 		}
 	}
 	if _, err := j.AppendWithDetails(make([]byte, MaxDetails+1), KindSettle, Written, func(dst []byte, _ uint64) []byte { return dst }); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("details that are too long: %v", err)
 	}
-	// The next record is whole, and without those details.
+	// The rejected details must not be attached to the next record.
 	add(t, j, KindSettle, Synced)
 	readAll(t, j, last+1)
 }

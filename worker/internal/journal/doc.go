@@ -1,49 +1,45 @@
-// Package journal stores the intents and receipts of one tenant. It writes them as
-// encrypted, hash-chained records to preallocated segment files. One goroutine writes,
-// and it writes records in groups.
+// Package journal is a tenant's write-ahead log. It holds the intents and receipts of requests, and is
+// the source of truth from which the limit counters, the request log and the bill are derived.
 //
-// # Guaranteed
+// Records are encrypted, hash-chained and written to preallocated segment files. A single goroutine
+// writes all queued records as one group and syncs them together, so that concurrent requests share
+// the cost of a sync.
 //
-//   - A record acknowledged as Written survives a crash of the process. One
-//     acknowledged as Synced also survives a crash of the kernel and a power cut.
-//     One acknowledged as Replicated is also in a quorum of copies, under the
-//     present epoch.
-//   - The Replicator gets every group, byte for byte, right after it was written.
-//     It never delays the writer.
-//   - Sequence numbers have no gaps and no repetitions, over all restarts.
-//   - All records of a group have the same epoch. The epoch is readable without the
-//     key, but cannot be changed without it.
-//   - Recovery removes only records that were never acknowledged as Synced. Anything
-//     else that is wrong (a changed bit, a missing or foreign segment, an end before
-//     the anchor) is ErrDamaged: the journal does not open and changes no segment.
-//   - After a failed write or sync the journal accepts nothing until the process
-//     ends (ErrPoisoned). It does not retry, because the kernel may have dropped the
-//     data that it could not write.
-//   - A full disk or quota is noticed when the next segment is prepared, never in
-//     the middle of a record. From then on new requests are refused (ErrLowSpace),
-//     but every accepted intent still has space for its settlement.
-//   - Files have mode 0600 and directories 0700 under every umask. Contents are
-//     encrypted with AES-256-GCM, under keys derived from the tenant's data key.
-//     Sizes, times of writing and sequence numbers are visible.
+// # Guarantees
 //
-// # Assumed of the disk
+//   - A record acknowledged as Written survives a crash of the process. A Synced record also survives
+//     a power failure. A Replicated record is also on a quorum of replicas, in the current epoch.
+//   - The Replicator receives the exact bytes of every group right after it is written. It never
+//     delays the writer.
+//   - Sequence numbers have no gaps and no duplicates, even across restarts.
+//   - All records of a group have the same epoch. The epoch can be read without the key, but not
+//     changed without it.
+//   - Recovery removes only records that were never acknowledged as Synced. Any other defect, such as
+//     a flipped bit, a missing or foreign segment, or an end before the anchor, makes Open fail with
+//     ErrDamaged without modifying a segment.
+//   - After a failed write or sync, the journal rejects all records with ErrPoisoned until the process
+//     restarts. It does not retry, because the kernel may have dropped the unwritten data.
+//   - A full disk or quota is detected when the next segment is preallocated, never in the middle of a
+//     record. New intents then fail with ErrLowSpace, but every accepted intent can still be settled.
+//   - Files have mode 0600 and directories 0700, regardless of the umask. Contents are encrypted with
+//     AES-256-GCM under keys derived from the tenant's data key. Sizes, write times and sequence
+//     numbers are not hidden.
 //
-//   - A sector of 512 bytes is written whole or not at all.
-//   - fdatasync returns after its data is on stable storage, or reports an error.
-//   - Zero-filled, synced space stays allocated: writing into it cannot fail for
-//     lack of space.
+// # Assumptions about the disk
 //
-// # Not guaranteed
+//   - A 512-byte sector is written atomically.
+//   - fdatasync returns only after the data is on stable storage, or reports an error.
+//   - A write to zero-filled, synced space cannot fail for lack of space.
 //
-// Whoever can write to the files can restore an older state of the whole directory, or
-// zero the last group. Only an anchor that is kept elsewhere reveals that
-// (Config.AnchorSeq). Open reads only the newest segment and the headers of the others.
-// Older segments are verified when they are read.
+// # Limitations
+//
+// An attacker with write access can roll back the whole directory or zero the last group. Only an
+// anchor that is stored elsewhere (Config.AnchorSeq) reveals that. Open verifies the newest segment
+// and the headers of the others. The rest is verified when it is read.
 //
 // # Files
 //
-// A segment is named by its first record, such as 0000000000000001.seg. Files named
-// spare-N are zeroed and will become segments. Package sealed defines the part of the
-// format that is readable without the key. seal.go and record.go define the encrypted
-// part.
+// A segment is named after its first record, such as 0000000000000001.seg. Files named spare-N are
+// preallocated and zeroed, and will become segments. Package segment defines the unencrypted part of
+// the format. seal.go and record.go define the encrypted part.
 package journal

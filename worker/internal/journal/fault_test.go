@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// faults is the real disk with errors put in between.
+// faultyFS wraps the real file system and lets a test inject errors.
 type faults struct {
 	disk
 	mu     sync.Mutex
@@ -20,8 +20,8 @@ type faults struct {
 	sync   func(name string) error
 	alloc  func(size int64) error
 	rename func(to string) error
-	free   int64 // 0 = the real one
-	lazy   bool  // nothing is synced: for tests that open thousands of times
+	free   int64 // overrides the free disk space if not zero
+	lazy   bool  // skip all syncs, to make a test faster
 }
 
 func (f *faults) MakeDir(dir string) error {
@@ -72,7 +72,7 @@ func (f *faults) Free(dir string) (int64, error) {
 	return f.disk.Free(dir)
 }
 
-// set changes the faults while the journal runs.
+// set applies change under the lock, so that it is safe while the journal is running.
 func (f *faults) set(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -131,7 +131,7 @@ var (
 
 func isSegment(name string) bool { return strings.HasSuffix(name, ".seg") }
 
-// appendSome queues one record and waits for it.
+// tryAppend appends one record and waits until it is synced.
 func appendSome(t *testing.T, j *Journal, kind Kind) error {
 	p, err := j.Append(kind, Synced, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
 	if err != nil {
@@ -168,7 +168,10 @@ func TestDiskErrorsPoison(t *testing.T) {
 			if !errors.Is(err, ErrPoisoned) || !errors.Is(err, syscall.EIO) {
 				t.Fatalf("append on a bad disk: %v", err)
 			}
-			f.set(func() { f.sync, f.write, f.rename = nil, nil, nil })
+			f.set(func() {
+				f.sync, f.write = nil, nil
+				f.rename = nil
+			})
 			if err := appendSome(t, j, KindSettle); !errors.Is(err, ErrPoisoned) {
 				t.Fatalf("append after the disk has recovered: %v", err)
 			}
@@ -193,8 +196,8 @@ func TestDiskErrorsPoison(t *testing.T) {
 	}
 }
 
-// TestLowSpace fills a journal that cannot grow: new work is refused, every
-// accepted intent is settled, and space that returns is used.
+// TestLowSpaceRefusesIntentsButAcceptsSettlements fills a journal that cannot grow. Once space is
+// available again, the journal must recover.
 func TestLowSpace(t *testing.T) {
 	full := &fs.PathError{Op: "fallocate", Path: "disk", Err: syscall.ENOSPC}
 	for name, arm := range map[string]func(*faults, *Config) func(){
@@ -232,7 +235,7 @@ func TestLowSpace(t *testing.T) {
 				} else if err := j.Sync(within(t)); err != nil {
 					t.Fatal(err)
 				} else if _, err := j.Append(KindIntent, Synced, func(dst []byte, _ uint64) []byte { return dst }); err == nil {
-					accepted++ // written together, records take less than was set aside
+					accepted++ // records that are written together need less space than was reserved
 					refused = nil
 				}
 			}
@@ -286,8 +289,7 @@ func TestNewJournalWithoutSpace(t *testing.T) {
 	}
 }
 
-// TestRestartKeepsTheReserve: a spare that was prepared is still there after a
-// crash, even if the disk has filled up meanwhile.
+// A prepared spare must still be usable after a restart, even if the disk has filled up since.
 func TestRestartKeepsTheReserve(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
@@ -330,14 +332,14 @@ func TestRetain(t *testing.T) {
 	}
 	retain()
 	if j.Oldest() != 1 {
-		t.Fatal("dropped what is not booked")
+		t.Fatal("dropped records that the caller still needs")
 	}
 	covered, _ = j.Head()
 	retain()
 	if j.Oldest() != 1 {
 		t.Fatal("dropped without a checkpoint")
 	}
-	for range 10_000 {
+	for range fullOrShort(10_000, 1500) {
 		add(t, j, KindSettle, Written)
 		if j.Size() > cfg.MaxBytes/4*3 {
 			add(t, j, KindCheckpoint, Synced)
@@ -361,11 +363,11 @@ func TestRetain(t *testing.T) {
 	readAll(t, j, 0)
 }
 
-// TestLongRecordsFindRoom: a long record waits for the next segment, however much of the
-// present one the short records before it have left.
+// A large record must wait for the next segment, regardless of how much space the small records before
+// it have left in the current one.
 func TestLongRecordsFindRoom(t *testing.T) {
 	t.Parallel()
-	for short := 20; short < 28; short++ { // of 256 KiB, about half are left
+	for short := 20; short < 28; short++ { // fills about half of the first segment's 256 KiB
 		j := mustOpen(t, testConfig(t))
 		mustBegin(t, j)
 		for n := range short + 1 {

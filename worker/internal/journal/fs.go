@@ -10,11 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FS is the file system that a journal uses. Tests replace it to inject faults. Methods
-// return the system's errors, so that errors.Is finds syscall.ENOSPC.
+// FS is the file system of a journal. Tests replace it to inject faults. Its methods return errors
+// that wrap the system's, such as syscall.ENOSPC.
 type FS interface {
-	// MakeDir creates dir and its parents with mode 0700. An existing dir is no error.
-	// The directory is durable on return.
+	// MakeDir durably creates dir and its parents with mode 0700, unless dir already exists.
 	MakeDir(dir string) error
 	// Lock locks dir for this process until the result is closed. It fails at once if
 	// another process holds the lock.
@@ -22,8 +21,7 @@ type FS interface {
 	ReadDir(dir string) ([]fs.DirEntry, error)
 	// Open opens an existing file for reading, and also for writing if write is set.
 	Open(name string, write bool) (File, error)
-	// Create creates an empty file with mode 0600 under every umask. An existing file
-	// is truncated.
+	// Create creates or truncates a file. Its mode is 0600 regardless of the umask.
 	Create(name string) (File, error)
 	Rename(from, to string) error
 	Remove(name string) error
@@ -36,10 +34,10 @@ type FS interface {
 // File is an open file of a journal.
 type File = durable.Segment
 
-// disk is the FS of the operating system.
+// osFS implements FS with the operating system's file system.
 type disk struct{}
 
-// Disk returns the FS of the operating system, for callers that wrap it.
+// Disk returns the operating system's FS, for callers that wrap it.
 func Disk() FS { return disk{} }
 
 var _ FS = disk{}

@@ -15,13 +15,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// The errors that callers distinguish with errors.Is.
+// Errors that callers can test for with errors.Is.
 var (
-	// ErrDamaged means that acknowledged records are missing or changed. Open and the
-	// methods that read return it; they change no segment then.
+	// ErrDamaged means that acknowledged records are missing or corrupt. Open and the read methods
+	// return it without modifying any segment.
 	ErrDamaged = errors.New("journal is damaged")
-	// ErrPoisoned means that a write or sync failed. Records acknowledged before are
-	// safe. The journal accepts no more until the process is restarted.
+	// ErrPoisoned means that a write or sync failed. Previously acknowledged records are safe, but
+	// the journal accepts no more until the process restarts.
 	ErrPoisoned = errors.New("journal is poisoned by a disk error")
 	// ErrLowSpace means that there is no space for new records: the disk or the quota
 	// is full, or the next segment is not ready in time. Open intents can still be
@@ -29,9 +29,8 @@ var (
 	ErrLowSpace = errors.New("journal is low on disk space")
 	// ErrEpoch means that Append was called before Begin, or Begin with an epoch that
 	// is not newer than the journal's.
-	ErrEpoch = errors.New("journal epoch is not in force")
-	// ErrTooLarge means that a record's data is longer than its kind allows: see
-	// MaxData.
+	ErrEpoch = errors.New("invalid journal epoch")
+	// ErrTooLarge means that a record exceeds MaxRequestData, MaxData or MaxDetails.
 	ErrTooLarge = errors.New("journal record is too large")
 	// ErrClosed means that Close was called.
 	ErrClosed = errors.New("journal is closed")
@@ -40,31 +39,31 @@ var (
 // Config configures a journal.
 type Config struct {
 	Dir     string            // required; created with mode 0700
-	Tenant  bulkhead.TenantID // required; part of every key derivation
+	Tenant  bulkhead.TenantID // required; an input of every key derivation
 	DataKey []byte            // required, 32 bytes; copied
 
-	SegmentBytes int64 // largest size of a segment; 0 = 4 MiB. A tenant's first segments are smaller
-	MaxBytes     int64 // quota for all files; 0 = 1 GiB
-	MinFree      int64 // free disk space that a new segment must leave; 0 = 256 MiB, < 0 = none
+	SegmentBytes int64 // maximum segment size; default 4 MiB; the first segments are smaller
+	MaxBytes     int64 // quota for all files; default 1 GiB
+	MinFree      int64 // free disk space that a new segment must leave; default 256 MiB, negative for none
 
-	// AnchorSeq and AnchorHash are a result of Head that was saved elsewhere, e.g. in
-	// the ledger. Open fails with ErrDamaged if the journal ends before AnchorSeq or
-	// has another hash there. AnchorSeq 0 = unknown; a zero hash is not compared.
+	// AnchorSeq and AnchorHash are an earlier result of Head that was stored elsewhere. Open fails
+	// with ErrDamaged if the journal ends before AnchorSeq or has a different hash there. A zero
+	// value disables the respective check.
 	AnchorSeq  uint64
 	AnchorHash [32]byte
 
-	Replicator Replicator // sends every write to the copies; nil = no copies are kept
+	Replicator Replicator // sends every write to the replicas; nil if there are none
 
-	FS  FS          // nil = the real disk
-	Log *zap.Logger // nil = silent
+	FS  FS          // default Disk()
+	Log *zap.Logger // nil disables logging
 }
 
-// Replicator sends what the journal writes to the copies on other nodes. Their
-// acknowledgements go to Journal.Ack.
+// Replicator sends the journal's writes to the replicas on other nodes. It must pass their
+// acknowledgments to Journal.Ack.
 type Replicator interface {
-	// Ship sends p. Calls come in the order of writing. p.Data is valid until Ship
-	// returns. Ship must not block.
-	Ship(p control.JournalChunk)
+	// Ship sends chunk without blocking. It is called in write order, and chunk.Data is valid only
+	// until it returns.
+	Ship(chunk control.JournalChunk)
 }
 
 const (
@@ -72,8 +71,8 @@ const (
 	defaultQuota   = 1 << 30
 	defaultMinFree = 256 << 20
 	firstSegment   = 256 << 10 // small, so that a new tenant does not wait for megabytes of zeros
-	growth         = 4         // each new segment is this many times as large as the one before, up to SegmentBytes
-	minSegment     = 256 << 10 // the longest record fits
+	growth         = 4         // each new segment is this many times larger than the last, up to SegmentBytes
+	minSegment     = 256 << 10 // large enough for the longest record
 )
 
 func (c *Config) setDefaults() {
@@ -101,58 +100,63 @@ type Journal struct {
 	fs          FS
 	log         *zap.Logger
 	keys        *keys
-	incarnation uint64 // random number of this Open, part of every nonce
+	incarnation uint64 // random number chosen by Open; part of every nonce
 	lock        io.Closer
 
-	// files is read-locked while a cursor reads, and locked while segments are deleted.
-	// mu may be taken while files is held.
+	// files is read-locked while a cursor reads and write-locked while segments are deleted. It must
+	// be acquired before mu.
 	files sync.RWMutex
 
-	mu         sync.Mutex
-	wake       sync.Cond     // wakes the writer when fill has records or closing is set
-	changed    chan struct{} // closed and replaced when room, spares or lowSpace changed
-	waiting    int           // goroutines of admitLocked that wait for changed
-	fill       *batch        // takes new records; the writer replaces it
-	free       [][]byte      // buffers for the plain text of later batches
-	seq        uint64        // number of the newest record, written or queued
-	epoch      bulkhead.Epoch
-	began      bool  // this process has written its epoch record
-	open       int   // intents without settlement
-	queued     int64 // upper bound of the disk space of all records not yet written, in bytes
-	longest    int64 // disk space of the longest checkpoint or snapshot record so far, in bytes
-	room       int64 // free bytes in the current segment, those for queued records included
-	spares     []*spare
-	unchecked  []*spare // found by Open, may contain other bytes than zeros
-	preparing  bool
-	spareCount int       // number in the name of the newest spare
-	tried      time.Time // start of the last preparation of a spare
-	lowSpace   error     // why the last preparation failed
-	poison     error
-	closing    bool
+	mu sync.Mutex // guards the following fields, up to writer
+
+	// Appending.
+	wake    sync.Cond // wakes the writer when current has records or closing is set
+	fill    *batch    // collects new records until the writer swaps it out
+	free    [][]byte  // reusable buffers for batch.plain
+	seq     uint64    // newest record, written or queued
+	epoch   bulkhead.Epoch
+	began   bool  // this process has appended its epoch record
+	poison  error // non-nil after a failed write or sync
+	closing bool
+
+	// Disk space, in bytes.
+	changed    chan struct{} // closed and replaced when the available space may have changed
+	waiting    int           // number of goroutines that wait for spaceChanged
+	open       int           // number of intents without a settlement
+	queued     int64         // upper bound of the space that the unwritten records need
+	longest    int64         // space of the longest record so far whose Kind.isLarge
+	room       int64         // free space in the newest segment, before subtracting queuedBytes
+	spares     []*spare      // zeroed files that are ready to become segments
+	unchecked  []*spare      // spares found by Open, which may not be zeroed
+	preparing  bool          // prepareSpares is running
+	spareCount int           // number in the name of the newest spare
+	tried      time.Time     // start of the last attempt to prepare a spare
+	lowSpace   error         // error of that attempt, if it failed
+
+	// Durability and retention.
 	segments   []segmentFile // oldest first; the last one is being written
 	durable    position      // end of the synced groups
-	acked      uint64        // newest record that a quorum of copies has acknowledged since Open
-	unacked    []*batch      // synced batches with a caller that waits for Replicated, in order
+	acked      uint64        // newest record that a quorum of replicas has acknowledged since Open
+	unacked    []*batch      // synced batches whose callers wait for Replicated, in order
 	checkpoint uint64        // newest checkpoint record, written or queued
-	expired    uint64        // last record that Retain deletes whatever the size; see Expire
+	expired    uint64        // last record that Retain deletes regardless of size; see Expire
 	retained   uint64        // first record that retention keeps
 
 	writer writer // owned by the writer goroutine
 	tasks  sync.WaitGroup
 }
 
-// position is the end of a group: its last record, the chain hash after it and the file
-// offset of the next group.
+// position is the end of a group: its last record, the chain hash after it, and the file offset of the
+// next group.
 type position struct {
 	seq  uint64
 	hash [32]byte
 	off  int64
 }
 
-// Open opens the journal in cfg.Dir, or creates it. It verifies the newest segment and
-// the headers of the others. It removes what a power cut left unfinished, and syncs the
-// rest before it returns. It fails with ErrDamaged without changing a segment, and with
-// ErrLowSpace if there is no space for a new journal.
+// Open opens or creates the journal in cfg.Dir. It verifies the newest segment and the headers of the
+// others, removes a write that a power failure interrupted, and syncs the rest. It fails with
+// ErrDamaged if verification fails, and with ErrLowSpace if there is no space for a new journal.
 func Open(cfg Config) (*Journal, error) {
 	cfg.setDefaults()
 	k, err := newKeys(cfg.DataKey, cfg.Tenant)
@@ -160,11 +164,17 @@ func Open(cfg Config) (*Journal, error) {
 		return nil, err
 	}
 	cfg.DataKey = nil
+
 	var random [8]byte
 	rand.Read(random[:])
-	j := &Journal{cfg: cfg, fs: cfg.FS, log: cfg.Log, keys: k, changed: make(chan struct{}),
-		incarnation: binary.BigEndian.Uint64(random[:])}
-	j.fill, j.wake.L = j.newBatch(nil), &j.mu
+	j := &Journal{
+		cfg: cfg, fs: cfg.FS, log: cfg.Log, keys: k,
+		incarnation: binary.BigEndian.Uint64(random[:]),
+		changed:     make(chan struct{}),
+	}
+	j.fill = j.newBatch(nil)
+	j.wake.L = &j.mu
+
 	if err := j.recover(); err != nil {
 		return nil, errors.Join(err, j.closeFiles())
 	}
@@ -209,12 +219,12 @@ func (j *Journal) Size() int64 {
 	return j.sizeLocked()
 }
 
-// Quota returns the most disk space that the journal may take, in bytes.
+// Quota returns the maximum disk space that the journal may use, in bytes.
 func (j *Journal) Quota() int64 { return j.cfg.MaxBytes }
 
-// Health returns nil while the journal accepts new records, else an error that wraps
-// ErrPoisoned, ErrLowSpace or ErrClosed. If space is low, the call also starts a new
-// search for space, at most once a second.
+// Health returns nil if the journal accepts new records, and otherwise an error that wraps ErrPoisoned,
+// ErrLowSpace or ErrClosed. While space is low, it also retries the preallocation of a segment, at most
+// once a second.
 func (j *Journal) Health() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -227,6 +237,7 @@ func (j *Journal) Health() error {
 	return j.lowSpace
 }
 
+// errLocked returns an error if the journal is poisoned or closed.
 func (j *Journal) stateLocked() error {
 	if j.poison != nil {
 		return j.poison
@@ -237,7 +248,7 @@ func (j *Journal) stateLocked() error {
 	return nil
 }
 
-// changedLocked wakes the goroutines that wait for disk space.
+// notifySpaceLocked wakes the goroutines that wait for disk space.
 func (j *Journal) changedLocked() {
 	close(j.changed)
 	j.changed = make(chan struct{})

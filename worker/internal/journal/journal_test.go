@@ -18,16 +18,30 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// within bounds how long a test may hang.
+// testContext returns a context that ends after a minute, so that a hanging test fails.
 func within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
+// fullOrShort returns short if the tests run with -short, and otherwise full.
+func fullOrShort(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
+// testConfig returns the configuration of a journal in a temporary directory. With -short, that
+// journal does not sync.
 func testConfig(t testing.TB) Config {
 	key := sha256.Sum256([]byte("data key"))
-	return Config{Dir: filepath.Join(t.TempDir(), "journal"), Tenant: "acme", DataKey: key[:], MinFree: -1}
+	cfg := Config{Dir: filepath.Join(t.TempDir(), "journal"), Tenant: "acme", DataKey: key[:], MinFree: -1}
+	if testing.Short() {
+		cfg.FS = &faults{lazy: true}
+	}
+	return cfg
 }
 
 func mustOpen(t testing.TB, cfg Config) *Journal {
@@ -51,8 +65,7 @@ func mustBegin(t testing.TB, j *Journal) {
 	}
 }
 
-// content makes the data of record seq: different lengths, none compressible to
-// another's.
+// recordData returns the data that the tests store in record seq. Its length varies with seq.
 func content(seq uint64) string {
 	return fmt.Sprintf("record %d %s", seq, strings.Repeat("x", int(seq*37%900)))
 }
@@ -61,7 +74,7 @@ func add(t testing.TB, j *Journal, kind Kind, level Durability) uint64 {
 	t.Helper()
 	p, err := j.Append(kind, level, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
 	if err == nil {
-		err = p.Wait(within(t))
+		err = p.Wait(t.Context())
 	}
 	if err != nil {
 		t.Fatalf("append: %v", err)
@@ -69,7 +82,7 @@ func add(t testing.TB, j *Journal, kind Kind, level Durability) uint64 {
 	return p.Seq
 }
 
-// readAll replays everything and checks numbers and data.
+// readAll replays the journal, checks the order and data of the records, and returns their numbers.
 func readAll(t testing.TB, j *Journal, from uint64) (seqs []uint64) {
 	t.Helper()
 	err := j.Replay(from, func(r Record) error {
@@ -92,7 +105,7 @@ func readAll(t testing.TB, j *Journal, from uint64) (seqs []uint64) {
 
 func TestReopenKeepsEverything(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.SegmentBytes = 512 << 10
+	cfg.SegmentBytes = int64(fullOrShort(512<<10, minSegment))
 	var last uint64
 	var hash [32]byte
 	for round := range 4 {
@@ -103,7 +116,7 @@ func TestReopenKeepsEverything(t *testing.T) {
 			t.Fatalf("round %d: head %d %x, want %d %x", round, seq, h, last, hash)
 		}
 		mustBegin(t, j)
-		for i := range 700 {
+		for i := range fullOrShort(700, 300) {
 			add(t, j, KindSettle, Durability(i%2))
 		}
 		checkpoint := add(t, j, KindCheckpoint, Synced)
@@ -133,7 +146,7 @@ func TestReopenKeepsEverything(t *testing.T) {
 		j.Close()
 	}
 	if names, _ := filepath.Glob(filepath.Join(cfg.Dir, "*.seg")); len(names) < 4 {
-		t.Fatalf("only %d segments: the test did not cross any border", len(names))
+		t.Fatalf("only %d segments, too few to test segment boundaries", len(names))
 	}
 }
 
@@ -142,10 +155,11 @@ func TestConcurrentAppendAndReplay(t *testing.T) {
 	cfg.SegmentBytes = 512 << 10
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
+	requests := fullOrShort(100, 20)
 	var writers sync.WaitGroup
 	for w := range 16 {
 		writers.Go(func() {
-			for i := range 100 {
+			for i := range requests {
 				add(t, j, KindIntent, Durability((w+i)%2))
 				add(t, j, KindSettle, Synced)
 			}
@@ -164,7 +178,7 @@ func TestConcurrentAppendAndReplay(t *testing.T) {
 	if err := j.Sync(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	if got := readAll(t, j, 0); len(got) != 1+16*200 {
+	if got := readAll(t, j, 0); len(got) != 1+16*2*requests {
 		t.Fatalf("%d records", len(got))
 	}
 	if j.open != 0 {
@@ -311,13 +325,13 @@ func TestCursorFollows(t *testing.T) {
 	c := j.Cursor(0)
 	defer c.Close()
 	var read uint64
-	for range 300 {
+	for range fullOrShort(300, 50) {
 		for range 7 {
 			add(t, j, KindSettle, Written)
 		}
 		last := add(t, j, KindSettle, Synced)
 		err := c.Read(func(r Record) error {
-			if r.Seq != read+1 || r.Kind == KindSettle && string(r.Data) != content(r.Seq) {
+			if r.Seq != read+1 || (r.Kind == KindSettle && string(r.Data) != content(r.Seq)) {
 				return fmt.Errorf("record %d after %d", r.Seq, read)
 			}
 			read = r.Seq

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// powerCutDir makes the test binary a writer: it appends to the journal in that
-// directory and prints every number that was acknowledged as synced.
+// powerCutDirEnv is the environment variable that makes the test binary append to the journal in the
+// given directory, and print the number of every record that is acknowledged as Synced.
 const powerCutDir = "JOURNAL_TEST_POWER_CUT_DIR"
 
 func TestMain(m *testing.M) {
@@ -66,10 +66,12 @@ func writeUntilKilled(dir string) error {
 	return <-errs
 }
 
-// TestPowerCut stops a writing process in the middle of its work, copies the
-// disk image below its file system, and opens the copy: what the kernel held in
-// memory is lost as in a power cut. Every acknowledged record must be there.
+// TestSyncedRecordsSurvivePowerCut suspends a writing process, copies the disk image that holds its
+// file system, and opens the copy. As in a power failure, the copy lacks the kernel's cached writes.
 func TestPowerCut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("mounts disk images; the torn write tests cover the same recovery")
+	}
 	if !testbed.HasCapability(unix.CAP_SYS_ADMIN) {
 		t.Skip("needs CAP_SYS_ADMIN to mount a disk image")
 	}
@@ -106,16 +108,15 @@ func TestPowerCut(t *testing.T) {
 				t.Error(err)
 			}
 			cut.unmount(t)
-			if err := os.Rename(after, disk); err != nil { // the next round goes on from here
+			if err := os.Rename(after, disk); err != nil { // the next round continues from this state
 				t.Fatal(err)
 			}
 		})
 	}
 }
 
-// cutPower runs a writer until it has acknowledged so many records, stops it,
-// calls copy, and kills it. It returns the greatest number acknowledged before
-// the stop.
+// cutPower runs a writer process until acks records are acknowledged, suspends it, calls snapshot, and
+// kills it. It returns the highest record that was acknowledged before the suspension.
 func cutPower(t *testing.T, journalDir string, acks int, copy func()) (last uint64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -153,7 +154,7 @@ func cutPower(t *testing.T, journalDir string, acks int, copy func()) (last uint
 	if err := c.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	for read() { // all that was in the pipe was acknowledged before the stop
+	for read() { // the remaining lines were printed before the suspension
 	}
 	var exit *exec.ExitError
 	if err := c.Wait(); !errors.As(err, &exit) {
@@ -162,7 +163,7 @@ func cutPower(t *testing.T, journalDir string, acks int, copy func()) (last uint
 	return last
 }
 
-// stopProcess returns when no thread of p runs any more.
+// stopProcess suspends p and waits until all its threads have stopped.
 func stopProcess(t *testing.T, ctx context.Context, p *os.Process) {
 	t.Helper()
 	if err := p.Signal(syscall.SIGSTOP); err != nil {

@@ -96,31 +96,33 @@ func (k Kind) maxData() int {
 	return MaxData
 }
 
-// Record is a record of the journal, as callbacks get it.
+// Record is a journal record as passed to the callback of a read method.
 type Record struct {
 	Seq   uint64
 	Kind  Kind
 	Epoch bulkhead.Epoch
 	Data  []byte // valid until the callback returns
 
-	Details []byte // see Journal.AppendWithDetails; nil = none; valid until the callback returns
+	Details []byte // see Journal.AppendWithDetails; valid until the callback returns
 }
 
-// frameHead is the length of a record's kind and length fields, in bytes.
+// recordHeaderSize is the size of a record's kind and length fields, in bytes.
 const frameHead = 1 + 4
 
-// settleRoom is the disk space that every open intent reserves for its settlement, in
-// bytes.
-const settleRoom = int64(segment.GroupHeaderSize+2*frameHead+MaxDetails+MaxRequestData+sealOverhead+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
+// maxSettlementGroup is the size in bytes of a group that holds the longest receipt with its details.
+const maxSettlementGroup = segment.GroupHeaderSize + 2*frameHead + MaxDetails + MaxRequestData + sealOverhead
 
-// stewardRoom is the disk space reserved for records that no request causes, in bytes:
-// epochs, retention, and a few unknown outcomes after a restart.
+// settlementSpace is the disk space that every open intent reserves for its settlement, in bytes.
+const settleRoom = int64(maxSettlementGroup+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
+
+// housekeepingSpace is the disk space reserved for records that no request causes, in bytes: epochs,
+// retention, and a few unknown outcomes after a restart.
 const stewardRoom = 4 * settleRoom
 
 var errFrame = errors.New("malformed record")
 
-// splitFrame decodes the first record of b, which is the plain text of a group, and
-// returns the rest of b. It does not set Seq and Epoch.
+// parseRecord decodes the first record of b, the decrypted content of a group, and returns the rest of
+// b. It does not set Seq and Epoch. A record has this layout:
 //
 //	+------+------------+---------+
 //	| kind | length (4) | data    |

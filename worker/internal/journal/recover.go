@@ -14,17 +14,16 @@ import (
 	"go.uber.org/zap"
 )
 
-// recover opens the journal on disk, or creates its first segment. Steps 1 to 4 change
-// no segment, so that a damaged journal stays as it was found:
+// recover opens the journal on disk, or creates its first segment. Steps 1 to 4 modify no segment, so
+// a damaged journal stays as it was found.
 //
-//  1. list the directory;
-//  2. read the newest segment, group by group;
-//  3. check that each segment continues the one before it;
-//  4. check the anchor;
-//  5. zero what a power cut left behind the last group; write all groups again that
-//     may not be synced, because the kernel may have dropped their data after an
-//     earlier disk error; sync;
-//  6. delete segments that retention has already dropped.
+//  1. List the directory.
+//  2. Read the newest segment.
+//  3. Check that each segment continues the previous one.
+//  4. Check the anchor.
+//  5. Zero a torn write, rewrite the groups that may not have been synced, and sync. The rewrite is
+//     needed because the kernel may have discarded their data after an earlier disk error.
+//  6. Delete the segments that a retention record has already dropped.
 func (j *Journal) recover() error {
 	dir := j.cfg.Dir
 	if err := j.fs.MakeDir(dir); err != nil {
@@ -35,6 +34,7 @@ func (j *Journal) recover() error {
 		return fmt.Errorf("lock journal (is another process using it?): %w", err)
 	}
 	j.lock = lock
+
 	names, err := j.list()
 	if err != nil {
 		return err
@@ -42,6 +42,7 @@ func (j *Journal) recover() error {
 	if len(names) == 0 {
 		return j.createFirst()
 	}
+
 	r, err := j.readNewest(names[len(names)-1])
 	if err != nil {
 		return err
@@ -53,13 +54,14 @@ func (j *Journal) recover() error {
 	if err := j.checkAnchor(r); err != nil {
 		return err
 	}
+
 	if err := j.repair(r); err != nil {
 		return err
 	}
 	return j.remove(leftovers)
 }
 
-// list returns the first record numbers of all segments, sorted, and opens the spares.
+// listSegments returns the first record number of every segment, sorted. It also opens the spares.
 func (j *Journal) list() (names []uint64, err error) {
 	entries, err := j.fs.ReadDir(j.cfg.Dir)
 	if err != nil {
@@ -78,8 +80,8 @@ func (j *Journal) list() (names []uint64, err error) {
 	return names, nil
 }
 
-// adopt opens a spare of an earlier process, or deletes it if its size is invalid. On a
-// full disk, the open intents need the space of the spare for their settlements.
+// adoptSpare opens a spare that an earlier process left, or deletes it if its size is invalid. If the
+// disk is full, that process's open intents need the spare for their settlements.
 func (j *Journal) adopt(name string) error {
 	path := filepath.Join(j.cfg.Dir, name)
 	f, err := j.fs.Open(path, true)
@@ -97,18 +99,19 @@ func (j *Journal) adopt(name string) error {
 	return nil
 }
 
-// createFirst creates the segment that begins with record 1.
+// createFirstSegment creates the segment that starts with record 1.
 func (j *Journal) createFirst() error {
 	if j.cfg.AnchorSeq > 0 {
 		return fmt.Errorf("%w: empty, but record %d is known to exist", ErrDamaged, j.cfg.AnchorSeq)
 	}
 	size := min(int64(firstSegment), j.cfg.SegmentBytes)
-	j.spareCount++ // so that no spare opened by list has the same name
+	j.spareCount++ // avoid the name of a spare that listSegments has opened
 	name := sparePrefix + strconv.Itoa(j.spareCount)
 	f, err := j.createSpare(name, size)
 	if err != nil {
 		return j.notReady(err)
 	}
+
 	s := &spare{name: name, f: f, size: size}
 	h := newHeader(size, 1, 0, 0, [32]byte{})
 	seal, err := j.keys.sealer(&h)
@@ -124,29 +127,29 @@ func (j *Journal) createFirst() error {
 	return nil
 }
 
-// reading is what readNewest finds in the newest segment.
+// recoveryState is the result of reading the newest segment.
 type reading struct {
 	f          File
 	seg        segmentFile
 	scan       *scanner
-	end        position       // after the last valid group
-	garbage    int64          // file offset where the remains of an unfinished write end
+	end        position       // end of the last valid group
+	garbage    int64          // file offset at which the remains of a torn write end
 	unsynced   int64          // file offset of the first group that may not be synced
-	epoch      bulkhead.Epoch // of the last record
-	checkpoint uint64
-	oldest     uint64
-	anchor     [32]byte // chain hash after AnchorSeq, if a group ends there
+	epoch      bulkhead.Epoch // epoch of the last record
+	checkpoint uint64         // Group.Checkpoint of the last group
+	oldest     uint64         // Group.Oldest of the last group
+	anchor     [32]byte       // chain hash after Config.AnchorSeq; valid if foundAnchor is set
 	anchored   bool
 }
 
-// readNewest verifies the newest segment, which begins with record first. It fails with
-// ErrDamaged if a power cut cannot explain what follows the last valid group.
+// readNewest verifies the newest segment, which starts with record first. It fails with ErrDamaged
+// if a power failure cannot explain the data after the last valid group.
 func (j *Journal) readNewest(first uint64) (*reading, error) {
 	f, seg, err := openSegment(j.fs, j.cfg.Dir, first, j.keys, true)
 	if err != nil {
 		return nil, err
 	}
-	j.writer.f = f // from here on closeFiles closes it
+	j.writer.f = f // from here on, closeFiles closes it
 	r := &reading{f: f, seg: seg, oldest: 1}
 	if err := j.readGroups(r); err != nil {
 		return nil, fmt.Errorf("segment %s: %w", segment.SegmentName(first), err)
@@ -154,16 +157,18 @@ func (j *Journal) readNewest(first uint64) (*reading, error) {
 	return r, nil
 }
 
+// readGroups reads all groups of the newest segment and fills in state.
 func (j *Journal) readGroups(r *reading) error {
 	s, err := j.keys.scanner(r.f, &r.seg.Header)
 	if err != nil {
 		return err
 	}
+
 	type place struct {
 		last uint64
 		off  int64
 	}
-	var unsynced []place // groups that may not be synced: no later group says so
+	var unsynced []place // groups that the floor of no later group covers
 	at := s.Offset()
 	for s.next() {
 		g := s.Group()
@@ -172,13 +177,16 @@ func (j *Journal) readGroups(r *reading) error {
 		}
 		unsynced = append(unsynced, place{g.Last, at})
 		at = s.Offset()
-		r.epoch, r.checkpoint, r.oldest = g.Epoch, g.Checkpoint, g.Oldest
+		r.epoch = g.Epoch
+		r.checkpoint = g.Checkpoint
+		r.oldest = g.Oldest
 		r.noteAnchor(j.cfg.AnchorSeq, s)
 		err := s.records(g.First, func(Record) error { return nil })
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 	}
+
 	if s.err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, s.err)
 	}
@@ -186,8 +194,9 @@ func (j *Journal) readGroups(r *reading) error {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if s.Seq() == r.seg.First && r.seg.First != 1 {
-		return fmt.Errorf("%w: its first group, synced before it got its name, is missing", ErrDamaged)
+		return fmt.Errorf("%w: the first group is missing, although it is synced before a segment is named", ErrDamaged)
 	}
+
 	r.unsynced = s.Offset()
 	if len(unsynced) > 0 {
 		r.unsynced = unsynced[0].off
@@ -197,15 +206,16 @@ func (j *Journal) readGroups(r *reading) error {
 	return nil
 }
 
+// captureAnchor stores the chain hash of the current group if that group ends with record seq.
 func (r *reading) noteAnchor(seq uint64, s *scanner) {
 	if seq != 0 && s.Group().Last == seq {
 		r.anchor, r.anchored = s.Chain(), true
 	}
 }
 
-// checkSegments verifies the headers of all segments that retention keeps, and that
-// each continues the one before it. names are the first records of all segments. It
-// returns those of the older segments, which can be deleted.
+// checkSegments verifies the headers of all retained segments, and that each continues the previous
+// one. names holds the first record of every segment on disk. It returns those of the segments that
+// retention has dropped.
 func (j *Journal) checkSegments(names []uint64, r *reading) (leftovers []uint64, err error) {
 	keep := slices.Index(names, r.oldest)
 	if keep < 0 {
@@ -222,9 +232,11 @@ func (j *Journal) checkSegments(names []uint64, r *reading) (leftovers []uint64,
 		j.segments = append(j.segments, seg)
 	}
 	j.segments = append(j.segments, r.seg)
+
 	for i := 1; i < len(j.segments); i++ {
 		if seg := j.segments[i]; seg.PrevFirst != j.segments[i-1].First {
-			return nil, fmt.Errorf("%w: segment %s is missing before %s", ErrDamaged, segment.SegmentName(seg.PrevFirst), segment.SegmentName(seg.First))
+			return nil, fmt.Errorf("%w: segment %s is missing before %s",
+				ErrDamaged, segment.SegmentName(seg.PrevFirst), segment.SegmentName(seg.First))
 		}
 	}
 	return names[:keep], nil
@@ -249,13 +261,12 @@ func (j *Journal) checkAnchor(r *reading) error {
 		}
 	}
 	if !r.anchored || r.anchor != j.cfg.AnchorHash {
-		return fmt.Errorf("%w: another history than the known one at record %d", ErrDamaged, seq)
+		return fmt.Errorf("%w: the chain hash at record %d differs from the anchor", ErrDamaged, seq)
 	}
 	return nil
 }
 
-// findAnchor searches the segments for the chain hash after record seq and stores it in
-// r.
+// findAnchor searches the segments for the chain hash after record seq and stores it in state.
 func (j *Journal) findAnchor(r *reading, seq uint64) error {
 	for i, seg := range j.segments {
 		if seg.First-1 == seq {
@@ -275,48 +286,56 @@ func (j *Journal) findAnchor(r *reading, seq uint64) error {
 	return nil
 }
 
-// rewrite is how many bytes repair writes again at once.
+// rewriteChunkSize is the number of bytes that repair rewrites at once.
 const rewrite = 128 << 10
 
-// repair zeroes the unfinished write behind the last group, writes groups again that
-// may not be synced, and syncs the segment. Then it sets up the writer to continue
-// there.
+// repair zeroes a torn write after the last group, rewrites the groups that may not be synced, and
+// syncs the segment. It then positions the writer at the end.
 func (j *Journal) repair(r *reading) error {
 	if r.garbage > r.end.off {
-		j.log.Warn("cut an unfinished group off the journal",
+		j.log.Warn("discarding a torn write at the end of the journal",
 			zap.Uint64("after_record", r.end.seq), zap.Int64("bytes", r.garbage-r.end.off))
 		if err := durable.Zero(r.f, r.end.off, r.garbage, false, nil); err != nil {
-			return fmt.Errorf("cut the journal's tail: %w", err)
+			return fmt.Errorf("zero a torn write: %w", err)
 		}
 	}
+
 	for at := r.unsynced; at < r.end.off; at += rewrite {
 		b := make([]byte, min(rewrite, r.end.off-at))
 		if _, err := r.f.ReadAt(b, at); err != nil {
 			return fmt.Errorf("read the journal's last groups: %w", err)
 		}
 		if _, err := r.f.WriteAt(b, at); err != nil {
-			return fmt.Errorf("write the journal's last groups again: %w", err)
+			return fmt.Errorf("rewrite the journal's last groups: %w", err)
 		}
 	}
 	if err := r.f.Datasync(); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
 	}
+
 	j.writer = writer{f: r.f, header: r.seg.Header, seal: r.scan.seal, size: r.seg.Size}
 	j.start(r)
 	return nil
 }
 
-// start sets the journal's state to the end of the newest segment, as r describes it.
+// resumeAt initializes the journal and its writer to continue at the end of the newest segment.
 func (j *Journal) start(r *reading) {
 	w := &j.writer
-	w.at, w.synced, w.checkpoint, w.oldest = r.end, r.end.seq, r.checkpoint, r.oldest
-	j.seq, j.durable = r.end.seq, r.end
-	j.epoch, w.epoch = r.epoch, r.epoch
-	j.checkpoint, j.retained = r.checkpoint, r.oldest
+	w.at = r.end
+	w.synced = r.end.seq
+	w.epoch = r.epoch
+	w.checkpoint = r.checkpoint
+	w.oldest = r.oldest
+
+	j.seq = r.end.seq
+	j.durable = r.end
+	j.epoch = r.epoch
+	j.checkpoint = r.checkpoint
+	j.retained = r.oldest
 	j.room = r.seg.Size - r.end.off
 }
 
-// remove deletes the segments that begin with the records firsts.
+// removeSegments durably deletes the segments that start with the given records.
 func (j *Journal) remove(firsts []uint64) error {
 	for _, first := range firsts {
 		if err := j.fs.Remove(filepath.Join(j.cfg.Dir, segment.SegmentName(first))); err != nil {

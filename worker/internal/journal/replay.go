@@ -8,11 +8,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// Replay calls fn for every durable record from number from on, in order. Records that
-// retention has dropped are left out (see Oldest). Replay verifies everything that it
-// reads. It stops with ErrDamaged, or returns fn's error unchanged. It may run
-// concurrently with Append and other replays; records that become durable meanwhile are
-// not included.
+// Replay calls fn for every durable record from sequence number from on, in order, skipping records
+// that retention has dropped (see Oldest). It verifies everything that it reads, and returns ErrDamaged
+// or the unchanged error of fn. It may run concurrently with Append and with other replays. Records
+// that become durable during the call are not included.
 func (j *Journal) Replay(from uint64, fn func(Record) error) error {
 	c := j.Cursor(from)
 	defer c.Close()
@@ -24,14 +23,14 @@ func (j *Journal) Replay(from uint64, fn func(Record) error) error {
 type Cursor struct {
 	j    *Journal
 	safe bool     // read only records that are Replicated
-	seq  uint64   // number of the next record for fn
-	f    File     // of the segment that scan reads, nil between segments
-	scan *scanner // at or before seq
+	seq  uint64   // next record to pass to the callback
+	f    File     // file that scan reads; nil if no segment is open
+	scan *scanner // positioned at or before seq
 	err  error    // error of the last Read
 }
 
-// Cursor returns a cursor that begins with record from, or with the oldest record if
-// retention has dropped that one.
+// Cursor returns a cursor that starts at record from, or at the oldest record if retention has dropped
+// that one.
 func (j *Journal) Cursor(from uint64) *Cursor { return &Cursor{j: j, seq: from} }
 
 // Close closes the segment file that the cursor has open.
@@ -60,6 +59,7 @@ func (c *Cursor) Read(fn func(Record) error) error {
 		upTo = j.confirmedLocked()
 	}
 	j.mu.Unlock()
+
 	c.err = c.advance(segments, upTo, func(s *scanner) error {
 		if s.Group().Last < c.seq {
 			return nil
@@ -79,7 +79,7 @@ func (c *Cursor) Read(fn func(Record) error) error {
 	return c.err
 }
 
-// callerError marks an error of a callback, so that Read returns it unchanged.
+// callerError wraps the error of a callback, so that Read can recognize it and return it unchanged.
 type callerError struct{ error }
 
 // advance calls fn for the groups up to record upTo. It starts with the segment that
@@ -108,8 +108,8 @@ func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*scanner) 
 	return nil
 }
 
-// read calls fn for the groups of segments[0], up to its end or to record upTo. It
-// fails with ErrDamaged if segments[1] does not continue segments[0].
+// readSegment calls fn for the groups of segments[0], up to its end or to record upTo. It fails with
+// ErrDamaged if segments[1] does not continue segments[0].
 func (c *Cursor) read(segments []segmentFile, upTo uint64, fn func(*scanner) error) error {
 	if err := c.enter(segments[0].First); err != nil {
 		return err
@@ -133,12 +133,13 @@ func (c *Cursor) read(segments []segmentFile, upTo uint64, fn func(*scanner) err
 	case last:
 		return fmt.Errorf("%w: ends before record %d, want %d", ErrDamaged, s.Seq(), upTo)
 	case s.Offset() != segments[1].PrevEnd || s.Seq() != segments[1].First || s.Chain() != segments[1].Chain:
-		return fmt.Errorf("%w: ends before record %d and is not what segment %s continues",
+		return fmt.Errorf("%w: ends before record %d, which does not match the header of segment %s",
 			ErrDamaged, s.Seq(), segment.SegmentName(segments[1].First))
 	}
 	return nil
 }
 
+// asDamage wraps err in ErrDamaged if it reports a malformed record.
 func wrapFrame(err error) error {
 	if errors.Is(err, errFrame) {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -146,7 +147,7 @@ func wrapFrame(err error) error {
 	return err
 }
 
-// enter opens the segment that begins with record first, unless it is open.
+// openSegment opens the segment that starts with record first, unless it is already open.
 func (c *Cursor) enter(first uint64) error {
 	if c.scan != nil && c.scan.seal.first == first {
 		return nil

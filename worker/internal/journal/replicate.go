@@ -5,8 +5,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// ship gives the replicator data that was just written at the file offset off. The
-// first group of a segment goes out together with the segment's header, as one piece.
+// ship passes data, which was just written at the file offset off, to the replicator. The first group
+// of a segment is sent in one chunk with the segment's header.
 func (j *Journal) ship(off int64, data []byte) {
 	if j.cfg.Replicator == nil {
 		return
@@ -18,9 +18,8 @@ func (j *Journal) ship(off int64, data []byte) {
 	j.cfg.Replicator.Ship(control.JournalChunk{Segment: w.header.First, Offset: off, Data: data})
 }
 
-// Ack tells the journal that a quorum of copies holds every record up to seq, under
-// the present epoch. This counts until Close: after the next Open the copies must
-// acknowledge the records again.
+// Ack tells the journal that a quorum of replicas holds every record up to seq, in the current epoch.
+// Acknowledgments are not persisted, so the replicas must repeat them after the next Open.
 func (j *Journal) Ack(seq uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -34,7 +33,7 @@ func (j *Journal) Ack(seq uint64) {
 	clear(j.unacked[len(j.unacked):cap(j.unacked)])
 }
 
-// confirm marks b, which is synced, as Replicated once a quorum of copies holds it.
+// awaitReplication marks the synced batch b as Replicated as soon as a quorum of replicas holds it.
 func (j *Journal) confirm(b *batch) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -45,7 +44,7 @@ func (j *Journal) confirm(b *batch) {
 	j.unacked = append(j.unacked, b)
 }
 
-// giveUpLocked fails all waits for Replicated with reason.
+// failUnackedLocked makes all callers that wait for Replicated fail with reason.
 func (j *Journal) giveUpLocked(reason error) {
 	for _, b := range j.unacked {
 		b.finish(Replicated, reason)
@@ -53,7 +52,7 @@ func (j *Journal) giveUpLocked(reason error) {
 	j.unacked = nil
 }
 
-// confirmedLocked returns the number of the newest record that is Replicated.
+// lastReplicatedLocked returns the sequence number of the newest Replicated record.
 func (j *Journal) confirmedLocked() uint64 {
 	if j.cfg.Replicator == nil {
 		return j.durable.seq
@@ -61,20 +60,18 @@ func (j *Journal) confirmedLocked() uint64 {
 	return min(j.durable.seq, j.acked)
 }
 
-// ReplicatedView is a view of the records of a journal that are Replicated. A take-over by
-// another node cannot remove them. Where no copies are kept, it shows the durable
-// records. Its methods are safe for concurrent use.
+// ReplicatedView exposes only the Replicated records of a journal, which a failover cannot truncate. If
+// the journal has no replicas, these are the synced records. It is safe for concurrent use.
 type ReplicatedView struct{ j *Journal }
 
 // ReplicatedView returns a view of the replicated records. It grows with the journal.
 func (j *Journal) ReplicatedView() ReplicatedView { return ReplicatedView{j} }
 
-// Cursor returns a cursor as Journal.Cursor does, but one that reads only replicated
-// records.
+// Cursor is like Journal.Cursor, but the cursor reads only replicated records.
 func (c ReplicatedView) Cursor(from uint64) *Cursor { return &Cursor{j: c.j, seq: from, safe: true} }
 
-// Head returns the newest replicated record. hash is the chain hash after that record
-// if it is also the journal's newest durable one, else zero.
+// Head returns the newest replicated record. If that is also the newest synced record, hash is the
+// chain hash after it. Otherwise hash is zero.
 func (c ReplicatedView) Head() (seq uint64, hash [32]byte) {
 	c.j.mu.Lock()
 	defer c.j.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// shipped keeps what a journal ships, as files.
+// fakeReplicator records the chunks that a journal ships and assembles them into files.
 type shipped struct {
 	mu     sync.Mutex
 	files  map[uint64][]byte
@@ -34,10 +34,10 @@ func (s *shipped) Ship(p control.JournalChunk) {
 	s.pieces = append(s.pieces, p)
 	f := s.files[p.Segment]
 	if f == nil {
-		f = make([]byte, p.Offset) // written before anybody listened
+		f = make([]byte, p.Offset) // this part was written before the replicator was attached
 	}
 	if int64(len(f)) != p.Offset {
-		panic("a piece does not continue its file")
+		panic("a chunk does not continue its file")
 	}
 	s.files[p.Segment] = append(f, p.Data...)
 }
@@ -48,14 +48,13 @@ func (s *shipped) get(first uint64) []byte {
 	return slices.Clone(s.files[first])
 }
 
-// expired is a wait that does not wait.
+// canceledContext returns a context with which Pending.Wait returns immediately.
 func expired() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }
 
-// TestShippedIsWhatLiesOnDisk: byte for byte, over several segments and openings.
 func TestShippedIsWhatLiesOnDisk(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes = minSegment
@@ -68,7 +67,7 @@ func TestShippedIsWhatLiesOnDisk(t *testing.T) {
 			err = p.Wait(expired())
 		}
 		if !errors.Is(err, context.Canceled) {
-			t.Fatalf("an epoch that nobody has confirmed: %v", err)
+			t.Fatalf("waiting for an unacknowledged epoch record: %v", err)
 		}
 		for range 400 {
 			add(t, j, KindSettle, Written)
@@ -89,12 +88,12 @@ func TestShippedIsWhatLiesOnDisk(t *testing.T) {
 		first, _ := segment.ParseSegmentName(filepath.Base(name))
 		was := s.get(first)
 		if len(was) == 0 || !bytes.HasPrefix(on, was) || !segment.AllZero(on[len(was):]) {
-			t.Errorf("%s is not what was shipped", filepath.Base(name))
+			t.Errorf("%s differs from the shipped bytes", filepath.Base(name))
 		}
 	}
 	for _, p := range s.pieces {
 		if len(p.Data) > control.MaxChunkSize {
-			t.Errorf("a piece of %d bytes", len(p.Data))
+			t.Errorf("a chunk has %d bytes", len(p.Data))
 		}
 	}
 }
@@ -113,7 +112,7 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 		}
 		synctest.Wait()
 		if !e.Reached(Synced) || e.Reached(Replicated) {
-			t.Fatal("confirmed before anybody has said so")
+			t.Fatal("the record is replicated without an acknowledgment")
 		}
 		if seq, _ := j.ReplicatedView().Head(); seq != 0 {
 			t.Errorf("record %d is confirmed", seq)
@@ -126,7 +125,7 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 			t.Errorf("record %d is confirmed", seq)
 		}
 
-		// The copies are quicker than the disk.
+		// The replicas acknowledge a record before the local sync has finished.
 		slow.mu.Lock()
 		slow.sync = func(string) error { <-gate; return nil }
 		slow.mu.Unlock()
@@ -138,18 +137,18 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 		j.Ack(p.Seq)
 		synctest.Wait()
 		if p.Reached(Replicated) || p.Reached(Synced) || !p.Reached(Written) {
-			t.Error("confirmed before it is on the own disk")
+			t.Error("the record is replicated before it is synced locally")
 		}
 		if seq, _ := j.ReplicatedView().Head(); seq != e.Seq {
-			t.Errorf("record %d is confirmed, which is not on the own disk", seq)
+			t.Errorf("record %d is in the replicated view before it is synced locally", seq)
 		}
 		gate <- struct{}{}
 		if err := p.Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 
-		// One who waits for the disk alone does not wait for the copies, and what
-		// nobody has written is not confirmed.
+		// Waiting for Synced does not wait for the replicas, and an acknowledgment does not cover
+		// records that are appended later.
 		j.Ack(1 << 40)
 		gate <- struct{}{}
 		q, err := j.Append(KindSettle, Synced, func(dst []byte, _ uint64) []byte { return append(dst, 1) })
@@ -168,7 +167,7 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 		synctest.Wait()
 		select {
 		case err := <-flushed:
-			t.Fatalf("flushed without the copies: %v", err)
+			t.Fatalf("Flush returned without an acknowledgment: %v", err)
 		default:
 		}
 		j.Ack(q.Seq)
@@ -178,18 +177,17 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 	})
 }
 
-// TestConfirmedAgainAfterAnOpening: what is on disk counts only once it is
-// acknowledged under the present epoch, and readers of the safe part see it then.
+// After Open, existing records enter the replicated view only when the replicas acknowledge them again.
 func TestConfirmedAgainAfterAnOpening(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
-	last := add(t, j, KindSettle, Replicated) // nobody keeps copies: as Synced
+	last := add(t, j, KindSettle, Replicated) // without replicas, this is the same as Synced
 	j.Close()
 	cfg.Replicator = &shipped{}
 	j = mustOpen(t, cfg)
 	if seq, _ := j.ReplicatedView().Head(); seq != 0 {
-		t.Errorf("record %d is confirmed before anybody has said so", seq)
+		t.Errorf("record %d is replicated without an acknowledgment", seq)
 	}
 	e, err := j.Begin(j.Epoch()+1, nil)
 	if err != nil {
@@ -220,8 +218,6 @@ func TestConfirmedAgainAfterAnOpening(t *testing.T) {
 	}
 }
 
-// TestEndsOfAWait: closing and poison end it; a record that nobody confirms does
-// not keep a journal from closing.
 func TestEndsOfAWait(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.Replicator = &shipped{}
@@ -259,8 +255,7 @@ func TestEndsOfAWait(t *testing.T) {
 	}
 }
 
-// TestGroupsAreOfOneEpoch: records of two epochs that are written at once come in
-// two groups.
+// Records of different epochs must be written in separate groups, even if they are in the same batch.
 func TestGroupsAreOfOneEpoch(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
@@ -312,7 +307,7 @@ func TestGroupsAreOfOneEpoch(t *testing.T) {
 	}
 }
 
-// TestRetentionWaitsForTheCopies: nothing is deleted that a take-over may need.
+// Retention must not delete segments that a node may still need after a failover.
 func TestRetentionWaitsForTheCopies(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes, cfg.MaxBytes = minSegment, 4*minSegment

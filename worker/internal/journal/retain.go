@@ -7,20 +7,20 @@ import (
 	"go.uber.org/zap"
 )
 
-// Retain deletes the oldest segments once the journal's files exceed three quarters of
-// Config.MaxBytes, as few as needed, and those that Expire has named.
-// covered is the newest record that the caller no
-// longer needs. A segment is deleted only if all its records are at or below covered
-// and older than the newest checkpoint, and that checkpoint is Replicated.
+// Retain deletes the oldest segments until the journal uses at most three quarters of Config.MaxBytes,
+// and also the segments selected by Expire. covered is the newest record that the caller no longer
+// needs. A segment is deleted only if all its records are at or below covered and precede the newest
+// checkpoint, and that checkpoint is Replicated.
 //
-// Before the first file is deleted, a retention record is Replicated. It holds the
-// number of the first kept record and the chain hash before that record. While a cursor
-// reads, Retain does nothing; a later call deletes the segments.
+// Before it deletes a file, Retain replicates a KindRetention record with the number of the first kept
+// record and the chain hash before it. While a cursor is reading, Retain does nothing, and a later call
+// deletes the segments.
 func (j *Journal) Retain(ctx context.Context, covered uint64) error {
 	if !j.files.TryLock() {
 		return nil
 	}
 	defer j.files.Unlock()
+
 	p, gone, err := j.markRetained(covered)
 	if err != nil || len(gone) == 0 {
 		return err
@@ -31,25 +31,26 @@ func (j *Journal) Retain(ctx context.Context, covered uint64) error {
 	if err := j.remove(gone); err != nil {
 		return err
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.segments = j.segments[len(gone):]
-	j.lowSpace = nil // there may be space now: the next preparation tells
+	j.lowSpace = nil // the next preallocation shows whether enough space was freed
 	j.changedLocked()
 	j.log.Info("dropped old journal segments", zap.Int("segments", len(gone)), zap.Uint64("oldest", j.segments[0].First))
 	return nil
 }
 
-// Expire makes Retain delete the segments that end at or before record seq, also while there is room.
-// It replaces the seq of earlier calls.
+// Expire makes Retain delete the segments that end at or before record seq, even if the quota is not
+// exhausted. It overrides earlier calls.
 func (j *Journal) Expire(seq uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.expired = seq
 }
 
-// SegmentOf returns the first record of the segment that holds record seq, and how many bytes can
-// still be written to it: 0 unless it is the newest. Both are 0 if the record was dropped.
+// SegmentOf returns the first record of the segment that holds record seq, and that segment's free
+// space in bytes, which is 0 unless it is the newest. Both results are 0 if the record was dropped.
 func (j *Journal) SegmentOf(seq uint64) (first uint64, room int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -62,7 +63,7 @@ func (j *Journal) SegmentOf(seq uint64) (first uint64, room int64) {
 	return first, j.room
 }
 
-// BytesAfter returns how many bytes of the disk the segments have with records after seq.
+// BytesAfter returns the total size of the segments that hold records after seq.
 func (j *Journal) BytesAfter(seq uint64) (n int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -74,8 +75,8 @@ func (j *Journal) BytesAfter(seq uint64) (n int64) {
 	return n
 }
 
-// markRetained appends the retention record and returns the first record numbers of the
-// segments to delete. Without segments to delete it appends nothing.
+// appendRetention selects the segments to delete and returns their first record numbers. If there are
+// any, it appends the retention record.
 func (j *Journal) markRetained(covered uint64) (Pending, []uint64, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -86,6 +87,7 @@ func (j *Journal) markRetained(covered uint64) (Pending, []uint64, error) {
 	if !j.began || j.checkpoint == 0 || j.checkpoint > j.confirmedLocked() {
 		return Pending{}, nil, nil
 	}
+
 	var gone []uint64
 	for i := 0; i+1 < len(j.segments) && (over > 0 || j.segments[i+1].First-1 <= j.expired); i++ {
 		if last := j.segments[i+1].First - 1; last > covered || last >= j.checkpoint {
@@ -97,6 +99,7 @@ func (j *Journal) markRetained(covered uint64) (Pending, []uint64, error) {
 	if len(gone) == 0 || j.availableLocked() < j.neededLocked(KindRetention) {
 		return Pending{}, nil, nil
 	}
+
 	kept := j.segments[len(gone)]
 	j.retained = kept.First
 	p, err := j.addLocked(nil, KindRetention, Replicated, func(dst []byte, _ uint64) []byte {

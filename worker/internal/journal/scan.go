@@ -23,9 +23,8 @@ func (k *keys) scanner(f io.ReaderAt, h *segment.Header) (*scanner, error) {
 	return &scanner{Reader: segment.NewReader(f, *h), seal: seal}, nil
 }
 
-// next reads the next group. It returns false at the end of the segment and at the
-// first incomplete group. It sets s.err only if the file cannot be read or a group is
-// forged.
+// next reads and decrypts the next group. It returns false at the end of the segment and at the first
+// incomplete group. It sets s.err only after an I/O error or a forged group.
 func (s *scanner) next() bool {
 	if s.err != nil {
 		return false
@@ -45,11 +44,10 @@ func (s *scanner) next() bool {
 	return true
 }
 
-// records calls fn for every record of the current group from number from on, with its
-// details.
+// forEachRecord calls fn for the records of the current group, starting at sequence number from.
 func (s *scanner) records(from uint64, fn func(Record) error) error {
 	rest, g := s.plain, s.Group()
-	var details []byte // of the next record
+	var details []byte // details of the next record
 	for seq := g.First; seq <= g.Last; seq++ {
 		r, more, err := splitFrame(rest)
 		if err != nil {
@@ -60,7 +58,10 @@ func (s *scanner) records(from uint64, fn func(Record) error) error {
 			details = r.Data
 			continue
 		}
-		r.Seq, r.Epoch, r.Details, details = seq, g.Epoch, details, nil
+		r.Seq = seq
+		r.Epoch = g.Epoch
+		r.Details = details
+		details = nil
 		if seq < from {
 			continue
 		}

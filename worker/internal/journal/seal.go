@@ -14,16 +14,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
+// sealOverhead is the size of the AES-GCM authentication tag.
 const sealOverhead = 16
 
-// maxGroup bounds the plain text of a group in bytes, and so the memory that
+// maxGroupPlaintext is the maximum size of a group's records in bytes. It limits the memory that
 // recovery needs.
 const maxGroup = segment.MaxGroup - segment.GroupHeaderSize - sealOverhead
 
-// bytesFor returns the disk space, in bytes, of a group whose plain text has n bytes.
+// diskSpaceFor returns the disk space, in bytes, of a group with n bytes of records.
 func bytesFor(n int) int64 { return int64(segment.SectorsFor(n+sealOverhead)) * segment.SectorSize }
 
-// keys holds a tenant's data key and derives the keys of its segments.
+// keyring holds a tenant's data key and derives the keys of its segments.
 type keys struct {
 	data   []byte
 	tenant bulkhead.TenantID
@@ -62,17 +63,16 @@ func (k *keys) openHeader(sector []byte) (segment.Header, error) {
 	return h, nil
 }
 
-// sealer encrypts and decrypts the groups of one segment. A group is one AES-256-GCM
-// message over its records (see splitFrame). Its nonce is the incarnation (8 bytes),
-// then the first record's offset from the first record of the segment (4 bytes). The
-// incarnation is random for each Open: recovery may free a record number for reuse, but
-// a nonce is never used again. The associated data is the floor, the first record, the
-// group header and the chain hash before the group. A sealer is not safe for concurrent
-// use.
+// sealer encrypts and decrypts the groups of one segment. It is not safe for concurrent use.
+//
+// A group is one AES-256-GCM message. The nonce is the journal's incarnation (8 bytes) followed by the
+// distance of the group's first record from the segment's first record (4 bytes). Recovery can cause a
+// record number to be reused, but the incarnation is random for each Open, so a nonce never is. The
+// associated data is the floor, the first record, the group header and the preceding chain hash.
 type sealer struct {
 	aead  cipher.AEAD
 	first uint64 // first record of the segment
-	seed  uint32 // of the sectors' checksums
+	seed  uint32 // initial value of the sector checksums
 	aad   []byte
 	nonce [12]byte
 }
@@ -93,8 +93,8 @@ func (k *keys) sealer(h *segment.Header) (*sealer, error) {
 	return &sealer{aead: aead, first: h.First, seed: h.Seed()}, nil
 }
 
-// bind sets nonce and associated data for the group g and returns its header. length is
-// the length of the encrypted text in bytes; before is the chain hash before g.
+// prepare sets the nonce and associated data for the group g and returns its encoded header. length
+// is the size of the ciphertext, and before is the chain hash that precedes g.
 func (s *sealer) bind(g *segment.Group, length int, before *[32]byte) []byte {
 	binary.BigEndian.PutUint64(s.nonce[:], g.Incarnation)
 	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.first))
@@ -105,9 +105,8 @@ func (s *sealer) bind(g *segment.Group, length int, before *[32]byte) []byte {
 	return s.aad[16 : 16+segment.GroupHeaderSize]
 }
 
-// seal encrypts plain as the group g, appends its sectors to dst and sets chain to the
-// hash after g. scratch is a buffer to work in; seal returns it as used, because it may
-// have grown.
+// seal encrypts plain as the group g, appends its sectors to dst, and advances chain past g. It uses
+// scratch as a work buffer and returns it, possibly grown, as used.
 func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain *[32]byte) (out, used []byte) {
 	head := s.bind(&g, len(plain)+sealOverhead, chain)
 	scratch = append(scratch[:0], head...)
@@ -116,8 +115,8 @@ func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain 
 	return segment.AppendSectors(dst, s.seed, g.First, g.Floor, scratch), scratch
 }
 
-// open decrypts the text of the group g in place. before is the chain hash before g. ok
-// is false if the text is not authentic.
+// open decrypts the ciphertext of the group g in place. before is the chain hash that precedes g. ok
+// is false if authentication fails.
 func (s *sealer) open(g segment.Group, text []byte, before *[32]byte) (plain []byte, ok bool) {
 	s.bind(&g, len(text), before)
 	plain, err := s.aead.Open(text[:0], s.nonce[:], text, s.aad)

@@ -24,8 +24,8 @@ type spare struct {
 	size int64
 }
 
-// create creates an allocated, zeroed and synced file of size bytes. After an error the
-// file is removed.
+// createZeroedFile creates a file of size bytes that is allocated, zeroed and synced. After an error,
+// it removes the file.
 func create(fs FS, dir, name string, size int64) (f File, err error) {
 	path := filepath.Join(dir, name)
 	f, err = fs.Create(path)
@@ -64,6 +64,8 @@ func openSegment(fs FS, dir string, first uint64, k *keys, write bool) (File, se
 	return f, seg, nil
 }
 
+// readSegmentHeader reads and verifies the header of f, which must be the segment that starts with
+// record first.
 func readSegment(f File, first uint64, k *keys) (segmentFile, error) {
 	size, err := f.Size()
 	if err != nil {
@@ -79,9 +81,9 @@ func readSegment(f File, first uint64, k *keys) (segmentFile, error) {
 	h, err := k.openHeader(b)
 	switch {
 	case err != nil:
-		return segmentFile{}, fmt.Errorf("%w (or another key): %w", ErrDamaged, err)
+		return segmentFile{}, fmt.Errorf("%w, or the data key is wrong: %w", ErrDamaged, err)
 	case h.First != first || h.Size != size:
-		return segmentFile{}, fmt.Errorf("%w: header says record %d, %d bytes", ErrDamaged, h.First, h.Size)
+		return segmentFile{}, fmt.Errorf("%w: the header has first record %d and size %d", ErrDamaged, h.First, h.Size)
 	}
 	return segmentFile{h}, nil
 }

@@ -12,17 +12,14 @@ import (
 	"go.uber.org/zap"
 )
 
-// roomTimeout bounds how long a record waits for a segment being prepared. After that
-// it is refused.
+// spaceTimeout is how long a record waits for a new segment before it fails with ErrLowSpace.
 const roomTimeout = 5 * time.Second
 
-// retryAfter is the least time between two attempts to prepare a segment while space is
-// low.
+// prepareRetryInterval is the minimum time between two attempts to prepare a spare while space is low.
 const retryAfter = time.Second
 
-// lostAtEnd is the most that stays unused at the end of a segment because the next
-// record did not fit, in bytes. Checkpoints and snapshots may leave more unused, so
-// addLocked counts them twice.
+// maxUnusedAtEnd is the most space that stays unused at the end of a segment because the next intent or
+// receipt did not fit. Large records can waste more, so addLocked counts their size twice.
 const lostAtEnd = settleRoom
 
 // availableLocked returns the disk space that new records can use in the worst case, in
@@ -51,8 +48,8 @@ func (j *Journal) neededLocked(kind Kind) int64 {
 	return reserved + settleRoom
 }
 
-// admitLocked waits until there is space for a record of this kind, at most
-// roomTimeout. Then it fails with ErrLowSpace. It releases mu while it waits.
+// waitForSpaceLocked waits up to spaceTimeout until there is space for a record of the given kind, and
+// otherwise fails with ErrLowSpace. It releases j.mu while it waits.
 func (j *Journal) admitLocked(kind Kind) error {
 	var deadline <-chan time.Time
 	for {
@@ -66,6 +63,7 @@ func (j *Journal) admitLocked(kind Kind) error {
 			j.retryLocked()
 			return j.lowSpace
 		}
+
 		j.prepareLocked()
 		if deadline == nil {
 			timer := time.NewTimer(roomTimeout)
@@ -103,17 +101,17 @@ func (j *Journal) sizeLocked() (n int64) {
 	return n
 }
 
-// wantLocked reports whether another spare should be prepared now. That is so if the
-// current segment is half full and there is no spare, if open intents reserve most of
-// the available space, or if the longest record so far would not fit.
+// needsSpareLocked reports whether another spare should be prepared. That is the case if the newest
+// segment is half full and there is no spare, if open intents have reserved most of the available
+// space, or if the longest record so far would not fit.
 func (j *Journal) wantLocked() bool {
 	half := j.segments[len(j.segments)-1].Size / 2
-	return len(j.spares) == 0 && j.room-j.queued < half ||
-		j.availableLocked() < max(j.neededLocked(KindIntent)*3/2, j.neededLocked(KindCheckpoint))
+	fillingUp := len(j.spares) == 0 && j.room-j.queued < half
+	return fillingUp || j.availableLocked() < max(j.neededLocked(KindIntent)*3/2, j.neededLocked(KindCheckpoint))
 }
 
-// prepareLocked starts preparing a spare in the background, if one is wanted and none
-// is being prepared.
+// startPreparingLocked starts prepareSpares in the background if a spare is needed and it is not
+// running yet.
 func (j *Journal) prepareLocked() {
 	if j.preparing || j.lowSpace != nil || j.stateLocked() != nil || !j.wantLocked() {
 		return
@@ -122,8 +120,8 @@ func (j *Journal) prepareLocked() {
 	j.tasks.Go(j.prepare)
 }
 
-// retryLocked starts another attempt to prepare a spare after space was low, unless the
-// last attempt was less than retryAfter ago.
+// retryPreparingLocked restarts prepareSpares after it failed for lack of space, unless the last
+// attempt was less than prepareRetryInterval ago.
 func (j *Journal) retryLocked() {
 	if j.preparing || j.stateLocked() != nil || time.Since(j.tried) < retryAfter {
 		return
@@ -132,12 +130,16 @@ func (j *Journal) retryLocked() {
 	j.tasks.Go(j.prepare)
 }
 
-// prepare creates spares until no more are wanted. If that fails, it sets j.lowSpace.
-// One call runs at a time.
+// prepareSpares creates spares until no more are needed. If that fails, it sets j.lowSpace. Only one
+// call runs at a time.
 func (j *Journal) prepare() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	defer func() { j.preparing = false; j.changedLocked() }()
+	defer func() {
+		j.preparing = false
+		j.changedLocked()
+	}()
+
 	for j.stateLocked() == nil && j.wantLocked() {
 		j.tried = time.Now()
 		s, err := j.prepareOneLocked()
@@ -154,8 +156,8 @@ func (j *Journal) prepare() {
 	j.lowSpace = nil // there is enough space
 }
 
-// prepareOneLocked returns a zeroed spare, either one found by Open or a new one. It
-// releases mu while it writes.
+// prepareSpareLocked returns a zeroed spare, which is either one that Open found or a new file. It
+// releases j.mu during I/O.
 func (j *Journal) prepareOneLocked() (*spare, error) {
 	if n := len(j.unchecked); n > 0 {
 		s := j.unchecked[n-1]
@@ -168,6 +170,7 @@ func (j *Journal) prepareOneLocked() (*spare, error) {
 		}
 		return s, nil
 	}
+
 	size, err := j.nextSizeLocked()
 	if err != nil {
 		return nil, err
@@ -189,7 +192,7 @@ func (j *Journal) createSpare(name string, size int64) (File, error) {
 		return nil, err
 	}
 	if j.cfg.MinFree > 0 && free-size < j.cfg.MinFree {
-		return nil, fmt.Errorf("%d bytes free on the disk, want %d left", free, j.cfg.MinFree)
+		return nil, fmt.Errorf("the disk has %d bytes free, and %d must remain free", free, j.cfg.MinFree)
 	}
 	return create(j.fs, j.cfg.Dir, name, size)
 }
@@ -198,9 +201,8 @@ func (j *Journal) notReady(err error) error {
 	return fmt.Errorf("%w: prepare segment in %s: %w", ErrLowSpace, filepath.Base(j.cfg.Dir), err)
 }
 
-// nextSizeLocked returns the size of the next spare in bytes: growth times the one
-// before, up to Config.SegmentBytes and to what the quota leaves. It fails with
-// ErrLowSpace if the quota is used up.
+// nextSpareSizeLocked returns the size of the next spare: segmentGrowth times the previous size, limited
+// by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the quota is used up.
 func (j *Journal) nextSizeLocked() (int64, error) {
 	last := j.segments[len(j.segments)-1].Size
 	if n := len(j.spares); n > 0 {

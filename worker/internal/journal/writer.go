@@ -11,8 +11,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// keepBuffer is the size of the largest buffer that is reused for later batches, in
-// bytes.
+// maxReusedBuffer is the capacity, in bytes, above which a batch's buffer is not kept for reuse.
 const keepBuffer = 512 << 10
 
 // writer is the state of the writer goroutine.
@@ -21,20 +20,20 @@ type writer struct {
 	header     segment.Header
 	seal       *sealer
 	at         position // end of the written groups
-	size       int64    // of the segment, in bytes
-	synced     uint64   // newest synced record: the floor of the next group
+	size       int64    // size of the segment in bytes
+	synced     uint64   // newest synced record, which is the floor of the next group
 	dirty      bool     // something was written since the last sync
 	pace       pace
-	epoch      bulkhead.Epoch // of the newest record written
+	epoch      bulkhead.Epoch // epoch of the newest written record
 	checkpoint uint64         // newest checkpoint record written
-	oldest     uint64         // first record that retention keeps, according to the newest record written
+	oldest     uint64         // first retained record, as of the newest written record
 	buf        []byte
 	scratch    []byte
 }
 
-// write is the writer goroutine. It takes all queued records, writes them in as few
-// groups as possible, syncs once if a caller waits for that, and wakes the callers. It
-// ends when the journal is closed or poisoned.
+// writeLoop is the writer goroutine. It takes all queued records, writes them in as few groups as
+// possible, syncs once if a caller needs that, and wakes the callers. It returns when the journal is
+// closed or poisoned.
 func (j *Journal) write() {
 	for {
 		b := j.take()
@@ -51,17 +50,16 @@ func (j *Journal) write() {
 	}
 }
 
-// A sync costs more than the records in it. So while records come faster than
-// gatherRate, the writer waits gatherTime for more of them before each batch. It does
-// not wait while fewer than gatherOpen intents are open.
+// A sync costs more than the records in it. Under high load, the writer therefore waits for
+// groupCommitDelay before each batch, to collect more records.
 const (
-	gatherOpen = 8    // with fewer open intents, the next record may depend on this batch
-	gatherRate = 2000 // records a second
+	gatherOpen = 8    // with fewer open intents, the next record may be waiting for this batch
+	gatherRate = 2000 // records per second above which the load counts as high
 	gatherTime = 2 * time.Millisecond
 )
 
-// pace measures how fast records come. It holds moving averages of the size of a batch
-// and of the time between two batches.
+// rateMeter estimates the rate of incoming records from moving averages of the batch size and of the
+// time between batches.
 type pace struct {
 	last    time.Time
 	records float64
@@ -76,8 +74,8 @@ func (p *pace) took(records int, now time.Time) {
 
 func (p *pace) fast() bool { return p.records > gatherRate*p.seconds }
 
-// take waits for queued records and returns them as a batch. It returns nil if the
-// journal is closing and nothing is queued.
+// nextBatch waits for queued records and returns them as a batch. It returns nil if the journal is
+// closing and nothing is queued.
 func (j *Journal) take() *batch {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -93,6 +91,7 @@ func (j *Journal) take() *batch {
 		j.mu.Lock()
 	}
 	j.writer.pace.took(len(j.fill.ends), time.Now())
+
 	b := j.fill
 	var buf []byte
 	if n := len(j.free); n > 0 {
@@ -102,6 +101,7 @@ func (j *Journal) take() *batch {
 	return b
 }
 
+// writeBatch writes b, syncs it if necessary, and wakes the callers whose level has been reached.
 func (j *Journal) writeBatch(b *batch) error {
 	for done := 0; done < len(b.ends); {
 		n, err := j.writeGroup(b, done)
@@ -127,8 +127,8 @@ func (j *Journal) writeBatch(b *batch) error {
 	return nil
 }
 
-// settle updates the free space and the durable position after b was written, and
-// reuses the buffer of b.
+// finishWrite updates the free space and the durable position after b was written, and recycles the
+// buffer of b.
 func (j *Journal) settle(b *batch) {
 	w := &j.writer
 	j.mu.Lock()
@@ -166,42 +166,37 @@ func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
 	return n, nil
 }
 
-// fit returns how many records of b, beginning with index from, fit into one group of
-// at most room bytes on disk. A record is in the same group as its details.
+// countFitting returns how many records of b, starting at index from, fit into one group that takes at
+// most room bytes on disk. A record is never separated from its details.
 func (b *batch) fit(from int, room int64) int {
-	start := 0
-	if from > 0 {
-		start = b.ends[from-1]
-	}
-	n := len(b.ends)
+	end := len(b.ends)
 	for _, m := range b.marks {
 		if m.epoch != 0 && m.index > from { // all records of a group have the same epoch
-			n = min(n, m.index)
+			end = min(end, m.index)
 		}
 	}
-	for n > from && (n > from+1 && b.ends[n-1]-start > maxGroup || bytesFor(b.ends[n-1]-start) > room || b.isDetails(n-1)) {
-		n--
+	for ; end > from; end-- {
+		size := b.ends[end-1] - b.offsetOf(from)
+		tooLong := end > from+1 && size > maxGroup
+		endsInDetails := b.plain[b.offsetOf(end-1)] == byte(kindDetails)
+		if !tooLong && !endsInDetails && bytesFor(size) <= room {
+			break
+		}
 	}
-	return n - from
+	return end - from
 }
 
-// isDetails reports whether the record with index i holds the details of the next one.
-func (b *batch) isDetails(i int) bool {
-	start := 0
-	if i > 0 {
-		start = b.ends[i-1]
+// offsetOf returns the offset in b.plain of the record with index i.
+func (b *batch) offsetOf(i int) int {
+	if i == 0 {
+		return 0
 	}
-	return b.plain[start] == byte(kindDetails)
+	return b.ends[i-1]
 }
 
-// frame encrypts n records of b, beginning with index from, as one group. It appends
-// the sectors to dst, stores the result in w.buf, and advances the number and the hash
-// in w.at.
+// encodeGroup encrypts n records of b, starting at index from, as one group. It appends the sectors to
+// dst, stores the result in w.buf, and advances the sequence number and hash in w.end.
 func (w *writer) frame(dst []byte, b *batch, from, n int, incarnation uint64) {
-	start := 0
-	if from > 0 {
-		start = b.ends[from-1]
-	}
 	for _, m := range b.marks {
 		if m.index >= from && m.index < from+n {
 			w.checkpoint = max(w.checkpoint, m.checkpoint)
@@ -209,17 +204,19 @@ func (w *writer) frame(dst []byte, b *batch, from, n int, incarnation uint64) {
 			w.epoch = max(w.epoch, m.epoch)
 		}
 	}
+
 	first := b.first + uint64(from)
-	g := segment.Group{First: first, Last: first + uint64(n) - 1, Floor: w.synced, Epoch: w.epoch,
-		Incarnation: incarnation, Checkpoint: w.checkpoint, Oldest: w.oldest}
-	w.buf, w.scratch = w.seal.seal(dst, w.scratch, g, b.plain[start:b.ends[from+n-1]], &w.at.hash)
+	g := segment.Group{
+		First: first, Last: first + uint64(n) - 1, Floor: w.synced, Epoch: w.epoch,
+		Incarnation: incarnation, Checkpoint: w.checkpoint, Oldest: w.oldest,
+	}
+	w.buf, w.scratch = w.seal.seal(dst, w.scratch, g, b.plain[b.offsetOf(from):b.ends[from+n-1]], &w.at.hash)
 	w.at.seq = g.Last
 }
 
-// writeSegment starts the next segment with a group of b's records, beginning with
-// index from. It returns how many records it wrote. The old segment is synced first,
-// and the new one is synced before it gets its name. So only the newest segment can
-// have an unfinished group, and the group written here is always whole.
+// startSegment starts the next segment with a group of b's records, starting at index from, and returns
+// the number of records written. The old segment is synced first, and the new one is synced before it
+// is renamed. So only the newest segment can have a torn group, and never as its first.
 func (j *Journal) writeSegment(b *batch, from int) (n int, err error) {
 	if err := j.syncFile(); err != nil {
 		return 0, err
@@ -235,13 +232,18 @@ func (j *Journal) writeSegment(b *batch, from int) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	n = b.fit(from, s.size-segment.SectorSize)
 	old := w.f
-	w.f, w.header, w.seal, w.size = s.f, h, seal, s.size
+	w.f = s.f
+	w.header = h
+	w.seal = seal
+	w.size = s.size
 	w.frame(h.Append(w.buf[:0], j.keys.sign), b, from, n, j.incarnation)
 	if err := j.install(s, first); err != nil {
 		return 0, errors.Join(fmt.Errorf("begin segment %s: %w", segment.SegmentName(first), err), old.Close())
 	}
+
 	j.ship(0, w.buf)
 	w.at.off = int64(len(w.buf))
 	w.synced = w.at.seq
@@ -249,14 +251,14 @@ func (j *Journal) writeSegment(b *batch, from int) (n int, err error) {
 	j.segments = append(j.segments, segmentFile{h})
 	j.durable = w.at
 	j.mu.Unlock()
-	if err := old.Close(); err != nil { // synced: nothing can be lost
+	if err := old.Close(); err != nil { // it is synced, so no data can be lost
 		j.log.Warn("close full journal segment", zap.Error(err))
 	}
 	return n, nil
 }
 
-// install writes the buffer of the writer to the beginning of s, syncs it, and renames
-// s to the segment that begins with record first.
+// installSpare writes the writer's buffer to the start of s, syncs it, and renames s to the segment
+// that starts with record first.
 func (j *Journal) install(s *spare, first uint64) error {
 	if _, err := s.f.WriteAt(j.writer.buf, 0); err != nil {
 		return err
@@ -276,7 +278,7 @@ func (j *Journal) takeSpare() (*spare, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for len(j.spares) == 0 {
-		if !j.preparing { // admitLocked prevents this
+		if !j.preparing { // waitForSpaceLocked prevents this
 			return nil, fmt.Errorf("%w: no segment is prepared", ErrLowSpace)
 		}
 		changed := j.changed
@@ -303,8 +305,8 @@ func (j *Journal) syncFile() error {
 	return nil
 }
 
-// fail poisons the journal. All callers that wait for a record get ErrPoisoned, and so
-// does every later Append. b is the batch being written, or nil.
+// poison makes all waiting callers and all later appends fail with ErrPoisoned. b is the batch that was
+// being written, or nil.
 func (j *Journal) fail(b *batch, cause error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// TruncatedFiles returns the names of the tail files in the directory of the journal, in the
-// order of their last records. A tail holds records that a take-over cut off a copy of
-// this journal: see sealed.TailSuffix.
+// TruncatedFiles returns the names of the truncated suffixes in the journal's directory, ordered by
+// their last record. These files hold records that a failover removed from a replica; see
+// segment.TruncatedExt.
 func (j *Journal) TruncatedFiles() (names []string, err error) {
 	entries, err := j.fs.ReadDir(j.cfg.Dir)
 	if err != nil {
@@ -26,18 +26,17 @@ func (j *Journal) TruncatedFiles() (names []string, err error) {
 	return names, nil
 }
 
-// ReadTruncated calls fn for every record of the tail file name, in order. The records are
-// authentic, but the journal may contain them too. ReadTruncated stops with ErrDamaged, or
-// returns fn's error unchanged.
+// ReadTruncated calls fn for every record in the named truncated suffix, in order. The records are
+// authentic, but some may also be in the journal. It returns ErrDamaged or the unchanged error of fn.
 func (j *Journal) ReadTruncated(name string, fn func(Record) error) error {
 	f, err := j.fs.Open(filepath.Join(j.cfg.Dir, name), false)
 	if err != nil {
-		return fmt.Errorf("open tail: %w", err)
+		return fmt.Errorf("open truncated suffix: %w", err)
 	}
 	defer f.Close()
 	size, err := f.Size()
 	if err != nil {
-		return fmt.Errorf("open tail: %w", err)
+		return fmt.Errorf("open truncated suffix: %w", err)
 	}
 	for at := int64(0); at < size; {
 		n, err := j.readPart(io.NewSectionReader(f, at, size-at), fn)
@@ -49,16 +48,16 @@ func (j *Journal) ReadTruncated(name string, fn func(Record) error) error {
 	return nil
 }
 
-// readPart calls fn for the records of the first segment in r, and returns the length
-// of that part of the tail in bytes.
+// readTruncatedSegment calls fn for the records of the first segment in r, and returns the number of
+// bytes that the segment occupies in r.
 func (j *Journal) readPart(r io.ReaderAt, fn func(Record) error) (int64, error) {
 	head := make([]byte, segment.SectorSize)
 	if _, err := r.ReadAt(head, 0); err != nil {
-		return 0, fmt.Errorf("%w: read tail: %w", ErrDamaged, err)
+		return 0, fmt.Errorf("%w: read truncated suffix: %w", ErrDamaged, err)
 	}
 	h, err := j.keys.openHeader(head)
 	if err != nil {
-		return 0, fmt.Errorf("%w: tail: %w", ErrDamaged, err)
+		return 0, fmt.Errorf("%w: truncated suffix: %w", ErrDamaged, err)
 	}
 	s, err := j.keys.scanner(r, &h)
 	if err != nil {
@@ -70,16 +69,16 @@ func (j *Journal) readPart(r io.ReaderAt, fn func(Record) error) (int64, error) 
 		}
 	}
 	if s.err != nil {
-		return 0, fmt.Errorf("%w: tail: %w", ErrDamaged, s.err)
+		return 0, fmt.Errorf("%w: truncated suffix: %w", ErrDamaged, s.err)
 	}
 	return s.Offset(), nil
 }
 
-// RemoveTruncated deletes the tail file name. Its records must have been booked before.
+// RemoveTruncated deletes the named truncated suffix. The caller must have accounted for its records.
 func (j *Journal) RemoveTruncated(name string) error {
 	err := errors.Join(j.fs.Remove(filepath.Join(j.cfg.Dir, name)), j.fs.SyncDir(j.cfg.Dir))
 	if err != nil {
-		return fmt.Errorf("remove tail: %w", err)
+		return fmt.Errorf("remove truncated suffix: %w", err)
 	}
 	return nil
 }
