@@ -15,36 +15,35 @@ type Durability uint8
 // The levels of durability.
 const (
 	Written    Durability = iota // passed to the kernel; survives a crash of the process
-	Synced // on stable storage; survives a power failure
-	Replicated // also on a quorum of replicas; the same as Synced if there are no replicas
+	Synced                       // on stable storage; survives a power failure
+	Replicated                   // also on a quorum of replicas; the same as Synced if there are no replicas
 
-	levels = 3
+	numLevels = 3
 )
 
 // batch collects records until the writer goroutine takes them. Until then Journal.mu guards it, and
 // afterwards the writer owns it.
 type batch struct {
-	plain  []byte // encoded, unencrypted records
-	ends   []int  // end offset of each record in plain
-	first  uint64 // sequence number of the first record
-	marks  []mark
-	room   int64  // the batch's contribution to Journal.queuedBytes
-	last   uint64 // last sequence number in the journal once the batch is written
-	sync   bool   // a caller waits for Synced or Replicated
-	copied bool   // a caller waits for Replicated
-	asked  bool   // Flush was called, so the writer processes the batch even if it is empty
+	plain            []byte // encoded, unencrypted records
+	ends             []int  // end offset of each record in plain
+	first            uint64 // sequence number of the first record
+	updates          []headerUpdate
+	space            int64  // the batch's contribution to Journal.queuedBytes
+	last             uint64 // last sequence number in the journal once the batch is written
+	needsSync        bool   // a caller waits for Synced or Replicated
+	needsReplication bool   // a caller waits for Replicated
+	flushRequested   bool   // Flush was called, so the writer processes the batch even if it is empty
 
 	// done[level] is closed when the batch has reached the level or failed to. In the latter case,
 	// errs[level] is set first.
-	done   [levels]chan struct{}
-	failed [levels]error
-}
+	done [numLevels]chan struct{}
+	errs [numLevels]error
 }
 
 // headerUpdate describes a record that changes a header field of its group and of all later groups.
-type mark struct {
-	index      int // position of the record in the batch
-	checkpoint uint64 // sequence number of a KindCheckpoint record
+type headerUpdate struct {
+	index      int            // position of the record in the batch
+	checkpoint uint64         // sequence number of a KindCheckpoint record
 	oldest     uint64         // first record that a KindRetention record keeps
 	epoch      bulkhead.Epoch // epoch that a KindEpoch record begins
 }
@@ -67,27 +66,30 @@ func (b *batch) finish(level Durability, err error) {
 	select {
 	case <-b.done[level]:
 	default:
-		b.failed[level] = err
+		b.errs[level] = err
 		close(b.done[level])
 	}
 }
 
+// BuildFunc appends the data of the record with sequence number seq to dst and returns the result.
+type BuildFunc func(dst []byte, seq uint64) []byte
+
 // Pending is a handle for an appended record that may not be durable yet.
 type Pending struct {
 	Seq   uint64
-	b     *batch
+	batch *batch
 	level Durability
 }
 
 // Reached reports whether the record has reached the given level. It does not block.
 func (p Pending) Reached(level Durability) bool {
-	done := p.b.done[level]
+	done := p.batch.done[level]
 	if done == nil { // the journal has no replicas
-		level, done = Synced, p.b.done[Synced]
+		level, done = Synced, p.batch.done[Synced]
 	}
 	select {
 	case <-done:
-		return p.b.failed[level] == nil
+		return p.batch.errs[level] == nil
 	default:
 		return false
 	}
@@ -97,13 +99,13 @@ func (p Pending) Reached(level Durability) bool {
 // error, only reopening the journal reveals whether the record is durable.
 func (p Pending) Wait(ctx context.Context) error {
 	select {
-	case <-p.b.done[p.level]:
-		return p.b.failed[p.level]
+	case <-p.batch.done[p.level]:
+		return p.batch.errs[p.level]
 	default:
 	}
 	select {
-	case <-p.b.done[p.level]:
-		return p.b.failed[p.level]
+	case <-p.batch.done[p.level]:
+		return p.batch.errs[p.level]
 	case <-ctx.Done():
 		return fmt.Errorf("wait for record %d: %w", p.Seq, context.Cause(ctx))
 	}
@@ -115,24 +117,24 @@ func (p Pending) Wait(ctx context.Context) error {
 func (j *Journal) Begin(e bulkhead.Epoch, data []byte) (Pending, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if err := j.stateLocked(); err != nil {
+	if err := j.errLocked(); err != nil {
 		return Pending{}, err
 	}
 	if e <= j.epoch {
 		return Pending{}, fmt.Errorf("%w: begin %d after %d", ErrEpoch, e, j.epoch)
 	}
-	if err := j.admitLocked(KindEpoch); err != nil {
+	if err := j.waitForSpaceLocked(KindEpoch); err != nil {
 		return Pending{}, err
 	}
 
-	was := j.epoch
+	previous := j.epoch
 	j.epoch = e
 	p, err := j.addLocked(nil, KindEpoch, Replicated, func(dst []byte, _ uint64) []byte { return append(dst, data...) })
 	if err != nil {
-		j.epoch = was
+		j.epoch = previous
 		return Pending{}, err
 	}
-	j.began = true
+	j.epochStarted = true
 	return p, nil
 }
 
@@ -146,26 +148,26 @@ func (j *Journal) Begin(e bulkhead.Epoch, data []byte) (Pending, error) {
 // An intent reserves disk space for one settlement (KindSettle or KindUnknown), which therefore never
 // fails for lack of space. Other records wait up to 5 seconds for a new segment, and then fail with
 // ErrLowSpace.
-func (j *Journal) Append(kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
+func (j *Journal) Append(kind Kind, level Durability, build BuildFunc) (Pending, error) {
 	return j.AppendWithDetails(nil, kind, level, build)
 }
 
 // AppendWithDetails is like Append, but also stores details, which readers get as Record.Details.
 // details may be empty. If it is longer than MaxDetails, the error is ErrTooLarge.
-func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
+func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability, build BuildFunc) (Pending, error) {
 	if kind.isInternal() || !kind.valid() {
 		return Pending{}, fmt.Errorf("append record: kind %q is reserved or unknown", byte(kind))
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !j.began {
+	if !j.epochStarted {
 		return Pending{}, fmt.Errorf("%w: Begin has not been called", ErrEpoch)
 	}
 
 	var p Pending
 	err := errNoRoom
 	for errors.Is(err, errNoRoom) { // at most twice, because the first pass raises j.longestRecord
-		if err := j.admitLocked(kind); err != nil {
+		if err := j.waitForSpaceLocked(kind); err != nil {
 			return Pending{}, err
 		}
 		p, err = j.addLocked(details, kind, level, build)
@@ -176,13 +178,13 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 
 	switch kind {
 	case KindIntent:
-		j.open++
+		j.openIntents++
 	case KindSettle, KindUnknown:
-		j.open = max(j.open-1, 0)
+		j.openIntents = max(j.openIntents-1, 0)
 	case KindCheckpoint:
 		j.checkpoint = p.Seq
 	}
-	j.prepareLocked()
+	j.startPreparingLocked()
 	return p, nil
 }
 
@@ -192,7 +194,7 @@ var errNoRoom = errors.New("no space for a record of this size yet")
 
 // addLocked encodes a record, preceded by its details if it has any, into the current batch. The
 // caller must have called waitForSpaceLocked.
-func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
+func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build BuildFunc) (Pending, error) {
 	if len(details) > MaxDetails {
 		return Pending{}, fmt.Errorf("%w: %d bytes of details", ErrTooLarge, len(details))
 	}
@@ -201,7 +203,7 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build f
 	}
 
 	// Encode beyond the end of b.plain, so that b is unchanged if build panics or the record is rejected.
-	b := j.fill
+	b := j.current
 	seq := j.seq + 1
 	withDetails := b.plain
 	if len(details) > 0 {
@@ -217,11 +219,11 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build f
 	}
 	binary.BigEndian.PutUint32(plain[dataStart-4:], uint32(size))
 
-	space := bytesFor(len(plain) - len(b.plain))
+	space := diskSpaceFor(len(plain) - len(b.plain))
 	if kind.isLarge() {
-		j.longest = max(j.longest, space)
+		j.longestRecord = max(j.longestRecord, space)
 		space *= 2 // if the record does not fit into the rest of a segment, that rest is lost
-		if j.availableLocked() < j.neededLocked(kind) {
+		if j.availableSpaceLocked() < j.requiredSpaceLocked(kind) {
 			return Pending{}, errNoRoom
 		}
 	}
@@ -237,17 +239,17 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build f
 	b.ends = append(b.ends, len(plain))
 	switch kind {
 	case KindCheckpoint:
-		b.marks = append(b.marks, mark{index: len(b.ends) - 1, checkpoint: seq})
+		b.updates = append(b.updates, headerUpdate{index: len(b.ends) - 1, checkpoint: seq})
 	case KindRetention:
-		b.marks = append(b.marks, mark{index: len(b.ends) - 1, oldest: j.retained})
+		b.updates = append(b.updates, headerUpdate{index: len(b.ends) - 1, oldest: j.retained})
 	case KindEpoch:
-		b.marks = append(b.marks, mark{index: len(b.ends) - 1, epoch: j.epoch})
+		b.updates = append(b.updates, headerUpdate{index: len(b.ends) - 1, epoch: j.epoch})
 	}
-	b.room += space
-	b.sync = b.sync || level >= Synced
-	b.copied = b.copied || level == Replicated
+	b.space += space
+	b.needsSync = b.needsSync || level >= Synced
+	b.needsReplication = b.needsReplication || level == Replicated
 
-	j.queued += space
+	j.queuedBytes += space
 	j.seq = seq
-	return Pending{Seq: seq, b: b, level: level}, nil
+	return Pending{Seq: seq, batch: b, level: level}, nil
 }

@@ -17,7 +17,7 @@ func BenchmarkAppend(b *testing.B) {
 			j := mustOpen(b, cfg)
 			mustBegin(b, j)
 			data := bytes.Repeat([]byte{7}, 600)
-			start := cpu(b)
+			start := cpuTime(b)
 			b.ResetTimer()
 			var all sync.WaitGroup
 			for w := range workers {
@@ -35,7 +35,7 @@ func BenchmarkAppend(b *testing.B) {
 				})
 			}
 			all.Wait()
-			b.ReportMetric(float64(cpu(b)-start)/float64(b.N)/1000, "cpu-µs/record")
+			b.ReportMetric(float64(cpuTime(b)-start)/float64(b.N)/1000, "cpu-µs/record")
 		})
 	}
 }
@@ -46,11 +46,11 @@ func BenchmarkOpen(b *testing.B) {
 	j := mustOpen(b, cfg)
 	mustBegin(b, j)
 	for range 8000 {
-		if _, err := j.Append(KindSettle, Written, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) }); err != nil {
+		if _, err := j.Append(KindSettle, Written, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) }); err != nil {
 			b.Fatal(err)
 		}
 		if j.seq%50 == 0 {
-			add(b, j, KindSettle, Written)
+			mustAppend(b, j, KindSettle, Written)
 		}
 	}
 	j.Close()
@@ -64,7 +64,7 @@ func BenchmarkOpen(b *testing.B) {
 }
 
 // cpuTime returns the process's CPU time in nanoseconds.
-func cpu(t testing.TB) int64 {
+func cpuTime(t testing.TB) int64 {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		t.Fatal(err)

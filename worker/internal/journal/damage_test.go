@@ -14,11 +14,11 @@ import (
 )
 
 // dirImage holds the files of a journal's directory by name.
-type image map[string][]byte
+type dirImage map[string][]byte
 
-func readImage(t testing.TB, dir string) image {
+func readImage(t testing.TB, dir string) dirImage {
 	t.Helper()
-	im := image{}
+	im := dirImage{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			im[d.Name()], err = os.ReadFile(path)
@@ -31,7 +31,7 @@ func readImage(t testing.TB, dir string) image {
 	return im
 }
 
-func (im image) write(t testing.TB, dir string) {
+func (im dirImage) write(t testing.TB, dir string) {
 	t.Helper()
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		t.Fatal(err)
@@ -44,7 +44,7 @@ func (im image) write(t testing.TB, dir string) {
 }
 
 // verifyRecords opens a journal, checks the data of its records and returns their number.
-func seqsOf(t testing.TB, cfg Config) (n uint64, err error) {
+func verifyRecords(t testing.TB, cfg Config) (n uint64, err error) {
 	t.Helper()
 	j, err := Open(cfg)
 	if err != nil {
@@ -52,7 +52,7 @@ func seqsOf(t testing.TB, cfg Config) (n uint64, err error) {
 	}
 	defer j.Close()
 	err = j.Replay(0, func(r Record) error {
-		if r.Kind == KindSettle && string(r.Data) != content(r.Seq) {
+		if r.Kind == KindSettle && string(r.Data) != recordData(r.Seq) {
 			return fmt.Errorf("record %d changed to %.20q", r.Seq, r.Data)
 		}
 		n++
@@ -63,7 +63,7 @@ func seqsOf(t testing.TB, cfg Config) (n uint64, err error) {
 
 // smallJournal writes an epoch record and three short synced groups. It returns the directory's image,
 // the name of the segment, and the end offset of each group.
-func smallJournal(t testing.TB) (cfg Config, im image, name string, ends []int64) {
+func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []int64) {
 	t.Helper()
 	cfg = testConfig(t)
 	j := mustOpen(t, cfg)
@@ -73,14 +73,14 @@ func smallJournal(t testing.TB) (cfg Config, im image, name string, ends []int64
 		var last Pending
 		j.mu.Lock() // so that the writer takes them as one group
 		for range n {
-			p, err := j.addLocked(nil, KindSettle, Synced, func(dst []byte, seq uint64) []byte { return append(dst, content(seq*7)...) })
+			p, err := j.addLocked(nil, KindSettle, Synced, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq*7)...) })
 			if err != nil {
 				t.Fatal(err)
 			}
 			last = p
 		}
 		j.mu.Unlock()
-		if err := last.Wait(within(t)); err != nil {
+		if err := last.Wait(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
 		ends = append(ends, j.durable.off)
@@ -88,17 +88,17 @@ func smallJournal(t testing.TB) (cfg Config, im image, name string, ends []int64
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	cfg.FS = &faults{lazy: true}
+	cfg.FS = &faultyFS{noSync: true}
 	return cfg, readImage(t, cfg.Dir), segment.SegmentName(1), ends
 }
 
 // TestTornLastGroupIsDiscarded loses every possible subset of the last group's sectors. Earlier records
 // must survive, and the journal must accept new ones.
-func TestTornWrite(t *testing.T) {
+func TestTornLastGroupIsDiscarded(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	first, last := ends[len(ends)-2], ends[len(ends)-1]
 	sectors := int((last - first) / segment.SectorSize)
-	whole, err := countRaw(t, cfg)
+	total, err := countRecords(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,21 +115,21 @@ func TestTornWrite(t *testing.T) {
 			}
 		}
 		torn.write(t, cfg.Dir)
-		n, err := countRaw(t, cfg)
-		if err != nil || n >= whole || n == 0 {
-			t.Fatalf("sectors %b of %d lost: %d of %d records, %v", lost, sectors, n, whole, err)
+		n, err := countRecords(t, cfg)
+		if err != nil || n >= total || n == 0 {
+			t.Fatalf("sectors %b of %d lost: %d of %d records, %v", lost, sectors, n, total, err)
 		}
 		j := mustOpen(t, cfg)
 		mustBegin(t, j)
 		j.Close()
-		if again, err := countRaw(t, cfg); err != nil || again != n+1 {
+		if again, err := countRecords(t, cfg); err != nil || again != n+1 {
 			t.Fatalf("sectors %b lost, then appended: %d records, %v", lost, again, err)
 		}
 	}
 }
 
 // countRecords opens a journal and returns the number of its records.
-func countRaw(t testing.TB, cfg Config) (n uint64, err error) {
+func countRecords(t testing.TB, cfg Config) (n uint64, err error) {
 	t.Helper()
 	j, err := Open(cfg)
 	if err != nil {
@@ -143,9 +143,9 @@ func countRaw(t testing.TB, cfg Config) (n uint64, err error) {
 // TestZeroingFromAnyByteIsDetectedOrRecovered zeroes the file from each byte offset on. Within a sector,
 // a power failure cannot cause that, so Open must fail. At a sector boundary, it looks like a rollback,
 // which only an anchor reveals, or like a torn last group, which is discarded.
-func TestTornByteByByte(t *testing.T) {
+func TestZeroingFromAnyByteIsDetectedOrRecovered(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
-	whole, err := countRaw(t, cfg)
+	total, err := countRecords(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +164,7 @@ func TestTornByteByByte(t *testing.T) {
 		if _, err := f.WriteAt(make([]byte, last-cut), cut); err != nil {
 			t.Fatal(err)
 		}
-		n, err := countRaw(t, cfg)
+		n, err := countRecords(t, cfg)
 		if _, err := f.WriteAt(im[name][ends[0]:last], ends[0]); err != nil {
 			t.Fatal(err)
 		}
@@ -172,8 +172,8 @@ func TestTornByteByByte(t *testing.T) {
 		inside := !segment.AllZero(im[name][cut:border]) && !segment.AllZero(im[name][border-segment.SectorSize:cut])
 		switch {
 		case err == nil && inside:
-			t.Fatalf("cut inside a sector at %d: %d of %d records without an error", cut, n, whole)
-		case err == nil && n >= whole:
+			t.Fatalf("cut inside a sector at %d: %d of %d records without an error", cut, n, total)
+		case err == nil && n >= total:
 			t.Fatalf("cut at %d: nothing is missing", cut)
 		case err != nil && !errors.Is(err, ErrDamaged):
 			t.Fatalf("cut at %d: %v", cut, err)
@@ -184,27 +184,27 @@ func TestTornByteByByte(t *testing.T) {
 }
 
 // TestLossOfSyncedGroupIsDamage zeroes sectors of groups that the floor of a later group covers.
-func TestZeroedSyncedGroup(t *testing.T) {
+func TestLossOfSyncedGroupIsDamage(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	for i := range len(ends) - 2 {
 		for at := ends[i]; at < ends[i+1]; at += segment.SectorSize {
-			hurt := maps.Clone(im)
-			hurt[name] = slices.Clone(im[name])
-			clear(hurt[name][at : at+segment.SectorSize])
-			hurt.write(t, cfg.Dir)
-			if n, err := countRaw(t, cfg); !errors.Is(err, ErrDamaged) {
+			corrupted := maps.Clone(im)
+			corrupted[name] = slices.Clone(im[name])
+			clear(corrupted[name][at : at+segment.SectorSize])
+			corrupted.write(t, cfg.Dir)
+			if n, err := countRecords(t, cfg); !errors.Is(err, ErrDamaged) {
 				t.Fatalf("sector at %d lost: %d records, %v", at, n, err)
 			}
-			if after := readImage(t, cfg.Dir); !slices.Equal(after[name], hurt[name]) {
+			if after := readImage(t, cfg.Dir); !slices.Equal(after[name], corrupted[name]) {
 				t.Fatalf("sector at %d lost: the damaged file was changed", at)
 			}
 		}
 	}
 }
 
-func TestBitFlips(t *testing.T) {
+func TestEveryBitFlipIsDetected(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
-	whole, err := countRaw(t, cfg)
+	total, err := countRecords(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -222,30 +222,30 @@ func TestBitFlips(t *testing.T) {
 		if _, err := f.WriteAt(b, at); err != nil {
 			t.Fatal(err)
 		}
-		n, err := countRaw(t, cfg)
+		n, err := countRecords(t, cfg)
 		if !errors.Is(err, ErrDamaged) {
-			t.Fatalf("bit flipped at %d: %d of %d records, %v", at, n, whole, err)
+			t.Fatalf("bit flipped at %d: %d of %d records, %v", at, n, total, err)
 		}
 		if _, err := f.WriteAt(im[name][at:at+1], at); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n, err := countRaw(t, cfg); err != nil || n != whole {
+	if n, err := countRecords(t, cfg); err != nil || n != total {
 		t.Fatalf("restored: %d records, %v", n, err)
 	}
 }
 
 // longJournal writes a journal of several segments and returns its image and the segments' names.
-func longJournal(t testing.TB) (Config, image, []string) {
+func longJournal(t testing.TB) (Config, dirImage, []string) {
 	t.Helper()
 	cfg := testConfig(t)
-	cfg.SegmentBytes = minSegment
+	cfg.SegmentBytes = minSegmentSize
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	for range 1500 {
-		add(t, j, KindSettle, Written)
+		mustAppend(t, j, KindSettle, Written)
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	cfg.AnchorSeq, cfg.AnchorHash = j.Head()
@@ -266,48 +266,48 @@ func longJournal(t testing.TB) (Config, image, []string) {
 	return cfg, im, names
 }
 
-func TestDamagedSegments(t *testing.T) {
+func TestMissingOrCorruptSegmentIsDamage(t *testing.T) {
 	cfg, im, names := longJournal(t)
-	if n, err := seqsOf(t, cfg); err != nil || n != 1501 {
+	if n, err := verifyRecords(t, cfg); err != nil || n != 1501 {
 		t.Fatalf("undamaged: %d records, %v", n, err)
 	}
-	damage := map[string]func(im image, name string){
-		"missing":   func(im image, name string) { delete(im, name) },
-		"short":     func(im image, name string) { im[name] = im[name][:len(im[name])/2] },
-		"empty":     func(im image, name string) { im[name] = nil },
-		"flip":      func(im image, name string) { im[name][100_000] ^= 1 },
-		"header":    func(im image, name string) { im[name][20] ^= 1 },
-		"zero tail": func(im image, name string) { clear(im[name][segment.SectorSize*20:]) },
-		"swapped":   func(im image, name string) { im[name], im[names[1]] = im[names[1]], im[name] },
+	damage := map[string]func(im dirImage, name string){
+		"missing":   func(im dirImage, name string) { delete(im, name) },
+		"short":     func(im dirImage, name string) { im[name] = im[name][:len(im[name])/2] },
+		"empty":     func(im dirImage, name string) { im[name] = nil },
+		"flip":      func(im dirImage, name string) { im[name][100_000] ^= 1 },
+		"header":    func(im dirImage, name string) { im[name][20] ^= 1 },
+		"zero tail": func(im dirImage, name string) { clear(im[name][segment.SectorSize*20:]) },
+		"swapped":   func(im dirImage, name string) { im[name], im[names[1]] = im[names[1]], im[name] },
 	}
-	for what, hurt := range damage {
+	for what, corrupted := range damage {
 		for i, name := range names {
 			if (what == "swapped" && i == 1) || (what == "flip" && i == len(names)-1) {
 				continue // this would change nothing, or only unused space
 			}
-			bad := image{}
+			bad := dirImage{}
 			for n, b := range im {
 				bad[n] = slices.Clone(b)
 			}
-			hurt(bad, name)
+			corrupted(bad, name)
 			bad.write(t, cfg.Dir)
-			if n, err := seqsOf(t, cfg); !errors.Is(err, ErrDamaged) {
+			if n, err := verifyRecords(t, cfg); !errors.Is(err, ErrDamaged) {
 				t.Errorf("%s %s: %d records, %v", what, name, n, err)
 			}
 		}
 	}
 }
 
-func TestRollBackIsSeenByTheAnchor(t *testing.T) {
+func TestAnchorDetectsRollback(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
-	add(t, j, KindSettle, Synced)
+	mustAppend(t, j, KindSettle, Synced)
 	j.Close()
 	old := readImage(t, cfg.Dir)
 	j = mustOpen(t, cfg)
 	mustBegin(t, j)
-	add(t, j, KindSettle, Synced)
+	mustAppend(t, j, KindSettle, Synced)
 	j.Close()
 	cfg.AnchorSeq, cfg.AnchorHash = j.Head()
 	mustOpen(t, cfg).Close()
@@ -325,15 +325,15 @@ func TestRollBackIsSeenByTheAnchor(t *testing.T) {
 	if _, err := Open(cfg); !errors.Is(err, ErrDamaged) {
 		t.Errorf("rolled back: %v", err)
 	}
-	image{}.write(t, cfg.Dir)
+	dirImage{}.write(t, cfg.Dir)
 	if _, err := Open(cfg); !errors.Is(err, ErrDamaged) {
 		t.Errorf("empty: %v", err)
 	}
 }
 
-func TestAnchorInOlderSegments(t *testing.T) {
+func TestAnchorIsCheckedInOlderSegments(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.SegmentBytes = minSegment
+	cfg.SegmentBytes = minSegmentSize
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	type anchor struct {
@@ -342,7 +342,7 @@ func TestAnchorInOlderSegments(t *testing.T) {
 	}
 	var anchors []anchor
 	for range 900 {
-		add(t, j, KindSettle, Synced)
+		mustAppend(t, j, KindSettle, Synced)
 		var a anchor
 		a.seq, a.hash = j.Head()
 		anchors = append(anchors, a)
@@ -360,10 +360,10 @@ func TestAnchorInOlderSegments(t *testing.T) {
 
 // A record that reuses the number of a discarded record must get a different nonce. Otherwise the XOR
 // of the two ciphertexts would leak both records.
-func TestNoncesAreNotRepeated(t *testing.T) {
+func TestNonceIsNotReusedAfterRecovery(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	at := ends[len(ends)-2]
-	torn := image{name: slices.Clone(im[name])}
+	torn := dirImage{name: slices.Clone(im[name])}
 	clear(torn[name][at+segment.SectorSize : ends[len(ends)-1]])
 	torn.write(t, cfg.Dir)
 	j := mustOpen(t, cfg)
@@ -380,7 +380,7 @@ func TestNoncesAreNotRepeated(t *testing.T) {
 func FuzzSegment(f *testing.F) {
 	cfg, im, name, ends := smallJournal(f)
 	valid := im[name]
-	whole, err := countRaw(f, cfg)
+	total, err := countRecords(f, cfg)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -389,16 +389,16 @@ func FuzzSegment(f *testing.F) {
 	f.Add(uint32(0), valid[:segment.SectorSize])
 	f.Fuzz(func(t *testing.T, at uint32, b []byte) {
 		cfg := testConfig(t)
-		cfg.FS = &faults{lazy: true}
+		cfg.FS = &faultyFS{noSync: true}
 		bad := slices.Clone(valid)
 		copy(bad[int(at)%len(bad):], b)
-		image{name: bad}.write(t, cfg.Dir)
-		n, err := countRaw(t, cfg)
+		dirImage{name: bad}.write(t, cfg.Dir)
+		n, err := countRecords(t, cfg)
 		if err != nil && !errors.Is(err, ErrDamaged) {
 			t.Fatalf("%v", err)
 		}
-		if n > whole {
-			t.Fatalf("%d records out of %d", n, whole)
+		if n > total {
+			t.Fatalf("%d records out of %d", n, total)
 		}
 	})
 }

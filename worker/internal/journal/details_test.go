@@ -10,23 +10,23 @@ import (
 
 // TestDetailsStayWithTheirRecords fills several segments with records whose details have many different
 // lengths, and replays them from several positions.
-func TestDetails(t *testing.T) {
+func TestDetailsStayWithTheirRecords(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
-	cfg.SegmentBytes = minSegment
+	cfg.SegmentBytes = minSegmentSize
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	want := map[uint64]string{}
 	for i := range fullOrShort(3000, 1000) {
 		details := bytes.Repeat([]byte{byte('a' + i%26)}, i%(MaxDetails+1))
 		kind := []Kind{KindIntent, KindSettle, KindRefuse}[i%3]
-		p, err := j.AppendWithDetails(details, kind, Written, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
+		p, err := j.AppendWithDetails(details, kind, Written, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) })
 		if err != nil {
 			t.Fatal(err)
 		}
 		want[p.Seq] = string(details)
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if len(j.segments) < 3 {
@@ -40,7 +40,7 @@ func TestDetails(t *testing.T) {
 				return nil
 			}
 			seen++
-			if details, ok := want[r.Seq]; !ok || details != string(r.Details) || string(r.Data) != content(r.Seq) {
+			if details, ok := want[r.Seq]; !ok || details != string(r.Details) || string(r.Data) != recordData(r.Seq) {
 				return fmt.Errorf("record %d has %d bytes of details, want %d", r.Seq, len(r.Details), len(details))
 			}
 			return nil
@@ -53,7 +53,7 @@ func TestDetails(t *testing.T) {
 		t.Errorf("details that are too long: %v", err)
 	}
 	// The rejected details must not be attached to the next record.
-	add(t, j, KindSettle, Synced)
+	mustAppend(t, j, KindSettle, Synced)
 	readAll(t, j, last+1)
 }
 
@@ -81,7 +81,7 @@ func TestEveryKindIsReadBackUnchanged(t *testing.T) {
 			t.Errorf("a caller was allowed to append kind %q", byte(kind))
 		}
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 

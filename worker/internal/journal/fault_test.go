@@ -13,45 +13,45 @@ import (
 )
 
 // faultyFS wraps the real file system and lets a test inject errors.
-type faults struct {
-	disk
+type faultyFS struct {
+	osFS
 	mu     sync.Mutex
 	write  func(name string, off int64) error
 	sync   func(name string) error
 	alloc  func(size int64) error
 	rename func(to string) error
 	free   int64 // overrides the free disk space if not zero
-	lazy   bool  // skip all syncs, to make a test faster
+	noSync bool  // skip all syncs, to make a test faster
 }
 
-func (f *faults) MakeDir(dir string) error {
-	if f.lazy {
+func (f *faultyFS) MakeDir(dir string) error {
+	if f.noSync {
 		return os.MkdirAll(dir, 0o700)
 	}
-	return f.disk.MakeDir(dir)
+	return f.osFS.MakeDir(dir)
 }
 
-func (f *faults) SyncDir(dir string) error {
-	if f.lazy {
+func (f *faultyFS) SyncDir(dir string) error {
+	if f.noSync {
 		return nil
 	}
-	return f.disk.SyncDir(dir)
+	return f.osFS.SyncDir(dir)
 }
 
-func (f *faults) Create(name string) (File, error) {
-	file, err := f.disk.Create(name)
+func (f *faultyFS) Create(name string) (File, error) {
+	file, err := f.osFS.Create(name)
 	return &faultFile{file, f, name}, err
 }
 
-func (f *faults) Open(name string, write bool) (File, error) {
-	file, err := f.disk.Open(name, write)
+func (f *faultyFS) Open(name string, write bool) (File, error) {
+	file, err := f.osFS.Open(name, write)
 	if err != nil {
 		return nil, err
 	}
 	return &faultFile{file, f, name}, nil
 }
 
-func (f *faults) Rename(from, to string) error {
+func (f *faultyFS) Rename(from, to string) error {
 	f.mu.Lock()
 	fail := f.rename
 	f.mu.Unlock()
@@ -60,20 +60,20 @@ func (f *faults) Rename(from, to string) error {
 			return err
 		}
 	}
-	return f.disk.Rename(from, to)
+	return f.osFS.Rename(from, to)
 }
 
-func (f *faults) Free(dir string) (int64, error) {
+func (f *faultyFS) Free(dir string) (int64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.free != 0 {
 		return f.free, nil
 	}
-	return f.disk.Free(dir)
+	return f.osFS.Free(dir)
 }
 
 // set applies change under the lock, so that it is safe while the journal is running.
-func (f *faults) set(change func()) {
+func (f *faultyFS) set(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
@@ -81,7 +81,7 @@ func (f *faults) set(change func()) {
 
 type faultFile struct {
 	File
-	f    *faults
+	f    *faultyFS
 	name string
 }
 
@@ -106,7 +106,7 @@ func (f *faultFile) Datasync() error {
 			return err
 		}
 	}
-	if f.f.lazy {
+	if f.f.noSync {
 		return nil
 	}
 	return f.File.Datasync()
@@ -125,42 +125,42 @@ func (f *faultFile) Allocate(size int64) error {
 }
 
 var (
-	_ FS        = (*faults)(nil)
+	_ FS        = (*faultyFS)(nil)
 	_ io.Closer = (*faultFile)(nil)
 )
 
 func isSegment(name string) bool { return strings.HasSuffix(name, ".seg") }
 
 // tryAppend appends one record and waits until it is synced.
-func appendSome(t *testing.T, j *Journal, kind Kind) error {
-	p, err := j.Append(kind, Synced, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
+func tryAppend(t *testing.T, j *Journal, kind Kind) error {
+	p, err := j.Append(kind, Synced, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) })
 	if err != nil {
 		return err
 	}
-	return p.Wait(within(t))
+	return p.Wait(testContext(t))
 }
 
-func TestDiskErrorsPoison(t *testing.T) {
+func TestDiskErrorPoisonsJournal(t *testing.T) {
 	eio := &fs.PathError{Op: "test", Path: "disk", Err: syscall.EIO}
-	for name, arm := range map[string]func(*faults){
-		"sync":   func(f *faults) { f.sync = func(string) error { return eio } },
-		"write":  func(f *faults) { f.write = func(n string, _ int64) error { return eio } },
-		"rename": func(f *faults) { f.rename = func(string) error { return eio } },
+	for name, arm := range map[string]func(*faultyFS){
+		"sync":   func(f *faultyFS) { f.sync = func(string) error { return eio } },
+		"write":  func(f *faultyFS) { f.write = func(n string, _ int64) error { return eio } },
+		"rename": func(f *faultyFS) { f.rename = func(string) error { return eio } },
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := &faults{}
+			f := &faultyFS{}
 			cfg := testConfig(t)
 			cfg.FS = f
 			j := mustOpen(t, cfg)
 			mustBegin(t, j)
 			var last uint64
 			for range 20 {
-				last = add(t, j, KindSettle, Synced)
+				last = mustAppend(t, j, KindSettle, Synced)
 			}
 			f.set(func() { arm(f) })
 			var err error
 			for range 2000 { // rename fails only when a segment is full
-				if err = appendSome(t, j, KindSettle); err != nil {
+				if err = tryAppend(t, j, KindSettle); err != nil {
 					break
 				}
 				last++
@@ -172,10 +172,10 @@ func TestDiskErrorsPoison(t *testing.T) {
 				f.sync, f.write = nil, nil
 				f.rename = nil
 			})
-			if err := appendSome(t, j, KindSettle); !errors.Is(err, ErrPoisoned) {
+			if err := tryAppend(t, j, KindSettle); !errors.Is(err, ErrPoisoned) {
 				t.Fatalf("append after the disk has recovered: %v", err)
 			}
-			if err := j.Sync(within(t)); !errors.Is(err, ErrPoisoned) {
+			if err := j.Sync(testContext(t)); !errors.Is(err, ErrPoisoned) {
 				t.Fatalf("sync: %v", err)
 			}
 			if err := j.Health(); !errors.Is(err, ErrPoisoned) {
@@ -198,41 +198,41 @@ func TestDiskErrorsPoison(t *testing.T) {
 
 // TestLowSpaceRefusesIntentsButAcceptsSettlements fills a journal that cannot grow. Once space is
 // available again, the journal must recover.
-func TestLowSpace(t *testing.T) {
+func TestLowSpaceRefusesIntentsButAcceptsSettlements(t *testing.T) {
 	full := &fs.PathError{Op: "fallocate", Path: "disk", Err: syscall.ENOSPC}
-	for name, arm := range map[string]func(*faults, *Config) func(){
-		"disk full": func(f *faults, _ *Config) func() {
+	for name, arm := range map[string]func(*faultyFS, *Config) func(){
+		"disk full": func(f *faultyFS, _ *Config) func() {
 			f.alloc = func(int64) error { return full }
 			return func() { f.alloc = nil }
 		},
-		"min free": func(f *faults, c *Config) func() {
+		"min free": func(f *faultyFS, c *Config) func() {
 			c.MinFree = 1 << 20
-			f.free = 1<<20 + firstSegment
+			f.free = 1<<20 + firstSegmentSize
 			return func() { f.free = 0 }
 		},
-		"quota": func(f *faults, c *Config) func() {
-			c.MaxBytes = firstSegment + minSegment - 1
+		"quota": func(f *faultyFS, c *Config) func() {
+			c.MaxBytes = firstSegmentSize + minSegmentSize - 1
 			return nil
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := &faults{}
+			f := &faultyFS{}
 			cfg := testConfig(t)
 			cfg.FS = f
-			var relief func()
+			var restoreSpace func()
 			if name == "disk full" {
 				mustOpen(t, cfg).Close() // the first segment exists
 			}
-			relief = arm(f, &cfg)
+			restoreSpace = arm(f, &cfg)
 			j := mustOpen(t, cfg)
 			mustBegin(t, j)
 			accepted := 0
 			var refused error
 			for refused == nil && accepted < 10_000 {
-				_, refused = j.Append(KindIntent, Written, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
+				_, refused = j.Append(KindIntent, Written, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) })
 				if refused == nil {
 					accepted++
-				} else if err := j.Sync(within(t)); err != nil {
+				} else if err := j.Sync(testContext(t)); err != nil {
 					t.Fatal(err)
 				} else if _, err := j.Append(KindIntent, Synced, func(dst []byte, _ uint64) []byte { return dst }); err == nil {
 					accepted++ // records that are written together need less space than was reserved
@@ -252,35 +252,35 @@ func TestLowSpace(t *testing.T) {
 			for i := range accepted {
 				p, err := j.Append(KindSettle, Synced, func(dst []byte, _ uint64) []byte { return append(dst, largest...) })
 				if err == nil {
-					err = p.Wait(within(t))
+					err = p.Wait(testContext(t))
 				}
 				if err != nil {
 					t.Fatalf("settlement %d of %d: %v", i, accepted, err)
 				}
 			}
-			if relief == nil {
+			if restoreSpace == nil {
 				return
 			}
-			f.set(relief)
+			f.set(restoreSpace)
 			j.mu.Lock()
-			j.tried = j.tried.Add(-2 * retryAfter)
+			j.lastPrepare = j.lastPrepare.Add(-2 * prepareRetryInterval)
 			j.mu.Unlock()
 			j.Health() // starts the preparation
-			for ctx := within(t); j.Health() != nil; {
+			for ctx := testContext(t); j.Health() != nil; {
 				if ctx.Err() != nil {
 					t.Fatalf("does not recover: %v", j.Health())
 				}
 			}
-			if err := appendSome(t, j, KindIntent); err != nil {
+			if err := tryAppend(t, j, KindIntent); err != nil {
 				t.Fatal(err)
 			}
 		})
 	}
 }
 
-func TestNewJournalWithoutSpace(t *testing.T) {
+func TestOpenOnFullDiskFailsAndLeavesNoFiles(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.FS = &faults{alloc: func(int64) error { return syscall.ENOSPC }}
+	cfg.FS = &faultyFS{alloc: func(int64) error { return syscall.ENOSPC }}
 	if _, err := Open(cfg); !errors.Is(err, ErrLowSpace) || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("open: %v", err)
 	}
@@ -290,12 +290,12 @@ func TestNewJournalWithoutSpace(t *testing.T) {
 }
 
 // A prepared spare must still be usable after a restart, even if the disk has filled up since.
-func TestRestartKeepsTheReserve(t *testing.T) {
+func TestSpareSegmentSurvivesRestart(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	for {
-		add(t, j, KindSettle, Synced)
+		mustAppend(t, j, KindSettle, Synced)
 		j.mu.Lock()
 		n := len(j.spares)
 		j.mu.Unlock()
@@ -304,31 +304,31 @@ func TestRestartKeepsTheReserve(t *testing.T) {
 		}
 	}
 	j.Close()
-	cfg.FS = &faults{alloc: func(int64) error { return syscall.ENOSPC }}
+	cfg.FS = &faultyFS{alloc: func(int64) error { return syscall.ENOSPC }}
 	j = mustOpen(t, cfg)
 	mustBegin(t, j)
 	for range 600 {
-		add(t, j, KindSettle, Written)
+		mustAppend(t, j, KindSettle, Written)
 	}
 	if names, _ := filepath.Glob(filepath.Join(cfg.Dir, "*"+".seg")); len(names) != 2 {
 		t.Fatalf("segments: %v", names)
 	}
 }
 
-func TestRetain(t *testing.T) {
+func TestRetainDropsOnlyCoveredAndCheckpointedSegments(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.SegmentBytes, cfg.MaxBytes = minSegment, 8*minSegment
+	cfg.SegmentBytes, cfg.MaxBytes = minSegmentSize, 8*minSegmentSize
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	var covered uint64
 	retain := func() {
 		t.Helper()
-		if err := j.Retain(within(t), covered); err != nil {
+		if err := j.Retain(testContext(t), covered); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for j.Size() < 7*minSegment {
-		add(t, j, KindSettle, Written)
+	for j.Size() < 7*minSegmentSize {
+		mustAppend(t, j, KindSettle, Written)
 	}
 	retain()
 	if j.Oldest() != 1 {
@@ -340,9 +340,9 @@ func TestRetain(t *testing.T) {
 		t.Fatal("dropped without a checkpoint")
 	}
 	for range fullOrShort(10_000, 1500) {
-		add(t, j, KindSettle, Written)
+		mustAppend(t, j, KindSettle, Written)
 		if j.Size() > cfg.MaxBytes/4*3 {
-			add(t, j, KindCheckpoint, Synced)
+			mustAppend(t, j, KindCheckpoint, Synced)
 			covered, _ = j.Head()
 			retain()
 		}
@@ -365,7 +365,7 @@ func TestRetain(t *testing.T) {
 
 // A large record must wait for the next segment, regardless of how much space the small records before
 // it have left in the current one.
-func TestLongRecordsFindRoom(t *testing.T) {
+func TestLargeRecordWaitsForNextSegment(t *testing.T) {
 	t.Parallel()
 	for short := 20; short < 28; short++ { // fills about half of the first segment's 256 KiB
 		j := mustOpen(t, testConfig(t))
@@ -377,7 +377,7 @@ func TestLongRecordsFindRoom(t *testing.T) {
 			}
 			p, err := j.Append(kind, Written, func(dst []byte, _ uint64) []byte { return append(dst, make([]byte, size)...) })
 			if err == nil {
-				err = p.Wait(within(t))
+				err = p.Wait(testContext(t))
 			}
 			if err != nil {
 				t.Fatalf("record of %d bytes after %d short ones: %v", size, n, err)

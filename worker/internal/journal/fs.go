@@ -35,24 +35,24 @@ type FS interface {
 type File = durable.Segment
 
 // osFS implements FS with the operating system's file system.
-type disk struct{}
+type osFS struct{}
 
 // Disk returns the operating system's FS, for callers that wrap it.
-func Disk() FS { return disk{} }
+func Disk() FS { return osFS{} }
 
-var _ FS = disk{}
+var _ FS = osFS{}
 
-func (disk) MakeDir(dir string) error {
+func (osFS) MakeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	if err := os.Chmod(dir, 0o700); err != nil {
 		return err
 	}
-	return disk{}.SyncDir(filepath.Dir(dir))
+	return osFS{}.SyncDir(filepath.Dir(dir))
 }
 
-func (disk) Lock(dir string) (io.Closer, error) {
+func (osFS) Lock(dir string) (io.Closer, error) {
 	d, err := os.Open(dir)
 	if err != nil {
 		return nil, err
@@ -64,9 +64,9 @@ func (disk) Lock(dir string) (io.Closer, error) {
 	return d, nil
 }
 
-func (disk) ReadDir(dir string) ([]fs.DirEntry, error) { return os.ReadDir(dir) }
+func (osFS) ReadDir(dir string) ([]fs.DirEntry, error) { return os.ReadDir(dir) }
 
-func (disk) Open(name string, write bool) (File, error) {
+func (osFS) Open(name string, write bool) (File, error) {
 	mode := os.O_RDONLY
 	if write {
 		mode = os.O_RDWR
@@ -78,7 +78,7 @@ func (disk) Open(name string, write bool) (File, error) {
 	return durable.SegmentFile{File: f}, nil
 }
 
-func (disk) Create(name string) (File, error) {
+func (osFS) Create(name string) (File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
@@ -90,13 +90,13 @@ func (disk) Create(name string) (File, error) {
 	return durable.SegmentFile{File: f}, nil
 }
 
-func (disk) Rename(from, to string) error { return os.Rename(from, to) }
+func (osFS) Rename(from, to string) error { return os.Rename(from, to) }
 
-func (disk) Remove(name string) error { return os.Remove(name) }
+func (osFS) Remove(name string) error { return os.Remove(name) }
 
-func (disk) SyncDir(dir string) error { return durable.SyncDir(dir) }
+func (osFS) SyncDir(dir string) error { return durable.SyncDir(dir) }
 
-func (disk) Free(dir string) (int64, error) {
+func (osFS) Free(dir string) (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
 		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}

@@ -67,19 +67,19 @@ type Replicator interface {
 }
 
 const (
-	defaultSegment = 4 << 20
-	defaultQuota   = 1 << 30
-	defaultMinFree = 256 << 20
-	firstSegment   = 256 << 10 // small, so that a new tenant does not wait for megabytes of zeros
-	growth         = 4         // each new segment is this many times larger than the last, up to SegmentBytes
-	minSegment     = 256 << 10 // large enough for the longest record
+	defaultSegmentSize = 4 << 20
+	defaultQuota       = 1 << 30
+	defaultMinFree     = 256 << 20
+	firstSegmentSize   = 256 << 10 // small, so that a new tenant does not wait for megabytes of zeros
+	segmentGrowth      = 4         // each new segment is this many times larger than the last, up to SegmentBytes
+	minSegmentSize     = 256 << 10 // large enough for the longest record
 )
 
 func (c *Config) setDefaults() {
 	if c.SegmentBytes == 0 {
-		c.SegmentBytes = defaultSegment
+		c.SegmentBytes = defaultSegmentSize
 	}
-	c.SegmentBytes = min(max(c.SegmentBytes, minSegment), segment.MaxSegment) / segment.SectorSize * segment.SectorSize
+	c.SegmentBytes = min(max(c.SegmentBytes, minSegmentSize), segment.MaxSegment) / segment.SectorSize * segment.SectorSize
 	if c.MaxBytes == 0 {
 		c.MaxBytes = defaultQuota
 	}
@@ -87,7 +87,7 @@ func (c *Config) setDefaults() {
 		c.MinFree = defaultMinFree
 	}
 	if c.FS == nil {
-		c.FS = disk{}
+		c.FS = osFS{}
 	}
 	if c.Log == nil {
 		c.Log = zap.NewNop()
@@ -99,7 +99,7 @@ type Journal struct {
 	cfg         Config
 	fs          FS
 	log         *zap.Logger
-	keys        *keys
+	keys        *keyring
 	incarnation uint64 // random number chosen by Open; part of every nonce
 	lock        io.Closer
 
@@ -110,28 +110,28 @@ type Journal struct {
 	mu sync.Mutex // guards the following fields, up to writer
 
 	// Appending.
-	wake    sync.Cond // wakes the writer when current has records or closing is set
-	fill    *batch    // collects new records until the writer swaps it out
-	free    [][]byte  // reusable buffers for batch.plain
-	seq     uint64    // newest record, written or queued
-	epoch   bulkhead.Epoch
-	began   bool  // this process has appended its epoch record
-	poison  error // non-nil after a failed write or sync
-	closing bool
+	wake         sync.Cond // wakes the writer when current has records or closing is set
+	current      *batch    // collects new records until the writer swaps it out
+	freeBuffers  [][]byte  // reusable buffers for batch.plain
+	seq          uint64    // newest record, written or queued
+	epoch        bulkhead.Epoch
+	epochStarted bool  // this process has appended its epoch record
+	poisonErr    error // non-nil after a failed write or sync
+	closing      bool
 
 	// Disk space, in bytes.
-	changed    chan struct{} // closed and replaced when the available space may have changed
-	waiting    int           // number of goroutines that wait for spaceChanged
-	open       int           // number of intents without a settlement
-	queued     int64         // upper bound of the space that the unwritten records need
-	longest    int64         // space of the longest record so far whose Kind.isLarge
-	room       int64         // free space in the newest segment, before subtracting queuedBytes
-	spares     []*spare      // zeroed files that are ready to become segments
-	unchecked  []*spare      // spares found by Open, which may not be zeroed
-	preparing  bool          // prepareSpares is running
-	spareCount int           // number in the name of the newest spare
-	tried      time.Time     // start of the last attempt to prepare a spare
-	lowSpace   error         // error of that attempt, if it failed
+	spaceChanged    chan struct{} // closed and replaced when the available space may have changed
+	spaceWaiters    int           // number of goroutines that wait for spaceChanged
+	openIntents     int           // number of intents without a settlement
+	queuedBytes     int64         // upper bound of the space that the unwritten records need
+	longestRecord   int64         // space of the longest record so far whose Kind.isLarge
+	segmentFree     int64         // free space in the newest segment, before subtracting queuedBytes
+	spares          []*spare      // zeroed files that are ready to become segments
+	uncheckedSpares []*spare      // spares found by Open, which may not be zeroed
+	preparing       bool          // prepareSpares is running
+	spareCount      int           // number in the name of the newest spare
+	lastPrepare     time.Time     // start of the last attempt to prepare a spare
+	lowSpace        error         // error of that attempt, if it failed
 
 	// Durability and retention.
 	segments   []segmentFile // oldest first; the last one is being written
@@ -159,7 +159,7 @@ type position struct {
 // ErrDamaged if verification fails, and with ErrLowSpace if there is no space for a new journal.
 func Open(cfg Config) (*Journal, error) {
 	cfg.setDefaults()
-	k, err := newKeys(cfg.DataKey, cfg.Tenant)
+	k, err := newKeyring(cfg.DataKey, cfg.Tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -169,16 +169,16 @@ func Open(cfg Config) (*Journal, error) {
 	rand.Read(random[:])
 	j := &Journal{
 		cfg: cfg, fs: cfg.FS, log: cfg.Log, keys: k,
-		incarnation: binary.BigEndian.Uint64(random[:]),
-		changed:     make(chan struct{}),
+		incarnation:  binary.BigEndian.Uint64(random[:]),
+		spaceChanged: make(chan struct{}),
 	}
-	j.fill = j.newBatch(nil)
+	j.current = j.newBatch(nil)
 	j.wake.L = &j.mu
 
 	if err := j.recover(); err != nil {
 		return nil, errors.Join(err, j.closeFiles())
 	}
-	j.tasks.Go(j.write)
+	j.tasks.Go(j.writeLoop)
 	return j, nil
 }
 
@@ -228,19 +228,19 @@ func (j *Journal) Quota() int64 { return j.cfg.MaxBytes }
 func (j *Journal) Health() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if err := j.stateLocked(); err != nil {
+	if err := j.errLocked(); err != nil {
 		return err
 	}
 	if j.lowSpace != nil {
-		j.retryLocked()
+		j.retryPreparingLocked()
 	}
 	return j.lowSpace
 }
 
 // errLocked returns an error if the journal is poisoned or closed.
-func (j *Journal) stateLocked() error {
-	if j.poison != nil {
-		return j.poison
+func (j *Journal) errLocked() error {
+	if j.poisonErr != nil {
+		return j.poisonErr
 	}
 	if j.closing {
 		return ErrClosed
@@ -249,9 +249,9 @@ func (j *Journal) stateLocked() error {
 }
 
 // notifySpaceLocked wakes the goroutines that wait for disk space.
-func (j *Journal) changedLocked() {
-	close(j.changed)
-	j.changed = make(chan struct{})
+func (j *Journal) notifySpaceLocked() {
+	close(j.spaceChanged)
+	j.spaceChanged = make(chan struct{})
 }
 
 // Sync waits until every record appended so far is durable on this machine.
@@ -263,17 +263,17 @@ func (j *Journal) Flush(ctx context.Context, level Durability) error {
 		level = Synced
 	}
 	j.mu.Lock()
-	if err := j.stateLocked(); err != nil {
+	if err := j.errLocked(); err != nil {
 		j.mu.Unlock()
 		return err
 	}
-	b := j.fill
-	b.sync, b.asked = true, true
-	b.copied = b.copied || level == Replicated
+	b := j.current
+	b.needsSync, b.flushRequested = true, true
+	b.needsReplication = b.needsReplication || level == Replicated
 	seq := j.seq
 	j.wake.Signal()
 	j.mu.Unlock()
-	return Pending{Seq: seq, b: b, level: level}.Wait(ctx)
+	return Pending{Seq: seq, batch: b, level: level}.Wait(ctx)
 }
 
 // Close writes and syncs all appended records, stops the journal's goroutines and
@@ -287,14 +287,14 @@ func (j *Journal) Close() error {
 		return nil
 	}
 	j.closing = true
-	j.changedLocked()
+	j.notifySpaceLocked()
 	j.wake.Signal()
 	j.mu.Unlock()
 	j.tasks.Wait()
 	j.mu.Lock()
-	j.giveUpLocked(ErrClosed)
+	j.failUnackedLocked(ErrClosed)
 	j.mu.Unlock()
-	return errors.Join(j.poison, j.closeFiles())
+	return errors.Join(j.poisonErr, j.closeFiles())
 }
 
 func (j *Journal) closeFiles() error {
@@ -302,7 +302,7 @@ func (j *Journal) closeFiles() error {
 	if j.writer.f != nil {
 		errs = append(errs, j.writer.f.Close())
 	}
-	for _, s := range append(j.spares, j.unchecked...) {
+	for _, s := range append(j.spares, j.uncheckedSpares...) {
 		errs = append(errs, s.f.Close())
 	}
 	if j.lock != nil {

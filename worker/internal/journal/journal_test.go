@@ -19,7 +19,7 @@ import (
 )
 
 // testContext returns a context that ends after a minute, so that a hanging test fails.
-func within(t testing.TB) context.Context {
+func testContext(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -39,7 +39,7 @@ func testConfig(t testing.TB) Config {
 	key := sha256.Sum256([]byte("data key"))
 	cfg := Config{Dir: filepath.Join(t.TempDir(), "journal"), Tenant: "acme", DataKey: key[:], MinFree: -1}
 	if testing.Short() {
-		cfg.FS = &faults{lazy: true}
+		cfg.FS = &faultyFS{noSync: true}
 	}
 	return cfg
 }
@@ -58,7 +58,7 @@ func mustBegin(t testing.TB, j *Journal) {
 	t.Helper()
 	p, err := j.Begin(j.Epoch()+1, []byte("node"))
 	if err == nil {
-		err = p.Wait(within(t))
+		err = p.Wait(testContext(t))
 	}
 	if err != nil {
 		t.Fatalf("begin: %v", err)
@@ -66,13 +66,13 @@ func mustBegin(t testing.TB, j *Journal) {
 }
 
 // recordData returns the data that the tests store in record seq. Its length varies with seq.
-func content(seq uint64) string {
+func recordData(seq uint64) string {
 	return fmt.Sprintf("record %d %s", seq, strings.Repeat("x", int(seq*37%900)))
 }
 
-func add(t testing.TB, j *Journal, kind Kind, level Durability) uint64 {
+func mustAppend(t testing.TB, j *Journal, kind Kind, level Durability) uint64 {
 	t.Helper()
-	p, err := j.Append(kind, level, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
+	p, err := j.Append(kind, level, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) })
 	if err == nil {
 		err = p.Wait(t.Context())
 	}
@@ -90,7 +90,7 @@ func readAll(t testing.TB, j *Journal, from uint64) (seqs []uint64) {
 			return fmt.Errorf("record %d after %d", r.Seq, seqs[len(seqs)-1])
 		}
 		if r.Kind == KindSettle || r.Kind == KindIntent {
-			if string(r.Data) != content(r.Seq) {
+			if string(r.Data) != recordData(r.Seq) {
 				return fmt.Errorf("record %d holds %.30q", r.Seq, r.Data)
 			}
 		}
@@ -103,9 +103,9 @@ func readAll(t testing.TB, j *Journal, from uint64) (seqs []uint64) {
 	return seqs
 }
 
-func TestReopenKeepsEverything(t *testing.T) {
+func TestReopenPreservesRecordsEpochAndCheckpoint(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.SegmentBytes = int64(fullOrShort(512<<10, minSegment))
+	cfg.SegmentBytes = int64(fullOrShort(512<<10, minSegmentSize))
 	var last uint64
 	var hash [32]byte
 	for round := range 4 {
@@ -117,9 +117,9 @@ func TestReopenKeepsEverything(t *testing.T) {
 		}
 		mustBegin(t, j)
 		for i := range fullOrShort(700, 300) {
-			add(t, j, KindSettle, Durability(i%2))
+			mustAppend(t, j, KindSettle, Durability(i%2))
 		}
-		checkpoint := add(t, j, KindCheckpoint, Synced)
+		checkpoint := mustAppend(t, j, KindCheckpoint, Synced)
 		if got := j.LastCheckpoint(); got != checkpoint {
 			t.Fatalf("checkpoint %d, want %d", got, checkpoint)
 		}
@@ -160,8 +160,8 @@ func TestConcurrentAppendAndReplay(t *testing.T) {
 	for w := range 16 {
 		writers.Go(func() {
 			for i := range requests {
-				add(t, j, KindIntent, Durability((w+i)%2))
-				add(t, j, KindSettle, Synced)
+				mustAppend(t, j, KindIntent, Durability((w+i)%2))
+				mustAppend(t, j, KindSettle, Synced)
 			}
 		})
 	}
@@ -175,18 +175,18 @@ func TestConcurrentAppendAndReplay(t *testing.T) {
 		}
 		readAll(t, j, 0)
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if got := readAll(t, j, 0); len(got) != 1+16*2*requests {
 		t.Fatalf("%d records", len(got))
 	}
-	if j.open != 0 {
-		t.Fatalf("%d open intents", j.open)
+	if j.openIntents != 0 {
+		t.Fatalf("%d open intents", j.openIntents)
 	}
 }
 
-func TestEpochs(t *testing.T) {
+func TestAppendRequiresAnIncreasingEpoch(t *testing.T) {
 	j := mustOpen(t, testConfig(t))
 	none := func(dst []byte, _ uint64) []byte { return dst }
 	if _, err := j.Append(KindIntent, Synced, none); !errors.Is(err, ErrEpoch) {
@@ -206,7 +206,7 @@ func TestEpochs(t *testing.T) {
 	}
 }
 
-func TestAppendRefusesWhatDoesNotFit(t *testing.T) {
+func TestAppendRejectsOversizedRecords(t *testing.T) {
 	j := mustOpen(t, testConfig(t))
 	mustBegin(t, j)
 	for _, tt := range []struct {
@@ -225,7 +225,7 @@ func TestAppendRefusesWhatDoesNotFit(t *testing.T) {
 			t.Fatalf("%c of %d bytes: %v", tt.kind, tt.size, err)
 		}
 		if err == nil {
-			if err := p.Wait(within(t)); err != nil {
+			if err := p.Wait(testContext(t)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -244,12 +244,12 @@ func TestSecondProcessIsLockedOut(t *testing.T) {
 	}
 }
 
-func TestFileModes(t *testing.T) {
+func TestFilesAreAccessibleOnlyToOwner(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	for range 400 {
-		add(t, j, KindSettle, Written)
+		mustAppend(t, j, KindSettle, Written)
 	}
 	j.Close()
 	if st, _ := os.Stat(cfg.Dir); st.Mode().Perm() != 0o700 {
@@ -266,12 +266,12 @@ func TestFileModes(t *testing.T) {
 	}
 }
 
-func TestContentIsSealed(t *testing.T) {
+func TestRecordsAreEncryptedWithTenantKey(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	for range 20 {
-		add(t, j, KindSettle, Synced)
+		mustAppend(t, j, KindSettle, Synced)
 	}
 	j.Close()
 	raw, err := os.ReadFile(filepath.Join(cfg.Dir, segment.SegmentName(1)))
@@ -298,18 +298,18 @@ func TestAppendOrderIsKept(t *testing.T) {
 	mustBegin(t, j)
 	var pending []Pending
 	for range 2000 {
-		p, err := j.Append(KindSettle, Written, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
+		p, err := j.Append(KindSettle, Written, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) })
 		if err != nil {
 			t.Fatal(err)
 		}
 		pending = append(pending, p)
 	}
 	for _, p := range pending {
-		if err := p.Wait(within(t)); err != nil {
+		if err := p.Wait(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if got := readAll(t, j, 0); len(got) != 2001 {
@@ -317,7 +317,7 @@ func TestAppendOrderIsKept(t *testing.T) {
 	}
 }
 
-func TestCursorFollows(t *testing.T) {
+func TestCursorReadsNewlyAppendedRecords(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes = 512 << 10
 	j := mustOpen(t, cfg)
@@ -327,11 +327,11 @@ func TestCursorFollows(t *testing.T) {
 	var read uint64
 	for range fullOrShort(300, 50) {
 		for range 7 {
-			add(t, j, KindSettle, Written)
+			mustAppend(t, j, KindSettle, Written)
 		}
-		last := add(t, j, KindSettle, Synced)
+		last := mustAppend(t, j, KindSettle, Synced)
 		err := c.Read(func(r Record) error {
-			if r.Seq != read+1 || (r.Kind == KindSettle && string(r.Data) != content(r.Seq)) {
+			if r.Seq != read+1 || (r.Kind == KindSettle && string(r.Data) != recordData(r.Seq)) {
 				return fmt.Errorf("record %d after %d", r.Seq, read)
 			}
 			read = r.Seq

@@ -21,10 +21,10 @@ import (
 
 // powerCutDirEnv is the environment variable that makes the test binary append to the journal in the
 // given directory, and print the number of every record that is acknowledged as Synced.
-const powerCutDir = "JOURNAL_TEST_POWER_CUT_DIR"
+const powerCutDirEnv = "JOURNAL_TEST_POWER_CUT_DIR"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(powerCutDir); dir != "" {
+	if dir := os.Getenv(powerCutDirEnv); dir != "" {
 		if err := writeUntilKilled(dir); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 
 func powerCutConfig(dir string) Config {
 	key := make([]byte, 32)
-	return Config{Dir: dir, Tenant: "acme", DataKey: key, SegmentBytes: minSegment, MinFree: -1}
+	return Config{Dir: dir, Tenant: "acme", DataKey: key, SegmentBytes: minSegmentSize, MinFree: -1}
 }
 
 func writeUntilKilled(dir string) error {
@@ -51,7 +51,7 @@ func writeUntilKilled(dir string) error {
 	for range 8 {
 		go func() {
 			for {
-				p, err := j.Append(KindSettle, Synced, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
+				p, err := j.Append(KindSettle, Synced, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) })
 				if err == nil {
 					err = p.Wait(context.Background())
 				}
@@ -68,7 +68,7 @@ func writeUntilKilled(dir string) error {
 
 // TestSyncedRecordsSurvivePowerCut suspends a writing process, copies the disk image that holds its
 // file system, and opens the copy. As in a power failure, the copy lacks the kernel's cached writes.
-func TestPowerCut(t *testing.T) {
+func TestSyncedRecordsSurvivePowerCut(t *testing.T) {
 	if testing.Short() {
 		t.Skip("mounts disk images; the torn write tests cover the same recovery")
 	}
@@ -117,12 +117,12 @@ func TestPowerCut(t *testing.T) {
 
 // cutPower runs a writer process until acks records are acknowledged, suspends it, calls snapshot, and
 // kills it. It returns the highest record that was acknowledged before the suspension.
-func cutPower(t *testing.T, journalDir string, acks int, copy func()) (last uint64) {
+func cutPower(t *testing.T, journalDir string, acks int, snapshot func()) (last uint64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, os.Args[0])
-	c.Env = append(os.Environ(), powerCutDir+"="+journalDir)
+	c.Env = append(os.Environ(), powerCutDirEnv+"="+journalDir)
 	c.Stderr = os.Stderr
 	out, err := c.StdoutPipe()
 	if err != nil {
@@ -150,7 +150,7 @@ func cutPower(t *testing.T, journalDir string, acks int, copy func()) (last uint
 		}
 	}
 	stopProcess(t, ctx, c.Process)
-	copy()
+	snapshot()
 	if err := c.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}

@@ -107,19 +107,19 @@ type Record struct {
 }
 
 // recordHeaderSize is the size of a record's kind and length fields, in bytes.
-const frameHead = 1 + 4
+const recordHeaderSize = 1 + 4
 
 // maxSettlementGroup is the size in bytes of a group that holds the longest receipt with its details.
-const maxSettlementGroup = segment.GroupHeaderSize + 2*frameHead + MaxDetails + MaxRequestData + sealOverhead
+const maxSettlementGroup = segment.GroupHeaderSize + 2*recordHeaderSize + MaxDetails + MaxRequestData + sealOverhead
 
 // settlementSpace is the disk space that every open intent reserves for its settlement, in bytes.
-const settleRoom = int64(maxSettlementGroup+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
+const settlementSpace = int64(maxSettlementGroup+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
 // housekeepingSpace is the disk space reserved for records that no request causes, in bytes: epochs,
 // retention, and a few unknown outcomes after a restart.
-const stewardRoom = 4 * settleRoom
+const housekeepingSpace = 4 * settlementSpace
 
-var errFrame = errors.New("malformed record")
+var errMalformedRecord = errors.New("malformed record")
 
 // parseRecord decodes the first record of b, the decrypted content of a group, and returns the rest of
 // b. It does not set Seq and Epoch. A record has this layout:
@@ -127,14 +127,14 @@ var errFrame = errors.New("malformed record")
 //	+------+------------+---------+
 //	| kind | length (4) | data    |
 //	+------+------------+---------+
-func splitFrame(b []byte) (r Record, rest []byte, err error) {
-	if len(b) < frameHead || !Kind(b[0]).valid() {
-		return Record{}, nil, errFrame
+func parseRecord(b []byte) (r Record, rest []byte, err error) {
+	if len(b) < recordHeaderSize || !Kind(b[0]).valid() {
+		return Record{}, nil, errMalformedRecord
 	}
 	size := uint64(binary.BigEndian.Uint32(b[1:]))
-	data := b[frameHead:]
+	data := b[recordHeaderSize:]
 	if size > uint64(len(data)) || size > MaxData {
-		return Record{}, nil, errFrame
+		return Record{}, nil, errMalformedRecord
 	}
 	return Record{Kind: Kind(b[0]), Data: data[:size:size]}, data[size:], nil
 }

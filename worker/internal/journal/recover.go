@@ -35,34 +35,34 @@ func (j *Journal) recover() error {
 	}
 	j.lock = lock
 
-	names, err := j.list()
+	names, err := j.listSegments()
 	if err != nil {
 		return err
 	}
 	if len(names) == 0 {
-		return j.createFirst()
+		return j.createFirstSegment()
 	}
 
-	r, err := j.readNewest(names[len(names)-1])
+	state, err := j.readNewest(names[len(names)-1])
 	if err != nil {
 		return err
 	}
-	leftovers, err := j.checkSegments(names, r)
+	leftovers, err := j.checkSegments(names, state)
 	if err != nil {
 		return err
 	}
-	if err := j.checkAnchor(r); err != nil {
+	if err := j.checkAnchor(state); err != nil {
 		return err
 	}
 
-	if err := j.repair(r); err != nil {
+	if err := j.repair(state); err != nil {
 		return err
 	}
-	return j.remove(leftovers)
+	return j.removeSegments(leftovers)
 }
 
 // listSegments returns the first record number of every segment, sorted. It also opens the spares.
-func (j *Journal) list() (names []uint64, err error) {
+func (j *Journal) listSegments() (names []uint64, err error) {
 	entries, err := j.fs.ReadDir(j.cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("list journal: %w", err)
@@ -71,7 +71,7 @@ func (j *Journal) list() (names []uint64, err error) {
 		if first, ok := segment.ParseSegmentName(e.Name()); ok {
 			names = append(names, first)
 		} else if strings.HasPrefix(e.Name(), sparePrefix) {
-			if err := j.adopt(e.Name()); err != nil {
+			if err := j.adoptSpare(e.Name()); err != nil {
 				return nil, fmt.Errorf("open %s: %w", e.Name(), err)
 			}
 		}
@@ -82,106 +82,106 @@ func (j *Journal) list() (names []uint64, err error) {
 
 // adoptSpare opens a spare that an earlier process left, or deletes it if its size is invalid. If the
 // disk is full, that process's open intents need the spare for their settlements.
-func (j *Journal) adopt(name string) error {
+func (j *Journal) adoptSpare(name string) error {
 	path := filepath.Join(j.cfg.Dir, name)
 	f, err := j.fs.Open(path, true)
 	if err != nil {
 		return err
 	}
 	size, err := f.Size()
-	if err != nil || size < minSegment || size%segment.SectorSize != 0 {
+	if err != nil || size < minSegmentSize || size%segment.SectorSize != 0 {
 		return errors.Join(err, f.Close(), j.fs.Remove(path))
 	}
 	if n, err := strconv.Atoi(strings.TrimPrefix(name, sparePrefix)); err == nil {
 		j.spareCount = max(j.spareCount, n)
 	}
-	j.unchecked = append(j.unchecked, &spare{name: name, f: f, size: size})
+	j.uncheckedSpares = append(j.uncheckedSpares, &spare{name: name, f: f, size: size})
 	return nil
 }
 
 // createFirstSegment creates the segment that starts with record 1.
-func (j *Journal) createFirst() error {
+func (j *Journal) createFirstSegment() error {
 	if j.cfg.AnchorSeq > 0 {
 		return fmt.Errorf("%w: empty, but record %d is known to exist", ErrDamaged, j.cfg.AnchorSeq)
 	}
-	size := min(int64(firstSegment), j.cfg.SegmentBytes)
+	size := min(int64(firstSegmentSize), j.cfg.SegmentBytes)
 	j.spareCount++ // avoid the name of a spare that listSegments has opened
 	name := sparePrefix + strconv.Itoa(j.spareCount)
 	f, err := j.createSpare(name, size)
 	if err != nil {
-		return j.notReady(err)
+		return j.lowSpaceError(err)
 	}
 
 	s := &spare{name: name, f: f, size: size}
 	h := newHeader(size, 1, 0, 0, [32]byte{})
-	seal, err := j.keys.sealer(&h)
+	seal, err := j.keys.newSealer(&h)
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	j.writer = writer{f: f, header: h, seal: seal, size: size, oldest: 1, buf: h.Append(nil, j.keys.sign)}
-	if err := j.install(s, 1); err != nil {
+	j.writer = writer{f: f, header: h, sealer: seal, size: size, oldest: 1, buf: h.Append(nil, j.keys.sign)}
+	if err := j.installSpare(s, 1); err != nil {
 		return fmt.Errorf("begin segment %s: %w", segment.SegmentName(1), err)
 	}
-	j.start(&reading{seg: segmentFile{h}, end: position{off: segment.SectorSize}, oldest: 1})
+	j.resumeAt(&recoveryState{seg: segmentFile{h}, end: position{off: segment.SectorSize}, oldest: 1})
 	j.segments = []segmentFile{{h}}
 	return nil
 }
 
 // recoveryState is the result of reading the newest segment.
-type reading struct {
-	f          File
-	seg        segmentFile
-	scan       *scanner
-	end        position       // end of the last valid group
-	garbage    int64          // file offset at which the remains of a torn write end
-	unsynced   int64          // file offset of the first group that may not be synced
-	epoch      bulkhead.Epoch // epoch of the last record
-	checkpoint uint64         // Group.Checkpoint of the last group
-	oldest     uint64         // Group.Oldest of the last group
-	anchor     [32]byte       // chain hash after Config.AnchorSeq; valid if foundAnchor is set
-	anchored   bool
+type recoveryState struct {
+	f           File
+	seg         segmentFile
+	scan        *scanner
+	end         position       // end of the last valid group
+	tornEnd     int64          // file offset at which the remains of a torn write end
+	unsynced    int64          // file offset of the first group that may not be synced
+	epoch       bulkhead.Epoch // epoch of the last record
+	checkpoint  uint64         // Group.Checkpoint of the last group
+	oldest      uint64         // Group.Oldest of the last group
+	anchor      [32]byte       // chain hash after Config.AnchorSeq; valid if foundAnchor is set
+	foundAnchor bool
 }
 
 // readNewest verifies the newest segment, which starts with record first. It fails with ErrDamaged
 // if a power failure cannot explain the data after the last valid group.
-func (j *Journal) readNewest(first uint64) (*reading, error) {
+func (j *Journal) readNewest(first uint64) (*recoveryState, error) {
 	f, seg, err := openSegment(j.fs, j.cfg.Dir, first, j.keys, true)
 	if err != nil {
 		return nil, err
 	}
 	j.writer.f = f // from here on, closeFiles closes it
-	r := &reading{f: f, seg: seg, oldest: 1}
-	if err := j.readGroups(r); err != nil {
+	state := &recoveryState{f: f, seg: seg, oldest: 1}
+	if err := j.readGroups(state); err != nil {
 		return nil, fmt.Errorf("segment %s: %w", segment.SegmentName(first), err)
 	}
-	return r, nil
+	return state, nil
 }
 
 // readGroups reads all groups of the newest segment and fills in state.
-func (j *Journal) readGroups(r *reading) error {
-	s, err := j.keys.scanner(r.f, &r.seg.Header)
+func (j *Journal) readGroups(state *recoveryState) error {
+	s, err := j.keys.newScanner(state.f, &state.seg.Header)
 	if err != nil {
 		return err
 	}
 
-	type place struct {
+	type groupPosition struct {
 		last uint64
 		off  int64
 	}
-	var unsynced []place // groups that the floor of no later group covers
+	var unsynced []groupPosition // groups that the floor of no later group covers
 	at := s.Offset()
 	for s.next() {
 		g := s.Group()
 		for len(unsynced) > 0 && unsynced[0].last <= g.Floor {
 			unsynced = unsynced[1:]
 		}
-		unsynced = append(unsynced, place{g.Last, at})
+		unsynced = append(unsynced, groupPosition{g.Last, at})
 		at = s.Offset()
-		r.epoch = g.Epoch
-		r.checkpoint = g.Checkpoint
-		r.oldest = g.Oldest
-		r.noteAnchor(j.cfg.AnchorSeq, s)
-		err := s.records(g.First, func(Record) error { return nil })
+		state.epoch = g.Epoch
+		state.checkpoint = g.Checkpoint
+		state.oldest = g.Oldest
+		state.captureAnchor(j.cfg.AnchorSeq, s)
+		err := s.forEachRecord(g.First, func(Record) error { return nil })
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
@@ -190,36 +190,36 @@ func (j *Journal) readGroups(r *reading) error {
 	if s.err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, s.err)
 	}
-	if r.garbage, err = s.CheckTornWrite(); err != nil {
+	if state.tornEnd, err = s.CheckTornWrite(); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if s.Seq() == r.seg.First && r.seg.First != 1 {
+	if s.Seq() == state.seg.First && state.seg.First != 1 {
 		return fmt.Errorf("%w: the first group is missing, although it is synced before a segment is named", ErrDamaged)
 	}
 
-	r.unsynced = s.Offset()
+	state.unsynced = s.Offset()
 	if len(unsynced) > 0 {
-		r.unsynced = unsynced[0].off
+		state.unsynced = unsynced[0].off
 	}
-	r.scan = s
-	r.end = position{seq: s.Seq() - 1, hash: s.Chain(), off: s.Offset()}
+	state.scan = s
+	state.end = position{seq: s.Seq() - 1, hash: s.Chain(), off: s.Offset()}
 	return nil
 }
 
 // captureAnchor stores the chain hash of the current group if that group ends with record seq.
-func (r *reading) noteAnchor(seq uint64, s *scanner) {
+func (r *recoveryState) captureAnchor(seq uint64, s *scanner) {
 	if seq != 0 && s.Group().Last == seq {
-		r.anchor, r.anchored = s.Chain(), true
+		r.anchor, r.foundAnchor = s.Chain(), true
 	}
 }
 
 // checkSegments verifies the headers of all retained segments, and that each continues the previous
 // one. names holds the first record of every segment on disk. It returns those of the segments that
 // retention has dropped.
-func (j *Journal) checkSegments(names []uint64, r *reading) (leftovers []uint64, err error) {
-	keep := slices.Index(names, r.oldest)
+func (j *Journal) checkSegments(names []uint64, state *recoveryState) (leftovers []uint64, err error) {
+	keep := slices.Index(names, state.oldest)
 	if keep < 0 {
-		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, segment.SegmentName(r.oldest))
+		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, segment.SegmentName(state.oldest))
 	}
 	for _, first := range names[keep : len(names)-1] {
 		f, seg, err := openSegment(j.fs, j.cfg.Dir, first, j.keys, false)
@@ -231,7 +231,7 @@ func (j *Journal) checkSegments(names []uint64, r *reading) (leftovers []uint64,
 		}
 		j.segments = append(j.segments, seg)
 	}
-	j.segments = append(j.segments, r.seg)
+	j.segments = append(j.segments, state.seg)
 
 	for i := 1; i < len(j.segments); i++ {
 		if seg := j.segments[i]; seg.PrevFirst != j.segments[i-1].First {
@@ -244,33 +244,33 @@ func (j *Journal) checkSegments(names []uint64, r *reading) (leftovers []uint64,
 
 // checkAnchor returns ErrDamaged if the journal contradicts Config.AnchorSeq or
 // AnchorHash.
-func (j *Journal) checkAnchor(r *reading) error {
+func (j *Journal) checkAnchor(state *recoveryState) error {
 	seq := j.cfg.AnchorSeq
 	if seq == 0 {
 		return nil
 	}
-	if seq > r.end.seq {
-		return fmt.Errorf("%w: ends at record %d, but %d is known to exist", ErrDamaged, r.end.seq, seq)
+	if seq > state.end.seq {
+		return fmt.Errorf("%w: ends at record %d, but %d is known to exist", ErrDamaged, state.end.seq, seq)
 	}
 	if j.cfg.AnchorHash == [32]byte{} || seq < j.segments[0].First-1 {
 		return nil
 	}
-	if !r.anchored {
-		if err := j.findAnchor(r, seq); err != nil {
+	if !state.foundAnchor {
+		if err := j.findAnchor(state, seq); err != nil {
 			return err
 		}
 	}
-	if !r.anchored || r.anchor != j.cfg.AnchorHash {
+	if !state.foundAnchor || state.anchor != j.cfg.AnchorHash {
 		return fmt.Errorf("%w: the chain hash at record %d differs from the anchor", ErrDamaged, seq)
 	}
 	return nil
 }
 
 // findAnchor searches the segments for the chain hash after record seq and stores it in state.
-func (j *Journal) findAnchor(r *reading, seq uint64) error {
+func (j *Journal) findAnchor(state *recoveryState, seq uint64) error {
 	for i, seg := range j.segments {
 		if seg.First-1 == seq {
-			r.anchor, r.anchored = seg.Chain, true
+			state.anchor, state.foundAnchor = seg.Chain, true
 			return nil
 		}
 		if i+1 == len(j.segments) || j.segments[i+1].First <= seq {
@@ -279,7 +279,7 @@ func (j *Journal) findAnchor(r *reading, seq uint64) error {
 		c := j.Cursor(seg.First)
 		defer c.Close()
 		return c.advance(j.segments[i:], seq, func(s *scanner) error {
-			r.noteAnchor(seq, s)
+			state.captureAnchor(seq, s)
 			return nil
 		})
 	}
@@ -287,56 +287,56 @@ func (j *Journal) findAnchor(r *reading, seq uint64) error {
 }
 
 // rewriteChunkSize is the number of bytes that repair rewrites at once.
-const rewrite = 128 << 10
+const rewriteChunkSize = 128 << 10
 
 // repair zeroes a torn write after the last group, rewrites the groups that may not be synced, and
 // syncs the segment. It then positions the writer at the end.
-func (j *Journal) repair(r *reading) error {
-	if r.garbage > r.end.off {
+func (j *Journal) repair(state *recoveryState) error {
+	if state.tornEnd > state.end.off {
 		j.log.Warn("discarding a torn write at the end of the journal",
-			zap.Uint64("after_record", r.end.seq), zap.Int64("bytes", r.garbage-r.end.off))
-		if err := durable.Zero(r.f, r.end.off, r.garbage, false, nil); err != nil {
+			zap.Uint64("after_record", state.end.seq), zap.Int64("bytes", state.tornEnd-state.end.off))
+		if err := durable.Zero(state.f, state.end.off, state.tornEnd, false, nil); err != nil {
 			return fmt.Errorf("zero a torn write: %w", err)
 		}
 	}
 
-	for at := r.unsynced; at < r.end.off; at += rewrite {
-		b := make([]byte, min(rewrite, r.end.off-at))
-		if _, err := r.f.ReadAt(b, at); err != nil {
+	for at := state.unsynced; at < state.end.off; at += rewriteChunkSize {
+		b := make([]byte, min(rewriteChunkSize, state.end.off-at))
+		if _, err := state.f.ReadAt(b, at); err != nil {
 			return fmt.Errorf("read the journal's last groups: %w", err)
 		}
-		if _, err := r.f.WriteAt(b, at); err != nil {
+		if _, err := state.f.WriteAt(b, at); err != nil {
 			return fmt.Errorf("rewrite the journal's last groups: %w", err)
 		}
 	}
-	if err := r.f.Datasync(); err != nil {
+	if err := state.f.Datasync(); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
 	}
 
-	j.writer = writer{f: r.f, header: r.seg.Header, seal: r.scan.seal, size: r.seg.Size}
-	j.start(r)
+	j.writer = writer{f: state.f, header: state.seg.Header, sealer: state.scan.sealer, size: state.seg.Size}
+	j.resumeAt(state)
 	return nil
 }
 
 // resumeAt initializes the journal and its writer to continue at the end of the newest segment.
-func (j *Journal) start(r *reading) {
+func (j *Journal) resumeAt(state *recoveryState) {
 	w := &j.writer
-	w.at = r.end
-	w.synced = r.end.seq
-	w.epoch = r.epoch
-	w.checkpoint = r.checkpoint
-	w.oldest = r.oldest
+	w.end = state.end
+	w.synced = state.end.seq
+	w.epoch = state.epoch
+	w.checkpoint = state.checkpoint
+	w.oldest = state.oldest
 
-	j.seq = r.end.seq
-	j.durable = r.end
-	j.epoch = r.epoch
-	j.checkpoint = r.checkpoint
-	j.retained = r.oldest
-	j.room = r.seg.Size - r.end.off
+	j.seq = state.end.seq
+	j.durable = state.end
+	j.epoch = state.epoch
+	j.checkpoint = state.checkpoint
+	j.retained = state.oldest
+	j.segmentFree = state.seg.Size - state.end.off
 }
 
 // removeSegments durably deletes the segments that start with the given records.
-func (j *Journal) remove(firsts []uint64) error {
+func (j *Journal) removeSegments(firsts []uint64) error {
 	for _, first := range firsts {
 		if err := j.fs.Remove(filepath.Join(j.cfg.Dir, segment.SegmentName(first))); err != nil {
 			return fmt.Errorf("remove segment %s: %w", segment.SegmentName(first), err)

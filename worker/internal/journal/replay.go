@@ -21,12 +21,12 @@ func (j *Journal) Replay(from uint64, fn func(Record) error) error {
 // Cursor reads a growing journal: each Read continues where the last one stopped. It is
 // not safe for concurrent use.
 type Cursor struct {
-	j    *Journal
-	safe bool     // read only records that are Replicated
-	seq  uint64   // next record to pass to the callback
-	f    File     // file that scan reads; nil if no segment is open
-	scan *scanner // positioned at or before seq
-	err  error    // error of the last Read
+	j              *Journal
+	replicatedOnly bool     // read only records that are Replicated
+	seq            uint64   // next record to pass to the callback
+	f              File     // file that scan reads; nil if no segment is open
+	scan           *scanner // positioned at or before seq
+	err            error    // error of the last Read
 }
 
 // Cursor returns a cursor that starts at record from, or at the oldest record if retention has dropped
@@ -55,8 +55,8 @@ func (c *Cursor) Read(fn func(Record) error) error {
 	defer j.files.RUnlock()
 	j.mu.Lock()
 	segments, upTo := slices.Clone(j.segments), j.durable.seq
-	if c.safe {
-		upTo = j.confirmedLocked()
+	if c.replicatedOnly {
+		upTo = j.lastReplicatedLocked()
 	}
 	j.mu.Unlock()
 
@@ -64,7 +64,7 @@ func (c *Cursor) Read(fn func(Record) error) error {
 		if s.Group().Last < c.seq {
 			return nil
 		}
-		return s.records(c.seq, func(r Record) error {
+		return s.forEachRecord(c.seq, func(r Record) error {
 			if err := fn(r); err != nil {
 				return callerError{err}
 			}
@@ -72,9 +72,9 @@ func (c *Cursor) Read(fn func(Record) error) error {
 			return nil
 		})
 	})
-	var own callerError
-	if errors.As(c.err, &own) {
-		c.err = own.error
+	var callerErr callerError
+	if errors.As(c.err, &callerErr) {
+		c.err = callerErr.error
 	}
 	return c.err
 }
@@ -96,9 +96,9 @@ func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*scanner) 
 		for i > 0 && segments[i].First > next {
 			i--
 		}
-		if err := c.read(segments[i:], upTo, fn); err != nil {
-			var own callerError
-			if errors.As(err, &own) {
+		if err := c.readSegment(segments[i:], upTo, fn); err != nil {
+			var callerErr callerError
+			if errors.As(err, &callerErr) {
 				return err
 			}
 			return fmt.Errorf("read segment %s: %w", segment.SegmentName(segments[i].First), err)
@@ -108,10 +108,10 @@ func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*scanner) 
 	return nil
 }
 
-// readSegment calls fn for the groups of segments[0], up to its end or to record upTo. It fails with
+// readSegmentHeader calls fn for the groups of segments[0], up to its end or to record upTo. It fails with
 // ErrDamaged if segments[1] does not continue segments[0].
-func (c *Cursor) read(segments []segmentFile, upTo uint64, fn func(*scanner) error) error {
-	if err := c.enter(segments[0].First); err != nil {
+func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*scanner) error) error {
+	if err := c.openSegment(segments[0].First); err != nil {
 		return err
 	}
 	s := c.scan
@@ -122,7 +122,7 @@ func (c *Cursor) read(segments []segmentFile, upTo uint64, fn func(*scanner) err
 	}
 	for s.Seq() <= upTo && s.next() {
 		if err := fn(s); err != nil {
-			return wrapFrame(err)
+			return asDamage(err)
 		}
 	}
 	switch {
@@ -140,16 +140,16 @@ func (c *Cursor) read(segments []segmentFile, upTo uint64, fn func(*scanner) err
 }
 
 // asDamage wraps err in ErrDamaged if it reports a malformed record.
-func wrapFrame(err error) error {
-	if errors.Is(err, errFrame) {
+func asDamage(err error) error {
+	if errors.Is(err, errMalformedRecord) {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return err
 }
 
 // openSegment opens the segment that starts with record first, unless it is already open.
-func (c *Cursor) enter(first uint64) error {
-	if c.scan != nil && c.scan.seal.first == first {
+func (c *Cursor) openSegment(first uint64) error {
+	if c.scan != nil && c.scan.sealer.first == first {
 		return nil
 	}
 	if err := c.Close(); err != nil {
@@ -159,7 +159,7 @@ func (c *Cursor) enter(first uint64) error {
 	if err != nil {
 		return err
 	}
-	if c.scan, err = c.j.keys.scanner(f, &seg.Header); err != nil {
+	if c.scan, err = c.j.keys.newScanner(f, &seg.Header); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	c.f = f

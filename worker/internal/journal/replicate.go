@@ -34,7 +34,7 @@ func (j *Journal) Ack(seq uint64) {
 }
 
 // awaitReplication marks the synced batch b as Replicated as soon as a quorum of replicas holds it.
-func (j *Journal) confirm(b *batch) {
+func (j *Journal) awaitReplication(b *batch) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if b.last <= j.acked {
@@ -45,7 +45,7 @@ func (j *Journal) confirm(b *batch) {
 }
 
 // failUnackedLocked makes all callers that wait for Replicated fail with reason.
-func (j *Journal) giveUpLocked(reason error) {
+func (j *Journal) failUnackedLocked(reason error) {
 	for _, b := range j.unacked {
 		b.finish(Replicated, reason)
 	}
@@ -53,7 +53,7 @@ func (j *Journal) giveUpLocked(reason error) {
 }
 
 // lastReplicatedLocked returns the sequence number of the newest Replicated record.
-func (j *Journal) confirmedLocked() uint64 {
+func (j *Journal) lastReplicatedLocked() uint64 {
 	if j.cfg.Replicator == nil {
 		return j.durable.seq
 	}
@@ -68,19 +68,21 @@ type ReplicatedView struct{ j *Journal }
 func (j *Journal) ReplicatedView() ReplicatedView { return ReplicatedView{j} }
 
 // Cursor is like Journal.Cursor, but the cursor reads only replicated records.
-func (c ReplicatedView) Cursor(from uint64) *Cursor { return &Cursor{j: c.j, seq: from, safe: true} }
+func (v ReplicatedView) Cursor(from uint64) *Cursor {
+	return &Cursor{j: v.j, seq: from, replicatedOnly: true}
+}
 
 // Head returns the newest replicated record. If that is also the newest synced record, hash is the
 // chain hash after it. Otherwise hash is zero.
-func (c ReplicatedView) Head() (seq uint64, hash [32]byte) {
-	c.j.mu.Lock()
-	defer c.j.mu.Unlock()
-	seq = c.j.confirmedLocked()
-	if seq == c.j.durable.seq {
-		hash = c.j.durable.hash
+func (v ReplicatedView) Head() (seq uint64, hash [32]byte) {
+	v.j.mu.Lock()
+	defer v.j.mu.Unlock()
+	seq = v.j.lastReplicatedLocked()
+	if seq == v.j.durable.seq {
+		hash = v.j.durable.hash
 	}
 	return seq, hash
 }
 
 // Oldest returns the number of the first record that the journal still holds.
-func (c ReplicatedView) Oldest() uint64 { return c.j.Oldest() }
+func (v ReplicatedView) Oldest() uint64 { return v.j.Oldest() }

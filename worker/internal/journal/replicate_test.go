@@ -18,20 +18,20 @@ import (
 )
 
 // fakeReplicator records the chunks that a journal ships and assembles them into files.
-type shipped struct {
+type fakeReplicator struct {
 	mu     sync.Mutex
 	files  map[uint64][]byte
-	pieces []control.JournalChunk
+	chunks []control.JournalChunk
 }
 
-func (s *shipped) Ship(p control.JournalChunk) {
+func (s *fakeReplicator) Ship(p control.JournalChunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.files == nil {
 		s.files = map[uint64][]byte{}
 	}
 	p.Data = slices.Clone(p.Data)
-	s.pieces = append(s.pieces, p)
+	s.chunks = append(s.chunks, p)
 	f := s.files[p.Segment]
 	if f == nil {
 		f = make([]byte, p.Offset) // this part was written before the replicator was attached
@@ -42,35 +42,35 @@ func (s *shipped) Ship(p control.JournalChunk) {
 	s.files[p.Segment] = append(f, p.Data...)
 }
 
-func (s *shipped) get(first uint64) []byte {
+func (s *fakeReplicator) get(first uint64) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.files[first])
 }
 
 // canceledContext returns a context with which Pending.Wait returns immediately.
-func expired() context.Context {
+func canceledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }
 
-func TestShippedIsWhatLiesOnDisk(t *testing.T) {
+func TestShippedChunksMatchSegmentFiles(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.SegmentBytes = minSegment
-	s := &shipped{}
+	cfg.SegmentBytes = minSegmentSize
+	s := &fakeReplicator{}
 	cfg.Replicator = s
 	for range 3 {
 		j := mustOpen(t, cfg)
 		p, err := j.Begin(j.Epoch()+1, nil)
 		if err == nil {
-			err = p.Wait(expired())
+			err = p.Wait(canceledContext())
 		}
 		if !errors.Is(err, context.Canceled) {
 			t.Fatalf("waiting for an unacknowledged epoch record: %v", err)
 		}
 		for range 400 {
-			add(t, j, KindSettle, Written)
+			mustAppend(t, j, KindSettle, Written)
 		}
 		if err := j.Close(); err != nil {
 			t.Fatal(err)
@@ -91,19 +91,19 @@ func TestShippedIsWhatLiesOnDisk(t *testing.T) {
 			t.Errorf("%s differs from the shipped bytes", filepath.Base(name))
 		}
 	}
-	for _, p := range s.pieces {
+	for _, p := range s.chunks {
 		if len(p.Data) > control.MaxChunkSize {
 			t.Errorf("a chunk has %d bytes", len(p.Data))
 		}
 	}
 }
 
-func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
+func TestReplicatedRequiresLocalSyncAndAck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := testConfig(t)
 		gate := make(chan struct{}, 100)
-		slow := &faults{lazy: true}
-		cfg.FS, cfg.Replicator = slow, &shipped{}
+		slow := &faultyFS{noSync: true}
+		cfg.FS, cfg.Replicator = slow, &fakeReplicator{}
 		j := mustOpen(t, cfg)
 		defer j.Close()
 		e, err := j.Begin(7, nil)
@@ -118,7 +118,7 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 			t.Errorf("record %d is confirmed", seq)
 		}
 		j.Ack(e.Seq)
-		if err := e.Wait(expired()); err != nil || !e.Reached(Replicated) {
+		if err := e.Wait(canceledContext()); err != nil || !e.Reached(Replicated) {
 			t.Fatal(err)
 		}
 		if seq, hash := j.ReplicatedView().Head(); seq != e.Seq || hash == [32]byte{} {
@@ -178,13 +178,13 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 }
 
 // After Open, existing records enter the replicated view only when the replicas acknowledge them again.
-func TestConfirmedAgainAfterAnOpening(t *testing.T) {
+func TestRecordsNeedNewAckAfterReopen(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
-	last := add(t, j, KindSettle, Replicated) // without replicas, this is the same as Synced
+	last := mustAppend(t, j, KindSettle, Replicated) // without replicas, this is the same as Synced
 	j.Close()
-	cfg.Replicator = &shipped{}
+	cfg.Replicator = &fakeReplicator{}
 	j = mustOpen(t, cfg)
 	if seq, _ := j.ReplicatedView().Head(); seq != 0 {
 		t.Errorf("record %d is replicated without an acknowledgment", seq)
@@ -193,7 +193,7 @@ func TestConfirmedAgainAfterAnOpening(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	c := j.ReplicatedView().Cursor(1)
@@ -218,50 +218,50 @@ func TestConfirmedAgainAfterAnOpening(t *testing.T) {
 	}
 }
 
-func TestEndsOfAWait(t *testing.T) {
+func TestCloseAndPoisonEndWaitForReplication(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.Replicator = &shipped{}
+	cfg.Replicator = &fakeReplicator{}
 	j := mustOpen(t, cfg)
 	e, err := j.Begin(1, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	j.Close()
-	if err := e.Wait(within(t)); !errors.Is(err, ErrClosed) {
+	if err := e.Wait(testContext(t)); !errors.Is(err, ErrClosed) {
 		t.Errorf("closed: %v", err)
 	}
 
-	disk := &faults{}
+	disk := &faultyFS{}
 	cfg = testConfig(t)
-	cfg.FS, cfg.Replicator = disk, &shipped{}
+	cfg.FS, cfg.Replicator = disk, &fakeReplicator{}
 	j = mustOpen(t, cfg)
 	if e, err = j.Begin(1, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	disk.mu.Lock()
 	disk.sync = func(string) error { return errors.New("io error") }
 	disk.mu.Unlock()
-	if err := appendSome(t, j, KindSettle); !errors.Is(err, ErrPoisoned) {
+	if err := tryAppend(t, j, KindSettle); !errors.Is(err, ErrPoisoned) {
 		t.Fatalf("%v", err)
 	}
-	if err := e.Wait(within(t)); !errors.Is(err, ErrPoisoned) {
+	if err := e.Wait(testContext(t)); !errors.Is(err, ErrPoisoned) {
 		t.Errorf("poisoned: %v", err)
 	}
 }
 
 // Records of different epochs must be written in separate groups, even if they are in the same batch.
-func TestGroupsAreOfOneEpoch(t *testing.T) {
+func TestGroupNeverSpansEpochs(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	j.mu.Lock() // so that the writer takes them together
 	for e := bulkhead.Epoch(4); e < 7; e++ {
-		j.epoch, j.began = e, true
+		j.epoch, j.epochStarted = e, true
 		for _, kind := range []Kind{KindEpoch, KindSettle, KindSettle} {
 			if _, err := j.addLocked(nil, kind, Synced, func(dst []byte, _ uint64) []byte { return append(dst, 1) }); err != nil {
 				t.Fatal(err)
@@ -269,7 +269,7 @@ func TestGroupsAreOfOneEpoch(t *testing.T) {
 		}
 	}
 	j.mu.Unlock()
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	want := bulkhead.Epoch(4)
@@ -308,18 +308,18 @@ func TestGroupsAreOfOneEpoch(t *testing.T) {
 }
 
 // Retention must not delete segments that a node may still need after a failover.
-func TestRetentionWaitsForTheCopies(t *testing.T) {
+func TestRetainWaitsForReplication(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.SegmentBytes, cfg.MaxBytes = minSegment, 4*minSegment
-	cfg.Replicator = &shipped{}
+	cfg.SegmentBytes, cfg.MaxBytes = minSegmentSize, 4*minSegmentSize
+	cfg.Replicator = &fakeReplicator{}
 	j := mustOpen(t, cfg)
 	if _, err := j.Begin(1, nil); err != nil {
 		t.Fatal(err)
 	}
-	for j.Size() < 3*minSegment+minSegment/2 {
-		add(t, j, KindSettle, Synced)
+	for j.Size() < 3*minSegmentSize+minSegmentSize/2 {
+		mustAppend(t, j, KindSettle, Synced)
 	}
-	note := add(t, j, KindCheckpoint, Synced)
+	note := mustAppend(t, j, KindCheckpoint, Synced)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := j.Retain(ctx, note-1); err != nil || j.Oldest() != 1 {
@@ -330,7 +330,7 @@ func TestRetentionWaitsForTheCopies(t *testing.T) {
 		t.Fatalf("before the retention record is confirmed: from record %d, %v", j.Oldest(), err)
 	}
 	done := make(chan error, 1)
-	go func() { done <- j.Retain(within(t), note-1) }()
+	go func() { done <- j.Retain(testContext(t), note-1) }()
 	for {
 		select {
 		case err := <-done:

@@ -21,23 +21,23 @@ func (j *Journal) Retain(ctx context.Context, covered uint64) error {
 	}
 	defer j.files.Unlock()
 
-	p, gone, err := j.markRetained(covered)
-	if err != nil || len(gone) == 0 {
+	p, dropped, err := j.appendRetention(covered)
+	if err != nil || len(dropped) == 0 {
 		return err
 	}
 	if err := p.Wait(ctx); err != nil {
 		return err
 	}
-	if err := j.remove(gone); err != nil {
+	if err := j.removeSegments(dropped); err != nil {
 		return err
 	}
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.segments = j.segments[len(gone):]
+	j.segments = j.segments[len(dropped):]
 	j.lowSpace = nil // the next preallocation shows whether enough space was freed
-	j.changedLocked()
-	j.log.Info("dropped old journal segments", zap.Int("segments", len(gone)), zap.Uint64("oldest", j.segments[0].First))
+	j.notifySpaceLocked()
+	j.log.Info("dropped old journal segments", zap.Int("segments", len(dropped)), zap.Uint64("oldest", j.segments[0].First))
 	return nil
 }
 
@@ -60,7 +60,7 @@ func (j *Journal) SegmentOf(seq uint64) (first uint64, room int64) {
 		}
 		first = s.First
 	}
-	return first, j.room
+	return first, j.segmentFree
 }
 
 // BytesAfter returns the total size of the segments that hold records after seq.
@@ -77,33 +77,33 @@ func (j *Journal) BytesAfter(seq uint64) (n int64) {
 
 // appendRetention selects the segments to delete and returns their first record numbers. If there are
 // any, it appends the retention record.
-func (j *Journal) markRetained(covered uint64) (Pending, []uint64, error) {
+func (j *Journal) appendRetention(covered uint64) (Pending, []uint64, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if err := j.stateLocked(); err != nil {
+	if err := j.errLocked(); err != nil {
 		return Pending{}, nil, err
 	}
-	over := j.sizeLocked() - j.cfg.MaxBytes/4*3
-	if !j.began || j.checkpoint == 0 || j.checkpoint > j.confirmedLocked() {
+	excess := j.sizeLocked() - j.cfg.MaxBytes/4*3
+	if !j.epochStarted || j.checkpoint == 0 || j.checkpoint > j.lastReplicatedLocked() {
 		return Pending{}, nil, nil
 	}
 
-	var gone []uint64
-	for i := 0; i+1 < len(j.segments) && (over > 0 || j.segments[i+1].First-1 <= j.expired); i++ {
+	var dropped []uint64
+	for i := 0; i+1 < len(j.segments) && (excess > 0 || j.segments[i+1].First-1 <= j.expired); i++ {
 		if last := j.segments[i+1].First - 1; last > covered || last >= j.checkpoint {
 			break
 		}
-		gone = append(gone, j.segments[i].First)
-		over -= j.segments[i].Size
+		dropped = append(dropped, j.segments[i].First)
+		excess -= j.segments[i].Size
 	}
-	if len(gone) == 0 || j.availableLocked() < j.neededLocked(KindRetention) {
+	if len(dropped) == 0 || j.availableSpaceLocked() < j.requiredSpaceLocked(KindRetention) {
 		return Pending{}, nil, nil
 	}
 
-	kept := j.segments[len(gone)]
+	kept := j.segments[len(dropped)]
 	j.retained = kept.First
 	p, err := j.addLocked(nil, KindRetention, Replicated, func(dst []byte, _ uint64) []byte {
 		return append(binary.BigEndian.AppendUint64(dst, kept.First), kept.Chain[:]...)
 	})
-	return p, gone, err
+	return p, dropped, err
 }

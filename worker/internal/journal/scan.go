@@ -10,17 +10,17 @@ import (
 // scanner reads and decrypts the groups of one segment, in order.
 type scanner struct {
 	*segment.Reader
-	seal  *sealer
-	plain []byte // decrypted records of the current group
-	err   error
+	sealer *sealer
+	plain  []byte // decrypted records of the current group
+	err    error
 }
 
-func (k *keys) scanner(f io.ReaderAt, h *segment.Header) (*scanner, error) {
-	seal, err := k.sealer(h)
+func (k *keyring) newScanner(f io.ReaderAt, h *segment.Header) (*scanner, error) {
+	seal, err := k.newSealer(h)
 	if err != nil {
 		return nil, err
 	}
-	return &scanner{Reader: segment.NewReader(f, *h), seal: seal}, nil
+	return &scanner{Reader: segment.NewReader(f, *h), sealer: seal}, nil
 }
 
 // next reads and decrypts the next group. It returns false at the end of the segment and at the first
@@ -35,7 +35,7 @@ func (s *scanner) next() bool {
 		return false
 	}
 	g := s.Group()
-	plain, ok := s.seal.open(g, s.Ciphertext(), &before)
+	plain, ok := s.sealer.open(g, s.Ciphertext(), &before)
 	if !ok {
 		s.err = fmt.Errorf("group of record %d: %w", g.First, segment.ErrForged)
 		return false
@@ -45,11 +45,11 @@ func (s *scanner) next() bool {
 }
 
 // forEachRecord calls fn for the records of the current group, starting at sequence number from.
-func (s *scanner) records(from uint64, fn func(Record) error) error {
+func (s *scanner) forEachRecord(from uint64, fn func(Record) error) error {
 	rest, g := s.plain, s.Group()
 	var details []byte // details of the next record
 	for seq := g.First; seq <= g.Last; seq++ {
-		r, more, err := splitFrame(rest)
+		r, more, err := parseRecord(rest)
 		if err != nil {
 			return fmt.Errorf("record %d: %w", seq, err)
 		}
@@ -70,7 +70,7 @@ func (s *scanner) records(from uint64, fn func(Record) error) error {
 		}
 	}
 	if len(rest) != 0 {
-		return fmt.Errorf("group of record %d: %w", g.First, errFrame)
+		return fmt.Errorf("group of record %d: %w", g.First, errMalformedRecord)
 	}
 	return nil
 }

@@ -19,19 +19,19 @@ const sealOverhead = 16
 
 // maxGroupPlaintext is the maximum size of a group's records in bytes. It limits the memory that
 // recovery needs.
-const maxGroup = segment.MaxGroup - segment.GroupHeaderSize - sealOverhead
+const maxGroupPlaintext = segment.MaxGroup - segment.GroupHeaderSize - sealOverhead
 
 // diskSpaceFor returns the disk space, in bytes, of a group with n bytes of records.
-func bytesFor(n int) int64 { return int64(segment.SectorsFor(n+sealOverhead)) * segment.SectorSize }
+func diskSpaceFor(n int) int64 { return int64(segment.SectorsFor(n+sealOverhead)) * segment.SectorSize }
 
 // keyring holds a tenant's data key and derives the keys of its segments.
-type keys struct {
+type keyring struct {
 	data   []byte
 	tenant bulkhead.TenantID
 	header []byte // HMAC key of segment headers
 }
 
-func newKeys(data []byte, tenant bulkhead.TenantID) (*keys, error) {
+func newKeyring(data []byte, tenant bulkhead.TenantID) (*keyring, error) {
 	if len(data) != 32 {
 		return nil, fmt.Errorf("data key of %d bytes, want 32", len(data))
 	}
@@ -39,26 +39,26 @@ func newKeys(data []byte, tenant bulkhead.TenantID) (*keys, error) {
 	if err != nil {
 		return nil, fmt.Errorf("derive header key: %w", err)
 	}
-	return &keys{data: append([]byte(nil), data...), tenant: tenant, header: header}, nil
+	return &keyring{data: append([]byte(nil), data...), tenant: tenant, header: header}, nil
 }
 
 // sign returns the HMAC of the body of a segment header.
-func (k *keys) sign(body []byte) []byte {
+func (k *keyring) sign(body []byte) []byte {
 	m := hmac.New(sha256.New, k.header)
 	m.Write(body)
 	return m.Sum(nil)
 }
 
-var errForeignHeader = errors.New("segment header is not authentic")
+var errHeaderMAC = errors.New("segment header is not authentic")
 
-// openHeader decodes a segment header and verifies its HMAC.
-func (k *keys) openHeader(sector []byte) (segment.Header, error) {
+// verifyHeader decodes a segment header and verifies its HMAC.
+func (k *keyring) verifyHeader(sector []byte) (segment.Header, error) {
 	h, err := segment.ParseHeader(sector)
 	if err != nil {
 		return h, err
 	}
 	if body, mac := segment.SplitHeader(sector); !hmac.Equal(mac, k.sign(body)) {
-		return h, errForeignHeader
+		return h, errHeaderMAC
 	}
 	return h, nil
 }
@@ -77,7 +77,7 @@ type sealer struct {
 	nonce [12]byte
 }
 
-func (k *keys) sealer(h *segment.Header) (*sealer, error) {
+func (k *keyring) newSealer(h *segment.Header) (*sealer, error) {
 	key, err := hkdf.Key(sha256.New, k.data, h.Salt[:], "bulkhead journal v2 segment\x00"+string(k.tenant), 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive segment key: %w", err)
@@ -95,7 +95,7 @@ func (k *keys) sealer(h *segment.Header) (*sealer, error) {
 
 // prepare sets the nonce and associated data for the group g and returns its encoded header. length
 // is the size of the ciphertext, and before is the chain hash that precedes g.
-func (s *sealer) bind(g *segment.Group, length int, before *[32]byte) []byte {
+func (s *sealer) prepare(g *segment.Group, length int, before *[32]byte) []byte {
 	binary.BigEndian.PutUint64(s.nonce[:], g.Incarnation)
 	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.first))
 	s.aad = binary.BigEndian.AppendUint64(s.aad[:0], g.Floor)
@@ -108,7 +108,7 @@ func (s *sealer) bind(g *segment.Group, length int, before *[32]byte) []byte {
 // seal encrypts plain as the group g, appends its sectors to dst, and advances chain past g. It uses
 // scratch as a work buffer and returns it, possibly grown, as used.
 func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain *[32]byte) (out, used []byte) {
-	head := s.bind(&g, len(plain)+sealOverhead, chain)
+	head := s.prepare(&g, len(plain)+sealOverhead, chain)
 	scratch = append(scratch[:0], head...)
 	scratch = s.aead.Seal(scratch, s.nonce[:], plain, s.aad)
 	*chain = segment.ChainHash(chain, g.First, scratch)
@@ -118,7 +118,7 @@ func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain 
 // open decrypts the ciphertext of the group g in place. before is the chain hash that precedes g. ok
 // is false if authentication fails.
 func (s *sealer) open(g segment.Group, text []byte, before *[32]byte) (plain []byte, ok bool) {
-	s.bind(&g, len(text), before)
+	s.prepare(&g, len(text), before)
 	plain, err := s.aead.Open(text[:0], s.nonce[:], text, s.aad)
 	return plain, err == nil
 }

@@ -26,7 +26,7 @@ type spare struct {
 
 // createZeroedFile creates a file of size bytes that is allocated, zeroed and synced. After an error,
 // it removes the file.
-func create(fs FS, dir, name string, size int64) (f File, err error) {
+func createZeroedFile(fs FS, dir, name string, size int64) (f File, err error) {
 	path := filepath.Join(dir, name)
 	f, err = fs.Create(path)
 	if err != nil {
@@ -50,13 +50,13 @@ func newHeader(size int64, first, prevFirst uint64, prevEnd int64, chain [32]byt
 }
 
 // openSegment opens the segment that begins with record first, and verifies its header.
-func openSegment(fs FS, dir string, first uint64, k *keys, write bool) (File, segmentFile, error) {
+func openSegment(fs FS, dir string, first uint64, k *keyring, write bool) (File, segmentFile, error) {
 	name := segment.SegmentName(first)
 	f, err := fs.Open(filepath.Join(dir, name), write)
 	if err != nil {
 		return nil, segmentFile{}, fmt.Errorf("open segment %s: %w", name, err)
 	}
-	seg, err := readSegment(f, first, k)
+	seg, err := readSegmentHeader(f, first, k)
 	if err != nil {
 		f.Close()
 		return nil, segmentFile{}, fmt.Errorf("segment %s: %w", name, err)
@@ -66,7 +66,7 @@ func openSegment(fs FS, dir string, first uint64, k *keys, write bool) (File, se
 
 // readSegmentHeader reads and verifies the header of f, which must be the segment that starts with
 // record first.
-func readSegment(f File, first uint64, k *keys) (segmentFile, error) {
+func readSegmentHeader(f File, first uint64, k *keyring) (segmentFile, error) {
 	size, err := f.Size()
 	if err != nil {
 		return segmentFile{}, err
@@ -78,7 +78,7 @@ func readSegment(f File, first uint64, k *keys) (segmentFile, error) {
 	if _, err := f.ReadAt(b, 0); err != nil {
 		return segmentFile{}, err
 	}
-	h, err := k.openHeader(b)
+	h, err := k.verifyHeader(b)
 	switch {
 	case err != nil:
 		return segmentFile{}, fmt.Errorf("%w, or the data key is wrong: %w", ErrDamaged, err)

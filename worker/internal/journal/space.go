@@ -13,75 +13,75 @@ import (
 )
 
 // spaceTimeout is how long a record waits for a new segment before it fails with ErrLowSpace.
-const roomTimeout = 5 * time.Second
+const spaceTimeout = 5 * time.Second
 
 // prepareRetryInterval is the minimum time between two attempts to prepare a spare while space is low.
-const retryAfter = time.Second
+const prepareRetryInterval = time.Second
 
 // maxUnusedAtEnd is the most space that stays unused at the end of a segment because the next intent or
 // receipt did not fit. Large records can waste more, so addLocked counts their size twice.
-const lostAtEnd = settleRoom
+const maxUnusedAtEnd = settlementSpace
 
-// availableLocked returns the disk space that new records can use in the worst case, in
+// availableSpaceLocked returns the disk space that new records can use in the worst case, in
 // bytes.
-func (j *Journal) availableLocked() int64 {
-	n := j.room - j.queued
+func (j *Journal) availableSpaceLocked() int64 {
+	n := j.segmentFree - j.queuedBytes
 	for _, s := range j.spares {
-		n += s.size - segment.SectorSize - lostAtEnd
+		n += s.size - segment.SectorSize - maxUnusedAtEnd
 	}
 	return n
 }
 
-// neededLocked returns the space that must be available before a record of this kind is
+// requiredSpaceLocked returns the space that must be available before a record of this kind is
 // accepted, in bytes. Settlements use the space that their intent reserved. All other
 // kinds must leave that space free.
-func (j *Journal) neededLocked(kind Kind) int64 {
-	reserved := int64(j.open) * settleRoom
+func (j *Journal) requiredSpaceLocked(kind Kind) int64 {
+	reserved := int64(j.openIntents) * settlementSpace
 	switch {
 	case kind == KindSettle || kind == KindUnknown:
-		return settleRoom
+		return settlementSpace
 	case kind.isSmall():
-		return reserved + 2*settleRoom + stewardRoom // the record and its settlement
+		return reserved + 2*settlementSpace + housekeepingSpace // the record and its settlement
 	case kind.isLarge():
-		return reserved + stewardRoom + 2*j.longest
+		return reserved + housekeepingSpace + 2*j.longestRecord
 	}
-	return reserved + settleRoom
+	return reserved + settlementSpace
 }
 
 // waitForSpaceLocked waits up to spaceTimeout until there is space for a record of the given kind, and
 // otherwise fails with ErrLowSpace. It releases j.mu while it waits.
-func (j *Journal) admitLocked(kind Kind) error {
+func (j *Journal) waitForSpaceLocked(kind Kind) error {
 	var deadline <-chan time.Time
 	for {
-		if err := j.stateLocked(); err != nil {
+		if err := j.errLocked(); err != nil {
 			return err
 		}
-		if j.availableLocked() >= j.neededLocked(kind) {
+		if j.availableSpaceLocked() >= j.requiredSpaceLocked(kind) {
 			return nil
 		}
 		if j.lowSpace != nil {
-			j.retryLocked()
+			j.retryPreparingLocked()
 			return j.lowSpace
 		}
 
-		j.prepareLocked()
+		j.startPreparingLocked()
 		if deadline == nil {
-			timer := time.NewTimer(roomTimeout)
+			timer := time.NewTimer(spaceTimeout)
 			defer timer.Stop()
 			deadline = timer.C
 		}
-		changed := j.changed
-		j.waiting++
+		changed := j.spaceChanged
+		j.spaceWaiters++
 		j.mu.Unlock()
-		late := false
+		timedOut := false
 		select {
 		case <-changed:
 		case <-deadline:
-			late = true
+			timedOut = true
 		}
 		j.mu.Lock()
-		j.waiting--
-		if late {
+		j.spaceWaiters--
+		if timedOut {
 			return fmt.Errorf("%w: the next segment is not ready", ErrLowSpace)
 		}
 	}
@@ -95,7 +95,7 @@ func (j *Journal) sizeLocked() (n int64) {
 	for _, s := range j.spares {
 		n += s.size
 	}
-	for _, s := range j.unchecked {
+	for _, s := range j.uncheckedSpares {
 		n += s.size
 	}
 	return n
@@ -104,45 +104,45 @@ func (j *Journal) sizeLocked() (n int64) {
 // needsSpareLocked reports whether another spare should be prepared. That is the case if the newest
 // segment is half full and there is no spare, if open intents have reserved most of the available
 // space, or if the longest record so far would not fit.
-func (j *Journal) wantLocked() bool {
+func (j *Journal) needsSpareLocked() bool {
 	half := j.segments[len(j.segments)-1].Size / 2
-	fillingUp := len(j.spares) == 0 && j.room-j.queued < half
-	return fillingUp || j.availableLocked() < max(j.neededLocked(KindIntent)*3/2, j.neededLocked(KindCheckpoint))
+	fillingUp := len(j.spares) == 0 && j.segmentFree-j.queuedBytes < half
+	return fillingUp || j.availableSpaceLocked() < max(j.requiredSpaceLocked(KindIntent)*3/2, j.requiredSpaceLocked(KindCheckpoint))
 }
 
 // startPreparingLocked starts prepareSpares in the background if a spare is needed and it is not
 // running yet.
-func (j *Journal) prepareLocked() {
-	if j.preparing || j.lowSpace != nil || j.stateLocked() != nil || !j.wantLocked() {
+func (j *Journal) startPreparingLocked() {
+	if j.preparing || j.lowSpace != nil || j.errLocked() != nil || !j.needsSpareLocked() {
 		return
 	}
 	j.preparing = true
-	j.tasks.Go(j.prepare)
+	j.tasks.Go(j.prepareSpares)
 }
 
 // retryPreparingLocked restarts prepareSpares after it failed for lack of space, unless the last
 // attempt was less than prepareRetryInterval ago.
-func (j *Journal) retryLocked() {
-	if j.preparing || j.stateLocked() != nil || time.Since(j.tried) < retryAfter {
+func (j *Journal) retryPreparingLocked() {
+	if j.preparing || j.errLocked() != nil || time.Since(j.lastPrepare) < prepareRetryInterval {
 		return
 	}
 	j.preparing = true
-	j.tasks.Go(j.prepare)
+	j.tasks.Go(j.prepareSpares)
 }
 
 // prepareSpares creates spares until no more are needed. If that fails, it sets j.lowSpace. Only one
 // call runs at a time.
-func (j *Journal) prepare() {
+func (j *Journal) prepareSpares() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	defer func() {
 		j.preparing = false
-		j.changedLocked()
+		j.notifySpaceLocked()
 	}()
 
-	for j.stateLocked() == nil && j.wantLocked() {
-		j.tried = time.Now()
-		s, err := j.prepareOneLocked()
+	for j.errLocked() == nil && j.needsSpareLocked() {
+		j.lastPrepare = time.Now()
+		s, err := j.prepareSpareLocked()
 		if err != nil {
 			if j.lowSpace == nil {
 				j.log.Warn("no space for the next journal segment", zap.Error(err))
@@ -151,27 +151,27 @@ func (j *Journal) prepare() {
 			return
 		}
 		j.spares = append(j.spares, s)
-		j.changedLocked()
+		j.notifySpaceLocked()
 	}
 	j.lowSpace = nil // there is enough space
 }
 
 // prepareSpareLocked returns a zeroed spare, which is either one that Open found or a new file. It
 // releases j.mu during I/O.
-func (j *Journal) prepareOneLocked() (*spare, error) {
-	if n := len(j.unchecked); n > 0 {
-		s := j.unchecked[n-1]
-		j.unchecked = j.unchecked[:n-1]
+func (j *Journal) prepareSpareLocked() (*spare, error) {
+	if n := len(j.uncheckedSpares); n > 0 {
+		s := j.uncheckedSpares[n-1]
+		j.uncheckedSpares = j.uncheckedSpares[:n-1]
 		j.mu.Unlock()
 		err := durable.Zero(s.f, 0, s.size, true, nil)
 		j.mu.Lock()
 		if err != nil {
-			return nil, j.notReady(errors.Join(err, s.f.Close()))
+			return nil, j.lowSpaceError(errors.Join(err, s.f.Close()))
 		}
 		return s, nil
 	}
 
-	size, err := j.nextSizeLocked()
+	size, err := j.nextSpareSizeLocked()
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (j *Journal) prepareOneLocked() (*spare, error) {
 	f, err := j.createSpare(name, size)
 	j.mu.Lock()
 	if err != nil {
-		return nil, j.notReady(err)
+		return nil, j.lowSpaceError(err)
 	}
 	return &spare{name: name, f: f, size: size}, nil
 }
@@ -194,23 +194,23 @@ func (j *Journal) createSpare(name string, size int64) (File, error) {
 	if j.cfg.MinFree > 0 && free-size < j.cfg.MinFree {
 		return nil, fmt.Errorf("the disk has %d bytes free, and %d must remain free", free, j.cfg.MinFree)
 	}
-	return create(j.fs, j.cfg.Dir, name, size)
+	return createZeroedFile(j.fs, j.cfg.Dir, name, size)
 }
 
-func (j *Journal) notReady(err error) error {
+func (j *Journal) lowSpaceError(err error) error {
 	return fmt.Errorf("%w: prepare segment in %s: %w", ErrLowSpace, filepath.Base(j.cfg.Dir), err)
 }
 
 // nextSpareSizeLocked returns the size of the next spare: segmentGrowth times the previous size, limited
 // by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the quota is used up.
-func (j *Journal) nextSizeLocked() (int64, error) {
+func (j *Journal) nextSpareSizeLocked() (int64, error) {
 	last := j.segments[len(j.segments)-1].Size
 	if n := len(j.spares); n > 0 {
 		last = j.spares[n-1].size
 	}
 	left := (j.cfg.MaxBytes - j.sizeLocked()) / segment.SectorSize * segment.SectorSize
-	size := min(max(last*growth, minSegment), j.cfg.SegmentBytes, left)
-	if size < minSegment {
+	size := min(max(last*segmentGrowth, minSegmentSize), j.cfg.SegmentBytes, left)
+	if size < minSegmentSize {
 		return 0, fmt.Errorf("%w: quota of %d bytes is used up", ErrLowSpace, j.cfg.MaxBytes)
 	}
 	return size, nil

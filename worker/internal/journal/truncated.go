@@ -39,7 +39,7 @@ func (j *Journal) ReadTruncated(name string, fn func(Record) error) error {
 		return fmt.Errorf("open truncated suffix: %w", err)
 	}
 	for at := int64(0); at < size; {
-		n, err := j.readPart(io.NewSectionReader(f, at, size-at), fn)
+		n, err := j.readTruncatedSegment(io.NewSectionReader(f, at, size-at), fn)
 		if err != nil {
 			return err
 		}
@@ -50,21 +50,21 @@ func (j *Journal) ReadTruncated(name string, fn func(Record) error) error {
 
 // readTruncatedSegment calls fn for the records of the first segment in r, and returns the number of
 // bytes that the segment occupies in r.
-func (j *Journal) readPart(r io.ReaderAt, fn func(Record) error) (int64, error) {
+func (j *Journal) readTruncatedSegment(r io.ReaderAt, fn func(Record) error) (int64, error) {
 	head := make([]byte, segment.SectorSize)
 	if _, err := r.ReadAt(head, 0); err != nil {
 		return 0, fmt.Errorf("%w: read truncated suffix: %w", ErrDamaged, err)
 	}
-	h, err := j.keys.openHeader(head)
+	h, err := j.keys.verifyHeader(head)
 	if err != nil {
 		return 0, fmt.Errorf("%w: truncated suffix: %w", ErrDamaged, err)
 	}
-	s, err := j.keys.scanner(r, &h)
+	s, err := j.keys.newScanner(r, &h)
 	if err != nil {
 		return 0, err
 	}
 	for s.next() {
-		if err := s.records(0, fn); err != nil {
+		if err := s.forEachRecord(0, fn); err != nil {
 			return 0, err
 		}
 	}

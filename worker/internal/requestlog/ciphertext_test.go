@@ -10,9 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
 )
 
-// TestDiskHoldsCiphertextOnly searches every file of journal and logbook for what
-// a tenant's log says, while they are written and afterwards: without the data key
-// there must be nothing to read, or destroying the key would not erase.
+// TestDiskHoldsCiphertextOnly searches all files of the journal and the request log for plain text,
+// while they are open and after they are closed. Erasing a tenant by destroying its key relies on this.
 func TestDiskHoldsCiphertextOnly(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "journal")
 	j, err := journal.Open(journal.Config{Dir: dir, Tenant: "acme", DataKey: dataKey[:], MinFree: -1})
@@ -23,14 +22,18 @@ func TestDiskHoldsCiphertextOnly(t *testing.T) {
 	if _, err := j.Begin(1, nil); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, j, 2000)
+	receipts := fullOrShort(2000, 200)
+	appendReceipts(t, j, receipts)
 	cfg := testConfig(t, j)
 	l := mustOpen(t, cfg)
-	if got := len(ask(t, l, Filter{Limit: 5000})); got != 2000 {
+	if got := len(querySeqs(t, l, Filter{Limit: 5000})); got != receipts {
 		t.Fatalf("%d rows", got)
 	}
 	r := testReceipt(101)
-	plain := [][]byte{[]byte("owner@bank.example"), []byte("chat/completions"), []byte(r.Request), []byte(r.Request)[4:], []byte(r.Feature), []byte(`"model"`)}
+	plain := [][]byte{
+		[]byte("owner@bank.example"), []byte("chat/completions"), []byte(`"model"`),
+		[]byte(r.Request), []byte(r.Request)[4:], []byte(r.Feature),
+	}
 	search := func(when string) {
 		files := 0
 		for _, dir := range []string{cfg.Dir, dir} {

@@ -1,29 +1,26 @@
-// Package requestlog is the view of a tenant's journal that can be asked: its
-// receipts in an encrypted Badger store, newest first, found by request, or by
-// the words of their texts.
+// Package requestlog is the searchable index of a tenant's requests. It stores the journal's receipts
+// in an encrypted Badger database, and queries them newest first by request ID, by filter, or by the
+// words of their logged texts.
 //
-// Guaranteed: what Query returns was written to the journal, complete and
-// unchanged, up to the newest durable record. The journal is the truth; the
-// logbook follows it with a cursor of its own and never stands in the path of a
-// request.
+// The journal is the source of truth. The request log follows it with a cursor, in the background, so
+// requests never wait for it. A query returns exactly the records in the journal, up to the newest
+// durable one.
 //
-// Badger alone promises less (it loses commits in a power cut, drops damaged
-// tables silently, its encryption has no authentication), so it is trusted with
-// nothing:
+// # Why Badger is not trusted
 //
-//   - It is opened only if its files are, byte for byte, what a clean Close left
-//     behind (the seal file says so, see seal.go). After a crash, or when a file
-//     is missing, added or changed, the directory is deleted and the view is
-//     rebuilt from the journal. So Badger never parses a damaged file.
-//   - Every block of receipts is sealed (AES-256-GCM, bound to its place) under a
-//     key that is new with every rebuild, and numbered, so that one that
-//     disappears while the store is open is noticed, and the view rebuilt.
-//   - It is opened only while the disk has room: on a full disk it would die of
-//     SIGBUS instead of returning an error.
+// Badger can lose commits in a power failure and silently drop damaged tables, and its encryption is
+// not authenticated. The index is therefore disposable and checked at every step:
 //
-// Not guaranteed: that the view is at hand at once. A rebuild costs some µs
-// of CPU a receipt; requests do not wait for it, queries do.
+//   - The database is opened only if its files are exactly as a clean Close left them, according to an
+//     authenticated manifest (see manifest.go). Otherwise the directory is deleted and the index is
+//     rebuilt from the journal, so Badger never parses a damaged file.
+//   - Every block of receipts is encrypted with AES-256-GCM, bound to its database key, under a cipher
+//     key that changes with each rebuild. Blocks are numbered, so a missing block causes a rebuild.
+//   - The database is opened only if the disk has enough free space, because on a full disk Badger
+//     crashes with SIGBUS instead of returning an error.
 //
-// Files are 0600: Open sets the umask of the process to 077, for good, because
-// Badger asks for 0644, and refuses to go on if that had no effect.
+// A rebuild costs a few microseconds of CPU time per receipt, and queries wait for it.
+//
+// Badger creates files with mode 0644, so Open permanently sets the process's umask to 077. It fails if
+// that has no effect.
 package requestlog

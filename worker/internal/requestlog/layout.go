@@ -11,52 +11,52 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// Receipts are stored in blocks of up to maxBlock, because what Badger costs it
-// costs for every entry and byte (integers big endian, so that they sort; ^ is
-// the complement, so that the newest come first):
+// The database has four kinds of entries. Badger's overhead is per entry, so receipts are stored in
+// blocks of up to maxBlockReceipts. Integers are big-endian, and ^ is the bitwise complement, so that
+// the newest blocks sort first.
 //
-//	+-----+----------------+-------------+-----------+------------+------------+-----------+
-//	| 'r' | ^last seq (8)  | ordinal (8) | count (2) | oldest (6) | newest (6) | texts (4) |
-//	+-----+----------------+-------------+-----------+------------+------------+-----------+
-//	   ->  sealed: compressed (S2): count x { length (uvarint), canonical receipt, line feed, details }
-//	+-----+
-//	| 's' |  ->  version (1), salt (16), applied (8), count (8), base (8), texts (8)
-//	| 'w' | the rest of a block's key  ->  sealed: the Bloom filter of the words in its texts
-//	| 'f' | request id  ->  seq (8), sealed: the data of its last Score
-//	+-----+
+//	block:  'r' | ^last seq (8) | ordinal (8) | count (2) | oldest (6) | newest (6) | content size (4)
+//	        -> encrypted, S2-compressed: count x { length (uvarint), receipt, line feed, details }
+//	words:  'w' | the rest of a block's key
+//	        -> encrypted: Bloom filter of the words in the block's logged texts
+//	score:  'f' | request ID
+//	        -> seq (8), encrypted: the data of the request's latest score
+//	state:  's'
+//	        -> version (1), salt (16), applied (8), count (8), base (8), content size (8)
 //
-// Receipts are counted from 1; ordinal is the number of a block's last one. The
-// blocks present hold base+1..count without gaps, which the keys alone show.
-// oldest and newest are the least and greatest of the leading six bytes of the
-// block's request ids: these are the time of arrival, so a request is in the few
-// blocks around its time, and no index has to be written for it.
+// Receipts are numbered from 1, and ordinal is the number of a block's last receipt. The blocks cover
+// base+1 to count without gaps, which a scan verifies from the keys alone.
 //
-// A block is sealed with AES-256-GCM: nonce = prefix and last seq, associated data = its
-// key; the cipher's key belongs to the salt, and so to this directory.
+// A request ID starts with six bytes of arrival time. oldest and newest are the range of these bytes in
+// a block, so a lookup by ID opens only a few blocks and needs no separate index.
+//
+// Values are encrypted with AES-256-GCM. The nonce is the key's prefix and the sequence number, and the
+// associated data is the key. The cipher key is derived from the salt, which is new for each rebuild.
 const (
 	blockPrefix = 'r'
 	wordsPrefix = 'w'
 	scorePrefix = 'f'
 	stateKey    = 's'
 
-	requestLen  = 16
-	arrivalLen  = 6
-	blockKeyLen = 1 + 8 + 8 + 2 + 2*arrivalLen + 4
-	sealLen     = 16
+	requestIDLen = 16 // size of a binary request ID
+	arrivalLen   = 6  // size of the arrival time at the start of a request ID
+	blockKeyLen  = 1 + 8 + 8 + 2 + 2*arrivalLen + 4
+	gcmTagLen    = 16 // size of the AES-GCM authentication tag
 
-	maxBlock      = 64
-	maxBlockBytes = 48 << 10 // below maxValue even if nothing can be compressed
+	maxBlockReceipts = 64
+	maxBlockBytes    = 48 << 10 // a block stays below maxValueSize even if it is incompressible
 
 	stateVersion = 1
 	stateLen     = 1 + 16 + 4*8
 )
 
+// state is the database's metadata entry. Every transaction updates it.
 type state struct {
-	salt    [16]byte
-	applied uint64 // journal record up to which the view is complete
-	count   uint64 // number of the newest receipt
-	base    uint64 // number of the newest receipt that was pruned
-	texts   uint64 // bytes of the texts of all blocks
+	salt        [16]byte
+	applied     uint64 // journal record up to which the index is complete
+	count       uint64 // ordinal of the newest receipt
+	base        uint64 // ordinal of the newest pruned receipt
+	contentSize uint64 // total size of the logged texts of all blocks
 }
 
 func (s *state) encode() []byte {
@@ -65,7 +65,7 @@ func (s *state) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, s.applied)
 	b = binary.BigEndian.AppendUint64(b, s.count)
 	b = binary.BigEndian.AppendUint64(b, s.base)
-	return binary.BigEndian.AppendUint64(b, s.texts)
+	return binary.BigEndian.AppendUint64(b, s.contentSize)
 }
 
 func (s *state) decode(b []byte) error {
@@ -76,19 +76,20 @@ func (s *state) decode(b []byte) error {
 	s.applied = binary.BigEndian.Uint64(b[17:])
 	s.count = binary.BigEndian.Uint64(b[25:])
 	s.base = binary.BigEndian.Uint64(b[33:])
-	s.texts = binary.BigEndian.Uint64(b[41:])
+	s.contentSize = binary.BigEndian.Uint64(b[41:])
 	return nil
 }
 
-type arrival [arrivalLen]byte
+// arrivalTime is the big-endian timestamp at the start of a binary request ID.
+type arrivalTime [arrivalLen]byte
 
-// blockKey is the key of a block.
+// blockKey is the decoded database key of a block of receipts.
 type blockKey struct {
 	last           uint64 // journal record of the newest receipt
-	ordinal        uint64 // number of the newest receipt
+	ordinal        uint64 // ordinal of the newest receipt
 	count          int
-	oldest, newest arrival
-	texts          uint32 // bytes of the texts that the journal has of its requests
+	oldest, newest arrivalTime
+	contentSize    uint32 // size of the texts that the journal holds for the block's requests
 }
 
 func (k *blockKey) encode() []byte {
@@ -97,7 +98,7 @@ func (k *blockKey) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, k.ordinal)
 	b = binary.BigEndian.AppendUint16(b, uint16(k.count))
 	b = append(b, k.oldest[:]...)
-	return binary.BigEndian.AppendUint32(append(b, k.newest[:]...), k.texts)
+	return binary.BigEndian.AppendUint32(append(b, k.newest[:]...), k.contentSize)
 }
 
 func (k *blockKey) decode(b []byte) error {
@@ -109,29 +110,29 @@ func (k *blockKey) decode(b []byte) error {
 	k.count = int(binary.BigEndian.Uint16(b[17:]))
 	copy(k.oldest[:], b[19:])
 	copy(k.newest[:], b[25:])
-	k.texts = binary.BigEndian.Uint32(b[31:])
+	k.contentSize = binary.BigEndian.Uint32(b[31:])
 	if k.count == 0 || uint64(k.count) > k.ordinal {
 		return fmt.Errorf("%w: block of %d receipts", errDamaged, k.count)
 	}
 	return nil
 }
 
-// holds reports whether the block may hold receipts of the request.
-func (k *blockKey) holds(id [requestLen]byte) bool {
+// mayContain reports whether the block can contain receipts of the request with the given ID.
+func (k *blockKey) mayContain(id [requestIDLen]byte) bool {
 	return bytes.Compare(k.oldest[:], id[:arrivalLen]) <= 0 && bytes.Compare(id[:arrivalLen], k.newest[:]) <= 0
 }
 
-// block collects receipts until it is written.
+// block collects receipts until it is written to the database.
 type block struct {
 	blockKey
-	plain  []byte
-	words  map[string]bool // of its texts
-	unread bool            // some of its texts are not in words
+	plain           []byte
+	words           map[string]bool // distinct words of the block's logged texts
+	wordsIncomplete bool            // some texts were unavailable, so words is incomplete
 }
 
-// add appends one receipt of journal record seq, and its details.
-func (b *block) add(seq uint64, id [requestLen]byte, raw, details []byte) {
-	at := arrival(id[:arrivalLen])
+// add appends the receipt raw of journal record seq, and its details.
+func (b *block) add(seq uint64, id [requestIDLen]byte, raw, details []byte) {
+	at := arrivalTime(id[:arrivalLen])
 	if b.count == 0 || bytes.Compare(at[:], b.oldest[:]) < 0 {
 		b.oldest = at
 	}
@@ -144,14 +145,15 @@ func (b *block) add(seq uint64, id [requestLen]byte, raw, details []byte) {
 	b.plain = append(append(b.plain, '\n'), details...)
 }
 
-func (b *block) full() bool {
-	return b.count >= maxBlock || len(b.plain) >= maxBlockBytes || len(b.words) >= maxWords
+func (b *block) isFull() bool {
+	return b.count >= maxBlockReceipts || len(b.plain) >= maxBlockBytes || len(b.words) >= maxBlockWords
 }
 
-// seal gives key and value of the block, in memory of their own.
-func (b *block) seal(aead cipher.AEAD) (key, value []byte) {
+// encrypt returns the database key and value of the block, in newly allocated memory.
+func (b *block) encrypt(aead cipher.AEAD) (key, value []byte) {
 	key = b.encode()
-	value = s2.Encode(make([]byte, 0, s2.MaxEncodedLen(len(b.plain))+sealLen)[:s2.MaxEncodedLen(len(b.plain))], b.plain)
+	maxLen := s2.MaxEncodedLen(len(b.plain))
+	value = s2.Encode(make([]byte, maxLen, maxLen+gcmTagLen), b.plain)
 	return key, aead.Seal(value[:0], nonce(key, b.last), value, key)
 }
 
@@ -159,8 +161,8 @@ func nonce(key []byte, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte{key[0], 0, 0, 0}, seq)
 }
 
-// openBlock returns the receipts of a block with their details, oldest first.
-func openBlock(aead cipher.AEAD, k *blockKey, key, value []byte) ([][]byte, error) {
+// decryptBlock returns the receipts of a block, each with its details, oldest first.
+func decryptBlock(aead cipher.AEAD, k *blockKey, key, value []byte) ([][]byte, error) {
 	packed, err := aead.Open(nil, nonce(key, k.last), value, key)
 	if err != nil {
 		return nil, fmt.Errorf("%w: block up to record %d is not authentic", errDamaged, k.last)
@@ -169,6 +171,7 @@ func openBlock(aead cipher.AEAD, k *blockKey, key, value []byte) ([][]byte, erro
 	if err != nil {
 		return nil, fmt.Errorf("%w: block up to record %d: %w", errDamaged, k.last, err)
 	}
+
 	receipts := make([][]byte, 0, k.count)
 	for len(plain) > 0 {
 		n, used := binary.Uvarint(plain)
@@ -185,17 +188,17 @@ func openBlock(aead cipher.AEAD, k *blockKey, key, value []byte) ([][]byte, erro
 	return receipts, nil
 }
 
-var errNoRequest = errors.New("receipt names no request")
+var errNoRequest = errors.New("receipt has no request ID")
 
-// requestOf finds the request id of a canonical receipt, as 16 bytes, without
-// parsing the rest: nothing before that member holds text of a client.
-func requestOf(raw []byte) (id [requestLen]byte, err error) {
+// binaryRequestID extracts the request ID from a canonical receipt without parsing it. That is safe
+// because no member before the ID contains text from the client.
+func binaryRequestID(raw []byte) (id [requestIDLen]byte, err error) {
 	const name = `"request_id":"req_`
 	i := bytes.Index(raw, []byte(name))
-	if i < 0 || len(raw) < i+len(name)+2*requestLen {
+	if i < 0 || len(raw) < i+len(name)+2*requestIDLen {
 		return id, errNoRequest
 	}
-	if _, err := hex.Decode(id[:], raw[i+len(name):][:2*requestLen]); err != nil {
+	if _, err := hex.Decode(id[:], raw[i+len(name):][:2*requestIDLen]); err != nil {
 		return id, errNoRequest
 	}
 	return id, nil

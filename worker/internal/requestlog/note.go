@@ -24,7 +24,7 @@ type Note struct {
 }
 
 // requestIDSize is the length of a request ID in text form.
-const requestIDSize = len("req_") + 2*requestLen
+const requestIDSize = len("req_") + 2*requestIDLen
 
 // AppendTo appends n to the journal j with the given durability.
 func (n Note) AppendTo(j *journal.Journal, level journal.Durability) (journal.Pending, error) {
@@ -44,30 +44,35 @@ func ParseNote(r journal.Record) Note {
 	return Note{Kind: r.Kind, Request: bulkhead.RequestID(r.Data[:requestIDSize]), Data: r.Data[requestIDSize:]}
 }
 
-// note stores a score of journal record seq, or keeps a text until its receipt comes.
-func (b *batch) note(seq uint64, n Note) error {
-	switch texts, begun := b.s.texts[n.Request]; {
+// addNote indexes the note of journal record seq. It stores a score in the database, and keeps a text in
+// memory until the request's receipt arrives.
+func (b *batch) addNote(seq uint64, n Note) error {
+	texts, hasPrompt := b.store.pendingTexts[n.Request]
+	switch {
 	case n.Kind == journal.KindPrompt:
-		b.s.texts[n.Request] = bytes.Clone(n.Data)
-	case n.Kind == journal.KindResponse && begun:
-		b.s.texts[n.Request] = append(append(texts, ' '), n.Data...)
+		b.store.pendingTexts[n.Request] = bytes.Clone(n.Data)
+	case n.Kind == journal.KindResponse && hasPrompt:
+		b.store.pendingTexts[n.Request] = append(append(texts, ' '), n.Data...)
 	case n.Kind == journal.KindScore:
 		key := append([]byte{scorePrefix}, n.Request...)
-		if err := b.set(key, b.s.aead.Seal(binary.BigEndian.AppendUint64(nil, seq), nonce(key, seq), n.Data, key)); err != nil {
+		value := binary.BigEndian.AppendUint64(nil, seq)
+		value = b.store.aead.Seal(value, nonce(key, seq), n.Data, key)
+		if err := b.set(key, value); err != nil {
 			return err
 		}
-		return b.renew(seq)
+		return b.commitIfFull(seq)
 	}
 	return nil
 }
 
-// score returns the data of the last Score of a request and its journal record; nil = there is none.
+// score returns the data and journal record of a request's latest score. data is nil if there is none.
 func (s *store) score(txn *badger.Txn, id bulkhead.RequestID) (data []byte, seq uint64, err error) {
 	key := append([]byte{scorePrefix}, id...)
 	item, err := txn.Get(key)
 	if errors.Is(err, badger.ErrKeyNotFound) {
 		return nil, 0, nil
-	} else if err == nil {
+	}
+	if err == nil {
 		data, err = item.ValueCopy(nil)
 	}
 	if err == nil && len(data) > 8 {
@@ -79,7 +84,8 @@ func (s *store) score(txn *badger.Txn, id bulkhead.RequestID) (data []byte, seq 
 	return nil, 0, fmt.Errorf("%w: score of %s", errDamaged, id)
 }
 
-// staleScores returns the keys of at most limit scores whose records are below oldest, or which are damaged.
+// staleScores returns up to limit keys of scores that are damaged or whose journal record precedes
+// oldest. It stops at the first score that is neither.
 func (s *store) staleScores(txn *badger.Txn, oldest uint64, limit int) (keys [][]byte) {
 	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{scorePrefix}})
 	defer it.Close()

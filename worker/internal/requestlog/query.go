@@ -16,10 +16,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// Filter selects receipts; a zero field selects all.
+// Filter selects the receipts of a query. A zero field matches every receipt.
 type Filter struct {
 	RequestID    bulkhead.RequestID
-	Prefix       string // of the request's id
+	Prefix       string // prefix of the request ID
 	Project      string
 	Env          string
 	Account      string
@@ -27,32 +27,34 @@ type Filter struct {
 	User         string
 	Model        string
 	Outcome      bulkhead.Outcome
-	Failed       bool      // only requests that were neither served nor cancelled
-	From, To     time.Time // of StartedAt: From <= t < To
-	SettledAfter time.Time // only receipts of this time or later, by SettledAt: the search ends there
-	Final        bool      // only final receipts: one of each request
-	Before       uint64    // of Seq: only receipts below it; 0 = all
-	Limit        int       // most receipts to give; 0 = no limit
+	Failed       bool      // only requests that were neither served nor canceled
+	From, To     time.Time // only receipts with From <= StartedAt < To
+	SettledAfter time.Time // the query ends at the first receipt that was settled before this time
+	Final        bool      // only the final receipt of each request
+	Before       uint64    // only receipts whose Seq is below this, for paging
+	Limit        int       // maximum number of results
 
-	// Grep is a phrase. Query skips the blocks whose texts lack one of its Words; it does not read texts.
+	// Grep is a phrase to search for in the logged texts. Query uses it only to skip blocks that lack
+	// one of its words. Refine must do the exact match.
 	Grep string
-	// Content asks for the texts of the records. Query ignores it: Refine adds them.
+	// Content asks for the logged texts of each record. Query ignores it; Refine must add them.
 	Content bool
-	// Refine gets each record that matches, and returns it as fn shall get it, or nil to leave it out.
-	// An error ends the query. nil = records stay as they are.
+	// Refine, if not nil, is called for each matching record. It returns the record to pass on, or nil
+	// to omit it. An error ends the query.
 	Refine func(r *receipt.Receipt, line []byte) ([]byte, error)
 }
 
-// longest is how much earlier than its neighbours a request may have started:
-// a query for a time looks so much further back.
-const longest = 24 * time.Hour
+// maxRequestDuration is how far beyond Filter.From a query keeps searching. Receipts are ordered by
+// settlement, whereas From refers to the start of a request.
+const maxRequestDuration = 24 * time.Hour
 
-var errEnough = errors.New("enough")
+// errStopScan ends a scan early without an error.
+var errStopScan = errors.New("scan stopped")
 
-// Query gives the records that match, as JSON objects (see receipt.Join), newest
-// first, up to the journal's durable head of now. raw is valid until fn returns; an error of fn
-// ends the query and is returned as it is. A view that turns out to be damaged
-// is rebuilt on the way, and the query goes on where it was.
+// Query calls fn for every record that matches f, newest first, including all records that are durable
+// when it is called. raw is a JSON object (see receipt.Join) and is valid until fn returns. An error from
+// fn ends the query and is returned unchanged. If the index turns out to be damaged, Query rebuilds it
+// and continues where it stopped.
 func (l *Log) Query(ctx context.Context, f Filter, fn func(raw []byte) error) error {
 	q := query{Filter: f, fn: fn, before: math.MaxUint64}
 	if f.Before != 0 {
@@ -66,44 +68,46 @@ func (l *Log) Query(ctx context.Context, f Filter, fn func(raw []byte) error) er
 			return err
 		}
 	}
-	if f.Prefix != "" && f.From.IsZero() { // an id begins with its time
+	if f.Prefix != "" && f.From.IsZero() { // a request ID starts with its arrival time
 		q.From = bulkhead.RequestID((f.Prefix + strings.Repeat("0", 36))[:36]).Time().Add(-time.Minute)
 	}
+
 	if err := l.CatchUp(ctx); err != nil {
 		return err
 	}
-	err := l.run(ctx, &q)
+	err := l.runQuery(ctx, &q)
 	if errors.Is(err, errDamaged) {
-		l.log.Warn("rebuild the logbook", zap.Error(err))
+		l.log.Warn("rebuilding the request log", zap.Error(err))
 		if err := l.Rebuild(ctx); err != nil {
 			return err
 		}
-		err = l.run(ctx, &q)
+		err = l.runQuery(ctx, &q)
 	}
-	if errors.Is(err, errEnough) {
+
+	if errors.Is(err, errStopScan) {
 		return nil
 	}
-	var own callerError
-	if errors.As(err, &own) {
-		return own.error
+	var callerErr callerError
+	if errors.As(err, &callerErr) {
+		return callerErr.error
 	}
 	return err
 }
 
-// callerError carries an error of the caller's fn.
+// callerError wraps an error from the callback of Query, so that it is returned unchanged.
 type callerError struct{ error }
 
-// query is a running Query.
+// query is the state of a running Log.Query.
 type query struct {
 	Filter
-	request [requestLen]byte // RequestID in binary
-	fn      func(raw []byte) error
-	before  uint64 // records from this one on were looked at
-	given   int
-	scored  bool // some request has a score
+	request   [requestIDLen]byte // Filter.RequestID in binary form
+	fn        func(raw []byte) error
+	before    uint64 // records from this sequence number on have already been visited
+	results   int    // number of results so far
+	hasScores bool   // the database contains at least one score
 }
 
-func (l *Log) run(ctx context.Context, q *query) error {
+func (l *Log) runQuery(ctx context.Context, q *query) error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.store == nil {
@@ -114,25 +118,26 @@ func (l *Log) run(ctx context.Context, q *query) error {
 	})
 }
 
-// scan walks all blocks from the newest to the oldest, makes sure that none is
-// missing, and opens those that may hold what is asked for.
+// scan iterates over all blocks from newest to oldest, checks that none is missing, and searches those
+// that can contain matches.
 func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 	item, err := txn.Get([]byte{stateKey})
-	var now state
+	var current state
 	if err == nil {
-		err = item.Value(now.decode)
+		err = item.Value(current.decode)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: state: %w", errDamaged, err)
 	}
-	q.scored = len(s.staleScores(txn, math.MaxUint64, 1)) > 0
-	prefix, open := byte(blockPrefix), s.lookInto
+
+	q.hasScores = len(s.staleScores(txn, math.MaxUint64, 1)) > 0
+	prefix, visit := byte(blockPrefix), s.scanBlock
 	if q.Grep != "" {
-		prefix, open = wordsPrefix, s.search
+		prefix, visit = wordsPrefix, s.scanBlockIfWordsMatch
 	}
 	it := txn.NewIterator(badger.IteratorOptions{PrefetchValues: false, Prefix: []byte{prefix}})
 	defer it.Close()
-	expect := now.count
+	expect := current.count
 	for it.Rewind(); it.Valid(); it.Next() {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -145,73 +150,75 @@ func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 			return fmt.Errorf("%w: receipt %d is missing", errDamaged, expect)
 		}
 		expect -= uint64(k.count)
-		if q.RequestID != "" && !k.holds(q.request) {
+		if q.RequestID != "" && !k.mayContain(q.request) {
 			continue
 		}
-		if err := open(txn, it.Item(), &k, q); err != nil {
+		if err := visit(txn, it.Item(), &k, q); err != nil {
 			return err
 		}
 	}
-	if expect != now.base {
-		return fmt.Errorf("%w: receipts %d to %d are missing", errDamaged, now.base+1, expect)
+	if expect != current.base {
+		return fmt.Errorf("%w: receipts %d to %d are missing", errDamaged, current.base+1, expect)
 	}
 	return nil
 }
 
-// search opens the Bloom filter of a block, and looks into the block if it may have the words of q.
-func (s *store) search(txn *badger.Txn, item *badger.Item, k *blockKey, q *query) error {
-	var words bloom
+// scanBlockIfWordsMatch scans a block if its Bloom filter, which is in item, contains the words of q.Grep.
+func (s *store) scanBlockIfWordsMatch(txn *badger.Txn, item *badger.Item, k *blockKey, q *query) error {
+	var words bloomFilter
 	err := item.Value(func(v []byte) (err error) {
 		words, err = s.aead.Open(nil, nonce(item.Key(), k.last), v, item.Key())
 		return err
 	})
-	if err == nil && !words.mayHave(NormalizeWords(q.Grep)) {
+	if err == nil && !words.mayContainAll(NormalizeWords(q.Grep)) {
 		return nil
-	} else if err == nil {
+	}
+	if err == nil {
 		item, err = txn.Get(k.encode())
 	}
 	if err != nil {
 		return fmt.Errorf("%w: words up to record %d: %w", errDamaged, k.last, err)
 	}
-	return s.lookInto(txn, item, k, q)
+	return s.scanBlock(txn, item, k, q)
 }
 
-// lookInto opens one block and looks at its receipts, the newest first.
-func (s *store) lookInto(txn *badger.Txn, item *badger.Item, k *blockKey, q *query) error {
+// scanBlock decrypts the block in item and visits its receipts, newest first.
+func (s *store) scanBlock(txn *badger.Txn, item *badger.Item, k *blockKey, q *query) error {
 	var receipts [][]byte
 	err := item.Value(func(v []byte) (err error) {
-		receipts, err = openBlock(s.aead, k, item.Key(), v)
+		receipts, err = decryptBlock(s.aead, k, item.Key(), v)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	for i := len(receipts) - 1; i >= 0; i-- {
-		if err := s.look(txn, q, receipts[i]); err != nil {
+		if err := s.visitRecord(txn, q, receipts[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// look gives the receipt and its details to the caller if it matches.
-func (s *store) look(txn *badger.Txn, q *query, raw []byte) error {
+// visitRecord passes a receipt with its details and score to the query's callback if it matches.
+func (s *store) visitRecord(txn *badger.Txn, q *query, raw []byte) error {
 	raw, details, _ := bytes.Cut(raw, []byte{'\n'})
 	rec, err := receipt.Parse(raw)
 	if err != nil {
 		return err
 	}
 	if rec.Seq >= q.before {
-		return nil // looked at before a rebuild, or on an earlier page
+		return nil // already visited before a rebuild, or on an earlier page
 	}
-	if !q.From.IsZero() && q.RequestID == "" && rec.SettledAt < q.From.Add(-longest).UnixMilli() || !q.SettledAfter.IsZero() && rec.SettledAt < q.SettledAfter.UnixMilli() {
-		return errEnough
+	if q.isPastEnd(&rec) {
+		return errStopScan
 	}
 	if !q.matches(&rec) {
 		return nil
 	}
+
 	var score []byte
-	if q.scored {
+	if q.hasScores {
 		if score, _, err = s.score(txn, rec.Request); err != nil {
 			return err
 		}
@@ -226,16 +233,26 @@ func (s *store) look(txn *badger.Txn, q *query, raw []byte) error {
 	if err := q.fn(line); err != nil {
 		return callerError{err}
 	}
-	if q.given++; q.Limit > 0 && q.given >= q.Limit {
-		return errEnough
+	q.results++
+	if q.Limit > 0 && q.results >= q.Limit {
+		return errStopScan
 	}
 	return nil
 }
 
+// isPastEnd reports whether r was settled so early that no older receipt can match.
+func (q *query) isPastEnd(r *receipt.Receipt) bool {
+	if !q.SettledAfter.IsZero() && r.SettledAt < q.SettledAfter.UnixMilli() {
+		return true
+	}
+	return !q.From.IsZero() && q.RequestID == "" && r.SettledAt < q.From.Add(-maxRequestDuration).UnixMilli()
+}
+
 func (q *query) matches(r *receipt.Receipt) bool {
+	failed := r.Outcome != bulkhead.Served && r.Outcome != bulkhead.Canceled
 	return (q.RequestID == "" || r.Request == q.RequestID) &&
 		strings.HasPrefix(string(r.Request), q.Prefix) &&
-		(!q.Failed || r.Outcome != bulkhead.Served && r.Outcome != bulkhead.Canceled) &&
+		(!q.Failed || failed) &&
 		(q.Project == "" || r.Project == q.Project) &&
 		(q.Env == "" || r.Env == q.Env) &&
 		(q.Account == "" || r.Account == q.Account) &&

@@ -17,34 +17,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Badger's sizes.
+// Badger's tuning parameters.
 const (
 	memtableBytes = 4 << 20
 	numMemtables  = 2
-	vlogBytes     = 16 << 20 // unused: all values are below the threshold, but Badger allocates it
-	cacheBytes    = 2 << 20  // with encryption on, 0 makes Badger panic
-	maxValue      = 64 << 10 // larger values would go to the value log; there are none
+	vlogBytes     = 16 << 20 // Badger allocates a value log, although no value is large enough to use it
+	cacheBytes    = 2 << 20  // must not be 0, which makes Badger panic if encryption is on
+	maxValueSize  = 64 << 10 // larger values would go to the value log
 
-	maxLevel0   = 4  // tables in level 0 that make flatten work
-	stallLevel0 = 64 // never reached: half a memtable is written between two looks
+	maxLevel0   = 4  // number of level 0 tables at which flatten compacts them
+	stallLevel0 = 64 // never reached, because flatten checks after every half memtable
 )
 
-// store is an open Badger database with the logbook's layout (layout.go).
+// store is an open Badger database with the layout described in layout.go.
 type store struct {
-	db    *badger.DB
-	log   *zap.Logger
-	aead  cipher.AEAD
-	state state                 // owned by the one writer, see publish
-	done  atomic.Pointer[state] // a copy of state for readers
-	fresh int64                 // bytes put since flatten looked
-	cut   uint64                // blocks of records below this one were deleted
+	db              *badger.DB
+	log             *zap.Logger
+	aead            cipher.AEAD
+	state           state                 // owned by the single writer; see publish
+	published       atomic.Pointer[state] // copy of state for readers
+	bytesSinceCheck int64                 // bytes written since flatten last checked level 0
+	prunedBefore    uint64                // blocks of records before this one have been pruned
 
-	texts map[bulkhead.RequestID][]byte // that wait for their receipt; owned by the writer
+	pendingTexts map[bulkhead.RequestID][]byte // logged texts whose receipt has not arrived; owned by the writer
 }
 
-// openStore opens or makes the database. A panic of Badger while it opens is an
-// error; one in a goroutine of its own cannot be caught, which is why damaged
-// files are never shown to it.
+// openStore opens or creates the database. It converts a panic in badger.Open to an error. A panic in
+// one of Badger's own goroutines cannot be caught, so the caller must not pass it damaged files.
 func openStore(cfg *Config) (s *store, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -55,43 +54,47 @@ func openStore(cfg *Config) (s *store, err error) {
 	if err := checkUmask(cfg.Dir); err != nil {
 		return nil, err
 	}
-	key, err := hkdf.Key(sha256.New, cfg.DataKey, nil, "bulkhead logbook v1 badger\x00"+string(cfg.Tenant), 32)
+	key, err := hkdf.Key(sha256.New, cfg.DataKey, nil, "bulkhead requestlog v1 badger\x00"+string(cfg.Tenant), 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive key: %w", err)
 	}
+
 	db, err := badger.Open(badger.DefaultOptions(cfg.Dir).
 		WithEncryptionKey(key).
 		WithLogger(badgerLog{cfg.Log}).
-		WithBypassLockGuard(true). // a tenant has one worker; the lock's absolute path may lead through folders closed to its uid
+		WithBypassLockGuard(true). // the lock needs an absolute path that the worker may not be able to reach
 		WithMetricsEnabled(false).
-		WithSyncWrites(false). // the journal is the truth
+		WithSyncWrites(false). // the index can be rebuilt from the journal
 		WithDetectConflicts(false).
 		WithNumVersionsToKeep(1).
-		WithNumCompactors(0). // its tickers cost more than an idle worker may: see maintain
+		WithNumCompactors(0). // their tickers would keep an idle worker busy; see maintain
 		WithNumLevelZeroTables(maxLevel0).
 		WithNumLevelZeroTablesStall(stallLevel0).
 		WithMemTableSize(memtableBytes).
 		WithNumMemtables(numMemtables).
 		WithBaseTableSize(memtableBytes).
 		WithBlockSize(16 << 10).
-		WithBloomFalsePositive(0). // queries seek, they do not get
+		WithBloomFalsePositive(0). // queries mostly iterate instead of looking up keys
 		WithCompression(options.None).
 		WithBlockCacheSize(cacheBytes).
 		WithIndexCacheSize(cacheBytes).
 		WithValueLogFileSize(vlogBytes).
-		WithValueThreshold(maxValue).
+		WithValueThreshold(maxValueSize).
 		WithChecksumVerificationMode(options.OnBlockRead))
 	if err != nil {
 		return nil, fmt.Errorf("open badger: %w", err)
 	}
-	s = &store{db: db, log: cfg.Log, fresh: memtableBytes, texts: map[bulkhead.RequestID][]byte{}} // look at level 0 soon: every opening may have added a table
+	s = &store{
+		db: db, log: cfg.Log, pendingTexts: map[bulkhead.RequestID][]byte{},
+		bytesSinceCheck: memtableBytes, // check level 0 soon, because each Close may have added a table
+	}
 	if err := s.load(cfg.DataKey, cfg.Tenant); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	return s, nil
 }
 
-// load reads the state, or writes the first one, and derives the value key.
+// load reads or initializes the state entry and derives the cipher for values.
 func (s *store) load(dataKey []byte, tenant bulkhead.TenantID) error {
 	err := s.db.View(func(txn *badger.Txn) error {
 		item, err := txn.Get([]byte{stateKey})
@@ -105,10 +108,11 @@ func (s *store) load(dataKey []byte, tenant bulkhead.TenantID) error {
 		err = s.db.Update(func(txn *badger.Txn) error { return txn.Set([]byte{stateKey}, s.state.encode()) })
 	}
 	if err != nil {
-		return fmt.Errorf("read logbook state: %w", err)
+		return fmt.Errorf("read request log state: %w", err)
 	}
 	s.publish(s.state)
-	key, err := hkdf.Key(sha256.New, dataKey, s.state.salt[:], "bulkhead logbook v1 value\x00"+string(tenant), 32)
+
+	key, err := hkdf.Key(sha256.New, dataKey, s.state.salt[:], "bulkhead requestlog v1 value\x00"+string(tenant), 32)
 	if err != nil {
 		return fmt.Errorf("derive value key: %w", err)
 	}
@@ -120,11 +124,12 @@ func (s *store) load(dataKey []byte, tenant bulkhead.TenantID) error {
 	return err
 }
 
-func (s *store) applied() uint64 { return s.done.Load().applied }
+func (s *store) applied() uint64 { return s.published.Load().applied }
 
+// publish makes next the current state, for the writer and for readers.
 func (s *store) publish(next state) {
 	s.state = next
-	s.done.Store(&next)
+	s.published.Store(&next)
 }
 
 // close flushes and closes Badger.
@@ -137,8 +142,7 @@ func (s *store) close() (err error) {
 	return s.db.Close()
 }
 
-// badgerLog passes Badger's words on, below their level: for the operator they
-// are details.
+// badgerLog forwards Badger's log messages at a lower level, because they are only details for operators.
 type badgerLog struct{ log *zap.Logger }
 
 func (b badgerLog) Errorf(f string, a ...any) {

@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// NormalizeWords returns the words of a text in lower case, with one space before, between and after them. So
-// a text has a phrase if its Words contain those of the phrase. It decodes the escapes of JSON, also
-// in a text that is cut off. In scripts without spaces each character is a word.
+// NormalizeWords returns the words of text in lowercase, with a single space before, between and after
+// them. A text thus contains a phrase if its normalized form contains that of the phrase. JSON escapes
+// are decoded, even in truncated JSON. In scripts without spaces, each character counts as a word.
 func NormalizeWords(text string) string {
 	out := append(make([]byte, 0, len(text)+2), ' ')
 	space := func() {
@@ -22,12 +22,13 @@ func NormalizeWords(text string) string {
 	for text != "" {
 		r, n := utf8.DecodeRuneInString(text)
 		if r == '\\' {
-			n = len(text) - len(strings.TrimLeft(text, `\`)) // JSON within JSON has several
+			n = len(text) - len(strings.TrimLeft(text, `\`)) // JSON inside a JSON string has several backslashes
 			if c, _, rest, err := strconv.UnquoteChar(text[n-1:], '"'); err == nil && strings.IndexByte("nrtu", text[n]) >= 0 {
 				r, n = c, len(text)-len(rest)
 			}
 		}
-		switch text = text[n:]; {
+		text = text[n:]
+		switch {
 		case r >= 0xe00 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai):
 			space()
 			out = append(utf8.AppendRune(out, r), ' ')
@@ -41,17 +42,17 @@ func NormalizeWords(text string) string {
 	return string(out)
 }
 
-// bloom is a Bloom filter of the words in the texts of a block. With 16 bits a word and 8 probes, it
-// claims one word in 1,700 that it was not given. An empty one claims none.
-type bloom []byte
+// bloomFilter is a Bloom filter of the words in a block's logged texts. With 16 bits per word and 8
+// probes, its false positive rate is about 1 in 1,700. An empty filter contains nothing.
+type bloomFilter []byte
 
 const (
-	probes   = 8
-	maxWords = 8 << 10 // different words that end a block
+	bloomProbes   = 8
+	maxBlockWords = 8 << 10 // a block is full when it has this many distinct words
 )
 
-func newBloom(words map[string]bool) bloom {
-	f := make(bloom, min(2*len(words), maxBlockBytes))
+func newBloomFilter(words map[string]bool) bloomFilter {
+	f := make(bloomFilter, min(2*len(words), maxBlockBytes))
 	for w := range words {
 		for _, bit := range f.bits(w) {
 			f[bit/8] |= 1 << (bit % 8)
@@ -60,7 +61,7 @@ func newBloom(words map[string]bool) bloom {
 	return f
 }
 
-func (f bloom) bits(word string) (bits [probes]uint32) {
+func (f bloomFilter) bits(word string) (bits [bloomProbes]uint32) {
 	sum := sha256.Sum256([]byte(word))
 	for i := range bits {
 		bits[i] = binary.BigEndian.Uint32(sum[4*i:]) % uint32(8*len(f))
@@ -68,8 +69,8 @@ func (f bloom) bits(word string) (bits [probes]uint32) {
 	return bits
 }
 
-// mayHave reports whether the filter claims all of words, which spaces separate.
-func (f bloom) mayHave(words string) bool {
+// mayContainAll reports whether all of the space-separated words may be in the filter.
+func (f bloomFilter) mayContainAll(words string) bool {
 	if len(f) == 0 {
 		return false
 	}
@@ -83,12 +84,12 @@ func (f bloom) mayHave(words string) bool {
 	return true
 }
 
-// index adds the words of a request's texts to the block.
-func (b *block) index(texts []byte) {
+// indexWords adds the words of a request's logged texts to the block.
+func (b *block) indexWords(texts []byte) {
 	if b.words == nil {
 		b.words = map[string]bool{}
 	}
-	b.texts += uint32(len(texts))
+	b.contentSize += uint32(len(texts))
 	for w := range strings.FieldsSeq(NormalizeWords(string(texts))) {
 		b.words[w] = true
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -15,11 +14,11 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-var records = flag.Int("records", 2000, "requests in the log of TestGrepReadsLittle")
+var records = flag.Int("records", 2000, "number of requests in TestGrepOpensFewBlocks")
 
-// TestGrepReadsLittle prints how many records a search for a rare word opens, and its CPU time beside
-// that of a query that opens all. Each request has 40 words out of 50,000, and a number of its own.
-func TestGrepReadsLittle(t *testing.T) {
+// TestGrepOpensFewBlocks searches for a rare word, and logs the records visited and the CPU time next to
+// those of a full scan. Each request has a unique number and 40 words from a vocabulary of 50,000.
+func TestGrepOpensFewBlocks(t *testing.T) {
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
@@ -37,36 +36,39 @@ func TestGrepReadsLittle(t *testing.T) {
 			text = fmt.Appendf(text, " w%d", words.Uint64())
 		}
 		must((Note{journal.KindPrompt, r.Request, text}).AppendTo(j, journal.Written))
-		must(j.AppendWithDetails([]byte(`{"content":1}`), journal.KindRefuse, journal.Written, func(dst []byte, seq uint64) []byte { r.Seq = seq; return r.AppendJSON(dst) }))
+		encode := func(dst []byte, seq uint64) []byte {
+			r.Seq = seq
+			return r.AppendJSON(dst)
+		}
+		must(j.AppendWithDetails([]byte(`{"content":1}`), journal.KindRefuse, journal.Written, encode))
 	}
 	must(nil, j.Sync(t.Context()))
 	l := mustOpen(t, testConfig(t, j))
 	must(nil, l.CatchUp(t.Context()))
 	for _, phrase := range []string{"ticket 77", ""} {
-		var before, after syscall.Rusage
 		opened, found := 0, false
-		must(nil, syscall.Getrusage(syscall.RUSAGE_SELF, &before))
 		wanted := requestID(2 * 77)
+		start := cpuTime(t)
 		must(nil, l.Query(t.Context(), Filter{Grep: phrase, Refine: func(r *receipt.Receipt, _ []byte) ([]byte, error) {
-			opened, found = opened+1, found || r.Request == wanted
+			opened++
+			found = found || r.Request == wanted
 			return nil, nil
 		}}, nil))
-		must(nil, syscall.Getrusage(syscall.RUSAGE_SELF, &after))
-		t.Logf("grep %q opens %d of %d records in %v of CPU", phrase, opened, *records, time.Duration(after.Utime.Nano()+after.Stime.Nano()-before.Utime.Nano()-before.Stime.Nano()))
-		if !found || phrase != "" && opened > 2*maxBlock+*records/200 {
-			t.Errorf("found: %v", found)
+		t.Logf("grep %q visits %d of %d records in %v of CPU time", phrase, opened, *records, time.Duration(cpuTime(t)-start))
+		if !found || (phrase != "" && opened > 2*maxBlockReceipts+*records/200) {
+			t.Errorf("grep %q visited %d records; found the request: %v", phrase, opened, found)
 		}
 	}
 }
 
-// TestNotesGoWithTheirRecords: what the journal has dropped no longer counts as text, and leaves no key behind.
-func TestNotesGoWithTheirRecords(t *testing.T) {
+// Pruning must subtract the texts of dropped records from the content size, and delete their keys.
+func TestNotesArePrunedWithTheirRecords(t *testing.T) {
 	j, r := testJournal(t), testReceipt(4)
 	_, err1 := (Note{journal.KindPrompt, r.Request, []byte("falcon")}).AppendTo(j, journal.Written)
 	_, err2 := j.AppendWithDetails([]byte(`{"content":2}`), journal.KindRefuse, journal.Written, func(dst []byte, _ uint64) []byte { return r.AppendJSON(dst) })
 	last, err3 := (Note{journal.KindScore, r.Request, []byte(`{"score":1}`)}).AppendTo(j, journal.Written)
 	l := mustOpen(t, testConfig(t, j))
-	if err := errors.Join(err1, err2, err3, j.Sync(within(t)), l.CatchUp(within(t))); err != nil {
+	if err := errors.Join(err1, err2, err3, j.Sync(testContext(t)), l.CatchUp(testContext(t))); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []struct{ oldest, texts, keys uint64 }{{1, 6, 4}, {last.Seq + 1, 0, 1}} {
@@ -79,18 +81,18 @@ func TestNotesGoWithTheirRecords(t *testing.T) {
 			}
 			return nil
 		}))
-		if err != nil || keys != want.keys || l.store.state.texts != want.texts {
-			t.Errorf("%d keys and %d bytes of texts, want %+v: %v", keys, l.store.state.texts, want, err)
+		if err != nil || keys != want.keys || l.store.state.contentSize != want.texts {
+			t.Errorf("%d keys and %d bytes of texts, want %+v: %v", keys, l.store.state.contentSize, want, err)
 		}
 	}
 }
 
-func FuzzWords(f *testing.F) {
+func FuzzNormalizeWords(f *testing.F) {
 	f.Add(`a\\nB \u0441 账户 \u12 \`)
 	f.Fuzz(func(t *testing.T, text string) {
 		var b block
-		b.index([]byte(text))
-		if w := NormalizeWords(text); strings.Contains(w, "  ") || w != " " && !newBloom(b.words).mayHave(w) {
+		b.indexWords([]byte(text))
+		if w := NormalizeWords(text); strings.Contains(w, "  ") || (w != " " && !newBloomFilter(b.words).mayContainAll(w)) {
 			t.Errorf("%q has the words %q", text, w)
 		}
 	})

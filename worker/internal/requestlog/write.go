@@ -10,76 +10,76 @@ import (
 	"go.uber.org/zap"
 )
 
-// batch is one writer's uncommitted blocks. Every transaction carries the state
-// that is right after it, so a crash between two loses nothing but time.
+// batch holds the writer's uncommitted blocks. Each transaction also writes the resulting state, so
+// the database is consistent after every commit.
 type batch struct {
-	s     *store
-	txn   *badger.Txn
-	state state
-	block block
-	left  int64 // bytes that txn may still take
+	store    *store
+	txn      *badger.Txn
+	state    state
+	block    block
+	txnSpace int64 // bytes that may still be added to txn
 }
 
-func (s *store) begin() *batch {
-	return &batch{s: s, txn: s.db.NewTransaction(true), state: s.state, left: s.db.MaxBatchSize() / 2}
+func (s *store) newBatch() *batch {
+	return &batch{store: s, txn: s.db.NewTransaction(true), state: s.state, txnSpace: s.db.MaxBatchSize() / 2}
 }
 
-func (b *batch) abandon() { b.txn.Discard() }
+func (b *batch) discard() { b.txn.Discard() }
 
-// put adds the receipt of journal record seq, and its details, if any.
-func (b *batch) put(seq uint64, raw, details []byte) error {
-	id, err := requestOf(raw)
-	if err != nil { // the journal holds it, so the view must: found by everything but its request
-		b.s.log.Warn("receipt without a request", zap.Uint64("record", seq), zap.Error(err))
+// addReceipt adds the receipt raw of journal record seq, and its details.
+func (b *batch) addReceipt(seq uint64, raw, details []byte) error {
+	id, err := binaryRequestID(raw)
+	if err != nil { // index the receipt anyway; only a lookup by request ID will miss it
+		b.store.log.Warn("receipt has no request ID", zap.Uint64("record", seq), zap.Error(err))
 	}
 	b.block.add(seq, id, raw, details)
 	if bytes.Contains(details, []byte(`"content":`)) {
 		request := bulkhead.RequestID("req_" + hex.EncodeToString(id[:]))
-		texts, read := b.s.texts[request] // not if the store was closed between texts and receipt
-		delete(b.s.texts, request)
-		b.block.index(texts)
-		b.block.unread = b.block.unread || !read
+		texts, hasTexts := b.store.pendingTexts[request] // missing if the store was closed between texts and receipt
+		delete(b.store.pendingTexts, request)
+		b.block.indexWords(texts)
+		b.block.wordsIncomplete = b.block.wordsIncomplete || !hasTexts
 	}
-	if !b.block.full() {
+	if !b.block.isFull() {
 		return nil
 	}
-	if err := b.flush(); err != nil {
+	if err := b.flushBlock(); err != nil {
 		return err
 	}
-	return b.renew(seq)
+	return b.commitIfFull(seq)
 }
 
-// renew commits up to journal record seq and begins another transaction, if this one is nearly full.
-func (b *batch) renew(seq uint64) error {
-	if b.left > 2*maxValue {
+// commitIfFull commits up to journal record seq and starts a new transaction if txn is nearly full.
+func (b *batch) commitIfFull(seq uint64) error {
+	if b.txnSpace > 2*maxValueSize {
 		return nil
 	}
 	if err := b.commit(seq); err != nil {
 		return err
 	}
-	if err := b.s.flatten(); err != nil {
+	if err := b.store.flatten(); err != nil {
 		return err
 	}
-	next := b.s.begin()
+	next := b.store.newBatch()
 	next.block.plain = b.block.plain
 	*b = *next
 	return nil
 }
 
-// flush moves the block into the transaction.
-func (b *batch) flush() error {
+// flushBlock writes the current block and its Bloom filter to the transaction.
+func (b *batch) flushBlock() error {
 	if b.block.count == 0 {
 		return nil
 	}
 	b.state.count += uint64(b.block.count)
 	b.block.ordinal = b.state.count
-	key, value := b.block.seal(b.s.aead)
-	b.state.texts += uint64(b.block.texts)
-	index, words := append([]byte{wordsPrefix}, key[1:]...), newBloom(b.block.words)
-	if b.block.unread {
-		words = bloom{0xff} // claims every word
+	key, value := b.block.encrypt(b.store.aead)
+	b.state.contentSize += uint64(b.block.contentSize)
+	index, words := append([]byte{wordsPrefix}, key[1:]...), newBloomFilter(b.block.words)
+	if b.block.wordsIncomplete {
+		words = bloomFilter{0xff} // all bits set, so it matches every word
 	}
-	if err := b.set(index, b.s.aead.Seal(nil, nonce(index, b.block.last), words, index)); err != nil {
+	if err := b.set(index, b.store.aead.Seal(nil, nonce(index, b.block.last), words, index)); err != nil {
 		return err
 	}
 	b.block = block{plain: b.block.plain[:0]}
@@ -87,15 +87,14 @@ func (b *batch) flush() error {
 }
 
 func (b *batch) set(key, value []byte) error {
-	b.left -= int64(len(key) + len(value))
-	b.s.fresh += int64(len(key) + len(value))
+	b.txnSpace -= int64(len(key) + len(value))
+	b.store.bytesSinceCheck += int64(len(key) + len(value))
 	return b.txn.SetEntry(badger.NewEntry(key, value))
 }
 
-// commit makes the receipts visible together with the fact that the view is now
-// complete up to record applied.
+// commit commits the transaction, and records that the index is complete up to the record applied.
 func (b *batch) commit(applied uint64) error {
-	if err := b.flush(); err != nil {
+	if err := b.flushBlock(); err != nil {
 		return err
 	}
 	b.state.applied = applied
@@ -105,49 +104,49 @@ func (b *batch) commit(applied uint64) error {
 	if err := b.txn.Commit(); err != nil {
 		return err
 	}
-	b.s.publish(b.state)
+	b.store.publish(b.state)
 	return nil
 }
 
-// maintain does what Badger's compactors would, and deletes blocks whose records
-// the journal dropped: those below oldest.
+// maintain deletes the blocks of records before oldest, which the journal has dropped, and compacts the
+// database in place of Badger's background compactors.
 func (s *store) maintain(oldest uint64) (err error) {
-	for more := oldest > s.cut; more; {
+	for more := oldest > s.prunedBefore; more; {
 		if more, err = s.pruneSome(oldest); err != nil {
-			return fmt.Errorf("prune logbook: %w", err)
+			return fmt.Errorf("prune request log: %w", err)
 		}
 	}
-	s.cut = oldest
+	s.prunedBefore = oldest
 	return s.flatten()
 }
 
-// flatten keeps level 0 small. Without compactors Badger would stop all writes
-// for ever once it holds stallLevel0 tables.
+// flatten compacts level 0 if it has grown. Without compactors, Badger would block all writes forever
+// once level 0 has stallLevel0 tables.
 func (s *store) flatten() error {
-	if s.fresh < memtableBytes/2 {
+	if s.bytesSinceCheck < memtableBytes/2 {
 		return nil
 	}
-	s.fresh = 0
+	s.bytesSinceCheck = 0
 	if s.db.Levels()[0].NumTables < maxLevel0 {
 		return nil
 	}
 	if err := s.db.Flatten(1); err != nil {
-		return fmt.Errorf("flatten logbook: %w", err)
+		return fmt.Errorf("flatten request log: %w", err)
 	}
 	return nil
 }
 
-// pruneSome deletes a transaction's worth of scores and blocks, oldest first.
+// pruneSome deletes as many old scores and blocks as fit into one transaction, and reports whether more remain.
 func (s *store) pruneSome(oldest uint64) (more bool, err error) {
-	const blocks = 500
+	const maxKeys = 500
 	txn := s.db.NewTransaction(true)
 	defer txn.Discard()
 	next := s.state
-	gone := s.staleScores(txn, oldest, blocks)
+	keys := s.staleScores(txn, oldest, maxKeys)
 	it := txn.NewIterator(badger.IteratorOptions{Reverse: true, PrefetchValues: false, Prefix: []byte{blockPrefix}})
 	defer it.Close()
-	end := append([]byte{blockPrefix}, bytes.Repeat([]byte{0xff}, blockKeyLen)...) // above the key of any block
-	for it.Seek(end); it.Valid() && len(gone) < blocks; it.Next() {
+	end := append([]byte{blockPrefix}, bytes.Repeat([]byte{0xff}, blockKeyLen)...) // sorts after every block key
+	for it.Seek(end); it.Valid() && len(keys) < maxKeys; it.Next() {
 		var k blockKey
 		if err := k.decode(it.Item().Key()); err != nil {
 			return false, err
@@ -155,15 +154,16 @@ func (s *store) pruneSome(oldest uint64) (more bool, err error) {
 		if k.last >= oldest {
 			break
 		}
-		gone = append(gone, it.Item().KeyCopy(nil), append([]byte{wordsPrefix}, it.Item().Key()[1:]...))
-		next.texts -= uint64(k.texts)
+		keys = append(keys, it.Item().KeyCopy(nil), append([]byte{wordsPrefix}, it.Item().Key()[1:]...))
+		next.contentSize -= uint64(k.contentSize)
 		next.base = k.ordinal
 	}
 	it.Close()
-	if len(gone) == 0 {
+
+	if len(keys) == 0 {
 		return false, nil
 	}
-	for _, key := range gone {
+	for _, key := range keys {
 		if err := txn.Delete(key); err != nil {
 			return false, err
 		}
@@ -175,5 +175,5 @@ func (s *store) pruneSome(oldest uint64) (more bool, err error) {
 		return false, err
 	}
 	s.publish(next)
-	return len(gone) >= blocks, nil
+	return len(keys) >= maxKeys, nil
 }

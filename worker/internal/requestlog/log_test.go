@@ -19,11 +19,19 @@ import (
 
 var dataKey = sha256.Sum256([]byte("data key"))
 
-// within bounds how long a test may hang.
-func within(t testing.TB) context.Context {
+// testContext returns a context that ends after a minute, so that a hanging test fails.
+func testContext(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
+}
+
+// fullOrShort returns short if the tests run with -short, and otherwise full.
+func fullOrShort(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
 }
 
 func testJournal(t testing.TB) *journal.Journal {
@@ -52,13 +60,13 @@ func testReceipt(seq uint64) receipt.Receipt {
 	}
 }
 
-// requestID gives two neighbouring receipts the same request.
+// requestID returns the request ID of record seq. Adjacent records share an ID.
 func requestID(seq uint64) bulkhead.RequestID {
 	return bulkhead.RequestID(fmt.Sprintf("req_%012x%020x", 1_700_000_000_000+seq/4, seq/2))
 }
 
-// fill appends n receipts, each after an intent, and makes them durable.
-func fill(t testing.TB, j *journal.Journal, n int) {
+// appendReceipts appends n receipts, each after an intent, and syncs them.
+func appendReceipts(t testing.TB, j *journal.Journal, n int) {
 	t.Helper()
 	for range n {
 		if _, err := j.Append(journal.KindIntent, journal.Written, func(dst []byte, _ uint64) []byte { return append(dst, "intent"...) }); err != nil {
@@ -72,7 +80,7 @@ func fill(t testing.TB, j *journal.Journal, n int) {
 			t.Fatal(err)
 		}
 	}
-	if err := j.Sync(within(t)); err != nil {
+	if err := j.Sync(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -91,10 +99,10 @@ func mustOpen(t testing.TB, cfg Config) *Log {
 	return l
 }
 
-// ask returns the sequence numbers of what matches, after checking each row.
-func ask(t testing.TB, l *Log, f Filter) (seqs []uint64) {
+// querySeqs returns the sequence numbers of the receipts that match f, and checks their content and order.
+func querySeqs(t testing.TB, l *Log, f Filter) (seqs []uint64) {
 	t.Helper()
-	err := l.Query(within(t), f, func(raw []byte) error {
+	err := l.Query(testContext(t), f, func(raw []byte) error {
 		r, err := receipt.Parse(raw)
 		if err != nil {
 			return err
@@ -114,9 +122,9 @@ func ask(t testing.TB, l *Log, f Filter) (seqs []uint64) {
 	return seqs
 }
 
-func TestQuery(t *testing.T) {
+func TestQueryAppliesEachFilter(t *testing.T) {
 	j := testJournal(t)
-	fill(t, j, 300) // records 3, 5, 7, ... 601
+	appendReceipts(t, j, 300) // records 3, 5, 7, ... 601
 	l := mustOpen(t, testConfig(t, j))
 	at := func(seq int64) time.Time { return time.UnixMilli(1_700_000_000_000 + seq*1000) }
 	for _, tt := range []struct {
@@ -145,30 +153,30 @@ func TestQuery(t *testing.T) {
 		{"to", Filter{To: at(13)}, 5, 11},
 		{"between", Filter{From: at(11), To: at(17)}, 3, 15},
 	} {
-		got := ask(t, l, tt.filter)
-		if len(got) != tt.want || tt.want > 0 && got[0] != tt.first {
+		got := querySeqs(t, l, tt.filter)
+		if len(got) != tt.want || (tt.want > 0 && got[0] != tt.first) {
 			t.Errorf("%s: %d receipts %.20v, want %d from %d", tt.name, len(got), got, tt.want, tt.first)
 		}
 	}
 	stop := errors.New("stop")
-	if err := l.Query(within(t), Filter{}, func([]byte) error { return stop }); err != stop {
+	if err := l.Query(testContext(t), Filter{}, func([]byte) error { return stop }); !errors.Is(err, stop) {
 		t.Errorf("error of the callback: %v", err)
 	}
-	if err := l.Query(within(t), Filter{RequestID: "x"}, func([]byte) error { return nil }); err == nil {
+	if err := l.Query(testContext(t), Filter{RequestID: "x"}, func([]byte) error { return nil }); err == nil {
 		t.Error("malformed request id accepted")
 	}
 }
 
-func TestCloseAndContinue(t *testing.T) {
+func TestCleanlyClosedIndexIsReused(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
-	for round := 1; round <= 6; round++ {
+	for round := 1; round <= fullOrShort(6, 2); round++ {
 		l := mustOpen(t, cfg)
 		if round > 1 && l.AppliedSeq() == 0 {
-			t.Fatalf("round %d: a cleanly closed logbook was rebuilt", round)
+			t.Fatalf("round %d: a cleanly closed request log was rebuilt", round)
 		}
-		fill(t, j, 50)
-		if got := ask(t, l, Filter{}); len(got) != 50*round {
+		appendReceipts(t, j, 50)
+		if got := querySeqs(t, l, Filter{}); len(got) != 50*round {
 			t.Fatalf("round %d: %d receipts", round, len(got))
 		}
 		if err := l.Close(); err != nil {
@@ -177,31 +185,31 @@ func TestCloseAndContinue(t *testing.T) {
 	}
 }
 
-func TestUncleanEndRebuilds(t *testing.T) {
+func TestUncleanShutdownCausesRebuild(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
-	fill(t, j, 50)
+	appendReceipts(t, j, 50)
 	l := mustOpen(t, cfg)
-	ask(t, l, Filter{})
-	if err := l.store.close(); err != nil { // as if the process had died: no seal
+	querySeqs(t, l, Filter{})
+	if err := l.store.close(); err != nil { // as after a crash, no manifest is written
 		t.Fatal(err)
 	}
 	l.store = nil
 	l = mustOpen(t, cfg)
 	if l.AppliedSeq() != 0 {
-		t.Fatal("a store that was not closed cleanly was believed")
+		t.Fatal("a store that was not closed cleanly was reused")
 	}
-	if got := ask(t, l, Filter{}); len(got) != 50 {
+	if got := querySeqs(t, l, Filter{}); len(got) != 50 {
 		t.Fatalf("%d receipts", len(got))
 	}
 }
 
-func TestOtherKeyRebuilds(t *testing.T) {
+func TestDifferentDataKeyCausesRebuild(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
-	fill(t, j, 10)
+	appendReceipts(t, j, 10)
 	l := mustOpen(t, cfg)
-	ask(t, l, Filter{})
+	querySeqs(t, l, Filter{})
 	l.Close()
 	other := sha256.Sum256([]byte("another"))
 	cfg.DataKey = other[:]
@@ -211,30 +219,30 @@ func TestOtherKeyRebuilds(t *testing.T) {
 	}
 }
 
-func TestAheadOfJournalRebuilds(t *testing.T) {
+func TestIndexAheadOfJournalIsRebuilt(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
-	fill(t, j, 10)
+	appendReceipts(t, j, 10)
 	l := mustOpen(t, cfg)
-	ask(t, l, Filter{})
+	querySeqs(t, l, Filter{})
 	l.Close()
 	shorter := testJournal(t)
-	fill(t, shorter, 3)
+	appendReceipts(t, shorter, 3)
 	cfg.Source = shorter
 	l = mustOpen(t, cfg)
-	if got := ask(t, l, Filter{}); len(got) != 3 {
+	if got := querySeqs(t, l, Filter{}); len(got) != 3 {
 		t.Fatalf("%d receipts of a journal with 3", len(got))
 	}
 }
 
-// TestDamage flips a bit in every file of a closed store, and removes and adds
-// files: the answer must always be the journal's.
-func TestDamage(t *testing.T) {
+// TestDamagedFilesCauseRebuild corrupts, truncates, removes and adds files of a closed store. Queries
+// must still return the journal's records.
+func TestDamagedFilesCauseRebuild(t *testing.T) {
 	j := testJournal(t)
-	fill(t, j, 200)
+	appendReceipts(t, j, 200)
 	cfg := testConfig(t, j)
 	l := mustOpen(t, cfg)
-	ask(t, l, Filter{})
+	querySeqs(t, l, Filter{})
 	l.Close()
 	entries, err := os.ReadDir(cfg.Dir)
 	if err != nil {
@@ -248,20 +256,23 @@ func TestDamage(t *testing.T) {
 	}
 	tried := 0
 	for _, e := range entries {
-		for name, hurt := range damage {
+		if testing.Short() && tried >= 8 {
+			break
+		}
+		for name, corrupt := range damage {
 			path := filepath.Join(cfg.Dir, e.Name())
 			raw, err := os.ReadFile(path)
 			if err != nil || len(raw) == 0 {
-				continue // gone since the last rebuild, or nothing to hurt
+				continue // removed by the last rebuild, or empty
 			}
-			if err := hurt(path, raw); err != nil {
+			if err := corrupt(path, raw); err != nil {
 				t.Fatal(err)
 			}
 			l := mustOpen(t, cfg)
 			if l.AppliedSeq() != 0 {
 				t.Errorf("%s %s: was not noticed", name, e.Name())
 			}
-			if got := ask(t, l, Filter{}); len(got) != 200 {
+			if got := querySeqs(t, l, Filter{}); len(got) != 200 {
 				t.Errorf("%s %s: %d receipts", name, e.Name(), len(got))
 			}
 			if err := l.Close(); err != nil {
@@ -275,13 +286,13 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestBlockHurtWhileOpen deletes and changes blocks behind the logbook's back.
-func TestBlockHurtWhileOpen(t *testing.T) {
+// TestDamagedBlockCausesRebuildDuringQuery deletes and changes blocks in the open database.
+func TestDamagedBlockCausesRebuildDuringQuery(t *testing.T) {
 	j := testJournal(t)
-	fill(t, j, 5*maxBlock)
+	appendReceipts(t, j, 5*maxBlockReceipts)
 	l := mustOpen(t, testConfig(t, j))
-	ask(t, l, Filter{})
-	hurt := map[string]func(txn *badger.Txn, key []byte) error{
+	querySeqs(t, l, Filter{})
+	corrupt := map[string]func(txn *badger.Txn, key []byte) error{
 		"delete": func(txn *badger.Txn, key []byte) error { return txn.Delete(key) },
 		"change": func(txn *badger.Txn, key []byte) error {
 			item, err := txn.Get(key)
@@ -294,8 +305,8 @@ func TestBlockHurtWhileOpen(t *testing.T) {
 		},
 		"empty": func(txn *badger.Txn, key []byte) error { return txn.Set(key, nil) },
 	}
-	for name, do := range hurt {
-		for i := range 5 {
+	for name, do := range corrupt {
+		for i := 0; i < 5; i += fullOrShort(1, 4) {
 			txn := l.store.db.NewTransaction(true)
 			it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{blockPrefix}})
 			it.Rewind()
@@ -307,14 +318,14 @@ func TestBlockHurtWhileOpen(t *testing.T) {
 			if err := errors.Join(do(txn, key), txn.Commit()); err != nil {
 				t.Fatal(err)
 			}
-			if got := ask(t, l, Filter{}); len(got) != 5*maxBlock {
+			if got := querySeqs(t, l, Filter{}); len(got) != 5*maxBlockReceipts {
 				t.Errorf("%s block %d: %d receipts", name, i, len(got))
 			}
 		}
 	}
 }
 
-func TestLowSpace(t *testing.T) {
+func TestOpenFailsOnLowDiskSpace(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
 	cfg.MinFree = 1 << 60
@@ -323,12 +334,12 @@ func TestLowSpace(t *testing.T) {
 	}
 }
 
-func TestFileModes(t *testing.T) {
+func TestFilesAreAccessibleOnlyToOwner(t *testing.T) {
 	j := testJournal(t)
-	fill(t, j, 10)
+	appendReceipts(t, j, 10)
 	cfg := testConfig(t, j)
 	l := mustOpen(t, cfg)
-	ask(t, l, Filter{})
+	querySeqs(t, l, Filter{})
 	for _, when := range []string{"open", "closed"} {
 		entries, _ := os.ReadDir(cfg.Dir)
 		for _, e := range entries {
@@ -340,7 +351,7 @@ func TestFileModes(t *testing.T) {
 	}
 }
 
-func TestRunFollows(t *testing.T) {
+func TestRunIndexesNewRecordsAfterNotify(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
 	cfg.Delay = time.Millisecond
@@ -349,11 +360,12 @@ func TestRunFollows(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- l.Run(ctx) }()
 	for range 5 {
-		fill(t, j, 20)
+		appendReceipts(t, j, 20)
 		head, _ := j.Head()
-		deadline := within(t)
+		deadline := testContext(t)
 		for l.AppliedSeq() < head {
 			l.Notify()
+			time.Sleep(time.Millisecond)
 			if deadline.Err() != nil {
 				t.Fatalf("at %d of %d", l.AppliedSeq(), head)
 			}
@@ -365,39 +377,42 @@ func TestRunFollows(t *testing.T) {
 	}
 }
 
-func TestPrune(t *testing.T) {
+func TestRecordsDroppedFromJournalArePruned(t *testing.T) {
 	j := testJournal(t)
-	const n = 5000
-	fill(t, j, n)
+	n := fullOrShort(5000, 1200)
+	appendReceipts(t, j, n)
 	l := mustOpen(t, testConfig(t, j))
-	if got := ask(t, l, Filter{}); len(got) != n {
+	if got := querySeqs(t, l, Filter{}); len(got) != n {
 		t.Fatalf("%d receipts", len(got))
 	}
 	if err := l.store.maintain(2_001); err != nil {
 		t.Fatal(err)
 	}
-	got := ask(t, l, Filter{})
-	if oldest := got[len(got)-1]; oldest > 2_001 || oldest < 2_001-2*maxBlock {
+	got := querySeqs(t, l, Filter{})
+	if oldest := got[len(got)-1]; oldest > 2_001 || oldest < 2_001-2*maxBlockReceipts {
 		t.Fatalf("after pruning: %d receipts from record %d on", len(got), oldest)
 	}
-	if got := ask(t, l, Filter{RequestID: requestID(101)}); len(got) != 0 {
+	if got := querySeqs(t, l, Filter{RequestID: requestID(101)}); len(got) != 0 {
 		t.Fatal("a pruned receipt was found by its request")
 	}
 }
 
-// TestFlattenWhileWriting fills many memtables in one go: without compactors
-// Badger would block for ever once level 0 is full.
-func TestFlattenWhileWriting(t *testing.T) {
+// TestLevel0IsCompactedDuringLongWrite fills many memtables in one batch. Without compaction, Badger
+// would block forever once level 0 is full.
+func TestLevel0IsCompactedDuringLongWrite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 36 MB; TestLevel0IsCompactedAcrossRestarts also covers compaction")
+	}
 	j := testJournal(t)
 	l := mustOpen(t, testConfig(t, j))
 	noise := rand.NewChaCha8([32]byte{1})
-	w := l.store.begin()
+	w := l.store.newBatch()
 	const n = 12_000
 	for seq := uint64(1); seq <= n; seq++ {
 		raw := fmt.Appendf(nil, `{"request_id":"%s"`, requestID(seq))
 		raw = append(raw, make([]byte, 3000)...)
 		noise.Read(raw[len(raw)-3000:])
-		if err := w.put(seq, raw, nil); err != nil {
+		if err := w.addReceipt(seq, raw, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -410,14 +425,14 @@ func TestFlattenWhileWriting(t *testing.T) {
 	}
 }
 
-// TestFlattenAfterShortLives: every clean end adds a table to level 0.
-func TestFlattenAfterShortLives(t *testing.T) {
+// Every clean Close adds a table to level 0.
+func TestLevel0IsCompactedAcrossRestarts(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
-	for range 3 * maxLevel0 {
+	for range fullOrShort(3*maxLevel0, maxLevel0+2) {
 		l := mustOpen(t, cfg)
-		fill(t, j, 5)
-		ask(t, l, Filter{})
+		appendReceipts(t, j, 5)
+		querySeqs(t, l, Filter{})
 		if n := l.store.db.Levels()[0].NumTables; n > maxLevel0 {
 			t.Fatalf("%d tables in level 0", n)
 		}
@@ -427,7 +442,7 @@ func TestFlattenAfterShortLives(t *testing.T) {
 	}
 }
 
-// AppliedSeq is the journal record up to which the view is complete.
+// AppliedSeq returns the journal record up to which the index is complete.
 func (l *Log) AppliedSeq() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
