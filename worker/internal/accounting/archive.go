@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
@@ -14,74 +15,84 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// archive knows how far the receipts of the journal are in the cluster's archive. The journal drops
-// no others, unless some node is too old to know the archive.
-type archive struct {
+// archiveState tracks how far the journal's receipts have been copied to the cluster's archive. The
+// journal deletes only receipts that are archived.
+type archiveState struct {
 	aead cipher.AEAD
-	due  chan struct{} // receives a value when receipts must be archived
-	seq  atomic.Uint64 // last record whose receipts, and all before, are in the archive
+	due  chan struct{} // receives a value when receipts should be archived
+	seq  atomic.Uint64 // all receipts up to this journal record are archived
 }
 
-// Bundle is a file for the archive: consecutive receipts of the journal, sealed for the tenant.
+// Bundle is a run of consecutive receipts for the archive, compressed and encrypted with the tenant's key.
 type Bundle struct {
-	Seq   uint64 // journal record of the last receipt
-	Until int64  // when that was settled, Unix milliseconds
-	Root  receipt.Hash
-	File  []byte
+	Seq   uint64       // journal record of the last receipt
+	Until int64        // settlement time of the last receipt in Unix milliseconds
+	Root  receipt.Hash // root of the Merkle tree of the bundle's receipts
+	File  []byte       // the encrypted content
 }
 
-// ErrDropped means that the journal has dropped receipts that are not in the archive. That happened
-// before all nodes knew it.
+// ErrDropped means that the journal has already deleted the requested receipts, for example because the
+// cluster state was restored from an older backup.
 var ErrDropped = errors.New("the journal no longer has these receipts")
 
-// covered returns the last record that recovery, the ledger and the archive do not need any more.
-func (a *archive) covered(b *Accountant) uint64 {
-	return min(b.saver.covered(), a.seq.Load())
+// lastDisposable returns the last journal record that neither recovery, the ledger nor the archive needs.
+func (a *Accountant) lastDisposable() uint64 {
+	return min(a.checkpointer.lastUnneeded(), a.archive.seq.Load())
 }
 
-// tell signals due if more than half of the journal's quota is full of records that are not archived,
-// or if some of these have expired.
-func (a *archive) tell(b *Accountant) {
-	if b.journal.BytesAfter(a.seq.Load()) <= b.journal.Quota()/2 && a.seq.Load() >= b.expired() {
+// needsArchiving reports whether the records after the archived record take more than maxBytes, or
+// include expired ones.
+func (a *Accountant) needsArchiving(archived uint64, maxBytes int64) bool {
+	return a.journal.BytesAfter(archived) > maxBytes || archived < a.lastExpired()
+}
+
+// signalArchiveDue notifies ArchiveDue if unarchived records take more than half of the journal's quota
+// or have expired.
+func (a *Accountant) signalArchiveDue() {
+	if !a.needsArchiving(a.archive.seq.Load(), a.journal.Quota()/2) {
 		return
 	}
 	select {
-	case a.due <- struct{}{}:
+	case a.archive.due <- struct{}{}:
 	default:
 	}
 }
 
 // ArchiveDue returns a channel that receives a value when NextBundle has receipts for the archive.
-func (b *Accountant) ArchiveDue() <-chan struct{} { return b.archive.due }
+func (a *Accountant) ArchiveDue() <-chan struct{} { return a.archive.due }
 
-// NextBundle notes that the archive has all receipts up to the journal's record safe, so that the journal
-// may drop them. It returns the first count receipts after the record after, which must be booked, or nil
-// if count is 0 or less than a quarter of the journal's quota is waiting for the archive, none of it expired.
-func (b *Accountant) NextBundle(safe, after, count uint64) (*Bundle, error) {
-	b.archive.seq.Store(safe)
-	if err := b.retain(); err != nil {
+// NextBundle returns a bundle of the first count receipts after the journal record after. The ledger must
+// have committed them. It returns nil if count is 0, or if the unarchived records take at most a quarter
+// of the journal's quota and none has expired.
+//
+// archived is the record up to which the archive safely holds all receipts. The journal may delete them.
+func (a *Accountant) NextBundle(archived, after, count uint64) (*Bundle, error) {
+	a.archive.seq.Store(archived)
+	if err := a.dropOldSegments(); err != nil {
 		return nil, err
 	}
-	if count == 0 || b.journal.BytesAfter(after) <= b.journal.Quota()/4 && after >= b.expired() {
+	if count == 0 || !a.needsArchiving(after, a.journal.Quota()/4) {
 		return nil, nil
 	}
-	if b.journal.Oldest() > after+1 {
+	if a.journal.Oldest() > after+1 {
 		return nil, ErrDropped
 	}
+
 	var packed bytes.Buffer
 	enc, err := zstd.NewWriter(&packed, zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true))
 	if err != nil {
 		return nil, fmt.Errorf("compress receipts: %w", err)
 	}
-	out, tree := new(Bundle), receipt.Frontier{}
+	out := new(Bundle)
+	var tree receipt.Frontier
 	var last []byte
-	err = b.receipts(after+1, func(r journal.Record) error {
+	err = a.replayReceipts(after+1, func(r journal.Record) error {
 		if tree.Size() == count {
-			return errEnough
+			return errStopReplay
 		}
 		tree.Append(receipt.LeafHash(r.Data))
 		out.Seq, last = r.Seq, append(last[:0], r.Data...)
-		_, err := enc.Write(append(r.Data[:len(r.Data):len(r.Data)], '\n'))
+		_, err := enc.Write(append(slices.Clip(r.Data), '\n'))
 		return err
 	})
 	if err = errors.Join(err, enc.Close()); err != nil {
@@ -90,45 +101,47 @@ func (b *Accountant) NextBundle(safe, after, count uint64) (*Bundle, error) {
 	if tree.Size() != count {
 		return nil, fmt.Errorf("the journal has %d receipts after record %d, want %d", tree.Size(), after, count)
 	}
+
 	r, err := receipt.Parse(last)
 	if err != nil {
 		return nil, err
 	}
 	out.Until, out.Root = r.SettledAt, tree.Root()
-	out.File = b.archive.aead.Seal(nil, nil, packed.Bytes(), nil)
+	out.File = a.archive.aead.Seal(nil, nil, packed.Bytes(), nil)
 	return out, nil
 }
 
-var errEnough = errors.New("enough")
+// errStopReplay ends a replay of the journal early without an error.
+var errStopReplay = errors.New("replay stopped")
 
-// receipts calls fn for the receipts of the journal from record seq on, until it returns errEnough.
-func (b *Accountant) receipts(seq uint64, fn func(journal.Record) error) error {
-	err := b.journal.Replay(seq, func(r journal.Record) error {
+// replayReceipts calls fn for the journal's receipts from record seq on, until fn returns errStopReplay.
+func (a *Accountant) replayReceipts(seq uint64, fn func(journal.Record) error) error {
+	err := a.journal.Replay(seq, func(r journal.Record) error {
 		if !r.Kind.IsReceipt() {
 			return nil
 		}
 		return fn(r)
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopReplay) {
 		return nil
 	}
 	return err
 }
 
-// ReadReceipts calls fn for every receipt in the journal after record from and up to record to, in
-// order. fn must not keep its argument.
-func (b *Accountant) ReadReceipts(from, to uint64, fn func(canonical []byte) error) error {
-	return b.receipts(from+1, func(r journal.Record) error {
+// ReadReceipts calls fn, in order, for every receipt in the journal records from+1 to to. fn must not
+// retain its argument.
+func (a *Accountant) ReadReceipts(from, to uint64, fn func(canonical []byte) error) error {
+	return a.replayReceipts(from+1, func(r journal.Record) error {
 		if r.Seq > to {
-			return errEnough
+			return errStopReplay
 		}
 		return fn(r.Data)
 	})
 }
 
-// ReadBundle calls fn for every receipt in a Bundle's File, in order. fn must not keep its argument.
-func (b *Accountant) ReadBundle(file []byte, fn func(canonical []byte) error) error {
-	packed, err := b.archive.aead.Open(nil, nil, file, nil)
+// ReadBundle calls fn, in order, for every receipt in a Bundle.File. fn must not retain its argument.
+func (a *Accountant) ReadBundle(file []byte, fn func(canonical []byte) error) error {
+	packed, err := a.archive.aead.Open(nil, nil, file, nil)
 	if err != nil {
 		return fmt.Errorf("open archived receipts: %w", err)
 	}
@@ -137,9 +150,11 @@ func (b *Accountant) ReadBundle(file []byte, fn func(canonical []byte) error) er
 		return fmt.Errorf("decompress receipts: %w", err)
 	}
 	defer dec.Close()
-	for in := bufio.NewReaderSize(dec, 2*receipt.MaxReceipt); ; {
+
+	in := bufio.NewReaderSize(dec, 2*receipt.MaxReceipt)
+	for {
 		line, err := in.ReadSlice('\n')
-		if err == io.EOF && len(line) == 0 {
+		if errors.Is(err, io.EOF) && len(line) == 0 {
 			return nil
 		}
 		if err == nil {

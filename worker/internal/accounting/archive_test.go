@@ -9,83 +9,87 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestArchive: the journal drops segments only when the archive has their receipts, which are then
-// the same in the files as they were in the journal.
-func TestArchive(t *testing.T) {
+// The journal deletes a segment only after the archive has its receipts. The archived receipts must be
+// identical to those in the journal.
+func TestSegmentsAreKeptUntilArchived(t *testing.T) {
 	cfg := configIn(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 1<<20
-	d := openWith(t, cfg, accountingtest.NewLedger(t))
-	d.archive.seq.Store(0)
-	var all, kept [][]byte
+	f := openWith(t, cfg, accountingtest.NewLedger(t))
+	f.archive.seq.Store(0)
+	var all, archived [][]byte
 	collect := func(to *[][]byte) func([]byte) error {
-		return func(line []byte) error { *to = append(*to, slices.Clone(line)); return nil }
+		return func(line []byte) error {
+			*to = append(*to, slices.Clone(line))
+			return nil
+		}
 	}
-	full := func() {
+	fillUntilArchiveDue := func() {
 		for due := false; !due; {
-			d.admitMany(20)
-			d.mustCheckpoint()
-			d.bookAll()
+			f.runRequests(20)
+			f.mustCheckpoint()
+			f.commitAll()
 			select {
-			case <-d.ArchiveDue():
+			case <-f.ArchiveDue():
 				due = true
 			default:
 			}
 		}
 	}
-	full()
+	fillUntilArchiveDue()
 	for range 3 {
-		d.admitMany(20) // the archive is slow
-		d.mustCheckpoint()
-		d.bookAll()
+		f.runRequests(20) // the journal keeps growing while the archive lags
+		f.mustCheckpoint()
+		f.commitAll()
 	}
-	if d.journal.Oldest() != 1 {
-		t.Fatal("the journal has dropped what is nowhere else")
+	if f.journal.Oldest() != 1 {
+		t.Fatal("the journal deleted receipts that are not archived")
 	}
-	if err := d.ReadReceipts(0, d.LastSeq(), collect(&all)); err != nil {
+	if err := f.ReadReceipts(0, f.LastSeq(), collect(&all)); err != nil {
 		t.Fatal(err)
 	}
+
 	var tree receipt.Frontier
-	seq, most := uint64(0), len(all)
+	seq, total := uint64(0), len(all)
 	for {
-		b, err := d.NextBundle(0, seq, 64)
+		b, err := f.NextBundle(0, seq, 64)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if b == nil {
 			break
 		}
-		if err := d.ReadBundle(b.File, collect(&kept)); err != nil {
+		if err := f.ReadBundle(b.File, collect(&archived)); err != nil {
 			t.Fatal(err)
 		}
 		tree.AppendSubtree(b.Root, 64)
 		seq = b.Seq
 		b.File[len(b.File)/2] ^= 1
-		if err := d.ReadBundle(b.File, collect(new([][]byte))); err == nil {
-			t.Error("a damaged file was read")
+		if err := f.ReadBundle(b.File, collect(new([][]byte))); err == nil {
+			t.Error("ReadBundle accepted a corrupt bundle")
 		}
 	}
-	if len(kept) == 0 || len(kept) > most || !slices.EqualFunc(kept, all[:len(kept)], slices.Equal[[]byte]) {
-		t.Fatalf("%d receipts in files, %d in the journal, or others", len(kept), most)
+	if len(archived) == 0 || len(archived) > total || !slices.EqualFunc(archived, all[:len(archived)], slices.Equal[[]byte]) {
+		t.Fatalf("the %d archived receipts are not a prefix of the %d in the journal", len(archived), total)
 	}
 	var want receipt.Frontier
-	for _, line := range kept {
+	for _, line := range archived {
 		want.Append(receipt.LeafHash(line))
 	}
 	if tree.Root() != want.Root() || tree.Size() != want.Size() {
-		t.Error("the files have another tree")
+		t.Error("the roots of the bundles do not add up to the Merkle tree of their receipts")
 	}
-	full()
-	if d.journal.Oldest() != 1 {
-		t.Fatal("the journal has dropped what too few nodes have")
+	fillUntilArchiveDue()
+	if f.journal.Oldest() != 1 {
+		t.Fatal("the journal deleted receipts before their bundles were confirmed as archived")
 	}
-	if b, err := d.NextBundle(seq, seq, 0); b != nil || err != nil {
+	if b, err := f.NextBundle(seq, seq, 0); b != nil || err != nil {
 		t.Fatal(b, err)
 	}
-	full()
-	if first := d.journal.Oldest(); first == 1 || first > seq+1 {
+	fillUntilArchiveDue()
+	if first := f.journal.Oldest(); first == 1 || first > seq+1 {
 		t.Errorf("the journal begins with record %d, the archive ends with %d", first, seq)
 	}
-	if _, err := d.NextBundle(seq, 0, 1); !errors.Is(err, ErrDropped) {
-		t.Errorf("receipts that are gone: %v", err)
+	if _, err := f.NextBundle(seq, 0, 1); !errors.Is(err, ErrDropped) {
+		t.Errorf("NextBundle of deleted receipts = %v, want ErrDropped", err)
 	}
 }

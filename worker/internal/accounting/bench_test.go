@@ -10,15 +10,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
 )
 
-// BenchmarkRequest is the whole life of a request in the books, without copies:
-// admitted, intent durable, settled, receipt durable. It shows the CPU time of the
-// whole process too.
+// BenchmarkRequest measures the admission and settlement of a request without replicas, including both
+// syncs. It also reports the CPU time of the whole process.
 func BenchmarkRequest(b *testing.B) {
-	for name, workers := range map[string]int{"alone": 1, "64 at once": 64} {
+	for name, workers := range map[string]int{"sequential": 1, "64 concurrent": 64} {
 		b.Run(name, func(b *testing.B) {
 			cfg := configIn(b.TempDir())
 			cfg.SegmentBytes, cfg.MaxBytes = 4<<20, 1<<40
-			d := openWith(b, cfg, accountingtest.NewLedger(b))
+			f := openWith(b, cfg, accountingtest.NewLedger(b))
 			var left atomic.Int64
 			left.Store(int64(b.N))
 			start := cpuTime(b)
@@ -27,7 +26,7 @@ func BenchmarkRequest(b *testing.B) {
 			for range workers {
 				all.Go(func() {
 					for left.Add(-1) >= 0 {
-						d.settle(d.admit(newID()), served(7, 8))
+						f.settle(f.admit(newID()), served(7, 8))
 					}
 				})
 			}

@@ -2,6 +2,7 @@ package accounting
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -19,21 +20,22 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
 )
 
-// life leads one request to an end that depends on n. It reports no errors: a
-// killed process does not either.
-func (b *Accountant) life(ctx context.Context, n int) {
+// runRequest admits and settles one request. n selects whether the request is extended, retried or
+// canceled. Errors are ignored, because callers close or kill the Accountant while requests are running.
+func (a *Accountant) runRequest(ctx context.Context, n int) {
 	id := newID()
-	e, err := b.Admit(ctx, queue.Ticket{Key: "key_bot", Resources: b.QueueResources(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})}, func() Plan { return planOf(id) })
+	ticket := queue.Ticket{Key: "key_bot", Resources: a.QueueResources(botScope)}
+	adm, err := a.Admit(ctx, ticket, func() Plan { return newPlan(id) })
 	if err != nil {
 		return
 	}
 	if n%3 == 1 {
-		e.TryExtend(int64(100 + n%50))
+		adm.TryExtend(int64(100 + n%50))
 	}
 	if n%4 == 2 {
-		p := planOf(id)
+		p := newPlan(id)
 		p.Attempt.Provider = "spare"
-		if e.NextAttempt(ctx, p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: n%8 == 2}) != nil {
+		if adm.NextAttempt(ctx, p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: n%8 == 2}) != nil {
 			return
 		}
 	}
@@ -41,11 +43,11 @@ func (b *Accountant) life(ctx context.Context, n int) {
 	if n%5 == 4 {
 		r = Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Unknown: true}
 	}
-	_, _ = e.Settle(ctx, r)
+	_, _ = adm.Settle(ctx, r)
 }
 
-// load runs lives on several goroutines until stop is closed.
-func (b *Accountant) load(stop <-chan struct{}) {
+// generateLoad runs requests on several goroutines until stop is closed.
+func (a *Accountant) generateLoad(stop <-chan struct{}) {
 	var running sync.WaitGroup
 	for w := range 4 {
 		running.Go(func() {
@@ -54,7 +56,7 @@ func (b *Accountant) load(stop <-chan struct{}) {
 				case <-stop:
 					return
 				default:
-					b.life(context.Background(), n)
+					a.runRequest(context.Background(), n)
 				}
 			}
 		})
@@ -62,139 +64,139 @@ func (b *Accountant) load(stop <-chan struct{}) {
 	running.Wait()
 }
 
-// snapshotFile is a checkpoint as it was when its note became durable.
+// snapshotFile holds the content of a checkpoint file and the journal record that is its marker.
 type snapshotFile struct {
-	note uint64
-	raw  []byte
+	marker uint64
+	raw    []byte
 }
 
-// TestCheckpointUnderLoadIsExact takes checkpoints while requests run and
-// compares, for each, a recovery that starts from it with one that starts from
-// the first record, in a journal that ends right behind the note.
+// The test takes checkpoints while requests are running. For each checkpoint, recovery from it must
+// produce the same counters as replaying the journal from the first record up to its marker.
 func TestCheckpointUnderLoadIsExact(t *testing.T) {
-	d := open(t, t.TempDir(), accountingtest.NewLedger(t))
+	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	stop := make(chan struct{})
 	var running sync.WaitGroup
-	running.Go(func() { d.load(stop) })
+	running.Go(func() { f.generateLoad(stop) })
 	var taken []snapshotFile
-	for range 25 {
-		d.mustCheckpoint()
-		note := d.journal.LastCheckpoint()
-		files, err := os.ReadDir(d.saver.dir)
+	for range fullOrShort(25, 8) {
+		f.mustCheckpoint()
+		marker := f.journal.LastCheckpoint()
+		files, err := os.ReadDir(f.checkpointer.dir)
 		if err != nil || len(files) != 1 {
 			t.Fatalf("%d checkpoint files, %v", len(files), err)
 		}
-		raw, err := os.ReadFile(filepath.Join(d.saver.dir, files[0].Name()))
+		raw, err := os.ReadFile(filepath.Join(f.checkpointer.dir, files[0].Name()))
 		if err != nil {
 			t.Fatal(err)
 		}
-		taken = append(taken, snapshotFile{note, raw})
+		taken = append(taken, snapshotFile{marker, raw})
 	}
 	close(stop)
 	running.Wait()
-	if err := d.journal.Sync(within(t)); err != nil {
+	if err := f.journal.Sync(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range taken {
-		scratch, from := d.replayTo(c.note, nil), d.replayTo(c.note, c.raw)
+		scratch, from := f.replayTo(c.marker, nil), f.replayTo(c.marker, c.raw)
 		if scratch != from {
-			t.Fatalf("checkpoint noted in record %d\nfrom scratch:\n%sfrom the checkpoint:\n%s", c.note, scratch, from)
+			t.Fatalf("checkpoint with marker %d\nfrom scratch:\n%sfrom the checkpoint:\n%s", c.marker, scratch, from)
 		}
 	}
-	if len(read(t, d.journal)) < 50 {
-		t.Error("hardly any requests ran beside the checkpoints")
+	if n := len(summarizeJournal(t, f.journal)); n < fullOrShort(50, 8) {
+		t.Errorf("only %d requests ran concurrently with the checkpoints", n)
 	}
 }
 
-// replayTo recovers the counters of a journal that ends at record end, from the
-// checkpoint noted there if its file is given.
-func (d *desk) replayTo(end uint64, file []byte) string {
-	d.t.Helper()
-	lim, err := limits.New("acme", accountingtest.TenantConfig(generous()))
+// replayTo returns the counters that result from replaying the journal up to record end. If file is not
+// nil, the replay starts from that checkpoint, whose marker must be record end.
+func (f *fixture) replayTo(end uint64, file []byte) string {
+	f.t.Helper()
+	limiter, err := limits.New("acme", accountingtest.TenantConfig(generousLimits()))
 	if err != nil {
-		d.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	b := &Accountant{limits: lim}
+	a := &Accountant{limits: limiter}
 	counted, from := uint64(0), uint64(1)
 	if file != nil {
-		counted, from = d.restoreInto(lim, end, file)
+		counted, from = f.restoreInto(limiter, end, file)
 	}
-	found := &unfinished{intents: map[attemptID]*openIntent{}, between: map[string]*openIntent{}}
+	found := newUnfinishedRequests()
 	stop := errors.New("end")
-	err = d.journal.Replay(from, func(r journal.Record) error {
+	err = f.journal.Replay(from, func(r journal.Record) error {
 		if r.Seq > end {
 			return stop
 		}
-		return b.recount(r, r.Seq > counted, found)
+		return a.replayRecord(r, r.Seq > counted, found)
 	})
 	if err != nil && !errors.Is(err, stop) {
-		d.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	held := map[uint64]bool{}
-	for _, o := range found.intents {
-		held[o.reservation] = true
-		lim.SettleUncertainID(o.reservation, 0, 0)
+	openIDs := map[uint64]bool{}
+	for _, open := range found.intents {
+		openIDs[open.reservation] = true
+		limiter.SettleUncertainID(open.reservation, 0, 0)
 	}
-	for _, o := range found.between {
-		held[o.reservation] = true
-		lim.SettleID(o.reservation, 0, 0)
+	for _, open := range found.betweenAttempts {
+		openIDs[open.reservation] = true
+		limiter.SettleID(open.reservation, 0, 0)
 	}
-	for _, id := range lim.OpenIDs() {
-		lim.CancelID(id)
+	for _, id := range limiter.OpenIDs() {
+		limiter.CancelID(id)
 	}
-	return counters(lim.Snapshot())
+	return formatCounters(limiter.Snapshot())
 }
 
-func (d *desk) restoreInto(lim *limits.Limiter, note uint64, file []byte) (at, oldest uint64) {
-	d.t.Helper()
+// restoreInto restores the checkpoint file with the given marker record into limiter. It returns the
+// checkpoint's record and the oldest record that recovery needs.
+func (f *fixture) restoreInto(limiter *limits.Limiter, marker uint64, file []byte) (at, oldest uint64) {
+	f.t.Helper()
 	var data []byte
 	stop := errors.New("found")
-	if err := d.journal.Replay(note, func(r journal.Record) error {
+	err := f.journal.Replay(marker, func(r journal.Record) error {
 		data = append(data, r.Data...)
 		return stop
-	}); !errors.Is(err, stop) {
-		d.t.Fatal(err)
+	})
+	if !errors.Is(err, stop) {
+		f.t.Fatal(err)
 	}
-	for i := range 8 {
-		at, oldest = at<<8|uint64(data[i]), oldest<<8|uint64(data[8+i])
-	}
-	snapshot, err := d.saver.aead.Open(nil, nil, file, data[:noteHead])
+	at, oldest = binary.BigEndian.Uint64(data), binary.BigEndian.Uint64(data[8:])
+	snapshot, err := f.checkpointer.aead.Open(nil, nil, file, data[:markerHeaderSize])
 	if err == nil {
-		err = lim.Restore(snapshot)
+		err = limiter.Restore(snapshot)
 	}
 	if err != nil {
-		d.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return at, oldest
 }
 
-// TestCheckpointWaitsForASettlement holds a settlement between the counters and
-// its record: a checkpoint in that moment would keep the one and lose the other.
-func TestCheckpointWaitsForASettlement(t *testing.T) {
-	d := open(t, t.TempDir(), accountingtest.NewLedger(t))
-	d.settling.RLock()
+// A settlement changes the counters before it appends its record. A checkpoint between these two steps
+// would be inconsistent with the journal, so it has to wait.
+func TestCheckpointWaitsForSettlement(t *testing.T) {
+	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
+	f.settleMu.RLock()
 	done := make(chan error, 1)
-	go func() { done <- d.checkpoint(journal.Replicated) }()
-	for d.settling.TryRLock() { // until the checkpoint waits for the lock
-		d.settling.RUnlock()
+	go func() { done <- f.checkpoint(journal.Replicated) }()
+	for f.settleMu.TryRLock() { // until the checkpoint waits for the lock
+		f.settleMu.RUnlock()
 		select {
 		case err := <-done:
 			t.Fatalf("the checkpoint did not wait: %v", err)
 		case <-time.After(time.Millisecond):
 		}
 	}
-	if n := d.journal.LastCheckpoint(); n != 0 {
-		t.Errorf("checkpoint noted in record %d beside a settlement", n)
+	if n := f.journal.LastCheckpoint(); n != 0 {
+		t.Errorf("checkpoint marker %d was written during a settlement", n)
 	}
-	d.settling.RUnlock()
+	f.settleMu.RUnlock()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }
 
-// TestDamagedCheckpoint: without its file, recovery reads more; when the journal
-// has dropped what it would have to read, the books stay closed.
-func TestDamagedCheckpoint(t *testing.T) {
+// If the checkpoint file is unusable, recovery replays the whole journal. If the start of the journal has
+// been deleted, Begin fails.
+func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 	damage := map[string]func(t *testing.T, file string){
 		"missing": func(t *testing.T, file string) {
 			if err := os.Remove(file); err != nil {
@@ -217,90 +219,102 @@ func TestDamagedCheckpoint(t *testing.T) {
 			}
 		},
 	}
-	for name, spoil := range damage {
+	for name, corrupt := range damage {
+		if testing.Short() && name != "flipped" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-			d := open(t, dir, ledger)
+			f := openFixture(t, dir, ledger)
 			for range 3 {
-				d.settle(d.admit(newID()), served(1, 2))
+				f.settle(f.admit(newID()), served(1, 2))
 			}
-			if err := d.Close(); err != nil {
+			if err := f.Close(); err != nil {
 				t.Fatal(err)
 			}
-			spoil(t, onlyFile(t, d))
-			recovered(t, dir, ledger)
+			corrupt(t, checkpointFile(t, f))
+			recoverAndCheck(t, dir, ledger)
 		})
 		t.Run(name+" after retention", func(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			cfg := configIn(dir)
 			cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 1<<20
-			d := openWith(t, cfg, ledger)
-			for d.journal.Oldest() == 1 {
-				for range 20 {
-					d.admitMany(20)
-				}
-				d.mustCheckpoint()
-				d.bookAll()
-			}
-			if err := d.Close(); err != nil {
+			f := openWith(t, cfg, ledger)
+			f.fillUntilSegmentDeleted()
+			if err := f.Close(); err != nil {
 				t.Fatal(err)
 			}
-			whole := copyDir(t, dir)
-			spoil(t, onlyFile(t, d))
-			b, err := Open(cfg)
+			whole := crashImage(t, dir)
+			corrupt(t, checkpointFile(t, f))
+			a, err := Open(cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer b.Close()
+			defer a.Close()
 			serve, _ := ledger.Begin()
-			if err := b.Begin(Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier}); !errors.Is(err, ErrDamaged) {
-				t.Errorf("books without their counters: %v, want ErrDamaged", err)
+			if err := a.Begin(epochOf(serve)); !errors.Is(err, ErrDamaged) {
+				t.Errorf("Begin without a checkpoint or the start of the journal = %v, want ErrDamaged", err)
 			}
+
 			cfg.Dir, cfg.RequestLogDir = filepath.Join(whole, "journal"), filepath.Join(whole, "requestlog")
-			if again := openWith(t, cfg, ledger); counters(again.limits.Snapshot()) != counters(d.limits.Snapshot()) {
-				t.Error("the undamaged checkpoint gives other counters")
+			if again := openWith(t, cfg, ledger); formatCounters(again.limits.Snapshot()) != formatCounters(f.limits.Snapshot()) {
+				t.Error("the intact checkpoint restores different counters")
 			}
 		})
 	}
 }
 
-// admitMany runs n requests at once, so that they share syncs.
-func (d *desk) admitMany(n int) {
-	d.t.Helper()
+// fillUntilSegmentDeleted runs and commits requests until the journal has deleted its first segment.
+func (f *fixture) fillUntilSegmentDeleted() {
+	f.t.Helper()
+	for f.journal.Oldest() == 1 {
+		for range 5 {
+			f.runRequests(20)
+		}
+		f.mustCheckpoint()
+		f.commitAll()
+	}
+}
+
+// runRequests runs n requests concurrently, so that they share syncs.
+func (f *fixture) runRequests(n int) {
+	f.t.Helper()
 	var running sync.WaitGroup
 	for range n {
-		running.Go(func() { d.life(context.Background(), 0) })
+		running.Go(func() { f.runRequest(context.Background(), 0) })
 	}
 	running.Wait()
 }
 
-func onlyFile(t *testing.T, d *desk) string {
+// checkpointFile returns the path of the checkpoint file, of which there must be exactly one.
+func checkpointFile(t *testing.T, f *fixture) string {
 	t.Helper()
-	files, err := os.ReadDir(d.saver.dir)
+	files, err := os.ReadDir(f.checkpointer.dir)
 	if err != nil || len(files) != 1 {
 		t.Fatalf("%d checkpoint files, %v", len(files), err)
 	}
-	return filepath.Join(d.saver.dir, files[0].Name())
+	return filepath.Join(f.checkpointer.dir, files[0].Name())
 }
 
-// The parts that the killed process plays are given by these variables.
+// These environment variables make the test binary act as the child process of
+// TestRecoveryAfterKillUnderLoad.
 const (
-	victimDir   = "BOOKS_TEST_DIR"
-	victimEpoch = "BOOKS_TEST_EPOCH"
+	childDirEnv   = "ACCOUNTING_TEST_DIR"
+	childEpochEnv = "ACCOUNTING_TEST_EPOCH"
 )
 
-// TestKilledUnderLoad kills a process that takes checkpoints under load, again
-// and again on the same files, and recovers each time.
-func TestKilledUnderLoad(t *testing.T) {
-	if dir := os.Getenv(victimDir); dir != "" {
-		victim(t, dir)
+// The test repeatedly kills a child process that takes checkpoints under load, and recovers from the same
+// files each time.
+func TestRecoveryAfterKillUnderLoad(t *testing.T) {
+	if dir := os.Getenv(childDirEnv); dir != "" {
+		runChildProcess(t, dir)
 		return
 	}
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	for round := range 8 {
+	for round := range fullOrShort(8, 2) {
 		serve, _ := ledger.Begin()
-		cmd := exec.Command(os.Args[0], "-test.run=^TestKilledUnderLoad$")
-		cmd.Env = append(os.Environ(), victimDir+"="+dir, fmt.Sprintf("%s=%d", victimEpoch, serve.Epoch))
+		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), childDirEnv+"="+dir, fmt.Sprintf("%s=%d", childEpochEnv, serve.Epoch))
 		out, err := cmd.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -310,49 +324,50 @@ func TestKilledUnderLoad(t *testing.T) {
 		}
 		var line [6]byte
 		if _, err := out.Read(line[:]); err != nil || string(line[:]) != "ready\n" {
-			t.Errorf("victim says %q, %v", line, err)
+			t.Errorf("child printed %q, %v; want ready", line, err)
 		}
-		time.Sleep(time.Duration(20+17*round) * time.Millisecond) // where the kill hits is meant to vary
+		time.Sleep(time.Duration(20+17*round) * time.Millisecond) // varies the moment of the kill
 		if err := cmd.Process.Kill(); err != nil {
 			t.Error(err)
 		}
-		_ = cmd.Wait() // killed, as ordered
-		all := recovered(t, dir, ledger)
+		_ = cmd.Wait() // reports the kill
+		all := recoverAndCheck(t, dir, ledger)
 		if len(all) == 0 {
-			t.Error("the victim served nothing")
+			t.Error("the child served no requests")
 		}
 		if t.Failed() {
 			return
 		}
 	}
-	d := open(t, dir, ledger)
-	d.bookAll()
+	f := openFixture(t, dir, ledger)
+	f.commitAll()
 	var requests uint64
 	for _, r := range ledger.Rows() {
 		requests += uint64(r.Requests)
 	}
-	if all := read(t, d.journal); requests != uint64(len(all)) {
+	if all := summarizeJournal(t, f.journal); requests != uint64(len(all)) {
 		t.Errorf("the ledger counts %d requests, the journal %d", requests, len(all))
 	}
 }
 
-func victim(t *testing.T, dir string) {
-	b, err := Open(configIn(dir))
+// runChildProcess serves requests and takes checkpoints in dir until the process is killed.
+func runChildProcess(t *testing.T, dir string) {
+	a, err := Open(configIn(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var epoch bulkhead.Epoch
-	if _, err := fmt.Sscan(os.Getenv(victimEpoch), &epoch); err != nil {
+	if _, err := fmt.Sscan(os.Getenv(childEpochEnv), &epoch); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Begin(Epoch{Number: epoch, Frontier: frontier(t)}); err != nil {
+	if err := a.Begin(Epoch{Number: epoch, Frontier: emptyFrontier(t)}); err != nil {
 		t.Fatal(err)
 	}
-	b.life(t.Context(), 0) // however soon the kill comes, there is something to recover
+	a.runRequest(t.Context(), 0) // gives recovery something to do even if the kill comes immediately
 	os.Stdout.WriteString("ready\n")
-	go b.load(nil)
+	go a.generateLoad(nil)
 	for {
-		if err := b.checkpoint(journal.Replicated); err != nil && !strings.Contains(err.Error(), "closed") {
+		if err := a.checkpoint(journal.Replicated); err != nil && !strings.Contains(err.Error(), "closed") {
 			t.Fatal(err)
 		}
 	}

@@ -15,99 +15,122 @@ import (
 	"go.uber.org/zap"
 )
 
-// Content is the text of a request and of its answer, as the tenant's log has it.
+// Content holds the texts of a request and its response for the request log.
 type Content struct {
 	Prompt, Response string
 }
 
-// MaxContentSize is the size of each of the texts of a Content in bytes.
+// MaxContentSize is the maximum size of each text of a Content, in bytes.
 const MaxContentSize = 64 << 10
 
-// roomFor reports whether size bytes of texts may be logged: not if texts would then fill more than a quarter
-// of the journal's quota, nor if ledger and archive are so far behind that receipts may need the room.
-func (b *Accountant) roomFor(size int64) bool {
-	counted, seq := b.view.texts()
-	uncounted, quota := min(b.journal.BytesAfter(seq), b.logged.Load()), b.journal.Quota() // at most
-	return counted+uncounted+size <= quota/4 && b.journal.BytesAfter(b.archive.covered(b)) <= quota/8*5
+// hasSpaceForContent reports whether size more bytes of texts may be logged. Texts may fill at most a
+// quarter of the journal's quota. They are also dropped if the ledger or the archive is so far behind
+// that receipts may need the space.
+func (a *Accountant) hasSpaceForContent(size int64) bool {
+	indexed, seq := a.indexer.contentSize()
+	unindexed := min(a.journal.BytesAfter(seq), a.logged.Load()) // an upper bound
+	quota := a.journal.Quota()
+	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDisposable()) <= quota/8*5
 }
 
-// log writes the texts of a request before its receipt, and returns the record that they begin in. It
-// returns 0 if there is no room for them.
-func (b *Accountant) log(request bulkhead.RequestID, c *Content) (first uint64) {
+// logContent appends the texts of a request to the journal, ahead of its receipt. It returns the record
+// of the prompt, or 0 if the texts could not be logged.
+func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first uint64) {
 	size := int64(len(c.Prompt) + len(c.Response))
-	if !b.roomFor(size) {
+	if !a.hasSpaceForContent(size) {
 		return 0
 	}
-	b.logged.Add(size)
-	p, err := (requestlog.Note{Kind: journal.KindPrompt, Request: request, Data: []byte(c.Prompt)}).AppendTo(b.journal, journal.Written)
+	a.logged.Add(size)
+
+	prompt := requestlog.Note{Kind: journal.KindPrompt, Request: request, Data: []byte(c.Prompt)}
+	response := requestlog.Note{Kind: journal.KindResponse, Request: request, Data: []byte(c.Response)}
+	p, err := prompt.AppendTo(a.journal, journal.Written)
 	if err == nil {
-		_, err = (requestlog.Note{Kind: journal.KindResponse, Request: request, Data: []byte(c.Response)}).AppendTo(b.journal, journal.Written)
+		_, err = response.AppendTo(a.journal, journal.Written)
 	}
 	if err != nil {
-		b.cfg.Log.Warn("texts not logged", zap.String("request_id", string(request)), zap.Error(b.check(err)))
+		a.cfg.Log.Warn("failed to log the prompt and response", zap.String("request_id", string(request)), zap.Error(a.checkPoisoned(err)))
 		return 0
 	}
 	return p.Seq
 }
 
-// reader applies retention and texts to the records of one query, which come newest first.
-type reader struct {
-	*Accountant
-	now     time.Time
-	grep    string                          // as in logbook.Filter
-	content bool                            // records get their texts
-	texts   map[bulkhead.RequestID]*Content // of the segment that was read last
+// queryRefiner applies retention periods to the records of one query, and searches or adds their texts.
+type queryRefiner struct {
+	accountant *Accountant
+	now        time.Time
+	grep       string                          // see requestlog.Filter.Grep
+	content    bool                            // add the texts to each record
+	texts      map[bulkhead.RequestID]*Content // cache of the segment that was read last
 }
 
-// refine is logbook.Filter.Refine: it leaves out a record that has expired or lacks the phrase.
-func (q *reader) refine(r *receipt.Receipt, line []byte) (_ []byte, err error) {
-	keep, age := q.retention.Load().of(r), q.now.Sub(time.UnixMilli(r.SettledAt))
+// refine implements requestlog.Filter.Refine. It omits a record that has expired or whose texts lack
+// the search phrase.
+func (q *queryRefiner) refine(r *receipt.Receipt, line []byte) ([]byte, error) {
+	retention := q.accountant.retention.Load().lookup(r)
+	age := q.now.Sub(time.UnixMilli(r.SettledAt))
+	if age >= retention.Log {
+		return nil, nil
+	}
+
 	var c *Content
-	if age < keep.Content && (q.content || q.grep != "") {
-		c, err = q.read(r, line)
+	if age < retention.Content && (q.content || q.grep != "") {
+		var err error
+		if c, err = q.readContent(r, line); err != nil {
+			return nil, err
+		}
 	}
-	has := func(text string) bool {
-		return strings.Contains(requestlog.NormalizeWords(text), requestlog.NormalizeWords(q.grep))
+
+	if q.grep != "" && (c == nil || !c.contains(q.grep)) {
+		return nil, nil
 	}
-	switch {
-	case err != nil, age >= keep.Log, q.grep != "" && (c == nil || !has(c.Prompt) && !has(c.Response)):
-		return nil, err
-	case c == nil || !q.content:
+	if c == nil || !q.content {
 		return line, nil
 	}
 	return receipt.Join(line, receipt.Details{Prompt: c.Prompt, Response: c.Response}.Encode()), nil
 }
 
-// read returns the texts of the record line with receipt r, nil if the journal does not have them.
-// A segment can only be read from its beginning, so read keeps the texts that it passes.
-func (q *reader) read(r *receipt.Receipt, line []byte) (*Content, error) {
-	first, _ := q.journal.SegmentOf(contentOf(line))
+// contains reports whether the prompt or the response contains the words of phrase in order.
+func (c *Content) contains(phrase string) bool {
+	words := requestlog.NormalizeWords(phrase)
+	return strings.Contains(requestlog.NormalizeWords(c.Prompt), words) ||
+		strings.Contains(requestlog.NormalizeWords(c.Response), words)
+}
+
+// readContent returns the texts of the record line, whose receipt is r, or nil if the journal does not
+// have them. A segment can only be read from its start, and records arrive newest first, so it caches
+// all texts that it passes.
+func (q *queryRefiner) readContent(r *receipt.Receipt, line []byte) (*Content, error) {
+	first, _ := q.accountant.journal.SegmentOf(contentSeqOf(line))
 	if first == 0 {
 		return nil, nil
-	} else if c := q.texts[r.Request]; c != nil {
+	}
+	if c := q.texts[r.Request]; c != nil {
 		return c, nil
 	}
+
 	q.texts = map[bulkhead.RequestID]*Content{}
-	err := q.journal.Replay(first, func(rec journal.Record) error {
-		switch n := requestlog.ParseNote(rec); {
+	err := q.accountant.journal.Replay(first, func(rec journal.Record) error {
+		note := requestlog.ParseNote(rec)
+		switch {
 		case rec.Seq >= r.Seq:
-			return errEnough
-		case n.Kind == journal.KindPrompt:
-			q.texts[n.Request] = &Content{Prompt: string(n.Data)}
-		case n.Kind == journal.KindResponse && q.texts[n.Request] != nil:
-			q.texts[n.Request].Response = string(n.Data)
+			return errStopReplay
+		case note.Kind == journal.KindPrompt:
+			q.texts[note.Request] = &Content{Prompt: string(note.Data)}
+		case note.Kind == journal.KindResponse && q.texts[note.Request] != nil:
+			q.texts[note.Request].Response = string(note.Data)
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
-		return nil, fmt.Errorf("read texts: %w", err)
+	if err != nil && !errors.Is(err, errStopReplay) {
+		return nil, fmt.Errorf("read logged content: %w", err)
 	}
 	return q.texts[r.Request], nil
 }
 
-// contentOf returns receipt.Details.Content of encoded details, or of a record that has them.
-func contentOf(details []byte) uint64 {
-	var d struct{ Content uint64 }
-	_ = json.Unmarshal(details, &d) // it fails only if there are no details
-	return d.Content
+// contentSeqOf extracts receipt.Details.ContentSeq from encoded details or from a request log record.
+func contentSeqOf(details []byte) uint64 {
+	var f struct{ Content uint64 }
+	_ = json.Unmarshal(details, &f) // fails only if details is empty
+	return f.Content
 }

@@ -3,6 +3,7 @@ package accounting
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -12,39 +13,53 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
+// served returns the result of a successful request with the given input and output tokens.
 func served(in, out int64) Result {
 	return Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: in, Output: out}}
 }
 
-func (d *desk) settle(e *Admission, r Result) {
-	d.t.Helper()
-	if _, err := e.Settle(within(d.t), r); err != nil {
-		d.t.Fatal(err)
+func (f *fixture) settle(adm *Admission, r Result) {
+	f.t.Helper()
+	if _, err := adm.Settle(timeoutContext(f.t), r); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
-// another starts the next attempt of e. charged says that the provider may have charged for
-// the one before.
-func (d *desk) another(e *Admission, charged bool) error {
-	p := planOf(e.line.Request)
+// nextAttempt fails the current attempt of adm and starts another one. charged states whether the
+// provider may have charged for the failed attempt.
+func (f *fixture) nextAttempt(adm *Admission, charged bool) error {
+	p := newPlan(adm.current.Request)
 	p.Attempt.Provider = "spare"
-	return e.NextAttempt(within(d.t), p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: charged})
+	return adm.NextAttempt(timeoutContext(f.t), p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: charged})
 }
 
-// TestAttemptAfterACharge: an attempt after one that the provider may have charged for has a
-// reservation of its own, beside that of the first, and none if the limits do not leave
-// enough. Both count after a crash at any point, the request counts once, and each
-// attempt has its receipt.
-func TestAttemptAfterACharge(t *testing.T) {
+// remainingTokens returns the number of tokens that the limits still allow.
+func (f *fixture) remainingTokens() int64 {
+	req := newPlan(newID()).Limits
+	req.InputTokens = 0
+	req.OutputTokens = 1 << 20
+	req.MinOutput = 1
+	verdict := f.limits.Reserve(req)
+	if verdict.Reservation == nil {
+		return 0
+	}
+	f.limits.Cancel(verdict.Reservation)
+	return verdict.Reservation.Output
+}
+
+// If the provider may have charged for a failed attempt, the next attempt needs a second reservation, and
+// is refused if the limits do not allow that. After a crash, both reservations count, but the request
+// counts once.
+func TestAttemptAfterPossibleChargeNeedsOwnReservation(t *testing.T) {
 	for _, c := range []struct {
 		name            string
-		ceiling         int64 // tokens a day; an attempt reserves 30
-		settled         bool
-		used, afterward int64 // tokens, before and after a crash
+		ceiling         int64 // daily token limit; each attempt reserves 30
+		settled         bool  // the request ends before the crash
+		used, afterward int64 // tokens counted before and after the crash
 	}{
 		{"no budget", 59, true, 30, 30},
-		{"crash in the second", 60, false, 60, 60},
-		{"served by the second", 60, true, 45, 45},
+		{"crash during the second attempt", 60, false, 60, 60},
+		{"served by the second attempt", 60, true, 45, 45},
 	} {
 		for _, checkpoint := range []bool{false, true} {
 			t.Run(fmt.Sprint(c.name, ", checkpoint ", checkpoint), func(t *testing.T) {
@@ -52,201 +67,206 @@ func TestAttemptAfterACharge(t *testing.T) {
 				cfg := configIn(dir)
 				cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Concurrency: &one, Daily: &manifest.Window{Tokens: &c.ceiling}})
 				ledger := accountingtest.NewLedger(t)
-				d := openWith(t, cfg, ledger)
-				e := d.admit(newID())
-				err := d.another(e, true)
-				if short := c.ceiling < 60; errors.Is(err, ErrLimitExceeded) != short || !short && err != nil {
+				f := openWith(t, cfg, ledger)
+				adm := f.admit(newID())
+				var wantErr error
+				if c.ceiling < 60 {
+					wantErr = ErrLimitExceeded
+				}
+				err := f.nextAttempt(adm, true)
+				if !errors.Is(err, wantErr) {
 					t.Fatalf("second attempt: %v", err)
 				}
 				if checkpoint {
-					d.mustCheckpoint()
+					f.mustCheckpoint()
 				}
-				if v := d.limits.Reserve(planOf(newID()).Limits); v.Reservation != nil || v.Refusal == nil && !v.Wait.BlocksAll {
-					t.Error("another request runs beside the only one that may")
+				v := f.limits.Reserve(newPlan(newID()).Limits)
+				if blocked := v.Refusal != nil || v.Wait.BlocksAll; v.Reservation != nil || !blocked {
+					t.Error("a second request was not blocked by the concurrency limit of 1")
 				}
 				if err != nil {
-					d.settle(e, Result{Outcome: bulkhead.TimedOut, Code: "upstream_timeout", Status: 504, Unknown: true})
+					f.settle(adm, Result{Outcome: bulkhead.TimedOut, Code: "upstream_timeout", Status: 504, Unknown: true})
 				} else if c.settled {
-					d.settle(e, served(7, 8))
-				}
-				left := func(d *desk) int64 {
-					ask := planOf(newID()).Limits
-					ask.InputTokens, ask.OutputTokens, ask.MinOutput = 0, 1<<20, 0
-					v := d.limits.Reserve(ask)
-					if v.Reservation == nil {
-						return 0
-					}
-					defer d.limits.Cancel(v.Reservation)
-					return v.Reservation.Output
+					f.settle(adm, served(7, 8))
 				}
 				if c.settled {
-					if got := c.ceiling - left(d); got != c.used {
+					if got := c.ceiling - f.remainingTokens(); got != c.used {
 						t.Errorf("%d tokens count, want %d", got, c.used)
 					}
 				}
-				if err := d.journal.Sync(within(t)); err != nil {
+				if err := f.journal.Sync(timeoutContext(t)); err != nil {
 					t.Fatal(err)
 				}
-				again := configIn(copyDir(t, dir))
+				again := configIn(crashImage(t, dir))
 				again.TenantConfig = cfg.TenantConfig
-				d = openWith(t, again, ledger)
-				if got := c.ceiling - left(d); got != c.afterward {
+				f = openWith(t, again, ledger)
+				if got := c.ceiling - f.remainingTokens(); got != c.afterward {
 					t.Errorf("%d tokens count after a crash, want %d", got, c.afterward)
 				}
-				d.bookAll()
+				f.commitAll()
 				requests := int64(0)
-				for _, row := range ledger.Rows() { // one for each provider
+				for _, row := range ledger.Rows() { // there is one row per provider
 					requests += row.Requests
 				}
 				if requests != 1 {
-					t.Errorf("booked as %d requests", requests)
+					t.Errorf("the ledger counts %d requests, want 1", requests)
 				}
 			})
 		}
 	}
 }
 
-// TestCrashPoints kills the process after every step of a request's life, with
-// and without a checkpoint before and after the step, and recovers.
-func TestCrashPoints(t *testing.T) {
+// checkpointTimes returns the variants of a crash test: whether it takes a checkpoint before the step under
+// test, after it, at both times or never.
+func checkpointTimes() []string {
+	if testing.Short() {
+		return []string{"never", "after"}
+	}
+	return []string{"never", "before", "after", "both"}
+}
+
+// The test simulates a crash after each step of a request, with and without checkpoints around the step,
+// and checks the outcome that recovery records.
+func TestRecoveryAfterCrashAtEachStep(t *testing.T) {
 	const unknown, between = "failed/outcome_unknown/true", "failed/upstream_error/false"
-	next := func(d *desk, e *Admission) {
-		if err := d.another(e, false); err != nil {
-			d.t.Fatal(err)
+	next := func(f *fixture, adm *Admission) {
+		if err := f.nextAttempt(adm, false); err != nil {
+			f.t.Fatal(err)
 		}
 	}
 	for _, c := range []struct {
 		name string
-		life func(d *desk)
+		life func(f *fixture)
 		want string
 	}{
-		{"reserved, no intent yet", func(d *desk) {
-			if v := d.limits.Reserve(planOf(newID()).Limits); v.Reservation == nil {
-				d.t.Fatal("not reserved")
+		{"reserved, no intent yet", func(f *fixture) {
+			if v := f.limits.Reserve(newPlan(newID()).Limits); v.Reservation == nil {
+				f.t.Fatal("not reserved")
 			}
 		}, ""},
-		{"c1 c2 intent, sent or not", func(d *desk) { d.admit(newID()) }, unknown},
-		{"c3 extended", func(d *desk) {
-			if e := d.admit(newID()); !e.TryExtend(1000) {
-				d.t.Fatal("not extended")
+		{"intent written", func(f *fixture) { f.admit(newID()) }, unknown},
+		{"extended", func(f *fixture) {
+			if adm := f.admit(newID()); !adm.TryExtend(1000) {
+				f.t.Fatal("not extended")
 			}
 		}, unknown},
-		{"c4 between two attempts", func(d *desk) {
-			e := d.admit(newID())
-			r := e.receipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502})
-			if _, err := d.append('S', 0, r, nil); err != nil {
-				d.t.Fatal(err)
+		{"between two attempts", func(f *fixture) {
+			adm := f.admit(newID())
+			r := adm.buildReceipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502})
+			if _, err := f.appendReceipt(journal.KindSettle, journal.Written, r, nil); err != nil {
+				f.t.Fatal(err)
 			}
 		}, between},
-		{"between two attempts, the first charged", func(d *desk) {
-			r := d.admit(newID()).receipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: true})
-			if _, err := d.append('U', 0, r, nil); err != nil {
-				d.t.Fatal(err)
+		{"between two attempts, the first charged", func(f *fixture) {
+			r := f.admit(newID()).buildReceipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: true})
+			if _, err := f.appendReceipt(journal.KindUnknown, journal.Written, r, nil); err != nil {
+				f.t.Fatal(err)
 			}
 		}, between},
-		{"second attempt", func(d *desk) { next(d, d.admit(newID())) }, unknown},
-		{"c7 settled", func(d *desk) { d.settle(d.admit(newID()), served(7, 8)) }, "served//false"},
-		{"settled after two attempts", func(d *desk) {
-			e := d.admit(newID())
-			next(d, e)
-			d.settle(e, served(7, 8))
+		{"second attempt", func(f *fixture) { next(f, f.admit(newID())) }, unknown},
+		{"settled", func(f *fixture) { f.settle(f.admit(newID()), served(7, 8)) }, "served//false"},
+		{"settled after two attempts", func(f *fixture) {
+			adm := f.admit(newID())
+			next(f, adm)
+			f.settle(adm, served(7, 8))
 		}, "served//false"},
-		{"settled unknown after an extension", func(d *desk) {
-			e := d.admit(newID())
-			e.TryExtend(1000)
-			d.settle(e, Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Unknown: true})
+		{"settled unknown after an extension", func(f *fixture) {
+			adm := f.admit(newID())
+			adm.TryExtend(1000)
+			f.settle(adm, Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Unknown: true})
 		}, "cancelled/client_disconnected/true"},
-		{"refused", func(d *desk) {
-			line := lineOf(newID()).Receipt
-			line.Status, line.Code = 429, "queue_full"
-			if err := d.RecordRefusal(line, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
-				d.t.Fatal(err)
+		{"refused", func(f *fixture) {
+			rec := newAttempt(newID()).Receipt
+			rec.Status, rec.Code = 429, "queue_full"
+			if err := f.RecordRefusal(rec, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
+				f.t.Fatal(err)
 			}
 		}, "refused_limit/queue_full/false"},
 	} {
-		for _, when := range []string{"", "before", "after", "both"} {
+		for _, when := range checkpointTimes() {
 			t.Run(c.name+" checkpoint "+when, func(t *testing.T) {
 				t.Parallel()
 				dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-				d := open(t, dir, ledger)
-				d.settle(d.admit(newID()), served(1, 2))
+				f := openFixture(t, dir, ledger)
+				f.settle(f.admit(newID()), served(1, 2))
 				if when == "before" || when == "both" {
-					d.mustCheckpoint()
+					f.mustCheckpoint()
 				}
-				c.life(d)
+				c.life(f)
 				if when == "after" || when == "both" {
-					d.mustCheckpoint()
+					f.mustCheckpoint()
 				}
-				if err := d.journal.Sync(within(t)); err != nil {
+				if err := f.journal.Sync(timeoutContext(t)); err != nil {
 					t.Fatal(err)
 				}
-				got := outcomes(recovered(t, copyDir(t, dir), ledger))
-				want := 1
+				got := outcomes(recoverAndCheck(t, crashImage(t, dir), ledger))
+				want := []string{"served//false"} // the request that preceded the step
 				if c.want != "" {
-					want = 2
+					want = append(want, c.want)
+					slices.Sort(want)
 				}
-				if len(got) != want || want == 2 && got[0] != c.want && got[1] != c.want {
-					t.Errorf("outcomes are %v, want %q", got, c.want)
+				if !slices.Equal(got, want) {
+					t.Errorf("outcomes = %v, want %v", got, want)
 				}
 			})
 		}
 	}
 }
 
-func (d *desk) mustCheckpoint() {
-	d.t.Helper()
-	if err := d.checkpoint(journal.Replicated); err != nil {
-		d.t.Fatal(err)
+func (f *fixture) mustCheckpoint() {
+	f.t.Helper()
+	if err := f.checkpoint(journal.Replicated); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
-// TestRequestBetweenAttemptsEndsOnce starts three times after a crash between
-// two attempts: the second and third start must not end the request again.
+// After a crash between two attempts, the first restart writes the request's final receipt. Later restarts
+// must not write another one.
 func TestRequestBetweenAttemptsEndsOnce(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	d := open(t, dir, ledger)
-	e := d.admit(newID())
-	r := e.receipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502})
-	if _, err := d.append('S', 1, r, nil); err != nil {
+	f := openFixture(t, dir, ledger)
+	adm := f.admit(newID())
+	r := adm.buildReceipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502})
+	if _, err := f.appendReceipt(journal.KindSettle, journal.Synced, r, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.journal.Sync(within(t)); err != nil {
+	if err := f.journal.Sync(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		dir = copyDir(t, dir)
-		d = open(t, dir, ledger) // not closed before it is copied: no checkpoint helps
-		q := d.audit()[string(e.line.Request)]
+		dir = crashImage(t, dir)
+		f = openFixture(t, dir, ledger) // never closed before the copy, so there is no checkpoint
+		q := f.checkConsistency()[string(adm.current.Request)]
 		if q == nil || q.finals != 1 || q.last.Attempt != 1 {
 			t.Fatalf("the request ended as %+v", q)
 		}
 	}
 }
 
-// TestFailedBeginSavesNothing: books whose recovery did not finish must not
-// leave a checkpoint of half a replay.
-func TestFailedBeginSavesNothing(t *testing.T) {
+// If Begin fails, the counters may reflect an incomplete replay, so Close must not save them.
+func TestFailedBeginLeavesNoCheckpoint(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	d := open(t, dir, ledger)
-	d.admit(newID())
-	image := copyDir(t, dir)
-	b, err := Open(configIn(image))
+	f := openFixture(t, dir, ledger)
+	f.admit(newID())
+	image := crashImage(t, dir)
+	a, err := Open(configIn(image))
 	if err != nil {
 		t.Fatal(err)
 	}
-	stale := Epoch{Number: d.epoch, Frontier: frontier(t)}
-	if err := b.Begin(stale); err == nil {
-		t.Fatal("an old epoch began")
+	stale := Epoch{Number: f.epoch, Frontier: emptyFrontier(t)}
+	if err := a.Begin(stale); err == nil {
+		t.Fatal("Begin accepted a stale epoch")
 	}
-	if err := b.Close(); err != nil {
+	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if got := outcomes(recovered(t, image, ledger)); len(got) != 1 || got[0] != "failed/outcome_unknown/true" {
+	if got := outcomes(recoverAndCheck(t, image, ledger)); len(got) != 1 || got[0] != "failed/outcome_unknown/true" {
 		t.Errorf("outcomes are %v", got)
 	}
 }
 
-func frontier(t *testing.T) []byte {
+// emptyFrontier returns the encoded frontier of a ledger without receipts.
+func emptyFrontier(t *testing.T) []byte {
 	raw, err := new(receipt.Frontier).MarshalBinary()
 	if err != nil {
 		t.Fatal(err)

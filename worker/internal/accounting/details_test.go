@@ -12,38 +12,38 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestDetailsStayInTheLog books a refused, a served and a crashed request. After the
-// crash the logbook has the details of each, and the ledger has seen none.
-func TestDetailsStayInTheLog(t *testing.T) {
+// The test records a refused, a served and an interrupted request. After a crash, the request log must
+// have the details of each, and the batch for the ledger must contain none of them.
+func TestDetailsReachRequestLogButNotLedger(t *testing.T) {
 	t.Parallel()
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	d := open(t, dir, ledger)
+	f := openFixture(t, dir, ledger)
 	want := map[bulkhead.RequestID]receipt.Details{}
-	note := func(i int) (bulkhead.RequestID, receipt.Details) {
+	newRequest := func(i int) (bulkhead.RequestID, receipt.Details) {
 		id := newID()
 		want[id] = receipt.Details{Client: "192.0.2.77", Retry: i, ReplayOf: id, Overrun: i > 1}
 		return id, want[id]
 	}
-	id, details := note(1)
-	refused := lineOf(id).Receipt
+	id, details := newRequest(1)
+	refused := newAttempt(id).Receipt
 	refused.Status = 429
-	if err := d.RecordRefusal(refused, details, bulkhead.RefusedLimit); err != nil {
+	if err := f.RecordRefusal(refused, details, bulkhead.RefusedLimit); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 2 {
-		id, details := note(i + 2)
-		plan := planOf(id)
+		id, details := newRequest(i + 2)
+		plan := newPlan(id)
 		plan.Attempt.Details = details
-		e, err := d.Admit(within(t), d.ticket(), func() Plan { return plan })
+		adm, err := f.Admit(timeoutContext(t), f.ticket(), func() Plan { return plan })
 		if err != nil {
 			t.Fatal(err)
 		}
 		if i == 0 {
-			d.settle(e, served(7, 8))
+			f.settle(adm, served(7, 8))
 		}
 	}
-	d = open(t, copyDir(t, dir), ledger)
-	err := d.Query(within(t), requestlog.Filter{}, func(raw []byte) error {
+	f = openFixture(t, crashImage(t, dir), ledger)
+	err := f.Query(timeoutContext(t), requestlog.Filter{}, func(raw []byte) error {
 		var r receipt.Record
 		if err := json.Unmarshal(raw, &r); err != nil {
 			return err
@@ -57,9 +57,12 @@ func TestDetailsStayInTheLog(t *testing.T) {
 	if err != nil || len(want) != 0 {
 		t.Errorf("%v; not in the log: %v", err, want)
 	}
-	batch, err := d.NextBatch(d.key, false)
-	if err != nil || !bytes.Contains(batch, []byte("key_bot")) || bytes.Contains(batch, []byte(id)) || bytes.Contains(batch, []byte("192.0.2.77")) {
-		t.Errorf("batch for the ledger, %v:\n%s", err, batch)
+	batch, err := f.NextBatch(f.key, false)
+	if err != nil || !bytes.Contains(batch, []byte("key_bot")) {
+		t.Errorf("NextBatch = %q, %v; want a batch with the key's usage", batch, err)
 	}
-	d.bookAll()
+	if bytes.Contains(batch, []byte(id)) || bytes.Contains(batch, []byte("192.0.2.77")) {
+		t.Errorf("the batch contains a request ID or client address:\n%s", batch)
+	}
+	f.commitAll()
 }

@@ -30,17 +30,17 @@ import (
 //   - Crash between intent and receipt: idempotency.ErrKeyConsumed. The provider may have charged,
 //     and the client has no complete response.
 //   - Crash after the receipt: the response is replayed, whether or not the client received it.
-func (b *Accountant) ClaimIdempotencyKey(
+func (a *Accountant) ClaimIdempotencyKey(
 	ctx context.Context, key idempotency.Key, request bulkhead.RequestID,
 ) (*idempotency.Record, *idempotency.Response, error) {
-	record, claimed, err := b.idempotencyKeys.Claim(key, request, time.Now())
+	record, claimed, err := a.idempotencyKeys.Claim(key, request, time.Now())
 	if claimed || err != nil {
 		return record, nil, err
 	}
 
-	response, err := b.readStoredResponse(ctx, record)
+	response, err := a.readStoredResponse(ctx, record)
 	if err != nil {
-		return nil, nil, ErrJournalUnavailable.WithCause(b.check(err))
+		return nil, nil, ErrJournalUnavailable.WithCause(a.checkPoisoned(err))
 	}
 	if response == nil {
 		return nil, nil, idempotency.ErrKeyConsumed
@@ -50,27 +50,27 @@ func (b *Accountant) ClaimIdempotencyKey(
 
 // readStoredResponse reads the response of an ended request from the journal. It returns nil if
 // the response was not stored or has been dropped.
-func (b *Accountant) readStoredResponse(ctx context.Context, record *idempotency.Record) (*idempotency.Response, error) {
-	if record.FirstSeq == 0 || record.FirstSeq < b.journal.Oldest() {
+func (a *Accountant) readStoredResponse(ctx context.Context, record *idempotency.Record) (*idempotency.Response, error) {
+	if record.FirstSeq == 0 || record.FirstSeq < a.journal.Oldest() {
 		return nil, nil
 	}
-	if err := b.journal.Sync(ctx); err != nil { // only durable records can be read
+	if err := a.journal.Sync(ctx); err != nil { // only durable records can be read
 		return nil, fmt.Errorf("sync journal: %w", err)
 	}
 
 	var data []byte
-	err := b.journal.Replay(record.FirstSeq, func(r journal.Record) error {
+	err := a.journal.Replay(record.FirstSeq, func(r journal.Record) error {
 		chunk, ok := idempotency.ParseChunk(r)
 		if !ok || chunk.Key != record.Key.ID {
 			return nil
 		}
 		data = append(data, chunk.Data...)
 		if chunk.Remaining == 0 {
-			return errEnough
+			return errStopReplay
 		}
 		return nil
 	})
-	if !errors.Is(err, errEnough) {
+	if !errors.Is(err, errStopReplay) {
 		return nil, err
 	}
 	return record.DecodeResponse(data), nil
@@ -78,24 +78,24 @@ func (b *Accountant) readStoredResponse(ctx context.Context, record *idempotency
 
 // storeResponse writes a response to the journal, ahead of its receipt. If there is no room, the
 // request is charged anyway, and a retry gets idempotency.ErrKeyConsumed.
-func (b *Accountant) storeResponse(record *idempotency.Record, response *idempotency.Response) {
+func (a *Accountant) storeResponse(record *idempotency.Record, response *idempotency.Response) {
 	data := response.Encode()
-	if len(response.Body) > idempotency.MaxResponseBytes || !b.idempotencyKeys.HasRoom(len(data), b.journal.Quota()/4) {
+	if len(response.Body) > idempotency.MaxResponseBytes || !a.idempotencyKeys.HasRoom(len(data), a.journal.Quota()/4) {
 		return
 	}
 
 	unwritten := len(data)
 	for part := range slices.Chunk(data, partSize) {
 		chunk := idempotency.Chunk{Key: record.Key.ID, Remaining: unwritten - len(part), Data: part}
-		_, err := b.journal.Append(journal.KindStoredResponse, journal.Written, func(dst []byte, seq uint64) []byte {
-			b.idempotencyKeys.AddChunk(seq, chunk)
+		_, err := a.journal.Append(journal.KindStoredResponse, journal.Written, func(dst []byte, seq uint64) []byte {
+			a.idempotencyKeys.AddChunk(seq, chunk)
 			return chunk.Append(dst)
 		})
 		if err != nil {
 			// The index may already count the failed chunk, so mark its bytes as missing again.
-			b.idempotencyKeys.AddChunk(0, idempotency.Chunk{Key: record.Key.ID, Remaining: unwritten})
-			b.cfg.Log.Warn("failed to store a response for idempotent replay",
-				zap.String("request_id", string(record.RequestID())), zap.Error(b.check(err)))
+			a.idempotencyKeys.AddChunk(0, idempotency.Chunk{Key: record.Key.ID, Remaining: unwritten})
+			a.cfg.Log.Warn("failed to store a response for idempotent replay",
+				zap.String("request_id", string(record.RequestID())), zap.Error(a.checkPoisoned(err)))
 			return
 		}
 		unwritten = chunk.Remaining
@@ -103,13 +103,13 @@ func (b *Accountant) storeResponse(record *idempotency.Record, response *idempot
 }
 
 // writeIdempotencyRecords appends the current state of the records to the journal.
-func (b *Accountant) writeIdempotencyRecords(records ...*idempotency.Record) error {
+func (a *Accountant) writeIdempotencyRecords(records ...*idempotency.Record) error {
 	for batch := range slices.Chunk(records, partSize/idempotency.RecordSize) {
-		_, err := b.journal.Append(journal.KindIdempotency, journal.Written, func(dst []byte, _ uint64) []byte {
-			return b.idempotencyKeys.AppendRecords(dst, batch)
+		_, err := a.journal.Append(journal.KindIdempotency, journal.Written, func(dst []byte, _ uint64) []byte {
+			return a.idempotencyKeys.AppendRecords(dst, batch)
 		})
 		if err != nil {
-			return fmt.Errorf("write idempotency records: %w", b.check(err))
+			return fmt.Errorf("write idempotency records: %w", a.checkPoisoned(err))
 		}
 	}
 	return nil
@@ -118,16 +118,16 @@ func (b *Accountant) writeIdempotencyRecords(records ...*idempotency.Record) err
 // RecordReplay writes the receipt of a request that is served with the response to an earlier
 // request. When it returns, the receipts of both requests are as durable as after Settle. The error
 // wraps ErrJournalUnavailable or ErrReplicationTimeout; IsSettled tells whether the receipt exists.
-func (b *Accountant) RecordReplay(ctx context.Context, final receipt.Receipt, details receipt.Details) error {
+func (a *Accountant) RecordReplay(ctx context.Context, final receipt.Receipt, details receipt.Details) error {
 	final.Final, final.Outcome = true, bulkhead.Served
-	pending, err := b.append(journal.KindRefuse, journal.Replicated, &final, details.Encode())
+	pending, err := a.appendReceipt(journal.KindRefuse, journal.Replicated, &final, details.Encode())
 	if err != nil {
 		return ErrJournalUnavailable.WithCause(err)
 	}
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
-	if err := b.wait(ctx, pending); err != nil {
+	if err := a.waitDurable(ctx, pending); err != nil {
 		return &settledError{ClientError(err)}
 	}
 	return nil

@@ -17,142 +17,148 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-func keyOf(n int) idempotency.Key {
+func idempotencyKey(n int) idempotency.Key {
 	return idempotency.Key{ID: idempotency.Digest{byte(n)}, Body: idempotency.Digest{1}}
 }
 
-// claim claims key n for a new request, which must get it.
-func (d *desk) claim(n int) *idempotency.Record {
-	d.t.Helper()
-	c, a, err := d.ClaimIdempotencyKey(within(d.t), keyOf(n), newID())
+// claim claims the idempotency key n for a new request. It fails the test if the key is in use.
+func (f *fixture) claim(n int) *idempotency.Record {
+	f.t.Helper()
+	c, a, err := f.ClaimIdempotencyKey(timeoutContext(f.t), idempotencyKey(n), newID())
 	if c == nil {
-		d.t.Fatalf("key is in use: %v, %v", a, err)
+		f.t.Fatalf("key is in use: %v, %v", a, err)
 	}
 	return c
 }
 
-func (d *desk) admitClaim(c *idempotency.Record) *Admission {
-	d.t.Helper()
-	e, err := d.Admit(within(d.t), queue.Ticket{Key: "key_bot"}, func() Plan {
-		p := planOf(c.RequestID())
+// admitClaim admits the request that has claimed an idempotency key with the record c.
+func (f *fixture) admitClaim(c *idempotency.Record) *Admission {
+	f.t.Helper()
+	adm, err := f.Admit(timeoutContext(f.t), queue.Ticket{Key: "key_bot"}, func() Plan {
+		p := newPlan(c.RequestID())
 		p.Attempt.Idempotency = c
 		return p
 	})
 	if err != nil {
-		d.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	return e
+	return adm
 }
 
-// retry says what a retry of the request with key n comes to: an error code, "repeated"
-// for the answer want, or "carried out".
-func (d *desk) retry(n int, want *idempotency.Response) string {
-	d.t.Helper()
-	c, a, err := d.ClaimIdempotencyKey(within(d.t), keyOf(n), newID())
-	var told *bulkhead.Error
+// retry retries the request with the idempotency key n. It returns "executed" if the request may run again,
+// "replayed" if it gets the stored response, which must equal want, and otherwise the error code.
+func (f *fixture) retry(n int, want *idempotency.Response) string {
+	f.t.Helper()
+	c, a, err := f.ClaimIdempotencyKey(timeoutContext(f.t), idempotencyKey(n), newID())
+	var clientErr *bulkhead.Error
 	switch {
-	case errors.As(err, &told):
-		return string(told.Code)
+	case errors.As(err, &clientErr):
+		return string(clientErr.Code)
 	case c != nil:
-		return "carried out"
+		return "executed"
 	case a.ContentType != want.ContentType || !bytes.Equal(a.Body, want.Body):
-		d.t.Errorf("another answer than was given: %s, %d bytes", a.ContentType, len(a.Body))
+		f.t.Errorf("replayed a different response: %s, %d bytes", a.ContentType, len(a.Body))
 	}
-	return "repeated"
+	return "replayed"
 }
 
-func answerOf(size int) *idempotency.Response {
+func responseOfSize(size int) *idempotency.Response {
 	return &idempotency.Response{ContentType: "text/x", Body: bytes.Repeat([]byte("0123456789abcdef"), size/16)}
 }
 
-// TestCrashPointsOfKeys kills the process when it has requests with idempotency keys at
-// every step of their lives, with and without checkpoints before and after the steps.
-func TestCrashPointsOfKeys(t *testing.T) {
+// The test simulates a crash with one request at each step of its processing, with and without checkpoints
+// around the steps. It then checks the result of retrying each request with its idempotency key.
+func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 	t.Parallel()
-	const free, spent, repeated = "carried out", "idempotency_key_consumed", "repeated"
-	answer := answerOf(200 << 10)
+	const free = "executed"
+	const consumed = "idempotency_key_consumed"
+	const replayed = "replayed"
+	response := responseOfSize(200 << 10)
 	failed := Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}
-	withAnswer := served(3, 4)
-	withAnswer.Response = answer
-	next := func(d *desk, e *Admission) {
-		line := lineOf(e.line.Request)
-		line.Idempotency = e.line.Idempotency
-		if err := e.NextAttempt(within(d.t), Plan{Attempt: line}, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}); err != nil {
-			d.t.Fatal(err)
+	withResponse := served(3, 4)
+	withResponse.Response = response
+	next := func(f *fixture, adm *Admission) {
+		rec := newAttempt(adm.current.Request)
+		rec.Idempotency = adm.current.Idempotency
+		if err := adm.NextAttempt(timeoutContext(f.t), Plan{Attempt: rec}, failed); err != nil {
+			f.t.Fatal(err)
 		}
 	}
-	lives := []struct {
+	steps := []struct {
 		name string
-		life func(d *desk, c *idempotency.Record)
+		life func(f *fixture, c *idempotency.Record)
 		want string
 	}{
-		{"claimed", func(*desk, *idempotency.Record) {}, free},
-		{"claim written, no intent", func(d *desk, c *idempotency.Record) { d.writeIdempotencyRecords(c) }, free},
-		{"intent", func(d *desk, c *idempotency.Record) { d.admitClaim(c) }, spent},
-		{"half an answer", func(d *desk, c *idempotency.Record) {
-			d.admitClaim(c)
-			d.idempotencyKeys.AddChunk(1, idempotency.Chunk{Key: c.Key.ID, Remaining: 10, Data: make([]byte, 10)})
-			d.writeIdempotencyRecords(c)
-		}, spent},
-		{"answer, no receipt", func(d *desk, c *idempotency.Record) { d.admitClaim(c); d.storeResponse(c, answer) }, spent},
-		{"served", func(d *desk, c *idempotency.Record) { d.settle(d.admitClaim(c), withAnswer) }, repeated},
-		{"served, nothing kept", func(d *desk, c *idempotency.Record) { d.settle(d.admitClaim(c), served(3, 4)) }, spent},
-		{"served by the second attempt", func(d *desk, c *idempotency.Record) {
-			e := d.admitClaim(c)
-			next(d, e)
-			d.settle(e, withAnswer)
-		}, repeated},
-		{"failed without a charge", func(d *desk, c *idempotency.Record) { d.settle(d.admitClaim(c), failed) }, free},
-		{"failed, perhaps charged", func(d *desk, c *idempotency.Record) {
+		{"claimed", func(*fixture, *idempotency.Record) {}, free},
+		{"claim written, no intent", func(f *fixture, c *idempotency.Record) { f.writeIdempotencyRecords(c) }, free},
+		{"intent", func(f *fixture, c *idempotency.Record) { f.admitClaim(c) }, consumed},
+		{"half a response", func(f *fixture, c *idempotency.Record) {
+			f.admitClaim(c)
+			f.idempotencyKeys.AddChunk(1, idempotency.Chunk{Key: c.Key.ID, Remaining: 10, Data: make([]byte, 10)})
+			f.writeIdempotencyRecords(c)
+		}, consumed},
+		{"response, no receipt", func(f *fixture, c *idempotency.Record) {
+			f.admitClaim(c)
+			f.storeResponse(c, response)
+		}, consumed},
+		{"served", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), withResponse) }, replayed},
+		{"served, response not stored", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), served(3, 4)) }, consumed},
+		{"served by the second attempt", func(f *fixture, c *idempotency.Record) {
+			adm := f.admitClaim(c)
+			next(f, adm)
+			f.settle(adm, withResponse)
+		}, replayed},
+		{"failed without a charge", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), failed) }, free},
+		{"failed, perhaps charged", func(f *fixture, c *idempotency.Record) {
 			r := failed
 			r.Unknown = true
-			d.settle(d.admitClaim(c), r)
-		}, spent},
-		{"failed and charged", func(d *desk, c *idempotency.Record) {
+			f.settle(f.admitClaim(c), r)
+		}, consumed},
+		{"failed and charged", func(f *fixture, c *idempotency.Record) {
 			r := failed
 			r.Usage = served(1, 1).Usage
-			d.settle(d.admitClaim(c), r)
-		}, spent},
-		{"between two attempts", func(d *desk, c *idempotency.Record) {
-			r := d.admitClaim(c).receipt(failed)
-			if _, err := d.append(journal.KindSettle, journal.Written, r, nil); err != nil {
-				d.t.Fatal(err)
+			f.settle(f.admitClaim(c), r)
+		}, consumed},
+		{"between two attempts", func(f *fixture, c *idempotency.Record) {
+			r := f.admitClaim(c).buildReceipt(failed)
+			if _, err := f.appendReceipt(journal.KindSettle, journal.Written, r, nil); err != nil {
+				f.t.Fatal(err)
 			}
 		}, free},
-		{"second attempt", func(d *desk, c *idempotency.Record) { next(d, d.admitClaim(c)) }, spent},
-		{"refused", func(d *desk, c *idempotency.Record) {
-			if err := d.RecordRefusal(lineOf(c.RequestID()).Receipt, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
-				d.t.Fatal(err)
+		{"second attempt", func(f *fixture, c *idempotency.Record) { next(f, f.admitClaim(c)) }, consumed},
+		{"refused", func(f *fixture, c *idempotency.Record) {
+			if err := f.RecordRefusal(newAttempt(c.RequestID()).Receipt, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
+				f.t.Fatal(err)
 			}
 		}, free},
 	}
-	for _, when := range []string{"", "before", "after", "both"} {
+	for _, when := range checkpointTimes() {
 		t.Run("checkpoint "+when, func(t *testing.T) {
 			t.Parallel()
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-			d := open(t, dir, ledger)
-			claims := make([]*idempotency.Record, len(lives))
-			for n := range lives {
-				claims[n] = d.claim(n)
+			f := openFixture(t, dir, ledger)
+			claims := make([]*idempotency.Record, len(steps))
+			for n := range steps {
+				claims[n] = f.claim(n)
 			}
 			if when == "before" || when == "both" {
-				d.mustCheckpoint()
+				f.mustCheckpoint()
 			}
-			for n, l := range lives {
-				l.life(d, claims[n])
+			for n, step := range steps {
+				step.life(f, claims[n])
 			}
 			if when == "after" || when == "both" {
-				d.mustCheckpoint()
+				f.mustCheckpoint()
 			}
-			if err := d.journal.Sync(within(t)); err != nil {
+			if err := f.journal.Sync(timeoutContext(t)); err != nil {
 				t.Fatal(err)
 			}
-			image := copyDir(t, dir)
-			for _, after := range []string{"a crash", "a proper end"} {
-				again := open(t, image, ledger)
-				for n, l := range lives {
-					if got := again.retry(n, answer); got != l.want {
-						t.Errorf("%s, then %s: the retry is %s, want %s", l.name, after, got, l.want)
+			image := crashImage(t, dir)
+			for _, after := range []string{"a crash", "a clean shutdown"} {
+				again := openFixture(t, image, ledger)
+				for n, step := range steps {
+					if got := again.retry(n, response); got != step.want {
+						t.Errorf("%s, then %s: the retry is %s, want %s", step.name, after, got, step.want)
 					}
 				}
 				if err := again.Close(); err != nil {
@@ -163,21 +169,21 @@ func TestCrashPointsOfKeys(t *testing.T) {
 	}
 }
 
-// TestPowerCutsOfKeys ends a journal behind each of its writes, as a power cut does. At
-// each point a retry is carried out only if nothing was sent before, and gets the answer
-// if the client may have got it.
-func TestPowerCutsOfKeys(t *testing.T) {
+// The test cuts the journal off after each of its writes, as a power failure could. At each point, a retry
+// may be executed only if the original was never sent, and must get the stored response if the client may
+// have received it.
+func TestIdempotencyKeysSurvivePowerFailure(t *testing.T) {
 	t.Parallel()
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	d := open(t, dir, ledger)
-	answer := answerOf(700 << 10)
-	e := d.admitClaim(d.claim(1))
-	sent := d.LastSeq()
+	f := openFixture(t, dir, ledger)
+	response := responseOfSize(700 << 10)
+	adm := f.admitClaim(f.claim(1))
+	sent := f.LastSeq()
 	r := served(1, 2)
-	r.Response = answer
-	d.settle(e, r)
-	received := d.LastSeq()
-	image := copyDir(t, dir)
+	r.Response = response
+	f.settle(adm, r)
+	received := f.LastSeq()
+	image := crashImage(t, dir)
 	names, err := filepath.Glob(filepath.Join(image, "journal", "*.seg"))
 	if err != nil || len(names) < 2 {
 		t.Fatalf("segments %v, %v", names, err)
@@ -196,23 +202,24 @@ func TestPowerCutsOfKeys(t *testing.T) {
 		var last []uint64
 		groups := segment.NewReader(bytes.NewReader(whole), header)
 		for groups.Next() {
-			ends, last = append(ends, groups.Offset()), append(last, groups.Group().Last)
+			ends = append(ends, groups.Offset())
+			last = append(last, groups.Group().Last)
 		}
 		for n := len(ends) - 1; n >= 0; n-- {
 			clear(whole[ends[n]:])
 			if err := os.WriteFile(names[i], whole, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			want := "carried out"
+			want := "executed"
 			if last[n] >= sent {
 				want = "idempotency_key_consumed"
 			}
 			if last[n] >= received {
-				want = "repeated"
+				want = "replayed"
 			}
-			again := open(t, copyDir(t, image), ledger)
-			if got := again.retry(1, answer); got != want {
-				t.Errorf("cut behind record %d (intent %d, receipt %d): the retry is %s, want %s", last[n], sent, received, got, want)
+			again := openFixture(t, crashImage(t, image), ledger)
+			if got := again.retry(1, response); got != want {
+				t.Errorf("cut after record %d (intent %d, receipt %d): the retry is %s, want %s", last[n], sent, received, got, want)
 			}
 			tried[want]++
 			if err := again.Close(); err != nil {
@@ -223,72 +230,72 @@ func TestPowerCutsOfKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if tried["carried out"] == 0 || tried["idempotency_key_consumed"] < 2 || tried["repeated"] == 0 {
+	if tried["executed"] == 0 || tried["idempotency_key_consumed"] < 2 || tried["replayed"] == 0 {
 		t.Errorf("cuts tried: %v", tried)
 	}
 }
 
-// TestKeysSurviveTheNode: the answer is in the copies, and nothing is sent before they
-// know of the request.
-func TestKeysSurviveTheNode(t *testing.T) {
-	l := accountingtest.NewLedger(t)
+// A request with an idempotency key is admitted only once the replicas have its intent. They also get the
+// stored response, so another node can replay it after a failover.
+func TestIdempotencyKeysSurviveFailover(t *testing.T) {
+	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
-		d, copies := copied(t, t.TempDir(), l, nil, "")
-		defer d.Close()
-		c := d.claim(1)
-		copies.PauseAcks()
-		_, err := d.Admit(t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan {
-			p := planOf(c.RequestID())
+		f, replica := openReplicated(t, t.TempDir(), ledger, nil, "")
+		defer f.Close()
+		c := f.claim(1)
+		replica.PauseAcks()
+		_, err := f.Admit(t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan {
+			p := newPlan(c.RequestID())
 			p.Attempt.Idempotency = c
 			return p
 		})
-		if told := bulkhead.AsError(err); told.Code != ErrReplicationTimeout.Code {
-			t.Fatalf("admitted before the copies know the key: %v", err)
+		if clientErr := bulkhead.AsError(err); clientErr.Code != ErrReplicationTimeout.Code {
+			t.Fatalf("Admit without acknowledgments = %v, want a replication timeout", err)
 		}
-		copies.ResumeAcks()
-		answer := answerOf(100 << 10)
+		replica.ResumeAcks()
+		response := responseOfSize(100 << 10)
 		r := served(1, 2)
-		r.Response = answer
-		e := d.admitClaim(d.claim(1))
-		copies.PauseAcks()
-		if _, err := e.Settle(t.Context(), r); ClientError(err).Code != ErrReplicationTimeout.Code {
-			t.Fatalf("settled without copies: %v", err)
+		r.Response = response
+		adm := f.admitClaim(f.claim(1))
+		replica.PauseAcks()
+		if _, err := adm.Settle(t.Context(), r); ClientError(err).Code != ErrReplicationTimeout.Code {
+			t.Fatalf("Settle without acknowledgments = %v, want a replication timeout", err)
 		}
-		line := lineOf(newID()).Receipt
-		line.Status = 200
-		if got, err := d.retry(1, answer), d.RecordReplay(t.Context(), line, receipt.Details{}); got != "repeated" || !IsSettled(err) {
-			t.Errorf("the retry is %s before the copies know the receipt: %v", got, err)
+		rec := newAttempt(newID()).Receipt
+		rec.Status = 200
+		if got, err := f.retry(1, response), f.RecordReplay(t.Context(), rec, receipt.Details{}); got != "replayed" || !IsSettled(err) {
+			t.Errorf("without acknowledgments, the retry is %s and RecordReplay = %v; want replayed and a settled error", got, err)
 		}
-		copies.ResumeAcks()
-		line.Request = newID()
-		if err := d.RecordReplay(t.Context(), line, receipt.Details{}); err != nil {
+		replica.ResumeAcks()
+		rec.Request = newID()
+		if err := f.RecordReplay(t.Context(), rec, receipt.Details{}); err != nil {
 			t.Error(err)
 		}
-		there := t.TempDir()
-		copies.WriteTo(filepath.Join(there, "journal"))
-		next := open(t, there, l)
+		successorDir := t.TempDir()
+		replica.WriteTo(filepath.Join(successorDir, "journal"))
+		next := openFixture(t, successorDir, ledger)
 		defer next.Close()
-		if got := next.retry(1, answer); got != "repeated" {
-			t.Errorf("after the take-over the retry is %s", got)
+		if got := next.retry(1, response); got != "replayed" {
+			t.Errorf("after the failover, the retry is %s", got)
 		}
 	})
 }
 
-// TestAnswersWithoutSpace: an answer that the journal cannot take does not keep its
-// receipt from being written, nor is a part of it ever repeated.
-func TestAnswersWithoutSpace(t *testing.T) {
+// If the journal has no space for a response, the request is still settled, and no part of the response is
+// ever replayed.
+func TestResponseIsNotStoredInFullJournal(t *testing.T) {
 	t.Parallel()
 	cfg := configIn(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 512<<10
-	d := openWith(t, cfg, accountingtest.NewLedger(t))
+	f := openWith(t, cfg, accountingtest.NewLedger(t))
 	r := served(1, 2)
-	r.Response = answerOf(100 << 10)
-	e := d.admitClaim(d.claim(1))
+	r.Response = responseOfSize(100 << 10)
+	adm := f.admitClaim(f.claim(1))
 	for err := error(nil); err == nil; { // until the quota is used up
-		_, err = d.Admit(within(t), queue.Ticket{Key: "key_bot"}, func() Plan { return planOf(newID()) })
+		_, err = f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
 	}
-	d.settle(e, r)
-	if got := d.retry(1, r.Response); got != "idempotency_key_consumed" {
+	f.settle(adm, r)
+	if got := f.retry(1, r.Response); got != "idempotency_key_consumed" {
 		t.Errorf("the retry is %s", got)
 	}
 }

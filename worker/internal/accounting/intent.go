@@ -4,22 +4,22 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// intent is the first part of an intent record. A receipt follows it:
+// intent is the reservation in a KindIntent or KindExtend record, whose data has this layout:
 //
 //	+---------+-----------------+-----------------+-----------------+-------------------+
 //	| version | reservation     | tokens held     | cost held       | canonical receipt |
 //	| 1 byte  | uvarint         | uvarint         | uvarint         |                   |
 //	+---------+-----------------+-----------------+-----------------+-------------------+
 //
-// The receipt is booked if the outcome of the attempt stays unknown. Its upper bound is
-// the cost of the reservation. Its status is statusUnconfirmed if the attempt could not
-// begin before a quorum of copies had confirmed the record.
+// The receipt is recorded if the attempt's outcome remains unknown. Its UpperBound is the reserved cost.
+// Its Status is statusAwaitsReplicas if the attempt could start only after the record was replicated.
 type intent struct {
 	id     uint64 // limits.Reservation.ID
 	tokens int64
@@ -27,20 +27,23 @@ type intent struct {
 }
 
 const (
-	intentVersion     = 1
-	statusUnconfirmed = http.StatusServiceUnavailable
+	intentVersion = 1
+	// statusAwaitsReplicas marks an intent whose attempt cannot have started unless the record was
+	// replicated. If a failover truncates such an intent, nothing was sent.
+	statusAwaitsReplicas = http.StatusServiceUnavailable
 )
 
 var errIntent = errors.New("malformed intent record")
 
-func appendIntent(dst []byte, in intent, worst *receipt.Receipt) []byte {
+func appendIntent(dst []byte, in intent, fallback *receipt.Receipt) []byte {
 	dst = append(dst, intentVersion)
 	dst = binary.AppendUvarint(dst, in.id)
 	dst = binary.AppendUvarint(dst, uint64(in.tokens))
 	dst = binary.AppendUvarint(dst, uint64(in.cost))
-	return worst.AppendJSON(dst)
+	return fallback.AppendJSON(dst)
 }
 
+// parseIntent decodes the output of appendIntent.
 func parseIntent(b []byte) (intent, receipt.Receipt, error) {
 	var in intent
 	if len(b) == 0 || b[0] != intentVersion {
@@ -50,15 +53,15 @@ func parseIntent(b []byte) (intent, receipt.Receipt, error) {
 	var fields [3]uint64
 	for i := range fields {
 		v, n := binary.Uvarint(b)
-		if n <= 0 || v > 1<<63-1 {
+		if n <= 0 || v > math.MaxInt64 {
 			return in, receipt.Receipt{}, errIntent
 		}
 		fields[i], b = v, b[n:]
 	}
 	in = intent{fields[0], int64(fields[1]), bulkhead.Money(fields[2])}
-	worst, err := receipt.Parse(b)
+	fallback, err := receipt.Parse(b)
 	if err != nil {
-		return in, worst, fmt.Errorf("%w: %w", errIntent, err)
+		return in, fallback, fmt.Errorf("%w: %w", errIntent, err)
 	}
-	return in, worst, nil
+	return in, fallback, nil
 }

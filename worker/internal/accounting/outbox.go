@@ -2,6 +2,7 @@ package accounting
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -9,31 +10,31 @@ import (
 )
 
 const (
-	// batchDue is the number of waiting receipts that are sent at once, without waiting
-	// for the interval.
-	batchDue = 512
-	// batchRoom bounds the receipts of a batch in bytes. It leaves space for the
-	// headers of the batch and of the command that carries it, below receipt.MaxBatch.
-	batchRoom = receipt.MaxBatch - receipt.BatchOverhead - 16<<10
+	// batchDueReceipts is the number of queued receipts at which a batch is sent without waiting for the
+	// next interval.
+	batchDueReceipts = 512
+	// maxBatchPayload limits the size of a batch's receipts, in bytes. It leaves space within
+	// receipt.MaxBatch for the headers of the batch and of the Raft command that carries it.
+	maxBatchPayload = receipt.MaxBatch - receipt.BatchOverhead - 16<<10
 )
 
-// outbox queues receipts for the ledger in the order of the journal, and packs them
-// into batches. A batch covers only records that the journal cannot lose any more: the
-// ledger must never know more than the journal.
+// outbox queues receipts for the ledger in journal order and packs them into batches. A batch covers only
+// replicated records, because the ledger must never be ahead of the journal.
 type outbox struct {
 	tenant bulkhead.TenantID
-	due    chan struct{} // receives a value when a batch should be sent at once
+	due    chan struct{} // receives a value when a batch should be sent immediately
 
-	mu       sync.Mutex
-	epoch    bulkhead.Epoch
-	pending  []line           // receipts that are in no batch yet, ascending
-	sent     uint64           // last journal record that a batch covers
-	booked   uint64           // last journal record that the ledger has booked
-	urgent   uint64           // last journal record that must not wait for the interval
-	frontier receipt.Frontier // of the receipt tree after the newest batch
+	mu        sync.Mutex
+	epoch     bulkhead.Epoch
+	pending   []queuedReceipt  // receipts that are not in a batch yet, in journal order
+	sent      uint64           // last journal record covered by a batch
+	committed uint64           // last journal record that the ledger has committed
+	urgent    uint64           // receipts up to this record must not wait for the interval
+	frontier  receipt.Frontier // receipt tree after the newest batch
 }
 
-type line struct {
+// queuedReceipt is a canonical receipt and the number of its journal record.
+type queuedReceipt struct {
 	seq uint64
 	raw []byte
 }
@@ -42,44 +43,44 @@ func newOutbox(tenant bulkhead.TenantID) *outbox {
 	return &outbox{tenant: tenant, due: make(chan struct{}, 1)}
 }
 
-// begin sets the epoch and what the ledger has booked: all records up to applied, and
-// the receipt tree whose frontier is given.
+// begin sets the epoch and the ledger's position: the last committed record and the encoded receipt tree.
 func (o *outbox) begin(epoch bulkhead.Epoch, applied uint64, frontier []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if err := o.frontier.UnmarshalBinary(frontier); err != nil {
 		return fmt.Errorf("read receipt tree: %w", err)
 	}
-	o.epoch, o.sent, o.booked = epoch, applied, applied
+	o.epoch = epoch
+	o.sent, o.committed = applied, applied
 	return nil
 }
 
-// add queues the receipt of the journal record seq, unless a batch covers seq already.
-// Calls must come in ascending order. raw is copied.
+// add queues a copy of the receipt raw of journal record seq, unless a batch already covers seq. Calls
+// must be in journal order.
 func (o *outbox) add(seq uint64, raw []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if seq <= o.sent {
 		return
 	}
-	o.pending = append(o.pending, line{seq, append([]byte(nil), raw...)})
-	o.signal()
+	o.pending = append(o.pending, queuedReceipt{seq, slices.Clone(raw)})
+	o.signalIfDue()
 }
 
-// flush makes all queued receipts due, and returns the last journal record that is queued or sent.
+// flush marks all queued receipts as urgent and returns the last journal record that is queued or sent.
 func (o *outbox) flush() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if n := len(o.pending); n > 0 {
 		o.urgent = o.pending[n-1].seq
 	}
-	o.signal()
+	o.signalIfDue()
 	return max(o.urgent, o.sent)
 }
 
-// signal sends to due if a batch should and can be sent. The caller holds mu.
-func (o *outbox) signal() {
-	if (len(o.pending) >= batchDue || o.urgent > o.sent) && o.sent == o.booked {
+// signalIfDue notifies o.due if a batch is due and none is in flight. The caller must hold o.mu.
+func (o *outbox) signalIfDue() {
+	if (len(o.pending) >= batchDueReceipts || o.urgent > o.sent) && o.sent == o.committed {
 		select {
 		case o.due <- struct{}{}:
 		default:
@@ -87,9 +88,8 @@ func (o *outbox) signal() {
 	}
 }
 
-// waiting returns the newest journal record whose receipt is queued. ok is false if the
-// queue is empty.
-func (o *outbox) waiting() (newest uint64, ok bool) {
+// newestQueued returns the journal record of the newest queued receipt. ok is false if there is none.
+func (o *outbox) newestQueued() (newest uint64, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.pending) == 0 {
@@ -98,49 +98,51 @@ func (o *outbox) waiting() (newest uint64, ok bool) {
 	return o.pending[len(o.pending)-1].seq, true
 }
 
-// next returns a batch of queued receipts up to the record synced, encoded by seal. It
-// returns nil if there are none. Unless pipelined is set, it also returns nil until the
-// ledger has booked the batch before.
-func (o *outbox) next(seal func(*receipt.Batch) ([]byte, error), synced uint64, pipelined bool) ([]byte, error) {
+// nextBatch removes queued receipts up to the journal record upTo and returns them as a batch encoded by
+// sign. It returns nil if there are none or, unless pipelined is set, if a batch is still in flight.
+func (o *outbox) nextBatch(sign func(*receipt.Batch) ([]byte, error), upTo uint64, pipelined bool) ([]byte, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.sent != o.booked && !pipelined {
+	if o.sent != o.committed && !pipelined {
 		return nil, nil
 	}
-	b := receipt.Batch{Tenant: o.tenant, Epoch: o.epoch, From: o.sent + 1}
-	size, n := 0, 0
+
+	batch := receipt.Batch{Tenant: o.tenant, Epoch: o.epoch, From: o.sent + 1}
 	tree := o.frontier.Clone()
-	for n < len(o.pending) && n < receipt.MaxReceipts && o.pending[n].seq <= synced {
-		l := o.pending[n]
-		if size += 4 + len(l.raw); size > batchRoom {
+	size := 0
+	for _, queued := range o.pending {
+		size += 4 + len(queued.raw)
+		if queued.seq > upTo || size > maxBatchPayload || len(batch.Leaves) == receipt.MaxReceipts {
 			break
 		}
-		b.Leaves = append(b.Leaves, l.raw)
-		tree.Append(receipt.LeafHash(l.raw))
-		n++
+		batch.Leaves = append(batch.Leaves, queued.raw)
+		batch.To = queued.seq
+		tree.Append(receipt.LeafHash(queued.raw))
 	}
-	if n == 0 {
+	if len(batch.Leaves) == 0 {
 		return nil, nil
 	}
-	b.To = o.pending[n-1].seq
-	b.TreeSize, b.Root = tree.Size(), tree.Root()
-	raw, err := seal(&b)
+
+	batch.TreeSize, batch.Root = tree.Size(), tree.Root()
+	raw, err := sign(&batch)
 	if err != nil {
-		return nil, fmt.Errorf("seal records %d..%d: %w", b.From, b.To, err)
+		return nil, fmt.Errorf("sign records %d..%d: %w", batch.From, batch.To, err)
 	}
-	o.pending, o.sent, o.frontier = append([]line(nil), o.pending[n:]...), b.To, tree
+	o.pending = append([]queuedReceipt(nil), o.pending[len(batch.Leaves):]...) // release the sent receipts
+	o.sent = batch.To
+	o.frontier = tree
 	return raw, nil
 }
 
-// acknowledge notes that the ledger has booked all records up to seq. It fails if no
-// batch covers seq.
+// acknowledge records that the ledger has committed all records up to seq. It fails if seq is below an
+// earlier acknowledgment or beyond the last batch.
 func (o *outbox) acknowledge(seq uint64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if seq < o.booked || seq > o.sent {
-		return fmt.Errorf("acknowledged record %d, but %d..%d were sent", seq, o.booked+1, o.sent)
+	if seq < o.committed || seq > o.sent {
+		return fmt.Errorf("acknowledged record %d, but %d..%d were sent", seq, o.committed+1, o.sent)
 	}
-	o.booked = seq
-	o.signal()
+	o.committed = seq
+	o.signalIfDue()
 	return nil
 }

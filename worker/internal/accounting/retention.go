@@ -11,56 +11,67 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// expireEvery is the time between two looks for expired segments. The first is at the start.
-const expireEvery = 6 * time.Hour
+// expiryCheckInterval is the time between two checks for expired segments. The first runs at startup.
+const expiryCheckInterval = 6 * time.Hour
 
-// retention holds how long the log keeps requests, by project and environment. Keys without a project are
-// for environments that do not exist: they have the longest of all, within the policies.
-type retention map[[2]string]manifest.Retention
+// retentionTable holds the retention periods of the request log by project and environment. The entries
+// without a project apply to environments that no longer exist. They have the longest retention of any
+// environment, limited by the policies.
+type retentionTable map[projectEnv]manifest.Retention
 
-func retentionOf(p *control.TenantConfig) *retention {
-	forever, longest, all := manifest.Retention{Log: manifest.Forever, Content: manifest.Forever}, manifest.Retention{}, retention{}
-	if p.LegalHold {
-		return &retention{{}: forever}
+// projectEnv identifies an environment of a project.
+type projectEnv struct{ project, env string }
+
+// newRetentionTable computes the retention periods from the environments and policies in cfg.
+func newRetentionTable(cfg *control.TenantConfig) *retentionTable {
+	forever := manifest.Retention{Log: manifest.Forever, Content: manifest.Forever}
+	if cfg.LegalHold {
+		return &retentionTable{{}: forever}
 	}
-	allowed := func(env string, keep manifest.Retention) manifest.Retention {
-		for _, r := range p.Policies {
-			if r.Spec.Applies(env) {
-				keep = keep.Within(r.Spec.LogRetention, r.Spec.ContentRetention)
+	limitByPolicies := func(env string, keep manifest.Retention) manifest.Retention {
+		for _, policy := range cfg.Policies {
+			if policy.Spec.Applies(env) {
+				keep = keep.Within(policy.Spec.LogRetention, policy.Spec.ContentRetention)
 			}
 		}
 		return keep
 	}
-	for project, spec := range p.Projects {
+
+	table := retentionTable{}
+	var longest manifest.Retention
+	for project, spec := range cfg.Projects {
 		for env, e := range spec.Environments {
-			keep := allowed(env, forever.Within(e.LogRetention, e.ContentRetention))
-			all[[2]string{project, env}] = keep
+			keep := limitByPolicies(env, forever.Within(e.LogRetention, e.ContentRetention))
+			table[projectEnv{project, env}] = keep
 			longest = manifest.Retention{Log: max(longest.Log, keep.Log), Content: max(longest.Content, keep.Content)}
 		}
 	}
-	all[[2]string{}] = allowed("", cmp.Or(longest, forever))
-	for _, r := range p.Policies {
-		for _, env := range r.Spec.Environments {
-			all[[2]string{"", env}] = allowed(env, all[[2]string{}])
+
+	fallback := limitByPolicies("", cmp.Or(longest, forever))
+	table[projectEnv{}] = fallback
+	for _, policy := range cfg.Policies {
+		for _, env := range policy.Spec.Environments {
+			table[projectEnv{env: env}] = limitByPolicies(env, fallback)
 		}
 	}
-	return &all
+	return &table
 }
 
-func (k retention) of(r *receipt.Receipt) manifest.Retention {
-	return cmp.Or(k[[2]string{r.Project, r.Env}], k[[2]string{"", r.Env}], k[[2]string{}])
+// lookup returns the retention periods for the request of r.
+func (t retentionTable) lookup(r *receipt.Receipt) manifest.Retention {
+	return cmp.Or(t[projectEnv{r.Project, r.Env}], t[projectEnv{env: r.Env}], t[projectEnv{}])
 }
 
-// expire lets the journal drop its oldest segments if all requests in them have expired at now. As
-// any others, they go once the archive has their receipts. Only checkpointLoop calls it.
-func (b *Accountant) expire(now time.Time) error {
-	keep := b.retention.Load()
-	var last, live uint64 // the last receipt that has expired, and the first record that has not
-	err := b.receipts(0, func(rec journal.Record) error {
+// expireSegments marks the oldest segments for deletion if all their requests have expired at now. Like
+// all segments, they are deleted only after their receipts are archived. Only maintenanceLoop calls it.
+func (a *Accountant) expireSegments(now time.Time) error {
+	retention := a.retention.Load()
+	var last, live uint64 // the last expired receipt, and the first record that must be kept
+	err := a.replayReceipts(0, func(rec journal.Record) error {
 		r, err := receipt.Parse(rec.Data)
-		if err == nil && now.Sub(time.UnixMilli(r.SettledAt)) < keep.of(&r).Log {
-			live = cmp.Or(contentOf(rec.Details), rec.Seq)
-			return errEnough
+		if err == nil && now.Sub(time.UnixMilli(r.SettledAt)) < retention.lookup(&r).Log {
+			live = cmp.Or(contentSeqOf(rec.Details), rec.Seq)
+			return errStopReplay
 		}
 		last = rec.Seq
 		return err
@@ -68,24 +79,25 @@ func (b *Accountant) expire(now time.Time) error {
 	if err != nil || last == 0 {
 		return err
 	}
-	if _, room := b.journal.SegmentOf(last); room > 0 { // pad it: only a full segment can be deleted
-		if err := b.appendPadding(room); err != nil {
+
+	if _, room := a.journal.SegmentOf(last); room > 0 { // only a full segment can be deleted
+		if err := a.appendPadding(room); err != nil {
 			return fmt.Errorf("fill up the segment: %w", err)
 		}
 	}
-	first, _ := b.journal.SegmentOf(cmp.Or(live, last))
-	if first <= b.journal.Oldest() {
+	first, _ := a.journal.SegmentOf(cmp.Or(live, last))
+	if first <= a.journal.Oldest() {
 		return nil
 	}
-	b.expiry.Store(&expiry{first - 1, keep})
-	return b.checkpoint(journal.Replicated)
+	a.expiry.Store(&expiredRange{first - 1, retention})
+	return a.checkpoint(journal.Replicated)
 }
 
 // appendPadding appends size bytes of padding records to the journal.
-func (b *Accountant) appendPadding(size int64) error {
+func (a *Accountant) appendPadding(size int64) error {
 	zeros := make([]byte, min(size, partSize))
 	for ; size > 0; size -= partSize {
-		_, err := b.journal.Append(journal.KindPadding, journal.Written, func(dst []byte, _ uint64) []byte {
+		_, err := a.journal.Append(journal.KindPadding, journal.Written, func(dst []byte, _ uint64) []byte {
 			return append(dst, zeros[:min(size, partSize)]...)
 		})
 		if err != nil {
@@ -95,16 +107,16 @@ func (b *Accountant) appendPadding(size int64) error {
 	return nil
 }
 
-// expiry is the last record of the segments that have expired under a retention.
-type expiry struct {
-	seq   uint64
-	under *retention
+// expiredRange identifies the segments that have expired under a particular retention table.
+type expiredRange struct {
+	seq       uint64 // last record of those segments
+	retention *retentionTable
 }
 
-// expired returns the last record of the segments that expire has found, or 0 if the retention
-// has changed since, or if recovery or the ledger still need them.
-func (b *Accountant) expired() uint64 {
-	if e := b.expiry.Load(); e != nil && e.under == b.retention.Load() && e.seq <= b.saver.covered() {
+// lastExpired returns the last record of the segments that expireSegments has marked. It returns 0 if the
+// retention periods have changed since, or if recovery or the ledger still needs those segments.
+func (a *Accountant) lastExpired() uint64 {
+	if e := a.expiry.Load(); e != nil && e.retention == a.retention.Load() && e.seq <= a.checkpointer.lastUnneeded() {
 		return e.seq
 	}
 	return 0

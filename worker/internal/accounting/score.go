@@ -3,6 +3,7 @@ package accounting
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
@@ -10,36 +11,43 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// maxScores is how many scores a request may be given. No limit counts them, so this bounds their room.
+// maxScores is the number of scores that a request can receive. No limit counts scores, so this bounds
+// their disk usage.
 const maxScores = 10
 
-// RecordScore gives a request of a project's environment a score, in place of an earlier one. When it returns
-// nil, the score is as durable as a receipt. The error is a *bulkhead.Error, of kind NotFound if the log of
-// that environment does not have the request.
-func (b *Accountant) RecordScore(ctx context.Context, project, env string, id bulkhead.RequestID, score float64) error {
-	b.scoring.Lock()
-	defer b.scoring.Unlock()
+// RecordScore sets the feedback score of a finished request, replacing any earlier score. On success, the
+// score is as durable as a receipt. The error is a *bulkhead.Error, of kind NotFound if the request log has
+// no such request in the given project and environment.
+func (a *Accountant) RecordScore(ctx context.Context, project, env string, id bulkhead.RequestID, score float64) error {
+	a.scoreMu.Lock()
+	defer a.scoreMu.Unlock()
+
 	var r receipt.Record
-	err := b.Query(ctx, requestlog.Filter{RequestID: id, Project: project, Env: env, Final: true, Limit: 1}, func(line []byte) error { return json.Unmarshal(line, &r) })
+	filter := requestlog.Filter{RequestID: id, Project: project, Env: env, Final: true, Limit: 1}
+	err := a.Query(ctx, filter, func(line []byte) error { return json.Unmarshal(line, &r) })
 	switch {
 	case err != nil:
 		return ErrJournalUnavailable.WithCause(err)
 	case r.Request == "":
-		return bulkhead.NewError(bulkhead.CodeReceiptNotFound, "The log of this key's project and environment has no such request that has ended.").WithParam("request_id")
+		return bulkhead.NewError(bulkhead.CodeReceiptNotFound,
+			"No finished request with this ID was found in the API key's project and environment.").WithParam("request_id")
 	case r.Score != nil && *r.Score == score:
 		return nil
 	case r.ScoreCount >= maxScores:
-		return bulkhead.NewError(bulkhead.CodeInvalidValue, "The score of this request was changed too often.").WithParam("score")
+		return bulkhead.NewError(bulkhead.CodeInvalidValue,
+			fmt.Sprintf("The score of a request can be set at most %d times.", maxScores)).WithParam("score")
 	}
-	note := requestlog.Note{Kind: journal.KindScore, Request: id, Data: receipt.Details{Score: &score, ScoreCount: r.ScoreCount + 1}.Encode()}
+
+	details := receipt.Details{Score: &score, ScoreCount: r.ScoreCount + 1}
+	note := requestlog.Note{Kind: journal.KindScore, Request: id, Data: details.Encode()}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	p, err := note.AppendTo(b.journal, journal.Replicated)
+	p, err := note.AppendTo(a.journal, journal.Replicated)
 	if err == nil {
-		err = b.wait(ctx, p)
+		err = a.waitDurable(ctx, p)
 	}
 	if err != nil {
-		return ClientError(b.check(err))
+		return ClientError(a.checkPoisoned(err))
 	}
 	return nil
 }

@@ -14,102 +14,120 @@ import (
 	"go.uber.org/zap"
 )
 
-// Settle ends the request: it writes the receipt and returns the unused part of the
-// reservation to the limits. When Settle returns without an error, the receipt is
-// durable, and Replicated where copies are kept. Unrecorded turns an error into the
-// answer to the client. A second call changes nothing and returns ErrSettled.
-func (e *Admission) Settle(ctx context.Context, res Result) (*Settlement, error) {
-	if e.settled.Swap(true) {
+// Settle ends the request: it writes the final receipt and releases the unused part of the reservation. On
+// success, the receipt is synced and, if the journal has replicas, replicated. ClientError converts an
+// error for the client. A second call has no effect and returns ErrSettled.
+func (adm *Admission) Settle(ctx context.Context, res Result) (*Settlement, error) {
+	if adm.settled.Swap(true) {
 		return nil, ErrSettled
 	}
-	r := e.receipt(res)
+
+	r := adm.buildReceipt(res)
 	r.Final = true
-	e.line.Details.Reason = res.Reason
-	e.line.Details.Changed = cmp.Or(res.Changed, e.line.Details.Changed)
+	adm.current.Details.Reason = res.Reason
+	adm.current.Details.Changed = cmp.Or(res.Changed, adm.current.Details.Changed)
 	r.Masked = cmp.Or(res.Masked, r.Masked)
 	if res.Content != nil {
-		e.line.Details.ContentSeq = e.b.log(e.line.Receipt.Request, res.Content)
-		e.line.Details.ContentDropped = e.line.Details.ContentSeq == 0
+		adm.current.Details.ContentSeq = adm.accountant.logContent(adm.current.Receipt.Request, res.Content)
+		adm.current.Details.ContentDropped = adm.current.Details.ContentSeq == 0
 	}
 	if res.Response != nil {
-		e.b.storeResponse(e.line.Idempotency, res.Response)
+		adm.accountant.storeResponse(adm.current.Idempotency, res.Response)
 	}
-	p, err := e.close(r)
-	e.b.queue.Notify()
+
+	p, err := adm.settleReservation(r)
+	adm.accountant.queue.Notify()
 	if err != nil {
 		return nil, fmt.Errorf("append receipt: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	if err := e.b.wait(ctx, p); err != nil {
+	if err := adm.accountant.waitDurable(ctx, p); err != nil {
 		return nil, err
 	}
-	return &Settlement{Cost: r.Cost, Unpriced: r.Unpriced, Overrun: e.line.Details.Overrun}, nil
+	return &Settlement{Cost: r.Cost, Unpriced: r.Unpriced, Overrun: adm.current.Details.Overrun}, nil
 }
 
-// close settles the reservation and appends the receipt r. If the record cannot be
-// written, the intent stays open, and the next Begin books it as unknown.
-func (e *Admission) close(r *receipt.Receipt) (journal.Pending, error) {
-	e.b.settling.RLock()
-	defer e.b.settling.RUnlock()
-	kind := journal.KindSettle
-	if r.Unknown {
-		kind = journal.KindUnknown
-	}
-	reserved, reservedCost := e.b.limits.Reserved(e.held)
+// settleReservation settles the reservation and appends the receipt r. If the record cannot be written,
+// the intent stays open, and the next Begin records an unknown outcome for it.
+func (adm *Admission) settleReservation(r *receipt.Receipt) (journal.Pending, error) {
+	adm.accountant.settleMu.RLock()
+	defer adm.accountant.settleMu.RUnlock()
+
+	reserved, reservedCost := adm.accountant.limits.Reserved(adm.reservation)
 	tokens, cost := r.Usage.Total(), r.Cost
-	if uncertain(r) {
+	if isUncertain(r) {
 		tokens, cost = max(tokens, reserved), max(cost, reservedCost)
 	}
-	if e.b.limits.Settle(e.held, tokens, cost) && e.held.Bounded {
-		e.line.Details.Overrun = true
-		e.b.cfg.Log.Warn("the provider charged more than was reserved", zap.String("request_id", string(r.Request)),
-			zap.String("provider", r.Provider), zap.String("model", r.UpstreamModel), zap.Int64("tokens", tokens), zap.Int64("reserved", reserved),
+	overrun := adm.accountant.limits.Settle(adm.reservation, tokens, cost)
+	if overrun && adm.reservation.Bounded {
+		adm.current.Details.Overrun = true
+		adm.accountant.cfg.Log.Warn("the provider charged more than was reserved",
+			zap.String("request_id", string(r.Request)), zap.String("provider", r.Provider), zap.String("model", r.UpstreamModel),
+			zap.Int64("tokens", tokens), zap.Int64("reserved", reserved),
 			zap.Stringer("cost", cost), zap.Stringer("reserved_cost", reservedCost))
 	}
-	e.b.places.note(r.Day, r.Key, e.line.Details.Client)
-	p, err := e.b.append(kind, journal.Replicated, r, e.line.Details.Encode())
+	adm.accountant.networks.record(r.Day, r.Key, adm.current.Details.Client)
+
+	p, err := adm.accountant.appendReceipt(settlementKind(r), journal.Replicated, r, adm.current.Details.Encode())
 	if err == nil {
-		e.b.intents.remove(e.held.ID)
+		adm.accountant.intents.remove(adm.reservation.ID)
 	}
-	for _, settle := range e.lost {
+	for _, settle := range adm.deferredSettlements {
 		settle()
 	}
 	return p, err
 }
 
-// uncertain reports whether the provider may have charged more than r says. That is so
-// if the outcome is unknown, or if the answer broke off before the provider reported
-// its usage. The bill then has the estimate. The limits count at least the whole
-// reservation, because a ceiling must hold whatever the provider charged.
-func uncertain(r *receipt.Receipt) bool {
-	return r.Unknown || r.Estimated && r.Outcome != bulkhead.Served
+// settlementKind returns the kind of the journal record for the receipt of an attempt.
+func settlementKind(r *receipt.Receipt) journal.Kind {
+	if r.Unknown {
+		return journal.KindUnknown
+	}
+	return journal.KindSettle
 }
 
-// ErrSettled means that Settle was called before.
-var ErrSettled = errors.New("entry is settled already")
+// isUncertain reports whether the provider may have charged more than r shows. That is the case if the
+// outcome is unknown, or if the response was interrupted before the provider reported its usage. The bill
+// then uses the estimate, but the limits count at least the whole reservation, so that they hold
+// regardless of the real charge.
+func isUncertain(r *receipt.Receipt) bool {
+	interrupted := r.Estimated && r.Outcome != bulkhead.Served
+	return r.Unknown || interrupted
+}
 
-// receipt returns the receipt of the present attempt, which ended with res.
-func (e *Admission) receipt(res Result) *receipt.Receipt {
-	r := e.line.Receipt
-	r.Outcome, r.Code, r.Status = res.Outcome, string(res.Code), res.Status
-	r.Estimated, r.Suspect, r.Unknown = res.Estimated, res.Suspect, res.Unknown
-	r.LatencyMS, r.FirstMS = time.Since(e.line.Started).Milliseconds(), res.FirstByte.Milliseconds()
-	r.Clamped, r.ResponseHash = res.Clamped, res.ResponseHash
-	r.Currency, r.PriceBook = e.line.Currency, e.line.PriceBook
-	if res.Unknown {
-		_, r.UpperBound = e.b.limits.Reserved(e.held)
-		r.Unpriced = len(e.line.Prices) == 0
-		return &r
-	}
-	if res.Usage != nil {
-		var sound bool
-		r.Usage, sound = res.Usage.Sanitized() // the ledger takes no other
-		r.Suspect = r.Suspect || !sound
-		price := e.line.Prices.Lookup(res.Tier, r.Usage.InputTokens())
-		r.Unpriced = price == nil && r.Usage != (bulkhead.Usage{})
+// ErrSettled means that Settle has already been called.
+var ErrSettled = errors.New("the request is already settled")
+
+// buildReceipt returns the receipt of the current attempt, which ended with res.
+func (adm *Admission) buildReceipt(res Result) *receipt.Receipt {
+	r := adm.current.Receipt
+	r.Outcome = res.Outcome
+	r.Code = string(res.Code)
+	r.Status = res.Status
+	r.Estimated = res.Estimated
+	r.Suspect = res.Suspect
+	r.Unknown = res.Unknown
+	r.LatencyMS = time.Since(adm.current.Started).Milliseconds()
+	r.FirstMS = res.FirstByte.Milliseconds()
+	r.Clamped = res.Clamped
+	r.ResponseHash = res.ResponseHash
+	r.Currency = adm.current.Currency
+	r.PriceBook = adm.current.PriceBook
+
+	switch {
+	case res.Unknown:
+		_, r.UpperBound = adm.accountant.limits.Reserved(adm.reservation)
+		r.Unpriced = len(adm.current.Prices) == 0
+	case res.Usage != nil:
+		usage, plausible := res.Usage.Sanitized() // a receipt with implausible usage would be invalid
+		r.Usage = usage
+		r.Suspect = r.Suspect || !plausible
+		price := adm.current.Prices.Lookup(res.Tier, usage.InputTokens())
+		r.Unpriced = price == nil && usage != (bulkhead.Usage{})
 		if price != nil {
-			r.Cost, r.PriceBook = price.Cost(r.Usage), cmp.Or(price.PriceBook, r.PriceBook)
+			r.Cost = price.Cost(usage)
+			r.PriceBook = cmp.Or(price.PriceBook, r.PriceBook)
 		}
 	}
 	return &r

@@ -9,43 +9,49 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
 )
 
-// TestBrokenOffKeepsItsReservation: what a provider charged for an answer that
-// broke off is not known, so the bill has the estimate and the limit keeps all
-// that was reserved, after a restart too. An answer that ended gives the rest
-// back.
-func TestBrokenOffKeepsItsReservation(t *testing.T) {
+// The provider's charge for an interrupted response without a usage report is unknown. The bill then has the
+// estimate, while the limit keeps the whole reservation, also after a restart. Other responses release the
+// unused part of their reservation.
+func TestInterruptedResponseKeepsItsReservation(t *testing.T) {
+	usage := &bulkhead.Usage{Input: 5, Output: 2}
+	canceled := Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Usage: usage}
+	failed := Result{Outcome: bulkhead.Failed, Code: "upstream_interrupted", Status: 502, Usage: usage}
+	estimated := func(r Result) Result {
+		r.Estimated = true
+		return r
+	}
 	for _, c := range []struct {
 		name string
 		end  Result
-		fits bool // another reservation of 30 tokens below a ceiling of 40
+		fits bool // another reservation of 30 tokens fits into the limit of 40
 	}{
-		{"cancelled, estimated", Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Usage: &bulkhead.Usage{Input: 5, Output: 2}, Estimated: true}, false},
-		{"failed, estimated", Result{Outcome: bulkhead.Failed, Code: "upstream_interrupted", Status: 502, Usage: &bulkhead.Usage{Input: 5, Output: 2}, Estimated: true}, false},
-		{"cancelled, as reported", Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Usage: &bulkhead.Usage{Input: 5, Output: 2}}, true},
-		{"served, estimated", Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: 5, Output: 2}, Estimated: true}, true},
+		{"canceled, estimated", estimated(canceled), false},
+		{"failed, estimated", estimated(failed), false},
+		{"canceled, as reported", canceled, true},
+		{"served, estimated", estimated(served(5, 2)), true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			dir, ceiling := t.TempDir(), int64(40)
+			dir, dailyTokens := t.TempDir(), int64(40)
 			cfg := configIn(dir)
-			cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &ceiling}})
+			cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &dailyTokens}})
 			ledger := accountingtest.NewLedger(t)
-			d := openWith(t, cfg, ledger)
-			d.settle(d.admit(newID()), c.end)
-			fits := func(d *desk) bool {
-				v := d.limits.Reserve(planOf(newID()).Limits)
+			f := openWith(t, cfg, ledger)
+			f.settle(f.admit(newID()), c.end)
+			fits := func(f *fixture) bool {
+				v := f.limits.Reserve(newPlan(newID()).Limits)
 				if v.Reservation != nil {
-					d.limits.Cancel(v.Reservation)
+					f.limits.Cancel(v.Reservation)
 				}
 				return v.Reservation != nil
 			}
-			if got := fits(d); got != c.fits {
+			if got := fits(f); got != c.fits {
 				t.Errorf("fits: %v", got)
 			}
-			d.bookAll()
+			f.commitAll()
 			if row := ledger.Rows()[0]; row.InputTokens+row.OutputTokens != 7 {
-				t.Errorf("booked %+v", row)
+				t.Errorf("ledger row = %+v, want 7 tokens", row)
 			}
-			if err := d.Close(); err != nil {
+			if err := f.Close(); err != nil {
 				t.Fatal(err)
 			}
 			if got := fits(openWith(t, cfg, ledger)); got != c.fits {
@@ -55,35 +61,37 @@ func TestBrokenOffKeepsItsReservation(t *testing.T) {
 	}
 }
 
-// TestStreamsComeFirst: a stream that outgrows its reservation gets what others give
-// back, before those who wait to be admitted, and is cut only if that is not enough.
-func TestStreamsComeFirst(t *testing.T) {
-	cfg, ceiling := configIn(t.TempDir()), int64(100)
-	cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &ceiling}})
-	d := openWith(t, cfg, accountingtest.NewLedger(t))
-	stream, other, third := d.admit(newID()), d.admit(newID()), d.admit(newID()) // 30 each
+// A stream that outgrows its reservation gets released tokens before the requests that wait for admission.
+// It is cut off only if those tokens are not enough.
+func TestStreamExtensionsHavePriorityOverAdmissions(t *testing.T) {
+	cfg, dailyTokens := configIn(t.TempDir()), int64(100)
+	cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &dailyTokens}})
+	f := openWith(t, cfg, accountingtest.NewLedger(t))
+	stream := f.admit(newID()) // each request reserves 30 tokens
+	other := f.admit(newID())
+	third := f.admit(newID())
 	if !stream.TryExtend(30) || stream.TryExtend(45) {
-		t.Fatal("10 tokens are left, not 25")
+		t.Fatal("TryExtend must grant the remaining 10 tokens and refuse 25")
 	}
 	covered, admitted := make(chan bool), make(chan *Admission)
 	go func() { covered <- stream.EnsureOutput(t.Context(), 45) }()
-	for d.queue.Len() == 0 {
+	for f.queue.Len() == 0 {
 		runtime.Gosched()
 	}
-	go func() { admitted <- d.admit(newID()) }()
-	for d.queue.Len() == 1 {
+	go func() { admitted <- f.admit(newID()) }()
+	for f.queue.Len() == 1 {
 		runtime.Gosched()
 	}
-	d.settle(other, Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: 5, Output: 2}})
+	f.settle(other, served(5, 2))
 	if !<-covered {
-		t.Error("cut, although another one gave back enough")
+		t.Error("the stream was cut off although another request released enough tokens")
 	}
-	d.settle(third, Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: 5, Output: 2}})
+	f.settle(third, served(5, 2))
 	late := <-admitted
 	if stream.EnsureOutput(t.Context(), 1000) {
-		t.Error("beyond the limit")
+		t.Error("the stream was extended beyond the limit")
 	}
-	for _, e := range []*Admission{stream, late} {
-		d.settle(e, Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: 5, Output: 2}})
+	for _, adm := range []*Admission{stream, late} {
+		f.settle(adm, served(5, 2))
 	}
 }

@@ -152,7 +152,8 @@ func (l *Limiter) matchesFilter(id BucketID, filter Scope) bool {
 		return same(id.Project, filter.Project) && same(id.Name, filter.Account)
 	case Key:
 		k := l.keys[id]
-		return same(k.Project, filter.Project) && same(k.Env, filter.Env) && same(k.Account, filter.Account) && same(id.Name, string(filter.Key))
+		return same(k.Project, filter.Project) && same(k.Env, filter.Env) &&
+			same(k.Account, filter.Account) && same(id.Name, string(filter.Key))
 	}
 	return same(id.Project, filter.Project)
 }

@@ -248,19 +248,22 @@ func (q *query) isPastEnd(r *receipt.Receipt) bool {
 	return !q.From.IsZero() && q.RequestID == "" && r.SettledAt < q.From.Add(-maxRequestDuration).UnixMilli()
 }
 
+// matchesField reports whether a receipt's field has the wanted value. An empty filter value matches all.
+func matchesField[T ~string](want, got T) bool { return want == "" || want == got }
+
 func (q *query) matches(r *receipt.Receipt) bool {
 	failed := r.Outcome != bulkhead.Served && r.Outcome != bulkhead.Canceled
-	return (q.RequestID == "" || r.Request == q.RequestID) &&
+	return matchesField(q.RequestID, r.Request) &&
 		strings.HasPrefix(string(r.Request), q.Prefix) &&
+		matchesField(q.Project, r.Project) &&
+		matchesField(q.Env, r.Env) &&
+		matchesField(q.Account, r.Account) &&
+		matchesField(q.Key, r.Key) &&
+		matchesField(q.User, r.User) &&
+		matchesField(q.Model, r.Model) &&
+		matchesField(q.Outcome, r.Outcome) &&
 		(!q.Failed || failed) &&
-		(q.Project == "" || r.Project == q.Project) &&
-		(q.Env == "" || r.Env == q.Env) &&
-		(q.Account == "" || r.Account == q.Account) &&
-		(q.Key == "" || r.Key == q.Key) &&
-		(q.User == "" || r.User == q.User) &&
-		(q.Model == "" || r.Model == q.Model) &&
 		(!q.Final || r.Final) &&
-		(q.Outcome == "" || r.Outcome == q.Outcome) &&
 		(q.From.IsZero() || r.StartedAt >= q.From.UnixMilli()) &&
 		(q.To.IsZero() || r.StartedAt < q.To.UnixMilli())
 }

@@ -7,38 +7,39 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
 )
 
-// Disk is the real disk, until told otherwise. It is safe for concurrent use.
+// Disk is a journal.FS on the real file system into which tests can inject faults. It is safe for concurrent
+// use.
 type Disk struct {
 	journal.FS
 
-	mu     sync.Mutex
-	failed bool
-	full   bool
-	gate   chan struct{} // syncs wait while it is open
-	asked  chan struct{} // closed when one waits
+	mu      sync.Mutex
+	failed  bool
+	full    bool
+	gate    chan struct{} // if not nil, syncs block until it is closed
+	stalled chan struct{} // closed when the first sync blocks
 }
 
 // NewDisk returns a disk without faults.
 func NewDisk() *Disk { return &Disk{FS: journal.Disk()} }
 
-// FailSyncs makes every sync from now on fail.
-func (d *Disk) FailSyncs() { d.set(func() { d.failed = true }) }
+// FailSyncs makes all later syncs fail.
+func (d *Disk) FailSyncs() { d.update(func() { d.failed = true }) }
 
-// SetFull makes the disk full, or not.
-func (d *Disk) SetFull(full bool) { d.set(func() { d.full = full }) }
+// SetFull sets whether the disk reports that it has no free space.
+func (d *Disk) SetFull(full bool) { d.update(func() { d.full = full }) }
 
-// StallSyncs makes syncs wait until the result is called. asked is closed when the
-// first one does.
-func (d *Disk) StallSyncs() (asked <-chan struct{}, release func()) {
+// StallSyncs blocks all syncs until release is called. stalled is closed when the first sync blocks.
+func (d *Disk) StallSyncs() (stalled <-chan struct{}, release func()) {
 	gate, first := make(chan struct{}), make(chan struct{})
-	d.set(func() { d.gate, d.asked = gate, first })
+	d.update(func() { d.gate, d.stalled = gate, first })
 	return first, sync.OnceFunc(func() {
-		d.set(func() { d.gate = nil })
+		d.update(func() { d.gate = nil })
 		close(gate)
 	})
 }
 
-func (d *Disk) set(change func()) {
+// update calls change with d.mu held.
+func (d *Disk) update(change func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	change()
@@ -74,6 +75,7 @@ func (d *Disk) wrap(f journal.File, err error) (journal.File, error) {
 	return &file{f, d}, nil
 }
 
+// file is a journal.File whose syncs fail or block as configured in disk.
 type file struct {
 	journal.File
 	disk *Disk
@@ -82,9 +84,9 @@ type file struct {
 func (f *file) Datasync() error {
 	f.disk.mu.Lock()
 	failed, gate := f.disk.failed, f.disk.gate
-	if gate != nil && f.disk.asked != nil {
-		close(f.disk.asked)
-		f.disk.asked = nil
+	if gate != nil && f.disk.stalled != nil {
+		close(f.disk.stalled)
+		f.disk.stalled = nil
 	}
 	f.disk.mu.Unlock()
 	if gate != nil {

@@ -1,9 +1,8 @@
-// Package accountingtest surrounds a tenant's books with what they meet in service:
-// the replicated ledger that checks and books their receipts, a tenant's
-// configuration, and a disk that fails or stalls when told to.
+// Package accountingtest provides the environment of an accounting.Accountant for tests: a tenant
+// configuration, a ledger that verifies and commits receipts, a journal replica, and a disk with fault
+// injection.
 //
-// The ledger is the real state machine, so a receipt that it would refuse fails
-// the test.
+// The ledger is the real state machine, so a receipt that production would reject fails the test.
 package accountingtest
 
 import (
@@ -20,15 +19,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Tenant is the tenant of every test.
+// Tenant is the name of the tenant in all tests.
 const Tenant bulkhead.TenantID = "acme"
 
-// TenantConfig is a tenant with one project (app: prod, test), one service account
-// (bot), the key key_bot, the providers main and spare, and the routes fast
-// (main, then spare), solo (main) and unpriced. main/tiny and spare/tiny cost 1
-// and 2 pico-units a token; limits hold for the tenant, nil is none.
+// TenantConfig returns the configuration of a tenant with the given limits, which may be nil. The tenant has:
+//
+//   - the project app with the environments prod and test;
+//   - the service account bot with the keys key_bot (prod) and key_test (test);
+//   - the providers main and spare, whose model tiny costs 1 and 2 pico-units per input token, and twice as
+//     much per output token;
+//   - the routes fast (main, then spare), solo (main) and unpriced.
 func TenantConfig(limits *manifest.Limits) *control.TenantConfig {
-	const coin = bulkhead.Money(1)
+	const pico = bulkhead.Money(1)
 	return &control.TenantConfig{
 		Rev:    1,
 		Tenant: manifest.Tenant{Owner: "owner@acme.example", CostCenter: "CC-1", Limits: limits},
@@ -47,13 +49,13 @@ func TenantConfig(limits *manifest.Limits) *control.TenantConfig {
 			"unpriced": {Targets: []manifest.Target{{Provider: "main", Model: "unknown"}}},
 		},
 		Prices: control.Prices{Version: "default@1", Currency: "USD", Entries: []control.Price{
-			{Provider: "main", Model: "tiny", Rates: bulkhead.Rates{coin, coin, coin, 2 * coin, 2 * coin}},
-			{Provider: "spare", Model: "tiny", Rates: bulkhead.Rates{2 * coin, coin, coin, 4 * coin, 4 * coin}},
+			{Provider: "main", Model: "tiny", Rates: bulkhead.Rates{pico, pico, pico, 2 * pico, 2 * pico}},
+			{Provider: "spare", Model: "tiny", Rates: bulkhead.Rates{2 * pico, pico, pico, 4 * pico, 4 * pico}},
 		}},
 	}
 }
 
-// Ledger is the state machine with the tenant in it. It is used by one goroutine.
+// Ledger is a cluster state machine that contains the test tenant. It is not safe for concurrent use.
 type Ledger struct {
 	t     testing.TB
 	state *state.State
@@ -61,31 +63,33 @@ type Ledger struct {
 	now   time.Time
 }
 
-// NewLedger applies the tenant of Policy to an empty state machine.
+// NewLedger returns a state machine with the tenant, providers and keys of TenantConfig.
 func NewLedger(t testing.TB) *Ledger {
 	l := &Ledger{t: t, state: state.New(), now: time.Now()}
-	p := TenantConfig(nil)
+	cfg := TenantConfig(nil)
 	objects := []manifest.Object{{
-		Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(Tenant)}, Spec: &p.Tenant,
+		Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(Tenant)}, Spec: &cfg.Tenant,
 	}}
-	for name, spec := range p.Projects {
-		for env := range spec.Environments { // the ledger has no routes that models could name
+	for name, spec := range cfg.Projects {
+		for env := range spec.Environments { // remove the model lists, because the ledger has no routes
 			spec.Environments[env] = manifest.Environment{}
 		}
 		objects = append(objects, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: Tenant, Name: name}, Spec: &spec})
 	}
-	for _, a := range p.Accounts {
+	for _, a := range cfg.Accounts {
 		objects = append(objects, manifest.Object{
 			Ref: manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: Tenant, Project: a.Project, Name: a.Name}, Spec: &a.Spec,
 		})
 	}
-	for _, provider := range p.Providers {
-		objects = append(objects, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: provider.Name}, Spec: &manifest.Provider{Adapter: "echo"}})
+	for _, provider := range cfg.Providers {
+		objects = append(objects, manifest.Object{
+			Ref: manifest.Ref{Kind: manifest.KindProvider, Name: provider.Name}, Spec: &manifest.Provider{Adapter: "echo"},
+		})
 	}
-	l.must(&command.Apply{Upsert: objects})
-	for _, k := range p.Keys {
+	l.mustApply(&command.Apply{Upsert: objects})
+	for _, k := range cfg.Keys {
 		hash := sha256.Sum256([]byte(k.ID))
-		l.must(&command.CreateKey{Key: command.Key{
+		l.mustApply(&command.CreateKey{Key: command.Key{
 			ID: k.ID, Hash: hash[:], Tenant: Tenant, Project: k.Project, Env: k.Env, Account: k.Account, Owner: k.Owner,
 			CreatedAt: l.now.UnixMilli(),
 		}})
@@ -106,7 +110,7 @@ func (l *Ledger) apply(cmd command.Command) (any, error) {
 	return l.state.Apply(l.index, envelope)
 }
 
-func (l *Ledger) must(cmd command.Command) any {
+func (l *Ledger) mustApply(cmd command.Command) any {
 	l.t.Helper()
 	r, err := l.apply(cmd)
 	if err != nil {
@@ -115,8 +119,7 @@ func (l *Ledger) must(cmd command.Command) any {
 	return r
 }
 
-// Begin starts an epoch and returns what the worker is told in Serve, and the
-// key that it signs with.
+// Begin starts an epoch with a new signing key. It returns the worker's Serve message and the private key.
 func (l *Ledger) Begin() (control.Serve, ed25519.PrivateKey) {
 	l.t.Helper()
 	public, private, err := ed25519.GenerateKey(nil)
@@ -126,15 +129,15 @@ func (l *Ledger) Begin() (control.Serve, ed25519.PrivateKey) {
 	return l.BeginWith(public), private
 }
 
-// BeginWith starts an epoch of a worker that said its key.
+// BeginWith starts an epoch for a worker with the given public key, and returns its Serve message.
 func (l *Ledger) BeginWith(public ed25519.PublicKey) control.Serve {
 	l.t.Helper()
-	l.must(&command.BeginEpoch{Tenant: Tenant, Node: "n1", PublicKey: public})
+	l.mustApply(&command.BeginEpoch{Tenant: Tenant, Node: "n1", PublicKey: public})
 	t := l.Tenant()
 	return control.Serve{Epoch: t.Epoch, AppliedSeq: t.AppliedSeq, Frontier: t.Frontier}
 }
 
-// Tenant is the ledger's word on the tenant.
+// Tenant returns the tenant's current state in the ledger.
 func (l *Ledger) Tenant() state.Tenant {
 	l.t.Helper()
 	t, ok := l.state.View().Tenant(Tenant)
@@ -144,15 +147,18 @@ func (l *Ledger) Tenant() state.Tenant {
 	return t
 }
 
-// Commit applies a batch and returns the record up to which the ledger is booked.
-// A batch that the ledger refuses fails the test.
+// Commit applies a batch and returns the last journal record that the ledger has committed. It fails the test
+// if the ledger rejects the batch.
 func (l *Ledger) Commit(batch []byte) uint64 {
 	l.t.Helper()
-	return l.must(&command.CommitReceipts{Tenant: Tenant, Batch: batch}).(state.CommitResult).AppliedSeq
+	return l.mustApply(&command.CommitReceipts{Tenant: Tenant, Batch: batch}).(state.CommitResult).AppliedSeq
 }
 
-// Rows are the usage rows.
+// Rows returns all usage rows in the ledger.
 func (l *Ledger) Rows() (rows []state.UsageRow) {
-	l.state.View().Usage(func(r state.UsageRow) bool { rows = append(rows, r); return true })
+	l.state.View().Usage(func(r state.UsageRow) bool {
+		rows = append(rows, r)
+		return true
+	})
 	return rows
 }

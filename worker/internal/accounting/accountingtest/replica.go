@@ -1,0 +1,178 @@
+package accountingtest
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
+)
+
+// Replica is an in-memory journal replica at the far end of a replication socket. Like a real replica, it
+// verifies and stores chunks without the tenant's key, and acknowledges them. It is safe for concurrent use.
+type Replica struct {
+	t    testing.TB
+	conn net.Conn
+	done sync.WaitGroup
+
+	mu       sync.Mutex
+	paused   bool                    // acknowledgments are paused
+	segments map[uint64]*segmentCopy // keyed by the segment's first record
+	last     uint64                  // newest stored record
+	acked    uint64                  // newest record that was acknowledged on arrival
+}
+
+// segmentCopy holds the part of a segment that the replica has received.
+type segmentCopy struct {
+	header segment.Header
+	bytes  []byte
+	seq    uint64 // number of the next record
+	chain  [32]byte
+}
+
+// NewReplica starts a replica and returns it with the worker's end of its socket. The replica initially has
+// the segments in the journal directory dir, if that exists. It stops when the socket is closed or the test
+// ends.
+func NewReplica(t testing.TB, dir string) (*Replica, io.ReadWriteCloser) {
+	t.Helper()
+	ours, theirs := net.Pipe()
+	c := &Replica{t: t, conn: ours, segments: map[uint64]*segmentCopy{}}
+	c.loadSegments(dir)
+	c.done.Go(c.run)
+	t.Cleanup(func() {
+		ours.Close()
+		theirs.Close()
+		c.done.Wait()
+	})
+	return c, theirs
+}
+
+// PauseAcks stops sending acknowledgments. The replica still stores the chunks that arrive.
+func (c *Replica) PauseAcks() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.paused = true
+}
+
+// ResumeAcks acknowledges all stored records and resumes acknowledging new ones.
+func (c *Replica) ResumeAcks() {
+	c.mu.Lock()
+	c.paused = false
+	last := c.last
+	c.mu.Unlock()
+	_ = control.WriteAck(c.conn, last) // fails if the connection is already closed
+}
+
+// Close closes the connection and waits for the replica to stop.
+func (c *Replica) Close() {
+	c.conn.Close()
+	c.done.Wait()
+}
+
+// Last returns the newest record that the replica has stored, and the newest one that it acknowledged on
+// arrival.
+func (c *Replica) Last() (last, acked uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.last, c.acked
+}
+
+// WriteTo writes the replica's segments to dir, where they can be opened as a journal.
+func (c *Replica) WriteTo(dir string) {
+	c.t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		c.t.Fatal(err)
+	}
+	for first, f := range c.segments {
+		whole := append(append([]byte(nil), f.bytes...), make([]byte, f.header.Size-int64(len(f.bytes)))...)
+		if err := os.WriteFile(filepath.Join(dir, segment.SegmentName(first)), whole, 0o600); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+// loadSegments loads the segment files in dir.
+func (c *Replica) loadSegments(dir string) {
+	c.t.Helper()
+	names, err := filepath.Glob(filepath.Join(dir, "*.seg"))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for _, name := range names {
+		b, err := os.ReadFile(name)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		h, err := segment.ParseHeader(b)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		r := segment.NewReader(bytes.NewReader(b), h)
+		for r.Next() {
+		}
+		if r.Seq() == h.First { // the header of an empty segment is sent again with its first group
+			continue
+		}
+		c.segments[h.First] = &segmentCopy{header: h, bytes: b[:r.Offset()], seq: r.Seq(), chain: r.Chain()}
+		c.last = max(c.last, r.Seq()-1)
+	}
+}
+
+// run stores and acknowledges chunks until the connection fails.
+func (c *Replica) run() {
+	var buf []byte
+	for {
+		chunk, reusable, err := control.ReadChunk(c.conn, buf)
+		if err != nil {
+			return
+		}
+		buf = reusable
+		if ack, ok := c.storeChunk(chunk); ok {
+			if control.WriteAck(c.conn, ack) != nil {
+				return
+			}
+		}
+	}
+}
+
+// storeChunk stores a chunk, which must directly follow the stored data. It returns the record to
+// acknowledge, and whether to acknowledge it.
+func (c *Replica) storeChunk(chunk control.JournalChunk) (ack uint64, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f, data := c.segments[chunk.Segment], chunk.Data
+	if chunk.Offset == 0 {
+		h, err := segment.ParseHeader(data)
+		if err != nil || h.First != chunk.Segment || h.First != c.last+1 {
+			c.t.Errorf("segment %d after record %d: %+v, %v", chunk.Segment, c.last, h, err)
+			return 0, false
+		}
+		f = &segmentCopy{header: h, bytes: append([]byte(nil), data[:segment.SectorSize]...), seq: h.First, chain: h.Chain}
+		c.segments[chunk.Segment] = f
+		data = data[segment.SectorSize:]
+	} else if f == nil || chunk.Offset != int64(len(f.bytes)) {
+		c.t.Errorf("chunk of segment %d at offset %d does not follow the stored data", chunk.Segment, chunk.Offset)
+		return 0, false
+	}
+	g, err := segment.ParseGroup(&f.header, f.chain, f.seq, data)
+	if err != nil || g.Bytes != int64(len(data)) {
+		c.t.Errorf("chunk of segment %d at offset %d: %+v, %v", chunk.Segment, chunk.Offset, g, err)
+		return 0, false
+	}
+	f.bytes = append(f.bytes, data...)
+	f.seq = g.Last + 1
+	f.chain = g.Chain
+	c.last = g.Last
+	if c.paused {
+		return 0, false
+	}
+	c.acked = c.last
+	return c.last, true
+}

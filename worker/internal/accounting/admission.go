@@ -1,0 +1,388 @@
+package accounting
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// Attempt describes an upstream attempt before it is made. The Receipt is the template of its receipt.
+type Attempt struct {
+	receipt.Receipt
+	Details     receipt.Details       // stored with the final receipt
+	Prices      control.PriceSchedule // prices at the start of the request; empty if it is unpriced
+	Currency    string
+	PriceBook   string
+	Started     time.Time           // arrival of the request, with a monotonic clock reading
+	Idempotency *idempotency.Record // nil if the request has no idempotency key
+}
+
+// Plan describes an attempt and the usage to reserve for it.
+type Plan struct {
+	Attempt Attempt
+	Limits  limits.Request
+}
+
+// Admission is an admitted request. It is not safe for concurrent use, and must be ended with Settle.
+type Admission struct {
+	accountant          *Accountant
+	current             Attempt
+	reservation         *limits.Reservation
+	deferredSettlements []func()        // settle, at the end, earlier attempts for which the provider may have charged
+	pending             journal.Pending // the newest intent record
+	settled             atomic.Bool
+}
+
+// Result describes how an attempt ended.
+type Result struct {
+	Outcome      bulkhead.Outcome
+	Code         bulkhead.Code         // error code if the attempt was not served
+	Status       int                   // HTTP status sent to the client
+	Reason       string                // see receipt.Details.Reason
+	Usage        *bulkhead.Usage       // charged in full, even if it exceeds the reservation
+	Tier         string                // service tier that the provider used; empty for the standard tier
+	Estimated    bool                  // part of Usage is an estimate that the provider did not report
+	Suspect      bool                  // part of the provider's usage report was implausible
+	Unknown      bool                  // the provider's charge is unknown, so the whole reservation counts as used
+	FirstByte    time.Duration         // time from arrival to the first byte of the response
+	Clamped      int64                 // max output tokens imposed by the gateway; 0 if none
+	Changed      string                // replaces the Plan's receipt.Details.Changed unless empty
+	Masked       string                // replaces the Plan's receipt.Receipt.Masked unless empty
+	ResponseHash string                // see receipt.Receipt.ResponseHash
+	Content      *Content              // texts for the request log; nil if content is not logged
+	Response     *idempotency.Response // response to store for idempotent replay, or nil
+}
+
+// Settlement is the final charge for a request.
+type Settlement struct {
+	Cost     bulkhead.Money
+	Unpriced bool // no price is known, so Cost is 0
+	Overrun  bool // the usage exceeded the amount reserved against a limit
+}
+
+// Admit waits in the fair queue until the limits allow the request. It then reserves the request's usage
+// and writes a durable intent. It calls plan on every try, possibly from another goroutine, so plan must
+// be fast.
+//
+// The error is a *bulkhead.Error or that of ctx. After an error, nothing may be sent upstream, and
+// IsSettled reports whether the request already has its receipt.
+func (a *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func() Plan) (*Admission, error) {
+	if err := a.journal.Health(); err != nil {
+		return nil, ErrJournalUnavailable.WithCause(a.checkPoisoned(err))
+	}
+
+	adm := &Admission{accountant: a}
+	var wait limits.Wait // the most recent reason for waiting
+	err := a.queue.Enter(ctx, ticket, func() queue.Decision {
+		p := plan()
+		verdict := a.limits.Reserve(p.Limits)
+		switch {
+		case verdict.Refusal != nil:
+			return queue.Decision{Outcome: queue.Refuse, Err: verdict.Refusal}
+		case verdict.Reservation == nil:
+			wait = verdict.Wait
+			return queue.Decision{
+				Outcome: queue.Wait, Resource: queueResource(wait.Bucket), BlocksAll: wait.BlocksAll, After: wait.After,
+			}
+		}
+		if err := adm.start(p.Attempt, verdict.Reservation); err != nil {
+			return queue.Decision{Outcome: queue.Refuse, Err: ErrJournalUnavailable.WithCause(err)}
+		}
+		return queue.Decision{Outcome: queue.Admit}
+	})
+	if err != nil {
+		return nil, a.annotateQueueError(wait, err)
+	}
+	return adm, adm.waitForIntent(ctx)
+}
+
+// annotateQueueError adds the limit that the request was waiting for to a queue_timeout or queue_full
+// error. It returns other errors unchanged.
+func (a *Accountant) annotateQueueError(w limits.Wait, err error) error {
+	var queueErr *bulkhead.Error
+	if w.Kind == 0 || !errors.As(err, &queueErr) {
+		return err
+	}
+	if queueErr.Code != bulkhead.CodeQueueTimeout && queueErr.Code != bulkhead.CodeQueueFull {
+		return err
+	}
+	annotated := *queueErr
+	annotated.Limit = w.Describe(a.cfg.Tenant)
+	annotated.Message += " Other running requests have reserved the remaining " + annotated.Limit + "."
+	return &annotated
+}
+
+// start writes the intent of the first attempt. If that fails, it cancels the reservation.
+func (adm *Admission) start(attempt Attempt, reservation *limits.Reservation) error {
+	adm.current, adm.reservation = attempt, reservation
+	adm.current.Attempt = 1
+	adm.current.QueueMS = time.Since(attempt.Started).Milliseconds()
+
+	var err error
+	if attempt.Idempotency != nil {
+		err = adm.accountant.writeIdempotencyRecords(attempt.Idempotency)
+	}
+	if err == nil {
+		err = adm.writeIntent(journal.KindIntent)
+	}
+	if err != nil {
+		adm.accountant.intents.remove(reservation.ID)
+		adm.accountant.limits.Cancel(reservation)
+		return err
+	}
+	return nil
+}
+
+// writeIntent appends a KindIntent or KindExtend record for the current attempt. The record holds the
+// reservation and the receipt to use if the attempt's outcome remains unknown.
+func (adm *Admission) writeIntent(kind journal.Kind) error {
+	tokens, cost := adm.accountant.limits.Reserved(adm.reservation)
+	fallback := adm.unknownOutcomeReceipt(cost)
+
+	level := journal.Synced
+	switch {
+	case kind == journal.KindExtend:
+		level = journal.Written // do not stall the stream: the provider has already generated the tokens
+	case adm.reservation.Counted || adm.current.Idempotency != nil || adm.accountant.dedicated.Load():
+		// Limits are exact only if a replaced worker cannot start attempts. Waiting for the replicas
+		// ensures that, because they reject its records. It also lets idempotency keys survive a failover.
+		level = journal.Replicated
+		fallback.Status = statusAwaitsReplicas
+	}
+
+	p, err := adm.accountant.journal.AppendWithDetails(adm.current.Details.Encode(), kind, level, func(dst []byte, seq uint64) []byte {
+		fallback.Seq = seq
+		adm.accountant.intents.add(adm.reservation.ID, seq)
+		return appendIntent(dst, intent{id: adm.reservation.ID, tokens: tokens, cost: cost}, &fallback)
+	})
+	adm.pending = p
+	return adm.accountant.checkPoisoned(err)
+}
+
+// unknownOutcomeReceipt returns the receipt that recovery records if the current attempt is never
+// settled. reservedCost becomes the upper bound of its cost.
+func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt.Receipt {
+	r := adm.current.Receipt
+	r.Epoch = adm.accountant.epoch
+	r.Final = true
+	r.Outcome = bulkhead.Failed
+	r.Unknown = true
+	r.Code = "outcome_unknown"
+	r.Status = http.StatusBadGateway
+	r.SettledAt = r.StartedAt
+	r.UpperBound = reservedCost
+	r.Unpriced = len(adm.current.Prices) == 0
+	r.Currency = adm.current.Currency
+	r.PriceBook = adm.current.PriceBook
+	r.Salt = cmp.Or(r.Salt, placeholderSalt)
+	r.Sanitize()
+	return r
+}
+
+// waitForIntent waits until the newest intent is durable. If that fails or ctx has ended, it settles the
+// admission and returns a settledError.
+func (adm *Admission) waitForIntent(ctx context.Context) error {
+	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	defer cancel()
+	err := adm.accountant.waitDurable(waitCtx, adm.pending)
+	if err == nil && ctx.Err() == nil {
+		return nil
+	}
+
+	res := canceledResult(ctx)
+	if err != nil {
+		clientErr := ClientError(err)
+		res = Result{Outcome: bulkhead.Failed, Code: clientErr.Code, Status: clientErr.Status()}
+	}
+	_, settleErr := adm.Settle(waitCtx, res)
+	if err == nil {
+		err = settleErr
+	}
+	if err != nil {
+		return &settledError{ClientError(err)}
+	}
+	return &settledError{context.Cause(ctx)}
+}
+
+// canceledResult returns the result of a request whose context ended before anything was sent. The
+// context's cause tells whether the credential became invalid or the client disconnected.
+func canceledResult(ctx context.Context) Result {
+	var e *bulkhead.Error
+	if errors.As(context.Cause(ctx), &e) && e.Kind == bulkhead.Unauthenticated {
+		return Result{Outcome: bulkhead.RefusedAuth, Code: e.Code, Status: e.Status()}
+	}
+	return Result{Outcome: bulkhead.Canceled, Code: bulkhead.CodeClientDisconnected, Status: 499}
+}
+
+// settledError wraps an error after which the request already has its final receipt.
+type settledError struct{ error }
+
+func (e *settledError) Unwrap() error { return e.error }
+
+// IsSettled reports whether the request that failed with err already has its final receipt. If not, the
+// caller must write one with RecordRefusal.
+func IsSettled(err error) bool {
+	var s *settledError
+	return errors.As(err, &s)
+}
+
+// Bounded reports whether a token limit or budget applies. If so, the provider must not be allowed to
+// generate more than MaxOutput tokens.
+func (adm *Admission) Bounded() bool { return adm.reservation.Bounded }
+
+// ReservedOutput returns the number of reserved output tokens, summed over all choices.
+func (adm *Admission) ReservedOutput() int64 { return adm.reservation.Output }
+
+// MaxOutput returns the most output tokens that the limits had room for at admission, summed over all
+// choices.
+func (adm *Admission) MaxOutput() int64 { return adm.reservation.MaxOutput }
+
+// EnsureOutput extends the reservation, if necessary, to cover the output tokens generated so far. If
+// only other reservations are in the way, it waits up to extendTimeout for them, ahead of all requests
+// that are not admitted yet. If it returns false, the caller must end the stream.
+func (adm *Admission) EnsureOutput(ctx context.Context, output int64) bool {
+	if adm.TryExtend(output) {
+		return true
+	}
+
+	more := output - adm.reservation.Output
+	ticket := queue.Ticket{
+		Key: string(adm.current.Request), Priority: math.MaxInt32, Deadline: time.Now().Add(extendTimeout),
+		Resources: adm.accountant.QueueResources(ScopeOf(&adm.current.Receipt)),
+	}
+	return adm.accountant.queue.Enter(ctx, ticket, func() queue.Decision {
+		if adm.TryExtend(output) {
+			return queue.Decision{Outcome: queue.Admit}
+		}
+		if in, blocked := adm.accountant.limits.BlockedByOthers(adm.reservation, more); blocked {
+			return queue.Decision{Outcome: queue.Wait, Resource: queueResource(in), BlocksAll: true, After: time.Second}
+		}
+		return queue.Decision{Outcome: queue.Refuse, Err: ErrLimitExceeded}
+	}) == nil
+}
+
+// TryExtend is like EnsureOutput, but does not wait.
+func (adm *Admission) TryExtend(output int64) bool {
+	need := output - adm.reservation.Output
+	switch {
+	case need <= 0:
+		return true
+	case !adm.reservation.Bounded:
+		adm.reservation.Output = output
+		return true
+	}
+
+	adm.accountant.settleMu.RLock()
+	defer adm.accountant.settleMu.RUnlock()
+	more := max(need, extensionStep)
+	now := time.Now()
+	if !adm.accountant.limits.Extend(adm.reservation, more, now) {
+		more = need
+		if !adm.accountant.limits.Extend(adm.reservation, more, now) {
+			return false
+		}
+	}
+
+	// A crash would lose an extension without a record, so the stream ends if it cannot be written.
+	if err := adm.writeIntent(journal.KindExtend); err != nil {
+		return false
+	}
+	adm.reservation.Output += more
+	return true
+}
+
+const (
+	// extensionStep is the preferred number of tokens by which a reservation is extended. Each extension
+	// writes a journal record.
+	extensionStep = 512
+	// extendTimeout is how long a stream may pause for an extension before it is ended.
+	extendTimeout = 5 * time.Second
+)
+
+// ErrLimitExceeded means that the limits have no room for another attempt.
+var ErrLimitExceeded = errors.New("the limits have no room for another attempt")
+
+// NextAttempt records res as the result of the current attempt and starts the attempt in p. The new
+// attempt takes over the reservation. If the provider may have charged for the current attempt, the new
+// one gets an additional reservation for p.Limits instead.
+//
+// After ErrLimitExceeded nothing has changed. The other errors are ErrJournalUnavailable,
+// ErrReplicationTimeout and that of ctx. After any error, nothing may be sent upstream, and the
+// admission must still be settled.
+func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error {
+	if err := adm.accountant.journal.Health(); err != nil { // the current attempt can still be settled
+		return ErrJournalUnavailable.WithCause(adm.accountant.checkPoisoned(err))
+	}
+
+	failed := adm.buildReceipt(res)
+	failed.Final = false
+	if isUncertain(failed) {
+		p.Limits.Retry = true
+		next := adm.accountant.limits.Reserve(p.Limits).Reservation
+		if next == nil {
+			return ErrLimitExceeded
+		}
+		// Keep the old reservation open until the end, because it holds the request's concurrency slot.
+		id := adm.reservation.ID
+		adm.deferredSettlements = append(adm.deferredSettlements, func() {
+			adm.accountant.limits.SettleUncertainID(id, failed.Usage.Total(), failed.Cost)
+			adm.accountant.intents.remove(id)
+		})
+		adm.reservation = next
+	}
+	if _, err := adm.accountant.appendReceipt(settlementKind(failed), journal.Written, failed, nil); err != nil {
+		return ErrJournalUnavailable.WithCause(err)
+	}
+
+	previous := adm.current
+	previous.Details.AddFailedAttempt(failed)
+	adm.current = p.Attempt
+	adm.current.Attempt = previous.Attempt + 1
+	adm.current.QueueMS = previous.QueueMS
+	adm.current.Details.FailedAttempts = previous.Details.FailedAttempts
+	if err := adm.writeIntent(journal.KindIntent); err != nil {
+		return ErrJournalUnavailable.WithCause(err)
+	}
+
+	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	defer cancel()
+	if err := adm.accountant.waitDurable(wait, adm.pending); err != nil {
+		return ClientError(err)
+	}
+	return ctx.Err()
+}
+
+// QueueResources returns the queue.Ticket.Resources of a request with the given scope: one for each
+// bucket of limits that can block it.
+func (a *Accountant) QueueResources(scope limits.Scope) []queue.Resource {
+	scopes := a.limits.Buckets(scope)
+	out := make([]queue.Resource, len(scopes))
+	for i, s := range scopes {
+		out[i] = queueResource(s)
+	}
+	return out
+}
+
+// ScopeOf returns the scope of the request that r belongs to.
+func ScopeOf(r *receipt.Receipt) limits.Scope {
+	return limits.Scope{Project: r.Project, Env: r.Env, Account: r.Account, Key: r.Key}
+}
+
+func queueResource(s limits.BucketID) queue.Resource {
+	return queue.Resource{Level: uint8(s.Level), Project: s.Project, Name: s.Name}
+}
+
+// placeholderSalt makes a receipt valid before it has its own salt. appendReceipt replaces it.
+const placeholderSalt = "00000000000000000000000000000000"

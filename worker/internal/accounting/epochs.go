@@ -1,0 +1,95 @@
+package accounting
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+)
+
+// epochHistory holds the last accounted record of each epoch, so that a record from a truncated suffix
+// counts only once. That is the last record before the next epoch began, or a later one that has been
+// recovered since. One number per epoch is enough, because an epoch has a single writer.
+//
+// If the journal has replicas, each checkpoint saves the history in a KindEpochHistory record. It has two
+// uvarints per epoch: the difference from the previous epoch, and epochSpan.last.
+type epochHistory []epochSpan
+
+// epochSpan is the entry of one epoch in an epochHistory.
+type epochSpan struct {
+	epoch bulkhead.Epoch
+	last  uint64 // last accounted record; 0 for the current epoch
+}
+
+// maxEpochSpans is the number of epochs that an epochHistory keeps. More might not fit into one record.
+const maxEpochSpans = 4096
+
+// begin adds the epoch e, which starts with the journal record first, unless h already has it or a later one.
+func (h *epochHistory) begin(e bulkhead.Epoch, first uint64) {
+	if n := len(*h); n > 0 {
+		newest := &(*h)[n-1]
+		if newest.epoch >= e {
+			return
+		}
+		newest.last = max(newest.last, first-1)
+	}
+	*h = append((*h)[max(0, len(*h)-maxEpochSpans+1):], epochSpan{epoch: e})
+}
+
+// find returns the entry of the epoch e, or nil if the journal has no record of e or e is too old.
+func (h epochHistory) find(e bulkhead.Epoch) *epochSpan {
+	i, found := slices.BinarySearchFunc(h, e, func(s epochSpan, e bulkhead.Epoch) int { return cmp.Compare(s.epoch, e) })
+	if !found {
+		return nil
+	}
+	return &h[i]
+}
+
+// isAccounted reports whether the record seq of the epoch e is accounted for. It is true for all records
+// of an unknown epoch.
+func (h epochHistory) isAccounted(e bulkhead.Epoch, seq uint64) bool {
+	s := h.find(e)
+	return s == nil || s.last == 0 || seq <= s.last
+}
+
+// markAccounted records that the truncated record seq of the epoch e has been recovered.
+func (h epochHistory) markAccounted(e bulkhead.Epoch, seq uint64) {
+	if s := h.find(e); s != nil && s.last > 0 {
+		s.last = max(s.last, seq)
+	}
+}
+
+// replay updates h from the next record of a replay.
+func (h *epochHistory) replay(r journal.Record) {
+	if r.Kind == journal.KindEpochHistory {
+		*h = decodeEpochHistory(r.Data)
+	}
+	h.begin(r.Epoch, r.Seq)
+}
+
+// appendTo appends the data of a KindEpochHistory record to dst.
+func (h epochHistory) appendTo(dst []byte) []byte {
+	var before bulkhead.Epoch
+	for _, s := range h {
+		dst = binary.AppendUvarint(dst, uint64(s.epoch-before))
+		dst = binary.AppendUvarint(dst, s.last)
+		before = s.epoch
+	}
+	return dst
+}
+
+func decodeEpochHistory(b []byte) (h epochHistory) {
+	var s epochSpan
+	for len(b) > 0 {
+		since, n := binary.Uvarint(b)
+		last, m := binary.Uvarint(b[max(n, 0):])
+		if n <= 0 || m <= 0 {
+			return h
+		}
+		s = epochSpan{s.epoch + bulkhead.Epoch(since), last}
+		h, b = append(h, s), b[n+m:]
+	}
+	return h
+}

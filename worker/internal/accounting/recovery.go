@@ -1,0 +1,335 @@
+package accounting
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+
+	"go.uber.org/zap"
+)
+
+// beginTimeout limits the wait for the replicas to acknowledge the first records of an epoch. It is long
+// because a replica may have to catch up first.
+const beginTimeout = time.Minute
+
+// attemptID identifies an attempt of a request.
+type attemptID struct {
+	request string
+	number  int
+}
+
+// openIntent is the state of an unfinished request during recovery.
+type openIntent struct {
+	reservation uint64          // ID of its limits.Reservation
+	receipt     receipt.Receipt // the receipt to record if no later record finishes the request
+	details     []byte          // encoded details of that receipt
+}
+
+// unfinishedRequests holds the requests that have no final receipt in the records replayed so far.
+type unfinishedRequests struct {
+	intents         map[attemptID]*openIntent // attempts without a receipt
+	betweenAttempts map[string]*openIntent    // by request ID: the last attempt failed and the next has not started
+}
+
+func newUnfinishedRequests() *unfinishedRequests {
+	return &unfinishedRequests{intents: map[attemptID]*openIntent{}, betweenAttempts: map[string]*openIntent{}}
+}
+
+// Begin recovers from the journal and starts the epoch e. It restores the limit counters, queues the
+// receipts that the ledger has not committed, and records an unknown outcome for every open intent. It
+// fails with ErrDamaged if the journal ends before e.AppliedSeq. Call it once, before the first request.
+func (a *Accountant) Begin(e Epoch) error {
+	if err := a.outbox.begin(e.Number, e.AppliedSeq, e.Frontier); err != nil {
+		return err
+	}
+	if head := a.LastSeq(); head < e.AppliedSeq {
+		return fmt.Errorf("%w: the ledger has committed record %d, but the journal ends at %d", ErrDamaged, e.AppliedSeq, head)
+	}
+	found, err := a.replay(e.AppliedSeq)
+	if err != nil {
+		return fmt.Errorf("replay journal: %w", err)
+	}
+	if first := a.journal.Oldest(); first > e.AppliedSeq+1 {
+		a.cfg.Log.Error("the ledger was restored to a position that the journal no longer holds; the receipts in this range are lost",
+			zap.Uint64("from", e.AppliedSeq+1), zap.Uint64("to", first-1))
+	}
+
+	a.epoch = e.Number
+	timeout := recordTimeout
+	if a.shipper != nil {
+		timeout = beginTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	p, err := a.journal.Begin(e.Number, nil)
+	if err == nil {
+		err = a.waitDurable(ctx, p)
+	}
+	if err != nil {
+		return fmt.Errorf("begin epoch %d: %w", e.Number, err)
+	}
+	a.epochs.begin(e.Number, p.Seq)
+	a.recent.begin(p.Seq, e.ExclusiveSince)
+
+	if err := a.finishRequests(ctx, found); err != nil {
+		return fmt.Errorf("record unknown outcomes: %w", err)
+	}
+
+	a.checkpointer.setCommitted(e.AppliedSeq)
+	a.begun = true
+	a.signalArchiveDue()
+	a.ensureCheckpointReplicated()
+	a.indexer.start()
+	a.background.Go(a.maintenanceLoop)
+	return nil
+}
+
+// replay restores the in-memory state from the newest checkpoint and the journal, and returns the
+// unfinished requests. applied is the last record that the ledger has committed.
+func (a *Accountant) replay(applied uint64) (*unfinishedRequests, error) {
+	counters, oldest, err := a.restoreCheckpoint()
+	if err != nil {
+		return nil, err
+	}
+
+	found := newUnfinishedRequests()
+	from := min(oldest, applied+1)
+	err = a.journal.Replay(from, func(r journal.Record) error {
+		a.epochs.replay(r)
+		a.idempotencyKeys.Replay(r)
+		if err := a.sliceProgress.replay(r); err != nil {
+			return err
+		}
+		if r.Kind.IsReceipt() && r.Seq > applied {
+			a.outbox.add(r.Seq, r.Data)
+		}
+		return a.replayRecord(r, r.Seq > counters, found)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	openIDs, sent := map[uint64]bool{}, map[string]bool{}
+	for id, open := range found.intents {
+		openIDs[open.reservation], sent[id.request] = true, true
+	}
+	for request, open := range found.betweenAttempts {
+		openIDs[open.reservation], sent[request] = true, true
+	}
+	a.idempotencyKeys.ReleaseUnsent(sent)
+	for _, id := range a.limits.OpenIDs() {
+		if !openIDs[id] {
+			a.limits.CancelID(id) // reserved without an intent, so nothing was sent
+		}
+	}
+	return found, nil
+}
+
+// restoreCheckpoint loads the newest checkpoint into the limiter. It returns the last record that the
+// checkpoint includes and the first record to replay. If there is no usable checkpoint but the journal
+// is complete, it returns 0 and 1. If records are missing too, it fails with ErrDamaged.
+func (a *Accountant) restoreCheckpoint() (at, oldest uint64, err error) {
+	at, oldest, snapshot, err := a.checkpointer.loadNewest(a.journal)
+	if err == nil && snapshot != nil {
+		err = a.limits.Restore(snapshot)
+	}
+	if err == nil {
+		a.checkpointer.setCurrent(at, oldest)
+		return at, max(oldest, 1), nil
+	}
+
+	if first := a.journal.Oldest(); first > 1 {
+		return 0, 0, fmt.Errorf("%w: counters before record %d: %w", ErrDamaged, first, err)
+	}
+	a.cfg.Log.Warn("the checkpoint is unusable; replaying the whole journal", zap.Error(err))
+	if a.limits, err = limits.New(a.cfg.Tenant, a.cfg.TenantConfig); err != nil {
+		return 0, 0, fmt.Errorf("open limits: %w", err)
+	}
+	return 0, 1, nil
+}
+
+// replayRecord applies the record r to found and, if updateLimits is set, to the limit counters. It is
+// false for records that the restored checkpoint already includes.
+func (a *Accountant) replayRecord(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
+	switch r.Kind {
+	case journal.KindIntent, journal.KindExtend:
+		return a.replayIntent(r, updateLimits, found)
+	case journal.KindSettle, journal.KindUnknown:
+		return a.replaySettlement(r, updateLimits, found)
+	case journal.KindRefuse:
+		return a.replayRefusal(r, updateLimits, found)
+	}
+	return nil
+}
+
+// replayIntent applies a KindIntent or KindExtend record.
+func (a *Accountant) replayIntent(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
+	in, fallback, err := parseIntent(r.Data)
+	if err != nil {
+		return fmt.Errorf("record %d: %w", r.Seq, err)
+	}
+
+	found.intents[attemptOf(&fallback)] = &openIntent{reservation: in.id, receipt: fallback, details: bytes.Clone(r.Details)}
+	delete(found.betweenAttempts, string(fallback.Request))
+	a.epochs.markAccounted(fallback.Epoch, fallback.Seq)
+	if updateLimits {
+		a.limits.Reapply(limits.Intent{
+			ID: in.id, Scope: ScopeOf(&fallback), Tokens: in.tokens, Cost: in.cost,
+			At: time.UnixMilli(fallback.StartedAt + fallback.QueueMS), Retry: fallback.Attempt > 1,
+		})
+	}
+	return nil
+}
+
+// replaySettlement applies a KindSettle or KindUnknown record.
+func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
+	rec, err := receipt.Parse(r.Data)
+	if err != nil {
+		return fmt.Errorf("record %d: %w", r.Seq, err)
+	}
+
+	a.idempotencyKeys.Finish(&rec)
+	id := attemptOf(&rec)
+	open := found.intents[id]
+	delete(found.intents, id)
+	delete(found.betweenAttempts, id.request)
+	if open == nil {
+		return nil
+	}
+
+	// An intent that is not Final belongs to a request that has already ended; see recoverRecord.
+	requestContinues := !rec.Final && open.receipt.Final
+	switch {
+	case requestContinues:
+		open.receipt = rec
+		found.betweenAttempts[id.request] = open
+		if isUncertain(&rec) {
+			// This reservation stayed open until the request ended, so a checkpoint may still have it.
+			a.limits.SettleUncertainID(open.reservation, rec.Usage.Total(), rec.Cost)
+			clearCharge(&open.receipt) // rec has already charged it
+		}
+	case !updateLimits:
+	case isUncertain(&rec):
+		a.limits.SettleUncertainID(open.reservation, rec.Usage.Total(), rec.Cost)
+	default:
+		a.limits.SettleID(open.reservation, rec.Usage.Total(), rec.Cost)
+	}
+	return nil
+}
+
+// attemptOf returns the ID of the attempt that r belongs to.
+func attemptOf(r *receipt.Receipt) attemptID { return attemptID{string(r.Request), r.Attempt} }
+
+// clearCharge removes all usage and cost from r.
+func clearCharge(r *receipt.Receipt) {
+	r.Usage = bulkhead.Usage{}
+	r.Cost, r.UpperBound = 0, 0
+	r.Unknown, r.Estimated = false, false
+}
+
+// replayRefusal applies a KindRefuse record. If the record ended a request between two attempts (see
+// finishRequests), it releases that request's reservation. Other refused requests have none.
+func (a *Accountant) replayRefusal(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
+	if len(found.betweenAttempts) == 0 {
+		return nil
+	}
+	rec, err := receipt.Parse(r.Data)
+	if err != nil {
+		return fmt.Errorf("record %d: %w", r.Seq, err)
+	}
+	open := found.betweenAttempts[string(rec.Request)]
+	if open == nil || rec.Attempt == 0 {
+		return nil
+	}
+	delete(found.betweenAttempts, string(rec.Request))
+	a.idempotencyKeys.Finish(&rec)
+	if updateLimits {
+		a.limits.SettleID(open.reservation, 0, 0)
+	}
+	return nil
+}
+
+// finishRequests records a final receipt for every unfinished request. An open attempt gets an unknown
+// outcome, and its whole reservation counts as used. A request between two attempts is recorded as
+// failed, and its reservation is released.
+func (a *Accountant) finishRequests(ctx context.Context, found *unfinishedRequests) error {
+	var last journal.Pending
+	for _, open := range sortedBySeq(found.intents) {
+		a.limits.SettleUncertainID(open.reservation, 0, 0)
+		open.receipt.Status = http.StatusBadGateway
+		open.receipt.LatencyMS = max(time.Now().UnixMilli()-open.receipt.StartedAt, 0)
+		p, err := a.appendReceipt(journal.KindUnknown, journal.Replicated, &open.receipt, open.details)
+		if err != nil {
+			return err
+		}
+		last = p
+		a.cfg.Log.Warn("outcome unknown after a crash",
+			zap.String("request_id", string(open.receipt.Request)), zap.Int("attempt", open.receipt.Attempt))
+	}
+
+	for _, request := range slices.Sorted(maps.Keys(found.betweenAttempts)) {
+		open := found.betweenAttempts[request]
+		a.limits.SettleID(open.reservation, 0, 0)
+		open.receipt.Final = true
+		p, err := a.appendReceipt(journal.KindRefuse, journal.Replicated, &open.receipt, open.details)
+		if err != nil {
+			return err
+		}
+		last = p
+	}
+
+	if last.Seq == 0 {
+		return nil
+	}
+	return a.waitDurable(ctx, last)
+}
+
+// sortedBySeq returns the intents in the order of their journal records.
+func sortedBySeq(m map[attemptID]*openIntent) []*openIntent {
+	return slices.SortedFunc(maps.Values(m), func(x, y *openIntent) int { return cmp.Compare(x.receipt.Seq, y.receipt.Seq) })
+}
+
+// maintenanceLoop runs the periodic background work until Close: it recovers truncated suffixes from
+// other nodes, deletes expired records, and writes checkpoints.
+func (a *Accountant) maintenanceLoop() {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	var lastExpiryCheck time.Time
+	for {
+		select {
+		case <-a.closing:
+			return
+		case <-tick.C:
+		}
+
+		if a.shipper != nil {
+			a.recoverTruncated()
+		}
+		if time.Since(lastExpiryCheck) > expiryCheckInterval {
+			lastExpiryCheck = time.Now()
+			if err := a.expireSegments(lastExpiryCheck); err != nil {
+				a.cfg.Log.Warn("drop expired records", zap.Error(err))
+			}
+		}
+		if e := a.expiry.Load(); e != nil && e.seq < a.journal.Oldest() {
+			a.expiry.Store(nil)
+			a.indexer.rebuild() // Badger would keep the deleted entries in its files
+		}
+		if !a.checkpointDue() {
+			continue
+		}
+		if err := a.checkpoint(journal.Replicated); err != nil {
+			a.cfg.Log.Warn("write checkpoint", zap.Error(err))
+		}
+	}
+}

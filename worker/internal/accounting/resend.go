@@ -1,0 +1,140 @@
+package accounting
+
+import (
+	"bytes"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
+
+	"go.uber.org/zap"
+)
+
+// errMayHaveExecuted is the error for a request that the gateway resends although the provider may have
+// received it the first time.
+var errMayHaveExecuted = bulkhead.NewError(bulkhead.CodeUpstreamOutcomeUnknown,
+	"The connection was lost while the request was running; it may have been carried out.")
+
+// ErrRunning is the error for a request that the gateway resends while the original is still running.
+// IsSettled is true for it, because the original request writes the receipt.
+var ErrRunning error = &settledError{errMayHaveExecuted}
+
+// ErrNotExecuted is the error for a request that the gateway lost and cannot resend, although it was never
+// sent to a provider.
+var ErrNotExecuted = &bulkhead.Error{
+	Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerUnavailable, RetryAfter: time.Second,
+	Message: "The tenant's worker was restarted. The request was not carried out; send it again.",
+}
+
+// recentRequests indexes the requests that have recent journal records. It is needed only after a
+// connection between the gateway and the worker has failed, so the first CheckResend builds it.
+type recentRequests struct {
+	mu     sync.Mutex
+	first  uint64 // first record of the current epoch
+	since  int64  // see Epoch.ExclusiveSince
+	cursor *journal.Cursor
+	read   uint64                      // last record that ids includes
+	ids    map[bulkhead.RequestID]bool // true if the request may have been sent to a provider
+}
+
+// resendLookBack is the number of records that are searched for a request, counted back from the start of
+// the current epoch or, in a long epoch, from the newest record. That covers every request that still
+// awaits a response: its intent or receipt is recent, or Begin has recorded an unknown outcome for it.
+const resendLookBack = 20_000
+
+// maxClockSkew is the largest assumed difference between the clocks of two nodes.
+const maxClockSkew = time.Minute
+
+func (recent *recentRequests) begin(first uint64, since int64) {
+	recent.first, recent.since = first, since
+}
+
+// CheckResend decides whether a request that the gateway has resent may run. It returns nil if the journal
+// has no record of the request, which proves that it was never sent to a provider. Otherwise it returns
+// the error for the client, for which IsSettled is true.
+//
+// If another node may have served the request, a missing record proves that only if intents had to be
+// replicated. intentsReplicated must tell whether that has been so ever since the request arrived.
+func (a *Accountant) CheckResend(id bulkhead.RequestID, intentsReplicated bool) error {
+	recent := &a.recent
+	recent.mu.Lock()
+	defer recent.mu.Unlock()
+
+	maybeOnOtherNode := recent.since > 0 && id.Time().Before(time.UnixMilli(recent.since).Add(maxClockSkew))
+	if maybeOnOtherNode && !intentsReplicated {
+		return &settledError{errMayHaveExecuted.WithCause(errors.New("the tenant has moved, and its intents were not replicated"))}
+	}
+	if err := recent.catchUp(a); err != nil {
+		a.cfg.Log.Error("search the journal for a resent request", zap.String("request_id", string(id)), zap.Error(err))
+		return &settledError{errMayHaveExecuted.WithCause(err)}
+	}
+
+	sent, found := recent.ids[id]
+	switch {
+	case sent:
+		return &settledError{errMayHaveExecuted}
+	case found:
+		return &settledError{ErrNotExecuted}
+	}
+	return nil
+}
+
+// ReplicatesIntents reports whether requests with the given scope wait for their intent to be replicated.
+// That is the case in the dedicated tier, and if a request, token or cost limit applies.
+func (a *Accountant) ReplicatesIntents(scope limits.Scope) bool {
+	return a.dedicated.Load() || a.limits.HasUsageLimit(scope)
+}
+
+// syncReplicas indexes the records since the last call. If there are too many, it starts over with the newest
+// ones. The caller must hold recent.mu.
+func (recent *recentRequests) catchUp(a *Accountant) error {
+	head := a.LastSeq()
+	if recent.cursor == nil || head > recent.read+resendLookBack {
+		if recent.cursor != nil {
+			recent.cursor.Close()
+		}
+		from := recent.first
+		if head > recent.first+resendLookBack {
+			from = head
+		}
+		recent.cursor, recent.ids = a.journal.Cursor(max(from, resendLookBack+1)-resendLookBack), map[bulkhead.RequestID]bool{}
+	}
+
+	recent.read = head
+	err := recent.cursor.Read(func(r journal.Record) error {
+		if id, ok := requestIDOf(r); ok {
+			recent.ids[id] = recent.ids[id] || r.Kind != journal.KindRefuse
+		}
+		return nil
+	})
+	if err != nil {
+		recent.cursor.Close()
+		recent.cursor = nil
+	}
+	return err
+}
+
+func (recent *recentRequests) close() {
+	recent.mu.Lock()
+	defer recent.mu.Unlock()
+	if recent.cursor != nil {
+		recent.cursor.Close()
+		recent.cursor = nil
+	}
+}
+
+var requestMember = []byte(`,"request_id":"`)
+
+// requestIDOf extracts the request ID from an intent or receipt without parsing it. That is safe because
+// only numbers and the tenant's name precede the ID.
+func requestIDOf(r journal.Record) (bulkhead.RequestID, bool) {
+	if r.Kind != journal.KindIntent && !r.Kind.IsReceipt() {
+		return "", false
+	}
+	_, rest, ok := bytes.Cut(r.Data, requestMember)
+	id, _, whole := bytes.Cut(rest, []byte(`"`))
+	return bulkhead.RequestID(id), ok && whole
+}

@@ -1,0 +1,164 @@
+package accounting
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// SliceShare is the part of a slice usage interval that is charged to one scope. The zero Scope stands
+// for idle time.
+type SliceShare struct {
+	limits.Scope
+	Millis int64
+}
+
+// RecordSliceUsage writes a receipt for each share of an interval during which the tenant held a slice.
+// split must divide its argument into shares that add up to it. day is the date of usage.From. On
+// success, the receipts are as durable as after Settle.
+//
+// Each interval is charged once. If a crash or an error interrupts a call, the next call with the same
+// ID charges the remainder.
+func (a *Accountant) RecordSliceUsage(
+	ctx context.Context, usage control.SliceUsage, day string, split func(millis int64) []SliceShare,
+) error {
+	template := receipt.Receipt{
+		Tenant: a.cfg.Tenant, Request: bulkhead.NewRequestID(time.Now()), Outcome: bulkhead.Served, Status: http.StatusOK,
+		StartedAt: usage.From, Day: day, Model: usage.Model, Provider: usage.Model, Unpriced: true,
+		Claim: usage.Claim, Interval: usage.ID, HeldMS: usage.Millis, Profile: usage.SliceName(),
+	}
+
+	// An invalid receipt would block all later receipts from reaching the ledger.
+	sample := template
+	sample.Seq, sample.Epoch = 1, 1
+	sample.Salt = placeholderSalt
+	if err := sample.Validate(); err != nil {
+		return fmt.Errorf("slice usage %.80q: %w", usage.ID, err)
+	}
+
+	if err := a.appendSliceReceipts(usage, template, split); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	if err := a.checkPoisoned(a.journal.Flush(ctx, journal.Replicated)); err != nil {
+		return fmt.Errorf("sync slice usage: %w", err)
+	}
+	return nil
+}
+
+// appendSliceReceipts appends receipts, based on template, for the part of usage that is not charged yet.
+func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template receipt.Receipt, split func(millis int64) []SliceShare) error {
+	sequence, n, err := usage.ParseID()
+	if err != nil {
+		return err
+	}
+	a.sliceProgress.Lock()
+	defer a.sliceProgress.Unlock()
+
+	remaining := usage.Millis
+	last := a.sliceProgress.last[sequence]
+	if n == last.n {
+		remaining -= last.millis
+	}
+	if n < last.n || remaining <= 0 {
+		return nil
+	}
+
+	for _, share := range split(remaining) {
+		r := template
+		r.Project = share.Project
+		r.Env = share.Env
+		r.Account = share.Account
+		r.Key = share.Key
+		r.HeldMS = share.Millis
+		if _, err := a.appendReceipt(journal.KindSliceUsage, journal.Replicated, &r, nil); err != nil {
+			return fmt.Errorf("append slice usage: %w", err)
+		}
+	}
+	return nil
+}
+
+// sliceProgress tracks how far each sequence of slice usage has been charged. It changes only with
+// journal records, so a replay reproduces it. It is locked while such records are appended.
+type sliceProgress struct {
+	sync.Mutex
+	last map[string]chargedInterval // by sequence name; see control.SliceUsage.ID
+}
+
+// chargedInterval is the newest interval of a sequence that has a receipt. All earlier ones are charged.
+type chargedInterval struct {
+	n      uint64 // number of the interval within its sequence
+	millis int64  // part of the interval that is charged
+}
+
+// add counts the receipt r if it is for slice usage.
+func (p *sliceProgress) add(r *receipt.Receipt) {
+	if r.HeldMS == 0 {
+		return
+	}
+	usage := control.SliceUsage{ID: r.Interval}
+	sequence, n, err := usage.ParseID()
+	if err != nil {
+		return // cannot happen, because RecordSliceUsage has checked the ID
+	}
+	last := p.last[sequence]
+	if n > last.n {
+		last = chargedInterval{n: n}
+	}
+	last.millis += r.HeldMS
+	p.last[sequence] = last
+}
+
+// sliceProgressHeaderSize is the size of the fixed part of a journal.KindSliceProgress record:
+//
+//	| interval number (8) | charged milliseconds of that interval (8) | sequence name |
+//
+// Every checkpoint writes one such record per sequence, because recovery does not read the
+// receipts before the checkpoint.
+const sliceProgressHeaderSize = 2 * 8
+
+// replay updates the progress from the next record of a replay.
+func (p *sliceProgress) replay(r journal.Record) error {
+	if r.Kind == journal.KindSliceUsage {
+		rec, err := receipt.Parse(r.Data)
+		if err != nil {
+			return fmt.Errorf("record %d: %w", r.Seq, err)
+		}
+		p.add(&rec)
+	}
+	if r.Kind == journal.KindSliceProgress && len(r.Data) > sliceProgressHeaderSize {
+		p.last[string(r.Data[sliceProgressHeaderSize:])] = chargedInterval{
+			n:      binary.BigEndian.Uint64(r.Data),
+			millis: int64(binary.BigEndian.Uint64(r.Data[8:])),
+		}
+	}
+	return nil
+}
+
+// writeSliceProgress appends a KindSliceProgress record for every sequence.
+func (a *Accountant) writeSliceProgress() error {
+	a.sliceProgress.Lock()
+	defer a.sliceProgress.Unlock()
+	for s, last := range a.sliceProgress.last {
+		_, err := a.journal.Append(journal.KindSliceProgress, journal.Written, func(dst []byte, _ uint64) []byte {
+			for _, v := range [...]uint64{last.n, uint64(last.millis)} {
+				dst = binary.BigEndian.AppendUint64(dst, v)
+			}
+			return append(dst, s...)
+		})
+		if err != nil {
+			return fmt.Errorf("write slice progress: %w", a.checkPoisoned(err))
+		}
+	}
+	return nil
+}

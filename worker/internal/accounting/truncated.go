@@ -1,0 +1,122 @@
+package accounting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+
+	"go.uber.org/zap"
+)
+
+// recoverTruncated accounts for records that a failover truncated from a replica of the journal, once
+// that replica's node has delivered them (see segment.TruncatedExt). Each intent gets the outcome found in
+// the truncated suffix, or an unknown outcome. These intents count in the current limit windows and
+// cannot be refused.
+//
+// An intent is appended to the journal again before its receipt, so a crash in between leaves an ordinary
+// open intent. It keeps its original epoch and sequence number, so it counts once even if several
+// replicas deliver it.
+func (a *Accountant) recoverTruncated() {
+	names, err := a.journal.TruncatedFiles()
+	for _, name := range slices.Backward(names) { // the longest suffix has the most outcomes
+		err = errors.Join(err, a.recoverTruncatedFile(name))
+	}
+	if err != nil {
+		a.cfg.Log.Warn("recover records truncated by a failover", zap.Error(err))
+	}
+}
+
+// recoverTruncatedFile accounts for the records in one truncated suffix and then deletes the file.
+func (a *Accountant) recoverTruncatedFile(name string) error {
+	found := a.partlyRecovered[name]
+	if found == nil {
+		found = newUnfinishedRequests()
+	}
+	err := a.journal.ReadTruncated(name, func(r journal.Record) error { return a.recoverRecord(r, found) })
+	if errors.Is(err, journal.ErrDamaged) { // retrying would not help
+		a.cfg.Log.Error("part of a truncated journal suffix is unreadable", zap.String("file", name), zap.Error(err))
+		err = nil
+	}
+	if err != nil { // for example a full disk; the remaining outcomes are read on the next try
+		a.partlyRecovered[name] = found
+		return err
+	}
+	delete(a.partlyRecovered, name)
+
+	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
+	defer cancel()
+	err = a.finishRequests(ctx, found)
+	a.queue.Notify()
+	if err == nil {
+		err = a.checkPoisoned(a.journal.Flush(ctx, journal.Replicated))
+	}
+	if err != nil {
+		return err
+	}
+	return a.journal.RemoveTruncated(name)
+}
+
+// recoverRecord appends the record r of a truncated suffix to the journal again, unless it is already
+// accounted for. It ignores refusals, which cost nothing.
+func (a *Accountant) recoverRecord(r journal.Record, found *unfinishedRequests) error {
+	switch r.Kind {
+	case journal.KindIntent, journal.KindExtend:
+		return a.recoverIntent(r, found)
+	case journal.KindSettle, journal.KindUnknown:
+		return a.recoverSettlement(r, found)
+	}
+	return nil
+}
+
+// recoverIntent handles a KindIntent or KindExtend record of a truncated suffix. It skips intents that
+// had to wait for the replicas: those were never acknowledged, so nothing was sent.
+func (a *Accountant) recoverIntent(r journal.Record, found *unfinishedRequests) error {
+	in, fallback, err := parseIntent(r.Data)
+	if err != nil {
+		return fmt.Errorf("truncated record %d: %w", r.Seq, err)
+	}
+
+	open := found.intents[attemptOf(&fallback)]
+	previous := found.betweenAttempts[string(fallback.Request)]
+	switch {
+	case open != nil:
+		in.id, fallback.Final = open.reservation, open.receipt.Final
+	case r.Kind == journal.KindExtend || fallback.Status == statusAwaitsReplicas || a.epochs.isAccounted(fallback.Epoch, fallback.Seq):
+		return nil
+	case previous != nil: // the next attempt continues the same reservation
+		in.id = previous.reservation
+	default:
+		in.id = a.limits.NewID()
+		// If the previous attempt was not truncated, recovery has already given the request its final receipt.
+		fallback.Final = fallback.Attempt <= 1
+	}
+
+	r.Data = appendIntent(nil, in, &fallback)
+	build := func(dst []byte, _ uint64) []byte { return append(dst, r.Data...) }
+	if _, err := a.journal.AppendWithDetails(r.Details, r.Kind, journal.Written, build); err != nil {
+		return a.checkPoisoned(err)
+	}
+	return a.replayIntent(r, true, found)
+}
+
+// recoverSettlement handles a KindSettle or KindUnknown record of a truncated suffix.
+func (a *Accountant) recoverSettlement(r journal.Record, found *unfinishedRequests) error {
+	rec, err := receipt.Parse(r.Data)
+	if err != nil {
+		return fmt.Errorf("truncated record %d: %w", r.Seq, err)
+	}
+	open := found.intents[attemptOf(&rec)]
+	if open == nil {
+		return nil // recoverIntent has skipped its intent
+	}
+
+	rec.Final = rec.Final && open.receipt.Final
+	if _, err := a.appendReceipt(r.Kind, journal.Written, &rec, r.Details); err != nil {
+		return err
+	}
+	return a.replaySettlement(r, true, found)
+}

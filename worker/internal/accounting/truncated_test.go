@@ -1,0 +1,315 @@
+package accounting
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
+)
+
+// truncatedFileOf returns the name and content of the file that a replica would save if it had to truncate
+// the whole journal in dir.
+func truncatedFileOf(t testing.TB, dir string) (name string, suffix []byte) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "journal", "*.seg"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		h, err := segment.ParseHeader(b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := segment.NewReader(bytes.NewReader(b), h)
+		for r.Next() {
+		}
+		name = fmt.Sprintf("%x%s", r.Chain(), segment.TruncatedExt)
+		suffix = append(suffix, b[:r.Offset()]...)
+	}
+	return name, suffix
+}
+
+// deliverTruncatedFile stores a truncated suffix in the journal directory, as a replica would.
+func deliverTruncatedFile(t testing.TB, dir, name string, suffix []byte) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(dir, "journal", name), suffix, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// openWithReplica is like openReplicated, for tests that do not control the replica.
+func openWithReplica(t testing.TB, dir string, ledger *accountingtest.Ledger, limits *manifest.Limits) *fixture {
+	t.Helper()
+	f, _ := openReplicated(t, dir, ledger, limits, "")
+	return f
+}
+
+// A node is partitioned and keeps serving, while another node takes over from a shorter copy of the journal.
+// The truncated suffixes then arrive in any order and repeatedly, between crashes and further failovers that
+// truncate more records. In the end, every synced intent must have exactly one outcome, which is the one in
+// the suffix unless recovery had already recorded another, and the counters must match the journal.
+func TestTruncatedRecordsAreRecoveredOnce(t *testing.T) {
+	for seed := range uint64(fullOrShort(20, 3)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			s := &failoverScenario{
+				t: t, rng: rand.New(rand.NewPCG(seed, 7)), ledger: accountingtest.NewLedger(t), singleSuffix: seed%4 == 0,
+				admitted: map[string]bool{}, output: map[string]int64{}, suffixes: map[string][]byte{},
+			}
+			s.run()
+		})
+	}
+}
+
+// failoverScenario is one random run of TestTruncatedRecordsAreRecoveredOnce.
+type failoverScenario struct {
+	t            *testing.T
+	rng          *rand.Rand
+	ledger       *accountingtest.Ledger
+	singleSuffix bool              // only the complete suffix of the first node is delivered
+	admitted     map[string]bool   // IDs of all admitted requests
+	output       map[string]int64  // output tokens of the settled requests, by ID
+	suffixes     map[string][]byte // truncated suffixes, by file name
+}
+
+func (s *failoverScenario) run() {
+	t := s.t
+	dir := t.TempDir()
+	f := openWithReplica(t, dir, s.ledger, nil)
+	s.serve(f, 5)
+	successorDir := crashImage(t, dir)
+	replicated := summarizeJournal(t, f.journal)
+
+	// The first node is now partitioned, so its successor lacks the following requests.
+	for range 3 {
+		if s.singleSuffix {
+			clear(s.suffixes)
+		}
+		s.serve(f, 1+s.rng.IntN(6))
+		s.saveSuffix(crashImage(t, dir))
+	}
+	f.Close()
+	for round := range 4 {
+		successorDir = s.runSuccessor(successorDir, round == 0)
+	}
+
+	f = openWithReplica(t, successorDir, s.ledger, nil)
+	for name, suffix := range s.suffixes {
+		deliverTruncatedFile(t, successorDir, name, suffix)
+	}
+	f.recoverTruncated()
+	if left, err := f.journal.TruncatedFiles(); len(left) > 0 || err != nil {
+		t.Errorf("TruncatedFiles = %v, %v; want none", left, err)
+	}
+
+	all := f.checkConsistency()
+	for id := range s.admitted {
+		if q := all[id]; q == nil {
+			t.Errorf("request %s is missing", id)
+		} else if replicated[id] == nil && s.singleSuffix && q.last.Usage.Output != s.output[id] {
+			t.Errorf("request %s: %+v, want the %d output tokens in the suffix", id, q.last, s.output[id])
+		}
+	}
+	if len(all) != len(s.admitted) {
+		t.Errorf("the journal has %d requests, want %d", len(all), len(s.admitted))
+	}
+	f.commitAll()
+}
+
+// serve admits n requests, settles a random subset of them, and syncs the journal.
+func (s *failoverScenario) serve(f *fixture, n int) {
+	// With a canceled context, Settle appends the receipt but does not wait for the replica.
+	canceled, cancel := context.WithCancel(s.t.Context())
+	cancel()
+
+	var running []*Admission
+	for range n {
+		adm := f.admit(newID())
+		s.admitted[string(adm.current.Request)] = true
+		running = append(running, adm)
+		if s.rng.IntN(3) == 0 {
+			continue
+		}
+
+		i := s.rng.IntN(len(running))
+		adm = running[i]
+		running = slices.Delete(running, i, i+1)
+		output := int64(1 + s.rng.IntN(9))
+		_, err := adm.Settle(canceled, served(1, output))
+		if err != nil && !errors.Is(err, errNotReplicated) && !errors.Is(err, context.Canceled) {
+			s.t.Fatal(err)
+		}
+		s.output[string(adm.current.Request)] = output
+	}
+	if err := f.journal.Sync(timeoutContext(s.t)); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// saveSuffix adds the journal in dir to the truncated suffixes.
+func (s *failoverScenario) saveSuffix(dir string) {
+	name, suffix := truncatedFileOf(s.t, dir)
+	s.suffixes[name] = suffix
+}
+
+// runSuccessor runs one epoch on the journal in dir, in which it recovers a random subset of the suffixes and
+// then crashes. It returns the directory from which the next epoch starts, which sometimes lacks the
+// recovered records.
+func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir string) {
+	f := openWithReplica(s.t, dir, s.ledger, nil)
+	defer f.Close()
+	if serveRequests {
+		s.serve(f, 3)
+	}
+	truncate := !s.singleSuffix && s.rng.IntN(3) == 0
+	if !truncate && s.rng.IntN(2) == 0 {
+		f.commitAll() // lets the next replay start at the checkpoint
+	}
+	if s.rng.IntN(2) == 0 {
+		f.mustCheckpoint()
+	}
+
+	beforeRecovery := crashImage(s.t, dir)
+	for name, suffix := range s.suffixes {
+		if s.rng.IntN(2) == 0 {
+			deliverTruncatedFile(s.t, dir, name, suffix)
+			f.recoverTruncated()
+		}
+	}
+	afterRecovery := crashImage(s.t, dir)
+	if truncate {
+		s.saveSuffix(afterRecovery)
+		return beforeRecovery
+	}
+	return afterRecovery
+}
+
+// If a limit applies, nothing is sent upstream before the replicas have acknowledged the intent. A truncated
+// intent of such a request has therefore cost nothing, and recovery ignores it.
+func TestTruncatedUnreplicatedIntentIsNotCharged(t *testing.T) {
+	ledger := accountingtest.NewLedger(t)
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		f, replica := openReplicated(t, dir, ledger, generousLimits(), "")
+		successorDir := crashImage(t, dir)
+		replica.PauseAcks()
+		go f.tryAdmit()
+		synctest.Wait()
+		name, suffix := truncatedFileOf(t, crashImage(t, dir))
+		time.Sleep(time.Minute)
+		f.Close()
+
+		next := openWithReplica(t, successorDir, ledger, generousLimits())
+		defer next.Close()
+		deliverTruncatedFile(t, successorDir, name, suffix)
+		time.Sleep(2 * time.Second) // lets maintenanceLoop find the file
+		synctest.Wait()
+		if got := outcomes(next.checkConsistency()); len(got) > 0 {
+			t.Errorf("recovered %v, want nothing", got)
+		}
+		if left, err := next.journal.TruncatedFiles(); len(left) > 0 || err != nil {
+			t.Errorf("TruncatedFiles = %v, %v; want none", left, err)
+		}
+	})
+}
+
+// The history must fit into one record and survive encoding. Epochs that it does not contain, for example
+// because they are too old, count as accounted.
+func TestEpochHistoryRoundTrip(t *testing.T) {
+	var p epochHistory
+	for e := range uint64(maxEpochSpans + 10) {
+		p.begin(bulkhead.Epoch(2*e+1), 10*e+1)
+	}
+	p.markAccounted(bulkhead.Epoch(2*maxEpochSpans+1), 10*maxEpochSpans+14)
+	b := p.appendTo(nil)
+	if len(b) > journal.MaxData {
+		t.Errorf("%d bytes do not fit a record", len(b))
+	}
+	var q epochHistory
+	q.replay(journal.Record{Kind: journal.KindEpochHistory, Data: b, Epoch: 2*maxEpochSpans + 19})
+	for _, c := range []struct {
+		epoch bulkhead.Epoch
+		seq   uint64
+		has   bool
+	}{
+		{2*maxEpochSpans + 1, 10*maxEpochSpans + 14, true}, {2*maxEpochSpans + 1, 10*maxEpochSpans + 15, false},
+		{2*maxEpochSpans + 3, 10*maxEpochSpans + 20, true}, {2*maxEpochSpans + 3, 10*maxEpochSpans + 21, false},
+		{2*maxEpochSpans + 19, 1 << 40, true}, {1, 1 << 40, true}, {2 * maxEpochSpans, 1 << 40, true},
+	} {
+		if q.isAccounted(c.epoch, c.seq) != c.has {
+			t.Errorf("isAccounted(%d, %d) = %t, want %t", c.epoch, c.seq, !c.has, c.has)
+		}
+	}
+}
+
+// A request has two attempts, and the surviving copy of the journal ends before the first, between the two,
+// or after both. After recovery, the request must have one final receipt and no open reservation.
+func TestTruncatedRetryGetsOneFinalReceipt(t *testing.T) {
+	for _, known := range []int{0, 1, 2} {
+		t.Run(fmt.Sprint(known, " attempts replicated"), func(t *testing.T) {
+			ledger, dir := accountingtest.NewLedger(t), t.TempDir()
+			f := openWithReplica(t, dir, ledger, nil)
+			var successorDir string
+			reached := func(attempts int) {
+				if err := f.journal.Sync(timeoutContext(t)); err != nil {
+					t.Fatal(err)
+				}
+				if attempts == known {
+					successorDir = crashImage(t, dir)
+				}
+			}
+			reached(0)
+			adm := f.admit(newID())
+			reached(1)
+			failed := Result{Outcome: bulkhead.Failed, Code: "upstream_unreachable", Status: 502}
+			if err := adm.NextAttempt(t.Context(), Plan{Attempt: adm.current}, failed); err != nil {
+				t.Fatal(err)
+			}
+			reached(2)
+			canceled, cancel := context.WithCancel(t.Context())
+			cancel()
+			_, _ = adm.Settle(canceled, served(3, 4)) // appends the receipt without waiting for the replica
+			if err := f.journal.Sync(timeoutContext(t)); err != nil {
+				t.Fatal(err)
+			}
+			name, suffix := truncatedFileOf(t, crashImage(t, dir))
+			f.Close()
+
+			next := openWithReplica(t, successorDir, ledger, nil)
+			deliverTruncatedFile(t, successorDir, name, suffix)
+			next.recoverTruncated()
+			for id, q := range next.checkConsistency() { // also checks that there is one final receipt
+				if known < 2 && q.last.Usage.Output != 4 {
+					t.Errorf("request %s: %+v", id, q.last)
+				}
+			}
+			if open := next.limits.OpenIDs(); len(open) > 0 {
+				t.Errorf("reservations %v are open", open)
+			}
+			successorDir = crashImage(t, successorDir)
+			next.Close()
+			again := openWithReplica(t, successorDir, ledger, nil)
+			defer again.Close()
+			again.checkConsistency()
+			if open := again.limits.OpenIDs(); len(open) > 0 {
+				t.Errorf("reservations %v are open after a restart", open)
+			}
+		})
+	}
+}
