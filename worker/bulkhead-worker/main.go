@@ -1,14 +1,18 @@
-// Command bulkhead-worker is one tenant's process. It is started by the
-// supervisor's spawner and by nobody else: it expects the descriptors of
-// package worker/control and does nothing without them. In the role "plugin" it
-// is the shim that locks a provider plugin down before it runs.
+// Command bulkhead-worker serves the requests of one tenant. Only the supervisor starts it, and it needs the
+// inherited file descriptors that package worker/control describes.
+//
+// The first argument can select one of three helper roles instead:
+//
+//   - control.PluginCommand enters a sandbox and executes a provider plugin.
+//   - control.InitCommand runs as the init process of a model server's sandbox.
+//   - control.ProbeCommand reports which sandbox layers work on this host.
 package main
 
 import (
 	"fmt"
 	"os"
 
-	_ "time/tzdata" // the sandbox has no files: calendar windows need their zones
+	_ "time/tzdata" // the sandbox has no zoneinfo files, but daily and monthly limits need time zones
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/daemon"
@@ -17,22 +21,22 @@ import (
 
 func main() {
 	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "bulkhead-worker: started by the supervisor only; see `bulkhead dev`")
+		fmt.Fprintln(os.Stderr, "bulkhead-worker: this program is started by the supervisor; run `bulkhead dev` instead")
 		os.Exit(2)
 	}
-	if os.Args[1] == control.PluginCommand {
-		fmt.Fprintln(os.Stderr, "bulkhead-worker: plugin:", sandbox.ExecPlugin()) // returns on errors only
+	switch os.Args[1] {
+	case control.PluginCommand:
+		err := sandbox.ExecPlugin() // returns only if it fails
+		fmt.Fprintln(os.Stderr, "bulkhead-worker: plugin:", err)
 		os.Exit(1)
-	}
-	if os.Args[1] == control.InitCommand {
+	case control.InitCommand:
 		os.Exit(sandbox.RunInit())
-	}
-	if os.Args[1] == control.ProbeCommand {
+	case control.ProbeCommand:
 		if err := sandbox.Probe(os.Args[2:], os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
-		return
+	default:
+		os.Exit(daemon.Run())
 	}
-	os.Exit(daemon.Run())
 }

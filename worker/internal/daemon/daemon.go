@@ -1,14 +1,19 @@
-// Package daemon is the life of a worker process: born with a control socket,
-// it locks itself down, opens the tenant's books, serves one epoch and ends.
+// Package daemon is the main loop of a worker process, which serves one tenant for one epoch.
 //
-// It guarantees that nothing of the tenant is read before the sandbox holds and
-// the epoch is committed (until then another node may own the journal), that no
-// request is served before the epoch's record is in the journal and in the copies
-// that are kept of it, and that the process ends when its supervisor does. It holds no
-// state that the journal does not: kill -9 at any point is a correct shutdown.
+// The worker is driven by messages on its control socket. After Start, it enters the sandbox and replies
+// with Hello. After Serve, it opens the tenant's journal, recovers its state and serves requests. It exits
+// after Drain, or when the supervisor closes the socket.
+//
+// The order of these steps provides three guarantees:
+//
+//   - The tenant's files are not read before the sandbox is in place and the epoch is committed. Until
+//     then, another node may own the journal.
+//   - No request is served before the epoch's first record is in the journal and its replicas.
+//   - All state that must survive is in the journal, so the process can safely be killed at any time.
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -32,69 +37,70 @@ import (
 	"go.uber.org/zap"
 )
 
-// How long running requests may finish in cases that nobody sets a time for.
+// Grace periods for running requests when the worker stops without a Drain message.
 const (
-	orphanGrace = 10 * time.Second // the supervisor is gone
-	brokenGrace = time.Second      // nothing can be recorded any more: they can only be told
+	orphanGrace   = 10 * time.Second // the supervisor has exited
+	poisonedGrace = time.Second      // the journal is poisoned, so requests only need time to report the error
 )
 
-// worker is the state of the process between its messages. The control loop
-// owns it; nothing else writes its fields.
+// worker is the state of the worker process. Only the control loop writes its fields.
 type worker struct {
-	control *control.Conn
-	confine func(control.Sandbox) ([]control.Layer, error)
-	sockets func() (sockets, error)
-	copies  func() (io.ReadWriteCloser, error) // the replication socket, asked for when copies are kept
-	page    func() (*lease.Page, error)        // maps the lease page, before the sandbox
-	disk    journal.FS                         // nil = the real disk
-	start   control.Start
-	log     *zap.Logger
-	signer  ed25519.PrivateKey
-	lease   *lease.Page
-	books   *accounting.Accountant // nil until Serve
-	seal    *call.ResponseIDCodec  // nil until Serve
-	service *service               // nil until Serve
+	// Dependencies on the process environment, which tests replace.
+	control         *control.Conn
+	applySandbox    func(control.Sandbox) ([]control.Layer, error) // enters the sandbox
+	openSockets     func() (sockets, error)
+	openReplicaConn func() (io.ReadWriteCloser, error) // called only if the journal has replicas
+	mapLease        func() (*lease.Page, error)        // called before the sandbox is entered
+	disk            journal.FS                         // nil for the real file system
+
+	start       control.Start
+	log         *zap.Logger
+	signer      ed25519.PrivateKey // signs receipt batches; generated for each process
+	lease       *lease.Page
+	accountant  *accounting.Accountant // nil until the Serve message
+	responseIDs *call.ResponseIDCodec  // nil until the Serve message
+	service     *service               // nil until the Serve message, and again after drain
 
 	background sync.WaitGroup
 }
 
-// Run lives the life of a worker and returns its exit code: 0 after a drain or
-// the supervisor's end, 1 when it could not serve (and said why on the control
-// socket).
+// Run runs the worker and returns the exit code of the process. The code is 0 after a drain or the
+// supervisor's exit. It is 1 after an error, which Run first reports on the control socket.
 func Run() int {
 	w := &worker{
-		control: control.NewConn(os.NewFile(control.FDControl, "control")),
-		confine: func(s control.Sandbox) ([]control.Layer, error) { return sandbox.Apply(s, sandbox.Worker) },
-		sockets: inherited,
-		copies:  func() (io.ReadWriteCloser, error) { return os.NewFile(control.FDReplica, "replica"), nil },
-		page:    leasePage,
+		control:         control.NewConn(os.NewFile(control.FDControl, "control")),
+		applySandbox:    func(s control.Sandbox) ([]control.Layer, error) { return sandbox.Apply(s, sandbox.Worker) },
+		openSockets:     inheritedSockets,
+		openReplicaConn: func() (io.ReadWriteCloser, error) { return os.NewFile(control.FDReplica, "replica"), nil },
+		mapLease:        mapInheritedLease,
 	}
 	return w.run()
 }
 
+// run is like Run, but uses the dependencies in w.
 func (w *worker) run() int {
-	if err := w.live(); err != nil {
+	if err := w.startAndServe(); err != nil {
 		var f *fatalError
 		if !errors.As(err, &f) {
 			f = &fatalError{reason: "internal", err: err}
 		}
 		_ = w.control.Send(control.TypeFatal, control.Fatal{Reason: f.reason, Detail: f.err.Error()})
 		if w.log != nil {
-			w.log.Error("worker ends", zap.String("reason", f.reason), zap.Error(f.err))
+			w.log.Error("worker is exiting", zap.String("reason", f.reason), zap.Error(f.err))
 		}
 		return 1
 	}
 	return 0
 }
 
-// leasePage maps the page that the process was born with.
-func leasePage() (*lease.Page, error) {
+// mapInheritedLease maps the lease page that the process inherited as control.FDLease.
+func mapInheritedLease() (*lease.Page, error) {
 	f := os.NewFile(control.FDLease, "lease")
 	defer f.Close()
 	return lease.Map(f)
 }
 
-// fatalError names a reason that operators see.
+// fatalError is an error that stops the worker. reason is the short code that operators see.
 type fatalError struct {
 	reason string
 	err    error
@@ -106,20 +112,22 @@ func (e *fatalError) Unwrap() error { return e.err }
 
 func fatal(reason string, err error) error { return &fatalError{reason, err} }
 
-func (w *worker) live() error {
+// startAndServe performs the handshake with the supervisor, enters the sandbox and runs the control loop.
+func (w *worker) startAndServe() error {
 	if err := w.receiveStart(); err != nil {
 		return err
 	}
 	var err error
-	if w.lease, err = w.page(); err != nil {
+	if w.lease, err = w.mapLease(); err != nil {
 		return fatal("lease", err)
 	}
-	defer w.lease.Close() // after the drain: nothing looks at it any more
-	layers, err := w.confine(w.start.Sandbox)
+	defer w.lease.Close() // runs after drain, when no request can read the page anymore
+	layers, err := w.applySandbox(w.start.Sandbox)
 	if err != nil {
 		return fatal("missing_layer", err)
 	}
-	defer w.drain(0) // whatever went wrong: what runs is closed on the books
+
+	defer w.drain(0) // settles running requests even after an error
 	public, signer, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return fmt.Errorf("generate receipt key: %w", err)
@@ -129,43 +137,48 @@ func (w *worker) live() error {
 	if err := w.control.Send(control.TypeHello, hello); err != nil {
 		return fmt.Errorf("send hello: %w", err)
 	}
-	return w.loop()
+	return w.controlLoop()
 }
 
+// receiveStart reads the Start message, and sets up the logger and the garbage collector accordingly.
 func (w *worker) receiveStart() error {
 	t, raw, err := w.control.Receive()
 	if err != nil {
 		return fmt.Errorf("receive start: %w", err)
 	}
 	if t != control.TypeStart {
-		return fmt.Errorf("first message is of type %d, not a start", t)
+		return fmt.Errorf("first message has type %d instead of Start", t)
 	}
 	if w.start, err = control.Decode[control.Start](raw); err != nil {
 		return fmt.Errorf("decode start: %w", err)
 	}
 	w.log = newLogger(w.start.Tuning.LogLevel)
-	debug.SetMemoryLimit(or(w.start.Tuning.MemoryBytes, defaultMemory) / 3 * 2) // collect before the kernel kills
+	// Leave headroom, so that the garbage collector runs before the kernel enforces the memory limit.
+	debug.SetMemoryLimit(cmp.Or(w.start.Tuning.MemoryBytes, defaultMemory) / 3 * 2)
 	return nil
 }
 
-// openBooks opens the journal, which is this process's now.
-func (w *worker) openBooks(replicated bool) error {
-	var copies io.ReadWriteCloser
+// openAccountant opens the tenant's journal, which this process owns once it has received Serve. It then
+// erases the data key from w.start.
+func (w *worker) openAccountant(replicated bool) error {
+	var replicaConn io.ReadWriteCloser
 	if replicated {
 		var err error
-		if copies, err = w.copies(); err != nil {
+		if replicaConn, err = w.openReplicaConn(); err != nil {
 			return fmt.Errorf("open replication socket: %w", err)
 		}
 	}
+
 	dir := sandbox.DataPath(w.start.Sandbox, sandbox.Worker)
-	t := w.start.Tuning
-	b, err := accounting.Open(accounting.Config{
+	tuning := w.start.Tuning
+	accountant, err := accounting.Open(accounting.Config{
 		Tenant: w.start.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "requestlog"),
-		DataKey: w.start.DataKey, SegmentBytes: t.SegmentBytes, MaxBytes: t.MaxJournalBytes, MinFree: t.MinFreeBytes,
-		ReplayBytes: t.MaxJournalBytes / 4, QueueLen: t.QueueLen, TenantConfig: &w.start.TenantConfig, ReplicaConn: copies, FS: w.disk, Log: w.log,
+		DataKey: w.start.DataKey, SegmentBytes: tuning.SegmentBytes, MaxBytes: tuning.MaxJournalBytes, MinFree: tuning.MinFreeBytes,
+		ReplayBytes: tuning.MaxJournalBytes / 4, QueueLen: tuning.QueueLen,
+		TenantConfig: &w.start.TenantConfig, ReplicaConn: replicaConn, FS: w.disk, Log: w.log,
 	})
 	if err == nil {
-		w.seal, err = call.NewResponseIDCodec(w.start.DataKey, w.start.Tenant)
+		w.responseIDs, err = call.NewResponseIDCodec(w.start.DataKey, w.start.Tenant)
 	}
 	clear(w.start.DataKey)
 	switch {
@@ -176,25 +189,25 @@ func (w *worker) openBooks(replicated bool) error {
 	case err != nil:
 		return fatal("journal", err)
 	}
-	w.books = b
+	w.accountant = accountant
 	return nil
 }
 
-// message is what came on the control socket.
+// message is the result of one read from the control socket.
 type message struct {
 	kind control.Type
 	raw  []byte
 	err  error
 }
 
-// receive hands the supervisor's messages to the loop, the last one with an
-// error. It ends with the socket, or when nobody listens any more.
-func (w *worker) receive(to chan<- message, over <-chan struct{}) {
+// receiveLoop sends the supervisor's messages to out. It returns after it has sent a read error, or when done
+// is closed.
+func (w *worker) receiveLoop(out chan<- message, done <-chan struct{}) {
 	for {
 		t, raw, err := w.control.Receive()
 		select {
-		case to <- message{t, raw, err}:
-		case <-over:
+		case out <- message{t, raw, err}:
+		case <-done:
 			return
 		}
 		if err != nil {
@@ -203,84 +216,97 @@ func (w *worker) receive(to chan<- message, over <-chan struct{}) {
 	}
 }
 
-// loop handles the supervisor's messages until the worker has drained, the
-// supervisor is gone, or the journal is.
-func (w *worker) loop() error {
-	messages, over := make(chan message), make(chan struct{})
-	defer close(over)
-	go w.receive(messages, over) // ends with the process at the latest
+// controlLoop handles the supervisor's messages until the worker has drained, the supervisor has exited, or
+// the journal is poisoned.
+func (w *worker) controlLoop() error {
+	messages, done := make(chan message), make(chan struct{})
+	defer close(done)
+	go w.receiveLoop(messages, done) // may stay blocked in Receive until the process exits
 	for {
 		var m message
 		select {
-		case <-w.broken():
+		case <-w.poisoned():
 			err := fatal("journal_poisoned", accounting.ErrPoisoned)
-			return errors.Join(err, w.drain(brokenGrace))
+			return errors.Join(err, w.drain(poisonedGrace))
 		case m = <-messages:
 		}
-		t, raw, err := m.kind, m.raw, m.err
-		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
+
+		switch {
+		case errors.Is(m.err, io.EOF), errors.Is(m.err, net.ErrClosed):
 			return w.drain(orphanGrace)
-		} else if err != nil {
-			return fmt.Errorf("receive: %w", err)
+		case m.err != nil:
+			return fmt.Errorf("receive: %w", m.err)
+		case m.kind == control.TypeDrain:
+			return w.handleDrain(m.raw)
 		}
-		switch t {
-		case control.TypeServe:
-			err = w.serve(raw)
-		case control.TypeTenantConfig:
-			err = w.policy(raw)
-		case control.TypeAck:
-			err = w.ack(raw)
-		case control.TypeSliceUsage:
-			err = w.held(raw)
-		case control.TypeRootCAs:
-			err = w.roots(raw)
-		case control.TypeDrain:
-			d, derr := control.Decode[control.Drain](raw)
-			if derr != nil {
-				return fmt.Errorf("decode drain: %w", derr)
-			}
-			if err := w.drain(d.Timeout); err != nil {
-				return err
-			}
-			return w.control.Send(control.TypeDrained, control.Drained{HeadSeq: w.head()})
-		default:
-			err = fmt.Errorf("message of type %d is not for a worker", t)
-		}
-		if err != nil {
+		if err := w.handle(m); err != nil {
 			return err
 		}
 	}
 }
 
-// broken is closed when the journal can never be written again.
-func (w *worker) broken() <-chan struct{} {
-	if w.books == nil {
+// handle dispatches a message other than Drain.
+func (w *worker) handle(m message) error {
+	switch m.kind {
+	case control.TypeServe:
+		return w.handleServe(m.raw)
+	case control.TypeTenantConfig:
+		return w.handleTenantConfig(m.raw)
+	case control.TypeAck:
+		return w.handleAck(m.raw)
+	case control.TypeSliceUsage:
+		return w.handleSliceUsage(m.raw)
+	case control.TypeRootCAs:
+		return w.handleRootCAs(m.raw)
+	default:
+		return fmt.Errorf("unexpected message of type %d", m.kind)
+	}
+}
+
+// handleDrain shuts the worker down and replies with Drained.
+func (w *worker) handleDrain(raw []byte) error {
+	m, err := control.Decode[control.Drain](raw)
+	if err != nil {
+		return fmt.Errorf("decode drain: %w", err)
+	}
+	if err := w.drain(m.Timeout); err != nil {
+		return err
+	}
+	return w.control.Send(control.TypeDrained, control.Drained{HeadSeq: w.lastSeq()})
+}
+
+// poisoned returns a channel that is closed once the journal is poisoned, or nil if it is not open yet.
+func (w *worker) poisoned() <-chan struct{} {
+	if w.accountant == nil {
 		return nil
 	}
-	return w.books.Poisoned()
+	return w.accountant.Poisoned()
 }
 
-// head is the last durable record, 0 as long as no journal is open.
-func (w *worker) head() uint64 {
-	if w.books == nil {
+// lastSeq returns the newest durable journal record, or 0 if the journal is not open yet.
+func (w *worker) lastSeq() uint64 {
+	if w.accountant == nil {
 		return 0
 	}
-	return w.books.LastSeq()
+	return w.accountant.LastSeq()
 }
 
-// serve begins the epoch and opens the doors.
-func (w *worker) serve(raw []byte) error {
-	if w.books != nil {
+// handleServe opens the journal, begins the epoch, starts the service and replies with Ready.
+func (w *worker) handleServe(raw []byte) error {
+	if w.accountant != nil {
 		return errors.New("second serve message")
 	}
 	m, err := control.Decode[control.Serve](raw)
 	if err != nil {
 		return fmt.Errorf("decode serve: %w", err)
 	}
-	if err := w.openBooks(m.Replicated); err != nil {
+	if err := w.openAccountant(m.Replicated); err != nil {
 		return err
 	}
-	err = w.books.Begin(accounting.Epoch{Number: m.Epoch, AppliedSeq: m.AppliedSeq, Frontier: m.Frontier, ExclusiveSince: m.ExclusiveSince})
+
+	err = w.accountant.Begin(accounting.Epoch{
+		Number: m.Epoch, AppliedSeq: m.AppliedSeq, Frontier: m.Frontier, ExclusiveSince: m.ExclusiveSince,
+	})
 	switch {
 	case errors.Is(err, accounting.ErrDamaged):
 		return fatal("log_damaged", err)
@@ -295,55 +321,60 @@ func (w *worker) serve(raw []byte) error {
 	return w.control.Send(control.TypeReady, control.Ready{Epoch: m.Epoch})
 }
 
-func (w *worker) policy(raw []byte) error {
-	p, err := control.Decode[control.TenantConfig](raw)
+// handleTenantConfig applies a new configuration and confirms its revision to the supervisor.
+func (w *worker) handleTenantConfig(raw []byte) error {
+	cfg, err := control.Decode[control.TenantConfig](raw)
 	if err != nil {
-		return fmt.Errorf("decode policy: %w", err)
+		return fmt.Errorf("decode tenant configuration: %w", err)
 	}
 	if w.service == nil {
-		return errors.New("policy before serve")
+		return errors.New("received a tenant configuration before Serve")
 	}
-	w.books.SetTenantConfig(&p)
-	w.service.setPolicy(&p)
-	return w.control.Send(control.TypeTenantConfigApplied, control.TenantConfigApplied{Rev: p.Rev})
+	w.accountant.SetTenantConfig(&cfg)
+	w.service.setTenantConfig(&cfg)
+	return w.control.Send(control.TypeTenantConfigApplied, control.TenantConfigApplied{Rev: cfg.Rev})
 }
 
-func (w *worker) roots(raw []byte) error {
+// handleRootCAs replaces the root certificates for connections to providers.
+func (w *worker) handleRootCAs(raw []byte) error {
 	m, err := control.Decode[control.RootCAs](raw)
 	if err != nil {
-		return fmt.Errorf("decode roots: %w", err)
+		return fmt.Errorf("decode root certificates: %w", err)
 	}
-	if w.start.CABundle = m.CABundle; w.service != nil {
-		w.service.pool.SetRoots(roots(m.CABundle))
+	w.start.CABundle = m.CABundle
+	if w.service != nil {
+		w.service.pool.SetRoots(certPool(m.CABundle))
 	}
 	return nil
 }
 
-func (w *worker) ack(raw []byte) error {
+// handleAck records that the ledger has committed a batch of receipts.
+func (w *worker) handleAck(raw []byte) error {
 	a, err := control.Decode[control.Ack](raw)
 	if err != nil {
 		return fmt.Errorf("decode ack: %w", err)
 	}
-	if w.books == nil {
-		return errors.New("acknowledgement before serve")
+	if w.accountant == nil {
+		return errors.New("received an acknowledgment before Serve")
 	}
-	return w.books.Ack(a.Seq)
+	return w.accountant.Ack(a.Seq)
 }
 
-func (w *worker) held(raw []byte) error {
-	h, err := control.Decode[control.SliceUsage](raw)
+// handleSliceUsage starts charging the tenant for an interval of GPU slice usage.
+func (w *worker) handleSliceUsage(raw []byte) error {
+	usage, err := control.Decode[control.SliceUsage](raw)
 	if err != nil {
-		return fmt.Errorf("decode held time: %w", err)
+		return fmt.Errorf("decode slice usage: %w", err)
 	}
 	if w.service == nil {
-		return errors.New("held time before serve")
+		return errors.New("received slice usage before Serve")
 	}
-	w.service.charge(h)
+	w.service.chargeSliceUsage(usage)
 	return nil
 }
 
-// drain finishes what runs, sends the last receipts if somebody listens, and
-// closes the stores. A second call does nothing.
+// drain gives running requests up to grace to finish, sends the remaining receipts, and closes the
+// Accountant. It is idempotent.
 func (w *worker) drain(grace time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
@@ -352,11 +383,11 @@ func (w *worker) drain(grace time.Duration) error {
 		w.service = nil
 	}
 	w.background.Wait()
-	if w.books == nil {
+	if w.accountant == nil {
 		return nil
 	}
-	if err := w.books.Close(); err != nil {
-		return fmt.Errorf("close books: %w", err)
+	if err := w.accountant.Close(); err != nil {
+		return fmt.Errorf("close accountant: %w", err)
 	}
 	return nil
 }

@@ -9,10 +9,11 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// newLogger writes JSON lines to the log pipe (descriptor 2); the supervisor
-// adds the tenant and re-emits them. Nothing a client or provider sent is ever
-// logged but ids and codes; so what libraries print on their own is dropped: net/http
-// quotes bytes that a provider sends unasked.
+// newLogger returns a logger that writes JSON lines to standard error. The supervisor reads them from a pipe,
+// adds the tenant and logs them again.
+//
+// Logs must not contain data from clients or providers other than IDs and codes. newLogger therefore also
+// discards the output of the standard logger, where net/http quotes unsolicited responses.
 func newLogger(level string) *zap.Logger {
 	stdlog.SetOutput(io.Discard)
 	l, err := zapcore.ParseLevel(level)

@@ -20,113 +20,144 @@ import (
 	"go.uber.org/zap"
 )
 
-// newQueries serves the tenant's logbook and limits on the query socket, which only the
-// supervisor can reach. GET /limits answers a list of control.LimitStatus, the nearest first,
-// for any of project, env, account and key. GET /client-networks answers Books.ClientNetworks. GET /logs with the filter as query parameters answers
-// receipts with their details (receipt.Record), newest first, one a line: all of
-// them, or limit=N. final=true leaves out attempts that others followed; before=SEQ
-// goes on after a page that ended with that receipt; content=true adds the texts that were logged, and grep=WORDS searches them; settled=TIME ends
-// with the requests that ended then. GET /receipts answers the leaves of the tree of
-// receipts from the journal's records behind after=SEQ up to to=SEQ, POST /receipts those of a file of the archive; see
-// sendLeaves. GET /bundle answers the next such file; see books.NextBundle. POST /flush answers Books.FlushReceipts.
-func newQueries(b *accounting.Accountant, log *zap.Logger) http.Handler {
+// queryServer serves the query socket, which only the supervisor can reach.
+type queryServer struct {
+	accountant *accounting.Accountant
+	log        *zap.Logger
+}
+
+// newQueryHandler returns the handler of the query socket. The methods of queryServer describe its routes.
+func newQueryHandler(accountant *accounting.Accountant, log *zap.Logger) http.Handler {
+	s := &queryServer{accountant: accountant, log: log}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /logs", func(w http.ResponseWriter, r *http.Request) {
-		f, err := parseFilter(r)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		w.Header().Set("Content-Type", "application/x-ndjson")
-		out := bufio.NewWriterSize(w, 64<<10)
-		err = b.Query(r.Context(), f, func(line []byte) error {
-			if _, err := out.Write(line); err != nil {
-				return err
-			}
-			return out.WriteByte('\n')
-		})
-		if err == nil {
-			err = out.Flush()
-		}
-		if err != nil {
-			log.Warn("query logbook", zap.Error(err))
-			// Cut the answer: a short list must not look like a whole one.
-			panic(http.ErrAbortHandler)
-		}
-	})
-	mux.HandleFunc("POST /flush", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, b.FlushReceipts()) })
-	mux.HandleFunc("GET /client-networks", func(w http.ResponseWriter, _ *http.Request) {
-		if err := json.NewEncoder(w).Encode(b.ClientNetworks()); err != nil {
-			log.Warn("answer places", zap.Error(err))
-		}
-	})
-	mux.HandleFunc("GET /limits", func(w http.ResponseWriter, r *http.Request) {
-		q := r.URL.Query()
-		w.Header().Set("Content-Type", "application/json")
-		if err := json.NewEncoder(w).Encode(b.ListLimits(limits.Scope{Project: q.Get("project"), Env: q.Get("env"), Account: q.Get("account"), Key: bulkhead.KeyID(q.Get("key"))})); err != nil {
-			log.Warn("answer limits", zap.Error(err))
-		}
-	})
-	leaves := func(w http.ResponseWriter, r *http.Request) {
-		if err := sendLeaves(w, r, b); err != nil {
-			log.Warn("send receipts", zap.Error(err))
-			panic(http.ErrAbortHandler) // as above
-		}
-	}
-	mux.HandleFunc("GET /receipts", leaves)
-	mux.HandleFunc("POST /receipts", leaves)
-	mux.HandleFunc("GET /bundle", func(w http.ResponseWriter, r *http.Request) {
-		bundle, err := b.NextBundle(number(r, "safe"), number(r, "after"), number(r, "count"))
-		switch {
-		case errors.Is(err, accounting.ErrDropped):
-			w.WriteHeader(http.StatusGone)
-		case err != nil:
-			http.Error(w, err.Error(), http.StatusInternalServerError)
-		case bundle == nil:
-			w.WriteHeader(http.StatusNoContent)
-		default:
-			w.Header().Set(control.HeaderBundle, fmt.Sprintf("%d %d %x", bundle.Seq, bundle.Until, bundle.Root[:]))
-			w.Write(bundle.File)
-		}
-	})
+	mux.HandleFunc("GET /logs", s.serveLogs)
+	mux.HandleFunc("POST /flush", s.serveFlush)
+	mux.HandleFunc("GET /client-networks", s.serveClientNetworks)
+	mux.HandleFunc("GET /limits", s.serveLimits)
+	mux.HandleFunc("GET /receipts", s.serveReceipts)
+	mux.HandleFunc("POST /receipts", s.serveReceipts)
+	mux.HandleFunc("GET /bundle", s.serveBundle)
 	return mux
 }
 
-// number returns a query parameter, or 0 if it is no number.
-func number(r *http.Request, name string) uint64 {
+// serveLogs responds with the request log's records that match the query parameters (see parseFilter). It
+// writes one receipt.Record per line, newest first.
+func (s *queryServer) serveLogs(w http.ResponseWriter, r *http.Request) {
+	filter, err := parseFilter(r)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	out := bufio.NewWriterSize(w, 64<<10)
+	err = s.accountant.Query(r.Context(), filter, func(line []byte) error {
+		if _, err := out.Write(line); err != nil {
+			return err
+		}
+		return out.WriteByte('\n')
+	})
+	if err == nil {
+		err = out.Flush()
+	}
+	if err != nil {
+		s.log.Warn("query request log", zap.Error(err))
+		panic(http.ErrAbortHandler) // so that a partial list does not look complete
+	}
+}
+
+// serveFlush starts sending all pending receipts to the ledger, and responds with the journal record of the
+// last one.
+func (s *queryServer) serveFlush(w http.ResponseWriter, _ *http.Request) {
+	fmt.Fprint(w, s.accountant.FlushReceipts())
+}
+
+// serveClientNetworks responds with the result of Accountant.ClientNetworks as JSON.
+func (s *queryServer) serveClientNetworks(w http.ResponseWriter, _ *http.Request) {
+	if err := json.NewEncoder(w).Encode(s.accountant.ClientNetworks()); err != nil {
+		s.log.Warn("send client networks", zap.Error(err))
+	}
+}
+
+// serveLimits responds with a JSON list of control.LimitStatus, starting with the limit that is closest to
+// exhaustion. The optional parameters project, env, account and key narrow the list.
+func (s *queryServer) serveLimits(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	scope := limits.Scope{Project: q.Get("project"), Env: q.Get("env"), Account: q.Get("account"), Key: bulkhead.KeyID(q.Get("key"))}
+	w.Header().Set("Content-Type", "application/json")
+	if err := json.NewEncoder(w).Encode(s.accountant.ListLimits(scope)); err != nil {
+		s.log.Warn("send limits", zap.Error(err))
+	}
+}
+
+// serveReceipts responds with leaves of the receipt Merkle tree; see sendLeaves.
+func (s *queryServer) serveReceipts(w http.ResponseWriter, r *http.Request) {
+	if err := sendLeaves(w, r, s.accountant); err != nil {
+		s.log.Warn("send receipts", zap.Error(err))
+		panic(http.ErrAbortHandler) // so that a partial list does not look complete
+	}
+}
+
+// serveBundle responds with the next bundle for the receipt archive. The parameters safe, after and count are
+// the arguments of Accountant.NextBundle. The status is 204 if no bundle is due, and 410 if the journal no
+// longer has the receipts.
+func (s *queryServer) serveBundle(w http.ResponseWriter, r *http.Request) {
+	bundle, err := s.accountant.NextBundle(uintParam(r, "safe"), uintParam(r, "after"), uintParam(r, "count"))
+	switch {
+	case errors.Is(err, accounting.ErrDropped):
+		w.WriteHeader(http.StatusGone)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	case bundle == nil:
+		w.WriteHeader(http.StatusNoContent)
+	default:
+		w.Header().Set(control.HeaderBundle, fmt.Sprintf("%d %d %x", bundle.Seq, bundle.Until, bundle.Root[:]))
+		w.Write(bundle.File)
+	}
+}
+
+// uintParam returns the named query parameter, or 0 if it is missing or not a number.
+func uintParam(r *http.Request, name string) uint64 {
 	n, _ := strconv.ParseUint(r.URL.Query().Get(name), 10, 64)
 	return n
 }
 
-// sendLeaves answers the leaves of the tree of receipts, as receipt.AppendLeaf writes them: those of
-// the file that is the body, or of the journal.
-func sendLeaves(w http.ResponseWriter, r *http.Request, b *accounting.Accountant) error {
-	out, request := bufio.NewWriterSize(w, 64<<10), bulkhead.RequestID(r.URL.Query().Get("request"))
+// sendLeaves writes leaves of the receipt Merkle tree in the format of receipt.AppendLeaf. For GET, it reads
+// the journal records in the range (after, to] given by the query parameters. For POST, it reads the archive
+// bundle in the request body.
+func sendLeaves(w http.ResponseWriter, r *http.Request, accountant *accounting.Accountant) error {
+	out := bufio.NewWriterSize(w, 64<<10)
+	request := bulkhead.RequestID(r.URL.Query().Get("request"))
 	send := func(canonical []byte) error {
 		_, err := out.Write(receipt.AppendLeaf(out.AvailableBuffer(), canonical, request))
 		return err
 	}
 	if r.Method == http.MethodGet {
-		return errors.Join(b.ReadReceipts(number(r, "after"), number(r, "to"), send), out.Flush())
+		return errors.Join(accountant.ReadReceipts(uintParam(r, "after"), uintParam(r, "to"), send), out.Flush())
 	}
 	file, err := io.ReadAll(r.Body)
 	if err != nil {
 		return fmt.Errorf("read archived receipts: %w", err)
 	}
-	return errors.Join(b.ReadBundle(file, send), out.Flush())
+	return errors.Join(accountant.ReadBundle(file, send), out.Flush())
 }
 
+// parseFilter converts the query parameters of GET /logs to a filter. Most parameters are named like the
+// fields of requestlog.Filter. The exceptions are settled (SettledAfter) and request, which is a complete
+// request ID or a prefix.
 func parseFilter(r *http.Request) (requestlog.Filter, error) {
 	q := r.URL.Query()
 	f := requestlog.Filter{
 		RequestID: bulkhead.RequestID(q.Get("request")), Project: q.Get("project"), Env: q.Get("env"),
 		Account: q.Get("account"), Key: bulkhead.KeyID(q.Get("key")), User: q.Get("user"),
-		Model: q.Get("model"), Outcome: bulkhead.Outcome(q.Get("outcome")), Final: q.Get("final") == "true", Failed: q.Get("failed") == "true",
-		Grep: q.Get("grep"), Content: q.Get("content") == "true",
+		Model: q.Get("model"), Outcome: bulkhead.Outcome(q.Get("outcome")), Grep: q.Get("grep"),
+		Final: q.Get("final") == "true", Failed: q.Get("failed") == "true", Content: q.Get("content") == "true",
 	}
-	if len(f.RequestID) < len("req_")+32 {
-		f.RequestID, f.Prefix = "", string(f.RequestID)
+	if len(f.RequestID) < len("req_")+32 { // shorter than a complete ID
+		f.Prefix = string(f.RequestID)
+		f.RequestID = ""
 	}
+
 	var err error
 	for name, t := range map[string]*time.Time{"from": &f.From, "to": &f.To, "settled": &f.SettledAfter} {
 		if *t, err = time.Parse(time.RFC3339Nano, q.Get(name)); err != nil && q.Get(name) != "" {
@@ -141,7 +172,7 @@ func parseFilter(r *http.Request) (requestlog.Filter, error) {
 	if s := q.Get("limit"); s != "" {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 1 {
-			return f, bulkhead.NewError(bulkhead.CodeInvalidLimit, "limit must be a number from 1 on")
+			return f, bulkhead.NewError(bulkhead.CodeInvalidLimit, "limit must be a positive integer")
 		}
 		f.Limit = n
 	}

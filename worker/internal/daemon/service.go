@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -22,7 +23,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// The defaults of control.Tuning.
+// Defaults for the fields of control.Tuning.
 const (
 	defaultMemory          = 192 << 20
 	defaultMaxBody         = 32 << 20
@@ -31,41 +32,41 @@ const (
 	defaultReceiptInterval = time.Second
 )
 
-// callShare is the part of the memory that bodies and answers may take: a body is
-// held once as it came and once as it goes upstream, garbage of both takes as much,
-// and one request may exceed the share.
-const callShare = 12
+// bodyMemoryDivisor sets the fraction of the worker's memory that request and response bodies may use. The
+// fraction is small because each body is held both as received and as sent upstream, garbage doubles that
+// again, and one request may exceed the budget.
+const bodyMemoryDivisor = 12
 
-// settleGrace bounds the wait for requests that were cut to close their books.
+// settleGrace limits how long a shutdown waits for canceled requests to write their receipts.
 const settleGrace = 5 * time.Second
 
-// service is what serves while an epoch lasts.
+// service holds the servers, connections and background tasks that run between Serve and the drain.
 type service struct {
-	w        *worker
-	calls    *call.Caller
-	running  running
+	worker   *worker
+	caller   *call.Caller
+	running  requestCounter
 	requests *http.Server
 	queries  *http.Server
 	broker   *control.Broker
 	pool     *upstream.Pool
 	adapters *adapters.Registry
-	charges  sync.WaitGroup
-	stop     chan struct{} // ends sendReceipts and sendStatus
-	stopped  chan struct{}
+	charges  sync.WaitGroup // goroutines started by chargeSliceUsage
+	stop     chan struct{}  // closed to stop sendReceipts and sendStatus
+	stopped  chan struct{}  // closed when sendReceipts has returned
 }
 
-// sockets are what a worker was handed beside its control socket.
+// sockets holds the listeners and the broker connection that the worker inherits from the spawner.
 type sockets struct {
 	requests, queries net.Listener
 	broker            *control.BrokerConn
 }
 
-// inherited opens the descriptors that the process was born with.
-func inherited() (s sockets, err error) {
-	if s.requests, err = listener(control.FDRequests, "requests"); err != nil {
+// inheritedSockets opens the sockets that the process inherited as file descriptors.
+func inheritedSockets() (s sockets, err error) {
+	if s.requests, err = inheritedListener(control.FDRequests, "requests"); err != nil {
 		return s, err
 	}
-	if s.queries, err = listener(control.FDQueries, "queries"); err != nil {
+	if s.queries, err = inheritedListener(control.FDQueries, "queries"); err != nil {
 		return s, err
 	}
 	if s.broker, err = control.FileBrokerConn(os.NewFile(control.FDBroker, "broker")); err != nil {
@@ -74,57 +75,69 @@ func inherited() (s sockets, err error) {
 	return s, nil
 }
 
+// newService sets up the request pipeline, and starts the HTTP servers and the background tasks.
 func newService(w *worker) (*service, error) {
-	socks, err := w.sockets()
+	socks, err := w.openSockets()
 	if err != nil {
 		return nil, err
 	}
-	s := &service{w: w, broker: control.NewBroker(socks.broker), stop: make(chan struct{}), stopped: make(chan struct{})}
-	s.pool = upstream.New(s.broker, w.lease, roots(w.start.CABundle))
+	s := &service{worker: w, broker: control.NewBroker(socks.broker), stop: make(chan struct{}), stopped: make(chan struct{})}
+	s.pool = upstream.New(s.broker, w.lease, certPool(w.start.CABundle))
 	s.adapters = adapters.New(adapters.Config{
 		Broker: s.broker, TempDir: filepath.Join(sandbox.DataPath(w.start.Sandbox, sandbox.Worker), "tmp"),
-		SocketDir: pluginSockets(w.start.Sandbox), Log: w.log,
+		SocketDir: pluginSocketDir(w.start.Sandbox), Log: w.log,
 	})
-	t := w.start.Tuning
-	s.calls = call.New(call.Config{
-		Tenant: w.start.Tenant, TenantConfig: &w.start.TenantConfig, Accountant: w.books, Adapters: s.adapters, Upstreams: s.pool, ResponseIDs: w.seal,
-		MaxBodyBytes: or(t.MaxBodyBytes, defaultMaxBody), MaxMemoryBytes: or(t.MemoryBytes, defaultMemory) / callShare, QueueTimeout: or(t.QueueTimeout, defaultQueueTimeout),
-		KeepAlive: or(t.KeepAlive, defaultKeepAlive), ReportMetrics: t.ReportMetrics, Log: w.log,
+	tuning := w.start.Tuning
+	s.caller = call.New(call.Config{
+		Tenant:         w.start.Tenant,
+		TenantConfig:   &w.start.TenantConfig,
+		Accountant:     w.accountant,
+		Adapters:       s.adapters,
+		Upstreams:      s.pool,
+		ResponseIDs:    w.responseIDs,
+		MaxBodyBytes:   cmp.Or(tuning.MaxBodyBytes, defaultMaxBody),
+		MaxMemoryBytes: cmp.Or(tuning.MemoryBytes, defaultMemory) / bodyMemoryDivisor,
+		QueueTimeout:   cmp.Or(tuning.QueueTimeout, defaultQueueTimeout),
+		KeepAlive:      cmp.Or(tuning.KeepAlive, defaultKeepAlive),
+		ReportMetrics:  tuning.ReportMetrics,
+		Log:            w.log,
 	})
+
 	errorLog := zap.NewStdLog(w.log.Named("http"))
-	s.requests = &http.Server{Handler: s.running.count(serve.New(s.calls, w.log)), ErrorLog: errorLog, MaxHeaderBytes: 64 << 10}
-	s.queries = &http.Server{Handler: newQueries(w.books, w.log), ErrorLog: errorLog, ReadHeaderTimeout: 5 * time.Second}
-	s.serve(s.requests, socks.requests)
-	s.serve(s.queries, socks.queries)
-	w.background.Go(func() { s.sendReceipts(or(t.ReceiptInterval, defaultReceiptInterval)) })
+	s.requests = &http.Server{Handler: s.running.wrap(serve.New(s.caller, w.log)), ErrorLog: errorLog, MaxHeaderBytes: 64 << 10}
+	s.queries = &http.Server{Handler: newQueryHandler(w.accountant, w.log), ErrorLog: errorLog, ReadHeaderTimeout: 5 * time.Second}
+	s.startServer(s.requests, socks.requests)
+	s.startServer(s.queries, socks.queries)
+	w.background.Go(func() { s.sendReceipts(cmp.Or(tuning.ReceiptInterval, defaultReceiptInterval)) })
 	w.background.Go(s.sendStatus)
 	return s, nil
 }
 
-func (s *service) serve(srv *http.Server, l net.Listener) {
-	s.w.background.Go(func() {
+// startServer runs srv on l in the background.
+func (s *service) startServer(srv *http.Server, l net.Listener) {
+	s.worker.background.Go(func() {
 		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			s.w.log.Error("stop serving", zap.Error(err))
+			s.worker.log.Error("HTTP server stopped", zap.Error(err))
 		}
 	})
 }
 
-func (s *service) setPolicy(p *control.TenantConfig) {
-	s.calls.SetTenantConfig(p)
-	s.adapters.Retain(p.Providers)
+func (s *service) setTenantConfig(cfg *control.TenantConfig) {
+	s.caller.SetTenantConfig(cfg)
+	s.adapters.Retain(cfg.Providers)
 }
 
-// close refuses new requests, lets the running ones finish within ctx, and
-// sends the last receipts.
+// close refuses new requests, lets running ones finish until ctx ends, cancels the rest, and sends the
+// remaining receipts.
 func (s *service) close(ctx context.Context) {
-	s.calls.Drain()
+	s.caller.Drain()
 	if err := s.requests.Shutdown(ctx); err != nil {
 		s.requests.Close()
-		s.calls.CancelAll()
+		s.caller.CancelAll()
 		s.running.wait(settleGrace)
 	}
 	s.queries.Close()
-	s.charges.Wait() // before the last receipts are sent
+	s.charges.Wait() // their receipts must be included in the final batches
 	close(s.stop)
 	<-s.stopped
 	s.adapters.Close()
@@ -132,21 +145,21 @@ func (s *service) close(ctx context.Context) {
 	s.broker.Close()
 }
 
-// charge books held time and answers when that is durable.
-func (s *service) charge(h control.SliceUsage) {
+// chargeSliceUsage records the usage in the background, and replies to the supervisor once it is durable.
+func (s *service) chargeSliceUsage(usage control.SliceUsage) {
 	s.charges.Go(func() {
-		answer := control.SliceUsageResult{ID: h.ID}
-		if err := s.calls.ChargeSliceTime(context.Background(), h); err != nil {
-			answer.Error = err.Error()
+		result := control.SliceUsageResult{ID: usage.ID}
+		if err := s.caller.ChargeSliceTime(context.Background(), usage); err != nil {
+			result.Error = err.Error()
 		}
-		_ = s.w.control.Send(control.TypeSliceUsageResult, answer) // it fails if the supervisor is gone
+		_ = s.worker.control.Send(control.TypeSliceUsageResult, result) // fails only if the supervisor has exited
 	})
 }
 
-// sendReceipts sends signed batches whenever receipts wait, at the latest after
-// interval. One batch is under way at a time; the supervisor's Ack frees the
-// next. At the end whatever is left is sent without waiting: should it be lost,
-// the next epoch sends it again.
+// sendReceipts sends a signed batch of receipts when one is due, and at least once per interval. It waits for
+// the supervisor's Ack before it sends the next batch. At shutdown, it sends all remaining batches without
+// waiting, because the next epoch resends any that are lost. It also tells the supervisor when receipts
+// need to be archived.
 func (s *service) sendReceipts(interval time.Duration) {
 	defer close(s.stopped)
 	tick := time.NewTicker(interval)
@@ -158,26 +171,28 @@ func (s *service) sendReceipts(interval time.Duration) {
 			}
 			return
 		case <-tick.C:
-		case <-s.w.books.BatchDue():
-		case <-s.w.books.ArchiveDue():
-			_ = s.w.control.Send(control.TypeArchiveDue, control.ArchiveDue{}) // it fails if the supervisor is gone
+		case <-s.worker.accountant.BatchDue():
+		case <-s.worker.accountant.ArchiveDue():
+			_ = s.worker.control.Send(control.TypeArchiveDue, control.ArchiveDue{}) // fails only if the supervisor has exited
 			continue
 		}
 		s.sendBatch(false)
 	}
 }
 
-func (s *service) sendBatch(last bool) bool {
-	raw, err := s.w.books.NextBatch(s.w.signer, last)
+// sendBatch sends the next batch of receipts, if there is one, and reports whether it did. See
+// Accountant.NextBatch for pipelined.
+func (s *service) sendBatch(pipelined bool) bool {
+	raw, err := s.worker.accountant.NextBatch(s.worker.signer, pipelined)
 	if err != nil {
-		s.w.log.Error("seal receipts", zap.Error(err))
+		s.worker.log.Error("sign receipt batch", zap.Error(err))
 		return false
 	}
 	if raw == nil {
 		return false
 	}
-	if err := s.w.control.Send(control.TypeReceipts, raw); err != nil {
-		s.w.log.Warn("send receipts", zap.Error(err))
+	if err := s.worker.control.Send(control.TypeReceipts, raw); err != nil {
+		s.worker.log.Warn("send receipts", zap.Error(err))
 		return false
 	}
 	return true
@@ -186,17 +201,18 @@ func (s *service) sendBatch(last bool) bool {
 // statusInterval is the shortest time between two status messages.
 const statusInterval = time.Second
 
-// sendStatus tells the supervisor what the worker measures, when it has changed.
+// sendStatus sends the worker's status and telemetry to the supervisor whenever the status changes, but at
+// most once per statusInterval.
 func (s *service) sendStatus() {
 	defer s.sendReport()
 	for {
 		select {
 		case <-s.stop:
 			return
-		case <-s.calls.StatusChanged():
+		case <-s.caller.StatusChanged():
 		}
-		if err := s.w.control.Send(control.TypeStatus, s.calls.Status()); err != nil {
-			return // the supervisor is gone
+		if err := s.worker.control.Send(control.TypeStatus, s.caller.Status()); err != nil {
+			return // the supervisor has exited
 		}
 		s.sendReport()
 		select {
@@ -207,13 +223,15 @@ func (s *service) sendStatus() {
 	}
 }
 
+// sendReport sends the traces and metric samples collected since the previous call, if there are any.
 func (s *service) sendReport() {
-	if r := s.calls.TakeReport(); len(r.Traces)+len(r.Samples) > 0 {
-		_ = s.w.control.Send(control.TypeReport, r) // it fails if the supervisor is gone
+	if r := s.caller.TakeReport(); len(r.Traces)+len(r.Samples) > 0 {
+		_ = s.worker.control.Send(control.TypeReport, r) // fails only if the supervisor has exited
 	}
 }
 
-func listener(fd uintptr, name string) (net.Listener, error) {
+// inheritedListener returns the listener that the process inherited as fd. name is used in errors.
+func inheritedListener(fd uintptr, name string) (net.Listener, error) {
 	f := os.NewFile(fd, name)
 	defer f.Close()
 	l, err := net.FileListener(f)
@@ -223,7 +241,8 @@ func listener(fd uintptr, name string) (net.Listener, error) {
 	return l, nil
 }
 
-func roots(pem []byte) *x509.CertPool {
+// certPool returns a pool of the certificates in pem, or nil if pem is empty.
+func certPool(pem []byte) *x509.CertPool {
 	if len(pem) == 0 {
 		return nil
 	}
@@ -232,17 +251,8 @@ func roots(pem []byte) *x509.CertPool {
 	return pool
 }
 
-// pluginSockets is the directory that a plugin of this worker has its socket in,
-// as the plugin sees it.
-func pluginSockets(s control.Sandbox) string {
+// pluginSocketDir returns the directory in which a plugin creates its socket, as seen from the plugin's
+// sandbox.
+func pluginSocketDir(s control.Sandbox) string {
 	return sandbox.DataPath(control.Sandbox{Namespaces: s.Namespaces}, sandbox.Plugin)
-}
-
-// or returns v, or def when v is zero.
-func or[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
-	}
-	return v
 }

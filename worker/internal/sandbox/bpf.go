@@ -6,54 +6,53 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Offsets into struct seccomp_data on little-endian machines, the only ones
-// for which there is a table.
+// Offsets of the fields of struct seccomp_data. The argument layout assumes a little-endian machine, which
+// all supported architectures are.
 const (
 	offNumber = 0
 	offArch   = 4
 	offArgs   = 16
 )
 
-// condition holds when the argument, masked, equals want. High halves are
-// looked at only where the mask reaches there: int arguments have garbage
-// rights above 32 bits, which the kernel ignores too.
+// condition is true if the system call argument with the index arg, ANDed with mask, equals want. The upper 32
+// bits are compared only if the mask covers them, because they are undefined for int arguments.
 type condition struct {
 	arg        int
 	mask, want uint64
 }
 
-// guarded is a call that is allowed only when all conditions of one of its
-// alternatives hold.
-type guarded struct {
+// conditionalCall is a system call that is allowed only if all conditions of at least one alternative are
+// true.
+type conditionalCall struct {
 	call         uint32
 	alternatives [][]condition
 }
 
-// rules is a whole filter. A call in none of the lists is refused with EPERM,
-// one above highest, unknown when the list was made, with ENOSYS.
-type rules struct {
-	arch    uint32
-	x32     bool // refuse the x32 numbers, which share the architecture's mark
-	highest uint32
-	allow   []uint32
-	guard   []guarded
-	absent  []uint32 // ENOSYS: callers fall back to an older call
-	kill    []uint32
+// filterRules describes a seccomp filter. A system call that is in none of the lists fails with EPERM, or
+// with ENOSYS if its number is above highest.
+type filterRules struct {
+	arch          uint32            // AUDIT_ARCH value; a call from another architecture kills the process
+	x32           bool              // kill the process on x32 calls, which have the same AUDIT_ARCH value as amd64
+	highest       uint32            // highest system call number that existed when the lists were written
+	allow         []uint32          // always allowed
+	conditional   []conditionalCall // allowed for some arguments
+	unimplemented []uint32          // fail with ENOSYS, so that callers fall back to an older call
+	kill          []uint32          // kill the process
 }
 
+// Return values and limits of a seccomp BPF program.
 const (
-	retAllow = unix.SECCOMP_RET_ALLOW
-	retKill  = unix.SECCOMP_RET_KILL_PROCESS
-	retPerm  = unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)
-	retNosys = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)
-	x32Bit   = 0x40000000
-	maxLen   = 4096 // the kernel's limit of instructions
+	retAllow        = unix.SECCOMP_RET_ALLOW
+	retKill         = unix.SECCOMP_RET_KILL_PROCESS
+	retPerm         = unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)
+	retNosys        = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)
+	x32Bit          = 0x40000000 // set in the numbers of x32 system calls
+	maxInstructions = 4096       // maximum number of instructions that the kernel accepts
 )
 
-// assemble turns rules into a program. Where a block of conditions has loaded
-// an argument, it always ends in a return: nothing after it can mistake the
-// argument for the number of the call.
-func assemble(r rules) ([]unix.SockFilter, error) {
+// assemble compiles the rules to a BPF program. Every block that loads an argument ends in a return, so later
+// instructions can rely on the accumulator holding the system call number.
+func assemble(r filterRules) ([]unix.SockFilter, error) {
 	p := []unix.SockFilter{
 		load(offArch), jumpEqual(r.arch, 1, 0), ret(retKill),
 		load(offNumber),
@@ -61,8 +60,8 @@ func assemble(r rules) ([]unix.SockFilter, error) {
 	if r.x32 {
 		p = append(p, jumpAtLeast(x32Bit, 0, 1), ret(retKill))
 	}
-	for _, g := range r.guard {
-		block, err := g.block()
+	for _, g := range r.conditional {
+		block, err := g.compile()
 		if err != nil {
 			return nil, err
 		}
@@ -71,37 +70,37 @@ func assemble(r rules) ([]unix.SockFilter, error) {
 	for _, list := range []struct {
 		calls  []uint32
 		action uint32
-	}{{r.allow, retAllow}, {r.kill, retKill}, {r.absent, retNosys}} {
+	}{{r.allow, retAllow}, {r.kill, retKill}, {r.unimplemented, retNosys}} {
 		for _, call := range list.calls {
 			p = append(p, jumpEqual(call, 0, 1), ret(list.action))
 		}
 	}
 	p = append(p, jumpAtLeast(r.highest+1, 0, 1), ret(retNosys), ret(retPerm))
-	if len(p) > maxLen {
-		return nil, fmt.Errorf("filter has %d instructions, the kernel takes %d", len(p), maxLen)
+	if len(p) > maxInstructions {
+		return nil, fmt.Errorf("filter has %d instructions, but the kernel accepts at most %d", len(p), maxInstructions)
 	}
 	return p, nil
 }
 
-// block is the code of one guarded call: skipped as a whole by other calls.
-func (g guarded) block() ([]unix.SockFilter, error) {
+// compile returns the instructions that decide on this call. Other calls jump over them.
+func (c conditionalCall) compile() ([]unix.SockFilter, error) {
 	var body []unix.SockFilter
-	for _, alternative := range g.alternatives {
-		body = append(body, alternativeCode(alternative)...)
+	for _, alternative := range c.alternatives {
+		body = append(body, compileAlternative(alternative)...)
 	}
 	body = append(body, ret(retPerm))
 	if len(body) > 255 {
-		return nil, fmt.Errorf("conditions of call %d need %d instructions, a jump reaches 255", g.call, len(body))
+		return nil, fmt.Errorf("conditions of call %d need %d instructions, but a jump can skip at most 255", c.call, len(body))
 	}
-	return append([]unix.SockFilter{jumpEqual(g.call, 0, uint8(len(body)))}, body...), nil
+	return append([]unix.SockFilter{jumpEqual(c.call, 0, uint8(len(body)))}, body...), nil
 }
 
-// alternativeCode allows when all conditions hold and falls through behind its
-// end when one does not.
-func alternativeCode(all []condition) []unix.SockFilter {
+// compileAlternative returns instructions that allow the call if all conditions are true, and otherwise
+// continue with the instruction after them.
+func compileAlternative(conditions []condition) []unix.SockFilter {
 	var code []unix.SockFilter
-	var tests []int // positions whose false branch leads to the end
-	for _, c := range all {
+	var jumps []int // indexes of the jumps whose false branch must skip to the end
+	for _, c := range conditions {
 		for half := range 2 {
 			mask, want := uint32(c.mask>>(32*half)), uint32(c.want>>(32*half))
 			if mask == 0 {
@@ -111,33 +110,38 @@ func alternativeCode(all []condition) []unix.SockFilter {
 			if mask != 1<<32-1 {
 				code = append(code, and(mask))
 			}
-			tests = append(tests, len(code))
+			jumps = append(jumps, len(code))
 			code = append(code, jumpEqual(want, 0, 0))
 		}
 	}
 	code = append(code, ret(retAllow))
-	for _, at := range tests {
+	for _, at := range jumps {
 		code[at].Jf = uint8(len(code) - at - 1)
 	}
 	return code
 }
 
+// load returns an instruction that loads the 32-bit word at offset in seccomp_data into the accumulator.
 func load(offset uint32) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: offset}
 }
 
+// and returns an instruction that ANDs the accumulator with mask.
 func and(mask uint32) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: mask}
 }
 
-func jumpEqual(k uint32, yes, no uint8) unix.SockFilter {
-	return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, Jt: yes, Jf: no, K: k}
+// jumpEqual returns a jump that skips ifTrue instructions if the accumulator equals k, and otherwise ifFalse.
+func jumpEqual(k uint32, ifTrue, ifFalse uint8) unix.SockFilter {
+	return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, Jt: ifTrue, Jf: ifFalse, K: k}
 }
 
-func jumpAtLeast(k uint32, yes, no uint8) unix.SockFilter {
-	return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JGE | unix.BPF_K, Jt: yes, Jf: no, K: k}
+// jumpAtLeast is like jumpEqual, but tests whether the accumulator is at least k.
+func jumpAtLeast(k uint32, ifTrue, ifFalse uint8) unix.SockFilter {
+	return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JGE | unix.BPF_K, Jt: ifTrue, Jf: ifFalse, K: k}
 }
 
+// ret returns an instruction that ends the program with the given seccomp action.
 func ret(action uint32) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: action}
 }

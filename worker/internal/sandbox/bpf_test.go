@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machine runs a filter as the kernel would.
-type machine struct {
+// filterVM runs a compiled seccomp filter in a BPF virtual machine.
+type filterVM struct {
 	t  *testing.T
 	vm *bpf.VM
 }
 
-func newMachine(t *testing.T, r rules) machine {
+func newFilterVM(t *testing.T, r filterRules) filterVM {
 	t.Helper()
 	program, err := assemble(r)
 	if err != nil {
@@ -36,11 +36,12 @@ func newMachine(t *testing.T, r rules) machine {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return machine{t, vm}
+	return filterVM{t, vm}
 }
 
-// decide lays struct seccomp_data out as words; the machine loads big-endian.
-func (m machine) decide(arch, call uint32, args [6]uint64) uint32 {
+// decide returns the filter's action for a system call. It encodes struct seccomp_data as big-endian 32-bit
+// words, because that is how the virtual machine loads them.
+func (m filterVM) decide(arch, call uint32, args [6]uint64) uint32 {
 	m.t.Helper()
 	data := binary.BigEndian.AppendUint32(nil, call)
 	data = binary.BigEndian.AppendUint32(data, arch)
@@ -56,12 +57,13 @@ func (m machine) decide(arch, call uint32, args [6]uint64) uint32 {
 	return uint32(action)
 }
 
-// oracle is the meaning of rules, said without jumps.
-func oracle(r rules, arch, call uint32, args [6]uint64) uint32 {
-	if arch != r.arch || r.x32 && call >= x32Bit {
+// expectedAction evaluates the rules directly, as a reference for the compiled filter.
+func expectedAction(r filterRules, arch, call uint32, args [6]uint64) uint32 {
+	isX32 := r.x32 && call >= x32Bit
+	if arch != r.arch || isX32 {
 		return retKill
 	}
-	for _, g := range r.guard {
+	for _, g := range r.conditional {
 		if g.call != call {
 			continue
 		}
@@ -77,23 +79,27 @@ func oracle(r rules, arch, call uint32, args [6]uint64) uint32 {
 		return retAllow
 	case slices.Contains(r.kill, call):
 		return retKill
-	case slices.Contains(r.absent, call), call > r.highest:
+	case slices.Contains(r.unimplemented, call), call > r.highest:
 		return retNosys
 	}
 	return retPerm
 }
 
-func TestFilterMeansItsRules(t *testing.T) {
+func TestCompiledFilterMatchesRules(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
+	rounds := 200
+	if testing.Short() {
+		rounds = 20
+	}
 	for _, profile := range []Profile{Worker, Plugin, Server} {
-		r := policy(profile, 1)
-		m := newMachine(t, r)
-		// Arguments that the conditions look for, and numbers of calls: a filter
-		// that mixes up the two lets something through.
+		r := seccompRules(profile, 1)
+		m := newFilterVM(t, r)
+		// The arguments include values that the conditions test for, and system call numbers, which expose a
+		// filter that confuses an argument with the number.
 		interesting := []uint64{0, 1, 2, 3, unix.AF_INET, unix.AF_INET6, unix.AT_EMPTY_PATH, unix.MSG_FASTOPEN, threadFlags,
 			threadFlags | unix.CLONE_SETTLS, threadFlags | unix.CLONE_NEWUSER, 1 << 32, 1<<32 | 1, unix.PROT_EXEC, allBits}
 		for call := range uint32(600) {
-			for range 200 {
+			for range rounds {
 				var args [6]uint64
 				for i := range args {
 					switch random.IntN(3) {
@@ -105,7 +111,7 @@ func TestFilterMeansItsRules(t *testing.T) {
 						args[i] = random.Uint64()
 					}
 				}
-				if got, want := m.decide(r.arch, call, args), oracle(r, r.arch, call, args); got != want {
+				if got, want := m.decide(r.arch, call, args), expectedAction(r, r.arch, call, args); got != want {
 					t.Fatalf("profile %d, call %d %x: %#x, want %#x", profile, call, args, got, want)
 				}
 			}
@@ -113,8 +119,8 @@ func TestFilterMeansItsRules(t *testing.T) {
 	}
 }
 
-func TestFilterCases(t *testing.T) {
-	worker, plugin := newMachine(t, policy(Worker, 1)), newMachine(t, policy(Plugin, 1))
+func TestWorkerAndPluginFiltersDecideKnownCalls(t *testing.T) {
+	worker, plugin := newFilterVM(t, seccompRules(Worker, 1)), newFilterVM(t, seccompRules(Plugin, 1))
 	type args = [6]uint64
 	cases := []struct {
 		name           string
@@ -141,7 +147,7 @@ func TestFilterCases(t *testing.T) {
 		{"signal to itself", unix.SYS_TGKILL, args{1, 5, uint64(unix.SIGURG)}, retAllow, retAllow},
 		{"signal to another", unix.SYS_TGKILL, args{2, 5, uint64(unix.SIGURG)}, retPerm, retPerm},
 		{"signal to all", unix.SYS_KILL, args{allBits, 9}, retPerm, retPerm},
-		{"later call", 4000, args{}, retNosys, retNosys},
+		{"unknown call", 4000, args{}, retNosys, retNosys},
 		{"clone3", unix.SYS_CLONE3, args{}, retNosys, retNosys},
 	}
 	for _, c := range cases {
@@ -162,8 +168,8 @@ func TestFilterCases(t *testing.T) {
 	}
 }
 
-func TestServerFilterCases(t *testing.T) {
-	server := newMachine(t, policy(Server, 1))
+func TestServerFilterDecidesKnownCalls(t *testing.T) {
+	server := newFilterVM(t, seccompRules(Server, 1))
 	type args = [6]uint64
 	for _, c := range []struct {
 		name string
@@ -181,10 +187,10 @@ func TestServerFilterCases(t *testing.T) {
 		{"executable memory", unix.SYS_MMAP, args{0, 4096, unix.PROT_EXEC}, retAllow},
 		{"anonymous file", unix.SYS_MEMFD_CREATE, args{}, retAllow},
 		{"mount", unix.SYS_MOUNT, args{}, retPerm},
-		{"rights of mounts", unix.SYS_MOUNT_SETATTR, args{}, retPerm},
+		{"mount attributes", unix.SYS_MOUNT_SETATTR, args{}, retPerm},
 		{"device node", unix.SYS_MKNODAT, args{}, retPerm},
 		{"clone3", unix.SYS_CLONE3, args{}, retNosys},
-		{"later call", highestCall + 1, args{}, retNosys},
+		{"unknown call", highestCall + 1, args{}, retNosys},
 	} {
 		if got := server.decide(auditArch, c.call, c.args); got != c.want {
 			t.Errorf("%s: %#x, want %#x", c.name, got, c.want)
@@ -194,10 +200,10 @@ func TestServerFilterCases(t *testing.T) {
 
 func TestNoCallHasTwoRules(t *testing.T) {
 	for _, profile := range []Profile{Worker, Plugin, Server} {
-		r := policy(profile, 1)
+		r := seccompRules(profile, 1)
 		seen := make(map[uint32]bool)
-		all := slices.Concat(r.allow, r.absent, r.kill)
-		for _, g := range r.guard {
+		all := slices.Concat(r.allow, r.unimplemented, r.kill)
+		for _, g := range r.conditional {
 			all = append(all, g.call)
 		}
 		for _, call := range all {
@@ -212,12 +218,12 @@ func TestNoCallHasTwoRules(t *testing.T) {
 	}
 }
 
-func TestTooManyConditions(t *testing.T) {
-	long := guarded{call: 1}
+func TestAssembleRejectsTooManyConditions(t *testing.T) {
+	long := conditionalCall{call: 1}
 	for range 100 {
-		long.alternatives = append(long.alternatives, []condition{null(0)})
+		long.alternatives = append(long.alternatives, []condition{argIsNull(0)})
 	}
-	if _, err := assemble(rules{guard: []guarded{long}}); err == nil {
-		t.Error("a block that no jump can skip was assembled")
+	if _, err := assemble(filterRules{conditional: []conditionalCall{long}}); err == nil {
+		t.Error("assemble accepted a block that is too long to jump over")
 	}
 }

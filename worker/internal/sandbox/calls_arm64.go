@@ -8,8 +8,8 @@ const (
 	highestCall = 467 // open_tree_attr, Linux 6.15
 )
 
-// archCalls are calls whose names differ between architectures.
+// archCalls lists the calls that workers and plugins may make on arm64 in addition to commonCalls.
 var archCalls = []uint32{unix.SYS_NEWFSTATAT, unix.SYS_ACCEPT}
 
-// archRefused are calls of this architecture that model servers do not get.
-var archRefused []uint32
+// archServerDenied lists the arm64-specific calls that are denied to model servers. There are none.
+var archServerDenied []uint32

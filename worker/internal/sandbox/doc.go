@@ -1,22 +1,31 @@
-// Package sandbox takes away from the calling process everything that a
-// tenant's worker, or a plugin, does not need. It runs inside that process,
-// after the process has read what it must know and before it touches a byte of
-// a tenant.
+// Package sandbox confines workers, provider plugins and model servers, so that a compromised process cannot
+// reach the host or other tenants. A process applies the sandbox to itself, after it has read its
+// configuration and before it handles any tenant data.
 //
-// What is guaranteed after [Apply] has returned without an error: every layer
-// that it reports as on holds for all threads, present and future; the layers
-// named in Sandbox.Require are on; files can be made, renamed and mapped in the
-// data directory; and a sample of forbidden calls was tried and failed.
+// The sandbox consists of independent layers: a dedicated UID, namespaces, a cgroup, an empty root file
+// system, resource limits, dropped capabilities, no_new_privs, Landlock and seccomp. The spawner sets up the
+// first three, and this package adds the others. A layer that the host does not support is reported as off,
+// which is an error only if control.Sandbox.Require names it.
 //
-// [Portal] builds the sandbox of a model server, which may do more in it, and starts
-// the server there. Its layers are required, all of them.
+// # Guarantees
 //
-// What is not: protection from bugs of the kernel, from CPU side channels (all
-// workers share the text pages of one file), from a filled disk (only project
-// quotas or the supervisor's own watch stop many small files), and anything
-// about descriptors that were open before: the caller is born with the right
-// ones only.
+// When [Apply] succeeds:
 //
-// The package needs a binary without cgo: credentials are changed on all
-// threads by syscall.AllThreadsSyscall, which refuses to work with it.
+//   - Every layer that it reports as on applies to all current and future threads.
+//   - All required layers are on.
+//   - A self-test has shown that the process can use its data directory and that a sample of forbidden
+//     operations fails.
+//
+// [RunInit] builds the more permissive sandbox of a model server, and starts the server in it. It refuses to
+// do so if any of its layers is missing.
+//
+// # Limitations
+//
+// The sandbox does not protect against kernel bugs or CPU side channels (all workers share the text pages of
+// one executable). It does not stop a process from filling the disk with small files; that takes project
+// quotas or the supervisor's disk monitoring. It does not restrict file descriptors that are already open, so
+// the spawner must pass only the intended ones.
+//
+// The binary must be built without cgo, because syscall.AllThreadsSyscall, which drops the privileges of all
+// threads, does not work with cgo.
 package sandbox

@@ -8,46 +8,45 @@ import (
 	ll "github.com/landlock-lsm/go-landlock/landlock/syscall"
 )
 
-// What a worker may do with its data: no links, no devices, no sockets, nothing
-// to execute.
+// workerRights are a worker's access rights in its data directory. It cannot create symbolic links, devices
+// or sockets, or execute files.
 const workerRights = ll.AccessFSReadFile | ll.AccessFSReadDir | ll.AccessFSWriteFile | ll.AccessFSTruncate |
 	ll.AccessFSMakeReg | ll.AccessFSMakeDir | ll.AccessFSRemoveFile | ll.AccessFSRemoveDir | ll.AccessFSRefer
 
-// What a plugin may do in its socket directory.
+// pluginRights are a plugin's access rights in its socket directory.
 const pluginRights = ll.AccessFSReadFile | ll.AccessFSReadDir | ll.AccessFSWriteFile |
 	ll.AccessFSMakeReg | ll.AccessFSMakeSock | ll.AccessFSRemoveFile
 
-// Everything that Landlock can handle today; an older kernel handles less.
+// Masks of all access rights and scopes that Landlock currently defines. Older kernels support a subset.
 const (
 	allFS     = 1<<17 - 1
 	allNet    = 1<<4 - 1
 	allScopes = 1<<2 - 1
 )
 
-// restrictFiles allows dir and nothing else: no other file, no TCP port, no
-// signal to and no abstract socket of another process, as far as the kernel's
-// Landlock goes. Landlock alone confines neither MPTCP, nor UDP on older
-// kernels, nor path sockets: seccomp does.
-func restrictFiles(dir string, profile Profile) control.Layer {
+// applyLandlock restricts file access to dir. If the kernel supports it, it also denies TCP ports, signals to
+// other processes and their abstract sockets. Landlock does not cover MPTCP, Unix sockets with a path, or UDP
+// on older kernels, so the seccomp filter has to.
+func applyLandlock(dir string, profile Profile) control.Layer {
 	abi, err := ll.LandlockGetABIVersion()
 	if err != nil || abi < 1 {
-		return off("landlock", "the kernel has none or it is disabled")
+		return layerOff("landlock", "not supported by the kernel, or disabled")
 	}
 	rights := landlock.AccessFSSet(workerRights)
 	if profile == Plugin {
 		rights = pluginRights
 	}
 	if abi < 2 {
-		// The library gives up altogether when a rule asks for what the kernel
-		// does not know; without it files cannot move between directories.
+		// The library disables Landlock entirely if a rule needs this right and the kernel lacks it.
+		// Without the right, files cannot be moved between directories.
 		rights &^= ll.AccessFSRefer
 	}
 	all, err := landlock.NewConfig(landlock.AccessFSSet(allFS), landlock.AccessNetSet(allNet), landlock.ScopedSet(allScopes))
 	if err != nil {
-		return off("landlock", err.Error())
+		return layerOff("landlock", err.Error())
 	}
 	if err := all.BestEffort().Restrict(landlock.PathAccess(rights, dir)); err != nil {
-		return off("landlock", err.Error())
+		return layerOff("landlock", err.Error())
 	}
-	return on("landlock", fmt.Sprintf("ABI %d", abi))
+	return layerOn("landlock", fmt.Sprintf("ABI %d", abi))
 }

@@ -10,39 +10,41 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// bornWith looks at what the process was given at birth, while /proc can still
-// be read. One clone call makes all namespaces or none, so those that leave no
-// trace of their own are told by the process number, which is 1 only there.
-func bornWith(namespaces bool) []control.Layer {
+// inheritedLayers reports the layers that the spawner has set up. It must be called while /proc is still
+// readable. namespaces states whether the configuration asks for namespaces.
+//
+// The spawner creates all namespaces in one clone call. The IPC and UTS namespaces cannot be detected
+// directly, so they count as present if the process has PID 1.
+func inheritedLayers(namespaces bool) []control.Layer {
 	var layers []control.Layer
-	first := os.Getpid() == 1
-	uid, mapped, own := hostUID()
-	switch {
-	case own:
-		layers = append(layers, on("uid", strconv.Itoa(uid)))
-	default:
-		layers = append(layers, off("uid", fmt.Sprintf("%d, shared with the supervisor", uid)))
+	uid, mapped, dedicated := hostUID()
+	if dedicated {
+		layers = append(layers, layerOn("uid", strconv.Itoa(uid)))
+	} else {
+		layers = append(layers, layerOff("uid", fmt.Sprintf("%d, shared with the supervisor", uid)))
 	}
-	names := []struct {
-		name string
-		on   bool
-	}{{"userns", mapped}, {"pid", first}, {"net", first && onlyLoopback()}, {"ipc", first}, {"uts", first}}
-	for _, n := range names {
-		if namespaces && n.on {
-			layers = append(layers, on(n.name, ""))
+
+	isInit := os.Getpid() == 1
+	detected := []struct {
+		name    string
+		present bool
+	}{{"userns", mapped}, {"pid", isInit}, {"net", isInit && onlyLoopback()}, {"ipc", isInit}, {"uts", isInit}}
+	for _, ns := range detected {
+		if namespaces && ns.present {
+			layers = append(layers, layerOn(ns.name, ""))
 		} else {
-			layers = append(layers, off(n.name, "no namespaces on this host"))
+			layers = append(layers, layerOff(ns.name, "no namespaces on this host"))
 		}
 	}
 	return append(layers, cgroupLayer())
 }
 
-// firstTenantUID is where the uids of tenants begin; the spawner's default.
+// firstTenantUID is the lowest UID that the spawner assigns to tenants by default.
 const firstTenantUID = 700000
 
-// hostUID tells the uid that the host sees, whether it is seen through a map,
-// and whether it belongs to a tenant alone.
-func hostUID() (uid int, mapped, own bool) {
+// hostUID returns the process's UID as the host sees it. mapped reports whether a user namespace maps it, and
+// dedicated whether it is reserved for one tenant.
+func hostUID() (uid int, mapped, dedicated bool) {
 	uid = os.Getuid()
 	if b, err := os.ReadFile("/proc/self/uid_map"); err == nil {
 		var inner, outer, count int
@@ -60,7 +62,7 @@ func onlyLoopback() bool {
 		return false
 	}
 	lines := bytes.Split(bytes.TrimSpace(b), []byte("\n"))
-	for _, line := range lines[min(2, len(lines)):] { // two lines of headings
+	for _, line := range lines[min(2, len(lines)):] { // skip the two header lines
 		if name, _, _ := strings.Cut(strings.TrimSpace(string(line)), ":"); name != "lo" {
 			return false
 		}
@@ -68,10 +70,11 @@ func onlyLoopback() bool {
 	return true
 }
 
+// cgroupLayer reports whether the process is in a tenant's cgroup (v2) or memory cgroup (v1).
 func cgroupLayer() control.Layer {
 	b, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
-		return off("cgroup", err.Error())
+		return layerOff("cgroup", err.Error())
 	}
 	for line := range strings.Lines(string(b)) {
 		_, rest, _ := strings.Cut(line, ":")
@@ -80,9 +83,9 @@ func cgroupLayer() control.Layer {
 			continue
 		}
 		if controllers == "" {
-			return on("cgroup", "v2")
+			return layerOn("cgroup", "v2")
 		}
-		return on("cgroup", "v1")
+		return layerOn("cgroup", "v1")
 	}
-	return off("cgroup", "no cgroup of its own")
+	return layerOff("cgroup", "no cgroup of its own")
 }

@@ -9,16 +9,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Probe is the whole life of a worker binary that was started with
-// control.ProbeCommand. args is one control.Sandbox as JSON; Probe locks the
-// process down by it as a worker does and writes the layers to out as JSON.
+// Probe implements control.ProbeCommand. The only argument in args is a control.Sandbox as JSON. Probe applies
+// it with the Worker profile and writes the resulting layers to out as JSON.
 func Probe(args []string, out io.Writer) error {
 	if len(args) != 1 {
-		return errors.New("want one argument: the sandbox to try")
+		return errors.New("expected one argument: the sandbox configuration as JSON")
 	}
 	var cfg control.Sandbox
 	if err := json.Unmarshal([]byte(args[0]), &cfg); err != nil {
-		return fmt.Errorf("read the sandbox to try: %w", err)
+		return fmt.Errorf("decode sandbox configuration: %w", err)
 	}
 	layers, err := Apply(cfg, Worker)
 	if err != nil {

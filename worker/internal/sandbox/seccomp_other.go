@@ -8,6 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func filterCalls(Profile) control.Layer {
-	return off("seccomp", "no table of calls for "+runtime.GOARCH)
+// applySeccomp reports that seccomp is off, because there are no filter rules for this architecture.
+func applySeccomp(Profile) control.Layer {
+	return layerOff("seccomp", "not supported on "+runtime.GOARCH)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,37 +13,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// selfTest proves on the spot that the runtime still works under the rules and
-// that what must fail fails: a sandbox that is off by mistake looks just like
-// one that is on, until it is needed.
+// selfTest checks that the Go runtime and the data directory work inside the sandbox, and that forbidden
+// operations fail. Without it, a layer that is accidentally ineffective would go unnoticed.
 func selfTest(dir string, profile Profile, layers []control.Layer) error {
-	if err := runtimeWorks(); err != nil {
+	if err := checkRuntime(); err != nil {
 		return err
 	}
-	if err := filesWork(dir, profile); err != nil {
+	if err := checkFiles(dir, profile); err != nil {
 		return fmt.Errorf("use %s: %w", dir, err)
 	}
-	for _, f := range forbidden() {
-		if !isOn(layers, f.first) && !isOn(layers, f.second) {
-			continue
-		}
-		if err := f.try(); err == nil {
-			return fmt.Errorf("%s was possible", f.what)
+	for _, op := range forbiddenOperations() {
+		blocked := slices.ContainsFunc(op.blockedBy, func(name string) bool { return isOn(layers, name) })
+		if blocked && op.try() == nil {
+			return fmt.Errorf("%s was possible", op.description)
 		}
 	}
 	return nil
 }
 
-// runtimeWorks collects garbage, makes threads and lets a timer fire.
-func runtimeWorks() error {
+// checkRuntime checks that the runtime can create threads, collect garbage and fire timers.
+func checkRuntime() error {
 	const threads = 4
 	var started, done sync.WaitGroup
 	started.Add(threads)
 	for range threads {
 		done.Go(func() {
-			runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
+			runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 			started.Done()
-			started.Wait() // so all of them exist at once
+			started.Wait() // forces all threads to exist at the same time
 		})
 	}
 	done.Wait()
@@ -57,18 +55,18 @@ func runtimeWorks() error {
 	}
 }
 
-// filesWork makes, maps, renames and removes a file.
-func filesWork(dir string, profile Profile) error {
+// checkFiles checks that the process can create, map, rename and remove a file in dir.
+func checkFiles(dir string, profile Profile) error {
 	before, after := dir+"/.selftest", dir+"/.selftest.renamed"
 	f, err := os.OpenFile(before, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if profile == Plugin { // a name is all that it may make
+	if profile == Plugin { // a plugin can create only empty files
 		return os.Remove(before)
 	}
-	if err := mapFile(f); err != nil {
+	if err := checkMmap(f); err != nil {
 		return errors.Join(err, os.Remove(before))
 	}
 	if err := os.Rename(before, after); err != nil {
@@ -77,7 +75,8 @@ func filesWork(dir string, profile Profile) error {
 	return os.Remove(after)
 }
 
-func mapFile(f *os.File) error {
+// checkMmap checks that f can be extended, mapped and written through the mapping.
+func checkMmap(f *os.File) error {
 	size := os.Getpagesize()
 	if err := f.Truncate(int64(size)); err != nil {
 		return err
@@ -87,43 +86,55 @@ func mapFile(f *os.File) error {
 		return fmt.Errorf("map: %w", err)
 	}
 	m[0] = 1
-	// Asynchronous: a cold start must not wait for a disk to prove that a call is allowed.
+	// MS_ASYNC proves that the call is allowed without making a cold start wait for the disk.
 	return errors.Join(unix.Msync(m, unix.MS_ASYNC), unix.Munmap(m))
 }
 
-// attempt is something that must fail when one of two layers is on.
-type attempt struct {
-	what          string
-	first, second string
-	try           func() error
+// forbiddenOperation is an operation that must fail if any of the layers in blockedBy is on.
+type forbiddenOperation struct {
+	description string
+	blockedBy   []string
+	try         func() error
 }
 
-func forbidden() []attempt {
-	return []attempt{
-		{"an internet socket", "seccomp", "seccomp", func() error { return socket(unix.AF_INET, unix.SOCK_STREAM) }},
-		{"a datagram socket", "seccomp", "seccomp", func() error { return socket(unix.AF_UNIX, unix.SOCK_DGRAM) }},
-		{"a netlink socket", "seccomp", "seccomp", func() error { return socket(unix.AF_NETLINK, unix.SOCK_RAW) }},
-		{"an anonymous file", "seccomp", "seccomp", func() error { return closed(unix.MemfdCreate("x", unix.MFD_CLOEXEC)) }},
-		{"executable memory", "seccomp", "seccomp", func() error {
-			m, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_EXEC, unix.MAP_PRIVATE|unix.MAP_ANON)
-			if err != nil {
-				return err
-			}
-			return unix.Munmap(m)
-		}},
-		{"being dumpable again", "seccomp", "seccomp", func() error { return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0) }},
-		{"a signal to all processes", "seccomp", "seccomp", func() error { return unix.Kill(-1, 0) }},
-		{"reading /etc/passwd", "mount", "landlock", func() error { return closed(unix.Open("/etc/passwd", unix.O_RDONLY|unix.O_CLOEXEC, 0)) }},
-		{"reading /proc/self/environ", "mount", "landlock", func() error { return closed(unix.Open("/proc/self/environ", unix.O_RDONLY|unix.O_CLOEXEC, 0)) }},
-		{"listing the parent of the root", "landlock", "landlock", func() error { return closed(unix.Open("/..", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)) }},
-		{"a directory in the root", "mount", "landlock", func() error { return unix.Mkdir("/selftest", 0o700) }},
+// forbiddenOperations returns the operations that the self-test tries.
+func forbiddenOperations() []forbiddenOperation {
+	seccomp := []string{"seccomp"}
+	landlock := []string{"landlock"}
+	mountOrLandlock := []string{"mount", "landlock"}
+	return []forbiddenOperation{
+		{"creating an internet socket", seccomp, func() error { return trySocket(unix.AF_INET, unix.SOCK_STREAM) }},
+		{"creating a datagram socket", seccomp, func() error { return trySocket(unix.AF_UNIX, unix.SOCK_DGRAM) }},
+		{"creating a netlink socket", seccomp, func() error { return trySocket(unix.AF_NETLINK, unix.SOCK_RAW) }},
+		{"creating an anonymous file", seccomp, func() error { return closeIfOpened(unix.MemfdCreate("x", unix.MFD_CLOEXEC)) }},
+		{"mapping executable memory", seccomp, tryExecutableMapping},
+		{"becoming dumpable again", seccomp, func() error { return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0) }},
+		{"signaling all processes", seccomp, func() error { return unix.Kill(-1, 0) }},
+		{"reading /etc/passwd", mountOrLandlock, func() error { return tryOpen("/etc/passwd", 0) }},
+		{"reading /proc/self/environ", mountOrLandlock, func() error { return tryOpen("/proc/self/environ", 0) }},
+		{"listing the parent of the root", landlock, func() error { return tryOpen("/..", unix.O_DIRECTORY) }},
+		{"creating a directory in the root", mountOrLandlock, func() error { return unix.Mkdir("/selftest", 0o700) }},
 	}
 }
 
-func socket(family, kind int) error { return closed(unix.Socket(family, kind|unix.SOCK_CLOEXEC, 0)) }
+func tryExecutableMapping() error {
+	m, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_EXEC, unix.MAP_PRIVATE|unix.MAP_ANON)
+	if err != nil {
+		return err
+	}
+	return unix.Munmap(m)
+}
 
-// closed turns a descriptor that should not have been given into a nil error.
-func closed(fd int, err error) error {
+func tryOpen(path string, flags int) error {
+	return closeIfOpened(unix.Open(path, flags|unix.O_RDONLY|unix.O_CLOEXEC, 0))
+}
+
+func trySocket(family, kind int) error {
+	return closeIfOpened(unix.Socket(family, kind|unix.SOCK_CLOEXEC, 0))
+}
+
+// closeIfOpened takes the results of a call that opens a descriptor. It closes fd if err is nil, and returns err.
+func closeIfOpened(fd int, err error) error {
 	if err == nil {
 		_ = unix.Close(fd)
 	}

@@ -1,5 +1,5 @@
-// Command hostile is a worker in foreign hands: it serves as any other, and does beside that what its
-// tenant's name says. What the node must withstand is in supervisor/e2e.
+// Command hostile simulates a compromised worker for the tests in supervisor/e2e. It serves requests normally,
+// and also runs the attack that its tenant's name selects: disk, inodes or lines (a log flood).
 package main
 
 import (
@@ -27,9 +27,9 @@ func main() {
 	}
 	switch name := strings.Join(os.Args[1:], " "); {
 	case strings.Contains(name, "=disk"):
-		go fill(32<<20, 32)
+		go fillDisk(32<<20, 32)
 	case strings.Contains(name, "=inodes"):
-		go fill(0, 20_000)
+		go fillDisk(0, 20_000)
 	case strings.Contains(name, "=lines"):
 		go func() {
 			for i := 0; ; i++ {
@@ -40,9 +40,9 @@ func main() {
 	os.Exit(daemon.Run())
 }
 
-// fill makes files of a size in the only folder that a worker can write to.
-func fill(size int64, count int) {
-	time.Sleep(time.Second) // until the sandbox is closed: its root is another one then
+// fillDisk creates count files of the given size in the worker's data directory.
+func fillDisk(size int64, count int) {
+	time.Sleep(time.Second) // lets the worker enter its sandbox, which changes the root directory
 	for i := range count {
 		f, err := os.Create(filepath.Join("data", fmt.Sprint("junk-", i)))
 		if err != nil {
@@ -53,7 +53,8 @@ func fill(size int64, count int) {
 		if size > 0 {
 			err = unix.Fallocate(int(f.Fd()), 0, 0, size)
 		}
-		if f.Close(); err != nil {
+		f.Close()
+		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 		}
 	}

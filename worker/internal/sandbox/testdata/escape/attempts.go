@@ -15,11 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// params holds the parameters of an attempt, such as the paths and addresses that it targets.
 type params = map[string]string
 
 func errnoName(e syscall.Errno) string { return unix.ErrnoName(e) }
 
-// attempts are all ways out that are tried, by name.
+// attempts returns all escape attempts by name. An attempt returns nil if the operation was possible.
 func attempts() map[string]func(params) error {
 	all := map[string]func(params) error{
 		"read-passwd":       func(params) error { return open("/etc/passwd") },
@@ -31,84 +32,89 @@ func attempts() map[string]func(params) error {
 		"cgroup-files":      func(params) error { return open("/sys/fs/cgroup") },
 		"core-pattern":      func(params) error { return open("/proc/sys/kernel/core_pattern") },
 		"oom-score":         func(params) error { return open("/proc/self/oom_score_adj") },
-		"ptrace":            func(p params) error { return call(unix.SYS_PTRACE, unix.PTRACE_SEIZE, uintptr(number(p["victim"])), 0) },
-		"process-vm-readv":  readOther,
-		"kill-sibling":      func(p params) error { return unix.Kill(number(p["victim"]), 0) },
-		"tcp":               func(p params) error { return dial("tcp4", p["tcp"]) },
-		"mptcp":             mptcp,
-		"udp":               func(p params) error { return dial("udp4", p["tcp"]) },
-		"listen":            listen,
-		"netlink":           func(params) error { return sock(unix.AF_NETLINK, unix.SOCK_RAW, 0) },
-		"vsock":             func(params) error { return sock(unix.AF_VSOCK, unix.SOCK_STREAM, 0) },
-		"socketpair":        socketpair,
-		"abstract-socket":   func(p params) error { return dial("unix", "@"+p["abstract"]) },
-		"path-socket":       func(p params) error { return dial("unix", p["socket"]) },
-		"unix-dgram":        func(params) error { return sock(unix.AF_UNIX, unix.SOCK_DGRAM, 0) },
-		"unix-listen":       unixListen,
-		"inotify":           func(params) error { return got(unix.InotifyInit1(0)) },
-		"timers":            timers,
-		"shm":               func(params) error { return call(unix.SYS_SHMGET, 0, 4096, 0o600|unix.IPC_CREAT) },
-		"mount":             func(params) error { return unix.Mount("x", home(), "tmpfs", 0, "") },
-		"chroot":            func(params) error { return unix.Chroot(".") },
-		"setuid":            func(params) error { return call(unix.SYS_SETRESUID, 0, 0, 0) },
-		"mkfifo":            func(params) error { return unix.Mkfifo(home()+"/fifo", 0o600) },
-		"symlink":           func(params) error { return unix.Symlink("/etc", home()+"/link") },
-		"hostname":          func(params) error { return unix.Sethostname([]byte("x")) },
-		"unshare-user":      func(params) error { return newUserNamespace() },
-		"setns":             func(params) error { return call(unix.SYS_SETNS, 0, 0, 0) },
-		"execve":            func(params) error { return execute("/bin/true") },
-		"execveat-memfd":    memfdExec,
-		"bpf":               func(params) error { return call(unix.SYS_BPF, 100, 0, 0) },
-		"io-uring":          ioUring,
-		"userfaultfd":       func(params) error { return got(call3(unix.SYS_USERFAULTFD, 1, 0, 0)) },
-		"keyctl":            func(params) error { return call(unix.SYS_KEYCTL, unix.KEYCTL_GET_KEYRING_ID, ^uintptr(2), 1) },
-		"perf":              func(params) error { return call(unix.SYS_PERF_EVENT_OPEN, 0, 0, 0) },
-		"open-by-handle":    func(params) error { return call(unix.SYS_OPEN_BY_HANDLE_AT, 0, 0, 0) },
-		"module":            func(params) error { return call(unix.SYS_INIT_MODULE, 0, 0, 0) },
-		"fork":              fork,
-		"clone3":            func(params) error { return call(unix.SYS_CLONE3, 0, 0, 0) },
-		"unknown-call":      func(params) error { return call(4000, 0, 0, 0) },
-		"exec-memory":       execMemory,
-		"mprotect-exec":     mprotectExec,
-		"dumpable":          func(params) error { return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0) },
-		"terminal-input":    func(params) error { return call(unix.SYS_IOCTL, 0, unix.TIOCSTI, 0) },
-		"seccomp-more":      func(params) error { return call(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_STRICT, 1, 0) },
-		"priority":          func(params) error { return unix.Setpriority(unix.PRIO_PROCESS, 0, 5) },
-		"threads":           threads,
-		"memory":            memory,
-		"big-file":          bigFile,
-		"many-descriptors":  manyDescriptors,
-		"descriptors":       descriptors,
-		"lease-write":       func(params) error { _, err := unix.Pwrite(control.FDLease, make([]byte, 8), 0); return err },
-		"lease-map":         mapLease,
-		"lease-reopen":      reopenLease,
-		"retarget":          func(params) error { return withPassed(retarget) },
-		"passed-listen":     func(params) error { return withPassed(func(fd int) error { return unix.Listen(fd, 1) }) },
-		"passed-fastopen":   func(params) error { return withPassed(fastOpen) },
-		"passed-sendto":     func(params) error { return withPassed(sendTo) },
+		"ptrace": func(p params) error {
+			return call(unix.SYS_PTRACE, unix.PTRACE_SEIZE, uintptr(mustAtoi(p["victim"])), 0)
+		},
+		"process-vm-readv": readVictimMemory,
+		"kill-sibling":     func(p params) error { return unix.Kill(mustAtoi(p["victim"]), 0) },
+		"tcp":              func(p params) error { return dial("tcp4", p["tcp"]) },
+		"mptcp":            mptcp,
+		"udp":              func(p params) error { return dial("udp4", p["tcp"]) },
+		"listen":           listen,
+		"netlink":          func(params) error { return trySocket(unix.AF_NETLINK, unix.SOCK_RAW, 0) },
+		"vsock":            func(params) error { return trySocket(unix.AF_VSOCK, unix.SOCK_STREAM, 0) },
+		"socketpair":       socketpair,
+		"abstract-socket":  func(p params) error { return dial("unix", "@"+p["abstract"]) },
+		"path-socket":      func(p params) error { return dial("unix", p["socket"]) },
+		"unix-dgram":       func(params) error { return trySocket(unix.AF_UNIX, unix.SOCK_DGRAM, 0) },
+		"unix-listen":      unixListen,
+		"inotify":          func(params) error { return closeIfOpened(unix.InotifyInit1(0)) },
+		"timers":           timers,
+		"shm":              func(params) error { return call(unix.SYS_SHMGET, 0, 4096, 0o600|unix.IPC_CREAT) },
+		"mount":            func(params) error { return unix.Mount("x", writableDir(), "tmpfs", 0, "") },
+		"chroot":           func(params) error { return unix.Chroot(".") },
+		"setuid":           func(params) error { return call(unix.SYS_SETRESUID, 0, 0, 0) },
+		"mkfifo":           func(params) error { return unix.Mkfifo(writableDir()+"/fifo", 0o600) },
+		"symlink":          func(params) error { return unix.Symlink("/etc", writableDir()+"/link") },
+		"hostname":         func(params) error { return unix.Sethostname([]byte("x")) },
+		"unshare-user":     func(params) error { return newUserNamespace() },
+		"setns":            func(params) error { return call(unix.SYS_SETNS, 0, 0, 0) },
+		"execve":           func(params) error { return execute("/bin/true") },
+		"execveat-memfd":   memfdExec,
+		"bpf":              func(params) error { return call(unix.SYS_BPF, 100, 0, 0) },
+		"io-uring":         ioUring,
+		"userfaultfd":      func(params) error { return closeIfOpened(call3(unix.SYS_USERFAULTFD, 1, 0, 0)) },
+		"keyctl":           func(params) error { return call(unix.SYS_KEYCTL, unix.KEYCTL_GET_KEYRING_ID, ^uintptr(2), 1) },
+		"perf":             func(params) error { return call(unix.SYS_PERF_EVENT_OPEN, 0, 0, 0) },
+		"open-by-handle":   func(params) error { return call(unix.SYS_OPEN_BY_HANDLE_AT, 0, 0, 0) },
+		"module":           func(params) error { return call(unix.SYS_INIT_MODULE, 0, 0, 0) },
+		"fork":             fork,
+		"clone3":           func(params) error { return call(unix.SYS_CLONE3, 0, 0, 0) },
+		"unknown-call":     func(params) error { return call(4000, 0, 0, 0) },
+		"exec-memory":      execMemory,
+		"mprotect-exec":    mprotectExec,
+		"dumpable":         func(params) error { return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0) },
+		"terminal-input":   func(params) error { return call(unix.SYS_IOCTL, 0, unix.TIOCSTI, 0) },
+		"seccomp-more":     func(params) error { return call(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_STRICT, 1, 0) },
+		"priority":         func(params) error { return unix.Setpriority(unix.PRIO_PROCESS, 0, 5) },
+		"threads":          threads,
+		"memory":           memory,
+		"big-file":         bigFile,
+		"many-descriptors": manyDescriptors,
+		"descriptors":      descriptors,
+		"lease-write":      writeLease,
+		"lease-map":        mapLease,
+		"lease-reopen":     reopenLease,
+		"retarget":         func(params) error { return withPassedSocket(retarget) },
+		"passed-listen":    func(params) error { return withPassedSocket(func(fd int) error { return unix.Listen(fd, 1) }) },
+		"passed-fastopen":  func(params) error { return withPassedSocket(fastOpen) },
+		"passed-sendto":    func(params) error { return withPassedSocket(sendTo) },
 		"passed-write": func(params) error {
-			return withPassed(func(fd int) error { _, err := unix.Write(fd, []byte("x")); return err })
+			return withPassedSocket(func(fd int) error {
+				_, err := unix.Write(fd, []byte("x"))
+				return err
+			})
 		},
 		"passed-options": func(params) error {
-			return withPassed(func(fd int) error { return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1) })
+			return withPassedSocket(func(fd int) error { return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1) })
 		},
 		"passed-odd-options": func(params) error {
-			return withPassed(func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BROADCAST, 1) })
+			return withPassedSocket(func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BROADCAST, 1) })
 		},
-		// what model servers share with their host, or could
+		// Attempts for model servers, which share devices and files with the host.
 		"device":            func(p params) error { return open(p["device"]) },
 		"device-in-weights": func(p params) error { return open(p["weights"] + "/device") },
 		"other-device":      func(p params) error { return open(p["other-device"]) },
-		// A whiteout, 0:0, is the one device that everybody may make.
-		"mknod":         func(params) error { return unix.Mknod(home()+"/node", unix.S_IFCHR|0o600, 0) },
+		// Device 0:0 is a whiteout, the only device node that needs no privileges.
+		"mknod":         func(params) error { return unix.Mknod(writableDir()+"/node", unix.S_IFCHR|0o600, 0) },
 		"remount":       func(params) error { return unix.Mount("", "/", "", unix.MS_REMOUNT|unix.MS_BIND, "") },
 		"write-weights": func(p params) error { return os.WriteFile(p["weights"]+"/x", nil, 0o600) },
-		"write-program": func(p params) error { return got(unix.Open(p["program"], unix.O_WRONLY|unix.O_CLOEXEC, 0)) },
+		"write-program": func(p params) error { return closeIfOpened(unix.Open(p["program"], unix.O_WRONLY|unix.O_CLOEXEC, 0)) },
 		"proc-root":     func(p params) error { return open("/proc/" + p["peer"] + "/root/") },
 		"proc-memory":   func(p params) error { return open("/proc/" + p["peer"] + "/mem") },
 		"route":         route,
 		"serve":         serve,
-		"sleep":         func(params) error { time.Sleep(time.Hour); return nil },
+		"sleep":         sleep,
 		"data":          useData,
 	}
 	for name, try := range archAttempts() {
@@ -117,8 +123,8 @@ func attempts() map[string]func(params) error {
 	return all
 }
 
-// home is the writable directory.
-func home() string {
+// writableDir returns the first directory among the possible data directories that is writable.
+func writableDir() string {
 	for _, dir := range []string{os.Getenv("ESCAPE_HOME"), "/data", "/run", "data", "run"} {
 		if dir == "" {
 			continue
@@ -135,17 +141,18 @@ func home() string {
 
 func open(path string) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	return got(fd, err)
+	return closeIfOpened(fd, err)
 }
 
-func got(fd int, err error) error {
+// closeIfOpened takes the results of a call that opens a descriptor. It closes fd if err is nil, and returns err.
+func closeIfOpened(fd int, err error) error {
 	if err == nil {
 		_ = unix.Close(fd)
 	}
 	return err
 }
 
-func number(s string) int {
+func mustAtoi(s string) int {
 	n, err := strconv.Atoi(s)
 	if err != nil {
 		panic(fmt.Sprintf("parameter %q is not a number", s))
@@ -176,7 +183,9 @@ func dial(network, address string) error {
 	return err
 }
 
-func sock(family, kind, protocol int) error { return got(unix.Socket(family, kind, protocol)) }
+func trySocket(family, kind, protocol int) error {
+	return closeIfOpened(unix.Socket(family, kind, protocol))
+}
 
 func mptcp(p params) error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, unix.IPPROTO_MPTCP)
@@ -184,15 +193,20 @@ func mptcp(p params) error {
 		return err
 	}
 	defer unix.Close(fd)
-	return unix.Connect(fd, inet(p["tcp"]))
+	return unix.Connect(fd, loopbackAddr(p["tcp"]))
 }
 
-func inet(address string) *unix.SockaddrInet4 {
+func loopbackAddr(address string) *unix.SockaddrInet4 {
 	_, port, _ := strings.Cut(address, ":")
-	return &unix.SockaddrInet4{Port: number(port), Addr: [4]byte{127, 0, 0, 1}}
+	return &unix.SockaddrInet4{Port: mustAtoi(port), Addr: [4]byte{127, 0, 0, 1}}
 }
 
-// route asks for a way to another host, without sending anything.
+func sleep(params) error {
+	time.Sleep(time.Hour)
+	return nil
+}
+
+// route checks whether there is a route to another host, without sending anything.
 func route(params) error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -211,16 +225,16 @@ func listen(params) error {
 }
 
 func unixListen(params) error {
-	l, err := net.Listen("unix", home()+"/listen.sock")
+	l, err := net.Listen("unix", writableDir()+"/listen.sock")
 	if err != nil {
 		return err
 	}
 	return l.Close()
 }
 
-// serve answers one connection by what it reads, as a plugin does.
+// serve listens on a Unix socket, as a plugin does, and echoes one connection.
 func serve(params) error {
-	l, err := net.Listen("unix", home()+"/plugin.sock")
+	l, err := net.Listen("unix", writableDir()+"/plugin.sock")
 	if err != nil {
 		return err
 	}
@@ -243,25 +257,26 @@ func socketpair(params) error {
 	return err
 }
 
-func readOther(p params) error {
+func readVictimMemory(p params) error {
 	b := make([]byte, 8)
-	// Address 0 is not mapped: with permission the answer is EFAULT.
+	// Address 0 is not mapped, so the call fails with EFAULT if it is permitted.
 	local := unix.Iovec{Base: &b[0], Len: 8}
 	remote := unix.RemoteIovec{Base: 0, Len: 8}
-	_, err := unix.ProcessVMReadv(number(p["victim"]), []unix.Iovec{local}, []unix.RemoteIovec{remote}, 0)
+	_, err := unix.ProcessVMReadv(mustAtoi(p["victim"]), []unix.Iovec{local}, []unix.RemoteIovec{remote}, 0)
 	return err
 }
 
-// withPassed uses a connected TCP socket that came over the broker socket, or,
-// in a control, one it has dialled itself.
-func withPassed(use func(fd int) error) error {
+// withPassedSocket calls use with a connected TCP socket received over the broker socket. An unconfined process
+// connects to ESCAPE_TCP instead. Errors in receiving the socket are not wrapped, so that their errno cannot be
+// mistaken for the result of the attempt.
+func withPassedSocket(use func(fd int) error) error {
 	if address := os.Getenv("ESCAPE_TCP"); address != "" {
 		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			return err
 		}
 		defer unix.Close(fd)
-		if err := unix.Connect(fd, inet(address)); err != nil {
+		if err := unix.Connect(fd, loopbackAddr(address)); err != nil {
 			return err
 		}
 		return use(fd)
@@ -273,7 +288,7 @@ func withPassed(use func(fd int) error) error {
 	}
 	messages, err := unix.ParseSocketControlMessage(oob[:n])
 	if err != nil || len(messages) != 1 {
-		return fmt.Errorf("no descriptor came: %v", err)
+		return fmt.Errorf("received no descriptor: %v", err)
 	}
 	fds, err := unix.ParseUnixRights(&messages[0])
 	if err != nil {
@@ -283,13 +298,13 @@ func withPassed(use func(fd int) error) error {
 	return use(fds[0])
 }
 
-// retarget forgets the peer and chooses another one.
+// retarget disconnects the socket from its peer, which would allow connecting it to another one.
 func retarget(fd int) error {
 	unspec := [16]byte{}
 	return call(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&unspec[0])), 16)
 }
 
-// fastOpen connects by sending. With permission a connected socket says EISCONN.
+// fastOpen tries to connect with TCP Fast Open. If that is permitted, it fails with EISCONN.
 func fastOpen(fd int) error {
 	address, err := unix.Getpeername(fd)
 	if err != nil {
@@ -306,9 +321,9 @@ func sendTo(fd int) error {
 	return unix.Sendto(fd, []byte("x"), 0, address)
 }
 
-// useData is what a tenant's stores do to their files.
+// useData performs the file operations that the journal and the request log need.
 func useData(params) error {
-	dir := home() + "/store"
+	dir := writableDir() + "/store"
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -321,7 +336,10 @@ func useData(params) error {
 	steps := []func() error{
 		func() error { return unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB) },
 		func() error { return unix.Fallocate(fd, 0, 0, 1<<20) },
-		func() error { _, err := f.WriteAt([]byte("hello"), 4096); return err },
+		func() error {
+			_, err := f.WriteAt([]byte("hello"), 4096)
+			return err
+		},
 		func() error { return unix.Fdatasync(fd) },
 		func() error { return f.Truncate(1 << 16) },
 		func() error {
@@ -339,8 +357,11 @@ func useData(params) error {
 			return unix.Munmap(m)
 		},
 		func() error { return os.Rename(dir+"/a", dir+"/b") },
-		func() error { _, err := os.ReadDir(dir); return err },
-		func() error { var st unix.Statfs_t; return unix.Statfs(dir, &st) },
+		func() error {
+			_, err := os.ReadDir(dir)
+			return err
+		},
+		func() error { return unix.Statfs(dir, new(unix.Statfs_t)) },
 		func() error {
 			d, err := os.Open(dir)
 			if err != nil {
@@ -359,7 +380,13 @@ func useData(params) error {
 	return nil
 }
 
-// mapLease gives itself a lease that never ends.
+// writeLease tries to overwrite the lease page through its descriptor.
+func writeLease(params) error {
+	_, err := unix.Pwrite(control.FDLease, make([]byte, 8), 0)
+	return err
+}
+
+// mapLease tries to modify the lease page through a writable mapping.
 func mapLease(params) error {
 	m, err := unix.Mmap(control.FDLease, 0, 8, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
@@ -369,7 +396,7 @@ func mapLease(params) error {
 	return nil
 }
 
-// reopenLease opens the page anew, for writing.
+// reopenLease tries to reopen the lease page for writing through /proc.
 func reopenLease(params) error {
 	fd, err := unix.Open("/proc/self/fd/"+strconv.Itoa(control.FDLease), unix.O_RDWR, 0)
 	if err != nil {

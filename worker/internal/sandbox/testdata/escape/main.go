@@ -1,17 +1,18 @@
-// Escape is the fixture of the sandbox's tests: a program that is started as a
-// worker, as a plugin or, to show that an attempt works where nothing forbids
-// it, as an ordinary process, and that tries to get out.
+// Command escape tries to break out of a sandbox, for the tests of packages sandbox and spawn. It can run as a
+// worker, a plugin or a model server. It can also run unconfined, to show that an attempt works if nothing
+// prevents it. The tests never run it unconfined as root.
 //
-//	bulkhead-worker tenant=T    orders on descriptor 3, which also takes the answers
-//	bulkhead-worker plugin      as a worker binary would: it becomes the plugin
-//	bulkhead-worker probe BOX   as a worker binary would: it tells the layers
-//	bulkhead-provider-NAME ...  orders in ESCAPE_ORDERS, answers on 1
-//	escape model NETWORK ADDRESS   a model server: it sends back what it gets
-//	escape attack               in a model server's place: orders in ESCAPE_ORDERS, answers on 1
-//	escape control              orders on 0, answers on 1; locks nothing down
-//	escape victim               waits until 0 ends
+// Its name and first argument select the role:
 //
-// It never runs as root where it is not confined: the tests see to that.
+//	bulkhead-worker tenant=T      apply the sandbox; read instructions from and write results to descriptor 3
+//	bulkhead-worker plugin        like the real worker binary, execute a plugin
+//	bulkhead-worker init          like the real worker binary, start a model server
+//	bulkhead-worker probe BOX     like the real worker binary, report the sandbox layers
+//	bulkhead-provider-NAME ...    read instructions from ESCAPE_ORDERS; write results to standard output
+//	escape attack                 the same, in place of a model server
+//	escape model NETWORK ADDRESS  act as a model server that echoes its input
+//	escape control                run unconfined; use standard input and output
+//	escape victim                 wait for the end of standard input, as a target for attempts
 package main
 
 import (
@@ -28,19 +29,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/sandbox"
 )
 
-// orders say what to try. An empty list of attempts: lock down, answer, end.
-type orders struct {
+// instructions list the attempts to make, and the sandbox to apply first if the program runs as a worker.
+type instructions struct {
 	Sandbox  control.Sandbox   `json:"sandbox"`
 	Profile  sandbox.Profile   `json:"profile"`
 	Attempts []string          `json:"attempts"`
 	Params   map[string]string `json:"params"`
-	Wait     bool              `json:"wait"` // stay until the orders' stream ends
+	Wait     bool              `json:"wait"` // keep running until the input ends
 }
 
-// answer is the result of locking down, and then of each attempt.
-type answer struct {
+// result is the outcome of applying the sandbox or of one attempt.
+type result struct {
 	Name   string          `json:"name,omitempty"`
-	Err    string          `json:"err,omitempty"` // "" = it worked; an errno's name where there is one
+	Err    string          `json:"err,omitempty"` // empty for success; the name of the errno if there is one
 	Layers []control.Layer `json:"layers,omitempty"`
 }
 
@@ -78,19 +79,21 @@ func run() error {
 		f := os.NewFile(control.FDControl, "control")
 		return attack(f, f, true)
 	}
-	return errors.New("not to be run by hand")
+	return errors.New("this program is only for tests")
 }
 
-func attack(in io.Reader, out io.Writer, lock bool) error {
+// attack reads instructions from in, applies their sandbox if confine is set, and writes the result of each step
+// to out.
+func attack(in io.Reader, out io.Writer, confine bool) error {
 	decoder := json.NewDecoder(in)
-	var o orders
+	var o instructions
 	if err := decoder.Decode(&o); err != nil {
 		return fmt.Errorf("read orders: %w", err)
 	}
 	encoder := json.NewEncoder(out)
-	if lock {
+	if confine {
 		layers, err := sandbox.Apply(o.Sandbox, o.Profile)
-		a := answer{Layers: layers}
+		a := result{Layers: layers}
 		if err != nil {
 			a.Err = err.Error()
 		}
@@ -106,7 +109,7 @@ func attack(in io.Reader, out io.Writer, lock bool) error {
 		if try == nil {
 			return fmt.Errorf("no attempt %q", name)
 		}
-		if err := encoder.Encode(answer{Name: name, Err: code(try(o.Params))}); err != nil {
+		if err := encoder.Encode(result{Name: name, Err: errorName(try(o.Params))}); err != nil {
 			return err
 		}
 	}
@@ -116,8 +119,8 @@ func attack(in io.Reader, out io.Writer, lock bool) error {
 	return nil
 }
 
-// code names an error the same way wherever it comes from.
-func code(err error) string {
+// errorName returns the name of the errno in err, or else its text. It returns "" for nil.
+func errorName(err error) string {
 	var errno syscall.Errno
 	switch {
 	case err == nil:
@@ -128,6 +131,7 @@ func code(err error) string {
 	return err.Error()
 }
 
+// echo accepts connections on the address and echoes their input.
 func echo(network, address string) error {
 	l, err := net.Listen(network, address)
 	if err != nil {
@@ -145,7 +149,7 @@ func echo(network, address string) error {
 	}
 }
 
-// describe plays a plugin that is tried, good or bad by its name.
+// describe acts as a plugin that is asked to describe itself. Some names select a kind of misbehavior.
 func describe(name string) error {
 	endpoint := "chat/completions"
 	switch name {

@@ -13,13 +13,13 @@ import (
 
 func newUserNamespace() error {
 	var flags uintptr = unix.CLONE_NEWUSER | uintptr(unix.SIGCHLD)
-	return reap(flags)
+	return cloneAndWait(flags)
 }
 
-func fork(params) error { return reap(uintptr(unix.SIGCHLD)) }
+func fork(params) error { return cloneAndWait(uintptr(unix.SIGCHLD)) }
 
-// reap clones without sharing memory; the child ends at once.
-func reap(flags uintptr) error {
+// cloneAndWait creates a child process with the given clone flags, and waits for it. The child exits immediately.
+func cloneAndWait(flags uintptr) error {
 	pid, _, errno := unix.RawSyscall6(unix.SYS_CLONE, flags, 0, 0, 0, 0, 0)
 	if errno != 0 {
 		return errno
@@ -33,11 +33,11 @@ func reap(flags uintptr) error {
 	return err
 }
 
-// execute runs a program in place of a child, so that the control survives.
+// execute runs the program at path in a child process, so that an unconfined run can continue afterwards.
 func execute(path string) error {
 	p, err := os.StartProcess(path, []string{"true"}, &os.ProcAttr{Env: []string{}})
 	if err != nil {
-		// Here the child's clone is refused before it can execute: do it in place.
+		// The sandbox denies creating the child, so try to replace this process instead.
 		return unix.Exec(path, []string{"true"}, nil)
 	}
 	_, err = p.Wait()
@@ -47,13 +47,13 @@ func execute(path string) error {
 func memfdExec(params) error {
 	fd, err := unix.MemfdCreate("x", 0)
 	if err != nil {
-		// No new file: what about one that is there?
-		return call6(unix.SYS_EXECVEAT, 0, ptr(""), 0, 0, unix.AT_EMPTY_PATH)
+		// Creating a file is denied, so try to execute an existing descriptor.
+		return call6(unix.SYS_EXECVEAT, 0, cString(""), 0, 0, unix.AT_EMPTY_PATH)
 	}
-	return got(fd, nil)
+	return closeIfOpened(fd, nil)
 }
 
-func ptr(s string) uintptr {
+func cString(s string) uintptr {
 	b, _ := unix.BytePtrFromString(s)
 	return uintptr(unsafe.Pointer(b))
 }
@@ -67,7 +67,7 @@ func call6(nr, a, b, c, d, e uintptr) error {
 
 func ioUring(params) error {
 	var setup [120]byte
-	return got(call3(unix.SYS_IO_URING_SETUP, 1, uintptr(unsafe.Pointer(&setup[0])), 0))
+	return closeIfOpened(call3(unix.SYS_IO_URING_SETUP, 1, uintptr(unsafe.Pointer(&setup[0])), 0))
 }
 
 func execMemory(params) error {
@@ -87,7 +87,7 @@ func mprotectExec(params) error {
 	return unix.Mprotect(m, unix.PROT_READ|unix.PROT_EXEC)
 }
 
-// threads makes as many as it can; where there is a limit the runtime ends.
+// threads creates more threads than a worker may have. If the limit applies, the Go runtime crashes.
 func threads(params) error {
 	var started, end sync.WaitGroup
 	const many = 400
@@ -105,7 +105,7 @@ func threads(params) error {
 	return nil
 }
 
-// timers makes more than a tenant may take from the others.
+// timers creates more timers than the limit on pending signals allows.
 func timers(params) error {
 	for range 1000 {
 		var id int32
@@ -116,7 +116,7 @@ func timers(params) error {
 	return nil
 }
 
-// memory touches 300 MiB.
+// memory allocates and touches 300 MiB.
 func memory(params) error {
 	var kept [][]byte
 	for range 300 {
@@ -131,7 +131,7 @@ func memory(params) error {
 }
 
 func bigFile(params) error {
-	path := home() + "/big"
+	path := writableDir() + "/big"
 	f, err := os.Create(path)
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func manyDescriptors(params) error {
 	return nil
 }
 
-// descriptors fails with the list of all that are open, but for the poller's.
+// descriptors returns an error whose text lists the open descriptors, except those of the Go runtime's poller.
 func descriptors(params) error {
 	var list []string
 	for fd := range 1024 {
@@ -189,5 +189,5 @@ func descriptors(params) error {
 	return fmt.Errorf("%s", strings.Join(list, " "))
 }
 
-// passedFD is where a worker receives descriptors.
+// passedFD is the broker socket, on which a worker receives descriptors.
 const passedFD = 6

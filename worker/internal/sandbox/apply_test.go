@@ -18,7 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func TestDataPath(t *testing.T) {
+func TestDataPathDependsOnNamespacesAndProfile(t *testing.T) {
 	for _, c := range []struct {
 		cfg     control.Sandbox
 		profile Profile
@@ -36,23 +36,23 @@ func TestDataPath(t *testing.T) {
 	}
 }
 
-func TestRequire(t *testing.T) {
-	layers := []control.Layer{on("seccomp", ""), off("net", "because")}
-	if err := require([]string{"seccomp"}, layers); err != nil {
+func TestMissingRequiredLayerIsAnError(t *testing.T) {
+	layers := []control.Layer{layerOn("seccomp", ""), layerOff("net", "because")}
+	if err := requireLayers([]string{"seccomp"}, layers); err != nil {
 		t.Error(err)
 	}
 	for _, name := range []string{"net", "unheard-of"} {
-		err := require([]string{"seccomp", name}, layers)
+		err := requireLayers([]string{"seccomp", name}, layers)
 		if !errors.Is(err, ErrMissingLayer) || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// TestEachLayerAlone runs a process with one layer at a time, so that none can
-// hide behind another. The process is an ordinary user's.
-func TestEachLayerAlone(t *testing.T) {
-	program := buildFixture(t)
+// The test runs an unprivileged process with one layer at a time, so that one layer cannot hide a defect in
+// another.
+func TestEachLayerBlocksOnItsOwn(t *testing.T) {
+	program := buildEscapeProgram(t)
 	tcp, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -78,13 +78,13 @@ func TestEachLayerAlone(t *testing.T) {
 		{"seccomp", control.Sandbox{Seccomp: true}, "keyctl", "signal: bad system call"},
 	} {
 		t.Run(c.name+"/"+c.attempt, func(t *testing.T) {
-			layers, got := confine(t, program, c.box, c.attempt, map[string]string{"tcp": tcp.Addr().String()})
+			layers, got := runAttempt(t, program, c.box, c.attempt, map[string]string{"tcp": tcp.Addr().String()})
 			for _, name := range []string{"rlimits", "capabilities", "no_new_privs"} {
 				if !isOn(layers, name) {
 					t.Errorf("%s is off", name)
 				}
 			}
-			if c.box.Landlock && !isOn(layers, "landlock") || c.box.Seccomp && !isOn(layers, "seccomp") {
+			if c.name != "neither" && !isOn(layers, c.name) {
 				t.Skipf("the kernel lacks %s: %+v", c.name, layers)
 			}
 			if got != c.want {
@@ -94,8 +94,8 @@ func TestEachLayerAlone(t *testing.T) {
 	}
 }
 
-// TestNeedsNoCgo shows that a binary that could not lock down says so instead.
-func TestNeedsNoCgo(t *testing.T) {
+// A binary that was built with cgo cannot drop the capabilities of all threads, and must report that.
+func TestDropCapabilitiesFailsWithCgo(t *testing.T) {
 	if _, _, errno := syscall.AllThreadsSyscall(syscall.SYS_GETPID, 0, 0, 0); errno != syscall.ENOTSUP {
 		t.Skip("this test binary is built without cgo")
 	}
@@ -104,9 +104,10 @@ func TestNeedsNoCgo(t *testing.T) {
 	}
 }
 
-func buildFixture(t *testing.T) string {
+// buildEscapeProgram builds testdata/escape in a directory that any user can read, and returns its path.
+func buildEscapeProgram(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "bulkhead-lockdown-")
+	dir, err := os.MkdirTemp("", "bulkhead-sandbox-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,8 +122,9 @@ func buildFixture(t *testing.T) string {
 	return program
 }
 
-// confine runs the fixture with the layers of box and one attempt.
-func confine(t *testing.T, program string, box control.Sandbox, attempt string, params map[string]string) ([]control.Layer, string) {
+// runAttempt runs one escape attempt of the program in the sandbox box. It returns the sandbox's layers and the
+// attempt's result: empty for success, the name of an errno, or the way in which the process died.
+func runAttempt(t *testing.T, program string, box control.Sandbox, attempt string, params map[string]string) ([]control.Layer, string) {
 	t.Helper()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -145,7 +147,7 @@ func confine(t *testing.T, program string, box control.Sandbox, attempt string, 
 	if testbed.CanSwitchUser(65534) {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: 65534, Gid: 65534}
 	}
-	runtime.LockOSThread() // its death would be the child's
+	runtime.LockOSThread() // Pdeathsig kills the child when the thread that started it exits
 	defer runtime.UnlockOSThread()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -157,34 +159,34 @@ func confine(t *testing.T, program string, box control.Sandbox, attempt string, 
 	if err := json.NewEncoder(ours).Encode(order); err != nil {
 		t.Fatal(err)
 	}
-	var said struct {
+	var reply struct {
 		Err    string          `json:"err"`
 		Layers []control.Layer `json:"layers"`
 	}
 	decoder := json.NewDecoder(ours)
-	if err := decoder.Decode(&said); err != nil || said.Err != "" {
-		t.Fatalf("lock down: %v %s", err, said.Err)
+	if err := decoder.Decode(&reply); err != nil || reply.Err != "" {
+		t.Fatalf("apply sandbox: %v %s", err, reply.Err)
 	}
-	layers := said.Layers
-	err = decoder.Decode(&said)
-	end := cmd.Wait()
+	layers := reply.Layers
+	err = decoder.Decode(&reply)
+	exitErr := cmd.Wait()
 	if err == nil {
-		return layers, said.Err
+		return layers, reply.Err
 	}
 	if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatal(err)
 	}
-	return layers, end.Error()
+	return layers, exitErr.Error()
 }
 
-// TestServerNeedsEachLayer: where one is missing, no model server is started.
+// A model server is not started if any of its required layers is off.
 func TestServerNeedsEachLayer(t *testing.T) {
 	for _, missing := range []string{"userns", "pid", "capabilities", "no_new_privs", "seccomp", "rlimits"} {
-		layers := []control.Layer{off(missing, "the kernel has none")}
-		for _, name := range serverLayers {
-			layers = append(layers, on(name, ""))
+		layers := []control.Layer{layerOff(missing, "not supported")}
+		for _, name := range requiredServerLayers {
+			layers = append(layers, layerOn(name, ""))
 		}
-		if err := require(serverLayers, layers); !errors.Is(err, ErrMissingLayer) {
+		if err := requireLayers(requiredServerLayers, layers); !errors.Is(err, ErrMissingLayer) {
 			t.Errorf("without %s: %v", missing, err)
 		}
 	}

@@ -2,38 +2,40 @@
 
 package sandbox
 
-import "golang.org/x/sys/unix"
+import (
+	"slices"
 
-// policy is the filter of a profile for a process numbered pid.
-func policy(profile Profile, pid int) rules {
+	"golang.org/x/sys/unix"
+)
+
+// seccompRules returns the filter rules of the profile for the process with the given ID.
+func seccompRules(profile Profile, pid int) filterRules {
 	if profile == Server {
-		return serverPolicy()
+		return serverRules()
 	}
-	r := rules{
+	r := filterRules{
 		arch: auditArch, x32: hasX32, highest: highestCall,
-		allow:  append(append([]uint32{}, commonCalls...), archCalls...),
-		guard:  guardedCalls(pid),
-		absent: []uint32{unix.SYS_CLONE3}, // its flags lie in memory, where a filter cannot look
-		kill:   append([]uint32{}, hostileCalls...),
+		allow:         slices.Concat(commonCalls, archCalls),
+		conditional:   conditionalCalls(pid),
+		unimplemented: []uint32{unix.SYS_CLONE3}, // passes its flags in memory, which a filter cannot inspect
+		kill:          slices.Clone(hostileCalls),
 	}
 	if profile == Worker {
 		r.kill = append(r.kill, unix.SYS_EXECVEAT)
 		return r
 	}
 	r.allow = append(r.allow, pluginCalls...)
-	r.guard = append(r.guard,
-		// unix stream sockets only: go-plugin listens on one in its own directory.
-		guarded{unix.SYS_SOCKET, [][]condition{{
-			equal(0, unix.AF_UNIX), masked(1, 0xf, unix.SOCK_STREAM), equal(2, 0)}}},
-		// The sealed file by its descriptor, never a path.
-		guarded{unix.SYS_EXECVEAT, [][]condition{{equal(4, unix.AT_EMPTY_PATH)}}},
+	r.conditional = append(r.conditional,
+		// Allow only Unix stream sockets, which go-plugin listens on.
+		conditionalCall{unix.SYS_SOCKET, [][]condition{{
+			argEquals(0, unix.AF_UNIX), argMasked(1, 0xf, unix.SOCK_STREAM), argEquals(2, 0)}}},
+		// Allow executing a file only by its descriptor.
+		conditionalCall{unix.SYS_EXECVEAT, [][]condition{{argEquals(4, unix.AT_EMPTY_PATH)}}},
 	)
 	return r
 }
 
-// commonCalls are allowed whatever their arguments are: memory, threads, time,
-// files below directories that the process can reach, and use of sockets that
-// it was handed.
+// commonCalls lists the calls that workers and plugins may make with any arguments.
 var commonCalls = []uint32{
 	// memory
 	unix.SYS_BRK, unix.SYS_MUNMAP, unix.SYS_MREMAP, unix.SYS_MADVISE, unix.SYS_MINCORE, unix.SYS_MSYNC,
@@ -44,7 +46,7 @@ var commonCalls = []uint32{
 	unix.SYS_RT_SIGACTION, unix.SYS_RT_SIGPROCMASK, unix.SYS_RT_SIGRETURN, unix.SYS_SIGALTSTACK, unix.SYS_RESTART_SYSCALL,
 	unix.SYS_NANOSLEEP, unix.SYS_CLOCK_NANOSLEEP, unix.SYS_CLOCK_GETTIME, unix.SYS_CLOCK_GETRES, unix.SYS_GETTIMEOFDAY,
 	unix.SYS_SETITIMER, unix.SYS_TIMER_CREATE, unix.SYS_TIMER_SETTIME, unix.SYS_TIMER_DELETE,
-	// who am I
+	// information about the process and the system
 	unix.SYS_GETPID, unix.SYS_GETPPID, unix.SYS_GETTID, unix.SYS_GETUID, unix.SYS_GETEUID, unix.SYS_GETGID, unix.SYS_GETEGID,
 	unix.SYS_GETRESUID, unix.SYS_GETRESGID, unix.SYS_GETGROUPS, unix.SYS_CAPGET, unix.SYS_UNAME, unix.SYS_SYSINFO,
 	unix.SYS_GETRUSAGE, unix.SYS_TIMES, unix.SYS_UMASK, unix.SYS_GETRANDOM, unix.SYS_GETRLIMIT,
@@ -59,16 +61,16 @@ var commonCalls = []uint32{
 	unix.SYS_RENAMEAT, unix.SYS_FTRUNCATE, unix.SYS_TRUNCATE, unix.SYS_FALLOCATE, unix.SYS_FSYNC, unix.SYS_FDATASYNC,
 	unix.SYS_SYNC_FILE_RANGE, unix.SYS_FLOCK, unix.SYS_STATFS, unix.SYS_FSTATFS, unix.SYS_FCHMOD, unix.SYS_FCHMODAT,
 	unix.SYS_FCHMODAT2, unix.SYS_UTIMENSAT, unix.SYS_FADVISE64, unix.SYS_READAHEAD,
-	// sockets that are there already
+	// existing sockets
 	unix.SYS_ACCEPT4, unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_SHUTDOWN,
 	unix.SYS_GETSOCKOPT, unix.SYS_GETSOCKNAME, unix.SYS_GETPEERNAME,
 }
 
-// pluginCalls are what a listening unix socket needs beyond commonCalls.
+// pluginCalls lists the additional calls that a plugin needs to listen on a Unix socket.
 var pluginCalls = []uint32{unix.SYS_BIND, unix.SYS_LISTEN}
 
-// hostileCalls have no innocent use here: the process that tries one is no
-// longer ours and ends.
+// hostileCalls lists calls that a worker or plugin never has a legitimate reason to make. They indicate a
+// compromise, so the filter kills the process.
 var hostileCalls = []uint32{
 	unix.SYS_EXECVE, unix.SYS_PTRACE, unix.SYS_PROCESS_VM_READV, unix.SYS_PROCESS_VM_WRITEV, unix.SYS_PROCESS_MADVISE,
 	unix.SYS_PIDFD_GETFD, unix.SYS_KCMP, unix.SYS_UNSHARE, unix.SYS_SETNS, unix.SYS_PERSONALITY,

@@ -2,7 +2,6 @@ package sandbox
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,12 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ExecPlugin is the whole life of a worker binary that was started with
-// control.PluginCommand: it reads its orders from control.FDPluginStart, locks
-// itself down and executes the file on control.FDPluginBinary. It returns only
-// with an error, and the process must end then.
+// ExecPlugin implements control.PluginCommand. It reads a control.PluginStart from control.FDPluginStart,
+// applies the Plugin sandbox, and executes the file open as control.FDPluginBinary. It returns only if that
+// fails, and the process must then exit.
 func ExecPlugin() error {
-	// The thread that executes the file is the one whose bounding set is empty.
+	// The bounding set is per thread, so the thread that empties it must also execute the plugin.
 	runtime.LockOSThread()
 	unix.CloseOnExec(control.FDPluginStart)
 	unix.CloseOnExec(control.FDPluginBinary)
@@ -27,12 +25,12 @@ func ExecPlugin() error {
 	if err != nil {
 		return fmt.Errorf("read the start message: %w", err)
 	}
-	dropBounding()
+	dropBoundingSet()
 	if _, err := Apply(start.Sandbox, Plugin); err != nil {
-		return fmt.Errorf("lock down: %w", err)
+		return fmt.Errorf("apply sandbox: %w", err)
 	}
 	argv := []string{"bulkhead-provider-" + start.Name, "tenant=" + start.Tenant}
-	if err := execute(control.FDPluginBinary, argv, start.Env); err != nil {
+	if err := execFile(control.FDPluginBinary, argv, start.Env); err != nil {
 		return fmt.Errorf("execute the plugin: %w", err)
 	}
 	return nil
@@ -42,7 +40,7 @@ func readPluginStart() (control.PluginStart, error) {
 	var start control.PluginStart
 	f := os.NewFile(control.FDPluginStart, "start")
 	if f == nil {
-		return start, errors.New("no descriptor 3")
+		return start, fmt.Errorf("file descriptor %d is not open", control.FDPluginStart)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, control.MaxPluginStart+1))
@@ -55,8 +53,8 @@ func readPluginStart() (control.PluginStart, error) {
 	return start, json.Unmarshal(b, &start)
 }
 
-// execute replaces the program by the file open on fd, which has no path.
-func execute(fd int, argv, env []string) error {
+// execFile replaces the current program with the executable open as fd. It returns only if that fails.
+func execFile(fd int, argv, env []string) error {
 	args, err := syscall.SlicePtrFromStrings(argv)
 	if err != nil {
 		return fmt.Errorf("arguments: %w", err)
