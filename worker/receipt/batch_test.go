@@ -78,7 +78,9 @@ func TestBatchIsSmallerThanItsReceipts(t *testing.T) {
 		if i%2 == 1 {
 			r = largestSliceUsage()
 		}
-		r.Tenant, r.Seq, r.Model = "acme", uint64(i+1), strings.Repeat("<", maxModelLen-i)
+		r.Tenant = "acme"
+		r.Seq = uint64(i + 1)
+		r.Model = strings.Repeat("<", maxModelLen-i)
 		line := r.AppendJSON(nil)
 		b.Leaves = append(b.Leaves, line)
 		f.Append(LeafHash(line))
@@ -126,7 +128,11 @@ func TestImpossibleSumsAreInvalid(t *testing.T) {
 		"more requests than outcomes": func(s *Sum) { s.Requests-- },
 		"more requests than receipts": func(s *Sum) { s.Requests, s.Served = 3, 3 },
 		"negative outcome":            func(s *Sum) { s.Failed, s.Served = -1, 3 },
-		"outcomes that add up":        func(s *Sum) { s.Failed, s.Served, s.TimedOut = -1, 2, 1 },
+		"outcomes that add up": func(s *Sum) {
+			s.Failed = -1
+			s.Served = 2
+			s.TimedOut = 1
+		},
 		"more output than classes":    func(s *Sum) { s.OutputTokens++ },
 		"negative tokens":             func(s *Sum) { s.Usage.Input, s.InputTokens = -5, 5 },
 		"more tokens than classes":    func(s *Sum) { s.InputTokens++ },

@@ -26,8 +26,15 @@ func sampleReceipt() Receipt {
 // largestSliceUsage returns the slice usage receipt with the longest encoding.
 func largestSliceUsage() Receipt {
 	r := largestReceipt()
-	r.Code, r.KeyOwner, r.User, r.Feature, r.RequestHash, r.ResponseHash = "", "", "", "", "", ""
-	r.Claim, r.Interval, r.Profile = strings.Repeat(`"`, maxNameLen), strings.Repeat(`"`, maxIntervalLen), strings.Repeat(`"`, maxNameLen)
+	r.Code = ""
+	r.KeyOwner = ""
+	r.User = ""
+	r.Feature = ""
+	r.RequestHash = ""
+	r.ResponseHash = ""
+	r.Claim = strings.Repeat(`"`, maxNameLen)
+	r.Interval = strings.Repeat(`"`, maxIntervalLen)
+	r.Profile = strings.Repeat(`"`, maxNameLen)
 	r.HeldMS = math.MaxInt64
 	return r
 }
@@ -82,10 +89,16 @@ func TestAppendJSONMatchesEncodingJSON(t *testing.T) {
 	for _, text := range texts {
 		for _, money := range moneys {
 			r := sampleReceipt()
-			r.User, r.Feature, r.Model, r.Cost, r.UpperBound = text, text, text, money, money
+			r.User = text
+			r.Feature = text
+			r.Model = text
+			r.Cost = money
+			r.UpperBound = money
 			got := r.AppendJSON(nil)
 			valid := string([]rune(text)) // U+FFFD for each byte that is not UTF-8
-			r.User, r.Feature, r.Model = valid, valid, valid
+			r.User = valid
+			r.Feature = valid
+			r.Model = valid
 			if want := marshalWithStdlib(t, r); !bytes.Equal(got, want) {
 				t.Errorf("%q, %d:\n%s, want\n%s", text, money, got, want)
 			}
@@ -104,9 +117,15 @@ func TestParseRoundTrip(t *testing.T) {
 	for range 500 {
 		r := sampleReceipt()
 		r.User, r.Code = texts[rnd.IntN(len(texts))], texts[rnd.IntN(len(texts))]
-		r.Unknown, r.Final, r.Estimated, r.Unpriced = rnd.IntN(2) == 0, rnd.IntN(2) == 0, rnd.IntN(2) == 0, rnd.IntN(2) == 0
+		r.Unknown = rnd.IntN(2) == 0
+		r.Final = rnd.IntN(2) == 0
+		r.Estimated = rnd.IntN(2) == 0
+		r.Unpriced = rnd.IntN(2) == 0
 		r.UpperBound = bulkhead.Money(rnd.Int64N(3)) * bulkhead.Money(rnd.Int64N(math.MaxInt32))
-		r.Cost, r.Seq, r.FirstMS, r.Clamped = bulkhead.Money(rnd.Int64()), rnd.Uint64(), rnd.Int64N(2), rnd.Int64N(2)
+		r.Cost = bulkhead.Money(rnd.Int64())
+		r.Seq = rnd.Uint64()
+		r.FirstMS = rnd.Int64N(2)
+		r.Clamped = rnd.Int64N(2)
 		got, err := Parse(r.AppendJSON(nil))
 		if err != nil || got != r {
 			t.Fatalf("got %+v, %v, want %+v", got, err, r)
@@ -196,14 +215,23 @@ func TestValidateRejectsOutOfRangeFields(t *testing.T) {
 		"cost of unknown":  func(r *Receipt) { r.Unknown = true },
 		"cost of unpriced": func(r *Receipt) { r.Unpriced = true },
 		"bound":            func(r *Receipt) { r.UpperBound = 1 },
-		"bound sign":       func(r *Receipt) { r.Unknown, r.Cost, r.UpperBound = true, 0, -1 },
-		"latency":          func(r *Receipt) { r.LatencyMS = -1 },
-		"queue":            func(r *Receipt) { r.QueueMS = -1 },
-		"first":            func(r *Receipt) { r.FirstMS = -1 },
-		"clamped":          func(r *Receipt) { r.Clamped = -1 },
-		"salt":             func(r *Receipt) { r.Salt = "" },
-		"held request":     func(r *Receipt) { r.Claim, r.Interval, r.HeldMS, r.Profile = "c", "i/1", 1, "cpu" },
-		"profile":          func(r *Receipt) { r.Profile = "cpu" },
+		"bound sign": func(r *Receipt) {
+			r.Unknown = true
+			r.Cost = 0
+			r.UpperBound = -1
+		},
+		"latency": func(r *Receipt) { r.LatencyMS = -1 },
+		"queue":   func(r *Receipt) { r.QueueMS = -1 },
+		"first":   func(r *Receipt) { r.FirstMS = -1 },
+		"clamped": func(r *Receipt) { r.Clamped = -1 },
+		"salt":    func(r *Receipt) { r.Salt = "" },
+		"held request": func(r *Receipt) {
+			r.Claim = "c"
+			r.Interval = "i/1"
+			r.HeldMS = 1
+			r.Profile = "cpu"
+		},
+		"profile": func(r *Receipt) { r.Profile = "cpu" },
 	} {
 		r := sampleReceipt()
 		change(&r)
@@ -231,7 +259,13 @@ func TestValidateRejectsOutOfRangeFields(t *testing.T) {
 func TestSanitizeMakesAnyStringValid(t *testing.T) {
 	for _, text := range []string{"", "fine", "a\nb", "\xff\xfe", strings.Repeat("é", 300), strings.Repeat("\xff", 300), strings.Repeat("a", 255) + "😀", "x\u2028", "a\u202egnp.exe", "\ufeffx"} {
 		r := sampleReceipt()
-		r.User, r.Feature, r.Model, r.UpstreamModel, r.KeyOwner, r.Code, r.Endpoint = text, text, text, text, text, text, text
+		r.User = text
+		r.Feature = text
+		r.Model = text
+		r.UpstreamModel = text
+		r.KeyOwner = text
+		r.Code = text
+		r.Endpoint = text
 		r.Sanitize()
 		if strings.ContainsAny(r.User+r.Model, "\u202e\ufeff") {
 			t.Errorf("%q still contains invisible characters", text)

@@ -29,7 +29,9 @@ type segmentBuilder struct {
 func newSegmentBuilder(size int64, first uint64) *segmentBuilder {
 	h := Header{Size: size, First: first, Salt: [32]byte{1, 2, 3}}
 	if first > 1 {
-		h.PrevFirst, h.PrevEnd, h.Chain = 1, 4096, [32]byte{9}
+		h.PrevFirst = 1
+		h.PrevEnd = 4096
+		h.Chain = [32]byte{9}
 	}
 	return &segmentBuilder{h: h, bytes: h.Append(nil, fakeMAC), chain: h.Chain}
 }
@@ -85,12 +87,16 @@ func TestParseHeaderDetectsCorruptionAndInvalidFields(t *testing.T) {
 		}
 	}
 	for name, change := range map[string]func(*Header){
-		"no record":         func(h *Header) { h.First = 0 },
-		"small":             func(h *Header) { h.Size = SectorSize },
-		"odd size":          func(h *Header) { h.Size += 1 },
-		"huge":              func(h *Header) { h.Size = MaxSegment + SectorSize },
-		"negative":          func(h *Header) { h.Size = -SectorSize },
-		"first with chain":  func(h *Header) { h.First, h.PrevFirst, h.PrevEnd = 1, 0, 0 },
+		"no record": func(h *Header) { h.First = 0 },
+		"small":     func(h *Header) { h.Size = SectorSize },
+		"odd size":  func(h *Header) { h.Size += 1 },
+		"huge":      func(h *Header) { h.Size = MaxSegment + SectorSize },
+		"negative":  func(h *Header) { h.Size = -SectorSize },
+		"first with chain": func(h *Header) {
+			h.First = 1
+			h.PrevFirst = 0
+			h.PrevEnd = 0
+		},
 		"no predecessor":    func(h *Header) { h.PrevFirst = 0 },
 		"later predecessor": func(h *Header) { h.PrevFirst = h.First },
 		"empty predecessor": func(h *Header) { h.PrevEnd = SectorSize },

@@ -97,7 +97,7 @@ func (a *Accountant) Begin(e Epoch) error {
 // replay restores the in-memory state from the newest checkpoint and the journal, and returns the
 // unfinished requests. applied is the last record that the ledger has committed.
 func (a *Accountant) replay(applied uint64) (*unfinishedRequests, error) {
-	counters, oldest, err := a.restoreCheckpoint()
+	checkpointSeq, oldest, err := a.restoreCheckpoint()
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (a *Accountant) replay(applied uint64) (*unfinishedRequests, error) {
 		if r.Kind.IsReceipt() && r.Seq > applied {
 			a.outbox.add(r.Seq, r.Data)
 		}
-		return a.replayRecord(r, r.Seq > counters, found)
+		return a.replayRecord(r, r.Seq > checkpointSeq, found)
 	})
 	if err != nil {
 		return nil, err
@@ -158,8 +158,8 @@ func (a *Accountant) restoreCheckpoint() (at, oldest uint64, err error) {
 	return 0, 1, nil
 }
 
-// replayRecord applies the record r to found and, if updateLimits is set, to the limit counters. It is
-// false for records that the restored checkpoint already includes.
+// replayRecord applies the record r to found and, if updateLimits is set, to the limit counters.
+// updateLimits is false for records that the restored checkpoint already includes.
 func (a *Accountant) replayRecord(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
 	switch r.Kind {
 	case journal.KindIntent, journal.KindExtend:

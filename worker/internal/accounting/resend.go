@@ -88,7 +88,7 @@ func (a *Accountant) ReplicatesIntents(scope limits.Scope) bool {
 	return a.dedicated.Load() || a.limits.HasUsageLimit(scope)
 }
 
-// syncReplicas indexes the records since the last call. If there are too many, it starts over with the newest
+// catchUp indexes the records since the last call. If there are too many, it starts over with the newest
 // ones. The caller must hold recent.mu.
 func (recent *recentRequests) catchUp(a *Accountant) error {
 	head := a.LastSeq()

@@ -28,22 +28,22 @@ func newRetentionTable(cfg *control.TenantConfig) *retentionTable {
 	if cfg.LegalHold {
 		return &retentionTable{{}: forever}
 	}
-	limitByPolicies := func(env string, keep manifest.Retention) manifest.Retention {
+	limitByPolicies := func(env string, periods manifest.Retention) manifest.Retention {
 		for _, policy := range cfg.Policies {
 			if policy.Spec.Applies(env) {
-				keep = keep.Within(policy.Spec.LogRetention, policy.Spec.ContentRetention)
+				periods = periods.Within(policy.Spec.LogRetention, policy.Spec.ContentRetention)
 			}
 		}
-		return keep
+		return periods
 	}
 
 	table := retentionTable{}
 	var longest manifest.Retention
 	for project, spec := range cfg.Projects {
 		for env, e := range spec.Environments {
-			keep := limitByPolicies(env, forever.Within(e.LogRetention, e.ContentRetention))
-			table[projectEnv{project, env}] = keep
-			longest = manifest.Retention{Log: max(longest.Log, keep.Log), Content: max(longest.Content, keep.Content)}
+			periods := limitByPolicies(env, forever.Within(e.LogRetention, e.ContentRetention))
+			table[projectEnv{project, env}] = periods
+			longest = manifest.Retention{Log: max(longest.Log, periods.Log), Content: max(longest.Content, periods.Content)}
 		}
 	}
 
@@ -80,8 +80,8 @@ func (a *Accountant) expireSegments(now time.Time) error {
 		return err
 	}
 
-	if _, room := a.journal.SegmentOf(last); room > 0 { // only a full segment can be deleted
-		if err := a.appendPadding(room); err != nil {
+	if _, remaining := a.journal.SegmentOf(last); remaining > 0 { // only a full segment can be deleted
+		if err := a.appendPadding(remaining); err != nil {
 			return fmt.Errorf("fill up the segment: %w", err)
 		}
 	}

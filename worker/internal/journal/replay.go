@@ -108,7 +108,7 @@ func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*scanner) 
 	return nil
 }
 
-// readSegmentHeader calls fn for the groups of segments[0], up to its end or to record upTo. It fails with
+// readSegment calls fn for the groups of segments[0], up to its end or to record upTo. It fails with
 // ErrDamaged if segments[1] does not continue segments[0].
 func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*scanner) error) error {
 	if err := c.openSegment(segments[0].First); err != nil {

@@ -103,7 +103,9 @@ func TestEachLimitRefusesWithItsErrorCode(t *testing.T) {
 func TestHugeRequestDoesNotOverflow(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{TokensPerMinute: new(int64(math.MaxInt64 - 1)), Daily: &manifest.Window{Cost: new(bulkhead.Money(math.MaxInt64 - 1))}})
 	a := newRequest(t0, math.MaxInt64, math.MaxInt64)
-	a.PriceIn, a.PriceOut, a.Choices = math.MaxInt64, math.MaxInt64, math.MaxInt64
+	a.PriceIn = math.MaxInt64
+	a.PriceOut = math.MaxInt64
+	a.Choices = math.MaxInt64
 	wantCode(t, reserveAndSettle(t, l, a), bulkhead.QuotaExhausted, "daily_cost_exceeded")
 	free := newLimiter(t, nil)
 	for range 5 { // the sums exceed 64 bits

@@ -25,7 +25,7 @@ type modelRequest struct {
 	cost        int64
 	outputPrice int64 // price per output token
 	open        bool
-	canceled    bool // cancelled
+	canceled    bool
 }
 
 type tokenPart struct {
@@ -199,10 +199,10 @@ func (m *model) concurrencyFull(scopes []limits.BucketID) bool {
 	return false
 }
 
-// reserve makes a random reservation and compares the limiter's decision with the model.
-func (m *model) reserve() {
+// drawRequest draws a random request at the current time.
+func (m *model) drawRequest() limits.Request {
 	t := m.t
-	a := limits.Request{
+	return limits.Request{
 		Scope: limits.Scope{
 			Project: rapid.SampledFrom([]string{"p", "q"}).Draw(t, "project"),
 			Env:     rapid.SampledFrom([]string{"prod", "test"}).Draw(t, "env"),
@@ -218,56 +218,81 @@ func (m *model) reserve() {
 		Retry:        rapid.IntRange(0, 9).Draw(t, "retry") == 0,
 		Now:          m.now,
 	}
-	scopes := m.l.Buckets(a.Scope)
-	m.checkBuckets(a.Env, scopes)
-	v := m.l.Reserve(a)
-	need := min(a.MinOutput, a.OutputTokens)
-	cost := func(out int64) int64 { return a.InputTokens + out*int64(a.PriceOut) }
+}
 
-	var mustRefuse, mayRefuse bool
-	mayPass, mustPass := true, true
-	for _, c := range m.checks(scopes, a.InputTokens+need, cost(need), a.Retry) {
+// requestCost returns the cost of req if it generates the given number of output tokens.
+func requestCost(req limits.Request, output int64) int64 {
+	return req.InputTokens + output*int64(req.PriceOut)
+}
+
+// checksFor returns the limit checks for req if it generates the given number of output tokens.
+func (m *model) checksFor(req limits.Request, buckets []limits.BucketID, output int64) []limitCheck {
+	return m.checks(buckets, req.InputTokens+output, requestCost(req, output), req.Retry)
+}
+
+// prediction states which decisions the model permits for a request. More than one can be correct, because
+// the moment at which usage leaves the minute window is not exact.
+type prediction struct{ mustRefuse, mayRefuse, mustPass, mayPass bool }
+
+func (m *model) predict(req limits.Request, buckets []limits.BucketID) prediction {
+	p := prediction{mustPass: true, mayPass: true}
+	for _, c := range m.checksFor(req, buckets, min(req.MinOutput, req.OutputTokens)) {
 		lo, hi := c.use.settledLo, c.use.settledHi
 		if c.countsRequests {
 			lo, hi = c.use.lo, c.use.hi
 		}
-		mustRefuse = mustRefuse || lo+c.adds > c.limit
-		mayRefuse = mayRefuse || hi+c.adds > c.limit
-		mayPass = mayPass && c.use.lo+c.adds <= c.limit
+		p.mustRefuse = p.mustRefuse || lo+c.adds > c.limit
+		p.mayRefuse = p.mayRefuse || hi+c.adds > c.limit
+		p.mayPass = p.mayPass && c.use.lo+c.adds <= c.limit
 	}
-	for _, c := range m.checks(scopes, a.InputTokens+a.OutputTokens, cost(a.OutputTokens), a.Retry) {
-		mustPass = mustPass && c.use.hi+c.adds <= c.limit
+	for _, c := range m.checksFor(req, buckets, req.OutputTokens) {
+		p.mustPass = p.mustPass && c.use.hi+c.adds <= c.limit
 	}
-	full := !a.Retry && m.concurrencyFull(scopes)
-	if full {
-		mayPass, mustPass = false, false
+	if !req.Retry && m.concurrencyFull(buckets) {
+		p.mayPass, p.mustPass = false, false
 	}
+	return p
+}
+
+// reserve makes a random reservation and compares the limiter's decision with the model.
+func (m *model) reserve() {
+	t := m.t
+	req := m.drawRequest()
+	buckets := m.l.Buckets(req.Scope)
+	m.checkBuckets(req.Env, buckets)
+	v := m.l.Reserve(req)
+
+	want := m.predict(req, buckets)
 	switch {
 	case v.Refusal != nil && v.Reservation != nil:
 		t.Fatalf("both refused and reserved")
-	case v.Refusal != nil && !mayRefuse:
-		t.Fatalf("refused (%v) a request that fits into the settled usage: %+v", v.Refusal, a)
-	case v.Refusal == nil && mustRefuse:
-		t.Fatalf("did not refuse a request that exceeds a limit with the settled usage: %+v", a)
-	case v.Reservation != nil && !mayPass:
-		t.Fatalf("admitted a request that does not fit: %+v", a)
-	case v.Reservation == nil && mustPass:
-		t.Fatalf("did not admit a request that fits (refusal %v, wait %+v): %+v", v.Refusal, v.Wait, a)
+	case v.Refusal != nil && !want.mayRefuse:
+		t.Fatalf("refused (%v) a request that fits into the settled usage: %+v", v.Refusal, req)
+	case v.Refusal == nil && want.mustRefuse:
+		t.Fatalf("did not refuse a request that exceeds a limit with the settled usage: %+v", req)
+	case v.Reservation != nil && !want.mayPass:
+		t.Fatalf("admitted a request that does not fit: %+v", req)
+	case v.Reservation == nil && want.mustPass:
+		t.Fatalf("did not admit a request that fits (refusal %v, wait %+v): %+v", v.Refusal, v.Wait, req)
 	}
-	if r := v.Reservation; r != nil {
-		if r.Output > a.OutputTokens || r.Output < need || r.MaxOutput < r.Output {
-			t.Fatalf("granted %+v for %+v", r, a)
-		}
-		for _, c := range m.checks(scopes, a.InputTokens+r.Output, cost(r.Output), a.Retry) {
-			if c.use.lo+c.adds > c.limit {
-				t.Fatalf("exceeded a limit of %d: %d used and reserved, %d more", c.limit, c.use.lo, c.adds)
-			}
-		}
-		m.records = append(m.records, &modelRequest{
-			r: r, id: r.ID, buckets: scopes[:4], env: a.Env, retry: a.Retry, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
-			tokens: []tokenPart{{m.now, a.InputTokens + r.Output}}, cost: cost(r.Output), outputPrice: int64(a.PriceOut), open: true,
-		})
+
+	r := v.Reservation
+	if r == nil {
+		return
 	}
+	if r.Output > req.OutputTokens || r.Output < min(req.MinOutput, req.OutputTokens) || r.MaxOutput < r.Output {
+		t.Fatalf("granted %+v for %+v", r, req)
+	}
+	for _, c := range m.checksFor(req, buckets, r.Output) {
+		if c.use.lo+c.adds > c.limit {
+			t.Fatalf("exceeded a limit of %d: %d used and reserved, %d more", c.limit, c.use.lo, c.adds)
+		}
+	}
+	m.records = append(m.records, &modelRequest{
+		r: r, id: r.ID, buckets: buckets[:4], env: req.Env, retry: req.Retry, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
+		tokens: []tokenPart{{m.now, req.InputTokens + r.Output}}, cost: requestCost(req, r.Output),
+		outputPrice: int64(req.PriceOut), open: true,
+	})
 }
 
 // pickOpen draws an open request, or returns nil if there is none.
@@ -338,11 +363,16 @@ func (m *model) extend() {
 	// The model tracks only the current calendar windows, so it checks only today's reservations.
 	today := c.day == m.now.In(m.loc).Format(time.DateOnly)
 	mayPass, mustPass := true, true
-	for _, k := range m.checks(m.l.Buckets(limits.Scope{Project: c.buckets[1].Project, Env: c.env, Account: c.buckets[3].Name}), more, more*c.outputPrice, true) {
+	scope := limits.Scope{Project: c.buckets[1].Project, Env: c.env, Account: c.buckets[3].Name}
+	for _, k := range m.checks(m.l.Buckets(scope), more, more*c.outputPrice, true) {
 		mayPass = mayPass && k.use.lo+k.adds <= k.limit
 		mustPass = mustPass && k.use.hi+k.adds <= k.limit
 	}
-	if today && ((ok && !mayPass) || (!ok && mustPass)) {
+	correct := !mustPass
+	if ok {
+		correct = mayPass
+	}
+	if today && !correct {
 		m.t.Fatalf("extend by %d: got %v", more, ok)
 	}
 	if ok {

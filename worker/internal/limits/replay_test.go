@@ -9,6 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
@@ -108,28 +109,8 @@ func TestReplayRebuildsLiveState(t *testing.T) {
 		}
 		slices.Sort(open)
 
-		for name, from := range map[string]struct {
-			snapshot []byte
-			tail     []journalRecord
-		}{"checkpoint and tail": {snapshot, journal[head:]}, "whole journal": {nil, journal}} {
-			if from.snapshot == nil {
-				from.tail = journal
-			}
-			l, err := limits.New("acme", policy)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if from.snapshot != nil {
-				if err := l.Restore(from.snapshot); err != nil {
-					t.Fatal(err)
-				}
-			}
-			replay(t, l, from.tail)
-			for _, id := range l.OpenIDs() {
-				if !slices.Contains(open, id) {
-					l.CancelID(id)
-				}
-			}
+		checkRebuild := func(name string, snapshot []byte, records []journalRecord) {
+			l := rebuild(t, policy, snapshot, records, open)
 			if got := l.OpenIDs(); !slices.Equal(got, open) {
 				t.Fatalf("%s: open %v, live %v", name, got, open)
 			}
@@ -140,7 +121,32 @@ func TestReplayRebuildsLiveState(t *testing.T) {
 				l.SettleUncertainID(id, 0, 0)
 			}
 		}
+		checkRebuild("whole journal", nil, journal)
+		if snapshot != nil {
+			checkRebuild("checkpoint and later records", snapshot, journal[head:])
+		}
 	})
+}
+
+// rebuild creates a limiter as recovery does: it restores snapshot unless that is nil, replays the records,
+// and cancels all reservations that are not listed in open.
+func rebuild(t *rapid.T, cfg *control.TenantConfig, snapshot []byte, records []journalRecord, open []uint64) *limits.Limiter {
+	l, err := limits.New("acme", cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if snapshot != nil {
+		if err := l.Restore(snapshot); err != nil {
+			t.Fatal(err)
+		}
+	}
+	replay(t, l, records)
+	for _, id := range l.OpenIDs() {
+		if !slices.Contains(open, id) {
+			l.CancelID(id)
+		}
+	}
+	return l
 }
 
 // remainingTokens returns how many output tokens a request would be granted now.

@@ -287,7 +287,7 @@ func TestEnterFailsOnDeadlineCancelFullQueueAndClose(t *testing.T) {
 		dead, cancel := context.WithCancel(t.Context())
 		cancel()
 		if err := <-enter(dead, "a", 0); !errors.Is(err, context.Canceled) {
-			t.Errorf("cancelled: got %v", err)
+			t.Errorf("canceled: got %v", err)
 		}
 		a1, a2 := enter(t.Context(), "a", 0), enter(t.Context(), "a", 0)
 		if err := <-enter(t.Context(), "a", 0); errorCode(err) != "queue_full" {
@@ -354,7 +354,7 @@ func TestThousandConcurrentWaitersRespectCapacity(t *testing.T) {
 	s := &semaphore{n: 7}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	var served, cancelled int
+	var served, canceled int
 	for i := range 1000 {
 		wg.Go(func() {
 			ctx, cancel := context.WithCancel(context.Background())
@@ -368,7 +368,7 @@ func TestThousandConcurrentWaitersRespectCapacity(t *testing.T) {
 			if err == nil {
 				served++
 			} else {
-				cancelled++
+				canceled++
 			}
 			mu.Unlock()
 			if err != nil {
@@ -380,8 +380,8 @@ func TestThousandConcurrentWaitersRespectCapacity(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if served < 800 || served+cancelled != 1000 || s.used != 0 || s.maxUsed > 7 || len(s.log) != served {
-		t.Errorf("served %d, cancelled %d, in use %d, most %d, admitted %d", served, cancelled, s.used, s.maxUsed, len(s.log))
+	if served < 800 || served+canceled != 1000 || s.used != 0 || s.maxUsed > 7 || len(s.log) != served {
+		t.Errorf("served %d, canceled %d, in use %d, most %d, admitted %d", served, canceled, s.used, s.maxUsed, len(s.log))
 	}
 	if q.Len() != 0 {
 		t.Errorf("%d waiters are left", q.Len())
