@@ -15,6 +15,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
@@ -115,7 +116,7 @@ func (f *fixture) replayTo(end uint64, file []byte) string {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	a := &Accountant{limits: limiter}
+	a := &Accountant{limits: limiter, idempotencyKeys: idempotency.NewIndex()}
 	counted, from := uint64(0), uint64(1)
 	if file != nil {
 		counted, from = f.restoreInto(limiter, end, file)
