@@ -38,13 +38,13 @@ func allLayouts() (all []layout) {
 				continue
 			}
 			if l.memory&s.memory != 0 {
-				l.spots = nil
+				l.slots = nil
 				break
 			}
 			l.memory |= s.memory
-			l.spots = append(l.spots, s)
+			l.slots = append(l.slots, s)
 		}
-		if set == 0 || l.spots != nil {
+		if set == 0 || l.slots != nil {
 			all = append(all, l)
 		}
 	}
@@ -53,7 +53,7 @@ func allLayouts() (all []layout) {
 
 type layout struct {
 	memory uint8
-	spots  []slot
+	slots  []slot
 }
 
 // countFreeSlots returns the number of placements that do not overlap the given memory slices.
@@ -77,12 +77,12 @@ func TestFitBlocksFewestPlacementsInEveryLayout(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		card := inv.GPUs[0]
+		device := inv.GPUs[0]
 		place := func(s slot) gpu.SlicePlacement {
-			i := slices.IndexFunc(card.Profiles, func(p gpu.Profile) bool { return p.Name == s.profile })
-			return gpu.SlicePlacement{GPU: card.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: card.Profiles[i].Size}
+			i := slices.IndexFunc(device.Profiles, func(p gpu.Profile) bool { return p.Name == s.profile })
+			return gpu.SlicePlacement{GPU: device.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: device.Profiles[i].Size}
 		}
-		for _, s := range l.spots {
+		for _, s := range l.slots {
 			if _, err := sim.CreateForeign(place(s)); err != nil {
 				t.Fatalf("%v: %+v: %v", l, s, err)
 			}
@@ -93,18 +93,18 @@ func TestFitBlocksFewestPlacementsInEveryLayout(t *testing.T) {
 		// The reference model does not include the profile with media engines.
 		inv.GPUs[0].Profiles = slices.DeleteFunc(slices.Clone(inv.GPUs[0].Profiles), func(p gpu.Profile) bool { return p.ID == 7 })
 
-		regret := map[string]int{} // fewest blocked placements for each profile
+		leastBlocked := map[string]int{} // fewest blocked placements for each profile
 		for _, s := range referenceSlots {
 			room := l.memory&s.memory == 0
-			if lost := countFreeSlots(l.memory) - countFreeSlots(l.memory|s.memory); room && (regret[s.profile] == 0 || lost < regret[s.profile]) {
-				regret[s.profile] = lost
+			if lost := countFreeSlots(l.memory) - countFreeSlots(l.memory|s.memory); room && (leastBlocked[s.profile] == 0 || lost < leastBlocked[s.profile]) {
+				leastBlocked[s.profile] = lost
 			}
 			made, err := sim.Ensure(t.Context(), place(s), 1)
-			if slices.Contains(l.spots, s) {
-				continue // it is there
+			if slices.Contains(l.slots, s) {
+				continue // the instance already exists
 			}
 			if room != (err == nil) || !room && !errors.Is(err, gpu.ErrNoCapacity) {
-				t.Errorf("beside %v: create %+v: %v", l.spots, s, err)
+				t.Errorf("beside %v: create %+v: %v", l.slots, s, err)
 			}
 			if err == nil {
 				if err := sim.Remove(t.Context(), place(s), made.UUID, 1); err != nil {
@@ -114,15 +114,15 @@ func TestFitBlocksFewestPlacementsInEveryLayout(t *testing.T) {
 		}
 		for _, s := range referenceSlots {
 			got, ok := gpu.TryFit(inv, nil, gpu.Request{Tenant: "t", Claim: "c", Profile: s.profile})
-			if ok != (regret[s.profile] > 0) {
-				t.Errorf("beside %v: %s: %v", l.spots, s.profile, ok)
+			if ok != (leastBlocked[s.profile] > 0) {
+				t.Errorf("beside %v: %s: %v", l.slots, s.profile, ok)
 			}
 			if !ok {
 				continue
 			}
 			i := slices.IndexFunc(referenceSlots[:], func(s slot) bool { return s.id == got.ID && s.start == got.Start })
-			if lost := countFreeSlots(l.memory) - countFreeSlots(l.memory|referenceSlots[i].memory); lost != regret[s.profile] {
-				t.Errorf("beside %v: %s at %d makes %d places impossible; another one only %d", l.spots, s.profile, got.Start, lost, regret[s.profile])
+			if lost := countFreeSlots(l.memory) - countFreeSlots(l.memory|referenceSlots[i].memory); lost != leastBlocked[s.profile] {
+				t.Errorf("beside %v: %s at %d makes %d places impossible; another one only %d", l.slots, s.profile, got.Start, lost, leastBlocked[s.profile])
 			}
 		}
 	}

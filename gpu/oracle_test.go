@@ -13,16 +13,16 @@ import (
 
 // bruteForce is a reference planner that tries every combination.
 type bruteForce struct {
-	cards []gpu.Device
-	on    []gpu.Allocation
+	gpus        []gpu.Device
+	allocations []gpu.Allocation
 }
 
 // hasRoom reports whether w can use the profile p at start, beside the existing allocations.
-func (n *bruteForce) hasRoom(w gpu.Request, card gpu.Device, p gpu.Profile, start int) bool {
+func (n *bruteForce) hasRoom(w gpu.Request, device gpu.Device, p gpu.Profile, start int) bool {
 	mask := func(start, size int) uint { return (1<<size - 1) << start }
 	used, same := uint(0), 0
-	for _, t := range n.on {
-		if t.GPU != card.UUID {
+	for _, t := range n.allocations {
+		if t.GPU != device.UUID {
 			continue
 		}
 		if t.Tenant != w.Tenant && (t.Exclusive || w.Exclusive) {
@@ -38,7 +38,7 @@ func (n *bruteForce) hasRoom(w gpu.Request, card gpu.Device, p gpu.Profile, star
 
 // freePlacements returns all placements that w could have.
 func (n *bruteForce) freePlacements(w gpu.Request) (free []gpu.SlicePlacement) {
-	for _, c := range n.cards {
+	for _, c := range n.gpus {
 		for _, p := range c.Profiles {
 			for _, start := range p.Starts {
 				if p.Name == w.Profile && n.hasRoom(w, c, p, start) {
@@ -56,7 +56,7 @@ func (n *bruteForce) fits(wants []gpu.Request) bool {
 		return true
 	}
 	for _, p := range n.freePlacements(wants[0]) {
-		with := bruteForce{n.cards, append(slices.Clip(n.on), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, SlicePlacement: p})}
+		with := bruteForce{n.gpus, append(slices.Clip(n.allocations), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, SlicePlacement: p})}
 		if with.fits(wants[1:]) {
 			return true
 		}
@@ -69,10 +69,10 @@ func (n *bruteForce) fits(wants []gpu.Request) bool {
 func fewestMoves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request) int {
 	best := -1
 	for set := range uint(1) << len(taken) {
-		n, all := bruteForce{cards: inv.GPUs}, slices.Clone(wants)
+		n, all := bruteForce{gpus: inv.GPUs}, slices.Clone(wants)
 		for i, t := range taken {
 			if set>>i&1 == 0 {
-				n.on = append(n.on, t)
+				n.allocations = append(n.allocations, t)
 			} else {
 				all = append(all, gpu.Request{Tenant: t.Tenant, Profile: t.Profile, Exclusive: t.Exclusive})
 			}
@@ -102,7 +102,7 @@ func TestPlanMatchesBruteForceSearch(t *testing.T) {
 		var taken []gpu.Allocation
 		for range rapid.IntRange(0, 9).Draw(t, "slices") {
 			w := next()
-			n := bruteForce{cards: inv.GPUs, on: taken}
+			n := bruteForce{gpus: inv.GPUs, allocations: taken}
 			if free := n.freePlacements(w); len(free) > 0 && len(taken) < 6 {
 				taken = append(taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: rapid.SampledFrom(free).Draw(t, "place")})
 			}
@@ -126,8 +126,8 @@ func TestPlanUsesProfileSizesOfEachGPUModel(t *testing.T) {
 	slices.SortFunc(inv.GPUs, func(a, b gpu.Device) int { return int(a.MemoryBytes - b.MemoryBytes) })
 	small, large := inv.GPUs[0].UUID, inv.GPUs[1].UUID
 	var taken []gpu.Allocation
-	add := func(card, profile string, id, start, size int) {
-		taken = append(taken, gpu.Allocation{Tenant: "t", Claim: profile, SlicePlacement: gpu.SlicePlacement{GPU: card, Profile: profile, ID: id, Start: start, Size: size}})
+	add := func(device, profile string, id, start, size int) {
+		taken = append(taken, gpu.Allocation{Tenant: "t", Claim: profile, SlicePlacement: gpu.SlicePlacement{GPU: device, Profile: profile, ID: id, Start: start, Size: size}})
 	}
 	for _, start := range []int{0, 2, 4, 6} {
 		add(small, "1g.10gb", 9, start, 2)

@@ -41,13 +41,13 @@ func runConformance(t *testing.T, open func(*testing.T) (gpu.Driver, *gputest.Si
 			if test.sim && s == nil {
 				t.Skip("needs a driver with a Sim behind it")
 			}
-			b := &driverFixture{T: t, d: d, sim: s}
+			b := &driverFixture{T: t, driver: d, sim: s}
 			for _, c := range b.readInventory().GPUs {
-				if c.MIG && c.Fault == "" && b.card.UUID == "" {
-					b.card = c
+				if c.MIG && c.Fault == "" && b.gpu.UUID == "" {
+					b.gpu = c
 				}
 			}
-			if b.card.UUID == "" || len(b.card.Instances) > 0 {
+			if b.gpu.UUID == "" || len(b.gpu.Instances) > 0 {
 				t.Fatal("the node has no sound, empty card in MIG mode")
 			}
 			test.run(b)
@@ -58,14 +58,14 @@ func runConformance(t *testing.T, open func(*testing.T) (gpu.Driver, *gputest.Si
 // driverFixture holds the driver under test and the GPU that the test may partition.
 type driverFixture struct {
 	*testing.T
-	d    gpu.Driver
-	sim  *gputest.Sim
-	card gpu.Device
+	driver gpu.Driver
+	sim    *gputest.Sim
+	gpu    gpu.Device
 }
 
 func (b *driverFixture) readInventory() gpu.Inventory {
 	b.Helper()
-	inv, err := b.d.Inventory(b.Context())
+	inv, err := b.driver.Inventory(b.Context())
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -76,11 +76,11 @@ func (b *driverFixture) readInventory() gpu.Inventory {
 func (b *driverFixture) currentGPU() gpu.Device {
 	b.Helper()
 	for _, c := range b.readInventory().GPUs {
-		if c.UUID == b.card.UUID {
+		if c.UUID == b.gpu.UUID {
 			return c
 		}
 	}
-	b.Fatalf("%s is not in the inventory any more", b.card.UUID)
+	b.Fatalf("%s is not in the inventory any more", b.gpu.UUID)
 	return gpu.Device{}
 }
 
@@ -105,7 +105,7 @@ func (b *driverFixture) wantError(err, kind error) {
 
 func (b *driverFixture) ensure(p gpu.SlicePlacement) gpu.Instance {
 	b.Helper()
-	i, err := b.d.Ensure(b.Context(), p, 1)
+	i, err := b.driver.Ensure(b.Context(), p, 1)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -117,20 +117,20 @@ func (b *driverFixture) ensure(p gpu.SlicePlacement) gpu.Instance {
 
 func (b *driverFixture) remove(i gpu.Instance) {
 	b.Helper()
-	if err := b.d.Remove(b.Context(), b.placementOf(i), i.UUID, 1); err != nil {
+	if err := b.driver.Remove(b.Context(), b.placementOf(i), i.UUID, 1); err != nil {
 		b.Fatal(err)
 	}
 }
 
 func (b *driverFixture) placementOf(i gpu.Instance) gpu.SlicePlacement {
-	return gpu.SlicePlacement{GPU: b.card.UUID, ID: i.ID, Start: i.Start, Size: i.Size}
+	return gpu.SlicePlacement{GPU: b.gpu.UUID, ID: i.ID, Start: i.Start, Size: i.Size}
 }
 
 // allPlacements returns all placements of the GPU, grouped by profile.
 func (b *driverFixture) allPlacements() (all []gpu.SlicePlacement) {
-	for _, p := range b.card.Profiles {
+	for _, p := range b.gpu.Profiles {
 		for _, start := range p.Starts {
-			all = append(all, gpu.SlicePlacement{GPU: b.card.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
+			all = append(all, gpu.SlicePlacement{GPU: b.gpu.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 		}
 	}
 	return all
@@ -141,14 +141,14 @@ func (b *driverFixture) testInventory() {
 	if inv.Boot == "" || inv.Driver == "" || !slices.IsSortedFunc(inv.GPUs, func(a, b gpu.Device) int { return strings.Compare(a.UUID, b.UUID) }) {
 		b.Errorf("want a boot id, a version and cards in order: %+v", inv)
 	}
-	for _, p := range b.card.Profiles {
+	for _, p := range b.gpu.Profiles {
 		end := slices.Max(p.Starts) + p.Size
-		if p.Name == "" || p.Compute < 1 || p.Compute > b.card.Compute || p.MemoryBytes < 1<<30 || p.Max < 1 || end > b.card.Memory {
-			b.Errorf("profile %+v does not fit on a card of %d and %d slices", p, b.card.Compute, b.card.Memory)
+		if p.Name == "" || p.Compute < 1 || p.Compute > b.gpu.Compute || p.MemoryBytes < 1<<30 || p.Max < 1 || end > b.gpu.Memory {
+			b.Errorf("profile %+v does not fit on a card of %d and %d slices", p, b.gpu.Compute, b.gpu.Memory)
 		}
 	}
-	load, err := b.d.Sample(b.Context(), []string{"MIG-gone", b.card.UUID})
-	if err != nil || len(load) != 2 || load[0] != (gpu.Sample{UUID: "MIG-gone", MemoryBytes: -1, Busy: -1}) || load[1].UUID != b.card.UUID {
+	load, err := b.driver.Sample(b.Context(), []string{"MIG-gone", b.gpu.UUID})
+	if err != nil || len(load) != 2 || load[0] != (gpu.Sample{UUID: "MIG-gone", MemoryBytes: -1, Busy: -1}) || load[1].UUID != b.gpu.UUID {
 		b.Errorf("load of a device that is gone, and of the card: %+v, %v", load, err)
 	}
 }
@@ -179,7 +179,7 @@ func (b *driverFixture) testEnsureIsIdempotent() {
 func (b *driverFixture) testUnsupportedPlacement() {
 	p := b.allPlacements()[0]
 	for _, change := range []func(*gpu.SlicePlacement){
-		func(p *gpu.SlicePlacement) { p.Start = b.card.Memory },
+		func(p *gpu.SlicePlacement) { p.Start = b.gpu.Memory },
 		func(p *gpu.SlicePlacement) { p.Start = -1 },
 		func(p *gpu.SlicePlacement) { p.ID = 99 },
 		func(p *gpu.SlicePlacement) { p.Size += 2 },
@@ -187,11 +187,11 @@ func (b *driverFixture) testUnsupportedPlacement() {
 	} {
 		q := p
 		change(&q)
-		_, err := b.d.Ensure(b.Context(), q, 1)
+		_, err := b.driver.Ensure(b.Context(), q, 1)
 		b.wantError(err, gpu.ErrUnsupported)
 	}
 	p.GPU = "GPU-unknown"
-	_, err := b.d.Ensure(b.Context(), p, 1)
+	_, err := b.driver.Ensure(b.Context(), p, 1)
 	b.wantError(err, gpu.ErrAbsent)
 	b.wantInstances()
 }
@@ -201,7 +201,7 @@ func (b *driverFixture) testFullGPU() {
 	var have []gpu.Instance
 	for _, p := range b.allPlacements() {
 		room := !slices.ContainsFunc(have, func(i gpu.Instance) bool { return p.Start < i.Start+i.Size && i.Start < p.Start+p.Size })
-		i, err := b.d.Ensure(b.Context(), p, 1)
+		i, err := b.driver.Ensure(b.Context(), p, 1)
 		if room != (err == nil) {
 			b.Fatalf("%+v beside %+v: %v", p, have, err)
 		}
@@ -212,14 +212,14 @@ func (b *driverFixture) testFullGPU() {
 		have = append(have, i)
 	}
 	b.wantInstances(have...)
-	for _, p := range b.card.Profiles {
+	for _, p := range b.gpu.Profiles {
 		if p.Max == 1 && len(p.Starts) > 1 {
 			b.remove(have[0])
 			b.remove(have[1])
-			at := gpu.SlicePlacement{GPU: b.card.UUID, ID: p.ID, Start: have[0].Start, Size: p.Size}
+			at := gpu.SlicePlacement{GPU: b.gpu.UUID, ID: p.ID, Start: have[0].Start, Size: p.Size}
 			b.ensure(at)
 			at.Start = have[1].Start
-			_, err := b.d.Ensure(b.Context(), at, 1)
+			_, err := b.driver.Ensure(b.Context(), at, 1)
 			b.wantError(err, gpu.ErrNoCapacity)
 			return
 		}
@@ -228,8 +228,8 @@ func (b *driverFixture) testFullGPU() {
 
 func (b *driverFixture) testRemoval() {
 	first, second := b.ensure(b.allPlacements()[0]), b.ensure(b.allPlacements()[1])
-	b.wantError(b.d.Remove(b.Context(), b.placementOf(first), second.UUID, 1), gpu.ErrStale)
-	b.wantError(b.d.Remove(b.Context(), b.placementOf(first), "", 1), gpu.ErrStale)
+	b.wantError(b.driver.Remove(b.Context(), b.placementOf(first), second.UUID, 1), gpu.ErrStale)
+	b.wantError(b.driver.Remove(b.Context(), b.placementOf(first), "", 1), gpu.ErrStale)
 	b.wantInstances(first, second)
 	b.remove(first)
 	b.remove(first)
@@ -238,15 +238,15 @@ func (b *driverFixture) testRemoval() {
 
 func (b *driverFixture) testStaleFence() {
 	p := b.allPlacements()[0]
-	i, err := b.d.Ensure(b.Context(), p, 7)
+	i, err := b.driver.Ensure(b.Context(), p, 7)
 	if err != nil {
 		b.Fatal(err)
 	}
-	_, err = b.d.Ensure(b.Context(), p, 6)
+	_, err = b.driver.Ensure(b.Context(), p, 6)
 	b.wantError(err, gpu.ErrStale)
-	b.wantError(b.d.Remove(b.Context(), p, i.UUID, 6), gpu.ErrStale)
+	b.wantError(b.driver.Remove(b.Context(), p, i.UUID, 6), gpu.ErrStale)
 	b.wantInstances(i)
-	if err := b.d.Remove(b.Context(), p, i.UUID, 7); err != nil {
+	if err := b.driver.Remove(b.Context(), p, i.UUID, 7); err != nil {
 		b.Error(err)
 	}
 }
@@ -254,10 +254,10 @@ func (b *driverFixture) testStaleFence() {
 func (b *driverFixture) testCanceledContext() {
 	ctx, cancel := context.WithCancel(b.Context())
 	cancel()
-	_, err := b.d.Inventory(ctx)
+	_, err := b.driver.Inventory(ctx)
 	b.wantError(err, context.Canceled)
-	_, err = b.d.Ensure(ctx, b.allPlacements()[0], 1)
+	_, err = b.driver.Ensure(ctx, b.allPlacements()[0], 1)
 	b.wantError(err, context.Canceled)
-	b.wantError(b.d.Watch(ctx, func(gpu.Event) {}), context.Canceled)
+	b.wantError(b.driver.Watch(ctx, func(gpu.Event) {}), context.Canceled)
 	b.wantInstances()
 }

@@ -13,14 +13,14 @@ import (
 func (b *driverFixture) testPartialInstance() {
 	p := b.allPlacements()[0]
 	b.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
-	_, err := b.d.Ensure(b.Context(), p, 1)
+	_, err := b.driver.Ensure(b.Context(), p, 1)
 	b.wantError(err, gpu.ErrNoCapacity)
 	b.wantInstances(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
 	i := b.ensure(p)
 	b.wantInstances(i)
 
 	b.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse)
-	b.wantError(b.d.Remove(b.Context(), p, i.UUID, 1), gpu.ErrInUse)
+	b.wantError(b.driver.Remove(b.Context(), p, i.UUID, 1), gpu.ErrInUse)
 	b.wantInstances(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
 	b.remove(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
 	b.wantInstances()
@@ -29,12 +29,12 @@ func (b *driverFixture) testPartialInstance() {
 func (b *driverFixture) testLostResponse() {
 	p := b.allPlacements()[0]
 	b.sim.FailNext(gputest.Respond, gpu.ErrTimeout)
-	_, err := b.d.Ensure(b.Context(), p, 1)
+	_, err := b.driver.Ensure(b.Context(), p, 1)
 	b.wantError(err, gpu.ErrTimeout)
 	i := b.ensure(p)
 	b.wantInstances(i)
 	b.sim.FailNext(gputest.Respond, gpu.ErrTimeout)
-	b.wantError(b.d.Remove(b.Context(), p, i.UUID, 1), gpu.ErrTimeout)
+	b.wantError(b.driver.Remove(b.Context(), p, i.UUID, 1), gpu.ErrTimeout)
 	b.remove(i)
 	b.wantInstances()
 }
@@ -42,9 +42,9 @@ func (b *driverFixture) testLostResponse() {
 func (b *driverFixture) testInstanceInUse() {
 	i := b.ensure(b.allPlacements()[0])
 	end := b.sim.Use(i.UUID, 5<<30)
-	b.wantError(b.d.Remove(b.Context(), b.placementOf(i), i.UUID, 1), gpu.ErrInUse)
+	b.wantError(b.driver.Remove(b.Context(), b.placementOf(i), i.UUID, 1), gpu.ErrInUse)
 	b.wantInstances(i)
-	if load, err := b.d.Sample(b.Context(), []string{i.UUID}); err != nil || len(load) != 1 || load[0].MemoryBytes != 5<<30 {
+	if load, err := b.driver.Sample(b.Context(), []string{i.UUID}); err != nil || len(load) != 1 || load[0].MemoryBytes != 5<<30 {
 		b.Errorf("load of an instance with 5 GiB in use: %+v, %v", load, err)
 	}
 	end()
@@ -61,7 +61,7 @@ func (b *driverFixture) testReboot() {
 	}
 	b.wantInstances()
 	if !b.currentGPU().MIG {
-		_, err := b.d.Ensure(b.Context(), p, 1)
+		_, err := b.driver.Ensure(b.Context(), p, 1)
 		b.wantError(err, gpu.ErrUnsupported)
 		if err := b.sim.SetMIG(true); err != nil {
 			b.Fatal(err)
@@ -75,9 +75,9 @@ func (b *driverFixture) testReboot() {
 func (b *driverFixture) testPermissionDenied() {
 	i := b.ensure(b.allPlacements()[0])
 	b.sim.DenyAccess()
-	_, err := b.d.Ensure(b.Context(), b.allPlacements()[1], 1)
+	_, err := b.driver.Ensure(b.Context(), b.allPlacements()[1], 1)
 	b.wantError(err, gpu.ErrDenied)
-	b.wantError(b.d.Remove(b.Context(), b.placementOf(i), i.UUID, 1), gpu.ErrDenied)
+	b.wantError(b.driver.Remove(b.Context(), b.placementOf(i), i.UUID, 1), gpu.ErrDenied)
 	if b.currentGPU().Fault == "" {
 		b.Error("a card whose instances nobody may list looks free")
 	}
@@ -85,27 +85,27 @@ func (b *driverFixture) testPermissionDenied() {
 
 func (b *driverFixture) testFailedGPU() {
 	i := b.ensure(b.allPlacements()[0])
-	b.sim.FailGPU(b.card.UUID, "it has fallen off the bus")
+	b.sim.FailGPU(b.gpu.UUID, "it has fallen off the bus")
 	if b.currentGPU().Fault == "" {
 		b.Error("the card looks sound")
 	}
-	_, err := b.d.Ensure(b.Context(), b.allPlacements()[0], 1)
+	_, err := b.driver.Ensure(b.Context(), b.allPlacements()[0], 1)
 	b.wantError(err, gpu.ErrLost)
-	b.wantError(b.d.Remove(b.Context(), b.placementOf(i), i.UUID, 1), gpu.ErrLost)
+	b.wantError(b.driver.Remove(b.Context(), b.placementOf(i), i.UUID, 1), gpu.ErrLost)
 }
 
 func (b *driverFixture) testEvents() {
 	ctx, cancel := context.WithCancel(b.Context())
 	events, ended := make(chan gpu.Event), make(chan error)
 	go func() {
-		ended <- b.d.Watch(ctx, func(e gpu.Event) {
+		ended <- b.driver.Watch(ctx, func(e gpu.Event) {
 			select {
 			case events <- e:
 			case <-ctx.Done():
 			}
 		})
 	}()
-	want := gpu.Event{GPU: b.card.UUID, XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"}
+	want := gpu.Event{GPU: b.gpu.UUID, XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"}
 	for again := time.NewTicker(10 * time.Millisecond); ; { // repeat, because the start of the watch is not observable
 		select {
 		case <-again.C:

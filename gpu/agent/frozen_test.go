@@ -53,7 +53,7 @@ func frozenFile(t *testing.T, dir string) (thaw func()) {
 
 // testUnkillableAgents checks that the client stops starting agents while too many are stuck in the
 // kernel.
-func (n *node) testUnkillableAgents() {
+func (n *nvmlClient) testUnkillableAgents() {
 	if testing.Short() {
 		n.Skip("takes 20 seconds: -short")
 	}
@@ -82,12 +82,12 @@ func (n *node) testUnkillableAgents() {
 			n.Fatalf("the file system is thawed, %d agents are left: %v", left, err)
 		}
 	}
-	if err := n.Close(); err != nil { // it has a file there
+	if err := n.Close(); err != nil { // the client holds a file open on the frozen file system
 		n.Error(err)
 	}
 }
 
-func (n *node) countStuck() int {
+func (n *nvmlClient) countStuck() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.stuck

@@ -32,14 +32,14 @@ func newNVMLFixture(t *testing.T) nvmlFixture {
 		}
 	}
 	r := nvmlFixture{program: filepath.Join(t.TempDir(), "bulkhead-gpu")}
-	module := output(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/NVIDIA/go-nvml")
+	module := runCommand(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/NVIDIA/go-nvml")
 	r.header = filepath.Join(strings.TrimSpace(module), "pkg", "nvml")
-	output(t, "make", "-C", "../..", "gpu", "GPU="+r.program)
+	runCommand(t, "make", "-C", "../..", "gpu", "GPU="+r.program)
 	r.library = r.compile(t)
 	return r
 }
 
-func output(t *testing.T, name string, args ...string) string {
+func runCommand(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(name, args...)
 	cmd.Env = append(os.Environ(), "GOFLAGS=-mod=mod -buildvcs=false")
@@ -58,37 +58,37 @@ func (r nvmlFixture) compile(t *testing.T, without ...string) string {
 	for _, name := range without {
 		args = append(args, "-D"+name+"=without_"+name)
 	}
-	output(t, "gcc", args...)
+	runCommand(t, "gcc", args...)
 	return lib
 }
 
-// node is a client whose fake NVML library has its own state and faults.
-type node struct {
+// nvmlClient is a client whose fake NVML library has its own state and faults.
+type nvmlClient struct {
 	*testing.T
 	*Client
 	dir string
 }
 
-func (r nvmlFixture) node(t *testing.T, library string) *node {
+func (r nvmlFixture) startClient(t *testing.T, library string) *nvmlClient {
 	t.Helper()
-	n := &node{T: t, dir: t.TempDir()}
+	n := &nvmlClient{T: t, dir: t.TempDir()}
 	n.injectFault("")
 	if err := os.WriteFile(filepath.Join(n.dir, "frozen"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.Client = start(t, Config{Binary: r.program, Env: []string{"LD_PRELOAD=" + library, "NVML_TEST=" + n.dir}})
+	n.Client = startClient(t, Config{Binary: r.program, Env: []string{"LD_PRELOAD=" + library, "NVML_TEST=" + n.dir}})
 	return n
 }
 
 // injectFault sets the fault that the library simulates from now on; see testdata/nvml.c.
-func (n *node) injectFault(text string) {
+func (n *nvmlClient) injectFault(text string) {
 	n.Helper()
 	if err := os.WriteFile(filepath.Join(n.dir, "fault"), []byte(text), 0o600); err != nil {
 		n.Fatal(err)
 	}
 }
 
-func (n *node) listGPUs() []gpu.Device {
+func (n *nvmlClient) listGPUs() []gpu.Device {
 	n.Helper()
 	inv, err := n.Inventory(n.Context())
 	if err != nil {
@@ -100,48 +100,48 @@ func (n *node) listGPUs() []gpu.Device {
 	return inv.GPUs
 }
 
-func (n *node) wantError(err, kind error) {
+func (n *nvmlClient) wantError(err, kind error) {
 	n.Helper()
 	if !errors.Is(err, kind) {
 		n.Fatalf("got %v, want %v", err, kind)
 	}
 }
 
-const h200 = "GPU-00000000-0000-4000-8000-000000000000"
+const h200UUID = "GPU-00000000-0000-4000-8000-000000000000"
 
-var testPlacement = gpu.SlicePlacement{GPU: h200, ID: 0, Start: 3, Size: 1}
+var testPlacement = gpu.SlicePlacement{GPU: h200UUID, ID: 0, Start: 3, Size: 1}
 
 func TestNVMLDriverConformsAndSurvivesLibraryFaults(t *testing.T) {
 	r := newNVMLFixture(t)
 	t.Run("conforms", func(t *testing.T) {
-		runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.node(t, r.library), nil })
+		runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.startClient(t, r.library), nil })
 	})
-	for name, test := range map[string]func(*node){
-		"errors": (*node).testErrorMapping, "half an instance": (*node).testPartialInstance, "hang": (*node).testHang, "crash": (*node).testCrash,
-		"failed card": (*node).testFailedGPU, "event": (*node).testEvents, "confined": (*node).testSandbox, "restarts": (*node).testRestarts,
-		"stuck in the kernel": (*node).testUnkillableAgents, "without a supervisor": (*node).testAgentExitsWithSupervisor,
+	for name, test := range map[string]func(*nvmlClient){
+		"errors": (*nvmlClient).testErrorMapping, "half an instance": (*nvmlClient).testPartialInstance, "hang": (*nvmlClient).testHang, "crash": (*nvmlClient).testCrash,
+		"failed card": (*nvmlClient).testFailedGPU, "event": (*nvmlClient).testEvents, "confined": (*nvmlClient).testSandbox, "restarts": (*nvmlClient).testRestarts,
+		"stuck in the kernel": (*nvmlClient).testUnkillableAgents, "without a supervisor": (*nvmlClient).testAgentExitsWithSupervisor,
 	} {
-		t.Run(name, func(t *testing.T) { test(r.node(t, r.library)) })
+		t.Run(name, func(t *testing.T) { test(r.startClient(t, r.library)) })
 	}
 	t.Run("missing functions", func(t *testing.T) {
-		n := r.node(t, r.compile(t, "nvmlDeviceCreateGpuInstanceWithPlacement", "nvmlDeviceGetUtilizationRates", "nvmlDeviceGetFieldValues", "nvmlEventSetCreate"))
+		n := r.startClient(t, r.compile(t, "nvmlDeviceCreateGpuInstanceWithPlacement", "nvmlDeviceGetUtilizationRates", "nvmlDeviceGetFieldValues", "nvmlEventSetCreate"))
 		if n.listGPUs()[0].MIG {
 			t.Error("a card that nobody can cut looks as if it were cut")
 		}
 		_, err := n.Ensure(t.Context(), testPlacement, 1)
 		n.wantError(err, gpu.ErrUnsupported)
 		n.wantError(n.Watch(t.Context(), nil), gpu.ErrUnsupported)
-		if load, err := n.Sample(t.Context(), []string{h200}); err != nil || load[0].MemoryBytes != 1<<30 || load[0].Busy != -1 {
+		if load, err := n.Sample(t.Context(), []string{h200UUID}); err != nil || load[0].MemoryBytes != 1<<30 || load[0].Busy != -1 {
 			t.Errorf("load: %+v, %v", load, err)
 		}
-		n = r.node(t, r.compile(t, "nvmlErrorString"))
+		n = r.startClient(t, r.compile(t, "nvmlErrorString"))
 		_, err = n.Inventory(t.Context())
 		n.wantError(err, gpu.ErrUnsupported)
 	})
 	t.Run("this machine", func(t *testing.T) {
 		c, err := Start(Config{Binary: r.program})
 		if errors.Is(err, gpu.ErrAbsent) {
-			return // it has no driver, and the agent can say so
+			return // expected: without a driver the agent reports ErrAbsent
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -160,7 +160,7 @@ func TestNVMLDriverConformsAndSurvivesLibraryFaults(t *testing.T) {
 	t.Run("not linked with -z now", func(t *testing.T) { checkLazyBinding(t, r.program) })
 }
 
-func (n *node) testErrorMapping() {
+func (n *nvmlClient) testErrorMapping() {
 	for fault, want := range map[string]error{
 		"nvmlDeviceCreateGpuInstanceWithPlacement 4":  gpu.ErrDenied,
 		"nvmlDeviceCreateGpuInstanceWithPlacement 23": gpu.ErrNoCapacity,
@@ -180,7 +180,7 @@ func (n *node) testErrorMapping() {
 	}
 }
 
-func (n *node) testPartialInstance() {
+func (n *nvmlClient) testPartialInstance() {
 	n.injectFault("nvmlGpuInstanceCreateComputeInstance 23")
 	_, err := n.Ensure(n.Context(), testPlacement, 1)
 	n.wantError(err, gpu.ErrNoCapacity)
@@ -202,7 +202,7 @@ func (n *node) testPartialInstance() {
 	}
 }
 
-func (n *node) testHang() {
+func (n *nvmlClient) testHang() {
 	n.injectFault("nvmlDeviceGetGpuInstances hang")
 	ctx, cancel := context.WithTimeout(n.Context(), 200*time.Millisecond)
 	defer cancel()
@@ -217,7 +217,7 @@ func (n *node) testHang() {
 
 // testAgentExitsWithSupervisor checks that an agent exits with its supervisor even while the library
 // hangs.
-func (n *node) testAgentExitsWithSupervisor() {
+func (n *nvmlClient) testAgentExitsWithSupervisor() {
 	n.injectFault("nvmlDeviceGetGpuInstances hang")
 	cmd, in, _, err := n.startProcess()
 	if err != nil {
@@ -231,7 +231,7 @@ func (n *node) testAgentExitsWithSupervisor() {
 	}
 }
 
-func (n *node) testCrash() {
+func (n *nvmlClient) testCrash() {
 	n.injectFault("nvmlDeviceGetGpuInstances crash")
 	_, err := n.Inventory(n.Context())
 	n.wantError(err, gpu.ErrTimeout)
@@ -242,7 +242,7 @@ func (n *node) testCrash() {
 	n.listGPUs()
 }
 
-func (n *node) testFailedGPU() {
+func (n *nvmlClient) testFailedGPU() {
 	n.injectFault("nvmlDeviceGetMemoryInfo 15")
 	for _, c := range n.listGPUs() {
 		if c.Fault == "" || c.Model == "" {
@@ -264,12 +264,12 @@ func (n *node) testFailedGPU() {
 	}
 }
 
-func (n *node) testEvents() {
+func (n *nvmlClient) testEvents() {
 	n.injectFault("xid 79")
 	ctx, cancel := context.WithCancel(n.Context())
 	defer cancel()
 	err := n.Watch(ctx, func(e gpu.Event) {
-		if e.GPU != h200 || e.XID != 79 || !e.Fatal {
+		if e.GPU != h200UUID || e.XID != 79 || !e.Fatal {
 			n.Errorf("event %+v", e)
 		}
 		cancel()
@@ -278,7 +278,7 @@ func (n *node) testEvents() {
 }
 
 // testSandbox makes the library try to reach files and sockets that the sandbox forbids.
-func (n *node) testSandbox() {
+func (n *nvmlClient) testSandbox() {
 	n.injectFault("nvmlDeviceGetMigMode escape")
 	c := n.listGPUs()[0]
 	if _, err := ll.LandlockGetABIVersion(); err != nil && strings.Contains(c.Fault, "NVML 2") {
@@ -289,7 +289,7 @@ func (n *node) testSandbox() {
 	}
 }
 
-func (n *node) testRestarts() {
+func (n *nvmlClient) testRestarts() {
 	began := time.Now()
 	for range 100 {
 		n.listGPUs()

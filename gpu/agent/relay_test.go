@@ -65,10 +65,10 @@ func startWithSim(t *testing.T, s *gputest.Sim) (c *Client, die func() error) {
 		}
 	}()
 	t.Cleanup(func() { l.Close(); os.RemoveAll(dir) })
-	return start(t, Config{Binary: executable(t), Env: []string{relayEnv + "=" + l.Addr().String()}}), func() error { return (*last.Load()).Close() }
+	return startClient(t, Config{Binary: testExecutable(t), Env: []string{relayEnv + "=" + l.Addr().String()}}), func() error { return (*last.Load()).Close() }
 }
 
-func executable(t *testing.T) string {
+func testExecutable(t *testing.T) string {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -77,7 +77,7 @@ func executable(t *testing.T) string {
 	return self
 }
 
-func start(t *testing.T, cfg Config) *Client {
+func startClient(t *testing.T, cfg Config) *Client {
 	t.Helper()
 	c, err := Start(cfg)
 	if err != nil {
@@ -143,7 +143,7 @@ func TestFenceIsEnforcedAcrossAgentProcesses(t *testing.T) {
 	if _, err := c.Ensure(t.Context(), p, 9); err != nil {
 		t.Fatal(err)
 	}
-	s.Reboot() // forgets it, as a new process does
+	s.Reboot() // the Sim forgets the fence, as a new agent process does
 	if _, err := c.Ensure(t.Context(), p, 8); !errors.Is(err, gpu.ErrStale) {
 		t.Errorf("an older binding: %v", err)
 	}

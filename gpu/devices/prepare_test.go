@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	first  = "GPU-11111111-0000-4000-8000-000000000000"
-	second = "GPU-22222222-0000-4000-8000-000000000000"
+	firstGPU  = "GPU-11111111-0000-4000-8000-000000000000"
+	secondGPU = "GPU-22222222-0000-4000-8000-000000000000"
 )
 
 // newFakeHost returns a Host in a temporary directory with the driver's proc files and stubs of its
@@ -24,7 +24,7 @@ func newFakeHost(t *testing.T) Host {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can make device nodes")
 	}
-	h := Host{Root: t.TempDir(), GID: 4321, MIG: func(uuid string) bool { return uuid == first }, Out: new(bytes.Buffer)}
+	h := Host{Root: t.TempDir(), GID: 4321, MIG: func(uuid string) bool { return uuid == firstGPU }, Out: new(bytes.Buffer)}
 	table := "config 1\nmonitor 2\n"
 	for n, gpu := 3, 0; gpu < 32; gpu++ {
 		for gi := range 15 {
@@ -38,17 +38,17 @@ func newFakeHost(t *testing.T) Host {
 	}
 	for name, text := range map[string]string{
 		"proc/devices": "Character devices:\n  1 mem\n195 nvidia\n195 nvidiactl\n235 nvidia-caps\n511 nvidia-uvm\n\nBlock devices:\n  7 loop\n",
-		"proc/driver/nvidia/gpus/0000:01:00.0/information": "Model: \t\t NVIDIA H200\nGPU UUID: \t " + first + "\nDevice Minor: \t 0\n",
-		"proc/driver/nvidia/gpus/0000:02:00.0/information": "Model: \t\t NVIDIA H200\nGPU UUID: \t " + second + "\nDevice Minor: \t 5\n",
+		"proc/driver/nvidia/gpus/0000:01:00.0/information": "Model: \t\t NVIDIA H200\nGPU UUID: \t " + firstGPU + "\nDevice Minor: \t 0\n",
+		"proc/driver/nvidia/gpus/0000:02:00.0/information": "Model: \t\t NVIDIA H200\nGPU UUID: \t " + secondGPU + "\nDevice Minor: \t 5\n",
 		"proc/driver/nvidia-caps/mig-minors":               table,
 		"proc/driver/nvidia/capabilities/mig/config":       "DeviceFileMinor: 1\nDeviceFileMode: 256\nDeviceFileModify: 1\n",
 		"proc/driver/nvidia/capabilities/mig/monitor":      "DeviceFileMinor: 2\nDeviceFileMode: 256\nDeviceFileModify: 1\n",
 	} {
-		write(t, filepath.Join(h.Root, name), text, 0o600)
+		writeFile(t, filepath.Join(h.Root, name), text, 0o600)
 	}
 	bin := t.TempDir()
-	write(t, filepath.Join(bin, "nvidia-smi"), `#!/bin/sh
-[ "$1 $2" = "-i `+first+`" ] || { echo "another card is asked for: $*"; exit 1; }
+	writeFile(t, filepath.Join(bin, "nvidia-smi"), `#!/bin/sh
+[ "$1 $2" = "-i `+firstGPU+`" ] || { echo "another card is asked for: $*"; exit 1; }
 case "$3" in
 -mig) if [ -e `+bin+`/held ]; then echo "In use by another client"; else touch `+bin+`/on; fi ;;
 *) if [ -e `+bin+`/on ]; then echo Enabled; else echo Disabled; fi ;;
@@ -58,7 +58,7 @@ esac
 	return h
 }
 
-func write(t *testing.T, path, text string, mode os.FileMode) {
+func writeFile(t *testing.T, path, text string, mode os.FileMode) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestPrepareCreatesDeviceFilesIdempotently(t *testing.T) {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{first + ": MIG mode is on", first + ": 136 device files", second + ": 136 device nodes"} {
+	for _, want := range []string{firstGPU + ": MIG mode is on", firstGPU + ": 136 device files", secondGPU + ": 136 device nodes"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it did not say %q:\n%s", want, out)
 		}
@@ -110,7 +110,7 @@ func TestPrepareCreatesDeviceFilesIdempotently(t *testing.T) {
 
 func TestPrepareReportsGPUThatCannotEnterMIGMode(t *testing.T) {
 	h := newFakeHost(t)
-	write(t, filepath.Join(strings.Split(os.Getenv("PATH"), ":")[0], "held"), "", 0o600)
+	writeFile(t, filepath.Join(strings.Split(os.Getenv("PATH"), ":")[0], "held"), "", 0o600)
 	if err := h.Prepare(); errors.Is(err, unix.EPERM) {
 		t.Skip("this root cannot make device nodes: ", err)
 	} else if err == nil || !strings.Contains(err.Error(), "In use by another client") {
@@ -123,7 +123,7 @@ func TestPrepareReportsGPUThatCannotEnterMIGMode(t *testing.T) {
 
 func TestPrepareRejectsUnexpectedCapabilityNumbers(t *testing.T) {
 	h := newFakeHost(t)
-	write(t, filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), "gpu0/gi14/ci7/access 999\n", 0o600)
+	writeFile(t, filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), "gpu0/gi14/ci7/access 999\n", 0o600)
 	if err := h.Prepare(); err == nil || !strings.Contains(err.Error(), `"999", not 137`) {
 		t.Errorf("a driver with another table: %v", err)
 	}
@@ -131,8 +131,8 @@ func TestPrepareRejectsUnexpectedCapabilityNumbers(t *testing.T) {
 
 func TestPrepareFailsWithoutDriver(t *testing.T) {
 	h := newFakeHost(t)
-	write(t, filepath.Join(h.Root, "proc/devices"), "Character devices:\n  1 mem\n", 0o600)
-	write(t, filepath.Join(strings.Split(os.Getenv("PATH"), ":")[0], "modprobe"), "#!/bin/sh\necho no module; exit 1\n", 0o700)
+	writeFile(t, filepath.Join(h.Root, "proc/devices"), "Character devices:\n  1 mem\n", 0o600)
+	writeFile(t, filepath.Join(strings.Split(os.Getenv("PATH"), ":")[0], "modprobe"), "#!/bin/sh\necho no module; exit 1\n", 0o700)
 	if err := h.Prepare(); !errors.Is(err, ErrNoDriver) {
 		t.Error(err)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestLinkedAdapterConforms(t *testing.T) {
-	plugintest.Run(t, func(*testing.T) provider.Adapter { return anthropic.New() }, options())
+	plugintest.Run(t, func(*testing.T) provider.Adapter { return anthropic.New() }, conformanceOptions())
 }
 
 func TestPluginConforms(t *testing.T) {
@@ -19,23 +19,23 @@ func TestPluginConforms(t *testing.T) {
 	}
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/anthropic/bulkhead-provider-anthropic")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
-	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())
+	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, conformanceOptions())
 }
 
 // These responses follow platform.claude.com/docs/en/build-with-claude/streaming and
 // .../prompt-caching, with added pings and unknown block types.
 const (
-	plain = `{"id":"msg_01XFDUDYJgAACzvnptvVoYEL","type":"message","role":"assistant","model":"claude-opus-4-7","content":[{"type":"text","text":"Hello!"}],` +
+	completeMessage = `{"id":"msg_01XFDUDYJgAACzvnptvVoYEL","type":"message","role":"assistant","model":"claude-opus-4-7","content":[{"type":"text","text":"Hello!"}],` +
 		`"stop_reason":"end_turn","stop_sequence":null,"usage":{"input_tokens":12,"cache_creation_input_tokens":248,"cache_read_input_tokens":1800,` +
 		`"cache_creation":{"ephemeral_5m_input_tokens":148,"ephemeral_1h_input_tokens":100},"output_tokens":6,"service_tier":"standard"}}`
-	start = `event: message_start
+	startEvent = `event: message_start
 data: {"type":"message_start","message":{"id":"msg_014p7gG3wDgGV9EUtLvnow3U","type":"message","role":"assistant","model":"claude-opus-4-7","stop_sequence":null,"usage":{"input_tokens":472,"output_tokens":2},"content":[],"stop_reason":null}}
 
 event: ping
 data: {"type": "ping"}
 
 `
-	thinks = `event: content_block_start
+	thinkingEvents = `event: content_block_start
 data: {"type":"content_block_start","index":0,"content_block":{"type":"thinking","thinking":"","signature":""}}
 
 event: content_block_delta
@@ -48,7 +48,7 @@ event: content_block_stop
 data: {"type":"content_block_stop","index":0}
 
 `
-	uses = `event: content_block_start
+	toolUseEvents = `event: content_block_start
 data: {"type":"content_block_start","index":1,"content_block":{"type":"text","text":""}}
 
 event: content_block_delta
@@ -73,7 +73,7 @@ event: content_block_stop
 data: {"type":"content_block_stop","index":2}
 
 `
-	ends = `event: message_delta
+	endEvents = `event: message_delta
 data: {"type":"message_delta","delta":{"stop_reason":"tool_use","stop_sequence":null},"usage":{"output_tokens":30}}
 
 event: message_stop
@@ -82,12 +82,12 @@ data: {"type":"message_stop"}
 `
 )
 
-func options() plugintest.Options {
+func conformanceOptions() plugintest.Options {
 	o := plugintest.Options{UsageField: "input_tokens"}
 	for _, e := range []bulkhead.Endpoint{bulkhead.Messages, bulkhead.ChatCompletions, bulkhead.Responses} {
 		o.Exchanges = append(o.Exchanges,
-			plugintest.Exchange{Name: string(e[:4]) + " plain", Call: plugintest.Sample(e, false), Upstream: plain, Usage: &bulkhead.Usage{Input: 12, CacheRead: 1800, CacheWrite: 148, CacheWriteHour: 100, Output: 6}},
-			plugintest.Exchange{Name: string(e[:4]) + " stream", Call: plugintest.Sample(e, true), Upstream: start + thinks + uses + ends, Usage: &bulkhead.Usage{Input: 472, Output: 30}})
+			plugintest.Exchange{Name: string(e[:4]) + " plain", Call: plugintest.Sample(e, false), Upstream: completeMessage, Usage: &bulkhead.Usage{Input: 12, CacheRead: 1800, CacheWrite: 148, CacheWriteHour: 100, Output: 6}},
+			plugintest.Exchange{Name: string(e[:4]) + " stream", Call: plugintest.Sample(e, true), Upstream: startEvent + thinkingEvents + toolUseEvents + endEvents, Usage: &bulkhead.Usage{Input: 472, Output: 30}})
 	}
 	return o
 }

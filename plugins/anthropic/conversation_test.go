@@ -55,20 +55,20 @@ func normalizedContent(t *testing.T, body []byte) (out object) {
 	if err := json.Unmarshal(raw, &out); err != nil {
 		t.Fatal(err)
 	}
-	strip(out)
+	stripEquivalentFields(out)
 	return out
 }
 
-func strip(v any) {
+func stripEquivalentFields(v any) {
 	switch v := v.(type) {
 	case []any:
 		for _, e := range v {
-			strip(e)
+			stripEquivalentFields(e)
 		}
 	case map[string]any:
 		delete(v, "Field")
 		for _, e := range v {
-			strip(e)
+			stripEquivalentFields(e)
 		}
 	}
 }

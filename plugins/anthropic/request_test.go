@@ -16,7 +16,7 @@ import (
 )
 
 // translateCall returns the upstream request, or the name of the rejected field.
-func translateCall(t *testing.T, c provider.Call) (r *provider.Request, refused string) {
+func translateCall(t *testing.T, c provider.Call) (r *provider.Request, rejectedField string) {
 	t.Helper()
 	r, err := anthropic.New().Request(t.Context(), &c)
 	var e *bulkhead.Error
@@ -33,7 +33,7 @@ func TestMessagesRequestPassesThroughUnchanged(t *testing.T) {
 	const body = ` {"model" : "m", "max_tokens":5000,"system":[{"type":"text","text":"\u00e9<b>","cache_control":{"type":"ephemeral"}}], "messages":[{"role":"user","content":[{"type":"new_block","x":1.50}]}],"thinking":{"type":"enabled","budget_tokens":2048},"context_management":{"edits":[]}}`
 	for name, c := range map[string]struct {
 		call    provider.Call
-		change  []string // old, new
+		change  []string // expected replacement in the body: old text, new text
 		header  map[string]string
 		changed []string
 	}{
@@ -118,21 +118,21 @@ func TestOpenAIRequestIsTranslatedOrRejectedByField(t *testing.T) {
 			`"model":"claude-opus-4-7","tool_choice":{"type":"none"},"tools":[{"input_schema":{"type":"object"},"name":"none"}]`, ""},
 		{"picture in a result", "claude-opus-4-7", called(`[{"type":"image_url","image_url":{"url":"data:image/png;base64,aGk="}}]`), `"content":[{"source":{"data":"aGk=","media_type":"image/png","type":"base64"},"type":"image"}]`, ""},
 	} {
-		r, refused := translateCall(t, provider.Call{Endpoint: bulkhead.ChatCompletions, Model: c.model, Body: []byte(`{"model":"m",` + c.body + `}`)})
-		if refused != c.refused {
-			t.Errorf("%s: %q is refused, want %q", c.name, refused, c.refused)
-		} else if refused == "" && (!strings.Contains(string(r.Body), c.want) || r.Verbatim) {
+		r, rejectedField := translateCall(t, provider.Call{Endpoint: bulkhead.ChatCompletions, Model: c.model, Body: []byte(`{"model":"m",` + c.body + `}`)})
+		if rejectedField != c.refused {
+			t.Errorf("%s: %q is refused, want %q", c.name, rejectedField, c.refused)
+		} else if rejectedField == "" && (!strings.Contains(string(r.Body), c.want) || r.Verbatim) {
 			t.Errorf("%s: %s\nlacks %s", c.name, r.Body, c.want)
 		}
 	}
 }
 
 func TestThinkingIsSentBackUnchanged(t *testing.T) {
-	const events = start + thinks + `data: {"type":"content_block_start","index":1,"content_block":{"type":"redacted_thinking","data":"ZGF0YQ=="}}
+	const events = startEvent + thinkingEvents + `data: {"type":"content_block_start","index":1,"content_block":{"type":"redacted_thinking","data":"ZGF0YQ=="}}
 
 data: {"type":"content_block_stop","index":1}
 
-` + ends
+` + endEvents
 	c := provider.Call{Endpoint: bulkhead.Responses, Model: "claude-opus-4-7", Body: []byte(`{"model":"m","input":"hi"}`)}
 	s, err := anthropic.New().Stream(t.Context(), &c)
 	if err != nil {
@@ -143,13 +143,13 @@ data: {"type":"content_block_stop","index":1}
 	if err != nil || !d.Done {
 		t.Fatalf("%+v, %v", d, err)
 	}
-	completed := sse.ParseEvent(d.Terminal) // of several events the last data counts
+	completed := sse.ParseEvent(d.Terminal) // ParseEvent keeps the data of the last event
 	output := string(rawjson.Find(rawjson.Find(completed.Data[strings.LastIndex(string(completed.Data), "\n")+1:], "response"), "output"))
 	body := `{"model":"m","input":[{"role":"user","content":"hi"},{"type":"reasoning","summary":[],"encrypted_content":"gAAAA"},` + strings.Trim(output, "[]") + `,{"role":"user","content":"go on"}]}`
-	r, refused := translateCall(t, provider.Call{Endpoint: bulkhead.Responses, Model: "claude-opus-4-7", Body: []byte(body)})
+	r, rejectedField := translateCall(t, provider.Call{Endpoint: bulkhead.Responses, Model: "claude-opus-4-7", Body: []byte(body)})
 	want := `{"signature":"EqQBCgIYAhIM1gbcDa9GJwZA2b3h","thinking":"The user wants the weather in San Francisco.","type":"thinking"},{"data":"ZGF0YQ==","type":"redacted_thinking"}`
-	if refused != "" || !strings.Contains(string(r.Body), want) || strings.Contains(string(r.Body), "gAAAA") {
-		t.Errorf("%q %+v\nfrom %s", refused, r, body)
+	if rejectedField != "" || !strings.Contains(string(r.Body), want) || strings.Contains(string(r.Body), "gAAAA") {
+		t.Errorf("%q %+v\nfrom %s", rejectedField, r, body)
 	}
 }
 
@@ -158,9 +158,9 @@ func TestToolNamesAreEscapedReversibly(t *testing.T) {
 	for _, name := range []string{"a.b", "a_b", "a_0x2Eb", "a 0x2Eb", "a+b", "a%2Bb", "a~b", "_0x", "_0x5F0x", "%", "é😀", "a/b", "a:b", strings.Repeat("f", 65)} {
 		quoted := rawjson.Quote(name)
 		c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "claude-opus-4-7", Body: []byte(`{"model":"m","messages":[{"role":"user","content":"hi"}],"tools":[{"type":"function","function":{"name":` + quoted + `}}]}`)}
-		r, refused := translateCall(t, c)
-		if refused != "" {
-			t.Fatalf("%s: %s is refused", name, refused)
+		r, rejectedField := translateCall(t, c)
+		if rejectedField != "" {
+			t.Fatalf("%s: %s is refused", name, rejectedField)
 		}
 		var body struct{ Tools []struct{ Name string } }
 		if err := json.Unmarshal(r.Body, &body); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-func open(t testing.TB, e bulkhead.Endpoint, body string) provider.Stream {
+func openStream(t testing.TB, e bulkhead.Endpoint, body string) provider.Stream {
 	t.Helper()
 	s, err := anthropic.New().Stream(t.Context(), &provider.Call{Endpoint: e, Model: "claude-opus-4-7", Body: []byte(body), Stream: true, IncludeUsage: true})
 	if err != nil {
@@ -25,8 +25,8 @@ func open(t testing.TB, e bulkhead.Endpoint, body string) provider.Stream {
 
 func event(data string) string { return "event: x\ndata: " + data + "\n\n" }
 
-// delta returns a delta event for block 0.
-func delta(kind, field, text string) string {
+// deltaEvent returns a delta event for block 0.
+func deltaEvent(kind, field, text string) string {
 	return event(fmt.Sprintf(`{"type":"content_block_delta","index":0,"delta":{"type":%q,%q:%q}}`, kind, field, text))
 }
 
@@ -34,8 +34,8 @@ func TestMessagesStreamPassesThroughWithUsage(t *testing.T) {
 	const unknown = "event: new\r\ndata: {\"type\":\"new\",\"x\" : 1}\r\n\r\n"
 	const stop = "event: message_stop\ndata: {\"type\":\"message_stop\"}\n\n"
 	overloaded := event(`{"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}`)
-	long := delta("text_delta", "text", strings.Repeat("word ", 100))
-	partial := strings.TrimSuffix(ends, stop)
+	long := deltaEvent("text_delta", "text", strings.Repeat("word ", 100))
+	partial := strings.TrimSuffix(endEvents, stop)
 	for _, c := range []struct {
 		name, in, data, terminal string
 		usage                    *bulkhead.Usage
@@ -43,14 +43,14 @@ func TestMessagesStreamPassesThroughWithUsage(t *testing.T) {
 		done                     bool
 		code                     bulkhead.Code
 	}{
-		{"whole, with what nobody knows", start + unknown + thinks + ends, start + unknown + thinks, ends, &bulkhead.Usage{Input: 472, Output: 30}, 11, true, ""},
-		{"cut behind the start: its output tokens count nothing", start + long, start + long, "", &bulkhead.Usage{Input: 472}, 125, false, ""},
-		{"text behind a message_delta", start + partial + long, start + partial + long, "", &bulkhead.Usage{Input: 472, Output: 30}, 125, false, ""},
-		{"no message_stop", start + long + partial, start + long, partial + stop, &bulkhead.Usage{Input: 472, Output: 30}, 125, true, ""},
-		{"a name without data", "event: ping\n\n" + start + "event: ping\n\n: comment\n\n" + ends, start + ": comment\n\n", ends, &bulkhead.Usage{Input: 472, Output: 30}, 0, true, ""},
-		{"overloaded", start + long + overloaded, start + long, "", &bulkhead.Usage{Input: 472}, 125, false, bulkhead.CodeUpstreamOverloaded},
+		{"whole, with what nobody knows", startEvent + unknown + thinkingEvents + endEvents, startEvent + unknown + thinkingEvents, endEvents, &bulkhead.Usage{Input: 472, Output: 30}, 11, true, ""},
+		{"cut behind the start: its output tokens count nothing", startEvent + long, startEvent + long, "", &bulkhead.Usage{Input: 472}, 125, false, ""},
+		{"text behind a message_delta", startEvent + partial + long, startEvent + partial + long, "", &bulkhead.Usage{Input: 472, Output: 30}, 125, false, ""},
+		{"no message_stop", startEvent + long + partial, startEvent + long, partial + stop, &bulkhead.Usage{Input: 472, Output: 30}, 125, true, ""},
+		{"a name without data", "event: ping\n\n" + startEvent + "event: ping\n\n: comment\n\n" + endEvents, startEvent + ": comment\n\n", endEvents, &bulkhead.Usage{Input: 472, Output: 30}, 0, true, ""},
+		{"overloaded", startEvent + long + overloaded, startEvent + long, "", &bulkhead.Usage{Input: 472}, 125, false, bulkhead.CodeUpstreamOverloaded},
 	} {
-		s := open(t, bulkhead.Messages, `{"max_tokens":1000}`)
+		s := openStream(t, bulkhead.Messages, `{"max_tokens":1000}`)
 		d, err := s.Translate([]byte(c.in))
 		data, terminal := string(d.Data), string(d.Terminal)
 		if !d.Done && d.Err == nil {
@@ -72,12 +72,12 @@ func TestStreamIsTranslatedToChatChunks(t *testing.T) {
 	block := event(`{"type":"content_block_stop","index":0}`)
 	for _, c := range []struct{ name, in, text, arguments, finish string }{
 		{"a tool without input", tool + block, "", "{}", "tool_calls"},
-		{"input cut within an escape", tool + delta("input_json_delta", "partial_json", `{"a":"\u00`) + delta("input_json_delta", "partial_json", `e9"}`) + block, "", `{"a":"\u00e9"}`, "tool_calls"},
-		{"text between pings", delta("text_delta", "text", "a") + event(`{"type":"ping"}`) + delta("text_delta", "text", "b") + block, "ab", "", "stop"},
-		{"an unknown block", event(`{"type":"content_block_start","index":0,"content_block":{"type":"new","x":1}}`) + block + delta("text_delta", "text", "b"), "b", "", "stop"},
+		{"input cut within an escape", tool + deltaEvent("input_json_delta", "partial_json", `{"a":"\u00`) + deltaEvent("input_json_delta", "partial_json", `e9"}`) + block, "", `{"a":"\u00e9"}`, "tool_calls"},
+		{"text between pings", deltaEvent("text_delta", "text", "a") + event(`{"type":"ping"}`) + deltaEvent("text_delta", "text", "b") + block, "ab", "", "stop"},
+		{"an unknown block", event(`{"type":"content_block_start","index":0,"content_block":{"type":"new","x":1}}`) + block + deltaEvent("text_delta", "text", "b"), "b", "", "stop"},
 	} {
-		s := open(t, bulkhead.ChatCompletions, `{"model":"m","messages":[]}`)
-		d, err := s.Translate([]byte(start + c.in + strings.Replace(ends, "tool_use", "end_turn", 1)))
+		s := openStream(t, bulkhead.ChatCompletions, `{"model":"m","messages":[]}`)
+		d, err := s.Translate([]byte(startEvent + c.in + strings.Replace(endEvents, "tool_use", "end_turn", 1)))
 		if err != nil || !d.Done || *d.Usage != (bulkhead.Usage{Input: 472, Output: 30}) {
 			t.Fatalf("%s: %+v, %v", c.name, d, err)
 		}

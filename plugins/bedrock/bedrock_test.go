@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	hi      = `"messages":[{"role":"user","content":"hi"}]`
-	history = `{"role":"user","content":"hi"},{"role":"assistant","content":null,"tool_calls":[{"id":"a","type":"function","function":{"name":"f","arguments":"{\"x\":1}"}},{"id":"b","type":"function","function":{"name":"f","arguments":""}}]},` +
+	minimalMessages = `"messages":[{"role":"user","content":"hi"}]`
+	toolCallHistory = `{"role":"user","content":"hi"},{"role":"assistant","content":null,"tool_calls":[{"id":"a","type":"function","function":{"name":"f","arguments":"{\"x\":1}"}},{"id":"b","type":"function","function":{"name":"f","arguments":""}}]},` +
 		`{"role":"tool","tool_call_id":"b","content":"2"},{"role":"tool","tool_call_id":"a","content":"1"}`
-	results = `{"content":[{"toolResult":{"content":[{"text":"1"}],"toolUseId":"a"}},{"toolResult":{"content":[{"text":"2"}],"toolUseId":"b"}}`
+	expectedToolResults = `{"content":[{"toolResult":{"content":[{"text":"1"}],"toolUseId":"a"}},{"toolResult":{"content":[{"text":"2"}],"toolUseId":"b"}}`
 )
 
-func tool(name string) string {
+func toolDefinition(name string) string {
 	return `,"tools":[{"type":"function","function":{"name":"` + name + `","parameters":{"type":"object","properties":{"a":{"$ref":"#"}}}}}]`
 }
 
@@ -26,33 +26,33 @@ func TestRequestIsTranslatedToConverseOrRejectedByField(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		endpoint bulkhead.Endpoint
-		body     string // a JSON object's members
-		want     string // a piece of the request, or the field at fault
+		body     string // fields of the client's request, without the braces
+		want     string // a fragment of the upstream request, or the rejected field
 	}{
-		{"limits", "", hi + `,"max_tokens":9,"temperature":0.5,"top_p":0.5,"stop":["x"]`, `"inferenceConfig":{"maxTokens":9,"stopSequences":["x"],"temperature":0.5,"topP":0.5}`},
-		{"top_k", bulkhead.Messages, hi + `,"max_tokens":9,"top_k":5`, `"additionalModelRequestFields":{"inferenceConfig":{"topK":5}}`},
+		{"limits", "", minimalMessages + `,"max_tokens":9,"temperature":0.5,"top_p":0.5,"stop":["x"]`, `"inferenceConfig":{"maxTokens":9,"stopSequences":["x"],"temperature":0.5,"topP":0.5}`},
+		{"top_k", bulkhead.Messages, minimalMessages + `,"max_tokens":9,"top_k":5`, `"additionalModelRequestFields":{"inferenceConfig":{"topK":5}}`},
 		{"turns", "", `"messages":[{"role":"system","content":"a"},{"role":"user","content":"b"},{"role":"user","content":"c"},{"role":"system","content":"d"},{"role":"user","content":""},{"role":"user","content":"e"}]`,
 			`"messages":[{"content":[{"text":"b"},{"text":"c"},{"text":"d"},{"text":"e"}],"role":"user"}],"system":[{"text":"a"}]`},
 		{"first the assistant", "", `"messages":[{"role":"assistant","content":"hello"},{"role":"user","content":"hi"}]`,
 			`"messages":[{"content":[{"text":"Please continue."}],"role":"user"},{"content":[{"text":"hello"}],"role":"assistant"},{"content":[{"text":"hi"}],"role":"user"}]`},
-		{"results together", "", `"messages":[` + history + `]` + tool("f"), results + `],"role":"user"}`},
-		{"id with a signature", "", strings.ReplaceAll(`"messages":[`+history+`]`, `"a"`, `"`+strings.Repeat("a", 65)+`"`) + tool("f"), `"toolUseId":"635361c48bb9eab14198e76ea8ab7f1a41685d6ad62aa9146d301d4f17eb0ae0"`}, // SHA-256
-		{"calls of the past need a tool", "", `"messages":[` + history + `,{"role":"user","content":"go"}]`, results + `,{"text":"go"}],"role":"user"}],"toolConfig":{"tools":[{`},
-		{"no call wanted", "", `"messages":[` + history + `],"tool_choice":"none"` + tool("f"), `"toolConfig":{"tools":[{"toolSpec":{"description":"Never call this."`},
-		{"no call wanted, none made", "", hi + `,"tool_choice":"none"` + tool("f"), `{"messages":[{"content":[{"text":"hi"}],"role":"user"}]}`},
-		{"schema as it is", "", hi + tool("f"), `"inputSchema":{"json":{"type":"object","properties":{"a":{"$ref":"#"}}}}`},
-		{"one tool", "", hi + `,"tool_choice":{"type":"function","function":{"name":"f"}}` + tool("f"), `"toolChoice":{"tool":{"name":"f"}}`},
-		{"schema of the answer", "", hi + `,"response_format":{"type":"json_schema","json_schema":{"name":"n","schema":{"type":"object"}}}`,
+		{"results together", "", `"messages":[` + toolCallHistory + `]` + toolDefinition("f"), expectedToolResults + `],"role":"user"}`},
+		{"id with a signature", "", strings.ReplaceAll(`"messages":[`+toolCallHistory+`]`, `"a"`, `"`+strings.Repeat("a", 65)+`"`) + toolDefinition("f"), `"toolUseId":"635361c48bb9eab14198e76ea8ab7f1a41685d6ad62aa9146d301d4f17eb0ae0"`}, // SHA-256
+		{"calls of the past need a tool", "", `"messages":[` + toolCallHistory + `,{"role":"user","content":"go"}]`, expectedToolResults + `,{"text":"go"}],"role":"user"}],"toolConfig":{"tools":[{`},
+		{"no call wanted", "", `"messages":[` + toolCallHistory + `],"tool_choice":"none"` + toolDefinition("f"), `"toolConfig":{"tools":[{"toolSpec":{"description":"Never call this."`},
+		{"no call wanted, none made", "", minimalMessages + `,"tool_choice":"none"` + toolDefinition("f"), `{"messages":[{"content":[{"text":"hi"}],"role":"user"}]}`},
+		{"schema as it is", "", minimalMessages + toolDefinition("f"), `"inputSchema":{"json":{"type":"object","properties":{"a":{"$ref":"#"}}}}`},
+		{"one tool", "", minimalMessages + `,"tool_choice":{"type":"function","function":{"name":"f"}}` + toolDefinition("f"), `"toolChoice":{"tool":{"name":"f"}}`},
+		{"schema of the answer", "", minimalMessages + `,"response_format":{"type":"json_schema","json_schema":{"name":"n","schema":{"type":"object"}}}`,
 			`"textFormat":{"structure":{"jsonSchema":{"name":"n","schema":"{\"type\":\"object\"}"}},"type":"json_schema"}`},
 		{"document", bulkhead.Messages, `"max_tokens":9,"messages":[{"role":"user","content":[{"type":"document","source":{"type":"text","media_type":"text/plain","data":"abc"}},{"type":"text","text":"sum up"}]}]`,
 			`{"document":{"format":"txt","name":"document 1","source":{"bytes":"YWJj"}}}`},
 
-		{"long name of a tool", "", hi + tool(strings.Repeat("f", 65)), "tools[0]"},
-		{"dot in the name of a tool", "", hi + tool("a.b"), "tools[0]"},
+		{"long name of a tool", "", minimalMessages + toolDefinition(strings.Repeat("f", 65)), "tools[0]"},
+		{"dot in the name of a tool", "", minimalMessages + toolDefinition("a.b"), "tools[0]"},
 		{"picture at an address", "", `"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://example.com/a.png"}}]}]`, "messages[0].content[0]"},
-		{"any JSON object", "", hi + `,"response_format":{"type":"json_object"}`, "response_format"},
-		{"temperature above 1", "", hi + `,"temperature":1.5`, "temperature"},
-		{"two answers", "", hi + `,"n":2`, "n"},
+		{"any JSON object", "", minimalMessages + `,"response_format":{"type":"json_object"}`, "response_format"},
+		{"temperature above 1", "", minimalMessages + `,"temperature":1.5`, "temperature"},
+		{"two answers", "", minimalMessages + `,"n":2`, "n"},
 	} {
 		if c.endpoint == "" {
 			c.endpoint = bulkhead.ChatCompletions
@@ -69,7 +69,7 @@ func TestRequestIsTranslatedToConverseOrRejectedByField(t *testing.T) {
 }
 
 func TestReasoningUsesFieldOfModelVendor(t *testing.T) {
-	for _, c := range [][3]string{ // model, more of the request, additionalModelRequestFields
+	for _, c := range [][3]string{ // model, extra request fields, expected additionalModelRequestFields
 		{"global.amazon.nova-2-lite-v1:0", `"reasoning_effort":"xhigh"`, `{"reasoningConfig":{"maxReasoningEffort":"high","type":"enabled"}}`},
 		{"global.amazon.nova-2-lite-v1:0", `"reasoning_effort":"high","max_tokens":9`, `{"reasoningConfig":{"maxReasoningEffort":"medium","type":"enabled"}}`},
 		{"amazon.nova-pro-v1:0", `"reasoning_effort":"high"`, ""},
@@ -78,7 +78,7 @@ func TestReasoningUsesFieldOfModelVendor(t *testing.T) {
 		{"meta.llama4-scout-17b-instruct-v1:0", `"reasoning_effort":"high"`, ""},
 		{"global.amazon.nova-2-lite-v1:0", `"reasoning_effort":"none"`, ""},
 	} {
-		r, err := bedrock.New().Request(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: c[0], Body: []byte("{" + hi + "," + c[1] + "}")})
+		r, err := bedrock.New().Request(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: c[0], Body: []byte("{" + minimalMessages + "," + c[1] + "}")})
 		if err != nil {
 			t.Fatal(c, err)
 		}
@@ -93,7 +93,7 @@ func TestModelIDIsEscapedInPath(t *testing.T) {
 		"amazon.nova-pro-v1:0": "/model/amazon.nova-pro-v1%3A0/converse-stream",
 		"arn:aws:bedrock:eu-west-1:1:application-inference-profile/a": "/model/arn%3Aaws%3Abedrock%3Aeu-west-1%3A1%3Aapplication-inference-profile%2Fa/converse-stream",
 	} {
-		r, err := bedrock.New().Request(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: model, Stream: true, Body: []byte("{" + hi + "}")})
+		r, err := bedrock.New().Request(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: model, Stream: true, Body: []byte("{" + minimalMessages + "}")})
 		if err != nil || r.Path != want {
 			t.Errorf("%+v, %v, want %s", r, err, want)
 		}
@@ -101,15 +101,15 @@ func TestModelIDIsEscapedInPath(t *testing.T) {
 }
 
 func TestStreamIsIncompleteUntilMetadataEvent(t *testing.T) {
-	s, err := bedrock.New().Stream(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Stream: true, Body: []byte("{" + hi + "}")})
+	s, err := bedrock.New().Stream(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Stream: true, Body: []byte("{" + minimalMessages + "}")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if d, err := s.Translate([]byte(events("contentBlockDelta", `{"contentBlockIndex":0,"delta":{"text":"a"}}`, "messageStop", `{"stopReason":"max_tokens"}`))); err != nil || d.Done || d.Usage != nil {
+	if d, err := s.Translate([]byte(formatEvents("contentBlockDelta", `{"contentBlockIndex":0,"delta":{"text":"a"}}`, "messageStop", `{"stopReason":"max_tokens"}`))); err != nil || d.Done || d.Usage != nil {
 		t.Errorf("%+v, %v", d, err)
 	}
-	d, err := s.Translate([]byte(events("metadata", `{"usage":{"inputTokens":7,"outputTokens":1,"totalTokens":8}}`)))
+	d, err := s.Translate([]byte(formatEvents("metadata", `{"usage":{"inputTokens":7,"outputTokens":1,"totalTokens":8}}`)))
 	if err != nil || !d.Done || *d.Usage != (bulkhead.Usage{Input: 7, Output: 1}) {
 		t.Errorf("%+v, %v", d, err)
 	}
@@ -120,11 +120,11 @@ func TestExceptionBecomesFailure(t *testing.T) {
 		"throttlingException": "upstream_rate_limited", "serviceUnavailableException": "upstream_overloaded", "modelStreamErrorException": "upstream_error",
 		"validationException": "upstream_invalid_request", "modelTimeoutException": "upstream_timeout", "tomorrowException": "upstream_error",
 	} {
-		s, err := bedrock.New().Stream(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Stream: true, Body: []byte("{" + hi + "}")})
+		s, err := bedrock.New().Stream(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Stream: true, Body: []byte("{" + minimalMessages + "}")})
 		if err != nil {
 			t.Fatal(err)
 		}
-		d, err := s.Translate([]byte(events("contentBlockDelta", `{"contentBlockIndex":0,"delta":{"text":"a"}}`, name, `{"message":"at 10.0.0.1"}`)))
+		d, err := s.Translate([]byte(formatEvents("contentBlockDelta", `{"contentBlockIndex":0,"delta":{"text":"a"}}`, name, `{"message":"at 10.0.0.1"}`)))
 		if err != nil || d.Err == nil || d.Err.Code != want || d.Err.NotCharged || d.Output == 0 || strings.Contains(d.Err.Message, "10.0.0.1") {
 			t.Errorf("%s: %+v, %+v, %v, want %s", name, d, d.Err, err, want)
 		}

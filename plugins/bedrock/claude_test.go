@@ -12,11 +12,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-const claude = "eu.anthropic.claude-opus-4-5-v1:0"
+const claudeModel = "eu.anthropic.claude-opus-4-5-v1:0"
 
 func TestMessagesRequestIsWrappedForInvokeModel(t *testing.T) {
 	c := provider.Call{
-		Endpoint: bulkhead.Messages, Model: claude, Stream: true, Header: map[string]string{"Anthropic-Beta": "claude-code-20250219, effort-2025-11-24, context-1m-2025-08-07"},
+		Endpoint: bulkhead.Messages, Model: claudeModel, Stream: true, Header: map[string]string{"Anthropic-Beta": "claude-code-20250219, effort-2025-11-24, context-1m-2025-08-07"},
 		Body: []byte(`{"model":"alias","max_tokens":9, "messages":[{"role":"user","content":[{"type":"unheard_of","x":1.50}]}],"stream":true}`),
 	}
 	r, err := bedrock.New().Request(t.Context(), &c)
@@ -27,7 +27,7 @@ func TestMessagesRequestIsWrappedForInvokeModel(t *testing.T) {
 }
 
 func TestBetaHeaderCannotInjectJSON(t *testing.T) {
-	c := provider.Call{Endpoint: bulkhead.Messages, Model: claude, Header: map[string]string{"Anthropic-Beta": `x"],"model_id":["y`}, Options: map[string]string{"betas": ""}, Body: []byte(`{"max_tokens":9}`)}
+	c := provider.Call{Endpoint: bulkhead.Messages, Model: claudeModel, Header: map[string]string{"Anthropic-Beta": `x"],"model_id":["y`}, Options: map[string]string{"betas": ""}, Body: []byte(`{"max_tokens":9}`)}
 	r, err := bedrock.New().Request(t.Context(), &c)
 	if err != nil || rawjson.Find(r.Body, "model_id") != nil || !strings.Contains(string(r.Body), `"anthropic_beta":["x\"]","\"model_id\":[\"y"]`) {
 		t.Errorf("%s, %v", r.Body, err)
@@ -39,7 +39,7 @@ func TestBetaHeaderCannotInjectJSON(t *testing.T) {
 func claudeExchanges() (list []plugintest.Exchange) {
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Responses, bulkhead.Messages} {
 		plain, stream := plugintest.Sample(e, false), plugintest.Sample(e, true)
-		plain.Model, stream.Model = claude, claude
+		plain.Model, stream.Model = claudeModel, claudeModel
 		list = append(list, plugintest.Exchange{
 			Name: "claude " + string(e[:4]) + " plain", Call: plain,
 			Upstream: `{"id":"msg_bdrk_1","type":"message","role":"assistant","content":[{"type":"text","text":"Hello there."}],"stop_reason":"end_turn","usage":{"input_tokens":11,"output_tokens":5}}`,
@@ -62,7 +62,7 @@ func claudeExchanges() (list []plugintest.Exchange) {
 // chunkEvents wraps payloads in chunk events, padded as Bedrock does.
 func chunkEvents(payloads ...string) (out string) {
 	for _, p := range payloads {
-		out += events("chunk", `{"bytes":"`+base64.StdEncoding.EncodeToString([]byte(p))+`","p":"abcdefgh"}`)
+		out += formatEvents("chunk", `{"bytes":"`+base64.StdEncoding.EncodeToString([]byte(p))+`","p":"abcdefgh"}`)
 	}
 	return out
 }
@@ -70,12 +70,12 @@ func chunkEvents(payloads ...string) (out string) {
 func TestExceptionInClaudeStreamBecomesFailure(t *testing.T) {
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages} {
 		c := plugintest.Sample(e, true)
-		c.Model = claude
+		c.Model = claudeModel
 		s, err := bedrock.New().Stream(t.Context(), &c)
 		if err != nil {
 			t.Fatal(err)
 		}
-		d, err := s.Translate([]byte(events("throttlingException", `{"message":"Too many tokens, at 10.0.0.1"}`)))
+		d, err := s.Translate([]byte(formatEvents("throttlingException", `{"message":"Too many tokens, at 10.0.0.1"}`)))
 		if err != nil || d.Err == nil || d.Err.Code != "upstream_rate_limited" || !d.Err.NotCharged || strings.Contains(d.Err.Message, "10.0.0.1") {
 			t.Errorf("%s: %+v, %+v, %v", e, d, d.Err, err)
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestLinkedAdapterConforms(t *testing.T) {
-	plugintest.Run(t, func(*testing.T) provider.Adapter { return bedrock.New() }, options())
+	plugintest.Run(t, func(*testing.T) provider.Adapter { return bedrock.New() }, conformanceOptions())
 }
 
 func TestPluginConforms(t *testing.T) {
@@ -19,12 +19,12 @@ func TestPluginConforms(t *testing.T) {
 	}
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/bedrock/bulkhead-provider-bedrock")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
-	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())
+	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, conformanceOptions())
 }
 
-// options returns Converse and ConverseStream exchanges that follow
+// conformanceOptions returns Converse and ConverseStream exchanges that follow
 // docs.aws.amazon.com/bedrock/latest/APIReference.
-func options() plugintest.Options {
+func conformanceOptions() plugintest.Options {
 	o := plugintest.Options{UsageField: "inputTokens", Exchanges: claudeExchanges()}
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Responses, bulkhead.Messages} {
 		o.Exchanges = append(o.Exchanges, plugintest.Exchange{
@@ -34,7 +34,7 @@ func options() plugintest.Options {
 			Usage: &bulkhead.Usage{Input: 125, Output: 60},
 		}, plugintest.Exchange{
 			Name: string(e[:4]) + " stream", Call: plugintest.Sample(e, true), Secret: "contentBlock",
-			Upstream: events(
+			Upstream: formatEvents(
 				"messageStart", `{"role":"assistant"}`,
 				"contentBlockDelta", `{"contentBlockIndex":0,"delta":{"text":"The most popular song "}}`,
 				"contentBlockDelta", `{"contentBlockIndex":0,"delta":{"text":"on WZPZ is Elemental Hotel."}}`,
@@ -47,8 +47,8 @@ func options() plugintest.Options {
 	return o
 }
 
-// events formats pairs of event name and payload as the worker passes them to the adapter.
-func events(list ...string) (out string) {
+// formatEvents formats pairs of event name and payload as the worker passes them to the adapter.
+func formatEvents(list ...string) (out string) {
 	for i := 0; i < len(list); i += 2 {
 		out += "event: " + list[i] + "\ndata: " + list[i+1] + "\n\n"
 	}

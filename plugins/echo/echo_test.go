@@ -20,7 +20,7 @@ import (
 )
 
 // runCall returns the client's bytes for each call of the adapter's emit function.
-func runCall(ctx context.Context, c *provider.Call) (status int, answers []string, err error) {
+func runCall(ctx context.Context, c *provider.Call) (status int, responses []string, err error) {
 	stream, err := New().Stream(ctx, c)
 	if err != nil {
 		return 0, nil, err
@@ -29,20 +29,20 @@ func runCall(ctx context.Context, c *provider.Call) (status int, answers []strin
 	err = New().Respond(ctx, c, nil, func(s int, data []byte) error {
 		if status = s; c.Stream && s == 200 {
 			d, err := stream.Translate(data)
-			answers = append(answers, string(d.Data)+string(d.Terminal))
+			responses = append(responses, string(d.Data)+string(d.Terminal))
 			return err
 		}
 		a, err := New().Response(ctx, c, &provider.UpstreamResponse{Status: s, Body: data})
 		if err == nil && a.Body != nil {
 			data = a.Body
 		}
-		answers = append(answers, string(data))
+		responses = append(responses, string(data))
 		return err
 	})
-	return status, answers, err
+	return status, responses, err
 }
 
-func prompt(text string, stream bool) *provider.Call {
+func chatCall(text string, stream bool) *provider.Call {
 	return &provider.Call{
 		Endpoint: bulkhead.ChatCompletions, Model: "m", Stream: stream, Options: map[string]string{"directives": "true"},
 		Body: []byte(`{"messages":[{"role":"user","content":` + rawjson.Quote(text) + `}]}`),
@@ -68,7 +68,7 @@ func TestDirectivesControlResponse(t *testing.T) {
 		{"a b c d [[echo cut=2]]", false, 0, 0, ErrCut, ""},
 		{"a [[echo unclosed", false, 200, 1, nil, "unclosed"},
 	} {
-		status, events, err := runCall(t.Context(), prompt(c.text, c.stream))
+		status, events, err := runCall(t.Context(), chatCall(c.text, c.stream))
 		if status != c.status || len(events) != c.events || !errors.Is(err, c.err) || !strings.Contains(strings.Join(events, ""), c.holds) {
 			t.Errorf("%q: status %d, %d events, %v: %q", c.text, status, len(events), err, events)
 		}
@@ -77,11 +77,11 @@ func TestDirectivesControlResponse(t *testing.T) {
 
 func TestInvalidDirectivesAreRejected(t *testing.T) {
 	for _, text := range []string{"[[echo nonsense=1]]", "[[echo latency=-1s]]", "[[echo chunks=x]]", "[[echo fail=200]]", "[[echo tokens=99999999]]"} {
-		if _, err := New().Request(t.Context(), prompt(text, false)); bulkhead.AsError(err).Kind != bulkhead.InvalidRequest {
+		if _, err := New().Request(t.Context(), chatCall(text, false)); bulkhead.AsError(err).Kind != bulkhead.InvalidRequest {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
-	c := prompt("a", false)
+	c := chatCall("a", false)
 	c.Options = map[string]string{"latency": "soon"}
 	if _, err := New().Request(t.Context(), c); err == nil || bulkhead.AsError(err).Kind == bulkhead.InvalidRequest {
 		t.Errorf("a wrong option is the operator's: %v", err)
@@ -89,7 +89,7 @@ func TestInvalidDirectivesAreRejected(t *testing.T) {
 }
 
 func TestDirectivesOnlyWhereAllowed(t *testing.T) {
-	c := prompt("a [[echo fail=503]]", false)
+	c := chatCall("a [[echo fail=503]]", false)
 	c.Options = nil
 	if status, events, err := runCall(t.Context(), c); status != 200 || err != nil || !strings.Contains(events[0], "[[echo fail=503]]") {
 		t.Errorf("%d, %v, %q", status, err, events)
@@ -99,14 +99,14 @@ func TestDirectivesOnlyWhereAllowed(t *testing.T) {
 func TestLatencyAndDelayAreApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
-		_, _, err := runCall(t.Context(), prompt("a b c d [[echo latency=1s delay=10ms]]", true))
+		_, _, err := runCall(t.Context(), chatCall("a b c d [[echo latency=1s delay=10ms]]", true))
 		if d := time.Since(begun); err != nil || d != time.Second+30*time.Millisecond {
 			t.Errorf("%v, %v", d, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		begun = time.Now()
-		_, events, err := runCall(ctx, prompt("a b c d [[echo hang=2]]", true))
+		_, events, err := runCall(ctx, chatCall("a b c d [[echo hang=2]]", true))
 		if d := time.Since(begun); !errors.Is(err, context.DeadlineExceeded) || d != time.Minute || len(events) != 2 {
 			t.Errorf("hang: %v, %v, %d events", d, err, len(events))
 		}
@@ -171,8 +171,8 @@ func TestToolResultIsEchoed(t *testing.T) {
 		ask1 + `,{"role":"assistant","content":[{"type":"tool_use","id":"1","name":"f","input":{}}]},{"role":"user","content":[{"type":"tool_result","tool_use_id":"1","content":"c"}]}]}`: `"text":"c"`,
 	} {
 		c.Body = []byte(body)
-		if _, answers, err := runCall(t.Context(), c); err != nil || !strings.Contains(answers[0], want) {
-			t.Errorf("%s: %s, %v", body, answers, err)
+		if _, responses, err := runCall(t.Context(), c); err != nil || !strings.Contains(responses[0], want) {
+			t.Errorf("%s: %s, %v", body, responses, err)
 		}
 	}
 }
@@ -231,7 +231,7 @@ func TestEmbeddingsAcceptEveryInputForm(t *testing.T) {
 		if err := json.Unmarshal([]byte(out[0]), &v); err != nil {
 			t.Fatal(err)
 		}
-		vectors[i] = decode(t, v.Data[0].Embedding)
+		vectors[i] = decodeVector(t, v.Data[0].Embedding)
 	}
 	for i := range 5 {
 		if vectors[0][i] != vectors[1][i] {
@@ -240,7 +240,7 @@ func TestEmbeddingsAcceptEveryInputForm(t *testing.T) {
 	}
 }
 
-func decode(t *testing.T, raw json.RawMessage) (out []float32) {
+func decodeVector(t *testing.T, raw json.RawMessage) (out []float32) {
 	t.Helper()
 	s, ok := rawjson.String(raw)
 	if !ok {

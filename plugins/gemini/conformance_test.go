@@ -10,7 +10,7 @@ import (
 )
 
 func TestLinkedAdapterConforms(t *testing.T) {
-	plugintest.Run(t, func(*testing.T) provider.Adapter { return gemini.New() }, options())
+	plugintest.Run(t, func(*testing.T) provider.Adapter { return gemini.New() }, conformanceOptions())
 }
 
 func TestPluginConforms(t *testing.T) {
@@ -19,12 +19,12 @@ func TestPluginConforms(t *testing.T) {
 	}
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/gemini/bulkhead-provider-gemini")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
-	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())
+	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, conformanceOptions())
 }
 
-// options returns exchanges that follow ai.google.dev/api/generate-content and
+// conformanceOptions returns exchanges that follow ai.google.dev/api/generate-content and
 // ai.google.dev/api/embeddings.
-func options() plugintest.Options {
+func conformanceOptions() plugintest.Options {
 	o := plugintest.Options{UsageField: "promptTokenCount", Exchanges: []plugintest.Exchange{{
 		Name: "embeddings", Call: plugintest.Sample(bulkhead.Embeddings, false),
 		Upstream: `{"embeddings":[{"values":[0.1,-2e-5]},{"values":[0.3,0.25]}],"usageMetadata":{"promptTokenCount":8}}`,

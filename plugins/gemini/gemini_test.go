@@ -11,33 +11,33 @@ import (
 )
 
 const (
-	hi   = `"messages":[{"role":"user","content":"hi"}]`
-	call = `{"role":"assistant","tool_calls":[{"id":"a","type":"function","function":{"name":"f","arguments":"{\"x\":1}"}},{"id":"b","type":"function","function":{"name":"g","arguments":""}}]}`
+	minimalMessages = `"messages":[{"role":"user","content":"hi"}]`
+	toolCallMessage = `{"role":"assistant","tool_calls":[{"id":"a","type":"function","function":{"name":"f","arguments":"{\"x\":1}"}},{"id":"b","type":"function","function":{"name":"g","arguments":""}}]}`
 )
 
 func TestRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	for _, c := range []struct {
 		name, model string
 		endpoint    bulkhead.Endpoint
-		body        string // a JSON object's members
+		body        string // fields of the client's request, without the braces
 		want        string // space-separated fragments of the request, or the rejected field
 	}{
-		{"limits", "gemini-2.5-flash", "", hi + `,"max_tokens":9,"temperature":1.5,"top_p":0.5,"stop":"x","seed":3,"presence_penalty":0.5`,
+		{"limits", "gemini-2.5-flash", "", minimalMessages + `,"max_tokens":9,"temperature":1.5,"top_p":0.5,"stop":"x","seed":3,"presence_penalty":0.5`,
 			`"maxOutputTokens":9 "temperature":1.5 "topP":0.5 "stopSequences":["x"] "seed":3 "presencePenalty":0.5`},
 		{"system and developer", "gemini-2.5-flash", "", `"messages":[{"role":"system","content":"a"},{"role":"developer","content":"b"},{"role":"user","content":"c"},{"role":"system","content":"d"}]`,
 			`"systemInstruction":{"parts":[{"text":"a"},{"text":"b"}]} [{"parts":[{"text":"c"},{"text":"d"}],"role":"user"}]`},
-		{"schema as it is", "gemini-2.5-flash", "", hi + `,"tools":[{"type":"function","function":{"name":"f","parameters":{"$ref":"#/$defs/a","$defs":{"a":{"const":1}},"additionalProperties":false}}}],"tool_choice":"required"`,
+		{"schema as it is", "gemini-2.5-flash", "", minimalMessages + `,"tools":[{"type":"function","function":{"name":"f","parameters":{"$ref":"#/$defs/a","$defs":{"a":{"const":1}},"additionalProperties":false}}}],"tool_choice":"required"`,
 			`"parametersJsonSchema":{"$ref":"#/$defs/a","$defs":{"a":{"const":1}},"additionalProperties":false} "mode":"ANY"`},
-		{"results by name, in the order of the calls", "gemini-2.5-flash", "", `"messages":[{"role":"user","content":"hi"},` + call + `,{"role":"tool","tool_call_id":"b","content":"2"},{"role":"tool","tool_call_id":"a","content":"1"}]`,
+		{"results by name, in the order of the calls", "gemini-2.5-flash", "", `"messages":[{"role":"user","content":"hi"},` + toolCallMessage + `,{"role":"tool","tool_call_id":"b","content":"2"},{"role":"tool","tool_call_id":"a","content":"1"}]`,
 			`{"functionCall":{"args":{"x":1},"id":"a","name":"f"}} "args":{} [{"functionResponse":{"id":"a","name":"f","response":{"output":"1"}}},{"functionResponse":{"id":"b","name":"g","response":{"output":"2"}}}]`},
-		{"results apart from words", "gemini-2.5-flash", "", `"messages":[{"role":"user","content":"hi"},` + call + `,{"role":"tool","tool_call_id":"b","content":"2"},{"role":"tool","tool_call_id":"a","content":"1"},{"role":"user","content":"go"}]`,
+		{"results apart from words", "gemini-2.5-flash", "", `"messages":[{"role":"user","content":"hi"},` + toolCallMessage + `,{"role":"tool","tool_call_id":"b","content":"2"},{"role":"tool","tool_call_id":"a","content":"1"},{"role":"user","content":"go"}]`,
 			`"response":{"output":"2"}}}],"role":"user"},{"parts":[{"text":"go"}],"role":"user"}]`},
-		{"calls of another provider", "gemini-3-pro", "", `"messages":[{"role":"user","content":"hi"},` + call + `,{"role":"tool","tool_call_id":"b","content":"2"},{"role":"tool","tool_call_id":"a","content":"1"}]`,
+		{"calls of another provider", "gemini-3-pro", "", `"messages":[{"role":"user","content":"hi"},` + toolCallMessage + `,{"role":"tool","tool_call_id":"b","content":"2"},{"role":"tool","tool_call_id":"a","content":"1"}]`,
 			`"name":"f"},"thoughtSignature":"skip_thought_signature_validator"},{"functionCall":{"args":{},"id":"b","name":"g"}}]`},
-		{"effort in levels", "gemini-3-pro", "", hi + `,"reasoning_effort":"medium"`, `"thinkingConfig":{"includeThoughts":true,"thinkingLevel":"medium"}`},
-		{"effort in tokens", "gemini-2.5-pro", "", hi + `,"reasoning_effort":"medium"`, `"thinkingConfig":{"includeThoughts":true,"thinkingBudget":8192}`},
-		{"thinking off", "gemini-2.5-flash", bulkhead.Messages, hi + `,"max_tokens":9,"thinking":{"type":"disabled"}`, `"thinkingConfig":{"includeThoughts":false,"thinkingBudget":0}`},
-		{"thinking off where it cannot be", "gemini-2.5-pro", "", hi + `,"reasoning_effort":"none"`, `"thinkingBudget":128`},
+		{"effort in levels", "gemini-3-pro", "", minimalMessages + `,"reasoning_effort":"medium"`, `"thinkingConfig":{"includeThoughts":true,"thinkingLevel":"medium"}`},
+		{"effort in tokens", "gemini-2.5-pro", "", minimalMessages + `,"reasoning_effort":"medium"`, `"thinkingConfig":{"includeThoughts":true,"thinkingBudget":8192}`},
+		{"thinking off", "gemini-2.5-flash", bulkhead.Messages, minimalMessages + `,"max_tokens":9,"thinking":{"type":"disabled"}`, `"thinkingConfig":{"includeThoughts":false,"thinkingBudget":0}`},
+		{"thinking off where it cannot be", "gemini-2.5-pro", "", minimalMessages + `,"reasoning_effort":"none"`, `"thinkingBudget":128`},
 		{"schema of the answer", "gemini-3-pro", bulkhead.Responses, `"input":"hi","text":{"format":{"type":"json_schema","name":"n","schema":{"type":"object"}}}`,
 			`"responseJsonSchema":{"type":"object"},"responseMimeType":"application/json"`},
 		{"embeddings", "gemini-embedding-001", bulkhead.Embeddings, `"input":["a","b"],"dimensions":8`,
@@ -46,9 +46,9 @@ func TestRequestIsTranslatedOrRejectedByField(t *testing.T) {
 		{"picture at an address", "gemini-3-pro", "", `"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"http://169.254.169.254/"}}]}]`, `messages[0].content[0]`},
 		{"picture in a result", "gemini-2.5-pro", bulkhead.Messages, `"max_tokens":9,"messages":[{"role":"user","content":"hi"},{"role":"assistant","content":[{"type":"tool_use","id":"a","name":"f","input":{}}]},` +
 			`{"role":"user","content":[{"type":"tool_result","tool_use_id":"a","content":[{"type":"image","source":{"type":"base64","media_type":"image/png","data":"AAAA"}}]}]}]`, `messages[2].content[0].content[0]`},
-		{"two answers", "gemini-3-pro", "", hi + `,"n":2`, "n"},
-		{"odds of tokens", "gemini-3-pro", "", hi + `,"logprobs":true`, "logprobs"},
-		{"bias", "gemini-3-pro", "", hi + `,"logit_bias":{"5":1}`, "logit_bias"},
+		{"two answers", "gemini-3-pro", "", minimalMessages + `,"n":2`, "n"},
+		{"odds of tokens", "gemini-3-pro", "", minimalMessages + `,"logprobs":true`, "logprobs"},
+		{"bias", "gemini-3-pro", "", minimalMessages + `,"logit_bias":{"5":1}`, "logit_bias"},
 		{"embeddings of tokens", "gemini-embedding-001", bulkhead.Embeddings, `"input":[[1,2]]`, "input"},
 	} {
 		if c.endpoint == "" {
@@ -72,7 +72,7 @@ func TestRequestIsTranslatedOrRejectedByField(t *testing.T) {
 }
 
 func TestPathDependsOnVertexOption(t *testing.T) {
-	c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gemini-3-pro", Body: []byte("{" + hi + "}"), Stream: true}
+	c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gemini-3-pro", Body: []byte("{" + minimalMessages + "}"), Stream: true}
 	r, err := gemini.New().Request(t.Context(), &c)
 	if err != nil || r.Path != "/models/gemini-3-pro:streamGenerateContent" || r.Query != "alt=sse" {
 		t.Errorf("%+v, %v", r, err)
@@ -100,7 +100,7 @@ func TestResponseIsTranslatedOrBecomesFailure(t *testing.T) {
 		{"call", `{"candidates":[{"content":{"parts":[{"functionCall":{"id":"q1","name":"f"}}]},"finishReason":"STOP"}],"usageMetadata":{"promptTokenCount":8,"candidatesTokenCount":1,"totalTokenCount":9}}`,
 			`"tool_calls":[{"id":"q1","type":"function","function":{"name":"f","arguments":"{}"}}]},"logprobs":null,"finish_reason":"tool_calls"`, bulkhead.Usage{Input: 8, Output: 1}},
 	} {
-		a, err := gemini.New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte("{" + hi + "}")}, &provider.UpstreamResponse{Status: 200, Body: []byte(c.reply)})
+		a, err := gemini.New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte("{" + minimalMessages + "}")}, &provider.UpstreamResponse{Status: 200, Body: []byte(c.reply)})
 		if err != nil || a.Usage == nil || *a.Usage != c.usage || a.UsageInvalid {
 			t.Errorf("%s: %+v, %v, want %+v", c.name, a.Usage, err, c.usage)
 		}

@@ -18,7 +18,7 @@ func TestThoughtSignatureSurvivesInCallID(t *testing.T) {
 	first := `{"candidates":[{"content":{"role":"model","parts":[` +
 		`{"functionCall":{"name":"check_flight","args":{"flight":"AA100"}},"thoughtSignature":"<Signature A+/=>"},` +
 		`{"functionCall":{"name":"book_taxi","args":{"time":"10 AM"}}}]},"finishReason":"STOP"}]}`
-	c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gemini-3-pro", Body: []byte("{" + hi + "}")}
+	c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gemini-3-pro", Body: []byte("{" + minimalMessages + "}")}
 	a, err := gemini.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(first)})
 	if err != nil || a.Err != nil {
 		t.Fatalf("%+v, %v", a, err)
@@ -78,7 +78,7 @@ func TestThoughtSignatureSurvivesInCallID(t *testing.T) {
 }
 
 func TestThoughtSignatureOnTextIsPreserved(t *testing.T) {
-	c := provider.Call{Endpoint: bulkhead.Messages, Model: "gemini-3-pro", Body: []byte(`{"max_tokens":9,` + hi + "}")}
+	c := provider.Call{Endpoint: bulkhead.Messages, Model: "gemini-3-pro", Body: []byte(`{"max_tokens":9,` + minimalMessages + "}")}
 	a, err := gemini.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(
 		`{"candidates":[{"content":{"parts":[{"text":"so","thought":true},{"text":"a","thoughtSignature":"s1"},{"text":"","thoughtSignature":"s2"}]},"finishReason":"STOP"}]}`)})
 	if err != nil || a.Err != nil {

@@ -168,19 +168,19 @@ func (faultyAdapter) Stream(_ context.Context, c *provider.Call) (provider.Strea
 	if c.Model == "stream-error" {
 		return nil, errors.New("no streams today")
 	}
-	return &faultyStream{lie: c.Model}, nil
+	return &faultyStream{fault: c.Model}, nil
 }
 
 type faultyStream struct {
-	lie string
-	n   int64
+	fault string
+	n     int64
 }
 
 func (*faultyStream) Close() {}
 
 func (s *faultyStream) Translate([]byte) (provider.Delta, error) {
 	s.n++
-	switch s.lie {
+	switch s.fault {
 	case "stream-flood":
 		return provider.Delta{Data: []byte(strings.Repeat("data: 1\n\n", 1<<18))}, nil
 	case "stream-partial":

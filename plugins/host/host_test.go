@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func config(t *testing.T, role string) host.Config {
+func pluginConfig(t *testing.T, role string) host.Config {
 	cfg := plugintest.Config(t, os.Args[0], "play="+role)
 	cfg.Name, cfg.Log = "hostile", nil
 	return cfg
@@ -55,8 +55,8 @@ func TestStartFailsIfHandshakeIsInvalid(t *testing.T) {
 	} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
-			cfg := config(t, role)
-			if role == "silent" { // only the deadline ends it
+			cfg := pluginConfig(t, role)
+			if role == "silent" { // this plugin never completes the handshake, so the start must time out
 				cfg.StartTimeout = time.Second
 			}
 			begun := time.Now()
@@ -83,7 +83,7 @@ func TestStartFailsIfHandshakeIsInvalid(t *testing.T) {
 
 func TestPluginDoesNotInheritEnvironment(t *testing.T) {
 	t.Setenv("MY_SECRET", "x")
-	cfg := config(t, "liar")
+	cfg := pluginConfig(t, "liar")
 	launch := cfg.Launch
 	cfg.Launch = func(ctx context.Context, env []string) (*host.Launched, error) {
 		for _, v := range env {
@@ -97,15 +97,15 @@ func TestPluginDoesNotInheritEnvironment(t *testing.T) {
 }
 
 func TestInvalidRepliesAreRejectedOrSanitized(t *testing.T) {
-	a := plugintest.Start(t, config(t, "liar"))
-	call := func(lie string) *provider.Call {
-		return &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: lie, Body: []byte(`{}`)}
+	a := plugintest.Start(t, pluginConfig(t, "liar"))
+	call := func(fault string) *provider.Call {
+		return &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: fault, Body: []byte(`{}`)}
 	}
-	for _, lie := range []string{
+	for _, fault := range []string{
 		"path", "path-host", "path-query", "path-up", "header-host", "header-auth", "header-cred", "header-crlf", "header-many", "bound", "panic",
 	} {
-		if r, err := a.Request(t.Context(), call(lie)); bulkhead.AsError(err).Code != "plugin_error" || strings.Contains(err.Error(), "as asked") { // logs show it
-			t.Errorf("%s: %+v, %v", lie, r, err)
+		if r, err := a.Request(t.Context(), call(fault)); bulkhead.AsError(err).Code != "plugin_error" || strings.Contains(err.Error(), "as asked") { // the plugin's text must not reach the log
+			t.Errorf("%s: %+v, %v", fault, r, err)
 		}
 	}
 	_, err := a.Request(t.Context(), call("error-kind"))
@@ -115,9 +115,9 @@ func TestInvalidRepliesAreRejectedOrSanitized(t *testing.T) {
 	if _, err := a.Response(t.Context(), call("no-failure"), &provider.UpstreamResponse{Status: 500, Body: nil}); bulkhead.AsError(err).Code != "plugin_error" {
 		t.Errorf("an error as answer: %v", err)
 	}
-	for _, lie := range []string{"usage-negative", "usage-huge"} {
-		if ans, err := a.Response(t.Context(), call(lie), &provider.UpstreamResponse{Status: 200, Body: nil}); err != nil || ans.Usage == nil || !ans.Usage.Valid() || !ans.UsageInvalid {
-			t.Errorf("%s: %+v, %v", lie, ans, err)
+	for _, fault := range []string{"usage-negative", "usage-huge"} {
+		if ans, err := a.Response(t.Context(), call(fault), &provider.UpstreamResponse{Status: 200, Body: nil}); err != nil || ans.Usage == nil || !ans.Usage.Valid() || !ans.UsageInvalid {
+			t.Errorf("%s: %+v, %v", fault, ans, err)
 		}
 	}
 	ans, err := a.Response(t.Context(), call("failure"), &provider.UpstreamResponse{Status: 500, Body: nil})
@@ -127,14 +127,14 @@ func TestInvalidRepliesAreRejectedOrSanitized(t *testing.T) {
 }
 
 func TestInvalidDeltasAreRejectedOrSanitized(t *testing.T) {
-	a := plugintest.Start(t, config(t, "liar"))
-	for _, lie := range []string{"stream-flood", "stream-partial", "stream-output", "stream-error"} {
-		s, err := a.Stream(t.Context(), &provider.Call{Model: lie})
+	a := plugintest.Start(t, pluginConfig(t, "liar"))
+	for _, fault := range []string{"stream-flood", "stream-partial", "stream-output", "stream-error"} {
+		s, err := a.Stream(t.Context(), &provider.Call{Model: fault})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if d, err := s.Translate([]byte("data: 1\n\n")); bulkhead.AsError(err).Code != "plugin_error" || strings.Contains(err.Error(), "no streams today") {
-			t.Errorf("%s: %+v, %v", lie, d, err)
+			t.Errorf("%s: %+v, %v", fault, d, err)
 		}
 		s.Close()
 	}
@@ -151,7 +151,7 @@ func TestInvalidDeltasAreRejectedOrSanitized(t *testing.T) {
 }
 
 func TestCrashFailsOnlyCallsInFlight(t *testing.T) {
-	a := plugintest.Start(t, config(t, "liar"))
+	a := plugintest.Start(t, pluginConfig(t, "liar"))
 	s, err := a.Stream(t.Context(), &provider.Call{Model: "stream-crash"})
 	if err != nil {
 		t.Fatal(err)
@@ -166,8 +166,8 @@ func TestCrashFailsOnlyCallsInFlight(t *testing.T) {
 }
 
 func TestHungPluginIsRestarted(t *testing.T) {
-	cfg := config(t, "liar")
-	cfg.CallTimeout = 2 * time.Second // the next call must fit
+	cfg := pluginConfig(t, "liar")
+	cfg.CallTimeout = 2 * time.Second // long enough for the call after the restart
 	a := plugintest.Start(t, cfg)
 	if _, err := a.Request(t.Context(), &provider.Call{Model: "hang"}); bulkhead.AsError(err).Code != "plugin_error" {
 		t.Errorf("hang: %v", err)
@@ -178,7 +178,7 @@ func TestHungPluginIsRestarted(t *testing.T) {
 }
 
 func TestCanceledCallIsNotAPluginError(t *testing.T) {
-	a := plugintest.Start(t, config(t, "liar"))
+	a := plugintest.Start(t, pluginConfig(t, "liar"))
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := a.Request(ctx, &provider.Call{Model: "hang"}); !errors.Is(err, context.DeadlineExceeded) {
@@ -191,7 +191,7 @@ func TestCanceledCallIsNotAPluginError(t *testing.T) {
 
 func TestCrashLoopExhaustsRestartLimit(t *testing.T) {
 	launches := 0
-	cfg := config(t, "liar")
+	cfg := pluginConfig(t, "liar")
 	launch := cfg.Launch
 	cfg.Launch = func(ctx context.Context, env []string) (*host.Launched, error) {
 		launches++
@@ -211,7 +211,7 @@ func TestCrashLoopExhaustsRestartLimit(t *testing.T) {
 }
 
 func TestCallsFailAfterClose(t *testing.T) {
-	cfg := config(t, "liar")
+	cfg := pluginConfig(t, "liar")
 	a, err := host.Start(context.Background(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestCallsFailAfterClose(t *testing.T) {
 }
 
 func TestStartFailsIfConnectFails(t *testing.T) {
-	cfg := config(t, "liar")
+	cfg := pluginConfig(t, "liar")
 	cfg.StartTimeout = time.Second
 	cfg.Connect = func(context.Context, string) (net.Conn, error) { return nil, os.ErrPermission }
 	if a, err := host.Start(context.Background(), cfg); err == nil {
@@ -240,9 +240,9 @@ func TestStartFailsIfConnectFails(t *testing.T) {
 
 func TestOutputIsLoggedSafely(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
-	cfg := config(t, "liar")
+	cfg := pluginConfig(t, "liar")
 	cfg.Log = zap.New(core)
-	cfg.CallTimeout = time.Minute // 50 MB through a pipe, on a machine that others use too
+	cfg.CallTimeout = time.Minute // the plugin writes 50 MB through a pipe, which is slow on a busy machine
 	began := time.Now()
 	a, err := host.Start(context.Background(), cfg)
 	if err != nil {
@@ -267,7 +267,7 @@ func TestOutputIsLoggedSafely(t *testing.T) {
 }
 
 func TestPluginExitsWhenWorkerPipeCloses(t *testing.T) {
-	cfg := config(t, "liar")
+	cfg := pluginConfig(t, "liar")
 	launch := cfg.Launch
 	var l *host.Launched
 	cfg.Launch = func(ctx context.Context, env []string) (_ *host.Launched, err error) {
@@ -288,11 +288,11 @@ func TestPluginExitsWhenWorkerPipeCloses(t *testing.T) {
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	testbed.Eventually(t, "the plugin to exit", func() bool { return ended(l.ID) })
-	l.Kill() // reaps it
+	testbed.Eventually(t, "the plugin to exit", func() bool { return hasExited(l.ID) })
+	l.Kill() // reaps the exited process
 }
 
-func ended(pid string) bool {
+func hasExited(pid string) bool {
 	b, err := os.ReadFile("/proc/" + pid + "/stat")
 	return err != nil || strings.Contains(string(b), ") Z ")
 }

@@ -17,7 +17,7 @@ import (
 
 // startFaultyPlugin starts a faultyAdapter as a plugin and returns a function that kills its process.
 func startFaultyPlugin(t *testing.T) (a *host.Adapter, kill func()) {
-	cfg := config(t, "liar")
+	cfg := pluginConfig(t, "liar")
 	launch := cfg.Launch
 	var last *host.Launched
 	cfg.Launch = func(ctx context.Context, env []string) (_ *host.Launched, err error) {
@@ -64,7 +64,7 @@ func TestRespondStopsWhenCallerDoes(t *testing.T) {
 }
 
 func TestSocketDirectoryMayDifferInSandbox(t *testing.T) {
-	cfg := config(t, "liar")
+	cfg := pluginConfig(t, "liar")
 	other, err := os.MkdirTemp("", "bh")
 	if err != nil {
 		t.Fatal(err)

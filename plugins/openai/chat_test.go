@@ -61,18 +61,18 @@ func TestChatStreamsBecomeSequentialMessagesBlocks(t *testing.T) {
 		return chunk(`{"tool_calls":[{` + head + `"function":{"name":"f","arguments":` + arguments + `}}]}`)
 	}
 	for _, c := range []struct{ name, in, want, stop string }{
-		{"text", text + finish + usage + done, `text "hello"`, "end_turn"},
-		{"no finish_reason", text + done, `text "hello"`, "end_turn"},
-		{"no end", text + finish, `text "hello"`, "end_turn"},
-		{"thinking, in either field", chunk(`{"reasoning_content":"a","content":null}`) + chunk(`{"reasoning":"b"}`) + text + finish + done, `thinking "ab", text "hello"`, "end_turn"},
-		{"lists: Mistral", chunk(`{"content":[{"type":"thinking","thinking":[{"type":"text","text":"a"}]}]}`) + chunk(`{"content":[{"type":"text","text":"b"}]}`) + finish + done, `thinking "a", text "b"`, "end_turn"},
-		{"calls side by side", call(`"index":0,"id":"a",`, `""`) + call(`"index":1,"id":"b",`, `"{\"n\":"`) + call(`"index":0,`, `"{\"m\":1}"`) + call(`"index":1,`, `"2}"`) + finish + done, `f {"m":1}, f {"n":2}`, "tool_use"},
-		{"calls with one index", call(`"index":0,"id":"a",`, `"{\"m\":1}"`) + call(`"index":0,"id":"b",`, `"{\"n\":"`) + call(`"index":0,`, `"2}"`) + finish + done, `f {"m":1}, f {"n":2}`, "tool_use"},
-		{"arguments as an object: Ollama", call(`"id":"a",`, `{"m":1}`) + finish + done, `f {"m":1}`, "tool_use"},
-		{"no arguments", call(`"id":"a",`, `""`) + finish + done, `f {}`, "tool_use"},
-		{"text, call, text", text + call(`"id":"a",`, `"null"`) + text + finish + done, `text "hello", f {}, text "hello"`, "tool_use"},
-		{"too long", text + strings.Replace(finish, "stop", "length", 1) + done, `text "hello"`, "max_tokens"},
-		{"without choices: Azure", `data: {"choices":[],"prompt_filter_results":[]}` + "\n\n" + text + finish + done, `text "hello"`, "end_turn"},
+		{"text", textEvent + finishEvent + usageEvent + doneLine, `text "hello"`, "end_turn"},
+		{"no finish_reason", textEvent + doneLine, `text "hello"`, "end_turn"},
+		{"no end", textEvent + finishEvent, `text "hello"`, "end_turn"},
+		{"thinking, in either field", chunk(`{"reasoning_content":"a","content":null}`) + chunk(`{"reasoning":"b"}`) + textEvent + finishEvent + doneLine, `thinking "ab", text "hello"`, "end_turn"},
+		{"lists: Mistral", chunk(`{"content":[{"type":"thinking","thinking":[{"type":"text","text":"a"}]}]}`) + chunk(`{"content":[{"type":"text","text":"b"}]}`) + finishEvent + doneLine, `thinking "a", text "b"`, "end_turn"},
+		{"calls side by side", call(`"index":0,"id":"a",`, `""`) + call(`"index":1,"id":"b",`, `"{\"n\":"`) + call(`"index":0,`, `"{\"m\":1}"`) + call(`"index":1,`, `"2}"`) + finishEvent + doneLine, `f {"m":1}, f {"n":2}`, "tool_use"},
+		{"calls with one index", call(`"index":0,"id":"a",`, `"{\"m\":1}"`) + call(`"index":0,"id":"b",`, `"{\"n\":"`) + call(`"index":0,`, `"2}"`) + finishEvent + doneLine, `f {"m":1}, f {"n":2}`, "tool_use"},
+		{"arguments as an object: Ollama", call(`"id":"a",`, `{"m":1}`) + finishEvent + doneLine, `f {"m":1}`, "tool_use"},
+		{"no arguments", call(`"id":"a",`, `""`) + finishEvent + doneLine, `f {}`, "tool_use"},
+		{"text, call, text", textEvent + call(`"id":"a",`, `"null"`) + textEvent + finishEvent + doneLine, `text "hello", f {}, text "hello"`, "tool_use"},
+		{"too long", textEvent + strings.Replace(finishEvent, "stop", "length", 1) + doneLine, `text "hello"`, "max_tokens"},
+		{"without choices: Azure", `data: {"choices":[],"prompt_filter_results":[]}` + "\n\n" + textEvent + finishEvent + doneLine, `text "hello"`, "end_turn"},
 	} {
 		s, err := New().Stream(t.Context(), &provider.Call{Endpoint: bulkhead.Messages, Body: []byte(`{"model":"m","max_tokens":9}`), Stream: true})
 		if err != nil {
@@ -162,14 +162,14 @@ func TestCodexRequestIsTranslatedToChat(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if d := mustTranslate(t, s, text+finish+usage+done); !d.Done || !strings.Contains(string(d.Terminal), `"type":"response.completed"`) || *d.Usage != (bulkhead.Usage{Input: 1, Output: 2}) {
+	if d := mustTranslate(t, s, textEvent+finishEvent+usageEvent+doneLine); !d.Done || !strings.Contains(string(d.Terminal), `"type":"response.completed"`) || *d.Usage != (bulkhead.Usage{Input: 1, Output: 2}) {
 		t.Errorf("%+v\n%s", d, d.Terminal)
 	}
 }
 
 // BenchmarkTranslated measures the translation of a 1 KB request, its response and one stream event.
 func BenchmarkTranslated(b *testing.B) {
-	c := &provider.Call{Endpoint: bulkhead.Messages, Model: "gpt-4o-mini", Body: body(), Stream: true}
+	c := &provider.Call{Endpoint: bulkhead.Messages, Model: "gpt-4o-mini", Body: sampleBody(), Stream: true}
 	b.Run("request", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {

@@ -10,17 +10,17 @@ import (
 )
 
 func TestLinkedAdapterConforms(t *testing.T) {
-	plugintest.Run(t, func(*testing.T) provider.Adapter { return openai.New() }, options())
+	plugintest.Run(t, func(*testing.T) provider.Adapter { return openai.New() }, conformanceOptions())
 }
 
 func TestPluginConforms(t *testing.T) {
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/openai/bulkhead-provider-openai")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
-	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())
+	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, conformanceOptions())
 }
 
-// options returns exchanges recorded from OpenAI-compatible servers.
-func options() plugintest.Options {
+// conformanceOptions returns exchanges recorded from OpenAI-compatible servers.
+func conformanceOptions() plugintest.Options {
 	chat := func(stream bool) provider.Call { return plugintest.Sample(bulkhead.ChatCompletions, stream) }
 	shown := chat(true)
 	shown.IncludeUsage = true

@@ -18,7 +18,7 @@ func TestErrorsInSuccessfulResponseBecomeFailures(t *testing.T) {
 		`{"error":"boom"}`:                                                                    bulkhead.CodeUpstreamError,
 	} {
 		inChoice := `{"choices":[{"index":0,"delta":{},"message":{},` + body[1:len(body)-1] + `}]}`
-		if d := mustTranslate(t, open(t, `{"messages":[]}`, bulkhead.ChatCompletions, 0), "data: "+inChoice+"\n\n"); d.Err == nil || d.Err.Code != want || len(d.Data)+len(d.Terminal) > 0 {
+		if d := mustTranslate(t, openStream(t, `{"messages":[]}`, bulkhead.ChatCompletions, 0), "data: "+inChoice+"\n\n"); d.Err == nil || d.Err.Code != want || len(d.Data)+len(d.Terminal) > 0 {
 			t.Errorf("%s in a stream: %+v", inChoice, d)
 		}
 		ans, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{"messages":[]}`)}, &provider.UpstreamResponse{Status: 200, Body: []byte(inChoice)})

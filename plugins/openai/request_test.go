@@ -86,14 +86,14 @@ func TestFieldsOfWrongTypeAreRejected(t *testing.T) {
 	}
 }
 
-// body returns a request body of 1 KB.
-func body() []byte {
+// sampleBody returns a request body of 1 KB.
+func sampleBody() []byte {
 	return []byte(`{"model":"fast","messages":[{"role":"system","content":"` + strings.Repeat("s", 300) + `"},{"role":"user","content":"` +
 		strings.Repeat("lorem \\\"ipsum\\\" ", 36) + `"}],"temperature":0.2,"max_tokens":100,"stream":true}`)
 }
 
 func BenchmarkRequest(b *testing.B) {
-	c := &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gpt-4o-mini", Body: body(), Stream: true, MaxOutput: 50}
+	c := &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gpt-4o-mini", Body: sampleBody(), Stream: true, MaxOutput: 50}
 	b.SetBytes(int64(len(c.Body)))
 	b.ReportAllocs()
 	for b.Loop() {

@@ -108,8 +108,8 @@ var recordedUsage = []struct {
 
 func TestUsageOfRealServersIsParsed(t *testing.T) {
 	for _, s := range recordedUsage {
-		stream := open(t, `{}`, bulkhead.ChatCompletions, 0)
-		d := mustTranslate(t, stream, text+"data: "+s.answer+"\n\n"+done)
+		stream := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
+		d := mustTranslate(t, stream, textEvent+"data: "+s.answer+"\n\n"+doneLine)
 		if d.Usage == nil || *d.Usage != s.want || d.UsageInvalid || !d.Done {
 			t.Errorf("%s (%s), streamed: %+v, suspect %v, done %v; want %+v", s.name, s.source, d.Usage, d.UsageInvalid, d.Done, s.want)
 		}
@@ -132,7 +132,7 @@ func TestUsageOfResponsesAPIServersIsParsed(t *testing.T) {
 			`{"status":"completed","usage":{"input_tokens":33637,"input_tokens_details":{"cached_tokens":21312},"output_tokens":2861,"output_tokens_details":{"reasoning_tokens":0},"total_tokens":36498,"num_sources_used":0,"cost_in_usd_ticks":868211500,"context_details":{"input_tokens":13795,"output_tokens":2329}}}`,
 			bulkhead.Usage{Input: 12325, CacheRead: 21312, Output: 2861}},
 	} {
-		d := mustTranslate(t, open(t, `{}`, bulkhead.Responses, 0), `data: {"type":"response.completed","response":`+s.response+"}\n\n")
+		d := mustTranslate(t, openStream(t, `{}`, bulkhead.Responses, 0), `data: {"type":"response.completed","response":`+s.response+"}\n\n")
 		a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.Responses}, &provider.UpstreamResponse{Status: 200, Body: []byte(s.response)})
 		if err != nil || a.Usage == nil || *a.Usage != s.want || a.UsageInvalid || d.Usage == nil || *d.Usage != s.want || d.UsageInvalid {
 			t.Errorf("%s (%s): %+v, streamed %+v; want %+v", s.name, s.source, a.Usage, d.Usage, s.want)
@@ -176,7 +176,7 @@ func TestRandomUsageSurvivesEveryReportFormat(t *testing.T) {
 		some := func() int64 { return max(0, r.Int64N(2000)-500) }
 		want := bulkhead.Usage{Input: 1 + some(), CacheRead: some(), CacheWrite: some(), Output: 1 + some(), Reasoning: some()}
 		for name, write := range dialects {
-			if got, usageInvalid := usageIn(t, bulkhead.ChatCompletions, write(want)); got == nil || *got != want || usageInvalid {
+			if got, usageInvalid := parseUsage(t, bulkhead.ChatCompletions, write(want)); got == nil || *got != want || usageInvalid {
 				t.Fatalf("%s: %s is read as %+v, suspect %v; want %+v", name, write(want), got, usageInvalid, want)
 			}
 		}
@@ -200,7 +200,7 @@ func TestLaterUsageReportsReplaceEarlierOnes(t *testing.T) {
 		"the cache only in the first": {[]string{`data: {"usage":{"prompt_tokens":500,"completion_tokens":1,"prompt_tokens_details":{"cached_tokens":400}}}` + "\n\n", report(500, 80)},
 			bulkhead.Usage{Input: 100, CacheRead: 400, Output: 80}},
 	} {
-		d := mustTranslate(t, open(t, `{}`, bulkhead.ChatCompletions, 0), text+strings.Join(c.events, text)+done)
+		d := mustTranslate(t, openStream(t, `{}`, bulkhead.ChatCompletions, 0), textEvent+strings.Join(c.events, textEvent)+doneLine)
 		if d.Usage == nil || *d.Usage != c.want || d.UsageInvalid {
 			t.Errorf("%s: %+v, want %+v", name, d.Usage, c.want)
 		}
@@ -209,7 +209,7 @@ func TestLaterUsageReportsReplaceEarlierOnes(t *testing.T) {
 
 func FuzzUsageIsIndependentOfChunking(f *testing.F) {
 	for i, s := range recordedUsage {
-		f.Add([]byte(text+finish+"data: "+s.answer+"\n\n"+usage+done), uint16(7*i), uint16(90+i))
+		f.Add([]byte(textEvent+finishEvent+"data: "+s.answer+"\n\n"+usageEvent+doneLine), uint16(7*i), uint16(90+i))
 	}
 	f.Fuzz(func(t *testing.T, in []byte, a, b uint16) {
 		cuts := []int{min(int(a), len(in)), min(int(b), len(in))}
@@ -225,7 +225,7 @@ func FuzzUsageIsIndependentOfChunking(f *testing.F) {
 func summarizeStream(t *testing.T, pieces ...[]byte) string {
 	var events sse.Splitter
 	var last provider.Delta
-	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
+	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
 	for _, p := range pieces {
 		batch, err := events.Feed(slices.Clone(p))
 		if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-func open(t testing.TB, body string, e bulkhead.Endpoint, limit int64) provider.Stream {
+func openStream(t testing.TB, body string, e bulkhead.Endpoint, limit int64) provider.Stream {
 	t.Helper()
 	s, err := New().Stream(t.Context(), &provider.Call{Endpoint: e, Body: []byte(body), Stream: true, MaxOutput: limit})
 	if err != nil {
@@ -33,21 +33,21 @@ func mustTranslate(t *testing.T, s provider.Stream, events string) provider.Delt
 }
 
 const (
-	text   = "data: {\"choices\":[{\"index\":0,\"delta\":{\"role\":\"assistant\",\"content\":\"hello\"},\"finish_reason\":null}]}\n\n"
-	finish = "data: {\"choices\":[{\"index\":0,\"delta\":{},\"finish_reason\":\"stop\"}]}\n\n"
-	usage  = "data: {\"choices\":[],\"usage\":{\"prompt_tokens\":1,\"completion_tokens\":2}}\n\n"
-	done   = "data: [DONE]\n\n"
+	textEvent   = "data: {\"choices\":[{\"index\":0,\"delta\":{\"role\":\"assistant\",\"content\":\"hello\"},\"finish_reason\":null}]}\n\n"
+	finishEvent = "data: {\"choices\":[{\"index\":0,\"delta\":{},\"finish_reason\":\"stop\"}]}\n\n"
+	usageEvent  = "data: {\"choices\":[],\"usage\":{\"prompt_tokens\":1,\"completion_tokens\":2}}\n\n"
+	doneLine    = "data: [DONE]\n\n"
 )
 
 func TestUnrequestedChoicesUseBoundedMemory(t *testing.T) {
-	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
+	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
 	for i := range 100 {
-		mustTranslate(t, s, strings.Replace(text, `"index":0`, fmt.Sprintf(`"index":%d`, i), 1))
+		mustTranslate(t, s, strings.Replace(textEvent, `"index":0`, fmt.Sprintf(`"index":%d`, i), 1))
 	}
 	if n := len(s.(*chunkStream).choices); n > 2 {
 		t.Errorf("%d choices are kept, one was asked for", n)
 	}
-	if d := mustTranslate(t, s, finish+done); !d.Done {
+	if d := mustTranslate(t, s, finishEvent+doneLine); !d.Done {
 		t.Error("the answer does not end")
 	}
 }
@@ -62,7 +62,7 @@ func TestParallelToolCallsGetUniqueIndexes(t *testing.T) {
 		"one for all, no ids":     {"0 - f,0 - -", "00"},
 		"from one, then the same": {"1 a f,1 b f,1 - -", "122"},
 	} {
-		s, got := open(t, `{}`, bulkhead.ChatCompletions, 0), ""
+		s, got := openStream(t, `{}`, bulkhead.ChatCompletions, 0), ""
 		for call := range strings.SplitSeq(c.calls, ",") {
 			var index int
 			var id, f string
@@ -103,18 +103,18 @@ func TestEventsAreTerminalFromLastFinishReason(t *testing.T) {
 		{"prompts", `{"prompt":["a","b"],"n":2}`, bulkhead.Completions, 4},
 		{"token numbers are one prompt", `{"prompt":[1,2,3]}`, bulkhead.Completions, 1},
 	} {
-		s := open(t, c.body, c.endpoint, 0)
+		s := openStream(t, c.body, c.endpoint, 0)
 		for i := range c.finishes {
 			index := fmt.Sprintf(`"index":%d`, i)
-			text, finish := strings.Replace(text, `"index":0`, index, 1), strings.Replace(finish, `"index":0`, index, 1)
+			text, finish := strings.Replace(textEvent, `"index":0`, index, 1), strings.Replace(finishEvent, `"index":0`, index, 1)
 			d := mustTranslate(t, s, text+finish)
 			last := i == c.finishes-1
 			if last && (string(d.Data) != text || string(d.Terminal) != finish) || !last && (string(d.Data) != text+finish || d.Terminal != nil) {
 				t.Errorf("%s, finish %d: data %q, terminal %q", c.name, i+1, d.Data, d.Terminal)
 			}
 		}
-		d := mustTranslate(t, s, usage+": late\n\n"+done+text)
-		if d.Data != nil || string(d.Terminal) != ": late\n\n"+done || !d.Done || *d.Usage != (bulkhead.Usage{Input: 1, Output: 2}) {
+		d := mustTranslate(t, s, usageEvent+": late\n\n"+doneLine+textEvent)
+		if d.Data != nil || string(d.Terminal) != ": late\n\n"+doneLine || !d.Done || *d.Usage != (bulkhead.Usage{Input: 1, Output: 2}) {
 			t.Errorf("%s, end: %+v", c.name, d)
 		}
 	}
@@ -135,28 +135,28 @@ func TestStreamEndIsDetectedAndCompleted(t *testing.T) {
 		name     string
 		endpoint bulkhead.Endpoint
 		in       string
-		data     string // not held back
+		data     string // expected Delta.Data, which the worker sends at once
 		terminal string
 		done     bool
 	}{
-		{"whole", bulkhead.ChatCompletions, text + finish + done, text, finish + done, true},
-		{"without [DONE]", bulkhead.ChatCompletions, text + finish, text, finish + done, true},
-		{"without a finish_reason", bulkhead.ChatCompletions, text + done, text, finish + done, true},
-		{"without a finish_reason, tools", bulkhead.ChatCompletions, call + done, call, head + `{"index":0,"delta":{},"finish_reason":"tool_calls"}]}` + "\n\n" + done, true},
-		{"cut", bulkhead.ChatCompletions, text + text, text + text, "", false},
+		{"whole", bulkhead.ChatCompletions, textEvent + finishEvent + doneLine, textEvent, finishEvent + doneLine, true},
+		{"without [DONE]", bulkhead.ChatCompletions, textEvent + finishEvent, textEvent, finishEvent + doneLine, true},
+		{"without a finish_reason", bulkhead.ChatCompletions, textEvent + doneLine, textEvent, finishEvent + doneLine, true},
+		{"without a finish_reason, tools", bulkhead.ChatCompletions, call + doneLine, call, head + `{"index":0,"delta":{},"finish_reason":"tool_calls"}]}` + "\n\n" + doneLine, true},
+		{"cut", bulkhead.ChatCompletions, textEvent + textEvent, textEvent + textEvent, "", false},
 		{"blank finish_reasons, cut", bulkhead.ChatCompletions, blank + blank, null + null, "", false},
-		{"text behind a finish_reason", bulkhead.ChatCompletions, text + finish + again + finish + done, text + finish + again + finish, done, true},
-		{"text behind a finish_reason, cut", bulkhead.ChatCompletions, text + finish + again, text + finish + again, "", false},
-		{"a finish_reason in each", bulkhead.ChatCompletions, text + stop + stop + stop, text + stop + stop + stop, done, true},
-		{"no role, a blank error", bulkhead.ChatCompletions, bare + finish, fixed, finish + done, true},
-		{"no delta", bulkhead.ChatCompletions, text + `data: {"choices":[{"index":0,"finish_reason":"stop"}]}` + "\n\n", text, `data: {"choices":[{"delta":{},"index":0,"finish_reason":"stop"}]}` + "\n\n" + done, true},
-		{"no choices", bulkhead.ChatCompletions, `data: {"id":"c1"}` + "\n\n" + text, `data: {"choices":[],"id":"c1"}` + "\n\n" + text, "", false},
-		{"completion without a finish_reason", bulkhead.Completions, `data: {"choices":[{"index":0,"text":"a"}]}` + "\n\n" + done, `data: {"choices":[{"index":0,"text":"a"}]}` + "\n\n", `data: {"choices":[{"index":0,"text":"","finish_reason":"stop"}]}` + "\n\n" + done, true},
-		{"response", bulkhead.Responses, "data: {\"type\":\"response.completed\",\"response\":{}}\n\n" + done, "", "data: {\"type\":\"response.completed\",\"response\":{}}\n\n", true},
+		{"text behind a finish_reason", bulkhead.ChatCompletions, textEvent + finishEvent + again + finishEvent + doneLine, textEvent + finishEvent + again + finishEvent, doneLine, true},
+		{"text behind a finish_reason, cut", bulkhead.ChatCompletions, textEvent + finishEvent + again, textEvent + finishEvent + again, "", false},
+		{"a finish_reason in each", bulkhead.ChatCompletions, textEvent + stop + stop + stop, textEvent + stop + stop + stop, doneLine, true},
+		{"no role, a blank error", bulkhead.ChatCompletions, bare + finishEvent, fixed, finishEvent + doneLine, true},
+		{"no delta", bulkhead.ChatCompletions, textEvent + `data: {"choices":[{"index":0,"finish_reason":"stop"}]}` + "\n\n", textEvent, `data: {"choices":[{"delta":{},"index":0,"finish_reason":"stop"}]}` + "\n\n" + doneLine, true},
+		{"no choices", bulkhead.ChatCompletions, `data: {"id":"c1"}` + "\n\n" + textEvent, `data: {"choices":[],"id":"c1"}` + "\n\n" + textEvent, "", false},
+		{"completion without a finish_reason", bulkhead.Completions, `data: {"choices":[{"index":0,"text":"a"}]}` + "\n\n" + doneLine, `data: {"choices":[{"index":0,"text":"a"}]}` + "\n\n", `data: {"choices":[{"index":0,"text":"","finish_reason":"stop"}]}` + "\n\n" + doneLine, true},
+		{"response", bulkhead.Responses, "data: {\"type\":\"response.completed\",\"response\":{}}\n\n" + doneLine, "", "data: {\"type\":\"response.completed\",\"response\":{}}\n\n", true},
 		{"response, cut", bulkhead.Responses, "data: {\"type\":\"response.output_text.done\"}\n\n", "data: {\"type\":\"response.output_text.done\"}\n\n", "", false},
 	} {
 		for _, batch := range []int{1, 2, 9} {
-			s := open(t, `{}`, c.endpoint, 0)
+			s := openStream(t, `{}`, c.endpoint, 0)
 			var data, held string
 			var last provider.Delta
 			for rest := []byte(c.in); !last.Done; {
@@ -182,8 +182,8 @@ func TestStreamEndIsDetectedAndCompleted(t *testing.T) {
 }
 
 func TestPassThroughIsNotCopied(t *testing.T) {
-	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
-	in := []byte(text + text)
+	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
+	in := []byte(textEvent + textEvent)
 	d, err := s.Translate(in)
 	if err != nil || len(d.Data) != len(in) || &d.Data[0] != &in[0] {
 		t.Errorf("%q, %v", d.Data, err)
@@ -205,37 +205,37 @@ func TestErrorEventsBecomeFailures(t *testing.T) {
 		"response error":  {bulkhead.Responses, `data: {"type":"error","code":"rate_limit_exceeded","message":"x"}`, bulkhead.RateLimited},
 		"response done":   {bulkhead.Responses, `data: [DONE]`, bulkhead.Upstream},
 	} {
-		s := open(t, `{}`, c.endpoint, 0)
+		s := openStream(t, `{}`, c.endpoint, 0)
 		d := mustTranslate(t, s, c.event+"\n\n")
 		if d.Err == nil || d.Err.Kind != c.kind || d.Err.NotCharged != (d.Usage == nil) || d.Done || strings.Contains(string(d.Data)+d.Err.Message, "secret") {
 			t.Errorf("%s: %+v, %+v", name, d, d.Err)
 		}
 	}
-	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
-	if d := mustTranslate(t, s, text+"data: {\"error\":{}}\n\n"+text); string(d.Data) != text || d.Err == nil || d.Err.NotCharged {
+	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
+	if d := mustTranslate(t, s, textEvent+"data: {\"error\":{}}\n\n"+textEvent); string(d.Data) != textEvent || d.Err == nil || d.Err.NotCharged {
 		t.Errorf("what came before an error: %+v", d)
 	}
 }
 
 func TestOutputEstimateRespectsLimit(t *testing.T) {
-	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
-	if d := mustTranslate(t, s, text+text); d.Output != 3 {
+	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
+	if d := mustTranslate(t, s, textEvent+textEvent); d.Output != 3 {
 		t.Errorf("without a ceiling: %d, want a quarter of the bytes", d.Output)
 	}
-	s = open(t, `{"max_tokens":4}`, bulkhead.ChatCompletions, 0)
-	if d := mustTranslate(t, s, text+text); d.Output != 3 {
+	s = openStream(t, `{"max_tokens":4}`, bulkhead.ChatCompletions, 0)
+	if d := mustTranslate(t, s, textEvent+textEvent); d.Output != 3 {
 		t.Errorf("below the ceiling: %d", d.Output)
 	}
-	if d := mustTranslate(t, s, strings.Repeat(text, 4)); d.Output != 6 {
+	if d := mustTranslate(t, s, strings.Repeat(textEvent, 4)); d.Output != 6 {
 		t.Errorf("a provider that passes its ceiling: %d, want the chunks", d.Output)
 	}
-	s = open(t, `{"max_tokens":4}`, bulkhead.ChatCompletions, 2)
-	long := strings.Replace(text, "hello", strings.Repeat("x", 1600), 1)
+	s = openStream(t, `{"max_tokens":4}`, bulkhead.ChatCompletions, 2)
+	long := strings.Replace(textEvent, "hello", strings.Repeat("x", 1600), 1)
 	if d := mustTranslate(t, s, long); d.Output != 100 {
 		t.Errorf("a provider that passes its ceiling in one chunk: %d", d.Output)
 	}
-	s = open(t, `{"n":2}`, bulkhead.ChatCompletions, 3)
-	if d := mustTranslate(t, s, strings.Replace(text, "hello", strings.Repeat("x", 40), 1)); d.Output != 6 {
+	s = openStream(t, `{"n":2}`, bulkhead.ChatCompletions, 3)
+	if d := mustTranslate(t, s, strings.Replace(textEvent, "hello", strings.Repeat("x", 40), 1)); d.Output != 6 {
 		t.Errorf("two choices of three: %d", d.Output)
 	}
 }
@@ -247,7 +247,7 @@ func translateInChunks(t *testing.T, in []byte, size int, e bulkhead.Endpoint, c
 	var events sse.Splitter
 	var data, held string
 	var d provider.Delta
-	s := open(t, `{}`, e, 0)
+	s := openStream(t, `{}`, e, 0)
 	next := func(batch []byte) {
 		d = mustTranslate(t, s, string(batch))
 		if len(d.Data) > 0 {
@@ -289,10 +289,10 @@ func TestTruncatedStreamIsCompleteOnlyAfterFinalEvent(t *testing.T) {
 		endpoint            bulkhead.Endpoint
 		before, ends, after string
 	}{
-		{bulkhead.ChatCompletions, text, finish, usage + done},
-		{bulkhead.ChatCompletions, text + usage, done, text},
-		{bulkhead.Completions, word, last, usage + done},
-		{bulkhead.Responses, delta, completed, done},
+		{bulkhead.ChatCompletions, textEvent, finishEvent, usageEvent + doneLine},
+		{bulkhead.ChatCompletions, textEvent + usageEvent, doneLine, textEvent},
+		{bulkhead.Completions, word, last, usageEvent + doneLine},
+		{bulkhead.Responses, delta, completed, doneLine},
 	} {
 		for _, eol := range []string{"\n", "\r\n"} {
 			lines := func(s string) string { return strings.ReplaceAll(s, "\n", eol) }
@@ -316,8 +316,8 @@ func TestTruncatedStreamIsCompleteOnlyAfterFinalEvent(t *testing.T) {
 
 // FuzzStream checks that the chunking of a stream affects neither the client's events nor the usage.
 func FuzzStream(f *testing.F) {
-	f.Add([]byte(text+finish+usage+done), uint8(2), uint16(7))
-	f.Add([]byte("\xef\xbb\xbf"+strings.ReplaceAll(text+text+finish+text+usage, "\n", "\r\n")+": c\n\ndata: [DONE]"), uint8(0), uint16(1))
+	f.Add([]byte(textEvent+finishEvent+usageEvent+doneLine), uint8(2), uint16(7))
+	f.Add([]byte("\xef\xbb\xbf"+strings.ReplaceAll(textEvent+textEvent+finishEvent+textEvent+usageEvent, "\n", "\r\n")+": c\n\ndata: [DONE]"), uint8(0), uint16(1))
 	f.Add([]byte("data: {\"type\":\"response.completed\",\"response\":{\"usage\":{\"input_tokens\":1,\"output_tokens\":2}}}\n"), uint8(2), uint16(30))
 	f.Fuzz(func(t *testing.T, in []byte, e uint8, size uint16) {
 		endpoint := []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses}[int(e)%3]
@@ -326,7 +326,7 @@ func FuzzStream(f *testing.F) {
 		if got != whole || d.Done != want.Done || (d.Err == nil) != (want.Err == nil) || d.Output != want.Output || d.UsageInvalid != want.UsageInvalid || !reflect.DeepEqual(d.Usage, want.Usage) {
 			t.Fatalf("pieces of %d: %q, %+v\nwhole: %q, %+v", int(size)+1, got, d, whole, want)
 		}
-		if d.Output < 0 || d.Usage != nil && !d.Usage.Valid() || len(got) > 7*len(in)+len(done)+1 {
+		if d.Output < 0 || d.Usage != nil && !d.Usage.Valid() || len(got) > 7*len(in)+len(doneLine)+1 {
 			t.Fatalf("%q, %+v from %q", got, d, in)
 		}
 	})
@@ -334,7 +334,7 @@ func FuzzStream(f *testing.F) {
 
 func BenchmarkStreamChunk(b *testing.B) {
 	event := []byte(`data: {"id":"chatcmpl-B9MBs8CjcvOU2jLn4n570S5qMJKcT","object":"chat.completion.chunk","created":1741569952,"model":"gpt-4o-mini","service_tier":"default","system_fingerprint":"fp_44709d6fcb","choices":[{"index":0,"delta":{"content":"Hello"},"logprobs":null,"finish_reason":null}],"usage":null}` + "\n\n")
-	s := open(b, `{}`, bulkhead.ChatCompletions, 0)
+	s := openStream(b, `{}`, bulkhead.ChatCompletions, 0)
 	b.SetBytes(int64(len(event)))
 	b.ReportAllocs()
 	for b.Loop() {

@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// usageIn returns the usage that the adapter extracts from a response with the given JSON fields.
-func usageIn(t testing.TB, e bulkhead.Endpoint, members string) (*bulkhead.Usage, bool) {
+// parseUsage returns the usage that the adapter extracts from a response with the given JSON fields.
+func parseUsage(t testing.TB, e bulkhead.Endpoint, members string) (*bulkhead.Usage, bool) {
 	t.Helper()
 	if !strings.Contains(members, `"choices"`) {
 		members += `,"choices":[{}]` // a response without choices would be a failure
@@ -66,13 +66,13 @@ func TestInvalidUsageFieldDoesNotAffectOthers(t *testing.T) {
 		{`{"prompt_tokens":50,"completion_tokens":20,"total_tokens":110,"prompt_tokens_details":{"cached_tokens":40}}`, &u{Input: 50, CacheRead: 40, Output: 20}, false},
 		{`{"prompt_tokens":9,"completion_tokens":2,"prompt_tokens_details":{"cached_tokens":3,"cache_write_tokens":4}}`, &u{Input: 2, CacheRead: 3, CacheWrite: 4, Output: 2}, false},
 	} {
-		got, usageInvalid := usageIn(t, bulkhead.ChatCompletions, `"usage":`+c.in)
+		got, usageInvalid := parseUsage(t, bulkhead.ChatCompletions, `"usage":`+c.in)
 		if (got == nil) != (c.want == nil) || got != nil && *got != *c.want || usageInvalid != c.suspect {
 			t.Errorf("%s: %+v, suspect %v; want %+v, %v", c.in, got, usageInvalid, c.want, c.suspect)
 		}
 	}
 	for _, in := range []string{`{"prompt_tokens":5,"total_tokens":5}`, `{"total_tokens":5}`, `{"prompt_tokens":5}`} {
-		if got, usageInvalid := usageIn(t, bulkhead.Embeddings, `"usage":`+in); got == nil || *got != (u{Input: 5}) || usageInvalid {
+		if got, usageInvalid := parseUsage(t, bulkhead.Embeddings, `"usage":`+in); got == nil || *got != (u{Input: 5}) || usageInvalid {
 			t.Errorf("embeddings, %s: %+v, %v", in, got, usageInvalid)
 		}
 	}

@@ -29,18 +29,18 @@ func TestOfficialSDKWorksWithAdapters(t *testing.T) {
 	for name, url := range map[string]string{"echo": direct.URL, "openai": through.URL} {
 		c := openaisdk.NewClient(option.WithBaseURL(url+"/v1"), option.WithAPIKey("k"), option.WithMaxRetries(0))
 		t.Run(name, func(t *testing.T) {
-			t.Run("chat", func(t *testing.T) { chat(t, c) })
-			t.Run("stream", func(t *testing.T) { chatStream(t, c) })
-			t.Run("tools", func(t *testing.T) { tools(t, c) })
-			t.Run("completions", func(t *testing.T) { completions(t, c) })
-			t.Run("embeddings", func(t *testing.T) { embeddings(t, c) })
-			t.Run("responses", func(t *testing.T) { response(t, c) })
-			t.Run("failures", func(t *testing.T) { sdkFailures(t, c) })
+			t.Run("chat", func(t *testing.T) { checkChat(t, c) })
+			t.Run("stream", func(t *testing.T) { checkChatStream(t, c) })
+			t.Run("tools", func(t *testing.T) { checkToolCalls(t, c) })
+			t.Run("completions", func(t *testing.T) { checkCompletions(t, c) })
+			t.Run("embeddings", func(t *testing.T) { checkEmbeddings(t, c) })
+			t.Run("responses", func(t *testing.T) { checkResponses(t, c) })
+			t.Run("failures", func(t *testing.T) { checkErrorStatuses(t, c) })
 		})
 	}
 }
 
-func params(text string) openaisdk.ChatCompletionNewParams {
+func chatParams(text string) openaisdk.ChatCompletionNewParams {
 	return openaisdk.ChatCompletionNewParams{
 		Model: "tiny",
 		Messages: []openaisdk.ChatCompletionMessageParamUnion{
@@ -49,8 +49,8 @@ func params(text string) openaisdk.ChatCompletionNewParams {
 	}
 }
 
-func chat(t *testing.T, c openaisdk.Client) {
-	p := params("one two three four")
+func checkChat(t *testing.T, c openaisdk.Client) {
+	p := chatParams("one two three four")
 	p.MaxCompletionTokens = openaisdk.Int(3)
 	r, err := c.Chat.Completions.New(context.Background(), p)
 	if err != nil {
@@ -64,9 +64,9 @@ func chat(t *testing.T, c openaisdk.Client) {
 	}
 }
 
-func chatStream(t *testing.T, c openaisdk.Client) {
+func checkChatStream(t *testing.T, c openaisdk.Client) {
 	for _, show := range []bool{false, true} {
-		p := params(`say "one" two` + "\n три [[echo chunks=9]]")
+		p := chatParams(`say "one" two` + "\n три [[echo chunks=9]]")
 		if show {
 			p.StreamOptions.IncludeUsage = openaisdk.Bool(true)
 		}
@@ -99,8 +99,8 @@ func chatStream(t *testing.T, c openaisdk.Client) {
 	}
 }
 
-func tools(t *testing.T, c openaisdk.Client) {
-	p := params("weather in Paris [[echo tool=1]]")
+func checkToolCalls(t *testing.T, c openaisdk.Client) {
+	p := chatParams("weather in Paris [[echo tool=1]]")
 	p.Tools = []openaisdk.ChatCompletionToolUnionParam{openaisdk.ChatCompletionFunctionTool(openaisdk.FunctionDefinitionParam{
 		Name: "get_weather", Parameters: openaisdk.FunctionParameters{"type": "object"},
 	})}
@@ -108,7 +108,7 @@ func tools(t *testing.T, c openaisdk.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	checkTool(t, r.Choices[0])
+	checkToolChoice(t, r.Choices[0])
 	s := c.Chat.Completions.NewStreaming(context.Background(), p)
 	var acc openaisdk.ChatCompletionAccumulator
 	for s.Next() {
@@ -117,10 +117,10 @@ func tools(t *testing.T, c openaisdk.Client) {
 	if s.Err() != nil {
 		t.Fatal(s.Err())
 	}
-	checkTool(t, acc.Choices[0])
+	checkToolChoice(t, acc.Choices[0])
 }
 
-func checkTool(t *testing.T, c openaisdk.ChatCompletionChoice) {
+func checkToolChoice(t *testing.T, c openaisdk.ChatCompletionChoice) {
 	t.Helper()
 	if c.FinishReason != "tool_calls" || len(c.Message.ToolCalls) != 1 {
 		t.Fatalf("no tool call: %+v", c)
@@ -131,7 +131,7 @@ func checkTool(t *testing.T, c openaisdk.ChatCompletionChoice) {
 	}
 }
 
-func completions(t *testing.T, c openaisdk.Client) {
+func checkCompletions(t *testing.T, c openaisdk.Client) {
 	p := openaisdk.CompletionNewParams{Model: "tiny", Prompt: openaisdk.CompletionNewParamsPromptUnion{OfString: openaisdk.String("a b c")}, MaxTokens: openaisdk.Int(9)}
 	r, err := c.Completions.New(context.Background(), p)
 	if err != nil {
@@ -150,7 +150,7 @@ func completions(t *testing.T, c openaisdk.Client) {
 	}
 }
 
-func embeddings(t *testing.T, c openaisdk.Client) {
+func checkEmbeddings(t *testing.T, c openaisdk.Client) {
 	in := openaisdk.EmbeddingNewParamsInputUnion{OfArrayOfStrings: []string{"a b", "c"}}
 	r, err := c.Embeddings.New(context.Background(), openaisdk.EmbeddingNewParams{Model: "tiny", Input: in, Dimensions: openaisdk.Int(8)})
 	if err != nil {
@@ -168,7 +168,7 @@ func embeddings(t *testing.T, c openaisdk.Client) {
 	}
 }
 
-func response(t *testing.T, c openaisdk.Client) {
+func checkResponses(t *testing.T, c openaisdk.Client) {
 	p := responses.ResponseNewParams{Model: "tiny", Input: responses.ResponseNewParamsInputUnion{OfString: openaisdk.String("a b c")}}
 	r, err := c.Responses.New(context.Background(), p)
 	if err != nil {
@@ -196,19 +196,19 @@ func response(t *testing.T, c openaisdk.Client) {
 	}
 }
 
-func sdkFailures(t *testing.T, c openaisdk.Client) {
+func checkErrorStatuses(t *testing.T, c openaisdk.Client) {
 	for directive, want := range map[string]int{"fail=503": 502, "fail=429": 429, "fail=401": 502, "fail=422": 400} {
-		_, err := c.Chat.Completions.New(context.Background(), params("x [[echo "+directive+"]]"))
+		_, err := c.Chat.Completions.New(context.Background(), chatParams("x [[echo "+directive+"]]"))
 		e, ok := errors.AsType[*openaisdk.Error](err)
 		if !ok || e.StatusCode < 400 {
 			t.Errorf("%s: %v", directive, err)
 			continue
 		}
-		if e.StatusCode != want && want != 502 { // openai tells echo's 503 from a failure
+		if e.StatusCode != want && want != 502 { // the two adapters map a provider's failure to different 5xx statuses
 			t.Errorf("%s: status %d, want %d", directive, e.StatusCode, want)
 		}
 	}
-	s := c.Chat.Completions.NewStreaming(context.Background(), params("a b c [[echo cut=2]]"))
+	s := c.Chat.Completions.NewStreaming(context.Background(), chatParams("a b c [[echo cut=2]]"))
 	n := 0
 	for s.Next() {
 		n++
@@ -230,7 +230,7 @@ func TestSDKRaisesErrorsInStartedStreams(t *testing.T) {
 	gateway := httptest.NewServer(&plugintest.Gateway{Adapter: openai.New(), Upstream: upstream.URL})
 	defer gateway.Close()
 	c := openaisdk.NewClient(option.WithBaseURL(gateway.URL+"/v1"), option.WithAPIKey("k"), option.WithMaxRetries(0))
-	chat := c.Chat.Completions.NewStreaming(t.Context(), params("x"))
+	chat := c.Chat.Completions.NewStreaming(t.Context(), chatParams("x"))
 	for chat.Next() {
 	}
 	response := c.Responses.NewStreaming(t.Context(), responses.ResponseNewParams{Model: "m", Input: responses.ResponseNewParamsInputUnion{OfString: openaisdk.String("x")}})

@@ -14,7 +14,7 @@ func TestAmbiguousFormsAreRejected(t *testing.T) {
 	const model, end = "Content-Disposition: form-data; name=\"model\"\r\n\r\ntiny\r\n", "--b--\r\n"
 	for name, c := range map[string]struct {
 		body, kind string
-		want       string // names; "" = refused
+		want       string // expected part names; empty if the form must be rejected
 	}{
 		"Go, curl, Python, Node": {"--b\r\n" + model + "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"my name.mp3\"\r\nContent-Type: audio/mpeg\r\n\r\nx\r\n" + end, "multipart/form-data; boundary=b", "model file "},
 		".NET":                   {"--b\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Disposition: form-data; name=model\r\n\r\nx\r\n--b\r\nContent-Disposition: form-data; name=file; filename=a; filename*=utf-8''a\r\n\r\nx\r\n" + end, `multipart/form-data; boundary="b"`, "model file "},

@@ -51,7 +51,7 @@ func FuzzEachMember(f *testing.F) {
 		})
 		TextBytes(in, "id")
 		var want map[string]json.RawMessage
-		if !utf8.Valid(in) || json.Unmarshal(in, &want) != nil || want == nil { // the scanner refuses bad UTF-8 before
+		if !utf8.Valid(in) || json.Unmarshal(in, &want) != nil || want == nil { // the worker rejects invalid UTF-8 earlier
 			return
 		}
 		if err != nil || len(got) != len(want) {

@@ -38,7 +38,7 @@ type responseEvent struct {
 	Error struct{ Type, Code, Message string }
 }
 
-func parse(t *testing.T, events []byte) (out []responseEvent) {
+func parseResponseEvents(t *testing.T, events []byte) (out []responseEvent) {
 	t.Helper()
 	for event := range strings.SplitSeq(strings.TrimSuffix(string(events), "\n\n"), "\n\n") {
 		name, data, ok := strings.Cut(event, "\ndata: ")
@@ -68,7 +68,7 @@ func TestResponseFailedContinuesCurrentResponse(t *testing.T) {
 		for _, p := range sent {
 			s.Observe([]byte(p))
 		}
-		got := parse(t, s.ErrorEvents(e))
+		got := parseResponseEvents(t, s.ErrorEvents(e))
 		if len(got) != 2 || got[0].Type != "response.failed" || got[0].Sequence != 3 || got[1].Type != "error" || got[1].Sequence != 4 {
 			t.Fatalf("%s: %+v", name, got)
 		}
@@ -85,7 +85,7 @@ func TestResponseFailedContinuesCurrentResponse(t *testing.T) {
 func TestResponseIsCreatedBeforeItFails(t *testing.T) {
 	s := sse.ErrorWriter{Format: bulkhead.OpenAIResponses, Request: "req_1"}
 	s.Observe([]byte(": keep-alive\n\n"))
-	got := parse(t, s.ErrorEvents(bulkhead.AsError(nil)))
+	got := parseResponseEvents(t, s.ErrorEvents(bulkhead.AsError(nil)))
 	if len(got) != 3 || got[0].Type != "response.created" || got[0].Response.ID != "resp_1" || got[0].Response.Error != nil || got[1].Response.ID != "resp_1" || got[2].Sequence != 2 {
 		t.Errorf("%+v", got)
 	}
@@ -108,7 +108,7 @@ func TestFailedResponseUsesCodesOfResponsesAPI(t *testing.T) {
 		s := sse.ErrorWriter{Format: bulkhead.OpenAIResponses, Request: "req_1"}
 		e := bulkhead.NewError(code, "m.")
 		e.RetryAfter = 1500 * time.Millisecond
-		got := parse(t, s.ErrorEvents(e))[1].Response.Error
+		got := parseResponseEvents(t, s.ErrorEvents(e))[1].Response.Error
 		if got.Code != want || strings.HasSuffix(got.Message, " Try again in 1.5s.") != (want == "rate_limit_exceeded") {
 			t.Errorf("%s: %+v, want %s", code, got, want)
 		}

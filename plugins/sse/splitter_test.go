@@ -30,14 +30,14 @@ func TestSplitterIsIndependentOfChunking(t *testing.T) {
 		{"empty", "", "", ""},
 	} {
 		for size := 1; size <= len(c.in)+1; size++ {
-			if out, flush, err := split([]byte(c.in), size); err != nil || out != c.out || flush != c.flush {
+			if out, flush, err := splitInChunks([]byte(c.in), size); err != nil || out != c.out || flush != c.flush {
 				t.Errorf("%s in chunks of %d: %q, %q, %v; want %q, %q", c.name, size, out, flush, err, c.out, c.flush)
 			}
 		}
 	}
 }
 
-func split(in []byte, size int) (out, flush string, err error) {
+func splitInChunks(in []byte, size int) (out, flush string, err error) {
 	var e Splitter
 	var b strings.Builder
 	for len(in) > 0 && err == nil {
@@ -60,13 +60,13 @@ func TestOversizedEventIsRejected(t *testing.T) {
 	good := "data: 1\n\n"
 	fits := "data: " + strings.Repeat("x", MaxEventSize-len("data: \n\n")) + "\n\n"
 	for _, size := range []int{8 << 20} {
-		if out, _, err := split([]byte(good+fits+good), size); err != nil || len(out) != 2*len(good)+MaxEventSize {
+		if out, _, err := splitInChunks([]byte(good+fits+good), size); err != nil || len(out) != 2*len(good)+MaxEventSize {
 			t.Errorf("chunks of %d: an event of 32 MiB: %d bytes, %v", size, len(out), err)
 		}
-		if out, _, err := split([]byte(good+"x"+fits+good), size); !errors.Is(err, ErrEventTooLong) || out != good {
+		if out, _, err := splitInChunks([]byte(good+"x"+fits+good), size); !errors.Is(err, ErrEventTooLong) || out != good {
 			t.Errorf("chunks of %d: an event of 32 MiB + 1: %d bytes, %v", size, len(out), err)
 		}
-		if _, _, err := split([]byte(strings.Repeat("x", MaxEventSize+1)), size); !errors.Is(err, ErrEventTooLong) {
+		if _, _, err := splitInChunks([]byte(strings.Repeat("x", MaxEventSize+1)), size); !errors.Is(err, ErrEventTooLong) {
 			t.Errorf("chunks of %d: an endless line: %v", size, err)
 		}
 	}
@@ -76,8 +76,8 @@ func FuzzSplitter(f *testing.F) {
 	f.Add([]byte("data: 1\n\ndata: 2\r\n\r\n: c\n\ndata: [DONE]"), uint8(3))
 	f.Add([]byte("\xef\xbb\xbf\r\n\ndata: 1\n\r\n"), uint8(1))
 	f.Fuzz(func(t *testing.T, in []byte, size uint8) {
-		whole, flush, err := split(in, len(in)+1)
-		out, flush2, err2 := split(in, int(size)+1)
+		whole, flush, err := splitInChunks(in, len(in)+1)
+		out, flush2, err2 := splitInChunks(in, int(size)+1)
 		if out != whole || flush != flush2 || (err == nil) != (err2 == nil) {
 			t.Fatalf("chunks of %d: %q %q %v; whole: %q %q %v", int(size)+1, out, flush2, err2, whole, flush, err)
 		}

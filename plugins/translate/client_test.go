@@ -15,10 +15,10 @@ import (
 
 // parsedResponse is a response as a client has parsed it, independent of the API.
 type parsedResponse struct {
-	Parts    []part
-	Why      string // the API's word
-	Sequence string
-	Usage    bulkhead.Usage
+	Parts        []part
+	FinishReason string // the finish reason as the API names it
+	Sequence     string
+	Usage        bulkhead.Usage
 }
 
 type part struct{ Kind, Text, Signature, ID, Name string }
@@ -26,15 +26,15 @@ type part struct{ Kind, Text, Signature, ID, Name string }
 // strictClient parses responses of one API. It rejects any field that the published protocol lacks,
 // and any event order that a known SDK cannot handle.
 type strictClient interface {
-	plain(body []byte) (*parsedResponse, error)
-	event(name string, data []byte) error
-	end() (*parsedResponse, error)
+	parseBody(body []byte) (*parsedResponse, error)
+	readEvent(name string, data []byte) error
+	finishStream() (*parsedResponse, error)
 }
 
 func newClient(e bulkhead.Endpoint, showUsage bool) strictClient {
 	switch e {
 	case bulkhead.ChatCompletions:
-		return &chatClient{usage: showUsage}
+		return &chatClient{wantsUsage: showUsage}
 	case bulkhead.Messages:
 		return &messagesClient{}
 	}
@@ -50,11 +50,11 @@ func readStream(c strictClient, stream []byte) (*parsedResponse, error) {
 		if !e.HasData || bytes.Count(one, []byte("\n")) > 3 {
 			return nil, fmt.Errorf("odd event %q", one)
 		}
-		if err := c.event(string(e.Name), e.Data); err != nil {
+		if err := c.readEvent(string(e.Name), e.Data); err != nil {
 			return nil, fmt.Errorf("%w in %s", err, one)
 		}
 	}
-	return c.end()
+	return c.finishStream()
 }
 
 // decodeStrictly decodes data into v and rejects unknown fields.
@@ -64,25 +64,25 @@ func decodeStrictly(data []byte, v any) error {
 	return d.Decode(v)
 }
 
-func want(ok bool, what string) error {
+func require(ok bool, rule string) error {
 	if ok {
 		return nil
 	}
-	return errors.New("want " + what)
+	return errors.New("want " + rule)
 }
 
 // Chat Completions: platform.openai.com/docs/api-reference/chat
 
 type chatClient struct {
-	usage  bool // asked for
-	got    *chatMessage
-	first  chatAnswer
-	reason string
-	used   *chatUsage
-	done   bool
+	wantsUsage  bool // the client asked for usage in the stream
+	message     *chatMessage
+	firstChunk  chatCompletion
+	reason      string
+	usageReport *chatUsage
+	done        bool
 }
 
-type chatAnswer struct {
+type chatCompletion struct {
 	ID, Object, Model string
 	Created           int64
 	Choices           []struct {
@@ -134,78 +134,78 @@ type chatUsage struct {
 	} `json:"completion_tokens_details"`
 }
 
-func (c *chatClient) event(name string, data []byte) error {
+func (c *chatClient) readEvent(name string, data []byte) error {
 	if string(data) == "[DONE]" {
-		err := want(!c.done && c.reason != "" && c.usage == (c.used != nil), "[DONE] once, at the end")
+		err := require(!c.done && c.reason != "" && c.wantsUsage == (c.usageReport != nil), "[DONE] once, at the end")
 		c.done = true
 		return err
 	}
-	var a chatAnswer
+	var a chatCompletion
 	if err := decodeStrictly(data, &a); err != nil {
 		return err
 	}
-	if c.got == nil {
-		c.got, c.first = &chatMessage{Content: new(string), Reasoning: new(string)}, a
+	if c.message == nil {
+		c.message, c.firstChunk = &chatMessage{Content: new(string), Reasoning: new(string)}, a
 		if len(a.Choices) == 0 || a.Choices[0].Delta == nil || a.Choices[0].Delta.Role == nil {
 			return errors.New("no role in the first delta")
 		}
 	}
-	if a.ID != c.first.ID || a.Model != "m \"1\"" || a.Object != "chat.completion.chunk" || a.Created == 0 || name != "" || c.done {
+	if a.ID != c.firstChunk.ID || a.Model != "m \"1\"" || a.Object != "chat.completion.chunk" || a.Created == 0 || name != "" || c.done {
 		return errors.New("odd head")
 	}
 	if len(a.Choices) == 0 {
-		c.used = a.Usage
-		return want(c.usage && a.Usage != nil && c.reason != "", "usage at the end, if it was asked for")
+		c.usageReport = a.Usage
+		return require(c.wantsUsage && a.Usage != nil && c.reason != "", "usage at the end, if it was asked for")
 	}
-	if c.usage != bytes.Contains(data, []byte(`"usage":null`)) || c.reason != "" {
+	if c.wantsUsage != bytes.Contains(data, []byte(`"usage":null`)) || c.reason != "" {
 		return errors.New("a chunk without usage, or behind the last one")
 	}
 	choice := a.Choices[0]
 	if choice.FinishReason != nil {
 		c.reason = *choice.FinishReason
 	}
-	return c.delta(choice.Delta)
+	return c.readDelta(choice.Delta)
 }
 
-func (c *chatClient) delta(d *chatMessage) error {
+func (c *chatClient) readDelta(d *chatMessage) error {
 	if d == nil {
 		return errors.New("no delta")
 	}
 	if d.Content != nil {
-		*c.got.Content += *d.Content
+		*c.message.Content += *d.Content
 	}
 	if d.Reasoning != nil {
-		*c.got.Reasoning += *d.Reasoning
+		*c.message.Reasoning += *d.Reasoning
 	}
 	for _, call := range d.Calls {
 		kind, name, text := call.target()
 		switch {
-		case call.Index == nil || text == nil || *call.Index > len(c.got.Calls):
+		case call.Index == nil || text == nil || *call.Index > len(c.message.Calls):
 			return errors.New("odd call")
-		case *call.Index == len(c.got.Calls):
+		case *call.Index == len(c.message.Calls):
 			if call.ID == "" || call.Type != kind || name == "" || *text != "" {
 				return errors.New("a call begins without id, type, name or empty arguments")
 			}
-			c.got.Calls = append(c.got.Calls, call)
+			c.message.Calls = append(c.message.Calls, call)
 		case call.ID+call.Type+name != "":
 			return errors.New("a call begins twice")
 		default:
-			_, _, all := c.got.Calls[*call.Index].target()
+			_, _, all := c.message.Calls[*call.Index].target()
 			*all += *text
 		}
 	}
 	return nil
 }
 
-func (c *chatClient) end() (*parsedResponse, error) {
+func (c *chatClient) finishStream() (*parsedResponse, error) {
 	if !c.done {
 		return nil, errors.New("no [DONE]")
 	}
-	return c.got.said(c.reason, c.used)
+	return c.message.toParsed(c.reason, c.usageReport)
 }
 
-func (*chatClient) plain(body []byte) (*parsedResponse, error) {
-	var a chatAnswer
+func (*chatClient) parseBody(body []byte) (*parsedResponse, error) {
+	var a chatCompletion
 	if err := decodeStrictly(body, &a); err != nil {
 		return nil, err
 	}
@@ -216,11 +216,11 @@ func (*chatClient) plain(body []byte) (*parsedResponse, error) {
 	if *m.Role != "assistant" || m.Content == nil && m.Calls == nil {
 		return nil, errors.New("odd message")
 	}
-	return m.said(*a.Choices[0].FinishReason, a.Usage)
+	return m.toParsed(*a.Choices[0].FinishReason, a.Usage)
 }
 
-func (m *chatMessage) said(reason string, u *chatUsage) (*parsedResponse, error) {
-	s := &parsedResponse{Why: reason}
+func (m *chatMessage) toParsed(reason string, u *chatUsage) (*parsedResponse, error) {
+	s := &parsedResponse{FinishReason: reason}
 	if m.Reasoning != nil && *m.Reasoning != "" {
 		s.Parts = append(s.Parts, part{Kind: "thinking", Text: *m.Reasoning})
 	}
@@ -233,7 +233,7 @@ func (m *chatMessage) said(reason string, u *chatUsage) (*parsedResponse, error)
 	}
 	if u != nil {
 		s.Usage = bulkhead.Usage{Input: u.Prompt - u.In.Cached - u.In.Written, CacheRead: u.In.Cached, CacheWrite: u.In.Written, Output: u.Completion - u.Out.Reasoning, Reasoning: u.Out.Reasoning}
-		return s, want(u.Total == u.Prompt+u.Completion, "a total")
+		return s, require(u.Total == u.Prompt+u.Completion, "a total")
 	}
 	return s, nil
 }
@@ -241,11 +241,11 @@ func (m *chatMessage) said(reason string, u *chatUsage) (*parsedResponse, error)
 // Messages: platform.claude.com/docs/en/build-with-claude/streaming
 
 type messagesClient struct {
-	got    *messageObject
-	open   bool
-	input  string // JSON of the open tool_use so far
-	ending bool
-	ended  bool
+	message       *messageObject
+	blockOpen     bool
+	input         string // JSON of the open tool_use so far
+	hasStopReason bool
+	ended         bool
 }
 
 type messageObject struct {
@@ -284,57 +284,57 @@ type messagesEvent struct {
 	Usage *messagesUsage
 }
 
-func (c *messagesClient) event(name string, data []byte) error {
+func (c *messagesClient) readEvent(name string, data []byte) error {
 	var e messagesEvent
 	if err := decodeStrictly(data, &e); err != nil {
 		return err
 	}
-	if name != e.Type || c.ended || (c.got == nil) != (e.Type == "message_start") {
+	if name != e.Type || c.ended || (c.message == nil) != (e.Type == "message_start") {
 		return errors.New("odd order or name")
 	}
 	switch e.Type {
 	case "message_start":
-		c.got = e.Message
-		u := c.got.Usage
-		return want(u != nil && *u.Input+*u.Read+*u.Written > 0 && *u.Output == 0 && c.got.Content != nil && len(c.got.Content) == 0 && c.got.StopReason == nil, "an empty message with the prompt's usage")
+		c.message = e.Message
+		u := c.message.Usage
+		return require(u != nil && *u.Input+*u.Read+*u.Written > 0 && *u.Output == 0 && c.message.Content != nil && len(c.message.Content) == 0 && c.message.StopReason == nil, "an empty message with the prompt's usage")
 	case "content_block_start":
-		err := want(!c.open && !c.ending && *e.Index == len(c.got.Content), "the next block, behind a closed one")
-		c.got.Content = append(c.got.Content, *e.Block)
-		c.open, c.input = true, ""
+		err := require(!c.blockOpen && !c.hasStopReason && *e.Index == len(c.message.Content), "the next block, behind a closed one")
+		c.message.Content = append(c.message.Content, *e.Block)
+		c.blockOpen, c.input = true, ""
 		if e.Block.Type == "tool_use" && string(e.Block.Input) != "{}" {
 			return errors.New("input at the start of a block")
 		}
 		return err
 	case "content_block_delta":
-		return c.delta(&e)
+		return c.readDelta(&e)
 	case "content_block_stop":
-		last := &c.got.Content[len(c.got.Content)-1]
+		last := &c.message.Content[len(c.message.Content)-1]
 		if last.Type == "tool_use" {
 			last.Input = json.RawMessage(c.input)
 		}
-		err := want(c.open && *e.Index == len(c.got.Content)-1 && (last.Type != "text" || *last.Text != ""), "the end of the open block, which is not an empty text")
-		c.open = false
+		err := require(c.blockOpen && *e.Index == len(c.message.Content)-1 && (last.Type != "text" || *last.Text != ""), "the end of the open block, which is not an empty text")
+		c.blockOpen = false
 		return err
 	case "message_delta":
 		u := e.Usage
-		if c.open || c.ending || u == nil || u.Output == nil || e.Delta.StopReason == nil || u.Input != nil && *u.Input+*u.Read+*u.Written == 0 {
+		if c.blockOpen || c.hasStopReason || u == nil || u.Output == nil || e.Delta.StopReason == nil || u.Input != nil && *u.Input+*u.Read+*u.Written == 0 {
 			return errors.New("odd end")
 		}
-		c.ending, c.got.StopReason, c.got.StopSequence, c.got.Usage.Output = true, e.Delta.StopReason, e.Delta.StopSequence, u.Output
+		c.hasStopReason, c.message.StopReason, c.message.StopSequence, c.message.Usage.Output = true, e.Delta.StopReason, e.Delta.StopSequence, u.Output
 		if u.Input != nil {
-			c.got.Usage = u
+			c.message.Usage = u
 		}
 		return nil
 	case "message_stop":
 		c.ended = true
-		return want(c.ending, "message_delta before message_stop")
+		return require(c.hasStopReason, "message_delta before message_stop")
 	}
 	return errors.New("unknown event")
 }
 
-func (c *messagesClient) delta(e *messagesEvent) error {
-	last := &c.got.Content[len(c.got.Content)-1]
-	if !c.open || *e.Index != len(c.got.Content)-1 {
+func (c *messagesClient) readDelta(e *messagesEvent) error {
+	last := &c.message.Content[len(c.message.Content)-1]
+	if !c.blockOpen || *e.Index != len(c.message.Content)-1 {
 		return errors.New("a delta of a block that is not open")
 	}
 	switch d := e.Delta; last.Type + " " + d.Type {
@@ -352,23 +352,23 @@ func (c *messagesClient) delta(e *messagesEvent) error {
 	return nil
 }
 
-func (c *messagesClient) end() (*parsedResponse, error) {
+func (c *messagesClient) finishStream() (*parsedResponse, error) {
 	if !c.ended {
 		return nil, errors.New("no message_stop")
 	}
-	return c.got.said()
+	return c.message.toParsed()
 }
 
-func (*messagesClient) plain(body []byte) (*parsedResponse, error) {
+func (*messagesClient) parseBody(body []byte) (*parsedResponse, error) {
 	var m messageObject
 	if err := decodeStrictly(body, &m); err != nil {
 		return nil, err
 	}
-	return m.said()
+	return m.toParsed()
 }
 
-func (m *messageObject) said() (*parsedResponse, error) {
-	s := &parsedResponse{Why: *m.StopReason, Usage: bulkhead.Usage{Input: *m.Usage.Input, CacheRead: *m.Usage.Read, CacheWrite: *m.Usage.Written, Output: *m.Usage.Output}}
+func (m *messageObject) toParsed() (*parsedResponse, error) {
+	s := &parsedResponse{FinishReason: *m.StopReason, Usage: bulkhead.Usage{Input: *m.Usage.Input, CacheRead: *m.Usage.Read, CacheWrite: *m.Usage.Written, Output: *m.Usage.Output}}
 	if m.StopSequence != nil {
 		s.Sequence = *m.StopSequence
 	}
@@ -382,17 +382,17 @@ func (m *messageObject) said() (*parsedResponse, error) {
 			s.Parts = append(s.Parts, part{Kind: "function", Text: string(b.Input), ID: b.ID, Name: b.Name})
 		}
 	}
-	return s, want(strings.HasPrefix(m.ID, "msg_") && m.Type == "message" && m.Role == "assistant" && m.Model == "m \"1\"", "a message's head")
+	return s, require(strings.HasPrefix(m.ID, "msg_") && m.Type == "message" && m.Role == "assistant" && m.Model == "m \"1\"", "a message's head")
 }
 
 // Responses: platform.openai.com/docs/api-reference/responses-streaming
 
 type responsesClient struct {
-	next  int
-	got   *responseObject
-	open  bool // the last item
-	text  string
-	final *responseObject
+	nextSequence int
+	response     *responseObject
+	itemOpen     bool // the last output item has not been closed
+	text         string
+	final        *responseObject
 }
 
 type responseObject struct {
@@ -456,32 +456,32 @@ type responsesEvent struct {
 	Logprobs  []struct{}
 }
 
-func (c *responsesClient) event(name string, data []byte) error {
+func (c *responsesClient) readEvent(name string, data []byte) error {
 	var e responsesEvent
 	if err := decodeStrictly(data, &e); err != nil {
 		return err
 	}
-	if name != e.Type || e.Number != c.next || (c.next == 0) != (name == "response.created") || c.final != nil {
+	if name != e.Type || e.Number != c.nextSequence || (c.nextSequence == 0) != (name == "response.created") || c.final != nil {
 		return errors.New("odd order, number or name")
 	}
-	c.next++
+	c.nextSequence++
 	if e.Response != nil {
-		return c.state(name, e.Response)
+		return c.readLifecycleEvent(name, e.Response)
 	}
 	if name == "response.output_item.added" {
-		err := want(!c.open && *e.Output == len(c.got.Output) && e.Item.Status == "in_progress", "the next item, behind a closed one")
-		c.got.Output, c.open, c.text = append(c.got.Output, *e.Item), true, ""
+		err := require(!c.itemOpen && *e.Output == len(c.response.Output) && e.Item.Status == "in_progress", "the next item, behind a closed one")
+		c.response.Output, c.itemOpen, c.text = append(c.response.Output, *e.Item), true, ""
 		return err
 	}
-	if !c.open || *e.Output != len(c.got.Output)-1 {
+	if !c.itemOpen || *e.Output != len(c.response.Output)-1 {
 		return errors.New("not of the open item")
 	}
-	last := &c.got.Output[*e.Output]
+	last := &c.response.Output[*e.Output]
 	if name == "response.output_item.done" {
-		c.open = false
+		c.itemOpen = false
 		ok := e.Item.ID == last.ID && e.Item.Type == last.Type && e.Item.text() == c.text && (len(last.Content)+len(last.Summary) > 0 || last.CallID != "" || c.text == "")
 		*last = *e.Item
-		return want(ok, "the item that was added, with its text")
+		return require(ok, "the item that was added, with its text")
 	}
 	if e.Of != last.ID {
 		return errors.New("another item_id")
@@ -489,14 +489,14 @@ func (c *responsesClient) event(name string, data []byte) error {
 	return c.handleItemEvent(last, &e)
 }
 
-func (c *responsesClient) state(name string, r *responseObject) error {
+func (c *responsesClient) readLifecycleEvent(name string, r *responseObject) error {
 	switch name {
 	case "response.created", "response.in_progress":
-		c.got = r
-		return want(r.Status == "in_progress" && r.Output != nil && len(r.Output) == 0, "an empty response")
+		c.response = r
+		return require(r.Status == "in_progress" && r.Output != nil && len(r.Output) == 0, "an empty response")
 	case "response.completed", "response.incomplete":
 		c.final = r
-		return want(!c.open && name == "response."+r.Status && r.ID == c.got.ID && reflect.DeepEqual(c.got.Output, r.Output), "the whole response at the end")
+		return require(!c.itemOpen && name == "response."+r.Status && r.ID == c.response.ID && reflect.DeepEqual(c.response.Output, r.Output), "the whole response at the end")
 	}
 	return errors.New("unknown state")
 }
@@ -506,38 +506,38 @@ func (c *responsesClient) handleItemEvent(last *item, e *responsesEvent) error {
 	switch last.Type + " " + strings.TrimPrefix(e.Type, "response.") {
 	case "message content_part.added":
 		last.Content = append(last.Content, *e.Part)
-		return want(*e.Content == 0 && e.Part.Type == "output_text" && e.Part.Text == "", "an empty part")
+		return require(*e.Content == 0 && e.Part.Type == "output_text" && e.Part.Text == "", "an empty part")
 	case "reasoning reasoning_summary_part.added":
 		last.Summary = append(last.Summary, *e.Part)
-		return want(*e.Summary == 0 && e.Part.Type == "summary_text" && e.Part.Text == "", "an empty part")
+		return require(*e.Summary == 0 && e.Part.Type == "summary_text" && e.Part.Text == "", "an empty part")
 	case "message output_text.delta", "reasoning reasoning_summary_text.delta", "function_call function_call_arguments.delta", "custom_tool_call custom_tool_call_input.delta":
 		c.text += *e.Delta
-		return want(last.CallID != "" || len(last.Content)+len(last.Summary) == 1, "a part before its text")
+		return require(last.CallID != "" || len(last.Content)+len(last.Summary) == 1, "a part before its text")
 	case "message output_text.done", "reasoning reasoning_summary_text.done":
-		return want(*e.Text == c.text, "the whole text")
+		return require(*e.Text == c.text, "the whole text")
 	case "function_call function_call_arguments.done":
-		return want(*e.Arguments == c.text, "the whole arguments")
+		return require(*e.Arguments == c.text, "the whole arguments")
 	case "custom_tool_call custom_tool_call_input.done":
-		return want(*e.Input == c.text, "the whole input")
+		return require(*e.Input == c.text, "the whole input")
 	case "message content_part.done", "reasoning reasoning_summary_part.done":
-		return want(e.Part.Text == c.text, "the whole part")
+		return require(e.Part.Text == c.text, "the whole part")
 	}
 	return errors.New("unknown event")
 }
 
-func (c *responsesClient) end() (*parsedResponse, error) {
+func (c *responsesClient) finishStream() (*parsedResponse, error) {
 	if c.final == nil {
 		return nil, errors.New("no response.completed")
 	}
-	return c.final.said()
+	return c.final.toParsed()
 }
 
-func (*responsesClient) plain(body []byte) (*parsedResponse, error) {
+func (*responsesClient) parseBody(body []byte) (*parsedResponse, error) {
 	var r responseObject
 	if err := decodeStrictly(body, &r); err != nil {
 		return nil, err
 	}
-	return r.said()
+	return r.toParsed()
 }
 
 func (i *item) text() (s string) {
@@ -550,10 +550,10 @@ func (i *item) text() (s string) {
 	return s
 }
 
-func (r *responseObject) said() (*parsedResponse, error) {
-	s, u := &parsedResponse{Why: r.Status}, r.Usage
+func (r *responseObject) toParsed() (*parsedResponse, error) {
+	s, u := &parsedResponse{FinishReason: r.Status}, r.Usage
 	if r.Incomplete != nil {
-		s.Why = r.Incomplete.Reason
+		s.FinishReason = r.Incomplete.Reason
 	}
 	if u == nil || u.In == nil || u.Out == nil || u.Total != u.Input+u.Output {
 		return nil, errors.New("odd usage")
@@ -570,5 +570,5 @@ func (r *responseObject) said() (*parsedResponse, error) {
 			return nil, errors.New("a namespace within a name")
 		}
 	}
-	return s, want(strings.HasPrefix(r.ID, "resp_") && r.Object == "response" && r.Model == "m \"1\"" && r.CreatedAt > 0, "a response's head")
+	return s, require(strings.HasPrefix(r.ID, "resp_") && r.Object == "response" && r.Model == "m \"1\"" && r.CreatedAt > 0, "a response's head")
 }

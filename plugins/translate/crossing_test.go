@@ -23,8 +23,8 @@ var crossingProviders = []struct {
 	name, model string
 	adapter     provider.Adapter
 	reply       string
-	id          string // a regular expression
-	signature   string // of a thought, which must come back
+	id          string // regular expression for the call IDs that the provider accepts
+	signature   string // thinking signature that must be sent back to this provider
 }{
 	{"gemini", "gemini-3-pro", gemini.New(), `{"candidates":[{"content":{"parts":[{"text":"hm","thought":true},{"text":"w1_","thoughtSignature":"c2lnbmF0dXJlIG9mIGEgdGV4dA=="},` +
 		`{"functionCall":{"name":"f","args":{"a":"w2_"}},"thoughtSignature":"c2lnbmF0dXJlIG9mIGEgY2FsbA=="},{"functionCall":{"name":"f","args":{"a":"w3_"}}}]},"finishReason":"STOP"}]}`, `.+`, "c2lnbmF0dXJlIG9mIGEgdGV4dA=="},
@@ -42,7 +42,7 @@ func TestConversationContinuesAtAnotherProvider(t *testing.T) {
 		for _, to := range crossingProviders {
 			for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses} {
 				if from.name == "openai" && e == bulkhead.Responses {
-					continue // it speaks the API itself
+					continue // the provider speaks the client's API, so nothing is translated
 				}
 				c := provider.Call{Endpoint: e, Model: from.model, Body: []byte(`{"model":"m","max_tokens":999,"messages":[{"role":"user","content":"hi"}]}`)}
 				if e == bulkhead.Responses {
@@ -83,7 +83,7 @@ func TestConversationContinuesAtAnotherProvider(t *testing.T) {
 }
 
 // followUpRequest returns the request that a client sends after running the tool call in a response.
-func followUpRequest(t *testing.T, e bulkhead.Endpoint, answer []byte) []byte {
+func followUpRequest(t *testing.T, e bulkhead.Endpoint, response []byte) []byte {
 	var a struct {
 		Choices []struct {
 			Message json.RawMessage
@@ -91,15 +91,15 @@ func followUpRequest(t *testing.T, e bulkhead.Endpoint, answer []byte) []byte {
 		Content json.RawMessage
 		Output  json.RawMessage
 	}
-	if err := json.Unmarshal(answer, &a); err != nil {
+	if err := json.Unmarshal(response, &a); err != nil {
 		t.Fatal(err)
 	}
-	id := regexp.MustCompile(`"(?:call_id":"([^"]*)"|id":"([^"]*)","(?:type":"function"|name"|input"))`).FindAllSubmatch(answer, -1)
+	id := regexp.MustCompile(`"(?:call_id":"([^"]*)"|id":"([^"]*)","(?:type":"function"|name"|input"))`).FindAllSubmatch(response, -1)
 	if len(id) != 2 {
-		t.Fatalf("not two calls in %s", answer)
+		t.Fatalf("not two calls in %s", response)
 	}
 	results := func(form string) string {
-		return fmt.Sprintf(form+","+form, slices.Concat(id[0][1:]...), "w4_", slices.Concat(id[1][1:]...), "w5_") // one of the two has the id
+		return fmt.Sprintf(form+","+form, slices.Concat(id[0][1:]...), "w4_", slices.Concat(id[1][1:]...), "w5_") // only one capture group of each match is set
 	}
 	switch e {
 	case bulkhead.Responses:

@@ -27,11 +27,11 @@ var markerPattern = regexp.MustCompile(`[wkg]\d+_|cache_control|cachePoint`)
 
 // expectedMarkers returns the markers that the provider named to must receive for t, in order, and the
 // IDs of the tool calls and results.
-func expectedMarkers(t *translate.Request, to string) (said, ids []string) {
+func expectedMarkers(t *translate.Request, to string) (markers, ids []string) {
 	var walk func(parts []translate.Part)
 	walk = func(parts []translate.Part) {
 		for _, p := range parts {
-			begins, text := len(said), p.Text+p.Arguments
+			begins, text := len(markers), p.Text+p.Arguments
 			if walk(p.Parts); p.ID != "" {
 				ids = append(ids, p.ID)
 			}
@@ -41,13 +41,13 @@ func expectedMarkers(t *translate.Request, to string) (said, ids []string) {
 					text = ""
 				}
 			}
-			said = append(said, markerPattern.FindAllString(text, -1)...)
+			markers = append(markers, markerPattern.FindAllString(text, -1)...)
 			switch {
 			case p.Cache == "":
 			case to == "claude": // JSON is sorted here, so it comes before the text
-				said = slices.Insert(said, begins, "cache_control")
+				markers = slices.Insert(markers, begins, "cache_control")
 			case to == "nova":
-				said = append(said, "cachePoint")
+				markers = append(markers, "cachePoint")
 			}
 		}
 	}
@@ -57,7 +57,7 @@ func expectedMarkers(t *translate.Request, to string) (said, ids []string) {
 	for _, m := range t.Messages {
 		walk(m.Parts)
 	}
-	return said, ids
+	return markers, ids
 }
 
 // findMarkers returns the markers in text. Signatures sort last, because providers differ in where
@@ -154,7 +154,7 @@ func TestPromptPrefixIsStableAcrossTurns(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if r, err := to.adapter.Request(t.Context(), &provider.Call{Endpoint: e, Model: to.model, Body: raw}); err == nil { // else TestEveryClientAPIReachesEveryProviderIntact says why not
+					if r, err := to.adapter.Request(t.Context(), &provider.Call{Endpoint: e, Model: to.model, Body: raw}); err == nil { // another test checks rejections
 						said[i] = string(slices.Concat(rawjson.Find(r.Body, "messages"), rawjson.Find(r.Body, "contents"), rawjson.Find(r.Body, "input")))
 					}
 				}

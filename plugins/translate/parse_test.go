@@ -19,17 +19,17 @@ const (
 func summarize(t *Request) string {
 	var b strings.Builder
 	for _, p := range t.System {
-		fmt.Fprintf(&b, "system %s\n", showPart(p))
+		fmt.Fprintf(&b, "system %s\n", summarizePart(p))
 	}
 	for _, m := range t.Messages {
 		b.WriteString([...]string{"user", "assistant", "late system"}[m.Role])
 		for _, p := range m.Parts {
-			b.WriteString(" " + showPart(p))
+			b.WriteString(" " + summarizePart(p))
 		}
 		b.WriteString("\n")
 	}
 	for _, tool := range t.Tools {
-		fmt.Fprintf(&b, "tool %s %q %s strict=%t%s\n", tool.Name, tool.Description, tool.Schema, tool.Strict, showCache(tool.Cache))
+		fmt.Fprintf(&b, "tool %s %q %s strict=%t%s\n", tool.Name, tool.Description, tool.Schema, tool.Strict, summarizeCache(tool.Cache))
 	}
 	if c := t.ToolChoice; c.None || c.Required || c.Only != nil || t.NoParallelCalls {
 		fmt.Fprintf(&b, "choice none=%t must=%t only=%v one=%t\n", c.None, c.Required, c.Only, t.NoParallelCalls)
@@ -46,26 +46,26 @@ func summarize(t *Request) string {
 	return b.String()
 }
 
-func showPart(p Part) string {
+func summarizePart(p Part) string {
 	switch p.Kind {
 	case Text:
-		return fmt.Sprintf("%q", p.Text) + showCache(p.Cache)
+		return fmt.Sprintf("%q", p.Text) + summarizeCache(p.Cache)
 	case Thinking:
 		return fmt.Sprintf("thinking(%q %s)", p.Text, p.Signature)
 	case ToolCall:
-		return fmt.Sprintf("call(%s %s %s)", p.ID, p.Name, p.Arguments) + showCache(p.Cache)
+		return fmt.Sprintf("call(%s %s %s)", p.ID, p.Name, p.Arguments) + summarizeCache(p.Cache)
 	case ToolResult:
 		inner := ""
 		for _, p := range p.Parts {
-			inner += " " + showPart(p)
+			inner += " " + summarizePart(p)
 		}
-		return fmt.Sprintf("result(%s %s failed=%t%s)", p.ID, p.Name, p.Failed, inner) + showCache(p.Cache)
+		return fmt.Sprintf("result(%s %s failed=%t%s)", p.ID, p.Name, p.Failed, inner) + summarizeCache(p.Cache)
 	}
 	m := p.Media
-	return fmt.Sprintf("%s(%s %s%s%s %s)", [...]string{Image: "image", Document: "document", Audio: "audio"}[p.Kind], m.Type, m.Data, m.URL, m.ID, m.Name) + showCache(p.Cache)
+	return fmt.Sprintf("%s(%s %s%s%s %s)", [...]string{Image: "image", Document: "document", Audio: "audio"}[p.Kind], m.Type, m.Data, m.URL, m.ID, m.Name) + summarizeCache(p.Cache)
 }
 
-func showCache(mark string) string {
+func summarizeCache(mark string) string {
 	if mark == "" {
 		return ""
 	}

@@ -43,7 +43,7 @@ var Encoders = map[bulkhead.Endpoint]func(*Request) dict{chatAPI: writeChat, res
 
 func RandomRequest(r *rand.Rand) *Request {
 	n := 0
-	mark := func(prefix string) string { n++; return fmt.Sprint(prefix, n, "_") } // TestEveryClientAPIReachesEveryProviderIntact finds them again
+	mark := func(prefix string) string { n++; return fmt.Sprint(prefix, n, "_") } // unique markers, which markerPattern matches
 	word := func() string {
 		return [...]string{"a", "b c", "é\n", `"\`, "{}", "null"}[r.IntN(6)] + [...]string{"", mark(" w"), mark("\nw")}[r.IntN(3)]
 	}
@@ -106,7 +106,7 @@ func writeChat(t *Request) dict {
 			if p.Kind == Text {
 				all = append(all, withCacheControl(p, dict{"type": "text", "text": p.Text}))
 			} else {
-				all = append(all, dict{"type": "image_url", "image_url": dict{"url": address(p.Media)}})
+				all = append(all, dict{"type": "image_url", "image_url": dict{"url": mediaURL(p.Media)}})
 			}
 		}
 		return all
@@ -127,7 +127,7 @@ func writeChat(t *Request) dict {
 			case ToolCall:
 				calls = append(calls, dict{"id": p.ID, "type": "function", "function": dict{"name": p.Name, "arguments": p.Arguments}})
 			case ToolResult:
-				p.Failed = false // likewise
+				p.Failed = false // Chat Completions cannot mark a tool result as failed
 				said = append(said, withCacheControl(*p, dict{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
 			default:
 				plain = append(plain, *p)
@@ -169,7 +169,7 @@ func openAIChoice(t *Request, named dict) any {
 	return "auto"
 }
 
-func address(m *Media) string {
+func mediaURL(m *Media) string {
 	if m.URL != "" {
 		return m.URL
 	}
@@ -182,7 +182,7 @@ func writeResponses(t *Request) dict {
 		for _, p := range parts {
 			switch {
 			case p.Kind == Image:
-				all = append(all, dict{"type": "input_image", "image_url": address(p.Media)})
+				all = append(all, dict{"type": "input_image", "image_url": mediaURL(p.Media)})
 			case role == Assistant:
 				all = append(all, dict{"type": "output_text", "text": p.Text, "annotations": nil})
 			default:
@@ -197,7 +197,7 @@ func writeResponses(t *Request) dict {
 	}
 	for _, m := range t.Messages {
 		for i, p := range m.Parts {
-			m.Parts[i].Failed = false // it has no place for it
+			m.Parts[i].Failed = false // the Responses API cannot mark a tool result as failed
 			switch p.Kind {
 			case Thinking:
 				items = append(items, dict{"type": "reasoning", "summary": list{dict{"type": "summary_text", "text": p.Text}}, "encrypted_content": p.Signature})
@@ -249,9 +249,9 @@ func writeMessages(t *Request) dict {
 		}
 		return all
 	}
-	var said, tools list
+	var messages, tools list
 	for _, m := range t.Messages {
-		said = append(said, dict{"role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Parts)})
+		messages = append(messages, dict{"role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Parts)})
 	}
 	for _, tool := range t.Tools {
 		tools = append(tools, dict{"name": tool.Name, "description": tool.Description, "input_schema": tool.Schema, "strict": tool.Strict})
@@ -273,7 +273,7 @@ func writeMessages(t *Request) dict {
 	case t.ToolChoice.Required:
 		choice["type"] = "any"
 	}
-	out["system"], out["messages"], out["tools"], out["output_config"], out["tool_choice"] = content(t.System), said, tools, config, choice
+	out["system"], out["messages"], out["tools"], out["output_config"], out["tool_choice"] = content(t.System), messages, tools, config, choice
 	return out
 }
 

@@ -88,7 +88,7 @@ func newWriter(c *provider.Call) *Writer {
 		ID:             strings.ToLower(rand.Text()),
 		Created:        time.Now().Unix(),
 		call:           c,
-		templates:      clientEndpoints[c.Endpoint],
+		templates:      templatesByEndpoint[c.Endpoint],
 		values:         map[string]string{"model": clientModel(c)},
 		singleToolCall: disablesParallelCalls(c.Body),
 		reports:        normalize.UsageReports{Endpoint: c.Endpoint},

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// clientEndpoints is a read-only table of the response templates of each client API.
-var clientEndpoints = map[bulkhead.Endpoint]*apiTemplates{
+// templatesByEndpoint is a read-only table of the response templates of each client API.
+var templatesByEndpoint = map[bulkhead.Endpoint]*apiTemplates{
 	bulkhead.ChatCompletions: &chatTemplates,
 	bulkhead.Completions:     &completionsTemplates,
 	bulkhead.Messages:        &messagesTemplates,

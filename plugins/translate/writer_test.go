@@ -28,20 +28,20 @@ var clientEndpoints = []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Mes
 // step is a call of a Writer's method.
 type step func(*translate.Writer)
 
-func request(e bulkhead.Endpoint, showUsage bool) *provider.Call {
+func newCall(e bulkhead.Endpoint, showUsage bool) *provider.Call {
 	return &provider.Call{Endpoint: e, Model: "upstream", Body: []byte(`{"model":"m \"1\"","tools":[{"type":"function","function":{"name":"f"}},` +
 		`{"type":"custom","name":"patch"},{"type":"custom","custom":{"name":"edit"}},{"type":"namespace","name":"files"}]}`), IncludeUsage: showUsage}
 }
 
-// events returns one event for each step, with comments between them.
-func events(steps []step) (out []byte) {
+// eventsFor returns one event for each step, with comments between them.
+func eventsFor(steps []step) (out []byte) {
 	for i := range steps {
 		out = fmt.Appendf(out, ": ping\n\ndata: %d\n\n", i)
 	}
 	return out
 }
 
-func play(steps []step) func(*sse.Event, *translate.Writer) error {
+func replaySteps(steps []step) func(*sse.Event, *translate.Writer) error {
 	return func(e *sse.Event, w *translate.Writer) error {
 		i, err := strconv.Atoi(string(e.Data))
 		if err == nil {
@@ -54,10 +54,10 @@ func play(steps []step) func(*sse.Event, *translate.Writer) error {
 // stream translates steps in batches of the given number of events, and then ends the stream.
 func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byte, last provider.Delta) {
 	t.Helper()
-	s := translate.NewStream(context.Background(), c, play(steps))
+	s := translate.NewStream(context.Background(), c, replaySteps(steps))
 	defer s.Close()
 	var terminal bool
-	rest := events(steps)
+	rest := eventsFor(steps)
 	for more := true; more && !last.Done && last.Err == nil; {
 		var some []byte
 		for range 2 * batch {
@@ -80,17 +80,17 @@ func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byt
 
 // script is a random response: the Writer calls that produce it, and the result that clients must see.
 type script struct {
-	steps []step
-	said  parsedResponse
-	why   translate.FinishReason
-	known bool // the provider has reported usage
+	steps    []step
+	want     parsedResponse
+	reason   translate.FinishReason
+	hasUsage bool // the provider has reported usage
 }
 
 func (s *script) add(f step) { s.steps = append(s.steps, f) }
 
 const letters = "ab \"\\\n\u2028<é你😀\x00/{}[]"
 
-func write(r *rand.Rand) string {
+func randomText(r *rand.Rand) string {
 	var b strings.Builder
 	b.WriteString([]string{"x", " x", "\n😀"}[r.IntN(3)])
 	for range r.IntN(12) {
@@ -128,28 +128,28 @@ func newScript(r *rand.Rand) *script {
 			calls += s.addParallelCalls(r, calls)
 			last = kind
 		case "text":
-			text := write(r)
+			text := randomText(r)
 			for _, p := range splitRandomly(r, text) {
 				s.add(func(w *translate.Writer) { w.Text(p) })
 			}
-			s.said.Parts = append(s.said.Parts, part{Kind: kind, Text: text})
+			s.want.Parts = append(s.want.Parts, part{Kind: kind, Text: text})
 			last = kind
 		default:
-			last = s.think(r)
+			last = s.addThinking(r)
 		}
 	}
-	s.why = translate.FinishReason(r.IntN(5))
-	if s.why == translate.Stopped && r.IntN(2) == 0 {
-		s.said.Sequence = "END"
+	s.reason = translate.FinishReason(r.IntN(5))
+	if s.reason == translate.Stopped && r.IntN(2) == 0 {
+		s.want.Sequence = "END"
 	}
-	s.add(func(w *translate.Writer) { w.Finish(s.why, s.said.Sequence) })
-	if calls > 0 && s.why == translate.Stopped {
-		s.why = translate.ToolCalls
-	} else if calls == 0 && s.why == translate.ToolCalls {
-		s.why = translate.Stopped
+	s.add(func(w *translate.Writer) { w.Finish(s.reason, s.want.Sequence) })
+	if calls > 0 && s.reason == translate.Stopped {
+		s.reason = translate.ToolCalls
+	} else if calls == 0 && s.reason == translate.ToolCalls {
+		s.reason = translate.Stopped
 	}
-	if s.known = r.IntN(4) > 0; s.known {
-		s.said.Usage = used
+	if s.hasUsage = r.IntN(4) > 0; s.hasUsage {
+		s.want.Usage = used
 		s.add(func(w *translate.Writer) { w.Usage(used) })
 	}
 	if r.IntN(2) == 0 {
@@ -158,8 +158,8 @@ func newScript(r *rand.Rand) *script {
 	return s
 }
 
-func (s *script) think(r *rand.Rand) string {
-	text := write(r)
+func (s *script) addThinking(r *rand.Rand) string {
+	text := randomText(r)
 	if r.IntN(3) == 0 {
 		text = ""
 	}
@@ -168,10 +168,10 @@ func (s *script) think(r *rand.Rand) string {
 	}
 	signature := ""
 	if text == "" || r.IntN(2) == 0 {
-		signature = write(r)
+		signature = randomText(r)
 		s.add(func(w *translate.Writer) { w.Signature(signature) })
 	}
-	s.said.Parts = append(s.said.Parts, part{Kind: "thinking", Text: text, Signature: signature})
+	s.want.Parts = append(s.want.Parts, part{Kind: "thinking", Text: text, Signature: signature})
 	return "thinking"
 }
 
@@ -189,13 +189,13 @@ func (s *script) addParallelCalls(r *rand.Rand, before int) int {
 	n := 1 + r.IntN(3)
 	for i := range n {
 		key, id, kind := strconv.Itoa(i), fmt.Sprintf("id-%d", before+i), "function"
-		name, arguments := []string{"f", "files__-__f"}[r.IntN(2)], jsonObject(map[string]any{write(r): write(r), "n": r.IntN(9)})
+		name, arguments := []string{"f", "files__-__f"}[r.IntN(2)], jsonObject(map[string]any{randomText(r): randomText(r), "n": r.IntN(9)})
 		if r.IntN(3) == 0 {
 			id = ""
 		}
 		want := arguments
 		if r.IntN(4) == 0 {
-			kind, name, want = "custom", []string{"patch", "edit"}[r.IntN(2)], write(r)
+			kind, name, want = "custom", []string{"patch", "edit"}[r.IntN(2)], randomText(r)
 			arguments = jsonObject(map[string]any{"input": want})
 		} else if r.IntN(4) == 0 {
 			want, arguments = "{}", []string{"", " ", "null", "{}"}[r.IntN(4)]
@@ -209,7 +209,7 @@ func (s *script) addParallelCalls(r *rand.Rand, before int) int {
 			call = append(call, func(w *translate.Writer) { w.Arguments(key, p) })
 		}
 		open = append(open, call)
-		s.said.Parts = append(s.said.Parts, part{Kind: kind, Text: want, ID: id, Name: name})
+		s.want.Parts = append(s.want.Parts, part{Kind: kind, Text: want, ID: id, Name: name})
 	}
 	done, left := make([]int, n), 0
 	for _, call := range open {
@@ -218,7 +218,7 @@ func (s *script) addParallelCalls(r *rand.Rand, before int) int {
 	for left > 0 {
 		i := r.IntN(n)
 		if i > 0 && done[i-1] == 0 || done[i] == len(open[i]) {
-			continue // they begin in order
+			continue // calls must begin in order
 		}
 		s.add(open[i][done[i]])
 		done[i]++
@@ -229,17 +229,17 @@ func (s *script) addParallelCalls(r *rand.Rand, before int) int {
 
 // expected returns the result that a client of the given API must see.
 func (s *script) expected(e bulkhead.Endpoint) *parsedResponse {
-	out := s.said
-	out.Why = map[bulkhead.Endpoint][]string{
+	out := s.want
+	out.FinishReason = map[bulkhead.Endpoint][]string{
 		bulkhead.ChatCompletions: {"stop", "length", "tool_calls", "content_filter", "length"},
 		bulkhead.Messages:        {"end_turn", "max_tokens", "tool_use", "refusal", "pause_turn"},
 		bulkhead.Responses:       {"completed", "max_output_tokens", "completed", "content_filter", "max_output_tokens"},
-	}[e][s.why]
+	}[e][s.reason]
 	switch {
-	case e != bulkhead.Messages || s.why != translate.Stopped:
+	case e != bulkhead.Messages || s.reason != translate.Stopped:
 		out.Sequence = ""
 	case out.Sequence != "":
-		out.Why = "stop_sequence"
+		out.FinishReason = "stop_sequence"
 	}
 	if e == bulkhead.Messages {
 		out.Usage.Output, out.Usage.Reasoning = out.Usage.OutputTokens(), 0
@@ -254,7 +254,7 @@ func (s *script) expected(e bulkhead.Endpoint) *parsedResponse {
 		return &out
 	}
 	text, thinking, calls := part{Kind: "text"}, part{Kind: "thinking"}, []part(nil)
-	for _, p := range s.said.Parts {
+	for _, p := range s.want.Parts {
 		switch p.Kind {
 		case "text":
 			text.Text += p.Text
@@ -309,7 +309,7 @@ func TestStrictClientsSeeProviderContentInEveryAPI(t *testing.T) {
 		for _, e := range clientEndpoints {
 			shown := e != bulkhead.ChatCompletions || r.IntN(2) == 0
 			want := s.expected(e)
-			a, err := translate.BuildResponse(request(e, true), func(w *translate.Writer) error {
+			a, err := translate.BuildResponse(newCall(e, true), func(w *translate.Writer) error {
 				for _, f := range s.steps {
 					f(w)
 				}
@@ -318,17 +318,17 @@ func TestStrictClientsSeeProviderContentInEveryAPI(t *testing.T) {
 			if err != nil || a.Err != nil {
 				t.Fatalf("seed %d, %s: %+v, %v", seed, e, a.Err, err)
 			}
-			got, err := newClient(e, true).plain(a.Body)
+			got, err := newClient(e, true).parseBody(a.Body)
 			if err != nil {
 				t.Fatalf("seed %d, %s: %v in %s", seed, e, err, a.Body)
 			}
-			checkEqual(t, got, want, s.known)
+			checkEqual(t, got, want, s.hasUsage)
 
-			data, last := stream(t, request(e, shown), s.steps, 1+r.IntN(5))
+			data, last := stream(t, newCall(e, shown), s.steps, 1+r.IntN(5))
 			if got, err = readStream(newClient(e, shown), data); err != nil || !last.Done || last.Err != nil {
 				t.Fatalf("seed %d, %s: %v, %+v in\n%s", seed, e, err, last.Err, data)
 			}
-			checkEqual(t, got, want, s.known && shown)
+			checkEqual(t, got, want, s.hasUsage && shown)
 			if t.Failed() {
 				t.Fatalf("seed %d, %s: %s\n%s", seed, e, a.Body, data)
 			}
@@ -368,11 +368,11 @@ func TestResponsesMatchGoldenFiles(t *testing.T) {
 			return nil
 		}
 		for _, e := range clientEndpoints {
-			a, err := translate.BuildResponse(request(e, true), tell)
+			a, err := translate.BuildResponse(newCall(e, true), tell)
 			if err != nil || a.Err != nil {
 				t.Fatal(a, err)
 			}
-			events, _ := stream(t, request(e, true), []step{func(w *translate.Writer) { _ = tell(w) }}, 1)
+			events, _ := stream(t, newCall(e, true), []step{func(w *translate.Writer) { _ = tell(w) }}, 1)
 			got := string(a.Body) + "\n\n" + string(events)
 			file := "testdata/" + strings.ReplaceAll(string(e), "/", "-") + "-" + name + ".txt"
 			if *update {
@@ -430,11 +430,11 @@ func TestInvalidResponseIsChargedOnlyAfterOutput(t *testing.T) {
 		}, normalize.InvalidResponse().Code, false},
 	} {
 		for _, e := range clientEndpoints {
-			a, err := translate.BuildResponse(request(e, true), c.say)
+			a, err := translate.BuildResponse(newCall(e, true), c.say)
 			if err != nil || a.Err == nil || a.Err.Code != c.code || a.Err.NotCharged != c.free || a.Body != nil {
 				t.Errorf("%s, %s: %+v, %v", name, e, a.Err, err)
 			}
-			s := translate.NewStream(context.Background(), request(e, true), func(_ *sse.Event, w *translate.Writer) error { return c.say(w) })
+			s := translate.NewStream(context.Background(), newCall(e, true), func(_ *sse.Event, w *translate.Writer) error { return c.say(w) })
 			d, err := s.Translate([]byte("data: x\n\ndata: y\n\n"))
 			if err != nil || d.Done || d.Err == nil || d.Err.Code != c.code || d.Err.NotCharged != c.free {
 				t.Errorf("%s, %s streamed: %+v, %v", name, e, d, err)
@@ -446,14 +446,14 @@ func TestInvalidResponseIsChargedOnlyAfterOutput(t *testing.T) {
 func TestStreamWithoutFinishReasonIsIncomplete(t *testing.T) {
 	for _, e := range clientEndpoints {
 		steps := []step{func(w *translate.Writer) { w.Text("a") }, func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 1, Output: 1}) }}
-		if data, d := stream(t, request(e, true), steps, 1); d.Done || d.Err != nil || len(data) == 0 {
+		if data, d := stream(t, newCall(e, true), steps, 1); d.Done || d.Err != nil || len(data) == 0 {
 			t.Errorf("%s: %+v", e, d)
 		}
 		steps = append(steps, func(w *translate.Writer) { w.Finish(translate.Stopped, "") })
-		if a, err := translate.BuildResponse(request(e, true), func(w *translate.Writer) error { steps[1](w); return nil }); err != nil || a.Err != nil {
+		if a, err := translate.BuildResponse(newCall(e, true), func(w *translate.Writer) error { steps[1](w); return nil }); err != nil || a.Err != nil {
 			t.Errorf("%s: an answer without text that was charged: %+v", e, a.Err)
 		}
-		if _, d := stream(t, request(e, true), steps, 1); !d.Done {
+		if _, d := stream(t, newCall(e, true), steps, 1); !d.Done {
 			t.Errorf("%s: %+v", e, d)
 		}
 	}
@@ -465,7 +465,7 @@ func TestToolCallsAreStreamedWithoutDelay(t *testing.T) {
 		func(w *translate.Writer) { w.Arguments("b", `{"x":`) },
 	}
 	for _, e := range clientEndpoints {
-		s := translate.NewStream(context.Background(), request(e, true), play(steps))
+		s := translate.NewStream(context.Background(), newCall(e, true), replaySteps(steps))
 		for i, want := range []string{`"name":"g"`, `{\"x\":`} {
 			if d, err := s.Translate(fmt.Appendf(nil, "data: %d\n\n", i)); err != nil || !bytes.Contains(d.Data, []byte(want)) {
 				t.Errorf("%s: no %s in %+v", e, want, d)
@@ -482,11 +482,11 @@ func TestArgumentsTruncatedByLimitAreAccepted(t *testing.T) {
 		return nil
 	}
 	for e, want := range map[bulkhead.Endpoint]string{bulkhead.ChatCompletions: `{"city":"B`, bulkhead.Responses: `{"city":"B`, bulkhead.Messages: `{}`} {
-		a, err := translate.BuildResponse(request(e, true), say)
+		a, err := translate.BuildResponse(newCall(e, true), say)
 		if err != nil || a.Err != nil {
 			t.Fatal(e, a.Err, err)
 		}
-		if got, err := newClient(e, true).plain(a.Body); err != nil || got.Parts[0].Text != want {
+		if got, err := newClient(e, true).parseBody(a.Body); err != nil || got.Parts[0].Text != want {
 			t.Errorf("%s: %+v, %v", e, got, err)
 		}
 	}
@@ -495,11 +495,11 @@ func TestArgumentsTruncatedByLimitAreAccepted(t *testing.T) {
 func TestOutputEstimateStaysWithinLimit(t *testing.T) {
 	long := []step{func(w *translate.Writer) { w.Text(strings.Repeat("incomprehensible", 3)) }}
 	for _, c := range []struct {
-		body    string
-		ceiling int64 // output limit that the gateway imposes
-		want    int64
+		body      string
+		maxOutput int64 // output limit that the gateway imposes
+		want      int64
 	}{{`{}`, 0, 12}, {`{}`, 5, 5}, {`{"max_tokens":4}`, 5, 4}, {`{"max_tokens":9}`, 5, 5}, {`{"max_tokens":1}`, 0, 3}} {
-		call := &provider.Call{Endpoint: bulkhead.Messages, Model: "m", Body: []byte(c.body), MaxOutput: c.ceiling}
+		call := &provider.Call{Endpoint: bulkhead.Messages, Model: "m", Body: []byte(c.body), MaxOutput: c.maxOutput}
 		if _, d := stream(t, call, long, 1); d.Output != c.want {
 			t.Errorf("%+v: %d", c, d.Output)
 		}
@@ -512,7 +512,7 @@ func TestOnlyFirstCallIsSentIfParallelCallsAreDisabled(t *testing.T) {
 		bulkhead.Responses:       `{"model":"m \"1\"","parallel_tool_calls":false}`,
 		bulkhead.Messages:        `{"model":"m \"1\"","tool_choice":{"type":"auto","disable_parallel_tool_use":true}}`,
 	} {
-		c := request(e, true)
+		c := newCall(e, true)
 		c.Body = []byte(body)
 		a, err := translate.BuildResponse(c, func(w *translate.Writer) error {
 			for _, key := range []string{"1", "2"} {
@@ -524,7 +524,7 @@ func TestOnlyFirstCallIsSentIfParallelCallsAreDisabled(t *testing.T) {
 		if err != nil || a.Err != nil {
 			t.Fatal(e, a.Err, err)
 		}
-		if got, err := newClient(e, true).plain(a.Body); err != nil || len(got.Parts) != 1 || got.Parts[0].Name != "f1" {
+		if got, err := newClient(e, true).parseBody(a.Body); err != nil || len(got.Parts) != 1 || got.Parts[0].Name != "f1" {
 			t.Errorf("%s: %+v, %v", e, got, err)
 		}
 	}
@@ -538,10 +538,10 @@ func TestEndlessResponseIsMeteredAndStopped(t *testing.T) {
 		calls = append(calls, func(w *translate.Writer) { w.ToolCall("", "", "f"); w.Arguments("", "{}") })
 	}
 	for _, e := range clientEndpoints {
-		if _, d := stream(t, request(e, true), blanks, rounds); d.Output < rounds/2 {
+		if _, d := stream(t, newCall(e, true), blanks, rounds); d.Output < rounds/2 {
 			t.Errorf("%s: %d tokens for blanks", e, d.Output)
 		}
-		if _, d := stream(t, request(e, true), calls, rounds); d.Err == nil {
+		if _, d := stream(t, newCall(e, true), calls, rounds); d.Err == nil {
 			t.Errorf("%s: the calls were taken", e)
 		}
 	}
