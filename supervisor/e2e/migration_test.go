@@ -95,7 +95,7 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	got := test("dead", 1)
-	if !strings.HasPrefix(got, "connection and credential FAIL\nqwen4: 502 upstream_unreachable (The provider could not be reached: nothing listens at its address.") {
+	if !strings.HasPrefix(got, "connection and credential FAIL\nqwen4: 502 upstream_unreachable (The provider could not be reached: the connection was refused.") {
 		t.Errorf("unreachable provider: %s", got)
 	}
 	for name, c := range map[string]struct {

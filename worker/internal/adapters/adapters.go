@@ -1,10 +1,10 @@
-// Package adapters finds the adapter of a provider: one that is linked into the
-// worker, or a plugin process that the supervisor starts on the worker's wish.
+// Package adapters provides the adapter of each provider: either code that is linked into the
+// worker, or a plugin process. The sandboxed worker cannot start processes, so it asks the
+// supervisor's broker to do so.
 //
-// A plugin is started on the first request that needs it, once per provider
-// however many requests wait, and ends with the worker, with its provider, or
-// when the provider's plugin changes. A plugin that cannot be started fails its
-// own provider's requests only.
+// A plugin is started by the first request that needs it, once per provider, however many requests
+// are waiting. It is stopped when the worker exits, its provider is deleted, or its binary changes.
+// A plugin that fails to start affects only the requests to its own provider.
 package adapters
 
 import (
@@ -14,6 +14,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,71 +32,75 @@ import (
 	"go.uber.org/zap"
 )
 
-// Broker starts plugins and connects to them; *control.Broker implements it.
+const (
+	// restartDelay is the minimum time between two attempts to start a plugin that fails to start.
+	// Requests in between fail immediately.
+	restartDelay = 10 * time.Second
+	// killTimeout limits the wait for the broker to kill a plugin.
+	killTimeout = 5 * time.Second
+)
+
+// Broker starts, connects to and kills plugin processes. *control.Broker implements it.
 type Broker interface {
 	StartPlugin(ctx context.Context, provider string, env []string) (id uint64, stdout, stderr *os.File, err error)
 	ConnectPlugin(ctx context.Context, id uint64, path string) (net.Conn, error)
 	KillPlugin(ctx context.Context, id uint64) error
 }
 
-// Config of a Registry; every field is required.
+// Config holds the dependencies of a Registry. Every field is required.
 type Config struct {
 	Broker    Broker
-	TempDir   string // plugins' small files are kept below it while they run; made when needed
-	SocketDir string // where a plugin has its socket, as the plugin sees it
+	TempDir   string // directory for the temporary files of running plugins; created on demand
+	SocketDir string // directory of a plugin's socket, as seen from inside its sandbox
 	Log       *zap.Logger
 }
 
 // Registry holds the adapters of a tenant. It is safe for concurrent use.
 type Registry struct {
 	cfg    Config
-	linked map[string]provider.Adapter
+	linked map[string]provider.Adapter // by adapter name; read-only
 
 	mu      sync.Mutex
 	closed  bool
-	tasks   sync.WaitGroup     // starts and ends of plugins under way
-	plugins map[string]*plugin // by provider
+	plugins map[string]*plugin // by provider name
+	tasks   sync.WaitGroup     // goroutines that start or stop plugins
 }
 
-// startRest is the time between two starts of a plugin that fails at its start. Requests in
-// between fail at once.
-const startRest = 10 * time.Second
-
-// plugin is one provider's plugin, starting or started.
+// plugin is the plugin of one provider. It may still be starting.
 type plugin struct {
-	digest  string
-	begun   time.Time
-	ready   chan struct{} // closed when adapter or err is set
-	adapter *host.Adapter
-	err     error
+	digest    string // hash of the plugin's binary
+	startedAt time.Time
+	ready     chan struct{} // closed when adapter or err is set
+	adapter   *host.Adapter
+	err       error
 }
 
-// New makes a registry; no plugin runs yet.
+// New returns a Registry with the linked adapters. It starts no plugins.
 func New(cfg Config) *Registry {
 	return &Registry{
-		cfg:     cfg,
-		linked:  map[string]provider.Adapter{"openai": openai.New(), "anthropic": anthropic.New(), "gemini": gemini.New(), "bedrock": bedrock.New(), "echo": echo.New()},
+		cfg: cfg,
+		linked: map[string]provider.Adapter{
+			"anthropic": anthropic.New(),
+			"bedrock":   bedrock.New(),
+			"echo":      echo.New(),
+			"gemini":    gemini.New(),
+			"openai":    openai.New(),
+		},
 		plugins: map[string]*plugin{},
 	}
 }
 
-// Adapter returns the adapter of p, starting its plugin when p asks for one.
+// Adapter returns the adapter of p. If that is a plugin, it starts it if necessary and waits until
+// it is ready.
 func (r *Registry) Adapter(ctx context.Context, p *control.Provider) (provider.Adapter, error) {
-	if !p.Plugin {
-		if a := r.linked[p.Adapter]; a != nil {
-			return a, nil
-		}
+	if adapter := r.linked[p.Adapter]; adapter != nil && !p.Plugin {
+		return adapter, nil
 	}
-	r.mu.Lock()
-	pl := r.plugins[p.Name]
-	if pl == nil || pl.digest != p.Digest || pl.rested() {
-		if r.closed {
-			r.mu.Unlock()
-			return nil, failed(fmt.Errorf("plugin of provider %s: the worker is ending", p.Name))
-		}
-		pl = r.begin(p, pl)
+	pl, err := r.ensurePlugin(p)
+	if err != nil {
+		return nil, err
 	}
-	r.mu.Unlock()
+
 	select {
 	case <-pl.ready:
 		if pl.err != nil {
@@ -107,106 +112,122 @@ func (r *Registry) Adapter(ctx context.Context, p *control.Provider) (provider.A
 	}
 }
 
-// failed is what a client is told about trouble of a plugin.
-func failed(err error) error {
-	var e *bulkhead.Error
-	if errors.As(err, &e) {
-		return e
+// ensurePlugin returns the plugin of p. If there is none, or it is outdated or due for a restart,
+// it starts a replacement in the background.
+func (r *Registry) ensurePlugin(p *control.Provider) (*plugin, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	old := r.plugins[p.Name]
+	if old != nil && old.digest == p.Digest && !old.isRestartDue() {
+		return old, nil
 	}
-	return bulkhead.NewError(bulkhead.CodeAdapterFailed, "The adapter of the provider failed.").WithCause(err)
+	if r.closed {
+		return nil, clientError(fmt.Errorf("start plugin of provider %s: the worker is shutting down", p.Name))
+	}
+
+	pl := &plugin{digest: p.Digest, startedAt: time.Now(), ready: make(chan struct{})}
+	r.plugins[p.Name] = pl
+	r.tasks.Go(func() {
+		defer close(pl.ready)
+		if old != nil {
+			old.stop()
+		}
+		adapter, err := r.startPlugin(p)
+		if err != nil {
+			pl.err = clientError(err)
+			return
+		}
+		pl.adapter = adapter
+	})
+	return pl, nil
 }
 
-// rested reports whether the start has failed, and another one may be tried.
-func (p *plugin) rested() bool {
+// clientError returns the error that clients get for a failure of a plugin.
+func clientError(err error) error {
+	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
+		return clientErr
+	}
+	return bulkhead.NewError(bulkhead.CodeAdapterFailed, "The provider's adapter failed.").WithCause(err)
+}
+
+// startPlugin starts the plugin of p. The returned adapter relaunches the process if it dies.
+func (r *Registry) startPlugin(p *control.Provider) (*host.Adapter, error) {
+	if err := os.MkdirAll(r.cfg.TempDir, 0o700); err != nil {
+		return nil, fmt.Errorf("create directory for plugins: %w", err)
+	}
+	name := p.Name
+	var processID atomic.Uint64 // the broker's ID of the latest process
+	return host.Start(context.Background(), host.Config{
+		Name:    p.Adapter,
+		TempDir: r.cfg.TempDir,
+		Log:     r.cfg.Log,
+		Launch: func(ctx context.Context, env []string) (*host.Launched, error) {
+			return r.launchProcess(ctx, name, env, &processID)
+		},
+		Connect: func(ctx context.Context, path string) (net.Conn, error) {
+			return r.cfg.Broker.ConnectPlugin(ctx, processID.Load(), filepath.Base(path))
+		},
+	})
+}
+
+// launchProcess asks the broker to start the plugin process of the named provider, and stores the
+// broker's ID for it in processID.
+func (r *Registry) launchProcess(ctx context.Context, name string, env []string, processID *atomic.Uint64) (*host.Launched, error) {
+	id, stdout, stderr, err := r.cfg.Broker.StartPlugin(ctx, name, env)
+	if err != nil {
+		return nil, err
+	}
+	processID.Store(id)
+
+	kill := func() {
+		ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
+		defer cancel()
+		if err := r.cfg.Broker.KillPlugin(ctx, id); err != nil {
+			r.cfg.Log.Warn("failed to kill a plugin", zap.String("provider", name), zap.Error(err))
+		}
+	}
+	return &host.Launched{ID: strconv.FormatUint(id, 10), Stdout: stdout, Stderr: stderr, SocketDir: r.cfg.SocketDir, Kill: kill}, nil
+}
+
+// Retain stops, in the background, the plugins of all providers except the given ones.
+func (r *Registry) Retain(providers []control.Provider) {
+	retained := make(map[string]bool, len(providers))
+	for _, p := range providers {
+		retained[p.Name] = true
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, pl := range r.plugins {
+		if !retained[name] {
+			delete(r.plugins, name)
+			r.tasks.Go(pl.stop)
+		}
+	}
+}
+
+// Close stops all plugins and waits until they have exited. No plugin is started afterwards.
+func (r *Registry) Close() {
+	r.mu.Lock()
+	r.closed = true
+	r.mu.Unlock()
+
+	r.Retain(nil)
+	r.tasks.Wait()
+}
+
+// isRestartDue reports whether the plugin failed to start at least restartDelay ago.
+func (p *plugin) isRestartDue() bool {
 	select {
 	case <-p.ready:
-		return p.err != nil && time.Since(p.begun) >= startRest
+		return p.err != nil && time.Since(p.startedAt) >= restartDelay
 	default:
 		return false
 	}
 }
 
-// begin starts the plugin of p in place of old. r.mu is held.
-func (r *Registry) begin(p *control.Provider, old *plugin) *plugin {
-	pl := &plugin{digest: p.Digest, begun: time.Now(), ready: make(chan struct{})}
-	r.plugins[p.Name] = pl
-	r.tasks.Go(func() {
-		defer close(pl.ready)
-		if old != nil {
-			old.close()
-		}
-		var err error
-		if pl.adapter, err = r.start(p); err != nil {
-			pl.err = failed(err)
-		}
-	})
-	return pl
-}
-
-func (r *Registry) start(p *control.Provider) (*host.Adapter, error) {
-	if err := os.MkdirAll(r.cfg.TempDir, 0o700); err != nil {
-		return nil, fmt.Errorf("make directory for plugins: %w", err)
-	}
-	name := p.Name
-	var newest atomic.Uint64 // the process that connections go to
-	return host.Start(context.Background(), host.Config{
-		Name: p.Adapter, TempDir: r.cfg.TempDir, Log: r.cfg.Log,
-		Launch: func(ctx context.Context, env []string) (*host.Launched, error) {
-			return r.launch(ctx, name, env, &newest)
-		},
-		Connect: func(ctx context.Context, path string) (net.Conn, error) {
-			return r.cfg.Broker.ConnectPlugin(ctx, newest.Load(), filepath.Base(path))
-		},
-	})
-}
-
-func (r *Registry) launch(ctx context.Context, name string, env []string, newest *atomic.Uint64) (*host.Launched, error) {
-	id, stdout, stderr, err := r.cfg.Broker.StartPlugin(ctx, name, env)
-	if err != nil {
-		return nil, err
-	}
-	newest.Store(id)
-	return &host.Launched{
-		Stdout: stdout, Stderr: stderr, ID: fmt.Sprint(id), SocketDir: r.cfg.SocketDir,
-		Kill: func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-			defer cancel()
-			if err := r.cfg.Broker.KillPlugin(ctx, id); err != nil {
-				r.cfg.Log.Warn("kill plugin", zap.String("provider", name), zap.Error(err))
-			}
-		},
-	}, nil
-}
-
-// Retain ends the plugins of providers that are gone.
-func (r *Registry) Retain(providers []control.Provider) {
-	keep := make(map[string]bool, len(providers))
-	for _, p := range providers {
-		keep[p.Name] = true
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for name, pl := range r.plugins {
-		if !keep[name] {
-			delete(r.plugins, name)
-			r.tasks.Go(pl.close)
-		}
-	}
-}
-
-// Close ends all plugins and waits for their end; from then on none is started.
-func (r *Registry) Close() {
-	r.mu.Lock()
-	r.closed = true
-	for name, pl := range r.plugins {
-		delete(r.plugins, name)
-		r.tasks.Go(pl.close)
-	}
-	r.mu.Unlock()
-	r.tasks.Wait()
-}
-
-func (p *plugin) close() {
+// stop waits until the plugin has finished starting, and then terminates it.
+func (p *plugin) stop() {
 	<-p.ready
 	if p.adapter != nil {
 		p.adapter.Close()

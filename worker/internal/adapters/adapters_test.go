@@ -23,7 +23,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// The test binary is its own plugin.
+// TestMain lets the test binary act as its own plugin.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == "play" {
 		sdk.Serve(echo.New())
@@ -32,21 +32,21 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// spawner is the supervisor's part: it starts processes without confinement.
-type spawner struct {
-	mu      sync.Mutex
-	running map[uint64]*exec.Cmd
-	dirs    map[uint64]string
-	starts  []string // names of the providers
-	broken  error
+// fakeBroker stands in for the supervisor and starts plugins without a sandbox.
+type fakeBroker struct {
+	mu       sync.Mutex
+	running  map[uint64]*exec.Cmd
+	dirs     map[uint64]string
+	starts   []string // names of the providers
+	startErr error
 }
 
-func (s *spawner) StartPlugin(_ context.Context, name string, env []string) (uint64, *os.File, *os.File, error) {
+func (s *fakeBroker) StartPlugin(_ context.Context, name string, env []string) (uint64, *os.File, *os.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.starts = append(s.starts, name)
-	if s.broken != nil {
-		return 0, nil, nil, s.broken
+	if s.startErr != nil {
+		return 0, nil, nil, s.startErr
 	}
 	outR, outW, err := os.Pipe()
 	if err != nil {
@@ -74,39 +74,39 @@ func (s *spawner) StartPlugin(_ context.Context, name string, env []string) (uin
 	return id, outR, errR, nil
 }
 
-func (s *spawner) ConnectPlugin(ctx context.Context, id uint64, name string) (net.Conn, error) {
+func (s *fakeBroker) ConnectPlugin(ctx context.Context, id uint64, name string) (net.Conn, error) {
 	s.mu.Lock()
 	dir := s.dirs[id]
 	s.mu.Unlock()
 	return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, name))
 }
 
-func (s *spawner) KillPlugin(_ context.Context, id uint64) error {
+func (s *fakeBroker) KillPlugin(_ context.Context, id uint64) error {
 	s.mu.Lock()
 	cmd := s.running[id]
 	delete(s.running, id)
 	s.mu.Unlock()
 	if cmd != nil {
 		_ = cmd.Process.Kill()
-		_ = cmd.Wait() // killed: its status says nothing
+		_ = cmd.Wait() // the exit status of a killed process is irrelevant
 	}
 	return nil
 }
 
-func (s *spawner) count() (starts, running int) {
+func (s *fakeBroker) count() (starts, running int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.starts), len(s.running)
 }
 
-func newRegistry(t *testing.T) (*Registry, *spawner) {
+func newRegistry(t *testing.T) (*Registry, *fakeBroker) {
 	t.Helper()
-	// A test's own directory can be too long for a unix address.
+	// The path of t.TempDir can be too long for a Unix socket.
 	dir, err := os.MkdirTemp("", "bh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &spawner{running: map[uint64]*exec.Cmd{}, dirs: map[uint64]string{}}
+	s := &fakeBroker{running: map[uint64]*exec.Cmd{}, dirs: map[uint64]string{}}
 	r := New(Config{Broker: s, TempDir: filepath.Join(dir, "tmp"), Log: zap.NewNop()})
 	t.Cleanup(func() {
 		r.Close()
@@ -120,54 +120,52 @@ func newRegistry(t *testing.T) (*Registry, *spawner) {
 	return r, s
 }
 
-func pluginOf(name, digest string) *control.Provider {
+func pluginProvider(name, digest string) *control.Provider {
 	return &control.Provider{Name: name, Adapter: "custom", Plugin: true, Digest: digest}
 }
 
-func within(t *testing.T) context.Context {
+func testContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func use(t *testing.T, r *Registry, p *control.Provider) provider.Adapter {
+func mustTranslate(t *testing.T, r *Registry, p *control.Provider) provider.Adapter {
 	t.Helper()
-	a, err := r.Adapter(within(t), p)
+	a, err := r.Adapter(testContext(t), p)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = a.Request(within(t), &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "m", Body: []byte(`{"messages":[{"role":"user","content":"hi"}]}`)})
+	_, err = a.Request(testContext(t), &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "m", Body: []byte(`{"messages":[{"role":"user","content":"hi"}]}`)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
-// TestLinked: the common adapters need no process, unless asked for.
-func TestLinked(t *testing.T) {
+func TestLinkedAdaptersNeedNoProcess(t *testing.T) {
 	r, s := newRegistry(t)
 	for _, name := range []string{"openai", "echo"} {
-		if a := use(t, r, &control.Provider{Name: "p", Adapter: name}); a.Info().Name != name {
+		if a := mustTranslate(t, r, &control.Provider{Name: "p", Adapter: name}); a.Info().Name != name {
 			t.Errorf("%s is %s", name, a.Info().Name)
 		}
 	}
 	if n, _ := s.count(); n != 0 {
 		t.Errorf("%d processes for adapters that are linked in", n)
 	}
-	use(t, r, &control.Provider{Name: "p", Adapter: "echo", Plugin: true, Digest: "d1"})
+	mustTranslate(t, r, &control.Provider{Name: "p", Adapter: "echo", Plugin: true, Digest: "d1"})
 	if n, _ := s.count(); n != 1 {
 		t.Errorf("%d processes for one plugin", n)
 	}
 }
 
-// TestOneStart for all who wait, and one process per provider.
-func TestOneStart(t *testing.T) {
+func TestConcurrentRequestsStartOnePluginPerProvider(t *testing.T) {
 	r, s := newRegistry(t)
 	var running sync.WaitGroup
 	for range 20 {
 		running.Go(func() {
-			if _, err := r.Adapter(within(t), pluginOf("a", "d1")); err != nil {
+			if _, err := r.Adapter(testContext(t), pluginProvider("a", "d1")); err != nil {
 				t.Error(err)
 			}
 		})
@@ -176,25 +174,23 @@ func TestOneStart(t *testing.T) {
 	if n, _ := s.count(); n != 1 {
 		t.Errorf("%d starts for one provider", n)
 	}
-	use(t, r, pluginOf("b", "d1"))
+	mustTranslate(t, r, pluginProvider("b", "d1"))
 	if n, alive := s.count(); n != 2 || alive != 2 {
 		t.Errorf("%d starts, %d run, for two providers", n, alive)
 	}
 }
 
-// TestReplaced: a new digest ends the old process; a provider that is gone ends
-// its process too.
-func TestReplaced(t *testing.T) {
+func TestPluginStopsWhenDigestChangesOrProviderIsRemoved(t *testing.T) {
 	r, s := newRegistry(t)
-	old := use(t, r, pluginOf("a", "d1"))
-	if use(t, r, pluginOf("a", "d2")) == old {
+	old := mustTranslate(t, r, pluginProvider("a", "d1"))
+	if mustTranslate(t, r, pluginProvider("a", "d2")) == old {
 		t.Error("a new digest got the old plugin")
 	}
 	if n, alive := s.count(); n != 2 || alive != 1 {
 		t.Errorf("%d starts, %d run", n, alive)
 	}
-	r.Retain([]control.Provider{*pluginOf("a", "d2")})
-	use(t, r, pluginOf("a", "d2"))
+	r.Retain([]control.Provider{*pluginProvider("a", "d2")})
+	mustTranslate(t, r, pluginProvider("a", "d2"))
 	if n, _ := s.count(); n != 2 {
 		t.Error("a provider that was kept started again")
 	}
@@ -205,20 +201,19 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// TestDeadPluginIsStartedAgain by the request that finds it dead.
 func TestDeadPluginIsStartedAgain(t *testing.T) {
 	r, s := newRegistry(t)
-	use(t, r, pluginOf("a", "d1"))
+	mustTranslate(t, r, pluginProvider("a", "d1"))
 	if err := s.KillPlugin(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	call := &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "m", Body: []byte(`{"messages":[{"role":"user","content":"hi"}]}`)}
-	for { // the first request may still meet the dead process
-		a, err := r.Adapter(within(t), pluginOf("a", "d1"))
+	for { // the first request may still reach the dead process
+		a, err := r.Adapter(testContext(t), pluginProvider("a", "d1"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err = a.Request(within(t), call); err == nil {
+		if _, err = a.Request(testContext(t), call); err == nil {
 			break
 		}
 		if bulkhead.AsError(err).Kind != bulkhead.Upstream {
@@ -230,34 +225,31 @@ func TestDeadPluginIsStartedAgain(t *testing.T) {
 	}
 }
 
-// TestFailedStartRests: a plugin that does not start fails its own provider's requests, and
-// is tried again after a while, not for every one of them.
-func TestFailedStartRests(t *testing.T) {
+func TestFailedStartIsRetriedOnlyAfterDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &spawner{broken: errors.New("no such file")}
+		s := &fakeBroker{startErr: errors.New("no such file")}
 		r := New(Config{Broker: s, TempDir: t.TempDir(), Log: zap.NewNop()})
 		defer r.Close()
 		for want := 1; want < 4; want++ {
 			for range 5 {
-				if _, err := r.Adapter(t.Context(), pluginOf("a", "d1")); bulkhead.AsError(err).Kind != bulkhead.Upstream {
+				if _, err := r.Adapter(t.Context(), pluginProvider("a", "d1")); bulkhead.AsError(err).Kind != bulkhead.Upstream {
 					t.Fatal(err)
 				}
 			}
 			if n, _ := s.count(); n != want {
 				t.Errorf("%d starts, want %d", n, want)
 			}
-			time.Sleep(startRest)
+			time.Sleep(restartDelay)
 		}
 	})
 }
 
-// TestClosed: nothing is started any more, and who waits is told.
-func TestClosed(t *testing.T) {
+func TestClosedRegistryStartsNoPlugins(t *testing.T) {
 	r, s := newRegistry(t)
-	use(t, r, pluginOf("a", "d1"))
+	mustTranslate(t, r, pluginProvider("a", "d1"))
 	r.Close()
 	r.Close()
-	if _, err := r.Adapter(within(t), pluginOf("a", "d1")); bulkhead.AsError(err).Kind != bulkhead.Upstream {
+	if _, err := r.Adapter(testContext(t), pluginProvider("a", "d1")); bulkhead.AsError(err).Kind != bulkhead.Upstream {
 		t.Errorf("after Close: %v", err)
 	}
 	if n, alive := s.count(); n != 1 || alive != 0 {
@@ -266,7 +258,7 @@ func TestClosed(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	fresh, _ := newRegistry(t)
-	if _, err := fresh.Adapter(gone, pluginOf("a", "d1")); err != nil && !errors.Is(err, context.Canceled) {
+	if _, err := fresh.Adapter(gone, pluginProvider("a", "d1")); err != nil && !errors.Is(err, context.Canceled) {
 		t.Errorf("a client that left: %v", err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 )
 
 // leadingSpace holds the bytes that may precede a response: whitespace and a byte order mark.
@@ -105,10 +106,16 @@ func (x *exchange) runLocal(ctx context.Context, responder provider.Responder) e
 func (x *exchange) runRemote(ctx context.Context) error {
 	d, t := x.dispatcher, x.target
 	pool := x.req.caller.cfg.Upstreams
-	attemptID := string(x.req.in.Meta.Request) + "-" + strconv.Itoa(d.attempts)
 
 	x.req.propagateTrace(t)
-	resp, err := pool.Send(ctx, t.provider, t.routing.Credential, t.info, t.upstream, attemptID, d.connectTimeout(t))
+	resp, err := pool.Send(ctx, upstream.Request{
+		Provider:       t.provider,
+		Credential:     t.routing.Credential,
+		Info:           t.info,
+		HTTP:           t.upstream,
+		ID:             string(x.req.in.Meta.Request) + "-" + strconv.Itoa(d.attempts),
+		ConnectTimeout: d.connectTimeout(t),
+	})
 	if err != nil {
 		return err
 	}

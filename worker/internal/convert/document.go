@@ -2,95 +2,109 @@ package convert
 
 import "bytes"
 
-// Document finds the end of a JSON object or array that comes piece by piece. The zero
-// value is ready.
-type Document struct {
-	// KeepOutline makes Outline collect. It is set before the first Feed.
-	KeepOutline bool
-
-	depth   int  // objects and arrays that are open
-	list    bool // the innermost of two is an array
-	text    bool // inside a string
-	escaped bool // behind a backslash
-	outline []byte
-	kept    int  // bytes of the string that are in outline
-	skip    bool // the rest of the list is left out
-}
-
-// What Outline keeps, in bytes.
 const (
-	keptString = 4 << 10  // of a string
-	keptList   = 64 << 10 // of the document, when another element of a list begins
+	// maxOutlineString is the number of bytes that an outline keeps of each string.
+	maxOutlineString = 4 << 10
+	// maxOutlineLists is the size of an outline above which further elements of arrays are omitted.
+	maxOutlineLists = 64 << 10
 )
 
-// Outline returns a JSON value with all members of the document, in which long strings
-// are cut and the lists of the top level may lack elements at their end. Its size
-// depends on the number of members and not on their length.
+// Document finds the end of a JSON object or array that arrives in chunks. It does not validate the
+// syntax. The zero value is ready for use.
+type Document struct {
+	// KeepOutline enables Outline. It must be set before the first call of Feed.
+	KeepOutline bool
+
+	depth    int  // number of open objects and arrays
+	inArray  bool // the open value at depth 2 is an array
+	inString bool
+	escaped  bool // the previous byte was an unescaped backslash
+
+	outline     []byte
+	stringBytes int  // length of the current string so far
+	skipping    bool // the rest of the current array is left out of the outline
+}
+
+// Outline returns an abridged copy of the document. It has all members, but long strings are
+// truncated, and arrays directly below the top level may lack their last elements. Its size depends
+// on the number of members, not on their length.
 func (d *Document) Outline() []byte { return d.outline }
 
-// Feed takes the next bytes. It returns how many of them belong to the document, and
-// whether it is whole with them.
-func (d *Document) Feed(p []byte) (n int, whole bool) {
-	for n < len(p) {
-		if d.text {
-			n += d.string(p[n:])
+// Feed consumes the next chunk. It returns how many of its bytes belong to the document, and
+// whether they complete it.
+func (d *Document) Feed(chunk []byte) (n int, complete bool) {
+	for n < len(chunk) {
+		if d.inString {
+			n += d.feedString(chunk[n:])
 			continue
 		}
-		c := p[n]
+
+		c := chunk[n]
 		n++
+		closes := false
 		switch c {
 		case '"':
-			d.text, d.kept = true, 0
+			d.inString, d.stringBytes = true, 0
 		case '{', '[':
-			if d.depth++; d.depth == 2 {
-				d.list = c == '['
+			d.depth++
+			if d.depth == 2 {
+				d.inArray = c == '['
 			}
 		case '}', ']':
-			if d.depth--; d.depth == 1 {
-				d.skip = false
+			closes = true
+			d.depth--
+			if d.depth == 1 {
+				d.skipping = false
 			}
 		case ',':
-			d.skip = d.skip || d.depth == 2 && d.list && len(d.outline) > keptList
+			if d.depth == 2 && d.inArray && len(d.outline) > maxOutlineLists {
+				d.skipping = true
+			}
 		}
-		d.keep(p[n-1 : n])
-		if d.depth == 0 && (c == '}' || c == ']') {
+
+		d.appendOutline(chunk[n-1 : n])
+		if closes && d.depth == 0 {
 			return n, true
 		}
 	}
 	return n, false
 }
 
-// string reads the string at the start of p, up to its closing quote.
-func (d *Document) string(p []byte) int {
-	n := bytes.IndexByte(p, '"')
-	end := n >= 0
-	if !end {
-		n = len(p)
+// feedString consumes chunk up to and including the next quote, and returns the number of bytes.
+func (d *Document) feedString(chunk []byte) int {
+	n := bytes.IndexByte(chunk, '"')
+	ends := n >= 0
+	if !ends {
+		n = len(chunk)
 	}
-	slashes := n - len(bytes.TrimRight(p[:n], `\`))
-	if slashes == n && d.escaped {
-		slashes++
+
+	// A quote is escaped by an odd number of backslashes, which may start in the previous chunk.
+	backslashes := n - len(bytes.TrimRight(chunk[:n], `\`))
+	if backslashes == n && d.escaped {
+		backslashes++
 	}
-	d.escaped = slashes%2 == 1
-	if end && d.escaped { // the quote is part of the string
+	d.escaped = backslashes%2 == 1
+	if ends && d.escaped {
 		n++
-		end, d.escaped = false, false
+		ends, d.escaped = false, false
 	}
-	d.keep(p[:min(n, max(keptString-d.kept, 0))])
-	d.kept += n
-	if !end {
+
+	d.appendOutline(chunk[:min(n, max(maxOutlineString-d.stringBytes, 0))])
+	d.stringBytes += n
+	if !ends {
 		return n
 	}
-	if d.kept > keptString && d.KeepOutline && !d.skip {
-		d.outline = bytes.TrimRight(d.outline, `\`) // half an escape
+
+	if d.stringBytes > maxOutlineString && d.KeepOutline && !d.skipping {
+		d.outline = bytes.TrimRight(d.outline, `\`) // the truncation may have split an escape sequence
 	}
-	d.text = false
-	d.keep(p[n : n+1])
+	d.inString = false
+	d.appendOutline(chunk[n : n+1])
 	return n + 1
 }
 
-func (d *Document) keep(b []byte) {
-	if d.KeepOutline && !d.skip {
+func (d *Document) appendOutline(b []byte) {
+	if d.KeepOutline && !d.skipping {
 		d.outline = append(d.outline, b...)
 	}
 }

@@ -1,10 +1,10 @@
-// Package policy decides what a tenant's requests may do, by its revision of the
-// tenant's keys, environments, policies, routes and prices.
+// Package policy decides what a tenant's requests may do. Its decisions are pure functions of one
+// revision of the tenant's configuration: keys, environments, policies, routes and prices.
 //
-// Guaranteed: a View never changes, so that a request is judged by one revision from
-// its first check to its receipt. One more policy never allows a request that was
-// refused without it.
+// A View indexes one revision and never changes, so a request is governed by the same revision from
+// its first check to its receipt. A Store holds the latest View. Policies only restrict: adding a
+// policy never allows a request that was refused without it.
 //
-// Not here: limits, which package limits counts, and requests that run while the policy
-// changes, which package call ends.
+// Package limits counts rate limits and budgets, and package call terminates running requests whose
+// key becomes invalid.
 package policy

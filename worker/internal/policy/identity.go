@@ -8,42 +8,68 @@ import (
 )
 
 var (
-	errTokenExpired = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
-
-	errNoPlace = bulkhead.NewError(bulkhead.CodeScopeNotFound,
+	errTokenExpired  = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
+	errScopeNotFound = bulkhead.NewError(bulkhead.CodeScopeNotFound,
 		"The project, environment or service account to which requests of users are billed does not exist.")
 )
 
-// LookupKey returns the key that h names, or nil if the policy does not know it. For a
-// person it returns a key made from h.Person, with the project, environment and service
-// account on which requests of persons are booked. It does not check whether the key is
-// still valid.
-func (v *View) LookupKey(h *control.RequestMeta) *control.Key {
-	m := h.User
-	if m == nil {
-		return v.keys[h.Key]
+// LookupKey returns the key of a request's sender without checking its validity, or nil if the key
+// is unknown. For a signed-in user it returns a personal key with the project, environment and
+// service account to which the user's requests are billed, or nil if they do not exist.
+func (v *View) LookupKey(meta *control.RequestMeta) *control.Key {
+	user := meta.User
+	if user == nil {
+		return v.keys[meta.Key]
 	}
-	if _, ok := v.Config.Projects[m.Project].Environments[m.Env]; !ok || v.accounts[[2]string{m.Project, m.Account}] == nil {
+
+	_, envExists := v.Config.Projects[user.Project].Environments[user.Env]
+	if !envExists || v.accounts[accountID{user.Project, user.Account}] == nil {
 		return nil
 	}
 	return &control.Key{
-		ID: h.Key, Project: m.Project, Env: m.Env, Account: m.Account, Owner: m.Owner, Personal: true,
-		ExpiresAt: time.UnixMilli(m.ExpiresAt),
+		ID:        meta.Key,
+		Project:   user.Project,
+		Env:       user.Env,
+		Account:   user.Account,
+		Owner:     user.Owner,
+		Personal:  true,
+		ExpiresAt: time.UnixMilli(user.ExpiresAt),
 	}
 }
 
-// Authenticate returns the key that h names, like Holder, but fails if the key or the
-// person's token is not valid at now.
-func (v *View) Authenticate(h *control.RequestMeta, now time.Time) (*control.Key, error) {
-	if h.User == nil {
-		return v.ValidKey(h.Key, now)
+// Authenticate is like LookupKey, but returns an error unless the key or the user's token is valid
+// at the time now.
+func (v *View) Authenticate(meta *control.RequestMeta, now time.Time) (*control.Key, error) {
+	if meta.User == nil {
+		return v.ValidKey(meta.Key, now)
 	}
-	if h.User.Expired(now) {
+	if meta.User.Expired(now) {
 		return nil, errTokenExpired
 	}
-	k := v.LookupKey(h)
-	if k == nil {
-		return nil, errNoPlace
+	key := v.LookupKey(meta)
+	if key == nil {
+		return nil, errScopeNotFound
 	}
-	return k, nil
+	return key, nil
+}
+
+// ValidKey returns the API key with the given ID. It returns an error if the key is unknown,
+// revoked, suspended, or expired at the time now.
+func (v *View) ValidKey(id bulkhead.KeyID, now time.Time) (*control.Key, error) {
+	key := v.keys[id]
+	if key == nil || key.Revoked || (!key.ExpiresAt.IsZero() && !now.Before(key.ExpiresAt)) {
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
+	}
+	if key.Suspended {
+		return nil, bulkhead.NewError(bulkhead.CodeKeySuspended, "This API key is suspended.")
+	}
+	return key, nil
+}
+
+// serviceName returns the service tag of key, which defaults to that of its service account.
+func (v *View) serviceName(key *control.Key) string {
+	if account := v.accounts[accountID{key.Project, key.Account}]; account != nil && key.Service == "" {
+		return account.Spec.ServiceName(account.Name)
+	}
+	return key.Service
 }

@@ -10,62 +10,87 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Route is how requests for one model are served.
+// Route is a route as it applies to one request.
 type Route struct {
 	manifest.Route
-	Name          string        // of the route
-	Wildcard      string        // what a star at its end stands for, also in the models of its targets; "" = it has none
-	Latency, TTFT time.Duration // from a request's arrival to the end of its answer, and to the first event of a stream; 0 = no bound
+	Name string
+	// Wildcard is the part of the requested model that a trailing "*" in Name matched. It replaces
+	// the "*" in the models of the targets.
+	Wildcard string
+	// Latency and TTFT limit the time from the request's arrival to the end of the response and to
+	// the first event of a stream. They combine the route and the policies; 0 means no limit.
+	Latency, TTFT time.Duration
 }
 
-// Route returns the route of a model for requests with key k: the one of its name, else that
-// of the longest name with a star that fits.
-func (v *View) Route(k *control.Key, model string) (Route, error) {
-	r, g := Route{Name: model}, v.envRule(k)
-	if _, ok := v.Config.Routes[model]; !ok {
-		r.Name = ""
-		for name := range v.Config.Routes {
-			if manifest.MatchesModel(name, model) && len(name) > len(r.Name) {
-				r.Name, r.Wildcard = name, model[len(name)-1:]
+// Route returns the route for a request with the given key and model. A route with exactly that
+// name is preferred, and otherwise the longest matching wildcard is used.
+func (v *View) Route(key *control.Key, model string) (Route, error) {
+	route := Route{Name: model}
+	if _, exact := v.Config.Routes[model]; !exact {
+		route.Name = ""
+		for pattern := range v.Config.Routes {
+			if manifest.MatchesModel(pattern, model) && len(pattern) > len(route.Name) {
+				route.Name, route.Wildcard = pattern, model[len(pattern)-1:]
 			}
 		}
 	}
-	r.Route = v.Config.Routes[r.Name]
-	if len(r.Targets) == 0 {
-		return r, bulkhead.NewError(bulkhead.CodeModelNotFound, "The model was not found. List the available models with GET /v1/models.").WithParam("model")
+
+	route.Route = v.Config.Routes[route.Name]
+	if len(route.Targets) == 0 {
+		return route, bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
 	}
-	r.Latency, r.TTFT = shorter(g.latency, r.MaxLatency), shorter(g.ttft, r.MaxTTFT)
-	return r, nil
+	rules := v.rulesFor(key)
+	route.Latency = tightenLimit(rules.maxLatency, route.MaxLatency)
+	route.TTFT = tightenLimit(rules.maxTTFT, route.MaxTTFT)
+	return route, nil
 }
 
-// shorter returns the shorter of two bounds; 0 and "" are none. text is a valid duration.
-func shorter(d time.Duration, text string) time.Duration {
-	if more, err := time.ParseDuration(text); err == nil && (d == 0 || more < d) {
-		return more
+// tightenLimit returns the shorter of limit and the duration in text. A limit of 0 and an empty
+// text both mean no limit.
+func tightenLimit(limit time.Duration, text string) time.Duration {
+	if text == "" {
+		return limit
 	}
-	return d
+	other, err := time.ParseDuration(text)
+	if err == nil && (limit == 0 || other < limit) {
+		return other
+	}
+	return limit
 }
 
-// Permission says what becomes of a tool that the client does not define: manifest.Allow, Strip or
-// Refuse. hosted is false if the client runs it. Types have versions behind their names
-// (web_search_20250305); of the names that fit, the longest counts.
+var (
+	// optionalHostedTools are stripped by default, because coding agents offer them on their own
+	// initiative and work without them.
+	optionalHostedTools = []string{"web_search", "web_fetch", "image_generation"}
+
+	// clientTools are executed by the client, so they are allowed by default.
+	clientTools = []string{
+		"function", "custom", "namespace", "computer", "bash", "text_editor", "memory", "local_shell", "apply_patch", "tool_search",
+	}
+)
+
+// Permission returns manifest.Allow, Strip or Refuse for a type of tool or a kind of field. hosted
+// is false if the client runs the tool. A permission also applies to types that extend its name
+// with an underscore, such as web_search_20250305; the longest matching name wins.
 func (r *Route) Permission(kind string) (permission string, hosted bool) {
-	permission, hosted = manifest.Refuse, true
-	name := func(s string) bool { return kind == s || strings.HasPrefix(kind, s+"_") }
+	matches := func(name string) bool { return kind == name || strings.HasPrefix(kind, name+"_") }
 	switch {
 	case kind == manifest.UnknownFields:
-		permission, hosted = manifest.Allow, false // DESIGN: they pass through untouched
-	case name(manifest.UnknownFields): // and seem to ask for more than an answer
-		permission, hosted = manifest.Strip, false
-	case slices.ContainsFunc([]string{"web_search", "web_fetch", "image_generation"}, name):
-		permission = manifest.Strip // agents offer them unasked, and work without
-	case slices.ContainsFunc([]string{"function", "custom", "namespace", "computer", "bash", "text_editor", "memory", "local_shell", "apply_patch", "tool_search"}, name):
-		permission, hosted = manifest.Allow, false
+		permission = manifest.Allow
+	case matches(manifest.UnknownFields): // an unknown field that may ask for more than a response
+		permission = manifest.Strip
+	case slices.ContainsFunc(optionalHostedTools, matches):
+		permission, hosted = manifest.Strip, true
+	case slices.ContainsFunc(clientTools, matches):
+		permission = manifest.Allow
+	default:
+		permission, hosted = manifest.Refuse, true
 	}
+
 	longest := 0
-	for s, p := range r.Permissions {
-		if name(s) && len(s) > longest {
-			permission, longest = p, len(s)
+	for name, configured := range r.Permissions {
+		if matches(name) && len(name) > longest {
+			permission, longest = configured, len(name)
 		}
 	}
 	return permission, hosted

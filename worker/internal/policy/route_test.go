@@ -8,8 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// TestPatterns: the route of the very name comes first, then the longest that fits.
-func TestPatterns(t *testing.T) {
+func TestExactRouteWinsOverLongestWildcard(t *testing.T) {
 	p := &control.TenantConfig{Routes: map[string]manifest.Route{}}
 	for _, name := range []string{"fast", "vendor/*", "vendor/large*", "vendor/large v2", "*"} {
 		p.Routes[name] = manifest.Route{Targets: []manifest.Target{{Provider: "p", Model: "m"}}}
@@ -17,7 +16,7 @@ func TestPatterns(t *testing.T) {
 	every := NewView(p)
 	delete(p.Routes, "*")
 	some := NewView(&control.TenantConfig{Routes: p.Routes})
-	for _, c := range []struct{ model, name, star string }{
+	for _, c := range []struct{ model, name, wildcard string }{
 		{"fast", "fast", ""},
 		{"vendor/large v2", "vendor/large v2", ""},
 		{"vendor/large v3", "vendor/large*", " v3"},
@@ -28,8 +27,8 @@ func TestPatterns(t *testing.T) {
 		{"fast*", "", ""},
 	} {
 		r, err := some.Route(&control.Key{}, c.model)
-		if (err == nil) != (c.name != "") || err == nil && (r.Name != c.name || r.Wildcard != c.star) {
-			t.Errorf("%s: %q for %q, %v, want %q for %q", c.model, r.Name, r.Wildcard, err, c.name, c.star)
+		if (err == nil) != (c.name != "") || r.Name != c.name || r.Wildcard != c.wildcard {
+			t.Errorf("%s: %q for %q, %v, want %q for %q", c.model, r.Name, r.Wildcard, err, c.name, c.wildcard)
 		}
 	}
 	p.Routes["*"] = manifest.Route{Targets: []manifest.Target{{Provider: "p", Model: "small"}}}
@@ -38,12 +37,11 @@ func TestPatterns(t *testing.T) {
 	}
 	scoped := &control.Key{Models: []string{"vendor/*"}}
 	if every.CheckAccess(scoped, "responses", "vendor/small") != nil || every.CheckAccess(scoped, "responses", "fast") == nil {
-		t.Error("the scope of a key with a star")
+		t.Error("a wildcard in a key's models is not applied")
 	}
 }
 
-// TestShortestPromise: of the route and all policies that apply, the shortest bound holds.
-func TestShortestPromise(t *testing.T) {
+func TestShortestLatencyLimitApplies(t *testing.T) {
 	p := &control.TenantConfig{
 		Projects: map[string]manifest.Project{"p": {Environments: map[string]manifest.Environment{"prod": {}, "test": {}}}},
 		Routes:   map[string]manifest.Route{"m": {Targets: []manifest.Target{{}}, MaxLatency: "5s"}},
@@ -60,13 +58,11 @@ func TestShortestPromise(t *testing.T) {
 	}
 }
 
-// TestTools: what the client runs stays, what agents offer unasked goes, anything else that the
-// provider would run is refused, unless the route says otherwise.
-func TestTools(t *testing.T) {
+func TestToolPermissionDefaultsAndOverrides(t *testing.T) {
 	for _, c := range []struct {
-		kind, want string
-		hosted     bool
-		said       map[string]string
+		kind, want  string
+		hosted      bool
+		permissions map[string]string
 	}{
 		{"function", manifest.Allow, false, nil},
 		{"custom", manifest.Allow, false, nil},
@@ -84,9 +80,9 @@ func TestTools(t *testing.T) {
 		{"web_search_20250305", manifest.Refuse, true, map[string]string{"web_search": manifest.Allow, "web_search_20250305": manifest.Refuse}},
 		{"function", manifest.Refuse, false, map[string]string{"function": manifest.Refuse}},
 	} {
-		r := Route{Route: manifest.Route{Permissions: c.said}}
+		r := Route{Route: manifest.Route{Permissions: c.permissions}}
 		if got, hosted := r.Permission(c.kind); got != c.want || hosted != c.hosted {
-			t.Errorf("%q under %v: %s, hosted %v", c.kind, c.said, got, hosted)
+			t.Errorf("%q under %v: %s, hosted %v", c.kind, c.permissions, got, hosted)
 		}
 	}
 }

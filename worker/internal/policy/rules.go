@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,158 +13,154 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
-// envRule holds the rules for all requests of one environment of a project. It is
-// immutable.
-type envRule struct {
-	models     []string // empty = all
+// ruleSet combines the settings of an environment with the policies that apply to it, or to one of
+// its service accounts. It is immutable.
+type ruleSet struct {
+	models     []string // the environment's allowed models; empty allows all
 	costCenter string
 	settings   manifest.Settings
-	rules      []*control.Policy // the policies that apply
+	policies   []*control.Policy
 
-	latency, ttft time.Duration // the shortest of these; see Route
+	maxLatency, maxTTFT time.Duration // the shortest limits of all policies; 0 means none
 
-	guard        *pii.Masker // nil = nothing is looked for
-	platform     *pii.Masker // guard without the tenant's policies
-	labels       manifest.Labels
-	instructions []string // with variables
-	voices       string   // the instructions, as receipt.Receipt has them
+	masker         *pii.Masker // nil if no policy masks values
+	platformMasker *pii.Masker // like masker, but without the tenant's own policies
+	labels         manifest.Labels
+
+	instructions        []string // texts whose variables have not been expanded
+	instructionVersions string   // the value of receipt.Receipt.Instructions
 }
 
-func newEnvRule(p *control.TenantConfig, project, env, account string) *envRule {
-	spec := p.Projects[project]
-	e := spec.Environments[env]
-	g := &envRule{models: e.Models, costCenter: cmp.Or(spec.CostCenter, p.Tenant.CostCenter), settings: e.Effective(env)}
-	for i := range p.Policies {
-		if r := &p.Policies[i]; r.Spec.AppliesTo(env, account) {
-			g.rules = append(g.rules, r)
-			g.settings = g.settings.WithPolicies(&r.Spec)
-			g.latency, g.ttft = shorter(g.latency, r.Spec.MaxLatency), shorter(g.ttft, r.Spec.MaxTTFT)
+// newRuleSet returns the rules of an environment. account may be empty, which leaves out the
+// policies that name service accounts.
+func newRuleSet(config *control.TenantConfig, project, env, account string) *ruleSet {
+	projectSpec := config.Projects[project]
+	envSpec := projectSpec.Environments[env]
+	rules := &ruleSet{
+		models:     envSpec.Models,
+		costCenter: cmp.Or(projectSpec.CostCenter, config.Tenant.CostCenter),
+		settings:   envSpec.Effective(env),
+	}
+	for i := range config.Policies {
+		p := &config.Policies[i]
+		if !p.Spec.AppliesTo(env, account) {
+			continue
 		}
+		rules.policies = append(rules.policies, p)
+		rules.settings = rules.settings.WithPolicies(&p.Spec)
+		rules.maxLatency = tightenLimit(rules.maxLatency, p.Spec.MaxLatency)
+		rules.maxTTFT = tightenLimit(rules.maxTTFT, p.Spec.MaxTTFT)
 	}
-	g.speak(p, project, env)
-	return g
+	rules.collectMasking()
+	rules.collectInstructions(config.Instructions, project, env)
+	return rules
 }
 
-// envRule returns the rules for requests with key k.
-func (v *View) envRule(k *control.Key) *envRule {
-	if g := v.accountRules[[3]string{k.Project, k.Env, k.Account}]; g != nil {
-		return g
+// rulesFor returns the rules for requests with the given key.
+func (v *View) rulesFor(key *control.Key) *ruleSet {
+	env := envID{key.Project, key.Env}
+	if rules := v.accountRules[envAccountID{env, key.Account}]; rules != nil {
+		return rules
 	}
-	if g := v.envRules[[2]string{k.Project, k.Env}]; g != nil {
-		return g
+	if rules := v.envRules[env]; rules != nil {
+		return rules
 	}
-	return newEnvRule(v.Config, k.Project, k.Env, k.Account) // the environment was removed: defaults and policies still apply
+	// The environment has been deleted, but the defaults and the policies still apply.
+	return newRuleSet(v.Config, key.Project, key.Env, key.Account)
 }
 
-// allowsModel reports whether the environment and the policies allow requests for
+// Policies returns the policies that apply to requests with the given key, starting with those of
+// the platform. The caller must not modify them.
+func (v *View) Policies(key *control.Key) []*control.Policy { return v.rulesFor(key).policies }
+
+// CheckAccess returns an error if the key, its environment or a policy forbids the endpoint or the
 // model.
-func (g *envRule) allowsModel(model string) bool {
-	return inScope(g.models, model) && g.against(model) == nil
+func (v *View) CheckAccess(key *control.Key, endpoint bulkhead.Endpoint, model string) error {
+	if len(key.Endpoints) > 0 && !endpoint.CoveredBy(key.Endpoints) {
+		return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "This API key may not use this endpoint.")
+	}
+	rules := v.rulesFor(key)
+	if !listAllows(key.Models, model) || !listAllows(rules.models, model) {
+		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "This API key may not use this model.").WithParam("model")
+	}
+
+	for _, p := range rules.policies {
+		if !p.Spec.AllowsEndpoint(string(endpoint)) {
+			return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "The policy "+p.ID()+" does not allow this endpoint.")
+		}
+	}
+	if p := rules.policyForbidding(model); p != nil {
+		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "The policy "+p.ID()+" does not allow this model.").WithParam("model")
+	}
+	return nil
 }
 
-// against returns the first policy that forbids model, or nil.
-func (g *envRule) against(model string) *control.Policy {
-	for _, r := range g.rules {
-		if !r.Spec.AllowsModel(model) {
-			return r
+// listAllows reports whether model matches one of the patterns. An empty list allows every model.
+func listAllows(patterns []string, model string) bool {
+	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(pattern string) bool { return manifest.MatchesModel(pattern, model) })
+}
+
+// allowsModel reports whether the environment and its policies allow model.
+func (r *ruleSet) allowsModel(model string) bool {
+	return listAllows(r.models, model) && r.policyForbidding(model) == nil
+}
+
+// policyForbidding returns the first policy that forbids model, or nil.
+func (r *ruleSet) policyForbidding(model string) *control.Policy {
+	for _, p := range r.policies {
+		if !p.Spec.AllowsModel(model) {
+			return p
 		}
 	}
 	return nil
 }
 
-// allows returns an error if a policy forbids the endpoint or the model.
-func (g *envRule) allows(e bulkhead.Endpoint, model string) error {
-	for _, r := range g.rules {
-		if !r.Spec.AllowsEndpoint(string(e)) {
-			return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "The policy "+r.ID()+" does not allow this endpoint.")
-		}
-	}
-	if r := g.against(model); r != nil {
-		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "The policy "+r.ID()+" does not allow this model.").WithParam("model")
-	}
-	return nil
-}
-
-// Policies returns the policies that apply to requests with key k, those of the platform first.
-// They must not be changed.
-func (v *View) Policies(k *control.Key) []*control.Policy { return v.envRule(k).rules }
-
-// CheckPromptSize returns an error if a policy forbids prompts of so many tokens to key k.
-func (v *View) CheckPromptSize(k *control.Key, tokens int64) error {
-	for _, r := range v.envRule(k).rules {
-		if r.Spec.MaxPrompt != nil && tokens > *r.Spec.MaxPrompt {
-			return bulkhead.NewError(bulkhead.CodeContextLengthExceeded, fmt.Sprintf(
-				"Prompt is too long: it has about %d tokens, and the policy %s allows %d. Please reduce the length of the messages.", tokens, r.ID(), *r.Spec.MaxPrompt))
+// CheckPromptSize returns an error if a prompt with that many tokens exceeds a policy's limit.
+func (v *View) CheckPromptSize(key *control.Key, tokens int64) error {
+	for _, p := range v.rulesFor(key).policies {
+		if limit := p.Spec.MaxPrompt; limit != nil && tokens > *limit {
+			// Coding agents recognize these phrases and compact their conversation.
+			message := fmt.Sprintf("Prompt is too long: it has about %d tokens, and the policy %s allows %d. "+
+				"Please reduce the length of the messages.", tokens, p.ID(), *limit)
+			return bulkhead.NewError(bulkhead.CodeContextLengthExceeded, message)
 		}
 	}
 	return nil
 }
 
-// CheckSender makes the checks that do not need the request body. It fails if the environment
-// of k does not allow personal keys, or if a required tag is missing. feature and user
-// are the tags that the client sent.
-func (v *View) CheckSender(k *control.Key, feature, user string) error {
-	r := requester{owner: k.Owner, service: k.Service, personal: k.Personal, feature: strings.TrimSpace(feature), user: strings.TrimSpace(user)}
-	if a := v.accounts[[2]string{k.Project, k.Account}]; a != nil && r.service == "" {
-		r.service = a.Spec.ServiceName(a.Name)
-	}
-	return v.envRule(k).admits(r)
-}
-
-// LogsUsageOnly reports whether an environment keeps the receipts of its requests
-// without tags and the client's address, and no answers for retries.
-func (v *View) LogsUsageOnly(project, env string) bool {
-	return v.envRule(&control.Key{Project: project, Env: env}).settings.Log == manifest.LogUsage
-}
-
-// requester describes the sender of a request, as far as required tags and personal
-// keys are concerned.
-type requester struct {
-	owner, service string
-	feature, user  string // tags that the client sent
-	personal       bool
-}
-
-// admits fails if the environment does not allow personal keys and r has one, or if r
-// lacks a required tag.
-func (g *envRule) admits(r requester) error {
-	if r.personal && !g.settings.PersonalKeys {
+// CheckSender performs the checks that do not need the request body. It returns an error if key is
+// a personal key in an environment that forbids them, or if a required tag is missing. feature and
+// user are the tags that the client sent.
+func (v *View) CheckSender(key *control.Key, feature, user string) error {
+	rules := v.rulesFor(key)
+	if key.Personal && !rules.settings.PersonalKeys {
 		return bulkhead.NewError(bulkhead.CodePersonalKeyNotAllowed,
-			"The environment "+g.settings.Env+" takes keys of services only, not those of people.")
+			"The environment "+rules.settings.Env+" does not accept personal keys. Use the key of a service.")
 	}
-	for _, tag := range g.settings.RequiredTags {
-		if g.tag(r, tag) == "" {
-			return bulkhead.NewError(bulkhead.CodeMissingTag, "The request lacks the required tag "+tag+": "+tagSource(tag)).WithParam(tag)
+
+	for _, tag := range rules.settings.RequiredTags {
+		value, hint := "", "set it on the API key." // a tag that this build does not know is always missing
+		switch tag {
+		case manifest.TagOwner:
+			value = key.Owner
+		case manifest.TagService:
+			value = v.serviceName(key)
+		case manifest.TagCostCenter:
+			value, hint = rules.costCenter, "set it on the tenant or the project."
+		case manifest.TagFeature:
+			value, hint = strings.TrimSpace(feature), "send the header "+control.HeaderFeature+"."
+		case manifest.TagUser:
+			value, hint = strings.TrimSpace(user), "send the header "+control.HeaderUser+"."
+		}
+		if value == "" {
+			return bulkhead.NewError(bulkhead.CodeMissingTag, "The request lacks the required tag "+tag+": "+hint).WithParam(tag)
 		}
 	}
 	return nil
 }
 
-func (g *envRule) tag(r requester, tag string) string {
-	switch tag {
-	case manifest.TagOwner:
-		return r.owner
-	case manifest.TagCostCenter:
-		return g.costCenter
-	case manifest.TagService:
-		return r.service
-	case manifest.TagFeature:
-		return r.feature
-	case manifest.TagUser:
-		return r.user
-	}
-	return "" // this build does not know the tag, so no request has it
-}
-
-// tagSource returns a hint for the error message: how to set tag.
-func tagSource(tag string) string {
-	switch tag {
-	case manifest.TagFeature:
-		return "send the header " + control.HeaderFeature + "."
-	case manifest.TagUser:
-		return "send the header " + control.HeaderUser + "."
-	case manifest.TagCostCenter:
-		return "the tenant or the project must name one."
-	}
-	return "the API key must name one."
+// LogsUsageOnly reports whether an environment logs only usage. Its receipts then have no tags and
+// no client address, and its responses are not stored for idempotent replay.
+func (v *View) LogsUsageOnly(project, env string) bool {
+	return v.rulesFor(&control.Key{Project: project, Env: env}).settings.Log == manifest.LogUsage
 }

@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestKeysThatEnd: a worker knows itself which keys it must refuse, as the node in front may not know yet.
-func TestKeysThatEnd(t *testing.T) {
+// The worker must check keys itself, because the gateway's table may be outdated.
+func TestInvalidKeysAreRejected(t *testing.T) {
 	now := time.Now()
 	v := NewView(&control.TenantConfig{Keys: []control.Key{{ID: "live"}, {ID: "paused", Suspended: true}, {ID: "revoked", Revoked: true}, {ID: "old", ExpiresAt: now}}})
 	for id, want := range map[bulkhead.KeyID]bulkhead.Code{"paused": bulkhead.CodeKeySuspended, "revoked": bulkhead.CodeInvalidAPIKey, "old": bulkhead.CodeInvalidAPIKey, "none": bulkhead.CodeInvalidAPIKey} {
@@ -24,10 +24,9 @@ func TestKeysThatEnd(t *testing.T) {
 	}
 }
 
-// TestAnotherRuleNeverAllowsMore, whatever it says and whatever stands there.
-func TestAnotherRuleNeverAllowsMore(t *testing.T) {
+func TestAddingAPolicyNeverAllowsMore(t *testing.T) {
 	models, endpoints := []string{"fast", "solo", "big"}, []string{"chat/completions", "embeddings", "messages"}
-	some := func(t *rapid.T, name string, from []string) (out []string) {
+	subset := func(t *rapid.T, name string, from []string) (out []string) {
 		for _, s := range from {
 			if rapid.Bool().Draw(t, name) {
 				out = append(out, s)
@@ -37,8 +36,8 @@ func TestAnotherRuleNeverAllowsMore(t *testing.T) {
 	}
 	draw := func(t *rapid.T, i int) control.Policy {
 		p := manifest.Policy{
-			Environments: some(t, "env", []string{"prod", "test"}), Models: some(t, "model", models), Endpoints: some(t, "endpoint", endpoints),
-			RequiredTags: some(t, "tag", manifest.Tags()),
+			Environments: subset(t, "env", []string{"prod", "test"}), Models: subset(t, "model", models), Endpoints: subset(t, "endpoint", endpoints),
+			RequiredTags: subset(t, "tag", manifest.Tags()),
 		}
 		if rapid.Bool().Draw(t, "says personal") {
 			p.PersonalKeys = new(rapid.Bool().Draw(t, "personal"))
@@ -46,15 +45,15 @@ func TestAnotherRuleNeverAllowsMore(t *testing.T) {
 		return control.Policy{Name: string(rune('a' + i)), Spec: p, Tenant: rapid.SampledFrom([]bulkhead.TenantID{"", "acme"}).Draw(t, "tenant")}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		p := &control.TenantConfig{Tenant: manifest.Tenant{CostCenter: rapid.SampledFrom([]string{"", "c"}).Draw(t, "cost centre")}, Projects: map[string]manifest.Project{
-			"p": {Environments: map[string]manifest.Environment{"prod": {Models: some(t, "model", models)}, "test": {PersonalKeys: new(rapid.Bool().Draw(t, "people"))}}},
+		p := &control.TenantConfig{Tenant: manifest.Tenant{CostCenter: rapid.SampledFrom([]string{"", "c"}).Draw(t, "cost center")}, Projects: map[string]manifest.Project{
+			"p": {Environments: map[string]manifest.Environment{"prod": {Models: subset(t, "model", models)}, "test": {PersonalKeys: new(rapid.Bool().Draw(t, "personal keys"))}}},
 		}}
 		for i := range rapid.IntRange(0, 3).Draw(t, "rules") {
 			p.Policies = append(p.Policies, draw(t, i))
 		}
-		q := *p
-		q.Policies = append(append([]control.Policy{}, p.Policies...), draw(t, 9))
-		v, w := NewView(p), NewView(&q)
+		stricter := *p
+		stricter.Policies = append(append([]control.Policy{}, p.Policies...), draw(t, 9))
+		v, after := NewView(p), NewView(&stricter)
 		k := &control.Key{
 			Project: "p", Env: rapid.SampledFrom([]string{"prod", "test", "gone"}).Draw(t, "in"), Personal: rapid.Bool().Draw(t, "personal"),
 			Owner: rapid.SampledFrom([]string{"", "o"}).Draw(t, "owner"), Service: rapid.SampledFrom([]string{"", "s"}).Draw(t, "service"),
@@ -65,8 +64,8 @@ func TestAnotherRuleNeverAllowsMore(t *testing.T) {
 		}
 		for _, m := range models {
 			for _, e := range endpoints {
-				if passes(w, e, m) && !passes(v, e, m) {
-					t.Fatalf("%s at %s passes because of one more rule", m, e)
+				if passes(after, e, m) && !passes(v, e, m) {
+					t.Fatalf("%s at %s passes because of an additional policy", m, e)
 				}
 			}
 		}

@@ -9,39 +9,64 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// link returns key if servers take an address for its value, else nil.
-func link(key []byte) []byte {
+// urlKey returns key if servers accept a URL as its value, and nil otherwise.
+func urlKey(key []byte) []byte {
 	if bytes.HasSuffix(key, []byte("url")) || slices.Contains([]string{"image", "images", "mask", "video"}, string(key)) {
 		return key
 	}
 	return nil
 }
 
-// address looks at the string that comes next. It must be media, or an http address at a public
-// name: a model's server could fetch from others for the client, such as its cloud's metadata.
-func (s *scanner) address(key []byte) *bulkhead.Error {
-	if !s.at('"') || bytes.HasPrefix(s.b[s.i+1:], []byte("data:")) {
+// checkMediaURL validates the next string, which is the value of key, without consuming it. It must
+// be inline media or an HTTP URL with a public host name. Otherwise a client could make the model's
+// server fetch from internal services, such as the metadata endpoint of its cloud.
+func (s *scanner) checkMediaURL(key []byte) *bulkhead.Error {
+	if !s.at('"') || bytes.HasPrefix(s.body[s.pos+1:], []byte("data:")) {
 		return nil
 	}
-	start := s.i
-	text, err := s.text()
-	s.i = start
-	if err != nil || len(text) > 5 && bytes.EqualFold(text[:5], []byte("data:")) || !bytes.ContainsAny(text, ".:") { // the last is base64
+	start := s.pos
+	text, err := s.readString()
+	s.pos = start
+	if err != nil {
 		return err
 	}
-	u, bad := url.Parse(string(text))
-	if bad != nil || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || !isPublicName(strings.ToLower(u.Hostname())) {
-		return errNotAllowed(printable(key), "Media may come from an http address at a public host name only. Send the content itself.")
+
+	isBase64 := !bytes.ContainsAny(text, ".:")
+	if isDataURL(text) || isBase64 {
+		return nil
 	}
-	s.doc.HasMediaURLs = true
+	if !isPublicHTTPURL(string(text)) {
+		return errNotAllowed(printable(key), "Media URLs must use HTTP or HTTPS and a public host name. Send the content itself.")
+	}
+	s.summary.HasMediaURLs = true
 	return nil
 }
 
-// isPublicName reports whether host is a name that public DNS may know. An IP address is none,
-// in any of the forms that resolvers take.
+func isDataURL(text []byte) bool {
+	const scheme = "data:"
+	return len(text) > len(scheme) && bytes.EqualFold(text[:len(scheme)], []byte(scheme))
+}
+
+// isPublicHTTPURL reports whether text is an HTTP or HTTPS URL with a public host and no user name.
+func isPublicHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	return (u.Scheme == "http" || u.Scheme == "https") && u.User == nil && isPublicName(strings.ToLower(u.Hostname()))
+}
+
+// privateDomains lists top-level domains that only private networks resolve.
+var privateDomains = []string{"local", "localhost", "localdomain", "internal", "intranet", "private", "corp", "home", "lan"}
+
+// isPublicName reports whether the lowercase host can be a name in the public DNS. It is false for
+// an IP address in any notation that resolvers accept.
 func isPublicName(host string) bool {
 	labels := strings.Split(strings.TrimSuffix(host, "."), ".")
-	last := labels[len(labels)-1]
-	return len(labels) > 1 && strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.") == "" && last != "" && last[0] >= 'a' &&
-		!slices.Contains([]string{"local", "localhost", "localdomain", "internal", "intranet", "private", "corp", "home", "lan"}, last)
+	if len(labels) < 2 || strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
+		return false
+	}
+	tld := labels[len(labels)-1]
+	startsWithLetter := tld != "" && tld[0] >= 'a'
+	return startsWithLetter && !slices.Contains(privateDomains, tld)
 }

@@ -8,10 +8,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
-// TestAddresses: what a server would fetch media from is an http address at a public name, in
-// whatever way it is written, and wherever an endpoint has media. Addresses elsewhere in a
-// prompt are text.
-func TestAddresses(t *testing.T) {
+// The rule holds for every notation and in every place where an endpoint takes media. URLs elsewhere
+// in a prompt are just text.
+func TestMediaURLsMustBePublicHTTP(t *testing.T) {
 	places := map[bulkhead.Endpoint][]string{
 		bulkhead.ChatCompletions: {
 			`{"messages":[{"content":[{"type":"image_url","image_url":{"url":"URL"}}]}]}`,
@@ -67,7 +66,7 @@ func TestAddresses(t *testing.T) {
 		for endpoint, bodies := range places {
 			for _, body := range bodies {
 				d, err := scan.Body([]byte(strings.Replace(body, "URL", c.address, 1)), endpoint)
-				if (err == nil) != c.allowed || err == nil && d.HasMediaURLs != c.fetched {
+				if (err == nil) != c.allowed || d.HasMediaURLs != c.fetched {
 					t.Errorf("%s in %s: %v, fetched %v", c.address, body, err, d.HasMediaURLs)
 				}
 			}
@@ -81,6 +80,23 @@ func TestAddresses(t *testing.T) {
 	} {
 		if _, err := scan.Body([]byte(body), bulkhead.Messages); err != nil {
 			t.Errorf("%s: %v", body, err)
+		}
+	}
+}
+
+func TestFormRejectsURLsButNotFlagsWithSimilarNames(t *testing.T) {
+	for _, c := range []struct {
+		name, value string
+		allowed     bool
+	}{
+		{"file_url", "https://example.com/a.wav", false},
+		{"Image[]", "a.png", false},
+		{"image", "data:image/png;base64,AAAA", true},
+		{"return_url", "true", true},
+	} {
+		form := "--b\r\nContent-Disposition: form-data; name=\"" + c.name + "\"\r\n\r\n" + c.value + "\r\n--b--\r\n"
+		if _, err := scan.Form([]byte(form), "multipart/form-data; boundary=b", "images/edits"); (err == nil) != c.allowed {
+			t.Errorf("%s=%s: %v", c.name, c.value, err)
 		}
 	}
 }

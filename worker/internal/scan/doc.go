@@ -1,17 +1,17 @@
-// Package scan reads a client's JSON body once, strictly, and tells the worker
-// what it needs for limits and routing. The bytes stay as they are.
+// Package scan validates a client's JSON body in a single strict pass and extracts the fields that
+// the worker needs for limits and routing. It never modifies the body.
 //
-// Guaranteed for every body that Body accepts: it is one JSON object in valid
-// UTF-8 and nothing else; no object in it, at any depth, has two keys that are
-// equal after unescaping; no top-level key is another spelling (case, Unicode
-// folding, escapes) of a field that the gateway or a provider acts on; it is at
-// most MaxDepth deep and has at most MaxKeys keys; every number is finite and at
-// most MaxNumber bytes long. So encoding/json, gjson and a provider's parser
-// read the same model, stream flag and ceilings out of it as this package does.
+// The body is forwarded to a provider whose parser may differ from ours. If two parsers could read
+// a different model, stream flag or output limit from the same bytes, a client could evade its
+// limits. Body therefore accepts only input that is unambiguous:
 //
-// Time and memory are linear in the body; a usual body costs three small
-// allocations, whatever its length.
+//   - It is exactly one JSON object, in valid UTF-8.
+//   - No object at any depth has two keys that are equal after unescaping.
+//   - No top-level key is an alternative spelling (by case, Unicode folding or escapes) of a field
+//     that the gateway or a provider acts on.
+//   - It is at most MaxDepth levels deep and has at most MaxKeys keys.
+//   - Every number is finite and at most MaxNumber bytes long.
 //
-// Not done here: whether the model exists, whether an unknown field makes sense
-// (it passes untouched), and any change to the body (adapters do that).
+// Time and memory are linear in the size of the body. A typical body costs three small allocations,
+// whatever its length. Unknown fields are accepted; package guardrail decides on them.
 package scan

@@ -6,7 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// The texts name offsets and field names only: never what the body says.
+// Error messages contain offsets and field names, but never values from the body.
 
 func errJSON(at int, why string) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeInvalidJSON,
@@ -20,12 +20,12 @@ func errUTF8(at int) *bulkhead.Error {
 
 func errSurrogate(at int) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeInvalidUTF8,
-		"The request body holds half of a surrogate pair (byte "+strconv.Itoa(at)+").")
+		"The request body contains an unpaired surrogate (byte "+strconv.Itoa(at)+").")
 }
 
 func errTrailing(at int) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeTrailingData,
-		"The request body goes on after its JSON object (byte "+strconv.Itoa(at)+").")
+		"The request body has data after its JSON object (byte "+strconv.Itoa(at)+").")
 }
 
 func errTooDeep(at int) *bulkhead.Error {
@@ -38,10 +38,10 @@ func errTooManyKeys() *bulkhead.Error {
 		"The request body has more than "+strconv.Itoa(MaxKeys)+" keys.")
 }
 
-// errDuplicate names the key only at the top level: deeper ones are content.
+// errDuplicate names the key only at the top level, because deeper keys may be the client's content.
 func errDuplicate(at int, key []byte, depth int) *bulkhead.Error {
 	e := bulkhead.NewError(bulkhead.CodeDuplicateKey,
-		"An object of the request body has the same key twice (byte "+strconv.Itoa(at)+").")
+		"An object in the request body has a duplicate key (byte "+strconv.Itoa(at)+").")
 	if depth == 1 {
 		e.Param = printable(key)
 	}
@@ -53,7 +53,7 @@ func errAmbiguous(key []byte) *bulkhead.Error {
 		"A key in the request body is an alternative spelling of a known parameter.").WithParam(printable(key))
 }
 
-func errSteering(key []byte) *bulkhead.Error {
+func errUpstreamOverride(key []byte) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeUnknownParameter,
 		"Upstream addresses and credentials cannot be chosen by a request.").WithParam(printable(key))
 }
@@ -70,7 +70,7 @@ func errNotAllowed(param, message string) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeParameterNotAllowed, message).WithParam(param)
 }
 
-// printable makes a key fit for an error: short, printable ASCII.
+// printable returns key in a form that is safe in an error: at most 64 bytes of printable ASCII.
 func printable(key []byte) string {
 	out := make([]byte, 0, 64)
 	for _, c := range key[:min(len(key), 64)] {

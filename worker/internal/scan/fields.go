@@ -7,251 +7,235 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// The ceilings of what a client may ask for.
 const (
-	maxTokensValue = 1<<31 - 1
-	maxAnswers     = 128
+	maxTokensValue = 1<<31 - 1 // the largest accepted number of tokens
+	maxChoices     = 128       // the largest accepted value of n and best_of
 )
 
-// topField reads the value of one top-level key.
-func (s *scanner) topField(key []byte, plain bool) *bulkhead.Error {
-	name := classify(key)
-	if name == nameOther || !plain {
-		// Escapes in a known key serve nobody: the editors that adapters use do
-		// not all see through them.
-		if k := classifyFolded(key); k == nameSteering {
-			name = k
-		} else if k != nameOther {
+// readTopLevelField reads the value of a top-level key. plain is false if the key has escapes.
+func (s *scanner) readTopLevelField(key []byte, plain bool) *bulkhead.Error {
+	kind := classify(key)
+	if kind == fieldUnknown || !plain {
+		// A known key must be spelled exactly. Even escapes are rejected, because not all of the
+		// JSON editors in the adapters decode them.
+		kind = classifyFolded(key)
+		if kind != fieldUnknown && kind != fieldUpstreamOverride {
 			return errAmbiguous(key)
 		}
 	}
-	if name == nameSteering {
-		return errSteering(key)
+	if kind == fieldUpstreamOverride {
+		return errUpstreamOverride(key)
 	}
-	start := s.i
-	if err := s.known(name, key); err != nil {
+
+	start := s.pos
+	if err := s.readFieldValue(kind, key); err != nil {
 		return err
 	}
-	s.doc.Fields = append(s.doc.Fields, Field{key, start, s.i})
+	s.summary.Fields = append(s.summary.Fields, Field{key, start, s.pos})
 	return nil
 }
 
-// known reads the value of a field by what it means.
-func (s *scanner) known(name name, key []byte) *bulkhead.Error {
-	switch name {
-	case nameModel:
-		return s.model()
-	case nameStream:
-		on, err := s.boolean("stream")
-		s.doc.Stream = on
+// readFieldValue reads the value of a top-level field of the given kind into the summary.
+func (s *scanner) readFieldValue(kind fieldKind, key []byte) *bulkhead.Error {
+	switch kind {
+	case fieldModel:
+		return s.readModel()
+	case fieldStream:
+		on, err := s.readBool("stream")
+		s.summary.Stream = on
 		return err
-	case nameStreamOptions:
-		return s.streamOptions()
-	case nameCeiling:
-		return s.maxOutput(key)
-	case nameLeast:
-		return s.minOutput(key)
-	case nameThinking:
-		return s.valueIn(inThinking)
-	case namePrediction:
-		s.doc.HasPrediction = !s.at('n')
-	case nameN:
-		return s.answers("n", &s.doc.N)
-	case nameBestOf:
-		return s.answers("best_of", &s.doc.BestOf)
-	case nameServiceTier:
+	case fieldStreamOptions:
+		return s.readStreamOptions()
+	case fieldMaxOutput:
+		return s.readMaxOutput(key)
+	case fieldMinOutput:
+		return s.readMinOutput(key)
+	case fieldThinking:
+		return s.readValueIn(inThinking)
+	case fieldPrediction:
+		s.summary.HasPrediction = !s.at('n')
+	case fieldN:
+		return s.readChoiceCount("n", &s.summary.N)
+	case fieldBestOf:
+		return s.readChoiceCount("best_of", &s.summary.BestOf)
+	case fieldServiceTier:
 		if !s.at('n') && !s.at('"') {
-			return s.invalid("service_tier", "must be a string")
+			return s.rejectValue("service_tier", "must be a string")
 		}
-	case nameBackground:
-		return s.background()
-	case namePrompt:
-		return s.prompt()
-	case namePromptText:
-		return s.valueIn(inPrompt)
-	case nameMedia:
-		return s.media(key)
-	case nameTools:
+	case fieldBackground:
+		return s.readBackground()
+	case fieldPrompt:
+		return s.readPrompt()
+	case fieldPromptContent:
+		return s.readValueIn(inPrompt)
+	case fieldMedia:
+		return s.readMedia(key)
+	case fieldTools:
 		if !s.at('n') {
-			s.doc.PromptBytes = toolOverhead
+			s.summary.PromptBytes = toolOverhead
 		}
-		return s.valueIn(inTools)
-	case nameReference:
-		if !s.blank() && (string(key) != PreviousResponseID || !s.ep.CoveredBy([]string{string(bulkhead.Responses)})) {
-			s.refer(key)
+		return s.readValueIn(inTools)
+	case fieldStoredObject:
+		// Package call verifies the ownership of previous_response_id in the Responses API.
+		isVerified := string(key) == PreviousResponseID && s.endpoint.CoveredBy([]string{string(bulkhead.Responses)})
+		if !s.atEmptyValue() && !isVerified {
+			s.noteStoredObject(key)
 		}
-	case nameOptions:
-		if s.at('"') { // in place of the object, its id
-			s.refer(key)
+	case fieldOptions:
+		if s.at('"') { // a string in place of the object is its ID
+			s.noteStoredObject(key)
 		}
-		return s.valueIn(inOptions)
-	case nameHosted:
+		return s.readValueIn(inOptions)
+	case fieldHostedTools:
 		if !s.at('n') {
-			s.doc.HasHostedTools = true
+			s.summary.HasHostedTools = true
 		}
 	}
-	return s.value()
+	return s.readValue()
 }
 
-func (s *scanner) valueIn(r region) *bulkhead.Error {
-	was := s.inside
-	s.inside = r
-	err := s.value()
-	s.inside = was
+// readValueIn reads a value that belongs to region r.
+func (s *scanner) readValueIn(r region) *bulkhead.Error {
+	outer := s.region
+	s.region = r
+	err := s.readValue()
+	s.region = outer
 	return err
 }
 
-func (s *scanner) model() *bulkhead.Error {
+func (s *scanner) readModel() *bulkhead.Error {
 	if !s.at('"') {
-		return s.invalid("model", "must be a string")
+		return s.rejectValue("model", "must be a string")
 	}
-	text, err := s.text()
+	text, err := s.readString()
 	if err != nil {
 		return err
 	}
-	return s.doc.setModel(text)
+	return s.summary.setModel(text)
 }
 
+// setModel sets d.Model, and returns an error if text cannot be the name of a model.
 func (d *Summary) setModel(text []byte) *bulkhead.Error {
-	if name := string(text[:min(len(text), 129)]); name == "" || bulkhead.ValidModel(name) {
-		d.Model = name
-		return nil
+	const tooLong = 129 // one byte more than the longest valid name
+	name := string(text[:min(len(text), tooLong)])
+	if name != "" && !bulkhead.ValidModel(name) {
+		return bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
 	}
-	return bulkhead.NewError(bulkhead.CodeModelNotFound, "The model was not found. List the available models with GET /v1/models.").WithParam("model")
+	d.Model = name
+	return nil
 }
 
-// boolean reads true, false or null, which is false.
-func (s *scanner) boolean(param string) (on bool, err *bulkhead.Error) {
+// readBool reads true, false or null, which counts as false.
+func (s *scanner) readBool(param string) (on bool, err *bulkhead.Error) {
 	switch {
 	case s.at('t'):
-		return true, s.literal("true")
+		return true, s.readLiteral("true")
 	case s.at('f'):
-		return false, s.literal("false")
+		return false, s.readLiteral("false")
 	case s.at('n'):
-		return false, s.literal("null")
+		return false, s.readLiteral("null")
 	}
-	return false, s.invalid(param, "must be true or false")
+	return false, s.rejectValue(param, "must be true or false")
 }
 
-// streamOptions reads an object or null.
-func (s *scanner) streamOptions() *bulkhead.Error {
+// readStreamOptions reads the value of stream_options, which must be an object or null.
+func (s *scanner) readStreamOptions() *bulkhead.Error {
 	if s.at('n') {
-		return s.literal("null")
+		return s.readLiteral("null")
 	}
 	if !s.at('{') {
-		return s.invalid("stream_options", "must be an object")
+		return s.rejectValue("stream_options", "must be an object")
 	}
-	if err := s.enter(); err != nil {
-		return err
-	}
-	mark := s.keys.open()
-	s.space()
-	if s.at('}') {
-		s.leave()
-		return nil
-	}
-	for {
-		key, plain, err := s.key(mark)
-		if err != nil {
-			return err
-		}
-		if err = s.streamOption(key, plain); err != nil {
-			return err
-		}
-		s.space()
-		if s.at('}') {
-			s.keys.close(mark)
-			s.leave()
-			return nil
-		}
-		if !s.at(',') {
-			return errJSON(s.i, "expected a comma or the end of the object")
-		}
-		s.i++
-		s.space()
-	}
+	return s.readObject(streamOptionsObject)
 }
 
-func (s *scanner) streamOption(key []byte, plain bool) *bulkhead.Error {
+// readStreamOption reads the value of a member of stream_options.
+func (s *scanner) readStreamOption(key []byte, plain bool) *bulkhead.Error {
 	const includeUsage = "include_usage"
 	if plain && string(key) == includeUsage {
-		on, err := s.boolean("stream_options." + includeUsage)
-		s.doc.IncludeUsage = on
+		on, err := s.readBool("stream_options." + includeUsage)
+		s.summary.IncludeUsage = on
 		return err
 	}
-	var buf [maxName]byte
-	if folded, ok := fold(&buf, key); ok && string(folded) == includeUsage {
+	var buf [maxFieldName]byte
+	if folded, ok := foldCase(&buf, key); ok && string(folded) == includeUsage {
 		return errAmbiguous(key)
 	}
-	return s.value()
+	return s.readValue()
 }
 
-// maxOutput reads a ceiling of output tokens. Of several spellings each server obeys another
-// one. Only a field of the endpoint's API bounds the output alone.
-func (s *scanner) maxOutput(key []byte) *bulkhead.Error {
+// readMaxOutput reads a limit on output tokens. Servers differ in which of the spellings they obey,
+// so only a top-level field that the endpoint's API defines is a reliable limit.
+func (s *scanner) readMaxOutput(key []byte) *bulkhead.Error {
 	param := ""
 	for _, name := range [...]string{"max_tokens", "max_completion_tokens", "max_output_tokens", "max_new_tokens", "n_predict", "num_predict"} {
-		if string(key) == name { // a conversion would allocate
+		if string(key) == name { // converting key to a string would allocate
 			param = name
 		}
 	}
-	own := s.depth == 1 && slices.Contains(s.ep.MaxOutputFields, param)
-	s.doc.HasNonstandardMaxOutput = s.doc.HasNonstandardMaxOutput || !own
-	if param[0] == 'n' && !s.positive() { // "no ceiling"
-		return s.value()
+	isStandard := s.depth == 1 && slices.Contains(s.endpoint.MaxOutputFields, param)
+	if !isStandard {
+		s.summary.HasNonstandardMaxOutput = true
 	}
-	v, set, err := s.integer(param, maxTokensValue)
+	if (param == "n_predict" || param == "num_predict") && !s.atPositiveNumber() { // these use 0 and -1 for "unlimited"
+		return s.readValue()
+	}
+
+	limit, set, err := s.readInteger(param, maxTokensValue)
 	if err != nil || !set {
 		return err
 	}
-	if s.doc.MaxOutput = max(s.doc.MaxOutput, v); own {
-		s.doc.StandardMaxOutput = max(s.doc.StandardMaxOutput, v)
+	s.summary.MaxOutput = max(s.summary.MaxOutput, limit)
+	if isStandard {
+		s.summary.StandardMaxOutput = max(s.summary.StandardMaxOutput, limit)
 	}
 	return nil
 }
 
-// minOutput reads a number of output tokens that an answer must be able to have. Of
-// those of a thinking budget one more is needed, for the answer itself.
-func (s *scanner) minOutput(key []byte) *bulkhead.Error {
-	if !s.positive() { // "none", or "as the model likes"
-		return s.value()
+// readMinOutput reads a number of output tokens that the response must be allowed to reach: a
+// minimum length or a thinking budget.
+func (s *scanner) readMinOutput(key []byte) *bulkhead.Error {
+	if !s.atPositiveNumber() { // 0 and -1 mean "none" and "automatic"
+		return s.readValue()
 	}
-	v, _, err := s.integer(printable(key), maxTokensValue)
+	tokens, _, err := s.readInteger(printable(key), maxTokensValue)
 	if !bytes.HasPrefix(key, []byte("min")) {
-		v++
+		tokens++ // the output limit must exceed a thinking budget
 	}
-	s.doc.MinOutput = max(s.doc.MinOutput, v)
+	s.summary.MinOutput = max(s.summary.MinOutput, tokens)
 	return err
 }
 
-// positive reports whether the next value is a number above 0.
-func (s *scanner) positive() bool { return s.i < len(s.b) && s.b[s.i]-'1' < 9 }
+// atPositiveNumber reports whether the next value starts with a digit from 1 to 9.
+func (s *scanner) atPositiveNumber() bool { return s.pos < len(s.body) && s.body[s.pos]-'1' < 9 }
 
-func (s *scanner) answers(param string, dst *int64) *bulkhead.Error {
-	v, set, err := s.integer(param, maxAnswers)
+// readChoiceCount reads n or best_of into *dst, which stays unchanged for null.
+func (s *scanner) readChoiceCount(param string, dst *int64) *bulkhead.Error {
+	v, set, err := s.readInteger(param, maxChoices)
 	if set {
 		*dst = v
 	}
 	return err
 }
 
-// integer reads 1..limit, written with digits only, or null; set is false for null.
-func (s *scanner) integer(param string, limit int64) (v int64, set bool, err *bulkhead.Error) {
+// readInteger reads an integer from 1 to limit that consists only of digits. For null, set is false.
+func (s *scanner) readInteger(param string, limit int64) (v int64, set bool, err *bulkhead.Error) {
 	if s.at('n') {
-		return 0, false, s.literal("null")
+		return 0, false, s.readLiteral("null")
 	}
-	if s.i >= len(s.b) || s.b[s.i] != '-' && s.b[s.i]-'0' > 9 {
-		return 0, false, s.invalid(param, "must be an integer")
+	if !s.atNumber() {
+		return 0, false, s.rejectValue(param, "must be an integer")
 	}
-	text, err := s.number()
+	text, err := s.readNumber()
 	if err != nil {
 		return 0, false, err
 	}
 	for _, c := range text {
-		if c-'0' > 9 {
+		if !isDigit(c) {
 			return 0, false, errRange(param, limit)
 		}
-		if v = v*10 + int64(c-'0'); v > limit {
+		v = v*10 + int64(c-'0')
+		if v > limit {
 			return 0, false, errRange(param, limit)
 		}
 	}
@@ -261,41 +245,41 @@ func (s *scanner) integer(param string, limit int64) (v int64, set bool, err *bu
 	return v, true, nil
 }
 
-// background refuses answers that the provider would produce after the request
-// has ended, where nobody could meter them.
-func (s *scanner) background() *bulkhead.Error {
-	if s.ep.Endpoint != bulkhead.Responses {
-		return s.value()
+// readBackground rejects background responses. The provider generates them after the request has
+// ended, so they cannot be metered.
+func (s *scanner) readBackground() *bulkhead.Error {
+	if s.endpoint.Endpoint != bulkhead.Responses {
+		return s.readValue()
 	}
-	on, err := s.boolean("background")
+	on, err := s.readBool("background")
 	if err == nil && on {
 		return errNotAllowed("background", "Background responses are not allowed.")
 	}
 	return err
 }
 
-// prompt counts the prompts of a completions request: each of them is answered.
-// A list of numbers is one prompt of tokens.
-func (s *scanner) prompt() *bulkhead.Error {
-	s.inside = inPrompt
-	defer func() { s.inside = elsewhere }()
-	if s.at('{') { // a stored prompt of the responses endpoint
-		s.refer([]byte("prompt"))
+// readPrompt reads the field "prompt" and counts its prompts, each of which gets its own choices.
+// An array of numbers is a single prompt of token IDs.
+func (s *scanner) readPrompt() *bulkhead.Error {
+	s.region = inPrompt
+	defer func() { s.region = elsewhere }()
+	if s.at('{') { // a stored prompt in the Responses API
+		s.noteStoredObject([]byte("prompt"))
 	}
 	if !s.at('[') {
-		return s.value()
+		return s.readValue()
 	}
-	var c census
-	if err := s.array(&c); err != nil {
+	var c elementCounts
+	if err := s.readArray(&c); err != nil {
 		return err
 	}
-	s.doc.Prompts = max(1, c.others+min(1, c.numbers))
+	s.summary.Prompts = max(1, c.others+min(1, c.numbers))
 	return nil
 }
 
-// invalid refuses a value for its type, unless it is not JSON at all.
-func (s *scanner) invalid(param, must string) *bulkhead.Error {
-	if err := s.value(); err != nil {
+// rejectValue returns the error for a value of the wrong type, or a syntax error if it has one.
+func (s *scanner) rejectValue(param, must string) *bulkhead.Error {
+	if err := s.readValue(); err != nil {
 		return err
 	}
 	return errValue(param, must)

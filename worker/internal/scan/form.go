@@ -11,66 +11,87 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// Form reads a multipart form as Body reads JSON, with the same errors. mediaType is the
-// body's type with its boundary. Files count as the endpoint's Unit only.
+// Form is like Body for a multipart form. mediaType is the content type with its boundary.
 func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Summary, error) {
-	d, named, picture := Summary{N: 1, BestOf: 1, Prompts: 1}, false, int64(0)
-	unit := bulkhead.FindEndpoint(string(ep)).Unit
-	if unit == bulkhead.ClassImages {
-		picture = pictureTokens
-	}
-	err := provider.EachFormPart(body, mediaType, func(p provider.FormPart) error {
-		value := body[p.Start:p.End]
-		switch name := classifyFolded([]byte(p.Name)); {
-		case name == nameSteering:
-			return errSteering([]byte(p.Name))
-		case name != classify([]byte(p.Name)):
-			return errAmbiguous([]byte(p.Name))
-		case name == nameModel && named:
-			return errDuplicate(p.Start, []byte(p.Name), 1)
-		case name == nameModel:
-			named = true
-			if err := d.setModel(value); err != nil {
-				return err
-			}
-		case name == nameN:
-			n, err := strconv.ParseInt(string(value), 10, 64)
-			if err != nil || n < 1 || n > maxAnswers {
-				return errRange("n", maxAnswers)
-			}
-			d.N = max(d.N, n)
-		case p.IsFile:
-			d.MediaTokens += picture
-		case link([]byte(strings.TrimSuffix(strings.ToLower(p.Name), "[]"))) != nil && !bytes.HasPrefix(value, []byte("data:")): // of unknown length
-			return errNotAllowed(p.Name, "Files must come in the form, and not as an address.")
-		default:
-			d.PromptBytes += int64(len(value))
+	form := formScanner{summary: Summary{N: 1, BestOf: 1, Prompts: 1}, unit: bulkhead.FindEndpoint(string(ep)).Unit}
+	err := provider.EachFormPart(body, mediaType, func(part provider.FormPart) error {
+		if err := form.readPart(part, body[part.Start:part.End]); err != nil {
+			return err
 		}
 		return nil
 	})
 	if err != nil {
 		return Summary{}, bulkhead.AsError(err)
 	}
-	d.count(unit, body)
-	return d, nil
+	form.summary.countUnits(form.unit, body)
+	return form.summary, nil
 }
 
-// unitDocuments is how many documents Cohere ranks for one search unit.
-const unitDocuments = 100
+// formScanner holds the state of one call of Form.
+type formScanner struct {
+	summary  Summary
+	unit     bulkhead.Class // the unit in which the endpoint is charged
+	hasModel bool
+}
 
-func (d *Summary) count(unit bulkhead.Class, body []byte) {
+// readPart validates one part of the form and adds it to the summary.
+func (f *formScanner) readPart(part provider.FormPart, value []byte) *bulkhead.Error {
+	key := []byte(part.Name)
+	switch kind := classifyFolded(key); {
+	case kind == fieldUpstreamOverride:
+		return errUpstreamOverride(key)
+	case kind != classify(key):
+		return errAmbiguous(key)
+	case kind == fieldModel && f.hasModel:
+		return errDuplicate(part.Start, key, 1)
+	case kind == fieldModel:
+		f.hasModel = true
+		return f.summary.setModel(value)
+	case kind == fieldN:
+		n, err := strconv.ParseInt(string(value), 10, 64)
+		if err != nil || n < 1 || n > maxChoices {
+			return errRange("n", maxChoices)
+		}
+		f.summary.N = max(f.summary.N, n)
+	case part.IsFile:
+		if f.unit == bulkhead.ClassImages { // audio is counted in units instead
+			f.summary.MediaTokens += imageTokens
+		}
+	case isURLPart(part.Name, value): // the size of the file would be unknown
+		return errNotAllowed(part.Name, "Files must be uploaded in the form. URLs are not allowed.")
+	default:
+		f.summary.PromptBytes += int64(len(value))
+	}
+	return nil
+}
+
+// isURLPart reports whether a server would fetch a file from the value of a form field. Booleans
+// are flags, such as return_url, whose names only look like those of URL fields.
+func isURLPart(name string, value []byte) bool {
+	key := []byte(strings.TrimSuffix(strings.ToLower(name), "[]"))
+	isFlag := string(value) == "true" || string(value) == "false"
+	return urlKey(key) != nil && !isFlag && !bytes.HasPrefix(value, []byte("data:"))
+}
+
+// documentsPerSearchUnit is the number of documents that Cohere ranks for one search unit.
+const documentsPerSearchUnit = 100
+
+// countUnits sets d.Units for an endpoint that is charged in the given unit.
+func (d *Summary) countUnits(unit bulkhead.Class, body []byte) {
 	switch unit {
 	case bulkhead.ClassImages:
 		d.Units = d.N
 	case bulkhead.ClassAudioSeconds:
-		d.Units = int64(len(body))/soundRate + 1
+		d.Units = int64(len(body))/audioBytesPerSecond + 1
 	case bulkhead.ClassCharacters:
-		text, _ := rawjson.String(rawjson.Find(body, "input")) // nothing else is spoken
+		text, _ := rawjson.String(rawjson.Find(body, "input")) // only the input is spoken
 		d.Units = int64(utf8.RuneCountInString(text))
 	case bulkhead.ClassSearchUnits:
 		documents := 0
-		// What is no list has no documents.
-		_ = rawjson.EachElement(rawjson.Find(body, "documents"), func([]byte) bool { documents++; return true })
-		d.Units = int64(max(1, (documents+unitDocuments-1)/unitDocuments))
+		_ = rawjson.EachElement(rawjson.Find(body, "documents"), func([]byte) bool { // other types count as no documents
+			documents++
+			return true
+		})
+		d.Units = int64(max(1, (documents+documentsPerSearchUnit-1)/documentsPerSearchUnit))
 	}
 }

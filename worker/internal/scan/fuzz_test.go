@@ -2,6 +2,7 @@ package scan_test
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"testing"
 
@@ -9,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
-// lenient is what a parser that folds case and takes the last of two keys reads.
-type lenient struct {
+// lenientRequest is a request as encoding/json reads it: it ignores case and keeps the last duplicate.
+type lenientRequest struct {
 	Model               string
 	Stream              *bool
 	MaxTokens           *int64 `json:"max_tokens"`
@@ -21,8 +22,8 @@ type lenient struct {
 	} `json:"stream_options"`
 }
 
-// FuzzBody checks that encoding/json, which is lenient in everything that this
-// package is strict in, reads the same out of every body that is accepted.
+// FuzzBody checks that encoding/json, which is lenient wherever this package is strict, reads the
+// same values from every accepted body.
 func FuzzBody(f *testing.F) {
 	for _, s := range []string{
 		`{}`, `{"model":"m","stream":true,"max_tokens":5,"messages":[{"role":"user","content":"hi \ud83d\ude00"}]}`,
@@ -42,7 +43,7 @@ func FuzzBody(f *testing.F) {
 		if err != nil {
 			return
 		}
-		var l lenient
+		var l lenientRequest
 		if err := json.Unmarshal(body, &l); err != nil {
 			t.Fatalf("accepted, but encoding/json says %v: %q", err, body)
 		}
@@ -60,21 +61,7 @@ func FuzzBody(f *testing.F) {
 		if usage != d.IncludeUsage {
 			t.Errorf("include_usage: got %v, encoding/json %v", d.IncludeUsage, usage)
 		}
-		var ceiling int64
-		for _, v := range []*int64{l.MaxTokens, l.MaxCompletionTokens} {
-			if v != nil {
-				ceiling = max(ceiling, *v)
-			}
-		}
-		if ceiling != d.StandardMaxOutput || ceiling > d.MaxOutput { // other spellings may be higher
-			t.Errorf("ceiling: got %d, encoding/json %d", d.StandardMaxOutput, ceiling)
-		}
-		if d.PromptBytes < 0 || d.PromptBytes > int64(len(body))+1024 || d.MediaTokens < 0 || d.MinOutput < 0 {
-			t.Errorf("%d bytes of text in %d, %d tokens of media", d.PromptBytes, len(body), d.MediaTokens)
-		}
-		if want := int64(1); l.N != nil && *l.N != d.N || l.N == nil && d.N != want {
-			t.Errorf("n: got %d, encoding/json %v", d.N, l.N)
-		}
+		checkLimits(t, d, l, len(body))
 		if len(all) != len(d.Fields) {
 			t.Fatalf("%d top-level keys, encoding/json %d", len(d.Fields), len(all))
 		}
@@ -96,8 +83,27 @@ func FuzzBody(f *testing.F) {
 	})
 }
 
-// FuzzFold checks that no key of any spelling that encoding/json takes for a
-// known one is accepted.
+// checkLimits compares the numbers in a summary with those that encoding/json has read.
+func checkLimits(t *testing.T, d scan.Summary, l lenientRequest, bodySize int) {
+	t.Helper()
+	var maxOutput int64
+	for _, v := range []*int64{l.MaxTokens, l.MaxCompletionTokens} {
+		if v != nil {
+			maxOutput = max(maxOutput, *v)
+		}
+	}
+	if maxOutput != d.StandardMaxOutput || maxOutput > d.MaxOutput { // other spellings may be higher
+		t.Errorf("max output: got %d, encoding/json %d", d.StandardMaxOutput, maxOutput)
+	}
+	if d.PromptBytes < 0 || d.PromptBytes > int64(bodySize)+1024 || d.MediaTokens < 0 || d.MinOutput < 0 {
+		t.Errorf("%d bytes of text in %d, %d tokens of media", d.PromptBytes, bodySize, d.MediaTokens)
+	}
+	if want := *cmp.Or(l.N, new(int64(1))); d.N != want {
+		t.Errorf("n: got %d, encoding/json %d", d.N, want)
+	}
+}
+
+// FuzzFold checks that every alternative spelling that encoding/json maps to a known key is rejected.
 func FuzzFold(f *testing.F) {
 	for _, s := range []string{"model", "MODEL", "ſtream", "max_toKens", "n", "N", "service_tier"} {
 		f.Add(s)

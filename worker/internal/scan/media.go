@@ -11,28 +11,26 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// The tokens of media, as the vendors' documents give them for their largest usual
-// models. Where a target counts otherwise, its answers teach the worker.
+// The token counts of media, from the vendors' documentation of their largest common models. If a
+// target counts differently, package tokens learns that from its responses.
 const (
-	// pictureTokens is for a picture of any size, which providers scale down: Anthropic
-	// (vision) says width x height / 750 after that, at most some 1,600; OpenAI
-	// (images and vision, gpt-4o in high detail) 85 and 170 for each of at most 8 tiles.
-	pictureTokens = 1600
-	// pageTokens is for a page of a PDF file: Anthropic (PDF support) says 1,500 to
-	// 3,000, for its text and its picture.
+	// imageTokens applies to an image of any size, because providers scale images down. Anthropic
+	// counts width x height / 750, at most about 1,600. OpenAI's gpt-4o counts 85, plus 170 for each
+	// of at most 8 tiles.
+	imageTokens = 1600
+	// pageTokens applies to a page of a PDF file. Anthropic counts 1,500 to 3,000 for text and image.
 	pageTokens = 3000
-	// soundTokens and videoTokens are for a second: Gemini (understand and count tokens)
-	// says 32, and 263 for the pictures of a video. OpenAI counts 10 for sound.
-	soundTokens, videoTokens = 32, 263 + 32
-	// soundRate and videoRate are the bytes of a second where a file does not tell:
-	// speech in 64 kbit/s, video in 1 Mbit/s.
-	soundRate, videoRate = 8000, 125_000
-	// remoteTokens is for a document, sound or video that the provider fetches from an address.
-	remoteTokens = 10 * pageTokens
+	// Gemini counts 32 tokens per second of audio, and 263 more for video. OpenAI counts 10 for audio.
+	audioTokensPerSecond = 32
+	videoTokensPerSecond = 263 + audioTokensPerSecond
+	// These rates apply if a file does not state its own: 64 kbit/s for speech and 1 Mbit/s for video.
+	audioBytesPerSecond = 8000
+	videoBytesPerSecond = 125_000
+	// remoteFileTokens applies to a document, audio or video that the provider fetches from a URL.
+	remoteFileTokens = 10 * pageTokens
 )
 
-// isMediaKey reports whether a key inside the prompt holds media, or an object or list
-// with media.
+// isMediaKey reports whether the value of a key inside the prompt is or contains media.
 func isMediaKey(key []byte) bool {
 	switch string(key) {
 	case "image_url", "image", "images", "source", "inline_data", "result", "b64_json",
@@ -42,85 +40,89 @@ func isMediaKey(key []byte) bool {
 	return false
 }
 
-// media reads the value of such a key.
-func (s *scanner) media(key []byte) *bulkhead.Error {
-	if string(key) == "audio" && s.at('{') { // an earlier answer, by its id
-		return s.valueIn(inOptions)
+// readMedia reads the value of a key for which isMediaKey is true.
+func (s *scanner) readMedia(key []byte) *bulkhead.Error {
+	if string(key) == "audio" && s.at('{') { // refers to an earlier audio response by its ID
+		return s.readValueIn(inOptions)
 	}
-	s.remote = remoteTokens
+	s.urlTokens = remoteFileTokens
 	if k := string(key); strings.Contains(k, "image") || k == "source" {
-		s.remote = pictureTokens
+		s.urlTokens = imageTokens
 	}
-	text, tokens, was := s.doc.PromptBytes, s.doc.MediaTokens, s.link
-	s.link = link(key)
-	err := s.valueIn(inMedia)
-	s.link = was
-	if s.plain { // Anthropic's source of type text: it is one, whatever it looks like
-		s.doc.PromptBytes, s.doc.MediaTokens, s.plain = text, tokens, false
+
+	promptBytes, mediaTokens := s.summary.PromptBytes, s.summary.MediaTokens
+	outerURLKey := s.urlKey
+	s.urlKey = urlKey(key)
+	err := s.readValueIn(inMedia)
+	s.urlKey = outerURLKey
+
+	if s.mediaIsText { // a source of type "text" in Anthropic's API is text, whatever it looks like
+		s.summary.PromptBytes, s.summary.MediaTokens = promptBytes, mediaTokens
+		s.mediaIsText = false
 	}
 	return err
 }
 
-// medium reads a string inside media. What it holds counts by what it is, and no longer
-// by its length, unless it is text.
-func (s *scanner) medium() *bulkhead.Error {
-	if s.link != nil {
-		if err := s.address(s.link); err != nil {
+// readMediaString reads a string inside a media value. If it is a file or a URL, its tokens are
+// estimated from the type of media instead of from its length.
+func (s *scanner) readMediaString() *bulkhead.Error {
+	if s.urlKey != nil {
+		if err := s.checkMediaURL(s.urlKey); err != nil {
 			return err
 		}
 	}
-	data, _, err := s.str()
+	data, _, err := s.readRawString()
 	if err != nil {
 		return err
 	}
-	head := bytes.ReplaceAll(data[:min(len(data), 256)], []byte(`\/`), []byte("/")) // some encoders escape it
+	head := bytes.ReplaceAll(data[:min(len(data), 256)], []byte(`\/`), []byte("/")) // some encoders escape slashes
 	switch at := bytes.Index(head, []byte(";base64,")); {
-	case at > 0 && len(head) > 5 && bytes.EqualFold(head[:5], []byte("data:")):
+	case at > 0 && isDataURL(head):
 		head = head[at+len(";base64,"):]
 	case bytes.Contains(head[:min(len(head), 10)], []byte("://")):
-		s.doc.HasMediaURLs = true
-		tokens := s.remote
+		s.summary.HasMediaURLs = true
+		tokens := s.urlTokens
 		if bytes.HasSuffix(bytes.ToLower(data), []byte(".pdf")) {
-			tokens = remoteTokens
+			tokens = remoteFileTokens
 		}
-		s.doc.MediaTokens += tokens
+		s.summary.MediaTokens += tokens
 		return nil
 	}
-	if n := tokensOf(head, data); n > 0 {
-		s.doc.MediaTokens += n
-		s.doc.PromptBytes -= rawjson.UnescapedBytes(data)
+	if n := fileTokens(head, data); n > 0 {
+		s.summary.MediaTokens += n
+		s.summary.PromptBytes -= rawjson.UnescapedBytes(data)
 	}
 	return nil
 }
 
-// tokensOf returns the tokens of a file in base64, 0 if it is text or no file. head is
-// its beginning.
-func tokensOf(head, data []byte) int64 {
+// fileTokens estimates the tokens of a base64-encoded file. It returns 0 if data is text or not a
+// file. head is the start of data, without a data URL prefix.
+func fileTokens(head, data []byte) int64 {
 	var file [48]byte
-	n, _ := base64.StdEncoding.Decode(file[:], head[:min(len(head), 64)&^3]) // what is no base64 ends early
+	n, _ := base64.StdEncoding.Decode(file[:], head[:min(len(head), 64)&^3]) // decoding stops at the first invalid byte
 	if n < 12 {
 		return 0
 	}
 	size := int64(len(data)) / 4 * 3
 	switch kind := http.DetectContentType(file[:n]); {
 	case strings.HasPrefix(kind, "image/"):
-		return pictureTokens
+		return imageTokens
 	case kind == "application/pdf":
-		return pageTokens * pages(data)
-	case kind == "audio/wave" && n >= 32 && binary.LittleEndian.Uint32(file[28:]) > 0: // its bytes a second
-		return 1 + soundTokens*size/int64(binary.LittleEndian.Uint32(file[28:]))
+		return pageTokens * countPDFPages(data)
+	case kind == "audio/wave" && n >= 32 && binary.LittleEndian.Uint32(file[28:]) > 0: // the byte rate in the WAV header
+		return 1 + audioTokensPerSecond*size/int64(binary.LittleEndian.Uint32(file[28:]))
 	case strings.HasPrefix(kind, "video/"):
-		return 1 + videoTokens*size/videoRate
+		return 1 + videoTokensPerSecond*size/videoBytesPerSecond
 	case strings.HasPrefix(kind, "audio/"), kind == "application/ogg", kind == "application/octet-stream" && size > 1024:
-		return 1 + soundTokens*size/soundRate
+		return 1 + audioTokensPerSecond*size/audioBytesPerSecond
 	}
 	return 0
 }
 
-// pages returns an upper bound of the pages of a PDF file in base64: its streams, of
-// which each page has at least one (ISO 32000-1, 7.8.2). The word that ends a stream is
-// never compressed. It looks different at each of three places in a group of base64.
-func pages(data []byte) int64 {
+// countPDFPages returns an upper bound on the pages of a base64-encoded PDF file. It counts streams,
+// because each page has at least one (ISO 32000-1, 7.8.2). The keyword "endstream" is never
+// compressed, and has three base64 encodings, depending on its alignment.
+func countPDFPages(data []byte) int64 {
 	n := 0
 	for _, end := range [...]string{"ZW5kc3RyZWFt", "ZHN0cmVh", "bmRzdHJl"} {
 		n += bytes.Count(data, []byte(end))

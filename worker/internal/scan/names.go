@@ -2,107 +2,107 @@ package scan
 
 import "unicode/utf8"
 
-// name says what a top-level key means to the gateway.
-type name uint8
+// fieldKind tells how the scanner treats a top-level field.
+type fieldKind uint8
 
 const (
-	nameOther name = iota
-	nameModel
-	nameStream
-	nameStreamOptions
-	nameCeiling
-	nameLeast    // output tokens that an answer must be able to have
-	nameThinking // may hold such a number
-	namePrediction
-	nameN
-	nameBestOf
-	nameServiceTier
-	nameBackground
-	namePrompt
-	namePromptText // becomes prompt
-	nameMedia      // likewise
-	nameTools
-	nameReference // names something that the provider stores
-	nameOptions   // may hold the id of such a thing
-	nameHosted    // makes the provider run tools
-	namePlain     // known, not looked into
-	nameSteering  // would choose the upstream or its credential
+	fieldUnknown fieldKind = iota // not a known field
+	fieldModel
+	fieldStream
+	fieldStreamOptions
+	fieldMaxOutput // a limit on output tokens
+	fieldMinOutput // a number of output tokens that the response must be allowed to reach
+	fieldThinking  // an object that may contain a thinking budget
+	fieldPrediction
+	fieldN
+	fieldBestOf
+	fieldServiceTier
+	fieldBackground
+	fieldPrompt        // the field "prompt"
+	fieldPromptContent // other content that becomes part of the prompt
+	fieldMedia         // media that become part of the prompt
+	fieldTools
+	fieldStoredObject     // refers to an object that the provider stores
+	fieldOptions          // an object that may contain such a reference, or a limit on output tokens
+	fieldHostedTools      // makes the provider run tools
+	fieldOpaque           // a known field whose value is not inspected
+	fieldUpstreamOverride // would select the upstream host or its credential
 )
 
-// maxName is the longest name that classify knows, in bytes.
-const maxName = 32
+// maxFieldName is the length in bytes of the longest name that classify knows.
+const maxFieldName = 32
 
-// classify looks a key up as it is spelled.
-func classify(key []byte) name {
+// classify returns the kind of the field with exactly this key.
+func classify(key []byte) fieldKind {
 	switch string(key) {
 	case "model":
-		return nameModel
+		return fieldModel
 	case "stream":
-		return nameStream
+		return fieldStream
 	case "stream_options":
-		return nameStreamOptions
+		return fieldStreamOptions
 	case "max_tokens", "max_completion_tokens", "max_output_tokens",
 		"n_predict", "num_predict", "max_new_tokens": // llama.cpp, Ollama, TGI and SGLang
-		return nameCeiling
+		return fieldMaxOutput
 	case "min_tokens", "min_new_tokens", "budget_tokens", "thinking_budget", "thinking_token_budget", "thinking_budget_tokens":
-		return nameLeast
+		return fieldMinOutput
 	case "thinking", "reasoning", "chat_template_kwargs":
-		return nameThinking
+		return fieldThinking
 	case "prediction":
-		return namePrediction
+		return fieldPrediction
 	case "n":
-		return nameN
+		return fieldN
 	case "best_of":
-		return nameBestOf
+		return fieldBestOf
 	case "service_tier":
-		return nameServiceTier
+		return fieldServiceTier
 	case "background":
-		return nameBackground
+		return fieldBackground
 	case "prompt":
-		return namePrompt
+		return fieldPrompt
 	case "messages", "input", "system", "instructions":
-		return namePromptText
+		return fieldPromptContent
 	case "image", "images", "mask", "image_url":
-		return nameMedia
+		return fieldMedia
 	case "tools", "functions":
-		return nameTools
-	case "previous_response_id", "conversation", "cached_content", "preset": // the last is OpenRouter's
-		return nameReference
+		return fieldTools
+	case "previous_response_id", "conversation", "cached_content", "preset": // preset is OpenRouter's
+		return fieldStoredObject
 	case "container", "audio", "background_options", "prompt_cache_options", "diagnostics", "extra_body", "options":
-		return nameOptions
+		return fieldOptions
 	case "web_search_options", "search_parameters", "enable_search", "mcp_servers", "plugins":
-		return nameHosted
+		return fieldHostedTools
 	case "temperature", "top_p", "top_k", "stop", "stop_sequences", "seed", "user", "metadata", "safety_identifier",
 		"prompt_cache_key", "tool_choice", "function_call", "parallel_tool_calls", "response_format", "text",
 		"encoding_format", "dimensions", "reasoning_effort", "modalities",
 		"logprobs", "top_logprobs", "logit_bias", "presence_penalty", "frequency_penalty", "store", "suffix", "echo",
 		"truncation", "include", "verbosity", "max_tool_calls", "betas":
-		return namePlain
+		return fieldOpaque
 	case "api_base", "api_key", "api_host", "api_type", "base_url", "custom_host", "custom_llm_provider", "endpoint_url",
-		"proxy_url", "target_url", "upstream_url", "azure_endpoint", "azure_ad_token", "extra_headers", "litellm_params", "litellm_credential_name", "user_config", "model_list", "router_settings_override",
+		"proxy_url", "target_url", "upstream_url", "azure_endpoint", "azure_ad_token", "extra_headers",
+		"litellm_params", "litellm_credential_name", "user_config", "model_list", "router_settings_override",
 		"aws_access_key_id", "aws_secret_access_key", "aws_session_token", "aws_bedrock_runtime_endpoint",
 		"vertex_credentials":
-		return nameSteering
+		return fieldUpstreamOverride
 	}
-	return nameOther
+	return fieldUnknown
 }
 
-// classifyFolded looks a key up as a lenient parser would.
-func classifyFolded(key []byte) name {
-	var buf [maxName]byte
-	folded, ok := fold(&buf, key)
+// classifyFolded is like classify, but ignores case as a lenient parser would.
+func classifyFolded(key []byte) fieldKind {
+	var buf [maxFieldName]byte
+	folded, ok := foldCase(&buf, key)
 	if !ok {
-		return nameOther
+		return fieldUnknown
 	}
 	return classify(folded)
 }
 
-// fold writes key in lower case ASCII, or reports false when no parser could
-// take it for a known name. Besides A-Z, the letters that some case-insensitive
-// comparison takes for an ASCII one: long s and the Kelvin sign (Go, Unicode
-// simple folding), the two Turkish i (Java).
-func fold(buf *[maxName]byte, key []byte) ([]byte, bool) {
-	if len(key) > 3*maxName {
+// foldCase writes key to buf in lowercase ASCII. It returns false if no parser could mistake key for
+// a known name. Besides A-Z, it folds the letters that some case-insensitive comparisons equate with
+// ASCII: the long s and the Kelvin sign (Go, Unicode simple folding), and the Turkish i's (Java).
+func foldCase(buf *[maxFieldName]byte, key []byte) ([]byte, bool) {
+	if len(key) > 3*maxFieldName {
 		return nil, false
 	}
 	k := 0
@@ -110,7 +110,7 @@ func fold(buf *[maxName]byte, key []byte) ([]byte, bool) {
 		r, size := utf8.DecodeRune(key[i:])
 		i += size
 		switch {
-		case k == maxName:
+		case k == maxFieldName:
 			return nil, false
 		case r >= 'A' && r <= 'Z':
 			r += 'a' - 'A'

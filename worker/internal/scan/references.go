@@ -2,65 +2,73 @@ package scan
 
 import "bytes"
 
-// item is what was seen of one element of the prompt's list, as far as it decides
-// whether the provider has to look the element up by its id.
-type item struct{ id, reasoning, sealed, content bool }
+// promptItem describes an element of the prompt's array, as far as necessary to tell whether the
+// provider has to look the element up by its ID.
+type promptItem struct {
+	hasID       bool
+	hasContent  bool // it has members other than metadata
+	isReasoning bool
+	isEncrypted bool // it has encrypted_content
+}
 
-// itemDepth is the depth of such an element's own keys: body, list, element.
+// itemDepth is the depth of the keys of such an element: body, array, element.
 const itemDepth = 3
 
-// refer notes that a field names something that the provider stores.
-func (s *scanner) refer(field []byte) {
-	if s.doc.StoredObjectField == "" {
-		s.doc.StoredObjectField = printable(field)
+// noteStoredObject records that a field refers to an object that the provider stores.
+func (s *scanner) noteStoredObject(field []byte) {
+	if s.summary.StoredObjectField == "" {
+		s.summary.StoredObjectField = printable(field)
 	}
 }
 
-// reference looks at a key below the top level, whose value comes next.
-func (s *scanner) reference(key []byte) {
-	if s.blank() {
+// checkReference records whether a nested key, whose value comes next, refers to a stored object.
+func (s *scanner) checkReference(key []byte) {
+	if s.atEmptyValue() {
 		return
 	}
-	id := string(key) == "id"
-	if isStoredID(key) || id && s.inside == inOptions || string(key) == "container" && s.at('"') {
-		s.refer(key)
+	isOptionID := string(key) == "id" && s.region == inOptions
+	isContainerID := string(key) == "container" && s.at('"')
+	if isStoredID(key) || isOptionID || isContainerID {
+		s.noteStoredObject(key)
 	}
-	if s.inside != inPrompt || s.depth != itemDepth {
+
+	if s.region != inPrompt || s.depth != itemDepth {
 		return
 	}
 	switch string(key) {
 	case "id":
-		s.item.id = true
+		s.item.hasID = true
 	case "encrypted_content":
-		s.item.sealed, s.item.content = true, true
-	case "type", "role", "status", "summary", "revised_prompt": // of a picture, which is the result
+		s.item.isEncrypted, s.item.hasContent = true, true
+	case "type", "role", "status", "summary", "revised_prompt":
+		// These are metadata. The content of a generated image is its result, not its revised prompt.
 	default:
-		s.item.content = true
+		s.item.hasContent = true
 	}
 }
 
-// endItem judges a whole element. One with an id and no content of its own stands
-// for what the provider stored under the id, whatever its type. Reasoning is
-// looked up unless it comes encrypted.
+// endItem evaluates a complete element of the prompt. An element with an ID and no content stands
+// for a stored object, whatever its type. So does reasoning, unless it has encrypted content.
 func (s *scanner) endItem() {
-	if i := s.item; i.id && (!i.content || i.reasoning && !i.sealed) {
-		s.refer([]byte("input"))
+	isStoredReasoning := s.item.isReasoning && !s.item.isEncrypted
+	if s.item.hasID && (!s.item.hasContent || isStoredReasoning) {
+		s.noteStoredObject([]byte("input"))
 	}
-	s.item = item{}
+	s.item = promptItem{}
 }
 
-// blank reports whether the next value is null, "" or [].
-func (s *scanner) blank() bool {
-	rest := s.b[s.i:]
+// atEmptyValue reports whether the next value is null, "" or [].
+func (s *scanner) atEmptyValue() bool {
+	rest := s.body[s.pos:]
 	if len(rest) > 0 && rest[0] == '[' {
 		return bytes.HasPrefix(bytes.TrimLeft(rest[1:], " \t\r\n"), []byte("]"))
 	}
 	return bytes.HasPrefix(rest, []byte("null")) || bytes.HasPrefix(rest, []byte(`""`))
 }
 
-// isStoredID reports whether a key holds ids of things that a provider stores.
-// Those that are not known are taken for such; the exceptions tie parts of one
-// conversation together, or mean something to the client only.
+// isStoredID reports whether a key holds IDs of objects that a provider stores. Unknown keys that
+// end in _id or _ids count as such. The exceptions link parts of one conversation, or have meaning
+// only to the client.
 func isStoredID(key []byte) bool {
 	switch string(key) {
 	case "call_id", "tool_call_id", "tool_use_id", "caller_id", "tool_id", "approval_request_id", "user_id", "download_id", "tab_id":
@@ -68,12 +76,16 @@ func isStoredID(key []byte) bool {
 	case "cached_content": // Gemini
 		return true
 	}
-	n := len(key)
-	return n > 3 && bytes.EqualFold(key[n-3:], []byte("_id")) || n > 4 && bytes.EqualFold(key[n-4:], []byte("_ids"))
+	return hasSuffixFold(key, "_id") || hasSuffixFold(key, "_ids")
 }
 
-// isFreeform reports whether a key holds JSON of the client's own making: what a
-// tool was called with, a schema.
+// hasSuffixFold reports whether key is longer than suffix and ends with it, ignoring case.
+func hasSuffixFold(key []byte, suffix string) bool {
+	return len(key) > len(suffix) && bytes.EqualFold(key[len(key)-len(suffix):], []byte(suffix))
+}
+
+// isFreeform reports whether a key holds JSON whose structure the client defines, such as the
+// arguments of a tool call or a schema.
 func isFreeform(key []byte) bool {
 	switch string(key) {
 	case "input", "arguments", "parameters", "input_schema", "output_schema", "input_examples", "schema", "metadata", "headers":

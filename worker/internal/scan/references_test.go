@@ -7,10 +7,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
-// TestReferences: every field by which the published APIs of OpenAI (openai-go
-// 3.111) and Anthropic (anthropic-sdk-go 1.84) let a request name something that
-// the provider stores is found, at any endpoint, and nothing else is taken for one.
-func TestReferences(t *testing.T) {
+// The table has every field with which the published APIs of OpenAI (openai-go 3.111) and Anthropic
+// (anthropic-sdk-go 1.84) refer to a stored object.
+func TestStoredObjectReferencesAreDetected(t *testing.T) {
 	for body, want := range map[string]string{
 		// Responses: whole fields.
 		`{"previous_response_id":"resp_1"}`:                            "previous_response_id",
@@ -55,7 +54,7 @@ func TestReferences(t *testing.T) {
 		`{"messages":[{"role":"user","content":[{"type":"container_upload","file_id":"file_1"}]}]}`:                       "file_id",
 		`{"messages":[{"role":"user","content":[{"type":"tool_result","content":[{"source":{"file_id":"file_1"}}]}]}]}`:   "file_id",
 		`{"messages":[{"role":"assistant","content":[{"type":"thinking","thinking":"","signature":"x"}]}],"metadata":{}}`: "",
-		// What looks alike.
+		// Similar fields that are not references.
 		`{"previous_response_id":null,"conversation":null,"container":null,"prompt":"text","audio":null,"diagnostics":{"previous_message_id":null}}`:              "",
 		`{"input":"previous_response_id","store":true,"user":"file_id"}`:                                                                                          "",
 		`{"input":[{"type":"message","id":"msg_1","role":"assistant","status":"completed","content":[{"type":"output_text","text":"a"}]}]}`:                       "",
@@ -69,16 +68,15 @@ func TestReferences(t *testing.T) {
 	} {
 		for _, ep := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Embeddings, bulkhead.Responses, bulkhead.Messages} {
 			d, err := scan.Body([]byte(body), ep)
-			known := ep == bulkhead.Responses && want == scan.PreviousResponseID && d.StoredObjectField == "" // whose it is
-			if err != nil || d.StoredObjectField != want && !known {
+			verifiedByCaller := ep == bulkhead.Responses && want == scan.PreviousResponseID && d.StoredObjectField == ""
+			if err != nil || (d.StoredObjectField != want && !verifiedByCaller) {
 				t.Errorf("%s %s: reference %q, %v; want %q", ep, body, d.StoredObjectField, err, want)
 			}
 		}
 	}
 }
 
-// TestEscapesHideNoReference: a name means the same however JSON spells it.
-func TestEscapesHideNoReference(t *testing.T) {
+func TestEscapesDoNotHideReferences(t *testing.T) {
 	for _, item := range []string{
 		`{"type":"reasoning","id":"rs_1","summary":[],"content":[{"type":"reasoning_text","text":"x"}]}`,
 		`{"type":"reas\u006fning","id":"rs_1","summary":[],"content":[{"type":"reasoning_text","text":"x"}]}`,

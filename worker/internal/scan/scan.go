@@ -8,100 +8,105 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// The bounds of what is read; beyond them a body is refused.
+// Body rejects input that exceeds these limits.
 const (
-	MaxDepth  = 192     // objects and arrays inside each other; a level of a JSON schema takes up to four
-	MaxKeys   = 100_000 // keys of all objects together
-	MaxNumber = 1024    // bytes of one number
+	MaxDepth  = 192     // nesting of objects and arrays; one level of a JSON schema takes up to four
+	MaxKeys   = 100_000 // total number of keys in all objects
+	MaxNumber = 1024    // length of a number in bytes
 )
 
-// toolOverhead is added to the prompt bound of a request with tools: providers
-// wrap tool definitions in instructions of their own (346 to 530 tokens at
-// Anthropic, about 150 in Qwen's template), which a small body would not cover.
+// toolOverhead is added to the PromptBytes of a request with tools. Providers wrap tool definitions
+// in instructions (346 to 530 tokens at Anthropic, about 150 in Qwen's template), which the bound
+// for a small body would not cover.
 const toolOverhead = 1024
 
-// Summary is what the body says. Its slices alias the body.
-type Summary struct {
-	Model                   string // "" when the body names none; else a bulkhead.ValidModel
-	Stream                  bool
-	IncludeUsage            bool  // stream_options.include_usage
-	MaxOutput               int64 // the highest ceiling of output tokens of one answer, of all that the client set; 1..2^31-1, 0 = none
-	StandardMaxOutput       int64 // the highest of those in fields of the endpoint's API, which every provider obeys; 0 = none
-	HasNonstandardMaxOutput bool  // there are others, which some servers obey instead
-	MinOutput               int64 // output tokens that one answer must be able to have: min_tokens, a thinking budget; 0..2^31
-	N                       int64 // n, 1..128; 1 when absent
-	BestOf                  int64 // best_of, 1..128; 1 when absent
-	Prompts                 int64 // prompts of a completions request, at least 1
-	PromptBytes             int64 // of the body, without what MediaTokens counts
-	MediaTokens             int64 // estimate of the tokens of pictures, sound, video and documents, and those that the client sent as numbers
-
-	// HasPrediction says that the body holds a predicted answer. What of it is wrong is
-	// charged as output.
-	HasPrediction bool
-	// StoredObjectField is the first field by which the body names something that the
-	// provider stores (a conversation, a file, a container), "" if there is none; Previous
-	// does not count at the endpoints of responses. What is stored may become prompt.
-	StoredObjectField string
-	// HasHostedTools says that the provider may run tools itself (web search,
-	// MCP, code), whose results become prompt and which it may charge for.
-	HasHostedTools bool
-	// Units estimates how many of the endpoint's Unit the request is charged for.
-	Units int64
-	// HasMediaURLs says that the prompt names media by address: the provider counts what
-	// it finds there.
-	HasMediaURLs bool
-
-	Fields []Field // the top level, in the body's order
-
-	text bool // the endpoint generates text
-}
-
-// PreviousResponseID is the field by which a response continues an earlier one.
+// PreviousResponseID is the field with which a request continues a stored response.
 const PreviousResponseID = "previous_response_id"
 
-// Field is one key of the top level and where its value lies in the body.
-type Field struct {
-	Key        []byte // unescaped
-	Start, End int    // the value is body[Start:End], without surrounding space
+// Summary holds the facts that the worker needs from a request body. Its slices alias the body.
+type Summary struct {
+	Model        string // empty if absent; otherwise it satisfies bulkhead.ValidModel
+	Stream       bool
+	IncludeUsage bool // stream_options.include_usage
+
+	// MaxOutput is the highest limit on output tokens per choice in any spelling, or 0 if none is set.
+	MaxOutput int64
+	// StandardMaxOutput is like MaxOutput, but considers only the fields that the endpoint's API
+	// defines, which every provider obeys.
+	StandardMaxOutput int64
+	// HasNonstandardMaxOutput is true if the body has other limits, which some servers obey instead.
+	HasNonstandardMaxOutput bool
+	// MinOutput is the number of output tokens that each choice must be allowed to reach, because of
+	// min_tokens or a thinking budget.
+	MinOutput int64
+
+	N       int64 // from 1 to 128; 1 if absent
+	BestOf  int64 // from 1 to 128; 1 if absent
+	Prompts int64 // number of prompts in a completions request; at least 1
+
+	PromptBytes int64 // unescaped size of the body, without the parts that MediaTokens covers
+	MediaTokens int64 // estimated tokens of images, audio, video and documents, plus literal token IDs
+	Units       int64 // estimated quantity of the endpoint's unit, such as images or seconds
+
+	// HasPrediction is true if the body has a predicted output. Rejected parts are charged as output.
+	HasPrediction bool
+	// StoredObjectField is the first field that refers to an object stored at the provider, such as
+	// a conversation, file or container, whose content may become part of the prompt. It is empty if
+	// there is none. PreviousResponseID does not count in the Responses API.
+	StoredObjectField string
+	// HasHostedTools is true if the provider may run tools itself, such as web search, MCP or code
+	// execution. Their results become part of the prompt, and the provider may charge for them.
+	HasHostedTools bool
+	// HasMediaURLs is true if the prompt refers to media by URL, so that their size is unknown.
+	HasMediaURLs bool
+
+	Fields []Field // the top-level fields in order; nil for a form
+
+	generatesText bool // the endpoint generates text
 }
 
-// Outputs is how many answers the provider generates, and so how many times
-// MaxOutput can be used: 0 where the endpoint generates no text.
+// Field locates a top-level field in the body.
+type Field struct {
+	Key        []byte // unescaped
+	Start, End int    // the value is body[Start:End], without surrounding whitespace
+}
+
+// Outputs returns the number of choices that the provider generates, each of which can use up to
+// MaxOutput tokens. It is 0 for an endpoint that generates no text.
 func (d *Summary) Outputs() int64 {
-	if !d.text {
+	if !d.generatesText {
 		return 0
 	}
 	return d.Prompts * max(d.N, d.BestOf)
 }
 
-// EstimateTokens estimates the prompt's tokens: one for four bytes of text, as OpenAI and Gemini
-// count English, and media by what they are. What Reference and HasHostedTools add is
-// not in it.
+// EstimateTokens estimates the prompt's tokens: one per four bytes of text, which is typical of
+// English at OpenAI and Gemini, plus MediaTokens. Stored objects and tool results are not included.
 func (d *Summary) EstimateTokens() int64 { return (d.PromptBytes+3)/4 + d.MediaTokens }
 
-// Body reads a request's body for one endpoint. An error is a *bulkhead.Error
-// that may be shown to the client: InvalidRequest with code invalid_json,
-// invalid_utf8, duplicate_key, ambiguous_key, too_deep, too_many_keys,
-// trailing_data, invalid_value or unknown_parameter, NotFound with code
-// model_not_found for what cannot be a model's name, or PermissionDenied with code
-// parameter_not_allowed. Body may be called concurrently.
+// Body validates and summarizes the JSON body of a request to the endpoint ep.
+//
+// An error is a *bulkhead.Error that may be shown to the client. Its code is invalid_json,
+// invalid_utf8, duplicate_key, ambiguous_key, too_deep, too_many_keys, trailing_data, invalid_value,
+// unknown_parameter, parameter_not_allowed, or model_not_found for an invalid model name.
 func Body(body []byte, ep bulkhead.Endpoint) (Summary, error) {
 	if !utf8.Valid(body) {
-		return Summary{}, errUTF8(firstInvalid(body))
+		return Summary{}, errUTF8(firstInvalidUTF8(body))
 	}
-	s := scanner{b: body, doc: Summary{N: 1, BestOf: 1, Prompts: 1}}
+	s := scanner{body: body, summary: Summary{N: 1, BestOf: 1, Prompts: 1}}
 	if spec := bulkhead.FindEndpoint(string(ep)); spec != nil {
-		s.ep, s.doc.text = *spec, len(spec.MaxOutputFields) > 0
+		s.endpoint, s.summary.generatesText = *spec, len(spec.MaxOutputFields) > 0
 	}
-	if err := s.document(); err != nil {
+	if err := s.readDocument(); err != nil {
 		return Summary{}, err
 	}
-	s.doc.count(s.ep.Unit, body)
-	s.doc.PromptBytes += rawjson.UnescapedBytes(body)
-	return s.doc, nil
+	s.summary.countUnits(s.endpoint.Unit, body)
+	s.summary.PromptBytes += rawjson.UnescapedBytes(body)
+	return s.summary, nil
 }
 
-func firstInvalid(b []byte) int {
+// firstInvalidUTF8 returns the offset of the first invalid UTF-8 sequence in b.
+func firstInvalidUTF8(b []byte) int {
 	for i := 0; i < len(b); {
 		r, n := utf8.DecodeRune(b[i:])
 		if r == utf8.RuneError && n <= 1 {
@@ -112,236 +117,263 @@ func firstInvalid(b []byte) int {
 	return len(b)
 }
 
-// scanner walks a body that is known to be valid UTF-8. It lives on the stack
-// of Body.
+// scanner is a recursive descent parser for a body that is known to be valid UTF-8. Its read methods
+// start at the first byte of a value and stop after its last byte.
 type scanner struct {
-	b      []byte
-	i      int // next byte
-	depth  int
-	inside region
-	item   item   // the element of the prompt that is being read
-	remote int64  // tokens of the media being read, if they are only an address
-	plain  bool   // the media being read are text
-	link   []byte // the key of the media being read, if its strings may be addresses
-	ep     bulkhead.EndpointSpec
-	doc    Summary
-	keys   keySet
+	body     []byte
+	pos      int // offset of the next byte
+	depth    int
+	region   region
+	endpoint bulkhead.EndpointSpec
+	summary  Summary
+	keys     keySet
+	item     promptItem // the element of the prompt that is being read
+
+	// These fields describe the media value that is being read.
+	urlTokens   int64  // its tokens if it is a URL
+	mediaIsText bool   // its type says that it is text
+	urlKey      []byte // its key, if its strings may be URLs
 }
 
-// region is the part of the request that the scanner is in, as far as the
-// content of nested objects matters.
+// region is the part of the request that the scanner is in. It determines which nested members are
+// inspected.
 type region uint8
 
 const (
-	elsewhere  region = iota
-	inPrompt          // content that becomes prompt: look for media
-	inMedia           // pictures, sound and documents
-	inThinking        // settings of the model's thinking: look for its budget
-	inTools           // tool definitions: look for tools that the provider runs
-	inOptions         // objects whose id, if they have one, is the provider's
+	elsewhere  region = iota // nothing is inspected
+	inPrompt                 // content of the prompt, which may contain media
+	inMedia                  // images, audio and documents
+	inThinking               // reasoning settings, which may contain a budget
+	inTools                  // tool definitions, which may include hosted tools
+	inOptions                // objects whose "id" refers to a stored object
 )
 
-// document reads the only value: the top-level object.
-func (s *scanner) document() *bulkhead.Error {
-	s.space()
-	if s.i == len(s.b) {
-		return errJSON(s.i, "it is empty")
+// objectKind selects how the members of an object are read.
+type objectKind uint8
+
+const (
+	nestedObject objectKind = iota
+	topLevelObject
+	streamOptionsObject
+)
+
+// readDocument reads the top-level object and checks that nothing follows it.
+func (s *scanner) readDocument() *bulkhead.Error {
+	s.skipSpace()
+	if s.pos == len(s.body) {
+		return errJSON(s.pos, "it is empty")
 	}
-	if s.b[s.i] != '{' {
-		return errJSON(s.i, "it must be one object")
+	if s.body[s.pos] != '{' {
+		return errJSON(s.pos, "it must be one object")
 	}
-	s.doc.Fields = make([]Field, 0, 16)
-	s.keys.list = make([][]byte, 0, 32)
-	if err := s.object(true); err != nil {
+	s.summary.Fields = make([]Field, 0, 16)
+	s.keys.stack = make([][]byte, 0, 32)
+	if err := s.readObject(topLevelObject); err != nil {
 		return err
 	}
-	s.space()
-	if s.i != len(s.b) {
-		return errTrailing(s.i)
+	s.skipSpace()
+	if s.pos != len(s.body) {
+		return errTrailing(s.pos)
 	}
 	return nil
 }
 
-// object reads an object; s.i is at its brace. The fields of the top one are
-// looked at one by one.
-func (s *scanner) object(top bool) *bulkhead.Error {
-	if err := s.enter(); err != nil {
+// readObject reads an object and rejects duplicate keys.
+func (s *scanner) readObject(kind objectKind) *bulkhead.Error {
+	if err := s.openContainer(); err != nil {
 		return err
 	}
-	mark := s.keys.open()
-	s.space()
+	object := s.keys.open()
+	s.skipSpace()
 	if s.at('}') {
-		s.leave()
+		s.closeContainer()
 		return nil
 	}
 	for {
-		key, plain, err := s.key(mark)
+		key, plain, err := s.readKey(object)
 		if err != nil {
 			return err
 		}
-		if top {
-			err = s.topField(key, plain)
-		} else {
-			err = s.member(key)
+		switch kind {
+		case topLevelObject:
+			err = s.readTopLevelField(key, plain)
+		case streamOptionsObject:
+			err = s.readStreamOption(key, plain)
+		default:
+			err = s.readMember(key)
 		}
 		if err != nil {
 			return err
 		}
-		s.space()
+		s.skipSpace()
 		switch {
 		case s.at(','):
-			s.i++
-			s.space()
+			s.pos++
+			s.skipSpace()
 		case s.at('}'):
-			s.keys.close(mark)
-			if s.inside == inPrompt && s.depth == itemDepth {
+			s.keys.close(object)
+			if s.region == inPrompt && s.depth == itemDepth {
 				s.endItem()
 			}
-			s.leave()
+			s.closeContainer()
 			return nil
 		default:
-			return errJSON(s.i, "expected a comma or the end of the object")
+			return errJSON(s.pos, "expected a comma or the end of the object")
 		}
 	}
 }
 
-// key reads a key and its colon. plain is false when it was spelled with
-// escapes.
-func (s *scanner) key(mark mark) (key []byte, plain bool, err *bulkhead.Error) {
+// readKey reads a key of the given object and the following colon. It returns the unescaped key;
+// plain is false if it had escapes.
+func (s *scanner) readKey(object openObject) (key []byte, plain bool, err *bulkhead.Error) {
 	if !s.at('"') {
-		return nil, false, errJSON(s.i, "expected a key")
+		return nil, false, errJSON(s.pos, "expected a key")
 	}
-	at := s.i
-	raw, esc, err := s.str()
+	at := s.pos
+	raw, hasEscapes, err := s.readRawString()
 	if err != nil {
 		return nil, false, err
 	}
-	if esc {
-		if raw = unescape(raw); bytes.ContainsRune(raw, utf8.RuneError) {
+	if hasEscapes {
+		raw = unescape(raw)
+		if bytes.ContainsRune(raw, utf8.RuneError) {
 			return nil, false, errSurrogate(at)
 		}
 	}
-	if s.keys.total++; s.keys.total > MaxKeys {
+
+	s.keys.total++
+	if s.keys.total > MaxKeys {
 		return nil, false, errTooManyKeys()
 	}
-	if !s.keys.add(mark, raw) {
+	if !s.keys.add(object, raw) {
 		return nil, false, errDuplicate(at, raw, s.depth)
 	}
-	s.space()
+	s.skipSpace()
 	if !s.at(':') {
-		return nil, false, errJSON(s.i, "expected a colon")
+		return nil, false, errJSON(s.pos, "expected a colon")
 	}
-	s.i++
-	s.space()
-	return raw, !esc, nil
+	s.pos++
+	s.skipSpace()
+	return raw, !hasEscapes, nil
 }
 
-// member reads the value of a key below the top level.
-func (s *scanner) member(key []byte) *bulkhead.Error {
-	switch s.inside {
+// readMember reads the value of a key below the top level.
+func (s *scanner) readMember(key []byte) *bulkhead.Error {
+	switch s.region {
 	case elsewhere:
-		return s.value()
+		return s.readValue()
 	case inThinking:
-		if classify(key) == nameLeast || string(key) == "max_tokens" { // OpenRouter's reasoning.max_tokens
-			return s.minOutput(key)
+		if classify(key) == fieldMinOutput || string(key) == "max_tokens" { // OpenRouter's reasoning.max_tokens
+			return s.readMinOutput(key)
 		}
-		return s.value()
+		return s.readValue()
 	case inOptions:
-		if classify(key) == nameCeiling {
-			return s.maxOutput(key)
+		if classify(key) == fieldMaxOutput {
+			return s.readMaxOutput(key)
 		}
 	}
-	s.reference(key)
-	if s.inside == inMedia {
-		defer func(was []byte) { s.link = was }(s.link)
-		s.link = link(key)
+	s.checkReference(key)
+	if s.region == inMedia {
+		defer func(outer []byte) { s.urlKey = outer }(s.urlKey)
+		s.urlKey = urlKey(key)
 	}
 	switch {
 	case isFreeform(key):
-		return s.valueIn(elsewhere)
-	case s.inside == inPrompt && isMediaKey(key):
-		return s.media(key)
-	case s.inside == inMedia && string(key) == "content": // parts of a document
-		return s.valueIn(inPrompt)
-	case string(key) != "type" && string(key) != "media_type" || !s.at('"'):
-		return s.value()
+		return s.readValueIn(elsewhere)
+	case s.region == inPrompt && isMediaKey(key):
+		return s.readMedia(key)
+	case s.region == inMedia && string(key) == "content": // the parts of a document
+		return s.readValueIn(inPrompt)
+	case (string(key) == "type" || string(key) == "media_type") && s.at('"'):
+		return s.readType()
 	}
-	text, err := s.text()
+	return s.readValue()
+}
+
+// toolDepth is the depth of the keys of a tool: body, array, tool.
+const toolDepth = 3
+
+// readType reads the string that states the type of a media value, prompt item or tool.
+func (s *scanner) readType() *bulkhead.Error {
+	kind, err := s.readString()
 	if err != nil {
 		return err
 	}
-	if s.inside == inMedia {
-		s.plain = s.plain || bytes.HasPrefix(text, []byte("text"))
-	}
-	if s.inside == inPrompt && s.depth == itemDepth && string(text) == "reasoning" {
-		s.item.reasoning = true
-	}
-	switch {
-	case s.inside == inPrompt && string(text) == "item_reference":
-		s.refer([]byte("input"))
-	case s.inside == inTools && s.depth == toolDepth && string(text) != "function" && string(text) != "custom":
-		s.doc.HasHostedTools = true
+	switch s.region {
+	case inMedia:
+		s.mediaIsText = s.mediaIsText || bytes.HasPrefix(kind, []byte("text"))
+	case inPrompt:
+		if s.depth == itemDepth && string(kind) == "reasoning" {
+			s.item.isReasoning = true
+		}
+		if string(kind) == "item_reference" {
+			s.noteStoredObject([]byte("input"))
+		}
+	case inTools:
+		if s.depth == toolDepth && string(kind) != "function" && string(kind) != "custom" {
+			s.summary.HasHostedTools = true
+		}
 	}
 	return nil
 }
 
-// toolDepth is the depth of a tool's own keys: body, list, tool.
-const toolDepth = 3
+// elementCounts counts the elements of an array by type.
+type elementCounts struct{ numbers, others int64 }
 
-// census counts the elements of an array by their kind.
-type census struct{ numbers, others int64 }
-
-// array reads an array; s.i is at its bracket. c may be nil.
-func (s *scanner) array(c *census) *bulkhead.Error {
-	if err := s.enter(); err != nil {
+// readArray reads an array and, unless c is nil, counts its elements in c.
+func (s *scanner) readArray(c *elementCounts) *bulkhead.Error {
+	if err := s.openContainer(); err != nil {
 		return err
 	}
-	s.space()
+	s.skipSpace()
 	if s.at(']') {
-		s.leave()
+		s.closeContainer()
 		return nil
 	}
 	for {
-		start := s.i
-		number := start < len(s.b) && (s.b[start] == '-' || s.b[start]-'0' <= 9)
-		if c != nil && number {
+		start := s.pos
+		isNumber := s.atNumber()
+		if c != nil && isNumber {
 			c.numbers++
 		} else if c != nil {
 			c.others++
 		}
-		if err := s.value(); err != nil {
+		if err := s.readValue(); err != nil {
 			return err
 		}
-		s.space()
+		s.skipSpace()
 		more := s.at(',')
 		if more {
-			s.i++
-			s.space()
+			s.pos++
+			s.skipSpace()
 		}
-		if number && s.inside == inPrompt { // a token, however long it is written
-			s.doc.MediaTokens++
-			s.doc.PromptBytes -= int64(s.i - start)
+		if isNumber && s.region == inPrompt { // a token ID is one token, however many digits it has
+			s.summary.MediaTokens++
+			s.summary.PromptBytes -= int64(s.pos - start)
 		}
 		switch {
 		case more:
 		case s.at(']'):
-			s.leave()
+			s.closeContainer()
 			return nil
 		default:
-			return errJSON(s.i, "expected a comma or the end of the array")
+			return errJSON(s.pos, "expected a comma or the end of the array")
 		}
 	}
 }
 
-func (s *scanner) enter() *bulkhead.Error {
-	if s.depth++; s.depth > MaxDepth {
-		return errTooDeep(s.i)
+// openContainer consumes an opening brace or bracket.
+func (s *scanner) openContainer() *bulkhead.Error {
+	s.depth++
+	if s.depth > MaxDepth {
+		return errTooDeep(s.pos)
 	}
-	s.i++
+	s.pos++
 	return nil
 }
 
-func (s *scanner) leave() {
+// closeContainer consumes a closing brace or bracket.
+func (s *scanner) closeContainer() {
 	s.depth--
-	s.i++
+	s.pos++
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
-func refusal(t *testing.T, body string, ep bulkhead.Endpoint) *bulkhead.Error {
+// scanError returns the error with which scan.Body rejects body, or nil.
+func scanError(t *testing.T, body string, ep bulkhead.Endpoint) *bulkhead.Error {
 	t.Helper()
 	_, err := scan.Body([]byte(body), ep)
 	if err == nil {
@@ -23,7 +24,7 @@ func refusal(t *testing.T, body string, ep bulkhead.Endpoint) *bulkhead.Error {
 	return e
 }
 
-func TestRefuses(t *testing.T) {
+func TestInvalidOrAmbiguousBodiesAreRejected(t *testing.T) {
 	deep := func(n int) string { return `{"a":` + strings.Repeat("[", n-1) + strings.Repeat("]", n-1) + `}` }
 	many := func(n int) string {
 		var b strings.Builder
@@ -143,7 +144,7 @@ func TestRefuses(t *testing.T) {
 		"service_tier number":     {`{"service_tier":1}`, "invalid_value", "service_tier"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := refusal(t, c.body, bulkhead.ChatCompletions)
+			e := scanError(t, c.body, bulkhead.ChatCompletions)
 			if e == nil {
 				t.Fatalf("accepted %.80s", c.body)
 			}
@@ -170,13 +171,13 @@ func TestRefuses(t *testing.T) {
 		"half a pair":          `{"messages":[{"role":"user","content":"cut \ud83d"}],"a":"\ude00x","b":"\ud83d\ud83d\ude00"}`,
 		"schema of 45 levels":  `{"tools":[{"type":"function","function":{"parameters":` + strings.Repeat(`{"properties":{"a":{"anyOf":[`, 45) + strings.Repeat(`]}}}`, 45) + `}}]}`,
 	} {
-		if e := refusal(t, body, bulkhead.ChatCompletions); e != nil {
+		if e := scanError(t, body, bulkhead.ChatCompletions); e != nil {
 			t.Errorf("%s: refused: %v", name, e)
 		}
 	}
 }
 
-func TestReads(t *testing.T) {
+func TestSummaryHasModelLimitsAndSizes(t *testing.T) {
 	base := func(body string) scan.Summary {
 		return scan.Summary{N: 1, BestOf: 1, Prompts: 1, PromptBytes: int64(len(body) - 3*strings.Count(body, `\u`))}
 	}
@@ -188,30 +189,32 @@ func TestReads(t *testing.T) {
 		{bulkhead.ChatCompletions, `{}`, func(*scan.Summary) {}},
 		{bulkhead.ChatCompletions, ` { "model" : "meta-llama/Llama-3.1-8B:free" } `, func(d *scan.Summary) { d.Model = "meta-llama/Llama-3.1-8B:free" }},
 		{bulkhead.ChatCompletions, `{"model":"a\u002fb","stream":true,"stream_options":{"x":[{}],"include_usage":true}}`,
-			func(d *scan.Summary) { d.Model, d.Stream, d.IncludeUsage = "a/b", true, true }},
+			func(d *scan.Summary) {
+				d.Model = "a/b"
+				d.Stream, d.IncludeUsage = true, true
+			}},
 		{bulkhead.ChatCompletions, `{"stream":null,"max_tokens":null,"n":null,"service_tier":null,"stream_options":null}`, func(*scan.Summary) {}},
 		{bulkhead.ChatCompletions, `{"stream":false,"stream_options":{}}`, func(*scan.Summary) {}},
 		{bulkhead.ChatCompletions, `{"max_tokens":10,"max_completion_tokens":30,"n":4}`,
-			func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.N = 30, 30, 4 }},
+			func(d *scan.Summary) { wantLimits(30, 30, 0, false)(d); d.N = 4 }},
 		{bulkhead.ChatCompletions, `{"max_completion_tokens":2147483647,"max_tokens":10}`,
 			func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput = 2147483647, 2147483647 }},
 		{bulkhead.ChatCompletions, `{"max_output_tokens":7}`, func(d *scan.Summary) { d.MaxOutput, d.HasNonstandardMaxOutput = 7, true }},
-		{bulkhead.Responses, `{"max_output_tokens":7,"max_tokens":9}`, func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.HasNonstandardMaxOutput = 9, 7, true }},
+		{bulkhead.Responses, `{"max_output_tokens":7,"max_tokens":9}`, wantLimits(9, 7, 0, true)},
 		{bulkhead.ChatCompletions, `{"n_predict":-1,"num_predict":0,"max_new_tokens":null}`, func(d *scan.Summary) { d.HasNonstandardMaxOutput = true }},
-		{bulkhead.ChatCompletions, `{"max_tokens":5,"options":{"num_predict":400}}`, func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.HasNonstandardMaxOutput = 400, 5, true }},
-		{bulkhead.Completions, `{"n_predict":400,"min_tokens":30}`, func(d *scan.Summary) { d.MaxOutput, d.MinOutput, d.HasNonstandardMaxOutput = 400, 30, true }},
-		{bulkhead.Messages, `{"max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":8000}}`,
-			func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.MinOutput = 9000, 9000, 8001 }},
+		{bulkhead.ChatCompletions, `{"max_tokens":5,"options":{"num_predict":400}}`, wantLimits(400, 5, 0, true)},
+		{bulkhead.Completions, `{"n_predict":400,"min_tokens":30}`, wantLimits(400, 0, 30, true)},
+		{bulkhead.Messages, `{"max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":8000}}`, wantLimits(9000, 9000, 8001, false)},
 		{bulkhead.ChatCompletions, `{"min_tokens":0,"thinking_budget":-1,"reasoning":{"effort":"low","max_tokens":200}}`, func(d *scan.Summary) { d.MinOutput = 201 }},
 		{bulkhead.ChatCompletions, `{"prediction":{"type":"content","content":"x"}}`, func(d *scan.Summary) { d.HasPrediction = true }},
 		{bulkhead.Messages, `{"max_tokens":9,"service_tier":"standard_only"}`,
 			func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput = 9, 9 }},
 		{bulkhead.Embeddings, `{"max_tokens":9,"input":["a","b"]}`, func(d *scan.Summary) { d.MaxOutput, d.HasNonstandardMaxOutput = 9, true }},
-		{bulkhead.Completions, `{"prompt":"x","max_tokens":5,"best_of":3}`, func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.BestOf = 5, 5, 3 }},
+		{bulkhead.Completions, `{"prompt":"x","max_tokens":5,"best_of":3}`, func(d *scan.Summary) { wantLimits(5, 5, 0, false)(d); d.BestOf = 3 }},
 		{bulkhead.Completions, `{"prompt":["x","y","z"]}`, func(d *scan.Summary) { d.Prompts = 3 }},
 		{bulkhead.Completions, `{"prompt":[1,2,3]}`, func(d *scan.Summary) { d.PromptBytes, d.MediaTokens = 13, 3 }},
-		{bulkhead.Completions, `{"prompt":[[1,2],[3]]}`, func(d *scan.Summary) { d.Prompts, d.PromptBytes, d.MediaTokens = 2, 18, 3 }},
-		{bulkhead.Completions, `{"prompt":[1,"a",[3]]}`, func(d *scan.Summary) { d.Prompts, d.PromptBytes, d.MediaTokens = 3, 19, 2 }},
+		{bulkhead.Completions, `{"prompt":[[1,2],[3]]}`, wantPrompts(2, 18, 3)},
+		{bulkhead.Completions, `{"prompt":[1,"a",[3]]}`, wantPrompts(3, 19, 2)},
 		{bulkhead.Completions, `{"prompt":[]}`, func(*scan.Summary) {}},
 		{bulkhead.ChatCompletions, `{"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"x"}}]}]}`,
 			func(*scan.Summary) {}},
@@ -234,23 +237,41 @@ func TestReads(t *testing.T) {
 		want := base(c.body)
 		c.want(&want)
 		got.Fields = nil
-		if !equal(got, want) {
+		if !equalSummaries(got, want) {
 			t.Errorf("%s %s:\n got %+v\nwant %+v", c.ep, c.body, got, want)
 		}
 	}
-	if e := refusal(t, `{"background":true}`, bulkhead.Responses); e == nil || e.Code != "parameter_not_allowed" {
+	if e := scanError(t, `{"background":true}`, bulkhead.Responses); e == nil || e.Code != "parameter_not_allowed" {
 		t.Errorf("background response: got %v", e)
 	}
 }
 
-func equal(a, b scan.Summary) bool {
-	return a.Model == b.Model && a.Stream == b.Stream && a.IncludeUsage == b.IncludeUsage &&
-		a.MaxOutput == b.MaxOutput && a.StandardMaxOutput == b.StandardMaxOutput && a.HasNonstandardMaxOutput == b.HasNonstandardMaxOutput && a.N == b.N && a.BestOf == b.BestOf &&
-		a.Prompts == b.Prompts && a.PromptBytes == b.PromptBytes && a.MediaTokens == b.MediaTokens && a.MinOutput == b.MinOutput && a.HasPrediction == b.HasPrediction &&
-		a.StoredObjectField == b.StoredObjectField && a.HasHostedTools == b.HasHostedTools
+// wantLimits returns a function that sets the expected limits on output tokens.
+func wantLimits(maxOutput, standardMaxOutput, minOutput int64, nonstandard bool) func(*scan.Summary) {
+	return func(d *scan.Summary) {
+		d.MaxOutput, d.StandardMaxOutput = maxOutput, standardMaxOutput
+		d.MinOutput, d.HasNonstandardMaxOutput = minOutput, nonstandard
+	}
 }
 
-func TestFieldsAndOutputs(t *testing.T) {
+// wantPrompts returns a function that sets the expected number and size of prompts.
+func wantPrompts(prompts, textBytes, tokenIDs int64) func(*scan.Summary) {
+	return func(d *scan.Summary) {
+		d.Prompts = prompts
+		d.PromptBytes, d.MediaTokens = textBytes, tokenIDs
+	}
+}
+
+// equalSummaries compares the values in two summaries, but not their fields.
+func equalSummaries(a, b scan.Summary) bool {
+	sameLimits := a.MaxOutput == b.MaxOutput && a.StandardMaxOutput == b.StandardMaxOutput &&
+		a.HasNonstandardMaxOutput == b.HasNonstandardMaxOutput && a.MinOutput == b.MinOutput
+	sameSizes := a.N == b.N && a.BestOf == b.BestOf && a.Prompts == b.Prompts && a.PromptBytes == b.PromptBytes && a.MediaTokens == b.MediaTokens
+	sameFlags := a.Stream == b.Stream && a.IncludeUsage == b.IncludeUsage && a.HasPrediction == b.HasPrediction && a.HasHostedTools == b.HasHostedTools
+	return sameLimits && sameSizes && sameFlags && a.Model == b.Model && a.StoredObjectField == b.StoredObjectField
+}
+
+func TestFieldOffsetsAndChoiceCountAreReported(t *testing.T) {
 	body := `{"a" : [1, {"b":2}] ,"\u0062":"x","prompt":["p","q"],"n":3,"best_of":2}`
 	d, err := scan.Body([]byte(body), bulkhead.Completions)
 	if err != nil {
@@ -281,7 +302,7 @@ func TestFieldsAndOutputs(t *testing.T) {
 	}
 }
 
-func TestAllocations(t *testing.T) {
+func TestTypicalBodyNeedsThreeAllocations(t *testing.T) {
 	body := chatBody(200)
 	got := testing.AllocsPerRun(100, func() {
 		if _, err := scan.Body(body, bulkhead.ChatCompletions); err != nil {
@@ -293,7 +314,7 @@ func TestAllocations(t *testing.T) {
 	}
 }
 
-// chatBody is a request with n messages of a few hundred bytes.
+// chatBody returns a request with n messages of a few hundred bytes each.
 func chatBody(n int) []byte {
 	var b strings.Builder
 	b.WriteString(`{"model":"fast","stream":true,"temperature":0.7,"max_tokens":512,"messages":[`)

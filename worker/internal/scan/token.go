@@ -11,104 +11,112 @@ import (
 )
 
 // at reports whether the next byte is c.
-func (s *scanner) at(c byte) bool { return s.i < len(s.b) && s.b[s.i] == c }
+func (s *scanner) at(c byte) bool { return s.pos < len(s.body) && s.body[s.pos] == c }
 
-// space skips the four bytes that JSON calls white space.
-func (s *scanner) space() {
-	for s.i < len(s.b) {
-		switch s.b[s.i] {
+// atNumber reports whether the next byte can start a number.
+func (s *scanner) atNumber() bool {
+	return s.pos < len(s.body) && (s.body[s.pos] == '-' || isDigit(s.body[s.pos]))
+}
+
+func isDigit(c byte) bool { return c-'0' <= 9 }
+
+// skipSpace skips JSON whitespace.
+func (s *scanner) skipSpace() {
+	for s.pos < len(s.body) {
+		switch s.body[s.pos] {
 		case ' ', '\t', '\n', '\r':
-			s.i++
+			s.pos++
 		default:
 			return
 		}
 	}
 }
 
-// value reads any value; s.i is at its first byte.
-func (s *scanner) value() *bulkhead.Error {
-	if s.i >= len(s.b) {
-		return errJSON(s.i, "it ends too early")
+// readValue reads a value of any type.
+func (s *scanner) readValue() *bulkhead.Error {
+	if s.pos >= len(s.body) {
+		return errJSON(s.pos, "it ends too early")
 	}
-	switch c := s.b[s.i]; {
-	case c == '"' && s.inside == inMedia:
-		return s.medium()
+	switch c := s.body[s.pos]; {
+	case c == '"' && s.region == inMedia:
+		return s.readMediaString()
 	case c == '"':
-		_, _, err := s.str()
+		_, _, err := s.readRawString()
 		return err
 	case c == '{':
-		return s.object(false)
+		return s.readObject(nestedObject)
 	case c == '[':
-		return s.array(nil)
-	case c == '-' || c-'0' <= 9:
-		_, err := s.number()
+		return s.readArray(nil)
+	case c == '-' || isDigit(c):
+		_, err := s.readNumber()
 		return err
 	case c == 't':
-		return s.literal("true")
+		return s.readLiteral("true")
 	case c == 'f':
-		return s.literal("false")
+		return s.readLiteral("false")
 	case c == 'n':
-		return s.literal("null")
+		return s.readLiteral("null")
 	}
-	return errJSON(s.i, "expected a value")
+	return errJSON(s.pos, "expected a value")
 }
 
-func (s *scanner) literal(word string) *bulkhead.Error {
-	if len(s.b)-s.i < len(word) || string(s.b[s.i:s.i+len(word)]) != word {
-		return errJSON(s.i, "expected a value")
+// readLiteral reads true, false or null, as given by word.
+func (s *scanner) readLiteral(word string) *bulkhead.Error {
+	if len(s.body)-s.pos < len(word) || string(s.body[s.pos:s.pos+len(word)]) != word {
+		return errJSON(s.pos, "expected a value")
 	}
-	s.i += len(word)
+	s.pos += len(word)
 	return nil
 }
 
-// str reads a string; s.i is at its quote. It returns what is between the
-// quotes, and whether that has escapes.
-func (s *scanner) str() (raw []byte, esc bool, err *bulkhead.Error) {
-	start := s.i + 1
+// readRawString reads a string. It returns the bytes between the quotes, and whether they contain
+// escapes.
+func (s *scanner) readRawString() (raw []byte, hasEscapes bool, err *bulkhead.Error) {
+	start := s.pos + 1
 	for i := start; ; {
-		i = skipPlain(s.b, i)
-		if i >= len(s.b) {
-			return nil, false, errJSON(i, "a string does not end")
+		i = skipOrdinaryBytes(s.body, i)
+		if i >= len(s.body) {
+			return nil, false, errJSON(i, "a string is not terminated")
 		}
-		switch s.b[i] {
+		switch s.body[i] {
 		case '"':
-			s.i = i + 1
-			return s.b[start:i], esc, nil
+			s.pos = i + 1
+			return s.body[start:i], hasEscapes, nil
 		case '\\':
-			esc = true
-			if i, err = s.escape(i); err != nil {
+			hasEscapes = true
+			if i, err = s.skipEscape(i); err != nil {
 				return nil, false, err
 			}
 		default:
-			return nil, false, errJSON(i, "a string holds a control character")
+			return nil, false, errJSON(i, "a string contains a control character")
 		}
 	}
 }
 
-// text reads a string and unescapes it.
-func (s *scanner) text() ([]byte, *bulkhead.Error) {
-	raw, esc, err := s.str()
-	if err == nil && esc {
+// readString reads a string and unescapes it.
+func (s *scanner) readString() ([]byte, *bulkhead.Error) {
+	raw, hasEscapes, err := s.readRawString()
+	if err == nil && hasEscapes {
 		raw = unescape(raw)
 	}
 	return raw, err
 }
 
+// These masks have the lowest and the highest bit of each byte set.
 const (
-	ones  = 0x0101010101010101
-	highs = 0x8080808080808080
+	lowBits  = 0x0101010101010101
+	highBits = 0x8080808080808080
 )
 
-// skipPlain returns the index of the first quote, backslash or control byte at
-// or after i. It looks at eight bytes at a time: subtracting from a byte lane
-// sets its high bit when the lane was smaller, and a wrong hit can only be above
-// a true one, so the lowest hit is always true.
-func skipPlain(b []byte, i int) int {
+// skipOrdinaryBytes returns the index of the first quote, backslash or control character at or after
+// i. It tests eight bytes at a time: subtracting n from a byte sets its high bit if the byte was less
+// than n. A borrow can cause false matches only above a true match, so the lowest match is correct.
+func skipOrdinaryBytes(b []byte, i int) int {
 	for ; i+8 <= len(b); i += 8 {
 		x := binary.LittleEndian.Uint64(b[i:])
-		quote := x ^ ones*'"'
-		slash := x ^ ones*'\\'
-		hit := ((x-ones*0x20)&^x | (quote-ones)&^quote | (slash-ones)&^slash) & highs
+		quote := x ^ lowBits*'"'
+		slash := x ^ lowBits*'\\'
+		hit := ((x-lowBits*0x20)&^x | (quote-lowBits)&^quote | (slash-lowBits)&^slash) & highBits
 		if hit != 0 {
 			return i + bits.TrailingZeros64(hit)>>3
 		}
@@ -121,24 +129,25 @@ func skipPlain(b []byte, i int) int {
 	return i
 }
 
-// escape checks one escape at i and returns the index after it. Half a surrogate
-// pair is accepted, because clients cut texts within an emoji; key refuses it.
-func (s *scanner) escape(i int) (int, *bulkhead.Error) {
-	if i+1 >= len(s.b) {
-		return i, errJSON(i, "a string does not end")
+// skipEscape validates the escape sequence at i and returns the index after it. It accepts an
+// unpaired surrogate, because clients truncate texts within an emoji. readKey rejects those in keys.
+func (s *scanner) skipEscape(i int) (int, *bulkhead.Error) {
+	if i+1 >= len(s.body) {
+		return i, errJSON(i, "a string is not terminated")
 	}
-	switch s.b[i+1] {
+	switch s.body[i+1] {
 	case '"', '\\', '/', 'b', 'f', 'n', 'r', 't':
 		return i + 2, nil
 	case 'u':
-		if _, ok := hex4(s.b, i+2); ok {
+		if _, ok := parseHex4(s.body, i+2); ok {
 			return i + 6, nil
 		}
 	}
 	return i, errJSON(i, "an escape is malformed")
 }
 
-func hex4(b []byte, i int) (rune, bool) {
+// parseHex4 parses the four hexadecimal digits at b[i:].
+func parseHex4(b []byte, i int) (rune, bool) {
 	if i+4 > len(b) {
 		return 0, false
 	}
@@ -159,7 +168,7 @@ func hex4(b []byte, i int) (rune, bool) {
 	return r, true
 }
 
-// unescape decodes a string that str has accepted.
+// unescape decodes a string that readRawString has accepted. Unpaired surrogates become U+FFFD.
 func unescape(raw []byte) []byte {
 	out := make([]byte, 0, len(raw))
 	for i := 0; i < len(raw); i++ {
@@ -180,11 +189,12 @@ func unescape(raw []byte) []byte {
 		case 't':
 			out = append(out, '\t')
 		case 'u':
-			r, _ := hex4(raw, i+1)
+			r, _ := parseHex4(raw, i+1)
 			i += 4
 			if utf16.IsSurrogate(r) {
-				low, _ := hex4(raw, i+3)
-				if r = utf16.DecodeRune(r, low); r != utf8.RuneError && raw[i+1] == '\\' && raw[i+2] == 'u' {
+				low, _ := parseHex4(raw, i+3)
+				r = utf16.DecodeRune(r, low)
+				if r != utf8.RuneError && raw[i+1] == '\\' && raw[i+2] == 'u' {
 					i += 6
 				} else {
 					r = utf8.RuneError
@@ -198,39 +208,39 @@ func unescape(raw []byte) []byte {
 	return out
 }
 
-// number reads a number and returns its text.
-func (s *scanner) number() ([]byte, *bulkhead.Error) {
-	start := s.i
+// readNumber reads a number and returns its text.
+func (s *scanner) readNumber() ([]byte, *bulkhead.Error) {
+	start := s.pos
 	if s.at('-') {
-		s.i++
+		s.pos++
 	}
 	if s.at('0') {
-		s.i++
-	} else if !s.digits() {
+		s.pos++
+	} else if !s.skipDigits() {
 		return nil, errJSON(start, "a number is malformed")
 	}
 	if s.at('.') {
-		s.i++
-		if !s.digits() {
+		s.pos++
+		if !s.skipDigits() {
 			return nil, errJSON(start, "a number is malformed")
 		}
 	}
 	exp := s.at('e') || s.at('E')
 	if exp {
-		s.i++
+		s.pos++
 		if s.at('+') || s.at('-') {
-			s.i++
+			s.pos++
 		}
-		if !s.digits() {
+		if !s.skipDigits() {
 			return nil, errJSON(start, "a number is malformed")
 		}
 	}
-	text := s.b[start:s.i]
+	text := s.body[start:s.pos]
 	if len(text) > MaxNumber {
 		return nil, errJSON(start, "a number is too long")
 	}
-	// A number beyond float64 is an error to some parsers and infinity to
-	// others. Only an exponent or more than 300 digits can make one.
+	// Some parsers reject a number beyond the range of float64, and others read it as infinity. Such
+	// a number needs an exponent or more than 300 digits.
 	if exp || len(text) > 300 {
 		if _, err := strconv.ParseFloat(string(text), 64); err != nil {
 			return nil, errJSON(start, "a number is out of range")
@@ -239,11 +249,11 @@ func (s *scanner) number() ([]byte, *bulkhead.Error) {
 	return text, nil
 }
 
-// digits skips digits and reports whether there was one.
-func (s *scanner) digits() bool {
-	start := s.i
-	for s.i < len(s.b) && s.b[s.i]-'0' <= 9 {
-		s.i++
+// skipDigits skips digits and reports whether there were any.
+func (s *scanner) skipDigits() bool {
+	start := s.pos
+	for s.pos < len(s.body) && isDigit(s.body[s.pos]) {
+		s.pos++
 	}
-	return s.i > start
+	return s.pos > start
 }

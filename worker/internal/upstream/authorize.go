@@ -12,44 +12,56 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// authorize adds a key of p to req, whose header and body must be final.
-func (t *transport) authorize(ctx context.Context, req *http.Request, p *control.Provider, key int, info provider.Info, body []byte) error {
-	if key >= len(p.Credentials) {
+// authorize adds the credential that r selects to req. A signature covers the headers, so they must
+// not change afterwards.
+func (t *transport) authorize(ctx context.Context, req *http.Request, r Request) error {
+	if r.Credential >= len(r.Provider.Credentials) {
 		return nil
 	}
-	switch c := &p.Credentials[key]; {
-	case c.AccessKeyID != "":
-		sum := sha256.Sum256(body)
-		service, region := scope(p, req.URL.Hostname())
-		return v4.NewSigner().SignHTTP(ctx, aws.Credentials{AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken},
-			req, hex.EncodeToString(sum[:]), service, region, time.Now())
-	case c.TokenURL != "":
-		token, err := t.tokens[key].get(ctx)
+	credential := &r.Provider.Credentials[r.Credential]
+	switch {
+	case credential.AccessKeyID != "":
+		return signForAWS(ctx, req, r, credential)
+	case credential.TokenURL != "":
+		token, err := t.tokenSources[r.Credential].accessToken(ctx)
 		if err != nil {
 			return err
 		}
 		req.Header.Set("Authorization", "Bearer "+token)
-	case info.AuthHeader != "" && c.Text != "": // a client certificate may be all
-		req.Header.Set(info.AuthHeader, info.AuthPrefix+c.Text)
+	case r.Info.AuthHeader != "" && credential.Text != "": // a credential may consist of only a client certificate
+		req.Header.Set(r.Info.AuthHeader, r.Info.AuthPrefix+credential.Text)
 	}
 	return nil
 }
 
-// scope returns the service and the region for which requests to a host of Amazon's are
-// signed, such as bedrock-runtime.eu-west-1.amazonaws.com. The option "region" comes first.
-func scope(p *control.Provider, host string) (service, region string) {
-	service = "bedrock"
+// signForAWS signs req with AWS Signature Version 4. The provider's option "region" overrides the
+// region in the host name.
+func signForAWS(ctx context.Context, req *http.Request, r Request, credential *control.Credential) error {
+	keys := aws.Credentials{
+		AccessKeyID:     credential.AccessKeyID,
+		SecretAccessKey: credential.SecretAccessKey,
+		SessionToken:    credential.SessionToken,
+	}
+	bodyHash := sha256.Sum256(r.HTTP.Body)
+	service, region := parseAWSHost(req.URL.Hostname())
+	region = cmp.Or(r.Provider.Options["region"], region)
+	return v4.NewSigner().SignHTTP(ctx, keys, req, hex.EncodeToString(bodyHash[:]), service, region, time.Now())
+}
+
+// parseAWSHost returns the service and the region in a host name such as
+// bedrock-runtime.eu-west-1.amazonaws.com. For other hosts it returns "bedrock" and no region.
+func parseAWSHost(host string) (service, region string) {
 	labels := strings.Split(host, ".")
-	for i, l := range labels {
-		if i > 0 && strings.Count(l, "-") >= 2 && strings.ContainsAny(l[len(l)-1:], "0123456789") {
+	for i := 1; i < len(labels); i++ {
+		label := labels[i]
+		isRegion := strings.Count(label, "-") >= 2 && strings.ContainsAny(label[len(label)-1:], "0123456789")
+		if isRegion {
 			service, _, _ = strings.Cut(labels[i-1], "-runtime")
-			region = l
-			break
+			return service, label
 		}
 	}
-	return service, cmp.Or(p.Options["region"], region)
+	return "bedrock", ""
 }

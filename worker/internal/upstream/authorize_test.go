@@ -27,9 +27,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// signature computes Signature Version 4 of a request as AWS documents it for services other
-// than S3: each part of the path as it was sent is encoded once more.
-func signature(r *http.Request, body, secret string) string {
+// sigV4 computes the Signature Version 4 of a request as AWS documents it for services other than
+// S3, for which each segment of the path is encoded twice.
+func sigV4(r *http.Request, body, secret string) string {
 	_, auth, _ := strings.Cut(r.Header.Get("Authorization"), "AWS4-HMAC-SHA256 Credential=")
 	credential, rest, _ := strings.Cut(auth, ", SignedHeaders=")
 	signed, _, _ := strings.Cut(rest, ", ")
@@ -57,14 +57,14 @@ func signature(r *http.Request, body, secret string) string {
 	return hex.EncodeToString(key)
 }
 
-func TestSignature(t *testing.T) {
+func TestAWSRequestsAreSignedForTheirServiceAndRegion(t *testing.T) {
 	var got *http.Request
 	var body []byte
-	d := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+	d := startProvider(t, func(_ http.ResponseWriter, r *http.Request) {
 		got = r.Clone(context.Background())
 		body, _ = io.ReadAll(r.Body)
 	})
-	pool := New(d, alone{}, nil)
+	pool := New(d, validLease{}, nil)
 	defer pool.Close()
 	for host, scope := range map[string]string{
 		"bedrock-runtime.eu-west-1.amazonaws.com":               "/eu-west-1/bedrock/aws4_request",
@@ -79,30 +79,30 @@ func TestSignature(t *testing.T) {
 		p := &control.Provider{Name: "main", BaseURL: "http://" + host, Options: map[string]string{}, Credentials: []control.Credential{{AccessKeyID: "AKID", SecretAccessKey: "se/cret", SessionToken: "tok"}}}
 		_, p.Options["region"], _ = strings.Cut(options, "=")
 		r := &provider.Request{Path: "/model/arn%3Aaws%2Fx-v1:0/converse", Query: "a=1&b=2", Body: []byte(`{"a":1}`), Header: map[string]string{"accept": "x/y"}}
-		resp, err := pool.Send(t.Context(), p, 0, bearer(), r, "id", time.Minute)
+		resp, err := pool.Send(t.Context(), requestTo(p, r))
 		if err != nil {
 			t.Fatal(err)
 		}
-		read(t, resp)
+		readBody(t, resp)
 		auth := got.Header.Get("Authorization")
-		if !strings.Contains(auth, scope+", ") || !strings.HasSuffix(auth, "Signature="+signature(got, string(body), "se/cret")) || got.Header.Get("X-Amz-Security-Token") != "tok" {
+		if !strings.Contains(auth, scope+", ") || !strings.HasSuffix(auth, "Signature="+sigV4(got, string(body), "se/cret")) || got.Header.Get("X-Amz-Security-Token") != "tok" {
 			t.Errorf("%s: %s", host, auth)
 		}
 	}
 }
 
-// hosts connects names to addresses.
-type hosts map[string]string
+// namedDialer maps host names of the broker to addresses, and denies all other names.
+type namedDialer map[string]string
 
-func (h hosts) Dial(ctx context.Context, name string) (net.Conn, error) {
+func (h namedDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 	if h[name] == "" {
 		return nil, &control.BrokerError{Op: control.OpDial, Code: control.CodeDenied}
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", h[name])
 }
 
-// TestTokens: a key is exchanged once, over a connection of its own that the broker makes.
-func TestTokens(t *testing.T) {
+// The token endpoint is reached over a separate connection from the broker.
+func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
@@ -111,19 +111,23 @@ func TestTokens(t *testing.T) {
 	google, _ := json.Marshal(map[string]string{"client_email": "me@x", "private_key": string(private), "token_uri": "http://token.example/t"})
 	for auth, text := range map[string]string{"google": string(google), "entra": `{"tenant_id":"t","client_id":"c","client_secret":"s","token_uri":"http://token.example/t"}`} {
 		var exchanges atomic.Int64
-		answer := atomic.Value{}
+		issuerStatus := atomic.Value{}
 		issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			n := exchanges.Add(1)
 			form := map[string]string{"google": "urn:ietf:params:oauth:grant-type:jwt-bearer", "entra": "client_credentials"}
-			if r.Host != "token.example" || r.FormValue("grant_type") != form[auth] || auth == "google" && strings.Count(r.FormValue("assertion"), ".") != 2 ||
-				auth == "entra" && (r.FormValue("client_secret") != "s" || r.FormValue("scope") == "") {
+			hasProof := strings.Count(r.FormValue("assertion"), ".") == 2
+			if auth == "entra" {
+				hasProof = r.FormValue("client_secret") == "s" && r.FormValue("scope") != ""
+			}
+			if r.Host != "token.example" || r.FormValue("grant_type") != form[auth] || !hasProof {
 				t.Errorf("%s: asked %s with %v", auth, r.Host, r.Form)
 			}
 			w.Header().Set("Content-Type", "application/json")
-			if status := answer.Load().(int); status != 200 {
+			if status := issuerStatus.Load().(int); status != 200 {
 				w.WriteHeader(status)
 			}
-			fmt.Fprintf(w, `{"access_token":"t%d","token_type":"Bearer"%s}`, n, map[string]string{"google": `,"expires_in":3600`}[auth]) // the others may not tell
+			// Entra's response omits the optional expiry
+			fmt.Fprintf(w, `{"access_token":"t%d","token_type":"Bearer"%s}`, n, map[string]string{"google": `,"expires_in":3600`}[auth])
 		}))
 		defer issuer.Close()
 		api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get("Authorization")) }))
@@ -133,37 +137,37 @@ func TestTokens(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := &control.Provider{Name: "main", BaseURL: "http://api.example", Credentials: credentials}
-		pool := New(hosts{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, alone{}, nil)
+		pool := New(namedDialer{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, validLease{}, nil)
 		defer pool.Close()
 		send := func() (string, error) {
-			resp, err := pool.Send(t.Context(), p, 0, bearer(), ask(), "id", time.Minute)
+			resp, err := pool.Send(t.Context(), requestTo(p, testRequest()))
 			if err != nil {
 				return "", err
 			}
-			return read(t, resp), nil
+			return readBody(t, resp), nil
 		}
 
-		answer.Store(401)
+		issuerStatus.Store(401)
 		var e *bulkhead.Error
 		if _, err := send(); !IsNotSent(err) || !errors.As(err, &e) || e.Code != bulkhead.CodeUpstreamAuthFailed || !strings.Contains(e.Error(), "401") || strings.Contains(e.Error(), "access_token") {
 			t.Errorf("%s: refused key: %v", auth, err)
 		}
-		answer.Store(200)
+		issuerStatus.Store(200)
 		for range 3 {
 			if got, err := send(); got != "Bearer t2" || err != nil {
 				t.Errorf("%s: %q, %v", auth, got, err)
 			}
 		}
 
-		// The token nears its end: requests go on with it while the next one is fetched.
-		keeper := pool.transports["main"].tokens[0]
-		last := *keeper.newest.Load()
-		last.renew = time.Now()
-		keeper.newest.Store(&last)
+		// Near its expiry, the token stays in use while its successor is fetched.
+		source := pool.transports["main"].tokenSources[0]
+		last := *source.current.Load()
+		last.renewAt = time.Now()
+		source.current.Store(&last)
 		if got, err := send(); got != "Bearer t2" || err != nil {
 			t.Errorf("%s: while it is renewed: %q, %v", auth, got, err)
 		}
-		_, _, _ = keeper.flight.Do("", func() (any, error) { return nil, nil }) // waits for the exchange
+		_, _, _ = source.flight.Do("", func() (any, error) { return nil, nil }) // waits for the exchange
 		if got, err := send(); got != "Bearer t3" || err != nil || exchanges.Load() != 3 {
 			t.Errorf("%s: renewed: %q, %v after %d exchanges", auth, got, err, exchanges.Load())
 		}
@@ -174,30 +178,29 @@ func TestTokens(t *testing.T) {
 			t.Errorf("%s: another key: %q, %v", auth, got, err)
 		}
 
-		delete(pool.dialer.(hosts), "main@0")
-		keeper = pool.transports["main"].tokens[0]
-		last = *keeper.newest.Load()
-		last.renew = time.Now()
-		keeper.newest.Store(&last)
-		if _, err := keeper.exchange(); err == nil || !time.Now().Before(keeper.newest.Load().renew) {
+		delete(pool.dialer.(namedDialer), "main@0")
+		source = pool.transports["main"].tokenSources[0]
+		last = *source.current.Load()
+		last.renewAt = time.Now()
+		source.current.Store(&last)
+		if _, err := source.exchange(); err == nil || !time.Now().Before(source.current.Load().renewAt) {
 			t.Errorf("%s: after a failure, %v, it asks again at once", auth, err)
 		}
-		keeper.newest.Store(nil)
+		source.current.Store(nil)
 		if _, err := send(); !IsNotSent(err) || !strings.Contains(err.Error(), "denied") {
 			t.Errorf("%s: token endpoint out of reach: %v", auth, err)
 		}
 	}
 }
 
-// TestHostileTokens: whatever a token endpoint answers, nothing of it but a token gets to the
-// provider, and nothing into an error.
-func TestHostileTokens(t *testing.T) {
-	var asked, elsewhere atomic.Int64
-	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))
+// No part of a hostile response from the token endpoint may reach the provider or an error message.
+func TestHostileTokenResponseLeaksNothing(t *testing.T) {
+	var providerCalls, redirectedCalls atomic.Int64
+	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { providerCalls.Add(1) }))
 	defer api.Close()
-	inside := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { elsewhere.Add(1) }))
+	inside := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { redirectedCalls.Add(1) }))
 	defer inside.Close()
-	for name, answer := range map[string]http.HandlerFunc{
+	for name, respond := range map[string]http.HandlerFunc{
 		"redirect": func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, inside.URL, http.StatusTemporaryRedirect)
 		},
@@ -216,16 +219,16 @@ func TestHostileTokens(t *testing.T) {
 	} {
 		issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			answer(w, r)
+			respond(w, r)
 		}))
 		credentials, err := control.ParseCredentials("entra", `{"tenant_id":"t","client_id":"c","client_secret":"s","token_uri":"http://token.example/t"}`)
 		if err != nil {
 			t.Fatal(err)
 		}
-		pool := New(hosts{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, alone{}, nil)
-		_, err = pool.Send(t.Context(), &control.Provider{Name: "main", BaseURL: "http://api.example", Credentials: credentials}, 0, bearer(), ask(), "id", time.Minute)
-		if !IsNotSent(err) || strings.Contains(err.Error(), "secret") || asked.Load()+elsewhere.Load() > 0 {
-			t.Errorf("%s: %v; the provider was asked %d times, another host %d times", name, err, asked.Load(), elsewhere.Load())
+		pool := New(namedDialer{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, validLease{}, nil)
+		_, err = pool.Send(t.Context(), requestTo(&control.Provider{Name: "main", BaseURL: "http://api.example", Credentials: credentials}, testRequest()))
+		if !IsNotSent(err) || strings.Contains(err.Error(), "secret") || providerCalls.Load()+redirectedCalls.Load() > 0 {
+			t.Errorf("%s: %v; the provider was asked %d times, another host %d times", name, err, providerCalls.Load(), redirectedCalls.Load())
 		}
 		pool.Close()
 		issuer.Close()

@@ -8,66 +8,68 @@ import (
 	"time"
 )
 
-// body is a provider's answer, decoded. Its errors have texts of ours.
-type body struct {
-	io.Reader
-	raw      io.ReadCloser
-	detach   func() bool // the end of the caller's context no longer ends the exchange
-	cut      context.CancelCauseFunc
-	released bool
+// Release reads at most maxDrainBytes and waits at most drainTimeout for the end of a response.
+const (
+	maxDrainBytes = 64 << 10
+	drainTimeout  = time.Second
+)
+
+// responseBody is the decoded body of a provider's response. Its errors are redacted.
+type responseBody struct {
+	raw     io.ReadCloser
+	decoded io.Reader
+	abort   context.CancelCauseFunc // aborts the transfer and closes its connection
+	// detach keeps the caller's context from aborting the transfer. It returns false if that is too late.
+	detach   func() bool
+	released bool // Release has taken over raw
 }
 
 // Read implements io.Reader.
-func (b *body) Read(p []byte) (int, error) {
-	n, err := b.Reader.Read(p)
+func (b *responseBody) Read(p []byte) (int, error) {
+	n, err := b.decoded.Read(p)
 	if err != nil && err != io.EOF {
-		err = plain(err)
+		err = redact(err)
 	}
 	return n, err
 }
 
-// Close implements io.Closer. It cuts the connection if the answer has not ended.
-func (b *body) Close() error {
+// Close implements io.Closer. It closes the connection if the response has not ended.
+func (b *responseBody) Close() error {
 	if b.released {
 		return nil
 	}
 	b.detach()
-	b.cut(nil)
+	b.abort(nil)
 	return b.raw.Close()
 }
 
-// The most that Release reads, and the longest it waits for that.
-const (
-	restBytes = 64 << 10
-	restTime  = time.Second
-)
-
-// Release closes the body of an answer of Send that is complete for the caller, though
-// its transfer may not have ended. It returns at once. The connection serves other
-// requests if the transfer ends soon, and is cut otherwise.
-func (pl *Pool) Release(resp *http.Response) {
-	b := resp.Body.(*body)
-	if b.released = b.detach(); !b.released {
-		return // the exchange is being cut: Close does the rest
+// Release tells the pool that the caller has read all it needs from a response of Send, even though
+// the transfer may not have ended. The rest is drained in the background, so that the connection can
+// be reused; if that takes too long, the connection is closed. The caller must still close the body.
+func (pool *Pool) Release(resp *http.Response) {
+	body := resp.Body.(*responseBody)
+	body.released = body.detach()
+	if !body.released {
+		return // the transfer is already being aborted
 	}
-	pl.rests.Go(func() {
-		t := time.AfterFunc(restTime, func() { b.cut(context.DeadlineExceeded) })
-		defer t.Stop()
-		// An error means that the connection is of no more use.
-		_, _ = io.CopyN(io.Discard, b.raw, restBytes)
-		b.raw.Close()
-		b.cut(nil)
+
+	pool.draining.Go(func() {
+		timer := time.AfterFunc(drainTimeout, func() { body.abort(context.DeadlineExceeded) })
+		defer timer.Stop()
+		_, _ = io.CopyN(io.Discard, body.raw, maxDrainBytes) // after an error, the connection is not reused
+		body.raw.Close()
+		body.abort(nil)
 	})
 }
 
-// AdapterHeaders returns the headers of an answer that adapters get, by their names in lower case:
-// the type of its content, ids of the request, and what Amazon says of errors and usage.
-func AdapterHeaders(h http.Header) map[string]string {
-	out := map[string]string{}
-	for name, values := range h {
+// AdapterHeaders returns the response headers that adapters receive, with lowercase names: the
+// content type, request IDs, and Amazon's headers for errors and usage.
+func AdapterHeaders(header http.Header) map[string]string {
+	selected := map[string]string{}
+	for name, values := range header {
 		if name == "Content-Type" || strings.HasSuffix(name, "Request-Id") || strings.HasPrefix(name, "X-Amzn-") {
-			out[strings.ToLower(name)] = values[0]
+			selected[strings.ToLower(name)] = values[0]
 		}
 	}
-	return out
+	return selected
 }

@@ -18,9 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// TestEncodings: what a provider compresses unasked arrives decoded, each event as soon
-// as it was flushed.
-func TestEncodings(t *testing.T) {
+func TestCompressedStreamIsDecodedAsItArrives(t *testing.T) {
 	type writer interface {
 		io.WriteCloser
 		Flush() error
@@ -31,19 +29,19 @@ func TestEncodings(t *testing.T) {
 		}
 		return w
 	}
-	plain := func(w io.Writer) writer { return must(gzip.NewWriter(w), nil) }
+	newGzip := func(w io.Writer) writer { return must(gzip.NewWriter(w), nil) }
 	for name, encode := range map[string]func(io.Writer) writer{
-		"gzip": plain, "X-Gzip": plain,
+		"gzip": newGzip, "X-Gzip": newGzip,
 		"deflate":       func(w io.Writer) writer { return must(zlib.NewWriter(w), nil) },
 		"identity":      nil,
 		"br":            func(w io.Writer) writer { return must(brotli.NewWriter(w), nil) },
 		"zstd":          func(w io.Writer) writer { return must(zstd.NewWriter(w)) },
-		" deflate":      func(w io.Writer) writer { return must(flate.NewWriter(w, 5)) }, // raw, as some servers have it
+		" deflate":      func(w io.Writer) writer { return must(flate.NewWriter(w, 5)) }, // raw DEFLATE, as some servers send it
 		"identity, br ": func(w io.Writer) writer { return must(brotli.NewWriter(w), nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			goOn := make(chan struct{})
-			d := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			resume := make(chan struct{})
+			d := startProvider(t, func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Encoding", name)
 				if encode == nil {
 					io.WriteString(w, "one two")
@@ -53,13 +51,13 @@ func TestEncodings(t *testing.T) {
 				io.WriteString(z, "one")
 				z.Flush()
 				w.(http.Flusher).Flush()
-				<-goOn
+				<-resume
 				io.WriteString(z, " two")
 				z.Close()
 			})
-			pool := New(d, alone{}, nil)
+			pool := New(d, validLease{}, nil)
 			defer pool.Close()
-			resp, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "r", 10*time.Second)
+			resp, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest()))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -67,18 +65,16 @@ func TestEncodings(t *testing.T) {
 			if _, err := io.ReadFull(resp.Body, first[:]); err != nil || string(first[:]) != "one" {
 				t.Errorf("first event: %q, %v", first, err)
 			}
-			close(goOn)
-			if rest := read(t, resp); rest != " two" {
+			close(resume)
+			if rest := readBody(t, resp); rest != " two" {
 				t.Errorf("the rest is %q", rest)
 			}
 		})
 	}
 }
 
-// TestEncodingsInEachOther: they are undone in the reverse order, and none may take more
-// memory than every client must have.
-func TestEncodingsInEachOther(t *testing.T) {
-	for window, ok := range map[int]bool{maxWindow: true, 2 * maxWindow: false} {
+func TestNestedEncodingsAreDecodedWithBoundedWindow(t *testing.T) {
+	for window, ok := range map[int]bool{maxZstdWindow: true, 2 * maxZstdWindow: false} {
 		var packed bytes.Buffer
 		outer := gzip.NewWriter(&packed)
 		inner, err := zstd.NewWriter(outer, zstd.WithWindowSize(window))
@@ -89,55 +85,52 @@ func TestEncodingsInEachOther(t *testing.T) {
 		inner.Flush()
 		inner.Close()
 		outer.Close()
-		r, err := decode(http.Header{"Content-Encoding": {"zstd, gzip"}}, &packed)
+		r, err := decodeBody(http.Header{"Content-Encoding": {"zstd, gzip"}}, &packed)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b, err := io.ReadAll(r); (err == nil) != ok || ok && string(b) != "one" {
+		if b, err := io.ReadAll(r); (err == nil) != ok || (ok && string(b) != "one") {
 			t.Errorf("window of %d bytes: %q, %v", window, b, err)
 		}
 	}
 }
 
-// TestErrorsQuoteNothing: a provider that breaks the protocol may do so with the credential
-// that it has just received.
-func TestErrorsQuoteNothing(t *testing.T) {
-	for _, answer := range []string{
+// A malformed response may echo the credential that the provider has just received.
+func TestProtocolErrorsDoNotQuoteTheProvider(t *testing.T) {
+	for _, response := range []string{
 		"HTTP/1.1 200 OK\r\nsk-1\r\n\r\n",
 		"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nsk-1\r\n\r\n",
 	} {
-		d := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		d := startProvider(t, func(w http.ResponseWriter, _ *http.Request) {
 			c, _, err := http.NewResponseController(w).Hijack()
 			if err != nil {
 				t.Error(err)
 				return
 			}
-			io.WriteString(c, answer)
+			io.WriteString(c, response)
 			c.Close()
 		})
-		pool := New(d, alone{}, nil)
-		resp, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "r", 10*time.Second)
+		pool := New(d, validLease{}, nil)
+		resp, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest()))
 		if err == nil {
 			_, err = io.ReadAll(resp.Body)
 			resp.Body.Close()
 		}
 		if err == nil || strings.Contains(err.Error(), "sk-1") {
-			t.Errorf("%q: %v", answer, err)
+			t.Errorf("%q: %v", response, err)
 		}
 		pool.Close()
 	}
 }
 
-// TestUnknownEncoding is an error with a code, not bytes that nobody can read. So are more
-// encodings than anybody uses, each of which takes memory.
-func TestUnknownEncoding(t *testing.T) {
+func TestUnsupportedEncodingIsAnError(t *testing.T) {
 	for encoding, body := range map[string]string{"exi": "x", "gzip": "no gzip", "gzip" + strings.Repeat(",gzip", 3): "x"} {
-		d := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		d := startProvider(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Encoding", encoding)
 			io.WriteString(w, body)
 		})
-		pool := New(d, alone{}, nil)
-		resp, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "r", 10*time.Second)
+		pool := New(d, validLease{}, nil)
+		resp, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest()))
 		if err == nil {
 			_, err = io.ReadAll(resp.Body)
 			resp.Body.Close()
@@ -150,16 +143,14 @@ func TestUnknownEncoding(t *testing.T) {
 	}
 }
 
-// TestRelease: the connection of a complete answer serves the next request though its
-// end came later, and is closed if the end does not come.
-func TestRelease(t *testing.T) {
+func TestReleaseReusesConnectionOnlyIfBodyEnds(t *testing.T) {
 	t.Parallel()
 	for _, ends := range []bool{true, false} {
 		released, closed := make(chan struct{}), make(chan struct{})
 		var addresses []string
-		d := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		d := startProvider(t, func(w http.ResponseWriter, r *http.Request) {
 			addresses = append(addresses, r.RemoteAddr)
-			io.WriteString(w, "answer")
+			io.WriteString(w, "result")
 			w.(http.Flusher).Flush()
 			if len(addresses) > 1 {
 				return
@@ -170,8 +161,8 @@ func TestRelease(t *testing.T) {
 				close(closed)
 			}
 		})
-		pool := New(d, alone{}, nil)
-		resp, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "r", 10*time.Second)
+		pool := New(d, validLease{}, nil)
+		resp, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -185,14 +176,14 @@ func TestRelease(t *testing.T) {
 			select {
 			case <-closed:
 			case <-time.After(time.Minute):
-				t.Error("the connection stays open for ever")
+				t.Error("the connection stays open forever")
 			}
 		}
-		pool.rests.Wait()
-		if resp, err = pool.Send(t.Context(), main(), 0, bearer(), ask(), "r", 10*time.Second); err != nil {
+		pool.draining.Wait()
+		if resp, err = pool.Send(t.Context(), requestTo(testProvider(), testRequest())); err != nil {
 			t.Fatal(err)
 		}
-		read(t, resp)
+		readBody(t, resp)
 		if (addresses[0] == addresses[1]) != ends {
 			t.Errorf("ends %v: connections from %v", ends, addresses)
 		}
@@ -200,16 +191,14 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// TestDecodedSizeIsTheReaders: a small answer that unfolds without end is read no further
-// than its reader wants.
-func TestDecodedSizeIsTheReaders(t *testing.T) {
+func TestCompressionBombIsDecodedLazily(t *testing.T) {
 	var bomb bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&bomb, gzip.BestSpeed)
 	io.WriteString(z, strings.Repeat("a", 8<<20))
 	z.Close()
 	h := http.Header{"Content-Encoding": {"gzip"}}
 	raw := bytes.NewReader(bomb.Bytes())
-	r, err := decode(h, raw)
+	r, err := decodeBody(h, raw)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,8 +5,10 @@ import (
 	"compress/flate"
 	"compress/gzip"
 	"compress/zlib"
+	"encoding/binary"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -15,78 +17,88 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// decoder undoes one content encoding. It begins with the first Read, because that is
-// when the first bytes are waited for.
-type decoder struct {
-	src  io.Reader
-	open func(io.Reader) (io.Reader, error)
-	out  io.Reader
+const (
+	// maxEncodings limits the nested content encodings of a response, because each needs memory.
+	maxEncodings = 3
+	// maxZstdWindow is the largest window in bytes that RFC 9659 requires HTTP clients to support.
+	maxZstdWindow = 8 << 20
+)
+
+var errUnsupportedEncoding = bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse,
+	"The provider's response has an unsupported content encoding.")
+
+// decompressors is the read-only table of supported content encodings.
+var decompressors = map[string]func(io.Reader) (io.Reader, error){
+	"gzip":    newGzipReader,
+	"x-gzip":  newGzipReader,
+	"deflate": newDeflateReader,
+	"br":      func(r io.Reader) (io.Reader, error) { return brotli.NewReader(r), nil },
+	"zstd":    newZstdReader,
+}
+
+// decodeBody returns a reader that removes the content encodings listed in header, and converts
+// Amazon's binary event streams to server-sent events. Some providers and proxies compress their
+// responses although they are asked not to.
+func decodeBody(header http.Header, body io.Reader) (io.Reader, error) {
+	encodings := strings.Split(strings.Join(header["Content-Encoding"], ","), ",")
+	if len(encodings) > maxEncodings {
+		return nil, errUnsupportedEncoding
+	}
+	for _, encoding := range slices.Backward(encodings) {
+		encoding = strings.ToLower(strings.TrimSpace(encoding))
+		if encoding == "" || encoding == "identity" {
+			continue
+		}
+		open := decompressors[encoding]
+		if open == nil {
+			return nil, errUnsupportedEncoding
+		}
+		body = &lazyDecompressor{source: body, open: open}
+	}
+
+	if strings.HasPrefix(header.Get("Content-Type"), eventStreamType) {
+		body = &eventStreamReader{source: bufio.NewReader(body)}
+	}
+	return body, nil
+}
+
+// lazyDecompressor opens its decompressor on the first Read. Opening one reads from the source, and
+// Send must not wait for the body.
+type lazyDecompressor struct {
+	source io.Reader
+	open   func(io.Reader) (io.Reader, error)
+	reader io.Reader
 }
 
 // Read implements io.Reader.
-func (d *decoder) Read(p []byte) (int, error) {
-	if d.out == nil {
-		out, err := d.open(d.src)
+func (d *lazyDecompressor) Read(p []byte) (int, error) {
+	if d.reader == nil {
+		reader, err := d.open(d.source)
 		if err != nil {
 			return 0, err
 		}
-		d.out = out
+		d.reader = reader
 	}
-	return d.out.Read(p)
+	return d.reader.Read(p)
 }
 
-// decode returns r without the content encodings that h names, and a binary event stream as
-// server-sent events. Providers and proxies compress although they are asked not to.
-func decode(h http.Header, r io.Reader) (io.Reader, error) {
-	names := strings.Split(strings.Join(h["Content-Encoding"], ","), ",")
-	if len(names) > maxEncodings {
-		return nil, errEncoding
-	}
-	for i := len(names) - 1; i >= 0; i-- {
-		d := &decoder{src: r}
-		switch strings.ToLower(strings.TrimSpace(names[i])) {
-		case "", "identity":
-			continue
-		case "gzip", "x-gzip":
-			d.open = func(r io.Reader) (io.Reader, error) { return gzip.NewReader(r) }
-		case "deflate":
-			d.open = inflate
-		case "br":
-			d.open = func(r io.Reader) (io.Reader, error) { return brotli.NewReader(r), nil }
-		case "zstd":
-			d.open = func(r io.Reader) (io.Reader, error) {
-				return zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
-			}
-		default:
-			return nil, errEncoding
-		}
-		r = d
-	}
-	if strings.HasPrefix(h.Get("Content-Type"), framesType) {
-		r = &frames{src: bufio.NewReader(r)}
-	}
-	return r, nil
+func newGzipReader(r io.Reader) (io.Reader, error) { return gzip.NewReader(r) }
+
+func newZstdReader(r io.Reader) (io.Reader, error) {
+	return zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxZstdWindow))
 }
 
-// maxEncodings is how many encodings an answer may have, one in the other. Each holds up to
-// maxWindow of memory.
-const maxEncodings = 3
-
-// maxWindow is the largest window in bytes that an HTTP client must support for zstd,
-// by RFC 9659.
-const maxWindow = 8 << 20
-
-var errEncoding = bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's answer has an unknown content encoding.")
-
-// inflate reads "deflate", which is zlib's format by RFC 9110 and raw for some servers.
-func inflate(r io.Reader) (io.Reader, error) {
-	b := bufio.NewReader(r)
-	head, err := b.Peek(2)
+// newDeflateReader decodes the encoding "deflate". RFC 9110 defines it as the zlib format, but some
+// servers send raw DEFLATE data.
+func newDeflateReader(r io.Reader) (io.Reader, error) {
+	buffered := bufio.NewReader(r)
+	header, err := buffered.Peek(2)
 	if err != nil {
 		return nil, err
 	}
-	if head[0]&0xf == 8 && (uint(head[0])<<8|uint(head[1]))%31 == 0 {
-		return zlib.NewReader(b)
+	isZlib := header[0]&0xf == 8 && binary.BigEndian.Uint16(header)%31 == 0 // RFC 1950, section 2.2
+	if isZlib {
+		return zlib.NewReader(buffered)
 	}
-	return flate.NewReader(b), nil
+	return flate.NewReader(buffered), nil
 }

@@ -22,48 +22,53 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// dialer connects every provider to one address and counts.
-type dialer struct {
-	address string
-	dials   atomic.Int64
-	err     error
-	asked   atomic.Value // the name of the last provider
+// fixedDialer connects every provider to the same address and counts the dials.
+type fixedDialer struct {
+	address      string
+	dials        atomic.Int64
+	err          error
+	lastProvider atomic.Value // name of the provider that was dialed last
 }
 
-func (d *dialer) Dial(ctx context.Context, name string) (net.Conn, error) {
+func (d *fixedDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 	d.dials.Add(1)
-	d.asked.Store(name)
+	d.lastProvider.Store(name)
 	if d.err != nil {
 		return nil, d.err
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", d.address)
 }
 
-func serve(t *testing.T, h http.HandlerFunc) *dialer {
+func startProvider(t *testing.T, h http.HandlerFunc) *fixedDialer {
 	t.Helper()
 	s := httptest.NewServer(h)
 	t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
-	return &dialer{address: s.Listener.Addr().String()}
+	return &fixedDialer{address: s.Listener.Addr().String()}
 }
 
-// alone is the lease of a node without a cluster.
-type alone struct{}
+// validLease is a Lease that never expires.
+type validLease struct{}
 
-func (alone) Check() error { return nil }
+func (validLease) Check() error { return nil }
 
-func main() *control.Provider {
+func testProvider() *control.Provider {
 	return &control.Provider{Name: "main", BaseURL: "http://provider.example/v1/", Credentials: []control.Credential{{Text: "sk-1"}}}
 }
 
-func bearer() provider.Info {
+// requestTo returns a Request with bearer authentication and a generous connect timeout.
+func requestTo(p *control.Provider, r *provider.Request) Request {
+	return Request{Provider: p, Info: bearerAuth(), HTTP: r, ID: "id", ConnectTimeout: time.Minute}
+}
+
+func bearerAuth() provider.Info {
 	return provider.Info{AuthHeader: "Authorization", AuthPrefix: "Bearer "}
 }
 
-func ask() *provider.Request {
+func testRequest() *provider.Request {
 	return &provider.Request{Path: "/chat/completions", Body: []byte(`{"a":1}`), Header: map[string]string{"openai-project": "p1"}}
 }
 
-func read(t *testing.T, r *http.Response) string {
+func readBody(t *testing.T, r *http.Response) string {
 	t.Helper()
 	defer r.Body.Close()
 	b, err := io.ReadAll(r.Body)
@@ -73,26 +78,25 @@ func read(t *testing.T, r *http.Response) string {
 	return string(b)
 }
 
-// TestRequest: the whole request as the provider sees it.
-func TestRequest(t *testing.T) {
+func TestProviderReceivesOnlyIntendedHeaders(t *testing.T) {
 	var got *http.Request
 	var body []byte
-	d := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) {
 		got = r.Clone(context.Background())
 		body, _ = io.ReadAll(r.Body)
 		io.WriteString(w, "ok")
 	})
-	pool := New(d, alone{}, nil)
+	pool := New(d, validLease{}, nil)
 	defer pool.Close()
-	resp, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "req_1-1", time.Minute)
+	resp, err := pool.Send(t.Context(), Request{Provider: testProvider(), Info: bearerAuth(), HTTP: testRequest(), ID: "req_1-1", ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text := read(t, resp); text != "ok" {
-		t.Errorf("answer %q", text)
+	if text := readBody(t, resp); text != "ok" {
+		t.Errorf("response %q", text)
 	}
-	if got.Method != "POST" || got.URL.Path != "/v1/chat/completions" || got.Host != "provider.example" || string(body) != `{"a":1}` || d.asked.Load() != "main" {
-		t.Errorf("%s %s on %s: %s, dialled %v", got.Method, got.URL, got.Host, body, d.asked.Load())
+	if got.Method != "POST" || got.URL.Path != "/v1/chat/completions" || got.Host != "provider.example" || string(body) != `{"a":1}` || d.lastProvider.Load() != "main" {
+		t.Errorf("%s %s on %s: %s, dialed %v", got.Method, got.URL, got.Host, body, d.lastProvider.Load())
 	}
 	want := map[string]string{
 		"Authorization": "Bearer sk-1", "Content-Type": "application/json", "Content-Length": "7", "User-Agent": "bulkhead", "Accept-Encoding": "identity",
@@ -109,13 +113,12 @@ func TestRequest(t *testing.T) {
 	}
 }
 
-// TestRequestLine: what the adapter asks for arrives byte for byte.
-func TestRequestLine(t *testing.T) {
+func TestMethodPathAndQueryArriveUnchanged(t *testing.T) {
 	var line, kind string
-	d := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) {
 		line, kind = r.Method+" "+r.RequestURI, r.Header.Get("Content-Type")+" "+r.Header.Get("Content-Length")
 	})
-	pool := New(d, alone{}, nil)
+	pool := New(d, validLease{}, nil)
 	defer pool.Close()
 	for _, c := range []struct {
 		base       string
@@ -129,22 +132,22 @@ func TestRequestLine(t *testing.T) {
 		{"http://p.example/v1/", provider.Request{Path: "/v1/messages"}, "POST /v1/messages", " 0"},
 		{"http://p.example/v1", provider.Request{Path: "/responses/r_1/cancel"}, "POST /v1/responses/r_1/cancel", " 0"},
 	} {
-		resp, err := pool.Send(t.Context(), &control.Provider{Name: "main", BaseURL: c.base}, 0, provider.Info{}, &c.r, "id", time.Minute)
+		resp, err := pool.Send(t.Context(), Request{Provider: &control.Provider{Name: "main", BaseURL: c.base}, Info: provider.Info{}, HTTP: &c.r, ID: "id", ConnectTimeout: time.Minute})
 		if err != nil {
 			t.Errorf("%s: %v", c.line, err)
 			continue
 		}
-		read(t, resp)
+		readBody(t, resp)
 		if line != c.line || kind != c.kind {
 			t.Errorf("%q %q, want %q %q", line, kind, c.line, c.kind)
 		}
 	}
-	if _, err := pool.Send(t.Context(), main(), 0, bearer(), &provider.Request{Path: "/%zz"}, "id", time.Minute); !IsNotSent(err) {
+	if _, err := pool.Send(t.Context(), requestTo(testProvider(), &provider.Request{Path: "/%zz"})); !IsNotSent(err) {
 		t.Errorf("path that cannot be decoded: %v", err)
 	}
 }
 
-func TestHeader(t *testing.T) {
+func TestAdapterHeadersAreAnAllowList(t *testing.T) {
 	h := http.Header{"Content-Type": {"text/plain"}, "X-Amzn-Errortype": {"A:b"}, "X-Amzn-Bedrock-Input-Token-Count": {"3"}, "Request-Id": {"r"}, "Set-Cookie": {"s"}, "Server": {"x"}}
 	want := map[string]string{"content-type": "text/plain", "x-amzn-errortype": "A:b", "x-amzn-bedrock-input-token-count": "3", "request-id": "r"}
 	if got := AdapterHeaders(h); !maps.Equal(got, want) {
@@ -152,40 +155,38 @@ func TestHeader(t *testing.T) {
 	}
 }
 
-// TestRedirectsAreAnswers: nothing is followed.
-func TestRedirectsAreAnswers(t *testing.T) {
+func TestRedirectsAreNotFollowed(t *testing.T) {
 	for _, status := range []int{301, 302, 303, 307, 308} {
 		asked := 0
-		d := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		d := startProvider(t, func(w http.ResponseWriter, r *http.Request) {
 			asked++
 			w.Header().Set("Location", "/elsewhere")
 			w.WriteHeader(status)
 		})
-		pool := New(d, alone{}, nil)
-		resp, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute)
+		pool := New(d, validLease{}, nil)
+		resp, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest()))
 		if err != nil {
 			t.Fatal(err)
 		}
-		read(t, resp)
+		readBody(t, resp)
 		if resp.StatusCode != status || asked != 1 {
-			t.Errorf("%d: answered %d after %d requests", status, resp.StatusCode, asked)
+			t.Errorf("%d: status %d after %d requests", status, resp.StatusCode, asked)
 		}
 		pool.Close()
 	}
 }
 
-// TestConnectionsAreReused while the provider stays, and only then.
-func TestConnectionsAreReused(t *testing.T) {
-	d := serve(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
-	pool := New(d, alone{}, nil)
+func TestConnectionsAreReusedWhileProviderIsUnchanged(t *testing.T) {
+	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
+	pool := New(d, validLease{}, nil)
 	defer pool.Close()
 	send := func(p *control.Provider) {
 		t.Helper()
-		resp, err := pool.Send(t.Context(), p, 0, bearer(), ask(), "id", time.Minute)
+		resp, err := pool.Send(t.Context(), requestTo(p, testRequest()))
 		if err != nil {
 			t.Fatal(err)
 		}
-		read(t, resp)
+		readBody(t, resp)
 	}
 	expect := func(n int64, why string) {
 		t.Helper()
@@ -193,14 +194,14 @@ func TestConnectionsAreReused(t *testing.T) {
 			t.Errorf("%s: %d dials, want %d", why, got, n)
 		}
 	}
-	send(main())
-	send(main())
+	send(testProvider())
+	send(testProvider())
 	expect(1, "the same provider")
-	moved := main()
+	moved := testProvider()
 	moved.BaseURL = "http://provider.example/v2"
 	send(moved)
 	expect(2, "another address")
-	other := main()
+	other := testProvider()
 	other.Name = "other"
 	send(other)
 	expect(3, "another provider")
@@ -211,47 +212,46 @@ func TestConnectionsAreReused(t *testing.T) {
 	expect(4, "dropped")
 }
 
-// TestNotSent: which errors prove that the provider saw nothing.
-func TestNotSent(t *testing.T) {
-	d := serve(t, func(w http.ResponseWriter, r *http.Request) {
+func TestIsNotSentOnlyIfProviderCannotHaveTheRequest(t *testing.T) {
+	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.URL.Path == "/v1/cut" {
 			panic(http.ErrAbortHandler)
 		}
 		<-r.Context().Done()
 	})
-	refused := &dialer{err: syscall.ECONNREFUSED}
-	plainServer := serve(t, func(http.ResponseWriter, *http.Request) {})
-	secure := main()
+	refused := &fixedDialer{err: syscall.ECONNREFUSED}
+	plainServer := startProvider(t, func(http.ResponseWriter, *http.Request) {})
+	secure := testProvider()
 	secure.BaseURL = "https://provider.example/v1"
-	broken := main()
+	broken := testProvider()
 	broken.BaseURL = "http://%zz"
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	over, end := context.WithCancel(t.Context())
 	end()
-	badHeader := ask()
+	badHeader := testRequest()
 	badHeader.Header = map[string]string{"X-Evil": "a\r\nHost: b"}
-	cut := ask()
+	cut := testRequest()
 	cut.Path = "/cut"
 	for _, c := range []struct {
 		name string
-		d    *dialer
+		d    *fixedDialer
 		p    *control.Provider
 		r    *provider.Request
 		ctx  context.Context
 		want bool
 	}{
-		{"refused", refused, main(), ask(), t.Context(), true},
-		{"no TLS there", plainServer, secure, ask(), t.Context(), true},
-		{"bad url", d, broken, ask(), t.Context(), true},
-		{"bad header", d, main(), badHeader, t.Context(), true},
-		{"over before", d, main(), ask(), over, true},
-		{"cut after the request", d, main(), cut, t.Context(), false},
-		{"silent", d, main(), ask(), short, false},
+		{"refused", refused, testProvider(), testRequest(), t.Context(), true},
+		{"server without TLS", plainServer, secure, testRequest(), t.Context(), true},
+		{"bad url", d, broken, testRequest(), t.Context(), true},
+		{"bad header", d, testProvider(), badHeader, t.Context(), true},
+		{"context already canceled", d, testProvider(), testRequest(), over, true},
+		{"closed after the request", d, testProvider(), cut, t.Context(), false},
+		{"silent", d, testProvider(), testRequest(), short, false},
 	} {
-		pool := New(c.d, alone{}, nil)
-		resp, err := pool.Send(c.ctx, c.p, 0, bearer(), c.r, "id", time.Minute)
+		pool := New(c.d, validLease{}, nil)
+		resp, err := pool.Send(c.ctx, requestTo(c.p, c.r))
 		if err == nil {
 			resp.Body.Close()
 			t.Errorf("%s: status %d", c.name, resp.StatusCode)
@@ -265,35 +265,32 @@ func TestNotSent(t *testing.T) {
 	}
 }
 
-// TestStaleConnection: a connection that the provider closed while it was idle
-// loses no request, and when nobody listens any more nothing was sent.
-func TestStaleConnection(t *testing.T) {
+func TestStoppedProviderCountsAsNotSent(t *testing.T) {
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	d := &dialer{address: up.Listener.Addr().String()}
-	pool := New(d, alone{}, nil)
+	d := &fixedDialer{address: up.Listener.Addr().String()}
+	pool := New(d, validLease{}, nil)
 	defer pool.Close()
 	for i := range 2 {
-		resp, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute)
+		resp, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest()))
 		if err != nil {
 			t.Fatalf("request %d: %v", i, err)
 		}
-		read(t, resp)
+		readBody(t, resp)
 	}
 	up.CloseClientConnections()
 	up.Close()
-	_, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute)
+	_, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest()))
 	if err == nil {
-		t.Fatal("an answer from nobody")
+		t.Fatal("a stopped provider responded")
 	}
-	// Whether the transport had seen the end of the idle connection is a race; a
-	// second try has none to use.
-	if _, err = pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute); !IsNotSent(err) {
-		t.Errorf("nobody listens: %v", err)
+	// The transport may or may not have noticed that the idle connection was closed. The second
+	// request has no connection to reuse, so its result is deterministic.
+	if _, err = pool.Send(t.Context(), requestTo(testProvider(), testRequest())); !IsNotSent(err) {
+		t.Errorf("stopped provider: %v", err)
 	}
 }
 
-// TestTLS is verified against the given roots and the host's name, end to end.
-func TestTLS(t *testing.T) {
+func TestTLSVerifiesRootsAndHostName(t *testing.T) {
 	up := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.TLS.ServerName) }))
 	defer up.Close()
 	trusted := x509.NewCertPool()
@@ -309,13 +306,13 @@ func TestTLS(t *testing.T) {
 		{"unknown authority", x509.NewCertPool(), "example.com", false},
 		{"no roots at all", nil, "example.com", false},
 	} {
-		pool := New(&dialer{address: up.Listener.Addr().String()}, alone{}, c.roots)
-		p := main()
+		pool := New(&fixedDialer{address: up.Listener.Addr().String()}, validLease{}, c.roots)
+		p := testProvider()
 		p.BaseURL = "https://" + c.host + "/v1"
-		resp, err := pool.Send(t.Context(), p, 0, bearer(), ask(), "id", time.Minute)
+		resp, err := pool.Send(t.Context(), requestTo(p, testRequest()))
 		switch {
 		case err == nil && c.ok:
-			if name := read(t, resp); name != c.host {
+			if name := readBody(t, resp); name != c.host {
 				t.Errorf("%s: server name %q", c.name, name)
 			}
 		case err == nil:
@@ -326,26 +323,23 @@ func TestTLS(t *testing.T) {
 		}
 		pool.Close()
 	}
-	if pool := New(&dialer{}, alone{}, nil); pool.roots == nil {
-		t.Error("no roots means the host's")
+	if pool := New(&fixedDialer{}, validLease{}, nil); pool.roots == nil {
+		t.Error("nil roots would select the host's roots")
 	}
 }
 
 var errDial = errors.New("dial")
 
-// TestCause: what went wrong stays readable.
-func TestCause(t *testing.T) {
-	pool := New(&dialer{err: errDial}, alone{}, nil)
+func TestSendWrapsTheDialError(t *testing.T) {
+	pool := New(&fixedDialer{err: errDial}, validLease{}, nil)
 	defer pool.Close()
-	if _, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute); !errors.Is(err, errDial) || !strings.Contains(err.Error(), "main") {
+	if _, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest())); !errors.Is(err, errDial) || !strings.Contains(err.Error(), "main") {
 		t.Errorf("%v", err)
 	}
 }
 
-// TestPrivateTrust: a provider with roots, a name and a client certificate of its own is served with
-// these, and one without trusts nothing of them. What a refused handshake says proves that nothing
-// was sent.
-func TestPrivateTrust(t *testing.T) {
+// Removing any one of the three settings must make the handshake fail before anything is sent.
+func TestProviderUsesItsOwnCANameAndClientCertificate(t *testing.T) {
 	asked := atomic.Int64{}
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { asked.Add(1); io.WriteString(w, "ok") }))
 	s.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
@@ -362,13 +356,14 @@ func TestPrivateTrust(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	whole := control.Provider{Name: "main", BaseURL: "https://10.0.0.1/v1", CA: ca, ServerName: "example.com", Credentials: client} // httptest's certificate is for that name
-	pool := New(&dialer{address: s.Listener.Addr().String()}, alone{}, nil)
+	// httptest's certificate is valid for this name
+	whole := control.Provider{Name: "main", BaseURL: "https://10.0.0.1/v1", CA: ca, ServerName: "example.com", Credentials: client}
+	pool := New(&fixedDialer{address: s.Listener.Addr().String()}, validLease{}, nil)
 	defer pool.Close()
 	send := func(p control.Provider) error {
-		r, err := pool.Send(t.Context(), &p, 0, bearer(), ask(), "id", time.Minute)
+		r, err := pool.Send(t.Context(), requestTo(&p, testRequest()))
 		if err == nil {
-			read(t, r)
+			readBody(t, r)
 		}
 		return err
 	}

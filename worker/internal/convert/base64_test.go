@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestVectors: numbers become base64 and all else stays, however the answer is cut.
-func TestVectors(t *testing.T) {
+func TestBase64EncoderConvertsOnlyNumericVectors(t *testing.T) {
 	var long []byte
 	for range 2000 {
 		long = binary.LittleEndian.AppendUint32(long, math.Float32bits(-0.25))
@@ -27,7 +26,7 @@ func TestVectors(t *testing.T) {
 				got = append(got, v.Feed([]byte(rest[:min(size, len(rest))]))...)
 			}
 			if string(got) != want {
-				t.Errorf("in pieces of %d: got %.200s, want %.200s", size, got, want)
+				t.Errorf("in chunks of %d: got %.200s, want %.200s", size, got, want)
 			}
 		}
 	}

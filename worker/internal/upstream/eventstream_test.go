@@ -12,9 +12,9 @@ import (
 	"testing/iotest"
 )
 
-// frame encodes a message by the description of the format in Amazon's documents of
-// "application/vnd.amazon.eventstream": all headers are of type 7, a text.
-func frame(payload string, headers ...string) []byte {
+// encodeMessage encodes a message of the format application/vnd.amazon.eventstream. headers alternates
+// names and values, which all have type 7 (string).
+func encodeMessage(payload string, headers ...string) []byte {
 	var head []byte
 	for i := 0; i < len(headers); i += 2 {
 		head = append(append(head, byte(len(headers[i]))), headers[i]...)
@@ -27,9 +27,9 @@ func frame(payload string, headers ...string) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
-func decoded(t *testing.T, r io.Reader) (string, error) {
+func decodeEventStream(t *testing.T, r io.Reader) (string, error) {
 	t.Helper()
-	r, err := decode(http.Header{"Content-Type": {framesType}}, r)
+	r, err := decodeBody(http.Header{"Content-Type": {eventStreamType}}, r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,13 +37,13 @@ func decoded(t *testing.T, r io.Reader) (string, error) {
 	return string(b), err
 }
 
-func TestFrames(t *testing.T) {
+func TestAmazonEventStreamBecomesServerSentEvents(t *testing.T) {
 	in := bytes.Join([][]byte{
-		frame(`{"a":"ü"}`, ":message-type", "event", ":event-type", "messageStart"),
-		frame("{\r\n\"a\": 1\n}", ":event-type", "metadata"),
-		frame(`{"bytes":"eyJ0IjoxfQ==","p":"abcd"}`, ":event-type", "chunk"),
-		frame(`{"message":"slow"}`, ":message-type", "exception", ":exception-type", "throttlingException"),
-		frame("", ":event-type", "a\nb"),
+		encodeMessage(`{"a":"ü"}`, ":message-type", "event", ":event-type", "messageStart"),
+		encodeMessage("{\r\n\"a\": 1\n}", ":event-type", "metadata"),
+		encodeMessage(`{"bytes":"eyJ0IjoxfQ==","p":"abcd"}`, ":event-type", "chunk"),
+		encodeMessage(`{"message":"slow"}`, ":message-type", "exception", ":exception-type", "throttlingException"),
+		encodeMessage("", ":event-type", "a\nb"),
 	}, nil)
 	want := "event: messageStart\ndata: {\"a\":\"ü\"}\n\n" +
 		"event: metadata\ndata: {  \"a\": 1 }\n\n" +
@@ -51,23 +51,23 @@ func TestFrames(t *testing.T) {
 		"event: throttlingException\ndata: {\"message\":\"slow\"}\n\n" +
 		"event: a b\ndata: \n\n"
 	for name, r := range map[string]io.Reader{"whole": bytes.NewReader(in), "byte by byte": iotest.OneByteReader(bytes.NewReader(in))} {
-		if got, err := decoded(t, r); got != want || err != nil {
+		if got, err := decodeEventStream(t, r); got != want || err != nil {
 			t.Errorf("%s: %q, %v; want %q", name, got, err, want)
 		}
 	}
 	for cut := range in {
 		var ends error
-		if boundary(in, cut) != cut {
+		if lastMessageEnd(in, cut) != cut {
 			ends = io.ErrUnexpectedEOF
 		}
-		if got, err := decoded(t, bytes.NewReader(in[:cut])); !strings.HasPrefix(want, got) || err != ends {
+		if got, err := decodeEventStream(t, bytes.NewReader(in[:cut])); !strings.HasPrefix(want, got) || err != ends {
 			t.Errorf("cut after %d bytes: %q, %v", cut, got, err)
 		}
 	}
 }
 
-// boundary returns the last end of a message in b[:cut].
-func boundary(b []byte, cut int) (at int) {
+// lastMessageEnd returns the end of the last complete message in b[:cut].
+func lastMessageEnd(b []byte, cut int) (at int) {
 	for at+4 <= cut {
 		next := at + int(binary.BigEndian.Uint32(b[at:]))
 		if next > cut {
@@ -78,9 +78,8 @@ func boundary(b []byte, cut int) (at int) {
 	return at
 }
 
-// TestHostileFrames: each is an error, and none costs the memory that it claims.
-func TestHostileFrames(t *testing.T) {
-	good := frame(`{"a":1}`, ":event-type", "x")
+func TestCorruptMessagesFailWithoutLargeAllocations(t *testing.T) {
+	good := encodeMessage(`{"a":1}`, ":event-type", "x")
 	changed := func(i int) []byte {
 		b := bytes.Clone(good)
 		b[i] ^= 1
@@ -97,15 +96,15 @@ func TestHostileFrames(t *testing.T) {
 		"payload":                 bytes.NewReader(changed(len(good) - 6)),
 		"checksum":                bytes.NewReader(changed(len(good) - 1)),
 		"2 GiB":                   claim(1<<31, 0),
-		"16 MiB":                  claim(maxFrame, 0),
-		"16 MiB and a byte":       claim(maxFrame+1, 0),
+		"16 MiB":                  claim(maxMessageBytes, 0),
+		"16 MiB and a byte":       claim(maxMessageBytes+1, 0),
 		"headers of 2 GiB":        claim(100, 1<<31),
-		"headers of 16 MiB":       claim(maxFrame, maxFrame-16),
+		"headers of 16 MiB":       claim(maxMessageBytes, maxMessageBytes-16),
 		"shorter than its frames": claim(15, 0),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		got, err := decoded(t, r)
+		got, err := decodeEventStream(t, r)
 		runtime.ReadMemStats(&after)
 		if got != "" || err == nil {
 			t.Errorf("%s: %q, %v", name, got, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-func same(t *testing.T, got []byte, want string) {
+func wantJSON(t *testing.T, got []byte, want string) {
 	t.Helper()
 	var g, w any
 	if err := json.Unmarshal(got, &g); err != nil {
@@ -30,11 +30,9 @@ func event(data string) string { return "data: " + data + "\n\n" }
 
 const done = "data: [DONE]\n\n"
 
-// TestPlain puts the pieces together that servers send: text over several chunks, choices
-// and calls of tools side by side, and what comes once.
-func TestPlain(t *testing.T) {
+func TestFromStreamMergesChunks(t *testing.T) {
 	const head = `"id":"c1","object":"chat.completion.chunk","created":1,"model":"m"`
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		endpoint     bulkhead.Endpoint
 		events, want string
 	}{
@@ -65,24 +63,23 @@ func TestPlain(t *testing.T) {
 		},
 		{bulkhead.Responses, "event: x\n" + event(`{"type":"response.created","response":{}}`) + event(`{"type":"response.incomplete","response":{"id":"r"}}`), `{"id":"r"}`},
 	} {
-		got, err := FromStream(c.endpoint, []byte(c.events))
+		got, err := FromStream(tc.endpoint, []byte(tc.events))
 		if err != nil {
 			t.Fatal(err)
 		}
-		same(t, got, c.want)
+		wantJSON(t, got, tc.want)
 	}
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Responses, bulkhead.Embeddings} {
 		if got, err := FromStream(e, []byte(event(`{"type":"x"}`))); err == nil {
-			t.Errorf("%s: %s of nothing", e, got)
+			t.Errorf("%s: an empty stream became %s", e, got)
 		}
 	}
 }
 
-// TestThereAndBack: a plain answer that became events and plain again says the same.
-func TestThereAndBack(t *testing.T) {
-	for _, c := range []struct {
+func TestStreamRoundTripPreservesResponse(t *testing.T) {
+	for _, tc := range []struct {
 		endpoint bulkhead.Endpoint
-		answer   string
+		response string
 	}{
 		{bulkhead.ChatCompletions, `{"id":"c1","object":"chat.completion","choices":[
 			{"index":0,"message":{"role":"assistant","content":"a\nb"},"finish_reason":"stop"},
@@ -95,25 +92,25 @@ func TestThereAndBack(t *testing.T) {
 			{"type":"message","id":"i3","role":"assistant","status":"completed","content":[{"type":"output_text","text":"hi","annotations":[]},{"type":"refusal","refusal":"no"}]}],
 			"usage":{"total_tokens":3}}`},
 	} {
-		events, err := ToStream(c.endpoint, []byte(c.answer), true)
+		events, err := ToStream(tc.endpoint, []byte(tc.response), true)
 		if err != nil {
 			t.Fatal(err)
 		}
-		back, err := FromStream(c.endpoint, events)
+		back, err := FromStream(tc.endpoint, events)
 		if err != nil {
 			t.Fatal(err)
 		}
-		same(t, back, c.answer)
-		if c.endpoint == bulkhead.Responses {
-			follow(t, events, c.answer)
-		} else if hidden, _ := ToStream(c.endpoint, []byte(c.answer), false); bytes.Contains(hidden, []byte("total_tokens")) || bytes.Contains(hidden, []byte("message")) || !bytes.HasSuffix(hidden, []byte(done)) {
-			t.Errorf("usage that nobody asked for, or a message beside the delta: %s", hidden)
+		wantJSON(t, back, tc.response)
+		if tc.endpoint == bulkhead.Responses {
+			wantResponseEvents(t, events, tc.response)
+		} else if hidden, _ := ToStream(tc.endpoint, []byte(tc.response), false); bytes.Contains(hidden, []byte("total_tokens")) || bytes.Contains(hidden, []byte("message")) || !bytes.HasSuffix(hidden, []byte(done)) {
+			t.Errorf("unrequested usage, or a message beside the delta: %s", hidden)
 		}
 	}
 }
 
-// follow builds the response from its events, as SDKs do, and compares it with the answer.
-func follow(t *testing.T, events []byte, answer string) {
+// wantResponseEvents checks the order of the events, and that the output items in them match the response.
+func wantResponseEvents(t *testing.T, events []byte, response string) {
 	t.Helper()
 	var names []string
 	var output []any
@@ -148,11 +145,10 @@ func follow(t *testing.T, events []byte, answer string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	same(t, raw, string(rawjson.Find([]byte(answer), "output")))
+	wantJSON(t, raw, string(rawjson.Find([]byte(response), "output")))
 }
 
-// TestNoAnswer: what is no answer of the endpoint becomes an error, not broken events.
-func TestNoAnswer(t *testing.T) {
+func TestInvalidResponseIsAnError(t *testing.T) {
 	for body, e := range map[string]bulkhead.Endpoint{
 		`{}`:                    bulkhead.Responses,
 		`{"output":[1,"x"]}`:    bulkhead.Responses,
@@ -169,11 +165,10 @@ func TestNoAnswer(t *testing.T) {
 	}
 }
 
-// TestDocument finds the end wherever the pieces are cut, and keeps what is short.
-func TestDocument(t *testing.T) {
+func TestDocumentFindsEndAndOutlineForAnyChunking(t *testing.T) {
 	long := strings.Repeat(`\\\"x`, 2000)
 	list := strings.Repeat(`{"embedding":[0.1,-2e-5],"s":"],"},`, 4000)
-	for _, c := range []struct{ in, outline string }{
+	for _, tc := range []struct{ in, outline string }{
 		{`{"a":"}\\","b":[{"c":"\""}]}`, `{"a":"}\\","b":[{"c":"\""}]}`},
 		{`["{",{}]`, `["{",{}]`},
 		{`{"s":"` + long + `","usage":{"n":1}}`, ""},
@@ -181,26 +176,27 @@ func TestDocument(t *testing.T) {
 	} {
 		for _, size := range []int{1, 2, 3, 1000, 1 << 20} {
 			d := Document{KeepOutline: true}
-			in, n, whole := c.in+" \n{}", 0, false
-			for at := 0; !whole && at < len(in); at += size {
+			in := tc.in + " \n{}"
+			n, complete := 0, false
+			for at := 0; !complete && at < len(in); at += size {
 				var more int
-				more, whole = d.Feed([]byte(in[at:min(at+size, len(in))]))
+				more, complete = d.Feed([]byte(in[at:min(at+size, len(in))]))
 				n += more
 			}
-			if !whole || n != len(c.in) {
-				t.Errorf("pieces of %d: %d bytes of %d, whole %v", size, n, len(c.in), whole)
+			if !complete || n != len(tc.in) {
+				t.Errorf("chunks of %d: %d bytes of %d, complete %v", size, n, len(tc.in), complete)
 			}
 			short := d.Outline()
-			if c.outline != "" && string(short) != c.outline || len(short) > keptString+keptList+1000 {
-				t.Errorf("pieces of %d: outline of %d bytes: %.200s", size, len(short), short)
+			if (tc.outline != "" && string(short) != tc.outline) || len(short) > maxOutlineString+maxOutlineLists+1000 {
+				t.Errorf("chunks of %d: outline of %d bytes: %.200s", size, len(short), short)
 			}
-			if c.outline == "" && string(rawjson.Find(short, "usage")) != `{"n":1}` {
-				t.Errorf("pieces of %d: usage is lost: %s", size, short[max(0, len(short)-100):])
+			if tc.outline == "" && string(rawjson.Find(short, "usage")) != `{"n":1}` {
+				t.Errorf("chunks of %d: usage is lost: %s", size, short[max(0, len(short)-100):])
 			}
 		}
 	}
 	var d Document
-	if n, whole := d.Feed([]byte(`<html>"`)); whole || n != 7 {
+	if n, complete := d.Feed([]byte(`<html>"`)); complete || n != 7 {
 		t.Errorf("no document ends after %d bytes", n)
 	}
 }

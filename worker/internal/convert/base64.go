@@ -1,0 +1,102 @@
+package convert
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"math"
+	"strconv"
+	"strings"
+)
+
+const (
+	// vectorStart precedes the first number of a vector. Whitespace may follow the key and the colon.
+	vectorStart = `"embedding":[`
+	// flushBytes is the number of bytes that are encoded at once. As a multiple of 3 it needs no padding.
+	flushBytes = 3 << 10
+	// maxNumberBytes is the length at which a number is truncated.
+	maxNumberBytes = 64
+)
+
+// Base64Encoder rewrites an embeddings response that arrives in chunks, and replaces vectors of
+// numbers with their base64 form. openai-node always requests base64, and reads numbers as an empty
+// vector. The zero value is ready for use.
+type Base64Encoder struct {
+	matched  int // length of the prefix of vectorStart that the latest bytes match
+	inVector bool
+	number   []byte // text of the current number
+	floats   []byte // little-endian float32 values that have not been encoded yet
+}
+
+// Feed consumes the next chunk of the response and returns the corresponding output.
+func (e *Base64Encoder) Feed(chunk []byte) []byte {
+	out := make([]byte, 0, len(chunk)+1)
+	for _, c := range chunk {
+		isSpace := strings.IndexByte(" \t\r\n", c) >= 0
+		switch {
+		case e.inVector && (c == ',' || c == ']'):
+			out = e.endNumber(out, c == ']')
+		case e.inVector:
+			if !isSpace && len(e.number) < maxNumberBytes {
+				e.number = append(e.number, c)
+			}
+		case e.matched == len(vectorStart):
+			if !isSpace {
+				out = e.startVector(out, c)
+			}
+		default:
+			e.advanceMatch(c, isSpace)
+			if e.matched < len(vectorStart) { // the bracket is withheld until the next byte is known
+				out = append(out, c)
+			}
+		}
+	}
+	return out
+}
+
+// advanceMatch compares c with the next byte of vectorStart.
+func (e *Base64Encoder) advanceMatch(c byte, isSpace bool) {
+	switch {
+	case c == vectorStart[e.matched]:
+		e.matched++
+	case isSpace && e.matched >= len(`"embedding"`):
+		// Whitespace may follow the key.
+	case c == '"':
+		e.matched = 1
+	default:
+		e.matched = 0
+	}
+}
+
+// startVector handles the first byte after vectorStart. It leaves an array alone that does not
+// start with a number.
+func (e *Base64Encoder) startVector(out []byte, first byte) []byte {
+	e.matched = 0
+	if first != '-' && (first < '0' || first > '9') {
+		return append(out, '[', first)
+	}
+	e.inVector = true
+	e.number = append(e.number[:0], first)
+	return append(out, '"')
+}
+
+// endNumber adds the current number to the vector, and closes the vector if last is true. An
+// invalid number becomes NaN.
+func (e *Base64Encoder) endNumber(out []byte, last bool) []byte {
+	value, err := strconv.ParseFloat(string(e.number), 32)
+	if err != nil && !math.IsInf(value, 0) {
+		value = math.NaN()
+	}
+	e.number = e.number[:0]
+	e.floats = binary.LittleEndian.AppendUint32(e.floats, math.Float32bits(float32(value)))
+	if !last && len(e.floats) < flushBytes {
+		return out
+	}
+
+	out = base64.StdEncoding.AppendEncode(out, e.floats)
+	e.floats = e.floats[:0]
+	if last {
+		e.inVector = false
+		out = append(out, '"')
+	}
+	return out
+}
