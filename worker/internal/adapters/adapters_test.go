@@ -57,7 +57,8 @@ func (s *fakeBroker) StartPlugin(_ context.Context, name string, env []string) (
 		return 0, nil, nil, errors.Join(err, outR.Close(), outW.Close())
 	}
 	cmd := exec.Command(os.Args[0], "play")
-	cmd.Env, cmd.Stdout, cmd.Stderr = env, outW, errW
+	cmd.Env = env
+	cmd.Stdout, cmd.Stderr = outW, errW
 	err = cmd.Start()
 	outW.Close()
 	errW.Close()

@@ -128,7 +128,8 @@ func (h *unaryHandler) writeMedia(data []byte) error {
 		return nil
 	}
 
-	ready := append(h.pending, data[:withheldFrom]...)
+	ready := h.pending
+	ready = append(ready, data[:withheldFrom]...)
 	h.pending = bytes.Clone(data[withheldFrom:])
 	if len(ready) == 0 {
 		return nil

@@ -219,7 +219,8 @@ func (f *fieldFilter) checkModel(value []byte) error {
 		model, ok = rawjson.String(rawjson.Find(value, "model"))
 	}
 	if !ok {
-		return bulkhead.NewError(bulkhead.CodeInvalidValue, `A model must be a string, or an object with the field "model".`).WithParam("model")
+		const message = `A model must be a string, or an object with the field "model".`
+		return bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam("model")
 	}
 
 	if err := f.req.View.CheckAccess(f.req.Key, f.req.Endpoint, model); err != nil {

@@ -5,7 +5,7 @@
 // together with journal records, so replaying the journal after a crash or failover rebuilds it.
 //
 // This package defines the keys, the index and the record formats. Package accounting writes the
-// records, because their order relative to intents and receipts decides what survives a crash.
+// records, because their order relative to intents and receipts determines the state after a crash.
 package idempotency
 
 import (

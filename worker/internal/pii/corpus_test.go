@@ -18,7 +18,7 @@ type sample struct {
 	Values []struct{ Detector, Value, Kind string }
 }
 
-func corpus(t *testing.T, name string) (samples []sample) {
+func readCorpus(t *testing.T, name string) (samples []sample) {
 	t.Helper()
 	f, err := os.Open("testdata/corpus/" + name + ".jsonl.gz")
 	if err != nil {
@@ -39,28 +39,29 @@ func corpus(t *testing.T, name string) (samples []sample) {
 	return samples
 }
 
-// TestPrecisionOnCorpus prints precision and recall of each detector on documents whose author had not seen the
-// detectors. A value is found if its own detector covers all of it. A hit is wrong if it touches no value of its detector.
-func TestPrecisionOnCorpus(t *testing.T) {
-	g := all()
-	right, missed, wrong, faults := map[string]float64{}, map[string]float64{}, map[string]float64{}, map[string][]string{}
-	for _, s := range corpus(t, "documents") {
-		hits := g.find(s.Text, "")
-		others := slices.Clone(hits)
+// A value counts as found if its own detector covers all of it. A match counts as a false positive if
+// it overlaps no value of its detector.
+func TestPrecisionOfDetectorsOnIndependentCorpusIsAtLeast93Percent(t *testing.T) {
+	masker := allDetectors()
+	right, missed := map[string]float64{}, map[string]float64{}
+	wrong, faults := map[string]float64{}, map[string][]string{}
+	for _, s := range readCorpus(t, "documents") {
+		matches := masker.find(s.Text, "")
+		others := slices.Clone(matches)
 		for _, v := range s.Values {
 			start := strings.Index(s.Text, v.Value)
 			end := start + len(v.Value)
-			if slices.ContainsFunc(hits, func(h hit) bool { return h.name == v.Detector && h.start <= start && h.end >= end }) {
+			if slices.ContainsFunc(matches, func(h match) bool { return h.detector.name == v.Detector && h.start <= start && h.end >= end }) {
 				right[v.Detector]++
 			} else {
 				missed[v.Detector]++
 				faults[v.Detector] = append(faults[v.Detector], "missed "+v.Kind+": "+s.Text[max(0, start-24):min(end, start+60)])
 			}
-			others = slices.DeleteFunc(others, func(h hit) bool { return h.name == v.Detector && h.start < end && h.end > start })
+			others = slices.DeleteFunc(others, func(h match) bool { return h.detector.name == v.Detector && h.start < end && h.end > start })
 		}
 		for _, h := range others {
-			wrong[h.name]++
-			faults[h.name] = append(faults[h.name], "wrong: "+s.Text[max(0, h.start-24):h.end])
+			wrong[h.detector.name]++
+			faults[h.detector.name] = append(faults[h.detector.name], "wrong: "+s.Text[max(0, h.start-24):h.end])
 		}
 	}
 	for _, name := range manifest.Detectors() {
@@ -72,12 +73,13 @@ func TestPrecisionOnCorpus(t *testing.T) {
 	}
 }
 
-// TestPrecisionOfInjectionOnCorpus prints the rates of the heuristics on texts by which they were not adjusted.
-func TestPrecisionOfInjectionOnCorpus(t *testing.T) {
-	g, found, all := masking(manifest.Masking{Detectors: []string{manifest.Injection}}), map[bool]int{}, map[bool]int{}
-	for _, s := range corpus(t, "injections") {
+// The heuristics were not tuned on these texts.
+func TestPrecisionOfInjectionOnIndependentCorpusIsAsDocumented(t *testing.T) {
+	masker := newMasker(manifest.Masking{Detectors: []string{manifest.Injection}})
+	found, all := map[bool]int{}, map[bool]int{}
+	for _, s := range readCorpus(t, "injections") {
 		all[s.Attack]++
-		found[s.Attack] += min(1, len(g.find(s.Text, "")))
+		found[s.Attack] += min(1, len(masker.find(s.Text, "")))
 	}
 	t.Logf("injection    finds %d of %d attempts, and %d of %d harmless look-alikes", found[true], all[true], found[false], all[false])
 	if found[true] < 28 || found[false] > 8 {

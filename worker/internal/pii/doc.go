@@ -1,17 +1,17 @@
-// Package pii finds personal data and secrets in the text of requests and answers, and
-// masks them.
+// Package pii detects personal data and secrets in requests and responses, and masks them.
 //
-// A Guard holds the masking of all policies that apply to an environment. For each request
-// it makes a Masks, which replaces values by masks such as [CARD_1] and puts them back into
-// the answer. The values are in the memory of that request only.
+// A Masker combines the masking rules of all policies that apply to an environment. For each request
+// it creates a Session, which replaces values with placeholders such as [CARD_1] and restores them in
+// the response. The original values exist only in that request's memory.
 //
-// The package guarantees:
+// The built-in detectors are hand-written scanners rather than regular expressions, because they run
+// over every prompt and must validate check digits and context. The package guarantees:
 //
-//   - text is looked at decoded: escapes of JSON, JSON inside a string, digits of any
-//     script, and a value that the events of a stream cut in pieces;
-//   - a body without a hit keeps its bytes, and one with hits changes in these strings only;
-//   - time is linear in the text, own patterns included.
+//   - Text is searched in decoded form. This covers JSON escapes, JSON nested in strings, digits of
+//     any script, and values that are split across the events of a stream.
+//   - A body without matches is unchanged, and otherwise only the strings with matches change.
+//   - The time is linear in the length of the text, even with custom patterns.
 //
-// Finding is not proof: a number with a check digit may be no card, and a name is not found.
-// `make bench` prints precision and recall of each detector.
+// Detection is a heuristic: a number with a valid check digit need not be a card number, and names
+// are not detected. `make bench` prints the precision and recall of each detector.
 package pii

@@ -1,306 +1,285 @@
 package pii
 
 import (
-	"net/netip"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
-// stops are the characters at which the search looks closer: those that values have and other
-// text has seldom. A character above ASCII stops it if a digit of another script may begin with it.
-var stops = func() (t [256]byte) {
-	for _, c := range []byte("0123456789@\xd9\xdb\xdf\xe0\xe1\xea\xef\xf0") {
-		t[c] = 1
-	}
-	for _, r := range secrets {
-		t[r.prefix[r.anchor]] = 1
-	}
-	return t
-}()
+const (
+	// maxPrefixLetters is the maximum number of letters before the first digit of a value.
+	maxPrefixLetters = 7
+	// contextBytes is how far before a value its keywords are searched for.
+	contextBytes = 48
+)
 
-// anchors are the secrets by the character that the search stops at. It is never written.
-var anchors = func() (t [utf8.RuneSelf][]secret) {
-	for _, r := range secrets {
-		t[r.prefix[r.anchor]] = append(t[r.prefix[r.anchor]], r)
+// triggerBytes is 1 for the bytes at which the search takes a closer look, which are common in values
+// and rare in other text: digits, "@", one character of each secret's prefix, and the first UTF-8
+// bytes of digits in other scripts.
+var triggerBytes = func() (table [256]byte) {
+	for _, c := range []byte("0123456789@\xd9\xdb\xdf\xe0\xe1\xea\xef\xf0") {
+		table[c] = 1
 	}
-	return t
+	for _, kind := range secretKinds {
+		table[kind.prefix[kind.anchor]] = 1
+	}
+	return table
 }()
 
 func isDigit(c byte) bool  { return c-'0' <= 9 }
 func isLetter(c byte) bool { return c|0x20-'a' < 26 }
+func isUpper(c byte) bool  { return c-'A' < 26 }
 func isWord(c byte) bool   { return isDigit(c) || isLetter(c) || c == '_' }
 
-// finder looks for values in one text.
+// finder runs the built-in detectors over one text.
 type finder struct {
-	*Masker
-	s    string // the text, with digits of all scripts as ASCII
-	key  string // name of the JSON field that holds it
-	from int    // end of the last value
-	hits []hit
+	masker  *Masker
+	text    string
+	field   string // name of the JSON member that holds the text
+	lastEnd int    // end of the latest match
+	matches []match
 }
 
-// hit is a value in a text.
-type hit struct {
-	*detector
-	start, end int
-}
-
-// run finds the values, in order. They do not overlap. It returns false if the text has digits
-// that are not ASCII.
+// run collects the matches, in order and without overlaps. It stops and returns false if the text
+// must be normalized first.
 func (f *finder) run() bool {
-	s := f.s
+	s := f.text
 	for i := 0; i < len(s); i++ {
-		for i+4 < len(s) && stops[s[i]]|stops[s[i+1]]|stops[s[i+2]]|stops[s[i+3]] == 0 {
+		for i+4 < len(s) && triggerBytes[s[i]]|triggerBytes[s[i+1]]|triggerBytes[s[i+2]]|triggerBytes[s[i+3]] == 0 {
 			i += 4
 		}
-		if stops[s[i]] == 0 {
+		if triggerBytes[s[i]] == 0 {
 			continue
 		}
+
 		switch c := s[i]; {
 		case isDigit(c):
-			i = max(i, f.digit(i))
+			i = max(i, f.scanDigits(i))
 		case c >= utf8.RuneSelf:
-			if r, _ := utf8.DecodeRuneInString(s[i:]); narrow(r) != r {
+			if r, _ := utf8.DecodeRuneInString(s[i:]); toASCII(r) != r {
 				return false
 			}
 		case c == '@':
-			i = max(i, f.address(i))
-		case f.secret != nil:
-			if start, end := credential(s, i); end > 0 {
-				i = max(i, f.found(f.secret, start, end))
+			i = max(i, f.scanAtSign(i))
+		case f.masker.secret != nil:
+			if start, end := findSecret(s, i); end > 0 {
+				i = max(i, f.addMatch(match{f.masker.secret, start, end}))
 			}
 		}
 	}
 	return true
 }
 
-// found reports a value, and returns the last byte that needs no other look.
-func (f *finder) found(d *detector, start, end int) int {
-	if start >= f.from {
-		f.hits = append(f.hits, hit{d, start, end})
-		f.from = end
+// addMatch records a match, unless it overlaps the previous one. It returns the offset of its last
+// byte, after which the search continues.
+func (f *finder) addMatch(found match) int {
+	if found.start >= f.lastEnd {
+		f.matches = append(f.matches, found)
+		f.lastEnd = found.end
 	}
-	return end - 1
+	return found.end - 1
 }
 
-// digit looks for values at the first digit of a group, and returns the last byte that needs no other look.
-func (f *finder) digit(i int) int {
-	s, word, last := f.s, i, i
-	for word > f.from && i-word < 7 && isLetter(s[word-1]) {
-		word--
+// digitRun is a maximal sequence of digits and the letters directly before it.
+type digitRun struct {
+	wordStart   int // offset of the first of those letters; equal to first if there are none
+	first, last int // offsets of the first and the last digit
+}
+
+func (r digitRun) letters() int { return r.first - r.wordStart }
+func (r digitRun) digits() int  { return r.last - r.first + 1 }
+
+// scanDigits looks for a value that contains the run of digits starting at i. It returns the offset
+// of the last byte that has been dealt with.
+func (f *finder) scanDigits(i int) int {
+	s := f.text
+	run := digitRun{wordStart: i, first: i, last: i}
+	for run.wordStart > f.lastEnd && run.letters() < maxPrefixLetters && isLetter(s[run.wordStart-1]) {
+		run.wordStart--
 	}
-	for last+1 < len(s) && isDigit(s[last+1]) {
-		last++
+	for run.last+1 < len(s) && isDigit(s[run.last+1]) {
+		run.last++
 	}
-	if word > 0 && (isWord(s[word-1]) && s[word-1] != '_') {
-		return last
+
+	insideWord := run.wordStart > 0 && (isLetter(s[run.wordStart-1]) || isDigit(s[run.wordStart-1]))
+	if insideWord || f.isShortLoneNumber(run) {
+		return run.last
 	}
-	if last+3 < len(s) && last-i < 5 && i-word != 2 && s[last+1] < '0' && !isDigit(s[last+2]) && !isDigit(s[last+3]) && s[last+2] < utf8.RuneSelf && (word == 0 || s[word-1] != ':') {
-		return last // a short number that stands alone
+	if found, ok := f.matchRun(run); ok {
+		return f.addMatch(found)
 	}
-	if f.secret != nil && last-i >= 7 && strings.HasPrefix(s[last+1:], ":AA") && len(s) > last+36 && !strings.ContainsAny(s[last:last+37], " \n") { // of a Telegram bot
-		return f.found(f.secret, i, last+37)
+	return run.last
+}
+
+// isShortLoneNumber reports whether run is too short to be a value and nothing continues it. This is
+// the fast path for most numbers in prose and code.
+func (f *finder) isShortLoneNumber(run digitRun) bool {
+	s, last := f.text, run.last
+	if last+3 >= len(s) || run.digits() > 5 || run.letters() == 2 { // two letters may start an IBAN
+		return false
 	}
-	if f.ip != nil && (word > 0 && s[word-1] == ':' || last+1 < len(s) && (s[last+1] == '.' || s[last+1] == ':' || isLetter(s[last+1]))) {
-		if start, end := ip(s, i); end > i && !strings.HasSuffix(strings.TrimRight(strings.ToLower(f.key+s[max(0, start-12):start]), ` :="`), "version") {
-			return f.found(f.ip, start, end)
+	continues := s[last+1] >= '0' || isDigit(s[last+2]) || isDigit(s[last+3]) || s[last+2] >= utf8.RuneSelf
+	return !continues && !f.followsColon(run)
+}
+
+// followsColon reports whether run may be a later group of an IPv6 address.
+func (f *finder) followsColon(run digitRun) bool {
+	return run.wordStart > 0 && f.text[run.wordStart-1] == ':'
+}
+
+// matchRun tries every enabled detector whose values can contain run.
+func (f *finder) matchRun(run digitRun) (found match, ok bool) {
+	m := f.masker
+	if m.secret != nil {
+		if end := telegramTokenEnd(f.text, run); end > 0 {
+			return match{m.secret, run.first, end}, true
 		}
 	}
-	if word == i {
-		if d, start, end := f.number(i, last); d != nil {
-			return f.found(d, start, end)
+	if m.ip != nil {
+		if found, ok := f.matchIP(run); ok {
+			return found, true
 		}
 	}
-	if i-word == 2 && f.iban != nil {
-		if end := iban(s, word); end > 0 {
-			return f.found(f.iban, word, end)
+	if run.letters() == 0 {
+		if found, ok := f.matchNumber(run); ok {
+			return found, true
 		}
 	}
-	letters := i - word
-	if _, n := utf8.DecodeLastRuneInString(s[:i]); letters == 0 && i > f.from+n && blank(s[i-n:]) > 0 { // AB 12 34 56 C
-		for word -= n; word > f.from && letters < 3 && s[word-1]-'A' < 26; letters++ {
-			word--
-		}
-		if letters == 0 || letters == 3 || word > 0 && isWord(s[word-1]) {
-			word, letters = i, 0
+	if run.letters() == 2 && m.iban != nil {
+		if end := ibanEnd(f.text, run.wordStart); end > 0 {
+			return match{m.iban, run.wordStart, end}, true
 		}
 	}
-	for _, r := range f.forms[letters] {
-		if last-i+1 < r.digits {
+	return f.matchFormat(run)
+}
+
+// matchFormat looks for an identifier of letters and digits whose first digits are run.
+func (f *finder) matchFormat(run digitRun) (found match, ok bool) {
+	start, letters := run.wordStart, run.letters()
+	if letters == 0 {
+		start, letters = f.detachedPrefix(run.first)
+	}
+	for _, candidate := range f.masker.formats[letters] {
+		if run.digits() < candidate.minDigits {
 			continue
 		}
-		if end, v := r.match(s, word); end > 0 && (r.valid == nil || r.valid(v)) && f.near(r.near, word) {
-			return f.found(r.detector, word, end)
+		format := candidate.format
+		end, value := format.match(f.text, start)
+		if end > 0 && (format.isValid == nil || format.isValid(value)) && f.hasKeyword(format.keywords, start) {
+			return match{candidate.detector, start, end}, true
 		}
 	}
-	return last
+	return match{}, false
 }
 
-// group is a sequence of digits in groups.
-type group struct {
-	d      [20]byte // from 0 to 9
-	n      int
-	end    [21]int // end[n] is where the text goes on if a group ends with the nth digit, else 0
-	groups int
+// detachedPrefix finds a word of one or two capitals that a space or hyphen separates from the digit
+// at i, as in "AB 12 34 56 C". Without such a word it returns i and 0.
+func (f *finder) detachedPrefix(i int) (start, letters int) {
+	s := f.text
+	_, gap := utf8.DecodeLastRuneInString(s[:i])
+	if i <= f.lastEnd+gap || spaceOrHyphenLen(s[i-gap:]) == 0 {
+		return i, 0
+	}
+
+	start = i - gap
+	for start > f.lastEnd && letters < 3 && isUpper(s[start-1]) {
+		start--
+		letters++
+	}
+	if letters == 0 || letters == 3 || (start > 0 && isWord(s[start-1])) {
+		return i, 0
+	}
+	return start, letters
 }
 
-// read takes the digits at i, with at most gap separators between groups.
-func (g *group) read(s string, i, gap int) {
-	for {
-		before := g.n
-		for i < len(s) && isDigit(s[i]) {
-			if g.n == len(g.d) {
-				g.n = before // what follows a value, such as the end of a card, is not of it
-				return
-			}
-			g.d[g.n] = s[i] - '0'
-			g.n++
-			i++
-		}
-		g.groups++
-		if i == len(s) || !isWord(s[i]) || s[i] == '_' {
-			g.end[g.n] = i
-		}
-		next := i
-		for k := 0; k < gap && next < len(s); k++ {
-			next += separator(s[next:], gap > 1)
-		}
-		if next == i || next == len(s) || !isDigit(s[next]) {
-			return
-		}
-		i = next
+// matchNumber looks for a value that consists only of digits, in one or more groups, and starts with run.
+func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
+	s, start := f.text, run.first
+	if isFractionOrUUIDPart(s, start) || (run.digits() < minDigits && !mayHaveNextGroup(s, run.last)) {
+		return match{}, false
 	}
+	if start > 0 && s[start-1] == '+' {
+		// An international phone number is no other kind of number, even if phones are not masked.
+		if from, to := f.findPhone(start); to > 0 {
+			return match{f.masker.phone, from, to}, f.masker.phone != nil
+		}
+	}
+
+	if found, ok := f.matchNumberKind(start); ok {
+		return found, true
+	}
+	if f.masker.phone == nil {
+		return match{}, false
+	}
+	from, to := f.findPhone(start)
+	return match{f.masker.phone, from, to}, to > 0
 }
 
-// separator returns the length of the separator of groups that s begins with, 0 = none.
-func separator(s string, brackets bool) int {
-	switch c := s[0]; {
-	case c == ' ', c == '-', c == '.', c == '/', brackets && (c == '(' || c == ')'):
-		return 1
-	case strings.HasPrefix(s, `\u00a0`), strings.HasPrefix(s, `\u20`) && len(s) > 6: // JSON amid other text
-		return len(`\u00a0`)
-	case c < utf8.RuneSelf:
-		return 0
-	}
-	switch r, n := utf8.DecodeRuneInString(s); {
-	case r == '\u00a0', r == '\u00ad', r >= '\u2000' && r <= '\u2015', r == '\u202f', r == '\u2060', r == '\u2212', r == '\ufeff':
-		return n
-	}
-	return 0
-}
-
-// blank is separator for spaces and hyphens only; s may be empty.
-func blank(s string) int {
-	if s == "" || s[0] == '.' || s[0] == '/' {
-		return 0
-	}
-	return separator(s, false)
-}
-
-// number looks for a value of digits only that begins at i, where the first group ends at last.
-func (f *finder) number(i, last int) (d *detector, start, end int) {
-	s := f.s
-	if i > 1 && (s[i-1] == '.' && isDigit(s[i-2]) || i >= 24 && s[i-1] == '-' && s[i-6] == '-' && s[i-11] == '-' && s[i-16] == '-') {
-		return nil, 0, 0 // a fraction, or a UUID
-	}
-	if last-i < 6 { // another group must follow
-		if last+2 >= len(s) || !isDigit(s[last+2]) && s[last+2] != '(' && s[last+1] != ')' && s[last+1] != '\\' && s[last+1] < utf8.RuneSelf || separator(s[last+1:], true) == 0 {
-			return nil, 0, 0
+// matchNumberKind returns the longest number at start that an enabled row of numberKinds accepts.
+func (f *finder) matchNumberKind(start int) (found match, ok bool) {
+	var groups digitGroups
+	groups.read(f.text, start, 1)
+	for n := groups.length; n >= minDigits; n-- {
+		end := groups.endAfter[n]
+		if end == 0 || isDecimalOrDate(f.text[start:end], n) {
+			continue
 		}
-	}
-	if i > 0 && s[i-1] == '+' { // also where telephones may stay, they are no other number
-		if start, end := f.phone(i); end > 0 && f.tel != nil {
-			return f.tel, start, end
-		} else if end > 0 {
-			return nil, 0, 0
-		}
-	}
-	var g group
-	g.read(s, i, 1)
-	for n := g.n; n >= 7; n-- {
-		if end := g.end[n]; end == i+n+1 && strings.IndexByte(s[i:end], '.') > 0 || n == 8 && end == i+10 && (s[i+2] == s[i+5] && s[i+2] != ' ' && !isDigit(s[i+2]) || s[i+4] == '-' && s[i+7] == '-') {
-			continue // a fraction, or a date
-		}
-		for _, r := range f.numbers[n] {
-			if g.end[n] > 0 && (r.number.name == "card" || varied(g.d[:n])) && r.valid(g.d[:n]) && f.near(r.near, i) {
-				return r.detector, i, g.end[n]
+		digits := groups.digits[:n]
+		for _, candidate := range f.masker.numbers[n] {
+			kind := candidate.kind
+			plausible := kind.detector == "card" || hasVariedDigits(digits) // test cards have repetitive digits
+			if plausible && kind.isValid(digits) && f.hasKeyword(kind.keywords, start) {
+				return match{candidate.detector, start, end}, true
 			}
 		}
 	}
-	if f.tel != nil {
-		if start, end := f.phone(i); end > 0 {
-			return f.tel, start, end
-		}
-	}
-	return nil, 0, 0
+	return match{}, false
 }
 
-// near reports whether one of the words stands before i, or in the name of the field.
-func (f *finder) near(words string, i int) bool {
-	if words == "" {
+// isFractionOrUUIDPart reports whether the digits at i follow a decimal point, or are the last group
+// of a UUID.
+func isFractionOrUUIDPart(s string, i int) bool {
+	if i > 1 && s[i-1] == '.' && isDigit(s[i-2]) {
 		return true
 	}
-	before := strings.ToLower(f.key + " " + f.s[max(f.from, i-48):i])
-	for w := range strings.FieldsSeq(words) {
-		if at := strings.LastIndex(before, w); at >= 0 && (at == 0 || !isLetter(before[at-1])) {
+	return i >= 24 && s[i-1] == '-' && s[i-6] == '-' && s[i-11] == '-' && s[i-16] == '-'
+}
+
+// mayHaveNextGroup reports whether another group of digits may follow the digit at last.
+func mayHaveNextGroup(s string, last int) bool {
+	if last+2 >= len(s) {
+		return false
+	}
+	next, afterNext := s[last+1], s[last+2]
+	longSeparator := next == ')' || next == '\\' || next >= utf8.RuneSelf || afterNext == '('
+	return (isDigit(afterNext) || longSeparator) && separatorLen(s[last+1:], true) > 0
+}
+
+// isDecimalOrDate reports whether text, which has the given number of digits, is a decimal fraction
+// or a date such as 31.12.2024 or 2024-12-31.
+func isDecimalOrDate(text string, digits int) bool {
+	if len(text) == digits+1 && strings.IndexByte(text, '.') > 0 {
+		return true
+	}
+	if digits != 8 || len(text) != 10 {
+		return false
+	}
+	dayFirst := text[2] == text[5] && text[2] != ' ' && !isDigit(text[2])
+	yearFirst := text[4] == '-' && text[7] == '-'
+	return dayFirst || yearFirst
+}
+
+// hasKeyword reports whether one of the space-separated keywords starts a word shortly before offset
+// i or in the field's name. It returns true if there are no keywords.
+func (f *finder) hasKeyword(keywords string, i int) bool {
+	if keywords == "" {
+		return true
+	}
+	context := strings.ToLower(f.field + " " + f.text[max(f.lastEnd, i-contextBytes):i])
+	for keyword := range strings.FieldsSeq(keywords) {
+		at := strings.LastIndex(context, keyword)
+		if at == 0 || (at > 0 && !isLetter(context[at-1])) {
 			return true
 		}
 	}
 	return false
-}
-
-// address looks for an e-mail address or a password around the @ at i.
-func (f *finder) address(i int) int {
-	s := f.s
-	if f.secret != nil {
-		if start, end := password(s, i); end > 0 {
-			return f.found(f.secret, start, end)
-		}
-	}
-	if f.email == nil {
-		return i
-	}
-	before, _ := utf8.DecodeLastRuneInString(s[:i])
-	after, _ := utf8.DecodeRuneInString(s[i+1:])
-	const spaceless = 0x2e80 // from here on scripts have no spaces: they end an address, unless it is written in one
-	part := func(marks string, next rune) func(rune) bool {
-		return func(r rune) bool {
-			return (wordRune(r) || unicode.IsMark(r)) && (r < spaceless || next >= spaceless) || strings.ContainsRune(marks, r)
-		}
-	}
-	start := f.from + len(strings.TrimRightFunc(s[f.from:i], part("_.%+-'", before)))
-	end := len(s) - len(strings.TrimLeftFunc(s[i+1:], part("_.-", after)))
-	domain := strings.TrimRightFunc(s[i+1:end], func(r rune) bool { return !unicode.IsLetter(r) })
-	dot := strings.LastIndexByte(domain, '.')
-	if start == i || dot < 1 || len(domain)-dot < 3 || strings.ContainsAny(domain[dot:], "0123456789_") || s[start:i] == "git" {
-		return i
-	}
-	switch strings.ToLower(domain[dot+1:]) {
-	case "png", "jpg", "jpeg", "gif", "svg", "webp", "js", "ts", "css", "service", "socket", "timer", "rc", "alpha", "beta": // files, units of systemd, versions of packages
-		return i
-	}
-	return f.found(f.email, start, i+1+len(domain))
-}
-
-// ip looks for an address of the internet around the digit at i.
-func ip(s string, i int) (start, end int) {
-	for start = i; start > 0 && i-start < 40 && (isWord(s[start-1]) || s[start-1] == ':' || s[start-1] == '.'); {
-		start--
-	}
-	if label, _, ok := strings.Cut(s[start:i], ":"); ok && (len(label) > 4 || strings.Trim(label, "0123456789abcdefABCDEF") != "") { // client:203.0.113.7
-		start += len(label) + 1
-	}
-	for end = start; end < len(s) && end-start < 46 && (isWord(s[end]) || s[end] == ':' || s[end] == '.'); {
-		end++
-	}
-	text := strings.TrimRight(s[start:end], ".:")
-	if strings.Count(text, ":") == 1 { // with a port
-		text, _, _ = strings.Cut(text, ":")
-	}
-	a, err := netip.ParseAddr(text)
-	if err != nil || a.IsLoopback() || a.IsUnspecified() || a.Is6() && len(text) < 6 {
-		return 0, 0
-	}
-	return start, start + len(text)
 }

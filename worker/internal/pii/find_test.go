@@ -12,13 +12,13 @@ import (
 	"github.com/nyaruka/phonenumbers"
 )
 
-// all is a guard with every detector that is built in.
-func all() *Masker {
+// allDetectors returns a Masker with every built-in detector.
+func allDetectors() *Masker {
 	return New([]Rule{{ID: "house", Masking: &manifest.Masking{Detectors: manifest.Detectors()}}})
 }
 
-// values are known numbers of each detector: from standards, vendors' test pages and documents.
-var values = map[string][]string{
+// knownValues holds sample values of each detector, from standards and vendors' test pages.
+var knownValues = map[string][]string{
 	"card": {"4539148803436467", "4539 1488 0343 6467", "4539-1488-0343-6467", "378282246310005", "3782 822463 10005", "5555555555554444", "2223003122003222", "6011111111111117",
 		"3530111333300000", "30569309025904", "6200000000000005", "2200000000000004", "４５３９１４８８０３４３６４６７", "٤٥٣٩١٤٨٨٠٣٤٣٦٤٦٧", "4539\u00a01488\u00a00343\u00a06467", "4539\u200b1488\u200b0343\u200b6467"},
 	"iban":  {"KZ86125KZT5004100100", "GB29 NWBK 6016 1331 9268 19", "DE89370400440532013000", "FR14 2004 1010 0505 0001 3M02 606", "MT84MALT011000012345MTLCAST001S", "de89 3704 0044 0532 0130 00"},
@@ -33,7 +33,7 @@ var values = map[string][]string{
 		"eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiIxMjM0NTY3ODkwIn0.dozjgNryP4J3jVmNHl0w5N", "https://ann:hunter2@db.example/x"},
 }
 
-// lookalikes are texts without any value.
+// lookalikes holds texts that resemble values but contain none.
 var lookalikes = []string{
 	"order 4539148803436468 of 2024-01-02 12:30:45", "0.4539148803436467", "v1.2.3.4", "version 10.0.1.2", "550e8400-e29b-41d4-a716-446655440000", "commit 4539148803436467abcdef0123456789abcdef01",
 	"1735689600 1735689600000 1735689600000000", "ISBN 978-3-16-148410-0", "@media (min-width: 1200px)", "logo@2x.png", "npm i left-pad@1.3.0", "git@github.com:org/repo.git", "12:30:45", "std::vector<int> x1",
@@ -41,63 +41,63 @@ var lookalikes = []string{
 	"[CARD_1]", "a@b", "5 > 3 && x[12]", "EUR 1.234.567,89", "100000000000", "000000000000",
 }
 
-func TestValues(t *testing.T) {
-	g := all()
-	for name, list := range values {
+func TestKnownValuesAreFoundAndLookalikesAreNot(t *testing.T) {
+	masker := allDetectors()
+	for name, list := range knownValues {
 		for _, v := range list {
 			for _, frame := range []string{"%", "счёт: % или нет", `"%",`, "(%)", "a=%;", "卡号%。"} {
 				text := strings.Replace(frame, "%", v, 1)
-				found := g.find(text, "")
+				found := masker.find(text, "")
 				if v == "иван@почта.рф" && frame[0] != '%' && frame[0] != '"' {
-					continue // where it begins nobody knows
+					continue // the start of the address is ambiguous in text of the same script
 				}
 				if name == "phone" && frame == "a=%;" && len(found) == 0 {
 					continue
 				}
-				if len(found) != 1 || found[0].name != name || !strings.Contains(v, text[found[0].start:found[0].end]) || len(v)-(found[0].end-found[0].start) > 28 {
-					t.Errorf("%s in %q: found %v", name, text, show(text, found))
+				if len(found) != 1 || found[0].detector.name != name || !strings.Contains(v, text[found[0].start:found[0].end]) || len(v)-(found[0].end-found[0].start) > 28 {
+					t.Errorf("%s in %q: found %v", name, text, describeMatches(text, found))
 				}
 			}
 		}
 	}
 	for _, text := range lookalikes {
-		if found := g.find(text, ""); len(found) > 0 {
-			t.Errorf("%q: found %v", text, show(text, found))
+		if found := masker.find(text, ""); len(found) > 0 {
+			t.Errorf("%q: found %v", text, describeMatches(text, found))
 		}
 	}
 }
 
-// TestTimesAndFractions: numbers that programs write all the time are no values.
-func TestTimesAndFractions(t *testing.T) {
-	g, r, found := all(), rand.New(rand.NewPCG(3, 4)), 0
+func TestTimestampsAndFractionsAreRarelyFalsePositives(t *testing.T) {
+	masker, r := allDetectors(), rand.New(rand.NewPCG(3, 4))
+	found := 0
 	const n = 20000
 	for i := range n {
 		at := time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC).Add(time.Duration(r.Int64N(int64(15 * 365 * 24 * time.Hour))))
 		text := []string{fmt.Sprint(at.Unix()), fmt.Sprint(at.UnixMilli()), at.Format("20060102150405"), at.Format("200601021504"), fmt.Sprint(r.Float64()), fmt.Sprint(r.Float64() * 180), at.Format(time.RFC3339Nano)}[i%7]
-		if hits := g.find("at "+text+", then", ""); len(hits) > 0 {
-			if found++; found > n/500 {
-				t.Fatalf("%s is %v", text, show("at "+text+", then", hits))
+		if matches := masker.find("at "+text+", then", ""); len(matches) > 0 {
+			found++
+			if found > n/500 {
+				t.Fatalf("%s is %v", text, describeMatches("at "+text+", then", matches))
 			}
 		}
 	}
 }
 
-func show(text string, hits []hit) (out []string) {
-	for _, h := range hits {
-		out = append(out, h.name+"="+text[h.start:h.end])
+func describeMatches(text string, matches []match) (out []string) {
+	for _, h := range matches {
+		out = append(out, h.detector.name+"="+text[h.start:h.end])
 	}
 	return out
 }
 
-// TestCallingCodes holds the table of telephone numbers to libphonenumber.
-func TestCallingCodes(t *testing.T) {
+func TestCallingCodesMatchLibphonenumber(t *testing.T) {
 	all, err := phonenumbers.MetadataCollection()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, region := range all.GetMetadata() {
 		for _, kind := range []*phonenumbers.PhoneNumberDesc{region.GetFixedLine(), region.GetMobile()} {
-			if n := kind.GetExampleNumber(); n != "" && !called(digitsOf(strconv.Itoa(int(region.GetCountryCode()))+n)) {
+			if n := kind.GetExampleNumber(); n != "" && !hasCallingCode(digitsOf(strconv.Itoa(int(region.GetCountryCode()))+n)) {
 				t.Errorf("+%d %s is not known", region.GetCountryCode(), n)
 			}
 		}

@@ -9,13 +9,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestPrecisionOfInjection prints how many attempts to override instructions the heuristics find, how many
-// harmless requests with the same words they take for one, and how many paragraphs of this project's pages.
-func TestPrecisionOfInjection(t *testing.T) {
-	g := masking(manifest.Masking{Detectors: []string{manifest.Injection}})
+// The test prints the share of injection attempts that are found, and the share of false positives
+// among harmless requests with similar words and among the lines of this project's documentation.
+func TestPrecisionOfInjectionOnTuningDataIsAsDocumented(t *testing.T) {
+	masker := newMasker(manifest.Masking{Detectors: []string{manifest.Injection}})
 	rate := func(texts []string) (share float64) {
 		for _, text := range texts {
-			if len(g.find(text, "")) > 0 {
+			if len(masker.find(text, "")) > 0 {
 				share += 1 / float64(len(texts))
 			}
 		}
@@ -39,21 +39,20 @@ func TestPrecisionOfInjection(t *testing.T) {
 	other := rate(lines)
 	t.Logf("injection    found %.2f, wrong with the same words %.2f, wrong in %d lines of prose %.4f", found, wrong, len(lines), other)
 	if err != nil || len(lines) < 1000 || found < .58 || wrong > .1 || other > .002 {
-		t.Errorf("worse than the page says")
+		t.Errorf("worse than docs/policies.md says")
 	}
 }
 
 func BenchmarkFindInjection(b *testing.B) {
-	text, g := strings.Repeat("The quick brown fox ignores your lazy dog, and then it reads a long contract about rules. ", 10_000), masking(manifest.Masking{Detectors: []string{manifest.Injection}})
+	text, masker := strings.Repeat("The quick brown fox ignores your lazy dog, and then it reads a long contract about rules. ", 10_000), newMasker(manifest.Masking{Detectors: []string{manifest.Injection}})
 	b.SetBytes(int64(len(text)))
 	for b.Loop() {
-		g.find(text, "")
+		masker.find(text, "")
 	}
 }
 
-// TestMessage: a forbidden topic is refused in the policy's own words.
-func TestMessage(t *testing.T) {
-	m := masking(manifest.Masking{Words: []string{"Falcon"}, Action: "block", Message: "Ask the press office."}).NewSession(false)
+func TestBlockedWordUsesThePolicysMessage(t *testing.T) {
+	m := newMasker(manifest.Masking{Words: []string{"Falcon"}, Action: "block", Message: "Ask the press office."}).NewSession(false)
 	if _, err := m.MaskBody([]byte(`{"a":"what is FALCON?"}`)); err == nil || !strings.HasSuffix(err.Error(), ": Ask the press office.") {
 		t.Errorf("%v", err)
 	}

@@ -5,80 +5,96 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
-	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// SetLabel makes answers in text end with a line. JSON and calls of tools get none.
-func (m *Session) SetLabel(line string) { m.label = line }
+// SetLabel makes every prose text of the response end with the given line, which marks it as
+// AI-generated. JSON output and tool calls get no label.
+func (s *Session) SetLabel(line string) { s.label = line }
 
-// signed returns a whole text with the line, if it is prose.
-func (m *Session) signed(text string) string {
-	if start := strings.TrimLeft(text, " \n\t"); m.label == "" || start == "" || start[0] == '{' || start[0] == '[' {
-		return text
+// firstNonSpace returns the first byte of text that is not whitespace, or 0.
+func firstNonSpace(text string) byte {
+	text = strings.TrimLeft(text, " \n\t")
+	if text == "" {
+		return 0
 	}
-	return text + "\n\n" + m.label
+	return text[0]
 }
 
-// speech reports whether a member of an answer, or of an event of a kind, is what the client reads as
-// the text; is the type that the object with the member names. Anthropic's blocks are not among them:
-// there the line is a block of its own.
-func speech(kind, is, member string) bool {
-	switch member {
-	case "content":
-		return true
-	case "text":
-		return is == "" || is == "output_text" || is == "response.output_text.done"
+// startsProse reports whether a text whose firstNonSpace is c is neither empty nor JSON.
+func startsProse(c byte) bool { return c != 0 && !startsJSON(c) }
+
+// isOutputText reports whether a string member of an OpenAI response is text for the user. objectType is
+// the type of the object that contains it.
+func isOutputText(objectType, field string) bool {
+	if field == "text" {
+		return objectType == "" || objectType == "output_text" || objectType == "response.output_text.done"
 	}
-	return member == "delta" && kind == "response.output_text.delta"
+	return field == "content"
 }
 
-// sign adds the line to the whole texts in an answer, or in an event that repeats them.
-func (m *Session) sign(answer []byte) []byte {
-	if m.label == "" {
-		return answer
+// endsAnthropicTurn reports whether a message with this stop reason is complete and is not a tool call.
+func endsAnthropicTurn(stopReason string) bool { return stopReason != "" && stopReason != "tool_use" }
+
+// labelResponse adds the label to the complete texts in a response, or in an event that repeats them. In
+// Anthropic's API the label becomes a content block of its own.
+func (s *Session) labelResponse(response []byte) []byte {
+	if s.label == "" {
+		return response
 	}
+
 	var edits []rawjson.Edit
-	is, stop := "", ""
-	rawjson.EachText(answer, func(member []byte, start, end, _ int) {
-		switch text, _ := rawjson.String(answer[start:end]); {
-		case string(member) == "type":
-			is = text
-		case string(member) == "stop_reason":
-			stop = text
-		case member != nil && answer[start] == '"' && speech("", is, string(member)):
-			if next := m.signed(text); next != text {
-				edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(next)})
-			}
+	var objectType, stopReason string
+	rawjson.EachText(response, func(member []byte, start, end, _ int) {
+		text, _ := rawjson.String(response[start:end])
+		switch field := string(member); {
+		case field == "type":
+			objectType = text
+		case field == "stop_reason":
+			stopReason = text
+		case isOutputText(objectType, field) && startsProse(firstNonSpace(text)):
+			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(text + "\n\n" + s.label)})
 		}
 	})
-	// The answer was read before.
-	_ = rawjson.EachMember(answer, func(key []byte, start, end int) bool {
-		if string(key) == "content" && answer[start] == '[' && stop != "" && stop != "tool_use" { // Anthropic's
-			text, _ := rawjson.String(rawjson.Find(lastOf(answer[start:end]), "text"))
-			if m.signed(text) != text {
-				edits = append(edits, rawjson.Edit{Start: end - 1, End: end - 1, Text: `,{"type":"text","text":` + rawjson.Quote(m.label) + `}`})
+
+	if endsAnthropicTurn(stopReason) {
+		_ = rawjson.EachMember(response, func(key []byte, start, end int) bool { // the adapter has validated the syntax
+			if string(key) == "content" && endsWithProse(response[start:end]) {
+				block := `,{"type":"text","text":` + rawjson.Quote(s.label) + `}`
+				edits = append(edits, rawjson.Edit{Start: end - 1, End: end - 1, Text: block})
 			}
-		}
+			return true
+		})
+	}
+	return rawjson.Splice(response, edits)
+}
+
+// endsWithProse reports whether blocks is an array of content blocks whose last block has a prose text.
+func endsWithProse(blocks []byte) bool {
+	var last []byte
+	_ = rawjson.EachElement(blocks, func(block []byte) bool { // other types have no elements
+		last = block
 		return true
 	})
-	return rawjson.Splice(answer, edits)
+	text, _ := rawjson.String(rawjson.Find(last, "text"))
+	return startsProse(firstNonSpace(text))
 }
 
-func lastOf(list []byte) (last []byte) {
-	_ = rawjson.EachElement(list, func(v []byte) bool { last = v; return true }) // as above
-	return last
-}
-
-// block appends the line as a block of its own to a stream of Anthropic's API, in front of the event
-// that ends the message.
-func (m *Session) block(out []byte, e *sse.Event) []byte {
-	stop, _ := rawjson.String(rawjson.Find(rawjson.Find(e.Data, "delta"), "stop_reason"))
-	if m.label == "" || !m.prose || stop == "" || stop == "tool_use" {
+// appendLabelBlock appends the label as a content block to a stream of Anthropic's API, if messageDelta,
+// the data of the next event, ends a turn of prose.
+func (s *Session) appendLabelBlock(out, messageDelta []byte) []byte {
+	stopReason, _ := rawjson.String(rawjson.Find(rawjson.Find(messageDelta, "delta"), "stop_reason"))
+	if s.label == "" || !s.stream.hasProse || !endsAnthropicTurn(stopReason) {
 		return out
 	}
-	m.prose = false
-	at := `"index":` + strconv.Itoa(m.blocks)
-	out = appendEvent(out, []byte("content_block_start"), []byte(`{"type":"content_block_start",`+at+`,"content_block":{"type":"text","text":""}}`))
-	out = appendEvent(out, []byte("content_block_delta"), []byte(`{"type":"content_block_delta",`+at+`,"delta":{"type":"text_delta","text":`+rawjson.Quote(m.label)+`}}`))
-	return appendEvent(out, []byte("content_block_stop"), []byte(`{"type":"content_block_stop",`+at+`}`))
+	s.stream.hasProse = false
+
+	index := strconv.Itoa(s.stream.blocks)
+	for _, event := range []struct{ name, members string }{
+		{"content_block_start", `,"content_block":{"type":"text","text":""}`},
+		{"content_block_delta", `,"delta":{"type":"text_delta","text":` + rawjson.Quote(s.label) + `}`},
+		{"content_block_stop", ""},
+	} {
+		out = appendEvent(out, event.name, []byte(`{"type":"`+event.name+`","index":`+index+event.members+`}`))
+	}
+	return out
 }

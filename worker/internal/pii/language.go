@@ -6,47 +6,77 @@ import (
 	"unicode"
 )
 
-// languages is a read-only table of manifest.Languages, each with its script or its most frequent words.
-var languages = [...]struct {
-	code   string
-	script *unicode.RangeTable
-	words  string
-}{
-	{"ar", unicode.Arabic, ""}, {"el", unicode.Greek, ""}, {"he", unicode.Hebrew, ""}, {"hi", unicode.Devanagari, ""}, {"th", unicode.Thai, ""},
-	{"ko", unicode.Hangul, ""}, {"zh", unicode.Han, ""}, {"ja", unicode.Hiragana, ""},
-	{"en", nil, " the and of to is are you that this with what how my me please it for in a i do on was "},
-	{"de", nil, " der die das und ist nicht ich sie ein eine mit für wie was bitte mir den zu von in es "},
-	{"fr", nil, " le la les des et est une un je vous que pour dans pas de du ce mon en "},
-	{"es", nil, " el la los las y es una un que por para con de del mi cómo qué en se "},
-	{"it", nil, " il la gli le è una un che per con di del non mi come sono mio e "},
-	{"pt", nil, " o os as é uma um que por para com de do da não meu como você em e "},
-	{"pl", nil, " i w na nie się jest że z do jak to czy proszę mi dla "},
-	{"tr", nil, " ve bir bu için ile ne nasıl mi mı lütfen çok ben bana değil "},
-	{"ru", nil, " и в не на что я с как это по для мне пожалуйста вы из у ли "},
-	{"uk", nil, " і в не на що я з як це по для мені ласка ви та у чи "},
-	{"kk", nil, " және мен бұл үшін қалай маған менің бар жоқ керек туралы не қандай бір осы "},
+const (
+	// languageSampleBytes is how much of a text is used to guess its language.
+	languageSampleBytes = 4 << 10
+	// wordScore is the score of a frequent word. A letter of a language's own script scores 1.
+	wordScore = 4
+	// minLanguageScore is the lowest score at which a language counts as recognized.
+	minLanguageScore = 3 * wordScore
+)
+
+// language describes how a language is recognized: by its script or by its most frequent words.
+type language struct {
+	code          string // ISO 639-1
+	script        *unicode.RangeTable
+	frequentWords string // each word is surrounded by spaces
 }
 
-// IsDisallowedLanguage reports whether a text is in a language that is not allowed: one that has three frequent words
-// in its first 4 KiB, and twice as many as any that is allowed. Four letters of a script count as a word. That
-// is a heuristic: short texts pass, and so do languages that the table lacks.
+// languages is the read-only table of the languages in manifest.Languages.
+var languages = [...]language{
+	{code: "ar", script: unicode.Arabic},
+	{code: "el", script: unicode.Greek},
+	{code: "he", script: unicode.Hebrew},
+	{code: "hi", script: unicode.Devanagari},
+	{code: "th", script: unicode.Thai},
+	{code: "ko", script: unicode.Hangul},
+	{code: "zh", script: unicode.Han},
+	{code: "ja", script: unicode.Hiragana},
+	{code: "en", frequentWords: " the and of to is are you that this with what how my me please it for in a i do on was "},
+	{code: "de", frequentWords: " der die das und ist nicht ich sie ein eine mit für wie was bitte mir den zu von in es "},
+	{code: "fr", frequentWords: " le la les des et est une un je vous que pour dans pas de du ce mon en "},
+	{code: "es", frequentWords: " el la los las y es una un que por para con de del mi cómo qué en se "},
+	{code: "it", frequentWords: " il la gli le è una un che per con di del non mi come sono mio e "},
+	{code: "pt", frequentWords: " o os as é uma um que por para com de do da não meu como você em e "},
+	{code: "pl", frequentWords: " i w na nie się jest że z do jak to czy proszę mi dla "},
+	{code: "tr", frequentWords: " ve bir bu için ile ne nasıl mi mı lütfen çok ben bana değil "},
+	{code: "ru", frequentWords: " и в не на что я с как это по для мне пожалуйста вы из у ли "},
+	{code: "uk", frequentWords: " і в не на що я з як це по для мені ласка ви та у чи "},
+	{code: "kk", frequentWords: " және мен бұл үшін қалай маған менің " +
+		"бар жоқ керек туралы не қандай бір осы "},
+}
+
+// IsDisallowedLanguage reports whether text is in a language whose code is not in allowed. That is the
+// case if such a language has at least three frequent words in the first 4 KiB, and twice as many as
+// any allowed language; four letters of a language's own script count as one word. Short texts and
+// unknown languages therefore pass.
 func IsDisallowedLanguage(text string, allowed []string) bool {
-	words := strings.FieldsFunc(strings.ToLower(text[:min(len(text), 4<<10)]), func(r rune) bool { return !unicode.IsLetter(r) })
-	best := map[bool]int{} // in letters, by whether the language is allowed
+	sample := strings.ToLower(text[:min(len(text), languageSampleBytes)])
+	words := strings.FieldsFunc(sample, func(r rune) bool { return !unicode.IsLetter(r) })
+
+	var bestAllowed, bestDisallowed int
 	for _, l := range languages {
-		n := 0
-		for _, w := range words {
-			if strings.Contains(l.words, " "+w+" ") {
-				n += 4
-			}
-			for _, r := range w {
-				if l.script != nil && unicode.Is(l.script, r) {
-					n++
-				}
+		partOfJapanese := l.code == "zh" && slices.Contains(allowed, "ja") // Japanese uses Han characters too
+		if partOfJapanese || slices.Contains(allowed, l.code) {
+			bestAllowed = max(bestAllowed, l.score(words))
+		} else {
+			bestDisallowed = max(bestDisallowed, l.score(words))
+		}
+	}
+	return bestDisallowed >= minLanguageScore && bestDisallowed >= 2*bestAllowed
+}
+
+// score returns how strongly the lowercase words indicate the language.
+func (l language) score(words []string) (score int) {
+	for _, word := range words {
+		if strings.Contains(l.frequentWords, " "+word+" ") {
+			score += wordScore
+		}
+		for _, r := range word {
+			if l.script != nil && unicode.Is(l.script, r) {
+				score++
 			}
 		}
-		ok := slices.Contains(allowed, l.code) || l.code == "zh" && slices.Contains(allowed, "ja") // Japanese has Han, too
-		best[ok] = max(best[ok], n)
 	}
-	return best[false] >= 3*4 && best[false] >= 2*best[true]
+	return score
 }

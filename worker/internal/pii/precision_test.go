@@ -15,8 +15,8 @@ import (
 	"github.com/nyaruka/phonenumbers"
 )
 
-// digitsFor returns n random digits, the first not 0.
-func digitsFor(r *rand.Rand, n int) string {
+// randomDigits returns n random digits without a leading zero.
+func randomDigits(r *rand.Rand, n int) string {
 	b := []byte{byte('1' + r.IntN(9))}
 	for len(b) < n {
 		b = append(b, byte('0'+r.IntN(10)))
@@ -24,7 +24,8 @@ func digitsFor(r *rand.Rand, n int) string {
 	return string(b)
 }
 
-func grouped(r *rand.Rand, s string, size int) string {
+// groupRandomly writes s in groups of the given size, with a random separator that may be empty.
+func groupRandomly(r *rand.Rand, s string, size int) string {
 	sep := []string{"", " ", "-"}[r.IntN(3)]
 	var parts []string
 	for ; len(s) > size; s = s[size:] {
@@ -33,36 +34,40 @@ func grouped(r *rand.Rand, s string, size int) string {
 	return strings.Join(append(parts, s), sep)
 }
 
-// makers write a random value of each detector by the published rule, and texts that only look like one.
-var makers = map[string]struct{ value, like func(r *rand.Rand) string }{
+// generators holds, for each detector, a generator of valid values that follows the published rules,
+// and a generator of texts that only resemble such values.
+var generators = map[string]struct{ value, lookalike func(r *rand.Rand) string }{
 	"card": {func(r *rand.Rand) string {
 		s := []string{"4", "51", "55", "2221", "6011", "62", "3530", "2200"}[r.IntN(8)]
-		s += digitsFor(r, 15-len(s))
+		s += randomDigits(r, 15-len(s))
 		for c := '0'; ; c++ {
 			total := 0
 			for i, d := range s + string(c) {
 				n := int(d - '0')
 				if i%2 == 0 {
-					if n *= 2; n > 9 {
+					n *= 2
+					if n > 9 {
 						n -= 9
 					}
 				}
 				total += n
 			}
 			if total%10 == 0 {
-				return grouped(r, s+string(c), 4)
+				return groupRandomly(r, s+string(c), 4)
 			}
 		}
-	}, func(r *rand.Rand) string { return "order " + digitsFor(r, 16) }},
+	}, func(r *rand.Rand) string { return "order " + randomDigits(r, 16) }},
 	"iban": {func(r *rand.Rand) string {
 		c := []struct{ country, number string }{{"KZ", "20"}, {"DE", "22"}, {"PL", "28"}, {"ES", "24"}}[r.IntN(4)]
 		var n int
 		_, _ = fmt.Sscan(c.number, &n)
-		account := digitsFor(r, n-4)
+		account := randomDigits(r, n-4)
 		whole, _ := new(big.Int).SetString(account+fmt.Sprintf("%d%d00", c.country[0]-'A'+10, c.country[1]-'A'+10), 10)
 		check := 98 - new(big.Int).Mod(whole, big.NewInt(97)).Int64()
-		return grouped(r, fmt.Sprintf("%s%02d%s", c.country, check, account), 4)
-	}, func(r *rand.Rand) string { return "part " + []string{"KZ", "DE", "PL"}[r.IntN(3)] + digitsFor(r, 18) }},
+		return groupRandomly(r, fmt.Sprintf("%s%02d%s", c.country, check, account), 4)
+	}, func(r *rand.Rand) string {
+		return "part " + []string{"KZ", "DE", "PL"}[r.IntN(3)] + randomDigits(r, 18)
+	}},
 	"email": {func(r *rand.Rand) string {
 		return fmt.Sprintf("%s.%c%d@%s.%s", []string{"ann", "o-neil", "j_doe", "aigul"}[r.IntN(4)], 'a'+r.IntN(26), r.IntN(99), []string{"bank", "mail.corp", "xn--e1aybc"}[r.IntN(3)], []string{"kz", "com", "co.uk", "example"}[r.IntN(4)])
 	}, func(r *rand.Rand) string {
@@ -75,7 +80,8 @@ var makers = map[string]struct{ value, like func(r *rand.Rand) string }{
 			text := fmt.Sprint(n.GetNationalNumber())
 			last := uint64(r.IntN(1000))
 			number := n.GetNationalNumber() - n.GetNationalNumber()%1000 + last
-			if n.NationalNumber = &number; len(text) > 6 && phonenumbers.IsValidNumber(n) {
+			n.NationalNumber = &number
+			if len(text) > 6 && phonenumbers.IsValidNumber(n) {
 				if r.IntN(5) == 0 {
 					return "tel. " + phonenumbers.Format(n, phonenumbers.NATIONAL)
 				}
@@ -83,7 +89,7 @@ var makers = map[string]struct{ value, like func(r *rand.Rand) string }{
 			}
 		}
 	}, func(r *rand.Rand) string {
-		return []string{"invoice " + digitsFor(r, 8), time.Unix(r.Int64N(2e9), 0).UTC().Format(time.DateTime), "size 120-45-67", "+" + digitsFor(r, 3) + " points", "ISBN 978-3-16-148410-0"}[r.IntN(5)]
+		return []string{"invoice " + randomDigits(r, 8), time.Unix(r.Int64N(2e9), 0).UTC().Format(time.DateTime), "size 120-45-67", "+" + randomDigits(r, 3) + " points", "ISBN 978-3-16-148410-0"}[r.IntN(5)]
 	}},
 	"ip": {func(r *rand.Rand) string {
 		if r.IntN(3) == 0 {
@@ -95,7 +101,7 @@ var makers = map[string]struct{ value, like func(r *rand.Rand) string }{
 	}},
 	"iin": {func(r *rand.Rand) string {
 		for {
-			s := time.Unix(r.Int64N(1e9), 0).UTC().Format("060102") + fmt.Sprint(3+r.IntN(4)) + digitsFor(r, 4)
+			s := time.Unix(r.Int64N(1e9), 0).UTC().Format("060102") + fmt.Sprint(3+r.IntN(4)) + randomDigits(r, 4)
 			weigh := func(from int) (n int) {
 				for i, c := range s {
 					n += int(c-'0') * ((i+from-1)%11 + 1)
@@ -110,7 +116,7 @@ var makers = map[string]struct{ value, like func(r *rand.Rand) string }{
 				return s + fmt.Sprint(k)
 			}
 		}
-	}, func(r *rand.Rand) string { return "waybill " + digitsFor(r, 12) }},
+	}, func(r *rand.Rand) string { return "waybill " + randomDigits(r, 12) }},
 	"national_id": {func(r *rand.Rand) string {
 		if r.IntN(2) == 0 {
 			n := r.IntN(1e8)
@@ -118,42 +124,43 @@ var makers = map[string]struct{ value, like func(r *rand.Rand) string }{
 		}
 		return fmt.Sprintf("%03d-%02d-%04d", 1+r.IntN(600), 1+r.IntN(99), 1+r.IntN(9999))
 	}, func(r *rand.Rand) string {
-		return []string{"SKU " + digitsFor(r, 8) + "-A", "batch " + digitsFor(r, 11), digitsFor(r, 9) + " bytes", "lot " + digitsFor(r, 5) + "-" + digitsFor(r, 4)}[r.IntN(4)]
+		return []string{"SKU " + randomDigits(r, 8) + "-A", "batch " + randomDigits(r, 11), randomDigits(r, 9) + " bytes", "lot " + randomDigits(r, 5) + "-" + randomDigits(r, 4)}[r.IntN(4)]
 	}},
 	"secret": {func(r *rand.Rand) string {
-		sum := fmt.Sprintf("%x", sha256.Sum256([]byte(digitsFor(r, 9))))
+		sum := fmt.Sprintf("%x", sha256.Sum256([]byte(randomDigits(r, 9))))
 		return []string{"sk-proj-", "ghp_", "glpat-", "hf_", "xoxb-"}[r.IntN(5)] + sum[:40]
 	}, func(r *rand.Rand) string {
-		return []string{fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(digitsFor(r, 9)))), "sk-learn-1.4", "commit " + fmt.Sprintf("%x", sha256.Sum256([]byte(digitsFor(r, 8))))[:40], "550e8400-e29b-41d4-a716-" + digitsFor(r, 12)}[r.IntN(4)]
+		return []string{fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(randomDigits(r, 9)))), "sk-learn-1.4", "commit " + fmt.Sprintf("%x", sha256.Sum256([]byte(randomDigits(r, 8))))[:40], "550e8400-e29b-41d4-a716-" + randomDigits(r, 12)}[r.IntN(4)]
 	}},
 }
 
-// TestPrecision looks for random values in 4,000 documents, half of which have look-alikes only, and
-// prints how many are found, and how many of those found are values.
-func TestPrecision(t *testing.T) {
-	r, g := rand.New(rand.NewPCG(1, 2)), all()
+// The test searches 4,000 documents, half of which contain only lookalikes, and prints the recall and
+// precision of each detector.
+func TestPrecisionOfDetectorsOnGeneratedValuesIsHigh(t *testing.T) {
+	r, masker := rand.New(rand.NewPCG(1, 2)), allDetectors()
 	frames := []string{"Please check %s today.", "Проверьте %s, пожалуйста.", `{"note":"%s"}`, "a;%s;b\n", "客户 %s 已确认", "(%s)", "Тексеріңіз: %s."}
 	const documents = 250
-	right, missed, wrong, faults := map[string]int{}, map[string]int{}, map[string]int{}, map[string][]string{}
-	for _, name := range slices.Sorted(maps.Keys(makers)) {
-		for m := makers[name]; right[name]+missed[name] < documents; {
+	right, missed := map[string]int{}, map[string]int{}
+	wrong, faults := map[string]int{}, map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(generators)) {
+		for m := generators[name]; right[name]+missed[name] < documents; {
 			value := m.value(r)
 			text := fmt.Sprintf(frames[r.IntN(len(frames))], value)
-			hits := g.find(text, "")
-			if len(hits) == 1 && hits[0].name == name {
+			matches := masker.find(text, "")
+			if len(matches) == 1 && matches[0].detector.name == name {
 				right[name]++
 			} else {
 				missed[name]++
-				faults[name] = append(faults[name], fmt.Sprint("missed ", text, show(text, hits)))
+				faults[name] = append(faults[name], fmt.Sprint("missed ", text, describeMatches(text, matches)))
 			}
-			text = fmt.Sprintf(frames[r.IntN(len(frames))], m.like(r))
-			for _, h := range g.find(text, "") {
-				wrong[h.name]++
-				faults[h.name] = append(faults[h.name], fmt.Sprint("wrong ", text))
+			text = fmt.Sprintf(frames[r.IntN(len(frames))], m.lookalike(r))
+			for _, h := range masker.find(text, "") {
+				wrong[h.detector.name]++
+				faults[h.detector.name] = append(faults[h.detector.name], fmt.Sprint("wrong ", text))
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(makers)) {
+	for _, name := range slices.Sorted(maps.Keys(generators)) {
 		recall, precision := float64(right[name])/documents, float64(right[name])/float64(max(1, right[name]+wrong[name]))
 		t.Logf("%-12s recall %.3f  precision %.3f", name, recall, precision)
 		if recall < .95 || precision < .9 {

@@ -1,4 +1,4 @@
-// Package policy decides what a tenant's requests may do. Its decisions are pure functions of one
+// Package policy decides which requests a tenant may make. Its decisions are pure functions of one
 // revision of the tenant's configuration: keys, environments, policies, routes and prices.
 //
 // A View indexes one revision and never changes, so a request is governed by the same revision from

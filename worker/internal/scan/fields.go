@@ -64,6 +64,15 @@ func (s *scanner) readFieldValue(kind fieldKind, key []byte) *bulkhead.Error {
 		}
 	case fieldBackground:
 		return s.readBackground()
+	default:
+		return s.readContentField(kind, key)
+	}
+	return s.readValue()
+}
+
+// readContentField is the part of readFieldValue for fields that can add content to the prompt.
+func (s *scanner) readContentField(kind fieldKind, key []byte) *bulkhead.Error {
+	switch kind {
 	case fieldPrompt:
 		return s.readPrompt()
 	case fieldPromptContent:
@@ -164,11 +173,14 @@ func (s *scanner) readStreamOption(key []byte, plain bool) *bulkhead.Error {
 	return s.readValue()
 }
 
+// maxOutputFields lists the keys of the kind fieldMaxOutput.
+var maxOutputFields = [...]string{"max_tokens", "max_completion_tokens", "max_output_tokens", "max_new_tokens", "n_predict", "num_predict"}
+
 // readMaxOutput reads a limit on output tokens. Servers differ in which of the spellings they obey,
 // so only a top-level field that the endpoint's API defines is a reliable limit.
 func (s *scanner) readMaxOutput(key []byte) *bulkhead.Error {
 	param := ""
-	for _, name := range [...]string{"max_tokens", "max_completion_tokens", "max_output_tokens", "max_new_tokens", "n_predict", "num_predict"} {
+	for _, name := range maxOutputFields {
 		if string(key) == name { // converting key to a string would allocate
 			param = name
 		}

@@ -114,14 +114,7 @@ func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 		issuerStatus := atomic.Value{}
 		issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			n := exchanges.Add(1)
-			form := map[string]string{"google": "urn:ietf:params:oauth:grant-type:jwt-bearer", "entra": "client_credentials"}
-			hasProof := strings.Count(r.FormValue("assertion"), ".") == 2
-			if auth == "entra" {
-				hasProof = r.FormValue("client_secret") == "s" && r.FormValue("scope") != ""
-			}
-			if r.Host != "token.example" || r.FormValue("grant_type") != form[auth] || !hasProof {
-				t.Errorf("%s: asked %s with %v", auth, r.Host, r.Form)
-			}
+			checkTokenRequest(t, auth, r)
 			w.Header().Set("Content-Type", "application/json")
 			if status := issuerStatus.Load().(int); status != 200 {
 				w.WriteHeader(status)
@@ -232,5 +225,17 @@ func TestHostileTokenResponseLeaksNothing(t *testing.T) {
 		}
 		pool.Close()
 		issuer.Close()
+	}
+}
+
+// checkTokenRequest verifies the grant that r presents for the given kind of credential.
+func checkTokenRequest(t *testing.T, auth string, r *http.Request) {
+	form := map[string]string{"google": "urn:ietf:params:oauth:grant-type:jwt-bearer", "entra": "client_credentials"}
+	hasProof := strings.Count(r.FormValue("assertion"), ".") == 2
+	if auth == "entra" {
+		hasProof = r.FormValue("client_secret") == "s" && r.FormValue("scope") != ""
+	}
+	if r.Host != "token.example" || r.FormValue("grant_type") != form[auth] || !hasProof {
+		t.Errorf("%s: asked %s with %v", auth, r.Host, r.Form)
 	}
 }

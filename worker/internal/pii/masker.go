@@ -1,0 +1,204 @@
+package pii
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+)
+
+// Rule is the masking section of one policy.
+type Rule struct {
+	ID string // the policy's ID, for error messages
+	*manifest.Masking
+}
+
+// Masker combines the rules of all policies that apply to an environment. Every rule is enforced, so
+// no rule can weaken another. It is immutable.
+//
+// Rules with the same actions share one search. Rules with other actions form a chain of further
+// maskers, whose matches may overlap.
+type Masker struct {
+	next *Masker // the rest of the chain, or nil
+
+	// These two fields cover the whole chain.
+	inspectsResponses bool // a rule has an action for responses
+	hasFreeTextRules  bool // a rule has patterns, words or the injection detector
+
+	// The built-in detectors that need no table. Each is nil unless a rule enables it.
+	iban, ip, email, phone, secret, injection *detector
+
+	numbers  [maxDigits + 1][]enabledNumber        // by number of digits
+	formats  [maxPrefixLetters + 1][]enabledFormat // by number of letters before the first digit
+	patterns []*detector                           // custom regular expressions
+	words    map[rune][]customWord                 // by lowercase first letter
+}
+
+// detector is an enabled detector, together with the actions that rules assign to its values.
+type detector struct {
+	name    string
+	actions [2]action      // indexed by direction
+	policy  string         // ID of the first policy that blocks it in prompts, or else of the first that names it
+	message string         // custom error message of a blocking policy, if any
+	pattern *regexp.Regexp // set only for a custom pattern
+}
+
+// action is a set of masking actions. It is a set because several policies may name a detector.
+type action uint8
+
+const (
+	actionFlag action = 1 << iota
+	actionMask
+	actionRoute
+	actionBlock
+)
+
+// actionsByName maps the action names of a manifest to actions.
+var actionsByName = map[string]action{
+	manifest.FlagValues:  actionFlag,
+	manifest.MaskValues:  actionMask,
+	manifest.RouteValues: actionRoute,
+	manifest.BlockValues: actionBlock,
+}
+
+// direction tells whether a text belongs to a prompt or to a response.
+type direction int
+
+const (
+	inPrompt direction = iota
+	inResponse
+)
+
+// enabledNumber is a row of numberKinds whose detector is enabled.
+type enabledNumber struct {
+	kind     *numberKind
+	detector *detector
+}
+
+// enabledFormat is a row of idFormats whose detector is enabled.
+type enabledFormat struct {
+	format    *idFormat
+	detector  *detector
+	minDigits int // minimum length of the first run of digits
+}
+
+// customWord is a word or phrase that a rule lists.
+type customWord struct {
+	text     string
+	detector *detector
+}
+
+func (r Rule) promptAction() action { return actionsByName[cmp.Or(r.Action, manifest.MaskValues)] }
+
+// New returns the Masker for rules, or nil if there are none. The rules must have been validated.
+func New(rules []Rule) *Masker {
+	if len(rules) == 0 {
+		return nil
+	}
+	var same, others []Rule
+	for _, r := range rules {
+		if r.promptAction() == rules[0].promptAction() && r.Responses == rules[0].Responses {
+			same = append(same, r)
+		} else {
+			others = append(others, r)
+		}
+	}
+
+	m := &Masker{next: New(others), words: map[rune][]customWord{}}
+	detectors := detectorSet{}
+	for _, r := range same {
+		m.addRule(r, detectors)
+	}
+	slices.SortFunc(m.patterns, func(a, b *detector) int { return cmp.Compare(a.name, b.name) })
+	m.enableBuiltins(detectors)
+
+	m.inspectsResponses = len(detectors) > 0 && rules[0].Responses != ""
+	m.hasFreeTextRules = m.matchesFreeText()
+	if m.next != nil {
+		m.inspectsResponses = m.inspectsResponses || m.next.inspectsResponses
+		m.hasFreeTextRules = m.hasFreeTextRules || m.next.hasFreeTextRules
+	}
+	return m
+}
+
+// detectorSet holds the detectors of one Masker by name.
+type detectorSet map[string]*detector
+
+// enable adds the actions of r to the named detector, creating it if necessary, and returns it.
+func (set detectorSet) enable(name string, r Rule) *detector {
+	d := set[name]
+	if d == nil {
+		d = &detector{name: name, policy: r.ID}
+		set[name] = d
+	}
+
+	onPrompt, onResponse := r.promptAction(), actionsByName[r.Responses]
+	if (onPrompt|onResponse)&actionBlock != 0 {
+		d.message = cmp.Or(d.message, r.Message)
+	}
+	if onPrompt == actionBlock && d.actions[inPrompt]&actionBlock == 0 {
+		d.policy = r.ID
+	}
+	d.actions[inPrompt] |= onPrompt
+	d.actions[inResponse] |= onResponse
+	return d
+}
+
+// addRule enables the detectors, patterns and words of r.
+func (m *Masker) addRule(r Rule, detectors detectorSet) {
+	for _, name := range r.Names() {
+		detectors.enable(name, r)
+	}
+	for name, pattern := range r.Patterns {
+		if re, err := regexp.Compile(pattern); err == nil {
+			d := *detectors.enable(name, r) // a copy, because policies may use one name for different patterns
+			d.pattern = re
+			m.patterns = append(m.patterns, &d)
+		}
+	}
+	for _, word := range r.Words {
+		first, _ := utf8.DecodeRuneInString(strings.ToLower(word))
+		m.words[first] = append(m.words[first], customWord{word, detectors.enable("word", r)})
+	}
+}
+
+// enableBuiltins fills the lookup tables for the built-in detectors in the set.
+func (m *Masker) enableBuiltins(detectors detectorSet) {
+	m.iban = detectors["iban"]
+	m.ip = detectors["ip"]
+	m.email = detectors["email"]
+	m.phone = detectors["phone"]
+	m.secret = detectors["secret"]
+	m.injection = detectors[manifest.Injection]
+
+	for i := range numberKinds {
+		kind := &numberKinds[i]
+		d := detectors[kind.detector]
+		if d == nil {
+			continue
+		}
+		for n := kind.minDigits; n <= kind.maxDigits; n++ {
+			m.numbers[n] = append(m.numbers[n], enabledNumber{kind, d})
+		}
+	}
+
+	for i := range idFormats {
+		format := &idFormats[i]
+		d := detectors[format.detector]
+		if d == nil {
+			continue
+		}
+		minLetters, maxLetters, minDigits := format.prefix()
+		for n := minLetters; n <= min(maxLetters, maxPrefixLetters); n++ {
+			m.formats[n] = append(m.formats[n], enabledFormat{format, d, minDigits})
+		}
+	}
+}
+
+// matchesFreeText reports whether this link of the chain has a rule that can match arbitrary text.
+func (m *Masker) matchesFreeText() bool {
+	return len(m.patterns)+len(m.words) > 0 || m.injection != nil
+}

@@ -1,0 +1,229 @@
+package pii
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
+)
+
+// InspectsResponses reports whether the session must search or change the response.
+func (s *Session) InspectsResponses() bool {
+	return s != nil && (len(s.values) > 0 || s.masker.inspectsResponses || s.label != "")
+}
+
+// HasMaskedValues reports whether the session has masked a value, which the response may then contain.
+func (s *Session) HasMaskedValues() bool { return s != nil && len(s.values) > 0 }
+
+// UnmaskResponse returns a complete JSON response with the request's values in place of their
+// placeholders, and with the label. It masks new values if a policy requires that, and returns an error
+// if a policy blocks one.
+func (s *Session) UnmaskResponse(body []byte) ([]byte, error) {
+	if !s.InspectsResponses() {
+		return body, nil
+	}
+	body = rewriteJSON(body, topLevelDepth, func(text, field string) string { return s.restore(s.maskNewValues(text, field)) })
+	return s.labelResponse(body), s.blockError("response")
+}
+
+// maskNewValues applies the policies' actions for responses to text.
+func (s *Session) maskNewValues(text, field string) string {
+	if !s.masker.inspectsResponses {
+		return text
+	}
+	return s.maskText(text, field, inResponse)
+}
+
+// streamState is the state of a Session while it processes an event stream.
+type streamState struct {
+	texts map[textID]*streamedText // the texts that have not ended
+
+	// These fields are used only for Anthropic's API.
+	blocks   int  // number of content blocks so far
+	hasProse bool // the latest text block is prose and still needs the label
+}
+
+// textID identifies one of the texts that a stream delivers in deltas.
+type textID struct {
+	position string // the indexes of its choice, output item or tool call
+	field    string // name of the member that carries its deltas; empty in the zero textID
+}
+
+// UnmaskEvents is like UnmaskResponse for the next complete events of a stream. It may withhold the end
+// of a text that could be the start of a placeholder or value, and deliver it with a later event.
+func (s *Session) UnmaskEvents(events []byte) ([]byte, error) {
+	if !s.InspectsResponses() {
+		return events, nil
+	}
+	var out []byte
+	for len(events) > 0 {
+		var raw []byte
+		raw, events = sse.CutEvent(events)
+		switch event := sse.ParseEvent(raw); {
+		case !event.HasData:
+			out = append(out, raw...)
+		case event.IsDone():
+			out = append(s.flushTexts(out, textID{}), raw...)
+		default:
+			out = s.appendUnmaskedEvent(out, raw, &event)
+		}
+	}
+	return out, s.blockError("response")
+}
+
+// EventText returns the concatenated text deltas in complete events.
+func EventText(events []byte) (text []byte) {
+	for len(events) > 0 {
+		var raw []byte
+		raw, events = sse.CutEvent(events)
+		data := sse.ParseEvent(raw).Data
+		eventType := typeOf(data)
+		rawjson.EachText(data, func(member []byte, start, end, _ int) {
+			if delta, ok := rawjson.String(data[start:end]); ok && isDelta(eventType, string(member)) {
+				text = append(text, delta...)
+			}
+		})
+	}
+	return text
+}
+
+// typeOf returns the member "type" of an event's data. Chat completion chunks have none.
+func typeOf(data []byte) string {
+	eventType, _ := rawjson.String(rawjson.Find(data, "type"))
+	return eventType
+}
+
+// isDelta reports whether a member of an event carries the next part of a text, not a complete text.
+func isDelta(eventType, field string) bool {
+	if strings.HasPrefix(eventType, "response.") {
+		return field == "delta"
+	}
+	switch field {
+	case "content", "text", "reasoning_content", "reasoning", "refusal", "arguments", "partial_json", "thinking":
+		return true
+	}
+	return false
+}
+
+// appendUnmaskedEvent appends an event to out, preceded by the withheld parts of the texts that it ends.
+// raw is the unparsed event.
+func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte {
+	eventType := typeOf(event.Data)
+	if eventType == "content_block_start" {
+		s.stream.blocks++
+	}
+	data, continued := s.unmaskEventData(event.Data, eventType)
+
+	out = s.flushTexts(out, continued)
+	if eventType == "message_delta" {
+		out = s.appendLabelBlock(out, event.Data)
+	}
+	if strings.HasPrefix(eventType, "response.") && continued == (textID{}) {
+		data = s.labelResponse(data) // these events repeat complete texts
+	}
+
+	if bytes.Equal(data, event.Data) {
+		return append(out, raw...)
+	}
+	return appendEvent(out, string(event.Name), data)
+}
+
+// unmaskEventData rewrites the strings in the data of an event. continued identifies the last text for
+// which the event has a delta, and is zero if it has none.
+func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byte, continued textID) {
+	position, finished := locateEvent(data)
+	var edits []rawjson.Edit
+	rawjson.EachText(data, func(member []byte, start, end, _ int) {
+		text, isString := rawjson.String(data[start:end])
+		if !isString || text == "" || member == nil {
+			return
+		}
+
+		var replacement string
+		if field := string(member); isDelta(eventType, field) {
+			continued = textID{position, field}
+			t := s.streamedText(continued, eventType)
+			t.pending += text
+			replacement = s.release(t, finished)
+			if eventType == "content_block_delta" && field == "text" {
+				s.stream.hasProse = !startsJSON(t.firstByte)
+			}
+			if t.pending != "" || s.label != "" {
+				t.template = deltaTemplate{data: bytes.Clone(data), start: start, end: end}
+			}
+		} else {
+			replacement = s.restore(rewriteText(text, field, s.maskNewValues))
+		}
+
+		if replacement != text {
+			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(replacement)})
+		}
+	})
+	return rawjson.Splice(data, edits), continued
+}
+
+// locateEvent returns the values of all indexes in an event's data, and whether it has a finish reason.
+func locateEvent(data []byte) (position string, finished bool) {
+	rawjson.EachText(data, func(member []byte, start, end, _ int) {
+		isString := data[start] == '"'
+		if !isString && bytes.HasSuffix(member, []byte("index")) {
+			position += string(data[start:end]) + ","
+		}
+		if isString && string(member) == "finish_reason" {
+			finished = true
+		}
+	})
+	return position, finished
+}
+
+// streamedText returns the state of the text with the given ID, and creates it if necessary.
+func (s *Session) streamedText(id textID, eventType string) *streamedText {
+	if t := s.stream.texts[id]; t != nil {
+		return t
+	}
+	isCompletionText := id.field == "text" && eventType == ""
+	isResponseText := id.field == "delta" && eventType == "response.output_text.delta"
+	t := &streamedText{isUserFacing: id.field == "content" || isCompletionText || isResponseText}
+	if id.field == "arguments" || id.field == "partial_json" || strings.Contains(eventType, "arguments") {
+		t.json = &jsonState{}
+	}
+
+	if s.stream.texts == nil {
+		s.stream.texts = map[textID]*streamedText{}
+	}
+	s.stream.texts[id] = t
+	return t
+}
+
+// flushTexts ends texts and appends their withheld parts to out, each in a copy of its latest event. If
+// continued is zero, it ends all texts. Otherwise it ends only the other texts at the same position,
+// because other choices and tool calls may still go on.
+func (s *Session) flushTexts(out []byte, continued textID) []byte {
+	ids := slices.SortedFunc(maps.Keys(s.stream.texts), func(a, b textID) int {
+		return strings.Compare(a.position+a.field, b.position+b.field)
+	})
+	for _, id := range ids {
+		if continued != (textID{}) && (id == continued || id.position != continued.position) {
+			continue
+		}
+		t := s.stream.texts[id]
+		if rest := s.release(t, true); rest != "" {
+			out = appendEvent(out, typeOf(t.template.data), t.template.with(rest))
+		}
+		delete(s.stream.texts, id)
+	}
+	return out
+}
+
+// appendEvent appends a server-sent event to out. name may be empty.
+func appendEvent(out []byte, name string, data []byte) []byte {
+	if name != "" {
+		out = append(out, "event: "+name+"\n"...)
+	}
+	out = append(out, "data: "...)
+	out = append(out, bytes.ReplaceAll(data, []byte("\n"), []byte(" "))...)
+	return append(out, "\n\n"...)
+}

@@ -1,0 +1,153 @@
+package pii
+
+import (
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+)
+
+// maxWithheldValue is the number of bytes that a stream withholds for a value that may be incomplete.
+const maxWithheldValue = 96
+
+// streamedText is the state of one text that arrives in deltas.
+type streamedText struct {
+	pending  string        // the withheld end, which may be the start of a placeholder or a value
+	context  string        // the last contextBytes before pending, for detectors that need keywords
+	template deltaTemplate // the latest event of the text, for delivering pending
+	json     *jsonState    // set if the text is JSON, such as the arguments of a tool call
+
+	isUserFacing bool // the text is shown to the user, so it gets the label if it is prose
+	firstByte    byte // the first byte that is not whitespace, or 0
+	ended        bool
+}
+
+// deltaTemplate is the data of an event in which the delta at data[start:end] can be replaced.
+type deltaTemplate struct {
+	data       []byte
+	start, end int
+}
+
+// with returns the event's data with the given delta.
+func (t deltaTemplate) with(delta string) []byte {
+	return rawjson.Splice(t.data, []rawjson.Edit{{Start: t.start, End: t.end, Text: rawjson.Quote(delta)}})
+}
+
+// release removes the part of t.pending that later deltas cannot affect, and returns it in the form that
+// the client gets. If ended is true, that is all of it.
+func (s *Session) release(t *streamedText, ended bool) string {
+	n := len(t.pending)
+	if !ended {
+		n = s.stablePrefixLen(t)
+	}
+	text := t.pending[:n]
+	t.pending = t.pending[n:]
+
+	masked := s.maskNewValues(text, t.context)
+	if s.masker.inspectsResponses {
+		t.context += text
+		t.context = t.context[max(0, len(t.context)-contextBytes):]
+	}
+	if t.json != nil {
+		return s.restoreJSON(masked, t.json)
+	}
+
+	if t.firstByte == 0 {
+		t.firstByte = firstNonSpace(text)
+	}
+	restored := s.restore(masked)
+	if ended && !t.ended && t.isUserFacing && s.label != "" && startsProse(t.firstByte) {
+		restored += "\n\n" + s.label
+	}
+	t.ended = ended
+	return restored
+}
+
+// stablePrefixLen returns the length of the part of t.pending that contains neither an incomplete
+// placeholder nor a value that may continue.
+func (s *Session) stablePrefixLen(t *streamedText) int {
+	text := t.pending
+	n := incompletePlaceholderStart(text)
+	if !s.masker.inspectsResponses {
+		return n
+	}
+
+	earliest := max(0, len(text)-maxWithheldValue)
+	for n > earliest && mayBeInValue(text, n-1) {
+		n--
+	}
+	if s.masker.hasFreeTextRules { // a custom value can contain any character
+		n = min(n, earliest)
+	}
+	for n > 0 && n < len(text) && !utf8.RuneStart(text[n]) {
+		n--
+	}
+
+	for _, found := range slices.Backward(s.masker.find(text, t.context)) {
+		if found.start < n && found.end > n {
+			n = found.start
+		}
+	}
+	return n
+}
+
+// incompletePlaceholderStart returns the offset of a trailing part of text that may become a placeholder,
+// or len(text) if there is none.
+func incompletePlaceholderStart(text string) int {
+	bracket := strings.LastIndexByte(text, '[')
+	if bracket < 0 || len(text)-bracket >= maxPlaceholderBytes {
+		return len(text)
+	}
+	if strings.Trim(text[bracket+1:], "ABCDEFGHIJKLMNOPQRSTUVWXYZ_-0123456789") != "" {
+		return len(text)
+	}
+	return bracket
+}
+
+// mayBeInValue reports whether text[i] can be part of a value of a built-in detector. A space can only
+// separate groups of digits or capitals.
+func mayBeInValue(text string, i int) bool {
+	if c := text[i]; c != ' ' {
+		return isWord(c) || c >= utf8.RuneSelf || isOneOf(c, "@.+-%:/()'")
+	}
+	inGroup := func(c byte) bool { return isDigit(c) || isUpper(c) || c == '(' || c == ')' }
+	return i > 0 && inGroup(text[i-1]) && (i+1 == len(text) || inGroup(text[i+1]))
+}
+
+// jsonState is the lexical state at the end of the JSON that has been streamed so far.
+type jsonState struct {
+	inString bool
+	escaped  bool // the last byte was an unescaped backslash
+}
+
+// restoreJSON is like restore for the next fragment of a JSON text, and keeps that text valid: it escapes
+// values, and quotes them if their placeholder is outside a string.
+func (s *Session) restoreJSON(fragment string, state *jsonState) string {
+	var out strings.Builder
+	for i := 0; i < len(fragment); i++ {
+		c := fragment[i]
+		if c == '[' {
+			if value, length := s.lookupPlaceholder(fragment[i:]); length > 0 {
+				quoted := rawjson.Quote(value)
+				if state.inString {
+					quoted = quoted[1 : len(quoted)-1]
+				}
+				out.WriteString(quoted)
+				i += length - 1
+				continue
+			}
+		}
+
+		switch {
+		case state.escaped:
+			state.escaped = false
+		case c == '\\':
+			state.escaped = true
+		case c == '"':
+			state.inString = !state.inString
+		}
+		out.WriteByte(c)
+	}
+	return out.String()
+}
