@@ -37,8 +37,8 @@ var mutants = []mutant{
 	{
 		name:        "respond-before-settle",
 		file:        "worker/internal/accounting/settle.go",
-		original:    "e.b.wait(ctx, p); err != nil {\n\t\treturn nil, err\n\t}\n\treturn &Settlement{",
-		replacement: "ctx.Err(); err != nil {\n\t\treturn nil, err\n\t}\n\t_ = p\n\treturn &Settlement{",
+		original:    "adm.accountant.waitDurable(ctx, p)",
+		replacement: "func(journal.Pending) error { return ctx.Err() }(p)",
 		test:        "powercut -cuts 6",
 		finding:     lostRecordFinding,
 	},
