@@ -197,7 +197,7 @@ func (n *Node) reportToLeader() (reports []controller.TenantReport, missing []st
 		if status.PID != 0 {
 			report := reportOf(status.Tenant)
 			report.Running = true
-			report.InFlight = status.Leases
+			report.InFlight = status.InFlight
 			report.CoolingDown = status.TargetsInCooldown()
 		} else if reason := status.FailureReason(); reason != "" {
 			reportOf(status.Tenant).StartError = reason

@@ -65,7 +65,7 @@ func collectWorkerMetrics(out metricSink, statuses []tenants.Status) {
 		labels := prometheus.Labels{"tenant": tenant}
 		out.gauge("worker_state", "1 for the current state of the tenant's worker.",
 			1, prometheus.Labels{"tenant": tenant, "state": string(s.State)})
-		out.gauge("worker_leases", "Running requests that keep the tenant's worker from hibernating.", float64(s.Leases), labels)
+		out.gauge("worker_requests_in_flight", "Running requests that keep the tenant's worker from hibernating.", float64(s.InFlight), labels)
 		out.gauge("limit_used_ratio", "Used and reserved fraction of the tenant's most exhausted limit, 0 to 1.", s.LimitUsedRatio, labels)
 		out.gauge("egress_open", "Open upstream connections of the worker.", float64(s.Egress.Open), labels)
 		out.counter("worker_starts_total", "Starts of the tenant's worker.", float64(s.Counts.Starts), labels)
@@ -74,7 +74,7 @@ func collectWorkerMetrics(out metricSink, statuses []tenants.Status) {
 		out.counter("egress_dials_total", "Upstream connections passed to the worker.", float64(s.Egress.Dials), labels)
 		out.counter("egress_denied_total", "Upstream connections denied by the allowlist or the address rules.", float64(s.Egress.Denied), labels)
 
-		for profile, held := range s.Held {
+		for profile, held := range s.SliceTime {
 			out.counter("slice_held_seconds_total", "Billed time for which the tenant held GPU slices. Its rate is the number of slices held.",
 				held.Seconds(), prometheus.Labels{"tenant": tenant, "profile": profile})
 		}

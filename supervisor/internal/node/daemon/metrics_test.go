@@ -42,7 +42,7 @@ func gather(t *testing.T, name string, collect collectorFunc) map[string]float64
 func TestSliceAndCardinalityMetricsAreExportedPerTenant(t *testing.T) {
 	collect := func(out metricSink) {
 		collectWorkerMetrics(out, []tenants.Status{
-			{Tenant: "acme", Held: map[string]time.Duration{"1g.18gb": 90 * time.Second, "cpu": 1500 * time.Millisecond}},
+			{Tenant: "acme", SliceTime: map[string]time.Duration{"1g.18gb": 90 * time.Second, "cpu": 1500 * time.Millisecond}},
 			{Tenant: "globex"},
 		})
 		collectSliceMetrics(out, []gpuslice.Load{{Tenant: "acme", Claim: "a", Sample: gpu.Sample{MemoryBytes: 5, Busy: -1}}})

@@ -6,17 +6,17 @@ import (
 	"go.uber.org/zap"
 )
 
-// BenchmarkLease is what every request pays: a lease on a worker that serves.
-func BenchmarkLease(b *testing.B) {
-	t := newTenant("acme", newFakeNode(), zap.NewNop())
+// BenchmarkAcquire measures the cost per request of acquiring and releasing a serving worker.
+func BenchmarkAcquire(b *testing.B) {
+	t := newLifecycle("acme", newFakeHost(), zap.NewNop())
 	t.state = Serving
-	t.run = &run{process: &fakeProcess{}}
+	t.instance = &instance{process: &fakeProcess{}}
 	b.ReportAllocs()
 	for b.Loop() {
-		lease, err := t.acquire(b.Context())
+		handle, err := t.acquire(b.Context())
 		if err != nil {
 			b.Fatal(err)
 		}
-		lease.Release()
+		handle.Release()
 	}
 }

@@ -23,7 +23,7 @@ func TestExternalCheckIsPricedByTheOwnerOfItsProvider(t *testing.T) {
 	}
 
 	got := map[string]string{}
-	for _, price := range newNode(t, Config{}, objects...).policy().Prices.Entries {
+	for _, price := range newManagerFixture(t, Config{}, objects...).tenantConfig().Prices.Entries {
 		got[price.Provider] = price.Rates[bulkhead.ClassInput].String()
 	}
 	for owner, want := range map[bulkhead.TenantID]string{"": "5", "acme": "1"} {

@@ -12,78 +12,83 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// directories lays out the tenants' files:
+// directories manages the tenants' files. NAME is a valid tenant name, which is safe as a file name.
 //
-//	DIR/tenants/NAME            working directory of the worker
-//	DIR/tenants/NAME/data       the tenant's data, for its own uid only (made by the spawner)
-//	DIR/tenants/NAME/root       the worker's empty root (made by the spawner)
-//	DIR/tenants/NAME/slot       state.Tenant.LogID of the log that the data is: a
-//	                            number is never reused, a name may be
-//	DIR/tenants/NAME/epoch      the last epoch begun here, and since when no other node has
-//	                            served the tenant; a hint
-//	DIR/tenants/NAME/unbooked   exists while the journal may contain receipts
-//	                            that are not booked
-//	DIR/tenants/.erased-NAME    the folder NAME while it is being deleted
-//
-// Names are valid tenant names, which are safe as file names.
+//	DIR/tenants/NAME              working directory of the worker
+//	DIR/tenants/NAME/data         the tenant's data, accessible only to its uid (created by the spawner)
+//	DIR/tenants/NAME/root         the worker's empty root directory (created by the spawner)
+//	DIR/tenants/NAME/log-id       state.Tenant.LogID of the data; unlike a name, it is never reused
+//	DIR/tenants/NAME/epoch        the last epoch begun on this node; see writeEpoch
+//	DIR/tenants/NAME/uncommitted  exists while the journal may contain receipts that the ledger lacks
+//	DIR/tenants/.erased-NAME      the directory NAME while it is being deleted
 type directories struct {
 	base string // DIR/tenants
 }
 
 const (
-	unbookedName = "unbooked"
-	slotName     = "slot"
-	epochName    = "epoch"
-	dataName     = "data"
+	dataSubdir      = "data"
+	logIDFile       = "log-id"
+	epochFile       = "epoch"
+	uncommittedFile = "uncommitted"
+	erasedPrefix    = ".erased-" // no tenant name starts with a dot
+
+	// traversableMode lets the worker's uid enter a directory, but not list it.
+	traversableMode fs.FileMode = 0o711
 )
 
+// openDirectories creates the directory dir/tenants if it is missing.
 func openDirectories(dir string) (*directories, error) {
-	dir, err := filepath.Abs(dir)
+	base, err := filepath.Abs(filepath.Join(dir, "tenants"))
 	if err != nil {
 		return nil, fmt.Errorf("tenants' directory: %w", err)
 	}
-	base := filepath.Join(dir, "tenants")
-	if err := makeDir(base, 0o711); err != nil {
+	if err := makeDir(base, traversableMode); err != nil {
 		return nil, fmt.Errorf("tenants' directory: %w", err)
 	}
 	return &directories{base}, nil
 }
 
-// prepare creates the tenant's folder, durably, and returns its path. The worker's uid
-// must be able to enter the folder but not to list it, hence mode 0711. Files of another
-// log, of an earlier tenant with the same name or one that was given up, are deleted: their
-// data key is gone, so nobody can read them.
-func (d *directories) prepare(id bulkhead.TenantID, log uint64) (string, error) {
+// path returns the path of a file in the tenant's directory.
+func (d *directories) path(id bulkhead.TenantID, name string) string {
+	return filepath.Join(d.base, string(id), name)
+}
+
+// prepare durably creates the tenant's directory for the given log and returns its path. It deletes the
+// files of another log, such as that of an earlier tenant with the same name. Their data key is gone,
+// so they are unreadable anyway.
+func (d *directories) prepare(id bulkhead.TenantID, logID uint64) (string, error) {
 	if !bulkhead.ValidName(string(id)) {
-		return "", fmt.Errorf("folder of tenant %q: not a name", id)
+		return "", fmt.Errorf("directory of tenant %q: invalid name", id)
 	}
 	dir := filepath.Join(d.base, string(id))
-	if err := makeDir(dir, 0o711); err != nil {
-		return "", fmt.Errorf("folder of tenant %s: %w", id, err)
+	if err := makeDir(dir, traversableMode); err != nil {
+		return "", fmt.Errorf("directory of tenant %s: %w", id, err)
 	}
-	if err := claimDir(dir, log); err != nil {
-		return "", fmt.Errorf("folder of tenant %s: %w", id, err)
+	if err := assignDirToLog(dir, logID); err != nil {
+		return "", fmt.Errorf("directory of tenant %s: %w", id, err)
 	}
 	return dir, nil
 }
 
-// claimDir makes log the owner of dir. If dir belonged to another log, its data is
-// deleted.
-func claimDir(dir string, log uint64) error {
-	path, want := filepath.Join(dir, slotName), strconv.FormatUint(log, 10)
-	have, err := os.ReadFile(path)
+// assignDirToLog records that dir holds the given log, after deleting the data of any other log.
+func assignDirToLog(dir string, logID uint64) error {
+	path := filepath.Join(dir, logIDFile)
+	want := strconv.FormatUint(logID, 10)
+	stored, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return durable.Replace(path, []byte(want))
 	case err != nil:
 		return err
-	case string(have) == want:
+	case string(stored) == want:
 		return nil
 	}
-	if _, err := strconv.ParseUint(string(have), 10, 64); err != nil {
-		return fmt.Errorf("file %s is damaged: %w", slotName, err)
+
+	// A damaged file must not be mistaken for the ID of another log.
+	if _, err := strconv.ParseUint(string(stored), 10, 64); err != nil {
+		return fmt.Errorf("file %s is damaged: %w", logIDFile, err)
 	}
-	for _, name := range []string{dataName, unbookedName, epochName} {
+	for _, name := range []string{dataSubdir, uncommittedFile, epochFile} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return err
 		}
@@ -91,93 +96,120 @@ func claimDir(dir string, log uint64) error {
 	return durable.Replace(path, []byte(want))
 }
 
-// has reports whether the folder of this log of the tenant exists.
-func (d *directories) has(id bulkhead.TenantID, log uint64) bool {
-	return d.owner(id) == strconv.FormatUint(log, 10)
+// holdsLog reports whether the tenant's directory exists and holds the given log.
+func (d *directories) holdsLog(id bulkhead.TenantID, logID uint64) bool {
+	return d.storedLogID(id) == strconv.FormatUint(logID, 10)
 }
 
-// owner returns the number of the log that owns the tenant's folder, "" if none does.
-func (d *directories) owner(id bulkhead.TenantID) string {
-	have, err := os.ReadFile(filepath.Join(d.base, string(id), slotName))
+// storedLogID returns the ID of the log in the tenant's directory as text, or "" if there is none.
+func (d *directories) storedLogID(id bulkhead.TenantID) string {
+	stored, err := os.ReadFile(d.path(id, logIDFile))
 	if err != nil {
 		return ""
 	}
-	return string(have)
+	return string(stored)
 }
 
-// noteEpoch writes the tenant's latest epoch to a file, which the restore of a state
-// does not change, and since when no other node has served the tenant, in Unix
-// milliseconds. The file is not synced: losing it matters only if a backup is restored
-// right after a power cut.
-func (d *directories) noteEpoch(id bulkhead.TenantID, epoch bulkhead.Epoch, since int64) error {
-	path := filepath.Join(d.base, string(id), epochName)
-	if err := os.WriteFile(path, fmt.Appendf(nil, "%d %d", epoch, since), 0o600); err != nil {
-		return fmt.Errorf("note epoch of %s: %w", id, err)
+// writeEpoch stores the tenant's latest epoch in a file, which restoring an older state does not change.
+// exclusiveSince is the time in Unix milliseconds since which no other node has served the tenant. The
+// file is not synced: its loss matters only if a backup is restored right after a power failure.
+func (d *directories) writeEpoch(id bulkhead.TenantID, epoch bulkhead.Epoch, exclusiveSince int64) error {
+	if err := os.WriteFile(d.path(id, epochFile), fmt.Appendf(nil, "%d %d", epoch, exclusiveSince), 0o600); err != nil {
+		return fmt.Errorf("store the epoch of %s: %w", id, err)
 	}
 	return nil
 }
 
-// lastEpoch returns what noteEpoch wrote, or zeros if it cannot be read.
-func (d *directories) lastEpoch(id bulkhead.TenantID) (epoch bulkhead.Epoch, since int64) {
-	text, err := os.ReadFile(filepath.Join(d.base, string(id), epochName))
+// readEpoch returns the values that writeEpoch stored, or zeros if they cannot be read.
+func (d *directories) readEpoch(id bulkhead.TenantID) (epoch bulkhead.Epoch, exclusiveSince int64) {
+	text, err := os.ReadFile(d.path(id, epochFile))
 	if err != nil {
 		return 0, 0
 	}
-	if _, err := fmt.Sscanf(string(text), "%d %d", &epoch, &since); err != nil {
+	if _, err := fmt.Sscanf(string(text), "%d %d", &epoch, &exclusiveSince); err != nil {
 		return 0, 0
 	}
-	return epoch, since
+	return epoch, exclusiveSince
 }
 
-// markUnbooked records, durably, that the tenant's journal may contain receipts that
-// are not booked.
-func (d *directories) markUnbooked(id bulkhead.TenantID) error {
-	path := filepath.Join(d.base, string(id), unbookedName)
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+// markUncommitted durably records that the tenant's journal may contain uncommitted receipts.
+func (d *directories) markUncommitted(id bulkhead.TenantID) error {
+	path := d.path(id, uncommittedFile)
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("mark %s unbooked: %w", id, err)
+		return fmt.Errorf("mark the receipts of %s as uncommitted: %w", id, err)
 	}
-	f.Close()
+	file.Close()
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// clearUnbooked removes the mark that markUnbooked made. If the mark comes back after a
-// power cut, the worker is started once for nothing.
-func (d *directories) clearUnbooked(id bulkhead.TenantID) error {
-	if err := os.Remove(filepath.Join(d.base, string(id), unbookedName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("mark %s booked: %w", id, err)
+// clearUncommitted removes the marker of markUncommitted. The removal is not synced: if the marker
+// reappears after a power failure, the worker is only started once unnecessarily.
+func (d *directories) clearUncommitted(id bulkhead.TenantID) error {
+	if err := os.Remove(d.path(id, uncommittedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("mark the receipts of %s as committed: %w", id, err)
 	}
 	return nil
 }
 
-// unbooked returns the tenants that have the mark of markUnbooked.
-func (d *directories) unbooked() ([]bulkhead.TenantID, error) {
-	notes, err := filepath.Glob(filepath.Join(d.base, "*", unbookedName))
+// isUncommitted reports whether the tenant has the marker of markUncommitted.
+func (d *directories) isUncommitted(id bulkhead.TenantID) (bool, error) {
+	_, err := os.Stat(d.path(id, uncommittedFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
 	if err != nil {
-		return nil, fmt.Errorf("list unbooked tenants: %w", err)
+		return false, fmt.Errorf("check for uncommitted receipts of %s: %w", id, err)
 	}
-	var out []bulkhead.TenantID
-	for _, note := range notes {
-		if name := filepath.Base(filepath.Dir(note)); bulkhead.ValidName(name) {
-			out = append(out, bulkhead.TenantID(name))
-		}
-	}
-	return out, nil
+	return true, nil
 }
 
-// makeDir creates one directory with exactly this mode and makes its name durable. A
-// directory that exists is left as it is.
-func makeDir(path string, mode fs.FileMode) error {
-	if err := os.Mkdir(path, mode); err != nil {
-		if errors.Is(err, fs.ErrExist) {
-			return nil
+// listUncommitted returns the tenants that have the marker of markUncommitted.
+func (d *directories) listUncommitted() ([]bulkhead.TenantID, error) {
+	markers, err := filepath.Glob(d.path("*", uncommittedFile))
+	if err != nil {
+		return nil, fmt.Errorf("list the tenants with uncommitted receipts: %w", err)
+	}
+	var ids []bulkhead.TenantID
+	for _, marker := range markers {
+		if name := filepath.Base(filepath.Dir(marker)); bulkhead.ValidName(name) {
+			ids = append(ids, bulkhead.TenantID(name))
 		}
+	}
+	return ids, nil
+}
+
+// remove durably deletes a tenant's directory. It renames the directory first, so that a later tenant
+// with the same name never sees a partly deleted one.
+func (d *directories) remove(id bulkhead.TenantID) error {
+	dir := filepath.Join(d.base, string(id))
+	trash := filepath.Join(d.base, erasedPrefix+string(id))
+	if err := os.RemoveAll(trash); err != nil { // left by an earlier attempt
 		return err
 	}
-	if err := os.Chmod(path, mode); err != nil { // whatever the umask
+	if err := os.Rename(dir, trash); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.RemoveAll(trash); err != nil {
+		return err
+	}
+	return durable.SyncDir(d.base)
+}
+
+// makeDir durably creates one directory with exactly the given mode, regardless of the umask. An
+// existing directory is left as it is.
+func makeDir(path string, mode fs.FileMode) error {
+	err := os.Mkdir(path, mode)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := os.Chmod(path, mode); err != nil {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(path))

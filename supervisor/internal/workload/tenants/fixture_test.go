@@ -15,6 +15,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/lease"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
@@ -25,22 +26,22 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// hang bounds what must not hang.
-const hang = 20 * time.Second
+// testTimeout limits operations that must not hang.
+const testTimeout = 20 * time.Second
 
-// oneNode is a cluster of one: the real state machine without Raft below it.
-type oneNode struct {
+// memoryCluster implements Cluster with the real state machine, but without Raft.
+type memoryCluster struct {
 	mu    sync.Mutex
 	index uint64
 	st    *state.State
 }
 
-func (c *oneNode) State() *state.State { return c.st }
+func (c *memoryCluster) State() *state.State { return c.st }
 
-// Watch is for the key shares, which have nobody to fetch from.
-func (c *oneNode) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+// Watch implements shares.Cluster. It never reports a change.
+func (c *memoryCluster) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
-func (c *oneNode) Propose(_ context.Context, cmd command.Command) (any, error) {
+func (c *memoryCluster) Propose(_ context.Context, cmd command.Command) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.index++
@@ -55,7 +56,7 @@ func (c *oneNode) Propose(_ context.Context, cmd command.Command) (any, error) {
 	return c.st.Apply(c.index, env)
 }
 
-// binarySpawner starts the test binary as the worker, by the tenant's mode.
+// binarySpawner starts the test binary as a fakeWorker in the current mode.
 type binarySpawner struct {
 	mu      sync.Mutex
 	mode    string
@@ -80,7 +81,7 @@ func (s *binarySpawner) Worker(_ context.Context, spec WorkerSpec) (Process, err
 		return nil, fmt.Errorf("clone: %w", os.ErrPermission)
 	}
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = []string{modeVar + "=" + s.mode, "GORACE=atexit_sleep_ms=0"}
+	cmd.Env = []string{workerModeEnv + "=" + s.mode, "GORACE=atexit_sleep_ms=0"}
 	cmd.Dir = spec.Dir
 	cmd.Stderr = spec.Log
 	cmd.ExtraFiles = []*os.File{spec.Control, spec.Requests, spec.Queries, spec.Broker, spec.Replica, spec.Lease}
@@ -88,7 +89,10 @@ func (s *binarySpawner) Worker(_ context.Context, spec WorkerSpec) (Process, err
 		return nil, err
 	}
 	p := &binaryProcess{cmd, make(chan struct{})}
-	go func() { cmd.Wait(); close(p.done) }()
+	go func() {
+		cmd.Wait()
+		close(p.done)
+	}()
 	s.running = append(s.running, p)
 	return p, nil
 }
@@ -109,12 +113,11 @@ func (p *binaryProcess) Exit() string          { <-p.done; return p.cmd.ProcessS
 func (p *binaryProcess) Kill()                 { p.cmd.Process.Kill() }
 func (p *binaryProcess) Ready()                {}
 
-// node is a manager with one tenant, acme, and everything real but Raft and
-// the sandbox.
-type node struct {
+// managerFixture is a Manager on node n1 with the tenant acme. Only Raft and the sandbox are faked.
+type managerFixture struct {
 	*testing.T
 	*Manager
-	cluster *oneNode
+	cluster *memoryCluster
 	spawner *binarySpawner
 	box     *seal.Box
 	ring    *shares.Ring
@@ -124,29 +127,33 @@ type node struct {
 	ledger  *ledger.Ledger
 }
 
-func newNode(t *testing.T, cfg Config, objects ...manifest.Object) *node {
+func newManagerFixture(t *testing.T, cfg Config, objects ...manifest.Object) *managerFixture {
 	t.Helper()
 	box, err := seal.New("test", []byte("0123456789abcdef0123456789abcdef"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{T: t, cluster: &oneNode{st: state.New()}, spawner: &binarySpawner{mode: "good"}, box: box, dir: t.TempDir()}
+	n := &managerFixture{
+		T: t, cluster: &memoryCluster{st: state.New()}, spawner: &binarySpawner{mode: "good"}, box: box, dir: t.TempDir(),
+	}
 	n.ledger = ledger.NewLedger(n.cluster)
 	n.openShares()
-	n.apply(append([]manifest.Object{{Ref: ref(manifest.KindTenant, "", "acme"), Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}}}, objects...)...)
-	n.open(cfg)
+	n.propose(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: testMember("n1")})
+	n.apply(append([]manifest.Object{tenantObject("acme")}, objects...)...)
+	n.assignToSelf()
+	n.openManager(cfg)
 	return n
 }
 
-// openShares makes the key ring, with its files beside the tenants'.
-func (n *node) openShares() {
+// openShares creates the key ring, with its files next to the tenants'.
+func (n *managerFixture) openShares() {
 	n.Helper()
 	store, err := shares.Open(filepath.Join(n.dir, "shares"), nil)
 	if err != nil {
 		n.Fatal(err)
 	}
 	n.Cleanup(func() { store.Close() })
-	exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: n.cluster, Peers: reached{}})
+	exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: n.cluster, Peers: acceptingPeers{}})
 	if err != nil {
 		n.Fatal(err)
 	}
@@ -154,27 +161,36 @@ func (n *node) openShares() {
 	n.shares, n.ring = store, shares.NewRing(n.box, exchange)
 }
 
-// reached are other members that take everything.
-type reached struct{}
+// acceptingPeers simulates other nodes that accept every call.
+type acceptingPeers struct{}
 
-func (reached) Call(context.Context, string, string, any, any) error { return nil }
+func (acceptingPeers) Call(context.Context, string, string, any, any) error { return nil }
 
-// open makes a manager, as a supervisor that starts does.
-func (n *node) open(cfg Config) {
+// openManager creates a new Manager on the same directory, as a restarted supervisor does.
+func (n *managerFixture) openManager(cfg Config) {
 	n.Helper()
 	core, logs := observer.New(zapcore.DebugLevel)
 	sockets, err := os.MkdirTemp("", "bh") // t.TempDir is too long for a socket
 	if err != nil {
 		n.Fatal(err)
 	}
-	cfg.Node, cfg.Dir, cfg.SocketDir, cfg.Log = "n1", n.dir, sockets, zap.New(core)
+	cfg.Node = "n1"
+	cfg.Dir = n.dir
+	cfg.SocketDir = sockets
+	cfg.Log = zap.New(core)
+	if cfg.Replication == nil {
+		cfg.Replication = &fakeReplication{unreplicated: true}
+	}
+	if cfg.Page == nil {
+		cfg.Page = newLeasePage(n.T)
+	}
 	m, err := New(cfg, n.cluster, n.ring, n.spawner, n.ledger)
 	if err != nil {
 		n.Fatal(err)
 	}
 	n.Manager, n.logs = m, logs
 	n.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), hang)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		m.Close(ctx)
 		left, _ := os.ReadDir(sockets)
@@ -185,41 +201,71 @@ func (n *node) open(cfg Config) {
 	})
 }
 
+func newLeasePage(t *testing.T) *lease.Page {
+	t.Helper()
+	page, err := lease.NewPage()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { page.Close() })
+	return page
+}
+
+func tenantObject(name string) manifest.Object {
+	return manifest.Object{Ref: ref(manifest.KindTenant, "", name), Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}}
+}
+
+// assignToSelf assigns the new tenant acme to this node, as the controller would.
+func (n *managerFixture) assignToSelf() {
+	n.Helper()
+	n.propose(&command.Assign{Moves: []command.Move{{Tenant: "acme", To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "r-n1"}}}}})
+}
+
+// changeOwner changes acme's configuration and returns its new revision.
+func (n *managerFixture) changeOwner() uint64 {
+	n.Helper()
+	object := tenantObject("acme")
+	object.Spec.(*manifest.Tenant).Owner = "other@bank.example"
+	n.apply(object)
+	tenant, _ := n.cluster.State().View().Tenant("acme")
+	return tenant.Rev
+}
+
 func ref(kind manifest.Kind, tenant bulkhead.TenantID, name string) manifest.Ref {
 	return manifest.Ref{Kind: kind, Tenant: tenant, Name: name}
 }
 
-func (n *node) propose(cmd command.Command) {
+func (n *managerFixture) propose(cmd command.Command) {
 	n.Helper()
 	if _, err := n.cluster.Propose(n.Context(), cmd); err != nil {
 		n.Fatal(err)
 	}
 }
 
-func (n *node) apply(objects ...manifest.Object) {
+func (n *managerFixture) apply(objects ...manifest.Object) {
 	n.Helper()
 	n.propose(&command.Apply{Upsert: objects})
 }
 
-func (n *node) acquire() *WorkerHandle {
+func (n *managerFixture) acquire() *WorkerHandle {
 	n.Helper()
-	ctx, cancel := context.WithTimeout(n.Context(), hang)
+	ctx, cancel := context.WithTimeout(n.Context(), testTimeout)
 	defer cancel()
-	lease, err := n.Acquire(ctx, "acme")
+	handle, err := n.Acquire(ctx, "acme")
 	if err != nil {
 		n.Fatal(err)
 	}
-	n.Cleanup(lease.Release)
+	n.Cleanup(handle.Release)
 	return lease
 }
 
-// get asks the worker of a lease.
-func (n *node) get(l *WorkerHandle, path string) (string, error) {
+// get sends a GET request to the worker of a handle and returns the response body.
+func (n *managerFixture) get(l *WorkerHandle, path string) (string, error) {
 	transport := &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return l.Dial(ctx) },
 	}
-	client := &http.Client{Transport: transport, Timeout: hang}
+	client := &http.Client{Transport: transport, Timeout: testTimeout}
 	r, err := client.Get("http://worker" + path)
 	if err != nil {
 		return "", err
@@ -232,7 +278,7 @@ func (n *node) get(l *WorkerHandle, path string) (string, error) {
 	return string(body), err
 }
 
-func (n *node) mustGet(l *WorkerHandle, path string) string {
+func (n *managerFixture) mustGet(l *WorkerHandle, path string) string {
 	n.Helper()
 	body, err := n.get(l, path)
 	if err != nil {
@@ -241,17 +287,17 @@ func (n *node) mustGet(l *WorkerHandle, path string) string {
 	return body
 }
 
-// until waits for a state of acme's worker.
-func (n *node) until(want State) Status {
+// waitForState waits until acme's worker is in the given state, and returns its status.
+func (n *managerFixture) waitForState(want State) Status {
 	n.Helper()
-	deadline := time.After(hang)
-	r, err := n.resident("acme")
+	deadline := time.After(testTimeout)
+	r, err := n.entry("acme")
 	if err != nil {
 		n.Fatal(err)
 	}
 	for {
-		_, _, changed := r.life.current()
-		s := r.life.status()
+		_, _, changed := r.lifecycle.current()
+		s := r.lifecycle.status()
 		if s.State == want {
 			return s
 		}
@@ -263,25 +309,25 @@ func (n *node) until(want State) Status {
 	}
 }
 
-// ended waits until the process of l has ended and the tenant's state says so.
-func (n *node) ended(l *WorkerHandle) {
+// waitForExit waits until the process of a handle has exited and the lifecycle has noticed.
+func (n *managerFixture) waitForExit(l *WorkerHandle) {
 	n.Helper()
-	deadline := time.After(hang)
+	deadline := time.After(testTimeout)
 	for {
-		_, p, changed := l.tenant.current()
-		if p != l.run.process {
+		_, p, changed := l.lifecycle.current()
+		if p != l.instance.process {
 			<-l.Done()
 			return
 		}
 		select {
 		case <-changed:
 		case <-deadline:
-			n.Fatal("the process goes on")
+			n.Fatal("the process is still running")
 		}
 	}
 }
 
-func (n *node) unbooked() bool {
-	_, err := os.Stat(filepath.Join(n.dir, "tenants", "acme", unbookedName))
+func (n *managerFixture) hasUncommittedMarker() bool {
+	_, err := os.Stat(filepath.Join(n.dir, "tenants", "acme", uncommittedFile))
 	return err == nil
 }

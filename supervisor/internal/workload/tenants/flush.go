@@ -12,53 +12,81 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// hungPause is how long Flush leaves out a worker that has not answered in time.
-const hungPause = 10 * time.Second
+// flushCooldown is how long Flush skips a worker that did not respond in time.
+const flushCooldown = 10 * time.Second
 
-// Flush makes the running workers of the tenants (nil = all) send their receipts now. It returns
-// the journal record of each one's last receipt, which the ledger books soon after. It starts no
-// worker, and asks none that has had no request since it was last asked. The record of a
-// worker that does not answer before ctx ends is an earlier one.
+// Flush makes the running workers of the given tenants (nil means all) send their receipts now. It
+// returns the sequence number of each worker's last receipt, which the ledger commits soon after. It
+// starts no worker, and skips workers without a request since their last flush. The number is 0 for a
+// worker that does not respond before ctx ends.
 func (m *Manager) Flush(ctx context.Context, tenants []bulkhead.TenantID) map[bulkhead.TenantID]uint64 {
 	var mu sync.Mutex
-	var asking sync.WaitGroup
-	last := map[bulkhead.TenantID]uint64{}
-	for id, r := range m.snapshot() {
-		if _, p, _ := r.life.current(); p != nil && (tenants == nil || slices.Contains(tenants, id)) {
-			asking.Go(func() {
-				seq := r.life.flush(ctx)
-				mu.Lock()
-				defer mu.Unlock()
-				last[id] = seq
-			})
+	var flushes sync.WaitGroup
+	lastSeqs := map[bulkhead.TenantID]uint64{}
+	for id, entry := range m.allEntries() {
+		_, proc, _ := entry.lifecycle.current()
+		selected := tenants == nil || slices.Contains(tenants, id)
+		if proc == nil || !selected {
+			continue
 		}
+		flushes.Go(func() {
+			seq := entry.lifecycle.flush(ctx)
+			mu.Lock()
+			defer mu.Unlock()
+			lastSeqs[id] = seq
+		})
 	}
-	asking.Wait()
-	return last
+	flushes.Wait()
+	return lastSeqs
 }
 
-// flush is Manager.Flush for one tenant.
-func (t *tenant) flush(ctx context.Context) (seq uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	r, began := t.run, time.Now()
-	if r == nil || began.Sub(r.hungAt) < hungPause {
-		return 0
-	} else if r.leases == 0 && r.idleSince.Before(r.flushedAt) {
-		return r.flushed
+// flush implements Manager.Flush for one tenant.
+func (l *lifecycle) flush(ctx context.Context) (lastSeq uint64) {
+	began := time.Now()
+	inst, cachedSeq := l.instanceToFlush()
+	if inst == nil {
+		return cachedSeq
 	}
-	t.mu.Unlock()
-	req, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://worker/flush", nil) // the URL is valid
-	resp, err := queryClient(r.process).Do(req)
+
+	lastSeq, err := requestFlush(ctx, inst.process)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if err == nil {
-		_, err = fmt.Fscan(io.LimitReader(resp.Body, 32), &seq)
-		resp.Body.Close()
-	}
-	t.mu.Lock()
-	if err == nil {
-		r.flushedAt, r.flushed = began, seq
+		inst.flushedAt, inst.flushedSeq = began, lastSeq
 	} else if ctx.Err() != nil {
-		r.hungAt = time.Now()
+		inst.flushTimedOutAt = time.Now()
 	}
-	return seq
+	return lastSeq
+}
+
+// instanceToFlush returns the current process if it needs a flush. Otherwise it returns nil and the
+// result for the caller of flush.
+func (l *lifecycle) instanceToFlush() (inst *instance, cachedSeq uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	inst = l.instance
+	if inst == nil || time.Since(inst.flushTimedOutAt) < flushCooldown {
+		return nil, 0
+	}
+	if inst.handles == 0 && inst.idleSince.Before(inst.flushedAt) {
+		return nil, inst.flushedSeq
+	}
+	return inst, 0
+}
+
+// requestFlush asks the process to send its receipts, and returns the sequence number of the last one.
+func requestFlush(ctx context.Context, proc process) (lastSeq uint64, err error) {
+	const maxResponseBytes = 32 // a decimal number
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://worker/flush", nil)
+	if err != nil {
+		return 0, err
+	}
+	resp, err := queryClient(proc).Do(req)
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+	_, err = fmt.Fscan(io.LimitReader(resp.Body, maxResponseBytes), &lastSeq)
+	return lastSeq, err
 }

@@ -14,83 +14,84 @@ import (
 	"go.uber.org/zap"
 )
 
-// fakeNode is an environment whose processes are scripted. It lives in a
-// synctest bubble, so all of its time is virtual.
-type fakeNode struct {
+// fakeHost is a lifecycleHost whose processes the test controls. It runs in a synctest bubble.
+type fakeHost struct {
 	cfg  Config
 	idle atomic.Int64 // a time.Duration
 
-	starts chan *fakeStart // one for each start, answered by the test
+	starts chan *fakeStart // receives every start, which the test then completes
 	live   sync.WaitGroup
 }
 
+// fakeStart is a start in progress. The test completes it by sending to result.
 type fakeStart struct {
-	ctx    context.Context
-	answer chan error
-	p      *fakeProcess
+	ctx     context.Context
+	result  chan error
+	process *fakeProcess
 }
 
+// fakeProcess implements process. It records drain requests and exits only when told to.
 type fakeProcess struct {
-	ended    chan struct{}
-	end      error
-	drained  chan time.Duration
-	finished sync.Once
+	ended         chan struct{}
+	exitErr       error
+	drainTimeouts chan time.Duration
+	finished      sync.Once
 }
 
-func (p *fakeProcess) done() <-chan struct{}              { return p.ended }
-func (p *fakeProcess) err() error                         { return p.end }
-func (p *fakeProcess) drain(timeout time.Duration)        { p.drained <- timeout }
-func (p *fakeProcess) kill()                              { p.exit(errKilled) }
-func (p *fakeProcess) sync()                              {}
-func (p *fakeProcess) applied() (uint64, <-chan struct{}) { return 0, nil }
-func (p *fakeProcess) info() processInfo                  { return processInfo{} }
+func (p *fakeProcess) done() <-chan struct{}                 { return p.ended }
+func (p *fakeProcess) err() error                            { return p.exitErr }
+func (p *fakeProcess) drain(timeout time.Duration)           { p.drainTimeouts <- timeout }
+func (p *fakeProcess) kill()                                 { p.exit(errKilled) }
+func (p *fakeProcess) notifyChanged()                        {}
+func (p *fakeProcess) appliedRev() (uint64, <-chan struct{}) { return 0, nil }
+func (p *fakeProcess) info() processInfo                     { return processInfo{} }
 
 func (p *fakeProcess) charge(context.Context, control.SliceUsage) error { return nil }
 
 // exit ends the process; only the first call counts.
 func (p *fakeProcess) exit(err error) {
-	p.finished.Do(func() { p.end = err; close(p.ended) })
+	p.finished.Do(func() { p.exitErr = err; close(p.ended) })
 }
 
 var errKilled = errors.New("killed")
 
-func newFakeNode() *fakeNode {
-	n := &fakeNode{cfg: Config{MaxWaiting: 3}.withDefaults(), starts: make(chan *fakeStart, 10)}
+func newFakeHost() *fakeHost {
+	n := &fakeHost{cfg: Config{MaxWaiting: 3}.withDefaults(), starts: make(chan *fakeStart, 10)}
 	n.idle.Store(int64(time.Minute))
 	return n
 }
 
-func (n *fakeNode) start(ctx context.Context, _ bulkhead.TenantID) (process, error) {
-	s := &fakeStart{ctx, make(chan error, 1), &fakeProcess{ended: make(chan struct{}), drained: make(chan time.Duration, 10)}}
+func (n *fakeHost) start(ctx context.Context, _ bulkhead.TenantID) (process, error) {
+	s := &fakeStart{ctx, make(chan error, 1), &fakeProcess{ended: make(chan struct{}), drainTimeouts: make(chan time.Duration, 10)}}
 	n.starts <- s
 	select {
-	case err := <-s.answer:
+	case err := <-s.result:
 		if err != nil {
 			return nil, err
 		}
-		return s.p, nil
+		return s.process, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-func (n *fakeNode) spawn(f func())                              { n.live.Go(f) }
-func (n *fakeNode) idleTimeout(bulkhead.TenantID) time.Duration { return time.Duration(n.idle.Load()) }
-func (n *fakeNode) config() *Config                             { return &n.cfg }
+func (n *fakeHost) goTracked(f func())                          { n.live.Go(f) }
+func (n *fakeHost) idleTimeout(bulkhead.TenantID) time.Duration { return time.Duration(n.idle.Load()) }
+func (n *fakeHost) config() *Config                             { return &n.cfg }
 
-// life is a tenant on a fake node.
-type life struct {
+// lifecycleFixture is the lifecycle of one tenant on a fakeHost.
+type lifecycleFixture struct {
 	*testing.T
-	node *fakeNode
-	*tenant
+	host *fakeHost
+	*lifecycle
 }
 
-// alive runs f on a tenant in a bubble and ends what f left.
-func alive(t *testing.T, f func(l life)) {
+// withLifecycle runs f in a synctest bubble and then stops any remaining process.
+func withLifecycle(t *testing.T, f func(l lifecycleFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		n := newFakeNode()
-		l := life{t, n, newTenant("acme", n, zap.NewNop())}
+		n := newFakeHost()
+		l := lifecycleFixture{t, n, newLifecycle("acme", n, zap.NewNop())}
 		f(l)
 		synctest.Wait()
 		_, p, _ := l.current()
@@ -102,7 +103,8 @@ func alive(t *testing.T, f func(l life)) {
 	})
 }
 
-func (l life) want(s State) {
+// requireState waits until all goroutines are blocked and then checks the state.
+func (l lifecycleFixture) requireState(s State) {
 	l.Helper()
 	synctest.Wait()
 	if got, _, _ := l.current(); got != s {
@@ -110,12 +112,12 @@ func (l life) want(s State) {
 	}
 }
 
-// begun returns the start that is due now.
-func (l life) begun() *fakeStart {
+// requireStart returns the start that is in progress, and fails the test if there is none.
+func (l lifecycleFixture) requireStart() *fakeStart {
 	l.Helper()
 	synctest.Wait()
 	select {
-	case s := <-l.node.starts:
+	case s := <-l.host.starts:
 		return s
 	default:
 		l.Fatal("no start")
@@ -123,44 +125,45 @@ func (l life) begun() *fakeStart {
 	}
 }
 
-func (l life) notBegun() {
+func (l lifecycleFixture) requireNoStart() {
 	l.Helper()
 	synctest.Wait()
-	if len(l.node.starts) > 0 {
-		l.Fatal("a start that nobody asked for")
+	if len(l.host.starts) > 0 {
+		l.Fatal("unexpected start")
 	}
 }
 
-// serving asks for a lease and lets the start succeed.
-func (l life) serving() (*WorkerHandle, *fakeProcess) {
+// startServing acquires a handle and lets the resulting start succeed.
+func (l lifecycleFixture) startServing() (*WorkerHandle, *fakeProcess) {
 	l.Helper()
-	got := l.asks(context.Background())
-	s := l.begun()
+	got := l.acquireAsync(context.Background())
+	s := l.requireStart()
 	l.Helper()
-	s.answer <- nil
+	s.result <- nil
 	a := <-got
 	if a.err != nil {
 		l.Fatal(a.err)
 	}
-	return a.lease, s.p
+	return a.handle, s.process
 }
 
-type asked struct {
-	lease *WorkerHandle
-	err   error
+type acquireResult struct {
+	handle *WorkerHandle
+	err    error
 }
 
-func (l life) asks(ctx context.Context) <-chan asked {
-	out := make(chan asked, 1)
+// acquireAsync calls acquire in a goroutine and returns a channel for the result.
+func (l lifecycleFixture) acquireAsync(ctx context.Context) <-chan acquireResult {
+	out := make(chan acquireResult, 1)
 	go func() {
-		lease, err := l.acquire(ctx)
-		out <- asked{lease, err}
+		handle, err := l.acquire(ctx)
+		out <- acquireResult{handle, err}
 	}()
 	return out
 }
 
-// refused asks and checks the refusal's code.
-func (l life) refused(code string) *bulkhead.Error {
+// requireRefusalCode fails the test unless a request is refused with code, and returns the error.
+func (l lifecycleFixture) requireRefusalCode(code string) *bulkhead.Error {
 	l.Helper()
 	_, err := l.acquire(context.Background())
 	var e *bulkhead.Error
@@ -171,33 +174,33 @@ func (l life) refused(code string) *bulkhead.Error {
 }
 
 func TestFirstRequestStartsTheWorker(t *testing.T) {
-	alive(t, func(l life) {
-		l.want(Hibernating)
-		first, second := l.asks(context.Background()), l.asks(context.Background())
-		s := l.begun()
-		l.want(Starting)
-		l.notBegun()
-		s.answer <- nil
+	withLifecycle(t, func(l lifecycleFixture) {
+		l.requireState(Hibernating)
+		first, second := l.acquireAsync(context.Background()), l.acquireAsync(context.Background())
+		s := l.requireStart()
+		l.requireState(Starting)
+		l.requireNoStart()
+		s.result <- nil
 		a, b := <-first, <-second
-		l.want(Serving)
-		if a.err != nil || b.err != nil || a.lease.Done() != b.lease.Done() {
-			l.Fatalf("%v, %v: want leases on one process", a.err, b.err)
+		l.requireState(Serving)
+		if a.err != nil || b.err != nil || a.handle.Done() != b.handle.Done() {
+			l.Fatalf("%v, %v: want handles on one process", a.err, b.err)
 		}
-		if st := l.status(); st.Leases != 2 || st.Counts.Starts != 1 || st.Waiting != 0 {
+		if st := l.status(); st.InFlight != 2 || st.Counts.Starts != 1 || st.Waiting != 0 {
 			l.Fatalf("%+v", st)
 		}
 	})
 }
 
 func TestWaitersAreBounded(t *testing.T) {
-	alive(t, func(l life) {
+	withLifecycle(t, func(l lifecycleFixture) {
 		ctx, cancel := context.WithCancel(context.Background())
-		var waiting []<-chan asked
+		var waiting []<-chan acquireResult
 		for range 3 {
-			waiting = append(waiting, l.asks(ctx))
+			waiting = append(waiting, l.acquireAsync(ctx))
 		}
-		s := l.begun()
-		if e := l.refused("worker_starting"); e.RetryAfter <= 0 || e.Status() != 503 {
+		s := l.requireStart()
+		if e := l.requireRefusalCode("worker_starting"); e.RetryAfter <= 0 || e.Status() != 503 {
 			l.Fatalf("%+v", e)
 		}
 		cancel()
@@ -206,36 +209,36 @@ func TestWaitersAreBounded(t *testing.T) {
 				l.Fatal(a.err)
 			}
 		}
-		s.answer <- nil // the start goes on: the next request has it
-		l.want(Serving)
-		if a := <-l.asks(context.Background()); a.err != nil {
+		s.result <- nil // the start was not canceled: the next request has it
+		l.requireState(Serving)
+		if a := <-l.acquireAsync(context.Background()); a.err != nil {
 			l.Fatal(a.err)
 		}
 	})
 }
 
 func TestIdleWorkerHibernates(t *testing.T) {
-	alive(t, func(l life) {
-		lease, p := l.serving()
+	withLifecycle(t, func(l lifecycleFixture) {
+		handle, p := l.startServing()
 		time.Sleep(10 * time.Minute)
-		l.want(Serving) // the lease holds it
-		lease.Release()
-		lease.Release() // once is all it counts
+		l.requireState(Serving) // the handle prevents hibernation
+		handle.Release()
+		handle.Release() // the second call has no effect
 		time.Sleep(59 * time.Second)
-		again := <-l.asks(context.Background())
-		again.lease.Release()
+		again := <-l.acquireAsync(context.Background())
+		again.handle.Release()
 		time.Sleep(59 * time.Second)
-		l.want(Serving)
+		l.requireState(Serving)
 		time.Sleep(2 * time.Second)
-		l.want(Draining)
-		if d := <-p.drained; d != l.node.cfg.DrainTimeout {
+		l.requireState(Draining)
+		if d := <-p.drainTimeouts; d != l.host.cfg.DrainTimeout {
 			l.Fatalf("drain timeout %s", d)
 		}
-		late := l.asks(context.Background())
-		l.want(Draining) // it waits for the end
+		late := l.acquireAsync(context.Background())
+		l.requireState(Draining) // the request waits for the exit
 		p.exit(nil)
-		s := l.begun()
-		s.answer <- nil
+		s := l.requireStart()
+		s.result <- nil
 		if a := <-late; a.err != nil {
 			l.Fatal(a.err)
 		}
@@ -245,27 +248,27 @@ func TestIdleWorkerHibernates(t *testing.T) {
 	})
 }
 
-func TestZeroIdleTimeoutIsNever(t *testing.T) {
-	alive(t, func(l life) {
-		l.node.idle.Store(0)
-		lease, _ := l.serving()
-		lease.Release()
+func TestZeroIdleTimeoutDisablesHibernation(t *testing.T) {
+	withLifecycle(t, func(l lifecycleFixture) {
+		l.host.idle.Store(0)
+		handle, _ := l.startServing()
+		handle.Release()
 		time.Sleep(24 * time.Hour)
-		l.want(Serving)
-		l.node.idle.Store(int64(time.Hour)) // a new policy
+		l.requireState(Serving)
+		l.host.idle.Store(int64(time.Hour)) // the setting changes
 		time.Sleep(2 * time.Hour)
-		l.want(Draining)
+		l.requireState(Draining)
 	})
 }
 
 func TestFirstCrashRestartsAtOnce(t *testing.T) {
-	alive(t, func(l life) {
-		_, p := l.serving()
+	withLifecycle(t, func(l lifecycleFixture) {
+		_, p := l.startServing()
 		time.Sleep(time.Second)
 		p.exit(errors.New("signal 9"))
-		l.want(Crashed)
-		got := l.asks(context.Background())
-		l.begun().answer <- nil
+		l.requireState(Crashed)
+		got := l.acquireAsync(context.Background())
+		l.requireStart().result <- nil
 		if a := <-got; a.err != nil {
 			l.Fatal(a.err)
 		}
@@ -275,21 +278,21 @@ func TestFirstCrashRestartsAtOnce(t *testing.T) {
 	})
 }
 
-func TestCrashedWorkerComesBackUnasked(t *testing.T) {
-	alive(t, func(l life) {
-		_, p := l.serving()
+func TestCrashedWorkerRestartsWithoutARequest(t *testing.T) {
+	withLifecycle(t, func(l lifecycleFixture) {
+		_, p := l.startServing()
 		p.exit(errors.New("signal 9"))
-		l.want(Crashed)
-		l.notBegun()
-		time.Sleep(l.node.cfg.RecoverAfter)
-		l.begun().answer <- nil // its journal may hold receipts
-		l.want(Serving)
+		l.requireState(Crashed)
+		l.requireNoStart()
+		time.Sleep(l.host.cfg.RecoverAfter)
+		l.requireStart().result <- nil // its journal may hold receipts
+		l.requireState(Serving)
 	})
 }
 
 func TestCrashLoopBacksOff(t *testing.T) {
-	alive(t, func(l life) {
-		_, p := l.serving()
+	withLifecycle(t, func(l lifecycleFixture) {
+		_, p := l.startServing()
 		pauses := []time.Duration{}
 		for len(pauses) < 12 {
 			p.exit(errors.New("signal 11"))
@@ -299,25 +302,25 @@ func TestCrashLoopBacksOff(t *testing.T) {
 			if st.State == BackingOff {
 				pauses = append(pauses, pause)
 			}
-			if st.State == BackingOff && pause > maxWait {
-				e := l.refused("worker_restarting")
+			if st.State == BackingOff && pause > maxWaitForRestart {
+				e := l.requireRefusalCode("worker_restarting")
 				if e.Kind != bulkhead.Unavailable || e.RetryAfter <= 0 {
 					l.Fatalf("%+v", e)
 				}
 				time.Sleep(pause)
-				l.want(Crashed)
+				l.requireState(Crashed)
 			}
-			got := l.asks(context.Background())
-			if st.State == BackingOff && pause <= maxWait { // the request waits
-				l.notBegun()
+			got := l.acquireAsync(context.Background())
+			if st.State == BackingOff && pause <= maxWaitForRestart { // the request waits
+				l.requireNoStart()
 				time.Sleep(pause)
 			}
-			s := l.begun()
-			s.answer <- nil
+			s := l.requireStart()
+			s.result <- nil
 			if a := <-got; a.err != nil {
 				l.Fatal(a.err)
 			}
-			p = s.p
+			p = s.process
 		}
 		if pauses[0] != minBackoff || pauses[11] != maxBackoff {
 			l.Fatalf("pauses %v", pauses)
@@ -329,33 +332,33 @@ func TestCrashLoopBacksOff(t *testing.T) {
 		}
 		time.Sleep(healthyAfter)
 		p.exit(errors.New("signal 11"))
-		l.want(Crashed) // a healthy run has wiped the slate
+		l.requireState(Crashed) // a healthy run has reset the backoff
 	})
 }
 
-func TestBrokenTenantIsLeftAlone(t *testing.T) {
-	alive(t, func(l life) {
-		got := l.asks(context.Background())
-		for i := range l.node.cfg.RecoverAttempts {
-			l.begun().answer <- errors.New("log_damaged")
+func TestAutomaticRestartsStopAfterRepeatedFailures(t *testing.T) {
+	withLifecycle(t, func(l lifecycleFixture) {
+		got := l.acquireAsync(context.Background())
+		for i := range l.host.cfg.RecoverAttempts {
+			l.requireStart().result <- errors.New("log_damaged")
 			if i == 0 {
 				<-got
 			}
 			time.Sleep(time.Minute)
 		}
-		l.begun().answer <- errors.New("log_damaged")
+		l.requireStart().result <- errors.New("log_damaged")
 		time.Sleep(24 * time.Hour)
-		l.want(Crashed)
-		l.notBegun()
-		l.asks(context.Background())
-		l.begun() // the next request tries
+		l.requireState(Crashed)
+		l.requireNoStart()
+		l.acquireAsync(context.Background())
+		l.requireStart() // a request still triggers a start
 	})
 }
 
-func TestStartFailureIsNoCrash(t *testing.T) {
-	alive(t, func(l life) {
-		got := l.asks(context.Background())
-		l.begun().answer <- errors.New(`worker cannot serve: "low_disk"`)
+func TestStartFailureIsNotCountedAsCrash(t *testing.T) {
+	withLifecycle(t, func(l lifecycleFixture) {
+		got := l.acquireAsync(context.Background())
+		l.requireStart().result <- errors.New(`worker cannot serve: "low_disk"`)
 		a := <-got
 		var e *bulkhead.Error
 		if !errors.As(a.err, &e) || e.Code != "worker_restarting" || e.Err == nil || e.Err.Error() != `worker cannot serve: "low_disk"` {
@@ -366,6 +369,6 @@ func TestStartFailureIsNoCrash(t *testing.T) {
 			l.Fatalf("%+v", st)
 		}
 		time.Sleep(minBackoff)
-		l.want(Crashed)
+		l.requireState(Crashed)
 	})
 }

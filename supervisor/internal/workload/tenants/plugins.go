@@ -13,17 +13,17 @@ import (
 // maxPlugins is the maximum number of plugin processes of one worker.
 const maxPlugins = 16
 
-// pluginHost starts the plugin processes of one worker, and ends them when the worker
-// ends. It implements egress.Plugins.
+// pluginHost starts the plugin processes of one worker, and kills them when the worker exits. It
+// implements egress.Plugins.
 type pluginHost struct {
 	spawner Spawner
 	worker  Process
-	target  func(provider string) (egress.Target, bool) // returns a provider's target in the current policy
+	target  func(provider string) (egress.Target, bool) // returns a provider's egress target in the current configuration
 
 	mu       sync.Mutex
-	last     uint64
+	lastID   uint64 // ID of the most recently started plugin
 	running  map[uint64]Plugin
-	starting int
+	starting int // starts in progress, which count toward maxPlugins
 	closed   bool
 }
 
@@ -31,8 +31,8 @@ func newPluginHost(spawner Spawner, worker Process, target func(string) (egress.
 	return &pluginHost{spawner: spawner, worker: worker, target: target, running: map[uint64]Plugin{}}
 }
 
-// StartPlugin implements egress.Plugins. The policy decides which binary runs, never
-// the worker.
+// StartPlugin implements egress.Plugins. The tenant's configuration determines which binary runs;
+// the worker cannot choose it.
 func (h *pluginHost) StartPlugin(ctx context.Context, provider string, env []string) (uint64, *os.File, *os.File, error) {
 	target, ok := h.target(provider)
 	if !ok || !target.Plugin {
@@ -41,31 +41,33 @@ func (h *pluginHost) StartPlugin(ctx context.Context, provider string, env []str
 	if !h.reserve() {
 		return 0, nil, nil, &control.BrokerError{Op: control.OpPluginStart, Code: control.CodeBusy, Detail: "too many plugins"}
 	}
-	p, err := h.spawner.Plugin(ctx, PluginSpec{Worker: h.worker, Adapter: target.Adapter, Digest: target.Digest, Env: env})
+	plugin, err := h.spawner.Plugin(ctx, PluginSpec{Worker: h.worker, Adapter: target.Adapter, Digest: target.Digest, Env: env})
 	if err != nil {
 		h.mu.Lock()
 		h.starting--
 		h.mu.Unlock()
 		return 0, nil, nil, fmt.Errorf("start plugin %s: %w", target.Adapter, err)
 	}
-	id, err := h.add(p)
-	stdout, stderr := p.Pipes()
+	id, err := h.add(plugin)
+	stdout, stderr := plugin.Pipes()
 	if err != nil {
-		p.Kill()
+		plugin.Kill()
 		stdout.Close()
 		stderr.Close()
-		<-p.Done()
+		<-plugin.Done()
 		return 0, nil, nil, err
 	}
 	return id, stdout, stderr, nil
 }
 
+// reserve counts one more start toward maxPlugins, after forgetting the plugins that have exited. It
+// returns false if the limit is reached or the host is closed.
 func (h *pluginHost) reserve() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id, p := range h.running {
+	for id, plugin := range h.running {
 		select {
-		case <-p.Done():
+		case <-plugin.Done():
 			delete(h.running, id)
 		default:
 		}
@@ -77,35 +79,37 @@ func (h *pluginHost) reserve() bool {
 	return true
 }
 
-func (h *pluginHost) add(p Plugin) (uint64, error) {
+// add turns a reservation into a running plugin and returns its ID. It fails if the host is closed.
+func (h *pluginHost) add(plugin Plugin) (uint64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.starting--
 	if h.closed {
 		return 0, notFound(control.OpPluginStart)
 	}
-	h.last++
-	h.running[h.last] = p
-	return h.last, nil
+	h.lastID++
+	h.running[h.lastID] = plugin
+	return h.lastID, nil
 }
 
 // ConnectPlugin implements egress.Plugins.
 func (h *pluginHost) ConnectPlugin(ctx context.Context, id uint64, name string) (*os.File, error) {
-	p := h.find(id)
-	if p == nil {
+	plugin := h.find(id)
+	if plugin == nil {
 		return nil, notFound(control.OpPluginConnect)
 	}
-	return p.Connect(ctx, name)
+	return plugin.Connect(ctx, name)
 }
 
 // KillPlugin implements egress.Plugins.
 func (h *pluginHost) KillPlugin(id uint64) error {
-	if p := h.find(id); p != nil {
-		p.Kill()
+	if plugin := h.find(id); plugin != nil {
+		plugin.Kill()
 	}
 	return nil
 }
 
+// find returns the running plugin with the given ID, or nil.
 func (h *pluginHost) find(id uint64) Plugin {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,14 +123,15 @@ func (h *pluginHost) close() {
 	running := h.running
 	h.running = nil
 	h.mu.Unlock()
-	for _, p := range running {
-		p.Kill()
+	for _, plugin := range running {
+		plugin.Kill()
 	}
-	for _, p := range running {
-		<-p.Done()
+	for _, plugin := range running {
+		<-plugin.Done()
 	}
 }
 
+// notFound returns the broker's error for an operation on a plugin that does not exist.
 func notFound(op string) error {
 	return &control.BrokerError{Op: op, Code: control.CodeNotFound, Detail: "no such plugin"}
 }

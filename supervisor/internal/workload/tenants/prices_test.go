@@ -15,19 +15,22 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestRepricing: what a worker charges by its policy is, to the last pico-unit, what the price says that the
-// receipt names, though the book has long been replaced; and that price is for such a request.
-func TestRepricing(t *testing.T) {
+// The price line that a receipt names must apply to the request and must reproduce its cost exactly,
+// even after the price book has been replaced.
+func TestChargeCanBeRecomputedFromPriceBookVersion(t *testing.T) {
 	type charge struct {
 		provider, version, tier string
 		began                   time.Time
 		usage                   bulkhead.Usage
 		cost                    bulkhead.Money
 	}
-	n := newNode(t, Config{},
+	n := newManagerFixture(t, Config{},
 		manifest.Object{Ref: ref(manifest.KindProvider, "acme", "own"), Spec: &manifest.Provider{Adapter: "echo"}},
 		manifest.Object{Ref: ref(manifest.KindProvider, "", "all"), Spec: &manifest.Provider{Adapter: "echo"}},
-		manifest.Object{Ref: ref(manifest.KindRoute, "acme", "fast"), Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "own", Model: "m"}, {Provider: "all", Model: "m"}}}},
+		manifest.Object{
+			Ref:  ref(manifest.KindRoute, "acme", "fast"),
+			Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "own", Model: "m"}, {Provider: "all", Model: "m"}}},
+		},
 	)
 	march := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -58,7 +61,7 @@ func TestRepricing(t *testing.T) {
 		for range rapid.IntRange(1, 5).Draw(rt, "books") {
 			n.propose(&command.Apply{Upsert: []manifest.Object{book("own"), book("all")}})
 			prices := map[string]control.PriceSchedule{}
-			for _, e := range n.policy().Prices.Entries {
+			for _, e := range n.tenantConfig().Prices.Entries {
 				prices[e.Provider] = append(prices[e.Provider], e)
 			}
 			for range 10 {
@@ -67,11 +70,11 @@ func TestRepricing(t *testing.T) {
 					began: march.Add(time.Duration(rapid.Int64Range(-2, 2).Draw(rt, "ms")) * time.Millisecond),
 					usage: bulkhead.Usage{Input: rapid.Int64Range(0, 3).Draw(rt, "input"), CacheRead: rapid.Int64Range(997, 1000).Draw(rt, "cached"), Output: rapid.Int64Range(0, 1e6).Draw(rt, "output")},
 				}
-				tariff := prices[c.provider].At(c.began)
-				p := tariff.Lookup(c.tier, c.usage.InputTokens())
+				schedule := prices[c.provider].At(c.began)
+				p := schedule.Lookup(c.tier, c.usage.InputTokens())
 				c.version, c.cost = p.PriceBook, p.Cost(c.usage)
 				charges = append(charges, c)
-				if most := tariff.MaxRates(c.usage.InputTokens(), c.tier != "priority"); most.Cost(c.usage) < c.cost {
+				if most := schedule.MaxRates(c.usage.InputTokens(), c.tier != "priority"); most.Cost(c.usage) < c.cost {
 					rt.Errorf("%+v costs more than is reserved: %s", c, most.Cost(c.usage))
 				}
 			}
@@ -92,7 +95,7 @@ func TestRepricing(t *testing.T) {
 			}
 			from, until, _ := p.Validity()
 			if at := c.began.UnixMilli(); at < from || at >= until || (p.Above == 1000) != (c.usage.InputTokens() > 1000) || p.Tier != c.tier && p.Tier != "" {
-				rt.Errorf("%+v has the price of others: %+v", c, p)
+				rt.Errorf("%+v was priced by a line that does not apply: %+v", c, p)
 			}
 		}
 	})

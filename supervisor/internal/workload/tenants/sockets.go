@@ -11,29 +11,30 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
+
 	"golang.org/x/sys/unix"
 )
 
-// maxSocketPath is the maximum length of a unix socket's path in bytes: sun_path
-// without its final NUL.
-const maxSocketPath = 107
+const (
+	// maxSocketPath is the maximum length in bytes of a Unix socket's path: sun_path without its NUL.
+	maxSocketPath = 107
 
-// socketNames numbers the sockets of a node's workers. The names are short, because a
-// path of more than maxSocketPath bytes cannot be bound. Every process gets new ones,
-// so that no request waits at the socket of a dead process.
+	// maxSocketName is the length of the longest name that socketNames generates, with its slash.
+	maxSocketName = len("/18446744073709551615.q")
+)
+
+// socketNames generates the paths of the workers' sockets. The names are short numbers because of
+// maxSocketPath. Every process gets new ones, so that no request waits at the socket of a dead process.
 type socketNames struct {
 	dir  string
 	last atomic.Uint64
 }
 
-// longestName is the length of the longest socket name, with its slash and suffix.
-const longestName = len("/18446744073709551615.q")
-
-// newSocketNames creates dir, accessible to the supervisor only, and deletes the
-// sockets that an earlier supervisor left there.
+// newSocketNames creates dir, accessible only to the supervisor, and deletes the sockets that an earlier
+// supervisor left there.
 func newSocketNames(dir string) (*socketNames, error) {
-	if len(dir)+longestName > maxSocketPath {
-		return nil, fmt.Errorf("socket directory %s: path is longer than %d bytes", dir, maxSocketPath-longestName)
+	if len(dir)+maxSocketName > maxSocketPath {
+		return nil, fmt.Errorf("socket directory %s: path is longer than %d bytes", dir, maxSocketPath-maxSocketName)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("socket directory: %w", err)
@@ -41,104 +42,87 @@ func newSocketNames(dir string) (*socketNames, error) {
 	if err := os.Chmod(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("socket directory: %w", err)
 	}
-	for _, pattern := range []string{"*.r", "*.q"} {
-		old, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is valid
-		for _, path := range old {
-			if err := os.Remove(path); err != nil {
-				return nil, fmt.Errorf("socket directory: %w", err)
-			}
+	stale, _ := filepath.Glob(filepath.Join(dir, "*.[rq]")) // the pattern is valid
+	for _, path := range stale {
+		if err := os.Remove(path); err != nil {
+			return nil, fmt.Errorf("socket directory: %w", err)
 		}
 	}
 	return &socketNames{dir: dir}, nil
 }
 
-func (n *socketNames) next() (requests, queries string) {
+// next returns new paths for a request socket and a query socket.
+func (n *socketNames) next() (requestSocket, querySocket string) {
 	base := filepath.Join(n.dir, strconv.FormatUint(n.last.Add(1), 10))
 	return base + ".r", base + ".q"
 }
 
-// channels holds both ends of all connections between the supervisor and a worker.
+// channels holds the supervisor's ends of its connections with one worker.
 type channels struct {
-	control  *control.Conn
-	broker   *control.BrokerConn
-	replica  net.Conn // what the worker writes to its journal
-	logs     *os.File
-	requests string // socket paths
-	queries  string
-
-	child []*os.File // the worker's ends: log, control, requests, queries, broker, replica
+	control       *control.Conn
+	broker        *control.BrokerConn // the worker's requests for upstream connections and plugins
+	replica       net.Conn            // the worker's journal writes, for replication
+	log           *os.File            // the worker's standard error
+	requestSocket string              // path of the socket for inference requests
+	querySocket   string              // path of the socket for queries of the request log
 }
 
-// openChannels opens all channels, or none if there is an error. sendTimeout limits how
-// long it may take to send one message to the worker.
-func openChannels(names *socketNames, sendTimeout time.Duration) (c *channels, err error) {
-	c = &channels{child: make([]*os.File, 6)}
-	defer func() {
-		if err != nil {
-			c.close()
-			c.closeChild()
-		}
-	}()
-	c.requests, c.queries = names.next()
-	if c.logs, c.child[0], err = logPipe(); err != nil {
-		return c, err
+// openChannels opens all connections with a new worker, or none if it fails, and stores the worker's
+// ends in spec. sendTimeout limits the time to send one control message.
+func openChannels(spec *WorkerSpec, names *socketNames, sendTimeout time.Duration) (*channels, error) {
+	c := &channels{}
+	c.requestSocket, c.querySocket = names.next()
+	if err := c.open(spec, sendTimeout); err != nil {
+		c.close()
+		closeWorkerEnds(spec)
+		return nil, err
 	}
-	if err = c.openControl(sendTimeout); err != nil {
-		return c, err
-	}
-	if c.child[2], err = listen(c.requests); err != nil {
-		return c, err
-	}
-	if c.child[3], err = listen(c.queries); err != nil {
-		return c, err
-	}
-	if err = c.openBroker(); err != nil {
-		return c, err
-	}
-	return c, c.openReplica()
+	return c, nil
 }
 
-func (c *channels) openControl(sendTimeout time.Duration) error {
-	mine, theirs, err := socketPair(unix.SOCK_STREAM, "control")
-	if err != nil {
+func (c *channels) open(spec *WorkerSpec, sendTimeout time.Duration) error {
+	var err error
+	if c.log, spec.Log, err = logPipe(); err != nil {
 		return err
 	}
-	c.child[1] = theirs
-	c.control = control.NewConn(mine)
+	if spec.Requests, err = listen(c.requestSocket); err != nil {
+		return err
+	}
+	if spec.Queries, err = listen(c.querySocket); err != nil {
+		return err
+	}
+
+	var own *os.File
+	if own, spec.Control, err = socketPair(unix.SOCK_STREAM, "control"); err != nil {
+		return err
+	}
+	c.control = control.NewConn(own)
 	c.control.MaxReceive = control.MaxFromWorker
 	c.control.SendTimeout = sendTimeout
-	return nil
-}
 
-func (c *channels) openBroker() error {
-	mine, theirs, err := socketPair(unix.SOCK_SEQPACKET, "broker")
-	if err != nil {
+	if own, spec.Broker, err = socketPair(unix.SOCK_SEQPACKET, "broker"); err != nil {
 		return err
 	}
-	c.child[4] = theirs
-	c.broker, err = control.FileBrokerConn(mine)
-	return err
-}
-
-func (c *channels) openReplica() error {
-	mine, theirs, err := socketPair(unix.SOCK_STREAM, "replication")
-	if err != nil {
+	if c.broker, err = control.FileBrokerConn(own); err != nil {
 		return err
 	}
-	defer mine.Close()
-	c.child[5] = theirs
-	if c.replica, err = net.FileConn(mine); err != nil {
+
+	if own, spec.Replica, err = socketPair(unix.SOCK_STREAM, "replication"); err != nil {
+		return err
+	}
+	defer own.Close() // net.FileConn duplicates the descriptor
+	if c.replica, err = net.FileConn(own); err != nil {
 		return fmt.Errorf("replication socket: %w", err)
 	}
 	return nil
 }
 
-// closeChild closes the worker's ends in the supervisor. Call it after the spawner has
-// received them.
-func (c *channels) closeChild() {
-	for _, f := range c.child {
-		if f != nil {
-			f.Close()
+// closeWorkerEnds closes the supervisor's copies of the files that openChannels stored in spec. Call it
+// after the spawner has received them.
+func closeWorkerEnds(spec *WorkerSpec) {
+	for _, file := range []*os.File{spec.Log, spec.Control, spec.Requests, spec.Queries, spec.Broker, spec.Replica} {
+		if file != nil {
+			file.Close()
 		}
 	}
 }
@@ -154,39 +138,39 @@ func (c *channels) close() {
 	if c.replica != nil {
 		c.replica.Close()
 	}
-	if c.logs != nil {
-		c.logs.Close()
+	if c.log != nil {
+		c.log.Close()
 	}
-	os.Remove(c.requests)
-	os.Remove(c.queries)
+	os.Remove(c.requestSocket)
+	os.Remove(c.querySocket)
 }
 
-// listen creates a listening unix socket and returns its file. The path stays in the
-// file system.
+// listen creates a listening Unix socket and returns its file. Closing the file does not remove the path.
 func listen(path string) (*os.File, error) {
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
 	if err != nil {
 		return nil, fmt.Errorf("listen for the worker: %w", err)
 	}
-	l.SetUnlinkOnClose(false)
-	defer l.Close()
-	f, err := l.File()
+	listener.SetUnlinkOnClose(false)
+	defer listener.Close()
+	file, err := listener.File()
 	if err != nil {
 		return nil, fmt.Errorf("listen for the worker: %w", err)
 	}
-	return f, nil
+	return file, nil
 }
 
-func socketPair(kind int, name string) (mine, theirs *os.File, err error) {
-	fds, err := unix.Socketpair(unix.AF_UNIX, kind|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+// socketPair returns both ends of a new nonblocking Unix socket of the given type.
+func socketPair(socketType int, name string) (supervisorEnd, workerEnd *os.File, err error) {
+	fds, err := unix.Socketpair(unix.AF_UNIX, socketType|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s socket: %w", name, err)
 	}
 	return os.NewFile(uintptr(fds[0]), name), os.NewFile(uintptr(fds[1]), name), nil
 }
 
-// logPipe creates a pipe. Its read end supports deadlines. Its write end blocks, so a
-// worker that logs faster than the supervisor reads must wait.
+// logPipe creates a pipe whose read end supports deadlines. Its write end blocks, so a worker that logs
+// faster than the supervisor reads has to wait.
 func logPipe() (read, write *os.File, err error) {
 	var fds [2]int
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC); err != nil {

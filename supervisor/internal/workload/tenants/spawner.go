@@ -7,8 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Spawner starts processes in their sandboxes. Its methods may be called
-// concurrently.
+// Spawner starts processes in their sandboxes. It must be safe for concurrent use.
 type Spawner interface {
 	// Worker starts the worker of a tenant. The files in spec still belong to the
 	// caller, who may close them when Worker has returned.
@@ -21,20 +20,20 @@ type Spawner interface {
 type WorkerSpec struct {
 	Tenant bulkhead.TenantID
 	Slot   uint32 // the worker's uid is a base plus Slot
-	Dir    string // absolute path of the tenant's folder, with data/ and root/ in it; the worker starts there
+	Dir    string // absolute path of the tenant's directory, which becomes the working directory
 
-	Control  *os.File // descriptor 3 of the worker, see worker/control
-	Requests *os.File // 4
-	Queries  *os.File // 5
-	Broker   *os.File // 6
-	Replica  *os.File // 7
-	Lease    *os.File // 8: the lease page, read only
-	Log      *os.File // 2
+	Control  *os.File // descriptor 3 of the worker: the control protocol; see package control
+	Requests *os.File // descriptor 4: listener for inference requests
+	Queries  *os.File // descriptor 5: listener for queries of the request log
+	Broker   *os.File // descriptor 6: requests for upstream connections and plugins
+	Replica  *os.File // descriptor 7: journal replication
+	Lease    *os.File // descriptor 8: the lease page, read-only
+	Log      *os.File // descriptor 2: standard error
 }
 
 // PluginSpec describes the plugin to start.
 type PluginSpec struct {
-	Worker  Process  // returned by Spawner.StartWorker; the plugin ends with this worker
+	Worker  Process  // returned by Spawner.Worker; the plugin is killed when this worker exits
 	Adapter string   // name of the registered plugin
 	Digest  string   // SHA-256 (hex) that the opened binary must have
 	Env     []string // all environment variables of the plugin
@@ -51,14 +50,16 @@ type Process interface {
 	Exit() string
 	// Kill ends the process. Calling it again, or after the end, does nothing.
 	Kill()
-	// Ready tells the spawner that the worker serves. The spawner then takes back what
-	// it granted for a quick start.
+	// Ready tells the spawner that the worker is serving. The spawner then withdraws the extra
+	// resources that it granted for a fast start.
 	Ready()
 }
 
 // Plugin is a running plugin process.
 type Plugin interface {
+	// Done is closed when the plugin has exited.
 	Done() <-chan struct{}
+	// Kill ends the plugin. It is idempotent.
 	Kill()
 	// Pipes returns the plugin's standard output and error. The caller closes them.
 	Pipes() (stdout, stderr *os.File)

@@ -1,6 +1,7 @@
 package tenants
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -13,116 +14,153 @@ import (
 
 // Status describes a tenant's worker for operators.
 type Status struct {
-	Tenant    bulkhead.TenantID `json:"tenant"`
-	State     State             `json:"state"`
-	Since     time.Time         `json:"since"`
-	PID       int               `json:"pid,omitempty"`
-	Epoch     bulkhead.Epoch    `json:"epoch,omitempty"`
-	Rev       uint64            `json:"policy_rev,omitempty"` // revision of the policy that the worker has applied
-	Leases    int               `json:"leases"`
-	Waiting   int               `json:"waiting"`
-	RetryAt   time.Time         `json:"retry_at,omitzero"`    // while backing off
-	LastError string            `json:"last_error,omitempty"` // of the last crash or failed start
-	Layers    []control.Layer   `json:"layers,omitempty"`     // layers of the sandbox, as the worker reports them
-	Counts    Counts            `json:"counts"`
-	Egress    egress.Stats      `json:"egress"`
+	Tenant    bulkhead.TenantID
+	State     State
+	Since     time.Time       // time of the last change of State
+	PID       int             // 0 if there is no process
+	Epoch     bulkhead.Epoch  // 0 if there is no process
+	Rev       uint64          // revision of the configuration that the worker has applied
+	InFlight  int             // requests that hold a WorkerHandle
+	Waiting   int             // requests that wait for the worker to become ready
+	RetryAt   time.Time       // end of the delay; set only while BackingOff
+	LastError string          // error of the last crash or failed start
+	Layers    []control.Layer // sandbox layers, as reported by the worker
+	Counts    Counts
+	Egress    egress.Stats
 
-	// Targets are the targets of the tenant's routes that the worker has used, as the
-	// worker reports them: bounded, each once.
-	Targets []control.TargetStatus `json:"targets,omitempty"`
+	// Targets lists the route targets that the worker has used, as reported by the worker.
+	Targets []control.TargetStatus
 
-	// LimitUsedRatio is the used part of the tenant's nearest limit, 0 to 1, as the worker reported
-	// it last; 0 if the window is over.
-	LimitUsedRatio float64 `json:"nearest_limit,omitempty"`
+	// LimitUsedRatio is the used fraction of the tenant's most exhausted limit, from 0 to 1, as last
+	// reported by the worker. It is 0 once the limit's window has ended.
+	LimitUsedRatio float64
 
-	// Held is the charged time for which the tenant held slices since the supervisor
-	// started, by control.SliceUsage.Slice.
-	Held map[string]time.Duration `json:"-"`
+	// SliceTime is the slice usage charged since the supervisor started, by control.SliceUsage.SliceName.
+	SliceTime map[string]time.Duration
 }
 
-// FailureReason returns why the worker has ended or does not start, "" if nothing is wrong with it.
+// Counts holds totals for one tenant since the supervisor started.
+type Counts struct {
+	Starts        uint64
+	StartFailures uint64 // starts that failed before the worker was ready
+	Crashes       uint64 // unexpected exits of a serving worker
+}
+
+// FailureReason returns why the worker has crashed or does not start, or "" if it is healthy.
 func (s *Status) FailureReason() string {
-	const longest = 300 // bytes
+	const maxBytes = 300
 	if s.State != Crashed && s.State != BackingOff {
 		return ""
 	}
-	return strings.ToValidUTF8(s.LastError[:min(len(s.LastError), longest)], "")
+	return truncateText(s.LastError, maxBytes)
 }
 
-// maxResting is how many targets Resting returns at most.
-const maxResting = 8
-
-// TargetsInCooldown returns PROVIDER/MODEL of the first targets that requests try last.
-func (s *Status) TargetsInCooldown() (names []string) {
-	for _, t := range s.Targets {
-		if t.State != control.TargetServing && len(names) < maxResting {
-			names = append(names, t.Provider+"/"+t.Model)
+// TargetsInCooldown returns up to eight targets whose circuit breaker is not closed, as PROVIDER/MODEL.
+func (s *Status) TargetsInCooldown() []string {
+	const maxNames = 8
+	var names []string
+	for _, target := range s.Targets {
+		if target.State != control.TargetServing && len(names) < maxNames {
+			names = append(names, target.Provider+"/"+target.Model)
 		}
 	}
 	return names
 }
 
-// Counts holds totals since the supervisor started.
-type Counts struct {
-	Starts        uint64 `json:"starts"`
-	StartFailures uint64 `json:"start_failures"`
-	Crashes       uint64 `json:"crashes"`
+// Status returns the status of one tenant's worker. A tenant without a request so far is hibernating.
+func (m *Manager) Status(id bulkhead.TenantID) (Status, error) {
+	entry, err := m.entry(id)
+	if err != nil {
+		return Status{}, err
+	}
+	return entry.status(), nil
 }
 
-// processInfo describes a running process. Only rev and measured change while the
-// process runs.
+// Statuses returns the status of every tenant that was used since the supervisor started, sorted by name.
+func (m *Manager) Statuses() []Status {
+	var statuses []Status
+	for _, entry := range m.allEntries() {
+		statuses = append(statuses, entry.status())
+	}
+	slices.SortFunc(statuses, func(a, b Status) int { return cmp.Compare(a.Tenant, b.Tenant) })
+	return statuses
+}
+
+func (e *tenantEntry) status() Status {
+	status := e.lifecycle.status()
+	status.Egress = e.egress.Stats()
+	return status
+}
+
+// processInfo describes a running process. Only rev and rawStatus change after it has become ready.
 type processInfo struct {
-	pid               int
-	epoch             bulkhead.Epoch
-	rev               uint64
-	layers            []control.Layer
-	replicated        bool   // the process sends its journal to replicas
-	requests, queries string // paths of the sockets
-	measured          []byte // the last control.Status, not decoded; nil = none
+	pid           int
+	epoch         bulkhead.Epoch
+	rev           uint64 // revision of the configuration that the process has applied
+	layers        []control.Layer
+	replicated    bool   // the process sends its journal to replicas
+	requestSocket string // path of the socket for inference requests
+	querySocket   string // path of the socket for queries of the request log
+	rawStatus     []byte // the last control.Status, not decoded; nil before the first
 }
 
-func (t *tenant) status() Status {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s := Status{
-		Tenant: t.id, State: t.state, Since: t.since, Waiting: t.waiting,
-		LastError: t.lastErr, Counts: t.counts, Held: maps.Clone(t.held),
+// status returns all fields of Status except Egress.
+func (l *lifecycle) status() Status {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	status := Status{
+		Tenant:    l.id,
+		State:     l.state,
+		Since:     l.since,
+		Waiting:   l.waiting,
+		LastError: l.lastErr,
+		Counts:    l.counts,
+		SliceTime: maps.Clone(l.sliceTime),
 	}
-	if t.state == BackingOff {
-		s.RetryAt = t.retryAt
+	if l.state == BackingOff {
+		status.RetryAt = l.retryAt
 	}
-	if t.run != nil {
-		i := t.run.process.info()
-		s.PID, s.Epoch, s.Rev, s.Layers, s.Leases = i.pid, i.epoch, i.rev, i.layers, t.run.leases
-		s.Targets, s.LimitUsedRatio = bound(i.measured)
+	if l.instance != nil {
+		info := l.instance.process.info()
+		status.PID = info.pid
+		status.Epoch = info.epoch
+		status.Rev = info.rev
+		status.Layers = info.layers
+		status.InFlight = l.instance.handles
+		status.Targets, status.LimitUsedRatio = decodeWorkerStatus(info.rawStatus)
 	}
-	return s
+	return status
 }
 
-// bound decodes a control.Status. It drops what a worker that
-// keeps to the protocol does not send: repeated targets, unknown states, more than
-// control.MaxTargets. Names that are too long are cut.
-func bound(measured []byte) (targets []control.TargetStatus, nearest float64) {
-	const longest = 256 // bytes
-	if measured == nil {
+// decodeWorkerStatus decodes a control.Status from an untrusted worker. It drops duplicate targets,
+// targets in unknown states and those beyond control.MaxTargets, and truncates long names.
+func decodeWorkerStatus(raw []byte) (targets []control.TargetStatus, limitUsedRatio float64) {
+	const maxNameBytes = 256
+	if raw == nil {
 		return nil, 0
 	}
-	st, err := control.Decode[control.Status](measured)
+	status, err := control.Decode[control.Status](raw)
 	if err != nil {
 		return nil, 0
 	}
-	if n := st.MostUtilized; n != nil && (n.ResetsAt.IsZero() || time.Now().Before(n.ResetsAt)) {
-		nearest = min(max(n.Utilization, 0), 1)
+
+	if limit := status.MostUtilized; limit != nil && (limit.ResetsAt.IsZero() || time.Now().Before(limit.ResetsAt)) {
+		limitUsedRatio = min(max(limit.Utilization, 0), 1)
 	}
-	cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), longest)], "") }
-	seen := map[[2]string]bool{}
-	for _, t := range st.Targets[:min(len(st.Targets), control.MaxTargets)] {
-		t.Provider, t.Model = cut(t.Provider), cut(t.Model)
-		id := [...]string{t.Provider, t.Model}
-		if !seen[id] && slices.Contains(control.TargetStates(), t.State) {
-			seen[id] = true
-			targets = append(targets, t)
+	seen := map[providerModel]bool{}
+	for _, target := range status.Targets[:min(len(status.Targets), control.MaxTargets)] {
+		target.Provider = truncateText(target.Provider, maxNameBytes)
+		target.Model = truncateText(target.Model, maxNameBytes)
+		key := providerModel{target.Provider, target.Model}
+		if !seen[key] && slices.Contains(control.TargetStates(), target.State) {
+			seen[key] = true
+			targets = append(targets, target)
 		}
 	}
-	return targets, nearest
+	return targets, limitUsedRatio
+}
+
+// truncateText returns at most maxBytes bytes of text, without invalid UTF-8.
+func truncateText(text string, maxBytes int) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxBytes)], "")
 }

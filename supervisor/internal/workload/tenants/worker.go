@@ -4,413 +4,160 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"sync"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/egress"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
+
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 )
 
-// Limits for the end of a worker.
+// Grace periods at the end of a worker.
 const (
-	exitSlack    = 2 * time.Second        // between the last message and the end of the process, whichever is first
-	bookSlack    = 2 * time.Second        // to book the receipts that came before the end
-	logSlack     = 500 * time.Millisecond // to read the log to its end
-	maxFatalText = 512                    // bytes of a worker's own error message that are shown
+	exitGrace   = 2 * time.Second        // time between the last message and the exit of the process, in either order
+	commitGrace = 2 * time.Second        // time to commit the receipts that arrived before the exit
+	logGrace    = 500 * time.Millisecond // time to read the rest of the worker's log
 )
 
-// worker is one process and the control connection to it. One goroutine (in handshake,
-// then in loop) handles the messages. What other goroutines may change is guarded by
-// mu.
+const (
+	maxErrorText   = 512 // bytes of a worker's own error message that are shown
+	batchQueueSize = 4   // receipt batches that may wait to be committed
+	reportBurst    = 8   // metric reports that are accepted at once; workers send one per second
+)
+
+// worker is one worker process and the supervisor's side of its control protocol. A single goroutine
+// handles the messages, first in handshake and then in serve.
 type worker struct {
-	id      bulkhead.TenantID
-	dir     string // of the tenant
-	env     *launchEnv
-	log     *zap.Logger
-	process Process
-	ch      *channels
-	plugins *pluginHost
-	begun   func(bulkhead.Epoch)
-	helpers sync.WaitGroup // reader, log, egress, booker, copies
+	id       bulkhead.TenantID
+	env      *launchEnv
+	log      *zap.Logger
+	process  Process
+	channels *channels
+	egress   *egress.Tenant
+	plugins  *pluginHost
 
-	lifetime context.Context // context of egress and copies; ends with the process, not with a request
-	cancel   context.CancelFunc
+	tasks    sync.WaitGroup     // the goroutines that serve the process
+	lifetime context.Context    // context of the tasks; ends when the process has exited
+	cancel   context.CancelFunc // ends lifetime
 
-	frames  chan frame
-	readErr error       // why frames was closed
-	batches chan []byte // to the booker
-	failed  chan error  // why the worker must end, from the other goroutines
-	stop    chan struct{}
-	filling chan struct{} // to archive
+	frames     chan frame    // messages from readMessages
+	readErr    error         // why frames was closed
+	batches    chan []byte   // receipt batches for commitBatches
+	archiveDue chan struct{} // wakes archiveReceipts; one slot
+	recheck    chan struct{} // makes serve check for a new configuration or a drain request; one slot
+	failed     chan error    // first error of a task, which ends the worker; one slot
 
-	policy    func() (control.TenantConfig, error) // returns the current policy and sets the egress allow-list
-	reports   *rate.Limiter                        // of control.Reports, which a worker sends once a second
-	sentRev   uint64
-	drainSent bool
-	drained   bool
+	// Only the goroutine that handles messages uses these fields.
+	reportLimiter *rate.Limiter
+	sentRev       uint64 // revision of the last configuration that was sent
+	drainSent     bool   // the Drain message was sent
+	drained       bool   // the Drained message was received
 
-	ended  chan struct{}
-	endErr error // valid once ended is closed
+	commitFailed   bool     // a batch was not committed; written by commitBatches, read after it has returned
+	pendingCharges sync.Map // control.SliceUsage.ID -> buffered channel on which charge awaits the result
 
-	kick chan struct{} // makes loop check the policy and want
-	mu   sync.Mutex
-	want struct { // set by drain
-		drain bool
-		by    time.Time
-		in    time.Duration
-	}
-	facts   processInfo
-	changed chan struct{} // closed and replaced when facts.rev grows
-	booked  bool          // everything received so far is in the ledger
+	finished chan struct{} // closed at the end of finish
+	exitErr  error         // result of the worker; valid once finished is closed
 
-	charges map[string]chan<- control.SliceUsageResult // by Held.ID: who waits for the answer; each has room for it
+	mu           sync.Mutex
+	description  processInfo
+	revChanged   chan struct{} // closed and replaced when description.rev is set
+	drainRequest *drainRequest // nil until drain is called
 }
 
+// frame is one message of the control protocol.
 type frame struct {
 	kind    control.Type
 	payload []byte
 }
 
-// protocolError means that a worker sent a message that it may not send.
-type protocolError struct{ what string }
-
-func (e *protocolError) Error() string { return "worker broke the protocol: " + e.what }
-
-func (w *worker) done() <-chan struct{} { return w.ended }
-
-func (w *worker) err() error { return w.endErr }
-
-func (w *worker) info() processInfo {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.facts
+// drainRequest is the strictest request to drain a worker so far. It is immutable.
+type drainRequest struct {
+	timeout  time.Duration
+	deadline time.Time
 }
 
-// drain implements process. It only records the timeout for loop, because its caller
-// holds the tenant's lock.
-func (w *worker) drain(timeout time.Duration) {
-	w.mu.Lock()
-	by := time.Now().Add(timeout)
-	if !w.want.drain || by.Before(w.want.by) {
-		w.want.drain, w.want.by, w.want.in = true, by, timeout
+func newWorker(env *launchEnv, id bulkhead.TenantID, proc Process, channels *channels, broker *egress.Tenant) *worker {
+	lifetime, cancel := context.WithCancel(context.Background())
+	return &worker{
+		id:            id,
+		env:           env,
+		log:           env.cfg.Log.With(zap.String("tenant", string(id)), zap.Int("pid", proc.PID())),
+		process:       proc,
+		channels:      channels,
+		egress:        broker,
+		plugins:       newPluginHost(env.spawner, proc, broker.Target),
+		lifetime:      lifetime,
+		cancel:        cancel,
+		frames:        make(chan frame),
+		batches:       make(chan []byte, batchQueueSize),
+		archiveDue:    make(chan struct{}, 1),
+		recheck:       make(chan struct{}, 1),
+		failed:        make(chan error, 1),
+		reportLimiter: rate.NewLimiter(1, reportBurst),
+		finished:      make(chan struct{}),
+		description:   processInfo{pid: proc.PID(), requestSocket: channels.requestSocket, querySocket: channels.querySocket},
+		revChanged:    make(chan struct{}),
 	}
-	w.mu.Unlock()
-	w.sync()
 }
+
+// done implements process.
+func (w *worker) done() <-chan struct{} { return w.finished }
+
+// err implements process.
+func (w *worker) err() error { return w.exitErr }
 
 // kill implements process.
 func (w *worker) kill() { w.process.Kill() }
 
-// sync implements process. It makes loop check the policy and the timeout that drain
-// recorded.
-func (w *worker) sync() {
-	select {
-	case w.kick <- struct{}{}:
-	default: // loop is about to check anyway
-	}
-}
+// notifyChanged implements process.
+func (w *worker) notifyChanged() { signal(w.recheck) }
 
-// applied implements process.
-func (w *worker) applied() (uint64, <-chan struct{}) {
+// info implements process.
+func (w *worker) info() processInfo {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.facts.rev, w.changed
+	return w.description
 }
 
-func (w *worker) setApplied(rev uint64) {
+// appliedRev implements process.
+func (w *worker) appliedRev() (uint64, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.facts.rev = rev
-	close(w.changed)
-	w.changed = make(chan struct{})
+	return w.description.rev, w.revChanged
 }
 
-// loop handles the messages of a worker that serves. It returns nil if the worker was
-// told to end and has reported that it is done.
-func (w *worker) loop() error {
-	var policyAlarm, drainAlarm, goneAlarm <-chan time.Time
-	var pending []byte
-	gone := w.process.Done()
-	for {
-		in, out := w.frames, chan<- []byte(nil)
-		if pending != nil {
-			in, out = nil, w.batches // read nothing more from this worker until the batch is taken
-		}
-		select {
-		case f, ok := <-in:
-			if !ok {
-				return w.lastWords()
-			}
-			if f.kind == control.TypeReceipts && !w.drained {
-				pending = f.payload
-				continue
-			}
-			if err := w.hear(f); err != nil {
-				return err
-			}
-			if policyAlarm != nil && w.info().rev == w.sentRev {
-				policyAlarm = nil
-			}
-		case out <- pending:
-			pending = nil
-		case <-w.kick:
-			if !w.drainSent {
-				sent, err := w.pushPolicy()
-				if err != nil {
-					return err
-				}
-				if sent && policyAlarm == nil {
-					policyAlarm = time.After(w.env.cfg.ConfigTimeout)
-				}
-			}
-			var err error
-			if drainAlarm, err = w.pushDrain(drainAlarm); err != nil {
-				return err
-			}
-		case <-policyAlarm:
-			return fmt.Errorf("worker did not apply policy %d within %s", w.sentRev, w.env.cfg.ConfigTimeout)
-		case <-drainAlarm:
-			return errors.New("worker did not drain in time")
-		case err := <-w.failed:
-			return err
-		case <-gone: // its last messages may still be in the socket
-			gone, goneAlarm = nil, time.After(exitSlack)
-		case <-goneAlarm:
-			return w.lastWords()
-		}
-	}
-}
-
-// hear handles one message of any type but receipts.
-func (w *worker) hear(f frame) error {
-	switch {
-	case w.drained:
-		return &protocolError{fmt.Sprintf("message type %d after drained", f.kind)}
-	case f.kind == control.TypeFatal:
-		return fatal(f.payload)
-	case f.kind == control.TypeTenantConfigApplied:
-		m, err := control.Decode[control.TenantConfigApplied](f.payload)
-		if err != nil {
-			return &protocolError{err.Error()}
-		}
-		if have := w.info().rev; m.Rev < have || m.Rev > w.sentRev {
-			return &protocolError{fmt.Sprintf("policy %d applied, between %d and %d expected", m.Rev, have, w.sentRev)}
-		}
-		w.setApplied(m.Rev)
-		return nil
-	case f.kind == control.TypeStatus:
-		if len(f.payload) > control.MaxStatus {
-			return &protocolError{fmt.Sprintf("status of %d bytes", len(f.payload))}
-		}
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.facts.measured = f.payload
-		return nil
-	case f.kind == control.TypeReport && w.env.cfg.Tuning.ReportMetrics:
-		if len(f.payload) <= control.MaxReport && w.reports.Allow() {
-			w.env.cfg.Report(w.id, f.payload)
-		}
-		return nil
-	case f.kind == control.TypeArchiveDue:
-		select {
-		case w.filling <- struct{}{}:
-		default: // archive is about to look anyway
-		}
-		return nil
-	case f.kind == control.TypeSliceUsageResult:
-		return w.charged(f.payload)
-	case f.kind == control.TypeDrained && w.drainSent:
-		if _, err := control.Decode[control.Drained](f.payload); err != nil {
-			return &protocolError{err.Error()}
-		}
-		w.drained = true
-		return nil
-	}
-	return &protocolError{fmt.Sprintf("message type %d while serving", f.kind)}
-}
-
-// fatal returns the error that a worker reports before it ends. The text is quoted and
-// cut, because it comes from the sandbox.
-func fatal(payload []byte) error {
-	m, err := control.Decode[control.Fatal](payload)
-	if err != nil {
-		return &protocolError{err.Error()}
-	}
-	cut := func(s string) string { return s[:min(len(s), maxFatalText)] }
-	err = fmt.Errorf("worker cannot serve: %q: %q", cut(m.Reason), cut(m.Detail))
-	if m.Reason == string(bulkhead.CodeLogDamaged) {
-		return bulkhead.NewError(bulkhead.CodeLogDamaged, bulkhead.CodeLogDamaged.Message()).WithCause(err)
-	}
-	return err
-}
-
-// pushPolicy sends the current policy if the worker has an older one, and reports
-// whether it did. It changes the egress allow-list first, so that a removed provider is
-// out of reach whatever the worker does.
-func (w *worker) pushPolicy() (sent bool, err error) {
-	rev, ok := w.env.rev(w.id)
-	if !ok || rev <= w.sentRev {
-		return false, nil
-	}
-	p, err := w.policy()
-	if err != nil {
-		if errors.Is(err, ErrNoTenant) {
-			return false, nil // deleted: it is about to be drained
-		}
-		return false, err
-	}
-	w.sentRev = p.Rev
-	return true, w.ch.control.Send(control.TypeTenantConfig, p)
-}
-
-// pushDrain tells the worker to drain if drain was called. It returns a timer for when
-// the worker must have ended: a little after the worker's own deadline, or at once if
-// the timeout is 0.
-func (w *worker) pushDrain(alarm <-chan time.Time) (<-chan time.Time, error) {
+// drain implements process. It only records the request for serve, because its caller holds the
+// lifecycle's lock.
+func (w *worker) drain(timeout time.Duration) {
+	deadline := time.Now().Add(timeout)
 	w.mu.Lock()
-	want := w.want
+	if w.drainRequest == nil || deadline.Before(w.drainRequest.deadline) {
+		w.drainRequest = &drainRequest{timeout: timeout, deadline: deadline}
+	}
 	w.mu.Unlock()
-	if !want.drain {
-		return alarm, nil
-	}
-	slack := exitSlack
-	if want.in <= 0 {
-		slack = 0 // end the worker at once
-	}
-	alarm = time.After(time.Until(want.by) + slack)
-	if w.drainSent {
-		return alarm, nil
-	}
-	w.drainSent = true
-	return alarm, w.ch.control.Send(control.TypeDrain, control.Drain{Timeout: want.in})
+	signal(w.recheck)
 }
 
-// lastWords returns nil if the worker had drained before it closed the connection, and
-// otherwise an error that says how the worker ended.
-func (w *worker) lastWords() error {
-	if errors.Is(w.readErr, control.ErrFrame) {
-		return &protocolError{w.readErr.Error()}
-	}
+// requestedDrain returns the current drain request, or nil if drain has not been called.
+func (w *worker) requestedDrain() *drainRequest {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.drainRequest
+}
+
+// signal sends to a channel with one slot, unless a signal is already pending.
+func signal(ch chan<- struct{}) {
 	select {
-	case <-w.process.Done():
-	case <-time.After(exitSlack):
-		if w.drained {
-			return nil
-		}
-		return errors.New("worker closed its control socket")
-	}
-	if w.drained {
-		return nil
-	}
-	return fmt.Errorf("worker ended: %s", w.process.Exit())
-}
-
-// finish kills the process, ends everything that serves it, and makes err the result of
-// the worker. It is called once.
-func (w *worker) finish(err error) {
-	w.process.Kill()
-	<-w.process.Done()
-	close(w.stop)
-	w.ch.control.Close()
-	close(w.batches)
-	w.cancel()
-	w.plugins.close()
-	_ = w.ch.logs.SetReadDeadline(time.Now().Add(logSlack))
-	w.helpers.Wait()
-	w.ch.close()
-	if err == nil && w.booked {
-		err = w.env.dirs.clearUnbooked(w.id)
-	}
-	w.endErr = err
-	close(w.ended)
-}
-
-// read passes messages from the control socket to loop.
-func (w *worker) read() {
-	defer close(w.frames)
-	for {
-		kind, payload, err := w.ch.control.Receive()
-		if err != nil {
-			w.readErr = err
-			return
-		}
-		select {
-		case w.frames <- frame{kind, payload}:
-		case <-w.stop:
-			return
-		}
+	case ch <- struct{}{}:
+	default:
 	}
 }
 
-// book books the batches in order and acknowledges them to the worker. If a batch is
-// refused, the worker is ended: the batch is forged or out of order, and the worker
-// would send it again for ever.
-func (w *worker) book() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	w.helpers.Go(func() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-w.stop:
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(bookSlack):
-			cancel()
-		}
-	})
-	for raw := range w.batches {
-		seq, err := w.env.books.Commit(ctx, w.id, raw)
-		if err != nil {
-			w.booked = false
-			w.fail(fmt.Errorf("book receipts: %w", err))
-			continue
-		}
-		// An error does no harm: if the worker misses this, Serve tells
-		// the next one.
-		_ = w.ch.control.Send(control.TypeAck, control.Ack{Seq: seq})
-	}
-}
-
-// queryClient returns a client for the query socket of p that does not keep p awake.
-func queryClient(p process) *http.Client {
-	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", p.info().queries)
-	}}}
-}
-
-// archivePause is how long archive waits after an error.
-const archivePause = 10 * time.Second
-
-// archive has receipts archived whenever the worker's journal fills with them, until the worker ends.
-func (w *worker) archive() {
-	for {
-		select {
-		case <-w.filling:
-		case <-w.lifetime.Done():
-			return
-		}
-		for {
-			err := w.env.cfg.Archive(w.lifetime, w.id, queryClient(w))
-			if err == nil || w.lifetime.Err() != nil {
-				break
-			}
-			w.log.Warn("archive receipts: the journal cannot drop them", zap.Error(err))
-			select {
-			case <-time.After(archivePause):
-			case <-w.lifetime.Done():
-			}
-		}
-	}
-}
-
-// fail makes loop return err and so ends the worker. Only the first error counts.
+// fail makes serve return err, which ends the worker. Only the first error is kept.
 func (w *worker) fail(err error) {
 	select {
 	case w.failed <- err:
@@ -418,9 +165,158 @@ func (w *worker) fail(err error) {
 	}
 }
 
-// serveEgress serves the broker socket.
-func (w *worker) serveEgress(ctx context.Context, e *egress.Tenant) {
-	if err := e.Serve(ctx, w.ch.broker, w.plugins); err != nil {
-		w.fail(&protocolError{err.Error()})
+// serveTimers holds the deadlines that serve enforces. A nil channel means that there is no deadline.
+type serveTimers struct {
+	config <-chan time.Time // the worker must have applied the configuration that was sent
+	drain  <-chan time.Time // the worker must have drained
+	exit   <-chan time.Time // the last messages of an exited process must have been read
+}
+
+// serve handles the messages of a worker that is ready, until it has to end. It returns nil if the
+// worker was told to drain and has done so.
+func (w *worker) serve() error {
+	var timers serveTimers
+	var pendingBatch []byte
+	exited := w.process.Done()
+	for {
+		// While a batch waits for room in the queue, nothing more is read from the worker.
+		frames, batches := w.frames, chan<- []byte(nil)
+		if pendingBatch != nil {
+			frames, batches = nil, w.batches
+		}
+
+		select {
+		case msg, open := <-frames:
+			if !open {
+				return w.exitReason()
+			}
+			if msg.kind == control.TypeReceipts && !w.drained {
+				pendingBatch = msg.payload
+				continue
+			}
+			if err := w.handleMessage(msg); err != nil {
+				return err
+			}
+			if timers.config != nil && w.info().rev == w.sentRev {
+				timers.config = nil
+			}
+		case batches <- pendingBatch:
+			pendingBatch = nil
+		case <-w.recheck:
+			if err := w.sendNewConfig(&timers); err != nil {
+				return err
+			}
+			if err := w.sendDrain(&timers); err != nil {
+				return err
+			}
+		case <-timers.config:
+			return fmt.Errorf("worker did not apply configuration %d within %s", w.sentRev, w.env.cfg.ConfigTimeout)
+		case <-timers.drain:
+			return errors.New("worker did not drain in time")
+		case err := <-w.failed:
+			return err
+		case <-exited: // its last messages may still be in the socket
+			exited = nil
+			timers.exit = time.After(exitGrace)
+		case <-timers.exit:
+			return w.exitReason()
+		}
 	}
+}
+
+// loadConfig builds the tenant's current configuration and applies its egress allowlist.
+func (w *worker) loadConfig() (control.TenantConfig, error) {
+	config, targets, problems, err := BuildTenantConfig(w.env.cluster.State().View(), w.id, w.env.keys.OpenCredential)
+	if err != nil {
+		return config, err
+	}
+	if problems != nil {
+		w.log.Warn("the tenant's configuration is incomplete", zap.Error(problems), zap.Uint64("rev", config.Rev))
+	}
+	w.egress.SetTargets(targets)
+	return config, nil
+}
+
+// sendNewConfig sends the current configuration if the worker has an older one and is not draining. The
+// egress allowlist changes first, so that a removed provider is unreachable whatever the worker does.
+func (w *worker) sendNewConfig(timers *serveTimers) error {
+	tenant, exists := w.env.cluster.State().View().Tenant(w.id)
+	if w.drainSent || !exists || tenant.Rev <= w.sentRev {
+		return nil
+	}
+	config, err := w.loadConfig()
+	if errors.Is(err, ErrNoTenant) {
+		return nil // the tenant was just deleted, so the worker is about to be drained
+	}
+	if err != nil {
+		return err
+	}
+
+	w.sentRev = config.Rev
+	if err := w.channels.control.Send(control.TypeTenantConfig, config); err != nil {
+		return err
+	}
+	if timers.config == nil {
+		timers.config = time.After(w.env.cfg.ConfigTimeout)
+	}
+	return nil
+}
+
+// sendDrain tells the worker to drain if drain was called. It sets the timer to a little after the
+// worker's own deadline, or to now if the timeout is 0.
+func (w *worker) sendDrain(timers *serveTimers) error {
+	request := w.requestedDrain()
+	if request == nil {
+		return nil
+	}
+	limit := time.Until(request.deadline)
+	if request.timeout > 0 {
+		limit += exitGrace
+	}
+	timers.drain = time.After(limit)
+
+	if w.drainSent {
+		return nil
+	}
+	w.drainSent = true
+	return w.channels.control.Send(control.TypeDrain, control.Drain{Timeout: request.timeout})
+}
+
+// exitReason is called when the worker sends no more messages. It returns nil if the worker has drained,
+// and otherwise an error that describes how it ended.
+func (w *worker) exitReason() error {
+	if errors.Is(w.readErr, control.ErrFrame) {
+		return &protocolError{w.readErr.Error()}
+	}
+	var reason error
+	select {
+	case <-w.process.Done():
+		reason = fmt.Errorf("worker ended: %s", w.process.Exit())
+	case <-time.After(exitGrace):
+		reason = errors.New("worker closed its control socket")
+	}
+	if w.drained {
+		return nil
+	}
+	return reason
+}
+
+// finish kills the process, stops its tasks and plugins, and makes err the worker's result. It is called
+// exactly once.
+func (w *worker) finish(err error) {
+	w.process.Kill()
+	<-w.process.Done()
+	w.cancel()
+	w.channels.control.Close()
+	close(w.batches)
+	w.plugins.close()
+	_ = w.channels.log.SetReadDeadline(time.Now().Add(logGrace))
+	w.tasks.Wait()
+	w.channels.close()
+
+	if err == nil && !w.commitFailed {
+		err = w.env.dirs.clearUncommitted(w.id)
+	}
+	w.exitErr = err
+	close(w.finished)
 }

@@ -16,7 +16,7 @@ type SandboxSpawner struct {
 	Spawner *spawn.Spawner
 	// PluginPath returns the path of a registered plugin's binary.
 	PluginPath func(adapter, digest string) string
-	// OnDigestMismatch is told of a plugin whose binary is not the registered one, at each start of it.
+	// OnDigestMismatch is called whenever a plugin is refused because its binary is not the registered one.
 	OnDigestMismatch func(adapter, digest string)
 	// WorkerLimits and PluginLimits limit the cgroup of a worker and that of a plugin.
 	WorkerLimits, PluginLimits spawn.Limits
@@ -48,7 +48,7 @@ func (s *SandboxSpawner) Worker(_ context.Context, spec WorkerSpec) (Process, er
 func (s *SandboxSpawner) Plugin(_ context.Context, spec PluginSpec) (Plugin, error) {
 	worker, ok := spec.Worker.(*spawnedProcess)
 	if !ok {
-		return nil, errors.New("internal error: the plugin's worker is another spawner's")
+		return nil, errors.New("internal error: the plugin's worker was started by another spawner")
 	}
 	p, stdout, stderr, err := s.Spawner.StartPlugin(spawn.PluginSpec{
 		Worker: worker.Process, Name: spec.Adapter, Path: s.PluginPath(spec.Adapter, spec.Digest),
@@ -64,7 +64,7 @@ func (s *SandboxSpawner) Plugin(_ context.Context, spec PluginSpec) (Plugin, err
 	return &spawnedPlugin{spawnedProcess{s.Spawner, p}, stdout, stderr}, nil
 }
 
-// spawnedProcess is a process with its spawner, which its methods need.
+// spawnedProcess implements Process for a process of package spawn.
 type spawnedProcess struct {
 	spawner *spawn.Spawner
 	*spawn.Process
@@ -77,6 +77,7 @@ func (p *spawnedProcess) Exit() string { return p.Process.Exit().String() }
 // process is gone; Done reports that.
 func (p *spawnedProcess) Ready() { _ = p.spawner.MarkReady(p.Process) }
 
+// spawnedPlugin implements Plugin for a process of package spawn.
 type spawnedPlugin struct {
 	spawnedProcess
 	stdout, stderr *os.File

@@ -22,14 +22,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The test binary is its own worker: with modeVar set it speaks the worker's
-// side of the protocol over the real descriptors, well or, by the mode's name,
-// badly.
-const modeVar = "BULKHEAD_TEST_WORKER"
+// workerModeEnv names an environment variable. If it is set, the test binary acts as a worker on the
+// real file descriptors. The value "good" follows the protocol; other values select a misbehavior.
+const workerModeEnv = "BULKHEAD_TEST_WORKER"
 
 func TestMain(m *testing.M) {
-	if mode := os.Getenv(modeVar); mode != "" {
-		os.Exit(playWorker(mode))
+	if mode := os.Getenv(workerModeEnv); mode != "" {
+		os.Exit(runFakeWorker(mode))
 	}
 	code := m.Run()
 	if err := goleak.Find(); err != nil {
@@ -39,8 +38,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// player is a worker of the tests.
-type player struct {
+// fakeWorker implements the worker's side of the control protocol.
+type fakeWorker struct {
 	mode   string
 	conn   *control.Conn
 	broker *control.Broker
@@ -55,8 +54,8 @@ type player struct {
 	replica *os.File
 }
 
-func playWorker(mode string) int {
-	p := &player{mode: mode, conn: control.NewConn(os.NewFile(control.FDControl, "control")), acked: make(chan uint64, 100)}
+func runFakeWorker(mode string) int {
+	p := &fakeWorker{mode: mode, conn: control.NewConn(os.NewFile(control.FDControl, "control")), acked: make(chan uint64, 100)}
 	fmt.Fprintln(os.Stderr, `{"level":"warn","msg":"hello","tenant":"forged"}`)
 	broker, err := control.FileBrokerConn(os.NewFile(control.FDBroker, "broker"))
 	if err != nil {
@@ -73,9 +72,9 @@ func playWorker(mode string) int {
 		p.conn.Send(control.TypeFatal, control.Fatal{Reason: "low_disk", Detail: "3 bytes left\n"})
 		return 1
 	case "silent":
-		p.conn.Receive() // for ever, or until the supervisor closes
+		p.conn.Receive() // blocks until the supervisor closes the socket
 		return 0
-	case "hasty":
+	case "skips-hello":
 		p.conn.Send(control.TypeReady, control.Ready{Epoch: 1})
 	case "huge":
 		io.Copy(os.NewFile(control.FDControl, "control"), strings.NewReader("\xff\xff\xff\xff\x10"))
@@ -87,8 +86,8 @@ func playWorker(mode string) int {
 	return p.serve()
 }
 
-// receive reads one message of the type that is due.
-func receive[T any](p *player, want control.Type, into *T) (control.Type, error) {
+// receive reads one message of the given type and decodes it.
+func receive[T any](p *fakeWorker, want control.Type, into *T) (control.Type, error) {
 	kind, raw, err := p.conn.Receive()
 	if err != nil || kind != want {
 		return kind, fmt.Errorf("type %d: %w", kind, err)
@@ -97,7 +96,7 @@ func receive[T any](p *player, want control.Type, into *T) (control.Type, error)
 	return kind, err
 }
 
-func (p *player) handshake() int {
+func (p *fakeWorker) handshake() int {
 	public, private, _ := ed25519.GenerateKey(nil)
 	p.key = private
 	p.conn.Send(control.TypeHello, control.Hello{PublicKey: public, Layers: []control.Layer{{Name: "seccomp", On: true}}})
@@ -107,14 +106,14 @@ func (p *player) handshake() int {
 	}
 	p.epoch, p.seq = serve.Epoch, serve.AppliedSeq
 	p.replica = os.NewFile(control.FDReplica, "replica")
-	if serve.Replicated != (p.mode == "copied") {
+	if serve.Replicated != (p.mode == "replicated") {
 		return 17
 	}
 	if len(serve.Frontier) > 0 && p.tree.UnmarshalBinary(serve.Frontier) != nil {
 		return 13
 	}
 	p.rev.Store(p.start.TenantConfig.Rev)
-	for fd, handler := range map[uintptr]http.Handler{control.FDRequests: p.requests(), control.FDQueries: p.queries()} {
+	for fd, handler := range map[uintptr]http.Handler{control.FDRequests: p.requestHandler(), control.FDQueries: p.queryHandler()} {
 		l, err := net.FileListener(os.NewFile(fd, "listener"))
 		if err != nil {
 			return 14
@@ -125,7 +124,7 @@ func (p *player) handshake() int {
 	return 0
 }
 
-func (p *player) serve() int {
+func (p *fakeWorker) serve() int {
 	for {
 		kind, raw, err := p.conn.Receive()
 		if err != nil {
@@ -133,7 +132,7 @@ func (p *player) serve() int {
 		}
 		switch kind {
 		case control.TypeTenantConfig:
-			if p.mode == "deaf" {
+			if p.mode == "ignores-config" {
 				continue
 			}
 			policy, err := control.Decode[control.TenantConfig](raw)
@@ -150,13 +149,13 @@ func (p *player) serve() int {
 			switch h.Claim {
 			case "crashes":
 				os.Exit(3)
-			case "mute":
+			case "no-response":
 			default:
-				p.conn.Send(control.TypeSliceUsageResult, control.SliceUsageResult{ID: "another/1"}) // nobody waits for it any more
+				p.conn.Send(control.TypeSliceUsageResult, control.SliceUsageResult{ID: "another/1"}) // a result that no caller awaits
 				p.conn.Send(control.TypeSliceUsageResult, control.SliceUsageResult{ID: h.ID, Error: h.Model})
 			}
 		case control.TypeDrain:
-			if p.mode == "stubborn" {
+			if p.mode == "ignores-drain" {
 				continue
 			}
 			p.conn.Send(control.TypeDrained, control.Drained{HeadSeq: p.seq})
@@ -165,8 +164,8 @@ func (p *player) serve() int {
 	}
 }
 
-// requests returns what a test asks of the worker.
-func (p *player) requests() http.Handler {
+// requestHandler returns the endpoints with which tests inspect and control the worker.
+func (p *fakeWorker) requestHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/policy", func(w http.ResponseWriter, r *http.Request) {
 		json.NewEncoder(w).Encode(p.start.TenantConfig)
@@ -175,7 +174,7 @@ func (p *player) requests() http.Handler {
 		json.NewEncoder(w).Encode(p.start)
 	})
 	mux.HandleFunc("/rev", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, p.rev.Load()) })
-	mux.HandleFunc("/piece", func(w http.ResponseWriter, _ *http.Request) { // as a journal that writes a group
+	mux.HandleFunc("/chunk", func(w http.ResponseWriter, _ *http.Request) { // simulates one journal write
 		if _, err := control.WriteChunk(p.replica, control.JournalChunk{Segment: 1, Data: []byte("sealed")}, nil); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
@@ -183,7 +182,7 @@ func (p *player) requests() http.Handler {
 		seq, err := control.ReadAck(p.replica)
 		fmt.Fprint(w, seq, err)
 	})
-	mux.HandleFunc("/unfed", func(http.ResponseWriter, *http.Request) { p.replica.Close(); select {} })
+	mux.HandleFunc("/stop-replicating", func(http.ResponseWriter, *http.Request) { p.replica.Close(); select {} })
 	mux.HandleFunc("/lease", func(w http.ResponseWriter, _ *http.Request) {
 		m, err := unix.Mmap(control.FDLease, 0, 8, unix.PROT_READ, unix.MAP_SHARED)
 		if err != nil {
@@ -193,18 +192,18 @@ func (p *player) requests() http.Handler {
 		fmt.Fprint(w, int64(binary.NativeEndian.Uint64(m)))
 	})
 	mux.HandleFunc("/crash", func(http.ResponseWriter, *http.Request) { os.Exit(3) })
-	mux.HandleFunc("/send", func(_ http.ResponseWriter, r *http.Request) { // a message out of turn
+	mux.HandleFunc("/send", func(_ http.ResponseWriter, r *http.Request) { // sends an arbitrary message
 		kind, _ := strconv.Atoi(r.FormValue("type"))
 		p.conn.Send(control.Type(kind), json.RawMessage(r.FormValue("json")))
 		select {}
 	})
-	mux.HandleFunc("/bill", func(w http.ResponseWriter, r *http.Request) {
-		p.bill()
+	mux.HandleFunc("/receipt", func(w http.ResponseWriter, r *http.Request) {
+		p.sendReceipt()
 		fmt.Fprint(w, <-p.acked)
 	})
 	mux.HandleFunc("/forge", func(http.ResponseWriter, *http.Request) {
 		_, p.key, _ = ed25519.GenerateKey(nil)
-		p.bill()
+		p.sendReceipt()
 		select {}
 	})
 	mux.HandleFunc("/dial", func(w http.ResponseWriter, r *http.Request) {
@@ -219,12 +218,12 @@ func (p *player) requests() http.Handler {
 	return mux
 }
 
-func (p *player) queries() http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "the logbook") })
+func (p *fakeWorker) queryHandler() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "the request log") })
 }
 
-// bill sends a batch with one receipt.
-func (p *player) bill() {
+// sendReceipt sends a batch with one receipt.
+func (p *fakeWorker) sendReceipt() {
 	p.seq++
 	now := time.Now()
 	r := receipt.Receipt{

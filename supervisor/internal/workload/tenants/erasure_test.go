@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
-	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// erase begins the erasure of acme and leads it to a step.
-func (n *node) erase(to string) {
+// advanceErasureTo begins the erasure of acme and advances it to the given step.
+func (n *managerFixture) advanceErasureTo(to string) {
 	n.Helper()
 	n.propose(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "the team has left", By: "admin@bank.example"})
 	for _, step := range []string{command.StepDrain, command.StepExport, command.StepRetain, command.StepShred, command.StepDeleteState} {
@@ -23,9 +23,8 @@ func (n *node) erase(to string) {
 			break
 		}
 		if step != command.StepExport && step != command.StepRetain {
-			n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: step, Node: "n1"})
-			if _, clustered := n.cluster.State().View().Cluster(); clustered {
-				n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: step, Node: "n2"})
+			for _, node := range n.cluster.State().View().Nodes() {
+				n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: step, Node: node.ID})
 			}
 		}
 		next := map[string]string{
@@ -37,8 +36,8 @@ func (n *node) erase(to string) {
 	n.Sync()
 }
 
-// files lists what the node has of acme.
-func (n *node) files() (found []string) {
+// tenantFiles returns the paths of acme's files and directories.
+func (n *managerFixture) tenantFiles() (found []string) {
 	n.Helper()
 	err := filepath.WalkDir(filepath.Join(n.dir, "tenants"), func(path string, _ fs.DirEntry, err error) error {
 		if strings.Contains(filepath.Base(path), "acme") || strings.Contains(path, "acme/") {
@@ -52,24 +51,24 @@ func (n *node) files() (found []string) {
 	return found
 }
 
-func (n *node) eraseFiles() error {
-	ctx, cancel := context.WithTimeout(n.Context(), hang)
+func (n *managerFixture) eraseFiles() error {
+	ctx, cancel := context.WithTimeout(n.Context(), testTimeout)
 	defer cancel()
 	return n.EraseFiles(ctx, "acme")
 }
 
 func TestEraseFilesEndsTheWorkerAndLeavesNothing(t *testing.T) {
-	n := newNode(t, Config{})
-	lease := n.acquire()
-	journal := filepath.Join(n.dir, "tenants", "acme", dataName, "journal")
+	n := newManagerFixture(t, Config{})
+	handle := n.acquire()
+	journal := filepath.Join(n.dir, "tenants", "acme", dataSubdir, "journal")
 	if err := errors.Join(os.MkdirAll(journal, 0o700), os.WriteFile(filepath.Join(journal, "0001"), []byte("ciphertext"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.eraseFiles(); !errors.Is(err, ErrInUse) {
-		t.Fatalf("of a tenant that lives: %v", err)
+		t.Fatalf("for an active tenant: %v", err)
 	}
-	n.erase(command.StepRetain)
-	if err := n.eraseFiles(); !errors.Is(err, ErrInUse) || len(n.files()) == 0 {
+	n.advanceErasureTo(command.StepRetain)
+	if err := n.eraseFiles(); !errors.Is(err, ErrInUse) || len(n.tenantFiles()) == 0 {
 		t.Fatalf("before its step: %v", err)
 	}
 	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepRetain, Next: command.StepShred})
@@ -77,8 +76,8 @@ func TestEraseFilesEndsTheWorkerAndLeavesNothing(t *testing.T) {
 		if err := n.eraseFiles(); err != nil {
 			t.Fatal(err)
 		}
-		n.ended(lease)
-		if left := n.files(); len(left) != 0 {
+		n.waitForExit(handle)
+		if left := n.tenantFiles(); len(left) != 0 {
 			t.Fatalf("left: %v", left)
 		}
 	}
@@ -86,16 +85,16 @@ func TestEraseFilesEndsTheWorkerAndLeavesNothing(t *testing.T) {
 	if err == nil {
 		t.Fatal("a worker of an erased tenant")
 	}
-	if left := n.files(); len(left) != 0 {
-		t.Fatalf("asking for it made: %v", left)
+	if left := n.tenantFiles(); len(left) != 0 {
+		t.Fatalf("the request created: %v", left)
 	}
 }
 
-func TestEraseFilesGoesOnAfterACrash(t *testing.T) {
-	n := newNode(t, Config{})
-	n.erase(command.StepShred)
-	half := filepath.Join(n.dir, "tenants", erasedPrefix+"acme", dataName)
-	whole := filepath.Join(n.dir, "tenants", "acme", dataName)
+func TestEraseFilesResumesAfterACrash(t *testing.T) {
+	n := newManagerFixture(t, Config{})
+	n.advanceErasureTo(command.StepShred)
+	half := filepath.Join(n.dir, "tenants", erasedPrefix+"acme", dataSubdir)
+	whole := filepath.Join(n.dir, "tenants", "acme", dataSubdir)
 	for _, left := range [][]string{{half}, {half, whole}, {whole}} {
 		for _, dir := range left {
 			if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, "segment"), []byte("x"), 0o600)); err != nil {
@@ -105,21 +104,20 @@ func TestEraseFilesGoesOnAfterACrash(t *testing.T) {
 		if err := n.eraseFiles(); err != nil {
 			t.Fatal(err)
 		}
-		if found := n.files(); len(found) != 0 {
+		if found := n.tenantFiles(); len(found) != 0 {
 			t.Fatalf("left: %v", found)
 		}
 	}
-	if unbooked, err := n.env.dirs.unbooked(); err != nil || len(unbooked) != 0 {
-		t.Fatalf("unbooked %v, %v", unbooked, err)
+	if uncommitted, err := n.env.dirs.listUncommitted(); err != nil || len(uncommitted) != 0 {
+		t.Fatalf("uncommitted %v, %v", uncommitted, err)
 	}
 }
 
-// TestALaterTenantOfTheNameKeepsItsFiles: the erasure of the first one is over.
-func TestALaterTenantOfTheNameKeepsItsFiles(t *testing.T) {
-	n := newNode(t, Config{})
+func TestEraseFilesSparesNewTenantWithSameName(t *testing.T) {
+	n := newManagerFixture(t, Config{})
 	n.acquire().Release()
 	first, _ := n.cluster.State().View().Tenant("acme")
-	n.erase(command.StepShred)
+	n.advanceErasureTo(command.StepShred)
 	if err := errors.Join(n.eraseFiles(), n.shares.Destroy("acme", first.ShareID)); err != nil {
 		t.Fatal(err)
 	}
@@ -129,35 +127,34 @@ func TestALaterTenantOfTheNameKeepsItsFiles(t *testing.T) {
 	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepSnapshots, Node: "n1"})
 	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepSnapshots, Next: command.StepCertify})
 	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepCertify, Certificate: []byte("note"), Next: command.StepDone})
-	if err := n.eraseFiles(); err != nil { // late, and there is no tenant any more
+	if err := n.eraseFiles(); err != nil { // a late call, after the tenant is gone
 		t.Fatal(err)
 	}
-	n.apply(manifest.Object{Ref: ref(manifest.KindTenant, "", "acme"), Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}})
+	n.apply(tenantObject("acme"))
+	n.assignToSelf()
 	n.Sync()
-	lease := n.acquire()
+	handle := n.acquire()
 	second, _ := n.cluster.State().View().Tenant("acme")
 	if string(second.ShareID) == string(first.ShareID) || len(second.ShareID) == 0 {
 		t.Fatal("the same key share again")
 	}
-	if err := n.eraseFiles(); !errors.Is(err, ErrInUse) || len(n.files()) == 0 {
+	if err := n.eraseFiles(); !errors.Is(err, ErrInUse) || len(n.tenantFiles()) == 0 {
 		t.Fatalf("its files were removed: %v", err)
 	}
-	n.mustGet(lease, "/start")
+	n.mustGet(handle, "/start")
 }
 
-// TestNoWorkerWithoutTheKeyShare: a tenant whose share is gone is refused and
-// never given a new key.
 func TestNoWorkerWithoutTheKeyShare(t *testing.T) {
-	n := newNode(t, Config{})
+	n := newManagerFixture(t, Config{})
 	n.acquire().Release()
 	before, _ := n.cluster.State().View().Tenant("acme")
 	if err := n.shares.Destroy("acme", before.ShareID); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	n.Close(ctx)
-	n.open(Config{})
+	n.openManager(Config{})
 	if _, err := n.Acquire(ctx, "acme"); err == nil || !strings.Contains(err.Error(), "share_destroyed") {
 		t.Fatalf("without its share: %v", err)
 	}
@@ -167,16 +164,49 @@ func TestNoWorkerWithoutTheKeyShare(t *testing.T) {
 	}
 }
 
-func TestEraseFilesMakesTheKeeperForget(t *testing.T) {
-	c := newCopies()
-	n := clustered(t, c)
+func TestEraseFilesDeletesTheReplica(t *testing.T) {
+	c := newFakeReplication()
+	n := newTwoNodeFixture(t, c)
 	n.acquire().Release()
 	now, _ := n.cluster.State().View().Tenant("acme")
-	n.erase(command.StepShred)
+	n.advanceErasureTo(command.StepShred)
 	if err := n.eraseFiles(); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Contains(c.seen(), "forget acme 1") || now.Epoch != 1 {
-		t.Fatalf("seen %v in epoch %d", c.seen(), now.Epoch)
+	if !slices.Contains(c.recordedCalls(), "forget acme 1") || now.Epoch != 1 {
+		t.Fatalf("seen %v in epoch %d", c.recordedCalls(), now.Epoch)
+	}
+}
+
+func TestDrainCommitsReceiptsOfEarlierProcess(t *testing.T) {
+	n := newManagerFixture(t, Config{})
+	n.acquire().Release()
+	n.waitForState(Serving)
+	if err := n.Drain(t.Context(), "acme"); err != nil {
+		t.Fatal(err)
+	}
+	if n.waitForState(Hibernating); n.hasUncommittedMarker() {
+		t.Fatal("drained with uncommitted receipts")
+	}
+	marker := filepath.Join(n.dir, "tenants", "acme", uncommittedFile) // as left by a killed process
+	if err := os.WriteFile(marker, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n.propose(&command.SetSuspended{Tenant: "acme", Suspended: true})
+	n.Sync()
+	n.waitForState(Suspended)
+	if err := n.Drain(t.Context(), "acme"); err == nil {
+		t.Fatal("drained though no worker may start")
+	}
+	n.propose(&command.BeginErasure{ID: "era_1", Tenant: "acme", Reason: "x", By: "y", NotBefore: time.Now().Add(time.Hour).UnixMilli()})
+	n.Sync()
+	if err := n.Drain(t.Context(), "acme"); err != nil {
+		t.Fatal(err)
+	}
+	if st := n.waitForState(Hibernating); n.hasUncommittedMarker() || st.Counts.Starts != 2 {
+		t.Fatalf("after the drain: %+v, uncommitted %v", st, n.hasUncommittedMarker())
+	}
+	if err := n.Drain(t.Context(), "nobody"); err != nil {
+		t.Errorf("a tenant that is gone: %v", err)
 	}
 }
