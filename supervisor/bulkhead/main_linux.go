@@ -1,5 +1,5 @@
-// Command bulkhead is the supervisor daemon of a node and the operator's
-// command line; see package supervisor/internal/cli for its verbs.
+// Command bulkhead is both the supervisor daemon of a node and the operator's command-line client.
+// Package supervisor/internal/cli implements the subcommands.
 package main
 
 import (
@@ -28,7 +28,7 @@ func main() { os.Exit(run()) }
 
 func run() int {
 	if len(os.Args) > 1 && os.Args[1] == spawn.Subcommand {
-		return spawn.Main() // before anything grows the heap: it is the process that clones
+		return spawn.Main() // runs before the heap grows, because this process forks the workers
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -44,7 +44,7 @@ func TestDemoEventsAppearInTop(t *testing.T) {
 	for _, requests := range []string{`\d+`, `[7-9]|\d\d+`, `1[4-9]|[2-9]\d|\d{3,}`} {
 		shows(`\ninitech +\S+ +\S+ +(`+requests+`) `, piped)
 	}
-	narration := shows(`run out after [1-9].*\n.*kill -9 (\d+).*\n.*by process (\d+) .* acme had \d+ answers and (\d+) errors`, func() string {
+	narration := shows(`run out after [1-9].*\n.*kill -9 (\d+).*\n.*by process (\d+) .* acme had \d+ responses and (\d+) errors`, func() string {
 		out, _ := os.ReadFile(filepath.Join(n.Dir, "stdout"))
 		return string(out)
 	})

@@ -149,14 +149,14 @@ func TestClusterRecoversFromLostQuorum(t *testing.T) {
 
 	eventually(t, "the first lost node is removed", func() error { return left.removeMember(lost[0].ID) })
 	err := left.removeMember(lost[1].ID)
-	if err == nil || !strings.Contains(err.Error(), "bank") || !strings.Contains(err.Error(), "no majority") {
+	if err == nil || !strings.Contains(err.Error(), "bank") || !strings.Contains(err.Error(), "lose the majority") {
 		t.Errorf("removal without --accept-loss: %v", err)
 	}
 	requireNoError(t, left.removeMember(lost[1].ID, "--accept-loss"))
 	requireNoError(t, left.removeMember(lost[1].ID, "--accept-loss")) // The command is idempotent.
 	log, err := os.ReadFile(left.LogPath)
 	requireNoError(t, err)
-	if !bytes.Contains(log, []byte("gave up copies")) {
+	if !bytes.Contains(log, []byte("dropped replicas")) {
 		t.Error("the node did not log the abandoned replicas")
 	}
 	eventually(t, "the tenant is served", func() error { return left.tryChat(key) })

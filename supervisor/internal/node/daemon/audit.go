@@ -74,7 +74,12 @@ func (n *Node) openAuditLog() error {
 		return fmt.Errorf("open the audit log: %w", err)
 	}
 
-	n.audit.recorder = auditlog.NewRecorder(auditlog.RecorderConfig{Node: n.cfg.NodeID, Proposer: n.cluster, Store: n.audit.store, Log: log})
+	n.audit.recorder = auditlog.NewRecorder(auditlog.RecorderConfig{
+		Node:     n.cfg.NodeID,
+		Proposer: n.cluster,
+		Store:    n.audit.store,
+		Log:      log,
+	})
 	n.onClose(func() { n.audit.recorder.Close() })
 
 	n.audit.checkpointer, err = auditlog.NewCheckpointer(auditlog.CheckpointerConfig{

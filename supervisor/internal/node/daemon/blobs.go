@@ -137,7 +137,10 @@ func (n *Node) referencedUsageFiles() map[string]blob.Item {
 	for _, receipts := range view.ReceiptArchives("") {
 		owner := string(receipts.Tenant)
 		if receipts.File != "" && n.tenantMayOwnFiles(owner) {
-			files[path.Join(owner, receipts.File)] = blob.Item{Size: receipts.Size, Object: wire.ReceiptsItem(receipts.Tenant, receipts.First)}
+			files[path.Join(owner, receipts.File)] = blob.Item{
+				Size:   receipts.Size,
+				Object: wire.ReceiptsItem(receipts.Tenant, receipts.First),
+			}
 		}
 	}
 	for _, usage := range view.UsageArchives("") {

@@ -82,7 +82,8 @@ func TestDataPortRequiresCertificateFromCurrentClientCA(t *testing.T) {
 		writeCertificate(t, f, serial, 0)
 		return f
 	}
-	server, old, fresh := pair("server", 1), pair("old", 2), pair("fresh", 3)
+	server := pair("server", 1)
+	old, fresh := pair("old", 2), pair("fresh", 3)
 	server.ClientCAFile = filepath.Join(dir, "clients.pem")
 	trust := func(text []byte) {
 		if err := os.WriteFile(server.ClientCAFile, text, 0o600); err != nil {

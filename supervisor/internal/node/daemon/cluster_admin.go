@@ -44,7 +44,8 @@ func (a *clusterAdmin) NewToken(ctx context.Context, opID string, ttl time.Durat
 	view := a.cluster.State().View()
 	info, ok := view.Cluster()
 	if !ok {
-		return wire.JoinToken{}, bulkhead.NewError(bulkhead.CodeClusterUnavailable, "This node has not received the cluster state yet. Try again.")
+		return wire.JoinToken{},
+			bulkhead.NewError(bulkhead.CodeClusterUnavailable, "This node has not received the cluster state yet. Try again.")
 	}
 	var addrs []string
 	for _, node := range view.Nodes() {

@@ -65,17 +65,21 @@ func collectWorkerMetrics(out metricSink, statuses []tenants.Status) {
 		labels := prometheus.Labels{"tenant": tenant}
 		out.gauge("worker_state", "1 for the current state of the tenant's worker.",
 			1, prometheus.Labels{"tenant": tenant, "state": string(s.State)})
-		out.gauge("worker_requests_in_flight", "Running requests that keep the tenant's worker from hibernating.", float64(s.InFlight), labels)
+		out.gauge("worker_requests_in_flight", "Running requests that keep the tenant's worker from hibernating.",
+			float64(s.InFlight), labels)
 		out.gauge("limit_used_ratio", "Used and reserved fraction of the tenant's most exhausted limit, 0 to 1.", s.LimitUsedRatio, labels)
 		out.gauge("egress_open", "Open upstream connections of the worker.", float64(s.Egress.Open), labels)
 		out.counter("worker_starts_total", "Starts of the tenant's worker.", float64(s.Counts.Starts), labels)
-		out.counter("worker_start_failures_total", "Starts that failed before the worker was ready.", float64(s.Counts.StartFailures), labels)
+		out.counter("worker_start_failures_total", "Starts that failed before the worker was ready.",
+			float64(s.Counts.StartFailures), labels)
 		out.counter("worker_crashes_total", "Unexpected exits of the tenant's worker.", float64(s.Counts.Crashes), labels)
 		out.counter("egress_dials_total", "Upstream connections passed to the worker.", float64(s.Egress.Dials), labels)
-		out.counter("egress_denied_total", "Upstream connections denied by the allowlist or the address rules.", float64(s.Egress.Denied), labels)
+		out.counter("egress_denied_total", "Upstream connections denied by the allowlist or the address rules.",
+			float64(s.Egress.Denied), labels)
 
 		for profile, held := range s.SliceTime {
-			out.counter("slice_held_seconds_total", "Billed time for which the tenant held GPU slices. Its rate is the number of slices held.",
+			out.counter("slice_held_seconds_total",
+				"Billed time for which the tenant held GPU slices. Its rate is the number of slices held.",
 				held.Seconds(), prometheus.Labels{"tenant": tenant, "profile": profile})
 		}
 		for _, target := range s.Targets {
@@ -84,7 +88,8 @@ func collectWorkerMetrics(out metricSink, statuses []tenants.Status) {
 				1, prometheus.Labels{"tenant": tenant, "provider": target.Provider, "model": target.Model, "state": string(target.State)})
 			out.counter("provider_target_failures_total", "Failed attempts at a provider's model since the tenant's worker started.",
 				float64(target.Failures), labels)
-			out.counter("provider_target_overruns_total", "Responses that used more than their reservation since the tenant's worker started.",
+			out.counter("provider_target_overruns_total",
+				"Responses that used more than their reservation since the tenant's worker started.",
 				float64(target.Overruns), labels)
 		}
 	}
@@ -123,7 +128,8 @@ func collectAlertMetrics(out metricSink, view *state.View) {
 		}
 	}
 	for s, count := range open {
-		out.gauge("alerts", "Today's unacknowledged alerts about a tenant's usage.", count, prometheus.Labels{"tenant": s.tenant, "rule": s.rule})
+		out.gauge("alerts", "Today's unacknowledged alerts about a tenant's usage.", count,
+			prometheus.Labels{"tenant": s.tenant, "rule": s.rule})
 	}
 }
 
@@ -152,7 +158,8 @@ func (n *Node) collectClusterMetrics(out metricSink) {
 
 	var disk unix.Statfs_t
 	if err := unix.Statfs(n.cfg.DataDir, &disk); err == nil && disk.Blocks > 0 {
-		out.gauge("cluster_disk_free_ratio", "Free fraction of the data directory's file system.", float64(disk.Bavail)/float64(disk.Blocks), nil)
+		out.gauge("cluster_disk_free_ratio", "Free fraction of the data directory's file system.",
+			float64(disk.Bavail)/float64(disk.Blocks), nil)
 	}
 }
 

@@ -130,7 +130,8 @@ func (n *Node) resealSecrets(ctx context.Context, view *state.View) ([]command.R
 	var firstErr error
 	add := func(owner string, old, resealed []byte, err error) {
 		if err != nil && firstErr == nil {
-			firstErr = bulkhead.NewError(bulkhead.CodeClusterKeyDiffers, "No key of this node opens the secret of "+owner+".").WithCause(err)
+			firstErr = bulkhead.NewError(bulkhead.CodeClusterKeyDiffers,
+				"No key of this node opens the secret of "+owner+".").WithCause(err)
 		}
 		if resealed != nil {
 			secrets = append(secrets, command.ResealedSecret{Old: old, New: resealed})

@@ -34,7 +34,7 @@ func (a snapshotAdmin) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return n.cluster.SaveSnapshot(ctx, w)
 }
 
-// DrillSnapshot implements admin.Snapshots. It reports what restoring the snapshot would do.
+// DrillSnapshot implements admin.Snapshots. It reports the effects that a restore would have.
 func (a snapshotAdmin) DrillSnapshot(ctx context.Context, r io.Reader) (wire.SnapshotDrill, error) {
 	n := a.node
 	info, savedState, err := cluster.OpenSnapshot(r)
@@ -112,7 +112,8 @@ func (a snapshotAdmin) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	// The restored state has an old index. An empty command gives it a new one, which nodes reach
 	// only after they have restored the state.
 	if _, err := a.node.cluster.Propose(ctx, &command.RecordRaftIndexes{}); err != nil {
-		unconfirmed := bulkhead.NewError(bulkhead.CodeRestoreUnconfirmed, "The snapshot was restored, but this node has not applied it yet.")
+		unconfirmed := bulkhead.NewError(bulkhead.CodeRestoreUnconfirmed,
+			"The snapshot was restored, but this node has not applied it yet.")
 		return unconfirmed.WithCause(err)
 	}
 	return nil

@@ -55,7 +55,7 @@ func (n *Node) SandboxLayers() []control.Layer { return n.spawner.Layers() }
 // openTenants creates the ledger and the manager of the tenants' workers.
 func (n *Node) openTenants() error {
 	n.ledger = ledger.NewLedger(n.cluster)
-	n.ledger.OnCommit = n.telemetry.Booked
+	n.ledger.OnCommit = n.telemetry.RecordUsage
 
 	sandbox := n.spawner.Sandbox()
 	sandbox.Require = n.cfg.Isolation.Required()

@@ -169,7 +169,8 @@ func (c *localCluster) join(ctx context.Context, node *localNode) error {
 	if err != nil {
 		return err
 	}
-	_, err = c.runCLI(ctx, string(token), "cluster", "join", "--config", node.configFile(), "--token", "-", "--peer", c.nodes[0].clusterAddr)
+	_, err = c.runCLI(ctx, string(token), "cluster", "join", "--config", node.configFile(), "--token", "-", "--peer",
+		c.nodes[0].clusterAddr)
 	if err != nil {
 		return err
 	}

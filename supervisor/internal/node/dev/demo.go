@@ -34,8 +34,8 @@ type demoClient struct {
 	served, limited, failed atomic.Int64
 }
 
-// playDemo sends requests for three tenants, lets a budget run out and kills a worker. It describes
-// to out what the clients observe, and returns when ctx ends or after demoDuration. keys holds the
+// playDemo sends requests for three tenants, lets a budget run out and kills a worker. It prints
+// the clients' results to out, and returns when ctx ends or after demoDuration. keys holds the
 // API keys by their names in dev.env.
 func playDemo(ctx context.Context, out io.Writer, workers *tenants.Manager, baseURL string, keys map[string]string) {
 	ctx, cancel := context.WithTimeout(ctx, demoDuration)

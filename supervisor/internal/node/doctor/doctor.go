@@ -41,7 +41,12 @@ func Run(cfg configs.Server, asJSON bool, out io.Writer) error {
 	var checks []Check
 	required := cfg.Isolation.Required()
 	for _, layer := range layers {
-		checks = append(checks, Check{Layer: layer.Name, On: layer.On, Required: slices.Contains(required, layer.Name), Detail: layer.Detail})
+		checks = append(checks, Check{
+			Layer:    layer.Name,
+			On:       layer.On,
+			Required: slices.Contains(required, layer.Name),
+			Detail:   layer.Detail,
+		})
 	}
 	checks = append(checks, Check{
 		Layer:  "fips140",

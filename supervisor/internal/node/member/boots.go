@@ -13,24 +13,26 @@ import (
 )
 
 const (
-	bootsName = "boots"
-	keptBoots = 512 // starts that the file remembers, enough to recognize any restored backup
+	bootsFile = "boots"
+	// maxStoredBoots is the number of earlier boot IDs that are kept. It limits how often a node
+	// can start in a row without registering with the cluster.
+	maxStoredBoots = 512
 )
 
-// NextBoot stores a random name for this start of the node, and returns it with the
-// names of earlier starts, the latest last. They reveal a data directory that was
-// restored from a backup: it does not contain the latest start that the cluster knows.
+// NextBoot stores a new random boot ID for this start of the node. It returns that ID and the IDs of
+// earlier starts, oldest first. The cluster uses them to detect a data directory that was restored from
+// a backup: such a directory does not contain the ID of the latest registered start.
 func (i *Identity) NextBoot() (boot string, earlier []string, err error) {
-	path := filepath.Join(i.dir, bootsName)
+	path := filepath.Join(i.dir, bootsFile)
 	raw, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", nil, fmt.Errorf("read the node's starts: %w", err)
+		return "", nil, fmt.Errorf("read the node's boot IDs: %w", err)
 	}
 	earlier = strings.Fields(string(raw))
-	earlier = earlier[max(0, len(earlier)-keptBoots):]
+	earlier = earlier[max(0, len(earlier)-maxStoredBoots):]
 	boot = strings.ToLower(rand.Text())
 	if err := durable.Replace(path, []byte(strings.Join(append(earlier, boot), "\n")+"\n")); err != nil {
-		return "", nil, fmt.Errorf("note the node's start: %w", err)
+		return "", nil, fmt.Errorf("store the node's boot ID: %w", err)
 	}
 	return boot, earlier, nil
 }

@@ -1,25 +1,33 @@
 package member
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 )
 
-// TestNextBoot: every start has a name of its own and knows of those before it,
-// however many there were.
-func TestNextBoot(t *testing.T) {
+func TestNextBootReturnsUniqueIDAndRecentEarlierIDs(t *testing.T) {
 	i := &Identity{dir: t.TempDir()}
 	var all []string
-	for n := range keptBoots + 3 {
+	if testing.Short() { // skip most of the fsyncs by starting with a nearly full file
+		for n := range maxStoredBoots - 3 {
+			all = append(all, strconv.Itoa(n))
+		}
+		requireNoError(t, os.WriteFile(filepath.Join(i.dir, bootsFile), []byte(strings.Join(all, "\n")), 0o600))
+	}
+	for n := len(all); n < maxStoredBoots+3; n++ {
 		boot, earlier, err := i.NextBoot()
 		if err != nil {
 			t.Fatal(err)
 		}
 		if slices.Contains(all, boot) {
-			t.Fatalf("start %d has the name of an earlier one", n)
+			t.Fatalf("start %d reuses an earlier boot ID", n)
 		}
-		if want := all[max(0, len(all)-keptBoots):]; !slices.Equal(earlier, want) {
-			t.Fatalf("start %d knows of %d others, want %d", n, len(earlier), len(want))
+		if want := all[max(0, len(all)-maxStoredBoots):]; !slices.Equal(earlier, want) {
+			t.Fatalf("start %d returned %d earlier IDs, want %d", n, len(earlier), len(want))
 		}
 		all = append(all, boot)
 	}

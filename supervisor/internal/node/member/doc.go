@@ -1,18 +1,19 @@
-// Package member stores a node's cluster membership on its disk: its certificate and
-// private key, the root certificates it trusts and the addresses of its peers. It also
-// implements the three operations on a stopped node: Init, Join and Recover.
+// Package member stores a node's cluster membership on disk: its certificate and private key, the
+// root certificates that it trusts and the addresses of its peers. It also checks the format of the
+// data directory and implements the operations that run while the node is not serving: Bootstrap,
+// Init, Join and Recover.
 //
-// Guaranteed: a crash leaves either a complete membership or a directory on which Init
-// and Join can be repeated, since the file written last makes the membership valid. An
-// existing cluster key or membership is never replaced.
+// The file that is written last makes a membership valid, so a crash leaves either a complete
+// membership or none. An existing cluster key or membership is never replaced.
 //
-// The replicated state decides which nodes are members. The transport checks it at
-// every handshake.
+// These files only hold the node's credentials. The replicated state determines which nodes are
+// members, and the transport checks it on every handshake.
 //
-// Files, below DATA/member:
+// Files in the data directory:
 //
-//	node.pem     private key, certificate and root; replaced at every renewal
-//	roots.pem    root certificates that the node trusts
-//	boots        random names of the node's starts, the latest last
-//	member.json  ids of cluster and node, addresses of peers; written last
+//	format              version of the directory's layout and file formats
+//	member/node.pem     private key, certificate and root; replaced on every renewal
+//	member/roots.pem    root certificates that the node trusts
+//	member/boots        random IDs of the node's starts, oldest first
+//	member/member.json  cluster ID, node ID and peer addresses; written last
 package member

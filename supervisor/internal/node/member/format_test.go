@@ -9,23 +9,23 @@ import (
 
 func TestUnusedDataDirIsMarkedAndThenAccepted(t *testing.T) {
 	dataDir := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(dataDir, "cluster.key"), nil, 0o600)) // created by the package's installer
-	check(t, PrepareDataDir(dataDir))
-	check(t, os.Mkdir(RaftDir(dataDir), 0o700))
-	check(t, CheckFormat(dataDir))
+	requireNoError(t, os.WriteFile(filepath.Join(dataDir, "cluster.key"), nil, 0o600)) // created by the package's installer
+	requireNoError(t, PrepareDataDir(dataDir))
+	requireNoError(t, os.Mkdir(RaftDir(dataDir), 0o700))
+	requireNoError(t, CheckFormat(dataDir))
 
-	check(t, os.WriteFile(filepath.Join(dataDir, formatFile), []byte("bulkhead data directory, format 2\n"), 0o600))
+	requireNoError(t, os.WriteFile(filepath.Join(dataDir, formatFile), []byte("bulkhead data directory, format 2\n"), 0o600))
 	if err := PrepareDataDir(dataDir); !errors.Is(err, ErrIncompatibleFormat) {
 		t.Errorf("with another format: got %v, want ErrIncompatibleFormat", err)
 	}
 }
 
 func TestOfflineCommandsRefuseDataOfEarlierBuild(t *testing.T) {
-	s := stopped(t, "n1")
-	check(t, os.MkdirAll(RaftDir(s.Config.DataDir), 0o700))
+	s := newStoppedNode(t, "n1")
+	requireNoError(t, os.MkdirAll(RaftDir(s.Config.DataDir), 0o700))
 
 	_, initErr := s.Init(t.Context())
-	for command, err := range map[string]error{"init": initErr, "join": s.empty(), "recover": s.Recover([]string{"n1"})} {
+	for command, err := range map[string]error{"init": initErr, "join": s.prepareEmptyDataDir(), "recover": s.Recover([]string{"n1"})} {
 		if !errors.Is(err, ErrIncompatibleFormat) {
 			t.Errorf("%s: got %v, want ErrIncompatibleFormat", command, err)
 		}

@@ -18,62 +18,61 @@ import (
 )
 
 // ErrNotMember is returned by Open if a data directory contains no membership.
-var ErrNotMember = errors.New("this node is no member of a cluster")
+var ErrNotMember = errors.New("this node is not a member of a cluster")
 
 const (
-	nodeName  = "node.pem"
-	rootsName = "roots.pem"
-	infoName  = "member.json"
+	nodeFile       = "node.pem"
+	rootsFile      = "roots.pem"
+	membershipFile = "member.json"
 )
 
-// info is the content of member.json.
-type info struct {
+// membership is the content of member.json.
+type membership struct {
 	ClusterID string            `json:"cluster_id"`
 	NodeID    string            `json:"node_id"`
-	Peers     map[string]string `json:"peers"` // address by node, as of joining
+	Peers     map[string]string `json:"peers"` // addresses by node ID at the time of joining
 }
 
-// Identity is a node's stored membership. Its methods may be called concurrently.
+// Identity is a node's stored membership and credentials. It is safe for concurrent use.
 type Identity struct {
-	info
-	dir  string
-	cert atomic.Pointer[tls.Certificate]
-	root atomic.Pointer[x509.CertPool]
+	membership
+	dir   string
+	cert  atomic.Pointer[tls.Certificate]
+	roots atomic.Pointer[x509.CertPool]
 }
 
-func dirOf(data string) string { return filepath.Join(data, "member") }
+func memberDir(dataDir string) string { return filepath.Join(dataDir, "member") }
 
-// Open reads the membership in the data directory data. It returns ErrNotMember if there is
-// none.
-func Open(data string) (*Identity, error) {
-	i := &Identity{dir: dirOf(data)}
-	raw, err := os.ReadFile(filepath.Join(i.dir, infoName))
+// Open reads the membership in a data directory. It returns ErrNotMember if there is none.
+func Open(dataDir string) (*Identity, error) {
+	i := &Identity{dir: memberDir(dataDir)}
+	raw, err := os.ReadFile(filepath.Join(i.dir, membershipFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotMember
 	}
 	if err == nil {
-		err = json.Unmarshal(raw, &i.info)
+		err = json.Unmarshal(raw, &i.membership)
 	}
 	if err == nil && (i.ClusterID == "" || i.NodeID == "") {
-		err = fmt.Errorf("%s names no cluster or no node", infoName)
+		err = fmt.Errorf("%s has no cluster ID or no node ID", membershipFile)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read membership: %w", err)
 	}
-	if err := i.load(); err != nil {
+	if err := i.loadCredentials(); err != nil {
 		return nil, fmt.Errorf("read membership: %w", err)
 	}
 	return i, nil
 }
 
-func (i *Identity) load() error {
-	raw, err := os.ReadFile(filepath.Join(i.dir, nodeName))
+func (i *Identity) loadCredentials() error {
+	raw, err := os.ReadFile(filepath.Join(i.dir, nodeFile))
 	if err != nil {
 		return err
 	}
 	block, chain := pem.Decode(raw)
 	if block == nil {
-		return fmt.Errorf("%s holds no key", nodeName)
+		return fmt.Errorf("%s contains no private key", nodeFile)
 	}
 	key, err := ca.ParseKey(pem.EncodeToMemory(block))
 	if err != nil {
@@ -84,7 +83,7 @@ func (i *Identity) load() error {
 		return err
 	}
 	i.cert.Store(cert)
-	roots, err := os.ReadFile(filepath.Join(i.dir, rootsName))
+	roots, err := os.ReadFile(filepath.Join(i.dir, rootsFile))
 	if err != nil {
 		return err
 	}
@@ -92,7 +91,7 @@ func (i *Identity) load() error {
 	if err != nil {
 		return err
 	}
-	i.root.Store(pool)
+	i.roots.Store(pool)
 	return nil
 }
 
@@ -100,9 +99,9 @@ func (i *Identity) load() error {
 func (i *Identity) Certificate() *tls.Certificate { return i.cert.Load() }
 
 // Roots returns the root certificates that the node trusts.
-func (i *Identity) Roots() *x509.CertPool { return i.root.Load() }
+func (i *Identity) Roots() *x509.CertPool { return i.roots.Load() }
 
-// Renew replaces the node's certificate and private key, first on disk. New connections
+// Renew replaces the node's certificate and private key on disk and then in memory. New connections
 // use them from then on.
 func (i *Identity) Renew(chain []byte, key *ecdsa.PrivateKey) error {
 	cert, err := ca.Identity(chain, key)
@@ -111,7 +110,7 @@ func (i *Identity) Renew(chain []byte, key *ecdsa.PrivateKey) error {
 	}
 	raw, err := nodePEM(chain, key)
 	if err == nil {
-		err = durable.Replace(filepath.Join(i.dir, nodeName), raw)
+		err = durable.Replace(filepath.Join(i.dir, nodeFile), raw)
 	}
 	if err != nil {
 		return fmt.Errorf("renew certificate: %w", err)
@@ -127,13 +126,12 @@ func nodePEM(chain []byte, key *ecdsa.PrivateKey) ([]byte, error) {
 	return append(raw, chain...), err
 }
 
-// store writes a membership. It writes member.json last, which makes the membership
-// valid.
-func store(data string, m info, key *ecdsa.PrivateKey, chain, roots []byte) error {
-	dir := dirOf(data)
+// storeMembership writes the membership files. It writes member.json last, which makes them valid.
+func storeMembership(dataDir string, m membership, key *ecdsa.PrivateKey, chain, roots []byte) error {
+	dir := memberDir(dataDir)
 	err := os.MkdirAll(dir, 0o700)
 	if err == nil {
-		err = durable.SyncDir(data) // else a power cut may leave a node that thinks it is alone
+		err = durable.SyncDir(dataDir) // otherwise the directory could be lost in a power failure
 	}
 	if err != nil {
 		return fmt.Errorf("store membership: %w", err)
@@ -149,7 +147,7 @@ func store(data string, m info, key *ecdsa.PrivateKey, chain, roots []byte) erro
 	for _, f := range []struct {
 		name string
 		data []byte
-	}{{nodeName, node}, {rootsName, roots}, {infoName, text}} {
+	}{{nodeFile, node}, {rootsFile, roots}, {membershipFile, text}} {
 		if err := durable.Replace(filepath.Join(dir, f.name), f.data); err != nil {
 			return fmt.Errorf("store membership: %w", err)
 		}

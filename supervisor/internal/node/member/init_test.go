@@ -14,28 +14,27 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// TestInit: a node becomes the first of a cluster, once; its files are its own.
-func TestInit(t *testing.T) {
-	s := stopped(t, "n1")
+func TestInitCreatesOneMemberClusterAndIsIdempotent(t *testing.T) {
+	s := newStoppedNode(t, "n1")
 	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNotMember) {
 		t.Fatalf("a directory that is not there: %v", err)
 	}
-	id := s.init(t)
-	private(t, s)
+	id := s.mustInit(t)
+	checkPrivateFiles(t, s)
 	i, err := Open(s.Config.DataDir)
-	check(t, err)
+	requireNoError(t, err)
 	if i.ClusterID != id || i.NodeID != "n1" || i.Peers["n1"] != "127.0.0.1:1" || i.Certificate().Leaf.NotAfter.Before(time.Now()) {
-		t.Errorf("%+v", i.info)
+		t.Errorf("%+v", i.membership)
 	}
 	key, err := os.ReadFile(s.Config.Cluster.KeyFile)
-	check(t, err)
+	requireNoError(t, err)
 	if again, err := s.Init(t.Context()); err != nil || again != id {
 		t.Errorf("a second time: %v", err)
 	}
 	if again, err := os.ReadFile(s.Config.Cluster.KeyFile); err != nil || !bytes.Equal(again, key) {
-		t.Errorf("the key is another: %v", err)
+		t.Errorf("the cluster key has changed: %v", err)
 	}
-	s.offline(t, func(n *cluster.Node) {
+	s.withRaft(t, func(n *cluster.Node) {
 		c, _ := n.State().View().Cluster()
 		nodes := n.State().View().Nodes()
 		if c.ID != id || len(nodes) != 1 || nodes[0].ID != "n1" || nodes[0].DiskID == "" || nodes[0].Level != state.Level() {
@@ -45,7 +44,7 @@ func TestInit(t *testing.T) {
 			t.Error("the authority's key is not sealed")
 		}
 		box, err := seal.New("test", bytes.Repeat([]byte("another "), 4))
-		check(t, err)
+		requireNoError(t, err)
 		if _, err := OpenCA(box, c); err == nil || !strings.Contains(err.Error(), "is this the cluster's key?") {
 			t.Errorf("opened with another key: %v", err)
 		}
@@ -53,65 +52,63 @@ func TestInit(t *testing.T) {
 }
 
 func TestInitAfterSingleNodeRunKeepsClusterAndTenants(t *testing.T) {
-	s := stopped(t, "n1")
+	s := newStoppedNode(t, "n1")
 	singleNode := s
 	singleNode.Config.Cluster.Advertise = ""
-	key, err := s.clusterKey(true)
-	check(t, err)
+	key, err := s.loadClusterKey(true)
+	requireNoError(t, err)
 	box, err := seal.New(s.Config.Cluster.Name, key)
-	check(t, err)
-	check(t, PrepareDataDir(s.Config.DataDir))
+	requireNoError(t, err)
+	requireNoError(t, PrepareDataDir(s.Config.DataDir))
 	id, err := singleNode.Bootstrap(t.Context(), box)
-	check(t, err)
-	s.offline(t, func(n *cluster.Node) { tenant(t, n) })
+	requireNoError(t, err)
+	s.withRaft(t, func(n *cluster.Node) { createTenant(t, n) })
 
-	if again := s.init(t); again != id {
+	if again := s.mustInit(t); again != id {
 		t.Errorf("Init returned cluster %s, want %s", again, id)
 	}
-	s.offline(t, func(n *cluster.Node) {
+	s.withRaft(t, func(n *cluster.Node) {
 		if _, ok := n.State().View().Tenant("bank"); !ok {
 			t.Error("the tenant is gone")
 		}
 	})
 }
 
-// TestInitAfterACrash: whichever file was not written, Init may be repeated, and
-// it is the same cluster.
-func TestInitAfterACrash(t *testing.T) {
-	s := stopped(t, "n1")
-	id := s.init(t)
-	for _, lost := range [][]string{{infoName}, {infoName, rootsName}, {infoName, rootsName, nodeName}, nil} {
+// Each case deletes the files that a crash at some point of Init would have left unwritten.
+func TestInitAfterCrashCompletesTheSameCluster(t *testing.T) {
+	s := newStoppedNode(t, "n1")
+	id := s.mustInit(t)
+	for _, lost := range [][]string{{membershipFile}, {membershipFile, rootsFile}, {membershipFile, rootsFile, nodeFile}, nil} {
 		for _, name := range lost {
-			check(t, os.Remove(s.file(name)))
+			requireNoError(t, os.Remove(s.memberFile(name)))
 		}
 		if lost == nil {
-			check(t, os.RemoveAll(dirOf(s.Config.DataDir)))
+			requireNoError(t, os.RemoveAll(memberDir(s.Config.DataDir)))
 		}
 		if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNotMember) {
 			t.Errorf("without %v: %v", lost, err)
 		}
-		if again := s.init(t); again != id {
+		if again := s.mustInit(t); again != id {
 			t.Errorf("without %v: cluster %s, was %s", lost, again, id)
 		}
-		private(t, s)
+		checkPrivateFiles(t, s)
 	}
-	s.offline(t, func(n *cluster.Node) {
+	s.withRaft(t, func(n *cluster.Node) {
 		if nodes := n.State().View().Nodes(); len(nodes) != 1 {
 			t.Errorf("%+v", nodes)
 		}
 	})
 }
 
-// TestDamagedMembership is never taken for none: a node that thinks it is alone
-// would begin something of its own.
-func TestDamagedMembership(t *testing.T) {
-	s := stopped(t, "n1")
-	s.init(t)
-	for _, name := range []string{infoName, rootsName, nodeName} {
-		good, err := os.ReadFile(s.file(name))
-		check(t, err)
+// A node that took a damaged membership for a missing one would create a second cluster.
+func TestDamagedMembershipIsNotTreatedAsMissing(t *testing.T) {
+	s := newStoppedNode(t, "n1")
+	s.mustInit(t)
+	for _, name := range []string{membershipFile, rootsFile, nodeFile} {
+		good, err := os.ReadFile(s.memberFile(name))
+		requireNoError(t, err)
 		for _, bad := range [][]byte{nil, good[:len(good)/2], []byte("{}"), []byte("-----BEGIN X-----")} {
-			check(t, os.WriteFile(s.file(name), bad, 0o600))
+			requireNoError(t, os.WriteFile(s.memberFile(name), bad, 0o600))
 			if i, err := Open(s.Config.DataDir); err == nil || errors.Is(err, ErrNotMember) {
 				t.Errorf("%s is %q: %+v, %v", name, bad, i, err)
 			}
@@ -119,103 +116,101 @@ func TestDamagedMembership(t *testing.T) {
 				t.Errorf("%s is %q: a new membership took its place", name, bad)
 			}
 		}
-		check(t, os.Remove(s.file(name)))
-		if name != infoName {
+		requireNoError(t, os.Remove(s.memberFile(name)))
+		if name != membershipFile {
 			if _, err := Open(s.Config.DataDir); err == nil || errors.Is(err, ErrNotMember) {
 				t.Errorf("without %s: %v", name, err)
 			}
 		}
-		check(t, os.WriteFile(s.file(name), good, 0o600))
+		requireNoError(t, os.WriteFile(s.memberFile(name), good, 0o600))
 	}
 	if _, err := Open(s.Config.DataDir); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestInitRefuses(t *testing.T) {
-	unreachable := stopped(t, "n1")
+func TestInitRejectsMissingAddressReadableKeyAndRunningNode(t *testing.T) {
+	unreachable := newStoppedNode(t, "n1")
 	unreachable.Config.Cluster.Advertise = ""
 	if _, err := unreachable.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "cluster.advertise") {
-		t.Errorf("nobody can reach it: %v", err)
+		t.Errorf("without an advertised address: %v", err)
 	}
-	open := stopped(t, "n1")
-	check(t, os.WriteFile(open.Config.Cluster.KeyFile, []byte(randomKey()), 0o644))
+	open := newStoppedNode(t, "n1")
+	requireNoError(t, os.WriteFile(open.Config.Cluster.KeyFile, []byte(randomKey()), 0o644))
 	if _, err := open.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "0644") {
 		t.Errorf("a key that others can read: %v", err)
 	}
-	running := stopped(t, "n1")
-	check(t, PrepareDataDir(running.Config.DataDir))
-	running.offline(t, func(*cluster.Node) {
+	running := newStoppedNode(t, "n1")
+	requireNoError(t, PrepareDataDir(running.Config.DataDir))
+	running.withRaft(t, func(*cluster.Node) {
 		if _, err := running.Init(t.Context()); err == nil {
-			t.Error("the node runs")
+			t.Error("Init succeeded while the node was running")
 		}
 	})
 }
 
-// TestRenew: a new certificate is in force at once and after a restart; what is no
-// certificate of the key changes nothing.
-func TestRenew(t *testing.T) {
-	s := stopped(t, "n1")
-	s.init(t)
+func TestRenewInstallsValidCertificateAndRejectsInvalidOnes(t *testing.T) {
+	s := newStoppedNode(t, "n1")
+	s.mustInit(t)
 	i, err := Open(s.Config.DataDir)
-	check(t, err)
+	requireNoError(t, err)
 	was := i.Certificate().Leaf.SerialNumber
-	root := rootOf(t, s)
+	root := openAuthority(t, s)
 	key, err := ca.NewKey()
-	check(t, err)
+	requireNoError(t, err)
 	csr, err := ca.NewCSR(key)
-	check(t, err)
+	requireNoError(t, err)
 	chain, err := root.Sign(csr, "n1", ca.NodeTTL)
-	check(t, err)
+	requireNoError(t, err)
 	other, err := ca.NewKey()
-	check(t, err)
+	requireNoError(t, err)
 	if err := i.Renew(chain, other); err == nil {
-		t.Error("took a certificate of another key")
+		t.Error("accepted a certificate for a different key")
 	}
 	if err := i.Renew([]byte("none"), key); err == nil {
-		t.Error("took what is no certificate")
+		t.Error("accepted a malformed certificate")
 	}
 	again, err := Open(s.Config.DataDir)
-	check(t, err)
+	requireNoError(t, err)
 	if again.Certificate().Leaf.SerialNumber.Cmp(was) != 0 || i.Certificate().Leaf.SerialNumber.Cmp(was) != 0 {
-		t.Error("what was refused is in force")
+		t.Error("a rejected certificate is in use")
 	}
-	check(t, i.Renew(chain, key))
+	requireNoError(t, i.Renew(chain, key))
 	if again, err = Open(s.Config.DataDir); err != nil {
 		t.Fatal(err)
 	}
 	now := i.Certificate().Leaf
 	if now.SerialNumber.Cmp(was) == 0 || !now.Equal(again.Certificate().Leaf) || !key.Equal(again.Certificate().PrivateKey) {
-		t.Error("the new certificate is not in force")
+		t.Error("the new certificate is not in use")
 	}
-	private(t, s)
+	checkPrivateFiles(t, s)
 }
 
-func rootOf(t testing.TB, s Setup) (root *ca.CA) {
+func openAuthority(t testing.TB, s Setup) (root *ca.CA) {
 	t.Helper()
-	key, err := s.clusterKey(false)
-	check(t, err)
+	key, err := s.loadClusterKey(false)
+	requireNoError(t, err)
 	box, err := seal.New(s.Config.Cluster.Name, key)
-	check(t, err)
-	s.offline(t, func(n *cluster.Node) {
+	requireNoError(t, err)
+	s.withRaft(t, func(n *cluster.Node) {
 		c, _ := n.State().View().Cluster()
 		root, err = OpenCA(box, c)
-		check(t, err)
+		requireNoError(t, err)
 	})
 	return root
 }
 
-func TestRecover(t *testing.T) {
-	s := stopped(t, "n1")
+func TestRecoverRequiresMembershipAndLocalNodeAsVoter(t *testing.T) {
+	s := newStoppedNode(t, "n1")
 	if err := s.Recover([]string{"n1"}); !errors.Is(err, ErrNotMember) {
 		t.Errorf("no member: %v", err)
 	}
-	s.init(t)
+	s.mustInit(t)
 	if err := s.Recover([]string{"n2"}); err == nil {
-		t.Error("without itself")
+		t.Error("accepted a voter list without the local node")
 	}
-	check(t, s.Recover([]string{"n1=h:1"}))
-	s.offline(t, func(n *cluster.Node) {
+	requireNoError(t, s.Recover([]string{"n1=h:1"}))
+	s.withRaft(t, func(n *cluster.Node) {
 		if m, err := n.Members(); err != nil || len(m) != 1 || m[0].ID != "n1" {
 			t.Errorf("%+v, %v", m, err)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func code(err error) string {
+func errorCode(err error) string {
 	var e *bulkhead.Error
 	if errors.As(err, &e) {
 		return string(e.Code)
@@ -21,35 +21,34 @@ func code(err error) string {
 	return ""
 }
 
-// deaf is an address where nobody listens.
-func deaf(t testing.TB) string {
+// unusedAddr returns a local address on which no server listens.
+func unusedAddr(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
+	requireNoError(t, err)
 	defer l.Close()
 	return l.Addr().String()
 }
 
-// TestJoin: an empty node gets everything it needs, and a token lets in one.
-func TestJoin(t *testing.T) {
-	f := found1(t)
-	s := stopped(t, "n2")
-	token := f.token(f.addr)
-	check(t, s.join(t, token))
-	private(t, s)
+func TestJoinStoresCredentialsAndConsumesToken(t *testing.T) {
+	f := startFounder(t)
+	s := newStoppedNode(t, "n2")
+	token := f.newJoinToken(f.addr)
+	requireNoError(t, s.join(t, token))
+	checkPrivateFiles(t, s)
 	i, err := Open(s.Config.DataDir)
-	check(t, err)
+	requireNoError(t, err)
 	if i.ClusterID != f.id || i.NodeID != "n2" || i.Peers["n1"] != f.addr || len(i.Peers) != 2 {
-		t.Errorf("%+v", i.info)
+		t.Errorf("%+v", i.membership)
 	}
 	if _, err := i.Certificate().Leaf.Verify(x509.VerifyOptions{Roots: i.Roots(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
-		t.Errorf("the certificate is not of the root it trusts: %v", err)
+		t.Errorf("the certificate is not signed by the trusted root: %v", err)
 	}
-	theirs, err := f.clusterKey(false)
-	check(t, err)
-	ours, err := s.clusterKey(false)
+	theirs, err := f.loadClusterKey(false)
+	requireNoError(t, err)
+	ours, err := s.loadClusterKey(false)
 	if err != nil || !bytes.Equal(ours, theirs) {
-		t.Errorf("the cluster key is another: %v", err)
+		t.Errorf("the cluster keys differ: %v", err)
 	}
 	if b, err := os.ReadFile(filepath.Join(s.Config.DataDir, "admin.token")); err != nil || strings.TrimSpace(string(b)) != adminToken {
 		t.Errorf("admin token %q, %v", b, err)
@@ -58,89 +57,85 @@ func TestJoin(t *testing.T) {
 		t.Errorf("%+v", n)
 	}
 
-	if err := s.join(t, f.token(f.addr)); err == nil || !strings.Contains(err.Error(), f.id) {
+	if err := s.join(t, f.newJoinToken(f.addr)); err == nil || !strings.Contains(err.Error(), f.id) {
 		t.Errorf("a member joined again: %v", err)
 	}
-	late := stopped(t, "n3")
-	if err := late.join(t, token); code(err) != "token_used" {
-		t.Errorf("a second one with the token: %v", err)
+	late := newStoppedNode(t, "n3")
+	if err := late.join(t, token); errorCode(err) != "token_used" {
+		t.Errorf("second use of the token: %v", err)
 	}
-	untouched(t, late)
-	check(t, late.join(t, f.token(f.addr))) // what was refused has left nothing in its way
+	checkNotJoined(t, late)
+	requireNoError(t, late.join(t, f.newJoinToken(f.addr))) // the rejected attempt does not block a later one
 }
 
-// untouched fails when something of a cluster is on the node.
-func untouched(t testing.TB, s Setup) {
+// checkNotJoined fails the test if the node has stored a membership, a cluster key or an admin token.
+func checkNotJoined(t testing.TB, s Setup) {
 	t.Helper()
 	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNotMember) {
 		t.Errorf("%s is a member: %v", s.Config.NodeID, err)
 	}
-	if !missing(s.Config.Cluster.KeyFile) || !missing(filepath.Join(s.Config.DataDir, "admin.token")) {
+	if !isMissing(s.Config.Cluster.KeyFile) || !isMissing(filepath.Join(s.Config.DataDir, "admin.token")) {
 		t.Error("a secret was stored by a join that was refused")
 	}
 }
 
-// TestJoinSearches: addresses are tried until one answers; the operator's first.
-func TestJoinSearches(t *testing.T) {
-	f := found1(t)
-	other := found1(t)
-	check(t, stopped(t, "n2").join(t, f.token(deaf(t), other.addr, f.addr)))
-	check(t, stopped(t, "n3").join(t, f.token(deaf(t)), deaf(t), f.addr))
+func TestJoinTriesAddressesUntilOneAccepts(t *testing.T) {
+	f := startFounder(t)
+	other := startFounder(t)
+	requireNoError(t, newStoppedNode(t, "n2").join(t, f.newJoinToken(unusedAddr(t), other.addr, f.addr)))
+	requireNoError(t, newStoppedNode(t, "n3").join(t, f.newJoinToken(unusedAddr(t)), unusedAddr(t), f.addr))
 	if len(other.raft.State().View().Nodes()) != 1 || len(f.raft.State().View().Nodes()) != 3 {
-		t.Error("somebody joined the wrong cluster")
+		t.Error("a node joined the wrong cluster")
 	}
-	lonely := stopped(t, "n4")
-	if err := lonely.join(t, f.token()); err == nil || !strings.Contains(err.Error(), "--peer") {
-		t.Errorf("nowhere to ask: %v", err)
+	lonely := newStoppedNode(t, "n4")
+	if err := lonely.join(t, f.newJoinToken()); err == nil || !strings.Contains(err.Error(), "--peer") {
+		t.Errorf("without any address: %v", err)
 	}
-	if err := lonely.join(t, f.token(deaf(t))); err == nil || code(err) != "" {
-		t.Errorf("nobody answers: %v", err)
+	if err := lonely.join(t, f.newJoinToken(unusedAddr(t))); err == nil || errorCode(err) != "" {
+		t.Errorf("with an unreachable address: %v", err)
 	}
-	untouched(t, lonely)
+	checkNotJoined(t, lonely)
 }
 
-// TestJoinTheWrongCluster: the token pins its cluster: another one is refused by
-// the node, and by itself; the token is good for its own afterwards.
-func TestJoinTheWrongCluster(t *testing.T) {
-	f, other := found1(t), found1(t)
-	s := stopped(t, "n2")
-	token := f.token(other.addr)
+func TestJoinTokenWorksOnlyForTheClusterThatIssuedIt(t *testing.T) {
+	f, other := startFounder(t), startFounder(t)
+	s := newStoppedNode(t, "n2")
+	token := f.newJoinToken(other.addr)
 	err := s.join(t, token)
 	if err == nil {
 		t.Fatal("joined a cluster that the token does not pin")
 	}
-	untouched(t, s)
+	checkNotJoined(t, s)
 	if len(other.raft.State().View().Nodes()) != 1 {
-		t.Error("the other cluster took it in")
+		t.Error("the other cluster admitted the node")
 	}
-	check(t, s.join(t, token, f.addr))
+	requireNoError(t, s.join(t, token, f.addr))
 
-	forged := stopped(t, "n3")
-	of := strings.SplitN(f.token(f.addr), ".", 4)
-	secret := strings.SplitN(other.token(), ".", 4)
-	of[3] = secret[3] + of[3][len(strings.SplitN(of[3], ".", 2)[0]):] // another's secret
-	if err := forged.join(t, strings.Join(of, ".")); code(err) != "token_unknown" {
+	forged := newStoppedNode(t, "n3")
+	parts := strings.SplitN(f.newJoinToken(f.addr), ".", 4)
+	secret := strings.SplitN(other.newJoinToken(), ".", 4)
+	parts[3] = secret[3] + parts[3][len(strings.SplitN(parts[3], ".", 2)[0]):] // substitute the secret of another token
+	if err := forged.join(t, strings.Join(parts, ".")); errorCode(err) != "token_unknown" {
 		t.Errorf("a token with a wrong secret: %v", err)
 	}
 	if err := forged.join(t, "bh1.none"); err == nil {
-		t.Error("no token at all")
+		t.Error("accepted a malformed token")
 	}
-	untouched(t, forged)
+	checkNotJoined(t, forged)
 }
 
-// TestJoinWithAKey: the same key may be there already; another one stays, and the
-// node does not join; one that cannot be read does not cost the token.
-func TestJoinWithAKey(t *testing.T) {
-	f := found1(t)
+// A key file that cannot be used must not consume the token.
+func TestJoinAcceptsOnlyMatchingExistingClusterKey(t *testing.T) {
+	f := startFounder(t)
 	key, err := os.ReadFile(f.Config.Cluster.KeyFile)
-	check(t, err)
-	same := stopped(t, "n2")
-	check(t, os.WriteFile(same.Config.Cluster.KeyFile, key, 0o600))
-	check(t, same.join(t, f.token(f.addr)))
+	requireNoError(t, err)
+	same := newStoppedNode(t, "n2")
+	requireNoError(t, os.WriteFile(same.Config.Cluster.KeyFile, key, 0o600))
+	requireNoError(t, same.join(t, f.newJoinToken(f.addr)))
 
-	wrong, theirs := stopped(t, "n3"), randomKey()
-	check(t, os.WriteFile(wrong.Config.Cluster.KeyFile, []byte(theirs), 0o600))
-	if err := wrong.join(t, f.token(f.addr)); err == nil || !strings.Contains(err.Error(), "is not the cluster's") {
+	wrong, theirs := newStoppedNode(t, "n3"), randomKey()
+	requireNoError(t, os.WriteFile(wrong.Config.Cluster.KeyFile, []byte(theirs), 0o600))
+	if err := wrong.join(t, f.newJoinToken(f.addr)); err == nil || !strings.Contains(err.Error(), "is not the cluster's") {
 		t.Errorf("another key: %v", err)
 	}
 	if _, err := Open(wrong.Config.DataDir); !errors.Is(err, ErrNotMember) {
@@ -150,70 +145,67 @@ func TestJoinWithAKey(t *testing.T) {
 		t.Errorf("the operator's key was replaced: %v", err)
 	}
 
-	token := f.token(f.addr)
+	token := f.newJoinToken(f.addr)
 	for name, spoil := range map[string]func(s *Setup){
-		"no key":         func(s *Setup) { check(t, os.WriteFile(s.Config.Cluster.KeyFile, []byte("short"), 0o600)) },
-		"others read it": func(s *Setup) { check(t, os.WriteFile(s.Config.Cluster.KeyFile, key, 0o644)) },
+		"no key":         func(s *Setup) { requireNoError(t, os.WriteFile(s.Config.Cluster.KeyFile, []byte("short"), 0o600)) },
+		"others read it": func(s *Setup) { requireNoError(t, os.WriteFile(s.Config.Cluster.KeyFile, key, 0o644)) },
 		"no credential": func(s *Setup) {
 			s.Config.Cluster.KeyFile, s.Config.Cluster.KeyCredential = "", "cluster-key"
 			t.Setenv("CREDENTIALS_DIRECTORY", t.TempDir())
 		},
 	} {
-		s := stopped(t, "n4")
+		s := newStoppedNode(t, "n4")
 		spoil(&s)
 		if err := s.join(t, token); err == nil || !strings.Contains(err.Error(), "before this node joins") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	check(t, stopped(t, "n4").join(t, token)) // it was not spent
+	requireNoError(t, newStoppedNode(t, "n4").join(t, token)) // the token is still valid
 }
 
-// TestJoinNeedsAnEmptyNode: a state of its own is not thrown away, nor is a token
-// for it spent.
-func TestJoinNeedsAnEmptyNode(t *testing.T) {
-	f := found1(t)
-	token := f.token(f.addr)
-	own := stopped(t, "n2")
-	check(t, PrepareDataDir(own.Config.DataDir))
-	check(t, os.MkdirAll(RaftDir(own.Config.DataDir), 0o700))
+func TestJoinRejectsNonemptyNodeWithoutConsumingToken(t *testing.T) {
+	f := startFounder(t)
+	token := f.newJoinToken(f.addr)
+	own := newStoppedNode(t, "n2")
+	requireNoError(t, PrepareDataDir(own.Config.DataDir))
+	requireNoError(t, os.MkdirAll(RaftDir(own.Config.DataDir), 0o700))
 	if err := own.join(t, token); err == nil || !strings.Contains(err.Error(), "empty data directory") {
 		t.Errorf("with a state: %v", err)
 	}
-	member := stopped(t, "n2")
-	member.init(t)
+	member := newStoppedNode(t, "n2")
+	member.mustInit(t)
 	if err := member.join(t, token); err == nil || !strings.Contains(err.Error(), "belongs to node n2 of cluster") {
 		t.Errorf("as a member of another: %v", err)
 	}
-	unreachable := stopped(t, "n2")
+	unreachable := newStoppedNode(t, "n2")
 	unreachable.Config.Cluster.Advertise = ""
 	if err := unreachable.join(t, token); err == nil || !strings.Contains(err.Error(), "cluster.advertise") {
-		t.Errorf("nobody can reach it: %v", err)
+		t.Errorf("without an advertised address: %v", err)
 	}
-	check(t, stopped(t, "n2").join(t, token))
+	requireNoError(t, newStoppedNode(t, "n2").join(t, token))
 }
 
-// TestJoinAfterACrash: a join that broke off before its last file leaves no member.
-// The cluster does not take the same disk twice, whatever token it has; an empty
-// one under the same name it does, once the node was removed.
-func TestJoinAfterACrash(t *testing.T) {
-	f := found1(t)
-	s := stopped(t, "n2")
-	check(t, s.join(t, f.token(f.addr)))
-	check(t, os.Remove(s.file(infoName)))
+// The cluster never admits the same disk twice. After the node has been removed, it can join again
+// under the same ID with an empty data directory.
+func TestInterruptedJoinRequiresRemovalAndEmptyDataDir(t *testing.T) {
+	f := startFounder(t)
+	s := newStoppedNode(t, "n2")
+	requireNoError(t, s.join(t, f.newJoinToken(f.addr)))
+	requireNoError(t, os.Remove(s.memberFile(membershipFile)))
 	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNotMember) {
 		t.Fatalf("a member without its last file: %v", err)
 	}
-	if err := s.join(t, f.token(f.addr)); code(err) != "node_exists" {
+	if err := s.join(t, f.newJoinToken(f.addr)); errorCode(err) != "node_exists" {
 		t.Errorf("again: %v", err)
 	}
 	f.remove("n2")
-	if err := s.join(t, f.token(f.addr)); code(err) != "disk_id_in_use" {
+	if err := s.join(t, f.newJoinToken(f.addr)); errorCode(err) != "disk_id_in_use" {
 		t.Errorf("with the old disk: %v", err)
 	}
-	check(t, os.RemoveAll(s.Config.DataDir)) // the key stays: it is the same
-	check(t, s.join(t, f.token(f.addr)))
+	requireNoError(t, os.RemoveAll(s.Config.DataDir)) // the key file remains and still matches
+	requireNoError(t, s.join(t, f.newJoinToken(f.addr)))
 	if n, ok := f.raft.State().View().Node("n2"); !ok || n.Incarnation != 2 {
 		t.Errorf("%+v", n)
 	}
-	private(t, s)
+	checkPrivateFiles(t, s)
 }

@@ -3,6 +3,7 @@ package telemetry
 import (
 	"bytes"
 	"encoding/binary"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -16,113 +17,168 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// instruments are the metrics that this package keeps itself.
+// Values of the reason label of bulkhead_telemetry_traces_dropped_total.
+const (
+	dropReasonQuota     = "tenant_quota"
+	dropReasonCollector = "collector"
+)
+
+// genAILabels are the labels of the gen_ai histograms, in the order in which a worker joins their
+// values to form a key of control.Report.Samples.
+var genAILabels = []string{"gen_ai_operation_name", "gen_ai_provider_name", "provider", "gen_ai_request_model", "error_type"}
+
+// instruments are the Prometheus metrics that this package updates.
 type instruments struct {
-	duration                                          *prometheus.HistogramVec
-	measures                                          [control.NumMeasures]prometheus.ObserverVec
-	errors, requests, tokens, cost, dropped, failures *prometheus.CounterVec
+	requestDuration *prometheus.HistogramVec
+	genAIHistograms [control.NumMeasures]prometheus.ObserverVec // indexed by control.Measure
+	gatewayErrors   *prometheus.CounterVec
+	usageRequests   *prometheus.CounterVec
+	usageTokens     *prometheus.CounterVec
+	usageCost       *prometheus.CounterVec
+	droppedTraces   *prometheus.CounterVec
+	exportFailures  *prometheus.CounterVec
 }
 
 func newInstruments(cfg Config) instruments {
-	reg, seconds := promauto.With(cfg.Registry), prometheus.ExponentialBuckets(0.01, 2, 14)
+	factory := promauto.With(cfg.Registry)
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return reg.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Name: name, Help: help}, labels)
+		return factory.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Name: name, Help: help}, labels)
 	}
-	genAI := func(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
-		return reg.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gen_ai", Name: name, Help: help, Buckets: buckets},
-			append(labels, "gen_ai_operation_name", "gen_ai_provider_name", "provider", "gen_ai_request_model", "error_type"))
+	genAI := func(name, help string, buckets []float64, extraLabels ...string) *prometheus.HistogramVec {
+		opts := prometheus.HistogramOpts{Namespace: "gen_ai", Name: name, Help: help, Buckets: buckets}
+		return factory.NewHistogramVec(opts, append(extraLabels, genAILabels...))
 	}
-	reg.NewGauge(prometheus.GaugeOpts{Name: "bulkhead_build_info", Help: "1, with the node's version.", ConstLabels: prometheus.Labels{"version": cfg.Version}}).Set(1)
-	usage := genAI("client_token_usage", "Tokens of an attempt.", prometheus.ExponentialBuckets(1, 4, 14), "gen_ai_token_type")
+
+	factory.NewGauge(prometheus.GaugeOpts{
+		Name:        "bulkhead_build_info",
+		Help:        "Always 1. The version label is the node's version.",
+		ConstLabels: prometheus.Labels{"version": cfg.Version},
+	}).Set(1)
+
+	seconds := prometheus.ExponentialBuckets(0.01, 2, 14)
+	tokens := genAI("client_token_usage", "Tokens used by a provider attempt.", prometheus.ExponentialBuckets(1, 4, 14),
+		"gen_ai_token_type")
 	return instruments{
-		duration: reg.NewHistogramVec(prometheus.HistogramOpts{Name: "bulkhead_gateway_request_duration_seconds", Help: "Time from a request's head to the end of its response.", Buckets: seconds}, []string{"tenant"}),
-		measures: [...]prometheus.ObserverVec{
-			control.AttemptTime:    genAI("client_operation_duration_seconds", "Time of an attempt at a provider.", seconds),
-			control.RequestTime:    genAI("server_request_duration_seconds", "Time of an admitted request in its worker.", seconds),
-			control.FirstTokenTime: genAI("server_time_to_first_token_seconds", "Time from a stream's arrival at its worker to its first token.", seconds),
-			control.InputTokens:    usage.MustCurryWith(prometheus.Labels{"gen_ai_token_type": "input"}),
-			control.OutputTokens:   usage.MustCurryWith(prometheus.Labels{"gen_ai_token_type": "output"}),
+		requestDuration: factory.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "bulkhead_gateway_request_duration_seconds",
+			Help:    "Time from receiving the request headers to the end of the response.",
+			Buckets: seconds,
+		}, []string{"tenant"}),
+		genAIHistograms: [...]prometheus.ObserverVec{
+			control.AttemptTime: genAI("client_operation_duration_seconds", "Duration of a provider attempt.", seconds),
+			control.RequestTime: genAI("server_request_duration_seconds", "Duration of an admitted request in the worker.", seconds),
+			control.FirstTokenTime: genAI("server_time_to_first_token_seconds", "Time in the worker until a stream's first token.",
+				seconds),
+			control.InputTokens:  tokens.MustCurryWith(prometheus.Labels{"gen_ai_token_type": "input"}),
+			control.OutputTokens: tokens.MustCurryWith(prometheus.Labels{"gen_ai_token_type": "output"}),
 		},
-		errors:   counter("gateway_errors_total", "Responses with a status of 500 or above, or cut off.", "tenant"),
-		requests: counter("usage_requests_total", "Requests that this node's workers have booked.", "tenant", "outcome"),
-		tokens:   counter("usage_tokens_total", "Tokens that this node's workers have booked.", "tenant", "meter"),
-		cost:     counter("usage_cost_units_total", "Cost that this node's workers have booked; for graphs, not the bill.", "tenant", "currency"),
-		dropped:  counter("telemetry_traces_dropped_total", "Parts of traces that were beyond their tenant's share, or that the collector did not take.", "reason"),
-		failures: counter("telemetry_export_failures_total", "Exports that the collector did not take.", "signal"),
+		gatewayErrors: counter("gateway_errors_total", "Responses that had a 5xx status or were truncated.", "tenant"),
+		usageRequests: counter("usage_requests_total", "Requests recorded by this node's workers.", "tenant", "outcome"),
+		usageTokens:   counter("usage_tokens_total", "Tokens recorded by this node's workers.", "tenant", "meter"),
+		usageCost: counter("usage_cost_units_total",
+			"Cost recorded by this node's workers. Approximate; not for billing.", "tenant", "currency"),
+		droppedTraces: counter("telemetry_traces_dropped_total",
+			"Partial traces that exceeded their tenant's quota or were not accepted by the collector.", "reason"),
+		exportFailures: counter("telemetry_export_failures_total", "Exports that the collector did not accept.", "signal"),
 	}
 }
 
-// End implements gateway.Observer.
-func (t *Telemetry) End(tenant bulkhead.TenantID, c control.TraceContext, took time.Duration, status int, retried bool, span func() control.Span) {
-	name, reason := t.tenants.label(tenant, string(tenant)), refused
-	if status >= 500 {
-		t.errors.WithLabelValues(name).Inc()
+// End implements gateway.Observer. It records the duration and the outcome of a request. It queues
+// the gateway's span if the request was sampled, and also, within the tenant's quota, if the request
+// was rejected, failed or was retried.
+func (t *Telemetry) End(
+	tenant bulkhead.TenantID, trace control.TraceContext, duration time.Duration, status int, retried bool, span func() control.Span,
+) {
+	tenantLabel := t.tenantLabels.valueFor(tenant, string(tenant))
+	serverError := status >= http.StatusInternalServerError
+	if serverError {
+		t.gatewayErrors.WithLabelValues(tenantLabel).Inc()
 	}
-	if status >= 500 || retried {
-		reason = failed
+
+	keep := trace.Sampled
+	if !keep && trace.Trace != "" {
+		switch {
+		case serverError || retried:
+			keep = t.reserveTrace(tenant, keptAsFailed)
+		case status >= http.StatusBadRequest:
+			keep = t.reserveTrace(tenant, keptAsRejected)
+		}
 	}
 	var exemplar prometheus.Labels
-	if c.Sampled || c.Trace != "" && (status >= 400 || retried) && t.keeps(tenant, reason) {
-		t.enqueue(tenant, control.Trace{ID: c.Trace, Spans: []control.Span{span()}}, tracepb.Span_SPAN_KIND_SERVER)
-		exemplar = prometheus.Labels{"trace_id": c.Trace}
+	if keep {
+		t.enqueue(tenant, control.Trace{ID: trace.Trace, Spans: []control.Span{span()}}, tracepb.Span_SPAN_KIND_SERVER)
+		exemplar = prometheus.Labels{"trace_id": trace.Trace}
 	}
-	t.duration.WithLabelValues(name).(prometheus.ExemplarObserver).ObserveWithExemplar(took.Seconds(), exemplar)
+	t.requestDuration.WithLabelValues(tenantLabel).(prometheus.ExemplarObserver).ObserveWithExemplar(duration.Seconds(), exemplar)
 }
 
-// Report takes in the JSON of a control.Report from the tenant's worker, and ignores what is malformed.
+// Report records the traces and measurements in a JSON-encoded control.Report from the tenant's
+// worker. It ignores malformed parts.
 func (t *Telemetry) Report(tenant bulkhead.TenantID, raw []byte) {
-	if bytes.Count(raw, []byte(",")) > control.MaxReport/12 { // so many values would take far more memory than their JSON
+	// A report with this many small values would take far more memory decoded than as JSON.
+	if bytes.Count(raw, []byte(",")) > control.MaxReport/12 {
 		return
 	}
-	r, _ := control.Decode[control.Report](raw)
-	t.dropped.WithLabelValues("share").Add(float64(r.Dropped))
-	for _, raw := range r.Traces {
-		if tr, err := control.Decode[control.Trace](raw); err == nil && t.traces != nil {
-			t.enqueue(tenant, tr, tracepb.Span_SPAN_KIND_INTERNAL)
+	report, _ := control.Decode[control.Report](raw)
+	t.droppedTraces.WithLabelValues(dropReasonQuota).Add(float64(report.Dropped))
+
+	for _, rawTrace := range report.Traces {
+		if trace, err := control.Decode[control.Trace](rawTrace); err == nil && t.traceExporter != nil {
+			t.enqueue(tenant, trace, tracepb.Span_SPAN_KIND_INTERNAL)
 		}
 	}
-	for key, samples := range r.Samples {
-		labels := strings.Split(t.series.label(tenant, key), "\n")
-		if len(labels) != 5 {
-			labels = []string{other, other, other, other, ""}
+	for key, samples := range report.Samples {
+		labels := strings.Split(t.seriesLabels.valueFor(tenant, key), "\n")
+		if len(labels) != len(genAILabels) {
+			labels = []string{overflowLabel, overflowLabel, overflowLabel, overflowLabel, ""}
 		}
-		t.observe(labels, samples)
+		t.observeSamples(labels, samples)
 	}
 }
 
-// observe adds the values of control.Report.Samples to the histograms with these labels.
-func (t *Telemetry) observe(labels []string, samples []byte) {
-	var series [control.NumMeasures]prometheus.Observer
+// observeSamples adds encoded measurements to the gen_ai histograms with the given label values. Each
+// measurement is a control.Measure byte followed by a varint.
+func (t *Telemetry) observeSamples(labels []string, samples []byte) {
+	var observers [control.NumMeasures]prometheus.Observer
 	for len(samples) > 0 {
-		m, unit := control.Measure(samples[0]), 1.0
-		v, n := binary.Uvarint(samples[1:])
-		if n <= 0 || m >= control.NumMeasures {
+		measure := control.Measure(samples[0])
+		encoded, size := binary.Uvarint(samples[1:])
+		if size <= 0 || measure >= control.NumMeasures {
 			return
-		} else if m < control.InputTokens {
-			unit = 1e-6
 		}
-		if series[m] == nil {
-			series[m] = t.measures[m].WithLabelValues(labels...)
+		samples = samples[1+size:]
+
+		value := float64(min(encoded, 1<<32))
+		if measure < control.InputTokens {
+			value *= 1e-6 // durations are sent in microseconds
 		}
-		series[m].Observe(float64(min(v, 1<<32)) * unit)
-		samples = samples[1+n:]
+		if observers[measure] == nil {
+			observers[measure] = t.genAIHistograms[measure].WithLabelValues(labels...)
+		}
+		observers[measure].Observe(value)
 	}
 }
 
-// Booked counts the usage in a batch that the ledger has taken.
-func (t *Telemetry) Booked(b *receipt.Batch) {
-	name := t.tenants.label(b.Tenant, string(b.Tenant))
-	for _, s := range b.Sums {
-		for outcome, n := range map[bulkhead.Outcome]int64{
-			bulkhead.Served: s.Served, bulkhead.Failed: s.Failed, bulkhead.TimedOut: s.TimedOut, bulkhead.Canceled: s.Canceled,
-			bulkhead.RefusedLimit: s.RefusedLimit, bulkhead.RefusedPolicy: s.RefusedPolicy, bulkhead.RefusedAuth: s.RefusedAuth,
-		} {
-			t.requests.WithLabelValues(name, string(outcome)).Add(float64(max(n, 0)))
+// RecordUsage adds a usage batch that the ledger has accepted to the usage counters.
+func (t *Telemetry) RecordUsage(batch *receipt.Batch) {
+	tenantLabel := t.tenantLabels.valueFor(batch.Tenant, string(batch.Tenant))
+	for _, sum := range batch.Sums {
+		requests := map[bulkhead.Outcome]int64{
+			bulkhead.Served:        sum.Served,
+			bulkhead.Failed:        sum.Failed,
+			bulkhead.TimedOut:      sum.TimedOut,
+			bulkhead.Canceled:      sum.Canceled,
+			bulkhead.RefusedLimit:  sum.RefusedLimit,
+			bulkhead.RefusedPolicy: sum.RefusedPolicy,
+			bulkhead.RefusedAuth:   sum.RefusedAuth,
 		}
-		t.tokens.WithLabelValues(name, "input").Add(float64(max(s.InputTokens, 0)))
-		t.tokens.WithLabelValues(name, "output").Add(float64(max(s.OutputTokens, 0)))
-		if cost, _ := strconv.ParseFloat(s.Cost.String(), 64); cost > 0 {
-			t.cost.WithLabelValues(name, t.series.label(b.Tenant, s.Currency)).Add(cost)
+		for outcome, count := range requests {
+			t.usageRequests.WithLabelValues(tenantLabel, string(outcome)).Add(float64(max(count, 0)))
+		}
+		t.usageTokens.WithLabelValues(tenantLabel, "input").Add(float64(max(sum.InputTokens, 0)))
+		t.usageTokens.WithLabelValues(tenantLabel, "output").Add(float64(max(sum.OutputTokens, 0)))
+		if cost, _ := strconv.ParseFloat(sum.Cost.String(), 64); cost > 0 {
+			t.usageCost.WithLabelValues(tenantLabel, t.seriesLabels.valueFor(batch.Tenant, sum.Currency)).Add(cost)
 		}
 	}
 }

@@ -11,75 +11,100 @@ import (
 )
 
 const (
-	other     = "(other)" // stands for the names beyond a quota
-	maxName   = 512       // bytes
-	maxSeries = 512       // combinations of operation, provider, model and error, and currencies
-	maxOwn    = 128       // names that one tenant may bring into a quota
+	// overflowLabel replaces the label values that exceed a cardinality limit.
+	overflowLabel = "(other)"
+	// maxNameBytes limits the length of label values, span names and attribute names.
+	maxNameBytes = 512
+	// maxSeriesLabels limits the number of currencies and of combinations of operation, provider,
+	// model and error type.
+	maxSeriesLabels = 512
+	// maxLabelsPerTenant limits how many distinct values one tenant may add to a labelLimiter.
+	maxLabelsPerTenant = 128
 )
 
-// quota admits the first names that come as values of a label.
-type quota struct {
-	most  int
-	mu    sync.Mutex
-	names map[string]bool
-	own   map[bulkhead.TenantID]int
+// labelLimiter bounds the cardinality of a metric label. It admits values in the order in which they
+// first appear, up to a limit.
+type labelLimiter struct {
+	limit int
+
+	mu        sync.Mutex
+	admitted  map[string]bool
+	perTenant map[bulkhead.TenantID]int // number of admitted values that each tenant has added
 }
 
-// label returns name if it is admitted, or if there is room for another one of the tenant; else other.
-func (q *quota) label(tenant bulkhead.TenantID, name string) string {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if name == "" || name == other || q.names[name] {
-		return name
-	} else if len(q.names) >= q.most || q.own[tenant] >= maxOwn || name != cut(name, maxName) {
-		return other
-	} else if q.names == nil {
-		q.names, q.own = map[string]bool{}, map[bulkhead.TenantID]int{}
+// valueFor returns value if it is already admitted or can be admitted for the tenant, and
+// overflowLabel otherwise.
+func (l *labelLimiter) valueFor(tenant bulkhead.TenantID, value string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if value == "" || value == overflowLabel || l.admitted[value] {
+		return value
 	}
-	q.names[name], q.own[tenant] = true, q.own[tenant]+1
-	return name
+	full := len(l.admitted) >= l.limit || l.perTenant[tenant] >= maxLabelsPerTenant
+	if full || value != truncateUTF8(value, maxNameBytes) {
+		return overflowLabel
+	}
+
+	if l.admitted == nil {
+		l.admitted = map[string]bool{}
+		l.perTenant = map[bulkhead.TenantID]int{}
+	}
+	l.admitted[value] = true
+	l.perTenant[tenant]++
+	return value
 }
 
-// Gather implements prometheus.Gatherer. It returns the node's metrics, with the series of tenants beyond
-// Config.Tenants merged: of ratios the highest counts, so that alerts still fire, and of the rest the sum.
+// Gather implements prometheus.Gatherer. It returns the node's metrics, with the series of all tenants
+// beyond the first Config.Tenants merged under the label value "(other)". Ratios are merged by taking
+// the maximum, so that alerts still fire; all other values are summed.
 func (t *Telemetry) Gather() ([]*dto.MetricFamily, error) {
 	families, err := t.cfg.Registry.Gather()
-	for _, f := range families {
-		merged := map[string]*dto.Metric{}
-		f.Metric = slices.DeleteFunc(f.Metric, func(m *dto.Metric) bool {
-			key := t.anonymize(m)
-			into := merged[key]
-			switch {
-			case key == "" || into == nil:
-				merged[key] = m
-				return false
-			case m.Counter != nil:
-				into.Counter = &dto.Counter{Value: new(into.Counter.GetValue() + m.Counter.GetValue())}
-			case strings.HasSuffix(f.GetName(), "_ratio"):
-				into.Gauge = &dto.Gauge{Value: new(max(into.Gauge.GetValue(), m.Gauge.GetValue()))}
-			default:
-				into.Gauge = &dto.Gauge{Value: new(into.Gauge.GetValue() + m.Gauge.GetValue())}
-			}
-			return true
-		})
+	for _, family := range families {
+		t.mergeOverflowSeries(family)
 	}
 	return families, err
 }
 
-// anonymize replaces the names of a tenant beyond the quota in m's labels by other, and returns the
-// values of all labels. It returns "" for any other series.
-func (t *Telemetry) anonymize(m *dto.Metric) (key string) {
-	if !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool {
-		return l.GetName() == "tenant" && t.tenants.label(bulkhead.TenantID(l.GetValue()), l.GetValue()) == other
-	}) {
-		return ""
-	}
-	m.Label = slices.Clone(m.Label) // the collector keeps the original
-	for i, l := range m.Label {
-		if slices.Contains([]string{"tenant", "provider", "model", "claim"}, l.GetName()) {
-			m.Label[i] = &dto.LabelPair{Name: l.Name, Value: new(other)}
+// mergeOverflowSeries merges the series of the tenants that exceed the cardinality limit.
+func (t *Telemetry) mergeOverflowSeries(family *dto.MetricFamily) {
+	merged := map[string]*dto.Metric{}
+	family.Metric = slices.DeleteFunc(family.Metric, func(metric *dto.Metric) bool {
+		if !slices.ContainsFunc(metric.Label, t.isOverflowTenant) {
+			return false
 		}
-		key += m.Label[i].GetValue() + "\n"
+		key := anonymizeLabels(metric)
+		target := merged[key]
+		switch {
+		case target == nil:
+			merged[key] = metric
+			return false
+		case metric.Counter != nil:
+			target.Counter = &dto.Counter{Value: new(target.Counter.GetValue() + metric.Counter.GetValue())}
+		case strings.HasSuffix(family.GetName(), "_ratio"):
+			target.Gauge = &dto.Gauge{Value: new(max(target.Gauge.GetValue(), metric.Gauge.GetValue()))}
+		default:
+			target.Gauge = &dto.Gauge{Value: new(target.Gauge.GetValue() + metric.Gauge.GetValue())}
+		}
+		return true
+	})
+}
+
+// isOverflowTenant reports whether label names a tenant that exceeds the cardinality limit.
+func (t *Telemetry) isOverflowTenant(label *dto.LabelPair) bool {
+	return label.GetName() == "tenant" && t.tenantLabels.valueFor(bulkhead.TenantID(label.GetValue()), label.GetValue()) == overflowLabel
+}
+
+// anonymizeLabels replaces the tenant-specific label values of metric with overflowLabel. It returns
+// a key that identifies the resulting series within its family.
+func anonymizeLabels(metric *dto.Metric) string {
+	metric.Label = slices.Clone(metric.Label) // the original slice belongs to the collector
+	var key strings.Builder
+	for i, label := range metric.Label {
+		switch label.GetName() {
+		case "tenant", "provider", "model", "claim":
+			metric.Label[i] = &dto.LabelPair{Name: label.Name, Value: new(overflowLabel)}
+		}
+		key.WriteString(metric.Label[i].GetValue() + "\n")
 	}
-	return key
+	return key.String()
 }

@@ -1,15 +1,16 @@
-// Package telemetry measures requests for Prometheus, and sends traces and all of a node's metrics
-// to an OpenTelemetry collector by OTLP/HTTP.
+// Package telemetry records request metrics for Prometheus and exports traces and all of a node's
+// metrics to an OpenTelemetry collector over OTLP/HTTP.
 //
-// No request waits for a collector. What a tenant or its worker can add to the series and to the
-// queue of traces is bounded, so that it cannot displace another tenant's. Traces may be lost, and
-// are counted then.
+// Spans are queued in memory and exported in the background, so no request waits for the collector.
+// Clients and workers are not trusted: the label values and the queued traces that one tenant can
+// cause are bounded, so that a tenant cannot displace the data of another. Traces that exceed these
+// bounds or that the collector rejects are dropped and counted.
 package telemetry
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"strconv"
 	"sync"
@@ -23,77 +24,134 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs"
 )
 
-// Config holds the settings of a Telemetry; every field is required.
+const (
+	traceExportInterval = time.Second
+	finalExportTimeout  = 2 * time.Second // how long Close waits for the last export
+)
+
+// Config configures a Telemetry. All fields are required.
 type Config struct {
 	configs.Telemetry
-	Node, Version string
-	Registry      *prometheus.Registry // of the node; Open adds to it
-	Log           *zap.Logger
+	Node     string
+	Version  string
+	Registry *prometheus.Registry // the node's registry; Open registers further metrics with it
+	Log      *zap.Logger
 }
 
-// Telemetry is the traces and metrics of a node. Its methods are safe for concurrent use.
+// Telemetry collects and exports the traces and metrics of a node. It is safe for concurrent use.
 type Telemetry struct {
 	instruments
-	cfg             Config
-	traces, metrics *exporter // nil = off
-	ratio           float64   // sampled part of the requests without a trace context
-	resource        *resourcepb.Resource
-	stop            func()
-	loops           sync.WaitGroup
-	started         time.Time
-	tenants, series quota // of names in labels
+	cfg            Config
+	traceExporter  *exporter // nil if traces are not exported
+	metricExporter *exporter // nil if metrics are not exported
+	sampleRatio    float64   // fraction of the requests without a trace context that are traced
+	resource       *resourcepb.Resource
+	startedAt      time.Time
+	stop           context.CancelFunc
+	loops          sync.WaitGroup
 
-	mu     sync.Mutex
-	shares map[bulkhead.TenantID]*share // since the last export
-	queued int                          // bytes in all of them
+	tenantLabels labelLimiter // limits the values of the tenant label
+	seriesLabels labelLimiter // limits the label values that workers supply, such as model names
+
+	mu          sync.Mutex
+	queues      map[bulkhead.TenantID]*traceQueue // traces collected since the last export
+	queuedBytes int                               // total size of all queues
 }
 
-// Open returns a Telemetry that exports until Close. OpenTelemetry's environment variables take
-// precedence over cfg; docs/monitoring.md lists them.
-func Open(cfg Config) (t *Telemetry, err error) {
-	t = &Telemetry{instruments: newInstruments(cfg), cfg: cfg, started: time.Now(), shares: map[bulkhead.TenantID]*share{}}
-	t.duration.WithLabelValues("") // series that clients can cause exist from the start
-	t.dropped.WithLabelValues("share")
-	t.tenants.most, t.series.most = cfg.Tenants, maxSeries
-	if t.ratio, err = strconv.ParseFloat(os.Getenv("OTEL_TRACES_SAMPLER_ARG"), 64); err != nil && cfg.TraceOneIn > 0 {
-		t.ratio = 1 / float64(cfg.TraceOneIn)
+// Open returns a Telemetry that exports until it is closed. The standard OpenTelemetry environment
+// variables take precedence over cfg; docs/monitoring.md lists them.
+func Open(cfg Config) (*Telemetry, error) {
+	t := &Telemetry{
+		instruments:  newInstruments(cfg),
+		cfg:          cfg,
+		sampleRatio:  sampleRatio(cfg),
+		resource:     newResource(cfg),
+		startedAt:    time.Now(),
+		tenantLabels: labelLimiter{limit: cfg.Tenants},
+		seriesLabels: labelLimiter{limit: maxSeriesLabels},
+		queues:       map[bulkhead.TenantID]*traceQueue{},
 	}
-	if ms, _ := strconv.ParseInt(os.Getenv("OTEL_METRIC_EXPORT_INTERVAL"), 10, 32); ms > 0 {
-		t.cfg.Interval = time.Duration(ms) * time.Millisecond
+
+	// Create the series that unauthenticated clients can affect, so that they exist from the start.
+	t.requestDuration.WithLabelValues("")
+	t.droppedTraces.WithLabelValues(dropReasonQuota)
+
+	var err error
+	t.traceExporter, err = newExporter(cfg, "traces", t.exportFailures.WithLabelValues("traces"))
+	if err != nil {
+		return nil, fmt.Errorf("set up the export of traces: %w", err)
 	}
-	names := pairs("service.name=bulkhead,service.version=" + cfg.Version + ",service.instance.id=" + cfg.Node + "," + os.Getenv("OTEL_RESOURCE_ATTRIBUTES"))
-	names["service.name"], t.resource = cmp.Or(os.Getenv("OTEL_SERVICE_NAME"), names["service.name"]), &resourcepb.Resource{}
-	for name, value := range names {
-		t.resource.Attributes = append(t.resource.Attributes, text(name, value))
+	t.metricExporter, err = newExporter(cfg, "metrics", t.exportFailures.WithLabelValues("metrics"))
+	if err != nil {
+		return nil, fmt.Errorf("set up the export of metrics: %w", err)
 	}
-	for signal, e := range map[string]**exporter{"traces": &t.traces, "metrics": &t.metrics} {
-		if *e, err = newExporter(cfg, signal, t.failures.WithLabelValues(signal)); err != nil {
-			return nil, fmt.Errorf("set up the export of %s: %w", signal, err)
-		}
-	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	t.stop = stop
-	t.loops.Go(func() { t.traces.repeat(ctx, time.Second, t.exportTraces) })
-	t.loops.Go(func() { t.metrics.repeat(ctx, t.cfg.Interval, t.exportMetrics) })
+	if t.traceExporter != nil {
+		t.loops.Go(func() { exportPeriodically(ctx, traceExportInterval, t.exportTraces) })
+	}
+	if t.metricExporter != nil {
+		t.loops.Go(func() { exportPeriodically(ctx, metricExportInterval(cfg), t.exportMetrics) })
+	}
 	return t, nil
 }
 
-// Close exports what is left, for up to two seconds. It is idempotent.
+// Close exports the remaining data, waiting for up to two seconds. It is idempotent.
 func (t *Telemetry) Close() {
 	t.stop()
 	t.loops.Wait()
 }
 
-// repeat calls export after every pause, and a last time when ctx has ended. It does nothing if e is nil.
-func (e *exporter) repeat(ctx context.Context, pause time.Duration, export func(context.Context)) {
-	sending, cancel := context.WithCancel(context.Background())
+// sampleRatio returns the fraction of requests to trace, from the environment or else from cfg.
+func sampleRatio(cfg Config) float64 {
+	if ratio, err := strconv.ParseFloat(os.Getenv("OTEL_TRACES_SAMPLER_ARG"), 64); err == nil {
+		return ratio
+	}
+	if cfg.TraceOneIn > 0 {
+		return 1 / float64(cfg.TraceOneIn)
+	}
+	return 0
+}
+
+// metricExportInterval returns the time between metric exports, from the environment or else from cfg.
+func metricExportInterval(cfg Config) time.Duration {
+	if millis, _ := strconv.ParseInt(os.Getenv("OTEL_METRIC_EXPORT_INTERVAL"), 10, 32); millis > 0 {
+		return time.Duration(millis) * time.Millisecond
+	}
+	return cfg.Interval
+}
+
+// newResource returns the OpenTelemetry resource that identifies this node in exported data.
+func newResource(cfg Config) *resourcepb.Resource {
+	attributes := map[string]string{"service.name": "bulkhead", "service.version": cfg.Version, "service.instance.id": cfg.Node}
+	maps.Copy(attributes, parseKeyValues(os.Getenv("OTEL_RESOURCE_ATTRIBUTES")))
+	if name := os.Getenv("OTEL_SERVICE_NAME"); name != "" {
+		attributes["service.name"] = name
+	}
+
+	resource := &resourcepb.Resource{}
+	for name, value := range attributes {
+		resource.Attributes = append(resource.Attributes, stringAttribute(name, value))
+	}
+	return resource
+}
+
+// exportPeriodically calls export after every interval and once more when ctx is canceled. The
+// context passed to export is canceled finalExportTimeout after ctx.
+func exportPeriodically(ctx context.Context, interval time.Duration, export func(context.Context)) {
+	exportCtx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(2*time.Second, cancel) })()
-	for last := e == nil; !last; export(sending) {
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(finalExportTimeout, cancel) })
+	defer stop()
+
+	for {
 		select {
-		case <-time.After(pause):
+		case <-time.After(interval):
+			export(exportCtx)
 		case <-ctx.Done():
-			last = true
+			export(exportCtx)
+			return
 		}
 	}
 }

@@ -16,135 +16,185 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// The bounds of traces between two exports.
+// Limits on the traces that are queued between two exports.
 const (
-	maxTraces = 100      // requests of a tenant, for each reason to keep one
-	maxShare  = 2 << 20  // bytes of a tenant
-	maxQueued = 16 << 20 // bytes of all tenants, beyond which each has an equal share of that
-	maxPost   = 1 << 20  // bytes at which a request to the collector takes no further tenant
+	maxTracesPerReason = 100      // traced requests per tenant and keepReason
+	maxBytesPerTenant  = 2 << 20  // size of one tenant's queue
+	maxQueuedBytes     = 16 << 20 // above this total, each tenant is limited to an equal part of it
+	exportBatchBytes   = 1 << 20  // an export request is sent as soon as it reaches this size
 )
 
-// The reasons to keep the trace of a request.
+// tenantAttribute is the span attribute that names the tenant. Workers cannot set it.
+const tenantAttribute = "bulkhead.tenant"
+
+// keepReason is the reason for which a request is traced. Each reason has its own quota, so that a
+// flood of rejected requests does not displace the traces of failures.
+type keepReason int
+
 const (
-	sampled = iota
-	refused
-	failed
+	keptAsSampled  keepReason = iota // selected by the client or by random sampling
+	keptAsRejected                   // the status was 4xx
+	keptAsFailed                     // the status was 5xx, or the request was retried
+	numKeepReasons
 )
 
-// share is what a tenant has queued for the next export.
-type share struct {
-	kept   [failed + 1]int // requests by reason
-	traces int
-	spans  []byte // encoded ScopeSpans, which merge when they are concatenated
+// traceQueue holds a tenant's spans for the next export.
+type traceQueue struct {
+	requests [numKeepReasons]int // requests counted against the quota of each reason
+	traces   int                 // number of partial traces in spans
+	spans    []byte              // concatenated ScopeSpans messages, which protobuf decodes as one
 }
 
-// shareOf returns the tenant's share. The caller holds mu.
-func (t *Telemetry) shareOf(tenant bulkhead.TenantID) *share {
-	if t.shares[tenant] == nil {
-		t.shares[tenant] = &share{}
+// queueLocked returns the tenant's queue, creating it if necessary. The caller must hold t.mu.
+func (t *Telemetry) queueLocked(tenant bulkhead.TenantID) *traceQueue {
+	if t.queues[tenant] == nil {
+		t.queues[tenant] = &traceQueue{}
 	}
-	return t.shares[tenant]
+	return t.queues[tenant]
 }
 
-// keeps counts a request against the tenant's maxTraces for a reason, and reports whether it fits.
-func (t *Telemetry) keeps(tenant bulkhead.TenantID, reason int) bool {
+// reserveTrace counts a request against the tenant's quota for the reason, and reports whether the
+// request may be traced.
+func (t *Telemetry) reserveTrace(tenant bulkhead.TenantID, reason keepReason) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n := &t.shareOf(tenant).kept[reason]
-	if *n++; *n > maxTraces {
-		t.dropped.WithLabelValues("share").Inc()
+	queue := t.queueLocked(tenant)
+	queue.requests[reason]++
+	if queue.requests[reason] > maxTracesPerReason {
+		t.droppedTraces.WithLabelValues(dropReasonQuota).Inc()
+		return false
 	}
-	return *n <= maxTraces
+	return true
 }
 
-// Begin implements gateway.Observer. It follows the client's decision to sample, within the tenant's share.
-func (t *Telemetry) Begin(tenant bulkhead.TenantID, traceparent string) (c control.TraceContext, parent uint64) {
-	if t.traces == nil {
-		return c, 0
+// Begin implements gateway.Observer. It returns the trace context of the gateway's span and the ID
+// of the client's span, if any. It follows the sampling decision in the client's traceparent header
+// as long as the tenant's quota allows.
+func (t *Telemetry) Begin(tenant bulkhead.TenantID, traceparent string) (trace control.TraceContext, parentSpan uint64) {
+	if t.traceExporter == nil {
+		return control.TraceContext{}, 0
 	}
-	if c = control.ParseTraceContext(traceparent); c.Trace == "" {
-		c.Trace, c.Sampled = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()|1), rand.Float64() < t.ratio
+
+	// Trace and span IDs must not be zero, so the lowest bit of a random ID is set.
+	trace = control.ParseTraceContext(traceparent)
+	if trace.Trace == "" {
+		trace.Trace = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()|1)
+		trace.Sampled = rand.Float64() < t.sampleRatio
 	}
-	return control.TraceContext{Trace: c.Trace, Span: rand.Uint64() | 1, Sampled: c.Sampled && t.keeps(tenant, sampled)}, c.Span
+	parentSpan = trace.Span
+	trace.Span = rand.Uint64() | 1
+	trace.Sampled = trace.Sampled && t.reserveTrace(tenant, keptAsSampled)
+	return trace, parentSpan
 }
 
-// enqueue adds spans to the next export if the tenant's share has room. tr need not be trusted.
-func (t *Telemetry) enqueue(tenant bulkhead.TenantID, tr control.Trace, kind tracepb.Span_SpanKind) {
-	id, err := hex.DecodeString(tr.ID)
-	if err != nil || len(id) != 16 || [16]byte(id) == [16]byte{} {
+// enqueue adds the spans of trace to the next export if the tenant's queue has room. trace may come
+// from an untrusted worker.
+func (t *Telemetry) enqueue(tenant bulkhead.TenantID, trace control.Trace, kind tracepb.Span_SpanKind) {
+	traceID, err := hex.DecodeString(trace.ID)
+	if err != nil || len(traceID) != 16 || [16]byte(traceID) == [16]byte{} {
 		return
 	}
 	var scope tracepb.ScopeSpans
-	for _, s := range tr.Spans {
-		if s.ID != 0 { // else the collector may refuse the spans of others with it
-			scope.Spans = append(scope.Spans, encodeSpan(tenant, id, s, kind))
+	for _, span := range trace.Spans {
+		if span.ID != 0 { // an invalid ID could make the collector reject the spans of other tenants too
+			scope.Spans = append(scope.Spans, encodeSpan(tenant, traceID, span, kind))
 		}
 	}
-	raw, err := proto.Marshal(&scope)
+	encoded, err := proto.Marshal(&scope)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.shareOf(tenant)
-	if n := len(s.spans) + len(raw); err != nil || n > maxShare || t.queued > maxQueued && n > maxQueued/len(t.shares) {
-		t.dropped.WithLabelValues("share").Inc()
+	queue := t.queueLocked(tenant)
+	newSize := len(queue.spans) + len(encoded)
+	exceedsFairShare := t.queuedBytes > maxQueuedBytes && newSize > maxQueuedBytes/len(t.queues)
+	if err != nil || newSize > maxBytesPerTenant || exceedsFairShare {
+		t.droppedTraces.WithLabelValues(dropReasonQuota).Inc()
 		return
 	}
-	s.spans, s.traces, t.queued = append(s.spans, raw...), s.traces+1, t.queued+len(raw)
+	queue.spans = append(queue.spans, encoded...)
+	queue.traces++
+	t.queuedBytes += len(encoded)
 }
 
-// encodeSpan returns s in the form of OTLP, with the tenant's name whatever s says.
-func encodeSpan(tenant bulkhead.TenantID, trace []byte, s control.Span, kind tracepb.Span_SpanKind) *tracepb.Span {
+// encodeSpan converts span to OTLP. The tenant attribute is always set from tenant, never from span.
+// Attributes with a zero value or of a type other than string and number are omitted.
+func encodeSpan(tenant bulkhead.TenantID, traceID []byte, span control.Span, kind tracepb.Span_SpanKind) *tracepb.Span {
 	out := &tracepb.Span{
-		TraceId: trace, SpanId: binary.BigEndian.AppendUint64(nil, s.ID), Name: cut(s.Name, maxName), Kind: kind,
-		StartTimeUnixNano: uint64(s.Start), EndTimeUnixNano: uint64(max(s.Start, s.End)), Attributes: []*commonpb.KeyValue{text("bulkhead.tenant", string(tenant))},
+		TraceId:           traceID,
+		SpanId:            binary.BigEndian.AppendUint64(nil, span.ID),
+		Name:              truncateUTF8(span.Name, maxNameBytes),
+		Kind:              kind,
+		StartTimeUnixNano: uint64(span.Start),
+		EndTimeUnixNano:   uint64(max(span.Start, span.End)),
+		Attributes:        []*commonpb.KeyValue{stringAttribute(tenantAttribute, string(tenant))},
 	}
-	if s.Parent != 0 {
-		out.ParentSpanId = binary.BigEndian.AppendUint64(nil, s.Parent)
+	if span.Parent != 0 {
+		out.ParentSpanId = binary.BigEndian.AppendUint64(nil, span.Parent)
 	}
-	for name, v := range s.Attributes {
-		word, _ := v.(string)
-		number, _ := v.(float64)
-		a := text(name, word)
-		switch {
-		case word == "" && number == 0 || name == "bulkhead.tenant":
+
+	for name, value := range span.Attributes {
+		text, _ := value.(string)
+		number, _ := value.(float64)
+		isZero := text == "" && number == 0
+		if isZero || name == tenantAttribute {
 			continue
+		}
+		attribute := stringAttribute(name, text)
+		switch {
 		case name == "error.type":
 			out.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR}
 		case name == "gen_ai.operation.name":
 			out.Kind = tracepb.Span_SPAN_KIND_CLIENT
 		case name == "gen_ai.response.time_to_first_chunk":
-			a.Value.Value = &commonpb.AnyValue_DoubleValue{DoubleValue: number}
+			attribute.Value.Value = &commonpb.AnyValue_DoubleValue{DoubleValue: number}
 		case number != 0:
-			a.Value.Value = &commonpb.AnyValue_IntValue{IntValue: int64(number)}
+			attribute.Value.Value = &commonpb.AnyValue_IntValue{IntValue: int64(number)}
 		}
-		out.Attributes = append(out.Attributes, a)
+		out.Attributes = append(out.Attributes, attribute)
 	}
 	return out
 }
 
-// text returns an attribute of bounded size.
-func text(name, value string) *commonpb.KeyValue {
-	return &commonpb.KeyValue{Key: cut(name, maxName), Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: cut(value, control.MaxAttribute)}}}
+// stringAttribute returns an OTLP attribute. Overlong names and values are truncated.
+func stringAttribute(name, value string) *commonpb.KeyValue {
+	return &commonpb.KeyValue{
+		Key:   truncateUTF8(name, maxNameBytes),
+		Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: truncateUTF8(value, control.MaxAttribute)}},
+	}
 }
 
-// cut returns the valid UTF-8 in the first n bytes of s.
-func cut(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "") }
+// truncateUTF8 returns the first n bytes of s with invalid UTF-8 sequences removed.
+func truncateUTF8(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "") }
 
-// exportTraces sends all that is queued, and gives every tenant a new share.
+// exportTraces sends all queued spans to the collector and resets the tenants' quotas.
 func (t *Telemetry) exportTraces(ctx context.Context) {
 	t.mu.Lock()
-	shares := t.shares
-	t.shares, t.queued = map[bulkhead.TenantID]*share{}, 0
+	queues := t.queues
+	t.queues = map[bulkhead.TenantID]*traceQueue{}
+	t.queuedBytes = 0
 	t.mu.Unlock()
-	var post share
-	for tenant, s := range shares {
-		post.spans, post.traces = append(post.spans, s.spans...), post.traces+s.traces
-		if delete(shares, tenant); len(post.spans) >= maxPost || len(shares) == 0 && len(post.spans) > 0 {
-			scope := &tracepb.ScopeSpans{Scope: &commonpb.InstrumentationScope{Name: "bulkhead"}}
-			scope.ProtoReflect().SetUnknown(post.spans)
-			if !t.traces.send(ctx, &tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{{Resource: t.resource, ScopeSpans: []*tracepb.ScopeSpans{scope}}}}) {
-				t.dropped.WithLabelValues("collector").Add(float64(post.traces))
-			}
-			post = share{}
+
+	var batch traceQueue
+	for tenant, queue := range queues {
+		batch.spans = append(batch.spans, queue.spans...)
+		batch.traces += queue.traces
+		delete(queues, tenant) // free the memory while the export is in progress
+		if len(batch.spans) >= exportBatchBytes {
+			t.sendTraces(ctx, batch)
+			batch = traceQueue{}
 		}
+	}
+	if len(batch.spans) > 0 {
+		t.sendTraces(ctx, batch)
+	}
+}
+
+// sendTraces sends one batch of spans and counts them as dropped if the collector does not accept them.
+func (t *Telemetry) sendTraces(ctx context.Context, batch traceQueue) {
+	scope := &tracepb.ScopeSpans{Scope: &commonpb.InstrumentationScope{Name: "bulkhead"}}
+	scope.ProtoReflect().SetUnknown(batch.spans) // includes the encoded spans without decoding them
+	resource := &tracepb.ResourceSpans{Resource: t.resource, ScopeSpans: []*tracepb.ScopeSpans{scope}}
+	if !t.traceExporter.send(ctx, &tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{resource}}) {
+		t.droppedTraces.WithLabelValues(dropReasonCollector).Add(float64(batch.traces))
 	}
 }

@@ -185,7 +185,8 @@ func TestDrainCommitsReceiptsOfEarlierProcess(t *testing.T) {
 	if err := n.Drain(t.Context(), "acme"); err != nil {
 		t.Fatal(err)
 	}
-	if n.waitForState(Hibernating); n.hasUncommittedMarker() {
+	n.waitForState(Hibernating)
+	if n.hasUncommittedMarker() {
 		t.Fatal("drained with uncommitted receipts")
 	}
 	marker := filepath.Join(n.dir, "tenants", "acme", uncommittedFile) // as left by a killed process

@@ -256,7 +256,7 @@ func (n *managerFixture) acquire() *WorkerHandle {
 		n.Fatal(err)
 	}
 	n.Cleanup(handle.Release)
-	return lease
+	return handle
 }
 
 // get sends a GET request to the worker of a handle and returns the response body.

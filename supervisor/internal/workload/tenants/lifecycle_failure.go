@@ -113,7 +113,7 @@ func (l *lifecycle) backOffLocked(retryAt time.Time, err error, cause string) {
 }
 
 // backoffErrorLocked returns the error for a request that is refused while BackingOff. Its message
-// tells the client when to retry, and its cause tells the operator what failed.
+// tells the client when to retry, and its cause tells the operator the failure.
 func (l *lifecycle) backoffErrorLocked() error {
 	if l.permanentCode != "" {
 		return &bulkhead.Error{

@@ -80,7 +80,10 @@ func TestChargeCanBeRecomputedFromPriceBookVersion(t *testing.T) {
 			}
 		}
 		books := map[string]state.PriceBookVersion{}
-		n.cluster.State().View().RangePriceBooks(func(b state.PriceBookVersion) bool { books[state.PriceBookLabel(b.Ref, b.Generation)] = b; return true })
+		n.cluster.State().View().RangePriceBooks(func(b state.PriceBookVersion) bool {
+			books[state.PriceBookLabel(b.Ref, b.Generation)] = b
+			return true
+		})
 		for _, c := range charges {
 			version, line, _ := strings.Cut(c.version, "#")
 			b, ok := books[version]
@@ -94,7 +97,11 @@ func TestChargeCanBeRecomputedFromPriceBookVersion(t *testing.T) {
 				rt.Errorf("%+v is charged again as %s by %+v: %v", c, rates.Cost(c.usage), p, err)
 			}
 			from, until, _ := p.Validity()
-			if at := c.began.UnixMilli(); at < from || at >= until || (p.Above == 1000) != (c.usage.InputTokens() > 1000) || p.Tier != c.tier && p.Tier != "" {
+			at := c.began.UnixMilli()
+			inTerm := from <= at && at < until
+			sizeMatches := (p.Above == 1000) == (c.usage.InputTokens() > 1000)
+			tierMatches := p.Tier == c.tier || p.Tier == ""
+			if !inTerm || !sizeMatches || !tierMatches {
 				rt.Errorf("%+v was priced by a line that does not apply: %+v", c, p)
 			}
 		}

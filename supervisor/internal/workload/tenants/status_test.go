@@ -35,7 +35,7 @@ func TestWorkerStatusIsSanitized(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		got, _ := decodeWorkerStatus(w.info().rawStatus)
-		if len(got) != c.want || name == "good" && !slices.Equal(got, c.sent) {
+		if len(got) != c.want || (name == "good" && !slices.Equal(got, c.sent)) {
 			t.Errorf("%s: got %d targets, want %d", name, len(got), c.want)
 		}
 		for _, s := range got {
