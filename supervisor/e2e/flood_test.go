@@ -126,7 +126,7 @@ func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
 	}
 	flood.stop()
 	for _, n := range c.nodes {
-		if log, err := os.ReadFile(n.LogPath); err != nil || strings.Contains(string(log), "this node has no lease any more") {
+		if log, err := os.ReadFile(n.LogPath); err != nil || strings.Contains(string(log), "this node lost its lease") {
 			t.Errorf("%s has lost its lease: %v", n.ID, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -17,160 +18,189 @@ import (
 	"go.uber.org/zap"
 )
 
-// AgentConfig configures an Agent. All fields but Gained and DiskFull are required.
+// AgentConfig configures an Agent. EarlierBoots, OnLeaseAcquired, IsSoleMember and DiskFull are
+// optional.
 type AgentConfig struct {
-	Start        command.StartNode // how this start of the node registers itself; Boot is random
-	EarlierBoots []string          // Boot of the earlier starts that the node's disk knows of
+	// Start is the command that registers this run of the node. Its boot ID is random.
+	Start command.StartNode
+	// EarlierBoots lists the boot IDs of earlier runs that are recorded on the node's disk.
+	EarlierBoots []string
 
-	Page            lease.Deadline // what the workers read
-	KillWorkers     func()         // ends all workers at once; when it returns, none is alive
-	OnLeaseAcquired func()         // the node may serve again
-
+	// Page publishes the lease deadline to the workers through shared memory.
+	Page lease.Deadline
+	// KillWorkers is called when the lease is lost. It must return only after all workers have exited.
+	KillWorkers func()
+	// OnLeaseAcquired is called when the node obtains a lease and may serve requests again.
+	OnLeaseAcquired func()
 	// IsSoleMember reports whether the node is the only member; see lease.HolderConfig.
 	IsSoleMember func() bool
 
-	// Reports returns a report for every tenant whose worker or copy this node has, and
-	// the names of data that the node lacks; see wire.NodeStatus. It is called every two
-	// seconds.
-	Reports func() (tenants []TenantReport, lacks []string)
-	// Release drains the tenant's worker within timeout. Then it keeps the worker from
-	// starting on this node until the state assigns the tenant to another one, or 10 s
-	// have passed.
+	// Reports returns a report for every tenant that has a worker or a journal replica on this
+	// node, and the names of the replicated items that are missing on the node (see
+	// wire.NodeStatus). It is called every two seconds.
+	Reports func() (tenants []TenantReport, missing []string)
+	// Release drains the tenant's worker within timeout. It then prevents the worker from starting
+	// on this node until the tenant is assigned to another node or 10 seconds have passed.
 	Release func(ctx context.Context, tenant bulkhead.TenantID, timeout time.Duration) error
-	// DiskFull reports whether the disk is so full that tenants should move to other
-	// nodes. It must return at once, even if the disk hangs. nil = it is never full.
+	// DiskFull reports whether the disk is so full that tenants should move to other nodes. It must
+	// not block, even if the disk hangs.
 	DiskFull func() bool
 
-	// Certificate returns the node's current certificate, with its key. SetIdentity stores
-	// a new one and starts using it.
+	// Certificate returns the node's current certificate and private key.
 	Certificate func() *tls.Certificate
+	// SetIdentity stores a renewed certificate and starts using it.
 	SetIdentity func(chainPEM []byte, key *ecdsa.PrivateKey) error
 }
 
-// Agent holds this node's lease and reports to the leader. Its methods may be called
-// concurrently.
+// Agent holds this node's lease and reports to the leader. It is safe for concurrent use.
 type Agent struct {
 	*Controller
-	agent  AgentConfig
-	holder *lease.Holder
-	deltas deltas
+	agentCfg AgentConfig
+	holder   *lease.Holder
+	tracker  reportTracker
+	shutdown <-chan struct{} // closed when the context of Run is canceled
 
-	mu     sync.Mutex
-	behind uint64 // index that must be applied before the lease is taken up again
+	// requiredIndex is the Raft index that the node must apply before it reacquires a lost lease.
+	requiredIndex atomic.Uint64
 }
 
-// NewAgent returns this node's agent and registers its calls. The agent becomes active
-// with Run.
-func (s *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
-	if cfg.Page == nil || cfg.KillWorkers == nil || cfg.Reports == nil || cfg.Release == nil || cfg.Certificate == nil || cfg.SetIdentity == nil {
-		return nil, errors.New("agent: a part is missing")
+// NewAgent returns this node's agent and registers its call handlers. Call Run to start it.
+func (c *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
+	switch {
+	case cfg.Page == nil, cfg.KillWorkers == nil, cfg.Reports == nil, cfg.Release == nil, cfg.Certificate == nil, cfg.SetIdentity == nil:
+		return nil, errors.New("agent: a required configuration field is missing")
+	case cfg.Start.ID != c.cfg.Node, cfg.Start.Boot == "":
+		return nil, errors.New("agent: Start must have this node's ID and a boot ID")
 	}
-	if cfg.Start.ID != s.cfg.Node || cfg.Start.Boot == "" {
-		return nil, errors.New("agent: the start is not this node's")
-	}
-	a := &Agent{Controller: s, agent: cfg, deltas: deltas{read: cfg.Reports}}
+
+	a := &Agent{Controller: c, agentCfg: cfg, tracker: reportTracker{collect: cfg.Reports}}
 	var err error
 	a.holder, err = lease.NewHolder(lease.HolderConfig{
-		Clock: s.cfg.Clock, Page: cfg.Page, Renew: a.renew, IsSoleMember: cfg.IsSoleMember, Ready: a.caughtUp, OnLost: a.lost, OnAcquired: cfg.OnLeaseAcquired,
+		Clock:        c.cfg.Clock,
+		Page:         cfg.Page,
+		Renew:        a.renewLease,
+		IsSoleMember: cfg.IsSoleMember,
+		Ready:        a.isCaughtUp,
+		OnLost:       a.onLeaseLost,
+		OnAcquired:   cfg.OnLeaseAcquired,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
 	}
-	s.cfg.Peers.HandleCall(callReleaseTenant, handles(a.releaseTenant))
+	c.cfg.Peers.HandleCall(callReleaseTenant, jsonHandler(a.handleReleaseTenant))
 	return a, nil
 }
 
 // Lease returns the holder of the node's lease.
 func (a *Agent) Lease() *lease.Holder { return a.holder }
 
-// Register registers this start of the node with the leader, without which the node
-// gets no lease. If the leader does not answer, since it does not know the node's new address yet,
-// Register asks the other members, which pass the registration on to it. It retries until ctx ends.
-// If the leader refuses the node, Register returns a *bulkhead.Error of kind Conflict, InvalidRequest, PermissionDenied or
-// NotFound: the disk was rolled back (disk_rolled_back), or the node was removed.
+// Register registers this run of the node with the leader, which is a precondition for a lease.
+// The leader may be unreachable because the node's address has changed, so Register also tries the
+// other members, which forward the request. It retries until ctx is canceled.
+//
+// If the leader rejects the node, for example because its disk was rolled back or it was removed,
+// Register returns a *bulkhead.Error of kind Conflict, InvalidRequest, PermissionDenied or NotFound.
 func (a *Agent) Register(ctx context.Context) error {
 	for {
 		leader, _ := a.raft.Leader()
-		request, err := startRequest{Start: a.agent.Start, Earlier: a.agent.EarlierBoots}.sign(a.agent.Certificate())
+		unsigned := startRequest{Start: a.agentCfg.Start, EarlierBoots: a.agentCfg.EarlierBoots}
+		req, err := unsigned.sign(a.agentCfg.Certificate())
 		if err != nil {
 			return fmt.Errorf("sign the start of %s: %w", a.cfg.Node, err)
 		}
-		for _, member := range append([]string{leader}, a.others()...) {
-			call, cancel := context.WithTimeout(ctx, callTimeout)
-			err = noLeader()
-			if member != "" {
-				err = a.cfg.Peers.Call(call, member, callStart, request, new(nothing))
-			}
-			cancel()
+
+		for _, member := range append([]string{leader}, a.otherMembers()...) {
+			err = a.registerVia(ctx, member, req)
 			if err == nil {
 				return nil
 			}
-			if final(err) {
+			if isPermanent(err) {
 				return fmt.Errorf("register the start of %s: %w", a.cfg.Node, err)
 			}
 		}
-		wait(ctx, lookEvery)
+
+		sleep(ctx, pollInterval)
 		if ctx.Err() != nil {
 			return fmt.Errorf("register the start of %s: %w", a.cfg.Node, errors.Join(ctx.Err(), err))
 		}
 	}
 }
 
-// others returns the other members that the state knows.
-func (a *Agent) others() (ids []string) {
-	for _, n := range a.raft.State().View().Nodes() {
-		if n.ID != a.cfg.Node {
-			ids = append(ids, n.ID)
+// registerVia sends the registration to one member. An empty member stands for an unknown leader.
+func (a *Agent) registerVia(ctx context.Context, member string, req startRequest) error {
+	if member == "" {
+		return noLeaderError()
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return a.cfg.Peers.Call(ctx, member, callStart, req, new(emptyMessage))
+}
+
+// otherMembers returns the IDs of all cluster members except this node.
+func (a *Agent) otherMembers() []string {
+	var ids []string
+	for _, node := range a.raft.State().View().Nodes() {
+		if node.ID != a.cfg.Node {
+			ids = append(ids, node.ID)
 		}
 	}
 	return ids
 }
 
-// Expelled reports whether most other members refuse this node's connections: it was removed
-// from the cluster, or its certificate has expired.
+// Expelled reports whether a majority of the other members refuse this node's connections, which
+// means that it was removed from the cluster or that its certificate has expired.
 func (a *Agent) Expelled(ctx context.Context) bool {
-	others, refused := a.others(), 0
+	others := a.otherMembers()
+	refusals := 0
 	for _, id := range others {
-		call, cancel := context.WithTimeout(ctx, callTimeout)
-		if errors.Is(a.cfg.Peers.Call(call, id, callStatus, nothing{}, nil), transport.ErrRefused) {
-			refused++
-		}
+		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		err := a.cfg.Peers.Call(callCtx, id, callStatus, emptyMessage{}, nil)
 		cancel()
+		if errors.Is(err, transport.ErrRefused) {
+			refusals++
+		}
 	}
-	return 2*refused > len(others)
+	return 2*refusals > len(others)
 }
 
-func final(err error) bool {
-	var e *bulkhead.Error
-	if !errors.As(err, &e) {
+// isPermanent reports whether err is a rejection that a retry cannot fix.
+func isPermanent(err error) bool {
+	var apiErr *bulkhead.Error
+	if !errors.As(err, &apiErr) {
 		return false
 	}
-	switch e.Kind {
+	switch apiErr.Kind {
 	case bulkhead.Conflict, bulkhead.InvalidRequest, bulkhead.PermissionDenied, bulkhead.NotFound:
 		return true
 	}
 	return false
 }
 
-// Run holds the lease and renews the certificate until ctx ends. Then it kills the
-// workers, releases the lease and tells the leader, so that others need not wait until
-// the lease expires. It may be called once.
+// Run holds the lease and renews the certificate until ctx is canceled. It then kills the workers
+// and returns the lease to the leader, so that failover does not have to wait for the lease to
+// expire. It must be called at most once.
 func (a *Agent) Run(ctx context.Context) {
+	a.shutdown = ctx.Done()
 	var loops sync.WaitGroup
-	loops.Go(func() { a.followLeader(ctx) })
-	loops.Go(func() { a.keepCertificate(ctx) })
+	loops.Go(func() { a.renewOnLeaderChange(ctx) })
+	loops.Go(func() { a.runCertificateRenewal(ctx) })
 	a.holder.Run(ctx)
 	loops.Wait()
-	goodbye, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+
+	if len(a.otherMembers()) == 0 {
+		return // there is no node to fail over to
+	}
+	releaseCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if err := a.callLeader(goodbye, callRelease, release{Boot: a.agent.Start.Boot}, new(nothing)); err != nil {
-		a.cfg.Log.Info("goodbye to the leader was not heard; it waits for the lease to run out", zap.Error(err))
+	err := a.callLeader(releaseCtx, callReleaseLease, releaseLeaseRequest{Boot: a.agentCfg.Start.Boot}, new(emptyMessage))
+	if err != nil {
+		a.cfg.Log.Info("failed to return the lease; the leader will wait for it to expire", zap.Error(err))
 	}
 }
 
-// followLeader renews the lease as soon as there is a new leader: much of it may have
-// passed without one.
-func (a *Agent) followLeader(ctx context.Context) {
+// renewOnLeaderChange renews the lease as soon as a new leader is elected, because much of the
+// lease may have elapsed during the election.
+func (a *Agent) renewOnLeaderChange(ctx context.Context) {
 	changed, stop := a.raft.LeaderChanged()
 	defer stop()
 	for {
@@ -183,70 +213,78 @@ func (a *Agent) followLeader(ctx context.Context) {
 	}
 }
 
-func (a *Agent) lost() {
-	a.agent.KillWorkers()
-	a.cfg.Log.Error("this node has no lease any more; its workers were ended", zap.NamedError("last_renewal", a.holder.Err()))
+func (a *Agent) onLeaseLost() {
+	a.agentCfg.KillWorkers()
+	select {
+	case <-a.shutdown: // giving up the lease is part of a normal shutdown
+	default:
+		a.cfg.Log.Error("this node lost its lease; its workers were killed", zap.NamedError("last_renewal", a.holder.Err()))
+	}
 }
 
-func (a *Agent) renew(ctx context.Context) error {
+// renewLease sends one renewal, with the node's status, to the leader.
+func (a *Agent) renewLease(ctx context.Context) error {
 	raft := a.raft.Status()
-	in := renewal{
-		Held: a.holder.Held(), Boot: a.agent.Start.Boot, Receiver: a.agent.Start.DiskID,
-		Applied: raft.AppliedIndex, Last: raft.LastIndex, FsyncP99: raft.FsyncP99,
+	req := renewRequest{
+		Boot:         a.agentCfg.Start.Boot,
+		DiskID:       a.agentCfg.Start.DiskID,
+		HoldsLease:   a.holder.Held(),
+		AppliedIndex: raft.AppliedIndex,
+		LastIndex:    raft.LastIndex,
+		FsyncP99:     raft.FsyncP99,
 	}
-	if a.agent.DiskFull != nil {
-		in.DiskFull = a.agent.DiskFull()
+	if a.agentCfg.DiskFull != nil {
+		req.DiskFull = a.agentCfg.DiskFull()
 	}
-	if sums := a.raft.StateChecksums(); len(sums) > 0 {
-		in.Sums = sums[len(sums)-1:]
+	if checksums := a.raft.StateChecksums(); len(checksums) > 0 {
+		req.Checksums = checksums[len(checksums)-1:]
 	}
-	a.deltas.next(&in)
-	var g grant
-	if err := a.callLeader(ctx, callRenew, in, &g); err != nil {
+	a.tracker.addChanges(&req)
+
+	var resp renewResponse
+	if err := a.callLeader(ctx, callRenewLease, req, &resp); err != nil {
 		return err
 	}
-	a.deltas.took(g.Leadership, in)
-	a.mu.Lock()
-	a.behind = g.Index
-	a.mu.Unlock()
+	a.tracker.acknowledge(resp.TermID, req)
+	a.requiredIndex.Store(resp.Index)
 	return nil
 }
 
-// caughtUp reports whether the state is recent enough to take up the lease. The leader
-// checks that too, but it may have granted the lease before the node lost it.
-func (a *Agent) caughtUp() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.raft.Status().AppliedIndex >= a.behind
+// isCaughtUp reports whether the local state is recent enough to reacquire the lease. The leader
+// checks this too, but it may have granted the renewal before the node lost the lease.
+func (a *Agent) isCaughtUp() bool {
+	return a.raft.Status().AppliedIndex >= a.requiredIndex.Load()
 }
 
-// releaseTenant handles the leader's request to release a tenant. It refuses other
-// callers.
-func (a *Agent) releaseTenant(ctx context.Context, peer string, in releaseTenant) (any, error) {
+// handleReleaseTenant stops a tenant's worker for a planned move. Only the leader may call it.
+func (a *Agent) handleReleaseTenant(ctx context.Context, peer string, req releaseTenantRequest) (any, error) {
 	if leader, _ := a.raft.Leader(); leader != peer {
-		return nil, bulkhead.NewError(bulkhead.CodeNotLeader, "Only the leader moves tenants.")
+		return nil, bulkhead.NewError(bulkhead.CodeNotLeader, "Only the leader can move tenants.")
 	}
-	if t, ok := a.raft.State().View().Tenant(in.Tenant); ok && t.Assigned != a.cfg.Node {
-		return nothing{}, nil
+	if tenant, ok := a.raft.State().View().Tenant(req.Tenant); ok && tenant.Assigned != a.cfg.Node {
+		return emptyMessage{}, nil
 	}
-	if err := a.agent.Release(ctx, in.Tenant, in.Timeout); err != nil {
-		return nil, fmt.Errorf("let tenant %s go: %w", in.Tenant, err)
+	if err := a.agentCfg.Release(ctx, req.Tenant, req.Timeout); err != nil {
+		return nil, fmt.Errorf("release tenant %s: %w", req.Tenant, err)
 	}
-	return nothing{}, nil
+	return emptyMessage{}, nil
 }
 
-// keepCertificate renews the certificate when a third of its lifetime is left.
-func (a *Agent) keepCertificate(ctx context.Context) {
-	const look, retry = time.Hour, time.Minute
+// runCertificateRenewal renews the node's certificate whenever a third of its lifetime is left.
+func (a *Agent) runCertificateRenewal(ctx context.Context) {
+	const (
+		maxSleep   = time.Hour // the wall clock may be adjusted during the sleep
+		retryDelay = time.Minute
+	)
 	for ctx.Err() == nil {
-		left := time.Until(ca.RenewAt(a.agent.Certificate().Leaf))
-		if left > 0 {
-			wait(ctx, min(left, look)) // the wall clock may be set meanwhile
+		untilRenewal := time.Until(ca.RenewAt(a.agentCfg.Certificate().Leaf))
+		if untilRenewal > 0 {
+			sleep(ctx, min(untilRenewal, maxSleep))
 			continue
 		}
 		if err := a.renewCertificate(ctx); err != nil {
-			a.cfg.Log.Warn("renew the node's certificate", zap.Error(err))
-			wait(ctx, retry)
+			a.cfg.Log.Warn("failed to renew the node's certificate", zap.Error(err))
+			sleep(ctx, retryDelay)
 		}
 	}
 }
@@ -260,14 +298,15 @@ func (a *Agent) renewCertificate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	var out signed
-	if err := a.callLeader(ctx, callSign, signRequest{CSR: csr}, &out); err != nil {
+	var resp signResponse
+	if err := a.callLeader(ctx, callSign, signRequest{CSR: csr}, &resp); err != nil {
 		return err
 	}
-	if err := a.agent.SetIdentity(out.Chain, key); err != nil {
-		return fmt.Errorf("take up the new certificate: %w", err)
+	if err := a.agentCfg.SetIdentity(resp.Chain, key); err != nil {
+		return fmt.Errorf("install the new certificate: %w", err)
 	}
 	return nil
 }

@@ -14,8 +14,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// Leadership tells whether this node leads, and transfers the leadership. *cluster.Node
-// implements it.
+// Leadership observes, verifies and transfers Raft leadership. *cluster.Node implements it.
 type Leadership interface {
 	Leader() (id string, self bool)
 	LeaderChanged() (changed <-chan struct{}, stop func())
@@ -24,8 +23,7 @@ type Leadership interface {
 	TransferLeadership(ctx context.Context) error
 }
 
-// Membership changes the members of the Raft cluster and their votes. *cluster.Node
-// implements it.
+// Membership lists and changes the members of the Raft cluster. *cluster.Node implements it.
 type Membership interface {
 	Members() ([]cluster.Member, error)
 	AddNonvoter(ctx context.Context, id string) error
@@ -35,12 +33,15 @@ type Membership interface {
 
 // Log reads and changes the replicated state. *cluster.Node implements it.
 type Log interface {
-	Propose(ctx context.Context, cmd command.Command) (any, error)         // from any node
-	ProposeAsLeader(ctx context.Context, cmd command.Command) (any, error) // refused elsewhere
+	// Propose commits a command. On a follower it forwards the command to the leader.
+	Propose(ctx context.Context, cmd command.Command) (any, error)
+	// ProposeAsLeader commits a command. It fails if this node is not the leader.
+	ProposeAsLeader(ctx context.Context, cmd command.Command) (any, error)
 	WaitApplied(ctx context.Context, index uint64) error
 	State() *state.State
 	Status() cluster.Status
-	StateChecksums() []state.Checksums // of this node, oldest first
+	// StateChecksums returns recent checksums of this node's state, oldest first.
+	StateChecksums() []state.Checksums
 }
 
 // Raft contains the methods of *cluster.Node that this package uses.
@@ -50,45 +51,48 @@ type Raft interface {
 	Log
 }
 
-// Peers calls nodes by id, including this one. *transport.Transport implements it.
-// Handlers get the authenticated id of the caller. Errors of type *bulkhead.Error reach
-// the caller unchanged.
+// Peers makes remote procedure calls to nodes by ID, including the local node. Handlers receive the
+// authenticated ID of the caller. Errors of type *bulkhead.Error reach the caller unchanged.
+// *transport.Transport implements it.
 type Peers interface {
 	Call(ctx context.Context, node, method string, in, out any) error
 	HandleCall(method string, handle func(ctx context.Context, peer string, in json.RawMessage) (any, error))
 	Disconnect(node string)
 }
 
-// Config configures a Steward.
+// Config configures a Controller. Node, Raft, Peers, CA and ClusterKey are required.
 type Config struct {
-	Node  string // required; this node
-	Raft  Raft   // required
-	Peers Peers  // required
+	Node  string // ID of the local node
+	Raft  Raft
+	Peers Peers
 
-	// CA returns the cluster's certificate authority, whose key is sealed in the state.
-	// Required.
+	// CA opens the cluster's certificate authority, whose key is stored encrypted in the state.
 	CA func(state.Cluster) (*ca.CA, error)
-	// ClusterKey returns the cluster key, which joining nodes need to decrypt secrets in
-	// the state. Required.
+	// ClusterKey returns the cluster key, which joining nodes need to decrypt secrets in the state.
 	ClusterKey func() ([]byte, error)
-	// AdminToken returns the admin token for joining nodes. nil = they get none.
+	// AdminToken returns the admin token that is sent to joining nodes. If nil, no token is sent.
 	AdminToken func() (string, error)
 
-	Clock          lease.Clock      // nil = lease.BootTime
-	Log            *zap.Logger      // nil: no log
-	WorkerReserve  command.Capacity // what a running worker takes from its node's capacity
-	ReleaseTimeout time.Duration    // longest a planned move waits for the tenant's requests; 0 = 60 s
+	Clock lease.Clock // defaults to lease.BootTime
+	Log   *zap.Logger // nil disables logging
+
+	// WorkerReserve is the share of a node's capacity that each running worker occupies.
+	WorkerReserve command.Capacity
+	// ReleaseTimeout limits how long a planned move waits for the tenant's requests to finish.
+	// It defaults to one minute.
+	ReleaseTimeout time.Duration
 }
 
 func (c Config) withDefaults() (Config, error) {
 	switch {
 	case c.Node == "":
-		return c, errors.New("no node id")
+		return c, errors.New("Config.Node is required")
 	case c.Raft == nil || c.Peers == nil:
-		return c, errors.New("no Raft node or no transport")
+		return c, errors.New("Config.Raft and Config.Peers are required")
 	case c.CA == nil || c.ClusterKey == nil:
-		return c, errors.New("no way to the cluster's keys")
+		return c, errors.New("Config.CA and Config.ClusterKey are required")
 	}
+
 	if c.AdminToken == nil {
 		c.AdminToken = func() (string, error) { return "", nil }
 	}
@@ -105,22 +109,7 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 const (
-	confirmEvery = 150 * time.Millisecond // three tries within lease.ConfirmationTTL
-	lookEvery    = 100 * time.Millisecond // at leases and homeless tenants
-	upkeepEvery  = time.Second
-	repairEvery  = 3 * time.Second
-	markEvery    = 5 * time.Second
-	settleFor    = 2 * time.Second // a new leader waits this long to hear of every node before it places
-	retryEvery   = time.Second     // of what could not be placed
-	standstill   = time.Second     // between two looks: the leader itself was stopped
-	silentAfter  = 3 * lease.RenewInterval
-	steadyAfter  = time.Minute     // after a node lost its lease
-	proposeFor   = 5 * time.Second // longest wait for a command
-	confirmFor   = 400 * time.Millisecond
-	establishFor = 10 * time.Second // a leader that cannot apply hands over
-	deferMove    = 10 * time.Second // before a move that failed is tried again
-	maxMoves     = 500              // of one command
-	maxRepairs   = 32               // of one round
-	callTimeout  = 5 * time.Second
-	loadMemory   = 10 * time.Minute // what a tenant's load is averaged over
+	pollInterval   = 100 * time.Millisecond // between checks for expired leases, and between retries
+	proposeTimeout = 5 * time.Second        // for committing one command
+	callTimeout    = 5 * time.Second        // for one call to another node
 )

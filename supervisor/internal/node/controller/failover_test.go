@@ -10,25 +10,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/lease"
 )
 
-// term is when a node is gone that was not heard again.
-const term = lease.TTL + lease.Margin
+// leaseTimeout is the time after a node's last renewal at which the leader considers its lease expired.
+const leaseTimeout = lease.TTL + lease.Margin
 
-func TestTenantsAreSpreadAndStayWhereTheyAre(t *testing.T) {
+func TestTenantsAreSpreadEvenlyAndNotMovedNeedlessly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(time.Second + time.Millisecond)
-		if got := f.assigned(); got["n1"] != 4 || got["n2"] != 4 || got["n3"] != 4 {
+		if got := f.tenantsPerNode(); got["n1"] != 4 || got["n2"] != 4 || got["n3"] != 4 {
 			t.Fatalf("assigned %v", got)
 		}
-		for _, id := range f.st.View().Tenants() {
-			if tn, _ := f.st.View().Tenant(id); len(tn.Voters) != 3 {
-				t.Errorf("%s has the voters %v", id, tn.Voters)
+		for _, id := range f.state.View().Tenants() {
+			if tenant, _ := f.state.View().Tenant(id); len(tenant.Voters) != 3 {
+				t.Errorf("%s has the voters %v", id, tenant.Voters)
 			}
 		}
-		mark := f.now()
+		checkpoint := f.now()
 		time.Sleep(time.Minute)
-		if moves := f.movesSince(mark); len(moves) > 0 {
+		if moves := f.movesSince(checkpoint); len(moves) > 0 {
 			t.Errorf("moved without need: %v", moves)
 		}
 	})
@@ -36,7 +36,7 @@ func TestTenantsAreSpreadAndStayWhereTheyAre(t *testing.T) {
 
 func TestDeadNodesTenantsMoveAfterTheLeaseAndNotBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10*time.Second + 50*time.Millisecond)
 		died := f.now()
@@ -48,14 +48,15 @@ func TestDeadNodesTenantsMoveAfterTheLeaseAndNotBefore(t *testing.T) {
 		}
 		for _, m := range moves {
 			// The last renewal was up to half a second old.
-			if after := m.at - died; m.From != "n3" || after < term-lease.RenewInterval || after > term+200*time.Millisecond {
-				t.Errorf("%s moved from %s %v after the death", m.Tenant, m.From, after)
+			delay := m.at - died
+			if m.From != "n3" || delay < leaseTimeout-lease.RenewInterval || delay > leaseTimeout+200*time.Millisecond {
+				t.Errorf("%s moved from %s %v after the crash", m.Tenant, m.From, delay)
 			}
 		}
-		if got := f.assigned(); got["n1"] != 6 || got["n2"] != 6 {
+		if got := f.tenantsPerNode(); got["n1"] != 6 || got["n2"] != 6 {
 			t.Errorf("assigned %v", got)
 		}
-		f.set(func() { f.nodes["n3"].down = false })
+		f.withLock(func() { f.nodes["n3"].down = false })
 		f.nodes["n3"].run()
 		back := f.now()
 		time.Sleep(5 * time.Minute)
@@ -65,32 +66,31 @@ func TestDeadNodesTenantsMoveAfterTheLeaseAndNotBefore(t *testing.T) {
 	})
 }
 
-// A node that is cut off ends its workers before anybody gets its tenants;
-// fleet.watchMoves is the judge.
-func TestCutOffNodeKillsFirst(t *testing.T) {
+// fakeCluster.checkMoves fails the test if a tenant moves while its node still holds a lease.
+func TestPartitionedNodeKillsItsWorkersBeforeItsTenantsMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		f.set(func() { f.nodes["n2"].cut = true })
+		f.withLock(func() { f.nodes["n2"].partitioned = true })
 		time.Sleep(10 * time.Second)
-		if n := f.nodes["n2"]; n.see().kills != 1 || n.agent.Lease().Held() {
-			t.Errorf("%d kills, held %v", n.see().kills, n.agent.Lease().Held())
+		if n := f.nodes["n2"]; n.snapshot().kills != 1 || n.agent.Lease().Held() {
+			t.Errorf("%d kills, held %v", n.snapshot().kills, n.agent.Lease().Held())
 		}
-		if got := f.assigned(); got["n2"] != 0 {
+		if got := f.tenantsPerNode(); got["n2"] != 0 {
 			t.Errorf("assigned %v", got)
 		}
-		f.set(func() { f.nodes["n2"].cut = false })
+		f.withLock(func() { f.nodes["n2"].partitioned = false })
 		time.Sleep(time.Second)
 		if !f.nodes["n2"].agent.Lease().Held() {
-			t.Error("no lease a second after the cut")
+			t.Error("no lease one second after the partition healed")
 		}
 	})
 }
 
-func TestNewLeaderWaitsAFullTerm(t *testing.T) {
+func TestNewLeaderWaitsAFullLeasePeriodBeforeFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
 		died := f.now()
@@ -105,94 +105,93 @@ func TestNewLeaderWaitsAFullTerm(t *testing.T) {
 			t.Fatalf("%d moves, want 4: %v", len(moves), moves)
 		}
 		for _, m := range moves {
-			if after := m.at - elected; m.From != "n1" || after < term || after > term+300*time.Millisecond {
-				t.Errorf("%s moved from %s %v after the election", m.Tenant, m.From, after)
+			delay := m.at - elected
+			if m.From != "n1" || delay < leaseTimeout || delay > leaseTimeout+300*time.Millisecond {
+				t.Errorf("%s moved from %s %v after the election", m.Tenant, m.From, delay)
 			}
 		}
 		for _, id := range []string{"n2", "n3"} {
-			if n := f.nodes[id]; n.see().kills > 0 || !n.agent.Lease().Held() {
-				t.Errorf("%s: %d kills, held %v: a change of the leader is no reason", id, n.see().kills, n.agent.Lease().Held())
+			if n := f.nodes[id]; n.snapshot().kills > 0 || !n.agent.Lease().Held() {
+				t.Errorf("%s: %d kills, held %v; a leader change must not cost a lease", id, n.snapshot().kills, n.agent.Lease().Held())
 			}
 		}
 	})
 }
 
-func TestPlannedEndIsNotWaitedFor(t *testing.T) {
+func TestTenantsMoveImmediatelyAfterCleanShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
 		f.nodes["n3"].stop()
 		ended := f.now()
-		f.set(func() { f.nodes["n3"].down = true })
+		f.withLock(func() { f.nodes["n3"].down = true })
 		time.Sleep(10 * time.Second)
 		moves := f.movesSince(ended)
 		if len(moves) != 4 || moves[3].at-ended > 300*time.Millisecond {
-			t.Errorf("moves after a goodbye at %v: %v", ended, moves)
+			t.Errorf("moves after a clean shutdown at %v: %v", ended, moves)
 		}
 	})
 }
 
-// A leader whose process stood still has heard nobody; that is its own fault, also
-// when it hears the one node a little before the other.
-func TestLeaderThatStoodStillMovesNobody(t *testing.T) {
+// A suspended leader has missed renewals through no fault of the nodes. It must not fail them over,
+// even if one node renews slightly earlier than another afterward.
+func TestStalledLeaderMovesNoTenants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		f.nodes["n3"].stop() // so that it renews at other times than n2
+		f.nodes["n3"].stop() // offset its renewals from those of n2
 		time.Sleep(20*time.Second + 230*time.Millisecond)
 		f.nodes["n3"].run()
 		time.Sleep(2 * time.Minute)
-		f.must(&command.SetDraining{ID: "n2", Draining: true}) // n3 gets some again
+		f.mustApply(&command.SetDraining{ID: "n2", Draining: true}) // gives n3 tenants again
 		time.Sleep(20 * time.Second)
-		f.must(&command.SetDraining{ID: "n2", Draining: false})
-		mark := f.now()
+		f.mustApply(&command.SetDraining{ID: "n2", Draining: false})
+		checkpoint := f.now()
 		for range 20 {
-			f.set(func() { f.nodes["n1"].skew += 20 * time.Second })
+			f.withLock(func() { f.nodes["n1"].clockSkew += 20 * time.Second })
 			time.Sleep(15*time.Second + 70*time.Millisecond)
 		}
-		if moves := f.movesSince(mark); len(moves) > 0 {
+		if moves := f.movesSince(checkpoint); len(moves) > 0 {
 			t.Errorf("moved: %v", moves)
 		}
 	})
 }
 
-// What a leader judges that nobody follows any more is not carried out, and it
-// grants nothing.
-func TestDeposedLeaderDoesNothing(t *testing.T) {
+func TestPartitionedLeaderMovesNoTenantsAndGrantsNoLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		f.set(func() { f.nodes["n1"].cut = true }) // it believes that it leads
-		mark := f.now()
+		f.withLock(func() { f.nodes["n1"].partitioned = true }) // n1 still acts as the leader
+		checkpoint := f.now()
 		time.Sleep(20 * time.Second)
-		if moves := f.movesSince(mark); len(moves) > 0 {
+		if moves := f.movesSince(checkpoint); len(moves) > 0 {
 			t.Errorf("moved: %v", moves)
 		}
-		if n := f.nodes["n1"]; n.see().kills != 1 || n.agent.Lease().Held() {
-			t.Errorf("cut-off leader: %d kills, held %v: it granted itself a lease", n.see().kills, n.agent.Lease().Held())
+		if n := f.nodes["n1"]; n.snapshot().kills != 1 || n.agent.Lease().Held() {
+			t.Errorf("partitioned leader: %d kills, held %v: it granted itself a lease", n.snapshot().kills, n.agent.Lease().Held())
 		}
 	})
 }
 
-func TestFlappingNodeDoesNotFlapItsTenants(t *testing.T) {
+func TestTenantsLeaveFlappingNodeOnceAndDoNotReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		mark := f.now()
+		checkpoint := f.now()
 		for i := range 6 {
-			f.set(func() { f.nodes["n3"].cut = true })
+			f.withLock(func() { f.nodes["n3"].partitioned = true })
 			time.Sleep(6 * time.Second)
-			f.set(func() { f.nodes["n3"].cut = false })
+			f.withLock(func() { f.nodes["n3"].partitioned = false })
 			time.Sleep(3 * time.Second)
-			f.must(&command.Apply{Upsert: objects(string(rune('a' + i)))})
+			f.mustApply(&command.Apply{Upsert: extraTenants(string(rune('a' + i)))})
 			time.Sleep(3 * time.Second)
 		}
-		moves := f.movesSince(mark)
-		moved := slices.DeleteFunc(slices.Clone(moves), func(m moveAt) bool { return m.From == "" })
+		moves := f.movesSince(checkpoint)
+		moved := slices.DeleteFunc(slices.Clone(moves), func(m timedMove) bool { return m.From == "" })
 		if len(moved) != 4 {
 			t.Errorf("%d moves of running tenants, want the node's 4, once: %v", len(moved), moved)
 		}
@@ -201,64 +200,63 @@ func TestFlappingNodeDoesNotFlapItsTenants(t *testing.T) {
 				t.Errorf("%s was put on the flapping node", m.Tenant)
 			}
 		}
-		if got := f.assigned(); got["n1"] != 9 || got["n2"] != 9 {
+		if got := f.tenantsPerNode(); got["n1"] != 9 || got["n2"] != 9 {
 			t.Errorf("assigned %v", got)
 		}
 	})
 }
 
-// A log that takes nothing must cost nobody his lease.
-func TestLeasesDoNotWaitForTheLog(t *testing.T) {
+func TestLeasesAreRenewedWhileRaftLogIsBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		f.set(func() { f.blocked = true })
-		f.must(&command.Apply{Upsert: objects("x")})
-		f.must(&command.SetDraining{ID: "n3", Draining: true})
+		f.withLock(func() { f.logBlocked = true })
+		f.mustApply(&command.Apply{Upsert: extraTenants("x")})
+		f.mustApply(&command.SetDraining{ID: "n3", Draining: true})
 		time.Sleep(time.Minute)
-		for _, id := range f.names() {
-			if n := f.nodes[id]; n.see().kills > 0 {
+		for _, id := range f.nodeIDs() {
+			if n := f.nodes[id]; n.snapshot().kills > 0 {
 				t.Errorf("%s lost its lease", id)
 			}
 		}
-		f.set(func() { f.blocked = false })
+		f.withLock(func() { f.logBlocked = false })
 		time.Sleep(20 * time.Second)
-		if got := f.assigned(); got[""] != 0 || got["n3"] != 0 {
-			t.Errorf("assigned %v after the log moves again", got)
+		if got := f.tenantsPerNode(); got[""] != 0 || got["n3"] != 0 {
+			t.Errorf("assigned %v after the log was unblocked", got)
 		}
 	})
 }
 
-// A node that lost its lease was not asked about what happened since.
+// Changes such as key revocations do not wait for a node that has lost its lease.
 func TestNodeServesAgainOnlyWhenItHasCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 3)
+		f := newFakeCluster(t, 3, 3)
 		f.run()
 		time.Sleep(10 * time.Second)
 		n := f.nodes["n3"]
-		f.set(func() { n.lag = 1 })
+		f.withLock(func() { n.lag = 1 })
 		time.Sleep(10 * time.Second)
 		if !n.agent.Lease().Held() {
 			t.Error("lost its lease because it is behind")
 		}
-		f.set(func() { n.cut = true })
-		if err := f.nodes["n2"].steward.WaitLeaseExpired(t.Context(), "n3"); err != nil {
+		f.withLock(func() { n.partitioned = true })
+		if err := f.nodes["n2"].controller.WaitLeaseExpired(t.Context(), "n3"); err != nil {
 			t.Error(err)
 		}
 		if n.agent.Lease().Held() {
-			t.Error("WaitGone answered while the node holds its lease")
+			t.Error("WaitLeaseExpired returned while the node holds its lease")
 		}
-		f.must(&command.Apply{Upsert: objects("x")}) // a revocation, say
-		f.set(func() { n.cut, n.lag = false, 1000 }) // so far behind that it does not reach in these 20 s what it lacks
+		f.mustApply(&command.Apply{Upsert: extraTenants("x")})    // stands in for a key revocation
+		f.withLock(func() { n.partitioned, n.lag = false, 1000 }) // too far behind to catch up within the next 20 s
 		time.Sleep(20 * time.Second)
 		if n.agent.Lease().Held() {
-			t.Error("got a lease without what happened meanwhile")
+			t.Error("got a lease without applying the missed entries")
 		}
-		if st := f.nodes["n2"].steward.Status(t.Context()); st.Nodes[2].Alive {
-			t.Error("the leader counts on a node that cannot serve")
+		if st := f.nodes["n2"].controller.Status(t.Context()); st.Nodes[2].Alive {
+			t.Error("the leader reports a node without a lease as alive")
 		}
-		f.set(func() { n.lag = 0 })
+		f.withLock(func() { n.lag = 0 })
 		time.Sleep(time.Second)
 		if !n.agent.Lease().Held() {
 			t.Error("got no lease though it has caught up")

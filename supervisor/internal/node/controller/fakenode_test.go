@@ -22,12 +22,12 @@ import (
 func (n *fakeNode) Now() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return time.Since(n.start) + n.skew
+	return time.Since(n.start) + n.clockSkew
 }
 
-func (n *fakeNode) SetDeadline(ns int64) { n.set(func() { n.deadline = ns }) }
+func (n *fakeNode) SetDeadline(ns int64) { n.withLock(func() { n.deadline = ns }) }
 
-func (n *fakeNode) kill() { n.set(func() { n.kills++ }) }
+func (n *fakeNode) killWorkers() { n.withLock(func() { n.kills++ }) }
 
 func (n *fakeNode) cert() *tls.Certificate {
 	n.mu.Lock()
@@ -40,46 +40,51 @@ func (n *fakeNode) setIdentity(chain []byte, key *ecdsa.PrivateKey) error {
 	if err != nil {
 		return err
 	}
-	n.set(func() { n.certificate = identity })
+	n.withLock(func() { n.certificate = identity })
 	return nil
 }
 
-func (n *fakeNode) reports() (list []TenantReport, lacks []string) {
+func (n *fakeNode) reports() (list []TenantReport, missing []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, id := range n.st.View().AssignedTo(n.id) {
-		t, _ := n.st.View().Tenant(id)
-		list = append(list, TenantReport{Tenant: id, Running: true, InFlight: n.busy[id], Position: &placement.Position{Epoch: t.Epoch, Seq: 7}})
+	for _, id := range n.state.View().AssignedTo(n.id) {
+		t, _ := n.state.View().Tenant(id)
+		list = append(list, TenantReport{Tenant: id, Running: true, InFlight: n.inFlight[id], Position: &placement.Position{Epoch: t.Epoch, Seq: 7}})
 	}
-	return list, slices.Clone(n.lacks)
+	return list, slices.Clone(n.missing)
 }
 
 func (n *fakeNode) diskFull() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.full
+	return n.diskIsFull
 }
 
 func (n *fakeNode) releaseWorker(ctx context.Context, tenant bulkhead.TenantID, _ time.Duration) error {
-	n.set(func() {
-		if n.releasing++; n.releasing > 1 {
+	n.withLock(func() {
+		n.releasesInProgress++
+		if n.releasesInProgress > 1 {
 			n.t.Error("two tenants are moved at once")
 		}
 	})
-	defer n.set(func() { n.releasing-- })
+	defer n.withLock(func() { n.releasesInProgress-- })
 	select {
 	case <-time.After(n.releaseTime):
-		n.set(func() { n.released[tenant] = true })
+		n.withLock(func() { n.released[tenant] = true })
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// reaches reports whether one node can talk to another now.
-func (f *fleet) reaches(from, to string) bool {
-	a, b := f.nodes[from], f.nodes[to]
-	return a != nil && b != nil && !a.down && !b.down && (from == to || !a.cut && !b.cut)
+// canReach reports whether one node can currently call another. The caller must hold f.mu.
+func (f *fakeCluster) canReach(from, to string) bool {
+	caller, callee := f.nodes[from], f.nodes[to]
+	if caller == nil || callee == nil || caller.down || callee.down {
+		return false
+	}
+	connected := !caller.partitioned && !callee.partitioned
+	return from == to || connected
 }
 
 func (n *fakeNode) Call(ctx context.Context, node, method string, in, out any) error {
@@ -88,14 +93,14 @@ func (n *fakeNode) Call(ctx context.Context, node, method string, in, out any) e
 		return err
 	}
 	n.mu.Lock()
-	there := n.reaches(n.id, node)
-	var h handlerFunc
-	if there {
+	reachable := n.canReach(n.id, node)
+	var h callHandler
+	if reachable {
 		h = n.nodes[node].handlers[method]
 	}
 	n.mu.Unlock()
 	if h == nil {
-		<-ctx.Done() // packets go nowhere
+		<-ctx.Done() // the request is lost, so the call times out
 		return bulkhead.NewError(bulkhead.CodeNoResponse, "A node did not answer.").WithCause(ctx.Err())
 	}
 	answer := make(chan error, 1)
@@ -115,18 +120,20 @@ func (n *fakeNode) Call(ctx context.Context, node, method string, in, out any) e
 		return fmt.Errorf("call %s: %w", method, err)
 	}
 	n.mu.Lock()
-	there = n.reaches(n.id, node)
+	reachable = n.canReach(n.id, node)
 	n.mu.Unlock()
-	if !there {
+	if !reachable {
 		<-ctx.Done()
 		return ctx.Err()
 	}
 	return json.Unmarshal(raw, out)
 }
 
-func (n *fakeNode) HandleCall(method string, h handlerFunc) { n.set(func() { n.handlers[method] = h }) }
+func (n *fakeNode) HandleCall(method string, h callHandler) {
+	n.withLock(func() { n.handlers[method] = h })
+}
 func (n *fakeNode) Disconnect(node string) {
-	n.set(func() { n.disconnected = append(n.disconnected, node) })
+	n.withLock(func() { n.disconnected = append(n.disconnected, node) })
 }
 
 func (n *fakeNode) Leader() (string, bool) {
@@ -135,7 +142,7 @@ func (n *fakeNode) Leader() (string, bool) {
 	if n.leader == n.id {
 		return n.id, true
 	}
-	if n.leader == "" || !n.reaches(n.id, n.leader) {
+	if n.leader == "" || !n.canReach(n.id, n.leader) {
 		return "", false
 	}
 	return n.leader, false
@@ -143,35 +150,35 @@ func (n *fakeNode) Leader() (string, bool) {
 
 func (n *fakeNode) LeaderChanged() (<-chan struct{}, func()) {
 	w := make(chan struct{}, 1)
-	n.set(func() { n.watches = append(n.watches, w) })
+	n.withLock(func() { n.leaderWatchers = append(n.leaderWatchers, w) })
 	return w, func() {}
 }
 
-func (n *fakeNode) leads() error {
+func (n *fakeNode) checkLeadership() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.leader != n.id || n.down || n.cut {
-		return errors.New("no majority takes this node for the leader")
+	if n.leader != n.id || n.down || n.partitioned {
+		return errors.New("no majority confirms this node as the leader")
 	}
 	return nil
 }
 
-func (n *fakeNode) VerifyLeader(context.Context) error { return n.leads() }
-func (n *fakeNode) Barrier(context.Context) error      { return n.leads() }
+func (n *fakeNode) VerifyLeader(context.Context) error { return n.checkLeadership() }
+func (n *fakeNode) Barrier(context.Context) error      { return n.checkLeadership() }
 
 func (n *fakeNode) TransferLeadership(context.Context) error {
-	for _, id := range n.names() {
+	for _, id := range n.nodeIDs() {
 		if id != n.id {
 			n.elect(id)
 			return nil
 		}
 	}
-	return errors.New("nobody else")
+	return errors.New("no other node")
 }
 
 func (n *fakeNode) Propose(ctx context.Context, cmd command.Command) (any, error) {
 	n.mu.Lock()
-	blocked := n.blocked
+	blocked := n.logBlocked
 	n.mu.Unlock()
 	if blocked {
 		<-ctx.Done()
@@ -183,19 +190,19 @@ func (n *fakeNode) Propose(ctx context.Context, cmd command.Command) (any, error
 }
 
 func (n *fakeNode) ProposeAsLeader(ctx context.Context, cmd command.Command) (any, error) {
-	if err := n.leads(); err != nil {
+	if err := n.checkLeadership(); err != nil {
 		return nil, err
 	}
 	return n.Propose(ctx, cmd)
 }
 
 func (n *fakeNode) WaitApplied(context.Context, uint64) error { return nil }
-func (n *fakeNode) State() *state.State                       { return n.st }
+func (n *fakeNode) State() *state.State                       { return n.state }
 
 func (n *fakeNode) StateChecksums() []state.Checksums {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.sums
+	return n.checksums
 }
 
 func (n *fakeNode) Status() cluster.Status {
@@ -214,16 +221,16 @@ func (n *fakeNode) Members() ([]cluster.Member, error) {
 }
 
 func (n *fakeNode) AddNonvoter(_ context.Context, id string) error {
-	n.set(func() {
-		n.changes = append(n.changes, "add "+id)
+	n.withLock(func() {
+		n.membershipChanges = append(n.membershipChanges, "add "+id)
 		n.members = append(n.members, cluster.Member{ID: id})
 	})
 	return nil
 }
 
 func (n *fakeNode) Promote(_ context.Context, id string) error {
-	n.set(func() {
-		n.changes = append(n.changes, "promote "+id)
+	n.withLock(func() {
+		n.membershipChanges = append(n.membershipChanges, "promote "+id)
 		for i := range n.members {
 			n.members[i].Voter = n.members[i].Voter || n.members[i].ID == id
 		}
@@ -232,8 +239,8 @@ func (n *fakeNode) Promote(_ context.Context, id string) error {
 }
 
 func (n *fakeNode) RemoveMember(_ context.Context, id string) error {
-	n.set(func() {
-		n.changes = append(n.changes, "remove "+id)
+	n.withLock(func() {
+		n.membershipChanges = append(n.membershipChanges, "remove "+id)
 		n.members = slices.DeleteFunc(n.members, func(m cluster.Member) bool { return m.ID == id })
 	})
 	return nil

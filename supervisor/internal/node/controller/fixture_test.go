@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -18,75 +17,73 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// fleet is a cluster in a bubble: the real state machine, shared by all nodes as
-// if the log reached them at once; leadership, calls and partitions by hand.
-type fleet struct {
-	t     *testing.T
-	start time.Time
-	auth  *ca.CA
+// fakeCluster simulates a cluster inside a synctest bubble. All nodes share one real state machine,
+// as if replication were instantaneous. The test controls leadership, crashes and partitions.
+type fakeCluster struct {
+	t         *testing.T
+	start     time.Time
+	authority *ca.CA
 
-	mu      sync.Mutex
-	st      *state.State
-	index   uint64
-	leader  string
-	term    uint64
-	members []cluster.Member
-	nodes   map[string]*fakeNode
-	moves   []moveAt
-	blocked bool // the log takes nothing
+	mu         sync.Mutex
+	state      *state.State
+	index      uint64
+	leader     string
+	term       uint64
+	members    []cluster.Member
+	nodes      map[string]*fakeNode
+	moves      []timedMove
+	logBlocked bool // proposals hang until they time out
 }
 
-type moveAt struct {
+// timedMove is a committed move and its time since the start of the test.
+type timedMove struct {
 	at time.Duration
 	command.Move
 }
 
-// fakeNode is a node of the fleet: Raft, Peers and everything that an Agent
-// drives.
+// fakeNode is one node of a fakeCluster. It implements Raft, Peers and the callbacks of AgentConfig.
 type fakeNode struct {
-	*fleet
-	id      string
-	steward *Controller
-	agent   *Agent
-	cancel  context.CancelFunc
-	done    chan struct{}
-	watches []chan struct{}
+	*fakeCluster
+	id             string
+	controller     *Controller
+	agent          *Agent
+	cancel         context.CancelFunc
+	done           chan struct{}
+	leaderWatchers []chan struct{}
 
-	newStart *command.StartNode // instead of the one that the state knows
-	earlier  []string           // starts that its disk knows of
+	startOverride *command.StartNode // if set, replaces the start that is recorded in the state
+	earlierBoots  []string           // boot IDs recorded on the node's disk
 
-	// under fleet.mu
-	handlers     map[string]handlerFunc
-	down, cut    bool
-	full         bool     // its disk
-	lacks        []string // see wire.NodeStatus
-	sums         []state.Checksums
-	skew         time.Duration
-	lag          uint64 // entries that it has not applied
-	deadline     int64
-	kills        int
-	releasing    int
-	released     map[bulkhead.TenantID]bool
-	releaseTime  time.Duration
-	busy         map[bulkhead.TenantID]int
-	certificate  *tls.Certificate
-	disconnected []string
-	changes      []string // of the membership
+	// The following fields are guarded by fakeCluster.mu.
+	handlers           map[string]callHandler
+	down, partitioned  bool
+	diskIsFull         bool
+	missing            []string // replicated items that are missing on the node
+	checksums          []state.Checksums
+	clockSkew          time.Duration
+	lag                uint64 // number of committed entries that the node has not applied
+	deadline           int64
+	kills              int
+	releasesInProgress int
+	released           map[bulkhead.TenantID]bool
+	releaseTime        time.Duration
+	inFlight           map[bulkhead.TenantID]int
+	certificate        *tls.Certificate
+	disconnected       []string
+	membershipChanges  []string // Raft membership changes that the node has made, such as "add n3"
 }
 
-type handlerFunc = func(ctx context.Context, peer string, in json.RawMessage) (any, error)
-
-func newFleet(t *testing.T, nodes, tenants int) *fleet {
+func newFakeCluster(t *testing.T, nodes, tenants int) *fakeCluster {
 	auth, err := ca.New("testing")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fleet{t: t, start: time.Now(), auth: auth, st: state.New(), nodes: map[string]*fakeNode{}}
+	f := &fakeCluster{t: t, start: time.Now(), authority: auth, state: state.New(), nodes: map[string]*fakeNode{}}
 	for i := range nodes {
-		f.enter(fmt.Sprintf("n%d", i+1))
+		f.addMember(fmt.Sprintf("n%d", i+1))
 	}
 	for i := range tenants {
-		f.must(&command.Apply{Upsert: []manifest.Object{tenantObject(fmt.Sprintf("t%02d", i), nil)}})
+		f.mustApply(&command.Apply{Upsert: []manifest.Object{tenantObject(fmt.Sprintf("t%02d", i), nil)}})
 	}
 	return f
 }
@@ -102,35 +99,35 @@ func tenantObject(name string, p *manifest.Placement) manifest.Object {
 	}
 }
 
-// enter makes the node a member, as the first one by founding the cluster.
-func (f *fleet) enter(id string) {
-	n := describe(id)
+// addMember adds a node to the state and to the Raft configuration. The first node founds the cluster.
+func (f *fakeCluster) addMember(id string) {
+	n := nodeSpec(id)
 	if len(f.nodes) == 0 {
-		f.must(&command.InitCluster{ID: "testing", CACert: f.auth.CertPEM(), CAKey: []byte("sealed"), Node: n})
+		f.mustApply(&command.InitCluster{ID: "testing", CACert: f.authority.CertPEM(), CAKey: []byte("sealed"), Node: n})
 	} else {
 		token := "token-" + id
-		f.must(&command.CreateJoinToken{ID: token, Key: make([]byte, 32), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
-		f.must(&command.JoinNode{Token: token, Node: n})
+		f.mustApply(&command.CreateJoinToken{ID: token, Key: make([]byte, 32), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+		f.mustApply(&command.JoinNode{Token: token, Node: n})
 	}
 	f.members = append(f.members, cluster.Member{ID: id, Voter: true, Alive: true, Stable: true})
-	f.add(id)
+	f.addFakeNode(id)
 }
 
-func describe(id string) command.Node {
+func nodeSpec(id string) command.Node {
 	return command.Node{ID: id, Addr: id + ".bank.example:8082", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id}
 }
 
-func (f *fleet) add(id string) *fakeNode {
+func (f *fakeCluster) addFakeNode(id string) *fakeNode {
 	n := &fakeNode{
-		fleet: f, id: id, handlers: map[string]handlerFunc{},
-		released: map[bulkhead.TenantID]bool{}, busy: map[bulkhead.TenantID]int{},
+		fakeCluster: f, id: id, handlers: map[string]callHandler{},
+		released: map[bulkhead.TenantID]bool{}, inFlight: map[bulkhead.TenantID]int{},
 	}
 	f.nodes[id] = n
-	n.certificate = f.certify(id, ca.NodeTTL)
+	n.certificate = f.issueCertificate(id, ca.NodeTTL)
 	return n
 }
 
-func (f *fleet) certify(id string, ttl time.Duration) *tls.Certificate {
+func (f *fakeCluster) issueCertificate(id string, ttl time.Duration) *tls.Certificate {
 	key, err := ca.NewKey()
 	if err != nil {
 		f.t.Fatal(err)
@@ -139,7 +136,7 @@ func (f *fleet) certify(id string, ttl time.Duration) *tls.Certificate {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	chain, err := f.auth.Sign(csr, id, ttl)
+	chain, err := f.authority.Sign(csr, id, ttl)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -150,20 +147,20 @@ func (f *fleet) certify(id string, ttl time.Duration) *tls.Certificate {
 	return identity
 }
 
-// run starts all nodes; n1 leads.
-func (f *fleet) run() {
+// run starts all nodes with n1 as the leader.
+func (f *fakeCluster) run() {
 	f.elect("n1")
-	for _, id := range f.names() {
+	for _, id := range f.nodeIDs() {
 		f.nodes[id].run()
 	}
 	f.t.Cleanup(func() {
-		for _, id := range f.names() {
+		for _, id := range f.nodeIDs() {
 			f.nodes[id].stop()
 		}
 	})
 }
 
-func (f *fleet) names() (ids []string) {
+func (f *fakeCluster) nodeIDs() (ids []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id := range f.nodes {
@@ -176,22 +173,22 @@ func (f *fleet) names() (ids []string) {
 func (n *fakeNode) run() {
 	n.stop()
 	var err error
-	n.steward, err = New(Config{
+	n.controller, err = New(Config{
 		Node: n.id, Raft: n, Peers: n, Clock: n,
-		CA:         func(state.Cluster) (*ca.CA, error) { return n.auth, nil },
+		CA:         func(state.Cluster) (*ca.CA, error) { return n.authority, nil },
 		ClusterKey: func() ([]byte, error) { return []byte("the cluster key"), nil },
 	})
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	self, _ := n.st.View().Node(n.id)
+	self, _ := n.state.View().Node(n.id)
 	start := command.StartNode{ID: n.id, Addr: self.Addr, Level: self.Level, DiskID: self.DiskID, Boot: self.Boot}
-	if n.newStart != nil {
-		start = *n.newStart
+	if n.startOverride != nil {
+		start = *n.startOverride
 	}
-	n.agent, err = n.steward.NewAgent(AgentConfig{
-		Start: start, EarlierBoots: n.earlier,
-		Page: n, KillWorkers: n.kill, OnLeaseAcquired: func() {}, Reports: n.reports, Release: n.releaseWorker, DiskFull: n.diskFull,
+	n.agent, err = n.controller.NewAgent(AgentConfig{
+		Start: start, EarlierBoots: n.earlierBoots,
+		Page: n, KillWorkers: n.killWorkers, OnLeaseAcquired: func() {}, Reports: n.reports, Release: n.releaseWorker, DiskFull: n.diskFull,
 		Certificate: n.cert, SetIdentity: n.setIdentity,
 	})
 	if err != nil {
@@ -202,7 +199,7 @@ func (n *fakeNode) run() {
 	go func() {
 		defer close(n.done)
 		var both sync.WaitGroup
-		both.Go(func() { n.steward.Run(ctx) })
+		both.Go(func() { n.controller.Run(ctx) })
 		both.Go(func() { n.agent.Run(ctx) })
 		both.Wait()
 	}()
@@ -215,25 +212,26 @@ func (n *fakeNode) stop() {
 	}
 }
 
-// crash ends the node without a goodbye.
+// crash stops the node without letting it return its lease.
 func (n *fakeNode) crash() {
-	n.set(func() { n.down = true })
+	n.withLock(func() { n.down = true })
 	n.cancel()
 }
 
-func (f *fleet) set(change func()) {
+func (f *fakeCluster) withLock(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
 }
 
-// elect makes the node the leader of a new term; "" = nobody.
-func (f *fleet) elect(id string) {
-	f.set(func() { f.leader = id; f.term++ })
+// elect starts a new term with the node as its leader. An empty ID leaves the cluster leaderless.
+func (f *fakeCluster) elect(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.leader = id
+	f.term++
 	for _, n := range f.nodes {
-		for _, w := range n.watches {
+		for _, w := range n.leaderWatchers {
 			select {
 			case w <- struct{}{}:
 			default:
@@ -242,7 +240,7 @@ func (f *fleet) elect(id string) {
 	}
 }
 
-func (f *fleet) must(cmd command.Command) any {
+func (f *fakeCluster) mustApply(cmd command.Command) any {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r, err := f.apply(cmd)
@@ -252,7 +250,7 @@ func (f *fleet) must(cmd command.Command) any {
 	return r
 }
 
-func (f *fleet) apply(cmd command.Command) (any, error) {
+func (f *fakeCluster) apply(cmd command.Command) (any, error) {
 	f.index++
 	raw, err := state.Encode(cmd, fmt.Sprintf("id-%d", f.index), time.Now())
 	if err != nil {
@@ -263,38 +261,38 @@ func (f *fleet) apply(cmd command.Command) (any, error) {
 		return nil, err
 	}
 	if a, ok := cmd.(*command.Assign); ok {
-		f.watchMoves(a)
+		f.checkMoves(a)
 	}
-	return f.st.Apply(f.index, env)
+	return f.state.Apply(f.index, env)
 }
 
-// watchMoves is the law: nobody takes a tenant from a node that may serve it.
-func (f *fleet) watchMoves(a *command.Assign) {
+// checkMoves records the moves and fails the test if a tenant is taken from a node that may still serve it.
+func (f *fakeCluster) checkMoves(a *command.Assign) {
 	for _, m := range a.Moves {
-		f.moves = append(f.moves, moveAt{time.Since(f.start), m})
+		f.moves = append(f.moves, timedMove{time.Since(f.start), m})
 		from := f.nodes[m.From]
-		if t, ok := f.st.View().Tenant(m.Tenant); ok && from == nil {
-			from = f.nodes[t.Node] // where its last epoch runs
+		if t, ok := f.state.View().Tenant(m.Tenant); ok && from == nil {
+			from = f.nodes[t.Node] // the node of the tenant's latest epoch
 		}
 		if from == nil || from.agent == nil || from.released[m.Tenant] {
 			continue
 		}
-		if from.deadline > int64(time.Since(f.start)+from.skew) && !from.down {
-			f.t.Errorf("%s was taken from %s, which holds a lease and did not let it go", m.Tenant, m.From)
+		if from.deadline > int64(time.Since(f.start)+from.clockSkew) && !from.down {
+			f.t.Errorf("%s was taken from %s, which holds a lease and has not released it", m.Tenant, m.From)
 		}
 	}
 }
 
-func (f *fleet) assigned() map[string]int {
+func (f *fakeCluster) tenantsPerNode() map[string]int {
 	counts := map[string]int{}
-	for _, id := range f.st.View().Tenants() {
-		t, _ := f.st.View().Tenant(id)
+	for _, id := range f.state.View().Tenants() {
+		t, _ := f.state.View().Tenant(id)
 		counts[t.Assigned]++
 	}
 	return counts
 }
 
-func (f *fleet) movesSince(at time.Duration) (list []moveAt) {
+func (f *fakeCluster) movesSince(at time.Duration) (list []timedMove) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, m := range f.moves {
@@ -305,24 +303,24 @@ func (f *fleet) movesSince(at time.Duration) (list []moveAt) {
 	return list
 }
 
-// sight is what a test sees of a node.
-type sight struct {
+// nodeSnapshot is a copy of the fields of a fakeNode that tests assert on.
+type nodeSnapshot struct {
 	kills, releasing      int
 	deadline              int64
 	changes, disconnected []string
 	members               int
 }
 
-func (n *fakeNode) see() sight {
+func (n *fakeNode) snapshot() nodeSnapshot {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return sight{n.kills, n.releasing, n.deadline, slices.Clone(n.changes), slices.Clone(n.disconnected), len(n.members)}
+	return nodeSnapshot{n.kills, n.releasesInProgress, n.deadline, slices.Clone(n.membershipChanges), slices.Clone(n.disconnected), len(n.members)}
 }
 
-func (f *fleet) last() uint64 {
+func (f *fakeCluster) lastIndex() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.index
 }
 
-func (f *fleet) now() time.Duration { return time.Since(f.start) }
+func (f *fakeCluster) now() time.Duration { return time.Since(f.start) }

@@ -5,171 +5,184 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"go.uber.org/zap"
 )
 
-func (s *Controller) register() {
-	s.cfg.Peers.HandleCall(callRenew, handles(s.renew))
-	s.cfg.Peers.HandleCall(callRelease, handles(s.release))
-	s.cfg.Peers.HandleCall(callExpired, handles(s.expired))
-	s.cfg.Peers.HandleCall(callStart, handles(s.startNode))
-	s.cfg.Peers.HandleCall(callSign, handles(s.sign))
-	s.cfg.Peers.HandleCall(callStatus, handles(s.answerStatus))
+func (c *Controller) registerHandlers() {
+	c.cfg.Peers.HandleCall(callRenewLease, jsonHandler(c.handleRenewLease))
+	c.cfg.Peers.HandleCall(callReleaseLease, jsonHandler(c.handleReleaseLease))
+	c.cfg.Peers.HandleCall(callLeaseExpiry, jsonHandler(c.handleLeaseExpiry))
+	c.cfg.Peers.HandleCall(callStart, jsonHandler(c.handleStart))
+	c.cfg.Peers.HandleCall(callSign, jsonHandler(c.handleSign))
+	c.cfg.Peers.HandleCall(callStatus, jsonHandler(c.handleStatus))
 }
 
-// renew grants a lease from memory. It reads the clock first, so that any delay only
-// makes the leader wait longer for the lease to expire.
-func (s *Controller) renew(_ context.Context, peer string, in renewal) (any, error) {
-	now := s.cfg.Clock.Now()
-	l := s.present.Load()
+// handleRenewLease grants a lease to the calling node and stores its reports. It does no I/O.
+func (c *Controller) handleRenewLease(_ context.Context, peer string, req renewRequest) (any, error) {
+	now := c.cfg.Clock.Now()
+	l := c.currentTerm.Load()
 	if l == nil {
-		return nil, notLeading()
+		return nil, notLeaderError()
 	}
-	n, ok := s.raft.State().View().Node(peer)
-	switch {
-	case !ok:
-		return nil, &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeNodeUnknown, Message: "The node is not a member of the cluster."}
-	case n.Boot != in.Boot || n.DiskID != in.Receiver:
+	node, isMember := c.raft.State().View().Node(peer)
+	if !isMember {
+		return nil, notMemberError()
+	}
+	if node.Boot != req.Boot || node.DiskID != req.DiskID {
 		return nil, bulkhead.NewError(bulkhead.CodeNodeNotStarted, "The node has not registered since it was last started.")
 	}
-	// Use the end of the log, not the commit index: a new leader does not yet know
-	// everything that its predecessor committed.
-	last := s.raft.Status().LastIndex
-	if !l.caughtUp(peer, in, last) {
+
+	// Use the end of the log, not the commit index: a new leader's commit index may not cover
+	// all entries that its predecessor committed.
+	lastIndex := c.raft.Status().LastIndex
+	if !l.checkCaughtUp(peer, req, lastIndex) {
 		return nil, bulkhead.NewError(bulkhead.CodeNodeBehind, "The node has not caught up with the cluster yet.")
 	}
-	if !l.table.RecordRenewal(peer, in.Boot, now) {
-		return nil, notLeading()
+	if !l.leases.RecordRenewal(peer, req.Boot, now) {
+		return nil, notLeaderError()
 	}
-	l.reports.take(peer, l.id, in)
-	if in.Leadership != l.id {
-		s.StateChanged() // first renewal in this term: the node can take tenants now
+
+	l.reports.record(peer, l.id, req)
+	if req.TermID != l.id {
+		c.StateChanged() // first renewal in this term: the node can take tenants now
 	}
-	if differs := l.reports.compare(peer, in.Sums, s.raft.StateChecksums()); len(differs) > 0 {
-		s.cfg.Log.Error("a node's state differs from the leader's: one of the two has not done what the log says",
-			zap.String("peer", peer), zap.Strings("sections", differs))
+	if diverged := l.reports.compareChecksums(peer, req.Checksums, c.raft.StateChecksums()); len(diverged) > 0 {
+		c.cfg.Log.Error("a node's state differs from the leader's; one of them applied the log incorrectly",
+			zap.String("peer", peer), zap.Strings("sections", diverged))
 	}
-	return grant{Leadership: l.id, Index: last}, nil
+	return renewResponse{TermID: l.id, Index: lastIndex}, nil
 }
 
-// caughtUp reports whether a node may get a lease. While it had none, changes such as
-// revoked keys did not wait for it. So it must first apply the log up to the end that
-// the log had at its first request. Until then it counts as gone, and its tenants are
-// moved.
-func (l *leadership) caughtUp(node string, in renewal, last uint64) bool {
+// checkCaughtUp reports whether a node's state is recent enough for a lease. Changes such as key
+// revocations do not wait for a node without a lease. Such a node must therefore first apply the log
+// up to the index that was the last at the time of its first request. Until then it counts as
+// down, and its tenants are moved.
+func (l *leaderTerm) checkCaughtUp(node string, req renewRequest, lastIndex uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !in.Held {
-		want, asked := l.catchUp[node]
-		if !asked {
-			want = last
-			l.catchUp[node] = want
+	if !req.HoldsLease {
+		required, ok := l.catchUpIndex[node]
+		if !ok {
+			required = lastIndex
+			l.catchUpIndex[node] = required
 		}
-		if in.Applied < want {
+		if req.AppliedIndex < required {
 			return false
 		}
 	}
-	delete(l.catchUp, node)
+	delete(l.catchUpIndex, node)
 	return true
 }
 
-func (s *Controller) release(_ context.Context, peer string, in release) (any, error) {
-	l := s.present.Load()
+// handleReleaseLease ends the lease of a node that is shutting down and has stopped its workers.
+func (c *Controller) handleReleaseLease(_ context.Context, peer string, req releaseLeaseRequest) (any, error) {
+	l := c.currentTerm.Load()
 	if l == nil {
-		return nil, notLeading()
+		return nil, notLeaderError()
 	}
-	l.table.Release(peer, in.Boot)
-	l.goodbye.Store(true)
-	return nothing{}, nil
+	l.leases.Release(peer, req.Boot)
+	l.nodeStopped.Store(true)
+	return emptyMessage{}, nil
 }
 
-// expired reports whether a node surely holds no lease. The caller relies on it for a
-// change that the node may not know. So the leader confirms first that it still leads.
-func (s *Controller) expired(ctx context.Context, _ string, in expiredQuestion) (any, error) {
-	l := s.present.Load()
+// handleLeaseExpiry reports whether a node's lease has certainly expired. The caller then assumes
+// that the node serves no requests with a stale state, so the leadership is confirmed first.
+func (c *Controller) handleLeaseExpiry(ctx context.Context, _ string, req leaseExpiryRequest) (any, error) {
+	l := c.currentTerm.Load()
 	if l == nil {
-		return nil, notLeading()
+		return nil, notLeaderError()
 	}
-	if _, ok := s.raft.State().View().Node(in.Node); !ok {
+	if _, ok := c.raft.State().View().Node(req.Node); !ok {
 		return nil, bulkhead.NewError(bulkhead.CodeNodeUnknown, "The cluster has no such node.")
 	}
-	now := s.cfg.Clock.Now()
-	at, ok := l.table.ExpiresAt(in.Node)
-	if !ok || l.stoodStill(now) {
-		return nil, notLeading()
+
+	now := c.cfg.Clock.Now()
+	expiresAt, ok := l.leases.ExpiresAt(req.Node)
+	if !ok || l.hasStalled(now) {
+		return nil, notLeaderError()
 	}
-	if err := l.confirm(ctx); err != nil {
-		return nil, notLeading()
+	if err := l.confirmLeadership(ctx); err != nil {
+		return nil, notLeaderError()
 	}
-	return expiredAnswer{Gone: now >= at, Wait: max(0, at-now)}, nil
+	return leaseExpiryResponse{Expired: now >= expiresAt, Remaining: max(0, expiresAt-now)}, nil
 }
 
-// startNode registers the start of a node, which cannot do so itself before it is
-// admitted. It refuses a node whose disk does not know the node's latest start: the
-// disk was restored from an older copy and lacks acknowledged records.
-func (s *Controller) startNode(ctx context.Context, peer string, in startRequest) (any, error) {
-	if leader, _ := s.raft.Leader(); leader != s.cfg.Node { // only the leader surely knows the latest start
-		if in.Start.ID != peer {
-			return nil, notLeading() // it was passed on already
+// handleStart proposes the StartNode command on behalf of a starting node. It rejects a node whose
+// disk has no record of the node's latest registered start: that disk was restored from an older
+// copy and is missing acknowledged records.
+func (c *Controller) handleStart(ctx context.Context, peer string, req startRequest) (any, error) {
+	forwarded := req.Start.ID != peer
+
+	// Only the leader's state is certain to contain the latest start.
+	if leader, _ := c.raft.Leader(); leader != c.cfg.Node {
+		if forwarded {
+			return nil, notLeaderError() // a request is forwarded at most once
 		}
-		return nothing{}, s.callLeader(ctx, callStart, in, new(nothing))
+		return emptyMessage{}, c.callLeader(ctx, callStart, req, new(emptyMessage))
 	}
-	if in.Start.ID != peer {
-		c, _ := s.raft.State().View().Cluster()
-		own, err := in.proven(c)
+
+	if forwarded {
+		cluster, _ := c.raft.State().View().Cluster()
+		verified, err := req.verify(cluster)
 		if err != nil {
 			return nil, bulkhead.NewError(bulkhead.CodeWrongNode, "A node may register only itself.").WithCause(err)
 		}
-		in, peer = own, own.Start.ID
+		req = verified
 	}
-	n, _ := s.raft.State().View().Node(peer)
-	if n.Boot != "" && n.Boot != in.Start.Boot && !slices.Contains(in.Earlier, n.Boot) {
-		return nil, bulkhead.NewError(bulkhead.CodeDiskRolledBack, "The disk of node "+strconv.Quote(peer)+
-			" does not know of the node's latest start: it was restored from a copy. Remove the node and join it with an empty data directory.")
+
+	node, _ := c.raft.State().View().Node(req.Start.ID)
+	diskHasLatestBoot := node.Boot == "" || node.Boot == req.Start.Boot || slices.Contains(req.EarlierBoots, node.Boot)
+	if !diskHasLatestBoot {
+		return nil, bulkhead.NewError(bulkhead.CodeDiskRolledBack, fmt.Sprintf(
+			"The disk of node %q has no record of the node's latest start, so it was restored from a copy. "+
+				"Remove the node and join it with an empty data directory.", req.Start.ID))
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeFor)
+
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	if _, err := s.raft.Propose(ctx, &in.Start); err != nil {
+	if _, err := c.raft.Propose(ctx, &req.Start); err != nil {
 		return nil, err
 	}
-	return nothing{}, nil
+	return emptyMessage{}, nil
 }
 
-func (s *Controller) sign(_ context.Context, peer string, in signRequest) (any, error) {
-	if _, ok := s.raft.State().View().Node(peer); !ok {
-		return nil, &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeNodeUnknown, Message: "The node is not a member of the cluster."}
+// handleSign issues a new certificate to the calling node.
+func (c *Controller) handleSign(_ context.Context, peer string, req signRequest) (any, error) {
+	view := c.raft.State().View()
+	if _, ok := view.Node(peer); !ok {
+		return nil, notMemberError()
 	}
-	c, ok := s.raft.State().View().Cluster()
+	cluster, ok := view.Cluster()
 	if !ok {
-		return nil, notLeading()
+		return nil, notLeaderError()
 	}
-	chain, err := s.signing.sign(c, in.CSR, peer)
+	chain, err := c.signer.sign(cluster, req.CSR, peer)
 	if err != nil {
 		return nil, err
 	}
-	return signed{Chain: chain}, nil
+	return signResponse{Chain: chain}, nil
 }
 
-// WaitLeaseExpired returns nil once the node surely holds no lease, so that it serves nobody,
-// or is no longer a member. The node may get a new lease later. WaitLeaseExpired works on every
-// node. It returns an error when ctx ends.
-func (s *Controller) WaitLeaseExpired(ctx context.Context, node string) error {
+// WaitLeaseExpired blocks until the node's lease has certainly expired, so that it serves no
+// requests, or until the node is no longer a member. The node may acquire a new lease later.
+// WaitLeaseExpired can be called on any node. It returns an error if ctx is canceled first.
+func (c *Controller) WaitLeaseExpired(ctx context.Context, node string) error {
 	for {
-		var a expiredAnswer
-		call, cancel := context.WithTimeout(ctx, callTimeout)
-		err := s.callLeader(call, callExpired, expiredQuestion{Node: node}, &a)
+		var resp leaseExpiryResponse
+		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		err := c.callLeader(callCtx, callLeaseExpiry, leaseExpiryRequest{Node: node}, &resp)
 		cancel()
-		var e *bulkhead.Error
-		if err == nil && a.Gone || errors.As(err, &e) && e.Code == bulkhead.CodeNodeUnknown {
+		expired := err == nil && resp.Expired
+		if expired || hasCode(err, bulkhead.CodeNodeUnknown) {
 			return nil
 		}
-		wait(ctx, min(max(a.Wait, lookEvery), time.Second))
+
+		sleep(ctx, min(max(resp.Remaining, pollInterval), time.Second))
 		if ctx.Err() != nil {
-			return fmt.Errorf("wait for the end of the lease of %s: %w", node, errors.Join(ctx.Err(), err))
+			return fmt.Errorf("wait for the lease of %s to expire: %w", node, errors.Join(ctx.Err(), err))
 		}
 	}
 }

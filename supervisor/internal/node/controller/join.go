@@ -14,78 +14,86 @@ import (
 	"go.uber.org/zap"
 )
 
-// JoinResponse is the payload of the response to a joining node. The request's payload is
-// the node's command.Node. JoinResponse contains the cluster key: it is sent only to a
-// machine that has proved to know a join token, over a connection that it has verified.
+// JoinResponse is the payload of the response to a joining node; the payload of the request is the
+// node's command.Node. Because it contains the cluster key, it is sent only to a machine that has
+// proved possession of a join token, over a connection that the machine has authenticated.
 type JoinResponse struct {
 	ClusterKey []byte         `json:"cluster_key"`
-	AdminToken string         `json:"admin_token"` // the command line's, the same on every node
-	Node       command.Node   `json:"node"`        // as the cluster knows it
-	Peers      []command.Node `json:"peers"`       // all members
+	AdminToken string         `json:"admin_token"` // used by the CLI; the same on every node
+	Node       command.Node   `json:"node"`        // the new member as recorded in the state
+	Peers      []command.Node `json:"peers"`       // all members, including the new one
 }
 
-// HandleJoin adds a machine with a valid join token to the cluster. It is the transport's
-// join handler and works on every node. The command that adds the node also uses up the
-// token, so a token admits one node. If the connection breaks after that, the machine
-// needs a new token.
-func (s *Controller) HandleJoin(ctx context.Context, req transport.JoinRequest) (transport.JoinResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*proposeFor)
+// HandleJoin adds a machine with a valid join token to the cluster. It is the transport's join
+// handler and works on any node. The command that adds the node also consumes the token, so a token
+// admits one node. If the connection breaks after that, the machine needs a new token.
+func (c *Controller) HandleJoin(ctx context.Context, req transport.JoinRequest) (transport.JoinResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*proposeTimeout)
 	defer cancel()
-	if err := s.verifyToken(ctx, req); err != nil {
+	if err := c.verifyToken(ctx, req); err != nil {
 		return transport.JoinResponse{}, err
 	}
 	var node command.Node
 	if err := json.Unmarshal(req.Payload, &node); err != nil || node.ID != req.Node {
-		e := bulkhead.NewError(bulkhead.CodeInvalidJoin, "The join request does not describe the node.")
-		return transport.JoinResponse{}, e.WithCause(err)
+		invalid := bulkhead.NewError(bulkhead.CodeInvalidJoin, "The join request does not describe the node.")
+		return transport.JoinResponse{}, invalid.WithCause(err)
 	}
-	c, ok := s.raft.State().View().Cluster()
+	cluster, ok := c.raft.State().View().Cluster()
 	if !ok {
 		return transport.JoinResponse{}, bulkhead.NewError(bulkhead.CodeNoCluster, "This node is not in a cluster.")
 	}
-	// Steps that may fail come first, so that a failure does not use up the token.
-	key, err := s.cfg.ClusterKey()
+
+	// Steps that may fail come first, so that a failure does not consume the token.
+	clusterKey, err := c.cfg.ClusterKey()
 	if err != nil {
 		return transport.JoinResponse{}, fmt.Errorf("cluster key: %w", err)
 	}
-	token, err := s.cfg.AdminToken()
+	adminToken, err := c.cfg.AdminToken()
 	if err != nil {
 		return transport.JoinResponse{}, fmt.Errorf("admin token: %w", err)
 	}
-	chain, err := s.signing.sign(c, req.CSR, req.Node)
+	chain, err := c.signer.sign(cluster, req.CSR, req.Node)
 	if err != nil {
 		return transport.JoinResponse{}, err
 	}
-	return s.takeIn(ctx, req.Token, node, JoinResponse{ClusterKey: key, AdminToken: token}, transport.JoinResponse{Chain: chain, Roots: c.CACert})
-}
 
-func (s *Controller) takeIn(ctx context.Context, token string, n command.Node, a JoinResponse, t transport.JoinResponse) (transport.JoinResponse, error) {
-	result, err := s.raft.Propose(ctx, &command.JoinNode{Token: token, Node: n})
+	member, err := c.addMember(ctx, req.Token, node)
 	if err != nil {
 		return transport.JoinResponse{}, err
 	}
-	var ok bool
-	if a.Node, ok = result.(command.Node); !ok {
-		return transport.JoinResponse{}, fmt.Errorf("join of %s: result of type %T", n.ID, result)
+	peers := c.raft.State().View().Nodes()
+	payload, err := json.Marshal(JoinResponse{ClusterKey: clusterKey, AdminToken: adminToken, Node: member, Peers: peers})
+	if err != nil {
+		return transport.JoinResponse{}, fmt.Errorf("join of %s: encode the response: %w", node.ID, err)
 	}
-	a.Peers = s.raft.State().View().Nodes()
-	if t.Payload, err = json.Marshal(a); err != nil {
-		return transport.JoinResponse{}, fmt.Errorf("join of %s: encode the answer: %w", n.ID, err)
-	}
-	s.cfg.Log.Info("node joined the cluster", zap.String("node", n.ID), zap.String("addr", n.Addr))
-	return t, nil
+	return transport.JoinResponse{Chain: chain, Roots: cluster.CACert, Payload: payload}, nil
 }
 
-// verifyToken checks the proof that the machine knows the token. Unknown tokens and
-// wrong proofs get the same error. If the token is unknown, verifyToken waits until
-// this node's state is up to date: it may just have been created on another node.
-func (s *Controller) verifyToken(ctx context.Context, req transport.JoinRequest) error {
-	token, ok := s.raft.State().View().JoinToken(req.Token)
+// addMember commits the JoinNode command, which consumes the token. It returns the node as recorded
+// in the state.
+func (c *Controller) addMember(ctx context.Context, tokenID string, node command.Node) (command.Node, error) {
+	result, err := c.raft.Propose(ctx, &command.JoinNode{Token: tokenID, Node: node})
+	if err != nil {
+		return command.Node{}, err
+	}
+	member, ok := result.(command.Node)
+	if !ok {
+		return command.Node{}, fmt.Errorf("join of %s: unexpected result of type %T", node.ID, result)
+	}
+	c.cfg.Log.Info("node joined the cluster", zap.String("node", node.ID), zap.String("addr", node.Addr))
+	return member, nil
+}
+
+// verifyToken checks the machine's proof of possession of the join token. Unknown tokens and wrong
+// proofs produce the same error. A token may just have been created on another node, so if it is
+// not found, verifyToken waits for the local state to catch up and looks again.
+func (c *Controller) verifyToken(ctx context.Context, req transport.JoinRequest) error {
+	token, ok := c.raft.State().View().JoinToken(req.Token)
 	if !ok {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		if s.raft.WaitApplied(ctx, s.Status(ctx).Index) == nil {
-			token, ok = s.raft.State().View().JoinToken(req.Token)
+		if err := c.raft.WaitApplied(ctx, c.Status(ctx).Index); err == nil {
+			token, ok = c.raft.State().View().JoinToken(req.Token)
 		}
 	}
 	if !ok || !ca.VerifyProof(token.Key, req.Exporter, req.Proof) {
@@ -94,27 +102,29 @@ func (s *Controller) verifyToken(ctx context.Context, req transport.JoinRequest)
 	return nil
 }
 
-// signer signs certificates. It keeps the certificate authority open until the state
-// has a new one.
-type signer struct {
-	open func(state.Cluster) (*ca.CA, error)
+// certSigner issues node certificates. It caches the decrypted certificate authority until the
+// authority's key in the state changes.
+type certSigner struct {
+	openCA func(state.Cluster) (*ca.CA, error)
 
-	mu   sync.Mutex
-	of   string // sealed key
-	root *ca.CA
+	mu        sync.Mutex
+	authority *ca.CA
+	sealedKey string // the encrypted key from which authority was opened
 }
 
-func (g *signer) sign(c state.Cluster, csr []byte, node string) ([]byte, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.root == nil || g.of != string(c.CAKey) {
-		root, err := g.open(c)
+func (s *certSigner) sign(cluster state.Cluster, csr []byte, node string) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.authority == nil || s.sealedKey != string(cluster.CAKey) {
+		authority, err := s.openCA(cluster)
 		if err != nil {
-			return nil, fmt.Errorf("open the cluster's authority: %w", err)
+			return nil, fmt.Errorf("open the cluster's certificate authority: %w", err)
 		}
-		g.root, g.of = root, string(c.CAKey)
+		s.authority = authority
+		s.sealedKey = string(cluster.CAKey)
 	}
-	chain, err := g.root.Sign(csr, node, ca.NodeTTL)
+
+	chain, err := s.authority.Sign(csr, node, ca.NodeTTL)
 	if err != nil {
 		return nil, bulkhead.NewError(bulkhead.CodeInvalidCSR, "The certificate request cannot be signed.").WithCause(err)
 	}

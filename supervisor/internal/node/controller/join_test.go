@@ -17,18 +17,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
 )
 
-// joiner is a machine with a token, talking over one connection.
+// joiner is a machine that has a join token and one TLS connection to the cluster.
 type joiner struct {
 	token    ca.Token
 	exporter []byte
 }
 
-func newJoiner(t *testing.T, f *fleet) joiner {
-	token, err := ca.NewToken(f.auth.SPKI())
+func newJoiner(t *testing.T, f *fakeCluster) joiner {
+	token, err := ca.NewToken(f.authority.SPKI())
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.must(&command.CreateJoinToken{ID: token.ID, Key: token.Key(), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+	f.mustApply(&command.CreateJoinToken{ID: token.ID, Key: token.Key(), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
 	return joiner{token, bytes.Repeat([]byte{7}, ca.ExporterBytes)}
 }
 
@@ -41,7 +41,7 @@ func (j joiner) request(t *testing.T, node string) transport.JoinRequest {
 	if err != nil {
 		t.Fatal(err)
 	}
-	payload, err := json.Marshal(describe(node))
+	payload, err := json.Marshal(nodeSpec(node))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func (j joiner) request(t *testing.T, node string) transport.JoinRequest {
 	}
 }
 
-func code(err error) string {
+func errorCode(err error) string {
 	var e *bulkhead.Error
 	if !errors.As(err, &e) {
 		return ""
@@ -59,30 +59,30 @@ func code(err error) string {
 	return string(e.Code)
 }
 
-func TestTokenLetsOneNodeIn(t *testing.T) {
+func TestJoinTokenAdmitsOneNodeAndSurvivesInvalidRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 2, 0)
+		f := newFakeCluster(t, 2, 0)
 		f.run()
 		time.Sleep(time.Second)
 		j := newJoiner(t, f)
-		at := f.nodes["n2"].steward // not the leader
+		follower := f.nodes["n2"].controller // not the leader
 
-		elsewhere := j.request(t, "n3")
-		elsewhere.Exporter = bytes.Repeat([]byte{8}, ca.ExporterBytes)
-		liar := j.request(t, "n3")
-		liar.Node = "n9" // a certificate for another name than the state gets
+		otherConnection := j.request(t, "n3")
+		otherConnection.Exporter = bytes.Repeat([]byte{8}, ca.ExporterBytes)
+		wrongID := j.request(t, "n3")
+		wrongID.Node = "n9" // requests a certificate for a different ID than the one in the payload
 		unsigned := j.request(t, "n3")
 		unsigned.CSR = []byte("none")
-		for want, req := range map[string]transport.JoinRequest{"token_unknown": elsewhere, "invalid_join": liar, "invalid_csr": unsigned} {
-			if _, err := at.HandleJoin(t.Context(), req); code(err) != want {
+		for want, req := range map[string]transport.JoinRequest{"token_unknown": otherConnection, "invalid_join": wrongID, "invalid_csr": unsigned} {
+			if _, err := follower.HandleJoin(t.Context(), req); errorCode(err) != want {
 				t.Errorf("%v, want %s", err, want)
 			}
 		}
 
 		req := j.request(t, "n3")
-		a, err := at.HandleJoin(t.Context(), req)
+		a, err := follower.HandleJoin(t.Context(), req)
 		if err != nil {
-			t.Fatalf("refusals must not cost the token: %v", err)
+			t.Fatalf("rejected requests must not consume the token: %v", err)
 		}
 		var payload JoinResponse
 		if err := json.Unmarshal(a.Payload, &payload); err != nil {
@@ -92,10 +92,10 @@ func TestTokenLetsOneNodeIn(t *testing.T) {
 			t.Errorf("answer %+v", payload)
 		}
 		checkChain(t, a, "n3")
-		if _, err := at.HandleJoin(t.Context(), j.request(t, "n4")); code(err) != "token_used" {
+		if _, err := follower.HandleJoin(t.Context(), j.request(t, "n4")); errorCode(err) != "token_used" {
 			t.Errorf("second use: %v, want token_used", err)
 		}
-		if _, ok := f.st.View().Node("n4"); ok {
+		if _, ok := f.state.View().Node("n4"); ok {
 			t.Error("the second machine is a member")
 		}
 	})
@@ -114,15 +114,15 @@ func checkChain(t *testing.T, a transport.JoinResponse, node string) {
 	}
 }
 
-func TestOfTwoWithOneTokenOneIsLetIn(t *testing.T) {
+func TestConcurrentJoinsWithOneTokenAdmitOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 2, 0)
+		f := newFakeCluster(t, 2, 0)
 		f.run()
 		time.Sleep(time.Second)
 		j := newJoiner(t, f)
 		results := make(chan error, 2)
 		for i, node := range []string{"n3", "n4"} {
-			at := f.nodes[f.names()[i]].steward
+			at := f.nodes[f.nodeIDs()[i]].controller
 			req := j.request(t, node)
 			go func() {
 				_, err := at.HandleJoin(context.Background(), req)
@@ -133,7 +133,7 @@ func TestOfTwoWithOneTokenOneIsLetIn(t *testing.T) {
 		if first != nil {
 			first, second = second, first
 		}
-		if first != nil || code(second) != "token_used" {
+		if first != nil || errorCode(second) != "token_used" {
 			t.Errorf("outcomes %v and %v", first, second)
 		}
 	})
@@ -141,18 +141,18 @@ func TestOfTwoWithOneTokenOneIsLetIn(t *testing.T) {
 
 func TestCertificateIsRenewedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 0)
-		old := f.certify("n2", time.Minute)
+		f := newFakeCluster(t, 3, 0)
+		old := f.issueCertificate("n2", time.Minute)
 		f.nodes["n2"].certificate = old
 		f.run()
 		time.Sleep(39 * time.Second)
 		if f.nodes["n2"].cert() != old {
 			t.Error("renewed with more than a third of its time left")
 		}
-		f.set(func() { f.nodes["n2"].cut = true })
+		f.withLock(func() { f.nodes["n2"].partitioned = true })
 		time.Sleep(10 * time.Second)
-		f.set(func() { f.nodes["n2"].cut = false })
-		time.Sleep(time.Minute) // it tries once a minute
+		f.withLock(func() { f.nodes["n2"].partitioned = false })
+		time.Sleep(time.Minute) // the retry delay
 		fresh := f.nodes["n2"].cert()
 		if fresh == old || time.Until(fresh.Leaf.NotAfter) < ca.NodeTTL-2*time.Minute {
 			t.Errorf("certificate until %v, now %v", fresh.Leaf.NotAfter, time.Now())
@@ -160,12 +160,14 @@ func TestCertificateIsRenewedInTime(t *testing.T) {
 	})
 }
 
-// TestStartOfAnotherNode: a member passes on what the node itself has signed, and can register no
-// start in another's name.
-func TestStartOfAnotherNode(t *testing.T) {
-	f := newFleet(t, 3, 0)
+// A member may forward a start request that the starting node has signed, but cannot forge one.
+func TestForwardedStartRequiresSignatureOfStartingNode(t *testing.T) {
+	f := newFakeCluster(t, 3, 0)
 	f.run()
-	start := startRequest{Start: command.StartNode{ID: "n3", Addr: "moved.bank.example:8082", Level: 1, DiskID: "disk-n3", Boot: "boot-2"}, Earlier: []string{"boot-n3"}}
+	start := startRequest{
+		Start:        command.StartNode{ID: "n3", Addr: "moved.bank.example:8082", Level: 1, DiskID: "disk-n3", Boot: "boot-2"},
+		EarlierBoots: []string{"boot-n3"},
+	}
 	signed := func(by string, r startRequest) startRequest {
 		r, err := r.sign(f.nodes[by].cert())
 		if err != nil {
@@ -176,27 +178,34 @@ func TestStartOfAnotherNode(t *testing.T) {
 	changed, foreign := signed("n3", start), signed("n3", start)
 	changed.Proof.Request = bytes.Replace(changed.Proof.Request, []byte("moved"), []byte("stole"), 1)
 	foreign.Proof.Certificate = f.nodes["n2"].cert().Leaf.Raw
-	for name, r := range map[string]startRequest{"no proof": start, "the member's own": signed("n2", start), "changed": changed, "another certificate": foreign} {
-		if err := f.nodes["n2"].Call(t.Context(), "n1", callStart, r, new(nothing)); code(err) != "wrong_node" {
+	forged := map[string]startRequest{
+		"no proof":                        start,
+		"signed by the forwarder":         signed("n2", start),
+		"modified after signing":          changed,
+		"the certificate of another node": foreign,
+	}
+	for name, r := range forged {
+		if err := f.nodes["n2"].Call(t.Context(), "n1", callStart, r, new(emptyMessage)); errorCode(err) != "wrong_node" {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := f.nodes["n3"].Call(t.Context(), "n2", callStart, signed("n3", start), new(nothing)); err != nil { // n2 does not lead
+	// n2 forwards to the leader
+	if err := f.nodes["n3"].Call(t.Context(), "n2", callStart, signed("n3", start), new(emptyMessage)); err != nil {
 		t.Error(err)
 	}
-	if n, _ := f.nodes["n1"].st.View().Node("n3"); n.Addr != start.Start.Addr {
+	if n, _ := f.nodes["n1"].state.View().Node("n3"); n.Addr != start.Start.Addr {
 		t.Errorf("n3 is at %s", n.Addr)
 	}
 }
 
-func TestStartIsRegisteredOrRefusedForGood(t *testing.T) {
+func TestStartWithRolledBackDiskIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 1)
-		f.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n3": f.last()}})
-		n, mark := f.nodes["n3"], f.last()
-		d := describe("n3")
-		n.newStart = &command.StartNode{ID: "n3", Addr: d.Addr, Level: 1, DiskID: d.DiskID, Boot: "boot-2", RaftIndex: 1}
-		n.earlier = []string{"boot-0"}
+		f := newFakeCluster(t, 3, 1)
+		f.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n3": f.lastIndex()}})
+		n, checkpoint := f.nodes["n3"], f.lastIndex()
+		d := nodeSpec("n3")
+		n.startOverride = &command.StartNode{ID: "n3", Addr: d.Addr, Level: 1, DiskID: d.DiskID, Boot: "boot-2", RaftIndex: 1}
+		n.earlierBoots = []string{"boot-0"}
 		f.run()
 		time.Sleep(5 * time.Second)
 		if n.agent.Lease().Held() {
@@ -207,17 +216,17 @@ func TestStartIsRegisteredOrRefusedForGood(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			f.elect("n1")
 		}()
-		if err := n.agent.Register(t.Context()); code(err) != "disk_rolled_back" {
+		if err := n.agent.Register(t.Context()); errorCode(err) != "disk_rolled_back" {
 			t.Errorf("start with an old disk: %v", err)
 		}
 		n.stop()
-		n.newStart.RaftIndex = mark
+		n.startOverride.RaftIndex = checkpoint
 		n.run()
-		if err := n.agent.Register(t.Context()); code(err) != "disk_rolled_back" {
-			t.Errorf("start with a disk that does not know of the latest start: %v", err)
+		if err := n.agent.Register(t.Context()); errorCode(err) != "disk_rolled_back" {
+			t.Errorf("start with a disk that has no record of the latest start: %v", err)
 		}
 		n.stop()
-		n.earlier = []string{"boot-0", d.Boot}
+		n.earlierBoots = []string{"boot-0", d.Boot}
 		n.run()
 		if err := n.agent.Register(t.Context()); err != nil {
 			t.Errorf("start: %v", err)

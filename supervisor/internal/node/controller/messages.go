@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -19,171 +20,206 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
 )
 
-// Names of the calls between nodes. All but callReleaseTenant go to the leader.
+// Method names of the calls between nodes. All except callReleaseTenant are sent to the leader.
 const (
-	callRenew         = "lease/renew"
-	callRelease       = "lease/release"
-	callExpired       = "cluster/expired"
+	callRenewLease    = "lease/renew"
+	callReleaseLease  = "lease/release"
+	callLeaseExpiry   = "lease/expiry"
 	callStatus        = "cluster/status"
 	callSign          = "node/sign"
 	callStart         = "node/start"
 	callReleaseTenant = "tenant/release"
 )
 
-// renewal asks the leader to renew the lease, and reports the node's state.
-type renewal struct {
-	Boot     string            `json:"boot"`
-	Receiver string            `json:"receiver"`
-	Held     bool              `json:"held"`       // the node holds its lease while it asks
-	Applied  uint64            `json:"applied"`    // the state is there, and the log on the disk reaches as far
-	Last     uint64            `json:"last_index"` // last entry on the disk
-	FsyncP99 time.Duration     `json:"fsync_p99"`
-	DiskFull bool              `json:"disk_full,omitempty"`
-	Lacks    []string          `json:"lacks,omitempty"` // see wire.NodeStatus
-	Sums     []state.Checksums `json:"sums,omitempty"`  // the newest of its state
+// renewRequest asks the leader to renew a node's lease and reports the node's status.
+type renewRequest struct {
+	Boot         string            `json:"boot"` // random ID of the node's current run
+	DiskID       string            `json:"disk_id"`
+	HoldsLease   bool              `json:"holds_lease"`   // the lease was still valid when the request was sent
+	AppliedIndex uint64            `json:"applied_index"` // last Raft entry applied to the node's state
+	LastIndex    uint64            `json:"last_index"`    // last Raft entry on the node's disk
+	FsyncP99     time.Duration     `json:"fsync_p99"`
+	DiskFull     bool              `json:"disk_full,omitempty"`
+	Missing      []string          `json:"missing,omitempty"`   // replicated items that the node is missing; see wire.NodeStatus
+	Checksums    []state.Checksums `json:"checksums,omitempty"` // the latest checksums of the node's state
 
-	Leadership string         `json:"leadership,omitempty"` // to which the earlier reports were made
-	Reports    []TenantReport `json:"reports,omitempty"`    // what changed since then
+	TermID  string         `json:"term_id,omitempty"` // the leader term that received the node's earlier reports
+	Reports []TenantReport `json:"reports,omitempty"` // the reports that have changed since the last renewal
 }
 
-// grant is the response to a successful renewal.
-type grant struct {
-	Leadership string `json:"leadership"`
-	Index      uint64 `json:"index"` // a node that had no lease must apply this index before it serves
+// renewResponse is the leader's response to a successful lease renewal.
+type renewResponse struct {
+	TermID string `json:"term_id"`
+	Index  uint64 `json:"index"` // a node that had lost its lease must apply this Raft index before it serves
 }
 
-// TenantReport is a node's report about a tenant whose worker or copy it has.
+// TenantReport is the status of a tenant on a node that runs its worker or stores a replica of its
+// journal.
 type TenantReport struct {
 	Tenant      bulkhead.TenantID   `json:"tenant"`
-	Running     bool                `json:"running,omitempty"`   // the worker lives
-	InFlight    int                 `json:"in_flight,omitempty"` // requests
-	Position    *placement.Position `json:"copy,omitempty"`      // of its journal on this node
-	Repairing   bool                `json:"mending,omitempty"`   // the copy does not count until it is repaired
-	StartError  string              `json:"failing,omitempty"`   // why the worker does not start
-	Damage      string              `json:"damage,omitempty"`    // damage found in a journal that has no other replica
-	CoolingDown []string            `json:"resting,omitempty"`   // PROVIDER/MODEL of targets that its worker tries last, a few
+	Running     bool                `json:"running,omitempty"`      // the worker process is running
+	InFlight    int                 `json:"in_flight,omitempty"`    // number of requests being served
+	Position    *placement.Position `json:"position,omitempty"`     // end of the tenant's journal on this node
+	Repairing   bool                `json:"repairing,omitempty"`    // the journal replica is damaged and is being repaired
+	StartError  string              `json:"start_error,omitempty"`  // why the worker fails to start
+	Damage      string              `json:"damage,omitempty"`       // damage found in a journal that has no other replica
+	CoolingDown []string            `json:"cooling_down,omitempty"` // a few route targets in cooldown, as PROVIDER/MODEL
 }
 
-func (r TenantReport) equal(o TenantReport) bool {
-	if (r.Position == nil) != (o.Position == nil) || r.Position != nil && *r.Position != *o.Position {
-		return false
+func (r TenantReport) equal(other TenantReport) bool {
+	samePosition := r.Position == other.Position
+	if r.Position != nil && other.Position != nil {
+		samePosition = *r.Position == *other.Position
 	}
-	return r.Tenant == o.Tenant && r.Running == o.Running && r.Repairing == o.Repairing && r.InFlight == o.InFlight && r.StartError == o.StartError && r.Damage == o.Damage &&
-		slices.Equal(r.CoolingDown, o.CoolingDown)
+	return samePosition &&
+		r.Tenant == other.Tenant &&
+		r.Running == other.Running &&
+		r.InFlight == other.InFlight &&
+		r.Repairing == other.Repairing &&
+		r.StartError == other.StartError &&
+		r.Damage == other.Damage &&
+		slices.Equal(r.CoolingDown, other.CoolingDown)
 }
 
-type release struct {
+type releaseLeaseRequest struct {
 	Boot string `json:"boot"`
 }
 
-type expiredQuestion struct {
+type leaseExpiryRequest struct {
 	Node string `json:"node"`
 }
 
-type expiredAnswer struct {
-	Gone bool          `json:"gone"`
-	Wait time.Duration `json:"wait"` // time until the lease expires, unless it is renewed
+type leaseExpiryResponse struct {
+	Expired   bool          `json:"expired"`
+	Remaining time.Duration `json:"remaining"` // time until the lease expires, unless it is renewed
 }
 
 type signRequest struct {
-	CSR []byte `json:"csr"` // DER
+	CSR []byte `json:"csr"` // DER-encoded certificate signing request
 }
 
-type signed struct {
-	Chain []byte `json:"chain"` // PEM: the certificate, then the root
+type signResponse struct {
+	Chain []byte `json:"chain"` // the PEM-encoded certificate, followed by the root certificate
 }
 
-type releaseTenant struct {
+type releaseTenantRequest struct {
 	Tenant  bulkhead.TenantID `json:"tenant"`
 	To      string            `json:"to"`
 	Timeout time.Duration     `json:"timeout"`
 }
 
-// nothing is the input or response of a call without one.
-type nothing struct{}
+// emptyMessage is the request or response of a call that carries no data.
+type emptyMessage struct{}
 
-type handler = func(ctx context.Context, peer string, in json.RawMessage) (any, error)
+// callHandler handles a call from the authenticated node peer.
+type callHandler = func(ctx context.Context, peer string, in json.RawMessage) (any, error)
 
-// callLeader calls the current leader, which may be this node.
-func (s *Controller) callLeader(ctx context.Context, method string, in, out any) error {
-	id, _ := s.raft.Leader()
-	if id == "" {
-		return noLeader()
-	}
-	return s.cfg.Peers.Call(ctx, id, method, in, out)
-}
-
-func noLeader() error {
-	e := bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster has no leader now.")
-	e.RetryAfter = time.Second
-	return e
-}
-
-func notLeading() error {
-	e := &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeNotLeader, Message: "This node does not lead the cluster."}
-	e.RetryAfter = time.Second
-	return e
-}
-
-// handles returns a handler that decodes its input and calls f.
-func handles[T any](f func(ctx context.Context, peer string, in T) (any, error)) handler {
+// jsonHandler returns a callHandler that decodes the request and passes it to handle.
+func jsonHandler[T any](handle func(ctx context.Context, peer string, req T) (any, error)) callHandler {
 	return func(ctx context.Context, peer string, raw json.RawMessage) (any, error) {
-		var in T
-		if err := json.Unmarshal(raw, &in); err != nil {
+		var req T
+		if err := json.Unmarshal(raw, &req); err != nil {
 			return nil, bulkhead.NewError(bulkhead.CodeInvalidCall, "The call cannot be decoded.").WithCause(err)
 		}
-		return f(ctx, peer, in)
+		return handle(ctx, peer, req)
 	}
 }
 
-// startRequest registers a start of a node.
+// callLeader calls the current leader, which may be this node.
+func (c *Controller) callLeader(ctx context.Context, method string, req, resp any) error {
+	leader, _ := c.raft.Leader()
+	if leader == "" {
+		return noLeaderError()
+	}
+	return c.cfg.Peers.Call(ctx, leader, method, req, resp)
+}
+
+func noLeaderError() error {
+	err := bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster currently has no leader.")
+	err.RetryAfter = time.Second
+	return err
+}
+
+func notLeaderError() error {
+	return &bulkhead.Error{
+		Kind:       bulkhead.Unavailable,
+		Code:       bulkhead.CodeNotLeader,
+		Message:    "This node is not the cluster leader.",
+		RetryAfter: time.Second,
+	}
+}
+
+func notMemberError() error {
+	return &bulkhead.Error{
+		Kind:    bulkhead.PermissionDenied,
+		Code:    bulkhead.CodeNodeUnknown,
+		Message: "The node is not a member of the cluster.",
+	}
+}
+
+// hasCode reports whether err is a *bulkhead.Error with the given code.
+func hasCode(err error, code bulkhead.Code) bool {
+	var apiErr *bulkhead.Error
+	return errors.As(err, &apiErr) && apiErr.Code == code
+}
+
+// startRequest asks the leader to register a start of a node.
 type startRequest struct {
-	Start   command.StartNode `json:"start"`
-	Earlier []string          `json:"earlier,omitempty"` // Boot of starts that the node's disk knows of
-	Proof   *startProof       `json:"proof,omitempty"`   // for the leader, if another member passes the request on
+	Start        command.StartNode `json:"start"`
+	EarlierBoots []string          `json:"earlier_boots,omitempty"` // boot IDs recorded on the node's disk
+	Proof        *startProof       `json:"proof,omitempty"`         // authenticates a request that another member forwards
 }
 
-// startProof is a startRequest without a proof, signed by the node that starts.
+// startProof is a copy of a startRequest, signed by the starting node.
 type startProof struct {
-	Request     []byte `json:"request"`     // JSON
-	Signature   []byte `json:"signature"`   // of its SHA-256: ECDSA, ASN.1
-	Certificate []byte `json:"certificate"` // DER
+	Request     []byte `json:"request"`     // the JSON encoding of the request without its proof
+	Signature   []byte `json:"signature"`   // ASN.1 ECDSA signature over the SHA-256 of Request
+	Certificate []byte `json:"certificate"` // the node's DER-encoded certificate
 }
 
-// sign adds a proof to r.
-func (r startRequest) sign(id *tls.Certificate) (startRequest, error) {
-	request, err := json.Marshal(r)
+// sign returns r with a proof that is signed with the node's identity.
+func (r startRequest) sign(identity *tls.Certificate) (startRequest, error) {
+	encoded, err := json.Marshal(r)
 	if err != nil {
 		return r, err
 	}
-	sum := sha256.Sum256(request)
-	signature, err := id.PrivateKey.(crypto.Signer).Sign(rand.Reader, sum[:], crypto.SHA256)
-	r.Proof = &startProof{request, signature, id.Leaf.Raw}
-	return r, err
+	digest := sha256.Sum256(encoded)
+	signature, err := identity.PrivateKey.(crypto.Signer).Sign(rand.Reader, digest[:], crypto.SHA256)
+	if err != nil {
+		return r, err
+	}
+	r.Proof = &startProof{Request: encoded, Signature: signature, Certificate: identity.Leaf.Raw}
+	return r, nil
 }
 
-// proven returns the request that the node itself has signed with its certificate of the cluster c.
-func (r startRequest) proven(c state.Cluster) (own startRequest, err error) {
+// verify checks that the proof was signed by the node that it registers, with a certificate issued
+// by the cluster. It returns the signed copy of the request.
+func (r startRequest) verify(cluster state.Cluster) (startRequest, error) {
 	if r.Proof == nil {
-		return own, errors.New("no proof")
+		return startRequest{}, errors.New("the request is not signed")
 	}
 	cert, err := x509.ParseCertificate(r.Proof.Certificate)
 	if err != nil {
-		return own, err
+		return startRequest{}, err
 	}
-	roots, err := ca.Roots(c.CACert)
+	roots, err := ca.Roots(cluster.CACert)
 	if err != nil {
-		return own, err
+		return startRequest{}, err
 	}
-	node, err := ca.Verify(roots, c.ID, []*x509.Certificate{cert}, time.Now(), x509.ExtKeyUsageClientAuth)
-	if err == nil {
-		err = cert.CheckSignature(x509.ECDSAWithSHA256, r.Proof.Request, r.Proof.Signature)
+	signer, err := ca.Verify(roots, cluster.ID, []*x509.Certificate{cert}, time.Now(), x509.ExtKeyUsageClientAuth)
+	if err != nil {
+		return startRequest{}, err
 	}
-	if err == nil {
-		err = json.Unmarshal(r.Proof.Request, &own)
+	if err := cert.CheckSignature(x509.ECDSAWithSHA256, r.Proof.Request, r.Proof.Signature); err != nil {
+		return startRequest{}, err
 	}
-	if err == nil && own.Start.ID != node {
-		err = errors.New("signed by " + node)
+
+	var signed startRequest
+	if err := json.Unmarshal(r.Proof.Request, &signed); err != nil {
+		return startRequest{}, err
 	}
-	return own, err
+	if signed.Start.ID != signer {
+		return startRequest{}, fmt.Errorf("the request for %s is signed by %s", signed.Start.ID, signer)
+	}
+	return signed, nil
 }

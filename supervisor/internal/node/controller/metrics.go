@@ -2,32 +2,39 @@ package controller
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metrics exports what an Agent knows of the cluster. It reads all values from memory.
-type metrics struct{ *Agent }
+// collector exports the cluster's leadership and membership as Prometheus gauges. It reads all
+// values from memory.
+type collector struct{ *Agent }
 
-// Collector returns a collector for the state of the cluster.
-func (a *Agent) Collector() prometheus.Collector { return metrics{a} }
+// Collector returns a Prometheus collector for the status of the cluster.
+func (a *Agent) Collector() prometheus.Collector { return collector{a} }
 
-// Describe implements prometheus.Collector: the leader has more series than others.
-func (metrics) Describe(chan<- *prometheus.Desc) {}
+// Describe implements prometheus.Collector. It sends no descriptors, which makes the collector
+// unchecked, because the set of metrics depends on whether the node is the leader.
+func (collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
-func (a metrics) Collect(out chan<- prometheus.Metric) {
-	gauge := func(name, help string, v float64) {
-		out <- prometheus.MustNewConstMetric(prometheus.NewDesc("bulkhead_cluster_"+name, help, nil, nil), prometheus.GaugeValue, v)
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	gauge := func(name, help string, value float64) {
+		desc := prometheus.NewDesc("bulkhead_cluster_"+name, help, nil, nil)
+		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value)
 	}
-	l := a.present.Load()
-	gauge("has_leader", "1 while this node knows the cluster's leader.", bit(a.raft.Status().Leader != ""))
-	gauge("is_leader", "1 while this node leads the cluster.", bit(l != nil))
-	if l != nil {
-		members := ids(a.raft.State().View().Nodes())
-		gauge("nodes", "Members; leader only.", float64(len(members)))
-		gauge("nodes_alive", "Members that may hold a lease; leader only.", float64(len(members)-len(l.table.Expired(a.cfg.Clock.Now(), members))))
-		gauge("unplaced_tenants", "Tenants that no node can take; leader only.", float64(len(l.unassigned())))
+	l := c.currentTerm.Load()
+	gauge("has_leader", "1 if this node is following a leader or is the leader.", boolToFloat(c.raft.Status().Leader != ""))
+	gauge("is_leader", "1 if this node is the cluster leader.", boolToFloat(l != nil))
+	if l == nil {
+		return
 	}
+
+	members := nodeIDs(c.raft.State().View().Nodes())
+	expired := l.leases.Expired(c.cfg.Clock.Now(), members)
+	gauge("nodes", "Number of cluster members. Exported only by the leader.", float64(len(members)))
+	gauge("nodes_alive", "Members whose lease has not expired. Exported only by the leader.", float64(len(members)-len(expired)))
+	gauge("unplaced_tenants", "Tenants that cannot be placed on any node. Exported only by the leader.",
+		float64(len(l.placementProblems())))
 }
 
-func bit(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

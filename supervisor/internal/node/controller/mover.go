@@ -10,91 +10,98 @@ import (
 	"go.uber.org/zap"
 )
 
-// moveRound limits how long a list of planned moves is used before it is computed
-// again.
-const moveRound = 5 * time.Second
+const (
+	moveCheckInterval = time.Second      // between two checks for tenants that should move
+	maxMovePlanAge    = 5 * time.Second  // a list of planned moves is recomputed after this time
+	moveRetryDelay    = 10 * time.Second // before a failed move is attempted again
+)
 
-// mover executes planned moves of tenants, one at a time: those from draining nodes
-// first, then those that balance the load.
+// mover executes planned moves of tenants, one at a time. Required moves, such as those off a
+// draining node, take precedence over moves that balance the load.
 type mover struct {
-	*leadership
-	balance  placement.Balancer
-	deferred map[departure]time.Duration // moves that failed -> when to try again
+	*leaderTerm
+	balancer placement.Balancer
+	retryAt  map[moveKey]time.Duration // earliest time for the next attempt of each failed move
 }
 
-// departure identifies a tenant's planned move away from a node.
-type departure struct {
+// moveKey identifies a tenant's planned move away from a node.
+type moveKey struct {
 	tenant bulkhead.TenantID
 	from   string
 }
 
-func newMover(l *leadership) *mover {
-	return &mover{leadership: l, deferred: map[departure]time.Duration{}}
+func newMover(l *leaderTerm) *mover {
+	return &mover{leaderTerm: l, retryAt: map[moveKey]time.Duration{}}
 }
 
 func (m *mover) run(ctx context.Context) {
-	every(ctx, upkeepEvery, func() bool {
-		m.round(ctx)
+	repeat(ctx, moveCheckInterval, func() bool {
+		m.planAndMove(ctx)
 		return true
 	})
 }
 
-func (m *mover) round(ctx context.Context) {
+// planAndMove computes the moves that are due and executes them until the plan becomes stale.
+func (m *mover) planAndMove(ctx context.Context) {
 	now := m.cfg.Clock.Now()
-	m.reports.age(now)
+	m.reports.updateLoads(now)
 	view := m.raft.State().View()
-	f := m.facts(view, now)
-	moves, stuck := placement.Relocate(f)
-	m.note(&m.stuck, stuck)
+	input := m.placementInput(view, now)
+	moves, unmovable := placement.Relocate(input)
+	m.recordProblems(&m.unmovable, unmovable)
+
 	if len(moves) == 0 {
-		if move, ok := m.balance.Next(f, now); ok {
-			m.move(ctx, move)
+		if move, ok := m.balancer.Next(input, now); ok {
+			m.moveTenant(ctx, move)
 		}
 		return
 	}
 	for _, move := range moves {
-		if ctx.Err() != nil || m.cfg.Clock.Now()-now > moveRound || m.raft.State().View().NodesRev() != view.NodesRev() {
+		planIsStale := m.cfg.Clock.Now()-now > maxMovePlanAge || m.raft.State().View().NodesRev() != view.NodesRev()
+		if planIsStale || ctx.Err() != nil {
 			return
 		}
-		if m.deferred[departure{move.Tenant, move.From}] <= m.cfg.Clock.Now() {
-			m.move(ctx, move)
+		if m.retryAt[moveKey{move.Tenant, move.From}] <= m.cfg.Clock.Now() {
+			m.moveTenant(ctx, move)
 		}
 	}
 }
 
-// move asks the tenant's node to release the tenant, then assigns it to the other node.
-// If a step fails or the node dies, the placer or the next round finishes the work.
-func (m *mover) move(ctx context.Context, move command.Move) {
-	delete(m.deferred, departure{move.Tenant, move.From})
-	if err := m.release(ctx, move); err != nil {
-		m.deferred[departure{move.Tenant, move.From}] = m.cfg.Clock.Now() + deferMove
-		m.cfg.Log.Warn("planned move of a tenant", zap.String("tenant", string(move.Tenant)),
+// moveTenant asks the tenant's node to release the tenant and then assigns it to the destination. If
+// a step fails or the node dies, the placer or a later plan completes the move.
+func (m *mover) moveTenant(ctx context.Context, move command.Move) {
+	key := moveKey{move.Tenant, move.From}
+	delete(m.retryAt, key)
+	if err := m.requestRelease(ctx, move); err != nil {
+		m.retryAt[key] = m.cfg.Clock.Now() + moveRetryDelay
+		m.cfg.Log.Warn("failed to release a tenant for a planned move", zap.String("tenant", string(move.Tenant)),
 			zap.String("from", move.From), zap.String("to", move.To), zap.Error(err))
 		return
 	}
-	if err := m.assign(ctx, []command.Move{move}); err != nil {
-		m.cfg.Log.Warn("assign a tenant that was let go", zap.String("tenant", string(move.Tenant)), zap.Error(err))
+	if err := m.assignTenants(ctx, []command.Move{move}); err != nil {
+		m.cfg.Log.Warn("failed to assign a released tenant", zap.String("tenant", string(move.Tenant)), zap.Error(err))
 	}
 }
 
-// release asks the tenant's node to release the tenant. It returns early if the node's
-// lease expires.
-func (m *mover) release(ctx context.Context, move command.Move) error {
+// requestRelease asks the tenant's node to release the tenant. It gives up early if the node's lease
+// expires.
+func (m *mover) requestRelease(ctx context.Context, move command.Move) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.ReleaseTimeout+callTimeout)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() {
-		in := releaseTenant{Tenant: move.Tenant, To: move.To, Timeout: m.cfg.ReleaseTimeout}
-		done <- m.cfg.Peers.Call(ctx, move.From, callReleaseTenant, in, new(nothing))
+		req := releaseTenantRequest{Tenant: move.Tenant, To: move.To, Timeout: m.cfg.ReleaseTimeout}
+		done <- m.cfg.Peers.Call(ctx, move.From, callReleaseTenant, req, new(emptyMessage))
 	}()
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case err := <-done:
 			return err
-		case <-look.C:
-			if len(m.table.Expired(m.cfg.Clock.Now(), []string{move.From})) > 0 {
+		case <-ticker.C:
+			if m.hasLeaseExpired(move.From, m.cfg.Clock.Now()) {
 				cancel()
 			}
 		}

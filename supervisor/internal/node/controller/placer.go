@@ -12,142 +12,163 @@ import (
 	"go.uber.org/zap"
 )
 
-// placer assigns tenants whose node is gone to another node. It has no other task, so
-// that nothing delays it.
+const (
+	// newLeaderGracePeriod limits how long a new leader waits for a renewal from every node before
+	// it places tenants.
+	newLeaderGracePeriod = 2 * time.Second
+	placementRetryDelay  = time.Second // before tenants that fit on no node are tried again
+	maxMovesPerCommand   = 500
+)
+
+// placer assigns a node to new tenants and to tenants whose node has lost its lease. It runs in its
+// own goroutine so that no other task delays a failover.
 type placer struct {
-	*leadership
-	gone  []string      // nodes without a lease at the last look
-	quiet []string      // nodes without recent contact at the last look
-	nodes uint64        // NodesRev at the last look
-	seen  uint64        // index of the state at the last look
-	due   bool          // a tenant may be without a node
-	retry time.Duration // when to try again to place the remaining tenants; 0 = none remain
+	*leaderTerm
+
+	// The following four fields record the result of the previous check.
+	expiredNodes []string // nodes whose lease had expired
+	silentNodes  []string // nodes without a recent renewal
+	nodesRev     uint64   // revision of the node list
+	stateIndex   uint64   // Raft index of the state
+
+	placementDue bool          // some tenant may need a node
+	retryAt      time.Duration // when to retry the tenants that could not be placed; 0 if there are none
 }
 
-func newPlacer(l *leadership) *placer {
-	return &placer{leadership: l, due: true}
+func newPlacer(l *leaderTerm) *placer {
+	return &placer{leaderTerm: l, placementDue: true}
 }
 
 func (p *placer) run(ctx context.Context) {
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
 	for ctx.Err() == nil {
-		p.look(ctx)
+		p.placeIfDue(ctx)
 		select {
-		case <-tick.C:
-		case <-p.wake:
+		case <-ticker.C:
+		case <-p.wakePlacer:
 		case <-ctx.Done():
 		}
 	}
 }
 
-func (p *placer) look(ctx context.Context) {
+func (p *placer) placeIfDue(ctx context.Context) {
 	now := p.cfg.Clock.Now()
-	if p.stoodStill(now) {
+	if p.hasStalled(now) {
 		return
 	}
 	view := p.raft.State().View()
-	p.notice(view, now)
-	if (p.due || p.retry != 0 && now >= p.retry) && p.settled(now) {
-		p.place(ctx, view, now)
+	p.detectChanges(view, now)
+
+	retryDue := p.retryAt != 0 && now >= p.retryAt
+	if (p.placementDue || retryDue) && p.isReady(now) {
+		p.placeTenants(ctx, view, now)
 	}
 }
 
-// settled reports whether placement may begin. A new leader waits until it has heard
-// from every node, or settleFor has passed. Otherwise it would assign all tenants to
-// the first nodes that renew.
-func (p *placer) settled(now time.Duration) bool {
-	unheard := slices.DeleteFunc(slices.Clone(p.quiet), func(n string) bool { return slices.Contains(p.gone, n) })
-	return len(unheard) == 0 || now-p.began >= settleFor
+// isReady reports whether placement may begin. A new leader waits until every node has renewed its
+// lease or lost it, or until newLeaderGracePeriod has passed. Otherwise it would assign all tenants
+// to the first nodes that renew.
+func (p *placer) isReady(now time.Duration) bool {
+	waitingForNode := slices.ContainsFunc(p.silentNodes, func(node string) bool { return !slices.Contains(p.expiredNodes, node) })
+	return !waitingForNode || now-p.startedAt >= newLeaderGracePeriod
 }
 
-func (p *placer) quietNodes(view *state.View, now time.Duration) []string {
-	return slices.DeleteFunc(ids(view.Nodes()), func(n string) bool { return !p.silent(n, now) })
-}
+// detectChanges sets placementDue if the nodes or tenants have changed such that a tenant may need
+// a node. It is cheap enough to run on every tick.
+func (p *placer) detectChanges(view *state.View, now time.Duration) {
+	nodes := nodeIDs(view.Nodes())
+	expired := p.leases.Expired(now, nodes)
+	silent := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !p.isSilent(node, now) })
+	if !slices.Equal(expired, p.expiredNodes) || !slices.Equal(silent, p.silentNodes) || view.NodesRev() != p.nodesRev {
+		p.recordLostLeases(expired, now)
+		p.expiredNodes = expired
+		p.silentNodes = silent
+		p.nodesRev = view.NodesRev()
+		p.placementDue = true
+	}
 
-// notice sets due if a tenant may need a node. It is cheap enough to run often.
-func (p *placer) notice(view *state.View, now time.Duration) {
-	gone := p.table.Expired(now, ids(view.Nodes()))
-	if !slices.Equal(gone, p.gone) {
-		p.lost(gone, now)
-		p.gone, p.due = gone, true
-	}
-	if quiet := p.quietNodes(view, now); !slices.Equal(quiet, p.quiet) {
-		p.quiet, p.due = quiet, true
-	}
-	if rev := view.NodesRev(); rev != p.nodes {
-		p.nodes, p.due = rev, true
-	}
-	known := view.Changes(p.seen, func(_ []bulkhead.KeyID, tenants []bulkhead.TenantID, _ bool) {
-		for _, id := range tenants {
-			if t, ok := view.Tenant(id); ok && (t.Assigned == "" || slices.Contains(gone, t.Assigned)) {
-				p.due = true
+	historyIsComplete := view.Changes(p.stateIndex, func(_ []bulkhead.KeyID, changed []bulkhead.TenantID, _ bool) {
+		for _, id := range changed {
+			tenant, ok := view.Tenant(id)
+			if ok && (tenant.Assigned == "" || slices.Contains(expired, tenant.Assigned)) {
+				p.placementDue = true
 			}
 		}
 	})
-	p.seen, p.due = view.Index(), p.due || !known
+	if !historyIsComplete {
+		p.placementDue = true
+	}
+	p.stateIndex = view.Index()
 }
 
-func (p *placer) lost(gone []string, now time.Duration) {
+// recordLostLeases records and logs the nodes whose lease has expired since the previous check.
+func (p *placer) recordLostLeases(expired []string, now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, n := range gone {
-		if !slices.Contains(p.gone, n) {
-			p.lostAt[n] = now
-			p.cfg.Log.Warn("node has no lease any more; its tenants go to others", zap.String("node", n))
+	for _, node := range expired {
+		if !slices.Contains(p.expiredNodes, node) {
+			p.leaseLostAt[node] = now
+			p.cfg.Log.Warn("a node's lease has expired; moving its tenants to other nodes", zap.String("node", node))
 		}
 	}
 }
 
-// place assigns tenants to nodes, after a majority has confirmed that this node still
-// leads.
-func (p *placer) place(ctx context.Context, view *state.View, now time.Duration) {
-	moves, unplaced := placement.Plan(p.facts(view, now))
-	p.note(&p.unplaced, unplaced)
-	p.due, p.retry = false, 0
+// placeTenants plans the assignments and commits them after a majority has confirmed that this node
+// is still the leader.
+func (p *placer) placeTenants(ctx context.Context, view *state.View, now time.Duration) {
+	moves, unplaced := placement.Plan(p.placementInput(view, now))
+	p.recordProblems(&p.unplaced, unplaced)
+	p.placementDue = false
+	p.retryAt = 0
 	if len(unplaced) > 0 {
-		p.retry = now + retryEvery
+		p.retryAt = now + placementRetryDelay
 	}
 	if len(moves) == 0 {
 		return
 	}
-	if err := p.confirm(ctx); err != nil {
-		p.due = true
+
+	if err := p.confirmLeadership(ctx); err != nil {
+		p.placementDue = true
 		return
 	}
-	for chunk := range slices.Chunk(moves, maxMoves) {
-		if err := p.assign(ctx, chunk); err != nil {
-			p.due = true
-			p.cfg.Log.Warn("assign tenants", zap.Int("tenants", len(chunk)), zap.Error(err))
+	for chunk := range slices.Chunk(moves, maxMovesPerCommand) {
+		if err := p.assignTenants(ctx, chunk); err != nil {
+			p.placementDue = true
+			p.cfg.Log.Warn("failed to assign tenants", zap.Int("tenants", len(chunk)), zap.Error(err))
 			return
 		}
 	}
 }
 
-func (l *leadership) assign(ctx context.Context, moves []command.Move) error {
-	ctx, cancel := context.WithTimeout(ctx, proposeFor)
+// assignTenants commits the moves in one command. It fails if this node is no longer the leader.
+func (l *leaderTerm) assignTenants(ctx context.Context, moves []command.Move) error {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	if _, err := l.raft.ProposeAsLeader(ctx, &command.Assign{Moves: moves}); err != nil {
 		return err
 	}
-	for _, m := range moves {
-		l.cfg.Log.Info("tenant assigned", zap.String("tenant", string(m.Tenant)), zap.String("from", m.From), zap.String("to", m.To))
+	for _, move := range moves {
+		l.cfg.Log.Info("tenant assigned", zap.String("tenant", string(move.Tenant)), zap.String("from", move.From),
+			zap.String("to", move.To))
 	}
 	return nil
 }
 
-// note stores why tenants cannot be placed, for Status, and logs new reasons.
-func (l *leadership) note(where *map[string]string, list []placement.Unplaced) {
-	next := make(map[string]string, len(list))
-	for _, u := range list {
-		next[string(u.Tenant)] = u.Reason
+// recordProblems replaces *reasons, which Status reports, with the reasons why tenants cannot be
+// placed. It logs each reason that is new.
+func (l *leaderTerm) recordProblems(reasons *map[bulkhead.TenantID]string, problems []placement.Unplaced) {
+	updated := make(map[bulkhead.TenantID]string, len(problems))
+	for _, problem := range problems {
+		updated[problem.Tenant] = problem.Reason
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for id, reason := range next {
-		if (*where)[id] != reason {
-			l.cfg.Log.Warn("no node can take a tenant", zap.String("tenant", id), zap.String("reason", reason))
+	for id, reason := range updated {
+		if (*reasons)[id] != reason {
+			l.cfg.Log.Warn("a tenant cannot be placed on any node", zap.String("tenant", string(id)), zap.String("reason", reason))
 		}
 	}
-	*where = next
+	*reasons = updated
 }

@@ -1,8 +1,8 @@
 package controller
 
 import (
+	"cmp"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -12,160 +12,182 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// reports contains what the nodes have reported to this leader.
-type reports struct {
-	mu    sync.Mutex
-	nodes map[string]*nodeReport
-	loads map[bulkhead.TenantID]float64 // requests in flight, averaged over loadMemory
-	aged  time.Duration                 // when loads were last averaged
+// loadWindow is the time constant of the moving average of a tenant's load.
+const loadWindow = 10 * time.Minute
+
+// reportStore holds the status that the nodes have reported to the leader in the current term.
+type reportStore struct {
+	mu             sync.Mutex
+	nodes          map[string]*nodeReport
+	loads          map[bulkhead.TenantID]float64 // moving average of the requests in flight
+	loadsUpdatedAt time.Duration
 }
 
+// nodeReport is the accumulated status of one node.
 type nodeReport struct {
-	last    renewal
-	tenants map[bulkhead.TenantID]TenantReport
-	differs []string // sections of the state in which it differed from the leader when last compared
+	lastRenewal      renewRequest // without its Reports, which are merged into tenants
+	tenants          map[bulkhead.TenantID]TenantReport
+	divergedSections []string // sections of the state whose checksum differed from the leader's
 }
 
-func newReports() *reports {
-	return &reports{nodes: map[string]*nodeReport{}, loads: map[bulkhead.TenantID]float64{}}
+func newReportStore() *reportStore {
+	return &reportStore{nodes: map[string]*nodeReport{}, loads: map[bulkhead.TenantID]float64{}}
 }
 
-// take stores the reports of a renewal. A renewal contains only changes. So if the
-// earlier reports went to another leadership or came from an earlier process, take
-// drops what it has of the node.
-func (r *reports) take(node, leadership string, in renewal) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	n := r.nodes[node]
-	if n == nil || n.last.Boot != in.Boot || in.Leadership != leadership {
-		n = &nodeReport{tenants: map[bulkhead.TenantID]TenantReport{}}
-		r.nodes[node] = n
+// record merges a renewal into the node's status. A renewal contains only changes, so the stored
+// status is discarded if the node has restarted or has sent its earlier reports to another term.
+func (s *reportStore) record(node, termID string, req renewRequest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stored := s.nodes[node]
+	if stored == nil || stored.lastRenewal.Boot != req.Boot || req.TermID != termID {
+		stored = &nodeReport{tenants: map[bulkhead.TenantID]TenantReport{}}
+		s.nodes[node] = stored
 	}
-	for _, t := range in.Reports {
-		n.tenants[t.Tenant] = t
+	for _, report := range req.Reports {
+		stored.tenants[report.Tenant] = report
 	}
-	in.Reports = nil
-	n.last = in
+	req.Reports = nil
+	stored.lastRenewal = req
 }
 
-// compare compares checksums of a node's state with the leader's at the same index. It
-// returns the sections that differ if they are not the same as last time.
-func (r *reports) compare(node string, theirs, own []state.Checksums) (news []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	n := r.nodes[node]
-	for _, a := range theirs {
-		for _, b := range own {
-			if a.Index != b.Index {
+// compareChecksums compares the checksums of a node's state with the leader's at the same Raft
+// index. It returns the differing sections, or nil if they are unchanged since the last comparison.
+func (s *reportStore) compareChecksums(node string, nodeChecksums, leaderChecksums []state.Checksums) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stored := s.nodes[node]
+	var newlyDiverged []string
+	for _, theirs := range nodeChecksums {
+		for _, ours := range leaderChecksums {
+			if theirs.Index != ours.Index {
 				continue
 			}
-			if differs := a.Diff(b); !slices.Equal(differs, n.differs) {
-				n.differs, news = differs, differs
+			if diverged := theirs.Diff(ours); !slices.Equal(diverged, stored.divergedSections) {
+				stored.divergedSections = diverged
+				newlyDiverged = diverged
 			}
 		}
 	}
-	return news
+	return newlyDiverged
 }
 
-// differs returns the sections of the state in which the node differs from the leader.
-func (r *reports) differs(node string) []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if n := r.nodes[node]; n != nil {
-		return n.differs
+// divergedSections returns the sections of the state in which the node differs from the leader.
+func (s *reportStore) divergedSections(node string) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if stored := s.nodes[node]; stored != nil {
+		return stored.divergedSections
 	}
 	return nil
 }
 
-// resting returns the targets that rest on the node, as wire.NodeStatus has them.
-func (r *reports) resting(node string) (list []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if n := r.nodes[node]; n != nil {
-		for id, t := range n.tenants {
-			for _, target := range t.CoolingDown {
-				list = append(list, string(id)+"/"+target)
+// targetsInCooldown returns the route targets that are in cooldown on the node, sorted, as
+// TENANT/PROVIDER/MODEL.
+func (s *reportStore) targetsInCooldown(node string) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stored := s.nodes[node]
+	if stored == nil {
+		return nil
+	}
+
+	var targets []string
+	for id, report := range stored.tenants {
+		for _, target := range report.CoolingDown {
+			targets = append(targets, string(id)+"/"+target)
+		}
+	}
+	slices.Sort(targets)
+	return targets
+}
+
+// failingTenants returns the tenants that have a damaged journal or whose worker fails to start on
+// the assigned node.
+func (s *reportStore) failingTenants(view *state.View) []wire.Unassigned {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var failing []wire.Unassigned
+	for node, stored := range s.nodes {
+		for id, report := range stored.tenants {
+			if report.Damage != "" {
+				failing = append(failing, wire.Unassigned{Tenant: id, Reason: "log_damaged: " + report.Damage})
+			}
+			tenant, _ := view.Tenant(id)
+			if report.StartError != "" && tenant.Assigned == node {
+				failing = append(failing, wire.Unassigned{
+					Tenant: id,
+					Reason: "its worker on " + node + " does not start: " + report.StartError,
+				})
 			}
 		}
 	}
-	slices.Sort(list)
-	return list
+	sortByTenant(failing)
+	return failing
 }
 
-// failing returns the tenants whose workers do not start on the nodes that should run them.
-func (r *reports) failing(view *state.View) (list []wire.Unassigned) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for node, n := range r.nodes {
-		for id, t := range n.tenants {
-			if t.Damage != "" {
-				list = append(list, wire.Unassigned{Tenant: id, Reason: "log_damaged: " + t.Damage})
-			}
-			if is, _ := view.Tenant(id); t.StartError != "" && is.Assigned == node {
-				list = append(list, wire.Unassigned{Tenant: id, Reason: "its worker on " + node + " does not start: " + t.StartError})
-			}
-		}
-	}
-	slices.SortFunc(list, func(a, b wire.Unassigned) int { return strings.Compare(string(a.Tenant), string(b.Tenant)) })
-	return list
+func sortByTenant(problems []wire.Unassigned) {
+	slices.SortStableFunc(problems, func(a, b wire.Unassigned) int { return cmp.Compare(a.Tenant, b.Tenant) })
 }
 
-func (r *reports) node(id string) (renewal, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	n := r.nodes[id]
-	if n == nil {
-		return renewal{}, false
+// lastRenewal returns the node's latest renewal, or false if it has sent none in this term.
+func (s *reportStore) lastRenewal(node string) (renewRequest, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stored := s.nodes[node]
+	if stored == nil {
+		return renewRequest{}, false
 	}
-	return n.last, true
+	return stored.lastRenewal, true
 }
 
-// age updates the average loads of the tenants.
-func (r *reports) age(now time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	share := min(1, float64(now-r.aged)/float64(loadMemory))
-	r.aged = now
-	seen := map[bulkhead.TenantID]float64{}
-	for _, n := range r.nodes {
-		for id, t := range n.tenants {
-			seen[id] += float64(t.InFlight)
+// updateLoads folds the reported numbers of requests in flight into each tenant's moving average.
+func (s *reportStore) updateLoads(now time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	weight := min(1, float64(now-s.loadsUpdatedAt)/float64(loadWindow))
+	s.loadsUpdatedAt = now
+
+	inFlight := map[bulkhead.TenantID]float64{}
+	for _, stored := range s.nodes {
+		for id, report := range stored.tenants {
+			inFlight[id] += float64(report.InFlight)
 		}
 	}
-	for id, inFlight := range seen {
-		old, known := r.loads[id]
-		if !known {
-			old = inFlight
+	for id, current := range inFlight {
+		average, ok := s.loads[id]
+		if !ok {
+			average = current
 		}
-		r.loads[id] = old + (inFlight-old)*share
+		s.loads[id] = average + (current-average)*weight
 	}
-	for id := range r.loads {
-		if _, ok := seen[id]; !ok {
-			delete(r.loads, id)
+	for id := range s.loads {
+		if _, ok := inFlight[id]; !ok {
+			delete(s.loads, id)
 		}
 	}
 }
 
-// describe adds to t what the nodes reported about the tenant. It returns whether the
-// tenant's worker runs.
-func (r *reports) describe(t *placement.Tenant) (running bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	t.Load = r.loads[t.ID]
-	t.Positions = map[string]placement.Position{}
-	for node, n := range r.nodes {
-		rep, ok := n.tenants[t.ID]
+// fillTenant adds the reported load and journal positions to tenant. It returns whether the tenant's
+// worker is running on some node.
+func (s *reportStore) fillTenant(tenant *placement.Tenant) (running bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	tenant.Load = s.loads[tenant.ID]
+	tenant.Positions = map[string]placement.Position{}
+	for node, stored := range s.nodes {
+		report, ok := stored.tenants[tenant.ID]
 		if !ok {
 			continue
 		}
-		if rep.Position != nil {
-			t.Positions[node] = *rep.Position
+		if report.Position != nil {
+			tenant.Positions[node] = *report.Position
 		}
-		if rep.Repairing {
-			t.Repairing = append(t.Repairing, node)
+		if report.Repairing {
+			tenant.Repairing = append(tenant.Repairing, node)
 		}
-		t.Busy = t.Busy || rep.InFlight > 0
-		running = running || rep.Running
+		tenant.Busy = tenant.Busy || report.InFlight > 0
+		running = running || report.Running
 	}
 	return running
 }

@@ -15,44 +15,43 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Whatever changes and whoever leads, after a few renewals the leader knows what
-// the node knows.
-func TestDeltasAddUp(t *testing.T) {
+// The leader's view converges on the node's despite size limits, lost responses and a new leader.
+func TestIncrementalReportsConverge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		truth := map[bulkhead.TenantID]TenantReport{}
-		for i := range maxReports + 100 {
+		for i := range maxReportsPerRenewal + 100 {
 			id := bulkhead.TenantID(fmt.Sprintf("t%04d", i))
 			truth[id] = TenantReport{Tenant: id, InFlight: i, Position: &placement.Position{Epoch: 1, Seq: uint64(i)}}
 		}
-		d := deltas{read: func() (list []TenantReport, _ []string) {
+		d := reportTracker{collect: func() (list []TenantReport, _ []string) {
 			for _, r := range truth {
 				list = append(list, r)
 			}
 			return list, nil
 		}}
-		renew := func(r *reports, id string, lost bool) int {
-			time.Sleep(readEvery)
-			in := renewal{Boot: "b"}
-			d.next(&in)
-			r.take("n1", id, in)
+		renew := func(r *reportStore, id string, lost bool) int {
+			time.Sleep(collectInterval)
+			in := renewRequest{Boot: "b"}
+			d.addChanges(&in)
+			r.record("n1", id, in)
 			if !lost {
-				d.took(id, in)
+				d.acknowledge(id, in)
 			}
 			return len(in.Reports)
 		}
-		check := func(r *reports) {
+		check := func(r *reportStore) {
 			t.Helper()
 			for id, want := range truth {
 				p := placement.Tenant{ID: id}
-				r.describe(&p)
+				r.fillTenant(&p)
 				if p.Positions["n1"] != *want.Position || p.Busy != (want.InFlight > 0) {
 					t.Fatalf("%s: %+v, want %+v", id, p, want)
 				}
 			}
 		}
-		first := newReports()
+		first := newReportStore()
 		for range 4 {
-			if n := renew(first, "first", false); n > maxReports {
+			if n := renew(first, "first", false); n > maxReportsPerRenewal {
 				t.Fatalf("%d reports in one renewal", n)
 			}
 		}
@@ -62,18 +61,19 @@ func TestDeltasAddUp(t *testing.T) {
 		}
 		truth["t0001"] = TenantReport{Tenant: "t0001", Position: &placement.Position{Epoch: 2, Seq: 9}}
 		delete(truth, "t0002")
-		if n := renew(first, "first", true); n != 2 { // the answer is lost
+		if n := renew(first, "first", true); n != 2 { // the response is lost
 			t.Errorf("%d reports of two changes", n)
 		}
 		if n := renew(first, "first", false); n != 2 {
-			t.Errorf("%d reports after a lost answer, want the same two", n)
+			t.Errorf("%d reports after a lost response, want the same two", n)
 		}
 		check(first)
 		p := placement.Tenant{ID: "t0002"}
-		if first.describe(&p); len(p.Positions) != 0 {
-			t.Errorf("a copy that is gone is still known: %v", p.Positions)
+		first.fillTenant(&p)
+		if len(p.Positions) != 0 {
+			t.Errorf("the leader still lists a deleted replica: %v", p.Positions)
 		}
-		second := newReports()
+		second := newReportStore()
 		for range 5 {
 			renew(second, "second", false)
 		}
@@ -81,59 +81,58 @@ func TestDeltasAddUp(t *testing.T) {
 	})
 }
 
-// TestRestingTargets: the leader knows which targets rest on which node, as of the last
-// report.
-func TestRestingTargets(t *testing.T) {
-	r := newReports()
+func TestTargetsInCooldownFollowTheLatestReport(t *testing.T) {
+	r := newReportStore()
 	report := func(targets ...string) {
-		r.take("n1", "x", renewal{Boot: "b", Leadership: "x", Reports: []TenantReport{{Tenant: "acme", CoolingDown: targets}}})
+		r.record("n1", "x", renewRequest{Boot: "b", TermID: "x", Reports: []TenantReport{{Tenant: "acme", CoolingDown: targets}}})
 	}
 	report("main/small", "main/big")
-	if got := r.resting("n1"); !slices.Equal(got, []string{"acme/main/big", "acme/main/small"}) || r.resting("n2") != nil {
-		t.Errorf("resting: %q", got)
+	if got := r.targetsInCooldown("n1"); !slices.Equal(got, []string{"acme/main/big", "acme/main/small"}) || r.targetsInCooldown("n2") != nil {
+		t.Errorf("in cooldown: %q", got)
 	}
-	if report(); len(r.resting("n1")) != 0 {
-		t.Error("a target that serves again still rests")
+	report()
+	if len(r.targetsInCooldown("n1")) != 0 {
+		t.Error("a recovered target is still listed as in cooldown")
 	}
 	if (TenantReport{CoolingDown: []string{"a/b"}}).equal(TenantReport{}) {
 		t.Error("a change is not reported")
 	}
 }
 
-func TestLoadIsALongAverage(t *testing.T) {
-	r := newReports()
+func TestTenantLoadIsASlowMovingAverage(t *testing.T) {
+	r := newReportStore()
 	report := func(inFlight int) {
-		r.take("n1", "x", renewal{Boot: "b", Leadership: "x", Reports: []TenantReport{{Tenant: "acme", InFlight: inFlight}}})
+		r.record("n1", "x", renewRequest{Boot: "b", TermID: "x", Reports: []TenantReport{{Tenant: "acme", InFlight: inFlight}}})
 	}
 	load := func() float64 {
 		p := placement.Tenant{ID: "acme"}
-		r.describe(&p)
+		r.fillTenant(&p)
 		return p.Load
 	}
 	now := time.Hour
-	r.age(now)
+	r.updateLoads(now)
 	report(10)
-	r.age(now + time.Second)
+	r.updateLoads(now + time.Second)
 	if load() != 10 {
-		t.Errorf("load %v at first sight, want what is seen", load())
+		t.Errorf("load %v after the first report, want 10", load())
 	}
 	report(0)
 	for i := range 60 {
-		r.age(now + time.Duration(i+2)*time.Second)
+		r.updateLoads(now + time.Duration(i+2)*time.Second)
 	}
 	if l := load(); l < 8 || l >= 10 {
 		t.Errorf("load %v a minute after the last request", l)
 	}
 }
 
-func TestStatusOnEveryNode(t *testing.T) {
+func TestFollowerReportsStatusWithAndWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 12)
+		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
 		f.nodes["n3"].crash()
 		time.Sleep(10 * time.Second)
-		st := f.nodes["n2"].steward.Status(t.Context())
+		st := f.nodes["n2"].controller.Status(t.Context())
 		if st.ID != "testing" || st.Node != "n2" || st.Leader != "n1" || st.Level != 1 || len(st.Nodes) != 3 {
 			t.Fatalf("status %+v", st)
 		}
@@ -145,17 +144,16 @@ func TestStatusOnEveryNode(t *testing.T) {
 			t.Errorf("dead node %+v", n3)
 		}
 		f.elect("")
-		st = f.nodes["n2"].steward.Status(t.Context())
+		st = f.nodes["n2"].controller.Status(t.Context())
 		if st.Leader != "" || len(st.Nodes) != 3 || st.Nodes[0].Alive {
 			t.Errorf("status without a leader %+v", st)
 		}
 	})
 }
 
-// A node whose state is not the leader's is named, with the section, until it is again.
-func TestStateThatDiffersIsNamed(t *testing.T) {
+func TestStatusNamesDivergedStateSectionsUntilTheyMatchAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 0)
+		f := newFakeCluster(t, 3, 0)
 		f.run()
 		at := func(index uint64, keys uint32) []state.Checksums {
 			return []state.Checksums{{Index: index, Sections: []state.SectionChecksum{{Name: "keys", Sum: keys}, {Name: "usage", Sum: 1}}}}
@@ -165,15 +163,19 @@ func TestStateThatDiffersIsNamed(t *testing.T) {
 			want            []string
 		}{
 			{at(4096, 7), nil, nil}, {at(4096, 7), at(4096, 7), nil},
-			{at(4096, 7), at(8192, 8), nil}, // the leader is not there yet
+			{at(4096, 7), at(8192, 8), nil}, // the leader has no checksum for this index yet
 			{append(at(4096, 7), at(8192, 7)...), at(8192, 8), []string{"keys"}},
 			{at(12288, 7), at(8192, 8), []string{"keys"}},
 			{at(12288, 7), at(12288, 7), nil},
 		} {
-			f.set(func() { f.nodes["n1"].sums, f.nodes["n3"].sums = c.leaders, c.theirs })
+			f.withLock(func() { f.nodes["n1"].checksums, f.nodes["n3"].checksums = c.leaders, c.theirs })
 			time.Sleep(5 * time.Second)
-			for _, n := range f.nodes["n2"].steward.Status(t.Context()).Nodes {
-				if want := c.want; n.ID == "n3" && !slices.Equal(n.StateDiffers, want) || n.ID != "n3" && n.StateDiffers != nil {
+			for _, n := range f.nodes["n2"].controller.Status(t.Context()).Nodes {
+				var want []string
+				if n.ID == "n3" {
+					want = c.want
+				}
+				if !slices.Equal(n.StateDiffers, want) {
 					t.Errorf("%s differs in %v, want %v", n.ID, n.StateDiffers, want)
 				}
 			}
@@ -181,10 +183,10 @@ func TestStateThatDiffersIsNamed(t *testing.T) {
 	})
 }
 
-func TestCollector(t *testing.T) {
+func TestOnlyLeaderExportsMembershipMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, 0)
-		f.must(&command.Apply{Upsert: objects("a")})
+		f := newFakeCluster(t, 3, 0)
+		f.mustApply(&command.Apply{Upsert: extraTenants("a")})
 		f.run()
 		time.Sleep(10 * time.Second)
 		read := func(id string) (lines []string) {

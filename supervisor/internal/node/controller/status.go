@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -14,134 +13,143 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// Status returns the state of the cluster as its leader sees it. It works on every
-// node. If no leader answers before ctx ends or a second has passed, it returns what
-// this node knows: members and assignments, with no node alive, and which nodes answer.
-func (s *Controller) Status(ctx context.Context) wire.ClusterStatus {
-	asked, cancel := context.WithTimeout(ctx, time.Second)
+// statusTimeout limits how long Status waits for the leader, and then for the other nodes.
+const statusTimeout = time.Second
+
+// Status returns the leader's view of the cluster. It can be called on any node. If no leader
+// responds within a second, Status falls back to the local state: it lists the members and their
+// assignments, marks no node as alive, and records which nodes respond to a probe.
+func (c *Controller) Status(ctx context.Context) wire.ClusterStatus {
+	leaderCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	var st wire.ClusterStatus
-	if err := s.callLeader(asked, callStatus, nothing{}, &st); err != nil {
-		st = s.ownStatus()
-		st.Leader = ""
-		s.probe(ctx, st.Nodes)
+	var status wire.ClusterStatus
+	if err := c.callLeader(leaderCtx, callStatus, emptyMessage{}, &status); err != nil {
+		status = c.localStatus()
+		status.Leader = ""
+		c.probeNodes(ctx, status.Nodes)
 	}
-	st.Node = s.cfg.Node
-	return st
+	status.Node = c.cfg.Node
+	return status
 }
 
-// probe notes which nodes answer this one, within a second. They need not lead.
-func (s *Controller) probe(ctx context.Context, nodes []wire.NodeStatus) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+// probeNodes calls all nodes concurrently and sets Responding for each node that replies in time.
+func (c *Controller) probeNodes(ctx context.Context, nodes []wire.NodeStatus) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	var all sync.WaitGroup
+	var probes sync.WaitGroup
 	for i := range nodes {
-		all.Go(func() {
-			err := s.cfg.Peers.Call(ctx, nodes[i].ID, callStatus, nothing{}, nil)
-			var answered *bulkhead.Error
-			nodes[i].Responding = err == nil || errors.As(err, &answered) && answered.Code == bulkhead.CodeNotLeader
+		probes.Go(func() {
+			err := c.cfg.Peers.Call(ctx, nodes[i].ID, callStatus, emptyMessage{}, nil)
+			nodes[i].Responding = err == nil || hasCode(err, bulkhead.CodeNotLeader)
 		})
 	}
-	all.Wait()
+	probes.Wait()
 }
 
-func (s *Controller) answerStatus(context.Context, string, nothing) (any, error) {
-	l := s.present.Load()
+func (c *Controller) handleStatus(context.Context, string, emptyMessage) (any, error) {
+	l := c.currentTerm.Load()
 	if l == nil {
-		return nil, notLeading()
+		return nil, notLeaderError()
 	}
-	return l.status(), nil
+	return l.leaderStatus(), nil
 }
 
-func (s *Controller) ownStatus() wire.ClusterStatus {
-	view, raft := s.raft.State().View(), s.raft.Status()
-	c, _ := view.Cluster()
-	st := wire.ClusterStatus{
-		ID: c.ID, Node: s.cfg.Node, Leader: raft.Leader, Term: raft.Term, Index: raft.CommitIndex, Level: c.Level,
+// localStatus returns the part of the cluster status that is available on every node.
+func (c *Controller) localStatus() wire.ClusterStatus {
+	view := c.raft.State().View()
+	raft := c.raft.Status()
+	info, _ := view.Cluster()
+	status := wire.ClusterStatus{
+		ID:               info.ID,
+		Node:             c.cfg.Node,
+		Leader:           raft.Leader,
+		Term:             raft.Term,
+		Index:            raft.CommitIndex,
+		Level:            info.Level,
 		FailureTolerance: raft.FailureTolerance,
 	}
-	for _, n := range view.Nodes() {
-		st.Nodes = append(st.Nodes, wire.NodeStatus{
-			ID: n.ID, Addr: n.Addr, Version: n.Version, Level: n.Level, Draining: n.Draining,
-			Leader: n.ID == raft.Leader, Voter: voter(raft.Members, n.ID), LastContactMS: -1, Tenants: len(view.AssignedTo(n.ID)),
+	for _, node := range view.Nodes() {
+		status.Nodes = append(status.Nodes, wire.NodeStatus{
+			ID:            node.ID,
+			Addr:          node.Addr,
+			Version:       node.Version,
+			Level:         node.Level,
+			Draining:      node.Draining,
+			Leader:        node.ID == raft.Leader,
+			Voter:         isVoter(raft.Members, node.ID),
+			LastContactMS: -1,
+			Tenants:       len(view.AssignedTo(node.ID)),
 		})
 	}
-	return st
+	return status
 }
 
-func voter(members []cluster.Member, id string) bool {
+func isVoter(members []cluster.Member, id string) bool {
 	return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == id && m.Voter })
 }
 
-func (l *leadership) status() wire.ClusterStatus {
-	st := l.ownStatus()
-	now, raft := l.cfg.Clock.Now(), l.raft.Status()
-	facts := l.facts(l.raft.State().View(), now)
-	lag := replicaLag(facts)
-	for i := range st.Nodes {
-		n := &st.Nodes[i]
-		if at, ok := l.table.ExpiresAt(n.ID); ok {
-			n.Alive = now < at
-			if ago, heard := l.table.SinceRenewal(n.ID, now); heard {
-				n.LastContactMS = ago.Milliseconds()
-				n.LeaseLeftMS = max(0, lease.TTL-ago).Milliseconds()
+// leaderStatus returns the local status extended with the leases and the nodes' reports.
+func (l *leaderTerm) leaderStatus() wire.ClusterStatus {
+	status := l.localStatus()
+	now := l.cfg.Clock.Now()
+	commitIndex := l.raft.Status().CommitIndex
+	view := l.raft.State().View()
+	input := l.placementInput(view, now)
+	lag := replicaLag(input)
+
+	for i := range status.Nodes {
+		node := &status.Nodes[i]
+		if expiresAt, ok := l.leases.ExpiresAt(node.ID); ok {
+			node.Alive = now < expiresAt
+			if elapsed, hasRenewed := l.leases.SinceRenewal(node.ID, now); hasRenewed {
+				node.LastContactMS = elapsed.Milliseconds()
+				node.LeaseLeftMS = max(0, lease.TTL-elapsed).Milliseconds()
 			}
 		}
-		if r, ok := l.reports.node(n.ID); ok {
-			n.DiskFull, n.StateDiffers, n.Cooldown = r.DiskFull, l.reports.differs(n.ID), l.reports.resting(n.ID)
-			n.FsyncP99MS = float64(r.FsyncP99.Microseconds()) / 1000
-			n.Lag = raft.CommitIndex - min(raft.CommitIndex, r.Applied)
+		if renewal, ok := l.reports.lastRenewal(node.ID); ok {
+			node.DiskFull = renewal.DiskFull
+			node.StateDiffers = l.reports.divergedSections(node.ID)
+			node.Cooldown = l.reports.targetsInCooldown(node.ID)
+			node.FsyncP99MS = float64(renewal.FsyncP99.Microseconds()) / 1000
+			node.Lag = commitIndex - min(commitIndex, renewal.AppliedIndex)
 		}
-		n.ReplicaLag = lag[n.ID]
+		node.ReplicaLag = lag[node.ID]
 	}
-	l.copies(&st, facts)
-	st.Unassigned = append(l.unassigned(), l.reports.failing(l.raft.State().View())...)
-	return st
+	l.addRedundancy(&status, input)
+	status.Unassigned = append(l.placementProblems(), l.reports.failingTenants(view)...)
+	return status
 }
 
-// replicaLag returns, by node, how many journal records the node should hold but has
-// not reported to have.
-func replicaLag(facts placement.Input) map[string]int64 {
+// replicaLag returns, by node ID, the total number of records by which the node's journal replicas
+// trail the most advanced replica of each journal.
+func replicaLag(input placement.Input) map[string]int64 {
 	lag := map[string]int64{}
-	for _, t := range facts.Tenants {
-		var best placement.Position
-		for _, p := range t.Positions {
-			if p.Epoch > best.Epoch || p.Epoch == best.Epoch && p.Seq > best.Seq {
-				best = p
+	for _, tenant := range input.Tenants {
+		var newest placement.Position
+		for _, position := range tenant.Positions {
+			laterInSameEpoch := position.Epoch == newest.Epoch && position.Seq > newest.Seq
+			if position.Epoch > newest.Epoch || laterInSameEpoch {
+				newest = position
 			}
 		}
-		for _, r := range slices.Concat(t.Voters, t.Learners) {
-			lag[r.Node] += behind(t.Positions[r.Node], best)
+		for _, replica := range slices.Concat(tenant.Voters, tenant.Learners) {
+			lag[replica.Node] += int64(newest.Seq - min(newest.Seq, tenant.Positions[replica.Node].Seq))
 		}
 	}
 	return lag
 }
 
-func behind(at, best placement.Position) int64 {
-	return int64(best.Seq - min(best.Seq, at.Seq))
-}
-
-// unassigned returns the tenants that no node serves and those that should move but
+// placementProblems returns the tenants that fit on no node and the tenants that should move but
 // cannot, each with the reason.
-func (l *leadership) unassigned() (list []wire.Unassigned) {
+func (l *leaderTerm) placementProblems() []wire.Unassigned {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, reasons := range []map[string]string{l.unplaced, l.stuck} {
+	var problems []wire.Unassigned
+	for _, reasons := range []map[bulkhead.TenantID]string{l.unplaced, l.unmovable} {
 		for id, reason := range reasons {
-			list = append(list, wire.Unassigned{Tenant: bulkhead.TenantID(id), Reason: reason})
+			problems = append(problems, wire.Unassigned{Tenant: id, Reason: reason})
 		}
 	}
-	slices.SortFunc(list, func(a, b wire.Unassigned) int {
-		if a.Tenant < b.Tenant {
-			return -1
-		}
-		return 1
-	})
-	return list
-}
-
-// Drained reports whether no tenant is assigned to the node, according to this node's
-// state.
-func (s *Controller) Drained(node string) bool {
-	return len(s.raft.State().View().AssignedTo(node)) == 0
+	sortByTenant(problems)
+	return problems
 }

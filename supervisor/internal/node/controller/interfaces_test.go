@@ -6,7 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
 )
 
-// The parts that the fleet of these tests stands for.
+// The production types must implement the interfaces that the tests of this package fake.
 var (
 	_ Raft                  = (*cluster.Node)(nil)
 	_ Peers                 = (*transport.Transport)(nil)

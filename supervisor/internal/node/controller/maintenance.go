@@ -1,0 +1,217 @@
+package controller
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/placement"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"go.uber.org/zap"
+)
+
+const (
+	maintenanceInterval = time.Second     // between two rounds of the maintainer's tasks
+	repairInterval      = 3 * time.Second // between two checks for missing journal replicas
+	raftIndexInterval   = 5 * time.Second // between two updates of the nodes' Raft indexes in the state
+	maxRepairsPerRound  = 32
+)
+
+// maintainer runs the leader's less urgent tasks. It reconciles the Raft membership, raises the
+// feature level, replaces missing journal replicas, records the nodes' Raft indexes and gives up the
+// leadership of a node that is unfit for it.
+type maintainer struct {
+	*leaderTerm
+	repairsCheckedAt  time.Duration
+	indexesRecordedAt time.Duration
+	transferAttempted bool              // a leadership transfer was tried since this node became drained or full
+	lastErrors        map[string]string // the last error logged for each step, to avoid repeating it
+}
+
+func newMaintainer(l *leaderTerm) *maintainer {
+	return &maintainer{leaderTerm: l, indexesRecordedAt: l.cfg.Clock.Now(), lastErrors: map[string]string{}}
+}
+
+func (m *maintainer) run(ctx context.Context) {
+	repeat(ctx, maintenanceInterval, func() bool {
+		now := m.cfg.Clock.Now()
+		view := m.raft.State().View()
+		m.reconcileMembership(ctx, view)
+		m.raiseFeatureLevel(ctx, view)
+		m.replaceMissingReplicas(ctx, view, now)
+		m.recordRaftIndexes(ctx, view, now)
+		m.stepDownIfUnfit(ctx, view, now)
+		return true
+	})
+}
+
+// reconcileMembership makes the Raft configuration match the nodes in the state. A new node is
+// added as a nonvoter and promoted once it has kept up with the log for a while.
+func (m *maintainer) reconcileMembership(ctx context.Context, view *state.View) {
+	members, err := m.raft.Members()
+	if err != nil {
+		m.logResult("list members", err)
+		return
+	}
+
+	nodes := nodeIDs(view.Nodes())
+	for _, id := range nodes {
+		i := slices.IndexFunc(members, func(member cluster.Member) bool { return member.ID == id })
+		switch {
+		case i < 0:
+			m.changeMembership(ctx, "add", id, m.raft.AddNonvoter)
+		case !members[i].Voter && members[i].Stable:
+			m.changeMembership(ctx, "promote", id, m.raft.Promote)
+		}
+	}
+	for _, member := range members {
+		if slices.Contains(nodes, member.ID) {
+			continue
+		}
+		m.changeMembership(ctx, "remove", member.ID, m.raft.RemoveMember)
+		if member.ID != m.cfg.Node {
+			m.cfg.Peers.Disconnect(member.ID)
+		}
+	}
+}
+
+// changeMembership calls change for the node and logs the outcome under the name of the action.
+func (m *maintainer) changeMembership(ctx context.Context, action, node string, change func(ctx context.Context, node string) error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	step := action + " " + node
+	err := change(ctx, node)
+	if err == nil {
+		m.cfg.Log.Info("cluster membership changed", zap.String("change", step))
+	}
+	m.logResult(step, err)
+}
+
+// logResult logs the error of a step unless the step's previous attempt failed with the same error.
+func (m *maintainer) logResult(step string, err error) {
+	if err == nil {
+		delete(m.lastErrors, step)
+		return
+	}
+	if m.lastErrors[step] != err.Error() {
+		m.cfg.Log.Warn("cluster maintenance step failed", zap.String("step", step), zap.Error(err))
+	}
+	m.lastErrors[step] = err.Error()
+}
+
+// propose commits a command as the leader and logs a failure under the name of the step.
+func (m *maintainer) propose(ctx context.Context, step string, cmd command.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	_, err := m.raft.ProposeAsLeader(ctx, cmd)
+	m.logResult(step, err)
+	return err
+}
+
+// raiseFeatureLevel raises the cluster's feature level to the highest level that all nodes support.
+func (m *maintainer) raiseFeatureLevel(ctx context.Context, view *state.View) {
+	info, ok := view.Cluster()
+	nodes := view.Nodes()
+	if !ok || len(nodes) == 0 {
+		return
+	}
+	supported := uint32(math.MaxUint32)
+	for _, node := range nodes {
+		supported = min(supported, node.Level)
+	}
+	if supported > info.Level {
+		_ = m.propose(ctx, "raise the feature level", &command.SetLevel{Level: supported}) // retried in the next round
+	}
+}
+
+// replaceMissingReplicas adds nonvoting replicas (learners) to journals that have too few replicas.
+// The tenant's node copies the journal to the learners and later promotes them to voters.
+func (m *maintainer) replaceMissingReplicas(ctx context.Context, view *state.View, now time.Duration) {
+	if now-m.repairsCheckedAt < repairInterval {
+		return
+	}
+	m.repairsCheckedAt = now
+
+	repairs := placement.Repairs(m.placementInput(view, now))
+	for _, repair := range repairs[:min(len(repairs), maxRepairsPerRound)] {
+		err := m.propose(ctx, "add journal replicas for "+string(repair.Tenant), &command.SetReplicas{
+			Tenant:    repair.Tenant,
+			Epoch:     repair.Epoch,
+			OldVoters: repair.Voters,
+			Voters:    repair.Voters,
+			Learners:  repair.Learners,
+		})
+		if err != nil {
+			if bulkhead.AsError(err).Kind == bulkhead.Conflict {
+				continue // the tenant changed concurrently; the next round retries
+			}
+			return
+		}
+		m.cfg.Log.Info("added learners to an under-replicated journal",
+			zap.String("tenant", string(repair.Tenant)), zap.Any("learners", repair.Learners))
+	}
+}
+
+// recordRaftIndexes stores in the state how much of the Raft log each node has on disk, so that a
+// disk restored from an older copy is detected at the node's next start. Only applied entries count,
+// because they are committed and a new leader cannot truncate them. After a node has shut down
+// cleanly the indexes are recorded immediately, because its disk may be copied now.
+func (m *maintainer) recordRaftIndexes(ctx context.Context, view *state.View, now time.Duration) {
+	due := now-m.indexesRecordedAt >= raftIndexInterval || m.nodeStopped.Swap(false)
+	if !due {
+		return
+	}
+	m.indexesRecordedAt = now
+	if len(view.Nodes()) == 1 {
+		return // the record would be rolled back together with the only disk
+	}
+
+	indexes := map[string]uint64{}
+	for _, node := range view.Nodes() {
+		renewal, ok := m.reports.lastRenewal(node.ID)
+		index := min(renewal.AppliedIndex, renewal.LastIndex, view.Index())
+		if ok && renewal.Boot == node.Boot && index > node.RaftIndex {
+			indexes[node.ID] = index
+		}
+	}
+	if len(indexes) > 0 {
+		_ = m.propose(ctx, "record the Raft indexes", &command.RecordRaftIndexes{RaftIndex: indexes}) // retried later
+	}
+}
+
+// stepDownIfUnfit transfers the leadership if this node is drained, because it may be stopped soon,
+// or if its disk is full, because it may be unable to append to the log.
+func (m *maintainer) stepDownIfUnfit(ctx context.Context, view *state.View, now time.Duration) {
+	self, isMember := view.Node(m.cfg.Node)
+	drained := self.Draining && len(view.AssignedTo(self.ID)) == 0
+	unfit := drained || m.isDiskFull(self.ID)
+	if !isMember || !unfit {
+		m.transferAttempted = false
+		return
+	}
+	if m.transferAttempted || !m.hasSuccessor(view, now) {
+		return
+	}
+	m.transferAttempted = true
+	m.transferLeadership(ctx)
+}
+
+// hasSuccessor reports whether another voter is fit to lead: it is alive, is not draining and has
+// free disk space.
+func (m *maintainer) hasSuccessor(view *state.View, now time.Duration) bool {
+	members, err := m.raft.Members()
+	if err != nil {
+		return false
+	}
+	return slices.ContainsFunc(members, func(member cluster.Member) bool {
+		node, ok := view.Node(member.ID)
+		if !ok || !member.Voter || member.ID == m.cfg.Node {
+			return false
+		}
+		return !node.Draining && !m.isDiskFull(member.ID) && !m.isSilent(member.ID, now)
+	})
+}
