@@ -31,7 +31,7 @@ func main() {
 		Dev:         func(context.Context, cli.DevOptions) error { return errNeedsLinux },
 		Doctor:      func(context.Context, cli.DoctorOptions) error { return errNeedsLinux },
 		PrepareGPUs: func(int, configs.Server, io.Writer) error { return errNeedsLinux },
-		Spawner:     func() int { return cli.Failed },
+		Spawner:     func() int { return cli.ExitFailure },
 	})
 	stop()
 	os.Exit(status)

@@ -203,7 +203,12 @@ func (s Setup) Join(ctx context.Context, token string, addrs []string) error {
 	if err != nil {
 		return err
 	}
-	joined, err := s.requestJoin(ctx, transport.JoinConfig{Token: parsedToken, Node: self.ID, Key: key, Payload: self}, append(addrs, parsedToken.Addrs...))
+	joined, err := s.requestJoin(ctx, transport.JoinConfig{
+		Token:   parsedToken,
+		Node:    self.ID,
+		Key:     key,
+		Payload: self,
+	}, append(addrs, parsedToken.Addrs...))
 	if err != nil {
 		return err
 	}
