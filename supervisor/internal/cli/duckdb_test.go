@@ -17,7 +17,7 @@ func TestParquetExportIsReadableByDuckDB(t *testing.T) {
 	t.Parallel()
 	program, err := exec.LookPath(cmp.Or(os.Getenv("DUCKDB"), "duckdb"))
 	if err != nil {
-		t.Skipf("no DuckDB here; DUCKDB=$(scripts/tools/find-program.sh duckdb duckdb-cli --version) has one: %v", err)
+		t.Skipf("DuckDB is not installed; set DUCKDB=$(scripts/tools/find-program.sh duckdb duckdb-cli --version): %v", err)
 	}
 	page, err := os.ReadFile("../../../docs/questions.md")
 	if err != nil {

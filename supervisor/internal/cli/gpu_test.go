@@ -128,7 +128,7 @@ func TestGPUPlanPlacesClaimsWithoutChangingState(t *testing.T) {
 		t.Error("the plan changed the state")
 	}
 	s.fails(cli.ExitUsage, "-f is required", "gpu", "plan")
-	s.fails(cli.ExitFailure, "has no SliceClaim", "gpu", "plan", "-f", s.tempFile("none.yaml", acmeManifest))
+	s.fails(cli.ExitFailure, "must include a SliceClaim", "gpu", "plan", "-f", s.tempFile("none.yaml", acmeManifest))
 	s.fails(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f",
 		s.tempFile("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
 }
