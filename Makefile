@@ -175,7 +175,7 @@ bench: build ## Measure cost and isolation beside a bare Go reverse proxy
 .PHONY: ledger
 ledger: ## Measure reports over RECEIPTS (default 10000000) beside DuckDB and SQLite
 	DUCKDB=$$(scripts/tools/find-program.sh duckdb duckdb-cli --version) RECEIPTS=$(or $(RECEIPTS),10000000) \
-	$(GO_TEST) -count=1 -v -timeout 4h -run 'TestReportPerformanceAtScale|TestUsageRowTakes' ./supervisor/internal/billing/archive ./cluster/state
+	$(GO_TEST) -count=1 -v -timeout 4h -run 'TestReportPerformanceAtScale|TestUsageRowTakesAtMost300Bytes' ./supervisor/internal/billing/archive ./cluster/state
 
 ##@ Compatibility with other software
 
@@ -219,7 +219,8 @@ idps: ## Build the identity providers that the single sign-on tests use
 monitoring: build ## Test metrics, alert rules and the dashboard with Prometheus
 	@{ command -v promtool && command -v prometheus; } >/dev/null || \
 	{ echo "Prometheus with promtool is needed: apt-get install prometheus"; exit 1; }
-	$(USE_BIN) $(GO_TEST) -count=1 -run 'TestAlerts|TestDashboard' ./configs/monitoring ./supervisor/e2e
+	$(USE_BIN) $(GO_TEST) -count=1 -run 'TestAlertsFire|TestDashboardIsCurrentAndValid|TestDashboardAndAlertsUseExportedMetrics' \
+	./configs/monitoring ./supervisor/e2e
 
 .PHONY: collector
 collector: build ## Test the OTLP export with the OpenTelemetry Collector's receiver, and measure its cost

@@ -15,8 +15,8 @@ const (
 
 	maxWrappedKeys    = 4096
 	maxCiphertext     = 4 << 10  // maximum size of a wrapped key in bytes
-	maxWrappedKeyLife = 30 * day // milliseconds
-	maxGrants         = 1024     // per tenant, including those that ended within a year
+	maxWrappedKeyLife = 30 * day // maximum lifetime of a wrapped key in milliseconds
+	maxGrants         = 1024     // maximum number of grants per tenant, including those that ended within a year
 	maxGrantLife      = 30 * day
 	grantRetention    = 365 * day // how long a grant is kept after it ends
 )

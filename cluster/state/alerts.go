@@ -9,8 +9,8 @@ import (
 
 const (
 	alertRetention = 40 * day // longer than a month, so that a monthly budget alert is not sent twice
-	maxAlerts      = 512      // per tenant
-	maxAlertText   = 4 << 10  // bytes
+	maxAlerts      = 512      // maximum number of alerts per tenant
+	maxAlertText   = 4 << 10  // maximum length of an alert's text in bytes
 	maxAlertSinks  = 64
 )
 

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxRecipient   = 256      // bytes of an age public key
-	maxCertificate = 16 << 10 // bytes
+	maxRecipient   = 256      // maximum length of an age public key in bytes
+	maxCertificate = 16 << 10 // maximum size of an erasure certificate in bytes
 )
 
 // erasure is a stored erasure with the index of the command that began it. The index

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-const maxPersonalLife = 30 * day // milliseconds
+const maxPersonalLife = 30 * day // maximum lifetime of a personal key in milliseconds
 
 // keyStats holds the usage statistics of one key, derived from its receipts.
 type keyStats struct {

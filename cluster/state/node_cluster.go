@@ -13,7 +13,7 @@ const (
 	maxCert      = 64 << 10              // maximum size of the CA certificate in bytes
 	maxCAKey     = 16 << 10              // maximum size of the sealed CA key in bytes
 	maxTokens    = 256                   // maximum number of stored join tokens
-	maxTokenLife = 30 * 24 * 3600 * 1000 // milliseconds
+	maxTokenLife = 30 * 24 * 3600 * 1000 // maximum lifetime of a join token in milliseconds
 )
 
 // Cluster is the data that all members of a cluster share.

@@ -10,10 +10,10 @@ import (
 
 const (
 	maxNodes       = 7       // maximum number of members; more would slow down writes without adding safety
-	maxAddr        = 300     // bytes of a node's address
-	maxVersion     = 128     // bytes of a build's version
+	maxAddr        = 300     // maximum length of a node's address in bytes
+	maxVersion     = 128     // maximum length of a build version in bytes
 	maxRandomIDLen = 64      // maximum length of a disk, boot, token or cluster ID
-	maxCapacity    = 1 << 60 // bytes or thousandths of a core
+	maxCapacity    = 1 << 60 // upper bound for memory in bytes and for CPU in thousandths of a core
 )
 
 // removedNode is a former member of the cluster. Incarnation keeps its old certificates invalid.

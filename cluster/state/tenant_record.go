@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	maxWrappedDataKey = 4 << 10 // bytes of a wrapped data key
-	maxNodeLen        = 128     // bytes of a node's name
+	maxWrappedDataKey = 4 << 10 // maximum size of a wrapped data key in bytes
+	maxNodeLen        = 128     // maximum length of a node ID in bytes
 
 	maxEpochStep = 1 << 32 // maximum number of epochs that a restored state may be behind
 )

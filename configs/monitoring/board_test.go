@@ -42,7 +42,7 @@ var panels = []struct{ title, unit, legend, query string }{
 	{"Duration, median", "s", "{{tenant}}", top(quantile(0.5, "bulkhead_gateway_request_duration_seconds_bucket"+tenantSelector, "tenant"))},
 	{exemplarPanelTitle, "s", "{{tenant}}", top(quantile(0.99, "bulkhead_gateway_request_duration_seconds_bucket"+tenantSelector, "tenant"))},
 	{"In flight", "short", "{{tenant}}", top("sum by (tenant) (bulkhead_gateway_in_flight" + tenantSelector + ")")},
-	{title: "Money"},
+	{title: "Cost"},
 	{"Estimated cost per hour", "short", "{{tenant}}, {{currency}}", top("3600 * " + rate("bulkhead_usage_cost_units_total"+tenantSelector, "tenant, currency"))},
 	{"Tokens per second", "short", "{{meter}}", rate("bulkhead_usage_tokens_total"+tenantSelector, "meter")},
 	{"Highest limit utilization", "percentunit", "{{tenant}}", top("max by (tenant) (bulkhead_limit_used_ratio" + tenantSelector + ")")},
