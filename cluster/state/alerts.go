@@ -118,5 +118,5 @@ func alertRecordKey(_ *View, a *command.Alert) (string, error) {
 	return alertKey(a.Tenant, a.ID), checkAlert(a)
 }
 
-// alertRecordKey returns the tree key of an alert. Alerts are sorted by tenant.
+// alertKey returns the tree key of an alert. Alerts are sorted by tenant.
 func alertKey(tenant bulkhead.TenantID, id string) string { return string(tenant) + "\x00" + id }

@@ -134,7 +134,7 @@ func checkBinding(b *command.BindSlice) error {
 	return nil
 }
 
-// checkSliceInvariants returns an error if bindings contradict each other or the rest of the state.
+// checkSlices returns an error if bindings contradict each other or the rest of the state.
 func (v *View) checkSlices() error {
 	var err error
 	v.offers.scan("", func(node string, _ *Offer) bool {

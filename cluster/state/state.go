@@ -18,7 +18,7 @@ type State struct {
 
 // View is the immutable state at one log index.
 type View struct {
-	index       uint64 // of the last applied command
+	index       uint64 // Raft log index of the last applied command
 	clock       int64  // highest timestamp of any command so far, Unix milliseconds
 	platformRev uint64 // index of the last change of an object that belongs to no tenant
 	slots       uint32 // number of slots assigned so far
@@ -115,5 +115,5 @@ func New() *State {
 // View returns the newest View.
 func (s *State) View() *View { return s.view.Load() }
 
-// log index of the last applied command
+// Index returns the Raft log index of the last applied command.
 func (s *State) Index() uint64 { return s.View().Index() }
