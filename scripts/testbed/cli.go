@@ -177,7 +177,7 @@ type ClusterStatus struct {
 	Nodes            []struct {
 		ID                     string
 		Voter, Alive, Draining bool
-		Lacks                  []string
+		Missing                []string
 		Tenants                int
 		ReplicaLag             int64 `json:"replica_lag"`
 	}

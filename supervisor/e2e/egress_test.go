@@ -175,9 +175,13 @@ spec: {targets: [{provider: broken, model: m}, {provider: up, model: upstream-mo
 		}
 		return nil
 	})
-	if out := n.mustRun("", "cluster", "status"); !strings.Contains(out, "bank/broken/m, bank/dead/m") {
-		t.Errorf("cluster status does not list the targets in cooldown: %s", out)
-	}
+	// The status comes from the node's periodic report, which lags behind its metrics.
+	eventually(t, "the cluster status lists the targets in cooldown", func() error {
+		if out := n.mustRun("", "cluster", "status"); !strings.Contains(out, "bank/broken/m, bank/dead/m") {
+			return unexpectedResult(out, nil)
+		}
+		return nil
+	})
 	if r := n.waitForUsage("bank", 3); r.Served != 2 || r.Failed != 1 || r.Unknown != 2 {
 		t.Errorf("usage is %+v", r)
 	}

@@ -101,7 +101,7 @@ func TestLastNodeWithKeyShareCannotBeRemoved(t *testing.T) {
 				return unexpectedResult(s, err)
 			}
 			for _, n := range s.Nodes {
-				reportsShare := n.ID != fresh.ID || slices.Equal(n.Lacks, []string{"share/bank"})
+				reportsShare := n.ID != fresh.ID || slices.Equal(n.Missing, []string{"share/bank"})
 				if !n.Voter || !n.Alive || !reportsShare {
 					return fmt.Errorf("%+v", n)
 				}
