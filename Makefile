@@ -169,7 +169,7 @@ billing-demo: build ## Close a month, verify and tamper with its statement, and 
 bench: build ## Measure cost and isolation beside a bare Go reverse proxy
 	$(SYSTEMTEST) bench
 	$(GO_TEST) -count=1 -v -run Precision -bench Find ./worker/internal/pii
-	$(GO_TEST) -count=1 -v -run GrepReadsLittle ./worker/internal/requestlog -records 1000000
+	$(GO_TEST) -count=1 -v -run GrepOpensFewBlocks ./worker/internal/requestlog -records 1000000
 	$(GO_TEST) -count=1 -run MaskedValuesNeverLeave ./supervisor/e2e -planted 100000
 
 .PHONY: ledger

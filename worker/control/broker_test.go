@@ -75,7 +75,7 @@ func TestBrokerDialPassesConnection(t *testing.T) {
 	}
 	conn.Close()
 	far.SetReadDeadline(time.Now().Add(10 * time.Second))
-	if _, err := far.Read(make([]byte, 1)); err != io.EOF {
+	if _, err := far.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Fatalf("the provider did not see the close while a duplicate descriptor was open: %v", err)
 	}
 }
@@ -166,7 +166,7 @@ func TestCanceledBrokerCallLeaksNoDescriptor(t *testing.T) {
 	near.Close()
 	// The late response carried the last open descriptor, so the far end must see EOF.
 	far.SetReadDeadline(time.Now().Add(10 * time.Second))
-	if _, err := far.Read(make([]byte, 1)); err != io.EOF {
+	if _, err := far.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Fatalf("the connection is still held: %v", err)
 	}
 }
@@ -202,7 +202,7 @@ func TestBrokerRequestWithDescriptorIsRejected(t *testing.T) {
 		t.Fatalf("got %v, want ErrFrame", err)
 	}
 	r.SetReadDeadline(time.Now().Add(10 * time.Second))
-	if _, err := r.Read(make([]byte, 1)); err != io.EOF {
+	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Fatalf("the descriptor was kept: %v", err)
 	}
 }

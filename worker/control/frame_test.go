@@ -53,7 +53,7 @@ func TestConnRoundTrip(t *testing.T) {
 	if m, err := Decode[TenantConfigApplied](raw); err != nil || m.Rev != 1<<60 {
 		t.Fatalf("got %+v, %v", m, err)
 	}
-	if _, _, err = up.Receive(); err != io.EOF {
+	if _, _, err = up.Receive(); !errors.Is(err, io.EOF) {
 		t.Fatalf("at the end: %v, want io.EOF itself", err)
 	}
 }
@@ -105,7 +105,7 @@ func TestConcurrentSendsDoNotInterleave(t *testing.T) {
 	got := 0
 	for {
 		_, raw, err := up.Receive()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {

@@ -39,9 +39,9 @@ func ParseTraceContext(s string) TraceContext {
 		return TraceContext{}
 	}
 
-	span, _ := strconv.ParseUint(spanHex, 16, 64)     // the digits were checked above
-	sampled := strings.Contains("13579bdf", s[54:55]) // lowest bit of the flags
-	return TraceContext{Trace: trace, Span: span, Sampled: sampled}
+	span, _ := strconv.ParseUint(spanHex, 16, 64) // the digits were checked above
+	flags, _ := strconv.ParseUint(s[53:55], 16, 8)
+	return TraceContext{Trace: trace, Span: span, Sampled: flags&1 != 0}
 }
 
 // String formats c as a traceparent header value.

@@ -137,13 +137,14 @@ func (w *jsonWriter) money(name string, value bulkhead.Money) {
 // omitted if they are zero.
 func (w *jsonWriter) usage(name string, u bulkhead.Usage) {
 	w.name(name)
-	in := jsonWriter{append(w.buf, '{'), true}
+	inner := jsonWriter{append(w.buf, '{'), true}
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
-		if name := *u.Counter(c); c <= bulkhead.ClassReasoning || name != 0 {
-			in.int(c.Name(), name)
+		if n := *u.Counter(c); c <= bulkhead.ClassReasoning || n != 0 {
+			inner.int(c.Name(), n)
 		}
 	}
-	w.buf = append(in.buf, '}')
+	w.buf = inner.buf
+	w.buf = append(w.buf, '}')
 }
 
 const hexDigits = "0123456789abcdef"

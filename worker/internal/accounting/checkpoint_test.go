@@ -247,17 +247,15 @@ func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 			}
 			whole := crashImage(t, dir)
 			corrupt(t, checkpointFile(t, f))
-			a, err := Open(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			a := mustOpen(t, cfg)
 			defer a.Close()
 			serve, _ := ledger.Begin()
 			if err := a.Begin(epochOf(serve)); !errors.Is(err, ErrDamaged) {
 				t.Errorf("Begin without a checkpoint or the start of the journal = %v, want ErrDamaged", err)
 			}
 
-			cfg.Dir, cfg.RequestLogDir = filepath.Join(whole, "journal"), filepath.Join(whole, "requestlog")
+			intact := configIn(whole)
+			cfg.Dir, cfg.RequestLogDir = intact.Dir, intact.RequestLogDir
 			if again := openWith(t, cfg, ledger); formatCounters(again.limits.Snapshot()) != formatCounters(f.limits.Snapshot()) {
 				t.Error("the intact checkpoint restores different counters")
 			}
@@ -353,10 +351,7 @@ func TestRecoveryAfterKillUnderLoad(t *testing.T) {
 
 // runChildProcess serves requests and takes checkpoints in dir until the process is killed.
 func runChildProcess(t *testing.T, dir string) {
-	a, err := Open(configIn(dir))
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := mustOpen(t, configIn(dir))
 	var epoch bulkhead.Epoch
 	if _, err := fmt.Sscan(os.Getenv(childEpochEnv), &epoch); err != nil {
 		t.Fatal(err)

@@ -249,10 +249,7 @@ func TestFailedBeginLeavesNoCheckpoint(t *testing.T) {
 	f := openFixture(t, dir, ledger)
 	f.admit(newID())
 	image := crashImage(t, dir)
-	a, err := Open(configIn(image))
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := mustOpen(t, configIn(image))
 	stale := Epoch{Number: f.epoch, Frontier: emptyFrontier(t)}
 	if err := a.Begin(stale); err == nil {
 		t.Fatal("Begin accepted a stale epoch")

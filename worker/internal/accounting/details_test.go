@@ -17,7 +17,7 @@ import (
 func TestDetailsReachRequestLogButNotLedger(t *testing.T) {
 	t.Parallel()
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	f := openFixture(t, dir, ledger)
+	f := openWith(t, configWithRequestLog(dir), ledger)
 	want := map[bulkhead.RequestID]receipt.Details{}
 	newRequest := func(i int) (bulkhead.RequestID, receipt.Details) {
 		id := newID()
@@ -42,7 +42,7 @@ func TestDetailsReachRequestLogButNotLedger(t *testing.T) {
 			f.settle(adm, served(7, 8))
 		}
 	}
-	f = openFixture(t, crashImage(t, dir), ledger)
+	f = openWith(t, configWithRequestLog(crashImage(t, dir)), ledger)
 	err := f.Query(timeoutContext(t), requestlog.Filter{}, func(raw []byte) error {
 		var r receipt.Record
 		if err := json.Unmarshal(raw, &r); err != nil {

@@ -30,7 +30,8 @@ func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
 		running = append(running, adm)
 	}
 	var clientErr *bulkhead.Error
-	if !errors.As(err, &clientErr) || clientErr.Code != ErrJournalUnavailable.Code || clientErr.Status() != 503 || !errors.Is(err, ErrLowSpace) {
+	unavailable := errors.As(err, &clientErr) && clientErr.Code == ErrJournalUnavailable.Code && clientErr.Status() == 503
+	if !unavailable || !errors.Is(err, ErrLowSpace) {
 		t.Fatalf("beyond the quota: %v, want %s", err, ErrJournalUnavailable.Code)
 	}
 	// Refusals use up the space that is not reserved for settlements. After that, they fail too.

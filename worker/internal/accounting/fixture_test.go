@@ -42,8 +42,18 @@ func generousLimits() *manifest.Limits {
 	return &manifest.Limits{Daily: &manifest.Window{Tokens: &many}}
 }
 
-// configIn returns the configuration of an Accountant that keeps its files in dir.
+// configIn returns the configuration of an Accountant that keeps its files in dir. With -short, it has no
+// request log, because opening one takes longer than most tests.
 func configIn(dir string) Config {
+	cfg := configWithRequestLog(dir)
+	if testing.Short() {
+		cfg.RequestLogDir = ""
+	}
+	return cfg
+}
+
+// configWithRequestLog is like configIn, but always enables the request log.
+func configWithRequestLog(dir string) Config {
 	key := make([]byte, 32)
 	key[0] = 1
 	return Config{
@@ -65,14 +75,27 @@ func epochOf(serve control.Serve) Epoch {
 	return Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier}
 }
 
-// openWith opens an Accountant and begins a new epoch in the ledger. The Accountant is closed when the test
-// ends.
-func openWith(t testing.TB, cfg Config, ledger *accountingtest.Ledger) *fixture {
+// mustOpen opens an Accountant without beginning an epoch. If cfg.RequestLogDir is empty, its request log never
+// starts.
+func mustOpen(t testing.TB, cfg Config) *Accountant {
 	t.Helper()
 	a, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+	if cfg.RequestLogDir == "" {
+		if err := a.indexer.close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return a
+}
+
+// openWith opens an Accountant and begins a new epoch in the ledger. The Accountant is closed when the test
+// ends.
+func openWith(t testing.TB, cfg Config, ledger *accountingtest.Ledger) *fixture {
+	t.Helper()
+	a := mustOpen(t, cfg)
 	t.Cleanup(func() { a.Close() })
 	serve, key := ledger.Begin()
 	if err := a.Begin(epochOf(serve)); err != nil {

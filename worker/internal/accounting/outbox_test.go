@@ -107,10 +107,7 @@ func TestReceiptsCountOnceAfterLostAck(t *testing.T) {
 }
 
 func TestBeginFailsIfLedgerIsAheadOfJournal(t *testing.T) {
-	a, err := Open(configIn(t.TempDir()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := mustOpen(t, configIn(t.TempDir()))
 	defer a.Close()
 	if err := a.Begin(Epoch{Number: 1, AppliedSeq: 7, Frontier: emptyFrontier(t)}); err == nil {
 		t.Error("Begin succeeded although the journal lacks committed records")

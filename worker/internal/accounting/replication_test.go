@@ -23,6 +23,12 @@ func openReplicated(t testing.TB, dir string, ledger *accountingtest.Ledger, lim
 	cfg := configIn(dir)
 	cfg.TenantConfig = accountingtest.TenantConfig(limits)
 	cfg.TenantConfig.Tenant.Tier = tier
+	return openReplicatedWith(t, cfg, ledger)
+}
+
+// openReplicatedWith is like openWith, but attaches a replica to the journal.
+func openReplicatedWith(t testing.TB, cfg Config, ledger *accountingtest.Ledger) (*fixture, *accountingtest.Replica) {
+	t.Helper()
 	replica, conn := accountingtest.NewReplica(t, cfg.Dir)
 	cfg.ReplicaConn = conn
 	return openWith(t, cfg, ledger), replica
@@ -84,7 +90,9 @@ func TestIntentWaitsForReplicasOnlyWhenRequired(t *testing.T) {
 func TestSettleWaitsForReplicas(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
-		f, replica := openReplicated(t, t.TempDir(), ledger, nil, "")
+		cfg := configWithRequestLog(t.TempDir())
+		cfg.TenantConfig = accountingtest.TenantConfig(nil)
+		f, replica := openReplicatedWith(t, cfg, ledger)
 		defer f.Close()
 		adm, err := f.tryAdmit()
 		if err != nil {
@@ -135,14 +143,11 @@ func TestBeginWaitsForReplicas(t *testing.T) {
 		replica, conn := accountingtest.NewReplica(t, cfg.Dir)
 		cfg.ReplicaConn = conn
 		replica.PauseAcks()
-		a, err := Open(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		a := mustOpen(t, cfg)
 		defer a.Close()
 		serve, _ := ledger.Begin()
 		start := time.Now()
-		err = a.Begin(epochOf(serve))
+		err := a.Begin(epochOf(serve))
 		if !IsReplicationTimeout(err) || time.Since(start) != beginTimeout {
 			t.Fatalf("%v after %v", err, time.Since(start))
 		}
@@ -156,9 +161,7 @@ func TestFailoverRestoresStateFromReplica(t *testing.T) {
 	dir := t.TempDir()
 	cfg := configIn(dir)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 768<<10
-	replica, conn := accountingtest.NewReplica(t, cfg.Dir)
-	cfg.ReplicaConn = conn
-	f := openWith(t, cfg, ledger)
+	f, replica := openReplicatedWith(t, cfg, ledger)
 	f.fillUntilSegmentDeleted()
 	f.settle(f.admit(newID()), served(3, 4))
 	open := f.admit(newID())
@@ -175,10 +178,7 @@ func TestFailoverRestoresStateFromReplica(t *testing.T) {
 	next := configIn(successorDir)
 	next.SegmentBytes, next.MaxBytes = 0, 0
 	serve, key := ledger.Begin()
-	a, err := Open(next)
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := mustOpen(t, next)
 	defer a.Close()
 	if err := a.Begin(epochOf(serve)); err != nil {
 		t.Fatal(err)

@@ -43,10 +43,7 @@ func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 		{"queued here, long after another node", queued, time.Now().Add(-time.Hour), false, nil},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			a, err := Open(configIn(crashImage(t, image)))
-			if err != nil {
-				t.Fatal(err)
-			}
+			a := mustOpen(t, configIn(crashImage(t, image)))
 			defer a.Close()
 			serve, _ := ledger.Begin()
 			epoch := epochOf(serve)

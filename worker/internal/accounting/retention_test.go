@@ -59,7 +59,7 @@ func retentionConfig(hold bool) *control.TenantConfig {
 }
 
 func TestQueriesHideExpiredRecordsAndContent(t *testing.T) {
-	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
+	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	f.serveWithContent("falcon", "")
 	for _, c := range []struct {
 		days                int
@@ -84,7 +84,7 @@ func TestQueriesHideExpiredRecordsAndContent(t *testing.T) {
 // receipts, and never under a legal hold.
 func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	f := openFixture(t, dir, ledger)
+	f := openWith(t, configWithRequestLog(dir), ledger)
 	f.archive.seq.Store(0)
 	f.SetTenantConfig(retentionConfig(false))
 	must := func(err error) {
@@ -131,13 +131,13 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	})
 	expect(false, "after the hold was lifted")
 	must(f.Close())
-	openFixture(t, dir, ledger).serveWithContent("after a restart", "")
+	openWith(t, configWithRequestLog(dir), ledger).serveWithContent("after a restart", "")
 }
 
 // Content beyond a quarter of the journal's quota is dropped, also after a restart. The requests themselves
 // are still logged.
 func TestContentIsLimitedToQuarterOfQuota(t *testing.T) {
-	cfg, ledger := configIn(t.TempDir()), accountingtest.NewLedger(t)
+	cfg, ledger := configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 4<<20
 	requests := fullOrShort(40, 12)
 	for run := 1; run <= 2; run++ {
@@ -164,7 +164,7 @@ func TestContentIsLimitedToQuarterOfQuota(t *testing.T) {
 
 // Phrase searches and scores give the same results after the request log is rebuilt from the journal.
 func TestSearchAndScoresSurviveRebuild(t *testing.T) {
-	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
+	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	for i := range 70 {
 		f.serveWithContent(fmt.Sprintf("about order %d %s", i, strings.Repeat("x ", 4000)), "done")
 	}
@@ -194,16 +194,16 @@ func TestSearchAndScoresSurviveRebuild(t *testing.T) {
 func TestRetentionAppliesToDeletedProject(t *testing.T) {
 	p := retentionConfig(false)
 	p.Projects = nil
-	for env, days := range map[string]time.Duration{"prod": 365, "test": 1} {
+	for env, days := range map[string]int{"prod": 365, "test": 1} {
 		keep := newRetentionTable(p).lookup(&receipt.Receipt{Project: "app", Env: env})
-		if keep.Log != days*24*time.Hour || keep.Content > 7*24*time.Hour {
+		if keep.Log != time.Duration(days)*24*time.Hour || keep.Content > 7*24*time.Hour {
 			t.Errorf("%s: %+v", env, keep)
 		}
 	}
 }
 
 func TestUncommittedReceiptsDoNotExpire(t *testing.T) {
-	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
+	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	f.SetTenantConfig(retentionConfig(false))
 	for range 2 {
 		f.serveWithContent("falcon", "")
@@ -217,7 +217,7 @@ func TestUncommittedReceiptsDoNotExpire(t *testing.T) {
 }
 
 func TestConcurrentScoresAreBounded(t *testing.T) {
-	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
+	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	id := f.serveWithContent("falcon", "")
 	if f.RecordScore(t.Context(), "other", "prod", id, 1) == nil {
 		t.Error("another project was allowed to score the request")

@@ -28,7 +28,7 @@ func (adm *Admission) Settle(ctx context.Context, res Result) (*Settlement, erro
 	adm.current.Details.Changed = cmp.Or(res.Changed, adm.current.Details.Changed)
 	r.Masked = cmp.Or(res.Masked, r.Masked)
 	if res.Content != nil {
-		adm.current.Details.ContentSeq = adm.accountant.logContent(adm.current.Receipt.Request, res.Content)
+		adm.current.Details.ContentSeq = adm.accountant.logContent(adm.current.Request, res.Content)
 		adm.current.Details.ContentDropped = adm.current.Details.ContentSeq == 0
 	}
 	if res.Response != nil {

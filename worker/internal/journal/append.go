@@ -205,12 +205,12 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 	// Encode beyond the end of b.plain, so that b is unchanged if build panics or the record is rejected.
 	b := j.current
 	seq := j.seq + 1
-	withDetails := b.plain
+	plain := b.plain
 	if len(details) > 0 {
-		withDetails = appendDetails(withDetails, details)
+		plain = appendDetails(plain, details)
 		seq++
 	}
-	plain := append(withDetails, byte(kind), 0, 0, 0, 0)
+	plain = append(plain, byte(kind), 0, 0, 0, 0)
 	dataStart := len(plain)
 	plain = build(plain, seq)
 	size := len(plain) - dataStart
