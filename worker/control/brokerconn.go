@@ -31,12 +31,12 @@ func FileBrokerConn(file *os.File) (*BrokerConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("broker socket: %w", err)
 	}
-	unix, ok := conn.(*net.UnixConn)
+	unixConn, ok := conn.(*net.UnixConn)
 	if !ok || conn.LocalAddr().Network() != "unixpacket" {
 		conn.Close()
 		return nil, fmt.Errorf("broker socket: is a %s socket, want unixpacket", conn.LocalAddr().Network())
 	}
-	return NewBrokerConn(unix), nil
+	return NewBrokerConn(unixConn), nil
 }
 
 // Close closes the socket. A blocked read returns an error.

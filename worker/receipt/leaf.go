@@ -14,7 +14,7 @@ import (
 // appends the canonical receipt if it belongs to that request, and otherwise only its LeafHash, so
 // that other requests stay private. The length precedes the data as a uvarint.
 func AppendLeaf(dst, canonical []byte, request bulkhead.RequestID) []byte {
-	// cannot match inside a string, where quotes are escaped
+	// The pattern cannot match inside a JSON string, because quotes are escaped there.
 	if !bytes.Contains(canonical, []byte(`"request_id":"`+string(request)+`"`)) {
 		h := LeafHash(canonical)
 		canonical = h[:]

@@ -139,10 +139,12 @@ func (t *Totals) outcomeCounter(outcome bulkhead.Outcome) *int64 {
 // hour returns the hour at which the request started, in the given time zone. It returns "" if the
 // date in that zone is not r.Day, which means that the tenant has since changed its time zone.
 func (r *Receipt) hour(zone *time.Location) string {
-	if day, hour, _ := strings.Cut(time.UnixMilli(r.StartedAt).In(zone).Format("2006-01-02T15"), "T"); day == r.Day {
-		return hour
+	started := time.UnixMilli(r.StartedAt).In(zone).Format("2006-01-02T15")
+	day, hour, _ := strings.Cut(started, "T")
+	if day != r.Day {
+		return ""
 	}
-	return ""
+	return hour
 }
 
 // sumReceipts groups receipts by their Dimensions and sums each group. The groups are in order of

@@ -167,12 +167,12 @@ type sectorHeader struct {
 	first, floor uint64
 }
 
-// encode writes s and the sector's checksum into the sector b, whose payload must be in place.
-func (s sectorHeader) encode(b []byte, seed uint32) {
-	binary.BigEndian.PutUint16(b[4:], s.index)
-	binary.BigEndian.PutUint16(b[6:], s.count)
-	binary.BigEndian.PutUint64(b[8:], s.first)
-	binary.BigEndian.PutUint64(b[16:], s.floor)
+// encode writes h and the sector's checksum into the sector b, whose payload must be in place.
+func (h sectorHeader) encode(b []byte, seed uint32) {
+	binary.BigEndian.PutUint16(b[4:], h.index)
+	binary.BigEndian.PutUint16(b[6:], h.count)
+	binary.BigEndian.PutUint64(b[8:], h.first)
+	binary.BigEndian.PutUint64(b[16:], h.floor)
 	binary.BigEndian.PutUint32(b, crc32.Update(seed, castagnoli, b[4:SectorSize]))
 }
 
@@ -189,12 +189,12 @@ func parseSectorHeader(b []byte, seed uint32) (s sectorHeader, ok bool) {
 const maxSectors = (MaxGroup + SectorPayloadSize - 1) / SectorPayloadSize
 
 // accept reports whether b is sector number i of the group that starts with record seq. For the first
-// sector it stores the header in s, and later sectors must agree with it.
-func (s *sectorHeader) accept(i int, seq uint64, b []byte, seed uint32) bool {
+// sector it stores the header in h, and later sectors must agree with it.
+func (h *sectorHeader) accept(i int, seq uint64, b []byte, seed uint32) bool {
 	header, ok := parseSectorHeader(b, seed)
 	if i == 0 {
-		*s = header
+		*h = header
 		ok = ok && header.first == seq
 	}
-	return ok && header == sectorHeader{uint16(i), s.count, s.first, s.floor}
+	return ok && header == sectorHeader{uint16(i), h.count, h.first, h.floor}
 }

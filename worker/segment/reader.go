@@ -49,7 +49,7 @@ func (r *Reader) Next() bool {
 	if r.err != nil || !ok {
 		return false
 	}
-	g, text, err := parsePayload(header, r.payload, &r.chain)
+	g, ciphertext, err := parsePayload(header, r.payload, &r.chain)
 	if err == nil && g.Epoch < r.epoch {
 		err = fmt.Errorf("%w: epoch %d after %d", ErrForged, g.Epoch, r.epoch)
 	}
@@ -58,7 +58,7 @@ func (r *Reader) Next() bool {
 		return false
 	}
 	r.group = g
-	r.ciphertext = text
+	r.ciphertext = ciphertext
 	r.chain = g.Chain
 	r.seq = g.Last + 1
 	r.epoch = g.Epoch

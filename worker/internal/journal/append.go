@@ -210,6 +210,7 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 		plain = appendDetails(plain, details)
 		seq++
 	}
+	detailsEnd := len(plain)
 	plain = append(plain, byte(kind), 0, 0, 0, 0)
 	dataStart := len(plain)
 	plain = build(plain, seq)
@@ -233,7 +234,7 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 		j.wake.Signal()
 	}
 	if len(details) > 0 {
-		b.ends = append(b.ends, len(withDetails))
+		b.ends = append(b.ends, detailsEnd)
 	}
 	b.plain = plain
 	b.ends = append(b.ends, len(plain))

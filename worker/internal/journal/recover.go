@@ -35,19 +35,19 @@ func (j *Journal) recover() error {
 	}
 	j.lock = lock
 
-	names, err := j.listSegments()
+	firsts, err := j.listSegments()
 	if err != nil {
 		return err
 	}
-	if len(names) == 0 {
+	if len(firsts) == 0 {
 		return j.createFirstSegment()
 	}
 
-	state, err := j.readNewest(names[len(names)-1])
+	state, err := j.readNewest(firsts[len(firsts)-1])
 	if err != nil {
 		return err
 	}
-	leftovers, err := j.checkSegments(names, state)
+	leftovers, err := j.checkSegments(firsts, state)
 	if err != nil {
 		return err
 	}
@@ -62,22 +62,22 @@ func (j *Journal) recover() error {
 }
 
 // listSegments returns the first record number of every segment, sorted. It also opens the spares.
-func (j *Journal) listSegments() (names []uint64, err error) {
+func (j *Journal) listSegments() (firsts []uint64, err error) {
 	entries, err := j.fs.ReadDir(j.cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("list journal: %w", err)
 	}
 	for _, e := range entries {
 		if first, ok := segment.ParseSegmentName(e.Name()); ok {
-			names = append(names, first)
+			firsts = append(firsts, first)
 		} else if strings.HasPrefix(e.Name(), sparePrefix) {
 			if err := j.adoptSpare(e.Name()); err != nil {
 				return nil, fmt.Errorf("open %s: %w", e.Name(), err)
 			}
 		}
 	}
-	slices.Sort(names)
-	return names, nil
+	slices.Sort(firsts)
+	return firsts, nil
 }
 
 // adoptSpare opens a spare that an earlier process left, or deletes it if its size is invalid. If the
@@ -207,21 +207,21 @@ func (j *Journal) readGroups(state *recoveryState) error {
 }
 
 // captureAnchor stores the chain hash of the current group if that group ends with record seq.
-func (r *recoveryState) captureAnchor(seq uint64, s *scanner) {
+func (state *recoveryState) captureAnchor(seq uint64, s *scanner) {
 	if seq != 0 && s.Group().Last == seq {
-		r.anchor, r.foundAnchor = s.Chain(), true
+		state.anchor, state.foundAnchor = s.Chain(), true
 	}
 }
 
 // checkSegments verifies the headers of all retained segments, and that each continues the previous
-// one. names holds the first record of every segment on disk. It returns those of the segments that
+// one. firsts holds the first record of every segment on disk. It returns those of the segments that
 // retention has dropped.
-func (j *Journal) checkSegments(names []uint64, state *recoveryState) (leftovers []uint64, err error) {
-	keep := slices.Index(names, state.oldest)
+func (j *Journal) checkSegments(firsts []uint64, state *recoveryState) (leftovers []uint64, err error) {
+	keep := slices.Index(firsts, state.oldest)
 	if keep < 0 {
 		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, segment.SegmentName(state.oldest))
 	}
-	for _, first := range names[keep : len(names)-1] {
+	for _, first := range firsts[keep : len(firsts)-1] {
 		f, seg, err := openSegment(j.fs, j.cfg.Dir, first, j.keys, false)
 		if err != nil {
 			return nil, err
@@ -239,7 +239,7 @@ func (j *Journal) checkSegments(names []uint64, state *recoveryState) (leftovers
 				ErrDamaged, segment.SegmentName(seg.PrevFirst), segment.SegmentName(seg.First))
 		}
 	}
-	return names[:keep], nil
+	return firsts[:keep], nil
 }
 
 // checkAnchor returns ErrDamaged if the journal contradicts Config.AnchorSeq or

@@ -117,8 +117,8 @@ func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain 
 
 // open decrypts the ciphertext of the group g in place. before is the chain hash that precedes g. ok
 // is false if authentication fails.
-func (s *sealer) open(g segment.Group, text []byte, before *[32]byte) (plain []byte, ok bool) {
-	s.prepare(&g, len(text), before)
-	plain, err := s.aead.Open(text[:0], s.nonce[:], text, s.aad)
+func (s *sealer) open(g segment.Group, ciphertext []byte, before *[32]byte) (plain []byte, ok bool) {
+	s.prepare(&g, len(ciphertext), before)
+	plain, err := s.aead.Open(ciphertext[:0], s.nonce[:], ciphertext, s.aad)
 	return plain, err == nil
 }

@@ -170,9 +170,9 @@ func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
 // most room bytes on disk. A record is never separated from its details.
 func (b *batch) countFitting(from int, room int64) int {
 	end := len(b.ends)
-	for _, m := range b.updates {
-		if m.epoch != 0 && m.index > from { // all records of a group have the same epoch
-			end = min(end, m.index)
+	for _, update := range b.updates {
+		if update.epoch != 0 && update.index > from { // all records of a group have the same epoch
+			end = min(end, update.index)
 		}
 	}
 	for ; end > from; end-- {
@@ -197,11 +197,11 @@ func (b *batch) offsetOf(i int) int {
 // encodeGroup encrypts n records of b, starting at index from, as one group. It appends the sectors to
 // dst, stores the result in w.buf, and advances the sequence number and hash in w.end.
 func (w *writer) encodeGroup(dst []byte, b *batch, from, n int, incarnation uint64) {
-	for _, m := range b.updates {
-		if m.index >= from && m.index < from+n {
-			w.checkpoint = max(w.checkpoint, m.checkpoint)
-			w.oldest = max(w.oldest, m.oldest)
-			w.epoch = max(w.epoch, m.epoch)
+	for _, update := range b.updates {
+		if update.index >= from && update.index < from+n {
+			w.checkpoint = max(w.checkpoint, update.checkpoint)
+			w.oldest = max(w.oldest, update.oldest)
+			w.epoch = max(w.epoch, update.epoch)
 		}
 	}
 

@@ -84,11 +84,11 @@ func newWindowLimits(w *manifest.Window) windowLimits {
 	if w == nil {
 		return windowLimits{unlimited, unlimited, unlimited}
 	}
-	c := windowLimits{valueOrUnlimited(w.Requests), valueOrUnlimited(w.Tokens), unlimited}
+	limits := windowLimits{valueOrUnlimited(w.Requests), valueOrUnlimited(w.Tokens), unlimited}
 	if w.Cost != nil {
-		c.cost = max(0, int64(*w.Cost))
+		limits.cost = max(0, int64(*w.Cost))
 	}
-	return c
+	return limits
 }
 
 func valueOrUnlimited(v *int64) int64 {
@@ -99,21 +99,21 @@ func valueOrUnlimited(v *int64) int64 {
 }
 
 // hasBurst reports whether a burst limit smooths the requests per minute.
-func (c *limitValues) hasBurst() bool {
-	return c.burst != unlimited && c.requestsPerMinute != unlimited && c.requestsPerMinute > 0
+func (v *limitValues) hasBurst() bool {
+	return v.burst != unlimited && v.requestsPerMinute != unlimited && v.requestsPerMinute > 0
 }
 
 // hasBudget reports whether a daily or monthly cost limit is set.
-func (c *limitValues) hasBudget() bool { return c.day.cost != unlimited || c.month.cost != unlimited }
+func (v *limitValues) hasBudget() bool { return v.day.cost != unlimited || v.month.cost != unlimited }
 
 // limitsOutput reports whether a token limit or a budget is set.
-func (c *limitValues) limitsOutput() bool {
-	return c.hasBudget() || c.tokensPerMinute != unlimited || c.day.tokens != unlimited || c.month.tokens != unlimited
+func (v *limitValues) limitsOutput() bool {
+	return v.hasBudget() || v.tokensPerMinute != unlimited || v.day.tokens != unlimited || v.month.tokens != unlimited
 }
 
 // limitsUsage reports whether any limit other than the concurrency limit is set.
-func (c *limitValues) limitsUsage() bool {
-	return c.limitsOutput() || c.requestsPerMinute != unlimited || c.day.requests != unlimited || c.month.requests != unlimited
+func (v *limitValues) limitsUsage() bool {
+	return v.limitsOutput() || v.requestsPerMinute != unlimited || v.day.requests != unlimited || v.month.requests != unlimited
 }
 
 // bucket holds the limits and counters of one BucketID. It counts usage even if no limit is set, so
@@ -130,12 +130,12 @@ type bucket struct {
 
 // rollWindows starts a new day or month window if the calendar has advanced. Open reservations keep
 // their old windows.
-func (b *bucket) rollWindows(limits *calendar) {
-	if b.day == nil || b.day.key < limits.day {
-		b.day = &calendarWindow{key: limits.day}
+func (b *bucket) rollWindows(cal *calendar) {
+	if b.day == nil || b.day.key < cal.day {
+		b.day = &calendarWindow{key: cal.day}
 	}
-	if b.month == nil || b.month.key < limits.month {
-		b.month = &calendarWindow{key: limits.month}
+	if b.month == nil || b.month.key < cal.month {
+		b.month = &calendarWindow{key: cal.month}
 	}
 }
 

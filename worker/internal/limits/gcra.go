@@ -15,47 +15,47 @@ func emissionInterval(perMinute int64) int64 {
 }
 
 // burstTolerance returns how many nanoseconds gcra.due may be ahead of the clock. It does not overflow.
-func burstTolerance(c *limitValues) int64 {
-	step := emissionInterval(c.requestsPerMinute)
-	if c.burst > (1<<62)/step {
+func burstTolerance(limits *limitValues) int64 {
+	step := emissionInterval(limits.requestsPerMinute)
+	if limits.burst > (1<<62)/step {
 		return 1 << 62
 	}
-	return c.burst * step
+	return limits.burst * step
 }
 
 // freeIn returns the time until the next request is allowed, or 0 if it is allowed now.
-func (g *gcra) freeIn(clock int64, c *limitValues) time.Duration {
-	if !c.hasBurst() {
+func (g *gcra) freeIn(clock int64, limits *limitValues) time.Duration {
+	if !limits.hasBurst() {
 		return 0
 	}
-	return time.Duration(max(0, g.due-burstTolerance(c)-clock))
+	return time.Duration(max(0, g.due-burstTolerance(limits)-clock))
 }
 
 // take counts a request and returns the value to pass to refund.
-func (g *gcra) take(clock int64, c *limitValues) int64 {
-	if !c.hasBurst() {
+func (g *gcra) take(clock int64, limits *limitValues) int64 {
+	if !limits.hasBurst() {
 		return -1
 	}
 	if g.due <= clock {
 		g.due, g.base = clock, clock
 	}
-	g.due += emissionInterval(c.requestsPerMinute)
+	g.due += emissionInterval(limits.requestsPerMinute)
 	return g.base
 }
 
 // refund reverses a take that returned base. It has no effect if there was an idle period since,
 // because the elapsed time has already restored the capacity.
-func (g *gcra) refund(base int64, c *limitValues) {
-	if c.hasBurst() && base == g.base && g.due > base {
-		g.due = max(base, g.due-emissionInterval(c.requestsPerMinute))
+func (g *gcra) refund(base int64, limits *limitValues) {
+	if limits.hasBurst() && base == g.base && g.due > base {
+		g.due = max(base, g.due-emissionInterval(limits.requestsPerMinute))
 	}
 }
 
 // remaining returns how many requests are allowed immediately.
-func (g *gcra) remaining(clock int64, c *limitValues) int64 {
+func (g *gcra) remaining(clock int64, limits *limitValues) int64 {
 	ahead := max(0, g.due-clock)
-	if ahead > burstTolerance(c) {
+	if ahead > burstTolerance(limits) {
 		return 0
 	}
-	return (burstTolerance(c)-ahead)/emissionInterval(c.requestsPerMinute) + 1
+	return (burstTolerance(limits)-ahead)/emissionInterval(limits.requestsPerMinute) + 1
 }

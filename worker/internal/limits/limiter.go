@@ -294,16 +294,16 @@ func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (blocker Buc
 func (s *bucketShare) fits(clock, tokens, cost int64, countReserved bool) bool {
 	b := s.bucket
 	b.minute.expire(clock)
-	hasRoom := func(c usage, limit, n int64) bool {
+	hasRoom := func(u usage, limit, n int64) bool {
 		if countReserved {
-			c.used = c.used.plus(c.reserved)
+			u.used = u.used.plus(u.reserved)
 		}
-		return limit == unlimited || c.used.remaining(limit) >= n
+		return limit == unlimited || u.used.remaining(limit) >= n
 	}
-	c := &b.limits
-	return hasRoom(b.minute.tokens, c.tokensPerMinute, tokens) &&
-		hasRoom(s.day.tokens, c.day.tokens, tokens) && hasRoom(s.month.tokens, c.month.tokens, tokens) &&
-		hasRoom(s.day.cost, c.day.cost, cost) && hasRoom(s.month.cost, c.month.cost, cost)
+	limits := &b.limits
+	return hasRoom(b.minute.tokens, limits.tokensPerMinute, tokens) &&
+		hasRoom(s.day.tokens, limits.day.tokens, tokens) && hasRoom(s.month.tokens, limits.month.tokens, tokens) &&
+		hasRoom(s.day.cost, limits.day.cost, cost) && hasRoom(s.month.cost, limits.month.cost, cost)
 }
 
 // extend adds tokens and cost to the share. In the minute window, it moves earlier extensions that have

@@ -40,8 +40,8 @@ func expiringPolicies(cfg *control.TenantConfig) map[BucketID]*control.Policy {
 
 // hasExpired reports whether the limits of a policy have expired. The caller must hold l.mu.
 func (l *Limiter) hasExpired(id BucketID) bool {
-	r := l.expiring[id]
-	return r != nil && l.cal.wall >= r.Until.UnixNano()
+	policy := l.expiring[id]
+	return policy != nil && l.cal.wall >= policy.Until.UnixNano()
 }
 
 // coversEnv reports whether the policy bucket id counts the requests of the environment env.
@@ -160,9 +160,9 @@ func (m *slidingMinute) addSettled(other *minuteSlot) {
 
 // detachPolicies drops all policy buckets so that a snapshot can supply them, and returns their limits.
 func (l *Limiter) detachPolicies() map[BucketID]*manifest.Limits {
-	m := l.policyLimits
+	detached := l.policyLimits
 	l.dropPoliciesExcept(nil)
-	return m
+	return detached
 }
 
 // Buckets returns the IDs of all buckets that a request with the given scope counts in: the base

@@ -48,10 +48,10 @@ func (b *bucket) forEachStatus(clock int64, cal *calendar, yield func(Status)) {
 	}
 	add(tokensPerMinute, limits.tokensPerMinute, b.minute.tokens.used.int64(), b.minute.tokens.reserved.int64(), empty)
 	add(concurrency, limits.concurrency, 0, b.inFlight, 0)
-	addWindow := func(kind *calendarWindow, values windowLimits, requests, tokens, cost Kind) {
-		add(requests, values.requests, kind.requests, 0, 0)
-		add(tokens, values.tokens, kind.tokens.used.int64(), kind.tokens.reserved.int64(), 0)
-		add(cost, values.cost, kind.cost.used.int64(), kind.cost.reserved.int64(), 0)
+	addWindow := func(w *calendarWindow, values windowLimits, requests, tokens, cost Kind) {
+		add(requests, values.requests, w.requests, 0, 0)
+		add(tokens, values.tokens, w.tokens.used.int64(), w.tokens.reserved.int64(), 0)
+		add(cost, values.cost, w.cost.used.int64(), w.cost.reserved.int64(), 0)
 	}
 	addWindow(b.day, limits.day, dailyRequests, dailyTokens, dailyCost)
 	addWindow(b.month, limits.month, monthlyRequests, monthlyTokens, monthlyCost)
