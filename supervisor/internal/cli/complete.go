@@ -24,10 +24,13 @@ func (a *app) addCompletions(root *cobra.Command) {
 		kinds = append(kinds, strings.ToLower(string(k)))
 	}
 	root.RegisterFlagCompletionFunc("output", oneOf("table", "wide", "json", "yaml", "csv"))
+	flagCompletions := map[string]cobra.CompletionFunc{"tenant": a.completeTenant, "env": oneOf("prod", "test", "sandbox")}
 	for _, c := range allCommands(root)[1:] {
-		// Registration fails harmlessly if the command does not have the flag.
-		c.RegisterFlagCompletionFunc("tenant", a.completeTenant)
-		c.RegisterFlagCompletionFunc("env", oneOf("prod", "test", "sandbox"))
+		for flag, complete := range flagCompletions {
+			if c.Flags().Lookup(flag) != nil || c.PersistentFlags().Lookup(flag) != nil {
+				c.RegisterFlagCompletionFunc(flag, complete)
+			}
+		}
 		if strings.Contains(c.Use, " KIND") {
 			c.ValidArgs = kinds
 		} else if c.Parent().Name() == "tenant" && strings.Contains(c.Use, " NAME") {

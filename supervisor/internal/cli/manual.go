@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -31,10 +32,22 @@ func allCommands(c *cobra.Command) []*cobra.Command {
 // addExamples adds each line of examples to the help text of the command that it invokes.
 func addExamples(root *cobra.Command) {
 	for line := range strings.Lines(examples) {
-		if c, _, err := root.Find(strings.Fields(line)[1:]); err == nil {
-			c.Example = strings.Trim(c.Example+"\n  "+line, "\n")
-		}
+		c := findSubcommand(root, strings.Fields(line)[1:])
+		c.Example = strings.Trim(c.Example+"\n  "+line, "\n")
 	}
+}
+
+// findSubcommand returns the descendant of c that the leading words name. Unlike cobra's Find, it does not
+// parse flags, which would slow down every invocation.
+func findSubcommand(c *cobra.Command, words []string) *cobra.Command {
+	for _, word := range words {
+		i := slices.IndexFunc(c.Commands(), func(sub *cobra.Command) bool { return sub.Name() == word })
+		if i < 0 {
+			break
+		}
+		c = c.Commands()[i]
+	}
+	return c
 }
 
 func (a *app) manCommand() *cobra.Command {

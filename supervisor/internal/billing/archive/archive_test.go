@@ -94,8 +94,9 @@ func statementTotal(t *testing.T, f *admintest.Fixture, key note.Verifier) (sum 
 func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
 	t.Parallel()
 	zones := []string{"UTC", "Pacific/Apia", "America/Los_Angeles", "Europe/Berlin", "Asia/Kolkata"}
+	months := 6
 	if testing.Short() {
-		zones = zones[1:2]
+		zones, months = zones[1:2], 3
 	}
 	for seed, name := range zones {
 		r := rand.New(rand.NewPCG(uint64(seed), 1))
@@ -107,7 +108,7 @@ func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
 		var want bulkhead.Total
 		var closed string // the latest day on which closing ran to completion
 		end := time.Now()
-		for at := end.AddDate(0, -6, 0); at.Before(end); at = at.Add(time.Duration(r.Int64N(int64(60 * time.Hour)))) {
+		for at := end.AddDate(0, -months, 0); at.Before(end); at = at.Add(time.Duration(r.Int64N(int64(60 * time.Hour)))) {
 			started := at
 			if r.IntN(8) == 0 {
 				started = at.AddDate(0, 0, -r.IntN(50)) // a receipt from a worker that was offline
