@@ -39,7 +39,7 @@ func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 	// A dry run fails with the same message as the real change.
 	tenant := s.tempFile("tenant.yaml", strings.Split(ownedManifest, "---")[0])
 	for _, args := range [][]string{{"--dry-run"}, {"--yes"}} {
-		s.fails(cli.ExitFailure, "Keys belong to what would go: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
+		s.fails(cli.ExitFailure, "These keys belong to objects that would be deleted: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
 	}
 }
 
@@ -51,7 +51,7 @@ func TestApplyRejectsStaleRevision(t *testing.T) {
 	edit := func(to string) string { return s.tempFile(to+".yaml", strings.Replace(read, "CC-1", to, 1)) }
 	s.ok("apply", "-f", edit("CC-2"))
 	for _, args := range [][]string{{}, {"--dry-run"}} {
-		s.fails(cli.ExitFailure, "Tenant acme was changed after this was read", append([]string{"apply", "-f", edit("CC-3")}, args...)...)
+		s.fails(cli.ExitFailure, "Tenant acme has changed since it was read", append([]string{"apply", "-f", edit("CC-3")}, args...)...)
 	}
 	if out := s.ok("apply", "-f", edit("CC-2")); !strings.Contains(out, "1 unchanged") {
 		t.Errorf("the same again:\n%s", out)

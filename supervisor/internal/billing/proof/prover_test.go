@@ -169,7 +169,7 @@ func TestSmallArchiveFilesAreLimitedByQuota(t *testing.T) {
 	if _, err := f.Cluster.Propose(t.Context(), &large); err != nil {
 		t.Fatal(err)
 	}
-	if asked, err := archive(); err == nil || !strings.Contains(err.Error(), "too many small files") ||
+	if asked, err := archive(); err == nil || !strings.Contains(err.Error(), "too many small receipt files") ||
 		!strings.HasSuffix(asked, "count=0") {
 		t.Errorf("a small file: asked %s, %v", asked, err)
 	}
