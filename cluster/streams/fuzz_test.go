@@ -7,8 +7,8 @@ import (
 )
 
 func FuzzPrefaceRoundTrip(f *testing.F) {
-	f.Add(appendPreface(nil, "replica"))
-	f.Add(appendPreface(nil, "call"))
+	f.Add(encodePreface("replica"))
+	f.Add(encodePreface("call"))
 	f.Add([]byte{0})
 	f.Add([]byte{255, 'a'})
 	f.Add([]byte{3, 'A', 'b', 0})
@@ -22,7 +22,7 @@ func FuzzPrefaceRoundTrip(f *testing.F) {
 			t.Fatalf("accepted %q", name)
 		}
 		read := data[:len(data)-r.Len()]
-		if !bytes.Equal(appendPreface(nil, name), read) {
+		if !bytes.Equal(encodePreface(name), read) {
 			t.Fatalf("%q was written as %x", name, read)
 		}
 	})

@@ -29,8 +29,8 @@ func validService(name string) bool {
 	return true
 }
 
-func appendPreface(b []byte, service string) []byte {
-	return append(append(b, byte(len(service))), service...)
+func encodePreface(service string) []byte {
+	return append([]byte{byte(len(service))}, service...)
 }
 
 func readPreface(r io.Reader) (string, error) {

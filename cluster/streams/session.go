@@ -103,7 +103,7 @@ func (s *session) openStream(service string) (net.Conn, error) {
 		return nil, fmt.Errorf("open a stream: %w", err)
 	}
 	c := &stream{s: s, mux: m, statusPending: true}
-	if _, err := c.Write(appendPreface(nil, service)); err != nil {
+	if _, err := c.Write(encodePreface(service)); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("open a stream: %w", err)
 	}

@@ -90,12 +90,12 @@ func (x *exchange) bodyError(err error) error {
 }
 
 // readBodyInto reads the request body into b[at:cap(b)] until the body ends or b is full.
-// out is b up to the last byte read; whole reports whether the body has ended.
+// out is b up to the last byte read; complete reports whether the body has ended.
 func (x *exchange) readBodyInto(b []byte, at int) (out []byte, complete bool, err error) {
 	for at < cap(b) {
 		n, err := x.readBody(b[at:cap(b)])
 		at += n
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return b[:at], true, nil
 		}
 		if err != nil {

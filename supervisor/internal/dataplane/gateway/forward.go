@@ -275,7 +275,8 @@ func frameChunk(buf []byte, lead, n int, last bool) []byte {
 		size := fmt.Appendf(line[:0], "%x\r\n", n)
 		from := lead - len(size)
 		copy(buf[from:], size)
-		b = append(buf[from:lead+n], "\r\n"...)
+		b = buf[from : lead+n]
+		b = append(b, "\r\n"...)
 	}
 	if last {
 		b = append(b, "0\r\n\r\n"...)

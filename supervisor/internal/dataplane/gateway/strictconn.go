@@ -155,7 +155,8 @@ func (c *strictConn) grow() {
 	if len(c.buf) < cap(c.buf) {
 		return
 	}
-	big := append(c.pool.get(largeBuffer)[:0], c.buf...)
+	big := c.pool.get(largeBuffer)[:0]
+	big = append(big, c.buf...)
 	c.pool.put(c.buf)
 	c.buf = big
 }

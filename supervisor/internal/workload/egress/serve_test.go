@@ -287,7 +287,7 @@ func dnsResponse(query []byte, next func() netip.Addr) []byte {
 		return nil
 	}
 	req := m.Questions[0]
-	m.Header.Response, m.Header.RecursionAvailable = true, true
+	m.Response, m.RecursionAvailable = true, true
 	m.Additionals = nil
 	if req.Type == dnsmessage.TypeA {
 		m.Answers = []dnsmessage.Resource{{

@@ -286,7 +286,7 @@ var reconcileCases = []struct {
 	}},
 	{"an empty inventory is an error", func(s *fixture) {
 		got := s.mustAcquire("a", "tiny")
-		s.Manager.recordInventory(gpu.Inventory{Driver: "x"}, nil)
+		s.recordInventory(gpu.Inventory{Driver: "x"}, nil)
 		s.settle()
 		if got.isRevoked() {
 			s.Error("the server lost its slice")

@@ -11,9 +11,10 @@ import (
 func TestRestartBackoffGrowsAndDetectsCrashLoop(t *testing.T) {
 	now := time.Now()
 	var slow restartPolicy
-	for i, want := range []time.Duration{1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300} {
+	for i, seconds := range []int{1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300} {
 		now = now.Add(3 * time.Minute)
-		if pause, crashLoop := slow.recordFailure(now, time.Minute); pause != want*time.Second || crashLoop {
+		pause, crashLoop := slow.recordFailure(now, time.Minute)
+		if pause != time.Duration(seconds)*time.Second || crashLoop {
 			t.Errorf("failure %d: %s, %v", i+1, pause, crashLoop)
 		}
 	}
