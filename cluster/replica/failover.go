@@ -240,7 +240,7 @@ func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverR
 	}
 }
 
-// waitForCatchUp makes this node's replica equal to best. It tries the sealed replicas in turn, and the
+// catchUp makes this node's replica equal to best. It tries the sealed replicas in turn, and the
 // hash chain verifies that their records are the right ones.
 func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, local, best Position, results []sealResult) error {
 	var errs []error

@@ -134,7 +134,7 @@ func (st *Store) trackStream(conn net.Conn, cancel context.CancelFunc) (untrack 
 	}, nil
 }
 
-// replica returns the state of a tenant's replica, and creates it on the first call.
+// replicaFor returns the state of a tenant's replica, and creates it on the first call.
 func (st *Store) replicaFor(tenant bulkhead.TenantID) (*tenantReplica, error) {
 	if !bulkhead.ValidName(string(tenant)) {
 		return nil, fmt.Errorf("%w: tenant %q", ErrProtocol, tenant)

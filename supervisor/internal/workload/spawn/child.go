@@ -28,7 +28,7 @@ type child struct {
 	cleanup       func()   // releases the child's resources after it has exited
 }
 
-// startProcess describes a process to start.
+// childSpec describes a process to start.
 type childSpec struct {
 	binary *os.File
 	dir    string // initial working directory
@@ -104,7 +104,7 @@ func (s *server) releaseTenant(tenant string) {
 	delete(s.tenants, tenant)
 }
 
-// startTestWorker starts c on the forking thread, registers it and begins to wait for its exit.
+// spawnChild starts c on the forking thread, registers it and begins to wait for its exit.
 func (s *server) spawnChild(c *child, spec childSpec) error {
 	process, err := s.forkOnThread(s.host, spec)
 	if err != nil {

@@ -102,7 +102,7 @@ func (s *server) serve() {
 		})
 	}
 	s.mu.Lock()
-	s.closing = true // startTestWorker kills any child that is being started now.
+	s.closing = true // spawnChild kills any child that is being started now.
 	for _, c := range s.children {
 		_ = c.process.Kill()
 	}
