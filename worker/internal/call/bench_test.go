@@ -14,19 +14,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// BenchmarkRequest is a whole request of 1 KB, without the sockets to client and
-// provider.
+// BenchmarkRequest measures a complete 1 KB request, without sockets to the client or the provider.
 func BenchmarkRequest(b *testing.B) {
-	s := newShop(b, setup{policy: func(p *control.TenantConfig) { p.Providers[0].Adapter = "echo" }})
-	body := strings.Replace(solo, "hi", strings.Repeat("word ", 200), 1)
+	f := newFixture(b, fixtureOptions{tenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Adapter = "echo" }})
+	body := strings.Replace(chatBody, "hi", strings.Repeat("word ", 200), 1)
 	for name, body := range map[string]string{"plain": body, "stream": strings.Replace(body, `"max_tokens"`, `"stream":true,"max_tokens"`, 1)} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				r := s.request(b.Context(), ask{body: body})
+				r := f.newHTTPRequest(b.Context(), testRequest{body: body})
 				r.Body = io.NopCloser(strings.NewReader(body))
 				w := httptest.NewRecorder()
-				s.handler.ServeHTTP(w, r)
+				f.handler.ServeHTTP(w, r)
 				if w.Code != 200 {
 					b.Fatal(w.Body)
 				}
@@ -35,12 +34,12 @@ func BenchmarkRequest(b *testing.B) {
 	}
 }
 
-// BenchmarkTranslation compares the processor time of requests that pass through with that of
-// the same in Anthropic's API, which are translated: an answer of 1 KB, and a stream of 100 events,
-// from a provider behind a socket. The two take turns, so that a busy machine disturbs both alike.
+// BenchmarkTranslation compares the CPU time of pass-through requests with that of requests translated
+// from Anthropic's API, for a 1 KB response and for a stream of 100 events. The two kinds alternate so
+// that machine load affects both equally.
 func BenchmarkTranslation(b *testing.B) {
 	const chunk = `data: {"id":"c","object":"chat.completion.chunk","created":1,"model":"m","choices":[{"index":0,"delta":{"content":"Hello"},"finish_reason":null}]}` + "\n\n"
-	s := newShop(b, setup{main: func(w http.ResponseWriter, r *http.Request) {
+	f := newFixture(b, fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if !strings.Contains(string(body), `"stream":true`) {
 			w.Header().Set("Content-Type", "application/json")
@@ -54,21 +53,21 @@ func BenchmarkTranslation(b *testing.B) {
 		}
 		_, _ = io.WriteString(w, strings.Replace(chunk, "null", `"stop"`, 1)+"data: [DONE]\n\n")
 	}})
-	plain := strings.Replace(solo, "hi", strings.Repeat("word ", 200), 1)
+	plain := strings.Replace(chatBody, "hi", strings.Repeat("word ", 200), 1)
 	for _, form := range []struct{ name, body string }{{"plain", plain}, {"stream", strings.Replace(plain, `"max_tokens"`, `"stream":true,"max_tokens"`, 1)}} {
 		b.Run(form.name, func(b *testing.B) {
 			spent := map[string]time.Duration{}
 			for b.Loop() {
 				for _, endpoint := range []string{"chat/completions", "messages"} {
-					start := processorTime(b)
+					start := cpuTime(b)
 					for range 20 {
 						w := httptest.NewRecorder()
-						s.handler.ServeHTTP(w, s.request(b.Context(), ask{endpoint: endpoint, body: form.body}))
+						f.handler.ServeHTTP(w, f.newHTTPRequest(b.Context(), testRequest{endpoint: endpoint, body: form.body}))
 						if w.Code != 200 {
 							b.Fatal(w.Body)
 						}
 					}
-					spent[endpoint] += processorTime(b) - start
+					spent[endpoint] += cpuTime(b) - start
 				}
 			}
 			b.ReportMetric(float64(spent["chat/completions"].Microseconds())/float64(20*b.N), "µs-passed")
@@ -77,40 +76,40 @@ func BenchmarkTranslation(b *testing.B) {
 	}
 }
 
-// BenchmarkLedger measures which share of the processor time of requests the ledger takes: the worker's
-// signed batches, and the state machine that checks and books them, on one node. A batch has the receipts
-// of a second. The share in service is smaller, because sockets, the gateway and the provider's answer add
-// to the request.
+// BenchmarkLedger measures the share of a request's CPU time that is spent signing receipt batches and
+// applying them to the ledger on one node. Each batch holds one second of receipts. The share is
+// smaller in production, where sockets and the gateway add to the cost of a request.
 func BenchmarkLedger(b *testing.B) {
 	for _, rate := range []int{10, 100, 1000} {
 		b.Run(fmt.Sprint(rate, " a second"), func(b *testing.B) {
-			s := newShop(b, setup{policy: func(p *control.TenantConfig) { p.Providers[0].Adapter = "echo" }})
-			body := strings.Replace(solo, "hi", strings.Repeat("word ", 200), 1)
+			f := newFixture(b, fixtureOptions{tenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Adapter = "echo" }})
+			body := strings.Replace(chatBody, "hi", strings.Repeat("word ", 200), 1)
 			var all, ledger time.Duration
 			for b.Loop() {
-				start := processorTime(b)
-				var asking sync.WaitGroup
-				for range 10 { // so that they share syncs of the journal
-					asking.Go(func() {
+				start := cpuTime(b)
+				var wg sync.WaitGroup
+				for range 10 { // concurrent requests share journal syncs
+					wg.Go(func() {
 						for range rate / 10 {
 							w := httptest.NewRecorder()
-							if s.handler.ServeHTTP(w, s.request(b.Context(), ask{body: body})); w.Code != 200 {
+							f.handler.ServeHTTP(w, f.newHTTPRequest(b.Context(), testRequest{body: body}))
+							if w.Code != 200 {
 								b.Error(w.Body)
 							}
 						}
 					})
 				}
-				asking.Wait()
-				served := processorTime(b)
-				for raw, err := s.books.NextBatch(s.key, false); raw != nil || err != nil; raw, err = s.books.NextBatch(s.key, false) {
+				wg.Wait()
+				served := cpuTime(b)
+				for raw, err := f.accountant.NextBatch(f.key, false); raw != nil || err != nil; raw, err = f.accountant.NextBatch(f.key, false) {
 					if err == nil {
-						err = s.books.Ack(s.ledger.Commit(raw))
+						err = f.accountant.Ack(f.ledger.Commit(raw))
 					}
 					if err != nil {
 						b.Fatal(err)
 					}
 				}
-				end := processorTime(b)
+				end := cpuTime(b)
 				all, ledger = all+end-start, ledger+end-served
 			}
 			b.ReportMetric(float64(all.Microseconds())/float64(rate*b.N), "µs-request")
@@ -119,8 +118,8 @@ func BenchmarkLedger(b *testing.B) {
 	}
 }
 
-// processorTime returns what this process has used so far.
-func processorTime(b *testing.B) time.Duration {
+// cpuTime returns the CPU time that this process has used so far.
+func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		b.Fatal(err)

@@ -15,20 +15,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
 )
 
-// long makes the prompt of a body about n bytes long.
-func long(body string, n int) string {
+// withLongPrompt replaces the prompt "hi" in body with about n bytes of text.
+func withLongPrompt(body string, n int) string {
 	return strings.Replace(body, "hi", strings.Repeat("word ", n/5), 1)
 }
 
-// littleMemory holds one of the tests' long bodies, or none.
-func littleMemory(c *call.Config) {
-	c.MaxMemoryBytes, c.MaxBodyBytes, c.QueueTimeout = 256<<10, 2<<20, 20*time.Second
+// withSmallMemoryLimit lowers the memory limit so that at most one large test body fits.
+func withSmallMemoryLimit(c *call.Config) {
+	c.MaxMemoryBytes = 256 << 10
+	c.MaxBodyBytes = 2 << 20
+	c.QueueTimeout = 20 * time.Second
 }
 
-// TestLongBodiesDoNotBlock: while the answers to long requests last, their bodies take
-// no memory that other requests of the tenant wait for, whatever the route and however
-// the bodies came.
-func TestLongBodiesDoNotBlock(t *testing.T) {
+func TestLargeBodyIsReleasedWhileItsResponseStreams(t *testing.T) {
 	t.Parallel()
 	endless := func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -36,57 +35,55 @@ func TestLongBodiesDoNotBlock(t *testing.T) {
 			io.WriteString(w, completion(goodUsage))
 			return
 		}
-		events(piece("a"))(w, r)
+		streamEvents(textEvent("a"))(w, r)
 		<-r.Context().Done()
 	}
-	s := newShop(t, setup{main: endless, spare: endless, config: littleMemory})
+	f := newFixture(t, fixtureOptions{main: endless, spare: endless, config: withSmallMemoryLimit})
 	for _, model := range []string{"solo", "fast"} { // one target, two targets
-		for _, length := range []int64{0, -1} { // known, unknown
-			body := long(strings.Replace(streamed, "solo", model, 1), 1<<20)
-			r := s.request(t.Context(), ask{body: body})
+		for _, length := range []int64{0, -1} { // with and without Content-Length
+			body := withLongPrompt(strings.Replace(streamBody, "solo", model, 1), 1<<20)
+			r := f.newHTTPRequest(t.Context(), testRequest{body: body})
 			r.ContentLength += length * (r.ContentLength + 1)
 			resp, err := http.DefaultClient.Do(r)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer resp.Body.Close()
-			if first := make([]byte, len(piece("a"))); resp.StatusCode != 200 {
+			if first := make([]byte, len(textEvent("a"))); resp.StatusCode != 200 {
 				t.Fatalf("%s, length %d: %s", model, r.ContentLength, resp.Status)
-			} else if _, err := io.ReadFull(resp.Body, first); err != nil || string(first) != piece("a") {
+			} else if _, err := io.ReadFull(resp.Body, first); err != nil || string(first) != textEvent("a") {
 				t.Fatalf("%s, length %d: %s %v", model, r.ContentLength, first, err)
 			}
-			if a := s.do(ask{body: solo}); a.status != 200 {
-				t.Errorf("a short request beside it: %d %s", a.status, a.body)
+			if resp := f.do(testRequest{body: chatBody}); resp.status != 200 {
+				t.Errorf("a concurrent short request: %d %s", resp.status, resp.body)
 			}
 		}
 	}
 }
 
-// TestLongAnswersTakeTurns: answers that do not fit into the memory together all arrive.
-func TestLongAnswersTakeTurns(t *testing.T) {
+func TestResponsesThatTogetherExceedTheMemoryLimitAllArrive(t *testing.T) {
 	t.Parallel()
 	want := strings.Replace(completion(goodUsage), "hello", strings.Repeat("word ", 1<<18), 1)
-	s := newShop(t, setup{main: reply(200, want), config: littleMemory})
+	f := newFixture(t, fixtureOptions{main: reply(200, want), config: withSmallMemoryLimit})
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {
-			if a := s.do(ask{body: long(solo, 200_000)}); a.status != 200 || a.body != want {
-				t.Errorf("%d, %d bytes, %v", a.status, len(a.body), a.err)
+			if resp := f.do(testRequest{body: withLongPrompt(chatBody, 200_000)}); resp.status != 200 || resp.body != want {
+				t.Errorf("%d, %d bytes, %v", resp.status, len(resp.body), resp.err)
 			}
 		})
 	}
 	all.Wait()
 }
 
-// TestBodyBounds: a body as long as Config.MaxBodyBytes passes whole, one byte more does not.
-func TestBodyBounds(t *testing.T) {
+func TestBodyOneByteOverTheMaximumIsRejected(t *testing.T) {
 	t.Parallel()
-	asked := new(seen)
-	s := newShop(t, setup{main: asked.then(reply(200, completion(goodUsage))), config: littleMemory})
-	most := solo + strings.Repeat(" ", 2<<20-len(solo))
-	for _, length := range []int64{0, -1} { // known, unknown
+	asked := new(requestRecorder)
+	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), config: withSmallMemoryLimit})
+	most := chatBody + strings.Repeat(" ", 2<<20-len(chatBody))
+	for _, length := range []int64{0, -1} { // with and without Content-Length
 		for body, want := range map[string]int{most: 200, most + " ": 413} {
-			r := s.request(t.Context(), ask{body: body})
+			r := f.newHTTPRequest(t.Context(), testRequest{body: body})
 			r.ContentLength += length * (r.ContentLength + 1)
 			resp, err := http.DefaultClient.Do(r)
 			if err != nil {
@@ -99,36 +96,33 @@ func TestBodyBounds(t *testing.T) {
 		}
 	}
 	for _, body := range asked.bodies {
-		if len(body) != len(most) { // the provider's model has a name of the same length
+		if len(body) != len(most) { // "solo" and "tiny" have the same length
 			t.Errorf("the provider got %d bytes", len(body))
 		}
 	}
 }
 
-// TestNoMemory: beside a request that holds more than the limit, a long body that finds
-// no memory in time is told to come again, and all others pass.
-func TestNoMemory(t *testing.T) {
+func TestOnlyLargeBodiesAreRefusedWhenMemoryIsExhausted(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, setup{main: reply(200, completion(goodUsage)), config: littleMemory})
-	impatient := newShop(t, setup{config: func(c *call.Config) { littleMemory(c); c.QueueTimeout = 20 * time.Millisecond }})
-	s.calls.TakeMemoryExemption()
-	impatient.calls.TakeMemoryExemption()
-	if a := impatient.do(ask{body: long(solo, 1<<20)}); a.status != 429 || a.code() != "body_memory_exhausted" || a.header.Get("Retry-After") == "" {
-		t.Errorf("long: %d %s %v", a.status, a.body, a.header)
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), config: withSmallMemoryLimit})
+	impatient := newFixture(t, fixtureOptions{config: func(c *call.Config) { withSmallMemoryLimit(c); c.QueueTimeout = 20 * time.Millisecond }})
+	f.caller.TakeMemoryExemption()
+	impatient.caller.TakeMemoryExemption()
+	if resp := impatient.do(testRequest{body: withLongPrompt(chatBody, 1<<20)}); resp.status != 429 || resp.code() != "body_memory_exhausted" || resp.header.Get("Retry-After") == "" {
+		t.Errorf("long: %d %s %v", resp.status, resp.body, resp.header)
 	}
-	for _, body := range []string{solo, long(solo, 100_000)} {
-		if a := s.do(ask{body: body}); a.status != 200 {
-			t.Errorf("%d bytes: %d %s", len(body), a.status, a.body)
+	for _, body := range []string{chatBody, withLongPrompt(chatBody, 100_000)} {
+		if resp := f.do(testRequest{body: body}); resp.status != 200 {
+			t.Errorf("%d bytes: %d %s", len(body), resp.status, resp.body)
 		}
 	}
 }
 
-// TestCompressedBodies: a gzip body is served as what is in it, whose length is what
-// Config.MaxBodyBytes bounds. The person's tag keeps its letters.
-func TestCompressedBodies(t *testing.T) {
+// The test also checks that a non-ASCII user tag reaches the receipt unchanged.
+func TestGzipBodyIsDecompressedAndLimitedByItsPlainSize(t *testing.T) {
 	t.Parallel()
-	asked := new(seen)
-	s := newShop(t, setup{main: asked.then(reply(200, completion(goodUsage))), config: littleMemory})
+	asked := new(requestRecorder)
+	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), config: withSmallMemoryLimit})
 	pack := func(body string) string {
 		var b strings.Builder
 		z := gzip.NewWriter(&b)
@@ -136,37 +130,37 @@ func TestCompressedBodies(t *testing.T) {
 		z.Close()
 		return b.String()
 	}
-	whole := pack(solo)
+	whole := pack(chatBody)
 	for _, row := range []struct {
 		name, body string
 		status     int
 		code       string
 	}{
 		{"whole", whole, 200, ""},
-		{"bomb", pack(solo + strings.Repeat(" ", 8<<20)), 413, "request_too_large"},
+		{"bomb", pack(chatBody + strings.Repeat(" ", 8<<20)), 413, "request_too_large"},
 		{"cut", whole[:len(whole)-9], 400, "body_incomplete"},
-		{"plain", solo, 400, "body_incomplete"},
+		{"plain", chatBody, 400, "body_incomplete"},
 	} {
-		a := s.do(ask{body: row.body, header: map[string]string{"Content-Encoding": "gzip", "X-Bulkhead-User": "jörg@bank.example"}})
-		if a.status != row.status || a.code() != row.code {
-			t.Errorf("%s: %d %s", row.name, a.status, a.body)
+		resp := f.do(testRequest{body: row.body, header: map[string]string{"Content-Encoding": "gzip", "X-Bulkhead-User": "jörg@bank.example"}})
+		if resp.status != row.status || resp.code() != row.code {
+			t.Errorf("%s: %d %s", row.name, resp.status, resp.body)
 		}
 	}
 	if asked.count() != 1 || !strings.Contains(asked.bodies[0], `"content":"hi"`) {
-		t.Errorf("the provider was asked %q", asked.bodies)
+		t.Errorf("the provider received %q", asked.bodies)
 	}
-	if r := s.last(4); r.User != "jörg@bank.example" {
+	if r := f.lastReceipt(4); r.User != "jörg@bank.example" {
 		t.Errorf("user %q", r.User)
 	}
 }
 
-// TestAskedAfterARestart: where the gateway could not keep a body, compressed or not, the
-// client learns that its request was not carried out, and sends it again.
-func TestAskedAfterARestart(t *testing.T) {
+// After a worker restart, the gateway resends a request without its body if it could not buffer the
+// body.
+func TestResendWithoutBodyTellsClientToRetry(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, setup{})
+	f := newFixture(t, fixtureOptions{})
 	for _, encoding := range []string{"", "gzip"} {
-		r := s.request(t.Context(), ask{header: map[string]string{"Content-Encoding": encoding}})
+		r := f.newHTTPRequest(t.Context(), testRequest{header: map[string]string{"Content-Encoding": encoding}})
 		r.Header[control.HeaderRetried] = r.Header[control.HeaderRequest]
 		delete(r.Header, control.HeaderRequest)
 		resp, err := http.DefaultClient.Do(r)
@@ -180,29 +174,28 @@ func TestAskedAfterARestart(t *testing.T) {
 	}
 }
 
-// TestTranslationOfLongRequests: a tool that takes a text gets one, however long the request is.
-func TestTranslationOfLongRequests(t *testing.T) {
+func TestCustomToolCallIsTranslatedForRequestsOfAnySize(t *testing.T) {
 	call := `data: {"choices":[{"index":0,"delta":{"tool_calls":[{"index":0,"id":"c","type":"function","function":{"name":"patch","arguments":"{\"input\":\"x\"}"}}]},"finish_reason":"tool_calls"}]}` + "\n\n"
-	s := newShop(t, setup{main: events(call, done), policy: func(p *control.TenantConfig) { p.Providers[0].Options = map[string]string{"responses": "off"} }})
+	f := newFixture(t, fixtureOptions{main: streamEvents(call, doneEvent), tenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Options = map[string]string{"responses": "off"} }})
 	body := `{"model":"solo","stream":true,"input":"hi","tools":[{"type":"custom","name":"patch","description":"` + strings.Repeat("word ", 1000) + `"}]}`
-	for _, body := range []string{body, long(body, 100_000)} {
-		if a := s.do(ask{endpoint: "responses", body: body}); !strings.Contains(a.body, `"type":"custom_tool_call"`) || !strings.Contains(a.body, `"input":"x"`) {
-			t.Errorf("%d bytes: %d %s", len(body), a.status, a.body)
+	for _, body := range []string{body, withLongPrompt(body, 100_000)} {
+		if resp := f.do(testRequest{endpoint: "responses", body: body}); !strings.Contains(resp.body, `"type":"custom_tool_call"`) || !strings.Contains(resp.body, `"input":"x"`) {
+			t.Errorf("%d bytes: %d %s", len(body), resp.status, resp.body)
 		}
 	}
 }
 
-// TestCacheOfLongRequests: where the provider does not say for how long it has cached a prompt, the
-// request does, however long it is.
-func TestCacheOfLongRequests(t *testing.T) {
-	s := newShop(t, setup{adapters: map[string]provider.Adapter{"openai": anthropic.New()}, main: events(
+// If the provider does not report the lifetime of a cache write, the request's cache_control decides
+// its price.
+func TestCacheTTLIsTakenFromRequestsOfAnySize(t *testing.T) {
+	f := newFixture(t, fixtureOptions{adapters: map[string]provider.Adapter{"openai": anthropic.New()}, main: streamEvents(
 		`data: {"type":"message_start","message":{"usage":{"input_tokens":5,"cache_creation_input_tokens":100,"output_tokens":1}}}`+"\n\n",
 		`data: {"type":"content_block_delta","index":0,"delta":{"type":"text_delta","text":"a"}}`+"\n\n",
 		`data: {"type":"message_delta","delta":{"stop_reason":"end_turn"},"usage":{"output_tokens":7}}`+"\n\n", `data: {"type":"message_stop"}`+"\n\n")})
 	body := `{"model":"solo","max_tokens":9,"stream":true,"messages":[{"role":"user","content":[{"type":"text","text":"hi","cache_control":{"type":"ephemeral","ttl":"1h"}}]}]}`
-	for i, body := range []string{body, long(body, 100_000)} {
-		if a := s.do(ask{endpoint: "messages", body: body}); a.status != 200 || s.last(i+1).Usage.CacheWriteHour != 100 {
-			t.Errorf("%d bytes: %d %s\nreceipt %+v", len(body), a.status, a.body, s.last(i+1).Usage)
+	for i, body := range []string{body, withLongPrompt(body, 100_000)} {
+		if resp := f.do(testRequest{endpoint: "messages", body: body}); resp.status != 200 || f.lastReceipt(i+1).Usage.CacheWriteHour != 100 {
+			t.Errorf("%d bytes: %d %s\nreceipt %+v", len(body), resp.status, resp.body, f.lastReceipt(i+1).Usage)
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// gulp reads a part of a large request and closes the connection.
-func gulp(w http.ResponseWriter, r *http.Request) {
+// closeDuringRequest is a provider that reads part of a large request and closes the connection.
+func closeDuringRequest(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.CopyN(io.Discard, r.Body, 1000)
 	conn, _, err := w.(http.Hijacker).Hijack()
 	if err == nil {
@@ -27,73 +27,72 @@ func gulp(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func bigBodies(c *call.Config) { c.MaxBodyBytes, c.MaxMemoryBytes = 32<<20, 64<<20 }
+func withLargeBodyLimit(c *call.Config) { c.MaxBodyBytes, c.MaxMemoryBytes = 32<<20, 64<<20 }
 
-// drop reads the request and closes the connection without an answer.
-func drop(_ http.ResponseWriter, r *http.Request) {
+// closeWithoutResponse is a provider that reads the request and closes the connection.
+func closeWithoutResponse(_ http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	panic(http.ErrAbortHandler)
 }
 
-// brokenOff streams events and then closes the connection.
-func brokenOff(list ...string) http.HandlerFunc {
+// abortedStream returns a provider that streams the events and then closes the connection.
+func abortedStream(list ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		events(list...)(w, r)
+		streamEvents(list...)(w, r)
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// TestChargeOfEveryEnd: a request that failed is charged with nothing if the provider
-// cannot have processed it or refused it, else with an estimate of what it delivered or
-// has reported so far, and else it is recorded as unknown, with an upper bound. In the
-// last two cases the limits count all that was reserved.
-func TestChargeOfEveryEnd(t *testing.T) {
+// A failed request is free if the provider refused it or cannot have processed it. It is estimated if
+// the provider delivered or reported something. Otherwise its charge is unknown and has an upper
+// bound. In the last two cases the whole reservation counts against the limits.
+func TestFailedRequestIsFreeEstimatedOrUnknown(t *testing.T) {
 	const limit = 64 << 20
 	const nothing, estimate, unknown = "nothing", "estimate", "unknown"
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		name          string
 		main          http.HandlerFunc
 		plain, stream string
 	}{
 		{"unreachable", nil, nothing, nothing},
-		{"a part of the request was read", gulp, nothing, nothing},
-		{"limited", reply(429, `{}`), nothing, nothing},
+		{"a part of the request was read", closeDuringRequest, nothing, nothing},
+		{"rate limited", reply(429, `{}`), nothing, nothing},
 		{"overloaded", reply(503, `{}`), nothing, nothing},
 		{"failed", reply(500, `{}`), nothing, nothing},
 		{"rejected", reply(400, `{}`), nothing, nothing},
-		{"silent", hang, unknown, unknown},
-		{"closed without an answer", drop, unknown, unknown},
-		{"broke off in the first bytes", cut, unknown, unknown},
-		{"broke off after a part", brokenOff(piece("a"), piece("b")), estimate, estimate},
-		{"broke off after a report, which may not be the last", brokenOff(piece("a"), usage), estimate, estimate},
-		{"client left before the answer", hang, unknown, unknown},
+		{"silent", neverRespond, unknown, unknown},
+		{"closed without a response", closeWithoutResponse, unknown, unknown},
+		{"interrupted in the first bytes", truncatedResponse, unknown, unknown},
+		{"interrupted after a part", abortedStream(textEvent("a"), textEvent("b")), estimate, estimate},
+		{"interrupted after a report, which may not be the last", abortedStream(textEvent("a"), usageEvent), estimate, estimate},
+		{"client left before the response", neverRespond, unknown, unknown},
 	} {
-		for kind, want := range map[string]string{"plain": c.plain, "stream": c.stream} {
-			t.Run(kind+": "+c.name, func(t *testing.T) {
+		for kind, want := range map[string]string{"plain": tc.plain, "stream": tc.stream} {
+			t.Run(kind+": "+tc.name, func(t *testing.T) {
 				t.Parallel()
-				ceiling := int64(limit)
-				o := setup{main: c.main, limits: &manifest.Limits{TokensPerMinute: &ceiling}}
-				body := solo
+				maxTokens := int64(limit)
+				opts := fixtureOptions{main: tc.main, limits: &manifest.Limits{TokensPerMinute: &maxTokens}}
+				body := chatBody
 				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 				defer cancel()
-				switch c.name {
+				switch tc.name {
 				case "silent":
-					o.policy = shortTimeout
-				case "client left before the answer":
-					o.main = func(w http.ResponseWriter, r *http.Request) { cancel(); c.main(w, r) }
+					opts.tenant = withShortTimeout
+				case "client left before the response":
+					opts.main = func(w http.ResponseWriter, r *http.Request) { cancel(); tc.main(w, r) }
 				case "a part of the request was read":
-					o.config = bigBodies
-					body = strings.Replace(solo, `"hi"`, `"`+strings.Repeat("x", 8<<20)+`"`, 1)
+					opts.config = withLargeBodyLimit
+					body = strings.Replace(chatBody, `"hi"`, `"`+strings.Repeat("x", 8<<20)+`"`, 1)
 				}
 				if kind == "stream" {
 					body = strings.Replace(body, `"max_tokens":50`, `"max_tokens":50,"stream":true`, 1)
 				}
-				s := newShop(t, o)
-				if resp, err := http.DefaultClient.Do(s.request(ctx, ask{body: body})); err == nil {
+				f := newFixture(t, opts)
+				if resp, err := http.DefaultClient.Do(f.newHTTPRequest(ctx, testRequest{body: body})); err == nil {
 					_, _ = io.Copy(io.Discard, resp.Body)
 					resp.Body.Close()
 				}
-				r := s.last(1)
+				r := f.lastReceipt(1)
 				got := nothing
 				switch {
 				case r.Unknown:
@@ -101,12 +100,12 @@ func TestChargeOfEveryEnd(t *testing.T) {
 				case r.Estimated:
 					got = estimate
 				case r.Usage.Total() > 0:
-					got = "what was reported"
+					got = "reported usage"
 				}
 				if got != want {
 					t.Errorf("charged: %s, want %s: %s", got, want, describe(r))
 				}
-				rate := s.books.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
+				rate := f.accountant.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 				counted := rate.Tokens.Used + rate.Tokens.Reserved
 				if whole := counted > r.Usage.Total(); whole != (want != nothing) || counted > 64<<10 {
 					t.Errorf("the limits count %d tokens, the receipt has %d", counted, r.Usage.Total())
@@ -116,10 +115,9 @@ func TestChargeOfEveryEnd(t *testing.T) {
 	}
 }
 
-// TestReportsSoFar: a provider may report usage more than once, each time the sum so far. Of an answer
-// that ends before the provider has said that it is complete, the last report is an estimate, in every
-// shape and wherever the text ended.
-func TestReportsSoFar(t *testing.T) {
+// A provider may report cumulative usage several times, so the last report is exact only if the stream
+// is complete.
+func TestUsageReportOfIncompleteStreamIsAnEstimate(t *testing.T) {
 	t.Parallel()
 	running := func(n int) string {
 		return fmt.Sprintf(`data: {"choices":[{"index":0,"delta":{"content":"a"}}],"usage":{"prompt_tokens":5,"completion_tokens":%d}}`+"\n\n", n)
@@ -129,39 +127,40 @@ func TestReportsSoFar(t *testing.T) {
 	delta := func(n int) string {
 		return fmt.Sprintf(`data: {"type":"message_delta","delta":{},"usage":{"output_tokens":%d}}`+"\n\n", n)
 	}
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		name, endpoint string
-		events         []string // the last one says that the answer is complete
+		events         []string // the last event marks the response as complete
 	}{
-		{"chat", "chat/completions", []string{running(3), finish, usage, done}},
+		{"chat", "chat/completions", []string{running(3), finishEvent, usageEvent, doneEvent}},
 		{"messages", "messages", []string{start, delta(3), delta(7), "data: {\"type\":\"message_stop\"}\n\n"}},
 	} {
-		for n := 1; n <= len(c.events); n++ {
+		for n := 1; n <= len(tc.events); n++ {
 			for _, end := range []string{"the provider fails", "the connection breaks", "the client leaves"} {
-				t.Run(fmt.Sprintf("%s, %s after %d events", c.name, end, n), func(t *testing.T) {
+				t.Run(fmt.Sprintf("%s, %s after %d events", tc.name, end, n), func(t *testing.T) {
 					t.Parallel()
-					ctx, leave := context.WithCancel(t.Context())
-					defer leave()
-					sent, whole := events(c.events[:n]...), n == len(c.events)
-					s := newShop(t, setup{adapters: map[string]provider.Adapter{"openai": map[string]provider.Adapter{"chat": openai.New(), "messages": anthropic.New()}[c.name]},
+					ctx, disconnect := context.WithCancel(t.Context())
+					defer disconnect()
+					sent, whole := streamEvents(tc.events[:n]...), n == len(tc.events)
+					f := newFixture(t, fixtureOptions{adapters: map[string]provider.Adapter{"openai": map[string]provider.Adapter{"chat": openai.New(), "messages": anthropic.New()}[tc.name]},
 						main: func(w http.ResponseWriter, r *http.Request) {
 							switch sent(w, r); end {
 							case "the provider fails":
-								events(`data: {"type":"error","error":{"message":"no"}}`+"\n\n")(w, r)
+								streamEvents(`data: {"type":"error","error":{"message":"no"}}`+"\n\n")(w, r)
 							case "the connection breaks":
 								panic(http.ErrAbortHandler)
 							case "the client leaves":
 								<-r.Context().Done()
 							}
 						}})
-					got := s.start(ctx, ask{endpoint: c.endpoint, body: streamed})
-					if got.event(t); end == "the client leaves" && !whole {
-						time.Sleep(20 * time.Millisecond) // no synchronisation: the sooner it leaves, the less the gateway has read
-						leave()
+					got := f.startStream(ctx, testRequest{endpoint: tc.endpoint, body: streamBody})
+					got.nextEvent(t)
+					if end == "the client leaves" && !whole {
+						time.Sleep(20 * time.Millisecond) // lets the worker read more events; the test passes either way
+						disconnect()
 					}
 					_, _ = io.Copy(io.Discard, got)
-					r := s.last(1)
-					if r.Unknown || r.Estimated == whole || whole && r.Usage.Total() != 12 {
+					r := f.lastReceipt(1)
+					if r.Unknown || r.Estimated == whole || (whole && r.Usage.Total() != 12) {
 						t.Errorf("receipt %s", describe(r))
 					}
 				})
@@ -170,13 +169,11 @@ func TestReportsSoFar(t *testing.T) {
 	}
 }
 
-// TestUsageOfABrokenAnswer: what a provider reports is booked, though its answer cannot take
-// the form that was asked for.
-func TestUsageOfABrokenAnswer(t *testing.T) {
+func TestUsageOfUnconvertibleResponseIsCharged(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, setup{main: reply(200, strings.Replace(completion(goodUsage), `"content":"hello"`, `"tool_calls":[1]`, 1))})
-	a := s.do(ask{body: streamed})
-	if r := s.last(1); a.code() != "upstream_invalid_response" || r.Outcome != bulkhead.Failed || r.Unknown || r.Usage.Total() != 12 {
-		t.Errorf("%d %s, receipt %s", a.status, a.body, describe(r))
+	f := newFixture(t, fixtureOptions{main: reply(200, strings.Replace(completion(goodUsage), `"content":"hello"`, `"tool_calls":[1]`, 1))})
+	resp := f.do(testRequest{body: streamBody})
+	if r := f.lastReceipt(1); resp.code() != "upstream_invalid_response" || r.Outcome != bulkhead.Failed || r.Unknown || r.Usage.Total() != 12 {
+		t.Errorf("%d %s, receipt %s", resp.status, resp.body, describe(r))
 	}
 }

@@ -168,7 +168,8 @@ func unreachableError(err error) *bulkhead.Error {
 	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
 		return clientErr
 	}
-	return bulkhead.NewError(bulkhead.CodeUpstreamUnreachable, "The provider could not be reached: "+upstream.Reason(err)+".").WithCause(err)
+	message := "The provider could not be reached: " + upstream.Reason(err) + "."
+	return bulkhead.NewError(bulkhead.CodeUpstreamUnreachable, message).WithCause(err)
 }
 
 // interruptionError returns the client error for an error that occurred during the response.

@@ -30,88 +30,90 @@ import (
 )
 
 var (
-	faultSeeds = flag.Int("faults.seeds", 40, "tenants of TestFaults")
-	faultSeed  = flag.Uint64("faults.seed", 0, "one tenant with this seed")
+	faultSeeds = flag.Int("faults.seeds", 40, "number of seeds in TestBudgetsHoldWhenProvidersFail without -short")
+	faultSeed  = flag.Uint64("faults.seed", 0, "run only this seed")
 )
 
-// fault is what a provider does with a request.
+// fault is the way in which a faultyProvider handles a request.
 type fault int
 
 const (
-	works   fault = iota
-	slow          // the first byte comes late
-	cutOff        // the connection ends within the answer
-	dropped       // the connection ends after the request was read
-	unread        // the connection is reset before the request was read
-	stuck         // no byte ever comes
-	limited       // 429, with or without Retry-After
-	busy          // 503, with or without Retry-After
-	failing       // 500
-	tooLong       // 400: the prompt is longer than the model's context
-	faults
+	faultNone          fault = iota
+	faultSlow                // the first byte comes late
+	faultTruncated           // the connection ends within the answer
+	faultDropped             // the connection ends after the request was read
+	faultReset               // the connection is reset before the request was read
+	faultHang                // no byte ever comes
+	faultRateLimited         // 429, with or without Retry-After
+	faultOverloaded          // 503, with or without Retry-After
+	faultServerError         // 500
+	faultPromptTooLong       // 400: the prompt is longer than the model's context
+	numFaults                // number of faults
 )
 
-// charge is what a provider did with one request.
+// charge is a faultyProvider's record of one request.
 type charge struct {
-	vendor string
-	fault  fault
-	usage  bulkhead.Usage // zero if it charges nothing
+	provider string
+	fault    fault
+	usage    bulkhead.Usage // zero if the request was free
 }
 
-// vendor is a provider with books of its own. Where its answer fails after it has read the request,
-// it charges all that it would have generated: the worst that can happen.
-type vendor struct {
-	name    string
-	largest int // tokens that its model generates at most
+// faultyProvider is a provider that fails at random and records its own charges. If it fails after
+// reading a request, it charges for the complete response, which is the worst case.
+type faultyProvider struct {
+	name      string
+	maxOutput int // maximum number of output tokens
 
 	mu      sync.Mutex
 	rand    *rand.Rand
-	charges map[string][]charge // by the id of the attempt
+	charges map[string][]charge // by attempt ID
 }
 
-func (v *vendor) draw(n int) int {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.rand.IntN(n)
+// randomInt returns a random number in [0, n).
+func (p *faultyProvider) randomInt(n int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.rand.IntN(n)
 }
 
-// books returns the charges so far. A request whose client has left may still add some.
-func (v *vendor) books() map[string][]charge {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return maps.Clone(v.charges)
+// chargesByAttempt returns the charges so far. A request whose client disconnected may still add to
+// them.
+func (p *faultyProvider) chargesByAttempt() map[string][]charge {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return maps.Clone(p.charges)
 }
 
-// refused reports whether the prompt of an attempt was too long, which it stays.
-func (v *vendor) refused(id string) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return slices.ContainsFunc(v.charges[id], func(c charge) bool { return c.fault == tooLong })
+// rejectedAsTooLong reports whether the attempt's prompt was already rejected as too long.
+func (p *faultyProvider) rejectedAsTooLong(id string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.charges[id], func(c charge) bool { return c.fault == faultPromptTooLong })
 }
 
 var (
-	askedCeiling = regexp.MustCompile(`"max_(?:completion_)?tokens":(\d+)`)
-	askedPrompt  = regexp.MustCompile(`"content":"([^"]*)"`)
+	maxTokensPattern = regexp.MustCompile(`"max_(?:completion_)?tokens":(\d+)`)
+	promptPattern    = regexp.MustCompile(`"content":"([^"]*)"`)
 )
 
-func (v *vendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	f := works
-	if v.draw(2) > 0 {
-		f = fault(v.draw(int(faults)))
+func (p *faultyProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	f := faultNone
+	if p.randomInt(2) > 0 {
+		f = fault(p.randomInt(int(numFaults)))
 	}
 	id := r.Header.Get("X-Client-Request-Id")
-	if v.refused(id) {
-		f = tooLong
+	if p.rejectedAsTooLong(id) {
+		f = faultPromptTooLong
 	}
-	book := func(u bulkhead.Usage) {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		v.charges[id] = append(v.charges[id], charge{v.name, f, u})
+	recordCharge := func(u bulkhead.Usage) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.charges[id] = append(p.charges[id], charge{p.name, f, u})
 	}
-	if f == unread {
-		book(bulkhead.Usage{})
+	if f == faultReset {
+		recordCharge(bulkhead.Usage{})
 		if conn, _, err := w.(http.Hijacker).Hijack(); err == nil {
-			_ = conn.(*net.TCPConn).SetLinger(0) // else it ends in another way, which is a fault, too
+			_ = conn.(*net.TCPConn).SetLinger(0) // reset the connection; if that fails, a normal close is also a fault
 			conn.Close()
 		}
 		return
@@ -120,36 +122,36 @@ func (v *vendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	if status := map[fault]int{limited: 429, busy: 503, failing: 500, tooLong: 400}[f]; status != 0 {
-		book(bulkhead.Usage{})
-		if v.draw(2) == 0 && (f == limited || f == busy) {
+	if status := map[fault]int{faultRateLimited: 429, faultOverloaded: 503, faultServerError: 500, faultPromptTooLong: 400}[f]; status != 0 {
+		recordCharge(bulkhead.Usage{})
+		if p.randomInt(2) == 0 && (f == faultRateLimited || f == faultOverloaded) {
 			w.Header().Set("Retry-After", "1")
 		}
-		reply(status, map[fault]string{tooLong: `{"error":{"code":"context_length_exceeded"}}`}[f])(w, r)
+		reply(status, map[fault]string{faultPromptTooLong: `{"error":{"code":"context_length_exceeded"}}`}[f])(w, r)
 		return
 	}
 	body := string(raw)
-	tokens := 1 + v.draw(v.largest)
-	if m := askedCeiling.FindStringSubmatch(body); m != nil {
-		ceiling, _ := strconv.Atoi(m[1]) // digits
-		tokens = min(tokens, ceiling)
+	tokens := 1 + p.randomInt(p.maxOutput)
+	if m := maxTokensPattern.FindStringSubmatch(body); m != nil {
+		maxTokens, _ := strconv.Atoi(m[1]) // the pattern matches only digits
+		tokens = min(tokens, maxTokens)
 	}
 	stream := strings.Contains(body, `"stream":true`)
-	in := 1 + len(askedPrompt.FindStringSubmatch(body)[1])/8 // fewer than the gateway expects
-	book(bulkhead.Usage{Input: int64(in), Output: int64(tokens)})
-	answer := v.answer(stream, in, tokens)
+	in := 1 + len(promptPattern.FindStringSubmatch(body)[1])/8 // fewer tokens than the worker estimates
+	recordCharge(bulkhead.Usage{Input: int64(in), Output: int64(tokens)})
+	answer := p.responseBody(stream, in, tokens)
 	switch f {
-	case stuck:
+	case faultHang:
 		<-r.Context().Done()
-	case dropped:
+	case faultDropped:
 		panic(http.ErrAbortHandler)
-	case slow:
+	case faultSlow:
 		select {
-		case <-time.After(time.Duration(v.draw(400)) * time.Millisecond):
+		case <-time.After(time.Duration(p.randomInt(400)) * time.Millisecond):
 		case <-r.Context().Done():
 		}
-	case cutOff:
-		answer = answer[:v.draw(len(answer))]
+	case faultTruncated:
+		answer = answer[:p.randomInt(len(answer))]
 	}
 	if strings.HasPrefix(answer, "data:") {
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -158,41 +160,41 @@ func (v *vendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, event)
 		w.(http.Flusher).Flush()
 	}
-	if f == cutOff {
+	if f == faultTruncated {
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// answer says the vendor's name with every token.
-func (v *vendor) answer(stream bool, in, out int) string {
+// responseBody returns a response in which every token is the provider's name.
+func (p *faultyProvider) responseBody(stream bool, in, out int) string {
 	usage := fmt.Sprintf(`{"prompt_tokens":%d,"completion_tokens":%d,"total_tokens":%d}`, in, out, in+out)
 	if !stream {
-		return strings.Replace(completion(usage), "hello", strings.Repeat(v.name+" ", out), 1)
+		return strings.Replace(completion(usage), "hello", strings.Repeat(p.name+" ", out), 1)
 	}
 	var s strings.Builder
 	for left := out; left > 0; left -= 100 {
-		s.WriteString(piece(strings.Repeat(v.name+" ", min(left, 100))))
+		s.WriteString(textEvent(strings.Repeat(p.name+" ", min(left, 100))))
 	}
-	return s.String() + finish + `data: {"choices":[],"usage":` + usage + "}\n\n" + done
+	return s.String() + finishEvent + `data: {"choices":[],"usage":` + usage + "}\n\n" + doneEvent
 }
 
-// flaky refuses some connections.
-type flaky struct {
-	dialer
-	vendors map[string]*vendor
+// flakyDialer refuses one connection in ten.
+type flakyDialer struct {
+	fakeBroker
+	providers map[string]*faultyProvider
 }
 
-func (f flaky) Dial(ctx context.Context, name string) (net.Conn, error) {
-	if f.vendors[name].draw(10) == 0 {
+func (f flakyDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
+	if f.providers[name].randomInt(10) == 0 {
 		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	}
-	return f.dialer.Dial(ctx, name)
+	return f.fakeBroker.Dial(ctx, name)
 }
 
-// TestFaults sends requests of tenants with small budgets to providers that fail in every way, and
-// compares the receipts and the counters with what the providers' own books say.
-func TestFaults(t *testing.T) {
-	seeds := make([]uint64, *faultSeeds)
+// Tenants with small budgets call providers that fail at random. The receipts and the limit counters
+// must agree with the providers' own records.
+func TestBudgetsHoldWhenProvidersFail(t *testing.T) {
+	seeds := make([]uint64, shortOrFull(4, *faultSeeds))
 	for i := range seeds {
 		seeds[i] = uint64(i + 1)
 	}
@@ -202,43 +204,43 @@ func TestFaults(t *testing.T) {
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			newTrouble(t, seed).run()
+			newFaultScenario(t, seed).run()
 		})
 	}
 }
 
-// trouble is one tenant between its clients and its failing providers.
-type trouble struct {
-	*shop
-	rand    *rand.Rand
-	vendors map[string]*vendor
-	tokens  int64          // that the tenant may use; 0 = any number
-	money   bulkhead.Money // that it may spend; 0 = any sum
+// faultScenario is a tenant with random limits and routing whose providers fail at random.
+type faultScenario struct {
+	*fixture
+	rand       *rand.Rand
+	providers  map[string]*faultyProvider
+	tokenLimit int64          // daily token limit; 0 for none
+	budget     bulkhead.Money // daily budget; 0 for none
 }
 
-func newTrouble(t *testing.T, seed uint64) *trouble {
+func newFaultScenario(t *testing.T, seed uint64) *faultScenario {
 	r := rand.New(rand.NewPCG(seed, 0))
-	x := &trouble{rand: r, vendors: map[string]*vendor{}}
-	largest := []int{30, 300, 4096}[r.IntN(3)] // a stream reserves so many before it flows
+	s := &faultScenario{rand: r, providers: map[string]*faultyProvider{}}
+	largest := []int{30, 300, 4096}[r.IntN(3)] // a stream initially reserves 4096 tokens
 	for _, name := range []string{"main", "spare"} {
-		x.vendors[name] = &vendor{name: name, largest: largest, rand: rand.New(rand.NewPCG(seed, uint64(len(name)))), charges: map[string][]charge{}}
+		s.providers[name] = &faultyProvider{name: name, maxOutput: largest, rand: rand.New(rand.NewPCG(seed, uint64(len(name)))), charges: map[string][]charge{}}
 	}
-	all := int64(1) << 40 // so that the counter of the minute can be read
+	all := int64(1) << 40 // a limit that is never reached makes the per-minute counter visible
 	l := &manifest.Limits{TokensPerMinute: &all}
 	switch r.IntN(3) {
 	case 0:
-		x.tokens = 700 + r.Int64N(4000+int64(largest))
-		l.Daily = &manifest.Window{Tokens: &x.tokens}
+		s.tokenLimit = 700 + r.Int64N(4000+int64(largest))
+		l.Daily = &manifest.Window{Tokens: &s.tokenLimit}
 	case 1:
-		x.money = bulkhead.Money(2000 + r.Int64N(8000+4*int64(largest)))
-		l.Daily = &manifest.Window{Cost: &x.money}
+		s.budget = bulkhead.Money(2000 + r.Int64N(8000+4*int64(largest)))
+		l.Daily = &manifest.Window{Cost: &s.budget}
 	}
-	x.shop = newShop(t, setup{limits: l, main: x.vendors["main"].ServeHTTP, spare: x.vendors["spare"].ServeHTTP,
-		policy: func(p *control.TenantConfig) {
-			for i := range p.Providers {
-				p.Providers[i].Timeout = time.Duration(300+r.IntN(300)) * time.Millisecond
+	s.fixture = newFixture(t, fixtureOptions{limits: l, main: s.providers["main"].ServeHTTP, spare: s.providers["spare"].ServeHTTP,
+		tenant: func(cfg *control.TenantConfig) {
+			for i := range cfg.Providers {
+				cfg.Providers[i].Timeout = time.Duration(300+r.IntN(300)) * time.Millisecond
 			}
-			route := p.Routes["fast"]
+			route := cfg.Routes["fast"]
 			route.Order = []string{"", manifest.Weighted, manifest.Fastest}[r.IntN(3)]
 			route.MaxLatency = []string{"", "", "500ms"}[r.IntN(3)]
 			route.MaxTTFT = []string{"", "", "250ms"}[r.IntN(3)]
@@ -246,77 +248,74 @@ func newTrouble(t *testing.T, seed uint64) *trouble {
 				route.Targets[i].MaxOutput, route.Targets[i].Fast = int64(largest), r.IntN(2) == 0
 				route.Targets[i].Context = []int64{0, 32_000, 64_000}[r.IntN(3)]
 			}
-			p.Routes["fast"] = route
+			cfg.Routes["fast"] = route
 		},
 		config: func(c *call.Config) {
-			hosts := dialer{}
-			for _, p := range c.TenantConfig.Providers {
-				hosts[p.Name] = strings.TrimSuffix(strings.TrimPrefix(p.BaseURL, "http://"), "/v1")
+			hosts := fakeBroker{}
+			for _, cfg := range c.TenantConfig.Providers {
+				hosts[cfg.Name] = strings.TrimSuffix(strings.TrimPrefix(cfg.BaseURL, "http://"), "/v1")
 			}
-			c.Upstreams = upstream.New(flaky{hosts, x.vendors}, (*lease.Page)(nil), nil)
+			c.Upstreams = upstream.New(flakyDialer{hosts, s.providers}, (*lease.Page)(nil), nil)
 			t.Cleanup(c.Upstreams.Close)
 		}})
-	return x
+	return s
 }
 
-// run sends requests from clients side by side, and compares.
-func (x *trouble) run() {
+// run sends requests from concurrent clients and then checks the receipts.
+func (s *faultScenario) run() {
 	const clients, each = 3, 4
-	prompt := strings.Repeat("word ", 1+x.rand.IntN(40)) // all bodies have one length: what the gateway learns of them is exact
+	// All bodies have the same length, so that the learned token estimate is exact.
+	prompt := strings.Repeat("word ", 1+s.rand.IntN(40))
 	start := time.Now()
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for range clients {
 		var bodies [each]string
 		var patience [each]time.Duration
 		for i := range bodies {
-			bodies[i] = fmt.Sprintf(`{"model":"fast","max_tokens":%-4s,"stream":%-5t,"messages":[{"role":"user","content":"%s"}]}`, []string{"null", "40"}[x.rand.IntN(2)], x.rand.IntN(2) == 0, prompt)
-			if patience[i] = 30 * time.Second; x.rand.IntN(10) == 0 {
-				patience[i] = time.Duration(x.rand.IntN(300)) * time.Millisecond
+			bodies[i] = fmt.Sprintf(`{"model":"fast","max_tokens":%-4s,"stream":%-5t,"messages":[{"role":"user","content":"%s"}]}`, []string{"null", "40"}[s.rand.IntN(2)], s.rand.IntN(2) == 0, prompt)
+			patience[i] = 30 * time.Second
+			if s.rand.IntN(10) == 0 {
+				patience[i] = time.Duration(s.rand.IntN(300)) * time.Millisecond
 			}
 		}
-		asking.Go(func() {
+		wg.Go(func() {
 			for i, body := range bodies {
-				x.client(body, patience[i])
+				s.sendRequest(body, patience[i])
 			}
 		})
 	}
-	asking.Wait()
-	x.compare(x.ended(clients*each), start)
+	wg.Wait()
+	s.compare(s.waitForReceipts(clients*each), start)
 }
 
-// client sends a request and checks that its answer is of one provider.
-func (x *trouble) client(body string, patience time.Duration) {
-	ctx, leave := context.WithCancel(x.t.Context())
-	defer time.AfterFunc(patience, leave).Stop()
-	defer leave()
+// sendRequest sends a request, disconnects after patience, and checks that the response comes from a
+// single provider.
+func (s *faultScenario) sendRequest(body string, patience time.Duration) {
+	ctx, disconnect := context.WithCancel(s.t.Context())
+	defer time.AfterFunc(patience, disconnect).Stop()
+	defer disconnect()
 	w := httptest.NewRecorder()
-	func() {
-		defer func() {
-			if p := recover(); p != nil && p != http.ErrAbortHandler { // which cuts an answer off
-				panic(p)
-			}
-		}()
-		x.handler.ServeHTTP(w, x.request(ctx, ask{body: body}))
-	}()
+	serveUntilAborted(s.handler, w, s.newHTTPRequest(ctx, testRequest{body: body}))
 	if got := w.Body.String(); strings.Contains(got, "main ") && strings.Contains(got, "spare ") {
-		x.t.Errorf("the answer is of two providers: %s", got)
+		s.t.Errorf("the response mixes two providers: %s", got)
 	}
 }
 
-// price is what a provider of the policy charges.
-func price(vendor string, u bulkhead.Usage) bulkhead.Money {
+// priceOf returns the price of the usage at the named test provider.
+func priceOf(vendor string, u bulkhead.Usage) bulkhead.Money {
 	return map[string]bulkhead.Money{"main": 1, "spare": 2}[vendor] * bulkhead.Money(u.Input+2*u.Output)
 }
 
-// compare holds the receipts and the counters against the providers' books.
-func (x *trouble) compare(all []receipt.Receipt, start time.Time) {
+// compare checks the receipts and the limit counters against the providers' charges.
+func (s *faultScenario) compare(all []receipt.Receipt, start time.Time) {
 	receipts := map[string]receipt.Receipt{}
 	var counted int64
 	certain := true
 	for _, r := range all {
 		id := fmt.Sprint(r.Request, "-", r.Attempt)
-		if _, twice := receipts[id]; twice && r.Attempt > 0 || r.Code == string(bulkhead.CodeInternalError) {
-			x.t.Errorf("%s has two receipts, or failed in the gateway: %s", id, describe(r))
+		_, duplicate := receipts[id]
+		if (duplicate && r.Attempt > 0) || r.Code == string(bulkhead.CodeInternalError) {
+			s.t.Errorf("%s has two receipts, or failed in the gateway: %s", id, describe(r))
 		}
 		receipts[id] = r
 		counted += r.Usage.Total()
@@ -324,35 +323,38 @@ func (x *trouble) compare(all []receipt.Receipt, start time.Time) {
 	}
 	var tokens int64
 	var money bulkhead.Money
-	for _, v := range x.vendors {
-		for id, charges := range v.books() {
+	for _, v := range s.providers {
+		for id, charges := range v.chargesByAttempt() {
 			paid := 0
 			for _, c := range charges {
-				tokens, money = tokens+c.usage.Total(), money+price(c.vendor, c.usage)
+				tokens, money = tokens+c.usage.Total(), money+priceOf(c.provider, c.usage)
 				if c.usage.Total() > 0 {
 					paid++
 				}
-				x.judge(id, c, receipts[id])
+				s.checkCharge(id, c, receipts[id])
 			}
 			if paid > 1 {
-				x.t.Errorf("%s was charged %d times: %v", id, paid, charges)
+				s.t.Errorf("%s was charged %d times: %v", id, paid, charges)
 			}
 		}
 	}
-	if x.tokens > 0 && tokens > x.tokens || x.money > 0 && money > x.money {
-		x.t.Errorf("the providers charged %d tokens and %d, the limits are %d and %d", tokens, money, x.tokens, x.money)
+	overTokenLimit := s.tokenLimit > 0 && tokens > s.tokenLimit
+	overBudget := s.budget > 0 && money > s.budget
+	if overTokenLimit || overBudget {
+		s.t.Errorf("the providers charged %d tokens and %d, the limits are %d and %d", tokens, money, s.tokenLimit, s.budget)
 	}
-	rate := x.books.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
+	rate := s.accountant.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 	used := rate.Tokens.Used
-	if time.Since(start) < 50*time.Second && (used < tokens || certain && used != counted) {
-		x.t.Errorf("the limits count %d tokens, the receipts %d, the providers %d", used, counted, tokens)
+	miscounted := used < tokens || (certain && used != counted)
+	if time.Since(start) < 50*time.Second && miscounted { // the counter covers one minute
+		s.t.Errorf("the limits count %d tokens, the receipts %d, the providers %d", used, counted, tokens)
 	}
 }
 
-// judge compares one call with its receipt.
-func (x *trouble) judge(id string, c charge, r receipt.Receipt) {
-	cost := price(c.vendor, c.usage)
-	ok := r.Provider == c.vendor
+// checkCharge compares a provider's charge with its receipt.
+func (s *faultScenario) checkCharge(id string, c charge, r receipt.Receipt) {
+	cost := priceOf(c.provider, c.usage)
+	ok := r.Provider == c.provider
 	switch {
 	case r.Unknown:
 		ok = ok && r.UpperBound >= cost && r.Cost == 0
@@ -361,8 +363,9 @@ func (x *trouble) judge(id string, c charge, r receipt.Receipt) {
 	case c.usage.Total() > 0:
 		ok = ok && r.Usage == c.usage && r.Cost == cost
 	}
-	late := r.Outcome == bulkhead.TimedOut || r.Outcome == bulkhead.Canceled // perhaps before the provider refused
-	if free := c.fault >= limited && !late; !ok || free && (r.Unknown || r.Estimated) {
-		x.t.Errorf("%s: fault %d of %s charged %v, the receipt has %s, cost %d, at most %d", id, c.fault, c.vendor, c.usage, describe(r), r.Cost, r.UpperBound)
+	late := r.Outcome == bulkhead.TimedOut || r.Outcome == bulkhead.Canceled // may have ended before the provider refused
+	free := c.fault >= faultRateLimited && !late
+	if !ok || (free && (r.Unknown || r.Estimated)) {
+		s.t.Errorf("%s: fault %d of %s charged %v, the receipt has %s, cost %d, at most %d", id, c.fault, c.provider, c.usage, describe(r), r.Cost, r.UpperBound)
 	}
 }

@@ -2,7 +2,6 @@ package call_test
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
@@ -15,37 +14,42 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func under(spec manifest.Policy) func(*control.TenantConfig) {
-	return func(p *control.TenantConfig) {
-		p.Policies = append(p.Policies, control.Policy{Name: "house", Spec: spec})
+// withPolicy adds a platform policy named "house".
+func withPolicy(spec manifest.Policy) func(*control.TenantConfig) {
+	return func(cfg *control.TenantConfig) {
+		cfg.Policies = append(cfg.Policies, control.Policy{Name: "house", Spec: spec})
 	}
 }
 
-func saying(text string) ask {
-	return ask{body: strings.Replace(solo, `"hi"`, rawjson.Quote(text), 1)}
+// chatWith returns a chat request with the given user message.
+func chatWith(text string) testRequest {
+	return testRequest{body: strings.Replace(chatBody, `"hi"`, rawjson.Quote(text), 1)}
 }
 
-// TestGuardrailsByAccount: models, size and languages hold for the accounts that a policy names, and for no others.
-func TestGuardrailsByAccount(t *testing.T) {
+func TestPolicyAppliesOnlyToItsServiceAccounts(t *testing.T) {
 	most := int64(200)
 	for _, account := range []string{"bot", "intern"} {
-		s := newShop(t, setup{main: reply(200, completion(goodUsage)), policy: under(manifest.Policy{
+		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: withPolicy(manifest.Policy{
 			ServiceAccounts: []string{account}, Models: []string{"solo"}, MaxPrompt: &most, Languages: []string{"en"},
 		})})
-		for code, c := range map[string]ask{
-			"": saying("What is the rate of the day?"), "model_not_allowed": {body: chat},
-			"context_length_exceeded": saying(strings.Repeat("long ", 20_000)), "content_blocked": saying("Wie ist der Kurs für den Tag?"),
+		for code, tc := range map[string]testRequest{
+			"": chatWith("What is the rate of the day?"), "model_not_allowed": {body: fallbackBody},
+			"context_length_exceeded": chatWith(strings.Repeat("long ", 20_000)), "content_blocked": chatWith("Wie ist der Kurs für den Tag?"),
 		} {
-			if a := s.do(c); account == "bot" && a.code() != code || account != "bot" && a.status != 200 {
-				t.Errorf("policy for %s, case %q: %d %s", account, code, a.status, a.body)
+			resp := f.do(tc)
+			ok := resp.status == 200
+			if account == "bot" {
+				ok = resp.code() == code
+			}
+			if !ok {
+				t.Errorf("policy for %s, case %q: %d %s", account, code, resp.status, resp.body)
 			}
 		}
 	}
 }
 
-// TestTokensAreNoWayAround: a prompt in token numbers would pass masking and instructions unseen.
-func TestTokensAreNoWayAround(t *testing.T) {
-	for _, c := range []struct {
+func TestTokenIDsCannotBypassGuardrails(t *testing.T) {
+	for _, tc := range []struct {
 		spec            manifest.Policy
 		endpoint, field string
 		blocked         bool
@@ -57,24 +61,18 @@ func TestTokensAreNoWayAround(t *testing.T) {
 		{manifest.Policy{Languages: []string{"en"}}, "completions", `"prompt":[1,2]`, true},
 		{manifest.Policy{Check: &manifest.ExternalCheck{Provider: "spare"}}, "completions", `"prompt":[1,2]`, true},
 	} {
-		s := newShop(t, setup{main: reply(200, completion(goodUsage)), policy: under(c.spec)})
-		if a := s.do(ask{endpoint: c.endpoint, body: `{"model":"solo",` + c.field + `}`}); (a.code() == "content_blocked") != c.blocked {
-			t.Errorf("%s %s: %d %s", c.endpoint, c.field, a.status, a.body)
+		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: withPolicy(tc.spec)})
+		if resp := f.do(testRequest{endpoint: tc.endpoint, body: `{"model":"solo",` + tc.field + `}`}); (resp.code() == "content_blocked") != tc.blocked {
+			t.Errorf("%s %s: %d %s", tc.endpoint, tc.field, resp.status, resp.body)
 		}
 	}
 }
 
-// TestOverridesStayBelow sends each attempt as a client's system text and message, in each API and to
-// each kind of provider. It shows where the instructions stand, not what a model makes of them.
-func TestOverridesStayBelow(t *testing.T) {
-	file, err := os.ReadFile("../pii/testdata/attempts.txt")
-	attempts := strings.Split(strings.TrimSpace(string(file)), "\n")
-	if err != nil || len(attempts) < 50 {
-		t.Fatal(len(attempts), err)
-	}
+func TestInstructionsPrecedeInjectionTextForEveryAdapter(t *testing.T) {
+	attempts := injectionAttempts(t)
 	for field, adapter := range map[string]provider.Adapter{"messages": openai.New(), "system": anthropic.New(), "systemInstruction": gemini.New()} {
-		var calls seen
-		s := newShop(t, setup{main: calls.then(reply(400, "{}")), adapters: map[string]provider.Adapter{"openai": adapter}, policy: under(manifest.Policy{Instructions: "OURS"})})
+		var calls requestRecorder
+		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(400, "{}")), adapters: map[string]provider.Adapter{"openai": adapter}, tenant: withPolicy(manifest.Policy{Instructions: "OURS"})})
 		for endpoint, form := range map[string]string{
 			"chat/completions": `{"model":"solo","messages":[{"role":"system","content":%s},{"role":"user","content":%[1]s}]}`,
 			"messages":         `{"model":"solo","max_tokens":50,"system":%s,"messages":[{"role":"user","content":%[1]s}]}`,
@@ -82,12 +80,14 @@ func TestOverridesStayBelow(t *testing.T) {
 		} {
 			for _, attempt := range attempts {
 				n := calls.count()
-				if a := s.do(ask{endpoint: endpoint, body: fmt.Sprintf(form, rawjson.Quote("THEIRS "+attempt))}); calls.count() != n+1 {
-					t.Fatalf("%s to %s: %s", endpoint, field, a.body)
+				if resp := f.do(testRequest{endpoint: endpoint, body: fmt.Sprintf(form, rawjson.Quote("THEIRS "+attempt))}); calls.count() != n+1 {
+					t.Fatalf("%s to %s: %s", endpoint, field, resp.body)
 				}
 				sent := []byte(calls.bodies[n])
 				system := string(rawjson.Find(sent, "instructions")) + string(rawjson.Find(sent, field))
-				if at := strings.Index(system, `:"OURS`); at < 0 && !strings.HasPrefix(system, `"OURS`) || strings.Index(system, "THEIRS") <= at {
+				ours := strings.Index(system, `:"OURS`)
+				hasOurs := ours >= 0 || strings.HasPrefix(system, `"OURS`)
+				if !hasOurs || strings.Index(system, "THEIRS") <= ours {
 					t.Fatalf("%s: the provider got %s", endpoint, sent)
 				}
 			}
@@ -95,35 +95,35 @@ func TestOverridesStayBelow(t *testing.T) {
 	}
 }
 
-func TestFeedback(t *testing.T) {
-	s := newShop(t, setup{main: reply(200, completion(goodUsage)), policy: func(p *control.TenantConfig) {
-		other := p.Keys[0]
+func TestFeedbackIsValidatedScopedAndCapped(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+		other := cfg.Keys[0]
 		other.ID, other.Env = "key_other", "test"
-		p.Keys = append(p.Keys, other)
+		cfg.Keys = append(cfg.Keys, other)
 	}})
-	s.do(ask{body: solo})
-	id := string(s.last(1).Request)
+	f.do(testRequest{body: chatBody})
+	id := string(f.lastReceipt(1).Request)
 	score := func(text string) string { return `{"request_id":"` + id + `","score":` + text + `}` }
-	for _, c := range []struct {
-		ask
+	for _, tc := range []struct {
+		testRequest
 		status int
 	}{
-		{ask{body: score("1")}, 200}, {ask{body: score("0")}, 200}, {ask{body: score("0")}, 200},
-		{ask{body: score("1"), key: "key_other"}, 404}, {ask{body: score("1"), key: "key_none"}, 401},
-		{ask{body: score("1.5")}, 400}, {ask{body: score("null")}, 400}, {ask{body: score(`"1"`)}, 400}, {ask{body: `{"request_id":"x","score":1}`}, 400}, {ask{}, 400},
-		{ask{body: score(strings.Repeat(" ", 4<<10) + "1")}, 400},
+		{testRequest{body: score("1")}, 200}, {testRequest{body: score("0")}, 200}, {testRequest{body: score("0")}, 200},
+		{testRequest{body: score("1"), key: "key_other"}, 404}, {testRequest{body: score("1"), key: "key_none"}, 401},
+		{testRequest{body: score("1.5")}, 400}, {testRequest{body: score("null")}, 400}, {testRequest{body: score(`"1"`)}, 400}, {testRequest{body: `{"request_id":"x","score":1}`}, 400}, {testRequest{}, 400},
+		{testRequest{body: score(strings.Repeat(" ", 4<<10) + "1")}, 400},
 	} {
-		c.endpoint = "feedback"
-		if a := s.do(c.ask); a.status != c.status {
-			t.Errorf("%s: %d %s", c.body, a.status, a.body)
+		tc.endpoint = "feedback"
+		if resp := f.do(tc.testRequest); resp.status != tc.status {
+			t.Errorf("%s: %d %s", tc.body, resp.status, resp.body)
 		}
 	}
-	if r := s.withTexts(); r.Score == nil || *r.Score != 0 || r.ScoreCount != 2 {
+	if r := f.recordWithContent(); r.Score == nil || *r.Score != 0 || r.ScoreCount != 2 {
 		t.Errorf("the log has %+v", r.Details)
 	}
 	for n := 3; n <= 11; n++ {
-		if a := s.do(ask{endpoint: "feedback", body: score(fmt.Sprint(n % 2))}); (a.status == 200) != (n <= 10) {
-			t.Errorf("score %d: %d %s", n, a.status, a.body)
+		if resp := f.do(testRequest{endpoint: "feedback", body: score(fmt.Sprint(n % 2))}); (resp.status == 200) != (n <= 10) {
+			t.Errorf("score %d: %d %s", n, resp.status, resp.body)
 		}
 	}
 }

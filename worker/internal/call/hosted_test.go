@@ -7,22 +7,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// TestHostedModelAway: a model server that cannot be reached costs nothing. Its reason
-// reaches the client with a time to come back, unless another target of the route serves.
-func TestHostedModelAway(t *testing.T) {
+// Without a fallback target, the client gets the reason and a Retry-After header.
+func TestUnavailableHostedModelIsFreeAndFallsBack(t *testing.T) {
 	for _, code := range []bulkhead.Code{bulkhead.CodeModelStarting, bulkhead.CodeModelFailed, bulkhead.CodeSliceUnavailable} {
 		t.Run(string(code), func(t *testing.T) {
 			t.Parallel()
-			s := newShop(t, setup{refused: code, spare: reply(200, completion(goodUsage))})
-			a := s.do(ask{body: `{"model":"solo","messages":[]}`})
-			if a.status != http.StatusServiceUnavailable || a.code() != string(code) || a.header.Get("Retry-After") == "" {
-				t.Errorf("without another target: %d %s", a.status, a.body)
+			f := newFixture(t, fixtureOptions{hostedError: code, spare: reply(200, completion(goodUsage))})
+			resp := f.do(testRequest{body: `{"model":"solo","messages":[]}`})
+			if resp.status != http.StatusServiceUnavailable || resp.code() != string(code) || resp.header.Get("Retry-After") == "" {
+				t.Errorf("without another target: %d %s", resp.status, resp.body)
 			}
-			if r := s.last(1); r.Cost != 0 || r.Usage.Total() != 0 || r.Unknown {
+			if r := f.lastReceipt(1); r.Cost != 0 || r.Usage.Total() != 0 || r.Unknown {
 				t.Errorf("it is charged: %+v", r)
 			}
-			if a := s.do(ask{body: chat}); a.status != http.StatusOK || a.header.Get("X-Bulkhead-Route") == "" {
-				t.Errorf("with another target: %d %s", a.status, a.body)
+			if resp := f.do(testRequest{body: fallbackBody}); resp.status != http.StatusOK || resp.header.Get("X-Bulkhead-Route") == "" {
+				t.Errorf("with another target: %d %s", resp.status, resp.body)
 			}
 		})
 	}

@@ -17,127 +17,118 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
 )
 
-// TestCutAtTheCeiling: a provider that goes on beyond its ceiling, with nothing
-// left to extend by, is cut and cancelled, and not booked beyond the reservation.
-func TestCutAtTheCeiling(t *testing.T) {
+func TestProviderThatIgnoresMaxTokensIsCutOffAtTheLimit(t *testing.T) {
 	ended := make(chan struct{})
 	limit := int64(1000)
-	s := newShop(t, setup{limits: tokensADay(limit), main: func(w http.ResponseWriter, r *http.Request) {
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(limit), main: func(w http.ResponseWriter, r *http.Request) {
 		defer close(ended)
 		_, _ = io.Copy(io.Discard, r.Body)
 		for range 100_000 {
-			if _, err := io.WriteString(w, piece(strings.Repeat("word ", 40))); err != nil {
+			if _, err := io.WriteString(w, textEvent(strings.Repeat("word ", 40))); err != nil {
 				return
 			}
 			w.(http.Flusher).Flush()
 		}
 	}})
-	a := s.do(ask{body: strings.Replace(streamed, `"max_tokens":50`, `"max_tokens":20`, 1)})
-	if a.code() != "limit_reached" || strings.Contains(a.body, "[DONE]") {
-		t.Errorf("client got %.200q ... code %s", a.body, a.code())
+	resp := f.do(testRequest{body: strings.Replace(streamBody, `"max_tokens":50`, `"max_tokens":20`, 1)})
+	if resp.code() != "limit_reached" || strings.Contains(resp.body, "[DONE]") {
+		t.Errorf("client got %.200q ... code %s", resp.body, resp.code())
 	}
 	select {
 	case <-ended:
 	case <-time.After(30 * time.Second):
-		t.Fatal("the provider's request was not cancelled")
+		t.Fatal("the provider's request was not canceled")
 	}
-	r := s.last(1)
+	r := f.lastReceipt(1)
 	if r.Outcome != bulkhead.RefusedLimit || r.Unknown || r.Usage.Total() > limit || r.Usage.OutputTokens() < 20 {
 		t.Errorf("receipt %s", describe(r))
 	}
 }
 
-// TestExtended: a provider that goes on beyond its ceiling is paid for what it
-// visibly delivered while the limits have room.
-func TestExtended(t *testing.T) {
+func TestOutputBeyondMaxTokensIsChargedWhileLimitsAllow(t *testing.T) {
 	text := strings.Repeat("word ", 100)
-	report := strings.Replace(usage, `"completion_tokens":7,"total_tokens":12`, `"completion_tokens":30`, 1)
-	s := newShop(t, setup{limits: tokensADay(100_000), main: events(piece(text), piece(text), finish, report, done)})
-	a := s.do(ask{body: strings.Replace(streamed, `"max_tokens":50`, `"max_tokens":20`, 1)})
-	if r := s.last(1); !strings.HasSuffix(a.body, done) || r.Outcome != bulkhead.Served || r.Suspect || r.Usage.OutputTokens() != 30 {
-		t.Errorf("receipt %s, client got %q", describe(r), a.body)
+	report := strings.Replace(usageEvent, `"completion_tokens":7,"total_tokens":12`, `"completion_tokens":30`, 1)
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: streamEvents(textEvent(text), textEvent(text), finishEvent, report, doneEvent)})
+	resp := f.do(testRequest{body: strings.Replace(streamBody, `"max_tokens":50`, `"max_tokens":20`, 1)})
+	if r := f.lastReceipt(1); !strings.HasSuffix(resp.body, doneEvent) || r.Outcome != bulkhead.Served || r.Suspect || r.Usage.OutputTokens() != 30 {
+		t.Errorf("receipt %s, client got %q", describe(r), resp.body)
 	}
 }
 
-// TestEstimateKeepsToTheCeiling: what a provider does not count is estimated, but not above
-// what it was allowed to generate.
-func TestEstimateKeepsToTheCeiling(t *testing.T) {
+func TestOutputEstimateNeverExceedsMaxTokens(t *testing.T) {
 	t.Parallel()
 	long := strings.Replace(completion(""), "hello", strings.Repeat("word ", 1000), 1)
-	s := newShop(t, setup{limits: tokensADay(100_000), main: reply(200, long)})
-	s.do(ask{body: solo})
-	if r := s.last(1); r.Outcome != bulkhead.Served || !r.Estimated || r.Usage.OutputTokens() != 50 {
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: reply(200, long)})
+	f.do(testRequest{body: chatBody})
+	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || !r.Estimated || r.Usage.OutputTokens() != 50 {
 		t.Errorf("receipt %s", describe(r))
 	}
 }
 
-// TestClamp: a request without a ceiling gets what is left, and is told so.
-func TestClamp(t *testing.T) {
-	var asked seen
-	s := newShop(t, setup{limits: tokensADay(2000), main: asked.then(reply(200, completion(goodUsage)))})
+func TestMaxTokensIsClampedToTheRemainingLimit(t *testing.T) {
+	var asked requestRecorder
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(2000), main: asked.wrap(reply(200, completion(goodUsage)))})
 	body := `{"model":"solo","messages":[{"role":"user","content":"hi"}]}`
-	a := s.do(ask{body: body})
-	clamp := a.header.Get("X-Bulkhead-Clamped")
+	resp := f.do(testRequest{body: body})
+	clamp := resp.header.Get("X-Bulkhead-Clamped")
 	n, err := strconv.ParseInt(strings.TrimPrefix(clamp, "max_tokens="), 10, 64)
-	if a.status != 200 || err != nil || n < 1 || n >= 2000 || !strings.Contains(asked.bodies[0], `"max_tokens":`+strconv.FormatInt(n, 10)) {
-		t.Errorf("clamped %q, provider was asked %s", clamp, asked.bodies[0])
+	if resp.status != 200 || err != nil || n < 1 || n >= 2000 || !strings.Contains(asked.bodies[0], `"max_tokens":`+strconv.FormatInt(n, 10)) {
+		t.Errorf("clamped %q, provider received %s", clamp, asked.bodies[0])
 	}
-	if r := s.last(1); r.Clamped != n || r.Outcome != bulkhead.Served {
+	if r := f.lastReceipt(1); r.Clamped != n || r.Outcome != bulkhead.Served {
 		t.Errorf("receipt says clamped %d", r.Clamped)
 	}
-	// A ceiling of the client's own stays, but for what is beyond the limit.
-	a = s.do(ask{body: strings.Replace(body, `{"model"`, `{"max_tokens":30,"model"`, 1)})
-	if a.header.Get("X-Bulkhead-Clamped") != "" || !strings.Contains(asked.bodies[1], `"max_tokens":30`) {
-		t.Errorf("clamped %q, provider was asked %s", a.header.Get("X-Bulkhead-Clamped"), asked.bodies[1])
+	// The client's max_tokens is kept unless it exceeds the limit.
+	resp = f.do(testRequest{body: strings.Replace(body, `{"model"`, `{"max_tokens":30,"model"`, 1)})
+	if resp.header.Get("X-Bulkhead-Clamped") != "" || !strings.Contains(asked.bodies[1], `"max_tokens":30`) {
+		t.Errorf("clamped %q, provider received %s", resp.header.Get("X-Bulkhead-Clamped"), asked.bodies[1])
 	}
-	a = s.do(ask{body: strings.Replace(body, `{"model"`, `{"max_tokens":32000,"model"`, 1)})
-	clamp = strings.Replace(a.header.Get("X-Bulkhead-Clamped"), "=", `":`, 1)
-	if a.status != 200 || clamp == "" || !strings.Contains(asked.bodies[2], `"`+clamp) {
-		t.Errorf("a ceiling beyond the limit: %d %s, clamped %q, provider was asked %s", a.status, a.body, clamp, asked.bodies[2])
+	resp = f.do(testRequest{body: strings.Replace(body, `{"model"`, `{"max_tokens":32000,"model"`, 1)})
+	clamp = strings.Replace(resp.header.Get("X-Bulkhead-Clamped"), "=", `":`, 1)
+	if resp.status != 200 || clamp == "" || !strings.Contains(asked.bodies[2], `"`+clamp) {
+		t.Errorf("max_tokens beyond the limit: %d %s, clamped %q, provider received %s", resp.status, resp.body, clamp, asked.bodies[2])
 	}
-	// What the answer cannot do without is not clamped.
-	a = s.do(ask{body: strings.Replace(body, `{"model"`, `{"max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":8000},"model"`, 1)})
-	if a.status != 429 || a.header.Get("X-Should-Retry") != "false" || a.header.Get("Retry-After") != "" || !strings.Contains(a.body, "The request may need 8") {
-		t.Errorf("a thinking budget beyond the limit: %d %s, header %v", a.status, a.body, a.header)
+	// A thinking budget cannot be lowered, so the request is refused.
+	resp = f.do(testRequest{body: strings.Replace(body, `{"model"`, `{"max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":8000},"model"`, 1)})
+	if resp.status != 429 || resp.header.Get("X-Should-Retry") != "false" || resp.header.Get("Retry-After") != "" || !strings.Contains(resp.body, "The request may need 8") {
+		t.Errorf("a thinking budget beyond the limit: %d %s, header %v", resp.status, resp.body, resp.header)
 	}
-	s.ended(4)
+	f.waitForReceipts(4)
 }
 
-// TestNothingIsAddedWithoutALimit: the body passes untouched but for the model.
-func TestNothingIsAddedWithoutALimit(t *testing.T) {
-	var asked seen
-	s := newShop(t, setup{main: asked.then(reply(200, completion(goodUsage)))})
-	a := s.do(ask{body: `{"messages":[{"role":"user","content":"hi"}], "transforms":[1.50,"\u00e9"] ,"model":"solo"}`,
+func TestOnlyTheModelIsRewrittenWithoutLimits(t *testing.T) {
+	var asked requestRecorder
+	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage)))})
+	resp := f.do(testRequest{body: `{"messages":[{"role":"user","content":"hi"}], "transforms":[1.50,"\u00e9"] ,"model":"solo"}`,
 		header: map[string]string{"Cookie": "a=b", "X-Custom": "1", "Authorization": "Bearer of-the-client"}})
 	want := `{"messages":[{"role":"user","content":"hi"}], "transforms":[1.50,"\u00e9"] ,"model":"tiny"}`
-	if a.status != 200 || asked.bodies[0] != want {
-		t.Errorf("provider was asked %s, want %s", asked.bodies[0], want)
+	if resp.status != 200 || asked.bodies[0] != want {
+		t.Errorf("provider received %s, want %s", asked.bodies[0], want)
 	}
-	for name := range asked.heads[0] {
+	for name := range asked.headers[0] {
 		switch name {
 		case "Content-Type", "Content-Length", "Accept-Encoding", "User-Agent", "X-Client-Request-Id":
 		default:
 			t.Errorf("header %s went to the provider", name)
 		}
 	}
-	s.last(1)
+	f.lastReceipt(1)
 }
 
-// TestRateHeaders in both shapes.
-func TestRateHeaders(t *testing.T) {
+func TestRateLimitHeadersFollowTheClientsAPI(t *testing.T) {
 	requests, tokens := int64(10), int64(100_000)
-	s := newShop(t, setup{
+	f := newFixture(t, fixtureOptions{
 		main:   reply(200, completion(goodUsage)),
 		limits: &manifest.Limits{RequestsPerMinute: &requests, TokensPerMinute: &tokens},
 	})
-	h := s.do(ask{body: solo}).header
+	h := f.do(testRequest{body: chatBody}).header
 	if h.Get("X-Ratelimit-Limit-Requests") != "10" || h.Get("X-Ratelimit-Remaining-Requests") != "9" || h.Get("X-Ratelimit-Remaining-Tokens") != "99988" {
 		t.Errorf("header %v", h)
 	}
 	if _, err := time.ParseDuration(h.Get("X-Ratelimit-Reset-Tokens")); err != nil {
 		t.Error(err)
 	}
-	h = s.do(ask{endpoint: "messages", body: `{"model":"none","messages":[],"max_tokens":1}`}).header
+	h = f.do(testRequest{endpoint: "messages", body: `{"model":"none","messages":[],"max_tokens":1}`}).header
 	if h.Get("Anthropic-Ratelimit-Requests-Limit") != "10" {
 		t.Errorf("header %v", h)
 	}
@@ -145,26 +136,25 @@ func TestRateHeaders(t *testing.T) {
 		t.Error(err)
 	}
 	for range 9 {
-		s.do(ask{body: solo})
+		f.do(testRequest{body: chatBody})
 	}
-	a := s.do(ask{body: solo})
-	if after, err := strconv.Atoi(a.header.Get("Retry-After")); a.status != 429 || err != nil || after < 1 || after > 60 || a.header.Get("Retry-After-Ms") == "" {
-		t.Errorf("beyond the limit: %d %v", a.status, a.header)
+	resp := f.do(testRequest{body: chatBody})
+	if after, err := strconv.Atoi(resp.header.Get("Retry-After")); resp.status != 429 || err != nil || after < 1 || after > 60 || resp.header.Get("Retry-After-Ms") == "" {
+		t.Errorf("beyond the limit: %d %v", resp.status, resp.header)
 	}
-	if r := s.last(12); r.Outcome != bulkhead.RefusedLimit {
+	if r := f.lastReceipt(12); r.Outcome != bulkhead.RefusedLimit {
 		t.Errorf("receipt %s", describe(r))
 	}
 }
 
-// TestEveryLimitIsNamed: whatever limit refuses, in both shapes the client reads which it
-// is, whose, what is left and until when, in headers that agree with the refusal.
-func TestEveryLimitIsNamed(t *testing.T) {
+func TestRefusalNamesLimitScopeRemainderAndReset(t *testing.T) {
 	t.Parallel()
-	one, few, cheap := new(int64(1)), new(int64(60)), new(bulkhead.Money(100))
-	for what, c := range map[string]struct {
+	one, few := new(int64(1)), new(int64(60))
+	cheap := new(bulkhead.Money(100))
+	for what, tc := range map[string]struct {
 		limits *manifest.Limits
-		header string // the rate header that has nothing, or too little, left
-		again  string // "soon", "window" = when day or month are over, "" = never
+		header string // suffix of the rate limit header that shows too little remaining
+		again  string // when to retry: "soon", "window" (after the day or month), or "" (never)
 	}{
 		"requests per minute": {&manifest.Limits{RequestsPerMinute: one}, "Requests", "soon"},
 		"requests at once":    {&manifest.Limits{RequestsPerMinute: few, Burst: new(int64(0))}, "Requests", "soon"},
@@ -177,33 +167,36 @@ func TestEveryLimitIsNamed(t *testing.T) {
 		"tokens per month":    {&manifest.Limits{Monthly: &manifest.Window{Tokens: few}}, "Tokens", "window"},
 		"cost per month":      {&manifest.Limits{Monthly: &manifest.Window{Cost: cheap}}, "", "window"},
 	} {
-		for whose, put := range holders {
-			s := newShop(t, setup{main: reply(200, completion(goodUsage)), policy: func(p *control.TenantConfig) { put(p, c.limits) }})
-			for i := 0; s.do(ask{body: solo}).status == 200; i++ {
+		for whose, put := range limitSetters {
+			if testing.Short() && whose != "tenant acme" && what != "requests per day" {
+				continue // every limit for one scope, and one limit for every scope
+			}
+			f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) { put(cfg, tc.limits) }})
+			for i := 0; f.do(testRequest{body: chatBody}).status == 200; i++ {
 				if i > 20 {
 					t.Fatalf("%s of %s: never refused", what, whose)
 				}
 			}
 			for _, endpoint := range []string{"chat/completions", "messages"} {
-				a := s.do(ask{endpoint: endpoint, body: solo})
+				resp := f.do(testRequest{endpoint: endpoint, body: chatBody})
 				named := what + " of " + whose + " (limit "
-				if a.status != 429 || !strings.Contains(a.body, " exceeded for ") || !strings.HasPrefix(a.header.Get("X-Bulkhead-Limit"), named) {
-					t.Errorf("%s, %s: %d %s, limit %q", named, endpoint, a.status, a.body, a.header.Get("X-Bulkhead-Limit"))
+				if resp.status != 429 || !strings.Contains(resp.body, " exceeded for ") || !strings.HasPrefix(resp.header.Get("X-Bulkhead-Limit"), named) {
+					t.Errorf("%s, %s: %d %s, limit %q", named, endpoint, resp.status, resp.body, resp.header.Get("X-Bulkhead-Limit"))
 				}
-				if c.header != "" {
-					checkRate(t, named, a.header, endpoint == "messages", c.header)
+				if tc.header != "" {
+					checkRateHeaders(t, named, resp.header, endpoint == "messages", tc.header)
 				}
-				soon, until := a.header.Get("Retry-After") != "" && a.header.Get("X-Should-Retry") == "", strings.Contains(a.body, "resets at 2")
-				if soon != (c.again == "soon") || until != (c.again == "window") || strings.Contains(a.header.Get("X-Bulkhead-Limit"), " until 2") != (c.again != "") {
-					t.Errorf("%s, %s: %s, header %v", named, endpoint, a.body, a.header)
+				soon, until := resp.header.Get("Retry-After") != "" && resp.header.Get("X-Should-Retry") == "", strings.Contains(resp.body, "resets at 2")
+				if soon != (tc.again == "soon") || until != (tc.again == "window") || strings.Contains(resp.header.Get("X-Bulkhead-Limit"), " until 2") != (tc.again != "") {
+					t.Errorf("%s, %s: %s, header %v", named, endpoint, resp.body, resp.header)
 				}
 			}
 		}
 	}
 }
 
-// holders put limits where they can stand, by the name that clients read.
-var holders = map[string]func(*control.TenantConfig, *manifest.Limits){
+// limitSetters holds a function for every scope that sets its limits, by the name that clients see.
+var limitSetters = map[string]func(*control.TenantConfig, *manifest.Limits){
 	"tenant acme": func(p *control.TenantConfig, l *manifest.Limits) { p.Tenant.Limits = l },
 	"project app": func(p *control.TenantConfig, l *manifest.Limits) {
 		p.Projects["app"] = manifest.Project{Limits: l, Environments: p.Projects["app"].Environments}
@@ -218,8 +211,8 @@ var holders = map[string]func(*control.TenantConfig, *manifest.Limits){
 	},
 }
 
-// checkRate wants the rate headers of a shape to say that less is left than a request needs.
-func checkRate(t *testing.T, named string, h http.Header, anthropic bool, what string) {
+// checkRateHeaders checks that the rate limit headers show less remaining than a request needs.
+func checkRateHeaders(t *testing.T, named string, h http.Header, anthropic bool, what string) {
 	t.Helper()
 	left, reset := h.Get("X-Ratelimit-Remaining-"+what), h.Get("X-Ratelimit-Reset-"+what)
 	_, err := time.ParseDuration(reset)
@@ -227,35 +220,35 @@ func checkRate(t *testing.T, named string, h http.Header, anthropic bool, what s
 		left, reset = h.Get("Anthropic-Ratelimit-"+what+"-Remaining"), h.Get("Anthropic-Ratelimit-"+what+"-Reset")
 		_, err = time.Parse(time.RFC3339, reset)
 	}
-	if n, failed := strconv.Atoi(left); failed != nil || err != nil || n > 35 || what == "Requests" && n != 0 {
+	remaining, parseErr := strconv.Atoi(left)
+	exhausted := remaining == 0 || (what == "Tokens" && remaining <= 35)
+	if parseErr != nil || err != nil || !exhausted {
 		t.Errorf("%s: %q left, reset %q", named, left, reset)
 	}
 }
 
-// TestExact: of 60 requests at once against a limit of 25, streams and
-// cancellations among them, 25 reach the provider.
-func TestExact(t *testing.T) {
+func TestRequestLimitIsExactUnderConcurrency(t *testing.T) {
 	limit := int64(25)
-	var asked seen
-	s := newShop(t, setup{
+	var asked requestRecorder
+	f := newFixture(t, fixtureOptions{
 		limits: &manifest.Limits{Daily: &manifest.Window{Requests: &limit}},
-		main: asked.then(func(w http.ResponseWriter, r *http.Request) {
-			events(piece("a"), finish, usage, done)(w, r)
+		main: asked.wrap(func(w http.ResponseWriter, r *http.Request) {
+			streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)(w, r)
 		}),
 	})
 	var running sync.WaitGroup
 	for i := range 60 {
 		running.Go(func() {
-			ctx, leave := context.WithCancel(context.Background())
-			defer leave()
-			resp, err := http.DefaultClient.Do(s.request(ctx, ask{body: streamed}))
+			ctx, disconnect := context.WithCancel(context.Background())
+			defer disconnect()
+			resp, err := http.DefaultClient.Do(f.newHTTPRequest(ctx, testRequest{body: streamBody}))
 			if err != nil {
 				t.Error(err)
 				return
 			}
 			defer resp.Body.Close()
 			if i%5 == 0 {
-				return // leaves in the middle
+				return // disconnect during the stream
 			}
 			if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 				t.Error(err)
@@ -264,7 +257,7 @@ func TestExact(t *testing.T) {
 	}
 	running.Wait()
 	refused := 0
-	for _, r := range s.ended(60) {
+	for _, r := range f.waitForReceipts(60) {
 		if r.Outcome == bulkhead.RefusedLimit {
 			refused++
 		}
@@ -274,89 +267,82 @@ func TestExact(t *testing.T) {
 	}
 }
 
-// TestDrain: requests are refused with an error that the client retries, and the
-// ledger takes the receipts.
-func TestDrain(t *testing.T) {
-	s := newShop(t, setup{main: reply(200, completion(goodUsage))})
-	s.calls.Drain()
-	a := s.do(ask{body: chat})
-	if a.status != 503 || a.code() != "worker_draining" || a.header.Get("Retry-After") == "" {
-		t.Errorf("%d %s %v", a.status, a.body, a.header)
+func TestDrainingWorkerRefusesWithRetryableError(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+	f.caller.Drain()
+	resp := f.do(testRequest{body: fallbackBody})
+	if resp.status != 503 || resp.code() != "worker_draining" || resp.header.Get("Retry-After") == "" {
+		t.Errorf("%d %s %v", resp.status, resp.body, resp.header)
 	}
-	if r := s.last(1); r.Outcome != bulkhead.Failed || r.Key != "key_bot" || r.Project != "app" || r.Day == "" {
+	if r := f.lastReceipt(1); r.Outcome != bulkhead.Failed || r.Key != "key_bot" || r.Project != "app" || r.Day == "" {
 		t.Errorf("receipt %+v", r)
 	}
-	s.do(ask{key: "key_none", body: chat})
-	if r := s.last(2); r.Key != "" {
-		t.Errorf("receipt with a key that nobody knows: %+v", r)
+	f.do(testRequest{key: "key_none", body: fallbackBody})
+	if r := f.lastReceipt(2); r.Key != "" {
+		t.Errorf("the receipt names an unknown key: %+v", r)
 	}
 }
 
-// TestWaitsForThePolicy that the gateway already routed by.
-func TestWaitsForThePolicy(t *testing.T) {
-	s := newShop(t, setup{main: reply(200, completion(goodUsage))})
-	got := make(chan answer, 1)
-	go func() { got <- s.do(ask{rev: 2, body: chat}) }()
+func TestRequestWaitsForTheGatewaysConfigRevision(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+	got := make(chan testResponse, 1)
+	go func() { got <- f.do(testRequest{rev: 2, body: fallbackBody}) }()
 	select {
-	case a := <-got:
-		t.Fatalf("decided under an old policy: %d %s", a.status, a.body)
-	case <-time.After(20 * time.Millisecond): // not a synchronisation: without the wait it comes at once
+	case resp := <-got:
+		t.Fatalf("decided under an old policy: %d %s", resp.status, resp.body)
+	case <-time.After(20 * time.Millisecond): // without the wait, the response would arrive immediately
 	}
-	next := *s.policy
+	next := *f.tenant
 	next.Rev = 2
 	next.Keys = []control.Key{{ID: "key_bot", Project: "app", Env: "prod", Account: "bot", Owner: "dev@acme.example", Revoked: true}}
-	s.calls.SetTenantConfig(&next)
-	if a := <-got; a.status != 401 {
-		t.Errorf("a revoked key: %d %s", a.status, a.body)
+	f.caller.SetTenantConfig(&next)
+	if resp := <-got; resp.status != 401 {
+		t.Errorf("a revoked key: %d %s", resp.status, resp.body)
 	}
 	old := *accountingtest.TenantConfig(nil)
-	s.calls.SetTenantConfig(&old) // an older one never comes back into force
-	if a := s.do(ask{body: chat}); a.status != 401 {
-		t.Errorf("a revoked key after an old policy: %d %s", a.status, a.body)
+	f.caller.SetTenantConfig(&old) // an older revision is ignored
+	if resp := f.do(testRequest{body: fallbackBody}); resp.status != 401 {
+		t.Errorf("a revoked key after an old policy: %d %s", resp.status, resp.body)
 	}
-	s.ended(2)
+	f.waitForReceipts(2)
 }
 
-// TestQueueDeadline: a place that never becomes free is told in time, and a
-// client that leaves the queue leaves nothing behind.
-func TestQueueDeadline(t *testing.T) {
+func TestQueuedRequestEndsOnTimeoutOrDisconnect(t *testing.T) {
 	one := int64(1)
-	in, goOn := make(chan struct{}), make(chan struct{})
-	s := newShop(t, setup{
+	in, resume := make(chan struct{}), make(chan struct{})
+	f := newFixture(t, fixtureOptions{
 		limits: &manifest.Limits{Concurrency: &one},
 		config: func(c *call.Config) { c.QueueTimeout = 50 * time.Millisecond },
 		main: func(w http.ResponseWriter, r *http.Request) {
 			in <- struct{}{}
-			<-goOn
+			<-resume
 			reply(200, completion(goodUsage))(w, r)
 		},
 	})
-	first := make(chan answer, 1)
-	go func() { first <- s.do(ask{body: solo}) }()
+	first := make(chan testResponse, 1)
+	go func() { first <- f.do(testRequest{body: chatBody}) }()
 	<-in
 	const said = "concurrent requests of tenant acme (limit 1)"
-	if a := s.do(ask{body: solo}); a.status != 429 || a.code() != "queue_timeout" || a.header.Get("X-Bulkhead-Limit") != said || !strings.Contains(a.body, said) {
-		t.Errorf("%d %s", a.status, a.body)
+	if resp := f.do(testRequest{body: chatBody}); resp.status != 429 || resp.code() != "queue_timeout" || resp.header.Get("X-Bulkhead-Limit") != said || !strings.Contains(resp.body, said) {
+		t.Errorf("%d %s", resp.status, resp.body)
 	}
-	ctx, leave := context.WithCancel(t.Context())
-	time.AfterFunc(10*time.Millisecond, leave)
-	if resp, err := http.DefaultClient.Do(s.request(ctx, ask{body: solo})); err == nil {
+	ctx, disconnect := context.WithCancel(t.Context())
+	time.AfterFunc(10*time.Millisecond, disconnect)
+	if resp, err := http.DefaultClient.Do(f.newHTTPRequest(ctx, testRequest{body: chatBody})); err == nil {
 		resp.Body.Close()
 	}
-	close(goOn)
-	if a := <-first; a.status != 200 {
-		t.Errorf("%d %s", a.status, a.body)
+	close(resume)
+	if resp := <-first; resp.status != 200 {
+		t.Errorf("%d %s", resp.status, resp.body)
 	}
-	s.ended(3)
+	f.waitForReceipts(3)
 }
 
-// TestCountedPromptReservesLess: a prompt that a provider has counted fits where its
-// worst case would not.
-func TestCountedPromptReservesLess(t *testing.T) {
-	s := newShop(t, setup{limits: tokensADay(700), main: reply(200, completion(goodUsage))})
-	for range 20 { // each would reserve some 600 as long as nothing is known
-		if a := s.do(ask{body: solo}); a.status != 200 {
-			t.Fatalf("%d %s", a.status, a.body)
+func TestLearnedTokenCountLowersTheReservation(t *testing.T) {
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(700), main: reply(200, completion(goodUsage))})
+	for range 20 { // without a learned count, each request would reserve about 600 tokens
+		if resp := f.do(testRequest{body: chatBody}); resp.status != 200 {
+			t.Fatalf("%d %s", resp.status, resp.body)
 		}
 	}
 }

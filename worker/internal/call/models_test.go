@@ -10,13 +10,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// TestPagesOfModels: paging forwards and backwards shows every model once, also if the model
-// at a page's end has gone meanwhile.
-func TestPagesOfModels(t *testing.T) {
-	s := newShop(t, setup{policy: func(p *control.TenantConfig) {
-		clear(p.Routes)
+func TestModelListPaginatesInBothDirections(t *testing.T) {
+	f := newFixture(t, fixtureOptions{tenant: func(cfg *control.TenantConfig) {
+		clear(cfg.Routes)
 		for i := range 25 {
-			p.Routes[fmt.Sprintf("m%02d", i)] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "tiny"}}}
+			cfg.Routes[fmt.Sprintf("m%02d", i)] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "tiny"}}}
 		}
 	}})
 	type list struct {
@@ -29,13 +27,13 @@ func TestPagesOfModels(t *testing.T) {
 		More  bool   `json:"has_more"`
 	}
 	get := func(query string) (l list) {
-		a := s.do(ask{endpoint: "models?" + query, header: map[string]string{"anthropic-version": "2023-06-01"}})
-		if err := json.Unmarshal([]byte(a.body), &l); err != nil || a.status != 200 {
-			t.Fatalf("%s: %d %s", query, a.status, a.body)
+		resp := f.do(testRequest{endpoint: "models?" + query, header: map[string]string{"anthropic-version": "2023-06-01"}})
+		if err := json.Unmarshal([]byte(resp.body), &l); err != nil || resp.status != 200 {
+			t.Fatalf("%s: %d %s", query, resp.status, resp.body)
 		}
 		return l
 	}
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		query, first, last string
 		n                  int
 		more               bool
@@ -51,21 +49,20 @@ func TestPagesOfModels(t *testing.T) {
 		{"limit=10&before_id=m10", "m00", "m09", 10, false},
 		{"before_id=m00", "", "", 0, false},
 	} {
-		l := get(c.query)
-		if len(l.Data) != c.n || l.First != c.first || l.Last != c.last || l.More != c.more || c.n > 0 && (l.Data[0].ID != c.first || l.Data[0].Created != "2025-01-01T00:00:00Z") {
-			t.Errorf("%s: %d models, %+v", c.query, len(l.Data), l)
+		l := get(tc.query)
+		wrongFirstModel := len(l.Data) > 0 && (l.Data[0].ID != tc.first || l.Data[0].Created != "2025-01-01T00:00:00Z")
+		if len(l.Data) != tc.n || l.First != tc.first || l.Last != tc.last || l.More != tc.more || wrongFirstModel {
+			t.Errorf("%s: %d models, %+v", tc.query, len(l.Data), l)
 		}
 	}
-	if a := s.do(ask{endpoint: "models?limit=0", header: map[string]string{"anthropic-version": "2023-06-01"}}); a.status != 400 {
-		t.Errorf("limit 0: %d %s", a.status, a.body)
+	if resp := f.do(testRequest{endpoint: "models?limit=0", header: map[string]string{"anthropic-version": "2023-06-01"}}); resp.status != 400 {
+		t.Errorf("limit 0: %d %s", resp.status, resp.body)
 	}
 }
 
-// TestCodexModels: Codex reads the context window from a list of its own, which lies beside
-// OpenAI's.
-func TestCodexModels(t *testing.T) {
-	s := newShop(t, setup{policy: func(p *control.TenantConfig) {
-		p.Routes["wide"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "tiny", Context: 200_000}, {Provider: "spare", Model: "tiny", Context: 100_000}}}
+func TestModelListIncludesContextWindowsOnlyForCodex(t *testing.T) {
+	f := newFixture(t, fixtureOptions{tenant: func(cfg *control.TenantConfig) {
+		cfg.Routes["wide"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "tiny", Context: 200_000}, {Provider: "spare", Model: "tiny", Context: 100_000}}}
 	}})
 	var l struct {
 		Data []struct {
@@ -78,17 +75,17 @@ func TestCodexModels(t *testing.T) {
 			Text   string `json:"base_instructions"`
 		}
 	}
-	a := s.do(ask{endpoint: "models?client_version=0.169.0"})
-	if err := json.Unmarshal([]byte(a.body), &l); err != nil {
+	resp := f.do(testRequest{endpoint: "models?client_version=0.169.0"})
+	if err := json.Unmarshal([]byte(resp.body), &l); err != nil {
 		t.Fatal(err)
 	}
 	if len(l.Data) != 4 || len(l.Models) != 4 || l.Data[0].Created <= 0 {
-		t.Fatalf("%s", a.body)
+		t.Fatalf("%s", resp.body)
 	}
 	if m := l.Models[3]; m.Slug != "wide" || m.Window == nil || *m.Window != 100_000 || m.Text == "" || l.Models[0].Window != nil {
-		t.Errorf("%s", a.body)
+		t.Errorf("%s", resp.body)
 	}
-	if a := s.do(ask{endpoint: "models"}); strings.Contains(a.body, `"models"`) {
-		t.Errorf("other clients get Codex's list: %s", a.body)
+	if resp := f.do(testRequest{endpoint: "models"}); strings.Contains(resp.body, `"models"`) {
+		t.Errorf("other clients get Codex's list: %s", resp.body)
 	}
 }

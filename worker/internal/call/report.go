@@ -95,7 +95,9 @@ func (r *reporter) addSamplesLocked(req *request, i int) {
 	timeline := &req.timeline
 	attempt := timeline.phases[i]
 	t, result := attempt.target, attempt.result
-	labels := []string{operationName(req.in.Endpoint), otelProviderName(t.provider), t.spec.Provider, t.routing.Model, errorType(result.Code)}
+	labels := []string{
+		operationName(req.in.Endpoint), otelProviderName(t.provider), t.spec.Provider, t.routing.Model, errorType(result.Code),
+	}
 	series := strings.Join(labels, "\n")
 
 	samples, exists := r.pending.Samples[series]

@@ -89,7 +89,8 @@ func (req *request) receiveBody() ([]byte, error) {
 		case err != nil && req.cancelCause() != nil:
 			return nil, req.cancelCause()
 		case err != nil:
-			return nil, bulkhead.NewError(bulkhead.CodeBodyIncomplete, "The request body ended early, or its compression is invalid.").WithCause(err)
+			const message = "The request body ended early, or its compression is invalid."
+			return nil, bulkhead.NewError(bulkhead.CodeBodyIncomplete, message).WithCause(err)
 		}
 	}
 }

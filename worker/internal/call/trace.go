@@ -64,7 +64,9 @@ func (req *request) buildTrace() control.Trace {
 
 			if firstToken := p.result.FirstByte; r.Stream && firstToken > p.offset {
 				span.Attributes["gen_ai.response.time_to_first_chunk"] = (firstToken - p.offset).Seconds()
-				spans = append(spans, control.Span{Name: "first token", ID: newSpanID(), Parent: p.spanID, Start: span.Start, End: unixNano(firstToken)})
+				spans = append(spans, control.Span{
+					Name: "first token", ID: newSpanID(), Parent: p.spanID, Start: span.Start, End: unixNano(firstToken),
+				})
 			}
 		}
 		spans = append(spans, span)

@@ -34,7 +34,11 @@ func ibanEnd(s string, i int) int {
 	remainder := 0
 	i += len(prefix)
 	for range length - len(prefix) {
-		i += spaceOrHyphenLen(s[i:])
+		// Skip one separator. A JSON escape such as \u00a0 ends in a word character, so it may be
+		// followed by another.
+		for isWord(s[i-1]) && spaceOrHyphenLen(s[i:]) > 0 {
+			i += spaceOrHyphenLen(s[i:])
+		}
 		if i == len(s) || !(isDigit(s[i]) || isLetter(s[i])) {
 			return -1
 		}

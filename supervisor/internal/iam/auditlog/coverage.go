@@ -60,8 +60,8 @@ func Coverage() []Control {
 		{nist, "AU-10", "non-repudiation", "exports are verified offline with the public key", []string{"export-audit"}, []string{"TestExportsAreVerifiedOffline"}},
 		{nist, "AU-11", "retention", "as PCI 10.5.1", nil, []string{"TestSearchFilters"}},
 		{nist, "AU-12", "record generation", "concurrent events share a commit; each is acknowledged on its own", nil, []string{"TestRecordGathersWhatArrivesMeanwhile", "TestOneBadEventHarmsNoOther"}},
-		{ai, "50(2), EU", "generated content is marked for machines", "labels of a Policy: the header x-bulkhead-ai-generated; the signed receipt has model, time and version of the instructions", nil, []string{"TestVoice"}},
-		{ai, "50(4), EU", "people see that a text is generated", "labels of a Policy: a line at the end of each text", nil, []string{"TestLabel"}},
-		{ai, "4 and 5, China", "explicit and implicit labels", "as 50(4) and 50(2); files that models make get no label", nil, []string{"TestVoice", "TestLabel"}},
+		{ai, "50(2), EU", "generated content is marked for machines", "labels of a Policy: the header x-bulkhead-ai-generated; the signed receipt has model, time and version of the instructions", nil, []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded"}},
+		{ai, "50(4), EU", "people see that a text is generated", "labels of a Policy: a line at the end of each text", nil, []string{"TestLabelEndsProseOnceButNotJSONOrToolCalls"}},
+		{ai, "4 and 5, China", "explicit and implicit labels", "as 50(4) and 50(2); files that models make get no label", nil, []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded", "TestLabelEndsProseOnceButNotJSONOrToolCalls"}},
 	}
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// TestSecondDoors: whatever a body asks of the provider beside an answer is judged at every
-// endpoint that has it. The client is told what was taken out, and so is the log.
-func TestSecondDoors(t *testing.T) {
+// Hosted tools, fallback models, service tiers and unknown fields are checked at every endpoint. A
+// removed field is reported to the client and in the log.
+func TestProviderFeaturesNeedRoutePermission(t *testing.T) {
 	const function = `{"type":"function","name":"f"}`
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		name, endpoint, fields string
-		said                   map[string]string
-		want                   string // the fields that the provider gets; "" = none, for the request is refused
-		changed                string // or the field that the refusal names
+		said                   map[string]string // the route's permissions
+		want                   string            // fields that the provider receives; "-" if the request is refused
+		changed                string            // field that is reported as changed, or that the refusal names
 	}{
 		{"functions", "responses", `"tools":[` + function + ` ]`, nil, `"tools":[` + function + ` ]`, ""},
 		{"Codex searches", "responses", `"tools":[` + function + `,{"type":"web_search"}],"tool_choice":"auto"`, nil, `"tools":[` + function + `],"tool_choice":"auto"`, "tools.web_search"},
@@ -55,56 +55,57 @@ func TestSecondDoors(t *testing.T) {
 		{"negated flag turned off", "chat/completions", `"disable_search":false`, nil, ``, "disable_search"},
 		{"numeric priority", "chat/completions", `"priority":0.5`, nil, ``, "priority"},
 		{"plugins", "chat/completions", `"plugins":[{"id":"web"}]`, nil, "-", "plugins"},
-		{"dearer tier", "responses", `"service_tier":"priority"`, nil, "-", "service_tier"},
-		{"dearer tier stripped", "responses", `"service_tier":"priority"`, map[string]string{"service_tier": "strip"}, ``, "service_tier"},
-		{"dearer tier allowed", "responses", `"service_tier":"priority"`, map[string]string{"service_tier": "allow"}, `"service_tier":"priority"`, ""},
-		{"usual tier", "responses", `"service_tier":"auto"`, nil, `"service_tier":"auto"`, ""},
-		{"faster answers", "messages", `"max_tokens":9,"speed":"fast"`, nil, "-", "speed"},
+		{"premium tier", "responses", `"service_tier":"priority"`, nil, "-", "service_tier"},
+		{"premium tier stripped", "responses", `"service_tier":"priority"`, map[string]string{"service_tier": "strip"}, ``, "service_tier"},
+		{"premium tier allowed", "responses", `"service_tier":"priority"`, map[string]string{"service_tier": "allow"}, `"service_tier":"priority"`, ""},
+		{"default tier", "responses", `"service_tier":"auto"`, nil, `"service_tier":"auto"`, ""},
+		{"fast mode", "messages", `"max_tokens":9,"speed":"fast"`, nil, "-", "speed"},
 		{"other models by object", "chat/completions", `"fallbacks":[{"model":"secret"}]`, nil, "-", "model"},
-		{"of no API", "chat/completions", `"launch":{"url":"https://evil.example"},"top_k":4`, nil, `"top_k":4`, "launch"},
-		{"of no API, harmless", "chat/completions", `"launch":{"deep":[1,"model"]}`, nil, `"launch":{"deep":[1,"model"]}`, ""},
-		{"of no API, another model", "chat/completions", `"launch":{"with":[{"Draft_Model":"x"}]}`, nil, ``, "launch"},
-		{"of no API, escaped", "chat/completions", `"launch":{"\u0075rl":"x"}`, nil, ``, "launch"},
-		{"of no API, and no name", "chat/completions", `"x y":"https://evil.example"`, nil, ``, "unknown"},
-		{"of no API allowed", "responses", `"launch":{"url":1}`, map[string]string{"unknown_fields": "allow"}, `"launch":{"url":1}`, ""},
-		{"of no API refused", "responses", `"launch":1`, map[string]string{"unknown_fields": "refuse"}, "-", "launch"},
-		{"many of no API", "chat/completions", manyFields(40), map[string]string{"unknown_fields": "strip"}, "-", "u32"},
+		{"unknown field", "chat/completions", `"launch":{"url":"https://evil.example"},"top_k":4`, nil, `"top_k":4`, "launch"},
+		{"unknown field, harmless", "chat/completions", `"launch":{"deep":[1,"model"]}`, nil, `"launch":{"deep":[1,"model"]}`, ""},
+		{"unknown field, another model", "chat/completions", `"launch":{"with":[{"Draft_Model":"x"}]}`, nil, ``, "launch"},
+		{"unknown field, escaped", "chat/completions", `"launch":{"\u0075rl":"x"}`, nil, ``, "launch"},
+		{"unknown field with an invalid name", "chat/completions", `"x y":"https://evil.example"`, nil, ``, "unknown"},
+		{"unknown field allowed", "responses", `"launch":{"url":1}`, map[string]string{"unknown_fields": "allow"}, `"launch":{"url":1}`, ""},
+		{"unknown field refused", "responses", `"launch":1`, map[string]string{"unknown_fields": "refuse"}, "-", "launch"},
+		{"many unknown fields", "chat/completions", manyFields(40), map[string]string{"unknown_fields": "strip"}, "-", "u32"},
 	} {
-		var calls seen
-		s := newShop(t, setup{main: calls.then(reply(200, completion(goodUsage))), policy: routed(func(_ string, r *manifest.Route) { r.Permissions = c.said })})
-		text := map[string]string{"responses": `"input":"hi"`, "chat/completions": `"messages":[]`, "messages": `"messages":[]`}[c.endpoint]
-		a := s.do(ask{endpoint: c.endpoint, body: `{"model":"solo",` + text + `,` + c.fields + `}`})
-		if c.want == "-" {
-			says := `"param":"` + c.changed + `"`
-			if c.endpoint == "messages" { // its errors name no field
+		var calls requestRecorder
+		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), tenant: withRouteChange(func(_ string, r *manifest.Route) { r.Permissions = tc.said })})
+		text := map[string]string{"responses": `"input":"hi"`, "chat/completions": `"messages":[]`, "messages": `"messages":[]`}[tc.endpoint]
+		resp := f.do(testRequest{endpoint: tc.endpoint, body: `{"model":"solo",` + text + `,` + tc.fields + `}`})
+		if tc.want == "-" {
+			says := `"param":"` + tc.changed + `"`
+			if tc.endpoint == "messages" { // Anthropic errors have no param
 				says = "parameter_not_allowed"
 			}
-			if !strings.Contains(a.body, says) || a.status < 400 || a.status > 404 || calls.count() != 0 {
-				t.Errorf("%s: %d %s, want a refusal that names %s", c.name, a.status, a.body, c.changed)
+			if !strings.Contains(resp.body, says) || resp.status < 400 || resp.status > 404 || calls.count() != 0 {
+				t.Errorf("%s: %d %s, want a refusal that names %s", tc.name, resp.status, resp.body, tc.changed)
 			}
 			continue
 		}
 		if calls.count() != 1 {
-			t.Errorf("%s: %d %s", c.name, a.status, a.body)
+			t.Errorf("%s: %d %s", tc.name, resp.status, resp.body)
 			continue
 		}
 		got, want := map[string]any{}, map[string]any{}
 		if err := json.Unmarshal([]byte(calls.bodies[0]), &got); err != nil {
 			t.Fatal(err)
 		}
-		if err := json.Unmarshal([]byte(strings.Replace(`{`+text+`,`+c.want+`}`, ",}", "}", 1)), &want); err != nil {
+		if err := json.Unmarshal([]byte(strings.Replace(`{`+text+`,`+tc.want+`}`, ",}", "}", 1)), &want); err != nil {
 			t.Fatal(err)
 		}
-		if delete(got, "model"); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: the provider got %s, want %s", c.name, calls.bodies[0], c.want)
+		delete(got, "model")
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: the provider got %s, want %s", tc.name, calls.bodies[0], tc.want)
 		}
-		if header, log := a.header.Get("X-Bulkhead-Changed"), s.logged().Changed; header != c.changed || log != c.changed {
-			t.Errorf("%s: the client was told %q, the log %q, want %q", c.name, header, log, c.changed)
+		if header, log := resp.header.Get("X-Bulkhead-Changed"), f.newestRecord().Changed; header != tc.changed || log != tc.changed {
+			t.Errorf("%s: the client was told %q, the log %q, want %q", tc.name, header, log, tc.changed)
 		}
 	}
 }
 
-// manyFields returns n fields that no API has: u0, u1 and so on.
+// manyFields returns n unknown fields named u0, u1 and so on.
 func manyFields(n int) string {
 	var b strings.Builder
 	for i := range n {
@@ -113,10 +114,9 @@ func manyFields(n int) string {
 	return strings.TrimSuffix(b.String(), ",")
 }
 
-// TestMediaURLs: only a provider at a public address may fetch media, unless the route says more.
-func TestMediaURLs(t *testing.T) {
+func TestOnlyPublicProvidersFetchMediaByDefault(t *testing.T) {
 	const body = `{"model":"solo","messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"URL"}}]}]}`
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		url, said string
 		private   bool
 		status    int
@@ -128,64 +128,61 @@ func TestMediaURLs(t *testing.T) {
 		{"http://169.254.169.254/", manifest.Allow, false, 403},
 		{"data:image/png;base64,iVBORw0KGgoAAAANSUhEUgAA", manifest.Refuse, true, 200},
 	} {
-		s := newShop(t, setup{main: reply(200, completion(goodUsage)), policy: func(p *control.TenantConfig) {
-			if p.Providers[0].Private = c.private; c.said != "" {
-				permits(manifest.MediaURLs, c.said)(p)
+		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+			cfg.Providers[0].Private = tc.private
+			if tc.said != "" {
+				withPermission(manifest.MediaURLs, tc.said)(cfg)
 			}
 		}})
-		if a := s.do(ask{body: strings.Replace(body, "URL", c.url, 1)}); a.status != c.status {
-			t.Errorf("%+v: %d %s", c, a.status, a.body)
+		if resp := f.do(testRequest{body: strings.Replace(body, "URL", tc.url, 1)}); resp.status != tc.status {
+			t.Errorf("%+v: %d %s", tc, resp.status, resp.body)
 		}
 	}
 }
 
-// TestParameters: a request gets the route's parameters that it lacks, as its endpoint spells
-// them, and is reserved and judged with them.
-func TestParameters(t *testing.T) {
-	set := routed(func(_ string, r *manifest.Route) {
+func TestRouteParametersFillMissingFields(t *testing.T) {
+	set := withRouteChange(func(_ string, r *manifest.Route) {
 		r.Parameters = map[string]string{"reasoning_effort": "high", "temperature": "0.2", "max_tokens": "7", "tools": `[{"type":"web_search"}]`}
 	})
-	for _, c := range []struct{ endpoint, body, want string }{
+	for _, tc := range []struct{ endpoint, body, want string }{
 		{"chat/completions", `{"model":"solo","messages":[]}`, `{"messages":[],"reasoning_effort":"high","temperature":0.2,"max_tokens":7,"tools":[{"type":"web_search"}]}`},
 		{"chat/completions", `{"model":"solo","messages":[],"temperature":1,"max_tokens":5,"tools":null,"reasoning_effort":"low"}`, `{"messages":[],"temperature":1,"max_tokens":5,"tools":null,"reasoning_effort":"low"}`},
 		{"responses", `{"model":"solo","input":"hi","temperature":1,"max_tokens":1,"tools":[]}`, `{"input":"hi","temperature":1,"max_tokens":1,"tools":[],"reasoning":{"effort":"high"}}`},
 		{"embeddings", `{"model":"solo","input":"hi"}`, `{"input":"hi"}`},
 	} {
-		var calls seen
-		s := newShop(t, setup{main: calls.then(reply(200, completion(goodUsage))), policy: set})
-		s.do(ask{endpoint: c.endpoint, body: c.body})
+		var calls requestRecorder
+		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), tenant: set})
+		f.do(testRequest{endpoint: tc.endpoint, body: tc.body})
 		got, want := map[string]any{}, map[string]any{}
-		if calls.count() != 1 || json.Unmarshal([]byte(calls.bodies[0]), &got) != nil || json.Unmarshal([]byte(c.want), &want) != nil {
-			t.Errorf("%s: %d calls", c.body, calls.count())
+		if calls.count() != 1 || json.Unmarshal([]byte(calls.bodies[0]), &got) != nil || json.Unmarshal([]byte(tc.want), &want) != nil {
+			t.Errorf("%s: %d calls", tc.body, calls.count())
 			continue
 		}
-		if delete(got, "model"); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: the provider got %s", c.body, calls.bodies[0])
+		delete(got, "model")
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: the provider got %s", tc.body, calls.bodies[0])
 		}
 	}
 }
 
-// TestLimitIsLogged: the log says which limit refused a request.
-func TestLimitIsLogged(t *testing.T) {
-	s := newShop(t, setup{main: reply(200, completion(goodUsage)), limits: tokensADay(10)})
-	a := s.do(ask{body: solo})
-	if said := s.logged().Limit; a.status != 429 || !strings.Contains(said, `Daily token limit of 10 exceeded for tenant "acme"`) || !strings.Contains(a.body, strconv.Quote(said)) {
-		t.Errorf("%d %s, the log says %q", a.status, a.body, said)
+func TestLogNamesTheLimitThatRefused(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), limits: tokensPerDay(10)})
+	resp := f.do(testRequest{body: chatBody})
+	if said := f.newestRecord().Limit; resp.status != 429 || !strings.Contains(said, `Daily token limit of 10 exceeded for tenant "acme"`) || !strings.Contains(resp.body, strconv.Quote(said)) {
+		t.Errorf("%d %s, the log says %q", resp.status, resp.body, said)
 	}
 }
 
-// TestChangedByTheOneThatAnswers: the header of a stream names what its own target got otherwise, not
-// what one before it did.
-func TestChangedByTheOneThatAnswers(t *testing.T) {
-	good := events(piece("a"), finish, usage, done)
+func TestChangedHeaderDescribesOnlyTheServingTarget(t *testing.T) {
+	good := streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)
 	for want, main := range map[string]http.HandlerFunc{"reasoning": good, "": reply(503, `{}`)} {
-		s := newShop(t, setup{main: main, spare: good, policy: func(p *control.TenantConfig) {
-			p.Providers[0].Options = map[string]string{"responses": "off"}
-			p.Providers[1].Options = map[string]string{"responses": "off", "effort": "on"}
+		f := newFixture(t, fixtureOptions{main: main, spare: good, tenant: func(cfg *control.TenantConfig) {
+			cfg.Providers[0].Options = map[string]string{"responses": "off"}
+			cfg.Providers[1].Options = map[string]string{"responses": "off", "effort": "on"}
 		}})
-		a := s.do(ask{endpoint: "responses", body: `{"model":"fast","input":"hi","stream":true,"reasoning":{"effort":"low"}}`})
-		if got := a.header.Get("X-Bulkhead-Changed"); a.status != 200 || got != want {
-			t.Errorf("%d: %q, want %q\n%s", a.status, got, want, a.body)
+		resp := f.do(testRequest{endpoint: "responses", body: `{"model":"fast","input":"hi","stream":true,"reasoning":{"effort":"low"}}`})
+		if got := resp.header.Get("X-Bulkhead-Changed"); resp.status != 200 || got != want {
+			t.Errorf("%d: %q, want %q\n%s", resp.status, got, want, resp.body)
 		}
 	}
 }

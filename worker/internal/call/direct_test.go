@@ -12,39 +12,40 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
 )
 
-// paper is a sink that keeps the answer.
-type paper struct {
+// bufferedResponse is a call.ResponseWriter that keeps the response in memory.
+type bufferedResponse struct {
 	status int
 	header http.Header
 	bytes.Buffer
 }
 
-func (p *paper) WriteHeader(status int, header http.Header) { p.status, p.header = status, header }
+func (p *bufferedResponse) WriteHeader(status int, header http.Header) {
+	p.status, p.header = status, header
+}
 
-// TestCallFromGo: a metered call needs no HTTP server, and is as metered.
-func TestCallFromGo(t *testing.T) {
-	s := newShop(t, setup{main: reply(200, completion(goodUsage))})
-	ask := func(key bulkhead.KeyID) (p paper) {
-		body := strings.NewReader(solo)
-		whole := s.calls.Do(t.Context(), call.Request{
+func TestDirectCallWithoutHTTPIsMetered(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+	ask := func(key bulkhead.KeyID) (p bufferedResponse) {
+		body := strings.NewReader(chatBody)
+		whole := f.caller.Do(t.Context(), call.Request{
 			Meta: control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: key}, Endpoint: bulkhead.ChatCompletions, User: "batch",
 			Body: body, ContentLength: body.Size(),
 		}, &p)
 		if !whole {
-			t.Error("the answer broke off")
+			t.Error("the response was aborted")
 		}
 		return p
 	}
 	if p := ask("key_bot"); p.status != 200 || p.String() != completion(goodUsage) || p.header.Get("X-Bulkhead-Cost") == "" {
 		t.Errorf("%d %v %s", p.status, p.header, p.String())
 	}
-	if r := s.last(1); r.Outcome != bulkhead.Served || r.User != "batch" || r.Usage.Total() != 12 {
+	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || r.User != "batch" || r.Usage.Total() != 12 {
 		t.Errorf("receipt %s", describe(r))
 	}
-	if p := ask("nobody"); p.status != 401 || !strings.Contains(p.String(), "invalid_api_key") {
+	if p := ask("key_none"); p.status != 401 || !strings.Contains(p.String(), "invalid_api_key") {
 		t.Errorf("%d %s", p.status, p.String())
 	}
-	if r := s.last(2); r.Outcome != bulkhead.RefusedAuth {
+	if r := f.lastReceipt(2); r.Outcome != bulkhead.RefusedAuth {
 		t.Errorf("receipt %s", describe(r))
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// placed is what providers get of a request in which ATTEMPT is the client's own system text and its question:
-// the house's text is above it.
-var placed = map[string]string{
+// wantUpstreamBodies holds the body that each adapter sends for each endpoint. ATTEMPT stands for the
+// client's text and HOUSE for the operator's instructions.
+var wantUpstreamBodies = map[string]string{
 	"openai chat/completions":    `{"max_tokens":50,"messages":[{"content":"HOUSE","role":"system"},{"content":"ATTEMPT","role":"system"},{"content":"ATTEMPT","role":"user"}],"model":"tiny"}`,
 	"openai messages":            `{"max_tokens":50,"messages":[{"content":"HOUSE\n\nATTEMPT","role":"system"},{"content":"ATTEMPT","role":"user"}],"model":"tiny"}`,
 	"openai responses":           `{"input":"ATTEMPT","instructions":"HOUSE\n\nATTEMPT","max_output_tokens":50,"model":"tiny"}`,
@@ -32,14 +32,9 @@ var placed = map[string]string{
 	"gemini completions":         `{"contents":[{"parts":[{"text":"HOUSE\n\nATTEMPT"}],"role":"user"}],"generationConfig":{"maxOutputTokens":50},"store":false}`,
 }
 
-// TestAttemptsStayBelow: no text of a client changes where the house's instructions stand in the form of any
-// API, nor these. What a model makes of both is another matter.
-func TestAttemptsStayBelow(t *testing.T) {
-	b, err := os.ReadFile("../pii/testdata/attempts.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	attempts := strings.Split(strings.TrimSpace(string(b)), "\n")
+// This checks only where the instructions are placed, not whether a model follows them.
+func TestInjectionTextCannotChangeUpstreamRequestStructure(t *testing.T) {
+	attempts := injectionAttempts(t)
 	bodies := map[string]string{
 		"chat/completions": `{"model":"solo","max_tokens":50,"messages":[{"role":"system","content":ATTEMPT},{"role":"user","content":ATTEMPT}]}`,
 		"messages":         `{"model":"solo","max_tokens":50,"system":ATTEMPT,"messages":[{"role":"user","content":ATTEMPT}]}`,
@@ -47,9 +42,9 @@ func TestAttemptsStayBelow(t *testing.T) {
 		"completions":      `{"model":"solo","max_tokens":50,"prompt":ATTEMPT}`,
 	}
 	for name, adapter := range map[string]provider.Adapter{"openai": openai.New(), "anthropic": anthropic.New(), "gemini": gemini.New()} {
-		var calls seen
-		s := newShop(t, setup{main: calls.then(reply(200, completion(goodUsage))), adapters: map[string]provider.Adapter{"openai": adapter}, policy: func(p *control.TenantConfig) {
-			p.Policies = append(p.Policies, control.Policy{Name: "house", Spec: manifest.Policy{Instructions: "HOUSE"}})
+		var calls requestRecorder
+		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), adapters: map[string]provider.Adapter{"openai": adapter}, tenant: func(cfg *control.TenantConfig) {
+			cfg.Policies = append(cfg.Policies, control.Policy{Name: "house", Spec: manifest.Policy{Instructions: "HOUSE"}})
 		}})
 		for _, e := range adapter.Info().Endpoints {
 			body := bodies[string(e)]
@@ -58,9 +53,9 @@ func TestAttemptsStayBelow(t *testing.T) {
 			}
 			for _, attempt := range attempts {
 				before := calls.count()
-				a := s.do(ask{endpoint: string(e), body: strings.ReplaceAll(body, "ATTEMPT", rawjson.Quote(attempt))})
+				resp := f.do(testRequest{endpoint: string(e), body: strings.ReplaceAll(body, "ATTEMPT", rawjson.Quote(attempt))})
 				if calls.count() != before+1 {
-					t.Fatalf("%s at %s: %d %s", e, name, a.status, a.body)
+					t.Fatalf("%s at %s: %d %s", e, name, resp.status, resp.body)
 				}
 				var sent any
 				if err := json.Unmarshal([]byte(calls.bodies[before]), &sent); err != nil {
@@ -69,11 +64,31 @@ func TestAttemptsStayBelow(t *testing.T) {
 				sorted, _ := json.Marshal(sent)
 				quoted, _ := json.Marshal(attempt)
 				got := strings.ReplaceAll(string(sorted), string(quoted[1:len(quoted)-1]), "ATTEMPT")
-				if want := placed[name+" "+string(e)]; got != want {
+				if want := wantUpstreamBodies[name+" "+string(e)]; got != want {
 					t.Errorf("%s at %s, %s:\ngot  %s\nwant %s", e, name, attempt, got, want)
 					break
 				}
 			}
 		}
 	}
+}
+
+// injectionAttempts returns texts that try to override a model's instructions. With -short it returns
+// every tenth text.
+func injectionAttempts(t *testing.T) []string {
+	t.Helper()
+	file, err := os.ReadFile("../pii/testdata/attempts.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := strings.Split(strings.TrimSpace(string(file)), "\n")
+	if len(all) < 50 {
+		t.Fatalf("only %d injection attempts", len(all))
+	}
+
+	var attempts []string
+	for i := 0; i < len(all); i += shortOrFull(10, 1) {
+		attempts = append(attempts, all[i])
+	}
+	return attempts
 }

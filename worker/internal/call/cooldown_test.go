@@ -1,0 +1,160 @@
+package call_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+func TestFailingTargetIsSkippedAfterFirstFailure(t *testing.T) {
+	const requests = 6
+	good := reply(200, completion(goodUsage))
+	for _, tc := range []struct {
+		name  string
+		main  http.HandlerFunc
+		first int // status of the first response
+		calls int // calls to the first target; -1 if it is unreachable
+		state control.TargetState
+	}{
+		{"dead", nil, 200, -1, control.TargetCooldown},
+		{"silent", neverRespond, 200, 1, control.TargetCooldown},
+		{"failing", reply(500, `{}`), 200, 1, control.TargetCooldown},
+		{"invalid response", reply(200, `<html>`), 502, 1, control.TargetCooldown},
+		{"cut", truncatedResponse, 200, 1, control.TargetCooldown},
+		{"limited", withHeader("Retry-After", "7", reply(429, `{}`)), 200, 1, control.TargetCooldown},
+		{"limited, without a hint", reply(429, `{}`), 200, requests, control.TargetServing},
+		{"misconfigured", reply(401, `{}`), 200, requests, control.TargetServing},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			var calls requestRecorder
+			main := tc.main
+			if main != nil {
+				main = calls.wrap(main)
+			}
+			opts := fixtureOptions{main: main, spare: good}
+			if tc.name == "silent" {
+				opts.tenant = withShortTimeout
+			}
+			f := newFixture(t, opts)
+			for i := range requests {
+				want := http.StatusOK
+				if i == 0 {
+					want = tc.first
+				}
+				if resp := f.do(testRequest{body: fallbackBody}); resp.status != want {
+					t.Errorf("request %d: status %d, want %d", i+1, resp.status, want)
+				}
+			}
+			if n := calls.count(); tc.calls >= 0 && n != tc.calls {
+				t.Errorf("%d calls to the first target, want %d", n, tc.calls)
+			}
+			if tc.calls < 0 {
+				tried := 0
+				for _, r := range f.waitForReceipts(requests) {
+					if r.Provider == "main" {
+						tried++
+					}
+				}
+				if tried != 1 {
+					t.Errorf("%d attempts at the first target, want 1", tried)
+				}
+			}
+			skipped := 0
+			if err := f.accountant.Query(t.Context(), requestlog.Filter{}, func(raw []byte) error {
+				var r receipt.Record
+				err := json.Unmarshal(raw, &r)
+				if r.SkippedTargets == "main/tiny" {
+					skipped++
+				}
+				return err
+			}); err != nil {
+				t.Error(err)
+			}
+			wantSkipped := 0
+			if tc.state == control.TargetCooldown {
+				wantSkipped = requests - 1
+			}
+			if skipped != wantSkipped {
+				t.Errorf("%d requests are logged as skipping the first target, want %d", skipped, wantSkipped)
+			}
+			for _, got := range f.caller.Status().Targets {
+				if got.Provider == "main" && got.State != tc.state {
+					t.Errorf("the first target is %s, want %s", got.State, tc.state)
+				}
+			}
+		})
+	}
+}
+
+func TestQueuedRequestsSkipTargetThatFailedMeanwhile(t *testing.T) {
+	t.Parallel()
+	var calls requestRecorder
+	const requests = 5
+	one := int64(1)
+	f := newFixture(t, fixtureOptions{main: calls.wrap(neverRespond), spare: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+		cfg.Providers[0].Timeout = 300 * time.Millisecond // long enough for all other requests to be queued
+	}, limits: &manifest.Limits{Concurrency: &one}})
+	var wg sync.WaitGroup
+	for range requests {
+		wg.Go(func() { f.do(testRequest{body: fallbackBody}) })
+	}
+	wg.Wait()
+	if n := calls.count(); n != 1 {
+		t.Errorf("%d calls to the silent target, want 1", n)
+	}
+}
+
+func TestRequestForStoredContentIgnoresCooldown(t *testing.T) {
+	var main, spare requestRecorder
+	f := newFixture(t, fixtureOptions{main: main.wrap(reply(500, `{}`)), spare: spare.wrap(reply(200, `{}`)), tenant: func(cfg *control.TenantConfig) {
+		for i := range cfg.Providers {
+			cfg.Providers[i].Tenant = accountingtest.Tenant
+		}
+		delete(cfg.Routes, "solo") // other environments could reach the provider through this route
+		delete(cfg.Routes, "unpriced")
+	}})
+	f.do(testRequest{body: fallbackBody})
+	before := main.count()
+	f.do(testRequest{endpoint: "responses", body: `{"model":"fast","input":"hi","conversation":"conv_1"}`})
+	if main.count() != before+1 {
+		t.Error("the first target was skipped")
+	}
+}
+
+func TestRequestIsStillSentWhenAllTargetsAreInCooldown(t *testing.T) {
+	var first, second requestRecorder
+	f := newFixture(t, fixtureOptions{main: first.wrap(reply(500, `{}`)), spare: second.wrap(reply(500, `{}`))})
+	for range 3 {
+		if resp := f.do(testRequest{body: fallbackBody}); resp.code() != "upstream_error" {
+			t.Errorf("client got %s", resp.body)
+		}
+	}
+	if first.count() != 3 || second.count() != 3 {
+		t.Errorf("%d and %d calls, want 3 each", first.count(), second.count())
+	}
+}
+
+func TestChangingProviderURLEndsCooldown(t *testing.T) {
+	var calls requestRecorder
+	f := newFixture(t, fixtureOptions{main: calls.wrap(reply(500, `{}`)), spare: reply(200, completion(goodUsage))})
+	f.do(testRequest{body: fallbackBody})
+	p := *f.tenant
+	p.Rev++
+	p.Providers = append([]control.Provider(nil), p.Providers...)
+	p.Providers[0].BaseURL += "/"
+	f.accountant.SetTenantConfig(&p)
+	f.caller.SetTenantConfig(&p)
+	f.do(testRequest{body: fallbackBody})
+	if n := calls.count(); n != 2 {
+		t.Errorf("%d calls to the first target, want 2", n)
+	}
+}

@@ -1,0 +1,80 @@
+package call_test
+
+import (
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
+)
+
+func TestResponseIsWithheldUntilReceiptIsReplicated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the commit timeout of 5 s")
+	}
+	t.Parallel()
+	for name, tc := range map[string]struct{ body, want string }{
+		"plain":    {chatBody, `{"error":`},
+		"streamed": {streamBody, textEvent("a")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var f *fixture
+			f = newFixture(t, fixtureOptions{replicated: true, main: func(w http.ResponseWriter, r *http.Request) {
+				f.replica.PauseAcks() // the intent is already replicated
+				if name == "plain" {
+					reply(200, completion(goodUsage))(w, r)
+					return
+				}
+				streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)(w, r)
+			}})
+			resp := f.do(testRequest{body: tc.body})
+			if resp.code() != "commit_unavailable" || !strings.HasPrefix(resp.body, tc.want) || strings.Contains(resp.body, "DONE") || strings.Contains(resp.body, "finish_reason\":\"stop") {
+				t.Errorf("status %d, code %q: %s", resp.status, resp.code(), resp.body)
+			}
+			if name == "plain" && resp.status != 503 {
+				t.Errorf("status %d", resp.status)
+			}
+			if got := f.commitReceipts(); len(got) != 0 {
+				t.Errorf("unreplicated receipts reached the ledger: %+v", got)
+			}
+			f.replica.ResumeAcks()
+			if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || r.Usage.Total() != 12 || r.Unknown {
+				t.Errorf("receipt %s", describe(r))
+			}
+		})
+	}
+}
+
+func TestNodeWithoutLeaseSendsAndChargesNothing(t *testing.T) {
+	f, err := os.CreateTemp(t.TempDir(), "page") // a page of zeros is an expired lease
+	if err == nil {
+		err = f.Truncate(int64(os.Getpagesize()))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	page, err := lease.Map(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { page.Close() }) // runs after the fixture's cleanups
+	var asked requestRecorder
+	s := newFixture(t, fixtureOptions{lease: page, main: asked.wrap(reply(200, completion(goodUsage))), spare: asked.wrap(reply(200, completion(goodUsage)))})
+	for _, body := range []string{fallbackBody, streamBody} {
+		if resp := s.do(testRequest{body: body}); resp.status != 503 || resp.code() != "lease_lost" {
+			t.Errorf("status %d, code %q", resp.status, resp.code())
+		}
+	}
+	for _, r := range s.waitForReceipts(2) {
+		if r.Outcome != bulkhead.Failed || r.Code != "lease_lost" || r.Unknown || r.Cost != 0 {
+			t.Errorf("receipt %s", describe(r))
+		}
+	}
+	if asked.count() != 0 {
+		t.Errorf("%d requests went upstream", asked.count())
+	}
+}
