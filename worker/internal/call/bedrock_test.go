@@ -28,7 +28,7 @@ func bedrockStream(list ...string) http.HandlerFunc {
 			m.Headers.Set(":message-type", eventstream.StringValue(kind))
 			m.Headers.Set(":"+kind+"-type", eventstream.StringValue(list[i]))
 			if eventstream.NewEncoder().Encode(w, m) != nil {
-				return // the client has left
+				return // the worker has disconnected
 			}
 			w.(http.Flusher).Flush()
 		}

@@ -180,7 +180,7 @@ func (b *billingFixture) compare(receipts []receipt.Receipt) {
 	b.t.Helper()
 	byID, attempts := map[string]*receipt.Receipt{}, map[string]int{}
 	want := map[string]*dailyTotal{}
-	var charged, estimated, actualOfEstimated big.Rat // guessed is the actual cost of the estimated attempts
+	var charged, estimated, actualOfEstimated big.Rat
 	totalFor := func(r *receipt.Receipt) *dailyTotal {
 		key := fmt.Sprintf("%s %s %s", r.Provider, r.UpstreamModel, r.Day)
 		if want[key] == nil {
@@ -200,7 +200,7 @@ func (b *billingFixture) compare(receipts []receipt.Receipt) {
 		case r.Estimated:
 			attempts["estimated"]++
 			estimated.Add(&estimated, pico(r.Cost))
-			s.tokens.Add(r.Usage) // judge checks estimates separately
+			s.tokens.Add(r.Usage) // checkCharge checks estimates separately
 			s.cost.Add(&s.cost, pico(r.Cost))
 		}
 	}

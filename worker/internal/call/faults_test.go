@@ -40,7 +40,7 @@ type fault int
 const (
 	faultNone          fault = iota
 	faultSlow                // the first byte comes late
-	faultTruncated           // the connection ends within the answer
+	faultTruncated           // the connection ends during the response
 	faultDropped             // the connection ends after the request was read
 	faultReset               // the connection is reset before the request was read
 	faultHang                // no byte ever comes

@@ -55,7 +55,7 @@ type storedResponse struct {
 // associatedData binds an ID to the project and environment of key.
 func associatedData(key *control.Key) []byte { return []byte(key.Project + "\x00" + key.Env) }
 
-// encode returns the client's ID for r.
+// encode encrypts r into the response ID that clients see, which is valid only in key's environment.
 func (c *ResponseIDCodec) encode(r storedResponse, key *control.Key) string {
 	plaintext := binary.AppendUvarint(nil, uint64(r.tokens))
 	plaintext = append(plaintext, r.provider+"\x00"+r.model+"\x00"+r.upstreamID...)

@@ -94,7 +94,7 @@ func parseStream(in string, end connectionEnd) (v streamSummary) {
 		}
 		if len(data) == 0 || json.Unmarshal([]byte(text), &chunk) != nil {
 			if i != last && len(data) > 0 {
-				panic("the generator made an event that is not JSON: " + event)
+				panic("randomStream generated an event that is not JSON: " + event)
 			}
 			continue
 		}

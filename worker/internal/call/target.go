@@ -29,7 +29,7 @@ type target struct {
 	info     provider.Info
 	call     provider.Call     // the adapter's input
 	upstream *provider.Request // the adapter's output
-	changed  string            // value of x-bulkhead-changed
+	changed  string            // request fields that were removed or altered for this target (x-bulkhead-changed)
 
 	// tier is the service tier that the provider reported in the current attempt; empty for standard.
 	tier string

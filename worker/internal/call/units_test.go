@@ -76,7 +76,7 @@ func TestEachEndpointIsBilledInItsOwnUnit(t *testing.T) {
 			if resp.status != 200 || resp.body != tc.answer || resp.header.Get("Content-Type") != tc.answerKind {
 				t.Fatalf("%d %.200s of type %s", resp.status, resp.body, resp.header.Get("Content-Type"))
 			}
-			if r := f.lastReceipt(1); r.Usage != tc.usage || r.Estimated != tc.estimated || r.Unpriced || r.Cost != f.tenant.Prices.Entries[0].Rates.Cost(tc.usage) {
+			if r := f.lastReceipt(1); r.Usage != tc.usage || r.Estimated != tc.estimated || r.Unpriced || r.Cost != f.tenant.Prices.Entries[0].Cost(tc.usage) {
 				t.Errorf("receipt %+v, estimated %v, cost %s", r.Usage, r.Estimated, r.Cost)
 			}
 			want := strings.Replace(strings.Replace(tc.body, `"solo"`, `"tiny"`, 1), "\r\n\r\nsolo\r\n", "\r\n\r\ntiny\r\n", 1)

@@ -152,9 +152,10 @@ func TestInvalidOrAmbiguousBodiesAreRejected(t *testing.T) {
 				t.Errorf("got code %q param %q, want %q %q (%s)", e.Code, e.Param, c.code, c.param, e.Message)
 			}
 			want := bulkhead.InvalidRequest
-			if c.code == "parameter_not_allowed" {
+			switch c.code {
+			case "parameter_not_allowed":
 				want = bulkhead.PermissionDenied
-			} else if c.code == "model_not_found" {
+			case "model_not_found":
 				want = bulkhead.NotFound
 			}
 			if e.Kind != want {
