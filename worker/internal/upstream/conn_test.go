@@ -91,10 +91,10 @@ func TestWriteErrorReplacesOnlyClosedConnectionError(t *testing.T) {
 	for _, conn := range []*leasedConn{{lease: lost}, {lease: validLease{}, Conn: cut}} {
 		last := newConnUse(conn)
 		_, want := conn.Write([]byte("x"))
-		if got := last.rootCause(&net.OpError{Op: "read", Err: net.ErrClosed}); got != want {
+		if got := last.rootCause(&net.OpError{Op: "read", Err: net.ErrClosed}); !errors.Is(got, want) {
 			t.Errorf("%v, want %v", got, want)
 		}
-		if got := last.rootCause(io.EOF); got != io.EOF {
+		if got := last.rootCause(io.EOF); !errors.Is(got, io.EOF) {
 			t.Errorf("the provider has closed: %v", got)
 		}
 	}
