@@ -99,6 +99,10 @@ type Config struct {
 	ReplicaConn  io.ReadWriteCloser // replication socket, which Close closes; nil if there are no replicas
 	FS           journal.FS         // file system of the journal; default journal.Disk()
 	Log          *zap.Logger
+
+	// LazyRequestLog defers opening the request log until the first Query. It is meant for tests that
+	// create many accountants, because opening the log is most of their cost.
+	LazyRequestLog bool
 }
 
 // Epoch holds the epoch that Begin starts and the ledger's position at that time.
@@ -262,6 +266,9 @@ func (a *Accountant) queryAt(ctx context.Context, now time.Time, f requestlog.Fi
 		return fmt.Errorf("sync journal: %w", err)
 	}
 	a.syncReplicas(ctx)
+	if a.cfg.LazyRequestLog {
+		a.indexer.start()
+	}
 	return a.indexer.query(ctx, f, fn)
 }
 

@@ -89,7 +89,9 @@ func (a *Accountant) Begin(e Epoch) error {
 	a.begun = true
 	a.signalArchiveDue()
 	a.ensureCheckpointReplicated()
-	a.indexer.start()
+	if !a.cfg.LazyRequestLog {
+		a.indexer.start()
+	}
 	a.background.Go(a.maintenanceLoop)
 	return nil
 }

@@ -95,6 +95,7 @@ func newFixture(t testing.TB, opts fixtureOptions) *fixture {
 	bc := accounting.Config{
 		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "requestlog"),
 		DataKey: dataKey, SegmentBytes: 4 << 20, MinFree: -1, TenantConfig: f.tenant, FS: f.disk, Log: zap.NewNop(),
+		LazyRequestLog: true,
 	}
 	if opts.replicated {
 		f.replica, bc.ReplicaConn = accountingtest.NewReplica(t, bc.Dir)

@@ -99,8 +99,14 @@ func TestProviderFeaturesNeedRoutePermission(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: the provider got %s, want %s", tc.name, calls.bodies[0], tc.want)
 		}
-		if header, log := resp.header.Get("X-Bulkhead-Changed"), f.newestRecord().Changed; header != tc.changed || log != tc.changed {
-			t.Errorf("%s: the client was told %q, the log %q, want %q", tc.name, header, log, tc.changed)
+		if got := resp.header.Get("X-Bulkhead-Changed"); got != tc.changed {
+			t.Errorf("%s: x-bulkhead-changed is %q, want %q", tc.name, got, tc.changed)
+		}
+		if testing.Short() && tc.endpoint != "responses" {
+			continue // opening the request log is slow
+		}
+		if got := f.newestRecord().Changed; got != tc.changed {
+			t.Errorf("%s: the log says %q was changed, want %q", tc.name, got, tc.changed)
 		}
 	}
 }

@@ -41,7 +41,8 @@ func (s scriptedResponse) serve(w http.ResponseWriter, r *http.Request) {
 		panic(err)
 	}
 	defer conn.Close()
-	fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nTransfer-Encoding: chunked\r\n\r\n", s.contentType)
+	// Without "Connection: close", the worker could send its next request on the closing connection.
+	fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: %s\r\nTransfer-Encoding: chunked\r\n\r\n", s.contentType)
 	for _, p := range s.chunks {
 		if p != "" {
 			fmt.Fprintf(conn, "%x\r\n%s\r\n", len(p), p)
