@@ -95,7 +95,7 @@ const expected = {
   async cluster({ cli }) {
     const c = await cli('cluster status');
     return [
-      c.id ? c.term : [],
+      c.term,
       c.failure_tolerance,
       c.under_replicated,
       pick(c.nodes, 'tenants lease_left_ms lag replica_lag fsync_p99_ms'),

@@ -6,7 +6,7 @@ import { browser, commandLine, inspect, variants, newPage, tally, until } from '
 import { compare } from './figures.mjs';
 
 const [origin, request, month] = process.argv.slice(2);
-const commonScreens = 'overview tenant keys people policies routes gpus tenants';
+const commonScreens = 'overview tenant keys users policies routes gpus tenants';
 const roles = {
   admin: `${commonScreens} requests request cluster audit statements statement launch`,
   owner: `${commonScreens} requests request audit statements statement launch`,
@@ -14,7 +14,7 @@ const roles = {
   power: `${commonScreens} requests`,
   user: commonScreens,
 };
-const shownByOwner = ['requests', 'request', 'people'];
+const shownByOwner = ['requests', 'request', 'users'];
 const acrossTenants = ['overview', 'tenants', 'policies', 'routes', 'cluster', 'statements'];
 const unlisted = { tenants: '', request: `&request=${request}`, statement: `&month=${month}` };
 

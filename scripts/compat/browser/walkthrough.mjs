@@ -172,7 +172,7 @@ async function testFirstDay() {
   await press(ada, 'Create a tenant');
   await submit(
     ada,
-    { Name: 'payments', Owner: 'olga@bank.example', 'Cost centre': 'CC-7', 'Cost per day': '0.0000001' },
+    { Name: 'payments', Owner: 'olga@bank.example', 'Cost center': 'CC-7', 'Cost per day': '0.0000001' },
     'Show the plan',
   );
   await submit(ada, { 'to confirm': 'payments' }, 'Apply the plan');
@@ -219,7 +219,7 @@ async function testFirstDay() {
   }
   assert.ok((await cli('tenant worker payments')).memory_bytes > 1 << 20);
   await press(olga, 'Verify');
-  await olga.getByText('The trail is intact').waitFor();
+  await olga.getByText('The audit log is intact').waitFor();
   await submit(olga, {}, 'Launch check');
   await press(olga, 'Check app');
   await submit(olga, { Model: 'echo', 'to confirm': 'app' }, 'Run the launch check');

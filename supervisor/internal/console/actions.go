@@ -1,195 +1,172 @@
 package console
 
 import (
-	"bytes"
-	"cmp"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"net/url"
-	"os"
-	"path"
-	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// action is a form and what is done when it is sent.
+// action describes a form and how its submission is handled. Exactly one of run and buildObjects is set.
 type action struct {
-	Name    string // of its path, and of the templates of its fields and its body
-	Title   string
-	Back    string                    // the screen that offers it, and that follows it
-	Confirm string                    // field whose value must be typed again; "" = none
-	Reads   bool                      // it changes nothing
-	shows   string                    // template that shows the result in place of Back
-	Planned bool                      // its body is desired state: the plan is shown, and applied when the first name in it is typed
-	run     func(*visit) (any, error) // nil if Planned
+	Name         string // the last element of its URL path, and the name of the template with its fields
+	Title        string
+	Parent       string // name of the page that links to it, and to which the user returns
+	ConfirmField string // if set, the user must type the value of this field to confirm
+	ReadOnly     bool   // true if it changes nothing, so that its form needs no reason
+
+	// run executes the action. If resultTemplate is set, that template shows the result. Otherwise the user
+	// is redirected to Parent.
+	run            func(*pageContext) (any, error)
+	resultTemplate string
+
+	// buildObjects returns the manifests that the form describes. They are applied once the user has
+	// confirmed their plan.
+	buildObjects func(*pageContext) ([]manifest.Object, error)
 }
 
-// actions returns everything that the console does beside showing screens.
-func actions() []action {
-	return []action{
-		{Name: "create-tenant", Title: "Create a tenant", Back: "tenant", Planned: true},
-		{Name: "set-limits", Title: "Change limits", Back: "tenant", Planned: true},
-		{Name: "edit-policy", Title: "Apply a policy", Back: "policies", Planned: true},
-		{Name: "edit-route", Title: "Apply providers and routes", Back: "routes", Planned: true},
-		{Name: "suspend-tenant", Title: "Suspend the tenant", Back: "tenant", Confirm: "tenant", run: call("POST /tenants/$tenant/suspend")},
-		{Name: "resume-tenant", Title: "Resume the tenant", Back: "tenant", run: call("POST /tenants/$tenant/resume")},
-		{Name: "ack-alert", Title: "Acknowledge the alarm", Back: "overview", run: call("POST /tenants/$tenant/alerts/$id/ack")},
-		{Name: "create-key", Title: "Create a key", Back: "keys", shows: "secret", run: call("POST /keys")},
-		{Name: "rotate-key", Title: "Rotate the key", Back: "keys", Confirm: "id", shows: "secret", run: call("POST /keys/$id/rotate")},
-		{Name: "revoke-key", Title: "Revoke the key", Back: "keys", Confirm: "id", run: call("POST /keys/$id/revoke")},
-		{Name: "create-grant", Title: "Grant access to the log", Back: "people", run: call("POST /tenants/$tenant/grants")},
-		{Name: "revoke-grant", Title: "End the grant", Back: "people", run: call("DELETE /tenants/$tenant/grants/$id")},
-		{Name: "drain-node", Title: "Drain the node", Back: "cluster", Confirm: "id", run: call("POST /cluster/nodes/$id/drain")},
-		{Name: "undrain-node", Title: "Stop draining", Back: "cluster", run: call("POST /cluster/nodes/$id/drain")},
-		{Name: "verify-audit", Title: "Verify the audit trail", Back: "audit", Reads: true, shows: "audit-verified", run: func(v *visit) (any, error) { return v.Lines("/audit/verify", "tenant", v.Tenant) }},
-		{Name: "verify-statement", Title: "Verify a statement", Back: "statements", Reads: true, shows: "statement", run: (*visit).verifyPasted},
-		{Name: "run-launch", Title: "Run the launch check", Back: "launch", Confirm: "id", shows: "findings", run: launch},
-	}
+// actions lists all forms of the console.
+var actions = []action{
+	{Name: "create-tenant", Title: "Create a tenant", Parent: "tenant", buildObjects: newTenantObjects},
+	{Name: "set-limits", Title: "Change limits", Parent: "tenant", buildObjects: tenantWithNewLimits},
+	{Name: "edit-policy", Title: "Apply a policy", Parent: "policies", buildObjects: parseManifestField},
+	{Name: "edit-route", Title: "Apply providers and routes", Parent: "routes", buildObjects: parseManifestField},
+	{Name: "suspend-tenant", Title: "Suspend the tenant", Parent: "tenant", ConfirmField: "tenant", run: suspendTenant},
+	{Name: "resume-tenant", Title: "Resume the tenant", Parent: "tenant", run: resumeTenant},
+	{Name: "ack-alert", Title: "Acknowledge the alert", Parent: "overview", run: ackAlert},
+	{Name: "create-key", Title: "Create a key", Parent: "keys", run: createKey, resultTemplate: "new-key"},
+	{Name: "rotate-key", Title: "Rotate the key", Parent: "keys", ConfirmField: "id", run: rotateKey, resultTemplate: "new-key"},
+	{Name: "revoke-key", Title: "Revoke the key", Parent: "keys", ConfirmField: "id", run: revokeKey},
+	{Name: "create-grant", Title: "Grant access to the request log", Parent: "users", run: createGrant},
+	{Name: "revoke-grant", Title: "Revoke the grant", Parent: "users", run: revokeGrant},
+	{Name: "drain-node", Title: "Drain the node", Parent: "cluster", ConfirmField: "id", run: drainNode},
+	{Name: "undrain-node", Title: "Stop draining", Parent: "cluster", run: undrainNode},
+	{Name: "run-launch", Title: "Run the launch check", Parent: "launch", ConfirmField: "id", run: runLaunchCheck, resultTemplate: "findings"},
+	{
+		Name: "verify-audit", Title: "Verify the audit log", Parent: "audit", ReadOnly: true,
+		run: verifyAuditLog, resultTemplate: "audit-verified",
+	},
+	{
+		Name: "verify-statement", Title: "Verify a statement", Parent: "statements", ReadOnly: true,
+		run: verifyPastedStatement, resultTemplate: "statement",
+	},
 }
 
-func (a action) begin(v *visit) { v.Action, v.Screen = &a, screen{Title: a.Title, Under: a.Back} }
+// HasPlan reports whether submitting the form first shows a plan.
+func (a action) HasPlan() bool { return a.buildObjects != nil }
 
-func (a action) showForm(v *visit) error {
-	a.begin(v)
-	return v.render(http.StatusOK, a.Name, "form")
+// setCurrent makes the action available to the templates that p renders.
+func (a action) setCurrent(p *pageContext) {
+	p.Action = &a
+	p.Page = page{Title: a.Title, Parent: a.Parent}
 }
 
-// submit performs the action. If that fails, it shows the form again with what was entered.
-func (a action) submit(v *visit) (err error) {
-	a.begin(v)
-	switch {
-	case a.Planned:
-		err = a.apply(v)
-	case a.Confirm != "" && v.Q("confirm") != v.Q(a.Confirm):
-		err = mistyped(v.Q(a.Confirm))
-	default:
-		err = a.perform(v)
+// serveForm renders the action's empty form.
+func (a action) serveForm(p *pageContext) error {
+	a.setCurrent(p)
+	return p.render(http.StatusOK, a.Name, "form")
+}
+
+// submit executes the action. If that fails, it renders the form again with the submitted values and the error.
+func (a action) submit(p *pageContext) error {
+	a.setCurrent(p)
+	var err error
+	if a.HasPlan() {
+		err = a.planOrApply(p)
+	} else {
+		err = a.execute(p)
 	}
 	if err == nil {
 		return nil
 	}
-	status, why := describe(err)
+
+	status, message := explainError(err)
 	if status == http.StatusUnauthorized || status == http.StatusInternalServerError {
 		return err
 	}
-	v.Trouble = why
-	return v.render(status, a.Name, "form")
+	p.Error = message
+	return p.render(status, a.Name, "form")
 }
 
-func (a action) perform(v *visit) (err error) {
-	if v.Result, err = a.run(v); err != nil {
-		return err
+// execute runs an action that has no plan, provided that the user has confirmed it where required.
+func (a action) execute(p *pageContext) error {
+	if a.ConfirmField != "" && p.Param("confirm") != p.Param(a.ConfirmField) {
+		return notConfirmedError(p.Param(a.ConfirmField))
 	}
-	if a.shows != "" {
-		return v.render(http.StatusOK, a.shows)
-	}
-	return v.redirect(v.To(a.Back))
-}
 
-func mistyped(name string) error {
-	return problem(http.StatusUnprocessableEntity, "Nothing was done: type %s to confirm.", name)
-}
-
-// call returns a function that makes one call of the API. route is a method and a path, in which
-// $name stands for a field of the form.
-func call(route string) func(*visit) (any, error) {
-	method, pattern, _ := strings.Cut(route, " ")
-	return func(v *visit) (answer any, err error) {
-		c := client.Call{Method: method, Path: os.Expand(pattern, func(name string) string { return url.PathEscape(v.Q(name)) })}
-		if c.Path != path.Clean(c.Path) {
-			return nil, problem(http.StatusBadRequest, "The form does not say what it is about.")
-		}
-		if v.console.bodies.Lookup(v.Action.Name) != nil {
-			if c.Body, err = v.body(); err != nil {
-				return nil, err
-			}
-		}
-		c.Stream = func(r io.Reader) error { return eachLine(r, func(o object) error { answer = o; return nil }) }
-		err = v.do(c, nil)
-		return answer, err
-	}
-}
-
-// body returns what v.Action sends for the form; see pages/bodies.tmpl.
-func (v *visit) body() (json.RawMessage, error) {
-	var out bytes.Buffer
-	err := v.console.bodies.ExecuteTemplate(&out, v.Action.Name, v)
-	return out.Bytes(), err
-}
-
-func launch(v *visit) (any, error) {
-	if v.Tenant == "" || !bulkhead.ValidName(v.Q("id")) {
-		return nil, problem(http.StatusBadRequest, "Name a tenant and one of its projects.")
-	}
-	v.form.Set("reason", cmp.Or(v.Q("reason"), "launch check"))
-	api, err := v.client("")
-	if err != nil {
-		return nil, err
-	}
-	return generic(v.console.cfg.Launch(v.r.Context(), api, v.Tenant+"/"+v.Q("id"), v.Q("model")))
-}
-
-// apply shows the plan of the action's desired state or, if the form confirms it, puts that state in force.
-func (a action) apply(v *visit) error {
-	objects, err := a.desired(v)
+	result, err := a.run(p)
 	if err != nil {
 		return err
 	}
-	name, status := objects[0].Name, http.StatusOK
-	confirmed := v.Q("confirm") == name
-	var plan any
-	if err := v.do(client.Call{Method: http.MethodPost, Path: "/apply", Body: wire.Apply{Objects: objects, DryRun: !confirmed}}, &plan); err != nil {
+	if a.resultTemplate == "" {
+		return p.redirect(p.URL(a.Parent))
+	}
+	p.Result = result
+	return p.render(http.StatusOK, a.resultTemplate)
+}
+
+func notConfirmedError(name string) error {
+	return userError(http.StatusUnprocessableEntity, "Nothing was done: type %s to confirm.", name)
+}
+
+// planOrApply applies the form's manifests if the form carries the digest of their plan and the user has typed
+// the name of the first object. Otherwise, or if the plan has changed since, it shows the current plan.
+func (a action) planOrApply(p *pageContext) error {
+	objects, err := a.buildObjects(p)
+	if err != nil {
 		return err
 	}
-	if confirmed {
-		if objects[0].Kind == manifest.KindTenant {
-			v.Tenant = name
-		}
-		return v.redirect(v.To(a.Back))
+	name := objects[0].Name
+	digest := p.Param("plan_digest")
+	if digest == "" {
+		return renderPlan(p, objects, nil)
 	}
-	if v.form.Has("confirm") {
-		status, v.Trouble = describe(mistyped(name))
+	if p.Param("confirm") != name {
+		return renderPlan(p, objects, notConfirmedError(name))
 	}
-	v.form.Del("confirm")
-	v.form.Del("once")
-	v.Result = object{"plan": plan, "name": name, "fields": v.form}
-	return v.render(status, "plan")
-}
 
-// desired returns the objects in the action's body. It refuses credentials: a document names them
-// by a file or a variable, and those of the node are not the person's.
-func (a action) desired(v *visit) ([]manifest.Object, error) {
-	body, err := v.body()
+	_, err = p.client().Apply(p.ctx(), wire.Apply{Objects: objects, PlanDigest: digest})
+	if problem, ok := errors.AsType[*client.Problem](err); ok && problem.Code == string(bulkhead.CodePlanChanged) {
+		return renderPlan(p, objects, err)
+	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	objects, err := documents.Objects("form", bytes.NewReader(body))
-	if wrong, ok := documents.AsErrors(err); ok && !v.form.Has("document") { // the person has seen no document, so its lines say nothing
-		err = fmt.Errorf("%s: %s", wrong[0].Field, wrong[0].Reason)
+
+	if objects[0].Kind == manifest.KindTenant {
+		p.Tenant = name
 	}
-	if err != nil || len(objects) == 0 {
-		return nil, problem(http.StatusUnprocessableEntity, "%v", cmp.Or(err, errors.New("the document is empty")))
-	}
-	for _, o := range objects {
-		if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
-			return nil, problem(http.StatusUnprocessableEntity, "%s: set credentials with bulkhead apply, which seals them on your own machine.", o.Ref)
-		}
-	}
-	return objects, nil
+	return p.redirect(p.URL(a.Parent))
 }
 
-// Field returns what was entered into a field of a form that is shown again, else initial.
-func (v *visit) Field(name string, initial any) string {
-	if v.r.Method == http.MethodPost {
-		return v.Q(name)
+// planView is the data of the template "plan".
+type planView struct {
+	Plan         any        // a wire.Applied as decoded JSON
+	ConfirmName  string     // the text that the user must type to confirm
+	HiddenFields url.Values // the original form, with the plan's digest
+}
+
+// renderPlan shows the plan for objects with a form that confirms it. rejection, if not nil, is the reason why
+// the previous confirmation was not accepted.
+func renderPlan(p *pageContext, objects []manifest.Object, rejection error) error {
+	plan, err := p.client().Apply(p.ctx(), wire.Apply{Objects: objects, DryRun: true})
+	decoded, err := asJSON(plan, err)
+	if err != nil {
+		return err
 	}
-	return text(initial)
+
+	p.form.Del("confirm")
+	p.form.Del("idempotency_key")
+	p.form.Set("plan_digest", plan.PlanDigest)
+	p.Result = planView{Plan: decoded, ConfirmName: objects[0].Name, HiddenFields: p.form}
+
+	status := http.StatusOK
+	if rejection != nil {
+		status, p.Error = explainError(rejection)
+	}
+	return p.render(status, "plan")
 }

@@ -8,125 +8,190 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/zap"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestPlanComesFirst(t *testing.T) {
-	b := newBank(t)
-	x, owner := b.signIn("admin"), b.signIn("owner")
+func TestLimitsChangeOnlyAfterThePlanIsConfirmed(t *testing.T) {
+	f := newFixture(t)
+	b, owner := f.signIn("admin"), f.signIn("owner")
 	const raise = "set-limits?tenant=fraud&revision=1&daily_cost=555.00"
-	x.want(200, x.form(raise), "400.00", "555.00")
-	x.want(422, x.form(raise, "confirm", "support"), "type fraud")
-	x.want(422, x.form(raise, "burst", "many"), "not a whole number", "555.00")
-	owner.want(403, owner.form(raise, "confirm", "fraud"))
-	x.want(200, x.page(raise+"&confirm=fraud"))
-	x.want(200, x.page("set-limits?tenant=fraud"), `value="400.00"`)
-	x.want(303, x.form(raise, "confirm", "fraud"))
-	x.want(409, x.form(raise, "confirm", "fraud", "daily_cost", "1.00")) // the form is older than the tenant
-	x.want(200, x.page("set-limits?tenant=fraud"), `value="555.00"`)
-	x.want(422, x.form("set-limits?tenant=fraud", "daily_cost", `1", tokens: "5`))
-	x.want(303, x.form("set-limits?tenant=fraud&confirm=fraud&burst=7&requests_per_minute=60&monthly_tokens=2000000"))
-	x.want(200, x.page("set-limits?tenant=fraud"), `value="7"`, `value="2000000"`, "!555.00")
-	x.want(303, x.form("set-limits?tenant=fraud&confirm=fraud"))
-	x.want(200, x.page("tenant?tenant=fraud"), "Fraud prevention")
-	x.want(404, x.page("tenant?tenant=new"))
-	x.want(303, x.form("create-tenant?name=new&confirm=new&owner=o@bank.example&cost_center=7&project=app&account=bot"))
-	x.want(200, x.form("create-key?tenant=new&account=app/bot&env=prod&seconds=86400"), "expires <time")
-	x.want(409, x.form("create-tenant", "name", "fraud", "confirm", "fraud"))
+
+	plan := b.expect(200, b.post(raise), "400.00", "555.00")
+	b.expect(422, b.confirmation(plan, "support"), "type fraud")
+	b.expect(422, b.post(raise, "burst", "many"), "not a whole number", "555.00")
+	owner.expect(403, owner.confirmation(plan, "fraud"))
+	b.expect(200, b.get(raise+"&confirm=fraud"))
+	b.expect(200, b.post(raise, "confirm", "fraud"), "This is the plan") // The digest is missing.
+	b.expect(200, b.get("set-limits?tenant=fraud"), `value="400.00"`)
+
+	b.expect(303, b.confirmation(plan, "fraud"))
+	b.expect(303, b.confirmation(plan, "fraud"))       // Submitting the form again is harmless.
+	b.expect(409, b.post(raise, "daily_cost", "1.00")) // The form shows an old revision.
+	b.expect(200, b.get("set-limits?tenant=fraud"), `value="555.00"`)
 }
 
-func TestDocuments(t *testing.T) {
-	x := newBank(t).signIn("owner")
-	x.want(200, x.page("edit-policy?kind=Policy&id=cards"), "profile: pci")
-	x.want(303, x.form("edit-policy", "confirm", "few", "document", "kind: Policy\r\nmetadata: {name: few, tenant: fraud}\r\nspec: {models: [private]}"))
-	x.want(200, x.page("policies"), "few", "private")
-	x.want(404, x.form("edit-policy", "confirm", "few", "document", "kind: Policy\nmetadata: {name: few, tenant: support}\nspec: {models: [fast]}"))
-	x.want(422, x.form("edit-route", "confirm", "p", "document",
-		"kind: Provider\nmetadata: {name: p, tenant: fraud}\nspec: {adapter: openai, base_url: 'https://x.example', credential: {env: HOME}}"), "set credentials with")
+func TestLimitsFormReplacesOnlyTheLimits(t *testing.T) {
+	b := newFixture(t).signIn("admin")
+	b.expect(422, b.post("set-limits?tenant=fraud", "daily_cost", `1", tokens: "5`))
+
+	b.applyPlan(b.post("set-limits?tenant=fraud&burst=7&requests_per_minute=60&monthly_tokens=2000000"), "fraud")
+	b.expect(200, b.get("set-limits?tenant=fraud"), `value="7"`, `value="2000000"`, "!400.00")
+
+	b.applyPlan(b.post("set-limits?tenant=fraud"), "fraud")
+	b.expect(200, b.get("set-limits?tenant=fraud"), `!value="7"`)
+	b.expect(200, b.get("tenant?tenant=fraud"), "Fraud prevention")
 }
 
-func TestKeyIsShownOnce(t *testing.T) {
-	x := newBank(t).signIn("owner")
-	const create = "create-key?account=scoring/backend&env=test&once=ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-	made := regexp.MustCompile(`"(bh_\w+)"> <small>(key_\w+)`).FindStringSubmatch(x.want(200, x.form(create)).Body.String())
-	key, id := made[1], made[2]
-	x.want(409, x.form(create), "!"+key)
-	x.want(422, x.form("revoke-key", "id", id))
-	x.want(200, x.form("rotate-key", "id", id, "confirm", id, "seconds", 3600), `"bh_`, "!"+key)
-	x.want(200, x.page("keys"), id, "Who still uses", "!"+key)
-	x.want(303, x.form("revoke-key", "id", id, "confirm", id))
-	x.want(200, x.page("keys"), "!"+id)
+func TestNewTenantIsReadyForKeys(t *testing.T) {
+	b := newFixture(t).signIn("admin")
+	b.expect(404, b.get("tenant?tenant=new"))
+
+	b.applyPlan(b.post("create-tenant?name=new&owner=o@bank.example&cost_center=7&project=app&account=bot"), "new")
+	b.expect(200, b.post("create-key?tenant=new&account=app/bot&env=prod&seconds=86400"), "expires <time")
+	b.expect(409, b.post("create-tenant", "name", "fraud"), "already exists")
 }
 
-func TestOperatorsActions(t *testing.T) {
-	b := newBank(t).furnish()
-	x, auditor := b.signIn("admin"), b.signIn("auditor")
-	for _, c := range [][3]string{
-		{"suspend-tenant?tenant=fraud&confirm=fraud", "tenants", "suspended"}, {"resume-tenant?tenant=fraud", "tenants", "!suspended"},
-		{"drain-node?id=n2&confirm=n2", "cluster", "Draining n2"}, {"undrain-node?id=n2", "cluster", "!Draining n2"},
-		{"ack-alert?tenant=support&id=a1&reason=known", "overview", "No alarm"},
-	} {
-		x.want(200, x.page(c[0]))
-		auditor.want(403, auditor.form(c[0]))
-		x.want(303, x.form(c[0]))
-		x.want(200, x.page(c[1]), c[2])
+// policyManifest returns a policy named few that allows one model, with a browser's line endings.
+func policyManifest(tenant, model string) string {
+	return "kind: Policy\r\nmetadata: {name: few, tenant: " + tenant + "}\r\nspec: {models: [" + model + "]}"
+}
+
+func TestChangedPlanIsShownAgainInsteadOfApplied(t *testing.T) {
+	f := newFixture(t)
+	b, colleague := f.signIn("owner"), f.signIn("admin")
+	allowedModel := func() string {
+		policy, _, _ := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindPolicy, Tenant: "fraud", Name: "few"})
+		return policy.Spec.(*manifest.Policy).Models[0]
+	}
+
+	createPlan := b.expect(200, b.post("edit-policy", "document", policyManifest("fraud", "private")), ">create<")
+	colleague.applyPlan(colleague.post("edit-policy", "document", policyManifest("fraud", "fast")), "few")
+
+	updatePlan := b.expect(409, b.confirmation(createPlan, "few"), "no longer the one that was confirmed", ">update<")
+	if got := allowedModel(); got != "fast" {
+		t.Fatalf("the policy allows %s, so a plan that the user had not seen overwrote it", got)
+	}
+
+	b.expect(303, b.confirmation(updatePlan, "few"))
+	if got := allowedModel(); got != "private" {
+		t.Errorf("the policy allows %s after the new plan was confirmed, want private", got)
 	}
 }
 
-func TestVerification(t *testing.T) {
-	b := newBank(t).furnish()
-	x := b.signIn("checker")
-	x.want(200, x.form("verify-audit"), "is intact", "tenant/fraud", "!support")
-	signed := strings.ReplaceAll(x.want(200, x.page("statement.note?month="+b.month)).Body.String(), "\n", "\r\n")
-	x.want(200, x.form("verify-statement", "note", signed), "Verified", "812.34")
-	x.want(422, x.form("verify-statement", "note", strings.Replace(signed, "812.34", "812.33", 1)), "does not hold")
+func TestManifestEditorRejectsOtherTenantsAndCredentials(t *testing.T) {
+	b := newFixture(t).signIn("owner")
+	b.expect(200, b.get("edit-policy?kind=Policy&id=cards"), "profile: pci")
+	b.applyPlan(b.post("edit-policy", "document", policyManifest("fraud", "private")), "few")
+	b.expect(200, b.get("policies"), "few", "private")
+
+	b.expect(404, b.post("edit-policy", "document", policyManifest("support", "fast")))
+	const provider = `
+kind: Provider
+metadata: {name: p, tenant: fraud}
+spec: {adapter: openai, base_url: 'https://x.example', credential: {env: HOME}}`
+	b.expect(422, b.post("edit-route", "document", provider), "set credentials with")
 }
 
-// TestLive wants new requests that match the filter, one record in the audit trail, no query of an
-// idle worker, and an end with the session.
-func TestLive(t *testing.T) {
-	for who, trail := range map[string]string{"owner": "audit?all=true&action=logs", "admin": "audit?all=true&action=follow-requests"} {
-		t.Run(who, func(t *testing.T) {
+func TestKeyIsShownOnlyOnce(t *testing.T) {
+	b := newFixture(t).signIn("owner")
+	const create = "create-key?account=scoring/backend&env=test&idempotency_key=ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	created := regexp.MustCompile(`"(bh_\w+)"> <small>(key_\w+)`).FindStringSubmatch(b.expect(200, b.post(create)).Body.String())
+	secret, id := created[1], created[2]
+	b.expect(409, b.post(create), "!"+secret)
+
+	b.expect(422, b.post("revoke-key", "id", id))
+	b.expect(200, b.post("rotate-key", "id", id, "confirm", id, "seconds", 3600), `"bh_`, "!"+secret)
+	b.expect(200, b.get("keys"), id, "Rotated keys", "!"+secret)
+
+	b.expect(303, b.post("revoke-key", "id", id, "confirm", id))
+	b.expect(200, b.get("keys"), "!"+id)
+}
+
+func TestOperatorActionsRequireThePlatformAdminRole(t *testing.T) {
+	f := newFixture(t).withSampleData()
+	b, auditor := f.signIn("admin"), f.signIn("auditor")
+	for _, tt := range []struct{ form, resultPage, wantText string }{
+		{"suspend-tenant?tenant=fraud&confirm=fraud", "tenants", "suspended"},
+		{"resume-tenant?tenant=fraud", "tenants", "!suspended"},
+		{"drain-node?id=n2&confirm=n2", "cluster", "Draining n2"},
+		{"undrain-node?id=n2", "cluster", "!Draining n2"},
+		{"ack-alert?tenant=support&id=a1&reason=known", "overview", "No open alerts"},
+	} {
+		b.expect(200, b.get(tt.form))
+		auditor.expect(403, auditor.post(tt.form))
+		b.expect(303, b.post(tt.form))
+		b.expect(200, b.get(tt.resultPage), tt.wantText)
+	}
+}
+
+func TestAuditorCanVerifyAuditLogAndStatement(t *testing.T) {
+	f := newFixture(t).withSampleData()
+	b := f.signIn("tenant-auditor")
+	b.expect(200, b.post("verify-audit"), "is intact", "tenant/fraud", "!support")
+
+	downloaded := b.expect(200, b.get("statement.note?month="+f.closedMonth)).Body.String()
+	pasted := strings.ReplaceAll(downloaded, "\n", "\r\n")
+	b.expect(200, b.post("verify-statement", "note", pasted), "Verified", "812.34")
+	b.expect(422, b.post("verify-statement", "note", strings.Replace(pasted, "812.34", "812.33", 1)), "is not valid")
+}
+
+// A live view must also leave only one audit record and must not wake the workers of idle tenants.
+func TestLiveViewStreamsMatchingRequestsUntilSignOut(t *testing.T) {
+	for user, action := range map[string]string{"owner": "logs", "admin": "follow-requests"} {
+		t.Run(user, func(t *testing.T) {
 			t.Parallel()
-			b := newBank(t)
-			b.book(b.served("lending/assistant", time.Now().Add(-3*time.Hour), 1, 0))
-			x := b.signIn(who)
+			f := newFixture(t)
+			f.recordRequests(f.servedReceipt("lending/assistant", time.Now().Add(-3*time.Hour), 1, 0))
+			b := f.signIn(user)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
-			r := x.page("live?model=fast").WithContext(ctx)
-			resp, err := (&inProcess{api: b.console, peer: r.RemoteAddr, log: zap.NewNop()}).RoundTrip(r)
-			b.must(err)
-			defer resp.Body.Close()
-			events := bufio.NewScanner(resp.Body)
-			next := func() (sent, row string) {
-				fast := b.served("fraud/scoring", time.Now(), 1, 0)
-				b.book(b.served("fraud/scoring", time.Now(), 1, 1), fast)
-				for events.Scan() && !strings.HasPrefix(events.Text(), "data:") {
+			events := bufio.NewScanner(f.openStream(f.console, b.get("live?model=fast").WithContext(ctx)).Body)
+
+			// Each round records one request that matches the filter and one that does not.
+			nextRound := func() (matchingID, row string) {
+				matching := f.servedReceipt("fraud/scoring", time.Now(), 1, 0)
+				f.recordRequests(f.servedReceipt("fraud/scoring", time.Now(), 1, 1), matching)
+				for events.Scan() {
+					if strings.HasPrefix(events.Text(), "data:") {
+						return string(matching.Request), events.Text()
+					}
 				}
-				return string(fast.Request), events.Text()
+				return string(matching.Request), ""
 			}
 			for range 2 {
-				if sent, row := next(); !strings.Contains(row, sent) {
-					t.Fatalf("want %s, got %q", sent, row)
+				if id, row := nextRound(); !strings.Contains(row, id) {
+					t.Fatalf("got the row %q, want request %s", row, id)
 				}
 			}
-			if n := strings.Count(x.want(200, x.page(trail)).Body.String(), "<data"); n != 1 || b.queries("lending") != 0 {
-				t.Errorf("%d records, %d queries of an idle worker", n, b.queries("lending"))
+
+			if n := b.countAuditRecords(action); n != 1 {
+				t.Errorf("%d audit records, want 1", n)
 			}
-			x.want(303, x.form("sign-out"))
-			if _, row := next(); row != "" || ctx.Err() != nil {
-				t.Errorf("after the sign-out: %q, %v", row, ctx.Err())
+			if n := f.workerQueryCount("lending"); n != 0 {
+				t.Errorf("an idle worker was queried %d times", n)
+			}
+
+			b.expect(303, b.post("sign-out"))
+			if _, row := nextRound(); row != "" || ctx.Err() != nil {
+				t.Errorf("after the sign-out: row %q, error %v", row, ctx.Err())
 			}
 		})
 	}
 }
 
-// TestFormsNameWhatExists: no environment that no project has, and no line of a document that nobody saw.
-func TestFormsNameWhatExists(t *testing.T) {
-	b := newBank(t)
-	x := b.signIn("admin")
-	x.want(422, x.form("set-limits?tenant=fraud", "daily_cost", "-1"), "must not be negative", "!form:")
-	x.want(422, x.form("edit-policy?tenant=fraud", "document", "a: ["), "form:2")
-	x = b.signIn("user")
-	x.want(200, x.page("create-key"), ">test<", ">prod<", "!>sandbox<")
+// countAuditRecords returns how many records with the given action the audit page shows.
+func (b *fakeBrowser) countAuditRecords(action string) int {
+	b.t.Helper()
+	return strings.Count(b.expect(200, b.get("audit?all=true&action="+action)).Body.String(), "<data")
+}
+
+func TestErrorsCiteLineNumbersOnlyForTypedManifests(t *testing.T) {
+	b := newFixture(t).signIn("admin")
+	b.expect(422, b.post("set-limits?tenant=fraud", "daily_cost", "-1"), "must not be negative", "!form:")
+	b.expect(422, b.post("edit-policy?tenant=fraud", "document", "a: ["), "form:2")
+}
+
+func TestKeyFormOffersOnlyExistingEnvironments(t *testing.T) {
+	b := newFixture(t).signIn("user")
+	b.expect(200, b.get("create-key"), ">test<", ">prod<", "!>sandbox<")
 }

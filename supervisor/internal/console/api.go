@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,272 +10,248 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
-	"go.uber.org/zap"
-	"golang.org/x/mod/sumdb/note"
 )
 
-// object is a JSON object of the API.
-type object = map[string]any
+// jsonObject is a decoded JSON object.
+type jsonObject = map[string]any
 
-// pageSize is the number of rows in a table.
-const pageSize = 50
+// templateAPI lets templates read from the admin API. Its methods cover the selected tenant, or all visible
+// tenants if none is selected, and return decoded JSON. An error aborts the template, and the browser gets
+// the API's status.
+type templateAPI struct{ p *pageContext }
 
-// client returns a client of the API that acts as the session's person. once is as in inProcess.
-func (v *visit) client(once string) (*client.Client, error) {
-	cfg := &v.console.cfg
-	return client.New(client.Config{
-		Addrs: []string{"http://" + cfg.Node}, Token: v.session.bearer(v.r.Context()), Reason: v.Q("reason"),
-		Transport: &inProcess{api: cfg.API, peer: v.r.RemoteAddr, once: once, record: !v.background(), log: cfg.Log},
-	})
+// API returns the methods with which templates read from the admin API.
+func (p *pageContext) API() templateAPI { return templateAPI{p} }
+
+// Overview returns a wire.Overview.
+func (a templateAPI) Overview() (any, error) {
+	return asJSON(a.p.client().Overview(a.p.ctx(), a.p.Tenant))
 }
 
-// do makes one call of the API and decodes the answer into out. The idempotency key comes from the
-// form, so a form that is sent twice takes effect once.
-func (v *visit) do(call client.Call, out any) error {
-	api, err := v.client(v.Q("once"))
+// Latency returns a wire.Latency.
+func (a templateAPI) Latency() (any, error) {
+	return asJSON(a.p.client().Latency(a.p.ctx(), a.p.Tenant))
+}
+
+// Alerts returns a list of wire.Alert.
+func (a templateAPI) Alerts() (any, error) {
+	return asJSON(a.p.client().ListAlerts(a.p.ctx(), a.p.Tenant))
+}
+
+// Keys returns a wire.Keys.
+func (a templateAPI) Keys() (any, error) {
+	return asJSON(a.p.client().ListKeys(a.p.ctx(), a.p.Tenant))
+}
+
+// Rotations returns a wire.Rotations.
+func (a templateAPI) Rotations() (any, error) {
+	return asJSON(a.p.client().ListRotations(a.p.ctx(), a.p.Tenant))
+}
+
+// Grants returns a wire.Grants.
+func (a templateAPI) Grants() (any, error) {
+	return asJSON(a.p.client().ListGrants(a.p.ctx(), a.p.Tenant))
+}
+
+// Statements returns a list of wire.ClosedMonth.
+func (a templateAPI) Statements() (any, error) {
+	return asJSON(a.p.client().ListStatements(a.p.ctx(), a.p.Tenant))
+}
+
+// Slices returns a wire.Slices.
+func (a templateAPI) Slices() (any, error) {
+	return asJSON(a.p.client().ListSlices(a.p.ctx(), a.p.Tenant))
+}
+
+// GPUs returns a wire.Hardware.
+func (a templateAPI) GPUs() (any, error) { return asJSON(a.p.client().ListGPUs(a.p.ctx())) }
+
+// Cluster returns a wire.ClusterStatus.
+func (a templateAPI) Cluster() (any, error) { return asJSON(a.p.client().ClusterStatus(a.p.ctx())) }
+
+// Tenants returns the wire.Tenants that the parameters search and after select.
+func (a templateAPI) Tenants() (any, error) {
+	query := wire.TenantsQuery{Search: a.p.Param("search"), After: a.p.Param("after"), Limit: pageSize}
+	return asJSON(a.p.client().ListTenants(a.p.ctx(), query))
+}
+
+// Usage returns the usage since the start of the period from, grouped by the comma-separated dimensions in by.
+func (a templateAPI) Usage(by, from string) (any, error) {
+	return a.usageReport(from, wire.UsageQuery{By: by})
+}
+
+// UsageByCost is like Usage, but sorts by descending cost.
+func (a templateAPI) UsageByCost(by, from string) (any, error) {
+	return a.usageReport(from, wire.UsageQuery{By: by, Sort: "cost"})
+}
+
+// HourlyUsage returns the usage of each hour of yesterday and today, in UTC.
+func (a templateAPI) HourlyUsage() (any, error) {
+	return a.usageReport("yesterday", wire.UsageQuery{By: "hour", UTC: true})
+}
+
+func (a templateAPI) usageReport(from string, query wire.UsageQuery) (any, error) {
+	query.UsageFilter = wire.UsageFilter{Tenant: a.p.Tenant, From: from}
+	return asJSON(a.p.client().UsageReport(a.p.ctx(), query))
+}
+
+// AuditRecords returns the audit records that the parameters all, actor, action and before select.
+func (a templateAPI) AuditRecords() ([]any, error) {
+	before, err := a.p.beforeParam()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return api.Do(v.r.Context(), call, out)
-}
-
-func get(path string, pairs ...any) client.Call {
-	return client.Call{Method: http.MethodGet, Path: path, Query: query(pairs...)}
-}
-
-// eachLine calls fn for every JSON object in r, until fn fails.
-func eachLine(r io.Reader, fn func(object) error) error {
-	for d := json.NewDecoder(r); ; {
-		var line object
-		if err := d.Decode(&line); errors.Is(err, io.EOF) {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		if err := fn(line); err != nil {
-			return err
-		}
+	query := wire.AuditQuery{
+		AuditLogQuery: wire.AuditLogQuery{Tenant: a.p.Tenant},
+		Changes:       a.p.Param("all") == "",
+		Actor:         a.p.Param("actor"),
+		Action:        a.p.Param("action"),
+		Before:        before,
+		Limit:         pageSize,
 	}
+
+	var records []any
+	err = a.p.client().SearchAudit(a.p.ctx(), query, collectJSONLines(&records))
+	return records, err
 }
 
-// Get returns the API's answer at path; pairs are as for query. An error ends the template, and
-// the browser gets the API's status.
-func (v *visit) Get(path string, pairs ...any) (answer any, err error) {
-	err = v.do(get(path, pairs...), &answer)
-	return answer, err
-}
-
-// Try is Get for a part without which the screen is still of use. The result has either the
-// field answer or the field trouble.
-func (v *visit) Try(path string, pairs ...any) object {
-	answer, err := v.Get(path, pairs...)
+// beforeParam returns the parameter before, the sequence number below which a page of a log starts, or 0.
+func (p *pageContext) beforeParam() (uint64, error) {
+	before, err := strconv.ParseUint(cmp.Or(p.Param("before"), "0"), 10, 64)
 	if err != nil {
-		_, why := describe(err)
-		return object{"trouble": why}
+		return 0, userError(http.StatusUnprocessableEntity, "%.40q is not a sequence number.", p.Param("before"))
 	}
-	return object{"answer": answer}
+	return before, nil
 }
 
-// Lines is Get for an answer with one JSON object a line.
-func (v *visit) Lines(path string, pairs ...any) (lines []any, err error) {
-	call := get(path, pairs...)
-	call.Stream = func(r io.Reader) error {
-		r = http.MaxBytesReader(nil, io.NopCloser(r), maxLines)
-		return eachLine(r, func(line object) error { lines = append(lines, line); return nil })
+// optionalResult is the result of a call whose failure leaves the rest of the page usable.
+type optionalResult struct {
+	Value jsonObject // nil if the call failed; a list is in the entry "items"
+	Error string     // message for the user if the call failed
+}
+
+func newOptionalResult(value any, err error) optionalResult {
+	if err != nil {
+		_, message := explainError(err)
+		return optionalResult{Error: message}
 	}
-	err = v.do(call, nil)
-	return lines, err
-}
-
-// Objects returns the desired state of a kind in v.Tenant.
-func (v *visit) Objects(kind string) ([]any, error) {
-	var answer struct{ Objects []any }
-	err := v.do(get("/objects", "kind", kind, "tenant", v.Tenant), &answer)
-	return answer.Objects, err
-}
-
-// Spec returns the object of v.Tenant, or a 404 error.
-func (v *visit) Spec() (any, error) {
-	all, err := v.Objects("Tenant")
-	if found := where("name", v.Tenant, all); len(found) > 0 {
-		return found[0], nil
+	if object, ok := value.(jsonObject); ok {
+		return optionalResult{Value: object}
 	}
-	return nil, cmp.Or(err, problem(http.StatusNotFound, "There is no such tenant."))
+	return optionalResult{Value: jsonObject{"items": value}}
 }
 
-// Document returns as YAML the object of v.Tenant with that kind and name, or "" if there is none.
-func (v *visit) Document(kind, name string) (string, error) {
-	list, out := wire.Objects{}, strings.Builder{}
-	err := v.do(get("/objects", "kind", kind, "tenant", v.Tenant, "name", name), &list)
-	err = cmp.Or(err, documents.Write(&out, slices.DeleteFunc(list.Objects, func(o manifest.Object) bool { return string(o.Tenant) != v.Tenant })))
+// TryCluster is like Cluster, but does not abort the template.
+func (a templateAPI) TryCluster() optionalResult { return newOptionalResult(a.Cluster()) }
+
+// TryWorker returns a wire.Worker.
+func (a templateAPI) TryWorker() optionalResult {
+	return newOptionalResult(asJSON(a.p.client().Worker(a.p.ctx(), a.p.Tenant)))
+}
+
+// TryLimits returns a list of control.LimitStatus.
+func (a templateAPI) TryLimits() optionalResult {
+	return newOptionalResult(asJSON(a.p.client().Limits(a.p.ctx(), wire.LimitsQuery{Tenant: a.p.Tenant})))
+}
+
+// TryModels returns a wire.HostedModels.
+func (a templateAPI) TryModels() optionalResult {
+	return newOptionalResult(asJSON(a.p.client().ListModels(a.p.ctx(), a.p.Tenant)))
+}
+
+// Objects returns the objects of one kind.
+func (a templateAPI) Objects(kind string) (any, error) {
+	list, err := a.p.client().ListObjects(a.p.ctx(), wire.ObjectsQuery{Kind: kind, Tenant: a.p.Tenant})
+	return asJSON(list.Objects, err)
+}
+
+// EffectiveObjects is like Objects, but appends the platform's objects if the user may see them.
+func (a templateAPI) EffectiveObjects(kind string) (any, error) {
+	if a.p.Tenant == "" || len(a.p.Me.Platform) == 0 {
+		return a.Objects(kind)
+	}
+	list, err := a.p.client().ListObjects(a.p.ctx(), wire.ObjectsQuery{Kind: kind})
+	return asJSON(slices.Concat(ownedBy(a.p.Tenant, list.Objects), ownedBy("", list.Objects)), err)
+}
+
+// TenantObject returns the Tenant object of the selected tenant.
+func (a templateAPI) TenantObject() (any, error) { return asJSON(a.p.tenantObject()) }
+
+// ObjectYAML returns the manifest of one object, or "" if it does not exist.
+func (a templateAPI) ObjectYAML(kind, name string) (string, error) {
+	list, err := a.p.client().ListObjects(a.p.ctx(), wire.ObjectsQuery{Kind: kind, Tenant: a.p.Tenant, Name: name})
+	if err != nil {
+		return "", err
+	}
+	var out strings.Builder
+	err = documents.Write(&out, ownedBy(a.p.Tenant, list.Objects))
 	return out.String(), err
 }
 
-// InForce is Objects with the platform's objects too, if the person may see them.
-func (v *visit) InForce(kind string) ([]any, error) {
-	if v.Tenant == "" || len(v.Me.Platform) == 0 {
-		return v.Objects(kind)
+// tenantObject returns the Tenant object of the selected tenant, or a 404 error.
+func (p *pageContext) tenantObject() (manifest.Object, error) {
+	list, err := p.client().ListObjects(p.ctx(), wire.ObjectsQuery{Kind: string(manifest.KindTenant), Tenant: p.Tenant})
+	if err != nil {
+		return manifest.Object{}, err
 	}
-	var all struct{ Objects []any }
-	err := v.do(get("/objects", "kind", kind), &all)
-	return append(where("tenant", v.Tenant, all.Objects), where("tenant", "", all.Objects)...), err
+	for _, object := range list.Objects {
+		if object.Name == p.Tenant {
+			return object, nil
+		}
+	}
+	return manifest.Object{}, userError(http.StatusNotFound, "There is no such tenant.")
 }
 
-// Page cuts the rows of one page out of a list. The query's parameter param counts the rows before
-// it. The result has the field rows, and the URLs previous and next where there are such pages.
-func (v *visit) Page(param string, list any) object {
-	rows, _ := list.([]any)
-	first, _ := strconv.Atoi(v.Q(param))
-	first = max(0, min(first, len(rows)))
-	end := min(first+pageSize, len(rows))
-	page := object{"rows": rows[first:end]}
-	if first > 0 {
-		page["previous"] = v.Keep(v.Screen.Name, param, max(0, first-pageSize))
+// ownedBy returns the objects of tenant, or those of the platform if tenant is empty.
+func ownedBy(tenant string, objects []manifest.Object) []manifest.Object {
+	var owned []manifest.Object
+	for _, object := range objects {
+		if string(object.Tenant) == tenant {
+			owned = append(owned, object)
+		}
 	}
-	if end < len(rows) {
-		page["next"] = v.Keep(v.Screen.Name, param, end)
-	}
-	return page
+	return owned
 }
 
-// generic returns value as templates get the API's answers, and passes failed on.
-func generic(value any, failed error) (out any, err error) {
+// asJSON converts the result of a call to decoded JSON, the form in which templates read it.
+func asJSON(value any, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
 	raw, err := json.Marshal(value)
-	err = cmp.Or(failed, err, json.Unmarshal(raw, &out))
-	return out, err
-}
-
-// signedStatement returns the signed note of v.Tenant for the month in the query.
-func (v *visit) signedStatement() (string, error) {
-	if _, err := time.Parse("2006-01", v.Q("month")); err != nil || v.Tenant == "" {
-		return "", problem(http.StatusBadRequest, "Name a tenant and a month such as 2026-11.")
-	}
-	var s wire.Statement
-	err := v.do(get("/statements/"+v.Tenant+"/"+v.Q("month")), &s)
-	return s.Note, err
-}
-
-func (v *visit) downloadStatement() error {
-	signed, err := v.signedStatement()
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("encode %T: %w", value, err)
 	}
-	v.w.Header().Set("Content-Disposition", "attachment; filename="+v.Tenant+"-"+v.Q("month")+".note")
-	send(v.w, v.r, http.StatusOK, "text/plain", []byte(signed))
-	return nil
+	var decoded any
+	err = json.Unmarshal(raw, &decoded)
+	return decoded, err
 }
 
-// Statement returns the statement that the query names; see verified.
-func (v *visit) Statement() (any, error) {
-	signed, err := v.signedStatement()
-	if err != nil {
-		return nil, err
+// collectJSONLines returns a client.StreamFunc that appends each line of the response to lines.
+func collectJSONLines(lines *[]any) client.StreamFunc {
+	return func(body io.Reader) error {
+		limited := http.MaxBytesReader(nil, io.NopCloser(body), maxJSONLinesBytes)
+		return forEachJSONLine(limited, func(line jsonObject) { *lines = append(*lines, line) })
 	}
-	return v.verified(signed)
 }
 
-// verifyPasted verifies the statement in the form, whose line ends the browser has changed.
-func (v *visit) verifyPasted() (any, error) {
-	return v.verified(strings.ReplaceAll(v.Q("note"), "\r\n", "\n") + "\n")
-}
-
-// verified checks the signature and the sums of a signed statement. The result has the fields
-// statement and key.
-func (v *visit) verified(signed string) (any, error) {
-	var k wire.AuditKey
-	if err := v.do(get("/audit/key"), &k); err != nil {
-		return nil, err
+// forEachJSONLine calls fn for each JSON object in r.
+func forEachJSONLine(r io.Reader, fn func(jsonObject)) error {
+	decoder := json.NewDecoder(r)
+	for {
+		var line jsonObject
+		err := decoder.Decode(&line)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		fn(line)
 	}
-	key, err := note.NewVerifier(k.Key)
-	if err != nil {
-		return nil, fmt.Errorf("read the cluster's key: %w", err)
-	}
-	s, err := archive.VerifyStatement([]byte(signed), key)
-	if err != nil {
-		return nil, problem(http.StatusUnprocessableEntity, "The statement does not hold: %v.", err)
-	}
-	return generic(object{"statement": s, "key": k.Key}, nil)
 }
-
-// inProcess is an http.RoundTripper that hands requests to the API's handler as if the browser
-// had sent them.
-type inProcess struct {
-	api    http.Handler
-	peer   string // the browser's address and port
-	once   string // replaces the idempotency key; "" = the client's own stays
-	record bool   // see wire.HeaderRecord
-	log    *zap.Logger
-}
-
-// RoundTrip returns when the handler has written its header. The handler runs on until it ends or
-// the body is closed.
-func (t *inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
-	ctx, cancel := context.WithCancel(r.Context())
-	r = r.Clone(ctx)
-	r.RemoteAddr = t.peer
-	r.Header.Set(wire.HeaderRecord, strconv.FormatBool(t.record))
-	if r.Body == nil {
-		r.Body = http.NoBody
-	}
-	if t.once != "" {
-		r.Header.Set(wire.HeaderIdempotencyKey, t.once)
-	}
-	body, pipe := io.Pipe()
-	w, done := &pipeWriter{header: http.Header{}, pipe: pipe, head: make(chan *http.Response, 1)}, make(chan struct{})
-	go func() {
-		defer close(done)
-		defer func() { // as net/http does: a handler that panics breaks its response, not the node
-			if p := recover(); p != nil {
-				if p != http.ErrAbortHandler {
-					t.log.Error("internal error: the admin API panicked", zap.Any("panic", p), zap.Stack("stack"))
-				}
-				w.WriteHeader(http.StatusInternalServerError)
-				pipe.CloseWithError(problem(http.StatusBadGateway, "The answer broke off. Try again."))
-			}
-		}()
-		t.api.ServeHTTP(w, r)
-		w.WriteHeader(http.StatusOK)
-		pipe.Close()
-	}()
-	resp := <-w.head
-	resp.Body = closer{body, func() { cancel(); body.Close(); <-done }}
-	return resp, nil
-}
-
-// pipeWriter is an http.ResponseWriter that sends its header to head and its body into pipe.
-type pipeWriter struct {
-	header http.Header
-	pipe   *io.PipeWriter
-	head   chan *http.Response
-	sent   sync.Once
-}
-
-func (w *pipeWriter) Header() http.Header { return w.header }
-func (w *pipeWriter) Flush()              { w.WriteHeader(http.StatusOK) }
-
-func (w *pipeWriter) WriteHeader(status int) {
-	w.sent.Do(func() {
-		w.head <- &http.Response{StatusCode: status, Status: http.StatusText(status), Header: w.header.Clone()}
-	})
-}
-
-func (w *pipeWriter) Write(b []byte) (int, error) {
-	w.Flush()
-	return w.pipe.Write(b)
-}
-
-// closer is a reader whose Close calls a function.
-type closer struct {
-	io.Reader
-	close func()
-}
-
-func (c closer) Close() error { c.close(); return nil }

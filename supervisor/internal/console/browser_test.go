@@ -13,31 +13,49 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestBrowser lets scripts/compat/browser/screens.mjs look at a bank with a month of usage.
+// TestBrowser runs scripts/compat/browser/screens.mjs, which checks every page in Chromium and takes the
+// screenshots for the documentation.
 func TestBrowser(t *testing.T) {
 	if os.Getenv("BROWSER_SHOTS") == "" {
-		t.Skip("it needs Chromium and Node: run make browser")
+		t.Skip("needs Chromium and Node: run make browser")
 	}
-	b := newBank(t)
-	teams, logs := slices.Sorted(maps.Keys(b.keys)), map[bulkhead.TenantID][]receipt.Receipt{}
-	for n, at := int64(0), time.Now().UTC().AddDate(0, 0, -30); at.Before(time.Now()); n, at = n+1, at.Add(257*time.Second) {
-		team := int(n * n % 53 % 7)
-		cents := (1.3 + math.Cos(time.Since(at).Hours()*math.Pi/12-0.6)) * float64((100+n*37%60)*[]int64{4, 9, 2, 6, 3, 9, 12}[team]) / float64(5+at.YearDay()*3%4/2)
-		if at.Weekday()%6 == 0 {
+	f := newFixture(t)
+	for tenant, receipts := range f.monthOfUsage() {
+		f.recordRequests(receipts...)
+		f.logs[tenant] = f.logs[tenant][len(receipts)-9:] // Keep the list of requests short enough for a screenshot.
+	}
+	f.withSampleData()
+
+	node := exec.CommandContext(t.Context(), "node", "../../../scripts/compat/browser/screens.mjs", f.url, f.sampleRequest, f.closedMonth)
+	node.Stdout, node.Stderr = os.Stdout, os.Stderr
+	f.requireNoError(node.Run())
+}
+
+// monthOfUsage returns 30 days of receipts by tenant. Costs follow a daily cycle and drop on weekends, so that the
+// charts look realistic, and every 13th request fails.
+func (f *fixture) monthOfUsage() map[bulkhead.TenantID][]receipt.Receipt {
+	teams := slices.Sorted(maps.Keys(f.keys))
+	teamWeights := []int64{4, 9, 2, 6, 3, 9, 12}
+	failures := []bulkhead.Outcome{"failed", "timed_out", "failed", "cancelled"}
+
+	receipts := map[bulkhead.TenantID][]receipt.Receipt{}
+	var n int64
+	for at := time.Now().UTC().AddDate(0, 0, -30); at.Before(time.Now()); at = at.Add(257 * time.Second) {
+		team := n * n % 53 % 7
+		dailyCycle := 1.3 + math.Cos(time.Since(at).Hours()*math.Pi/12-0.6)
+		cents := dailyCycle * float64((100+n*37%60)*teamWeights[team]) / float64(5+at.YearDay()*3%4/2)
+		if at.Weekday() == time.Saturday || at.Weekday() == time.Sunday {
 			cents /= 2
 		}
-		r := b.served(teams[team], at, int64(cents), n)
+
+		r := f.servedReceipt(teams[team], at, int64(cents), n)
 		if n%13 == 0 {
-			r.Outcome, r.Status, r.Code, r.Cost, r.Usage = []bulkhead.Outcome{"failed", "timed_out", "failed", "cancelled"}[n%4], 502, "upstream_error", 0, bulkhead.Usage{}
+			r.Outcome = failures[n%4]
+			r.Status, r.Code = 502, "upstream_error"
+			r.Cost, r.Usage = 0, bulkhead.Usage{}
 		}
-		logs[r.Tenant] = append(logs[r.Tenant], r)
+		receipts[r.Tenant] = append(receipts[r.Tenant], r)
+		n++
 	}
-	for id, receipts := range logs {
-		b.book(receipts...)
-		b.logs[id] = b.logs[id][len(receipts)-9:]
-	}
-	b.furnish()
-	node := exec.CommandContext(t.Context(), "node", "../../../scripts/compat/browser/screens.mjs", b.url, b.request, b.month)
-	node.Stdout, node.Stderr = os.Stdout, os.Stderr
-	b.must(node.Run())
+	return receipts
 }

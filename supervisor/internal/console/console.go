@@ -1,20 +1,16 @@
 package console
 
 import (
-	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"embed"
-	"errors"
 	"fmt"
 	"html/template"
 	"io"
 	"net/http"
 	"net/netip"
-	"slices"
 	"strings"
-	plain "text/template"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
@@ -23,194 +19,163 @@ import (
 )
 
 //go:embed pages assets
-var files embed.FS
+var embeddedFiles embed.FS
 
-// contentPolicy is the Content-Security-Policy of every response.
-const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
-	"base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types console"
+// assetTypes maps the files in assets/ to their media types.
+var assetTypes = map[string]string{"console.css": "text/css", "console.js": "text/javascript", "icon.svg": "image/svg+xml"}
 
-// Limits of a request.
+// contentSecurityPolicy is sent with every response.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types console"
+
 const (
-	maxForm       = 4 << 20          // bytes, from a browser that is signed in
-	maxSignIn     = 8 << 10          // bytes of the sign-in form
-	maxLines      = 64 << 20         // bytes of a list from the API, which passes on what a worker sends
-	clientTimeout = 30 * time.Second // for a browser to send a form or to take a response
-	screenTimeout = 30 * time.Second
-	actionTimeout = 5 * time.Minute
+	maxFormBytes       = 4 << 20  // a form from a signed-in browser
+	maxSignInFormBytes = 8 << 10  // the sign-in form, which needs no session
+	maxJSONLinesBytes  = 64 << 20 // a streamed response of the API, which may come from an untrusted worker
+
+	browserTimeout = 30 * time.Second // limits sending a form and receiving a response
+	pageTimeout    = 30 * time.Second // limits the API calls of one page
+	actionTimeout  = 5 * time.Minute  // limits the API calls of one action
 )
 
-// Config configures a Console. All fields but Providers are required.
+// Config configures a Console. All fields except Providers are required.
 type Config struct {
-	API       http.Handler // the admin API
-	Sessions  *Sessions
-	Node      string            // id of this node; it keeps the cookies of nodes on one host apart
-	Providers []signin.Provider // none = only links sign in
-	// Launch runs the launch check of a team, named TENANT/PROJECT, and returns its findings.
-	// It asks model or, if that is empty, one of the routes that the person can see.
+	// API is the handler of the admin API, which the console calls in process.
+	API      http.Handler
+	Sessions *Sessions
+	// Node is the ID of this node. It is part of cookie names, so that nodes on one host do not share cookies.
+	Node string
+	// Providers lists the identity providers. Without any, users can sign in only with one-time links.
+	Providers []signin.Provider
+	// Launch runs the launch check for team, which is TENANT/PROJECT, and returns its findings. The check
+	// sends requests to model or, if that is empty, to a route that the user can see.
 	Launch func(ctx context.Context, api *client.Client, team, model string) (any, error)
-	// OnAuthFailure is called with the browser's address for every link that is not valid.
+	// OnAuthFailure is called with the browser's address for every invalid link.
 	OnAuthFailure func(addr netip.Addr)
 	Log           *zap.Logger
 }
 
-// Console is the handler of all paths below /console/. Its methods may be called concurrently.
+// Console is the handler of all paths under /console/. It is safe for concurrent use.
 type Console struct {
-	cfg     Config
-	mux     *http.ServeMux
-	origins http.CrossOriginProtection
-	pages   *template.Template
-	bodies  *plain.Template
-	assets  map[string]string // relative URLs by file name
+	cfg         Config
+	mux         *http.ServeMux
+	crossOrigin http.CrossOriginProtection
+	templates   *template.Template
+	assetURLs   map[string]string // relative URLs by file name
 }
 
 // New returns a Console. It fails if a template does not parse.
 func New(cfg Config) (*Console, error) {
-	c := &Console{cfg: cfg, mux: http.NewServeMux(), assets: map[string]string{}}
-	var inPages, inBodies error
-	c.pages, inPages = template.New("").Funcs(formats()).ParseFS(files, "pages/*.html")
-	c.bodies, inBodies = plain.New("").Funcs(formats()).ParseFS(files, "pages/bodies.tmpl")
-	if err := errors.Join(inPages, inBodies); err != nil {
-		return nil, fmt.Errorf("parse the console's pages: %w", err)
+	templates, err := template.New("").Funcs(templateFuncs()).ParseFS(embeddedFiles, "pages/*.html")
+	if err != nil {
+		return nil, fmt.Errorf("parse the console's templates: %w", err)
 	}
-	for name, kind := range map[string]string{"console.css": "text/css", "console.js": "text/javascript", "icon.svg": "image/svg+xml"} {
-		body, _ := files.ReadFile("assets/" + name) // it is embedded
-		c.assets[name] = fmt.Sprintf("assets/%.8x/%s", sha256.Sum256(body), name)
-		c.mux.HandleFunc("GET /console/"+c.assets[name], func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
-			send(w, r, http.StatusOK, kind, body)
-		})
+
+	c := &Console{cfg: cfg, mux: http.NewServeMux(), templates: templates, assetURLs: map[string]string{}}
+	if err := c.registerAssets(); err != nil {
+		return nil, err
 	}
-	c.routes()
+	c.registerPages()
 	return c, nil
 }
 
-// routes registers all pages in one folder, so that every link can be relative.
-func (c *Console) routes() {
-	c.open("GET", "{$}", func(v *visit) error { return v.redirect("overview") })
-	c.open("GET", "{other}", func(*visit) error { return problem(http.StatusNotFound, "There is no such page.") })
-	c.open("GET", "sign-in", func(v *visit) error { return v.signInPage(http.StatusOK, "") })
-	c.open("POST", "sign-in", (*visit).redeemLink)
-	c.open("GET", "sso", (*visit).beginSSO)
-	c.open("GET", "callback", (*visit).finishSSO)
-	c.open("POST", "sign-out", (*visit).signOut)
-	c.private("GET", "live", sessionLife, (*visit).live)
-	c.private("GET", "statement.note", screenTimeout, (*visit).downloadStatement)
-	for _, s := range screens() {
-		c.private("GET", s.Name, screenTimeout, s.show)
+// registerAssets serves each asset under a URL that contains its hash, so that browsers can cache it forever.
+func (c *Console) registerAssets() error {
+	for name, mediaType := range assetTypes {
+		body, err := embeddedFiles.ReadFile("assets/" + name)
+		if err != nil {
+			return fmt.Errorf("read the console's assets: %w", err)
+		}
+		c.assetURLs[name] = fmt.Sprintf("assets/%.8x/%s", sha256.Sum256(body), name)
+		c.mux.HandleFunc("GET /console/"+c.assetURLs[name], func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
+			writeResponse(w, r, http.StatusOK, mediaType, body)
+		})
 	}
-	for _, a := range actions() {
-		c.private("GET", a.Name, screenTimeout, a.showForm)
-		c.private("POST", a.Name, actionTimeout, a.submit)
+	return nil
+}
+
+// pageHandler serves one request. If it returns an error, the error is shown as a page.
+type pageHandler func(*pageContext) error
+
+// registerPages registers all pages directly under /console/, so that every link can be relative.
+func (c *Console) registerPages() {
+	c.handlePublic(http.MethodGet, "{$}", func(p *pageContext) error { return p.redirect("overview") })
+	c.handlePublic(http.MethodGet, "{other}", func(*pageContext) error { return userError(http.StatusNotFound, "There is no such page.") })
+	c.handlePublic(http.MethodGet, "sign-in", func(p *pageContext) error { return p.renderSignIn(http.StatusOK, "") })
+	c.handlePublic(http.MethodPost, "sign-in", (*pageContext).redeemLink)
+	c.handlePublic(http.MethodGet, "sso", (*pageContext).beginSSO)
+	c.handlePublic(http.MethodGet, "callback", (*pageContext).finishSSO)
+	c.handlePublic(http.MethodPost, "sign-out", (*pageContext).signOut)
+
+	c.handleSignedIn(http.MethodGet, "live", maxSessionLifetime, (*pageContext).streamLiveRequests)
+	c.handleSignedIn(http.MethodGet, "statement.note", pageTimeout, (*pageContext).downloadStatement)
+	for _, page := range pages {
+		c.handleSignedIn(http.MethodGet, page.Name, pageTimeout, page.serve)
+	}
+	for _, action := range actions {
+		c.handleSignedIn(http.MethodGet, action.Name, pageTimeout, action.serveForm)
+		c.handleSignedIn(http.MethodPost, action.Name, actionTimeout, action.submit)
 	}
 }
 
-// open registers a page that needs no session. An error of serve is shown as a page.
-func (c *Console) open(method, name string, serve func(*visit) error) {
+// handlePublic registers a handler that needs no session.
+func (c *Console) handlePublic(method, name string, handler pageHandler) {
 	c.mux.HandleFunc(method+" /console/"+name, func(w http.ResponseWriter, r *http.Request) {
-		v := &visit{console: c, w: w, r: r, form: r.URL.Query(), Now: time.Now().UTC()}
-		if err := serve(v); err != nil {
-			v.fail(err)
+		p := &pageContext{console: c, w: w, r: r, form: r.URL.Query(), Now: time.Now().UTC()}
+		if err := handler(p); err != nil {
+			p.renderError(err)
 		}
 	})
 }
 
-// private registers a page that needs a session, and whose calls of the API end after timeout.
-func (c *Console) private(method, name string, timeout time.Duration, serve func(*visit) error) {
-	c.open(method, name, func(v *visit) error {
-		ctx, cancel := context.WithTimeout(v.r.Context(), timeout)
+// handleSignedIn registers a handler that needs a session. Its API calls are canceled after timeout.
+func (c *Console) handleSignedIn(method, name string, timeout time.Duration, handler pageHandler) {
+	c.handlePublic(method, name, func(p *pageContext) error {
+		ctx, cancel := context.WithTimeout(p.ctx(), timeout)
 		defer cancel()
-		v.r = v.r.WithContext(ctx)
-		if err := v.enter(); err != nil {
+		p.r = p.r.WithContext(ctx)
+
+		if err := p.loadSession(); err != nil {
 			return err
 		}
-		return serve(v)
+		return handler(p)
 	})
 }
 
-// ServeHTTP sets the security headers, refuses forms of other origins and routes the request.
+// ServeHTTP sets the security headers, rejects forms from other origins and routes the request.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h := w.Header()
-	h.Set("Content-Security-Policy", contentPolicy)
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Referrer-Policy", "same-origin") // with no-referrer the Origin of a form is null
-	h.Set("Cross-Origin-Opener-Policy", "same-origin")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	// CrossOriginProtection alone passes a request that names no origin, which no browser sends.
-	nameless := r.Method == http.MethodPost && r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Site") == ""
-	if nameless || c.origins.Check(r) != nil {
+	header := w.Header()
+	header.Set("Content-Security-Policy", contentSecurityPolicy)
+	header.Set("Cache-Control", "no-store")
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Referrer-Policy", "same-origin") // With no-referrer, the Origin header of a form would be null.
+	header.Set("Cross-Origin-Opener-Policy", "same-origin")
+	header.Set("Cross-Origin-Resource-Policy", "same-origin")
+
+	// CrossOriginProtection accepts a POST that names no origin at all, although no browser sends one.
+	lacksOrigin := r.Method == http.MethodPost && r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Site") == ""
+	if lacksOrigin || c.crossOrigin.Check(r) != nil {
 		http.Error(w, "The console accepts forms from its own pages only.", http.StatusForbidden)
 		return
 	}
 	c.mux.ServeHTTP(w, r)
 }
 
-// send writes a whole response. It never compresses the answer to a form, which may hold a secret
-// beside text that an attacker chose (BREACH).
-func send(w http.ResponseWriter, r *http.Request, status int, kind string, body []byte) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(clientTimeout)) // fails only without a connection
-	w.Header().Set("Content-Type", kind+"; charset=utf-8")
+// writeResponse writes a complete response. It never compresses the response to a form, which may contain a
+// secret next to text that an attacker chose (the BREACH attack).
+func writeResponse(w http.ResponseWriter, r *http.Request, status int, mediaType string, body []byte) {
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(browserTimeout)) // It fails only without a connection.
+	w.Header().Set("Content-Type", mediaType+"; charset=utf-8")
 	w.Header().Set("Vary", "Accept-Encoding")
+
 	out := io.Writer(w)
 	if r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		w.Header().Set("Content-Encoding", "gzip")
-		z := gzip.NewWriter(w)
-		defer z.Close()
-		out = z
+		compressor := gzip.NewWriter(w)
+		defer compressor.Close()
+		out = compressor
 	}
 	w.WriteHeader(status)
 	out.Write(body)
-}
-
-// screen is a page that only reads.
-type screen struct {
-	Name     string // of its path and its template
-	Title    string
-	Group    string // heading in the navigation; "" = it is not listed
-	Under    string // the listed screen that leads to it
-	needs    string // operations of the API, space-separated; it is listed for who may use one
-	ofTenant bool   // a tenant must be chosen first
-	part     bool   // the script loads it into another screen
-}
-
-// screens returns all screens in the order of the navigation.
-func screens() []screen {
-	return []screen{
-		{Name: "overview", Title: "Overview", Group: "Watch", needs: "overview"},
-		{Name: "tenant", Title: "Limits and spend", Group: "Watch", needs: "limits", ofTenant: true},
-		{Name: "requests", Title: "Requests", Group: "Watch", needs: "logs list-requests"},
-		{Name: "keys", Title: "Keys", Group: "Access", needs: "list-keys", ofTenant: true},
-		{Name: "people", Title: "People and grants", Group: "Access", needs: "list-objects", ofTenant: true},
-		{Name: "policies", Title: "Policies", Group: "Access", needs: "list-objects"},
-		{Name: "routes", Title: "Providers and routes", Group: "Serve", needs: "list-objects"},
-		{Name: "gpus", Title: "GPUs and models", Group: "Serve", needs: "list-slices"},
-		{Name: "cluster", Title: "Cluster", Group: "Serve", needs: "cluster-status"},
-		{Name: "audit", Title: "Audit trail", Group: "Prove", needs: "audit"},
-		{Name: "statements", Title: "Statements", Group: "Prove", needs: "list-statements"},
-		{Name: "launch", Title: "Launch check", Group: "Prove", needs: "pass-launch", ofTenant: true},
-		{Name: "tenants", Title: "Tenants"},
-		{Name: "request", Title: "Request", Under: "requests", ofTenant: true},
-		{Name: "statement", Title: "Statement", Under: "statements", ofTenant: true},
-		{Name: "latency", part: true},
-		{Name: "nodes", part: true},
-	}
-}
-
-// screenNamed returns the screen with that name, or the first if there is none.
-func screenNamed(name string) screen {
-	all := screens()
-	return all[max(0, slices.IndexFunc(all, func(s screen) bool { return s.Name == name }))]
-}
-
-func (s screen) show(v *visit) error {
-	if s.ofTenant && v.Tenant == "" {
-		return v.redirect(v.To("tenants", "for", cmp.Or(s.Under, s.Name)))
-	}
-	v.Screen = s
-	return v.render(http.StatusOK, s.Name)
-}
-
-// Navigation returns the screens that are listed for the person.
-func (v *visit) Navigation() []screen {
-	return slices.DeleteFunc(screens(), func(s screen) bool { return !v.May(strings.Fields(s.needs)...) })
 }

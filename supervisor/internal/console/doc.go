@@ -1,16 +1,18 @@
-// Package console serves the web console below /console/ on the admin port.
+// Package console serves the web console under /console/ on the admin port.
 //
-// The console is a client of the admin API and has no rights of its own. A session holds the
-// bearer token of whoever signed in, and every figure and change is a call of the API with that
-// token and the browser's address. So the role table and the audit trail apply unchanged.
+// The console is a client of the admin API and has no privileges of its own. A session holds the
+// bearer token of the user who signed in, and every read and change is a call of the API with that token
+// and the browser's address. The role table and the audit log therefore apply as they do to the CLI.
 //
-// A screen is a row in console.go and a template in pages/, which reads the API's JSON by the names
-// that -o json prints. An action is a row in actions.go, a template of its form, and one of its body.
+// Pages are rendered on the server. A page is a row in the table of pages.go and a template in pages/.
+// The template gets a pageContext, whose field API returns responses as decoded JSON, so templates use the
+// field names that the CLI prints with -o json. An action is a row in the table of actions.go, a template
+// for its form, and a function in forms.go that turns the form into a call of the typed client.
 //
-// Guaranteed: a GET changes no desired state; a POST is accepted only from the console's own
-// origin; the browser never gets a bearer token; pages load nothing from another host and run no
-// inline code.
+// The console guarantees that a GET changes no desired state, that a POST is accepted only from its own
+// origin, that the browser never receives a bearer token, and that pages load nothing from other hosts and
+// run no inline code.
 //
-// Not guaranteed: sessions are in the memory of one node. They end when it stops, and a balancer
-// must keep a browser on one node.
+// Sessions live in the memory of one node. They end when the node stops, and a load balancer must keep
+// each browser on one node.
 package console

@@ -8,151 +8,178 @@ import (
 	"html/template"
 	"math"
 	"math/big"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// formats returns the functions that templates may call. They take values of decoded JSON, where
-// a missing field is nil.
-func formats() template.FuncMap {
+// templateFuncs returns the functions that templates can call. Their arguments are values of decoded JSON, in
+// which a missing field is nil.
+func templateFuncs() template.FuncMap {
 	return template.FuncMap{
-		"count":  func(v any) template.HTML { return figure(v, rounded(v, 0)) },
-		"ms":     func(v any) template.HTML { return figure(v, rounded(v, 0)+" ms") },
-		"money":  func(v any) template.HTML { return figure(v, amount(v)) },
-		"figure": figure, "rounded": rounded, "amount": amount, "percent": percent, "text": text, "moment": moment, "whole": whole,
-		"where": where, "plots": plots, "screen": screenNamed, "random": rand.Text, "hasPrefix": strings.HasPrefix, "hasSuffix": strings.HasSuffix, "split": strings.Split,
-		"add":     func(a, b any) float64 { return number(a) + number(b) },
-		"sub":     func(a, b any) float64 { return max(0, number(a)-number(b)) },
-		"div":     func(a, b any) float64 { return number(a) / number(b) },
-		"seconds": func(n int64) time.Duration { return time.Duration(n) * time.Second },
-		"json":    func(v any) (string, error) { raw, err := json.Marshal(v); return string(raw), err },
-		"fail":    func(status int, why string) (string, error) { return "", problem(status, "%s", why) },
-		"list":    func(items ...any) []any { return items },
-		"words":   func(v any) string { return strings.ReplaceAll(text(v), "_", " ") },
+		// These return a <data> element with both the formatted and the exact value.
+		"count":       func(v any) template.HTML { return dataElement(v, formatNumber(v, 0)) },
+		"ms":          func(v any) template.HTML { return dataElement(v, formatNumber(v, 0)+" ms") },
+		"money":       func(v any) template.HTML { return dataElement(v, formatMoney(v)) },
+		"dataElement": dataElement,
+
+		"formatNumber": formatNumber,
+		"formatMoney":  formatMoney,
+		"text":         toText,
+		"time":         toTime,
+		"humanize":     func(v any) string { return strings.ReplaceAll(toText(v), "_", " ") },
+		"json":         toJSON,
+		"hasPrefix":    strings.HasPrefix,
+		"hasSuffix":    strings.HasSuffix,
+
+		"add":     func(a, b any) float64 { return toFloat(a) + toFloat(b) },
+		"sub":     func(a, b any) float64 { return max(0, toFloat(a)-toFloat(b)) }, // never negative
+		"div":     func(a, b any) float64 { return toFloat(a) / toFloat(b) },
+		"percent": percent,
+
+		"list":        func(items ...any) []any { return items },
+		"where":       filterByField,
+		"chartMaxima": chartMaxima,
+		"page":        pageOrDefault,
+		"random":      rand.Text,
+		"fail":        func(status int, message string) (string, error) { return "", userError(status, "%s", message) },
 	}
 }
 
-// text returns a value as plain text, and a list with commas.
-func text(value any) string {
-	switch v := value.(type) {
+// toText formats a value as plain text. It joins the elements of a list with commas.
+func toText(value any) string {
+	switch value := value.(type) {
 	case nil:
 		return ""
 	case float64:
-		return strconv.FormatFloat(v, 'f', -1, 64)
+		return strconv.FormatFloat(value, 'f', -1, 64)
 	case []any:
-		parts := make([]string, len(v))
-		for i := range v {
-			parts[i] = text(v[i])
+		parts := make([]string, len(value))
+		for i, element := range value {
+			parts[i] = toText(element)
 		}
 		return strings.Join(parts, ", ")
 	}
 	return fmt.Sprint(value)
 }
 
-// number returns a number or a decimal string as a float, for drawing; anything else is 0.
-func number(v any) float64 {
-	f, err := strconv.ParseFloat(text(v), 64)
+// toFloat converts a number or a decimal string to a finite float, and any other value to 0. The result may be
+// inexact, so it is only used for drawing.
+func toFloat(value any) float64 {
+	f, err := strconv.ParseFloat(toText(value), 64)
 	if err != nil || math.IsNaN(f) || math.IsInf(f, 0) {
 		return 0
 	}
 	return f
 }
 
-// figure returns an element that shows a rounded figure and carries the API's exact value.
-func figure(exact any, shown string) template.HTML {
-	return template.HTML(fmt.Sprintf(`<data value="%s" title="%[1]s">%s</data>`, template.HTMLEscapeString(cmp.Or(text(exact), "0")), template.HTMLEscapeString(shown)))
+// toTime converts an RFC 3339 string or Unix milliseconds to a time in UTC, and any other value to the zero time.
+func toTime(value any) time.Time {
+	if ms, ok := value.(float64); ok {
+		return time.UnixMilli(int64(ms)).UTC()
+	}
+	t, _ := time.Parse(time.RFC3339Nano, toText(value))
+	return t.UTC()
 }
 
-// rounded returns a number with so many decimals and with thousands separators.
-func rounded(v any, decimals int) string {
+func toJSON(value any) (string, error) {
+	raw, err := json.Marshal(value)
+	return string(raw), err
+}
+
+// dataElement returns a <data> element that displays formatted and carries the API's exact value.
+func dataElement(exact any, formatted string) template.HTML {
+	value := template.HTMLEscapeString(cmp.Or(toText(exact), "0"))
+	return template.HTML(fmt.Sprintf(`<data value="%s" title="%s">%s</data>`, value, value, template.HTMLEscapeString(formatted)))
+}
+
+// formatNumber rounds a number or a decimal string to the given number of decimals and adds thousands separators.
+func formatNumber(value any, decimals int) string {
 	exact := new(big.Rat)
-	if number(v) != 0 { // which also bounds the exponent: workers, which report limits, are not trusted
-		exact.SetString(text(v))
+	// The check also rejects huge exponents, with which a worker could make big.Rat exhaust the memory.
+	if toFloat(value) != 0 {
+		exact.SetString(toText(value))
 	}
+
 	s := exact.FloatString(decimals)
-	whole, _, _ := strings.Cut(s, ".")
-	for i := len(whole) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
+	integerPart, _, _ := strings.Cut(s, ".")
+	for i := len(integerPart) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
 		s = s[:i] + "," + s[i:]
 	}
 	return s
 }
 
-// amount returns money with two decimals, or with two significant digits if it is below 0.01.
-func amount(v any) string {
-	if f := math.Abs(number(v)); f > 0 && f < 0.01 {
-		return rounded(v, min(12, 1-int(math.Floor(math.Log10(f)))))
+// formatMoney formats an amount with two decimals, or with two significant digits if it is below 0.01.
+func formatMoney(value any) string {
+	const maxDecimals = 12
+	magnitude := math.Abs(toFloat(value))
+	if magnitude == 0 || magnitude >= 0.01 {
+		return formatNumber(value, 2)
 	}
-	return rounded(v, 2)
+	decimals := 1 - int(math.Floor(math.Log10(magnitude)))
+	return formatNumber(value, min(decimals, maxDecimals))
 }
 
-// percent returns the share of part in whole, from 0 to 100.
-func percent(part, whole any) float64 {
-	if number(whole) <= 0 {
+// percent returns part as a percentage of total, clamped to the range 0 to 100 and rounded to two decimals.
+func percent(part, total any) float64 {
+	if toFloat(total) <= 0 {
 		return 0
 	}
-	return math.Round(1e4*min(1, max(0, number(part)/number(whole)))) / 100
+	ratio := min(1, max(0, toFloat(part)/toFloat(total)))
+	return math.Round(ratio*1e4) / 100
 }
 
-// moment returns a time in UTC that is given in RFC 3339 or in Unix milliseconds; anything else is
-// the zero time.
-func moment(v any) time.Time {
-	if ms, ok := v.(float64); ok {
-		return time.UnixMilli(int64(ms)).UTC()
-	}
-	t, _ := time.Parse(time.RFC3339Nano, text(v))
-	return t.UTC()
-}
-
-func objectsIn(list any) (out []object) {
-	items, _ := list.([]any)
-	for _, item := range items {
-		if o, ok := item.(object); ok {
-			out = append(out, o)
+// jsonObjects returns the elements of a decoded JSON list that are objects.
+func jsonObjects(list any) []jsonObject {
+	elements, _ := list.([]any)
+	var objects []jsonObject
+	for _, element := range elements {
+		if object, ok := element.(jsonObject); ok {
+			objects = append(objects, object)
 		}
 	}
-	return out
+	return objects
 }
 
-// where returns the objects of a list whose field has that value.
-func where(field string, value, list any) (out []any) {
-	for _, o := range objectsIn(list) {
-		if text(o[field]) == text(value) {
-			out = append(out, o)
+// filterByField returns the objects in list whose field has the given value. A missing field equals "".
+func filterByField(field string, value, list any) []any {
+	var matches []any
+	for _, object := range jsonObjects(list) {
+		if toText(object[field]) == toText(value) {
+			matches = append(matches, object)
 		}
 	}
-	return out
+	return matches
 }
 
-// whole parses a field of a form, or returns a 422 error.
-func whole(field string) (int64, error) {
-	if n, err := strconv.ParseInt(field, 10, 64); err == nil {
-		return n, nil
-	}
-	return 0, problem(http.StatusUnprocessableEntity, "%.40q is not a whole number.", field)
-}
-
-// plots returns for each currency of a usage report a round cost that no row exceeds.
-func plots(report any) map[string]float64 {
-	tops := map[string]float64{}
-	for _, row := range objectsIn(report) {
-		if currency, cost := text(row["currency"]), number(row["cost"]); cost > 0 {
+// chartMaxima returns the top of the vertical axis for each currency in a usage report: the highest cost, rounded
+// up to one significant digit.
+func chartMaxima(report any) map[string]float64 {
+	maxima := map[string]float64{}
+	for _, row := range jsonObjects(report) {
+		currency, cost := toText(row["currency"]), toFloat(row["cost"])
+		if cost > 0 {
 			unit := math.Pow(10, math.Floor(math.Log10(cost)))
-			tops[currency] = max(tops[currency], math.Ceil(cost/unit)*unit)
+			maxima[currency] = max(maxima[currency], math.Ceil(cost/unit)*unit)
 		}
 	}
-	return tops
+	return maxima
 }
 
-// Slots returns the starts of a plot's bars, each so many hours wide, over the last days up to now.
-// They are wall-clock times of the named zone, given as UTC.
-func (v *visit) Slots(days, hours int, zone any) (slots []time.Time) {
-	loc, _ := time.LoadLocation(text(zone))
-	_, offset := v.Now.In(cmp.Or(loc, time.UTC)).Zone()
-	now := v.Now.Add(time.Duration(offset) * time.Second)
-	for t := now.Truncate(24*time.Hour).AddDate(0, 0, 1-days); !t.After(now); t = t.Add(time.Duration(hours) * time.Hour) {
-		slots = append(slots, t)
+// ChartBuckets returns the start times of a chart's bars, which are hoursPerBar wide and cover the given number
+// of days up to now. The results are wall-clock times in the named time zone, labeled as UTC.
+func (p *pageContext) ChartBuckets(days, hoursPerBar int, timeZone any) []time.Time {
+	location, err := time.LoadLocation(toText(timeZone))
+	if err != nil {
+		location = time.UTC
 	}
-	return slots
+	_, offset := p.Now.In(location).Zone()
+	now := p.Now.Add(time.Duration(offset) * time.Second)
+	firstDay := now.Truncate(24*time.Hour).AddDate(0, 0, 1-days)
+
+	var buckets []time.Time
+	for start := firstDay; !start.After(now); start = start.Add(time.Duration(hoursPerBar) * time.Hour) {
+		buckets = append(buckets, start)
+	}
+	return buckets
 }

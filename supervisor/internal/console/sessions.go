@@ -13,124 +13,136 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 )
 
-// Lifetimes and bounds of links and sessions.
 const (
-	linkLife    = 15 * time.Minute
-	sessionIdle = 30 * time.Minute
-	sessionLife = 10 * time.Hour
-	renewBefore = 30 * time.Second // the end of a token
-	maxEach     = 16               // links and sessions of one person
-	maxAll      = 4096
+	linkLifetime       = 15 * time.Minute
+	sessionIdleTimeout = 30 * time.Minute
+	maxSessionLifetime = 10 * time.Hour
+
+	// tokenRenewalMargin is how long before its expiry an SSO token is renewed.
+	tokenRenewalMargin = 30 * time.Second
+
+	// These limits count both sessions and unused links.
+	maxSessionsPerUser = 16
+	maxSessionsPerNode = 4096
 )
 
-// Sessions holds a node's sessions and unused links in memory. When a person has too many, the
-// least recently used one ends; when the node has, one of a person who has the most. The zero value
-// is empty and ready, and its methods may be called concurrently.
+// sessionID is the hash of a session's secret. The secret itself is known only to the browser.
+type sessionID = [sha256.Size]byte
+
+// Sessions holds a node's sessions and unused sign-in links in memory. If a user has too many, that user's least
+// recently used one is evicted. If the node has too many, the eviction hits a user who has the most.
+//
+// The zero value is ready for use. It is safe for concurrent use.
 type Sessions struct {
-	mu  sync.Mutex
-	all map[[sha256.Size]byte]*session // by the hash of the secret
+	mu   sync.Mutex
+	byID map[sessionID]*session
 }
 
-// session is a signed-in browser, or a link that no browser has used yet.
+// session is a signed-in browser, or a sign-in link that has not been used yet.
 type session struct {
-	who      string // issuer and subject
-	browser  string // see visit.browser; "" = it is a link
-	ends     time.Time
-	used     time.Time        // guarded by Sessions.mu
-	provider *signin.Provider // renews the token; nil = nothing does
-	streams  atomic.Int32     // open live views
+	user        string // issuer and subject
+	fingerprint string // the browser that the session is bound to; empty for a link
+	expiresAt   time.Time
+	lastUsed    time.Time        // guarded by Sessions.mu
+	provider    *signin.Provider // renews the token; nil if it cannot be renewed
+	liveStreams atomic.Int32     // number of open live views
 
-	mu    sync.Mutex // held while the token is renewed: a refresh token may work only once
+	mu    sync.Mutex // held while the token is renewed, because a refresh token may work only once
 	token signin.Token
 }
 
-// NewLink returns a link that signs one browser in within 15 minutes. Its session acts with bearer,
-// which is the token of the person who.
-func (s *Sessions) NewLink(who, bearer string) wire.ConsoleLink {
-	link := &session{who: who, token: signin.Token{Bearer: bearer}, ends: time.Now().Add(linkLife)}
-	return wire.ConsoleLink{Link: "/console/sign-in#" + s.add(link), ExpiresAt: link.ends.UTC().Truncate(time.Second)}
+// NewLink returns a link that signs one browser in as user within the next 15 minutes. The session will call the
+// API with bearerToken.
+func (s *Sessions) NewLink(user, bearerToken string) wire.ConsoleLink {
+	link := &session{user: user, token: signin.Token{Bearer: bearerToken}, expiresAt: time.Now().Add(linkLifetime)}
+	return wire.ConsoleLink{Link: "/console/sign-in#" + s.add(link), ExpiresAt: link.expiresAt.UTC().Truncate(time.Second)}
 }
 
-// add stores fresh and returns its secret.
-func (s *Sessions) add(fresh *session) string {
+// add stores a new session, evicting others as needed, and returns its secret.
+func (s *Sessions) add(added *session) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.all == nil {
-		s.all = map[[sha256.Size]byte]*session{}
+	if s.byID == nil {
+		s.byID = map[sessionID]*session{}
 	}
-	maps.DeleteFunc(s.all, func(_ [sha256.Size]byte, x *session) bool { return x.over() })
-	s.makeRoom(maxEach, func(x *session) bool { return x.who == fresh.who })
-	if len(s.all) >= maxAll {
-		held, most := map[string]int{}, 0
-		for _, x := range s.all {
-			held[x.who]++
-			most = max(most, held[x.who])
-		}
-		s.makeRoom(1, func(x *session) bool { return held[x.who] == most })
+	maps.DeleteFunc(s.byID, func(_ sessionID, sess *session) bool { return sess.isExpired() })
+
+	countByUser := map[string]int{}
+	highestCount := 0
+	for _, sess := range s.byID {
+		countByUser[sess.user]++
+		highestCount = max(highestCount, countByUser[sess.user])
 	}
+	if countByUser[added.user] >= maxSessionsPerUser {
+		s.evictOldest(func(sess *session) bool { return sess.user == added.user })
+	} else if len(s.byID) >= maxSessionsPerNode {
+		s.evictOldest(func(sess *session) bool { return countByUser[sess.user] == highestCount })
+	}
+
 	secret := rand.Text() + rand.Text()
-	fresh.used, s.all[sha256.Sum256([]byte(secret))] = time.Now(), fresh
+	added.lastUsed = time.Now()
+	s.byID[sha256.Sum256([]byte(secret))] = added
 	return secret
 }
 
-// makeRoom ends the least recently used of the sessions that count, if there are limit of them.
-// s.mu must be held.
-func (s *Sessions) makeRoom(limit int, counts func(*session) bool) {
-	var oldest [sha256.Size]byte
-	n := 0
-	for id, x := range s.all {
-		if counts(x) {
-			if n++; n == 1 || x.used.Before(s.all[oldest].used) {
-				oldest = id
-			}
+// evictOldest removes the least recently used of the sessions that match. s.mu must be held.
+func (s *Sessions) evictOldest(matches func(*session) bool) {
+	var oldestID sessionID
+	var oldest *session
+	for id, sess := range s.byID {
+		if matches(sess) && (oldest == nil || sess.lastUsed.Before(oldest.lastUsed)) {
+			oldestID, oldest = id, sess
 		}
 	}
-	if n >= limit {
-		delete(s.all, oldest)
-	}
+	delete(s.byID, oldestID)
 }
 
-// use says what Sessions.find does with the session that it finds.
-type use int
+// lookupMode selects the side effect of Sessions.find on the session that it finds.
+type lookupMode int
 
 const (
-	peek  use = iota // nothing
-	touch            // restart its idle time
-	spend            // end it
+	lookupPeek   lookupMode = iota // leave the session unchanged
+	lookupTouch                    // restart its idle timeout
+	lookupRemove                   // end it
 )
 
-// find returns the session with that secret, or nil if there is none, it is over, or it belongs
-// to another browser.
-func (s *Sessions) find(secret, browser string, u use) *session {
+// find returns the session with the given secret. It returns nil if there is none, it has expired, or it is bound
+// to a browser with a different fingerprint.
+func (s *Sessions) find(secret, fingerprint string, mode lookupMode) *session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	id := sha256.Sum256([]byte(secret))
-	x := s.all[id]
+	sess, ok := s.byID[id]
 	switch {
-	case x == nil || x.browser != browser || x.over():
+	case !ok || sess.fingerprint != fingerprint || sess.isExpired():
 		return nil
-	case u == touch:
-		x.used = time.Now()
-	case u == spend:
-		delete(s.all, id)
+	case mode == lookupTouch:
+		sess.lastUsed = time.Now()
+	case mode == lookupRemove:
+		delete(s.byID, id)
 	}
-	return x
+	return sess
 }
 
-func (x *session) over() bool { return time.Now().After(x.ends) || time.Since(x.used) > sessionIdle }
+func (s *session) isExpired() bool {
+	return time.Now().After(s.expiresAt) || time.Since(s.lastUsed) > sessionIdleTimeout
+}
 
-// bearer returns the session's token, renewed if it is about to end. If the renewal fails it
-// returns the old one, which the API accepts for as long as it is valid.
-func (x *session) bearer(ctx context.Context) string {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.provider != nil && !x.token.Expiry.IsZero() && time.Until(x.token.Expiry) < renewBefore {
-		// A browser that leaves must not lose the only copy of the next refresh token.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), providerTimeout)
+// bearerToken returns the session's token, after renewing it if it is about to expire. If the renewal fails, it
+// returns the old token, which the API accepts until it expires.
+func (s *session) bearerToken(ctx context.Context) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	expiresSoon := !s.token.Expiry.IsZero() && time.Until(s.token.Expiry) < tokenRenewalMargin
+	if s.provider != nil && expiresSoon {
+		// Finish even if the browser disconnects, because the response has the only copy of the next refresh token.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), identityProviderTimeout)
 		defer cancel()
-		if fresh, err := x.provider.Renew(ctx, x.token); err == nil {
-			x.token = fresh
+		if renewed, err := s.provider.Renew(ctx, s.token); err == nil {
+			s.token = renewed
 		}
 	}
-	return x.token.Bearer
+	return s.token.Bearer
 }

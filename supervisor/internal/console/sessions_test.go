@@ -7,109 +7,144 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 )
 
-func TestCrossSiteForms(t *testing.T) {
-	x := newBank(t).signIn("admin")
-	for _, c := range []struct {
-		site, origin string
-		status       int
+func TestFormsFromOtherOriginsAreRejected(t *testing.T) {
+	b := newFixture(t).signIn("admin")
+	for _, tt := range []struct {
+		fetchSite, origin string
+		wantStatus        int
 	}{
-		{"same-origin", "", 303}, {"", "http://example.com", 303}, {"cross-site", "", 403}, {"same-site", "", 403},
-		{"", "", 403}, {"", "null", 403}, {"", "http://example.com:8080", 403}, {"", "https://evil.example", 403},
+		{"same-origin", "", 303},
+		{"", "http://example.com", 303},
+		{"cross-site", "", 403},
+		{"same-site", "", 403},
+		{"", "", 403},
+		{"", "null", 403},
+		{"", "http://example.com:8080", 403},
+		{"", "https://evil.example", 403},
 	} {
-		r := x.form("resume-tenant?tenant=fraud")
-		r.Header.Set("Sec-Fetch-Site", c.site)
-		r.Header.Set("Origin", c.origin)
-		if got := x.send(r).Code; got != c.status {
-			t.Errorf("%+v: %d", c, got)
+		r := b.post("resume-tenant?tenant=fraud")
+		r.Header.Set("Sec-Fetch-Site", tt.fetchSite)
+		r.Header.Set("Origin", tt.origin)
+		if got := b.send(r).Code; got != tt.wantStatus {
+			t.Errorf("%+v: status %d", tt, got)
 		}
 	}
 }
 
-func TestLinkWorksOnce(t *testing.T) {
-	x := &tab{bank: newBank(t)}
-	var l wire.ConsoleLink
-	x.post("user", "/console/links", nil, &l)
-	_, secret, _ := strings.Cut(l.Link, "#")
-	x.cookie = "bulkhead-n1-session=" + secret
-	x.want(303, x.page("overview")) // a link is no session
-	r := x.form("sign-in", "link", l.Link, "next", "//evil.example/")
+func TestSignInLinkWorksOnlyOnce(t *testing.T) {
+	b := &fakeBrowser{fixture: newFixture(t)}
+	link, err := b.clientOf("user").CreateConsoleLink(t.Context())
+	b.requireNoError(err)
+
+	// The link's secret does not work as a session cookie.
+	_, secret, _ := strings.Cut(link.Link, "#")
+	b.cookie = "bulkhead-n1-session=" + secret
+	b.expect(303, b.get("overview"))
+
+	r := b.post("sign-in", "link", link.Link, "next", "//evil.example/")
 	r.TLS = &tls.ConnectionState{}
-	h := x.want(303, r).Header()
-	if !regexp.MustCompile(`^__Host-.*; Path=/; HttpOnly; Secure; SameSite=Lax$`).MatchString(h.Get("Set-Cookie")) || h.Get("Location") != "overview" {
-		t.Errorf("headers: %v", h)
+	header := b.expect(303, r).Header()
+	secureCookie := regexp.MustCompile(`^__Host-.*; Path=/; HttpOnly; Secure; SameSite=Lax$`)
+	if !secureCookie.MatchString(header.Get("Set-Cookie")) || header.Get("Location") != "overview" {
+		t.Errorf("headers: %v", header)
 	}
-	x.want(401, x.form("sign-in", "link", l.Link))
-	x.cookie, _, _ = strings.Cut(strings.TrimPrefix(h.Get("Set-Cookie"), "__Host-"), ";")
-	x.want(200, x.page("overview"), "user@bank.example")
-	x.want(400, x.page("callback?code=c&state="))
+	b.expect(401, b.post("sign-in", "link", link.Link))
+
+	b.cookie, _, _ = strings.Cut(strings.TrimPrefix(header.Get("Set-Cookie"), "__Host-"), ";")
+	b.expect(200, b.get("overview"), "user@bank.example")
+	b.expect(400, b.get("callback?code=c&state="))
 }
 
-func TestSessionIsBound(t *testing.T) {
-	b := newBank(t)
-	for name, change := range map[string]func(*tab, *http.Request){
-		"another address": func(_ *tab, r *http.Request) { r.RemoteAddr = "192.0.2.9:1" },
-		"another browser": func(_ *tab, r *http.Request) { r.Header.Set("User-Agent", "curl") },
-		"a bearer token":  func(_ *tab, r *http.Request) { r.Header = http.Header{"Authorization": {"Bearer owner"}} },
-		"signed out":      func(x *tab, _ *http.Request) { x.send(x.form("sign-out")) },
-		"signed in anew": func(x *tab, _ *http.Request) {
-			x.send(x.form("sign-in", "link", b.sessions.NewLink("user", "user").Link))
+func TestSessionIsBoundToItsBrowserAndToken(t *testing.T) {
+	f := newFixture(t)
+	for name, invalidate := range map[string]func(*fakeBrowser, *http.Request){
+		"another address":     func(_ *fakeBrowser, r *http.Request) { r.RemoteAddr = "192.0.2.9:1" },
+		"another user agent":  func(_ *fakeBrowser, r *http.Request) { r.Header.Set("User-Agent", "curl") },
+		"only a bearer token": func(_ *fakeBrowser, r *http.Request) { r.Header = http.Header{"Authorization": {"Bearer owner"}} },
+		"signed out":          func(b *fakeBrowser, _ *http.Request) { b.send(b.post("sign-out")) },
+		"token expired":       func(*fakeBrowser, *http.Request) { f.disableUser("owner") },
+		"signed in again": func(b *fakeBrowser, _ *http.Request) {
+			b.send(b.post("sign-in", "link", f.sessions.NewLink("user", "user").Link))
 		},
-		"token has ended": func(*tab, *http.Request) { b.left = "owner" },
 	} {
-		b.left = ""
-		x := b.signIn("owner")
-		x.want(200, x.page("keys"))
-		r := x.page("keys?all=true")
-		change(x, r)
-		if to := x.send(r).Header().Get("Location"); to != "sign-in?next=keys%3Fall%3Dtrue" {
-			t.Errorf("%s: sent to %q", name, to)
+		f.disableUser("")
+		b := f.signIn("owner")
+		b.expect(200, b.get("keys"))
+
+		r := b.get("keys?all=true")
+		invalidate(b, r)
+		if location := b.send(r).Header().Get("Location"); location != "sign-in?next=keys%3Fall%3Dtrue" {
+			t.Errorf("%s: redirected to %q, want the sign-in page", name, location)
 		}
 	}
-	r, w := b.signIn("admin").page(""), httptest.NewRecorder()
+}
+
+func TestAPIDoesNotAcceptTheSessionCookie(t *testing.T) {
+	f := newFixture(t)
+	r := f.signIn("admin").get("")
 	r.URL.Path = "/admin/v1/whoami"
-	if b.API.ServeHTTP(w, r); w.Code != 401 {
-		t.Errorf("the API answers %d to a cookie", w.Code)
+	w := httptest.NewRecorder()
+	f.API.ServeHTTP(w, r)
+	if w.Code != http.StatusUnauthorized {
+		t.Errorf("status %d, want 401", w.Code)
 	}
 }
 
-func TestSessionsEnd(t *testing.T) {
+func addSession(s *Sessions, user string) (secret string) {
+	return s.add(&session{user: user, expiresAt: time.Now().Add(maxSessionLifetime)})
+}
+
+func TestLinksAndSessionsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Sessions
-		start := func(who string) string { return s.add(&session{who: who, ends: time.Now().Add(sessionLife)}) }
-		lasts := func(secret string, u use) (minutes int) {
-			for time.Sleep(time.Second); minutes < 1000 && s.find(secret, "", u) != nil; time.Sleep(time.Minute) {
+		checkLifetime := func(name, secret string, mode lookupMode, wantMinutes int) {
+			minutes := 0
+			time.Sleep(time.Second) // Avoid looking at the exact instant of the expiry.
+			for minutes < 1000 && s.find(secret, "", mode) != nil {
 				minutes++
+				time.Sleep(time.Minute)
 			}
-			return minutes
+			if minutes != wantMinutes {
+				t.Errorf("%s lasted %d minutes, want %d", name, minutes, wantMinutes)
+			}
 		}
+
 		_, link, _ := strings.Cut(s.NewLink("a", "a").Link, "#")
-		if got := []int{lasts(link, peek), lasts(start("a"), peek), lasts(start("a"), touch)}; !slices.Equal(got, []int{15, 30, 600}) {
-			t.Errorf("minutes of a link, an idle and a busy session: %v", got)
-		}
-		other, first := start("a"), start("b")
+		checkLifetime("a link", link, lookupPeek, 15)
+		checkLifetime("an idle session", addSession(&s, "a"), lookupPeek, 30)
+		checkLifetime("an active session", addSession(&s, "a"), lookupTouch, 600)
+	})
+}
+
+func TestUserWithTooManySessionsLosesTheOldest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Sessions
+		bystander, oldest := addSession(&s, "a"), addSession(&s, "b")
 		for range 100 {
 			time.Sleep(time.Second)
-			start("b")
+			addSession(&s, "b")
 		}
-		if len(s.all) != maxEach+1 || s.find(other, "", peek) == nil || s.find(first, "", peek) != nil {
-			t.Errorf("one person's flood left %d sessions, or ended the wrong ones", len(s.all))
+
+		if len(s.byID) != maxSessionsPerUser+1 {
+			t.Errorf("%d sessions, want %d", len(s.byID), maxSessionsPerUser+1)
+		}
+		if s.find(bystander, "", lookupPeek) == nil || s.find(oldest, "", lookupPeek) != nil {
+			t.Error("the wrong session was evicted")
 		}
 	})
 }
 
-// TestProviderSignIn has a provider whose first token is about to end, and is not one that the API accepts.
-func TestProviderSignIn(t *testing.T) {
+// The provider's first token expires at once and is not accepted by the API, so the sign-in must renew it.
+func TestSSOSignInChecksStateAndRenewsTheToken(t *testing.T) {
 	var renewals atomic.Int32
 	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -124,21 +159,24 @@ func TestProviderSignIn(t *testing.T) {
 		}
 	}))
 	defer issuer.Close()
-	x := &tab{bank: newBank(t)}
-	x.console.cfg.Providers = []signin.Provider{{Issuer: issuer.URL, ClientID: "cli", HTTP: issuer.Client()}}
-	x.want(404, x.page("sso?issuer=http://evil.example"))
-	begun := x.want(303, x.page("sso?next=keys&issuer="+issuer.URL)).Result()
-	to, err := begun.Location()
-	x.must(err)
-	back := "callback?code=good&state=" + to.Query().Get("state")
-	x.want(400, x.page(back)) // another browser
-	x.cookie = begun.Cookies()[0].String()
-	x.want(400, x.page(back+"x"))
-	x.want(400, x.page(back+"&iss=http://evil.example"))
-	done := x.want(303, x.page(back)).Result()
-	x.cookie = done.Cookies()[1].String()
-	x.want(200, x.page(done.Header.Get("Location")), "owner@bank.example", "Create a key")
-	if renewals.Load() != 1 {
-		t.Errorf("%d renewals", renewals.Load())
+	b := &fakeBrowser{fixture: newFixture(t)}
+	b.console.cfg.Providers = []signin.Provider{{Issuer: issuer.URL, ClientID: "cli", HTTP: issuer.Client()}}
+
+	b.expect(404, b.get("sso?issuer=http://evil.example"))
+	started := b.expect(303, b.get("sso?next=keys&issuer="+issuer.URL)).Result()
+	authURL, err := started.Location()
+	b.requireNoError(err)
+
+	callback := "callback?code=good&state=" + authURL.Query().Get("state")
+	b.expect(400, b.get(callback)) // The attempt's cookie is missing.
+	b.cookie = started.Cookies()[0].String()
+	b.expect(400, b.get(callback+"x"))
+	b.expect(400, b.get(callback+"&iss=http://evil.example"))
+
+	finished := b.expect(303, b.get(callback)).Result()
+	b.cookie = finished.Cookies()[1].String()
+	b.expect(200, b.get(finished.Header.Get("Location")), "owner@bank.example", "Create a key")
+	if n := renewals.Load(); n != 1 {
+		t.Errorf("%d renewals, want 1", n)
 	}
 }

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"crypto/subtle"
 	"fmt"
@@ -16,158 +15,198 @@ import (
 	"go.uber.org/zap"
 )
 
-// Kinds of cookies.
+// Suffixes of the names of the console's cookies.
 const (
 	sessionCookie = "session"
-	attemptCookie = "attempt" // a sign-in that is under way at an identity provider
+	attemptCookie = "attempt" // holds the state of an SSO sign-in while the browser is at the identity provider
 )
 
 const (
-	attemptLife     = 10 * time.Minute
-	providerTimeout = 10 * time.Second
+	ssoAttemptLifetime      = 10 * time.Minute
+	identityProviderTimeout = 10 * time.Second
 )
 
-// secure reports whether the browser speaks TLS, to the node or to a proxy. A client that forges
-// the proxy's header only gets stricter cookies.
-func (v *visit) secure() bool {
-	return v.r.TLS != nil || v.r.Header.Get("X-Forwarded-Proto") == "https"
+// isHTTPS reports whether the browser uses TLS, to the node or to a proxy. A client that forges the proxy's
+// header only gets stricter cookies.
+func (p *pageContext) isHTTPS() bool {
+	return p.r.TLS != nil || p.r.Header.Get("X-Forwarded-Proto") == "https"
 }
 
-func (v *visit) address() netip.Addr {
-	peer, _ := netip.ParseAddrPort(v.r.RemoteAddr)
+func (p *pageContext) peerAddress() netip.Addr {
+	peer, _ := netip.ParseAddrPort(p.r.RemoteAddr)
 	return peer.Addr().Unmap()
 }
 
-// browser returns what a session is bound to: the peer's address and its user agent.
-func (v *visit) browser() string { return fmt.Sprintf("%s %.512s", v.address(), v.r.UserAgent()) }
+// browserFingerprint returns the peer's address and user agent, to which a session is bound.
+func (p *pageContext) browserFingerprint() string {
+	return fmt.Sprintf("%s %.512s", p.peerAddress(), p.r.UserAgent())
+}
 
-// newCookie returns a cookie of that kind without a value.
-func (v *visit) newCookie(kind string) *http.Cookie {
-	c := &http.Cookie{Name: "bulkhead-" + v.console.cfg.Node + "-" + kind, HttpOnly: true, SameSite: http.SameSiteLaxMode}
-	if v.secure() {
-		c.Name, c.Secure, c.Path = "__Host-"+c.Name, true, "/"
+// newCookie returns a cookie with the name and attributes for the given suffix, but without a value.
+func (p *pageContext) newCookie(suffix string) *http.Cookie {
+	cookie := &http.Cookie{Name: "bulkhead-" + p.console.cfg.Node + "-" + suffix, HttpOnly: true, SameSite: http.SameSiteLaxMode}
+	if p.isHTTPS() {
+		cookie.Name = "__Host-" + cookie.Name
+		cookie.Secure = true
+		cookie.Path = "/"
 	}
-	return c
+	return cookie
 }
 
-// setCookie sends a cookie. A life of 0 ends with the browser, and a negative one deletes it.
-func (v *visit) setCookie(kind, value string, life time.Duration) {
-	c := v.newCookie(kind)
-	c.Value, c.MaxAge = value, int(life.Seconds())
-	http.SetCookie(v.w, c)
+// setCookie sends a cookie. With a lifetime of 0 it lasts until the browser is closed.
+func (p *pageContext) setCookie(suffix, value string, lifetime time.Duration) {
+	cookie := p.newCookie(suffix)
+	cookie.Value = value
+	cookie.MaxAge = int(lifetime.Seconds())
+	http.SetCookie(p.w, cookie)
 }
 
-func (v *visit) cookie(kind string) string {
-	if c, err := v.r.Cookie(v.newCookie(kind).Name); err == nil {
-		return c.Value
+func (p *pageContext) deleteCookie(suffix string) { p.setCookie(suffix, "", -time.Second) }
+
+// cookieValue returns the value of a cookie in the request, or "".
+func (p *pageContext) cookieValue(suffix string) string {
+	cookie, err := p.r.Cookie(p.newCookie(suffix).Name)
+	if err != nil {
+		return ""
 	}
-	return ""
+	return cookie.Value
 }
 
-func (v *visit) findSession(u use) *session {
-	return v.console.cfg.Sessions.find(v.cookie(sessionCookie), v.browser(), u)
+// findSession returns the browser's session, or nil.
+func (p *pageContext) findSession(mode lookupMode) *session {
+	return p.console.cfg.Sessions.find(p.cookieValue(sessionCookie), p.browserFingerprint(), mode)
 }
 
-func (v *visit) signInPage(status int, trouble string) error {
-	v.Screen, v.Trouble, v.Result = screen{Title: "Sign in"}, trouble, v.console.cfg.Providers
-	return v.render(status, "sign-in")
+// renderSignIn renders the sign-in page with an optional error message.
+func (p *pageContext) renderSignIn(status int, errorMessage string) error {
+	p.Page = page{Title: "Sign in"}
+	p.Error = errorMessage
+	p.Result = p.console.cfg.Providers
+	return p.render(status, "sign-in")
 }
 
-// redeemLink exchanges the secret of a link for a session.
-func (v *visit) redeemLink() error {
-	if err := v.readForm(maxSignIn); err != nil {
+// redeemLink exchanges a one-time link, or just its secret, for a session.
+func (p *pageContext) redeemLink() error {
+	if err := p.readForm(maxSignInFormBytes); err != nil {
 		return err
 	}
-	pasted := v.Q("link")
-	link := v.console.cfg.Sessions.find(pasted[strings.LastIndex(pasted, "#")+1:], "", spend)
-	switch {
-	case link != nil:
-		return v.startSession(&session{token: link.token}, v.Q("next"))
-	case v.findSession(touch) != nil: // the link was opened a second time
-		return v.redirect("overview")
+	pasted := p.Param("link")
+	secret := pasted[strings.LastIndex(pasted, "#")+1:]
+
+	if link := p.console.cfg.Sessions.find(secret, "", lookupRemove); link != nil {
+		return p.startSession(&session{token: link.token}, p.Param("next"))
 	}
-	v.console.cfg.OnAuthFailure(v.address())
-	return v.signInPage(http.StatusUnauthorized, "This link has been used, has expired, or is another node's. Ask for a new one.")
+	if p.findSession(lookupTouch) != nil {
+		return p.redirect("overview") // The user is signed in and has opened the link a second time.
+	}
+	p.console.cfg.OnAuthFailure(p.peerAddress())
+	return p.renderSignIn(http.StatusUnauthorized, "This link was already used, has expired or belongs to another node. Create a new one.")
 }
 
-// startSession replaces the browser's session with s if the API accepts its token, and redirects
-// to next if that is a screen.
-func (v *visit) startSession(s *session, next string) error {
-	v.session = s
-	if err := v.identify(); err != nil {
-		status, text := describe(err)
-		return v.signInPage(status, "The node did not accept the sign-in. "+text)
+// startSession replaces the browser's session with sess if the API accepts its token. It then redirects to next
+// if that names a page, and to the overview otherwise.
+func (p *pageContext) startSession(sess *session, next string) error {
+	p.session = sess
+	if err := p.identifyUser(); err != nil {
+		status, message := explainError(err)
+		return p.renderSignIn(status, "The node did not accept the sign-in. "+message)
 	}
-	v.findSession(spend)
-	s.who, s.browser, s.ends = v.Me.Issuer+" "+v.Me.Subject, v.browser(), time.Now().Add(sessionLife)
-	v.setCookie(sessionCookie, v.console.cfg.Sessions.add(s), 0)
-	name, rest, _ := strings.Cut(next, "?")
-	q, _ := url.ParseQuery(rest)
-	q.Del("reason") // another site may have written it
-	return v.redirect(address(screenNamed(name).Name, q))
+
+	p.findSession(lookupRemove)
+	sess.user = p.Me.Issuer + " " + p.Me.Subject
+	sess.fingerprint = p.browserFingerprint()
+	sess.expiresAt = time.Now().Add(maxSessionLifetime)
+	p.setCookie(sessionCookie, p.console.cfg.Sessions.add(sess), 0)
+
+	name, rawQuery, _ := strings.Cut(next, "?")
+	query, _ := url.ParseQuery(rawQuery)
+	query.Del("reason") // Another site may have chosen it.
+	return p.redirect(pageURL(pageOrDefault(name).Name, query))
 }
 
-func (v *visit) signOut() error {
-	v.findSession(spend)
-	v.setCookie(sessionCookie, "", -time.Second)
-	return v.redirect("sign-in")
+func (p *pageContext) signOut() error {
+	p.findSession(lookupRemove)
+	p.deleteCookie(sessionCookie)
+	return p.redirect("sign-in")
 }
 
-// provider returns the configured identity provider with that issuer, or nil.
-func (c *Console) provider(issuer string) *signin.Provider {
-	if i := slices.IndexFunc(c.cfg.Providers, func(p signin.Provider) bool { return p.Issuer == issuer }); i >= 0 {
-		return &c.cfg.Providers[i]
+// findProvider returns the configured identity provider with the given issuer URL, or nil.
+func (c *Console) findProvider(issuer string) *signin.Provider {
+	i := slices.IndexFunc(c.cfg.Providers, func(provider signin.Provider) bool { return provider.Issuer == issuer })
+	if i < 0 {
+		return nil
 	}
-	return nil
+	return &c.cfg.Providers[i]
 }
 
-// callbackURL returns where identity providers send this browser back to. They accept only URLs
-// that are registered with them, so a forged Host leads nowhere.
-func (v *visit) callbackURL() string {
-	if v.secure() {
-		return "https://" + v.r.Host + "/console/callback"
+// callbackURL returns the URL to which identity providers redirect this browser. They accept only registered
+// URLs, so a forged Host header has no effect.
+func (p *pageContext) callbackURL() string {
+	if p.isHTTPS() {
+		return "https://" + p.r.Host + "/console/callback"
 	}
-	return "http://" + v.r.Host + "/console/callback"
+	return "http://" + p.r.Host + "/console/callback"
 }
 
-// beginSSO sends the browser to an identity provider. The attempt is kept in a cookie, so that
-// strangers take up no memory.
-func (v *visit) beginSSO() error {
-	p := v.console.provider(v.Q("issuer"))
-	if p == nil {
-		return v.signInPage(http.StatusNotFound, "There is no such identity provider.")
+// beginSSO redirects the browser to an identity provider. The attempt's state is kept in a cookie, so that
+// unauthenticated clients cannot use up the node's memory.
+func (p *pageContext) beginSSO() error {
+	provider := p.console.findProvider(p.Param("issuer"))
+	if provider == nil {
+		return p.renderSignIn(http.StatusNotFound, "There is no such identity provider.")
 	}
-	ctx, cancel := context.WithTimeout(v.r.Context(), providerTimeout)
+
+	ctx, cancel := context.WithTimeout(p.ctx(), identityProviderTimeout)
 	defer cancel()
-	a, to, err := p.Begin(ctx, v.callbackURL())
+	attempt, authURL, err := provider.Begin(ctx, p.callbackURL())
 	if err != nil {
-		return v.providerFailed(err)
+		return p.renderProviderError(err)
 	}
-	v.setCookie(attemptCookie, query("issuer", p.Issuer, "state", a.State, "nonce", a.Nonce, "verifier", a.Verifier, "next", v.Q("next")).Encode(), attemptLife)
-	return v.redirect(to)
+
+	saved := buildQuery(
+		"issuer", provider.Issuer,
+		"state", attempt.State,
+		"nonce", attempt.Nonce,
+		"verifier", attempt.Verifier,
+		"next", p.Param("next"),
+	)
+	p.setCookie(attemptCookie, saved.Encode(), ssoAttemptLifetime)
+	return p.redirect(authURL)
 }
 
-// finishSSO starts a session for a browser that returns from the sign-in that it began.
-func (v *visit) finishSSO() error {
-	kept, _ := url.ParseQuery(v.cookie(attemptCookie))
-	p := v.console.provider(kept.Get("issuer"))
-	if p == nil || v.Q("state") == "" || subtle.ConstantTimeCompare([]byte(kept.Get("state")), []byte(v.Q("state"))) != 1 || cmp.Or(v.Q("iss"), p.Issuer) != p.Issuer {
-		return v.signInPage(http.StatusBadRequest, "This sign-in was not begun in this browser, or took too long. Try again.")
+// finishSSO starts a session for a browser that returns from the identity provider.
+func (p *pageContext) finishSSO() error {
+	saved, _ := url.ParseQuery(p.cookieValue(attemptCookie))
+	provider := p.console.findProvider(saved.Get("issuer"))
+	if provider == nil || !p.isCallbackFor(provider.Issuer, saved.Get("state")) {
+		return p.renderSignIn(http.StatusBadRequest, "This sign-in was not started in this browser, or has timed out. Try again.")
 	}
-	v.setCookie(attemptCookie, "", -time.Second)
-	if v.Q("code") == "" {
-		return v.signInPage(http.StatusForbidden, fmt.Sprintf("The identity provider refused the sign-in: %.100s", v.Q("error")))
+	p.deleteCookie(attemptCookie)
+	if p.Param("code") == "" {
+		return p.renderSignIn(http.StatusForbidden, fmt.Sprintf("The identity provider refused the sign-in: %.100s", p.Param("error")))
 	}
-	ctx, cancel := context.WithTimeout(v.r.Context(), providerTimeout)
+
+	ctx, cancel := context.WithTimeout(p.ctx(), identityProviderTimeout)
 	defer cancel()
-	token, err := p.Finish(ctx, signin.Attempt{Redirect: v.callbackURL(), Nonce: kept.Get("nonce"), Verifier: kept.Get("verifier")}, v.Q("code"))
+	attempt := signin.Attempt{Redirect: p.callbackURL(), Nonce: saved.Get("nonce"), Verifier: saved.Get("verifier")}
+	token, err := provider.Finish(ctx, attempt, p.Param("code"))
 	if err != nil {
-		return v.providerFailed(err)
+		return p.renderProviderError(err)
 	}
-	return v.startSession(&session{token: token, provider: p}, kept.Get("next"))
+	return p.startSession(&session{token: token, provider: provider}, saved.Get("next"))
 }
 
-func (v *visit) providerFailed(err error) error {
-	v.console.cfg.Log.Warn("sign in", zap.Error(err))
-	return v.signInPage(http.StatusBadGateway, "The identity provider did not complete the sign-in; the node's log says why. Try again, or use a link.")
+// isCallbackFor reports whether the request's state, and its issuer if it names one (RFC 9207), are those of the
+// attempt that this browser started.
+func (p *pageContext) isCallbackFor(issuer, state string) bool {
+	stateMatches := state != "" && subtle.ConstantTimeCompare([]byte(state), []byte(p.Param("state"))) == 1
+	issuerMatches := p.Param("iss") == "" || p.Param("iss") == issuer
+	return stateMatches && issuerMatches
+}
+
+// renderProviderError logs a failure of the identity provider and renders the sign-in page without its details.
+func (p *pageContext) renderProviderError(err error) error {
+	p.console.cfg.Log.Warn("sign in", zap.Error(err))
+	return p.renderSignIn(http.StatusBadGateway,
+		"The identity provider did not complete the sign-in. See the node's log for details. Try again, or use a link.")
 }

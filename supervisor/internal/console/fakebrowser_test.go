@@ -1,0 +1,109 @@
+package console
+
+import (
+	"html"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"go.uber.org/zap"
+)
+
+var (
+	alertPattern       = regexp.MustCompile(`role="alert">[^<]*`)
+	hiddenFieldPattern = regexp.MustCompile(`<input type="hidden" name="([^"]*)" value="([^"]*)">`)
+	formActionPattern  = regexp.MustCompile(`<form class="card fields" method="post" action="([^"]*)"`)
+)
+
+// fakeBrowser sends requests to the fixture's console with one cookie.
+type fakeBrowser struct {
+	*fixture
+	cookie string
+}
+
+// signIn returns a browser that is signed in as one of testUsers.
+func (f *fixture) signIn(user string) *fakeBrowser {
+	f.t.Helper()
+	b := &fakeBrowser{fixture: f}
+	resp := b.expect(http.StatusSeeOther, b.post("sign-in", "link", f.sessions.NewLink(user, user).Link))
+	b.cookie, _, _ = strings.Cut(resp.Header().Get("Set-Cookie"), ";")
+	return b
+}
+
+// get returns a request for a URL relative to /console/.
+func (b *fakeBrowser) get(page string) *http.Request {
+	r := httptest.NewRequest(http.MethodGet, "/console/"+page, nil)
+	r.Header = http.Header{"Cookie": {b.cookie}, "Sec-Fetch-Site": {"same-origin"}}
+	return r
+}
+
+// post returns a request that submits a form with the given names and values.
+func (b *fakeBrowser) post(page string, fields ...any) *http.Request {
+	return b.postValues(page, buildQuery(fields...))
+}
+
+func (b *fakeBrowser) postValues(page string, fields url.Values) *http.Request {
+	r := b.get(page)
+	r.Method = http.MethodPost
+	r.Body = io.NopCloser(strings.NewReader(fields.Encode()))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	return r
+}
+
+// confirmation returns the request that submits the form on a plan page, with typed as its confirmation.
+func (b *fakeBrowser) confirmation(planPage *httptest.ResponseRecorder, typed string) *http.Request {
+	b.t.Helper()
+	body := planPage.Body.String()
+	action := formActionPattern.FindStringSubmatch(body)
+	if action == nil {
+		b.t.Fatalf("the page has no form: %s", body)
+	}
+
+	fields := url.Values{"confirm": {typed}}
+	for _, field := range hiddenFieldPattern.FindAllStringSubmatch(body, -1) {
+		fields.Set(field[1], html.UnescapeString(field[2]))
+	}
+	return b.postValues(html.UnescapeString(action[1]), fields)
+}
+
+// applyPlan submits a form that has a plan, and confirms the plan by typing name.
+func (b *fakeBrowser) applyPlan(form *http.Request, name string) {
+	b.t.Helper()
+	b.expect(http.StatusSeeOther, b.confirmation(b.expect(http.StatusOK, form), name))
+}
+
+func (b *fakeBrowser) send(r *http.Request) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	b.console.ServeHTTP(w, r)
+	return w
+}
+
+// expect sends r and checks the status and that the body contains each of texts. A text that starts with "!" must
+// be absent instead.
+func (b *fakeBrowser) expect(status int, r *http.Request, texts ...string) *httptest.ResponseRecorder {
+	b.t.Helper()
+	w := b.send(r)
+	if w.Code != status {
+		b.t.Errorf("%s %s: status %d, want %d %s", r.Method, r.URL, w.Code, status, alertPattern.Find(w.Body.Bytes()))
+	}
+	for _, text := range texts {
+		text, wantAbsent := strings.CutPrefix(text, "!")
+		if found := strings.Contains(w.Body.String(), text); found == wantAbsent {
+			b.t.Errorf("%s %s: contains %q: %t", r.Method, r.URL, text, found)
+		}
+	}
+	return w
+}
+
+// openStream returns the response of handler to r while the handler is still writing it. The stream is closed when
+// the test ends.
+func (f *fixture) openStream(handler http.Handler, r *http.Request) *http.Response {
+	f.t.Helper()
+	resp, err := (&handlerTransport{handler: handler, remoteAddr: r.RemoteAddr, log: zap.NewNop()}).RoundTrip(r)
+	f.requireNoError(err)
+	f.t.Cleanup(func() { resp.Body.Close() })
+	return resp
+}

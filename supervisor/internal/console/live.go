@@ -1,0 +1,167 @@
+package console
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
+)
+
+const (
+	// maxLiveStreams limits the live views that one session can have open.
+	maxLiveStreams = 6
+	// heartbeatInterval is how often a live view checks that the user's roles are unchanged.
+	heartbeatInterval = 15 * time.Second
+)
+
+// UsesTenantLog reports whether requests are read from the tenant's own request log, through a role or a grant.
+// Otherwise they come from the platform's list, which has no users, costs or content.
+func (p *pageContext) UsesTenantLog() bool {
+	usesGrant := p.Param("reason") != ""
+	return p.Tenant != "" && (p.Can("logs") || usesGrant || !p.Can("list-requests"))
+}
+
+// Env returns the environment that the request log is filtered by. For power users, who may not read all
+// environments, it defaults to test.
+func (p *pageContext) Env() string {
+	if p.Param("env") == "" && p.Role() == access.PowerUser && p.Param("reason") == "" {
+		return "test"
+	}
+	return p.Param("env")
+}
+
+// logsQuery returns the page's filters as a query of the tenant's request log.
+func (p *pageContext) logsQuery() wire.LogsQuery {
+	return wire.LogsQuery{
+		Tenant:  p.Tenant,
+		Env:     p.Env(),
+		Model:   p.Param("model"),
+		Request: p.Param("request"),
+		Failed:  p.Param("failed") == "true",
+		Limit:   pageSize,
+	}
+}
+
+// requestsQuery returns the page's filters as a query of the platform's list of requests.
+func (p *pageContext) requestsQuery() wire.RequestsQuery {
+	filter := p.logsQuery()
+	return wire.RequestsQuery{
+		Tenant:  filter.Tenant,
+		Env:     filter.Env,
+		Model:   filter.Model,
+		Request: filter.Request,
+		Failed:  filter.Failed,
+		Limit:   filter.Limit,
+		Recent:  true,
+	}
+}
+
+// Requests returns the newest requests that match the page's filters, in the JSON form of wire.Requests.
+func (a templateAPI) Requests() (any, error) {
+	if a.p.UsesTenantLog() {
+		return a.tenantLogRequests()
+	}
+
+	query := a.p.requestsQuery()
+	if to := a.p.Param("to"); to != "" {
+		var err error
+		query.To, err = time.Parse(time.RFC3339Nano, to)
+		if err != nil {
+			return nil, userError(http.StatusUnprocessableEntity, "%.40q is not a time.", to)
+		}
+	}
+	return asJSON(a.p.client().ListRequests(a.p.ctx(), query))
+}
+
+func (a templateAPI) tenantLogRequests() (any, error) {
+	before, err := a.p.beforeParam()
+	if err != nil {
+		return nil, err
+	}
+	query := a.p.logsQuery()
+	query.Before = before
+	query.Content = a.p.Param("content") == "true"
+
+	var lines []any
+	err = a.p.client().Logs(a.p.ctx(), query, collectJSONLines(&lines))
+	return jsonObject{"requests": lines, "more": len(lines) == pageSize}, err
+}
+
+// streamLiveRequests sends a table row for each new request as a server-sent event. It makes a single API call,
+// so a live view leaves one audit record however long it stays open.
+func (p *pageContext) streamLiveRequests() error {
+	open := p.session.liveStreams.Add(1)
+	defer p.session.liveStreams.Add(-1)
+	if open > maxLiveStreams {
+		return userError(http.StatusTooManyRequests, "This session has too many live views.")
+	}
+
+	ctx, cancel := context.WithCancel(p.ctx())
+	defer cancel()
+	forward := func(body io.Reader) error {
+		requests := make(chan jsonObject)
+		go func() {
+			defer close(requests)
+			_ = forEachJSONLine(body, func(line jsonObject) { requests <- line }) // After an error, the browser reconnects.
+		}()
+		p.sendEvents(requests)
+
+		// End the API's stream, and drain the channel so that the goroutine can exit.
+		cancel()
+		for range requests {
+			continue
+		}
+		return nil
+	}
+
+	if !p.UsesTenantLog() {
+		return p.client().FollowRequests(ctx, p.requestsQuery(), forward)
+	}
+	query := p.logsQuery()
+	query.Follow = true
+	return p.client().Logs(ctx, query, forward)
+}
+
+// sendEvents sends each request as an event. It returns when the channel is closed, the browser stops reading,
+// the session ends or the user's roles change.
+func (p *pageContext) sendEvents(requests <-chan jsonObject) {
+	p.w.Header().Set("Content-Type", "text/event-stream")
+	p.w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise buffer the events.
+	conn := http.NewResponseController(p.w)
+	heartbeat := time.NewTicker(heartbeatInterval)
+	defer heartbeat.Stop()
+
+	event := "retry: 10000" // the browser's reconnection delay in milliseconds
+	for p.findSession(lookupPeek) != nil {
+		_ = conn.SetWriteDeadline(time.Now().Add(heartbeatInterval + browserTimeout)) // It fails only without a connection.
+		if _, err := io.WriteString(p.w, event+"\n\n"); err != nil {
+			return
+		}
+		if err := conn.Flush(); err != nil {
+			return
+		}
+
+		select {
+		case request, ok := <-requests:
+			if !ok {
+				return
+			}
+			var row strings.Builder
+			if err := p.console.templates.ExecuteTemplate(&row, "request-row", []any{p, request}); err != nil {
+				return
+			}
+			event = "data: " + strings.Join(strings.Fields(row.String()), " ") // The data must be a single line.
+		case <-heartbeat.C:
+			current, err := p.client().Whoami(p.ctx())
+			if err != nil || !reflect.DeepEqual(current, p.Me) {
+				return
+			}
+			event = ":" // a comment, which keeps the connection open
+		}
+	}
+}

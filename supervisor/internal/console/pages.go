@@ -1,0 +1,66 @@
+package console
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+)
+
+// page describes a read-only page of the console.
+type page struct {
+	Name   string // the last element of its URL path, and the name of its template
+	Title  string
+	Group  string // heading under which the navigation lists it; empty if it is not listed
+	Parent string // name of the listed page that leads to it, if it is not listed itself
+
+	operations  []string // the navigation lists it for users who may call one of these API operations
+	needsTenant bool     // a tenant must be selected first
+	isFragment  bool     // the script loads it into another page, so it has no layout
+}
+
+// pages lists all pages in the order of the navigation.
+var pages = []page{
+	{Name: "overview", Title: "Overview", Group: "Monitoring", operations: []string{"overview"}},
+	{Name: "tenant", Title: "Limits and spend", Group: "Monitoring", operations: []string{"limits"}, needsTenant: true},
+	{Name: "requests", Title: "Requests", Group: "Monitoring", operations: []string{"logs", "list-requests"}},
+	{Name: "keys", Title: "Keys", Group: "Access", operations: []string{"list-keys"}, needsTenant: true},
+	{Name: "users", Title: "Users and grants", Group: "Access", operations: []string{"list-objects"}, needsTenant: true},
+	{Name: "policies", Title: "Policies", Group: "Access", operations: []string{"list-objects"}},
+	{Name: "routes", Title: "Providers and routes", Group: "Infrastructure", operations: []string{"list-objects"}},
+	{Name: "gpus", Title: "GPUs and models", Group: "Infrastructure", operations: []string{"list-slices"}},
+	{Name: "cluster", Title: "Cluster", Group: "Infrastructure", operations: []string{"cluster-status"}},
+	{Name: "audit", Title: "Audit log", Group: "Compliance", operations: []string{"audit"}},
+	{Name: "statements", Title: "Statements", Group: "Compliance", operations: []string{"list-statements"}},
+	{Name: "launch", Title: "Launch check", Group: "Compliance", operations: []string{"pass-launch"}, needsTenant: true},
+	{Name: "tenants", Title: "Tenants"},
+	{Name: "request", Title: "Request", Parent: "requests", needsTenant: true},
+	{Name: "statement", Title: "Statement", Parent: "statements", needsTenant: true},
+	{Name: "latency", isFragment: true},
+	{Name: "nodes", isFragment: true},
+}
+
+// pageOrDefault returns the page with the given name, or the overview if there is none.
+func pageOrDefault(name string) page {
+	i := slices.IndexFunc(pages, func(pg page) bool { return pg.Name == name })
+	return pages[max(i, 0)]
+}
+
+// serve renders the page, or redirects to the list of tenants if the page needs one and none is selected.
+func (pg page) serve(p *pageContext) error {
+	if pg.needsTenant && p.Tenant == "" {
+		return p.redirect(p.URL("tenants", "for", cmp.Or(pg.Parent, pg.Name)))
+	}
+	p.Page = pg
+	return p.render(http.StatusOK, pg.Name)
+}
+
+// Navigation returns the pages that the navigation lists for the user.
+func (p *pageContext) Navigation() []page {
+	var listed []page
+	for _, pg := range pages {
+		if p.Can(pg.operations...) {
+			listed = append(listed, pg)
+		}
+	}
+	return listed
+}
