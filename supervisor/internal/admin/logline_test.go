@@ -49,7 +49,7 @@ func TestAllThatIsRecordedIsShown(t *testing.T) {
 	hidden := map[string]string{
 		"Receipt.Final":       "the log has final receipts only",
 		"Receipt.Salt":        "who knows it can guess the leaf of the tree",
-		"Receipt.RequestHash": bodies, "Receipt.AnswerHash": bodies,
+		"Receipt.RequestHash": bodies, "Receipt.ResponseHash": bodies,
 		"Receipt.Claim": held, "Receipt.Interval": held, "Receipt.HeldMS": held, "Receipt.Profile": held,
 	}
 	text := func(r *receipt.Record) string {

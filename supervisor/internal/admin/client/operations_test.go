@@ -109,7 +109,7 @@ func TestEveryOperationHasExactlyOneMethod(t *testing.T) {
 	}
 
 	for method, fn := range reflect.ValueOf(newClient(t, mux)).Methods() {
-		if method.Name == "LastAddr" || method.Name == "Do" {
+		if method.Name == "LastAddr" {
 			continue
 		}
 		currentMethod = method.Name
