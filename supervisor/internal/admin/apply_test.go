@@ -1,7 +1,7 @@
 package admin_test
 
 import (
-	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -10,207 +10,238 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// TestPruneStaysInside: an owner's file replaces what the owner may write in the
-// tenants that it names, and nothing else.
-func TestPruneStaysInside(t *testing.T) {
-	o := newOffice(t)
-	o.must(200, nil, admintest.Token, "POST", "/apply", wire.Apply{Objects: o.objects(
-		"kind: Route\nmetadata: {name: all}\nspec: {targets: [{provider: open, model: m}]}\n---\nkind: Provider\nmetadata: {name: open}\nspec: {adapter: openai, base_url: \"https://up.example/v1\"}\n")})
-	o.desk.people["twice"] = somebody("twice", nil, map[bulkhead.TenantID]access.Role{"acme": access.Owner, "globex": access.Owner})
-	o.must(200, nil, admintest.Token, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot"})
-	project := "kind: Project\nmetadata: {name: web, tenant: acme}\nspec: {environments: {prod: {}, test: {}, sandbox: {}}}\n"
-	for who, want := range map[string]string{
-		"twice": "Provider/main Route/fast ServiceAccount/bot",
-		"owner": "Provider/main Route/fast ServiceAccount/bot",
-	} {
-		var plan wire.Applied
-		o.must(200, &plan, who, "POST", "/apply", wire.Apply{Objects: o.objects(project), Prune: true, DryRun: true})
-		if got := refs(plan.Pruned); got != want || len(plan.Unchanged) != 1 {
-			t.Errorf("%s prunes %q, want %q", who, got, want)
+// formatRefs returns the sorted "KIND/NAME" of each reference, separated by spaces.
+func formatRefs(refs []manifest.Ref) string {
+	var names []string
+	for _, ref := range refs {
+		names = append(names, string(ref.Kind)+"/"+ref.Name)
+	}
+	slices.Sort(names)
+	return strings.Join(names, " ")
+}
+
+func TestApplyCreatesUpdatesAndPrunesObjects(t *testing.T) {
+	f := newFixture(t)
+	plan := f.applyRequest(wire.Apply{Objects: f.parse(acmeManifest), DryRun: true})
+	if len(plan.Created) != 5 || !plan.DryRun || f.view().Index() != 0 {
+		t.Fatalf("dry run: %+v at index %d", plan, f.view().Index())
+	}
+
+	if applied := f.apply(acmeManifest); len(applied.Created) != 5 {
+		t.Fatalf("first apply: %+v", applied)
+	}
+	f.checkAwaited("acme")
+
+	// The credential is sealed again, so its ciphertext differs although it is unchanged.
+	index := f.view().Index()
+	if applied := f.apply(acmeManifest); len(applied.Unchanged) != 5 || !applied.Empty() || f.view().Index() != index {
+		t.Errorf("repeated apply: %+v", applied)
+	}
+
+	applied := f.apply(strings.ReplaceAll(acmeManifest, "model: tiny", "model: big"))
+	if len(applied.Updated) != 1 || len(applied.Unchanged) != 4 {
+		t.Errorf("apply with a changed route: %+v", applied)
+	}
+
+	tenantOnly, _, _ := strings.Cut(acmeManifest, "---")
+	applied = f.applyRequest(wire.Apply{Objects: f.parse(tenantOnly), Prune: true})
+	if len(applied.Pruned) != 4 || len(f.view().Objects(manifest.KindRoute)) != 0 {
+		t.Errorf("apply with pruning: %+v", applied)
+	}
+}
+
+func TestOneInvalidObjectRejectsTheWholeApply(t *testing.T) {
+	f := newFixture(t)
+	replaced := func(old, replacement string) []manifest.Object {
+		return f.parse(strings.Replace(acmeManifest, old, replacement, 1))
+	}
+	withCredential := func(sealed []byte) []manifest.Object {
+		objects := f.parse(acmeManifest)
+		objects[3].Spec.(*manifest.Provider).Credential.Sealed = sealed
+		return objects
+	}
+	corrupt := f.sealCredential("acme", "main")
+	corrupt[40] ^= 1
+	negativeLimit := f.parse(acmeManifest)
+	negativeLimit[0].Spec.(*manifest.Tenant).Limits = &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(-1))}}
+	const privateRule = "---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: alertmanager, url: \"http://10.0.0.1:9093\"}\n"
+
+	tests := []struct {
+		name    string
+		objects []manifest.Object
+		want    string
+	}{
+		{"dangling reference", replaced("provider: main", "provider: other"), "Route acme/org/fast: spec.targets[0].provider"},
+		{"unknown time zone", replaced("Europe/Berlin", "Europe/Berlim"), "there is no time zone"},
+		{"corrupt credential", withCredential(corrupt), "Provider acme/main: spec.credential"},
+		{"credential of another tenant", withCredential(f.sealCredential("globex", "main")), "Provider acme/main: spec.credential"},
+		{"unsealed credential", withCredential(nil), "is not sealed to this cluster"},
+		{"negative limit", negativeLimit, "must not be negative"},
+		{"private webhook", f.parse(acmeManifest + privateRule), "AlertRule w: spec.url"},
+		{"duplicate object", append(f.parse(acmeManifest), f.parse(acmeManifest)[0]), "is defined more than once"},
+	}
+	for _, tt := range tests {
+		resp := f.do("POST", "/apply", wire.Apply{Objects: tt.objects})
+		if resp.status != 422 || !strings.Contains(resp.body, tt.want) {
+			t.Errorf("%s: got %v, want status 422 with %q", tt.name, resp, tt.want)
 		}
 	}
-	var plan wire.Applied
-	account := "kind: ServiceAccount\nmetadata: {name: new, tenant: acme, project: web}\nspec: {owner: dev@bank.example}\n"
-	o.must(200, &plan, "power", "POST", "/apply", wire.Apply{Objects: o.objects(account), Prune: true, DryRun: true})
-	if got := refs(plan.Pruned); got != "ServiceAccount/bot" {
-		t.Errorf("a power user prunes %q", got)
+	if f.view().Index() != 0 {
+		t.Error("a rejected apply reached the state machine")
 	}
-	for _, who := range []string{"owner", "power", "twice"} {
-		if w := o.ask(who, "POST", "/apply", wire.Apply{Prune: true}); w.Code != 403 {
-			t.Errorf("%s prunes by an empty file: %d %s", who, w.Code, w.Body)
+}
+
+func TestApplyRejectsMalformedBodies(t *testing.T) {
+	f := newFixture(t)
+	tests := []struct {
+		name   string
+		status int
+		body   string
+	}{
+		{"invalid JSON", 400, `{`},
+		{"too large", 413, `{"objects": ["` + strings.Repeat("x", 3<<20) + `"]}`},
+		{"unknown field", 422, `{"objects": [], "pruned": true}`},
+		{"unknown spec field", 422, `{"objects": [{"kind": "Tenant", "name": "a", "tenant_spec": {"owner": "a@b", "limit": {}}}]}`},
+		{"missing kind", 422, `{"objects": [{"name": "a"}]}`},
+		{"Cyrillic letter in name", 422, `{"objects": [{"kind": "Tenant", "name": "аcme", "tenant_spec": {"owner": "a@b"}}]}`},
+		{"fractional limit", 422, `{"objects": [{"kind": "Tenant", "name": "a", "tenant_spec":
+			{"owner": "a@b", "limits": {"burst": 1.5, "requests_per_minute": 1}}}]}`},
+		{"overflowing price", 422, `{"objects": [{"kind": "PriceBook", "name": "default", "price_book_spec":
+			{"currency": "USD", "prices": [{"provider": "a", "model": "m", "per": 1, "input": "1e30", "output": "0"}]}}]}`},
+	}
+	for _, tt := range tests {
+		if resp := f.do("POST", "/apply", tt.body); resp.status != tt.status {
+			t.Errorf("%s: got %v, want status %d", tt.name, resp, tt.status)
 		}
 	}
-	o.must(403, nil, "both", "POST", "/apply", wire.Apply{Objects: o.objects(project + "---\nkind: Project\nmetadata: {name: shop, tenant: globex}\nspec: {environments: {prod: {}}}\n")})
-}
-
-// TestApplyTellsNobodyWhatIsThere: whoever may not read an object, or its credential, does not learn by
-// applying it again that it is the same.
-func TestApplyTellsNobodyWhatIsThere(t *testing.T) {
-	o := newOffice(t)
-	house := "kind: Policy\nmetadata: {name: house}\nspec: {models: [tiny]}\n"
-	o.must(200, nil, "padmin", "POST", "/apply", wire.Apply{Objects: o.objects(house)})
-	account := "kind: ServiceAccount\nmetadata: {name: bot, tenant: acme, project: web}\nspec: {owner: dev@bank.example}\n---\n"
-	o.must(403, nil, "owner", "POST", "/apply", wire.Apply{Objects: o.objects(account + house), DryRun: true})
-	main := o.objects("kind: Provider\nmetadata: {name: main, tenant: acme}\nspec: {adapter: openai, base_url: \"https://upstream.example/v1\"}\n")
-	o.must(200, nil, "power", "POST", "/apply", wire.Apply{Objects: main, DryRun: true})
-	main[0].Spec = main[0].Spec.(manifest.CredentialHolder).WithSecret(&manifest.Credential{Sealed: []byte("sealed")})
-	if _, err := o.Cluster.Propose(t.Context(), &command.Apply{Upsert: main}); err != nil {
-		t.Fatal(err)
+	if f.view().Index() != 0 {
+		t.Error("a rejected apply reached the state machine")
 	}
-	o.must(403, nil, "power", "POST", "/apply", wire.Apply{Objects: main, DryRun: true})
 }
 
-// TestApplyAsksFirst: what deletes objects is only shown to those who want to be asked.
-func TestApplyAsksFirst(t *testing.T) {
-	o := newOffice(t)
-	claim := manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: "acme", Name: "cpu"}
-	rest := strings.Replace(company, "kind: SliceClaim\nmetadata: {name: cpu, tenant: acme}\nspec: {cpu: 1}\n---\n", "", 1)
-	for _, ask := range []bool{true, false} {
-		var plan wire.Applied
-		o.must(200, &plan, "padmin", "POST", "/apply", wire.Apply{Objects: o.objects(rest), Prune: true, DryRunIfDestructive: ask})
-		if _, _, there := o.Cluster.State().View().Object(claim); there != ask || plan.DryRun != ask || refs(plan.Pruned) != "SliceClaim/cpu" {
-			t.Errorf("ask %v: %+v, the object is there: %v", ask, plan, there)
+func TestPruneDeletesOnlyWritableObjectsOfTheNamedTenants(t *testing.T) {
+	const (
+		ownerOfBoth = "owner-of-both"
+		project     = "kind: Project\nmetadata: {name: web, tenant: acme}\nspec: {environments: {prod: {}, test: {}, sandbox: {}}}\n"
+		account     = "kind: ServiceAccount\nmetadata: {name: new, tenant: acme, project: web}\nspec: {owner: dev@bank.example}\n"
+	)
+	f := newBankFixture(t)
+	f.users.add(ownerOfBoth, tenantRoles{"acme": access.Owner, "globex": access.Owner})
+	f.apply("kind: Provider\nmetadata: {name: shared}\nspec: {adapter: openai, base_url: \"https://up.example/v1\"}\n")
+	f.apply("kind: Route\nmetadata: {name: all}\nspec: {targets: [{provider: shared, model: m}]}\n")
+	f.expect(200, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot"})
+
+	tests := []struct{ token, yaml, wantPruned, wantUnchanged string }{
+		{owner, project, "Provider/main Route/fast ServiceAccount/bot", "Project/web"},
+		{ownerOfBoth, project, "Provider/main Route/fast ServiceAccount/bot", "Project/web"},
+		{powerUser, account, "ServiceAccount/bot", ""},
+	}
+	for _, tt := range tests {
+		plan := f.as(tt.token).applyRequest(wire.Apply{Objects: f.parse(tt.yaml), Prune: true, DryRun: true})
+		if formatRefs(plan.Pruned) != tt.wantPruned || formatRefs(plan.Unchanged) != tt.wantUnchanged {
+			t.Errorf("%s prunes %v and keeps %v, want %q and %q", tt.token, plan.Pruned, plan.Unchanged, tt.wantPruned, tt.wantUnchanged)
 		}
+		f.as(tt.token).expect(403, "POST", "/apply", wire.Apply{Prune: true}) // An empty manifest names no tenant.
 	}
+
+	const globexProject = "---\nkind: Project\nmetadata: {name: shop, tenant: globex}\nspec: {environments: {prod: {}}}\n"
+	f.as(twoTenants).expectApply(200, project)
+	f.as(twoTenants).expectApply(403, project+globexProject)
 }
 
-func refs(list []manifest.Ref) string {
-	var out []string
-	for _, r := range list {
-		out = append(out, string(r.Kind)+"/"+r.Name)
-	}
-	slices.Sort(out)
-	return strings.Join(out, " ")
+// The result "unchanged" would confirm a guess at an object or a credential that the caller may not read.
+func TestApplyDoesNotConfirmUnreadableContent(t *testing.T) {
+	const (
+		policy  = "kind: Policy\nmetadata: {name: house}\nspec: {models: [tiny]}\n"
+		account = "kind: ServiceAccount\nmetadata: {name: bot, tenant: acme, project: web}\nspec: {owner: dev@bank.example}\n---\n"
+	)
+	f := newBankFixture(t)
+	f.apply(policy)
+	f.as(owner).expect(403, "POST", "/apply", wire.Apply{Objects: f.parse(account + policy), DryRun: true})
+
+	provider := f.parse(`{kind: Provider, metadata: {name: main, tenant: acme},
+  spec: {adapter: openai, base_url: "https://upstream.example/v1"}}`)
+	f.as(powerUser).expect(200, "POST", "/apply", wire.Apply{Objects: provider, DryRun: true})
+
+	provider[0].Spec = provider[0].Spec.(manifest.CredentialHolder).WithSecret(&manifest.Credential{Sealed: []byte("sealed")})
+	f.propose(&command.Apply{Upsert: provider})
+	f.as(powerUser).expect(403, "POST", "/apply", wire.Apply{Objects: provider, DryRun: true})
 }
 
-// TestApplyIsToldToEachTenant: a file over two tenants and the platform puts into
-// each log what is that log's, with before and after and without secrets.
-func TestApplyIsToldToEachTenant(t *testing.T) {
-	f := start(t)
-	f.apply(strings.ReplaceAll(desired, "upstream.example", "old.example"))
-	f.AuditRecorder.TakeEvents()
-	f.apply(desired + "---\nkind: Tenant\nmetadata: {name: globex}\nspec: {owner: g@globex.example, cost_center: C}\n---\nkind: PriceBook\nmetadata: {name: default}\nspec: {currency: USD, prices: []}\n")
-	said := map[string]audit.Event{}
-	for _, e := range f.AuditRecorder.TakeEvents() {
-		said[e.Log+" "+string(e.Phase)] = e.Event
-		raw, _ := json.Marshal(e)
-		if strings.Contains(string(raw), canary) || strings.Contains(string(raw), "sealed") {
-			t.Errorf("a secret on record: %s", raw)
-		}
-	}
-	if len(said) != 6 {
-		t.Fatalf("events: %+v", said)
-	}
-	acme, globex, all := said["tenant/acme intent"], said["tenant/globex intent"], said["platform intent"]
-	if !strings.Contains(string(acme.Before), "old.example") || !strings.Contains(string(acme.After), "upstream.example") || strings.Contains(string(acme.After), "globex") {
-		t.Errorf("acme: %s -> %s", acme.Before, acme.After)
-	}
-	if strings.Contains(string(globex.After), "acme") || !strings.Contains(string(globex.After), "g@globex.example") || string(globex.Before) != `{"objects":[]}` {
-		t.Errorf("globex: %s -> %s", globex.Before, globex.After)
-	}
-	if globex.Object != "Tenant globex" || !strings.Contains(acme.Object, "Provider acme/main") || strings.Contains(acme.Object, "globex") || !strings.Contains(all.Object, "PriceBook default") {
-		t.Errorf("objects: %q, %q, %q", acme.Object, globex.Object, all.Object)
-	}
-	if !strings.Contains(string(all.After), "PriceBook") || acme.Op != all.Op || acme.Op != said["tenant/acme outcome"].Op || acme.Op == "" || acme.Node != "n1" {
-		t.Errorf("platform: %+v", all)
-	}
-}
-
-// TestLargeApplyIsBrief: an event is bounded; what does not fit is named and
-// hashed.
-func TestLargeApplyIsBrief(t *testing.T) {
-	f := start(t)
-	f.apply(desired)
-	f.AuditRecorder.TakeEvents()
-	var b strings.Builder
-	for i := range 90 {
-		b.WriteString("---\nkind: Route\nmetadata: {name: r" + strings.Repeat("x", 40) + string(rune('a'+i%26)) + string(rune('a'+i/26)) + ", tenant: acme}\nspec: {targets: [")
-		for range 8 {
-			b.WriteString("{provider: main, model: " + strings.Repeat("m", 50) + "},")
-		}
-		b.WriteString("]}\n")
-	}
-	f.apply(strings.TrimPrefix(b.String(), "---\n"))
-	for _, e := range f.AuditRecorder.TakeEvents() {
-		if len(e.After) > audit.MaxDetail || len(e.Before) > audit.MaxDetail {
-			t.Errorf("%s: %d bytes", e.Phase, len(e.After))
-		}
-		if e.Phase == audit.Intent && (!strings.Contains(string(e.After), `"sha256"`) || !strings.Contains(string(e.After), `"count":90`)) {
-			t.Errorf("after: %.300s", e.After)
-		}
-	}
-}
-
-// TestPrivateAddressesAreThePlatforms: a tenant's owner opens no way into the
-// private network, and keeps the one that an administrator opened.
-func TestPrivateAddressesAreThePlatforms(t *testing.T) {
-	o := newOffice(t)
-	provider := func(url, private string) wire.Apply {
-		return wire.Apply{Objects: o.objects("kind: Provider\nmetadata: {name: lan, tenant: acme}\nspec: {adapter: openai, base_url: \"" + url + "\"" + private + "}\n")}
-	}
-	const open = ", allow_private: true"
-	o.must(200, nil, "owner", "POST", "/apply", provider("http://10.0.0.1/v1", ""))
-	o.must(403, nil, "owner", "POST", "/apply", provider("http://10.0.0.1/v1", open))
-	o.must(200, nil, "padmin", "POST", "/apply", provider("http://10.0.0.1/v1", open))
-	o.must(200, nil, "owner", "POST", "/apply", provider("http://10.0.0.1/v1", open+", timeout: 60s"))
-	o.must(403, nil, "owner", "POST", "/apply", provider("http://10.0.0.1/v1", open+", hosting: own"))
-	o.must(200, nil, "padmin", "POST", "/apply", provider("http://10.0.0.1/v1", ", hosting: own"))
-	o.must(200, nil, "owner", "POST", "/apply", provider("http://10.0.0.1/v1", ", hosting: own"))
-	o.must(403, nil, "owner", "POST", "/apply", provider("http://10.0.0.2/v1", ", hosting: own"))
-	o.must(403, nil, "owner", "POST", "/apply", provider("http://10.0.0.1/v1", open+", hosting: own"))
-	o.must(200, nil, "padmin", "POST", "/apply", provider("http://10.0.0.1/v1", open+", hosting: own"))
-	o.must(403, nil, "owner", "POST", "/apply", provider("http://10.0.0.2/v1", open))
-	o.must(200, nil, "owner", "POST", "/apply", provider("http://10.0.0.2/v1", ""))
-	o.must(403, nil, "owner", "POST", "/apply", provider("http://10.0.0.1/v1", open))
-}
-
-// TestNamesOfWritesAreOnesOwn: the same Idempotency-Key of two people is two
-// writes, of one person one.
-func TestNamesOfWritesAreOnesOwn(t *testing.T) {
-	o := newOffice(t)
-	name := []string{wire.HeaderIdempotencyKey, "deploy-2026"}
-	body := func(tenant, project string) wire.CreateKey {
-		return wire.CreateKey{Tenant: bulkhead.TenantID(tenant), Project: project, Env: "prod", ServiceAccount: "bot"}
-	}
-	var a, b wire.KeyCreated
-	o.must(201, &a, "owner", "POST", "/keys", body("acme", "web"), name...)
-	o.must(201, &b, "other", "POST", "/keys", body("globex", "shop"), name...)
-	if a.ID == b.ID || a.Key == b.Key {
-		t.Errorf("%+v and %+v", a, b)
-	}
-	o.must(409, nil, "owner", "POST", "/keys", body("acme", "web"), name...)
-	o.must(200, nil, "padmin", "PUT", "/plugins/x", "\x7fELF", name...)
-}
-
-// TestUnchangedNeedsNoRight: an owner applies what `get all` printed, the Tenant included, and
-// learns nothing of what it may not read.
-func TestUnchangedNeedsNoRight(t *testing.T) {
-	o := newOffice(t)
+// An owner must be able to apply the output of "bulkhead get all", which includes the Tenant itself.
+func TestUnchangedObjectsNeedNoWritePermission(t *testing.T) {
+	f := newBankFixture(t).as(owner)
 	var list wire.Objects
-	o.must(200, &list, "owner", "GET", "/objects", nil)
-	var done wire.Applied
-	o.must(200, &done, "owner", "POST", "/apply", wire.Apply{Objects: list.Objects})
-	if len(done.Unchanged) != len(list.Objects) || !strings.Contains(refs(done.Unchanged), "Tenant/acme") {
-		t.Errorf("unchanged %v", done.Unchanged)
+	f.get("/objects").decode(&list)
+
+	applied := f.applyRequest(wire.Apply{Objects: list.Objects})
+	if len(applied.Unchanged) != len(list.Objects) || !strings.Contains(formatRefs(applied.Unchanged), "Tenant/acme") {
+		t.Errorf("unchanged objects = %v, want all, including the tenant", applied.Unchanged)
 	}
-	for i, object := range list.Objects {
+
+	for _, object := range list.Objects {
 		if tenant, ok := object.Spec.(*manifest.Tenant); ok {
-			other := *tenant
-			other.CostCenter = "CC-other"
-			list.Objects[i].Spec = &other
+			tenant.CostCenter = "CC-other"
 		}
 	}
-	o.must(403, nil, "owner", "POST", "/apply", wire.Apply{Objects: list.Objects})
+	f.expect(403, "POST", "/apply", wire.Apply{Objects: list.Objects})
 }
 
-func TestChangedInstructionsNeedAnotherVersion(t *testing.T) {
-	o := newOffice(t)
-	for _, step := range []struct {
+func TestDryRunIfDestructiveDeletesNothing(t *testing.T) {
+	f := newBankFixture(t)
+	claim := manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: "acme", Name: "cpu"}
+	objects := slices.DeleteFunc(f.parse(bankManifest), func(object manifest.Object) bool { return object.Ref == claim })
+
+	for _, dryRunIfDestructive := range []bool{true, false} {
+		plan := f.applyRequest(wire.Apply{Objects: objects, Prune: true, DryRunIfDestructive: dryRunIfDestructive})
+		_, _, exists := f.view().Object(claim)
+		if exists != dryRunIfDestructive || plan.DryRun != dryRunIfDestructive || formatRefs(plan.Pruned) != "SliceClaim/cpu" {
+			t.Errorf("DryRunIfDestructive=%t: got %+v; the claim exists: %t", dryRunIfDestructive, plan, exists)
+		}
+	}
+}
+
+// A tenant owner can keep the access to a private address that an administrator has allowed, but can neither
+// allow it nor move it to another address.
+func TestOnlyPlatformAdminAllowsPrivateAddresses(t *testing.T) {
+	f := newBankFixture(t)
+	steps := []struct {
+		token, host, fields string
+		status              int
+	}{
+		{owner, "10.0.0.1", "", 200},
+		{owner, "10.0.0.1", ", allow_private: true", 403},
+		{platformAdmin, "10.0.0.1", ", allow_private: true", 200},
+		{owner, "10.0.0.1", ", allow_private: true, timeout: 60s", 200},
+		{owner, "10.0.0.1", ", allow_private: true, hosting: own", 403},
+		{platformAdmin, "10.0.0.1", ", hosting: own", 200},
+		{owner, "10.0.0.1", ", hosting: own", 200},
+		{owner, "10.0.0.2", ", hosting: own", 403},
+		{owner, "10.0.0.1", ", allow_private: true, hosting: own", 403},
+		{platformAdmin, "10.0.0.1", ", allow_private: true, hosting: own", 200},
+		{owner, "10.0.0.2", ", allow_private: true", 403},
+		{owner, "10.0.0.2", "", 200},
+		{owner, "10.0.0.1", ", allow_private: true", 403},
+	}
+	const provider = "kind: Provider\nmetadata: {name: lan, tenant: acme}\nspec: {adapter: openai, base_url: \"http://%s/v1\"%s}\n"
+	for i, step := range steps {
+		objects := f.parse(fmt.Sprintf(provider, step.host, step.fields))
+		if resp := f.as(step.token).do("POST", "/apply", wire.Apply{Objects: objects}); resp.status != step.status {
+			t.Fatalf("step %d, %+v: got %v", i, step, resp)
+		}
+	}
+
+	const rule = "kind: AlertRule\nmetadata: {name: w, tenant: acme}\nspec: {format: slack, url: \"http://10.0.0.1\", allow_private: true}\n"
+	f.as(owner).expectApply(403, rule)
+}
+
+func TestChangedInstructionsRequireANewVersion(t *testing.T) {
+	f := newBankFixture(t).as(owner)
+	steps := []struct {
 		spec   string
 		status int
 	}{
@@ -220,8 +251,77 @@ func TestChangedInstructionsNeedAnotherVersion(t *testing.T) {
 		{"version: 3, text: Cite., terms: {client: Mandant}", 422},
 		{"version: 4, text: Guess.", 200},
 		{"version: 3, text: Cite.", 200}, // a rollback
-	} {
-		objects := o.objects("kind: Instructions\nmetadata: {name: style, tenant: acme, project: web}\nspec: {" + step.spec + "}\n")
-		o.must(step.status, nil, "owner", "POST", "/apply", wire.Apply{Objects: objects})
+	}
+	for _, step := range steps {
+		f.expectApply(step.status, "kind: Instructions\nmetadata: {name: style, tenant: acme, project: web}\nspec: {"+step.spec+"}\n")
+	}
+}
+
+func TestApplyRecordsInEachAuditLogOnlyItsOwnChanges(t *testing.T) {
+	f := newFixture(t)
+	f.apply(strings.ReplaceAll(acmeManifest, "upstream.example", "old.example"))
+	f.resetRecords()
+	f.apply(acmeManifest + `---
+kind: Tenant
+metadata: {name: globex}
+spec: {owner: g@globex.example, cost_center: C}
+---
+kind: PriceBook
+metadata: {name: default}
+spec: {currency: USD, prices: []}
+`)
+
+	events := map[string]audit.Event{}
+	for _, event := range f.AuditRecorder.TakeEvents() {
+		events[event.Log+" "+string(event.Phase)] = event.Event
+		if text := toJSON(t, event); strings.Contains(text, providerSecret) || strings.Contains(text, "sealed") {
+			t.Errorf("an event contains a secret: %s", text)
+		}
+	}
+	if len(events) != 6 {
+		t.Fatalf("got events %+v, want an intent and an outcome in each of three logs", events)
+	}
+
+	acme, globex := events["tenant/acme intent"], events["tenant/globex intent"]
+	platform := events["platform intent"]
+	tests := []struct{ name, got, want, foreign string }{
+		{"acme's object", acme.Object, "Provider acme/main", "globex"},
+		{"acme's old value", string(acme.Before), "old.example", "globex"},
+		{"acme's new value", string(acme.After), "upstream.example", "globex"},
+		{"globex's object", globex.Object, "Tenant globex", "acme"},
+		{"globex's old value", string(globex.Before), `{"objects":[]}`, "acme"},
+		{"globex's new value", string(globex.After), "g@globex.example", "acme"},
+		{"the platform's object", platform.Object, "PriceBook default", "old.example"},
+		{"the platform's new value", string(platform.After), "PriceBook", "old.example"},
+	}
+	for _, tt := range tests {
+		if !strings.Contains(tt.got, tt.want) || strings.Contains(tt.got, tt.foreign) {
+			t.Errorf("%s is %s, want it to contain %q but not %q", tt.name, tt.got, tt.want, tt.foreign)
+		}
+	}
+	if acme.Op == "" || acme.Op != platform.Op || acme.Op != events["tenant/acme outcome"].Op || acme.Node != "n1" {
+		t.Errorf("the events do not share an operation ID and a node: %+v", events)
+	}
+}
+
+func TestLargeApplyIsAuditedAsNamesAndHashes(t *testing.T) {
+	f := newAcmeFixture(t)
+	targets := strings.Repeat("{provider: main, model: "+strings.Repeat("m", 50)+"},", 8)
+	var routes []string
+	for i := range 90 {
+		name := fmt.Sprintf("%s%d", strings.Repeat("r", 40), i)
+		routes = append(routes, fmt.Sprintf("kind: Route\nmetadata: {name: %s, tenant: acme}\nspec: {targets: [%s]}\n", name, targets))
+	}
+	f.apply(strings.Join(routes, "---\n"))
+
+	for _, event := range f.AuditRecorder.TakeEvents() {
+		if len(event.Before) > audit.MaxDetail || len(event.After) > audit.MaxDetail {
+			t.Errorf("the %s has values of %d and %d bytes", event.Phase, len(event.Before), len(event.After))
+		}
+		after := string(event.After)
+		isSummary := strings.Contains(after, `"sha256"`) && strings.Contains(after, `"count":90`)
+		if event.Phase == audit.Intent && !isSummary {
+			t.Errorf("the intent's new value is not a summary: %.300s", after)
+		}
 	}
 }

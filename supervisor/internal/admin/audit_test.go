@@ -1,10 +1,9 @@
 package admin_test
 
 import (
-	"bytes"
+	"context"
 	"encoding/json"
-	"io"
-	"net/http"
+	"errors"
 	"strings"
 	"testing"
 
@@ -15,75 +14,167 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-func askAudit(t *testing.T, f *admintest.Fixture, path string) (int, []byte) {
+// newAuditedFixture starts an API with a real audit log, and returns the key that verifies its checkpoints.
+func newAuditedFixture(t *testing.T) (f *fixture, verifierKey string) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.URL+"/admin/v1"+path, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	req.Header.Set("Authorization", "Bearer "+admintest.Token)
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return resp.StatusCode, body
+	f = &fixture{t: t, header: defaultHeader()}
+	f.Fixture, verifierKey = admintest.NewAudited(t)
+	return f, verifierKey
 }
 
-// TestAuditRoutes: what is done through the API is read, verified and exported
-// through it, and each of these is an event too.
-func TestAuditRoutes(t *testing.T) {
-	f, key := admintest.NewAudited(t)
+func splitLines(text string) []string { return strings.Split(strings.TrimSpace(text), "\n") }
+
+func TestAuditLogAccessIsItselfAudited(t *testing.T) {
+	f, verifierKey := newAuditedFixture(t)
 	for range 3 {
-		if status, body := askAudit(t, f, "/keys"); status != http.StatusOK {
-			t.Fatal(status, string(body))
+		f.get("/keys")
+	}
+
+	lines := splitLines(f.get("/audit?action=list-keys").body)
+	if len(lines) != 3 {
+		t.Fatalf("got records %q, want 3", lines)
+	}
+	for _, line := range lines {
+		record, err := audit.ReadRecord([]byte(line))
+		if err != nil || record.Action != "list-keys" || record.Log != audit.Platform || record.Result != audit.Done {
+			t.Errorf("record = %+v, %v", record, err)
 		}
 	}
-	status, body := askAudit(t, f, "/audit?action=list-keys")
-	if lines := bytes.Count(body, []byte("\n")); status != http.StatusOK || lines != 3 {
-		t.Fatalf("%d: %s", status, body)
+
+	lines = splitLines(f.get("/audit/verify").body)
+	var summary wire.AuditVerifySummary
+	requireNoError(t, json.Unmarshal([]byte(lines[len(lines)-1]), &summary))
+	if !summary.End || !summary.OK || summary.Logs != len(lines)-1 {
+		t.Errorf("verification: %q", lines)
 	}
-	for line := range bytes.Lines(body) {
-		r, err := audit.ReadRecord(bytes.TrimSuffix(line, []byte("\n")))
-		if err != nil || r.Action != "list-keys" || r.Log != audit.Platform || r.Result != audit.Done {
-			t.Fatalf("%v %+v", err, r)
-		}
+
+	verifier, err := note.NewVerifier(verifierKey)
+	requireNoError(t, err)
+	report, err := auditlog.VerifyBundle(strings.NewReader(f.get("/audit/export?log=platform").body), verifier)
+	if err != nil || report.Log != audit.Platform || report.Records < 4 {
+		t.Errorf("verification of the export = %+v, %v", report, err)
 	}
-	status, body = askAudit(t, f, "/audit/verify")
-	lines := strings.Split(strings.TrimSpace(string(body)), "\n")
-	var end wire.AuditVerifySummary
-	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &end); err != nil || status != http.StatusOK || !end.End || !end.OK || end.Logs != len(lines)-1 {
-		t.Fatalf("%d: %s", status, body)
-	}
-	v, err := note.NewVerifier(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if status, body = askAudit(t, f, "/audit/export?log=platform"); status != http.StatusOK {
-		t.Fatalf("%d: %s", status, body)
-	}
-	if r, err := auditlog.VerifyBundle(bytes.NewReader(body), v); err != nil || r.Log != audit.Platform || r.Records < 4 {
-		t.Fatal(r, err)
-	}
-	if status, body = askAudit(t, f, "/audit/key"); status != http.StatusOK || !strings.Contains(string(body), strings.Split(key, "+")[1]) {
-		t.Fatalf("%d: %s", status, body)
-	}
-	_, body = askAudit(t, f, "/audit")
+
+	keyHash := strings.Split(verifierKey, "+")[1]
+	f.get("/audit/key").mustContain(keyHash)
+
+	all := f.get("/audit")
 	for _, action := range []string{"audit", "verify-audit", "export-audit", "audit-key"} {
-		if !bytes.Contains(body, []byte(`"action":"`+action+`"`)) {
-			t.Errorf("%s is no event", action)
-		}
+		all.mustContain(`"action":"` + action + `"`)
 	}
-	for path, want := range map[string]int{
-		"/audit?tenant=nobody": 404, "/audit?log=tenant/nobody": 404, "/audit?log=../x": 422, "/audit?log=platform&tenant=acme": 422,
-		"/audit/export?tenant=nobody": 404, "/audit/verify?log=x": 422, "/audit?result=maybe": 422, "/audit?limit=0": 422, "/audit?tenant=A%2f..": 404,
+}
+
+func TestInvalidAuditQueriesAreRejected(t *testing.T) {
+	f, _ := newAuditedFixture(t)
+	for path, status := range map[string]int{
+		"/audit?tenant=ghost":             404,
+		"/audit?tenant=A%2f..":            404,
+		"/audit?log=tenant/ghost":         404,
+		"/audit/export?tenant=ghost":      404,
+		"/audit?log=../x":                 422,
+		"/audit?log=platform&tenant=acme": 422,
+		"/audit/verify?log=x":             422,
+		"/audit?result=maybe":             422,
+		"/audit?limit=0":                  422,
 	} {
-		if got, body := askAudit(t, f, path); got != want {
-			t.Errorf("%s: %d, want %d: %s", path, got, want, body)
+		f.expect(status, "GET", path, nil)
+	}
+}
+
+func TestListOverSeveralTenantsIsRecordedInEachOfTheirLogs(t *testing.T) {
+	f := newBankFixture(t)
+	f.as(twoTenants).get("/objects")
+	f.checkEvents("tenant/acme single list-objects done", "tenant/globex single list-objects done")
+}
+
+func TestDangerousOperationsRequireAReason(t *testing.T) {
+	f := newFixture(t).as(platformAdmin).withReason("  ")
+	f.expect(422, "DELETE", "/cluster/nodes/n3", nil).mustContain(wire.HeaderReason)
+	f.expect(422, "PUT", "/cluster/snapshot", "snapshot").mustContain(wire.HeaderReason)
+	checkMembershipCalls(f)
+	f.checkEvents("platform single remove-node failed", "platform single restore-snapshot failed")
+}
+
+func TestOptionalReasonIsValidatedAndRecorded(t *testing.T) {
+	f := newFixture(t).as(platformAdmin)
+	for name, reason := range map[string]string{
+		"too long":          strings.Repeat("x", 513),
+		"control character": "a\x1b[2Jb",
+		"invalid UTF-8":     "a\xffb",
+	} {
+		if resp := f.withReason(reason).do("GET", "/keys", nil); resp.status != 422 {
+			t.Errorf("%s: got %v, want status 422", name, resp)
 		}
 	}
+
+	f.withReason("annual review").get("/keys")
+	if events := f.AuditRecorder.TakeEvents(); len(events) != 1 || events[0].Reason != "annual review" {
+		t.Errorf("events = %+v, want one with the reason", events)
+	}
+}
+
+func TestAuditedOperationsFailWhileTheAuditLogIsUnavailable(t *testing.T) {
+	f := newBankFixture(t)
+	before := f.stateHash()
+	f.AuditRecorder.Fail(func(audit.Event) error { return errors.New("secret detail") })
+
+	tests := []struct{ token, method, path, body string }{
+		{platformAdmin, "GET", "/keys", ""},
+		{platformAdmin, "GET", "/cluster/snapshot", ""},
+		{platformAdmin, "POST", "/tenants/acme/suspend", ""},
+		{platformAdmin, "POST", "/cluster/tokens", "{}"},
+		{owner, "GET", "/logs?tenant=acme", ""},
+		{owner, "POST", "/keys/{prod-key}/revoke", ""},
+		{noRole, "GET", "/keys", ""},
+		{globexOwner, "GET", "/keys?tenant=acme", ""},
+	}
+	for _, tt := range tests {
+		resp := f.as(tt.token).expect(503, tt.method, tt.path, tt.body)
+		resp.mustContain(`"code":"audit_unavailable"`)
+		if strings.Contains(resp.body, "secret") || resp.header.Get("Retry-After") == "" {
+			t.Errorf("%s %s: got %v with headers %v, want Retry-After and no cause", tt.method, tt.path, resp, resp.header)
+		}
+	}
+	if f.stateHash() != before || len(f.membership.Calls()) != 0 {
+		t.Error("an operation was executed without being audited")
+	}
+	if n := f.Workers.Leases(); n != 0 {
+		t.Errorf("%d workers were not released", n)
+	}
+
+	// Operators need these operations to diagnose the failure.
+	for _, path := range []string{"/status", "/cluster", "/whoami", "/sign-in"} {
+		f.as(platformAdmin).get(path)
+	}
+}
+
+// Withholding the response would lose the new key's secret. The intent without an outcome shows that the
+// result is unknown.
+func TestWriteSucceedsIfOnlyItsOutcomeCannotBeRecorded(t *testing.T) {
+	f := newAcmeFixture(t)
+	f.AuditRecorder.Fail(func(event audit.Event) error {
+		if event.Phase == audit.Outcome {
+			return errors.New("disk full")
+		}
+		return nil
+	})
+
+	key := f.as(owner).createKey(botKey("prod"))
+	if _, ok := f.view().Key(key.ID); !ok || key.Key == "" {
+		t.Errorf("key %s was not stored or not returned", key.ID)
+	}
+	f.checkEvents("tenant/acme intent create-key pending")
+}
+
+func TestOutcomeIsRecordedAfterTheClientDisconnects(t *testing.T) {
+	f := newAcmeFixture(t)
+	ctx, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	f.AuditRecorder.Fail(func(audit.Event) error {
+		disconnect()
+		return nil
+	})
+
+	f.doContext(ctx, "POST", "/tenants/acme/suspend", nil)
+	f.checkEvents("tenant/acme intent suspend-tenant pending", "tenant/acme outcome suspend-tenant done")
 }

@@ -9,172 +9,185 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 )
 
-func member(t *testing.T) (*fixture, *admintest.Membership) {
-	core, log := observer.New(zap.DebugLevel)
-	fleet := admintest.NewMembership()
-	return &fixture{admintest.NewMember(t, zap.New(core), fleet), t, log}, fleet
-}
+// isWait reports whether a call of the fake membership waited for all nodes to apply an index.
+func isWait(call string) bool { return strings.HasPrefix(call, "everywhere ") }
 
-// asked compares what was asked of the fleet, waits left out.
-func asked(t *testing.T, f *admintest.Membership, want ...string) {
-	t.Helper()
-	got := slices.DeleteFunc(f.Calls(), func(c string) bool { return strings.HasPrefix(c, "everywhere") })
-	if !slices.Equal(got, want) {
-		t.Errorf("asked %q, want %q", got, want)
+// checkMembershipCalls compares the calls of the fake membership, except for waits, with want.
+func checkMembershipCalls(f *fixture, want ...string) {
+	f.t.Helper()
+	if got := slices.DeleteFunc(f.membership.Calls(), isWait); !slices.Equal(got, want) {
+		f.t.Errorf("membership calls = %q, want %q", got, want)
 	}
 }
 
-func TestClusterRoutes(t *testing.T) {
-	f, fleet := member(t)
-	var st wire.ClusterStatus
-	f.must(200, &st, "GET", "/admin/v1/cluster", nil)
-	if len(st.Nodes) != 3 || st.Leader != "n1" || st.FailureTolerance != 1 {
-		t.Errorf("%+v", st)
+func stopN3(status *wire.ClusterStatus) { status.Nodes[2].Alive = false }
+
+func TestClusterStatusIsPassedThrough(t *testing.T) {
+	f := newFixture(t)
+	var status wire.ClusterStatus
+	f.get("/cluster").decode(&status)
+	if len(status.Nodes) != 3 || status.Leader != "n1" || status.FailureTolerance != 1 {
+		t.Errorf("status = %+v", status)
 	}
+
+	f.membership.Fail(bulkhead.NewError(bulkhead.CodeClusterUnavailable, "There is no leader."))
+	f.do("GET", "/cluster", nil).mustContain("There is no leader.")
+}
+
+func TestNodeStatusIncludesStateDigestOnRequest(t *testing.T) {
+	f := newAcmeFixture(t)
+	var plain, before, after wire.Status
+	f.get("/status").decode(&plain)
+	f.get("/status?digest=true").decode(&before)
+	f.createKey(botKey("prod"))
+	f.get("/status?digest=true").decode(&after)
+
+	if plain.Digest != "" {
+		t.Errorf("the digest was computed without being requested: %+v", plain)
+	}
+	if len(before.Digest) != 64 || before.Digest == after.Digest || before.Index == after.Index {
+		t.Errorf("status before a write: %+v; after it: %+v", before, after)
+	}
+}
+
+func TestJoinTokenLifetimeHasADefaultAndALimit(t *testing.T) {
+	f := newFixture(t)
 	var token wire.JoinToken
-	raw := f.must(201, &token, "POST", "/admin/v1/cluster/tokens", wire.CreateJoinToken{ExpiresIn: 90})
+	f.expect(201, "POST", "/cluster/tokens", wire.CreateJoinToken{ExpiresIn: 90}).decode(&token)
 	if token.Token == "" {
-		t.Errorf("token: %s", raw)
+		t.Errorf("token = %+v, want a secret", token)
 	}
-	f.must(201, nil, "POST", "/admin/v1/cluster/tokens", wire.CreateJoinToken{})
-	f.must(422, nil, "POST", "/admin/v1/cluster/tokens", wire.CreateJoinToken{ExpiresIn: 1 << 30})
-	asked(t, fleet, "token 1m30s", "token 1h0m0s")
-	var n wire.NodeStatus
-	f.must(200, &n, "POST", "/admin/v1/cluster/nodes/n2/drain", wire.Drain{})
-	if !n.Draining || n.ID != "n2" {
-		t.Errorf("%+v", n)
-	}
-	f.must(200, &n, "POST", "/admin/v1/cluster/nodes/n2/drain", wire.Drain{Off: true})
-	f.must(404, nil, "POST", "/admin/v1/cluster/nodes/n9/drain", wire.Drain{})
-	asked(t, fleet, "draining n2 true", "draining n2 false")
-	f.must(200, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{})
-	f.must(200, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{To: "n3"})
-	f.must(404, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{To: "n9"})
-	fleet.UpdateStatus(func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false })
-	f.must(409, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{To: "n3"})
-	asked(t, fleet, "transfer n2", "transfer n3")
-	fleet.Fail(cluster.ErrUnknownOutcome)
-	f.must(504, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{})
-	fleet.Fail(bulkhead.NewError(bulkhead.CodeClusterUnavailable, "There is no leader."))
-	if _, body := f.ask("GET", "/admin/v1/cluster", nil); !strings.Contains(body, "There is no leader.") {
-		t.Errorf("status without a leader: %s", body)
-	}
+	f.expect(201, "POST", "/cluster/tokens", wire.CreateJoinToken{})
+	f.expect(422, "POST", "/cluster/tokens", wire.CreateJoinToken{ExpiresIn: 1 << 30})
+	checkMembershipCalls(f, "token 1m30s", "token 1h0m0s")
 }
 
-// TestRemoveLeavesTwoLiveVoters: a cluster that the next failure ends is not made
-// on purpose.
-func TestRemoveLeavesTwoLiveVoters(t *testing.T) {
-	for _, c := range []struct {
+func TestDrainingCanBeStartedAndStopped(t *testing.T) {
+	f := newFixture(t)
+	var node wire.NodeStatus
+	f.expect(200, "POST", "/cluster/nodes/n2/drain", wire.Drain{}).decode(&node)
+	if node.ID != "n2" || !node.Draining {
+		t.Errorf("node = %+v, want n2 to be draining", node)
+	}
+	f.expect(200, "POST", "/cluster/nodes/n2/drain", wire.Drain{Off: true})
+	f.expect(404, "POST", "/cluster/nodes/n9/drain", wire.Drain{})
+	checkMembershipCalls(f, "draining n2 true", "draining n2 false")
+}
+
+func TestLeadershipIsTransferredOnlyToLiveMembers(t *testing.T) {
+	f := newFixture(t)
+	f.expect(200, "POST", "/cluster/transfer", wire.Transfer{})
+	f.expect(200, "POST", "/cluster/transfer", wire.Transfer{To: "n3"})
+	f.expect(404, "POST", "/cluster/transfer", wire.Transfer{To: "n9"})
+	f.membership.UpdateStatus(stopN3)
+	f.expect(409, "POST", "/cluster/transfer", wire.Transfer{To: "n3"})
+	checkMembershipCalls(f, "transfer n2", "transfer n3")
+
+	f.membership.Fail(cluster.ErrUnknownOutcome)
+	f.expect(504, "POST", "/cluster/transfer", wire.Transfer{})
+}
+
+func TestRemovingAVoterMustLeaveTwoLiveVoters(t *testing.T) {
+	keepAll := func(*wire.ClusterStatus) {}
+	dropN3 := func(status *wire.ClusterStatus) { status.Nodes = status.Nodes[:2] }
+	demoteN3 := func(status *wire.ClusterStatus) { status.Nodes[2].Voter = false }
+	recoverFromN1 := func(status *wire.ClusterStatus) {
+		for i := 1; i < len(status.Nodes); i++ {
+			status.Nodes[i].Voter = false
+			status.Nodes[i].Alive = false
+		}
+	}
+	tests := []struct {
 		name   string
-		change func(*wire.ClusterStatus)
-		id     string
+		setUp  func(*wire.ClusterStatus)
+		node   string
 		status int
 	}{
-		{"one of three", nil, "n3", 204},
-		{"the dead one", func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false }, "n3", 204},
-		{"a live one beside a dead one", func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false }, "n2", 409},
-		{"one of two", func(st *wire.ClusterStatus) { st.Nodes = st.Nodes[:2] }, "n2", 409},
-		{"beside a learner", func(st *wire.ClusterStatus) { st.Nodes[2].Voter = false }, "n2", 409},
-		{"a learner", func(st *wire.ClusterStatus) { st.Nodes[2].Voter = false }, "n3", 204},
-		{"nobody", nil, "n9", 404},
-		{"a lost one after a recovery", func(st *wire.ClusterStatus) {
-			for i := range st.Nodes[1:] {
-				st.Nodes[1+i].Voter, st.Nodes[1+i].Alive = false, false
+		{"one of three voters", keepAll, "n3", 204},
+		{"the dead voter", stopN3, "n3", 204},
+		{"a live voter while another is dead", stopN3, "n2", 409},
+		{"one of two voters", dropN3, "n2", 409},
+		{"one of two voters with a learner", demoteN3, "n2", 409},
+		{"the learner", demoteN3, "n3", 204},
+		{"an unknown node", keepAll, "n9", 404},
+		{"a lost node after a recovery", recoverFromN1, "n2", 204},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFixture(t)
+			f.membership.UpdateStatus(tt.setUp)
+			f.expect(tt.status, "DELETE", "/cluster/nodes/"+tt.node, nil)
+			if tt.status == 204 {
+				checkMembershipCalls(f, "remove "+tt.node)
+			} else {
+				checkMembershipCalls(f)
 			}
-		}, "n2", 204},
-	} {
-		f, fleet := member(t)
-		if c.change != nil {
-			fleet.UpdateStatus(c.change)
-		}
-		status, body := f.ask("DELETE", "/admin/v1/cluster/nodes/"+c.id, nil)
-		var want []string
-		if c.status == 204 {
-			want = []string{"remove " + c.id}
-		}
-		if status != c.status {
-			t.Errorf("%s: %d %s", c.name, status, body)
-		}
-		asked(t, fleet, want...)
+		})
 	}
 }
 
-// TestRemoveAcceptingLoss: the operator's word reaches the cluster, also for a node
-// whose removal has broken off before.
-func TestRemoveAcceptingLoss(t *testing.T) {
-	f, fleet := member(t)
-	f.must(204, nil, "DELETE", "/admin/v1/cluster/nodes/n3?accept_loss=true", nil)
-	f.must(204, nil, "DELETE", "/admin/v1/cluster/nodes/n9?accept_loss=true", nil)
-	f.must(422, nil, "DELETE", "/admin/v1/cluster/nodes/n3?accept_loss=perhaps", nil)
-	asked(t, fleet, "remove n3 accepting loss", "remove n9 accepting loss")
-	fleet.UpdateStatus(func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false })
-	f.must(409, nil, "DELETE", "/admin/v1/cluster/nodes/n2?accept_loss=true", nil) // votes are another matter
-	asked(t, fleet)
+func TestAcceptLossIsPassedOnButDoesNotOverrideTheVoterCheck(t *testing.T) {
+	f := newFixture(t)
+	f.expect(204, "DELETE", "/cluster/nodes/n3?accept_loss=true", nil)
+	// A node whose earlier removal was interrupted is no longer listed in the status.
+	f.expect(204, "DELETE", "/cluster/nodes/n9?accept_loss=true", nil)
+	f.expect(422, "DELETE", "/cluster/nodes/n3?accept_loss=perhaps", nil)
+	checkMembershipCalls(f, "remove n3 accepting loss", "remove n9 accepting loss")
+
+	f.membership.UpdateStatus(stopN3)
+	f.expect(409, "DELETE", "/cluster/nodes/n2?accept_loss=true", nil)
+	checkMembershipCalls(f)
 }
 
-func TestSnapshotRoutes(t *testing.T) {
-	f, fleet := member(t)
-	if status, body := f.ask("GET", "/admin/v1/cluster/snapshot", nil); status != 200 || body != "snapshot" {
-		t.Errorf("save: %d %q", status, body)
-	}
-	f.must(200, nil, "PUT", "/admin/v1/cluster/snapshot", "snapshot", "Content-Type", "application/octet-stream")
-	f.must(422, nil, "PUT", "/admin/v1/cluster/snapshot", "snap", "Content-Type", "application/octet-stream")
-	asked(t, fleet, "save", "restore")
-	fleet.Fail(errors.New("disk /secret/path"))
-	if status, body := f.ask("GET", "/admin/v1/cluster/snapshot", nil); !strings.HasPrefix(body, "cut: ") {
-		t.Errorf("a snapshot that failed midway looks whole: %d %q", status, body)
+func TestSnapshotCanBeSavedAndRestored(t *testing.T) {
+	f := newFixture(t)
+	snapshot := f.get("/cluster/snapshot").body
+	f.uploading().expect(200, "PUT", "/cluster/snapshot", snapshot)
+	f.uploading().expect(422, "PUT", "/cluster/snapshot", snapshot[:4])
+	checkMembershipCalls(f, "save", "restore")
+
+	f.membership.Fail(errors.New("disk /secret/path"))
+	if resp := f.do("GET", "/cluster/snapshot", nil); !resp.aborted {
+		t.Errorf("a snapshot that failed midway looks complete: %v", resp)
 	}
 }
 
-// TestRevokedEverywhere: what takes something away is answered when every node
-// acts on it; what gives something is not lost because one does not.
-func TestRevokedEverywhere(t *testing.T) {
-	f, fleet := member(t)
-	f.apply(desired)
-	fleet.Calls()
-	k := f.key()
-	index := func() uint64 { return f.Cluster.State().Index() }
-	waited := func(what string, want bool) {
+func TestWritesWaitUntilEveryNodeEnforcesThem(t *testing.T) {
+	f := newAcmeFixture(t)
+	checkWaited := func(action string) {
 		t.Helper()
-		got := slices.ContainsFunc(fleet.Calls(), func(c string) bool { return strings.HasPrefix(c, "everywhere ") })
-		if got != want {
-			t.Errorf("%s: waited for the other nodes: %t", what, got)
+		want := []string{fmt.Sprintf("everywhere %d", f.view().Index())}
+		if got := f.membership.Calls(); !slices.Equal(got, want) {
+			t.Errorf("%s: membership calls = %q, want %q", action, got, want)
 		}
 	}
-	waited("create", true)
-	f.must(200, nil, "POST", "/admin/v1/keys/"+string(k.ID)+"/revoke", nil)
-	if calls := fleet.Calls(); len(calls) != 1 || calls[0] != fmt.Sprintf("everywhere %d", index()) {
-		t.Errorf("revoke at index %d: %q", index(), calls)
-	}
-	f.must(200, nil, "POST", "/admin/v1/tenants/acme/suspend", nil)
-	waited("suspend", true)
-	f.must(200, nil, "GET", "/admin/v1/keys", nil)
-	waited("list", false)
-	fleet.Fail(errors.New("n3 does not answer"))
-	if status, body := f.ask("POST", "/admin/v1/keys/"+string(k.ID)+"/revoke", nil); status != 504 || !strings.Contains(body, "not every node has confirmed") {
-		t.Errorf("revoke that is not in force everywhere: %d %s", status, body)
-	}
-	f.must(504, nil, "POST", "/admin/v1/tenants/acme/resume", nil)
-	if k := f.key(); k.Key == "" {
-		t.Error("a key was lost because a node did not answer")
+
+	key := f.createKey(botKey("prod"))
+	checkWaited("create key")
+	f.expect(200, "POST", keyPath(key.ID, "revoke"), nil)
+	checkWaited("revoke key")
+	f.expect(200, "POST", "/tenants/acme/suspend", nil)
+	checkWaited("suspend tenant")
+
+	f.get("/keys")
+	if slices.ContainsFunc(f.membership.Calls(), isWait) {
+		t.Error("a read waited for the other nodes")
 	}
 }
 
-func TestStatusDigest(t *testing.T) {
-	f := start(t)
-	f.apply(desired)
-	var a, b, plain wire.Status
-	f.must(200, &plain, "GET", "/admin/v1/status", nil)
-	f.must(200, &a, "GET", "/admin/v1/status?digest=true", nil)
-	f.key()
-	f.must(200, &b, "GET", "/admin/v1/status?digest=true", nil)
-	if plain.Digest != "" || len(a.Digest) != 64 || a.Digest == b.Digest || a.Index == b.Index {
-		t.Errorf("%+v %+v %+v", plain, a, b)
+func TestUnresponsiveNodeFailsWritesExceptKeyCreation(t *testing.T) {
+	f := newAcmeFixture(t)
+	key := f.createKey(botKey("prod"))
+	f.membership.Fail(errors.New("n3 does not respond"))
+
+	f.expect(504, "POST", keyPath(key.ID, "revoke"), nil).mustContain("not every node has confirmed")
+	f.expect(504, "POST", "/tenants/acme/resume", nil)
+
+	// The response is the only opportunity to return the new key's secret.
+	if f.createKey(botKey("prod")).Key == "" {
+		t.Error("the new key's secret was lost")
 	}
 }

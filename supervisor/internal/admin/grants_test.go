@@ -1,102 +1,122 @@
 package admin_test
 
 import (
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestContentIsTheOwners: the platform's administrator reads a tenant's log with
-// the owner's grant, for its time, with a reason, and the tenant can see that.
-func TestContentIsTheOwners(t *testing.T) {
-	o := newOffice(t)
-	o.CommitReceipts(t, spent("acme", "prod"), spent("acme", "test"))
-	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "I am curious")
-	var g wire.Grant
-	body := wire.CreateGrant{To: "PAdmin@bank.example", Envs: []string{"test"}, Reason: "incident 8", ExpiresIn: hours(2)}
-	o.must(403, nil, "padmin", "POST", "/tenants/acme/grants", body)
-	o.must(201, &g, "owner", "POST", "/tenants/acme/grants", body)
-	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "incident 8")
-	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme&env=prod", nil, wire.HeaderReason, "incident 8")
-	o.must(404, nil, "norole", "GET", "/logs?tenant=acme&env=test", nil, wire.HeaderReason, "incident 8")
-	if raw := o.must(422, nil, "padmin", "GET", "/logs?tenant=acme&env=test", nil); !strings.Contains(raw, `"reason_required"`) {
-		t.Errorf("without a reason: %s", raw)
+const (
+	grantsPath  = "/tenants/acme/grants"
+	testLogPath = "/logs?tenant=acme&env=test"
+)
+
+// testEnvGrant gives the platform administrator access to the content of acme's test environment. The
+// address differs from the administrator's in case.
+var testEnvGrant = wire.CreateGrant{To: "Platform-Admin@bank.example", Envs: []string{"test"}, Reason: "incident 8", ExpiresIn: 7200}
+
+func createTestEnvGrant(f *fixture) wire.Grant {
+	f.t.Helper()
+	var grant wire.Grant
+	f.as(owner).expect(201, "POST", grantsPath, testEnvGrant).decode(&grant)
+	return grant
+}
+
+func TestPlatformAdminReadsContentOnlyWithAGrantAndAReason(t *testing.T) {
+	f := newBankFixture(t).as(platformAdmin)
+	f.CommitReceipts(t, servedReceipt("acme", "prod"), servedReceipt("acme", "test"))
+	f.expect(403, "GET", testLogPath, nil)
+	f.expect(403, "POST", grantsPath, testEnvGrant)
+
+	createTestEnvGrant(f)
+	f.expect(403, "GET", "/logs?tenant=acme", nil)
+	f.expect(403, "GET", "/logs?tenant=acme&env=prod", nil)
+	f.as(noRole).expect(404, "GET", testLogPath, nil)
+	f.withReason("").expect(422, "GET", testLogPath, nil).mustContain(`"reason_required"`)
+
+	if log := f.get(testLogPath).body; strings.Count(log, "\n") != 1 || !strings.Contains(log, `"env":"test"`) {
+		t.Errorf("got log:\n%s\nwant only the request in the test environment", log)
 	}
-	o.settle()
-	log := o.must(200, nil, "padmin", "GET", "/logs?tenant=acme&env=test&model=fast", nil, wire.HeaderReason, "incident 8: grüße")
-	if strings.Count(log, "\n") != 1 || !strings.Contains(log, `"env":"test"`) {
-		t.Errorf("log:\n%s", log)
-	}
-	events := o.AuditRecorder.TakeEvents()
+}
+
+func TestUseOfAGrantIsRecordedInTheTenantsAuditLog(t *testing.T) {
+	const reason = "incident 8: grüße"
+	f := newBankFixture(t)
+	grant := createTestEnvGrant(f)
+	f.resetRecords()
+	f.as(platformAdmin).withReason(reason).get(testLogPath + "&model=fast")
+
+	events := f.AuditRecorder.TakeEvents()
 	if len(events) != 1 {
-		t.Fatalf("events: %+v", events)
+		t.Fatalf("events = %+v, want one", events)
 	}
-	e := events[0]
-	if e.Log != "tenant/acme" || e.Action != "logs" || e.Result != audit.Done || e.Reason != "incident 8: grüße" || e.Actor.Name != "padmin@bank.example" ||
-		e.Actor.Role != "grantee "+g.ID || e.Actor.Address != "192.0.2.7" || e.Actor.Method != "oidc" || e.Request == "" ||
-		!strings.Contains(string(e.After), `"env":"test"`) || !strings.Contains(string(e.After), `"model":"fast"`) {
-		t.Errorf("event: %+v after %s", e, e.After)
+	event := events[0]
+	if event.Log != "tenant/acme" || event.Action != "logs" || event.Result != audit.Done || event.Reason != reason || event.Request == "" {
+		t.Errorf("event = %+v", event)
 	}
-	followed := make(chan any)
-	go func() { // the log is followed until the grant ends
-		defer func() { followed <- recover() }()
-		o.ask("padmin", "GET", "/logs?tenant=acme&env=test&follow=true", nil, wire.HeaderReason, "incident 8")
-	}()
-	for len(o.AuditRecorder.TakeEvents()) == 0 {
-		time.Sleep(time.Millisecond)
+	actor := event.Actor
+	if actor.Name != "platform-admin@bank.example" || actor.Role != "grantee "+grant.ID || actor.Address != clientIP || actor.Method != "oidc" {
+		t.Errorf("actor = %+v", actor)
 	}
-	o.must(204, nil, "owner", "DELETE", "/tenants/acme/grants/"+g.ID, nil)
-	if cut := <-followed; cut != http.ErrAbortHandler {
-		t.Errorf("the log was followed until %v", cut)
+	if filter := string(event.After); !strings.Contains(filter, `"env":"test"`) || !strings.Contains(filter, `"model":"fast"`) {
+		t.Errorf("recorded filter = %s, want the environment and the model", filter)
 	}
-	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme&env=test", nil, wire.HeaderReason, "incident 8")
+}
+
+func TestRevokingAGrantEndsAccessAndOpenStreams(t *testing.T) {
+	f := newBankFixture(t)
+	grant := createTestEnvGrant(f)
+	f.resetRecords()
+
+	followed := make(chan response, 1)
+	go func() { followed <- f.as(platformAdmin).do("GET", testLogPath+"&follow=true", nil) }()
+	testbed.Eventually(t, "the stream to be audited", func() bool { return len(f.AuditRecorder.TakeEvents()) > 0 })
+
+	f.as(owner).expect(204, "DELETE", grantsPath+"/"+grant.ID, nil)
+	if resp := <-followed; !resp.aborted {
+		t.Errorf("the stream ended with %v, want an aborted connection", resp)
+	}
+	f.as(platformAdmin).expect(403, "GET", testLogPath, nil)
+
 	var list wire.Grants
-	o.must(200, &list, "tauditor", "GET", "/tenants/acme/grants", nil)
-	if i := slices.IndexFunc(list.Grants, func(x wire.Grant) bool { return x.ID == g.ID }); i < 0 || list.Grants[i].Live || list.Grants[i].By != "owner@bank.example" {
-		t.Errorf("grants: %+v", list.Grants)
+	f.as(tenantAuditor).get(grantsPath).decode(&list)
+	i := slices.IndexFunc(list.Grants, func(listed wire.Grant) bool { return listed.ID == grant.ID })
+	if i < 0 || list.Grants[i].Live || list.Grants[i].By != "owner@bank.example" {
+		t.Errorf("grants = %+v, want %s to be listed as ended", list.Grants, grant.ID)
 	}
-	o.must(404, nil, "owner", "DELETE", "/tenants/acme/grants/grant_none", nil)
-	for name, bad := range map[string]wire.CreateGrant{
-		"31 days": {To: "a@b.example", Reason: "x", ExpiresIn: hours(31 * 24)}, "no end": {To: "a@b.example", Reason: "x"},
-		"no reason": {To: "a@b.example", ExpiresIn: 1}, "nobody": {Reason: "x", ExpiresIn: 1}, "no address": {To: "bob", Reason: "x", ExpiresIn: 1},
-		"no env": {To: "a@b.example", Reason: "x", ExpiresIn: 1, Envs: []string{"live"}}, "no scope": {To: "a@b.example", Reason: "x", ExpiresIn: 1, Scope: "all"},
+	f.as(owner).expect(404, "DELETE", grantsPath+"/grant_none", nil)
+}
+
+func TestInvalidGrantsAreRejected(t *testing.T) {
+	f := newBankFixture(t).as(owner)
+	for name, req := range map[string]wire.CreateGrant{
+		"31 days":             {To: "a@b.example", Reason: "x", ExpiresIn: int64((31 * day).Seconds())},
+		"no expiry":           {To: "a@b.example", Reason: "x"},
+		"no reason":           {To: "a@b.example", ExpiresIn: 1},
+		"no grantee":          {Reason: "x", ExpiresIn: 1},
+		"invalid address":     {To: "bob", Reason: "x", ExpiresIn: 1},
+		"unknown environment": {To: "a@b.example", Reason: "x", ExpiresIn: 1, Envs: []string{"live"}},
+		"unknown scope":       {To: "a@b.example", Reason: "x", ExpiresIn: 1, Scope: "all"},
 	} {
-		if w := o.ask("owner", "POST", "/tenants/acme/grants", bad); w.Code != 422 {
-			t.Errorf("%s: %d %s", name, w.Code, w.Body)
+		if resp := f.do("POST", grantsPath, req); resp.status != 422 {
+			t.Errorf("%s: got %v, want status 422", name, resp)
 		}
 	}
 }
 
-// TestTokenReadsContentOnlyWhileNobodySignsIn.
-func TestTokenReadsContentOnlyWhileNobodySignsIn(t *testing.T) {
-	o := newOffice(t)
-	o.must(200, nil, admintest.Token, "GET", "/logs?tenant=acme", nil)
-	o.Fixture = admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.Users, c.Auth.TokenReadsContent = o.desk, false })
-	o.must(200, nil, admintest.Token, "POST", "/apply", wire.Apply{Objects: o.objects(company)})
-	o.must(403, nil, admintest.Token, "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "x")
-	o.must(403, nil, admintest.Token, "POST", "/tenants/acme/grants", wire.CreateGrant{To: "token", Reason: "x", ExpiresIn: 9})
-	o.must(201, nil, "owner", "POST", "/tenants/acme/grants", wire.CreateGrant{To: "token", Reason: "x", ExpiresIn: 99})
-	o.must(200, nil, admintest.Token, "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "x")
-}
+func TestAdminTokenNeedsAGrantUnlessConfiguredToReadContent(t *testing.T) {
+	newAcmeFixture(t).get("/logs?tenant=acme")
 
-func spent(tenant bulkhead.TenantID, env string) receipt.Receipt {
-	return receipt.Receipt{
-		Request: bulkhead.NewRequestID(time.Now()), Attempt: 1, Final: true, Tenant: tenant, Project: "web", Env: env, Account: "bot",
-		Key: "key_x", Model: "fast", Endpoint: "chat/completions", Outcome: bulkhead.Served, Status: 200, StartedAt: time.Now().UnixMilli(),
-		Day: time.Now().UTC().Format(time.DateOnly),
-	}
-}
-
-// TestGrepWantsWords: a phrase without words would match every text.
-func TestGrepWantsWords(t *testing.T) {
-	newOffice(t).must(400, nil, "owner", "GET", "/logs?tenant=acme&grep=.*", nil)
+	f := newFixture(t, func(cfg *admin.Config) { cfg.Auth.TokenReadsContent = false })
+	f.apply(acmeManifest)
+	grant := wire.CreateGrant{To: "token", Reason: "x", ExpiresIn: 99}
+	f.expect(403, "GET", "/logs?tenant=acme", nil)
+	f.expect(403, "POST", grantsPath, grant)
+	f.as(owner).expect(201, "POST", grantsPath, grant)
+	f.get("/logs?tenant=acme")
 }

@@ -3,10 +3,8 @@ package admin_test
 import (
 	"encoding/base64"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"net/url"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,147 +16,195 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// TestLink follows a key from its creator to its one reader, and looks for the
-// two secrets in everything that was kept or said on the way.
-func TestLink(t *testing.T) {
-	f := startTeam(t)
-	var made wire.KeyCreated
-	raw := f.must(201, &made, "POST", "/admin/v1/keys", wire.CreateKey{Tenant: "acme", Project: "web", Env: "prod", ServiceAccount: "bot", WrapSeconds: 3600}, as("tok-owner")...)
-	if made.Key != "" || strings.Contains(raw, "bh_") || made.Link != "/admin/v1/unwrap#"+made.LinkToken || time.Until(made.ExpiresAt) > time.Hour || time.Until(made.ExpiresAt) < 50*time.Minute {
-		t.Fatalf("made %s", raw)
+// wrappedKey returns a request for a key that is delivered through a one-time link.
+func wrappedKey() wire.CreateKey {
+	req := botKey("prod")
+	req.WrapSeconds = 3600
+	return req
+}
+
+// unwrap opens a link without authentication, and ends the test unless the response has the given status.
+func (f *fixture) unwrap(status int, linkToken string) response {
+	f.t.Helper()
+	return f.with("Authorization", "").expect(status, "POST", "/unwrap", wire.Unwrap{Token: linkToken})
+}
+
+// stateText returns the serialized replicated state.
+func (f *fixture) stateText() string {
+	f.t.Helper()
+	var text strings.Builder
+	_, err := f.view().WriteTo(&text)
+	requireNoError(f.t, err)
+	return text.String()
+}
+
+func TestLinkRevealsItsKeyOnce(t *testing.T) {
+	f := newAcmeFixture(t)
+	var created wire.KeyCreated
+	resp := f.as(owner).expect(201, "POST", "/keys", wrappedKey())
+	resp.decode(&created)
+	if created.Key != "" || strings.Contains(resp.body, "bh_") || created.Link != apiPrefix+"/unwrap#"+created.LinkToken {
+		t.Fatalf("got %v, want a link instead of the key", resp)
 	}
+	if remaining := time.Until(created.ExpiresAt); remaining > time.Hour || remaining < 50*time.Minute {
+		t.Errorf("the link expires in %s, want an hour", remaining)
+	}
+
+	var unwrapped wire.Unwrapped
+	f.unwrap(200, created.LinkToken).decode(&unwrapped)
+	if unwrapped.ID != created.ID || !strings.HasPrefix(unwrapped.Key, "bh_") {
+		t.Errorf("unwrapped %+v, want key %s", unwrapped, created.ID)
+	}
+	f.unwrap(404, created.LinkToken).mustContain(`"wrap_not_found"`)
+}
+
+func TestUseAndReuseOfALinkAreAudited(t *testing.T) {
+	f := newAcmeFixture(t)
+	created := f.createKey(wrappedKey())
+	object := "Key " + string(created.ID)
+	f.resetRecords()
+
+	f.unwrap(200, created.LinkToken)
 	events := f.AuditRecorder.TakeEvents()
-	kept := slices.Clone(events)
-	texts := []string{f.stateText(), f.said()}
-	var got wire.Unwrapped
-	f.must(200, &got, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: made.LinkToken}, "Authorization", "")
-	if got.ID != made.ID || !strings.HasPrefix(got.Key, "bh_") {
-		t.Fatalf("unwrapped %+v", got)
+	if len(events) != 2 || events[0].Phase != audit.Intent || events[1].Result != audit.Done {
+		t.Fatalf("events of the first use = %+v, want an intent and an outcome", events)
 	}
+	if e := events[0]; e.Log != "tenant/acme" || e.Action != "unwrap-key" || e.Object != object || e.Actor.Method != access.Anonymous {
+		t.Errorf("intent = %+v", e)
+	}
+
+	f.unwrap(404, created.LinkToken)
 	events = f.AuditRecorder.TakeEvents()
-	if len(events) != 2 || events[0].Phase != audit.Intent || events[1].Result != audit.Done || events[0].Log != "tenant/acme" ||
-		events[0].Action != "unwrap-key" || events[0].Object != "Key "+string(made.ID) || events[0].Actor.Method != access.Anonymous {
-		t.Errorf("events of the reading: %+v", events)
+	if len(events) != 1 {
+		t.Fatalf("events of the second use = %+v, want one", events)
 	}
-	again := f.must(404, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: made.LinkToken}, "Authorization", "")
-	if !strings.Contains(again, `"wrap_not_found"`) {
-		t.Errorf("second reading: %s", again)
+	if e := events[0]; e.Log != "tenant/acme" || e.Result != audit.Denied || e.Object != object || e.Code != "wrap_not_found" {
+		t.Errorf("event of the second use = %+v", e)
 	}
-	kept = append(kept, events...)
-	events = f.AuditRecorder.TakeEvents()
-	if last := events[len(events)-1]; len(events) != 1 || last.Result != audit.Denied || last.Object != "Key "+string(made.ID) || last.Log != "tenant/acme" || last.Code != "wrap_not_found" {
-		t.Errorf("event of the second reading: %+v", last)
-	}
-	f.must(404, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: made.LinkToken}, "Authorization", "")
-	if more := f.AuditRecorder.TakeEvents(); len(more) != 0 {
-		t.Errorf("a third reading within a minute is told again: %+v", more)
-	}
-	for _, guess := range []string{"", "x", "bhl_" + strings.Repeat("0", 69), got.Key, strings.Replace(made.LinkToken, "bhl_", "bhx_", 1)} {
-		if other := f.must(404, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: guess}, "Authorization", ""); other != again {
-			t.Errorf("a guess is answered %s, a spent link %s", other, again)
-		}
-	}
-	if more := f.AuditRecorder.TakeEvents(); len(more) != 0 || len(f.refused) < 5 {
-		t.Errorf("guesses: %d counted, events %+v", len(f.refused), more)
-	}
-	for _, path := range []string{got.Key, made.LinkToken[:64], "bh_" + got.Key} {
-		for _, verb := range []string{"/revoke", "/rotate"} {
-			texts = append(texts, f.must(404, nil, "POST", "/admin/v1/keys/"+path[:min(len(path), 64)]+verb, nil))
-		}
-	}
-	for _, body := range []string{`{"token":"` + made.LinkToken + `","more":1}`, `{"token":"` + made.LinkToken, `"` + made.LinkToken + `"`, `{"token":["` + made.LinkToken + `"]}`, `{"token":"` + strings.Repeat(made.LinkToken, 8) + `"}`} {
-		status, answer := f.ask("POST", "/admin/v1/unwrap", body)
-		if status != 422 && status != 400 {
-			t.Errorf("a body that is none: %d %s", status, answer)
-		}
-		texts = append(texts, answer)
-	}
-	eventText, err := json.Marshal(append(append(kept, events...), f.AuditRecorder.TakeEvents()...))
-	if err != nil {
-		t.Fatal(err)
-	}
-	noCanary(t, append(texts, f.stateText(), f.said(), string(eventText), again), got.Key, made.LinkToken)
+
+	// Reuse is recorded at most once a minute, so that an anonymous caller cannot flood the log.
+	f.unwrap(404, created.LinkToken)
+	f.checkEvents()
 }
 
-// said is everything in the log of the process.
-func (f *team) said() string {
-	var b strings.Builder
-	for _, e := range f.log.All() {
-		raw, _ := json.Marshal(e.ContextMap())
-		b.WriteString(e.Message + string(raw) + "\n")
+func TestGuessedLinkLooksLikeAUsedLinkAndIsOnlyCounted(t *testing.T) {
+	f := newAcmeFixture(t)
+	created := f.createKey(wrappedKey())
+	var unwrapped wire.Unwrapped
+	f.unwrap(200, created.LinkToken).decode(&unwrapped)
+	used := f.unwrap(404, created.LinkToken)
+	f.resetRecords()
+
+	guesses := []string{"", "x", "bhl_" + strings.Repeat("0", 69), unwrapped.Key, strings.Replace(created.LinkToken, "bhl_", "bhx_", 1)}
+	for _, guess := range guesses {
+		if resp := f.unwrap(404, guess); resp.body != used.body {
+			t.Errorf("guessed link: %v\nused link: %v", resp, used)
+		}
 	}
-	return b.String()
+	f.checkEvents()
+	if f.users.failures < len(guesses) {
+		t.Errorf("counted %d authentication failures, want at least %d", f.users.failures, len(guesses))
+	}
 }
 
-// stateText is everything in the replicated state.
-func (f *team) stateText() string {
-	var b strings.Builder
-	if _, err := f.Cluster.State().View().WriteTo(&b); err != nil {
-		f.t.Fatal(err)
+// The secrets must not leak even if a client sends them in the wrong place or in a malformed body.
+func TestKeyAndLinkTokenAreNeverStoredLoggedOrEchoed(t *testing.T) {
+	f := newAcmeFixture(t)
+	created := f.createKey(wrappedKey())
+	token := created.LinkToken
+	texts := []string{f.stateText()}
+
+	var unwrapped wire.Unwrapped
+	f.unwrap(200, token).decode(&unwrapped)
+	texts = append(texts, f.unwrap(404, token).body, f.unwrap(404, unwrapped.Key).body)
+
+	for _, secret := range []string{unwrapped.Key, token, "bh_" + unwrapped.Key} {
+		id := bulkhead.KeyID(secret[:min(len(secret), 64)])
+		for _, action := range []string{"revoke", "rotate"} {
+			texts = append(texts, f.expect(404, "POST", keyPath(id, action), nil).body)
+		}
 	}
-	return b.String()
+	for _, body := range []string{
+		`{"token":"` + token + `","more":1}`,
+		`{"token":"` + token,
+		`"` + token + `"`,
+		`{"token":["` + token + `"]}`,
+		`{"token":"` + strings.Repeat(token, 8) + `"}`,
+	} {
+		resp := f.do("POST", "/unwrap", body)
+		if resp.status != 400 && resp.status != 422 {
+			t.Errorf("malformed body: got %v, want status 400 or 422", resp)
+		}
+		texts = append(texts, resp.body)
+	}
+
+	texts = append(texts, f.stateText(), f.logText(), toJSON(t, f.AuditRecorder.TakeEvents()))
+	text := strings.Join(texts, "\n")
+	checkNoSecret(t, text, unwrapped.Key)
+	checkNoSecret(t, text, token)
 }
 
-// noCanary looks for secrets in their usual disguises, and for the random middle
-// of each, which no cut or quoted form would spare.
-func noCanary(t *testing.T, texts []string, secrets ...string) {
+// checkNoSecret searches text for common encodings of secret. It also searches for the secret's random middle
+// part, which would survive truncation and quoting.
+func checkNoSecret(t *testing.T, text, secret string) {
 	t.Helper()
-	for _, s := range secrets {
-		middle := s[len(s)-40 : len(s)-8]
-		forms := []string{
-			s, middle, url.QueryEscape(middle), hex.EncodeToString([]byte(s)), hex.EncodeToString([]byte(middle)),
-			base64.StdEncoding.EncodeToString([]byte(s)), base64.StdEncoding.EncodeToString([]byte("Bearer " + s)),
-			strings.TrimRight(base64.RawURLEncoding.EncodeToString([]byte(s)), "=")[:40],
-		}
-		for _, text := range texts {
-			for _, form := range forms {
-				if at := strings.Index(text, form); at >= 0 {
-					t.Errorf("%.8s... is in %q", s, text[max(0, at-60):at])
-				}
-			}
+	middle := secret[len(secret)-40 : len(secret)-8]
+	for _, encoded := range []string{
+		middle,
+		url.QueryEscape(middle),
+		hex.EncodeToString([]byte(middle)),
+		base64.StdEncoding.EncodeToString([]byte(secret)),
+		base64.StdEncoding.EncodeToString([]byte("Bearer " + secret)),
+		base64.RawURLEncoding.EncodeToString([]byte(secret))[:40],
+	} {
+		if i := strings.Index(text, encoded); i >= 0 {
+			t.Errorf("the secret %.8s... appears after %q", secret, text[max(0, i-60):i])
 		}
 	}
 }
 
-func TestLinkEnds(t *testing.T) {
-	f := startTeam(t)
-	create := func() (k wire.KeyCreated) {
-		f.must(201, &k, "POST", "/admin/v1/keys", wire.CreateKey{Tenant: "acme", Project: "web", Env: "prod", ServiceAccount: "bot", WrapSeconds: 60})
-		return k
+func TestRevokingAKeyInvalidatesItsLink(t *testing.T) {
+	f := newAcmeFixture(t)
+	created := f.createKey(wrappedKey())
+	f.expect(200, "POST", keyPath(created.ID, "revoke"), nil)
+	f.unwrap(404, created.LinkToken)
+}
+
+func TestRotationCanDeliverTheNewKeyThroughALink(t *testing.T) {
+	f := newAcmeFixture(t)
+	old := f.createKey(wrappedKey())
+	successor := f.rotateKey(old.ID, wire.RotateKey{WrapSeconds: 60})
+
+	var unwrapped wire.Unwrapped
+	f.unwrap(200, successor.LinkToken).decode(&unwrapped)
+	if unwrapped.ID != successor.ID {
+		t.Errorf("the link revealed key %s, want %s", unwrapped.ID, successor.ID)
 	}
-	first := create()
-	f.must(200, nil, "POST", "/admin/v1/keys/"+string(first.ID)+"/revoke", nil)
-	f.must(404, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: first.LinkToken})
-	var next wire.KeyCreated
-	second := create()
-	f.must(201, &next, "POST", "/admin/v1/keys/"+string(second.ID)+"/rotate", wire.RotateKey{WrapSeconds: 60})
-	var got wire.Unwrapped
-	f.must(200, &got, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: next.LinkToken})
-	if got.ID != next.ID {
-		t.Errorf("rotation's link leads to %+v", got)
-	}
-	// A reading that cannot be recorded leaves the link as it is.
+	f.unwrap(200, old.LinkToken)
+}
+
+func TestLinkIsNotConsumedIfItsUseCannotBeAudited(t *testing.T) {
+	f := newAcmeFixture(t)
+	created := f.createKey(wrappedKey())
 	f.AuditRecorder.Fail(func(audit.Event) error { return errors.New("disk full") })
-	f.must(503, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: second.LinkToken})
+	f.unwrap(503, created.LinkToken)
 	f.AuditRecorder.Fail(nil)
-	f.must(200, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: second.LinkToken})
-	// A link that cannot be stored leaves no key that nobody has.
-	wraps := 0
+	f.unwrap(200, created.LinkToken)
+}
+
+func TestKeyIsRevokedIfItsLinkCannotBeStored(t *testing.T) {
+	f := newAcmeFixture(t)
+	attempts := 0
 	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if _, ok := cmd.(*command.CreateWrappedKey); ok {
-			wraps++
-			return bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster cannot take changes now.")
+			attempts++
+			return bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster has no leader.")
 		}
 		return nil
 	})
-	f.must(503, nil, "POST", "/admin/v1/keys", wire.CreateKey{Tenant: "acme", Project: "web", Env: "prod", ServiceAccount: "bot", WrapSeconds: 60, Label: "lost"})
-	lost := 0
-	for _, k := range f.Cluster.State().View().Keys("acme") {
-		if k.Label == "lost" && k.RevokedAt != 0 {
-			lost++
-		}
-	}
-	if wraps != 1 || lost != 1 {
-		t.Errorf("%d wraps were tried, %d keys without a reader are revoked", wraps, lost)
+
+	f.expect(503, "POST", "/keys", wrappedKey())
+	if keys := f.view().Keys("acme"); attempts != 1 || len(keys) != 1 || keys[0].RevokedAt == 0 {
+		t.Errorf("after %d attempts to store the link, keys = %+v; want one revoked key", attempts, keys)
 	}
 }

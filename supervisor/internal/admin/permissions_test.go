@@ -1,0 +1,325 @@
+package admin_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
+)
+
+// matrixCallers are the columns of the permission matrix. The admin token is configured to read content.
+var matrixCallers = []string{admintest.Token, platformAdmin, platformAuditor, owner, powerUser, user, tenantAuditor, globexOwner, noRole}
+
+// verdict is the expected treatment of a request.
+type verdict byte
+
+const (
+	allowed         verdict = 'A'
+	failsLater      verdict = 'F' // authorized, but the handler fails with a status other than 403
+	rejectedLater   verdict = 'R' // authorized, but the handler responds with 403 because of the key's owner
+	denied          verdict = 'D' // 403
+	hidden          verdict = 'H' // 404, because the caller may not know that the tenant exists
+	unauthenticated verdict = 'U' // 401
+)
+
+func (v verdict) reachesHandler() bool { return v == allowed || v == failsLater || v == rejectedLater }
+
+// auditMode describes the audit events of an operation.
+type auditMode int
+
+const (
+	auditedRead  auditMode = iota // one event
+	auditedWrite                  // an intent and an outcome, or one event if the request is not authorized
+	unaudited                     // no event
+	public                        // no event and no authentication
+)
+
+// The audit logs that can receive the events of a request.
+var (
+	platformLog = []string{"platform"}
+	acmeLog     = []string{"tenant/acme"}
+	spareLog    = []string{"tenant/spare"}
+	bothLogs    = []string{"platform", "tenant/acme"}
+)
+
+// matrixRow is a request and its expected treatment for each caller.
+type matrixRow struct {
+	verdicts  string // one verdict for each of matrixCallers
+	operation string
+	audit     auditMode
+	logs      []string
+	status    int // if the request is allowed
+
+	method, path, body string
+}
+
+const (
+	// ageRecipient is an age public key whose private key is unknown.
+	ageRecipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
+	sha256OfX    = "2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"
+
+	tenantBody    = `{"objects":[{"kind":"Tenant","name":"acme","tenant_spec":{"owner":"owner@bank.example","cost_center":"CC-9"}}]}`
+	priceBookBody = `{"objects":[{"kind":"PriceBook","name":"default","price_book_spec":{"currency":"USD","prices":[]}}]}`
+	refundBody    = `{"tenant":"acme","day":"2026-01-07","provider":"p","upstream_model":"m","kind":"refund","cost":"-1",
+		"currency":"USD","evidence":"` + sha256OfX + `"}`
+)
+
+// permissionMatrix is written by hand from the definitions of the roles, so that it is independent of the
+// rules in package access. Status 501 means that the caller was authorized, but the fixture lacks the
+// component that serves the operation.
+var permissionMatrix = []matrixRow{
+	{"AAAAAAAAA", "whoami", unaudited, nil, 200, "GET", "/whoami", ""},
+	{"AAAAAAAAA", "sign-in", public, nil, 200, "GET", "/sign-in", ""},
+	{"AAADDDDDD", "status", unaudited, nil, 200, "GET", "/status", ""},
+	{"AAADDDDDD", "cluster-status", unaudited, nil, 200, "GET", "/cluster", ""},
+
+	{"AAAAAAAHH", "list-objects", auditedRead, acmeLog, 200, "GET", "/objects?tenant=acme", ""},
+	{"AAAHHHHHH", "list-objects", auditedRead, platformLog, 200, "GET", "/objects?tenant=ghost", ""},
+	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", applyBody("Project", `"environments":{"test":{}}`)},
+	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", applyBody("SliceClaim", `"cpu":1`)},
+	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200,
+		"POST", "/apply", applyBody("Model", `"claim":"cpu","engine":"llama.cpp","weights":"tiny"`)},
+	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200,
+		"POST", "/apply", applyBody("Model", `"claim":"cpu","engine":"command","command":["/bin/sh"]`)},
+	{"AADAADDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", applyBody("ServiceAccount", `"owner":"dev@bank.example"`)},
+	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200,
+		"POST", "/apply", applyBody("Route", `"targets":[{"provider":"main","model":"x"}]`)},
+	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200,
+		"POST", "/apply", applyBody("Provider", `"adapter":"openai","base_url":"https://up.example/v1"`)},
+	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", tenantBody},
+	{"AADDDDDDD", "apply", auditedWrite, platformLog, 200, "POST", "/apply", priceBookBody},
+	{"AADADDDHH", "delete-object", auditedWrite, acmeLog, 204, "DELETE", "/objects?kind=Route&tenant=acme&name=fast", ""},
+	{"AADHHHHHH", "delete-object", auditedWrite, spareLog, 204, "DELETE", "/objects?kind=Tenant&name=spare", ""},
+	{"AAAADDDAD", "sealing-key", auditedRead, platformLog, 200, "GET", "/sealing-key", ""},
+
+	{"AADADDDHH", "create-key", auditedWrite, acmeLog, 201, "POST", "/keys", keyBody("prod", "")},
+	{"AADAADDHH", "create-key", auditedWrite, acmeLog, 201, "POST", "/keys", keyBody("test", "")},
+	{"FADAAADHH", "create-key", auditedWrite, acmeLog, 201, "POST", "/keys", keyBody("test", `,"personal":true`)},
+	{"FFDFDDDHH", "create-key", auditedWrite, acmeLog, 422, "POST", "/keys", keyBody("prod", `,"personal":true`)},
+	{"AADADDDHH", "rotate-key", auditedWrite, acmeLog, 201, "POST", "/keys/{prod-key}/rotate", ""},
+	{"AADAADDHH", "rotate-key", auditedWrite, acmeLog, 201, "POST", "/keys/{test-key}/rotate", ""},
+	{"ARDRRADHH", "rotate-key", auditedWrite, acmeLog, 201, "POST", "/keys/{personal-key}/rotate", ""},
+	{"AADADDDHH", "revoke-key", auditedWrite, acmeLog, 200, "POST", "/keys/{prod-key}/revoke", ""},
+	{"AADAADDHH", "revoke-key", auditedWrite, acmeLog, 200, "POST", "/keys/{test-key}/revoke", ""},
+	{"AADAAADHH", "revoke-key", auditedWrite, acmeLog, 200, "POST", "/keys/{personal-key}/revoke", ""},
+	{"AADADDDHH", "suspend-key", auditedWrite, acmeLog, 200, "POST", "/keys/{prod-key}/suspend", ""},
+	{"AADAADDHH", "suspend-key", auditedWrite, acmeLog, 200, "POST", "/keys/{personal-key}/suspend", ""},
+	{"AADAADDHH", "resume-key", auditedWrite, acmeLog, 200, "POST", "/keys/{test-key}/resume", ""},
+	{"AADADDDHH", "revoke-keys", auditedWrite, acmeLog, 200,
+		"POST", "/keys/revoke", `{"tenant":"acme","project":"web","service_account":"bot"}`},
+	{"AAAAAAAHH", "list-keys", auditedRead, acmeLog, 200, "GET", "/keys?tenant=acme", ""},
+	{"AAAAAAAHH", "key-rotations", auditedRead, acmeLog, 200, "GET", "/keys/rotations?tenant=acme", ""},
+	{"AADADDDHH", "pass-launch", auditedWrite, acmeLog, 204, "POST", "/launches", `{"tenant":"acme","project":"web"}`},
+	{"AAAADDAHH", "list-orphans", auditedRead, acmeLog, 200, "GET", "/orphans?tenant=acme", ""},
+	{"AAAAAAAAA", "unwrap-key", public, nil, 404, "POST", "/unwrap", `{"token":"made up"}`},
+
+	{"AAAAAAAHH", "usage-report", auditedRead, acmeLog, 200, "GET", "/usage?tenant=acme", ""},
+	{"AAAADDAHH", "list-statements", auditedRead, acmeLog, 200, "GET", "/statements?tenant=acme", ""},
+	{"FFFFDDFHH", "get-statement", auditedRead, acmeLog, 404, "GET", "/statements/acme/2026-01", ""},
+	{"AADDDDDHH", "correct-charge", auditedWrite, acmeLog, 204, "POST", "/corrections", refundBody},
+	{"AAAAAAAHH", "limits", auditedRead, acmeLog, 200, "GET", "/limits?tenant=acme", ""},
+	{"AAAAAAAHH", "list-prices", auditedRead, acmeLog, 200, "GET", "/prices?tenant=acme", ""},
+	{"AAAAAAAHH", "watch-activity", auditedRead, acmeLog, 200, "GET", "/activity?tenant=acme", ""},
+	{"AAAAAAAHH", "usage-explain", auditedRead, acmeLog, 200, "GET", "/usage/explain?tenant=acme&from=month&to=month", ""},
+	{"AAAAAAAHH", "usage-digest", auditedRead, acmeLog, 200, "GET", "/tenants/acme/digest", ""},
+	{"AAAAAAAHH", "list-alerts", auditedRead, acmeLog, 200, "GET", "/alerts?tenant=acme", ""},
+	{"FFDFFDDHH", "test-alert-rule", auditedWrite, acmeLog, 404, "POST", "/alert-rules/none/test?tenant=acme", ""},
+	{"FFDDDDDDD", "test-alert-rule", auditedWrite, platformLog, 404, "POST", "/alert-rules/none/test", ""},
+	{"FFDFFDDHH", "ack-alert", auditedWrite, acmeLog, 404, "POST", "/tenants/acme/alerts/none/ack", ""},
+	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200,
+		"POST", "/apply", applyBody("AlertRule", `"format":"slack","url":"https://hooks.example/x"`)},
+	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200,
+		"POST", "/apply", applyBody("AlertRule", `"format":"slack","url":"https://hooks.example/x","allow_private":true`)},
+	{"ADDADDDHH", "logs", auditedRead, acmeLog, 200, "GET", "/logs?tenant=acme", ""},
+	{"ADDADDDHH", "logs", auditedRead, acmeLog, 200, "GET", "/logs?tenant=acme&grep=falcon", ""},
+	{"ADDADDDHH", "logs", auditedRead, acmeLog, 200, "GET", "/logs?tenant=acme&env=prod", ""},
+	{"ADDAADDHH", "logs", auditedRead, acmeLog, 200, "GET", "/logs?tenant=acme&env=test", ""},
+	{"FDDFDDDHH", "get-receipt", auditedRead, acmeLog, 404, "GET", "/receipts/acme/req_1", ""},
+	{"AAAAAAAHH", "list-models", auditedRead, acmeLog, 200, "GET", "/models?tenant=acme", ""},
+	{"ADDAADDHH", "model-output", auditedRead, acmeLog, 200, "GET", "/models/tiny/output?tenant=acme", ""},
+	{"ADDADDDHH", "create-grant", auditedWrite, acmeLog, 201,
+		"POST", "/tenants/acme/grants", `{"to":"guest@bank.example","reason":"x","expires_in":60}`},
+	{"AAAADDAHH", "list-grants", auditedRead, acmeLog, 200, "GET", "/tenants/acme/grants", ""},
+	{"ADDADDDHH", "revoke-grant", auditedWrite, acmeLog, 204, "DELETE", "/tenants/acme/grants/{grant}", ""},
+	{"AAADDDDDD", "list-tenants", unaudited, nil, 200, "GET", "/tenants", ""},
+	{"AAAAAAAHH", "overview", auditedRead, acmeLog, 200, "GET", "/overview?tenant=acme", ""},
+	{"AAAAAAAHH", "latency", auditedRead, acmeLog, 200, "GET", "/latency?tenant=acme", ""},
+	{"FFFFFFFHH", "show-worker", auditedRead, acmeLog, 501, "GET", "/tenants/acme/worker", ""},
+	{"FFFFFFFFD", "console-link", auditedWrite, platformLog, 501, "POST", "/console/links", ""},
+	{"AAADDDDDD", "follow-requests", auditedRead, platformLog, 200, "GET", "/requests/follow", ""},
+	{"AAADDDDDD", "list-requests", auditedRead, platformLog, 200, "GET", "/requests", ""},
+	{"AADDDDDHH", "suspend-tenant", auditedWrite, acmeLog, 200, "POST", "/tenants/acme/suspend", ""},
+	{"AADDDDDHH", "resume-tenant", auditedWrite, acmeLog, 200, "POST", "/tenants/acme/resume", ""},
+
+	{"AADDDDDHH", "erase-tenant", auditedWrite, bothLogs, 200, "POST", "/tenants/acme/erasure", `{}`},
+	{"FFDDDDDHH", "cancel-erasure", auditedWrite, bothLogs, 404, "DELETE", "/tenants/acme/erasure", ""},
+	{"AADDDDDHH", "hold-tenant", auditedWrite, bothLogs, 200, "POST", "/tenants/acme/hold", `{"hold":true}`},
+	{"AAADDDDDD", "list-erasures", auditedRead, platformLog, 200, "GET", "/erasures", ""},
+	{"AAAADDAHH", "show-erasure", auditedRead, acmeLog, 200, "GET", "/tenants/acme/erasure", ""},
+	{"FFFFDDFHH", "show-certificate", auditedRead, acmeLog, 404, "GET", "/tenants/acme/certificate", ""},
+	{"FDDFDDDHH", "export-tenant", auditedRead, acmeLog, 501, "GET", "/tenants/acme/export?recipient=" + ageRecipient, ""},
+	{"FDDFDDDHH", "confirm-export", auditedWrite, acmeLog, 409,
+		"POST", "/tenants/acme/export", `{"sha256":"` + strings.Repeat("ab", 32) + `"}`},
+
+	{"FFFFDDFHH", "audit", auditedRead, acmeLog, 501, "GET", "/audit?tenant=acme", ""},
+	{"FFFDDDDDD", "audit", auditedRead, platformLog, 501, "GET", "/audit", ""},
+	{"FFFFDDFHH", "verify-audit", auditedRead, acmeLog, 501, "GET", "/audit/verify?tenant=acme", ""},
+	{"FFFDDDDDD", "verify-audit", auditedRead, platformLog, 501, "GET", "/audit/verify", ""},
+	{"FFFFDDFHH", "export-audit", auditedRead, acmeLog, 501, "GET", "/audit/export?tenant=acme", ""},
+	{"FFFDDDDDD", "export-audit", auditedRead, platformLog, 501, "GET", "/audit/export", ""},
+	{"FFFFDDFFD", "audit-key", auditedRead, platformLog, 501, "GET", "/audit/key", ""},
+
+	{"AADDDDDDD", "create-join-token", auditedWrite, platformLog, 201, "POST", "/cluster/tokens", `{}`},
+	{"AADDDDDDD", "drain-node", auditedWrite, platformLog, 200, "POST", "/cluster/nodes/n2/drain", `{}`},
+	{"AADDDDDDD", "transfer-leadership", auditedWrite, platformLog, 200, "POST", "/cluster/transfer", `{}`},
+	{"AADDDDDDD", "remove-node", auditedWrite, platformLog, 204, "DELETE", "/cluster/nodes/n3", ""},
+	{"AADDDDDHH", "renew-log", auditedWrite, acmeLog, 200, "POST", "/tenants/acme/renew", ""},
+	{"AADDDDDDD", "save-snapshot", auditedRead, platformLog, 200, "GET", "/cluster/snapshot", ""},
+	{"AADDDDDDD", "drill-snapshot", auditedWrite, platformLog, 200, "POST", "/cluster/snapshot/drill", "snapshot"},
+	{"FFDDDDDDD", "rekey-cluster", auditedWrite, platformLog, 501, "POST", "/cluster/rekey", ""},
+	{"AADDDDDDD", "restore-snapshot", auditedWrite, platformLog, 200, "PUT", "/cluster/snapshot", "snapshot"},
+	{"FFDDDDDDD", "save-shares", auditedWrite, platformLog, 501,
+		"POST", "/cluster/shares/escrow", `{"recipient":"` + ageRecipient + `"}`},
+	{"FFDDDDDDD", "restore-shares", auditedWrite, platformLog, 501, "PUT", "/cluster/shares", `{"sealed":"AA=="}`},
+	{"AAADDDDDD", "list-plugins", auditedRead, platformLog, 200, "GET", "/plugins", ""},
+	{"AADDDDDDD", "add-plugin", auditedWrite, platformLog, 200, "PUT", "/plugins/new", elfMagic},
+	{"FFDDDDDDD", "remove-plugin", auditedWrite, platformLog, 404, "DELETE", "/plugins/old", ""},
+	{"AAADDDDDD", "list-gpus", auditedRead, platformLog, 200, "GET", "/gpus", ""},
+	{"AAAAAAAHH", "list-slices", auditedRead, acmeLog, 200, "GET", "/slices?tenant=acme", ""},
+	{"AADDDDDDD", "plan-slices", auditedWrite, platformLog, 200, "POST", "/slices/plan", applyBody("SliceClaim", `"cpu":1`)},
+	{"AADDDDDHH", "upload-weights", auditedWrite, acmeLog, 204, "PUT", "/weights/new/files/" + sha256OfX + "?size=1&tenant=acme", "x"},
+}
+
+// applyBody returns an apply request that creates an object named "new" in acme.
+func applyBody(kind, spec string) string {
+	specField := map[string]string{
+		"AlertRule":      "alert_rule_spec",
+		"Model":          "model_spec",
+		"Project":        "project_spec",
+		"Provider":       "provider_spec",
+		"Route":          "route_spec",
+		"ServiceAccount": "service_account_spec",
+		"SliceClaim":     "slice_claim_spec",
+	}[kind]
+	project := ""
+	if kind == "ServiceAccount" {
+		project = `"project":"web",`
+	}
+	return fmt.Sprintf(`{"objects":[{"kind":%q,"tenant":"acme",%s"name":"new",%q:{%s}}]}`, kind, project, specField, spec)
+}
+
+func keyBody(env, extraFields string) string {
+	return fmt.Sprintf(`{"tenant":"acme","project":"web","env":%q,"service_account":"bot"%s}`, env, extraFields)
+}
+
+func TestPermissionMatrixCoversEveryOperation(t *testing.T) {
+	routes := newFixture(t).operations()
+	covered := map[string]bool{}
+	for _, row := range permissionMatrix {
+		covered[row.operation] = true
+		if route := routes[row.operation]; !row.matchesRoute(route) {
+			t.Errorf("%s %s does not match the route %q of operation %s", row.method, row.path, route, row.operation)
+		}
+	}
+	for operation, route := range routes {
+		if !covered[operation] {
+			t.Errorf("operation %s (%s) has no row in permissionMatrix", operation, route)
+		}
+	}
+}
+
+// matchesRoute reports whether the row's request matches a route of the form "METHOD /path/{param}".
+func (row *matrixRow) matchesRoute(route string) bool {
+	path, _, _ := strings.Cut(row.path, "?")
+	method, pattern, _ := strings.Cut(route, " ")
+	matchesSegment := func(segment, pattern string) bool { return segment == pattern || strings.HasPrefix(pattern, "{") }
+	return method == row.method && slices.EqualFunc(strings.Split(path, "/"), strings.Split(pattern, "/"), matchesSegment)
+}
+
+func TestEveryOperationIsAuthorizedAndAudited(t *testing.T) {
+	f := newBankFixture(t)
+	for _, row := range permissionMatrix {
+		row.check(f, "invalid-token", unauthenticated)
+		for i, token := range matrixCallers {
+			// Creating a fixture is the expensive part, so one is used until a request changes its state.
+			if changedState := row.check(f, token, verdict(row.verdicts[i])); changedState {
+				f = newBankFixture(t)
+			}
+		}
+	}
+}
+
+// check sends the row's request with token and checks its status, audit events and side effects.
+func (row *matrixRow) check(f *fixture, token string, want verdict) (changedState bool) {
+	f.t.Helper()
+	name := fmt.Sprintf("%s %s %s as %s", row.method, row.path, row.body, token)
+	if row.audit == public {
+		want = allowed
+	}
+
+	ctx, disconnect := context.WithCancel(f.t.Context())
+	defer disconnect()
+	if row.operation == "follow-requests" {
+		disconnect() // The stream lasts until the client disconnects.
+	}
+	index := f.view().Index()
+	resp := f.as(token).doContext(ctx, row.method, row.path, row.body)
+	changedState = f.view().Index() != index
+
+	if !row.acceptsStatus(want, resp.status) {
+		f.t.Errorf("%s: got %v, want verdict %c", name, resp, want)
+	}
+	if got, wantEvents := f.takeEventSummaries(), row.expectedEvents(want); !slices.Equal(got, wantEvents) {
+		f.t.Errorf("%s: audit events = %q, want %q", name, got, wantEvents)
+	}
+	mayChangeState := want.reachesHandler() && row.audit == auditedWrite
+	if changedState && !mayChangeState {
+		f.t.Errorf("%s: a command was committed", name)
+	}
+	if calls := f.membership.Calls(); !want.reachesHandler() && len(calls) > 0 {
+		f.t.Errorf("%s: membership calls = %q, want none", name, calls)
+	}
+	return changedState
+}
+
+func (row *matrixRow) acceptsStatus(want verdict, status int) bool {
+	switch want {
+	case allowed:
+		return status == row.status
+	case failsLater:
+		return status >= 400 && status != 403
+	case denied, rejectedLater:
+		return status == 403
+	case hidden:
+		return status == 404
+	default:
+		return status == 401
+	}
+}
+
+// expectedEvents returns the audit events for a verdict, in the format of takeEventSummaries.
+func (row *matrixRow) expectedEvents(want verdict) []string {
+	if want == unauthenticated {
+		return nil
+	}
+	result := "denied"
+	switch want {
+	case allowed:
+		result = "done"
+	case failsLater:
+		result = "failed"
+	}
+
+	var events []string
+	for _, log := range row.logs {
+		if row.audit == auditedWrite && want.reachesHandler() {
+			events = append(events, log+" intent "+row.operation+" pending", log+" outcome "+row.operation+" "+result)
+		} else {
+			events = append(events, log+" single "+row.operation+" "+result)
+		}
+	}
+	return events
+}

@@ -1,0 +1,178 @@
+package admin_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+)
+
+// The tests in this file check that a request with the digest of a reviewed plan executes exactly that plan
+// or nothing.
+
+const planChanged = `"code":"plan_changed"`
+
+func modelPolicy(name, model string) string {
+	return "kind: Policy\nmetadata: {name: " + name + "}\nspec: {models: [" + model + "]}\n"
+}
+
+func acmeWithModel(model string) string {
+	return strings.ReplaceAll(acmeManifest, "model: tiny", "model: "+model)
+}
+
+// confirmApply performs a dry run of req and returns req with the digest of the resulting plan.
+func confirmApply(f *fixture, req wire.Apply) wire.Apply {
+	f.t.Helper()
+	dryRun := req
+	dryRun.DryRun = true
+	req.PlanDigest = f.applyRequest(dryRun).PlanDigest
+	if req.PlanDigest == "" {
+		f.t.Fatal("the dry run returned no digest")
+	}
+	return req
+}
+
+// newConfirmedPrune returns a fixture and a confirmed request that updates a route and prunes the policy "old".
+func newConfirmedPrune(t *testing.T) (*fixture, wire.Apply) {
+	t.Helper()
+	f := newAcmeFixture(t)
+	f.apply(modelPolicy("old", "tiny"))
+	return f, confirmApply(f, wire.Apply{Objects: f.parse(acmeWithModel("big")), Prune: true})
+}
+
+// expectPlanChanged sends a request that must fail with plan_changed and leave all objects and keys unchanged.
+func expectPlanChanged(f *fixture, method, path string, body any) {
+	f.t.Helper()
+	before := f.view().InventoryDigest("")
+	f.expect(409, method, path, body).mustContain(planChanged)
+	if f.view().InventoryDigest("") != before {
+		f.t.Errorf("%s %s changed objects or keys", method, path)
+	}
+}
+
+func TestApplyRejectsAChangedPlan(t *testing.T) {
+	changes := map[string]func(*fixture, *wire.Apply){
+		"new object to prune":      func(f *fixture, _ *wire.Apply) { f.apply(modelPolicy("new", "tiny")) },
+		"pruned object was edited": func(f *fixture, _ *wire.Apply) { f.apply(modelPolicy("old", "big")) },
+		"pruned object was recreated": func(f *fixture, _ *wire.Apply) {
+			f.expect(204, "DELETE", "/objects?kind=Policy&name=old", nil)
+			f.apply(modelPolicy("old", "tiny"))
+		},
+		"updated object was edited": func(f *fixture, _ *wire.Apply) { f.apply(acmeWithModel("medium")) },
+		"request has other content": func(f *fixture, req *wire.Apply) { req.Objects = f.parse(acmeWithModel("huge")) },
+	}
+	for name, change := range changes {
+		t.Run(name, func(t *testing.T) {
+			f, req := newConfirmedPrune(t)
+			change(f, &req)
+			expectPlanChanged(f, "POST", "/apply", req)
+		})
+	}
+}
+
+func TestApplyRejectsAPlanThatWouldExpireMoreKeys(t *testing.T) {
+	f := newAcmeFixture(t)
+	f.Cluster.AdvanceClock(-2 * time.Hour)
+	f.createKey(botKey("prod"))
+	req := confirmApply(f, wire.Apply{Objects: f.parse(maxKeyLifePolicy("1h"))})
+
+	f.createKey(botKey("prod"))
+	expectPlanChanged(f, "POST", "/apply", req)
+}
+
+// The concurrent write is committed after the handler has compared the digest, so only the state machine can
+// detect it.
+func TestApplyRejectsAChangeBetweenCheckAndCommit(t *testing.T) {
+	f, req := newConfirmedPrune(t)
+	f.Cluster.SetProposeHook(func(command.Command) error {
+		f.Cluster.SetProposeHook(nil)
+		f.propose(&command.Apply{Upsert: f.parse(modelPolicy("old", "big"))})
+		return nil
+	})
+
+	f.expect(409, "POST", "/apply", req).mustContain(planChanged)
+	if len(f.view().Objects(manifest.KindPolicy)) != 1 {
+		t.Error("the edited policy was pruned")
+	}
+}
+
+func TestConfirmedApplySurvivesUnrelatedChangesAndRetries(t *testing.T) {
+	f, req := newConfirmedPrune(t)
+	f.createKey(botKey("prod"))
+
+	applied := f.applyRequest(req)
+	if applied.DryRun || formatRefs(applied.Pruned) != "Policy/old" || formatRefs(applied.Updated) != "Route/org/fast" {
+		t.Errorf("confirmed apply: %+v", applied)
+	}
+	if retried := f.applyRequest(req); !retried.Empty() {
+		t.Errorf("retry: %+v", retried)
+	}
+}
+
+func TestBulkRevocationRejectsAChangedPlan(t *testing.T) {
+	f := newAcmeFixture(t)
+	confirm := func() wire.RevokeKeys {
+		var plan wire.RevokedKeys
+		f.expect(200, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot", DryRun: true}).decode(&plan)
+		return wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot", PlanDigest: plan.PlanDigest}
+	}
+
+	f.createKey(botKey("prod"))
+	stale := confirm()
+	added := f.createKey(botKey("prod"))
+	expectPlanChanged(f, "POST", "/keys/revoke", stale)
+
+	current := confirm()
+	f.expect(200, "POST", "/keys/revoke", current)
+	f.expect(200, "POST", "/keys/revoke", current) // a retry
+	if f.storedKey(added.ID).RevokedAt == 0 {
+		t.Error("the confirmed plan did not revoke the key")
+	}
+}
+
+func TestErasureRejectsAChangedTenant(t *testing.T) {
+	const path = "/tenants/acme/erasure"
+	f := newAcmeFixture(t)
+	confirm := func() wire.BeginErasure {
+		var status wire.ErasureStatus
+		f.get(path).decode(&status)
+		return wire.BeginErasure{PlanDigest: status.PlanDigest}
+	}
+
+	stale := confirm()
+	f.createKey(botKey("prod"))
+	expectPlanChanged(f, "POST", path, stale)
+	if _, ok := f.view().Erasure("acme"); ok {
+		t.Fatal("the erasure has started")
+	}
+
+	// Neither traffic nor changes outside the tenant invalidate the confirmation.
+	current := confirm()
+	f.CommitReceipts(t, servedReceipt("acme", "prod"))
+	f.apply(modelPolicy("unrelated", "tiny"))
+	f.expect(200, "POST", path, current)
+}
+
+func TestSnapshotRestoreRejectsAChangedPlan(t *testing.T) {
+	f := newAcmeFixture(t)
+	confirmedPath := func(snapshot string) string {
+		var drill wire.SnapshotDrill
+		f.uploading().expect(200, "POST", "/cluster/snapshot/drill", snapshot).decode(&drill)
+		return "/cluster/snapshot?plan_digest=" + drill.PlanDigest
+	}
+
+	expectPlanChanged(f.uploading(), "PUT", confirmedPath("another snapshot"), "snapshot")
+	stale := confirmedPath("snapshot")
+	f.createKey(botKey("prod"))
+	expectPlanChanged(f.uploading(), "PUT", stale, "snapshot")
+	if slices.Contains(f.membership.Calls(), "restore") {
+		t.Fatal("an unconfirmed snapshot was restored")
+	}
+
+	f.uploading().expect(200, "PUT", confirmedPath("snapshot"), "snapshot")
+	checkMembershipCalls(f, "drill", "restore")
+}

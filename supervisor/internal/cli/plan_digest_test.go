@@ -1,0 +1,110 @@
+package cli_test
+
+import (
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
+)
+
+// A command that shows a plan must execute only that plan, even if another user changes the cluster while
+// the command waits at its prompt.
+func TestConfirmedCommandFailsIfItsPlanHasChanged(t *testing.T) {
+	t.Parallel()
+	addPolicy := func(s *shell) {
+		s.ok("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: added}\nspec: {models: [tiny]}\n"))
+	}
+	addKey := func(s *shell) { s.ok(keyCreateArgs("--env", "test")...) }
+
+	tests := []struct {
+		name         string
+		args         func(*shell) []string
+		confirmation string
+		change       func(*shell)
+	}{
+		{
+			name: "apply --prune",
+			args: func(s *shell) []string {
+				return []string{"apply", "--prune", "-f", s.tempFile("acme.yaml", ownedManifest)}
+			},
+			confirmation: "y",
+			change:       addPolicy,
+		},
+		{
+			name: "key revoke",
+			args: func(*shell) []string {
+				return []string{"key", "revoke", "--tenant", "acme", "--service-account", "bot"}
+			},
+			confirmation: "y",
+			change:       addKey,
+		},
+		{
+			name:         "tenant delete",
+			args:         func(*shell) []string { return []string{"tenant", "delete", "acme", "--reason", "test"} },
+			confirmation: "acme",
+			change:       addKey,
+		},
+		{
+			name: "cluster snapshot restore",
+			args: func(s *shell) []string {
+				path := filepath.Join(s.t.TempDir(), "backup")
+				s.ok("cluster", "snapshot", "save", path)
+				return []string{"cluster", "snapshot", "restore", "--reason", "test", path}
+			},
+			confirmation: "y",
+			change:       addKey,
+		},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			s, f, membership, _ := startMember(t)
+			s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest+"---\nkind: Policy\nmetadata: {name: old}\nspec: {models: [tiny]}\n"))
+			addKey(s)
+			args := tt.args(s)
+
+			var afterChange string
+			stdin := &promptInput{text: strings.NewReader(tt.confirmation + "\n"), beforeFirstRead: func() {
+				tt.change(s)
+				afterChange = inventoryDigest(f)
+			}}
+			var stderr strings.Builder
+			streams := cli.Streams{In: stdin, Out: io.Discard, Err: &stderr, Progress: true}
+			streams.Getenv = func(name string) string { return s.env[name] }
+
+			status := cli.Main(t.Context(), args, streams, s.programs)
+			if status != cli.ExitFailure || !strings.Contains(stderr.String(), "no longer the one that was confirmed") {
+				t.Errorf("exit %d, want a failure because the plan has changed:\n%s", status, &stderr)
+			}
+			if inventoryDigest(f) != afterChange {
+				t.Error("the command changed objects or keys")
+			}
+			for _, call := range membership.Calls() {
+				if call == "restore" {
+					t.Error("the snapshot was restored")
+				}
+			}
+		})
+	}
+}
+
+func inventoryDigest(f *admintest.Fixture) string {
+	return f.Cluster.State().View().InventoryDigest("")
+}
+
+// promptInput is a standard input that calls a function when a command starts to wait for the user.
+type promptInput struct {
+	text            io.Reader
+	beforeFirstRead func()
+}
+
+func (in *promptInput) Read(p []byte) (int, error) {
+	if in.beforeFirstRead != nil {
+		in.beforeFirstRead()
+		in.beforeFirstRead = nil
+	}
+	return in.text.Read(p)
+}
