@@ -48,7 +48,8 @@ func (h *billingHandlers) listStatements(ctx context.Context, in *tenantFilterIn
 	months := []wire.ClosedMonth{}
 	for _, archive := range h.view().UsageArchives("") {
 		if archive.Final && isListed(ctx, in.Tenant, archive.Tenant) {
-			months = append(months, wire.ClosedMonth{Tenant: archive.Tenant, Month: archive.Month, Bytes: archive.Size, Moved: archive.Moved})
+			month := wire.ClosedMonth{Tenant: archive.Tenant, Month: archive.Month, Bytes: archive.Size, Moved: archive.Moved}
+			months = append(months, month)
 		}
 	}
 	return respond(months), nil

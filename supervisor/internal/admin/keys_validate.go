@@ -139,7 +139,8 @@ func checkKeyScopes(view *state.View, req *wire.CreateKey) error {
 			return manifest.MatchesModel(name, model) || manifest.MatchesModel(model, name)
 		}
 		if !slices.ContainsFunc(available, overlaps) {
-			return problem.InvalidParam("models", fmt.Sprintf("%.128q is not a model of the tenant", model)+documents.Suggest(model, available))
+			detail := fmt.Sprintf("%.128q is not a model of the tenant", model)
+			return problem.InvalidParam("models", detail+documents.Suggest(model, available))
 		}
 	}
 	for _, endpoint := range req.Endpoints {

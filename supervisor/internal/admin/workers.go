@@ -86,7 +86,8 @@ func queryWorker(
 	respBody := &workerResponseBody{ReadCloser: resp.Body, release: sync.OnceFunc(release)}
 	if resp.StatusCode != http.StatusOK {
 		respBody.Close()
-		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker refused the query.").WithCause(errors.New(resp.Status))
+		cause := errors.New(resp.Status)
+		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker refused the query.").WithCause(cause)
 	}
 	return respBody, nil
 }

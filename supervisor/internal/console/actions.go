@@ -45,7 +45,10 @@ var actions = []action{
 	{Name: "revoke-grant", Title: "Revoke the grant", Parent: "users", run: revokeGrant},
 	{Name: "drain-node", Title: "Drain the node", Parent: "cluster", ConfirmField: "id", run: drainNode},
 	{Name: "undrain-node", Title: "Stop draining", Parent: "cluster", run: undrainNode},
-	{Name: "run-launch", Title: "Run the launch check", Parent: "launch", ConfirmField: "id", run: runLaunchCheck, resultTemplate: "findings"},
+	{
+		Name: "run-launch", Title: "Run the launch check", Parent: "launch", ConfirmField: "id",
+		run: runLaunchCheck, resultTemplate: "findings",
+	},
 	{
 		Name: "verify-audit", Title: "Verify the audit log", Parent: "audit", ReadOnly: true,
 		run: verifyAuditLog, resultTemplate: "audit-verified",

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 )
 
@@ -23,8 +24,9 @@ var (
 func TestTemplatesUseOnlyJSONFieldsThatTheAPIReturns(t *testing.T) {
 	known := apiFieldNames(t)
 	addJSONFieldNames(known, reflect.TypeFor[archive.Statement]())
-	// These fields come from optionalResult, the last line of an audit verification, and Config.Launch.
-	for _, name := range []string{"items", "end", "check", "why"} {
+	addJSONFieldNames(known, reflect.TypeFor[wire.AuditVerifySummary]())
+	// These fields come from optionalResult and Config.Launch.
+	for _, name := range []string{"items", "check", "why"} {
 		known[name] = true
 	}
 

@@ -187,7 +187,12 @@ func auditKeys(t testing.TB, box *seal.Box) (signer note.Signer, verifierKey str
 
 // newBlobStore returns a store in dir that never runs out of space and never deletes files.
 func newBlobStore(dir string) *blob.Store {
-	return blob.Open(blob.Config{Dir: dir, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
+	return blob.Open(blob.Config{
+		Dir:        dir,
+		Mode:       0o500,
+		CheckSpace: func(int64) error { return nil },
+		Referenced: func() map[string]blob.Item { return nil },
+	})
 }
 
 // fakeModels reports that every tenant has a hosted model "tiny", whose output has a terminal escape sequence.

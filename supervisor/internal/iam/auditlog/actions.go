@@ -1,23 +1,21 @@
 package auditlog
 
-import "slices"
-
-// Actions of events that are not operations of the admin API.
+// Actions of the events that a node records on its own. All other actions are operations of the admin API.
 const (
-	ActionRefused  = "auth.refused"    // invalid credentials, counted per address and minute
-	ActionStart    = "node.start"      // a node starts recording
-	ActionStop     = "node.stop"       // a node stops recording as planned
-	ActionDamaged  = "audit.damaged"   // a node's copy of a log is damaged
-	ActionRepaired = "audit.repaired"  // a node's copy of a log was repaired
-	ActionForged   = "plugin.forged"   // a plugin was not started: its binary is not the one that was registered
-	ActionRestored = "tenant.restored" // a backup brought back a tenant whose data is destroyed
-	ActionErased   = "tenant.erased"   // a step of an erasure
-	ActionAlert    = "usage.alert"     // near limits or unusual usage of a tenant
+	ActionRefused  = "auth.refused"    // Invalid credentials were presented; see AuthFailures.
+	ActionStart    = "node.start"      // A node started recording.
+	ActionStop     = "node.stop"       // A node stopped recording in an orderly shutdown.
+	ActionDamaged  = "audit.damaged"   // A node's copy of a log is damaged.
+	ActionRepaired = "audit.repaired"  // A node's copy of a log was repaired.
+	ActionForged   = "plugin.forged"   // A plugin was not started, because its binary differs from the registered one.
+	ActionRestored = "tenant.restored" // A backup restored a tenant whose data had been destroyed.
+	ActionErased   = "tenant.erased"   // An erasure completed a step.
+	ActionAlert    = "usage.alert"     // A tenant is close to a limit or has unusual usage.
 )
 
-// Actions returns the actions of events that are not operations of the admin API.
+// Actions returns all of the Action constants.
 func Actions() []string {
-	return slices.Clone([]string{
+	return []string{
 		ActionRefused, ActionStart, ActionStop, ActionDamaged, ActionRepaired, ActionForged, ActionRestored, ActionErased, ActionAlert,
-	})
+	}
 }

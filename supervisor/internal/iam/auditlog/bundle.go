@@ -14,102 +14,119 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// A bundle is a file with a whole log that can be verified without a node. It consists
-// of a header line, the signed checkpoints, the records in their order and a final
-// line. The newest checkpoint covers every record.
-type (
-	bundleHead struct {
-		Bundle  string `json:"bundle"` // bundleForm
-		Log     string `json:"log"`
-		Records uint64 `json:"records"`
-		Key     string `json:"key"` // for people: verification takes the key from elsewhere
-	}
-	bundleLine struct {
-		Log        string `json:"log,omitempty"` // in closed files, which have many
-		Checkpoint string `json:"checkpoint,omitempty"`
-		End        uint64 `json:"end,omitempty"`
-	}
+// A bundle is an export of one whole log that can be verified without a node. Its JSON lines are a header,
+// the signed checkpoints, the records in order, and an end marker. The newest checkpoint covers every record.
+
+const (
+	bundleFormat     = "bulkhead-audit-1"
+	bundleBufferSize = 64 << 10
 )
 
-const bundleForm = "bulkhead-audit-1"
-
 // ErrInvalidBundle is returned for a file that is not a bundle or is incomplete.
-var ErrInvalidBundle = errors.New("not a whole audit export")
+var ErrInvalidBundle = errors.New("not a complete audit export")
 
-// Export writes a log to w as a bundle. It signs a new checkpoint, so that every record
-// is covered. If the log does not exist, it returns a *bulkhead.Error of kind NotFound
-// (log_not_found) and writes nothing. If this node's copy is damaged, it returns an
-// *audit.CorruptionError and the output is incomplete.
-func (s *Store) Export(ctx context.Context, log string, w io.Writer) error {
-	now := s.now()
-	truth, ok := now.AuditLog(log)
-	if !validLog(log) || !ok {
+// bundleHeader is the first line of a bundle.
+type bundleHeader struct {
+	Format  string `json:"bundle"`
+	Log     string `json:"log"`
+	Records uint64 `json:"records"`
+	Key     string `json:"key"` // informational only; a verifier must obtain the key separately
+}
+
+// controlLine is a checkpoint in a bundle or an archive file, or the end marker of a bundle.
+type controlLine struct {
+	Log        string `json:"log,omitempty"` // set only in archive files, which contain several logs
+	Checkpoint string `json:"checkpoint,omitempty"`
+	End        uint64 `json:"end,omitempty"` // number of records in the bundle
+}
+
+// Export writes a log to w as a bundle, with a new checkpoint that covers every record. If the log does not
+// exist, it writes nothing and returns an error with the code log_not_found. If this node's copy is damaged,
+// it returns an *audit.CorruptionError and the output is incomplete.
+func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
+	logs := s.snapshot()
+	log, ok := logs.AuditLog(name)
+	if !ok || !isValidLogName(name) {
 		return bulkhead.NewError(bulkhead.CodeLogNotFound, "Nothing was ever written to this log.")
 	}
-	signed, err := sign(s.cfg.Cluster, s.cfg.Signer, truth)
+	finalCheckpoint, err := signCheckpoint(s.cfg.Cluster, s.cfg.Signer, log)
 	if err != nil {
 		return err
 	}
-	out := bufio.NewWriterSize(w, 64<<10)
-	if err := writeLine(out, bundleHead{bundleForm, log, truth.Size, s.cfg.Key}); err != nil {
+
+	bundle := &bundleWriter{
+		out:   bufio.NewWriterSize(w, bundleBufferSize),
+		key:   s.key,
+		log:   log,
+		chain: audit.NewVerifier(audit.Log{Name: name}),
+	}
+	if err := writeJSONLine(bundle.out, bundleHeader{Format: bundleFormat, Log: name, Records: log.Size, Key: s.cfg.Key}); err != nil {
 		return err
 	}
-	check := audit.NewVerifier(audit.Log{Name: log})
-	anchor, _ := now.Anchor(log)
-	for _, n := range [][]byte{anchor.Note, signed} {
-		if err := s.exportCheckpoint(out, check, n); err != nil {
+	if latest, ok := logs.Anchor(name); ok {
+		if err := bundle.writeCheckpoint(latest.Note); err != nil {
 			return err
 		}
 	}
-	err = s.each(ctx, now, func(line []byte) error {
-		if logOf(line) != log || check.Log().Size == truth.Size {
-			return nil
-		}
-		if n := checkpointIn(line); n != nil {
-			return s.exportCheckpoint(out, check, n)
-		}
-		if err := check.Add(line); err != nil {
-			return err
-		}
-		out.Write(line)
-		return out.WriteByte('\n')
-	})
-	if err == nil {
-		err = check.Finish()
+	if err := bundle.writeCheckpoint(finalCheckpoint); err != nil {
+		return err
 	}
-	if err == nil {
-		err = writeLine(out, bundleLine{End: truth.Size})
+	if err := s.forEachLine(ctx, logs, bundle.writeLine); err != nil {
+		return err
 	}
+	return bundle.finish()
+}
+
+// bundleWriter writes the body of a bundle, and verifies each line before writing it.
+type bundleWriter struct {
+	out   *bufio.Writer
+	key   note.Verifier
+	log   audit.Log
+	chain *audit.Verifier
+}
+
+// writeLine copies a record or archived checkpoint, unless it belongs to another log or the log is complete.
+func (b *bundleWriter) writeLine(line []byte) error {
+	if logOfLine(line) != b.log.Name || b.chain.Log().Size == b.log.Size {
+		return nil
+	}
+	if signed := checkpointInLine(line); signed != nil {
+		return b.writeCheckpoint(signed)
+	}
+	if err := b.chain.Add(line); err != nil {
+		return err
+	}
+	b.out.Write(line) // A bufio.Writer returns an error again from the next call.
+	return b.out.WriteByte('\n')
+}
+
+func (b *bundleWriter) writeCheckpoint(signed []byte) error {
+	checkpoint, err := openCheckpoint(b.log.Name, signed, b.key)
 	if err != nil {
+		return fmt.Errorf("export %s: %w", b.log.Name, err)
+	}
+	if err := b.chain.Expect(checkpoint.Size, checkpoint.Root); err != nil {
 		return err
 	}
-	if err := out.Flush(); err != nil {
+	return writeJSONLine(b.out, controlLine{Checkpoint: string(signed)})
+}
+
+// finish checks that no record is missing, writes the end marker and flushes the output.
+func (b *bundleWriter) finish() error {
+	if err := b.chain.Finish(); err != nil {
+		return err
+	}
+	if err := writeJSONLine(b.out, controlLine{End: b.log.Size}); err != nil {
+		return err
+	}
+	if err := b.out.Flush(); err != nil {
 		return fmt.Errorf("write audit export: %w", err)
 	}
 	return nil
 }
 
-// exportCheckpoint writes a signed checkpoint, if there is one, and has check expect what it says.
-func (s *Store) exportCheckpoint(out io.Writer, check *audit.Verifier, signed []byte) error {
-	if len(signed) == 0 {
-		return nil
-	}
-	p, err := openCheckpoint(check.Log().Name, signed, s.key)
-	if err != nil {
-		return fmt.Errorf("export %s: %w", check.Log().Name, err)
-	}
-	if err := check.Expect(p.Size, p.Root); err != nil {
-		return err
-	}
-	return writeLine(out, bundleLine{Checkpoint: string(signed)})
-}
-
-func writeLine(w io.Writer, v any) error {
-	raw, err := json.Marshal(v)
-	if err != nil {
-		return fmt.Errorf("encode audit export: %w", err)
-	}
-	if _, err := w.Write(append(raw, '\n')); err != nil {
+func writeJSONLine(w io.Writer, value any) error {
+	if err := json.NewEncoder(w).Encode(value); err != nil {
 		return fmt.Errorf("write audit export: %w", err)
 	}
 	return nil
@@ -120,116 +137,124 @@ type BundleReport struct {
 	Log         string    `json:"log"`
 	Records     uint64    `json:"records"`
 	Checkpoints int       `json:"checkpoints"`
-	Origin      string    `json:"origin"` // that was signed
-	First       time.Time `json:"first"`  // times of the first
-	Last        time.Time `json:"last"`   // and of the last record
+	Origin      string    `json:"origin"` // origin line of the newest checkpoint
+	First       time.Time `json:"first"`  // time of the first record
+	Last        time.Time `json:"last"`   // time of the last record
 }
 
-// VerifyBundle reads a bundle and verifies its hash chain, its tree and every
-// checkpoint with the public key. It needs no node. Errors are *audit.CorruptionError, or wrap
-// ErrInvalidBundle or audit.ErrCheckpoint.
+// VerifyBundle reads a bundle and verifies its hash chain, its Merkle tree and every checkpoint with the
+// public key. An error is an *audit.CorruptionError, or wraps ErrInvalidBundle or audit.ErrCheckpoint.
 func VerifyBundle(r io.Reader, key note.Verifier) (BundleReport, error) {
-	in := bufio.NewScanner(r)
-	in.Buffer(make([]byte, 64<<10), audit.MaxLine+2)
-	b := &bundle{in: in, key: key}
-	err := b.head()
-	if err == nil {
-		err = b.body()
-	}
-	if err == nil && in.Scan() {
-		err = fmt.Errorf("%w: something comes after its end", ErrInvalidBundle)
-	}
-	if err == nil && in.Err() != nil {
-		err = fmt.Errorf("%w: %w", ErrInvalidBundle, in.Err())
-	}
-	return b.report, err
+	lines := bufio.NewScanner(r)
+	lines.Buffer(make([]byte, bundleBufferSize), audit.MaxLine+2)
+	bundle := &bundleReader{lines: lines, key: key}
+	err := bundle.verify()
+	return bundle.report, err
 }
 
-// bundle is the state of VerifyBundle.
-type bundle struct {
-	in     *bufio.Scanner
+// bundleReader is the state of one call of VerifyBundle.
+type bundleReader struct {
+	lines  *bufio.Scanner
 	key    note.Verifier
-	check  *audit.Verifier
-	size   uint64 // as its first line says
-	newest uint64 // records that a checkpoint covers
+	header bundleHeader
+	chain  *audit.Verifier
+	signed uint64 // number of records that the newest checkpoint covers
 	report BundleReport
 }
 
-func (b *bundle) head() error {
-	if !b.in.Scan() {
-		return fmt.Errorf("%w: it is empty", ErrInvalidBundle)
+func (b *bundleReader) verify() error {
+	if err := b.readHeader(); err != nil {
+		return err
 	}
-	var h bundleHead
-	if err := json.Unmarshal(b.in.Bytes(), &h); err != nil || h.Bundle != bundleForm {
-		return fmt.Errorf("%w: a list of records, which may be filtered, cannot be verified as a whole; take bulkhead audit export", ErrInvalidBundle)
+	if err := b.readBody(); err != nil {
+		return err
 	}
-	if !validLog(h.Log) {
-		return fmt.Errorf("%w: no log is named %.80q", ErrInvalidBundle, h.Log)
+	if b.lines.Scan() {
+		return fmt.Errorf("%w: there is data after the end marker", ErrInvalidBundle)
 	}
-	b.check, b.size, b.report.Log = audit.NewVerifier(audit.Log{Name: h.Log}), h.Records, h.Log
+	if err := b.lines.Err(); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalidBundle, err)
+	}
 	return nil
 }
 
-// body reads and verifies all lines after the header.
-func (b *bundle) body() error {
-	for b.in.Scan() {
-		raw := b.in.Bytes()
-		var l bundleLine
-		if err := json.Unmarshal(raw, &l); err != nil {
-			return b.check.Add(raw) // which names the record
-		}
-		switch {
-		case l.Checkpoint != "":
-			if err := b.checkpoint(l.Checkpoint); err != nil {
-				return err
-			}
-		case l.End > 0:
-			return b.end(l.End)
-		default:
-			if err := b.record(raw); err != nil {
-				return err
-			}
-		}
+func (b *bundleReader) readHeader() error {
+	if !b.lines.Scan() {
+		return fmt.Errorf("%w: the file is empty", ErrInvalidBundle)
 	}
-	if err := b.check.Finish(); err != nil {
-		return err
+	if err := json.Unmarshal(b.lines.Bytes(), &b.header); err != nil || b.header.Format != bundleFormat {
+		return fmt.Errorf("%w: a list of records may be filtered and cannot be verified; use bulkhead audit export", ErrInvalidBundle)
 	}
-	return fmt.Errorf("%w: it is cut off after record %d", ErrInvalidBundle, b.report.Records)
+	if err := checkLogName(b.header.Log); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalidBundle, err)
+	}
+	b.chain = audit.NewVerifier(audit.Log{Name: b.header.Log})
+	b.report.Log = b.header.Log
+	return nil
 }
 
-func (b *bundle) checkpoint(signed string) error {
-	p, err := openCheckpoint(b.report.Log, []byte(signed), b.key)
+// readBody verifies the lines after the header, up to and including the end marker.
+func (b *bundleReader) readBody() error {
+	for b.lines.Scan() {
+		line := b.lines.Bytes()
+		var control controlLine
+		err := json.Unmarshal(line, &control)
+		switch {
+		case err == nil && control.Checkpoint != "":
+			err = b.addCheckpoint([]byte(control.Checkpoint))
+		case err == nil && control.End > 0:
+			return b.checkEnd(control.End)
+		default:
+			// Invalid JSON is also treated as a record, so that the error names its sequence number.
+			err = b.addRecord(line)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	if err := b.chain.Finish(); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: the file is truncated after record %d", ErrInvalidBundle, b.report.Records)
+}
+
+func (b *bundleReader) addCheckpoint(signed []byte) error {
+	checkpoint, err := openCheckpoint(b.report.Log, signed, b.key)
 	if err != nil {
 		return err
 	}
 	b.report.Checkpoints++
-	if p.Size >= b.newest {
-		b.newest, b.report.Origin = p.Size, p.Origin
+	if checkpoint.Size >= b.signed {
+		b.signed = checkpoint.Size
+		b.report.Origin = checkpoint.Origin
 	}
-	return b.check.Expect(p.Size, p.Root)
+	return b.chain.Expect(checkpoint.Size, checkpoint.Root)
 }
 
-func (b *bundle) record(raw []byte) error {
-	if err := b.check.Add(raw); err != nil {
+func (b *bundleReader) addRecord(line []byte) error {
+	if err := b.chain.Add(line); err != nil {
 		return err
 	}
-	at := time.UnixMilli(b.check.Log().At).UTC()
-	if b.report.Records++; b.report.Records == 1 {
-		b.report.First = at
+	b.report.Records++
+	b.report.Last = time.UnixMilli(b.chain.Log().At).UTC()
+	if b.report.Records == 1 {
+		b.report.First = b.report.Last
 	}
-	b.report.Last = at
 	return nil
 }
 
-func (b *bundle) end(records uint64) error {
-	if err := b.check.Finish(); err != nil {
+// checkEnd checks that the header, the end marker and the newest checkpoint agree with the number of records.
+func (b *bundleReader) checkEnd(endMarker uint64) error {
+	if err := b.chain.Finish(); err != nil {
 		return err
 	}
-	switch {
-	case records != b.report.Records || b.size != b.report.Records:
-		return fmt.Errorf("%w: it says %d records and has %d", ErrInvalidBundle, b.size, b.report.Records)
-	case b.newest != b.report.Records:
-		return fmt.Errorf("%w: its checkpoints cover %d of %d records", ErrInvalidBundle, b.newest, b.report.Records)
+	records := b.report.Records
+	if endMarker != records || b.header.Records != records {
+		return fmt.Errorf("%w: the file declares %d records but has %d", ErrInvalidBundle, b.header.Records, records)
+	}
+	if b.signed != records {
+		return fmt.Errorf("%w: the checkpoints cover only %d of %d records", ErrInvalidBundle, b.signed, records)
 	}
 	return nil
 }

@@ -1,67 +1,300 @@
 package auditlog
 
-// Control describes how one item of a standard is met.
+import "slices"
+
+// Control describes how Bulkhead meets one item of a compliance standard.
 type Control struct {
 	Standard       string   `json:"standard"`
 	Item           string   `json:"item"`
-	Requirement    string   `json:"asks"`              // in short
-	Implementation string   `json:"met"`               // how, and what is left to the operator
-	Actions        []string `json:"actions,omitempty"` // of the events that show it
-	Tests          []string `json:"tests"`             // functions of this repository
+	Requirement    string   `json:"asks"`              // summary of the item
+	Implementation string   `json:"met"`               // including the operator's part
+	Actions        []string `json:"actions,omitempty"` // actions of the events that serve as evidence
+	Tests          []string `json:"tests"`             // names of test functions in this repository
 }
 
-// Names of the standards.
+// Coverage returns the controls from which COMPLIANCE.md is generated. A test checks that their actions and
+// tests exist. Only an assessor can determine whether an organization complies with a standard.
+func Coverage() []Control { return slices.Clone(controls) }
+
 const (
-	pci  = "PCI DSS 4.0.1"
-	iso  = "ISO/IEC 27001:2022"
-	nist = "NIST SP 800-53 r5"
-	ai   = "Labels of generated content: EU 2024/1689 (AI Act), China's measures of 2025"
+	pci      = "PCI DSS 4.0.1"
+	iso      = "ISO/IEC 27001:2022"
+	nist     = "NIST SP 800-53 r5"
+	aiLabels = "Labels of generated content: EU 2024/1689 (AI Act), China's measures of 2025"
 )
 
-// Coverage returns, for items of standards, the events that meet them and the
-// tests that prove it. A test checks that each action and each test exists. Only an
-// assessor can say whether an organisation meets a standard.
-func Coverage() []Control {
-	content := []string{"logs"}
-	reads := []string{"audit", "verify-audit", "export-audit", "audit-key"}
-	credentials := []string{"create-key", "rotate-key", "revoke-key", "revoke-keys", "unwrap-key", "create-grant", "revoke-grant", "create-join-token"}
-	objects := []string{"apply", "delete-object", "add-plugin", "remove-plugin", "remove-node"}
-	admin := []string{"apply", "delete-object", "suspend-tenant", "resume-tenant", "drain-node", "transfer-leadership", "save-snapshot", "restore-snapshot"}
-	failures := []string{ActionDamaged, ActionRepaired}
-	whole := []string{"TestDamageIsFoundAndNamed", "TestExportsAreVerifiedOffline"}
-	return []Control{
-		{pci, "10.2.1.1", "individual access to sensitive data", "every read of a tenant's log, in that tenant's own trail, with reason and filter", content, []string{"TestPeopleOfABank", "TestRecordIsCommittedWhenItReturns"}},
-		{pci, "10.2.1.2", "actions of administrators", "intent before, outcome after each change", admin, []string{"TestMatrix", "TestRecordIsCommittedWhenItReturns"}},
-		{pci, "10.2.1.3", "access to audit logs", "reading, verifying and exporting the trail are events of it", reads, []string{"TestAuditRoutes"}},
-		{pci, "10.2.1.4", "invalid access attempts", "counted per address and minute; what is denied to somebody known is an event", []string{ActionRefused}, []string{"TestRefusalsAreCountedPerAddressAndMinute", "TestRefusalsAreBounded"}},
-		{pci, "10.2.1.5", "changes of credentials", "keys, links, grants and join tokens", credentials, []string{"TestMatrix"}},
-		{pci, "10.2.1.6", "start, stop and pause of logging", "written by each node; a node that cannot record does nothing that is audited", []string{ActionStart, ActionStop}, []string{"TestAStoreThatCannotWriteRefuses"}},
-		{pci, "10.2.1.7", "creation and deletion of system objects", "with the object before and after", objects, []string{"TestMatrix"}},
-		{pci, "10.2.2", "user, event, time, result, origin, object", "members actor, action, at, result, address and object of a record", nil, []string{"TestSearchFilters"}},
-		{pci, "10.3.1", "read access limited by need", "roles decide per tenant; files are 0600 in folders of 0700", reads, []string{"TestStoreFollowsTheState"}},
-		{pci, "10.3.2", "no modification by individuals", "no operation changes a record; the chain shows who changes a file", nil, whole},
-		{pci, "10.3.3", "prompt copy to another system", "committed by a quorum before the action; each node has a copy", nil, []string{"TestStoreFollowsTheState", "TestDamageIsRepairedFromANode"}},
-		{pci, "10.3.4", "change detection", "hash chain, Merkle tree and signed checkpoints; checked at every start and every day", failures, whole},
-		{pci, "10.5.1", "12 months, three of them at hand", "nothing is deleted; the operator provides the space", nil, []string{"TestSearchFilters"}},
-		{pci, "10.6.1-3", "synchronised time", "a record's time is stamped by the cluster and never goes back; the operator runs NTP", nil, []string{"TestTimesNeverGoBack"}},
-		{pci, "10.7.2-3", "failures of logging are found and answered", "503 audit_unavailable, metrics, and events of damage and repair", failures, []string{"TestAStoreThatCannotWriteRefuses", "TestAStoreThatIsBehindRefuses", "TestDamageIsRepairedFromANode"}},
-		{iso, "A.8.10", "deletion of information", "each step is an event; the log outlives the tenant", []string{ActionErased, ActionRestored}, []string{"TestErasureOnRawDisks"}},
-		{iso, "A.8.15", "logging, protected and analysed", "as PCI 10.2 and 10.3", reads, append([]string{"TestSearchFilters"}, whole...)},
-		{iso, "A.8.17", "clock synchronisation", "as PCI 10.6", nil, []string{"TestTimesNeverGoBack"}},
-		{nist, "AU-2", "events to log", "every operation of the admin API but health, metrics, status of node and cluster, whoami and sign-in", admin, []string{"TestMatrix", "TestCoverageIsTrue"}},
-		{nist, "AU-3", "content of records", "what, when, where, source, outcome, identity", nil, []string{"TestSearchFilters"}},
-		{nist, "AU-4", "storage capacity", "a node that cannot store refuses, and says so before the state forgets", nil, []string{"TestAStoreThatCannotWriteRefuses", "TestAStoreThatIsBehindRefuses"}},
-		{nist, "AU-5", "response to failures", "fail closed within five seconds, never a hang", failures, []string{"TestRecordNeverHangs", "TestAStoreThatCannotWriteRefuses"}},
-		{nist, "AU-6", "review, analysis, reporting", "bulkhead audit with filters, one JSON object a line", reads, []string{"TestSearchFilters"}},
-		{nist, "AU-7", "reduction and report generation", "filters never change what is kept", []string{"audit"}, []string{"TestSearchFilters"}},
-		{nist, "AU-8", "time stamps", "UTC milliseconds, never before the record before it", nil, []string{"TestTimesNeverGoBack"}},
-		{nist, "AU-9(2)", "store on other systems", "each node has a copy, and repairs it from the others", nil, []string{"TestDamageIsRepairedFromANode"}},
-		{nist, "AU-9(3)", "cryptographic protection", "as PCI 10.3.4", failures, append([]string{"TestStoreFollowsTheState"}, whole...)},
-		{nist, "AU-10", "non-repudiation", "exports are verified offline with the public key", []string{"export-audit"}, []string{"TestExportsAreVerifiedOffline"}},
-		{nist, "AU-11", "retention", "as PCI 10.5.1", nil, []string{"TestSearchFilters"}},
-		{nist, "AU-12", "record generation", "concurrent events share a commit; each is acknowledged on its own", nil, []string{"TestRecordGathersWhatArrivesMeanwhile", "TestOneBadEventHarmsNoOther"}},
-		{ai, "50(2), EU", "generated content is marked for machines", "labels of a Policy: the header x-bulkhead-ai-generated; the signed receipt has model, time and version of the instructions", nil, []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded"}},
-		{ai, "50(4), EU", "people see that a text is generated", "labels of a Policy: a line at the end of each text", nil, []string{"TestLabelEndsProseOnceButNotJSONOrToolCalls"}},
-		{ai, "4 and 5, China", "explicit and implicit labels", "as 50(4) and 50(2); files that models make get no label", nil, []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded", "TestLabelEndsProseOnceButNotJSONOrToolCalls"}},
+// Groups of actions that several controls refer to.
+var (
+	auditReads        = []string{"audit", "verify-audit", "export-audit", "audit-key"}
+	credentialChanges = []string{
+		"create-key", "rotate-key", "revoke-key", "revoke-keys", "unwrap-key", "create-grant", "revoke-grant", "create-join-token",
 	}
+	objectChanges = []string{"apply", "delete-object", "add-plugin", "remove-plugin", "remove-node"}
+	adminActions  = []string{
+		"apply", "delete-object", "suspend-tenant", "resume-tenant",
+		"drain-node", "transfer-leadership", "save-snapshot", "restore-snapshot",
+	}
+	damageEvents = []string{ActionDamaged, ActionRepaired}
+)
+
+var controls = []Control{
+	{
+		Standard:       pci,
+		Item:           "10.2.1.1",
+		Requirement:    "individual access to sensitive data",
+		Implementation: "every read of a tenant's request log is recorded in that tenant's audit log, with the reason and the filter",
+		Actions:        []string{"logs"},
+		Tests:          []string{"TestSignedInUsersAreLimitedByTheirRoles", "TestRecordIsCommittedWhenItReturns"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.2.1.2",
+		Requirement:    "actions of administrators",
+		Implementation: "an intent is recorded before each change, and the outcome after it",
+		Actions:        adminActions,
+		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestRecordIsCommittedWhenItReturns"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.2.1.3",
+		Requirement:    "access to audit logs",
+		Implementation: "reading, verifying and exporting an audit log are themselves recorded",
+		Actions:        auditReads,
+		Tests:          []string{"TestAuditLogAccessIsItselfAudited"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.2.1.4",
+		Requirement:    "invalid access attempts",
+		Implementation: "failed authentications are counted per address and minute; each denial of an authenticated caller is an event",
+		Actions:        []string{ActionRefused},
+		Tests:          []string{"TestAuthFailuresAreCountedPerSourceAndMinute", "TestAuthFailureEventsAreBounded"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.2.1.5",
+		Requirement:    "changes to credentials",
+		Implementation: "changes to keys, one-time links, grants and join tokens are recorded",
+		Actions:        credentialChanges,
+		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.2.1.6",
+		Requirement:    "start, stop and pause of logging",
+		Implementation: "each node records its start and stop; a node that cannot record refuses audited operations",
+		Actions:        []string{ActionStart, ActionStop},
+		Tests:          []string{"TestRecordFailsWithoutArchiveDirectory"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.2.1.7",
+		Requirement:    "creation and deletion of system objects",
+		Implementation: "the event contains the object before and after the change",
+		Actions:        objectChanges,
+		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.2.2",
+		Requirement:    "user, event, time, result, origin and object",
+		Implementation: "every record has the fields actor, action, at, result, address and object",
+		Tests:          []string{"TestSearchFiltersRecords"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.3.1",
+		Requirement:    "read access limited by need",
+		Implementation: "roles grant access per tenant; only the owner of the files and directories can read them",
+		Actions:        auditReads,
+		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestArchiveFilesArePrivate"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.3.2",
+		Requirement:    "no modification by individuals",
+		Implementation: "no operation changes a record; the hash chain reveals changes to a file",
+		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.3.3",
+		Requirement:    "prompt copy to another system",
+		Implementation: "a quorum commits each event before the action; every node keeps a copy",
+		Tests:          []string{"TestRecordsLeaveTheStateOnlyAfterReplication", "TestDamagedFileIsFetchedAgain"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.3.4",
+		Requirement:    "change detection",
+		Implementation: "a hash chain, a Merkle tree and signed checkpoints are verified at every start and every day",
+		Actions:        damageEvents,
+		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.5.1",
+		Requirement:    "retention for 12 months, with 3 months immediately available",
+		Implementation: "no record is deleted; the operator provides the disk space",
+		Tests:          []string{"TestSearchFiltersRecords"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.6.1-3",
+		Requirement:    "synchronized time",
+		Implementation: "the cluster assigns timestamps, which never decrease; the operator runs NTP",
+		Tests:          []string{"TestRecordTimesNeverDecrease"},
+	},
+	{
+		Standard:       pci,
+		Item:           "10.7.2-3",
+		Requirement:    "detection of and response to logging failures",
+		Implementation: "requests fail with 503 audit_unavailable; metrics and events report damage and repair",
+		Actions:        damageEvents,
+		Tests: []string{
+			"TestRecordFailsWithoutArchiveDirectory",
+			"TestStoreIsNotReadyWhileArchivingIsBehind",
+			"TestDamagedFileIsFetchedAgain",
+		},
+	},
+	{
+		Standard:       iso,
+		Item:           "A.8.10",
+		Requirement:    "deletion of information",
+		Implementation: "each step of an erasure is an event; the tenant's audit log is kept",
+		Actions:        []string{ActionErased, ActionRestored},
+		Tests:          []string{"TestErasureLeavesNoTenantDataOnDisk"},
+	},
+	{
+		Standard:       iso,
+		Item:           "A.8.15",
+		Requirement:    "production, protection and analysis of logs",
+		Implementation: "see PCI DSS 10.2 and 10.3",
+		Actions:        auditReads,
+		Tests:          []string{"TestSearchFiltersRecords", "TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
+	},
+	{
+		Standard:       iso,
+		Item:           "A.8.17",
+		Requirement:    "clock synchronization",
+		Implementation: "see PCI DSS 10.6",
+		Tests:          []string{"TestRecordTimesNeverDecrease"},
+	},
+	{
+		Standard:    nist,
+		Item:        "AU-2",
+		Requirement: "events to log",
+		Implementation: "every operation of the admin API is recorded, except health, metrics, node and cluster " +
+			"status, whoami and sign-in",
+		Actions: adminActions,
+		Tests:   []string{"TestEveryOperationIsAuthorizedAndAudited", "TestCoverageNamesExistingActionsAndTests"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-3",
+		Requirement:    "content of records",
+		Implementation: "every record has the type of event, time, node, source, outcome and identity",
+		Tests:          []string{"TestSearchFiltersRecords"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-4",
+		Requirement:    "storage capacity",
+		Implementation: "a node that cannot store records refuses new events instead of dropping old ones",
+		Tests:          []string{"TestRecordFailsWithoutArchiveDirectory", "TestStoreIsNotReadyWhileArchivingIsBehind"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-5",
+		Requirement:    "response to failures",
+		Implementation: "an operation fails within five seconds if it cannot be recorded",
+		Actions:        damageEvents,
+		Tests:          []string{"TestRecordReturnsWithinItsTimeout", "TestRecordFailsWithoutArchiveDirectory"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-6",
+		Requirement:    "review, analysis and reporting",
+		Implementation: "bulkhead audit filters records and prints one JSON object per line",
+		Actions:        auditReads,
+		Tests:          []string{"TestSearchFiltersRecords"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-7",
+		Requirement:    "reduction and report generation",
+		Implementation: "filters never change the stored records",
+		Actions:        []string{"audit"},
+		Tests:          []string{"TestSearchFiltersRecords"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-8",
+		Requirement:    "time stamps",
+		Implementation: "timestamps are UTC milliseconds and never decrease within a log",
+		Tests:          []string{"TestRecordTimesNeverDecrease"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-9(2)",
+		Requirement:    "storage on other systems",
+		Implementation: "every node keeps a copy and repairs it from the other nodes",
+		Tests:          []string{"TestDamagedFileIsFetchedAgain"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-9(3)",
+		Requirement:    "cryptographic protection",
+		Implementation: "see PCI DSS 10.3.4",
+		Actions:        damageEvents,
+		Tests: []string{
+			"TestRecordsLeaveTheStateOnlyAfterReplication",
+			"TestVerifyNamesTheFirstDamagedRecord",
+			"TestTamperedBundleIsRejected",
+		},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-10",
+		Requirement:    "non-repudiation",
+		Implementation: "exports can be verified offline with the public key",
+		Actions:        []string{"export-audit"},
+		Tests:          []string{"TestTamperedBundleIsRejected"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-11",
+		Requirement:    "retention",
+		Implementation: "see PCI DSS 10.5.1",
+		Tests:          []string{"TestSearchFiltersRecords"},
+	},
+	{
+		Standard:       nist,
+		Item:           "AU-12",
+		Requirement:    "record generation",
+		Implementation: "concurrent events share a commit, but each is acknowledged separately",
+		Tests:          []string{"TestConcurrentEventsAreBatched", "TestInvalidEventDoesNotFailItsBatch"},
+	},
+	{
+		Standard:    aiLabels,
+		Item:        "50(2), EU",
+		Requirement: "machine-readable marking of generated content",
+		Implementation: "a Policy's labels add the header x-bulkhead-ai-generated; the signed receipt has the " +
+			"model, time and instructions version",
+		Tests: []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded"},
+	},
+	{
+		Standard:       aiLabels,
+		Item:           "50(4), EU",
+		Requirement:    "visible disclosure of generated text",
+		Implementation: "a Policy's labels add a line at the end of each text",
+		Tests:          []string{"TestLabelEndsProseOnceButNotJSONOrToolCalls"},
+	},
+	{
+		Standard:       aiLabels,
+		Item:           "4 and 5, China",
+		Requirement:    "explicit and implicit labels",
+		Implementation: "see 50(4) and 50(2); files that models generate are not labeled",
+		Tests:          []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded", "TestLabelEndsProseOnceButNotJSONOrToolCalls"},
+	},
 }

@@ -1,6 +1,8 @@
 package auditlog
 
 import (
+	"flag"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,86 +13,128 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// TestCoverageIsTrue: every action that the table names exists, and every test.
-func TestCoverageIsTrue(t *testing.T) {
-	actions := map[string]bool{}
-	for _, r := range access.Table() {
-		if actions[r.Action] = !r.Unaudited; r.Unaudited {
-			delete(actions, r.Action)
-		}
+const repoRoot = "../../../.."
+
+var update = flag.Bool("update", false, "regenerate COMPLIANCE.md")
+
+func TestCoverageNamesExistingActionsAndTests(t *testing.T) {
+	isRecorded := map[string]bool{}
+	for _, rule := range access.Table() {
+		isRecorded[rule.Action] = !rule.Unaudited
 	}
-	for _, a := range Actions() {
-		actions[a] = true
+	for _, action := range Actions() {
+		isRecorded[action] = true
 	}
-	tests := testFunctions(t)
-	seen := map[string]bool{}
-	for _, c := range Coverage() {
-		id := c.Standard + " " + c.Item
-		if seen[id] || c.Requirement == "" || c.Implementation == "" || len(c.Tests) == 0 {
-			t.Errorf("%s: twice, or not complete", id)
-		}
-		seen[id] = true
-		for _, a := range c.Actions {
-			if !actions[a] {
-				t.Errorf("%s names the action %s, which nothing records", id, a)
+	isTest := repositoryTests(t)
+
+	for _, control := range Coverage() {
+		for _, action := range control.Actions {
+			if !isRecorded[action] {
+				t.Errorf("%s %s names the action %s, which is never recorded", control.Standard, control.Item, action)
 			}
 		}
-		for _, name := range c.Tests {
-			if !tests[name] {
-				t.Errorf("%s names the test %s, which does not exist", id, name)
+		for _, name := range control.Tests {
+			if !isTest[name] {
+				t.Errorf("%s %s names the test %s, which does not exist", control.Standard, control.Item, name)
 			}
-		}
-	}
-	for _, want := range []string{
-		"PCI DSS 4.0.1 10.2.1.1", "PCI DSS 4.0.1 10.2.1.2", "PCI DSS 4.0.1 10.2.1.3", "PCI DSS 4.0.1 10.2.1.4", "PCI DSS 4.0.1 10.2.1.5",
-		"PCI DSS 4.0.1 10.2.1.6", "PCI DSS 4.0.1 10.2.1.7", "PCI DSS 4.0.1 10.2.2", "PCI DSS 4.0.1 10.5.1",
-		"ISO/IEC 27001:2022 A.8.10", "ISO/IEC 27001:2022 A.8.15", "ISO/IEC 27001:2022 A.8.17",
-		"NIST SP 800-53 r5 AU-2", "NIST SP 800-53 r5 AU-5", "NIST SP 800-53 r5 AU-12",
-	} {
-		if !seen[want] {
-			t.Errorf("%s is not covered", want)
 		}
 	}
 }
 
-// testFunctions are the names of all tests of the repository.
-func testFunctions(t *testing.T) map[string]bool {
+func TestCoverageHasOneCompleteControlForEachRequiredItem(t *testing.T) {
+	covered := map[string]bool{}
+	for _, control := range Coverage() {
+		id := control.Standard + " " + control.Item
+		if covered[id] {
+			t.Errorf("%s is listed twice", id)
+		}
+		if control.Requirement == "" || control.Implementation == "" || len(control.Tests) == 0 {
+			t.Errorf("%s is incomplete", id)
+		}
+		covered[id] = true
+	}
+
+	for standard, items := range map[string][]string{
+		pci:  {"10.2.1.1", "10.2.1.2", "10.2.1.3", "10.2.1.4", "10.2.1.5", "10.2.1.6", "10.2.1.7", "10.2.2", "10.5.1"},
+		iso:  {"A.8.10", "A.8.15", "A.8.17"},
+		nist: {"AU-2", "AU-5", "AU-12"},
+	} {
+		for _, item := range items {
+			if !covered[standard+" "+item] {
+				t.Errorf("%s %s is not covered", standard, item)
+			}
+		}
+	}
+}
+
+var testFuncPattern = regexp.MustCompile(`(?m)^func (Test\w+)\(\w+ \*testing\.T\)`)
+
+// repositoryTests returns the names of all test functions in the repository. It ignores files that cannot be
+// read, because concurrent tests may create and delete some.
+func repositoryTests(t *testing.T) map[string]bool {
 	t.Helper()
-	root, err := filepath.Abs(".")
-	for err == nil {
-		if _, missing := os.Stat(filepath.Join(root, "go.mod")); missing == nil {
-			break
-		}
-		if root == filepath.Dir(root) {
-			t.Fatal("no go.mod above")
-		}
-		root = filepath.Dir(root)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	form := regexp.MustCompile(`(?m)^func (Test\w+)\(\w+ \*testing\.T\)`)
-	out := map[string]bool{}
-	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return nil // what another test removes meanwhile
-		case d.IsDir() && path != root && (strings.HasPrefix(d.Name(), ".") || d.Name() == "node_modules"):
+	names := map[string]bool{}
+	err := filepath.WalkDir(repoRoot, func(path string, entry fs.DirEntry, _ error) error {
+		name := filepath.Base(path)
+		isIgnored := path != repoRoot && (strings.HasPrefix(name, ".") || name == "node_modules")
+		if isIgnored && entry.IsDir() {
 			return filepath.SkipDir
-		case d.IsDir() || !strings.HasSuffix(path, "_test.go"):
-			return nil
 		}
-		raw, err := os.ReadFile(path)
-		if err != nil {
-			return nil
-		}
-		for _, m := range form.FindAllSubmatch(raw, -1) {
-			out[string(m[1])] = true
+		if strings.HasSuffix(name, "_test.go") {
+			source, _ := os.ReadFile(path)
+			for _, match := range testFuncPattern.FindAllSubmatch(source, -1) {
+				names[string(match[1])] = true
+			}
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
+	requireNoError(t, err)
+	return names
+}
+
+func TestComplianceDocumentMatchesCoverage(t *testing.T) {
+	path := filepath.Join(repoRoot, "COMPLIANCE.md")
+	want := complianceMarkdown()
+	if *update {
+		requireNoError(t, os.WriteFile(path, []byte(want), 0o644))
 	}
-	return out
+
+	got, err := os.ReadFile(path)
+	requireNoError(t, err)
+	if string(got) != want {
+		t.Error("COMPLIANCE.md is out of date; run: go test ./supervisor/internal/iam/auditlog -run ComplianceDocument -update")
+	}
+}
+
+const complianceIntroduction = "# Compliance\n\n" +
+	"This page maps items of compliance standards to the audit events that meet them and to the tests that demonstrate it. " +
+	"It is generated from\n" +
+	"the table in `supervisor/internal/iam/auditlog`, which `bulkhead audit coverage` also prints. " +
+	"Tests check that the page matches the table and\n" +
+	"that every listed action and test exists. Only an assessor can determine whether an organization complies with a standard.\n\n" +
+	"An event is either an operation of the admin API (see the [permission table](supervisor/internal/iam/access/TABLE.md)) " +
+	"or something that a node\n" +
+	"records on its own. A row without events applies to every record. Run a test with `go test -run NAME ./...`.\n"
+
+// complianceMarkdown formats Coverage with one table per standard.
+func complianceMarkdown() string {
+	var b strings.Builder
+	b.WriteString(complianceIntroduction)
+	standard := ""
+	for _, c := range Coverage() {
+		if c.Standard != standard {
+			standard = c.Standard
+			fmt.Fprintf(&b, "\n## %s\n\n| Item | Requirement | Implementation | Events | Tests |\n|---|---|---|---|---|\n", standard)
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", c.Item, c.Requirement, c.Implementation, codeList(c.Actions), codeList(c.Tests))
+	}
+	return b.String()
+}
+
+// codeList formats names as comma-separated Markdown code spans.
+func codeList(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return "`" + strings.Join(names, "`, `") + "`"
 }

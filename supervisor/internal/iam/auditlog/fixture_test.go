@@ -2,7 +2,6 @@ package auditlog
 
 import (
 	"context"
-	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
@@ -10,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -23,23 +21,29 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// fakeCluster is the real state machine without Raft.
+const (
+	clusterName = "test.example"
+	acmeLog     = "tenant/acme"
+)
+
+// fakeCluster applies commands to the real state machine, without Raft. Its clock advances by 1 ms per command.
 type fakeCluster struct {
-	mu    sync.Mutex
-	state *state.State
-	index uint64
-	now   time.Time
+	t           *testing.T
+	state       *state.State
+	signer      note.Signer
+	verifierKey string
+
+	mu  sync.Mutex
+	now time.Time
 }
 
-func newCluster() *fakeCluster {
-	return &fakeCluster{state: state.New(), now: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}
+func newFakeCluster(t *testing.T) *fakeCluster {
+	t.Helper()
+	signer, verifierKey := generateKey(t)
+	return &fakeCluster{t: t, state: state.New(), signer: signer, verifierKey: verifierKey, now: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}
 }
 
-func (c *fakeCluster) View() *state.View {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.state.View()
-}
+func (c *fakeCluster) View() *state.View { return c.state.View() }
 
 func (c *fakeCluster) ProposeID(_ context.Context, id string, cmd command.Command) (any, error) {
 	c.mu.Lock()
@@ -48,260 +52,257 @@ func (c *fakeCluster) ProposeID(_ context.Context, id string, cmd command.Comman
 	if err != nil {
 		return nil, err
 	}
-	env, err := state.Decode(raw)
+	envelope, err := state.Decode(raw)
 	if err != nil {
 		return nil, err
 	}
-	c.index++
 	c.now = c.now.Add(time.Millisecond)
-	result, err := c.state.Apply(c.index, env)
-	return result, err
+	return c.state.Apply(c.state.Index()+1, envelope)
 }
 
-// proposed counts the commands so far.
-func (c *fakeCluster) proposed() uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.index
-}
-
-func (c *fakeCluster) must(t testing.TB, cmd command.Command) {
-	t.Helper()
-	if _, err := c.ProposeID(t.Context(), rand.Text(), cmd); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// put writes n events to a log, 256 a command.
-func (c *fakeCluster) put(t testing.TB, log string, n int) {
-	t.Helper()
-	for n > 0 {
-		k := min(n, command.MaxAuditEntries)
+func (c *fakeCluster) appendEvents(log string, events ...audit.Event) {
+	c.t.Helper()
+	for batch := range slices.Chunk(events, command.MaxAuditEntries) {
 		cmd := &command.AppendAudit{}
-		for range k {
-			cmd.Entries = append(cmd.Entries, command.AuditEntry{Log: log, Event: event("create-key")})
+		for _, event := range batch {
+			cmd.Entries = append(cmd.Entries, command.AuditEntry{Log: log, Event: event})
 		}
-		c.must(t, cmd)
-		n -= k
+		_, err := c.ProposeID(c.t.Context(), randomID(), cmd)
+		requireNoError(c.t, err)
 	}
 }
 
-func event(action string) audit.Event {
+// appendN appends n identical events to a log.
+func (c *fakeCluster) appendN(log string, n int) {
+	c.t.Helper()
+	c.appendEvents(log, slices.Repeat([]audit.Event{newEvent("create-key")}, n)...)
+}
+
+func (c *fakeCluster) newCheckpointer(isLeader func() bool) *Checkpointer {
+	c.t.Helper()
+	cfg := CheckpointerConfig{Cluster: clusterName, Signer: c.signer, Proposer: c, View: c.View, IsLeader: isLeader}
+	checkpointer, err := NewCheckpointer(cfg)
+	requireNoError(c.t, err)
+	return checkpointer
+}
+
+// signAllLogs commits a checkpoint of every log.
+func (c *fakeCluster) signAllLogs() {
+	c.t.Helper()
+	requireNoError(c.t, c.newCheckpointer(alwaysTrue).commitCheckpoints(c.t.Context(), c.View().AuditLogs()))
+}
+
+// retainedRecords returns the number of records in the replicated state.
+func (c *fakeCluster) retainedRecords() int {
+	n, _ := c.View().AuditRetained()
+	return int(n)
+}
+
+func newEvent(action string) audit.Event {
 	return audit.Event{
-		Op: "op-1", Phase: audit.Single, Action: action, Actor: audit.Actor{Subject: "ada", Method: "oidc", Address: "192.0.2.7"},
-		Object: "Tenant acme", Result: audit.Done, Node: "n1", Request: "req_1",
+		Op:      "op-1",
+		Phase:   audit.Single,
+		Action:  action,
+		Actor:   audit.Actor{Subject: "ada", Method: "oidc", Address: "192.0.2.7"},
+		Object:  "Tenant acme",
+		Result:  audit.Done,
+		Node:    "n1",
+		Request: "req_1",
 	}
 }
 
-// signing is a signer with its verifier key.
-func signing(t testing.TB) (note.Signer, string) {
-	t.Helper()
-	private, public, err := note.GenerateKey(rand.Reader, "test.example/audit")
-	if err != nil {
-		t.Fatal(err)
+// testNode is a Store with its own directory. It considers itself the leader, but archives only when
+// a test calls archive.
+type testNode struct {
+	*Store
+	t            *testing.T
+	dir          string
+	blobs        *blob.Store
+	isReplicated bool // result of StoreConfig.IsReplicated
+}
+
+// newNode returns a node of c with an empty directory. If peer is not nil, the node can fetch its files.
+func newNode(c *fakeCluster, peer *testNode) *testNode {
+	c.t.Helper()
+	n := &testNode{t: c.t, dir: c.t.TempDir(), isReplicated: true}
+	blobConfig := blob.Config{
+		Dir:           n.dir,
+		Mode:          0o400,
+		ScrubInterval: time.Hour,
+		KeepDamaged:   true,
+		IsCurrent:     alwaysTrue,
+		CheckSpace:    func(int64) error { return nil },
+		Members:       func() []string { return []string{"n2"} },
+		Referenced:    n.referencedBlobs,
 	}
-	s, err := note.NewSigner(private)
-	if err != nil {
-		t.Fatal(err)
+	if peer != nil {
+		blobConfig.Transport = dirTransport(peer.dir)
 	}
-	return s, public
+	n.blobs = blob.Open(blobConfig)
+
+	store, err := OpenStore(StoreConfig{
+		Node:         "n1",
+		Cluster:      clusterName,
+		Files:        n.blobs,
+		Dir:          n.dir,
+		Proposer:     c,
+		View:         c.View,
+		IsLeader:     alwaysTrue,
+		IsCurrent:    alwaysTrue,
+		IsReplicated: func(context.Context, []command.AuditFile) bool { return n.isReplicated },
+		Signer:       c.signer,
+		Key:          c.verifierKey,
+	})
+	requireNoError(c.t, err)
+	n.Store = store
+	return n
 }
 
-// place is a node's store in a folder, over a cluster.
-type place struct {
-	cluster *fakeCluster
-	dir     string
-	signer  note.Signer
-	key     string
-	peer    *place // from which files are fetched
-	stock   *blob.Store
-	leads   bool
-	held    bool
+func (n *testNode) referencedBlobs() map[string]blob.Item {
+	items := map[string]blob.Item{}
+	for _, file := range n.ArchivedFiles() {
+		items[file.SHA256] = blob.Item{Size: file.Size, Object: file.SHA256}
+	}
+	return items
 }
 
-func newPlace(t testing.TB, c *fakeCluster) *place {
-	t.Helper()
-	s, key := signing(t)
-	return &place{cluster: c, dir: t.TempDir(), signer: s, key: key, leads: true, held: true}
+// archive archives the records that are due, as if the previous archive were old enough. It tries twice to
+// show that a repetition has no further effect.
+func (n *testNode) archive() {
+	n.t.Helper()
+	for range 2 {
+		n.lastArchivedAt = time.Time{}
+		requireNoError(n.t, n.archiveIfDue(n.t.Context()))
+	}
 }
 
-// beside is another node of the same cluster, which fetches files from the first.
-func (p *place) beside(t testing.TB) *place {
-	t.Helper()
-	other := *p
-	other.dir, other.peer, other.leads = t.TempDir(), p, false
-	return &other
+// firstFilePath returns the local path of the oldest archive file.
+func (n *testNode) firstFilePath() string { return filepath.Join(n.dir, n.ArchivedFiles()[0].SHA256) }
+
+// editFirstFile replaces the content of the oldest archive file, which is read-only.
+func (n *testNode) editFirstFile(edit func([]byte) []byte) {
+	n.t.Helper()
+	path := n.firstFilePath()
+	content, err := os.ReadFile(path)
+	requireNoError(n.t, err)
+	requireNoError(n.t, os.Remove(path))
+	requireNoError(n.t, os.WriteFile(path, edit(content), 0o400))
 }
 
-func (p *place) HandleFiles(string, string) {}
+func (n *testNode) verifyLog(log string) LogReport {
+	n.t.Helper()
+	var reports []LogReport
+	requireNoError(n.t, n.Verify(n.t.Context(), log, func(report LogReport) error {
+		reports = append(reports, report)
+		return nil
+	}))
+	if len(reports) != 1 {
+		n.t.Fatalf("reports for %s = %+v, want one", log, reports)
+	}
+	return reports[0]
+}
 
-// Fetch implements blob.Transport.
-func (p *place) Fetch(_ context.Context, _, digest string, _ int64, w io.Writer, _ ...string) error {
-	raw, err := os.ReadFile(filepath.Join(p.peer.dir, digest))
+// requireIntact ends the test unless a log passes verification and has the given size.
+func (n *testNode) requireIntact(log string, records uint64) LogReport {
+	n.t.Helper()
+	report := n.verifyLog(log)
+	if !report.OK || report.Records != records || len(report.Findings) > 0 || report.Root == "" {
+		n.t.Fatalf("report = %+v, want %d intact records", report, records)
+	}
+	return report
+}
+
+// search returns the records that q selects.
+func (n *testNode) search(q Query) []audit.Record {
+	n.t.Helper()
+	var records []audit.Record
+	requireNoError(n.t, n.Search(n.t.Context(), q, func(line []byte) error {
+		record, err := audit.ReadRecord(line)
+		records = append(records, record)
+		return err
+	}))
+	return records
+}
+
+// dirTransport is a blob.Transport that fetches files from another node's directory.
+type dirTransport string
+
+func (dirTransport) HandleFiles(string, string) {}
+
+func (dir dirTransport) Fetch(_ context.Context, _, digest string, _ int64, w io.Writer, _ ...string) error {
+	content, err := os.ReadFile(filepath.Join(string(dir), digest))
 	if err != nil {
 		return err
 	}
-	if sum := sha256.Sum256(raw); hex.EncodeToString(sum[:]) != digest {
+	if sum := sha256.Sum256(content); hex.EncodeToString(sum[:]) != digest {
 		return transport.ErrChecksumMismatch
 	}
-	_, err = w.Write(raw)
+	_, err = w.Write(content)
 	return err
 }
 
-func (p *place) open(t testing.TB) *Store {
-	t.Helper()
-	var s *Store
-	yes := func() bool { return true }
-	cfg := blob.Config{
-		Dir: p.dir, Mode: 0o400, ScrubInterval: time.Hour, KeepDamaged: true, IsCurrent: yes, CheckSpace: func(int64) error { return nil },
-		Members: func() []string { return []string{"n2"} },
-		Referenced: func() map[string]blob.Item {
-			out := map[string]blob.Item{}
-			for _, f := range s.ArchivedFiles() {
-				out[f.SHA256] = blob.Item{Size: f.Size, Object: f.SHA256}
-			}
-			return out
-		},
-	}
-	if p.peer != nil {
-		cfg.Transport = p
-	}
-	p.stock = blob.Open(cfg)
-	s, err := OpenStore(StoreConfig{
-		Dir: p.dir, Files: p.stock, View: p.cluster.View, Proposer: p.cluster, Node: "n1", Cluster: "test.example", Signer: p.signer, Key: p.key,
-		IsCurrent: yes, IsLeader: func() bool { return p.leads }, IsReplicated: func(context.Context, []command.AuditFile) bool { return p.held },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
-// steps has the store look n times for records to close, as after some time each.
-func steps(t testing.TB, s *Store, n int) {
-	t.Helper()
-	for range n {
-		s.named = time.Time{}
-		if err := s.close(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// files are the paths of the closed files.
-func (p *place) files(s *Store) (out []string) {
-	for _, f := range s.ArchivedFiles() {
-		out = append(out, filepath.Join(p.dir, f.SHA256))
-	}
-	return out
-}
-
-// anchor has every log signed.
-func (p *place) anchor(t testing.TB) {
-	t.Helper()
-	a, err := NewCheckpointer(CheckpointerConfig{Cluster: "test.example", Signer: p.signer, Proposer: p.cluster, View: p.cluster.View})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := a.anchor(t.Context(), p.cluster.View().AuditLogs()); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func verify(t testing.TB, s *Store, log string) LogReport {
-	t.Helper()
-	var out []LogReport
-	if err := s.Verify(t.Context(), log, func(r LogReport) error { out = append(out, r); return nil }); err != nil {
-		t.Fatal(err)
-	}
-	if len(out) != 1 {
-		t.Fatalf("%d reports of %s: %+v", len(out), log, out)
-	}
-	return out[0]
-}
-
-// mustHold fails the test unless all of the log holds.
-func mustHold(t testing.TB, s *Store, log string, records uint64) LogReport {
-	t.Helper()
-	r := verify(t, s, log)
-	if !r.OK || r.Records != records || len(r.Findings) > 0 || r.Root == "" {
-		t.Fatalf("want %d records that hold, got %+v", records, r)
-	}
-	return r
-}
-
-// told collects events.
-type told struct {
+// fakeRecorder is an EventRecorder that collects events in memory, or fails with err if that is set.
+type fakeRecorder struct {
 	mu     sync.Mutex
 	events []audit.Event
 	err    error
 }
 
-func (d *told) Record(_ context.Context, _ string, e audit.Event) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.err != nil {
-		return d.err
+func (r *fakeRecorder) Record(_ context.Context, _ string, event audit.Event) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err == nil {
+		r.events = append(r.events, event)
 	}
-	d.events = append(d.events, e)
-	return nil
+	return r.err
 }
 
-func (d *told) all() []audit.Event {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Clone(d.events)
+func (r *fakeRecorder) recorded() []audit.Event {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.events)
 }
 
-func (d *told) count() int { return len(d.all()) }
-
-func (d *told) actions() string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	var out []string
-	for _, e := range d.events {
-		out = append(out, e.Action)
+func (r *fakeRecorder) actions() []string {
+	var actions []string
+	for _, event := range r.recorded() {
+		actions = append(actions, event.Action)
 	}
-	return strings.Join(out, " ")
+	return actions
 }
 
-func edit(t testing.TB, path string, change func([]byte) []byte) {
+// runInBackground calls run in a goroutine. The returned function cancels its context and waits for it.
+func runInBackground(t *testing.T, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { run(ctx) })
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+func generateKey(t testing.TB) (signer note.Signer, verifierKey string) {
 	t.Helper()
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Remove(path); err != nil { // it cannot be written
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, change(raw), 0o400); err != nil {
-		t.Fatal(err)
-	}
+	signerKey, verifierKey, err := note.GenerateKey(rand.Reader, clusterName+"/audit")
+	requireNoError(t, err)
+	signer, err = note.NewSigner(signerKey)
+	requireNoError(t, err)
+	return signer, verifierKey
 }
 
-// otherVerifier is the verifier of a key that signed nothing here.
-func otherVerifier(t testing.TB) note.Verifier {
+func newVerifier(t testing.TB, key string) note.Verifier {
 	t.Helper()
-	public, _, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	key, err := note.NewEd25519VerifierKey("test.example/audit", public)
-	if err != nil {
-		t.Fatal(err)
-	}
-	v, err := note.NewVerifier(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return v
+	verifier, err := note.NewVerifier(key)
+	requireNoError(t, err)
+	return verifier
 }
 
-func verifier(t testing.TB, key string) note.Verifier {
+func alwaysTrue() bool { return true }
+
+func requireNoError(t testing.TB, err error) {
 	t.Helper()
-	v, err := note.NewVerifier(key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return v
 }

@@ -2,7 +2,6 @@ package auditlog
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,116 +12,143 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// Query selects records of one log. A zero field matches all records.
+// Query selects records of one log. Log is required, and every other field matches all records if it is zero.
 type Query struct {
-	Log     string // required
-	After   uint64 // only records with a higher number
-	Before  uint64 // only records with a lower number
-	From    time.Time
-	To      time.Time // before
+	Log     string
+	After   uint64    // exclusive lower bound on the sequence number
+	Before  uint64    // exclusive upper bound on the sequence number
+	From    time.Time // inclusive
+	To      time.Time // exclusive
 	Action  string
-	Actor   string // subject, name or address
+	Actor   string // subject, name or IP address
 	Result  audit.Result
 	Request string
-	Object  string // or one of those that the record lists
-	Changes bool   // only how changes ended, no reads
+	Object  string // the record's object, or one item of its comma-separated list
+	Changes bool   // select only the outcomes of writes
 	Tenant  string
-	Limit   int // maximum number of records, the newest; 0 = all
+	Limit   int // maximum number of records, starting with the newest
 }
 
-// matches reports whether the query selects the record.
-func (q *Query) matches(r *audit.Record) bool {
-	at := time.UnixMilli(r.At)
-	switch {
-	case !q.From.IsZero() && at.Before(q.From), !q.To.IsZero() && !at.Before(q.To):
-		return false
-	case q.Actor != "" && !slices.Contains([]string{r.Actor.Subject, r.Actor.Name, r.Actor.Address}, q.Actor):
-		return false
-	case q.Changes && r.Phase != audit.Outcome, q.Object != "" && q.Object != r.Object && !slices.Contains(strings.Split(r.Object, ", "), q.Object):
+// isOlderThanRange reports whether r precedes the selected range. Sequence numbers and times never decrease
+// within a log, so all earlier records then do as well.
+func (q *Query) isOlderThanRange(r *audit.Record) bool {
+	return r.Seq <= q.After || (!q.From.IsZero() && time.UnixMilli(r.At).Before(q.From))
+}
+
+func (q *Query) isNewerThanRange(r *audit.Record) bool {
+	if q.Before != 0 && r.Seq >= q.Before {
+		return true
+	}
+	return !q.To.IsZero() && !time.UnixMilli(r.At).Before(q.To)
+}
+
+// matchesFields reports whether r satisfies all conditions of q other than the range.
+func (q *Query) matchesFields(r *audit.Record) bool {
+	if q.Changes && r.Phase != audit.Outcome {
 		return false
 	}
-	return !slices.ContainsFunc([][2]string{
-		{q.Action, r.Action}, {string(q.Result), string(r.Result)}, {q.Request, r.Request}, {q.Tenant, string(r.Tenant)},
-	}, func(x [2]string) bool { return x[0] != "" && x[0] != x[1] })
+	return matchesAny(q.Action, r.Action) &&
+		matchesAny(q.Result, r.Result) &&
+		matchesAny(q.Request, r.Request) &&
+		matchesAny(q.Tenant, string(r.Tenant)) &&
+		matchesAny(q.Actor, r.Actor.Subject, r.Actor.Name, r.Actor.Address) &&
+		matchesAny(q.Object, append(strings.Split(r.Object, ", "), r.Object)...)
 }
 
-// Search calls fn for the selected records, newest first, each as a line without a
-// newline. It includes everything that was committed before the call. A log that does
-// not exist has no records. Memory use is limited to one file. Search fails if ctx
-// ends, fn fails or a file cannot be read. It does not verify the records.
+// matchesAny reports whether filter is empty or equal to one of values.
+func matchesAny[T ~string](filter T, values ...T) bool {
+	return filter == "" || slices.Contains(values, filter)
+}
+
+// Search calls fn with each selected record, newest first, as a JSON line without the newline. It holds one
+// archive file in memory at a time and does not verify the records. A log that does not exist has no records.
+// Search fails if ctx is canceled, fn fails or a file cannot be read.
 func (s *Store) Search(ctx context.Context, q Query, fn func(line []byte) error) error {
-	if !validLog(q.Log) {
-		return fmt.Errorf("no log is named %.80q", q.Log)
-	}
-	now := s.now()
-	var lines [][]byte
-	now.AuditSince(now.last, func(l state.AuditLine) bool { lines = append(lines, l.Line); return true })
-	err := q.search(ctx, lines, fn)
-	for i := len(now.files); i > 0 && err == nil; i-- {
-		if lines, err = s.read(now.files[i-1].SHA256); err == nil {
-			err = q.search(ctx, lines, fn)
-		}
-	}
-	if errors.Is(err, errEnough) {
-		return nil
-	}
-	return err
-}
-
-var errEnough = errors.New("enough")
-
-// search searches lines from their end. It returns errEnough if all earlier records are
-// too old or the limit is reached.
-func (q *Query) search(ctx context.Context, lines [][]byte, fn func([]byte) error) error {
-	if err := ctx.Err(); err != nil {
+	if err := checkLogName(q.Log); err != nil {
 		return err
 	}
-	for _, line := range slices.Backward(lines) {
-		if logOf(line) != q.Log {
-			continue
-		}
-		r, err := audit.ReadRecord(line)
+	logs := s.snapshot()
+	search := &search{query: q, emit: fn}
+
+	var unarchived [][]byte
+	logs.AuditSince(logs.lastArchived, func(record state.AuditLine) bool {
+		unarchived = append(unarchived, record.Line)
+		return true
+	})
+	if done, err := search.scan(ctx, unarchived); done || err != nil {
+		return err
+	}
+
+	for _, file := range slices.Backward(logs.files) {
+		lines, err := s.readArchiveFile(file.SHA256)
 		if err != nil {
-			continue // a checkpoint, or damage
-		}
-		if r.Seq <= q.After {
-			return errEnough // numbers never go back either
-		}
-		if q.Before != 0 && r.Seq >= q.Before {
-			continue
-		}
-		if !q.From.IsZero() && time.UnixMilli(r.At).Before(q.From) {
-			return errEnough // times never go back in a log
-		}
-		if !q.matches(&r) {
-			continue
-		}
-		if err := fn(line); err != nil {
 			return err
 		}
-		if q.Limit--; q.Limit == 0 {
-			return errEnough
+		if done, err := search.scan(ctx, lines); done || err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// validLog reports whether name is a valid name of a log; see command.AuditEntry.
-func validLog(name string) bool {
-	tenant, ok := strings.CutPrefix(name, audit.TenantLog(""))
-	return name == audit.Platform || ok && bulkhead.ValidName(tenant)
+// search is the state of one call of Store.Search.
+type search struct {
+	query   Query
+	emit    func(line []byte) error
+	emitted int
 }
 
-// LogName returns the name of a tenant's log. It returns false if the tenant's name is
-// not valid.
+// scan emits the selected records among lines, last first. It returns true if no older record can be selected.
+func (s *search) scan(ctx context.Context, lines [][]byte) (done bool, err error) {
+	if err := ctx.Err(); err != nil {
+		return false, err
+	}
+	for _, line := range slices.Backward(lines) {
+		if logOfLine(line) != s.query.Log {
+			continue
+		}
+		record, err := audit.ReadRecord(line)
+		if err != nil {
+			continue // The line is a checkpoint or is damaged.
+		}
+		if s.query.isOlderThanRange(&record) {
+			return true, nil
+		}
+		if s.query.isNewerThanRange(&record) || !s.query.matchesFields(&record) {
+			continue
+		}
+
+		if err := s.emit(line); err != nil {
+			return false, err
+		}
+		s.emitted++
+		if s.emitted == s.query.Limit {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// isValidLogName reports whether name is that of the platform's log or of a possible tenant's log.
+func isValidLogName(name string) bool {
+	_, isTenantLog := TenantOf(name)
+	return isTenantLog || name == audit.Platform
+}
+
+func checkLogName(name string) error {
+	if !isValidLogName(name) {
+		return fmt.Errorf("invalid audit log name %.80q", name)
+	}
+	return nil
+}
+
+// LogName returns the name of a tenant's log, and whether tenant is a valid name.
 func LogName(tenant string) (string, bool) {
-	log := audit.TenantLog(bulkhead.TenantID(tenant))
-	return log, validLog(log)
+	return audit.TenantLog(bulkhead.TenantID(tenant)), bulkhead.ValidName(tenant)
 }
 
-// TenantOf returns the tenant of a log. It returns false if the log belongs to no
-// tenant.
+// TenantOf returns the tenant of a log. It returns false if log is not the name of a tenant's log.
 func TenantOf(log string) (bulkhead.TenantID, bool) {
 	tenant, ok := strings.CutPrefix(log, audit.TenantLog(""))
-	return bulkhead.TenantID(tenant), ok && validLog(log)
+	return bulkhead.TenantID(tenant), ok && bulkhead.ValidName(tenant)
 }

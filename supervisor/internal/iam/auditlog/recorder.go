@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -15,217 +14,242 @@ import (
 	"go.uber.org/zap"
 )
 
-// Proposer commits commands to the replicated log; see cluster.Node.
+const (
+	defaultRecordTimeout = 5 * time.Second
+	proposeRetryInterval = 50 * time.Millisecond
+
+	// maxBatchDetailBytes limits the Before and After values of the events in one command.
+	maxBatchDetailBytes = 256 << 10
+)
+
+// Proposer commits commands to the replicated log. cluster.Node implements it.
 type Proposer interface {
 	ProposeID(ctx context.Context, id string, cmd command.Command) (any, error)
 }
 
-// ReadyChecker is this node's copy of the trail. Store implements it.
+// EventRecorder appends events to audit logs. Recorder implements it.
+type EventRecorder interface {
+	Record(ctx context.Context, log string, event audit.Event) error
+}
+
+// ReadyChecker reports whether this node can store more records. Store implements it.
 type ReadyChecker interface {
-	// Ready returns the reason why the copy cannot be kept, nil if it can.
+	// Ready returns the reason why no more records can be stored, or nil.
 	Ready() error
 }
 
-// RecorderConfig configures a Recorder.
+// RecorderConfig configures a Recorder. Node, Proposer and Store are required.
 type RecorderConfig struct {
-	Node     string // required
+	Node     string // ID of this node
 	Proposer Proposer
 	Store    ReadyChecker
-	Timeout  time.Duration // maximum duration of Record; 0 = 5 s
-	Log      *zap.Logger   // nil = none
+	Timeout  time.Duration // maximum duration of Record; 5 seconds by default
+	Log      *zap.Logger
 }
 
-const (
-	recordTimeout = 5 * time.Second
-	retryPause    = 50 * time.Millisecond
-	maxGroupBytes = 256 << 10 // of details in one command, roughly
-)
-
-// Recorder writes events to the trail. Events that arrive while a command is being
-// committed are sent together in the next command. Its methods may be called
-// concurrently.
+// Recorder commits events to the audit logs. Events that arrive while a command is being committed are
+// batched into the next command. It is safe for concurrent use.
 type Recorder struct {
-	cfg  RecorderConfig
-	ctx  context.Context // of the proposals; ended by Close
-	stop context.CancelFunc
-	wg   sync.WaitGroup
+	cfg    RecorderConfig
+	ctx    context.Context // parent of every proposal's context; canceled by Close
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 
-	mu      sync.Mutex
-	queue   []*pending
-	running bool // commit is running
-	closed  bool
+	mu           sync.Mutex
+	queue        []*pendingEvent
+	isCommitting bool // whether commitQueue is running
+	closed       bool
 }
 
-// pending is an event for which a call of Record waits.
-type pending struct {
-	entry    command.AuditEntry
-	deadline time.Time
-	done     chan error // gets one value
-	gone     bool       // Record has returned; guarded by Recorder.mu
+// pendingEvent is an event that a call of Record has queued.
+type pendingEvent struct {
+	entry     command.AuditEntry
+	deadline  time.Time
+	result    chan error // buffered; receives one value
+	abandoned bool       // whether Record has given up; guarded by Recorder.mu
 }
 
-// NewRecorder returns a Recorder. It must be closed.
+// NewRecorder returns a Recorder, which the caller must close.
 func NewRecorder(cfg RecorderConfig) *Recorder {
 	if cfg.Timeout <= 0 {
-		cfg.Timeout = recordTimeout
+		cfg.Timeout = defaultRecordTimeout
 	}
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	r := &Recorder{cfg: cfg}
-	r.ctx, r.stop = context.WithCancel(context.Background())
-	return r
+	ctx, cancel := context.WithCancel(context.Background())
+	return &Recorder{cfg: cfg, ctx: ctx, cancel: cancel}
 }
 
-// Close fails the waiting calls of Record and waits until the running proposal has
-// ended. It is idempotent.
+// Close makes pending and future calls of Record fail, and waits for the current proposal to end. It may be
+// called more than once.
 func (r *Recorder) Close() error {
 	r.mu.Lock()
 	r.closed = true
 	r.mu.Unlock()
-	r.stop()
+
+	r.cancel()
 	r.wg.Wait()
 	return nil
 }
 
-// Record appends an event to the named log and returns nil once it is committed. It
-// shortens texts that are too long, and sets e.Node.
+// Record appends an event to a log and returns nil once it is committed. It sets event.Node and truncates
+// fields that are too long. It returns within RecorderConfig.Timeout.
 //
-// Errors are *bulkhead.Error of kind Unavailable with code audit_unavailable. The
-// caller must not do what the event announces, although the event may be in the trail.
-// Record returns within RecorderConfig.Timeout.
-func (r *Recorder) Record(ctx context.Context, log string, e audit.Event) error {
-	if !validLog(log) {
-		return unavailable(fmt.Errorf("no log is named %.80q", log))
+// Every error has the code audit_unavailable. After an error, the caller must not perform the action that
+// the event describes, although the event may have been committed.
+func (r *Recorder) Record(ctx context.Context, log string, event audit.Event) error {
+	if err := r.record(ctx, log, event); err != nil {
+		const message = "The action was not performed, because it cannot be recorded in the audit log."
+		return bulkhead.NewError(bulkhead.CodeAuditUnavailable, message).WithCause(err)
+	}
+	return nil
+}
+
+func (r *Recorder) record(ctx context.Context, log string, event audit.Event) error {
+	if err := checkLogName(log); err != nil {
+		return err
 	}
 	if err := r.cfg.Store.Ready(); err != nil {
-		return unavailable(err)
+		return err
 	}
-	e.Node = r.cfg.Node
-	if e.Op == "" {
-		e.Op = strings.ToLower(rand.Text())
+
+	event.Node = r.cfg.Node
+	if event.Op == "" {
+		event.Op = randomID()
 	}
-	if e.Actor.Method == "" {
-		e.Actor.Method = "none"
+	if event.Actor.Method == "" {
+		event.Actor.Method = "none"
 	}
-	p := &pending{
-		entry:    command.AuditEntry{Log: log, Event: clip(e)},
-		deadline: time.Now().Add(r.cfg.Timeout), done: make(chan error, 1),
+	pending := &pendingEvent{
+		entry:    command.AuditEntry{Log: log, Event: truncateEvent(event)},
+		deadline: time.Now().Add(r.cfg.Timeout),
+		result:   make(chan error, 1),
 	}
-	if err := r.enqueue(p); err != nil {
-		return unavailable(err)
+	if err := r.enqueue(pending); err != nil {
+		return err
 	}
-	timer := time.NewTimer(r.cfg.Timeout)
-	defer timer.Stop()
-	var why error
+
+	ctx, cancel := context.WithDeadline(ctx, pending.deadline)
+	defer cancel()
 	select {
-	case err := <-p.done:
-		if err != nil {
-			return unavailable(err)
-		}
-		return nil
+	case err := <-pending.result:
+		return err
 	case <-ctx.Done():
-		why = ctx.Err()
-	case <-timer.C:
-		why = errors.New("the deadline passed")
+		r.abandon(pending)
+		return ctx.Err()
 	}
-	r.mu.Lock()
-	p.gone = true // if it has not left yet, it stays here
-	r.mu.Unlock()
-	return unavailable(why)
 }
 
-func unavailable(why error) error {
-	return bulkhead.NewError(bulkhead.CodeAuditUnavailable, "The action cannot be recorded in the audit trail now, so it was not done.").WithCause(why)
-}
-
-func (r *Recorder) enqueue(p *pending) error {
+func (r *Recorder) enqueue(pending *pendingEvent) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
 		return errors.New("the node is stopping")
 	}
-	r.queue = append(r.queue, p)
-	if !r.running {
-		r.running = true
-		r.wg.Go(r.commit)
+	r.queue = append(r.queue, pending)
+	if !r.isCommitting {
+		r.isCommitting = true
+		r.wg.Go(r.commitQueue)
 	}
 	return nil
 }
 
-// commit proposes the queued events until there are none. It has its own goroutine, so
-// that a hanging proposal does not block callers.
-func (r *Recorder) commit() {
-	for {
-		group := r.take()
-		if group == nil {
-			return
-		}
-		err := r.propose(group)
-		var refused *bulkhead.Error
-		if len(group) > 1 && errors.As(err, &refused) && refused.Kind != bulkhead.Unavailable && !errors.Is(err, command.ErrUnknownOutcome) {
-			for _, p := range group { // one of them is at fault: the others must not suffer
-				p.done <- r.propose([]*pending{p})
-			}
-			continue
-		}
-		for _, p := range group {
-			p.done <- err
-		}
-	}
-}
-
-// take removes the next group of events from the queue. It returns nil if there are
-// none.
-func (r *Recorder) take() []*pending {
+// abandon prevents an event from being proposed, if it is still in the queue.
+func (r *Recorder) abandon(pending *pendingEvent) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var group []*pending
-	size := 0
-	for len(r.queue) > 0 && len(group) < command.MaxAuditEntries {
-		p := r.queue[0]
-		if n := len(p.entry.Event.Before) + len(p.entry.Event.After); len(group) > 0 && size+n > maxGroupBytes {
-			break
-		} else {
-			size += n
-		}
-		r.queue = r.queue[1:]
-		if !p.gone {
-			group = append(group, p)
-		}
-	}
-	if len(group) == 0 {
-		r.running, r.queue = false, nil
-	}
-	return group
+	pending.abandoned = true
 }
 
-// propose commits a group of events in one command. If the outcome is unknown, it
-// repeats the command with the same id, so that the events are recorded once.
-func (r *Recorder) propose(group []*pending) error {
+// commitQueue proposes batches until the queue is empty. It runs in its own goroutine, so that a proposal
+// that hangs does not block callers beyond their deadlines.
+func (r *Recorder) commitQueue() {
+	for {
+		batch := r.nextBatch()
+		if len(batch) == 0 {
+			return
+		}
+
+		err := r.propose(batch...)
+		// One invalid event must not fail the other events of its batch.
+		retryIndividually := len(batch) > 1 && isRejection(err)
+		for _, pending := range batch {
+			if retryIndividually {
+				err = r.propose(pending)
+			}
+			pending.result <- err
+		}
+	}
+}
+
+// isRejection reports whether err means that the state machine refused a command because of its content.
+func isRejection(err error) bool {
+	coded, ok := errors.AsType[*bulkhead.Error](err)
+	return ok && coded.Kind != bulkhead.Unavailable && !errors.Is(err, command.ErrUnknownOutcome)
+}
+
+// nextBatch removes the events for one command from the queue. If there are none, it marks commitQueue as
+// stopped.
+func (r *Recorder) nextBatch() []*pendingEvent {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	var batch []*pendingEvent
+	detailBytes := 0
+	for len(r.queue) > 0 && len(batch) < command.MaxAuditEntries {
+		next := r.queue[0]
+		detailBytes += len(next.entry.Event.Before) + len(next.entry.Event.After)
+		if len(batch) > 0 && detailBytes > maxBatchDetailBytes {
+			break
+		}
+		r.queue = r.queue[1:]
+		if !next.abandoned {
+			batch = append(batch, next)
+		}
+	}
+
+	if len(batch) == 0 {
+		r.isCommitting = false
+		r.queue = nil
+	}
+	return batch
+}
+
+// propose commits events in one command. While the outcome is unknown, it repeats the command with the same
+// ID, so that the events are recorded only once. It gives up at the latest deadline of the events.
+func (r *Recorder) propose(batch ...*pendingEvent) error {
 	cmd := &command.AppendAudit{}
 	var deadline time.Time
-	for _, p := range group {
-		cmd.Entries = append(cmd.Entries, p.entry)
-		if p.deadline.After(deadline) {
-			deadline = p.deadline
+	for _, pending := range batch {
+		cmd.Entries = append(cmd.Entries, pending.entry)
+		if pending.deadline.After(deadline) {
+			deadline = pending.deadline
 		}
 	}
 	ctx, cancel := context.WithDeadline(r.ctx, deadline)
 	defer cancel()
-	id := "audit-" + strings.ToLower(rand.Text())
+
+	id := "audit-" + randomID()
 	for {
 		_, err := r.cfg.Proposer.ProposeID(ctx, id, cmd)
 		if err == nil {
 			return nil
 		}
 		if !errors.Is(err, command.ErrUnknownOutcome) || ctx.Err() != nil {
-			r.cfg.Log.Error("record in the audit trail", zap.String("op", id), zap.Int("events", len(group)), zap.Error(err))
+			r.cfg.Log.Error("commit audit events", zap.String("op", id), zap.Int("events", len(batch)), zap.Error(err))
 			return err
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-		}
+		sleep(ctx, proposeRetryInterval)
+	}
+}
+
+func randomID() string { return strings.ToLower(rand.Text()) }
+
+// sleep returns after d or when ctx is canceled.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
 	}
 }

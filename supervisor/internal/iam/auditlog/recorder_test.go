@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,192 +14,205 @@ import (
 	"unicode/utf8"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/cluster"
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
-	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// proposer answers as the test says.
-type proposer struct {
-	mu    sync.Mutex
-	sizes []int
-	ids   []string
-	do    func(ctx context.Context, try int, cmd *command.AppendAudit) error
+// proposerFunc is a Proposer for AppendAudit commands. A Recorder never calls it concurrently.
+type proposerFunc func(ctx context.Context, id string, cmd *command.AppendAudit) error
+
+func (f proposerFunc) ProposeID(ctx context.Context, id string, cmd command.Command) (any, error) {
+	return nil, f(ctx, id, cmd.(*command.AppendAudit))
 }
 
-func (p *proposer) ProposeID(ctx context.Context, id string, cmd command.Command) (any, error) {
-	p.mu.Lock()
-	a := cmd.(*command.AppendAudit)
-	p.sizes, p.ids = append(p.sizes, len(a.Entries)), append(p.ids, id)
-	try := len(p.ids)
-	p.mu.Unlock()
-	return nil, p.do(ctx, try, a)
+// slowProposer returns a Proposer that succeeds after delay, even if its context is canceled. It appends the
+// size of each command to sizes.
+func slowProposer(delay time.Duration, sizes *[]int) proposerFunc {
+	return func(_ context.Context, _ string, cmd *command.AppendAudit) error {
+		*sizes = append(*sizes, len(cmd.Entries))
+		time.Sleep(delay)
+		return nil
+	}
 }
 
-type keeper struct{ err error }
+// fakeStore is a ReadyChecker with a fixed result.
+type fakeStore struct{ err error }
 
-func (k keeper) Ready() error { return k.err }
+func (s fakeStore) Ready() error { return s.err }
 
-func newRecorder(t testing.TB, p Proposer) *Recorder {
+func newRecorder(proposer Proposer) *Recorder {
+	return NewRecorder(RecorderConfig{Node: "n1", Proposer: proposer, Store: fakeStore{}})
+}
+
+func recordApply(ctx context.Context, r *Recorder) error {
+	return r.Record(ctx, audit.Platform, newEvent("apply"))
+}
+
+func checkUnavailable(t *testing.T, err error) {
 	t.Helper()
-	return NewRecorder(RecorderConfig{Node: "n1", Proposer: p, Store: keeper{}})
-}
-
-func wantUnavailable(t testing.TB, err error) {
-	t.Helper()
-	var e *bulkhead.Error
-	if !errors.As(err, &e) || e.Kind != bulkhead.Unavailable || e.Code != "audit_unavailable" {
-		t.Fatalf("got %v", err)
+	coded, ok := errors.AsType[*bulkhead.Error](err)
+	if !ok || coded.Kind != bulkhead.Unavailable || coded.Code != bulkhead.CodeAuditUnavailable {
+		t.Errorf("error = %v, want the code %s", err, bulkhead.CodeAuditUnavailable)
 	}
 }
 
 func TestRecordIsCommittedWhenItReturns(t *testing.T) {
-	c := newCluster()
-	r := newRecorder(t, c)
+	c := newFakeCluster(t)
+	r := newRecorder(c)
 	defer r.Close()
-	e := event("apply")
-	e.Node = "somebody else"
-	if err := r.Record(t.Context(), audit.TenantLog("acme"), e); err != nil {
-		t.Fatal(err)
+	event := newEvent("apply")
+	event.Node = "another node"
+	requireNoError(t, r.Record(t.Context(), acmeLog, event))
+
+	records := newNode(c, nil).search(Query{Log: acmeLog})
+	if len(records) != 1 || records[0].Seq != 1 || records[0].Action != "apply" || records[0].Node != "n1" {
+		t.Errorf("records = %+v, want the event with this node's ID", records)
 	}
-	var got audit.Record
-	c.View().AuditSince(0, func(l state.AuditLine) bool {
-		got, _ = audit.ReadRecord(l.Line)
-		return true
-	})
-	if got.Log != "tenant/acme" || got.Seq != 1 || got.Action != "apply" || got.Node != "n1" {
-		t.Fatalf("got %+v", got)
-	}
-	wantUnavailable(t, r.Record(t.Context(), "tenant/../x", e))
-	r.Close()
-	wantUnavailable(t, r.Record(t.Context(), audit.Platform, e))
 }
 
-func TestRecordGathersWhatArrivesMeanwhile(t *testing.T) {
+func TestRecordFailsWithoutProposing(t *testing.T) {
+	var sizes []int
+	proposer := slowProposer(0, &sizes)
+
+	r := newRecorder(proposer)
+	checkUnavailable(t, r.Record(t.Context(), "tenant/../x", newEvent("apply")))
+	r.Close()
+	checkUnavailable(t, recordApply(t.Context(), r))
+
+	notReady := NewRecorder(RecorderConfig{Node: "n1", Proposer: proposer, Store: fakeStore{errors.New("disk full")}})
+	checkUnavailable(t, recordApply(t.Context(), notReady))
+	notReady.Close()
+
+	if len(sizes) != 0 {
+		t.Errorf("%d commands were proposed", len(sizes))
+	}
+}
+
+func TestConcurrentEventsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &proposer{do: func(context.Context, int, *command.AppendAudit) error { time.Sleep(10 * time.Millisecond); return nil }}
-		r := newRecorder(t, p)
+		const commitTime = 10 * time.Millisecond
+		var sizes []int
+		r := newRecorder(slowProposer(commitTime, &sizes))
 		defer r.Close()
-		begun := time.Now()
-		if err := r.Record(t.Context(), audit.Platform, event("apply")); err != nil {
-			t.Fatal(err)
+
+		start := time.Now()
+		requireNoError(t, recordApply(t.Context(), r))
+		if elapsed := time.Since(start); elapsed != commitTime {
+			t.Errorf("a single event took %v, want no delay beyond the commit", elapsed)
 		}
-		if took := time.Since(begun); took != 10*time.Millisecond {
-			t.Fatalf("a lone event took %v", took)
-		}
+
 		var wg sync.WaitGroup
 		for range 300 {
 			wg.Go(func() {
-				if err := r.Record(t.Context(), audit.Platform, event("apply")); err != nil {
+				if err := recordApply(t.Context(), r); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		wg.Wait()
+
 		total := 0
-		for _, n := range p.sizes {
-			if total += n; n > command.MaxAuditEntries {
-				t.Fatalf("%d events in one command", n)
-			}
+		for _, size := range sizes {
+			total += size
 		}
-		if total != 301 || len(p.sizes) > 4 {
-			t.Fatalf("commands of %v events", p.sizes)
+		if total != 301 || len(sizes) > 4 || slices.Max(sizes) > command.MaxAuditEntries {
+			t.Errorf("command sizes = %v, want 301 events in at most 4 valid commands", sizes)
 		}
 	})
 }
 
-func TestRecordNeverHangs(t *testing.T) {
-	for name, do := range map[string]func(context.Context, int, *command.AppendAudit) error{
-		"slow":    func(context.Context, int, *command.AppendAudit) error { time.Sleep(time.Hour); return nil },
-		"waits":   func(ctx context.Context, _ int, _ *command.AppendAudit) error { <-ctx.Done(); return ctx.Err() },
-		"unknown": func(context.Context, int, *command.AppendAudit) error { return cluster.ErrUnknownOutcome },
-		"after all": func(context.Context, int, *command.AppendAudit) error {
-			time.Sleep(5100 * time.Millisecond)
-			return nil
+func TestRecordReturnsWithinItsTimeout(t *testing.T) {
+	proposers := map[string]proposerFunc{
+		"proposal hangs":             slowProposer(time.Hour, new([]int)),
+		"proposal succeeds too late": slowProposer(defaultRecordTimeout+100*time.Millisecond, new([]int)),
+		"proposal is canceled": func(ctx context.Context, _ string, _ *command.AppendAudit) error {
+			<-ctx.Done()
+			return ctx.Err()
 		},
-	} {
+		"outcome stays unknown": func(context.Context, string, *command.AppendAudit) error { return command.ErrUnknownOutcome },
+	}
+	for name, proposer := range proposers {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newRecorder(t, &proposer{do: do})
+				r := newRecorder(proposer)
 				defer r.Close()
-				begun := time.Now()
 				var wg sync.WaitGroup
 				for range 3 {
-					wg.Go(func() { wantUnavailable(t, r.Record(t.Context(), audit.Platform, event("apply"))) })
+					wg.Go(func() {
+						start := time.Now()
+						checkUnavailable(t, recordApply(t.Context(), r))
+						if elapsed := time.Since(start); elapsed > defaultRecordTimeout {
+							t.Errorf("Record took %v", elapsed)
+						}
+					})
 					time.Sleep(time.Millisecond)
 				}
 				wg.Wait()
-				if took := time.Since(begun); took > 5*time.Second+100*time.Millisecond {
-					t.Fatalf("it took %v", took)
-				}
 			})
 		})
 	}
 }
 
-func TestRecordEndsWithItsCaller(t *testing.T) {
+func TestCanceledEventIsNotProposed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &proposer{do: func(ctx context.Context, try int, _ *command.AppendAudit) error { time.Sleep(time.Second); return nil }}
-		r := newRecorder(t, p)
-		defer r.Close()
-		go r.Record(t.Context(), audit.Platform, event("apply"))
+		var sizes []int
+		r := newRecorder(slowProposer(time.Second, &sizes))
+		go recordApply(t.Context(), r) // The next event has to wait in the queue behind this one.
 		synctest.Wait()
+
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		begun := time.Now()
-		wantUnavailable(t, r.Record(ctx, audit.Platform, event("apply")))
-		if took := time.Since(begun); took != 10*time.Millisecond {
-			t.Fatalf("it took %v", took)
+		start := time.Now()
+		checkUnavailable(t, recordApply(ctx, r))
+		if elapsed := time.Since(start); elapsed != 10*time.Millisecond {
+			t.Errorf("Record took %v, want it to end with its context", elapsed)
 		}
-		time.Sleep(5 * time.Second)
-		if len(p.sizes) != 1 {
-			t.Fatalf("what was given up before it left was proposed: %v", p.sizes)
+
+		time.Sleep(defaultRecordTimeout)
+		r.Close()
+		if !slices.Equal(sizes, []int{1}) {
+			t.Errorf("command sizes = %v, want only the first event", sizes)
 		}
 	})
 }
 
-func TestRecordRepeatsAnUnknownOutcomeUnderItsID(t *testing.T) {
+func TestUnknownOutcomeIsRetriedWithTheSameID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &proposer{do: func(_ context.Context, try int, _ *command.AppendAudit) error {
-			if try < 4 {
-				return fmt.Errorf("leader lost: %w", cluster.ErrUnknownOutcome)
+		var ids []string
+		r := newRecorder(proposerFunc(func(_ context.Context, id string, _ *command.AppendAudit) error {
+			ids = append(ids, id)
+			if len(ids) < 4 {
+				return fmt.Errorf("leader lost: %w", command.ErrUnknownOutcome)
 			}
 			return nil
-		}}
-		r := newRecorder(t, p)
+		}))
 		defer r.Close()
-		if err := r.Record(t.Context(), audit.Platform, event("apply")); err != nil {
-			t.Fatal(err)
-		}
-		if len(p.ids) != 4 || p.ids[0] != p.ids[3] || p.ids[0] == "" {
-			t.Fatalf("ids %v", p.ids)
+
+		requireNoError(t, recordApply(t.Context(), r))
+		if ids[0] == "" || !slices.Equal(ids, slices.Repeat(ids[:1], 4)) {
+			t.Errorf("command IDs = %q, want the same ID four times", ids)
 		}
 	})
 }
 
-func TestOneBadEventHarmsNoOther(t *testing.T) {
+func TestInvalidEventDoesNotFailItsBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &proposer{do: func(_ context.Context, _ int, cmd *command.AppendAudit) error {
+		isInvalid := func(entry command.AuditEntry) bool { return entry.Event.Action == "action-5" }
+		r := newRecorder(proposerFunc(func(_ context.Context, _ string, cmd *command.AppendAudit) error {
 			time.Sleep(time.Millisecond)
-			for _, e := range cmd.Entries {
-				if e.Event.Action == "bad" {
-					return bulkhead.NewError(bulkhead.CodeInvalidCommand, "no")
-				}
+			if slices.ContainsFunc(cmd.Entries, isInvalid) {
+				return bulkhead.NewError(bulkhead.CodeInvalidCommand, "Invalid event.")
 			}
 			return nil
-		}}
-		r := newRecorder(t, p)
+		}))
 		defer r.Close()
+
 		var wg sync.WaitGroup
 		for i := range 10 {
 			wg.Go(func() {
-				action := "apply"
-				if i == 5 {
-					action = "bad"
-				}
-				if err := r.Record(t.Context(), audit.Platform, event(action)); (err == nil) != (i != 5) {
-					t.Errorf("event %d: %v", i, err)
+				err := r.Record(t.Context(), audit.Platform, newEvent(fmt.Sprint("action-", i)))
+				if wantErr := i == 5; (err != nil) != wantErr {
+					t.Errorf("event %d: error = %v", i, err)
 				}
 			})
 		}
@@ -206,74 +220,67 @@ func TestOneBadEventHarmsNoOther(t *testing.T) {
 	})
 }
 
-func TestRecordRefusesWhatThisNodeCannotKeep(t *testing.T) {
-	p := &proposer{do: func(context.Context, int, *command.AppendAudit) error { return nil }}
-	r := NewRecorder(RecorderConfig{Node: "n1", Proposer: p, Store: keeper{errors.New("disk full")}})
-	defer r.Close()
-	wantUnavailable(t, r.Record(t.Context(), audit.Platform, event("apply")))
-	if len(p.ids) != 0 {
-		t.Fatal("it was proposed")
-	}
-}
-
-// TestEventsAreCutToTheirBounds: the real state machine takes what the recorder
-// makes of the worst events.
-func TestEventsAreCutToTheirBounds(t *testing.T) {
-	c := newCluster()
-	r := newRecorder(t, c)
+func TestStateMachineAcceptsTruncatedEvents(t *testing.T) {
+	c := newFakeCluster(t)
+	r := newRecorder(c)
 	defer r.Close()
 	long := strings.Repeat("<\xff€", 40<<10)
-	for name, change := range map[string]func(*audit.Event){
-		"texts": func(e *audit.Event) {
-			for _, s := range []*string{&e.Op, &e.Action, &e.Object, &e.Reason, &e.Code, &e.Request, &e.Actor.Subject, &e.Actor.Name, &e.Actor.Method, &e.Actor.Issuer, &e.Actor.Role, &e.Actor.Address} {
-				*s = long
+
+	edits := map[string]func(*audit.Event){
+		"long text fields": func(e *audit.Event) {
+			for _, field := range []*string{&e.Op, &e.Action, &e.Object, &e.Reason, &e.Code, &e.Request} {
+				*field = long
 			}
+			e.Actor = audit.Actor{Subject: long, Name: long, Method: long, Issuer: long, Role: long, Address: long}
 		},
-		"details": func(e *audit.Event) {
+		"long details": func(e *audit.Event) {
 			e.Before, _ = json.Marshal(long)
 			e.After, _ = json.Marshal(strings.Repeat("<>&", 10<<10))
 		},
-		"no json":  func(e *audit.Event) { e.After = json.RawMessage("{") },
-		"bad utf8": func(e *audit.Event) { e.After = json.RawMessage("\"\xff\"") },
-		"no op":    func(e *audit.Event) { e.Op, e.Actor.Method = "", "" },
-		"controls": func(e *audit.Event) { e.Object, e.Reason = "a\nb\x00", "\x1b[2J" },
-	} {
-		e := event("apply")
-		change(&e)
-		if err := r.Record(t.Context(), audit.Platform, e); err != nil {
+		"invalid JSON":       func(e *audit.Event) { e.After = json.RawMessage("{") },
+		"invalid UTF-8":      func(e *audit.Event) { e.After = json.RawMessage("\"\xff\"") },
+		"no ID and method":   func(e *audit.Event) { e.Op, e.Actor.Method = "", "" },
+		"control characters": func(e *audit.Event) { e.Object, e.Reason = "a\nb\x00", "\x1b[2J" },
+	}
+	for name, edit := range edits {
+		event := newEvent("apply")
+		edit(&event)
+		if err := r.Record(t.Context(), audit.Platform, event); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	n := 0
-	c.View().AuditSince(0, func(l state.AuditLine) bool {
-		rec, err := audit.ReadRecord(l.Line)
-		if err != nil || !utf8.Valid(l.Line) || strings.Contains(string(l.Line), "\n") || len(rec.Object) > audit.MaxText {
-			t.Errorf("record %d: %v", l.Seq, err)
+
+	count := 0
+	requireNoError(t, newNode(c, nil).Search(t.Context(), Query{Log: audit.Platform}, func(line []byte) error {
+		count++
+		record, err := audit.ReadRecord(line)
+		if !utf8.Valid(line) || slices.Contains(line, '\n') || len(record.Object) > audit.MaxText {
+			t.Errorf("record %d is malformed: %.200q", record.Seq, line)
 		}
-		n++
-		return true
-	})
-	if n != 6 {
-		t.Fatalf("%d records", n)
+		return err
+	}))
+	if count != len(edits) {
+		t.Errorf("got %d records, want %d", count, len(edits))
 	}
 }
 
-func FuzzClip(f *testing.F) {
+func FuzzTruncateEvent(f *testing.F) {
 	f.Add("text", []byte(`{"a":1}`))
 	f.Add("\xff", []byte(`{`))
-	f.Fuzz(func(t *testing.T, text string, detail []byte) {
-		e := event("apply")
-		e.Object, e.After = text, detail
-		e = clip(e)
-		if len(e.Object) > audit.MaxText || !utf8.ValidString(e.Object) {
-			t.Fatalf("object %q", e.Object)
+	f.Fuzz(func(t *testing.T, object string, detail []byte) {
+		event := newEvent("apply")
+		event.Object = object
+		event.After = detail
+		event = truncateEvent(event)
+
+		if len(event.Object) > audit.MaxText || !utf8.ValidString(event.Object) {
+			t.Fatalf("invalid object %q", event.Object)
 		}
-		shown, err := json.Marshal(e.After)
-		if len(e.After) > 0 && (err != nil || len(shown) > audit.MaxDetail || !utf8.Valid(shown)) {
-			t.Fatalf("detail %q: %v", e.After, err)
+		encoded, err := json.Marshal(event.After)
+		if err != nil || len(encoded) > audit.MaxDetail || !utf8.Valid(encoded) {
+			t.Fatalf("invalid detail %q: %v", event.After, err)
 		}
-		if _, _, err := (audit.Log{Name: audit.Platform}).Append(1, e); err != nil {
-			t.Fatal(err)
-		}
+		_, _, err = audit.Log{Name: audit.Platform}.Append(1, event)
+		requireNoError(t, err)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,175 +21,184 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// BlobStore keeps files on all nodes; see blob.Store.
+// BlobStore is the part of blob.Store that holds the archive files and replicates them to all nodes.
 type BlobStore interface {
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
 	Open(path string) (*os.File, error)
-	MarkDamaged(path string) // of a damaged file
+	MarkDamaged(path string)
 	Missing() []string
 }
 
-// StoreConfig configures a Store. All fields but Log are required.
+// StoreConfig configures a Store. All fields except Log are required.
 type StoreConfig struct {
-	Dir          string    // of Files
-	Files        BlobStore // that Closed returns
-	Proposer     Proposer
-	View         func() *state.View                                        // of the applied state
-	IsCurrent    func() bool                                               // whether this node follows its cluster, so that its state is not an old one
-	IsLeader     func() bool                                               // the leader closes records
-	IsReplicated func(ctx context.Context, files []command.AuditFile) bool // whether enough nodes have the files, so that they cannot get lost
-	Node         string
+	Node    string // ID of this node
+	Cluster string // name of the cluster, which is part of every signed checkpoint
 
-	Cluster string      // its name, part of what is signed
-	Signer  note.Signer // of checkpoints
-	Key     string      // its verifier key, as in golang.org/x/mod/sumdb/note
-	Log     *zap.Logger // nil = none
+	Files BlobStore // must reference the files that Store.ArchivedFiles returns
+	Dir   string    // directory of Files
+
+	Proposer Proposer
+	View     func() *state.View
+	IsLeader func() bool
+	// IsCurrent reports whether this node has caught up with the cluster.
+	IsCurrent func() bool
+	// IsReplicated reports whether enough nodes have the files for them to survive the loss of a node.
+	IsReplicated func(ctx context.Context, files []command.AuditFile) bool
+
+	Signer note.Signer // signs the checkpoints of exports
+	Key    string      // verifier key of Signer, in the format of package note
+
+	Log *zap.Logger
 }
 
-const (
-	mostKept      = 16 << 10 // records in the state; more are refused
-	mostKeptBytes = 64 << 20
-)
-
-// Store reads the trail, and moves its records from the state into files. Its methods may be called
-// concurrently.
+// Store reads the audit logs from the archive files and the replicated state. While Run is active, it also
+// archives records and checks the logs for damage. It is safe for concurrent use.
 type Store struct {
-	cfg  StoreConfig
-	key  note.Verifier
-	wake chan struct{} // has a value when the trail must be checked
+	cfg StoreConfig
+	key note.Verifier
 
-	named time.Time // when this node last had files named
+	checkRequested chan struct{}
+	damagedLogs    atomic.Int64
 
-	told    map[string]uint64 // by log: the first damaged record that an event names
-	damaged atomic.Int64      // logs that did not hold at the last check
-	checked atomic.Bool       // all logs, since the start
+	lastArchivedAt time.Time         // used only by runArchiver
+	reportedDamage map[string]uint64 // by log, the damaged record that was last reported; used only by runChecker
 }
 
-// OpenStore returns a Store. It becomes active with Run.
+// OpenStore returns a Store. It fails if cfg.Key is not the verifier key of cfg.Signer.
 func OpenStore(cfg StoreConfig) (*Store, error) {
 	key, err := note.NewVerifier(cfg.Key)
 	if err != nil {
 		return nil, fmt.Errorf("open audit store: key: %w", err)
 	}
 	if key.Name() != cfg.Signer.Name() || key.KeyHash() != cfg.Signer.KeyHash() {
-		return nil, errors.New("open audit store: the key is not the signer's")
+		return nil, errors.New("open audit store: the key does not belong to the signer")
 	}
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &Store{cfg: cfg, key: key, wake: make(chan struct{}, 1), told: map[string]uint64{}}, nil
+	return &Store{cfg: cfg, key: key, checkRequested: make(chan struct{}, 1), reportedDamage: map[string]uint64{}}, nil
+}
+
+// Run archives records and checks the logs until ctx is canceled. It reports damage and repairs to
+// recorder. It must be called only once.
+func (s *Store) Run(ctx context.Context, recorder EventRecorder) {
+	var wg sync.WaitGroup
+	wg.Go(func() { s.runArchiver(ctx) })
+	s.runChecker(ctx, recorder)
+	wg.Wait()
 }
 
 // Key returns the public key that verifies checkpoints and exports.
 func (s *Store) Key() string { return s.cfg.Key }
 
-// Damaged returns the number of logs that did not hold at the last check.
-func (s *Store) Damaged() int { return int(s.damaged.Load()) }
+// Damaged returns the number of logs in which the last check found damage.
+func (s *Store) Damaged() int { return int(s.damagedLogs.Load()) }
 
-// whole reports whether all logs have been checked and hold.
-func (s *Store) whole() bool { return s.checked.Load() && s.damaged.Load() == 0 }
+// ArchivedFiles returns all archive files in order. Every node must have them.
+func (s *Store) ArchivedFiles() []command.AuditFile { return s.snapshot().files }
 
-// rouse has Run check the trail.
-func (s *Store) rouse() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
-
-// Ready implements Keeper.
+// Ready implements ReadyChecker. It fails if the archive directory is missing or archiving has fallen behind.
 func (s *Store) Ready() error {
-	now := s.now()
 	info, err := os.Stat(s.cfg.Dir)
-	switch {
-	case err != nil:
-		return fmt.Errorf("folder of the audit trail: %w", err)
-	case !info.IsDir():
-		return fmt.Errorf("folder of the audit trail: %s is none", s.cfg.Dir)
-	case overRetentionLimit(now.View) && now.AuditCount() > now.last:
-		// If every record is archived, one more is accepted: only the next archive removes the
-		// records of the previous one from the state.
-		return errors.New("the latest records of the audit trail are in no file yet")
+	if err != nil {
+		return fmt.Errorf("audit directory: %w", err)
+	}
+	if !info.IsDir() {
+		return fmt.Errorf("audit directory: %s is not a directory", s.cfg.Dir)
+	}
+
+	// If every record is archived, one more is accepted, because only the next archive removes the records
+	// of the previous one from the state.
+	logs := s.snapshot()
+	if exceedsRetentionLimit(logs.View) && logs.unarchivedRecords() > 0 {
+		return errors.New("too many audit records are waiting to be archived")
 	}
 	return nil
 }
 
-// ArchivedFiles returns the files with the closed records. Every node must have them.
-func (s *Store) ArchivedFiles() []command.AuditFile { return s.now().files }
-
-// moment is the trail at one moment: first the records in files, then those in the state.
-type moment struct {
+// snapshot is a consistent view of all logs: the records in files, followed by the later ones in the state.
+type snapshot struct {
 	*state.View
-	files []command.AuditFile // in order
-	last  uint64              // number of their last record, counted over all logs
+	files        []command.AuditFile
+	lastArchived uint64 // index of the last record in files, counted over all logs
 }
 
-func (s *Store) now() moment {
-	m := moment{View: s.cfg.View()}
-	closed := m.AuditArchives()
-	for i := range closed {
-		m.files, m.last = append(m.files, closed[i].Files...), closed[i].Last
+func (s *Store) snapshot() snapshot {
+	logs := snapshot{View: s.cfg.View()}
+	for _, archive := range logs.AuditArchives() {
+		logs.files = append(logs.files, archive.Files...)
+		logs.lastArchived = archive.Last
 	}
-	return m
+	return logs
 }
 
-// read returns the lines of a closed file, none if this node has no copy. It returns what is left
-// of a damaged one, and has it fetched again.
-func (s *Store) read(name string) ([][]byte, error) {
-	f, err := s.cfg.Files.Open(name)
+func (logs snapshot) unarchivedRecords() uint64 {
+	return logs.AuditCount() - min(logs.lastArchived, logs.AuditCount())
+}
+
+// readArchiveFile returns the lines of a file, or none if this node lacks it. If the file is damaged, it
+// returns the lines anyway and requests a new copy.
+func (s *Store) readArchiveFile(digest string) ([][]byte, error) {
+	f, err := s.cfg.Files.Open(digest)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open file of the audit trail: %w", err)
+		return nil, fmt.Errorf("open audit archive file: %w", err)
 	}
 	defer f.Close()
-	raw, err := io.ReadAll(f)
+
+	content, err := io.ReadAll(f)
 	if err != nil {
-		return nil, fmt.Errorf("read file of the audit trail: %w", err)
+		return nil, fmt.Errorf("read audit archive file: %w", err)
 	}
-	if sum := sha256.Sum256(raw); hex.EncodeToString(sum[:]) != name {
-		s.cfg.Files.MarkDamaged(name)
+	if sum := sha256.Sum256(content); hex.EncodeToString(sum[:]) != digest {
+		s.cfg.Files.MarkDamaged(digest)
 	}
-	return bytes.Split(bytes.TrimSuffix(raw, []byte("\n")), []byte("\n")), nil
+	return bytes.Split(bytes.TrimSuffix(content, []byte("\n")), []byte("\n")), nil
 }
 
-// each calls fn for all lines of the trail, each log's in their order: records and checkpoints.
-func (s *Store) each(ctx context.Context, m moment, fn func(line []byte) error) error {
-	for _, f := range m.files {
+// forEachLine calls fn with every record and archived checkpoint of all logs, oldest first.
+func (s *Store) forEachLine(ctx context.Context, logs snapshot, fn func(line []byte) error) error {
+	for _, file := range logs.files {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		lines, err := s.read(f.SHA256)
+		lines, err := s.readArchiveFile(file.SHA256)
 		if err != nil {
 			return err
 		}
-		for _, l := range lines {
-			if err := fn(l); err != nil {
+		for _, line := range lines {
+			if err := fn(line); err != nil {
 				return err
 			}
 		}
 	}
+
 	var err error
-	m.AuditSince(m.last, func(l state.AuditLine) bool {
-		err = fn(l.Line)
+	logs.AuditSince(logs.lastArchived, func(record state.AuditLine) bool {
+		err = fn(record.Line)
 		return err == nil
 	})
 	return err
 }
 
-// logOf returns the name of the log that a line belongs to.
-func logOf(line []byte) string {
-	rest, _ := bytes.CutPrefix(line, []byte(`{"log":"`))
+// logOfLine returns the log of a record or archived checkpoint. It avoids decoding the line, in which "log"
+// is always the first field.
+func logOfLine(line []byte) string {
+	rest := bytes.TrimPrefix(line, []byte(`{"log":"`))
 	name, _, _ := bytes.Cut(rest, []byte(`"`))
 	return string(name)
 }
 
-// checkpointIn returns the signed checkpoint in a line, nil if the line is a record.
-func checkpointIn(line []byte) []byte {
-	var l bundleLine
-	if !bytes.HasPrefix(line, []byte(`{"log":"`+logOf(line)+`","checkpoint":`)) || json.Unmarshal(line, &l) != nil {
+// checkpointInLine returns the signed checkpoint in a line of an archive file, or nil if the line is a record.
+func checkpointInLine(line []byte) []byte {
+	if !bytes.HasPrefix(line, []byte(`{"log":"`+logOfLine(line)+`","checkpoint":`)) {
 		return nil
 	}
-	return []byte(l.Checkpoint)
+	var control controlLine
+	if err := json.Unmarshal(line, &control); err != nil {
+		return nil
+	}
+	return []byte(control.Checkpoint)
 }

@@ -4,230 +4,249 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-const acme = "tenant/acme"
-
-// closed is a trail whose first 1500 records are in a file, with more in the state.
-func closed(t *testing.T) (*fakeCluster, *place, *Store) {
+// newArchivedCluster returns a cluster whose leader has archived 1,000 records of acme and 100 of the
+// platform in one file. The state has 10 more records of acme.
+func newArchivedCluster(t *testing.T) (c *fakeCluster, leader *testNode) {
 	t.Helper()
-	c := newCluster()
-	p := newPlace(t, c)
-	s := p.open(t)
-	for range 3 {
-		c.put(t, acme, 400)
-		c.put(t, audit.Platform, 100)
+	c = newFakeCluster(t)
+	leader = newNode(c, nil)
+	for range 2 {
+		c.appendN(acmeLog, 500)
+		c.appendN(audit.Platform, 50)
 	}
-	p.anchor(t)
-	steps(t, s, 2)
-	s.checked.Store(true)
-	steps(t, s, 1)
-	c.put(t, acme, 10)
+	c.signAllLogs()
+	leader.archive()
+	c.appendN(acmeLog, 10)
+
 	if n := len(c.View().AuditArchives()); n != 1 {
-		t.Fatalf("%d times were files named", n)
+		t.Fatalf("got %d archives, want 1", n)
 	}
-	return c, p, s
+	return c, leader
 }
 
-// TestStoreFollowsTheState: records move into files that only their owner reads, and leave the state
-// when enough nodes have the file of the next ones.
-func TestStoreFollowsTheState(t *testing.T) {
-	c, p, s := closed(t)
-	mustHold(t, s, acme, 1210)
-	if r := mustHold(t, s, audit.Platform, 300); r.Signed != 300 || r.Checkpoints < 2 {
-		t.Errorf("the checkpoint is not in the file: %+v", r)
+func TestRecordsLeaveTheStateOnlyAfterReplication(t *testing.T) {
+	c, leader := newArchivedCluster(t)
+	leader.requireIntact(acmeLog, 1010)
+	if report := leader.requireIntact(audit.Platform, 100); report.Signed != 100 || report.Checkpoints < 2 {
+		t.Errorf("report = %+v, want the checkpoint to be in the file as well as in the state", report)
 	}
-	c.put(t, acme, 2000)
-	p.held = false
-	steps(t, s, 3)
-	if n, _ := c.View().AuditRetained(); n != 3510 {
-		t.Fatalf("the state has %d records while a node lacks the file", n)
+
+	c.appendN(acmeLog, 1100)
+	leader.isReplicated = false
+	leader.archive()
+	if n := c.retainedRecords(); n != 2210 {
+		t.Fatalf("the state has %d records before the first file is replicated, want all 2210", n)
 	}
-	p.held = true
-	steps(t, s, 3)
-	if n, _ := c.View().AuditRetained(); n != 2010 || len(p.files(s)) != 2 {
-		t.Fatalf("the state has %d records, and there are %d files", n, len(p.files(s)))
+
+	leader.isReplicated = true
+	leader.archive()
+	if n, files := c.retainedRecords(), len(leader.ArchivedFiles()); n != 1110 || files != 2 {
+		t.Fatalf("got %d records in the state and %d files, want 1110 and 2", n, files)
 	}
-	mustHold(t, s, acme, 3210)
-	mustHold(t, p.open(t), acme, 3210)
-	filepath.WalkDir(p.dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
+	leader.requireIntact(acmeLog, 2110)
+
+	// A restarted node reads the same log, and searches cross the boundary between the files.
+	restarted, err := OpenStore(leader.cfg)
+	requireNoError(t, err)
+	leader.Store = restarted
+	leader.requireIntact(acmeLog, 2110)
+	if got := leader.search(Query{Log: acmeLog, After: 995, Before: 1006}); len(got) != 10 {
+		t.Errorf("found %d records, want 10", len(got))
+	}
+}
+
+func TestArchiveFilesArePrivate(t *testing.T) {
+	_, leader := newArchivedCluster(t)
+	requireNoError(t, filepath.WalkDir(leader.dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || path == leader.dir {
 			return err
 		}
-		if info, err := d.Info(); path != p.dir && (err != nil || info.Mode().Perm()&0o077 != 0) {
-			t.Errorf("%s: %v %v", path, info.Mode(), err)
+		info, err := entry.Info()
+		if err == nil && info.Mode().Perm()&0o077 != 0 {
+			t.Errorf("%s has mode %v", path, info.Mode())
 		}
-		return nil
-	})
+		return err
+	}))
 }
 
-// TestTheNextLeaderWritesTheFileAgain: the one that wrote it is gone, and nobody has it.
-func TestTheNextLeaderWritesTheFileAgain(t *testing.T) {
-	c, p, s := closed(t)
-	next := p.beside(t)
-	next.leads = true
-	n := next.open(t)
-	c.put(t, acme, 1100)
-	steps(t, n, 1)
-	if err := os.Remove(p.files(s)[0]); err == nil {
-		t.Fatal("the old leader has the new file")
+func TestNewLeaderReplacesAnArchiveThatItLacks(t *testing.T) {
+	c, oldLeader := newArchivedCluster(t)
+	newLeader := newNode(c, nil)
+	c.appendN(acmeLog, 1100)
+	newLeader.archive()
+
+	if archives := c.View().AuditArchives(); len(archives) != 1 || archives[0].Last != 2210 {
+		t.Errorf("archives = %+v, want one with all 2210 records", archives)
 	}
-	mustHold(t, n, acme, 2310)
-	if all := c.View().AuditArchives(); len(all) != 1 || all[0].Last != 2610 {
-		t.Errorf("closed: %+v", all)
+	if oldLeader.hasFiles(newLeader.ArchivedFiles()) {
+		t.Error("the archive still refers to the old leader's file")
 	}
+	newLeader.requireIntact(acmeLog, 2110)
 }
 
-func TestDamageIsFoundAndNamed(t *testing.T) {
-	line := func(l [][]byte, seq string) int {
-		return slices.IndexFunc(l, func(l []byte) bool { return bytes.HasPrefix(l, []byte(`{"log":"tenant/acme","seq":`+seq+`,`)) })
-	}
-	for name, x := range map[string]struct {
-		first uint64
-		edit  func(l [][]byte) [][]byte
+// lineEdit changes a file's lines at index i. It may modify its argument.
+type lineEdit func(lines [][]byte, i int) [][]byte
+
+func changeActor(lines [][]byte, i int) [][]byte {
+	lines[i] = bytes.Replace(lines[i], []byte("ada"), []byte("eve"), 1)
+	return lines
+}
+
+func breakJSON(lines [][]byte, i int) [][]byte {
+	lines[i][0] = 'x'
+	return lines
+}
+
+func swapWithNext(lines [][]byte, i int) [][]byte {
+	lines[i], lines[i+1] = lines[i+1], lines[i]
+	return lines
+}
+
+func deleteLine(lines [][]byte, i int) [][]byte    { return slices.Delete(lines, i, i+1) }
+func duplicateLine(lines [][]byte, i int) [][]byte { return slices.Insert(lines, i, lines[i]) }
+func truncateAt(lines [][]byte, i int) [][]byte    { return lines[:i] }
+
+// editRecord returns a copy of content in which edit was applied at acme's record with the number seq.
+func editRecord(content []byte, seq uint64, edit lineEdit) []byte {
+	lines := bytes.SplitAfter(bytes.Clone(content), []byte("\n"))
+	i := slices.IndexFunc(lines, func(line []byte) bool { return bytes.HasPrefix(line, recordPrefix(seq)) })
+	return bytes.Join(edit(lines, i), nil)
+}
+
+func recordPrefix(seq uint64) []byte { return fmt.Appendf(nil, `{"log":%q,"seq":%d,`, acmeLog, seq) }
+
+func TestVerifyNamesTheFirstDamagedRecord(t *testing.T) {
+	_, leader := newArchivedCluster(t)
+	original, err := os.ReadFile(leader.firstFilePath())
+	requireNoError(t, err)
+
+	tests := []struct {
+		name string
+		seq  uint64
+		edit lineEdit
 	}{
-		"flipped byte": {7, func(l [][]byte) [][]byte {
-			i := line(l, "7")
-			l[i] = bytes.Replace(l[i], []byte("ada"), []byte("eve"), 1)
-			return l
-		}},
-		"no record":     {7, func(l [][]byte) [][]byte { l[line(l, "7")][0] = 'x'; return l }},
-		"deleted":       {7, func(l [][]byte) [][]byte { i := line(l, "7"); return slices.Delete(l, i, i+1) }},
-		"swapped":       {7, func(l [][]byte) [][]byte { i := line(l, "7"); l[i], l[i+1] = l[i+1], l[i]; return l }},
-		"cut off":       {7, func(l [][]byte) [][]byte { return l[:line(l, "7")] }},
-		"nothing left":  {1, func([][]byte) [][]byte { return nil }},
-		"its last line": {1200, func(l [][]byte) [][]byte { i := line(l, "1200"); return slices.Delete(l, i, i+1) }},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c, p, s := closed(t)
-			edit(t, p.files(s)[0], func(raw []byte) []byte { return bytes.Join(x.edit(bytes.SplitAfter(raw, []byte("\n"))), nil) })
-			r := verify(t, s, acme)
-			if r.OK || r.Findings[0].From != x.first || r.Root != "" {
-				t.Errorf("want record %d, got %+v", x.first, r)
-			}
-			told := new(told)
-			told.err = errors.New("no quorum")
-			if s.check(t.Context(), told) == nil {
-				t.Error("an event was lost")
-			}
-			told.err = nil
-			for range 2 {
-				if err := s.check(t.Context(), told); err != nil {
-					t.Fatal(err)
-				}
-			}
-			of := slices.IndexFunc(told.events, func(e audit.Event) bool { return e.Object == "log "+acme })
-			if of < 0 || s.Damaged() == 0 || strings.Count(told.actions(), ActionDamaged) != s.Damaged() {
-				t.Errorf("%d damaged, told: %+v", s.Damaged(), told.events)
-			}
-			c.put(t, acme, 1) // nobody is stopped by it
-			if err := s.Ready(); err != nil {
-				t.Error(err)
-			}
-			if found, _ := filepath.Glob(filepath.Join(p.dir, "*.damaged")); len(found) != 1 {
-				t.Errorf("what was changed was not kept: %v", found)
-			}
+		{"changed record", 7, changeActor},
+		{"invalid JSON", 7, breakJSON},
+		{"deleted record", 7, deleteLine},
+		{"swapped records", 7, swapWithNext},
+		{"truncated file", 7, truncateAt},
+		{"empty file", 1, func([][]byte, int) [][]byte { return nil }},
+		{"deleted last record", 1000, deleteLine},
+	}
+	for _, tt := range tests {
+		leader.editFirstFile(func([]byte) []byte { return editRecord(original, tt.seq, tt.edit) })
+		report := leader.verifyLog(acmeLog)
+		if report.OK || report.Findings[0].From != tt.seq || report.Root != "" {
+			t.Errorf("%s: report = %+v, want damage at record %d", tt.name, report, tt.seq)
+		}
+
+		// The store has set the damaged file aside. Restore the original for the next case.
+		if kept, _ := filepath.Glob(filepath.Join(leader.dir, "*.damaged")); len(kept) == 0 {
+			t.Errorf("%s: the damaged file was not kept", tt.name)
+		}
+		_, _, err := leader.blobs.Put("", int64(len(original)), bytes.NewReader(original))
+		requireNoError(t, err)
+	}
+}
+
+func TestDamageIsRecordedOnceAndDoesNotBlockNewEvents(t *testing.T) {
+	c, leader := newArchivedCluster(t)
+	leader.editFirstFile(func(content []byte) []byte { return editRecord(content, 7, changeActor) })
+
+	recorder := &fakeRecorder{err: errors.New("no quorum")}
+	if err := leader.checkLogs(t.Context(), recorder); err == nil {
+		t.Error("the check succeeded although its event was not recorded")
+	}
+	recorder.err = nil
+	for range 2 {
+		requireNoError(t, leader.checkLogs(t.Context(), recorder))
+	}
+
+	namesAcme := slices.ContainsFunc(recorder.recorded(), func(event audit.Event) bool { return event.Object == "log "+acmeLog })
+	if !namesAcme || !slices.Equal(recorder.actions(), slices.Repeat([]string{ActionDamaged}, leader.Damaged())) {
+		t.Errorf("events = %+v, want one for each of the %d damaged logs", recorder.recorded(), leader.Damaged())
+	}
+	c.appendN(acmeLog, 1)
+	requireNoError(t, leader.Ready())
+}
+
+func TestDamagedFileIsFetchedAgain(t *testing.T) {
+	c, leader := newArchivedCluster(t)
+	follower := newNode(c, leader)
+	stop := runInBackground(t, func(ctx context.Context) { follower.blobs.Run(ctx, make(chan struct{})) })
+	defer stop()
+	waitForFile := func() {
+		t.Helper()
+		testbed.Eventually(t, "the archive file to be fetched", func() bool {
+			_, err := os.Stat(follower.firstFilePath())
+			return err == nil
 		})
 	}
+	waitForFile()
+	follower.requireIntact(acmeLog, 1010)
+
+	follower.editFirstFile(func(content []byte) []byte { return editRecord(content, 1, changeActor) })
+	recorder := new(fakeRecorder)
+	requireNoError(t, follower.checkLogs(t.Context(), recorder))
+	waitForFile()
+	requireNoError(t, follower.checkLogs(t.Context(), recorder))
+
+	if got := recorder.actions(); !slices.Equal(got, []string{ActionDamaged, ActionRepaired}) {
+		t.Errorf("events = %q, want the damage and the repair", got)
+	}
+	follower.requireIntact(acmeLog, 1010)
 }
 
-// TestDamageIsRepairedFromANode: a node fetches what it lacks, and damaged files again. Both are told.
-func TestDamageIsRepairedFromANode(t *testing.T) {
-	c, p, _ := closed(t)
-	q := p.beside(t)
-	s := q.open(t)
-	changed := make(chan struct{})
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() { defer close(done); q.stock.Run(ctx, changed) }()
-	defer func() { cancel(); <-done }()
-	fetched := func() {
-		t.Helper()
-		for end := time.Now().Add(20 * time.Second); !s.has(&c.View().AuditArchives()[0]) || s.bad(); time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatal("the file does not come")
-			}
-		}
-	}
-	fetched()
-	mustHold(t, s, acme, 1210)
-	edit(t, q.files(s)[0], func(raw []byte) []byte { return bytes.Replace(raw, []byte("ada"), []byte("eve"), 1) })
-	told := new(told)
-	if err := s.check(t.Context(), told); err != nil {
-		t.Fatal(err)
-	}
-	fetched()
-	if err := s.check(t.Context(), told); err != nil {
-		t.Fatal(err)
-	}
-	if told.actions() != ActionDamaged+" "+ActionRepaired {
-		t.Errorf("told: %s", told.actions())
-	}
-	mustHold(t, s, acme, 1210)
+func TestRecordFailsWithoutArchiveDirectory(t *testing.T) {
+	c := newFakeCluster(t)
+	node := newNode(c, nil)
+	recorder := NewRecorder(RecorderConfig{Node: "n1", Proposer: c, Store: node})
+	defer recorder.Close()
+	record := func() error { return recorder.Record(t.Context(), audit.Platform, newEvent("apply")) }
+
+	requireNoError(t, os.RemoveAll(node.dir))
+	checkUnavailable(t, record())
+	requireNoError(t, os.WriteFile(node.dir, nil, 0o600)) // a file in place of the directory
+	checkUnavailable(t, record())
+
+	requireNoError(t, os.Remove(node.dir))
+	requireNoError(t, os.Mkdir(node.dir, 0o700))
+	requireNoError(t, record())
+	node.requireIntact(audit.Platform, 1)
 }
 
-// bad reports whether a damaged file is all that there is.
-func (s *Store) bad() bool {
-	for _, f := range s.ArchivedFiles() {
-		if _, err := os.Stat(filepath.Join(s.cfg.Dir, f.SHA256)); err != nil {
-			return true
-		}
+func TestStoreIsNotReadyWhileArchivingIsBehind(t *testing.T) {
+	c := newFakeCluster(t)
+	node := newNode(c, nil)
+	c.appendN(audit.Platform, maxRetainedRecords)
+	requireNoError(t, node.Ready())
+	c.appendN(audit.Platform, 1)
+	if node.Ready() == nil {
+		t.Fatal("the store is ready although the state exceeds its limit")
 	}
-	return false
-}
 
-func TestAStoreThatCannotWriteRefuses(t *testing.T) {
-	c, p, s := closed(t)
-	r := NewRecorder(RecorderConfig{Node: "n1", Proposer: c, Store: s})
-	defer r.Close()
-	if err := os.Rename(p.dir, p.dir+".away"); err != nil {
-		t.Fatal(err)
+	// The first archive frees no space, but the store must accept the record that triggers the second one.
+	node.archive()
+	requireNoError(t, node.Ready())
+	c.appendN(audit.Platform, 1)
+	if node.Ready() == nil {
+		t.Fatal("the store accepts more than one record beyond its limit")
 	}
-	if err := os.WriteFile(p.dir, nil, 0o600); err != nil { // a file where the folder should be
-		t.Fatal(err)
-	}
-	wantUnavailable(t, r.Record(t.Context(), audit.Platform, event("apply")))
-	if err := errors.Join(os.Remove(p.dir), os.Rename(p.dir+".away", p.dir)); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.Record(t.Context(), audit.Platform, event("apply")); err != nil {
-		t.Fatal(err)
-	}
-	mustHold(t, s, audit.Platform, 301)
-}
 
-func TestAStoreThatIsBehindRefuses(t *testing.T) {
-	c := newCluster()
-	s := newPlace(t, c).open(t)
-	c.put(t, audit.Platform, mostKept)
-	if err := s.Ready(); err != nil {
-		t.Fatal(err)
-	}
-	c.put(t, audit.Platform, 1)
-	if err := s.Ready(); err == nil {
-		t.Fatal("the state may grow without end")
-	}
-	s.checked.Store(true)
-	steps(t, s, 2)
-	if err := s.Ready(); err != nil {
-		t.Fatal(err)
-	}
-	c.put(t, audit.Platform, 1)
-	steps(t, s, 2)
-	if n, _ := c.View().AuditRetained(); n != 1 {
+	node.archive()
+	if n := c.retainedRecords(); n != 1 {
 		t.Fatalf("the state has %d records after the second archive, want 1", n)
 	}
-	c.put(t, audit.Platform, mostKept)
-	if err := s.Ready(); err == nil {
-		t.Fatal("the state may grow without end")
-	}
+	requireNoError(t, node.Ready())
 }

@@ -2,220 +2,153 @@ package auditlog
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
-	"sync"
-	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
-	"go.uber.org/zap"
 	"golang.org/x/mod/sumdb/note"
 )
 
-// Finding is a damaged or missing record, or a signed checkpoint that does not hold.
+// Finding describes a damaged or missing record, or an invalid checkpoint.
 type Finding struct {
-	From   uint64 `json:"from"` // first record that does not hold
-	To     uint64 `json:"to"`   // the same; what comes after it was not checked
+	From   uint64 `json:"from"` // sequence number of the first record that fails verification
+	To     uint64 `json:"to"`   // equal to From, because later records are not verified
 	Reason string `json:"why"`
 }
 
-// LogReport is the result of checking one log.
+// LogReport is the result of verifying one log.
 type LogReport struct {
 	Log         string    `json:"log"`
-	OK          bool      `json:"ok"`          // every record, checkpoint and the state agree
-	Records     uint64    `json:"records"`     // that the log has, as the state knows
-	Root        string    `json:"root"`        // of its tree, base64; empty when it is not ok
-	Checkpoints int       `json:"checkpoints"` // that were checked
-	Signed      uint64    `json:"signed"`      // records that the newest checkpoint covers
+	OK          bool      `json:"ok"`          // whether the records, the checkpoints and the replicated state agree
+	Records     uint64    `json:"records"`     // size of the log according to the replicated state
+	Root        string    `json:"root"`        // Merkle root in base64; empty unless OK
+	Checkpoints int       `json:"checkpoints"` // number of verified checkpoints
+	Signed      uint64    `json:"signed"`      // number of records that the newest checkpoint covers
 	Findings    []Finding `json:"findings,omitempty"`
 }
 
-// logCheck checks a log while its lines are read.
-type logCheck struct {
-	*audit.Verifier
-	report LogReport
-}
-
-// Verify checks the named log as this node has it, or all logs if log is empty, and calls fn with each
-// result. It compares the log with its hash chain, its tree, the state and all signed checkpoints. An
-// error means that a log could not be checked or that fn failed. Damage is reported to fn only.
+// Verify checks this node's copy of a log, or of every log if log is empty, and calls fn with each report.
+// It compares the records with their hash chain, the replicated state and all signed checkpoints. Damage
+// appears only in the reports. An error means that verification was impossible or that fn failed.
 func (s *Store) Verify(ctx context.Context, log string, fn func(LogReport) error) error {
-	if log != "" && !validLog(log) {
-		return fmt.Errorf("verify: no log is named %.80q", log)
-	}
-	return s.verify(ctx, log, func(r LogReport) error {
-		if !r.OK {
-			s.rouse()
-		}
-		return fn(r)
-	})
-}
-
-func (s *Store) verify(ctx context.Context, log string, fn func(LogReport) error) error {
-	now := s.now()
-	checks := map[string]*logCheck{}
-	for _, l := range now.AuditLogs() {
-		if log != "" && l.Name != log {
-			continue
-		}
-		root, err := l.Root()
-		if err != nil {
+	if log != "" {
+		if err := checkLogName(log); err != nil {
 			return err
 		}
-		c := &logCheck{audit.NewVerifier(audit.Log{Name: l.Name}), LogReport{Log: l.Name, Records: l.Size, Root: base64.StdEncoding.EncodeToString(root[:])}}
-		c.find(c.Expect(l.Size, root))
-		if a, ok := now.Anchor(l.Name); ok {
-			c.checkpoint(a.Note, s.key)
-		}
-		checks[l.Name] = c
 	}
-	err := s.each(ctx, now, func(line []byte) error {
-		if c := checks[logOf(line)]; c != nil {
-			c.add(line, s.key)
-		}
-		return nil
-	})
+	reports, err := s.verifyLogs(ctx, log)
 	if err != nil {
-		return fmt.Errorf("verify the audit trail: %w", err)
+		return err
 	}
-	for _, l := range now.AuditLogs() {
-		c := checks[l.Name]
-		if c == nil {
-			continue
+
+	for _, report := range reports {
+		if !report.OK {
+			s.requestCheck()
 		}
-		c.find(c.Finish())
-		if c.report.OK = len(c.report.Findings) == 0; !c.report.OK {
-			c.report.Root = ""
-		}
-		if err := fn(c.report); err != nil {
+		if err := fn(report); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// add checks the next line of the log: a record or a checkpoint.
-func (c *logCheck) add(line []byte, key note.Verifier) {
-	if signed := checkpointIn(line); signed != nil {
-		c.checkpoint(signed, key)
-	} else if len(c.report.Findings) == 0 {
-		c.find(c.Add(line))
+// verifyLogs verifies the named log, or every log if name is empty, in one pass over the records.
+func (s *Store) verifyLogs(ctx context.Context, name string) ([]LogReport, error) {
+	logs := s.snapshot()
+	var verifiers []*logVerifier
+	byName := map[string]*logVerifier{}
+	for _, log := range logs.AuditLogs() {
+		if name != "" && log.Name != name {
+			continue
+		}
+		verifier, err := newLogVerifier(log, s.key)
+		if err != nil {
+			return nil, err
+		}
+		if latest, ok := logs.Anchor(log.Name); ok {
+			verifier.addCheckpoint(latest.Note)
+		}
+		verifiers = append(verifiers, verifier)
+		byName[log.Name] = verifier
 	}
-}
 
-func (c *logCheck) checkpoint(signed []byte, key note.Verifier) {
-	p, err := openCheckpoint(c.report.Log, signed, key)
-	if err == nil {
-		c.report.Signed, c.report.Checkpoints = max(c.report.Signed, p.Size), c.report.Checkpoints+1
-		err = c.Expect(p.Size, p.Root)
-	}
-	c.find(err)
-}
-
-// find adds what err says to the report, once.
-func (c *logCheck) find(err error) {
-	if err == nil || len(c.report.Findings) > 0 {
-		return
-	}
-	f := Finding{From: c.Log().Size + 1, Reason: err.Error()}
-	if d := new(audit.CorruptionError); errors.As(err, &d) {
-		f.From, f.Reason = d.Seq, d.Reason
-	}
-	f.To = f.From
-	c.report.Findings = append(c.report.Findings, f)
-}
-
-// openCheckpoint verifies a signed checkpoint and that it belongs to the log. The
-// cluster's name in it may be an earlier one.
-func openCheckpoint(log string, raw []byte, v note.Verifier) (audit.Checkpoint, error) {
-	p, err := audit.OpenCheckpoint(raw, v)
-	if err != nil {
-		return p, err
-	}
-	if !strings.HasSuffix(p.Origin, audit.Origin("", log)) {
-		return p, fmt.Errorf("%w: it is of %.200q", audit.ErrCheckpoint, p.Origin)
-	}
-	return p, nil
-}
-
-const (
-	checkEvery  = 24 * time.Hour
-	fetchWithin = 10 * time.Minute // after which a missing file counts as damage
-	pause       = 5 * time.Second
-)
-
-// Run closes records and checks the trail until ctx ends. It records events about damage with t. It
-// may be called once.
-func (s *Store) Run(ctx context.Context, t EventRecorder) {
-	var closing sync.WaitGroup
-	defer closing.Wait()
-	closing.Go(func() { s.runClosing(ctx) })
-	s.settled(ctx)
-	for ctx.Err() == nil {
-		begun, wait := time.Now(), checkEvery
-		err := s.check(ctx, t)
-		if err != nil && ctx.Err() == nil {
-			s.cfg.Log.Warn("check the audit trail", zap.Error(err))
+	err := s.forEachLine(ctx, logs, func(line []byte) error {
+		if verifier := byName[logOfLine(line)]; verifier != nil {
+			verifier.addLine(line)
 		}
-		if err != nil || !s.whole() {
-			wait = pause + 20*time.Since(begun) // it may have been fetched again
-		}
-		select {
-		case <-time.After(wait):
-		case <-s.wake:
-		case <-ctx.Done():
-		}
-	}
-}
-
-// settled waits until this node knows the present state and has read what an older build has left, and
-// in a cluster until it has fetched the files that it lacks.
-func (s *Store) settled(ctx context.Context) {
-	missing := func() bool {
-		_, clustered := s.cfg.View().Cluster()
-		return clustered && len(s.cfg.Files.Missing()) > 0
-	}
-	for begun := time.Now(); !s.cfg.IsCurrent() || s.Ready() != nil || missing() && time.Since(begun) < fetchWithin; {
-		select {
-		case <-time.After(closeEvery):
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// check checks all logs, and records an event when a log does not hold any more, or holds again.
-func (s *Store) check(ctx context.Context, t EventRecorder) (err error) {
-	damaged := 0
-	walked := s.verify(ctx, "", func(r LogReport) error {
-		e, now := audit.Event{Action: ActionRepaired, Result: audit.Done}, uint64(0)
-		if !r.OK {
-			e, now = audit.Event{Action: ActionDamaged, Result: audit.Failed}, r.Findings[0].From
-			damaged++
-		}
-		if s.told[r.Log] == now {
-			return nil
-		}
-		s.cfg.Log.Error("audit log is damaged, or was", zap.Bool("ok", r.OK), zap.String("log", r.Log), zap.Any("findings", r.Findings))
-		e.Op, e.Phase, e.Actor, e.Object = strings.ToLower(rand.Text()), audit.Single, audit.Actor{Method: "node", Subject: s.cfg.Node}, "log "+r.Log
-		after, failed := json.Marshal(r.Findings)
-		if e.After = after; failed == nil {
-			failed = t.Record(ctx, audit.Platform, e)
-		}
-		if failed != nil {
-			err = errors.Join(err, failed) // it is told at the next check
-			return nil
-		}
-		s.told[r.Log] = now
 		return nil
 	})
-	if walked == nil {
-		s.damaged.Store(int64(damaged))
-		s.checked.Store(true)
+	if err != nil {
+		return nil, fmt.Errorf("verify audit logs: %w", err)
 	}
-	return errors.Join(walked, err)
+
+	reports := make([]LogReport, len(verifiers))
+	for i, verifier := range verifiers {
+		reports[i] = verifier.finish()
+	}
+	return reports, nil
+}
+
+// logVerifier builds the report of one log from its lines.
+type logVerifier struct {
+	chain  *audit.Verifier
+	key    note.Verifier
+	report LogReport
+}
+
+// newLogVerifier returns a verifier that expects the size and root of log.
+func newLogVerifier(log audit.Log, key note.Verifier) (*logVerifier, error) {
+	root, err := log.Root()
+	if err != nil {
+		return nil, err
+	}
+	v := &logVerifier{
+		chain:  audit.NewVerifier(audit.Log{Name: log.Name}),
+		key:    key,
+		report: LogReport{Log: log.Name, Records: log.Size, Root: base64.StdEncoding.EncodeToString(root[:])},
+	}
+	v.recordFailure(v.chain.Expect(log.Size, root))
+	return v, nil
+}
+
+// addLine verifies the next record or checkpoint. Records after the first finding are ignored.
+func (v *logVerifier) addLine(line []byte) {
+	if signed := checkpointInLine(line); signed != nil {
+		v.addCheckpoint(signed)
+	} else if len(v.report.Findings) == 0 {
+		v.recordFailure(v.chain.Add(line))
+	}
+}
+
+func (v *logVerifier) addCheckpoint(signed []byte) {
+	checkpoint, err := openCheckpoint(v.report.Log, signed, v.key)
+	if err != nil {
+		v.recordFailure(err)
+		return
+	}
+	v.report.Checkpoints++
+	v.report.Signed = max(v.report.Signed, checkpoint.Size)
+	v.recordFailure(v.chain.Expect(checkpoint.Size, checkpoint.Root))
+}
+
+// recordFailure adds err to the report, unless it is nil or the report already has a finding.
+func (v *logVerifier) recordFailure(err error) {
+	if err == nil || len(v.report.Findings) > 0 {
+		return
+	}
+	seq, reason := v.chain.Log().Size+1, err.Error()
+	if corruption, ok := errors.AsType[*audit.CorruptionError](err); ok {
+		seq, reason = corruption.Seq, corruption.Reason
+	}
+	v.report.Findings = []Finding{{From: seq, To: seq, Reason: reason}}
+}
+
+func (v *logVerifier) finish() LogReport {
+	v.recordFailure(v.chain.Finish())
+	v.report.OK = len(v.report.Findings) == 0
+	if !v.report.OK {
+		v.report.Root = ""
+	}
+	return v.report
 }

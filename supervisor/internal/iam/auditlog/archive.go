@@ -1,0 +1,174 @@
+package auditlog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"go.uber.org/zap"
+)
+
+// Records are archived in two steps. One ArchiveAudit command names a file with the newest records. The
+// next command, which the leader proposes only after that file is replicated, removes those records from
+// the replicated state. Indexes in this file count the records of all logs together, starting at 1.
+
+const (
+	archivePollInterval = 250 * time.Millisecond
+
+	// minArchiveInterval gives the nodes time to report that they lack the previous archive file.
+	minArchiveInterval = 10 * time.Second
+
+	// An archive is due after archiveRecords records. If the records in the state take up more than
+	// largeRetainedBytes, it is already due after minArchiveRecords.
+	archiveRecords     = 1024
+	minArchiveRecords  = 64
+	largeRetainedBytes = 8 << 20
+
+	// New events are refused while the state holds more than these limits.
+	maxRetainedRecords = 16 << 10
+	maxRetainedBytes   = 64 << 20
+)
+
+// runArchiver archives records whenever this node is the leader, until ctx is canceled.
+func (s *Store) runArchiver(ctx context.Context) {
+	for ctx.Err() == nil {
+		wait := archivePollInterval
+		err := s.archiveIfDue(ctx)
+
+		// The state machine rejects the command if another node has archived the records first.
+		_, isRejected := errors.AsType[*bulkhead.Error](err)
+		if err != nil && !isRejected && ctx.Err() == nil {
+			s.cfg.Log.Warn("archive audit records", zap.Error(err))
+			wait = minArchiveInterval
+		}
+		sleep(ctx, wait)
+	}
+}
+
+// archiveIfDue writes an archive file and commits its name, if enough records have accumulated.
+func (s *Store) archiveIfDue(ctx context.Context) error {
+	if !s.cfg.IsLeader() {
+		s.lastArchivedAt = time.Now() // The leader may have just committed an archive.
+		return nil
+	}
+	logs := s.snapshot()
+	if !logs.isArchiveDue() || time.Since(s.lastArchivedAt) < minArchiveInterval {
+		return nil
+	}
+
+	first, ok := s.nextArchiveStart(ctx, logs.View)
+	if !ok {
+		return nil
+	}
+	file, err := s.writeArchiveFile(logs.View, first)
+	if err != nil {
+		return err
+	}
+
+	s.lastArchivedAt = time.Now()
+	cmd := &command.ArchiveAudit{First: first, Last: logs.AuditCount(), Files: []command.AuditFile{file}}
+	_, err = s.cfg.Proposer.ProposeID(ctx, "archive-"+randomID(), cmd)
+	return err
+}
+
+// isArchiveDue reports whether the records that are not archived yet are enough for a file.
+func (logs snapshot) isArchiveDue() bool {
+	pending := logs.unarchivedRecords()
+	if exceedsRetentionLimit(logs.View) {
+		return pending > 0
+	}
+	if _, size := logs.AuditRetained(); size > largeRetainedBytes {
+		return pending >= minArchiveRecords
+	}
+	return pending >= archiveRecords
+}
+
+// nextArchiveStart returns the index of the first record of the next archive. It returns false if the
+// previous archive must be replicated first.
+func (s *Store) nextArchiveStart(ctx context.Context, view *state.View) (first uint64, ok bool) {
+	archives := view.AuditArchives()
+	if len(archives) == 0 {
+		return 1, true
+	}
+	previous := &archives[len(archives)-1]
+
+	// The previous file may have been lost with the leader that wrote it. If the state still holds its
+	// records, the next archive replaces it.
+	isLocal := s.hasFiles(previous.Files)
+	if !isLocal && retainsRecordsFrom(view, previous.First) {
+		return previous.First, true
+	}
+
+	// If this node can neither distribute the previous file nor write it again, waiting might never end.
+	// It therefore stops waiting well before the state is full.
+	retained, _ := view.AuditRetained()
+	mustWait := isLocal || retained < maxRetainedRecords/2
+	if mustWait && !s.cfg.IsReplicated(ctx, previous.Files) {
+		return 0, false
+	}
+	return previous.Last + 1, true
+}
+
+// retainsRecordsFrom reports whether the state still holds the record at index first and all later ones.
+func retainsRecordsFrom(view *state.View, first uint64) bool {
+	return view.AuditSince(first-1, func(state.AuditLine) bool { return false })
+}
+
+// hasFiles reports whether this node has all of files.
+func (s *Store) hasFiles(files []command.AuditFile) bool {
+	for _, file := range files {
+		f, err := s.cfg.Files.Open(file.SHA256)
+		if err != nil {
+			return false
+		}
+		f.Close()
+	}
+	return true
+}
+
+// writeArchiveFile stores a file with all records from index first on, preceded by the signed checkpoints
+// that end at one of them.
+func (s *Store) writeArchiveFile(view *state.View, first uint64) (command.AuditFile, error) {
+	var records bytes.Buffer
+	firstSeq, lastSeq := map[string]uint64{}, map[string]uint64{}
+	view.AuditSince(first-1, func(record state.AuditLine) bool {
+		if firstSeq[record.Log] == 0 {
+			firstSeq[record.Log] = record.Seq
+		}
+		lastSeq[record.Log] = record.Seq
+		records.Write(record.Line)
+		records.WriteByte('\n')
+		return true
+	})
+
+	var file bytes.Buffer
+	for _, log := range slices.Sorted(maps.Keys(firstSeq)) {
+		checkpoint, ok := view.Anchor(log)
+		if !ok || checkpoint.Size < firstSeq[log] || checkpoint.Size > lastSeq[log] {
+			continue
+		}
+		if err := writeJSONLine(&file, controlLine{Log: log, Checkpoint: string(checkpoint.Note)}); err != nil {
+			return command.AuditFile{}, err
+		}
+	}
+	file.Write(records.Bytes())
+
+	digest, size, err := s.cfg.Files.Put("", int64(file.Len()), &file)
+	if err != nil {
+		return command.AuditFile{}, fmt.Errorf("write audit archive file: %w", err)
+	}
+	return command.AuditFile{SHA256: digest, Size: size}, nil
+}
+
+// exceedsRetentionLimit reports whether the state holds too many audit records to accept more.
+func exceedsRetentionLimit(view *state.View) bool {
+	records, size := view.AuditRetained()
+	return records > maxRetainedRecords || size > maxRetainedBytes
+}

@@ -1,0 +1,125 @@
+package auditlog
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/cluster/audit"
+	"go.uber.org/zap"
+)
+
+const (
+	checkInterval = 24 * time.Hour
+
+	// After a failed check or damage, the next check follows after minRecheckDelay plus recheckDelayFactor
+	// times the duration of the last one. This limits rechecking to about 5% of the time.
+	minRecheckDelay    = 5 * time.Second
+	recheckDelayFactor = 20
+
+	// fetchTimeout is the time after a start until a missing archive file counts as damage.
+	fetchTimeout        = 10 * time.Minute
+	catchUpPollInterval = 250 * time.Millisecond
+)
+
+// runChecker verifies all logs after the start, every day and on request, until ctx is canceled.
+func (s *Store) runChecker(ctx context.Context, recorder EventRecorder) {
+	s.waitUntilCaughtUp(ctx)
+	for ctx.Err() == nil {
+		start := time.Now()
+		err := s.checkLogs(ctx, recorder)
+		if err != nil && ctx.Err() == nil {
+			s.cfg.Log.Warn("check audit logs", zap.Error(err))
+		}
+
+		wait := checkInterval
+		if err != nil || s.Damaged() > 0 {
+			wait = minRecheckDelay + recheckDelayFactor*time.Since(start)
+		}
+		select {
+		case <-time.After(wait):
+		case <-s.checkRequested:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// requestCheck makes runChecker start its next check immediately.
+func (s *Store) requestCheck() {
+	select {
+	case s.checkRequested <- struct{}{}:
+	default:
+	}
+}
+
+// waitUntilCaughtUp waits until this node has the current state and has fetched the archive files that it
+// lacks. An earlier check would report those files as damage.
+func (s *Store) waitUntilCaughtUp(ctx context.Context) {
+	fetchDeadline := time.Now().Add(fetchTimeout)
+	for ctx.Err() == nil {
+		if s.cfg.IsCurrent() && s.Ready() == nil {
+			if len(s.cfg.Files.Missing()) == 0 || time.Now().After(fetchDeadline) {
+				return
+			}
+		}
+		sleep(ctx, catchUpPollInterval)
+	}
+}
+
+// checkLogs verifies all logs and records an event for each one whose damage has changed. If an event cannot
+// be recorded, the next check tries again.
+func (s *Store) checkLogs(ctx context.Context, recorder EventRecorder) error {
+	reports, err := s.verifyLogs(ctx, "")
+	if err != nil {
+		return err
+	}
+
+	var damaged int64
+	var errs []error
+	for _, report := range reports {
+		if !report.OK {
+			damaged++
+		}
+		errs = append(errs, s.recordDamageChange(ctx, recorder, report))
+	}
+	s.damagedLogs.Store(damaged)
+	return errors.Join(errs...)
+}
+
+// recordDamageChange records that a log is damaged or repaired, unless that was already recorded.
+func (s *Store) recordDamageChange(ctx context.Context, recorder EventRecorder, report LogReport) error {
+	event := audit.Event{
+		Op:     randomID(),
+		Phase:  audit.Single,
+		Action: ActionRepaired,
+		Actor:  audit.Actor{Method: "node", Subject: s.cfg.Node},
+		Object: "log " + report.Log,
+		Result: audit.Done,
+	}
+	var firstDamaged uint64
+	if !report.OK {
+		event.Action = ActionDamaged
+		event.Result = audit.Failed
+		firstDamaged = report.Findings[0].From
+	}
+	if s.reportedDamage[report.Log] == firstDamaged {
+		return nil
+	}
+
+	if report.OK {
+		s.cfg.Log.Warn("audit log was repaired", zap.String("log", report.Log))
+	} else {
+		s.cfg.Log.Error("audit log is damaged", zap.String("log", report.Log), zap.Any("findings", report.Findings))
+	}
+	findings, err := json.Marshal(report.Findings)
+	if err != nil {
+		return err
+	}
+	event.After = findings
+	if err := recorder.Record(ctx, audit.Platform, event); err != nil {
+		return err
+	}
+	s.reportedDamage[report.Log] = firstDamaged
+	return nil
+}
