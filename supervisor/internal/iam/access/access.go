@@ -1,14 +1,12 @@
-// Package access says who may do what to the platform: people and the node's own
-// token as Principals, their roles, and one table with a rule for every
-// operation of the admin API.
+// Package access defines the principals and roles of the admin API, and a table with the rule for each
+// operation. It is pure: it has no clock, state or I/O.
 //
-// Guaranteed: what has no rule is not allowed, a Principal without a role may
-// only ask who it is, and the zero Principal is nobody: Rule.Decide refuses it.
-// No role of the platform opens a tenant's content. The package is pure: no
-// clock, no state, no I/O.
+// An operation without a rule is not allowed. A principal without a role can only ask for its own identity,
+// and the zero Principal can use only public operations. No platform role gives access to a tenant's
+// content, such as its prompts and responses.
 //
-// Not here: who somebody is (the admin port and its identity provider find out),
-// grants of content (the cluster state keeps them), and the audit trail.
+// Authentication (package sso), grants of content (the cluster state) and auditing (package auditlog) are
+// outside this package. Package admin/authz combines them.
 package access
 
 import (
@@ -18,16 +16,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Role is what somebody is to the platform, or to one tenant.
+// Role is a set of permissions on the platform or in one tenant.
 type Role string
 
-// The roles.
+// The roles. TABLE.md lists their permissions.
 const (
 	PlatformAdmin Role = "platform-admin"
 	Owner         Role = "tenant-owner"
 	PowerUser     Role = "power-user"
 	User          Role = "user"
-	Auditor       Role = "auditor" // of the platform, or of a tenant; reads, and no content
+	Auditor       Role = "auditor" // read-only and without content, on the platform or in a tenant
 )
 
 // IsPlatformRole reports whether the role can be held without a tenant.
@@ -36,40 +34,44 @@ func (r Role) IsPlatformRole() bool { return r == PlatformAdmin || r == Auditor 
 // IsTenantRole reports whether the role can be held in a tenant.
 func (r Role) IsTenantRole() bool { return r != PlatformAdmin && r != "" }
 
-// Methods of identification.
+// Values of Principal.Method.
 const (
-	MethodToken = "token" // the node's own
+	MethodToken = "token" // the node's admin token
 	MethodOIDC  = "oidc"
-	Anonymous   = "none" // an operation that is open to everybody
+	Anonymous   = "none" // the caller of a public operation
 )
 
-// Principal is who asks. A Principal is not changed once it is made.
+// Principal is the identity and the roles of a caller. It must not be modified after its creation.
 type Principal struct {
-	Subject       string // the issuer's subject, or "token"
-	Email         string // verified by the issuer; empty for the token
-	Issuer        string
-	Method        string
-	Platform      []Role // PlatformAdmin, Auditor
-	Tenants       map[bulkhead.TenantID]Role
-	GroupsOmitted bool // the identity provider did not say which groups the person has, so roles may be missing
-	// ReadsContent admits to content without a grant: the node's own token, as long as
-	// no identity provider knows who the owners are.
+	Subject  string // OIDC subject, or "token" for the admin token
+	Email    string // verified by the issuer; empty for the admin token
+	Issuer   string
+	Method   string // authentication method
+	Platform []Role
+	Tenants  map[bulkhead.TenantID]Role
+
+	// GroupsOmitted is set if the identity provider left the user's groups out of the token, so that roles
+	// may be missing.
+	GroupsOmitted bool
+	// ReadsContent allows access to every tenant's content without a grant. The admin token has it while no
+	// identity provider is configured, because no tenant owner could then issue a grant.
 	ReadsContent bool
 }
 
-// GroupsOmittedHint says why a person whose Principal has GroupsOmitted lacks a role, and what to do.
-const GroupsOmittedHint = "the identity provider left the groups out of the token, since there are too many; have it send only those assigned to this application"
+// GroupsOmittedHint explains Principal.GroupsOmitted to a user.
+const GroupsOmittedHint = "the identity provider omitted the groups from the token because there are too many; " +
+	"configure it to send only the groups that are assigned to this application"
 
-// IsAuthenticated reports whether the Principal is somebody.
+// IsAuthenticated reports whether p has a subject and a real authentication method.
 func (p Principal) IsAuthenticated() bool {
 	return p.Subject != "" && (p.Method == MethodToken || p.Method == MethodOIDC)
 }
 
-// IsPlatformAdmin reports whether the principal has the role PlatformAdmin.
+// IsPlatformAdmin reports whether p has the role PlatformAdmin.
 func (p Principal) IsPlatformAdmin() bool { return slices.Contains(p.Platform, PlatformAdmin) }
 
-// Name is what a grant of content calls the Principal: the e-mail address in
-// lower case, or the subject of the token.
+// Name returns the name by which a grant refers to p: the email address in lowercase, or the subject of the
+// admin token. It is empty for a user without a verified address.
 func (p Principal) Name() string {
 	if p.Email != "" {
 		return strings.ToLower(p.Email)
@@ -80,12 +82,11 @@ func (p Principal) Name() string {
 	return ""
 }
 
-// CanSee reports whether the Principal may know that the tenant exists.
+// CanSee reports whether p may know that the tenant exists.
 func (p Principal) CanSee(tenant bulkhead.TenantID) bool {
 	return len(p.Platform) > 0 || p.Tenants[tenant] != ""
 }
 
-// is reports whether an e-mail address is the Principal's.
-func (p Principal) is(email string) bool {
+func (p Principal) hasEmail(email string) bool {
 	return email != "" && strings.EqualFold(email, p.Email)
 }

@@ -1,8 +1,6 @@
 package access_test
 
 import (
-	"flag"
-	"os"
 	"slices"
 	"testing"
 
@@ -11,144 +9,172 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-var update = flag.Bool("update", false, "write TABLE.md anew")
+type tenantRoles = map[bulkhead.TenantID]access.Role
 
-// TestTableIsDocumented compares the page that people read with the table.
-func TestTableIsDocumented(t *testing.T) {
-	want := access.Markdown()
-	if *update {
-		if err := os.WriteFile("TABLE.md", []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	have, err := os.ReadFile("TABLE.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(have) != want {
-		t.Error("TABLE.md is not the table: run go test ./supervisor/internal/iam/access -update, and read what changed")
-	}
+var platformAdmin = []access.Role{access.PlatformAdmin}
+
+func inTenants(tenants ...bulkhead.TenantID) access.Resource {
+	return access.Resource{Tenants: tenants}
 }
 
-// TestTableKeepsItsPromises holds every rule against what must be true of all.
-func TestTableKeepsItsPromises(t *testing.T) {
+func inEnv(tenant bulkhead.TenantID, env, owner string) access.Resource {
+	return access.Resource{Tenants: []bulkhead.TenantID{tenant}, Env: env, Owner: owner}
+}
+
+func isAllowed(rule access.Rule, p access.Principal, resource access.Resource) bool {
+	verdict, _ := rule.Decide(p, resource)
+	return verdict == access.Allow
+}
+
+func TestRulesAreWellFormed(t *testing.T) {
 	seen := map[string]bool{}
-	for _, r := range access.Table() {
-		if seen[r.Action] || r.Action == "" {
-			t.Errorf("%q stands twice, or has no name", r.Action)
+	for _, rule := range access.Table() {
+		if rule.Action == "" || seen[rule.Action] {
+			t.Errorf("action %q is empty or listed twice", rule.Action)
 		}
-		seen[r.Action] = true
-		if (r.Content || r.Grantable) && len(r.Platform) > 0 {
-			t.Errorf("%s: a role of the platform opens a tenant's content", r.Action)
+		seen[rule.Action] = true
+		if (rule.Content || rule.Grantable) && len(rule.Platform) > 0 {
+			t.Errorf("%s gives a platform role access to a tenant's content", rule.Action)
 		}
-		for _, roles := range [][]access.Role{r.Tenant, r.NonProd, r.Own} {
-			if slices.Contains(roles, access.PlatformAdmin) {
-				t.Errorf("%s: platform-admin is no role of a tenant", r.Action)
-			}
-		}
-		for name, p := range map[string]access.Principal{
-			"nobody": {}, "a name without a subject": {Email: "a@b.example", Method: access.MethodOIDC, Platform: []access.Role{access.PlatformAdmin}},
-			"a subject without a method": {Subject: "x", Platform: []access.Role{access.PlatformAdmin}, ReadsContent: true, Tenants: map[bulkhead.TenantID]access.Role{"acme": access.Owner}},
-		} {
-			if v, _ := r.Decide(p, access.Resource{Tenants: []bulkhead.TenantID{"acme"}}); v == access.Allow && !r.Public {
-				t.Errorf("%s: %s may", r.Action, name)
-			}
-			if r.AllowsRow(p, "acme", "test", "a@b.example") {
-				t.Errorf("%s: %s gets rows", r.Action, name)
-			}
-			if tenants, all := r.VisibleTenants(p); all || len(tenants) > 0 {
-				t.Errorf("%s: %s has a scope", r.Action, name)
-			}
-		}
-		stranger := access.Principal{Subject: "s", Email: "s@b.example", Method: access.MethodOIDC}
-		if v, _ := r.Decide(stranger, access.Resource{}); v == access.Allow && !r.Public && r.Action != "whoami" {
-			t.Errorf("%s: somebody without a role may", r.Action)
+		if slices.Contains(slices.Concat(rule.Tenant, rule.NonProd, rule.Own), access.PlatformAdmin) {
+			t.Errorf("%s lists platform-admin as a tenant role", rule.Action)
 		}
 	}
-	if _, ok := access.Find("nothing"); ok {
-		t.Error("there is a rule for nothing")
+	if _, ok := access.Find("unknown"); ok {
+		t.Error("found a rule for an unknown action")
 	}
 }
 
-// TestAuditorsOnlyRead: an auditor never changes anything and never
-// reads content.
-func TestAuditorsOnlyRead(t *testing.T) {
-	reads := []string{
-		"sign-in", "whoami", "unwrap-key", // everybody's
-		"list-objects", "sealing-key", "list-keys", "key-rotations", "list-orphans", "usage-report", "usage-explain", "watch-activity", "limits", "list-prices", "usage-digest", "list-alerts", "list-statements", "get-statement", "list-grants",
-		"list-erasures", "show-erasure", "show-certificate", "audit", "verify-audit", "export-audit", "audit-key",
-		"status", "cluster-status", "list-gpus", "list-slices", "list-models", "list-plugins", "list-tenants", "list-requests",
-		"follow-requests", "overview", "latency", "show-worker", "console-link",
+func TestUnauthenticatedPrincipalsCanUseOnlyPublicOperations(t *testing.T) {
+	principals := map[string]access.Principal{
+		"zero value": {},
+		"no subject": {Email: "a@b.example", Method: access.MethodOIDC, Platform: platformAdmin},
+		"no method":  {Subject: "x", Platform: platformAdmin, ReadsContent: true, Tenants: tenantRoles{"acme": access.Owner}},
 	}
-	auditor := access.Principal{Subject: "s", Method: access.MethodOIDC, Platform: []access.Role{access.Auditor}, Tenants: map[bulkhead.TenantID]access.Role{"acme": access.Auditor}}
-	for _, r := range access.Table() {
-		if v, _ := r.Decide(auditor, access.Resource{Tenants: []bulkhead.TenantID{"acme"}, Env: "test"}); v == access.Allow && !slices.Contains(reads, r.Action) {
-			t.Errorf("an auditor may %s", r.Action)
+	for _, rule := range access.Table() {
+		for name, p := range principals {
+			if isAllowed(rule, p, inTenants("acme")) && !rule.Public {
+				t.Errorf("%s is allowed with %s", rule.Action, name)
+			}
+			tenants, all := rule.VisibleTenants(p)
+			if all || len(tenants) > 0 || rule.AllowsRow(p, "acme", "test", "a@b.example") {
+				t.Errorf("%s shows rows with %s", rule.Action, name)
+			}
 		}
 	}
 }
 
-func TestDecide(t *testing.T) {
-	p := access.Principal{Subject: "s", Email: "Jo@Bank.example", Method: access.MethodOIDC, Tenants: map[bulkhead.TenantID]access.Role{
-		"acme": access.Owner, "beta": access.PowerUser, "care": access.User,
-	}}
-	admin := access.Principal{Subject: "a", Method: access.MethodOIDC, Platform: []access.Role{access.PlatformAdmin}}
-	token := access.Principal{Subject: "token", Method: access.MethodToken, Platform: []access.Role{access.PlatformAdmin}, ReadsContent: true}
-	of := func(ts ...bulkhead.TenantID) access.Resource { return access.Resource{Tenants: ts} }
-	with := func(m access.Resource, env, owner string) access.Resource { m.Env, m.Owner = env, owner; return m }
-	for _, tt := range []struct {
+func TestUserWithoutARoleCanOnlyCallWhoami(t *testing.T) {
+	p := access.Principal{Subject: "s", Email: "s@b.example", Method: access.MethodOIDC}
+	for _, rule := range access.Table() {
+		if isAllowed(rule, p, access.Resource{}) && !rule.Public && rule.Action != "whoami" {
+			t.Errorf("%s is allowed without a role", rule.Action)
+		}
+	}
+}
+
+func TestAuditorsCanNeitherWriteNorReadContent(t *testing.T) {
+	harmless := []string{
+		"sign-in", "whoami", "unwrap-key", "console-link",
+		"list-objects", "sealing-key", "list-keys", "key-rotations", "list-orphans", "list-grants",
+		"usage-report", "usage-explain", "usage-digest", "watch-activity", "limits", "list-prices", "list-alerts",
+		"list-statements", "get-statement", "list-erasures", "show-erasure", "show-certificate",
+		"audit", "verify-audit", "export-audit", "audit-key",
+		"status", "cluster-status", "list-gpus", "list-slices", "list-models", "list-plugins", "list-tenants",
+		"list-requests", "follow-requests", "overview", "latency", "show-worker",
+	}
+	auditor := access.Principal{
+		Subject:  "s",
+		Method:   access.MethodOIDC,
+		Platform: []access.Role{access.Auditor},
+		Tenants:  tenantRoles{"acme": access.Auditor},
+	}
+	for _, rule := range access.Table() {
+		if isAllowed(rule, auditor, inEnv("acme", "test", "")) && !slices.Contains(harmless, rule.Action) {
+			t.Errorf("%s is allowed for an auditor", rule.Action)
+		}
+	}
+}
+
+func TestVerdictDependsOnRoleEnvironmentAndOwner(t *testing.T) {
+	jo := access.Principal{
+		Subject: "s",
+		Email:   "Jo@Bank.example",
+		Method:  access.MethodOIDC,
+		Tenants: tenantRoles{"acme": access.Owner, "beta": access.PowerUser, "care": access.User},
+	}
+	admin := access.Principal{Subject: "a", Method: access.MethodOIDC, Platform: platformAdmin}
+	token := access.Principal{Subject: "token", Method: access.MethodToken, Platform: platformAdmin, ReadsContent: true}
+
+	tests := []struct {
 		name, action string
-		p            access.Principal
-		m            access.Resource
+		principal    access.Principal
+		resource     access.Resource
 		want         access.Verdict
 	}{
-		{"own tenant", "create-key", p, with(of("acme"), "prod", ""), access.Allow},
-		{"low in test", "create-key", p, with(of("beta"), "test", ""), access.Allow},
-		{"low in sandbox", "create-key", p, with(of("beta"), "sandbox", ""), access.Allow},
-		{"low in prod", "create-key", p, with(of("beta"), "prod", ""), access.Deny},
-		{"low without env", "create-key", p, of("beta"), access.Deny},
-		{"low in another's word for test", "create-key", p, with(of("beta"), "Test", ""), access.Deny},
-		{"own key", "revoke-key", p, with(of("care"), "test", "jo@bank.example"), access.Allow},
-		{"another's key", "revoke-key", p, with(of("care"), "test", "bo@bank.example"), access.Deny},
-		{"nobody's key", "revoke-key", p, with(of("care"), "test", ""), access.Deny},
-		{"own key in prod", "revoke-key", p, with(of("care"), "prod", "jo@bank.example"), access.Deny},
-		{"every tenant must admit", "apply", p, of("acme", "care"), access.Deny},
-		{"hidden before denied", "apply", p, of("care", "else"), access.Hide},
-		{"platform", "apply", p, of(), access.Deny},
-		{"list of some", "list-keys", p, of(), access.Allow},
-		{"admin", "apply", admin, of("acme"), access.Allow},
-		{"admin's content", "logs", admin, of("acme"), access.Deny},
-		{"the token's content", "logs", token, of("acme"), access.Allow},
-		{"admin's grants", "create-grant", admin, of("acme"), access.Deny},
-		{"the token's grants", "create-grant", token, of("acme"), access.Allow},
-	} {
-		r, ok := access.Find(tt.action)
+		{"owner in production", "create-key", jo, inEnv("acme", "prod", ""), access.Allow},
+		{"power user in test", "create-key", jo, inEnv("beta", "test", ""), access.Allow},
+		{"power user in sandbox", "create-key", jo, inEnv("beta", "sandbox", ""), access.Allow},
+		{"power user in production", "create-key", jo, inEnv("beta", "prod", ""), access.Deny},
+		{"power user without an environment", "create-key", jo, inTenants("beta"), access.Deny},
+		{"environment in another case", "create-key", jo, inEnv("beta", "Test", ""), access.Deny},
+		{"user's own key", "revoke-key", jo, inEnv("care", "test", "jo@bank.example"), access.Allow},
+		{"another user's key", "revoke-key", jo, inEnv("care", "test", "bo@bank.example"), access.Deny},
+		{"key without an owner", "revoke-key", jo, inEnv("care", "test", ""), access.Deny},
+		{"user's own key in production", "revoke-key", jo, inEnv("care", "prod", "jo@bank.example"), access.Deny},
+		{"insufficient role in one of two tenants", "apply", jo, inTenants("acme", "care"), access.Deny},
+		{"hiding takes precedence over denial", "apply", jo, inTenants("care", "foreign"), access.Hide},
+		{"platform resource", "apply", jo, inTenants(), access.Deny},
+		{"list without a tenant", "list-keys", jo, inTenants(), access.Allow},
+		{"administrator", "apply", admin, inTenants("acme"), access.Allow},
+		{"administrator reads content", "logs", admin, inTenants("acme"), access.Deny},
+		{"administrator grants content", "create-grant", admin, inTenants("acme"), access.Deny},
+		{"token reads content", "logs", token, inTenants("acme"), access.Allow},
+		{"token grants content", "create-grant", token, inTenants("acme"), access.Allow},
+	}
+	for _, tt := range tests {
+		rule, ok := access.Find(tt.action)
 		if !ok {
-			t.Fatalf("no rule %s", tt.action)
+			t.Fatalf("no rule for %s", tt.action)
 		}
-		if got, _ := r.Decide(tt.p, tt.m); got != tt.want {
-			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)
+		if got, _ := rule.Decide(tt.principal, tt.resource); got != tt.want {
+			t.Errorf("%s: verdict = %d, want %d", tt.name, got, tt.want)
 		}
 	}
 }
 
-func TestWrites(t *testing.T) {
-	for _, kind := range manifest.Kinds() {
-		own := slices.Contains([]manifest.Kind{"Project", "ServiceAccount", "Provider", "Route", "Policy", "Model", "PriceBook", "AlertRule", "Instructions"}, kind)
-		for role, want := range map[access.Role]bool{
-			access.PlatformAdmin: true, access.Owner: own, access.PowerUser: kind == "ServiceAccount", access.User: false, access.Auditor: false, "": false,
-		} {
-			if access.CanWrite(role, kind) != want {
-				t.Errorf("%q writes %s: %t", role, kind, !want)
+func TestRolesCanWriteOnlyTheirKinds(t *testing.T) {
+	writable := map[access.Role][]manifest.Kind{
+		access.PlatformAdmin: manifest.Kinds(),
+		access.Owner:         {"Project", "ServiceAccount", "Provider", "Route", "Policy", "Model", "PriceBook", "AlertRule", "Instructions"},
+		access.PowerUser:     {"ServiceAccount"},
+		access.User:          nil,
+		access.Auditor:       nil,
+		"":                   nil,
+	}
+	for role, kinds := range writable {
+		for _, kind := range manifest.Kinds() {
+			if got, want := access.CanWrite(role, kind), slices.Contains(kinds, kind); got != want {
+				t.Errorf("CanWrite(%q, %s) = %t, want %t", role, kind, got, want)
 			}
 		}
 	}
 }
 
-func TestRoles(t *testing.T) {
-	for _, s := range []string{"platform-admin", "tenant-owner", "power-user", "user", "auditor"} {
-		if r := access.Role(s); r.IsPlatformRole() == (s != "platform-admin" && s != "auditor") || r.IsTenantRole() == (s == "platform-admin") {
-			t.Error(s)
+func TestRolesApplyToThePlatformOrToTenants(t *testing.T) {
+	tests := []struct {
+		role             access.Role
+		platform, tenant bool
+	}{
+		{"platform-admin", true, false},
+		{"auditor", true, true},
+		{"tenant-owner", false, true},
+		{"power-user", false, true},
+		{"user", false, true},
+	}
+	for _, tt := range tests {
+		if tt.role.IsPlatformRole() != tt.platform || tt.role.IsTenantRole() != tt.tenant {
+			t.Errorf("%s: IsPlatformRole = %t, IsTenantRole = %t", tt.role, tt.role.IsPlatformRole(), tt.role.IsTenantRole())
 		}
 	}
 }

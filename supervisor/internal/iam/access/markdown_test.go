@@ -1,66 +1,99 @@
-package access
+package access_test
 
 import (
+	"flag"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// Markdown is the table for people: a line per operation, a column per role.
-func Markdown() string {
+var update = flag.Bool("update", false, "regenerate TABLE.md")
+
+func TestTableDocumentMatchesRules(t *testing.T) {
+	want := tableMarkdown()
+	if *update {
+		if err := os.WriteFile("TABLE.md", []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile("TABLE.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Error("TABLE.md is out of date; run: go test ./supervisor/internal/iam/access -update")
+	}
+}
+
+// In tableHeader and tableFooter, a tilde stands for a backquote.
+const tableHeader = `# Permissions
+
+This page is generated from the rule table in this package, which the admin API enforces. A test keeps the two equal.
+
+- ~yes~: allowed in every tenant for a platform role, and in the user's own tenant for a tenant role.
+- ~test~: allowed in the environments test and sandbox.
+- ~own~: allowed for the user's own keys.
+- ~grant~: allowed with an active grant from the tenant's owner and a reason.
+- ~public~: allowed without authentication.
+
+| Operation | platform-admin | auditor (platform) | tenant-owner | power-user | user | auditor (tenant) | Reason | Audited |
+|---|---|---|---|---|---|---|---|---|
+`
+
+const tableFooter = `
+The admin token has the role platform-admin. While no identity provider is configured, it can also access tenants' content.
+
+With ~apply~ and ~delete-object~, a tenant owner can write the kinds Project, ServiceAccount, Provider, Route, Policy, Model, PriceBook,
+AlertRule and Instructions in that tenant. A power user can write only ServiceAccount.
+`
+
+// tableMarkdown formats the rules with a row for each operation and a column for each role.
+func tableMarkdown() string {
 	var b strings.Builder
-	b.WriteString("# Who may do what\n\n" +
-		"Generated from the table of this package, which the admin port enforces; a test keeps the two equal.\n\n" +
-		"`yes`: in every tenant, or in the own one. `test`: in the environments test and sandbox. `own`: only what is the person's own. " +
-		"`grant`: with a live grant of the tenant's owner, and a reason.\n\n" +
-		"| operation | platform-admin | auditor (platform) | tenant-owner | power-user | user | auditor (tenant) | reason | on record |\n" +
-		"|---|---|---|---|---|---|---|---|---|\n")
-	for _, r := range Table() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s | %s | %s | %s |\n", r.Action,
-			r.ofPlatform(PlatformAdmin), r.ofPlatform(Auditor), r.ofTenant(Owner), r.ofTenant(PowerUser), r.ofTenant(User), r.ofTenant(Auditor),
-			word(r.RequiresReason, "must"), word(!r.Unaudited, "yes"))
+	b.WriteString(tableHeader)
+	for _, rule := range access.Table() {
+		cells := []string{"~" + rule.Action + "~", platformCell(rule, access.PlatformAdmin), platformCell(rule, access.Auditor)}
+		for _, role := range []access.Role{access.Owner, access.PowerUser, access.User, access.Auditor} {
+			cells = append(cells, tenantCell(rule, role))
+		}
+		cells = append(cells, textIf(rule.RequiresReason, "required"), textIf(!rule.Unaudited, "yes"))
+		fmt.Fprintf(&b, "| %s |\n", strings.Join(cells, " | "))
 	}
-	b.WriteString("\nWhoever holds the node's token is a platform administrator; while no identity provider is configured, also what only an owner may. " +
-		"`apply` and `delete-object` of a tenant owner are for the kinds Project, ServiceAccount, Provider, Route, Policy and Model of the own tenant, of a power user for ServiceAccount.\n")
-	return b.String()
+	b.WriteString(tableFooter)
+	return strings.ReplaceAll(b.String(), "~", "`")
 }
 
-func (r Rule) ofPlatform(role Role) string {
-	switch {
-	case r.Public:
-		return "open"
-	case r.AnyAuthenticated || slices.Contains(r.Platform, role):
-		return "yes"
-	case r.Grantable:
-		return "grant"
+func platformCell(rule access.Rule, role access.Role) string {
+	if rule.Public {
+		return "public"
 	}
-	return ""
+	if rule.AnyAuthenticated || slices.Contains(rule.Platform, role) {
+		return "yes"
+	}
+	return textIf(rule.Grantable, "grant")
 }
 
-func (r Rule) ofTenant(role Role) string {
-	switch {
-	case r.Public:
-		return "open"
-	case r.AnyAuthenticated:
-		return "yes"
-	case slices.Contains(r.Tenant, role):
+func tenantCell(rule access.Rule, role access.Role) string {
+	if rule.Public {
+		return "public"
+	}
+	if rule.AnyAuthenticated || slices.Contains(rule.Tenant, role) {
 		return "yes"
 	}
-	var parts []string
-	if slices.Contains(r.NonProd, role) {
-		parts = append(parts, "test")
+	conditions := []string{
+		textIf(slices.Contains(rule.NonProd, role), "test"),
+		textIf(slices.Contains(rule.Own, role), "own"),
+		textIf(rule.Grantable, "grant"),
 	}
-	if slices.Contains(r.Own, role) {
-		parts = append(parts, "own")
-	}
-	if r.Grantable {
-		parts = append(parts, "grant")
-	}
-	return strings.Join(parts, ", ")
+	return strings.Join(slices.DeleteFunc(conditions, func(text string) bool { return text == "" }), ", ")
 }
 
-func word(is bool, text string) string {
-	if is {
+func textIf(condition bool, text string) string {
+	if condition {
 		return text
 	}
 	return ""

@@ -7,134 +7,85 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Rule says who may do one thing. A Principal may if any of the groups admits
-// it; with several tenants, each must.
+// Rule defines who may call one operation. A principal needs one of the listed roles. If a request concerns
+// several tenants, the principal needs such a role in each of them.
 type Rule struct {
-	Action string // operation id of the admin API
+	Action string // operation ID in the admin API
 
-	Platform []Role // roles of the platform, whatever the tenant
-	Tenant   []Role // roles in the tenant
-	NonProd  []Role // roles in the tenant, for the environments test and sandbox only
-	Own      []Role // roles in the tenant, for what belongs to the person, in test and sandbox
+	Platform []Role // platform roles, which apply to every tenant
+	Tenant   []Role // tenant roles
+	NonProd  []Role // tenant roles, limited to the environments test and sandbox
+	Own      []Role // tenant roles, limited to the user's own resources and, except in lists, to test and sandbox
 
-	Filtered         bool // a list: whoever may see a row of it may ask, and gets the rows that Admits says
-	AnyAuthenticated bool // everybody who is identified, with or without a role
-	Public           bool // without identification
-
-	// Content admits a Principal with Content, and nobody else beyond the groups.
+	// Filtered marks a list. A principal that may see any row can call it, and receives the rows for which
+	// AllowsRow is true.
+	Filtered bool
+	// AnyAuthenticated allows every authenticated principal, even one without a role.
+	AnyAuthenticated bool
+	// Public allows callers without authentication.
+	Public bool
+	// Content marks access to a tenant's content. It additionally allows a principal with ReadsContent.
 	Content bool
-	// Grantable admits who has a live grant of the tenant's owner, with a reason.
+	// Grantable additionally allows a caller that has an active grant from the tenant's owner and gives a reason.
 	Grantable bool
-	// RequiresReason must be given, whoever asks.
+	// RequiresReason makes every caller give a reason for the audit log.
 	RequiresReason bool
-	// Unaudited leaves no event unless the client asks for one: it must work while
-	// nothing can be recorded, and tells nothing of a tenant.
+	// Unaudited marks an operation that must work while the audit log is unavailable. It is recorded only if
+	// the client requests that.
 	Unaudited bool
 }
 
-// Resource is what something is done to.
+// Resource is the target of a request.
 type Resource struct {
-	Tenants []bulkhead.TenantID // none = the platform
+	Tenants []bulkhead.TenantID // empty for the platform
 	Env     string
-	Owner   string // e-mail address of the person that it belongs to, empty = no person
+	Owner   string // email address of the user to whom the resource belongs, if any
 }
 
-// AllowedRoles names the roles that the Rule admits, for people.
-func (r Rule) AllowedRoles() string {
-	var who []string
-	for _, role := range slices.Concat(r.Platform, r.Tenant, r.NonProd, r.Own) {
-		if !slices.Contains(who, string(role)) {
-			who = append(who, string(role))
-		}
-	}
-	if r.Grantable {
-		who = append(who, "whom an owner names with bulkhead grant create")
-	}
-	return strings.Join(who, ", ")
-}
-
-// Verdict is the answer to whether somebody may.
+// Verdict is the result of an authorization check.
 type Verdict uint8
 
 // The verdicts.
 const (
-	Deny  Verdict = iota // 403
-	Hide                 // 404: the Principal may not know of the tenant
-	Allow                //
+	Deny Verdict = iota
+	Hide         // denied, and the principal may not learn that the tenant exists
+	Allow
 )
 
-// Decide reports whether the Principal may, and the role that admits it. Grants
-// are not looked at.
-func (r Rule) Decide(p Principal, m Resource) (Verdict, Role) {
+// Decide returns whether p may call the operation on resource, and the role that allows it. It does not
+// consider grants.
+func (r Rule) Decide(p Principal, resource Resource) (Verdict, Role) {
 	if r.Public {
 		return Allow, ""
 	}
 	if !p.IsAuthenticated() {
 		return Deny, ""
 	}
-	if role, ok := common(r.Platform, p.Platform); ok {
+	if role := r.platformRole(p); role != "" || r.AnyAuthenticated {
 		return Allow, role
 	}
-	switch {
-	case r.AnyAuthenticated:
-		return Allow, ""
-	case r.Content && p.ReadsContent:
-		return Allow, PlatformAdmin
-	case len(m.Tenants) == 0:
-		return r.anywhere(p)
+	if len(resource.Tenants) == 0 {
+		return r.decideWithoutTenant(p)
 	}
-	for _, t := range m.Tenants {
-		if !p.CanSee(t) {
+
+	for _, tenant := range resource.Tenants {
+		if !p.CanSee(tenant) {
 			return Hide, ""
 		}
 	}
-	var admitted Role
-	for _, t := range m.Tenants {
-		if !r.admits(p, t, m.Env, m.Owner, r.Filtered) {
+	var role Role
+	for _, tenant := range resource.Tenants {
+		role = p.Tenants[tenant]
+		isAllowed := r.allowsResource(p, role, resource.Env, resource.Owner) || (r.Filtered && r.allowsAnyResource(role))
+		if !isAllowed {
 			return Deny, ""
 		}
-		admitted = p.Tenants[t]
 	}
-	return Allow, admitted
+	return Allow, role
 }
 
-// AllowsRow reports whether a row of a list is for the Principal.
-func (r Rule) AllowsRow(p Principal, tenant bulkhead.TenantID, env, owner string) bool {
-	if _, ok := common(r.Platform, p.Platform); ok || r.Content && p.ReadsContent {
-		return p.IsAuthenticated()
-	}
-	return p.IsAuthenticated() && r.admits(p, tenant, env, owner, false)
-}
-
-// VisibleTenants are the tenants in which the Principal may ask for rows; all means every
-// tenant and the platform.
-func (r Rule) VisibleTenants(p Principal) (tenants []bulkhead.TenantID, all bool) {
-	if _, ok := common(r.Platform, p.Platform); ok || r.Content && p.ReadsContent {
-		return nil, p.IsAuthenticated()
-	}
-	for t := range p.Tenants {
-		if p.IsAuthenticated() && r.admits(p, t, "", "", true) {
-			tenants = append(tenants, t)
-		}
-	}
-	slices.Sort(tenants)
-	return tenants, false
-}
-
-// admits looks at the role in one tenant. Of a list as a whole neither the
-// environment nor the owner is known: its rows are looked at one by one.
-func (r Rule) admits(p Principal, tenant bulkhead.TenantID, env, owner string, list bool) bool {
-	role := p.Tenants[tenant]
-	if role == "" {
-		return false
-	}
-	low := env == "test" || env == "sandbox"
-	return slices.Contains(r.Tenant, role) ||
-		slices.Contains(r.NonProd, role) && (low || list) ||
-		slices.Contains(r.Own, role) && (list || p.is(owner) && (low || r.Filtered))
-}
-
-func (r Rule) anywhere(p Principal) (Verdict, Role) {
+// decideWithoutTenant allows a principal without a platform role only to call a list of which it can see rows.
+func (r Rule) decideWithoutTenant(p Principal) (Verdict, Role) {
 	tenants, _ := r.VisibleTenants(p)
 	if !r.Filtered || len(tenants) == 0 {
 		return Deny, ""
@@ -142,11 +93,72 @@ func (r Rule) anywhere(p Principal) (Verdict, Role) {
 	return Allow, p.Tenants[tenants[0]]
 }
 
-func common(wanted, has []Role) (Role, bool) {
-	for _, r := range wanted {
-		if slices.Contains(has, r) {
-			return r, true
+// AllowsRow reports whether p may see a row of a list. owner is the email address of the row's owner, if any.
+func (r Rule) AllowsRow(p Principal, tenant bulkhead.TenantID, env, owner string) bool {
+	if !p.IsAuthenticated() {
+		return false
+	}
+	return r.platformRole(p) != "" || r.allowsResource(p, p.Tenants[tenant], env, owner)
+}
+
+// VisibleTenants returns the sorted tenants of which p may see some rows. If all is true, p may see the rows
+// of every tenant and of the platform.
+func (r Rule) VisibleTenants(p Principal) (tenants []bulkhead.TenantID, all bool) {
+	if !p.IsAuthenticated() {
+		return nil, false
+	}
+	if r.platformRole(p) != "" {
+		return nil, true
+	}
+	for tenant, role := range p.Tenants {
+		if r.allowsAnyResource(role) {
+			tenants = append(tenants, tenant)
 		}
 	}
-	return "", false
+	slices.Sort(tenants)
+	return tenants, false
+}
+
+// AllowedRoles lists the roles that the rule allows, for error messages.
+func (r Rule) AllowedRoles() string {
+	var names []string
+	for _, role := range slices.Concat(r.Platform, r.Tenant, r.NonProd, r.Own) {
+		if !slices.Contains(names, string(role)) {
+			names = append(names, string(role))
+		}
+	}
+	if r.Grantable {
+		names = append(names, "or a grant from the owner (bulkhead grant create)")
+	}
+	return strings.Join(names, ", ")
+}
+
+// platformRole returns the role that allows p to call the operation in every tenant, or "" if there is none.
+func (r Rule) platformRole(p Principal) Role {
+	for _, role := range r.Platform {
+		if slices.Contains(p.Platform, role) {
+			return role
+		}
+	}
+	if r.Content && p.ReadsContent {
+		return PlatformAdmin
+	}
+	return ""
+}
+
+// allowsResource reports whether p, with the given role in a tenant, may access one resource of that tenant.
+func (r Rule) allowsResource(p Principal, role Role, env, owner string) bool {
+	isNonProd := env == "test" || env == "sandbox"
+	if slices.Contains(r.Tenant, role) {
+		return true
+	}
+	if slices.Contains(r.NonProd, role) && isNonProd {
+		return true
+	}
+	return slices.Contains(r.Own, role) && p.hasEmail(owner) && (isNonProd || r.Filtered)
+}
+
+// allowsAnyResource reports whether a tenant role gives access in some environment or for some owner.
+func (r Rule) allowsAnyResource(role Role) bool {
+	return slices.Contains(r.Tenant, role) || slices.Contains(r.NonProd, role) || slices.Contains(r.Own, role)
 }

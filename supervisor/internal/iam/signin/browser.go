@@ -4,151 +4,141 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 )
 
-// SignInWithBrowser signs in with a browser on this machine. show gets the address that
-// the person must open. It ends with ctx.
+const (
+	callbackPath            = "/callback"
+	callbackHeaderTimeout   = 5 * time.Second
+	callbackShutdownTimeout = time.Second
+)
+
+// Attempt is the secret state of one authorization code flow. The caller of Begin keeps it until the browser
+// returns, and must compare State with the callback's state parameter.
+type Attempt struct {
+	Redirect string // URL to which the provider sends the browser back
+	State    string
+	Nonce    string
+	Verifier string // PKCE code verifier
+}
+
+// Begin returns a new attempt and the provider's URL that the browser must open.
+func (p Provider) Begin(ctx context.Context, redirect string) (Attempt, string, error) {
+	c, err := p.discover(p.withHTTPClient(ctx))
+	if err != nil {
+		return Attempt{}, "", err
+	}
+	attempt := Attempt{Redirect: redirect, State: rand.Text(), Nonce: rand.Text(), Verifier: oauth2.GenerateVerifier()}
+	c.oauth.RedirectURL = redirect
+	options := append(p.authOptions(attempt.Verifier), oidc.Nonce(attempt.Nonce))
+	return attempt, c.oauth.AuthCodeURL(attempt.State, options...), nil
+}
+
+// Finish exchanges the callback's code for a token. It fails if the code or the ID token belongs to another
+// attempt.
+func (p Provider) Finish(ctx context.Context, attempt Attempt, code string) (Token, error) {
+	ctx = p.withHTTPClient(ctx)
+	c, err := p.discover(ctx)
+	if err != nil {
+		return Token{}, err
+	}
+	c.oauth.RedirectURL = attempt.Redirect
+	issued, err := c.oauth.Exchange(ctx, code, oauth2.VerifierOption(attempt.Verifier))
+	if err != nil {
+		return Token{}, fmt.Errorf("get token from %s: %w", p.Issuer, err)
+	}
+	return c.extractToken(ctx, issued, attempt.Nonce)
+}
+
+// SignInWithBrowser signs in with a browser on this machine. It calls show with the URL that the user must
+// open, and waits for the callback until ctx is canceled.
 func (p Provider) SignInWithBrowser(ctx context.Context, show func(url string)) (Token, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return Token{}, fmt.Errorf("listen for the browser: %w", err)
 	}
-	attempt, address, err := p.Begin(ctx, "http://"+l.Addr().String()+callbackPath)
+	defer listener.Close()
+
+	attempt, authURL, err := p.Begin(ctx, "http://"+listener.Addr().String()+callbackPath)
 	if err != nil {
-		l.Close()
 		return Token{}, err
 	}
-	r := &returned{state: attempt.State, result: make(chan callback, 1)}
-	srv := &http.Server{Handler: r, ReadHeaderTimeout: 5 * time.Second}
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(l) }()
-	defer func() {
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		srv.Shutdown(end) // lets the browser read its page
-		srv.Close()
-		<-served
-	}()
-	show(address)
+	handler := newCallbackHandler(attempt.State)
+	stop := serveCallback(ctx, listener, handler)
+	defer stop()
+
+	show(authURL)
 	select {
-	case got := <-r.result:
-		if got.err != nil {
-			return Token{}, got.err
+	case result := <-handler.result:
+		if result.err != nil {
+			return Token{}, result.err
 		}
-		return p.Finish(ctx, attempt, got.code)
+		return p.Finish(ctx, attempt, result.code)
 	case <-ctx.Done():
 		return Token{}, fmt.Errorf("wait for the browser: %w", ctx.Err())
 	}
 }
 
-const callbackPath = "/callback"
+// serveCallback serves handler in the background. The returned function stops the server, after giving the
+// browser a moment to receive its page.
+func serveCallback(ctx context.Context, listener net.Listener, handler http.Handler) (stop func()) {
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: callbackHeaderTimeout}
+	var wg sync.WaitGroup
+	wg.Go(func() { server.Serve(listener) })
+	return func() {
+		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callbackShutdownTimeout)
+		defer cancel()
+		server.Shutdown(shutdownCtx)
+		server.Close()
+		wg.Wait()
+	}
+}
 
-type callback struct {
+// callbackResult is the authorization code in a callback, or the provider's error.
+type callbackResult struct {
 	code string
 	err  error
 }
 
-// returned takes the browser's return. Only the first one that knows the state
-// counts: any page can make a browser call a loopback address.
-type returned struct {
+// callbackHandler receives the browser's callback. Any web page can make a browser request a loopback
+// address, so only the first request with the right state counts.
+type callbackHandler struct {
 	state  string
-	result chan callback
+	result chan callbackResult
 }
 
-func (r *returned) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	q := req.URL.Query()
-	known := subtle.ConstantTimeCompare([]byte(q.Get("state")), []byte(r.state)) == 1
-	if req.Method != http.MethodGet || req.URL.Path != callbackPath || !known {
-		http.Error(w, "This is not the answer to a sign-in that was begun here.", http.StatusBadRequest)
+func newCallbackHandler(state string) *callbackHandler {
+	return &callbackHandler{state: state, result: make(chan callbackResult, 1)}
+}
+
+func (h *callbackHandler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	query := req.URL.Query()
+	hasState := subtle.ConstantTimeCompare([]byte(query.Get("state")), []byte(h.state)) == 1
+	if req.Method != http.MethodGet || req.URL.Path != callbackPath || !hasState {
+		http.Error(w, "This request does not belong to the sign-in that is in progress.", http.StatusBadRequest)
 		return
 	}
-	got, page := callback{code: q.Get("code")}, "You are signed in. You may close this window."
-	if got.code == "" {
-		got.err = fmt.Errorf("the sign-in was refused: %.200q %.500q", q.Get("error"), q.Get("error_description"))
-		page = "The sign-in was refused. The command line says why."
+
+	result := callbackResult{code: query.Get("code")}
+	page := "You are signed in. You may close this window."
+	if result.code == "" {
+		result.err = fmt.Errorf("the sign-in was refused: %.200q %.500q", query.Get("error"), query.Get("error_description"))
+		page = "The sign-in was refused. See the terminal for the reason."
 	}
-	h := w.Header()
-	h.Set("Content-Type", "text/plain; charset=utf-8")
-	h.Set("Content-Security-Policy", "default-src 'none'")
-	h.Set("Cache-Control", "no-store")
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("Content-Security-Policy", "default-src 'none'")
+	w.Header().Set("Cache-Control", "no-store")
 	fmt.Fprintln(w, page)
+
 	select {
-	case r.result <- got:
-	default: // it was answered already
+	case h.result <- result:
+	default: // An earlier callback has already delivered a result.
 	}
-}
-
-// SignInWithDeviceCode signs in with a code that the person types into a browser anywhere.
-// show gets the address and the code. It ends with ctx, or when the code expires.
-func (p Provider) SignInWithDeviceCode(ctx context.Context, show func(url, code string)) (Token, error) {
-	c, ctx, err := p.discover(ctx)
-	if err != nil {
-		return Token{}, err
-	}
-	if c.oauth.Endpoint.DeviceAuthURL == "" {
-		return Token{}, fmt.Errorf("%s has no device grant: sign in with a browser on this machine", p.Issuer)
-	}
-	verifier := oauth2.GenerateVerifier()
-	opts := append(c.audience(), oauth2.S256ChallengeOption(verifier))
-	code, err := c.oauth.DeviceAuth(ctx, opts...)
-	if err != nil {
-		return Token{}, fmt.Errorf("ask %s for a code: %w", p.Issuer, err)
-	}
-	url := code.VerificationURIComplete
-	if url == "" {
-		url = code.VerificationURI
-	}
-	show(url, code.UserCode)
-	t, err := c.oauth.DeviceAccessToken(ctx, code, oauth2.VerifierOption(verifier))
-	if err != nil {
-		var refused *oauth2.RetrieveError
-		if errors.As(err, &refused) && refused.ErrorCode != "" {
-			return Token{}, fmt.Errorf("the sign-in was refused: %s", refused.ErrorCode)
-		}
-		return Token{}, fmt.Errorf("wait for the sign-in at %s: %w", p.Issuer, err)
-	}
-	return c.take(ctx, t, "")
-}
-
-// Attempt is one sign-in by authorization code. Whoever begins it keeps it secret until the
-// browser returns, and compares State with the one that the browser brings.
-type Attempt struct {
-	Redirect string // URL to which the provider sends the browser back
-	State    string
-	Nonce    string
-	Verifier string // of PKCE
-}
-
-// Begin returns a new attempt and the provider's URL that the browser must open.
-func (p Provider) Begin(ctx context.Context, redirect string) (Attempt, string, error) {
-	c, _, err := p.discover(ctx)
-	if err != nil {
-		return Attempt{}, "", err
-	}
-	a := Attempt{Redirect: redirect, State: rand.Text(), Nonce: rand.Text(), Verifier: oauth2.GenerateVerifier()}
-	c.oauth.RedirectURL = redirect
-	return a, c.oauth.AuthCodeURL(a.State, append(c.audience(), oauth2.S256ChallengeOption(a.Verifier), oidc.Nonce(a.Nonce))...), nil
-}
-
-// Finish exchanges the code that the browser brought for a token. It fails if the code or the
-// ID token belongs to another attempt.
-func (p Provider) Finish(ctx context.Context, a Attempt, code string) (Token, error) {
-	c, ctx, err := p.discover(ctx)
-	if err != nil {
-		return Token{}, err
-	}
-	c.oauth.RedirectURL = a.Redirect
-	t, err := c.oauth.Exchange(ctx, code, oauth2.VerifierOption(a.Verifier))
-	if err != nil {
-		return Token{}, fmt.Errorf("get the token of %s: %w", p.Issuer, err)
-	}
-	return c.take(ctx, t, a.Nonce)
 }

@@ -1,14 +1,11 @@
-// Package signin gets a person a token of the company's identity provider, for
-// the command line and the console: in a browser (authorization code with PKCE, RFC 8252), or
-// with a code that is typed into a browser elsewhere (device grant, RFC 8628).
-// Tokens are kept in a file of the person until they sign out, and renewed with
-// the refresh token where the provider gives one.
+// Package signin obtains a user's token from an OIDC identity provider, for the CLI and the console. It
+// supports the authorization code flow with PKCE (RFC 8252) and the device authorization grant (RFC 8628).
+// The CLI stores the token in a session file, and renews it if the provider has issued a refresh token.
 //
-// Guaranteed: the state of a browser's return, PKCE and the nonce of the ID token
-// are checked; the listener for the browser is on loopback and ends with the
-// sign-in; the file is readable by its owner alone, and one that others may read
-// is refused.
+// The state parameter, the PKCE verifier and the ID token's nonce are checked. The listener for the
+// browser's callback is bound to the loopback interface and closes when the sign-in ends. A session file
+// that other users can read is rejected.
 //
-// Not guaranteed: this package does not decide who may do what. It looks at a
-// token only to see that it is the answer to this sign-in; the node verifies it.
+// The package inspects a token only to check that it belongs to the current sign-in. The node verifies the
+// token and determines its roles; see package sso.
 package signin

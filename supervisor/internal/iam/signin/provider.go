@@ -1,114 +1,124 @@
 package signin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 )
 
-// Provider is an identity provider as the node names it.
+// Provider describes how to sign in at an identity provider.
 type Provider struct {
 	Issuer     string
-	ClientID   string   // of the command line: a public client, it has no secret
-	Scopes     []string // openid is added
-	Audience   string   // to ask for; "" = not said
-	UseIDToken bool     // the ID token is the credential, not the access token
+	ClientID   string   // a public client, which has no secret
+	Scopes     []string // requested in addition to openid
+	Audience   string   // requested if not empty
+	UseIDToken bool     // whether the bearer token is the ID token instead of the access token
 	HTTP       *http.Client
 }
 
-// Token is what the command line shows the node.
+// Token is a bearer token for the admin API, with the refresh token that renews it.
 type Token struct {
 	Bearer  string    `json:"bearer"`
 	Refresh string    `json:"refresh,omitempty"`
 	Expiry  time.Time `json:"expiry,omitzero"`
 }
 
-// client is a provider whose discovery document was read.
+// Renew exchanges the refresh token of old for a new token.
+func (p Provider) Renew(ctx context.Context, old Token) (Token, error) {
+	if old.Refresh == "" {
+		return Token{}, errors.New("the session has expired; sign in again")
+	}
+	ctx = p.withHTTPClient(ctx)
+	c, err := p.discover(ctx)
+	if err != nil {
+		return Token{}, err
+	}
+	issued, err := c.oauth.TokenSource(ctx, &oauth2.Token{RefreshToken: old.Refresh}).Token()
+	if err != nil {
+		return Token{}, fmt.Errorf("renew the sign-in at %s: %w", p.Issuer, err)
+	}
+
+	token, err := c.extractToken(ctx, issued, "")
+	if err != nil {
+		return Token{}, err
+	}
+	token.Refresh = cmp.Or(token.Refresh, old.Refresh) // Not every provider rotates refresh tokens.
+	return token, nil
+}
+
+// withHTTPClient returns a context that makes the packages oidc and oauth2 use p.HTTP.
+func (p Provider) withHTTPClient(ctx context.Context) context.Context {
+	return oidc.ClientContext(ctx, p.HTTP)
+}
+
+// authOptions returns the parameters that both flows add to an authorization request.
+func (p Provider) authOptions(pkceVerifier string) []oauth2.AuthCodeOption {
+	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(pkceVerifier)}
+	if p.Audience != "" {
+		options = append(options, oauth2.SetAuthURLParam("audience", p.Audience))
+	}
+	return options
+}
+
+// client holds the endpoints and keys from a provider's discovery document.
 type client struct {
-	cfg      Provider
+	provider Provider
 	oauth    oauth2.Config
 	verifier *oidc.IDTokenVerifier
 }
 
-func (p Provider) discover(ctx context.Context) (*client, context.Context, error) {
-	ctx = oidc.ClientContext(ctx, p.HTTP)
-	found, err := oidc.NewProvider(ctx, p.Issuer)
+// discover fetches the provider's discovery document. ctx must come from withHTTPClient.
+func (p Provider) discover(ctx context.Context) (*client, error) {
+	discovered, err := oidc.NewProvider(ctx, p.Issuer)
 	if err != nil {
-		return nil, ctx, fmt.Errorf("ask %s how to sign in: %w", p.Issuer, err)
+		return nil, fmt.Errorf("fetch the OIDC configuration of %s: %w", p.Issuer, err)
 	}
-	scopes := append([]string{oidc.ScopeOpenID}, p.Scopes...)
+
+	scopes := []string{oidc.ScopeOpenID}
+	for _, scope := range p.Scopes {
+		if !slices.Contains(scopes, scope) {
+			scopes = append(scopes, scope)
+		}
+	}
 	return &client{
-		cfg:      p,
-		oauth:    oauth2.Config{ClientID: p.ClientID, Endpoint: found.Endpoint(), Scopes: distinct(scopes)},
-		verifier: found.VerifierContext(ctx, &oidc.Config{ClientID: p.ClientID}),
-	}, ctx, nil
+		provider: p,
+		oauth:    oauth2.Config{ClientID: p.ClientID, Endpoint: discovered.Endpoint(), Scopes: scopes},
+		verifier: discovered.VerifierContext(ctx, &oidc.Config{ClientID: p.ClientID}),
+	}, nil
 }
 
-func distinct(list []string) (out []string) {
-	seen := map[string]bool{}
-	for _, s := range list {
-		if !seen[s] {
-			seen[s] = true
-			out = append(out, s)
-		}
+// extractToken selects the bearer token from the provider's response, and verifies the ID token if there is
+// one. nonce is empty for grants that have no nonce.
+func (c *client) extractToken(ctx context.Context, issued *oauth2.Token, nonce string) (Token, error) {
+	token := Token{Bearer: issued.AccessToken, Refresh: issued.RefreshToken, Expiry: issued.Expiry}
+	rawIDToken, _ := issued.Extra("id_token").(string)
+	if rawIDToken == "" && c.provider.UseIDToken {
+		return Token{}, fmt.Errorf("%s did not return an ID token", c.provider.Issuer)
 	}
-	return out
-}
 
-// audience says for whom the token is to be, where the provider wants to know.
-func (c *client) audience() []oauth2.AuthCodeOption {
-	if c.cfg.Audience == "" {
-		return nil
-	}
-	return []oauth2.AuthCodeOption{oauth2.SetAuthURLParam("audience", c.cfg.Audience)}
-}
-
-// take picks the credential out of the provider's answer. nonce is "" where the
-// grant has none.
-func (c *client) take(ctx context.Context, t *oauth2.Token, nonce string) (Token, error) {
-	out := Token{Bearer: t.AccessToken, Refresh: t.RefreshToken, Expiry: t.Expiry}
-	raw, ok := t.Extra("id_token").(string)
-	if ok && raw != "" {
-		id, err := c.verifier.Verify(ctx, raw)
+	if rawIDToken != "" {
+		idToken, err := c.verifier.Verify(ctx, rawIDToken)
 		if err != nil {
-			return Token{}, fmt.Errorf("check the ID token of %s: %w", c.cfg.Issuer, err)
+			return Token{}, fmt.Errorf("verify the ID token from %s: %w", c.provider.Issuer, err)
 		}
-		if nonce != "" && id.Nonce != nonce {
-			return Token{}, errors.New("the ID token answers another sign-in")
+		if nonce != "" && idToken.Nonce != nonce {
+			return Token{}, errors.New("the ID token belongs to another sign-in")
 		}
-		if c.cfg.UseIDToken {
-			out.Bearer, out.Expiry = raw, id.Expiry
+		if c.provider.UseIDToken {
+			token.Bearer = rawIDToken
+			token.Expiry = idToken.Expiry
 		}
-	} else if c.cfg.UseIDToken {
-		return Token{}, fmt.Errorf("%s answered without an ID token", c.cfg.Issuer)
 	}
-	if out.Bearer == "" {
-		return Token{}, fmt.Errorf("%s answered without a token", c.cfg.Issuer)
-	}
-	return out, nil
-}
 
-// Renew gets a new token for an old one's refresh token.
-func (p Provider) Renew(ctx context.Context, old Token) (Token, error) {
-	if old.Refresh == "" {
-		return Token{}, errors.New("the sign-in is over: sign in again")
+	if token.Bearer == "" {
+		return Token{}, fmt.Errorf("%s did not return a token", c.provider.Issuer)
 	}
-	c, ctx, err := p.discover(ctx)
-	if err != nil {
-		return Token{}, err
-	}
-	t, err := c.oauth.TokenSource(ctx, &oauth2.Token{RefreshToken: old.Refresh}).Token()
-	if err != nil {
-		return Token{}, fmt.Errorf("renew the sign-in at %s: %w", p.Issuer, err)
-	}
-	fresh, err := c.take(ctx, t, "")
-	if fresh.Refresh == "" {
-		fresh.Refresh = old.Refresh
-	}
-	return fresh, err
+	return token, nil
 }

@@ -15,25 +15,30 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// Session is one sign-in, of the nodes at the addresses that it was made for.
+const (
+	maxSessionBytes = 256 << 10
+
+	// staleLockAge is the age at which a lock file is assumed to be left over from a crashed process.
+	staleLockAge     = time.Minute
+	lockPollInterval = 20 * time.Millisecond
+)
+
+// ErrNoSession is returned by Load if there is no session file.
+var ErrNoSession = errors.New("not signed in")
+
+// Session is the content of a session file: a token, and the settings of the Provider that renews it.
 type Session struct {
-	Addrs      []string `json:"addrs"` // origins of the admin ports that may see the token
+	Addrs      []string `json:"addrs"` // origins of the admin APIs to which the token may be sent
 	Issuer     string   `json:"issuer"`
 	ClientID   string   `json:"client_id"`
 	Scopes     []string `json:"scopes,omitempty"`
 	Audience   string   `json:"audience,omitempty"`
 	UseIDToken bool     `json:"use_id_token,omitempty"`
-	IssuerCA   string   `json:"issuer_ca,omitempty"` // path of PEM certificates
+	IssuerCA   string   `json:"issuer_ca,omitempty"` // path of a PEM file with the issuer's CA certificates
 	Token      Token    `json:"token"`
 }
 
-// maxSession bounds a session file in bytes.
-const maxSession = 256 << 10
-
-// ErrNoSession says that nobody has signed in.
-var ErrNoSession = errors.New("nobody is signed in")
-
-// Load reads a session file.
+// Load reads a session file. It fails if other users can access the file.
 func Load(path string) (Session, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -43,32 +48,35 @@ func Load(path string) (Session, error) {
 		return Session{}, fmt.Errorf("open session: %w", err)
 	}
 	defer f.Close()
-	st, err := f.Stat()
+
+	info, err := f.Stat()
 	if err != nil {
 		return Session{}, fmt.Errorf("read session: %w", err)
 	}
-	if !st.Mode().IsRegular() || st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" { // which has no modes
-		return Session{}, fmt.Errorf("session %s: mode %04o, want a regular file with mode 0600", path, st.Mode().Perm())
+	isPrivate := info.Mode().Perm()&0o077 == 0 || runtime.GOOS == "windows" // Windows has no permission bits.
+	if !info.Mode().IsRegular() || !isPrivate {
+		return Session{}, fmt.Errorf("session %s has mode %04o; it must be a regular file with mode 0600", path, info.Mode().Perm())
 	}
-	raw, err := io.ReadAll(io.LimitReader(f, maxSession))
+
+	raw, err := io.ReadAll(io.LimitReader(f, maxSessionBytes))
 	if err != nil {
 		return Session{}, fmt.Errorf("read session: %w", err)
 	}
-	var s Session
-	if err := json.Unmarshal(raw, &s); err != nil {
+	var session Session
+	if err := json.Unmarshal(raw, &session); err != nil {
 		return Session{}, fmt.Errorf("read session %s: %w", path, err)
 	}
-	return s, nil
+	return session, nil
 }
 
-// Save writes a session file, 0600 in a folder 0700, whole or not at all.
-func Save(path string, s Session) error {
-	raw, err := json.MarshalIndent(s, "", "  ")
+// Save atomically replaces a session file. It creates the file with mode 0600 and its directory with 0700.
+func Save(path string, session Session) error {
+	raw, err := json.MarshalIndent(session, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode session: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return fmt.Errorf("make session folder: %w", err)
+		return fmt.Errorf("create session directory: %w", err)
 	}
 	if err := durable.Replace(path, append(raw, '\n')); err != nil {
 		return fmt.Errorf("write session: %w", err)
@@ -76,31 +84,31 @@ func Save(path string, s Session) error {
 	return nil
 }
 
-// Lock waits until no other command renews the session, and returns what lets the next one
-// do it. A lock that is older than a minute was left behind.
+// Lock waits for exclusive access to a session file, so that two processes do not use the same refresh token.
 func Lock(ctx context.Context, path string) (unlock func(), err error) {
-	path += ".lock"
+	lockPath := path + ".lock"
 	for {
-		f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL, 0o600)
+		f, err := os.OpenFile(lockPath, os.O_CREATE|os.O_EXCL, 0o600)
 		if err == nil {
 			f.Close()
-			return func() { os.Remove(path) }, nil
+			return func() { os.Remove(lockPath) }, nil
 		}
 		if !errors.Is(err, fs.ErrExist) {
 			return nil, fmt.Errorf("lock session: %w", err)
 		}
-		if st, err := os.Stat(path); err == nil && time.Since(st.ModTime()) > time.Minute {
-			os.Remove(path)
+
+		if info, err := os.Stat(lockPath); err == nil && time.Since(info.ModTime()) > staleLockAge {
+			os.Remove(lockPath)
 		}
 		select {
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(lockPollInterval):
 		case <-ctx.Done():
 			return nil, fmt.Errorf("wait for another command that renews the sign-in: %w", ctx.Err())
 		}
 	}
 }
 
-// Remove removes a session file; it is no error that there is none.
+// Remove deletes a session file if it exists.
 func Remove(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove session: %w", err)

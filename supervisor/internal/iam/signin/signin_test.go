@@ -6,74 +6,89 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 )
 
-func TestOnlyTheAnswerToThisSignInCounts(t *testing.T) {
-	r := &returned{state: "right", result: make(chan callback, 1)}
-	ask := func(method, target string) *httptest.ResponseRecorder {
-		w := httptest.NewRecorder()
-		r.ServeHTTP(w, httptest.NewRequest(method, target, nil))
-		return w
-	}
-	for _, target := range []string{"/callback?state=wrong&code=x", "/callback?code=x", "/callback?state=&code=x", "/?state=right&code=x", "/other?state=right&code=x"} {
-		if w := ask(http.MethodGet, target); w.Code != http.StatusBadRequest {
-			t.Errorf("%s: %d", target, w.Code)
+func sendCallback(handler *callbackHandler, method, target string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	handler.ServeHTTP(w, httptest.NewRequest(method, target, nil))
+	return w
+}
+
+func TestCallbackIgnoresUnrelatedRequests(t *testing.T) {
+	handler := newCallbackHandler("right")
+	for _, request := range []string{
+		"GET /callback?state=wrong&code=x",
+		"GET /callback?state=&code=x",
+		"GET /callback?code=x",
+		"GET /?state=right&code=x",
+		"GET /other?state=right&code=x",
+		"POST /callback?state=right&code=x",
+	} {
+		method, target, _ := strings.Cut(request, " ")
+		if w := sendCallback(handler, method, target); w.Code != http.StatusBadRequest || len(handler.result) != 0 {
+			t.Fatalf("%s: got status %d and %d results, want 400 and none", request, w.Code, len(handler.result))
 		}
-	}
-	if w := ask(http.MethodPost, "/callback?state=right&code=x"); w.Code != http.StatusBadRequest {
-		t.Errorf("POST: %d", w.Code)
-	}
-	if len(r.result) != 0 {
-		t.Fatal("one of them counted")
-	}
-	if w := ask(http.MethodGet, "/callback?state=right&code=first"); w.Code != http.StatusOK || strings.Contains(w.Body.String(), "first") {
-		t.Errorf("the answer: %d %s", w.Code, w.Body)
-	}
-	ask(http.MethodGet, "/callback?state=right&code=second")
-	if got := <-r.result; got.code != "first" || got.err != nil || len(r.result) != 0 {
-		t.Errorf("took %+v, and %d more", got, len(r.result))
 	}
 }
 
-func TestRefusedSignInSaysWhy(t *testing.T) {
-	r := &returned{state: "s", result: make(chan callback, 1)}
-	w := httptest.NewRecorder()
-	r.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/callback?state=s&error=access_denied&error_description=<script>no</script>", nil))
-	if got := <-r.result; got.err == nil || !strings.Contains(got.err.Error(), "access_denied") {
-		t.Errorf("took %+v", got)
+func TestOnlyTheFirstCallbackCounts(t *testing.T) {
+	handler := newCallbackHandler("right")
+	w := sendCallback(handler, "GET", "/callback?state=right&code=first")
+	if w.Code != http.StatusOK || strings.Contains(w.Body.String(), "first") {
+		t.Errorf("got %d %s, want a page without the code", w.Code, w.Body)
+	}
+	sendCallback(handler, "GET", "/callback?state=right&code=second")
+	if result := <-handler.result; result.code != "first" || result.err != nil {
+		t.Errorf("result = %+v, want the first code", result)
+	}
+}
+
+func TestRefusalIsReturnedButNotEchoedToTheBrowser(t *testing.T) {
+	handler := newCallbackHandler("s")
+	w := sendCallback(handler, "GET", "/callback?state=s&error=access_denied&error_description=<script>no</script>")
+	if result := <-handler.result; result.err == nil || !strings.Contains(result.err.Error(), "access_denied") {
+		t.Errorf("result = %+v, want the provider's error", result)
 	}
 	if strings.Contains(w.Body.String(), "script") {
-		t.Errorf("the page repeats what it was sent: %s", w.Body)
+		t.Errorf("the page echoes the request: %s", w.Body)
 	}
 }
 
-func TestSessionIsItsOwnersAlone(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "below", "session.json")
+func TestSessionFileIsPrivate(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "bulkhead", "session.json")
 	if _, err := Load(path); !errors.Is(err, ErrNoSession) {
-		t.Errorf("without one: %v", err)
+		t.Errorf("error before Save = %v, want %v", err, ErrNoSession)
 	}
-	s := Session{Addrs: []string{"https://node"}, Issuer: "https://idp", ClientID: "c", Token: Token{Bearer: "b", Refresh: "r", Expiry: time.Unix(5, 0).UTC()}}
-	if err := Save(path, s); err != nil {
+
+	token := Token{Bearer: "b", Refresh: "r", Expiry: time.Unix(5, 0).UTC()}
+	session := Session{Addrs: []string{"https://node"}, Issuer: "https://idp", ClientID: "c", Token: token}
+	if err := Save(path, session); err != nil {
 		t.Fatal(err)
 	}
-	for p, want := range map[string]os.FileMode{path: 0o600, filepath.Dir(path): 0o700} {
-		if st, err := os.Stat(p); err != nil || st.Mode().Perm() != want {
-			t.Errorf("%s: %v, %v", p, st.Mode(), err)
+	for name, want := range map[string]os.FileMode{path: 0o600, filepath.Dir(path): 0o700} {
+		info, err := os.Stat(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if info.Mode().Perm() != want {
+			t.Errorf("%s has mode %v, want %v", name, info.Mode(), want)
 		}
 	}
-	got, err := Load(path)
-	if err != nil || got.Token != s.Token || got.Issuer != s.Issuer {
-		t.Errorf("read back %+v, %v", got, err)
+	if loaded, err := Load(path); err != nil || !reflect.DeepEqual(loaded, session) {
+		t.Errorf("Load = %+v, %v; want %+v", loaded, err, session)
 	}
+
 	if err := os.Chmod(path, 0o640); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Load(path); err == nil || !strings.Contains(err.Error(), "0600") {
-		t.Errorf("a session that others may read: %v", err)
+		t.Errorf("error for a group-readable file = %v, want the required mode", err)
 	}
+
 	for range 2 {
 		if err := Remove(path); err != nil {
 			t.Error(err)

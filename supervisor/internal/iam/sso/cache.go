@@ -1,62 +1,57 @@
 package sso
 
 import (
+	"crypto/sha256"
+	"maps"
 	"sync"
 	"time"
 )
 
-// maxCached bounds the tokens that are remembered.
-const maxCached = 8192
+const (
+	maxCachedTokens  = 8192
+	minSweepInterval = time.Second
+)
 
-// cache remembers verified tokens by the SHA-256 of the whole token: two tokens
-// that are alike in any part are still two. It is safe for concurrent use.
-type cache struct {
-	limit int
+// tokenHash is the SHA-256 of a whole token, including its signature.
+type tokenHash = [sha256.Size]byte
 
-	mu    sync.RWMutex
-	known map[[32]byte]*identity
-	swept time.Time
+// tokenCache holds the identities of verified tokens. It is safe for concurrent use.
+type tokenCache struct {
+	capacity int
+
+	mu      sync.RWMutex
+	entries map[tokenHash]*identity
+	sweptAt time.Time
 }
 
-func newCache(limit int) *cache {
-	return &cache{limit: limit, known: map[[32]byte]*identity{}}
+func newTokenCache(capacity int) *tokenCache {
+	return &tokenCache{capacity: capacity, entries: map[tokenHash]*identity{}}
 }
 
-// get returns what is known of a token that is still good.
-func (c *cache) get(sum [32]byte, now time.Time) *identity {
+// get returns the identity of a cached token that is still valid, or nil.
+func (c *tokenCache) get(hash tokenHash, now time.Time) *identity {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	v := c.known[sum]
-	if v == nil || !v.good(now) {
-		return nil
+	if id := c.entries[hash]; id != nil && id.isValid(now) {
+		return id
 	}
-	return v
+	return nil
 }
 
-// good reports whether a token has not expired, nor any key of its issuer been
-// withdrawn since it was checked.
-func (v *identity) good(now time.Time) bool {
-	return now.Before(v.expires) && v.generation == v.issuer.generation.Load()
-}
-
-// put remembers a token. A full cache forgets the dead first, looking for them at
-// most once a second, and then anyone: that costs one signature check.
-func (c *cache) put(sum [32]byte, v *identity, now time.Time) {
+// put adds a token. A full cache first drops its invalid entries, at most once per minSweepInterval, and then
+// arbitrary ones. Evicting a valid token costs only another signature check.
+func (c *tokenCache) put(hash tokenHash, id *identity, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.known) >= c.limit && now.Sub(c.swept) >= time.Second {
-		c.swept = now
-		for k, old := range c.known {
-			if !old.good(now) {
-				delete(c.known, k)
-			}
-		}
+	if len(c.entries) >= c.capacity && now.Sub(c.sweptAt) >= minSweepInterval {
+		c.sweptAt = now
+		maps.DeleteFunc(c.entries, func(_ tokenHash, cached *identity) bool { return !cached.isValid(now) })
 	}
-	for k := range c.known {
-		if len(c.known) < c.limit {
+	for victim := range c.entries {
+		if len(c.entries) < c.capacity {
 			break
 		}
-		delete(c.known, k)
+		delete(c.entries, victim)
 	}
-	c.known[sum] = v
+	c.entries[hash] = id
 }

@@ -11,176 +11,189 @@ import (
 	"time"
 )
 
-// header is what of a token's own head is looked at: which key, which algorithm.
-// Keys and addresses of keys that it may carry (jwk, jku, x5u, x5c) are not.
-type header struct {
+const (
+	// maxClockSkew is the tolerated difference between the clocks of an issuer and this node.
+	maxClockSkew = time.Minute
+
+	maxSubjectBytes = 255 // OpenID Connect Core, section 2
+	maxEmailBytes   = 254
+	maxKeyIDBytes   = 512
+	maxUnixSeconds  = 1e11 // about the year 5000
+)
+
+var errMalformedToken = errors.New("not a signed JWT")
+
+// tokenHeader has the trusted subset of a JWT header. Keys and key URLs in a token (jwk, jku, x5u and x5c)
+// are deliberately ignored.
+type tokenHeader struct {
 	Algorithm string   `json:"alg"`
 	KeyID     string   `json:"kid"`
 	Type      string   `json:"typ"`
 	Critical  []string `json:"crit"`
 }
 
-// claims is what a token says.
-type claims struct {
-	issuer   string
-	subject  string
-	audience []string
-	expires  time.Time // with the grace of skew
-	from     time.Time // nbf, with the same grace; zero = none
-	all      map[string]json.RawMessage
+// tokenClaims is the payload of a JWT.
+type tokenClaims struct {
+	raw       map[string]json.RawMessage
+	issuer    string
+	subject   string
+	audience  []string
+	expiresAt time.Time // exp plus maxClockSkew
+	notBefore time.Time // nbf minus maxClockSkew; far in the past if there is no nbf
 }
 
-const (
-	maxSubject = 255 // bytes; OpenID Connect Core, section 2
-	maxKeyID   = 512
-)
-
-var errForm = errors.New("not a signed token")
-
-// parse takes a compact token apart. Nothing in it is believed yet.
-func parse(token string) (header, *claims, error) {
+// parseToken decodes a JWT in compact serialization without verifying it.
+func parseToken(token string) (tokenHeader, *tokenClaims, error) {
+	// Base64 decoders skip line breaks and, unless they are strict, ignore the unused bits of the last
+	// character. Rejecting both ensures that each token has only one valid spelling.
 	parts := strings.Split(token, ".")
-	if len(parts) != 3 || parts[2] == "" {
-		return header{}, nil, errForm
-	}
-	// A token has one spelling: decoders pass over line feeds and the spare bits of
-	// a last character, and one token would be many.
-	if strings.ContainsAny(token, "\r\n") {
-		return header{}, nil, errForm
+	if len(parts) != 3 || parts[2] == "" || strings.ContainsAny(token, "\r\n") {
+		return tokenHeader{}, nil, errMalformedToken
 	}
 	if _, err := base64.RawURLEncoding.Strict().DecodeString(parts[2]); err != nil {
-		return header{}, nil, errForm
+		return tokenHeader{}, nil, errMalformedToken
 	}
-	var h header
-	if err := decode(parts[0], &h); err != nil {
-		return header{}, nil, fmt.Errorf("read header: %w", err)
+
+	var header tokenHeader
+	if err := decodePart(parts[0], &header); err != nil {
+		return tokenHeader{}, nil, fmt.Errorf("read header: %w", err)
 	}
-	c := new(claims)
-	if err := decode(parts[1], &c.all); err != nil {
-		return header{}, nil, fmt.Errorf("read claims: %w", err)
+	claims := new(tokenClaims)
+	if err := decodePart(parts[1], &claims.raw); err != nil {
+		return tokenHeader{}, nil, fmt.Errorf("read claims: %w", err)
 	}
-	if err := c.standard(); err != nil {
-		return header{}, nil, err
+	if err := claims.parseRegistered(); err != nil {
+		return tokenHeader{}, nil, err
 	}
-	return h, c, nil
+	return header, claims, nil
 }
 
-func decode(part string, into any) error {
+// decodePart decodes a JWT's header or payload. It discards the decoders' errors, which may quote the token.
+func decodePart(part string, out any) error {
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(part)
 	if err != nil {
-		return errForm
+		return errMalformedToken
 	}
-	if err := json.Unmarshal(raw, into); err != nil {
-		return errForm // the text of err may quote the token
+	if err := json.Unmarshal(raw, out); err != nil {
+		return errMalformedToken
 	}
 	return nil
 }
 
-// standard reads the claims that every token must have, and nbf.
-func (c *claims) standard() error {
-	c.issuer, c.subject = c.text("iss"), c.text("sub")
-	c.audience = c.texts("aud")
-	if c.issuer == "" || c.subject == "" || len(c.subject) > maxSubject || len(c.audience) == 0 {
-		return errors.New("iss, sub or aud is missing")
+// parseRegistered reads the required claims iss, sub, aud and exp, and the optional claim nbf.
+func (c *tokenClaims) parseRegistered() error {
+	c.issuer = c.stringClaim("iss")
+	c.subject = c.stringClaim("sub")
+	c.audience = c.listClaim("aud")
+	if c.issuer == "" || c.subject == "" || len(c.subject) > maxSubjectBytes || len(c.audience) == 0 {
+		return errors.New("iss, sub or aud is missing or invalid")
 	}
-	var ok bool
-	if c.expires, ok = c.date("exp"); !ok {
-		return errors.New("exp is missing")
+
+	expiresAt, ok := c.timeClaim("exp")
+	if !ok {
+		return errors.New("exp is missing or invalid")
 	}
-	if c.from, ok = c.date("nbf"); !ok && c.all["nbf"] != nil {
-		return errors.New("nbf is no date")
+	notBefore, ok := c.timeClaim("nbf")
+	if !ok && c.raw["nbf"] != nil {
+		return errors.New("nbf is invalid")
 	}
-	c.expires, c.from = c.expires.Add(skew), c.from.Add(-skew)
+	c.expiresAt = expiresAt.Add(maxClockSkew)
+	c.notBefore = notBefore.Add(-maxClockSkew)
 	return nil
 }
 
-// at is a claim by its name or, where no claim has that name, by its path, such as
-// realm_access.roles; nil if there is none.
-func (c *claims) at(path string) json.RawMessage {
-	if raw := c.all[path]; raw != nil {
-		return raw
+// lookup returns the claim with the given name or, if there is none, at a dotted path such as
+// realm_access.roles. It returns nil if neither exists.
+func (c *tokenClaims) lookup(name string) json.RawMessage {
+	if value := c.raw[name]; value != nil {
+		return value
 	}
-	in := c.all
-	for {
-		name, rest, deeper := strings.Cut(path, ".")
-		if !deeper {
-			return in[name]
-		}
-		var next map[string]json.RawMessage
-		if json.Unmarshal(in[name], &next) != nil {
+	path := strings.Split(name, ".")
+	value := c.raw[path[0]]
+	for _, field := range path[1:] {
+		var object map[string]json.RawMessage
+		if err := json.Unmarshal(value, &object); err != nil {
 			return nil
 		}
-		in, path = next, rest
+		value = object[field]
 	}
+	return value
 }
 
-// leavesOut reports whether the issuer says that the person has groups, but not which.
-// Entra does so from 200 groups on, in two ways.
-func (c *claims) leavesOut(groups string) bool {
-	var elsewhere map[string]json.RawMessage
-	json.Unmarshal(c.all["_claim_names"], &elsewhere) // what is no object names nothing
-	return c.at(groups) == nil && (elsewhere[groups] != nil || slices.Contains(c.texts("hasgroups"), "true"))
-}
-
-// text is a claim that is one string, "" when it is not.
-func (c *claims) text(name string) string {
-	var s string
-	if json.Unmarshal(c.at(name), &s) != nil {
+// stringClaim returns a claim if it is a string, and "" otherwise.
+func (c *tokenClaims) stringClaim(name string) string {
+	var value string
+	if err := json.Unmarshal(c.lookup(name), &value); err != nil {
 		return ""
 	}
-	return s
+	return value
 }
 
-// texts is a claim that is a string, a number, true or false, or a list of those;
-// anything else in it says nothing.
-func (c *claims) texts(name string) []string {
-	raw := c.at(name)
-	var list []json.RawMessage
-	if json.Unmarshal(raw, &list) != nil {
-		list = []json.RawMessage{raw}
+// listClaim returns the text of a claim that is a string, number or boolean, or a list of those. It skips
+// empty strings and values of other types.
+func (c *tokenClaims) listClaim(name string) []string {
+	claim := c.lookup(name)
+	var items []json.RawMessage
+	if err := json.Unmarshal(claim, &items); err != nil {
+		items = []json.RawMessage{claim}
 	}
-	var out []string
-	for _, item := range list {
-		var v any
-		if json.Unmarshal(item, &v) != nil {
+
+	var values []string
+	for _, item := range items {
+		var value any
+		if err := json.Unmarshal(item, &value); err != nil {
 			continue
 		}
-		switch v := v.(type) {
+		switch value := value.(type) {
 		case string:
-			if v != "" {
-				out = append(out, v)
+			if value != "" {
+				values = append(values, value)
 			}
 		case float64, bool:
-			out = append(out, string(item))
+			values = append(values, string(item))
 		}
 	}
-	return out
+	return values
 }
 
-// date is a claim that is a NumericDate.
-func (c *claims) date(name string) (time.Time, bool) {
+// timeClaim returns a claim that is a number of seconds since the Unix epoch.
+func (c *tokenClaims) timeClaim(name string) (time.Time, bool) {
 	var seconds *float64
-	if json.Unmarshal(c.all[name], &seconds) != nil || seconds == nil || math.Abs(*seconds) > 1e11 {
+	if err := json.Unmarshal(c.raw[name], &seconds); err != nil || seconds == nil || math.Abs(*seconds) > maxUnixSeconds {
 		return time.Time{}, false
 	}
 	return time.UnixMilli(int64(*seconds * 1000)), true
 }
 
-// email is the address that the issuer vouches for, in lower case as grants have
-// it. One that says that it is not verified is none; one that says nothing counts,
-// because the company's own directory is where it comes from.
-func (c *claims) email(name string) string {
-	if v := c.all["email_verified"]; v != nil && string(v) != "true" && string(v) != `"true"` {
-		return ""
+// omitsGroups reports whether the token states that the user has groups without listing them. Microsoft Entra
+// does so for more than 200 groups, with either _claim_names or hasgroups.
+func (c *tokenClaims) omitsGroups(groupsClaim string) bool {
+	if c.lookup(groupsClaim) != nil {
+		return false
 	}
-	s := c.text(name)
-	at := strings.IndexByte(s, '@')
-	if at <= 0 || at == len(s)-1 || strings.Count(s, "@") != 1 || len(s) > 254 || strings.ContainsFunc(s, notPrintable) {
-		return ""
+	var distributed map[string]json.RawMessage
+	if err := json.Unmarshal(c.raw["_claim_names"], &distributed); err == nil && distributed[groupsClaim] != nil {
+		return true
 	}
-	return strings.ToLower(s)
+	return slices.Contains(c.listClaim("hasgroups"), "true")
 }
 
-// notPrintable refuses what could break a line of a log or look like another
-// address: everything but visible ASCII.
-func notPrintable(r rune) bool { return r <= ' ' || r >= 0x7f }
+// verifiedEmail returns the address in a claim in lowercase, or "" if it is malformed or marked as unverified.
+// An address without email_verified is trusted, because it comes from the organization's own directory.
+func (c *tokenClaims) verifiedEmail(name string) string {
+	verified := string(c.raw["email_verified"])
+	if verified != "" && verified != "true" && verified != `"true"` {
+		return ""
+	}
+	email := c.stringClaim(name)
+	local, domain, _ := strings.Cut(email, "@")
+	if local == "" || domain == "" || strings.Contains(domain, "@") || len(email) > maxEmailBytes || !isVisibleASCII(email) {
+		return ""
+	}
+	return strings.ToLower(email)
+}
+
+// isVisibleASCII reports whether s is free of characters that could break a log line or imitate another name.
+func isVisibleASCII(s string) bool {
+	return !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r >= 0x7f })
+}

@@ -1,31 +1,18 @@
-// Package sso finds out who holds a token of an identity provider (OIDC): a
-// Principal for the admin API, a Person for the data plane. It only checks
-// tokens; signing in is between a person's browser or command line and the
-// provider.
+// Package sso verifies the tokens of OIDC identity providers. It maps their claims to an access.Principal
+// for the admin API or to a [User] for the data plane. Package signin obtains the tokens.
 //
-// It guarantees that
-//   - nothing of a token counts before its signature is checked with a public key
-//     that its issuer publishes, under an algorithm that the configuration pins;
-//     the token's own header chooses among those keys by name and nothing else;
-//   - issuer, audience of the surface, expiry and nbf hold at every use, also of a
-//     token that was seen before: what is remembered is found by the SHA-256 of
-//     the whole token, ends with the token, and ends when the issuer withdraws
-//     or changes a key;
-//   - a tenant that a claim names exists and comes through a rule of the
-//     configuration, or it is not there;
-//   - whatever is wrong with a token, the answer is one and the same error of
-//     kind Unauthenticated. An issuer that cannot be asked is Unavailable, and
-//     only for tokens whose key is not known yet: never "wrong token", never a
-//     way in;
-//   - an issuer is asked for its keys in the background and, for tokens with an
-//     unknown key, at most refreshBurst times at once and then once in
-//     refreshEvery, however many such tokens arrive.
+// The package guarantees the following:
 //
-// Not guaranteed: that a person who was dismissed is out before the token ends
-// (tokens should be short-lived), or before keysEvery where the issuer withdraws
-// its key. azp, nonce and acr are not looked at. An issuer that gives no e-mail
-// address, or an unverified one, yields a person without one.
+//   - No claim is trusted before the signature is verified with a public key that the issuer publishes and
+//     an algorithm that the configuration allows. The token's header can only select one of those keys.
+//   - The audience and the expiry are checked on every use. Verified tokens are cached by the SHA-256 of the
+//     whole token, until they expire or the issuer withdraws or replaces a key.
+//   - A tenant in a claim counts only if the tenant exists and a configured rule refers to the claim.
+//   - Every invalid token gets the same error, of kind Unauthenticated. If a token's key is unknown and the
+//     issuer is unreachable, the error is of kind Unavailable instead.
+//   - Tokens with unknown keys cause only a limited rate of requests to the issuer.
 //
-// A token's way is People.verified -> cache, or claims -> issuer.verify (keys) ->
-// cache; then roles maps what it says to what the configuration gives for it.
+// A token stays valid until it expires, even if its user has left the organization, so tokens should be
+// short-lived. A withdrawn key is noticed within five minutes. The claims azp, nonce and acr are ignored. A
+// user whose email address is missing or unverified is identified without one.
 package sso

@@ -16,113 +16,126 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 )
 
-// maxDocument bounds what an issuer may answer, in bytes.
-const maxDocument = 1 << 20
+const (
+	maxResponseBytes = 1 << 20
+	maxErrorBytes    = 300
+)
 
-// newClient makes the client of one issuer. It follows no redirect: an issuer's
-// documents stand where its configuration says, and a redirect could lead out of
-// TLS.
-func newClient(caFile string, transport http.RoundTripper) (*http.Client, error) {
+// newHTTPClient returns the client for one issuer. transport is nil except in tests. The client follows no
+// redirects, because they could lead to another host or to plain HTTP.
+func newHTTPClient(caFile string, transport http.RoundTripper) (*http.Client, error) {
 	if transport == nil {
-		roots, err := readRoots(caFile)
+		roots, err := loadRootCAs(caFile)
 		if err != nil {
 			return nil, err
 		}
 		transport = &http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
-			ForceAttemptHTTP2: true, MaxIdleConns: 2, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: fetchTimeout,
+			Proxy:               http.ProxyFromEnvironment,
+			TLSClientConfig:     &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+			TLSHandshakeTimeout: fetchTimeout,
+			ForceAttemptHTTP2:   true,
+			MaxIdleConns:        2,
+			IdleConnTimeout:     time.Minute,
 		}
 	}
 	return &http.Client{
-		Transport:     bounded{transport},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return errors.New("the identity provider redirects") },
+		Transport:     sizeLimitedTransport{transport},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return errors.New("the identity provider sent a redirect") },
 	}, nil
 }
 
-// readRoots returns nil, the system's, when no file is named.
-func readRoots(file string) (*x509.CertPool, error) {
-	if file == "" {
+// loadRootCAs reads a PEM file. If path is empty it returns nil, which selects the system's certificates.
+func loadRootCAs(path string) (*x509.CertPool, error) {
+	if path == "" {
 		return nil, nil
 	}
-	pem, err := os.ReadFile(file)
+	pem, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read ca_file: %w", err)
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("read ca_file: %s holds no certificate in PEM", file)
+		return nil, fmt.Errorf("read ca_file: %s contains no PEM certificate", path)
 	}
 	return roots, nil
 }
 
-// bounded cuts answers off.
-type bounded struct{ http.RoundTripper }
+// sizeLimitedTransport makes reading a response body fail after maxResponseBytes.
+type sizeLimitedTransport struct{ next http.RoundTripper }
 
-func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
-	res, err := b.RoundTripper.RoundTrip(r)
-	if err == nil {
-		res.Body = http.MaxBytesReader(nil, res.Body, maxDocument)
-	}
-	return res, err
-}
-
-// fetch asks the issuer where its keys are, and for them. It asks for both each
-// time: where they are may change too.
-func (i *issuer) fetch(ctx context.Context) ([]key, error) {
-	provider, err := oidc.NewProvider(oidc.ClientContext(ctx, i.client), i.conf.Issuer)
-	if err != nil {
-		return nil, clip("discover", err)
-	}
-	var at struct {
-		Keys string `json:"jwks_uri"`
-	}
-	if err := provider.Claims(&at); err != nil {
-		return nil, clip("discover", err)
-	}
-	if err := i.sameTrust(at.Keys); err != nil {
-		return nil, err
-	}
-	raw, err := i.get(ctx, at.Keys)
-	if err != nil {
-		return nil, clip("fetch keys", err)
-	}
-	return readKeys(raw)
-}
-
-// sameTrust refuses keys from a place that is reached less safely than the
-// issuer.
-func (i *issuer) sameTrust(keys string) error {
-	u, err := url.Parse(keys)
-	self, _ := url.Parse(i.conf.Issuer) // configs has parsed it
-	plain := err == nil && u.Scheme == "http" && self.Scheme == "http" && u.Hostname() == self.Hostname()
-	if err != nil || u.Host == "" || u.Scheme != "https" && !plain {
-		return errors.New("jwks_uri is not a URL that is as safe as the issuer")
-	}
-	return nil
-}
-
-func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
+func (t sizeLimitedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := t.next.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
-	r.Header.Set("Accept", "application/json")
-	res, err := i.client.Do(r)
+	resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
+	return resp, nil
+}
+
+// fetchKeys downloads the issuer's key set. It repeats the discovery each time, because the set's URL can change.
+func (iss *issuer) fetchKeys(ctx context.Context) ([]signingKey, error) {
+	keySetURL, err := iss.discoverKeySetURL(ctx)
+	if err != nil {
+		return nil, sanitizeError("discover", err)
+	}
+	if !isSafeKeySetURL(keySetURL, iss.cfg.Issuer) {
+		return nil, errors.New("jwks_uri must be an HTTPS URL, or an HTTP URL on the host of an HTTP issuer")
+	}
+	document, err := iss.download(ctx, keySetURL)
+	if err != nil {
+		return nil, sanitizeError("fetch keys", err)
+	}
+	return parseKeySet(document)
+}
+
+func (iss *issuer) discoverKeySetURL(ctx context.Context) (string, error) {
+	provider, err := oidc.NewProvider(oidc.ClientContext(ctx, iss.client), iss.cfg.Issuer)
+	if err != nil {
+		return "", err
+	}
+	var discovery struct {
+		KeySetURL string `json:"jwks_uri"`
+	}
+	err = provider.Claims(&discovery)
+	return discovery.KeySetURL, err
+}
+
+// isSafeKeySetURL reports whether the connection to a key set is at least as secure as that to its issuer.
+func isSafeKeySetURL(keySetURL, issuerURL string) bool {
+	keySet, err := url.Parse(keySetURL)
+	if err != nil || keySet.Host == "" {
+		return false
+	}
+	if keySet.Scheme == "https" {
+		return true
+	}
+	base, err := url.Parse(issuerURL)
+	return err == nil && keySet.Scheme == "http" && base.Scheme == "http" && keySet.Hostname() == base.Hostname()
+}
+
+func (iss *issuer) download(ctx context.Context, target string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {
 		return nil, err
 	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		return nil, errors.New(res.Status)
+	req.Header.Set("Accept", "application/json")
+	resp, err := iss.client.Do(req)
+	if err != nil {
+		return nil, err
 	}
-	return io.ReadAll(res.Body)
+	defer resp.Body.Close()
+
+	if resp.StatusCode != http.StatusOK {
+		return nil, errors.New(resp.Status)
+	}
+	return io.ReadAll(resp.Body)
 }
 
-// clip shortens an error that may quote what a server answered.
-func clip(what string, err error) error {
+// sanitizeError returns a short error in valid UTF-8 for an error that may quote a server's response.
+func sanitizeError(action string, err error) error {
 	text := err.Error()
-	if len(text) > 300 {
-		text = text[:300] + "..."
+	if len(text) > maxErrorBytes {
+		text = text[:maxErrorBytes] + "..."
 	}
-	return fmt.Errorf("%s: %s", what, strings.ToValidUTF8(text, "?"))
+	return fmt.Errorf("%s: %s", action, strings.ToValidUTF8(text, "?"))
 }

@@ -2,98 +2,63 @@ package sso
 
 import (
 	"crypto/hmac"
-	"crypto/rsa"
 	"crypto/sha256"
-	"crypto/x509"
 	"encoding/base64"
-	"encoding/json"
-	"encoding/pem"
 	"strings"
 	"testing"
-
-	"github.com/go-jose/go-jose/v4"
 )
 
-// What attackers make.
+// This file has helpers that build forged and malformed tokens.
 
-func part(tb testing.TB, v any) string {
+// assembleToken joins a header and claims with an arbitrary encoded signature.
+func assembleToken(tb testing.TB, header, claims object, signature string) string {
 	tb.Helper()
-	b, err := json.Marshal(v)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return base64.RawURLEncoding.EncodeToString(b)
+	encode := base64.RawURLEncoding.EncodeToString
+	return encode(toJSON(tb, header)) + "." + encode(toJSON(tb, claims)) + "." + signature
 }
 
-// raw puts a token together around a signature of something else.
-func raw(tb testing.TB, header, claims object, signature string) string {
-	return part(tb, header) + "." + part(tb, claims) + "." + signature
+func unsignedToken(tb testing.TB, algorithm string, claims object) string {
+	tb.Helper()
+	return assembleToken(tb, object{"alg": algorithm, "typ": "JWT"}, claims, "")
 }
 
-func unsigned(tb testing.TB, alg string, claims object) string {
-	return raw(tb, object{"alg": alg, "typ": "JWT"}, claims, "")
+// hmacToken signs with HS256. An algorithm confusion attack uses the issuer's public key as the secret.
+func hmacToken(tb testing.TB, keyID string, secret []byte, claims object) string {
+	tb.Helper()
+	prefix := assembleToken(tb, object{"alg": "HS256", "typ": "JWT", "kid": keyID}, claims, "")
+	mac := hmac.New(sha256.New, secret)
+	mac.Write([]byte(strings.TrimSuffix(prefix, ".")))
+	return prefix + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// hs256 signs with what everybody knows.
-func hs256(tb testing.TB, kid string, secret []byte, claims object) string {
-	signed := part(tb, object{"alg": "HS256", "typ": "JWT", "kid": kid}) + "." + part(tb, claims)
-	m := hmac.New(sha256.New, secret)
-	m.Write([]byte(signed))
-	return signed + "." + base64.RawURLEncoding.EncodeToString(m.Sum(nil))
-}
-
-func publicDER(tb testing.TB, k *rsa.PrivateKey) []byte {
-	der, err := x509.MarshalPKIXPublicKey(k.Public())
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return der
-}
-
-func publicPEM(tb testing.TB, k *rsa.PrivateKey) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: publicDER(tb, k)})
-}
-
-func publicJWK(tb testing.TB, k idpKey) []byte {
-	b, err := jose.JSONWebKey{Key: k.Private.Public(), KeyID: k.ID, Use: "sig"}.MarshalJSON()
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return b
-}
-
-func jwkSet(tb testing.TB, k idpKey, use string) []byte {
-	b, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: k.Private.Public(), KeyID: k.ID, Use: use}}})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return b
-}
-
-// tampered changes the claims of a signed token.
-func tampered(tb testing.TB, token, old, new string) string {
+// editPart decodes the part of a token with the given index, applies edit and encodes the part again.
+func editPart(tb testing.TB, token string, index int, edit func([]byte) []byte) string {
 	tb.Helper()
 	parts := strings.Split(token, ".")
-	claims, err := base64.RawURLEncoding.DecodeString(parts[1])
-	if err != nil || !strings.Contains(string(claims), old) {
-		tb.Fatalf("nothing to change in %s: %v", claims, err)
-	}
-	parts[1] = base64.RawURLEncoding.EncodeToString([]byte(strings.ReplaceAll(string(claims), old, new)))
+	decoded, err := base64.RawURLEncoding.DecodeString(parts[index])
+	requireNoError(tb, err)
+	parts[index] = base64.RawURLEncoding.EncodeToString(edit(decoded))
 	return strings.Join(parts, ".")
 }
 
-// flip changes one bit of a signature.
-func flip(signature string) string {
-	b, _ := base64.RawURLEncoding.DecodeString(signature) // a test's own token
-	b[len(b)/2] ^= 1
-	return base64.RawURLEncoding.EncodeToString(b)
+// replaceInClaims changes the claims of a token and keeps its signature.
+func replaceInClaims(tb testing.TB, token, old, replacement string) string {
+	tb.Helper()
+	return editPart(tb, token, 1, func(claims []byte) []byte { return []byte(strings.ReplaceAll(string(claims), old, replacement)) })
 }
 
-// token64 spells the last character of a 256-byte signature otherwise: four of its
-// bits say nothing.
-func token64(parts []string) string {
+func flipSignatureBit(tb testing.TB, token string) string {
+	tb.Helper()
+	return editPart(tb, token, 2, func(signature []byte) []byte {
+		signature[len(signature)/2] ^= 1
+		return signature
+	})
+}
+
+// setUnusedBit changes the last character of a token without changing the decoded signature. The last
+// character of a 256-byte signature has four unused bits.
+func setUnusedBit(token string) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-	sig := parts[2]
-	last := strings.IndexByte(alphabet, sig[len(sig)-1])
-	return parts[0] + "." + parts[1] + "." + sig[:len(sig)-1] + alphabet[last|1:last|1+1]
+	last := strings.IndexByte(alphabet, token[len(token)-1])
+	return token[:len(token)-1] + string(alphabet[last|1])
 }

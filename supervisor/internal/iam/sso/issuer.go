@@ -12,144 +12,141 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
-
-	"github.com/bulkhead-ai/bulkhead/configs"
 )
 
-// skew is how far the clocks of an issuer and of this node may be apart, either way.
-const skew = time.Minute
-
-// issuer is one identity provider. It is safe for concurrent use.
+// issuer verifies the tokens of one identity provider. It is safe for concurrent use.
 type issuer struct {
-	conf       configs.Issuer
-	client     *http.Client
-	log        *zap.Logger
-	generation atomic.Uint64 // grows when a key changes or goes
+	cfg    configs.Issuer
+	client *http.Client
+	log    *zap.Logger
 
-	mu      sync.Mutex
-	keys    []key
-	fetched time.Time            // when they came; zero = never
-	brought uint64               // number of the fetch that brought keys; 0 = none did
-	begun   uint64               // number of the latest fetch
-	failure error                // of the latest fetch that ended
-	flight  *flight              // the fetch under way
-	absent  map[string]time.Time // names of keys that the issuer did not have at that time
-	budget  *rate.Limiter
+	// keyGeneration increases when a key is withdrawn or replaced, which invalidates all cached tokens.
+	keyGeneration atomic.Uint64
+
+	mu             sync.Mutex
+	keys           []signingKey
+	keysFetchedAt  time.Time            // zero until a fetch has succeeded
+	keysFetchSeq   uint64               // sequence number of the fetch that returned keys
+	fetchesStarted uint64               // also the sequence number of the latest fetch
+	activeFetch    *keyFetch            // nil if no fetch is in progress
+	lastFetchErr   error                // result of the last completed fetch
+	unknownKeyIDs  map[string]time.Time // when a fetch last failed to provide a valid key with each ID
+	fetchLimiter   *rate.Limiter        // limits the fetches that tokens can trigger
 }
 
-func newIssuer(c configs.Issuer, transport http.RoundTripper, log *zap.Logger) (*issuer, error) {
-	client, err := newClient(c.CAFile, transport)
+func newIssuer(cfg configs.Issuer, transport http.RoundTripper, log *zap.Logger) (*issuer, error) {
+	client, err := newHTTPClient(cfg.CAFile, transport)
 	if err != nil {
 		return nil, err
 	}
 	return &issuer{
-		conf: c, client: client, log: log.Named("sso").With(zap.String("issuer", c.Issuer)),
-		absent: map[string]time.Time{}, budget: rate.NewLimiter(rate.Every(refreshEvery), refreshBurst),
+		cfg:           cfg,
+		client:        client,
+		log:           log.Named("sso").With(zap.String("issuer", cfg.Issuer)),
+		unknownKeyIDs: map[string]time.Time{},
+		fetchLimiter:  rate.NewLimiter(rate.Every(onDemandFetchInterval), onDemandFetchBurst),
 	}, nil
 }
 
-// export tells how old the keys are: what a node goes on with while its issuer is
-// down, and what an alarm is made of.
-func (i *issuer) export(to prometheus.Registerer) error {
-	if to == nil {
+// registerMetrics exports the age of the keys, which keeps growing while the issuer is down. registry may be nil.
+func (iss *issuer) registerMetrics(registry prometheus.Registerer) error {
+	if registry == nil {
 		return nil
 	}
-	age := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "bulkhead", Subsystem: "sso", Name: "keys_age_seconds",
-		Help:        "Time since an identity provider's keys were fetched; -1 while they never were.",
-		ConstLabels: prometheus.Labels{"issuer": i.conf.Issuer},
-	}, func() float64 {
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		if i.fetched.IsZero() {
-			return -1
-		}
-		return time.Since(i.fetched).Seconds()
-	})
-	if err := to.Register(age); err != nil {
+	gauge := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace:   "bulkhead",
+		Subsystem:   "sso",
+		Name:        "keys_age_seconds",
+		Help:        "Time since an identity provider's keys were fetched, or -1 before the first successful fetch.",
+		ConstLabels: prometheus.Labels{"issuer": iss.cfg.Issuer},
+	}, iss.keysAgeSeconds)
+	if err := registry.Register(gauge); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}
 	return nil
 }
 
-// plausible refuses what no signature could make good.
-func (i *issuer) plausible(h header, c *claims, now time.Time) error {
+func (iss *issuer) keysAgeSeconds() float64 {
+	iss.mu.Lock()
+	defer iss.mu.Unlock()
+	if iss.keysFetchedAt.IsZero() {
+		return -1
+	}
+	return time.Since(iss.keysFetchedAt).Seconds()
+}
+
+// checkHeaderAndClaims rejects a token that would be invalid even with a correct signature.
+func (iss *issuer) checkHeaderAndClaims(header tokenHeader, claims *tokenClaims, now time.Time) error {
 	switch {
-	case !slices.Contains(i.conf.Algorithms, h.Algorithm):
-		return errors.New("the algorithm is not pinned")
-	case len(h.Critical) > 0 || len(h.KeyID) > maxKeyID:
-		return errors.New("the header wants what is not understood")
-	case !tokenType(h.Type):
-		return errors.New("not the type of an identity or access token")
-	case c.all["events"] != nil:
-		return errors.New("a logout token or another event") // RFC 8417: signed by the same keys
-	case !now.Before(c.expires):
-		return errors.New("expired")
-	case c.from.After(now):
-		return errors.New("not valid yet")
-	case !overlap(c.audience, i.conf.Audiences.Admin) && !overlap(c.audience, i.conf.Audiences.Data):
-		return errors.New("for another audience")
+	case !slices.Contains(iss.cfg.Algorithms, header.Algorithm):
+		return errors.New("the algorithm is not allowed")
+	case len(header.Critical) > 0 || len(header.KeyID) > maxKeyIDBytes:
+		return errors.New("the header has critical extensions or an overlong key ID")
+	case !isUserTokenType(header.Type):
+		return errors.New("the token is neither an ID token nor an access token")
+	case claims.raw["events"] != nil:
+		// Security event tokens (RFC 8417), such as logout tokens, are signed with the same keys.
+		return errors.New("the token is a security event token")
+	case !now.Before(claims.expiresAt):
+		return errors.New("the token has expired")
+	case claims.notBefore.After(now):
+		return errors.New("the token is not valid yet")
+	case !intersects(claims.audience, iss.cfg.Audiences.Admin) && !intersects(claims.audience, iss.cfg.Audiences.Data):
+		return errors.New("the token is for another audience")
 	}
 	return nil
 }
 
-// tokenType tells tokens of people from others that the same keys sign, where
-// they say so.
-func tokenType(typ string) bool {
+// isUserTokenType reports whether a typ header is absent or denotes an ID token or an access token.
+func isUserTokenType(typ string) bool {
 	typ = strings.TrimPrefix(strings.ToLower(typ), "application/")
 	return typ == "" || typ == "jwt" || typ == "at+jwt" || typ == "id+jwt"
 }
 
-// verify checks a token's signature and answers the generation of the keys it was
-// checked with. A key that is not known is asked for, and so is one that does not fit:
-// issuers exchange a key and keep its name.
-func (i *issuer) verify(ctx context.Context, token string, h header) (generation uint64, err error) {
-	asked := i.fetches()
+// verifySignature checks a token's signature and returns the generation of the keys that it used. If no key
+// verifies the token, it fetches the keys again. It does so even for a known key ID, because some issuers
+// replace a key without changing its ID.
+func (iss *issuer) verifySignature(ctx context.Context, token string, header tokenHeader) (keyGeneration uint64, err error) {
+	fetchesBeforeToken := iss.countFetches()
 	for {
-		keys, brought, generation := i.fitting(h)
-		if len(keys) > 0 && i.signed(ctx, token, keys) {
-			return generation, nil
+		candidates := iss.candidateKeys(header)
+		if iss.isSignedByAny(ctx, token, candidates.keys) {
+			return candidates.generation, nil
 		}
-		switch {
-		case brought > asked: // the fetch began after the token had come
-			i.noteAbsent(h.KeyID)
-			return 0, errToken.WithCause(errors.New("the issuer has no such key"))
-		case i.isAbsent(h.KeyID):
-			return 0, errToken.WithCause(errors.New("the issuer had no such key"))
+
+		// Only a fetch that started after the token arrived is certain to include the token's key.
+		if candidates.fetchSeq > fetchesBeforeToken {
+			iss.rememberUnknownKeyID(header.KeyID)
+			return 0, errInvalidToken.WithCause(errors.New("no current key of the issuer verifies the token"))
 		}
-		err := i.refresh(ctx)
-		switch {
-		case err != nil && h.KeyID != "" && len(keys) > 0:
-			return 0, errToken.WithCause(fmt.Errorf("the signature is wrong: %w", err))
-		case err != nil:
-			return 0, errUnavailable.WithCause(fmt.Errorf("keys of %s: %w", i.conf.Issuer, err))
+		if iss.isRecentlyUnknownKeyID(header.KeyID) {
+			return 0, errInvalidToken.WithCause(errors.New("a recent fetch found no valid key with this ID"))
 		}
+
+		err := iss.refreshOnDemand(ctx)
+		if err == nil {
+			continue
+		}
+		if header.KeyID != "" && len(candidates.keys) > 0 {
+			return 0, errInvalidToken.WithCause(fmt.Errorf("the signature does not match the known key: %w", err))
+		}
+		return 0, errIssuerUnavailable.WithCause(fmt.Errorf("keys of %s: %w", iss.cfg.Issuer, err))
 	}
 }
 
-// signed reports whether one of the keys signed the token, and the verifier finds
-// nothing else wrong with it.
-func (i *issuer) signed(ctx context.Context, token string, keys []crypto.PublicKey) bool {
-	v := oidc.NewVerifier(i.conf.Issuer, &oidc.StaticKeySet{PublicKeys: keys}, &oidc.Config{
-		SupportedSigningAlgs: i.conf.Algorithms,
-		SkipClientIDCheck:    true, // it knows one audience; plausible and verified know the lists
-		SkipExpiryCheck:      true, // plausible has the grace
-	})
-	_, err := v.Verify(ctx, token)
+// isSignedByAny reports whether one of keys has signed the token.
+func (iss *issuer) isSignedByAny(ctx context.Context, token string, keys []crypto.PublicKey) bool {
+	if len(keys) == 0 {
+		return false
+	}
+	// checkHeaderAndClaims has checked the audience and the expiry. The verifier supports neither several
+	// audiences nor clock skew.
+	config := &oidc.Config{SupportedSigningAlgs: iss.cfg.Algorithms, SkipClientIDCheck: true, SkipExpiryCheck: true}
+	_, err := oidc.NewVerifier(iss.cfg.Issuer, &oidc.StaticKeySet{PublicKeys: keys}, config).Verify(ctx, token)
 	return err == nil
-}
-
-// Client returns the HTTP client with which p reaches the issuer with that URL, or nil if no such
-// issuer is configured.
-func (p *Authenticator) Client(issuer string) *http.Client {
-	for _, i := range p.issuers {
-		if i.conf.Issuer == issuer {
-			return i.client
-		}
-	}
-	return nil
 }

@@ -15,83 +15,95 @@ import (
 )
 
 const (
-	maxKeys   = 64 // of an issuer
-	minRSA    = 2048
-	maxRSA    = 8192
-	tokenUses = "sig"
+	maxKeysPerIssuer = 64
+
+	// Shorter RSA keys could be factored, and longer ones would make verification expensive.
+	minRSABits = 2048
+	maxRSABits = 8192
 )
 
-// key is a published key that may check signatures.
-type key struct {
-	id, algorithm string // algorithm "" = any that its kind allows
-	public        crypto.PublicKey
-	print         string // RFC 7638 thumbprint
+// signingKey is a public key that an issuer publishes for verifying its tokens.
+type signingKey struct {
+	id         string
+	algorithm  string // empty if the key may be used with any algorithm for its type
+	public     crypto.PublicKey
+	thumbprint string // see RFC 7638
 }
 
-// readKeys reads a key set. Keys of other kinds and for other purposes are
-// passed over: an issuer publishes them as well. A shared secret is never taken.
-func readKeys(raw []byte) ([]key, error) {
+// parseKeySet returns the usable signing keys of a JSON Web Key Set. It skips all other entries, such as
+// encryption keys, weak keys and shared secrets.
+func parseKeySet(document []byte) ([]signingKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := json.Unmarshal(raw, &set); err != nil {
-		return nil, errors.New("the key set is not JSON")
+	if err := json.Unmarshal(document, &set); err != nil {
+		return nil, errors.New("the key set is not valid JSON")
 	}
-	var out []key
-	for _, raw := range set.Keys {
-		var k jose.JSONWebKey
-		if json.Unmarshal(raw, &k) != nil || !k.IsPublic() || !k.Valid() || k.Use != "" && k.Use != tokenUses || !strong(k.Key) {
-			continue
+
+	var keys []signingKey
+	for _, entry := range set.Keys {
+		if key, ok := parseSigningKey(entry); ok {
+			keys = append(keys, key)
 		}
-		print, err := k.Thumbprint(crypto.SHA256)
-		if err != nil {
-			continue
-		}
-		out = append(out, key{id: k.KeyID, algorithm: k.Algorithm, public: k.Key, print: string(print)})
 	}
-	if len(out) == 0 || len(out) > maxKeys {
-		return nil, fmt.Errorf("the key set has %d usable keys", len(out))
+	if len(keys) == 0 || len(keys) > maxKeysPerIssuer {
+		return nil, fmt.Errorf("the key set has %d usable keys", len(keys))
 	}
-	return out, nil
+	return keys, nil
 }
 
-// strong refuses keys that could be guessed, or whose use would be an attack.
-func strong(public any) bool {
-	switch k := public.(type) {
+func parseSigningKey(entry json.RawMessage) (signingKey, bool) {
+	var jwk jose.JSONWebKey
+	if err := json.Unmarshal(entry, &jwk); err != nil {
+		return signingKey{}, false
+	}
+	isForSigning := jwk.Use == "" || jwk.Use == "sig"
+	if !isForSigning || !jwk.IsPublic() || !jwk.Valid() || !isAcceptableKey(jwk.Key) {
+		return signingKey{}, false
+	}
+
+	thumbprint, err := jwk.Thumbprint(crypto.SHA256)
+	if err != nil {
+		return signingKey{}, false
+	}
+	return signingKey{id: jwk.KeyID, algorithm: jwk.Algorithm, public: jwk.Key, thumbprint: string(thumbprint)}, true
+}
+
+// isAcceptableKey reports whether a public key has a supported type and size.
+func isAcceptableKey(public any) bool {
+	switch public := public.(type) {
 	case *rsa.PublicKey:
-		return k.N.BitLen() >= minRSA && k.N.BitLen() <= maxRSA
+		return public.N.BitLen() >= minRSABits && public.N.BitLen() <= maxRSABits
 	case *ecdsa.PublicKey, ed25519.PublicKey:
 		return true
+	default:
+		return false
 	}
-	return false
 }
 
-// fits reports whether the key may check a signature of this algorithm.
-func (k *key) fits(algorithm string) bool {
+// supports reports whether the key may verify a signature with the given JWS algorithm.
+func (k *signingKey) supports(algorithm string) bool {
 	if k.algorithm != "" && k.algorithm != algorithm {
 		return false
 	}
-	switch p := k.public.(type) {
+	switch public := k.public.(type) {
 	case *rsa.PublicKey:
 		return slices.Contains([]string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"}, algorithm)
 	case *ecdsa.PublicKey:
-		switch algorithm {
-		case "ES256":
-			return p.Curve == elliptic.P256()
-		case "ES384":
-			return p.Curve == elliptic.P384()
-		case "ES512":
-			return p.Curve == elliptic.P521()
-		}
+		curves := map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()}
+		return public.Curve == curves[algorithm]
 	case ed25519.PublicKey:
 		return algorithm == "EdDSA"
+	default:
+		return false
 	}
-	return false
 }
 
-// lost reports whether a key of old is not in now, as it was.
-func lost(old, now []key) bool {
-	return slices.ContainsFunc(old, func(o key) bool {
-		return !slices.ContainsFunc(now, func(n key) bool { return n.id == o.id && n.algorithm == o.algorithm && n.print == o.print })
-	})
+func (k *signingKey) equal(other signingKey) bool {
+	return k.id == other.id && k.algorithm == other.algorithm && k.thumbprint == other.thumbprint
+}
+
+// anyKeyWithdrawn reports whether a key of previous is missing from current or has changed.
+func anyKeyWithdrawn(previous, current []signingKey) bool {
+	return slices.ContainsFunc(previous, func(key signingKey) bool { return !slices.ContainsFunc(current, key.equal) })
 }

@@ -4,174 +4,186 @@ import (
 	"context"
 	"crypto"
 	"errors"
-	"fmt"
 	"time"
 
 	"go.uber.org/zap"
 )
 
 const (
-	keysEvery    = 5 * time.Minute  // between two fetches in the background
-	retryFirst   = time.Second      // after one that failed; doubled up to
-	retryLast    = time.Minute      //
-	fetchTimeout = 5 * time.Second  // of one fetch
-	refreshBurst = 5                // fetches that tokens with unknown keys may cause at once, and
-	refreshEvery = 10 * time.Second // the time in which they may cause another
-	absentFor    = 10 * time.Second // how long it is remembered that the issuer has no such key
-	maxAbsent    = 1024
+	fetchTimeout = 5 * time.Second
+
+	// Keys are fetched in the background every refreshInterval. After a failure, the delay starts at
+	// minRetryDelay and doubles up to maxRetryDelay.
+	refreshInterval = 5 * time.Minute
+	minRetryDelay   = time.Second
+	maxRetryDelay   = time.Minute
+
+	// Tokens with unknown keys can trigger onDemandFetchBurst fetches at once, and then one more in each
+	// onDemandFetchInterval.
+	onDemandFetchBurst    = 5
+	onDemandFetchInterval = 10 * time.Second
+
+	// A key ID for which a fetch found no valid key triggers no other fetch for unknownKeyIDTTL.
+	unknownKeyIDTTL  = 10 * time.Second
+	maxUnknownKeyIDs = 1024
 )
 
-// flight is a fetch that many may wait for.
-type flight struct {
-	number uint64
-	done   chan struct{} // closed when err is set
-	err    error
+// errFetchRateLimited means that the issuer was not asked, so it may or may not have the token's key.
+var errFetchRateLimited = errors.New("too many tokens with unknown keys")
+
+// keyFetch is one fetch of an issuer's keys, for which several goroutines can wait.
+type keyFetch struct {
+	seq  uint64
+	done chan struct{} // closed when err is final
+	err  error
 }
 
-// errTooOften says that an unknown key was not asked for. Whether the issuer has
-// it is open.
-var errTooOften = errors.New("too many tokens with unknown keys")
-
-// fetches is how many fetches have begun.
-func (i *issuer) fetches() uint64 {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return i.begun
-}
-
-// fitting returns the keys that a token could be signed with, and the number of
-// the fetch that brought them.
-func (i *issuer) fitting(h header) (keys []crypto.PublicKey, brought, generation uint64) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	for n := range i.keys {
-		if k := &i.keys[n]; (h.KeyID == "" || k.id == h.KeyID) && k.fits(h.Algorithm) {
-			keys = append(keys, k.public)
-		}
-	}
-	return keys, i.brought, i.generation.Load()
-}
-
-// noteAbsent remembers that the issuer has no key of this name. Tokens without a
-// name can be of any key: of them nothing is remembered.
-func (i *issuer) noteAbsent(kid string) {
-	if kid == "" {
-		return
-	}
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if len(i.absent) >= maxAbsent {
-		clear(i.absent)
-	}
-	i.absent[kid] = time.Now()
-}
-
-func (i *issuer) isAbsent(kid string) bool {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	at, ok := i.absent[kid]
-	return ok && time.Since(at) < absentFor
-}
-
-// refresh fetches the keys for a token whose key is not known, or waits for the
-// fetch that is under way. It goes on when its caller leaves: others wait for it.
-func (i *issuer) refresh(ctx context.Context) error {
-	i.mu.Lock()
-	if f := i.flight; f != nil {
-		i.mu.Unlock()
-		select {
-		case <-f.done:
-			return f.err
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	if !i.budget.Allow() {
-		err := errors.Join(errTooOften, i.failure)
-		i.mu.Unlock()
-		return err
-	}
-	f := i.beginLocked()
-	i.mu.Unlock()
-	return i.fly(context.WithoutCancel(ctx), f)
-}
-
-func (i *issuer) beginLocked() *flight {
-	i.begun++
-	i.flight = &flight{number: i.begun, done: make(chan struct{}), err: errors.New("the fetch was broken off")}
-	return i.flight
-}
-
-// fly carries out a fetch.
-func (i *issuer) fly(ctx context.Context, f *flight) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
-	defer cancel()
-	var keys []key
-	defer func() { // also when the fetch panics: nobody may wait for ever
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		if f.err == nil {
-			i.installLocked(keys, f.number)
-		}
-		i.failure, i.flight = f.err, nil
-		close(f.done)
-	}()
-	keys, err := i.fetch(ctx)
-	f.err = err
-	return err
-}
-
-// installLocked takes over fetched keys.
-func (i *issuer) installLocked(keys []key, number uint64) {
-	if lost(i.keys, keys) {
-		i.generation.Add(1)
-	}
-	i.keys, i.brought, i.fetched = keys, number, time.Now()
-	clear(i.absent)
-}
-
-// keepFresh fetches the keys again and again until ctx is done.
-func (i *issuer) keepFresh(ctx context.Context) {
-	down, pause := false, retryFirst
-	for {
-		err := i.renew(ctx)
-		next := keysEvery
-		switch {
-		case err == nil:
-			if down {
-				i.log.Info("identity provider answers again")
-			}
-			down, pause = false, retryFirst
-		case ctx.Err() == nil:
-			if !down {
-				i.log.Warn("identity provider does not answer; tokens with known keys go on to work", zap.Error(err))
-			}
-			down, next, pause = true, pause, min(2*pause, retryLast)
-		}
-		timer := time.NewTimer(next)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-			return
-		}
-	}
-}
-
-// renew is refresh in the background: it costs no budget.
-func (i *issuer) renew(ctx context.Context) error {
-	i.mu.Lock()
-	f := i.flight
-	if f == nil {
-		f = i.beginLocked()
-		i.mu.Unlock()
-		return i.fly(ctx, f)
-	}
-	i.mu.Unlock()
+func (f *keyFetch) wait(ctx context.Context) error {
 	select {
 	case <-f.done:
 		return f.err
 	case <-ctx.Done():
-		return fmt.Errorf("wait for keys: %w", ctx.Err())
+		return ctx.Err()
+	}
+}
+
+// keyCandidates are the keys that could have signed a token.
+type keyCandidates struct {
+	keys       []crypto.PublicKey
+	fetchSeq   uint64 // sequence number of the fetch that returned the keys
+	generation uint64
+}
+
+func (iss *issuer) candidateKeys(header tokenHeader) keyCandidates {
+	iss.mu.Lock()
+	defer iss.mu.Unlock()
+	candidates := keyCandidates{fetchSeq: iss.keysFetchSeq, generation: iss.keyGeneration.Load()}
+	for _, key := range iss.keys {
+		matchesID := header.KeyID == "" || key.id == header.KeyID
+		if matchesID && key.supports(header.Algorithm) {
+			candidates.keys = append(candidates.keys, key.public)
+		}
+	}
+	return candidates
+}
+
+func (iss *issuer) countFetches() uint64 {
+	iss.mu.Lock()
+	defer iss.mu.Unlock()
+	return iss.fetchesStarted
+}
+
+// rememberUnknownKeyID ignores the empty ID, because a token without a key ID can belong to any key.
+func (iss *issuer) rememberUnknownKeyID(id string) {
+	if id == "" {
+		return
+	}
+	iss.mu.Lock()
+	defer iss.mu.Unlock()
+	if len(iss.unknownKeyIDs) >= maxUnknownKeyIDs {
+		clear(iss.unknownKeyIDs)
+	}
+	iss.unknownKeyIDs[id] = time.Now()
+}
+
+func (iss *issuer) isRecentlyUnknownKeyID(id string) bool {
+	iss.mu.Lock()
+	defer iss.mu.Unlock()
+	checkedAt, ok := iss.unknownKeyIDs[id]
+	return ok && time.Since(checkedAt) < unknownKeyIDTTL
+}
+
+// refreshOnDemand waits for the fetch in progress, or performs one if the rate limit allows. A fetch that it
+// has started continues after ctx is canceled, because other requests may be waiting for it.
+func (iss *issuer) refreshOnDemand(ctx context.Context) error {
+	iss.mu.Lock()
+	if fetch := iss.activeFetch; fetch != nil {
+		iss.mu.Unlock()
+		return fetch.wait(ctx)
+	}
+	if !iss.fetchLimiter.Allow() {
+		err := errors.Join(errFetchRateLimited, iss.lastFetchErr)
+		iss.mu.Unlock()
+		return err
+	}
+	fetch := iss.startFetchLocked()
+	iss.mu.Unlock()
+	return iss.runFetch(context.WithoutCancel(ctx), fetch)
+}
+
+// refreshInBackground waits for the fetch in progress, or performs one regardless of the rate limit.
+func (iss *issuer) refreshInBackground(ctx context.Context) error {
+	iss.mu.Lock()
+	if fetch := iss.activeFetch; fetch != nil {
+		iss.mu.Unlock()
+		return fetch.wait(ctx)
+	}
+	fetch := iss.startFetchLocked()
+	iss.mu.Unlock()
+	return iss.runFetch(ctx, fetch)
+}
+
+func (iss *issuer) startFetchLocked() *keyFetch {
+	iss.fetchesStarted++
+	// The initial error remains only if the fetch panics.
+	iss.activeFetch = &keyFetch{seq: iss.fetchesStarted, done: make(chan struct{}), err: errors.New("the fetch was aborted")}
+	return iss.activeFetch
+}
+
+// runFetch performs a started fetch. It wakes the waiting goroutines even if it panics.
+func (iss *issuer) runFetch(ctx context.Context, fetch *keyFetch) error {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+
+	var keys []signingKey
+	defer func() { iss.finishFetch(fetch, keys) }()
+	keys, fetch.err = iss.fetchKeys(ctx)
+	return fetch.err
+}
+
+// finishFetch installs the keys of a successful fetch and wakes the goroutines that wait for it.
+func (iss *issuer) finishFetch(fetch *keyFetch, keys []signingKey) {
+	iss.mu.Lock()
+	defer iss.mu.Unlock()
+	if fetch.err == nil {
+		if anyKeyWithdrawn(iss.keys, keys) {
+			iss.keyGeneration.Add(1)
+		}
+		iss.keys = keys
+		iss.keysFetchSeq = fetch.seq
+		iss.keysFetchedAt = time.Now()
+		clear(iss.unknownKeyIDs)
+	}
+	iss.lastFetchErr = fetch.err
+	iss.activeFetch = nil
+	close(fetch.done)
+}
+
+// runRefresher fetches the keys periodically until ctx is canceled. It logs the start and end of an outage.
+func (iss *issuer) runRefresher(ctx context.Context) {
+	var retryDelay time.Duration // zero while the issuer responds
+	for {
+		err := iss.refreshInBackground(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+
+		delay := refreshInterval
+		if err != nil {
+			if retryDelay == 0 {
+				iss.log.Warn("identity provider is unreachable; tokens with known keys are still accepted", zap.Error(err))
+			}
+			retryDelay = min(max(2*retryDelay, minRetryDelay), maxRetryDelay)
+			delay = retryDelay
+		} else if retryDelay > 0 {
+			iss.log.Info("identity provider is reachable again")
+			retryDelay = 0
+		}
+
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return
+		}
 	}
 }

@@ -12,115 +12,155 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// identity is a token that was verified. It is immutable.
+// identity is the immutable content of a verified token. It does not depend on which tenants exist, so it
+// can be cached.
 type identity struct {
-	issuer     *issuer
-	generation uint64 // of the issuer's keys
-	audience   []string
-	expires    time.Time
+	issuer        *issuer
+	keyGeneration uint64 // of the issuer, when the token was verified
+	audience      []string
+	expiresAt     time.Time
 
-	person  bulkhead.KeyID
-	subject string
-	email   string // "" = none that is verified
-	owner   string // how receipts name the person; never ""
-	groups  []string
-	leftOut bool                // the issuer says that there are groups, and not which
-	tenants []bulkhead.TenantID // of the tenant claim
-	rules   []configs.RoleRule  // that hold
+	userID         bulkhead.KeyID
+	subject        string
+	email          string // empty unless verified
+	groups         []string
+	groupsOmitted  bool
+	claimedTenants []bulkhead.TenantID // values of the tenant claim
+	matchedRules   []configs.RoleRule  // in the order of the configuration
 }
 
-// identity maps the claims of a verified token.
-func (i *issuer) identity(c *claims, generation uint64) *identity {
-	v := &identity{
-		issuer: i, generation: generation, audience: c.audience, expires: c.expires,
-		subject: c.subject, email: c.email(i.conf.Claims.Email), groups: c.texts(i.conf.Claims.Groups),
-		leftOut: c.leavesOut(i.conf.Claims.Groups), person: control.UserID(sha256.Sum256([]byte(c.issuer + "\x00" + c.subject))),
+func newIdentity(iss *issuer, claims *tokenClaims, keyGeneration uint64) *identity {
+	names := iss.cfg.Claims
+	id := &identity{
+		issuer:         iss,
+		keyGeneration:  keyGeneration,
+		audience:       claims.audience,
+		expiresAt:      claims.expiresAt,
+		userID:         control.UserID(sha256.Sum256([]byte(claims.issuer + "\x00" + claims.subject))),
+		subject:        claims.subject,
+		email:          claims.verifiedEmail(names.Email),
+		groups:         claims.listClaim(names.Groups),
+		groupsOmitted:  claims.omitsGroups(names.Groups),
+		claimedTenants: claimedTenants(claims, names.Tenant),
 	}
-	for _, t := range c.texts(i.conf.Claims.Tenant) {
-		v.tenants = append(v.tenants, bulkhead.TenantID(t))
-	}
-	if v.tenants == nil && c.at(i.conf.Claims.Tenant) != nil {
-		v.tenants = []bulkhead.TenantID{""} // it names something, but no tenant: not the same as naming none
-	}
-	for _, r := range i.conf.Roles {
-		if r.Group != "" && slices.Contains(v.groups, r.Group) || r.Group == "" && slices.Contains(c.texts(r.Claim), r.Value) {
-			v.rules = append(v.rules, r)
+	for _, rule := range iss.cfg.Roles {
+		matches := slices.Contains(id.groups, rule.Group)
+		if rule.Group == "" {
+			matches = slices.Contains(claims.listClaim(rule.Claim), rule.Value)
+		}
+		if matches {
+			id.matchedRules = append(id.matchedRules, rule)
 		}
 	}
-	switch {
-	case v.email != "":
-		v.owner = v.email
-	case !strings.ContainsFunc(v.subject, notPrintable):
-		v.owner = v.subject
-	default:
-		v.owner = string(v.person)
-	}
-	return v
+	return id
 }
 
-// principal is the person with the roles that hold now.
-func (p *Authenticator) principal(v *identity) access.Principal {
-	out := access.Principal{
-		Subject: v.subject, Email: v.email, Issuer: v.issuer.conf.Issuer, Method: access.MethodOIDC,
-		Tenants: map[bulkhead.TenantID]access.Role{}, GroupsOmitted: v.leftOut,
+// claimedTenants returns the values of the tenant claim. A claim without a usable value yields an ID that
+// matches no tenant, because only a missing claim may leave the token unrestricted.
+func claimedTenants(claims *tokenClaims, claimName string) []bulkhead.TenantID {
+	var tenants []bulkhead.TenantID
+	for _, name := range claims.listClaim(claimName) {
+		tenants = append(tenants, bulkhead.TenantID(name))
 	}
-	for _, r := range v.rules {
-		role := access.Role(r.Role)
-		if r.Tenant == "" && !r.TenantClaim && role.IsPlatformRole() && !slices.Contains(out.Platform, role) {
-			out.Platform = append(out.Platform, role)
-		}
+	if len(tenants) == 0 && claims.lookup(claimName) != nil {
+		return []bulkhead.TenantID{""}
 	}
-	for _, t := range p.cfg.Tenants() {
-		if role := p.role(v, t); role != "" {
-			out.Tenants[t] = role
-		}
-	}
-	return out
+	return tenants
 }
 
-// role is the person's role in a tenant, "" for none. Whom the Tenant names as its owner is
-// that; else the first rule counts, so that the operator decides which.
-func (p *Authenticator) role(v *identity, t bulkhead.TenantID) access.Role {
-	owner := p.cfg.Owner(t)
+// isValid reports whether the token has not expired and its issuer has withdrawn no key since it was verified.
+func (id *identity) isValid(now time.Time) bool {
+	return now.Before(id.expiresAt) && id.keyGeneration == id.issuer.keyGeneration.Load()
+}
+
+// receiptName returns a nonempty, printable name of the user for receipts.
+func (id *identity) receiptName() string {
+	if id.email != "" {
+		return id.email
+	}
+	if isVisibleASCII(id.subject) {
+		return id.subject
+	}
+	return string(id.userID)
+}
+
+// ruleTenants returns the tenants to which a rule with the given Tenant and TenantClaim fields applies.
+func (id *identity) ruleTenants(tenant string, fromClaim bool) []bulkhead.TenantID {
+	if fromClaim {
+		return id.claimedTenants
+	}
+	if tenant == "" {
+		return nil
+	}
+	return []bulkhead.TenantID{bulkhead.TenantID(tenant)}
+}
+
+// principal returns the user with the roles on the platform and in the tenants that currently exist.
+func (a *Authenticator) principal(id *identity) access.Principal {
+	principal := access.Principal{
+		Subject:       id.subject,
+		Email:         id.email,
+		Issuer:        id.issuer.cfg.Issuer,
+		Method:        access.MethodOIDC,
+		Tenants:       map[bulkhead.TenantID]access.Role{},
+		GroupsOmitted: id.groupsOmitted,
+	}
+	for _, rule := range id.matchedRules {
+		role := access.Role(rule.Role)
+		isPlatformRule := rule.Tenant == "" && !rule.TenantClaim
+		if isPlatformRule && role.IsPlatformRole() && !slices.Contains(principal.Platform, role) {
+			principal.Platform = append(principal.Platform, role)
+		}
+	}
+	for _, tenant := range a.cfg.Tenants() {
+		if role := a.tenantRole(id, tenant); role != "" {
+			principal.Tenants[tenant] = role
+		}
+	}
+	return principal
+}
+
+// tenantRole returns the user's role in a tenant, or "". The owner that the Tenant object names always has
+// the role Owner. For other users, the first matching rule wins, so the operator controls the precedence.
+func (a *Authenticator) tenantRole(id *identity, tenant bulkhead.TenantID) access.Role {
+	owner := a.cfg.Owner(tenant)
 	if owner == "" {
-		return "" // there is no such tenant
+		return "" // The tenant does not exist.
 	}
-	if strings.EqualFold(owner, v.email) {
+	if strings.EqualFold(owner, id.email) {
 		return access.Owner
 	}
-	for _, r := range v.rules {
-		if role := access.Role(r.Role); role.IsTenantRole() && (r.Tenant != "" || r.TenantClaim) && slices.Contains(v.named(r.Tenant, r.TenantClaim), t) {
+	for _, rule := range id.matchedRules {
+		role := access.Role(rule.Role)
+		if role.IsTenantRole() && slices.Contains(id.ruleTenants(rule.Tenant, rule.TenantClaim), tenant) {
 			return role
 		}
 	}
 	return ""
 }
 
-// named is the tenants that a rule is about.
-func (v *identity) named(tenant string, claim bool) []bulkhead.TenantID {
-	if claim {
-		return v.tenants
-	}
-	return []bulkhead.TenantID{bulkhead.TenantID(tenant)}
-}
-
-// place finds the first rule of the data plane that holds, and its tenant. A token
-// that names tenants is for those only, whatever the person's groups say.
-func (p *Authenticator) place(v *identity) (*configs.ScopeRule, bulkhead.TenantID) {
-	for n := range v.issuer.conf.RequestScopes {
-		r := &v.issuer.conf.RequestScopes[n]
-		if r.Group != "" && !slices.Contains(v.groups, r.Group) {
+// requestScope returns the first scope rule that applies to the user and its tenant, or nil if none does.
+func (a *Authenticator) requestScope(id *identity) (*configs.ScopeRule, bulkhead.TenantID) {
+	for i := range id.issuer.cfg.RequestScopes {
+		scope := &id.issuer.cfg.RequestScopes[i]
+		if scope.Group != "" && !slices.Contains(id.groups, scope.Group) {
 			continue
 		}
-		for _, t := range v.named(r.Tenant, r.TenantClaim) {
-			if len(v.tenants) > 0 && !slices.Contains(v.tenants, t) {
-				continue
-			}
-			switch p.role(v, t) {
-			case access.Owner, access.PowerUser, access.User:
-				return r, t
+		for _, tenant := range id.ruleTenants(scope.Tenant, scope.TenantClaim) {
+			if a.canSendRequests(id, tenant) {
+				return scope, tenant
 			}
 		}
 	}
 	return nil, ""
+}
+
+// canSendRequests reports whether the user may use a tenant's data plane. A token with a tenant claim is
+// restricted to those tenants, whatever the user's groups.
+func (a *Authenticator) canSendRequests(id *identity, tenant bulkhead.TenantID) bool {
+	if len(id.claimedTenants) > 0 && !slices.Contains(id.claimedTenants, tenant) {
+		return false
+	}
+	role := a.tenantRole(id, tenant)
+	return role == access.Owner || role == access.PowerUser || role == access.User
 }

@@ -1,6 +1,7 @@
 package sso
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"maps"
@@ -9,212 +10,201 @@ import (
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-type of = map[bulkhead.TenantID]access.Role
+type tenantRoles = map[bulkhead.TenantID]access.Role
 
-// TestRoles: what a token's claims make of a person, under the rules of conf.
-func TestRoles(t *testing.T) {
-	p := newIDP(t, issuerURL)
-	people := newPeople(t, p)
-	groups := func(g ...string) object { return object{"groups": g} }
-	for name, row := range map[string]struct {
-		claims   object
-		platform []access.Role
-		tenants  of
-	}{
-		"nobody":                        {object{}, nil, of{}},
-		"unknown group":                 {groups("admins2", "Admins", "admin", ""), nil, of{}},
-		"platform admin":                {groups("admins"), []access.Role{access.PlatformAdmin}, of{}},
-		"group as text":                 {object{"groups": "admins"}, []access.Role{access.PlatformAdmin}, of{}},
-		"groups in one text":            {object{"groups": "x admins,admins"}, nil, of{}},
-		"groups of something else":      {object{"groups": object{"admins": true}}, nil, of{}},
-		"groups within groups":          {object{"groups": []any{[]string{"admins"}, 7, nil}}, nil, of{}},
-		"role in another claim":         {object{"roles": []string{"platform-admin"}, "role": "platform-admin"}, nil, of{}},
-		"both of the platform":          {groups("auditors", "admins", "admins"), []access.Role{access.PlatformAdmin, access.Auditor}, of{}},
-		"first rule of a tenant":        {groups("acme-dev", "acme-leads"), nil, of{"acme": access.Owner}},
-		"an earlier rule that is less":  {groups("acme-leads", "acme-audit"), nil, of{"acme": access.Auditor}},
-		"tenant that does not exist":    {groups("initech-dev"), nil, of{}},
-		"claim names the tenant":        {object{"employee": true, "tenant": "globex"}, nil, of{"globex": access.User}},
-		"claim as text":                 {object{"employee": "true", "tenant": "globex"}, nil, of{"globex": access.User}},
-		"claim of another value":        {object{"employee": "yes", "tenant": "globex"}, nil, of{}},
-		"claim names several":           {object{"employee": true, "tenant": []string{"globex", "initech", "acme"}}, nil, of{"globex": access.User, "acme": access.User}},
-		"claim without a rule":          {object{"tenant": "globex"}, nil, of{}},
-		"claim names no tenant":         {object{"employee": true, "tenant": "GLOBEX"}, nil, of{}},
-		"claim beside a group":          {object{"employee": true, "tenant": "acme", "groups": []string{"acme-dev"}}, nil, of{"acme": access.PowerUser}},
-		"claim does not take from rule": {object{"tenant": "globex", "groups": []string{"acme-dev"}}, nil, of{"acme": access.PowerUser}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			who, err := people.Identify(t.Context(), p.Token("cli", row.claims))
-			if err != nil || !slices.Equal(who.Platform, row.platform) || !maps.Equal(who.Tenants, row.tenants) || who.ReadsContent {
-				t.Errorf("%+v, %v", who, err)
-			}
-		})
-	}
-}
+// The expectations in this file follow from the rules in issuerConfig.
 
-// TestPlaces: where requests of people are booked, or that they may send none.
-func TestPlaces(t *testing.T) {
-	p := newIDP(t, issuerURL)
-	people := newPeople(t, p)
-	groups := func(g ...string) object { return object{"groups": g} }
-	for name, row := range map[string]struct {
+func TestClaimsDeterminePlatformRoles(t *testing.T) {
+	idp := newFakeIssuer(t)
+	auth := idp.newAuthenticator()
+	tests := []struct {
+		name   string
 		claims object
-		want   string // TENANT/PROJECT/ENV/ACCOUNT
+		want   []access.Role
 	}{
-		"nobody":                      {object{}, ""},
-		"platform admin":              {groups("admins"), ""},
-		"auditor of the platform":     {groups("auditors"), ""},
-		"auditor of the tenant":       {groups("acme-audit"), ""},
-		"group":                       {groups("acme-leads"), "acme/lab/prod/leads"},
-		"without a group of its own":  {groups("acme-dev"), "acme/lab/test/people"},
-		"by claim":                    {object{"employee": true, "tenant": "globex"}, "globex/desk/sandbox/people"},
-		"claim of a missing tenant":   {object{"employee": true, "tenant": "initech"}, ""},
-		"claim narrows":               {object{"groups": []string{"acme-dev"}, "employee": true, "tenant": "globex"}, "globex/desk/sandbox/people"},
-		"claim of another tenant":     {object{"groups": []string{"acme-dev"}, "tenant": "globex"}, ""},
-		"claim that cannot be a name": {object{"groups": []string{"acme-dev"}, "tenant": object{"id": "acme"}}, ""},
-		"claim of the same":           {object{"groups": []string{"acme-dev"}, "tenant": "acme"}, "acme/lab/test/people"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			m, err := people.IdentifyUser(t.Context(), p.Token("api", row.claims))
-			if row.want == "" {
-				if code(err) != "member_not_allowed" || bulkhead.AsError(err).Status() != 403 {
-					t.Errorf("%+v, %v", m, err)
-				}
-				return
-			}
-			if got := strings.Join([]string{string(m.Tenant), m.Project, m.Env, m.Account}, "/"); err != nil || got != row.want {
-				t.Errorf("%s, %v; want %s", got, err, row.want)
-			}
-		})
+		{"no groups", nil, nil},
+		{"similar groups", inGroups("admins2", "Admins", "admin", ""), nil},
+		{"one group", inGroups("admins"), []access.Role{access.PlatformAdmin}},
+		{"group as a string", object{"groups": "admins"}, []access.Role{access.PlatformAdmin}},
+		{"several groups", inGroups("auditors", "admins", "admins"), []access.Role{access.PlatformAdmin, access.Auditor}},
+		{"groups joined in a string", object{"groups": "x admins,admins"}, nil},
+		{"groups as an object", object{"groups": object{"admins": true}}, nil},
+		{"nested groups", object{"groups": []any{[]string{"admins"}, 7, nil}}, nil},
+		{"role name in other claims", object{"roles": []string{"platform-admin"}, "role": "platform-admin"}, nil},
 	}
-}
-
-// TestTenantsComeAndGo: a token that is remembered gives no role in a tenant that
-// is gone, and one in a tenant that is new.
-func TestTenantsComeAndGo(t *testing.T) {
-	p := newIDP(t, issuerURL)
-	people := newPeople(t, p)
-	there := true
-	people.cfg.Owner = func(t bulkhead.TenantID) string {
-		if there {
-			return owner(t)
-		}
-		return ""
-	}
-	admin, data := p.Token("cli", object{"groups": []string{"acme-dev"}}), p.Token("api", object{"groups": []string{"acme-dev"}})
-	for _, there = range []bool{true, false, true} {
-		who, err := people.Identify(t.Context(), admin)
-		if _, has := who.Tenants["acme"]; err != nil || has != there {
-			t.Errorf("the tenant exists: %v; %+v, %v", there, who, err)
-		}
-		if _, err := people.IdentifyUser(t.Context(), data); (err == nil) != there {
-			t.Errorf("the tenant exists: %v; %v", there, err)
+	for _, tt := range tests {
+		p, err := auth.Identify(t.Context(), idp.adminToken(tt.claims))
+		if err != nil || !slices.Equal(p.Platform, tt.want) || len(p.Tenants) != 0 || p.ReadsContent {
+			t.Errorf("%s: Identify = %+v, %v; want only the platform roles %v", tt.name, p, err, tt.want)
 		}
 	}
 }
 
-// TestWhatProvidersSend: tokens as the large identity providers make them for people of
-// large companies.
-func TestWhatProvidersSend(t *testing.T) {
-	p := newIDP(t, issuerURL)
-	people := newPeople(t, p)
-	i := people.issuers[issuerURL]
-	i.conf.Roles = append(slices.Clone(i.conf.Roles),
-		configs.RoleRule{Claim: "realm_access.roles", Value: "lead", Role: "tenant-owner", Tenant: "globex"},
-		configs.RoleRule{Claim: "https://bank.example/roles", Value: "check", Role: "auditor", Tenant: "globex"})
-	var many []string
+func TestClaimsDetermineTenantRoles(t *testing.T) {
+	idp := newFakeIssuer(t)
+	auth := idp.newAuthenticator()
+	manyGroups := []string{"acme-dev"}
 	for range 199 {
-		many = append(many, "8c9f1a52-7e4b-4c1d-9a3e-"+rand.Text()[:12])
+		manyGroups = append(manyGroups, "8c9f1a52-7e4b-4c1d-9a3e-"+rand.Text()[:12])
 	}
-	for name, row := range map[string]struct {
-		claims  object
-		tenant  bulkhead.TenantID
-		role    access.Role
-		leftOut bool
+	employeeOf := func(tenant any) object { return object{"employee": true, "tenant": tenant} }
+
+	tests := []struct {
+		name   string
+		claims object
+		want   tenantRoles
 	}{
-		"200 groups":            {object{"groups": append(many, "acme-dev")}, "acme", access.PowerUser, false},
-		"nested roles":          {object{"realm_access": object{"roles": []string{"x", "lead"}}}, "globex", access.Owner, false},
-		"a dot in the name":     {object{"https://bank.example/roles": "check"}, "globex", access.Auditor, false},
-		"a dot, no block":       {object{"realm_access": "lead"}, "globex", "", false},
-		"groups elsewhere":      {object{"_claim_names": object{"groups": "src1"}, "_claim_sources": object{"src1": object{"endpoint": "https://graph.example/u-1"}}}, "acme", "", true},
-		"groups not said":       {object{"hasgroups": true}, "acme", "", true},
-		"other claim elsewhere": {object{"_claim_names": object{"address": "src1"}, "_claim_sources": object{"src1": object{"endpoint": "https://graph.example/u-1"}}}, "acme", "", false},
-		"the Tenant's owner":    {object{"email": "lead@bank.example"}, "acme", access.Owner, false},
-		"owner beats rule":      {object{"email": "lead@bank.example", "groups": "acme-dev"}, "acme", access.Owner, false},
-		"owner, not verified":   {object{"email": "lead@bank.example", "email_verified": false}, "acme", "", false},
-		"owner elsewhere":       {object{"email": "lead@bank.example"}, "globex", "", false},
-	} {
-		who, err := people.Identify(t.Context(), p.Token("cli", row.claims))
-		if err != nil || who.Tenants[row.tenant] != row.role || who.GroupsOmitted != row.leftOut {
-			t.Errorf("%s: %+v, %v", name, who, err)
-		}
-		_, err = people.IdentifyUser(t.Context(), p.Token("api", row.claims))
-		if told := strings.Contains(fmt.Sprint(err), access.GroupsOmittedHint); told != row.leftOut {
-			t.Errorf("%s: on the data plane: %v", name, err)
+		{"first rule wins", inGroups("acme-dev", "acme-leads"), tenantRoles{"acme": access.Owner}},
+		{"first rule wins even if weaker", inGroups("acme-leads", "acme-audit"), tenantRoles{"acme": access.Auditor}},
+		{"200 groups", inGroups(manyGroups...), tenantRoles{"acme": access.PowerUser}},
+		{"missing tenant", inGroups("initech-dev"), nil},
+
+		{"tenant claim", employeeOf("globex"), tenantRoles{"globex": access.User}},
+		{"tenant claim as a list", employeeOf([]string{"globex", "initech", "acme"}), tenantRoles{"globex": access.User, "acme": access.User}},
+		{"tenant claim in uppercase", employeeOf("GLOBEX"), nil},
+		{"tenant claim without a matching rule", object{"tenant": "globex"}, nil},
+		{"boolean as a string", object{"employee": "true", "tenant": "globex"}, tenantRoles{"globex": access.User}},
+		{"other claim value", object{"employee": "yes", "tenant": "globex"}, nil},
+		{"tenant claim and group", object{"employee": true, "tenant": "acme", "groups": "acme-dev"}, tenantRoles{"acme": access.PowerUser}},
+		{"tenant claim keeps other roles", object{"tenant": "globex", "groups": "acme-dev"}, tenantRoles{"acme": access.PowerUser}},
+
+		{"nested claim", object{"realm_access": object{"roles": []string{"x", "lead"}}}, tenantRoles{"globex": access.Owner}},
+		{"nested claim is not an object", object{"realm_access": "lead"}, nil},
+		{"dot in the claim's name", object{"https://bank.example/roles": "check"}, tenantRoles{"globex": access.Auditor}},
+
+		{"tenant's owner", object{"email": "lead@bank.example"}, tenantRoles{"acme": access.Owner}},
+		{"ownership precedes rules", object{"email": "lead@bank.example", "groups": "acme-dev"}, tenantRoles{"acme": access.Owner}},
+		{"owner's address is unverified", object{"email": "lead@bank.example", "email_verified": false}, nil},
+	}
+	for _, tt := range tests {
+		p, err := auth.Identify(t.Context(), idp.adminToken(tt.claims))
+		if err != nil || !maps.Equal(p.Tenants, tt.want) || len(p.Platform) != 0 || p.ReadsContent || p.GroupsOmitted {
+			t.Errorf("%s: Identify = %+v, %v; want only the tenant roles %v", tt.name, p, err, tt.want)
 		}
 	}
 }
 
-// TestEmail: an address counts only if the issuer vouches for it, and never breaks
-// a line.
-func TestEmail(t *testing.T) {
-	p := newIDP(t, issuerURL)
-	people := newPeople(t, p)
-	for name, row := range map[string]struct {
+func TestClaimsDetermineTheRequestScope(t *testing.T) {
+	idp := newFakeIssuer(t)
+	auth := idp.newAuthenticator()
+	tests := []struct {
+		name   string
+		claims object
+		want   string // TENANT/PROJECT/ENV/ACCOUNT, or empty if the user may not send requests
+	}{
+		{"no role", nil, ""},
+		{"platform administrator", inGroups("admins"), ""},
+		{"platform auditor", inGroups("auditors"), ""},
+		{"tenant auditor", inGroups("acme-audit"), ""},
+		{"scope for a group", inGroups("acme-leads"), "acme/lab/prod/leads"},
+		{"scope for a tenant", inGroups("acme-dev"), "acme/lab/test/staff"},
+		{"scope for the tenant claim", object{"employee": true, "tenant": "globex"}, "globex/desk/sandbox/staff"},
+		{"claim names a missing tenant", object{"employee": true, "tenant": "initech"}, ""},
+		{"claim names the group's tenant", object{"groups": "acme-dev", "tenant": "acme"}, "acme/lab/test/staff"},
+		{"claim overrides the group", object{"groups": "acme-dev", "employee": true, "tenant": "globex"}, "globex/desk/sandbox/staff"},
+		{"claim names a tenant without a role", object{"groups": "acme-dev", "tenant": "globex"}, ""},
+		{"claim is not a name", object{"groups": "acme-dev", "tenant": object{"id": "acme"}}, ""},
+	}
+	for _, tt := range tests {
+		user, err := auth.IdentifyUser(t.Context(), idp.dataToken(tt.claims))
+		if tt.want == "" {
+			if errorCode(err) != bulkhead.CodeMemberNotAllowed || bulkhead.AsError(err).Status() != 403 {
+				t.Errorf("%s: IdentifyUser = %+v, %v; want status 403", tt.name, user, err)
+			}
+			continue
+		}
+		if got := fmt.Sprintf("%s/%s/%s/%s", user.Tenant, user.Project, user.Env, user.Account); err != nil || got != tt.want {
+			t.Errorf("%s: scope = %s, %v; want %s", tt.name, got, err, tt.want)
+		}
+	}
+}
+
+func TestCachedTokenFollowsTheCreationAndDeletionOfTenants(t *testing.T) {
+	idp := newFakeIssuer(t)
+	var owner string // empty while the tenants do not exist
+	cfg := newConfig(issuerURL, idp)
+	cfg.Owner = func(bulkhead.TenantID) string { return owner }
+	auth := mustNew(t, cfg)
+	adminToken, dataToken := idp.adminToken(inGroups("acme-dev")), idp.dataToken(inGroups("acme-dev"))
+
+	for _, owner = range []string{"lead@bank.example", "", "lead@bank.example"} {
+		exists := owner != ""
+		p, err := auth.Identify(t.Context(), adminToken)
+		if _, hasRole := p.Tenants["acme"]; err != nil || hasRole != exists {
+			t.Errorf("tenant exists: %t; Identify = %+v, %v", exists, p, err)
+		}
+		if _, err := auth.IdentifyUser(t.Context(), dataToken); (err == nil) != exists {
+			t.Errorf("tenant exists: %t; error on the data plane = %v", exists, err)
+		}
+	}
+}
+
+func TestOmittedGroupsAreReported(t *testing.T) {
+	idp := newFakeIssuer(t)
+	auth := idp.newAuthenticator()
+	distributed := func(claim string) object {
+		return object{"_claim_names": object{claim: "src1"}, "_claim_sources": object{"src1": object{"endpoint": "https://graph.example/u-1"}}}
+	}
+	tests := []struct {
+		name   string
+		claims object
+		want   bool
+	}{
+		{"distributed groups claim", distributed("groups"), true},
+		{"hasgroups claim", object{"hasgroups": true}, true},
+		{"another distributed claim", distributed("address"), false},
+	}
+	for _, tt := range tests {
+		p, err := auth.Identify(t.Context(), idp.adminToken(tt.claims))
+		if err != nil || p.GroupsOmitted != tt.want || len(p.Tenants) != 0 {
+			t.Errorf("%s: Identify = %+v, %v", tt.name, p, err)
+		}
+		_, err = auth.IdentifyUser(t.Context(), idp.dataToken(tt.claims))
+		if hasHint := strings.Contains(fmt.Sprint(err), access.GroupsOmittedHint); hasHint != tt.want {
+			t.Errorf("%s: error on the data plane = %v", tt.name, err)
+		}
+	}
+}
+
+func TestOnlyVerifiedAndPrintableEmailAddressesAreUsed(t *testing.T) {
+	const ann = "ann@bank.example"
+	idp := newFakeIssuer(t)
+	auth := idp.newAuthenticator()
+	tests := []struct {
+		name        string
 		claims      object
-		want, owner string
+		email       string
+		receiptName string // empty if receipts must use the user's ID
 	}{
-		"verified":          {object{}, "ann@bank.example", "ann@bank.example"},
-		"nothing said":      {object{"email_verified": nil}, "ann@bank.example", "ann@bank.example"},
-		"said in text":      {object{"email_verified": "true"}, "ann@bank.example", "ann@bank.example"},
-		"in capitals":       {object{"email": "Ann@Bank.Example"}, "ann@bank.example", "ann@bank.example"},
-		"not verified":      {object{"email_verified": false}, "", "u-1"},
-		"not, in text":      {object{"email_verified": "false"}, "", "u-1"},
-		"not, by a number":  {object{"email_verified": 1}, "", "u-1"},
-		"none":              {object{"email": nil}, "", "u-1"},
-		"list":              {object{"email": []string{"ann@bank.example"}}, "", "u-1"},
-		"no address":        {object{"email": "ann"}, "", "u-1"},
-		"two addresses":     {object{"email": "ann@bank.example,bob@bank.example"}, "", "u-1"},
-		"line break":        {object{"email": "ann@bank.example\r\nx-bulkhead-user: bob"}, "", "u-1"},
-		"space":             {object{"email": "ann @bank.example"}, "", "u-1"},
-		"looks alike":       {object{"email": "аnn@bank.example"}, "", "u-1"}, // Cyrillic
-		"strange subject":   {object{"email": nil, "sub": "u\r\n1"}, "", "user_"},
-		"subject for a log": {object{"email": nil, "sub": "ünser"}, "", "user_"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			who, err := people.Identify(t.Context(), p.Token("cli", row.claims))
-			if err != nil || who.Email != row.want {
-				t.Errorf("e-mail %q, %v", who.Email, err)
-			}
-			row.claims["groups"] = []string{"acme-dev"}
-			m, err := people.IdentifyUser(t.Context(), p.Token("api", row.claims))
-			if err != nil || !strings.HasPrefix(m.Owner, row.owner) || row.owner == "user_" && m.Owner != string(m.ID) {
-				t.Errorf("owner %q, %v", m.Owner, err)
-			}
-		})
+		{"verified", object{}, ann, ann},
+		{"verification not stated", object{"email_verified": nil}, ann, ann},
+		{"verified as a string", object{"email_verified": "true"}, ann, ann},
+		{"uppercase", object{"email": "Ann@Bank.Example"}, ann, ann},
+		{"unverified", object{"email_verified": false}, "", "u-1"},
+		{"unverified as a string", object{"email_verified": "false"}, "", "u-1"},
+		{"verified as a number", object{"email_verified": 1}, "", "u-1"},
+		{"missing", object{"email": nil}, "", "u-1"},
+		{"list", object{"email": []string{ann}}, "", "u-1"},
+		{"no domain", object{"email": "ann"}, "", "u-1"},
+		{"two addresses", object{"email": ann + ",bob@bank.example"}, "", "u-1"},
+		{"line break", object{"email": ann + "\r\nx-bulkhead-user: bob"}, "", "u-1"},
+		{"space", object{"email": "ann @bank.example"}, "", "u-1"},
+		{"Cyrillic letter", object{"email": "аnn@bank.example"}, "", "u-1"},
+		{"line break in the subject", object{"email": nil, "sub": "u\r\n1"}, "", ""},
+		{"non-ASCII subject", object{"email": nil, "sub": "ünser"}, "", ""},
 	}
-}
+	for _, tt := range tests {
+		if p, err := auth.Identify(t.Context(), idp.adminToken(tt.claims)); err != nil || p.Email != tt.email {
+			t.Errorf("%s: email = %q, %v; want %q", tt.name, p.Email, err, tt.email)
+		}
 
-// FuzzToken: nothing that is not signed gets in, and nothing stops the node.
-func FuzzToken(f *testing.F) {
-	p := newIDP(f, issuerURL)
-	people := newPeople(f, p)
-	good := p.Token("cli", object{"groups": []string{"admins"}, "exp": 99999999999})
-	f.Add(good)
-	f.Add(unsigned(f, "none", p.Claims("cli", nil)))
-	f.Add(hs256(f, "x", []byte("k"), p.Claims("cli", nil)))
-	f.Add("..")
-	f.Add(`{"payload":"e30","signatures":[]}`)
-	f.Fuzz(func(t *testing.T, token string) {
-		who, err := people.Identify(t.Context(), token)
-		if (err == nil) != (token == good) || who.IsAuthenticated() != (err == nil) {
-			t.Fatalf("%q: %+v %v", token, who, err)
+		tt.claims["groups"] = "acme-dev"
+		user, err := auth.IdentifyUser(t.Context(), idp.dataToken(tt.claims))
+		if want := cmp.Or(tt.receiptName, string(user.ID)); err != nil || user.Owner != want {
+			t.Errorf("%s: name in receipts = %q, %v; want %q", tt.name, user.Owner, err, want)
 		}
-		if err != nil && code(err) != bad && code(err) != down {
-			t.Fatal(err)
-		}
-	})
+	}
 }

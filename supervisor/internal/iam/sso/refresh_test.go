@@ -1,0 +1,286 @@
+package sso
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// startAuthenticator runs an Authenticator for idp until the test ends, and waits for its first fetch. It
+// must be called in a synctest bubble.
+func startAuthenticator(t *testing.T, idp *fakeIssuer) *Authenticator {
+	t.Helper()
+	auth := idp.newAuthenticator()
+	var wg sync.WaitGroup
+	wg.Go(func() { auth.Run(t.Context()) })
+	t.Cleanup(wg.Wait)
+	synctest.Wait()
+	return auth
+}
+
+// checkFetches checks that the key set was requested at most limit times since the last count.
+func checkFetches(t *testing.T, idp *fakeIssuer, cause string, limit int) {
+	t.Helper()
+	if n := idp.takeFetchCount(); n > limit {
+		t.Errorf("%s caused %d fetches, want at most %d", cause, n, limit)
+	}
+}
+
+// blockedTransport returns a transport that holds requests to idp until release is closed.
+func blockedTransport(idp *fakeIssuer, release <-chan struct{}) roundTripFunc {
+	return func(req *http.Request) (*http.Response, error) {
+		select {
+		case <-release:
+			return idp.RoundTrip(req)
+		case <-req.Context().Done():
+			return nil, req.Context().Err()
+		}
+	}
+}
+
+func TestKeyRotationTakesEffectWithTheFirstNewToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		auth := startAuthenticator(t, idp)
+		oldToken := idp.adminToken(nil)
+		checkToken(t, auth, "old key", oldToken, accepted)
+
+		idp.rotate(newKey(t, "EdDSA"))
+		checkToken(t, auth, "new key", idp.adminToken(nil), accepted)
+		checkToken(t, auth, "cached token of the withdrawn key", oldToken, invalid)
+	})
+}
+
+func TestKeyCanBeReplacedUnderTheSameID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		auth := startAuthenticator(t, idp)
+		oldToken := idp.adminToken(nil)
+		checkToken(t, auth, "old key", oldToken, accepted)
+
+		idp.rotate(newKey(t, "ES256").withID(idp.key.id))
+		checkToken(t, auth, "new key", idp.adminToken(nil), accepted)
+		checkToken(t, auth, "cached token of the replaced key", oldToken, invalid)
+
+		idp.takeFetchCount()
+		for i := range 100 {
+			checkToken(t, auth, "forged token", flipSignatureBit(t, idp.adminToken(object{"jti": i})), invalid)
+		}
+		checkFetches(t, idp, "forged tokens with a known key ID", 1)
+	})
+}
+
+func TestBackgroundRefreshNoticesAWithdrawnKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		auth := startAuthenticator(t, idp)
+		token := idp.adminToken(nil)
+		idp.publish(newKey(t, "ES256"))
+		time.Sleep(2 * refreshInterval)
+		checkToken(t, auth, "after another key was added", token, accepted)
+
+		idp.rotate(newKey(t, "ES256"))
+		time.Sleep(refreshInterval + time.Second)
+		checkToken(t, auth, "after the key was withdrawn", token, invalid)
+	})
+}
+
+func TestIssuerThatIsDownAtStartCauses503UntilItRecovers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		idp.setDown(true)
+		auth := startAuthenticator(t, idp)
+		for range 20 { // more than the rate limit allows
+			_, err := auth.Identify(t.Context(), idp.adminToken(nil))
+			if coded := bulkhead.AsError(err); errorCode(err) != unavailable || coded.Status() != 503 || coded.RetryAfter <= 0 {
+				t.Fatalf("error on the admin API = %v, want a retryable 503", err)
+			}
+			if _, err := auth.IdentifyUser(t.Context(), idp.dataToken(nil)); errorCode(err) != unavailable {
+				t.Fatalf("error on the data plane = %v, want code %s", err, unavailable)
+			}
+		}
+		checkToken(t, auth, "unsigned token", unsignedToken(t, "none", idp.claims(adminAudience, nil)), invalid)
+
+		idp.setDown(false)
+		time.Sleep(maxRetryDelay)
+		checkToken(t, auth, "after the recovery", idp.adminToken(nil), accepted)
+	})
+}
+
+func TestKnownKeysKeepWorkingWhileTheIssuerIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		auth := startAuthenticator(t, idp)
+		cached := idp.adminToken(nil)
+		checkToken(t, auth, "before the outage", cached, accepted)
+
+		idp.setDown(true)
+		time.Sleep(3 * refreshInterval)
+		checkToken(t, auth, "cached token", cached, accepted)
+		checkToken(t, auth, "new token of a known key", idp.adminToken(nil), accepted)
+		checkToken(t, auth, "unknown key", newKey(t, "ES256").sign(t, nil, idp.claims(adminAudience, nil)), unavailable)
+		checkToken(t, auth, "wrong signature of a known key", flipSignatureBit(t, idp.adminToken(nil)), invalid)
+
+		time.Sleep(time.Hour)
+		checkToken(t, auth, "expired token", cached, invalid)
+	})
+}
+
+func TestUnknownKeysCauseOnlyALimitedRateOfFetches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		auth := startAuthenticator(t, idp)
+		attackerKey := newKey(t, "ES256")
+		sendForged := func(keyNumber int) bulkhead.Code {
+			token := attackerKey.withID(fmt.Sprint("k", keyNumber)).sign(t, nil, idp.claims(adminAudience, nil))
+			_, err := auth.Identify(t.Context(), token)
+			return errorCode(err)
+		}
+
+		idp.takeFetchCount()
+		for range 100 {
+			if got := sendForged(-1); got != invalid {
+				t.Fatalf("repeated unknown key: code %q", got)
+			}
+		}
+		checkFetches(t, idp, "one repeated unknown key", 1)
+
+		results := map[bulkhead.Code]int{}
+		for i := range 100 {
+			results[sendForged(i)]++
+			checkToken(t, auth, "known key during the flood", idp.adminToken(object{"jti": i}), accepted)
+		}
+		checkFetches(t, idp, "100 unknown keys", onDemandFetchBurst)
+		if results[invalid] == 0 || results[invalid]+results[unavailable] != 100 {
+			t.Errorf("results of the forged tokens = %v", results)
+		}
+
+		// A real new key must not be reported as invalid merely because the limit is exhausted.
+		idp.rotate(newKey(t, "ES256"))
+		checkToken(t, auth, "new key while fetches are limited", idp.adminToken(nil), unavailable)
+		time.Sleep(onDemandFetchInterval)
+		checkToken(t, auth, "new key after the interval", idp.adminToken(nil), accepted)
+
+		idp.takeFetchCount()
+		for i := range 600 {
+			sendForged(1000 + i)
+			time.Sleep(100 * time.Millisecond)
+		}
+		checkFetches(t, idp, "a minute of unknown keys", 7)
+	})
+}
+
+func TestConcurrentRequestsShareOneFetchEvenIfSomeAreCanceled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		release := make(chan struct{})
+		auth := mustNew(t, newConfig(issuerURL, blockedTransport(idp, release)))
+		cancelable, cancel := context.WithCancel(t.Context())
+
+		var wg sync.WaitGroup
+		for i := range 50 {
+			token := idp.adminToken(object{"jti": i})
+			ctx := t.Context()
+			if i%2 == 0 {
+				ctx = cancelable
+			}
+			wg.Go(func() {
+				_, err := auth.Identify(ctx, token)
+				wasCanceled := ctx.Err() != nil && errors.Is(err, context.Canceled)
+				if err != nil && !wasCanceled {
+					t.Errorf("request %d: %v", i, err)
+				}
+			})
+			synctest.Wait() // The first request, which is canceled later, thus starts the fetch.
+		}
+
+		cancel()
+		synctest.Wait()
+		close(release)
+		wg.Wait()
+		checkFetches(t, idp, "50 concurrent requests", 1)
+	})
+}
+
+func TestFetchFromAHangingIssuerTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		auth := mustNew(t, newConfig(issuerURL, blockedTransport(idp, nil)))
+		start := time.Now()
+		checkToken(t, auth, "hanging issuer", idp.adminToken(nil), unavailable)
+		if elapsed := time.Since(start); elapsed != fetchTimeout {
+			t.Errorf("the request took %s, want %s", elapsed, fetchTimeout)
+		}
+	})
+}
+
+func TestCachedTokenExpiresOnTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		auth := startAuthenticator(t, idp)
+		token := idp.adminToken(object{"exp": time.Now().Unix()})
+		checkToken(t, auth, "at exp", token, accepted)
+		time.Sleep(maxClockSkew - time.Second)
+		checkToken(t, auth, "just within the clock skew", token, accepted)
+		time.Sleep(time.Second)
+		checkToken(t, auth, "after the clock skew", token, invalid)
+	})
+}
+
+func TestIssuersAreIndependent(t *testing.T) {
+	a, b := newFakeIssuer(t), newFakeIssuer(t)
+	a.url = "https://a.example"
+	b.url = "https://b.example"
+	byHost := map[string]*fakeIssuer{"a.example": a, "b.example": b}
+	cfg := newConfig(a.url, roundTripFunc(func(req *http.Request) (*http.Response, error) { return byHost[req.URL.Host].RoundTrip(req) }))
+	cfg.Issuers = append(cfg.Issuers, issuerConfig(b.url))
+	auth := mustNew(t, cfg)
+
+	if principal, err := auth.Identify(t.Context(), a.adminToken(nil)); err != nil || principal.Issuer != a.url {
+		t.Fatalf("Identify = %+v, %v; want a principal of %s", principal, err, a.url)
+	}
+	userOfA, err := auth.IdentifyUser(t.Context(), a.dataToken(inGroups("acme-dev")))
+	requireNoError(t, err)
+	userOfB, err := auth.IdentifyUser(t.Context(), b.dataToken(inGroups("acme-dev")))
+	requireNoError(t, err)
+	if userOfA.ID == userOfB.ID {
+		t.Errorf("the same subject has the ID %s at both issuers", userOfA.ID)
+	}
+
+	checkToken(t, auth, "claims of a with the key of b", b.key.sign(t, nil, a.claims(adminAudience, nil)), invalid)
+	a.setDown(true)
+	checkToken(t, auth, "token of b while a is down", b.adminToken(nil), accepted)
+}
+
+func TestAgeOfKeysIsExported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idp := newFakeIssuer(t)
+		registry := prometheus.NewRegistry()
+		cfg := newConfig(issuerURL, idp)
+		cfg.Metrics = registry
+		auth := mustNew(t, cfg)
+		checkAge := func(want float64) {
+			t.Helper()
+			families, err := registry.Gather()
+			if err != nil || len(families) != 1 || families[0].GetName() != "bulkhead_sso_keys_age_seconds" {
+				t.Fatalf("Gather = %v, %v", families, err)
+			}
+			if got := families[0].GetMetric()[0].GetGauge().GetValue(); got != want {
+				t.Errorf("age = %v, want %v", got, want)
+			}
+		}
+
+		checkAge(-1)
+		checkToken(t, auth, "first token", idp.adminToken(nil), accepted)
+		time.Sleep(time.Minute)
+		checkAge(60)
+	})
+}
