@@ -2,7 +2,9 @@ package cli_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -35,7 +37,9 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	defer store.Close()
 	var ring *shares.Ring
 	f := admintest.Start(t, nil, nil, func(cfg *admin.Config) {
-		exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: unwatchedCluster{cfg.State.Cluster}})
+		exchange, err := shares.NewExchange(shares.Config{
+			Node: "n1", Store: store, Cluster: unwatchedCluster{cfg.State.Cluster}, Peers: noPeers{},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -103,4 +107,11 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 			t.Error("the audit log contains a share")
 		}
 	}
+}
+
+// noPeers implements shares.Peers for a cluster without other members.
+type noPeers struct{}
+
+func (noPeers) Call(context.Context, string, string, any, any) error {
+	return errors.New("no other member")
 }

@@ -186,7 +186,7 @@ func TestTenantDeleteWaitsForExport(t *testing.T) {
 	}
 	recipient, file := id.Recipient().String(), filepath.Join(t.TempDir(), "acme.age")
 	if out := s.ok("tenant", "delete", "acme", "--reason", "x", "--yes", "--recipient",
-		recipient); !strings.Contains(out, "has not been taken") {
+		recipient); !strings.Contains(out, "has not been downloaded") {
 		t.Errorf("the erasure does not wait for the export:\n%s", out)
 	}
 	s.fails(cli.ExitFailure, "recipient", "tenant", "export", "acme", "--recipient", "age1bad", "-f", file)

@@ -152,7 +152,7 @@ func (n *Node) resealSecrets(ctx context.Context, view *state.View) ([]command.R
 		if holder, ok := object.Spec.(manifest.CredentialHolder); ok && holder.Secret() != nil {
 			sealed := holder.Secret().Sealed
 			resealed, err := n.box.Reseal(seal.CredentialContext(object.Tenant, object.SecretName()), sealed)
-			add(object.Ref.String(), sealed, resealed, err)
+			add(object.String(), sealed, resealed, err)
 		}
 	}
 	return secrets, firstErr

@@ -74,7 +74,7 @@ func changedSince(current, saved *state.View) []string {
 			_, savedMeta, _ := saved.Object(object.Ref)
 			_, currentMeta, _ := current.Object(object.Ref)
 			if savedMeta != currentMeta {
-				names = append(names, object.Ref.String())
+				names = append(names, object.String())
 			}
 		}
 		for _, id := range view.Tenants() {

@@ -1,10 +1,10 @@
 // Package apikey generates, parses and hashes API keys. A key has the form
 //
-//	bh_ + 43 characters (32 random bytes in base 62) + 6 characters (CRC-32 of all before)
+//	bh_ + 43 characters (32 random bytes in base 62) + 6 characters (CRC-32 of the preceding text)
 //
-// Prefix and checksum let secret scanners find leaked keys with few false alarms, and
-// let the gateway reject malformed keys without a look-up. They do not protect the key:
-// its 256 random bits do. That is why a plain SHA-256 is enough for storage.
+// The prefix and the checksum let secret scanners find leaked keys with few false positives, and let
+// the gateway reject malformed keys without a lookup. The key's security comes only from its 256
+// random bits, which is also why a plain SHA-256 hash is sufficient for storage.
 //
 // This package never logs or stores a key.
 package apikey
@@ -21,12 +21,12 @@ import (
 const Prefix = "bh_"
 
 const (
-	secretLen = 32 // random bytes
-	bodyLen   = 43 // 62^43 > 2^256
-	sumLen    = 6  // 62^6 > 2^32
+	secretLen   = 32 // random bytes
+	bodyLen     = 43 // base-62 digits of the random bytes; 62^43 > 2^256
+	checksumLen = 6  // base-62 digits of the checksum; 62^6 > 2^32
 
 	// Len is the length of a key in bytes.
-	Len = len(Prefix) + bodyLen + sumLen
+	Len = len(Prefix) + bodyLen + checksumLen
 
 	alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 )
@@ -38,11 +38,11 @@ var ErrMalformed = errors.New("not an API key of this gateway")
 // shown once and never stored.
 func NewKey() (secret string, hash [32]byte) {
 	var random [secretLen]byte
-	rand.Read(random[:]) // never fails: it ends the process instead
+	rand.Read(random[:]) // never returns an error
 	b := make([]byte, Len)
 	copy(b, Prefix)
-	encode(b[len(Prefix):len(Prefix)+bodyLen], new(big.Int).SetBytes(random[:]))
-	encode(b[Len-sumLen:], new(big.Int).SetUint64(uint64(crc32.ChecksumIEEE(b[:Len-sumLen]))))
+	encodeBase62(b[len(Prefix):len(Prefix)+bodyLen], new(big.Int).SetBytes(random[:]))
+	encodeBase62(b[Len-checksumLen:], new(big.Int).SetUint64(uint64(crc32.ChecksumIEEE(b[:Len-checksumLen]))))
 	return string(b), HashKey(b)
 }
 
@@ -57,12 +57,12 @@ func ParseKey(key []byte) error {
 		return ErrMalformed
 	}
 	for _, c := range key[len(Prefix):] {
-		if !alphanumeric(c) {
+		if !isAlphanumeric(c) {
 			return ErrMalformed
 		}
 	}
-	sum := crc32.ChecksumIEEE(key[:Len-sumLen])
-	for i := Len - 1; i >= Len-sumLen; i-- {
+	sum := crc32.ChecksumIEEE(key[:Len-checksumLen])
+	for i := Len - 1; i >= Len-checksumLen; i-- {
 		if key[i] != alphabet[sum%62] {
 			return ErrMalformed
 		}
@@ -71,8 +71,8 @@ func ParseKey(key []byte) error {
 	return nil
 }
 
-// Display returns the public part of a key, with which people recognize it: the prefix
-// and the last four characters, which belong to the checksum.
+// Display returns an abbreviation of a key that is safe to show: the prefix and the last four
+// characters, which are part of the checksum.
 func Display(secret string) string {
 	if len(secret) != Len {
 		return Prefix + "..."
@@ -80,8 +80,8 @@ func Display(secret string) string {
 	return Prefix + "..." + secret[Len-4:]
 }
 
-// encode writes v in base 62, big endian, filling dst.
-func encode(dst []byte, v *big.Int) {
+// encodeBase62 fills dst with the base-62 digits of v, most significant first. It overwrites v.
+func encodeBase62(dst []byte, v *big.Int) {
 	base, digit := big.NewInt(int64(len(alphabet))), new(big.Int)
 	for i := len(dst) - 1; i >= 0; i-- {
 		v.QuoRem(v, base, digit)
@@ -89,6 +89,6 @@ func encode(dst []byte, v *big.Int) {
 	}
 }
 
-func alphanumeric(c byte) bool {
-	return c >= '0' && c <= '9' || c >= 'A' && c <= 'Z' || c >= 'a' && c <= 'z'
+func isAlphanumeric(c byte) bool {
+	return ('0' <= c && c <= '9') || ('A' <= c && c <= 'Z') || ('a' <= c && c <= 'z')
 }

@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-func TestNewKeyParses(t *testing.T) {
+func TestNewKeysAreUniqueAndWellFormed(t *testing.T) {
 	form := regexp.MustCompile(`^bh_[0-9A-Za-z]{49}$`)
 	seen := map[string]bool{}
 	for range 200 {
 		secret, hash := NewKey()
 		if !form.MatchString(secret) {
-			t.Fatalf("key %q has not the documented form", secret)
+			t.Fatalf("key %q does not have the documented form", secret)
 		}
 		if err := ParseKey([]byte(secret)); err != nil {
 			t.Fatalf("ParseKey(%q) = %v", secret, err)
@@ -24,14 +24,14 @@ func TestNewKeyParses(t *testing.T) {
 			t.Fatalf("hash of %q is not its SHA-256", secret)
 		}
 		if seen[secret] {
-			t.Fatalf("key %q came twice", secret)
+			t.Fatalf("key %q was generated twice", secret)
 		}
 		seen[secret] = true
 	}
 }
 
-// The golden key pins the form: keys that exist must stay keys.
-func TestGoldenKey(t *testing.T) {
+// Existing keys must remain valid, so the format must not change.
+func TestKnownKeyStillParses(t *testing.T) {
 	const golden = "bh_0000000000000000000000000000000000000000001" + "1NET42"
 	err := ParseKey([]byte(golden))
 	if err != nil {
@@ -39,7 +39,7 @@ func TestGoldenKey(t *testing.T) {
 	}
 }
 
-func TestParseKeyRefuses(t *testing.T) {
+func TestParseKeyRejectsMalformedKeys(t *testing.T) {
 	secret, _ := NewKey()
 	flip := func(i int) string {
 		b := []byte(secret)
@@ -58,14 +58,14 @@ func TestParseKeyRefuses(t *testing.T) {
 		"other prefix":     "sk_" + secret[3:],
 		"upper prefix":     "BH_" + secret[3:],
 		"first char":       flip(3),
-		"last body char":   flip(Len - sumLen - 1),
+		"last body char":   flip(Len - checksumLen - 1),
 		"checksum":         flip(Len - 1),
 		"not alphanumeric": secret[:10] + "-" + secret[11:],
 		"NUL":              secret[:10] + "\x00" + secret[11:],
 		"high bit":         secret[:10] + "\xe9" + secret[11:],
 	} {
 		if err := ParseKey([]byte(key)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s: ParseKey(%q) = %v, want ErrForm", name, key, err)
+			t.Errorf("%s: ParseKey(%q) = %v, want ErrMalformed", name, key, err)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func TestParseKeyRefuses(t *testing.T) {
 func TestDisplayHidesTheSecret(t *testing.T) {
 	secret, _ := NewKey()
 	d := Display(secret)
-	if strings.Contains(d, secret[3 : Len-sumLen][:4]) || len(d) != len(Prefix)+3+4 {
+	if strings.Contains(d, secret[3 : Len-checksumLen][:4]) || len(d) != len(Prefix)+3+4 {
 		t.Errorf("Display shows %q of %q", d, secret)
 	}
 	if got := Display("short"); got != "bh_..." {
@@ -81,7 +81,7 @@ func TestDisplayHidesTheSecret(t *testing.T) {
 	}
 }
 
-func TestCheckingDoesNotAllocate(t *testing.T) {
+func TestParseAndHashDoNotAllocate(t *testing.T) {
 	secret, _ := NewKey()
 	key := []byte(secret)
 	var hash [32]byte

@@ -17,53 +17,52 @@ import (
 const LinkPrefix = "bhl_"
 
 const (
-	linkIDLen = 20 // lower-case hex characters
+	linkIDLen = 20 // lowercase hex digits of the key ID
 
 	// LinkLen is the length of a link token in bytes.
-	LinkLen = len(LinkPrefix) + linkIDLen + bodyLen + sumLen
+	LinkLen = len(LinkPrefix) + linkIDLen + bodyLen + checksumLen
 
-	keyIDPrefix = "key_"
-	linkInfo    = "bulkhead/wrapped-key/1"
+	keyIDPrefix    = "key_"
+	linkKDFContext = "bulkhead/wrapped-key/1" // HKDF context for the link's encryption key
 )
 
 // ErrLink is returned for a string that is not a link token, and for a key that was
 // sealed with another token.
 var ErrLink = errors.New("not a link token of this gateway")
 
-// Link hands an API key over to one reader. Its token has the form
+// Link is a one-time link that delivers a new API key to one recipient. Its token has the form
 //
-//	bhl_ + 20 characters (the key's id) + 43 characters (32 random bytes in base 62) + 6 characters (CRC-32 of all before)
+//	bhl_ + 20 characters (key ID) + 43 characters (32 random bytes in base 62) + 6 characters (CRC-32)
 //
-// The token is a secret until it is used: whoever has it can read the key. The stored
-// values, Hash and the result of Seal, are useless without it.
+// Anyone who has the token can read the key until the link is used. The server stores only Hash and
+// the result of Seal, which are useless without the token.
 type Link struct {
 	id     string
 	secret [secretLen]byte
 }
 
-// NewLink returns a new link to a key. keyID must be key_ and 20 lower-case hex
-// characters.
+// NewLink returns a new link for an API key. keyID must be "key_" and 20 lowercase hex digits.
 func NewLink(keyID string) (Link, error) {
 	id, ok := strings.CutPrefix(keyID, keyIDPrefix)
-	if !ok || !linkID(id) {
-		return Link{}, fmt.Errorf("link of key %q: the id has another form", keyID)
+	if !ok || !isValidLinkID(id) {
+		return Link{}, fmt.Errorf("create a link for key %q: malformed key ID", keyID)
 	}
 	l := Link{id: id}
-	rand.Read(l.secret[:]) // never fails: it ends the process instead
+	rand.Read(l.secret[:]) // never returns an error
 	return l, nil
 }
 
 // ParseLink parses a token. It does not check whether the link still works.
 func ParseLink(token string) (Link, error) {
-	id, body := len(LinkPrefix), len(LinkPrefix)+linkIDLen
-	if len(token) != LinkLen || token[:id] != LinkPrefix || !linkID(token[id:body]) {
+	idStart, secretStart := len(LinkPrefix), len(LinkPrefix)+linkIDLen
+	if len(token) != LinkLen || token[:idStart] != LinkPrefix || !isValidLinkID(token[idStart:secretStart]) {
 		return Link{}, ErrLink
 	}
-	secret, ok := decode(token[body : LinkLen-sumLen])
+	secret, ok := decodeBase62(token[secretStart : LinkLen-checksumLen])
 	if !ok || secret.BitLen() > 8*secretLen {
 		return Link{}, ErrLink
 	}
-	l := Link{id: token[id:body]}
+	l := Link{id: token[idStart:secretStart]}
 	secret.FillBytes(l.secret[:])
 	if l.Token() != token {
 		return Link{}, ErrLink
@@ -75,15 +74,15 @@ func ParseLink(token string) (Link, error) {
 func (l Link) Token() string {
 	b := make([]byte, LinkLen)
 	copy(b, LinkPrefix+l.id)
-	encode(b[len(LinkPrefix)+linkIDLen:LinkLen-sumLen], new(big.Int).SetBytes(l.secret[:]))
-	encode(b[LinkLen-sumLen:], new(big.Int).SetUint64(uint64(crc32.ChecksumIEEE(b[:LinkLen-sumLen]))))
+	encodeBase62(b[len(LinkPrefix)+linkIDLen:LinkLen-checksumLen], new(big.Int).SetBytes(l.secret[:]))
+	encodeBase62(b[LinkLen-checksumLen:], new(big.Int).SetUint64(uint64(crc32.ChecksumIEEE(b[:LinkLen-checksumLen]))))
 	return string(b)
 }
 
-// ID returns the id under which the link is stored.
+// ID returns the ID under which the link is stored.
 func (l Link) ID() string { return "wrap_" + l.id }
 
-// KeyID returns the id of the key.
+// KeyID returns the ID of the API key that the link delivers.
 func (l Link) KeyID() string { return keyIDPrefix + l.id }
 
 // Hash returns the SHA-256 of the link's secret, with which the server checks a token.
@@ -92,7 +91,7 @@ func (l Link) Hash() []byte {
 	return sum[:]
 }
 
-// String returns the link's prefix and id without the secret.
+// String returns the link's prefix and ID without the secret.
 func (l Link) String() string { return LinkPrefix + l.id + "..." }
 
 // GoString returns the same as String, so that %#v does not print the secret.
@@ -122,9 +121,9 @@ func (l Link) Open(sealed []byte) (string, error) {
 	return string(key), nil
 }
 
-// cipher returns the cipher of Seal. Its key cannot be derived from Hash.
+// cipher returns the AES-GCM cipher for Seal and Open. Its key cannot be derived from Hash.
 func (l Link) cipher() (cipher.AEAD, error) {
-	key, err := hkdf.Key(sha256.New, l.secret[:], []byte(l.id), linkInfo, 32)
+	key, err := hkdf.Key(sha256.New, l.secret[:], []byte(l.id), linkKDFContext, 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive the key of a link: %w", err)
 	}
@@ -135,12 +134,12 @@ func (l Link) cipher() (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-func linkID(s string) bool {
+func isValidLinkID(s string) bool {
 	return len(s) == linkIDLen && strings.Trim(s, "0123456789abcdef") == ""
 }
 
-// decode reads what encode wrote.
-func decode(s string) (*big.Int, bool) {
+// decodeBase62 parses a base-62 number. It returns false if s contains an invalid digit.
+func decodeBase62(s string) (*big.Int, bool) {
 	v, base := new(big.Int), big.NewInt(int64(len(alphabet)))
 	for i := range len(s) {
 		digit := strings.IndexByte(alphabet, s[i])

@@ -19,7 +19,7 @@ func newLink(t testing.TB) Link {
 	return l
 }
 
-func TestLinkHandsOver(t *testing.T) {
+func TestLinkTokenDecryptsSealedKey(t *testing.T) {
 	for range 50 {
 		l := newLink(t)
 		key, _ := NewKey()
@@ -40,8 +40,7 @@ func TestLinkHandsOver(t *testing.T) {
 	}
 }
 
-// TestNothingStoredOpens holds for everything that is not the token itself.
-func TestNothingStoredOpens(t *testing.T) {
+func TestStoredLinkDataDoesNotRevealKey(t *testing.T) {
 	l, other := newLink(t), newLink(t)
 	key, _ := NewKey()
 	sealed, err := l.Seal(key)
@@ -49,10 +48,10 @@ func TestNothingStoredOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	stored := string(sealed) + string(l.Hash()) + l.ID() + l.String() + fmt.Sprintf("%v %+v %#v %s", l, l, l, l)
-	secret := l.Token()[len(LinkPrefix)+linkIDLen : LinkLen-sumLen]
+	secret := l.Token()[len(LinkPrefix)+linkIDLen : LinkLen-checksumLen]
 	for _, part := range []string{key, key[3:20], secret, string(l.secret[:])} {
 		if strings.Contains(stored, part) {
-			t.Errorf("what is stored or printed of a link holds %q", part)
+			t.Errorf("the stored or printed form of a link contains %q", part)
 		}
 	}
 	if _, err := other.Open(sealed); !errors.Is(err, ErrLink) {
@@ -72,13 +71,13 @@ func TestNothingStoredOpens(t *testing.T) {
 	}
 }
 
-func TestParseLinkRefuses(t *testing.T) {
+func TestMalformedLinkTokensAndKeyIDsAreRejected(t *testing.T) {
 	token := newLink(t).Token()
 	key, _ := NewKey()
 	for name, s := range map[string]string{
 		"empty": "", "a key": key, "short": token[1:], "long": token + "0",
 		"other prefix": "bhx_" + token[4:], "id in capitals": token[:4] + strings.Repeat("A", linkIDLen) + token[4+linkIDLen:],
-		"too large": token[:4+linkIDLen] + strings.Repeat("z", bodyLen) + token[LinkLen-sumLen:],
+		"too large": token[:4+linkIDLen] + strings.Repeat("z", bodyLen) + token[LinkLen-checksumLen:],
 		"no digit":  token[:30] + "-" + token[31:],
 	} {
 		if _, err := ParseLink(s); !errors.Is(err, ErrLink) {

@@ -10,9 +10,9 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// scanners are the expressions of the rule files, by scanner and the keyword that
-// comes first.
-func scanners(t *testing.T) map[string]map[string]*regexp.Regexp {
+// loadScannerRules returns the regular expressions in the secret-scanner configurations, by scanner
+// name and by the rule's first keyword.
+func loadScannerRules(t *testing.T) map[string]map[string]*regexp.Regexp {
 	t.Helper()
 	const folder = "../../../../configs/secret-scanning/"
 	toml, err := os.ReadFile(folder + "gitleaks.toml")
@@ -45,18 +45,16 @@ func scanners(t *testing.T) map[string]map[string]*regexp.Regexp {
 	return out
 }
 
-// TestSecretScanners holds the rule files against what the gateway hands out, in
-// surroundings in which secrets leak.
-func TestSecretScanners(t *testing.T) {
-	around := []string{"%s", "export KEY=%s\n", `{"key":"%s"}`, "Authorization: Bearer %s\r\n", "https://h/admin/v1/unwrap#%s", "key: '%s' # prod", "x(%s)"}
-	for name, rules := range scanners(t) {
+func TestSecretScannerRulesFindEveryKindOfToken(t *testing.T) {
+	contexts := []string{"%s", "export KEY=%s\n", `{"key":"%s"}`, "Authorization: Bearer %s\r\n", "https://h/admin/v1/unwrap#%s", "key: '%s' # prod", "x(%s)"}
+	for name, rules := range loadScannerRules(t) {
 		if len(rules) != 3 {
 			t.Fatalf("%s: rules %v", name, rules)
 		}
 		for range 100 {
 			key, _ := NewKey()
 			for keyword, secret := range map[string]string{"bh_": key, "bhl_": newLink(t).Token(), "bha_": "bha_" + strings.ToLower(rand.Text()+rand.Text())} {
-				for _, text := range around {
+				for _, text := range contexts {
 					m := rules[keyword].FindStringSubmatch(strings.Replace(text, "%s", secret, 1))
 					if len(m) != 2 || m[1] != secret {
 						t.Fatalf("%s: %s in %q found as %q", name, keyword, text, m)
@@ -67,10 +65,9 @@ func TestSecretScanners(t *testing.T) {
 	}
 }
 
-// TestLookAlikes shows what the checksum is for: the expressions take them, the
-// gateway's own check does not.
-func TestLookAlikes(t *testing.T) {
-	find := scanners(t)["gitleaks"]
+// A random string can match a scanner's regular expression, but it fails the checksum.
+func TestChecksumRejectsStringsThatOnlyLookLikeKeys(t *testing.T) {
+	find := loadScannerRules(t)["gitleaks"]
 	text := func(n int) string {
 		b := make([]byte, n)
 		rand.Read(b)
@@ -80,7 +77,7 @@ func TestLookAlikes(t *testing.T) {
 		return string(b)
 	}
 	for range 500 {
-		key, link := Prefix+text(bodyLen+sumLen), LinkPrefix+strings.Repeat("0a", linkIDLen/2)+text(bodyLen+sumLen)
+		key, link := Prefix+text(bodyLen+checksumLen), LinkPrefix+strings.Repeat("0a", linkIDLen/2)+text(bodyLen+checksumLen)
 		if !find["bh_"].MatchString(key) || !find["bhl_"].MatchString(link) {
 			t.Fatalf("no look-alikes: %s %s", key, link)
 		}

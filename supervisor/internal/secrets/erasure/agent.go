@@ -16,42 +16,42 @@ import (
 	"go.uber.org/zap"
 )
 
-// AgentConfig configures an Agent. All fields but Trail, Now and Log are required.
+// AgentConfig configures an Agent. All fields except Audit, Now and Log are required.
 type AgentConfig struct {
-	Node      string // this node's id
+	Node      string // ID of the local node
 	Cluster   Cluster
 	Watch     Watcher
 	Shares    Shares
 	Tenants   Tenants
 	Snapshots Snapshots
-	Audit     AuditRecorder    // nil = no audit trail
-	Now       func() time.Time // default time.Now; only distances are looked at
-	Log       *zap.Logger      // default: none
+	Audit     AuditRecorder    // nil disables audit records
+	Now       func() time.Time // defaults to time.Now; used only to measure intervals
+	Log       *zap.Logger      // nil disables logging
 }
 
-// Agent does this node's part of every erasure.
+// Agent performs this node's part of every erasure.
 type Agent struct {
 	cfg AgentConfig
 
-	// Of looking for tenants that came back; run by one goroutine.
-	searched time.Time // when last
-	rewound  uint64    // restores that the last search knew of
+	// These two fields belong to eraseRestoredTenants and are used only by the goroutine of Run.
+	lastRestoreScan time.Time // time of the last scan
+	scannedRestores uint64    // the state's number of snapshot restores at the last successful scan
 
-	later map[string]time.Time // duties that failed, and when they are tried again
-	mu    sync.Mutex           // of later
+	mu      sync.Mutex
+	retryAt map[string]time.Time // by task name: when a failed task is attempted again
 }
 
 const (
-	atOnce      = 4                // duties of different tenants
-	dutyFor     = 5 * time.Minute  // for one effect; it is about hanging
-	retryAfter  = 2 * time.Second  // a duty that failed
-	searchEvery = 60 * time.Second // for tenants that came back
+	maxConcurrentTasks  = 4               // maximum number of tenants that are processed concurrently
+	taskTimeout         = 5 * time.Minute // only guards against a task that hangs
+	taskRetryDelay      = 2 * time.Second // before a failed task is attempted again
+	restoreScanInterval = time.Minute     // between scans for erased tenants that a backup has restored
 )
 
-// NewAgent returns an Agent. It becomes active with Run.
+// NewAgent returns an Agent. Call Run to start it.
 func NewAgent(cfg AgentConfig) (*Agent, error) {
 	if cfg.Node == "" || cfg.Cluster == nil || cfg.Watch == nil || cfg.Shares == nil || cfg.Tenants == nil || cfg.Snapshots == nil {
-		return nil, errors.New("erasure: node, cluster, watch, shares, tenants and snapshots are required")
+		return nil, errors.New("erasure: Node, Cluster, Watch, Shares, Tenants and Snapshots are required")
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -59,138 +59,144 @@ func NewAgent(cfg AgentConfig) (*Agent, error) {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &Agent{cfg: cfg, later: map[string]time.Time{}}, nil
+	return &Agent{cfg: cfg, retryAt: map[string]time.Time{}}, nil
 }
 
-// Run does this node's part of all plans until ctx ends. It may be called once.
+// Run performs this node's part of all erasures until ctx is canceled. It must be called at most once.
 func (a *Agent) Run(ctx context.Context) {
-	watch(ctx, a.cfg.Watch, a.look)
+	reconcileOnChange(ctx, a.cfg.Watch, a.reconcile)
 }
 
-// look does everything that is due now. It handles several tenants concurrently, so
-// that one that hangs does not delay the others.
-func (a *Agent) look(ctx context.Context) {
+// reconcile runs all tasks that are due. It processes several tenants concurrently, so that a task that
+// hangs does not delay the others.
+func (a *Agent) reconcile(ctx context.Context) {
 	view := a.cfg.Cluster.State().View()
-	var duties sync.WaitGroup
-	places := make(chan struct{}, atOnce)
-	for _, p := range view.Erasures() {
-		if p.Step == command.StepSnapshots || !a.due(p.ID+p.Step) || !a.concerned(view, &p) {
+	var tasks sync.WaitGroup
+	slots := make(chan struct{}, maxConcurrentTasks)
+	for _, erasure := range view.Erasures() {
+		if erasure.Step == command.StepSnapshots || !a.isDue(erasure.ID+erasure.Step) || !a.hasWork(view, &erasure) {
 			continue
 		}
-		places <- struct{}{}
-		duties.Go(func() {
-			defer func() { <-places }()
-			a.try(ctx, p.ID+p.Step, &p, func(ctx context.Context) error { return a.duty(ctx, view, &p) })
+		slots <- struct{}{}
+		tasks.Go(func() {
+			defer func() { <-slots }()
+			a.runTask(ctx, erasure.ID+erasure.Step, &erasure, func(ctx context.Context) error { return a.performStep(ctx, view, &erasure) })
 		})
 	}
-	duties.Wait()
-	a.purge(ctx, view)
-	a.search(ctx, view)
+	tasks.Wait()
+	a.purgeSnapshots(ctx, view)
+	a.eraseRestoredTenants(ctx, view)
 }
 
-// try runs a duty with a timeout. If the duty fails, it is due again after retryAfter.
-func (a *Agent) try(ctx context.Context, name string, p *command.Erasure, duty func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(ctx, dutyFor)
+// runTask runs a task with a timeout. If the task fails, it becomes due again after taskRetryDelay.
+func (a *Agent) runTask(ctx context.Context, name string, erasure *command.Erasure, task func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(ctx, taskTimeout)
 	defer cancel()
-	err := duty(ctx)
+	err := task(ctx)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.later, name)
-	if err == nil || settled(err) {
+	delete(a.retryAt, name)
+	if err == nil || isStateConflict(err) {
 		return
 	}
-	a.later[name] = a.cfg.Now().Add(retryAfter)
-	a.cfg.Log.Warn("erasure: this node's part", zap.String("tenant", string(p.Tenant)), zap.String("step", p.Step), zap.Error(err))
+	a.retryAt[name] = a.cfg.Now().Add(taskRetryDelay)
+	a.cfg.Log.Warn("an erasure step failed on this node", zap.String("tenant", string(erasure.Tenant)),
+		zap.String("step", erasure.Step), zap.Error(err))
 }
 
-func (a *Agent) due(name string) bool {
+func (a *Agent) isDue(name string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return !a.cfg.Now().Before(a.later[name])
+	return !a.cfg.Now().Before(a.retryAt[name])
 }
 
-// concerned reports whether this node has something to do for a plan.
-func (a *Agent) concerned(view *state.View, p *command.Erasure) bool {
-	switch p.Step {
+// hasWork reports whether this node has a task in the erasure's current step.
+func (a *Agent) hasWork(view *state.View, erasure *command.Erasure) bool {
+	switch erasure.Step {
 	case command.StepDrain:
-		return a.owns(view, p.Tenant) && !confirmed(p, command.StepDrain, a.cfg.Node)
+		return a.ownsJournal(view, erasure.Tenant) && !isConfirmedBy(erasure, command.StepDrain, a.cfg.Node)
 	case command.StepShred:
-		return !confirmed(p, command.StepShred, a.cfg.Node)
+		return !isConfirmedBy(erasure, command.StepShred, a.cfg.Node)
 	}
-	return a.late(p)
+	return a.needsLateTombstone(erasure)
 }
 
-// late reports whether all nodes but this one have destroyed the share, because this
-// node joined or got a new disk later. It then needs the tombstone, so that no backup
-// brings the share back.
-func (a *Agent) late(p *command.Erasure) bool {
-	return order(p.Step) > order(command.StepShred) && len(p.ShareID) > 0 && !destroyed(a.cfg.Shares, p.Tenant, p.ShareID)
+// needsLateTombstone reports whether the erasure has passed StepShred although this node has no tombstone
+// for the share, because it joined or got a new disk later. The tombstone prevents a backup from
+// restoring the share to this node.
+func (a *Agent) needsLateTombstone(erasure *command.Erasure) bool {
+	return stepIndex(erasure.Step) > stepIndex(command.StepShred) && len(erasure.ShareID) > 0 &&
+		!hasTombstone(a.cfg.Shares, erasure.Tenant, erasure.ShareID)
 }
 
-// owns reports whether this node books the tenant's receipts. It does so once it has
-// begun its epoch, when it has taken over the journal.
-func (a *Agent) owns(view *state.View, id bulkhead.TenantID) bool {
+// ownsJournal reports whether this node commits the tenant's receipts to the ledger. That is the case once
+// the tenant is assigned to it and it has taken over the journal by beginning an epoch.
+func (a *Agent) ownsJournal(view *state.View, id bulkhead.TenantID) bool {
 	t, ok := view.Tenant(id)
 	if !ok || t.Epoch == 0 {
 		return false
 	}
-	if _, clustered := view.Cluster(); !clustered {
-		return true
-	}
 	return t.Assigned == a.cfg.Node && t.Node == a.cfg.Node
 }
 
-// duty does this node's part of a plan's current step and confirms it.
-func (a *Agent) duty(ctx context.Context, view *state.View, p *command.Erasure) error {
-	switch p.Step {
+// performStep performs this node's part of the erasure's current step and confirms it.
+func (a *Agent) performStep(ctx context.Context, view *state.View, erasure *command.Erasure) error {
+	switch erasure.Step {
 	case command.StepDrain:
-		if destroyed(a.cfg.Shares, p.Tenant, shareOf(view, p)) {
-			return a.confirm(ctx, p) // a journal that came back with a disk's image: no worker can open it
+		if hasTombstone(a.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
+			return a.confirm(ctx, erasure) // the journal came back with a disk image, and no worker can decrypt it
 		}
-		if err := a.cfg.Tenants.Drain(ctx, p.Tenant); err != nil {
-			return fmt.Errorf("drain %s: %w", p.Tenant, err)
+		if err := a.cfg.Tenants.Drain(ctx, erasure.Tenant); err != nil {
+			return fmt.Errorf("drain %s: %w", erasure.Tenant, err)
 		}
-		return a.confirm(ctx, p)
+		return a.confirm(ctx, erasure)
 	case command.StepShred:
-		if err := a.shred(ctx, p, shareOf(view, p)); err != nil {
+		if err := a.shred(ctx, erasure, shareIDOf(view, erasure)); err != nil {
 			return err
 		}
-		return a.confirm(ctx, p)
+		return a.confirm(ctx, erasure)
 	}
-	if err := a.cfg.Shares.Destroy(p.Tenant, p.ShareID); err != nil {
-		return fmt.Errorf("destroy the late key share of %s: %w", p.Tenant, err)
+	if err := a.cfg.Shares.Destroy(erasure.Tenant, erasure.ShareID); err != nil {
+		return fmt.Errorf("store the tombstone for the key share of %s: %w", erasure.Tenant, err)
 	}
 	return nil
 }
 
-func (a *Agent) confirm(ctx context.Context, p *command.Erasure) error {
-	return propose(ctx, a.cfg.Cluster, &command.AdvanceErasure{Tenant: p.Tenant, ID: p.ID, Step: p.Step, Node: a.cfg.Node})
+func (a *Agent) confirm(ctx context.Context, erasure *command.Erasure) error {
+	return propose(ctx, a.cfg.Cluster, &command.AdvanceErasure{
+		Tenant: erasure.Tenant,
+		ID:     erasure.ID,
+		Step:   erasure.Step,
+		Node:   a.cfg.Node,
+	})
 }
 
-// shred destroys this node's data of a tenant. It destroys the key share first, without
-// which all other data cannot be decrypted.
-func (a *Agent) shred(ctx context.Context, p *command.Erasure, share []byte) error {
-	log := audit.TenantLog(p.Tenant)
-	e := nodeEvent(p, a.cfg.Node, ActionErased)
-	e.After = stepDetail(command.StepShred)
-	e.Op += "/shred/" + a.cfg.Node
-	e.Phase, e.Result = audit.Intent, audit.Pending
-	if err := record(ctx, a.cfg.Audit, log, e); err != nil {
+// shred destroys this node's data of a tenant, and records the intent and the outcome in the tenant's
+// audit log.
+func (a *Agent) shred(ctx context.Context, erasure *command.Erasure, share []byte) error {
+	log := audit.TenantLog(erasure.Tenant)
+	event := nodeEvent(erasure, a.cfg.Node, ActionErased)
+	event.After = stepDetail(command.StepShred)
+	event.Op += "/shred/" + a.cfg.Node
+	event.Phase, event.Result = audit.Intent, audit.Pending
+	if err := recordEvent(ctx, a.cfg.Audit, log, event); err != nil {
 		return fmt.Errorf("record the intent: %w", err)
 	}
-	e.Phase, e.Result = audit.Outcome, audit.Done
-	err := a.destroy(ctx, p.Tenant, share)
+	event.Phase, event.Result = audit.Outcome, audit.Done
+	err := a.destroyData(ctx, erasure.Tenant, share)
 	if err != nil {
-		e.Result = audit.Failed
+		event.Result = audit.Failed
 	}
-	if note := record(ctx, a.cfg.Audit, log, e); err == nil && note != nil {
-		return fmt.Errorf("record the outcome: %w", note) // then again: all of it may be repeated
+	if auditErr := recordEvent(ctx, a.cfg.Audit, log, event); err == nil && auditErr != nil {
+		return fmt.Errorf("record the outcome: %w", auditErr) // the step is repeated, which is safe
 	}
 	return err
 }
 
-func (a *Agent) destroy(ctx context.Context, tenant bulkhead.TenantID, share []byte) error {
-	if len(share) > 0 { // none: no worker ever started, nothing was ever encrypted
+// destroyData destroys the key share, which makes all of the tenant's data undecryptable, and then
+// deletes the files.
+func (a *Agent) destroyData(ctx context.Context, tenant bulkhead.TenantID, share []byte) error {
+	if len(share) > 0 { // a tenant whose worker never started has no share
 		if err := a.cfg.Shares.Destroy(tenant, share); err != nil {
 			return fmt.Errorf("destroy the key share of %s: %w", tenant, err)
 		}
@@ -201,26 +207,25 @@ func (a *Agent) destroy(ctx context.Context, tenant bulkhead.TenantID, share []b
 	return nil
 }
 
-// purge rewrites this node's log and snapshots, once for all plans that wait for it.
-// view must be older than the purge, so that everything deleted in it is gone
-// afterwards.
-func (a *Agent) purge(ctx context.Context, view *state.View) {
-	var plans []command.Erasure
-	for _, p := range view.Erasures() {
-		if p.Step == command.StepSnapshots && !confirmed(&p, p.Step, a.cfg.Node) {
-			plans = append(plans, p)
+// purgeSnapshots rewrites this node's Raft log and snapshots, once for all erasures that are waiting for
+// it. view must have been taken before the call, so that the rewrite drops all data deleted in view.
+func (a *Agent) purgeSnapshots(ctx context.Context, view *state.View) {
+	var waiting []command.Erasure
+	for _, erasure := range view.Erasures() {
+		if erasure.Step == command.StepSnapshots && !isConfirmedBy(&erasure, erasure.Step, a.cfg.Node) {
+			waiting = append(waiting, erasure)
 		}
 	}
-	if len(plans) == 0 || !a.due("purge") {
+	if len(waiting) == 0 || !a.isDue("purge") {
 		return
 	}
-	a.try(ctx, "purge", &plans[0], func(ctx context.Context) error {
+	a.runTask(ctx, "purge", &waiting[0], func(ctx context.Context) error {
 		if err := a.cfg.Snapshots.Purge(ctx); err != nil {
 			return fmt.Errorf("rewrite log and snapshots: %w", err)
 		}
 		var errs []error
-		for _, p := range plans {
-			if err := a.confirm(ctx, &p); err != nil && !settled(err) {
+		for _, erasure := range waiting {
+			if err := a.confirm(ctx, &erasure); err != nil && !isStateConflict(err) {
 				errs = append(errs, err)
 			}
 		}
@@ -228,53 +233,52 @@ func (a *Agent) purge(ctx context.Context, view *state.View) {
 	})
 }
 
-// search finds tenants that a restored backup has brought back after their erasure, and
-// erases them again. It runs after every restore, and regularly in case this node was
-// down then.
-func (a *Agent) search(ctx context.Context, view *state.View) {
-	if a.rewound == view.RestoreCount() && !a.searched.IsZero() && a.cfg.Now().Sub(a.searched) < searchEvery {
+// eraseRestoredTenants finds erased tenants that were brought back by restoring a backup, and erases them
+// again. It scans after every restore, and also periodically in case this node was down at the time.
+func (a *Agent) eraseRestoredTenants(ctx context.Context, view *state.View) {
+	if a.scannedRestores == view.RestoreCount() && !a.lastRestoreScan.IsZero() && a.cfg.Now().Sub(a.lastRestoreScan) < restoreScanInterval {
 		return
 	}
-	whole := true
+	complete := true
 	for _, id := range view.Tenants() {
 		t, ok := view.Tenant(id)
-		if !ok || !destroyed(a.cfg.Shares, id, t.ShareID) {
+		if !ok || !hasTombstone(a.cfg.Shares, id, t.ShareID) {
 			continue
 		}
-		if p, ok := view.Erasure(id); ok && running(&p) {
+		if erasure, ok := view.Erasure(id); ok && inProgress(&erasure) {
 			continue
 		}
 		if err := a.eraseAgain(ctx, id); err != nil {
-			whole = false
-			a.cfg.Log.Error("a tenant is back from a backup after its erasure", zap.String("tenant", string(id)), zap.Error(err))
+			complete = false
+			a.cfg.Log.Error("failed to erase a tenant that a backup has restored", zap.String("tenant", string(id)), zap.Error(err))
 		}
 	}
-	a.searched = a.cfg.Now()
-	if whole {
-		a.rewound = view.RestoreCount()
+	a.lastRestoreScan = a.cfg.Now()
+	if complete {
+		a.scannedRestores = view.RestoreCount()
 	}
 }
 
 func (a *Agent) eraseAgain(ctx context.Context, id bulkhead.TenantID) error {
-	p := command.Erasure{ID: NewID(), Tenant: id, Reason: restoredReason}
-	e := nodeEvent(&p, a.cfg.Node, ActionRestored)
-	e.Phase, e.Result = audit.Single, audit.Done
+	erasure := command.Erasure{ID: NewID(), Tenant: id, Reason: restoredReason}
+	event := nodeEvent(&erasure, a.cfg.Node, ActionRestored)
+	event.Phase, event.Result = audit.Single, audit.Done
 	for _, log := range []string{audit.TenantLog(id), audit.Platform} {
-		if err := record(ctx, a.cfg.Audit, log, e); err != nil {
-			return fmt.Errorf("record that %s is back: %w", id, err)
+		if err := recordEvent(ctx, a.cfg.Audit, log, event); err != nil {
+			return fmt.Errorf("record that %s was restored: %w", id, err)
 		}
 	}
-	return propose(ctx, a.cfg.Cluster, &command.BeginErasure{ID: p.ID, Tenant: id, Reason: p.Reason, By: "node/" + a.cfg.Node})
+	return propose(ctx, a.cfg.Cluster, &command.BeginErasure{ID: erasure.ID, Tenant: id, Reason: erasure.Reason, By: "node/" + a.cfg.Node})
 }
 
-// NewID returns a new random id for an erasure.
+// NewID returns a new random ID for an erasure.
 func NewID() string { return "era_" + strings.ToLower(rand.Text()) }
 
-// shareOf returns the id of the key share that a plan destroys. Before StepShred the
-// tenant may still get its first share.
-func shareOf(view *state.View, p *command.Erasure) []byte {
-	if t, ok := view.Tenant(p.Tenant); ok && len(t.ShareID) > 0 && order(p.Step) <= order(command.StepShred) {
+// shareIDOf returns the ID of the key share that an erasure destroys. Until StepShred it uses the tenant's
+// record, because the tenant may get its first share after the erasure has begun.
+func shareIDOf(view *state.View, erasure *command.Erasure) []byte {
+	if t, ok := view.Tenant(erasure.Tenant); ok && len(t.ShareID) > 0 && stepIndex(erasure.Step) <= stepIndex(command.StepShred) {
 		return t.ShareID
 	}
-	return p.ShareID
+	return erasure.ShareID
 }

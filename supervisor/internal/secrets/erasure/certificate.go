@@ -16,29 +16,30 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// Certificate states what data of a tenant was destroyed, when and by which nodes, and
-// what was not. Times are those of the replicated state. Hashes are SHA-256 in hex.
+// Certificate states which data of a tenant was destroyed, when and by which nodes, and which data is not
+// covered. Times come from the replicated state's clock. Hashes are hex-encoded SHA-256.
 type Certificate struct {
-	Cluster     string             `json:"cluster"`
-	Tenant      bulkhead.TenantID  `json:"tenant"`
-	Plan        string             `json:"plan"`
-	Reason      string             `json:"reason"`
-	By          string             `json:"by"`
-	Started     time.Time          `json:"started"`
-	Certified   time.Time          `json:"certified"`
-	Steps       []CompletedStep    `json:"steps"`
-	Nodes       []NodeConfirmation `json:"nodes"`
-	Share       string             `json:"share,omitempty"`    // the destroyed key share; empty: the tenant never had one, nothing was encrypted
-	DataKey     string             `json:"data_key,omitempty"` // the wrapped data key that was forgotten
-	KeysRevoked int                `json:"keys_revoked"`
-	Export      string             `json:"export,omitempty"` // the archive that the owner took before
-	Usage       []Total            `json:"usage"`            // what stays on the bill
-	AuditLog    AuditHead          `json:"audit_log"`
-	Method      []string           `json:"method"`
-	NotCovered  []string           `json:"not_covered"`
+	Cluster   string             `json:"cluster"`
+	Tenant    bulkhead.TenantID  `json:"tenant"`
+	Plan      string             `json:"plan"`
+	Reason    string             `json:"reason"`
+	By        string             `json:"by"`
+	Started   time.Time          `json:"started"`
+	Certified time.Time          `json:"certified"`
+	Steps     []CompletedStep    `json:"steps"`
+	Nodes     []NodeConfirmation `json:"nodes"`
+	// hash of the destroyed key share; empty if the tenant never stored encrypted data
+	Share       string    `json:"share,omitempty"`
+	DataKey     string    `json:"data_key,omitempty"` // hash of the deleted wrapped data key
+	KeysRevoked int       `json:"keys_revoked"`
+	Export      string    `json:"export,omitempty"` // hash of the archive that was exported before the destruction
+	Usage       []Total   `json:"usage"`            // usage totals that remain in the billing records
+	AuditLog    AuditHead `json:"audit_log"`
+	Method      []string  `json:"method"`
+	NotCovered  []string  `json:"not_covered"`
 }
 
-// CompletedStep says when a step of the plan was completed.
+// CompletedStep records when a step of the erasure was completed.
 type CompletedStep struct {
 	Step string    `json:"step"`
 	At   time.Time `json:"at"`
@@ -65,49 +66,66 @@ type Total struct {
 type AuditHead struct {
 	Name string `json:"name"`
 	Size uint64 `json:"size"`
-	Root string `json:"root"` // of its RFC 6962 tree, base64
+	Root string `json:"root"` // base64-encoded root hash of the log's RFC 6962 Merkle tree
 }
 
-// method and notCovered return the texts of a certificate. They are promises to the
-// reader, so their wording must be exact.
-func method() []string {
+// methodStatements returns the certificate's description of how the data was destroyed. Auditors rely on
+// these statements, so they must be accurate.
+func methodStatements() []string {
 	return []string{
-		"Cryptographic erase in the sense of NIST SP 800-88r2: the tenant's log was encrypted from its first byte by AES-256-GCM with a data key of its own.",
-		"The data key was wrapped by the cluster key together with a key share kept outside the replicated state. Every node named above overwrote and deleted its copy of the share, deleted the tenant's files, and confirmed it.",
-		"The wrapped data key, the tenant's objects and its keys' hashes were then deleted from the replicated state, and every node rewrote its log and snapshots.",
-		"Overwriting is done through the file system; on media that remap blocks the erasure rests on the two deletions together, not on the overwriting.",
+		"Cryptographic erase as defined in NIST SP 800-88r2: the tenant's log was encrypted from its first byte " +
+			"with AES-256-GCM and a data key used only for this tenant.",
+		"The data key was wrapped with the cluster key and with a key share stored outside the replicated state. " +
+			"Every node named above overwrote and deleted its copy of the share, deleted the tenant's files, and confirmed this.",
+		"The wrapped data key, the tenant's objects and the hashes of its API keys were then deleted from the replicated state, " +
+			"and every node rewrote its log and snapshots.",
+		"Overwriting is done through the file system. On media that remap blocks, the erasure relies on the combination " +
+			"of the two deletions and not on the overwriting.",
 	}
 }
 
-func notCovered() []string {
+// notCoveredStatements returns the certificate's list of data that the erasure does not destroy.
+func notCoveredStatements() []string {
 	return []string{
 		"Copies of key shares that were escrowed outside the nodes.",
-		"Blocks of disks that held files of the tenant's own language models: the files were deleted, but were not encrypted and are not overwritten.",
-		"Exports of the tenant's data that were handed out.",
-		"Images of whole disks or machines of nodes, and disks of nodes that were removed before they confirmed.",
-		"What providers, clients and other systems outside the platform keep.",
-		"Usage totals and the audit log: they stay, as above.",
+		"Disk blocks that held files of the tenant's own language models: the files were deleted, " +
+			"but they were not encrypted and were not overwritten.",
+		"Exports of the tenant's data that were downloaded.",
+		"Disk or machine images of nodes, and disks of nodes that were removed before they confirmed.",
+		"Data retained by providers, clients and other systems outside the platform.",
+		"The usage totals and the audit log listed above, which are retained.",
 	}
 }
 
-// certificateOf returns the certificate of a plan, from the facts in the state.
-func certificateOf(view *state.View, p *command.Erasure, cluster string) (*Certificate, error) {
+// buildCertificate builds the certificate of an erasure from the replicated state.
+func buildCertificate(view *state.View, erasure *command.Erasure, cluster string) (*Certificate, error) {
 	c := &Certificate{
-		Cluster: cluster, Tenant: p.Tenant, Plan: p.ID, Reason: p.Reason, By: p.By,
-		Started: instant(p.StartedAt), Certified: view.Time(),
-		Share: hex.EncodeToString(p.ShareID), DataKey: hex.EncodeToString(p.DataKeySHA), KeysRevoked: p.KeysRevoked,
-		Export: hex.EncodeToString(p.ExportSHA256), Usage: totals(view, p.Tenant), Method: method(), NotCovered: notCovered(),
+		Cluster:     cluster,
+		Tenant:      erasure.Tenant,
+		Plan:        erasure.ID,
+		Reason:      erasure.Reason,
+		By:          erasure.By,
+		Started:     fromUnixMilli(erasure.StartedAt),
+		Certified:   view.Time(),
+		Share:       hex.EncodeToString(erasure.ShareID),
+		DataKey:     hex.EncodeToString(erasure.DataKeySHA),
+		KeysRevoked: erasure.KeysRevoked,
+		Export:      hex.EncodeToString(erasure.ExportSHA256),
+		Usage:       usageTotals(view, erasure.Tenant),
+		Method:      methodStatements(),
+		NotCovered:  notCoveredStatements(),
 	}
-	if drained := slices.ContainsFunc(p.Confirmed, func(w command.Confirmation) bool { return w.Step == command.StepDrain }); p.AcceptLoss && !drained {
-		c.NotCovered = append(c.NotCovered, "Usage that had not been booked when the tenant ended: its loss was accepted.")
+	drained := slices.ContainsFunc(erasure.Confirmed, func(w command.Confirmation) bool { return w.Step == command.StepDrain })
+	if erasure.AcceptLoss && !drained {
+		c.NotCovered = append(c.NotCovered, "Usage that had not been committed to the ledger before the erasure: its loss was accepted.")
 	}
-	for _, s := range p.Passed {
-		c.Steps = append(c.Steps, CompletedStep{s.Step, instant(s.At)})
+	for _, s := range erasure.Passed {
+		c.Steps = append(c.Steps, CompletedStep{s.Step, fromUnixMilli(s.At)})
 	}
-	for _, n := range p.Confirmed {
-		c.Nodes = append(c.Nodes, NodeConfirmation{n.Node, n.Step, instant(n.At)})
+	for _, n := range erasure.Confirmed {
+		c.Nodes = append(c.Nodes, NodeConfirmation{n.Node, n.Step, fromUnixMilli(n.At)})
 	}
-	name := audit.TenantLog(p.Tenant)
+	name := audit.TenantLog(erasure.Tenant)
 	c.AuditLog.Name = name
 	log, ok := view.AuditLog(name)
 	if !ok {
@@ -115,16 +133,16 @@ func certificateOf(view *state.View, p *command.Erasure, cluster string) (*Certi
 	}
 	root, err := log.Root()
 	if err != nil {
-		return nil, fmt.Errorf("certificate of %s: %w", p.Tenant, err)
+		return nil, fmt.Errorf("certificate of %s: %w", erasure.Tenant, err)
 	}
 	c.AuditLog.Size, c.AuditLog.Root = log.Size, base64.StdEncoding.EncodeToString(root[:])
 	return c, nil
 }
 
-func instant(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+func fromUnixMilli(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
-// totals returns a tenant's usage by currency.
-func totals(view *state.View, id bulkhead.TenantID) []Total {
+// usageTotals returns a tenant's usage by currency.
+func usageTotals(view *state.View, id bulkhead.TenantID) []Total {
 	sums := map[string]*Total{}
 	costs := map[string]bulkhead.Total{}
 	view.UsageOf(id, func(r state.UsageRow) bool {

@@ -8,18 +8,18 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-func sample() *Certificate {
+func sampleCertificate() *Certificate {
 	at := time.UnixMilli(1_700_000_000_123).UTC()
 	return &Certificate{
 		Cluster: "bank", Tenant: "acme", Plan: "era_1", Reason: "line\nbreak, \"quotes\", <b> and \u2028 and \x7f", By: "admin@bank.example",
 		Started: at, Certified: at.Add(time.Hour), Steps: []CompletedStep{{"drain", at}, {"export", at}},
 		Nodes: []NodeConfirmation{{"n1", "shred", at}, {"n2", "shred", at}}, Share: "aa", DataKey: "bb", KeysRevoked: 3,
 		Usage:    []Total{{"", 1, 0, 0, "0"}, {"USD", 12, 34, 56, "1.25"}},
-		AuditLog: AuditHead{"tenant/acme", 7, "cm9vdA=="}, Method: method(), NotCovered: notCovered(),
+		AuditLog: AuditHead{"tenant/acme", 7, "cm9vdA=="}, Method: methodStatements(), NotCovered: notCoveredStatements(),
 	}
 }
 
-func signed(t *testing.T, c *Certificate) (raw []byte, vkey string, signer note.Signer) {
+func signWithTestKey(t *testing.T, c *Certificate) (raw []byte, vkey string, signer note.Signer) {
 	t.Helper()
 	skey, vkey, err := note.GenerateKey(strings.NewReader(strings.Repeat("seed", 64)), "bank/erasure")
 	if err != nil {
@@ -34,9 +34,9 @@ func signed(t *testing.T, c *Certificate) (raw []byte, vkey string, signer note.
 	return raw, vkey, signer
 }
 
-func TestCertificateReadsBack(t *testing.T) {
-	c := sample()
-	raw, vkey, _ := signed(t, c)
+func TestSignedCertificateRoundTrips(t *testing.T) {
+	c := sampleCertificate()
+	raw, vkey, _ := signWithTestKey(t, c)
 	got, err := VerifyCertificate(raw, vkey)
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestCertificateReadsBack(t *testing.T) {
 }
 
 func TestChangedCertificateIsRefused(t *testing.T) {
-	raw, vkey, signer := signed(t, sample())
+	raw, vkey, signer := signWithTestKey(t, sampleCertificate())
 	other, otherKey, err := note.GenerateKey(nil, "bank/erasure")
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestChangedCertificateIsRefused(t *testing.T) {
 		}
 		return out
 	}
-	text := sample().Text()
+	text := sampleCertificate().Text()
 	for name, bad := range map[string][]byte{
 		"empty": nil, "no note": []byte("hello\n"), "cut": raw[:len(raw)-20],
 		"another tenant":    []byte(strings.Replace(string(raw), `"acme"`, `"apex"`, 1)),
@@ -86,12 +86,12 @@ func TestChangedCertificateIsRefused(t *testing.T) {
 		t.Errorf("another key: %v", err)
 	}
 	if _, err := VerifyCertificate(raw, "garbage"); err == nil {
-		t.Error("a verifier key that is none was accepted")
+		t.Error("accepted a malformed verifier key")
 	}
 }
 
 func FuzzVerifyCertificate(f *testing.F) {
-	f.Add(sample().Text())
+	f.Add(sampleCertificate().Text())
 	f.Add(heading + "\nstep: {}\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := parseText(text)

@@ -11,23 +11,23 @@ import (
 // heading is the first line of every certificate.
 const heading = "Bulkhead certificate of destruction v1"
 
-// Text returns the text that is signed: a heading, then one line per fact in the form
+// Text returns the canonical text that is signed: a heading, followed by one line per field in the form
 // NAME: JSON. Equal certificates have equal texts.
 func (c *Certificate) Text() string {
 	var b strings.Builder
 	b.WriteString(heading + "\n")
-	for _, f := range c.lines() {
-		raw, err := encode(f.value)
+	for _, f := range c.allFields() {
+		raw, err := encodeJSON(f.value)
 		if err != nil {
-			panic("internal error: encode " + f.name + ": " + err.Error()) // plain strings, numbers and times
+			panic("internal error: encode " + f.name + ": " + err.Error()) // strings, numbers and times always encode
 		}
 		b.WriteString(f.name + ": " + string(raw) + "\n")
 	}
 	return b.String()
 }
 
-// encode returns v as JSON on one line, without HTML escapes.
-func encode(v any) ([]byte, error) {
+// encodeJSON returns v as JSON on one line, without HTML escapes.
+func encodeJSON(v any) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
@@ -37,66 +37,67 @@ func encode(v any) ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
-// line is one fact of a certificate. value points to the field.
-type line struct {
+// textField is one line of a certificate's text. value is a pointer to the corresponding Go field.
+type textField struct {
 	name  string
 	value any
 }
 
-// head returns the facts that occur once, in their order.
-func (c *Certificate) head() []line {
-	return []line{
+// scalarFields returns the fields that occur exactly once, in the order of the text.
+func (c *Certificate) scalarFields() []textField {
+	return []textField{
 		{"cluster", &c.Cluster}, {"tenant", &c.Tenant}, {"plan", &c.Plan}, {"reason", &c.Reason}, {"by", &c.By},
 		{"started", &c.Started}, {"certified", &c.Certified}, {"share", &c.Share}, {"data-key", &c.DataKey},
 		{"keys-revoked", &c.KeysRevoked}, {"export", &c.Export}, {"audit-log", &c.AuditLog},
 	}
 }
 
-func (c *Certificate) lines() []line {
-	out := c.head()
+func (c *Certificate) allFields() []textField {
+	out := c.scalarFields()
 	for i := range c.Steps {
-		out = append(out, line{"step", &c.Steps[i]})
+		out = append(out, textField{"step", &c.Steps[i]})
 	}
 	for i := range c.Nodes {
-		out = append(out, line{"node", &c.Nodes[i]})
+		out = append(out, textField{"node", &c.Nodes[i]})
 	}
 	for i := range c.Usage {
-		out = append(out, line{"usage-kept", &c.Usage[i]})
+		out = append(out, textField{"usage-kept", &c.Usage[i]})
 	}
 	for i := range c.Method {
-		out = append(out, line{"method", &c.Method[i]})
+		out = append(out, textField{"method", &c.Method[i]})
 	}
 	for i := range c.NotCovered {
-		out = append(out, line{"not-covered", &c.NotCovered[i]})
+		out = append(out, textField{"not-covered", &c.NotCovered[i]})
 	}
 	return out
 }
 
-// parseText is the inverse of Text. It fails if text is not exactly what Text would
-// return, so that people and programs read the same.
+// parseText is the inverse of Text. It rejects any text that differs from the output of Text, so that
+// human readers and programs cannot interpret a certificate differently.
 func parseText(text string) (*Certificate, error) {
 	rest, ok := strings.CutPrefix(text, heading+"\n")
 	if !ok {
-		return nil, errors.New("it is no certificate of destruction of a form that this build knows")
+		return nil, errors.New("not a certificate of destruction in a supported format")
 	}
 	c := &Certificate{Usage: []Total{}}
-	once := map[string]any{}
-	for _, f := range c.head() {
-		once[f.name] = f.value
+	scalars := map[string]any{}
+	for _, f := range c.scalarFields() {
+		scalars[f.name] = f.value
 	}
 	for _, l := range strings.Split(strings.TrimSuffix(rest, "\n"), "\n") {
 		name, value, ok := strings.Cut(l, ": ")
 		if !ok {
-			return nil, fmt.Errorf("line %.80q is no fact", l)
+			return nil, fmt.Errorf("malformed line %.80q", l)
 		}
-		into := once[name]
-		if into == nil {
-			if into = c.grow(name); into == nil {
-				return nil, fmt.Errorf("fact %.80q is unknown to this build", name)
-			}
+		target := scalars[name]
+		if target == nil {
+			target = c.appendElement(name)
 		}
-		if err := json.Unmarshal([]byte(value), into); err != nil {
-			return nil, fmt.Errorf("fact %s: %w", name, err)
+		if target == nil {
+			return nil, fmt.Errorf("unknown field %.80q", name)
+		}
+		if err := json.Unmarshal([]byte(value), target); err != nil {
+			return nil, fmt.Errorf("field %s: %w", name, err)
 		}
 	}
 	if c.Text() != text {
@@ -105,25 +106,25 @@ func parseText(text string) (*Certificate, error) {
 	return c, nil
 }
 
-// grow appends an element to the named list and returns a pointer to it, nil if there
-// is no such list.
-func (c *Certificate) grow(name string) any {
+// appendElement appends a zero element to the named list and returns a pointer to it. It returns nil if
+// there is no such list.
+func (c *Certificate) appendElement(name string) any {
 	switch name {
 	case "step":
-		return last(&c.Steps)
+		return appendZero(&c.Steps)
 	case "node":
-		return last(&c.Nodes)
+		return appendZero(&c.Nodes)
 	case "usage-kept":
-		return last(&c.Usage)
+		return appendZero(&c.Usage)
 	case "method":
-		return last(&c.Method)
+		return appendZero(&c.Method)
 	case "not-covered":
-		return last(&c.NotCovered)
+		return appendZero(&c.NotCovered)
 	}
 	return nil
 }
 
-func last[T any](list *[]T) *T {
+func appendZero[T any](list *[]T) *T {
 	var zero T
 	*list = append(*list, zero)
 	return &(*list)[len(*list)-1]

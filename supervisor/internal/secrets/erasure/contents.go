@@ -31,7 +31,7 @@ func writeObjects(w io.Writer, view *state.View, id bulkhead.TenantID) error {
 	}
 	for i := range objects {
 		if s, ok := objects[i].Spec.(manifest.CredentialHolder); ok {
-			objects[i].Spec = s.WithSecret(nil) // even sealed it is of no use outside
+			objects[i].Spec = s.WithSecret(nil) // a sealed credential is useless outside this cluster
 		}
 	}
 	return documents.Write(w, objects)
@@ -46,31 +46,32 @@ func writeKeys(w io.Writer, view *state.View, id bulkhead.TenantID) error {
 	})
 	for _, k := range view.Keys(id) {
 		out.Write([]string{
-			string(k.ID), k.Display, k.Project, k.Env, k.Account, k.Owner, k.Service, harmless(k.Label), strconv.FormatBool(k.Personal),
+			string(k.ID), k.Display, k.Project, k.Env, k.Account, k.Owner, k.Service, escapeFormula(k.Label),
+			strconv.FormatBool(k.Personal),
 			strings.Join(k.Models, " "), strings.Join(k.Endpoints, " "), strings.Join(k.Sources, " "), k.CreatedBy,
-			timeText(k.CreatedAt), timeText(k.ExpiresAt), timeText(k.RevokedAt),
+			formatTime(k.CreatedAt), formatTime(k.ExpiresAt), formatTime(k.RevokedAt),
 		})
 	}
 	out.Flush()
 	return out.Error()
 }
 
-// harmless returns s so that spreadsheets do not interpret it as a formula.
-func harmless(s string) string {
+// escapeFormula escapes a CSV value that a spreadsheet would interpret as a formula.
+func escapeFormula(s string) string {
 	if s != "" && strings.ContainsRune("=+-@\t\r\n", rune(s[0])) {
 		return "'" + s
 	}
 	return s
 }
 
-func timeText(ms int64) string {
+func formatTime(ms int64) string {
 	if ms == 0 {
 		return ""
 	}
-	return instant(ms).Format(time.RFC3339)
+	return fromUnixMilli(ms).Format(time.RFC3339)
 }
 
-// usageLine is a row of the ledger.
+// usageLine is a ledger row in the format of the export.
 type usageLine struct {
 	Project       string         `json:"project"`
 	Env           string         `json:"env"`
@@ -82,7 +83,7 @@ type usageLine struct {
 	Served        int64          `json:"served"`
 	Failed        int64          `json:"failed"`
 	TimedOut      int64          `json:"timed_out"`
-	Cancelled     int64          `json:"cancelled"`
+	Canceled      int64          `json:"cancelled"`
 	RefusedLimit  int64          `json:"refused_limit"`
 	RefusedPolicy int64          `json:"refused_policy"`
 	RefusedAuth   int64          `json:"refused_auth"`
@@ -97,7 +98,7 @@ type usageLine struct {
 func writeUsage(w io.Writer, usage Usage, id bulkhead.TenantID) (err error) {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false)
-	failed := usage.Rows(id, func(r *state.UsageRow) {
+	readErr := usage.Rows(id, func(r *state.UsageRow) {
 		if err == nil {
 			err = enc.Encode(usageLine{
 				r.Project, r.Env, r.Account, r.Key, r.Model, r.Day,
@@ -106,36 +107,36 @@ func writeUsage(w io.Writer, usage Usage, id bulkhead.TenantID) (err error) {
 			})
 		}
 	})
-	return errors.Join(err, failed)
+	return errors.Join(err, readErr)
 }
 
 const (
-	maxReceipt = 1 << 20 // bytes of a line with its texts: what a worker sends is not trusted
-	pageLines  = 200_000 // receipts asked for at once
+	maxReceiptSize  = 1 << 20 // limits a receipt with its logged content, in bytes, because workers are not trusted
+	defaultPageSize = 200_000 // number of receipts requested per query
 )
 
-// logPages reads a tenant's log from its worker, which alone can decrypt it. It
-// requests page after page, from the newest receipt to the oldest.
-type logPages struct {
-	client *http.Client
-	tenant bulkhead.TenantID
-	to     io.Writer
-	lines  int
-	before uint64 // sequence number of the last receipt; 0 = none yet
+// requestLogPager copies a tenant's request log, page by page from the newest receipt to the oldest. It
+// queries the tenant's worker, which is the only process that can decrypt the log.
+type requestLogPager struct {
+	client   *http.Client
+	tenant   bulkhead.TenantID
+	out      io.Writer
+	pageSize int
+	before   uint64 // sequence number of the last copied receipt, or 0 before the first
 }
 
-// write copies the whole log.
-func (p *logPages) write(ctx context.Context, w io.Writer) (err error) {
-	p.to = w
+// copyAll copies the whole log.
+func (p *requestLogPager) copyAll(ctx context.Context, w io.Writer) (err error) {
+	p.out = w
 	for more := true; more && err == nil; {
-		more, err = p.next(ctx)
+		more, err = p.copyPage(ctx)
 	}
 	return err
 }
 
-// next copies one page and reports whether there may be another.
-func (p *logPages) next(ctx context.Context) (more bool, err error) {
-	target := "http://worker/logs?content=true&limit=" + strconv.Itoa(p.lines)
+// copyPage copies one page and reports whether there may be another.
+func (p *requestLogPager) copyPage(ctx context.Context) (more bool, err error) {
+	target := "http://worker/logs?content=true&limit=" + strconv.Itoa(p.pageSize)
 	if p.before != 0 {
 		target += "&before=" + strconv.FormatUint(p.before, 10)
 	}
@@ -149,31 +150,35 @@ func (p *logPages) next(ctx context.Context) (more bool, err error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return false, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker refused the query.").WithCause(errors.New(resp.Status))
+		return false, bulkhead.NewError(bulkhead.CodeWorkerFailed,
+			"The tenant's worker refused the query.").WithCause(errors.New(resp.Status))
 	}
-	n, err := p.copy(resp.Body)
-	return n == p.lines && p.before > 1, err
+	n, err := p.copyReceipts(resp.Body)
+	return n == p.pageSize && p.before > 1, err
 }
 
-func (p *logPages) copy(r io.Reader) (n int, err error) {
+// copyReceipts copies the receipts of one response and returns their number. It verifies that they belong
+// to the tenant and are in descending order.
+func (p *requestLogPager) copyReceipts(r io.Reader) (n int, err error) {
 	in := bufio.NewScanner(r)
-	in.Buffer(make([]byte, 4<<10), maxReceipt)
+	in.Buffer(make([]byte, 4<<10), maxReceiptSize)
 	for in.Scan() {
-		var rec struct { // of receipt.Receipt
+		var rec struct { // the fields of receipt.Receipt that are checked
 			Tenant bulkhead.TenantID `json:"tenant"`
 			Seq    uint64            `json:"seq"`
 		}
 		if err := json.Unmarshal(in.Bytes(), &rec); err != nil {
 			return n, fmt.Errorf("read receipt: %w", err)
 		}
-		if rec.Tenant != p.tenant || rec.Seq == 0 || p.before != 0 && rec.Seq >= p.before {
-			return n, fmt.Errorf("worker of %s answered receipt %d of %q out of order", p.tenant, rec.Seq, rec.Tenant)
+		outOfOrder := p.before != 0 && rec.Seq >= p.before
+		if rec.Tenant != p.tenant || rec.Seq == 0 || outOfOrder {
+			return n, fmt.Errorf("the worker of %s returned the unexpected receipt %d of %q", p.tenant, rec.Seq, rec.Tenant)
 		}
 		p.before = rec.Seq
-		if _, err := p.to.Write(in.Bytes()); err != nil {
+		if _, err := p.out.Write(in.Bytes()); err != nil {
 			return n, err
 		}
-		if _, err := io.WriteString(p.to, "\n"); err != nil {
+		if _, err := io.WriteString(p.out, "\n"); err != nil {
 			return n, err
 		}
 		n++

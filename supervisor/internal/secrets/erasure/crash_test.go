@@ -7,53 +7,59 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// story is a way to run a plan from its begin to its end.
-type story struct {
+// scenario describes the cluster and the options with which an erasure is run.
+type scenario struct {
 	name  string
 	nodes int
 	begin []func(*command.BeginErasure)
-	leads func(s *sim) func(n *simNode) bool // nil = one leader, another after it died
+	leads func(s *sim) func(n *simNode) bool // chooses the leader; if nil, the leader changes only when it crashes
 }
 
 const ageKey = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 
-func stories() []story {
+func scenarios() []scenario {
 	export := func(b *command.BeginErasure) { b.Recipient = ageKey }
 	retain := func(b *command.BeginErasure) { b.NotBefore = 1_700_000_000_000 + 5*60_000 }
-	return []story{
-		{name: "alone", nodes: 1},
+	return []scenario{
+		{name: "one node", nodes: 1},
 		{name: "three nodes", nodes: 3, begin: []func(*command.BeginErasure){export, retain}},
 		{name: "leader changes every round", nodes: 3, leads: func(s *sim) func(*simNode) bool {
 			return func(n *simNode) bool { return s.nodes[int(s.now.Unix()/60)%len(s.nodes)] == n }
 		}},
-		{name: "everybody believes to lead", nodes: 3, begin: []func(*command.BeginErasure){export}, leads: func(*sim) func(*simNode) bool {
+		{name: "every node acts as leader", nodes: 3, begin: []func(*command.BeginErasure){export}, leads: func(*sim) func(*simNode) bool {
 			return func(*simNode) bool { return true }
 		}},
 	}
 }
 
-func (st *story) start(t testing.TB) *sim {
+func (st *scenario) start(t testing.TB) *sim {
 	s := newSim(t, st.nodes)
 	if st.leads != nil {
 		s.leads = st.leads(s)
 	}
-	s.begin(st.begin...)
+	s.beginErasure(st.begin...)
 	return s
 }
 
-// TestEveryFaultAtEveryPoint stops, fails or leaves in doubt each operation of
-// each story, once per kind of fault.
-func TestEveryFaultAtEveryPoint(t *testing.T) {
-	for _, st := range stories() {
+// shortStride returns the step between injected faults: every operation, or every nth under -short.
+func shortStride(n int) int {
+	if testing.Short() {
+		return n
+	}
+	return 1
+}
+
+func TestErasureCompletesDespiteAnyFaultAtAnyOperation(t *testing.T) {
+	for _, st := range scenarios() {
 		t.Run(st.name, func(t *testing.T) {
-			calm := st.start(t)
-			calm.finish(30)
-			if calm.ops < 14 {
-				t.Fatalf("a plan of %d operations: the faults below would miss most of it", calm.ops)
+			faultFree := st.start(t)
+			faultFree.finish(30)
+			if faultFree.ops < 14 {
+				t.Fatalf("the erasure took only %d operations, so the faults below would miss most of it", faultFree.ops)
 			}
 			runs := 0
-			for at := 1; at <= calm.ops; at++ {
-				for kind := crashBefore; kind < faultKinds; kind++ {
+			for at := 1; at <= faultFree.ops; at += shortStride(3) {
+				for kind := crashBefore; kind < numFaults; kind++ {
 					runs++
 					s := st.start(t)
 					s.faults[at] = kind
@@ -63,23 +69,22 @@ func TestEveryFaultAtEveryPoint(t *testing.T) {
 					}
 				}
 			}
-			t.Logf("%d operations, %d runs", calm.ops, runs)
+			t.Logf("%d operations, %d runs", faultFree.ops, runs)
 		})
 	}
 }
 
-// TestTwoCrashes puts a second crash at every point after the first.
-func TestTwoCrashes(t *testing.T) {
-	for _, st := range stories()[:2] {
+func TestErasureCompletesDespiteAnyTwoCrashes(t *testing.T) {
+	for _, st := range scenarios()[:2] {
 		t.Run(st.name, func(t *testing.T) {
-			calm := st.start(t)
-			calm.finish(30)
-			for first := 1; first <= calm.ops; first++ {
-				for second := first + 1; second <= calm.ops+3; second++ {
+			faultFree := st.start(t)
+			faultFree.finish(30)
+			for first := 1; first <= faultFree.ops; first += shortStride(3) {
+				for second := first + 1; second <= faultFree.ops+3; second += shortStride(3) {
 					s := st.start(t)
 					s.faults[first], s.faults[second] = crashAfter, crashAfter
 					if (first+second)%2 == 0 {
-						s.faults[first], s.faults[second] = delayed, crashBefore
+						s.faults[first], s.faults[second] = failAndApplyLater, crashBefore
 					}
 					s.finish(60)
 					if t.Failed() {
@@ -91,24 +96,23 @@ func TestTwoCrashes(t *testing.T) {
 	}
 }
 
-// TestHoldAtEveryPoint lets a legal hold come before each operation. Either it is
-// too late and refused, or nothing is destroyed until it is released.
-func TestHoldAtEveryPoint(t *testing.T) {
-	for _, st := range stories() {
+// The hold is placed before each operation in turn.
+func TestLegalHoldEitherPreventsAllDestructionOrIsRejected(t *testing.T) {
+	for _, st := range scenarios() {
 		t.Run(st.name, func(t *testing.T) {
-			calm := st.start(t)
-			calm.finish(30)
+			faultFree := st.start(t)
+			faultFree.finish(30)
 			var held, late int
-			for at := 1; at <= calm.ops; at++ {
+			for at := 1; at <= faultFree.ops; at++ {
 				s := st.start(t)
 				var accepted bool
-				s.before[at] = func() {
+				s.beforeOp[at] = func() {
 					_, err := s.apply(&command.SetLegalHold{Tenant: tenantName, Hold: true, Reason: "case 7", By: "legal"})
 					accepted = err == nil
 				}
 				for range 10 {
-					s.round()
-					if p := s.plan(); p.Step == command.StepExport && p.Recipient != "" {
+					s.runRound()
+					if p := s.erasure(); p.Step == command.StepExport && p.Recipient != "" {
 						s.apply(&command.AdvanceErasure{Tenant: tenantName, ID: p.ID, Step: p.Step, ExportSHA256: make([]byte, 32)})
 					}
 				}
@@ -116,15 +120,15 @@ func TestHoldAtEveryPoint(t *testing.T) {
 					late++
 				} else {
 					held++
-					if p := s.plan(); p.Step != command.StepRetain || p.Waiting != "legal hold: case 7" {
+					if p := s.erasure(); p.Step != command.StepRetain || p.Waiting != "legal hold: case 7" {
 						t.Fatalf("hold before operation %d (%s): %+v", at, s.trace[at-1], p)
 					}
 					for _, n := range s.nodes {
-						if !n.share || !n.files || n.ended {
+						if !n.share || !n.files || n.erased {
 							t.Fatalf("hold before operation %d: %s destroyed something", at, n.id)
 						}
 					}
-					s.must(&command.SetLegalHold{Tenant: tenantName, Reason: "closed", By: "legal"})
+					s.mustApply(&command.SetLegalHold{Tenant: tenantName, Reason: "closed", By: "legal"})
 				}
 				s.finish(60)
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"time"
+	"unicode/utf8"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
@@ -14,34 +15,33 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// Leadership tells whether this node leads the cluster.
+// Leadership reports whether this node is the cluster leader.
 type Leadership interface {
-	// Leading reports whether this node leads the cluster. It is always true on a
-	// standalone node. A wrong result only causes refused proposals.
+	// Leading reports whether this node is the leader. A stale result only causes rejected proposals.
 	Leading() bool
 }
 
-// DriverConfig configures a Driver. All fields but Now, Trail and Log are required.
+// DriverConfig configures a Driver. All fields except Now, Audit and Log are required.
 type DriverConfig struct {
-	Node       string // this node's id
-	Name       string // of the cluster, for the certificate
+	Node       string // ID of the local node
+	Name       string // name of the cluster, which appears in certificates
 	Cluster    Cluster
 	Watch      Watcher
 	Leadership Leadership
 	Shares     Shares
-	Signer     note.Signer      // of certificates
-	Now        func() time.Time // the clock that retention ends by; default time.Now
-	Audit      AuditRecorder    // nil = no audit trail
-	Log        *zap.Logger      // default: none
+	Signer     note.Signer      // signs certificates
+	Now        func() time.Time // clock for the retention period; defaults to time.Now
+	Audit      AuditRecorder    // nil disables audit records
+	Log        *zap.Logger      // nil disables logging
 }
 
-// Driver advances erasures while its node leads.
+// Driver advances erasures from step to step while its node is the leader.
 type Driver struct{ cfg DriverConfig }
 
-// NewDriver returns a Driver. It becomes active with Run.
+// NewDriver returns a Driver. Call Run to start it.
 func NewDriver(cfg DriverConfig) (*Driver, error) {
 	if cfg.Node == "" || cfg.Cluster == nil || cfg.Watch == nil || cfg.Leadership == nil || cfg.Shares == nil || cfg.Signer == nil {
-		return nil, errors.New("erasure: node, cluster, watch, leads, shares and signer are required")
+		return nil, errors.New("erasure: Node, Cluster, Watch, Leadership, Shares and Signer are required")
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -52,43 +52,45 @@ func NewDriver(cfg DriverConfig) (*Driver, error) {
 	return &Driver{cfg}, nil
 }
 
-// Run advances plans until ctx ends. It may be called once.
-func (d *Driver) Run(ctx context.Context) { watch(ctx, d.cfg.Watch, d.look) }
+// Run advances erasures until ctx is canceled. It must be called at most once.
+func (d *Driver) Run(ctx context.Context) { reconcileOnChange(ctx, d.cfg.Watch, d.reconcile) }
 
-// look advances every plan as far as possible.
-func (d *Driver) look(ctx context.Context) {
-	for _, p := range d.cfg.Cluster.State().View().Erasures() {
-		for running(&p) && ctx.Err() == nil && d.cfg.Leadership.Leading() {
-			moved, err := d.move(ctx, &p)
-			if err != nil && !settled(err) {
-				d.cfg.Log.Warn("advance an erasure", zap.String("tenant", string(p.Tenant)), zap.String("step", p.Step), zap.Error(err))
+// reconcile advances every erasure as far as possible.
+func (d *Driver) reconcile(ctx context.Context) {
+	for _, erasure := range d.cfg.Cluster.State().View().Erasures() {
+		for inProgress(&erasure) && ctx.Err() == nil && d.cfg.Leadership.Leading() {
+			advanced, err := d.tryAdvance(ctx, &erasure)
+			if err != nil && !isStateConflict(err) {
+				d.cfg.Log.Warn("failed to advance an erasure", zap.String("tenant", string(erasure.Tenant)),
+					zap.String("step", erasure.Step), zap.Error(err))
 			}
-			next, ok := d.cfg.Cluster.State().View().Erasure(p.Tenant)
-			if err != nil || !moved || !ok || next.ID != p.ID {
+			next, ok := d.cfg.Cluster.State().View().Erasure(erasure.Tenant)
+			if err != nil || !advanced || !ok || next.ID != erasure.ID {
 				break
 			}
-			p = next
+			erasure = next
 		}
 	}
 }
 
-// move advances a plan to its next step, or stores what the plan is waiting for. moved
+// tryAdvance proposes the erasure's next step, or stores the reason why the erasure is blocked. advanced
 // reports whether it proposed the next step.
-func (d *Driver) move(ctx context.Context, p *command.Erasure) (moved bool, err error) {
+func (d *Driver) tryAdvance(ctx context.Context, erasure *command.Erasure) (advanced bool, err error) {
 	view := d.cfg.Cluster.State().View()
-	cmd := command.AdvanceErasure{Tenant: p.Tenant, ID: p.ID, Step: p.Step}
-	if cmd.Waiting = d.waiting(view, p); cmd.Waiting != "" {
-		if cmd.Waiting == p.Waiting {
+	cmd := command.AdvanceErasure{Tenant: erasure.Tenant, ID: erasure.ID, Step: erasure.Step}
+	cmd.Waiting = d.blockedReason(view, erasure)
+	if cmd.Waiting != "" {
+		if cmd.Waiting == erasure.Waiting {
 			return false, nil
 		}
 		return false, propose(ctx, d.cfg.Cluster, &cmd)
 	}
-	switch p.Step {
+	switch erasure.Step {
 	case command.StepDrain:
 		cmd.Next = command.StepExport
 	case command.StepExport:
 		cmd.Next = command.StepRetain
-		cmd.ExportLost = p.Recipient != "" && len(p.ExportSHA256) == 0 // waiting let it pass: the share is destroyed
+		cmd.ExportLost = erasure.Recipient != "" && len(erasure.ExportSHA256) == 0 // only possible if the share is already destroyed
 	case command.StepRetain:
 		cmd.Next = command.StepShred
 	case command.StepShred:
@@ -99,76 +101,77 @@ func (d *Driver) move(ctx context.Context, p *command.Erasure) (moved bool, err 
 		cmd.Next = command.StepCertify
 	case command.StepCertify:
 		cmd.Next = command.StepDone
-		if cmd.Certificate, err = d.certify(view, p); err != nil {
+		if cmd.Certificate, err = d.signCertificate(view, erasure); err != nil {
 			return false, err
 		}
 	default:
-		return false, fmt.Errorf("step %q is unknown to this build", p.Step)
+		return false, fmt.Errorf("step %q is unknown to this build", erasure.Step)
 	}
-	return true, d.advance(ctx, p, &cmd)
+	return true, d.proposeStep(ctx, erasure, &cmd)
 }
 
-// advance proposes the next step. If the step cannot be undone, the intent is recorded
-// in the tenant's audit log first.
-func (d *Driver) advance(ctx context.Context, p *command.Erasure, cmd *command.AdvanceErasure) error {
-	final := cmd.Next == command.StepShred || cmd.Next == command.StepSnapshots || cmd.Next == command.StepDone
-	e := nodeEvent(p, d.cfg.Node, ActionErased)
-	e.Op += "/" + cmd.Next
-	e.Before, e.After = stepDetail(cmd.Step), stepDetail(cmd.Next)
-	if final {
-		e.Phase, e.Result = audit.Intent, audit.Pending
-		if err := record(ctx, d.cfg.Audit, audit.TenantLog(p.Tenant), e); err != nil {
+// proposeStep proposes the next step. If the step cannot be undone, it records the intent in the tenant's
+// audit log before and the outcome after the proposal.
+func (d *Driver) proposeStep(ctx context.Context, erasure *command.Erasure, cmd *command.AdvanceErasure) error {
+	irreversible := cmd.Next == command.StepShred || cmd.Next == command.StepSnapshots || cmd.Next == command.StepDone
+	event := nodeEvent(erasure, d.cfg.Node, ActionErased)
+	event.Op += "/" + cmd.Next
+	event.Before, event.After = stepDetail(cmd.Step), stepDetail(cmd.Next)
+	if irreversible {
+		event.Phase, event.Result = audit.Intent, audit.Pending
+		if err := recordEvent(ctx, d.cfg.Audit, audit.TenantLog(erasure.Tenant), event); err != nil {
 			return fmt.Errorf("record the intent: %w", err)
 		}
 	}
 	err := propose(ctx, d.cfg.Cluster, cmd)
-	if !final {
+	if !irreversible {
 		return err
 	}
-	e.Phase, e.Result = audit.Outcome, audit.Done
+	event.Phase, event.Result = audit.Outcome, audit.Done
 	switch {
-	case settled(err):
-		e.Result = audit.Failed
+	case isStateConflict(err):
+		event.Result = audit.Failed
 	case err != nil:
-		e.Result = audit.Unknown
+		event.Result = audit.Unknown
 	}
-	if note := record(ctx, d.cfg.Audit, audit.TenantLog(p.Tenant), e); note != nil {
-		d.cfg.Log.Warn("record the outcome of an erasure's step", zap.String("tenant", string(p.Tenant)), zap.Error(note))
+	if auditErr := recordEvent(ctx, d.cfg.Audit, audit.TenantLog(erasure.Tenant), event); auditErr != nil {
+		d.cfg.Log.Warn("failed to record the outcome of an erasure step", zap.String("tenant", string(erasure.Tenant)), zap.Error(auditErr))
 	}
 	return err
 }
 
-// stepDetail never fails: a step is a plain word.
+// stepDetail returns the JSON detail of an audit event for a step. Step names need no escaping.
 func stepDetail(step string) json.RawMessage { return json.RawMessage(`{"step":"` + step + `"}`) }
 
-// nodeEvent returns an event about a plan with this node as the actor.
-func nodeEvent(p *command.Erasure, node, action string) audit.Event {
+// nodeEvent returns an audit event about an erasure, with the node as the actor.
+func nodeEvent(erasure *command.Erasure, node, action string) audit.Event {
 	return audit.Event{
-		Op: p.ID, Action: action, Tenant: p.Tenant, Actor: audit.Actor{Subject: "node/" + node, Method: "node"},
-		Object: "Tenant " + string(p.Tenant), Reason: clip(p.Reason), Node: node,
+		Op: erasure.ID, Action: action, Tenant: erasure.Tenant, Actor: audit.Actor{Subject: "node/" + node, Method: "node"},
+		Object: "Tenant " + string(erasure.Tenant), Reason: truncateReason(erasure.Reason), Node: node,
 	}
 }
 
-func clip(s string) string {
+// truncateReason shortens s to at most audit.MaxText bytes without splitting a UTF-8 sequence.
+func truncateReason(s string) string {
 	if len(s) <= audit.MaxText {
 		return s
 	}
-	s = s[:audit.MaxText]
-	for len(s) > 0 && s[len(s)-1]&0xc0 == 0x80 { // do not end within a character
-		s = s[:len(s)-1]
+	end := audit.MaxText
+	for end > 0 && !utf8.RuneStart(s[end]) {
+		end--
 	}
-	return s[:max(len(s)-1, 0)]
+	return s[:end]
 }
 
-// certify returns the signed certificate of a plan.
-func (d *Driver) certify(view *state.View, p *command.Erasure) ([]byte, error) {
-	c, err := certificateOf(view, p, d.cfg.Name)
+// signCertificate builds and signs the certificate of an erasure.
+func (d *Driver) signCertificate(view *state.View, erasure *command.Erasure) ([]byte, error) {
+	c, err := buildCertificate(view, erasure, d.cfg.Name)
 	if err != nil {
 		return nil, err
 	}
 	raw, err := note.Sign(&note.Note{Text: c.Text()}, d.cfg.Signer)
 	if err != nil {
-		return nil, fmt.Errorf("sign the certificate of %s: %w", p.Tenant, err)
+		return nil, fmt.Errorf("sign the certificate of %s: %w", erasure.Tenant, err)
 	}
 	return raw, nil
 }

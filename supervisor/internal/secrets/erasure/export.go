@@ -16,13 +16,12 @@ import (
 
 // Workers connects to the query sockets of the tenants' workers.
 type Workers interface {
-	// Query returns an HTTP client whose requests reach the tenant's worker, whatever
-	// host name they use, and a function that releases the worker. It starts the worker
-	// if needed.
+	// Query returns an HTTP client that sends all requests to the tenant's worker, regardless of their
+	// host name, and a function that releases the worker. It starts the worker if necessary.
 	Query(ctx context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error)
 }
 
-// AuditLogs exports logs of the audit trail; see trail.Store.
+// AuditLogs exports audit logs; see auditlog.Store.
 type AuditLogs interface {
 	// Export writes a log so that it can be verified offline. If the log does not exist,
 	// it writes nothing and returns a *bulkhead.Error of kind NotFound.
@@ -34,8 +33,8 @@ type ExporterConfig struct {
 	Cluster     interface{ State() *state.State }
 	Workers     Workers
 	Usage       Usage
-	Audit       AuditLogs // nil leaves the audit log out
-	VerifierKey string    // of certificates
+	Audit       AuditLogs // if nil, the audit log is not exported
+	VerifierKey string    // public key that verifies erasure certificates
 }
 
 // Usage reads the usage of tenants; see ledger.Ledger.
@@ -43,25 +42,23 @@ type Usage interface {
 	Rows(tenant bulkhead.TenantID, fn func(r *state.UsageRow)) error
 }
 
-// Exporter exports tenants' data for their owners. Its methods may be called
-// concurrently.
+// Exporter writes encrypted archives of a tenant's data. It is safe for concurrent use.
 type Exporter struct {
-	cfg  ExporterConfig
-	page int // receipts asked for at once
+	cfg      ExporterConfig
+	pageSize int // number of receipts requested per query
 }
 
 // NewExporter returns an Exporter.
-func NewExporter(cfg ExporterConfig) *Exporter { return &Exporter{cfg, pageLines} }
+func NewExporter(cfg ExporterConfig) *Exporter { return &Exporter{cfg, defaultPageSize} }
 
-// VerifierKey returns the public key that verifies certificates, as VerifyCertificate
-// takes it.
+// VerifierKey returns the public key that verifies certificates, in the format for VerifyCertificate.
 func (e *Exporter) VerifierKey() string { return e.cfg.VerifierKey }
 
-// What a record takes in an archive, roughly: bytes.
+// Approximate sizes in an archive, for EstimateSize.
 const (
-	bytesPerRequest = 900
-	bytesPerEvent   = 700
-	bytesAtLeast    = 16 << 10
+	bytesPerRequest  = 900
+	bytesPerEvent    = 700
+	baseArchiveBytes = 16 << 10
 )
 
 // EstimateSize returns the approximate size of the tenant's archive in bytes.
@@ -69,19 +66,21 @@ func (e *Exporter) EstimateSize(tenant bulkhead.TenantID) int64 {
 	view := e.cfg.Cluster.State().View()
 	t, _ := view.Tenant(tenant)
 	log, _ := view.AuditLog(audit.TenantLog(tenant))
-	return bytesAtLeast + int64(t.TreeSize)*bytesPerRequest + int64(log.Size)*bytesPerEvent
+	return baseArchiveBytes + int64(t.TreeSize)*bytesPerRequest + int64(log.Size)*bytesPerEvent
 }
 
 // CheckRecipient returns an error unless recipient is an age X25519 public key.
 func CheckRecipient(recipient string) error {
-	_, err := recipientOf(recipient)
+	_, err := parseRecipient(recipient)
 	return err
 }
 
-func recipientOf(s string) (age.Recipient, error) {
+func parseRecipient(s string) (age.Recipient, error) {
 	r, err := age.ParseX25519Recipient(s)
 	if err != nil {
-		return nil, bulkhead.NewError(bulkhead.CodeInvalidRecipient, "recipient: want an age public key such as age1...").WithParam("recipient") // not err: it repeats what may be a secret key
+		// err is not wrapped because it quotes the input, which may be a secret key.
+		const message = "recipient: must be an age public key such as age1..."
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidRecipient, message).WithParam("recipient")
 	}
 	return r, nil
 }
@@ -91,9 +90,9 @@ func recipientOf(s string) (age.Recipient, error) {
 // incomplete archive cannot be decrypted to its end. After an error, w holds no valid
 // archive. Export may be repeated; the bytes differ each time.
 //
-// The archive never contains providers' credentials, API keys or their hashes.
+// The archive never contains provider credentials, API keys or their hashes.
 func (e *Exporter) Export(ctx context.Context, w io.Writer, tenant bulkhead.TenantID, recipient string) error {
-	to, err := recipientOf(recipient)
+	to, err := parseRecipient(recipient)
 	if err != nil {
 		return err
 	}
@@ -102,8 +101,9 @@ func (e *Exporter) Export(ctx context.Context, w io.Writer, tenant bulkhead.Tena
 	if !ok {
 		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+string(tenant)+".")
 	}
-	pages := &logPages{tenant: tenant, lines: e.page}
-	if t.Epoch != 0 { // before anything is written: an error can still be answered in words
+	pages := &requestLogPager{tenant: tenant, pageSize: e.pageSize}
+	// Connect to the worker before writing anything, so that a failure can still be sent as an error response.
+	if t.Epoch != 0 {
 		client, release, err := e.cfg.Workers.Query(ctx, tenant)
 		if err != nil {
 			return fmt.Errorf("export %s: %w", tenant, err)
@@ -115,8 +115,8 @@ func (e *Exporter) Export(ctx context.Context, w io.Writer, tenant bulkhead.Tena
 	if err != nil {
 		return fmt.Errorf("encrypt export of %s: %w", tenant, err)
 	}
-	out := &archive{tar: tar.NewWriter(sealed), at: view.Time()}
-	if err := e.fill(ctx, out, view, tenant, pages); err != nil {
+	out := &archive{tar: tar.NewWriter(sealed), modTime: view.Time()}
+	if err := e.writeFiles(ctx, out, view, tenant, pages); err != nil {
 		return fmt.Errorf("export %s: %w", tenant, err)
 	}
 	if err := errors.Join(out.tar.Close(), sealed.Close()); err != nil {
@@ -125,23 +125,23 @@ func (e *Exporter) Export(ctx context.Context, w io.Writer, tenant bulkhead.Tena
 	return nil
 }
 
-// fill writes the files of the archive.
-func (e *Exporter) fill(ctx context.Context, out *archive, view *state.View, id bulkhead.TenantID, pages *logPages) error {
-	if err := out.file("README.txt", []byte(readme(id, view))); err != nil {
+// writeFiles writes the files of the archive.
+func (e *Exporter) writeFiles(ctx context.Context, out *archive, view *state.View, id bulkhead.TenantID, pages *requestLogPager) error {
+	if err := out.addFile("README.txt", []byte(readme(id, view))); err != nil {
 		return err
 	}
-	if err := out.parts("objects", ".yaml", func(w io.Writer) error { return writeObjects(w, view, id) }); err != nil {
+	if err := out.addSplitFile("objects", ".yaml", func(w io.Writer) error { return writeObjects(w, view, id) }); err != nil {
 		return err
 	}
-	if err := out.parts("keys", ".csv", func(w io.Writer) error { return writeKeys(w, view, id) }); err != nil {
+	if err := out.addSplitFile("keys", ".csv", func(w io.Writer) error { return writeKeys(w, view, id) }); err != nil {
 		return err
 	}
-	if err := out.parts("usage", ".ndjson", func(w io.Writer) error { return writeUsage(w, e.cfg.Usage, id) }); err != nil {
+	if err := out.addSplitFile("usage", ".ndjson", func(w io.Writer) error { return writeUsage(w, e.cfg.Usage, id) }); err != nil {
 		return err
 	}
 	if e.cfg.Audit != nil {
 		name := audit.TenantLog(id)
-		if err := out.parts("audit", ".ndjson", func(w io.Writer) error {
+		if err := out.addSplitFile("audit", ".ndjson", func(w io.Writer) error {
 			err := e.cfg.Audit.Export(ctx, name, w)
 			if err != nil && bulkhead.AsError(err).Kind == bulkhead.NotFound {
 				return nil
@@ -151,21 +151,21 @@ func (e *Exporter) fill(ctx context.Context, out *archive, view *state.View, id 
 			return err
 		}
 	}
-	if pages.client == nil { // no worker ever ran, so there is nothing to read
+	if pages.client == nil { // the tenant never had a worker, so it has no request log
 		return nil
 	}
-	return out.parts("requests", ".ndjson", func(w io.Writer) error { return pages.write(ctx, w) })
+	return out.addSplitFile("requests", ".ndjson", func(w io.Writer) error { return pages.copyAll(ctx, w) })
 }
 
 func readme(tenant bulkhead.TenantID, view *state.View) string {
 	return fmt.Sprintf(`Export of tenant %s from Bulkhead, as of %s.
 
 objects-*.yaml     desired state: tenant, projects, service accounts, providers, routes, policies (no credentials)
-keys-*.csv         API keys by id: place, owner, scopes, life; never the keys or their hashes
-usage-*.ndjson     sums of the bill: one object per project, environment, service account, key, model, day and currency
-audit-*.ndjson     the tenant's audit log, oldest first, with its signed end; it verifies offline with bulkhead audit verify
-requests-*.ndjson  the tenant's request log, newest first, one receipt a line, with the texts that were logged; what follows the salt is not signed
+keys-*.csv         API keys by ID, with project, owner, scopes and lifetime (never the keys or their hashes)
+usage-*.ndjson     usage totals: one object per project, environment, service account, key, model, day and currency
+audit-*.ndjson     the audit log, oldest first, with its signed checkpoint; verify it offline with bulkhead audit verify
+requests-*.ndjson  the request log, newest first: one receipt per line, with any logged content (fields after the salt are not signed)
 
-Long lists are cut into numbered parts at the end of a line; put them together in the order of their names.
+Large files are split into numbered parts at line boundaries. Concatenate the parts in the order of their names.
 `, tenant, view.Time().UTC().Format("2006-01-02T15:04:05Z"))
 }

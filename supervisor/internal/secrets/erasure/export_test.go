@@ -24,17 +24,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// loggedText is as long as the texts of a request and its answer may be together.
+// loggedText has the maximum combined length of a logged request and its response.
 var loggedText = strings.Repeat("said ", 128<<10/5)
 
 // fakeWorker serves n receipts, newest first, as a worker does.
 type fakeWorker struct {
-	n, breaksAt int // after so many lines of an answer the connection breaks; 0 = never
-	foreign     bool
-	queries     int
-	released    int
-	down        error
-	url         string
+	n        int
+	breaksAt int  // if positive, the connection is aborted after this many lines of a response
+	foreign  bool // include a receipt of another tenant
+	queries  int
+	released int
+	down     error
+	url      string
 }
 
 func (w *fakeWorker) start(t testing.TB) {
@@ -54,7 +55,8 @@ func (w *fakeWorker) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	}
 	given := 0
 	for seq := top; seq > 0 && given < limit; seq-- {
-		if given++; w.breaksAt > 0 && given > w.breaksAt {
+		given++
+		if w.breaksAt > 0 && given > w.breaksAt {
 			panic(http.ErrAbortHandler)
 		}
 		r := receipt.Receipt{Tenant: tenantName, Seq: uint64(seq), Epoch: 1, Request: bulkhead.RequestID(fmt.Sprintf("req_%032x", seq)), Salt: strings.Repeat("ab", 16)}
@@ -88,7 +90,7 @@ func (fakeAudit) Export(_ context.Context, log string, w io.Writer) error {
 	return err
 }
 
-// unpack decrypts an archive to its end.
+// unpack decrypts an entire archive and returns its files by name.
 func unpack(t *testing.T, raw []byte, id age.Identity) (map[string]string, error) {
 	t.Helper()
 	plain, err := age.Decrypt(bytes.NewReader(raw), id)
@@ -117,7 +119,7 @@ func exportFixture(t *testing.T, w *fakeWorker) (*Exporter, *age.X25519Identity)
 	t.Helper()
 	w.start(t)
 	s := newSim(t, 1)
-	s.must(&command.Apply{Upsert: []manifest.Object{{
+	s.mustApply(&command.Apply{Upsert: []manifest.Object{{
 		Ref: manifest.Ref{Kind: manifest.KindProvider, Tenant: tenantName, Name: "main"},
 		Spec: &manifest.Provider{
 			Adapter: "openai", BaseURL: "https://up.example/v1", Credential: &manifest.Credential{Sealed: []byte("canary-credential")},
@@ -130,10 +132,10 @@ func exportFixture(t *testing.T, w *fakeWorker) (*Exporter, *age.X25519Identity)
 	return NewExporter(ExporterConfig{Cluster: s.nodes[0], Workers: w, Usage: ledger.NewLedger(s.nodes[0]), Audit: fakeAudit{}, VerifierKey: s.vkey}), id
 }
 
-func TestExportHoldsEverythingButSecrets(t *testing.T) {
+func TestExportContainsAllDataExceptSecrets(t *testing.T) {
 	w := &fakeWorker{n: 25_000}
 	e, id := exportFixture(t, w)
-	e.page = 10_000
+	e.pageSize = 10_000
 	var raw bytes.Buffer
 	if err := e.Export(t.Context(), &raw, tenantName, id.Recipient().String()); err != nil {
 		t.Fatal(err)
@@ -150,7 +152,7 @@ func TestExportHoldsEverythingButSecrets(t *testing.T) {
 	var log strings.Builder
 	for _, name := range names {
 		if strings.HasPrefix(name, "requests-") {
-			if len(files[name]) > partSize || !strings.HasSuffix(files[name], "\n") {
+			if len(files[name]) > maxPartSize || !strings.HasSuffix(files[name], "\n") {
 				t.Errorf("%s: %d bytes, cut within a line: %v", name, len(files[name]), !strings.HasSuffix(files[name], "\n"))
 			}
 			log.WriteString(files[name])
@@ -178,7 +180,9 @@ func TestExportHoldsEverythingButSecrets(t *testing.T) {
 		t.Errorf("audit: %q", files["audit-000001.ndjson"])
 	}
 	for name, text := range files {
-		if strings.Contains(text, "canary") || strings.Contains(text, "Y2FuYXJ5") || strings.Contains(text, "hash") && name != "README.txt" {
+		hasCredential := strings.Contains(text, "canary") || strings.Contains(text, "Y2FuYXJ5")
+		hasHash := strings.Contains(text, "hash") && name != "README.txt"
+		if hasCredential || hasHash {
 			t.Errorf("%s holds a secret or a hash", name)
 		}
 	}
@@ -187,7 +191,7 @@ func TestExportHoldsEverythingButSecrets(t *testing.T) {
 	}
 }
 
-func TestBrokenExportIsNone(t *testing.T) {
+func TestFailedExportCannotBeFullyDecrypted(t *testing.T) {
 	for name, w := range map[string]*fakeWorker{
 		"connection breaks": {n: 1000, breaksAt: 700}, "another tenant's receipt": {n: 1000, foreign: true},
 	} {
@@ -197,12 +201,12 @@ func TestBrokenExportIsNone(t *testing.T) {
 			t.Errorf("%s: no error", name)
 		}
 		if _, err := unpack(t, raw.Bytes(), id); err == nil {
-			t.Errorf("%s: what was written decrypts to an end", name)
+			t.Errorf("%s: the partial archive decrypts without an error", name)
 		}
 	}
 }
 
-func TestExportRefusesBeforeItWrites(t *testing.T) {
+func TestExportReportsEarlyErrorsBeforeWriting(t *testing.T) {
 	w := &fakeWorker{n: 1, down: bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "no")}
 	e, id := exportFixture(t, w)
 	for name, run := range map[string]func(io.Writer) error{
@@ -222,8 +226,10 @@ func TestExportRefusesBeforeItWrites(t *testing.T) {
 	}
 }
 
-// TestExportMemoryIsBounded measures while the archive is written.
 func TestExportMemoryIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("exports more than 30 MiB")
+	}
 	w := &fakeWorker{n: 80_000}
 	e, id := exportFixture(t, w)
 	var peak, base runtime.MemStats
@@ -231,7 +237,8 @@ func TestExportMemoryIsBounded(t *testing.T) {
 	runtime.ReadMemStats(&base)
 	written := 0
 	to := writerFunc(func(p []byte) (int, error) {
-		if written += len(p); written%(4<<20) < len(p) {
+		written += len(p)
+		if written%(4<<20) < len(p) {
 			var now runtime.MemStats
 			runtime.GC()
 			runtime.ReadMemStats(&now)
@@ -255,16 +262,16 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-func TestPartsCutAtLines(t *testing.T) {
+func TestSplitFileRejectsOverlongLineAndAcceptsEmptyData(t *testing.T) {
 	var raw bytes.Buffer
 	a := &archive{tar: tar.NewWriter(&raw)}
-	if err := a.parts("x", ".txt", func(w io.Writer) error {
-		_, err := w.Write(bytes.Repeat([]byte("y"), partSize))
+	if err := a.addSplitFile("x", ".txt", func(w io.Writer) error {
+		_, err := w.Write(bytes.Repeat([]byte("y"), maxPartSize))
 		return err
 	}); err == nil {
 		t.Error("a line longer than a file was accepted")
 	}
-	if err := a.parts("none", ".txt", func(io.Writer) error { return nil }); err != nil {
+	if err := a.addSplitFile("none", ".txt", func(io.Writer) error { return nil }); err != nil {
 		t.Error(err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,98 +19,89 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// sim is a cluster of fake nodes over the real state machine. Every effect and
-// every proposal of their drivers and agents is an operation with a number, and a
-// fault can be put at each.
+// sim simulates a cluster of fake nodes that share one real state machine. Every side effect and proposal
+// of their drivers and agents is a numbered operation, at which a test can inject a fault.
 type sim struct {
 	t      testing.TB
 	mu     sync.Mutex
-	st     *state.State
+	state  *state.State
 	index  uint64
 	now    time.Time
 	nodes  []*simNode
 	leader int
-	leads  func(n *simNode) bool // who thinks that it leads
+	leads  func(n *simNode) bool // reports whether a node acts as the leader
 	vkey   string
 	signer note.Signer
 
-	ops    int           // operations so far
-	trace  []string      // their names
-	faults map[int]fault // by number
-	before map[int]func()
-	late   []command.Command // proposals on their way, applied after the round
+	ops              int               // number of operations so far
+	trace            []string          // names of the operations so far
+	faults           map[int]fault     // faults to inject, by operation number
+	beforeOp         map[int]func()    // hooks to run before an operation, by operation number
+	delayedProposals []command.Command // delayed proposals, which are applied at the end of the round
 
-	keys         int // that the plan revokes
-	certificates map[string]bool
-	events       []string // of the audit trail: "OP PHASE ACTION"
-	forgotAt     uint64
+	revokedKeys    int // number of API keys that the erasure is expected to revoke
+	certificates   map[string]bool
+	events         []string // recorded audit events, as "OP PHASE ACTION"
+	deletedAtIndex uint64   // Raft index at which the tenant was deleted from the state
 }
 
-// fault is what happens at an operation.
+// fault is a failure that is injected at an operation.
 type fault int
 
 const (
-	none        fault = iota
-	crashBefore       // the node dies before the effect
-	crashAfter        // the node dies after it
-	failed            // an error, and no effect
-	unknown           // an error, but the effect is there
-	delayed           // proposals only: an error, and the effect comes later; else as failed
-	faultKinds        //
+	noFault           fault = iota
+	crashBefore             // the node crashes before the operation takes effect
+	crashAfter              // the node crashes after the operation has taken effect
+	failWithoutEffect       // the operation returns an error and has no effect
+	failWithEffect          // the operation returns an error but takes effect
+	failAndApplyLater       // a proposal returns an error and is applied later; other operations just fail
+	numFaults               // number of values
 )
 
 var errSim = errors.New("simulated failure")
 
-// simNode is a node: its disk and its worker outlive a crash, its agent and
-// driver do not.
+// simNode is a simulated node. Its disk and worker survive a crash; its agent and driver are recreated.
 type simNode struct {
 	*sim
-	id     string
-	down   bool // for good
-	dead   bool // until the end of the look
-	agent  *Agent
-	driver *Driver
+	id      string
+	down    bool // the node is skipped in every round
+	crashed bool // the node has crashed and restarts at the end of its turn
+	agent   *Agent
+	driver  *Driver
 
-	share, files, worker bool
+	share, files, worker bool // whether the node still has the tenant's key share, files and worker process
 	shareID              []byte
-	tombs                map[string]bool
-	unbooked             bool
-	image                bool   // a disk's image brought a journal whose key share is gone
-	ended                bool   // for good: nothing may start
-	purged               uint64 // state index that log and snapshots begin after
+	tombstones           map[string]bool
+	uncommitted          bool   // the node has receipts that are not in the ledger
+	unreadableJournal    bool   // the node has a journal that no worker can decrypt
+	erased               bool   // EraseFiles has run
+	purgedAtIndex        uint64 // state index at the last rewrite of the Raft log and snapshots
 }
 
 const tenantName = bulkhead.TenantID("acme")
 
 func shareID() []byte { s := sha256.Sum256([]byte("share")); return s[:] }
 
-// newSim makes a node that is alone, or a cluster, with the tenant acme running
-// on the first node.
+// newSim returns a cluster of the given size with the tenant acme running on n1.
 func newSim(t testing.TB, nodes int) *sim {
-	s := emptySim(t, nodes)
-	s.must(&command.Apply{Upsert: team()})
+	s := newEmptySim(t, nodes)
+	s.mustApply(&command.Apply{Upsert: tenantObjects()})
 	hash := sha256.Sum256([]byte("key"))
-	s.must(&command.CreateKey{Key: command.Key{
+	s.mustApply(&command.CreateKey{Key: command.Key{
 		ID: "key_1", Hash: hash[:], Display: "bh_...abcd", Tenant: tenantName, Project: "chat", Env: "prod", Account: "bot",
 	}})
-	s.keys = 1
-	if nodes > 1 {
-		s.must(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: memberOf("n1")})
-		for _, n := range s.nodes[1:] {
-			s.join(n.id)
-		}
-		s.must(&command.Assign{Moves: []command.Move{{Tenant: tenantName, From: s.assigned(), To: "n1"}}})
-	}
-	s.must(&command.SetDataKey{Tenant: tenantName, Wrapped: []byte("wrapped"), ShareID: shareID()})
-	s.must(&command.BeginEpoch{Tenant: tenantName, Node: "n1", PublicKey: make([]byte, 32)})
-	s.nodes[0].worker, s.nodes[0].unbooked = true, true
+	s.revokedKeys = 1
+	s.mustApply(&command.Assign{Moves: []command.Move{{Tenant: tenantName, To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "disk-n1"}}}}})
+	s.mustApply(&command.SetDataKey{Tenant: tenantName, Wrapped: []byte("wrapped"), ShareID: shareID()})
+	s.mustApply(&command.BeginEpoch{Tenant: tenantName, Node: "n1", PublicKey: make([]byte, 32)})
+	s.nodes[0].worker, s.nodes[0].uncommitted = true, true
 	return s
 }
 
-// emptySim is the nodes without a tenant.
-func emptySim(t testing.TB, nodes int) *sim {
+// newEmptySim returns a cluster of the given size without a tenant.
+func newEmptySim(t testing.TB, nodes int) *sim {
 	s := &sim{
-		t: t, st: state.New(), now: time.UnixMilli(1_700_000_000_000), faults: map[int]fault{}, before: map[int]func(){},
+		t: t, state: state.New(), now: time.UnixMilli(1_700_000_000_000), faults: map[int]fault{}, beforeOp: map[int]func(){},
 		certificates: map[string]bool{},
 	}
 	skey, vkey, err := note.GenerateKey(strings.NewReader(strings.Repeat("seed", 64)), "bank/erasure")
@@ -123,12 +115,16 @@ func emptySim(t testing.TB, nodes int) *sim {
 	for i := range nodes {
 		s.addNode(fmt.Sprintf("n%d", i+1))
 	}
+	s.mustApply(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: memberOf("n1")})
+	for _, n := range s.nodes[1:] {
+		s.join(n.id)
+	}
 	s.leads = func(n *simNode) bool { return s.nodes[s.leader] == n }
 	return s
 }
 
-// team is the tenant's desired state.
-func team() []manifest.Object {
+// tenantObjects returns the manifest objects of the tenant acme.
+func tenantObjects() []manifest.Object {
 	return []manifest.Object{
 		{
 			Ref:  manifest.Ref{Kind: manifest.KindTenant, Name: string(tenantName)},
@@ -143,13 +139,8 @@ func team() []manifest.Object {
 	}
 }
 
-func (s *sim) assigned() string {
-	t, _ := s.st.View().Tenant(tenantName)
-	return t.Assigned
-}
-
 func (s *sim) addNode(id string) *simNode {
-	n := &simNode{sim: s, id: id, share: true, files: true, shareID: shareID(), tombs: map[string]bool{}}
+	n := &simNode{sim: s, id: id, share: true, files: true, shareID: shareID(), tombstones: map[string]bool{}}
 	n.start()
 	s.nodes = append(s.nodes, n)
 	return n
@@ -161,11 +152,11 @@ func memberOf(id string) command.Node {
 
 func (s *sim) join(id string) {
 	token, key := "token-"+id, sha256.Sum256([]byte(id))
-	s.must(&command.CreateJoinToken{ID: token, Key: key[:], ExpiresAt: s.now.Add(time.Hour).UnixMilli()})
-	s.must(&command.JoinNode{Token: token, Node: memberOf(id)})
+	s.mustApply(&command.CreateJoinToken{ID: token, Key: key[:], ExpiresAt: s.now.Add(time.Hour).UnixMilli()})
+	s.mustApply(&command.JoinNode{Token: token, Node: memberOf(id)})
 }
 
-// start is what a process does when it starts: nothing is remembered.
+// start creates a new agent and driver, as a restarted process would.
 func (n *simNode) start() {
 	var err error
 	watch := noWatch{}
@@ -181,7 +172,7 @@ func (n *simNode) start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.dead = false
+	n.crashed = false
 }
 
 type noWatch struct{}
@@ -194,8 +185,7 @@ func (s *sim) clock() time.Time {
 	return s.now
 }
 
-// apply puts a command through its encoding, as Raft does, and checks what must
-// hold after every command.
+// apply encodes, decodes and applies a command, as Raft would, and then checks the invariants.
 func (s *sim) apply(cmd command.Command) (any, error) {
 	s.index++
 	s.now = s.now.Add(time.Millisecond)
@@ -207,23 +197,23 @@ func (s *sim) apply(cmd command.Command) (any, error) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, wasThere := s.st.View().Tenant(tenantName)
-	result, err := s.st.Apply(s.index, env)
-	if _, there := s.st.View().Tenant(tenantName); wasThere && !there {
-		s.forgotAt = s.index
+	_, wasThere := s.state.View().Tenant(tenantName)
+	result, err := s.state.Apply(s.index, env)
+	if _, there := s.state.View().Tenant(tenantName); wasThere && !there {
+		s.deletedAtIndex = s.index
 		for _, n := range s.nodes {
 			if !n.down && n.share {
-				s.t.Errorf("the state forgot the tenant while %s has its share", n.id)
+				s.t.Errorf("the tenant was deleted from the state while %s has its share", n.id)
 			}
 		}
 	}
-	if p, ok := s.st.View().Erasure(tenantName); ok && len(p.Certificate) > 0 {
+	if p, ok := s.state.View().Erasure(tenantName); ok && len(p.Certificate) > 0 {
 		s.certificates[string(p.Certificate)] = true
 	}
 	return result, err
 }
 
-func (s *sim) must(cmd command.Command) any {
+func (s *sim) mustApply(cmd command.Command) any {
 	s.t.Helper()
 	r, err := s.apply(cmd)
 	if err != nil {
@@ -232,34 +222,34 @@ func (s *sim) must(cmd command.Command) any {
 	return r
 }
 
-// op is one operation of a node: its effect, with the fault that is put there.
-func (n *simNode) op(name string, proposal command.Command, effect func() error) error {
+// runOp runs one numbered operation of the node and applies the fault that is configured for it.
+func (n *simNode) runOp(name string, proposal command.Command, effect func() error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.dead {
+	if n.crashed {
 		return errSim
 	}
 	n.ops++
 	n.trace = append(n.trace, n.id+" "+name)
-	if f := n.before[n.ops]; f != nil {
+	if f := n.beforeOp[n.ops]; f != nil {
 		f()
 	}
 	switch n.faults[n.ops] {
 	case crashBefore:
-		n.dead = true
+		n.crashed = true
 		return errSim
-	case failed:
+	case failWithoutEffect:
 		return errSim
-	case delayed:
+	case failAndApplyLater:
 		if proposal != nil {
-			n.late = append(n.late, proposal)
+			n.delayedProposals = append(n.delayedProposals, proposal)
 		}
 		return errSim
 	case crashAfter:
 		effect()
-		n.dead = true
+		n.crashed = true
 		return errSim
-	case unknown:
+	case failWithEffect:
 		effect()
 		return errSim
 	}
@@ -272,7 +262,7 @@ func (n *simNode) Propose(_ context.Context, cmd command.Command) (result any, e
 	if a, ok := cmd.(*command.AdvanceErasure); ok {
 		name += " " + a.Step + ">" + a.Next + a.Node
 	}
-	err = n.op(name, cmd, func() (err error) {
+	err = n.runOp(name, cmd, func() (err error) {
 		result, err = n.apply(cmd)
 		return err
 	})
@@ -280,143 +270,141 @@ func (n *simNode) Propose(_ context.Context, cmd command.Command) (result any, e
 }
 
 // State implements Cluster.
-func (n *simNode) State() *state.State { return n.st }
+func (n *simNode) State() *state.State { return n.state }
 
 // Leading implements Leadership.
-func (n *simNode) Leading() bool { return !n.dead && n.leads(n) }
+func (n *simNode) Leading() bool { return !n.crashed && n.leads(n) }
 
-// Record implements Trail.
+// Record implements AuditRecorder.
 func (n *simNode) Record(_ context.Context, log string, e audit.Event) error {
-	return n.op("record "+string(e.Phase), nil, func() error {
+	return n.runOp("record "+string(e.Phase), nil, func() error {
 		n.events = append(n.events, e.Op+" "+string(e.Phase)+" "+e.Action)
 		_, err := n.apply(&command.AppendAudit{Entries: []command.AuditEntry{{Log: log, Event: e}}})
 		return err
 	})
 }
 
-// may fails the test unless the state lets data be destroyed now.
-func (n *simNode) may(what string) {
+// requireDestructionAllowed fails the test unless the state currently allows the tenant's data to be destroyed.
+func (n *simNode) requireDestructionAllowed(action string) {
 	n.t.Helper()
-	p, ok := n.st.View().Erasure(tenantName)
-	if !ok || order(p.Step) < order(command.StepShred) {
-		n.t.Fatalf("%s: %s at step %q", n.id, what, p.Step)
+	p, ok := n.state.View().Erasure(tenantName)
+	if !ok || stepIndex(p.Step) < stepIndex(command.StepShred) {
+		n.t.Fatalf("%s: %s at step %q", n.id, action, p.Step)
 	}
-	if _, held := n.st.View().LegalHold(tenantName); held {
-		n.t.Fatalf("%s: %s under a hold", n.id, what)
+	if _, held := n.state.View().LegalHold(tenantName); held {
+		n.t.Fatalf("%s: %s under a hold", n.id, action)
 	}
-	if p.NotBefore > n.now.UnixMilli() || p.Recipient != "" && len(p.ExportSHA256) == 0 && !p.ExportLost {
-		n.t.Fatalf("%s: %s before retention or export: %+v", n.id, what, p)
+	exportPending := p.Recipient != "" && len(p.ExportSHA256) == 0 && !p.ExportLost
+	if p.NotBefore > n.now.UnixMilli() || exportPending {
+		n.t.Fatalf("%s: %s before retention or export: %+v", n.id, action, p)
 	}
-	for _, k := range n.st.View().Keys(tenantName) {
+	for _, k := range n.state.View().Keys(tenantName) {
 		if k.RevokedAt == 0 {
-			n.t.Fatalf("%s: %s while key %s lives", n.id, what, k.ID)
+			n.t.Fatalf("%s: %s while key %s is not revoked", n.id, action, k.ID)
 		}
 	}
 }
 
 // Destroy implements Shares.
 func (n *simNode) Destroy(tenant bulkhead.TenantID, id []byte) error {
-	return n.op("destroy share", nil, func() error {
-		n.may("destroys the share")
-		p, _ := n.st.View().Erasure(tenant)
-		if intent := p.ID + "/shred/" + n.id + " intent " + ActionErased; order(p.Step) == order(command.StepShred) && !n.recorded(intent) {
-			n.t.Fatalf("%s: share destroyed without %q in the trail", n.id, intent)
+	return n.runOp("destroy share", nil, func() error {
+		n.requireDestructionAllowed("destroys the share")
+		p, _ := n.state.View().Erasure(tenant)
+		if intent := p.ID + "/shred/" + n.id + " intent " + ActionErased; stepIndex(p.Step) == stepIndex(command.StepShred) && !n.recorded(intent) {
+			n.t.Fatalf("%s: share destroyed without %q in the audit log", n.id, intent)
 		}
-		n.tombs[string(id)], n.share = true, false
+		n.tombstones[string(id)], n.share = true, false
 		return nil
 	})
 }
 
 func (s *sim) recorded(event string) bool {
-	for _, e := range s.events {
-		if e == event {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(s.events, event)
 }
 
 // Destroyed implements Shares.
 func (n *simNode) Destroyed(_ bulkhead.TenantID, id []byte) (time.Time, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return time.Time{}, n.tombs[string(id)]
+	return time.Time{}, n.tombstones[string(id)]
 }
 
 // Drain implements Tenants.
 func (n *simNode) Drain(context.Context, bulkhead.TenantID) error {
-	return n.op("drain", nil, func() error {
-		if n.image {
+	return n.runOp("drain", nil, func() error {
+		if n.unreadableJournal {
 			return errors.New("no worker can open the journal")
 		}
-		n.worker, n.unbooked = false, false
+		n.worker, n.uncommitted = false, false
 		return nil
 	})
 }
 
 // EraseFiles implements Tenants.
 func (n *simNode) EraseFiles(context.Context, bulkhead.TenantID) error {
-	return n.op("erase files", nil, func() error {
-		n.may("erases files")
-		if n.unbooked {
-			n.t.Fatalf("%s: files erased with receipts that nobody booked", n.id)
+	return n.runOp("erase files", nil, func() error {
+		n.requireDestructionAllowed("erases files")
+		if n.uncommitted {
+			n.t.Fatalf("%s: files erased with uncommitted receipts", n.id)
 		}
 		if n.share {
 			n.t.Fatalf("%s: files erased before the share", n.id)
 		}
-		n.files, n.image, n.worker, n.ended = false, false, false, true
+		n.files, n.unreadableJournal = false, false
+		n.worker = false
+		n.erased = true
 		return nil
 	})
 }
 
 // Purge implements Snapshots.
 func (n *simNode) Purge(context.Context) error {
-	return n.op("purge", nil, func() error { n.purged = n.st.Index(); return nil })
+	return n.runOp("purge", nil, func() error { n.purgedAtIndex = n.state.Index(); return nil })
 }
 
-// round lets every node look once, then brings what was late.
-func (s *sim) round() {
+// runRound lets every node reconcile once, applies the delayed proposals and advances the clock.
+func (s *sim) runRound() {
 	for i, n := range s.nodes {
 		if n.down {
 			continue
 		}
-		n.agent.look(context.Background())
-		n.driver.look(context.Background())
-		if n.dead {
+		n.agent.reconcile(context.Background())
+		n.driver.reconcile(context.Background())
+		if n.crashed {
 			n.start()
 			if s.leader == i {
 				s.leader = (s.leader + 1) % len(s.nodes)
 			}
 		}
 	}
-	late := s.late
-	s.late = nil
+	late := s.delayedProposals
+	s.delayedProposals = nil
 	for _, cmd := range late {
 		s.apply(cmd)
 	}
 	s.now = s.now.Add(time.Minute)
 }
 
-func (s *sim) plan() command.Erasure {
-	p, _ := s.st.View().Erasure(tenantName)
+func (s *sim) erasure() command.Erasure {
+	p, _ := s.state.View().Erasure(tenantName)
 	return p
 }
 
-// finish runs until the plan is done, with the owner taking the archive, and
-// checks what must be true then.
+// finish runs rounds until the erasure is done and then checks the result. It simulates the download of
+// the export if the erasure waits for it.
 func (s *sim) finish(rounds int) {
 	s.t.Helper()
 	for range rounds {
-		if p := s.plan(); p.Step == command.StepDone {
+		if p := s.erasure(); p.Step == command.StepDone {
 			s.checkDone(&p)
 			return
 		} else if p.Step == command.StepExport && p.Recipient != "" {
 			sum := sha256.Sum256([]byte("archive"))
 			s.apply(&command.AdvanceErasure{Tenant: tenantName, ID: p.ID, Step: p.Step, ExportSHA256: sum[:]})
 		}
-		s.round()
+		s.runRound()
 	}
-	s.t.Fatalf("not done after %d rounds: %+v\n%s", rounds, s.plan(), strings.Join(s.trace, "\n"))
+	s.t.Fatalf("not done after %d rounds: %+v\n%s", rounds, s.erasure(), strings.Join(s.trace, "\n"))
 }
 
 func (s *sim) checkDone(p *command.Erasure) {
@@ -428,21 +416,21 @@ func (s *sim) checkDone(p *command.Erasure) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	words := map[string]bool{}
+	confirmations := map[string]bool{}
 	for _, w := range c.Nodes {
-		words[w.Node+" "+w.Step] = true
+		confirmations[w.Node+" "+w.Step] = true
 	}
-	if c.Share != fmt.Sprintf("%x", shareID()) || c.DataKey == "" || c.KeysRevoked != s.keys || len(c.Steps) != 6 || c.Plan != p.ID {
+	if c.Share != fmt.Sprintf("%x", shareID()) || c.DataKey == "" || c.KeysRevoked != s.revokedKeys || len(c.Steps) != 6 || c.Plan != p.ID {
 		s.t.Errorf("certificate of %s: share %s, data key %s, %d steps, %d keys", c.Plan, c.Share, c.DataKey, len(c.Steps), c.KeysRevoked)
 	}
 	for _, n := range s.nodes {
 		if n.down {
 			continue
 		}
-		if n.share || n.files || n.worker || !n.tombs[string(shareID())] || n.purged < s.forgotAt {
-			s.t.Errorf("%s still has something: share %v, files %v, worker %v, purged at %d of %d", n.id, n.share, n.files, n.worker, n.purged, s.forgotAt)
+		if n.share || n.files || n.worker || !n.tombstones[string(shareID())] || n.purgedAtIndex < s.deletedAtIndex {
+			s.t.Errorf("%s still has something: share %v, files %v, worker %v, purged at %d of %d", n.id, n.share, n.files, n.worker, n.purgedAtIndex, s.deletedAtIndex)
 		}
-		if !words[n.id+" "+command.StepShred] || !words[n.id+" "+command.StepSnapshots] {
+		if !confirmations[n.id+" "+command.StepShred] || !confirmations[n.id+" "+command.StepSnapshots] {
 			s.t.Errorf("the certificate does not name %s: %v", n.id, c.Nodes)
 		}
 	}

@@ -8,10 +8,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// ArchiveKey returns the key of a tenant's file in the archive, of KeySize bytes. Whoever destroys
-// the file's random salt destroys the key, for the cluster key alone does not lead to it.
+// ArchiveKey returns the encryption key, of KeySize bytes, for a tenant's file in the usage archive. The
+// key depends on the file's random salt, so destroying the salt makes the file unreadable even with
+// the cluster key.
 func (b *Box) ArchiveKey(tenant bulkhead.TenantID, salt []byte) ([]byte, error) {
-	key, err := hkdf.Key(sha256.New, b.ring.Load().audit, salt, "bulkhead/archive/v1\x00"+string(tenant), KeySize)
+	key, err := hkdf.Key(sha256.New, b.keys.Load().auditSecret, salt, "bulkhead/archive/v1\x00"+string(tenant), KeySize)
 	if err != nil {
 		return nil, fmt.Errorf("derive archive key: %w", err)
 	}

@@ -11,19 +11,19 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// noteEd25519 is the algorithm byte of a signed note's keys.
+// noteEd25519 is the algorithm identifier for Ed25519 in the key encoding of signed notes.
 const noteEd25519 = 1
 
-// AuditSigner returns a signer of C2SP notes, for checkpoints of the audit trail and
-// for certificates. Its Ed25519 key is derived from the cluster key and name, so it is
-// the same on every node and need not be stored.
+// AuditSigner returns a signer of C2SP signed notes, used for audit log checkpoints and erasure
+// certificates. Its Ed25519 key is derived from the cluster key and name, so it is the same on every
+// node and does not have to be stored.
 func (b *Box) AuditSigner(name string) (note.Signer, error) {
 	seed, vkey, err := b.auditKey(name)
 	if err != nil {
 		return nil, err
 	}
 	defer clear(seed)
-	// name+hash+key, and the name has no plus sign, or vkey would not be one.
+	// vkey has the form NAME+HASH+KEY, and a valid name contains no plus sign.
 	hash, _, _ := strings.Cut(strings.TrimPrefix(vkey, name+"+"), "+")
 	private := base64.StdEncoding.EncodeToString(append([]byte{noteEd25519}, seed...))
 	signer, err := note.NewSigner("PRIVATE+KEY+" + name + "+" + hash + "+" + private)
@@ -33,8 +33,7 @@ func (b *Box) AuditSigner(name string) (note.Signer, error) {
 	return signer, nil
 }
 
-// AuditVerifier returns the public key of AuditSigner, in the form that
-// note.NewVerifier takes.
+// AuditVerifier returns the public key of AuditSigner in the format that note.NewVerifier accepts.
 func (b *Box) AuditVerifier(name string) (string, error) {
 	seed, vkey, err := b.auditKey(name)
 	clear(seed)
@@ -42,7 +41,7 @@ func (b *Box) AuditVerifier(name string) (string, error) {
 }
 
 func (b *Box) auditKey(name string) (seed []byte, vkey string, err error) {
-	seed, err = hkdf.Expand(sha256.New, b.ring.Load().audit, "bulkhead/audit/v1\x00"+name, ed25519.SeedSize)
+	seed, err = hkdf.Expand(sha256.New, b.keys.Load().auditSecret, "bulkhead/audit/v1\x00"+name, ed25519.SeedSize)
 	if err != nil {
 		return nil, "", fmt.Errorf("derive audit key %q: %w", name, err)
 	}
@@ -50,7 +49,7 @@ func (b *Box) auditKey(name string) (seed []byte, vkey string, err error) {
 	defer clear(private)
 	vkey, err = note.NewEd25519VerifierKey(name, private.Public().(ed25519.PublicKey))
 	if err == nil {
-		_, err = note.NewVerifier(vkey) // is the name one of a note's key?
+		_, err = note.NewVerifier(vkey) // validates the name
 	}
 	if err != nil {
 		clear(seed)

@@ -19,31 +19,30 @@ const KeySize = 32
 // sealVersion is the first byte of a sealed credential.
 const sealVersion = 1
 
-// maxSealed is the maximum size of a sealed credential in bytes. Certificates and
+// maxSealedSize is the maximum size of a sealed credential in bytes. Certificates and
 // service account files are the longest credentials.
-const maxSealed = 64 << 10
+const maxSealedSize = 64 << 10
 
 // ErrOpen is returned for a ciphertext that cannot be decrypted. It was damaged,
 // belongs to another tenant, provider or cluster, or was encrypted with another key.
 var ErrOpen = errors.New("sealed value does not open")
 
-// Box encrypts and decrypts secrets with keys derived from the cluster key. Its methods
-// may be called concurrently.
+// Box encrypts and decrypts secrets with keys derived from the cluster key. It is safe for concurrent use.
 type Box struct {
 	cluster string
-	ring    atomic.Pointer[ring]
+	keys    atomic.Pointer[keyRing]
 }
 
-// ring holds what is derived from the cluster keys in force. The first key encrypts, the
-// others only decrypt.
-type ring struct {
-	roots    []Root
-	privates []hpke.PrivateKey
-	audit    []byte // the keys that sign the audit trail are derived from it
+// keyRing holds the keys derived from the loaded cluster keys. The first entry of each list belongs to
+// the current cluster key and encrypts; the others belong to earlier keys and only decrypt.
+type keyRing struct {
+	roots       []Root            // wrap the tenants' data keys
+	privateKeys []hpke.PrivateKey // decrypt sealed credentials
+	auditSecret []byte            // secret from which the audit signing keys are derived; unchanged by key rotation
 }
 
-// New returns a Box for what Source.Load returned. cluster is the cluster's name. It
-// separates clusters that use the same key by mistake.
+// New returns a Box for the key material that Source.Load returned. The cluster's name is mixed into
+// the derived keys, which separates clusters that share a key by mistake.
 func New(cluster string, key []byte) (*Box, error) {
 	if cluster == "" {
 		return nil, errors.New("cluster key: the cluster has no name")
@@ -52,49 +51,50 @@ func New(cluster string, key []byte) (*Box, error) {
 	return b, b.Load(key)
 }
 
-// Load replaces the keys by others, which Source.Load returned. It fails, and changes
-// nothing, if they sign the audit trail in another way than the present ones.
+// Load replaces the Box's keys with the key material that Source.Load returned. It fails without
+// changing anything if the new keys would change the audit signing key.
 func (b *Box) Load(key []byte) error {
-	keys, err := parseRing(key)
+	keys, err := parseKeyList(key)
 	if err != nil {
 		return err
 	}
-	r := new(ring)
-	if was := b.ring.Load(); was != nil {
-		r.audit = was.audit
+	r := new(keyRing)
+	if previous := b.keys.Load(); previous != nil {
+		r.auditSecret = previous.auditSecret
 	}
 	for _, k := range keys {
 		audit, err := r.add(b.cluster, k)
 		if err != nil {
 			return err
 		}
-		if r.audit == nil {
-			r.audit = audit
+		if r.auditSecret == nil {
+			r.auditSecret = audit
 		}
-		if !bytes.Equal(audit, r.audit) {
-			return errors.New("cluster key: the new key is not the successor of the old one: make it with `bulkhead cluster rekey --next`")
+		if !bytes.Equal(audit, r.auditSecret) {
+			return errors.New("cluster key: the new key is not a successor of the old key; create it with `bulkhead cluster rekey --next`")
 		}
 	}
-	b.ring.Store(r)
+	b.keys.Store(r)
 	return nil
 }
 
-// add derives the keys of one line of a key file, and returns its secret for the audit trail.
-func (r *ring) add(cluster string, k []byte) (audit []byte, err error) {
-	derive := func(key []byte, what string) (out []byte) {
+// add derives the keys for one line of a key file and appends them to r. It returns the line's audit secret.
+func (r *keyRing) add(cluster string, line []byte) (audit []byte, err error) {
+	derive := func(key []byte, purpose string) (out []byte) {
 		if err == nil {
-			out, err = hkdf.Key(sha256.New, key, []byte(cluster), "bulkhead/"+what+"/v1", KeySize)
+			out, err = hkdf.Key(sha256.New, key, []byte(cluster), "bulkhead/"+purpose+"/v1", KeySize)
 		}
 		return out
 	}
-	wrapping, seed := derive(k[:KeySize], "wrap"), derive(k[:KeySize], "credential")
-	if audit = k[KeySize:]; len(audit) == 0 {
+	wrapping, seed := derive(line[:KeySize], "wrap"), derive(line[:KeySize], "credential")
+	audit = line[KeySize:]
+	if len(audit) == 0 {
 		audit = derive(seed, "audit")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("derive from the cluster key: %w", err)
 	}
-	root, err := newKeyRoot(wrapping)
+	root, err := newMemoryRoot(wrapping)
 	if err != nil {
 		return nil, err
 	}
@@ -102,25 +102,26 @@ func (r *ring) add(cluster string, k []byte) (audit []byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("derive credential key: %w", err)
 	}
-	r.roots, r.privates = append(r.roots, root), append(r.privates, private)
+	r.roots = append(r.roots, root)
+	r.privateKeys = append(r.privateKeys, private)
 	return audit, nil
 }
 
-// NextKeyFile returns the text of a key file with a new key, and with the first of the present
-// keys, which Source.Load returned. The new one also has the secret that signs the audit
-// trail, so that what was signed can still be verified when the old key is gone.
-func (b *Box) NextKeyFile(present []byte) ([]byte, error) {
-	keys, err := parseRing(present)
+// NextKeyFile returns the content of a key file for a key rotation: a new key, followed by the first
+// key of current, which Source.Load returned. The new key's line also carries the audit secret, so that
+// existing signatures can still be verified after the old key has been removed.
+func (b *Box) NextKeyFile(current []byte) ([]byte, error) {
+	keys, err := parseKeyList(current)
 	if err != nil {
 		return nil, err
 	}
 	key := make([]byte, KeySize)
 	rand.Read(key)
-	return fmt.Appendf(nil, "%x%x\n%x\n", key, b.ring.Load().audit, keys[0]), nil
+	return fmt.Appendf(nil, "%x%x\n%x\n", key, b.keys.Load().auditSecret, keys[0]), nil
 }
 
 // PublicKey returns the public key for Seal.
-func (b *Box) PublicKey() []byte { return b.ring.Load().privates[0].PublicKey().Bytes() }
+func (b *Box) PublicKey() []byte { return b.keys.Load().privateKeys[0].PublicKey().Bytes() }
 
 // Open decrypts the result of Seal for this Box's public key. It fails with ErrOpen
 // unless context is the one used for sealing.
@@ -129,11 +130,11 @@ func (b *Box) Open(context string, sealed []byte) ([]byte, error) {
 	return plain, err
 }
 
-// open also returns the number of the key that decrypted.
-func (b *Box) open(context string, sealed []byte) (plain []byte, with int, err error) {
-	if len(sealed) > 0 && len(sealed) <= maxSealed && sealed[0] == sealVersion {
-		for i, private := range b.ring.Load().privates {
-			if plain, err := hpke.Open(private, hpke.HKDFSHA256(), hpke.AES256GCM(), info(context), sealed[1:]); err == nil {
+// open is like Open but also returns the index of the key that decrypted sealed; 0 is the current key.
+func (b *Box) open(context string, sealed []byte) (plain []byte, keyIndex int, err error) {
+	if len(sealed) > 0 && len(sealed) <= maxSealedSize && sealed[0] == sealVersion {
+		for i, private := range b.keys.Load().privateKeys {
+			if plain, err := hpke.Open(private, hpke.HKDFSHA256(), hpke.AES256GCM(), hpkeInfo(context), sealed[1:]); err == nil {
 				return plain, i, nil
 			}
 		}
@@ -141,11 +142,11 @@ func (b *Box) open(context string, sealed []byte) (plain []byte, with int, err e
 	return nil, 0, fmt.Errorf("open %s: %w", context, ErrOpen)
 }
 
-// Reseal seals what is sealed to an older key to the present one. It returns nil if it is
-// sealed to that already.
+// Reseal re-encrypts a value that was sealed to an earlier key so that the current key opens it. It
+// returns nil if the value is already sealed to the current key.
 func (b *Box) Reseal(context string, sealed []byte) ([]byte, error) {
-	plain, with, err := b.open(context, sealed)
-	if err != nil || with == 0 {
+	plain, keyIndex, err := b.open(context, sealed)
+	if err != nil || keyIndex == 0 {
 		return nil, err
 	}
 	defer clear(plain)
@@ -164,12 +165,12 @@ func Seal(pub []byte, context string, plain []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("public key of the cluster: %w", err)
 	}
-	sealed, err := hpke.Seal(key, hpke.HKDFSHA256(), hpke.AES256GCM(), info(context), plain)
+	sealed, err := hpke.Seal(key, hpke.HKDFSHA256(), hpke.AES256GCM(), hpkeInfo(context), plain)
 	if err != nil {
 		return nil, fmt.Errorf("seal %s: %w", context, err)
 	}
-	if len(sealed) >= maxSealed {
-		return nil, fmt.Errorf("seal %s: %d bytes are more than %d", context, len(sealed)+1, maxSealed)
+	if len(sealed) >= maxSealedSize {
+		return nil, fmt.Errorf("seal %s: %d bytes exceed the limit of %d", context, len(sealed)+1, maxSealedSize)
 	}
 	return append([]byte{sealVersion}, sealed...), nil
 }
@@ -183,16 +184,15 @@ func CredentialContext(tenant bulkhead.TenantID, provider string) string {
 
 func kem() hpke.KEM { return hpke.MLKEM768X25519() }
 
-func info(context string) []byte { return []byte("bulkhead/seal/v1\x00" + context) }
+func hpkeInfo(context string) []byte { return []byte("bulkhead/seal/v1\x00" + context) }
 
-// checkKey returns an error for a key of the wrong length or with all bytes equal,
-// which comes from a mistake.
+// checkKey rejects a key that has the wrong length or consists of one repeated byte, such as all zeros.
 func checkKey(key []byte) error {
 	if len(key) != KeySize {
-		return fmt.Errorf("key has %d bytes, want %d", len(key), KeySize)
+		return fmt.Errorf("the key has %d bytes, but must have %d", len(key), KeySize)
 	}
 	if bytes.Count(key, key[:1]) == KeySize {
-		return errors.New("key is one byte repeated")
+		return errors.New("the key consists of one repeated byte")
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func NewShare() []byte {
 	return share
 }
 
-// ShareID returns the id of a key share: its SHA-256.
+// ShareID returns the ID of a key share, which is its SHA-256 hash.
 func ShareID(share []byte) []byte {
 	id := sha256.Sum256(share)
 	return id[:]
@@ -29,15 +29,15 @@ func ShareID(share []byte) []byte {
 // NewDataKey returns a new data key for a tenant, and its wrapped form for the
 // replicated state. Unwrapping needs both the cluster key and the share.
 func (b *Box) NewDataKey(ctx context.Context, tenant bulkhead.TenantID, share []byte) (key, wrapped []byte, err error) {
-	lock, aad, err := b.shareRoot(tenant, share)
+	innerCipher, aad, err := b.shareCipher(tenant, share)
 	if err != nil {
 		return nil, nil, err
 	}
 	key = make([]byte, KeySize)
 	rand.Read(key)
-	inner, err := lock.Encrypt(ctx, key, aad)
+	inner, err := innerCipher.Encrypt(ctx, key, aad)
 	if err == nil {
-		wrapped, err = b.ring.Load().roots[0].Encrypt(ctx, inner, aad)
+		wrapped, err = b.keys.Load().roots[0].Encrypt(ctx, inner, aad)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("wrap data key of %s: %w", tenant, err)
@@ -47,15 +47,15 @@ func (b *Box) NewDataKey(ctx context.Context, tenant bulkhead.TenantID, share []
 
 // UnwrapDataKey returns a tenant's data key from its wrapped form.
 func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapped, share []byte) ([]byte, error) {
-	lock, aad, err := b.shareRoot(tenant, share)
+	innerCipher, aad, err := b.shareCipher(tenant, share)
 	if err != nil {
 		return nil, err
 	}
-	inner, _, err := b.unwrap(ctx, wrapped, aad)
+	inner, _, err := b.unwrapOuter(ctx, wrapped, aad)
 	if err != nil {
 		return nil, fmt.Errorf("unwrap data key of %s: %w", tenant, err)
 	}
-	key, err := lock.Decrypt(ctx, inner, aad)
+	key, err := innerCipher.Decrypt(ctx, inner, aad)
 	if err == nil {
 		err = checkKey(key)
 	}
@@ -65,51 +65,53 @@ func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 	return key, nil
 }
 
-// unwrap opens the encryption with the cluster key, and returns the number of the key that did.
-func (b *Box) unwrap(ctx context.Context, wrapped, aad []byte) (inner []byte, with int, err error) {
-	for with, root := range b.ring.Load().roots {
+// unwrapOuter removes the outer encryption of a wrapped data key. It also returns the index of the
+// cluster key that succeeded; 0 is the current key.
+
+func (b *Box) unwrapOuter(ctx context.Context, wrapped, aad []byte) (inner []byte, keyIndex int, err error) {
+	for i, root := range b.keys.Load().roots {
 		if inner, err = root.Decrypt(ctx, wrapped, aad); err == nil {
-			return inner, with, nil
+			return inner, i, nil
 		}
 	}
 	return nil, 0, err
 }
 
-// RewrapDataKey wraps a data key that is wrapped with an older cluster key with the present
-// one, without its share. It returns nil if it is wrapped with that already.
+// RewrapDataKey re-encrypts the outer layer of a wrapped data key with the current cluster key. The key
+// share is not needed. It returns nil if the data key is already wrapped with the current key.
 func (b *Box) RewrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapped, shareID []byte) ([]byte, error) {
-	aad := b.about(tenant, shareID)
-	inner, with, err := b.unwrap(ctx, wrapped, aad)
-	if err != nil || with == 0 {
+	aad := b.dataKeyAAD(tenant, shareID)
+	inner, keyIndex, err := b.unwrapOuter(ctx, wrapped, aad)
+	if err != nil || keyIndex == 0 {
 		return nil, err
 	}
-	return b.ring.Load().roots[0].Encrypt(ctx, inner, aad)
+	return b.keys.Load().roots[0].Encrypt(ctx, inner, aad)
 }
 
-// about returns the additional data for both encryptions of a data key. It is unambiguous:
-// a tenant's name has no NUL and the share's id has a fixed length.
-func (b *Box) about(tenant bulkhead.TenantID, shareID []byte) []byte {
+// dataKeyAAD returns the additional authenticated data for both encryptions of a data key. The encoding
+// is unambiguous because a tenant name contains no NUL and a share ID has a fixed length.
+func (b *Box) dataKeyAAD(tenant bulkhead.TenantID, shareID []byte) []byte {
 	aad := append([]byte("bulkhead/data-key/v1\x00"+string(tenant)+"\x00"), shareID...)
 	return append(aad, b.cluster...)
 }
 
-// shareRoot returns the cipher derived from a key share, and the additional data for
-// both encryptions of the data key. The encryptions are nested instead of using one
-// combined key, because a Root never reveals its key.
-func (b *Box) shareRoot(tenant bulkhead.TenantID, share []byte) (lock *keyRoot, aad []byte, err error) {
+// shareCipher returns the cipher derived from a key share, and the additional authenticated data for
+// both encryptions of the data key. The encryptions are nested instead of using one combined key,
+// because a Root never reveals its key.
+func (b *Box) shareCipher(tenant bulkhead.TenantID, share []byte) (innerCipher *memoryRoot, aad []byte, err error) {
 	if !bulkhead.ValidName(string(tenant)) {
-		return nil, nil, fmt.Errorf("data key: tenant %q is not a name", tenant)
+		return nil, nil, fmt.Errorf("data key: invalid tenant name %q", tenant)
 	}
 	if len(share) != ShareSize {
-		return nil, nil, fmt.Errorf("data key of %s: a key share has %d bytes, not %d", tenant, ShareSize, len(share))
+		return nil, nil, fmt.Errorf("data key of %s: a key share must have %d bytes, not %d", tenant, ShareSize, len(share))
 	}
 	key, err := hkdf.Key(sha256.New, share, []byte(b.cluster), "bulkhead/share/v1", KeySize)
 	if err != nil {
 		return nil, nil, fmt.Errorf("derive key of the share: %w", err)
 	}
 	defer clear(key)
-	if lock, err = newKeyRoot(key); err != nil {
+	if innerCipher, err = newMemoryRoot(key); err != nil {
 		return nil, nil, err
 	}
-	return lock, b.about(tenant, ShareID(share)), nil
+	return innerCipher, b.dataKeyAAD(tenant, ShareID(share)), nil
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func TestDataKeyOpensOnlyWhereItBelongs(t *testing.T) {
-	home, share := testBox(t, "one", 1), NewShare()
-	key, wrapped, err := home.NewDataKey(t.Context(), "acme", share)
+func TestDataKeyUnwrapsOnlyWithItsTenantClusterAndShare(t *testing.T) {
+	box1, share := testBox(t, "one", 1), NewShare()
+	key, wrapped, err := box1.NewDataKey(t.Context(), "acme", share)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,53 +27,52 @@ func TestDataKeyOpensOnlyWhereItBelongs(t *testing.T) {
 		tenant         bulkhead.TenantID
 		wrapped, share []byte
 	}{
-		"another tenant":  {home, "globex", wrapped, share},
+		"another tenant":  {box1, "globex", wrapped, share},
 		"another cluster": {testBox(t, "two", 1), "acme", wrapped, share},
 		"another key":     {testBox(t, "one", 2), "acme", wrapped, share},
-		"another share":   {home, "acme", wrapped, NewShare()},
-		"zero share":      {home, "acme", wrapped, make([]byte, ShareSize)},
-		"changed":         {home, "acme", changed, share},
-		"empty":           {home, "acme", nil, share},
-		"cut":             {home, "acme", wrapped[:10], share},
-		"unknown version": {home, "acme", append([]byte{9}, wrapped[1:]...), share},
+		"another share":   {box1, "acme", wrapped, NewShare()},
+		"zero share":      {box1, "acme", wrapped, make([]byte, ShareSize)},
+		"changed":         {box1, "acme", changed, share},
+		"empty":           {box1, "acme", nil, share},
+		"cut":             {box1, "acme", wrapped[:10], share},
+		"unknown version": {box1, "acme", append([]byte{9}, wrapped[1:]...), share},
 	} {
 		if _, err := c.box.UnwrapDataKey(t.Context(), c.tenant, c.wrapped, c.share); !errors.Is(err, ErrOpen) {
 			t.Errorf("%s: got %v, want ErrOpen", name, err)
 		}
 	}
 	for name, share := range map[string][]byte{"none": nil, "short": share[:31], "its id and more": append(ShareID(share), 1)} {
-		if _, _, err := home.NewDataKey(t.Context(), "acme", share); err == nil {
+		if _, _, err := box1.NewDataKey(t.Context(), "acme", share); err == nil {
 			t.Errorf("share %s: accepted", name)
 		}
-		if _, err := home.UnwrapDataKey(t.Context(), "acme", wrapped, share); err == nil {
+		if _, err := box1.UnwrapDataKey(t.Context(), "acme", wrapped, share); err == nil {
 			t.Errorf("share %s: opens", name)
 		}
 	}
-	if _, _, err := home.NewDataKey(t.Context(), "a\x00b", share); err == nil {
-		t.Error("a tenant that is no name has a key")
+	if _, _, err := box1.NewDataKey(t.Context(), "a\x00b", share); err == nil {
+		t.Error("created a data key for an invalid tenant name")
 	}
 }
 
-// TestClusterKeyAloneOpensNothing takes the outer lock off, as whoever has a
-// snapshot and the cluster key can, and finds no key inside.
-func TestClusterKeyAloneOpensNothing(t *testing.T) {
-	home, share := testBox(t, "one", 1), NewShare()
-	key, wrapped, err := home.NewDataKey(t.Context(), "acme", share)
+// An attacker with a snapshot and the cluster key can remove only the outer encryption.
+func TestClusterKeyWithoutShareDoesNotRevealDataKey(t *testing.T) {
+	box1, share := testBox(t, "one", 1), NewShare()
+	key, wrapped, err := box1.NewDataKey(t.Context(), "acme", share)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, aad, err := home.shareRoot("acme", share)
+	_, aad, err := box1.shareCipher("acme", share)
 	if err != nil {
 		t.Fatal(err)
 	}
-	inner, err := home.ring.Load().roots[0].Decrypt(t.Context(), wrapped, aad)
+	inner, err := box1.keys.Load().roots[0].Decrypt(t.Context(), wrapped, aad)
 	if err != nil {
-		t.Fatalf("the test does not take the outer lock off: %v", err)
+		t.Fatalf("remove the outer encryption: %v", err)
 	}
 	if bytes.Contains(inner, key) || bytes.Contains(inner, share) {
-		t.Fatal("the data key or the share lies under the cluster key alone")
+		t.Fatal("the data key or the share is protected only by the cluster key")
 	}
-	if _, err := home.ring.Load().roots[0].Decrypt(t.Context(), inner, aad); !errors.Is(err, ErrOpen) {
-		t.Fatalf("the cluster key opens the inner lock: %v", err)
+	if _, err := box1.keys.Load().roots[0].Decrypt(t.Context(), inner, aad); !errors.Is(err, ErrOpen) {
+		t.Fatalf("the cluster key decrypts the inner layer: %v", err)
 	}
 }

@@ -1,25 +1,24 @@
-// Package seal keeps the secrets of the cluster state unreadable to whoever has
-// only the state: a Raft log, a snapshot or a backup.
+// Package seal encrypts the secrets in the replicated state, so that a Raft log, snapshot or backup
+// does not reveal them.
 //
-// It holds the cluster key, which lives outside Raft, and does three things with
-// it. It wraps the data key of each tenant (AES-256-GCM twice: inside under a key
-// share of the tenant, which is outside Raft too, outside under the cluster key;
-// the additional data names purpose, cluster, tenant and share). It opens provider
-// credentials that the command line sealed to the cluster's public key (HPKE, RFC
-// 9180, with the hybrid KEM ML-KEM-768 + X25519, HKDF-SHA256 and AES-256-GCM), so
-// that a credential is in clear on the operator's machine and in the tenant's
-// worker, and nowhere between. And it derives the key that signs the audit trail.
+// A Box holds the cluster key, which is stored outside Raft, and uses it for three purposes:
 //
-// Guaranteed: a wrapped key or a sealed credential that was changed, or moved
-// to another tenant, provider or cluster, does not open. A wrapped key does not
-// open without its share, whoever has the cluster key. An empty, short or
-// trivially weak cluster key is refused, and so is a key file that others may
-// read.
+//   - It wraps each tenant's data key with two layers of AES-256-GCM: the inner layer with the
+//     tenant's key share, which is also stored outside Raft, and the outer layer with the cluster
+//     key. The additional authenticated data names the purpose, cluster, tenant and share.
+//   - It decrypts provider credentials that the CLI has sealed to the cluster's public key with HPKE
+//     (RFC 9180; ML-KEM-768 with X25519, HKDF-SHA256 and AES-256-GCM). A credential is therefore
+//     never stored or replicated in plaintext.
+//   - It derives the key that signs the audit log.
 //
-// Not guaranteed: sealing does not authenticate the sealer, since the public
-// key is public; the admin API decides who may apply. The cluster key is in the
-// memory of the supervisor, and Go may leave copies of it there; whoever reads
-// that memory, or is root on the node, has everything. Losing the cluster key
-// loses every tenant's log; losing all copies of a tenant's share loses that
-// tenant's. Whoever has the cluster key can sign as the audit trail does.
+// A wrapped key or sealed credential that was modified, or moved to another tenant, provider or
+// cluster, fails to decrypt. A wrapped key cannot be decrypted without its share, even with the
+// cluster key. Empty, short or trivially weak cluster keys are rejected, as are key files that other
+// users can read.
+//
+// Sealing does not authenticate the sender, because anyone can have the public key; the admin API
+// decides who may apply a credential. The cluster key is in the supervisor's memory, where Go may
+// leave copies of it, so anyone who can read that memory or is root on the node has access to all
+// secrets and can forge audit signatures. Losing the cluster key makes every tenant's log unreadable,
+// and losing all copies of a tenant's share makes that tenant's log unreadable.
 package seal

@@ -17,36 +17,33 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// Source names the place of the cluster key. Exactly one of File and Credential must be
-// set.
+// Source is the location of the cluster key. Exactly one of File and Credential must be set.
 type Source struct {
 	File       string // path of the key file, mode 0600 or 0400
-	Create     bool   // File only: make a new key when there is no file
+	Create     bool   // create File with a new key if it does not exist
 	Credential string // name of a systemd credential (LoadCredentialEncrypted=)
 }
 
-// maxKeyFile is the maximum number of bytes read from a key file. No form of the key is
-// longer.
-const maxKeyFile = 1 << 10
+// maxKeyFileSize is the maximum number of bytes that are read from a key file.
+const maxKeyFileSize = 1 << 10
 
-// Load returns the cluster key, for New and WriteKey. The source contains it as 32 raw
-// bytes, 64 hexadecimal digits or base64. While the key is changed, it contains a key a
-// line, as Box.NextKeyFile returns them: the first is in force, the others still open what they
-// have sealed.
+// Load returns the key material for New and WriteKey. The source must contain the key as 32 raw bytes,
+// 64 hexadecimal digits or base64. During a key rotation it contains one key per line, as written by
+// Box.NextKeyFile: the first is the current key, and the others still decrypt older values.
 func (s Source) Load() ([]byte, error) {
 	switch {
 	case s.File != "" && s.Credential != "":
-		return nil, errors.New("cluster key: both a file and a credential are named")
+		return nil, errors.New("cluster key: both a file and a credential are configured")
 	case s.Credential != "":
 		return loadCredential(s.Credential)
 	case s.File != "":
 		return s.loadFile()
 	}
-	return nil, errors.New("cluster key: neither a file nor a credential is named")
+	return nil, errors.New("cluster key: neither a file nor a credential is configured")
 }
 
 func (s Source) loadFile() ([]byte, error) {
-	const forbidden = 0o037 // its group may read it: Kubernetes mounts secrets so
+	const forbidden = 0o037 // group read access is allowed, because Kubernetes mounts secrets that way
 	key, err := readKey(s.File, forbidden)
 	if s.Create && errors.Is(err, fs.ErrNotExist) {
 		if err := createKey(s.File); err != nil {
@@ -66,10 +63,10 @@ func (s Source) loadFile() ([]byte, error) {
 func loadCredential(name string) ([]byte, error) {
 	dir := os.Getenv("CREDENTIALS_DIRECTORY")
 	if dir == "" {
-		return nil, fmt.Errorf("cluster key credential %s: CREDENTIALS_DIRECTORY is not set, is this a systemd service?", name)
+		return nil, fmt.Errorf("cluster key credential %s: CREDENTIALS_DIRECTORY is not set; is this a systemd service?", name)
 	}
 	if name != filepath.Base(name) {
-		return nil, fmt.Errorf("cluster key credential %q: not a name", name)
+		return nil, fmt.Errorf("cluster key credential %q: the name must not be a path", name)
 	}
 	key, err := readKey(filepath.Join(dir, name), 0o007)
 	if err != nil {
@@ -78,8 +75,8 @@ func loadCredential(name string) ([]byte, error) {
 	return key, nil
 }
 
-// readKey reads the key in a file. It fails if the file has a permission in forbidden.
-// It checks the file after opening it, so that nobody can swap it in between.
+// readKey reads the key in a file. It fails if the file has any of the permissions in forbidden. It
+// checks the opened file, not the path, so that the file cannot be replaced after the check.
 func readKey(path string, forbidden fs.FileMode) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -93,27 +90,29 @@ func readKey(path string, forbidden fs.FileMode) ([]byte, error) {
 	if !st.Mode().IsRegular() {
 		return nil, errors.New("not a regular file")
 	}
-	if bad := st.Mode().Perm() & forbidden; bad != 0 {
-		return nil, fmt.Errorf("mode %04o lets others at it, want 0600, or 0440 in a group of its own", st.Mode().Perm())
+	if st.Mode().Perm()&forbidden != 0 {
+		return nil, fmt.Errorf("mode %04o is too permissive; use 0600, or 0440 with a dedicated group", st.Mode().Perm())
 	}
-	raw, err := io.ReadAll(io.LimitReader(f, maxKeyFile))
+	raw, err := io.ReadAll(io.LimitReader(f, maxKeyFileSize))
 	if err != nil {
 		return nil, err
 	}
 	return parseKey(raw)
 }
 
+// parseKey validates the content of a key file. It returns a single key as raw bytes and a list of keys
+// as text.
 func parseKey(raw []byte) ([]byte, error) {
-	keys, err := parseRing(raw)
+	keys, err := parseKeyList(raw)
 	if err == nil && len(keys) == 1 && len(keys[0]) == KeySize {
 		return keys[0], nil
 	}
 	return bytes.TrimSpace(raw), err
 }
 
-// parseRing returns the keys of what Load returned. Each has KeySize bytes, and as many
-// again if it has a secret for the audit trail with it.
-func parseRing(raw []byte) (keys [][]byte, err error) {
+// parseKeyList returns the keys in the key material. Each key has KeySize bytes, optionally followed by
+// an audit secret of the same length.
+func parseKeyList(raw []byte) (keys [][]byte, err error) {
 	if len(raw) == KeySize {
 		return [][]byte{raw}, checkKey(raw)
 	}
@@ -123,7 +122,7 @@ func parseRing(raw []byte) (keys [][]byte, err error) {
 			key, err = base64.StdEncoding.DecodeString(line)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("want %d raw bytes, %d hexadecimal digits, or base64", KeySize, 2*KeySize)
+			return nil, fmt.Errorf("the key must be %d raw bytes, %d hexadecimal digits or base64", KeySize, 2*KeySize)
 		}
 		first := key
 		if len(key) == 2*KeySize {
@@ -152,10 +151,10 @@ func createKey(path string) error {
 	return nil
 }
 
-// WriteKey durably stores what Load returned in a new file that only its owner can read. It returns
-// fs.ErrExist if the file exists.
+// WriteKey durably stores key material from Source.Load in a new file that only its owner can read.
+// It returns an error that wraps fs.ErrExist if the file exists.
 func WriteKey(path string, key []byte) error {
-	if _, err := parseRing(key); err != nil {
+	if _, err := parseKeyList(key); err != nil {
 		return fmt.Errorf("store key: %w", err)
 	}
 	line := append(bytes.Clone(key), '\n')

@@ -7,9 +7,9 @@ import (
 	"fmt"
 )
 
-// Root encrypts small secrets with a key that it never reveals. It corresponds to the
-// Wrapper of go-kms-wrapping with the option WithAad, so an adapter can use a KMS or an
-// HSM. Its methods may be called concurrently.
+// Root encrypts small secrets with a key that it never reveals. It corresponds to the Wrapper
+// interface of go-kms-wrapping with the WithAad option, so it could be implemented with a KMS or an
+// HSM. It is safe for concurrent use.
 type Root interface {
 	// Encrypt encrypts plain and authenticates it together with aad.
 	Encrypt(ctx context.Context, plain, aad []byte) ([]byte, error)
@@ -17,15 +17,14 @@ type Root interface {
 	Decrypt(ctx context.Context, sealed, aad []byte) ([]byte, error)
 }
 
-// rootVersion is the first byte of every ciphertext of a keyRoot, so that the
-// algorithm can change without guessing.
+// rootVersion is the first byte of every ciphertext of a memoryRoot. It identifies the algorithm.
 const rootVersion = 1
 
-// keyRoot implements Root with a key in memory. Random 96-bit nonces are safe for 2^32
+// memoryRoot implements Root with a key in memory. Random 96-bit nonces are safe for 2^32
 // encryptions, and a cluster needs one per tenant.
-type keyRoot struct{ aead cipher.AEAD }
+type memoryRoot struct{ aead cipher.AEAD }
 
-func newKeyRoot(key []byte) (*keyRoot, error) {
+func newMemoryRoot(key []byte) (*memoryRoot, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, fmt.Errorf("wrapping key: %w", err)
@@ -34,14 +33,14 @@ func newKeyRoot(key []byte) (*keyRoot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wrapping key: %w", err)
 	}
-	return &keyRoot{aead}, nil
+	return &memoryRoot{aead}, nil
 }
 
-func (r *keyRoot) Encrypt(_ context.Context, plain, aad []byte) ([]byte, error) {
+func (r *memoryRoot) Encrypt(_ context.Context, plain, aad []byte) ([]byte, error) {
 	return r.aead.Seal([]byte{rootVersion}, nil, plain, aad), nil
 }
 
-func (r *keyRoot) Decrypt(_ context.Context, sealed, aad []byte) ([]byte, error) {
+func (r *memoryRoot) Decrypt(_ context.Context, sealed, aad []byte) ([]byte, error) {
 	if len(sealed) == 0 || sealed[0] != rootVersion {
 		return nil, fmt.Errorf("%w: unknown version", ErrOpen)
 	}

@@ -30,14 +30,14 @@ func testBox(t *testing.T, cluster string, seed byte) *Box {
 	return b
 }
 
-func TestCredentialOpensOnlyWhereItBelongs(t *testing.T) {
-	home := testBox(t, "one", 1)
-	sealed, err := Seal(home.PublicKey(), CredentialContext("acme", "main"), []byte("sk-secret"))
+func TestCredentialOpensOnlyForItsTenantProviderAndCluster(t *testing.T) {
+	box1 := testBox(t, "one", 1)
+	sealed, err := Seal(box1.PublicKey(), CredentialContext("acme", "main"), []byte("sk-secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if bytes.Contains(sealed, []byte("sk-secret")) {
-		t.Fatal("in clear")
+		t.Fatal("the sealed credential contains the plaintext")
 	}
 	if got, err := testBox(t, "one", 1).OpenCredential("acme", "main", sealed); err != nil || string(got) != "sk-secret" {
 		t.Fatalf("after a restart: %q, %v", got, err)
@@ -50,15 +50,15 @@ func TestCredentialOpensOnlyWhereItBelongs(t *testing.T) {
 		provider string
 		sealed   []byte
 	}{
-		"another tenant":   {home, "globex", "main", sealed},
-		"the platform":     {home, "", "main", sealed},
-		"another provider": {home, "acme", "other", sealed},
+		"another tenant":   {box1, "globex", "main", sealed},
+		"the platform":     {box1, "", "main", sealed},
+		"another provider": {box1, "acme", "other", sealed},
 		"another cluster":  {testBox(t, "two", 1), "acme", "main", sealed},
 		"another key":      {testBox(t, "one", 2), "acme", "main", sealed},
-		"changed":          {home, "acme", "main", changed},
-		"empty":            {home, "acme", "main", nil},
-		"cut":              {home, "acme", "main", sealed[:100]},
-		"unknown version":  {home, "acme", "main", append([]byte{9}, sealed[1:]...)},
+		"changed":          {box1, "acme", "main", changed},
+		"empty":            {box1, "acme", "main", nil},
+		"cut":              {box1, "acme", "main", sealed[:100]},
+		"unknown version":  {box1, "acme", "main", append([]byte{9}, sealed[1:]...)},
 	} {
 		if _, err := c.box.OpenCredential(c.tenant, c.provider, c.sealed); !errors.Is(err, ErrOpen) {
 			t.Errorf("%s: got %v, want ErrOpen", name, err)
@@ -66,13 +66,13 @@ func TestCredentialOpensOnlyWhereItBelongs(t *testing.T) {
 	}
 }
 
-func TestSealRefuses(t *testing.T) {
-	home := testBox(t, "one", 1)
+func TestSealRejectsInvalidPublicKeyAndOversizedValue(t *testing.T) {
+	box1 := testBox(t, "one", 1)
 	if _, err := Seal([]byte("short"), "credential/acme/main", nil); err == nil {
-		t.Error("sealed to something that is no key")
+		t.Error("sealed to an invalid public key")
 	}
-	if _, err := Seal(home.PublicKey(), "credential/acme/main", make([]byte, maxSealed)); err == nil {
-		t.Error("sealed what Open would refuse")
+	if _, err := Seal(box1.PublicKey(), "credential/acme/main", make([]byte, maxSealedSize)); err == nil {
+		t.Error("sealed a value that is too large for Open")
 	}
 }
 
@@ -90,26 +90,26 @@ func TestWeakKeysAreRefused(t *testing.T) {
 	}
 }
 
-func TestLoadFile(t *testing.T) {
+func TestKeyFileEncodingAndPermissionsAreChecked(t *testing.T) {
 	want := testKey(1)
 	for name, c := range map[string]struct {
 		content []byte
 		mode    os.FileMode
 		ok      bool
 	}{
-		"raw":         {want, 0o600, true},
-		"hex":         {[]byte(hex.EncodeToString(want) + "\n"), 0o600, true},
-		"base64":      {[]byte(base64.StdEncoding.EncodeToString(want)), 0o400, true},
-		"by a group":  {want, 0o440, true},
-		"of a group":  {want, 0o660, false},
-		"by others":   {want, 0o604, false},
-		"empty":       {nil, 0o600, false},
-		"short hex":   {[]byte("abcd"), 0o600, false},
-		"half a key":  {[]byte(hex.EncodeToString(want[:16]) + "\n"), 0o600, false}, // 32 digits are not 32 bytes
-		"zero":        {make([]byte, KeySize), 0o600, false},
-		"zero in hex": {[]byte(hex.EncodeToString(make([]byte, KeySize))), 0o600, false},
-		"something":   {[]byte("not a key at all, really not one"), 0o600, true}, // 32 bytes are 32 bytes
-		"prose":       {[]byte("this is no key, it is prose"), 0o600, false},
+		"raw":             {want, 0o600, true},
+		"hex":             {[]byte(hex.EncodeToString(want) + "\n"), 0o600, true},
+		"base64":          {[]byte(base64.StdEncoding.EncodeToString(want)), 0o400, true},
+		"group can read":  {want, 0o440, true},
+		"group can write": {want, 0o660, false},
+		"others can read": {want, 0o604, false},
+		"empty":           {nil, 0o600, false},
+		"short hex":       {[]byte("abcd"), 0o600, false},
+		"half a key":      {[]byte(hex.EncodeToString(want[:16]) + "\n"), 0o600, false}, // 32 digits are not 32 bytes
+		"zero":            {make([]byte, KeySize), 0o600, false},
+		"zero in hex":     {[]byte(hex.EncodeToString(make([]byte, KeySize))), 0o600, false},
+		"something":       {[]byte("not a key at all, really not one"), 0o600, true}, // any 32 bytes are a raw key
+		"prose":           {[]byte("this is no key, it is prose"), 0o600, false},
 	} {
 		path := filepath.Join(t.TempDir(), "key")
 		if err := os.WriteFile(path, c.content, 0o600); err != nil {
@@ -126,8 +126,8 @@ func TestLoadFile(t *testing.T) {
 	}
 }
 
-// TestLoadFileFollowsLinks, as Kubernetes mounts secrets, to regular files only.
-func TestLoadFileFollowsLinks(t *testing.T) {
+// Kubernetes mounts secrets as symbolic links.
+func TestKeyFileMayBeSymlinkToRegularFile(t *testing.T) {
 	dir := t.TempDir()
 	os.WriteFile(filepath.Join(dir, "key"), testKey(1), 0o600)
 	os.Symlink("key", filepath.Join(dir, "link"))
@@ -143,7 +143,7 @@ func TestLoadFileFollowsLinks(t *testing.T) {
 	}
 }
 
-func TestLoadCreatesOnce(t *testing.T) {
+func TestConcurrentLoadsCreateOneKeyFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "key")
 	source := Source{File: path, Create: true}
 	keys := make([][]byte, 8)
@@ -168,7 +168,7 @@ func TestLoadCreatesOnce(t *testing.T) {
 	}
 }
 
-func TestLoadCredential(t *testing.T) {
+func TestKeyIsLoadedFromSystemdCredential(t *testing.T) {
 	dir := t.TempDir()
 	os.WriteFile(filepath.Join(dir, "cluster-key"), testKey(1), 0o440)
 	t.Setenv("CREDENTIALS_DIRECTORY", dir)
@@ -186,9 +186,8 @@ func TestLoadCredential(t *testing.T) {
 	}
 }
 
-// TestTheKeyCanBeChanged: with the next key file everything opens, and what is sealed anew
-// opens with the new key alone. The audit trail's key stays, and a stranger's key is refused.
-func TestTheKeyCanBeChanged(t *testing.T) {
+// Re-encrypted values must open with only the new key, and the audit signing key must not change.
+func TestKeyRotationKeepsSecretsReadableAndAuditKeyUnchanged(t *testing.T) {
 	box, share := testBox(t, "one", 1), NewShare()
 	secret, err := Seal(box.PublicKey(), "x", []byte("secret"))
 	if err != nil {
@@ -198,10 +197,10 @@ func TestTheKeyCanBeChanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	signer, _ := box.AuditVerifier("trail")
-	present := testKey(1)
-	for range 2 { // and once more
-		next, err := box.NextKeyFile(present)
+	signer, _ := box.AuditVerifier("audit")
+	current := testKey(1)
+	for range 2 { // rotate twice
+		next, err := box.NextKeyFile(current)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -217,36 +216,36 @@ func TestTheKeyCanBeChanged(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := box.Open("x", secret); err != nil || string(got) != "secret" {
-			t.Fatalf("while it is changed: %q, %v", got, err)
+			t.Fatalf("during the rotation: %q, %v", got, err)
 		}
 		if secret, err = box.Reseal("x", secret); err != nil || secret == nil {
-			t.Fatalf("seal anew: %v", err)
+			t.Fatalf("Reseal: %v", err)
 		}
 		if wrapped, err = box.RewrapDataKey(t.Context(), "acme", wrapped, ShareID(share)); err != nil || wrapped == nil {
-			t.Fatalf("wrap anew: %v", err)
+			t.Fatalf("RewrapDataKey: %v", err)
 		}
 		if again, err := box.Reseal("x", secret); err != nil || again != nil {
 			t.Errorf("sealed twice: %v", err)
 		}
-		present, _, _ = bytes.Cut(both, []byte("\n"))
-		alone, err := New("one", present)
+		current, _, _ = bytes.Cut(both, []byte("\n"))
+		newOnly, err := New("one", current)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := alone.Open("x", secret); err != nil || string(got) != "secret" {
-			t.Errorf("with the new key alone: %q, %v", got, err)
+		if got, err := newOnly.Open("x", secret); err != nil || string(got) != "secret" {
+			t.Errorf("with only the new key: %q, %v", got, err)
 		}
-		if got, err := alone.UnwrapDataKey(t.Context(), "acme", wrapped, share); err != nil || !bytes.Equal(got, key) {
-			t.Errorf("data key with the new key alone: %v", err)
+		if got, err := newOnly.UnwrapDataKey(t.Context(), "acme", wrapped, share); err != nil || !bytes.Equal(got, key) {
+			t.Errorf("data key with only the new key: %v", err)
 		}
-		if is, _ := alone.AuditVerifier("trail"); is != signer {
-			t.Error("the trail has another signer")
+		if got, _ := newOnly.AuditVerifier("audit"); got != signer {
+			t.Error("the audit signing key has changed")
 		}
 		if _, err := testBox(t, "one", 1).Open("x", secret); err == nil {
-			t.Error("the first key opens what was sealed anew")
+			t.Error("the first key opens a re-encrypted value")
 		}
 	}
 	if err := box.Load(testKey(9)); err == nil {
-		t.Error("a key that is no successor was taken")
+		t.Error("loaded a key that is not a successor")
 	}
 }

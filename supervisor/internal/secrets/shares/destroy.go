@@ -11,19 +11,19 @@ import (
 	"go.uber.org/zap"
 )
 
-// Destroy makes a share permanently unreadable on this node. It stores a tombstone,
-// after which the share is no longer returned, clears the share in memory, overwrites
-// its file and deletes it. Each step is durable before the next. After an error or a
-// crash it can be repeated. A share that is not on this node gets a tombstone, too, so
-// that no peer and no escrow file can bring it.
+// Destroy makes a share permanently unreadable on this node. It first stores a tombstone, after which
+// the share is no longer returned. It then clears the share in memory and overwrites and deletes its
+// file. Each step is durable before the next begins, and Destroy can be repeated after an error or a
+// crash. A share that is not on this node also gets a tombstone, so that it cannot arrive later from a
+// peer or an escrow file.
 func (s *Store) Destroy(tenant bulkhead.TenantID, id []byte) error {
-	k, err := newKey(tenant, id)
+	k, err := newShareKey(tenant, id)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.bury(k); err != nil {
+	if err := s.writeTombstone(k); err != nil {
 		return fmt.Errorf("destroy key share %s: %w", k, err)
 	}
 	if err := s.erase(k); err != nil {
@@ -32,24 +32,24 @@ func (s *Store) Destroy(tenant bulkhead.TenantID, id []byte) error {
 	return nil
 }
 
-// bury durably stores the tombstone of a share.
-func (s *Store) bury(k key) error {
-	if _, destroyed := s.tombs[k]; destroyed {
+// writeTombstone durably stores the tombstone of a share.
+func (s *Store) writeTombstone(k shareKey) error {
+	if _, destroyed := s.tombstones[k]; destroyed {
 		return s.dir.Sync()
 	}
 	at := s.clock()
-	if err := s.create(k.tombFile(), encodeTomb(k, at)); err != nil {
-		return fmt.Errorf("note the destruction: %w", err)
+	if err := s.createAtomically(k.tombstoneFile(), encodeTombstone(k, at)); err != nil {
+		return fmt.Errorf("write the tombstone: %w", err)
 	}
-	s.tombs[k] = at
-	s.log.Warn("a key share is destroyed", zap.Stringer("share", k))
+	s.tombstones[k] = at
+	s.log.Warn("destroying a key share", zap.Stringer("share", k))
 	return nil
 }
 
 // Forget deletes a share like Destroy, but without a tombstone. It is for shares that
 // were never used.
 func (s *Store) Forget(tenant bulkhead.TenantID, id []byte) error {
-	k, err := newKey(tenant, id)
+	k, err := newShareKey(tenant, id)
 	if err != nil {
 		return err
 	}
@@ -62,12 +62,12 @@ func (s *Store) Forget(tenant bulkhead.TenantID, id []byte) error {
 }
 
 // erase deletes a share from memory and disk.
-func (s *Store) erase(k key) error {
-	if share := s.held[k]; share != nil {
+func (s *Store) erase(k shareKey) error {
+	if share := s.shares[k]; share != nil {
 		clear(share)
-		s.held[k] = nil
+		s.shares[k] = nil
 	}
-	for _, name := range []string{k.shareFile() + newSuffix, k.shareFile()} {
+	for _, name := range []string{k.shareFile() + tempSuffix, k.shareFile()} {
 		if err := s.shred(name); err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (s *Store) erase(k key) error {
 	if err := s.dir.Sync(); err != nil {
 		return err
 	}
-	delete(s.held, k)
+	delete(s.shares, k)
 	return nil
 }
 
@@ -96,15 +96,15 @@ func (s *Store) shred(name string) error {
 	return s.dir.Remove(name)
 }
 
-// Destroyed reports whether this node has destroyed the share, and when that began: the zero time
-// where the note of it is damaged.
+// Destroyed reports whether this node has a tombstone for the share, and when the destruction began.
+// The time is zero if the tombstone is damaged.
 func (s *Store) Destroyed(tenant bulkhead.TenantID, id []byte) (time.Time, bool) {
-	k, err := newKey(tenant, id)
+	k, err := newShareKey(tenant, id)
 	if err != nil {
 		return time.Time{}, false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at, destroyed := s.tombs[k]
+	at, destroyed := s.tombstones[k]
 	return at, destroyed
 }

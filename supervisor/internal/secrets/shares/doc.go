@@ -1,30 +1,27 @@
-// Package shares keeps the key shares of the tenants: random secrets without
-// which the cluster key opens no tenant's data key. They are in files on the
-// members, and never in Raft, so neither its log, nor a snapshot, nor a backup of
-// one holds what reads a tenant's log. To destroy the share is to destroy the log,
-// wherever copies of it are.
+// Package shares stores and replicates the tenants' key shares. A key share is a random secret that is
+// required, in addition to the cluster key, to unwrap a tenant's data key. Shares are stored in files on
+// every member and never in Raft, so the Raft log, snapshots and backups are not sufficient to decrypt a
+// tenant's log. Destroying the share therefore makes every copy of that log unreadable.
 //
-// # Guaranteed
+// A Store holds the shares of one node, an Exchange replicates them between nodes, and a Ring combines
+// them with the cluster key to create and unwrap data keys.
 //
-//   - A share names itself: its id is its SHA-256, and nothing else is stored,
-//     answered or used under that id. A damaged file is an error and never a new
-//     share.
-//   - Before a data key goes into Raft, its share is durable on a majority of the
-//     members (Ring.NewDataKey); every other member fetches it, now or when it
-//     comes back (Exchange.Run).
-//   - What was destroyed stays so: a tombstone keeps peers and escrow files from
-//     bringing it back to this node, and no share is answered to anybody from the
-//     moment on that the replicated state says that it is to be destroyed.
-//   - Store.Destroy answers nil only when memory and disk of this node are done,
-//     and may be repeated after a crash at any point.
+// # Guarantees
 //
-// # Not guaranteed
+//   - A share's ID is its SHA-256 hash, which is verified whenever a share is stored or received.
+//     A damaged file is reported as an error and is never replaced by a new share.
+//   - A share is durable on a majority of the members before its data key is committed to Raft
+//     (Ring.NewDataKey). The other members fetch it as soon as they can (Exchange.Run).
+//   - Destruction is permanent. A tombstone prevents peers and escrow files from restoring the share
+//     to this node, and no node serves a share once the replicated state marks it for destruction.
+//   - Store.Destroy returns nil only after the share is gone from this node's memory and disk. It can
+//     be repeated after a crash at any point.
 //
-// That a flash drive, a copy-on-write or journaling file system, or a copy of the
-// disk forgets a block that was overwritten in its place: there the disk's own
-// encryption or discard has to help. An escrow file (Escrow) holds the shares of
-// the day; whoever keeps one and a snapshot and the cluster key reads what a
-// tenant's erasure has destroyed since, so escrow files end with their tenants.
-// Members are trusted: each has every share. Go may leave copies in memory that
-// the garbage collector has freed and not yet overwritten.
+// # Limitations
+//
+// Flash drives, copy-on-write or journaling file systems and disk images may retain a block that was
+// overwritten in place; use disk encryption or discard to address that. An escrow file (Escrow)
+// contains the shares that existed when it was saved. Together with a snapshot and the cluster key it
+// can decrypt the data of tenants that were erased later, so old escrow files must be destroyed.
+// Members are trusted, and each has every share. Go may leave copies of a share in freed memory.
 package shares

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,15 +21,15 @@ import (
 // escrowFormat is the value of Escrow.Format.
 const escrowFormat = "bulkhead-key-shares-v1"
 
-// maxEscrow is the maximum size of a decrypted escrow file in bytes. 100,000 tenants
+// maxEscrowSize is the maximum size of a decrypted escrow file in bytes. 100,000 tenants
 // need far less.
-const maxEscrow = 64 << 20
+const maxEscrowSize = 64 << 20
 
 // Escrow is the decrypted content of an escrow file. Together with a snapshot and the
 // cluster key, the file is a complete backup.
 type Escrow struct {
 	Format  string    `json:"format"`
-	Node    string    `json:"node"` // that wrote it
+	Node    string    `json:"node"` // the node that wrote the file
 	SavedAt time.Time `json:"saved_at"`
 	Shares  []Entry   `json:"shares"`
 }
@@ -47,14 +48,16 @@ func (e *Escrow) Wipe() {
 	}
 }
 
+var errInvalidRecipient = errors.New("must be a single age public key (age1...)")
+
 // ParseRecipient parses an age public key (age1...).
 func ParseRecipient(s string) (age.Recipient, error) {
 	if strings.ContainsAny(s, "\n\r#") || len(s) > 4096 {
-		return nil, errors.New("want one age public key (age1...)")
+		return nil, errInvalidRecipient
 	}
 	all, err := age.ParseRecipients(strings.NewReader(s))
 	if err != nil || len(all) != 1 {
-		return nil, errors.New("want one age public key (age1...)")
+		return nil, errInvalidRecipient
 	}
 	return all[0], nil
 }
@@ -69,12 +72,12 @@ func (r *Ring) Save(ctx context.Context, recipient age.Recipient) (file []byte, 
 	view := x.cfg.Cluster.State().View()
 	for _, id := range view.Tenants() {
 		t, ok := view.Tenant(id)
-		if !ok || len(t.ShareID) == 0 || condemned(view, id, t.ShareID) {
+		if !ok || len(t.ShareID) == 0 || isMarkedForDestruction(view, id, t.ShareID) {
 			continue
 		}
 		share, err := x.Get(ctx, id, t.ShareID)
-		if isErased(err) && condemned(x.cfg.Cluster.State().View(), id, t.ShareID) {
-			continue // since the view was taken
+		if isDestroyedError(err) && isMarkedForDestruction(x.cfg.Cluster.State().View(), id, t.ShareID) {
+			continue // the erasure began after the view was taken
 		}
 		if err != nil {
 			return nil, 0, fmt.Errorf("save the key share of %s: %w", id, err)
@@ -107,23 +110,23 @@ func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decrypt key shares: %w", err)
 	}
-	raw, err := io.ReadAll(io.LimitReader(plain, maxEscrow+1))
+	raw, err := io.ReadAll(io.LimitReader(plain, maxEscrowSize+1))
 	defer clear(raw)
 	if err != nil {
 		return nil, fmt.Errorf("decrypt key shares: %w", err)
 	}
-	if len(raw) > maxEscrow {
-		return nil, fmt.Errorf("key shares: more than %d bytes", maxEscrow)
+	if len(raw) > maxEscrowSize {
+		return nil, fmt.Errorf("key shares: more than %d bytes", maxEscrowSize)
 	}
 	var all Escrow
 	if err := json.Unmarshal(raw, &all); err != nil || all.Format != escrowFormat {
 		all.Wipe()
-		return nil, errors.New("key shares: this is no file of `bulkhead cluster shares save`")
+		return nil, errors.New("key shares: the file was not written by `bulkhead cluster shares save`")
 	}
 	for _, e := range all.Shares {
-		k, err := newKey(e.Tenant, e.ID)
+		k, err := newShareKey(e.Tenant, e.ID)
 		if err == nil {
-			err = k.matches(e.Share)
+			err = k.verifyShare(e.Share)
 		}
 		if err != nil {
 			all.Wipe()
@@ -133,7 +136,7 @@ func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 	return &all, nil
 }
 
-// batchSize is the number of shares per batch. It is limited because a sealed value is.
+// batchSize is the number of shares per batch. It keeps a batch within the size limit of seal.Seal.
 const batchSize = 200
 
 // RestoreContext is the context for sealing batches of shares; see seal.Seal.
@@ -142,9 +145,8 @@ const RestoreContext = "key-shares/restore"
 // Seal returns the shares in batches for Ring.Restore, each sealed to the cluster's
 // public key.
 func (e *Escrow) Seal(publicKey []byte) (batches [][]byte, err error) {
-	for rest := e.Shares; len(rest) > 0; {
-		n := min(len(rest), batchSize)
-		plain, err := json.Marshal(rest[:n])
+	for batch := range slices.Chunk(e.Shares, batchSize) {
+		plain, err := json.Marshal(batch)
 		if err != nil {
 			return nil, fmt.Errorf("encode key shares: %w", err)
 		}
@@ -153,7 +155,7 @@ func (e *Escrow) Seal(publicKey []byte) (batches [][]byte, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("seal key shares: %w", err)
 		}
-		batches, rest = append(batches, sealed), rest[n:]
+		batches = append(batches, sealed)
 	}
 	return batches, nil
 }
@@ -162,7 +164,7 @@ func (e *Escrow) Seal(publicKey []byte) (batches [][]byte, err error) {
 type Restored struct {
 	Tenant bulkhead.TenantID
 	ID     string // SHA-256 of the share, hexadecimal
-	Error  string // for people; empty = a majority of the members has it
+	Error  string // human-readable; empty if a majority of the members has stored the share
 }
 
 // Restore stores a batch of shares on a majority of the members and returns a result
@@ -177,7 +179,7 @@ func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 	defer clear(plain)
 	var batch []Entry
 	if err := json.Unmarshal(plain, &batch); err != nil {
-		return nil, bulkhead.NewError(bulkhead.CodeSealedInvalid, "What was sealed is no batch of key shares.")
+		return nil, bulkhead.NewError(bulkhead.CodeSealedInvalid, "The sealed value is not a batch of key shares.")
 	}
 	out := make([]Restored, 0, len(batch))
 	for _, e := range batch {
@@ -192,12 +194,12 @@ func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 	return out, nil
 }
 
-// restore stores one share. It first asks the other members whether they have destroyed
-// the share, so that it reaches none of them in that case.
+// restore replicates one share. It first asks the other members whether they have destroyed the share,
+// in which case it is not sent to any of them.
 func (x *Exchange) restore(ctx context.Context, e Entry) error {
-	k, err := newKey(e.Tenant, e.ID)
+	k, err := newShareKey(e.Tenant, e.ID)
 	if err == nil {
-		err = k.matches(e.Share)
+		err = k.verifyShare(e.Share)
 	}
 	if err != nil {
 		return bulkhead.NewError(bulkhead.CodeShareInvalid, "The key share does not match its ID.").WithCause(err)
@@ -206,12 +208,12 @@ func (x *Exchange) restore(ctx context.Context, e Entry) error {
 	if !had {
 		share, err := x.fetch(ctx, e.Tenant, e.ID)
 		clear(share)
-		if isErased(err) {
-			return erased(err)
+		if isDestroyedError(err) {
+			return destroyedError(err)
 		}
 	}
 	err = x.Replicate(ctx, e.Tenant, e.ID, e.Share)
-	if isErased(err) && !had {
+	if isDestroyedError(err) && !had {
 		err = errors.Join(err, x.cfg.Store.Forget(e.Tenant, e.ID))
 	}
 	return err

@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// holdsBytes searches all files below dir.
-func holdsBytes(t *testing.T, dir string, want []byte) (found bool) {
+// anyFileContains reports whether a file below dir contains want.
+func anyFileContains(t *testing.T, dir string, want []byte) (found bool) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
@@ -32,7 +32,7 @@ func holdsBytes(t *testing.T, dir string, want []byte) (found bool) {
 	return found
 }
 
-func identity(t *testing.T) (*age.X25519Identity, age.Recipient) {
+func newAgeIdentity(t *testing.T) (*age.X25519Identity, age.Recipient) {
 	t.Helper()
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -45,7 +45,7 @@ func identity(t *testing.T) (*age.X25519Identity, age.Recipient) {
 	return id, r
 }
 
-// restoreAll uploads a file as the command line does.
+// restoreAll restores an escrow file as the CLI does. It returns each tenant's error message, or "".
 func restoreAll(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulkhead.TenantID]string {
 	t.Helper()
 	all, err := ReadEscrow(bytes.NewReader(file), id)
@@ -53,7 +53,7 @@ func restoreAll(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulk
 		t.Fatal(err)
 	}
 	defer all.Wipe()
-	batches, err := all.Seal(n.w.box.PublicKey())
+	batches, err := all.Seal(n.cluster.box.PublicKey())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,16 +75,16 @@ func restoreAll(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulk
 	return out
 }
 
-func TestEscrowBringsSharesBackButNotDestroyedOnes(t *testing.T) {
+func TestEscrowRestoresLostSharesButNotDestroyedShares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		w.tenant("globex")
-		w.tenant("idle") // has no data key yet
+		w := newSimCluster(t, 3)
+		w.createTenant("globex")
+		w.createTenant("idle") // has no data key yet
 		n1 := w.nodes["n1"]
-		_, acme := n1.key("acme")
-		key, globex := n1.key("globex")
+		_, acme := n1.createDataKey("acme")
+		key, globex := n1.createDataKey("globex")
 		time.Sleep(time.Second)
-		id, recipient := identity(t)
+		id, recipient := newAgeIdentity(t)
 		file, n, err := w.nodes["n2"].ring.Save(t.Context(), recipient)
 		if err != nil || n != 2 {
 			t.Fatalf("saved %d: %v", n, err)
@@ -93,18 +93,18 @@ func TestEscrowBringsSharesBackButNotDestroyedOnes(t *testing.T) {
 		if bytes.Contains(file, share) {
 			t.Fatal("the file holds a share in clear")
 		}
-		w.condemn("acme")
+		w.markForDestruction("acme")
 		w.shred("acme")
 		for _, n := range w.nodes { // all disks of the cluster are lost
 			if err := n.store.Forget("globex", globex); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, err := w.nodes["n3"].unwrap("globex"); code(err) != "share_unreachable" {
+		if _, err := w.nodes["n3"].unwrap("globex"); errorCode(err) != "share_unreachable" {
 			t.Fatalf("lost: %v", err)
 		}
 		if _, _, err := n1.ring.Save(t.Context(), recipient); err == nil || !strings.Contains(err.Error(), "globex") {
-			t.Fatalf("a file that lacks a share: %v", err)
+			t.Fatalf("Save with an unavailable share: %v", err)
 		}
 		got := restoreAll(t, n1, file, id)
 		if got["globex"] != "" || got["acme"] == "" || len(got) != 2 {
@@ -115,22 +115,21 @@ func TestEscrowBringsSharesBackButNotDestroyedOnes(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		for _, n := range w.nodes {
-			if holdsBytes(t, n.dir, share) {
+			if anyFileContains(t, n.dir, share) {
 				t.Errorf("%s has the destroyed share", n.id)
 			}
 		}
 	})
 }
 
-// TestEscrowIsRefusedByAPeersTombstone: this node and the state know of no
-// destruction; another member does.
-func TestEscrowIsRefusedByAPeersTombstone(t *testing.T) {
+// Only one other member has a tombstone; neither this node nor the state has a record of the destruction.
+func TestEscrowRestoreIsRejectedByTombstoneOnPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
+		w := newSimCluster(t, 3)
 		n1 := w.nodes["n1"]
-		_, acme := n1.key("acme")
+		_, acme := n1.createDataKey("acme")
 		time.Sleep(time.Second)
-		id, recipient := identity(t)
+		id, recipient := newAgeIdentity(t)
 		file, _, err := n1.ring.Save(t.Context(), recipient)
 		if err != nil {
 			t.Fatal(err)
@@ -148,17 +147,17 @@ func TestEscrowIsRefusedByAPeersTombstone(t *testing.T) {
 			t.Fatal("restored")
 		}
 		for _, n := range w.nodes {
-			if holdsBytes(t, n.dir, share) {
+			if anyFileContains(t, n.dir, share) {
 				t.Errorf("%s has it", n.id)
 			}
 		}
 	})
 }
 
-func TestReadEscrowRefuses(t *testing.T) {
-	id, recipient := identity(t)
-	stranger, _ := identity(t)
-	make := func(plain string) []byte {
+func TestInvalidEscrowFilesAndRecipientsAreRejected(t *testing.T) {
+	id, recipient := newAgeIdentity(t)
+	stranger, _ := newAgeIdentity(t)
+	encrypt := func(plain string) []byte {
 		var out bytes.Buffer
 		w, err := age.Encrypt(&out, recipient)
 		if err != nil {
@@ -168,7 +167,7 @@ func TestReadEscrowRefuses(t *testing.T) {
 		w.Close()
 		return out.Bytes()
 	}
-	good := make(`{"format":"` + escrowFormat + `","shares":[]}`)
+	good := encrypt(`{"format":"` + escrowFormat + `","shares":[]}`)
 	if _, err := ReadEscrow(bytes.NewReader(good), id); err != nil {
 		t.Fatal(err)
 	}
@@ -176,8 +175,8 @@ func TestReadEscrowRefuses(t *testing.T) {
 		t.Error("a stranger's key opens it")
 	}
 	for name, file := range map[string][]byte{
-		"nothing": nil, "cut": good[:len(good)-1], "other JSON": make(`{"format":"x"}`), "no JSON": make("shares"),
-		"a wrong share": make(`{"format":"` + escrowFormat + `","shares":[{"tenant":"acme","id":"AAAA","share":"AAAA"}]}`),
+		"nothing": nil, "cut": good[:len(good)-1], "other JSON": encrypt(`{"format":"x"}`), "no JSON": encrypt("shares"),
+		"a wrong share": encrypt(`{"format":"` + escrowFormat + `","shares":[{"tenant":"acme","id":"AAAA","share":"AAAA"}]}`),
 	} {
 		if _, err := ReadEscrow(bytes.NewReader(file), id); err == nil {
 			t.Errorf("%s: accepted", name)

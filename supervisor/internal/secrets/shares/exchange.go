@@ -2,6 +2,7 @@ package shares
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -15,10 +16,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// Cluster is the replicated state. Methods may be called concurrently.
+// Cluster provides the replicated state. Implementations must be safe for concurrent use.
 type Cluster interface {
 	State() *state.State
-	// Watch returns a channel that gets a value after the state changed.
+	// Watch returns a channel that receives a value after the state has changed.
 	Watch() (changed <-chan struct{}, stop func())
 }
 
@@ -27,46 +28,45 @@ type Peers interface {
 	Call(ctx context.Context, node, method string, in, out any) error
 }
 
-// Config configures an Exchange. Durations that are zero get their default.
+// Config configures an Exchange. Node, Store, Cluster and Peers are required.
 type Config struct {
-	Node    string  // this one
-	Store   *Store  // required
-	Cluster Cluster // required
-	Peers   Peers   // nil: the node stands alone
+	Node    string // ID of the local node
+	Store   *Store
+	Cluster Cluster
+	Peers   Peers
 
-	CallTimeout time.Duration // for one member to answer; 5 s
-	Retry       time.Duration // first pause before what this node lacks is asked for again; doubles up to a minute; 1 s
-	Sweep       time.Duration // after which Run reads every share again, beside following the changes; 10 min
-	Log         *zap.Logger   // nil = none; never sees a share
+	// CallTimeout limits one call to another member. It defaults to 5 seconds.
+	CallTimeout time.Duration
+	// Retry is the initial delay before missing shares are requested again. The delay doubles up to a
+	// minute. It defaults to 1 second.
+	Retry time.Duration
+	// Sweep is the interval at which Run verifies all share files. It defaults to 10 minutes.
+	Sweep time.Duration
+	// Log may be nil. Shares are never logged.
+	Log *zap.Logger
 }
 
-// Exchange distributes key shares, so that every member has all of them. Its methods
-// may be called concurrently.
+// Exchange replicates key shares so that every member has all of them. It is safe for concurrent use.
 type Exchange struct {
 	cfg Config
 
 	mu      sync.Mutex
 	closed  bool
 	tasks   sync.WaitGroup
-	ctx     context.Context // of what runs in the background
+	ctx     context.Context // of the background tasks; canceled by Close
 	stop    context.CancelFunc
-	lacking map[bulkhead.TenantID]struct{} // live tenants without a good share here; nil: Run has not looked yet
+	missing map[bulkhead.TenantID]struct{} // live tenants without an intact share on this node; nil before Run's first check
 }
 
-// NewExchange returns an Exchange. In a cluster, Register must be called so that other
-// members can reach this node, and Run must run.
+// NewExchange returns an Exchange. The caller must call Register, so that other members can reach this
+// node, and start Run.
 func NewExchange(cfg Config) (*Exchange, error) {
-	if cfg.Store == nil || cfg.Cluster == nil {
-		return nil, errors.New("key shares: store and cluster are required")
+	if cfg.Store == nil || cfg.Cluster == nil || cfg.Peers == nil {
+		return nil, errors.New("key shares: Store, Cluster and Peers are required")
 	}
-	for _, d := range []struct {
-		field *time.Duration
-		value time.Duration
-	}{{&cfg.CallTimeout, 5 * time.Second}, {&cfg.Retry, time.Second}, {&cfg.Sweep, 10 * time.Minute}} {
-		if *d.field <= 0 {
-			*d.field = d.value
-		}
-	}
+	cfg.CallTimeout = cmp.Or(cfg.CallTimeout, 5*time.Second)
+	cfg.Retry = cmp.Or(cfg.Retry, time.Second)
+	cfg.Sweep = cmp.Or(cfg.Sweep, 10*time.Minute)
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
@@ -84,9 +84,9 @@ func (x *Exchange) Close() {
 	x.tasks.Wait()
 }
 
-// background runs f in a goroutine until f returns. Close ends f's ctx. It returns
-// false if the exchange is closed.
-func (x *Exchange) background(f func(ctx context.Context)) bool {
+// runInBackground runs f in a goroutine with a context that Close cancels. It returns false without
+// running f if the exchange is closed.
+func (x *Exchange) runInBackground(f func(ctx context.Context)) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !x.closed {
@@ -95,39 +95,40 @@ func (x *Exchange) background(f func(ctx context.Context)) bool {
 	return !x.closed
 }
 
+var errClosed = errors.New("this node is shutting down")
+
 // Errors that a client or an operator may see.
 var (
-	errErased = bulkhead.NewError(bulkhead.CodeShareDestroyed,
+	errShareDestroyed = bulkhead.NewError(bulkhead.CodeShareDestroyed,
 		"The tenant's key share was destroyed, so its data can no longer be decrypted.")
 	errUnreachable = &bulkhead.Error{
 		Kind: bulkhead.Unavailable, Code: bulkhead.CodeShareUnreachable,
 		Message: "No member that has the tenant's key share can be reached. Try again.", RetryAfter: time.Second,
 	}
-	errTooFew = &bulkhead.Error{
+	errNotReplicated = &bulkhead.Error{
 		Kind: bulkhead.Unavailable, Code: bulkhead.CodeShareNotReplicated,
 		Message: "Too few members can store the tenant's key share. Try again.", RetryAfter: time.Second,
 	}
 )
 
-func erased(err error) error { return errErased.WithCause(err) }
+func destroyedError(err error) error { return errShareDestroyed.WithCause(err) }
 
-// isErased reports whether an error, of this node or another one, means that the share
+// isDestroyedError reports whether an error, of this node or another one, means that the share
 // was destroyed.
-func isErased(err error) bool {
-	var e *bulkhead.Error
-	return errors.Is(err, ErrDestroyed) || errors.As(err, &e) && e.Code == errErased.Code
+func isDestroyedError(err error) bool {
+	var apiErr *bulkhead.Error
+	remotelyDestroyed := errors.As(err, &apiErr) && apiErr.Code == errShareDestroyed.Code
+	return remotelyDestroyed || errors.Is(err, ErrDestroyed)
 }
 
-// condemned reports whether, according to the state, the share was destroyed or is
-// about to be.
-func condemned(view *state.View, tenant bulkhead.TenantID, id []byte) bool {
+// isMarkedForDestruction reports whether the tenant's erasure has reached the step that destroys the share.
+func isMarkedForDestruction(view *state.View, tenant bulkhead.TenantID, id []byte) bool {
 	e, ok := view.Erasure(tenant)
-	return ok && bytes.Equal(e.ShareID, id) && destroys(e.Step)
+	return ok && bytes.Equal(e.ShareID, id) && isDestructionStarted(e.Step)
 }
 
-// destroys reports whether an erasure at this step has begun or finished to destroy
-// data.
-func destroys(step string) bool {
+// isDestructionStarted reports whether an erasure at this step has begun to destroy data.
+func isDestructionStarted(step string) bool {
 	switch step {
 	case command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify, command.StepDone:
 		return true
@@ -135,33 +136,31 @@ func destroys(step string) bool {
 	return false
 }
 
-// refuse returns an error if a share must not be used, because it was destroyed or is
+// checkNotDestroyed returns an error if a share must not be used, because it was destroyed or is
 // about to be.
-func (x *Exchange) refuse(tenant bulkhead.TenantID, id []byte) error {
-	if condemned(x.cfg.Cluster.State().View(), tenant, id) {
-		return erased(fmt.Errorf("key share %s.%s: its destruction is decided", tenant, hex.EncodeToString(id)))
+func (x *Exchange) checkNotDestroyed(tenant bulkhead.TenantID, id []byte) error {
+	if isMarkedForDestruction(x.cfg.Cluster.State().View(), tenant, id) {
+		return destroyedError(fmt.Errorf("key share %s.%s is marked for destruction", tenant, hex.EncodeToString(id)))
 	}
 	if at, destroyed := x.cfg.Store.Destroyed(tenant, id); destroyed {
-		return erased(fmt.Errorf("key share %s.%s: %w on %s", tenant, hex.EncodeToString(id), ErrDestroyed, at.UTC().Format(time.RFC3339)))
+		return destroyedError(fmt.Errorf("key share %s.%s: %w on %s", tenant, hex.EncodeToString(id), ErrDestroyed,
+			at.UTC().Format(time.RFC3339)))
 	}
 	return nil
 }
 
-// others returns the other members, and how many copies, including this node's, make a
-// majority.
-func (x *Exchange) others() (nodes []string, majority int) {
-	members, self := 0, false
-	for _, n := range x.cfg.Cluster.State().View().Nodes() {
-		members++
-		if n.ID == x.cfg.Node {
-			self = true
-			continue
+// otherMembers returns the IDs of the other members and the number of copies, including this node's,
+// that are required for a majority of the members to have a share.
+func (x *Exchange) otherMembers() (nodes []string, majority int) {
+	members := x.cfg.Cluster.State().View().Nodes()
+	for _, member := range members {
+		if member.ID != x.cfg.Node {
+			nodes = append(nodes, member.ID)
 		}
-		nodes = append(nodes, n.ID)
 	}
-	majority = members/2 + 1
-	if !self && members > 0 {
-		majority++ // what is here does not count
+	majority = len(members)/2 + 1
+	if len(nodes) == len(members) {
+		majority++ // this node is not a member, so its copy does not count
 	}
 	return nodes, majority
 }
@@ -170,7 +169,7 @@ func (x *Exchange) others() (nodes []string, majority int) {
 // this node. The caller should clear the result after use. Errors are *bulkhead.Error:
 // share_destroyed (Conflict) and share_unreachable (Unavailable).
 func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte) ([]byte, error) {
-	if err := x.refuse(tenant, id); err != nil {
+	if err := x.checkNotDestroyed(tenant, id); err != nil {
 		return nil, err
 	}
 	share, err := x.cfg.Store.Get(tenant, id)
@@ -178,85 +177,88 @@ func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte)
 		return share, nil
 	}
 	if !errors.Is(err, ErrNotFound) {
-		x.cfg.Log.Error("this node's key share cannot be read, other members are asked", zap.Error(err))
+		x.cfg.Log.Error("failed to read a key share; requesting it from other members", zap.Error(err))
 	}
 	share, fetchErr := x.fetch(ctx, tenant, id)
 	if fetchErr != nil {
-		if isErased(fetchErr) {
-			return nil, erased(fetchErr)
+		if isDestroyedError(fetchErr) {
+			return nil, destroyedError(fetchErr)
 		}
 		return nil, errUnreachable.WithCause(errors.Join(err, fetchErr))
 	}
-	if err := x.refuse(tenant, id); err != nil { // decided meanwhile
+	if err := x.checkNotDestroyed(tenant, id); err != nil { // the destruction may have begun during the fetch
 		clear(share)
 		return nil, err
 	}
 	if err := x.cfg.Store.Put(tenant, id, share); err != nil {
-		if isErased(err) {
+		if isDestroyedError(err) {
 			clear(share)
-			return nil, erased(err)
+			return nil, destroyedError(err)
 		}
-		x.cfg.Log.Error("a key share from another member cannot be kept here", zap.Error(err))
+		x.cfg.Log.Error("failed to store a key share fetched from another member", zap.Error(err))
 	}
 	return share, nil
 }
 
-// answer is the result of a call to one member.
-type answer struct {
+// callResult is the result of a call to one member.
+type callResult struct {
 	node  string
 	share []byte
 	err   error
 }
 
-// ask calls all nodes concurrently. The channel receives one answer per node.
-func (x *Exchange) ask(ctx context.Context, nodes []string, call func(ctx context.Context, node string) ([]byte, error)) <-chan answer {
-	answers := make(chan answer, len(nodes))
+// callAll calls all nodes concurrently. The returned channel receives one result per node.
+func (x *Exchange) callAll(
+	ctx context.Context, nodes []string, call func(ctx context.Context, node string) ([]byte, error),
+) <-chan callResult {
+	results := make(chan callResult, len(nodes))
 	for _, node := range nodes {
-		began := x.background(func(life context.Context) {
+		began := x.runInBackground(func(exchangeCtx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, x.cfg.CallTimeout)
 			defer cancel()
-			defer context.AfterFunc(life, cancel)()
+			defer context.AfterFunc(exchangeCtx, cancel)()
 			share, err := call(ctx, node)
-			answers <- answer{node, share, err}
+			results <- callResult{node, share, err}
 		})
 		if !began {
-			answers <- answer{node: node, err: errors.New("this node ends")}
+			results <- callResult{node: node, err: errClosed}
 		}
 	}
-	return answers
+	return results
 }
 
-// fetch requests a share from all other members. It returns the first valid answer, or
-// an error if a member has destroyed the share.
+// fetch requests a share from all other members. It returns the first valid share, or an error if a
+// member reports first that the share was destroyed.
 func (x *Exchange) fetch(ctx context.Context, tenant bulkhead.TenantID, id []byte) ([]byte, error) {
-	nodes, _ := x.others()
-	if x.cfg.Peers == nil || len(nodes) == 0 {
+	k, err := newShareKey(tenant, id)
+	if err != nil {
+		return nil, err
+	}
+	nodes, _ := x.otherMembers()
+	if len(nodes) == 0 {
 		return nil, errors.New("there is no other member")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := x.ask(ctx, nodes, func(ctx context.Context, node string) ([]byte, error) {
+	results := x.callAll(ctx, nodes, func(ctx context.Context, node string) ([]byte, error) {
 		var out shareMessage
-		err := x.cfg.Peers.Call(ctx, node, MethodGet, shareName{tenant, id}, &out)
+		err := x.cfg.Peers.Call(ctx, node, MethodGet, shareRequest{tenant, id}, &out)
 		return out.Share, err
 	})
 	var errs []error
 	for range nodes {
-		a := <-answers
-		k, err := newKey(tenant, id)
-		switch {
-		case a.err != nil:
-			err = a.err
-		case err == nil:
-			err = k.matches(a.share)
+		result := <-results
+		err := result.err
+		if err == nil {
+			err = k.verifyShare(result.share)
 		}
 		if err == nil {
-			return a.share, nil
+			return result.share, nil
 		}
-		if isErased(err) {
+		if isDestroyedError(err) {
 			return nil, err
 		}
-		errs = append(errs, fmt.Errorf("member %s: %w", a.node, err))
+		errs = append(errs, fmt.Errorf("member %s: %w", result.node, err))
 	}
 	return nil, errors.Join(errs...)
 }

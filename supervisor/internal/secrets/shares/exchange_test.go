@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-func code(err error) string {
+func errorCode(err error) string {
 	var e *bulkhead.Error
 	if errors.As(err, &e) {
 		return string(e.Code)
@@ -24,8 +24,8 @@ func code(err error) string {
 
 func TestShareReachesEveryMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		key, id := w.nodes["n1"].key("acme")
+		w := newSimCluster(t, 3)
+		key, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		if got := w.holders("acme", id); len(got) != 3 {
 			t.Fatalf("held by %v", got)
@@ -38,50 +38,51 @@ func TestShareReachesEveryMember(t *testing.T) {
 	})
 }
 
-func TestKeyGoesIntoTheStateOnlyWithAMajority(t *testing.T) {
+func TestNewDataKeyRequiresMajorityAndReusesShareOnRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		w.apart("n2", "n3")
+		w := newSimCluster(t, 3)
+		w.partition("n2", "n3")
 		n1 := w.nodes["n1"]
 		began := time.Now()
 		var first []byte
-		for range 5 { // a tenant's starts
-			if _, _, _, err := n1.ring.NewDataKey(t.Context(), "acme"); code(err) != "share_not_replicated" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
+		for range 5 { // repeated attempts to start the tenant's worker
+			_, _, _, err := n1.ring.NewDataKey(t.Context(), "acme")
+			if errorCode(err) != "share_not_replicated" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
 				t.Fatalf("without a majority: %v", err)
 			}
 			held := n1.store.List()
-			if len(held) != 1 || first != nil && !bytes.Equal(first, held[0].ID) {
-				t.Fatalf("tries leave shares behind: %+v", held)
+			if len(held) != 1 || (first != nil && !bytes.Equal(first, held[0].ID)) {
+				t.Fatalf("failed attempts left extra shares: %+v", held)
 			}
 			first = held[0].ID
 		}
 		if took := time.Since(began); took > 5*6*time.Second {
 			t.Fatalf("took %s", took)
 		}
-		w.apart("n3")
-		_, id := n1.key("acme")
+		w.partition("n3")
+		_, id := n1.createDataKey("acme")
 		if got := w.holders("acme", id); !slices.Equal(got, []string{"n1", "n2"}) {
 			t.Fatalf("held by %v", got)
 		}
-		time.Sleep(3 * time.Minute) // n3 is behind, and catches up
-		w.apart()
+		time.Sleep(3 * time.Minute) // n3 keeps failing to fetch the share until the partition heals
+		w.partition()
 		time.Sleep(2 * time.Minute)
 		if got := w.holders("acme", id); len(got) != 3 || len(w.nodes["n3"].Missing()) != 0 {
-			t.Fatalf("held by %v, n3 lacks %v", got, w.nodes["n3"].Missing())
+			t.Fatalf("held by %v, n3 is missing %v", got, w.nodes["n3"].Missing())
 		}
 	})
 }
 
-func TestMajorityOfFive(t *testing.T) {
+func TestThreeOfFiveMembersAreSufficient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 5)
-		w.apart("n3", "n4", "n5")
-		if _, _, _, err := w.nodes["n1"].ring.NewDataKey(t.Context(), "acme"); code(err) != "share_not_replicated" {
+		w := newSimCluster(t, 5)
+		w.partition("n3", "n4", "n5")
+		if _, _, _, err := w.nodes["n1"].ring.NewDataKey(t.Context(), "acme"); errorCode(err) != "share_not_replicated" {
 			t.Fatalf("two of five: %v", err)
 		}
-		w.apart("n4", "n5")
+		w.partition("n4", "n5")
 		began := time.Now()
-		_, id := w.nodes["n1"].key("acme")
+		_, id := w.nodes["n1"].createDataKey("acme")
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("three of five waited %s for the others", took)
 		}
@@ -91,19 +92,19 @@ func TestMajorityOfFive(t *testing.T) {
 	})
 }
 
-func TestLateJoinerAndWipedDiskFetchWhatTheyLack(t *testing.T) {
+func TestNewAndWipedNodesFetchMissingShares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		w.tenant("globex")
-		_, acme := w.nodes["n1"].key("acme")
-		key, globex := w.nodes["n2"].key("globex")
+		w := newSimCluster(t, 3)
+		w.createTenant("globex")
+		_, acme := w.nodes["n1"].createDataKey("acme")
+		key, globex := w.nodes["n2"].createDataKey("globex")
 		n4 := w.join("n4")
 		time.Sleep(time.Minute)
 		if !n4.store.Has("acme", acme) || !n4.store.Has("globex", globex) {
 			t.Fatal("the late joiner lacks shares")
 		}
 		n3 := w.nodes["n3"]
-		n3.end()
+		n3.stop()
 		if err := os.RemoveAll(n3.dir); err != nil {
 			t.Fatal(err)
 		}
@@ -123,24 +124,24 @@ func TestLateJoinerAndWipedDiskFetchWhatTheyLack(t *testing.T) {
 	})
 }
 
-func TestLostShareIsUnavailableAndNeverANewOne(t *testing.T) {
+func TestLocallyLostShareIsUnavailableUntilPeerIsReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		key, id := w.nodes["n1"].key("acme")
+		w := newSimCluster(t, 3)
+		key, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		n1 := w.nodes["n1"]
 		if err := n1.store.Forget("acme", id); err != nil {
 			t.Fatal(err)
 		}
-		w.apart("n1")
+		w.partition("n1")
 		began := time.Now()
-		if _, err := n1.unwrap("acme"); code(err) != "share_unreachable" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
+		if _, err := n1.unwrap("acme"); errorCode(err) != "share_unreachable" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
 			t.Fatalf("cut off: %v", err)
 		}
 		if took := time.Since(began); took > 10*time.Second {
 			t.Fatalf("took %s", took)
 		}
-		w.apart("n2") // one member that has it is enough
+		w.partition("n2") // one member that has it is enough
 		if got, err := n1.unwrap("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatalf("reachable again: %v", err)
 		}
@@ -152,18 +153,18 @@ func TestLostShareIsUnavailableAndNeverANewOne(t *testing.T) {
 
 func TestDamagedFileIsReplacedFromAPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		key, id := w.nodes["n1"].key("acme")
+		w := newSimCluster(t, 3)
+		key, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		n2 := w.nodes["n2"]
-		n2.end()
-		k, _ := newKey("acme", id)
+		n2.stop()
+		k, _ := newShareKey("acme", id)
 		path := n2.dir + "/" + k.shareFile()
 		b, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		b[secretAt] ^= 1
+		b[secretOffset] ^= 1
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -171,42 +172,40 @@ func TestDamagedFileIsReplacedFromAPeer(t *testing.T) {
 		if got, err := n2.unwrap("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatalf("unwrap: %v", err)
 		}
-		b[secretAt] ^= 1
+		b[secretOffset] ^= 1
 		if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, b) {
 			t.Fatal("not repaired")
 		}
 	})
 }
 
-// TestDecidedDestructionEndsEveryAnswer: from the state's word on nobody gives or
-// takes the share, although it is on the disks, until those are done; then a
-// snapshot and the cluster key open nothing.
-func TestDecidedDestructionEndsEveryAnswer(t *testing.T) {
+// The share is still on the disks at that point. Only the erasure agent removes it.
+func TestShareMarkedForDestructionIsNeitherServedNorAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		_, id := w.nodes["n1"].key("acme")
+		w := newSimCluster(t, 3)
+		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		before, _ := w.state.View().Tenant("acme")
 		share, err := w.nodes["n1"].store.Get("acme", id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.condemn("acme")
+		w.markForDestruction("acme")
 		for _, n := range w.nodes {
-			if _, err := n.ring.UnwrapDataKey(t.Context(), "acme", before.DataKey, id); code(err) != "share_destroyed" {
+			if _, err := n.ring.UnwrapDataKey(t.Context(), "acme", before.DataKey, id); errorCode(err) != "share_destroyed" {
 				t.Errorf("%s opens: %v", n.id, err)
 			}
-			if err := w.nodes["n1"].Call(t.Context(), n.id, MethodGet, shareName{"acme", id}, nil); code(err) != "share_destroyed" {
-				t.Errorf("%s answers: %v", n.id, err)
+			if err := w.nodes["n1"].Call(t.Context(), n.id, MethodGet, shareRequest{"acme", id}, nil); errorCode(err) != "share_destroyed" {
+				t.Errorf("%s serves the share: %v", n.id, err)
 			}
-			if err := w.nodes["n1"].Call(t.Context(), n.id, MethodPut, shareMessage{"acme", id, share}, nil); code(err) != "share_destroyed" {
-				t.Errorf("%s takes it: %v", n.id, err)
+			if err := w.nodes["n1"].Call(t.Context(), n.id, MethodPut, shareMessage{"acme", id, share}, nil); errorCode(err) != "share_destroyed" {
+				t.Errorf("%s accepts the share: %v", n.id, err)
 			}
 		}
 		time.Sleep(time.Minute)
 		for _, n := range w.nodes {
 			if !n.store.Has("acme", id) {
-				t.Errorf("%s has destroyed it without being told", n.id)
+				t.Errorf("%s destroyed the share before the erasure agent did", n.id)
 			}
 		}
 		w.shred("acme")
@@ -214,35 +213,33 @@ func TestDecidedDestructionEndsEveryAnswer(t *testing.T) {
 			if _, destroyed := n.store.Destroyed("acme", id); !destroyed || len(n.Missing()) != 0 {
 				t.Errorf("%s has not destroyed it", n.id)
 			}
-			if holdsBytes(t, n.dir, share) {
+			if anyFileContains(t, n.dir, share) {
 				t.Errorf("%s has it on its disk", n.id)
 			}
 		}
 	})
 }
 
-// TestRestoredDiskCannotBringBackAShare: a disk that was put back to a day before
-// the erasure gives nothing and loses it again.
-func TestRestoredDiskCannotBringBackAShare(t *testing.T) {
+func TestShareOnRestoredDiskIsNotServedAndIsDestroyedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		_, id := w.nodes["n1"].key("acme")
+		w := newSimCluster(t, 3)
+		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		n3 := w.nodes["n3"]
-		k, _ := newKey("acme", id)
+		k, _ := newShareKey("acme", id)
 		file, err := os.ReadFile(n3.dir + "/" + k.shareFile())
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.condemn("acme")
+		w.markForDestruction("acme")
 		w.shred("acme")
-		n3.end()
+		n3.stop()
 		if err := errors.Join(os.RemoveAll(n3.dir), os.MkdirAll(n3.dir, 0o700), os.WriteFile(n3.dir+"/"+k.shareFile(), file, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		n3 = w.start("n3", n3.dir)
-		if err := w.nodes["n1"].Call(t.Context(), "n3", MethodGet, shareName{"acme", id}, nil); code(err) != "share_destroyed" {
-			t.Fatalf("it answers: %v", err)
+		if err := w.nodes["n1"].Call(t.Context(), "n3", MethodGet, shareRequest{"acme", id}, nil); errorCode(err) != "share_destroyed" {
+			t.Fatalf("the restored node serves the share: %v", err)
 		}
 		time.Sleep(time.Minute)
 		if _, destroyed := n3.store.Destroyed("acme", id); !destroyed || n3.store.Has("acme", id) {
@@ -251,50 +248,48 @@ func TestRestoredDiskCannotBringBackAShare(t *testing.T) {
 	})
 }
 
-// TestTombstoneOutlivesTheState: where an older snapshot of the state was
-// restored, which knows of no erasure, a member that has destroyed the share says
-// so, and who lacks it must not use a copy.
-func TestTombstoneOutlivesTheState(t *testing.T) {
+// The state can lose the record of an erasure when an older snapshot is restored.
+func TestTombstoneAppliesEvenIfStateHasNoErasure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		_, id := w.nodes["n1"].key("acme")
+		w := newSimCluster(t, 3)
+		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
-		for _, n := range w.nodes { // the erasure, of which this state does not know
+		for _, n := range w.nodes { // destroy the share without recording an erasure
 			if err := n.store.Destroy("acme", id); err != nil {
 				t.Fatal(err)
 			}
 		}
 		for _, n := range w.nodes {
-			if _, err := n.unwrap("acme"); code(err) != "share_destroyed" || bulkhead.AsError(err).Kind != bulkhead.Conflict {
+			if _, err := n.unwrap("acme"); errorCode(err) != "share_destroyed" || bulkhead.AsError(err).Kind != bulkhead.Conflict {
 				t.Errorf("%s: %v", n.id, err)
 			}
 		}
 		n4 := w.join("n4")
 		time.Sleep(time.Minute)
-		if _, err := n4.unwrap("acme"); code(err) != "share_destroyed" {
+		if _, err := n4.unwrap("acme"); errorCode(err) != "share_destroyed" {
 			t.Errorf("a new member: %v", err)
 		}
 	})
 }
 
-func TestLoserOfTheRaceForgetsItsShare(t *testing.T) {
+func TestUnusedShareOfConcurrentDataKeyCanBeForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3)
+		w := newSimCluster(t, 3)
 		n1, n2 := w.nodes["n1"], w.nodes["n2"]
 		_, wrapped, lost, err := n2.ring.NewDataKey(t.Context(), "acme")
 		if err != nil {
 			t.Fatal(err)
 		}
-		key, id := n1.key("acme")
+		key, id := n1.createDataKey("acme")
 		got := w.propose(&command.SetDataKey{Tenant: "acme", Wrapped: wrapped, ShareID: lost}).(command.DataKey)
 		if !bytes.Equal(got.ShareID, id) {
-			t.Fatal("the loser has won")
+			t.Fatal("the second data key replaced the first")
 		}
 		if err := n2.ring.ForgetShare("acme", lost); err != nil || n2.store.Has("acme", lost) {
 			t.Fatalf("not forgotten: %v", err)
 		}
 		if err := n2.ring.ForgetShare("acme", id); err == nil {
-			t.Fatal("it forgets the share that is in use")
+			t.Fatal("ForgetShare deleted the share that is in use")
 		}
 		if opened, err := n2.ring.UnwrapDataKey(t.Context(), "acme", got.Wrapped, got.ShareID); err != nil || !bytes.Equal(opened, key) {
 			t.Fatal(err)
@@ -302,29 +297,27 @@ func TestLoserOfTheRaceForgetsItsShare(t *testing.T) {
 	})
 }
 
-func TestANodeThatIsAlone(t *testing.T) {
+func TestSoleMemberStoresShareAndCannotRecoverALostOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 0)
-		n := w.start("n1", t.TempDir()+"/shares")
-		n.cfg.Peers = nil
-		key, id := n.key("acme")
+		n := newSimCluster(t, 1).nodes["n1"]
+		key, id := n.createDataKey("acme")
 		if got, err := n.unwrap("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatal(err)
 		}
 		if err := n.store.Forget("acme", id); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.unwrap("acme"); code(err) != "share_unreachable" {
+		if _, err := n.unwrap("acme"); errorCode(err) != "share_unreachable" {
 			t.Fatalf("lost: %v", err)
 		}
 	})
 }
 
-func TestSnapshotAndClusterKeyOpenNothing(t *testing.T) {
+func TestSnapshotAndClusterKeyDoNotRevealDataKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1)
+		w := newSimCluster(t, 1)
 		n := w.nodes["n1"]
-		_, id := n.key("acme")
+		_, id := n.createDataKey("acme")
 		share, err := n.store.Get("acme", id)
 		if err != nil {
 			t.Fatal(err)
@@ -343,7 +336,7 @@ func TestSnapshotAndClusterKeyOpenNothing(t *testing.T) {
 			}
 		}
 		if _, err := w.box.UnwrapDataKey(t.Context(), "acme", record.DataKey, share); err != nil {
-			t.Fatalf("the share does not open it, so the test shows nothing: %v", err)
+			t.Fatalf("the correct share must unwrap the key: %v", err)
 		}
 	})
 }

@@ -9,37 +9,35 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// Ring creates and unwraps the tenants' data keys with the cluster key and the tenants'
-// key shares. It implements tenants.KeyRing. Its methods may be called concurrently.
+// Ring creates and unwraps the tenants' data keys with the cluster key and the tenants' key shares. It
+// implements tenants.KeyRing and is safe for concurrent use.
 type Ring struct {
 	box      *seal.Box
 	exchange *Exchange
 
 	mu sync.Mutex
-	// begun names the shares of data keys that are not in the state yet: who tries
-	// again uses the same one, so that failures do not leave shares behind on other
-	// members.
-	begun map[bulkhead.TenantID]begun
+	// pending records the shares of data keys that are not in the state yet. A retry reuses the share, so
+	// that failed attempts do not leave unused shares on other members.
+	pending map[bulkhead.TenantID]pendingShare
 }
 
-// begun is the share for the data key of a tenant: of the one with this slot, for
-// a name can be given again.
-type begun struct {
+// pendingShare identifies the share of a data key that is being created. The tenant's slot
+// distinguishes the tenant from a later one with the same name.
+type pendingShare struct {
 	slot uint32
 	id   []byte
 }
 
-// NewRing returns a Ring. In a cluster, Exchange.Run must run.
+// NewRing returns a Ring that stores and fetches shares through exchange.
 func NewRing(box *seal.Box, exchange *Exchange) *Ring {
-	return &Ring{box: box, exchange: exchange, begun: map[bulkhead.TenantID]begun{}}
+	return &Ring{box: box, exchange: exchange, pending: map[bulkhead.TenantID]pendingShare{}}
 }
 
-// NewDataKey returns a new data key for a tenant, its wrapped form for the state, and
-// the id of the key share needed to unwrap it. By then, a majority of the members has
-// the share on disk. If the state ends up with another share, the caller must call
-// ForgetShare.
+// NewDataKey returns a new data key for a tenant, its wrapped form for the replicated state and the ID
+// of the key share that is needed to unwrap it. When it returns, a majority of the members has the share
+// on disk. If a different data key is committed to the state, the caller must call ForgetShare.
 func (r *Ring) NewDataKey(ctx context.Context, tenant bulkhead.TenantID) (key, wrapped, shareID []byte, err error) {
-	share := r.begin(tenant)
+	share := r.pendingOrNewShare(tenant)
 	defer clear(share)
 	shareID = seal.ShareID(share)
 	if err := r.exchange.Replicate(ctx, tenant, shareID, share); err != nil {
@@ -52,27 +50,27 @@ func (r *Ring) NewDataKey(ctx context.Context, tenant bulkhead.TenantID) (key, w
 	return key, wrapped, shareID, nil
 }
 
-// begin returns the share for a tenant's new data key. It reuses the share of an
+// pendingOrNewShare returns the share for a tenant's new data key. It reuses the share of an
 // earlier attempt, if that is on this node.
-func (r *Ring) begin(tenant bulkhead.TenantID) []byte {
+func (r *Ring) pendingOrNewShare(tenant bulkhead.TenantID) []byte {
 	t, _ := r.exchange.cfg.Cluster.State().View().Tenant(tenant)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := r.begun[tenant]; b.id != nil && b.slot == t.Slot {
+	if b := r.pending[tenant]; b.id != nil && b.slot == t.Slot {
 		if share, err := r.exchange.cfg.Store.Get(tenant, b.id); err == nil {
 			return share
 		}
 	}
 	share := seal.NewShare()
-	r.begun[tenant] = begun{t.Slot, seal.ShareID(share)}
+	r.pending[tenant] = pendingShare{t.Slot, seal.ShareID(share)}
 	return share
 }
 
-// end forgets the share of an attempt to create a data key.
-func (r *Ring) end(tenant bulkhead.TenantID) {
+// clearPending removes the record of the tenant's pending share.
+func (r *Ring) clearPending(tenant bulkhead.TenantID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.begun, tenant)
+	delete(r.pending, tenant)
 }
 
 // UnwrapDataKey returns a tenant's data key. If the share is not on this node, it
@@ -84,17 +82,17 @@ func (r *Ring) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrap
 		return nil, err
 	}
 	defer clear(share)
-	r.end(tenant)
+	r.clearPending(tenant)
 	return r.box.UnwrapDataKey(ctx, tenant, wrapped, share)
 }
 
-// ForgetShare deletes an unused share of NewDataKey from this node, because the state
-// has another one. Other members keep their copies, which decrypt nothing.
+// ForgetShare deletes a share from NewDataKey that was never used, because a different data key was
+// committed. It affects only this node; the copies on other members decrypt nothing.
 func (r *Ring) ForgetShare(tenant bulkhead.TenantID, shareID []byte) error {
 	if t, ok := r.exchange.cfg.Cluster.State().View().Tenant(tenant); ok && string(t.ShareID) == string(shareID) {
 		return errors.New("forget key share: it is in use")
 	}
-	r.end(tenant)
+	r.clearPending(tenant)
 	return r.exchange.cfg.Store.Forget(tenant, shareID)
 }
 

@@ -9,13 +9,11 @@ import (
 	"time"
 )
 
-// TestDamagedSharesAreRepairedBeforeAnybodyAsks: whatever happens to the files of a
-// share on all nodes but one, running or stopped, the next sweep repairs them, and
-// the last good node may go then.
-func TestDamagedSharesAreRepairedBeforeAnybodyAsks(t *testing.T) {
+// The share's file is damaged on two of three nodes, while they are running or stopped.
+func TestSweepRepairsDamagedShareFiles(t *testing.T) {
 	damages := map[string]func(path string, good []byte) error{
-		"flipped id":     func(p string, b []byte) error { b[idAt] ^= 1; return os.WriteFile(p, b, 0o600) },
-		"flipped secret": func(p string, b []byte) error { b[secretAt+7] ^= 4; return os.WriteFile(p, b, 0o600) },
+		"flipped id":     func(p string, b []byte) error { b[idOffset] ^= 1; return os.WriteFile(p, b, 0o600) },
+		"flipped secret": func(p string, b []byte) error { b[secretOffset+7] ^= 4; return os.WriteFile(p, b, 0o600) },
 		"flipped filler": func(p string, b []byte) error { b[nameEnd+100] ^= 1; return os.WriteFile(p, b, 0o600) },
 		"cut":            func(p string, b []byte) error { return os.WriteFile(p, b[:fileSize/2], 0o600) },
 		"empty":          func(p string, _ []byte) error { return os.WriteFile(p, nil, 0o600) },
@@ -23,20 +21,20 @@ func TestDamagedSharesAreRepairedBeforeAnybodyAsks(t *testing.T) {
 		"gone":           func(p string, _ []byte) error { return os.Remove(p) },
 	}
 	for name, damage := range damages {
-		for _, restart := range []bool{false, true} { // a running node has the share in memory, or not
+		for _, restart := range []bool{false, true} { // after a restart, the node has no copy of the share in memory
 			t.Run(name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					w := newWorld(t, 3)
-					key, id := w.nodes["n1"].key("acme")
+					w := newSimCluster(t, 3)
+					key, id := w.nodes["n1"].createDataKey("acme")
 					time.Sleep(time.Second)
-					k, _ := newKey("acme", id)
+					k, _ := newShareKey("acme", id)
 					good, err := os.ReadFile(w.nodes["n1"].dir + "/" + k.shareFile())
 					if err != nil {
 						t.Fatal(err)
 					}
 					for _, n := range []string{"n2", "n3"} {
 						if restart {
-							w.nodes[n].end()
+							w.nodes[n].stop()
 						}
 						if err := damage(w.nodes[n].dir+"/"+k.shareFile(), bytes.Clone(good)); err != nil {
 							t.Fatal(err)
@@ -51,12 +49,12 @@ func TestDamagedSharesAreRepairedBeforeAnybodyAsks(t *testing.T) {
 							t.Errorf("%s has not repaired its file: %v", n, err)
 						}
 						if left := w.nodes[n].Missing(); len(left) != 0 {
-							t.Errorf("%s lacks %v", n, left)
+							t.Errorf("%s is missing %v", n, left)
 						}
 					}
-					w.apart("n1")
+					w.partition("n1")
 					n2 := w.nodes["n2"]
-					n2.end()
+					n2.stop()
 					if got, err := w.start("n2", n2.dir).unwrap("acme"); err != nil || !bytes.Equal(got, key) {
 						t.Errorf("without the good node: %v", err)
 					}
@@ -66,31 +64,29 @@ func TestDamagedSharesAreRepairedBeforeAnybodyAsks(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBeRepairedIsLacking: a damaged share counts as none, from the start
-// of the node on, until a member that has it answers.
-func TestWhatCannotBeRepairedIsLacking(t *testing.T) {
+func TestDamagedShareIsReportedMissingUntilRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		_, id := w.nodes["n1"].key("acme")
+		w := newSimCluster(t, 2)
+		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		n2 := w.nodes["n2"]
-		n2.end()
-		k, _ := newKey("acme", id)
+		n2.stop()
+		k, _ := newShareKey("acme", id)
 		if err := os.WriteFile(n2.dir+"/"+k.shareFile(), make([]byte, fileSize), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		w.apart("n1")
+		w.partition("n1")
 		n2 = w.start("n2", n2.dir)
 		for _, after := range []time.Duration{0, time.Minute, time.Hour} {
 			time.Sleep(after)
 			if left := n2.Missing(); !slices.Equal(left, w.state.View().Tenants()) {
-				t.Errorf("after %s it lacks %v", after, left)
+				t.Errorf("after %s it is missing %v", after, left)
 			}
 		}
-		w.apart()
+		w.partition()
 		time.Sleep(2 * time.Minute)
 		if left := n2.Missing(); len(left) != 0 {
-			t.Errorf("it lacks %v", left)
+			t.Errorf("it is missing %v", left)
 		}
 	})
 }

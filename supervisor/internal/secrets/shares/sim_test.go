@@ -18,51 +18,50 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// world is a cluster: the real state machine, which every node sees at once, and
-// a network between the nodes that can be cut.
-type world struct {
+// simCluster simulates a cluster whose nodes share one real state machine and communicate over a network
+// that can be partitioned.
+type simCluster struct {
 	*testing.T
-	mu      sync.Mutex
-	index   uint64
-	state   *state.State
-	watches map[chan struct{}]bool
-	nodes   map[string]*simNode
-	cut     map[string]bool // nodes that nobody reaches
-	box     *seal.Box
+	mu          sync.Mutex
+	index       uint64
+	state       *state.State
+	watches     map[chan struct{}]bool
+	nodes       map[string]*simNode
+	partitioned map[string]bool // nodes that can neither call nor be called
+	box         *seal.Box
 }
 
-// simNode is a node with a real folder.
+// simNode is a simulated node that stores its shares in a real directory.
 type simNode struct {
 	*Exchange
-	w        *world
+	cluster  *simCluster
 	id       string
 	dir      string
 	store    *Store
 	ring     *Ring
 	handlers map[string]func(context.Context, string, json.RawMessage) (any, error)
-	end      func()
-	calls    atomic.Int64 // that it has made
+	stop     func()
+	calls    atomic.Int64 // number of calls that the node has made
 }
 
-// newWorld makes a cluster of nodes n1, n2, ... with tenant acme. It is called
-// within a synctest bubble.
-func newWorld(t *testing.T, nodes int) *world {
+// newSimCluster starts nodes n1, n2, ... and creates the tenant acme. It must run in a synctest bubble.
+func newSimCluster(t *testing.T, nodes int) *simCluster {
 	t.Helper()
 	box, err := seal.New("test", []byte("0123456789abcdef0123456789abcdef"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &world{T: t, state: state.New(), watches: map[chan struct{}]bool{}, nodes: map[string]*simNode{}, cut: map[string]bool{}, box: box}
-	w.tenant("acme")
+	w := &simCluster{T: t, state: state.New(), watches: map[chan struct{}]bool{}, nodes: map[string]*simNode{}, partitioned: map[string]bool{}, box: box}
+	w.createTenant("acme")
 	for i := range nodes {
 		w.join(fmt.Sprintf("n%d", i+1))
 	}
 	return w
 }
 
-func (w *world) State() *state.State { return w.state }
+func (w *simCluster) State() *state.State { return w.state }
 
-func (w *world) Watch() (<-chan struct{}, func()) {
+func (w *simCluster) Watch() (<-chan struct{}, func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := make(chan struct{}, 1)
@@ -74,7 +73,7 @@ func (w *world) Watch() (<-chan struct{}, func()) {
 	}
 }
 
-func (w *world) propose(cmd command.Command) any {
+func (w *simCluster) propose(cmd command.Command) any {
 	w.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -100,7 +99,7 @@ func (w *world) propose(cmd command.Command) any {
 	return result
 }
 
-func (w *world) tenant(name string) {
+func (w *simCluster) createTenant(name string) {
 	w.Helper()
 	w.propose(&command.Apply{Upsert: []manifest.Object{{
 		Ref:  manifest.Ref{Kind: manifest.KindTenant, Name: name},
@@ -108,11 +107,11 @@ func (w *world) tenant(name string) {
 	}}})
 }
 
-// join makes a node a member and runs it.
-func (w *world) join(id string) *simNode {
+// join adds a node to the cluster and starts it.
+func (w *simCluster) join(id string) *simNode {
 	w.Helper()
 	n := command.Node{ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, DiskID: "r-" + id, Boot: "b-" + id, Starts: 1}
-	if _, clustered := w.state.View().Cluster(); !clustered {
+	if _, initialized := w.state.View().Cluster(); !initialized {
 		w.propose(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: n})
 	} else {
 		w.propose(&command.CreateJoinToken{ID: "t-" + id, Key: make([]byte, 32), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
@@ -121,14 +120,14 @@ func (w *world) join(id string) *simNode {
 	return w.start(id, filepath.Join(w.TempDir(), id))
 }
 
-// start runs a node on a folder.
-func (w *world) start(id, dir string) *simNode {
+// start starts a node that stores its shares in dir.
+func (w *simCluster) start(id, dir string) *simNode {
 	w.Helper()
 	store, err := Open(dir, nil)
 	if err != nil {
 		w.Fatal(err)
 	}
-	n := &simNode{w: w, id: id, dir: dir, store: store, handlers: map[string]func(context.Context, string, json.RawMessage) (any, error){}}
+	n := &simNode{cluster: w, id: id, dir: dir, store: store, handlers: map[string]func(context.Context, string, json.RawMessage) (any, error){}}
 	n.Exchange, err = NewExchange(Config{Node: id, Store: store, Cluster: w, Peers: n})
 	if err != nil {
 		w.Fatal(err)
@@ -138,8 +137,8 @@ func (w *world) start(id, dir string) *simNode {
 	ctx, stop := context.WithCancel(w.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); n.Run(ctx) }()
-	n.end = sync.OnceFunc(func() { stop(); <-ended; n.Close(); store.Close() })
-	w.Cleanup(n.end)
+	n.stop = sync.OnceFunc(func() { stop(); <-ended; n.Close(); store.Close() })
+	w.Cleanup(n.stop)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.nodes[id] = n
@@ -151,47 +150,49 @@ func (n *simNode) HandleCall(method string, h func(context.Context, string, json
 	n.handlers[method] = h
 }
 
-// Call implements Peers as cluster/transport does: JSON, and of errors what a
-// *bulkhead.Error says. A node that is cut off answers nothing.
+// Call implements Peers like cluster/transport: messages are encoded as JSON, and errors keep only the
+// public fields of a *bulkhead.Error. Calls to or from a partitioned node time out.
 func (n *simNode) Call(ctx context.Context, node, method string, in, out any) error {
 	n.calls.Add(1)
-	n.w.mu.Lock()
-	peer, apart := n.w.nodes[node], n.w.cut[n.id] || n.w.cut[node]
-	n.w.mu.Unlock()
+	n.cluster.mu.Lock()
+	peer, partitioned := n.cluster.nodes[node], n.cluster.partitioned[n.id] || n.cluster.partitioned[node]
+	n.cluster.mu.Unlock()
 	if peer == nil {
 		return errors.New("connection refused")
 	}
-	if apart {
+	if partitioned {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	time.Sleep(time.Millisecond) // of the bubble's clock
+	time.Sleep(time.Millisecond) // network latency, in simulated time
 	raw, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
-	answer, err := peer.handlers[method](ctx, n.id, raw)
+	response, err := peer.handlers[method](ctx, n.id, raw)
 	if err != nil {
 		e := bulkhead.AsError(err)
 		return &bulkhead.Error{Kind: e.Kind, Code: e.Code, Message: e.Message}
 	}
-	if raw, err = json.Marshal(answer); err != nil || out == nil {
+	raw, err = json.Marshal(response)
+	if err != nil || out == nil {
 		return err
 	}
 	return json.Unmarshal(raw, out)
 }
 
-func (w *world) apart(nodes ...string) {
+// partition disconnects the given nodes and reconnects all others.
+func (w *simCluster) partition(nodes ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	clear(w.cut)
+	clear(w.partitioned)
 	for _, n := range nodes {
-		w.cut[n] = true
+		w.partitioned[n] = true
 	}
 }
 
-// holders lists who has the share on disk.
-func (w *world) holders(tenant bulkhead.TenantID, id []byte) []string {
+// holders returns the IDs of the nodes that store the share.
+func (w *simCluster) holders(tenant bulkhead.TenantID, id []byte) []string {
 	var out []string
 	for i := range len(w.nodes) {
 		n := w.nodes[fmt.Sprintf("n%d", i+1)]
@@ -202,31 +203,31 @@ func (w *world) holders(tenant bulkhead.TenantID, id []byte) []string {
 	return out
 }
 
-// key makes acme's data key on a node and puts it into the state.
-func (n *simNode) key(tenant bulkhead.TenantID) (key, id []byte) {
-	n.w.Helper()
-	key, wrapped, id, err := n.ring.NewDataKey(n.w.Context(), tenant)
+// createDataKey creates the tenant's data key on this node and commits it. It returns the key and the share ID.
+func (n *simNode) createDataKey(tenant bulkhead.TenantID) (key, id []byte) {
+	n.cluster.Helper()
+	key, wrapped, id, err := n.ring.NewDataKey(n.cluster.Context(), tenant)
 	if err != nil {
-		n.w.Fatal(err)
+		n.cluster.Fatal(err)
 	}
-	got := n.w.propose(&command.SetDataKey{Tenant: tenant, Wrapped: wrapped, ShareID: id}).(command.DataKey)
+	got := n.cluster.propose(&command.SetDataKey{Tenant: tenant, Wrapped: wrapped, ShareID: id}).(command.DataKey)
 	if string(got.ShareID) != string(id) {
-		n.w.Fatal("another data key is in force")
+		n.cluster.Fatal("the tenant already has another data key")
 	}
 	return key, id
 }
 
-// unwrap opens the tenant's data key on a node.
+// unwrap unwraps the tenant's data key on this node.
 func (n *simNode) unwrap(tenant bulkhead.TenantID) ([]byte, error) {
-	t, ok := n.w.state.View().Tenant(tenant)
+	t, ok := n.cluster.state.View().Tenant(tenant)
 	if !ok {
 		return nil, errors.New("no such tenant")
 	}
-	return n.ring.UnwrapDataKey(n.w.Context(), tenant, t.DataKey, t.ShareID)
+	return n.ring.UnwrapDataKey(n.cluster.Context(), tenant, t.DataKey, t.ShareID)
 }
 
-// condemn leads the tenant's erasure to the step shred.
-func (w *world) condemn(tenant bulkhead.TenantID) {
+// markForDestruction begins the tenant's erasure and advances it to StepShred.
+func (w *simCluster) markForDestruction(tenant bulkhead.TenantID) {
 	w.Helper()
 	e := w.propose(&command.BeginErasure{ID: "e-" + string(tenant), Tenant: tenant, Reason: "the team has left", By: "admin@bank.example"}).(command.Erasure)
 	for _, n := range w.state.View().Nodes() {
@@ -237,8 +238,8 @@ func (w *world) condemn(tenant bulkhead.TenantID) {
 	w.propose(&command.AdvanceErasure{Tenant: tenant, ID: e.ID, Step: command.StepRetain, Next: command.StepShred})
 }
 
-// shred does every node's part of the step shred, and confirms it.
-func (w *world) shred(tenant bulkhead.TenantID) {
+// shred destroys the tenant's share on every node and completes StepShred.
+func (w *simCluster) shred(tenant bulkhead.TenantID) {
 	w.Helper()
 	e, _ := w.state.View().Erasure(tenant)
 	for _, n := range w.nodes {

@@ -15,64 +15,61 @@ import (
 	"go.uber.org/zap"
 )
 
-// What callers must tell apart.
+// Errors of a Store that callers need to distinguish.
 var (
 	// ErrNotFound means that this node does not have the share.
-	ErrNotFound = errors.New("no such key share here")
-	// ErrDestroyed means that the share was destroyed. Data encrypted with its help is
-	// lost for ever.
+	ErrNotFound = errors.New("the key share is not on this node")
+	// ErrDestroyed means that the share was destroyed. Data that depends on it is permanently unreadable.
 	ErrDestroyed = errors.New("the key share was destroyed")
 	// ErrDamaged means that the share's file is damaged. Other members or an escrow file
 	// may have the share.
 	ErrDamaged = errors.New("the file of a key share is damaged")
 )
 
-// Store keeps this node's key shares, one file each, and the tombstones of destroyed
-// shares. Its methods may be called concurrently. They return copies, which the caller
-// should clear after use.
+// Store holds this node's key shares, one per file, and the tombstones of destroyed shares. It is safe
+// for concurrent use. Its methods return copies of shares, which the caller should clear after use.
 type Store struct {
 	log   *zap.Logger
 	clock func() time.Time
 
-	mu    sync.Mutex // held while the disk works: destruction excludes all else
-	dir   folder
-	held  map[key][]byte // of each file; nil until it was read
-	tombs map[key]time.Time
+	mu         sync.Mutex // held during disk I/O, so that nothing overlaps with a destruction
+	dir        directory
+	shares     map[shareKey][]byte    // one entry per share file; the value is nil until the file has been read
+	tombstones map[shareKey]time.Time // time of destruction of each destroyed share
 
 	closed bool
 }
 
-// folder contains the disk operations of a Store. Tests replace it with one in memory
-// that can stop after any step.
-type folder interface {
-	// List returns the names.
+// directory is the set of file operations that a Store uses. Tests substitute an in-memory
+// implementation that can fail at any step.
+type directory interface {
+	// List returns the names of all files.
 	List() ([]string, error)
-	// Read returns a file, at most limit bytes of it.
+	// Read returns up to limit bytes of a file.
 	Read(name string, limit int64) ([]byte, error)
-	// Create makes a file that does not exist, for this user alone, with its
-	// content on the disk; its name is durable after Sync only.
+	// Create writes and syncs a new file with mode 0600. The file's name is durable only after Sync.
 	Create(name string, b []byte) error
-	// Overwrite writes a file anew, in its place on the disk, and syncs it.
+	// Overwrite replaces the content of an existing file in place and syncs it.
 	Overwrite(name string, b []byte) error
 	Rename(from, to string) error
 	Remove(name string) error
-	// Sync makes names durable.
+	// Sync makes earlier creations, renames and removals durable.
 	Sync() error
 	Close() error
 }
 
-// Ref identifies a share that a Store has.
+// Ref identifies a share in a Store.
 type Ref struct {
 	Tenant bulkhead.TenantID
 	ID     []byte // SHA-256 of the share
 }
 
-func open(dir folder, clock func() time.Time, log *zap.Logger) (*Store, error) {
+func newStore(dir directory, clock func() time.Time, log *zap.Logger) (*Store, error) {
 	if log == nil {
 		log = zap.NewNop()
 	}
-	s := &Store{log: log, clock: clock, dir: dir, held: map[key][]byte{}, tombs: map[key]time.Time{}}
-	if err := dir.Sync(); err != nil { // what is found now stays
+	s := &Store{log: log, clock: clock, dir: dir, shares: map[shareKey][]byte{}, tombstones: map[shareKey]time.Time{}}
+	if err := dir.Sync(); err != nil { // makes the files that List returns durable
 		return nil, err
 	}
 	names, err := dir.List()
@@ -80,104 +77,103 @@ func open(dir folder, clock func() time.Time, log *zap.Logger) (*Store, error) {
 		return nil, err
 	}
 	for _, name := range names {
-		if err := s.take(name); err != nil {
+		if err := s.indexFile(name); err != nil {
 			return nil, err
 		}
 	}
-	for k := range s.held {
-		if _, destroyed := s.tombs[k]; !destroyed {
+	for k := range s.shares {
+		if _, destroyed := s.tombstones[k]; !destroyed {
 			continue
 		}
-		if err := s.erase(k); err != nil { // the tombstone keeps it from being used; Destroy tries again
-			s.log.Error("a destruction of a key share that was interrupted is not ended yet", zap.Stringer("share", k), zap.Error(err))
+		if err := s.erase(k); err != nil { // the tombstone prevents its use, and Destroy retries
+			s.log.Error("failed to complete an interrupted destruction of a key share", zap.Stringer("share", k), zap.Error(err))
 		}
 	}
 	return s, nil
 }
 
-// take notes a file that it found.
-func (s *Store) take(name string) error {
-	if base, unfinished := strings.CutSuffix(name, newSuffix); unfinished {
+// indexFile records a share or tombstone file that exists at startup. It shreds a partly written file.
+func (s *Store) indexFile(name string) error {
+	if base, unfinished := strings.CutSuffix(name, tempSuffix); unfinished {
 		if err := s.shred(name); err != nil {
 			return fmt.Errorf("remove the unfinished %s: %w", base, err)
 		}
 		return s.dir.Sync()
 	}
-	if k, ok := parseName(name, shareSuffix); ok {
-		s.held[k] = nil
+	if k, ok := parseFileName(name, shareSuffix); ok {
+		s.shares[k] = nil
 		return nil
 	}
-	k, ok := parseName(name, tombSuffix)
+	k, ok := parseFileName(name, tombstoneSuffix)
 	if !ok {
-		s.log.Warn("a file in the folder of the key shares is none", zap.String("name", name))
+		s.log.Warn("ignoring an unknown file in the key share directory", zap.String("name", name))
 		return nil
 	}
 	b, err := s.dir.Read(name, fileSize+1)
 	if err != nil {
 		return err
 	}
-	at, err := decodeTomb(b, k)
-	if err != nil { // that there is one is what counts
-		s.log.Warn("a tombstone does not tell its time", zap.Stringer("share", k), zap.Error(err))
+	at, err := decodeTombstone(b, k)
+	if err != nil { // the existence of the file is sufficient
+		s.log.Warn("the tombstone of a key share is damaged", zap.Stringer("share", k), zap.Error(err))
 	}
-	s.tombs[k] = at
+	s.tombstones[k] = at
 	return nil
 }
 
-// Put durably stores a share. If the share is already stored, it only repairs a damaged
-// file. It fails if id is not the share's id, and with ErrDestroyed if this node has
-// destroyed the share.
+// Put durably stores a share. If the share is already stored, it only repairs a damaged file. It fails
+// if id is not the share's ID, and with ErrDestroyed if this node has destroyed the share.
 func (s *Store) Put(tenant bulkhead.TenantID, id, share []byte) error {
-	k, err := newKey(tenant, id)
+	k, err := newShareKey(tenant, id)
 	if err != nil {
 		return err
 	}
-	if err := k.matches(share); err != nil {
+	if err := k.verifyShare(share); err != nil {
 		return fmt.Errorf("store key share %s: %w", k, err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, destroyed := s.tombs[k]; destroyed {
+	if _, destroyed := s.tombstones[k]; destroyed {
 		return fmt.Errorf("store key share %s: %w", k, ErrDestroyed)
 	}
-	if _, exists := s.held[k]; exists {
-		damage := s.verify(k)
+	if _, exists := s.shares[k]; exists {
+		damage := s.verifyFile(k)
 		if damage == nil {
-			return s.dir.Sync() // the one who stored it may have failed at that
+			return s.dir.Sync() // an earlier Put may have failed before its sync
 		}
 		s.log.Error("repairing the file of a key share", zap.Stringer("share", k), zap.Error(damage))
 	}
 	if err := s.save(k, share); err != nil {
-		s.held[k] = nil // what is there now nobody knows
+		s.shares[k] = nil // the state of the file is unknown
 		return fmt.Errorf("store key share %s: %w", k, err)
 	}
-	s.held[k] = bytes.Clone(share)
+	s.shares[k] = bytes.Clone(share)
 	return nil
 }
 
 // save writes a share's file. It overwrites a damaged file in place, so that the disk
 // keeps no second copy of the share.
-func (s *Store) save(k key, share []byte) error {
-	b := encode(shareMagic, k, share)
+func (s *Store) save(k shareKey, share []byte) error {
+	b := encodeFile(shareMagic, k, share)
 	defer clear(b)
-	if _, exists := s.held[k]; exists {
+	if _, exists := s.shares[k]; exists {
 		err := s.dir.Overwrite(k.shareFile(), b)
 		if !errors.Is(err, fs.ErrNotExist) {
 			return errors.Join(err, s.dir.Sync())
 		}
 	}
-	return s.create(k.shareFile(), b)
+	return s.createAtomically(k.shareFile(), b)
 }
 
-// create atomically creates a file.
-func (s *Store) create(name string, b []byte) error {
-	if err := s.shred(name + newSuffix); err != nil {
+// createAtomically atomically creates a file.
+func (s *Store) createAtomically(name string, b []byte) error {
+	if err := s.shred(name + tempSuffix); err != nil {
 		return err
 	}
-	if err := s.dir.Create(name+newSuffix, b); err != nil {
+	if err := s.dir.Create(name+tempSuffix, b); err != nil {
 		return err
 	}
-	if err := s.dir.Rename(name+newSuffix, name); err != nil {
+	if err := s.dir.Rename(name+tempSuffix, name); err != nil {
 		return err
 	}
 	return s.dir.Sync()
@@ -185,16 +181,16 @@ func (s *Store) create(name string, b []byte) error {
 
 // Get returns a share. It fails with ErrNotFound, ErrDestroyed or ErrDamaged.
 func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
-	k, err := newKey(tenant, id)
+	k, err := newShareKey(tenant, id)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, destroyed := s.tombs[k]; destroyed {
+	if _, destroyed := s.tombstones[k]; destroyed {
 		return nil, fmt.Errorf("key share %s: %w", k, ErrDestroyed)
 	}
-	share, exists := s.held[k]
+	share, exists := s.shares[k]
 	switch {
 	case !exists:
 		return nil, fmt.Errorf("key share %s: %w", k, ErrNotFound)
@@ -204,7 +200,7 @@ func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 	if share, err = s.load(k); err != nil {
 		return nil, fmt.Errorf("read key share %s: %w", k, err)
 	}
-	s.held[k] = share
+	s.shares[k] = share
 	return bytes.Clone(share), nil
 }
 
@@ -212,20 +208,25 @@ func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 // memory. Otherwise it returns ErrDamaged or the disk's error, and Put can repair the
 // file. It can also return ErrNotFound or ErrDestroyed.
 func (s *Store) Check(tenant bulkhead.TenantID, id []byte) error {
-	k, err := newKey(tenant, id)
+	k, err := newShareKey(tenant, id)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	share, exists := s.held[k]
-	if _, destroyed := s.tombs[k]; destroyed {
+	share, exists := s.shares[k]
+	_, destroyed := s.tombstones[k]
+	switch {
+	case destroyed:
 		err = ErrDestroyed
-	} else if !exists {
+	case !exists:
 		err = ErrNotFound
-	} else if err = s.verify(k); err != nil && share != nil {
-		s.log.Error("repairing the file of a key share from memory", zap.Stringer("share", k), zap.Error(err))
-		err = s.save(k, share)
+	default:
+		err = s.verifyFile(k)
+		if err != nil && share != nil {
+			s.log.Error("repairing the file of a key share from memory", zap.Stringer("share", k), zap.Error(err))
+			err = s.save(k, share)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("check key share %s: %w", k, err)
@@ -233,19 +234,19 @@ func (s *Store) Check(tenant bulkhead.TenantID, id []byte) error {
 	return nil
 }
 
-// verify reads a share's file and checks it.
-func (s *Store) verify(k key) error {
+// verifyFile reads a share's file and checks it.
+func (s *Store) verifyFile(k shareKey) error {
 	share, err := s.load(k)
 	clear(share)
 	return err
 }
 
 // load reads and verifies a share's file.
-func (s *Store) load(k key) ([]byte, error) {
+func (s *Store) load(k shareKey) ([]byte, error) {
 	b, err := s.dir.Read(k.shareFile(), fileSize+1)
 	defer clear(b)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: it was there and is gone", ErrDamaged)
+		return nil, fmt.Errorf("%w: the file has disappeared", ErrDamaged)
 	}
 	if err != nil {
 		return nil, err
@@ -255,24 +256,24 @@ func (s *Store) load(k key) ([]byte, error) {
 
 // Has reports whether this node has the share's file and has not destroyed the share.
 func (s *Store) Has(tenant bulkhead.TenantID, id []byte) bool {
-	k, err := newKey(tenant, id)
+	k, err := newShareKey(tenant, id)
 	if err != nil {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, exists := s.held[k]
-	_, destroyed := s.tombs[k]
+	_, exists := s.shares[k]
+	_, destroyed := s.tombstones[k]
 	return exists && !destroyed
 }
 
-// List returns the ids of this node's shares, sorted by tenant.
+// List returns the shares on this node, sorted by tenant.
 func (s *Store) List() []Ref {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var out []Ref
-	for k := range s.held {
-		if _, destroyed := s.tombs[k]; !destroyed {
+	for k := range s.shares {
+		if _, destroyed := s.tombstones[k]; !destroyed {
 			out = append(out, Ref{k.tenant, bytes.Clone(k.id[:])})
 		}
 	}
@@ -282,17 +283,17 @@ func (s *Store) List() []Ref {
 	return out
 }
 
-// Close clears the shares in memory. The store must not be used afterwards.
+// Close clears the shares in memory. The store must not be used afterward.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return nil
 	}
-	for _, share := range s.held {
+	for _, share := range s.shares {
 		clear(share)
 	}
-	clear(s.held)
+	clear(s.shares)
 	s.closed = true
 	if err := s.dir.Close(); err != nil {
 		return fmt.Errorf("close key shares: %w", err)

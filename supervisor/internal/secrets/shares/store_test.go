@@ -22,20 +22,18 @@ func openStore(t *testing.T, dir string) *Store {
 	return s
 }
 
-func TestSharesStayOverARestart(t *testing.T) {
+func TestSharesSurviveRestart(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "shares")
-	s, share, other := openStore(t, dir), seal.NewShare(), seal.NewShare()
-	for tenant, share := range map[string][]byte{"acme": share, "globex": other} {
-		if tenant == "acme" {
-			has := s.Has("acme", seal.ShareID(share))
-			if has || s.Put("acme", seal.ShareID(share), share) != nil || !s.Has("acme", seal.ShareID(share)) {
-				t.Fatal("not stored")
-			}
-			continue
-		}
-		if err := s.Put("globex", seal.ShareID(share), share); err != nil {
-			t.Fatal(err)
-		}
+	s := openStore(t, dir)
+	share, other := seal.NewShare(), seal.NewShare()
+	if s.Has("acme", seal.ShareID(share)) {
+		t.Fatal("an empty store has the share")
+	}
+	if err := errors.Join(s.Put("acme", seal.ShareID(share), share), s.Put("globex", seal.ShareID(other), other)); err != nil {
+		t.Fatal(err)
+	}
+	if !s.Has("acme", seal.ShareID(share)) {
+		t.Fatal("the share was not stored")
 	}
 	s.Close()
 	s = openStore(t, dir)
@@ -45,19 +43,20 @@ func TestSharesStayOverARestart(t *testing.T) {
 	if _, err := s.Get("globex", seal.ShareID(share)); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("another tenant's: %v", err)
 	}
-	if held := s.List(); len(held) != 2 || held[0].Tenant != "acme" || held[1].Tenant != "globex" || !bytes.Equal(held[1].ID, seal.ShareID(other)) {
+	held := s.List()
+	if len(held) != 2 || held[0].Tenant != "acme" || held[1].Tenant != "globex" || !bytes.Equal(held[1].ID, seal.ShareID(other)) {
 		t.Fatalf("held: %+v", held)
 	}
 	if st, err := os.Stat(dir); err != nil || st.Mode().Perm() != 0o700 {
 		t.Fatalf("folder: %v, %v", st.Mode(), err)
 	}
-	k, _ := newKey("acme", seal.ShareID(share))
+	k, _ := newShareKey("acme", seal.ShareID(share))
 	if st, err := os.Stat(filepath.Join(dir, k.shareFile())); err != nil || st.Mode().Perm() != 0o600 || st.Size() != fileSize {
 		t.Fatalf("file: %v, %v", st, err)
 	}
 }
 
-func TestPutRefuses(t *testing.T) {
+func TestStoreRejectsInvalidSharesAndReadableDirectory(t *testing.T) {
 	s, share := openStore(t, filepath.Join(t.TempDir(), "shares")), seal.NewShare()
 	for name, err := range map[string]error{
 		"another id":   s.Put("acme", seal.ShareID(seal.NewShare()), share),
@@ -72,31 +71,29 @@ func TestPutRefuses(t *testing.T) {
 		}
 	}
 	if len(s.List()) != 0 {
-		t.Error("something is kept")
+		t.Error("an invalid share was stored")
 	}
 	open := filepath.Join(t.TempDir(), "open")
 	if err := os.Mkdir(open, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(open, nil); err == nil {
-		t.Error("a folder that others may list was taken")
+		t.Error("opened a directory that other users can read")
 	}
 }
 
-// TestDamageIsNeverANewShare: every kind of damage is said to be that, and ends
-// with the right share only.
-func TestDamageIsNeverANewShare(t *testing.T) {
+func TestDamagedFileIsReportedAndRepairedByPut(t *testing.T) {
 	share := seal.NewShare()
 	id := seal.ShareID(share)
-	k, _ := newKey("acme", id)
-	whole := encode(shareMagic, k, share)
-	moved, _ := newKey("globex", id)
+	k, _ := newShareKey("acme", id)
+	whole := encodeFile(shareMagic, k, share)
+	moved, _ := newShareKey("globex", id)
 	flip := func(at int) []byte { b := bytes.Clone(whole); b[at] ^= 0x10; return b }
 	for name, content := range map[string][]byte{
 		"empty": {}, "cut": whole[:100], "one byte short": whole[:fileSize-1], "longer": append(bytes.Clone(whole), 0),
-		"zeros": make([]byte, fileSize), "magic": flip(0), "id": flip(idAt), "secret": flip(secretAt + 5), "name": flip(nameAt),
-		"padding": flip(3000), "checksum": flip(fileSize - 1), "another tenant's": encode(shareMagic, moved, share),
-		"another share under the id": encode(shareMagic, k, seal.NewShare()), "a tombstone": encodeTomb(k, time.Now()),
+		"zeros": make([]byte, fileSize), "magic": flip(0), "id": flip(idOffset), "secret": flip(secretOffset + 5), "name": flip(nameOffset),
+		"padding": flip(3000), "checksum": flip(fileSize - 1), "another tenant's": encodeFile(shareMagic, moved, share),
+		"another share under the id": encodeFile(shareMagic, k, seal.NewShare()), "a tombstone": encodeTombstone(k, time.Now()),
 	} {
 		dir := filepath.Join(t.TempDir(), "shares")
 		path := filepath.Join(dir, k.shareFile())
@@ -122,16 +119,15 @@ func TestDamageIsNeverANewShare(t *testing.T) {
 	}
 }
 
-// TestDestroyedBytesAreGone looks into the file's own place on the disk, which an
-// open descriptor still shows after its name is gone.
-func TestDestroyedBytesAreGone(t *testing.T) {
+// The test reads the file through a descriptor that stays open after the file has been removed.
+func TestDestroyOverwritesShareOnDiskAndInMemory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "shares")
 	s, share := openStore(t, dir), seal.NewShare()
 	id := seal.ShareID(share)
 	if err := s.Put("acme", id, share); err != nil {
 		t.Fatal(err)
 	}
-	k, _ := newKey("acme", id)
+	k, _ := newShareKey("acme", id)
 	place, err := os.Open(filepath.Join(dir, k.shareFile()))
 	if err != nil {
 		t.Fatal(err)
@@ -139,9 +135,9 @@ func TestDestroyedBytesAreGone(t *testing.T) {
 	defer place.Close()
 	before := make([]byte, fileSize)
 	if _, err := place.ReadAt(before, 0); err != nil || !bytes.Contains(before, share) {
-		t.Fatalf("the test does not see the share where it is: %v", err)
+		t.Fatalf("the file does not contain the share: %v", err)
 	}
-	cached := s.held[k]
+	cached := s.shares[k]
 	began := time.Now().Truncate(time.Millisecond)
 	for range 2 {
 		if err := s.Destroy("acme", id); err != nil {
@@ -150,7 +146,7 @@ func TestDestroyedBytesAreGone(t *testing.T) {
 	}
 	after := make([]byte, fileSize)
 	if _, err := place.ReadAt(after, 0); err != nil || !bytes.Equal(after, make([]byte, fileSize)) {
-		t.Fatalf("the place on the disk is not empty: %v", err)
+		t.Fatalf("the file was not overwritten with zeros: %v", err)
 	}
 	if !bytes.Equal(cached, make([]byte, seal.ShareSize)) {
 		t.Error("the share is in memory")
@@ -169,33 +165,33 @@ func TestDestroyedBytesAreGone(t *testing.T) {
 		t.Errorf("destroyed %v, %t", at, ok)
 	}
 	if err := s.Put("acme", id, share); !errors.Is(err, ErrDestroyed) {
-		t.Errorf("it comes back: %v", err)
+		t.Errorf("Put after Destroy: %v", err)
 	}
 	other := seal.NewShare()
 	if err := s.Put("acme", seal.ShareID(other), other); err != nil {
-		t.Errorf("a later tenant of the name: %v", err)
+		t.Errorf("Put for a new tenant with the same name: %v", err)
 	}
 }
 
-func TestDestroyOfWhatNeverWasHere(t *testing.T) {
+func TestDestroyOfAbsentSharePreventsLaterPut(t *testing.T) {
 	s, share := openStore(t, filepath.Join(t.TempDir(), "shares")), seal.NewShare()
 	if err := s.Destroy("acme", seal.ShareID(share)); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Put("acme", seal.ShareID(share), share); !errors.Is(err, ErrDestroyed) {
-		t.Fatalf("a late peer brings it: %v", err)
+		t.Fatalf("Put after Destroy: %v", err)
 	}
 }
 
-func TestDamagedTombstoneStillCounts(t *testing.T) {
+func TestDamagedTombstoneStillMarksShareDestroyed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "shares")
 	s, share := openStore(t, dir), seal.NewShare()
 	if err := s.Destroy("acme", seal.ShareID(share)); err != nil {
 		t.Fatal(err)
 	}
 	s.Close()
-	k, _ := newKey("acme", seal.ShareID(share))
-	if err := os.WriteFile(filepath.Join(dir, k.tombFile()), []byte("x"), 0o600); err != nil {
+	k, _ := newShareKey("acme", seal.ShareID(share))
+	if err := os.WriteFile(filepath.Join(dir, k.tombstoneFile()), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s = openStore(t, dir)

@@ -15,30 +15,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Open opens the store in the folder dir. It completes interrupted operations: partly
-// stored shares are removed, and partly destroyed ones are destroyed. log may be nil.
-// Only one process at a time may open a folder.
+// Open opens the store in the directory dir. It cleans up after interrupted operations: it removes
+// partly written files and completes partial destructions. log may be nil. Only one process at a time
+// may open a directory.
 func Open(dir string, log *zap.Logger) (*Store, error) {
-	f, err := openFolder(dir)
+	f, err := openDirectory(dir)
 	if err != nil {
 		return nil, fmt.Errorf("open key shares: %w", err)
 	}
-	s, err := open(f, time.Now, log)
+	s, err := newStore(f, time.Now, log)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open key shares: %w", err), f.Close())
 	}
 	return s, nil
 }
 
-// diskFolder is a folder on the disk. Links are not followed.
-type diskFolder struct {
+// diskDirectory implements directory on the file system. It does not follow symbolic links.
+type diskDirectory struct {
 	root *os.Root
 	dir  *os.File
 }
 
-// openFolder opens the folder at path. It creates the folder with mode 0700 if it does
-// not exist.
-func openFolder(path string) (*diskFolder, error) {
+// openDirectory opens the directory at path, creating it with mode 0700 if it does not exist.
+func openDirectory(path string) (*diskDirectory, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
 	}
@@ -52,18 +51,18 @@ func openFolder(path string) (*diskFolder, error) {
 	}
 	st, err := dir.Stat()
 	if err == nil && st.Mode().Perm()&0o077 != 0 {
-		err = fmt.Errorf("mode %04o lets others in, want 0700", st.Mode().Perm())
+		err = fmt.Errorf("mode %04o is too permissive; use 0700", st.Mode().Perm())
 	}
-	if err == nil { // a share that is gone with a power cut was never spread
+	if err == nil { // otherwise a power failure could remove a new directory with the shares in it
 		err = durable.SyncDir(path + "/..")
 	}
 	if err != nil {
 		return nil, errors.Join(err, dir.Close(), root.Close())
 	}
-	return &diskFolder{root, dir}, nil
+	return &diskDirectory{root, dir}, nil
 }
 
-func (d *diskFolder) List() ([]string, error) {
+func (d *diskDirectory) List() ([]string, error) {
 	again, err := d.root.Open(".")
 	if err != nil {
 		return nil, err
@@ -72,7 +71,7 @@ func (d *diskFolder) List() ([]string, error) {
 	return again.Readdirnames(-1)
 }
 
-func (d *diskFolder) Read(name string, limit int64) ([]byte, error) {
+func (d *diskDirectory) Read(name string, limit int64) ([]byte, error) {
 	f, err := d.open(name, os.O_RDONLY)
 	if err != nil {
 		return nil, err
@@ -81,24 +80,24 @@ func (d *diskFolder) Read(name string, limit int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, limit))
 }
 
-func (d *diskFolder) Create(name string, b []byte) error {
+func (d *diskDirectory) Create(name string, b []byte) error {
 	f, err := d.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err
 	}
-	return write(f, b)
+	return writeAndClose(f, b)
 }
 
-func (d *diskFolder) Overwrite(name string, b []byte) error {
+func (d *diskDirectory) Overwrite(name string, b []byte) error {
 	f, err := d.open(name, os.O_WRONLY)
 	if err != nil {
 		return err
 	}
-	return write(f, b)
+	return writeAndClose(f, b)
 }
 
-// open opens a file and fails if it is not a regular one.
-func (d *diskFolder) open(name string, flag int) (*os.File, error) {
+// open opens an existing file and fails if it is not a regular file.
+func (d *diskDirectory) open(name string, flag int) (*os.File, error) {
 	f, err := d.root.OpenFile(name, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -113,7 +112,7 @@ func (d *diskFolder) open(name string, flag int) (*os.File, error) {
 	return f, nil
 }
 
-func write(f *os.File, b []byte) error {
+func writeAndClose(f *os.File, b []byte) error {
 	_, err := f.WriteAt(b, 0)
 	if err == nil {
 		err = f.Truncate(int64(len(b)))
@@ -124,7 +123,7 @@ func write(f *os.File, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-func (d *diskFolder) Rename(from, to string) error { return d.root.Rename(from, to) }
-func (d *diskFolder) Remove(name string) error     { return d.root.Remove(name) }
-func (d *diskFolder) Sync() error                  { return d.dir.Sync() }
-func (d *diskFolder) Close() error                 { return errors.Join(d.dir.Close(), d.root.Close()) }
+func (d *diskDirectory) Rename(from, to string) error { return d.root.Rename(from, to) }
+func (d *diskDirectory) Remove(name string) error     { return d.root.Remove(name) }
+func (d *diskDirectory) Sync() error                  { return d.dir.Sync() }
+func (d *diskDirectory) Close() error                 { return errors.Join(d.dir.Close(), d.root.Close()) }

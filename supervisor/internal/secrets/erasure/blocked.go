@@ -1,0 +1,80 @@
+package erasure
+
+import (
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+)
+
+// blockedReason returns a human-readable reason why the erasure cannot advance, or "" if it can. The state
+// machine checks the preconditions of destructive steps again.
+func (d *Driver) blockedReason(view *state.View, erasure *command.Erasure) string {
+	switch erasure.Step {
+	case command.StepDrain:
+		return d.drainBlockedReason(view, erasure)
+	case command.StepExport:
+		if erasure.Recipient == "" || len(erasure.ExportSHA256) > 0 ||
+			hasTombstone(d.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
+			return ""
+		}
+		return "the archive for " + erasure.Recipient + " has not been downloaded"
+	case command.StepRetain:
+		return d.retainBlockedReason(view, erasure)
+	case command.StepShred, command.StepSnapshots:
+		return d.unconfirmedReason(view, erasure)
+	}
+	return ""
+}
+
+// acceptLossDelay is how long an erasure still waits for the last receipts when their loss is accepted. A
+// healthy worker commits them sooner.
+const acceptLossDelay = 30 * time.Second
+
+// drainBlockedReason returns why StepDrain cannot complete, or "". Only the tenant's current node must
+// confirm the step, because it has taken over the journals of all earlier nodes. Other nodes may still run
+// a fenced worker, which EraseFiles kills.
+func (d *Driver) drainBlockedReason(view *state.View, erasure *command.Erasure) string {
+	t, ok := view.Tenant(erasure.Tenant)
+	if !ok || t.Epoch == 0 || hasTombstone(d.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
+		return "" // the tenant has no receipts, or they can no longer be decrypted
+	}
+	if erasure.AcceptLoss && d.cfg.Now().Sub(time.UnixMilli(erasure.StepAt)) >= acceptLossDelay {
+		return ""
+	}
+	switch {
+	case t.Assigned == "":
+		return "the tenant is not assigned to a node that could commit its last receipts"
+	case !isConfirmedBy(erasure, command.StepDrain, t.Assigned):
+		return "node " + t.Assigned + " has not stopped the worker and committed its receipts (--accept-loss discards them)"
+	}
+	return ""
+}
+
+// retainBlockedReason returns why StepRetain cannot complete, or "". The retention period is over once
+// either the state's clock or the local clock has passed it, because the state's clock does not advance in
+// an idle cluster.
+func (d *Driver) retainBlockedReason(view *state.View, erasure *command.Erasure) string {
+	if reason, held := view.LegalHold(erasure.Tenant); held {
+		return "legal hold: " + reason
+	}
+	if until := time.UnixMilli(erasure.NotBefore); erasure.NotBefore != 0 && view.Time().Before(until) && d.cfg.Now().Before(until) {
+		return "retention until " + until.UTC().Format(time.RFC3339)
+	}
+	return ""
+}
+
+// unconfirmedReason names the members that have not confirmed the current step, or returns "" if all have.
+func (d *Driver) unconfirmedReason(view *state.View, erasure *command.Erasure) string {
+	var missing []string
+	for _, node := range view.Nodes() {
+		if !isConfirmedBy(erasure, erasure.Step, node.ID) {
+			missing = append(missing, node.ID)
+		}
+	}
+	if len(missing) == 0 {
+		return ""
+	}
+	return "not confirmed by " + strings.Join(missing, ", ")
+}

@@ -1,0 +1,205 @@
+package shares
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"go.uber.org/zap"
+)
+
+// maxRetryDelay is the maximum pause before missing shares are requested again.
+const maxRetryDelay = time.Minute
+
+// Run reconciles this node's shares with the replicated state until ctx is canceled. It fetches the
+// missing shares of live tenants from other members, and destroys shares of erased tenants, which can
+// reappear when a disk image is restored. It verifies all files at the start and at every Config.Sweep;
+// a damaged share counts as missing.
+func (x *Exchange) Run(ctx context.Context) {
+	changed, stop := x.cfg.Cluster.Watch()
+	defer stop()
+	r := &reconciler{exchange: x, backoff: x.cfg.Retry}
+	sweep := time.NewTicker(x.cfg.Sweep)
+	defer sweep.Stop()
+	for verifyAll := true; ctx.Err() == nil; {
+		r.scan(verifyAll)
+		retry := r.repair(ctx)
+		verifyAll = false
+		select {
+		case <-changed:
+		case <-retry:
+		case <-sweep.C:
+			verifyAll = true
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Missing returns, in no particular order, the live tenants whose share was missing or damaged on this
+// node at Run's last check. Before the first check it returns all tenants that have a share.
+func (x *Exchange) Missing() []bulkhead.TenantID {
+	x.mu.Lock()
+	missing := x.missing
+	x.mu.Unlock()
+	if missing != nil {
+		return slices.Collect(maps.Keys(missing))
+	}
+	view := x.cfg.Cluster.State().View()
+	return slices.DeleteFunc(view.Tenants(), func(id bulkhead.TenantID) bool {
+		t, _ := view.Tenant(id)
+		return !hasLiveShare(view, &t)
+	})
+}
+
+// hasLiveShare reports whether a tenant has a share that is not marked for destruction.
+func hasLiveShare(view *state.View, t *state.Tenant) bool {
+	return len(t.ShareID) > 0 && !isMarkedForDestruction(view, t.ID, t.ShareID)
+}
+
+// reconciler is the state of Exchange.Run.
+type reconciler struct {
+	exchange     *Exchange
+	scannedIndex uint64 // Raft index of the state at the last scan
+	restoreCount uint64 // the state's number of snapshot restores at the last scan
+	missing      map[bulkhead.TenantID]struct{}
+	verified     map[bulkhead.TenantID]string // IDs of the shares whose files were verified since the last sweep
+	toDestroy    map[shareKey]struct{}        // shares of erased tenants that are still on this node
+	backoff      time.Duration
+	nextAttempt  time.Time // earliest time of the next attempt to fetch or destroy shares
+}
+
+// scan finds missing shares and shares that must be destroyed. It examines only the tenants that have
+// changed, unless verifyAll is set or the history of changes is incomplete.
+func (r *reconciler) scan(verifyAll bool) {
+	view := r.exchange.cfg.Cluster.State().View()
+	var touched []bulkhead.TenantID
+	historyIsComplete := view.Changes(r.scannedIndex, func(_ []bulkhead.KeyID, tenants []bulkhead.TenantID, _ bool) {
+		touched = append(touched, tenants...)
+	})
+	if verifyAll || !historyIsComplete || r.restoreCount != view.RestoreCount() {
+		touched = view.Tenants()
+		r.missing, r.toDestroy = map[bulkhead.TenantID]struct{}{}, map[shareKey]struct{}{}
+		for _, h := range r.exchange.cfg.Store.List() {
+			r.scheduleDestruction(view, h.Tenant, h.ID)
+		}
+	}
+	if verifyAll || r.verified == nil {
+		r.verified = map[bulkhead.TenantID]string{}
+	}
+	r.scannedIndex, r.restoreCount = view.Index(), view.RestoreCount()
+	for _, id := range touched {
+		r.scanTenant(view, id)
+	}
+}
+
+// scanTenant checks whether the tenant's share is intact on this node or must be destroyed.
+func (r *reconciler) scanTenant(view *state.View, id bulkhead.TenantID) {
+	if e, ok := view.Erasure(id); ok && r.exchange.cfg.Store.Has(id, e.ShareID) {
+		r.scheduleDestruction(view, id, e.ShareID)
+	}
+	t, _ := view.Tenant(id)
+	if !hasLiveShare(view, &t) {
+		delete(r.missing, id)
+		return
+	}
+	if r.isIntact(id, t.ShareID) {
+		r.verified[id] = string(t.ShareID)
+		delete(r.missing, id)
+		return
+	}
+	if _, ok := r.missing[id]; !ok {
+		r.missing[id] = struct{}{}
+		r.resetBackoff() // a newly missing share does not wait for the backoff of the others
+	}
+}
+
+// isIntact reports whether this node has a valid file for the share. It reads each file once per sweep.
+func (r *reconciler) isIntact(tenant bulkhead.TenantID, shareID []byte) bool {
+	if !r.exchange.cfg.Store.Has(tenant, shareID) {
+		return false
+	}
+	return r.verified[tenant] == string(shareID) || r.exchange.cfg.Store.Check(tenant, shareID) == nil
+}
+
+func (r *reconciler) resetBackoff() {
+	r.backoff = r.exchange.cfg.Retry
+	r.nextAttempt = time.Time{}
+}
+
+// scheduleDestruction queues a share for destruction if its tenant's erasure is past StepShred. During
+// StepShred the share is destroyed by erasure.Agent, which also writes the audit records.
+func (r *reconciler) scheduleDestruction(view *state.View, tenant bulkhead.TenantID, id []byte) {
+	if e, _ := view.Erasure(tenant); e.Step == command.StepShred || !isMarkedForDestruction(view, tenant, id) {
+		return
+	}
+	k, err := newShareKey(tenant, id)
+	if err != nil {
+		return
+	}
+	if _, ok := r.toDestroy[k]; !ok {
+		r.toDestroy[k] = struct{}{}
+		r.resetBackoff()
+	}
+}
+
+// repair destroys and fetches the queued shares if an attempt is due. It returns a channel that fires at
+// the time of the next attempt, or nil if no work is left.
+func (r *reconciler) repair(ctx context.Context) <-chan time.Time {
+	if !time.Now().Before(r.nextAttempt) {
+		r.destroyQueued()
+		r.fetchMissing(ctx)
+	}
+	r.exchange.mu.Lock()
+	r.exchange.missing = maps.Clone(r.missing)
+	r.exchange.mu.Unlock()
+	if len(r.missing)+len(r.toDestroy) == 0 {
+		r.resetBackoff()
+		return nil
+	}
+	if wait := time.Until(r.nextAttempt); wait > 0 {
+		return time.After(wait)
+	}
+	r.nextAttempt = time.Now().Add(r.backoff)
+	r.backoff = min(2*r.backoff, maxRetryDelay)
+	return time.After(time.Until(r.nextAttempt))
+}
+
+// destroyQueued destroys the shares that came back after their erasure.
+func (r *reconciler) destroyQueued() {
+	for k := range r.toDestroy {
+		if err := r.exchange.cfg.Store.Destroy(k.tenant, k.id[:]); err != nil {
+			r.exchange.cfg.Log.Error("failed to destroy the key share of an erased tenant", zap.Error(err))
+			continue
+		}
+		delete(r.toDestroy, k)
+	}
+}
+
+// fetchMissing requests each missing share once. It stops after maxRetryDelay. The order is
+// random, so that unavailable shares do not always delay the same tenants.
+func (r *reconciler) fetchMissing(ctx context.Context) {
+	until := time.Now().Add(maxRetryDelay)
+	for id := range r.missing {
+		if ctx.Err() != nil || time.Now().After(until) {
+			return
+		}
+		t, ok := r.exchange.cfg.Cluster.State().View().Tenant(id)
+		if !ok || len(t.ShareID) == 0 {
+			delete(r.missing, id)
+			continue
+		}
+		share, err := r.exchange.Get(ctx, id, t.ShareID)
+		clear(share)
+		switch {
+		case err == nil && r.exchange.cfg.Store.Check(id, t.ShareID) == nil, isDestroyedError(err):
+			delete(r.missing, id)
+		case err != nil && ctx.Err() == nil:
+			r.exchange.cfg.Log.Warn("failed to fetch a missing key share", zap.String("tenant", string(id)), zap.Error(errors.Unwrap(err)))
+		}
+	}
+}
