@@ -17,6 +17,7 @@ func TestOnlyTheLeaderProposesAsLeader(t *testing.T) {
 	if _, err := leader.ProposeAsLeader(ctx, createAcme()); err != nil {
 		t.Errorf("leader: %v", err)
 	}
+	propose(t, leader, initCluster("c1"))
 	_, err := leader.ProposeAsLeader(ctx, createKey("bad id", 1))
 	if e := bulkhead.AsError(err); err == nil || e.Kind == bulkhead.Unavailable || e.Kind == bulkhead.Internal {
 		t.Errorf("a command that the state machine rejects: %v", err)

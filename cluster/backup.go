@@ -44,10 +44,8 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 	view := n.State().View()
-	h := backupHeader{version: n.cfg.Version, index: view.Index(), at: time.Now().UnixMilli()}
-	if c, ok := view.Cluster(); ok {
-		h.clusterID = c.ID
-	}
+	info, _ := view.Cluster()
+	h := backupHeader{clusterID: info.ID, version: n.cfg.Version, index: view.Index(), at: time.Now().UnixMilli()}
 	// The header needs the size and checksum. Encoding the immutable view twice avoids buffering it.
 	sum := sha256.New()
 	size, err := view.WriteTo(sum)

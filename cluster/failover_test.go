@@ -153,6 +153,7 @@ func TestAcknowledgedCommandsSurviveLeaderKills(t *testing.T) {
 	}
 	tr := newTestCluster(t)
 	propose(t, tr.leader(t, ""), createAcme())
+	propose(t, tr.leader(t, ""), initCluster("c1"))
 	for round := range rounds {
 		w := &writers{acked: map[bulkhead.Epoch]int{}}
 		ctx, cancel := context.WithCancel(testContext(t))
@@ -240,6 +241,7 @@ func TestLeadershipTransferKeepsClusterWritable(t *testing.T) {
 	t.Parallel()
 	tr := newTestCluster(t)
 	propose(t, tr.leader(t, ""), createAcme())
+	propose(t, tr.leader(t, ""), initCluster("c1"))
 	for range 5 {
 		old := tr.leader(t, "")
 		for len(old.successors()) < 2 { // wait until both followers have responded

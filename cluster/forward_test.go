@@ -53,7 +53,7 @@ func TestForwardedResultsMatchLocalResults(t *testing.T) {
 	for i, cmd := range []command.Command{
 		createAcme(), createKey("k1", 1), &command.RevokeKey{ID: "k1"}, &command.RevokeKey{ID: "none"},
 		&command.SetSuspended{Tenant: "acme"}, &command.SetDataKey{Tenant: "acme", Wrapped: []byte("w"), ShareID: make([]byte, 32)},
-		beginEpoch(), initCluster("c-one"),
+		initCluster("c-one"), beginEpoch(),
 	} {
 		raw, err := state.Encode(cmd, "x"+string(rune('a'+i)), time.UnixMilli(1))
 		if err != nil {

@@ -107,6 +107,7 @@ func wantRevoked(t *testing.T, st *state.State, id bulkhead.KeyID) {
 func TestStateSurvivesRestart(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	propose(t, n, createAcme())
+	propose(t, n, initCluster("c1"))
 	propose(t, n, createKey("k1", 1))
 	propose(t, n, createKey("k2", 2))
 	propose(t, n, &command.RevokeKey{ID: "k1"})
@@ -244,6 +245,7 @@ func TestRetryAfterUnknownOutcomeAppliesOnce(t *testing.T) {
 		}
 	}})
 	propose(t, n, createAcme())
+	propose(t, n, initCluster("c1"))
 	release := make(chan struct{})
 	hold.Store(&release)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
@@ -367,8 +369,10 @@ func BenchmarkPropose(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer n.Close()
-	if _, err := n.Propose(b.Context(), createAcme()); err != nil {
-		b.Fatal(err)
+	for _, cmd := range []command.Command{createAcme(), initCluster("c1")} {
+		if _, err := n.Propose(b.Context(), cmd); err != nil {
+			b.Fatal(err)
+		}
 	}
 	for b.Loop() {
 		if _, err := n.Propose(b.Context(), &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)}); err != nil {

@@ -60,6 +60,7 @@ func filesWithCanary(t *testing.T, dir string) (files []string) {
 func plantAndEraseCanaries(t *testing.T, n *Node, nodes ...string) {
 	t.Helper()
 	propose(t, n, createAcme())
+	propose(t, n, initCluster("c1"))
 	k := createKey("k1", 0)
 	k.Key.Hash = keyCanary()
 	propose(t, n, k)

@@ -76,6 +76,7 @@ func TestRestartWithoutQuorumAppliesCommittedEntries(t *testing.T) {
 	}
 	leader := waitLeader(t, nodes)
 	propose(t, leader, createAcme())
+	propose(t, leader, initCluster("c1"))
 	last := epochsUntilSnapshot(t, leader)
 	propose(t, leader, createKey("k1", 1))
 	propose(t, leader, &command.RevokeKey{ID: "k1"})
@@ -130,6 +131,9 @@ func waitLeader(t *testing.T, nodes []*Node) *Node {
 // configuration. It returns the last epoch.
 func epochsUntilSnapshot(t *testing.T, n *Node) (last bulkhead.Epoch) {
 	t.Helper()
+	if _, ok := n.State().View().Cluster(); !ok {
+		propose(t, n, initCluster("c1"))
+	}
 	for ctx := testContext(t); ctx.Err() == nil; {
 		last = propose(t, n, beginEpoch()).(bulkhead.Epoch)
 		if metas, err := n.disk.snapshots.List(); err == nil && len(metas) > 0 {

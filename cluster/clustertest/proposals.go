@@ -13,6 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
@@ -69,9 +70,9 @@ func beginEpoch() command.Command {
 	return &command.BeginEpoch{Tenant: tenant, Node: "n1", PublicKey: make([]byte, 32)}
 }
 
-// ensureTenant creates the test tenant unless it exists.
+// ensureTenant creates the test tenant and a cluster that assigns it to n1, unless they exist.
 func (s *scenario) ensureTenant(ctx context.Context, n *cluster.Node) error {
-	if _, ok := n.State().View().Tenant(tenant); ok {
+	if _, ok := n.State().View().Cluster(); ok {
 		return nil
 	}
 	s.proposals.mu.Lock()
@@ -87,6 +88,11 @@ func (s *scenario) ensureTenant(ctx context.Context, n *cluster.Node) error {
 		{Ref: manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: tenant, Project: "chat", Name: "bot"},
 			Spec: &manifest.ServiceAccount{Owner: "dev@acme.example"}},
 	}})
+	if err != nil {
+		return err
+	}
+	first := command.Node{ID: "n1", Level: state.Level(), DiskID: "disk-n1"}
+	_, err = n.ProposeID(ctx, "the-cluster", &command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: first})
 	return err
 }
 

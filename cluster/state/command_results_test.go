@@ -18,14 +18,14 @@ func beginEpoch() *command.BeginEpoch {
 func TestRepeatedIDAppliesOnce(t *testing.T) {
 	fx := newFixture(t)
 	commands := []command.Command{
-		createTenant("acme"), createKey("acme", "k1"), &command.RevokeKey{ID: "k1"}, beginEpoch(),
+		createTenant("acme"), initCluster("n1"), createKey("acme", "k1"), &command.RevokeKey{ID: "k1"}, beginEpoch(),
 		setDataKey("acme", "w"), &command.SetSuspended{Tenant: "acme", Suspended: true},
 		createKey("acme", "k2"), rotateKey("k2", "k3"), wrapKey(fx, "w1"),
 		grantAccess(fx, "g1", "a@bank.example", day), &command.RevokeAccess{Tenant: "acme", ID: "g1"},
 		appendAudit("platform"), &command.AnchorAudit{Anchors: []command.Anchor{{Log: "platform", Size: 1, Note: []byte("note")}}},
 		&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"}, &command.SetLegalHold{Tenant: "acme"},
 	}
-	wrapped := commands[8].(*command.CreateWrappedKey)
+	wrapped := commands[9].(*command.CreateWrappedKey)
 	wrapped.Key = "k3"
 	commands = append(commands, unwrapKey(wrapped), beginErasure("acme"),
 		&command.AdvanceErasure{Tenant: "acme", ID: "e-acme", Step: command.StepDrain, Node: "n1"})
@@ -58,6 +58,7 @@ func TestRepeatedIDAppliesOnce(t *testing.T) {
 func TestIDReusedForDifferentCommandIsRejected(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
+	fx.assignTenants()
 	if _, err := fx.applyWithID("same", beginEpoch()); err != nil {
 		t.Fatal(err)
 	}
@@ -78,6 +79,7 @@ func TestRejectedCommandCanBeRetriedWithSameID(t *testing.T) {
 		t.Fatal("an epoch began for a tenant that does not exist")
 	}
 	fx.mustApply(createTenant("acme"))
+	fx.assignTenants()
 	if r, err := fx.applyWithID("early", beginEpoch()); err != nil || r != bulkhead.Epoch(1) {
 		t.Errorf("retry after the tenant was created: %v, %v", r, err)
 	}
@@ -86,6 +88,7 @@ func TestRejectedCommandCanBeRetriedWithSameID(t *testing.T) {
 func TestResultCacheIsBounded(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
+	fx.assignTenants()
 	for i := range resultCacheLen + 10 {
 		if _, err := fx.applyWithID(fmt.Sprint("w", i), beginEpoch()); err != nil {
 			t.Fatal(err)
@@ -116,6 +119,7 @@ func TestResultCacheIsBounded(t *testing.T) {
 func TestRestoreCountIncludesOnlyOlderStates(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
+	fx.assignTenants()
 	older := snapshotOf(t, fx.state)
 	fx.mustApply(beginEpoch())
 	put := func(file []byte, want uint64) {
@@ -139,6 +143,7 @@ func TestRestoreCountIncludesOnlyOlderStates(t *testing.T) {
 func TestChangeFeedReportsAffectedKeysAndTenants(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
+	fx.assignTenants()
 	since := fx.index
 	fx.mustApply(createKey("acme", "k1"))
 	fx.mustApply(upsert(providerObject("", "main")))

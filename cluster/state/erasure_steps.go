@@ -184,7 +184,7 @@ func (t *tx) recordProgress(e *command.Erasure, cmd *command.AdvanceErasure) err
 	if len(cmd.Node) > maxNodeLen || !needsConfirmation {
 		return invalidCommandError("node", "Nodes can confirm only the steps drain, shred and snapshots.")
 	}
-	if _, err := t.member(cmd.Node); t.cluster != nil && err != nil {
+	if _, err := t.member(cmd.Node); err != nil {
 		return err
 	}
 	e.Confirmed = append(slices.Clip(e.Confirmed), command.Confirmation{Step: e.Step, Node: cmd.Node, At: t.now})

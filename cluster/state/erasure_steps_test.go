@@ -178,7 +178,7 @@ func TestErasureRedactsCachedResults(t *testing.T) {
 
 func TestErasureStepsEnforceTheirPreconditions(t *testing.T) {
 	fx := newActiveTenantFixture(t)
-	fx.mustApply(initCluster("n1"))
+	fx.assignTenants()
 	fx.join(testNode("n2"))
 	begin := beginErasure("acme")
 	begin.Recipient, begin.NotBefore = "age1recipient", fx.timeAfter(3600_000)

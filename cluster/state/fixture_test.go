@@ -191,6 +191,19 @@ func setDataKey(tenant, wrapped string) *command.SetDataKey {
 	return &command.SetDataKey{Tenant: bulkhead.TenantID(tenant), Wrapped: []byte(wrapped), ShareID: h[:]}
 }
 
+// assignTenants assigns all unassigned tenants to n1. If there is no cluster, it creates one with that node.
+func (fx *fixture) assignTenants() {
+	fx.t.Helper()
+	if _, ok := fx.state.View().Cluster(); !ok {
+		fx.mustApply(initCluster("n1"))
+	}
+	for _, id := range fx.state.View().Tenants() {
+		if t, _ := fx.state.View().Tenant(id); t.Assigned == "" {
+			fx.mustApply(&command.Assign{Moves: []command.Move{{Tenant: id, To: "n1", Voters: replicasOn(fx, "n1")}}})
+		}
+	}
+}
+
 // erase runs all steps of a tenant's erasure.
 func (fx *fixture) erase(tenant string) command.Erasure {
 	fx.t.Helper()
@@ -221,15 +234,11 @@ func (fx *fixture) finishErasure(e command.Erasure) command.Erasure {
 // confirmOnAllNodes applies cmd once for every node, as that node's confirmation of the step.
 func (fx *fixture) confirmOnAllNodes(cmd command.AdvanceErasure) {
 	fx.t.Helper()
-	nodes := []string{"n1"}
-	if members := fx.state.View().Nodes(); len(members) > 0 {
-		nodes = nil
-		for _, n := range members {
-			nodes = append(nodes, n.ID)
-		}
+	if len(fx.state.View().Nodes()) == 0 {
+		fx.assignTenants()
 	}
-	for _, n := range nodes {
-		cmd.Node = n
+	for _, n := range fx.state.View().Nodes() {
+		cmd.Node = n.ID
 		fx.mustApply(&cmd)
 	}
 }
@@ -256,6 +265,9 @@ func newFakeWorker(fx *fixture, tenant, key string) *fakeWorker {
 
 func newFakeWorkerOn(fx *fixture, node, tenant, key string) *fakeWorker {
 	fx.t.Helper()
+	if t, _ := fx.state.View().Tenant(bulkhead.TenantID(tenant)); t.Assigned == "" {
+		fx.assignTenants()
+	}
 	seed := sha256.Sum256([]byte(fmt.Sprint(tenant, fx.index)))
 	w := &fakeWorker{m: fx, tenant: bulkhead.TenantID(tenant), key: bulkhead.KeyID(key), signingKey: ed25519.NewKeyFromSeed(seed[:])}
 	w.epoch = fx.mustApply(&command.BeginEpoch{

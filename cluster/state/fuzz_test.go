@@ -50,7 +50,7 @@ func FuzzParseRow(f *testing.F) {
 // FuzzApply checks that no command causes a panic or produces a state that does not survive a snapshot.
 func FuzzApply(f *testing.F) {
 	fx, w := newLedgerFixture(f)
-	fx.mustApply(initCluster("n1"))
+	fx.assignTenants()
 	fx.join(testNode("n2"))
 	fx.mustApply(fx.createJoinToken("unused"))
 	for _, cmd := range []command.Command{

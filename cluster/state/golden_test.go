@@ -155,8 +155,7 @@ func newGoldenFixture(t testing.TB) *fixture {
 	fx.mustApply(&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("note")}}})
 	fx.mustApply(&command.ArchiveAudit{First: 1, Last: 1, Files: []command.AuditFile{{SHA256: strings.Repeat("5a", 32), Size: 700}}})
 
-	fx.mustReject("no_cluster", fx.createJoinToken("early"))
-	fx.mustApply(initCluster("n1"))
+	fx.assignTenants()
 	fx.join(testNode("n2"))
 	fx.join(testNode("n3"))
 	fx.mustApply(fx.createJoinToken("unused"))

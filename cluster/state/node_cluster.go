@@ -54,9 +54,6 @@ func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 		next.Assigned, next.Voters = n.ID, only
 		t.storeTenant(id, &next)
 	}
-	if _, ok := t.offers.get(n.ID); !ok {
-		t.offers = tree[*Offer]{} // made under the name that the node had alone
-	}
 	return n, nil
 }
 

@@ -70,7 +70,7 @@ func TestInitClusterAssignsExistingTenantsToFirstNode(t *testing.T) {
 	if _, ok := fx.state.View().Cluster(); ok || len(fx.state.View().Nodes()) != 0 {
 		t.Error("the state has a cluster before InitCluster")
 	}
-	fx.mustApply(&command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)})
+	fx.mustReject("not_assigned", beginEpoch())
 	before, _ := fx.state.View().Tenant("acme")
 	for _, cmd := range []command.Command{
 		fx.createJoinToken("x"), &command.JoinNode{Token: "x", Node: testNode("n2")}, startNode(testNode("n1"), "b"), &command.RecordRaftIndexes{},

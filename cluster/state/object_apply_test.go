@@ -128,6 +128,7 @@ func TestTenantRevChangesOnlyWithItsPolicy(t *testing.T) {
 	moves("own provider", true, false, upsert(providerObject("acme", "own")))
 	moves("platform provider", true, true, upsert(providerObject("", "main")))
 	moves("price book", true, true, upsert(priceBookObject("0.25")))
+	fx.assignTenants()
 	moves("epoch", false, false, &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)})
 	moves("data key", false, false, setDataKey("acme", "w"))
 }
@@ -200,6 +201,7 @@ func TestKeyCreationIsValidatedAndRevocationIsFinal(t *testing.T) {
 func TestEpochsIncreaseAndFirstDataKeyWins(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
+	fx.assignTenants()
 	fx.mustReject("invalid_command", &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 31)})
 	fx.mustReject("invalid_command", &command.BeginEpoch{Tenant: "acme", PublicKey: make([]byte, 32)})
 	fx.mustReject("tenant_not_found", &command.BeginEpoch{Tenant: "nobody", Node: "n1", PublicKey: make([]byte, 32)})

@@ -12,7 +12,7 @@ import (
 // has changed since the command was prepared.
 func TestRekeyReplacesOnlyUnchangedSecrets(t *testing.T) {
 	fx := newFixture(t)
-	fx.mustApply(initCluster("n1"))
+	fx.assignTenants()
 	fx.mustApply(createTenant("acme"))
 	fx.mustApply(setDataKey("acme", "data"))
 	for name, sealed := range map[string]string{"main": "credential", "new": "younger"} {

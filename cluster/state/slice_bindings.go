@@ -36,12 +36,8 @@ func (v *View) Bindings(id bulkhead.TenantID) []Binding {
 // offerSlices replaces a node's offer. Existing bindings keep their placements, even those that are
 // no longer offered; the node reports the loss with BindSlice.
 func (t *tx) offerSlices(cmd *command.OfferSlices) error {
-	if t.cluster != nil {
-		if _, err := t.member(cmd.Node); err != nil {
-			return err
-		}
-	} else if _, ok := t.offers.get(cmd.Node); !ok {
-		t.offers, t.bindings = tree[*Offer]{}, tree[*Binding]{}
+	if _, err := t.member(cmd.Node); err != nil {
+		return err
 	}
 	if err := checkOffer(cmd); err != nil {
 		return err
@@ -68,7 +64,7 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 		return b, sliceTakenError("The claim has changed since it was read.")
 	}
 	offer, ok := t.offers.get(cmd.Node)
-	if !ok || !t.runsOn(&rec, cmd.Node) {
+	if !ok || rec.Assigned != cmd.Node {
 		return b, notAssignedError(cmd.Tenant, cmd.Node)
 	}
 	b = Binding{BindSlice: *cmd, Generation: t.index}
@@ -138,7 +134,7 @@ func checkBinding(b *command.BindSlice) error {
 func (v *View) checkSlices() error {
 	var err error
 	v.offers.scan("", func(node string, _ *Offer) bool {
-		if _, ok := v.nodes.get(node); v.cluster != nil && !ok {
+		if _, ok := v.nodes.get(node); !ok {
 			err = fmt.Errorf("offer from %q, which is not a member", node)
 		}
 		return err == nil
@@ -149,7 +145,7 @@ func (v *View) checkSlices() error {
 		switch {
 		case !ok || v.claim(b.Tenant, b.Claim) == nil:
 			err = errors.New("it does not exist")
-		case !offered || !v.runsOn(rec, b.Node):
+		case !offered || rec.Assigned != b.Node:
 			err = fmt.Errorf("it is bound on %q, which does not run its tenant", b.Node)
 		case v.overlapsOtherBinding(b):
 			err = errors.New("it overlaps another binding")
@@ -161,10 +157,6 @@ func (v *View) checkSlices() error {
 	})
 	return err
 }
-
-// runsOn reports whether a tenant may run on a node. Before the cluster is initialized, tenants are
-// not assigned to nodes, so any node qualifies.
-func (v *View) runsOn(rec *tenant, node string) bool { return v.cluster == nil || rec.Assigned == node }
 
 // overlapsOtherBinding reports whether b shares part of a GPU with another binding on its node.
 func (v *View) overlapsOtherBinding(b *Binding) bool {

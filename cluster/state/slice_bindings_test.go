@@ -91,6 +91,7 @@ func newGPUFixture(t testing.TB) *fixture {
 	fx.mustApply(createTenant("globex"))
 	fx.mustApply(upsert(claimObject("acme", "c1", false), claimObject("acme", "c2", false), claimObject("acme", "c3", false),
 		claimObject("globex", "c1", false), claimObject("globex", "only", true)))
+	fx.assignTenants()
 	fx.mustApply(offerGPUs("n1", testGPU("GPU-a"), testGPU("GPU-b")))
 	return fx
 }
@@ -227,21 +228,9 @@ func TestBindingEndsWithItsClaimTenantOrNode(t *testing.T) {
 	}
 }
 
-func TestInitClusterKeepsOnlySlicesOfFirstNode(t *testing.T) {
-	for node, want := range map[string]int{"n1": 1, "n2": 0} { // the slices were offered by n1
-		fx := newGPUFixture(t)
-		fx.mustApply(bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0)))
-		fx.mustApply(initCluster(node))
-		if v := fx.state.View(); len(v.Bindings("acme")) != want || len(v.Offers()) != want {
-			t.Errorf("as %s: offers %v, bindings %v, want %d of each", node, v.Offers(), v.Bindings("acme"), want)
-		}
-		restoredCopy(t, fx.state)
-	}
-}
-
 func TestInvalidOfferIsRejected(t *testing.T) {
+	newGPUFixture(t).mustReject("node_unknown", offerGPUs(""))
 	for name, edit := range map[string]func(*command.OfferSlices){
-		"no node":            func(o *command.OfferSlices) { o.Node = "" },
 		"negative memory":    func(o *command.OfferSlices) { o.Inventory.Host.MemoryBytes = -1 },
 		"duplicate GPU":      func(o *command.OfferSlices) { o.Inventory.GPUs[1].UUID = "GPU-a" },
 		"too many slices":    func(o *command.OfferSlices) { o.Inventory.GPUs[0].Memory = 65 },

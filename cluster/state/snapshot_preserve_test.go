@@ -124,7 +124,6 @@ func TestLedgerContinuesAfterLogReset(t *testing.T) {
 	w.commit(w.nextReceipt(), w.nextReceipt(), w.nextReceipt())
 	w.commit(w.nextReceipt(), w.nextReceipt())
 	fx.mustApply(archiveReceipts("acme", 0, 2, 2))
-	fx.mustApply(initCluster("n1"))
 	previous, _ := fx.state.View().Tenant("acme")
 
 	moved, fresh := restoredCopy(t, fx.state), newFixture(t)

@@ -45,7 +45,7 @@ func newPopulatedFixture(t testing.TB) *fixture {
 	fx.mustApply(upsert(providerObject("", "main"), priceBookObject("0.25")))
 	fx.mustApply(deleteObject(priceBookObject("")))
 	fx.mustApply(&command.RevokeKey{ID: "k1"})
-	fx.mustApply(initCluster("n1"))
+	fx.assignTenants()
 	fx.join(testNode("n2"))
 	fx.join(testNode("n3"))
 	fx.mustApply(&command.RemoveNode{ID: "n3"})

@@ -164,7 +164,7 @@ func (t *tx) beginEpoch(cmd *command.BeginEpoch) (epoch bulkhead.Epoch, err erro
 	if cmd.Node == "" || len(cmd.Node) > maxNodeLen {
 		return epoch, invalidCommandError("node", "The node ID must have 1 to 128 bytes.")
 	}
-	if t.cluster != nil && rec.Assigned != cmd.Node {
+	if rec.Assigned != cmd.Node {
 		return epoch, notAssignedError(cmd.Tenant, cmd.Node)
 	}
 	if err := t.checkNotShredding(cmd.Tenant); err != nil {

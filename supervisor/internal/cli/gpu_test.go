@@ -34,6 +34,7 @@ func startNodeWithGPU(t *testing.T) (*shell, *admintest.Fixture) {
 			t.Fatal(err)
 		}
 	}
+	f.AssignTenants(t)
 	propose(&command.OfferSlices{Node: "n1", Inventory: gpu.Inventory{
 		Driver: "580.1", Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30},
 		GPUs: []gpu.Device{{

@@ -333,6 +333,7 @@ func (f *fixture) addSampleGPUs() {
 		{ID: 0, Name: "1g.18gb", Compute: 1, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 7},
 		{ID: 2, Name: "3g.71gb", Compute: 3, Starts: []int{0, 4}, Size: 4, Max: 2},
 	}
+	f.AssignTenants(f.t)
 	f.propose(&command.OfferSlices{Node: "n1", Inventory: gpu.Inventory{
 		Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30},
 		GPUs: []gpu.Device{

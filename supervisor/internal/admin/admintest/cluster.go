@@ -13,6 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -119,6 +120,15 @@ func (c *Cluster) SetDown(err error) {
 	c.downErr = err
 }
 
+// AssignTenants assigns all unassigned tenants to the fixture's node, as the controller would.
+func (f *Fixture) AssignTenants(t testing.TB) {
+	t.Helper()
+	statetest.AssignTenants(f.Cluster.State(), func(cmd command.Command) {
+		_, err := f.Cluster.Propose(context.Background(), cmd)
+		requireNoError(t, err)
+	})
+}
+
 // receiptSigner holds the state with which a tenant's worker signs batches of receipts in one epoch.
 type receiptSigner struct {
 	key   ed25519.PrivateKey
@@ -181,6 +191,7 @@ func (f *Fixture) signerOf(t testing.TB, tenant bulkhead.TenantID) *receiptSigne
 
 	public, private, err := ed25519.GenerateKey(nil)
 	requireNoError(t, err)
+	f.AssignTenants(t)
 	epoch, err := f.Cluster.Propose(context.Background(), &command.BeginEpoch{Tenant: tenant, Node: nodeID, PublicKey: public})
 	requireNoError(t, err)
 

@@ -21,6 +21,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
@@ -71,6 +72,7 @@ func newFakeWorker(t *testing.T, c ledger.Cluster, id bulkhead.TenantID) *fakeWo
 	if err != nil {
 		t.Fatal(err)
 	}
+	statetest.AssignTenants(c.State(), func(cmd command.Command) { must(cmd) })
 	return &fakeWorker{id: id, key: private, epoch: must(&command.BeginEpoch{Tenant: id, Node: "n1", PublicKey: public}).(bulkhead.Epoch)}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -99,6 +100,7 @@ func (c *fakeCluster) startWorker(t *testing.T, tenant bulkhead.TenantID) *fakeW
 	if err != nil {
 		t.Fatal(err)
 	}
+	statetest.AssignTenants(c.st, func(cmd command.Command) { c.mustPropose(t, cmd) })
 	epoch := c.mustPropose(t, &command.BeginEpoch{Tenant: tenant, Node: "n1", PublicKey: public}).(bulkhead.Epoch)
 	return &fakeWorker{tenant: tenant, epoch: epoch, key: private}
 }

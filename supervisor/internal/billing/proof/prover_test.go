@@ -43,6 +43,7 @@ func TestReceiptOfAnotherTenantCannotBeProven(t *testing.T) {
 	}
 	propose(&command.Apply{Upsert: []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
 		Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}}})
+	f.AssignTenants(t)
 	epoch := propose(&command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: public}).(bulkhead.Epoch)
 	r := receipt.Receipt{
 		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: time.Now().UTC().Format(time.DateOnly),

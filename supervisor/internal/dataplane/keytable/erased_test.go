@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 )
 
 // An erasure removes the hashes of keys. A table that was not synced during the erasure must still
@@ -16,6 +17,7 @@ func TestErasedKeysAreRemoved(t *testing.T) {
 	m.apply(createKey("globex", "g1"))
 	table.Sync(m.st)
 	m.apply(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "the team left", By: "admin"})
+	statetest.AssignTenants(m.st, func(cmd command.Command) { m.apply(cmd) })
 	for _, step := range []struct{ at, node, next string }{
 		{command.StepDrain, "", command.StepShred},
 		{command.StepShred, "n1", command.StepDeleteState},

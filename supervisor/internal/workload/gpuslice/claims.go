@@ -69,8 +69,7 @@ const (
 // m.mu must be held.
 func (m *Manager) ineligibleReason(view *state.View, id claimID) string {
 	t, ok := view.Tenant(id.Tenant)
-	_, clustered := view.Cluster()
-	onOtherNode := clustered && t.Assigned != m.cfg.Node
+	onOtherNode := t.Assigned != m.cfg.Node
 	switch {
 	case !ok || t.Erasing || onOtherNode:
 		return reasonOtherNode
@@ -154,9 +153,9 @@ func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.B
 // missingLabel returns the first of labels that this node does not have, as key=value, or "" if
 // the node has them all.
 func (m *Manager) missingLabel(view *state.View, labels map[string]string) string {
-	n, clustered := view.Node(m.cfg.Node)
+	n, _ := view.Node(m.cfg.Node)
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		if clustered && n.Labels[key] != labels[key] {
+		if n.Labels[key] != labels[key] {
 			return key + "=" + labels[key]
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/gpu"
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
@@ -121,6 +122,7 @@ func newCrashEnv(dir string) *crashEnv {
 		foreign: map[string]gpu.SlicePlacement{}, charges: map[string][]recordedCharge{}, placements: map[string][]placementEvent{},
 	}
 	w.propose(&command.Apply{Upsert: []manifest.Object{tenant("acme")}})
+	statetest.AssignTenants(w.cluster.st, w.propose)
 	w.startSupervisor(dir)
 	return w
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/gpu"
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
@@ -192,6 +193,7 @@ func (s *fixture) setChargeError(err error) {
 func (s *fixture) apply(objects ...manifest.Object) {
 	s.Helper()
 	s.propose(&command.Apply{Upsert: objects})
+	statetest.AssignTenants(s.cluster.st, s.propose)
 }
 
 func (s *fixture) propose(cmd command.Command) {

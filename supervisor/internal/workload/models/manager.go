@@ -116,8 +116,7 @@ type desiredServer struct {
 // desired returns the configuration for the Model o, or false if it should not run on this node.
 func (m *Manager) desired(view *state.View, o manifest.Object) (desiredServer, bool) {
 	t, ok := view.Tenant(o.Tenant)
-	_, clustered := view.Cluster()
-	onOtherNode := clustered && t.Assigned != m.cfg.Node
+	onOtherNode := t.Assigned != m.cfg.Node
 	if !ok || t.Suspended || t.Erasing || onOtherNode {
 		return desiredServer{}, false
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/gpu"
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
@@ -156,9 +157,13 @@ func object(kind manifest.Kind, tenant bulkhead.TenantID, name string, spec mani
 
 func (n *node) apply(objects ...manifest.Object) {
 	n.Helper()
-	if _, err := n.Propose(n.Context(), &command.Apply{Upsert: objects}); err != nil {
-		n.Fatal(err)
+	mustPropose := func(cmd command.Command) {
+		if _, err := n.Propose(n.Context(), cmd); err != nil {
+			n.Fatal(err)
+		}
 	}
+	mustPropose(&command.Apply{Upsert: objects})
+	statetest.AssignTenants(n.state, mustPropose)
 	if n.Manager != nil {
 		n.Sync()
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
@@ -132,6 +133,7 @@ func (l *Ledger) Begin() (control.Serve, ed25519.PrivateKey) {
 // BeginWith starts an epoch for a worker with the given public key, and returns its Serve message.
 func (l *Ledger) BeginWith(public ed25519.PublicKey) control.Serve {
 	l.t.Helper()
+	statetest.AssignTenants(l.state, func(cmd command.Command) { l.mustApply(cmd) })
 	l.mustApply(&command.BeginEpoch{Tenant: Tenant, Node: "n1", PublicKey: public})
 	t := l.Tenant()
 	return control.Serve{Epoch: t.Epoch, AppliedSeq: t.AppliedSeq, Frontier: t.Frontier}
