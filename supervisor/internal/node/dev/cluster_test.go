@@ -260,7 +260,7 @@ func listTree(t *testing.T, dir string) (listing []string) {
 	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
 		if err == nil {
 			content, _ := os.ReadFile(path) // empty for a directory
-			listing = append(listing, fmt.Sprint(path, info.Mode(), info.ModTime(), content))
+			listing = append(listing, fmt.Sprint(path, info.Mode(), info.ModTime(), string(content)))
 		}
 		return err
 	})

@@ -67,7 +67,6 @@ func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 
 // unwrapOuter removes the outer encryption of a wrapped data key. It also returns the index of the
 // cluster key that succeeded; 0 is the current key.
-
 func (b *Box) unwrapOuter(ctx context.Context, wrapped, aad []byte) (inner []byte, keyIndex int, err error) {
 	for i, root := range b.keys.Load().roots {
 		if inner, err = root.Decrypt(ctx, wrapped, aad); err == nil {
