@@ -84,6 +84,7 @@ func startErasingNode(t *testing.T) (*shell, *admintest.Fixture, string) {
 	t.Cleanup(func() { cancel(); loops.Wait() })
 	s := newShell(t, f.URL)
 	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	f.AssignTenants(t)
 	return s, f, vkey
 }
 
