@@ -58,13 +58,17 @@ func (s *Store) requestCheck() {
 func (s *Store) waitUntilCaughtUp(ctx context.Context) {
 	fetchDeadline := time.Now().Add(fetchTimeout)
 	for ctx.Err() == nil {
-		if s.cfg.IsCurrent() && s.Ready() == nil {
-			if len(s.cfg.Files.Missing()) == 0 || time.Now().After(fetchDeadline) {
-				return
-			}
+		isFetching := s.canFetchMissingFiles() && time.Now().Before(fetchDeadline)
+		if s.cfg.IsCurrent() && s.Ready() == nil && !isFetching {
+			return
 		}
 		sleep(ctx, catchUpPollInterval)
 	}
+}
+
+// canFetchMissingFiles reports whether this node lacks archive files and has peers that may have them.
+func (s *Store) canFetchMissingFiles() bool {
+	return len(s.cfg.View().Nodes()) > 1 && len(s.cfg.Files.Missing()) > 0
 }
 
 // checkLogs verifies all logs and records an event for each one whose damage has changed. If an event cannot
