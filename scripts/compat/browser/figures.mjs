@@ -2,6 +2,9 @@
 import assert from 'node:assert/strict';
 import { settled, tally } from './browser.mjs';
 
+// anyValue matches every number. It stands for values that change between any two reads.
+const anyValue = 'any';
+
 const pick = (rows, fields) =>
   [rows ?? []]
     .flat()
@@ -94,11 +97,12 @@ const expected = {
   },
   async cluster({ cli }) {
     const c = await cli('cluster status');
+    const nodes = c.nodes.map((n) => ({ ...n, lease_left_ms: anyValue }));
     return [
       c.term,
       c.failure_tolerance,
       c.under_replicated,
-      pick(c.nodes, 'tenants lease_left_ms lag replica_lag fsync_p99_ms'),
+      pick(nodes, 'tenants lease_left_ms lag replica_lag fsync_p99_ms'),
       pick(
         c.nodes.filter((n) => n.draining),
         'tenants',
@@ -134,7 +138,7 @@ export async function compare(page, url, cli, role) {
     .flat(3)
     .map(String);
   const got = shown.map(({ value, memory }, i) =>
-    memory && Math.abs(value - want[i]) < want[i] / 2 ? want[i] : value,
+    want[i] === anyValue || (memory && Math.abs(value - want[i]) < want[i] / 2) ? want[i] : value,
   );
   assert.deepEqual(got, want, `${url} as ${role}:\n${got}\nthe command line:\n${want}`);
   for (const { value, text } of shown) {
