@@ -66,7 +66,9 @@ func (d Driver) resolvePlacement(p gpu.SlicePlacement) (c *gpuHandle, k migProfi
 	if err := l.refresh(c); err != nil {
 		return nil, k, nil, err
 	}
-	at = slices.IndexFunc(c.profiles, func(k migProfile) bool { return k.ID == p.ID && k.Size == p.Size && slices.Contains(k.Starts, p.Start) })
+	at = slices.IndexFunc(c.profiles, func(k migProfile) bool {
+		return k.ID == p.ID && k.Size == p.Size && slices.Contains(k.Starts, p.Start)
+	})
 	if at < 0 {
 		return nil, k, nil, fmt.Errorf("%w: profile %d at %d:%d, MIG mode %t", gpu.ErrUnsupported, p.ID, p.Start, p.Size, c.MIG)
 	}

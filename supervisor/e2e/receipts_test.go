@@ -47,7 +47,7 @@ func TestReceiptsOutliveTheJournal(t *testing.T) {
 	writeFile(t, filepath.Join(n.Dir, "receipt"), shown)
 	writeFile(t, filepath.Join(n.Dir, "answer"), first.Body)
 	key := strings.TrimSpace(n.mustRun("", "audit", "key"))
-	n.mustRun("", "receipt", "verify", filepath.Join(n.Dir, "receipt"), "--key", key, "--answer", filepath.Join(n.Dir, "answer"))
+	n.mustRun("", "receipt", "verify", filepath.Join(n.Dir, "receipt"), "--key", key, "--response", filepath.Join(n.Dir, "answer"))
 
 	n.mustRun("", "tenant", "delete", "red", "--reason", "the team has left", "--yes")
 	if left := files("usage/red*"); len(left) > 0 {

@@ -98,7 +98,7 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&key, "key", "", "public key, or a file that contains it (required; see bulkhead audit key)")
 	f.StringVar(&request, "request", "", "file with the exact request body")
-	f.StringVar(&response, "answer", "", "file with the exact response body")
+	f.StringVar(&response, "response", "", "file with the exact response body")
 	f.StringVar(&statement, "statement", "", "file with the statement that covers the receipt (see bulkhead statement show)")
 	return c
 }

@@ -64,7 +64,7 @@ func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 		id := ids[i]
 		shown := s.ok("receipt", "show", "acme/"+string(id))
 		file := s.tempFile("receipt", shown)
-		if out := s.ok("receipt", "verify", file, "--key", key, "--request", body, "--answer", reply); !strings.Contains(out, string(id)) {
+		if out := s.ok("receipt", "verify", file, "--key", key, "--request", body, "--response", reply); !strings.Contains(out, string(id)) {
 			t.Errorf("receipt %d: %s", i, out)
 		}
 		if i < 13 {
@@ -104,9 +104,9 @@ func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 	}
 	good := s.tempFile("receipt", shown)
 	s.fails(cli.ExitFailure, "request "+reply+" failed verification: the content does not match the receipt",
-		"receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
+		"receipt", "verify", good, "--key", key, "--request", reply, "--response", reply)
 	s.fails(cli.ExitFailure, "response "+body+" failed verification", "receipt",
-		"verify", good, "--key", key, "--request", body, "--answer", body)
+		"verify", good, "--key", key, "--request", body, "--response", body)
 
 	// The proofs also work after most receipts have been archived.
 	worker, release, err := f.Workers.Query(t.Context(), "acme")

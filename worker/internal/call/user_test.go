@@ -80,11 +80,11 @@ func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
 	f := newFixture(t, fixtureOptions{tenant: allowPersonalKeys, main: upstream.wrap(reply(200, completion(goodUsage)))})
 	n := 0
 	for name, row := range map[string]struct {
-		change func(*control.User)
-		body   string
-		status int
-		code   string
-		booked bool // whether the receipt is attributed to the user and project
+		change     func(*control.User)
+		body       string
+		status     int
+		code       string
+		attributed bool // whether the receipt is attributed to the user and project
 	}{
 		"no project":        {func(m *control.User) { m.Project = "other" }, chatBody, 403, "scope_not_found", false},
 		"no environment":    {func(m *control.User) { m.Env = "sandbox" }, chatBody, 403, "scope_not_found", false},
@@ -98,7 +98,7 @@ func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
 			t.Errorf("%s: %d %s", name, resp.status, resp.body)
 		}
 		r := f.lastReceipt(n)
-		if (r.Key == annUserID) != row.booked || (r.Project != "") != row.booked {
+		if (r.Key == annUserID) != row.attributed || (r.Project != "") != row.booked {
 			t.Errorf("%s: receipt %+v", name, r)
 		}
 	}
