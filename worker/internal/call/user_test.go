@@ -98,7 +98,7 @@ func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
 			t.Errorf("%s: %d %s", name, resp.status, resp.body)
 		}
 		r := f.lastReceipt(n)
-		if (r.Key == annUserID) != row.attributed || (r.Project != "") != row.booked {
+		if (r.Key == annUserID) != row.attributed || (r.Project != "") != row.attributed {
 			t.Errorf("%s: receipt %+v", name, r)
 		}
 	}
