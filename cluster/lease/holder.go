@@ -49,7 +49,7 @@ type HolderConfig struct {
 // Holder keeps a node's lease renewed. It is safe for concurrent use.
 type Holder struct {
 	cfg      HolderConfig
-	leaseEnd func(sent, answered time.Duration) time.Duration // computes the end of a granted lease; tests replace it
+	leaseEnd func(sent, responded time.Duration) time.Duration // computes the end of a granted lease; tests replace it
 
 	transition chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
 	held       atomic.Bool           // written only while transition is held

@@ -103,14 +103,14 @@ func exportKeyingMaterial(s tls.ConnectionState) ([]byte, error) {
 func (t *Transport) decideJoin(req JoinRequest) (reply joinReply) {
 	ctx, cancel := context.WithTimeout(t.ctx, joinTimeout)
 	defer cancel()
-	answer, err := t.handleJoin(ctx, req)
+	response, err := t.handleJoin(ctx, req)
 	if err != nil {
 		t.cfg.Log.Warn("join refused", zap.String("node", req.Node), zap.String("from", req.Remote), zap.Error(err))
 		reply.Error = ToWire(err)
 		reply.Error.Detail = "" // The client is not authenticated.
 		return reply
 	}
-	reply.Response = &answer
+	reply.Response = &response
 	return reply
 }
 

@@ -294,7 +294,7 @@ func (n *nvmlClient) testRestarts() {
 	for range 100 {
 		n.listGPUs()
 	}
-	n.Logf("an agent and its answer: %v", time.Since(began)/100)
+	n.Logf("an agent and its response: %v", time.Since(began)/100)
 }
 
 // checkLazyBinding checks that the program does not resolve NVML symbols at startup, which would fail

@@ -123,7 +123,7 @@ func TestEnsureRecoversFromAgentKilledAtAnyStep(t *testing.T) {
 			device := inv.GPUs[0]
 			p := gpu.SlicePlacement{GPU: device.UUID, ID: device.Profiles[0].ID, Start: 3, Size: device.Profiles[0].Size}
 			if _, err := c.Ensure(t.Context(), p, 1); !errors.Is(err, gpu.ErrTimeout) {
-				t.Fatalf("the agent died and Ensure said %v", err)
+				t.Fatalf("the agent died and Ensure returned %v", err)
 			}
 			in, err := c.Ensure(t.Context(), p, 1)
 			if err != nil {
@@ -158,6 +158,6 @@ func TestStartReportsMissingProgramAsAbsent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.Inventory(context.Background()); err == nil {
-		t.Error("a closed client answers")
+		t.Error("a closed client responds")
 	}
 }

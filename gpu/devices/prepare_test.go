@@ -76,7 +76,7 @@ func TestPrepareCreatesDeviceFilesIdempotently(t *testing.T) {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{firstGPU + ": MIG mode is on", firstGPU + ": 136 device files", secondGPU + ": 136 device nodes"} {
+	for _, want := range []string{firstGPU + ": MIG mode is on", firstGPU + ": 136 device files", secondGPU + ": 136 device files"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it did not say %q:\n%s", want, out)
 		}

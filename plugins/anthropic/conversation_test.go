@@ -80,17 +80,17 @@ func randomConversation(r *rand.Rand) object {
 	var messages, results []object
 	for i := range 1 + r.IntN(4) {
 		if i > 0 {
-			answer := []object{text()}[:r.IntN(2)]
+			response := []object{text()}[:r.IntN(2)]
 			results = nil
 			for c := range r.IntN(3) {
 				id := fmt.Sprintf("toolu_%d_%d", i, c)
-				answer = append(answer, object{"type": "tool_use", "id": id, "name": "f_1", "input": object{"a": word(), "n": []int{1}}})
+				response = append(response, object{"type": "tool_use", "id": id, "name": "f_1", "input": object{"a": word(), "n": []int{1}}})
 				results = append(results, object{"type": "tool_result", "tool_use_id": id, "content": []object{text()}})
 			}
-			if len(answer) == 0 {
-				answer = []object{text()}
+			if len(response) == 0 {
+				response = []object{text()}
 			}
-			messages = append(messages, object{"role": "assistant", "content": answer})
+			messages = append(messages, object{"role": "assistant", "content": response})
 		}
 		user := slices.Concat(results, []object{text()})
 		if r.IntN(3) == 0 {

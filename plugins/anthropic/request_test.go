@@ -46,10 +46,10 @@ func TestMessagesRequestPassesThroughUnchanged(t *testing.T) {
 			call:   provider.Call{Header: map[string]string{"Anthropic-Beta": "a-2025-01-01,b-2099-01-01"}, Options: map[string]string{"betas": "x, a-2025-01-01"}},
 			header: map[string]string{"Anthropic-Version": "2023-06-01", "Anthropic-Beta": "a-2025-01-01"}, changed: []string{"b-2099-01-01"},
 		},
-		"no betas":                    {call: provider.Call{Options: map[string]string{"betas": "x"}}, header: map[string]string{"Anthropic-Version": "2023-06-01"}},
-		"ceiling above the request's": {call: provider.Call{MaxOutput: 6000}, header: map[string]string{"Anthropic-Version": "2023-06-01"}},
-		"ceiling":                     {call: provider.Call{MaxOutput: 3000}, change: []string{"5000", "3000"}, header: map[string]string{"Anthropic-Version": "2023-06-01"}},
-		"ceiling below the thinking": {
+		"no betas":                         {call: provider.Call{Options: map[string]string{"betas": "x"}}, header: map[string]string{"Anthropic-Version": "2023-06-01"}},
+		"output limit above the request's": {call: provider.Call{MaxOutput: 6000}, header: map[string]string{"Anthropic-Version": "2023-06-01"}},
+		"output limit":                     {call: provider.Call{MaxOutput: 3000}, change: []string{"5000", "3000"}, header: map[string]string{"Anthropic-Version": "2023-06-01"}},
+		"output limit below the thinking": {
 			call: provider.Call{MaxOutput: 2000}, change: []string{"5000", "2000", `{"type":"enabled","budget_tokens":2048}`, `{"type":"disabled"}`},
 			header: map[string]string{"Anthropic-Version": "2023-06-01"}, changed: []string{"thinking"},
 		},
@@ -67,7 +67,7 @@ func TestMessagesRequestPassesThroughUnchanged(t *testing.T) {
 	}
 	r, _ = translateCall(t, provider.Call{Endpoint: bulkhead.Messages, Body: []byte(`{"model":"m"}`), MaxOutput: 7})
 	if string(r.Body) != `{"max_tokens":7,"model":""}` {
-		t.Errorf("without a ceiling: %s", r.Body)
+		t.Errorf("without an output limit: %s", r.Body)
 	}
 	r, _ = translateCall(t, provider.Call{Endpoint: bulkhead.CountTokens, Model: "x", Body: []byte(`{"model":"m"}`)})
 	if r.Path != "/v1/messages/count_tokens" || string(r.Body) != `{"model":"x"}` {
@@ -83,8 +83,8 @@ func TestOpenAIRequestIsTranslatedOrRejectedByField(t *testing.T) {
 		return `"messages":[{"role":"user","content":"hi"},{"role":"assistant","content":null,"tool_calls":[{"id":"functions.f:0","type":"function","function":{"name":"f","arguments":""}}]},{"role":"tool","tool_call_id":"functions.f:0","content":` + result + `}]`
 	}
 	for _, c := range []struct{ name, model, body, want, refused string }{
-		{"ceiling", "claude-opus-4-7", hi, `"max_tokens":16384`, ""},
-		{"both ceilings", "claude-opus-4-7", hi + `,"max_tokens":9,"max_completion_tokens":8`, `"max_tokens":8`, ""},
+		{"output limit", "claude-opus-4-7", hi, `"max_tokens":16384`, ""},
+		{"both output limits", "claude-opus-4-7", hi + `,"max_tokens":9,"max_completion_tokens":8`, `"max_tokens":8`, ""},
 		{"system in front and later", "claude-opus-4-7", `"messages":[{"role":"system","content":"a"},{"role":"developer","content":"b"},{"role":"user","content":"c"},{"role":"system","content":"d"}]`,
 			`"messages":[{"content":[{"text":"c","type":"text"}],"role":"user"},{"content":[{"text":"d","type":"text"}],"role":"user"}],"model":"claude-opus-4-7","system":[{"text":"a","type":"text"},{"text":"b","type":"text"}]`, ""},
 		{"blank content", "claude-opus-4-7", `"messages":[{"role":"user","content":""},{"role":"user","content":" "},{"role":"assistant","content":null},{"role":"user","content":"c"}]`, `"messages":[{"content":[{"text":"c","type":"text"}],"role":"user"}]`, ""},
@@ -116,7 +116,7 @@ func TestOpenAIRequestIsTranslatedOrRejectedByField(t *testing.T) {
 		{"a result without text", "claude-opus-4-7", called(`""`), `{"content":[{"tool_use_id":"functions_0x2Ef_0x3A0","type":"tool_result"}],"role":"user"}`, ""},
 		{"calls without tools", "claude-opus-4-7", called(`"ok"`), `[{"id":"functions_0x2Ef_0x3A0","input":{},"name":"f","type":"tool_use"}],"role":"assistant"},{"content":[{"content":[{"text":"ok","type":"text"}],"tool_use_id":"functions_0x2Ef_0x3A0","type":"tool_result"}],"role":"user"}],` +
 			`"model":"claude-opus-4-7","tool_choice":{"type":"none"},"tools":[{"input_schema":{"type":"object"},"name":"none"}]`, ""},
-		{"picture in a result", "claude-opus-4-7", called(`[{"type":"image_url","image_url":{"url":"data:image/png;base64,aGk="}}]`), `"content":[{"source":{"data":"aGk=","media_type":"image/png","type":"base64"},"type":"image"}]`, ""},
+		{"image in a result", "claude-opus-4-7", called(`[{"type":"image_url","image_url":{"url":"data:image/png;base64,aGk="}}]`), `"content":[{"source":{"data":"aGk=","media_type":"image/png","type":"base64"},"type":"image"}]`, ""},
 	} {
 		r, rejectedField := translateCall(t, provider.Call{Endpoint: bulkhead.ChatCompletions, Model: c.model, Body: []byte(`{"model":"m",` + c.body + `}`)})
 		if rejectedField != c.refused {

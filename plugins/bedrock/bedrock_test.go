@@ -42,7 +42,7 @@ func TestRequestIsTranslatedToConverseOrRejectedByField(t *testing.T) {
 		{"no call wanted, none made", "", minimalMessages + `,"tool_choice":"none"` + toolDefinition("f"), `{"messages":[{"content":[{"text":"hi"}],"role":"user"}]}`},
 		{"schema as it is", "", minimalMessages + toolDefinition("f"), `"inputSchema":{"json":{"type":"object","properties":{"a":{"$ref":"#"}}}}`},
 		{"one tool", "", minimalMessages + `,"tool_choice":{"type":"function","function":{"name":"f"}}` + toolDefinition("f"), `"toolChoice":{"tool":{"name":"f"}}`},
-		{"schema of the answer", "", minimalMessages + `,"response_format":{"type":"json_schema","json_schema":{"name":"n","schema":{"type":"object"}}}`,
+		{"schema of the response", "", minimalMessages + `,"response_format":{"type":"json_schema","json_schema":{"name":"n","schema":{"type":"object"}}}`,
 			`"textFormat":{"structure":{"jsonSchema":{"name":"n","schema":"{\"type\":\"object\"}"}},"type":"json_schema"}`},
 		{"document", bulkhead.Messages, `"max_tokens":9,"messages":[{"role":"user","content":[{"type":"document","source":{"type":"text","media_type":"text/plain","data":"abc"}},{"type":"text","text":"sum up"}]}]`,
 			`{"document":{"format":"txt","name":"document 1","source":{"bytes":"YWJj"}}}`},
@@ -52,7 +52,7 @@ func TestRequestIsTranslatedToConverseOrRejectedByField(t *testing.T) {
 		{"picture at an address", "", `"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://example.com/a.png"}}]}]`, "messages[0].content[0]"},
 		{"any JSON object", "", minimalMessages + `,"response_format":{"type":"json_object"}`, "response_format"},
 		{"temperature above 1", "", minimalMessages + `,"temperature":1.5`, "temperature"},
-		{"two answers", "", minimalMessages + `,"n":2`, "n"},
+		{"two responses", "", minimalMessages + `,"n":2`, "n"},
 	} {
 		if c.endpoint == "" {
 			c.endpoint = bulkhead.ChatCompletions

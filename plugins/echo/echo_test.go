@@ -134,7 +134,7 @@ func TestOutputLimitIsHonoredDeterministically(t *testing.T) {
 					want.Output = min(limit, 4)
 				}
 				if u := usageOf(t, c); u == nil || *u != want {
-					t.Errorf("%s, stream %t, ceiling %d: %+v", e, c.Stream, limit, u)
+					t.Errorf("%s, stream %t, output limit %d: %+v", e, c.Stream, limit, u)
 				}
 			}
 		}

@@ -38,15 +38,15 @@ func TestRequestIsTranslatedOrRejectedByField(t *testing.T) {
 		{"effort in tokens", "gemini-2.5-pro", "", minimalMessages + `,"reasoning_effort":"medium"`, `"thinkingConfig":{"includeThoughts":true,"thinkingBudget":8192}`},
 		{"thinking off", "gemini-2.5-flash", bulkhead.Messages, minimalMessages + `,"max_tokens":9,"thinking":{"type":"disabled"}`, `"thinkingConfig":{"includeThoughts":false,"thinkingBudget":0}`},
 		{"thinking off where it cannot be", "gemini-2.5-pro", "", minimalMessages + `,"reasoning_effort":"none"`, `"thinkingBudget":128`},
-		{"schema of the answer", "gemini-3-pro", bulkhead.Responses, `"input":"hi","text":{"format":{"type":"json_schema","name":"n","schema":{"type":"object"}}}`,
+		{"schema of the response", "gemini-3-pro", bulkhead.Responses, `"input":"hi","text":{"format":{"type":"json_schema","name":"n","schema":{"type":"object"}}}`,
 			`"responseJsonSchema":{"type":"object"},"responseMimeType":"application/json"`},
 		{"embeddings", "gemini-embedding-001", bulkhead.Embeddings, `"input":["a","b"],"dimensions":8`,
 			`{"requests":[{"content":{"parts":[{"text":"a"}]},"model":"models/gemini-embedding-001","outputDimensionality":8},{"content":{"parts":[{"text":"b"}]}`},
 
 		{"picture at an address", "gemini-3-pro", "", `"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"http://169.254.169.254/"}}]}]`, `messages[0].content[0]`},
-		{"picture in a result", "gemini-2.5-pro", bulkhead.Messages, `"max_tokens":9,"messages":[{"role":"user","content":"hi"},{"role":"assistant","content":[{"type":"tool_use","id":"a","name":"f","input":{}}]},` +
+		{"image in a result", "gemini-2.5-pro", bulkhead.Messages, `"max_tokens":9,"messages":[{"role":"user","content":"hi"},{"role":"assistant","content":[{"type":"tool_use","id":"a","name":"f","input":{}}]},` +
 			`{"role":"user","content":[{"type":"tool_result","tool_use_id":"a","content":[{"type":"image","source":{"type":"base64","media_type":"image/png","data":"AAAA"}}]}]}]`, `messages[2].content[0].content[0]`},
-		{"two answers", "gemini-3-pro", "", minimalMessages + `,"n":2`, "n"},
+		{"two responses", "gemini-3-pro", "", minimalMessages + `,"n":2`, "n"},
 		{"odds of tokens", "gemini-3-pro", "", minimalMessages + `,"logprobs":true`, "logprobs"},
 		{"bias", "gemini-3-pro", "", minimalMessages + `,"logit_bias":{"5":1}`, "logit_bias"},
 		{"embeddings of tokens", "gemini-embedding-001", bulkhead.Embeddings, `"input":[[1,2]]`, "input"},
@@ -94,7 +94,7 @@ func TestResponseIsTranslatedOrBecomesFailure(t *testing.T) {
 			`"cacheTokensDetails":[{"modality":"AUDIO","tokenCount":40}],"candidatesTokensDetails":[{"modality":"TEXT","tokenCount":10}]}}`,
 			`"finish_reason":"length"`, bulkhead.Usage{Input: 27, AudioInput: 10, ImageInput: 30, CacheRead: 40, Output: 10, Reasoning: 5}},
 		{"blocked prompt", `{"promptFeedback":{"blockReason":"PROHIBITED_CONTENT"},"usageMetadata":{"promptTokenCount":8,"promptTokensDetails":null,"totalTokenCount":8}}`, `"finish_reason":"content_filter"`, bulkhead.Usage{Input: 8}},
-		{"blocked answer", `{"candidates":[{"finishReason":"SAFETY"}],"usageMetadata":{"promptTokenCount":8,"totalTokenCount":8}}`, `"finish_reason":"content_filter"`, bulkhead.Usage{Input: 8}},
+		{"blocked response", `{"candidates":[{"finishReason":"SAFETY"}],"usageMetadata":{"promptTokenCount":8,"totalTokenCount":8}}`, `"finish_reason":"content_filter"`, bulkhead.Usage{Input: 8}},
 		{"wrong call", `{"candidates":[{"finishReason":"MALFORMED_FUNCTION_CALL"}],"usageMetadata":{"promptTokenCount":8,"totalTokenCount":8}}`, "upstream_invalid_response", bulkhead.Usage{Input: 8}},
 		{"word of tomorrow", `{"candidates":[{"content":{"parts":[{"text":"a"}]},"finishReason":"CONTINUATION"}],"usageMetadata":{"promptTokenCount":8,"candidatesTokenCount":1,"totalTokenCount":9}}`, "upstream_invalid_response", bulkhead.Usage{Input: 8, Output: 1}},
 		{"call", `{"candidates":[{"content":{"parts":[{"functionCall":{"id":"q1","name":"f"}}]},"finishReason":"STOP"}],"usageMetadata":{"promptTokenCount":8,"candidatesTokenCount":1,"totalTokenCount":9}}`,

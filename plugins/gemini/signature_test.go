@@ -23,7 +23,7 @@ func TestThoughtSignatureSurvivesInCallID(t *testing.T) {
 	if err != nil || a.Err != nil {
 		t.Fatalf("%+v, %v", a, err)
 	}
-	var answer struct {
+	var response struct {
 		Choices []struct {
 			Message struct {
 				Calls []struct {
@@ -37,10 +37,10 @@ func TestThoughtSignatureSurvivesInCallID(t *testing.T) {
 			}
 		}
 	}
-	if err := json.Unmarshal(a.Body, &answer); err != nil {
+	if err := json.Unmarshal(a.Body, &response); err != nil {
 		t.Fatal(err)
 	}
-	calls := answer.Choices[0].Message.Calls
+	calls := response.Choices[0].Message.Calls
 	send := func() (string, error) {
 		messages := []any{
 			map[string]any{"role": "user", "content": "hi"},

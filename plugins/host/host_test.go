@@ -113,7 +113,7 @@ func TestInvalidRepliesAreRejectedOrSanitized(t *testing.T) {
 		t.Errorf("error: %+v", e)
 	}
 	if _, err := a.Response(t.Context(), call("no-failure"), &provider.UpstreamResponse{Status: 500, Body: nil}); bulkhead.AsError(err).Code != "plugin_error" {
-		t.Errorf("an error as answer: %v", err)
+		t.Errorf("an error as response: %v", err)
 	}
 	for _, fault := range []string{"usage-negative", "usage-huge"} {
 		if ans, err := a.Response(t.Context(), call(fault), &provider.UpstreamResponse{Status: 200, Body: nil}); err != nil || ans.Usage == nil || !ans.Usage.Valid() || !ans.UsageInvalid {

@@ -15,20 +15,20 @@ import (
 func TestMessagesRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	const hi = `"messages":[{"role":"user","content":"hi"}]`
 	const tools = `,"tools":[{"name":"f","input_schema":{"type":"object"}},{"name":"g","input_schema":{"type":"object"}}]`
-	said := func(block string) string {
+	history := func(block string) string {
 		return `"messages":[{"role":"user","content":"hi"},{"role":"assistant","content":[{"type":"thinking","thinking":"hm","signature":"s"},{"type":"text","text":"well"},{"type":"tool_use","id":"t","name":"f","input":{"a":1}}]},` +
 			`{"role":"user","content":[{"type":"tool_result","tool_use_id":"t","content":[{"type":"text","text":"ok"}` + block + `]},{"type":"text","text":"go on"}]}]`
 	}
 	picture := `{"type":"image","source":{"type":"base64","media_type":"image/png","data":"aGk="}}`
 	for _, c := range []struct{ name, model, option, body, want, refused string }{
-		{"ceiling", "qwen3", "", hi, `"max_tokens":500`, ""},
-		{"ceiling, reasons", "gpt-5", "", hi, `"max_completion_tokens":500`, ""},
+		{"output limit", "qwen3", "", hi, `"max_tokens":500`, ""},
+		{"output limit, reasons", "gpt-5", "", hi, `"max_completion_tokens":500`, ""},
 		{"stream", "qwen3", "", hi + `,"stream":true`, `"stream_options":{"include_usage":true}`, ""},
 		{"system", "qwen3", "", hi + `,"system":[{"type":"text","text":"a","cache_control":{"type":"ephemeral"}},{"type":"text","text":"b"}]`, `"messages":[{"content":"a\n\nb","role":"system"},{"content":"hi","role":"user"}]`, ""},
-		{"calls and results", "qwen3", "", said(""), `{"content":"well","role":"assistant","tool_calls":[{"function":{"arguments":"{\"a\":1}","name":"f"},"id":"t","type":"function"}]},` +
+		{"calls and results", "qwen3", "", history(""), `{"content":"well","role":"assistant","tool_calls":[{"function":{"arguments":"{\"a\":1}","name":"f"},"id":"t","type":"function"}]},` +
 			`{"content":"ok","role":"tool","tool_call_id":"t"},{"content":"go on","role":"user"}]`, ""},
-		{"thinking goes back", "deepseek-v4", "thinking_field=reasoning_content", said(""), `"reasoning_content":"hm"`, ""},
-		{"picture in a result", "qwen3", "", said("," + picture), `{"content":"ok","role":"tool","tool_call_id":"t"},{"content":[{"image_url":{"url":"data:image/png;base64,aGk="},"type":"image_url"},{"text":"go on","type":"text"}],"role":"user"}`, ""},
+		{"thinking goes back", "deepseek-v4", "thinking_field=reasoning_content", history(""), `"reasoning_content":"hm"`, ""},
+		{"image in a result", "qwen3", "", history("," + picture), `{"content":"ok","role":"tool","tool_call_id":"t"},{"content":[{"image_url":{"url":"data:image/png;base64,aGk="},"type":"image_url"},{"text":"go on","type":"text"}],"role":"user"}`, ""},
 		{"document", "gpt-5", "", `"messages":[{"role":"user","content":[{"type":"document","source":{"type":"base64","media_type":"application/pdf","data":"aGk="}}]}]`, `{"file":{"file_data":"data:application/pdf;base64,aGk=","filename":"document.pdf"},"type":"file"}`, ""},
 		{"document elsewhere", "gpt-5", "", `"messages":[{"role":"user","content":[{"type":"document","source":{"type":"url","url":"https://x/y.pdf"}}]}]`, "", "messages[0].content[0]"},
 		{"another provider's file", "gpt-5", "", `"messages":[{"role":"user","content":[{"type":"image","source":{"type":"file","file_id":"file_1"}}]}]`, "", "messages[0].content[0]"},
@@ -178,7 +178,7 @@ func BenchmarkTranslated(b *testing.B) {
 			}
 		}
 	})
-	b.Run("answer", func(b *testing.B) {
+	b.Run("response", func(b *testing.B) {
 		upstream := &provider.UpstreamResponse{Status: 200, Body: []byte(`{"choices":[{"index":0,"message":{"role":"assistant","content":"` + strings.Repeat("lorem ", 150) + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":100,"completion_tokens":30,"total_tokens":130}}`)}
 		b.ReportAllocs()
 		for b.Loop() {

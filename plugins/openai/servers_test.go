@@ -17,7 +17,7 @@ import (
 // stream, or a whole body.
 var recordedUsage = []struct {
 	name, source string
-	answer       string
+	response     string
 	want         bulkhead.Usage
 }{
 	{"OpenAI", "openai/openai-node issue 1346",
@@ -50,7 +50,7 @@ var recordedUsage = []struct {
 	{"Ollama", "ollama/ollama, docs/api/openai-compatibility",
 		`{"choices":[],"system_fingerprint":"fp_ollama","usage":{"prompt_tokens":288,"completion_tokens":13,"total_tokens":301}}`,
 		bulkhead.Usage{Input: 288, Output: 13}},
-	{"Open WebUI before Ollama", "a live answer in a public plugin; open-webui/open-webui, utils/response.py",
+	{"Open WebUI before Ollama", "a live response in a public plugin; open-webui/open-webui, utils/response.py",
 		`{"choices":[{"index":0,"logprobs":null,"finish_reason":"stop","delta":{}}],"usage":{"response_token/s":8.21,"prompt_token/s":880.33,"total_duration":36922045757,"load_duration":160576369,"prompt_eval_count":104,"prompt_tokens":104,"prompt_eval_duration":118137228,"eval_count":300,"completion_tokens":300,"eval_duration":36552831904,"approximate_total":"0h0m36s","total_tokens":404,"completion_tokens_details":{"reasoning_tokens":0}}}`,
 		bulkhead.Usage{Input: 104, Output: 300}},
 	{"Ollama's own names", "ollama/ollama, docs/api.md",
@@ -65,7 +65,7 @@ var recordedUsage = []struct {
 	{"Mistral", "symfony/ai PR 2343",
 		`{"choices":[],"usage":{"prompt_tokens":801,"completion_tokens":2,"total_tokens":803,"prompt_tokens_details":{"cached_tokens":768},"num_cached_tokens":768}}`,
 		bulkhead.Usage{Input: 33, CacheRead: 768, Output: 2}},
-	{"Mistral, sound", "a live answer of Voxtral in a public test",
+	{"Mistral, audio", "a live response of Voxtral in a public test",
 		`{"choices":[],"usage":{"prompt_audio_seconds":0,"prompt_tokens":6,"completion_tokens":2,"total_tokens":383,"prompt_tokens_details":{"cached_tokens":0,"audio_tokens":375}}}`,
 		bulkhead.Usage{Input: 6, AudioInput: 375, Output: 2}},
 	{"OpenRouter", "openrouter.ai/docs/use-cases/usage-accounting",
@@ -74,7 +74,7 @@ var recordedUsage = []struct {
 	{"xAI", "docs.x.ai, chat completions",
 		`{"choices":[],"usage":{"prompt_tokens":37,"completion_tokens":530,"total_tokens":800,"prompt_tokens_details":{"text_tokens":37,"audio_tokens":0,"image_tokens":0,"cached_tokens":8},"completion_tokens_details":{"reasoning_tokens":233,"audio_tokens":0,"accepted_prediction_tokens":0,"rejected_prediction_tokens":0},"num_sources_used":0}}`,
 		bulkhead.Usage{Input: 29, CacheRead: 8, Output: 530, Reasoning: 233}},
-	{"SambaNova", "a live answer in a public example",
+	{"SambaNova", "a live response in a public example",
 		`{"choices":[],"usage":{"acceptance_rate":9.5,"completion_tokens":15,"completion_tokens_after_first_per_sec":113.49957959722515,"end_time":1729462013.4083827,"is_last_response":true,"prompt_tokens":40,"start_time":1729462012.9409907,"total_latency":0.40770878289875234,"total_tokens":55,"total_tokens_per_sec":134.90020894069954}}`,
 		bulkhead.Usage{Input: 40, Output: 15}},
 	{"Perplexity", "docs.perplexity.ai/models/models/sonar-deep-research",
@@ -109,11 +109,11 @@ var recordedUsage = []struct {
 func TestUsageOfRealServersIsParsed(t *testing.T) {
 	for _, s := range recordedUsage {
 		stream := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
-		d := mustTranslate(t, stream, textEvent+"data: "+s.answer+"\n\n"+doneLine)
+		d := mustTranslate(t, stream, textEvent+"data: "+s.response+"\n\n"+doneLine)
 		if d.Usage == nil || *d.Usage != s.want || d.UsageInvalid || !d.Done {
 			t.Errorf("%s (%s), streamed: %+v, suspect %v, done %v; want %+v", s.name, s.source, d.Usage, d.UsageInvalid, d.Done, s.want)
 		}
-		a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions}, &provider.UpstreamResponse{Status: 200, Body: []byte(s.answer)})
+		a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions}, &provider.UpstreamResponse{Status: 200, Body: []byte(s.response)})
 		if err != nil || a.Usage == nil || *a.Usage != s.want || a.UsageInvalid {
 			t.Errorf("%s (%s): %+v, %v; want %+v", s.name, s.source, a, err, s.want)
 		}
@@ -209,7 +209,7 @@ func TestLaterUsageReportsReplaceEarlierOnes(t *testing.T) {
 
 func FuzzUsageIsIndependentOfChunking(f *testing.F) {
 	for i, s := range recordedUsage {
-		f.Add([]byte(textEvent+finishEvent+"data: "+s.answer+"\n\n"+usageEvent+doneLine), uint16(7*i), uint16(90+i))
+		f.Add([]byte(textEvent+finishEvent+"data: "+s.response+"\n\n"+usageEvent+doneLine), uint16(7*i), uint16(90+i))
 	}
 	f.Fuzz(func(t *testing.T, in []byte, a, b uint16) {
 		cuts := []int{min(int(a), len(in)), min(int(b), len(in))}

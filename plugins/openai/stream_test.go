@@ -48,7 +48,7 @@ func TestUnrequestedChoicesUseBoundedMemory(t *testing.T) {
 		t.Errorf("%d choices are kept, one was asked for", n)
 	}
 	if d := mustTranslate(t, s, finishEvent+doneLine); !d.Done {
-		t.Error("the answer does not end")
+		t.Error("the response does not end")
 	}
 }
 
@@ -220,19 +220,19 @@ func TestErrorEventsBecomeFailures(t *testing.T) {
 func TestOutputEstimateRespectsLimit(t *testing.T) {
 	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
 	if d := mustTranslate(t, s, textEvent+textEvent); d.Output != 3 {
-		t.Errorf("without a ceiling: %d, want a quarter of the bytes", d.Output)
+		t.Errorf("without an output limit: %d, want a quarter of the bytes", d.Output)
 	}
 	s = openStream(t, `{"max_tokens":4}`, bulkhead.ChatCompletions, 0)
 	if d := mustTranslate(t, s, textEvent+textEvent); d.Output != 3 {
-		t.Errorf("below the ceiling: %d", d.Output)
+		t.Errorf("below the output limit: %d", d.Output)
 	}
 	if d := mustTranslate(t, s, strings.Repeat(textEvent, 4)); d.Output != 6 {
-		t.Errorf("a provider that passes its ceiling: %d, want the chunks", d.Output)
+		t.Errorf("a provider that passes its output limit: %d, want the chunks", d.Output)
 	}
 	s = openStream(t, `{"max_tokens":4}`, bulkhead.ChatCompletions, 2)
 	long := strings.Replace(textEvent, "hello", strings.Repeat("x", 1600), 1)
 	if d := mustTranslate(t, s, long); d.Output != 100 {
-		t.Errorf("a provider that passes its ceiling in one chunk: %d", d.Output)
+		t.Errorf("a provider that passes its output limit in one chunk: %d", d.Output)
 	}
 	s = openStream(t, `{"n":2}`, bulkhead.ChatCompletions, 3)
 	if d := mustTranslate(t, s, strings.Replace(textEvent, "hello", strings.Repeat("x", 40), 1)); d.Output != 6 {

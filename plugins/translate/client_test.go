@@ -210,7 +210,7 @@ func (*chatClient) parseBody(body []byte) (*parsedResponse, error) {
 		return nil, err
 	}
 	if a.Object != "chat.completion" || a.Model != "m \"1\"" || a.Created == 0 || len(a.Choices) != 1 || a.Choices[0].Message == nil || a.Choices[0].FinishReason == nil {
-		return nil, errors.New("odd answer")
+		return nil, errors.New("unexpected response")
 	}
 	m := a.Choices[0].Message
 	if *m.Role != "assistant" || m.Content == nil && m.Calls == nil {

@@ -67,9 +67,9 @@ func TestConversationContinuesAtAnotherProvider(t *testing.T) {
 						t.Errorf("%s to %s, %s: id %s", from.name, to.name, e, id[1])
 					}
 				}
-				if said, calls := markerPattern.FindAllString(string(r.Body), -1), callIDPattern.FindAllStringSubmatch(string(r.Body), -1); !slices.Equal(said, []string{"w1_", "w2_", "w3_", "w4_", "w5_"}) ||
+				if markers, calls := markerPattern.FindAllString(string(r.Body), -1), callIDPattern.FindAllStringSubmatch(string(r.Body), -1); !slices.Equal(markers, []string{"w1_", "w2_", "w3_", "w4_", "w5_"}) ||
 					len(calls) != 4 || calls[0][1] != calls[2][1] || calls[1][1] != calls[3][1] || calls[0][1] == calls[1][1] {
-					t.Errorf("%s to %s, %s: %s of calls %s in %s", from.name, to.name, e, said, calls, r.Body)
+					t.Errorf("%s to %s, %s: %s of calls %s in %s", from.name, to.name, e, markers, calls, r.Body)
 				}
 				if from.name == to.name && e != bulkhead.ChatCompletions && !strings.Contains(string(r.Body), from.signature) {
 					t.Errorf("%s, %s: the signature does not come back in %s", from.name, e, r.Body)

@@ -113,14 +113,14 @@ func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 					t.Fatalf("seed %d, %s to %s: %v\n%s", seed, e, to.name, err, raw)
 				}
 				served++
-				said := func(body []byte) []byte {
+				prompt := func(body []byte) []byte {
 					return slices.Concat(rawjson.Find(body, "messages"), rawjson.Find(body, "contents"), rawjson.Find(body, "input"))
 				}
 				lost := bytes.Contains(raw, []byte(`"cache_control"`)) && !bytes.Contains(r.Body, []byte(`"cache`))
 				want, calls := expectedMarkers(turn, to.name)
-				switch got := said(r.Body); {
+				switch got := prompt(r.Body); {
 				case r.Verbatim && (to.name != "claude" || !mixed):
-					if !bytes.Equal(got, said(raw)) {
+					if !bytes.Equal(got, prompt(raw)) {
 						t.Fatalf("seed %d, %s to %s: %s\n%s", seed, e, to.name, raw, r.Body)
 					}
 				case !slices.Equal(findMarkers(got), findMarkers([]byte(strings.Join(want, " ")))):
@@ -134,7 +134,7 @@ func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 			}
 		}
 	}
-	if served < 1000 {
+	if served < 5*testbed.Scale(200) {
 		t.Errorf("only %d requests were not refused", served)
 	}
 }
@@ -144,8 +144,8 @@ func TestPromptPrefixIsStableAcrossTurns(t *testing.T) {
 	for seed := range uint64(testbed.Scale(100)) {
 		for _, to := range crossingProviders {
 			for e, write := range translate.Encoders {
-				var said [2]string
-				for i := range said {
+				var prompt [2]string
+				for i := range prompt {
 					turn := translate.RandomRequest(rand.New(rand.NewPCG(seed, 2)))
 					if i > 0 {
 						turn.Messages = append(turn.Messages, translate.Message{Role: translate.Assistant, Parts: []translate.Part{{Text: "more"}}}, translate.Message{Parts: []translate.Part{{Text: "and more"}}})
@@ -155,11 +155,11 @@ func TestPromptPrefixIsStableAcrossTurns(t *testing.T) {
 						t.Fatal(err)
 					}
 					if r, err := to.adapter.Request(t.Context(), &provider.Call{Endpoint: e, Model: to.model, Body: raw}); err == nil { // another test checks rejections
-						said[i] = string(slices.Concat(rawjson.Find(r.Body, "messages"), rawjson.Find(r.Body, "contents"), rawjson.Find(r.Body, "input")))
+						prompt[i] = string(slices.Concat(rawjson.Find(r.Body, "messages"), rawjson.Find(r.Body, "contents"), rawjson.Find(r.Body, "input")))
 					}
 				}
-				if (said[0] == "") != (said[1] == "") || !strings.HasPrefix(said[1], strings.TrimSuffix(said[0], "]")) {
-					t.Fatalf("seed %d, %s to %s: %s\nand later\n%s", seed, e, to.name, said[0], said[1])
+				if (prompt[0] == "") != (prompt[1] == "") || !strings.HasPrefix(prompt[1], strings.TrimSuffix(prompt[0], "]")) {
+					t.Fatalf("seed %d, %s to %s: %s\nand later\n%s", seed, e, to.name, prompt[0], prompt[1])
 				}
 			}
 		}

@@ -62,14 +62,14 @@ func RandomRequest(r *rand.Rand) *Request {
 	if effort := [...]string{"", "low", "high"}[r.IntN(3)]; effort != "" {
 		t.Reasoning = &Reasoning{Effort: effort}
 	}
-	said := func() Part {
+	userPart := func() Part {
 		return [...]Part{
 			{Text: word(), Cache: cached()},
 			{Kind: Image, Media: &Media{Type: "image/png", Data: "AAAA"}},
 			{Kind: Image, Media: &Media{URL: "https://example.com/a"}},
 		}[r.IntN(3)]
 	}
-	t.appendParts(User, said())
+	t.appendParts(User, userPart())
 	for range r.IntN(5) {
 		if r.IntN(4) == 0 {
 			t.appendParts(System, Part{Text: word()})
@@ -83,10 +83,10 @@ func RandomRequest(r *rand.Rand) *Request {
 		}
 		for _, p := range t.Messages[len(t.Messages)-1].Parts {
 			if p.Kind == ToolCall {
-				t.appendParts(User, Part{Kind: ToolResult, ID: p.ID, Name: "f", Parts: []Part{{Text: word()}, said()}, Cache: cached(), Failed: r.IntN(4) == 0})
+				t.appendParts(User, Part{Kind: ToolResult, ID: p.ID, Name: "f", Parts: []Part{{Text: word()}, userPart()}, Cache: cached(), Failed: r.IntN(4) == 0})
 			}
 		}
-		t.appendParts(User, said())
+		t.appendParts(User, userPart())
 	}
 	return t
 }
@@ -111,9 +111,9 @@ func writeChat(t *Request) dict {
 		}
 		return all
 	}
-	var said list
+	var messages list
 	for _, p := range t.System {
-		said = append(said, dict{"role": "system", "content": p.Text})
+		messages = append(messages, dict{"role": "system", "content": p.Text})
 	}
 	for _, m := range t.Messages {
 		var plain []Part
@@ -128,7 +128,7 @@ func writeChat(t *Request) dict {
 				calls = append(calls, dict{"id": p.ID, "type": "function", "function": dict{"name": p.Name, "arguments": p.Arguments}})
 			case ToolResult:
 				p.Failed = false // Chat Completions cannot mark a tool result as failed
-				said = append(said, withCacheControl(*p, dict{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
+				messages = append(messages, withCacheControl(*p, dict{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
 			default:
 				plain = append(plain, *p)
 			}
@@ -137,9 +137,9 @@ func writeChat(t *Request) dict {
 		if calls != nil {
 			message["tool_calls"] = calls
 		}
-		said = append(said, message)
+		messages = append(messages, message)
 	}
-	out["messages"] = said
+	out["messages"] = messages
 	var tools list
 	for _, tool := range t.Tools {
 		tools = append(tools, dict{"type": "function", "function": dict{"name": tool.Name, "description": tool.Description, "parameters": tool.Schema, "strict": tool.Strict}})

@@ -451,7 +451,7 @@ func TestStreamWithoutFinishReasonIsIncomplete(t *testing.T) {
 		}
 		steps = append(steps, func(w *translate.Writer) { w.Finish(translate.Stopped, "") })
 		if a, err := translate.BuildResponse(newCall(e, true), func(w *translate.Writer) error { steps[1](w); return nil }); err != nil || a.Err != nil {
-			t.Errorf("%s: an answer without text that was charged: %+v", e, a.Err)
+			t.Errorf("%s: a response without text that was charged: %+v", e, a.Err)
 		}
 		if _, d := stream(t, newCall(e, true), steps, 1); !d.Done {
 			t.Errorf("%s: %+v", e, d)
