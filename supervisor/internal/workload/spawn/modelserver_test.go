@@ -304,7 +304,7 @@ func TestStartServerRejectsInvalidSpecs(t *testing.T) {
 		{"absolute", s, func(spec *ServerSpec) { spec.Argv = []string{"true"} }},
 		{"no such file", s, func(spec *ServerSpec) { spec.Argv = []string{"/does/not/exist"} }},
 		{"no such file", s, func(spec *ServerSpec) { spec.Weights = "/does/not/exist" }},
-		{"not a place", s, func(spec *ServerSpec) { spec.Read = []string{"/"} }},
+		{"mount point must be", s, func(spec *ServerSpec) { spec.Read = []string{"/"} }},
 		{"invalid model name", s, func(spec *ServerSpec) { spec.Name = "../x" }},
 	} {
 		if c.s == s && !s.hasLayer("userns") {
