@@ -75,8 +75,7 @@ func TestApplyRejectsAChangedPlan(t *testing.T) {
 }
 
 func TestApplyRejectsAPlanThatWouldExpireMoreKeys(t *testing.T) {
-	f := newAcmeFixture(t)
-	f.Cluster.AdvanceClock(-2 * time.Hour)
+	f := newKeyFixture(t, 2*time.Hour)
 	f.createKey(botKey("prod"))
 	req := confirmApply(f, wire.Apply{Objects: f.parse(maxKeyLifePolicy("1h"))})
 
