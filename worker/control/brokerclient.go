@@ -30,8 +30,8 @@ func (e *BrokerError) Error() string {
 
 // Retry-After values for a hosted model that is starting or has failed.
 const (
-	retryStarting = 5 * time.Second
-	retryFailed   = 30 * time.Second
+	retryAfterStarting = 5 * time.Second
+	retryAfterFailed   = 30 * time.Second
 )
 
 // ClientError converts e to an error for the client if e reports an unavailable hosted model. It
@@ -42,9 +42,9 @@ func (e *BrokerError) ClientError() *bulkhead.Error {
 		return nil
 	}
 	clientErr := bulkhead.NewError(code, e.Detail)
-	clientErr.RetryAfter = retryFailed
+	clientErr.RetryAfter = retryAfterFailed
 	if code == bulkhead.CodeModelStarting {
-		clientErr.RetryAfter = retryStarting
+		clientErr.RetryAfter = retryAfterStarting
 	}
 	return clientErr.WithCause(e)
 }
@@ -59,13 +59,13 @@ func (e *BrokerError) Temporary() bool { return e.Code == CodeBusy || e.Code == 
 // supervisor uses it to call the init process of a model server's sandbox. It is safe for concurrent
 // use, and a canceled call leaks no descriptor.
 type Broker struct {
-	conn *BrokerConn
-	done chan struct{} // closed when readLoop has returned
+	conn         *BrokerConn
+	readLoopDone chan struct{} // closed when readLoop has returned
 
-	mu      sync.Mutex
-	lastID  uint64                       // ID of the most recent request
-	pending map[uint64]chan brokerResult // calls that await a response, by request ID; each channel has capacity 1
-	err     error                        // the error that ended readLoop
+	mu               sync.Mutex
+	lastID           uint64                       // ID of the most recent request
+	pendingCallsByID map[uint64]chan brokerResult // calls that await a response, by request ID; each channel has capacity 1
+	err              error                        // the error that ended readLoop
 }
 
 // brokerResult is a response together with the descriptors that were attached to it.
@@ -76,7 +76,7 @@ type brokerResult struct {
 
 // NewBroker returns a client that takes ownership of conn, and starts reading responses from it.
 func NewBroker(conn *BrokerConn) *Broker {
-	b := &Broker{conn: conn, done: make(chan struct{}), pending: make(map[uint64]chan brokerResult)}
+	b := &Broker{conn: conn, readLoopDone: make(chan struct{}), pendingCallsByID: make(map[uint64]chan brokerResult)}
 	go b.readLoop()
 	return b
 }
@@ -84,7 +84,7 @@ func NewBroker(conn *BrokerConn) *Broker {
 // Close closes the broker socket and waits for the reader goroutine. Pending calls fail.
 func (b *Broker) Close() error {
 	err := b.conn.Close()
-	<-b.done
+	<-b.readLoopDone
 	if errors.Is(err, net.ErrClosed) {
 		return nil
 	}
@@ -157,25 +157,25 @@ func (b *Broker) KillPlugin(ctx context.Context, id uint64) error {
 
 // call sends req and waits for a successful response that carries exactly wantFiles descriptors.
 func (b *Broker) call(ctx context.Context, req BrokerRequest, wantFiles int) (brokerResult, error) {
-	results, err := b.register(&req)
+	results, err := b.registerCall(&req)
 	if err != nil {
 		return brokerResult{}, fmt.Errorf("broker %s: %w", req.Op, err)
 	}
 	if err := b.conn.SendRequest(req); err != nil {
-		b.abandon(req.ID, results)
+		b.abandonCall(req.ID, results)
 		return brokerResult{}, fmt.Errorf("broker %s: %w", req.Op, err)
 	}
 	select {
 	case result, ok := <-results:
 		return checkResult(req.Op, result, ok, wantFiles)
 	case <-ctx.Done():
-		b.abandon(req.ID, results)
+		b.abandonCall(req.ID, results)
 		return brokerResult{}, fmt.Errorf("broker %s: %w", req.Op, ctx.Err())
 	}
 }
 
-// register assigns an ID to req and returns the channel that will receive its response.
-func (b *Broker) register(req *BrokerRequest) (chan brokerResult, error) {
+// registerCall assigns an ID to req and returns the channel that will receive its response.
+func (b *Broker) registerCall(req *BrokerRequest) (chan brokerResult, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.err != nil {
@@ -184,14 +184,14 @@ func (b *Broker) register(req *BrokerRequest) (chan brokerResult, error) {
 	b.lastID++
 	req.ID = b.lastID
 	results := make(chan brokerResult, 1)
-	b.pending[req.ID] = results
+	b.pendingCallsByID[req.ID] = results
 	return results, nil
 }
 
-// abandon stops waiting for a response. If the response has already arrived, it closes its files.
-func (b *Broker) abandon(id uint64, results chan brokerResult) {
+// abandonCall stops waiting for a response. If the response has already arrived, it closes its files.
+func (b *Broker) abandonCall(id uint64, results chan brokerResult) {
 	b.mu.Lock()
-	delete(b.pending, id)
+	delete(b.pendingCallsByID, id)
 	b.mu.Unlock()
 	select {
 	case result := <-results:
@@ -202,28 +202,28 @@ func (b *Broker) abandon(id uint64, results chan brokerResult) {
 
 // readLoop delivers responses to their callers until the socket fails or is closed.
 func (b *Broker) readLoop() {
-	defer close(b.done)
+	defer close(b.readLoopDone)
 	for {
 		response, files, err := b.conn.ReadResponse()
 		if err != nil {
 			b.failPending(err)
 			return
 		}
-		b.deliver(brokerResult{response, files})
+		b.deliverResult(brokerResult{response, files})
 	}
 }
 
-// deliver passes a response to the call that is waiting for it. It sends while holding the lock, so
+// deliverResult passes a response to the call that is waiting for it. It sends while holding the lock, so
 // that abandon finds either the map entry or the response in the channel.
-func (b *Broker) deliver(result brokerResult) {
+func (b *Broker) deliverResult(result brokerResult) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	results, ok := b.pending[result.response.ID]
+	results, ok := b.pendingCallsByID[result.response.ID]
 	if !ok {
 		closeFiles(result.files)
 		return
 	}
-	delete(b.pending, result.response.ID)
+	delete(b.pendingCallsByID, result.response.ID)
 	results <- result
 }
 
@@ -233,8 +233,8 @@ func (b *Broker) failPending(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.err = fmt.Errorf("broker connection is closed: %w", err)
-	for id, results := range b.pending {
-		delete(b.pending, id)
+	for id, results := range b.pendingCallsByID {
+		delete(b.pendingCallsByID, id)
 		close(results)
 	}
 }

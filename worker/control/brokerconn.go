@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// maxFiles is the maximum number of descriptors in a response: a plugin's stdout and stderr.
-const maxFiles = 2
+// maxResponseFiles is the maximum number of descriptors in a response: a plugin's stdout and stderr.
+const maxResponseFiles = 2
 
 // BrokerConn is one end of a broker socket. It exchanges JSON packets, and responses can carry
 // descriptors. Its methods are safe for concurrent use, except that only one read may run at a time.
@@ -58,7 +58,7 @@ func (b *BrokerConn) ReadRequest() (BrokerRequest, error) {
 
 // SendResponse sends a response with duplicates of files attached. The caller must still close files.
 func (b *BrokerConn) SendResponse(response BrokerResponse, files ...*os.File) error {
-	if len(files) > maxFiles {
+	if len(files) > maxResponseFiles {
 		return fmt.Errorf("send broker response: internal error: %d descriptors", len(files))
 	}
 	return b.sendFiles(response, files, nil)
@@ -90,7 +90,7 @@ func (b *BrokerConn) sendFiles(response BrokerResponse, files []*os.File, fds []
 // ReadResponse reads the next response and its descriptors, which the caller must close. The
 // descriptors are non-blocking and close-on-exec.
 func (b *BrokerConn) ReadResponse() (BrokerResponse, []*os.File, error) {
-	raw, oob, err := b.receive(make([]byte, syscall.CmsgSpace(4*maxFiles)))
+	raw, oob, err := b.receive(make([]byte, syscall.CmsgSpace(4*maxResponseFiles)))
 	if err != nil {
 		return BrokerResponse{}, nil, err
 	}

@@ -75,7 +75,7 @@ func TestReceiveRejectsMalformedFrames(t *testing.T) {
 		{"exactly the bound", frame(100, 17, strings.Repeat("x", 100)), nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			conn := NewConn(readOnly{strings.NewReader(c.stream)})
+			conn := NewConn(readOnlyConn{strings.NewReader(c.stream)})
 			conn.MaxReceive = 100
 			if _, _, err := conn.Receive(); !errors.Is(err, c.want) {
 				t.Fatalf("got %v, want %v", err, c.want)
@@ -84,10 +84,10 @@ func TestReceiveRejectsMalformedFrames(t *testing.T) {
 	}
 }
 
-type readOnly struct{ io.Reader }
+type readOnlyConn struct{ io.Reader }
 
-func (readOnly) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
-func (readOnly) Close() error              { return nil }
+func (readOnlyConn) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+func (readOnlyConn) Close() error              { return nil }
 
 func TestConcurrentSendsDoNotInterleave(t *testing.T) {
 	a, b := socketPair(t, unix.SOCK_STREAM)
@@ -135,7 +135,7 @@ func TestSendTimesOutWhenPeerDoesNotRead(t *testing.T) {
 }
 
 func TestSendRejectsInvalidMessages(t *testing.T) {
-	conn := NewConn(readOnly{strings.NewReader("")})
+	conn := NewConn(readOnlyConn{strings.NewReader("")})
 	for name, err := range map[string]error{
 		"type 0":         conn.Send(0, Ready{}),
 		"receipts value": conn.Send(TypeReceipts, Ready{}),
@@ -163,7 +163,7 @@ func FuzzReceive(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x0b\x11{\"epoch\":1}\x00\x00\x00\x00\x14"))
 	f.Add([]byte("\xff\xff\xff\xff\x01"))
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		conn := NewConn(readOnly{bytes.NewReader(stream)})
+		conn := NewConn(readOnlyConn{bytes.NewReader(stream)})
 		conn.MaxReceive = 1 << 10
 		left := len(stream)
 		for {

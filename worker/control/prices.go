@@ -51,7 +51,7 @@ func (s PriceSchedule) Lookup(tier string, promptTokens int64) (best *Price) {
 	for i := range s {
 		p := &s[i]
 		matchesTier := p.Tier == tier || p.Tier == ""
-		if matchesTier && p.appliesTo(promptTokens) && (best == nil || p.moreSpecificThan(best)) {
+		if matchesTier && p.appliesToPromptSize(promptTokens) && (best == nil || p.moreSpecificThan(best)) {
 			best = p
 		}
 	}
@@ -65,7 +65,7 @@ func (s PriceSchedule) MaxRates(promptTokens int64, standardTier bool) (highest 
 	for i := range s {
 		p := &s[i]
 		premium := p.Tier != "" && p.Tier != "flex" && p.Tier != "us"
-		if !p.appliesTo(promptTokens) || (standardTier && premium) {
+		if !p.appliesToPromptSize(promptTokens) || (standardTier && premium) {
 			continue
 		}
 		for class, rate := range p.Rates {
@@ -75,8 +75,10 @@ func (s PriceSchedule) MaxRates(promptTokens int64, standardTier bool) (highest 
 	return highest
 }
 
-// appliesTo reports whether a prompt of the given size is above the threshold of p.
-func (p *Price) appliesTo(promptTokens int64) bool { return p.Above == 0 || promptTokens > p.Above }
+// appliesToPromptSize reports whether a prompt of the given size is above the threshold of p.
+func (p *Price) appliesToPromptSize(promptTokens int64) bool {
+	return p.Above == 0 || promptTokens > p.Above
+}
 
 // moreSpecificThan reports whether p takes precedence over other when both apply to a request. A
 // named tier wins over the standard tier, and within a tier the higher threshold wins.

@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sandboxedEnv is the environment variable that makes the test binary act as a worker that uses the
+// sandboxedWorkerEnv is the environment variable that makes the test binary act as a worker that uses the
 // broker while seccomp forbids it to create, connect or bind sockets.
-const sandboxedEnv = "BULKHEAD_TEST_JAIL"
+const sandboxedWorkerEnv = "BULKHEAD_TEST_JAIL"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(sandboxedEnv) != "" {
+	if os.Getenv(sandboxedWorkerEnv) != "" {
 		if err := runSandboxedWorker(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
@@ -79,7 +79,7 @@ func TestBrokerNeedsNoSocketCalls(t *testing.T) {
 	}
 	defer server.Close()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = []string{sandboxedEnv + "=1", "GORACE=atexit_sleep_ms=0"}
+	cmd.Env = []string{sandboxedWorkerEnv + "=1", "GORACE=atexit_sleep_ms=0"}
 	cmd.ExtraFiles = []*os.File{a}
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {

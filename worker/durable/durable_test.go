@@ -19,8 +19,8 @@ func readFile(t *testing.T, path string) string {
 	return string(b)
 }
 
-// wantEntries fails the test unless dir contains exactly the given names.
-func wantEntries(t *testing.T, dir string, names ...string) {
+// checkDirEntries fails the test unless dir contains exactly the given names.
+func checkDirEntries(t *testing.T, dir string, names ...string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -51,7 +51,7 @@ func TestReplaceOverwritesFileWithPrivateMode(t *testing.T) {
 	if err != nil || st.Mode() != 0o600 {
 		t.Errorf("mode %v, %v; want 0600", st.Mode(), err)
 	}
-	wantEntries(t, dir, "a")
+	checkDirEntries(t, dir, "a")
 }
 
 func TestReplaceDoesNotFollowSymlink(t *testing.T) {
@@ -82,7 +82,7 @@ func TestFailedReplaceLeavesNoTemporaryFile(t *testing.T) {
 	if err := durable.Replace(filepath.Join(dir, "a"), nil); err == nil {
 		t.Error("a directory was replaced by a file")
 	}
-	wantEntries(t, dir, "a")
+	checkDirEntries(t, dir, "a")
 }
 
 func TestCreateDoesNotOverwrite(t *testing.T) {
@@ -97,7 +97,7 @@ func TestCreateDoesNotOverwrite(t *testing.T) {
 	if got := readFile(t, path); got != "first" {
 		t.Errorf("file has %q", got)
 	}
-	wantEntries(t, dir, "a")
+	checkDirEntries(t, dir, "a")
 }
 
 func TestFileIsInvisibleUntilCommit(t *testing.T) {
@@ -121,13 +121,13 @@ func TestFileIsInvisibleUntilCommit(t *testing.T) {
 		}
 		f.Discard()
 		if !commit {
-			wantEntries(t, dir)
+			checkDirEntries(t, dir)
 		}
 	}
 	if got := readFile(t, path); got != "whole" {
 		t.Errorf("file has %q", got)
 	}
-	wantEntries(t, dir, "a")
+	checkDirEntries(t, dir, "a")
 }
 
 func TestCommitAsUsesGivenName(t *testing.T) {
@@ -140,7 +140,7 @@ func TestCommitAsUsesGivenName(t *testing.T) {
 	if err := f.CommitAs(filepath.Join(dir, "digest")); err != nil {
 		t.Fatal(err)
 	}
-	wantEntries(t, dir, "digest")
+	checkDirEntries(t, dir, "digest")
 }
 
 func TestSweepRemovesOnlyTemporaryFiles(t *testing.T) {
@@ -161,7 +161,7 @@ func TestSweepRemovesOnlyTemporaryFiles(t *testing.T) {
 	if err := durable.Sweep(dir); err != nil {
 		t.Fatal(err)
 	}
-	wantEntries(t, dir, ".new", "a", "new-b")
+	checkDirEntries(t, dir, ".new", "a", "new-b")
 	if err := durable.Sweep(filepath.Join(dir, "none")); err != nil {
 		t.Errorf("without a directory: %v", err)
 	}

@@ -13,11 +13,11 @@ import (
 // countingSegment counts the bytes that are written to a Segment.
 type countingSegment struct {
 	durable.Segment
-	written int
+	bytesWritten int
 }
 
 func (c *countingSegment) WriteAt(b []byte, at int64) (int, error) {
-	c.written += len(b)
+	c.bytesWritten += len(b)
 	return c.Segment.WriteAt(b, at)
 }
 
@@ -36,12 +36,12 @@ func TestZeroClearsRangeAndSkipsZeroedChunks(t *testing.T) {
 	f := &countingSegment{Segment: durable.SegmentFile{File: file}}
 	zero := func(from, to int64, check bool, written int) {
 		t.Helper()
-		f.written = 0
+		f.bytesWritten = 0
 		if err := durable.Zero(f, from, to, check, nil); err != nil {
 			t.Fatal(err)
 		}
-		if f.written != written {
-			t.Errorf("zero [%d, %d): %d bytes written, want %d", from, to, f.written, written)
+		if f.bytesWritten != written {
+			t.Errorf("zero [%d, %d): %d bytes written, want %d", from, to, f.bytesWritten, written)
 		}
 		clear(full[from:to])
 		if has, err := os.ReadFile(path); err != nil || !bytes.Equal(has, full) {
@@ -55,7 +55,7 @@ func TestZeroClearsRangeAndSkipsZeroedChunks(t *testing.T) {
 	zero(5, 5, false, 0)
 
 	stop := errors.New("stop")
-	f.written = 0
+	f.bytesWritten = 0
 	pieces := 0
 	err = durable.Zero(f, 0, size, false, func() error {
 		pieces++
@@ -64,8 +64,8 @@ func TestZeroClearsRangeAndSkipsZeroedChunks(t *testing.T) {
 		}
 		return nil
 	})
-	if !errors.Is(err, stop) || f.written != chunk {
-		t.Errorf("stopped after the first piece: %v, %d bytes written", err, f.written)
+	if !errors.Is(err, stop) || f.bytesWritten != chunk {
+		t.Errorf("stopped after the first piece: %v, %d bytes written", err, f.bytesWritten)
 	}
 }
 

@@ -145,7 +145,7 @@ func TestImpossibleSumsAreInvalid(t *testing.T) {
 		"estimated":                   func(s *Sum) { s.Estimated = s.InputTokens + s.OutputTokens + 1 },
 		"held time without a profile": func(s *Sum) { s.HeldMS = 1 },
 		"day":                         func(s *Sum) { s.Day = "2023-13-01" },
-		"time":                        func(s *Sum) { s.Last = maxTime + 1 },
+		"time":                        func(s *Sum) { s.Last = maxUnixMillis + 1 },
 		"long name":                   func(s *Sum) { s.Provider = strings.Repeat("x", maxModelLen+1) },
 		"control character":           func(s *Sum) { s.Model = "a\x00b" },
 	} {
@@ -157,7 +157,7 @@ func TestImpossibleSumsAreInvalid(t *testing.T) {
 	}
 }
 
-func TestTotalsSaturate(t *testing.T) {
+func TestTotalsSaturateInsteadOfOverflowing(t *testing.T) {
 	totals := Totals{Requests: math.MaxInt64}
 	totals.Add(&Totals{Requests: 1})
 	if totals.Requests != math.MaxInt64 {

@@ -78,15 +78,15 @@ func (r *Receipt) AppendJSON(dst []byte) []byte {
 
 // jsonWriter appends the members of a JSON object to a buffer.
 type jsonWriter struct {
-	buf   []byte
-	first bool // no member has been written yet
+	buf           []byte
+	isFirstMember bool // no member has been written yet
 }
 
 func (w *jsonWriter) name(name string) {
-	if !w.first {
+	if !w.isFirstMember {
 		w.buf = append(w.buf, ',')
 	}
-	w.first = false
+	w.isFirstMember = false
 	w.buf = append(w.buf, '"')
 	w.buf = append(w.buf, name...)
 	w.buf = append(w.buf, '"', ':')

@@ -61,7 +61,7 @@ func largestReceipt() Receipt {
 	return Receipt{
 		Tenant: bulkhead.TenantID(long("a", 63)), Seq: math.MaxUint64, Epoch: math.MaxUint64, Request: "req_0123456789abcdef0123456789abcdef",
 		Attempt: maxAttempt, Outcome: bulkhead.RefusedPolicy, Unknown: true, Code: long(`"`, maxCodeLen), Status: 599,
-		StartedAt: maxTime, SettledAt: maxTime, Day: "9999-12-31",
+		StartedAt: maxUnixMillis, SettledAt: maxUnixMillis, Day: "9999-12-31",
 		Project: long(`"`, maxNameLen), Env: long(`"`, maxNameLen), Account: long(`"`, maxNameLen), Key: bulkhead.KeyID(long(`"`, maxNameLen)),
 		KeyOwner: long(`"`, maxTextLen), User: long(`\`, maxTextLen), Feature: long(`\`, maxTextLen),
 		Endpoint: long(`"`, maxNameLen), Model: long(`"`, maxModelLen), Provider: long(`"`, maxNameLen), UpstreamModel: long(`"`, maxModelLen),
@@ -199,7 +199,7 @@ func TestValidateRejectsOutOfRangeFields(t *testing.T) {
 		"outcome":          func(r *Receipt) { r.Outcome = "free" },
 		"status":           func(r *Receipt) { r.Status = 0 },
 		"started":          func(r *Receipt) { r.StartedAt = -1 },
-		"settled":          func(r *Receipt) { r.SettledAt = maxTime + 1 },
+		"settled":          func(r *Receipt) { r.SettledAt = maxUnixMillis + 1 },
 		"day":              func(r *Receipt) { r.Day = "2023-13-01" },
 		"day form":         func(r *Receipt) { r.Day = "2023-1-001" },
 		"project length":   func(r *Receipt) { r.Project = strings.Repeat("a", maxNameLen+1) },

@@ -136,9 +136,9 @@ func (t *Totals) outcomeCounter(outcome bulkhead.Outcome) *int64 {
 	return &t.Failed
 }
 
-// hour returns the hour at which the request started, in the given time zone. It returns "" if the
+// startHour returns the hour at which the request started, in the given time zone. It returns "" if the
 // date in that zone is not r.Day, which means that the tenant has since changed its time zone.
-func (r *Receipt) hour(zone *time.Location) string {
+func (r *Receipt) startHour(zone *time.Location) string {
 	started := time.UnixMilli(r.StartedAt).In(zone).Format("2006-01-02T15")
 	day, hour, _ := strings.Cut(started, "T")
 	if day != r.Day {
@@ -157,7 +157,7 @@ func sumReceipts(receipts []Receipt, zone *time.Location) []Sum {
 		dims := Dimensions{
 			Project: r.Project, Env: r.Env, Account: r.Account, Key: string(r.Key), Model: r.Model, Day: r.Day,
 			Currency: r.Currency, Profile: r.Profile, Provider: r.Provider, UpstreamModel: r.UpstreamModel,
-			Hour: r.hour(zone),
+			Hour: r.startHour(zone),
 		}
 		if strings.HasPrefix(dims.Key, bulkhead.UserIDPrefix) {
 			dims.Key = AnyUser
@@ -177,7 +177,7 @@ func sumReceipts(receipts []Receipt, zone *time.Location) []Sum {
 
 // valid reports whether s can be the sum of n valid receipts. n must not exceed MaxReceipts.
 func (s *Sum) valid(n int64) bool {
-	validTime := s.Last >= 0 && s.Last <= maxTime
+	validTime := s.Last >= 0 && s.Last <= maxUnixMillis
 	profileMatches := (s.HeldMS > 0) == (s.Profile != "")
 	return validTime && profileMatches && s.isWellFormed() && s.isWithinRange(n) && s.isConsistent()
 }

@@ -27,15 +27,15 @@ var ErrFrontier = errors.New("malformed tree frontier")
 // the root, and holds at most 62 hashes. The zero value is the empty tree. A Frontier is not safe for
 // concurrent use, and must be copied with Clone.
 type Frontier struct {
-	size uint64
-	edge []Hash // roots of the complete subtrees, largest first, one per set bit of size
+	size         uint64
+	subtreeRoots []Hash // roots of the complete subtrees, largest first, one per set bit of size
 }
 
 // Size returns the number of leaves.
 func (f *Frontier) Size() uint64 { return f.size }
 
 // Clone returns an independent copy.
-func (f *Frontier) Clone() Frontier { return Frontier{f.size, slices.Clone(f.edge)} }
+func (f *Frontier) Clone() Frontier { return Frontier{f.size, slices.Clone(f.subtreeRoots)} }
 
 // Append adds a leaf, given its LeafHash.
 func (f *Frontier) Append(leaf Hash) { f.AppendSubtree(leaf, 1) }
@@ -47,25 +47,25 @@ func (f *Frontier) AppendSubtree(root Hash, leaves uint64) {
 		panic("internal error: receipt tree is full")
 	}
 	for s := f.size / leaves; s&1 == 1; s >>= 1 {
-		root = tlog.NodeHash(f.edge[len(f.edge)-1], root)
-		f.edge = f.edge[:len(f.edge)-1]
+		root = tlog.NodeHash(f.subtreeRoots[len(f.subtreeRoots)-1], root)
+		f.subtreeRoots = f.subtreeRoots[:len(f.subtreeRoots)-1]
 	}
-	f.edge = append(f.edge, root)
+	f.subtreeRoots = append(f.subtreeRoots, root)
 	f.size += leaves
 }
 
 // Subtrees returns the roots of the complete subtrees that make up the tree, largest first. There is
 // one for each set bit of Size.
-func (f *Frontier) Subtrees() []Hash { return slices.Clone(f.edge) }
+func (f *Frontier) Subtrees() []Hash { return slices.Clone(f.subtreeRoots) }
 
 // Root returns the root hash of the tree. The root of the empty tree is the hash of no bytes.
 func (f *Frontier) Root() Hash {
-	if len(f.edge) == 0 {
+	if len(f.subtreeRoots) == 0 {
 		return sha256.Sum256(nil)
 	}
-	root := f.edge[len(f.edge)-1]
-	for i := len(f.edge) - 2; i >= 0; i-- {
-		root = tlog.NodeHash(f.edge[i], root)
+	root := f.subtreeRoots[len(f.subtreeRoots)-1]
+	for i := len(f.subtreeRoots) - 2; i >= 0; i-- {
+		root = tlog.NodeHash(f.subtreeRoots[i], root)
 	}
 	return root
 }
@@ -83,9 +83,9 @@ const (
 
 // MarshalBinary encodes f; it never fails.
 func (f *Frontier) MarshalBinary() ([]byte, error) {
-	b := make([]byte, 0, frontierHeaderSize+len(f.edge)*tlog.HashSize)
+	b := make([]byte, 0, frontierHeaderSize+len(f.subtreeRoots)*tlog.HashSize)
 	b = binary.BigEndian.AppendUint64(append(b, frontierVersion), f.size)
-	for _, h := range f.edge {
+	for _, h := range f.subtreeRoots {
 		b = append(b, h[:]...)
 	}
 	return b, nil
@@ -105,6 +105,6 @@ func (f *Frontier) UnmarshalBinary(b []byte) error {
 	for ; len(b) > 0; b = b[tlog.HashSize:] {
 		edge = append(edge, Hash(b[:tlog.HashSize]))
 	}
-	f.size, f.edge = size, edge
+	f.size, f.subtreeRoots = size, edge
 	return nil
 }

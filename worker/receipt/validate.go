@@ -22,8 +22,8 @@ const (
 	maxIntervalLen  = 200 // ID of a slice usage interval
 )
 
-// maxTime is the last millisecond of the year 9999, in Unix milliseconds.
-const maxTime = 253402300799999
+// maxUnixMillis is the last millisecond of the year 9999, in Unix milliseconds.
+const maxUnixMillis = 253402300799999
 
 // maxAttempt is the highest valid attempt number.
 const maxAttempt = 1000
@@ -62,9 +62,9 @@ func (r *Receipt) validateIdentity() error {
 		return invalidFieldError("outcome", r.Outcome)
 	case r.Status < 100 || r.Status > 599:
 		return invalidFieldError("status", r.Status)
-	case r.StartedAt < 0 || r.StartedAt > maxTime:
+	case r.StartedAt < 0 || r.StartedAt > maxUnixMillis:
 		return invalidFieldError("started_at", r.StartedAt)
-	case r.SettledAt < 0 || r.SettledAt > maxTime:
+	case r.SettledAt < 0 || r.SettledAt > maxUnixMillis:
 		return invalidFieldError("settled_at", r.SettledAt)
 	case !validDay(r.Day):
 		return invalidFieldError("day", r.Day)

@@ -96,7 +96,7 @@ func SectorsFor(n int) int { return (GroupHeaderSize + n + SectorPayloadSize - 1
 // the group's header and ciphertext.
 func AppendSectors(dst []byte, seed uint32, first, floor uint64, body []byte) []byte {
 	n := SectorsFor(len(body) - GroupHeaderSize)
-	s := sectorHeader{count: uint16(n), first: first, floor: floor}
+	s := sectorHeader{groupSectors: uint16(n), firstSeq: first, floorSeq: floor}
 	for rest := body; int(s.index) < n; s.index++ {
 		at := len(dst)
 		dst = slices.Grow(dst, SectorSize)[:at+SectorSize]
@@ -114,7 +114,7 @@ func ParseGroup(h *Header, prev [32]byte, seq uint64, data []byte) (Group, error
 	seed := h.Seed()
 	var payload []byte
 	var header sectorHeader
-	for i := 0; i == 0 || i < int(header.count); i++ {
+	for i := 0; i == 0 || i < int(header.groupSectors); i++ {
 		at := i * SectorSize
 		if at+SectorSize > len(data) {
 			return Group{}, fmt.Errorf("%w: ends after %d sectors", ErrNoGroup, i)
@@ -135,20 +135,20 @@ func parsePayload(header sectorHeader, payload []byte, before *[32]byte) (g Grou
 	length := int64(binary.BigEndian.Uint32(payload[4:]))
 	end := GroupHeaderSize + length
 	g = Group{
-		First:       header.first,
-		Last:        header.first + uint64(count) - 1,
-		Floor:       header.floor,
+		First:       header.firstSeq,
+		Last:        header.firstSeq + uint64(count) - 1,
+		Floor:       header.floorSeq,
 		Incarnation: binary.BigEndian.Uint64(payload[8:]),
 		Checkpoint:  binary.BigEndian.Uint64(payload[16:]),
 		Oldest:      binary.BigEndian.Uint64(payload[24:]),
 		Epoch:       bulkhead.Epoch(binary.BigEndian.Uint64(payload[32:])),
-		Bytes:       int64(header.count) * SectorSize,
+		Bytes:       int64(header.groupSectors) * SectorSize,
 	}
 	switch {
 	case count == 0 || g.Last < g.First:
 		err = fmt.Errorf("%w: %d records", ErrForged, count)
-	case length == 0 || end > min(MaxGroup, int64(len(payload))) || SectorsFor(int(length)) != int(header.count) || !AllZero(payload[end:]):
-		err = fmt.Errorf("%w: %d bytes in %d sectors", ErrForged, length, header.count)
+	case length == 0 || end > min(MaxGroup, int64(len(payload))) || SectorsFor(int(length)) != int(header.groupSectors) || !AllZero(payload[end:]):
+		err = fmt.Errorf("%w: %d bytes in %d sectors", ErrForged, length, header.groupSectors)
 	case g.Epoch == 0 || g.Checkpoint > g.Last || g.Oldest == 0 || g.Oldest > g.Last:
 		err = fmt.Errorf("%w: epoch %d, checkpoint %d, oldest record %d", ErrForged, g.Epoch, g.Checkpoint, g.Oldest)
 	case [8]byte(payload[40:]) != [8]byte(before[:8]):
@@ -163,16 +163,16 @@ func parsePayload(header sectorHeader, payload []byte, before *[32]byte) (g Grou
 
 // sectorHeader is the decoded header of one sector of a group.
 type sectorHeader struct {
-	index, count uint16
-	first, floor uint64
+	index, groupSectors uint16
+	firstSeq, floorSeq  uint64
 }
 
 // encode writes h and the sector's checksum into the sector b, whose payload must be in place.
 func (h sectorHeader) encode(b []byte, seed uint32) {
 	binary.BigEndian.PutUint16(b[4:], h.index)
-	binary.BigEndian.PutUint16(b[6:], h.count)
-	binary.BigEndian.PutUint64(b[8:], h.first)
-	binary.BigEndian.PutUint64(b[16:], h.floor)
+	binary.BigEndian.PutUint16(b[6:], h.groupSectors)
+	binary.BigEndian.PutUint64(b[8:], h.firstSeq)
+	binary.BigEndian.PutUint64(b[16:], h.floorSeq)
 	binary.BigEndian.PutUint32(b, crc32.Update(seed, castagnoli, b[4:SectorSize]))
 }
 
@@ -183,7 +183,7 @@ func parseSectorHeader(b []byte, seed uint32) (s sectorHeader, ok bool) {
 	}
 	s = sectorHeader{binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:]),
 		binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])}
-	return s, s.index < s.count && s.floor < s.first && int(s.count) <= maxSectors
+	return s, s.index < s.groupSectors && s.floorSeq < s.firstSeq && int(s.groupSectors) <= maxSectors
 }
 
 const maxSectors = (MaxGroup + SectorPayloadSize - 1) / SectorPayloadSize
@@ -194,7 +194,7 @@ func (h *sectorHeader) accept(i int, seq uint64, b []byte, seed uint32) bool {
 	header, ok := parseSectorHeader(b, seed)
 	if i == 0 {
 		*h = header
-		ok = ok && header.first == seq
+		ok = ok && header.firstSeq == seq
 	}
-	return ok && header == sectorHeader{uint16(i), h.count, h.first, h.floor}
+	return ok && header == sectorHeader{uint16(i), h.groupSectors, h.firstSeq, h.floorSeq}
 }

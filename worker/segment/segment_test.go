@@ -19,11 +19,11 @@ func fakeMAC(body []byte) []byte {
 
 // segmentBuilder builds a segment file in memory.
 type segmentBuilder struct {
-	h      Header
-	bytes  []byte // the header and groups written so far
-	chain  [32]byte
-	ends   []int64 // end offset of each group
-	groups []Group
+	header    Header
+	bytes     []byte // the header and groups written so far
+	chain     [32]byte
+	groupEnds []int64 // end offset of each group
+	groups    []Group
 }
 
 func newSegmentBuilder(size int64, first uint64) *segmentBuilder {
@@ -33,12 +33,12 @@ func newSegmentBuilder(size int64, first uint64) *segmentBuilder {
 		h.PrevEnd = 4096
 		h.Chain = [32]byte{9}
 	}
-	return &segmentBuilder{h: h, bytes: h.Append(nil, fakeMAC), chain: h.Chain}
+	return &segmentBuilder{header: h, bytes: h.Append(nil, fakeMAC), chain: h.Chain}
 }
 
 // add appends a group of n records with a ciphertext of the given length.
 func (s *segmentBuilder) add(epoch bulkhead.Epoch, n uint64, text int, floor uint64) {
-	first := s.h.First
+	first := s.header.First
 	if len(s.groups) > 0 {
 		first = s.groups[len(s.groups)-1].Last + 1
 	}
@@ -46,21 +46,21 @@ func (s *segmentBuilder) add(epoch bulkhead.Epoch, n uint64, text int, floor uin
 	body := g.AppendHeader(nil, text, &s.chain)
 	body = append(body, bytes.Repeat([]byte{byte(first)}, text)...)
 	s.chain = ChainHash(&s.chain, first, body)
-	s.bytes = AppendSectors(s.bytes, s.h.Seed(), first, floor, body)
+	s.bytes = AppendSectors(s.bytes, s.header.Seed(), first, floor, body)
 	g.Chain, g.Bytes = s.chain, int64(SectorsFor(text))*SectorSize
 	s.groups = append(s.groups, g)
-	s.ends = append(s.ends, int64(len(s.bytes)))
+	s.groupEnds = append(s.groupEnds, int64(len(s.bytes)))
 }
 
 // file returns the segment as it is stored on disk, padded with zeros.
 func (s *segmentBuilder) file() []byte {
-	return append(slices.Clone(s.bytes), make([]byte, s.h.Size-int64(len(s.bytes)))...)
+	return append(slices.Clone(s.bytes), make([]byte, s.header.Size-int64(len(s.bytes)))...)
 }
 
 func sampleSegment() *segmentBuilder {
 	s := newSegmentBuilder(32<<10, 5)
 	for i, text := range []int{17, SectorPayloadSize - GroupHeaderSize, SectorPayloadSize - GroupHeaderSize + 1, 3000, 20} {
-		floor := s.h.First - 1
+		floor := s.header.First - 1
 		if i > 0 {
 			floor = s.groups[i-1].Last
 		}
@@ -72,8 +72,8 @@ func sampleSegment() *segmentBuilder {
 func TestParseHeaderDetectsCorruptionAndInvalidFields(t *testing.T) {
 	s := sampleSegment()
 	h, err := ParseHeader(s.bytes)
-	if err != nil || h != s.h {
-		t.Fatalf("%+v, %v, want %+v", h, err, s.h)
+	if err != nil || h != s.header {
+		t.Fatalf("%+v, %v, want %+v", h, err, s.header)
 	}
 	body, mac := SplitHeader(s.bytes[:SectorSize])
 	if !bytes.Equal(mac, fakeMAC(body)) {
@@ -101,7 +101,7 @@ func TestParseHeaderDetectsCorruptionAndInvalidFields(t *testing.T) {
 		"later predecessor": func(h *Header) { h.PrevFirst = h.First },
 		"empty predecessor": func(h *Header) { h.PrevEnd = SectorSize },
 	} {
-		h := s.h
+		h := s.header
 		change(&h)
 		if _, err := ParseHeader(h.Append(nil, fakeMAC)); !errors.Is(err, ErrHeader) {
 			t.Errorf("%s: %v", name, err)
@@ -124,18 +124,18 @@ func TestSegmentNameRoundTrip(t *testing.T) {
 
 func TestReaderReturnsGroupsInOrder(t *testing.T) {
 	s := sampleSegment()
-	r := NewReader(bytes.NewReader(s.file()), s.h)
+	r := NewReader(bytes.NewReader(s.file()), s.header)
 	at := int64(SectorSize)
-	prev := s.h.Chain
+	prev := s.header.Chain
 	for i, want := range s.groups {
-		if !r.Next() || r.Group() != want || r.Offset() != s.ends[i] || r.Seq() != want.Last+1 || r.Chain() != want.Chain {
+		if !r.Next() || r.Group() != want || r.Offset() != s.groupEnds[i] || r.Seq() != want.Last+1 || r.Chain() != want.Chain {
 			t.Fatalf("group %d: %+v at %d, %v, want %+v", i, r.Group(), r.Offset(), r.Err(), want)
 		}
-		g, err := ParseGroup(&s.h, prev, want.First, s.bytes[at:])
+		g, err := ParseGroup(&s.header, prev, want.First, s.bytes[at:])
 		if err != nil || g != want {
 			t.Fatalf("group %d alone: %+v, %v", i, g, err)
 		}
-		at, prev = s.ends[i], want.Chain
+		at, prev = s.groupEnds[i], want.Chain
 	}
 	if r.Next() || r.Err() != nil {
 		t.Fatalf("another group %+v, %v", r.Group(), r.Err())
@@ -143,14 +143,14 @@ func TestReaderReturnsGroupsInOrder(t *testing.T) {
 	if end, err := r.CheckTornWrite(); err != nil || end != at {
 		t.Errorf("tail ends at %d, %v, want %d", end, err, at)
 	}
-	limited := NewReader(bytes.NewReader(s.file()), s.h)
-	limited.Limit(s.ends[1])
+	limited := NewReader(bytes.NewReader(s.file()), s.header)
+	limited.Limit(s.groupEnds[1])
 	for limited.Next() {
 	}
 	if limited.Seq() != s.groups[1].Last+1 || limited.Err() != nil {
 		t.Errorf("limited to record %d, %v", limited.Seq()-1, limited.Err())
 	}
-	short := NewReader(bytes.NewReader(s.bytes), s.h) // a file whose space is not allocated yet
+	short := NewReader(bytes.NewReader(s.bytes), s.header) // a file whose space is not allocated yet
 	for short.Next() {
 	}
 	if end, err := short.CheckTornWrite(); err != nil || end != at || short.Seq() != r.Seq() {
@@ -163,7 +163,7 @@ func TestParseGroupRejectsTornMisplacedAndForgedGroups(t *testing.T) {
 	s.add(3, 2, 900, 0)
 	data, want := s.bytes[SectorSize:], s.groups[0]
 	other := newSegmentBuilder(8<<10, 1)
-	other.h.Salt[0]++
+	other.header.Salt[0]++
 	for name, c := range map[string]struct {
 		h    *Header
 		prev [32]byte
@@ -171,14 +171,14 @@ func TestParseGroupRejectsTornMisplacedAndForgedGroups(t *testing.T) {
 		data []byte
 		err  error
 	}{
-		"nothing":         {&s.h, s.h.Chain, 1, nil, ErrNoGroup},
-		"zeros":           {&s.h, s.h.Chain, 1, make([]byte, 4096), ErrNoGroup},
-		"cut":             {&s.h, s.h.Chain, 1, data[:SectorSize], ErrNoGroup},
-		"torn":            {&s.h, s.h.Chain, 1, append(slices.Clone(data[:SectorSize]), make([]byte, SectorSize)...), ErrNoGroup},
-		"another record":  {&s.h, s.h.Chain, 2, data, ErrNoGroup},
-		"another segment": {&other.h, s.h.Chain, 1, data, ErrNoGroup},
-		"another history": {&s.h, [32]byte{1}, 1, data, ErrForged},
-		"second sector":   {&s.h, s.h.Chain, 1, data[SectorSize:], ErrNoGroup},
+		"nothing":         {&s.header, s.header.Chain, 1, nil, ErrNoGroup},
+		"zeros":           {&s.header, s.header.Chain, 1, make([]byte, 4096), ErrNoGroup},
+		"cut":             {&s.header, s.header.Chain, 1, data[:SectorSize], ErrNoGroup},
+		"torn":            {&s.header, s.header.Chain, 1, append(slices.Clone(data[:SectorSize]), make([]byte, SectorSize)...), ErrNoGroup},
+		"another record":  {&s.header, s.header.Chain, 2, data, ErrNoGroup},
+		"another segment": {&other.header, s.header.Chain, 1, data, ErrNoGroup},
+		"another history": {&s.header, [32]byte{1}, 1, data, ErrForged},
+		"second sector":   {&s.header, s.header.Chain, 1, data[SectorSize:], ErrNoGroup},
 	} {
 		if g, err := ParseGroup(c.h, c.prev, c.seq, c.data); !errors.Is(err, c.err) {
 			t.Errorf("%s: %+v, %v", name, g, err)
@@ -195,19 +195,19 @@ func TestParseGroupRejectsTornMisplacedAndForgedGroups(t *testing.T) {
 	} {
 		g, length := want, 900
 		change(&g, &length)
-		body := append(g.AppendHeader(nil, length, &s.h.Chain), bytes.Repeat([]byte{5}, 900)...)
-		raw := AppendSectors(nil, s.h.Seed(), want.First, 0, body)
-		if got, err := ParseGroup(&s.h, s.h.Chain, 1, raw); !errors.Is(err, ErrForged) {
+		body := append(g.AppendHeader(nil, length, &s.header.Chain), bytes.Repeat([]byte{5}, 900)...)
+		raw := AppendSectors(nil, s.header.Seed(), want.First, 0, body)
+		if got, err := ParseGroup(&s.header, s.header.Chain, 1, raw); !errors.Is(err, ErrForged) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
 }
 
-func TestDecreasingEpochIsForged(t *testing.T) {
+func TestGroupWithDecreasingEpochIsRejectedAsForged(t *testing.T) {
 	s := newSegmentBuilder(8<<10, 1)
 	s.add(3, 1, 10, 0)
 	s.add(2, 1, 10, 0)
-	r := NewReader(bytes.NewReader(s.file()), s.h)
+	r := NewReader(bytes.NewReader(s.file()), s.header)
 	if !r.Next() || r.Next() || !errors.Is(r.Err(), ErrForged) {
 		t.Errorf("read %+v, %v", r.Group(), r.Err())
 	}
@@ -215,21 +215,21 @@ func TestDecreasingEpochIsForged(t *testing.T) {
 
 func TestCheckTornWriteDistinguishesPowerFailureFromCorruption(t *testing.T) {
 	s := sampleSegment()
-	last := s.ends[len(s.ends)-2] // end of the second to last group
+	last := s.groupEnds[len(s.groupEnds)-2] // end of the second to last group
 	for name, c := range map[string]struct {
 		corrupt func(b []byte)
 		ok      bool
 	}{
 		"whole":                    {func([]byte) {}, true},
 		"last group missing":       {func(b []byte) { clear(b[last:]) }, true},
-		"claimed group missing":    {func(b []byte) { clear(b[s.ends[0]:s.ends[1]]) }, false},
-		"flipped bit":              {func(b []byte) { b[s.ends[len(s.ends)-1]+700] ^= 1 }, false},
+		"claimed group missing":    {func(b []byte) { clear(b[s.groupEnds[0]:s.groupEnds[1]]) }, false},
+		"flipped bit":              {func(b []byte) { b[s.groupEnds[len(s.groupEnds)-1]+700] ^= 1 }, false},
 		"flipped bit in a group":   {func(b []byte) { b[last+100] ^= 1 }, false},
-		"first sector of an older": {func(b []byte) { copy(b[s.h.Size-SectorSize:], b[SectorSize:2*SectorSize]) }, false},
+		"first sector of an older": {func(b []byte) { copy(b[s.header.Size-SectorSize:], b[SectorSize:2*SectorSize]) }, false},
 	} {
 		b := s.file()
 		c.corrupt(b)
-		r := NewReader(bytes.NewReader(b), s.h)
+		r := NewReader(bytes.NewReader(b), s.header)
 		for r.Next() {
 		}
 		if end, err := r.CheckTornWrite(); r.Err() != nil || (err == nil) != c.ok {
@@ -243,7 +243,7 @@ type brokenFile struct{ err error }
 func (f brokenFile) ReadAt([]byte, int64) (int, error) { return 0, f.err }
 
 func TestReaderReportsIOErrors(t *testing.T) {
-	r := NewReader(brokenFile{io.ErrUnexpectedEOF}, sampleSegment().h)
+	r := NewReader(brokenFile{io.ErrUnexpectedEOF}, sampleSegment().header)
 	if r.Next() || !errors.Is(r.Err(), io.ErrUnexpectedEOF) {
 		t.Errorf("%v", r.Err())
 	}
@@ -279,12 +279,12 @@ func FuzzParseGroup(f *testing.F) {
 			for i := range n {
 				b := make([]byte, SectorSize)
 				copy(b[sectorHeaderSize:], data[i*SectorPayloadSize:])
-				sectorHeader{uint16(i), uint16(n), seq, 0}.encode(b, s.h.Seed())
+				sectorHeader{uint16(i), uint16(n), seq, 0}.encode(b, s.header.Seed())
 				raw = append(raw, b...)
 			}
 			data = raw
 		}
-		g, err := ParseGroup(&s.h, s.h.Chain, seq, data)
+		g, err := ParseGroup(&s.header, s.header.Chain, seq, data)
 		if err != nil {
 			if !errors.Is(err, ErrNoGroup) && !errors.Is(err, ErrForged) {
 				t.Errorf("%v", err)
@@ -305,7 +305,7 @@ func FuzzReader(f *testing.F) {
 	f.Fuzz(func(t *testing.T, at uint32, b []byte) {
 		bad := s.file()
 		copy(bad[int(at)%len(bad):], b)
-		r := NewReader(bytes.NewReader(bad), s.h)
+		r := NewReader(bytes.NewReader(bad), s.header)
 		for i := 0; r.Next(); i++ {
 			if i >= len(s.groups) || r.Group() != s.groups[i] {
 				t.Fatalf("group %d: %+v", i, r.Group())
@@ -326,7 +326,7 @@ func BenchmarkReader(b *testing.B) {
 	file := s.file()
 	b.SetBytes(int64(len(s.bytes)))
 	for b.Loop() {
-		r := NewReader(bytes.NewReader(file), s.h)
+		r := NewReader(bytes.NewReader(file), s.header)
 		for r.Next() {
 		}
 		if r.Err() != nil || r.Offset() != int64(len(s.bytes)) {

@@ -118,7 +118,7 @@ type Epoch struct {
 type Accountant struct {
 	cfg             Config
 	journal         *journal.Journal
-	limits          *limits.Limiter
+	limiter         *limits.Limiter
 	queue           *queue.Queue
 	outbox          *outbox
 	indexer         *indexer
@@ -129,19 +129,19 @@ type Accountant struct {
 	idempotencyKeys *idempotency.Index
 	sliceProgress   sliceProgress
 	epochs          epochHistory // used by Begin, and afterwards only by maintenanceLoop
-	// partlyRecovered holds the state of truncated suffixes whose recovery was interrupted, by file name.
+	// unfinishedBySuffix holds the state of truncated suffixes whose recovery was interrupted, by file name.
 	// Only maintenanceLoop uses it.
-	partlyRecovered map[string]*unfinishedRequests
-	recent          recentRequests // used by CheckResend
-	networks        clientNetworks
-	epoch           bulkhead.Epoch // set by Begin
-	begun           bool           // Begin has succeeded
+	unfinishedBySuffix map[string]*unfinishedRequests
+	recentRequests     recentRequests // used by CheckResend
+	networks           clientNetworks
+	epoch              bulkhead.Epoch // set by Begin
+	epochBegun         bool           // Begin has succeeded
 
-	dedicated atomic.Bool // the tenant's tier is "dedicated", so every intent is replicated
-	zone      atomic.Pointer[time.Location]
-	retention atomic.Pointer[retentionTable]
-	expiry    atomic.Pointer[expiredRange] // nil unless expired segments await deletion
-	logged    atomic.Int64                 // size of the prompts and responses that this process has logged
+	isDedicatedTier    atomic.Bool // the tenant's tier is "dedicated", so every intent is replicated
+	zone               atomic.Pointer[time.Location]
+	retention          atomic.Pointer[retentionTable]
+	expiredSegments    atomic.Pointer[expiredRange] // nil unless expired segments await deletion
+	loggedContentBytes atomic.Int64                 // size of the prompts and responses that this process has logged
 
 	scoreMu sync.Mutex // held while RecordScore counts a request's scores and adds one
 
@@ -195,22 +195,22 @@ func Open(cfg Config) (*Accountant, error) {
 	a := &Accountant{
 		cfg:     cfg,
 		journal: j,
-		limits:  limiter,
+		limiter: limiter,
 		queue:   queue.New(queue.Config{Len: cfg.QueueLen}),
 		outbox:  newOutbox(cfg.Tenant),
 		indexer: newIndexer(requestlog.Config{
 			Dir: cfg.RequestLogDir, Tenant: cfg.Tenant, DataKey: slices.Clone(cfg.DataKey),
 			Source: j.ReplicatedView(), MinFree: cfg.MinFree, Log: cfg.Log,
 		}),
-		checkpointer:    checkpoints,
-		shipper:         shipper,
-		archive:         archiveState{aead: bundleCipher, due: make(chan struct{}, 1)},
-		intents:         openIntents{seq: map[uint64]uint64{}},
-		idempotencyKeys: idempotency.NewIndex(),
-		sliceProgress:   sliceProgress{last: map[string]chargedInterval{}},
-		partlyRecovered: map[string]*unfinishedRequests{},
-		poisoned:        make(chan struct{}),
-		closing:         make(chan struct{}),
+		checkpointer:       checkpoints,
+		shipper:            shipper,
+		archive:            archiveState{aead: bundleCipher, due: make(chan struct{}, 1)},
+		intents:            openIntents{seqByReservationID: map[uint64]uint64{}},
+		idempotencyKeys:    idempotency.NewIndex(),
+		sliceProgress:      sliceProgress{lastBySequence: map[string]chargedInterval{}},
+		unfinishedBySuffix: map[string]*unfinishedRequests{},
+		poisoned:           make(chan struct{}),
+		closing:            make(chan struct{}),
 	}
 	a.cfg.DataKey = nil
 	a.applyConfig(cfg.TenantConfig)
@@ -225,7 +225,7 @@ func (a *Accountant) LastSeq() uint64 {
 
 // SetTenantConfig applies the limits and settings in cfg, and retries the waiting requests.
 func (a *Accountant) SetTenantConfig(cfg *control.TenantConfig) {
-	if err := a.limits.SetTenantConfig(cfg); err != nil {
+	if err := a.limiter.SetTenantConfig(cfg); err != nil {
 		a.cfg.Log.Error("apply the tenant's limits", zap.Uint64("rev", cfg.Rev), zap.Error(err))
 	}
 	a.applyConfig(cfg)
@@ -234,7 +234,7 @@ func (a *Accountant) SetTenantConfig(cfg *control.TenantConfig) {
 
 // applyConfig caches the tenant's tier, retention and time zone.
 func (a *Accountant) applyConfig(cfg *control.TenantConfig) {
-	a.dedicated.Store(cfg.Tenant.Tier == "dedicated")
+	a.isDedicatedTier.Store(cfg.Tenant.Tier == "dedicated")
 	if old, next := a.retention.Load(), newRetentionTable(cfg); old == nil || !maps.Equal(*old, *next) {
 		a.retention.Store(next)
 	}
@@ -245,12 +245,12 @@ func (a *Accountant) applyConfig(cfg *control.TenantConfig) {
 
 // LimitSummary returns the tightest limits that apply to a request with the given scope.
 func (a *Accountant) LimitSummary(scope limits.Scope) limits.Summary {
-	return a.limits.Summary(scope, time.Now())
+	return a.limiter.Summary(scope, time.Now())
 }
 
 // ListLimits returns the limits that match scope, with their usage; see limits.Limiter.List.
 func (a *Accountant) ListLimits(scope limits.Scope) []control.LimitStatus {
-	return a.limits.List(scope, time.Now())
+	return a.limiter.List(scope, time.Now())
 }
 
 // Query calls fn for every record in the request log that matches f, newest first; see
@@ -261,7 +261,7 @@ func (a *Accountant) Query(ctx context.Context, f requestlog.Filter, fn func(lin
 
 // queryAt is like Query, but evaluates retention periods at the time now.
 func (a *Accountant) queryAt(ctx context.Context, now time.Time, f requestlog.Filter, fn func(line []byte) error) error {
-	f.Refine = (&queryRefiner{accountant: a, now: now, grep: f.Grep, content: f.Content}).refine
+	f.Refine = (&queryRefiner{accountant: a, now: now, grep: f.Grep, includeContent: f.Content}).refine
 	if err := a.journal.Sync(ctx); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
 	}
@@ -284,14 +284,14 @@ func (a *Accountant) RecordRefusal(rec receipt.Receipt, details receipt.Details,
 		a.idempotencyKeys.Release(rec.Request) // nothing was sent
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()
 	return a.checkPoisoned(p.Wait(ctx))
 }
 
-// recordTimeout limits every wait for a record to become durable, so that requests fail instead of
+// durabilityTimeout limits every wait for a record to become durable, so that requests fail instead of
 // hanging if the disk hangs.
-const recordTimeout = 5 * time.Second
+const durabilityTimeout = 5 * time.Second
 
 // appendReceipt appends rec to the journal and queues it for the ledger and the request log. It sets
 // rec.Seq, Epoch and SettledAt, and Salt if that is missing. details is an encoded receipt.Details, which
@@ -346,14 +346,14 @@ func (a *Accountant) Poisoned() <-chan struct{} { return a.poisoned }
 // NextBatch returns the next batch of receipts for the ledger, signed with key, or nil if no receipts
 // are ready. Unless pipelined is set, it also returns nil until Ack has confirmed the previous batch.
 func (a *Accountant) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, error) {
-	newest, ok := a.outbox.newestQueued()
+	newest, ok := a.outbox.newestQueuedSeq()
 	if !ok {
 		return nil, nil
 	}
 
 	replicated, _ := a.journal.ReplicatedView().Head()
 	if replicated < newest {
-		ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 		defer cancel()
 		if err := a.checkPoisoned(a.journal.Sync(ctx)); err != nil {
 			return nil, fmt.Errorf("sync journal: %w", err)
@@ -384,7 +384,7 @@ func (a *Accountant) syncReplicas(ctx context.Context) {
 
 // BatchDue returns a channel that receives a value when a batch should be sent without waiting for the
 // next interval.
-func (a *Accountant) BatchDue() <-chan struct{} { return a.outbox.due }
+func (a *Accountant) BatchDue() <-chan struct{} { return a.outbox.batchDue }
 
 // FlushReceipts makes BatchDue fire until all current receipts have been sent, and returns the journal
 // record of the last one. It does not block.
@@ -403,10 +403,10 @@ func (a *Accountant) Ack(seq uint64) error {
 // dropOldSegments deletes journal segments that are no longer needed. If the replicas are too slow to
 // acknowledge that, it only logs a warning, and the next call tries again.
 func (a *Accountant) dropOldSegments() error {
-	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()
-	a.journal.Expire(a.lastExpired())
-	err := a.checkPoisoned(a.journal.Retain(ctx, a.lastDisposable()))
+	a.journal.Expire(a.lastExpiredSeq())
+	err := a.checkPoisoned(a.journal.Retain(ctx, a.lastDisposableSeq()))
 	a.signalArchiveDue()
 	if a.shipper != nil && errors.Is(err, context.DeadlineExceeded) {
 		a.cfg.Log.Warn("keeping old journal segments because the replicas are behind", zap.Error(err))
@@ -424,10 +424,10 @@ func (a *Accountant) Close() error {
 	a.closeOnce.Do(func() {
 		close(a.closing)
 		a.background.Wait()
-		a.recent.close()
+		a.recentRequests.close()
 		var checkpointErr error
-		if a.begun { // otherwise the counters may reflect an incomplete replay
-			checkpointErr = a.checkpoint(journal.Synced)
+		if a.epochBegun { // otherwise the counters may reflect an incomplete replay
+			checkpointErr = a.writeCheckpoint(journal.Synced)
 		}
 		a.closeErr = errors.Join(checkpointErr, a.indexer.close(), a.journal.Close())
 		if a.shipper != nil {

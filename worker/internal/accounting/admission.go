@@ -87,7 +87,7 @@ func (a *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func()
 	var wait limits.Wait // the most recent reason for waiting
 	err := a.queue.Enter(ctx, ticket, func() queue.Decision {
 		p := plan()
-		verdict := a.limits.Reserve(p.Limits)
+		verdict := a.limiter.Reserve(p.Limits)
 		switch {
 		case verdict.Refusal != nil:
 			return queue.Decision{Outcome: queue.Refuse, Err: verdict.Refusal}
@@ -139,7 +139,7 @@ func (adm *Admission) start(attempt Attempt, reservation *limits.Reservation) er
 	}
 	if err != nil {
 		adm.accountant.intents.remove(reservation.ID)
-		adm.accountant.limits.Cancel(reservation)
+		adm.accountant.limiter.Cancel(reservation)
 		return err
 	}
 	return nil
@@ -148,14 +148,14 @@ func (adm *Admission) start(attempt Attempt, reservation *limits.Reservation) er
 // writeIntent appends a KindIntent or KindExtend record for the current attempt. The record holds the
 // reservation and the receipt to use if the attempt's outcome remains unknown.
 func (adm *Admission) writeIntent(kind journal.Kind) error {
-	tokens, cost := adm.accountant.limits.Reserved(adm.reservation)
+	tokens, cost := adm.accountant.limiter.Reserved(adm.reservation)
 	fallback := adm.unknownOutcomeReceipt(cost)
 
 	level := journal.Synced
 	switch {
 	case kind == journal.KindExtend:
 		level = journal.Written // do not stall the stream: the provider has already generated the tokens
-	case adm.reservation.Counted || adm.current.Idempotency != nil || adm.accountant.dedicated.Load():
+	case adm.reservation.Counted || adm.current.Idempotency != nil || adm.accountant.isDedicatedTier.Load():
 		// Limits are exact only if a replaced worker cannot start attempts. Waiting for the replicas
 		// ensures that, because they reject its records. It also lets idempotency keys survive a failover.
 		level = journal.Replicated
@@ -194,7 +194,7 @@ func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt
 // waitForIntent waits until the newest intent is durable. If that fails or ctx has ended, it settles the
 // admission and returns a settledError.
 func (adm *Admission) waitForIntent(ctx context.Context) error {
-	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
 	err := adm.accountant.waitDurable(waitCtx, adm.pending)
 	if err == nil && ctx.Err() == nil {
@@ -266,7 +266,7 @@ func (adm *Admission) EnsureOutput(ctx context.Context, output int64) bool {
 		if adm.TryExtend(output) {
 			return queue.Decision{Outcome: queue.Admit}
 		}
-		if in, blocked := adm.accountant.limits.BlockedByOthers(adm.reservation, more); blocked {
+		if in, blocked := adm.accountant.limiter.BlockedByOthers(adm.reservation, more); blocked {
 			return queue.Decision{Outcome: queue.Wait, Resource: queueResource(in), BlocksAll: true, After: time.Second}
 		}
 		return queue.Decision{Outcome: queue.Refuse, Err: ErrLimitExceeded}
@@ -286,11 +286,11 @@ func (adm *Admission) TryExtend(output int64) bool {
 
 	adm.accountant.settleMu.RLock()
 	defer adm.accountant.settleMu.RUnlock()
-	more := max(need, extensionStep)
+	more := max(need, extensionStepTokens)
 	now := time.Now()
-	if !adm.accountant.limits.Extend(adm.reservation, more, now) {
+	if !adm.accountant.limiter.Extend(adm.reservation, more, now) {
 		more = need
-		if !adm.accountant.limits.Extend(adm.reservation, more, now) {
+		if !adm.accountant.limiter.Extend(adm.reservation, more, now) {
 			return false
 		}
 	}
@@ -304,9 +304,9 @@ func (adm *Admission) TryExtend(output int64) bool {
 }
 
 const (
-	// extensionStep is the preferred number of tokens by which a reservation is extended. Each extension
+	// extensionStepTokens is the preferred number of tokens by which a reservation is extended. Each extension
 	// writes a journal record.
-	extensionStep = 512
+	extensionStepTokens = 512
 	// extendTimeout is how long a stream may pause for an extension before it is ended.
 	extendTimeout = 5 * time.Second
 )
@@ -328,16 +328,16 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 
 	failed := adm.buildReceipt(res)
 	failed.Final = false
-	if isUncertain(failed) {
+	if isChargeUncertain(failed) {
 		p.Limits.Retry = true
-		next := adm.accountant.limits.Reserve(p.Limits).Reservation
+		next := adm.accountant.limiter.Reserve(p.Limits).Reservation
 		if next == nil {
 			return ErrLimitExceeded
 		}
 		// Keep the old reservation open until the end, because it holds the request's concurrency slot.
 		id := adm.reservation.ID
 		adm.deferredSettlements = append(adm.deferredSettlements, func() {
-			adm.accountant.limits.SettleUncertainID(id, failed.Usage.Total(), failed.Cost)
+			adm.accountant.limiter.SettleUncertainID(id, failed.Usage.Total(), failed.Cost)
 			adm.accountant.intents.remove(id)
 		})
 		adm.reservation = next
@@ -356,7 +356,7 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 		return ErrJournalUnavailable.WithCause(err)
 	}
 
-	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
 	if err := adm.accountant.waitDurable(wait, adm.pending); err != nil {
 		return ClientError(err)
@@ -367,7 +367,7 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 // QueueResources returns the queue.Ticket.Resources of a request with the given scope: one for each
 // bucket of limits that can block it.
 func (a *Accountant) QueueResources(scope limits.Scope) []queue.Resource {
-	scopes := a.limits.Buckets(scope)
+	scopes := a.limiter.Buckets(scope)
 	out := make([]queue.Resource, len(scopes))
 	for i, s := range scopes {
 		out[i] = queueResource(s)

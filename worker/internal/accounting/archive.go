@@ -18,9 +18,9 @@ import (
 // archiveState tracks how far the journal's receipts have been copied to the cluster's archive. The
 // journal deletes only receipts that are archived.
 type archiveState struct {
-	aead cipher.AEAD
-	due  chan struct{} // receives a value when receipts should be archived
-	seq  atomic.Uint64 // all receipts up to this journal record are archived
+	aead        cipher.AEAD
+	due         chan struct{} // receives a value when receipts should be archived
+	archivedSeq atomic.Uint64 // all receipts up to this journal record are archived
 }
 
 // Bundle is a run of consecutive receipts for the archive, compressed and encrypted with the tenant's key.
@@ -35,21 +35,21 @@ type Bundle struct {
 // cluster state was restored from an older backup.
 var ErrDropped = errors.New("the journal no longer has these receipts")
 
-// lastDisposable returns the last journal record that neither recovery, the ledger nor the archive needs.
-func (a *Accountant) lastDisposable() uint64 {
-	return min(a.checkpointer.lastUnneeded(), a.archive.seq.Load())
+// lastDisposableSeq returns the last journal record that neither recovery, the ledger nor the archive needs.
+func (a *Accountant) lastDisposableSeq() uint64 {
+	return min(a.checkpointer.lastUnneededSeq(), a.archive.archivedSeq.Load())
 }
 
 // needsArchiving reports whether the records after the archived record take more than maxBytes, or
 // include expired ones.
 func (a *Accountant) needsArchiving(archived uint64, maxBytes int64) bool {
-	return a.journal.BytesAfter(archived) > maxBytes || archived < a.lastExpired()
+	return a.journal.BytesAfter(archived) > maxBytes || archived < a.lastExpiredSeq()
 }
 
 // signalArchiveDue notifies ArchiveDue if unarchived records take more than half of the journal's quota
 // or have expired.
 func (a *Accountant) signalArchiveDue() {
-	if !a.needsArchiving(a.archive.seq.Load(), a.journal.Quota()/2) {
+	if !a.needsArchiving(a.archive.archivedSeq.Load(), a.journal.Quota()/2) {
 		return
 	}
 	select {
@@ -67,7 +67,7 @@ func (a *Accountant) ArchiveDue() <-chan struct{} { return a.archive.due }
 //
 // archived is the record up to which the archive safely holds all receipts. The journal may delete them.
 func (a *Accountant) NextBundle(archived, after, count uint64) (*Bundle, error) {
-	a.archive.seq.Store(archived)
+	a.archive.archivedSeq.Store(archived)
 	if err := a.dropOldSegments(); err != nil {
 		return nil, err
 	}

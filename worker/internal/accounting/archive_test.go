@@ -15,7 +15,7 @@ func TestSegmentsAreKeptUntilArchived(t *testing.T) {
 	cfg := configIn(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 1<<20
 	f := openWith(t, cfg, accountingtest.NewLedger(t))
-	f.archive.seq.Store(0)
+	f.archive.archivedSeq.Store(0)
 	var all, archived [][]byte
 	collect := func(to *[][]byte) func([]byte) error {
 		return func(line []byte) error {

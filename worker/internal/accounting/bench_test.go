@@ -26,7 +26,7 @@ func BenchmarkRequest(b *testing.B) {
 			for range workers {
 				all.Go(func() {
 					for left.Add(-1) >= 0 {
-						f.settle(f.admit(newID()), served(7, 8))
+						f.settle(f.admit(newID()), servedResult(7, 8))
 					}
 				})
 			}

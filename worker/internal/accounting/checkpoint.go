@@ -8,33 +8,33 @@ import (
 	"go.uber.org/zap"
 )
 
-// checkpointEvery is the number of journal records between two checkpoints. It limits how many records
+// recordsPerCheckpoint is the number of journal records between two checkpoints. It limits how many records
 // recovery must replay. A request writes about four.
-const checkpointEvery = 100_000
+const recordsPerCheckpoint = 100_000
 
-// checkpointDue reports whether a checkpoint should be written now. One is due every checkpointEvery
+// checkpointDue reports whether a checkpoint should be written now. One is due every recordsPerCheckpoint
 // records. One is also due if recovery needs more than Config.ReplayBytes and a checkpoint would free a
 // segment. The journal keeps everything that recovery needs, so a small quota would otherwise fill up
 // permanently.
 func (a *Accountant) checkpointDue() bool {
-	at, oldest := a.checkpointer.current()
-	if a.LastSeq() >= at+checkpointEvery {
+	at, oldest := a.checkpointer.currentSeqs()
+	if a.LastSeq() >= at+recordsPerCheckpoint {
 		return true
 	}
-	firstNeeded, _ := a.journal.SegmentOf(a.intents.oldest(a.LastSeq()))
+	firstNeeded, _ := a.journal.SegmentOf(a.intents.oldestSeq(a.LastSeq()))
 	freesSegment := firstNeeded > max(oldest, 1)
 	return freesSegment && a.cfg.ReplayBytes > 0 && a.journal.BytesAfter(oldest) > a.cfg.ReplayBytes
 }
 
-// checkpoint saves the limit counters in a file and appends the file's marker to the journal, with the
+// writeCheckpoint saves the limit counters in a file and appends the file's marker to the journal, with the
 // given durability. The previous checkpoint is deleted only once the marker is replicated.
 //
 // The order of the steps makes recovery exact. The journal position is read first. The oldest open intent
 // and the snapshot are then read while nothing can be settled. The snapshot may include records after the
 // position, which a replay skips by reservation ID. Every settlement in the snapshot has its record before
 // the marker, so a crash cannot lose the record but keep the snapshot.
-func (a *Accountant) checkpoint(level journal.Durability) error {
-	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
+func (a *Accountant) writeCheckpoint(level journal.Durability) error {
+	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()
 	if err := a.checkPoisoned(a.journal.Sync(ctx)); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
@@ -42,8 +42,8 @@ func (a *Accountant) checkpoint(level journal.Durability) error {
 
 	at := a.LastSeq()
 	a.settleMu.Lock()
-	oldest := a.intents.oldest(at + 1)
-	snapshot := a.limits.Snapshot()
+	oldest := a.intents.oldestSeq(at + 1)
+	snapshot := a.limiter.Snapshot()
 	a.settleMu.Unlock()
 
 	marker, file, err := a.checkpointer.writeFile(at, oldest, snapshot)
@@ -92,7 +92,7 @@ func (a *Accountant) ensureCheckpointReplicated() {
 	if a.shipper == nil || a.journal.LastCheckpoint() == 0 || a.checkpointer.isInJournal(a.journal) {
 		return
 	}
-	if err := a.checkpoint(journal.Replicated); err != nil {
+	if err := a.writeCheckpoint(journal.Replicated); err != nil {
 		a.cfg.Log.Warn("replicate the checkpoint", zap.Error(err))
 	}
 }

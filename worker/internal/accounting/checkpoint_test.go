@@ -40,7 +40,7 @@ func (a *Accountant) runRequest(ctx context.Context, n int) {
 			return
 		}
 	}
-	r := served(3, 4)
+	r := servedResult(3, 4)
 	if n%5 == 4 {
 		r = Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Unknown: true}
 	}
@@ -67,13 +67,13 @@ func (a *Accountant) generateLoad(stop <-chan struct{}) {
 
 // snapshotFile holds the content of a checkpoint file and the journal record that is its marker.
 type snapshotFile struct {
-	marker uint64
-	raw    []byte
+	markerSeq uint64
+	raw       []byte
 }
 
 // The test takes checkpoints while requests are running. For each checkpoint, recovery from it must
 // produce the same counters as replaying the journal from the first record up to its marker.
-func TestCheckpointUnderLoadIsExact(t *testing.T) {
+func TestCheckpointUnderLoadMatchesJournalReplay(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	stop := make(chan struct{})
 	var running sync.WaitGroup
@@ -98,9 +98,9 @@ func TestCheckpointUnderLoadIsExact(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range taken {
-		scratch, from := f.replayTo(c.marker, nil), f.replayTo(c.marker, c.raw)
+		scratch, from := f.countersAfterReplay(c.markerSeq, nil), f.countersAfterReplay(c.markerSeq, c.raw)
 		if scratch != from {
-			t.Fatalf("checkpoint with marker %d\nfrom scratch:\n%sfrom the checkpoint:\n%s", c.marker, scratch, from)
+			t.Fatalf("checkpoint with marker %d\nfrom scratch:\n%sfrom the checkpoint:\n%s", c.markerSeq, scratch, from)
 		}
 	}
 	if n := len(summarizeJournal(t, f.journal)); n < fullOrShort(50, 8) {
@@ -108,18 +108,18 @@ func TestCheckpointUnderLoadIsExact(t *testing.T) {
 	}
 }
 
-// replayTo returns the counters that result from replaying the journal up to record end. If file is not
+// countersAfterReplay returns the counters that result from replaying the journal up to record end. If file is not
 // nil, the replay starts from that checkpoint, whose marker must be record end.
-func (f *fixture) replayTo(end uint64, file []byte) string {
+func (f *fixture) countersAfterReplay(end uint64, file []byte) string {
 	f.t.Helper()
 	limiter, err := limits.New("acme", accountingtest.TenantConfig(generousLimits()))
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	a := &Accountant{limits: limiter, idempotencyKeys: idempotency.NewIndex()}
+	a := &Accountant{limiter: limiter, idempotencyKeys: idempotency.NewIndex()}
 	counted, from := uint64(0), uint64(1)
 	if file != nil {
-		counted, from = f.restoreInto(limiter, end, file)
+		counted, from = f.restoreCheckpointInto(limiter, end, file)
 	}
 	found := newUnfinishedRequests()
 	stop := errors.New("end")
@@ -134,12 +134,12 @@ func (f *fixture) replayTo(end uint64, file []byte) string {
 	}
 	openIDs := map[uint64]bool{}
 	for _, open := range found.intents {
-		openIDs[open.reservation] = true
-		limiter.SettleUncertainID(open.reservation, 0, 0)
+		openIDs[open.reservationID] = true
+		limiter.SettleUncertainID(open.reservationID, 0, 0)
 	}
 	for _, open := range found.betweenAttempts {
-		openIDs[open.reservation] = true
-		limiter.SettleID(open.reservation, 0, 0)
+		openIDs[open.reservationID] = true
+		limiter.SettleID(open.reservationID, 0, 0)
 	}
 	for _, id := range limiter.OpenIDs() {
 		limiter.CancelID(id)
@@ -147,9 +147,9 @@ func (f *fixture) replayTo(end uint64, file []byte) string {
 	return formatCounters(limiter.Snapshot())
 }
 
-// restoreInto restores the checkpoint file with the given marker record into limiter. It returns the
+// restoreCheckpointInto restores the checkpoint file with the given marker record into limiter. It returns the
 // checkpoint's record and the oldest record that recovery needs.
-func (f *fixture) restoreInto(limiter *limits.Limiter, marker uint64, file []byte) (at, oldest uint64) {
+func (f *fixture) restoreCheckpointInto(limiter *limits.Limiter, marker uint64, file []byte) (at, oldest uint64) {
 	f.t.Helper()
 	var data []byte
 	stop := errors.New("found")
@@ -177,7 +177,7 @@ func TestCheckpointWaitsForSettlement(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	f.settleMu.RLock()
 	done := make(chan error, 1)
-	go func() { done <- f.checkpoint(journal.Replicated) }()
+	go func() { done <- f.writeCheckpoint(journal.Replicated) }()
 	for f.settleMu.TryRLock() { // until the checkpoint waits for the lock
 		f.settleMu.RUnlock()
 		select {
@@ -228,7 +228,7 @@ func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			f := openFixture(t, dir, ledger)
 			for range 3 {
-				f.settle(f.admit(newID()), served(1, 2))
+				f.settle(f.admit(newID()), servedResult(1, 2))
 			}
 			if err := f.Close(); err != nil {
 				t.Fatal(err)
@@ -256,7 +256,7 @@ func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 
 			intact := configIn(whole)
 			cfg.Dir, cfg.RequestLogDir = intact.Dir, intact.RequestLogDir
-			if again := openWith(t, cfg, ledger); formatCounters(again.limits.Snapshot()) != formatCounters(f.limits.Snapshot()) {
+			if again := openWith(t, cfg, ledger); formatCounters(again.limiter.Snapshot()) != formatCounters(f.limiter.Snapshot()) {
 				t.Error("the intact checkpoint restores different counters")
 			}
 		})
@@ -296,7 +296,7 @@ func checkpointFile(t *testing.T, f *fixture) string {
 }
 
 // These environment variables make the test binary act as the child process of
-// TestRecoveryAfterKillUnderLoad.
+// TestAccountantRecoversAfterKillUnderLoad.
 const (
 	childDirEnv   = "ACCOUNTING_TEST_DIR"
 	childEpochEnv = "ACCOUNTING_TEST_EPOCH"
@@ -304,7 +304,7 @@ const (
 
 // The test repeatedly kills a child process that takes checkpoints under load, and recovers from the same
 // files each time.
-func TestRecoveryAfterKillUnderLoad(t *testing.T) {
+func TestAccountantRecoversAfterKillUnderLoad(t *testing.T) {
 	if dir := os.Getenv(childDirEnv); dir != "" {
 		runChildProcess(t, dir)
 		return
@@ -363,7 +363,7 @@ func runChildProcess(t *testing.T, dir string) {
 	os.Stdout.WriteString("ready\n")
 	go a.generateLoad(nil)
 	for {
-		if err := a.checkpoint(journal.Replicated); err != nil && !strings.Contains(err.Error(), "closed") {
+		if err := a.writeCheckpoint(journal.Replicated); err != nil && !strings.Contains(err.Error(), "closed") {
 			t.Fatal(err)
 		}
 	}

@@ -26,10 +26,10 @@ type checkpointer struct {
 	dir  string
 	aead cipher.AEAD
 
-	mu         sync.Mutex
-	checkpoint uint64 // last record that the newest checkpoint includes
-	oldest     uint64 // first record that recovery must replay with that checkpoint
-	applied    uint64 // last record that the ledger has committed
+	mu            sync.Mutex
+	checkpointSeq uint64 // last record that the newest checkpoint includes
+	replayFromSeq uint64 // first record that recovery must replay with that checkpoint
+	committedSeq  uint64 // last record that the ledger has committed
 }
 
 // A checkpoint's marker has this layout:
@@ -67,7 +67,9 @@ func newCheckpointer(dir string, dataKey []byte) (*checkpointer, error) {
 	return &checkpointer{dir: dir, aead: aead}, nil
 }
 
-func (c *checkpointer) file(at uint64) string { return filepath.Join(c.dir, fmt.Sprintf("%020d", at)) }
+func (c *checkpointer) filePath(at uint64) string {
+	return filepath.Join(c.dir, fmt.Sprintf("%020d", at))
+}
 
 // writeFile encrypts snapshot and writes it to a durable file. at is the last record that the snapshot
 // includes, and oldest the first record that recovery must replay. It returns the marker for the journal
@@ -76,7 +78,7 @@ func (c *checkpointer) writeFile(at, oldest uint64, snapshot []byte) (marker, se
 	marker = binary.BigEndian.AppendUint64(make([]byte, 0, markerSize), at)
 	marker = binary.BigEndian.AppendUint64(marker, oldest)
 	sealed = c.aead.Seal(nil, nil, snapshot, marker)
-	if err := durable.Replace(c.file(at), sealed); err != nil {
+	if err := durable.Replace(c.filePath(at), sealed); err != nil {
 		return nil, nil, fmt.Errorf("write checkpoint: %w", err)
 	}
 	sum := sha256.Sum256(sealed)
@@ -94,7 +96,7 @@ func (c *checkpointer) commit(at, oldest uint64) {
 func (c *checkpointer) setCurrent(at, oldest uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.checkpoint, c.oldest = at, oldest
+	c.checkpointSeq, c.replayFromSeq = at, oldest
 }
 
 func (c *checkpointer) removeAllExcept(at uint64) {
@@ -103,7 +105,7 @@ func (c *checkpointer) removeAllExcept(at uint64) {
 		return // the next checkpoint tries again
 	}
 	for _, e := range entries {
-		if name := filepath.Join(c.dir, e.Name()); name != c.file(at) {
+		if name := filepath.Join(c.dir, e.Name()); name != c.filePath(at) {
 			os.Remove(name)
 		}
 	}
@@ -130,7 +132,7 @@ func (c *checkpointer) loadNewest(j *journal.Journal) (at, oldest uint64, snapsh
 	}
 	at, oldest = binary.BigEndian.Uint64(marker), binary.BigEndian.Uint64(marker[8:])
 
-	file, err := os.ReadFile(c.file(at))
+	file, err := os.ReadFile(c.filePath(at))
 	if err == nil {
 		snapshot, err = c.decrypt(file, marker)
 	}
@@ -145,14 +147,14 @@ func (c *checkpointer) loadNewest(j *journal.Journal) (at, oldest uint64, snapsh
 	return at, oldest, snapshot, nil
 }
 
-// partSize is the size of the parts into which large data is split for the journal.
-const partSize = 64 << 10
+// journalPartBytes is the size of the parts into which large data is split for the journal.
+const journalPartBytes = 64 << 10
 
 // copyToJournal appends the file of the checkpoint at to the journal. Each KindCheckpointPart record holds
 // at (8 bytes, big-endian) and the next part of the file. Recovery replays from record at+1 or earlier, so
 // retention keeps the parts as long as the marker.
 func (c *checkpointer) copyToJournal(j *journal.Journal, at uint64, file []byte) error {
-	for part := range slices.Chunk(file, partSize) {
+	for part := range slices.Chunk(file, journalPartBytes) {
 		_, err := j.Append(journal.KindCheckpointPart, journal.Written, func(dst []byte, _ uint64) []byte {
 			return append(binary.BigEndian.AppendUint64(dst, at), part...)
 		})
@@ -184,7 +186,7 @@ func (c *checkpointer) readFromJournal(j *journal.Journal, at, markerSeq uint64)
 // isInJournal reports whether the journal has a copy of the newest checkpoint file.
 func (c *checkpointer) isInJournal(j *journal.Journal) bool {
 	c.mu.Lock()
-	at := c.checkpoint
+	at := c.checkpointSeq
 	c.mu.Unlock()
 	file, err := c.readFromJournal(j, at, j.LastCheckpoint())
 	return err == nil && len(file) > 0
@@ -206,51 +208,51 @@ func (c *checkpointer) decrypt(sealed, marker []byte) ([]byte, error) {
 func (c *checkpointer) setCommitted(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.applied = max(c.applied, seq)
+	c.committedSeq = max(c.committedSeq, seq)
 }
 
-// current returns the last record that the newest checkpoint includes, and the first that recovery replays.
-func (c *checkpointer) current() (at, oldest uint64) {
+// currentSeqs returns the last record that the newest checkpoint includes, and the first that recovery replays.
+func (c *checkpointer) currentSeqs() (at, oldest uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.checkpoint, c.oldest
+	return c.checkpointSeq, c.replayFromSeq
 }
 
-// lastUnneeded returns the last record that neither recovery nor the ledger needs.
-func (c *checkpointer) lastUnneeded() uint64 {
+// lastUnneededSeq returns the last record that neither recovery nor the ledger needs.
+func (c *checkpointer) lastUnneededSeq() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.oldest == 0 {
+	if c.replayFromSeq == 0 {
 		return 0
 	}
-	return min(c.oldest-1, c.applied)
+	return min(c.replayFromSeq-1, c.committedSeq)
 }
 
 // openIntents tracks the journal record of every open intent, so that a checkpoint knows where recovery
 // must start. add is called under the journal's lock.
 type openIntents struct {
-	mu  sync.Mutex
-	seq map[uint64]uint64 // record of the newest intent, by reservation ID
+	mu                 sync.Mutex
+	seqByReservationID map[uint64]uint64 // record of the newest intent, by reservation ID
 }
 
 func (o *openIntents) add(reservation, seq uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.seq[reservation] = seq
+	o.seqByReservationID[reservation] = seq
 }
 
 func (o *openIntents) remove(reservation uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	delete(o.seq, reservation)
+	delete(o.seqByReservationID, reservation)
 }
 
-// oldest returns the lowest record number of any open intent, but at most upperBound.
-func (o *openIntents) oldest(upperBound uint64) uint64 {
+// oldestSeq returns the lowest record number of any open intent, but at most upperBound.
+func (o *openIntents) oldestSeq(upperBound uint64) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	oldest := upperBound
-	for _, seq := range o.seq {
+	for _, seq := range o.seqByReservationID {
 		oldest = min(oldest, seq)
 	}
 	return oldest

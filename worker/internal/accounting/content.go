@@ -28,9 +28,9 @@ const MaxContentSize = 64 << 10
 // that receipts may need the space.
 func (a *Accountant) hasSpaceForContent(size int64) bool {
 	indexed, seq := a.indexer.contentSize()
-	unindexed := min(a.journal.BytesAfter(seq), a.logged.Load()) // an upper bound
+	unindexed := min(a.journal.BytesAfter(seq), a.loggedContentBytes.Load()) // an upper bound
 	quota := a.journal.Quota()
-	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDisposable()) <= quota/8*5
+	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDisposableSeq()) <= quota/8*5
 }
 
 // logContent appends the texts of a request to the journal, ahead of its receipt. It returns the record
@@ -40,7 +40,7 @@ func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first u
 	if !a.hasSpaceForContent(size) {
 		return 0
 	}
-	a.logged.Add(size)
+	a.loggedContentBytes.Add(size)
 
 	prompt := requestlog.Note{Kind: journal.KindPrompt, Request: request, Data: []byte(c.Prompt)}
 	response := requestlog.Note{Kind: journal.KindResponse, Request: request, Data: []byte(c.Response)}
@@ -57,11 +57,11 @@ func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first u
 
 // queryRefiner applies retention periods to the records of one query, and searches or adds their texts.
 type queryRefiner struct {
-	accountant *Accountant
-	now        time.Time
-	grep       string                          // see requestlog.Filter.Grep
-	content    bool                            // add the texts to each record
-	texts      map[bulkhead.RequestID]*Content // cache of the segment that was read last
+	accountant       *Accountant
+	now              time.Time
+	grep             string                          // see requestlog.Filter.Grep
+	includeContent   bool                            // add the texts to each record
+	contentByRequest map[bulkhead.RequestID]*Content // cache of the segment that was read last
 }
 
 // refine implements requestlog.Filter.Refine. It omits a record that has expired or whose texts lack
@@ -74,7 +74,7 @@ func (q *queryRefiner) refine(r *receipt.Receipt, line []byte) ([]byte, error) {
 	}
 
 	var c *Content
-	if age < retention.Content && (q.content || q.grep != "") {
+	if age < retention.Content && (q.includeContent || q.grep != "") {
 		var err error
 		if c, err = q.readContent(r, line); err != nil {
 			return nil, err
@@ -84,7 +84,7 @@ func (q *queryRefiner) refine(r *receipt.Receipt, line []byte) ([]byte, error) {
 	if q.grep != "" && (c == nil || !c.contains(q.grep)) {
 		return nil, nil
 	}
-	if c == nil || !q.content {
+	if c == nil || !q.includeContent {
 		return line, nil
 	}
 	return receipt.Join(line, receipt.Details{Prompt: c.Prompt, Response: c.Response}.Encode()), nil
@@ -105,27 +105,27 @@ func (q *queryRefiner) readContent(r *receipt.Receipt, line []byte) (*Content, e
 	if first == 0 {
 		return nil, nil
 	}
-	if c := q.texts[r.Request]; c != nil {
+	if c := q.contentByRequest[r.Request]; c != nil {
 		return c, nil
 	}
 
-	q.texts = map[bulkhead.RequestID]*Content{}
+	q.contentByRequest = map[bulkhead.RequestID]*Content{}
 	err := q.accountant.journal.Replay(first, func(rec journal.Record) error {
 		note := requestlog.ParseNote(rec)
 		switch {
 		case rec.Seq >= r.Seq:
 			return errStopReplay
 		case note.Kind == journal.KindPrompt:
-			q.texts[note.Request] = &Content{Prompt: string(note.Data)}
-		case note.Kind == journal.KindResponse && q.texts[note.Request] != nil:
-			q.texts[note.Request].Response = string(note.Data)
+			q.contentByRequest[note.Request] = &Content{Prompt: string(note.Data)}
+		case note.Kind == journal.KindResponse && q.contentByRequest[note.Request] != nil:
+			q.contentByRequest[note.Request].Response = string(note.Data)
 		}
 		return nil
 	})
 	if err != nil && !errors.Is(err, errStopReplay) {
 		return nil, fmt.Errorf("read logged content: %w", err)
 	}
-	return q.texts[r.Request], nil
+	return q.contentByRequest[r.Request], nil
 }
 
 // contentSeqOf extracts receipt.Details.ContentSeq from encoded details or from a request log record.

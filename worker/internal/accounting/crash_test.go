@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// served returns the result of a successful request with the given input and output tokens.
-func served(in, out int64) Result {
+// servedResult returns the result of a successful request with the given input and output tokens.
+func servedResult(in, out int64) Result {
 	return Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: in, Output: out}}
 }
 
@@ -39,11 +39,11 @@ func (f *fixture) remainingTokens() int64 {
 	req.InputTokens = 0
 	req.OutputTokens = 1 << 20
 	req.MinOutput = 1
-	verdict := f.limits.Reserve(req)
+	verdict := f.limiter.Reserve(req)
 	if verdict.Reservation == nil {
 		return 0
 	}
-	f.limits.Cancel(verdict.Reservation)
+	f.limiter.Cancel(verdict.Reservation)
 	return verdict.Reservation.Output
 }
 
@@ -80,14 +80,14 @@ func TestAttemptAfterPossibleChargeNeedsOwnReservation(t *testing.T) {
 				if checkpoint {
 					f.mustCheckpoint()
 				}
-				v := f.limits.Reserve(newPlan(newID()).Limits)
+				v := f.limiter.Reserve(newPlan(newID()).Limits)
 				if blocked := v.Refusal != nil || v.Wait.BlocksAll; v.Reservation != nil || !blocked {
 					t.Error("a second request was not blocked by the concurrency limit of 1")
 				}
 				if err != nil {
 					f.settle(adm, Result{Outcome: bulkhead.TimedOut, Code: "upstream_timeout", Status: 504, Unknown: true})
 				} else if c.settled {
-					f.settle(adm, served(7, 8))
+					f.settle(adm, servedResult(7, 8))
 				}
 				if c.settled {
 					if got := c.ceiling - f.remainingTokens(); got != c.used {
@@ -116,9 +116,9 @@ func TestAttemptAfterPossibleChargeNeedsOwnReservation(t *testing.T) {
 	}
 }
 
-// checkpointTimes returns the variants of a crash test: whether it takes a checkpoint before the step under
+// checkpointVariants returns the variants of a crash test: whether it takes a checkpoint before the step under
 // test, after it, at both times or never.
-func checkpointTimes() []string {
+func checkpointVariants() []string {
 	if testing.Short() {
 		return []string{"never", "after"}
 	}
@@ -127,7 +127,7 @@ func checkpointTimes() []string {
 
 // The test simulates a crash after each step of a request, with and without checkpoints around the step,
 // and checks the outcome that recovery records.
-func TestRecoveryAfterCrashAtEachStep(t *testing.T) {
+func TestAccountantRecoversAfterCrashAtEachStep(t *testing.T) {
 	const unknown, between = "failed/outcome_unknown/true", "failed/upstream_error/false"
 	next := func(f *fixture, adm *Admission) {
 		if err := f.nextAttempt(adm, false); err != nil {
@@ -140,7 +140,7 @@ func TestRecoveryAfterCrashAtEachStep(t *testing.T) {
 		want string
 	}{
 		{"reserved, no intent yet", func(f *fixture) {
-			if v := f.limits.Reserve(newPlan(newID()).Limits); v.Reservation == nil {
+			if v := f.limiter.Reserve(newPlan(newID()).Limits); v.Reservation == nil {
 				f.t.Fatal("not reserved")
 			}
 		}, ""},
@@ -164,11 +164,11 @@ func TestRecoveryAfterCrashAtEachStep(t *testing.T) {
 			}
 		}, between},
 		{"second attempt", func(f *fixture) { next(f, f.admit(newID())) }, unknown},
-		{"settled", func(f *fixture) { f.settle(f.admit(newID()), served(7, 8)) }, "served//false"},
+		{"settled", func(f *fixture) { f.settle(f.admit(newID()), servedResult(7, 8)) }, "served//false"},
 		{"settled after two attempts", func(f *fixture) {
 			adm := f.admit(newID())
 			next(f, adm)
-			f.settle(adm, served(7, 8))
+			f.settle(adm, servedResult(7, 8))
 		}, "served//false"},
 		{"settled unknown after an extension", func(f *fixture) {
 			adm := f.admit(newID())
@@ -183,12 +183,12 @@ func TestRecoveryAfterCrashAtEachStep(t *testing.T) {
 			}
 		}, "refused_limit/queue_full/false"},
 	} {
-		for _, when := range checkpointTimes() {
+		for _, when := range checkpointVariants() {
 			t.Run(c.name+" checkpoint "+when, func(t *testing.T) {
 				t.Parallel()
 				dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 				f := openFixture(t, dir, ledger)
-				f.settle(f.admit(newID()), served(1, 2))
+				f.settle(f.admit(newID()), servedResult(1, 2))
 				if when == "before" || when == "both" {
 					f.mustCheckpoint()
 				}
@@ -199,7 +199,7 @@ func TestRecoveryAfterCrashAtEachStep(t *testing.T) {
 				if err := f.journal.Sync(timeoutContext(t)); err != nil {
 					t.Fatal(err)
 				}
-				got := outcomes(recoverAndCheck(t, crashImage(t, dir), ledger))
+				got := describeOutcomes(recoverAndCheck(t, crashImage(t, dir), ledger))
 				want := []string{"served//false"} // the request that preceded the step
 				if c.want != "" {
 					want = append(want, c.want)
@@ -215,7 +215,7 @@ func TestRecoveryAfterCrashAtEachStep(t *testing.T) {
 
 func (f *fixture) mustCheckpoint() {
 	f.t.Helper()
-	if err := f.checkpoint(journal.Replicated); err != nil {
+	if err := f.writeCheckpoint(journal.Replicated); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -237,7 +237,7 @@ func TestRequestBetweenAttemptsEndsOnce(t *testing.T) {
 		dir = crashImage(t, dir)
 		f = openFixture(t, dir, ledger) // never closed before the copy, so there is no checkpoint
 		q := f.checkConsistency()[string(adm.current.Request)]
-		if q == nil || q.finals != 1 || q.last.Attempt != 1 {
+		if q == nil || q.finalReceipts != 1 || q.lastReceipt.Attempt != 1 {
 			t.Fatalf("the request ended as %+v", q)
 		}
 	}
@@ -257,7 +257,7 @@ func TestFailedBeginLeavesNoCheckpoint(t *testing.T) {
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if got := outcomes(recoverAndCheck(t, image, ledger)); len(got) != 1 || got[0] != "failed/outcome_unknown/true" {
+	if got := describeOutcomes(recoverAndCheck(t, image, ledger)); len(got) != 1 || got[0] != "failed/outcome_unknown/true" {
 		t.Errorf("outcomes are %v", got)
 	}
 }

@@ -39,7 +39,7 @@ func TestDetailsReachRequestLogButNotLedger(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i == 0 {
-			f.settle(adm, served(7, 8))
+			f.settle(adm, servedResult(7, 8))
 		}
 	}
 	f = openWith(t, configWithRequestLog(crashImage(t, dir)), ledger)

@@ -56,7 +56,7 @@ func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
 		t.Errorf("another attempt beyond the quota: %v", err)
 	}
 	for _, adm := range running {
-		f.settle(adm, served(7, 8))
+		f.settle(adm, servedResult(7, 8))
 	}
 	if got := f.checkConsistency(); len(got) != len(running)+refused {
 		t.Errorf("%d requests in the journal, %d were admitted and %d refused", len(got), len(running), refused)
@@ -78,7 +78,7 @@ func TestFailedSyncPoisonsAccountant(t *testing.T) {
 	adm := f.admit(newID())
 	image := crashImage(t, dir)
 	disk.FailSyncs()
-	if _, err := adm.Settle(timeoutContext(t), served(1, 1)); !errors.Is(err, ErrPoisoned) {
+	if _, err := adm.Settle(timeoutContext(t), servedResult(1, 1)); !errors.Is(err, ErrPoisoned) {
 		t.Fatalf("settled on a broken disk: %v", err)
 	}
 	select {
@@ -96,7 +96,7 @@ func TestFailedSyncPoisonsAccountant(t *testing.T) {
 	if err := f.Close(); err == nil {
 		t.Error("Close succeeded although the last records are not durable")
 	}
-	if got := outcomes(recoverAndCheck(t, image, ledger)); len(got) != 1 || got[0] != "failed/outcome_unknown/true" {
+	if got := describeOutcomes(recoverAndCheck(t, image, ledger)); len(got) != 1 || got[0] != "failed/outcome_unknown/true" {
 		t.Errorf("outcomes are %v", got)
 	}
 }
@@ -126,7 +126,7 @@ func TestAdmitWaitsForIntentSync(t *testing.T) {
 	if err := <-done; !errors.Is(err, context.Canceled) || !IsSettled(err) {
 		t.Errorf("the client left before the intent was durable: %v", err)
 	}
-	got := outcomes(f.checkConsistency())
+	got := describeOutcomes(f.checkConsistency())
 	if len(got) != 1 || got[0] != "cancelled/client_disconnected/false" {
 		t.Errorf("outcomes are %v", got)
 	}
@@ -135,8 +135,8 @@ func TestAdmitWaitsForIntentSync(t *testing.T) {
 func TestSecondSettleFails(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	adm := f.admit(newID())
-	f.settle(adm, served(1, 2))
-	if _, err := adm.Settle(timeoutContext(t), served(5, 5)); err == nil {
+	f.settle(adm, servedResult(1, 2))
+	if _, err := adm.Settle(timeoutContext(t), servedResult(5, 5)); err == nil {
 		t.Error("settled twice")
 	}
 	if q := f.checkConsistency()[string(adm.current.Request)]; q == nil || q.tokens != 3 {
@@ -179,7 +179,7 @@ func TestReportedUsageIsChargedInFull(t *testing.T) {
 			if got := f.remainingTokens(); got != limit-c.counted {
 				t.Errorf("the limit leaves %d tokens, want %d", got, limit-c.counted)
 			}
-			r := f.checkConsistency()[string(adm.current.Request)].last
+			r := f.checkConsistency()[string(adm.current.Request)].lastReceipt
 			wantSuspect, wantCost := c.want != c.report, adm.current.Prices[0].Cost(c.want)
 			if r.Usage != c.want || r.Suspect != wantSuspect || r.Estimated != c.estimated || r.Cost != wantCost {
 				t.Errorf("receipt has usage %+v, suspect %v, cost %d; want usage %+v", r.Usage, r.Suspect, r.Cost, c.want)
@@ -195,7 +195,7 @@ func TestReportedUsageIsChargedInFull(t *testing.T) {
 }
 
 // A request that waited in the queue counts in the minute of its admission, also after a restart.
-func TestQueuedRequestCountsAtAdmissionTime(t *testing.T) {
+func TestQueuedRequestCountsAgainstLimitsAtAdmissionTime(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
 	adm, err := f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan {
@@ -207,10 +207,10 @@ func TestQueuedRequestCountsAtAdmissionTime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.settle(adm, served(1, 2))
-	f.settle(f.admit(newID()), served(1, 2))
-	want := formatCounters(f.limits.Snapshot())
-	if got := formatCounters(openFixture(t, crashImage(t, dir), ledger).limits.Snapshot()); got != want {
+	f.settle(adm, servedResult(1, 2))
+	f.settle(f.admit(newID()), servedResult(1, 2))
+	want := formatCounters(f.limiter.Snapshot())
+	if got := formatCounters(openFixture(t, crashImage(t, dir), ledger).limiter.Snapshot()); got != want {
 		t.Errorf("after a restart:\n%swant\n%s", got, want)
 	}
 }

@@ -14,13 +14,13 @@ import (
 // recovered since. One number per epoch is enough, because an epoch has a single writer.
 //
 // If the journal has replicas, each checkpoint saves the history in a KindEpochHistory record. It has two
-// uvarints per epoch: the difference from the previous epoch, and epochSpan.last.
+// uvarints per epoch: the difference from the previous epoch, and epochSpan.lastAccountedSeq.
 type epochHistory []epochSpan
 
 // epochSpan is the entry of one epoch in an epochHistory.
 type epochSpan struct {
-	epoch bulkhead.Epoch
-	last  uint64 // last accounted record; 0 for the current epoch
+	epoch            bulkhead.Epoch
+	lastAccountedSeq uint64 // last accounted record; 0 for the current epoch
 }
 
 // maxEpochSpans is the number of epochs that an epochHistory keeps. More might not fit into one record.
@@ -33,7 +33,7 @@ func (h *epochHistory) begin(e bulkhead.Epoch, first uint64) {
 		if newest.epoch >= e {
 			return
 		}
-		newest.last = max(newest.last, first-1)
+		newest.lastAccountedSeq = max(newest.lastAccountedSeq, first-1)
 	}
 	*h = append((*h)[max(0, len(*h)-maxEpochSpans+1):], epochSpan{epoch: e})
 }
@@ -51,13 +51,13 @@ func (h epochHistory) find(e bulkhead.Epoch) *epochSpan {
 // of an unknown epoch.
 func (h epochHistory) isAccounted(e bulkhead.Epoch, seq uint64) bool {
 	s := h.find(e)
-	return s == nil || s.last == 0 || seq <= s.last
+	return s == nil || s.lastAccountedSeq == 0 || seq <= s.lastAccountedSeq
 }
 
 // markAccounted records that the truncated record seq of the epoch e has been recovered.
 func (h epochHistory) markAccounted(e bulkhead.Epoch, seq uint64) {
-	if s := h.find(e); s != nil && s.last > 0 {
-		s.last = max(s.last, seq)
+	if s := h.find(e); s != nil && s.lastAccountedSeq > 0 {
+		s.lastAccountedSeq = max(s.lastAccountedSeq, seq)
 	}
 }
 
@@ -74,7 +74,7 @@ func (h epochHistory) appendTo(dst []byte) []byte {
 	var before bulkhead.Epoch
 	for _, s := range h {
 		dst = binary.AppendUvarint(dst, uint64(s.epoch-before))
-		dst = binary.AppendUvarint(dst, s.last)
+		dst = binary.AppendUvarint(dst, s.lastAccountedSeq)
 		before = s.epoch
 	}
 	return dst

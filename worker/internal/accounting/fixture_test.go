@@ -101,7 +101,7 @@ func openWith(t testing.TB, cfg Config, ledger *accountingtest.Ledger) *fixture 
 	if err := a.Begin(epochOf(serve)); err != nil {
 		t.Fatal(err)
 	}
-	a.archive.seq.Store(math.MaxUint64) // treat all receipts as archived
+	a.archive.archivedSeq.Store(math.MaxUint64) // treat all receipts as archived
 	return &fixture{Accountant: a, t: t, ledger: ledger, key: key}
 }
 
@@ -243,10 +243,10 @@ func formatCounters(b []byte) string {
 
 // requestSummary summarizes the journal records of one request.
 type requestSummary struct {
-	tokens, cost    int64 // usage that the limits must have counted
-	admitted        bool  // the request has an intent
-	finals, unknown int   // number of final receipts and of receipts with an unknown outcome
-	last            receipt.Receipt
+	tokens, cost                   int64 // usage that the limits must have counted
+	admitted                       bool  // the request has an intent
+	finalReceipts, unknownReceipts int   // number of final receipts and of receipts with an unknown outcome
+	lastReceipt                    receipt.Receipt
 }
 
 // summarizeJournal returns a summary of every request in the journal, by request ID, without using the
@@ -281,12 +281,12 @@ func summarizeJournal(t testing.TB, j *journal.Journal) map[string]*requestSumma
 				return err
 			}
 			q := summaryOf(rec)
-			q.last = rec
+			q.lastReceipt = rec
 			if rec.Final {
-				q.finals++
+				q.finalReceipts++
 			}
 			if rec.Unknown {
-				q.unknown++
+				q.unknownReceipts++
 				in := intents[string(rec.Request)]
 				if rec.UpperBound != in.cost {
 					t.Errorf("request %s: upper bound %d, the intent held %d", rec.Request, rec.UpperBound, in.cost)
@@ -315,8 +315,8 @@ func (f *fixture) checkConsistency() map[string]*requestSummary {
 	all := summarizeJournal(f.t, f.journal)
 	var requests, tokens, cost int64
 	for id, q := range all {
-		if q.finals != 1 {
-			f.t.Errorf("request %s has %d final receipts, want 1", id, q.finals)
+		if q.finalReceipts != 1 {
+			f.t.Errorf("request %s has %d final receipts, want 1", id, q.finalReceipts)
 		}
 		if q.admitted {
 			requests++
@@ -324,7 +324,7 @@ func (f *fixture) checkConsistency() map[string]*requestSummary {
 		tokens += q.tokens
 		cost += q.cost
 	}
-	got := formatCounters(f.limits.Snapshot())
+	got := formatCounters(f.limiter.Snapshot())
 	if requests > 0 {
 		usage := fmt.Sprintf("requests %d tokens %d cost %d", requests, tokens, cost)
 		want := fmt.Sprintf("level 0 / day %s month %s ", usage, usage)
@@ -351,7 +351,7 @@ func recoverAndCheck(t testing.TB, image string, ledger *accountingtest.Ledger) 
 	for _, dir := range []string{scratch, image, image} {
 		f := openFixture(t, dir, ledger)
 		all = append(all, f.checkConsistency())
-		sums = append(sums, formatCounters(f.limits.Snapshot()))
+		sums = append(sums, formatCounters(f.limiter.Snapshot()))
 		if err := f.Close(); err != nil {
 			t.Error(err)
 		}
@@ -360,18 +360,18 @@ func recoverAndCheck(t testing.TB, image string, ledger *accountingtest.Ledger) 
 		t.Errorf("counters from scratch, from the checkpoint, and once more:\n%s\n%s\n%s", sums[0], sums[1], sums[2])
 	}
 	for id, q := range all[1] {
-		if again := all[2][id]; again == nil || again.finals != q.finals || again.unknown != q.unknown {
+		if again := all[2][id]; again == nil || again.finalReceipts != q.finalReceipts || again.unknownReceipts != q.unknownReceipts {
 			t.Errorf("request %s: %+v, after another start %+v", id, q, again)
 		}
 	}
 	return all[1]
 }
 
-// outcomes returns "outcome/code/unknown" for the last receipt of each request, sorted.
-func outcomes(all map[string]*requestSummary) []string {
+// describeOutcomes returns "outcome/code/unknown" for the last receipt of each request, sorted.
+func describeOutcomes(all map[string]*requestSummary) []string {
 	var out []string
 	for _, q := range all {
-		out = append(out, fmt.Sprintf("%s/%s/%v", q.last.Outcome, q.last.Code, q.last.Unknown))
+		out = append(out, fmt.Sprintf("%s/%s/%v", q.lastReceipt.Outcome, q.lastReceipt.Code, q.lastReceipt.Unknown))
 	}
 	slices.Sort(out)
 	return out

@@ -85,7 +85,7 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 	}
 
 	unwritten := len(data)
-	for part := range slices.Chunk(data, partSize) {
+	for part := range slices.Chunk(data, journalPartBytes) {
 		chunk := idempotency.Chunk{Key: record.Key.ID, Remaining: unwritten - len(part), Data: part}
 		_, err := a.journal.Append(journal.KindStoredResponse, journal.Written, func(dst []byte, seq uint64) []byte {
 			a.idempotencyKeys.AddChunk(seq, chunk)
@@ -104,7 +104,7 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 
 // writeIdempotencyRecords appends the current state of the records to the journal.
 func (a *Accountant) writeIdempotencyRecords(records ...*idempotency.Record) error {
-	for batch := range slices.Chunk(records, partSize/idempotency.RecordSize) {
+	for batch := range slices.Chunk(records, journalPartBytes/idempotency.RecordSize) {
 		_, err := a.journal.Append(journal.KindIdempotency, journal.Written, func(dst []byte, _ uint64) []byte {
 			return a.idempotencyKeys.AppendRecords(dst, batch)
 		})
@@ -125,7 +125,7 @@ func (a *Accountant) RecordReplay(ctx context.Context, final receipt.Receipt, de
 		return ErrJournalUnavailable.WithCause(err)
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
 	if err := a.waitDurable(ctx, pending); err != nil {
 		return &settledError{ClientError(err)}

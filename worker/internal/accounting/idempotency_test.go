@@ -21,8 +21,8 @@ func idempotencyKey(n int) idempotency.Key {
 	return idempotency.Key{ID: idempotency.Digest{byte(n)}, Body: idempotency.Digest{1}}
 }
 
-// claim claims the idempotency key n for a new request. It fails the test if the key is in use.
-func (f *fixture) claim(n int) *idempotency.Record {
+// claimIdempotencyKey claims the idempotency key n for a new request. It fails the test if the key is in use.
+func (f *fixture) claimIdempotencyKey(n int) *idempotency.Record {
 	f.t.Helper()
 	c, a, err := f.ClaimIdempotencyKey(timeoutContext(f.t), idempotencyKey(n), newID())
 	if c == nil {
@@ -45,9 +45,9 @@ func (f *fixture) admitClaim(c *idempotency.Record) *Admission {
 	return adm
 }
 
-// retry retries the request with the idempotency key n. It returns "executed" if the request may run again,
+// retryIdempotent retries the request with the idempotency key n. It returns "executed" if the request may run again,
 // "replayed" if it gets the stored response, which must equal want, and otherwise the error code.
-func (f *fixture) retry(n int, want *idempotency.Response) string {
+func (f *fixture) retryIdempotent(n int, want *idempotency.Response) string {
 	f.t.Helper()
 	c, a, err := f.ClaimIdempotencyKey(timeoutContext(f.t), idempotencyKey(n), newID())
 	var clientErr *bulkhead.Error
@@ -75,7 +75,7 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 	const replayed = "replayed"
 	response := responseOfSize(200 << 10)
 	failed := Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}
-	withResponse := served(3, 4)
+	withResponse := servedResult(3, 4)
 	withResponse.Response = response
 	next := func(f *fixture, adm *Admission) {
 		rec := newAttempt(adm.current.Request)
@@ -102,7 +102,7 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 			f.storeResponse(c, response)
 		}, consumed},
 		{"served", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), withResponse) }, replayed},
-		{"served, response not stored", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), served(3, 4)) }, consumed},
+		{"served, response not stored", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), servedResult(3, 4)) }, consumed},
 		{"served by the second attempt", func(f *fixture, c *idempotency.Record) {
 			adm := f.admitClaim(c)
 			next(f, adm)
@@ -116,7 +116,7 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 		}, consumed},
 		{"failed and charged", func(f *fixture, c *idempotency.Record) {
 			r := failed
-			r.Usage = served(1, 1).Usage
+			r.Usage = servedResult(1, 1).Usage
 			f.settle(f.admitClaim(c), r)
 		}, consumed},
 		{"between two attempts", func(f *fixture, c *idempotency.Record) {
@@ -132,14 +132,14 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 			}
 		}, free},
 	}
-	for _, when := range checkpointTimes() {
+	for _, when := range checkpointVariants() {
 		t.Run("checkpoint "+when, func(t *testing.T) {
 			t.Parallel()
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			f := openFixture(t, dir, ledger)
 			claims := make([]*idempotency.Record, len(steps))
 			for n := range steps {
-				claims[n] = f.claim(n)
+				claims[n] = f.claimIdempotencyKey(n)
 			}
 			if when == "before" || when == "both" {
 				f.mustCheckpoint()
@@ -157,7 +157,7 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 			for _, after := range []string{"a crash", "a clean shutdown"} {
 				again := openFixture(t, image, ledger)
 				for n, step := range steps {
-					if got := again.retry(n, response); got != step.want {
+					if got := again.retryIdempotent(n, response); got != step.want {
 						t.Errorf("%s, then %s: the retry is %s, want %s", step.name, after, got, step.want)
 					}
 				}
@@ -177,9 +177,9 @@ func TestIdempotencyKeysSurvivePowerFailure(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
 	response := responseOfSize(700 << 10)
-	adm := f.admitClaim(f.claim(1))
+	adm := f.admitClaim(f.claimIdempotencyKey(1))
 	sent := f.LastSeq()
-	r := served(1, 2)
+	r := servedResult(1, 2)
 	r.Response = response
 	f.settle(adm, r)
 	received := f.LastSeq()
@@ -218,7 +218,7 @@ func TestIdempotencyKeysSurvivePowerFailure(t *testing.T) {
 				want = "replayed"
 			}
 			again := openFixture(t, crashImage(t, image), ledger)
-			if got := again.retry(1, response); got != want {
+			if got := again.retryIdempotent(1, response); got != want {
 				t.Errorf("cut after record %d (intent %d, receipt %d): the retry is %s, want %s", last[n], sent, received, got, want)
 			}
 			tried[want]++
@@ -242,7 +242,7 @@ func TestIdempotencyKeysSurviveFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, replica := openReplicated(t, t.TempDir(), ledger, nil, "")
 		defer f.Close()
-		c := f.claim(1)
+		c := f.claimIdempotencyKey(1)
 		replica.PauseAcks()
 		_, err := f.Admit(t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan {
 			p := newPlan(c.RequestID())
@@ -254,16 +254,16 @@ func TestIdempotencyKeysSurviveFailover(t *testing.T) {
 		}
 		replica.ResumeAcks()
 		response := responseOfSize(100 << 10)
-		r := served(1, 2)
+		r := servedResult(1, 2)
 		r.Response = response
-		adm := f.admitClaim(f.claim(1))
+		adm := f.admitClaim(f.claimIdempotencyKey(1))
 		replica.PauseAcks()
 		if _, err := adm.Settle(t.Context(), r); ClientError(err).Code != ErrReplicationTimeout.Code {
 			t.Fatalf("Settle without acknowledgments = %v, want a replication timeout", err)
 		}
 		rec := newAttempt(newID()).Receipt
 		rec.Status = 200
-		if got, err := f.retry(1, response), f.RecordReplay(t.Context(), rec, receipt.Details{}); got != "replayed" || !IsSettled(err) {
+		if got, err := f.retryIdempotent(1, response), f.RecordReplay(t.Context(), rec, receipt.Details{}); got != "replayed" || !IsSettled(err) {
 			t.Errorf("without acknowledgments, the retry is %s and RecordReplay = %v; want replayed and a settled error", got, err)
 		}
 		replica.ResumeAcks()
@@ -275,7 +275,7 @@ func TestIdempotencyKeysSurviveFailover(t *testing.T) {
 		replica.WriteTo(filepath.Join(successorDir, "journal"))
 		next := openFixture(t, successorDir, ledger)
 		defer next.Close()
-		if got := next.retry(1, response); got != "replayed" {
+		if got := next.retryIdempotent(1, response); got != "replayed" {
 			t.Errorf("after the failover, the retry is %s", got)
 		}
 	})
@@ -288,14 +288,14 @@ func TestResponseIsNotStoredInFullJournal(t *testing.T) {
 	cfg := configIn(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 512<<10
 	f := openWith(t, cfg, accountingtest.NewLedger(t))
-	r := served(1, 2)
+	r := servedResult(1, 2)
 	r.Response = responseOfSize(100 << 10)
-	adm := f.admitClaim(f.claim(1))
+	adm := f.admitClaim(f.claimIdempotencyKey(1))
 	for err := error(nil); err == nil; { // until the quota is used up
 		_, err = f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
 	}
 	f.settle(adm, r)
-	if got := f.retry(1, r.Response); got != "idempotency_key_consumed" {
+	if got := f.retryIdempotent(1, r.Response); got != "idempotency_key_consumed" {
 		t.Errorf("the retry is %s", got)
 	}
 }

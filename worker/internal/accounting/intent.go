@@ -33,7 +33,7 @@ const (
 	statusAwaitsReplicas = http.StatusServiceUnavailable
 )
 
-var errIntent = errors.New("malformed intent record")
+var errMalformedIntent = errors.New("malformed intent record")
 
 func appendIntent(dst []byte, in intent, fallback *receipt.Receipt) []byte {
 	dst = append(dst, intentVersion)
@@ -47,21 +47,21 @@ func appendIntent(dst []byte, in intent, fallback *receipt.Receipt) []byte {
 func parseIntent(b []byte) (intent, receipt.Receipt, error) {
 	var in intent
 	if len(b) == 0 || b[0] != intentVersion {
-		return in, receipt.Receipt{}, errIntent
+		return in, receipt.Receipt{}, errMalformedIntent
 	}
 	b = b[1:]
 	var fields [3]uint64
 	for i := range fields {
 		v, n := binary.Uvarint(b)
 		if n <= 0 || v > math.MaxInt64 {
-			return in, receipt.Receipt{}, errIntent
+			return in, receipt.Receipt{}, errMalformedIntent
 		}
 		fields[i], b = v, b[n:]
 	}
 	in = intent{fields[0], int64(fields[1]), bulkhead.Money(fields[2])}
 	fallback, err := receipt.Parse(b)
 	if err != nil {
-		return in, fallback, fmt.Errorf("%w: %w", errIntent, err)
+		return in, fallback, fmt.Errorf("%w: %w", errMalformedIntent, err)
 	}
 	return in, fallback, nil
 }

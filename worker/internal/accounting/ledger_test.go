@@ -46,11 +46,11 @@ func TestLedgerEqualsSumOfReceipts(t *testing.T) {
 				}
 			}
 			f.commitAll()
-			want, got := f.tallies(), map[string]tally{}
+			want, got := f.sumJournalReceipts(), map[string]usageTotals{}
 			for _, r := range ledger.Rows() {
-				row := tally{
+				row := usageTotals{
 					requests: r.Requests, served: r.Served, failed: r.Failed, canceled: r.Canceled, retried: r.Retried,
-					in: r.InputTokens, out: r.OutputTokens, audio: r.Usage.AudioInput, unpriced: r.Unpriced, unknown: r.Unknown,
+					inputTokens: r.InputTokens, outputTokens: r.OutputTokens, audio: r.Usage.AudioInput, unpriced: r.Unpriced, unknown: r.Unknown,
 					cost: toMoney(t, r.Cost), unknownCost: toMoney(t, r.UnknownCost),
 				}
 				row.addTo(got, &r.Dimensions)
@@ -62,14 +62,14 @@ func TestLedgerEqualsSumOfReceipts(t *testing.T) {
 	}
 }
 
-// tally holds the sums of one usage row. It is independent of the ledger's own arithmetic.
-type tally struct {
-	requests, served, failed, canceled, retried, in, out, audio, unpriced, unknown int64
-	cost, unknownCost                                                              bulkhead.Money
+// usageTotals holds the sums of one usage row. It is independent of the ledger's own arithmetic.
+type usageTotals struct {
+	requests, served, failed, canceled, retried, inputTokens, outputTokens, audio, unpriced, unknown int64
+	cost, unknownCost                                                                                bulkhead.Money
 }
 
 // addTo adds y to the tally in all that belongs to the given dimensions.
-func (y tally) addTo(all map[string]tally, n *receipt.Dimensions) {
+func (y usageTotals) addTo(all map[string]usageTotals, n *receipt.Dimensions) {
 	key := fmt.Sprint(n.Project, n.Env, n.Account, n.Key, n.Model, n.Day, n.Currency, n.Provider, n.UpstreamModel)
 	x := all[key]
 	x.requests += y.requests
@@ -77,8 +77,8 @@ func (y tally) addTo(all map[string]tally, n *receipt.Dimensions) {
 	x.failed += y.failed
 	x.canceled += y.canceled
 	x.retried += y.retried
-	x.in += y.in
-	x.out += y.out
+	x.inputTokens += y.inputTokens
+	x.outputTokens += y.outputTokens
 	x.audio += y.audio
 	x.unpriced += y.unpriced
 	x.unknown += y.unknown
@@ -96,29 +96,29 @@ func toMoney(t *testing.T, sum bulkhead.Total) bulkhead.Money {
 	return m
 }
 
-// tallies adds up the receipts in the journal.
-func (f *fixture) tallies() map[string]tally {
+// sumJournalReceipts adds up the receipts in the journal.
+func (f *fixture) sumJournalReceipts() map[string]usageTotals {
 	f.t.Helper()
 	one := map[bool]int64{true: 1}
-	out := map[string]tally{}
+	out := map[string]usageTotals{}
 	err := f.journal.Replay(1, func(rec journal.Record) error {
 		if !rec.Kind.IsReceipt() {
 			return nil
 		}
 		r, err := receipt.Parse(rec.Data)
-		y := tally{
-			requests:    one[r.Final],
-			served:      one[r.Final && r.Outcome == bulkhead.Served],
-			failed:      one[r.Final && r.Outcome == bulkhead.Failed],
-			canceled:    one[r.Final && r.Outcome == bulkhead.Canceled],
-			retried:     one[r.Attempt > 1],
-			in:          r.Usage.InputTokens(),
-			out:         r.Usage.OutputTokens(),
-			audio:       r.Usage.AudioInput,
-			unpriced:    one[r.Unpriced],
-			unknown:     one[r.Unknown],
-			cost:        r.Cost,
-			unknownCost: r.UpperBound,
+		y := usageTotals{
+			requests:     one[r.Final],
+			served:       one[r.Final && r.Outcome == bulkhead.Served],
+			failed:       one[r.Final && r.Outcome == bulkhead.Failed],
+			canceled:     one[r.Final && r.Outcome == bulkhead.Canceled],
+			retried:      one[r.Attempt > 1],
+			inputTokens:  r.Usage.InputTokens(),
+			outputTokens: r.Usage.OutputTokens(),
+			audio:        r.Usage.AudioInput,
+			unpriced:     one[r.Unpriced],
+			unknown:      one[r.Unknown],
+			cost:         r.Cost,
+			unknownCost:  r.UpperBound,
 		}
 		y.addTo(out, &receipt.Dimensions{
 			Project: r.Project, Env: r.Env, Account: r.Account, Key: string(r.Key), Model: r.Model, Day: r.Day, Currency: r.Currency,
@@ -153,7 +153,7 @@ func (f *fixture) runRandomRequest(random *rand.Rand) {
 			f.t.Fatal(err)
 		}
 	}
-	res := served(random.Int64N(1000), random.Int64N(1000))
+	res := servedResult(random.Int64N(1000), random.Int64N(1000))
 	res.Usage.AudioInput = random.Int64N(5)
 	switch random.IntN(5) {
 	case 0:

@@ -21,16 +21,16 @@ const (
 // outbox queues receipts for the ledger in journal order and packs them into batches. A batch covers only
 // replicated records, because the ledger must never be ahead of the journal.
 type outbox struct {
-	tenant bulkhead.TenantID
-	due    chan struct{} // receives a value when a batch should be sent immediately
+	tenant   bulkhead.TenantID
+	batchDue chan struct{} // receives a value when a batch should be sent immediately
 
-	mu        sync.Mutex
-	epoch     bulkhead.Epoch
-	pending   []queuedReceipt  // receipts that are not in a batch yet, in journal order
-	sent      uint64           // last journal record covered by a batch
-	committed uint64           // last journal record that the ledger has committed
-	urgent    uint64           // receipts up to this record must not wait for the interval
-	frontier  receipt.Frontier // receipt tree after the newest batch
+	mu           sync.Mutex
+	epoch        bulkhead.Epoch
+	pending      []queuedReceipt  // receipts that are not in a batch yet, in journal order
+	sentSeq      uint64           // last journal record covered by a batch
+	committedSeq uint64           // last journal record that the ledger has committed
+	urgentSeq    uint64           // receipts up to this record must not wait for the interval
+	frontier     receipt.Frontier // receipt tree after the newest batch
 }
 
 // queuedReceipt is a canonical receipt and the number of its journal record.
@@ -40,7 +40,7 @@ type queuedReceipt struct {
 }
 
 func newOutbox(tenant bulkhead.TenantID) *outbox {
-	return &outbox{tenant: tenant, due: make(chan struct{}, 1)}
+	return &outbox{tenant: tenant, batchDue: make(chan struct{}, 1)}
 }
 
 // begin sets the epoch and the ledger's position: the last committed record and the encoded receipt tree.
@@ -51,7 +51,7 @@ func (o *outbox) begin(epoch bulkhead.Epoch, applied uint64, frontier []byte) er
 		return fmt.Errorf("read receipt tree: %w", err)
 	}
 	o.epoch = epoch
-	o.sent, o.committed = applied, applied
+	o.sentSeq, o.committedSeq = applied, applied
 	return nil
 }
 
@@ -60,7 +60,7 @@ func (o *outbox) begin(epoch bulkhead.Epoch, applied uint64, frontier []byte) er
 func (o *outbox) add(seq uint64, raw []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if seq <= o.sent {
+	if seq <= o.sentSeq {
 		return
 	}
 	o.pending = append(o.pending, queuedReceipt{seq, slices.Clone(raw)})
@@ -72,24 +72,24 @@ func (o *outbox) flush() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if n := len(o.pending); n > 0 {
-		o.urgent = o.pending[n-1].seq
+		o.urgentSeq = o.pending[n-1].seq
 	}
 	o.signalIfDue()
-	return max(o.urgent, o.sent)
+	return max(o.urgentSeq, o.sentSeq)
 }
 
 // signalIfDue notifies o.due if a batch is due and none is in flight. The caller must hold o.mu.
 func (o *outbox) signalIfDue() {
-	if (len(o.pending) >= batchDueReceipts || o.urgent > o.sent) && o.sent == o.committed {
+	if (len(o.pending) >= batchDueReceipts || o.urgentSeq > o.sentSeq) && o.sentSeq == o.committedSeq {
 		select {
-		case o.due <- struct{}{}:
+		case o.batchDue <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// newestQueued returns the journal record of the newest queued receipt. ok is false if there is none.
-func (o *outbox) newestQueued() (newest uint64, ok bool) {
+// newestQueuedSeq returns the journal record of the newest queued receipt. ok is false if there is none.
+func (o *outbox) newestQueuedSeq() (newest uint64, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.pending) == 0 {
@@ -103,11 +103,11 @@ func (o *outbox) newestQueued() (newest uint64, ok bool) {
 func (o *outbox) nextBatch(sign func(*receipt.Batch) ([]byte, error), upTo uint64, pipelined bool) ([]byte, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.sent != o.committed && !pipelined {
+	if o.sentSeq != o.committedSeq && !pipelined {
 		return nil, nil
 	}
 
-	batch := receipt.Batch{Tenant: o.tenant, Epoch: o.epoch, From: o.sent + 1}
+	batch := receipt.Batch{Tenant: o.tenant, Epoch: o.epoch, From: o.sentSeq + 1}
 	tree := o.frontier.Clone()
 	size := 0
 	for _, queued := range o.pending {
@@ -129,7 +129,7 @@ func (o *outbox) nextBatch(sign func(*receipt.Batch) ([]byte, error), upTo uint6
 		return nil, fmt.Errorf("sign records %d..%d: %w", batch.From, batch.To, err)
 	}
 	o.pending = append([]queuedReceipt(nil), o.pending[len(batch.Leaves):]...) // release the sent receipts
-	o.sent = batch.To
+	o.sentSeq = batch.To
 	o.frontier = tree
 	return raw, nil
 }
@@ -139,10 +139,10 @@ func (o *outbox) nextBatch(sign func(*receipt.Batch) ([]byte, error), upTo uint6
 func (o *outbox) acknowledge(seq uint64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if seq < o.committed || seq > o.sent {
-		return fmt.Errorf("acknowledged record %d, but %d..%d were sent", seq, o.committed+1, o.sent)
+	if seq < o.committedSeq || seq > o.sentSeq {
+		return fmt.Errorf("acknowledged record %d, but %d..%d were sent", seq, o.committedSeq+1, o.sentSeq)
 	}
-	o.committed = seq
+	o.committedSeq = seq
 	o.signalIfDue()
 	return nil
 }

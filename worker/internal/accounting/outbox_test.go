@@ -44,7 +44,7 @@ func TestBatchesAreContiguous(t *testing.T) {
 	if first == nil || first.From != 1 || len(first.Hashes) != 1 || first.To > f.LastSeq() {
 		t.Fatalf("first batch %+v, journal durable to %d", first, f.LastSeq())
 	}
-	f.settle(f.admit(newID()), served(1, 1))
+	f.settle(f.admit(newID()), servedResult(1, 1))
 	if b := f.verifiedBatch(false); b != nil {
 		t.Error("got a second batch while the first is in flight")
 	}
@@ -73,7 +73,7 @@ func TestReceiptsCountOnceAfterLostAck(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
 	for range 5 {
-		f.settle(f.admit(newID()), served(1, 2))
+		f.settle(f.admit(newID()), servedResult(1, 2))
 	}
 	raw, err := f.NextBatch(f.key, false)
 	if err != nil {
@@ -84,7 +84,7 @@ func TestReceiptsCountOnceAfterLostAck(t *testing.T) {
 		t.Errorf("committing a batch twice moved the ledger from %d to %d", committed, again)
 	}
 	for range 3 {
-		f.settle(f.admit(newID()), served(1, 2))
+		f.settle(f.admit(newID()), servedResult(1, 2))
 	}
 	if b := f.verifiedBatch(true); b == nil || len(b.Hashes) != 3 { // this batch is lost
 		t.Fatalf("batch %+v, want 3 receipts", b)
@@ -143,9 +143,9 @@ func TestFullBatchesAreSignaledAndSplit(t *testing.T) {
 		o.add(seq+1, raw)
 	}
 	concat := func(b *receipt.Batch) ([]byte, error) { return bytes.Join(b.Leaves, nil), nil }
-	for sent := uint64(0); sent < 1000; sent = o.sent {
+	for sent := uint64(0); sent < 1000; sent = o.sentSeq {
 		batch, err := o.nextBatch(concat, 1000, true)
-		if err != nil || len(batch) > receipt.MaxBatch || o.sent == sent {
+		if err != nil || len(batch) > receipt.MaxBatch || o.sentSeq == sent {
 			t.Fatalf("batch of %d bytes after record %d, %v", len(batch), sent, err)
 		}
 	}

@@ -30,9 +30,9 @@ type attemptID struct {
 
 // openIntent is the state of an unfinished request during recovery.
 type openIntent struct {
-	reservation uint64          // ID of its limits.Reservation
-	receipt     receipt.Receipt // the receipt to record if no later record finishes the request
-	details     []byte          // encoded details of that receipt
+	reservationID uint64          // ID of its limits.Reservation
+	receipt       receipt.Receipt // the receipt to record if no later record finishes the request
+	details       []byte          // encoded details of that receipt
 }
 
 // unfinishedRequests holds the requests that have no final receipt in the records replayed so far.
@@ -55,7 +55,7 @@ func (a *Accountant) Begin(e Epoch) error {
 	if head := a.LastSeq(); head < e.AppliedSeq {
 		return fmt.Errorf("%w: the ledger has committed record %d, but the journal ends at %d", ErrDamaged, e.AppliedSeq, head)
 	}
-	found, err := a.replay(e.AppliedSeq)
+	found, err := a.restoreFromJournal(e.AppliedSeq)
 	if err != nil {
 		return fmt.Errorf("replay journal: %w", err)
 	}
@@ -65,7 +65,7 @@ func (a *Accountant) Begin(e Epoch) error {
 	}
 
 	a.epoch = e.Number
-	timeout := recordTimeout
+	timeout := durabilityTimeout
 	if a.shipper != nil {
 		timeout = beginTimeout
 	}
@@ -79,14 +79,14 @@ func (a *Accountant) Begin(e Epoch) error {
 		return fmt.Errorf("begin epoch %d: %w", e.Number, err)
 	}
 	a.epochs.begin(e.Number, p.Seq)
-	a.recent.begin(p.Seq, e.ExclusiveSince)
+	a.recentRequests.begin(p.Seq, e.ExclusiveSince)
 
 	if err := a.finishRequests(ctx, found); err != nil {
 		return fmt.Errorf("record unknown outcomes: %w", err)
 	}
 
 	a.checkpointer.setCommitted(e.AppliedSeq)
-	a.begun = true
+	a.epochBegun = true
 	a.signalArchiveDue()
 	a.ensureCheckpointReplicated()
 	if !a.cfg.LazyRequestLog {
@@ -96,9 +96,9 @@ func (a *Accountant) Begin(e Epoch) error {
 	return nil
 }
 
-// replay restores the in-memory state from the newest checkpoint and the journal, and returns the
+// restoreFromJournal restores the in-memory state from the newest checkpoint and the journal, and returns the
 // unfinished requests. applied is the last record that the ledger has committed.
-func (a *Accountant) replay(applied uint64) (*unfinishedRequests, error) {
+func (a *Accountant) restoreFromJournal(applied uint64) (*unfinishedRequests, error) {
 	checkpointSeq, oldest, err := a.restoreCheckpoint()
 	if err != nil {
 		return nil, err
@@ -123,15 +123,15 @@ func (a *Accountant) replay(applied uint64) (*unfinishedRequests, error) {
 
 	openIDs, sent := map[uint64]bool{}, map[string]bool{}
 	for id, open := range found.intents {
-		openIDs[open.reservation], sent[id.request] = true, true
+		openIDs[open.reservationID], sent[id.request] = true, true
 	}
 	for request, open := range found.betweenAttempts {
-		openIDs[open.reservation], sent[request] = true, true
+		openIDs[open.reservationID], sent[request] = true, true
 	}
 	a.idempotencyKeys.ReleaseUnsent(sent)
-	for _, id := range a.limits.OpenIDs() {
+	for _, id := range a.limiter.OpenIDs() {
 		if !openIDs[id] {
-			a.limits.CancelID(id) // reserved without an intent, so nothing was sent
+			a.limiter.CancelID(id) // reserved without an intent, so nothing was sent
 		}
 	}
 	return found, nil
@@ -143,7 +143,7 @@ func (a *Accountant) replay(applied uint64) (*unfinishedRequests, error) {
 func (a *Accountant) restoreCheckpoint() (at, oldest uint64, err error) {
 	at, oldest, snapshot, err := a.checkpointer.loadNewest(a.journal)
 	if err == nil && snapshot != nil {
-		err = a.limits.Restore(snapshot)
+		err = a.limiter.Restore(snapshot)
 	}
 	if err == nil {
 		a.checkpointer.setCurrent(at, oldest)
@@ -154,7 +154,7 @@ func (a *Accountant) restoreCheckpoint() (at, oldest uint64, err error) {
 		return 0, 0, fmt.Errorf("%w: counters before record %d: %w", ErrDamaged, first, err)
 	}
 	a.cfg.Log.Warn("the checkpoint is unusable; replaying the whole journal", zap.Error(err))
-	if a.limits, err = limits.New(a.cfg.Tenant, a.cfg.TenantConfig); err != nil {
+	if a.limiter, err = limits.New(a.cfg.Tenant, a.cfg.TenantConfig); err != nil {
 		return 0, 0, fmt.Errorf("open limits: %w", err)
 	}
 	return 0, 1, nil
@@ -181,11 +181,11 @@ func (a *Accountant) replayIntent(r journal.Record, updateLimits bool, found *un
 		return fmt.Errorf("record %d: %w", r.Seq, err)
 	}
 
-	found.intents[attemptOf(&fallback)] = &openIntent{reservation: in.id, receipt: fallback, details: bytes.Clone(r.Details)}
+	found.intents[attemptIDOf(&fallback)] = &openIntent{reservationID: in.id, receipt: fallback, details: bytes.Clone(r.Details)}
 	delete(found.betweenAttempts, string(fallback.Request))
 	a.epochs.markAccounted(fallback.Epoch, fallback.Seq)
 	if updateLimits {
-		a.limits.Reapply(limits.Intent{
+		a.limiter.Reapply(limits.Intent{
 			ID: in.id, Scope: ScopeOf(&fallback), Tokens: in.tokens, Cost: in.cost,
 			At: time.UnixMilli(fallback.StartedAt + fallback.QueueMS), Retry: fallback.Attempt > 1,
 		})
@@ -201,7 +201,7 @@ func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found
 	}
 
 	a.idempotencyKeys.Finish(&rec)
-	id := attemptOf(&rec)
+	id := attemptIDOf(&rec)
 	open := found.intents[id]
 	delete(found.intents, id)
 	delete(found.betweenAttempts, id.request)
@@ -215,22 +215,22 @@ func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found
 	case requestContinues:
 		open.receipt = rec
 		found.betweenAttempts[id.request] = open
-		if isUncertain(&rec) {
+		if isChargeUncertain(&rec) {
 			// This reservation stayed open until the request ended, so a checkpoint may still have it.
-			a.limits.SettleUncertainID(open.reservation, rec.Usage.Total(), rec.Cost)
+			a.limiter.SettleUncertainID(open.reservationID, rec.Usage.Total(), rec.Cost)
 			clearCharge(&open.receipt) // rec has already charged it
 		}
 	case !updateLimits:
-	case isUncertain(&rec):
-		a.limits.SettleUncertainID(open.reservation, rec.Usage.Total(), rec.Cost)
+	case isChargeUncertain(&rec):
+		a.limiter.SettleUncertainID(open.reservationID, rec.Usage.Total(), rec.Cost)
 	default:
-		a.limits.SettleID(open.reservation, rec.Usage.Total(), rec.Cost)
+		a.limiter.SettleID(open.reservationID, rec.Usage.Total(), rec.Cost)
 	}
 	return nil
 }
 
-// attemptOf returns the ID of the attempt that r belongs to.
-func attemptOf(r *receipt.Receipt) attemptID { return attemptID{string(r.Request), r.Attempt} }
+// attemptIDOf returns the ID of the attempt that r belongs to.
+func attemptIDOf(r *receipt.Receipt) attemptID { return attemptID{string(r.Request), r.Attempt} }
 
 // clearCharge removes all usage and cost from r.
 func clearCharge(r *receipt.Receipt) {
@@ -256,7 +256,7 @@ func (a *Accountant) replayRefusal(r journal.Record, updateLimits bool, found *u
 	delete(found.betweenAttempts, string(rec.Request))
 	a.idempotencyKeys.Finish(&rec)
 	if updateLimits {
-		a.limits.SettleID(open.reservation, 0, 0)
+		a.limiter.SettleID(open.reservationID, 0, 0)
 	}
 	return nil
 }
@@ -267,7 +267,7 @@ func (a *Accountant) replayRefusal(r journal.Record, updateLimits bool, found *u
 func (a *Accountant) finishRequests(ctx context.Context, found *unfinishedRequests) error {
 	var last journal.Pending
 	for _, open := range sortedBySeq(found.intents) {
-		a.limits.SettleUncertainID(open.reservation, 0, 0)
+		a.limiter.SettleUncertainID(open.reservationID, 0, 0)
 		open.receipt.Status = http.StatusBadGateway
 		open.receipt.LatencyMS = max(time.Now().UnixMilli()-open.receipt.StartedAt, 0)
 		p, err := a.appendReceipt(journal.KindUnknown, journal.Replicated, &open.receipt, open.details)
@@ -281,7 +281,7 @@ func (a *Accountant) finishRequests(ctx context.Context, found *unfinishedReques
 
 	for _, request := range slices.Sorted(maps.Keys(found.betweenAttempts)) {
 		open := found.betweenAttempts[request]
-		a.limits.SettleID(open.reservation, 0, 0)
+		a.limiter.SettleID(open.reservationID, 0, 0)
 		open.receipt.Final = true
 		p, err := a.appendReceipt(journal.KindRefuse, journal.Replicated, &open.receipt, open.details)
 		if err != nil {
@@ -323,14 +323,14 @@ func (a *Accountant) maintenanceLoop() {
 				a.cfg.Log.Warn("drop expired records", zap.Error(err))
 			}
 		}
-		if e := a.expiry.Load(); e != nil && e.seq < a.journal.Oldest() {
-			a.expiry.Store(nil)
+		if e := a.expiredSegments.Load(); e != nil && e.lastSeq < a.journal.Oldest() {
+			a.expiredSegments.Store(nil)
 			a.indexer.rebuild() // Badger would keep the deleted entries in its files
 		}
 		if !a.checkpointDue() {
 			continue
 		}
-		if err := a.checkpoint(journal.Replicated); err != nil {
+		if err := a.writeCheckpoint(journal.Replicated); err != nil {
 			a.cfg.Log.Warn("write checkpoint", zap.Error(err))
 		}
 	}

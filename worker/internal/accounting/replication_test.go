@@ -66,7 +66,7 @@ func TestIntentWaitsForReplicasOnlyWhenRequired(t *testing.T) {
 				elapsed := time.Since(start)
 				if c.waits {
 					timedOut := err != nil && bulkhead.AsError(err).Code == ErrReplicationTimeout.Code
-					if !timedOut || elapsed < recordTimeout || !IsSettled(err) {
+					if !timedOut || elapsed < durabilityTimeout || !IsSettled(err) {
 						t.Fatalf("Admit = %v after %v, want a replication timeout", err, elapsed)
 					}
 				} else if err != nil || elapsed != 0 {
@@ -78,7 +78,7 @@ func TestIntentWaitsForReplicasOnlyWhenRequired(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				f.settle(adm, served(1, 2))
+				f.settle(adm, servedResult(1, 2))
 				f.checkConsistency()
 			})
 		})
@@ -102,12 +102,12 @@ func TestSettleWaitsForReplicas(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()
 		start := time.Now()
-		_, err = adm.Settle(ctx, served(7, 8))
+		_, err = adm.Settle(ctx, servedResult(7, 8))
 		clientErr := ClientError(err)
-		if err == nil || clientErr.Code != "commit_unavailable" || clientErr.Status() != 503 || time.Since(start) != recordTimeout {
+		if err == nil || clientErr.Code != "commit_unavailable" || clientErr.Status() != 503 || time.Since(start) != durabilityTimeout {
 			t.Fatalf("%v after %v", err, time.Since(start))
 		}
-		if _, err := adm.Settle(ctx, served(7, 8)); !errors.Is(err, ErrSettled) {
+		if _, err := adm.Settle(ctx, servedResult(7, 8)); !errors.Is(err, ErrSettled) {
 			t.Errorf("settled twice: %v", err)
 		}
 		if raw, err := f.NextBatch(f.key, true); raw != nil || err != nil {
@@ -163,7 +163,7 @@ func TestFailoverRestoresStateFromReplica(t *testing.T) {
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 768<<10
 	f, replica := openReplicatedWith(t, cfg, ledger)
 	f.fillUntilSegmentDeleted()
-	f.settle(f.admit(newID()), served(3, 4))
+	f.settle(f.admit(newID()), servedResult(3, 4))
 	open := f.admit(newID())
 	if err := f.journal.Flush(timeoutContext(t), journal.Replicated); err != nil {
 		t.Fatal(err)
@@ -186,7 +186,7 @@ func TestFailoverRestoresStateFromReplica(t *testing.T) {
 	n := &fixture{Accountant: a, t: t, ledger: ledger, key: key}
 	// the outcome that recovery records
 	f.settle(open, Result{Outcome: bulkhead.Failed, Code: "outcome_unknown", Status: 502, Unknown: true})
-	if got, want := formatCounters(n.limits.Snapshot()), formatCounters(f.limits.Snapshot()); got != want {
+	if got, want := formatCounters(n.limiter.Snapshot()), formatCounters(f.limiter.Snapshot()); got != want {
 		t.Errorf("counters before the failover:\n%safter it:\n%s", want, got)
 	}
 	n.commitAll()
@@ -206,7 +206,7 @@ func removeSegment(t testing.TB, dir string, first uint64) {
 func TestCheckpointIsReplicatedWhenReplicasAreAdded(t *testing.T) {
 	ledger, dir := accountingtest.NewLedger(t), t.TempDir()
 	f := openFixture(t, dir, ledger)
-	f.settle(f.admit(newID()), served(7, 8))
+	f.settle(f.admit(newID()), servedResult(7, 8))
 	f.mustCheckpoint()
 	if f.checkpointer.isInJournal(f.journal) {
 		t.Error("the checkpoint was copied into a journal without replicas")
@@ -216,16 +216,16 @@ func TestCheckpointIsReplicatedWhenReplicasAreAdded(t *testing.T) {
 	if !again.checkpointer.isInJournal(again.journal) {
 		t.Error("the checkpoint was not copied into the replicated journal")
 	}
-	want := formatCounters(again.limits.Snapshot())
+	want := formatCounters(again.limiter.Snapshot())
 	image := crashImage(t, dir)
 	if err := os.RemoveAll(filepath.Join(image, "journal-checkpoint")); err != nil {
 		t.Fatal(err)
 	}
 	third := openFixture(t, image, ledger)
-	if at, _ := third.checkpointer.current(); at == 0 {
+	if at, _ := third.checkpointer.currentSeqs(); at == 0 {
 		t.Error("recovery did not begin at the checkpoint")
 	}
-	if got := formatCounters(third.limits.Snapshot()); got != want {
+	if got := formatCounters(third.limiter.Snapshot()); got != want {
 		t.Errorf("counters\n%swant\n%s", got, want)
 	}
 }
@@ -242,7 +242,7 @@ func TestBrokenReplicaConnectionDoesNotPoisonJournal(t *testing.T) {
 		if err != nil {
 			t.Fatalf("Admit of a request whose intent needs no replication: %v", err)
 		}
-		if _, err := adm.Settle(t.Context(), served(1, 2)); ClientError(err).Code != ErrReplicationTimeout.Code {
+		if _, err := adm.Settle(t.Context(), servedResult(1, 2)); ClientError(err).Code != ErrReplicationTimeout.Code {
 			t.Errorf("Settle = %v, want a replication timeout", err)
 		}
 		select {

@@ -32,12 +32,12 @@ var ErrNotExecuted = &bulkhead.Error{
 // recentRequests indexes the requests that have recent journal records. It is needed only after a
 // connection between the gateway and the worker has failed, so the first CheckResend builds it.
 type recentRequests struct {
-	mu     sync.Mutex
-	first  uint64 // first record of the current epoch
-	since  int64  // see Epoch.ExclusiveSince
-	cursor *journal.Cursor
-	read   uint64                      // last record that ids includes
-	ids    map[bulkhead.RequestID]bool // true if the request may have been sent to a provider
+	mu                   sync.Mutex
+	epochFirstSeq        uint64 // first record of the current epoch
+	exclusiveSinceMillis int64  // see Epoch.ExclusiveSince
+	cursor               *journal.Cursor
+	indexedSeq           uint64                      // last record that ids includes
+	maybeSentByID        map[bulkhead.RequestID]bool // true if the request may have been sent to a provider
 }
 
 // resendLookBack is the number of records that are searched for a request, counted back from the start of
@@ -49,7 +49,7 @@ const resendLookBack = 20_000
 const maxClockSkew = time.Minute
 
 func (recent *recentRequests) begin(first uint64, since int64) {
-	recent.first, recent.since = first, since
+	recent.epochFirstSeq, recent.exclusiveSinceMillis = first, since
 }
 
 // CheckResend decides whether a request that the gateway has resent may run. It returns nil if the journal
@@ -59,11 +59,11 @@ func (recent *recentRequests) begin(first uint64, since int64) {
 // If another node may have served the request, a missing record proves that only if intents had to be
 // replicated. intentsReplicated must tell whether that has been so ever since the request arrived.
 func (a *Accountant) CheckResend(id bulkhead.RequestID, intentsReplicated bool) error {
-	recent := &a.recent
+	recent := &a.recentRequests
 	recent.mu.Lock()
 	defer recent.mu.Unlock()
 
-	maybeOnOtherNode := recent.since > 0 && id.Time().Before(time.UnixMilli(recent.since).Add(maxClockSkew))
+	maybeOnOtherNode := recent.exclusiveSinceMillis > 0 && id.Time().Before(time.UnixMilli(recent.exclusiveSinceMillis).Add(maxClockSkew))
 	if maybeOnOtherNode && !intentsReplicated {
 		return &settledError{errMayHaveExecuted.WithCause(errors.New("the tenant has moved, and its intents were not replicated"))}
 	}
@@ -72,7 +72,7 @@ func (a *Accountant) CheckResend(id bulkhead.RequestID, intentsReplicated bool) 
 		return &settledError{errMayHaveExecuted.WithCause(err)}
 	}
 
-	sent, found := recent.ids[id]
+	sent, found := recent.maybeSentByID[id]
 	switch {
 	case sent:
 		return &settledError{errMayHaveExecuted}
@@ -85,28 +85,28 @@ func (a *Accountant) CheckResend(id bulkhead.RequestID, intentsReplicated bool) 
 // ReplicatesIntents reports whether requests with the given scope wait for their intent to be replicated.
 // That is the case in the dedicated tier, and if a request, token or cost limit applies.
 func (a *Accountant) ReplicatesIntents(scope limits.Scope) bool {
-	return a.dedicated.Load() || a.limits.HasUsageLimit(scope)
+	return a.isDedicatedTier.Load() || a.limiter.HasUsageLimit(scope)
 }
 
 // catchUp indexes the records since the last call. If there are too many, it starts over with the newest
 // ones. The caller must hold recent.mu.
 func (recent *recentRequests) catchUp(a *Accountant) error {
 	head := a.LastSeq()
-	if recent.cursor == nil || head > recent.read+resendLookBack {
+	if recent.cursor == nil || head > recent.indexedSeq+resendLookBack {
 		if recent.cursor != nil {
 			recent.cursor.Close()
 		}
-		from := recent.first
-		if head > recent.first+resendLookBack {
+		from := recent.epochFirstSeq
+		if head > recent.epochFirstSeq+resendLookBack {
 			from = head
 		}
-		recent.cursor, recent.ids = a.journal.Cursor(max(from, resendLookBack+1)-resendLookBack), map[bulkhead.RequestID]bool{}
+		recent.cursor, recent.maybeSentByID = a.journal.Cursor(max(from, resendLookBack+1)-resendLookBack), map[bulkhead.RequestID]bool{}
 	}
 
-	recent.read = head
+	recent.indexedSeq = head
 	err := recent.cursor.Read(func(r journal.Record) error {
 		if id, ok := requestIDOf(r); ok {
-			recent.ids[id] = recent.ids[id] || r.Kind != journal.KindRefuse
+			recent.maybeSentByID[id] = recent.maybeSentByID[id] || r.Kind != journal.KindRefuse
 		}
 		return nil
 	})
@@ -126,7 +126,7 @@ func (recent *recentRequests) close() {
 	}
 }
 
-var requestMember = []byte(`,"request_id":"`)
+var requestIDPrefix = []byte(`,"request_id":"`)
 
 // requestIDOf extracts the request ID from an intent or receipt without parsing it. That is safe because
 // only numbers and the tenant's name precede the ID.
@@ -134,7 +134,7 @@ func requestIDOf(r journal.Record) (bulkhead.RequestID, bool) {
 	if r.Kind != journal.KindIntent && !r.Kind.IsReceipt() {
 		return "", false
 	}
-	_, rest, ok := bytes.Cut(r.Data, requestMember)
+	_, rest, ok := bytes.Cut(r.Data, requestIDPrefix)
 	id, _, whole := bytes.Cut(rest, []byte(`"`))
 	return bulkhead.RequestID(id), ok && whole
 }

@@ -18,7 +18,7 @@ func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 	queued, running := newID(), newID()
 	done, refused := newID(), newID()
 	first.admit(running)
-	first.settle(first.admit(done), served(1, 2))
+	first.settle(first.admit(done), servedResult(1, 2))
 	rec := newAttempt(refused).Receipt
 	rec.Status, rec.Code = 429, "daily_requests_exceeded"
 	if err := first.RecordRefusal(rec, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
@@ -74,7 +74,7 @@ func TestResendToSameWorkerIsDetected(t *testing.T) {
 		if err := f.CheckResend(id, false); err != nil {
 			t.Fatal(err)
 		}
-		f.settle(f.admit(id), served(1, 2))
+		f.settle(f.admit(id), servedResult(1, 2))
 		if err := f.CheckResend(id, false); !errors.Is(err, errMayHaveExecuted) {
 			t.Fatalf("%v, want %v", err, errMayHaveExecuted)
 		}

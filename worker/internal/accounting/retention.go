@@ -89,16 +89,16 @@ func (a *Accountant) expireSegments(now time.Time) error {
 	if first <= a.journal.Oldest() {
 		return nil
 	}
-	a.expiry.Store(&expiredRange{first - 1, retention})
-	return a.checkpoint(journal.Replicated)
+	a.expiredSegments.Store(&expiredRange{first - 1, retention})
+	return a.writeCheckpoint(journal.Replicated)
 }
 
 // appendPadding appends size bytes of padding records to the journal.
 func (a *Accountant) appendPadding(size int64) error {
-	zeros := make([]byte, min(size, partSize))
-	for ; size > 0; size -= partSize {
+	zeros := make([]byte, min(size, journalPartBytes))
+	for ; size > 0; size -= journalPartBytes {
 		_, err := a.journal.Append(journal.KindPadding, journal.Written, func(dst []byte, _ uint64) []byte {
-			return append(dst, zeros[:min(size, partSize)]...)
+			return append(dst, zeros[:min(size, journalPartBytes)]...)
 		})
 		if err != nil {
 			return err
@@ -109,15 +109,15 @@ func (a *Accountant) appendPadding(size int64) error {
 
 // expiredRange identifies the segments that have expired under a particular retention table.
 type expiredRange struct {
-	seq       uint64 // last record of those segments
+	lastSeq   uint64 // last record of those segments
 	retention *retentionTable
 }
 
-// lastExpired returns the last record of the segments that expireSegments has marked. It returns 0 if the
+// lastExpiredSeq returns the last record of the segments that expireSegments has marked. It returns 0 if the
 // retention periods have changed since, or if recovery or the ledger still needs those segments.
-func (a *Accountant) lastExpired() uint64 {
-	if e := a.expiry.Load(); e != nil && e.retention == a.retention.Load() && e.seq <= a.checkpointer.lastUnneeded() {
-		return e.seq
+func (a *Accountant) lastExpiredSeq() uint64 {
+	if e := a.expiredSegments.Load(); e != nil && e.retention == a.retention.Load() && e.lastSeq <= a.checkpointer.lastUnneededSeq() {
+		return e.lastSeq
 	}
 	return 0
 }

@@ -30,12 +30,12 @@ func (f *fixture) serveWithContent(prompt, reply string) bulkhead.RequestID {
 	return id
 }
 
-func inDays(n int) time.Time { return time.Now().Add(time.Duration(n) * 24 * time.Hour) }
+func daysFromNow(n int) time.Time { return time.Now().Add(time.Duration(n) * 24 * time.Hour) }
 
 // queryAfterDays returns the records that the query f would return the given number of days from now.
 func (f *fixture) queryAfterDays(days int, filter requestlog.Filter) (out []receipt.Record) {
 	f.t.Helper()
-	err := f.queryAt(timeoutContext(f.t), inDays(days), filter, func(line []byte) error {
+	err := f.queryAt(timeoutContext(f.t), daysFromNow(days), filter, func(line []byte) error {
 		out = append(out, receipt.Record{})
 		return json.Unmarshal(line, &out[len(out)-1])
 	})
@@ -85,7 +85,7 @@ func TestQueriesHideExpiredRecordsAndContent(t *testing.T) {
 func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openWith(t, configWithRequestLog(dir), ledger)
-	f.archive.seq.Store(0)
+	f.archive.archivedSeq.Store(0)
 	f.SetTenantConfig(retentionConfig(false))
 	must := func(err error) {
 		t.Helper()
@@ -105,14 +105,14 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 		}
 	}
 	f.serveWithContent("falcon", "")
-	must(f.expireSegments(inDays(91))) // pads the current segment, so that the next request starts a new one
+	must(f.expireSegments(daysFromNow(91))) // pads the current segment, so that the next request starts a new one
 	f.serveWithContent("heron", "")
 	f.commitAll()
-	must(f.expireSegments(inDays(89)))
-	if f.lastExpired() != 0 {
+	must(f.expireSegments(daysFromNow(89)))
+	if f.lastExpiredSeq() != 0 {
 		t.Fatal("a segment expired before the end of its retention period")
 	}
-	must(f.expireSegments(inDays(91)))
+	must(f.expireSegments(daysFromNow(91)))
 	expect(true, "before the archive has it")
 	bundle, err := f.NextBundle(0, 0, 2)
 	must(err)
@@ -124,7 +124,7 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	must(err)
 	expect(true, "under a hold")
 	f.SetTenantConfig(retentionConfig(false))
-	must(f.expireSegments(inDays(91)))
+	must(f.expireSegments(daysFromNow(91)))
 	testbed.Eventually(t, "the expired segment to be deleted", func() bool {
 		must(f.dropOldSegments()) // does nothing while the request log is reading the journal
 		return f.journal.Oldest() > 1
@@ -207,16 +207,16 @@ func TestUncommittedReceiptsDoNotExpire(t *testing.T) {
 	f.SetTenantConfig(retentionConfig(false))
 	for range 2 {
 		f.serveWithContent("falcon", "")
-		if err := f.expireSegments(inDays(91)); err != nil {
+		if err := f.expireSegments(daysFromNow(91)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if f.expiry.Load() == nil || f.lastExpired() != 0 || f.journal.Oldest() != 1 {
-		t.Errorf("found %v, expired up to %d, oldest record %d", f.expiry.Load(), f.lastExpired(), f.journal.Oldest())
+	if f.expiredSegments.Load() == nil || f.lastExpiredSeq() != 0 || f.journal.Oldest() != 1 {
+		t.Errorf("found %v, expired up to %d, oldest record %d", f.expiredSegments.Load(), f.lastExpiredSeq(), f.journal.Oldest())
 	}
 }
 
-func TestConcurrentScoresAreBounded(t *testing.T) {
+func TestConcurrentScoresRespectPerRequestMaximum(t *testing.T) {
 	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	id := f.serveWithContent("falcon", "")
 	if f.RecordScore(t.Context(), "other", "prod", id, 1) == nil {
@@ -232,7 +232,7 @@ func TestConcurrentScoresAreBounded(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if taken.Load() != maxScores {
-		t.Errorf("%d scores were accepted, want %d", taken.Load(), maxScores)
+	if taken.Load() != maxScoresPerRequest {
+		t.Errorf("%d scores were accepted, want %d", taken.Load(), maxScoresPerRequest)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// maxScores is the number of scores that a request can receive. No limit counts scores, so this bounds
+// maxScoresPerRequest is the number of scores that a request can receive. No limit counts scores, so this bounds
 // their disk usage.
-const maxScores = 10
+const maxScoresPerRequest = 10
 
 // RecordScore sets the feedback score of a finished request, replacing any earlier score. On success, the
 // score is as durable as a receipt. The error is a *bulkhead.Error, of kind NotFound if the request log has
@@ -33,14 +33,14 @@ func (a *Accountant) RecordScore(ctx context.Context, project, env string, id bu
 			"No finished request with this ID was found in the API key's project and environment.").WithParam("request_id")
 	case r.Score != nil && *r.Score == score:
 		return nil
-	case r.ScoreCount >= maxScores:
+	case r.ScoreCount >= maxScoresPerRequest:
 		return bulkhead.NewError(bulkhead.CodeInvalidValue,
-			fmt.Sprintf("The score of a request can be set at most %d times.", maxScores)).WithParam("score")
+			fmt.Sprintf("The score of a request can be set at most %d times.", maxScoresPerRequest)).WithParam("score")
 	}
 
 	details := receipt.Details{Score: &score, ScoreCount: r.ScoreCount + 1}
 	note := requestlog.Note{Kind: journal.KindScore, Request: id, Data: details.Encode()}
-	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	ctx, cancel := context.WithTimeout(ctx, durabilityTimeout)
 	defer cancel()
 	p, err := note.AppendTo(a.journal, journal.Replicated)
 	if err == nil {

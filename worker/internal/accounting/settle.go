@@ -40,7 +40,7 @@ func (adm *Admission) Settle(ctx context.Context, res Result) (*Settlement, erro
 	if err != nil {
 		return nil, fmt.Errorf("append receipt: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	ctx, cancel := context.WithTimeout(ctx, durabilityTimeout)
 	defer cancel()
 	if err := adm.accountant.waitDurable(ctx, p); err != nil {
 		return nil, err
@@ -54,12 +54,12 @@ func (adm *Admission) settleReservation(r *receipt.Receipt) (journal.Pending, er
 	adm.accountant.settleMu.RLock()
 	defer adm.accountant.settleMu.RUnlock()
 
-	reserved, reservedCost := adm.accountant.limits.Reserved(adm.reservation)
+	reserved, reservedCost := adm.accountant.limiter.Reserved(adm.reservation)
 	tokens, cost := r.Usage.Total(), r.Cost
-	if isUncertain(r) {
+	if isChargeUncertain(r) {
 		tokens, cost = max(tokens, reserved), max(cost, reservedCost)
 	}
-	overrun := adm.accountant.limits.Settle(adm.reservation, tokens, cost)
+	overrun := adm.accountant.limiter.Settle(adm.reservation, tokens, cost)
 	if overrun && adm.reservation.Bounded {
 		adm.current.Details.Overrun = true
 		adm.accountant.cfg.Log.Warn("the provider charged more than was reserved",
@@ -87,11 +87,11 @@ func settlementKind(r *receipt.Receipt) journal.Kind {
 	return journal.KindSettle
 }
 
-// isUncertain reports whether the provider may have charged more than r shows. That is the case if the
+// isChargeUncertain reports whether the provider may have charged more than r shows. That is the case if the
 // outcome is unknown, or if the response was interrupted before the provider reported its usage. The bill
 // then uses the estimate, but the limits count at least the whole reservation, so that they hold
 // regardless of the real charge.
-func isUncertain(r *receipt.Receipt) bool {
+func isChargeUncertain(r *receipt.Receipt) bool {
 	interrupted := r.Estimated && r.Outcome != bulkhead.Served
 	return r.Unknown || interrupted
 }
@@ -117,7 +117,7 @@ func (adm *Admission) buildReceipt(res Result) *receipt.Receipt {
 
 	switch {
 	case res.Unknown:
-		_, r.UpperBound = adm.accountant.limits.Reserved(adm.reservation)
+		_, r.UpperBound = adm.accountant.limiter.Reserved(adm.reservation)
 		r.Unpriced = len(adm.current.Prices) == 0
 	case res.Usage != nil:
 		usage, plausible := res.Usage.Sanitized() // a receipt with implausible usage would be invalid

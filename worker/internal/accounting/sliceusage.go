@@ -48,7 +48,7 @@ func (a *Accountant) RecordSliceUsage(
 	if err := a.appendSliceReceipts(usage, template, split); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	ctx, cancel := context.WithTimeout(ctx, durabilityTimeout)
 	defer cancel()
 	if err := a.checkPoisoned(a.journal.Flush(ctx, journal.Replicated)); err != nil {
 		return fmt.Errorf("sync slice usage: %w", err)
@@ -66,11 +66,11 @@ func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template rece
 	defer a.sliceProgress.Unlock()
 
 	remaining := usage.Millis
-	last := a.sliceProgress.last[sequence]
-	if n == last.n {
-		remaining -= last.millis
+	last := a.sliceProgress.lastBySequence[sequence]
+	if n == last.number {
+		remaining -= last.chargedMillis
 	}
-	if n < last.n || remaining <= 0 {
+	if n < last.number || remaining <= 0 {
 		return nil
 	}
 
@@ -92,13 +92,13 @@ func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template rece
 // journal records, so a replay reproduces it. It is locked while such records are appended.
 type sliceProgress struct {
 	sync.Mutex
-	last map[string]chargedInterval // by sequence name; see control.SliceUsage.ID
+	lastBySequence map[string]chargedInterval // by sequence name; see control.SliceUsage.ID
 }
 
 // chargedInterval is the newest interval of a sequence that has a receipt. All earlier ones are charged.
 type chargedInterval struct {
-	n      uint64 // number of the interval within its sequence
-	millis int64  // part of the interval that is charged
+	number        uint64 // number of the interval within its sequence
+	chargedMillis int64  // part of the interval that is charged
 }
 
 // add counts the receipt r if it is for slice usage.
@@ -111,12 +111,12 @@ func (p *sliceProgress) add(r *receipt.Receipt) {
 	if err != nil {
 		return // cannot happen, because RecordSliceUsage has checked the ID
 	}
-	last := p.last[sequence]
-	if n > last.n {
-		last = chargedInterval{n: n}
+	last := p.lastBySequence[sequence]
+	if n > last.number {
+		last = chargedInterval{number: n}
 	}
-	last.millis += r.HeldMS
-	p.last[sequence] = last
+	last.chargedMillis += r.HeldMS
+	p.lastBySequence[sequence] = last
 }
 
 // sliceProgressHeaderSize is the size of the fixed part of a journal.KindSliceProgress record:
@@ -137,9 +137,9 @@ func (p *sliceProgress) replay(r journal.Record) error {
 		p.add(&rec)
 	}
 	if r.Kind == journal.KindSliceProgress && len(r.Data) > sliceProgressHeaderSize {
-		p.last[string(r.Data[sliceProgressHeaderSize:])] = chargedInterval{
-			n:      binary.BigEndian.Uint64(r.Data),
-			millis: int64(binary.BigEndian.Uint64(r.Data[8:])),
+		p.lastBySequence[string(r.Data[sliceProgressHeaderSize:])] = chargedInterval{
+			number:        binary.BigEndian.Uint64(r.Data),
+			chargedMillis: int64(binary.BigEndian.Uint64(r.Data[8:])),
 		}
 	}
 	return nil
@@ -149,9 +149,9 @@ func (p *sliceProgress) replay(r journal.Record) error {
 func (a *Accountant) writeSliceProgress() error {
 	a.sliceProgress.Lock()
 	defer a.sliceProgress.Unlock()
-	for s, last := range a.sliceProgress.last {
+	for s, last := range a.sliceProgress.lastBySequence {
 		_, err := a.journal.Append(journal.KindSliceProgress, journal.Written, func(dst []byte, _ uint64) []byte {
-			for _, v := range [...]uint64{last.n, uint64(last.millis)} {
+			for _, v := range [...]uint64{last.number, uint64(last.chargedMillis)} {
 				dst = binary.BigEndian.AppendUint64(dst, v)
 			}
 			return append(dst, s...)

@@ -55,7 +55,7 @@ func chargedMillis(t *testing.T, j *journal.Journal) map[string]int64 {
 // The test simulates repeated crashes, with and without checkpoints, and sends every interval again after
 // each restart.
 func TestSliceUsageIsChargedOnce(t *testing.T) {
-	for _, checkpoint := range checkpointTimes() {
+	for _, checkpoint := range checkpointVariants() {
 		t.Run("checkpoint "+checkpoint, func(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			f := openFixture(t, dir, ledger)

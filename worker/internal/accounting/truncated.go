@@ -32,7 +32,7 @@ func (a *Accountant) recoverTruncated() {
 
 // recoverTruncatedFile accounts for the records in one truncated suffix and then deletes the file.
 func (a *Accountant) recoverTruncatedFile(name string) error {
-	found := a.partlyRecovered[name]
+	found := a.unfinishedBySuffix[name]
 	if found == nil {
 		found = newUnfinishedRequests()
 	}
@@ -42,12 +42,12 @@ func (a *Accountant) recoverTruncatedFile(name string) error {
 		err = nil
 	}
 	if err != nil { // for example a full disk; the remaining outcomes are read on the next try
-		a.partlyRecovered[name] = found
+		a.unfinishedBySuffix[name] = found
 		return err
 	}
-	delete(a.partlyRecovered, name)
+	delete(a.unfinishedBySuffix, name)
 
-	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()
 	err = a.finishRequests(ctx, found)
 	a.queue.Notify()
@@ -80,17 +80,17 @@ func (a *Accountant) recoverIntent(r journal.Record, found *unfinishedRequests) 
 		return fmt.Errorf("truncated record %d: %w", r.Seq, err)
 	}
 
-	open := found.intents[attemptOf(&fallback)]
+	open := found.intents[attemptIDOf(&fallback)]
 	previous := found.betweenAttempts[string(fallback.Request)]
 	switch {
 	case open != nil:
-		in.id, fallback.Final = open.reservation, open.receipt.Final
+		in.id, fallback.Final = open.reservationID, open.receipt.Final
 	case r.Kind == journal.KindExtend || fallback.Status == statusAwaitsReplicas || a.epochs.isAccounted(fallback.Epoch, fallback.Seq):
 		return nil
 	case previous != nil: // the next attempt continues the same reservation
-		in.id = previous.reservation
+		in.id = previous.reservationID
 	default:
-		in.id = a.limits.NewID()
+		in.id = a.limiter.NewID()
 		// If the previous attempt was not truncated, recovery has already given the request its final receipt.
 		fallback.Final = fallback.Attempt <= 1
 	}
@@ -109,7 +109,7 @@ func (a *Accountant) recoverSettlement(r journal.Record, found *unfinishedReques
 	if err != nil {
 		return fmt.Errorf("truncated record %d: %w", r.Seq, err)
 	}
-	open := found.intents[attemptOf(&rec)]
+	open := found.intents[attemptIDOf(&rec)]
 	if open == nil {
 		return nil // recoverIntent has skipped its intent
 	}

@@ -70,7 +70,7 @@ func TestTruncatedRecordsAreRecoveredOnce(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := &failoverScenario{
 				t: t, rng: rand.New(rand.NewPCG(seed, 7)), ledger: accountingtest.NewLedger(t), singleSuffix: seed%4 == 0,
-				admitted: map[string]bool{}, output: map[string]int64{}, suffixes: map[string][]byte{},
+				admittedIDs: map[string]bool{}, outputTokensByID: map[string]int64{}, suffixesByName: map[string][]byte{},
 			}
 			s.run()
 		})
@@ -79,29 +79,29 @@ func TestTruncatedRecordsAreRecoveredOnce(t *testing.T) {
 
 // failoverScenario is one random run of TestTruncatedRecordsAreRecoveredOnce.
 type failoverScenario struct {
-	t            *testing.T
-	rng          *rand.Rand
-	ledger       *accountingtest.Ledger
-	singleSuffix bool              // only the complete suffix of the first node is delivered
-	admitted     map[string]bool   // IDs of all admitted requests
-	output       map[string]int64  // output tokens of the settled requests, by ID
-	suffixes     map[string][]byte // truncated suffixes, by file name
+	t                *testing.T
+	rng              *rand.Rand
+	ledger           *accountingtest.Ledger
+	singleSuffix     bool              // only the complete suffix of the first node is delivered
+	admittedIDs      map[string]bool   // IDs of all admitted requests
+	outputTokensByID map[string]int64  // output tokens of the settled requests, by ID
+	suffixesByName   map[string][]byte // truncated suffixes, by file name
 }
 
 func (s *failoverScenario) run() {
 	t := s.t
 	dir := t.TempDir()
 	f := openWithReplica(t, dir, s.ledger, nil)
-	s.serve(f, 5)
+	s.serveRequests(f, 5)
 	successorDir := crashImage(t, dir)
 	replicated := summarizeJournal(t, f.journal)
 
 	// The first node is now partitioned, so its successor lacks the following requests.
 	for range 3 {
 		if s.singleSuffix {
-			clear(s.suffixes)
+			clear(s.suffixesByName)
 		}
-		s.serve(f, 1+s.rng.IntN(6))
+		s.serveRequests(f, 1+s.rng.IntN(6))
 		s.saveSuffix(crashImage(t, dir))
 	}
 	f.Close()
@@ -110,7 +110,7 @@ func (s *failoverScenario) run() {
 	}
 
 	f = openWithReplica(t, successorDir, s.ledger, nil)
-	for name, suffix := range s.suffixes {
+	for name, suffix := range s.suffixesByName {
 		deliverTruncatedFile(t, successorDir, name, suffix)
 	}
 	f.recoverTruncated()
@@ -119,21 +119,21 @@ func (s *failoverScenario) run() {
 	}
 
 	all := f.checkConsistency()
-	for id := range s.admitted {
+	for id := range s.admittedIDs {
 		if q := all[id]; q == nil {
 			t.Errorf("request %s is missing", id)
-		} else if replicated[id] == nil && s.singleSuffix && q.last.Usage.Output != s.output[id] {
-			t.Errorf("request %s: %+v, want the %d output tokens in the suffix", id, q.last, s.output[id])
+		} else if replicated[id] == nil && s.singleSuffix && q.lastReceipt.Usage.Output != s.outputTokensByID[id] {
+			t.Errorf("request %s: %+v, want the %d output tokens in the suffix", id, q.lastReceipt, s.outputTokensByID[id])
 		}
 	}
-	if len(all) != len(s.admitted) {
-		t.Errorf("the journal has %d requests, want %d", len(all), len(s.admitted))
+	if len(all) != len(s.admittedIDs) {
+		t.Errorf("the journal has %d requests, want %d", len(all), len(s.admittedIDs))
 	}
 	f.commitAll()
 }
 
-// serve admits n requests, settles a random subset of them, and syncs the journal.
-func (s *failoverScenario) serve(f *fixture, n int) {
+// serveRequests admits n requests, settles a random subset of them, and syncs the journal.
+func (s *failoverScenario) serveRequests(f *fixture, n int) {
 	// With a canceled context, Settle appends the receipt but does not wait for the replica.
 	canceled, cancel := context.WithCancel(s.t.Context())
 	cancel()
@@ -141,7 +141,7 @@ func (s *failoverScenario) serve(f *fixture, n int) {
 	var running []*Admission
 	for range n {
 		adm := f.admit(newID())
-		s.admitted[string(adm.current.Request)] = true
+		s.admittedIDs[string(adm.current.Request)] = true
 		running = append(running, adm)
 		if s.rng.IntN(3) == 0 {
 			continue
@@ -151,11 +151,11 @@ func (s *failoverScenario) serve(f *fixture, n int) {
 		adm = running[i]
 		running = slices.Delete(running, i, i+1)
 		output := int64(1 + s.rng.IntN(9))
-		_, err := adm.Settle(canceled, served(1, output))
+		_, err := adm.Settle(canceled, servedResult(1, output))
 		if err != nil && !errors.Is(err, errNotReplicated) && !errors.Is(err, context.Canceled) {
 			s.t.Fatal(err)
 		}
-		s.output[string(adm.current.Request)] = output
+		s.outputTokensByID[string(adm.current.Request)] = output
 	}
 	if err := f.journal.Sync(timeoutContext(s.t)); err != nil {
 		s.t.Fatal(err)
@@ -165,7 +165,7 @@ func (s *failoverScenario) serve(f *fixture, n int) {
 // saveSuffix adds the journal in dir to the truncated suffixes.
 func (s *failoverScenario) saveSuffix(dir string) {
 	name, suffix := truncatedFileOf(s.t, dir)
-	s.suffixes[name] = suffix
+	s.suffixesByName[name] = suffix
 }
 
 // runSuccessor runs one epoch on the journal in dir, in which it recovers a random subset of the suffixes and
@@ -175,7 +175,7 @@ func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir
 	f := openWithReplica(s.t, dir, s.ledger, nil)
 	defer f.Close()
 	if serveRequests {
-		s.serve(f, 3)
+		s.serveRequests(f, 3)
 	}
 	truncate := !s.singleSuffix && s.rng.IntN(3) == 0
 	if !truncate && s.rng.IntN(2) == 0 {
@@ -186,7 +186,7 @@ func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir
 	}
 
 	beforeRecovery := crashImage(s.t, dir)
-	for name, suffix := range s.suffixes {
+	for name, suffix := range s.suffixesByName {
 		if s.rng.IntN(2) == 0 {
 			deliverTruncatedFile(s.t, dir, name, suffix)
 			f.recoverTruncated()
@@ -220,7 +220,7 @@ func TestTruncatedUnreplicatedIntentIsNotCharged(t *testing.T) {
 		deliverTruncatedFile(t, successorDir, name, suffix)
 		time.Sleep(2 * time.Second) // lets maintenanceLoop find the file
 		synctest.Wait()
-		if got := outcomes(next.checkConsistency()); len(got) > 0 {
+		if got := describeOutcomes(next.checkConsistency()); len(got) > 0 {
 			t.Errorf("recovered %v, want nothing", got)
 		}
 		if left, err := next.journal.TruncatedFiles(); len(left) > 0 || err != nil {
@@ -284,7 +284,7 @@ func TestTruncatedRetryGetsOneFinalReceipt(t *testing.T) {
 			reached(2)
 			canceled, cancel := context.WithCancel(t.Context())
 			cancel()
-			_, _ = adm.Settle(canceled, served(3, 4)) // appends the receipt without waiting for the replica
+			_, _ = adm.Settle(canceled, servedResult(3, 4)) // appends the receipt without waiting for the replica
 			if err := f.journal.Sync(timeoutContext(t)); err != nil {
 				t.Fatal(err)
 			}
@@ -295,11 +295,11 @@ func TestTruncatedRetryGetsOneFinalReceipt(t *testing.T) {
 			deliverTruncatedFile(t, successorDir, name, suffix)
 			next.recoverTruncated()
 			for id, q := range next.checkConsistency() { // also checks that there is one final receipt
-				if known < 2 && q.last.Usage.Output != 4 {
-					t.Errorf("request %s: %+v", id, q.last)
+				if known < 2 && q.lastReceipt.Usage.Output != 4 {
+					t.Errorf("request %s: %+v", id, q.lastReceipt)
 				}
 			}
-			if open := next.limits.OpenIDs(); len(open) > 0 {
+			if open := next.limiter.OpenIDs(); len(open) > 0 {
 				t.Errorf("reservations %v are open", open)
 			}
 			successorDir = crashImage(t, successorDir)
@@ -307,7 +307,7 @@ func TestTruncatedRetryGetsOneFinalReceipt(t *testing.T) {
 			again := openWithReplica(t, successorDir, ledger, nil)
 			defer again.Close()
 			again.checkConsistency()
-			if open := again.limits.OpenIDs(); len(open) > 0 {
+			if open := again.limiter.OpenIDs(); len(open) > 0 {
 				t.Errorf("reservations %v are open after a restart", open)
 			}
 		})

@@ -28,7 +28,7 @@ func TestInterruptedResponseKeepsItsReservation(t *testing.T) {
 		{"canceled, estimated", estimated(canceled), false},
 		{"failed, estimated", estimated(failed), false},
 		{"canceled, as reported", canceled, true},
-		{"served, estimated", estimated(served(5, 2)), true},
+		{"served, estimated", estimated(servedResult(5, 2)), true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir, dailyTokens := t.TempDir(), int64(40)
@@ -38,9 +38,9 @@ func TestInterruptedResponseKeepsItsReservation(t *testing.T) {
 			f := openWith(t, cfg, ledger)
 			f.settle(f.admit(newID()), c.end)
 			fits := func(f *fixture) bool {
-				v := f.limits.Reserve(newPlan(newID()).Limits)
+				v := f.limiter.Reserve(newPlan(newID()).Limits)
 				if v.Reservation != nil {
-					f.limits.Cancel(v.Reservation)
+					f.limiter.Cancel(v.Reservation)
 				}
 				return v.Reservation != nil
 			}
@@ -82,16 +82,16 @@ func TestStreamExtensionsHavePriorityOverAdmissions(t *testing.T) {
 	for f.queue.Len() == 1 {
 		runtime.Gosched()
 	}
-	f.settle(other, served(5, 2))
+	f.settle(other, servedResult(5, 2))
 	if !<-covered {
 		t.Error("the stream was cut off although another request released enough tokens")
 	}
-	f.settle(third, served(5, 2))
+	f.settle(third, servedResult(5, 2))
 	late := <-admitted
 	if stream.EnsureOutput(t.Context(), 1000) {
 		t.Error("the stream was extended beyond the limit")
 	}
 	for _, adm := range []*Admission{stream, late} {
-		f.settle(adm, served(5, 2))
+		f.settle(adm, servedResult(5, 2))
 	}
 }

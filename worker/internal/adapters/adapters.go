@@ -57,43 +57,43 @@ type Config struct {
 
 // Registry holds the adapters of a tenant. It is safe for concurrent use.
 type Registry struct {
-	cfg    Config
-	linked map[string]provider.Adapter // by adapter name; read-only
+	cfg            Config
+	linkedAdapters map[string]provider.Adapter // by adapter name; read-only
 
-	mu      sync.Mutex
-	closed  bool
-	plugins map[string]*plugin // by provider name
-	tasks   sync.WaitGroup     // goroutines that start or stop plugins
+	mu                sync.Mutex
+	closed            bool
+	pluginsByProvider map[string]*plugin // by provider name
+	tasks             sync.WaitGroup     // goroutines that start or stop plugins
 }
 
 // plugin is the plugin of one provider. It may still be starting.
 type plugin struct {
-	digest    string // hash of the plugin's binary
-	startedAt time.Time
-	ready     chan struct{} // closed when adapter or err is set
-	adapter   *host.Adapter
-	err       error
+	binaryDigest string // hash of the plugin's binary
+	startedAt    time.Time
+	ready        chan struct{} // closed when adapter or err is set
+	adapter      *host.Adapter
+	err          error
 }
 
 // New returns a Registry with the linked adapters. It starts no plugins.
 func New(cfg Config) *Registry {
 	return &Registry{
 		cfg: cfg,
-		linked: map[string]provider.Adapter{
+		linkedAdapters: map[string]provider.Adapter{
 			"anthropic": anthropic.New(),
 			"bedrock":   bedrock.New(),
 			"echo":      echo.New(),
 			"gemini":    gemini.New(),
 			"openai":    openai.New(),
 		},
-		plugins: map[string]*plugin{},
+		pluginsByProvider: map[string]*plugin{},
 	}
 }
 
 // Adapter returns the adapter of p. If that is a plugin, it starts it if necessary and waits until
 // it is ready.
 func (r *Registry) Adapter(ctx context.Context, p *control.Provider) (provider.Adapter, error) {
-	if adapter := r.linked[p.Adapter]; adapter != nil && !p.Plugin {
+	if adapter := r.linkedAdapters[p.Adapter]; adapter != nil && !p.Plugin {
 		return adapter, nil
 	}
 	pl, err := r.ensurePlugin(p)
@@ -117,16 +117,16 @@ func (r *Registry) Adapter(ctx context.Context, p *control.Provider) (provider.A
 func (r *Registry) ensurePlugin(p *control.Provider) (*plugin, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	old := r.plugins[p.Name]
-	if old != nil && old.digest == p.Digest && !old.isRestartDue() {
+	old := r.pluginsByProvider[p.Name]
+	if old != nil && old.binaryDigest == p.Digest && !old.isRestartDue() {
 		return old, nil
 	}
 	if r.closed {
 		return nil, clientError(fmt.Errorf("start plugin of provider %s: the worker is shutting down", p.Name))
 	}
 
-	pl := &plugin{digest: p.Digest, startedAt: time.Now(), ready: make(chan struct{})}
-	r.plugins[p.Name] = pl
+	pl := &plugin{binaryDigest: p.Digest, startedAt: time.Now(), ready: make(chan struct{})}
+	r.pluginsByProvider[p.Name] = pl
 	r.tasks.Go(func() {
 		defer close(pl.ready)
 		if old != nil {
@@ -198,9 +198,9 @@ func (r *Registry) Retain(providers []control.Provider) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for name, pl := range r.plugins {
+	for name, pl := range r.pluginsByProvider {
 		if !retained[name] {
-			delete(r.plugins, name)
+			delete(r.pluginsByProvider, name)
 			r.tasks.Go(pl.stop)
 		}
 	}

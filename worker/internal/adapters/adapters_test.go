@@ -34,17 +34,17 @@ func TestMain(m *testing.M) {
 
 // fakeBroker stands in for the supervisor and starts plugins without a sandbox.
 type fakeBroker struct {
-	mu       sync.Mutex
-	running  map[uint64]*exec.Cmd
-	dirs     map[uint64]string
-	starts   []string // names of the providers
-	startErr error
+	mu               sync.Mutex
+	processesByID    map[uint64]*exec.Cmd
+	dirsByID         map[uint64]string
+	startedProviders []string // names of the providers
+	startErr         error
 }
 
 func (s *fakeBroker) StartPlugin(_ context.Context, name string, env []string) (uint64, *os.File, *os.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.starts = append(s.starts, name)
+	s.startedProviders = append(s.startedProviders, name)
 	if s.startErr != nil {
 		return 0, nil, nil, s.startErr
 	}
@@ -65,11 +65,11 @@ func (s *fakeBroker) StartPlugin(_ context.Context, name string, env []string) (
 	if err != nil {
 		return 0, nil, nil, errors.Join(err, outR.Close(), errR.Close())
 	}
-	id := uint64(len(s.starts))
-	s.running[id] = cmd
+	id := uint64(len(s.startedProviders))
+	s.processesByID[id] = cmd
 	for _, v := range env {
 		if dir, ok := strings.CutPrefix(v, "PLUGIN_UNIX_SOCKET_DIR="); ok {
-			s.dirs[id] = dir
+			s.dirsByID[id] = dir
 		}
 	}
 	return id, outR, errR, nil
@@ -77,15 +77,15 @@ func (s *fakeBroker) StartPlugin(_ context.Context, name string, env []string) (
 
 func (s *fakeBroker) ConnectPlugin(ctx context.Context, id uint64, name string) (net.Conn, error) {
 	s.mu.Lock()
-	dir := s.dirs[id]
+	dir := s.dirsByID[id]
 	s.mu.Unlock()
 	return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, name))
 }
 
 func (s *fakeBroker) KillPlugin(_ context.Context, id uint64) error {
 	s.mu.Lock()
-	cmd := s.running[id]
-	delete(s.running, id)
+	cmd := s.processesByID[id]
+	delete(s.processesByID, id)
 	s.mu.Unlock()
 	if cmd != nil {
 		_ = cmd.Process.Kill()
@@ -97,7 +97,7 @@ func (s *fakeBroker) KillPlugin(_ context.Context, id uint64) error {
 func (s *fakeBroker) count() (starts, running int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.starts), len(s.running)
+	return len(s.startedProviders), len(s.processesByID)
 }
 
 func newRegistry(t *testing.T) (*Registry, *fakeBroker) {
@@ -107,7 +107,7 @@ func newRegistry(t *testing.T) (*Registry, *fakeBroker) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &fakeBroker{running: map[uint64]*exec.Cmd{}, dirs: map[uint64]string{}}
+	s := &fakeBroker{processesByID: map[uint64]*exec.Cmd{}, dirsByID: map[uint64]string{}}
 	r := New(Config{Broker: s, TempDir: filepath.Join(dir, "tmp"), Log: zap.NewNop()})
 	t.Cleanup(func() {
 		r.Close()

@@ -65,17 +65,17 @@ func TestBedrockStreamsAreTranslatedAndBilled(t *testing.T) {
 				withRouteChange(func(_ string, r *manifest.Route) { r.Targets[0].Model = tc.model })(cfg)
 			}})
 			resp := f.do(testRequest{endpoint: endpoint, body: `{"model":"solo","stream":true,` + text + `}`})
-			wrongCode := tc.want == "" && endpoint == "chat/completions" && resp.code() != tc.says
+			wrongCode := tc.want == "" && endpoint == "chat/completions" && resp.errorCode() != tc.says
 			if resp.status != 200 || !strings.Contains(resp.body, "hello") || strings.Contains(resp.body, "secret") || wrongCode {
 				t.Errorf("%s, %s: %d %s", tc.name, endpoint, resp.status, resp.body)
 			}
 			r := f.lastReceipt(1)
-			ok := describe(r) == tc.want
+			ok := describeReceipt(r) == tc.want
 			if tc.want == "" {
 				ok = r.Code == tc.says && r.Usage.OutputTokens() > 0
 			}
 			if !ok {
-				t.Errorf("%s, %s: receipt %s, want %s", tc.name, endpoint, describe(r), tc.want)
+				t.Errorf("%s, %s: receipt %s, want %s", tc.name, endpoint, describeReceipt(r), tc.want)
 			}
 		}
 	}

@@ -28,12 +28,12 @@ var billingRequests = flag.Int("billing.requests", 3000, "number of requests in 
 
 // meterClasses maps each meter of the fake provider to the usage class in the ledger.
 var meterClasses = [fakeprovider.NumMeters]bulkhead.Class{
-	fakeprovider.UncachedInput: classOf("input"), fakeprovider.CacheRead: classOf("cache_read"), fakeprovider.CacheWrite5m: classOf("cache_write"),
-	fakeprovider.CacheWrite1h: classOf("cache_write_hour"), fakeprovider.Output: classOf("output"), fakeprovider.Reasoning: classOf("reasoning"),
-	fakeprovider.WebSearches: classOf("web_searches"),
+	fakeprovider.UncachedInput: usageClassOf("input"), fakeprovider.CacheRead: usageClassOf("cache_read"), fakeprovider.CacheWrite5m: usageClassOf("cache_write"),
+	fakeprovider.CacheWrite1h: usageClassOf("cache_write_hour"), fakeprovider.Output: usageClassOf("output"), fakeprovider.Reasoning: usageClassOf("reasoning"),
+	fakeprovider.WebSearches: usageClassOf("web_searches"),
 }
 
-func classOf(name string) bulkhead.Class {
+func usageClassOf(name string) bulkhead.Class {
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		if c.Name() == name {
 			return c
@@ -69,14 +69,14 @@ func TestLedgerMatchesProviderInvoices(t *testing.T) {
 			b.commitReceipts()
 		}
 	}
-	b.compare(b.waitForReceipts(requests))
+	b.checkReceipts(b.waitForReceipts(requests))
 }
 
 // billingFixture is a fixture whose providers record their charges.
 type billingFixture struct {
 	*fixture
-	providers    map[string]*fakeprovider.Provider
-	disconnected sync.Map // IDs of the requests whose client disconnects
+	providers        map[string]*fakeprovider.Provider
+	disconnectingIDs sync.Map // IDs of the requests whose client disconnects
 }
 
 func newBillingFixture(t *testing.T) *billingFixture {
@@ -163,7 +163,7 @@ func (b *billingFixture) sendRandomRequest() {
 		if err != nil {
 			b.t.Error(err)
 		}
-		b.disconnected.Store(meta.Request, true)
+		b.disconnectingIDs.Store(meta.Request, true)
 	}
 	serveUntilAborted(b.handler, w, request)
 }
@@ -175,8 +175,8 @@ type dailyTotal struct {
 	upperBound big.Rat // sum of the upper bounds of attempts whose charge is unknown
 }
 
-// compare checks the receipts and the ledger against the providers' charges.
-func (b *billingFixture) compare(receipts []receipt.Receipt) {
+// checkReceipts checks the receipts and the ledger against the providers' charges.
+func (b *billingFixture) checkReceipts(receipts []receipt.Receipt) {
 	b.t.Helper()
 	byID, attempts := map[string]*receipt.Receipt{}, map[string]int{}
 	want := map[string]*dailyTotal{}
@@ -196,12 +196,12 @@ func (b *billingFixture) compare(receipts []receipt.Receipt) {
 		switch {
 		case r.Unknown:
 			attempts["unknown"]++
-			s.upperBound.Add(&s.upperBound, pico(r.UpperBound))
+			s.upperBound.Add(&s.upperBound, toPicoDollars(r.UpperBound))
 		case r.Estimated:
 			attempts["estimated"]++
-			estimated.Add(&estimated, pico(r.Cost))
+			estimated.Add(&estimated, toPicoDollars(r.Cost))
 			s.tokens.Add(r.Usage) // checkCharge checks estimates separately
-			s.cost.Add(&s.cost, pico(r.Cost))
+			s.cost.Add(&s.cost, toPicoDollars(r.Cost))
 		}
 	}
 	for name, p := range b.providers {
@@ -226,7 +226,7 @@ func (b *billingFixture) compare(receipts []receipt.Receipt) {
 			}
 		}
 	}
-	b.compareLedger(want)
+	b.checkLedger(want)
 	b.t.Logf("%d receipts in %d sums; %v; charged %s pico-dollars, of which %s were estimated as %s",
 		len(receipts), len(want), attempts, charged.FloatString(0), actualOfEstimated.FloatString(0), estimated.FloatString(0))
 	if !testing.Short() { // a short run has too few requests to encounter every fault
@@ -234,8 +234,8 @@ func (b *billingFixture) compare(receipts []receipt.Receipt) {
 	}
 }
 
-// compareLedger compares the ledger's totals with the expected totals by provider, model and day.
-func (b *billingFixture) compareLedger(want map[string]*dailyTotal) {
+// checkLedger compares the ledger's totals with the expected totals by provider, model and day.
+func (b *billingFixture) checkLedger(want map[string]*dailyTotal) {
 	b.t.Helper()
 	got := map[string]*dailyTotal{}
 	for _, row := range b.ledger.Rows() {
@@ -280,7 +280,7 @@ func (b *billingFixture) checkCharge(c *fakeprovider.Charge, r *receipt.Receipt)
 	problem := ""
 	switch {
 	case r.Unknown:
-		if picoDollarPrice(c).Cmp(pico(r.UpperBound)) > 0 || r.Cost != 0 {
+		if picoDollarPrice(c).Cmp(toPicoDollars(r.UpperBound)) > 0 || r.Cost != 0 {
 			problem = "above its bound"
 		}
 	case r.Estimated:
@@ -294,16 +294,16 @@ func (b *billingFixture) checkCharge(c *fakeprovider.Charge, r *receipt.Receipt)
 	if chargedAt < r.StartedAt || (r.Outcome == bulkhead.Served && chargedAt > r.SettledAt) {
 		problem = "charged outside the time of the attempt"
 	}
-	if _, left := b.disconnected.Load(r.Request); reported && !left && (r.Unknown || r.Estimated) && r.Outcome == bulkhead.Served {
+	if _, left := b.disconnectingIDs.Load(r.Request); reported && !left && (r.Unknown || r.Estimated) && r.Outcome == bulkhead.Served {
 		problem = "not exact although it was served with usage"
 	}
 	if problem != "" {
-		b.t.Errorf("%s: the provider charges %+v, %s pico; receipt %s %+v, cost %d, at most %d", problem, c, picoDollarPrice(c).FloatString(0), describe(*r), r.Usage, r.Cost, r.UpperBound)
+		b.t.Errorf("%s: the provider charges %+v, %s pico; receipt %s %+v, cost %d, at most %d", problem, c, picoDollarPrice(c).FloatString(0), describeReceipt(*r), r.Usage, r.Cost, r.UpperBound)
 	}
 	return !r.Unknown && !r.Estimated
 }
 
-func pico(m bulkhead.Money) *big.Rat { return big.NewRat(int64(m), 1) }
+func toPicoDollars(m bulkhead.Money) *big.Rat { return big.NewRat(int64(m), 1) }
 
 // picoDollarPrice returns the price of a charge in pico-dollars.
 func picoDollarPrice(c *fakeprovider.Charge) *big.Rat {

@@ -38,7 +38,7 @@ func TestLargeBodyIsReleasedWhileItsResponseStreams(t *testing.T) {
 		streamEvents(textEvent("a"))(w, r)
 		<-r.Context().Done()
 	}
-	f := newFixture(t, fixtureOptions{main: endless, spare: endless, config: withSmallMemoryLimit})
+	f := newFixture(t, fixtureOptions{main: endless, spare: endless, editConfig: withSmallMemoryLimit})
 	for _, model := range []string{"solo", "fast"} { // one target, two targets
 		for _, length := range []int64{0, -1} { // with and without Content-Length
 			body := withLongPrompt(strings.Replace(streamBody, "solo", model, 1), 1<<20)
@@ -64,7 +64,7 @@ func TestLargeBodyIsReleasedWhileItsResponseStreams(t *testing.T) {
 func TestResponsesThatTogetherExceedTheMemoryLimitAllArrive(t *testing.T) {
 	t.Parallel()
 	want := strings.Replace(completion(goodUsage), "hello", strings.Repeat("word ", 1<<18), 1)
-	f := newFixture(t, fixtureOptions{main: reply(200, want), config: withSmallMemoryLimit})
+	f := newFixture(t, fixtureOptions{main: reply(200, want), editConfig: withSmallMemoryLimit})
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {
@@ -79,7 +79,7 @@ func TestResponsesThatTogetherExceedTheMemoryLimitAllArrive(t *testing.T) {
 func TestBodyOneByteOverTheMaximumIsRejected(t *testing.T) {
 	t.Parallel()
 	asked := new(requestRecorder)
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), config: withSmallMemoryLimit})
+	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), editConfig: withSmallMemoryLimit})
 	most := chatBody + strings.Repeat(" ", 2<<20-len(chatBody))
 	for _, length := range []int64{0, -1} { // with and without Content-Length
 		for body, want := range map[string]int{most: 200, most + " ": 413} {
@@ -104,11 +104,11 @@ func TestBodyOneByteOverTheMaximumIsRejected(t *testing.T) {
 
 func TestOnlyLargeBodiesAreRefusedWhenMemoryIsExhausted(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), config: withSmallMemoryLimit})
-	impatient := newFixture(t, fixtureOptions{config: func(c *call.Config) { withSmallMemoryLimit(c); c.QueueTimeout = 20 * time.Millisecond }})
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editConfig: withSmallMemoryLimit})
+	impatient := newFixture(t, fixtureOptions{editConfig: func(c *call.Config) { withSmallMemoryLimit(c); c.QueueTimeout = 20 * time.Millisecond }})
 	f.caller.TakeMemoryExemption()
 	impatient.caller.TakeMemoryExemption()
-	if resp := impatient.do(testRequest{body: withLongPrompt(chatBody, 1<<20)}); resp.status != 429 || resp.code() != "body_memory_exhausted" || resp.header.Get("Retry-After") == "" {
+	if resp := impatient.do(testRequest{body: withLongPrompt(chatBody, 1<<20)}); resp.status != 429 || resp.errorCode() != "body_memory_exhausted" || resp.header.Get("Retry-After") == "" {
 		t.Errorf("long: %d %s %v", resp.status, resp.body, resp.header)
 	}
 	for _, body := range []string{chatBody, withLongPrompt(chatBody, 100_000)} {
@@ -122,7 +122,7 @@ func TestOnlyLargeBodiesAreRefusedWhenMemoryIsExhausted(t *testing.T) {
 func TestGzipBodyIsDecompressedAndLimitedByItsPlainSize(t *testing.T) {
 	t.Parallel()
 	asked := new(requestRecorder)
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), config: withSmallMemoryLimit})
+	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), editConfig: withSmallMemoryLimit})
 	pack := func(body string) string {
 		var b strings.Builder
 		z := gzip.NewWriter(&b)
@@ -142,7 +142,7 @@ func TestGzipBodyIsDecompressedAndLimitedByItsPlainSize(t *testing.T) {
 		{"plain", chatBody, 400, "body_incomplete"},
 	} {
 		resp := f.do(testRequest{body: row.body, header: map[string]string{"Content-Encoding": "gzip", "X-Bulkhead-User": "jörg@bank.example"}})
-		if resp.status != row.status || resp.code() != row.code {
+		if resp.status != row.status || resp.errorCode() != row.code {
 			t.Errorf("%s: %d %s", row.name, resp.status, resp.body)
 		}
 	}

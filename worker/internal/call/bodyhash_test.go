@@ -28,7 +28,7 @@ func TestEveryReceiptHashesExactRequestAndResponseBodies(t *testing.T) {
 		"stream cut off":            {fixtureOptions{main: streamEvents(textEvent("hel"))}, testRequest{body: streamBody}},
 		"no JSON":                   {fixtureOptions{}, testRequest{body: `{"model":`}},
 		"model not allowed":         {fixtureOptions{}, testRequest{body: `{"model":"none"}`}},
-		"kept alive":                {fixtureOptions{main: late, config: func(c *call.Config) { c.KeepAlive = time.Millisecond }}, testRequest{body: streamBody}},
+		"kept alive":                {fixtureOptions{main: late, editConfig: func(c *call.Config) { c.KeepAlive = time.Millisecond }}, testRequest{body: streamBody}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, c.main)

@@ -88,14 +88,14 @@ type Caller struct {
 	cfg      Config
 	pipeline []stage
 
-	policies  *policy.Store
-	router    *routing.Router
-	estimator *tokens.Estimator
-	inflight  inflightRequests
-	memory    memoryPool
-	recorders recorderBudget
-	gpuUsage  gpuUsage
-	reporter  reporter
+	policies       *policy.Store
+	router         *routing.Router
+	estimator      *tokens.Estimator
+	inflight       inflightRequests
+	memory         memoryPool
+	recorderBudget recorderBudget
+	gpuUsage       gpuUsage
+	reporter       reporter
 
 	statusChanged chan struct{}
 	// utilizationPercent is how full the most utilized limit of the latest request was.
@@ -106,12 +106,12 @@ type Caller struct {
 // New returns a Caller that is ready for requests.
 func New(cfg Config) *Caller {
 	c := &Caller{
-		cfg:           cfg,
-		policies:      policy.NewStore(cfg.TenantConfig),
-		estimator:     tokens.NewEstimator(),
-		memory:        memoryPool{limit: cfg.MaxMemoryBytes},
-		recorders:     recorderBudget{limit: cfg.MaxMemoryBytes},
-		statusChanged: make(chan struct{}, 1),
+		cfg:            cfg,
+		policies:       policy.NewStore(cfg.TenantConfig),
+		estimator:      tokens.NewEstimator(),
+		memory:         memoryPool{limitBytes: cfg.MaxMemoryBytes},
+		recorderBudget: recorderBudget{limitBytes: cfg.MaxMemoryBytes},
+		statusChanged:  make(chan struct{}, 1),
 	}
 	c.router = routing.NewRouter(c.notifyStatusChanged)
 	c.pipeline = newPipeline()

@@ -81,7 +81,7 @@ func TestFailedRequestIsFreeEstimatedOrUnknown(t *testing.T) {
 				case "client left before the response":
 					opts.main = func(w http.ResponseWriter, r *http.Request) { cancel(); tc.main(w, r) }
 				case "a part of the request was read":
-					opts.config = withLargeBodyLimit
+					opts.editConfig = withLargeBodyLimit
 					body = strings.Replace(chatBody, `"hi"`, `"`+strings.Repeat("x", 8<<20)+`"`, 1)
 				}
 				if kind == "stream" {
@@ -103,7 +103,7 @@ func TestFailedRequestIsFreeEstimatedOrUnknown(t *testing.T) {
 					got = "reported usage"
 				}
 				if got != want {
-					t.Errorf("charged: %s, want %s: %s", got, want, describe(r))
+					t.Errorf("charged: %s, want %s: %s", got, want, describeReceipt(r))
 				}
 				rate := f.accountant.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 				counted := rate.Tokens.Used + rate.Tokens.Reserved
@@ -161,7 +161,7 @@ func TestUsageReportOfIncompleteStreamIsAnEstimate(t *testing.T) {
 					_, _ = io.Copy(io.Discard, got)
 					r := f.lastReceipt(1)
 					if r.Unknown || r.Estimated == whole || (whole && r.Usage.Total() != 12) {
-						t.Errorf("receipt %s", describe(r))
+						t.Errorf("receipt %s", describeReceipt(r))
 					}
 				})
 			}
@@ -173,7 +173,7 @@ func TestUsageOfUnconvertibleResponseIsCharged(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, fixtureOptions{main: reply(200, strings.Replace(completion(goodUsage), `"content":"hello"`, `"tool_calls":[1]`, 1))})
 	resp := f.do(testRequest{body: streamBody})
-	if r := f.lastReceipt(1); resp.code() != "upstream_invalid_response" || r.Outcome != bulkhead.Failed || r.Unknown || r.Usage.Total() != 12 {
-		t.Errorf("%d %s, receipt %s", resp.status, resp.body, describe(r))
+	if r := f.lastReceipt(1); resp.errorCode() != "upstream_invalid_response" || r.Outcome != bulkhead.Failed || r.Unknown || r.Usage.Total() != 12 {
+		t.Errorf("%d %s, receipt %s", resp.status, resp.body, describeReceipt(r))
 	}
 }

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// moderations is the endpoint to which external checks are sent.
-	moderations bulkhead.Endpoint = "moderations"
+	// moderationsEndpoint is the endpoint to which external checks are sent.
+	moderationsEndpoint bulkhead.Endpoint = "moderations"
 	// maxVerdictBytes is the size at which the response of an external check is truncated.
 	maxVerdictBytes = 1 << 20
 )
@@ -52,7 +52,7 @@ func (req *request) newCheckRequest(w ResponseWriter) *request {
 	meta.Request = bulkhead.NewRequestID(time.Now())
 	check := req.caller.newRequest(req.ctx, Request{
 		Meta:         meta,
-		Endpoint:     moderations,
+		Endpoint:     moderationsEndpoint,
 		Method:       http.MethodPost,
 		User:         req.in.User,
 		Feature:      req.in.Feature,
@@ -77,7 +77,7 @@ func (req *request) callChecker(spec *manifest.ExternalCheck, checker *control.P
 	req.receipt.Model = spec.ModelName()
 	req.targets = []*target{req.newTarget(manifest.Target{Provider: spec.Provider, Model: spec.ModelName()}, checker, 0)}
 	if err := orderTargets(req); err != nil {
-		return blameChecker(bulkhead.AsError(err))
+		return attributeToChecker(bulkhead.AsError(err))
 	}
 
 	d, err := req.admit()
@@ -93,14 +93,14 @@ func (req *request) callChecker(spec *manifest.ExternalCheck, checker *control.P
 	case f == nil:
 		return nil
 	case f.isProviderFault():
-		return blameChecker(f.err)
+		return attributeToChecker(f.err)
 	}
 	return f.err
 }
 
-// blameChecker marks err as a failure of the check's provider, unless the cause is that the tenant
+// attributeToChecker marks err as a failure of the check's provider, unless the cause is that the tenant
 // has used up its connections at the egress broker.
-func blameChecker(err *bulkhead.Error) error {
+func attributeToChecker(err *bulkhead.Error) error {
 	if isBrokerBusy(err) {
 		return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The tenant has too many upstream connections. Try again.").WithCause(err)
 	}

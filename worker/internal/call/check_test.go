@@ -19,24 +19,24 @@ import (
 
 const (
 	harmlessVerdict = `{"results":[{"flagged":false}]}`
-	// checkPrice is the price of one input token of the external check.
-	checkPrice bulkhead.Money = 3
+	// checkPricePerToken is the price of one input token of the external check.
+	checkPricePerToken bulkhead.Money = 3
 )
 
-// withCheck adds a policy whose external check is the model "judge" of the provider "spare".
-func withCheck(check manifest.ExternalCheck) func(*control.TenantConfig) {
+// withExternalCheck adds a policy whose external check is the model "judge" of the provider "spare".
+func withExternalCheck(check manifest.ExternalCheck) func(*control.TenantConfig) {
 	return func(config *control.TenantConfig) {
 		check.Provider, check.Model = "spare", "judge"
 		check.Timeout = cmp.Or(check.Timeout, "1m")
 		withPolicy(manifest.Policy{Check: &check})(config)
 		name := config.Policies[0].CheckProviderName()
 		config.Providers[1].Name = name
-		config.Prices.Entries = append(config.Prices.Entries, control.Price{Provider: name, Model: "judge", Rates: bulkhead.Rates{checkPrice}})
+		config.Prices.Entries = append(config.Prices.Entries, control.Price{Provider: name, Model: "judge", Rates: bulkhead.Rates{checkPricePerToken}})
 	}
 }
 
 // The test also verifies that the check receives masked text, even if the policy only flags values.
-func TestOnlyAVerdictPassesAClosedCheck(t *testing.T) {
+func TestFailClosedCheckPassesOnlyWithAVerdict(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		service              http.HandlerFunc
@@ -54,7 +54,7 @@ func TestOnlyAVerdictPassesAClosedCheck(t *testing.T) {
 		for onFailure, want := range map[string]int{"": tc.wantClosed, manifest.FailOpen: tc.wantOpen} {
 			var model, checker requestRecorder
 			opts := fixtureOptions{main: model.wrap(reply(200, completion(goodUsage))), tenant: func(config *control.TenantConfig) {
-				withCheck(manifest.ExternalCheck{Timeout: tc.timeout, OnFailure: onFailure})(config)
+				withExternalCheck(manifest.ExternalCheck{Timeout: tc.timeout, OnFailure: onFailure})(config)
 				config.Policies[0].Spec.Masking = &manifest.Masking{Words: []string{"Falcon"}, Detectors: []string{manifest.Injection}, Action: "flag"}
 			}}
 			if tc.service != nil {
@@ -78,22 +78,22 @@ func TestOnlyAVerdictPassesAClosedCheck(t *testing.T) {
 	}
 }
 
-func TestCheckIsRecordedAndBilledAsItsOwnRequest(t *testing.T) {
+func TestExternalCheckIsRecordedAndBilledAsItsOwnRequest(t *testing.T) {
 	t.Parallel()
 	for verdict, wantStatus := range map[string]int{"false": 200, "true": 403} {
 		f := newFixture(t, fixtureOptions{
 			main:   reply(200, completion(goodUsage)),
 			spare:  reply(200, `{"results":[{"flagged":`+verdict+`}],"usage":{"prompt_tokens":10}}`),
-			tenant: withCheck(manifest.ExternalCheck{}),
+			tenant: withExternalCheck(manifest.ExternalCheck{}),
 		})
 		resp := f.do(testRequest{body: chatBody, header: map[string]string{control.HeaderFeature: "search"}})
 		receipts := f.waitForReceipts(2)
 		check, checked := receipts[0], receipts[1]
 		if resp.status != wantStatus || checked.Status != wantStatus {
-			t.Errorf("flagged %s: %d %s, receipt %s", verdict, resp.status, resp.body, describe(checked))
+			t.Errorf("flagged %s: %d %s, receipt %s", verdict, resp.status, resp.body, describeReceipt(checked))
 		}
-		if check.Outcome != bulkhead.Served || check.Usage.Input != 10 || check.Cost != 10*checkPrice {
-			t.Errorf("flagged %s: the check's receipt is %s with cost %v", verdict, describe(check), check.Cost)
+		if check.Outcome != bulkhead.Served || check.Usage.Input != 10 || check.Cost != 10*checkPricePerToken {
+			t.Errorf("flagged %s: the check's receipt is %s with cost %v", verdict, describeReceipt(check), check.Cost)
 		}
 		got := strings.Join([]string{check.Endpoint, check.Provider, check.UpstreamModel, string(check.Key), check.Feature}, " ")
 		if want := "moderations spare judge key_bot search"; got != want {
@@ -112,7 +112,7 @@ func TestCheckIsRecordedAndBilledAsItsOwnRequest(t *testing.T) {
 }
 
 // A tenant must not be able to evade a check that fails open by making a limit refuse it.
-func TestCheckThatALimitRefusesFailsClosed(t *testing.T) {
+func TestExternalCheckRefusedByLimitFailsClosed(t *testing.T) {
 	t.Parallel()
 	budget := bulkhead.Money(1 << 30)
 	for wantCode, tc := range map[string]struct {
@@ -135,21 +135,21 @@ func TestCheckThatALimitRefusesFailsClosed(t *testing.T) {
 			main:   calls.wrap(reply(200, completion(goodUsage))),
 			spare:  calls.wrap(reply(200, harmlessVerdict)),
 			tenant: func(config *control.TenantConfig) {
-				withCheck(manifest.ExternalCheck{OnFailure: manifest.FailOpen})(config)
+				withExternalCheck(manifest.ExternalCheck{OnFailure: manifest.FailOpen})(config)
 				tc.change(config)
 			},
 		})
 		resp := f.do(testRequest{body: chatBody})
-		if resp.code() != wantCode || !strings.Contains(resp.body, "external check of the policy house") || calls.count() != 0 {
+		if resp.errorCode() != wantCode || !strings.Contains(resp.body, "external check of the policy house") || calls.count() != 0 {
 			t.Errorf("%d %s after %d upstream calls, want %s", resp.status, resp.body, calls.count(), wantCode)
 		}
 		if r := f.lastReceipt(1); r.Code != wantCode {
-			t.Errorf("receipt %s, want %s", describe(r), wantCode)
+			t.Errorf("receipt %s, want %s", describeReceipt(r), wantCode)
 		}
 	}
 }
 
-func TestCheckCountsAgainstRequestLimit(t *testing.T) {
+func TestExternalCheckCountsAgainstRequestLimit(t *testing.T) {
 	t.Parallel()
 	requests := int64(2)
 	var checker requestRecorder
@@ -157,7 +157,7 @@ func TestCheckCountsAgainstRequestLimit(t *testing.T) {
 		limits: &manifest.Limits{Daily: &manifest.Window{Requests: &requests}},
 		main:   reply(200, completion(goodUsage)),
 		spare:  checker.wrap(reply(200, harmlessVerdict)),
-		tenant: withCheck(manifest.ExternalCheck{OnFailure: manifest.FailOpen}),
+		tenant: withExternalCheck(manifest.ExternalCheck{OnFailure: manifest.FailOpen}),
 	})
 	if first, second := f.do(testRequest{body: chatBody}), f.do(testRequest{body: chatBody}); first.status != 200 || second.status != 429 || checker.count() != 1 {
 		t.Errorf("statuses %d and %d after %d checks, want 200 and 429 after one", first.status, second.status, checker.count())
@@ -166,7 +166,7 @@ func TestCheckCountsAgainstRequestLimit(t *testing.T) {
 
 // With one concurrency slot, the check waits in the queue for longer than its timeout. It must
 // still run, and must free the slot for the checked request.
-func TestQueueingDoesNotTimeOutACheck(t *testing.T) {
+func TestQueueingDoesNotTimeOutExternalCheck(t *testing.T) {
 	t.Parallel()
 	const timeout = 300 * time.Millisecond
 	slots := int64(1)
@@ -179,9 +179,9 @@ func TestQueueingDoesNotTimeOutACheck(t *testing.T) {
 			<-release
 			reply(200, completion(goodUsage))(w, r)
 		},
-		spare:  checker.wrap(reply(200, harmlessVerdict)),
-		tenant: withCheck(manifest.ExternalCheck{Timeout: timeout.String(), OnFailure: manifest.FailOpen}),
-		config: func(c *call.Config) { c.QueueTimeout = time.Minute },
+		spare:      checker.wrap(reply(200, harmlessVerdict)),
+		tenant:     withExternalCheck(manifest.ExternalCheck{Timeout: timeout.String(), OnFailure: manifest.FailOpen}),
+		editConfig: func(c *call.Config) { c.QueueTimeout = time.Minute },
 	})
 
 	statuses := make(chan int, 2)
@@ -204,7 +204,7 @@ func TestQueueingDoesNotTimeOutACheck(t *testing.T) {
 
 // A client's own moderation request is checked once. The check itself is never checked, and the
 // key's list of endpoints does not apply to it.
-func TestCheckDoesNotRecurseOrNeedKeyAccess(t *testing.T) {
+func TestExternalCheckDoesNotRecurseOrNeedKeyAccess(t *testing.T) {
 	t.Parallel()
 	for endpoint, body := range map[string]string{"moderations": `{"model":"solo","input":"hi"}`, "chat/completions": chatBody} {
 		var checker requestRecorder
@@ -212,7 +212,7 @@ func TestCheckDoesNotRecurseOrNeedKeyAccess(t *testing.T) {
 			main:  reply(200, completion(goodUsage)),
 			spare: checker.wrap(reply(200, harmlessVerdict)),
 			tenant: func(config *control.TenantConfig) {
-				withCheck(manifest.ExternalCheck{})(config)
+				withExternalCheck(manifest.ExternalCheck{})(config)
 				config.Keys[0].Endpoints, config.Keys[0].Models = []string{endpoint}, []string{"solo"}
 			},
 		})
@@ -222,15 +222,15 @@ func TestCheckDoesNotRecurseOrNeedKeyAccess(t *testing.T) {
 	}
 }
 
-func TestCheckFailsClosedWhenTenantExhaustsItsConnections(t *testing.T) {
+func TestExternalCheckFailsClosedWhenTenantExhaustsItsConnections(t *testing.T) {
 	t.Parallel()
 	var model requestRecorder
 	f := newFixture(t, fixtureOptions{
 		main:      model.wrap(reply(200, completion(goodUsage))),
 		spareBusy: true,
-		tenant:    withCheck(manifest.ExternalCheck{OnFailure: manifest.FailOpen}),
+		tenant:    withExternalCheck(manifest.ExternalCheck{OnFailure: manifest.FailOpen}),
 	})
-	if resp := f.do(testRequest{body: chatBody}); resp.code() != "check_unavailable" || model.count() != 0 {
+	if resp := f.do(testRequest{body: chatBody}); resp.errorCode() != "check_unavailable" || model.count() != 0 {
 		t.Errorf("%d %s after %d calls", resp.status, resp.body, model.count())
 	}
 }

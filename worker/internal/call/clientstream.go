@@ -20,7 +20,7 @@ type clientStream struct {
 	mu          sync.Mutex // also guards req.out until the stream is closed
 	timer       *time.Timer
 	errorWriter sse.ErrorWriter // tracks the sent events, so that an error can follow them validly
-	held        []byte          // events before the first output; withholding them keeps failover possible
+	heldEvents  []byte          // events before the first output; withholding them keeps failover possible
 	headerSent  bool
 	eventSent   bool
 	closed      bool          // no more keep-alives are sent
@@ -31,19 +31,19 @@ func newClientStream(req *request) *clientStream {
 	s := &clientStream{req: req, errorWriter: sse.ErrorWriter{Format: req.spec.Format, Request: req.in.Meta.Request}}
 	s.mu.Lock() // the timer may fire before it is assigned
 	defer s.mu.Unlock()
-	s.timer = time.AfterFunc(req.caller.cfg.KeepAlive, s.keepAlive)
+	s.timer = time.AfterFunc(req.caller.cfg.KeepAlive, s.sendKeepAlive)
 	return s
 }
 
-// keepAlive sends the held events or, if there are none, a comment. It ignores write errors,
+// sendKeepAlive sends the held events or, if there are none, a comment. It ignores write errors,
 // because a disconnect also cancels the request's context.
-func (s *clientStream) keepAlive() {
+func (s *clientStream) sendKeepAlive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return
 	}
-	if len(s.held) > 0 {
+	if len(s.heldEvents) > 0 {
 		_ = s.sendLocked(nil)
 		return
 	}
@@ -81,10 +81,10 @@ func (s *clientStream) setRouteHeaders(t *target, attempts int) {
 func (s *clientStream) hold(events []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.held)+len(events) > maxHeldBytes {
+	if len(s.heldEvents)+len(events) > maxHeldBytes {
 		return false
 	}
-	s.held = append(s.held, events...)
+	s.heldEvents = append(s.heldEvents, events...)
 	return true
 }
 
@@ -92,7 +92,7 @@ func (s *clientStream) hold(events []byte) bool {
 func (s *clientStream) prependHeld(events []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Concat(s.held, events)
+	return slices.Concat(s.heldEvents, events)
 }
 
 // discardHeld drops the held events of a failed attempt. It reports whether the client has received
@@ -100,7 +100,7 @@ func (s *clientStream) prependHeld(events []byte) []byte {
 func (s *clientStream) discardHeld() (eventSent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held = nil
+	s.heldEvents = nil
 	return s.eventSent
 }
 
@@ -112,9 +112,9 @@ func (s *clientStream) send(events []byte) error {
 }
 
 func (s *clientStream) sendLocked(events []byte) error {
-	if len(s.held) > 0 {
-		events = append(s.held, events...)
-		s.held = nil
+	if len(s.heldEvents) > 0 {
+		events = append(s.heldEvents, events...)
+		s.heldEvents = nil
 	}
 	s.sendHeaderLocked()
 	s.eventSent = true

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// forbiddenWriter is a ResponseWriter that fails the test if a response starts.
-type forbiddenWriter struct{ t *testing.T }
+// noResponseWriter is a ResponseWriter that fails the test if a response starts.
+type noResponseWriter struct{ t *testing.T }
 
-func (w forbiddenWriter) WriteHeader(int, http.Header) { w.t.Error("a response was started") }
+func (w noResponseWriter) WriteHeader(int, http.Header) { w.t.Error("a response was started") }
 
-func (forbiddenWriter) Write(b []byte) (int, error) { return len(b), nil }
+func (noResponseWriter) Write(b []byte) (int, error) { return len(b), nil }
 
 // After close has reported that no headers were sent, the dispatcher sends an error status. A late
 // keep-alive must not send status 200 first.
 func TestClosedStreamSendsNoKeepAlive(t *testing.T) {
-	req := &request{caller: &Caller{}, out: output{client: forbiddenWriter{t}}}
+	req := &request{caller: &Caller{}, out: clientOutput{client: noResponseWriter{t}}}
 	stream := &clientStream{req: req, timer: time.NewTimer(time.Hour)}
 	if stream.discardHeld() || stream.close() {
 		t.Error("the stream reports a started response")
 	}
-	stream.keepAlive()
+	stream.sendKeepAlive()
 }

@@ -134,7 +134,7 @@ func TestRequestIsStillSentWhenAllTargetsAreInCooldown(t *testing.T) {
 	var first, second requestRecorder
 	f := newFixture(t, fixtureOptions{main: first.wrap(reply(500, `{}`)), spare: second.wrap(reply(500, `{}`))})
 	for range 3 {
-		if resp := f.do(testRequest{body: fallbackBody}); resp.code() != "upstream_error" {
+		if resp := f.do(testRequest{body: fallbackBody}); resp.errorCode() != "upstream_error" {
 			t.Errorf("client got %s", resp.body)
 		}
 	}

@@ -40,12 +40,12 @@ func TestDirectCallWithoutHTTPIsMetered(t *testing.T) {
 		t.Errorf("%d %v %s", p.status, p.header, p.String())
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || r.User != "batch" || r.Usage.Total() != 12 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 	if p := ask("key_none"); p.status != 401 || !strings.Contains(p.String(), "invalid_api_key") {
 		t.Errorf("%d %s", p.status, p.String())
 	}
 	if r := f.lastReceipt(2); r.Outcome != bulkhead.RefusedAuth {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }

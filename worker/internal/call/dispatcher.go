@@ -34,9 +34,9 @@ type dispatcher struct {
 	// wantsBase64 is true if the client asked for embeddings in base64.
 	wantsBase64 bool
 
-	current  int  // index of the current target in req.targets
-	attempts int  // number of attempts, including the current one
-	retried  bool // the last target has had its one retry
+	targetIndex       int  // index of the current target in req.targets
+	attempts          int  // number of attempts, including the current one
+	lastTargetRetried bool // the last target has had its one retry
 }
 
 func newDispatcher(req *request, admission *accounting.Admission) *dispatcher {
@@ -58,22 +58,22 @@ func (d *dispatcher) run() (f *failure) {
 	}
 
 	for {
-		t := d.req.targets[d.current]
+		t := d.req.targets[d.targetIndex]
 		f = d.attempt(t)
 		if f == nil {
 			return nil
 		}
 		if !d.nextTarget(f) {
-			return d.fail(t, f)
+			return d.failRequest(t, f)
 		}
 
 		result := d.completeResult(t, f.result(), f.usage)
-		err := d.admission.NextAttempt(d.req.ctx, d.req.plan(d.req.targets[d.current:]), result)
+		err := d.admission.NextAttempt(d.req.ctx, d.req.buildPlan(d.req.targets[d.targetIndex:]), result)
 		if errors.Is(err, accounting.ErrLimitExceeded) {
-			return d.fail(t, f) // the limits do not allow a failover, so the original error stands
+			return d.failRequest(t, f) // the limits do not allow a failover, so the original error stands
 		}
 		if err != nil {
-			return d.fail(t, d.req.failureBetweenAttempts(err))
+			return d.failRequest(t, d.req.failureBetweenAttempts(err))
 		}
 	}
 }
@@ -113,9 +113,9 @@ func (d *dispatcher) tryTarget(t *target) (f *failure) {
 	defer func() { endUsage(f == nil || f.mayBeCharged()) }()
 
 	caller.router.SelectCredential(&t.routing)
-	f = d.send(t, d.outputClamp(t))
+	f = d.send(t, d.maxOutputTokens(t))
 	for tried := 1; tried < len(t.provider.Credentials) && d.switchCredential(t, f); tried++ {
-		f = d.send(t, d.outputClamp(t))
+		f = d.send(t, d.maxOutputTokens(t))
 	}
 
 	// If the clamp is rejected, it exceeds the model's own limit, so the request needs none.
@@ -142,10 +142,10 @@ func (d *dispatcher) switchCredential(t *target, f *failure) bool {
 	return caller.router.SelectCredential(&t.routing)
 }
 
-// outputClamp returns the limit on output tokens per choice that keeps the request within the
+// maxOutputTokens returns the limit on output tokens per choice that keeps the request within the
 // tenant's limits, or 0 if the limits leave more than t can generate. For a stream it is based on
 // all that the limits leave, although the stream has reserved only its first tokens.
-func (d *dispatcher) outputClamp(t *target) int64 {
+func (d *dispatcher) maxOutputTokens(t *target) int64 {
 	summary := &d.req.body.summary
 	if summary.Outputs() == 0 || !d.admission.Bounded() {
 		return 0
@@ -182,7 +182,7 @@ func (d *dispatcher) nextTarget(f *failure) bool {
 		return false
 	}
 
-	failedWindow := d.req.targets[d.current].spec.Context
+	failedWindow := d.req.targets[d.targetIndex].spec.Context
 	remaining := d.remainingTargets()
 	routing.Sort(&d.req.selection, remaining)
 	for i, t := range remaining {
@@ -191,7 +191,7 @@ func (d *dispatcher) nextTarget(f *failure) bool {
 			continue
 		}
 		if d.req.translate(t, 0) == nil {
-			d.current += 1 + i
+			d.targetIndex += 1 + i
 			return true
 		}
 	}
@@ -199,8 +199,8 @@ func (d *dispatcher) nextTarget(f *failure) bool {
 	if overflow || !d.mayRetry(f) {
 		return false
 	}
-	d.retried = true
-	d.req.timeline.start(phaseBackoff)
+	d.lastTargetRetried = true
+	d.req.timeline.startPhase(phaseBackoff)
 	time.Sleep(minBackoff + rand.N(4*minBackoff))
 	return true
 }
@@ -209,14 +209,14 @@ func (d *dispatcher) nextTarget(f *failure) bool {
 // retry from the budget.
 func (d *dispatcher) mayRetry(f *failure) bool {
 	hasDeadline := !d.deadline(false).IsZero()
-	if d.retried || hasDeadline || f.mayBeCharged() || f.err.RetryAfter > 0 || !d.req.body.isCompleteJSON() {
+	if d.lastTargetRetried || hasDeadline || f.mayBeCharged() || f.err.RetryAfter > 0 || !d.req.body.isCompleteJSON() {
 		return false
 	}
 	return d.req.caller.router.AllowRetry()
 }
 
 // remainingTargets returns the targets after the current one.
-func (d *dispatcher) remainingTargets() []*target { return d.req.targets[d.current+1:] }
+func (d *dispatcher) remainingTargets() []*target { return d.req.targets[d.targetIndex+1:] }
 
 // deadline returns the time by which the response must be complete under the latency limits of the
 // route and the policies, or the zero time if there are none. While a stream has not started, the
@@ -260,7 +260,7 @@ func (d *dispatcher) connectTimeout(t *target) time.Duration {
 // translates between APIs, which needs the request's tool definitions to translate the response.
 func (d *dispatcher) releaseBody() {
 	req := d.req
-	isVerbatim := req.targets[d.current].upstream.Verbatim
+	isVerbatim := req.targets[d.targetIndex].upstreamRequest.Verbatim
 	if len(req.body.data) <= smallBufferBytes || !req.body.isCompleteJSON() || !isVerbatim {
 		return
 	}
@@ -268,8 +268,8 @@ func (d *dispatcher) releaseBody() {
 	req.body.shrink()
 	for _, t := range req.targets {
 		t.call.Body = req.body.data
-		if t.upstream != nil {
-			t.upstream.Body = nil
+		if t.upstreamRequest != nil {
+			t.upstreamRequest.Body = nil
 		}
 	}
 	req.memory.shrinkTo(int64(cap(req.body.data)))

@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 )
 
-// leadingSpace holds the bytes that may precede a response: whitespace and a byte order mark.
-const leadingSpace = " \t\r\n\xef\xbb\xbf"
+// leadingSpaceChars holds the bytes that may precede a response: whitespace and a byte order mark.
+const leadingSpaceChars = " \t\r\n\xef\xbb\xbf"
 
 // errResponseComplete is returned by a responseHandler that needs no more data.
 var errResponseComplete = errors.New("response is complete")
@@ -48,11 +48,11 @@ type exchange struct {
 	handler responseHandler // nil until the first byte of the body has arrived
 }
 
-// send sends the request to t once, with maxOutput as the output limit if it is positive. It
+// send sends the request to t once, with maxOutputTokens as the output limit if it is positive. It
 // returns nil if the request was served and settled.
 func (d *dispatcher) send(t *target, maxOutput int64) *failure {
 	req := d.req
-	if t.upstream == nil || t.call.MaxOutput != maxOutput {
+	if t.upstreamRequest == nil || t.call.MaxOutput != maxOutput {
 		if err := req.translate(t, maxOutput); err != nil {
 			return &failure{err: bulkhead.AsError(err), outcome: bulkhead.Failed, retryable: true}
 		}
@@ -79,14 +79,14 @@ func (d *dispatcher) send(t *target, maxOutput int64) *failure {
 		err = x.runRemote(ctx)
 	}
 	if err != nil {
-		return x.classify(ctx, err)
+		return x.classifyError(ctx, err)
 	}
 	return nil
 }
 
 // runLocal gets the response from an adapter that generates it without a provider.
 func (x *exchange) runLocal(ctx context.Context, responder provider.Responder) error {
-	err := responder.Respond(ctx, &x.target.call, x.target.upstream, func(status int, data []byte) error {
+	err := responder.Respond(ctx, &x.target.call, x.target.upstreamRequest, func(status int, data []byte) error {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func (x *exchange) runRemote(ctx context.Context) error {
 		Provider:       t.provider,
 		Credential:     t.routing.Credential,
 		Info:           t.info,
-		HTTP:           t.upstream,
+		HTTP:           t.upstreamRequest,
 		ID:             string(x.req.in.Meta.Request) + "-" + strconv.Itoa(d.attempts),
 		ConnectTimeout: d.connectTimeout(t),
 	})
@@ -188,7 +188,7 @@ func (x *exchange) write(ctx context.Context, data []byte) error {
 }
 
 func trimLeadingSpace(data []byte) []byte {
-	for len(data) > 0 && strings.IndexByte(leadingSpace, data[0]) >= 0 {
+	for len(data) > 0 && strings.IndexByte(leadingSpaceChars, data[0]) >= 0 {
 		data = data[1:]
 	}
 	return data

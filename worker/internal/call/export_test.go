@@ -20,5 +20,5 @@ func (c *Caller) InflightKeys() (keys []bulkhead.KeyID) {
 // exceeds the limit has to wait.
 func (c *Caller) TakeMemoryExemption() {
 	share := memoryShare{pool: &c.memory}
-	_ = share.acquire(context.Background(), c.memory.limit+1) // does not wait, because the pool is empty
+	_ = share.acquire(context.Background(), c.memory.limitBytes+1) // does not wait, because the pool is empty
 }

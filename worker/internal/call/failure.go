@@ -79,7 +79,7 @@ func (req *request) failureBetweenAttempts(err error) *failure {
 	return &failure{err: bulkhead.AsError(err), outcome: bulkhead.Failed}
 }
 
-// classify returns the failure for the error that ended the exchange. The charge depends on how far
+// classifyError returns the failure for the error that ended the exchange. The charge depends on how far
 // the exchange got:
 //
 //	the provider did not receive the whole request, or rejected it   nothing
@@ -88,7 +88,7 @@ func (req *request) failureBetweenAttempts(err error) *failure {
 //
 // In the last two cases the provider may have charged more than is known, so the limits count the
 // whole reservation.
-func (x *exchange) classify(ctx context.Context, err error) *failure {
+func (x *exchange) classifyError(ctx context.Context, err error) *failure {
 	f := &failure{outcome: bulkhead.Failed}
 	if x.handler != nil {
 		f.responseStarted, f.usage = x.handler.abort()
@@ -145,7 +145,7 @@ func (x *exchange) classifyProviderError(f *failure, e *providerError) {
 
 	// The suffix also matches OpenAI's previous_response_not_found.
 	notFound := e.status == http.StatusNotFound || strings.HasSuffix(string(e.failure.Code), string(bulkhead.CodeResponseNotFound))
-	if stored := &x.req.stored; stored.response != nil && notFound {
+	if stored := &x.req.storedRef; stored.response != nil && notFound {
 		f.err = errResponseNotFound(stored.param)
 	}
 }

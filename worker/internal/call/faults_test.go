@@ -30,8 +30,8 @@ import (
 )
 
 var (
-	faultSeeds = flag.Int("faults.seeds", 40, "number of seeds in TestBudgetsHoldWhenProvidersFail without -short")
-	faultSeed  = flag.Uint64("faults.seed", 0, "run only this seed")
+	faultSeedCount = flag.Int("faults.seeds", 40, "number of seeds in TestBudgetsHoldWhenProvidersFail without -short")
+	faultSeed      = flag.Uint64("faults.seed", 0, "run only this seed")
 )
 
 // fault is the way in which a faultyProvider handles a request.
@@ -61,8 +61,8 @@ type charge struct {
 // faultyProvider is a provider that fails at random and records its own charges. If it fails after
 // reading a request, it charges for the complete response, which is the worst case.
 type faultyProvider struct {
-	name      string
-	maxOutput int // maximum number of output tokens
+	name            string
+	maxOutputTokens int // maximum number of output tokens
 
 	mu      sync.Mutex
 	rand    *rand.Rand
@@ -131,7 +131,7 @@ func (p *faultyProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	body := string(raw)
-	tokens := 1 + p.randomInt(p.maxOutput)
+	tokens := 1 + p.randomInt(p.maxOutputTokens)
 	if m := maxTokensPattern.FindStringSubmatch(body); m != nil {
 		maxTokens, _ := strconv.Atoi(m[1]) // the pattern matches only digits
 		tokens = min(tokens, maxTokens)
@@ -194,7 +194,7 @@ func (f flakyDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 // Tenants with small budgets call providers that fail at random. The receipts and the limit counters
 // must agree with the providers' own records.
 func TestBudgetsHoldWhenProvidersFail(t *testing.T) {
-	seeds := make([]uint64, shortOrFull(4, *faultSeeds))
+	seeds := make([]uint64, shortOrFull(4, *faultSeedCount))
 	for i := range seeds {
 		seeds[i] = uint64(i + 1)
 	}
@@ -223,7 +223,7 @@ func newFaultScenario(t *testing.T, seed uint64) *faultScenario {
 	s := &faultScenario{rand: r, providers: map[string]*faultyProvider{}}
 	largest := []int{30, 300, 4096}[r.IntN(3)] // a stream initially reserves 4096 tokens
 	for _, name := range []string{"main", "spare"} {
-		s.providers[name] = &faultyProvider{name: name, maxOutput: largest, rand: rand.New(rand.NewPCG(seed, uint64(len(name)))), charges: map[string][]charge{}}
+		s.providers[name] = &faultyProvider{name: name, maxOutputTokens: largest, rand: rand.New(rand.NewPCG(seed, uint64(len(name)))), charges: map[string][]charge{}}
 	}
 	all := int64(1) << 40 // a limit that is never reached makes the per-minute counter visible
 	l := &manifest.Limits{TokensPerMinute: &all}
@@ -250,7 +250,7 @@ func newFaultScenario(t *testing.T, seed uint64) *faultScenario {
 			}
 			cfg.Routes["fast"] = route
 		},
-		config: func(c *call.Config) {
+		editConfig: func(c *call.Config) {
 			hosts := fakeBroker{}
 			for _, cfg := range c.TenantConfig.Providers {
 				hosts[cfg.Name] = strings.TrimSuffix(strings.TrimPrefix(cfg.BaseURL, "http://"), "/v1")
@@ -285,7 +285,7 @@ func (s *faultScenario) run() {
 		})
 	}
 	wg.Wait()
-	s.compare(s.waitForReceipts(clients*each), start)
+	s.checkReceipts(s.waitForReceipts(clients*each), start)
 }
 
 // sendRequest sends a request, disconnects after patience, and checks that the response comes from a
@@ -306,8 +306,8 @@ func priceOf(vendor string, u bulkhead.Usage) bulkhead.Money {
 	return map[string]bulkhead.Money{"main": 1, "spare": 2}[vendor] * bulkhead.Money(u.Input+2*u.Output)
 }
 
-// compare checks the receipts and the limit counters against the providers' charges.
-func (s *faultScenario) compare(all []receipt.Receipt, start time.Time) {
+// checkReceipts checks the receipts and the limit counters against the providers' charges.
+func (s *faultScenario) checkReceipts(all []receipt.Receipt, start time.Time) {
 	receipts := map[string]receipt.Receipt{}
 	var counted int64
 	certain := true
@@ -315,7 +315,7 @@ func (s *faultScenario) compare(all []receipt.Receipt, start time.Time) {
 		id := fmt.Sprint(r.Request, "-", r.Attempt)
 		_, duplicate := receipts[id]
 		if (duplicate && r.Attempt > 0) || r.Code == string(bulkhead.CodeInternalError) {
-			s.t.Errorf("%s has two receipts, or failed in the gateway: %s", id, describe(r))
+			s.t.Errorf("%s has two receipts, or failed in the gateway: %s", id, describeReceipt(r))
 		}
 		receipts[id] = r
 		counted += r.Usage.Total()
@@ -366,6 +366,6 @@ func (s *faultScenario) checkCharge(id string, c charge, r receipt.Receipt) {
 	late := r.Outcome == bulkhead.TimedOut || r.Outcome == bulkhead.Canceled // may have ended before the provider refused
 	free := c.fault >= faultRateLimited && !late
 	if !ok || (free && (r.Unknown || r.Estimated)) {
-		s.t.Errorf("%s: fault %d of %s charged %v, the receipt has %s, cost %d, at most %d", id, c.fault, c.provider, c.usage, describe(r), r.Cost, r.UpperBound)
+		s.t.Errorf("%s: fault %d of %s charged %v, the receipt has %s, cost %d, at most %d", id, c.fault, c.provider, c.usage, describeReceipt(r), r.Cost, r.UpperBound)
 	}
 }

@@ -43,7 +43,7 @@ type fixtureOptions struct {
 	hostedError bulkhead.Code                 // if set, main is a hosted model and the broker refuses connections with this code
 	spareBusy   bool                          // the broker refuses connections to spare because the tenant has too many
 	tenant      func(p *control.TenantConfig) // edits the tenant's configuration
-	config      func(c *call.Config)          // edits the Caller's configuration
+	editConfig  func(c *call.Config)          // edits the Caller's configuration
 	replicated  bool                          // whether the journal has a replica
 	lease       *lease.Page                   // the node's lease; nil is always valid
 	adapters    map[string]provider.Adapter   // adds or overrides adapters by name
@@ -120,8 +120,8 @@ func newFixture(t testing.TB, opts fixtureOptions) *fixture {
 		Tenant:      accountingtest.Tenant, TenantConfig: f.tenant, Accountant: b, Adapters: testAdapters(opts.adapters), Upstreams: pool,
 		MaxBodyBytes: 1 << 20, MaxMemoryBytes: 8 << 20, QueueTimeout: 5 * time.Second, KeepAlive: time.Minute, Log: zap.NewNop(),
 	}
-	if opts.config != nil {
-		opts.config(&cfg)
+	if opts.editConfig != nil {
+		opts.editConfig(&cfg)
 	}
 	f.accountant, f.key = b, key
 	f.caller = call.New(cfg)
@@ -203,12 +203,12 @@ func (l testAdapters) Adapter(_ context.Context, p *control.Provider) (provider.
 
 // testRequest describes a request to the worker.
 type testRequest struct {
-	endpoint string         // default chat/completions
-	key      bulkhead.KeyID // default key_bot
-	rev      uint64         // configuration revision that the gateway used
-	body     string
-	header   map[string]string
-	method   string // default POST, or GET for the models endpoint
+	endpoint       string         // default chat/completions
+	key            bulkhead.KeyID // default key_bot
+	configRevision uint64         // configuration revision that the gateway used
+	body           string
+	header         map[string]string
+	method         string // default POST, or GET for the models endpoint
 }
 
 // newHTTPRequest builds the HTTP request that the gateway would send for a testRequest.
@@ -231,7 +231,7 @@ func (f *fixture) newHTTPRequest(ctx context.Context, req testRequest) *http.Req
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: req.key, Rev: req.rev}.SetHeaders(r.Header)
+	control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: req.key, Rev: req.configRevision}.SetHeaders(r.Header)
 	for k, v := range req.header {
 		r.Header.Set(k, v)
 	}
@@ -246,8 +246,8 @@ type testResponse struct {
 	err    error // error from reading the body
 }
 
-// code returns the code of an OpenAI-format error, from the whole body or from the last event.
-func (a testResponse) code() string {
+// errorCode returns the code of an OpenAI-format error, from the whole body or from the last event.
+func (a testResponse) errorCode() string {
 	text := a.body
 	if i := strings.LastIndex(text, `data: {"error"`); i >= 0 {
 		text = strings.TrimPrefix(text[i:], "data: ")
@@ -436,8 +436,8 @@ func (s *requestRecorder) count() int {
 	return len(s.bodies)
 }
 
-// describe formats a receipt's outcome and usage for comparisons and failure messages.
-func describe(r receipt.Receipt) string {
+// describeReceipt formats a receipt's outcome and usage for comparisons and failure messages.
+func describeReceipt(r receipt.Receipt) string {
 	return fmt.Sprintf("%s/%s/%d unknown=%v estimated=%v suspect=%v usage=%d+%d attempt=%d",
 		r.Outcome, r.Code, r.Status, r.Unknown, r.Estimated, r.Suspect, r.Usage.InputTokens(), r.Usage.OutputTokens(), r.Attempt)
 }

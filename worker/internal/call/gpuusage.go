@@ -16,7 +16,7 @@ import (
 func (c *Caller) ChargeSliceTime(ctx context.Context, usage control.SliceUsage) error {
 	day := c.policies.View().Day(time.UnixMilli(usage.From))
 	return c.cfg.Accountant.RecordSliceUsage(ctx, usage, day, func(millis int64) []accounting.SliceShare {
-		return c.gpuUsage.split(usage.Model, millis)
+		return c.gpuUsage.splitSliceTime(usage.Model, millis)
 	})
 }
 
@@ -26,23 +26,23 @@ func (c *Caller) ChargeSliceTime(ctx context.Context, usage control.SliceUsage) 
 // Measurements are not persisted: time that was not charged before a restart counts as idle. The
 // zero value is ready for use, and it is safe for concurrent use.
 type gpuUsage struct {
-	mu     sync.Mutex
-	models map[string]*modelUsage // by provider name
+	mu              sync.Mutex
+	usageByProvider map[string]*modelUsage // by provider name
 }
 
 // modelUsage is the usage of one hosted model. gpuUsage.mu guards it.
 type modelUsage struct {
 	running map[*modelRequest]bool
-	// clock is the time that a request would have accrued by updatedAt if it had always been running.
-	clock     time.Duration
-	updatedAt time.Time
-	uncharged map[limits.Scope]time.Duration
+	// virtualClock is the time that a request would have accrued by updatedAt if it had always been running.
+	virtualClock     time.Duration
+	updatedAt        time.Time
+	unchargedByPayer map[limits.Scope]time.Duration
 }
 
 // modelRequest is a request that is running on a hosted model.
 type modelRequest struct {
-	payer limits.Scope
-	since time.Duration // the value of modelUsage.clock from which its time has not been collected
+	payer          limits.Scope
+	collectedUntil time.Duration // the value of modelUsage.virtualClock from which its time has not been collected
 }
 
 // begin starts measuring a request to p, if p is a hosted model. The caller must call end when the
@@ -56,7 +56,7 @@ func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(serv
 
 	model := g.modelLocked(p.Name)
 	model.advanceClock()
-	r := &modelRequest{payer: payer, since: model.clock}
+	r := &modelRequest{payer: payer, collectedUntil: model.virtualClock}
 	model.running[r] = true
 
 	return func(served bool) {
@@ -65,55 +65,55 @@ func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(serv
 		model.advanceClock()
 		delete(model.running, r)
 		if served {
-			model.collect(r)
+			model.collectAccruedTime(r)
 		}
 	}
 }
 
 // modelLocked returns the usage of the named model, and creates it if necessary.
 func (g *gpuUsage) modelLocked(name string) *modelUsage {
-	if g.models == nil {
-		g.models = map[string]*modelUsage{}
+	if g.usageByProvider == nil {
+		g.usageByProvider = map[string]*modelUsage{}
 	}
-	if g.models[name] == nil {
-		g.models[name] = &modelUsage{running: map[*modelRequest]bool{}, uncharged: map[limits.Scope]time.Duration{}}
+	if g.usageByProvider[name] == nil {
+		g.usageByProvider[name] = &modelUsage{running: map[*modelRequest]bool{}, unchargedByPayer: map[limits.Scope]time.Duration{}}
 	}
-	return g.models[name]
+	return g.usageByProvider[name]
 }
 
 // advanceClock brings the clock up to date. It must be called before running changes.
 func (m *modelUsage) advanceClock() {
 	now := time.Now()
 	if n := len(m.running); n > 0 {
-		m.clock += now.Sub(m.updatedAt) / time.Duration(n)
+		m.virtualClock += now.Sub(m.updatedAt) / time.Duration(n)
 	}
 	m.updatedAt = now
 }
 
-// collect moves the time that r has accrued to its payer.
-func (m *modelUsage) collect(r *modelRequest) {
-	m.uncharged[r.payer] += m.clock - r.since
-	r.since = m.clock
+// collectAccruedTime moves the time that r has accrued to its payer.
+func (m *modelUsage) collectAccruedTime(r *modelRequest) {
+	m.unchargedByPayer[r.payer] += m.virtualClock - r.collectedUntil
+	r.collectedUntil = m.virtualClock
 }
 
-// split divides millis of a model's slice time between the payers that used the model. Idle time
+// splitSliceTime divides millis of a model's slice time between the payers that used the model. Idle time
 // gets the zero scope. Usage in excess of millis is carried over to the next call.
-func (g *gpuUsage) split(name string, millis int64) []accounting.SliceShare {
+func (g *gpuUsage) splitSliceTime(name string, millis int64) []accounting.SliceShare {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	model := g.models[name]
+	model := g.usageByProvider[name]
 	if model == nil {
 		return []accounting.SliceShare{{Millis: millis}}
 	}
 	model.advanceClock()
 	for r := range model.running {
-		model.collect(r)
+		model.collectAccruedTime(r)
 	}
 
 	// Index 0 stands for the idle time.
 	payers, weights := []limits.Scope{{}}, []uint64{0}
 	idle := time.Duration(millis) * time.Millisecond
-	for payer, used := range model.uncharged {
+	for payer, used := range model.unchargedByPayer {
 		payers = append(payers, payer)
 		weights = append(weights, uint64(used))
 		idle -= used
@@ -126,9 +126,9 @@ func (g *gpuUsage) split(name string, millis int64) []accounting.SliceShare {
 		if part > 0 {
 			shares = append(shares, accounting.SliceShare{Scope: payer, Millis: int64(part)})
 		}
-		model.uncharged[payer] -= time.Duration(part) * time.Millisecond
-		if model.uncharged[payer] < time.Millisecond {
-			delete(model.uncharged, payer)
+		model.unchargedByPayer[payer] -= time.Duration(part) * time.Millisecond
+		if model.unchargedByPayer[payer] < time.Millisecond {
+			delete(model.unchargedByPayer, payer)
 		}
 	}
 	return shares

@@ -63,7 +63,7 @@ func TestSliceTimeIsSplitByModelUsage(t *testing.T) {
 		usage := new(gpuUsage)
 		want := func(name, shares string) {
 			t.Helper()
-			if got := formatShares(usage.split("tiny", 10_000)); got != shares {
+			if got := formatShares(usage.splitSliceTime("tiny", 10_000)); got != shares {
 				t.Errorf("%s: %s, want %s", name, got, shares)
 			}
 		}
@@ -93,8 +93,8 @@ func TestSliceTimeIsSplitByModelUsage(t *testing.T) {
 		refused(false)
 		usage.begin(&control.Provider{Name: "main"}, payerOf("a"))(true)
 		want("requests that the model did not serve", "=10000")
-		if len(usage.models) != 1 {
-			t.Errorf("%d providers are measured, want only the hosted model", len(usage.models))
+		if len(usage.usageByProvider) != 1 {
+			t.Errorf("%d providers are measured, want only the hosted model", len(usage.usageByProvider))
 		}
 
 		late := usage.begin(hostedModel, payerOf("a"))
@@ -106,7 +106,7 @@ func TestSliceTimeIsSplitByModelUsage(t *testing.T) {
 	})
 }
 
-func TestSharesAlwaysAddUpToTheInterval(t *testing.T) {
+func TestSliceTimeSharesAddUpToTheInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(3, 4))
 		usage := new(gpuUsage)
@@ -123,7 +123,7 @@ func TestSharesAlwaysAddUpToTheInterval(t *testing.T) {
 			default:
 				millis := 1 + random.Int64N(20_000)
 				left := millis
-				for _, s := range usage.split("tiny", millis) {
+				for _, s := range usage.splitSliceTime("tiny", millis) {
 					if s.Millis <= 0 {
 						t.Fatalf("a share of %d ms", s.Millis)
 					}

@@ -39,7 +39,7 @@ func TestPolicyAppliesOnlyToItsServiceAccounts(t *testing.T) {
 			resp := f.do(tc)
 			ok := resp.status == 200
 			if account == "bot" {
-				ok = resp.code() == code
+				ok = resp.errorCode() == code
 			}
 			if !ok {
 				t.Errorf("policy for %s, case %q: %d %s", account, code, resp.status, resp.body)
@@ -62,7 +62,7 @@ func TestTokenIDsCannotBypassGuardrails(t *testing.T) {
 		{manifest.Policy{Check: &manifest.ExternalCheck{Provider: "spare"}}, "completions", `"prompt":[1,2]`, true},
 	} {
 		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: withPolicy(tc.spec)})
-		if resp := f.do(testRequest{endpoint: tc.endpoint, body: `{"model":"solo",` + tc.field + `}`}); (resp.code() == "content_blocked") != tc.blocked {
+		if resp := f.do(testRequest{endpoint: tc.endpoint, body: `{"model":"solo",` + tc.field + `}`}); (resp.errorCode() == "content_blocked") != tc.blocked {
 			t.Errorf("%s %s: %d %s", tc.endpoint, tc.field, resp.status, resp.body)
 		}
 	}

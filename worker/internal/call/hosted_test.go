@@ -14,7 +14,7 @@ func TestUnavailableHostedModelIsFreeAndFallsBack(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t, fixtureOptions{hostedError: code, spare: reply(200, completion(goodUsage))})
 			resp := f.do(testRequest{body: `{"model":"solo","messages":[]}`})
-			if resp.status != http.StatusServiceUnavailable || resp.code() != string(code) || resp.header.Get("Retry-After") == "" {
+			if resp.status != http.StatusServiceUnavailable || resp.errorCode() != string(code) || resp.header.Get("Retry-After") == "" {
 				t.Errorf("without another target: %d %s", resp.status, resp.body)
 			}
 			if r := f.lastReceipt(1); r.Cost != 0 || r.Usage.Total() != 0 || r.Unknown {

@@ -59,7 +59,7 @@ func TestIdempotentRetryIsReplayedAndChargedOnce(t *testing.T) {
 			all := f.waitForReceipts(3)
 			for _, r := range all[len(all)-2:] {
 				if r.Outcome != bulkhead.Served || r.Status != 200 || r.Cost != 0 || r.Usage.Total() != 0 || r.Attempt != 0 || r.Provider != "" {
-					t.Errorf("receipt of a retry: %s, cost %d", describe(r), r.Cost)
+					t.Errorf("receipt of a retry: %s, cost %d", describeReceipt(r), r.Cost)
 				}
 			}
 			if n := asked.count(); n != 1 {
@@ -149,7 +149,7 @@ func TestRetryWithoutStoredResponseRunsOnlyIfNothingWasCharged(t *testing.T) {
 				}
 				return
 			}
-			if second.code() != tc.code || asked.count() != before {
+			if second.errorCode() != tc.code || asked.count() != before {
 				t.Errorf("status %d, %s; %d provider calls", second.status, second.body, asked.count())
 			}
 			if second.status == 409 && (second.header.Get("X-Should-Retry") != "false" || second.header.Get("Retry-After") != "") {
@@ -193,19 +193,19 @@ func TestRetryGetsConflictWhileRunningAndReplayAfterwards(t *testing.T) {
 			t.Parallel()
 			begun, resume := make(chan struct{}), make(chan struct{})
 			var asked requestRecorder
-			f := newFixture(t, fixtureOptions{main: asked.wrap(c.provider(begun, resume)), config: func(c *call.Config) { c.KeepAlive = time.Millisecond }})
+			f := newFixture(t, fixtureOptions{main: asked.wrap(c.provider(begun, resume)), editConfig: func(c *call.Config) { c.KeepAlive = time.Millisecond }})
 			ctx, disconnect := context.WithCancel(t.Context())
 			go f.caller.Do(ctx, idempotentRequest("k", c.body), disconnectedClient{})
 			<-begun
 			resp := f.do(withIdempotencyKey(testRequest{body: c.body}, "k"))
-			if resp.status != 409 || resp.code() != "idempotency_key_in_use" || resp.header.Get("Retry-After") != "1" || resp.header.Get("X-Should-Retry") != "" {
+			if resp.status != 409 || resp.errorCode() != "idempotency_key_in_use" || resp.header.Get("Retry-After") != "1" || resp.header.Get("X-Should-Retry") != "" {
 				t.Errorf("status %d, %v, %s", resp.status, resp.header, resp.body)
 			}
 			disconnect()
 			close(resume)
 			all := f.waitForReceipts(2)
 			if r := all[len(all)-1]; r.Outcome != bulkhead.Served || r.Usage.Total() != 12 {
-				t.Errorf("the request whose client left: %s", describe(r))
+				t.Errorf("the request whose client left: %s", describeReceipt(r))
 			}
 			if resp := f.do(withIdempotencyKey(testRequest{body: c.body}, "k")); resp.status != 200 || resp.body != c.want {
 				t.Errorf("status %d, %s\nwant\n%s", resp.status, resp.body, c.want)
@@ -240,7 +240,7 @@ func TestDetachedRequestEndsOnRevocationOrShutdown(t *testing.T) {
 			tc.end(f)
 			<-cut
 			if r := f.lastReceipt(1); r.Outcome != tc.want {
-				t.Errorf("receipt %s", describe(r))
+				t.Errorf("receipt %s", describeReceipt(r))
 			}
 		})
 	}

@@ -31,8 +31,8 @@ func TestProviderThatIgnoresMaxTokensIsCutOffAtTheLimit(t *testing.T) {
 		}
 	}})
 	resp := f.do(testRequest{body: strings.Replace(streamBody, `"max_tokens":50`, `"max_tokens":20`, 1)})
-	if resp.code() != "limit_reached" || strings.Contains(resp.body, "[DONE]") {
-		t.Errorf("client got %.200q ... code %s", resp.body, resp.code())
+	if resp.errorCode() != "limit_reached" || strings.Contains(resp.body, "[DONE]") {
+		t.Errorf("client got %.200q ... code %s", resp.body, resp.errorCode())
 	}
 	select {
 	case <-ended:
@@ -41,7 +41,7 @@ func TestProviderThatIgnoresMaxTokensIsCutOffAtTheLimit(t *testing.T) {
 	}
 	r := f.lastReceipt(1)
 	if r.Outcome != bulkhead.RefusedLimit || r.Unknown || r.Usage.Total() > limit || r.Usage.OutputTokens() < 20 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -51,7 +51,7 @@ func TestOutputBeyondMaxTokensIsChargedWhileLimitsAllow(t *testing.T) {
 	f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: streamEvents(textEvent(text), textEvent(text), finishEvent, report, doneEvent)})
 	resp := f.do(testRequest{body: strings.Replace(streamBody, `"max_tokens":50`, `"max_tokens":20`, 1)})
 	if r := f.lastReceipt(1); !strings.HasSuffix(resp.body, doneEvent) || r.Outcome != bulkhead.Served || r.Suspect || r.Usage.OutputTokens() != 30 {
-		t.Errorf("receipt %s, client got %q", describe(r), resp.body)
+		t.Errorf("receipt %s, client got %q", describeReceipt(r), resp.body)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestOutputEstimateNeverExceedsMaxTokens(t *testing.T) {
 	f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: reply(200, long)})
 	f.do(testRequest{body: chatBody})
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || !r.Estimated || r.Usage.OutputTokens() != 50 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -143,7 +143,7 @@ func TestRateLimitHeadersFollowTheClientsAPI(t *testing.T) {
 		t.Errorf("beyond the limit: %d %v", resp.status, resp.header)
 	}
 	if r := f.lastReceipt(12); r.Outcome != bulkhead.RefusedLimit {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -271,7 +271,7 @@ func TestDrainingWorkerRefusesWithRetryableError(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
 	f.caller.Drain()
 	resp := f.do(testRequest{body: fallbackBody})
-	if resp.status != 503 || resp.code() != "worker_draining" || resp.header.Get("Retry-After") == "" {
+	if resp.status != 503 || resp.errorCode() != "worker_draining" || resp.header.Get("Retry-After") == "" {
 		t.Errorf("%d %s %v", resp.status, resp.body, resp.header)
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Failed || r.Key != "key_bot" || r.Project != "app" || r.Day == "" {
@@ -286,7 +286,7 @@ func TestDrainingWorkerRefusesWithRetryableError(t *testing.T) {
 func TestRequestWaitsForTheGatewaysConfigRevision(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
 	got := make(chan testResponse, 1)
-	go func() { got <- f.do(testRequest{rev: 2, body: fallbackBody}) }()
+	go func() { got <- f.do(testRequest{configRevision: 2, body: fallbackBody}) }()
 	select {
 	case resp := <-got:
 		t.Fatalf("decided under an old policy: %d %s", resp.status, resp.body)
@@ -311,8 +311,8 @@ func TestQueuedRequestEndsOnTimeoutOrDisconnect(t *testing.T) {
 	one := int64(1)
 	in, resume := make(chan struct{}), make(chan struct{})
 	f := newFixture(t, fixtureOptions{
-		limits: &manifest.Limits{Concurrency: &one},
-		config: func(c *call.Config) { c.QueueTimeout = 50 * time.Millisecond },
+		limits:     &manifest.Limits{Concurrency: &one},
+		editConfig: func(c *call.Config) { c.QueueTimeout = 50 * time.Millisecond },
 		main: func(w http.ResponseWriter, r *http.Request) {
 			in <- struct{}{}
 			<-resume
@@ -323,7 +323,7 @@ func TestQueuedRequestEndsOnTimeoutOrDisconnect(t *testing.T) {
 	go func() { first <- f.do(testRequest{body: chatBody}) }()
 	<-in
 	const said = "concurrent requests of tenant acme (limit 1)"
-	if resp := f.do(testRequest{body: chatBody}); resp.status != 429 || resp.code() != "queue_timeout" || resp.header.Get("X-Bulkhead-Limit") != said || !strings.Contains(resp.body, said) {
+	if resp := f.do(testRequest{body: chatBody}); resp.status != 429 || resp.errorCode() != "queue_timeout" || resp.header.Get("X-Bulkhead-Limit") != said || !strings.Contains(resp.body, said) {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 	ctx, disconnect := context.WithCancel(t.Context())

@@ -272,8 +272,8 @@ func TestBlockedResponseIsRefusedAndCharged(t *testing.T) {
 			f := newFixture(t, fixtureOptions{main: up, tenant: withMasking(manifest.Masking{Profile: "pci", Responses: "block"})})
 			resp := f.do(testRequest{body: fmt.Sprintf(`{"model":"solo","stream":%v,"messages":[{"role":"user","content":"hi"}]}`, stream)})
 			r := f.lastReceipt(1)
-			if resp.code() != "content_blocked" || strings.Contains(resp.body, "4539") || r.Outcome != bulkhead.RefusedPolicy || r.Code != "content_blocked" || r.Usage.Total() == 0 {
-				t.Errorf("stream %v: %d %s, %s", stream, resp.status, resp.body, describe(r))
+			if resp.errorCode() != "content_blocked" || strings.Contains(resp.body, "4539") || r.Outcome != bulkhead.RefusedPolicy || r.Code != "content_blocked" || r.Usage.Total() == 0 {
+				t.Errorf("stream %v: %d %s, %s", stream, resp.status, resp.body, describeReceipt(r))
 			}
 		}
 	}

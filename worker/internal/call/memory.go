@@ -15,12 +15,12 @@ const smallBufferBytes = 64 << 10
 // One request at a time is exempt from the limit. This prevents a deadlock, because requests acquire
 // more memory while they hold some, and a response that has been paid for must not be rejected.
 type memoryPool struct {
-	limit int64 // in bytes
+	limitBytes int64 // in bytes
 
-	mu      sync.Mutex
-	used    int64          // bytes held by all shares except exempt
-	exempt  *memoryShare   // the share to which the limit does not apply, or nil
-	waiting []*memoryShare // in order of arrival
+	mu        sync.Mutex
+	usedBytes int64          // bytes held by all shares except exempt
+	exempt    *memoryShare   // the share to which the limit does not apply, or nil
+	waiting   []*memoryShare // in order of arrival
 }
 
 // memoryShare is the memory that one request holds. Only that request's goroutine calls its methods.
@@ -28,9 +28,9 @@ type memoryShare struct {
 	pool *memoryPool
 
 	// These fields are guarded by pool.mu.
-	held      int64
-	requested int64         // the bytes that acquire is waiting for
-	granted   chan struct{} // closed when the requested bytes have been added to held
+	heldBytes      int64
+	requestedBytes int64         // the bytes that acquire is waiting for
+	granted        chan struct{} // closed when the requested bytes have been added to held
 }
 
 // acquire adds n bytes to the share. If the pool is full, it waits until other requests release
@@ -42,7 +42,7 @@ func (s *memoryShare) acquire(ctx context.Context, n int64) error {
 		pool.mu.Unlock()
 		return nil
 	}
-	s.requested, s.granted = n, make(chan struct{})
+	s.requestedBytes, s.granted = n, make(chan struct{})
 	pool.waiting = append(pool.waiting, s)
 	pool.mu.Unlock()
 
@@ -66,15 +66,15 @@ func (s *memoryShare) acquire(ctx context.Context, n int64) error {
 func (p *memoryPool) tryGrantLocked(s *memoryShare, n int64) bool {
 	switch {
 	case s == p.exempt:
-	case s.held+n <= smallBufferBytes || p.used+n <= p.limit:
-		p.used += n
+	case s.heldBytes+n <= smallBufferBytes || p.usedBytes+n <= p.limitBytes:
+		p.usedBytes += n
 	case p.exempt == nil:
 		p.exempt = s
-		p.used -= s.held
+		p.usedBytes -= s.heldBytes
 	default:
 		return false
 	}
-	s.held += n
+	s.heldBytes += n
 	return true
 }
 
@@ -83,20 +83,20 @@ func (s *memoryShare) shrinkTo(n int64) {
 	pool := s.pool
 	pool.mu.Lock()
 	defer pool.mu.Unlock()
-	if s.held <= n {
+	if s.heldBytes <= n {
 		return
 	}
 
 	if pool.exempt != s {
-		pool.used -= s.held - n
-	} else if n <= smallBufferBytes || pool.used+n <= pool.limit {
+		pool.usedBytes -= s.heldBytes - n
+	} else if n <= smallBufferBytes || pool.usedBytes+n <= pool.limitBytes {
 		pool.exempt = nil
-		pool.used += n
+		pool.usedBytes += n
 	}
-	s.held = n
+	s.heldBytes = n
 
 	pool.waiting = slices.DeleteFunc(pool.waiting, func(waiter *memoryShare) bool {
-		granted := pool.tryGrantLocked(waiter, waiter.requested)
+		granted := pool.tryGrantLocked(waiter, waiter.requestedBytes)
 		if granted {
 			close(waiter.granted)
 		}

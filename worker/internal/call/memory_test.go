@@ -16,14 +16,14 @@ func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 		limit      = 1 << 20
 		maxRequest = 3 << 20
 	)
-	pool := &memoryPool{limit: limit}
+	pool := &memoryPool{limitBytes: limit}
 	var peak int64 // guarded by pool.mu
 	recordPeak := func() {
 		pool.mu.Lock()
 		defer pool.mu.Unlock()
-		total := pool.used
+		total := pool.usedBytes
 		if pool.exempt != nil {
-			total += pool.exempt.held
+			total += pool.exempt.heldBytes
 		}
 		peak = max(peak, total)
 	}
@@ -38,13 +38,13 @@ func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 				if random.IntN(4) == 0 {
 					go cancel()
 				}
-				for size := random.Int64N(maxRequest); share.held < size; {
-					if share.acquire(ctx, min(size-share.held, 1+random.Int64N(maxRequest/4))) != nil {
+				for size := random.Int64N(maxRequest); share.heldBytes < size; {
+					if share.acquire(ctx, min(size-share.heldBytes, 1+random.Int64N(maxRequest/4))) != nil {
 						break
 					}
 					recordPeak()
 				}
-				share.shrinkTo(share.held / 2)
+				share.shrinkTo(share.heldBytes / 2)
 				share.shrinkTo(0)
 				cancel()
 			}
@@ -52,18 +52,18 @@ func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 	}
 	wg.Wait()
 
-	if pool.used != 0 || pool.exempt != nil || len(pool.waiting) != 0 {
-		t.Errorf("left behind: %d bytes, %d waiting, exempt %v", pool.used, len(pool.waiting), pool.exempt)
+	if pool.usedBytes != 0 || pool.exempt != nil || len(pool.waiting) != 0 {
+		t.Errorf("left behind: %d bytes, %d waiting, exempt %v", pool.usedBytes, len(pool.waiting), pool.exempt)
 	}
 	if peak <= limit || peak > limit+maxRequest+workers*smallBufferBytes {
 		t.Errorf("peak of %d bytes", peak)
 	}
 }
 
-func TestOnlySmallResponsesAreRecordedBeyondTheBudget(t *testing.T) {
-	budget := &recorderBudget{limit: 4 * smallBufferBytes}
-	record := func(size int) *recorder {
-		r := &recorder{budget: budget}
+func TestOnlySmallResponsesAreRecordedBeyondMemoryBudget(t *testing.T) {
+	budget := &recorderBudget{limitBytes: 4 * smallBufferBytes}
+	record := func(size int) *responseRecorder {
+		r := &responseRecorder{budget: budget}
 		for range size / 1024 {
 			r.append(make([]byte, 1024))
 		}
@@ -78,7 +78,7 @@ func TestOnlySmallResponsesAreRecordedBeyondTheBudget(t *testing.T) {
 	}
 
 	first.discard()
-	if later := record(3 * smallBufferBytes); later.stopped || budget.used.Load() != 4*smallBufferBytes {
-		t.Errorf("after a discard: recorded %d bytes, %d in total", len(later.body), budget.used.Load())
+	if later := record(3 * smallBufferBytes); later.stopped || budget.usedBytes.Load() != 4*smallBufferBytes {
+		t.Errorf("after a discard: recorded %d bytes, %d in total", len(later.body), budget.usedBytes.Load())
 	}
 }

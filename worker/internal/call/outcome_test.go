@@ -108,14 +108,14 @@ func TestEveryOutcomeHasExpectedStatusAndReceipt(t *testing.T) {
 			t.Parallel()
 			s := newFixture(t, c.setup)
 			a := s.do(c.ask)
-			if a.status != c.status || a.code() != c.code || a.err != nil {
-				t.Errorf("client got %d %s: %.300s, %v; want %d %s", a.status, a.code(), a.body, a.err, c.status, c.code)
+			if a.status != c.status || a.errorCode() != c.code || a.err != nil {
+				t.Errorf("client got %d %s: %.300s, %v; want %d %s", a.status, a.errorCode(), a.body, a.err, c.status, c.code)
 			}
 			if strings.Contains(a.body, "secret") {
 				t.Errorf("a text of the provider came through: %s", a.body)
 			}
 			r := s.lastReceipt(1)
-			if got := describe(r); got != c.want {
+			if got := describeReceipt(r); got != c.want {
 				t.Errorf("receipt %s\nwant    %s", got, c.want)
 			}
 			if r.Unknown != (r.UpperBound > 0) {
@@ -145,11 +145,11 @@ func TestFailedAttemptHasItsOwnReceipt(t *testing.T) {
 
 func TestUnusableFallbackDoesNotReplaceTheFirstError(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(500, `{}`), tenant: func(cfg *control.TenantConfig) { cfg.Providers[1].Adapter = "none" }})
-	if resp := f.do(testRequest{body: fallbackBody}); resp.code() != "upstream_error" {
+	if resp := f.do(testRequest{body: fallbackBody}); resp.errorCode() != "upstream_error" {
 		t.Errorf("client got %s", resp.body)
 	}
 	if r := f.lastReceipt(1); r.Attempt != 1 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -232,7 +232,7 @@ func TestImplausibleUsageIsReplacedByEstimateAndFlagged(t *testing.T) {
 			resp := f.do(testRequest{body: chatBody})
 			r := f.lastReceipt(1)
 			if resp.status != 200 || r.Outcome != bulkhead.Served || !r.Suspect || r.Usage.OutputTokens() != tc.output {
-				t.Errorf("usage %s: client %d, receipt %s", tc.usage, resp.status, describe(r))
+				t.Errorf("usage %s: client %d, receipt %s", tc.usage, resp.status, describeReceipt(r))
 			}
 			in := r.Usage.InputTokens()
 			if in == 0 || in > 100 || (tc.input > 0 && in != tc.input) || r.Cost <= 0 {
@@ -290,7 +290,7 @@ func TestPanicAfterAdmissionWritesReceiptAndFreesSlot(t *testing.T) {
 			t.Errorf("status %d from a request that panicked", resp.StatusCode)
 		}
 		if r := f.lastReceipt(i + 1); r.Outcome != bulkhead.Failed || !r.Unknown || r.Code != "internal_error" {
-			t.Errorf("receipt %s", describe(r))
+			t.Errorf("receipt %s", describeReceipt(r))
 		}
 	}
 }
@@ -334,7 +334,7 @@ func TestRequestWithoutGatewayMetadataIsRejected(t *testing.T) {
 }
 
 func TestEndpointKnownOnlyToNewerGatewayIsUnavailable(t *testing.T) {
-	if resp := newFixture(t, fixtureOptions{}).do(testRequest{endpoint: "of/tomorrow", body: chatBody}); resp.status != 503 || resp.code() != "worker_unavailable" {
+	if resp := newFixture(t, fixtureOptions{}).do(testRequest{endpoint: "of/tomorrow", body: chatBody}); resp.status != 503 || resp.errorCode() != "worker_unavailable" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 }

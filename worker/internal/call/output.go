@@ -20,16 +20,16 @@ const (
 	contentTypeEventStream = "text/event-stream; charset=utf-8"
 )
 
-// output is the ResponseWriter through which every byte reaches the client. It hashes the body for
+// clientOutput is the ResponseWriter through which every byte reaches the client. It hashes the body for
 // the receipt and records it for observers. While a clientStream is open, that stream's mutex
 // guards the output, because keep-alives are written from another goroutine.
-type output struct {
+type clientOutput struct {
 	client ResponseWriter
 	header http.Header // the response headers collected so far
 
-	hash      hash.Hash // SHA-256 of the body
-	hashFinal bool      // the hash already covers the rest of the body; see request.responseHash
-	recorder  *recorder // nil unless a stage observes the response
+	hash        hash.Hash         // SHA-256 of the body
+	hashIsFinal bool              // the hash already covers the rest of the body; see request.responseHash
+	recorder    *responseRecorder // nil unless a stage observes the response
 
 	// survivesDisconnect is true once a request with an idempotency key has been admitted. Write
 	// errors are then ignored, so that the complete response can be stored for the client's retry.
@@ -41,10 +41,12 @@ type output struct {
 }
 
 // WriteHeader implements ResponseWriter.
-func (o *output) WriteHeader(status int, header http.Header) { o.client.WriteHeader(status, header) }
+func (o *clientOutput) WriteHeader(status int, header http.Header) {
+	o.client.WriteHeader(status, header)
+}
 
 // Write implements ResponseWriter.
-func (o *output) Write(b []byte) (int, error) {
+func (o *clientOutput) Write(b []byte) (int, error) {
 	if o.recorder != nil {
 		o.recorder.append(b)
 	}
@@ -52,8 +54,8 @@ func (o *output) Write(b []byte) (int, error) {
 }
 
 // writeUnrecorded is like Write, but hides b from observers.
-func (o *output) writeUnrecorded(b []byte) (int, error) {
-	if !o.hashFinal {
+func (o *clientOutput) writeUnrecorded(b []byte) (int, error) {
+	if !o.hashIsFinal {
 		o.hash.Write(b)
 	}
 	n, err := o.client.Write(b)
@@ -67,9 +69,9 @@ func (o *output) writeUnrecorded(b []byte) (int, error) {
 // last. The receipt is written before last is sent, so later writes do not change the hash.
 func (req *request) responseHash(last []byte) string {
 	out := &req.out
-	if !out.hashFinal {
+	if !out.hashIsFinal {
 		out.hash.Write(last)
-		out.hashFinal = true
+		out.hashIsFinal = true
 	}
 	return receipt.BodyHash(req.receipt.Salt, out.hash.Sum(nil))
 }
@@ -92,8 +94,8 @@ func (req *request) setRouteHeaders(t *target, attempts int) {
 		header["X-Bulkhead-Clamped"] = []string{"max_tokens=" + strconv.FormatInt(t.call.MaxOutput, 10)}
 	}
 	delete(header, "X-Bulkhead-Changed") // an earlier attempt may have set it
-	if t.changed != "" {
-		header["X-Bulkhead-Changed"] = []string{t.changed}
+	if t.changedFields != "" {
+		header["X-Bulkhead-Changed"] = []string{t.changedFields}
 	}
 }
 

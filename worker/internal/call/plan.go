@@ -25,15 +25,15 @@ const (
 	minMaxOutput = 16
 )
 
-// plan describes an attempt at the first target, with a reservation that suffices for any of the
+// buildPlan describes an attempt at the first target, with a reservation that suffices for any of the
 // targets. The accountant calls it each time the request reaches the head of the queue, because
 // token estimates improve with every response.
-func (req *request) plan(targets []*target) accounting.Plan {
+func (req *request) buildPlan(targets []*target) accounting.Plan {
 	summary := &req.body.summary
 	reservation := limits.Request{Scope: req.scope(), Now: time.Now(), Choices: summary.Outputs(), Priced: true}
 	if !req.spec.Free {
 		for _, t := range targets {
-			req.coverTarget(&reservation, t)
+			req.raiseToCoverTarget(&reservation, t)
 		}
 		if summary.HasPrediction { // rejected prediction tokens are charged as output
 			reservation.PriceIn = max(reservation.PriceIn, reservation.PriceOut)
@@ -42,14 +42,14 @@ func (req *request) plan(targets []*target) accounting.Plan {
 	return accounting.Plan{Attempt: req.describeAttempt(targets[0]), Limits: reservation}
 }
 
-// coverTarget raises the amounts and prices in r to the most that the request can use at t.
-func (req *request) coverTarget(r *limits.Request, t *target) {
+// raiseToCoverTarget raises the amounts and prices in r to the most that the request can use at t.
+func (req *request) raiseToCoverTarget(r *limits.Request, t *target) {
 	summary := &req.body.summary
 	units := req.usageForUnits(t, req.maxUnits())
 
 	maxInput, likelyInput := req.caller.estimator.Bound(t.prompt, r.Now)
-	if t.upstream != nil && t.upstream.InputBound > 0 {
-		maxInput, likelyInput = t.upstream.InputBound, t.upstream.InputBound
+	if t.upstreamRequest != nil && t.upstreamRequest.InputBound > 0 {
+		maxInput, likelyInput = t.upstreamRequest.InputBound, t.upstreamRequest.InputBound
 	}
 	maxInput += units.InputTokens()
 	likelyInput += units.InputTokens()
@@ -120,11 +120,11 @@ func (req *request) describeAttempt(t *target) accounting.Attempt {
 		Currency:    req.view.Config.Prices.Currency,
 		PriceBook:   req.view.Config.Prices.Version,
 		Started:     req.arrival,
-		Idempotency: req.claim,
+		Idempotency: req.idempotencyClaim,
 	}
 	attempt.Receipt.Provider = t.spec.Provider
 	attempt.Receipt.UpstreamModel = t.spec.Model
-	attempt.Details.Changed = t.changed
+	attempt.Details.Changed = t.changedFields
 
 	if req.spec.Free {
 		attempt.Prices = control.PriceSchedule{{}} // a price of zero, as opposed to no price

@@ -93,15 +93,15 @@ func TestPolicyViolationIsRefusedBeforeReservation(t *testing.T) {
 			r := f.lastReceipt(1)
 			if tc.code == "" {
 				if resp.status != 200 || r.Outcome != bulkhead.Served {
-					t.Errorf("%d %s, receipt %s", resp.status, resp.body, describe(r))
+					t.Errorf("%d %s, receipt %s", resp.status, resp.body, describeReceipt(r))
 				}
 				return
 			}
-			if resp.status != 403 || resp.code() != tc.code || !strings.Contains(resp.body, tc.says) {
+			if resp.status != 403 || resp.errorCode() != tc.code || !strings.Contains(resp.body, tc.says) {
 				t.Errorf("%d %s", resp.status, resp.body)
 			}
 			if r.Outcome != bulkhead.RefusedPolicy || r.Code != tc.code || r.Usage.Total() != 0 || r.Attempt != 0 || r.Project != "app" {
-				t.Errorf("receipt %s", describe(r))
+				t.Errorf("receipt %s", describeReceipt(r))
 			}
 			if asked.count() != 0 || f.accountant.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}) != before {
 				t.Error("something was sent or reserved")
@@ -168,7 +168,7 @@ func TestUsageOnlyEnvironmentRecordsNoTagsOrAddress(t *testing.T) {
 	f.waitForReceipts(4)
 	for i, want := range []string{"", "model_not_allowed", "missing_tag", "invalid_api_key"} {
 		if r := f.committed[i]; r.User != "" || r.Feature != "" || r.Code != want || r.Env != "test" {
-			t.Errorf("receipt %d: %q %q %s", i, r.User, r.Feature, describe(r))
+			t.Errorf("receipt %d: %q %q %s", i, r.User, r.Feature, describeReceipt(r))
 		}
 	}
 	f.do(testRequest{key: "key_bot", body: chatBody, header: tags})
@@ -221,7 +221,7 @@ func TestPolicyLimitIsSharedExactlyByItsEnvironments(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				status[key][resp.status]++
-				if resp.status == 429 && resp.code() != "daily_requests_exceeded" {
+				if resp.status == 429 && resp.errorCode() != "daily_requests_exceeded" {
 					t.Errorf("refused with %s", resp.body)
 				}
 			})
@@ -255,11 +255,11 @@ func TestPromptOverPolicyMaximumIsRefusedAsContextLengthError(t *testing.T) {
 		t.Errorf("a short prompt: %d %s", resp.status, resp.body)
 	}
 	resp := f.do(testRequest{body: body(1000)})
-	if resp.status != 400 || resp.code() != "context_length_exceeded" || !strings.Contains(resp.body, "policy short allows 100") || asked.count() != 1 {
+	if resp.status != 400 || resp.errorCode() != "context_length_exceeded" || !strings.Contains(resp.body, "policy short allows 100") || asked.count() != 1 {
 		t.Errorf("a long prompt: %d %s, sent %d", resp.status, resp.body, asked.count())
 	}
 	if r := f.lastReceipt(2); r.Cost != 0 || r.Usage.Total() != 0 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 

@@ -49,7 +49,7 @@ func TestPriceFollowsReportedTierAndPromptLength(t *testing.T) {
 			f.do(testRequest{body: body})
 			r := f.lastReceipt(1)
 			if want := coin.Times(int64(tc.factor)).Times(r.Usage.Total()); r.PriceBook != tc.book || r.Cost != want {
-				t.Errorf("%s by %s, want %s by %s: %s", r.Cost, r.PriceBook, want, tc.book, describe(r))
+				t.Errorf("%s by %s, want %s by %s: %s", r.Cost, r.PriceBook, want, tc.book, describeReceipt(r))
 			}
 		})
 	}

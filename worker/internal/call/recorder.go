@@ -19,7 +19,7 @@ type responseObserver func(resp response, result *accounting.Result)
 // fails, a later stage responds, the response is raw media, or it is too large to record.
 func (req *request) observeResponse(observer responseObserver) {
 	if req.out.recorder == nil {
-		req.out.recorder = &recorder{budget: &req.caller.recorders}
+		req.out.recorder = &responseRecorder{budget: &req.caller.recorderBudget}
 		req.onEnd(func(req *request) { req.out.recorder.discard() })
 	}
 	req.out.recorder.observers = append(req.out.recorder.observers, observer)
@@ -27,12 +27,12 @@ func (req *request) observeResponse(observer responseObserver) {
 
 // recorderBudget limits the memory of all recorders of a Caller.
 type recorderBudget struct {
-	limit int64 // above this many bytes in total, only small responses are recorded
-	used  atomic.Int64
+	limitBytes int64 // above this many bytes in total, only small responses are recorded
+	usedBytes  atomic.Int64
 }
 
-// recorder buffers a response for its observers.
-type recorder struct {
+// responseRecorder buffers a response for its observers.
+type responseRecorder struct {
 	budget    *recorderBudget
 	observers []responseObserver
 	body      []byte
@@ -40,14 +40,14 @@ type recorder struct {
 }
 
 // append records the next part of the response, or discards the response if it becomes too large.
-func (r *recorder) append(part []byte) {
+func (r *responseRecorder) append(part []byte) {
 	if r.stopped {
 		return
 	}
 	size := len(r.body) + len(part)
-	overBudget := r.budget.used.Add(int64(len(part))) > r.budget.limit
+	overBudget := r.budget.usedBytes.Add(int64(len(part))) > r.budget.limitBytes
 	if size > maxRecordedBytes || (overBudget && size > smallBufferBytes) {
-		r.budget.used.Add(-int64(len(part)))
+		r.budget.usedBytes.Add(-int64(len(part)))
 		r.discard()
 		return
 	}
@@ -55,15 +55,15 @@ func (r *recorder) append(part []byte) {
 }
 
 // discard frees the recorded response and stops recording.
-func (r *recorder) discard() {
-	r.budget.used.Add(-int64(len(r.body)))
+func (r *responseRecorder) discard() {
+	r.budget.usedBytes.Add(-int64(len(r.body)))
 	r.body = nil
 	r.stopped = true
 }
 
 // notifyObservers completes the response with last and passes it to the observers, unless it was
 // discarded. It returns result with the observers' additions.
-func (r *recorder) notifyObservers(contentType string, last []byte, result accounting.Result) accounting.Result {
+func (r *responseRecorder) notifyObservers(contentType string, last []byte, result accounting.Result) accounting.Result {
 	r.append(last)
 	if r.stopped {
 		return result

@@ -43,7 +43,7 @@ func TestStoredContentIDsReachOnlyProvidersExclusiveToTheEnvironment(t *testing.
 				switch r := f.lastReceipt(n); {
 				case tc.asked == 0:
 					if resp.status != 403 || !strings.Contains(resp.body, "parameter_not_allowed") || r.Outcome != bulkhead.RefusedPolicy {
-						t.Errorf("%s: %d %s, receipt %s", endpoint, resp.status, resp.body, describe(r))
+						t.Errorf("%s: %d %s, receipt %s", endpoint, resp.status, resp.body, describeReceipt(r))
 					}
 					if (endpoint == "messages") != strings.HasPrefix(resp.body, `{"type":"error"`) {
 						t.Errorf("%s: not in the client's format: %s", endpoint, resp.body)

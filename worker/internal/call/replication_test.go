@@ -31,8 +31,8 @@ func TestResponseIsWithheldUntilReceiptIsReplicated(t *testing.T) {
 				streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)(w, r)
 			}})
 			resp := f.do(testRequest{body: tc.body})
-			if resp.code() != "commit_unavailable" || !strings.HasPrefix(resp.body, tc.want) || strings.Contains(resp.body, "DONE") || strings.Contains(resp.body, "finish_reason\":\"stop") {
-				t.Errorf("status %d, code %q: %s", resp.status, resp.code(), resp.body)
+			if resp.errorCode() != "commit_unavailable" || !strings.HasPrefix(resp.body, tc.want) || strings.Contains(resp.body, "DONE") || strings.Contains(resp.body, "finish_reason\":\"stop") {
+				t.Errorf("status %d, code %q: %s", resp.status, resp.errorCode(), resp.body)
 			}
 			if name == "plain" && resp.status != 503 {
 				t.Errorf("status %d", resp.status)
@@ -42,7 +42,7 @@ func TestResponseIsWithheldUntilReceiptIsReplicated(t *testing.T) {
 			}
 			f.replica.ResumeAcks()
 			if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || r.Usage.Total() != 12 || r.Unknown {
-				t.Errorf("receipt %s", describe(r))
+				t.Errorf("receipt %s", describeReceipt(r))
 			}
 		})
 	}
@@ -65,13 +65,13 @@ func TestNodeWithoutLeaseSendsAndChargesNothing(t *testing.T) {
 	var asked requestRecorder
 	s := newFixture(t, fixtureOptions{lease: page, main: asked.wrap(reply(200, completion(goodUsage))), spare: asked.wrap(reply(200, completion(goodUsage)))})
 	for _, body := range []string{fallbackBody, streamBody} {
-		if resp := s.do(testRequest{body: body}); resp.status != 503 || resp.code() != "lease_lost" {
-			t.Errorf("status %d, code %q", resp.status, resp.code())
+		if resp := s.do(testRequest{body: body}); resp.status != 503 || resp.errorCode() != "lease_lost" {
+			t.Errorf("status %d, code %q", resp.status, resp.errorCode())
 		}
 	}
 	for _, r := range s.waitForReceipts(2) {
 		if r.Outcome != bulkhead.Failed || r.Code != "lease_lost" || r.Unknown || r.Cost != 0 {
-			t.Errorf("receipt %s", describe(r))
+			t.Errorf("receipt %s", describeReceipt(r))
 		}
 	}
 	if asked.count() != 0 {

@@ -11,9 +11,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// reportQuota is the number of bytes that each part of a report may take, so that no part can crowd
+// reportPartMaxBytes is the number of bytes that each part of a report may take, so that no part can crowd
 // out the others.
-const reportQuota = control.MaxReport / 5
+const reportPartMaxBytes = control.MaxReport / 5
 
 // TakeReport returns the metric samples and traces collected since the previous call. StatusChanged
 // signals when there are any.
@@ -22,7 +22,7 @@ func (c *Caller) TakeReport() control.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	report := r.pending
-	r.pending, r.sizes = control.Report{}, reportSizes{}
+	r.pending, r.sizes = control.Report{}, reportByteSizes{}
 	return report
 }
 
@@ -30,11 +30,11 @@ func (c *Caller) TakeReport() control.Report {
 type reporter struct {
 	mu      sync.Mutex
 	pending control.Report
-	sizes   reportSizes
+	sizes   reportByteSizes
 }
 
-// reportSizes holds the size in bytes of each part of a report.
-type reportSizes struct {
+// reportByteSizes holds the size in bytes of each part of a report.
+type reportByteSizes struct {
 	samples       int
 	sampledTraces int // successful requests that the gateway selected for tracing
 	refusedTraces int // requests that ended with a client error
@@ -50,7 +50,7 @@ func (r *reporter) add(req *request) {
 	failed := req.receipt.Status >= http.StatusInternalServerError
 	for i, p := range req.timeline.phases {
 		if p.result != nil {
-			failed = failed || i != req.timeline.lastAttempt
+			failed = failed || i != req.timeline.lastAttemptIndex
 			r.addSamplesLocked(req, i)
 		}
 	}
@@ -70,10 +70,10 @@ func (r *reporter) add(req *request) {
 // addTraceLocked adds the trace of req to the part of the report whose size is *partSize. If that
 // part is full, it counts the trace as dropped.
 func (r *reporter) addTraceLocked(req *request, partSize *int) {
-	if *partSize < reportQuota {
+	if *partSize < reportPartMaxBytes {
 		encoded, _ := json.Marshal(req.buildTrace()) // cannot fail for strings and finite numbers
 		*partSize += len(encoded)
-		if *partSize < reportQuota {
+		if *partSize < reportPartMaxBytes {
 			r.pending.Traces = append(r.pending.Traces, encoded)
 			return
 		}
@@ -85,7 +85,7 @@ func (r *reporter) addTraceLocked(req *request, partSize *int) {
 
 // addSamplesLocked adds the samples of the attempt that is phase i of the request's timeline.
 func (r *reporter) addSamplesLocked(req *request, i int) {
-	if r.sizes.samples >= reportQuota {
+	if r.sizes.samples >= reportPartMaxBytes {
 		return
 	}
 	if r.pending.Samples == nil {
@@ -107,8 +107,8 @@ func (r *reporter) addSamplesLocked(req *request, i int) {
 	sizeBefore := len(samples)
 
 	samples = appendSample(samples, control.AttemptTime, (timeline.phases[i+1].offset - attempt.offset).Microseconds())
-	if i == timeline.lastAttempt {
-		samples = appendSample(samples, control.RequestTime, timeline.end().offset.Microseconds())
+	if i == timeline.lastAttemptIndex {
+		samples = appendSample(samples, control.RequestTime, timeline.endMarker().offset.Microseconds())
 	}
 	if req.receipt.Stream && result.FirstByte > 0 {
 		samples = appendSample(samples, control.FirstTokenTime, result.FirstByte.Microseconds())

@@ -33,19 +33,19 @@ type request struct {
 	arrival time.Time
 
 	// The results of the stages.
-	view      *policy.View        // set by authenticate: the configuration that governs this request
-	key       *control.Key        // set by authenticate
-	body      requestBody         // set by readBody; later stages may replace it
-	stored    storedReference     // set by resolveStoredResponse
-	claim     *idempotency.Record // set by replayIdempotent; nil without an idempotency key
-	route     policy.Route        // set by resolveRoute
-	stripped  []string            // set by filterFields: names of removed fields and tools
-	masking   *pii.Session        // set by maskValues; nil if nothing is masked or labeled
-	targets   []*target           // set by selectTargets; sorted by orderTargets
-	selection routing.Selection   // set by orderTargets
+	view             *policy.View        // set by authenticate: the configuration that governs this request
+	key              *control.Key        // set by authenticate
+	body             requestBody         // set by readBody; later stages may replace it
+	storedRef        storedReference     // set by resolveStoredResponse
+	idempotencyClaim *idempotency.Record // set by replayIdempotent; nil without an idempotency key
+	route            policy.Route        // set by resolveRoute
+	strippedNames    []string            // set by filterFields: names of removed fields and tools
+	masking          *pii.Session        // set by maskValues; nil if nothing is masked or labeled
+	targets          []*target           // set by selectTargets; sorted by orderTargets
+	selection        routing.Selection   // set by orderTargets
 
 	// The output: the response to the client, and the records of the request.
-	out        output
+	out        clientOutput
 	receipt    receipt.Receipt // filled in as the request proceeds
 	details    receipt.Details
 	transcript guardrail.Transcript
@@ -68,7 +68,7 @@ func (c *Caller) newRequest(ctx context.Context, in Request, w ResponseWriter) *
 		in:      in,
 		spec:    bulkhead.FindEndpoint(string(in.Endpoint)),
 		arrival: arrival,
-		out: output{
+		out: clientOutput{
 			client: w,
 			header: http.Header{"X-Bulkhead-Receipt": {string(c.cfg.Tenant) + "/" + string(in.Meta.Request)}},
 			hash:   sha256.New(),
@@ -100,7 +100,7 @@ func (c *Caller) newRequest(ctx context.Context, in Request, w ResponseWriter) *
 func (req *request) finish() {
 	req.memory.shrinkTo(0)
 	if req.caller.cfg.ReportMetrics {
-		req.timeline.start(phaseEnd)
+		req.timeline.startPhase(phaseEnd)
 		req.caller.reporter.add(req)
 		req.caller.notifyStatusChanged()
 	}

@@ -48,7 +48,7 @@ func TestEstimatedPromptCostsTheSameWithAndWithoutLimits(t *testing.T) {
 				if c.endpoint != "responses" {
 					a := s.do(testRequest{endpoint: c.endpoint, body: body})
 					if r := s.lastReceipt(1); a.status != 200 || !r.Estimated || r.Usage.Input < c.low || r.Usage.Input > c.high {
-						t.Errorf("limits %v, plain: %d, receipt %s", l != nil, a.status, describe(r))
+						t.Errorf("limits %v, plain: %d, receipt %s", l != nil, a.status, describeReceipt(r))
 					}
 				}
 				before := len(s.commitReceipts())
@@ -64,7 +64,7 @@ func TestEstimatedPromptCostsTheSameWithAndWithoutLimits(t *testing.T) {
 					want = r.Usage
 				}
 				if r.Outcome != bulkhead.Canceled || r.Usage != want || r.Usage.Input < c.low || r.Usage.Input > c.high {
-					t.Errorf("limits %v: receipt %s, want %d to %d tokens of input", l != nil, describe(r), c.low, c.high)
+					t.Errorf("limits %v: receipt %s, want %d to %d tokens of input", l != nil, describeReceipt(r), c.low, c.high)
 				}
 			}
 		})
@@ -86,7 +86,7 @@ func TestLongPromptIsAdmittedIfItsEstimateFitsTheLimit(t *testing.T) {
 	}
 }
 
-func TestGenerousLimitAddsNoMaxTokens(t *testing.T) {
+func TestHighTokenLimitDoesNotAddMaxTokensField(t *testing.T) {
 	var asked requestRecorder
 	f := newFixture(t, fixtureOptions{limits: tokensPerDay(5_000_000), main: asked.wrap(reply(200, completion(goodUsage)))})
 	for i, extra := range []string{``, `,"min_tokens":5000`, `,"thinking":{"type":"enabled","budget_tokens":8000}`, `,"reasoning_effort":"high"`, `,"max_tokens":32000`} {
@@ -100,7 +100,7 @@ func TestGenerousLimitAddsNoMaxTokens(t *testing.T) {
 
 // A rejected prediction is billed as output, so it needs a larger budget than the same text in a
 // message.
-func TestPredictionCountsAsOutput(t *testing.T) {
+func TestPredictionFieldCountsAsOutputTokens(t *testing.T) {
 	text := strings.Repeat("word ", 2400) // 3000 tokens, priced at 1 each as input and 2 as output
 	money := bulkhead.Money(4500)
 	for body, status := range map[string]int{
@@ -122,7 +122,7 @@ func TestStreamWithoutMaxTokensRunsUntilTheLimit(t *testing.T) {
 		resp := f.do(testRequest{body: strings.Replace(streamBody, `"max_tokens":50,`, "", 1)})
 		r := f.lastReceipt(1)
 		if strings.HasSuffix(resp.body, doneEvent) != whole || r.Usage.Total() > limit || r.Usage.OutputTokens() < min(6000, limit-1000) {
-			t.Errorf("limit %d: client got %d bytes, code %q, receipt %s", limit, len(resp.body), resp.code(), describe(r))
+			t.Errorf("limit %d: client got %d bytes, code %q, receipt %s", limit, len(resp.body), resp.errorCode(), describeReceipt(r))
 		}
 	}
 }
@@ -141,7 +141,7 @@ func TestRequestIsResentIfProviderRejectsInjectedMaxTokens(t *testing.T) {
 		})})
 		resp := f.do(testRequest{body: withLongPrompt(`{"model":"solo","messages":[{"role":"user","content":"hi"}]}`, 100_000)})
 		if r := f.lastReceipt(1); resp.status != 200 || asked.count() != 2 || r.Usage.Total() != 12 || r.Clamped != 0 {
-			t.Fatalf("%d %s, the provider was called %d times, receipt %s", resp.status, resp.body, asked.count(), describe(r))
+			t.Fatalf("%d %s, the provider was called %d times, receipt %s", resp.status, resp.body, asked.count(), describeReceipt(r))
 		}
 		if n := len(asked.bodies[1]); n < 100_000 {
 			t.Errorf("status %d: the second try has %d bytes", status, n)

@@ -47,9 +47,9 @@ type storedResponse struct {
 	provider   string
 	model      string // the model that the client requested
 	upstreamID string // the provider's ID of the response
-	// tokens is the size of the conversation up to this response, which a continuation adds to its
+	// conversationTokens is the size of the conversation up to this response, which a continuation adds to its
 	// prompt. It is an upper bound if the ID was created at the start of a stream.
-	tokens int64
+	conversationTokens int64
 }
 
 // associatedData binds an ID to the project and environment of key.
@@ -57,7 +57,7 @@ func associatedData(key *control.Key) []byte { return []byte(key.Project + "\x00
 
 // encode encrypts r into the response ID that clients see, which is valid only in key's environment.
 func (c *ResponseIDCodec) encode(r storedResponse, key *control.Key) string {
-	plaintext := binary.AppendUvarint(nil, uint64(r.tokens))
+	plaintext := binary.AppendUvarint(nil, uint64(r.conversationTokens))
 	plaintext = append(plaintext, r.provider+"\x00"+r.model+"\x00"+r.upstreamID...)
 	return responseIDPrefix + base64.RawURLEncoding.EncodeToString(c.aead.Seal(nil, nil, plaintext, associatedData(key)))
 }
@@ -76,7 +76,7 @@ func (c *ResponseIDCodec) decode(id string, key *control.Key) *storedResponse {
 	// The plaintext is authenticated, so it has the format that encode wrote.
 	tokens, n := binary.Uvarint(plaintext)
 	parts := strings.Split(string(plaintext[n:]), "\x00")
-	return &storedResponse{provider: parts[0], model: parts[1], upstreamID: parts[2], tokens: int64(tokens)}
+	return &storedResponse{provider: parts[0], model: parts[1], upstreamID: parts[2], conversationTokens: int64(tokens)}
 }
 
 // idMapping pairs the provider's ID of a response with the client's. Both are quoted JSON strings.

@@ -60,19 +60,19 @@ func TestRevokedKeyEndsItsRunningStreams(t *testing.T) {
 			other.nextEvent(t)
 			f.updateKey(change)
 			rest, err := io.ReadAll(mine)
-			if resp := (testResponse{body: string(rest)}); err != nil || resp.code() != "key_revoked" || strings.Contains(resp.body, "[DONE]") {
+			if resp := (testResponse{body: string(rest)}); err != nil || resp.errorCode() != "key_revoked" || strings.Contains(resp.body, "[DONE]") {
 				t.Errorf("client got %q, %v", rest, err)
 			}
 			<-cut
 			r := f.lastReceipt(1)
 			if r.Outcome != bulkhead.RefusedAuth || r.Code != "key_revoked" || r.Status != 401 || r.Unknown || !r.Estimated || r.Usage.OutputTokens() != 1 || r.Key != "key_bot" {
-				t.Errorf("receipt %s", describe(r))
+				t.Errorf("receipt %s", describeReceipt(r))
 			}
 			close(resume)
 			if rest, err := io.ReadAll(other); err != nil || string(rest) != finishEvent+doneEvent {
 				t.Errorf("the other key's stream ended with %q, %v", rest, err)
 			}
-			if resp := f.do(testRequest{body: streamBody}); name != "deleted" && (resp.status != 401 || resp.code() != "invalid_api_key") {
+			if resp := f.do(testRequest{body: streamBody}); name != "deleted" && (resp.status != 401 || resp.errorCode() != "invalid_api_key") {
 				t.Errorf("afterwards: %d %s", resp.status, resp.body)
 			}
 		})
@@ -90,7 +90,7 @@ func TestRestrictingAKeyDoesNotEndItsRunningStream(t *testing.T) {
 		t.Errorf("the stream ended with %q, %v", rest, err)
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 	if n := len(f.caller.InflightKeys()); n != 0 {
 		t.Errorf("%d requests are still held as running", n)
@@ -109,12 +109,12 @@ func TestRevocationBeforeFirstByteReturns401WithUnknownCharge(t *testing.T) {
 	go func() { got <- f.do(testRequest{body: chatBody}) }()
 	<-arrived
 	f.updateKey(func(k *control.Key) { k.Revoked = true })
-	if resp := <-got; resp.status != 401 || resp.code() != "key_revoked" {
+	if resp := <-got; resp.status != 401 || resp.errorCode() != "key_revoked" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 	<-cut
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.RefusedAuth || !r.Unknown || r.UpperBound <= 0 || r.Status != 401 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -128,18 +128,18 @@ func TestQueuedRequestOfRevokedKeyIsNotAdmitted(t *testing.T) {
 	go func() { got <- f.do(testRequest{body: streamBody}) }()
 	testbed.Eventually(t, "the second request to be queued", func() bool { return slices.Contains(f.caller.InflightKeys(), "key_bot") })
 	f.updateKey(func(k *control.Key) { k.Revoked = true })
-	if resp := <-got; resp.status != 401 || resp.code() != "key_revoked" {
+	if resp := <-got; resp.status != 401 || resp.errorCode() != "key_revoked" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.RefusedAuth || r.Code != "key_revoked" || r.Usage.Total() != 0 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 	close(resume)
 	if rest, _ := io.ReadAll(first); string(rest) != finishEvent+doneEvent {
 		t.Errorf("the stream before it ended with %q", rest)
 	}
 	if r := f.lastReceipt(2); r.Outcome != bulkhead.Served {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -167,7 +167,7 @@ func TestGatewayResendOfRunningRequestIsNotExecuted(t *testing.T) {
 		t.Fatal(err)
 	}
 	meta.Retried = true
-	if resp := f.doAs(meta, testRequest{body: chatBody}); resp.status != 502 || resp.code() != "upstream_outcome_unknown" {
+	if resp := f.doAs(meta, testRequest{body: chatBody}); resp.status != 502 || resp.errorCode() != "upstream_outcome_unknown" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 	io.WriteString(rest, chatBody)
@@ -176,7 +176,7 @@ func TestGatewayResendOfRunningRequestIsNotExecuted(t *testing.T) {
 		t.Errorf("the first: status %d", status)
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -190,11 +190,11 @@ func TestRevocationDuringIntentSyncPreventsSending(t *testing.T) {
 	<-stalled
 	f.updateKey(func(k *control.Key) { k.Revoked = true })
 	release()
-	if resp := <-got; resp.status != 401 || resp.code() != "key_revoked" {
+	if resp := <-got; resp.status != 401 || resp.errorCode() != "key_revoked" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.RefusedAuth || r.Code != "key_revoked" || r.Status != 401 || r.Unknown || r.Usage.Total() != 0 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 	if asked.count() != 0 {
 		t.Error("the provider was called")

@@ -77,10 +77,10 @@ func TestFallbackAfterPossibleChargeNeedsBudgetForBoth(t *testing.T) {
 					first, second := all[0], all[1]
 					mayBeCharged := first.Unknown || first.Estimated
 					if first.Final || !mayBeCharged || first.Attempt != 1 || first.Provider != "main" {
-						t.Errorf("first receipt %s", describe(first))
+						t.Errorf("first receipt %s", describeReceipt(first))
 					}
-					if describe(second) != "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2" {
-						t.Errorf("second receipt %s", describe(second))
+					if describeReceipt(second) != "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2" {
+						t.Errorf("second receipt %s", describeReceipt(second))
 					}
 					if r := f.accountant.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}); r.Tokens.Reserved > 0 {
 						t.Errorf("%+v", r)
@@ -92,7 +92,7 @@ func TestFallbackAfterPossibleChargeNeedsBudgetForBoth(t *testing.T) {
 }
 
 // A response that has started is never handed to another target.
-func TestLatencyObjectiveCancelsOrFallsBackToFastTarget(t *testing.T) {
+func TestLatencyLimitCancelsRequestOrFallsBackToFastTarget(t *testing.T) {
 	good := reply(200, completion(goodUsage))
 	begun := func(w http.ResponseWriter, r *http.Request) { streamEvents(textEvent("a"))(w, r); <-r.Context().Done() }
 	latency := func(r *manifest.Route) { r.MaxLatency = "600ms" }
@@ -134,7 +134,7 @@ func TestLatencyObjectiveCancelsOrFallsBackToFastTarget(t *testing.T) {
 				body = strings.Replace(fallbackBody, `"max_tokens"`, `"stream":true,"max_tokens"`, 1)
 			}
 			resp := f.do(testRequest{body: body})
-			if resp.status != tc.status || resp.code() != tc.code {
+			if resp.status != tc.status || resp.errorCode() != tc.code {
 				t.Errorf("%d %s, want %d %s", resp.status, resp.body, tc.status, tc.code)
 			}
 			if tried := resp.header.Get("X-Bulkhead-Attempts"); tc.status == 504 && tried != "1" {
@@ -145,7 +145,7 @@ func TestLatencyObjectiveCancelsOrFallsBackToFastTarget(t *testing.T) {
 				want = bulkhead.TimedOut
 			}
 			if r := f.lastReceipt(1); r.Outcome != want || r.Code != tc.code {
-				t.Errorf("receipt %s", describe(r))
+				t.Errorf("receipt %s", describeReceipt(r))
 			}
 		})
 	}
@@ -267,7 +267,7 @@ func TestWildcardModelNameCannotEscapeProviderPath(t *testing.T) {
 					t.Errorf("%s, %s: the provider received a request for %s", name, model, line)
 				}
 			}
-			if len(lines) == 0 && got.code() != "model_not_found" {
+			if len(lines) == 0 && got.errorCode() != "model_not_found" {
 				t.Errorf("%s, %s: %d %s", name, model, got.status, got.body)
 			}
 		}

@@ -21,10 +21,10 @@ func settleContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), settleTimeout)
 }
 
-// succeed settles a request that t has served. The caller must send last, the bytes that complete
+// settleSuccess settles a request that t has served. The caller must send last, the bytes that complete
 // the response, only if succeed returns no error. firstByte is the time from the request's arrival
 // to the start of the response.
-func (d *dispatcher) succeed(t *target, firstByte time.Duration, usage *meteredUsage, last []byte) (*accounting.Settlement, error) {
+func (d *dispatcher) settleSuccess(t *target, firstByte time.Duration, usage *meteredUsage, last []byte) (*accounting.Settlement, error) {
 	req := d.req
 	contentType := contentTypeJSON
 	if d.stream != nil {
@@ -53,9 +53,9 @@ func (d *dispatcher) succeed(t *target, firstByte time.Duration, usage *meteredU
 	return settlement, nil
 }
 
-// fail settles a request whose last attempt at t ended with f, and sends the error to the client.
+// failRequest settles a request whose last attempt at t ended with f, and sends the error to the client.
 // It returns f, whose error it replaces if the failure could not be recorded.
-func (d *dispatcher) fail(t *target, f *failure) *failure {
+func (d *dispatcher) failRequest(t *target, f *failure) *failure {
 	req := d.req
 	result := f.result()
 	if f.outcome == bulkhead.Canceled {
@@ -125,7 +125,7 @@ func (d *dispatcher) settle(t *target, result accounting.Result, usage *meteredU
 
 	req := d.req
 	req.receipt.Code, req.receipt.Status = string(result.Code), result.Status
-	req.timeline.start(phaseRespond)
+	req.timeline.startPhase(phaseRespond)
 	if err == nil && settlement.Overrun {
 		req.caller.router.RecordOverrun(&t.routing)
 	}
@@ -136,13 +136,13 @@ func (d *dispatcher) settle(t *target, result accounting.Result, usage *meteredU
 // attempt in the timeline.
 func (d *dispatcher) completeResult(t *target, result accounting.Result, usage *meteredUsage) accounting.Result {
 	result.Clamped = t.call.MaxOutput
-	result.Changed = t.changed
-	result.Tier = t.tier
+	result.Changed = t.changedFields
+	result.Tier = t.reportedTier
 	result.Masked = d.req.masking.Counts()
 	if usage != nil {
 		result.Usage = &usage.counts
 		result.Estimated = usage.estimated
-		result.Suspect = usage.suspect
+		result.Suspect = usage.implausible
 	}
 	d.req.timeline.endAttempt(&result)
 	return result

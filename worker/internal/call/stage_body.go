@@ -36,12 +36,12 @@ var errMemoryExhausted = &bulkhead.Error{
 
 // requestBody is the body of a request in its current form.
 type requestBody struct {
-	data     []byte
-	formType string // media type of a multipart form, with its boundary; empty for JSON
+	data            []byte
+	formContentType string // media type of a multipart form, with its boundary; empty for JSON
 	// summary describes data. After replace it is outdated until request.rescanBody is called.
-	summary  scan.Summary
-	outdated bool
-	hash     uint64 // identifies data for the token estimator; outdated together with summary
+	summary         scan.Summary
+	summaryOutdated bool
+	hash            uint64 // identifies data for the token estimator; outdated together with summary
 }
 
 // readBody reads and validates the request body and sets req.body. Requests for a stored response
@@ -119,8 +119,8 @@ func (req *request) parseBody(data []byte) (err error) {
 
 	body := requestBody{data: data, hash: req.caller.estimator.HashBody(data)}
 	if req.hasFormBody() {
-		body.formType = req.in.ContentType
-		body.summary, err = scan.Form(data, body.formType, req.in.Endpoint)
+		body.formContentType = req.in.ContentType
+		body.summary, err = scan.Form(data, body.formContentType, req.in.Endpoint)
 	} else {
 		body.summary, err = scan.Body(data, req.in.Endpoint)
 	}
@@ -150,14 +150,14 @@ func (b *requestBody) replace(data []byte) {
 		return
 	}
 	b.data = data
-	b.outdated = b.formType == "" // masking does not change the summary of a form
+	b.summaryOutdated = b.formContentType == "" // masking does not change the summary of a form
 }
 
 // rescanBody updates the summary if the body has been replaced. A stage must call it before it
 // relies on field offsets or token counts.
 func (req *request) rescanBody() error {
 	body := &req.body
-	if !body.outdated {
+	if !body.summaryOutdated {
 		return nil
 	}
 	summary, err := scan.Body(body.data, req.in.Endpoint)
@@ -175,7 +175,7 @@ func (req *request) rescanBody() error {
 
 	body.summary = summary
 	body.hash = req.caller.estimator.HashBody(body.data)
-	body.outdated = false
+	body.summaryOutdated = false
 	return nil
 }
 

@@ -16,7 +16,7 @@ func dispatch(req *request) error {
 		return err
 	}
 	req.out.responded = true
-	req.out.survivesDisconnect.Store(req.claim != nil)
+	req.out.survivesDisconnect.Store(req.idempotencyClaim != nil)
 	d.run()
 	return nil
 }
@@ -32,17 +32,17 @@ func (req *request) admit() (*dispatcher, error) {
 		Resources: cfg.Accountant.QueueResources(req.scope()),
 	}
 
-	req.timeline.start(phaseQueue)
+	req.timeline.startPhase(phaseQueue)
 	var dequeuedAt time.Duration
 	admission, err := cfg.Accountant.Admit(req.ctx, ticket, func() accounting.Plan {
 		dequeuedAt = time.Since(req.arrival)
 		// Breakers may have opened or closed while the request was waiting.
 		req.details.SkippedTargets = routing.Sort(&req.selection, req.targets)
-		return req.plan(req.targets)
+		return req.buildPlan(req.targets)
 	})
 	if err != nil {
 		return nil, err
 	}
-	req.timeline.startAt(phaseJournal, dequeuedAt)
+	req.timeline.startPhaseAt(phaseJournal, dequeuedAt)
 	return newDispatcher(req, admission), nil
 }

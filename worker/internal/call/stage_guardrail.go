@@ -14,7 +14,7 @@ func (req *request) guardrailRequest() guardrail.Request {
 		Route:    &req.route,
 		Endpoint: req.in.Endpoint,
 		Body:     req.body.data,
-		FormType: req.body.formType,
+		FormType: req.body.formContentType,
 		Summary:  &req.body.summary,
 	}
 }
@@ -31,7 +31,7 @@ func filterFields(req *request) error {
 	}
 	req.body.replace(filtered.Body)
 	req.body.summary.HasHostedTools = filtered.HasHostedTools
-	req.stripped = filtered.Stripped
+	req.strippedNames = filtered.Stripped
 	return nil
 }
 
@@ -48,7 +48,7 @@ func maskValues(req *request) error {
 		return nil
 	}
 	unmasked := req.guardrailRequest()
-	masked, session, err := guardrail.Mask(unmasked, req.stored.response != nil)
+	masked, session, err := guardrail.Mask(unmasked, req.storedRef.response != nil)
 	req.masking = session
 	req.receipt.Masked = session.Counts()
 	if err != nil {

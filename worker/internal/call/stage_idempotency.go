@@ -39,7 +39,7 @@ func replayIdempotent(req *request) error {
 		return req.respond(replay, http.Header{"Idempotent-Replayed": {"true"}})
 	}
 
-	req.claim = claim
+	req.idempotencyClaim = claim
 	if req.view.LogsUsageOnly(req.key.Project, req.key.Env) {
 		return nil
 	}
@@ -52,10 +52,10 @@ func replayIdempotent(req *request) error {
 	return nil
 }
 
-// detach returns the context for a request with an idempotency key. If the client disconnects after
+// detachedContext returns the context for a request with an idempotency key. If the client disconnects after
 // the request was admitted, the context stays alive for detachedTimeout, so that a retry finds the
 // complete response. The caller must call cancel when the request has ended.
-func (req *request) detach() (ctx context.Context, cancel context.CancelCauseFunc) {
+func (req *request) detachedContext() (ctx context.Context, cancel context.CancelCauseFunc) {
 	ctx, cancelDetached := context.WithCancelCause(context.WithoutCancel(req.ctx))
 	stopWatching := context.AfterFunc(req.ctx, func() {
 		if !req.out.survivesDisconnect.Load() {

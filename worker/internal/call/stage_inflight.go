@@ -25,7 +25,7 @@ func registerInflight(req *request) error {
 	if req.in.IdempotencyKey == "" {
 		req.ctx, entry.cancel = context.WithCancelCause(req.ctx)
 	} else {
-		req.ctx, entry.cancel = req.detach()
+		req.ctx, entry.cancel = req.detachedContext()
 	}
 
 	inflight := &req.caller.inflight

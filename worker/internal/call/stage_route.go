@@ -17,8 +17,8 @@ func resolveRoute(req *request) (err error) {
 	req.route, err = req.view.Route(req.key, model)
 
 	// A stored response stays readable even if its route has changed or no longer exists.
-	if req.in.Endpoint.HasID() && !slices.ContainsFunc(req.route.Targets, req.stored.isReachableAt) {
-		req.route.Targets = []manifest.Target{{Provider: req.stored.response.provider, Model: model}}
+	if req.in.Endpoint.HasID() && !slices.ContainsFunc(req.route.Targets, req.storedRef.isReachableAt) {
+		req.route.Targets = []manifest.Target{{Provider: req.storedRef.response.provider, Model: model}}
 		return nil
 	}
 	return err
@@ -74,7 +74,7 @@ func selectTargets(req *request) error {
 func (req *request) reasonToSkip(spec manifest.Target, p *control.Provider) skipReason {
 	summary := &req.body.summary
 	switch {
-	case p == nil || !req.stored.isReachableAt(spec):
+	case p == nil || !req.storedRef.isReachableAt(spec):
 		return skipUnavailable
 	case req.masking.RequiresOwnProvider() && !p.SelfHosted:
 		return skipNotSelfHosted
@@ -111,9 +111,9 @@ func (req *request) errNoTarget(reason skipReason) error {
 				"Send the content itself.").WithParam(req.body.summary.StoredObjectField)
 	case req.in.Endpoint.HasID():
 		return errResponseNotFound("")
-	case req.stored.response != nil:
+	case req.storedRef.response != nil:
 		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
-			"The model's route no longer includes the provider that stores this response.").WithParam(req.stored.param)
+			"The model's route no longer includes the provider that stores this response.").WithParam(req.storedRef.param)
 	}
 	return bulkhead.NewError(bulkhead.CodeNoProvider, "No provider of this model is configured.")
 }
@@ -126,8 +126,8 @@ func (req *request) isCapable(t *target) bool {
 
 	summary := &req.body.summary
 	mediaTokens := summary.MediaTokens
-	if req.stored.response != nil {
-		mediaTokens -= req.stored.response.tokens // a stored conversation is counted as media, but is usually text
+	if req.storedRef.response != nil {
+		mediaTokens -= req.storedRef.response.conversationTokens // a stored conversation is counted as media, but is usually text
 	}
 	if mediaTokens > 0 && slices.Contains(t.spec.Unsupported, "vision") {
 		return false

@@ -39,7 +39,7 @@ func resolveStoredResponse(req *request) error {
 		return errResponseNotFound(param)
 	}
 	upstreamID := rawjson.Quote(response.upstreamID)
-	req.stored = storedReference{response: response, param: param, ids: idMappings{{upstreamID, rawjson.Quote(id)}}}
+	req.storedRef = storedReference{response: response, param: param, ids: idMappings{{upstreamID, rawjson.Quote(id)}}}
 	if req.in.Endpoint.HasID() {
 		req.body.summary.Model = response.model
 		return nil
@@ -49,9 +49,9 @@ func resolveStoredResponse(req *request) error {
 	// padding with spaces keeps the offsets in the summary valid.
 	copy(value, upstreamID+strings.Repeat(" ", len(value)-len(upstreamID)))
 	if exact, ok := req.caller.estimator.Conversation(response.upstreamID); ok {
-		response.tokens = exact
+		response.conversationTokens = exact
 	}
-	req.body.summary.MediaTokens += response.tokens
+	req.body.summary.MediaTokens += response.conversationTokens
 	return nil
 }
 
@@ -101,7 +101,7 @@ func (req *request) mapResponseIDs(t *target, response []byte, known idMappings)
 		if !ok || id == "" || hasEscapes || ids.contains(quoted) {
 			continue
 		}
-		stored := storedResponse{provider: t.spec.Provider, model: req.body.summary.Model, upstreamID: id, tokens: tokens}
+		stored := storedResponse{provider: t.spec.Provider, model: req.body.summary.Model, upstreamID: id, conversationTokens: tokens}
 		ids = append(ids, idMapping{quoted, rawjson.Quote(req.caller.cfg.ResponseIDs.encode(stored, req.key))})
 	}
 	return ids

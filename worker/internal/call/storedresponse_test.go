@@ -17,10 +17,10 @@ import (
 
 // storingProvider stores responses as described in platform.openai.com/docs/api-reference/responses.
 type storingProvider struct {
-	mu           sync.Mutex
-	stored       map[string]string // ID of the previous response, by response ID
-	requestLines []string          // method and URI of every request
-	tokens       int               // total tokens that every response reports
+	mu             sync.Mutex
+	previousIDByID map[string]string // ID of the previous response, by response ID
+	requestLines   []string          // method and URI of every request
+	totalTokens    int               // total tokens that every response reports
 }
 
 func (v *storingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -33,13 +33,13 @@ func (v *storingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		v.create(w, r)
 		return
 	}
-	before, ok := v.stored[id]
+	before, ok := v.previousIDByID[id]
 	switch {
 	case !ok:
 		w.WriteHeader(404)
 		fmt.Fprintf(w, `{"error":{"message":"Response with id '%s' not found.","type":"invalid_request_error","param":null,"code":null}}`, id)
 	case r.Method == "DELETE":
-		delete(v.stored, id)
+		delete(v.previousIDByID, id)
 		fmt.Fprintf(w, `{"id":"%s","object":"response","deleted":true}`, id)
 	case rest == "input_items":
 		io.WriteString(w, `{"object":"list","data":[{"id":"msg_1","type":"message"}],"has_more":false}`)
@@ -56,13 +56,13 @@ func (v *storingProvider) create(w http.ResponseWriter, r *http.Request) {
 	if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
 		panic(err)
 	}
-	if _, ok := v.stored[body.Previous]; !ok && body.Previous != "" {
+	if _, ok := v.previousIDByID[body.Previous]; !ok && body.Previous != "" {
 		w.WriteHeader(400)
 		io.WriteString(w, `{"error":{"message":"Previous response not found.","type":"invalid_request_error","param":"previous_response_id","code":"previous_response_not_found"}}`)
 		return
 	}
 	id := fmt.Sprintf("resp_theirs%d", len(v.requestLines))
-	v.stored[id] = body.Previous
+	v.previousIDByID[id] = body.Previous
 	if !body.Stream {
 		io.WriteString(w, v.response(id, body.Previous, "completed"))
 		return
@@ -82,11 +82,11 @@ func (v *storingProvider) response(id, before, status string) string {
 		fault = `{"code":"server_error","message":"m"}`
 	}
 	return fmt.Sprintf(`{"id":"%s","object":"response","status":"%s","error":%s,"output":[],"previous_response_id":%s,"usage":{"input_tokens":%d,"output_tokens":1,"total_tokens":%d}}`,
-		id, status, fault, previous, v.tokens-1, v.tokens)
+		id, status, fault, previous, v.totalTokens-1, v.totalTokens)
 }
 
 func newStoringProvider() *storingProvider {
-	return &storingProvider{stored: map[string]string{}, tokens: 12}
+	return &storingProvider{previousIDByID: map[string]string{}, totalTokens: 12}
 }
 
 // responseField returns a string field of the last response object in text.
@@ -135,7 +135,7 @@ func TestStoredResponsesAreAccessedThroughEncryptedIDs(t *testing.T) {
 		if r := f.lastReceipt(8); r.Cost != 0 || r.Unpriced || r.Endpoint != "responses/{id}" || r.Usage != (bulkhead.Usage{}) {
 			t.Errorf("receipt %+v", r)
 		}
-		if resp := f.do(testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi","previous_response_id":"` + second + `"}`}); resp.status != 404 || resp.code() != "response_not_found" {
+		if resp := f.do(testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi","previous_response_id":"` + second + `"}`}); resp.status != 404 || resp.errorCode() != "response_not_found" {
 			t.Errorf("continue a deleted response: %d %s", resp.status, resp.body)
 		}
 	}
@@ -220,17 +220,17 @@ func TestContinuationDoesNotRequireVision(t *testing.T) {
 func TestContinuationReservesTheTokensOfThePreviousResponse(t *testing.T) {
 	for _, stream := range []string{"", `,"stream":true`} {
 		v := newStoringProvider()
-		v.tokens = 60_000
+		v.totalTokens = 60_000
 		f := newFixture(t, fixtureOptions{main: v.ServeHTTP, limits: tokensPerDay(100_000)})
 		resp := f.do(testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi","max_output_tokens":50` + stream + `}`})
 		id := responseField(t, resp.body, "id")
 		// The next prompt has a different size, because the first request raised the learned estimate for short prompts.
 		next := `{"model":"solo","max_output_tokens":50,"input":"` + strings.Repeat("hi ", 1000) + `"`
-		v.tokens = 12
+		v.totalTokens = 12
 		if resp := f.do(testRequest{endpoint: "responses", body: next + "}"}); resp.status != 200 {
 			t.Fatalf("without the conversation: %d %s", resp.status, resp.body)
 		}
-		if resp := f.do(testRequest{endpoint: "responses", body: next + `,"previous_response_id":"` + id + `"}`}); resp.code() != "daily_tokens_exceeded" {
+		if resp := f.do(testRequest{endpoint: "responses", body: next + `,"previous_response_id":"` + id + `"}`}); resp.errorCode() != "daily_tokens_exceeded" {
 			t.Errorf("%d %s", resp.status, resp.body)
 		}
 	}

@@ -36,9 +36,9 @@ type streamHandler struct {
 	translator provider.Stream
 	splitter   sse.Splitter
 
-	terminal    []byte // withheld events that may complete the response
-	collected   []byte // all other events, if the client asked for a unary response
-	memoryBytes int    // memory acquired for large events and for collected
+	terminalEvents  []byte // withheld events that may complete the response
+	collectedEvents []byte // all other events, if the client asked for a unary response
+	memoryBytes     int    // memory acquired for large events and for collected
 
 	hasIDs     bool       // the endpoint's responses have IDs that must be mapped
 	responseID string     // the provider's ID of the response, once an event has named it
@@ -48,9 +48,9 @@ type streamHandler struct {
 	reportedUsage *bulkhead.Usage // the provider's latest report, or nil
 	usageInvalid  bool            // part of a report was implausible
 
-	started     bool // the provider has sent more than comments
-	done        bool // the adapter considers the response complete
-	interrupted bool // the transfer ended before the last event, which may have reported more usage
+	providerStarted  bool // the provider has sent more than comments
+	responseComplete bool // the adapter considers the response complete
+	interrupted      bool // the transfer ended before the last event, which may have reported more usage
 }
 
 func newStreamHandler(x *exchange) (*streamHandler, error) {
@@ -64,7 +64,7 @@ func newStreamHandler(x *exchange) (*streamHandler, error) {
 		exchange:   x,
 		translator: translator,
 		hasIDs:     x.req.usesResponsesAPI(),
-		ids:        x.req.stored.ids,
+		ids:        x.req.storedRef.ids,
 	}, nil
 }
 
@@ -72,7 +72,7 @@ func (h *streamHandler) write(ctx context.Context, data []byte) error {
 	if h.req.isRevoked() {
 		return errKeyRevoked // data arrived after the revocation
 	}
-	if err := h.acquireMemory(ctx, h.splitter.Buffered()+len(data)+len(h.collected)); err != nil {
+	if err := h.acquireMemory(ctx, h.splitter.Buffered()+len(data)+len(h.collectedEvents)); err != nil {
 		return err
 	}
 	events, err := h.splitter.Feed(data)
@@ -96,7 +96,7 @@ func (h *streamHandler) write(ctx context.Context, data []byte) error {
 	}
 
 	h.releaseMemory()
-	if h.done {
+	if h.responseComplete {
 		return errResponseComplete
 	}
 	return nil
@@ -136,8 +136,8 @@ func (h *streamHandler) translate(ctx context.Context, events []byte) error {
 	}
 	h.usageInvalid = h.usageInvalid || delta.UsageInvalid
 	h.outputTokens = max(h.outputTokens, delta.Output)
-	h.done = delta.Done
-	h.exchange.target.tier = delta.Tier
+	h.responseComplete = delta.Done
+	h.exchange.target.reportedTier = delta.Tier
 
 	if err := h.forward(delta.Data, delta.Terminal); err != nil {
 		return err
@@ -145,7 +145,7 @@ func (h *streamHandler) translate(ctx context.Context, events []byte) error {
 	if delta.Err != nil {
 		return &providerError{delta.Err, http.StatusOK}
 	}
-	if !h.done && !h.dispatcher.admission.EnsureOutput(ctx, h.outputTokens) {
+	if !h.responseComplete && !h.dispatcher.admission.EnsureOutput(ctx, h.outputTokens) {
 		return errLimitReached
 	}
 	return nil
@@ -158,15 +158,15 @@ func (h *streamHandler) forward(data, terminal []byte) error {
 		terminal, err = h.rewriteForClient(terminal)
 	}
 	if err != nil {
-		h.started = true // a policy blocks output that the provider has generated, and charges for
+		h.providerStarted = true // a policy blocks output that the provider has generated, and charges for
 		return err
 	}
 
-	if !h.started && !bytes.Contains(data, dataField) {
+	if !h.providerStarted && !bytes.Contains(data, dataField) {
 		data = nil // drop leading comments; the clientStream sends its own keep-alives
 	}
 	if len(data)+len(terminal) > 0 {
-		h.started = true
+		h.providerStarted = true
 	}
 	return h.deliver(h.withhold(data, terminal))
 }
@@ -202,18 +202,18 @@ func (h *streamHandler) mapIDs(events []byte) []byte {
 
 // withhold adds terminal to the withheld events and returns the events that can be delivered now.
 func (h *streamHandler) withhold(data, terminal []byte) []byte {
-	if len(data) > 0 && len(h.terminal) > 0 { // the withheld events were not the end after all
-		data = append(h.terminal, data...)
-		h.terminal = nil
+	if len(data) > 0 && len(h.terminalEvents) > 0 { // the withheld events were not the end after all
+		data = append(h.terminalEvents, data...)
+		h.terminalEvents = nil
 	}
 
-	h.terminal = append(h.terminal, terminal...)
-	if len(h.terminal) > maxHeldBytes && !h.done {
-		last := lastEventOffset(h.terminal)
-		data = append(bytes.Clone(data), h.terminal[:last]...)
-		h.terminal = bytes.Clone(h.terminal[last:])
+	h.terminalEvents = append(h.terminalEvents, terminal...)
+	if len(h.terminalEvents) > maxHeldBytes && !h.responseComplete {
+		last := lastEventOffset(h.terminalEvents)
+		data = append(bytes.Clone(data), h.terminalEvents[:last]...)
+		h.terminalEvents = bytes.Clone(h.terminalEvents[last:])
 	}
-	h.exchange.watchdog.mayBeComplete = len(h.terminal) > 0
+	h.exchange.watchdog.mayBeComplete = len(h.terminalEvents) > 0
 	return data
 }
 
@@ -224,10 +224,10 @@ func (h *streamHandler) deliver(events []byte) error {
 	}
 	stream := h.dispatcher.stream
 	if stream == nil {
-		if len(h.collected)+len(events) > maxCollectedBytes {
+		if len(h.collectedEvents)+len(events) > maxCollectedBytes {
 			return errTooLarge
 		}
-		h.collected = append(h.collected, events...)
+		h.collectedEvents = append(h.collectedEvents, events...)
 		return nil
 	}
 
@@ -256,10 +256,10 @@ func lastEventOffset(events []byte) int {
 
 // abort never reports a started response, because the clientStream tracks that.
 func (h *streamHandler) abort() (responseStarted bool, usage *meteredUsage) {
-	if h.reportedUsage == nil && !h.started {
+	if h.reportedUsage == nil && !h.providerStarted {
 		return false, nil
 	}
-	if h.done {
+	if h.responseComplete {
 		return false, h.usage()
 	}
 
@@ -277,7 +277,7 @@ func (h *streamHandler) abort() (responseStarted bool, usage *meteredUsage) {
 
 // usage returns the usage of the stream so far.
 func (h *streamHandler) usage() *meteredUsage {
-	usage := h.dispatcher.meter(h.exchange.target, h.reportedUsage, h.usageInvalid, func() int64 { return h.outputTokens })
+	usage := h.dispatcher.meterUsage(h.exchange.target, h.reportedUsage, h.usageInvalid, func() int64 { return h.outputTokens })
 	usage.estimated = usage.estimated || h.interrupted
 	return usage
 }
@@ -295,23 +295,23 @@ func (h *streamHandler) finish(ctx context.Context, transferErr error) error {
 	if h.responseID != "" {
 		h.req.caller.estimator.ObserveConversation(h.responseID, usage.counts.Total())
 	}
-	if _, err := h.dispatcher.succeed(h.exchange.target, stream.timeToFirstEvent(), usage, h.terminal); err != nil {
+	if _, err := h.dispatcher.settleSuccess(h.exchange.target, stream.timeToFirstEvent(), usage, h.terminalEvents); err != nil {
 		return err
 	}
-	_ = stream.send(h.terminal) // the receipt is durable, so a disconnect no longer matters
+	_ = stream.send(h.terminalEvents) // the receipt is durable, so a disconnect no longer matters
 	return nil
 }
 
 // drain processes the end of the transfer. It returns an error unless the response is complete.
 func (h *streamHandler) drain(ctx context.Context, transferErr error) error {
-	if !h.done && transferErr == nil {
+	if !h.responseComplete && transferErr == nil {
 		if unterminated := h.splitter.Flush(); unterminated != nil {
 			if err := h.translate(ctx, unterminated); err != nil {
 				return err
 			}
 		}
 	}
-	if h.done {
+	if h.responseComplete {
 		return nil
 	}
 
@@ -319,7 +319,7 @@ func (h *streamHandler) drain(ctx context.Context, transferErr error) error {
 	if err := h.translate(ctx, nil); err != nil {
 		return cmp.Or(transferErr, err)
 	}
-	if !h.done {
+	if !h.responseComplete {
 		return cmp.Or(transferErr, error(errInterrupted))
 	}
 	return nil
@@ -327,12 +327,12 @@ func (h *streamHandler) drain(ctx context.Context, transferErr error) error {
 
 // finishUnary merges the collected events into a unary response and sends it.
 func (h *streamHandler) finishUnary() error {
-	body, err := convert.FromStream(h.req.in.Endpoint, append(h.collected, h.terminal...))
+	body, err := convert.FromStream(h.req.in.Endpoint, append(h.collectedEvents, h.terminalEvents...))
 	if err != nil {
 		return errInvalidResponse.WithCause(err)
 	}
 	t := h.exchange.target
-	settlement, err := h.dispatcher.succeed(t, time.Since(h.req.arrival), h.usage(), body)
+	settlement, err := h.dispatcher.settleSuccess(t, time.Since(h.req.arrival), h.usage(), body)
 	if err != nil {
 		return err
 	}

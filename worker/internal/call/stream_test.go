@@ -73,7 +73,7 @@ func TestStreamIsRelayedUnchangedExceptForUnrequestedUsage(t *testing.T) {
 			r := f.lastReceipt(1)
 			billedAsReported := !r.Estimated && r.Usage.Total() == 12
 			if r.Outcome != bulkhead.Served || !r.Stream || (strings.Contains(tc.sent, "usage") && !billedAsReported) {
-				t.Errorf("receipt %s", describe(r))
+				t.Errorf("receipt %s", describeReceipt(r))
 			}
 			if !strings.Contains(asked.bodies[0], `"include_usage":true`) {
 				t.Errorf("usage was not requested from the provider: %s", asked.bodies[0])
@@ -112,7 +112,7 @@ func TestEndOfStreamWaitsForReceiptSync(t *testing.T) {
 		t.Errorf("the end is %q", rest)
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -147,7 +147,7 @@ func TestResponseIsIncompleteIfReceiptCannotBeWritten(t *testing.T) {
 		return func(w http.ResponseWriter, r *http.Request) { f.disk.FailSyncs(); next(w, r) }
 	}
 	f = newFixture(t, fixtureOptions{main: fail(reply(200, completion(goodUsage)))})
-	if resp := f.do(testRequest{body: chatBody}); resp.status != 503 || resp.code() != "log_unavailable" {
+	if resp := f.do(testRequest{body: chatBody}); resp.status != 503 || resp.errorCode() != "log_unavailable" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 	select {
@@ -155,11 +155,11 @@ func TestResponseIsIncompleteIfReceiptCannotBeWritten(t *testing.T) {
 	default:
 		t.Error("the journal is not reported as poisoned")
 	}
-	if resp := f.do(testRequest{body: chatBody}); resp.status != 503 || resp.code() != "log_unavailable" {
+	if resp := f.do(testRequest{body: chatBody}); resp.status != 503 || resp.errorCode() != "log_unavailable" {
 		t.Errorf("afterwards: %d %s", resp.status, resp.body)
 	}
 	f = newFixture(t, fixtureOptions{main: fail(streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent))})
-	if resp := f.do(testRequest{body: streamBody}); resp.code() != "log_unavailable" || strings.Contains(resp.body, "[DONE]") || strings.Contains(resp.body, `"stop"`) {
+	if resp := f.do(testRequest{body: streamBody}); resp.errorCode() != "log_unavailable" || strings.Contains(resp.body, "[DONE]") || strings.Contains(resp.body, `"stop"`) {
 		t.Errorf("stream: %s", resp.body)
 	}
 }
@@ -181,8 +181,8 @@ func TestKeepAliveCommentsStillAllowFallback(t *testing.T) {
 			}
 			streamEvents("data: {\"error\":{}}\n\n")(w, r)
 		},
-		spare:  streamEvents(textEvent("b"), finishEvent, usageEvent, doneEvent),
-		config: func(c *call.Config) { c.KeepAlive = 5 * time.Millisecond },
+		spare:      streamEvents(textEvent("b"), finishEvent, usageEvent, doneEvent),
+		editConfig: func(c *call.Config) { c.KeepAlive = 5 * time.Millisecond },
 	})
 	for i, c := range []struct{ model, next, want string }{
 		{"solo", textEvent("a"), textEvent("a") + finishEvent + doneEvent}, {"fast", "", textEvent("b") + finishEvent + doneEvent}, {"solo", "", `data: {"error":{`},
@@ -199,7 +199,7 @@ func TestKeepAliveCommentsStillAllowFallback(t *testing.T) {
 			t.Errorf("after the comments: %q, %v", text, err)
 		}
 		if r := f.lastReceipt(i + 1); (r.Outcome == bulkhead.Served) != strings.HasSuffix(c.want, doneEvent) || r.Unknown {
-			t.Errorf("receipt %s", describe(r))
+			t.Errorf("receipt %s", describeReceipt(r))
 		}
 	}
 }
@@ -220,7 +220,7 @@ func TestEmptyEventsAreHeldOnlyUntilKeepAliveIsDue(t *testing.T) {
 			waitOrDisconnect(r, resume)
 			streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)(w, r)
 		},
-		config: func(c *call.Config) { c.KeepAlive = 20 * time.Millisecond },
+		editConfig: func(c *call.Config) { c.KeepAlive = 20 * time.Millisecond },
 	})
 	resp := f.startStream(t.Context(), testRequest{body: streamBody})
 	for e := ": keep-alive\n\n"; e != textEvent(""); {
@@ -253,7 +253,7 @@ func TestBufferForEventsAfterFinishIsBounded(t *testing.T) {
 		t.Errorf("the end is %.100q, %v", rest, err)
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || r.Usage.Total() != 12 {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 
@@ -315,13 +315,13 @@ func TestFailedStreamEndsWithErrorEventAndIsEstimated(t *testing.T) {
 				}
 			}})
 			resp := f.do(testRequest{body: streamBody})
-			if resp.code() != tc.code || strings.Contains(resp.body, "[DONE]") || strings.Contains(resp.body, "secret") || strings.Contains(resp.body, `"stop"`) || resp.err != nil {
+			if resp.errorCode() != tc.code || strings.Contains(resp.body, "[DONE]") || strings.Contains(resp.body, "secret") || strings.Contains(resp.body, `"stop"`) || resp.err != nil {
 				t.Errorf("client got %d %q, %v", resp.status, resp.body, resp.err)
 			}
 			if !strings.HasSuffix(resp.body, "\n\n") && resp.status == 200 {
 				t.Errorf("the last event has no end: %q", resp.body)
 			}
-			if got := describe(f.lastReceipt(1)); got != tc.want {
+			if got := describeReceipt(f.lastReceipt(1)); got != tc.want {
 				t.Errorf("receipt %s\nwant    %s", got, tc.want)
 			}
 		})
@@ -353,7 +353,7 @@ func TestStreamErrorBeforeFirstByteFallsBackOrReturnsStatus(t *testing.T) {
 	if resp := f.do(testRequest{body: strings.Replace(streamBody, "solo", "fast", 1)}); resp.body != textEvent("a")+finishEvent+doneEvent || resp.header.Get("X-Bulkhead-Attempts") != "2" {
 		t.Errorf("%d %q", resp.status, resp.body)
 	}
-	if resp := f.do(testRequest{body: streamBody}); resp.status != 502 || resp.header.Get("Content-Type") != "application/json" || resp.code() != "upstream_error" {
+	if resp := f.do(testRequest{body: streamBody}); resp.status != 502 || resp.header.Get("Content-Type") != "application/json" || resp.errorCode() != "upstream_error" {
 		t.Errorf("%d %q", resp.status, resp.body)
 	}
 	if all := f.waitForReceipts(2); len(all) != 3 {
@@ -405,10 +405,10 @@ func TestDisconnectDuringStreamCancelsProviderAndWritesOneReceipt(t *testing.T) 
 			switch {
 			case k == n: // the disconnect races with the end of the stream
 				if (r.Outcome != bulkhead.Served && r.Outcome != bulkhead.Canceled) || r.Unknown {
-					t.Errorf("receipt %s", describe(r))
+					t.Errorf("receipt %s", describeReceipt(r))
 				}
 			case r.Outcome != bulkhead.Canceled || r.Status != 499 || r.Unknown != (k == 0) || r.Usage.OutputTokens() != int64(k):
-				t.Errorf("receipt %s", describe(r))
+				t.Errorf("receipt %s", describeReceipt(r))
 			}
 		})
 	}
@@ -427,7 +427,7 @@ func TestDisconnectBeforeResponseRecordsUnknownCharge(t *testing.T) {
 		resp.Body.Close()
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Canceled || !r.Unknown || r.UpperBound <= 0 || r.Status != 499 {
-		t.Errorf("receipt %s, upper bound %d", describe(r), r.UpperBound)
+		t.Errorf("receipt %s, upper bound %d", describeReceipt(r), r.UpperBound)
 	}
 }
 
@@ -442,7 +442,7 @@ func TestFailedWriteCountsAsClientDisconnect(t *testing.T) {
 		t.Error("the handler did not abort the response")
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Canceled || r.Unknown {
-		t.Errorf("receipt %s", describe(r))
+		t.Errorf("receipt %s", describeReceipt(r))
 	}
 }
 

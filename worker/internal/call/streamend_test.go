@@ -58,9 +58,9 @@ func (s scriptedResponse) serve(w http.ResponseWriter, r *http.Request) {
 
 // streamSummary is the content of an event stream according to parseStream.
 type streamSummary struct {
-	text     string
-	complete bool
-	usage    int64 // total tokens of the last usage report; 0 if there is none
+	text        string
+	complete    bool
+	totalTokens int64 // total tokens of the last usage report; 0 if there is none
 }
 
 // parseStream is a reference parser for a stream with one choice, following the WHATWG standard and
@@ -100,7 +100,7 @@ func parseStream(in string, end connectionEnd) (v streamSummary) {
 			continue
 		}
 		if chunk.Usage.Total > 0 {
-			v.usage = chunk.Usage.Total
+			v.totalTokens = chunk.Usage.Total
 		}
 		for _, c := range chunk.Choices {
 			v.text += c.Delta.Content
@@ -178,13 +178,13 @@ func TestRandomTruncatedStreamsMatchReferenceParser(t *testing.T) {
 		resp := f.do(testRequest{body: streamBody})
 		got := parseStream(resp.body, endClean)
 		rec := f.lastReceipt(i + 1)
-		ok := got.text == want.text && strings.HasSuffix(resp.body, doneEvent) == want.complete && (resp.code() == "") == want.complete &&
+		ok := got.text == want.text && strings.HasSuffix(resp.body, doneEvent) == want.complete && (resp.errorCode() == "") == want.complete &&
 			(rec.Outcome == bulkhead.Served) == want.complete && resp.err == nil
-		if want.usage > 0 {
-			ok = ok && rec.Usage.Total() == want.usage
+		if want.totalTokens > 0 {
+			ok = ok && rec.Usage.Total() == want.totalTokens
 		}
 		if !ok {
-			t.Fatalf("seed %d, end %d: %q\nwant %+v\ngot  %+v, %q, %v\nreceipt %s", seed, end, in, want, got, resp.body, resp.err, describe(rec))
+			t.Fatalf("seed %d, end %d: %q\nwant %+v\ngot  %+v, %q, %v\nreceipt %s", seed, end, in, want, got, resp.body, resp.err, describeReceipt(rec))
 		}
 		if want.complete {
 			complete++
@@ -216,14 +216,14 @@ func TestConnectionEndAfterCompleteResponseIsIgnored(t *testing.T) {
 			resp.body = normalizeResponseIDs(resp.body)
 			bodies[end] = resp.body
 			if r := f.lastReceipt(end + 1); r.Outcome != bulkhead.Served || r.Usage.Total() != 12 || r.Estimated || resp.status != 200 || resp.err != nil || resp.body != bodies[0] {
-				t.Errorf("%s, end %d: %d %q, %v, receipt %s", tc.name, end, resp.status, resp.body, resp.err, describe(r))
+				t.Errorf("%s, end %d: %d %q, %v, receipt %s", tc.name, end, resp.status, resp.body, resp.err, describeReceipt(r))
 			}
 		}
 		for _, end := range []connectionEnd{endClean, endAborted} {
 			now = scriptedResponse{tc.kind, []string{tc.answer[:len(tc.answer)/3]}, end}
 			resp := f.do(testRequest{endpoint: tc.endpoint, body: tc.body})
-			if r := f.committed[len(f.waitForReceipts(4+int(end)))-1]; r.Outcome != bulkhead.Failed || resp.code() == "" {
-				t.Errorf("%s, cut, end %d: %d %q, receipt %s", tc.name, end, resp.status, resp.body, describe(r))
+			if r := f.committed[len(f.waitForReceipts(4+int(end)))-1]; r.Outcome != bulkhead.Failed || resp.errorCode() == "" {
+				t.Errorf("%s, cut, end %d: %d %q, receipt %s", tc.name, end, resp.status, resp.body, describeReceipt(r))
 			}
 		}
 	}
@@ -254,7 +254,7 @@ func TestClientGetsRequestedFormatWhateverProviderSends(t *testing.T) {
 			t.Errorf("%s: content type %q", tc.name, resp.header.Get("Content-Type"))
 		}
 		if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || r.Usage.Total() != 12 || r.Estimated {
-			t.Errorf("%s: receipt %s", tc.name, describe(r))
+			t.Errorf("%s: receipt %s", tc.name, describeReceipt(r))
 		}
 	}
 }
@@ -280,7 +280,7 @@ func TestFallbackIsPossibleUntilTheFirstText(t *testing.T) {
 			resp := f.do(testRequest{body: body})
 			all := f.waitForReceipts(1)
 			if r := all[len(all)-1]; len(all) != tc.want || (r.Outcome == bulkhead.Served) != (tc.want == 2) || strings.Contains(resp.body, "hello") != (tc.want == 2) {
-				t.Errorf("%s: %d %q after %d attempts, receipt %s", tc.name, resp.status, resp.body, len(all), describe(r))
+				t.Errorf("%s: %d %q after %d attempts, receipt %s", tc.name, resp.status, resp.body, len(all), describeReceipt(r))
 			}
 		}
 	}
@@ -313,7 +313,7 @@ func TestLargeResponsesAreRelayedAndBilledOrFailVisibly(t *testing.T) {
 		resp := f.do(testRequest{endpoint: tc.endpoint, body: tc.ask})
 		ok := resp.body == tc.want && resp.err == nil
 		if tc.want == "" {
-			ok = resp.err != nil || resp.code() == tc.code
+			ok = resp.err != nil || resp.errorCode() == tc.code
 		}
 		if !ok {
 			t.Errorf("%s: %d, %d bytes %.300q, %v", tc.name, resp.status, len(resp.body), resp.body, resp.err)
@@ -321,7 +321,7 @@ func TestLargeResponsesAreRelayedAndBilledOrFailVisibly(t *testing.T) {
 		r := f.lastReceipt(1)
 		billedAsReported := !r.Estimated && r.Usage.InputTokens() == 5
 		if r.Code != tc.code || (tc.code == "" && !billedAsReported) {
-			t.Errorf("%s: receipt %s", tc.name, describe(r))
+			t.Errorf("%s: receipt %s", tc.name, describeReceipt(r))
 		}
 	}
 }

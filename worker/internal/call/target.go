@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/tokens"
 )
 
-// maxChangedBytes is the length at which target.changed is truncated.
+// maxChangedBytes is the length at which target.changedFields is truncated.
 const maxChangedBytes = 256
 
 // target is a provider's model that may serve one request.
@@ -25,14 +25,14 @@ type target struct {
 	prompt   tokens.Prompt
 
 	// These fields are set by request.translate.
-	adapter  provider.Adapter
-	info     provider.Info
-	call     provider.Call     // the adapter's input
-	upstream *provider.Request // the adapter's output
-	changed  string            // request fields that were removed or altered for this target (x-bulkhead-changed)
+	adapter         provider.Adapter
+	info            provider.Info
+	call            provider.Call     // the adapter's input
+	upstreamRequest *provider.Request // the adapter's output
+	changedFields   string            // request fields that were removed or altered for this target (x-bulkhead-changed)
 
-	// tier is the service tier that the provider reported in the current attempt; empty for standard.
-	tier string
+	// reportedTier is the service tier that the provider reported in the current attempt; empty for standard.
+	reportedTier string
 }
 
 // RoutingTarget implements routing.Candidate.
@@ -53,7 +53,7 @@ func (req *request) newTarget(spec manifest.Target, p *control.Provider, positio
 	}
 }
 
-// translate has t's adapter build the upstream request. If maxOutput is positive, the adapter caps
+// translate has t's adapter build the upstream request. If maxOutputTokens is positive, the adapter caps
 // the output tokens at that number.
 func (req *request) translate(t *target, maxOutput int64) error {
 	if t.adapter == nil {
@@ -74,14 +74,14 @@ func (req *request) translate(t *target, maxOutput int64) error {
 		Model:        t.spec.Model,
 		Header:       req.in.Header,
 		Body:         req.body.data,
-		ContentType:  req.body.formType,
+		ContentType:  req.body.formContentType,
 		Stream:       summary.Stream,
 		IncludeUsage: summary.IncludeUsage || !summary.Stream,
 		MaxOutput:    maxOutput,
 		Options:      t.provider.Options,
 	}
 	if req.in.Endpoint.HasID() {
-		t.call.ID = req.stored.response.upstreamID
+		t.call.ID = req.storedRef.response.upstreamID
 	}
 
 	upstream, err := t.adapter.Request(req.ctx, &t.call)
@@ -95,9 +95,9 @@ func (req *request) translate(t *target, maxOutput int64) error {
 		upstream.Query = storedResponseQuery(req.in.Query)
 	}
 
-	changed := strings.Join(slices.Concat(req.stripped, upstream.Changed), " ")
-	t.changed = changed[:min(len(changed), maxChangedBytes)]
-	t.upstream = upstream
+	changed := strings.Join(slices.Concat(req.strippedNames, upstream.Changed), " ")
+	t.changedFields = changed[:min(len(changed), maxChangedBytes)]
+	t.upstreamRequest = upstream
 	return nil
 }
 

@@ -23,9 +23,9 @@ const phasesPerRequest = 7
 
 // timeline divides the duration of a request into phases, for metrics and traces.
 type timeline struct {
-	arrival     time.Time
-	phases      []phase
-	lastAttempt int // index in phases of the latest attempt
+	arrival          time.Time
+	phases           []phase
+	lastAttemptIndex int // index in phases of the latest attempt
 }
 
 // phase is a period of a request. It lasts until the next phase starts.
@@ -39,35 +39,35 @@ type phase struct {
 
 func newTimeline(arrival time.Time) timeline {
 	t := timeline{arrival: arrival, phases: make([]phase, 0, phasesPerRequest)}
-	t.startAt(phasePrepare, 0)
+	t.startPhaseAt(phasePrepare, 0)
 	return t
 }
 
 // newSpanID returns a random span ID. Zero is not a valid ID.
 func newSpanID() uint64 { return rand.Uint64() | 1 }
 
-// start begins a phase now.
-func (t *timeline) start(name string) { t.startAt(name, time.Since(t.arrival)) }
+// startPhase begins a phase now.
+func (t *timeline) startPhase(name string) { t.startPhaseAt(name, time.Since(t.arrival)) }
 
-// startAt begins a phase at the given offset from the request's arrival.
-func (t *timeline) startAt(name string, offset time.Duration) {
+// startPhaseAt begins a phase at the given offset from the request's arrival.
+func (t *timeline) startPhaseAt(name string, offset time.Duration) {
 	t.phases = append(t.phases, phase{name: name, offset: offset, spanID: newSpanID()})
 }
 
 func (t *timeline) startAttempt(target *target) {
-	t.lastAttempt = len(t.phases)
-	t.start(phaseAttempt)
-	t.phases[t.lastAttempt].target = target
+	t.lastAttemptIndex = len(t.phases)
+	t.startPhase(phaseAttempt)
+	t.phases[t.lastAttemptIndex].target = target
 }
 
 // endAttempt records the result of the latest attempt, unless it already has one, and starts the
 // phase in which that result is written to the journal.
 func (t *timeline) endAttempt(result *accounting.Result) {
-	if attempt := &t.phases[t.lastAttempt]; attempt.result == nil {
+	if attempt := &t.phases[t.lastAttemptIndex]; attempt.result == nil {
 		attempt.result = result
 	}
-	t.start(phaseJournal)
+	t.startPhase(phaseJournal)
 }
 
-// end returns the phaseEnd marker of a request that has ended.
-func (t *timeline) end() phase { return t.phases[len(t.phases)-1] }
+// endMarker returns the phaseEnd marker of a request that has ended.
+func (t *timeline) endMarker() phase { return t.phases[len(t.phases)-1] }

@@ -16,23 +16,23 @@ func (req *request) propagateTrace(t *target) {
 	if trace.Trace == "" {
 		return
 	}
-	trace.Span = req.timeline.phases[req.timeline.lastAttempt].spanID
+	trace.Span = req.timeline.phases[req.timeline.lastAttemptIndex].spanID
 
 	header := map[string]string{}
-	maps.Copy(header, t.upstream.Header) // the adapter may share its map between requests
+	maps.Copy(header, t.upstreamRequest.Header) // the adapter may share its map between requests
 	header["Traceparent"] = trace.String()
 	continuesClientTrace := trace.Trace == req.details.Trace
 	if t.provider.SelfHosted && continuesClientTrace && req.in.TraceState != "" {
 		header["Tracestate"] = req.in.TraceState
 	}
-	t.upstream.Header = header
+	t.upstreamRequest.Header = header
 }
 
 // buildTrace returns the spans of a request that has ended. They contain no tags, users, client
 // addresses or provider messages.
 func (req *request) buildTrace() control.Trace {
 	unixNano := func(offset time.Duration) int64 { return req.arrival.UnixNano() + int64(offset) }
-	r, end := &req.receipt, req.timeline.end()
+	r, end := &req.receipt, req.timeline.endMarker()
 	root := control.Span{
 		Name:   "worker",
 		ID:     end.spanID,

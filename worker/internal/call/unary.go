@@ -38,13 +38,13 @@ type unaryHandler struct {
 	exchange   *exchange
 
 	// mediaType is the content type of raw media, and empty for JSON.
-	mediaType string
-	events    *sse.Splitter          // set if the raw media is an event stream
-	document  convert.Document       // finds the end of a JSON response
-	base64    *convert.Base64Encoder // set if embeddings must be converted to base64
+	mediaType     string
+	eventSplitter *sse.Splitter          // set if the raw media is an event stream
+	document      convert.Document       // finds the end of a JSON response
+	base64Encoder *convert.Base64Encoder // set if embeddings must be converted to base64
 
-	pending        []byte // the bytes that the client has not received yet
-	size           int    // size of the JSON response so far
+	unsent         []byte // the bytes that the client has not received yet
+	sizeBytes      int    // size of the JSON response so far
 	passingThrough bool   // the client has received part of the response
 
 	// unservedUsage is the usage of a response that the provider completed but the client does not get.
@@ -54,12 +54,12 @@ type unaryHandler struct {
 func newUnaryHandler(x *exchange) *unaryHandler {
 	h := &unaryHandler{req: x.req, dispatcher: x.dispatcher, exchange: x}
 	if x.dispatcher.wantsBase64 && h.isSuccess() {
-		h.base64 = new(convert.Base64Encoder)
+		h.base64Encoder = new(convert.Base64Encoder)
 	}
 	if x.isRawMedia() {
 		h.mediaType = x.header.Get("Content-Type")
 		if strings.HasPrefix(h.mediaType, "text/event-stream") {
-			h.events = new(sse.Splitter)
+			h.eventSplitter = new(sse.Splitter)
 		}
 		if recorder := x.req.out.recorder; recorder != nil {
 			recorder.discard() // observers receive only JSON and streams of text
@@ -74,34 +74,34 @@ func (h *unaryHandler) write(ctx context.Context, data []byte) error {
 	if h.mediaType != "" {
 		return h.writeMedia(data)
 	}
-	if h.base64 != nil {
-		data = h.base64.Feed(data)
+	if h.base64Encoder != nil {
+		data = h.base64Encoder.Feed(data)
 	}
 	n, complete := h.document.Feed(data)
 	data = data[:n]
-	h.size += n
+	h.sizeBytes += n
 
-	if !h.isSuccess() && h.size > maxErrorBytes {
-		h.pending = append(h.pending, data[:maxErrorBytes-len(h.pending)]...)
+	if !h.isSuccess() && h.sizeBytes > maxErrorBytes {
+		h.unsent = append(h.unsent, data[:maxErrorBytes-len(h.unsent)]...)
 		return errResponseComplete
 	}
-	if h.size > passThroughBytes && !complete {
+	if h.sizeBytes > passThroughBytes && !complete {
 		if h.canPassThrough() {
 			return h.passThrough(data)
 		}
-		if h.size > maxBufferedBytes {
+		if h.sizeBytes > maxBufferedBytes {
 			return errTooLarge
 		}
 	}
 
-	if needed := len(h.pending) + len(data); needed > cap(h.pending) {
-		grown, err := h.req.memory.grow(ctx, h.pending, max(needed, 2*cap(h.pending)))
+	if needed := len(h.unsent) + len(data); needed > cap(h.unsent) {
+		grown, err := h.req.memory.grow(ctx, h.unsent, max(needed, 2*cap(h.unsent)))
 		if err != nil {
 			return context.Cause(ctx)
 		}
-		h.pending = grown
+		h.unsent = grown
 	}
-	h.pending = append(h.pending, data...)
+	h.unsent = append(h.unsent, data...)
 	if complete {
 		return errResponseComplete
 	}
@@ -111,14 +111,14 @@ func (h *unaryHandler) write(ctx context.Context, data []byte) error {
 // canPassThrough reports whether the client gets the JSON response exactly as the provider sends it.
 func (h *unaryHandler) canPassThrough() bool {
 	needsUnmasking := h.req.masking.InspectsResponses() && h.req.body.summary.Outputs() > 0
-	return h.exchange.target.upstream.Verbatim && h.dispatcher.stream == nil && !h.req.usesResponsesAPI() && !needsUnmasking
+	return h.exchange.target.upstreamRequest.Verbatim && h.dispatcher.stream == nil && !h.req.usesResponsesAPI() && !needsUnmasking
 }
 
 // writeMedia passes raw media through, but always withholds the latest chunk or event.
 func (h *unaryHandler) writeMedia(data []byte) error {
 	withheldFrom := 0
-	if h.events != nil {
-		events, err := h.events.Feed(data)
+	if h.eventSplitter != nil {
+		events, err := h.eventSplitter.Feed(data)
 		if err != nil {
 			return errEventTooLarge.WithCause(err)
 		}
@@ -128,9 +128,9 @@ func (h *unaryHandler) writeMedia(data []byte) error {
 		return nil
 	}
 
-	ready := h.pending
+	ready := h.unsent
 	ready = append(ready, data[:withheldFrom]...)
-	h.pending = bytes.Clone(data[withheldFrom:])
+	h.unsent = bytes.Clone(data[withheldFrom:])
 	if len(ready) == 0 {
 		return nil
 	}
@@ -142,8 +142,8 @@ func (h *unaryHandler) writeMedia(data []byte) error {
 func (h *unaryHandler) passThrough(data []byte) error {
 	if !h.passingThrough {
 		if h.mediaType == "" {
-			data = append(h.pending, data...)
-			h.pending = nil
+			data = append(h.unsent, data...)
+			h.unsent = nil
 			// The adapter will read the usage from an outline, because the body is not kept.
 			h.document = convert.Document{KeepOutline: true}
 			h.document.Feed(data)
@@ -178,21 +178,21 @@ func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
 	if err != nil {
 		return adapterError(err)
 	}
-	t.tier = translated.Tier
+	t.reportedTier = translated.Tier
 	if translated.Err != nil {
 		if translated.Usage != nil {
-			h.unservedUsage = d.meter(t, translated.Usage, translated.UsageInvalid, func() int64 { return 0 })
+			h.unservedUsage = d.meterUsage(t, translated.Usage, translated.UsageInvalid, func() int64 { return 0 })
 		}
 		return &providerError{translated.Err, x.status}
 	}
 
-	usage := d.meter(t, translated.Usage, translated.UsageInvalid, func() int64 { return tokens.InResponse(parsable) })
+	usage := d.meterUsage(t, translated.Usage, translated.UsageInvalid, func() int64 { return tokens.InResponse(parsable) })
 	body, err := h.clientBody(translated)
 	if err != nil {
 		h.unservedUsage = usage
 		return err
 	}
-	settlement, err := d.succeed(t, time.Since(h.req.arrival), usage, body)
+	settlement, err := d.settleSuccess(t, time.Since(h.req.arrival), usage, body)
 	if err != nil {
 		return err
 	}
@@ -212,26 +212,26 @@ func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
 // parsableBody returns the JSON from which the adapter reads the usage or the error.
 func (h *unaryHandler) parsableBody() []byte {
 	switch {
-	case h.events != nil:
-		return sse.ParseEvent(h.pending).Data // the last event reports the usage
+	case h.eventSplitter != nil:
+		return sse.ParseEvent(h.unsent).Data // the last event reports the usage
 	case h.mediaType != "":
 		return []byte("{}")
 	case h.passingThrough:
 		return h.document.Outline()
 	}
-	return h.pending
+	return h.unsent
 }
 
 // clientBody returns the bytes that complete the client's response: with the client's response IDs,
 // unmasked, and converted to events if the client requested a stream.
 func (h *unaryHandler) clientBody(translated *provider.Response) (body []byte, err error) {
 	req := h.req
-	body = h.pending
+	body = h.unsent
 	if translated.Body != nil {
 		body = translated.Body
 	}
 	if req.usesResponsesAPI() {
-		body = req.mapResponseIDs(h.exchange.target, body, req.stored.ids).apply(body)
+		body = req.mapResponseIDs(h.exchange.target, body, req.storedRef.ids).apply(body)
 	}
 
 	isBufferedJSON := !h.passingThrough && h.mediaType == ""

@@ -118,7 +118,7 @@ func TestNonTokenUnitsAreReservedAgainstTheBudget(t *testing.T) {
 		{"images/edits", `{"model":"unpriced","prompt":"a"}`, "", bulkhead.ClassImages, "model_unpriced"},
 	} {
 		f := newFixture(t, fixtureOptions{main: reply(200, `{"data":[]}`), tenant: withPriceFor(tc.class), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}})
-		if resp := f.do(testRequest{endpoint: tc.endpoint, body: tc.body, header: map[string]string{"Content-Type": tc.kind}}); resp.code() != tc.code {
+		if resp := f.do(testRequest{endpoint: tc.endpoint, body: tc.body, header: map[string]string{"Content-Type": tc.kind}}); resp.errorCode() != tc.code {
 			t.Errorf("%s %.80s: %d %s, want %q", tc.endpoint, tc.body, resp.status, resp.body, tc.code)
 		}
 	}

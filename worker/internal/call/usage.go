@@ -18,27 +18,27 @@ const (
 
 // meteredUsage is the usage that is recorded for a response.
 type meteredUsage struct {
-	counts    bulkhead.Usage
-	estimated bool // part of counts is the gateway's estimate
-	suspect   bool // part of the provider's report was implausible and has been dropped
+	counts      bulkhead.Usage
+	estimated   bool // part of counts is the gateway's estimate
+	implausible bool // part of the provider's report was implausible and has been dropped
 }
 
-// meter returns the usage that t reported, completed with estimates for the input or output that it
+// meterUsage returns the usage that t reported, completed with estimates for the input or output that it
 // did not count. reported is nil if there was no report. estimateOutput is called only if needed.
 // An estimate replaces a reported count only if that count is impossible for t's model.
-func (d *dispatcher) meter(t *target, reported *bulkhead.Usage, suspect bool, estimateOutput func() int64) *meteredUsage {
+func (d *dispatcher) meterUsage(t *target, reported *bulkhead.Usage, suspect bool, estimateOutput func() int64) *meteredUsage {
 	req := d.req
 	if req.spec.Free {
 		return &meteredUsage{}
 	}
 	summary := &req.body.summary
-	usage := &meteredUsage{estimated: reported == nil, suspect: suspect}
+	usage := &meteredUsage{estimated: reported == nil, implausible: suspect}
 	if reported != nil {
 		usage.counts = *reported
 		if !summary.HasHostedTools { // hosted tools add up the prompts of many turns, so any count is possible
 			usage.dropImplausible(t.spec.Context * summary.Outputs())
 		}
-		d.applyReport(t, &usage.counts)
+		d.applyUsageReport(t, &usage.counts)
 	}
 	if req.spec.Unit != 0 && req.addUnits(t, &usage.counts) {
 		return usage
@@ -57,9 +57,9 @@ func (d *dispatcher) meter(t *target, reported *bulkhead.Usage, suspect bool, es
 	return usage
 }
 
-// applyReport feeds t's usage report to the estimator and notes a truncated prompt. It also extends
+// applyUsageReport feeds t's usage report to the estimator and notes a truncated prompt. It also extends
 // the reservation, as far as the limits allow, by output that was not visible in the response.
-func (d *dispatcher) applyReport(t *target, reported *bulkhead.Usage) {
+func (d *dispatcher) applyUsageReport(t *target, reported *bulkhead.Usage) {
 	inputTokens := reported.InputTokens()
 	d.req.caller.estimator.Observe(t.prompt, inputTokens, time.Now())
 	if d.admission.Bounded() {
@@ -68,8 +68,8 @@ func (d *dispatcher) applyReport(t *target, reported *bulkhead.Usage) {
 
 	promptBytes := d.req.body.summary.PromptBytes
 	truncated := inputTokens > 0 && promptBytes > minTruncatedPrompt && inputTokens < promptBytes/maxBytesPerToken
-	if truncated && !slices.Contains(strings.Fields(t.changed), "prompt") {
-		t.changed = strings.TrimSpace(t.changed + " prompt")
+	if truncated && !slices.Contains(strings.Fields(t.changedFields), "prompt") {
+		t.changedFields = strings.TrimSpace(t.changedFields + " prompt")
 	}
 }
 
@@ -103,5 +103,5 @@ func (u *meteredUsage) drop(kind bulkhead.ClassKind) {
 			*u.counts.Counter(class) = 0
 		}
 	}
-	u.suspect = true
+	u.implausible = true
 }

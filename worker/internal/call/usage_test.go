@@ -35,7 +35,7 @@ func TestUsageAboveTheReservationIsChargedInFull(t *testing.T) {
 			f := newFixture(t, fixtureOptions{limits: limits, main: reportingUsage(func() (int, int) { return 12_000, 10 })})
 			resp := f.do(testRequest{body: body})
 			if r := f.lastReceipt(1); resp.status != 200 || r.Usage != (bulkhead.Usage{Input: 12_000, Output: 10}) || r.Cost != 12_020 || r.Suspect || r.Estimated {
-				t.Errorf("%s, limits %v: client %d, receipt %s for %d", body, limits != nil, resp.status, describe(r), r.Cost)
+				t.Errorf("%s, limits %v: client %d, receipt %s for %d", body, limits != nil, resp.status, describeReceipt(r), r.Cost)
 			}
 			<-f.caller.StatusChanged()
 			over := limits != nil && strings.Contains(body, "max_tokens") // otherwise the output reservation covers the prompt
@@ -101,7 +101,7 @@ func TestInterruptedStreamIsChargedAtLeastItsReportedUsage(t *testing.T) {
 		f := newFixture(t, fixtureOptions{limits: tokensPerDay(10_000), main: streamEvents(tc.events...)})
 		f.do(testRequest{body: strings.Replace(streamBody, `"max_tokens":50`, `"max_tokens":600`, 1)})
 		if r := f.lastReceipt(1); r.Outcome != bulkhead.Failed || !r.Estimated || r.Usage != (bulkhead.Usage{Input: 9000, Output: tc.output}) {
-			t.Errorf("%s: receipt %s", tc.name, describe(r))
+			t.Errorf("%s: receipt %s", tc.name, describeReceipt(r))
 		}
 		if resp := f.do(testRequest{body: strings.Replace(chatBody, `"max_tokens":50`, `"max_tokens":1000`, 1)}); resp.status != 429 {
 			t.Errorf("%s: the next request got %d", tc.name, resp.status)
@@ -110,6 +110,6 @@ func TestInterruptedStreamIsChargedAtLeastItsReportedUsage(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: streamEvents(report(0, 0))})
 	f.do(testRequest{body: streamBody})
 	if r := f.lastReceipt(1); !r.Estimated || r.Usage.InputTokens() == 0 {
-		t.Errorf("a placeholder before the text: receipt %s", describe(r))
+		t.Errorf("a placeholder before the text: receipt %s", describeReceipt(r))
 	}
 }

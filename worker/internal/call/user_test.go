@@ -94,7 +94,7 @@ func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
 	} {
 		n++
 		resp := f.doAs(userMeta(row.change), testRequest{body: row.body})
-		if resp.status != row.status || resp.code() != row.code {
+		if resp.status != row.status || resp.errorCode() != row.code {
 			t.Errorf("%s: %d %s", name, resp.status, resp.body)
 		}
 		r := f.lastReceipt(n)
@@ -126,7 +126,7 @@ func TestUsersAndKeysShareTheAccountLimit(t *testing.T) {
 
 func TestProdRefusesUsersByDefault(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
-	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody}); resp.status != 403 || resp.code() != "personal_key_not_allowed" {
+	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody}); resp.status != 403 || resp.errorCode() != "personal_key_not_allowed" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 }

@@ -38,14 +38,14 @@ type watchdog struct {
 	timer       *time.Timer
 	idleTimeout time.Duration
 	deadline    time.Time // zero if there is none
-	lastData    time.Time // when the provider last sent more than comments and whitespace
+	lastDataAt  time.Time // when the provider last sent more than comments and whitespace
 	// mayBeComplete is true if the latest event may be the last, so that trailerTimeout applies.
 	mayBeComplete bool
 }
 
 // newWatchdog returns a running watchdog that calls cancel with errUpstreamTimeout.
 func newWatchdog(cancel context.CancelCauseFunc, idleTimeout time.Duration, deadline time.Time) *watchdog {
-	w := &watchdog{idleTimeout: idleTimeout, deadline: deadline, lastData: time.Now()}
+	w := &watchdog{idleTimeout: idleTimeout, deadline: deadline, lastDataAt: time.Now()}
 	w.timer = time.AfterFunc(w.timeout(), func() { cancel(errUpstreamTimeout) })
 	return w
 }
@@ -59,13 +59,13 @@ func (w *watchdog) stop() { w.timer.Stop() }
 func (w *watchdog) recordData(data []byte) {
 	data = trimLeadingSpace(data)
 	if len(data) > 0 && (data[0] != ':' || bytes.Contains(data, dataField)) {
-		w.lastData = time.Now()
+		w.lastDataAt = time.Now()
 	}
 }
 
 // timeout returns how long the watchdog waits from now.
 func (w *watchdog) timeout() time.Duration {
-	commentsOnly := max(w.idleTimeout, unaryIdleTimeout) - time.Since(w.lastData)
+	commentsOnly := max(w.idleTimeout, unaryIdleTimeout) - time.Since(w.lastDataAt)
 	timeout := min(w.idleTimeout, commentsOnly)
 	if w.mayBeComplete {
 		timeout = min(timeout, trailerTimeout)

@@ -13,18 +13,18 @@ import (
 // slowBody is a response of three chunks. Each is preceded by a number of comments, and every read
 // by a pause.
 type slowBody struct {
-	pause    time.Duration
-	comments int
-	reads    int
+	pause            time.Duration
+	commentsPerChunk int
+	reads            int
 }
 
 func (b *slowBody) Read(p []byte) (int, error) {
 	time.Sleep(b.pause)
 	b.reads++
 	switch {
-	case b.reads > 3*(b.comments+1):
+	case b.reads > 3*(b.commentsPerChunk+1):
 		return 0, io.EOF
-	case b.reads%(b.comments+1) > 0:
+	case b.reads%(b.commentsPerChunk+1) > 0:
 		return copy(p, "\n: ping\n\n"), nil
 	}
 	return copy(p, "chunk"), nil
@@ -54,7 +54,7 @@ func TestWatchdogMeasuresOnlyProviderIdleTime(t *testing.T) {
 				w.mayBeComplete = tc.mayBeComplete
 
 				chunks := 0
-				body := &slowBody{pause: tc.providerPause, comments: tc.comments}
+				body := &slowBody{pause: tc.providerPause, commentsPerChunk: tc.comments}
 				transferErr, err := copyBody(ctx, body, w, func(ctx context.Context, data []byte) error {
 					time.Sleep(tc.clientPause)
 					chunks += bytes.Count(data, []byte("chunk"))

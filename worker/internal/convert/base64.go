@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// vectorStart precedes the first number of a vector. Whitespace may follow the key and the colon.
-	vectorStart = `"embedding":[`
+	// vectorPrefix precedes the first number of a vector. Whitespace may follow the key and the colon.
+	vectorPrefix = `"embedding":[`
 	// flushBytes is the number of bytes that are encoded at once. As a multiple of 3 it needs no padding.
 	flushBytes = 3 << 10
 	// maxNumberBytes is the length at which a number is truncated.
@@ -21,10 +21,10 @@ const (
 // numbers with their base64 form. openai-node always requests base64, and reads numbers as an empty
 // vector. The zero value is ready for use.
 type Base64Encoder struct {
-	matched  int // length of the prefix of vectorStart that the latest bytes match
-	inVector bool
-	number   []byte // text of the current number
-	floats   []byte // little-endian float32 values that have not been encoded yet
+	matchedPrefixLen int // length of the prefix of vectorPrefix that the latest bytes match
+	inVector         bool
+	numberText       []byte // text of the current number
+	pendingFloats    []byte // little-endian float32 values that have not been encoded yet
 }
 
 // Feed consumes the next chunk of the response and returns the corresponding output.
@@ -36,16 +36,16 @@ func (e *Base64Encoder) Feed(chunk []byte) []byte {
 		case e.inVector && (c == ',' || c == ']'):
 			out = e.endNumber(out, c == ']')
 		case e.inVector:
-			if !isSpace && len(e.number) < maxNumberBytes {
-				e.number = append(e.number, c)
+			if !isSpace && len(e.numberText) < maxNumberBytes {
+				e.numberText = append(e.numberText, c)
 			}
-		case e.matched == len(vectorStart):
+		case e.matchedPrefixLen == len(vectorPrefix):
 			if !isSpace {
 				out = e.startVector(out, c)
 			}
 		default:
 			e.advanceMatch(c, isSpace)
-			if e.matched < len(vectorStart) { // the bracket is withheld until the next byte is known
+			if e.matchedPrefixLen < len(vectorPrefix) { // the bracket is withheld until the next byte is known
 				out = append(out, c)
 			}
 		}
@@ -53,47 +53,47 @@ func (e *Base64Encoder) Feed(chunk []byte) []byte {
 	return out
 }
 
-// advanceMatch compares c with the next byte of vectorStart.
+// advanceMatch compares c with the next byte of vectorPrefix.
 func (e *Base64Encoder) advanceMatch(c byte, isSpace bool) {
 	switch {
-	case c == vectorStart[e.matched]:
-		e.matched++
-	case isSpace && e.matched >= len(`"embedding"`):
+	case c == vectorPrefix[e.matchedPrefixLen]:
+		e.matchedPrefixLen++
+	case isSpace && e.matchedPrefixLen >= len(`"embedding"`):
 		// Whitespace may follow the key.
 	case c == '"':
-		e.matched = 1
+		e.matchedPrefixLen = 1
 	default:
-		e.matched = 0
+		e.matchedPrefixLen = 0
 	}
 }
 
-// startVector handles the first byte after vectorStart. It leaves an array alone that does not
+// startVector handles the first byte after vectorPrefix. It leaves an array alone that does not
 // start with a number.
 func (e *Base64Encoder) startVector(out []byte, first byte) []byte {
-	e.matched = 0
+	e.matchedPrefixLen = 0
 	if first != '-' && (first < '0' || first > '9') {
 		return append(out, '[', first)
 	}
 	e.inVector = true
-	e.number = append(e.number[:0], first)
+	e.numberText = append(e.numberText[:0], first)
 	return append(out, '"')
 }
 
 // endNumber adds the current number to the vector, and closes the vector if last is true. An
 // invalid number becomes NaN.
 func (e *Base64Encoder) endNumber(out []byte, last bool) []byte {
-	value, err := strconv.ParseFloat(string(e.number), 32)
+	value, err := strconv.ParseFloat(string(e.numberText), 32)
 	if err != nil && !math.IsInf(value, 0) {
 		value = math.NaN()
 	}
-	e.number = e.number[:0]
-	e.floats = binary.LittleEndian.AppendUint32(e.floats, math.Float32bits(float32(value)))
-	if !last && len(e.floats) < flushBytes {
+	e.numberText = e.numberText[:0]
+	e.pendingFloats = binary.LittleEndian.AppendUint32(e.pendingFloats, math.Float32bits(float32(value)))
+	if !last && len(e.pendingFloats) < flushBytes {
 		return out
 	}
 
-	out = base64.StdEncoding.AppendEncode(out, e.floats)
-	e.floats = e.floats[:0]
+	out = base64.StdEncoding.AppendEncode(out, e.pendingFloats)
+	e.pendingFloats = e.pendingFloats[:0]
 	if last {
 		e.inVector = false
 		out = append(out, '"')

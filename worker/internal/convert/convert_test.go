@@ -28,7 +28,7 @@ func wantJSON(t *testing.T, got []byte, want string) {
 
 func event(data string) string { return "data: " + data + "\n\n" }
 
-const done = "data: [DONE]\n\n"
+const doneEvent = "data: [DONE]\n\n"
 
 func TestFromStreamMergesChunks(t *testing.T) {
 	const head = `"id":"c1","object":"chat.completion.chunk","created":1,"model":"m"`
@@ -41,7 +41,7 @@ func TestFromStreamMergesChunks(t *testing.T) {
 			": hi\n\n" + event(`{`+head+`,"choices":[{"index":0,"delta":{"role":"assistant","content":"H\u00e9 "},"finish_reason":null,"logprobs":{"content":[{"token":"a"}]}}],"usage":null}`) +
 				event(`{`+head+`,"choices":[{"index":1,"delta":{"role":"assistant","content":"B"}}]}`) +
 				event(`{`+head+`,"choices":[{"index":0,"delta":{"content":"\"<x>\""},"finish_reason":"stop","logprobs":{"content":[{"token":"b"}]}},{"index":1,"delta":{},"finish_reason":"length"}]}`) +
-				event(`{`+head+`,"choices":[],"usage":{"total_tokens":3}}`) + done,
+				event(`{`+head+`,"choices":[],"usage":{"total_tokens":3}}`) + doneEvent,
 			`{"id":"c1","object":"chat.completion","created":1,"model":"m","usage":{"total_tokens":3},"choices":[
 				{"index":0,"message":{"role":"assistant","content":"Hé \"<x>\""},"finish_reason":"stop","logprobs":{"content":[{"token":"a"},{"token":"b"}]}},
 				{"index":1,"message":{"role":"assistant","content":"B"},"finish_reason":"length"}]}`,
@@ -51,14 +51,14 @@ func TestFromStreamMergesChunks(t *testing.T) {
 			event(`{"choices":[{"index":0,"delta":{"role":"assistant","content":null,"tool_calls":[{"index":0,"id":"a","type":"function","function":{"name":"f","arguments":""}}]}}]}`) +
 				event(`{"choices":[{"index":0,"delta":{"tool_calls":[{"index":1,"id":"b","type":"function","function":{"name":"g","arguments":"{}"}}]}}]}`) +
 				event(`{"choices":[{"index":0,"delta":{"tool_calls":[{"index":0,"function":{"arguments":"{\"x\":"}}]}}]}`) +
-				event(`{"choices":[{"index":0,"delta":{"tool_calls":[{"index":0,"function":{"arguments":"1}"}}]},"finish_reason":"tool_calls"}]}`) + done,
+				event(`{"choices":[{"index":0,"delta":{"tool_calls":[{"index":0,"function":{"arguments":"1}"}}]},"finish_reason":"tool_calls"}]}`) + doneEvent,
 			`{"object":"chat.completion","choices":[{"index":0,"message":{"role":"assistant","content":null,"tool_calls":[
 				{"index":0,"id":"a","type":"function","function":{"name":"f","arguments":"{\"x\":1}"}},
 				{"index":1,"id":"b","type":"function","function":{"name":"g","arguments":"{}"}}]},"finish_reason":"tool_calls"}]}`,
 		},
 		{
 			bulkhead.Completions,
-			event(`{"object":"text_completion","choices":[{"index":0,"text":"a"}]}`) + event(`{"choices":[{"text":"b","finish_reason":"stop"}]}`) + done,
+			event(`{"object":"text_completion","choices":[{"index":0,"text":"a"}]}`) + event(`{"choices":[{"text":"b","finish_reason":"stop"}]}`) + doneEvent,
 			`{"object":"text_completion","choices":[{"index":0,"text":"ab","finish_reason":"stop"}]}`,
 		},
 		{bulkhead.Responses, "event: x\n" + event(`{"type":"response.created","response":{}}`) + event(`{"type":"response.incomplete","response":{"id":"r"}}`), `{"id":"r"}`},
@@ -103,7 +103,7 @@ func TestStreamRoundTripPreservesResponse(t *testing.T) {
 		wantJSON(t, back, tc.response)
 		if tc.endpoint == bulkhead.Responses {
 			wantResponseEvents(t, events, tc.response)
-		} else if hidden, _ := ToStream(tc.endpoint, []byte(tc.response), false); bytes.Contains(hidden, []byte("total_tokens")) || bytes.Contains(hidden, []byte("message")) || !bytes.HasSuffix(hidden, []byte(done)) {
+		} else if hidden, _ := ToStream(tc.endpoint, []byte(tc.response), false); bytes.Contains(hidden, []byte("total_tokens")) || bytes.Contains(hidden, []byte("message")) || !bytes.HasSuffix(hidden, []byte(doneEvent)) {
 			t.Errorf("unrequested usage, or a message beside the delta: %s", hidden)
 		}
 	}
@@ -148,7 +148,7 @@ func wantResponseEvents(t *testing.T, events []byte, response string) {
 	wantJSON(t, raw, string(rawjson.Find([]byte(response), "output")))
 }
 
-func TestInvalidResponseIsAnError(t *testing.T) {
+func TestConvertingInvalidResponseFails(t *testing.T) {
 	for body, e := range map[string]bulkhead.Endpoint{
 		`{}`:                    bulkhead.Responses,
 		`{"output":[1,"x"]}`:    bulkhead.Responses,

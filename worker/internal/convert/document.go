@@ -20,9 +20,9 @@ type Document struct {
 	inString bool
 	escaped  bool // the previous byte was an unescaped backslash
 
-	outline     []byte
-	stringBytes int  // length of the current string so far
-	skipping    bool // the rest of the current array is left out of the outline
+	outline       []byte
+	stringBytes   int  // length of the current string so far
+	skippingArray bool // the rest of the current array is left out of the outline
 }
 
 // Outline returns an abridged copy of the document. It has all members, but long strings are
@@ -54,11 +54,11 @@ func (d *Document) Feed(chunk []byte) (n int, complete bool) {
 			closes = true
 			d.depth--
 			if d.depth == 1 {
-				d.skipping = false
+				d.skippingArray = false
 			}
 		case ',':
 			if d.depth == 2 && d.inArray && len(d.outline) > maxOutlineLists {
-				d.skipping = true
+				d.skippingArray = true
 			}
 		}
 
@@ -95,7 +95,7 @@ func (d *Document) feedString(chunk []byte) int {
 		return n
 	}
 
-	if d.stringBytes > maxOutlineString && d.KeepOutline && !d.skipping {
+	if d.stringBytes > maxOutlineString && d.KeepOutline && !d.skippingArray {
 		d.outline = bytes.TrimRight(d.outline, `\`) // the truncation may have split an escape sequence
 	}
 	d.inString = false
@@ -104,7 +104,7 @@ func (d *Document) feedString(chunk []byte) int {
 }
 
 func (d *Document) appendOutline(b []byte) {
-	if d.KeepOutline && !d.skipping {
+	if d.KeepOutline && !d.skippingArray {
 		d.outline = append(d.outline, b...)
 	}
 }

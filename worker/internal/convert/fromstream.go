@@ -50,7 +50,7 @@ func mergeChunk(completion, chunk object) {
 			choice["index"] = 0.0
 		}
 	}
-	merge("", completion, chunk)
+	mergeMember("", completion, chunk)
 }
 
 // encodeCompletion returns the merged chunks as a unary response.
@@ -59,14 +59,14 @@ func encodeCompletion(endpoint bulkhead.Endpoint, completion object) ([]byte, er
 	if len(choices) == 0 {
 		return nil, errInvalidResponse
 	}
-	slices.SortStableFunc(choices, func(a, b object) int { return cmp.Compare(indexOf(a), indexOf(b)) })
+	slices.SortStableFunc(choices, func(a, b object) int { return cmp.Compare(indexMemberOf(a), indexMemberOf(b)) })
 	completion["choices"] = choices
 
 	if endpoint == bulkhead.ChatCompletions {
 		completion["object"] = "chat.completion"
 		for _, choice := range choices {
 			delta, _ := choice["delta"].(object)
-			choice["message"] = merge("", object{"role": "assistant", "content": nil}, delta)
+			choice["message"] = mergeMember("", object{"role": "assistant", "content": nil}, delta)
 			delete(choice, "delta")
 		}
 	}
@@ -84,8 +84,8 @@ func objectsIn(array any) (objects []object) {
 	return objects
 }
 
-// indexOf returns the member "index" of an array element, or -1 if it has none.
-func indexOf(element any) float64 {
+// indexMemberOf returns the member "index" of an array element, or -1 if it has none.
+func indexMemberOf(element any) float64 {
 	o, _ := element.(object)
 	if index, ok := o["index"].(float64); ok {
 		return index
@@ -93,10 +93,10 @@ func indexOf(element any) float64 {
 	return -1
 }
 
-// merge returns the value of the named member after a delta has been applied to it. Text members
+// mergeMember returns the value of the named member after a delta has been applied to it. Text members
 // are concatenated, objects are merged by key, arrays by the index of their elements, and all other
 // values are replaced. It may modify old.
-func merge(name string, old, delta any) any {
+func mergeMember(name string, old, delta any) any {
 	switch delta := delta.(type) {
 	case nil:
 		return old
@@ -112,7 +112,7 @@ func merge(name string, old, delta any) any {
 			merged = object{}
 		}
 		for key, value := range delta {
-			merged[key] = merge(key, merged[key], value)
+			merged[key] = mergeMember(key, merged[key], value)
 		}
 		return merged
 	case []any:
@@ -126,13 +126,13 @@ func merge(name string, old, delta any) any {
 // it if there is no such element.
 func mergeArray(old, delta []any) []any {
 	for _, element := range delta {
-		index := indexOf(element)
-		i := slices.IndexFunc(old, func(other any) bool { return index >= 0 && indexOf(other) == index })
+		index := indexMemberOf(element)
+		i := slices.IndexFunc(old, func(other any) bool { return index >= 0 && indexMemberOf(other) == index })
 		if i < 0 {
 			i = len(old)
 			old = append(old, nil)
 		}
-		old[i] = merge("", old[i], element)
+		old[i] = mergeMember("", old[i], element)
 	}
 	return old
 }

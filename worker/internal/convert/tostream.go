@@ -36,7 +36,7 @@ func ToStream(endpoint bulkhead.Endpoint, body []byte, includeUsage bool) ([]byt
 	default:
 		return nil, errInvalidResponse
 	}
-	if w.invalid {
+	if w.hasInvalidEvent {
 		return nil, errInvalidResponse
 	}
 	return w.buf.Bytes(), nil
@@ -44,9 +44,9 @@ func ToStream(endpoint bulkhead.Endpoint, body []byte, includeUsage bool) ([]byt
 
 // eventWriter builds an event stream.
 type eventWriter struct {
-	buf      bytes.Buffer
-	sequence int  // sequence_number of the next event of the Responses API
-	invalid  bool // an event is not valid JSON, because part of the response had the wrong type
+	buf                bytes.Buffer
+	nextSequenceNumber int  // sequence_number of the next event of the Responses API
+	hasInvalidEvent    bool // an event is not valid JSON, because part of the response had the wrong type
 }
 
 // writeCompletion writes a chat or text completion as a single chunk, followed by its usage.
@@ -136,15 +136,15 @@ func (w *eventWriter) writeContentPart(position []string, part []byte) {
 
 // writeEvent writes an event of the Responses API. members alternates names and JSON values.
 func (w *eventWriter) writeEvent(name string, members ...string) {
-	envelope := `{"type":"` + name + `","sequence_number":` + strconv.Itoa(w.sequence) + `}`
-	w.sequence++
+	envelope := `{"type":"` + name + `","sequence_number":` + strconv.Itoa(w.nextSequenceNumber) + `}`
+	w.nextSequenceNumber++
 	w.buf.WriteString("event: " + name + "\n")
 	w.writeData(withMembers([]byte(envelope), members...))
 }
 
 // writeData writes the data line that ends an event.
 func (w *eventWriter) writeData(data []byte) {
-	w.invalid = w.invalid || !json.Valid(data)
+	w.hasInvalidEvent = w.hasInvalidEvent || !json.Valid(data)
 	w.buf.Grow(len(data) + len("data: \n\n"))
 	w.buf.WriteString("data: ")
 	w.buf.Write(data)

@@ -9,9 +9,9 @@ import (
 // requestCounter counts running HTTP handlers. http.Server.Close does not wait for handlers, but the worker
 // must, because they still have to write their receipts.
 type requestCounter struct {
-	mu   sync.Mutex
-	n    int
-	idle chan struct{} // closed when n drops to 0; nil unless wait is in progress
+	mu         sync.Mutex
+	numRunning int
+	idle       chan struct{} // closed when n drops to 0; nil unless wait is in progress
 }
 
 // wrap returns a handler that counts its calls of next while they run.
@@ -26,8 +26,8 @@ func (c *requestCounter) wrap(next http.Handler) http.Handler {
 func (c *requestCounter) add(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.n += n
-	if c.n == 0 && c.idle != nil {
+	c.numRunning += n
+	if c.numRunning == 0 && c.idle != nil {
 		close(c.idle)
 		c.idle = nil
 	}
@@ -36,7 +36,7 @@ func (c *requestCounter) add(n int) {
 // wait blocks until no handler is running or the timeout expires. It must not be called concurrently.
 func (c *requestCounter) wait(timeout time.Duration) {
 	c.mu.Lock()
-	if c.n == 0 {
+	if c.numRunning == 0 {
 		c.mu.Unlock()
 		return
 	}

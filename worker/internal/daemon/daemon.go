@@ -55,7 +55,7 @@ type worker struct {
 
 	start       control.Start
 	log         *zap.Logger
-	signer      ed25519.PrivateKey // signs receipt batches; generated for each process
+	signingKey  ed25519.PrivateKey // signs receipt batches; generated for each process
 	lease       *lease.Page
 	accountant  *accounting.Accountant // nil until the Serve message
 	responseIDs *call.ResponseIDCodec  // nil until the Serve message
@@ -110,7 +110,7 @@ func (e *fatalError) Error() string { return e.reason + ": " + e.err.Error() }
 
 func (e *fatalError) Unwrap() error { return e.err }
 
-func fatal(reason string, err error) error { return &fatalError{reason, err} }
+func newFatalError(reason string, err error) error { return &fatalError{reason, err} }
 
 // startAndServe performs the handshake with the supervisor, enters the sandbox and runs the control loop.
 func (w *worker) startAndServe() error {
@@ -119,12 +119,12 @@ func (w *worker) startAndServe() error {
 	}
 	var err error
 	if w.lease, err = w.mapLease(); err != nil {
-		return fatal("lease", err)
+		return newFatalError("lease", err)
 	}
 	defer w.lease.Close() // runs after drain, when no request can read the page anymore
 	layers, err := w.applySandbox(w.start.Sandbox)
 	if err != nil {
-		return fatal("missing_layer", err)
+		return newFatalError("missing_layer", err)
 	}
 
 	defer w.drain(0) // settles running requests even after an error
@@ -132,7 +132,7 @@ func (w *worker) startAndServe() error {
 	if err != nil {
 		return fmt.Errorf("generate receipt key: %w", err)
 	}
-	w.signer = signer
+	w.signingKey = signer
 	hello := control.Hello{PublicKey: public, Layers: layers}
 	if err := w.control.Send(control.TypeHello, hello); err != nil {
 		return fmt.Errorf("send hello: %w", err)
@@ -183,18 +183,18 @@ func (w *worker) openAccountant(replicated bool) error {
 	clear(w.start.DataKey)
 	switch {
 	case errors.Is(err, accounting.ErrDamaged):
-		return fatal("log_damaged", err)
+		return newFatalError("log_damaged", err)
 	case errors.Is(err, accounting.ErrLowSpace):
-		return fatal("low_disk", err)
+		return newFatalError("low_disk", err)
 	case err != nil:
-		return fatal("journal", err)
+		return newFatalError("journal", err)
 	}
 	w.accountant = accountant
 	return nil
 }
 
-// message is the result of one read from the control socket.
-type message struct {
+// controlMessage is the result of one read from the control socket.
+type controlMessage struct {
 	kind control.Type
 	raw  []byte
 	err  error
@@ -202,11 +202,11 @@ type message struct {
 
 // receiveLoop sends the supervisor's messages to out. It returns after it has sent a read error, or when done
 // is closed.
-func (w *worker) receiveLoop(out chan<- message, done <-chan struct{}) {
+func (w *worker) receiveLoop(out chan<- controlMessage, done <-chan struct{}) {
 	for {
 		t, raw, err := w.control.Receive()
 		select {
-		case out <- message{t, raw, err}:
+		case out <- controlMessage{t, raw, err}:
 		case <-done:
 			return
 		}
@@ -219,14 +219,14 @@ func (w *worker) receiveLoop(out chan<- message, done <-chan struct{}) {
 // controlLoop handles the supervisor's messages until the worker has drained, the supervisor has exited, or
 // the journal is poisoned.
 func (w *worker) controlLoop() error {
-	messages, done := make(chan message), make(chan struct{})
+	messages, done := make(chan controlMessage), make(chan struct{})
 	defer close(done)
 	go w.receiveLoop(messages, done) // may stay blocked in Receive until the process exits
 	for {
-		var m message
+		var m controlMessage
 		select {
 		case <-w.poisoned():
-			err := fatal("journal_poisoned", accounting.ErrPoisoned)
+			err := newFatalError("journal_poisoned", accounting.ErrPoisoned)
 			return errors.Join(err, w.drain(poisonedGrace))
 		case m = <-messages:
 		}
@@ -239,14 +239,14 @@ func (w *worker) controlLoop() error {
 		case m.kind == control.TypeDrain:
 			return w.handleDrain(m.raw)
 		}
-		if err := w.handle(m); err != nil {
+		if err := w.handleMessage(m); err != nil {
 			return err
 		}
 	}
 }
 
-// handle dispatches a message other than Drain.
-func (w *worker) handle(m message) error {
+// handleMessage dispatches a message other than Drain.
+func (w *worker) handleMessage(m controlMessage) error {
 	switch m.kind {
 	case control.TypeServe:
 		return w.handleServe(m.raw)
@@ -309,11 +309,11 @@ func (w *worker) handleServe(raw []byte) error {
 	})
 	switch {
 	case errors.Is(err, accounting.ErrDamaged):
-		return fatal("log_damaged", err)
+		return newFatalError("log_damaged", err)
 	case accounting.IsReplicationTimeout(err):
-		return fatal("replicas_unavailable", err)
+		return newFatalError("replicas_unavailable", err)
 	case err != nil:
-		return fatal("recovery", err)
+		return newFatalError("recovery", err)
 	}
 	if w.service, err = newService(w); err != nil {
 		return err

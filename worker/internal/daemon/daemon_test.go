@@ -32,17 +32,17 @@ func TestWorkerServesDrainsAndRestarts(t *testing.T) {
 		next := sup.start.TenantConfig
 		next.Rev = 7
 		sup.send(control.TypeTenantConfig, next)
-		if a := decode[control.TenantConfigApplied](t, sup.expect(control.TypeTenantConfigApplied)); a.Rev != 7 {
+		if a := decode[control.TenantConfigApplied](t, sup.expectMessage(control.TypeTenantConfigApplied)); a.Rev != 7 {
 			t.Errorf("applied %d", a.Rev)
 		}
 		if n := sup.countLogRecords("?limit=100"); n != 3*(run+1) {
 			t.Errorf("the request log has %d records, want %d", n, 3*(run+1))
 		}
 		sup.send(control.TypeDrain, control.Drain{Timeout: 10 * time.Second})
-		d := decode[control.Drained](t, sup.expect(control.TypeDrained))
+		d := decode[control.Drained](t, sup.expectMessage(control.TypeDrained))
 		sup.expectExit(0)
-		if sup.receipts != 3 || d.HeadSeq < ledger.Tenant().AppliedSeq {
-			t.Errorf("%d receipts, drained at %d, the ledger at %d", sup.receipts, d.HeadSeq, ledger.Tenant().AppliedSeq)
+		if sup.committedReceipts != 3 || d.HeadSeq < ledger.Tenant().AppliedSeq {
+			t.Errorf("%d receipts, drained at %d, the ledger at %d", sup.committedReceipts, d.HeadSeq, ledger.Tenant().AppliedSeq)
 		}
 	}
 	if rows := ledger.Rows(); len(rows) != 1 || rows[0].Served != 6 || rows[0].InputTokens != 18 {
@@ -55,7 +55,7 @@ func TestStatusIsSentOnlyOnChange(t *testing.T) {
 	sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 	sup.startServing()
 	sup.mustChat("a")
-	got := decode[control.Status](t, sup.expect(control.TypeStatus))
+	got := decode[control.Status](t, sup.expectMessage(control.TypeStatus))
 	want := control.TargetStatus{Provider: "main", Model: "tiny", State: control.TargetServing}
 	if len(got.Targets) != 1 || got.Targets[0] != want {
 		t.Errorf("status %+v, want %+v", got.Targets, want)
@@ -152,7 +152,7 @@ func TestUnexpectedMessageStopsWorker(t *testing.T) {
 	for _, k := range []control.Type{control.TypeTenantConfig, control.TypeAck} {
 		sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 		sup.send(control.TypeStart, sup.start)
-		sup.expect(control.TypeHello)
+		sup.expectMessage(control.TypeHello)
 		if k == control.TypeTenantConfig {
 			sup.send(k, sup.start.TenantConfig)
 		} else {
@@ -189,8 +189,8 @@ func TestStartupFailureReportsReason(t *testing.T) {
 	t.Run("lost journal", func(t *testing.T) {
 		sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 		sup.send(control.TypeStart, sup.start)
-		sup.public = decode[control.Hello](t, sup.expect(control.TypeHello)).PublicKey
-		serve := sup.ledger.BeginWith(sup.public)
+		sup.publicKey = decode[control.Hello](t, sup.expectMessage(control.TypeHello)).PublicKey
+		serve := sup.ledger.BeginWith(sup.publicKey)
 		serve.AppliedSeq = 5
 		sup.send(control.TypeServe, serve)
 		sup.expectFatal("log_damaged")
@@ -204,10 +204,10 @@ func TestStartupFailureReportsReason(t *testing.T) {
 	})
 	t.Run("missing layer", func(t *testing.T) {
 		socks := newSocketpair(t, unix.SOCK_STREAM)
-		conn := control.NewConn(fileConn(t, socks.ours))
+		conn := control.NewConn(fileConn(t, socks.testEnd))
 		defer conn.Close()
 		w := &worker{
-			control:      control.NewConn(fileConn(t, socks.theirs)),
+			control:      control.NewConn(fileConn(t, socks.workerEnd)),
 			mapLease:     func() (*lease.Page, error) { return nil, nil },
 			applySandbox: func(control.Sandbox) ([]control.Layer, error) { return nil, errors.New("no landlock") },
 		}
@@ -239,8 +239,8 @@ func TestRequestsFinishAfterSupervisorExits(t *testing.T) {
 	next := startWorker(t, dir, ledger)
 	next.startServing()
 	next.drain()
-	if next.receipts != 1 || next.sums.Served != 1 {
-		t.Errorf("%d receipts: %+v", next.receipts, next.sums)
+	if next.committedReceipts != 1 || next.sums.Served != 1 {
+		t.Errorf("%d receipts: %+v", next.committedReceipts, next.sums)
 	}
 }
 
@@ -256,15 +256,15 @@ func TestDrainCancelsRequestsAtDeadline(t *testing.T) {
 		running = append(running, sup.startStream("one two three [[echo hang=2]]"))
 	}
 	sup.send(control.TypeDrain, control.Drain{Timeout: 20 * time.Millisecond})
-	sup.expect(control.TypeDrained)
+	sup.expectMessage(control.TypeDrained)
 	sup.expectExit(0)
 	for _, r := range running {
 		if rest, err := io.ReadAll(r.Body); err == nil {
 			t.Errorf("a hanging stream ended without an error, with %q", rest)
 		}
 	}
-	if sup.receipts != n {
-		t.Fatalf("%d receipts, want %d", sup.receipts, n)
+	if sup.committedReceipts != n {
+		t.Fatalf("%d receipts, want %d", sup.committedReceipts, n)
 	}
 	if all := int64(n); sup.sums.Requests != all || sup.sums.Canceled != all || sup.sums.Unknown != 0 || sup.sums.OutputTokens != 2*all {
 		t.Errorf("sums %+v", sup.sums)
@@ -320,12 +320,12 @@ func TestSliceUsageBecomesReceipts(t *testing.T) {
 	usage := control.SliceUsage{ID: "n1/scoring/1", Claim: "scoring", Model: "main", From: time.Now().UnixMilli(), Millis: 60_000}
 	for range 2 { // the supervisor resends the interval if the reply is lost
 		sup.send(control.TypeSliceUsage, usage)
-		if a := decode[control.SliceUsageResult](t, sup.expect(control.TypeSliceUsageResult)); a.ID != usage.ID || a.Error != "" {
+		if a := decode[control.SliceUsageResult](t, sup.expectMessage(control.TypeSliceUsageResult)); a.ID != usage.ID || a.Error != "" {
 			t.Errorf("result = %+v, want success", a)
 		}
 	}
 	sup.send(control.TypeSliceUsage, control.SliceUsage{ID: "nothing"})
-	if a := decode[control.SliceUsageResult](t, sup.expect(control.TypeSliceUsageResult)); a.Error == "" {
+	if a := decode[control.SliceUsageResult](t, sup.expectMessage(control.TypeSliceUsageResult)); a.Error == "" {
 		t.Error("an interval with a malformed ID was charged")
 	}
 	if n := sup.countLogRecords("?final=true"); n != 1 {
@@ -333,8 +333,8 @@ func TestSliceUsageBecomesReceipts(t *testing.T) {
 	}
 	sup.send(control.TypeSliceUsage, control.SliceUsage{ID: "n1/scoring/2", Claim: "scoring", Millis: 5})
 	sup.send(control.TypeDrain, control.Drain{Timeout: 10 * time.Second})
-	sup.expect(control.TypeSliceUsageResult) // must arrive before Drained
-	sup.expect(control.TypeDrained)
+	sup.expectMessage(control.TypeSliceUsageResult) // must arrive before Drained
+	sup.expectMessage(control.TypeDrained)
 	sup.expectExit(0)
 	held := map[string]int64{}
 	for _, r := range ledger.Rows() {

@@ -17,20 +17,20 @@ func TestWorkerReplicatesJournalForFailover(t *testing.T) {
 	replica, conn := accountingtest.NewReplica(t, filepath.Join(dir, "journal"))
 	sup.replica = conn
 	sup.send(control.TypeStart, sup.start)
-	sup.public = decode[control.Hello](t, sup.expect(control.TypeHello)).PublicKey
+	sup.publicKey = decode[control.Hello](t, sup.expectMessage(control.TypeHello)).PublicKey
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
 		t.Fatalf("data directory before Serve = %v, %v; want it empty", left, err)
 	}
-	serve := ledger.BeginWith(sup.public)
+	serve := ledger.BeginWith(sup.publicKey)
 	serve.Replicated = true
 	sup.send(control.TypeServe, serve)
-	sup.expect(control.TypeReady)
+	sup.expectMessage(control.TypeReady)
 	sup.mustChat("a")
 	sup.mustChat("b")
 	sup.drain()
 	applied := ledger.Tenant().AppliedSeq
-	if last, acked := replica.Last(); last != acked || acked < applied || sup.receipts != 2 {
-		t.Errorf("got %d receipts; the replica stored %d records and acknowledged %d; the ledger is at %d", sup.receipts, last, acked, applied)
+	if last, acked := replica.Last(); last != acked || acked < applied || sup.committedReceipts != 2 {
+		t.Errorf("got %d receipts; the replica stored %d records and acknowledged %d; the ledger is at %d", sup.committedReceipts, last, acked, applied)
 	}
 
 	otherDir := t.TempDir() // a second node, which has only the replica's copy
@@ -39,16 +39,16 @@ func TestWorkerReplicatesJournalForFailover(t *testing.T) {
 	next.startServing()
 	next.mustChat("c")
 	next.drain()
-	if next.receipts != 1 {
-		t.Errorf("got %d receipts after the failover, want 1", next.receipts)
+	if next.committedReceipts != 1 {
+		t.Errorf("got %d receipts after the failover, want 1", next.committedReceipts)
 	}
 }
 
 func TestDrainBeforeServeExitsCleanly(t *testing.T) {
 	sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 	sup.send(control.TypeStart, sup.start)
-	sup.expect(control.TypeHello)
+	sup.expectMessage(control.TypeHello)
 	sup.send(control.TypeDrain, control.Drain{})
-	sup.expect(control.TypeDrained)
+	sup.expectMessage(control.TypeDrained)
 	sup.expectExit(0)
 }

@@ -42,17 +42,17 @@ const settleGrace = 5 * time.Second
 
 // service holds the servers, connections and background tasks that run between Serve and the drain.
 type service struct {
-	worker   *worker
-	caller   *call.Caller
-	running  requestCounter
-	requests *http.Server
-	queries  *http.Server
-	broker   *control.Broker
-	pool     *upstream.Pool
-	adapters *adapters.Registry
-	charges  sync.WaitGroup // goroutines started by chargeSliceUsage
-	stop     chan struct{}  // closed to stop sendReceipts and sendStatus
-	stopped  chan struct{}  // closed when sendReceipts has returned
+	worker          *worker
+	caller          *call.Caller
+	runningRequests requestCounter
+	requestServer   *http.Server
+	queryHTTPServer *http.Server
+	broker          *control.Broker
+	pool            *upstream.Pool
+	adapters        *adapters.Registry
+	chargeTasks     sync.WaitGroup // goroutines started by chargeSliceUsage
+	stop            chan struct{}  // closed to stop sendReceipts and sendStatus
+	stopped         chan struct{}  // closed when sendReceipts has returned
 }
 
 // sockets holds the listeners and the broker connection that the worker inherits from the spawner.
@@ -104,10 +104,10 @@ func newService(w *worker) (*service, error) {
 	})
 
 	errorLog := zap.NewStdLog(w.log.Named("http"))
-	s.requests = &http.Server{Handler: s.running.wrap(serve.New(s.caller, w.log)), ErrorLog: errorLog, MaxHeaderBytes: 64 << 10}
-	s.queries = &http.Server{Handler: newQueryHandler(w.accountant, w.log), ErrorLog: errorLog, ReadHeaderTimeout: 5 * time.Second}
-	s.startServer(s.requests, socks.requests)
-	s.startServer(s.queries, socks.queries)
+	s.requestServer = &http.Server{Handler: s.runningRequests.wrap(serve.New(s.caller, w.log)), ErrorLog: errorLog, MaxHeaderBytes: 64 << 10}
+	s.queryHTTPServer = &http.Server{Handler: newQueryHandler(w.accountant, w.log), ErrorLog: errorLog, ReadHeaderTimeout: 5 * time.Second}
+	s.startServer(s.requestServer, socks.requests)
+	s.startServer(s.queryHTTPServer, socks.queries)
 	w.background.Go(func() { s.sendReceipts(cmp.Or(tuning.ReceiptInterval, defaultReceiptInterval)) })
 	w.background.Go(s.sendStatus)
 	return s, nil
@@ -131,13 +131,13 @@ func (s *service) setTenantConfig(cfg *control.TenantConfig) {
 // remaining receipts.
 func (s *service) close(ctx context.Context) {
 	s.caller.Drain()
-	if err := s.requests.Shutdown(ctx); err != nil {
-		s.requests.Close()
+	if err := s.requestServer.Shutdown(ctx); err != nil {
+		s.requestServer.Close()
 		s.caller.CancelAll()
-		s.running.wait(settleGrace)
+		s.runningRequests.wait(settleGrace)
 	}
-	s.queries.Close()
-	s.charges.Wait() // their receipts must be included in the final batches
+	s.queryHTTPServer.Close()
+	s.chargeTasks.Wait() // their receipts must be included in the final batches
 	close(s.stop)
 	<-s.stopped
 	s.adapters.Close()
@@ -147,7 +147,7 @@ func (s *service) close(ctx context.Context) {
 
 // chargeSliceUsage records the usage in the background, and replies to the supervisor once it is durable.
 func (s *service) chargeSliceUsage(usage control.SliceUsage) {
-	s.charges.Go(func() {
+	s.chargeTasks.Go(func() {
 		result := control.SliceUsageResult{ID: usage.ID}
 		if err := s.caller.ChargeSliceTime(context.Background(), usage); err != nil {
 			result.Error = err.Error()
@@ -183,7 +183,7 @@ func (s *service) sendReceipts(interval time.Duration) {
 // sendBatch sends the next batch of receipts, if there is one, and reports whether it did. See
 // Accountant.NextBatch for pipelined.
 func (s *service) sendBatch(pipelined bool) bool {
-	raw, err := s.worker.accountant.NextBatch(s.worker.signer, pipelined)
+	raw, err := s.worker.accountant.NextBatch(s.worker.signingKey, pipelined)
 	if err != nil {
 		s.worker.log.Error("sign receipt batch", zap.Error(err))
 		return false

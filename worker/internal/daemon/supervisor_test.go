@@ -25,22 +25,22 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fakeSupervisor controls a worker that runs in the test process, without a sandbox.
 type fakeSupervisor struct {
-	t          *testing.T
-	conn       *control.Conn
-	disk       *accountingtest.Disk
-	ledger     *accountingtest.Ledger
-	public     ed25519.PublicKey
-	receipts   int            // number of receipts committed to the ledger
-	sums       receipt.Totals // totals of those receipts
-	requestURL string         // base URL of the request socket
-	queryURL   string         // base URL of the query socket
-	start      control.Start
-	exit       chan int           // receives the worker's exit code
-	replica    io.ReadWriteCloser // the worker's end of the replication socket
+	t                 *testing.T
+	conn              *control.Conn
+	disk              *accountingtest.Disk
+	ledger            *accountingtest.Ledger
+	publicKey         ed25519.PublicKey
+	committedReceipts int            // number of receipts committed to the ledger
+	sums              receipt.Totals // totals of those receipts
+	requestURL        string         // base URL of the request socket
+	queryURL          string         // base URL of the query socket
+	start             control.Start
+	exitCode          chan int           // receives the worker's exit code
+	replica           io.ReadWriteCloser // the worker's end of the replication socket
 }
 
 // socketpair holds the test's and the worker's end of a Unix socket pair.
-type socketpair struct{ ours, theirs *os.File }
+type socketpair struct{ testEnd, workerEnd *os.File }
 
 func newSocketpair(t *testing.T, kind int) socketpair {
 	t.Helper()
@@ -69,9 +69,9 @@ func fileConn(t *testing.T, f *os.File) net.Conn {
 // waits for the Start message.
 func startWorker(t *testing.T, dir string, ledger *accountingtest.Ledger) *fakeSupervisor {
 	t.Helper()
-	sup := &fakeSupervisor{t: t, disk: accountingtest.NewDisk(), ledger: ledger, exit: make(chan int, 1)}
+	sup := &fakeSupervisor{t: t, disk: accountingtest.NewDisk(), ledger: ledger, exitCode: make(chan int, 1)}
 	ctl, brk := newSocketpair(t, unix.SOCK_STREAM), newSocketpair(t, unix.SOCK_SEQPACKET)
-	sup.conn = control.NewConn(fileConn(t, ctl.ours))
+	sup.conn = control.NewConn(fileConn(t, ctl.testEnd))
 	requests, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -81,14 +81,14 @@ func startWorker(t *testing.T, dir string, ledger *accountingtest.Ledger) *fakeS
 		t.Fatal(err)
 	}
 	sup.requestURL, sup.queryURL = "http://"+requests.Addr().String(), "http://"+queries.Addr().String()
-	theirs := control.NewConn(fileConn(t, ctl.theirs))
+	theirs := control.NewConn(fileConn(t, ctl.workerEnd))
 	socketsOpened := false
 	w := &worker{
 		control:      theirs,
 		applySandbox: func(control.Sandbox) ([]control.Layer, error) { return []control.Layer{{Name: "none"}}, nil },
 		openSockets: func() (sockets, error) {
 			socketsOpened = true
-			conn, err := control.FileBrokerConn(brk.theirs)
+			conn, err := control.FileBrokerConn(brk.workerEnd)
 			return sockets{requests: requests, queries: queries, broker: conn}, err
 		},
 		openReplicaConn: func() (io.ReadWriteCloser, error) { return sup.replica, nil },
@@ -107,7 +107,7 @@ func startWorker(t *testing.T, dir string, ledger *accountingtest.Ledger) *fakeS
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		sup.exit <- w.run()
+		sup.exitCode <- w.run()
 		theirs.Close()
 	}()
 	t.Cleanup(func() {
@@ -120,9 +120,9 @@ func startWorker(t *testing.T, dir string, ledger *accountingtest.Ledger) *fakeS
 		}
 		requests.Close()
 		queries.Close()
-		brk.ours.Close()
+		brk.testEnd.Close()
 		if !socketsOpened {
-			brk.theirs.Close()
+			brk.workerEnd.Close()
 		}
 		http.DefaultClient.CloseIdleConnections()
 	})
@@ -136,9 +136,9 @@ func (sup *fakeSupervisor) send(k control.Type, v any) {
 	}
 }
 
-// expect returns the next message of the type want. Like a real supervisor, it commits and acknowledges the
+// expectMessage returns the next message of the type want. Like a real supervisor, it commits and acknowledges the
 // receipts that arrive in the meantime. It skips status messages, and fails the test on any other.
-func (sup *fakeSupervisor) expect(want control.Type) []byte {
+func (sup *fakeSupervisor) expectMessage(want control.Type) []byte {
 	sup.t.Helper()
 	for {
 		k, raw, err := sup.conn.Receive()
@@ -146,11 +146,11 @@ func (sup *fakeSupervisor) expect(want control.Type) []byte {
 			sup.t.Fatalf("waiting for message %d: %v", want, err)
 		}
 		if k == control.TypeReceipts {
-			b, err := receipt.VerifyBatch(raw, sup.public)
+			b, err := receipt.VerifyBatch(raw, sup.publicKey)
 			if err != nil {
 				sup.t.Fatal(err)
 			}
-			sup.receipts += len(b.Hashes)
+			sup.committedReceipts += len(b.Hashes)
 			for i := range b.Sums {
 				sup.sums.Add(&b.Sums[i].Totals)
 			}
@@ -179,8 +179,8 @@ func decode[T any](t *testing.T, raw []byte) T {
 func (sup *fakeSupervisor) handshake() control.Serve {
 	sup.t.Helper()
 	sup.send(control.TypeStart, sup.start)
-	sup.public = decode[control.Hello](sup.t, sup.expect(control.TypeHello)).PublicKey
-	serve := sup.ledger.BeginWith(sup.public)
+	sup.publicKey = decode[control.Hello](sup.t, sup.expectMessage(control.TypeHello)).PublicKey
+	serve := sup.ledger.BeginWith(sup.publicKey)
 	serve.Replicated = sup.replica != nil
 	sup.send(control.TypeServe, serve)
 	return serve
@@ -190,7 +190,7 @@ func (sup *fakeSupervisor) handshake() control.Serve {
 func (sup *fakeSupervisor) startServing() {
 	sup.t.Helper()
 	serve := sup.handshake()
-	if r := decode[control.Ready](sup.t, sup.expect(control.TypeReady)); r.Epoch != serve.Epoch {
+	if r := decode[control.Ready](sup.t, sup.expectMessage(control.TypeReady)); r.Epoch != serve.Epoch {
 		sup.t.Fatalf("ready for epoch %d, want %d", r.Epoch, serve.Epoch)
 	}
 }
@@ -199,14 +199,14 @@ func (sup *fakeSupervisor) startServing() {
 func (sup *fakeSupervisor) drain() {
 	sup.t.Helper()
 	sup.send(control.TypeDrain, control.Drain{Timeout: time.Second})
-	sup.expect(control.TypeDrained)
+	sup.expectMessage(control.TypeDrained)
 	sup.expectExit(0)
 }
 
 // expectFatal waits for a Fatal message with the given reason, and for the worker to exit with code 1.
 func (sup *fakeSupervisor) expectFatal(reason string) {
 	sup.t.Helper()
-	f := decode[control.Fatal](sup.t, sup.expect(control.TypeFatal))
+	f := decode[control.Fatal](sup.t, sup.expectMessage(control.TypeFatal))
 	if f.Reason != reason || f.Detail == "" {
 		sup.t.Errorf("fatal %+v, want %q", f, reason)
 	}
@@ -217,7 +217,7 @@ func (sup *fakeSupervisor) expectFatal(reason string) {
 func (sup *fakeSupervisor) expectExit(code int) {
 	sup.t.Helper()
 	select {
-	case got := <-sup.exit:
+	case got := <-sup.exitCode:
 		if got != code {
 			sup.t.Errorf("exit code %d, want %d", got, code)
 		}

@@ -30,14 +30,14 @@ type SendCheck func(p *control.Policy, checker *control.Provider, body []byte) (
 func runExternalCheck(req Request, p *control.Policy, session *pii.Session, send SendCheck, report *Report) error {
 	checker := req.View.Provider(p.CheckProviderName())
 	if checker != nil && !checker.SelfHosted && session.RequiresOwnProvider() {
-		return blocked("A policy restricts this request to self-hosted providers because of its content, " +
+		return errContentBlocked("A policy restricts this request to self-hosted providers because of its content, " +
 			"but the external check of the policy " + p.ID() + " is not self-hosted.")
 	}
 
 	flagged, err := requestVerdict(req, p, checker, send)
 	switch {
 	case flagged:
-		return blocked("The external check of the policy " + p.ID() + " does not allow this request.")
+		return errContentBlocked("The external check of the policy " + p.ID() + " does not allow this request.")
 	case !errors.Is(err, ErrCheckFailed):
 		return err
 	case p.Spec.Check.OnFailure == manifest.FailOpen:

@@ -27,12 +27,12 @@ func CheckContent(req Request, session *pii.Session, send SendCheck) (Report, er
 	var report Report
 	policies := req.View.Policies(req.Key)
 	if evadesPolicies(req, policies) {
-		return report, blocked("The policies of this environment require the prompt as text. Do not send token IDs.")
+		return report, errContentBlocked("The policies of this environment require the prompt as text. Do not send token IDs.")
 	}
 
 	for _, p := range policies {
 		if allowed := p.Spec.Languages; len(allowed) > 0 && hasDisallowedLanguage(req, allowed) {
-			return report, blocked("The policy " + p.ID() + " allows only these languages: " + strings.Join(allowed, ", ") + ".")
+			return report, errContentBlocked("The policy " + p.ID() + " allows only these languages: " + strings.Join(allowed, ", ") + ".")
 		}
 		if p.Spec.Check == nil {
 			continue
@@ -44,7 +44,9 @@ func CheckContent(req Request, session *pii.Session, send SendCheck) (Report, er
 	return report, nil
 }
 
-func blocked(message string) error { return bulkhead.NewError(bulkhead.CodeContentBlocked, message) }
+func errContentBlocked(message string) error {
+	return bulkhead.NewError(bulkhead.CodeContentBlocked, message)
+}
 
 // evadesPolicies reports whether the prompt consists of token IDs although a policy must read its
 // text or instructions must be added to it.

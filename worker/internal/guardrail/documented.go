@@ -58,12 +58,12 @@ var (
 	// urlOrEscape matches a URL, and ASCII that is written as an escape sequence to evade matching.
 	urlOrEscape = regexp.MustCompile(`(?i)://|\\u00[2-7]`)
 
-	// sensitiveMember matches a JSON member whose name contains one of sensitiveWords. It captures
+	// sensitiveMemberRegexp matches a JSON member whose name contains one of sensitiveWords. It captures
 	// the name, and the value if that is a number, a boolean or null.
-	sensitiveMember = regexp.MustCompile(`(?i)"([^"]*(?:` + sensitiveWords + `)[^"]*)"\s*:\s*([\w.+-]*)`)
+	sensitiveMemberRegexp = regexp.MustCompile(`(?i)"([^"]*(?:` + sensitiveWords + `)[^"]*)"\s*:\s*([\w.+-]*)`)
 
-	// negatedName matches the name of a flag that turns a feature off when it is true.
-	negatedName = regexp.MustCompile(`(?i)^(?:disable|no[_-]|skip[_-])|disabled$`)
+	// negatedFlagPattern matches the name of a flag that turns a feature off when it is true.
+	negatedFlagPattern = regexp.MustCompile(`(?i)^(?:disable|no[_-]|skip[_-])|disabled$`)
 )
 
 // mayExtendRequest reports whether an undocumented field may make the provider contact an address
@@ -76,7 +76,7 @@ func mayExtendRequest(name string, value []byte) bool {
 		return true
 	}
 	for {
-		match := sensitiveMember.FindStringSubmatchIndex(member)
+		match := sensitiveMemberRegexp.FindStringSubmatchIndex(member)
 		if match == nil {
 			return false
 		}
@@ -90,7 +90,7 @@ func mayExtendRequest(name string, value []byte) bool {
 // turnsFeatureOff reports whether a member with the given name and JSON literal disables a feature,
 // as "disable_fallbacks": true, "allow_fallbacks": false and "max_fallbacks": 0 do.
 func turnsFeatureOff(name, literal string) bool {
-	if negatedName.MatchString(name) {
+	if negatedFlagPattern.MatchString(name) {
 		return literal == "true"
 	}
 	return literal == "false" || literal == "0" || literal == "null"

@@ -7,29 +7,29 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 )
 
-// redactionMargin is how many bytes of a response are collected beyond the logged length, so that
+// redactionMarginBytes is how many bytes of a response are collected beyond the logged length, so that
 // a value is not truncated before it can be recognized and redacted.
-const redactionMargin = 4 << 10
+const redactionMarginBytes = 4 << 10
 
 // Transcript collects the prompt and the response of a request for the request log, in the form
 // that the environment's log_content setting prescribes. The zero value collects nothing.
 type Transcript struct {
-	view     *policy.View
-	key      *control.Key
-	mode     string // the log_content setting
-	maxBytes int
-	prompt   string
-	response []byte
+	view           *policy.View
+	key            *control.Key
+	logContentMode string // the log_content setting
+	maxBytes       int
+	prompt         string
+	response       []byte
 }
 
 // NewTranscript returns a Transcript that keeps up to maxBytes of each text. req has the body
 // before masking, and masked is the result of Mask.
 func NewTranscript(req Request, masked []byte, maxBytes int) Transcript {
-	t := Transcript{view: req.View, key: req.Key, mode: req.View.LogContent(req.Key), maxBytes: maxBytes}
+	t := Transcript{view: req.View, key: req.Key, logContentMode: req.View.LogContent(req.Key), maxBytes: maxBytes}
 	switch {
-	case t.mode == manifest.ContentFull:
+	case t.logContentMode == manifest.ContentFull:
 		t.prompt = string(req.Body[:min(len(req.Body), maxBytes)])
-	case t.mode == manifest.ContentMasked && req.FormType == "":
+	case t.logContentMode == manifest.ContentMasked && req.FormType == "":
 		t.prompt = t.truncate(req.View.RedactForLog(req.Key, masked))
 	}
 	return t
@@ -38,7 +38,7 @@ func NewTranscript(req Request, masked []byte, maxBytes int) Transcript {
 // AddMasked offers a part of the response that still has its placeholders. It is kept if the log
 // stores masked texts. isStream tells whether part consists of events or is a JSON body.
 func (t *Transcript) AddMasked(part []byte, isStream bool) {
-	if t.mode == manifest.ContentMasked {
+	if t.logContentMode == manifest.ContentMasked {
 		t.add(part, isStream)
 	}
 }
@@ -46,7 +46,7 @@ func (t *Transcript) AddMasked(part []byte, isStream bool) {
 // AddUnmasked is like AddMasked for a part whose original values have been restored. It is kept if
 // the log stores full texts.
 func (t *Transcript) AddUnmasked(part []byte, isStream bool) {
-	if t.mode == manifest.ContentFull {
+	if t.logContentMode == manifest.ContentFull {
 		t.add(part, isStream)
 	}
 }
@@ -55,7 +55,7 @@ func (t *Transcript) add(part []byte, isStream bool) {
 	if isStream {
 		part = pii.EventText(part)
 	}
-	room := t.maxBytes + redactionMargin - len(t.response)
+	room := t.maxBytes + redactionMarginBytes - len(t.response)
 	t.response = append(t.response, part[:min(len(part), room)]...)
 }
 
@@ -64,7 +64,7 @@ func (t *Transcript) ResetResponse() { t.response = nil }
 
 // Texts returns the texts to log. ok is false if the environment logs no texts.
 func (t *Transcript) Texts() (prompt, response string, ok bool) {
-	switch t.mode {
+	switch t.logContentMode {
 	case manifest.ContentFull:
 		return t.prompt, t.truncate(string(t.response)), true
 	case manifest.ContentMasked:

@@ -49,9 +49,9 @@ func (r *Record) budgetedBytes() int64 {
 // AddChunk, Finish and AppendRecords must be called under the journal's lock, while the
 // corresponding record is appended, so that a replay of the journal produces the same index.
 type Index struct {
-	mu      sync.Mutex
-	byKey   map[Digest]*Record
-	running map[bulkhead.RequestID]*Record
+	mu               sync.Mutex
+	byKey            map[Digest]*Record
+	runningByRequest map[bulkhead.RequestID]*Record
 	// ended is ordered oldest first. It may hold records whose key was since claimed again.
 	ended []*Record
 	// budgetedBytes is the total size of the large responses in ended.
@@ -60,7 +60,7 @@ type Index struct {
 
 // NewIndex returns an empty Index.
 func NewIndex() *Index {
-	return &Index{byKey: map[Digest]*Record{}, running: map[bulkhead.RequestID]*Record{}}
+	return &Index{byKey: map[Digest]*Record{}, runningByRequest: map[bulkhead.RequestID]*Record{}}
 }
 
 // Claim claims key for a request and returns the new record with claimed set to true. If an earlier
@@ -122,13 +122,13 @@ func (x *Index) putLocked(r *Record) {
 		if old.Request == r.Request && old.Ended {
 			return
 		}
-		delete(x.running, old.RequestID())
+		delete(x.runningByRequest, old.RequestID())
 	}
 	x.byKey[r.Key.ID] = r
 	if r.Ended {
 		x.appendEndedLocked(r)
 	} else {
-		x.running[r.RequestID()] = r
+		x.runningByRequest[r.RequestID()] = r
 	}
 }
 
@@ -157,7 +157,7 @@ func (x *Index) AddChunk(seq uint64, chunk Chunk) {
 func (x *Index) Finish(final *receipt.Receipt) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	r := x.running[final.Request]
+	r := x.runningByRequest[final.Request]
 	if r == nil || !final.Final {
 		return
 	}
@@ -172,7 +172,7 @@ func (x *Index) Finish(final *receipt.Receipt) {
 	if !served || r.MissingBytes > 0 {
 		r.FirstSeq = 0 // a partial response must never be replayed
 	}
-	delete(x.running, final.Request)
+	delete(x.runningByRequest, final.Request)
 	r.Ended, r.UpdatedAt = true, final.SettledAt
 	x.appendEndedLocked(r)
 }
@@ -189,7 +189,7 @@ func (x *Index) Release(request bulkhead.RequestID) {
 func (x *Index) ReleaseUnsent(sent map[string]bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for request := range x.running {
+	for request := range x.runningByRequest {
 		if !sent[string(request)] {
 			x.releaseLocked(request)
 		}
@@ -197,8 +197,8 @@ func (x *Index) ReleaseUnsent(sent map[string]bool) {
 }
 
 func (x *Index) releaseLocked(request bulkhead.RequestID) {
-	if r := x.running[request]; r != nil {
-		delete(x.running, request)
+	if r := x.runningByRequest[request]; r != nil {
+		delete(x.runningByRequest, request)
 		delete(x.byKey, r.Key.ID)
 	}
 }
@@ -217,7 +217,7 @@ func (x *Index) Records() []*Record {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	records := slices.Clone(x.ended)
-	for _, r := range x.running {
+	for _, r := range x.runningByRequest {
 		records = append(records, r)
 	}
 	return records

@@ -11,8 +11,8 @@ import (
 
 func testKey(n byte) Key { return Key{ID: Digest{n}} }
 
-// serve claims key n and ends its request with a stored response of the given size.
-func serve(t *testing.T, x *Index, n byte, size int, now time.Time) {
+// claimAndFinish claims key n and ends its request with a stored response of the given size.
+func claimAndFinish(t *testing.T, x *Index, n byte, size int, now time.Time) {
 	t.Helper()
 	r, claimed, err := x.Claim(testKey(n), bulkhead.NewRequestID(now), now)
 	if !claimed {
@@ -33,7 +33,7 @@ func isClaimed(x *Index, n byte, now time.Time) bool {
 func TestKeyAndResponseBudgetAreFreedAfterADay(t *testing.T) {
 	const budget = 100 << 10
 	x, now := NewIndex(), time.Now().Truncate(time.Second)
-	serve(t, x, 0, 60<<10, now)
+	claimAndFinish(t, x, 0, 60<<10, now)
 	if !x.HasRoom(40<<10, budget) || x.HasRoom(41<<10, budget) || !x.HasRoom(smallResponseBytes, 0) {
 		t.Error("large responses must fit into the budget, and small responses need not")
 	}
@@ -48,7 +48,7 @@ func TestKeyAndResponseBudgetAreFreedAfterADay(t *testing.T) {
 func TestOldestKeysAreEvictedFirst(t *testing.T) {
 	x, now := NewIndex(), time.Now()
 	for n := range byte(3) {
-		serve(t, x, n, 1, now)
+		claimAndFinish(t, x, n, 1, now)
 	}
 	filler := &Record{Key: testKey(255), Ended: true, UpdatedAt: now.UnixMilli()}
 	x.ended = append(x.ended, slices.Repeat([]*Record{filler}, maxEndedRecords-1)...)

@@ -18,41 +18,41 @@ const (
 	Synced                       // on stable storage; survives a power failure
 	Replicated                   // also on a quorum of replicas; the same as Synced if there are no replicas
 
-	numLevels = 3
+	numDurabilityLevels = 3
 )
 
 // batch collects records until the writer goroutine takes them. Until then Journal.mu guards it, and
 // afterwards the writer owns it.
 type batch struct {
-	plain            []byte // encoded, unencrypted records
-	ends             []int  // end offset of each record in plain
-	first            uint64 // sequence number of the first record
-	updates          []headerUpdate
-	space            int64  // the batch's contribution to Journal.queuedBytes
-	last             uint64 // last sequence number in the journal once the batch is written
+	plaintext        []byte // encoded, unencrypted records
+	recordEnds       []int  // end offset of each record in plain
+	firstSeq         uint64 // sequence number of the first record
+	headerUpdates    []headerUpdate
+	spaceBytes       int64  // the batch's contribution to Journal.queuedBytes
+	lastSeq          uint64 // last sequence number in the journal once the batch is written
 	needsSync        bool   // a caller waits for Synced or Replicated
 	needsReplication bool   // a caller waits for Replicated
 	flushRequested   bool   // Flush was called, so the writer processes the batch even if it is empty
 
-	// done[level] is closed when the batch has reached the level or failed to. In the latter case,
+	// doneByLevel[level] is closed when the batch has reached the level or failed to. In the latter case,
 	// errs[level] is set first.
-	done [numLevels]chan struct{}
-	errs [numLevels]error
+	doneByLevel [numDurabilityLevels]chan struct{}
+	errByLevel  [numDurabilityLevels]error
 }
 
 // headerUpdate describes a record that changes a header field of its group and of all later groups.
 type headerUpdate struct {
-	index      int            // position of the record in the batch
-	checkpoint uint64         // sequence number of a KindCheckpoint record
-	oldest     uint64         // first record that a KindRetention record keeps
-	epoch      bulkhead.Epoch // epoch that a KindEpoch record begins
+	recordIndex   int            // position of the record in the batch
+	checkpointSeq uint64         // sequence number of a KindCheckpoint record
+	oldestSeq     uint64         // first record that a KindRetention record keeps
+	epoch         bulkhead.Epoch // epoch that a KindEpoch record begins
 }
 
 func (j *Journal) newBatch(buf []byte) *batch {
-	b := &batch{plain: buf[:0]}
-	for level := range b.done {
+	b := &batch{plaintext: buf[:0]}
+	for level := range b.doneByLevel {
 		if level != int(Replicated) || j.cfg.Replicator != nil {
-			b.done[level] = make(chan struct{})
+			b.doneByLevel[level] = make(chan struct{})
 		}
 	}
 	return b
@@ -60,14 +60,14 @@ func (j *Journal) newBatch(buf []byte) *batch {
 
 // finish wakes the callers that wait for b to reach level. Only the first call per level has an effect.
 func (b *batch) finish(level Durability, err error) {
-	if b.done[level] == nil {
+	if b.doneByLevel[level] == nil {
 		return
 	}
 	select {
-	case <-b.done[level]:
+	case <-b.doneByLevel[level]:
 	default:
-		b.errs[level] = err
-		close(b.done[level])
+		b.errByLevel[level] = err
+		close(b.doneByLevel[level])
 	}
 }
 
@@ -83,13 +83,13 @@ type Pending struct {
 
 // Reached reports whether the record has reached the given level. It does not block.
 func (p Pending) Reached(level Durability) bool {
-	done := p.batch.done[level]
+	done := p.batch.doneByLevel[level]
 	if done == nil { // the journal has no replicas
-		level, done = Synced, p.batch.done[Synced]
+		level, done = Synced, p.batch.doneByLevel[Synced]
 	}
 	select {
 	case <-done:
-		return p.batch.errs[level] == nil
+		return p.batch.errByLevel[level] == nil
 	default:
 		return false
 	}
@@ -99,13 +99,13 @@ func (p Pending) Reached(level Durability) bool {
 // error, only reopening the journal reveals whether the record is durable.
 func (p Pending) Wait(ctx context.Context) error {
 	select {
-	case <-p.batch.done[p.level]:
-		return p.batch.errs[p.level]
+	case <-p.batch.doneByLevel[p.level]:
+		return p.batch.errByLevel[p.level]
 	default:
 	}
 	select {
-	case <-p.batch.done[p.level]:
-		return p.batch.errs[p.level]
+	case <-p.batch.doneByLevel[p.level]:
+		return p.batch.errByLevel[p.level]
 	case <-ctx.Done():
 		return fmt.Errorf("wait for record %d: %w", p.Seq, context.Cause(ctx))
 	}
@@ -182,7 +182,7 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 	case KindSettle, KindUnknown:
 		j.openIntents = max(j.openIntents-1, 0)
 	case KindCheckpoint:
-		j.checkpoint = p.Seq
+		j.checkpointSeq = p.Seq
 	}
 	j.startPreparingLocked()
 	return p, nil
@@ -203,9 +203,9 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 	}
 
 	// Encode beyond the end of b.plain, so that b is unchanged if build panics or the record is rejected.
-	b := j.current
-	seq := j.seq + 1
-	plain := b.plain
+	b := j.currentBatch
+	seq := j.lastSeq + 1
+	plain := b.plaintext
 	if len(details) > 0 {
 		plain = appendDetails(plain, details)
 		seq++
@@ -220,37 +220,37 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 	}
 	binary.BigEndian.PutUint32(plain[dataStart-4:], uint32(size))
 
-	space := diskSpaceFor(len(plain) - len(b.plain))
+	space := diskSpaceFor(len(plain) - len(b.plaintext))
 	if kind.isLarge() {
-		j.longestRecord = max(j.longestRecord, space)
+		j.longestRecordBytes = max(j.longestRecordBytes, space)
 		space *= 2 // if the record does not fit into the rest of a segment, that rest is lost
 		if j.availableSpaceLocked() < j.requiredSpaceLocked(kind) {
 			return Pending{}, errNoRoom
 		}
 	}
 
-	if len(b.ends) == 0 {
-		b.first = j.seq + 1
-		j.wake.Signal()
+	if len(b.recordEnds) == 0 {
+		b.firstSeq = j.lastSeq + 1
+		j.writerWake.Signal()
 	}
 	if len(details) > 0 {
-		b.ends = append(b.ends, detailsEnd)
+		b.recordEnds = append(b.recordEnds, detailsEnd)
 	}
-	b.plain = plain
-	b.ends = append(b.ends, len(plain))
+	b.plaintext = plain
+	b.recordEnds = append(b.recordEnds, len(plain))
 	switch kind {
 	case KindCheckpoint:
-		b.updates = append(b.updates, headerUpdate{index: len(b.ends) - 1, checkpoint: seq})
+		b.headerUpdates = append(b.headerUpdates, headerUpdate{recordIndex: len(b.recordEnds) - 1, checkpointSeq: seq})
 	case KindRetention:
-		b.updates = append(b.updates, headerUpdate{index: len(b.ends) - 1, oldest: j.retained})
+		b.headerUpdates = append(b.headerUpdates, headerUpdate{recordIndex: len(b.recordEnds) - 1, oldestSeq: j.firstRetainedSeq})
 	case KindEpoch:
-		b.updates = append(b.updates, headerUpdate{index: len(b.ends) - 1, epoch: j.epoch})
+		b.headerUpdates = append(b.headerUpdates, headerUpdate{recordIndex: len(b.recordEnds) - 1, epoch: j.epoch})
 	}
-	b.space += space
+	b.spaceBytes += space
 	b.needsSync = b.needsSync || level >= Synced
 	b.needsReplication = b.needsReplication || level == Replicated
 
 	j.queuedBytes += space
-	j.seq = seq
+	j.lastSeq = seq
 	return Pending{Seq: seq, batch: b, level: level}, nil
 }

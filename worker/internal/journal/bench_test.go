@@ -49,7 +49,7 @@ func BenchmarkOpen(b *testing.B) {
 		if _, err := j.Append(KindSettle, Written, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) }); err != nil {
 			b.Fatal(err)
 		}
-		if j.seq%50 == 0 {
+		if j.lastSeq%50 == 0 {
 			mustAppend(b, j, KindSettle, Written)
 		}
 	}

@@ -68,7 +68,7 @@ func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []in
 	cfg = testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
-	ends = append(ends, j.durable.off)
+	ends = append(ends, j.durableEnd.off)
 	for _, n := range []int{1, 3, 2} {
 		var last Pending
 		j.mu.Lock() // so that the writer takes them as one group
@@ -83,7 +83,7 @@ func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []in
 		if err := last.Wait(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		ends = append(ends, j.durable.off)
+		ends = append(ends, j.durableEnd.off)
 	}
 	if err := j.Close(); err != nil {
 		t.Fatal(err)

@@ -15,13 +15,13 @@ import (
 // faultyFS wraps the real file system and lets a test inject errors.
 type faultyFS struct {
 	osFS
-	mu     sync.Mutex
-	write  func(name string, off int64) error
-	sync   func(name string) error
-	alloc  func(size int64) error
-	rename func(to string) error
-	free   int64 // overrides the free disk space if not zero
-	noSync bool  // skip all syncs, to make a test faster
+	mu         sync.Mutex
+	onWrite    func(name string, off int64) error
+	onSync     func(name string) error
+	onAllocate func(size int64) error
+	onRename   func(to string) error
+	freeBytes  int64 // overrides the free disk space if not zero
+	noSync     bool  // skip all syncs, to make a test faster
 }
 
 func (f *faultyFS) MakeDir(dir string) error {
@@ -40,7 +40,7 @@ func (f *faultyFS) SyncDir(dir string) error {
 
 func (f *faultyFS) Create(name string) (File, error) {
 	file, err := f.osFS.Create(name)
-	return &faultFile{file, f, name}, err
+	return &faultyFile{file, f, name}, err
 }
 
 func (f *faultyFS) Open(name string, write bool) (File, error) {
@@ -48,12 +48,12 @@ func (f *faultyFS) Open(name string, write bool) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &faultFile{file, f, name}, nil
+	return &faultyFile{file, f, name}, nil
 }
 
 func (f *faultyFS) Rename(from, to string) error {
 	f.mu.Lock()
-	fail := f.rename
+	fail := f.onRename
 	f.mu.Unlock()
 	if fail != nil {
 		if err := fail(to); err != nil {
@@ -66,8 +66,8 @@ func (f *faultyFS) Rename(from, to string) error {
 func (f *faultyFS) Free(dir string) (int64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.free != 0 {
-		return f.free, nil
+	if f.freeBytes != 0 {
+		return f.freeBytes, nil
 	}
 	return f.osFS.Free(dir)
 }
@@ -79,16 +79,16 @@ func (f *faultyFS) set(change func()) {
 	change()
 }
 
-type faultFile struct {
+type faultyFile struct {
 	File
-	f    *faultyFS
+	fs   *faultyFS
 	name string
 }
 
-func (f *faultFile) WriteAt(b []byte, off int64) (int, error) {
-	f.f.mu.Lock()
-	fail := f.f.write
-	f.f.mu.Unlock()
+func (f *faultyFile) WriteAt(b []byte, off int64) (int, error) {
+	f.fs.mu.Lock()
+	fail := f.fs.onWrite
+	f.fs.mu.Unlock()
 	if fail != nil {
 		if err := fail(f.name, off); err != nil {
 			return 0, err
@@ -97,25 +97,25 @@ func (f *faultFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-func (f *faultFile) Datasync() error {
-	f.f.mu.Lock()
-	fail := f.f.sync
-	f.f.mu.Unlock()
+func (f *faultyFile) Datasync() error {
+	f.fs.mu.Lock()
+	fail := f.fs.onSync
+	f.fs.mu.Unlock()
 	if fail != nil {
 		if err := fail(f.name); err != nil {
 			return err
 		}
 	}
-	if f.f.noSync {
+	if f.fs.noSync {
 		return nil
 	}
 	return f.File.Datasync()
 }
 
-func (f *faultFile) Allocate(size int64) error {
-	f.f.mu.Lock()
-	fail := f.f.alloc
-	f.f.mu.Unlock()
+func (f *faultyFile) Allocate(size int64) error {
+	f.fs.mu.Lock()
+	fail := f.fs.onAllocate
+	f.fs.mu.Unlock()
 	if fail != nil {
 		if err := fail(size); err != nil {
 			return err
@@ -126,7 +126,7 @@ func (f *faultFile) Allocate(size int64) error {
 
 var (
 	_ FS        = (*faultyFS)(nil)
-	_ io.Closer = (*faultFile)(nil)
+	_ io.Closer = (*faultyFile)(nil)
 )
 
 func isSegment(name string) bool { return strings.HasSuffix(name, ".seg") }
@@ -143,9 +143,9 @@ func tryAppend(t *testing.T, j *Journal, kind Kind) error {
 func TestDiskErrorPoisonsJournal(t *testing.T) {
 	eio := &fs.PathError{Op: "test", Path: "disk", Err: syscall.EIO}
 	for name, arm := range map[string]func(*faultyFS){
-		"sync":   func(f *faultyFS) { f.sync = func(string) error { return eio } },
-		"write":  func(f *faultyFS) { f.write = func(n string, _ int64) error { return eio } },
-		"rename": func(f *faultyFS) { f.rename = func(string) error { return eio } },
+		"sync":   func(f *faultyFS) { f.onSync = func(string) error { return eio } },
+		"write":  func(f *faultyFS) { f.onWrite = func(n string, _ int64) error { return eio } },
+		"rename": func(f *faultyFS) { f.onRename = func(string) error { return eio } },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &faultyFS{}
@@ -169,8 +169,8 @@ func TestDiskErrorPoisonsJournal(t *testing.T) {
 				t.Fatalf("append on a bad disk: %v", err)
 			}
 			f.set(func() {
-				f.sync, f.write = nil, nil
-				f.rename = nil
+				f.onSync, f.onWrite = nil, nil
+				f.onRename = nil
 			})
 			if err := tryAppend(t, j, KindSettle); !errors.Is(err, ErrPoisoned) {
 				t.Fatalf("append after the disk has recovered: %v", err)
@@ -202,13 +202,13 @@ func TestLowSpaceRefusesIntentsButAcceptsSettlements(t *testing.T) {
 	full := &fs.PathError{Op: "fallocate", Path: "disk", Err: syscall.ENOSPC}
 	for name, arm := range map[string]func(*faultyFS, *Config) func(){
 		"disk full": func(f *faultyFS, _ *Config) func() {
-			f.alloc = func(int64) error { return full }
-			return func() { f.alloc = nil }
+			f.onAllocate = func(int64) error { return full }
+			return func() { f.onAllocate = nil }
 		},
 		"min free": func(f *faultyFS, c *Config) func() {
 			c.MinFree = 1 << 20
-			f.free = 1<<20 + firstSegmentSize
-			return func() { f.free = 0 }
+			f.freeBytes = 1<<20 + firstSegmentSize
+			return func() { f.freeBytes = 0 }
 		},
 		"quota": func(f *faultyFS, c *Config) func() {
 			c.MaxBytes = firstSegmentSize + minSegmentSize - 1
@@ -263,7 +263,7 @@ func TestLowSpaceRefusesIntentsButAcceptsSettlements(t *testing.T) {
 			}
 			f.set(restoreSpace)
 			j.mu.Lock()
-			j.lastPrepare = j.lastPrepare.Add(-2 * prepareRetryInterval)
+			j.lastPrepareAt = j.lastPrepareAt.Add(-2 * prepareRetryInterval)
 			j.mu.Unlock()
 			j.Health() // starts the preparation
 			for ctx := testContext(t); j.Health() != nil; {
@@ -280,7 +280,7 @@ func TestLowSpaceRefusesIntentsButAcceptsSettlements(t *testing.T) {
 
 func TestOpenOnFullDiskFailsAndLeavesNoFiles(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.FS = &faultyFS{alloc: func(int64) error { return syscall.ENOSPC }}
+	cfg.FS = &faultyFS{onAllocate: func(int64) error { return syscall.ENOSPC }}
 	if _, err := Open(cfg); !errors.Is(err, ErrLowSpace) || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("open: %v", err)
 	}
@@ -304,7 +304,7 @@ func TestSpareSegmentSurvivesRestart(t *testing.T) {
 		}
 	}
 	j.Close()
-	cfg.FS = &faultyFS{alloc: func(int64) error { return syscall.ENOSPC }}
+	cfg.FS = &faultyFS{onAllocate: func(int64) error { return syscall.ENOSPC }}
 	j = mustOpen(t, cfg)
 	mustBegin(t, j)
 	for range 600 {

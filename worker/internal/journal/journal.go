@@ -67,12 +67,12 @@ type Replicator interface {
 }
 
 const (
-	defaultSegmentSize = 4 << 20
-	defaultQuota       = 1 << 30
-	defaultMinFree     = 256 << 20
-	firstSegmentSize   = 256 << 10 // small, so that a new tenant does not wait for megabytes of zeros
-	segmentGrowth      = 4         // each new segment is this many times larger than the last, up to SegmentBytes
-	minSegmentSize     = 256 << 10 // large enough for the longest record
+	defaultSegmentSize  = 4 << 20
+	defaultQuota        = 1 << 30
+	defaultMinFree      = 256 << 20
+	firstSegmentSize    = 256 << 10 // small, so that a new tenant does not wait for megabytes of zeros
+	segmentGrowthFactor = 4         // each new segment is this many times larger than the last, up to SegmentBytes
+	minSegmentSize      = 256 << 10 // large enough for the longest record
 )
 
 func (c *Config) setDefaults() {
@@ -103,44 +103,44 @@ type Journal struct {
 	incarnation uint64 // random number chosen by Open; part of every nonce
 	lock        io.Closer
 
-	// files is read-locked while a cursor reads and write-locked while segments are deleted. It must
+	// filesMu is read-locked while a cursor reads and write-locked while segments are deleted. It must
 	// be acquired before mu.
-	files sync.RWMutex
+	filesMu sync.RWMutex
 
 	mu sync.Mutex // guards the following fields, up to writer
 
 	// Appending.
-	wake         sync.Cond // wakes the writer when current has records or closing is set
-	current      *batch    // collects new records until the writer swaps it out
-	freeBuffers  [][]byte  // reusable buffers for batch.plain
-	seq          uint64    // newest record, written or queued
+	writerWake   sync.Cond // wakes the writer when current has records or closing is set
+	currentBatch *batch    // collects new records until the writer swaps it out
+	freeBuffers  [][]byte  // reusable buffers for batch.plaintext
+	lastSeq      uint64    // newest record, written or queued
 	epoch        bulkhead.Epoch
 	epochStarted bool  // this process has appended its epoch record
 	poisonErr    error // non-nil after a failed write or sync
 	closing      bool
 
 	// Disk space, in bytes.
-	spaceChanged    chan struct{} // closed and replaced when the available space may have changed
-	spaceWaiters    int           // number of goroutines that wait for spaceChanged
-	openIntents     int           // number of intents without a settlement
-	queuedBytes     int64         // upper bound of the space that the unwritten records need
-	longestRecord   int64         // space of the longest record so far whose Kind.isLarge
-	segmentFree     int64         // free space in the newest segment, before subtracting queuedBytes
-	spares          []*spare      // zeroed files that are ready to become segments
-	uncheckedSpares []*spare      // spares found by Open, which may not be zeroed
-	preparing       bool          // prepareSpares is running
-	spareCount      int           // number in the name of the newest spare
-	lastPrepare     time.Time     // start of the last attempt to prepare a spare
-	lowSpace        error         // error of that attempt, if it failed
+	spaceChanged       chan struct{} // closed and replaced when the available space may have changed
+	spaceWaiters       int           // number of goroutines that wait for spaceChanged
+	openIntents        int           // number of intents without a settlement
+	queuedBytes        int64         // upper bound of the space that the unwritten records need
+	longestRecordBytes int64         // space of the longest record so far whose Kind.isLarge
+	segmentFreeBytes   int64         // free space in the newest segment, before subtracting queuedBytes
+	spares             []*spareFile  // zeroed files that are ready to become segments
+	uncheckedSpares    []*spareFile  // spares found by Open, which may not be zeroed
+	preparingSpares    bool          // prepareSpares is running
+	lastSpareNumber    int           // number in the name of the newest spare
+	lastPrepareAt      time.Time     // start of the last attempt to prepare a spare
+	lowSpaceErr        error         // error of that attempt, if it failed
 
 	// Durability and retention.
-	segments   []segmentFile // oldest first; the last one is being written
-	durable    position      // end of the synced groups
-	acked      uint64        // newest record that a quorum of replicas has acknowledged since Open
-	unacked    []*batch      // synced batches whose callers wait for Replicated, in order
-	checkpoint uint64        // newest checkpoint record, written or queued
-	expired    uint64        // last record that Retain deletes regardless of size; see Expire
-	retained   uint64        // first record that retention keeps
+	segments         []segmentFile // oldest first; the last one is being written
+	durableEnd       position      // end of the synced groups
+	ackedSeq         uint64        // newest record that a quorum of replicas has acknowledged since Open
+	unackedBatches   []*batch      // synced batches whose callers wait for Replicated, in order
+	checkpointSeq    uint64        // newest checkpoint record, written or queued
+	expiredSeq       uint64        // last record that Retain deletes regardless of size; see Expire
+	firstRetainedSeq uint64        // first record that retention keeps
 
 	writer writer // owned by the writer goroutine
 	tasks  sync.WaitGroup
@@ -172,8 +172,8 @@ func Open(cfg Config) (*Journal, error) {
 		incarnation:  binary.BigEndian.Uint64(random[:]),
 		spaceChanged: make(chan struct{}),
 	}
-	j.current = j.newBatch(nil)
-	j.wake.L = &j.mu
+	j.currentBatch = j.newBatch(nil)
+	j.writerWake.L = &j.mu
 
 	if err := j.recover(); err != nil {
 		return nil, errors.Join(err, j.closeFiles())
@@ -187,7 +187,7 @@ func Open(cfg Config) (*Journal, error) {
 func (j *Journal) Head() (seq uint64, hash [32]byte) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.durable.seq, j.durable.hash
+	return j.durableEnd.seq, j.durableEnd.hash
 }
 
 // LastCheckpoint returns the number of the newest checkpoint record, 0 if there is
@@ -195,7 +195,7 @@ func (j *Journal) Head() (seq uint64, hash [32]byte) {
 func (j *Journal) LastCheckpoint() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.checkpoint
+	return j.checkpointSeq
 }
 
 // Oldest returns the number of the first record that the journal still holds.
@@ -231,10 +231,10 @@ func (j *Journal) Health() error {
 	if err := j.errLocked(); err != nil {
 		return err
 	}
-	if j.lowSpace != nil {
+	if j.lowSpaceErr != nil {
 		j.retryPreparingLocked()
 	}
-	return j.lowSpace
+	return j.lowSpaceErr
 }
 
 // errLocked returns an error if the journal is poisoned or closed.
@@ -267,11 +267,11 @@ func (j *Journal) Flush(ctx context.Context, level Durability) error {
 		j.mu.Unlock()
 		return err
 	}
-	b := j.current
+	b := j.currentBatch
 	b.needsSync, b.flushRequested = true, true
 	b.needsReplication = b.needsReplication || level == Replicated
-	seq := j.seq
-	j.wake.Signal()
+	seq := j.lastSeq
+	j.writerWake.Signal()
 	j.mu.Unlock()
 	return Pending{Seq: seq, batch: b, level: level}.Wait(ctx)
 }
@@ -288,7 +288,7 @@ func (j *Journal) Close() error {
 	}
 	j.closing = true
 	j.notifySpaceLocked()
-	j.wake.Signal()
+	j.writerWake.Signal()
 	j.mu.Unlock()
 	j.tasks.Wait()
 	j.mu.Lock()

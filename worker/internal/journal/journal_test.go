@@ -150,7 +150,7 @@ func TestReopenPreservesRecordsEpochAndCheckpoint(t *testing.T) {
 	}
 }
 
-func TestConcurrentAppendAndReplay(t *testing.T) {
+func TestReplayIsConsistentDuringConcurrentAppends(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes = 512 << 10
 	j := mustOpen(t, cfg)

@@ -92,10 +92,10 @@ func TestSyncedRecordsSurvivePowerCut(t *testing.T) {
 		t.Run(fmt.Sprintf("after %d", acks), func(t *testing.T) {
 			live := mount(t, disk, filepath.Join(dir, fmt.Sprintf("live%d", round)))
 			after := filepath.Join(dir, "after")
-			last := cutPower(t, filepath.Join(live.point, "journal"), acks, func() { copyFile(t, disk, after) })
+			last := cutPower(t, filepath.Join(live.mountPoint, "journal"), acks, func() { copyFile(t, disk, after) })
 			live.unmount(t)
 			cut := mount(t, after, filepath.Join(dir, fmt.Sprintf("cut%d", round)))
-			j, err := Open(powerCutConfig(filepath.Join(cut.point, "journal")))
+			j, err := Open(powerCutConfig(filepath.Join(cut.mountPoint, "journal")))
 			if err != nil {
 				t.Fatalf("open after the cut: %v", err)
 			}
@@ -187,10 +187,10 @@ func stopProcess(t *testing.T, ctx context.Context, p *os.Process) {
 	t.Fatal("the writer does not stop")
 }
 
-type mounted struct{ point string }
+type mountedImage struct{ mountPoint string }
 
 // mount mounts a disk image, or skips the test where loop devices are missing.
-func mount(t *testing.T, image, point string) mounted {
+func mount(t *testing.T, image, point string) mountedImage {
 	t.Helper()
 	if err := os.MkdirAll(point, 0o700); err != nil {
 		t.Fatal(err)
@@ -199,12 +199,12 @@ func mount(t *testing.T, image, point string) mounted {
 		t.Skipf("cannot mount a disk image: %v: %s", err, out)
 	}
 	t.Cleanup(func() { syscall.Unmount(point, syscall.MNT_DETACH) })
-	return mounted{point}
+	return mountedImage{point}
 }
 
-func (m mounted) unmount(t *testing.T) {
+func (m mountedImage) unmount(t *testing.T) {
 	t.Helper()
-	if out, err := exec.Command("umount", m.point).CombinedOutput(); err != nil {
+	if out, err := exec.Command("umount", m.mountPoint).CombinedOutput(); err != nil {
 		t.Fatalf("umount: %v: %s", err, out)
 	}
 }

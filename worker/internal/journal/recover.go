@@ -43,7 +43,7 @@ func (j *Journal) recover() error {
 		return j.createFirstSegment()
 	}
 
-	state, err := j.readNewest(firsts[len(firsts)-1])
+	state, err := j.readNewestSegment(firsts[len(firsts)-1])
 	if err != nil {
 		return err
 	}
@@ -93,9 +93,9 @@ func (j *Journal) adoptSpare(name string) error {
 		return errors.Join(err, f.Close(), j.fs.Remove(path))
 	}
 	if n, err := strconv.Atoi(strings.TrimPrefix(name, sparePrefix)); err == nil {
-		j.spareCount = max(j.spareCount, n)
+		j.lastSpareNumber = max(j.lastSpareNumber, n)
 	}
-	j.uncheckedSpares = append(j.uncheckedSpares, &spare{name: name, f: f, size: size})
+	j.uncheckedSpares = append(j.uncheckedSpares, &spareFile{name: name, f: f, size: size})
 	return nil
 }
 
@@ -105,52 +105,52 @@ func (j *Journal) createFirstSegment() error {
 		return fmt.Errorf("%w: empty, but record %d is known to exist", ErrDamaged, j.cfg.AnchorSeq)
 	}
 	size := min(int64(firstSegmentSize), j.cfg.SegmentBytes)
-	j.spareCount++ // avoid the name of a spare that listSegments has opened
-	name := sparePrefix + strconv.Itoa(j.spareCount)
+	j.lastSpareNumber++ // avoid the name of a spare that listSegments has opened
+	name := sparePrefix + strconv.Itoa(j.lastSpareNumber)
 	f, err := j.createSpare(name, size)
 	if err != nil {
 		return j.lowSpaceError(err)
 	}
 
-	s := &spare{name: name, f: f, size: size}
+	s := &spareFile{name: name, f: f, size: size}
 	h := newHeader(size, 1, 0, 0, [32]byte{})
 	seal, err := j.keys.newSealer(&h)
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	j.writer = writer{f: f, header: h, sealer: seal, size: size, oldest: 1, buf: h.Append(nil, j.keys.sign)}
+	j.writer = writer{f: f, header: h, sealer: seal, segmentBytes: size, oldestSeq: 1, buf: h.Append(nil, j.keys.signHeader)}
 	if err := j.installSpare(s, 1); err != nil {
 		return fmt.Errorf("begin segment %s: %w", segment.SegmentName(1), err)
 	}
-	j.resumeAt(&recoveryState{seg: segmentFile{h}, end: position{off: segment.SectorSize}, oldest: 1})
+	j.resumeAt(&recoveryState{seg: segmentFile{h}, end: position{off: segment.SectorSize}, oldestSeq: 1})
 	j.segments = []segmentFile{{h}}
 	return nil
 }
 
 // recoveryState is the result of reading the newest segment.
 type recoveryState struct {
-	f           File
-	seg         segmentFile
-	scan        *scanner
-	end         position       // end of the last valid group
-	tornEnd     int64          // file offset at which the remains of a torn write end
-	unsynced    int64          // file offset of the first group that may not be synced
-	epoch       bulkhead.Epoch // epoch of the last record
-	checkpoint  uint64         // Group.Checkpoint of the last group
-	oldest      uint64         // Group.Oldest of the last group
-	anchor      [32]byte       // chain hash after Config.AnchorSeq; valid if foundAnchor is set
-	foundAnchor bool
+	f              File
+	seg            segmentFile
+	scanner        *groupScanner
+	end            position       // end of the last valid group
+	tornEndOffset  int64          // file offset at which the remains of a torn write end
+	unsyncedOffset int64          // file offset of the first group that may not be synced
+	epoch          bulkhead.Epoch // epoch of the last record
+	checkpointSeq  uint64         // Group.Checkpoint of the last group
+	oldestSeq      uint64         // Group.Oldest of the last group
+	anchorHash     [32]byte       // chain hash after Config.AnchorSeq; valid if foundAnchor is set
+	foundAnchor    bool
 }
 
-// readNewest verifies the newest segment, which starts with record first. It fails with ErrDamaged
+// readNewestSegment verifies the newest segment, which starts with record first. It fails with ErrDamaged
 // if a power failure cannot explain the data after the last valid group.
-func (j *Journal) readNewest(first uint64) (*recoveryState, error) {
+func (j *Journal) readNewestSegment(first uint64) (*recoveryState, error) {
 	f, seg, err := openSegment(j.fs, j.cfg.Dir, first, j.keys, true)
 	if err != nil {
 		return nil, err
 	}
 	j.writer.f = f // from here on, closeFiles closes it
-	state := &recoveryState{f: f, seg: seg, oldest: 1}
+	state := &recoveryState{f: f, seg: seg, oldestSeq: 1}
 	if err := j.readGroups(state); err != nil {
 		return nil, fmt.Errorf("segment %s: %w", segment.SegmentName(first), err)
 	}
@@ -178,8 +178,8 @@ func (j *Journal) readGroups(state *recoveryState) error {
 		unsynced = append(unsynced, groupPosition{g.Last, at})
 		at = s.Offset()
 		state.epoch = g.Epoch
-		state.checkpoint = g.Checkpoint
-		state.oldest = g.Oldest
+		state.checkpointSeq = g.Checkpoint
+		state.oldestSeq = g.Oldest
 		state.captureAnchor(j.cfg.AnchorSeq, s)
 		err := s.forEachRecord(g.First, func(Record) error { return nil })
 		if err != nil {
@@ -190,26 +190,26 @@ func (j *Journal) readGroups(state *recoveryState) error {
 	if s.err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, s.err)
 	}
-	if state.tornEnd, err = s.CheckTornWrite(); err != nil {
+	if state.tornEndOffset, err = s.CheckTornWrite(); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if s.Seq() == state.seg.First && state.seg.First != 1 {
 		return fmt.Errorf("%w: the first group is missing, although it is synced before a segment is named", ErrDamaged)
 	}
 
-	state.unsynced = s.Offset()
+	state.unsyncedOffset = s.Offset()
 	if len(unsynced) > 0 {
-		state.unsynced = unsynced[0].off
+		state.unsyncedOffset = unsynced[0].off
 	}
-	state.scan = s
+	state.scanner = s
 	state.end = position{seq: s.Seq() - 1, hash: s.Chain(), off: s.Offset()}
 	return nil
 }
 
 // captureAnchor stores the chain hash of the current group if that group ends with record seq.
-func (state *recoveryState) captureAnchor(seq uint64, s *scanner) {
+func (state *recoveryState) captureAnchor(seq uint64, s *groupScanner) {
 	if seq != 0 && s.Group().Last == seq {
-		state.anchor, state.foundAnchor = s.Chain(), true
+		state.anchorHash, state.foundAnchor = s.Chain(), true
 	}
 }
 
@@ -217,9 +217,9 @@ func (state *recoveryState) captureAnchor(seq uint64, s *scanner) {
 // one. firsts holds the first record of every segment on disk. It returns those of the segments that
 // retention has dropped.
 func (j *Journal) checkSegments(firsts []uint64, state *recoveryState) (leftovers []uint64, err error) {
-	keep := slices.Index(firsts, state.oldest)
+	keep := slices.Index(firsts, state.oldestSeq)
 	if keep < 0 {
-		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, segment.SegmentName(state.oldest))
+		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, segment.SegmentName(state.oldestSeq))
 	}
 	for _, first := range firsts[keep : len(firsts)-1] {
 		f, seg, err := openSegment(j.fs, j.cfg.Dir, first, j.keys, false)
@@ -260,7 +260,7 @@ func (j *Journal) checkAnchor(state *recoveryState) error {
 			return err
 		}
 	}
-	if !state.foundAnchor || state.anchor != j.cfg.AnchorHash {
+	if !state.foundAnchor || state.anchorHash != j.cfg.AnchorHash {
 		return fmt.Errorf("%w: the chain hash at record %d differs from the anchor", ErrDamaged, seq)
 	}
 	return nil
@@ -270,7 +270,7 @@ func (j *Journal) checkAnchor(state *recoveryState) error {
 func (j *Journal) findAnchor(state *recoveryState, seq uint64) error {
 	for i, seg := range j.segments {
 		if seg.First-1 == seq {
-			state.anchor, state.foundAnchor = seg.Chain, true
+			state.anchorHash, state.foundAnchor = seg.Chain, true
 			return nil
 		}
 		if i+1 == len(j.segments) || j.segments[i+1].First <= seq {
@@ -278,7 +278,7 @@ func (j *Journal) findAnchor(state *recoveryState, seq uint64) error {
 		}
 		c := j.Cursor(seg.First)
 		defer c.Close()
-		return c.advance(j.segments[i:], seq, func(s *scanner) error {
+		return c.advance(j.segments[i:], seq, func(s *groupScanner) error {
 			state.captureAnchor(seq, s)
 			return nil
 		})
@@ -292,15 +292,15 @@ const rewriteChunkSize = 128 << 10
 // repair zeroes a torn write after the last group, rewrites the groups that may not be synced, and
 // syncs the segment. It then positions the writer at the end.
 func (j *Journal) repair(state *recoveryState) error {
-	if state.tornEnd > state.end.off {
+	if state.tornEndOffset > state.end.off {
 		j.log.Warn("discarding a torn write at the end of the journal",
-			zap.Uint64("after_record", state.end.seq), zap.Int64("bytes", state.tornEnd-state.end.off))
-		if err := durable.Zero(state.f, state.end.off, state.tornEnd, false, nil); err != nil {
+			zap.Uint64("after_record", state.end.seq), zap.Int64("bytes", state.tornEndOffset-state.end.off))
+		if err := durable.Zero(state.f, state.end.off, state.tornEndOffset, false, nil); err != nil {
 			return fmt.Errorf("zero a torn write: %w", err)
 		}
 	}
 
-	for at := state.unsynced; at < state.end.off; at += rewriteChunkSize {
+	for at := state.unsyncedOffset; at < state.end.off; at += rewriteChunkSize {
 		b := make([]byte, min(rewriteChunkSize, state.end.off-at))
 		if _, err := state.f.ReadAt(b, at); err != nil {
 			return fmt.Errorf("read the journal's last groups: %w", err)
@@ -313,7 +313,7 @@ func (j *Journal) repair(state *recoveryState) error {
 		return fmt.Errorf("sync journal: %w", err)
 	}
 
-	j.writer = writer{f: state.f, header: state.seg.Header, sealer: state.scan.sealer, size: state.seg.Size}
+	j.writer = writer{f: state.f, header: state.seg.Header, sealer: state.scanner.sealer, segmentBytes: state.seg.Size}
 	j.resumeAt(state)
 	return nil
 }
@@ -322,17 +322,17 @@ func (j *Journal) repair(state *recoveryState) error {
 func (j *Journal) resumeAt(state *recoveryState) {
 	w := &j.writer
 	w.end = state.end
-	w.synced = state.end.seq
+	w.syncedSeq = state.end.seq
 	w.epoch = state.epoch
-	w.checkpoint = state.checkpoint
-	w.oldest = state.oldest
+	w.checkpointSeq = state.checkpointSeq
+	w.oldestSeq = state.oldestSeq
 
-	j.seq = state.end.seq
-	j.durable = state.end
+	j.lastSeq = state.end.seq
+	j.durableEnd = state.end
 	j.epoch = state.epoch
-	j.checkpoint = state.checkpoint
-	j.retained = state.oldest
-	j.segmentFree = state.seg.Size - state.end.off
+	j.checkpointSeq = state.checkpointSeq
+	j.firstRetainedSeq = state.oldestSeq
+	j.segmentFreeBytes = state.seg.Size - state.end.off
 }
 
 // removeSegments durably deletes the segments that start with the given records.

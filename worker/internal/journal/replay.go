@@ -22,16 +22,16 @@ func (j *Journal) Replay(from uint64, fn func(Record) error) error {
 // not safe for concurrent use.
 type Cursor struct {
 	j              *Journal
-	replicatedOnly bool     // read only records that are Replicated
-	seq            uint64   // next record to pass to the callback
-	f              File     // file that scan reads; nil if no segment is open
-	scan           *scanner // positioned at or before seq
-	err            error    // error of the last Read
+	replicatedOnly bool          // read only records that are Replicated
+	nextSeq        uint64        // next record to pass to the callback
+	f              File          // file that scan reads; nil if no segment is open
+	scanner        *groupScanner // positioned at or before seq
+	err            error         // error of the last Read
 }
 
 // Cursor returns a cursor that starts at record from, or at the oldest record if retention has dropped
 // that one.
-func (j *Journal) Cursor(from uint64) *Cursor { return &Cursor{j: j, seq: from} }
+func (j *Journal) Cursor(from uint64) *Cursor { return &Cursor{j: j, nextSeq: from} }
 
 // Close closes the segment file that the cursor has open.
 func (c *Cursor) Close() error {
@@ -39,7 +39,7 @@ func (c *Cursor) Close() error {
 		return nil
 	}
 	f := c.f
-	c.f, c.scan = nil, nil
+	c.f, c.scanner = nil, nil
 	return f.Close()
 }
 
@@ -51,45 +51,45 @@ func (c *Cursor) Read(fn func(Record) error) error {
 		return c.err
 	}
 	j := c.j
-	j.files.RLock()
-	defer j.files.RUnlock()
+	j.filesMu.RLock()
+	defer j.filesMu.RUnlock()
 	j.mu.Lock()
-	segments, upTo := slices.Clone(j.segments), j.durable.seq
+	segments, upTo := slices.Clone(j.segments), j.durableEnd.seq
 	if c.replicatedOnly {
 		upTo = j.lastReplicatedLocked()
 	}
 	j.mu.Unlock()
 
-	c.err = c.advance(segments, upTo, func(s *scanner) error {
-		if s.Group().Last < c.seq {
+	c.err = c.advance(segments, upTo, func(s *groupScanner) error {
+		if s.Group().Last < c.nextSeq {
 			return nil
 		}
-		return s.forEachRecord(c.seq, func(r Record) error {
+		return s.forEachRecord(c.nextSeq, func(r Record) error {
 			if err := fn(r); err != nil {
-				return callerError{err}
+				return callbackError{err}
 			}
-			c.seq = r.Seq + 1
+			c.nextSeq = r.Seq + 1
 			return nil
 		})
 	})
-	var callerErr callerError
+	var callerErr callbackError
 	if errors.As(c.err, &callerErr) {
 		c.err = callerErr.error
 	}
 	return c.err
 }
 
-// callerError wraps the error of a callback, so that Read can recognize it and return it unchanged.
-type callerError struct{ error }
+// callbackError wraps the error of a callback, so that Read can recognize it and return it unchanged.
+type callbackError struct{ error }
 
 // advance calls fn for the groups up to record upTo. It starts with the segment that
 // contains c.seq or, if a segment is open already, where the last call stopped.
-func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*scanner) error) error {
-	c.seq = max(c.seq, segments[0].First)
-	next := c.seq
-	if c.scan != nil {
-		next = c.scan.Seq()
-		c.scan.DiscardBuffer()
+func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*groupScanner) error) error {
+	c.nextSeq = max(c.nextSeq, segments[0].First)
+	next := c.nextSeq
+	if c.scanner != nil {
+		next = c.scanner.Seq()
+		c.scanner.DiscardBuffer()
 	}
 	for next <= upTo {
 		i := len(segments) - 1
@@ -97,24 +97,24 @@ func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*scanner) 
 			i--
 		}
 		if err := c.readSegment(segments[i:], upTo, fn); err != nil {
-			var callerErr callerError
+			var callerErr callbackError
 			if errors.As(err, &callerErr) {
 				return err
 			}
 			return fmt.Errorf("read segment %s: %w", segment.SegmentName(segments[i].First), err)
 		}
-		next = c.scan.Seq()
+		next = c.scanner.Seq()
 	}
 	return nil
 }
 
 // readSegment calls fn for the groups of segments[0], up to its end or to record upTo. It fails with
 // ErrDamaged if segments[1] does not continue segments[0].
-func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*scanner) error) error {
+func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*groupScanner) error) error {
 	if err := c.openSegment(segments[0].First); err != nil {
 		return err
 	}
-	s := c.scan
+	s := c.scanner
 	last := len(segments) == 1
 	s.Limit(segments[0].Size)
 	if !last {
@@ -149,7 +149,7 @@ func asDamage(err error) error {
 
 // openSegment opens the segment that starts with record first, unless it is already open.
 func (c *Cursor) openSegment(first uint64) error {
-	if c.scan != nil && c.scan.sealer.first == first {
+	if c.scanner != nil && c.scanner.sealer.firstSeq == first {
 		return nil
 	}
 	if err := c.Close(); err != nil {
@@ -159,7 +159,7 @@ func (c *Cursor) openSegment(first uint64) error {
 	if err != nil {
 		return err
 	}
-	if c.scan, err = c.j.keys.newScanner(f, &seg.Header); err != nil {
+	if c.scanner, err = c.j.keys.newScanner(f, &seg.Header); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	c.f = f

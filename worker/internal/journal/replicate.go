@@ -5,15 +5,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// ship passes data, which was just written at the file offset off, to the replicator. The first group
+// shipToReplicas passes data, which was just written at the file offset off, to the replicator. The first group
 // of a segment is sent in one chunk with the segment's header.
-func (j *Journal) ship(off int64, data []byte) {
+func (j *Journal) shipToReplicas(off int64, data []byte) {
 	if j.cfg.Replicator == nil {
 		return
 	}
 	w := &j.writer
 	if off == segment.SectorSize {
-		off, data = 0, append(w.header.Append(nil, j.keys.sign), data...)
+		off, data = 0, append(w.header.Append(nil, j.keys.signHeader), data...)
 	}
 	j.cfg.Replicator.Ship(control.JournalChunk{Segment: w.header.First, Offset: off, Data: data})
 }
@@ -23,41 +23,41 @@ func (j *Journal) ship(off int64, data []byte) {
 func (j *Journal) Ack(seq uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.acked = max(j.acked, min(seq, j.seq))
+	j.ackedSeq = max(j.ackedSeq, min(seq, j.lastSeq))
 	n := 0
-	for n < len(j.unacked) && j.unacked[n].last <= j.acked {
-		j.unacked[n].finish(Replicated, nil)
+	for n < len(j.unackedBatches) && j.unackedBatches[n].lastSeq <= j.ackedSeq {
+		j.unackedBatches[n].finish(Replicated, nil)
 		n++
 	}
-	j.unacked = append(j.unacked[:0], j.unacked[n:]...)
-	clear(j.unacked[len(j.unacked):cap(j.unacked)])
+	j.unackedBatches = append(j.unackedBatches[:0], j.unackedBatches[n:]...)
+	clear(j.unackedBatches[len(j.unackedBatches):cap(j.unackedBatches)])
 }
 
 // awaitReplication marks the synced batch b as Replicated as soon as a quorum of replicas holds it.
 func (j *Journal) awaitReplication(b *batch) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if b.last <= j.acked {
+	if b.lastSeq <= j.ackedSeq {
 		b.finish(Replicated, nil)
 		return
 	}
-	j.unacked = append(j.unacked, b)
+	j.unackedBatches = append(j.unackedBatches, b)
 }
 
 // failUnackedLocked makes all callers that wait for Replicated fail with reason.
 func (j *Journal) failUnackedLocked(reason error) {
-	for _, b := range j.unacked {
+	for _, b := range j.unackedBatches {
 		b.finish(Replicated, reason)
 	}
-	j.unacked = nil
+	j.unackedBatches = nil
 }
 
 // lastReplicatedLocked returns the sequence number of the newest Replicated record.
 func (j *Journal) lastReplicatedLocked() uint64 {
 	if j.cfg.Replicator == nil {
-		return j.durable.seq
+		return j.durableEnd.seq
 	}
-	return min(j.durable.seq, j.acked)
+	return min(j.durableEnd.seq, j.ackedSeq)
 }
 
 // ReplicatedView exposes only the Replicated records of a journal, which a failover cannot truncate. If
@@ -69,7 +69,7 @@ func (j *Journal) ReplicatedView() ReplicatedView { return ReplicatedView{j} }
 
 // Cursor is like Journal.Cursor, but the cursor reads only replicated records.
 func (v ReplicatedView) Cursor(from uint64) *Cursor {
-	return &Cursor{j: v.j, seq: from, replicatedOnly: true}
+	return &Cursor{j: v.j, nextSeq: from, replicatedOnly: true}
 }
 
 // Head returns the newest replicated record. If that is also the newest synced record, hash is the
@@ -78,8 +78,8 @@ func (v ReplicatedView) Head() (seq uint64, hash [32]byte) {
 	v.j.mu.Lock()
 	defer v.j.mu.Unlock()
 	seq = v.j.lastReplicatedLocked()
-	if seq == v.j.durable.seq {
-		hash = v.j.durable.hash
+	if seq == v.j.durableEnd.seq {
+		hash = v.j.durableEnd.hash
 	}
 	return seq, hash
 }

@@ -19,33 +19,33 @@ import (
 
 // fakeReplicator records the chunks that a journal ships and assembles them into files.
 type fakeReplicator struct {
-	mu     sync.Mutex
-	files  map[uint64][]byte
-	chunks []control.JournalChunk
+	mu              sync.Mutex
+	filesByFirstSeq map[uint64][]byte
+	chunks          []control.JournalChunk
 }
 
 func (s *fakeReplicator) Ship(p control.JournalChunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.files == nil {
-		s.files = map[uint64][]byte{}
+	if s.filesByFirstSeq == nil {
+		s.filesByFirstSeq = map[uint64][]byte{}
 	}
 	p.Data = slices.Clone(p.Data)
 	s.chunks = append(s.chunks, p)
-	f := s.files[p.Segment]
+	f := s.filesByFirstSeq[p.Segment]
 	if f == nil {
 		f = make([]byte, p.Offset) // this part was written before the replicator was attached
 	}
 	if int64(len(f)) != p.Offset {
 		panic("a chunk does not continue its file")
 	}
-	s.files[p.Segment] = append(f, p.Data...)
+	s.filesByFirstSeq[p.Segment] = append(f, p.Data...)
 }
 
 func (s *fakeReplicator) get(first uint64) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Clone(s.files[first])
+	return slices.Clone(s.filesByFirstSeq[first])
 }
 
 // canceledContext returns a context with which Pending.Wait returns immediately.
@@ -77,8 +77,8 @@ func TestShippedChunksMatchSegmentFiles(t *testing.T) {
 		}
 	}
 	names, err := filepath.Glob(filepath.Join(cfg.Dir, "*.seg"))
-	if err != nil || len(names) < 3 || len(names) != len(s.files) {
-		t.Fatalf("%d segments, %d shipped, %v", len(names), len(s.files), err)
+	if err != nil || len(names) < 3 || len(names) != len(s.filesByFirstSeq) {
+		t.Fatalf("%d segments, %d shipped, %v", len(names), len(s.filesByFirstSeq), err)
 	}
 	for _, name := range names {
 		on, err := os.ReadFile(name)
@@ -127,7 +127,7 @@ func TestReplicatedRequiresLocalSyncAndAck(t *testing.T) {
 
 		// The replicas acknowledge a record before the local sync has finished.
 		slow.mu.Lock()
-		slow.sync = func(string) error { <-gate; return nil }
+		slow.onSync = func(string) error { <-gate; return nil }
 		slow.mu.Unlock()
 		p, err := j.Append(KindSettle, Replicated, func(dst []byte, _ uint64) []byte { return append(dst, 1) })
 		if err != nil {
@@ -178,7 +178,7 @@ func TestReplicatedRequiresLocalSyncAndAck(t *testing.T) {
 }
 
 // After Open, existing records enter the replicated view only when the replicas acknowledge them again.
-func TestRecordsNeedNewAckAfterReopen(t *testing.T) {
+func TestRecordsNeedNewReplicaAckAfterReopen(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
@@ -245,7 +245,7 @@ func TestCloseAndPoisonEndWaitForReplication(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk.mu.Lock()
-	disk.sync = func(string) error { return errors.New("io error") }
+	disk.onSync = func(string) error { return errors.New("io error") }
 	disk.mu.Unlock()
 	if err := tryAppend(t, j, KindSettle); !errors.Is(err, ErrPoisoned) {
 		t.Fatalf("%v", err)

@@ -16,10 +16,10 @@ import (
 // record and the chain hash before it. While a cursor is reading, Retain does nothing, and a later call
 // deletes the segments.
 func (j *Journal) Retain(ctx context.Context, covered uint64) error {
-	if !j.files.TryLock() {
+	if !j.filesMu.TryLock() {
 		return nil
 	}
-	defer j.files.Unlock()
+	defer j.filesMu.Unlock()
 
 	p, dropped, err := j.appendRetention(covered)
 	if err != nil || len(dropped) == 0 {
@@ -35,7 +35,7 @@ func (j *Journal) Retain(ctx context.Context, covered uint64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.segments = j.segments[len(dropped):]
-	j.lowSpace = nil // the next preallocation shows whether enough space was freed
+	j.lowSpaceErr = nil // the next preallocation shows whether enough space was freed
 	j.notifySpaceLocked()
 	j.log.Info("dropped old journal segments", zap.Int("segments", len(dropped)), zap.Uint64("oldest", j.segments[0].First))
 	return nil
@@ -46,7 +46,7 @@ func (j *Journal) Retain(ctx context.Context, covered uint64) error {
 func (j *Journal) Expire(seq uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.expired = seq
+	j.expiredSeq = seq
 }
 
 // SegmentOf returns the first record of the segment that holds record seq, and that segment's free
@@ -60,7 +60,7 @@ func (j *Journal) SegmentOf(seq uint64) (first uint64, room int64) {
 		}
 		first = s.First
 	}
-	return first, j.segmentFree
+	return first, j.segmentFreeBytes
 }
 
 // BytesAfter returns the total size of the segments that hold records after seq.
@@ -84,13 +84,13 @@ func (j *Journal) appendRetention(covered uint64) (Pending, []uint64, error) {
 		return Pending{}, nil, err
 	}
 	excess := j.sizeLocked() - j.cfg.MaxBytes/4*3
-	if !j.epochStarted || j.checkpoint == 0 || j.checkpoint > j.lastReplicatedLocked() {
+	if !j.epochStarted || j.checkpointSeq == 0 || j.checkpointSeq > j.lastReplicatedLocked() {
 		return Pending{}, nil, nil
 	}
 
 	var dropped []uint64
-	for i := 0; i+1 < len(j.segments) && (excess > 0 || j.segments[i+1].First-1 <= j.expired); i++ {
-		if last := j.segments[i+1].First - 1; last > covered || last >= j.checkpoint {
+	for i := 0; i+1 < len(j.segments) && (excess > 0 || j.segments[i+1].First-1 <= j.expiredSeq); i++ {
+		if last := j.segments[i+1].First - 1; last > covered || last >= j.checkpointSeq {
 			break
 		}
 		dropped = append(dropped, j.segments[i].First)
@@ -101,7 +101,7 @@ func (j *Journal) appendRetention(covered uint64) (Pending, []uint64, error) {
 	}
 
 	kept := j.segments[len(dropped)]
-	j.retained = kept.First
+	j.firstRetainedSeq = kept.First
 	p, err := j.addLocked(nil, KindRetention, Replicated, func(dst []byte, _ uint64) []byte {
 		return append(binary.BigEndian.AppendUint64(dst, kept.First), kept.Chain[:]...)
 	})

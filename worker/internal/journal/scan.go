@@ -7,25 +7,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// scanner reads and decrypts the groups of one segment, in order.
-type scanner struct {
+// groupScanner reads and decrypts the groups of one segment, in order.
+type groupScanner struct {
 	*segment.Reader
-	sealer *sealer
-	plain  []byte // decrypted records of the current group
-	err    error
+	sealer    *sealer
+	plaintext []byte // decrypted records of the current group
+	err       error
 }
 
-func (k *keyring) newScanner(f io.ReaderAt, h *segment.Header) (*scanner, error) {
+func (k *keyring) newScanner(f io.ReaderAt, h *segment.Header) (*groupScanner, error) {
 	seal, err := k.newSealer(h)
 	if err != nil {
 		return nil, err
 	}
-	return &scanner{Reader: segment.NewReader(f, *h), sealer: seal}, nil
+	return &groupScanner{Reader: segment.NewReader(f, *h), sealer: seal}, nil
 }
 
 // next reads and decrypts the next group. It returns false at the end of the segment and at the first
 // incomplete group. It sets s.err only after an I/O error or a forged group.
-func (s *scanner) next() bool {
+func (s *groupScanner) next() bool {
 	if s.err != nil {
 		return false
 	}
@@ -40,13 +40,13 @@ func (s *scanner) next() bool {
 		s.err = fmt.Errorf("group of record %d: %w", g.First, segment.ErrForged)
 		return false
 	}
-	s.plain = plain
+	s.plaintext = plain
 	return true
 }
 
 // forEachRecord calls fn for the records of the current group, starting at sequence number from.
-func (s *scanner) forEachRecord(from uint64, fn func(Record) error) error {
-	rest, g := s.plain, s.Group()
+func (s *groupScanner) forEachRecord(from uint64, fn func(Record) error) error {
+	rest, g := s.plaintext, s.Group()
 	var details []byte // details of the next record
 	for seq := g.First; seq <= g.Last; seq++ {
 		r, more, err := parseRecord(rest)

@@ -26,9 +26,9 @@ func diskSpaceFor(n int) int64 { return int64(segment.SectorsFor(n+sealOverhead)
 
 // keyring holds a tenant's data key and derives the keys of its segments.
 type keyring struct {
-	data   []byte
-	tenant bulkhead.TenantID
-	header []byte // HMAC key of segment headers
+	dataKey   []byte
+	tenant    bulkhead.TenantID
+	headerKey []byte // HMAC key of segment headers
 }
 
 func newKeyring(data []byte, tenant bulkhead.TenantID) (*keyring, error) {
@@ -39,12 +39,12 @@ func newKeyring(data []byte, tenant bulkhead.TenantID) (*keyring, error) {
 	if err != nil {
 		return nil, fmt.Errorf("derive header key: %w", err)
 	}
-	return &keyring{data: append([]byte(nil), data...), tenant: tenant, header: header}, nil
+	return &keyring{dataKey: append([]byte(nil), data...), tenant: tenant, headerKey: header}, nil
 }
 
-// sign returns the HMAC of the body of a segment header.
-func (k *keyring) sign(body []byte) []byte {
-	m := hmac.New(sha256.New, k.header)
+// signHeader returns the HMAC of the body of a segment header.
+func (k *keyring) signHeader(body []byte) []byte {
+	m := hmac.New(sha256.New, k.headerKey)
 	m.Write(body)
 	return m.Sum(nil)
 }
@@ -57,7 +57,7 @@ func (k *keyring) verifyHeader(sector []byte) (segment.Header, error) {
 	if err != nil {
 		return h, err
 	}
-	if body, mac := segment.SplitHeader(sector); !hmac.Equal(mac, k.sign(body)) {
+	if body, mac := segment.SplitHeader(sector); !hmac.Equal(mac, k.signHeader(body)) {
 		return h, errHeaderMAC
 	}
 	return h, nil
@@ -70,15 +70,15 @@ func (k *keyring) verifyHeader(sector []byte) (segment.Header, error) {
 // record number to be reused, but the incarnation is random for each Open, so a nonce never is. The
 // associated data is the floor, the first record, the group header and the preceding chain hash.
 type sealer struct {
-	aead  cipher.AEAD
-	first uint64 // first record of the segment
-	seed  uint32 // initial value of the sector checksums
-	aad   []byte
-	nonce [12]byte
+	aead         cipher.AEAD
+	firstSeq     uint64 // first record of the segment
+	checksumSeed uint32 // initial value of the sector checksums
+	aad          []byte
+	nonce        [12]byte
 }
 
 func (k *keyring) newSealer(h *segment.Header) (*sealer, error) {
-	key, err := hkdf.Key(sha256.New, k.data, h.Salt[:], "bulkhead journal v2 segment\x00"+string(k.tenant), 32)
+	key, err := hkdf.Key(sha256.New, k.dataKey, h.Salt[:], "bulkhead journal v2 segment\x00"+string(k.tenant), 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive segment key: %w", err)
 	}
@@ -90,14 +90,14 @@ func (k *keyring) newSealer(h *segment.Header) (*sealer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("segment cipher: %w", err)
 	}
-	return &sealer{aead: aead, first: h.First, seed: h.Seed()}, nil
+	return &sealer{aead: aead, firstSeq: h.First, checksumSeed: h.Seed()}, nil
 }
 
 // prepare sets the nonce and associated data for the group g and returns its encoded header. length
 // is the size of the ciphertext, and before is the chain hash that precedes g.
 func (s *sealer) prepare(g *segment.Group, length int, before *[32]byte) []byte {
 	binary.BigEndian.PutUint64(s.nonce[:], g.Incarnation)
-	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.first))
+	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.firstSeq))
 	s.aad = binary.BigEndian.AppendUint64(s.aad[:0], g.Floor)
 	s.aad = binary.BigEndian.AppendUint64(s.aad, g.First)
 	s.aad = g.AppendHeader(s.aad, length, before)
@@ -112,7 +112,7 @@ func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain 
 	scratch = append(scratch[:0], head...)
 	scratch = s.aead.Seal(scratch, s.nonce[:], plain, s.aad)
 	*chain = segment.ChainHash(chain, g.First, scratch)
-	return segment.AppendSectors(dst, s.seed, g.First, g.Floor, scratch), scratch
+	return segment.AppendSectors(dst, s.checksumSeed, g.First, g.Floor, scratch), scratch
 }
 
 // open decrypts the ciphertext of the group g in place. before is the chain hash that precedes g. ok

@@ -25,7 +25,7 @@ const maxUnusedAtEnd = settlementSpace
 // availableSpaceLocked returns the disk space that new records can use in the worst case, in
 // bytes.
 func (j *Journal) availableSpaceLocked() int64 {
-	n := j.segmentFree - j.queuedBytes
+	n := j.segmentFreeBytes - j.queuedBytes
 	for _, s := range j.spares {
 		n += s.size - segment.SectorSize - maxUnusedAtEnd
 	}
@@ -43,7 +43,7 @@ func (j *Journal) requiredSpaceLocked(kind Kind) int64 {
 	case kind.isSmall():
 		return reserved + 2*settlementSpace + housekeepingSpace // the record and its settlement
 	case kind.isLarge():
-		return reserved + housekeepingSpace + 2*j.longestRecord
+		return reserved + housekeepingSpace + 2*j.longestRecordBytes
 	}
 	return reserved + settlementSpace
 }
@@ -59,9 +59,9 @@ func (j *Journal) waitForSpaceLocked(kind Kind) error {
 		if j.availableSpaceLocked() >= j.requiredSpaceLocked(kind) {
 			return nil
 		}
-		if j.lowSpace != nil {
+		if j.lowSpaceErr != nil {
 			j.retryPreparingLocked()
-			return j.lowSpace
+			return j.lowSpaceErr
 		}
 
 		j.startPreparingLocked()
@@ -106,27 +106,27 @@ func (j *Journal) sizeLocked() (n int64) {
 // space, or if the longest record so far would not fit.
 func (j *Journal) needsSpareLocked() bool {
 	half := j.segments[len(j.segments)-1].Size / 2
-	fillingUp := len(j.spares) == 0 && j.segmentFree-j.queuedBytes < half
+	fillingUp := len(j.spares) == 0 && j.segmentFreeBytes-j.queuedBytes < half
 	return fillingUp || j.availableSpaceLocked() < max(j.requiredSpaceLocked(KindIntent)*3/2, j.requiredSpaceLocked(KindCheckpoint))
 }
 
 // startPreparingLocked starts prepareSpares in the background if a spare is needed and it is not
 // running yet.
 func (j *Journal) startPreparingLocked() {
-	if j.preparing || j.lowSpace != nil || j.errLocked() != nil || !j.needsSpareLocked() {
+	if j.preparingSpares || j.lowSpaceErr != nil || j.errLocked() != nil || !j.needsSpareLocked() {
 		return
 	}
-	j.preparing = true
+	j.preparingSpares = true
 	j.tasks.Go(j.prepareSpares)
 }
 
 // retryPreparingLocked restarts prepareSpares after it failed for lack of space, unless the last
 // attempt was less than prepareRetryInterval ago.
 func (j *Journal) retryPreparingLocked() {
-	if j.preparing || j.errLocked() != nil || time.Since(j.lastPrepare) < prepareRetryInterval {
+	if j.preparingSpares || j.errLocked() != nil || time.Since(j.lastPrepareAt) < prepareRetryInterval {
 		return
 	}
-	j.preparing = true
+	j.preparingSpares = true
 	j.tasks.Go(j.prepareSpares)
 }
 
@@ -136,29 +136,29 @@ func (j *Journal) prepareSpares() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	defer func() {
-		j.preparing = false
+		j.preparingSpares = false
 		j.notifySpaceLocked()
 	}()
 
 	for j.errLocked() == nil && j.needsSpareLocked() {
-		j.lastPrepare = time.Now()
+		j.lastPrepareAt = time.Now()
 		s, err := j.prepareSpareLocked()
 		if err != nil {
-			if j.lowSpace == nil {
+			if j.lowSpaceErr == nil {
 				j.log.Warn("no space for the next journal segment", zap.Error(err))
 			}
-			j.lowSpace = err
+			j.lowSpaceErr = err
 			return
 		}
 		j.spares = append(j.spares, s)
 		j.notifySpaceLocked()
 	}
-	j.lowSpace = nil // there is enough space
+	j.lowSpaceErr = nil // there is enough space
 }
 
 // prepareSpareLocked returns a zeroed spare, which is either one that Open found or a new file. It
 // releases j.mu during I/O.
-func (j *Journal) prepareSpareLocked() (*spare, error) {
+func (j *Journal) prepareSpareLocked() (*spareFile, error) {
 	if n := len(j.uncheckedSpares); n > 0 {
 		s := j.uncheckedSpares[n-1]
 		j.uncheckedSpares = j.uncheckedSpares[:n-1]
@@ -175,15 +175,15 @@ func (j *Journal) prepareSpareLocked() (*spare, error) {
 	if err != nil {
 		return nil, err
 	}
-	j.spareCount++
-	name := sparePrefix + strconv.Itoa(j.spareCount)
+	j.lastSpareNumber++
+	name := sparePrefix + strconv.Itoa(j.lastSpareNumber)
 	j.mu.Unlock()
 	f, err := j.createSpare(name, size)
 	j.mu.Lock()
 	if err != nil {
 		return nil, j.lowSpaceError(err)
 	}
-	return &spare{name: name, f: f, size: size}, nil
+	return &spareFile{name: name, f: f, size: size}, nil
 }
 
 func (j *Journal) createSpare(name string, size int64) (File, error) {
@@ -201,7 +201,7 @@ func (j *Journal) lowSpaceError(err error) error {
 	return fmt.Errorf("%w: prepare segment in %s: %w", ErrLowSpace, filepath.Base(j.cfg.Dir), err)
 }
 
-// nextSpareSizeLocked returns the size of the next spare: segmentGrowth times the previous size, limited
+// nextSpareSizeLocked returns the size of the next spare: segmentGrowthFactor times the previous size, limited
 // by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the quota is used up.
 func (j *Journal) nextSpareSizeLocked() (int64, error) {
 	last := j.segments[len(j.segments)-1].Size
@@ -209,7 +209,7 @@ func (j *Journal) nextSpareSizeLocked() (int64, error) {
 		last = j.spares[n-1].size
 	}
 	left := (j.cfg.MaxBytes - j.sizeLocked()) / segment.SectorSize * segment.SectorSize
-	size := min(max(last*segmentGrowth, minSegmentSize), j.cfg.SegmentBytes, left)
+	size := min(max(last*segmentGrowthFactor, minSegmentSize), j.cfg.SegmentBytes, left)
 	if size < minSegmentSize {
 		return 0, fmt.Errorf("%w: quota of %d bytes is used up", ErrLowSpace, j.cfg.MaxBytes)
 	}

@@ -16,19 +16,19 @@ const maxReusedBuffer = 512 << 10
 
 // writer is the state of the writer goroutine.
 type writer struct {
-	f          File
-	header     segment.Header
-	sealer     *sealer
-	end        position // end of the written groups
-	size       int64    // size of the segment in bytes
-	synced     uint64   // newest synced record, which is the floor of the next group
-	dirty      bool     // something was written since the last sync
-	rate       rateMeter
-	epoch      bulkhead.Epoch // epoch of the newest written record
-	checkpoint uint64         // newest checkpoint record written
-	oldest     uint64         // first retained record, as of the newest written record
-	buf        []byte
-	scratch    []byte
+	f             File
+	header        segment.Header
+	sealer        *sealer
+	end           position // end of the written groups
+	segmentBytes  int64    // size of the segment in bytes
+	syncedSeq     uint64   // newest synced record, which is the floor of the next group
+	dirty         bool     // something was written since the last sync
+	rate          rateMeter
+	epoch         bulkhead.Epoch // epoch of the newest written record
+	checkpointSeq uint64         // newest checkpoint record written
+	oldestSeq     uint64         // first retained record, as of the newest written record
+	buf           []byte
+	scratch       []byte
 }
 
 // writeLoop is the writer goroutine. It takes all queued records, writes them in as few groups as
@@ -61,56 +61,56 @@ const (
 // rateMeter estimates the rate of incoming records from moving averages of the batch size and of the
 // time between batches.
 type rateMeter struct {
-	last    time.Time
-	records float64
-	seconds float64
+	lastBatchAt        time.Time
+	avgBatchRecords    float64
+	avgIntervalSeconds float64
 }
 
 func (m *rateMeter) observe(records int, now time.Time) {
-	m.records += (float64(records) - m.records) / 16
-	m.seconds += (min(now.Sub(m.last).Seconds(), 1) - m.seconds) / 16
-	m.last = now
+	m.avgBatchRecords += (float64(records) - m.avgBatchRecords) / 16
+	m.avgIntervalSeconds += (min(now.Sub(m.lastBatchAt).Seconds(), 1) - m.avgIntervalSeconds) / 16
+	m.lastBatchAt = now
 }
 
-func (m *rateMeter) isHigh() bool { return m.records > groupCommitMinRate*m.seconds }
+func (m *rateMeter) isHigh() bool { return m.avgBatchRecords > groupCommitMinRate*m.avgIntervalSeconds }
 
 // nextBatch waits for queued records and returns them as a batch. It returns nil if the journal is
 // closing and nothing is queued.
 func (j *Journal) nextBatch() *batch {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for len(j.current.ends) == 0 && !j.current.flushRequested {
+	for len(j.currentBatch.recordEnds) == 0 && !j.currentBatch.flushRequested {
 		if j.closing {
 			return nil
 		}
-		j.wake.Wait()
+		j.writerWake.Wait()
 	}
 	if j.openIntents >= groupCommitMinIntents && j.writer.rate.isHigh() {
 		j.mu.Unlock()
 		time.Sleep(groupCommitDelay)
 		j.mu.Lock()
 	}
-	j.writer.rate.observe(len(j.current.ends), time.Now())
+	j.writer.rate.observe(len(j.currentBatch.recordEnds), time.Now())
 
-	b := j.current
+	b := j.currentBatch
 	var buf []byte
 	if n := len(j.freeBuffers); n > 0 {
 		buf, j.freeBuffers = j.freeBuffers[n-1], j.freeBuffers[:n-1]
 	}
-	j.current = j.newBatch(buf)
+	j.currentBatch = j.newBatch(buf)
 	return b
 }
 
 // writeBatch writes b, syncs it if necessary, and wakes the callers whose level has been reached.
 func (j *Journal) writeBatch(b *batch) error {
-	for done := 0; done < len(b.ends); {
+	for done := 0; done < len(b.recordEnds); {
 		n, err := j.writeGroup(b, done)
 		if err != nil {
 			return err
 		}
 		done += n
 	}
-	b.last = j.writer.end.seq
+	b.lastSeq = j.writer.end.seq
 	b.finish(Written, nil)
 	if b.needsSync {
 		if err := j.syncFile(); err != nil {
@@ -133,15 +133,15 @@ func (j *Journal) finishWrite(b *batch) {
 	w := &j.writer
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.queuedBytes -= b.space
-	j.segmentFree = w.size - w.end.off
+	j.queuedBytes -= b.spaceBytes
+	j.segmentFreeBytes = w.segmentBytes - w.end.off
 	if !w.dirty {
-		j.durable = w.end
+		j.durableEnd = w.end
 	}
-	if cap(b.plain) <= maxReusedBuffer && len(j.freeBuffers) < 2 {
-		j.freeBuffers = append(j.freeBuffers, b.plain)
+	if cap(b.plaintext) <= maxReusedBuffer && len(j.freeBuffers) < 2 {
+		j.freeBuffers = append(j.freeBuffers, b.plaintext)
 	}
-	b.plain, b.ends = nil, nil
+	b.plaintext, b.recordEnds = nil, nil
 	if j.spaceWaiters > 0 {
 		j.notifySpaceLocked()
 	}
@@ -152,15 +152,15 @@ func (j *Journal) finishWrite(b *batch) {
 // from. It returns how many it wrote.
 func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
 	w := &j.writer
-	n = b.countFitting(from, w.size-w.end.off)
+	n = b.countFitting(from, w.segmentBytes-w.end.off)
 	if n == 0 {
 		return j.startSegment(b, from)
 	}
 	w.encodeGroup(w.buf[:0], b, from, n, j.incarnation)
 	if _, err := w.f.WriteAt(w.buf, w.end.off); err != nil {
-		return 0, fmt.Errorf("write record %d: %w", b.first+uint64(from), err)
+		return 0, fmt.Errorf("write record %d: %w", b.firstSeq+uint64(from), err)
 	}
-	j.ship(w.end.off, w.buf)
+	j.shipToReplicas(w.end.off, w.buf)
 	w.end.off += int64(len(w.buf))
 	w.dirty = true
 	return n, nil
@@ -169,16 +169,16 @@ func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
 // countFitting returns how many records of b, starting at index from, fit into one group that takes at
 // most room bytes on disk. A record is never separated from its details.
 func (b *batch) countFitting(from int, room int64) int {
-	end := len(b.ends)
-	for _, update := range b.updates {
-		if update.epoch != 0 && update.index > from { // all records of a group have the same epoch
-			end = min(end, update.index)
+	end := len(b.recordEnds)
+	for _, update := range b.headerUpdates {
+		if update.epoch != 0 && update.recordIndex > from { // all records of a group have the same epoch
+			end = min(end, update.recordIndex)
 		}
 	}
 	for ; end > from; end-- {
-		size := b.ends[end-1] - b.offsetOf(from)
+		size := b.recordEnds[end-1] - b.offsetOf(from)
 		tooLong := end > from+1 && size > maxGroupPlaintext
-		endsInDetails := b.plain[b.offsetOf(end-1)] == byte(kindDetails)
+		endsInDetails := b.plaintext[b.offsetOf(end-1)] == byte(kindDetails)
 		if !tooLong && !endsInDetails && diskSpaceFor(size) <= room {
 			break
 		}
@@ -191,26 +191,26 @@ func (b *batch) offsetOf(i int) int {
 	if i == 0 {
 		return 0
 	}
-	return b.ends[i-1]
+	return b.recordEnds[i-1]
 }
 
 // encodeGroup encrypts n records of b, starting at index from, as one group. It appends the sectors to
 // dst, stores the result in w.buf, and advances the sequence number and hash in w.end.
 func (w *writer) encodeGroup(dst []byte, b *batch, from, n int, incarnation uint64) {
-	for _, update := range b.updates {
-		if update.index >= from && update.index < from+n {
-			w.checkpoint = max(w.checkpoint, update.checkpoint)
-			w.oldest = max(w.oldest, update.oldest)
+	for _, update := range b.headerUpdates {
+		if update.recordIndex >= from && update.recordIndex < from+n {
+			w.checkpointSeq = max(w.checkpointSeq, update.checkpointSeq)
+			w.oldestSeq = max(w.oldestSeq, update.oldestSeq)
 			w.epoch = max(w.epoch, update.epoch)
 		}
 	}
 
-	first := b.first + uint64(from)
+	first := b.firstSeq + uint64(from)
 	g := segment.Group{
-		First: first, Last: first + uint64(n) - 1, Floor: w.synced, Epoch: w.epoch,
-		Incarnation: incarnation, Checkpoint: w.checkpoint, Oldest: w.oldest,
+		First: first, Last: first + uint64(n) - 1, Floor: w.syncedSeq, Epoch: w.epoch,
+		Incarnation: incarnation, Checkpoint: w.checkpointSeq, Oldest: w.oldestSeq,
 	}
-	w.buf, w.scratch = w.sealer.seal(dst, w.scratch, g, b.plain[b.offsetOf(from):b.ends[from+n-1]], &w.end.hash)
+	w.buf, w.scratch = w.sealer.seal(dst, w.scratch, g, b.plaintext[b.offsetOf(from):b.recordEnds[from+n-1]], &w.end.hash)
 	w.end.seq = g.Last
 }
 
@@ -226,8 +226,8 @@ func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 		return 0, err
 	}
 	w := &j.writer
-	first := b.first + uint64(from)
-	h := newHeader(s.size, first, w.sealer.first, w.end.off, w.end.hash)
+	first := b.firstSeq + uint64(from)
+	h := newHeader(s.size, first, w.sealer.firstSeq, w.end.off, w.end.hash)
 	seal, err := j.keys.newSealer(&h)
 	if err != nil {
 		return 0, err
@@ -238,18 +238,18 @@ func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 	w.f = s.f
 	w.header = h
 	w.sealer = seal
-	w.size = s.size
-	w.encodeGroup(h.Append(w.buf[:0], j.keys.sign), b, from, n, j.incarnation)
+	w.segmentBytes = s.size
+	w.encodeGroup(h.Append(w.buf[:0], j.keys.signHeader), b, from, n, j.incarnation)
 	if err := j.installSpare(s, first); err != nil {
 		return 0, errors.Join(fmt.Errorf("begin segment %s: %w", segment.SegmentName(first), err), old.Close())
 	}
 
-	j.ship(0, w.buf)
+	j.shipToReplicas(0, w.buf)
 	w.end.off = int64(len(w.buf))
-	w.synced = w.end.seq
+	w.syncedSeq = w.end.seq
 	j.mu.Lock()
 	j.segments = append(j.segments, segmentFile{h})
-	j.durable = w.end
+	j.durableEnd = w.end
 	j.mu.Unlock()
 	if err := old.Close(); err != nil { // it is synced, so no data can be lost
 		j.log.Warn("close full journal segment", zap.Error(err))
@@ -259,7 +259,7 @@ func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 
 // installSpare writes the writer's buffer to the start of s, syncs it, and renames s to the segment
 // that starts with record first.
-func (j *Journal) installSpare(s *spare, first uint64) error {
+func (j *Journal) installSpare(s *spareFile, first uint64) error {
 	if _, err := s.f.WriteAt(j.writer.buf, 0); err != nil {
 		return err
 	}
@@ -274,11 +274,11 @@ func (j *Journal) installSpare(s *spare, first uint64) error {
 }
 
 // takeSpare removes and returns the next spare. It waits if one is being prepared.
-func (j *Journal) takeSpare() (*spare, error) {
+func (j *Journal) takeSpare() (*spareFile, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for len(j.spares) == 0 {
-		if !j.preparing { // waitForSpaceLocked prevents this
+		if !j.preparingSpares { // waitForSpaceLocked prevents this
 			return nil, fmt.Errorf("%w: no segment is prepared", ErrLowSpace)
 		}
 		changed := j.spaceChanged
@@ -288,7 +288,7 @@ func (j *Journal) takeSpare() (*spare, error) {
 	}
 	s := j.spares[0]
 	j.spares = j.spares[1:]
-	j.segmentFree = s.size - segment.SectorSize
+	j.segmentFreeBytes = s.size - segment.SectorSize
 	return s, nil
 }
 
@@ -301,7 +301,7 @@ func (j *Journal) syncFile() error {
 	if err := w.f.Datasync(); err != nil {
 		return fmt.Errorf("sync records up to %d: %w", w.end.seq, err)
 	}
-	w.dirty, w.synced = false, w.end.seq
+	w.dirty, w.syncedSeq = false, w.end.seq
 	return nil
 }
 
@@ -312,14 +312,14 @@ func (j *Journal) poison(b *batch, cause error) {
 	defer j.mu.Unlock()
 	j.poisonErr = fmt.Errorf("%w: %w", ErrPoisoned, cause)
 	j.log.Error("journal is poisoned", zap.Error(cause))
-	for _, b := range [...]*batch{b, j.current} {
+	for _, b := range [...]*batch{b, j.currentBatch} {
 		if b != nil {
-			for level := range Durability(numLevels) {
+			for level := range Durability(numDurabilityLevels) {
 				b.finish(level, j.poisonErr)
 			}
 		}
 	}
 	j.failUnackedLocked(j.poisonErr)
-	j.current = j.newBatch(nil)
+	j.currentBatch = j.newBatch(nil)
 	j.notifySpaceLocked()
 }

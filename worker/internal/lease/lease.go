@@ -33,8 +33,8 @@ var ErrLost = &bulkhead.Error{
 // Page is a read-only mapping of the lease page. A nil Page never expires. Check is safe for concurrent
 // use.
 type Page struct {
-	mem   []byte
-	until *int64 // expiry time as CLOCK_BOOTTIME in nanoseconds
+	mem             []byte
+	expiryBootNanos *int64 // expiry time as CLOCK_BOOTTIME in nanoseconds
 }
 
 // Map maps the lease page in f. The caller may close f afterwards.
@@ -43,7 +43,7 @@ func Map(f *os.File) (*Page, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map lease page: %w", err)
 	}
-	return &Page{mem: mem, until: (*int64)(unsafe.Pointer(&mem[0]))}, nil
+	return &Page{mem: mem, expiryBootNanos: (*int64)(unsafe.Pointer(&mem[0]))}, nil
 }
 
 // Close unmaps the page. Check must not be called afterwards.
@@ -65,7 +65,7 @@ func (p *Page) Check() error {
 	if p == nil {
 		return nil
 	}
-	until := atomic.LoadInt64(p.until)
+	until := atomic.LoadInt64(p.expiryBootNanos)
 	if until == math.MaxInt64 {
 		return nil
 	}

@@ -106,14 +106,14 @@ func (v *limitValues) hasBurst() bool {
 // hasBudget reports whether a daily or monthly cost limit is set.
 func (v *limitValues) hasBudget() bool { return v.day.cost != unlimited || v.month.cost != unlimited }
 
-// limitsOutput reports whether a token limit or a budget is set.
-func (v *limitValues) limitsOutput() bool {
+// hasOutputLimit reports whether a token limit or a budget is set.
+func (v *limitValues) hasOutputLimit() bool {
 	return v.hasBudget() || v.tokensPerMinute != unlimited || v.day.tokens != unlimited || v.month.tokens != unlimited
 }
 
-// limitsUsage reports whether any limit other than the concurrency limit is set.
-func (v *limitValues) limitsUsage() bool {
-	return v.limitsOutput() || v.requestsPerMinute != unlimited || v.day.requests != unlimited || v.month.requests != unlimited
+// hasUsageLimit reports whether any limit other than the concurrency limit is set.
+func (v *limitValues) hasUsageLimit() bool {
+	return v.hasOutputLimit() || v.requestsPerMinute != unlimited || v.day.requests != unlimited || v.month.requests != unlimited
 }
 
 // bucket holds the limits and counters of one BucketID. It counts usage even if no limit is set, so
@@ -131,11 +131,11 @@ type bucket struct {
 // rollWindows starts a new day or month window if the calendar has advanced. Open reservations keep
 // their old windows.
 func (b *bucket) rollWindows(cal *calendar) {
-	if b.day == nil || b.day.key < cal.day {
-		b.day = &calendarWindow{key: cal.day}
+	if b.day == nil || b.day.dateKey < cal.dayYYYYMMDD {
+		b.day = &calendarWindow{dateKey: cal.dayYYYYMMDD}
 	}
-	if b.month == nil || b.month.key < cal.month {
-		b.month = &calendarWindow{key: cal.month}
+	if b.month == nil || b.month.dateKey < cal.monthYYYYMM {
+		b.month = &calendarWindow{dateKey: cal.monthYYYYMM}
 	}
 }
 
@@ -156,7 +156,7 @@ func (b *bucket) evaluateRequests(eval *evaluation, clock int64) {
 		retryAfter := b.minute.requestsFreeIn(clock, b.minute.requests-limits.requestsPerMinute+1)
 		eval.refuse(refusal{Limit: b.limit(requestsPerMinute, limits.requestsPerMinute), retryAfter: retryAfter})
 	}
-	if d := b.gcra.freeIn(clock, limits); d > 0 {
+	if d := b.gcra.timeUntilAllowed(clock, limits); d > 0 {
 		eval.refuse(refusal{Limit: b.limit(burst, limits.burst+1), retryAfter: d})
 	}
 	if b.day.requests >= limits.day.requests {
@@ -183,7 +183,7 @@ func (b *bucket) evaluateTokens(eval *evaluation, clock int64) {
 		if target := limits.tokensPerMinute - eval.request.InputTokens - eval.request.MinOutput; target >= 0 {
 			retryAfter = b.minute.tokensFreeIn(clock, target)
 		}
-		eval.limitOutput(b, tokensPerMinute, b.minute.tokens, limits.tokensPerMinute, retryAfter, b.minute.nextExpiry(clock))
+		eval.limitOutput(b, tokensPerMinute, b.minute.tokens, limits.tokensPerMinute, retryAfter, b.minute.timeUntilNextExpiry(clock))
 	}
 	if limits.day.tokens != unlimited {
 		eval.limitOutput(b, dailyTokens, b.day.tokens, limits.day.tokens, 0, eval.cal.untilNextDay())
@@ -208,7 +208,7 @@ func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
 	requests := r.requestCount()
 	s.bucket = b
 	s.day, s.month = b.day, b.month
-	s.slot = b.minute.reserve(clock, requests, r.tokens)
+	s.initialSlot = b.minute.reserve(clock, requests, r.tokens)
 	if requests > 0 {
 		s.gcraBase = b.gcra.take(clock, &b.limits)
 	}
@@ -225,7 +225,7 @@ func (b *bucket) settle(r *Reservation, s *bucketShare, tokens int64, cost bulkh
 	if s.extensionTokens == 0 {
 		usedOfInitial = tokens
 	}
-	b.minute.settle(s.slot, initial, usedOfInitial)
+	b.minute.settle(s.initialSlot, initial, usedOfInitial)
 	if s.extensionTokens > 0 {
 		b.minute.settle(s.extensionSlot, s.extensionTokens, tokens-usedOfInitial)
 	}
@@ -242,7 +242,7 @@ func (b *bucket) uncountRequest(r *Reservation, s *bucketShare) {
 	if requests == 0 {
 		return
 	}
-	b.minute.uncountRequests(s.slot, requests)
+	b.minute.uncountRequests(s.initialSlot, requests)
 	b.gcra.refund(s.gcraBase, &b.limits)
 	s.day.requests -= requests
 	s.month.requests -= requests

@@ -47,11 +47,11 @@ func (c counter128) remaining(limit int64) int64 {
 	return limit - int64(c.lo)
 }
 
-// usage is the amount of tokens or money in one window: settled, and held by open reservations.
-type usage struct{ used, reserved counter128 }
+// windowUsage is the amount of tokens or money in one window: settled, and held by open reservations.
+type windowUsage struct{ used, reserved counter128 }
 
 // settle releases a reserved amount and adds the amount that was used.
-func (u *usage) settle(reserved, used int64) {
+func (u *windowUsage) settle(reserved, used int64) {
 	u.reserved.sub(reserved)
 	u.used.add(used)
 }

@@ -5,8 +5,8 @@ import "time"
 // gcra enforces a burst limit with the generic cell rate algorithm. It spaces requests evenly at the
 // per-minute rate, and lets at most burst requests run ahead of that schedule.
 type gcra struct {
-	due  int64 // theoretical arrival time of the next request, on the limiter's clock
-	base int64 // clock at which due was last reset after an idle period
+	nextArrivalNanos int64 // theoretical arrival time of the next request, on the limiter's clock
+	resetAtNanos     int64 // clock at which due was last reset after an idle period
 }
 
 // emissionInterval returns the nanoseconds between two requests at the given rate, rounded up.
@@ -14,7 +14,7 @@ func emissionInterval(perMinute int64) int64 {
 	return max(1, (minuteSpan+perMinute-1)/perMinute)
 }
 
-// burstTolerance returns how many nanoseconds gcra.due may be ahead of the clock. It does not overflow.
+// burstTolerance returns how many nanoseconds gcra.nextArrivalNanos may be ahead of the clock. It does not overflow.
 func burstTolerance(limits *limitValues) int64 {
 	step := emissionInterval(limits.requestsPerMinute)
 	if limits.burst > (1<<62)/step {
@@ -23,12 +23,12 @@ func burstTolerance(limits *limitValues) int64 {
 	return limits.burst * step
 }
 
-// freeIn returns the time until the next request is allowed, or 0 if it is allowed now.
-func (g *gcra) freeIn(clock int64, limits *limitValues) time.Duration {
+// timeUntilAllowed returns the time until the next request is allowed, or 0 if it is allowed now.
+func (g *gcra) timeUntilAllowed(clock int64, limits *limitValues) time.Duration {
 	if !limits.hasBurst() {
 		return 0
 	}
-	return time.Duration(max(0, g.due-burstTolerance(limits)-clock))
+	return time.Duration(max(0, g.nextArrivalNanos-burstTolerance(limits)-clock))
 }
 
 // take counts a request and returns the value to pass to refund.
@@ -36,24 +36,24 @@ func (g *gcra) take(clock int64, limits *limitValues) int64 {
 	if !limits.hasBurst() {
 		return -1
 	}
-	if g.due <= clock {
-		g.due, g.base = clock, clock
+	if g.nextArrivalNanos <= clock {
+		g.nextArrivalNanos, g.resetAtNanos = clock, clock
 	}
-	g.due += emissionInterval(limits.requestsPerMinute)
-	return g.base
+	g.nextArrivalNanos += emissionInterval(limits.requestsPerMinute)
+	return g.resetAtNanos
 }
 
 // refund reverses a take that returned base. It has no effect if there was an idle period since,
 // because the elapsed time has already restored the capacity.
 func (g *gcra) refund(base int64, limits *limitValues) {
-	if limits.hasBurst() && base == g.base && g.due > base {
-		g.due = max(base, g.due-emissionInterval(limits.requestsPerMinute))
+	if limits.hasBurst() && base == g.resetAtNanos && g.nextArrivalNanos > base {
+		g.nextArrivalNanos = max(base, g.nextArrivalNanos-emissionInterval(limits.requestsPerMinute))
 	}
 }
 
 // remaining returns how many requests are allowed immediately.
 func (g *gcra) remaining(clock int64, limits *limitValues) int64 {
-	ahead := max(0, g.due-clock)
+	ahead := max(0, g.nextArrivalNanos-clock)
 	if ahead > burstTolerance(limits) {
 		return 0
 	}

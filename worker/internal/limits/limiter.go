@@ -16,22 +16,22 @@ import (
 // Limiter enforces the limits of one tenant. It is safe for concurrent use, and its methods never wait
 // for capacity.
 type Limiter struct {
-	mu       sync.Mutex
-	tenant   bulkhead.TenantID            // used in error messages
-	currency string                       // used in error messages
-	keys     map[BucketID]control.Key     // API keys that have limits of their own
-	expiring map[BucketID]*control.Policy // policies whose limits have an expiry time
+	mu               sync.Mutex
+	tenant           bulkhead.TenantID            // used in error messages
+	currency         string                       // used in error messages
+	keysWithLimits   map[BucketID]control.Key     // API keys that have limits of their own
+	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
 
-	clock       int64     // monotonic time of the minute windows, in nanoseconds
+	clockNanos  int64     // monotonic time of the minute windows, in nanoseconds
 	lastAdvance time.Time // time at which clock was last advanced
 	cal         calendar
 
-	buckets       map[BucketID]*bucket
-	policyLimits  map[BucketID]*manifest.Limits // limits of the current policies
-	policyBuckets []*bucket                     // buckets of the current policies, sorted by ID
-	scratch       []*bucket                     // reusable result buffer of bucketsFor
+	buckets        map[BucketID]*bucket
+	policyLimits   map[BucketID]*manifest.Limits // limits of the current policies
+	policyBuckets  []*bucket                     // buckets of the current policies, sorted by ID
+	scratchBuckets []*bucket                     // reusable result buffer of bucketsFor
 
-	open              map[uint64]*Reservation // reservations that are not settled, by ID
+	openReservations  map[uint64]*Reservation // reservations that are not settled, by ID
 	nextID            uint64
 	firstUnrestoredID uint64 // the restored snapshot already counts all reservations with a lower ID
 }
@@ -39,11 +39,11 @@ type Limiter struct {
 // New returns a limiter with the limits in cfg and no usage. It fails if the time zone is unknown.
 func New(tenant bulkhead.TenantID, cfg *control.TenantConfig) (*Limiter, error) {
 	l := &Limiter{
-		tenant:  tenant,
-		buckets: make(map[BucketID]*bucket),
-		open:    make(map[uint64]*Reservation),
-		nextID:  1,
-		cal:     calendar{loc: time.UTC},
+		tenant:           tenant,
+		buckets:          make(map[BucketID]*bucket),
+		openReservations: make(map[uint64]*Reservation),
+		nextID:           1,
+		cal:              calendar{loc: time.UTC},
 	}
 	if err := l.SetTenantConfig(cfg); err != nil {
 		return nil, err
@@ -64,10 +64,10 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.currency = cfg.Prices.Currency
-	l.keys = map[BucketID]control.Key{}
+	l.keysWithLimits = map[BucketID]control.Key{}
 	for _, k := range cfg.Keys {
 		if k.Limits != nil && !k.Revoked {
-			l.keys[keyBucketID(k.Project, k.ID)] = k
+			l.keysWithLimits[keyBucketID(k.Project, k.ID)] = k
 			configured[keyBucketID(k.Project, k.ID)] = k.Limits
 		}
 	}
@@ -84,7 +84,7 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	for id, m := range configured {
 		l.bucket(id).limits = newLimitValues(m)
 	}
-	l.expiring = expiringPolicies(cfg)
+	l.expiringPolicies = expiringPolicies(cfg)
 	l.setPolicyLimits(policyLimits(cfg))
 	return nil
 }
@@ -118,7 +118,7 @@ func (l *Limiter) bucket(id BucketID) *bucket {
 // windows: the base buckets, then those of policies, then that of the key if it has limits. The
 // caller must hold l.mu. The result is valid until the next call.
 func (l *Limiter) bucketsFor(scope Scope) []*bucket {
-	out := l.scratch[:0]
+	out := l.scratchBuckets[:0]
 	for _, id := range BaseBuckets(scope) {
 		out = append(out, l.bucket(id))
 	}
@@ -131,10 +131,10 @@ func (l *Limiter) bucketsFor(scope Scope) []*bucket {
 		out = append(out, b)
 	}
 	for _, b := range out {
-		b.minute.expire(l.clock)
+		b.minute.expire(l.clockNanos)
 		b.rollWindows(&l.cal)
 	}
-	l.scratch = out
+	l.scratchBuckets = out
 	return out
 }
 
@@ -142,19 +142,19 @@ func (l *Limiter) bucketsFor(scope Scope) []*bucket {
 func (l *Limiter) HasUsageLimit(scope Scope) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.ContainsFunc(l.bucketsFor(scope), func(b *bucket) bool { return b.limits.limitsUsage() })
+	return slices.ContainsFunc(l.bucketsFor(scope), func(b *bucket) bool { return b.limits.hasUsageLimit() })
 }
 
-// advance moves the monotonic clock and the calendar forward to now. Concurrent callers may arrive
+// advanceClock moves the monotonic clock and the calendar forward to now. Concurrent callers may arrive
 // out of order, so an earlier time is ignored. The exception is the first live time after a replay:
 // it replaces the journal's timestamp, which may be ahead of the wall clock.
-func (l *Limiter) advance(now time.Time) {
+func (l *Limiter) advanceClock(now time.Time) {
 	d := now.Sub(l.lastAdvance)
 	switch {
 	case l.lastAdvance.IsZero():
 		l.lastAdvance = now
 	case d > 0:
-		l.clock += int64(d)
+		l.clockNanos += int64(d)
 		l.lastAdvance = now
 	case !hasMonotonicReading(l.lastAdvance) && hasMonotonicReading(now):
 		l.lastAdvance = now
@@ -175,7 +175,7 @@ func (l *Limiter) Reserve(req Request) Decision {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.advance(req.Now)
+	l.advanceClock(req.Now)
 	buckets := l.bucketsFor(req.Scope)
 	eval := l.evaluate(req, buckets)
 	if req.LikelyInput > 0 && eval.possibleOutput < req.OutputTokens {
@@ -194,7 +194,7 @@ func (l *Limiter) Reserve(req Request) Decision {
 
 	output := eval.outputToGrant()
 	if eval.availableOutput < output {
-		return Decision{Wait: eval.tightest}
+		return Decision{Wait: eval.tightestLimit}
 	}
 	r := l.admit(&eval.request, output, buckets)
 	r.MaxOutput = eval.possibleOutput
@@ -203,12 +203,12 @@ func (l *Limiter) Reserve(req Request) Decision {
 
 // evaluate checks the request against the limits of every bucket.
 func (l *Limiter) evaluate(req Request, buckets []*bucket) evaluation {
-	eval := evaluation{request: req, cal: &l.cal, expiring: l.expiring, possibleOutput: unlimited, availableOutput: unlimited}
+	eval := evaluation{request: req, cal: &l.cal, expiringPolicies: l.expiringPolicies, possibleOutput: unlimited, availableOutput: unlimited}
 	for _, b := range buckets {
 		if !req.Priced && b.limits.hasBudget() {
 			eval.unpriced = true
 		}
-		b.evaluate(&eval, l.clock)
+		b.evaluate(&eval, l.clockNanos)
 	}
 	return eval
 }
@@ -221,8 +221,8 @@ func (l *Limiter) admit(req *Request, output int64, buckets []*bucket) *Reservat
 		request: *req, tokens: req.InputTokens + output, cost: cost,
 	}
 	for _, b := range buckets {
-		r.Bounded = r.Bounded || b.limits.limitsOutput()
-		r.Counted = r.Counted || b.limits.limitsUsage()
+		r.Bounded = r.Bounded || b.limits.hasOutputLimit()
+		r.Counted = r.Counted || b.limits.hasUsageLimit()
 	}
 	l.nextID++
 	l.addReservation(r, buckets)
@@ -236,9 +236,9 @@ func (l *Limiter) addReservation(r *Reservation, buckets []*bucket) {
 		r.shares = make([]bucketShare, len(buckets))
 	}
 	for i, b := range buckets {
-		b.reserve(r, &r.shares[i], l.clock)
+		b.reserve(r, &r.shares[i], l.clockNanos)
 	}
-	l.open[r.ID] = r
+	l.openReservations[r.ID] = r
 }
 
 // Extend adds moreOutput output tokens to the open reservation of a running stream. If they do not fit
@@ -249,21 +249,21 @@ func (l *Limiter) Extend(r *Reservation, moreOutput int64, now time.Time) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.settled || moreOutput > maxTokens-min(r.tokens, maxTokens) {
+	if r.settled || moreOutput > maxRequestTokens-min(r.tokens, maxRequestTokens) {
 		return false
 	}
-	l.advance(now)
+	l.advanceClock(now)
 	moreCost := r.request.PriceOut.Times(moreOutput)
 	if moreCost > unlimited-r.cost {
 		return false
 	}
 	for i := range r.shares {
-		if !r.shares[i].fits(l.clock, moreOutput, int64(moreCost), true) {
+		if !r.shares[i].fits(l.clockNanos, moreOutput, int64(moreCost), true) {
 			return false
 		}
 	}
 	for i := range r.shares {
-		r.shares[i].extend(l.clock, moreOutput, int64(moreCost))
+		r.shares[i].extend(l.clockNanos, moreOutput, int64(moreCost))
 	}
 	r.tokens += moreOutput
 	r.cost = r.cost.Plus(moreCost)
@@ -278,10 +278,10 @@ func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (blocker Buc
 	moreCost := r.request.PriceOut.Times(moreOutput)
 	for i := range r.shares {
 		s := &r.shares[i]
-		if !s.fits(l.clock, r.tokens+moreOutput, int64(r.cost.Plus(moreCost)), false) {
+		if !s.fits(l.clockNanos, r.tokens+moreOutput, int64(r.cost.Plus(moreCost)), false) {
 			return BucketID{}, false
 		}
-		if !s.fits(l.clock, moreOutput, int64(moreCost), true) {
+		if !s.fits(l.clockNanos, moreOutput, int64(moreCost), true) {
 			blocker = s.bucket.id
 		}
 	}
@@ -294,7 +294,7 @@ func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (blocker Buc
 func (s *bucketShare) fits(clock, tokens, cost int64, countReserved bool) bool {
 	b := s.bucket
 	b.minute.expire(clock)
-	hasRoom := func(u usage, limit, n int64) bool {
+	hasRoom := func(u windowUsage, limit, n int64) bool {
 		if countReserved {
 			u.used = u.used.plus(u.reserved)
 		}
@@ -342,7 +342,7 @@ func (l *Limiter) settle(r *Reservation, tokens int64, cost bulkhead.Money) (ove
 		s.bucket.settle(r, s, tokens, cost)
 	}
 	r.settled = true
-	delete(l.open, r.ID)
+	delete(l.openReservations, r.ID)
 	return overrun
 }
 

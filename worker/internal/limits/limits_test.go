@@ -283,7 +283,7 @@ func TestConcurrencyLimitMakesRequestWait(t *testing.T) {
 }
 
 // Retry-After must be the first moment at which the request passes.
-func TestRetryAfterIsExact(t *testing.T) {
+func TestRetryAfterIsExactTimeUntilRequestFits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, c := range map[string]*manifest.Limits{
 			"requests": {RequestsPerMinute: new(int64(10))},
@@ -313,7 +313,7 @@ func TestRetryAfterIsExact(t *testing.T) {
 	})
 }
 
-func TestBurstPacesAndNeverExceedsMinute(t *testing.T) {
+func TestBurstLimitPacesRequestsWithinMinuteLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perMinute, burst = 120, 5
 		l := newLimiter(t, &manifest.Limits{RequestsPerMinute: new(int64(perMinute)), Burst: new(int64(burst))})
@@ -400,7 +400,7 @@ func TestExpiredExtensionIsNotCountedAgain(t *testing.T) {
 }
 
 // Canceling a request must not refund burst capacity that elapsed time has already restored.
-func TestLateCancelRefundsNoBurst(t *testing.T) {
+func TestLateCancelDoesNotRefundBurstLimit(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{RequestsPerMinute: new(int64(60)), Burst: new(int64(0))})
 	first := l.Reserve(newRequest(t0, 1, 1)).Reservation
 	later := t0.Add(10 * time.Second)
@@ -438,7 +438,7 @@ func TestConfigChangeKeepsCounters(t *testing.T) {
 
 func TestSummaryReportsTightestLimits(t *testing.T) {
 	p := tenantConfig("", &manifest.Limits{RequestsPerMinute: new(int64(10)), TokensPerMinute: new(int64(1000))})
-	p.Accounts = []control.Account{accountOf(&manifest.Limits{RequestsPerMinute: new(int64(5))})}
+	p.Accounts = []control.Account{accountWithLimits(&manifest.Limits{RequestsPerMinute: new(int64(5))})}
 	l, err := limits.New("acme", p)
 	if err != nil {
 		t.Fatal(err)
@@ -464,6 +464,6 @@ func TestSummaryReportsTightestLimits(t *testing.T) {
 	}
 }
 
-func accountOf(l *manifest.Limits) control.Account {
+func accountWithLimits(l *manifest.Limits) control.Account {
 	return control.Account{Project: "p", Name: "a", Spec: manifest.ServiceAccount{Limits: l}}
 }

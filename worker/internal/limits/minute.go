@@ -10,19 +10,19 @@ const (
 // slidingMinute holds a bucket's usage in the last 60 seconds of the limiter's clock, as a queue of at
 // most 601 slots ordered by time.
 type slidingMinute struct {
-	slots    []minuteSlot // ring buffer
-	head, n  int          // position of the oldest slot, and number of slots in use
-	requests int64        // total over all slots
-	tokens   usage        // total over all slots
+	slots          []minuteSlot // ring buffer
+	head, numSlots int          // position of the oldest slot, and number of slots in use
+	requests       int64        // total over all slots
+	tokens         windowUsage  // total over all slots
 }
 
 // minuteSlot holds the usage that was reserved within 100 ms. It expires 60 seconds after its latest
 // addition, so the window may count usage for up to 100 ms too long, but never too briefly.
 type minuteSlot struct {
-	index     int64 // clock divided by slotSpan
-	lastAdded int64 // clock at the latest addition
-	requests  int64
-	tokens    usage
+	index          int64 // clock divided by slotSpan
+	lastAddedNanos int64 // clock at the latest addition
+	requests       int64
+	tokens         windowUsage
 }
 
 // slot returns the ith oldest slot.
@@ -30,40 +30,40 @@ func (m *slidingMinute) slot(i int) *minuteSlot { return &m.slots[(m.head+i)%len
 
 // expire drops the slots that have left the window.
 func (m *slidingMinute) expire(clock int64) {
-	for m.n > 0 {
+	for m.numSlots > 0 {
 		s := m.slot(0)
-		if clock-s.lastAdded < minuteSpan {
+		if clock-s.lastAddedNanos < minuteSpan {
 			return
 		}
 		m.requests -= s.requests
 		m.tokens.used.subCounter(s.tokens.used)
 		m.tokens.reserved.subCounter(s.tokens.reserved)
 		m.head = (m.head + 1) % len(m.slots)
-		m.n--
+		m.numSlots--
 	}
 }
 
 // currentSlot returns the slot for clock, creating it if necessary. clock must never decrease.
 func (m *slidingMinute) currentSlot(clock int64) *minuteSlot {
 	index := clock / slotSpan
-	if m.n > 0 {
-		if s := m.slot(m.n - 1); s.index == index {
-			s.lastAdded = clock
+	if m.numSlots > 0 {
+		if s := m.slot(m.numSlots - 1); s.index == index {
+			s.lastAddedNanos = clock
 			return s
 		}
 	}
-	if m.n == len(m.slots) {
+	if m.numSlots == len(m.slots) {
 		m.grow()
 	}
-	m.n++
-	s := m.slot(m.n - 1)
-	*s = minuteSlot{index: index, lastAdded: clock}
+	m.numSlots++
+	s := m.slot(m.numSlots - 1)
+	*s = minuteSlot{index: index, lastAddedNanos: clock}
 	return s
 }
 
 func (m *slidingMinute) grow() {
 	bigger := make([]minuteSlot, max(16, 2*len(m.slots)))
-	for i := range m.n {
+	for i := range m.numSlots {
 		bigger[i] = *m.slot(i)
 	}
 	m.slots, m.head = bigger, 0
@@ -71,7 +71,7 @@ func (m *slidingMinute) grow() {
 
 // find returns the slot with the given index, or nil if it has expired.
 func (m *slidingMinute) find(index int64) *minuteSlot {
-	lo, hi := 0, m.n
+	lo, hi := 0, m.numSlots
 	for lo < hi {
 		mid := (lo + hi) / 2
 		if m.slot(mid).index < index {
@@ -80,7 +80,7 @@ func (m *slidingMinute) find(index int64) *minuteSlot {
 			hi = mid
 		}
 	}
-	if lo < m.n {
+	if lo < m.numSlots {
 		if s := m.slot(lo); s.index == index {
 			return s
 		}
@@ -117,11 +117,11 @@ func (m *slidingMinute) uncountRequests(index, requests int64) {
 
 // requestsFreeIn returns the time until n requests have left the window, or 0 if n is not positive.
 func (m *slidingMinute) requestsFreeIn(clock, n int64) time.Duration {
-	for i := 0; i < m.n && n > 0; i++ {
+	for i := 0; i < m.numSlots && n > 0; i++ {
 		s := m.slot(i)
 		n -= s.requests
 		if n <= 0 {
-			return time.Duration(s.lastAdded + minuteSpan - clock)
+			return time.Duration(s.lastAddedNanos + minuteSpan - clock)
 		}
 	}
 	return 0
@@ -130,28 +130,28 @@ func (m *slidingMinute) requestsFreeIn(clock, n int64) time.Duration {
 // tokensFreeIn returns the time until the settled tokens in the window are at most target.
 func (m *slidingMinute) tokensFreeIn(clock, target int64) time.Duration {
 	used := m.tokens.used
-	for i := 0; i < m.n && used.remaining(target) < 0; i++ {
+	for i := 0; i < m.numSlots && used.remaining(target) < 0; i++ {
 		s := m.slot(i)
 		used.subCounter(s.tokens.used)
 		if used.remaining(target) >= 0 {
-			return time.Duration(s.lastAdded + minuteSpan - clock)
+			return time.Duration(s.lastAddedNanos + minuteSpan - clock)
 		}
 	}
 	return 0
 }
 
-// nextExpiry returns the time until the oldest slot expires, or 0 if the window is empty.
-func (m *slidingMinute) nextExpiry(clock int64) time.Duration {
-	if m.n == 0 {
+// timeUntilNextExpiry returns the time until the oldest slot expires, or 0 if the window is empty.
+func (m *slidingMinute) timeUntilNextExpiry(clock int64) time.Duration {
+	if m.numSlots == 0 {
 		return 0
 	}
-	return time.Duration(m.slot(0).lastAdded + minuteSpan - clock)
+	return time.Duration(m.slot(0).lastAddedNanos + minuteSpan - clock)
 }
 
-// emptyIn returns the time until all slots have expired.
-func (m *slidingMinute) emptyIn(clock int64) time.Duration {
-	if m.n == 0 {
+// timeUntilEmpty returns the time until all slots have expired.
+func (m *slidingMinute) timeUntilEmpty(clock int64) time.Duration {
+	if m.numSlots == 0 {
 		return 0
 	}
-	return time.Duration(m.slot(m.n-1).lastAdded + minuteSpan - clock)
+	return time.Duration(m.slot(m.numSlots-1).lastAddedNanos + minuteSpan - clock)
 }

@@ -14,11 +14,11 @@ import (
 
 // modelRequest is the model's record of an admitted request. The model never deletes one.
 type modelRequest struct {
-	r           *limits.Reservation // nil once the limiter was restored
+	reservation *limits.Reservation // nil once the limiter was restored
 	id          uint64
 	buckets     []limits.BucketID // the four base buckets
 	env         string
-	retry       bool
+	isRetry     bool
 	at          time.Time
 	day         string
 	tokens      []tokenPart // the initial reservation and its extensions, in time order
@@ -29,13 +29,13 @@ type modelRequest struct {
 }
 
 type tokenPart struct {
-	at time.Time
-	n  int64
+	at     time.Time
+	tokens int64
 }
 
-func (c *modelRequest) sum() (n int64) {
+func (c *modelRequest) totalTokens() (n int64) {
 	for _, p := range c.tokens {
-		n += p.n
+		n += p.tokens
 	}
 	return n
 }
@@ -45,11 +45,11 @@ func (c *modelRequest) settle(used, cost int64) {
 	for i := range c.tokens {
 		p := &c.tokens[i]
 		if i == len(c.tokens)-1 {
-			p.n = used
+			p.tokens = used
 		} else {
-			p.n = min(p.n, used)
+			p.tokens = min(p.tokens, used)
 		}
-		used -= p.n
+		used -= p.tokens
 	}
 	c.cost, c.open = cost, false
 }
@@ -67,9 +67,9 @@ func (u *usageRange) add(open bool, lo, hi int64) {
 	}
 }
 
-type model struct {
+type referenceModel struct {
 	t       *rapid.T
-	l       *limits.Limiter
+	limiter *limits.Limiter
 	config  *control.TenantConfig
 	now     time.Time
 	loc     *time.Location
@@ -97,7 +97,7 @@ func limitsFor(p *control.TenantConfig, s limits.BucketID) *manifest.Limits {
 }
 
 // usage sums the values of all requests that count in the given bucket and window.
-func (m *model) usage(s limits.BucketID, window string, value func(*modelRequest) []tokenPart) usageRange {
+func (m *referenceModel) usage(s limits.BucketID, window string, value func(*modelRequest) []tokenPart) usageRange {
 	var u usageRange
 	for _, c := range m.records {
 		if c.canceled || !c.countsIn(m.config, s) {
@@ -107,7 +107,7 @@ func (m *model) usage(s limits.BucketID, window string, value func(*modelRequest
 		for i, p := range parts {
 			switch window {
 			case "minute":
-				lo, hi := p.n, p.n
+				lo, hi := p.tokens, p.tokens
 				if m.now.Sub(p.at) >= time.Minute {
 					lo = 0
 				}
@@ -121,11 +121,11 @@ func (m *model) usage(s limits.BucketID, window string, value func(*modelRequest
 				u.add(c.open, lo, hi)
 			case "day":
 				if c.day == m.now.In(m.loc).Format(time.DateOnly) {
-					u.add(c.open, p.n, p.n)
+					u.add(c.open, p.tokens, p.tokens)
 				}
 			case "month":
 				if c.day[:7] == m.now.In(m.loc).Format("2006-01") {
-					u.add(c.open, p.n, p.n)
+					u.add(c.open, p.tokens, p.tokens)
 				}
 			}
 		}
@@ -136,7 +136,7 @@ func (m *model) usage(s limits.BucketID, window string, value func(*modelRequest
 func tokensOf(c *modelRequest) []tokenPart { return c.tokens }
 func costOf(c *modelRequest) []tokenPart   { return []tokenPart{{c.at, c.cost}} }
 func requestsOf(c *modelRequest) []tokenPart {
-	if c.retry {
+	if c.isRetry {
 		return nil
 	}
 	return []tokenPart{{c.at, 1}}
@@ -144,14 +144,14 @@ func requestsOf(c *modelRequest) []tokenPart {
 
 // limitCheck compares a limit with the current usage plus the amount that a request adds.
 type limitCheck struct {
-	use            usageRange
+	usage          usageRange
 	limit          int64
-	adds           int64
+	addedAmount    int64
 	countsRequests bool // a request limit, for which open requests count as settled
 }
 
-// checks returns a limitCheck for every limit that applies to a request.
-func (m *model) checks(scopes []limits.BucketID, tokens, cost int64, again bool) (out []limitCheck) {
+// limitChecks returns a limitCheck for every limit that applies to a request.
+func (m *referenceModel) limitChecks(scopes []limits.BucketID, tokens, cost int64, again bool) (out []limitCheck) {
 	add := func(limit *int64, s limits.BucketID, window string, value func(*modelRequest) []tokenPart, n int64, counts bool) {
 		if limit != nil {
 			out = append(out, limitCheck{m.usage(s, window, value), *limit, n, counts})
@@ -180,7 +180,7 @@ func (m *model) checks(scopes []limits.BucketID, tokens, cost int64, again bool)
 	return out
 }
 
-func (m *model) concurrencyFull(scopes []limits.BucketID) bool {
+func (m *referenceModel) concurrencyFull(scopes []limits.BucketID) bool {
 	for _, s := range scopes {
 		l := limitsFor(m.config, s)
 		if l == nil || l.Concurrency == nil {
@@ -188,7 +188,7 @@ func (m *model) concurrencyFull(scopes []limits.BucketID) bool {
 		}
 		var n int64
 		for _, c := range m.records {
-			if c.open && !c.retry && c.countsIn(m.config, s) {
+			if c.open && !c.isRetry && c.countsIn(m.config, s) {
 				n++
 			}
 		}
@@ -200,7 +200,7 @@ func (m *model) concurrencyFull(scopes []limits.BucketID) bool {
 }
 
 // drawRequest draws a random request at the current time.
-func (m *model) drawRequest() limits.Request {
+func (m *referenceModel) drawRequest() limits.Request {
 	t := m.t
 	return limits.Request{
 		Scope: limits.Scope{
@@ -226,27 +226,27 @@ func requestCost(req limits.Request, output int64) int64 {
 }
 
 // checksFor returns the limit checks for req if it generates the given number of output tokens.
-func (m *model) checksFor(req limits.Request, buckets []limits.BucketID, output int64) []limitCheck {
-	return m.checks(buckets, req.InputTokens+output, requestCost(req, output), req.Retry)
+func (m *referenceModel) checksFor(req limits.Request, buckets []limits.BucketID, output int64) []limitCheck {
+	return m.limitChecks(buckets, req.InputTokens+output, requestCost(req, output), req.Retry)
 }
 
 // prediction states which decisions the model permits for a request. More than one can be correct, because
 // the moment at which usage leaves the minute window is not exact.
 type prediction struct{ mustRefuse, mayRefuse, mustPass, mayPass bool }
 
-func (m *model) predict(req limits.Request, buckets []limits.BucketID) prediction {
+func (m *referenceModel) predict(req limits.Request, buckets []limits.BucketID) prediction {
 	p := prediction{mustPass: true, mayPass: true}
 	for _, c := range m.checksFor(req, buckets, min(req.MinOutput, req.OutputTokens)) {
-		lo, hi := c.use.settledLo, c.use.settledHi
+		lo, hi := c.usage.settledLo, c.usage.settledHi
 		if c.countsRequests {
-			lo, hi = c.use.lo, c.use.hi
+			lo, hi = c.usage.lo, c.usage.hi
 		}
-		p.mustRefuse = p.mustRefuse || lo+c.adds > c.limit
-		p.mayRefuse = p.mayRefuse || hi+c.adds > c.limit
-		p.mayPass = p.mayPass && c.use.lo+c.adds <= c.limit
+		p.mustRefuse = p.mustRefuse || lo+c.addedAmount > c.limit
+		p.mayRefuse = p.mayRefuse || hi+c.addedAmount > c.limit
+		p.mayPass = p.mayPass && c.usage.lo+c.addedAmount <= c.limit
 	}
 	for _, c := range m.checksFor(req, buckets, req.OutputTokens) {
-		p.mustPass = p.mustPass && c.use.hi+c.adds <= c.limit
+		p.mustPass = p.mustPass && c.usage.hi+c.addedAmount <= c.limit
 	}
 	if !req.Retry && m.concurrencyFull(buckets) {
 		p.mayPass, p.mustPass = false, false
@@ -255,12 +255,12 @@ func (m *model) predict(req limits.Request, buckets []limits.BucketID) predictio
 }
 
 // reserve makes a random reservation and compares the limiter's decision with the model.
-func (m *model) reserve() {
+func (m *referenceModel) reserve() {
 	t := m.t
 	req := m.drawRequest()
-	buckets := m.l.Buckets(req.Scope)
+	buckets := m.limiter.Buckets(req.Scope)
 	m.checkBuckets(req.Env, buckets)
-	v := m.l.Reserve(req)
+	v := m.limiter.Reserve(req)
 
 	want := m.predict(req, buckets)
 	switch {
@@ -284,19 +284,19 @@ func (m *model) reserve() {
 		t.Fatalf("granted %+v for %+v", r, req)
 	}
 	for _, c := range m.checksFor(req, buckets, r.Output) {
-		if c.use.lo+c.adds > c.limit {
-			t.Fatalf("exceeded a limit of %d: %d used and reserved, %d more", c.limit, c.use.lo, c.adds)
+		if c.usage.lo+c.addedAmount > c.limit {
+			t.Fatalf("exceeded a limit of %d: %d used and reserved, %d more", c.limit, c.usage.lo, c.addedAmount)
 		}
 	}
 	m.records = append(m.records, &modelRequest{
-		r: r, id: r.ID, buckets: buckets[:4], env: req.Env, retry: req.Retry, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
+		reservation: r, id: r.ID, buckets: buckets[:4], env: req.Env, isRetry: req.Retry, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
 		tokens: []tokenPart{{m.now, req.InputTokens + r.Output}}, cost: requestCost(req, r.Output),
 		outputPrice: int64(req.PriceOut), open: true,
 	})
 }
 
-// pickOpen draws an open request, or returns nil if there is none.
-func (m *model) pickOpen() *modelRequest {
+// pickOpenRequest draws an open request, or returns nil if there is none.
+func (m *referenceModel) pickOpenRequest() *modelRequest {
 	var open []*modelRequest
 	for _, c := range m.records {
 		if c.open {
@@ -309,64 +309,64 @@ func (m *model) pickOpen() *modelRequest {
 	return rapid.SampledFrom(open).Draw(m.t, "open")
 }
 
-func (m *model) settle() {
-	c := m.pickOpen()
+func (m *referenceModel) settle() {
+	c := m.pickOpenRequest()
 	if c == nil {
 		return
 	}
-	tokens := rapid.Int64Range(0, c.sum()).Draw(m.t, "used")
+	tokens := rapid.Int64Range(0, c.totalTokens()).Draw(m.t, "used")
 	cost := rapid.Int64Range(0, c.cost).Draw(m.t, "cost")
 	if rapid.IntRange(0, 9).Draw(m.t, "beyond") == 0 {
 		tokens += 5
 	}
-	want := tokens > c.sum()
+	want := tokens > c.totalTokens()
 	switch {
-	case c.r == nil || rapid.Bool().Draw(m.t, "by id"):
-		if !m.l.SettleID(c.id, tokens, bulkhead.Money(cost)) {
+	case c.reservation == nil || rapid.Bool().Draw(m.t, "by id"):
+		if !m.limiter.SettleID(c.id, tokens, bulkhead.Money(cost)) {
 			m.t.Fatalf("reservation %d is not open", c.id)
 		}
 	default:
-		if over := m.l.Settle(c.r, tokens, bulkhead.Money(cost)); over != want {
-			m.t.Fatalf("settle of %d for %d reserved: over is %v", tokens, c.sum(), over)
+		if over := m.limiter.Settle(c.reservation, tokens, bulkhead.Money(cost)); over != want {
+			m.t.Fatalf("settle of %d for %d reserved: over is %v", tokens, c.totalTokens(), over)
 		}
-		m.l.Settle(c.r, 1000, 1000) // does nothing
-		m.l.Cancel(c.r)
+		m.limiter.Settle(c.reservation, 1000, 1000) // does nothing
+		m.limiter.Cancel(c.reservation)
 	}
 	c.settle(tokens, cost)
 }
 
-func (m *model) cancelOrSettleUncertain() {
-	c := m.pickOpen()
+func (m *referenceModel) cancelOrSettleUncertain() {
+	c := m.pickOpenRequest()
 	if c == nil {
 		return
 	}
 	if rapid.Bool().Draw(m.t, "keep") {
-		if !m.l.SettleUncertainID(c.id, 0, 0) {
+		if !m.limiter.SettleUncertainID(c.id, 0, 0) {
 			m.t.Fatalf("reservation %d is not open", c.id)
 		}
 		c.open = false
 		return
 	}
-	if !m.l.CancelID(c.id) {
+	if !m.limiter.CancelID(c.id) {
 		m.t.Fatalf("reservation %d is not open", c.id)
 	}
 	c.open, c.canceled = false, true
 }
 
-func (m *model) extend() {
-	c := m.pickOpen()
-	if c == nil || c.r == nil {
+func (m *referenceModel) extend() {
+	c := m.pickOpenRequest()
+	if c == nil || c.reservation == nil {
 		return
 	}
 	more := rapid.Int64Range(1, 20).Draw(m.t, "more")
-	ok := m.l.Extend(c.r, more, m.now)
+	ok := m.limiter.Extend(c.reservation, more, m.now)
 	// The model tracks only the current calendar windows, so it checks only today's reservations.
 	today := c.day == m.now.In(m.loc).Format(time.DateOnly)
 	mayPass, mustPass := true, true
 	scope := limits.Scope{Project: c.buckets[1].Project, Env: c.env, Account: c.buckets[3].Name}
-	for _, k := range m.checks(m.l.Buckets(scope), more, more*c.outputPrice, true) {
-		mayPass = mayPass && k.use.lo+k.adds <= k.limit
-		mustPass = mustPass && k.use.hi+k.adds <= k.limit
+	for _, k := range m.limitChecks(m.limiter.Buckets(scope), more, more*c.outputPrice, true) {
+		mayPass = mayPass && k.usage.lo+k.addedAmount <= k.limit
+		mustPass = mustPass && k.usage.hi+k.addedAmount <= k.limit
 	}
 	correct := !mustPass
 	if ok {
@@ -382,25 +382,25 @@ func (m *model) extend() {
 }
 
 // restore replaces the limiter by one restored from its snapshot, as a restart does.
-func (m *model) restore() {
+func (m *referenceModel) restore() {
 	l, err := limits.New("acme", m.config)
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	b := m.l.Snapshot()
+	b := m.limiter.Snapshot()
 	if err := l.Restore(b); err != nil {
 		m.t.Fatal(err)
 	}
 	if again := l.Snapshot(); string(again) != string(b) {
 		m.t.Fatalf("a restored snapshot differs from itself")
 	}
-	m.l = l
+	m.limiter = l
 	for _, c := range m.records {
-		c.r = nil
+		c.reservation = nil
 	}
 }
 
-func (m *model) advanceTime() {
+func (m *referenceModel) advanceTime() {
 	// Prefer times close to the moment when earlier usage leaves the minute window.
 	if n := len(m.records); n > 0 && rapid.Bool().Draw(m.t, "to a border") {
 		parts := m.records[rapid.IntRange(0, n-1).Draw(m.t, "of")].tokens
@@ -434,17 +434,17 @@ func drawLimits(t *rapid.T) *manifest.Limits {
 	}
 }
 
-// TestLimiterMatchesModel runs random operations on the limiter and on a simple model that keeps every
+// TestLimiterMatchesReferenceModel runs random operations on the limiter and on a simple model that keeps every
 // request and recomputes all sums for each decision.
-func TestLimiterMatchesModel(t *testing.T) {
+func TestLimiterMatchesReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		zone := rapid.SampledFrom([]string{"UTC", "Europe/Berlin", "America/St_Johns", "Pacific/Apia"}).Draw(t, "zone")
 		loc, err := time.LoadLocation(zone)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := &model{t: t, loc: loc, config: drawTenantConfig(t, zone), now: time.Date(2026, 3, 28, 20, 0, 0, 0, time.UTC)}
-		if m.l, err = limits.New("acme", m.config); err != nil {
+		m := &referenceModel{t: t, loc: loc, config: drawTenantConfig(t, zone), now: time.Date(2026, 3, 28, 20, 0, 0, 0, time.UTC)}
+		if m.limiter, err = limits.New("acme", m.config); err != nil {
 			t.Fatal(err)
 		}
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
@@ -465,11 +465,11 @@ func TestLimiterMatchesModel(t *testing.T) {
 				m.replacePolicies()
 			}
 		}
-		for c := m.pickOpen(); c != nil; c = m.pickOpen() {
-			m.l.CancelID(c.id)
+		for c := m.pickOpenRequest(); c != nil; c = m.pickOpenRequest() {
+			m.limiter.CancelID(c.id)
 			c.open, c.canceled = false, true
 		}
-		if open := m.l.OpenIDs(); len(open) != 0 {
+		if open := m.limiter.OpenIDs(); len(open) != 0 {
 			t.Fatalf("open in the end: %v", open)
 		}
 		m.reserve() // the counters must still be correct

@@ -40,8 +40,8 @@ func expiringPolicies(cfg *control.TenantConfig) map[BucketID]*control.Policy {
 
 // hasExpired reports whether the limits of a policy have expired. The caller must hold l.mu.
 func (l *Limiter) hasExpired(id BucketID) bool {
-	policy := l.expiring[id]
-	return policy != nil && l.cal.wall >= policy.Until.UnixNano()
+	policy := l.expiringPolicies[id]
+	return policy != nil && l.cal.wallNanos >= policy.Until.UnixNano()
 }
 
 // coversEnv reports whether the policy bucket id counts the requests of the environment env.
@@ -99,18 +99,18 @@ func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
 			continue // not covered by the policy, or never used
 		}
 		b.rollWindows(&l.cal)
-		base.minute.expire(l.clock)
-		for i := range base.minute.n {
+		base.minute.expire(l.clockNanos)
+		for i := range base.minute.numSlots {
 			slots = append(slots, *base.minute.slot(i))
 		}
 		b.day.addSettled(base.day)
 		b.month.addSettled(base.month)
 	}
-	slices.SortFunc(slots, func(a, b minuteSlot) int { return cmp.Compare(a.lastAdded, b.lastAdded) })
+	slices.SortFunc(slots, func(a, b minuteSlot) int { return cmp.Compare(a.lastAddedNanos, b.lastAddedNanos) })
 	for _, s := range slots {
 		b.minute.addSettled(&s)
 	}
-	for _, r := range l.open {
+	for _, r := range l.openReservations {
 		if id.coversEnv(r.request.Env) {
 			l.addPolicyShare(r, b)
 		}
@@ -134,14 +134,14 @@ func (l *Limiter) addPolicyShare(r *Reservation, b *bucket) {
 	if b.id.Project != "" {
 		from = &r.shares[Environment]
 	}
-	s := bucketShare{slot: from.slot, extensionSlot: from.extensionSlot, extensionTokens: from.extensionTokens, gcraBase: -1}
-	s.restore(r, b, from.day.key, from.month.key)
+	s := bucketShare{initialSlot: from.initialSlot, extensionSlot: from.extensionSlot, extensionTokens: from.extensionTokens, gcraBase: -1}
+	s.restore(r, b, from.day.dateKey, from.month.dateKey)
 	r.shares = append(r.shares, s)
 }
 
 // addSettled adds the settled usage of other to w if both are the same day or month.
 func (w *calendarWindow) addSettled(other *calendarWindow) {
-	if other == nil || other.key != w.key {
+	if other == nil || other.dateKey != w.dateKey {
 		return
 	}
 	w.requests += other.requests
@@ -151,7 +151,7 @@ func (w *calendarWindow) addSettled(other *calendarWindow) {
 
 // addSettled adds the settled usage of the slot other, which must not be older than any slot in m.
 func (m *slidingMinute) addSettled(other *minuteSlot) {
-	s := m.currentSlot(other.lastAdded)
+	s := m.currentSlot(other.lastAddedNanos)
 	s.requests += other.requests
 	s.tokens.used = s.tokens.used.plus(other.tokens.used)
 	m.requests += other.requests

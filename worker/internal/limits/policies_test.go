@@ -31,7 +31,7 @@ func (c *modelRequest) countsIn(p *control.TenantConfig, s limits.BucketID) bool
 }
 
 // checkBuckets verifies that a request counts in the bucket of every applicable policy with limits.
-func (m *model) checkBuckets(env string, scopes []limits.BucketID) {
+func (m *referenceModel) checkBuckets(env string, scopes []limits.BucketID) {
 	want := 4
 	for _, r := range m.config.Policies {
 		if r.Spec.Limits != nil && r.Spec.Applies(env) {
@@ -73,16 +73,16 @@ func drawPolicies(t *rapid.T, p *control.TenantConfig) {
 }
 
 // replacePolicies applies new random policies, which must take earlier usage into account.
-func (m *model) replacePolicies() {
+func (m *referenceModel) replacePolicies() {
 	p := *m.config
 	drawPolicies(m.t, &p)
 	m.config = &p
-	if err := m.l.SetTenantConfig(m.config); err != nil {
+	if err := m.limiter.SetTenantConfig(m.config); err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-func perDay(n int64) *manifest.Limits {
+func dailyRequestLimit(n int64) *manifest.Limits {
 	return &manifest.Limits{Daily: &manifest.Window{Requests: &n}}
 }
 
@@ -92,7 +92,7 @@ func TestPolicyLimitIsExactAcrossEnvironments(t *testing.T) {
 	p := tenantConfig("UTC", nil)
 	p.Policies = []control.Policy{
 		{Name: "spend", Spec: manifest.Policy{Limits: &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(700))}}, Environments: []string{"prod", "test"}}},
-		{Name: "prod-only", Tenant: "acme", Spec: manifest.Policy{Limits: perDay(40), Environments: []string{"prod"}}},
+		{Name: "prod-only", Tenant: "acme", Spec: manifest.Policy{Limits: dailyRequestLimit(40), Environments: []string{"prod"}}},
 	}
 	l, err := limits.New("acme", p)
 	if err != nil {
@@ -156,7 +156,7 @@ func TestNewPolicyCountsEarlierUsage(t *testing.T) {
 			settled, held := one().Reservation, one().Reservation
 			l.Settle(settled, 10, 10)
 			with := *p
-			with.Policies = []control.Policy{{Name: "x", Spec: manifest.Policy{Environments: envs, Limits: perDay(3)}}}
+			with.Policies = []control.Policy{{Name: "x", Spec: manifest.Policy{Environments: envs, Limits: dailyRequestLimit(3)}}}
 			put := func(p *control.TenantConfig) {
 				if err := l.SetTenantConfig(p); err != nil {
 					t.Fatal(err)
@@ -182,7 +182,7 @@ func TestNewPolicyCountsEarlierUsage(t *testing.T) {
 
 func TestRestoreWithDifferentPoliciesKeepsUsage(t *testing.T) {
 	p := tenantConfig("UTC", nil)
-	p.Policies = []control.Policy{{Name: "old", Spec: manifest.Policy{Limits: perDay(100)}}, {Name: "kept", Spec: manifest.Policy{Limits: perDay(2)}}}
+	p.Policies = []control.Policy{{Name: "old", Spec: manifest.Policy{Limits: dailyRequestLimit(100)}}, {Name: "kept", Spec: manifest.Policy{Limits: dailyRequestLimit(2)}}}
 	l, err := limits.New("acme", p)
 	if err != nil {
 		t.Fatal(err)
@@ -190,7 +190,7 @@ func TestRestoreWithDifferentPoliciesKeepsUsage(t *testing.T) {
 	now := time.Date(2026, 5, 5, 12, 0, 0, 0, time.UTC)
 	open := l.Reserve(newRequest(now, 10, 0)).Reservation
 	q := tenantConfig("UTC", nil)
-	q.Policies = []control.Policy{{Name: "kept", Spec: manifest.Policy{Limits: perDay(2)}}, {Name: "new", Spec: manifest.Policy{Limits: perDay(3), Environments: []string{"prod"}}}}
+	q.Policies = []control.Policy{{Name: "kept", Spec: manifest.Policy{Limits: dailyRequestLimit(2)}}, {Name: "new", Spec: manifest.Policy{Limits: dailyRequestLimit(3), Environments: []string{"prod"}}}}
 	again, err := limits.New("acme", q)
 	if err != nil {
 		t.Fatal(err)

@@ -27,8 +27,8 @@ const (
 	monthlyCost
 )
 
-// kinds holds the names and the error code of each Kind.
-var kinds = [...]struct {
+// kindInfos holds the names and the error code of each Kind.
+var kindInfos = [...]struct {
 	quantity string // name in status listings and headers
 	title    string // name at the start of an error message
 	code     bulkhead.Code
@@ -66,14 +66,14 @@ type Limit struct {
 // Describe returns a description such as "cost per day of project web (limit 5.00)".
 func (l Limit) Describe(tenant bulkhead.TenantID) string {
 	level, name := l.Bucket.displayName(tenant)
-	return kinds[l.Kind].quantity + " of " + level + " " + name + " (limit " + l.Kind.format(l.Max) + ")"
+	return kindInfos[l.Kind].quantity + " of " + level + " " + name + " (limit " + l.Kind.format(l.Max) + ")"
 }
 
 // HeaderValue returns the value of the x-bulkhead-limit header: the description of l, the remaining
 // amount and, if reset is positive, the time at which the limit resets.
 func (l Limit) HeaderValue(tenant bulkhead.TenantID, remaining int64, now time.Time, reset time.Duration) string {
 	text := l.Describe(tenant) + "; " + l.Kind.format(remaining) + " remaining"
-	if reset > 0 && reset < forever {
+	if reset > 0 && reset < retryNever {
 		text += " until " + now.Add(reset).UTC().Format(time.RFC3339)
 	}
 	return text
@@ -103,26 +103,26 @@ type refusal struct {
 	policy     *control.Policy // the policy that sets the limit, if that policy expires
 
 	// The following fields are set only for token limits and budgets.
-	needed    bulkhead.Money // tokens or money for the prompt and Request.MinOutput
-	remaining int64          // the limit minus the settled usage
+	neededAmount bulkhead.Money // tokens or money for the prompt and Request.MinOutput
+	remaining    int64          // the limit minus the settled usage
 }
 
-// forever is the retryAfter of a request that exceeds a limit even when nothing has been used.
-const forever time.Duration = math.MaxInt64
+// retryNever is the retryAfter of a request that exceeds a limit even when nothing has been used.
+const retryNever time.Duration = math.MaxInt64
 
 // refuse records that the request exceeds a limit. If it exceeds several, the one with the longest
 // wait is reported, so that the client does not retry in vain.
 func (eval *evaluation) refuse(r refusal) {
 	switch {
-	case r.Max == 0 || int64(r.needed) > r.Max:
-		r.retryAfter = forever
+	case r.Max == 0 || int64(r.neededAmount) > r.Max:
+		r.retryAfter = retryNever
 	case r.Kind >= dailyRequests:
 		r.retryAfter = eval.cal.untilReset(r.Kind)
 	}
 
-	r.policy = eval.expiring[r.Bucket]
+	r.policy = eval.expiringPolicies[r.Bucket]
 	if r.policy != nil {
-		r.retryAfter = min(r.retryAfter, time.Duration(r.policy.Until.UnixNano()-eval.cal.wall))
+		r.retryAfter = min(r.retryAfter, time.Duration(r.policy.Until.UnixNano()-eval.cal.wallNanos))
 	}
 
 	if !eval.refused || r.retryAfter > eval.refusal.retryAfter {
@@ -132,10 +132,10 @@ func (eval *evaluation) refuse(r refusal) {
 
 // clientError returns the error that tells the client which limit was exceeded and when to retry.
 func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency string) *bulkhead.Error {
-	now := time.Unix(0, cal.wall)
+	now := time.Unix(0, cal.wallNanos)
 	err := &bulkhead.Error{
 		Kind:  bulkhead.QuotaExhausted,
-		Code:  kinds[r.Kind].code,
+		Code:  kindInfos[r.Kind].code,
 		Limit: r.HeaderValue(tenant, r.remaining, now, r.retryAfter),
 	}
 
@@ -154,13 +154,13 @@ func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency s
 		value += " " + currency
 	}
 	level, name := r.Bucket.displayName(tenant)
-	fmt.Fprintf(&msg, "%s of %s exceeded for %s %q.", kinds[r.Kind].title, value, level, name)
-	if r.needed > 0 {
-		fmt.Fprintf(&msg, " The request may need %s, with %s remaining.", r.Kind.format(int64(r.needed)), r.Kind.format(r.remaining))
+	fmt.Fprintf(&msg, "%s of %s exceeded for %s %q.", kindInfos[r.Kind].title, value, level, name)
+	if r.neededAmount > 0 {
+		fmt.Fprintf(&msg, " The request may need %s, with %s remaining.", r.Kind.format(int64(r.neededAmount)), r.Kind.format(r.remaining))
 	}
 
 	switch {
-	case r.retryAfter == forever: // retrying cannot help
+	case r.retryAfter == retryNever: // retrying cannot help
 	case r.Kind < dailyRequests:
 		err.Kind = bulkhead.RateLimited
 		err.RetryAfter = r.retryAfter

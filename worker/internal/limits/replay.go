@@ -30,11 +30,11 @@ func (l *Limiter) NewID() uint64 {
 // windows at in.At, or the current windows if they are later. A reservation that the restored snapshot
 // already counts is not counted again. If it is open and in holds more, it is extended to match.
 func (l *Limiter) Reapply(in Intent) {
-	in.Tokens, in.Cost = min(max(0, in.Tokens), 2*maxTokens), max(0, in.Cost)
+	in.Tokens, in.Cost = min(max(0, in.Tokens), 2*maxRequestTokens), max(0, in.Cost)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.advance(in.At)
-	if r := l.open[in.ID]; r != nil {
+	l.advanceClock(in.At)
+	if r := l.openReservations[in.ID]; r != nil {
 		l.extendTo(r, in.Tokens, in.Cost)
 		return
 	}
@@ -57,8 +57,8 @@ func (l *Limiter) extendTo(r *Reservation, tokens int64, cost bulkhead.Money) {
 	}
 	for i := range r.shares {
 		s := &r.shares[i]
-		s.bucket.minute.expire(l.clock)
-		s.extend(l.clock, moreTokens, int64(moreCost))
+		s.bucket.minute.expire(l.clockNanos)
+		s.extend(l.clockNanos, moreTokens, int64(moreCost))
 	}
 	r.tokens += moreTokens
 	r.cost = r.cost.Plus(moreCost)
@@ -68,7 +68,7 @@ func (l *Limiter) extendTo(r *Reservation, tokens int64, cost bulkhead.Money) {
 func (l *Limiter) SettleID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := l.open[id]
+	r := l.openReservations[id]
 	if r != nil {
 		l.settle(r, tokens, cost)
 	}
@@ -80,7 +80,7 @@ func (l *Limiter) SettleID(id uint64, tokens int64, cost bulkhead.Money) bool {
 func (l *Limiter) SettleUncertainID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := l.open[id]
+	r := l.openReservations[id]
 	if r != nil {
 		l.settle(r, max(tokens, r.tokens), max(cost, r.cost))
 	}
@@ -91,7 +91,7 @@ func (l *Limiter) SettleUncertainID(id uint64, tokens int64, cost bulkhead.Money
 func (l *Limiter) CancelID(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := l.open[id]
+	r := l.openReservations[id]
 	if r != nil {
 		l.cancel(r)
 	}
@@ -103,5 +103,5 @@ func (l *Limiter) CancelID(id uint64) bool {
 func (l *Limiter) OpenIDs() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Sorted(maps.Keys(l.open))
+	return slices.Sorted(maps.Keys(l.openReservations))
 }

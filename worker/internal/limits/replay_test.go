@@ -232,7 +232,7 @@ func BenchmarkReserveSettle(b *testing.B) {
 	}
 	p := tenantConfig("Europe/Berlin", big())
 	p.Projects = map[string]manifest.Project{"p": {Limits: big(), Environments: map[string]manifest.Environment{"prod": {Limits: big()}}}}
-	p.Accounts = append(p.Accounts, accountOf(big()))
+	p.Accounts = append(p.Accounts, accountWithLimits(big()))
 	l, err := limits.New("acme", p)
 	if err != nil {
 		b.Fatal(err)

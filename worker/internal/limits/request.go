@@ -7,9 +7,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// maxTokens caps the input and the output tokens of a Request. It is far above the capacity of any
+// maxRequestTokens caps the input and the output tokens of a Request. It is far above the capacity of any
 // model, and low enough that sums cannot overflow.
-const maxTokens = 1 << 44
+const maxRequestTokens = 1 << 44
 
 // Request describes the usage that an upstream attempt wants to reserve.
 type Request struct {
@@ -35,8 +35,8 @@ type Request struct {
 
 // normalize clamps the fields of req to their valid ranges.
 func (req *Request) normalize() {
-	req.InputTokens = min(max(0, req.InputTokens), maxTokens)
-	req.OutputTokens = min(max(0, req.OutputTokens), maxTokens)
+	req.InputTokens = min(max(0, req.InputTokens), maxRequestTokens)
+	req.OutputTokens = min(max(0, req.OutputTokens), maxRequestTokens)
 	req.MinOutput = min(max(0, req.MinOutput), req.OutputTokens)
 	req.Choices = max(1, req.Choices)
 	req.PriceIn = max(0, req.PriceIn)
@@ -84,7 +84,7 @@ type Reservation struct {
 type bucketShare struct {
 	bucket          *bucket
 	day, month      *calendarWindow
-	slot            int64 // index of the minute slot that holds the initial reservation
+	initialSlot     int64 // index of the minute slot that holds the initial reservation
 	extensionSlot   int64 // index of the minute slot that holds the extensions
 	extensionTokens int64 // tokens added by extensions
 	gcraBase        int64 // result of gcra.take, needed for a refund
@@ -100,14 +100,14 @@ func (r *Reservation) requestCount() int64 {
 
 // evaluation accumulates the result of checking a request against all of its buckets.
 type evaluation struct {
-	request  Request
-	cal      *calendar
-	expiring map[BucketID]*control.Policy // see Limiter.expiring
+	request          Request
+	cal              *calendar
+	expiringPolicies map[BucketID]*control.Policy // see Limiter.expiringPolicies
 
 	// The output tokens that fit into all limits. They are -1 if not even the input fits.
 	possibleOutput  int64 // considering only settled usage
 	availableOutput int64 // considering settled usage and open reservations
-	tightest        Wait  // the limit that determines availableOutput
+	tightestLimit   Wait  // the limit that determines availableOutput
 
 	unpriced bool    // a budget applies, but the request has no price
 	refusal  refusal // valid if refused is set
@@ -119,7 +119,7 @@ type evaluation struct {
 // limitOutput lowers the possible output to the amount that a token limit or budget leaves after the
 // prompt. current is the usage in the limit's window. retryAfter is the time until the request fits
 // into the settled usage, and nextChange the time until any usage leaves the window.
-func (eval *evaluation) limitOutput(b *bucket, kind Kind, current usage, limit int64, retryAfter, nextChange time.Duration) {
+func (eval *evaluation) limitOutput(b *bucket, kind Kind, current windowUsage, limit int64, retryAfter, nextChange time.Duration) {
 	// A token limit is treated as a budget in which every token costs 1.
 	prompt, price := bulkhead.Money(eval.request.InputTokens), bulkhead.Money(1)
 	if kind.isCost() {
@@ -142,7 +142,7 @@ func (eval *evaluation) limitOutput(b *bucket, kind Kind, current usage, limit i
 	if possible < eval.request.MinOutput {
 		eval.refuse(refusal{
 			Limit: b.limit(kind, limit), retryAfter: retryAfter,
-			needed: prompt.Plus(price.Times(eval.request.MinOutput)), remaining: max(0, remaining),
+			neededAmount: prompt.Plus(price.Times(eval.request.MinOutput)), remaining: max(0, remaining),
 		})
 	}
 	eval.possibleOutput = min(eval.possibleOutput, possible)
@@ -150,7 +150,7 @@ func (eval *evaluation) limitOutput(b *bucket, kind Kind, current usage, limit i
 	available := outputFor(current.used.plus(current.reserved).remaining(limit))
 	if available < eval.availableOutput {
 		eval.availableOutput = available
-		eval.tightest = Wait{Limit: b.limit(kind, limit), After: nextChange}
+		eval.tightestLimit = Wait{Limit: b.limit(kind, limit), After: nextChange}
 	}
 }
 

@@ -36,7 +36,7 @@ func (l *Limiter) Snapshot() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := []byte{snapshotVersion}
-	for _, v := range [...]int64{l.clock, unixNano(l.lastAdvance), l.cal.wall, l.cal.day, l.cal.month} {
+	for _, v := range [...]int64{l.clockNanos, unixNano(l.lastAdvance), l.cal.wallNanos, l.cal.dayYYYYMMDD, l.cal.monthYYYYMM} {
 		b = binary.AppendVarint(b, v)
 	}
 	b = binary.AppendUvarint(b, l.nextID)
@@ -47,14 +47,14 @@ func (l *Limiter) Snapshot() []byte {
 	buckets = slices.DeleteFunc(buckets, func(bkt *bucket) bool { return bkt.day == nil })
 	b = binary.AppendUvarint(b, uint64(len(buckets)))
 	for _, bkt := range buckets {
-		bkt.minute.expire(l.clock)
+		bkt.minute.expire(l.clockNanos)
 		b = appendBucket(b, bkt)
 	}
 
-	ids := slices.Sorted(maps.Keys(l.open))
+	ids := slices.Sorted(maps.Keys(l.openReservations))
 	b = binary.AppendUvarint(b, uint64(len(ids)))
 	for _, id := range ids {
-		b = l.appendReservation(b, l.open[id])
+		b = l.appendReservation(b, l.openReservations[id])
 	}
 	return b
 }
@@ -78,19 +78,19 @@ func appendBucket(b []byte, bkt *bucket) []byte {
 	b = append(b, byte(bkt.id.Level))
 	b = appendString(b, bkt.id.Project)
 	b = appendString(b, bkt.id.Name)
-	b = binary.AppendVarint(b, bkt.gcra.due)
-	b = binary.AppendVarint(b, bkt.gcra.base)
+	b = binary.AppendVarint(b, bkt.gcra.nextArrivalNanos)
+	b = binary.AppendVarint(b, bkt.gcra.resetAtNanos)
 	for _, w := range [...]*calendarWindow{bkt.day, bkt.month} {
-		b = binary.AppendVarint(b, w.key)
+		b = binary.AppendVarint(b, w.dateKey)
 		b = binary.AppendVarint(b, w.requests)
 		b = appendCounter(b, w.tokens.used)
 		b = appendCounter(b, w.cost.used)
 	}
-	b = binary.AppendUvarint(b, uint64(bkt.minute.n))
-	for i := range bkt.minute.n {
+	b = binary.AppendUvarint(b, uint64(bkt.minute.numSlots))
+	for i := range bkt.minute.numSlots {
 		s := bkt.minute.slot(i)
 		b = binary.AppendVarint(b, s.index)
-		b = binary.AppendVarint(b, s.lastAdded)
+		b = binary.AppendVarint(b, s.lastAddedNanos)
 		b = binary.AppendVarint(b, s.requests)
 		b = appendCounter(b, s.tokens.used)
 	}
@@ -126,7 +126,7 @@ func (l *Limiter) appendReservation(b []byte, r *Reservation) []byte {
 }
 
 func appendShare(b []byte, s *bucketShare) []byte {
-	for _, v := range [...]int64{s.day.key, s.month.key, s.slot, s.extensionSlot, s.extensionTokens, s.gcraBase} {
+	for _, v := range [...]int64{s.day.dateKey, s.month.dateKey, s.initialSlot, s.extensionSlot, s.extensionTokens, s.gcraBase} {
 		b = binary.AppendVarint(b, v)
 	}
 	return b
@@ -141,15 +141,15 @@ func (l *Limiter) Restore(snapshot []byte) error {
 	if version := d.byte(); version != snapshotVersion {
 		return fmt.Errorf("restore limits: snapshot version is %d, want %d", version, snapshotVersion)
 	}
-	l.clock = d.nonNegative()
+	l.clockNanos = d.nonNegative()
 	if last := d.varint(); last != 0 {
 		l.lastAdvance = time.Unix(0, last)
 	}
-	l.cal.wall = d.varint()
-	l.cal.day = d.varint()
-	l.cal.month = d.varint()
-	l.cal.started = l.cal.wall != 0
-	l.cal.dayEnd = 0 // recompute the day in the currently configured time zone
+	l.cal.wallNanos = d.varint()
+	l.cal.dayYYYYMMDD = d.varint()
+	l.cal.monthYYYYMM = d.varint()
+	l.cal.started = l.cal.wallNanos != 0
+	l.cal.dayEndNanos = 0 // recompute the day in the currently configured time zone
 	l.nextID = d.uvarint()
 	l.firstUnrestoredID = l.nextID
 
@@ -165,7 +165,7 @@ func (l *Limiter) Restore(snapshot []byte) error {
 		l.setPolicyLimits(policyLimits) // also creates the buckets of policies that are not in the snapshot
 	}
 	if d.err == nil && len(d.b) > 0 {
-		d.err = errSnapshot
+		d.err = errMalformedSnapshot
 	}
 	if d.err != nil {
 		return fmt.Errorf("restore limits: %w", d.err)
@@ -173,7 +173,7 @@ func (l *Limiter) Restore(snapshot []byte) error {
 	return nil
 }
 
-var errSnapshot = errors.New("malformed snapshot")
+var errMalformedSnapshot = errors.New("malformed snapshot")
 
 // snapshotDecoder reads a snapshot. After an error, every read returns zero.
 type snapshotDecoder struct {
@@ -182,7 +182,7 @@ type snapshotDecoder struct {
 }
 
 func (d *snapshotDecoder) fail() {
-	d.err = errSnapshot
+	d.err = errMalformedSnapshot
 	d.b = nil
 }
 
@@ -247,7 +247,7 @@ func (d *snapshotDecoder) bucket(l *Limiter) {
 		return
 	}
 	b := l.bucket(id)
-	b.gcra = gcra{due: d.varint(), base: d.varint()}
+	b.gcra = gcra{nextArrivalNanos: d.varint(), resetAtNanos: d.varint()}
 	b.day, b.month = d.window(), d.window()
 	var previous int64 = -1
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
@@ -255,7 +255,7 @@ func (d *snapshotDecoder) bucket(l *Limiter) {
 		last := d.nonNegative()
 		requests := d.nonNegative()
 		used := d.counter()
-		if index <= previous || last/slotSpan != index || last > l.clock {
+		if index <= previous || last/slotSpan != index || last > l.clockNanos {
 			d.fail()
 			return
 		}
@@ -268,7 +268,7 @@ func (d *snapshotDecoder) bucket(l *Limiter) {
 }
 
 func (d *snapshotDecoder) window() *calendarWindow {
-	w := &calendarWindow{key: d.varint(), requests: d.nonNegative()}
+	w := &calendarWindow{dateKey: d.varint(), requests: d.nonNegative()}
 	w.tokens.used, w.cost.used = d.counter(), d.counter()
 	return w
 }
@@ -290,17 +290,17 @@ func (d *snapshotDecoder) reservation(l *Limiter) {
 	if d.err != nil {
 		return
 	}
-	if _, twice := l.open[r.ID]; twice || r.ID >= l.nextID {
+	if _, twice := l.openReservations[r.ID]; twice || r.ID >= l.nextID {
 		d.fail()
 		return
 	}
-	l.open[r.ID] = r
+	l.openReservations[r.ID] = r
 }
 
 // share reads the share of r in the bucket b and restores it. b is nil if the bucket no longer exists.
 func (d *snapshotDecoder) share(r *Reservation, b *bucket) {
 	day, month := d.varint(), d.varint()
-	s := bucketShare{slot: d.varint(), extensionSlot: d.varint(), extensionTokens: d.nonNegative(), gcraBase: d.varint()}
+	s := bucketShare{initialSlot: d.varint(), extensionSlot: d.varint(), extensionTokens: d.nonNegative(), gcraBase: d.varint()}
 	if d.err != nil || s.extensionTokens > r.tokens {
 		d.fail()
 		return
@@ -316,11 +316,11 @@ func (d *snapshotDecoder) share(r *Reservation, b *bucket) {
 func (s *bucketShare) restore(r *Reservation, b *bucket, day, month int64) {
 	s.bucket = b
 	s.day, s.month = b.day, b.month
-	if s.day == nil || s.day.key != day {
-		s.day = &calendarWindow{key: day, requests: r.requestCount()}
+	if s.day == nil || s.day.dateKey != day {
+		s.day = &calendarWindow{dateKey: day, requests: r.requestCount()}
 	}
-	if s.month == nil || s.month.key != month {
-		s.month = &calendarWindow{key: month, requests: r.requestCount()}
+	if s.month == nil || s.month.dateKey != month {
+		s.month = &calendarWindow{dateKey: month, requests: r.requestCount()}
 	}
 	s.restoreReserved(r)
 }
@@ -339,7 +339,7 @@ func (s *bucketShare) restoreReserved(r *Reservation) {
 			b.minute.tokens.reserved.add(tokens)
 		}
 	}
-	hold(s.slot, r.tokens-s.extensionTokens)
+	hold(s.initialSlot, r.tokens-s.extensionTokens)
 	if s.extensionTokens > 0 {
 		hold(s.extensionSlot, s.extensionTokens)
 	}

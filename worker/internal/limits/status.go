@@ -41,10 +41,10 @@ func (b *bucket) forEachStatus(clock int64, cal *calendar, yield func(Status)) {
 		}
 		yield(Status{b.limit(kind, limit), used, held, reset})
 	}
-	limits, empty := &b.limits, b.minute.emptyIn(clock)
+	limits, empty := &b.limits, b.minute.timeUntilEmpty(clock)
 	add(requestsPerMinute, limits.requestsPerMinute, b.minute.requests, 0, empty)
 	if limits.hasBurst() {
-		add(burst, limits.burst+1, limits.burst+1-b.gcra.remaining(clock, limits), 0, time.Duration(max(0, b.gcra.due-clock)))
+		add(burst, limits.burst+1, limits.burst+1-b.gcra.remaining(clock, limits), 0, time.Duration(max(0, b.gcra.nextArrivalNanos-clock)))
 	}
 	add(tokensPerMinute, limits.tokensPerMinute, b.minute.tokens.used.int64(), b.minute.tokens.reserved.int64(), empty)
 	add(concurrency, limits.concurrency, 0, b.inFlight, 0)
@@ -77,10 +77,10 @@ type Summary struct {
 func (l *Limiter) Summary(scope Scope, now time.Time) Summary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.advance(now)
+	l.advanceClock(now)
 	var summary Summary
 	for _, b := range l.bucketsFor(scope) {
-		b.forEachStatus(l.clock, &l.cal, func(status Status) {
+		b.forEachStatus(l.clockNanos, &l.cal, func(status Status) {
 			if summary.MostUtilized.Kind == 0 || status.Utilization() > summary.MostUtilized.Utilization() {
 				summary.MostUtilized = status
 			}
@@ -107,13 +107,13 @@ func (l *Limiter) Summary(scope Scope, now time.Time) Summary {
 // An empty field of filter matches every value.
 func (l *Limiter) List(filter Scope, now time.Time) []control.LimitStatus {
 	l.mu.Lock()
-	l.advance(now)
+	l.advanceClock(now)
 	var found []Status
 	for id, b := range l.buckets {
 		if l.matchesFilter(id, filter) {
-			b.minute.expire(l.clock)
+			b.minute.expire(l.clockNanos)
 			b.rollWindows(&l.cal)
-			b.forEachStatus(l.clock, &l.cal, func(status Status) { found = append(found, status) })
+			b.forEachStatus(l.clockNanos, &l.cal, func(status Status) { found = append(found, status) })
 		}
 	}
 	loc := l.cal.loc
@@ -125,7 +125,7 @@ func (l *Limiter) List(filter Scope, now time.Time) []control.LimitStatus {
 	out := make([]control.LimitStatus, len(found))
 	for i, status := range found {
 		out[i] = control.LimitStatus{
-			Limit:       kinds[status.Kind].quantity,
+			Limit:       kindInfos[status.Kind].quantity,
 			Max:         status.Kind.format(status.Max),
 			Used:        status.Kind.format(status.Used),
 			Reserved:    status.Kind.format(status.Reserved),
@@ -151,7 +151,7 @@ func (l *Limiter) matchesFilter(id BucketID, filter Scope) bool {
 	case ServiceAccount:
 		return same(id.Project, filter.Project) && same(id.Name, filter.Account)
 	case Key:
-		k := l.keys[id]
+		k := l.keysWithLimits[id]
 		return same(k.Project, filter.Project) && same(k.Env, filter.Env) &&
 			same(k.Account, filter.Account) && same(id.Name, string(filter.Key))
 	}

@@ -13,12 +13,12 @@ import (
 // configWithAllLevels returns a configuration with limits at every level. key_a may make two requests a day.
 func configWithAllLevels() *control.TenantConfig {
 	p := tenantConfig("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(1000))}, Concurrency: new(int64(4))})
-	p.Projects = map[string]manifest.Project{"p": {Environments: map[string]manifest.Environment{"prod": {Limits: perDay(100)}, "test": {Limits: perDay(1000)}}}}
-	p.Accounts = []control.Account{accountOf(perDay(50))}
-	p.Policies = []control.Policy{{Name: "floor", Spec: manifest.Policy{Environments: []string{"test"}, Limits: perDay(7)}}}
+	p.Projects = map[string]manifest.Project{"p": {Environments: map[string]manifest.Environment{"prod": {Limits: dailyRequestLimit(100)}, "test": {Limits: dailyRequestLimit(1000)}}}}
+	p.Accounts = []control.Account{accountWithLimits(dailyRequestLimit(50))}
+	p.Policies = []control.Policy{{Name: "floor", Spec: manifest.Policy{Environments: []string{"test"}, Limits: dailyRequestLimit(7)}}}
 	p.Keys = []control.Key{
-		{ID: "key_a", Project: "p", Env: "prod", Account: "a", Limits: perDay(2)},
-		{ID: "key_b", Project: "p", Env: "test", Account: "b", Limits: perDay(9)},
+		{ID: "key_a", Project: "p", Env: "prod", Account: "a", Limits: dailyRequestLimit(2)},
+		{ID: "key_b", Project: "p", Env: "test", Account: "b", Limits: dailyRequestLimit(9)},
 		{ID: "key_c", Project: "p", Env: "prod", Account: "a"},
 	}
 	return p

@@ -29,7 +29,7 @@ func (f *finder) scanAtSign(at int) int {
 
 // findEmail returns the email address around the "@" at offset at. end is 0 if there is none.
 func (f *finder) findEmail(at int) (start, end int) {
-	before, after := f.text[f.lastEnd:at], f.text[at+1:]
+	before, after := f.text[f.lastMatchEnd:at], f.text[at+1:]
 	lastOfLocal, _ := utf8.DecodeLastRuneInString(f.text[:at])
 	firstOfDomain, _ := utf8.DecodeRuneInString(after)
 
@@ -71,13 +71,13 @@ func isMailDomain(domain string) bool {
 
 // matchIP looks for an IP address that contains run. It ignores version numbers with four parts.
 func (f *finder) matchIP(run digitRun) (found match, ok bool) {
-	s, next := f.text, run.last+1
+	s, next := f.text, run.lastOffset+1
 	continues := next < len(s) && (s[next] == '.' || s[next] == ':' || isLetter(s[next]))
 	if !continues && !f.followsColon(run) {
 		return match{}, false
 	}
-	start, end := findIP(s, run.first)
-	if end <= run.first {
+	start, end := findIP(s, run.firstOffset)
+	if end <= run.firstOffset {
 		return match{}, false
 	}
 
@@ -89,7 +89,7 @@ func (f *finder) matchIP(run digitRun) (found match, ok bool) {
 // is a loopback or unspecified address.
 func findIP(s string, i int) (start, end int) {
 	const maxLookBehind, maxLength = 40, 46
-	isAddressByte := func(c byte) bool { return isWord(c) || c == ':' || c == '.' }
+	isAddressByte := func(c byte) bool { return isWordByte(c) || c == ':' || c == '.' }
 
 	start = i
 	for start > 0 && i-start < maxLookBehind && isAddressByte(s[start-1]) {

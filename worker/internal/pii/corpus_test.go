@@ -11,14 +11,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// sample is a line of a file in testdata/corpus.
-type sample struct {
+// corpusSample is a line of a file in testdata/corpus.
+type corpusSample struct {
 	Text   string
 	Attack bool
 	Values []struct{ Detector, Value, Kind string }
 }
 
-func readCorpus(t *testing.T, name string) (samples []sample) {
+func readCorpus(t *testing.T, name string) (samples []corpusSample) {
 	t.Helper()
 	f, err := os.Open("testdata/corpus/" + name + ".jsonl.gz")
 	if err != nil {
@@ -30,7 +30,7 @@ func readCorpus(t *testing.T, name string) (samples []sample) {
 		t.Fatal(err)
 	}
 	for d := json.NewDecoder(lines); d.More(); {
-		var s sample
+		var s corpusSample
 		if err := d.Decode(&s); err != nil {
 			t.Fatal(err)
 		}

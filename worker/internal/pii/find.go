@@ -8,8 +8,8 @@ import (
 const (
 	// maxPrefixLetters is the maximum number of letters before the first digit of a value.
 	maxPrefixLetters = 7
-	// contextBytes is how far before a value its keywords are searched for.
-	contextBytes = 48
+	// keywordContextBytes is how far before a value its keywords are searched for.
+	keywordContextBytes = 48
 )
 
 // triggerBytes is 1 for the bytes at which the search takes a closer look, which are common in values
@@ -20,23 +20,23 @@ var triggerBytes = func() (table [256]byte) {
 		table[c] = 1
 	}
 	for _, kind := range secretKinds {
-		table[kind.prefix[kind.anchor]] = 1
+		table[kind.prefix[kind.anchorIndex]] = 1
 	}
 	return table
 }()
 
-func isDigit(c byte) bool  { return c-'0' <= 9 }
-func isLetter(c byte) bool { return c|0x20-'a' < 26 }
-func isUpper(c byte) bool  { return c-'A' < 26 }
-func isWord(c byte) bool   { return isDigit(c) || isLetter(c) || c == '_' }
+func isDigit(c byte) bool    { return c-'0' <= 9 }
+func isLetter(c byte) bool   { return c|0x20-'a' < 26 }
+func isUpper(c byte) bool    { return c-'A' < 26 }
+func isWordByte(c byte) bool { return isDigit(c) || isLetter(c) || c == '_' }
 
 // finder runs the built-in detectors over one text.
 type finder struct {
-	masker  *Masker
-	text    string
-	field   string // name of the JSON member that holds the text
-	lastEnd int    // end of the latest match
-	matches []match
+	masker       *Masker
+	text         string
+	field        string // name of the JSON member that holds the text
+	lastMatchEnd int    // end of the latest match
+	matches      []match
 }
 
 // run collects the matches, in order and without overlaps. It stops and returns false if the text
@@ -72,48 +72,48 @@ func (f *finder) run() bool {
 // addMatch records a match, unless it overlaps the previous one. It returns the offset of its last
 // byte, after which the search continues.
 func (f *finder) addMatch(found match) int {
-	if found.start >= f.lastEnd {
+	if found.start >= f.lastMatchEnd {
 		f.matches = append(f.matches, found)
-		f.lastEnd = found.end
+		f.lastMatchEnd = found.end
 	}
 	return found.end - 1
 }
 
 // digitRun is a maximal sequence of digits and the letters directly before it.
 type digitRun struct {
-	wordStart   int // offset of the first of those letters; equal to first if there are none
-	first, last int // offsets of the first and the last digit
+	wordStart               int // offset of the first of those letters; equal to first if there are none
+	firstOffset, lastOffset int // offsets of the first and the last digit
 }
 
-func (r digitRun) letters() int { return r.first - r.wordStart }
-func (r digitRun) digits() int  { return r.last - r.first + 1 }
+func (r digitRun) letters() int { return r.firstOffset - r.wordStart }
+func (r digitRun) digits() int  { return r.lastOffset - r.firstOffset + 1 }
 
 // scanDigits looks for a value that contains the run of digits starting at i. It returns the offset
 // of the last byte that has been dealt with.
 func (f *finder) scanDigits(i int) int {
 	s := f.text
-	run := digitRun{wordStart: i, first: i, last: i}
-	for run.wordStart > f.lastEnd && run.letters() < maxPrefixLetters && isLetter(s[run.wordStart-1]) {
+	run := digitRun{wordStart: i, firstOffset: i, lastOffset: i}
+	for run.wordStart > f.lastMatchEnd && run.letters() < maxPrefixLetters && isLetter(s[run.wordStart-1]) {
 		run.wordStart--
 	}
-	for run.last+1 < len(s) && isDigit(s[run.last+1]) {
-		run.last++
+	for run.lastOffset+1 < len(s) && isDigit(s[run.lastOffset+1]) {
+		run.lastOffset++
 	}
 
 	insideWord := run.wordStart > 0 && (isLetter(s[run.wordStart-1]) || isDigit(s[run.wordStart-1]))
 	if insideWord || f.isShortLoneNumber(run) {
-		return run.last
+		return run.lastOffset
 	}
 	if found, ok := f.matchRun(run); ok {
 		return f.addMatch(found)
 	}
-	return run.last
+	return run.lastOffset
 }
 
 // isShortLoneNumber reports whether run is too short to be a value and nothing continues it. This is
 // the fast path for most numbers in prose and code.
 func (f *finder) isShortLoneNumber(run digitRun) bool {
-	s, last := f.text, run.last
+	s, last := f.text, run.lastOffset
 	if last+3 >= len(s) || run.digits() > 5 || run.letters() == 2 { // two letters may start an IBAN
 		return false
 	}
@@ -131,7 +131,7 @@ func (f *finder) matchRun(run digitRun) (found match, ok bool) {
 	m := f.masker
 	if m.secret != nil {
 		if end := telegramTokenEnd(f.text, run); end > 0 {
-			return match{m.secret, run.first, end}, true
+			return match{m.secret, run.firstOffset, end}, true
 		}
 	}
 	if m.ip != nil {
@@ -156,9 +156,9 @@ func (f *finder) matchRun(run digitRun) (found match, ok bool) {
 func (f *finder) matchFormat(run digitRun) (found match, ok bool) {
 	start, letters := run.wordStart, run.letters()
 	if letters == 0 {
-		start, letters = f.detachedPrefix(run.first)
+		start, letters = f.detachedPrefix(run.firstOffset)
 	}
-	for _, candidate := range f.masker.formats[letters] {
+	for _, candidate := range f.masker.formatsByPrefixLen[letters] {
 		if run.digits() < candidate.minDigits {
 			continue
 		}
@@ -176,16 +176,16 @@ func (f *finder) matchFormat(run digitRun) (found match, ok bool) {
 func (f *finder) detachedPrefix(i int) (start, letters int) {
 	s := f.text
 	_, gap := utf8.DecodeLastRuneInString(s[:i])
-	if i <= f.lastEnd+gap || spaceOrHyphenLen(s[i-gap:]) == 0 {
+	if i <= f.lastMatchEnd+gap || spaceOrHyphenLen(s[i-gap:]) == 0 {
 		return i, 0
 	}
 
 	start = i - gap
-	for start > f.lastEnd && letters < 3 && isUpper(s[start-1]) {
+	for start > f.lastMatchEnd && letters < 3 && isUpper(s[start-1]) {
 		start--
 		letters++
 	}
-	if letters == 0 || letters == 3 || (start > 0 && isWord(s[start-1])) {
+	if letters == 0 || letters == 3 || (start > 0 && isWordByte(s[start-1])) {
 		return i, 0
 	}
 	return start, letters
@@ -193,8 +193,8 @@ func (f *finder) detachedPrefix(i int) (start, letters int) {
 
 // matchNumber looks for a value that consists only of digits, in one or more groups, and starts with run.
 func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
-	s, start := f.text, run.first
-	if isFractionOrUUIDPart(s, start) || (run.digits() < minDigits && !mayHaveNextGroup(s, run.last)) {
+	s, start := f.text, run.firstOffset
+	if isFractionOrUUIDPart(s, start) || (run.digits() < minDigits && !mayHaveNextGroup(s, run.lastOffset)) {
 		return match{}, false
 	}
 	if start > 0 && s[start-1] == '+' {
@@ -218,13 +218,13 @@ func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
 func (f *finder) matchNumberKind(start int) (found match, ok bool) {
 	var groups digitGroups
 	groups.read(f.text, start, 1)
-	for n := groups.length; n >= minDigits; n-- {
-		end := groups.endAfter[n]
+	for n := groups.numDigits; n >= minDigits; n-- {
+		end := groups.endOffsetByDigits[n]
 		if end == 0 || isDecimalOrDate(f.text[start:end], n) {
 			continue
 		}
 		digits := groups.digits[:n]
-		for _, candidate := range f.masker.numbers[n] {
+		for _, candidate := range f.masker.numbersByLength[n] {
 			kind := candidate.kind
 			plausible := kind.detector == "card" || hasVariedDigits(digits) // test cards have repetitive digits
 			if plausible && kind.isValid(digits) && f.hasKeyword(kind.keywords, start) {
@@ -274,7 +274,7 @@ func (f *finder) hasKeyword(keywords string, i int) bool {
 	if keywords == "" {
 		return true
 	}
-	context := strings.ToLower(f.field + " " + f.text[max(f.lastEnd, i-contextBytes):i])
+	context := strings.ToLower(f.field + " " + f.text[max(f.lastMatchEnd, i-keywordContextBytes):i])
 	for keyword := range strings.FieldsSeq(keywords) {
 		at := strings.LastIndex(context, keyword)
 		if at == 0 || (at > 0 && !isLetter(context[at-1])) {

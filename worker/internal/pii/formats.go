@@ -23,12 +23,12 @@ const passportKeywords = "passport паспорт төлқұжат reisepass pas
 
 // idFormats is the read-only table of identifier formats.
 var idFormats = [...]idFormat{
-	{"national_id", "social security number, USA", "ddd-dd-dddd", onDigits(isSocialSecurityNumber), ""},
+	{"national_id", "social security number, USA", "ddd-dd-dddd", validateDigitsWith(isSocialSecurityNumber), ""},
 	{"national_id", "DNI, Spain", "dddddddd?L", isSpanishDNI, ""},
 	{"national_id", "NIE, Spain", "L?ddddddd?L", isSpanishNIE, ""},
 	{"national_id", "codice fiscale, Italy", "LLLLLLddLddLdddL", isItalianFiscalCode, ""},
 	{"national_id", "national insurance number, United Kingdom", "LL?dd?dd?dd?L", isUKInsuranceNumber, ""},
-	{"national_id", "personnummer, Sweden", "dddddd-dddd", onDigits(isSwedishPersonalNumber), ""},
+	{"national_id", "personnummer, Sweden", "dddddd-dddd", validateDigitsWith(isSwedishPersonalNumber), ""},
 	{"national_id", "resident number, South Korea", "dddddd-ddddddd", hasKoreanResidentFormat, ""},
 	{"national_id", "henkilötunnus, Finland", "dddddd-dddA", isFinnishIdentityCode, ""},
 	{"national_id", "henkilötunnus, Finland, born after 1999", "ddddddAdddA", isFinnishIdentityCode, ""},
@@ -44,9 +44,9 @@ var idFormats = [...]idFormat{
 	{"passport", "passport, Germany", "LAAAAAAAA", isGermanPassportNumber, passportKeywords},
 }
 
-// prefix returns how many letters can precede the first digit of a value, and the minimum length of
+// prefixBounds returns how many letters can precede the first digit of a value, and the minimum length of
 // its first run of digits.
-func (f *idFormat) prefix() (minLetters, maxLetters, firstDigits int) {
+func (f *idFormat) prefixBounds() (minLetters, maxLetters, firstDigits int) {
 	rest := strings.TrimLeft(f.template, "L?")
 	minLetters = strings.Count(strings.TrimSuffix(f.template, rest), "L")
 	maxLetters = minLetters + len(rest) - len(strings.TrimLeft(rest, "A"))
@@ -74,7 +74,7 @@ func (f *idFormat) match(s string, i int) (end int, value string) {
 		}
 		i++
 	}
-	if i < len(s) && isWord(s[i]) {
+	if i < len(s) && isWordByte(s[i]) {
 		return -1, ""
 	}
 	return i, string(kept)
@@ -110,7 +110,7 @@ func digitsOf(text string) []byte {
 }
 
 func isSpanishDNI(v string) bool {
-	return "TRWAGMYFPDXBNJZSQVHLCKE"[decimal(digitsOf(v[:8]))%23] == v[8]
+	return "TRWAGMYFPDXBNJZSQVHLCKE"[digitsToNumber(digitsOf(v[:8]))%23] == v[8]
 }
 
 // isSpanishNIE checks a foreigner's number, which is a DNI with X, Y or Z for a leading 0, 1 or 2.
@@ -145,10 +145,10 @@ func isFinnishIdentityCode(v string) bool {
 		}
 		rest = rest[1:]
 	}
-	if !isMonthAndDay(decimal(birth[2:4]), decimal(birth[:2])) {
+	if !isMonthAndDay(digitsToNumber(birth[2:4]), digitsToNumber(birth[:2])) {
 		return false
 	}
-	return "0123456789ABCDEFHJKLMNPRSTUVWXY"[decimal(append(birth, digitsOf(rest[:3])...))%31] == rest[3]
+	return "0123456789ABCDEFHJKLMNPRSTUVWXY"[digitsToNumber(append(birth, digitsOf(rest[:3])...))%31] == rest[3]
 }
 
 func isSingaporeNRIC(v string) bool {
@@ -194,7 +194,7 @@ func isItalianFiscalCode(v string) bool {
 	return byte(sum%26)+'A' == v[15]
 }
 
-// onDigits adapts a check of digits to idFormat.isValid.
-func onDigits(isValid func(digits []byte) bool) func(string) bool {
+// validateDigitsWith adapts a check of digits to idFormat.isValid.
+func validateDigitsWith(isValid func(digits []byte) bool) func(string) bool {
 	return func(value string) bool { return isValid(digitsOf(value)) }
 }

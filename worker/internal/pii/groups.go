@@ -13,29 +13,29 @@ const (
 
 // digitGroups is a number whose digits may be written in groups, such as 4539 1488 0343 6467.
 type digitGroups struct {
-	digits [maxDigits]byte // values from 0 to 9
-	length int             // number of digits
-	count  int             // number of groups
-	// endAfter[n] is the text offset after the nth digit if a value can end there, and otherwise 0.
-	endAfter [maxDigits + 1]int
+	digits    [maxDigits]byte // values from 0 to 9
+	numDigits int             // number of digits
+	numGroups int             // number of groups
+	// endOffsetByDigits[n] is the text offset after the nth digit if a value can end there, and otherwise 0.
+	endOffsetByDigits [maxDigits + 1]int
 }
 
 // read parses the groups that start at s[i], with up to maxSeparators separators between two groups.
 // Parentheses count as separators only if maxSeparators is greater than 1.
 func (g *digitGroups) read(s string, i, maxSeparators int) {
 	for {
-		lengthBefore := g.length
+		lengthBefore := g.numDigits
 		for ; i < len(s) && isDigit(s[i]); i++ {
-			if g.length == maxDigits {
-				g.length = lengthBefore // this group follows the value, like the expiry date of a card
+			if g.numDigits == maxDigits {
+				g.numDigits = lengthBefore // this group follows the value, like the expiry date of a card
 				return
 			}
-			g.digits[g.length] = s[i] - '0'
-			g.length++
+			g.digits[g.numDigits] = s[i] - '0'
+			g.numDigits++
 		}
-		g.count++
+		g.numGroups++
 		if i == len(s) || !isLetter(s[i]) {
-			g.endAfter[g.length] = i
+			g.endOffsetByDigits[g.numDigits] = i
 		}
 
 		next := i

@@ -15,7 +15,7 @@ func ibanLength(country string) int {
 	if at < 0 || at%5 != 0 {
 		return 0
 	}
-	return decimal(digitsOf(ibanLengths[at+2 : at+4]))
+	return digitsToNumber(digitsOf(ibanLengths[at+2 : at+4]))
 }
 
 // ibanEnd returns the end of the valid IBAN that starts at s[i], or -1 if there is none. After the
@@ -36,7 +36,7 @@ func ibanEnd(s string, i int) int {
 	for range length - len(prefix) {
 		// Skip one separator. A JSON escape such as \u00a0 ends in a word character, so it may be
 		// followed by another.
-		for isWord(s[i-1]) && spaceOrHyphenLen(s[i:]) > 0 {
+		for isWordByte(s[i-1]) && spaceOrHyphenLen(s[i:]) > 0 {
 			i += spaceOrHyphenLen(s[i:])
 		}
 		if i == len(s) || !(isDigit(s[i]) || isLetter(s[i])) {
@@ -49,7 +49,7 @@ func ibanEnd(s string, i int) int {
 		remainder = appendMod97(remainder, c)
 	}
 
-	if remainder != 1 || (i < len(s) && isWord(s[i])) {
+	if remainder != 1 || (i < len(s) && isWordByte(s[i])) {
 		return -1
 	}
 	return i

@@ -88,7 +88,7 @@ func (s *Session) appendLabelBlock(out, messageDelta []byte) []byte {
 	}
 	s.stream.hasProse = false
 
-	index := strconv.Itoa(s.stream.blocks)
+	index := strconv.Itoa(s.stream.numContentBlocks)
 	for _, event := range []struct{ name, members string }{
 		{"content_block_start", `,"content_block":{"type":"text","text":""}`},
 		{"content_block_delta", `,"delta":{"type":"text_delta","text":` + rawjson.Quote(s.label) + `}`},

@@ -31,19 +31,19 @@ type Masker struct {
 	// The built-in detectors that need no table. Each is nil unless a rule enables it.
 	iban, ip, email, phone, secret, injection *detector
 
-	numbers  [maxDigits + 1][]enabledNumber        // by number of digits
-	formats  [maxPrefixLetters + 1][]enabledFormat // by number of letters before the first digit
-	patterns []*detector                           // custom regular expressions
-	words    map[rune][]customWord                 // by lowercase first letter
+	numbersByLength    [maxDigits + 1][]enabledNumber        // by number of digits
+	formatsByPrefixLen [maxPrefixLetters + 1][]enabledFormat // by number of letters before the first digit
+	patterns           []*detector                           // custom regular expressions
+	wordsByFirstLetter map[rune][]customWord                 // by lowercase first letter
 }
 
 // detector is an enabled detector, together with the actions that rules assign to its values.
 type detector struct {
-	name    string
-	actions [2]action      // indexed by direction
-	policy  string         // ID of the first policy that blocks it in prompts, or else of the first that names it
-	message string         // custom error message of a blocking policy, if any
-	pattern *regexp.Regexp // set only for a custom pattern
+	name         string
+	actions      [2]action      // indexed by direction
+	policyID     string         // ID of the first policy that blocks it in prompts, or else of the first that names it
+	blockMessage string         // custom error message of a blocking policy, if any
+	pattern      *regexp.Regexp // set only for a custom pattern
 }
 
 // action is a set of masking actions. It is a set because several policies may name a detector.
@@ -107,7 +107,7 @@ func New(rules []Rule) *Masker {
 		}
 	}
 
-	m := &Masker{next: New(others), words: map[rune][]customWord{}}
+	m := &Masker{next: New(others), wordsByFirstLetter: map[rune][]customWord{}}
 	detectors := detectorSet{}
 	for _, r := range same {
 		m.addRule(r, detectors)
@@ -131,16 +131,16 @@ type detectorSet map[string]*detector
 func (set detectorSet) enable(name string, r Rule) *detector {
 	d := set[name]
 	if d == nil {
-		d = &detector{name: name, policy: r.ID}
+		d = &detector{name: name, policyID: r.ID}
 		set[name] = d
 	}
 
 	onPrompt, onResponse := r.promptAction(), actionsByName[r.Responses]
 	if (onPrompt|onResponse)&actionBlock != 0 {
-		d.message = cmp.Or(d.message, r.Message)
+		d.blockMessage = cmp.Or(d.blockMessage, r.Message)
 	}
 	if onPrompt == actionBlock && d.actions[inPrompt]&actionBlock == 0 {
-		d.policy = r.ID
+		d.policyID = r.ID
 	}
 	d.actions[inPrompt] |= onPrompt
 	d.actions[inResponse] |= onResponse
@@ -161,7 +161,7 @@ func (m *Masker) addRule(r Rule, detectors detectorSet) {
 	}
 	for _, word := range r.Words {
 		first, _ := utf8.DecodeRuneInString(strings.ToLower(word))
-		m.words[first] = append(m.words[first], customWord{word, detectors.enable("word", r)})
+		m.wordsByFirstLetter[first] = append(m.wordsByFirstLetter[first], customWord{word, detectors.enable("word", r)})
 	}
 }
 
@@ -181,7 +181,7 @@ func (m *Masker) enableBuiltins(detectors detectorSet) {
 			continue
 		}
 		for n := kind.minDigits; n <= kind.maxDigits; n++ {
-			m.numbers[n] = append(m.numbers[n], enabledNumber{kind, d})
+			m.numbersByLength[n] = append(m.numbersByLength[n], enabledNumber{kind, d})
 		}
 	}
 
@@ -191,14 +191,14 @@ func (m *Masker) enableBuiltins(detectors detectorSet) {
 		if d == nil {
 			continue
 		}
-		minLetters, maxLetters, minDigits := format.prefix()
+		minLetters, maxLetters, minDigits := format.prefixBounds()
 		for n := minLetters; n <= min(maxLetters, maxPrefixLetters); n++ {
-			m.formats[n] = append(m.formats[n], enabledFormat{format, d, minDigits})
+			m.formatsByPrefixLen[n] = append(m.formatsByPrefixLen[n], enabledFormat{format, d, minDigits})
 		}
 	}
 }
 
 // matchesFreeText reports whether this link of the chain has a rule that can match arbitrary text.
 func (m *Masker) matchesFreeText() bool {
-	return len(m.patterns)+len(m.words) > 0 || m.injection != nil
+	return len(m.patterns)+len(m.wordsByFirstLetter) > 0 || m.injection != nil
 }

@@ -50,8 +50,8 @@ func weightedSum(digits []byte, weights ...int) (sum int) {
 	return sum
 }
 
-// decimal returns the number that digits represent.
-func decimal(digits []byte) (n int) {
+// digitsToNumber returns the number that digits represent.
+func digitsToNumber(digits []byte) (n int) {
 	for _, digit := range digits {
 		n = n*10 + int(digit)
 	}
@@ -62,7 +62,7 @@ func isMonthAndDay(month, day int) bool { return month >= 1 && month <= 12 && da
 
 // startsWithDate reports whether digits start with a date in the form YYMMDD.
 func startsWithDate(digits []byte) bool {
-	return isMonthAndDay(decimal(digits[2:4]), decimal(digits[4:6]))
+	return isMonthAndDay(digitsToNumber(digits[2:4]), digitsToNumber(digits[4:6]))
 }
 
 // hasVariedDigits reports whether there are at least three different digits, as in almost every real
@@ -116,7 +116,7 @@ var cardIssuers = [...]struct{ from, to, minDigits, maxDigits int }{
 }
 
 func isCardNumber(d []byte) bool {
-	prefix := decimal(d[:4])
+	prefix := digitsToNumber(d[:4])
 	for _, issuer := range cardIssuers {
 		if prefix >= issuer.from && prefix <= issuer.to && len(d) >= issuer.minDigits && len(d) <= issuer.maxDigits {
 			return passesLuhn(d)
@@ -133,24 +133,24 @@ func isKazakhIIN(d []byte) bool {
 		check = weightedSum(d, 3, 4, 5, 6, 7, 8, 9, 10, 11, 1, 2) % 11
 	}
 	isPerson := startsWithDate(d) && d[6] >= 1 && d[6] <= 6
-	isCompany := isMonthAndDay(decimal(d[2:4]), 1) && d[4] >= 4 && d[4] <= 6 && d[5] <= 3
+	isCompany := isMonthAndDay(digitsToNumber(d[2:4]), 1) && d[4] >= 4 && d[4] <= 6 && d[5] <= 3
 	return check == int(d[11]) && (isPerson || isCompany)
 }
 
 func isRussianINN(d []byte) bool {
-	return decimal(d[:2]) > 0 &&
+	return digitsToNumber(d[:2]) > 0 &&
 		weightedSum(d, 7, 2, 4, 10, 3, 5, 9, 4, 6, 8)%11%10 == int(d[10]) &&
 		weightedSum(d, 3, 7, 2, 4, 10, 3, 5, 9, 4, 6, 8)%11%10 == int(d[11])
 }
 
 func isRussianSNILS(d []byte) bool {
 	const lastWithoutChecksum = 1001998
-	return weightedSum(d, 9, 8, 7, 6, 5, 4, 3, 2, 1)%101%100 == decimal(d[9:]) && decimal(d[:9]) > lastWithoutChecksum
+	return weightedSum(d, 9, 8, 7, 6, 5, 4, 3, 2, 1)%101%100 == digitsToNumber(d[9:]) && digitsToNumber(d[:9]) > lastWithoutChecksum
 }
 
 func isPolishPESEL(d []byte) bool {
-	month := decimal(d[2:4]) % 20 // multiples of 20 encode the century
-	return isMonthAndDay(month, decimal(d[4:6])) && weightedSum(d, 1, 3, 7, 9, 1, 3, 7, 9, 1, 3, 1)%10 == 0
+	month := digitsToNumber(d[2:4]) % 20 // multiples of 20 encode the century
+	return isMonthAndDay(month, digitsToNumber(d[4:6])) && weightedSum(d, 1, 3, 7, 9, 1, 3, 7, 9, 1, 3, 1)%10 == 0
 }
 
 func isBrazilianCPF(d []byte) bool {
@@ -184,13 +184,13 @@ func isGermanTaxID(d []byte) bool {
 }
 
 func isFrenchNIR(d []byte) bool {
-	return (d[0] == 1 || d[0] == 2) && decimal(d[3:5]) > 0 && 97-decimal(d[:13])%97 == decimal(d[13:])
+	return (d[0] == 1 || d[0] == 2) && digitsToNumber(d[3:5]) > 0 && 97-digitsToNumber(d[:13])%97 == digitsToNumber(d[13:])
 }
 
 // isChineseResidentID checks the first 17 digits against the check character, where X counts as 10.
 func isChineseResidentID(d []byte, check int) bool {
-	year := decimal(d[6:10])
-	return year > 1900 && year < 2100 && isMonthAndDay(decimal(d[10:12]), decimal(d[12:14])) &&
+	year := digitsToNumber(d[6:10])
+	return year > 1900 && year < 2100 && isMonthAndDay(digitsToNumber(d[10:12]), digitsToNumber(d[12:14])) &&
 		(12-weightedSum(d, 7, 9, 10, 5, 8, 4, 2, 1, 6, 3, 7, 9, 10, 5, 8, 4, 2)%11)%11 == check
 }
 
@@ -201,7 +201,7 @@ func isKoreanResidentNumber(d []byte) bool {
 func isSouthAfricanID(d []byte) bool { return startsWithDate(d) && d[10] < 2 && passesLuhn(d) }
 
 func isUzbekPINFL(d []byte) bool {
-	return d[0] > 2 && d[0] < 7 && isMonthAndDay(decimal(d[3:5]), decimal(d[1:3])) &&
+	return d[0] > 2 && d[0] < 7 && isMonthAndDay(digitsToNumber(d[3:5]), digitsToNumber(d[1:3])) &&
 		weightedSum(d, 7, 3, 1, 7, 3, 1, 7, 3, 1, 7, 3, 1, 7)%10 == int(d[13])
 }
 
@@ -213,8 +213,8 @@ func isDutchBSN(d []byte) bool { return weightedSum(d, 9, 8, 7, 6, 5, 4, 3, 2, -
 
 // isSocialSecurityNumber reports whether the area, group and serial of a social security number can be assigned.
 func isSocialSecurityNumber(d []byte) bool {
-	area := decimal(d[:3])
-	return area > 0 && area != 666 && area < 900 && decimal(d[3:5]) > 0 && decimal(d[5:]) > 0
+	area := digitsToNumber(d[:3])
+	return area > 0 && area != 666 && area < 900 && digitsToNumber(d[3:5]) > 0 && digitsToNumber(d[5:]) > 0
 }
 
 func isUkrainianTaxID(d []byte) bool {
@@ -224,12 +224,12 @@ func isUkrainianTaxID(d []byte) bool {
 func isNHSNumber(d []byte) bool { return weightedSum(d, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1)%11 == 0 }
 
 func isSwissAHV(d []byte) bool {
-	return decimal(d[:3]) == 756 && weightedSum(d, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1)%10 == 0
+	return digitsToNumber(d[:3]) == 756 && weightedSum(d, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1)%10 == 0
 }
 
 // isBelgianRegisterNumber tries both centuries: for births since 2000, the checksum covers a leading 2.
 func isBelgianRegisterNumber(d []byte) bool {
-	number, check := decimal(d[:9]), decimal(d[9:])
+	number, check := digitsToNumber(d[:9]), digitsToNumber(d[9:])
 	return startsWithDate(d) && (97-number%97 == check || 97-(2e9+number)%97 == check)
 }
 

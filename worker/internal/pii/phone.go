@@ -46,21 +46,21 @@ func (f *finder) findPhone(i int) (start, end int) {
 	s := f.text
 	var groups digitGroups
 	groups.read(s, i, 2)
-	if groups.length < minDigits {
+	if groups.numDigits < minDigits {
 		return 0, 0
 	}
 
 	start, hasPlus := f.phoneStart(i)
 	if start > 0 {
 		previous := s[start-1]
-		isAssignedNumber := previous == '=' && !hasPlus && groups.count == 1
+		isAssignedNumber := previous == '=' && !hasPlus && groups.numGroups == 1
 		if previous == '-' || previous == '/' || isAssignedNumber {
 			return 0, 0
 		}
 	}
 
-	for n := groups.length; n >= minDigits; n-- {
-		end = groups.endAfter[n]
+	for n := groups.numDigits; n >= minDigits; n-- {
+		end = groups.endOffsetByDigits[n]
 		if end == 0 {
 			continue
 		}
@@ -81,10 +81,10 @@ func (f *finder) phoneStart(i int) (start int, hasPlus bool) {
 	s := f.text
 	start = i
 	areaCode := s[i:min(len(s), i+6)]
-	if i > f.lastEnd && s[i-1] == '(' && strings.IndexByte(areaCode, ')') > 0 && strings.IndexByte(areaCode, '(') < 0 {
+	if i > f.lastMatchEnd && s[i-1] == '(' && strings.IndexByte(areaCode, ')') > 0 && strings.IndexByte(areaCode, '(') < 0 {
 		start--
 	}
-	if start > f.lastEnd && s[start-1] == '+' {
+	if start > f.lastMatchEnd && s[start-1] == '+' {
 		return start - 1, true
 	}
 	return start, false
@@ -138,7 +138,7 @@ func isKazakhMobile(digits []byte) bool {
 	if len(digits) != 11 || (digits[0] != 7 && digits[0] != 8) {
 		return false
 	}
-	prefix := decimal(digits[1:4])
+	prefix := digitsToNumber(digits[1:4])
 	return (prefix >= 700 && prefix <= 708) || prefix == 747 || prefix/10 == 77
 }
 

@@ -34,9 +34,9 @@ func groupRandomly(r *rand.Rand, s string, size int) string {
 	return strings.Join(append(parts, s), sep)
 }
 
-// generators holds, for each detector, a generator of valid values that follows the published rules,
+// valueGenerators holds, for each detector, a generator of valid values that follows the published rules,
 // and a generator of texts that only resemble such values.
-var generators = map[string]struct{ value, lookalike func(r *rand.Rand) string }{
+var valueGenerators = map[string]struct{ value, lookalike func(r *rand.Rand) string }{
 	"card": {func(r *rand.Rand) string {
 		s := []string{"4", "51", "55", "2221", "6011", "62", "3530", "2200"}[r.IntN(8)]
 		s += randomDigits(r, 15-len(s))
@@ -142,8 +142,8 @@ func TestPrecisionOfDetectorsOnGeneratedValuesIsHigh(t *testing.T) {
 	const documents = 250
 	right, missed := map[string]int{}, map[string]int{}
 	wrong, faults := map[string]int{}, map[string][]string{}
-	for _, name := range slices.Sorted(maps.Keys(generators)) {
-		for m := generators[name]; right[name]+missed[name] < documents; {
+	for _, name := range slices.Sorted(maps.Keys(valueGenerators)) {
+		for m := valueGenerators[name]; right[name]+missed[name] < documents; {
 			value := m.value(r)
 			text := fmt.Sprintf(frames[r.IntN(len(frames))], value)
 			matches := masker.find(text, "")
@@ -160,7 +160,7 @@ func TestPrecisionOfDetectorsOnGeneratedValuesIsHigh(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(generators)) {
+	for _, name := range slices.Sorted(maps.Keys(valueGenerators)) {
 		recall, precision := float64(right[name])/documents, float64(right[name])/float64(max(1, right[name]+wrong[name]))
 		t.Logf("%-12s recall %.3f  precision %.3f", name, recall, precision)
 		if recall < .95 || precision < .9 {

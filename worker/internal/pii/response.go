@@ -12,11 +12,11 @@ import (
 
 // InspectsResponses reports whether the session must search or change the response.
 func (s *Session) InspectsResponses() bool {
-	return s != nil && (len(s.values) > 0 || s.masker.inspectsResponses || s.label != "")
+	return s != nil && (len(s.valueByPlaceholder) > 0 || s.masker.inspectsResponses || s.label != "")
 }
 
 // HasMaskedValues reports whether the session has masked a value, which the response may then contain.
-func (s *Session) HasMaskedValues() bool { return s != nil && len(s.values) > 0 }
+func (s *Session) HasMaskedValues() bool { return s != nil && len(s.valueByPlaceholder) > 0 }
 
 // UnmaskResponse returns a complete JSON response with the request's values in place of their
 // placeholders, and with the label. It masks new values if a policy requires that, and returns an error
@@ -42,8 +42,8 @@ type streamState struct {
 	texts map[textID]*streamedText // the texts that have not ended
 
 	// These fields are used only for Anthropic's API.
-	blocks   int  // number of content blocks so far
-	hasProse bool // the latest text block is prose and still needs the label
+	numContentBlocks int  // number of content blocks so far
+	hasProse         bool // the latest text block is prose and still needs the label
 }
 
 // textID identifies one of the texts that a stream delivers in deltas.
@@ -113,7 +113,7 @@ func isDelta(eventType, field string) bool {
 func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte {
 	eventType := typeOf(event.Data)
 	if eventType == "content_block_start" {
-		s.stream.blocks++
+		s.stream.numContentBlocks++
 	}
 	data, continued := s.unmaskEventData(event.Data, eventType)
 
@@ -147,7 +147,7 @@ func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byt
 			continued = textID{position, field}
 			t := s.streamedText(continued, eventType)
 			t.pending += text
-			replacement = s.release(t, finished)
+			replacement = s.releasePending(t, finished)
 			if eventType == "content_block_delta" && field == "text" {
 				s.stream.hasProse = !startsJSON(t.firstByte)
 			}
@@ -210,8 +210,8 @@ func (s *Session) flushTexts(out []byte, continued textID) []byte {
 			continue
 		}
 		t := s.stream.texts[id]
-		if rest := s.release(t, true); rest != "" {
-			out = appendEvent(out, typeOf(t.template.data), t.template.with(rest))
+		if rest := s.releasePending(t, true); rest != "" {
+			out = appendEvent(out, typeOf(t.template.data), t.template.withDelta(rest))
 		}
 		delete(s.stream.texts, id)
 	}

@@ -134,7 +134,7 @@ func splitBase64(text, field string) (prefix, encoded string) {
 	}
 	for i := range len(encoded) {
 		c := encoded[i]
-		if isWord(c) || isOneOf(c, "+/=-") {
+		if isWordByte(c) || isOneOf(c, "+/=-") {
 			continue
 		}
 		if isLineBreak := c == '\n' || c == '\r'; !isLineBreak || !isDeclaredFile {

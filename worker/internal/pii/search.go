@@ -46,7 +46,7 @@ func (m *Masker) findWithoutChain(text, field string) []match {
 			matches = append(matches, match{d, span[0], span[1]})
 		}
 	}
-	if len(m.words) > 0 {
+	if len(m.wordsByFirstLetter) > 0 {
 		matches = m.appendWordMatches(matches, text)
 	}
 
@@ -88,7 +88,7 @@ func (m *Masker) appendWordMatches(matches []match, text string) []match {
 		if !atWordStart {
 			continue
 		}
-		for _, word := range m.words[unicode.ToLower(r)] {
+		for _, word := range m.wordsByFirstLetter[unicode.ToLower(r)] {
 			end := start + len(word.text)
 			if end > len(text) || !strings.EqualFold(text[start:end], word.text) {
 				continue

@@ -7,9 +7,9 @@ import (
 
 // secretKind describes a kind of API key or token that has a fixed prefix.
 type secretKind struct {
-	prefix    string
-	anchor    int // index of a rare character in prefix, which triggers the comparison
-	minLength int // minimum number of characters after the prefix
+	prefix      string
+	anchorIndex int // index of a rare character in prefix, which triggers the comparison
+	minLength   int // minimum number of characters after the prefix
 }
 
 const (
@@ -39,7 +39,7 @@ var secretKinds = [...]secretKind{
 // secretsByAnchor is a read-only index of secretKinds by their anchor character.
 var secretsByAnchor = func() (index [utf8.RuneSelf][]secretKind) {
 	for _, kind := range secretKinds {
-		anchor := kind.prefix[kind.anchor]
+		anchor := kind.prefix[kind.anchorIndex]
 		index[anchor] = append(index[anchor], kind)
 	}
 	return index
@@ -50,8 +50,8 @@ func findSecret(s string, i int) (start, end int) {
 	kinds := secretsByAnchor[s[i]]
 	for k := range kinds {
 		kind := &kinds[k]
-		start = i - kind.anchor
-		if start < 0 || !strings.HasPrefix(s[start:], kind.prefix) || (start > 0 && isWord(s[start-1])) {
+		start = i - kind.anchorIndex
+		if start < 0 || !strings.HasPrefix(s[start:], kind.prefix) || (start > 0 && isWordByte(s[start-1])) {
 			continue
 		}
 		end = tokenEnd(s, start+len(kind.prefix))
@@ -73,8 +73,8 @@ func (k *secretKind) accepts(rest string) bool {
 // tokenEnd returns the end of the word characters, hyphens and inner dots that start at s[i].
 func tokenEnd(s string, i int) int {
 	for ; i < len(s); i++ {
-		isInnerDot := s[i] == '.' && i+1 < len(s) && isWord(s[i+1])
-		if !isWord(s[i]) && s[i] != '-' && !isInnerDot {
+		isInnerDot := s[i] == '.' && i+1 < len(s) && isWordByte(s[i+1])
+		if !isWordByte(s[i]) && s[i] != '-' && !isInnerDot {
 			break
 		}
 	}
@@ -104,8 +104,8 @@ func privateKeyEnd(s string, i int) int {
 // telegramTokenEnd returns the end of the Telegram bot token whose bot ID is run, or 0 if there is
 // none. The ID is followed by a colon and 35 characters that start with "AA".
 func telegramTokenEnd(s string, run digitRun) int {
-	end := run.last + 1 + len(":") + 35
-	if run.digits() < 8 || end > len(s) || !strings.HasPrefix(s[run.last+1:], ":AA") || strings.ContainsAny(s[run.last:end], " \n") {
+	end := run.lastOffset + 1 + len(":") + 35
+	if run.digits() < 8 || end > len(s) || !strings.HasPrefix(s[run.lastOffset+1:], ":AA") || strings.ContainsAny(s[run.lastOffset:end], " \n") {
 		return 0
 	}
 	return end

@@ -26,11 +26,11 @@ type Session struct {
 	masker  *Masker
 	maskAll bool // mask every value, whatever its action; used for redaction
 
-	placeholders map[string]string // by value; empty for a value of the prompt that stays unmasked
-	values       map[string]string // by placeholder
-	counts       map[string]int    // number of matches by detector name
-	issued       map[string]int    // number of placeholders by detector name
-	numberOffset int               // added to the number of every placeholder
+	placeholderByValue map[string]string // by value; empty for a value of the prompt that stays unmasked
+	valueByPlaceholder map[string]string // by placeholder
+	matchesByDetector  map[string]int    // number of matches by detector name
+	issuedByDetector   map[string]int    // number of placeholders by detector name
+	numberOffset       int               // added to the number of every placeholder
 
 	requiresOwnProvider bool
 	blockedBy           *detector // the first detector whose value a policy blocks
@@ -44,11 +44,11 @@ type Session struct {
 // placeholders get random numbers.
 func (m *Masker) NewSession(continued bool) *Session {
 	s := &Session{
-		masker:       m,
-		placeholders: map[string]string{},
-		values:       map[string]string{},
-		counts:       map[string]int{},
-		issued:       map[string]int{},
+		masker:             m,
+		placeholderByValue: map[string]string{},
+		valueByPlaceholder: map[string]string{},
+		matchesByDetector:  map[string]int{},
+		issuedByDetector:   map[string]int{},
 	}
 	if continued {
 		s.numberOffset = 1000 * (1 + rand.IntN(1_000_000))
@@ -66,8 +66,8 @@ func (s *Session) Counts() string {
 		return ""
 	}
 	var pairs []string
-	for _, name := range slices.Sorted(maps.Keys(s.counts)) {
-		pairs = append(pairs, name+":"+strconv.Itoa(s.counts[name]))
+	for _, name := range slices.Sorted(maps.Keys(s.matchesByDetector)) {
+		pairs = append(pairs, name+":"+strconv.Itoa(s.matchesByDetector[name]))
 	}
 	return strings.Join(pairs, " ")
 }
@@ -154,8 +154,8 @@ func (s *Session) blockError(subject string) error {
 	if d == nil {
 		return nil
 	}
-	reason := cmp.Or(d.message, "it contains a value of the type "+d.name+".")
-	return bulkhead.NewError(bulkhead.CodeContentBlocked, "The policy "+d.policy+" does not allow this "+subject+": "+reason)
+	reason := cmp.Or(d.blockMessage, "it contains a value of the type "+d.name+".")
+	return bulkhead.NewError(bulkhead.CodeContentBlocked, "The policy "+d.policyID+" does not allow this "+subject+": "+reason)
 }
 
 // maskText applies the policies' actions to the values in text, and returns it with placeholders.
@@ -179,7 +179,7 @@ func (s *Session) maskText(text, field string, dir direction) string {
 
 		foundByOtherRule := i > 0 && matches[i-1].detector.name == d.name && matches[i-1].start == found.start
 		if !foundByOtherRule {
-			s.counts[d.name]++
+			s.matchesByDetector[d.name]++
 		}
 		s.recordActions(d, actions)
 
@@ -208,29 +208,29 @@ func (s *Session) recordActions(d *detector, actions action) {
 
 // recordUnmasked remembers a value that stays unmasked in the prompt, for isFromPrompt.
 func (s *Session) recordUnmasked(value string, dir direction) {
-	if _, known := s.placeholders[value]; !known && dir == inPrompt {
-		s.placeholders[value] = ""
+	if _, known := s.placeholderByValue[value]; !known && dir == inPrompt {
+		s.placeholderByValue[value] = ""
 	}
 }
 
 // isFromPrompt reports whether the client sent value itself, so that it need not be hidden in the response.
 func (s *Session) isFromPrompt(value string) bool {
-	placeholder, known := s.placeholders[value]
-	return known && (placeholder == "" || s.values[placeholder] != placeholder)
+	placeholder, known := s.placeholderByValue[value]
+	return known && (placeholder == "" || s.valueByPlaceholder[placeholder] != placeholder)
 }
 
 // placeholderFor returns the placeholder of a value, which is the same for all its occurrences. A value
 // that first appears in a response is never restored, so its placeholder maps to itself.
 func (s *Session) placeholderFor(detectorName, value string, dir direction) string {
-	if placeholder := s.placeholders[value]; placeholder != "" {
+	if placeholder := s.placeholderByValue[value]; placeholder != "" {
 		return placeholder
 	}
-	s.issued[detectorName]++
-	placeholder := "[" + strings.ToUpper(detectorName) + "_" + strconv.Itoa(s.numberOffset+s.issued[detectorName]) + "]"
-	s.placeholders[value] = placeholder
-	s.values[placeholder] = value
+	s.issuedByDetector[detectorName]++
+	placeholder := "[" + strings.ToUpper(detectorName) + "_" + strconv.Itoa(s.numberOffset+s.issuedByDetector[detectorName]) + "]"
+	s.placeholderByValue[value] = placeholder
+	s.valueByPlaceholder[placeholder] = value
 	if dir == inResponse {
-		s.values[placeholder] = placeholder
+		s.valueByPlaceholder[placeholder] = placeholder
 	}
 	return placeholder
 }
@@ -262,7 +262,7 @@ func (s *Session) restore(text string) string {
 // if text does not start with a placeholder of this session.
 func (s *Session) lookupPlaceholder(text string) (value string, length int) {
 	length = strings.IndexByte(text[:min(len(text), maxPlaceholderBytes)], ']') + 1
-	value, ok := s.values[text[:length]]
+	value, ok := s.valueByPlaceholder[text[:length]]
 	if !ok {
 		return "", 0
 	}

@@ -13,10 +13,10 @@ const maxWithheldValue = 96
 
 // streamedText is the state of one text that arrives in deltas.
 type streamedText struct {
-	pending  string        // the withheld end, which may be the start of a placeholder or a value
-	context  string        // the last contextBytes before pending, for detectors that need keywords
-	template deltaTemplate // the latest event of the text, for delivering pending
-	json     *jsonState    // set if the text is JSON, such as the arguments of a tool call
+	pending       string        // the withheld end, which may be the start of a placeholder or a value
+	precedingText string        // the last keywordContextBytes before pending, for detectors that need keywords
+	template      deltaTemplate // the latest event of the text, for delivering pending
+	json          *jsonState    // set if the text is JSON, such as the arguments of a tool call
 
 	isUserFacing bool // the text is shown to the user, so it gets the label if it is prose
 	firstByte    byte // the first byte that is not whitespace, or 0
@@ -29,14 +29,14 @@ type deltaTemplate struct {
 	start, end int
 }
 
-// with returns the event's data with the given delta.
-func (t deltaTemplate) with(delta string) []byte {
+// withDelta returns the event's data with the given delta.
+func (t deltaTemplate) withDelta(delta string) []byte {
 	return rawjson.Splice(t.data, []rawjson.Edit{{Start: t.start, End: t.end, Text: rawjson.Quote(delta)}})
 }
 
-// release removes the part of t.pending that later deltas cannot affect, and returns it in the form that
+// releasePending removes the part of t.pending that later deltas cannot affect, and returns it in the form that
 // the client gets. If ended is true, that is all of it.
-func (s *Session) release(t *streamedText, ended bool) string {
+func (s *Session) releasePending(t *streamedText, ended bool) string {
 	n := len(t.pending)
 	if !ended {
 		n = s.stablePrefixLen(t)
@@ -44,10 +44,10 @@ func (s *Session) release(t *streamedText, ended bool) string {
 	text := t.pending[:n]
 	t.pending = t.pending[n:]
 
-	masked := s.maskNewValues(text, t.context)
+	masked := s.maskNewValues(text, t.precedingText)
 	if s.masker.inspectsResponses {
-		t.context += text
-		t.context = t.context[max(0, len(t.context)-contextBytes):]
+		t.precedingText += text
+		t.precedingText = t.precedingText[max(0, len(t.precedingText)-keywordContextBytes):]
 	}
 	if t.json != nil {
 		return s.restoreJSON(masked, t.json)
@@ -84,7 +84,7 @@ func (s *Session) stablePrefixLen(t *streamedText) int {
 		n--
 	}
 
-	for _, found := range slices.Backward(s.masker.find(text, t.context)) {
+	for _, found := range slices.Backward(s.masker.find(text, t.precedingText)) {
 		if found.start < n && found.end > n {
 			n = found.start
 		}
@@ -109,7 +109,7 @@ func incompletePlaceholderStart(text string) int {
 // separate groups of digits or capitals.
 func mayBeInValue(text string, i int) bool {
 	if c := text[i]; c != ' ' {
-		return isWord(c) || c >= utf8.RuneSelf || isOneOf(c, "@.+-%:/()'")
+		return isWordByte(c) || c >= utf8.RuneSelf || isOneOf(c, "@.+-%:/()'")
 	}
 	inGroup := func(c byte) bool { return isDigit(c) || isUpper(c) || c == '(' || c == ')' }
 	return i > 0 && inGroup(text[i-1]) && (i+1 == len(text) || inGroup(text[i+1]))

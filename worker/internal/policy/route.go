@@ -40,14 +40,14 @@ func (v *View) Route(key *control.Key, model string) (Route, error) {
 		return route, bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
 	}
 	rules := v.rulesFor(key)
-	route.Latency = tightenLimit(rules.maxLatency, route.MaxLatency)
-	route.TTFT = tightenLimit(rules.maxTTFT, route.MaxTTFT)
+	route.Latency = shorterLimit(rules.maxLatency, route.MaxLatency)
+	route.TTFT = shorterLimit(rules.maxTTFT, route.MaxTTFT)
 	return route, nil
 }
 
-// tightenLimit returns the shorter of limit and the duration in text. A limit of 0 and an empty
+// shorterLimit returns the shorter of limit and the duration in text. A limit of 0 and an empty
 // text both mean no limit.
-func tightenLimit(limit time.Duration, text string) time.Duration {
+func shorterLimit(limit time.Duration, text string) time.Duration {
 	if text == "" {
 		return limit
 	}

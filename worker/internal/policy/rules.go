@@ -16,10 +16,10 @@ import (
 // ruleSet combines the settings of an environment with the policies that apply to it, or to one of
 // its service accounts. It is immutable.
 type ruleSet struct {
-	models     []string // the environment's allowed models; empty allows all
-	costCenter string
-	settings   manifest.Settings
-	policies   []*control.Policy
+	allowedModels []string // the environment's allowed models; empty allows all
+	costCenter    string
+	settings      manifest.Settings
+	policies      []*control.Policy
 
 	maxLatency, maxTTFT time.Duration // the shortest limits of all policies; 0 means none
 
@@ -37,9 +37,9 @@ func newRuleSet(config *control.TenantConfig, project, env, account string) *rul
 	projectSpec := config.Projects[project]
 	envSpec := projectSpec.Environments[env]
 	rules := &ruleSet{
-		models:     envSpec.Models,
-		costCenter: cmp.Or(projectSpec.CostCenter, config.Tenant.CostCenter),
-		settings:   envSpec.Effective(env),
+		allowedModels: envSpec.Models,
+		costCenter:    cmp.Or(projectSpec.CostCenter, config.Tenant.CostCenter),
+		settings:      envSpec.Effective(env),
 	}
 	for i := range config.Policies {
 		p := &config.Policies[i]
@@ -48,8 +48,8 @@ func newRuleSet(config *control.TenantConfig, project, env, account string) *rul
 		}
 		rules.policies = append(rules.policies, p)
 		rules.settings = rules.settings.WithPolicies(&p.Spec)
-		rules.maxLatency = tightenLimit(rules.maxLatency, p.Spec.MaxLatency)
-		rules.maxTTFT = tightenLimit(rules.maxTTFT, p.Spec.MaxTTFT)
+		rules.maxLatency = shorterLimit(rules.maxLatency, p.Spec.MaxLatency)
+		rules.maxTTFT = shorterLimit(rules.maxTTFT, p.Spec.MaxTTFT)
 	}
 	rules.collectMasking()
 	rules.collectInstructions(config.Instructions, project, env)
@@ -80,7 +80,7 @@ func (v *View) CheckAccess(key *control.Key, endpoint bulkhead.Endpoint, model s
 		return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "This API key may not use this endpoint.")
 	}
 	rules := v.rulesFor(key)
-	if !listAllows(key.Models, model) || !listAllows(rules.models, model) {
+	if !listAllows(key.Models, model) || !listAllows(rules.allowedModels, model) {
 		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "This API key may not use this model.").WithParam("model")
 	}
 
@@ -102,7 +102,7 @@ func listAllows(patterns []string, model string) bool {
 
 // allowsModel reports whether the environment and its policies allow model.
 func (r *ruleSet) allowsModel(model string) bool {
-	return listAllows(r.models, model) && r.policyForbidding(model) == nil
+	return listAllows(r.allowedModels, model) && r.policyForbidding(model) == nil
 }
 
 // policyForbidding returns the first policy that forbids model, or nil.

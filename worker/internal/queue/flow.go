@@ -15,25 +15,25 @@ type flowID struct {
 // flow is a linked list of the waiters with the same flowID, in order of arrival. It is deleted when
 // it becomes empty.
 type flow struct {
-	id         flowID
-	head, tail *waiter
-	n          int
-	turn       uint64 // round-robin position, incremented on each admission; lower goes first
-	rank       int    // priority including aging, computed for the current dispatch
+	id             flowID
+	head, tail     *waiter
+	numWaiters     int
+	roundRobinTurn uint64 // round-robin position, incremented on each admission; lower goes first
+	agedPriority   int    // priority including aging, computed for the current dispatch
 }
 
 // waiter is a caller that is blocked in Enter.
 type waiter struct {
-	ticket   Ticket
-	try      func() Decision
-	canceled <-chan struct{} // closed when the caller's context ends
-	since    time.Time
-	done     chan error // receives the result, exactly once, when the waiter is removed
+	ticket     Ticket
+	tryAdmit   func() Decision
+	canceled   <-chan struct{} // closed when the caller's context ends
+	enqueuedAt time.Time
+	result     chan error // receives the result, exactly once, when the waiter is removed
 
 	// Guarded by Queue.mu.
 	flow       *flow // nil once the waiter has been removed
 	prev, next *waiter
-	seq        uint64 // arrival number
+	arrivalSeq uint64 // arrival number
 	blocked    bool   // an attempt was made; resource and blocksAll hold its result
 	resource   Resource
 	blocksAll  bool
@@ -59,11 +59,11 @@ func (q *Queue) enqueue(w *waiter) {
 	id := flowID{w.ticket.Key, w.ticket.Priority}
 	f := q.flows[id]
 	if f == nil {
-		f = &flow{id: id, turn: q.turn + 1}
+		f = &flow{id: id, roundRobinTurn: q.lastServedTurn + 1}
 		q.flows[id] = f
 	}
-	q.arrival++
-	w.seq = q.arrival
+	q.lastArrivalSeq++
+	w.arrivalSeq = q.lastArrivalSeq
 	w.flow = f
 	w.prev = f.tail
 	if f.tail == nil {
@@ -72,8 +72,8 @@ func (q *Queue) enqueue(w *waiter) {
 		f.tail.next = w
 	}
 	f.tail = w
-	f.n++
-	q.waiting++
+	f.numWaiters++
+	q.numWaiters++
 }
 
 // remove takes w out of the queue and makes its Enter call return result.
@@ -89,20 +89,20 @@ func (q *Queue) remove(w *waiter, result error) {
 	} else {
 		w.next.prev = w.prev
 	}
-	f.n--
-	if f.n == 0 {
+	f.numWaiters--
+	if f.numWaiters == 0 {
 		delete(q.flows, f.id)
 	}
 	w.flow = nil
 	w.prev, w.next = nil, nil
-	q.waiting--
-	q.present.Add(-1)
-	w.done <- result
+	q.numWaiters--
+	q.activeCallers.Add(-1)
+	w.result <- result
 }
 
 // rankOf returns the priority of f, raised according to the age of its oldest waiter.
 func (q *Queue) rankOf(f *flow, now time.Time) int {
-	return f.id.priority + int(now.Sub(f.head.since)/q.cfg.AgeStep)
+	return f.id.priority + int(now.Sub(f.head.enqueuedAt)/q.cfg.AgeStep)
 }
 
 // mustQueue reports whether a new request has to queue without an attempt. That is the case if its
@@ -114,7 +114,7 @@ func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 	}
 	for _, f := range q.flows {
 		w := f.head
-		exclusive := w.blocksAll || now.Sub(w.since) >= q.cfg.MaxOvertake
+		exclusive := w.blocksAll || now.Sub(w.enqueuedAt) >= q.cfg.MaxOvertake
 		if w.blocked && exclusive && t.needs(w.resource) && q.rankOf(f, now) >= t.Priority {
 			return true
 		}
@@ -128,7 +128,7 @@ func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 func (q *Queue) makeRoom(t *Ticket) bool {
 	own := 0
 	if f := q.flows[flowID{t.Key, t.Priority}]; f != nil {
-		own = f.n
+		own = f.numWaiters
 	}
 	var longest *flow
 	for _, f := range q.flows {
@@ -136,7 +136,7 @@ func (q *Queue) makeRoom(t *Ticket) bool {
 			longest = f
 		}
 	}
-	if longest == nil || longest.n <= own+1 {
+	if longest == nil || longest.numWaiters <= own+1 {
 		return false
 	}
 	q.remove(longest.tail, errFull())
@@ -146,25 +146,25 @@ func (q *Queue) makeRoom(t *Ticket) bool {
 // evictsBefore reports whether f should lose a waiter rather than other: the longer flow does, or else
 // the flow with the newest waiter.
 func (f *flow) evictsBefore(other *flow) bool {
-	if f.n != other.n {
-		return f.n > other.n
+	if f.numWaiters != other.numWaiters {
+		return f.numWaiters > other.numWaiters
 	}
-	return f.tail.seq > other.tail.seq
+	return f.tail.arrivalSeq > other.tail.arrivalSeq
 }
 
 // dispatch runs the attempts of the waiters in order of precedence, until all remaining waiters are
 // blocked. The caller must hold q.mu.
 func (q *Queue) dispatch() {
-	if q.waiting == 0 {
+	if q.numWaiters == 0 {
 		return
 	}
 	now := time.Now()
-	order := flowHeap(q.order[:0])
+	order := flowHeap(q.scratchFlows[:0])
 	for _, f := range q.flows {
-		f.rank = q.rankOf(f, now)
+		f.agedPriority = q.rankOf(f, now)
 		order = append(order, f)
 	}
-	q.order = order
+	q.scratchFlows = order
 	heap.Init(&order)
 
 	for len(order) > 0 {
@@ -175,28 +175,28 @@ func (q *Queue) dispatch() {
 			heap.Pop(&order)
 			continue
 		}
-		d := w.try()
+		d := w.tryAdmit()
 		if d.Outcome == Wait {
 			w.markBlocked(d, now)
 			heap.Pop(&order)
-			if d.BlocksAll || now.Sub(w.since) >= q.cfg.MaxOvertake {
+			if d.BlocksAll || now.Sub(w.enqueuedAt) >= q.cfg.MaxOvertake {
 				order.skipFlowsNeeding(d.Resource)
 			}
 			continue
 		}
 		q.remove(w, d.Err)
 		if d.Outcome == Admit {
-			q.turn = max(q.turn, f.turn)
-			f.turn++
+			q.lastServedTurn = max(q.lastServedTurn, f.roundRobinTurn)
+			f.roundRobinTurn++
 		}
-		if f.n == 0 {
+		if f.numWaiters == 0 {
 			heap.Pop(&order)
 			continue
 		}
-		f.rank = q.rankOf(f, now)
+		f.agedPriority = q.rankOf(f, now)
 		heap.Fix(&order, 0)
 	}
-	clear(q.order)
+	clear(q.scratchFlows)
 	q.scheduleNextDispatch()
 }
 
@@ -242,13 +242,13 @@ func (h flowHeap) Len() int      { return len(h) }
 func (h flowHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 func (h flowHeap) Less(i, j int) bool {
 	a, b := h[i], h[j]
-	if a.rank != b.rank {
-		return a.rank > b.rank
+	if a.agedPriority != b.agedPriority {
+		return a.agedPriority > b.agedPriority
 	}
-	if a.turn != b.turn {
-		return a.turn < b.turn
+	if a.roundRobinTurn != b.roundRobinTurn {
+		return a.roundRobinTurn < b.roundRobinTurn
 	}
-	return a.head.seq < b.head.seq
+	return a.head.arrivalSeq < b.head.arrivalSeq
 }
 
 func (h *flowHeap) Push(x any) { *h = append(*h, x.(*flow)) }

@@ -58,19 +58,19 @@ type Decision struct {
 type Queue struct {
 	cfg Config
 
-	// present counts the waiters and the callers that are making their first attempt. Enter
+	// activeCallers counts the waiters and the callers that are making their first attempt. Enter
 	// increments it before that attempt, so Notify can safely return at once if it reads zero.
-	present atomic.Int64
+	activeCallers atomic.Int64
 
-	mu            sync.Mutex // held while attempts run
-	closed        bool
-	waiting       int
-	flows         map[flowID]*flow
-	turn          uint64  // round-robin turn of the most recently served flow
-	arrival       uint64  // number of the most recent waiter
-	order         []*flow // reusable buffer of dispatch
-	timer         *time.Timer
-	timerDeadline time.Time // when timer fires; zero if it is not set
+	mu             sync.Mutex // held while attempts run
+	closed         bool
+	numWaiters     int
+	flows          map[flowID]*flow
+	lastServedTurn uint64  // round-robin turn of the most recently served flow
+	lastArrivalSeq uint64  // number of the most recent waiter
+	scratchFlows   []*flow // reusable buffer of dispatch
+	timer          *time.Timer
+	timerDeadline  time.Time // when timer fires; zero if it is not set
 }
 
 // New returns an empty queue.
@@ -94,10 +94,10 @@ func New(c Config) *Queue {
 // try runs under the queue's lock, possibly in another caller's goroutine. It must be fast and must
 // not call the queue.
 func (q *Queue) Enter(ctx context.Context, t Ticket, try func() Decision) error {
-	q.present.Add(1)
+	q.activeCallers.Add(1)
 	w, err := q.tryOrEnqueue(ctx, &t, try)
 	if w == nil {
-		q.present.Add(-1)
+		q.activeCallers.Add(-1)
 		return err
 	}
 	var deadline <-chan time.Time
@@ -107,7 +107,7 @@ func (q *Queue) Enter(ctx context.Context, t Ticket, try func() Decision) error 
 		deadline = timer.C
 	}
 	select {
-	case err = <-w.done:
+	case err = <-w.result:
 		return err
 	case <-ctx.Done():
 		return q.leave(w, ctx.Err())
@@ -128,7 +128,7 @@ func (q *Queue) tryOrEnqueue(ctx context.Context, t *Ticket, try func() Decision
 	}
 
 	var d Decision
-	tried := q.waiting == 0 || !q.mustQueue(t, time.Now())
+	tried := q.numWaiters == 0 || !q.mustQueue(t, time.Now())
 	if tried {
 		if d = try(); d.Outcome != Wait {
 			return nil, d.Err
@@ -139,10 +139,10 @@ func (q *Queue) tryOrEnqueue(ctx context.Context, t *Ticket, try func() Decision
 	if !t.Deadline.IsZero() && !now.Before(t.Deadline) {
 		return nil, errTimeout()
 	}
-	if q.waiting >= q.cfg.Len && !q.makeRoom(t) {
+	if q.numWaiters >= q.cfg.Len && !q.makeRoom(t) {
 		return nil, errFull()
 	}
-	w := &waiter{ticket: *t, try: try, canceled: ctx.Done(), since: now, done: make(chan error, 1)}
+	w := &waiter{ticket: *t, tryAdmit: try, canceled: ctx.Done(), enqueuedAt: now, result: make(chan error, 1)}
 	if tried {
 		w.markBlocked(d, now)
 	}
@@ -157,21 +157,21 @@ func (q *Queue) leave(w *waiter, cause error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.flow == nil {
-		return <-w.done
+		return <-w.result
 	}
-	blocksOtherFlows := time.Since(w.since) >= q.cfg.MaxOvertake
+	blocksOtherFlows := time.Since(w.enqueuedAt) >= q.cfg.MaxOvertake
 	blocksOwnFlow := w.prev == nil && w.next != nil
 	q.remove(w, cause)
 	if blocksOtherFlows || blocksOwnFlow {
 		q.dispatch()
 	}
-	return <-w.done
+	return <-w.result
 }
 
 // Notify retries the waiters. Call it whenever capacity may have become available: after a settlement,
 // a cancellation or a change of limits. Without waiters it costs one atomic load.
 func (q *Queue) Notify() {
-	if q.present.Load() == 0 {
+	if q.activeCallers.Load() == 0 {
 		return
 	}
 	q.mu.Lock()
@@ -183,7 +183,7 @@ func (q *Queue) Notify() {
 func (q *Queue) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.waiting
+	return q.numWaiters
 }
 
 // Close refuses all current waiters and all later requests.

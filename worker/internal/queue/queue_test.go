@@ -21,15 +21,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var tenant = queue.Resource{}
 
-func account(name string) queue.Resource { return queue.Resource{Level: 3, Name: name} }
+func accountResource(name string) queue.Resource { return queue.Resource{Level: 3, Name: name} }
 
 // semaphore is a resource of n units that logs the order of admissions.
 type semaphore struct {
-	mu      sync.Mutex
-	n       int
-	maxUsed int
-	used    int
-	log     []string
+	mu       sync.Mutex
+	capacity int
+	maxUsed  int
+	used     int
+	log      []string
 }
 
 func (s *semaphore) acquire(name string, resource queue.Resource) func() queue.Decision {
@@ -40,7 +40,7 @@ func (s *semaphore) acquireN(name string, resource queue.Resource, n int, blocks
 	return func() queue.Decision {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.used+n > s.n {
+		if s.used+n > s.capacity {
 			return queue.Decision{Resource: resource, BlocksAll: blocksAll}
 		}
 		s.used += n
@@ -57,7 +57,7 @@ func (s *semaphore) release(n int) {
 }
 
 func ticket(key string) queue.Ticket {
-	return queue.Ticket{Key: key, Resources: []queue.Resource{tenant, account(key)}}
+	return queue.Ticket{Key: key, Resources: []queue.Resource{tenant, accountResource(key)}}
 }
 
 func errorCode(err error) string {
@@ -68,14 +68,14 @@ func errorCode(err error) string {
 	return fmt.Sprint(err)
 }
 
-// waiters starts concurrent callers of Enter in a deterministic order.
-type waiters struct {
+// waiterGroup starts concurrent callers of Enter in a deterministic order.
+type waiterGroup struct {
 	t  *testing.T
 	q  *queue.Queue
 	wg sync.WaitGroup
 }
 
-func (w *waiters) enter(t queue.Ticket, try func() queue.Decision) {
+func (w *waiterGroup) enter(t queue.Ticket, try func() queue.Decision) {
 	w.wg.Go(func() {
 		if err := w.q.Enter(w.t.Context(), t, try); err != nil {
 			w.t.Errorf("%s: %v", t.Key, err)
@@ -85,7 +85,7 @@ func (w *waiters) enter(t queue.Ticket, try func() queue.Decision) {
 }
 
 // drain releases one unit at a time until the queue is empty.
-func (w *waiters) drain(s *semaphore) {
+func (w *waiterGroup) drain(s *semaphore) {
 	for w.q.Len() > 0 {
 		s.release(1)
 		w.q.Notify()
@@ -96,8 +96,8 @@ func (w *waiters) drain(s *semaphore) {
 
 func TestKeysAreServedRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := waiters{t: t, q: queue.New(queue.Config{})}
-		s := &semaphore{n: 1}
+		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
+		s := &semaphore{capacity: 1}
 		w.enter(ticket("first"), s.acquire("first", tenant))
 		for range 4 {
 			w.enter(ticket("a"), s.acquire("a", tenant))
@@ -116,8 +116,8 @@ func TestKeysAreServedRoundRobin(t *testing.T) {
 // A key that returns after each admission must not overtake a key that keeps waiting.
 func TestReturningKeyDoesNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := waiters{t: t, q: queue.New(queue.Config{})}
-		s := &semaphore{n: 1}
+		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
+		s := &semaphore{capacity: 1}
 		w.enter(ticket("first"), s.acquire("first", tenant))
 		for range 4 {
 			w.enter(ticket("many"), s.acquire("many", tenant))
@@ -145,8 +145,8 @@ func TestReturningKeyDoesNotStarveOthers(t *testing.T) {
 
 func TestWaitingRaisesPriority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := waiters{t: t, q: queue.New(queue.Config{AgeStep: time.Second})}
-		s := &semaphore{n: 1}
+		w := waiterGroup{t: t, q: queue.New(queue.Config{AgeStep: time.Second})}
+		s := &semaphore{capacity: 1}
 		w.enter(ticket("first"), s.acquire("first", tenant))
 		at := func(key string, priority int) {
 			tk := ticket(key)
@@ -170,8 +170,8 @@ func TestWaitingRaisesPriority(t *testing.T) {
 
 func TestLowPriorityWaiterDoesNotStarve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := waiters{t: t, q: queue.New(queue.Config{})}
-		s := &semaphore{n: 1}
+		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
+		s := &semaphore{capacity: 1}
 		w.enter(ticket("first"), s.acquire("first", tenant))
 		low := ticket("low")
 		low.Priority = -10
@@ -194,10 +194,10 @@ func TestLowPriorityWaiterDoesNotStarve(t *testing.T) {
 
 func TestBlockedWaiterDoesNotDelayOtherResources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := waiters{t: t, q: queue.New(queue.Config{})}
-		mine, all := &semaphore{n: 1}, &semaphore{n: 100}
-		w.enter(ticket("a"), mine.acquire("a", account("a")))
-		w.enter(ticket("a"), mine.acquire("a", account("a")))
+		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
+		mine, all := &semaphore{capacity: 1}, &semaphore{capacity: 100}
+		w.enter(ticket("a"), mine.acquire("a", accountResource("a")))
+		w.enter(ticket("a"), mine.acquire("a", accountResource("a")))
 		time.Sleep(time.Minute) // much longer than MaxOvertake
 		w.enter(ticket("b"), all.acquire("b", tenant))
 		if w.q.Len() != 1 || !slices.Equal(all.log, []string{"b"}) {
@@ -209,8 +209,8 @@ func TestBlockedWaiterDoesNotDelayOtherResources(t *testing.T) {
 
 func TestSmallRequestsOvertakeOnlyUntilMaxOvertake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := waiters{t: t, q: queue.New(queue.Config{MaxOvertake: time.Second, AgeStep: time.Hour})}
-		s := &semaphore{n: 10}
+		w := waiterGroup{t: t, q: queue.New(queue.Config{MaxOvertake: time.Second, AgeStep: time.Hour})}
+		s := &semaphore{capacity: 10}
 		w.enter(ticket("first"), s.acquireN("first", tenant, 5, false))
 		w.enter(ticket("big"), s.acquireN("big", tenant, 10, false))
 		w.enter(ticket("small"), s.acquireN("small", tenant, 1, false))
@@ -242,8 +242,8 @@ func TestSmallRequestsOvertakeOnlyUntilMaxOvertake(t *testing.T) {
 
 func TestCanceledWaiterUnblocksOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := waiters{t: t, q: queue.New(queue.Config{})}
-		s := &semaphore{n: 10}
+		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
+		s := &semaphore{capacity: 10}
 		w.enter(ticket("first"), s.acquireN("first", tenant, 5, false))
 		ctx, cancel := context.WithCancel(t.Context())
 		var err error
@@ -266,7 +266,7 @@ func TestCanceledWaiterUnblocksOthers(t *testing.T) {
 func TestEnterFailsOnDeadlineCancelFullQueueAndClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := queue.New(queue.Config{Len: 2})
-		s := &semaphore{n: 0}
+		s := &semaphore{capacity: 0}
 		enter := func(ctx context.Context, key string, d time.Duration) <-chan error {
 			tk := ticket(key)
 			if d != 0 {
@@ -351,7 +351,7 @@ func TestWaiterIsRetriedAfterDelayWithoutNotify(t *testing.T) {
 func TestThousandConcurrentWaitersRespectCapacity(t *testing.T) {
 	before := runtime.NumGoroutine()
 	q := queue.New(queue.Config{})
-	s := &semaphore{n: 7}
+	s := &semaphore{capacity: 7}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var served, canceled int

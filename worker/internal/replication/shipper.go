@@ -31,9 +31,9 @@ type Shipper struct {
 	log  *zap.Logger
 
 	mu          sync.Mutex
-	wake        sync.Cond // signaled when queue grows or closed is set
+	senderWake  sync.Cond // signaled when queue grows or closed is set
 	queue       []control.JournalChunk
-	free        [][]byte // reusable chunk buffers
+	freeBuffers [][]byte // reusable chunk buffers
 	queuedBytes int      // total size of the chunks that have not been written yet
 	closed      bool     // no more chunks are accepted
 
@@ -47,7 +47,7 @@ var ErrFull = errors.New("the supervisor has stopped reading journal writes")
 // New returns a Shipper that takes ownership of conn. Chunks are queued until Start is called.
 func New(conn io.ReadWriteCloser, log *zap.Logger) *Shipper {
 	s := &Shipper{conn: conn, log: log}
-	s.wake.L = &s.mu
+	s.senderWake.L = &s.mu
 	return s
 }
 
@@ -79,13 +79,13 @@ func (s *Shipper) Ship(chunk control.JournalChunk) {
 		return
 	}
 	var buf []byte
-	if n := len(s.free); n > 0 {
-		buf, s.free = s.free[n-1], s.free[:n-1]
+	if n := len(s.freeBuffers); n > 0 {
+		buf, s.freeBuffers = s.freeBuffers[n-1], s.freeBuffers[:n-1]
 	}
 	chunk.Data = append(buf[:0], chunk.Data...)
 	s.queuedBytes += len(chunk.Data)
 	s.queue = append(s.queue, chunk)
-	s.wake.Signal()
+	s.senderWake.Signal()
 }
 
 // sendLoop writes queued chunks to the connection until the Shipper is closed or a write fails.
@@ -102,7 +102,7 @@ func (s *Shipper) sendLoop() {
 			s.abort(err)
 			return
 		}
-		s.recycle(chunk)
+		s.recycleChunk(chunk)
 	}
 }
 
@@ -114,7 +114,7 @@ func (s *Shipper) nextChunk() (control.JournalChunk, bool) {
 		if s.closed {
 			return control.JournalChunk{}, false
 		}
-		s.wake.Wait()
+		s.senderWake.Wait()
 	}
 	chunk := s.queue[0]
 	s.queue[0] = control.JournalChunk{}
@@ -125,14 +125,14 @@ func (s *Shipper) nextChunk() (control.JournalChunk, bool) {
 	return chunk, true
 }
 
-// recycle releases the queue space of a chunk that was sent, and keeps its buffer for reuse.
-func (s *Shipper) recycle(chunk control.JournalChunk) {
+// recycleChunk releases the queue space of a chunk that was sent, and keeps its buffer for reuse.
+func (s *Shipper) recycleChunk(chunk control.JournalChunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.queuedBytes -= len(chunk.Data)
 	const maxFreeBuffers, maxBufferSize = 4, 64 << 10
-	if len(s.free) < maxFreeBuffers && cap(chunk.Data) <= maxBufferSize {
-		s.free = append(s.free, chunk.Data)
+	if len(s.freeBuffers) < maxFreeBuffers && cap(chunk.Data) <= maxBufferSize {
+		s.freeBuffers = append(s.freeBuffers, chunk.Data)
 	}
 }
 
@@ -149,7 +149,7 @@ func (s *Shipper) abortLocked(reason error) {
 		return
 	}
 	s.closed, s.queue = true, nil
-	s.wake.Signal()
+	s.senderWake.Signal()
 	s.conn.Close()
 	if !errors.Is(reason, io.EOF) { // EOF only means that the supervisor has exited
 		s.log.Error("journal replication has stopped", zap.Error(reason))
@@ -162,7 +162,7 @@ func (s *Shipper) Close() error {
 	s.closeOnce.Do(func() {
 		s.mu.Lock()
 		s.closed = true
-		s.wake.Signal()
+		s.senderWake.Signal()
 		s.mu.Unlock()
 		timeout := time.AfterFunc(closeTimeout, func() { s.conn.Close() })
 		s.sender.Wait()

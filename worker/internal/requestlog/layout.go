@@ -50,32 +50,32 @@ const (
 	stateLen     = 1 + 16 + 4*8
 )
 
-// state is the database's metadata entry. Every transaction updates it.
-type state struct {
-	salt        [16]byte
-	applied     uint64 // journal record up to which the index is complete
-	count       uint64 // ordinal of the newest receipt
-	base        uint64 // ordinal of the newest pruned receipt
-	contentSize uint64 // total size of the logged texts of all blocks
+// indexState is the database's metadata entry. Every transaction updates it.
+type indexState struct {
+	salt          [16]byte
+	appliedSeq    uint64 // journal record up to which the index is complete
+	newestOrdinal uint64 // ordinal of the newest receipt
+	prunedOrdinal uint64 // ordinal of the newest pruned receipt
+	contentSize   uint64 // total size of the logged texts of all blocks
 }
 
-func (s *state) encode() []byte {
+func (s *indexState) encode() []byte {
 	b := append(make([]byte, 0, stateLen), stateVersion)
 	b = append(b, s.salt[:]...)
-	b = binary.BigEndian.AppendUint64(b, s.applied)
-	b = binary.BigEndian.AppendUint64(b, s.count)
-	b = binary.BigEndian.AppendUint64(b, s.base)
+	b = binary.BigEndian.AppendUint64(b, s.appliedSeq)
+	b = binary.BigEndian.AppendUint64(b, s.newestOrdinal)
+	b = binary.BigEndian.AppendUint64(b, s.prunedOrdinal)
 	return binary.BigEndian.AppendUint64(b, s.contentSize)
 }
 
-func (s *state) decode(b []byte) error {
+func (s *indexState) decode(b []byte) error {
 	if len(b) != stateLen || b[0] != stateVersion {
 		return fmt.Errorf("%w: state of %d bytes", errDamaged, len(b))
 	}
 	copy(s.salt[:], b[1:])
-	s.applied = binary.BigEndian.Uint64(b[17:])
-	s.count = binary.BigEndian.Uint64(b[25:])
-	s.base = binary.BigEndian.Uint64(b[33:])
+	s.appliedSeq = binary.BigEndian.Uint64(b[17:])
+	s.newestOrdinal = binary.BigEndian.Uint64(b[25:])
+	s.prunedOrdinal = binary.BigEndian.Uint64(b[33:])
 	s.contentSize = binary.BigEndian.Uint64(b[41:])
 	return nil
 }
@@ -85,18 +85,18 @@ type arrivalTime [arrivalLen]byte
 
 // blockKey is the decoded database key of a block of receipts.
 type blockKey struct {
-	last           uint64 // journal record of the newest receipt
-	ordinal        uint64 // ordinal of the newest receipt
-	count          int
+	lastSeq        uint64 // journal record of the newest receipt
+	newestOrdinal  uint64 // ordinal of the newest receipt
+	numReceipts    int
 	oldest, newest arrivalTime
 	contentSize    uint32 // size of the texts that the journal holds for the block's requests
 }
 
 func (k *blockKey) encode() []byte {
 	b := append(make([]byte, 0, blockKeyLen), blockPrefix)
-	b = binary.BigEndian.AppendUint64(b, ^k.last)
-	b = binary.BigEndian.AppendUint64(b, k.ordinal)
-	b = binary.BigEndian.AppendUint16(b, uint16(k.count))
+	b = binary.BigEndian.AppendUint64(b, ^k.lastSeq)
+	b = binary.BigEndian.AppendUint64(b, k.newestOrdinal)
+	b = binary.BigEndian.AppendUint16(b, uint16(k.numReceipts))
 	b = append(b, k.oldest[:]...)
 	return binary.BigEndian.AppendUint32(append(b, k.newest[:]...), k.contentSize)
 }
@@ -105,14 +105,14 @@ func (k *blockKey) decode(b []byte) error {
 	if len(b) != blockKeyLen {
 		return fmt.Errorf("%w: key of %d bytes", errDamaged, len(b))
 	}
-	k.last = ^binary.BigEndian.Uint64(b[1:])
-	k.ordinal = binary.BigEndian.Uint64(b[9:])
-	k.count = int(binary.BigEndian.Uint16(b[17:]))
+	k.lastSeq = ^binary.BigEndian.Uint64(b[1:])
+	k.newestOrdinal = binary.BigEndian.Uint64(b[9:])
+	k.numReceipts = int(binary.BigEndian.Uint16(b[17:]))
 	copy(k.oldest[:], b[19:])
 	copy(k.newest[:], b[25:])
 	k.contentSize = binary.BigEndian.Uint32(b[31:])
-	if k.count == 0 || uint64(k.count) > k.ordinal {
-		return fmt.Errorf("%w: block of %d receipts", errDamaged, k.count)
+	if k.numReceipts == 0 || uint64(k.numReceipts) > k.newestOrdinal {
+		return fmt.Errorf("%w: block of %d receipts", errDamaged, k.numReceipts)
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (k *blockKey) mayContain(id [requestIDLen]byte) bool {
 // block collects receipts until it is written to the database.
 type block struct {
 	blockKey
-	plain           []byte
+	plaintext       []byte
 	words           map[string]bool // distinct words of the block's logged texts
 	wordsIncomplete bool            // some texts were unavailable, so words is incomplete
 }
@@ -133,28 +133,28 @@ type block struct {
 // add appends the receipt raw of journal record seq, and its details.
 func (b *block) add(seq uint64, id [requestIDLen]byte, raw, details []byte) {
 	at := arrivalTime(id[:arrivalLen])
-	if b.count == 0 || bytes.Compare(at[:], b.oldest[:]) < 0 {
+	if b.numReceipts == 0 || bytes.Compare(at[:], b.oldest[:]) < 0 {
 		b.oldest = at
 	}
-	if b.count == 0 || bytes.Compare(at[:], b.newest[:]) > 0 {
+	if b.numReceipts == 0 || bytes.Compare(at[:], b.newest[:]) > 0 {
 		b.newest = at
 	}
-	b.last = seq
-	b.count++
-	b.plain = append(binary.AppendUvarint(b.plain, uint64(len(raw)+1+len(details))), raw...)
-	b.plain = append(append(b.plain, '\n'), details...)
+	b.lastSeq = seq
+	b.numReceipts++
+	b.plaintext = append(binary.AppendUvarint(b.plaintext, uint64(len(raw)+1+len(details))), raw...)
+	b.plaintext = append(append(b.plaintext, '\n'), details...)
 }
 
 func (b *block) isFull() bool {
-	return b.count >= maxBlockReceipts || len(b.plain) >= maxBlockBytes || len(b.words) >= maxBlockWords
+	return b.numReceipts >= maxBlockReceipts || len(b.plaintext) >= maxBlockBytes || len(b.words) >= maxBlockWords
 }
 
 // encrypt returns the database key and value of the block, in newly allocated memory.
 func (b *block) encrypt(aead cipher.AEAD) (key, value []byte) {
 	key = b.encode()
-	maxLen := s2.MaxEncodedLen(len(b.plain))
-	value = s2.Encode(make([]byte, maxLen, maxLen+gcmTagLen), b.plain)
-	return key, aead.Seal(value[:0], nonce(key, b.last), value, key)
+	maxLen := s2.MaxEncodedLen(len(b.plaintext))
+	value = s2.Encode(make([]byte, maxLen, maxLen+gcmTagLen), b.plaintext)
+	return key, aead.Seal(value[:0], nonce(key, b.lastSeq), value, key)
 }
 
 func nonce(key []byte, seq uint64) []byte {
@@ -163,16 +163,16 @@ func nonce(key []byte, seq uint64) []byte {
 
 // decryptBlock returns the receipts of a block, each with its details, oldest first.
 func decryptBlock(aead cipher.AEAD, k *blockKey, key, value []byte) ([][]byte, error) {
-	packed, err := aead.Open(nil, nonce(key, k.last), value, key)
+	packed, err := aead.Open(nil, nonce(key, k.lastSeq), value, key)
 	if err != nil {
-		return nil, fmt.Errorf("%w: block up to record %d is not authentic", errDamaged, k.last)
+		return nil, fmt.Errorf("%w: block up to record %d is not authentic", errDamaged, k.lastSeq)
 	}
 	plain, err := s2.Decode(nil, packed)
 	if err != nil {
-		return nil, fmt.Errorf("%w: block up to record %d: %w", errDamaged, k.last, err)
+		return nil, fmt.Errorf("%w: block up to record %d: %w", errDamaged, k.lastSeq, err)
 	}
 
-	receipts := make([][]byte, 0, k.count)
+	receipts := make([][]byte, 0, k.numReceipts)
 	for len(plain) > 0 {
 		n, used := binary.Uvarint(plain)
 		if used <= 0 || n > uint64(len(plain)-used) {
@@ -182,8 +182,8 @@ func decryptBlock(aead cipher.AEAD, k *blockKey, key, value []byte) ([][]byte, e
 		receipts = append(receipts, plain[:n:n])
 		plain = plain[n:]
 	}
-	if len(plain) != 0 || len(receipts) != k.count {
-		return nil, fmt.Errorf("%w: block up to record %d holds %d receipts, want %d", errDamaged, k.last, len(receipts), k.count)
+	if len(plain) != 0 || len(receipts) != k.numReceipts {
+		return nil, fmt.Errorf("%w: block up to record %d holds %d receipts, want %d", errDamaged, k.lastSeq, len(receipts), k.numReceipts)
 	}
 	return receipts, nil
 }

@@ -46,22 +46,22 @@ type Config struct {
 }
 
 const (
-	defaultMinFree = 256 << 20
-	defaultDelay   = time.Second // yields larger blocks and fewer transactions; queries do not wait for it
+	defaultMinFree    = 256 << 20
+	defaultIndexDelay = time.Second // yields larger blocks and fewer transactions; queries do not wait for it
 )
 
 // Log is an open request log. It is safe for concurrent use.
 type Log struct {
-	cfg    Config
-	log    *zap.Logger
-	notify chan struct{} // capacity 1
+	cfg        Config
+	log        *zap.Logger
+	newRecords chan struct{} // capacity 1
 
 	mu        sync.RWMutex // read-locked while store is used, write-locked while it is replaced
 	store     *store       // nil after Close
 	catchUpMu sync.Mutex   // allows one writer at a time; must be acquired before mu
 	cursor    *journal.Cursor
 
-	caughtUp atomic.Pointer[state] // state after the last catch-up; nil before the first
+	caughtUpState atomic.Pointer[indexState] // state after the last catch-up; nil before the first
 }
 
 // Open opens the request log in cfg.Dir, or creates an empty one if the existing files cannot be
@@ -71,7 +71,7 @@ func Open(cfg Config) (*Log, error) {
 		cfg.MinFree = defaultMinFree
 	}
 	if cfg.Delay == 0 {
-		cfg.Delay = defaultDelay
+		cfg.Delay = defaultIndexDelay
 	}
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
@@ -81,7 +81,7 @@ func Open(cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("open request log: data key of %d bytes, want 32", len(cfg.DataKey))
 	}
 
-	l := &Log{cfg: cfg, log: cfg.Log, notify: make(chan struct{}, 1)}
+	l := &Log{cfg: cfg, log: cfg.Log, newRecords: make(chan struct{}, 1)}
 	s, err := l.openOrRecreate()
 	if err != nil {
 		return nil, fmt.Errorf("open request log: %w", err)
@@ -113,7 +113,7 @@ func (l *Log) openExisting() (*store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if head, _ := l.cfg.Source.Head(); s.state.applied > head {
+	if head, _ := l.cfg.Source.Head(); s.state.appliedSeq > head {
 		return nil, errors.Join(fmt.Errorf("%w: it is ahead of the journal", errDamaged), s.close())
 	}
 	return s, nil
@@ -129,8 +129,8 @@ func (l *Log) openEmpty() (*store, error) {
 // ContentSize returns the total size of the logged prompts and responses up to the journal record seq,
 // which is the last one that has been indexed. It never blocks.
 func (l *Log) ContentSize() (size int64, seq uint64) {
-	if s := l.caughtUp.Load(); s != nil {
-		return int64(s.contentSize), s.applied
+	if s := l.caughtUpState.Load(); s != nil {
+		return int64(s.contentSize), s.appliedSeq
 	}
 	return 0, 0
 }
@@ -138,7 +138,7 @@ func (l *Log) ContentSize() (size int64, seq uint64) {
 // Notify tells Run that the journal has new records. It never blocks.
 func (l *Log) Notify() {
 	select {
-	case l.notify <- struct{}{}:
+	case l.newRecords <- struct{}{}:
 	default:
 	}
 }
@@ -164,7 +164,7 @@ func (l *Log) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-l.notify:
+		case <-l.newRecords:
 			timer.Reset(l.cfg.Delay)
 		}
 	}
@@ -175,7 +175,7 @@ func (l *Log) CatchUp(ctx context.Context) error {
 	l.catchUpMu.Lock()
 	defer l.catchUpMu.Unlock()
 	err := l.catchUpOnce(ctx)
-	if err == nil || ctx.Err() != nil || !rebuildHelps(err) {
+	if err == nil || ctx.Err() != nil || !isFixedByRebuild(err) {
 		return err
 	}
 	l.log.Warn("rebuilding the request log", zap.Error(err))
@@ -195,8 +195,8 @@ func (l *Log) Rebuild(ctx context.Context) error {
 	return l.catchUpOnce(ctx)
 }
 
-// rebuildHelps reports whether err can be fixed by rebuilding the index.
-func rebuildHelps(err error) bool {
+// isFixedByRebuild reports whether err can be fixed by rebuilding the index.
+func isFixedByRebuild(err error) bool {
 	return !errors.Is(err, journal.ErrDamaged) && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrLowSpace)
 }
 
@@ -238,17 +238,17 @@ func (l *Log) catchUpOnce(ctx context.Context) (err error) {
 	if l.store == nil {
 		return ErrClosed
 	}
-	defer func() { l.caughtUp.Store(l.store.published.Load()) }()
+	defer func() { l.caughtUpState.Store(l.store.publishedState.Load()) }()
 
 	head, _ := l.cfg.Source.Head()
-	if l.store.applied() >= head {
+	if l.store.appliedSeq() >= head {
 		return nil
 	}
 	if err := checkSpace(l.cfg.Dir, l.cfg.MinFree); err != nil {
 		return err
 	}
 	if l.cursor == nil {
-		l.cursor = l.cfg.Source.Cursor(l.store.applied() + 1)
+		l.cursor = l.cfg.Source.Cursor(l.store.appliedSeq() + 1)
 	}
 
 	b := l.store.newBatch()
@@ -273,10 +273,10 @@ func (l *Log) catchUpOnce(ctx context.Context) (err error) {
 		return fmt.Errorf("follow the journal: %w", err)
 	}
 
-	if err := b.commit(max(seen, l.store.applied())); err != nil {
+	if err := b.commit(max(seen, l.store.appliedSeq())); err != nil {
 		return fmt.Errorf("write request log: %w", err)
 	}
-	return l.store.maintain(l.cfg.Source.Oldest())
+	return l.store.pruneAndCompact(l.cfg.Source.Oldest())
 }
 
 // Close closes the database and writes the manifest of its files, so that the next Open can trust them.

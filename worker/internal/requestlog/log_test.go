@@ -385,7 +385,7 @@ func TestRecordsDroppedFromJournalArePruned(t *testing.T) {
 	if got := querySeqs(t, l, Filter{}); len(got) != n {
 		t.Fatalf("%d receipts", len(got))
 	}
-	if err := l.store.maintain(2_001); err != nil {
+	if err := l.store.pruneAndCompact(2_001); err != nil {
 		t.Fatal(err)
 	}
 	got := querySeqs(t, l, Filter{})
@@ -420,7 +420,7 @@ func TestLevel0IsCompactedDuringLongWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	levels := l.store.db.Levels()
-	if levels[0].NumTables > 2*maxLevel0 || len(l.store.db.Tables()) < 3 {
+	if levels[0].NumTables > 2*maxLevel0Tables || len(l.store.db.Tables()) < 3 {
 		t.Fatalf("levels: %+v", levels)
 	}
 }
@@ -429,11 +429,11 @@ func TestLevel0IsCompactedDuringLongWrite(t *testing.T) {
 func TestLevel0IsCompactedAcrossRestarts(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
-	for range fullOrShort(3*maxLevel0, maxLevel0+2) {
+	for range fullOrShort(3*maxLevel0Tables, maxLevel0Tables+2) {
 		l := mustOpen(t, cfg)
 		appendReceipts(t, j, 5)
 		querySeqs(t, l, Filter{})
-		if n := l.store.db.Levels()[0].NumTables; n > maxLevel0 {
+		if n := l.store.db.Levels()[0].NumTables; n > maxLevel0Tables {
 			t.Fatalf("%d tables in level 0", n)
 		}
 		if err := l.Close(); err != nil {
@@ -446,5 +446,5 @@ func TestLevel0IsCompactedAcrossRestarts(t *testing.T) {
 func (l *Log) AppliedSeq() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.store.applied()
+	return l.store.appliedSeq()
 }

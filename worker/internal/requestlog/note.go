@@ -65,8 +65,8 @@ func (b *batch) addNote(seq uint64, n Note) error {
 	return nil
 }
 
-// score returns the data and journal record of a request's latest score. data is nil if there is none.
-func (s *store) score(txn *badger.Txn, id bulkhead.RequestID) (data []byte, seq uint64, err error) {
+// latestScore returns the data and journal record of a request's latest score. data is nil if there is none.
+func (s *store) latestScore(txn *badger.Txn, id bulkhead.RequestID) (data []byte, seq uint64, err error) {
 	key := append([]byte{scorePrefix}, id...)
 	item, err := txn.Get(key)
 	if errors.Is(err, badger.ErrKeyNotFound) {
@@ -90,7 +90,7 @@ func (s *store) staleScores(txn *badger.Txn, oldest uint64, limit int) (keys [][
 	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{scorePrefix}})
 	defer it.Close()
 	for it.Rewind(); it.Valid() && len(keys) < limit; it.Next() {
-		if _, seq, err := s.score(txn, bulkhead.RequestID(it.Item().Key()[1:])); err == nil && seq >= oldest {
+		if _, seq, err := s.latestScore(txn, bulkhead.RequestID(it.Item().Key()[1:])); err == nil && seq >= oldest {
 			break
 		}
 		keys = append(keys, it.Item().KeyCopy(nil))

@@ -56,15 +56,15 @@ var errStopScan = errors.New("scan stopped")
 // fn ends the query and is returned unchanged. If the index turns out to be damaged, Query rebuilds it
 // and continues where it stopped.
 func (l *Log) Query(ctx context.Context, f Filter, fn func(raw []byte) error) error {
-	q := query{Filter: f, fn: fn, before: math.MaxUint64}
+	q := query{Filter: f, onResult: fn, beforeSeq: math.MaxUint64}
 	if f.Before != 0 {
-		q.before = f.Before
+		q.beforeSeq = f.Before
 	}
 	if f.RequestID != "" {
 		if _, err := bulkhead.ParseRequestID(string(f.RequestID)); err != nil {
 			return err
 		}
-		if _, err := hex.Decode(q.request[:], []byte(f.RequestID[4:])); err != nil {
+		if _, err := hex.Decode(q.requestID[:], []byte(f.RequestID[4:])); err != nil {
 			return err
 		}
 	}
@@ -87,24 +87,24 @@ func (l *Log) Query(ctx context.Context, f Filter, fn func(raw []byte) error) er
 	if errors.Is(err, errStopScan) {
 		return nil
 	}
-	var callerErr callerError
+	var callerErr callbackError
 	if errors.As(err, &callerErr) {
 		return callerErr.error
 	}
 	return err
 }
 
-// callerError wraps an error from the callback of Query, so that it is returned unchanged.
-type callerError struct{ error }
+// callbackError wraps an error from the callback of Query, so that it is returned unchanged.
+type callbackError struct{ error }
 
 // query is the state of a running Log.Query.
 type query struct {
 	Filter
-	request   [requestIDLen]byte // Filter.RequestID in binary form
-	fn        func(raw []byte) error
-	before    uint64 // records from this sequence number on have already been visited
-	results   int    // number of results so far
-	hasScores bool   // the database contains at least one score
+	requestID  [requestIDLen]byte // Filter.RequestID in binary form
+	onResult   func(raw []byte) error
+	beforeSeq  uint64 // records from this sequence number on have already been visited
+	numResults int    // number of results so far
+	hasScores  bool   // the database contains at least one score
 }
 
 func (l *Log) runQuery(ctx context.Context, q *query) error {
@@ -122,7 +122,7 @@ func (l *Log) runQuery(ctx context.Context, q *query) error {
 // that can contain matches.
 func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 	item, err := txn.Get([]byte{stateKey})
-	var current state
+	var current indexState
 	if err == nil {
 		err = item.Value(current.decode)
 	}
@@ -137,7 +137,7 @@ func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 	}
 	it := txn.NewIterator(badger.IteratorOptions{PrefetchValues: false, Prefix: []byte{prefix}})
 	defer it.Close()
-	expect := current.count
+	expect := current.newestOrdinal
 	for it.Rewind(); it.Valid(); it.Next() {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -146,19 +146,19 @@ func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 		if err := k.decode(it.Item().Key()); err != nil {
 			return err
 		}
-		if k.ordinal != expect {
+		if k.newestOrdinal != expect {
 			return fmt.Errorf("%w: receipt %d is missing", errDamaged, expect)
 		}
-		expect -= uint64(k.count)
-		if q.RequestID != "" && !k.mayContain(q.request) {
+		expect -= uint64(k.numReceipts)
+		if q.RequestID != "" && !k.mayContain(q.requestID) {
 			continue
 		}
 		if err := visit(txn, it.Item(), &k, q); err != nil {
 			return err
 		}
 	}
-	if expect != current.base {
-		return fmt.Errorf("%w: receipts %d to %d are missing", errDamaged, current.base+1, expect)
+	if expect != current.prunedOrdinal {
+		return fmt.Errorf("%w: receipts %d to %d are missing", errDamaged, current.prunedOrdinal+1, expect)
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 func (s *store) scanBlockIfWordsMatch(txn *badger.Txn, item *badger.Item, k *blockKey, q *query) error {
 	var words bloomFilter
 	err := item.Value(func(v []byte) (err error) {
-		words, err = s.aead.Open(nil, nonce(item.Key(), k.last), v, item.Key())
+		words, err = s.aead.Open(nil, nonce(item.Key(), k.lastSeq), v, item.Key())
 		return err
 	})
 	if err == nil && !words.mayContainAll(NormalizeWords(q.Grep)) {
@@ -177,7 +177,7 @@ func (s *store) scanBlockIfWordsMatch(txn *badger.Txn, item *badger.Item, k *blo
 		item, err = txn.Get(k.encode())
 	}
 	if err != nil {
-		return fmt.Errorf("%w: words up to record %d: %w", errDamaged, k.last, err)
+		return fmt.Errorf("%w: words up to record %d: %w", errDamaged, k.lastSeq, err)
 	}
 	return s.scanBlock(txn, item, k, q)
 }
@@ -207,7 +207,7 @@ func (s *store) visitRecord(txn *badger.Txn, q *query, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	if rec.Seq >= q.before {
+	if rec.Seq >= q.beforeSeq {
 		return nil // already visited before a rebuild, or on an earlier page
 	}
 	if q.isPastEnd(&rec) {
@@ -219,22 +219,22 @@ func (s *store) visitRecord(txn *badger.Txn, q *query, raw []byte) error {
 
 	var score []byte
 	if q.hasScores {
-		if score, _, err = s.score(txn, rec.Request); err != nil {
+		if score, _, err = s.latestScore(txn, rec.Request); err != nil {
 			return err
 		}
 	}
-	q.before = rec.Seq
+	q.beforeSeq = rec.Seq
 	line := receipt.Join(receipt.Join(raw, details), score)
 	if q.Refine != nil {
 		if line, err = q.Refine(&rec, line); err != nil || line == nil {
 			return err
 		}
 	}
-	if err := q.fn(line); err != nil {
-		return callerError{err}
+	if err := q.onResult(line); err != nil {
+		return callbackError{err}
 	}
-	q.results++
-	if q.Limit > 0 && q.results >= q.Limit {
+	q.numResults++
+	if q.Limit > 0 && q.numResults >= q.Limit {
 		return errStopScan
 	}
 	return nil

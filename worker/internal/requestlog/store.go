@@ -25,8 +25,8 @@ const (
 	cacheBytes    = 2 << 20  // must not be 0, which makes Badger panic if encryption is on
 	maxValueSize  = 64 << 10 // larger values would go to the value log
 
-	maxLevel0   = 4  // number of level 0 tables at which flatten compacts them
-	stallLevel0 = 64 // never reached, because flatten checks after every half memtable
+	maxLevel0Tables   = 4  // number of level 0 tables at which flatten compacts them
+	stallLevel0Tables = 64 // never reached, because flatten checks after every half memtable
 )
 
 // store is an open Badger database with the layout described in layout.go.
@@ -34,10 +34,10 @@ type store struct {
 	db              *badger.DB
 	log             *zap.Logger
 	aead            cipher.AEAD
-	state           state                 // owned by the single writer; see publish
-	published       atomic.Pointer[state] // copy of state for readers
-	bytesSinceCheck int64                 // bytes written since flatten last checked level 0
-	prunedBefore    uint64                // blocks of records before this one have been pruned
+	state           indexState                 // owned by the single writer; see publish
+	publishedState  atomic.Pointer[indexState] // copy of state for readers
+	bytesSinceCheck int64                      // bytes written since flatten last checked level 0
+	prunedBeforeSeq uint64                     // blocks of records before this one have been pruned
 
 	pendingTexts map[bulkhead.RequestID][]byte // logged texts whose receipt has not arrived; owned by the writer
 }
@@ -68,8 +68,8 @@ func openStore(cfg *Config) (s *store, err error) {
 		WithDetectConflicts(false).
 		WithNumVersionsToKeep(1).
 		WithNumCompactors(0). // their tickers would keep an idle worker busy; see maintain
-		WithNumLevelZeroTables(maxLevel0).
-		WithNumLevelZeroTablesStall(stallLevel0).
+		WithNumLevelZeroTables(maxLevel0Tables).
+		WithNumLevelZeroTablesStall(stallLevel0Tables).
 		WithMemTableSize(memtableBytes).
 		WithNumMemtables(numMemtables).
 		WithBaseTableSize(memtableBytes).
@@ -124,12 +124,12 @@ func (s *store) load(dataKey []byte, tenant bulkhead.TenantID) error {
 	return err
 }
 
-func (s *store) applied() uint64 { return s.published.Load().applied }
+func (s *store) appliedSeq() uint64 { return s.publishedState.Load().appliedSeq }
 
 // publish makes next the current state, for the writer and for readers.
-func (s *store) publish(next state) {
+func (s *store) publish(next indexState) {
 	s.state = next
-	s.published.Store(&next)
+	s.publishedState.Store(&next)
 }
 
 // close flushes and closes Badger.

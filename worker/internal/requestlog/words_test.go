@@ -14,11 +14,11 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-var records = flag.Int("records", 2000, "number of requests in TestGrepOpensFewBlocks")
+var grepTestRecords = flag.Int("records", 2000, "number of requests in TestGrepOpensFewBlocks")
 
-// TestGrepOpensFewBlocks searches for a rare word, and logs the records visited and the CPU time next to
+// TestGrepForRareWordOpensFewBlocks searches for a rare word, and logs the records visited and the CPU time next to
 // those of a full scan. Each request has a unique number and 40 words from a vocabulary of 50,000.
-func TestGrepOpensFewBlocks(t *testing.T) {
+func TestGrepForRareWordOpensFewBlocks(t *testing.T) {
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
@@ -30,7 +30,7 @@ func TestGrepOpensFewBlocks(t *testing.T) {
 	t.Cleanup(func() { j.Close() })
 	must(j.Begin(1, nil))
 	words := rand.NewZipf(rand.New(rand.NewPCG(1, 2)), 1.1, 1, 50_000)
-	for i := range uint64(*records) {
+	for i := range uint64(*grepTestRecords) {
 		text, r := fmt.Appendf(nil, "ticket %d", i), testReceipt(2*i)
 		for range 40 {
 			text = fmt.Appendf(text, " w%d", words.Uint64())
@@ -54,8 +54,8 @@ func TestGrepOpensFewBlocks(t *testing.T) {
 			found = found || r.Request == wanted
 			return nil, nil
 		}}, nil))
-		t.Logf("grep %q visits %d of %d records in %v of CPU time", phrase, opened, *records, time.Duration(cpuTime(t)-start))
-		if !found || (phrase != "" && opened > 2*maxBlockReceipts+*records/200) {
+		t.Logf("grep %q visits %d of %d records in %v of CPU time", phrase, opened, *grepTestRecords, time.Duration(cpuTime(t)-start))
+		if !found || (phrase != "" && opened > 2*maxBlockReceipts+*grepTestRecords/200) {
 			t.Errorf("grep %q visited %d records; found the request: %v", phrase, opened, found)
 		}
 	}
@@ -73,7 +73,7 @@ func TestNotesArePrunedWithTheirRecords(t *testing.T) {
 	}
 	for _, want := range []struct{ oldest, texts, keys uint64 }{{1, 6, 4}, {last.Seq + 1, 0, 1}} {
 		keys := uint64(0)
-		err := errors.Join(l.store.maintain(want.oldest), l.store.db.View(func(txn *badger.Txn) error {
+		err := errors.Join(l.store.pruneAndCompact(want.oldest), l.store.db.View(func(txn *badger.Txn) error {
 			it := txn.NewIterator(badger.IteratorOptions{})
 			defer it.Close()
 			for it.Rewind(); it.Valid(); it.Next() {

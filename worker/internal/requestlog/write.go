@@ -13,15 +13,15 @@ import (
 // batch holds the writer's uncommitted blocks. Each transaction also writes the resulting state, so
 // the database is consistent after every commit.
 type batch struct {
-	store    *store
-	txn      *badger.Txn
-	state    state
-	block    block
-	txnSpace int64 // bytes that may still be added to txn
+	store        *store
+	txn          *badger.Txn
+	state        indexState
+	block        block
+	txnFreeBytes int64 // bytes that may still be added to txn
 }
 
 func (s *store) newBatch() *batch {
-	return &batch{store: s, txn: s.db.NewTransaction(true), state: s.state, txnSpace: s.db.MaxBatchSize() / 2}
+	return &batch{store: s, txn: s.db.NewTransaction(true), state: s.state, txnFreeBytes: s.db.MaxBatchSize() / 2}
 }
 
 func (b *batch) discard() { b.txn.Discard() }
@@ -51,43 +51,43 @@ func (b *batch) addReceipt(seq uint64, raw, details []byte) error {
 
 // commitIfFull commits up to journal record seq and starts a new transaction if txn is nearly full.
 func (b *batch) commitIfFull(seq uint64) error {
-	if b.txnSpace > 2*maxValueSize {
+	if b.txnFreeBytes > 2*maxValueSize {
 		return nil
 	}
 	if err := b.commit(seq); err != nil {
 		return err
 	}
-	if err := b.store.flatten(); err != nil {
+	if err := b.store.compactLevel0(); err != nil {
 		return err
 	}
 	next := b.store.newBatch()
-	next.block.plain = b.block.plain
+	next.block.plaintext = b.block.plaintext
 	*b = *next
 	return nil
 }
 
 // flushBlock writes the current block and its Bloom filter to the transaction.
 func (b *batch) flushBlock() error {
-	if b.block.count == 0 {
+	if b.block.numReceipts == 0 {
 		return nil
 	}
-	b.state.count += uint64(b.block.count)
-	b.block.ordinal = b.state.count
+	b.state.newestOrdinal += uint64(b.block.numReceipts)
+	b.block.newestOrdinal = b.state.newestOrdinal
 	key, value := b.block.encrypt(b.store.aead)
 	b.state.contentSize += uint64(b.block.contentSize)
 	index, words := append([]byte{wordsPrefix}, key[1:]...), newBloomFilter(b.block.words)
 	if b.block.wordsIncomplete {
 		words = bloomFilter{0xff} // all bits set, so it matches every word
 	}
-	if err := b.set(index, b.store.aead.Seal(nil, nonce(index, b.block.last), words, index)); err != nil {
+	if err := b.set(index, b.store.aead.Seal(nil, nonce(index, b.block.lastSeq), words, index)); err != nil {
 		return err
 	}
-	b.block = block{plain: b.block.plain[:0]}
+	b.block = block{plaintext: b.block.plaintext[:0]}
 	return b.set(key, value)
 }
 
 func (b *batch) set(key, value []byte) error {
-	b.txnSpace -= int64(len(key) + len(value))
+	b.txnFreeBytes -= int64(len(key) + len(value))
 	b.store.bytesSinceCheck += int64(len(key) + len(value))
 	return b.txn.SetEntry(badger.NewEntry(key, value))
 }
@@ -97,7 +97,7 @@ func (b *batch) commit(applied uint64) error {
 	if err := b.flushBlock(); err != nil {
 		return err
 	}
-	b.state.applied = applied
+	b.state.appliedSeq = applied
 	if err := b.txn.SetEntry(badger.NewEntry([]byte{stateKey}, b.state.encode())); err != nil {
 		return err
 	}
@@ -108,26 +108,26 @@ func (b *batch) commit(applied uint64) error {
 	return nil
 }
 
-// maintain deletes the blocks of records before oldest, which the journal has dropped, and compacts the
+// pruneAndCompact deletes the blocks of records before oldest, which the journal has dropped, and compacts the
 // database in place of Badger's background compactors.
-func (s *store) maintain(oldest uint64) (err error) {
-	for more := oldest > s.prunedBefore; more; {
-		if more, err = s.pruneSome(oldest); err != nil {
+func (s *store) pruneAndCompact(oldest uint64) (err error) {
+	for more := oldest > s.prunedBeforeSeq; more; {
+		if more, err = s.pruneOneBatch(oldest); err != nil {
 			return fmt.Errorf("prune request log: %w", err)
 		}
 	}
-	s.prunedBefore = oldest
-	return s.flatten()
+	s.prunedBeforeSeq = oldest
+	return s.compactLevel0()
 }
 
-// flatten compacts level 0 if it has grown. Without compactors, Badger would block all writes forever
-// once level 0 has stallLevel0 tables.
-func (s *store) flatten() error {
+// compactLevel0 compacts level 0 if it has grown. Without compactors, Badger would block all writes forever
+// once level 0 has stallLevel0Tables tables.
+func (s *store) compactLevel0() error {
 	if s.bytesSinceCheck < memtableBytes/2 {
 		return nil
 	}
 	s.bytesSinceCheck = 0
-	if s.db.Levels()[0].NumTables < maxLevel0 {
+	if s.db.Levels()[0].NumTables < maxLevel0Tables {
 		return nil
 	}
 	if err := s.db.Flatten(1); err != nil {
@@ -136,8 +136,8 @@ func (s *store) flatten() error {
 	return nil
 }
 
-// pruneSome deletes as many old scores and blocks as fit into one transaction, and reports whether more remain.
-func (s *store) pruneSome(oldest uint64) (more bool, err error) {
+// pruneOneBatch deletes as many old scores and blocks as fit into one transaction, and reports whether more remain.
+func (s *store) pruneOneBatch(oldest uint64) (more bool, err error) {
 	const maxKeys = 500
 	txn := s.db.NewTransaction(true)
 	defer txn.Discard()
@@ -151,12 +151,12 @@ func (s *store) pruneSome(oldest uint64) (more bool, err error) {
 		if err := k.decode(it.Item().Key()); err != nil {
 			return false, err
 		}
-		if k.last >= oldest {
+		if k.lastSeq >= oldest {
 			break
 		}
 		keys = append(keys, it.Item().KeyCopy(nil), append([]byte{wordsPrefix}, it.Item().Key()[1:]...))
 		next.contentSize -= uint64(k.contentSize)
-		next.base = k.ordinal
+		next.prunedOrdinal = k.newestOrdinal
 	}
 	it.Close()
 

@@ -49,8 +49,8 @@ type breaker struct {
 	unaryLatency  time.Duration
 	streamLatency time.Duration
 
-	failures uint64
-	overruns uint64 // responses that cost more than was reserved
+	failures     uint64
+	costOverruns uint64 // responses that cost more than was reserved
 }
 
 func (b *breaker) isOpen() bool { return !b.openUntil.IsZero() }
@@ -182,7 +182,7 @@ func (r *Router) openFor(id breakerID, d time.Duration) {
 func (r *Router) RecordOverrun(t *Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.breakerLocked(t.modelID()).overruns++
+	r.breakerLocked(t.modelID()).costOverruns++
 	r.notifyChanged()
 }
 

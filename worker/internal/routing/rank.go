@@ -20,9 +20,9 @@ const (
 	// stay below to replace it. It keeps traffic from flapping between similar targets.
 	overtakeRatio = 0.8
 
-	// measureInterval is the number of requests after which every target of a "fastest" route
+	// requestsPerRemeasure is the number of requests after which every target of a "fastest" route
 	// gets one request, so that its latency stays up to date.
-	measureInterval = 100
+	requestsPerRemeasure = 100
 
 	// latencySmoothing is the divisor by which a latency average approaches a new sample.
 	latencySmoothing = 8
@@ -47,16 +47,16 @@ type routePosition struct {
 	position int
 }
 
-// raceID identifies a race. Streams and unary responses have different latencies and race apart.
-type raceID struct {
+// latencyRaceID identifies a race. Streams and unary responses have different latencies and race apart.
+type latencyRaceID struct {
 	route  string
 	stream bool
 }
 
-// race is the state of a route that prefers its fastest target.
-type race struct {
-	requests int // number of requests so far
-	leader   int // position of the fastest target
+// latencyRace is the state of a route that prefers its fastest target.
+type latencyRace struct {
+	numRequests     int // number of requests so far
+	fastestPosition int // position of the fastest target
 }
 
 // Rank applies the route's load balancing strategy to the available candidates; Sort then orders
@@ -92,7 +92,7 @@ func Rank[C Candidate](s *Selection, req Request, candidates []C) {
 // the prompt. It distributes new conversations by smooth weighted round robin, which gives every
 // target its exact share.
 func (r *Router) pickWeightedLocked(route string, targets []*Target, conversation uint64, continued bool) *Target {
-	if position, ok := r.affinity[conversation]; ok && continued {
+	if position, ok := r.targetByConversation[conversation]; ok && continued {
 		for _, t := range targets {
 			if t.Position == position {
 				return t
@@ -106,17 +106,17 @@ func (r *Router) pickWeightedLocked(route string, targets []*Target, conversatio
 		id := routePosition{route, t.Position}
 		weight := int(max(t.Weight, 1))
 		totalWeight += weight
-		r.credits[id] += weight
-		if picked == nil || r.credits[id] > highestCredit {
-			picked, highestCredit = t, r.credits[id]
+		r.roundRobinCredits[id] += weight
+		if picked == nil || r.roundRobinCredits[id] > highestCredit {
+			picked, highestCredit = t, r.roundRobinCredits[id]
 		}
 	}
-	r.credits[routePosition{route, picked.Position}] -= totalWeight
+	r.roundRobinCredits[routePosition{route, picked.Position}] -= totalWeight
 
-	if len(r.affinity) >= maxConversations {
-		clear(r.affinity)
+	if len(r.targetByConversation) >= maxConversations {
+		clear(r.targetByConversation)
 	}
-	r.affinity[conversation] = picked.Position
+	r.targetByConversation[conversation] = picked.Position
 	return picked
 }
 
@@ -149,21 +149,21 @@ func (r *Router) conversationID(req Request) (id uint64, continued bool) {
 }
 
 // pickFastestLocked ranks the targets by their average latency and returns the fastest. At the
-// start of every measureInterval it returns each target once instead, to measure it.
+// start of every requestsPerRemeasure it returns each target once instead, to measure it.
 func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
-	id := raceID{req.Route, req.Stream}
-	state := r.races[id]
+	id := latencyRaceID{req.Route, req.Stream}
+	state := r.latencyRaces[id]
 	if state == nil {
-		state = &race{}
-		r.races[id] = state
+		state = &latencyRace{}
+		r.latencyRaces[id] = state
 	}
-	turn := state.requests % measureInterval
-	state.requests++
+	turn := state.numRequests % requestsPerRemeasure
+	state.numRequests++
 
 	fastest := targets[0]
 	for _, t := range targets {
 		t.rank = float64(*r.breakerLocked(t.modelID()).latency(req.Stream))
-		if t.Position == state.leader {
+		if t.Position == state.fastestPosition {
 			t.rank *= overtakeRatio
 		}
 		if t.rank < fastest.rank {
@@ -174,7 +174,7 @@ func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
 	if turn < len(targets) {
 		return targets[turn]
 	}
-	state.leader = fastest.Position
+	state.fastestPosition = fastest.Position
 	return fastest
 }
 

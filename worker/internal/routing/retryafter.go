@@ -13,16 +13,16 @@ const MaxRetryAfter = time.Minute
 // RetryAfter returns how long the headers of a provider's response ask clients to wait, up to
 // MaxRetryAfter. It returns 0 if they specify no wait.
 func RetryAfter(header http.Header, now time.Time) time.Duration {
-	wait, ok := explicitWait(header, now)
+	wait, ok := parseRetryAfter(header, now)
 	if !ok {
 		wait = rateLimitReset(header, now)
 	}
 	return min(max(wait, 0), MaxRetryAfter)
 }
 
-// explicitWait parses the headers Retry-After-Ms and Retry-After. Numbers are capped before they
+// parseRetryAfter parses the headers Retry-After-Ms and Retry-After. Numbers are capped before they
 // are converted, so that they cannot overflow.
-func explicitWait(header http.Header, now time.Time) (wait time.Duration, ok bool) {
+func parseRetryAfter(header http.Header, now time.Time) (wait time.Duration, ok bool) {
 	if value := header.Get("Retry-After-Ms"); value != "" {
 		if ms, err := strconv.ParseFloat(value, 64); err == nil && ms > 0 {
 			return time.Duration(min(ms, float64(MaxRetryAfter.Milliseconds()))) * time.Millisecond, true

@@ -49,12 +49,12 @@ type Router struct {
 
 	mu       sync.Mutex
 	breakers map[breakerID]*breaker
-	// credits holds the smooth weighted round-robin counter of each target of a weighted route.
-	credits map[routePosition]int
-	// affinity maps a conversation's hash to the position of the target that serves it.
-	affinity map[uint64]int
-	// races holds the state of the routes that prefer the fastest target.
-	races map[raceID]*race
+	// roundRobinCredits holds the smooth weighted round-robin counter of each target of a weighted route.
+	roundRobinCredits map[routePosition]int
+	// targetByConversation maps a conversation's hash to the position of the target that serves it.
+	targetByConversation map[uint64]int
+	// latencyRaces holds the state of the routes that prefer the fastest target.
+	latencyRaces map[latencyRaceID]*latencyRace
 	// retryBudget counts successful responses that have not been spent on retries.
 	retryBudget int
 	// credentialTurn increases with every selection, so that credentials are used in rotation.
@@ -65,12 +65,12 @@ type Router struct {
 // result of Status may have changed. notifyChanged must not block or call the Router.
 func NewRouter(notifyChanged func()) *Router {
 	return &Router{
-		notifyChanged: notifyChanged,
-		seed:          maphash.MakeSeed(),
-		breakers:      map[breakerID]*breaker{},
-		credits:       map[routePosition]int{},
-		affinity:      map[uint64]int{},
-		races:         map[raceID]*race{},
+		notifyChanged:        notifyChanged,
+		seed:                 maphash.MakeSeed(),
+		breakers:             map[breakerID]*breaker{},
+		roundRobinCredits:    map[routePosition]int{},
+		targetByConversation: map[uint64]int{},
+		latencyRaces:         map[latencyRaceID]*latencyRace{},
 	}
 }
 
@@ -95,9 +95,9 @@ func (r *Router) SetTenantConfig(config *control.TenantConfig) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	clear(r.credits)
-	clear(r.affinity)
-	clear(r.races)
+	clear(r.roundRobinCredits)
+	clear(r.targetByConversation)
+	clear(r.latencyRaces)
 	maps.DeleteFunc(r.breakers, func(id breakerID, _ *breaker) bool { return !configured[id] })
 	r.notifyChanged()
 }
@@ -123,7 +123,7 @@ func (r *Router) Status() []control.TargetStatus {
 			Model:    id.model,
 			State:    state,
 			Failures: b.failures,
-			Overruns: b.overruns,
+			Overruns: b.costOverruns,
 		})
 	}
 	slices.SortFunc(statuses, compareStatus)

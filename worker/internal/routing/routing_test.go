@@ -229,8 +229,8 @@ func TestFastestTargetChangesOnlyForClearlyLowerLatency(t *testing.T) {
 	}
 	wantFastest := func(stream bool, want string) {
 		t.Helper()
-		got := countFirstProviders(r, Request{Order: manifest.Fastest, Stream: stream}, measureInterval)
-		if got[want] != measureInterval-1 {
+		got := countFirstProviders(r, Request{Order: manifest.Fastest, Stream: stream}, requestsPerRemeasure)
+		if got[want] != requestsPerRemeasure-1 {
 			t.Errorf("stream %v: %v, want all but one request at %s", stream, got, want)
 		}
 	}

@@ -146,6 +146,6 @@ func layerFromError(name, detail string, err error) control.Layer {
 
 func layerOff(name, reason string) control.Layer { return control.Layer{Name: name, Detail: reason} }
 
-func isOn(layers []control.Layer, name string) bool {
+func isLayerOn(layers []control.Layer, name string) bool {
 	return slices.ContainsFunc(layers, func(l control.Layer) bool { return l.Name == name && l.On })
 }

@@ -51,7 +51,7 @@ func TestMissingRequiredLayerIsAnError(t *testing.T) {
 
 // The test runs an unprivileged process with one layer at a time, so that one layer cannot hide a defect in
 // another.
-func TestEachLayerBlocksOnItsOwn(t *testing.T) {
+func TestEachLayerBlocksEscapesOnItsOwn(t *testing.T) {
 	program := buildEscapeProgram(t)
 	tcp, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -78,13 +78,13 @@ func TestEachLayerBlocksOnItsOwn(t *testing.T) {
 		{"seccomp", control.Sandbox{Seccomp: true}, "keyctl", "signal: bad system call"},
 	} {
 		t.Run(c.name+"/"+c.attempt, func(t *testing.T) {
-			layers, got := runAttempt(t, program, c.box, c.attempt, map[string]string{"tcp": tcp.Addr().String()})
+			layers, got := runEscapeAttempt(t, program, c.box, c.attempt, map[string]string{"tcp": tcp.Addr().String()})
 			for _, name := range []string{"rlimits", "capabilities", "no_new_privs"} {
-				if !isOn(layers, name) {
+				if !isLayerOn(layers, name) {
 					t.Errorf("%s is off", name)
 				}
 			}
-			if c.name != "neither" && !isOn(layers, c.name) {
+			if c.name != "neither" && !isLayerOn(layers, c.name) {
 				t.Skipf("the kernel lacks %s: %+v", c.name, layers)
 			}
 			if got != c.want {
@@ -122,9 +122,9 @@ func buildEscapeProgram(t *testing.T) string {
 	return program
 }
 
-// runAttempt runs one escape attempt of the program in the sandbox box. It returns the sandbox's layers and the
+// runEscapeAttempt runs one escape attempt of the program in the sandbox box. It returns the sandbox's layers and the
 // attempt's result: empty for success, the name of an errno, or the way in which the process died.
-func runAttempt(t *testing.T, program string, box control.Sandbox, attempt string, params map[string]string) ([]control.Layer, string) {
+func runEscapeAttempt(t *testing.T, program string, box control.Sandbox, attempt string, params map[string]string) ([]control.Layer, string) {
 	t.Helper()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -180,7 +180,7 @@ func runAttempt(t *testing.T, program string, box control.Sandbox, attempt strin
 }
 
 // A model server is not started if any of its required layers is off.
-func TestServerNeedsEachLayer(t *testing.T) {
+func TestModelServerNeedsEachSandboxLayer(t *testing.T) {
 	for _, missing := range []string{"userns", "pid", "capabilities", "no_new_privs", "seccomp", "rlimits"} {
 		layers := []control.Layer{layerOff(missing, "not supported")}
 		for _, name := range requiredServerLayers {

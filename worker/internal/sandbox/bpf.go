@@ -14,10 +14,10 @@ const (
 	offArgs   = 16
 )
 
-// condition is true if the system call argument with the index arg, ANDed with mask, equals want. The upper 32
+// argCondition is true if the system call argument with the index arg, ANDed with mask, equals want. The upper 32
 // bits are compared only if the mask covers them, because they are undefined for int arguments.
-type condition struct {
-	arg        int
+type argCondition struct {
+	argIndex   int
 	mask, want uint64
 }
 
@@ -25,19 +25,19 @@ type condition struct {
 // true.
 type conditionalCall struct {
 	call         uint32
-	alternatives [][]condition
+	alternatives [][]argCondition
 }
 
 // filterRules describes a seccomp filter. A system call that is in none of the lists fails with EPERM, or
 // with ENOSYS if its number is above highest.
 type filterRules struct {
-	arch          uint32            // AUDIT_ARCH value; a call from another architecture kills the process
-	x32           bool              // kill the process on x32 calls, which have the same AUDIT_ARCH value as amd64
-	highest       uint32            // highest system call number that existed when the lists were written
-	allow         []uint32          // always allowed
-	conditional   []conditionalCall // allowed for some arguments
-	unimplemented []uint32          // fail with ENOSYS, so that callers fall back to an older call
-	kill          []uint32          // kill the process
+	arch             uint32            // AUDIT_ARCH value; a call from another architecture kills the process
+	killX32          bool              // kill the process on x32 calls, which have the same AUDIT_ARCH value as amd64
+	highestKnownCall uint32            // highest system call number that existed when the lists were written
+	allow            []uint32          // always allowed
+	conditional      []conditionalCall // allowed for some arguments
+	unimplemented    []uint32          // fail with ENOSYS, so that callers fall back to an older call
+	kill             []uint32          // kill the process
 }
 
 // Return values and limits of a seccomp BPF program.
@@ -50,15 +50,15 @@ const (
 	maxInstructions = 4096       // maximum number of instructions that the kernel accepts
 )
 
-// assemble compiles the rules to a BPF program. Every block that loads an argument ends in a return, so later
+// assembleFilter compiles the rules to a BPF program. Every block that loads an argument ends in a return, so later
 // instructions can rely on the accumulator holding the system call number.
-func assemble(r filterRules) ([]unix.SockFilter, error) {
+func assembleFilter(r filterRules) ([]unix.SockFilter, error) {
 	p := []unix.SockFilter{
-		load(offArch), jumpEqual(r.arch, 1, 0), ret(retKill),
-		load(offNumber),
+		bpfLoad(offArch), bpfJumpEqual(r.arch, 1, 0), bpfReturn(retKill),
+		bpfLoad(offNumber),
 	}
-	if r.x32 {
-		p = append(p, jumpAtLeast(x32Bit, 0, 1), ret(retKill))
+	if r.killX32 {
+		p = append(p, jumpAtLeast(x32Bit, 0, 1), bpfReturn(retKill))
 	}
 	for _, g := range r.conditional {
 		block, err := g.compile()
@@ -72,10 +72,10 @@ func assemble(r filterRules) ([]unix.SockFilter, error) {
 		action uint32
 	}{{r.allow, retAllow}, {r.kill, retKill}, {r.unimplemented, retNosys}} {
 		for _, call := range list.calls {
-			p = append(p, jumpEqual(call, 0, 1), ret(list.action))
+			p = append(p, bpfJumpEqual(call, 0, 1), bpfReturn(list.action))
 		}
 	}
-	p = append(p, jumpAtLeast(r.highest+1, 0, 1), ret(retNosys), ret(retPerm))
+	p = append(p, jumpAtLeast(r.highestKnownCall+1, 0, 1), bpfReturn(retNosys), bpfReturn(retPerm))
 	if len(p) > maxInstructions {
 		return nil, fmt.Errorf("filter has %d instructions, but the kernel accepts at most %d", len(p), maxInstructions)
 	}
@@ -88,16 +88,16 @@ func (c conditionalCall) compile() ([]unix.SockFilter, error) {
 	for _, alternative := range c.alternatives {
 		body = append(body, compileAlternative(alternative)...)
 	}
-	body = append(body, ret(retPerm))
+	body = append(body, bpfReturn(retPerm))
 	if len(body) > 255 {
 		return nil, fmt.Errorf("conditions of call %d need %d instructions, but a jump can skip at most 255", c.call, len(body))
 	}
-	return append([]unix.SockFilter{jumpEqual(c.call, 0, uint8(len(body)))}, body...), nil
+	return append([]unix.SockFilter{bpfJumpEqual(c.call, 0, uint8(len(body)))}, body...), nil
 }
 
 // compileAlternative returns instructions that allow the call if all conditions are true, and otherwise
 // continue with the instruction after them.
-func compileAlternative(conditions []condition) []unix.SockFilter {
+func compileAlternative(conditions []argCondition) []unix.SockFilter {
 	var code []unix.SockFilter
 	var jumps []int // indexes of the jumps whose false branch must skip to the end
 	for _, c := range conditions {
@@ -106,42 +106,42 @@ func compileAlternative(conditions []condition) []unix.SockFilter {
 			if mask == 0 {
 				continue
 			}
-			code = append(code, load(uint32(offArgs+8*c.arg+4*half)))
+			code = append(code, bpfLoad(uint32(offArgs+8*c.argIndex+4*half)))
 			if mask != 1<<32-1 {
-				code = append(code, and(mask))
+				code = append(code, bpfAnd(mask))
 			}
 			jumps = append(jumps, len(code))
-			code = append(code, jumpEqual(want, 0, 0))
+			code = append(code, bpfJumpEqual(want, 0, 0))
 		}
 	}
-	code = append(code, ret(retAllow))
+	code = append(code, bpfReturn(retAllow))
 	for _, at := range jumps {
 		code[at].Jf = uint8(len(code) - at - 1)
 	}
 	return code
 }
 
-// load returns an instruction that loads the 32-bit word at offset in seccomp_data into the accumulator.
-func load(offset uint32) unix.SockFilter {
+// bpfLoad returns an instruction that loads the 32-bit word at offset in seccomp_data into the accumulator.
+func bpfLoad(offset uint32) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: offset}
 }
 
-// and returns an instruction that ANDs the accumulator with mask.
-func and(mask uint32) unix.SockFilter {
+// bpfAnd returns an instruction that ANDs the accumulator with mask.
+func bpfAnd(mask uint32) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: mask}
 }
 
-// jumpEqual returns a jump that skips ifTrue instructions if the accumulator equals k, and otherwise ifFalse.
-func jumpEqual(k uint32, ifTrue, ifFalse uint8) unix.SockFilter {
+// bpfJumpEqual returns a jump that skips ifTrue instructions if the accumulator equals k, and otherwise ifFalse.
+func bpfJumpEqual(k uint32, ifTrue, ifFalse uint8) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, Jt: ifTrue, Jf: ifFalse, K: k}
 }
 
-// jumpAtLeast is like jumpEqual, but tests whether the accumulator is at least k.
+// jumpAtLeast is like bpfJumpEqual, but tests whether the accumulator is at least k.
 func jumpAtLeast(k uint32, ifTrue, ifFalse uint8) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JGE | unix.BPF_K, Jt: ifTrue, Jf: ifFalse, K: k}
 }
 
-// ret returns an instruction that ends the program with the given seccomp action.
-func ret(action uint32) unix.SockFilter {
+// bpfReturn returns an instruction that ends the program with the given seccomp action.
+func bpfReturn(action uint32) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: action}
 }

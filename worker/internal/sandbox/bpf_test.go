@@ -20,7 +20,7 @@ type filterVM struct {
 
 func newFilterVM(t *testing.T, r filterRules) filterVM {
 	t.Helper()
-	program, err := assemble(r)
+	program, err := assembleFilter(r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func (m filterVM) decide(arch, call uint32, args [6]uint64) uint32 {
 
 // expectedAction evaluates the rules directly, as a reference for the compiled filter.
 func expectedAction(r filterRules, arch, call uint32, args [6]uint64) uint32 {
-	isX32 := r.x32 && call >= x32Bit
+	isX32 := r.killX32 && call >= x32Bit
 	if arch != r.arch || isX32 {
 		return retKill
 	}
@@ -68,7 +68,7 @@ func expectedAction(r filterRules, arch, call uint32, args [6]uint64) uint32 {
 			continue
 		}
 		for _, alternative := range g.alternatives {
-			if !slices.ContainsFunc(alternative, func(c condition) bool { return args[c.arg]&c.mask != c.want }) {
+			if !slices.ContainsFunc(alternative, func(c argCondition) bool { return args[c.argIndex]&c.mask != c.want }) {
 				return retAllow
 			}
 		}
@@ -79,7 +79,7 @@ func expectedAction(r filterRules, arch, call uint32, args [6]uint64) uint32 {
 		return retAllow
 	case slices.Contains(r.kill, call):
 		return retKill
-	case slices.Contains(r.unimplemented, call), call > r.highest:
+	case slices.Contains(r.unimplemented, call), call > r.highestKnownCall:
 		return retNosys
 	}
 	return retPerm
@@ -198,7 +198,7 @@ func TestServerFilterDecidesKnownCalls(t *testing.T) {
 	}
 }
 
-func TestNoCallHasTwoRules(t *testing.T) {
+func TestNoSyscallHasTwoFilterRules(t *testing.T) {
 	for _, profile := range []Profile{Worker, Plugin, Server} {
 		r := seccompRules(profile, 1)
 		seen := make(map[uint32]bool)
@@ -211,7 +211,7 @@ func TestNoCallHasTwoRules(t *testing.T) {
 				t.Errorf("profile %d: call %d has two rules", profile, call)
 			}
 			seen[call] = true
-			if call > r.highest {
+			if call > r.highestKnownCall {
 				t.Errorf("profile %d: call %d is above the highest known", profile, call)
 			}
 		}
@@ -221,9 +221,9 @@ func TestNoCallHasTwoRules(t *testing.T) {
 func TestAssembleRejectsTooManyConditions(t *testing.T) {
 	long := conditionalCall{call: 1}
 	for range 100 {
-		long.alternatives = append(long.alternatives, []condition{argIsNull(0)})
+		long.alternatives = append(long.alternatives, []argCondition{argIsNull(0)})
 	}
-	if _, err := assemble(filterRules{conditional: []conditionalCall{long}}); err == nil {
+	if _, err := assembleFilter(filterRules{conditional: []conditionalCall{long}}); err == nil {
 		t.Error("assemble accepted a block that is too long to jump over")
 	}
 }

@@ -28,7 +28,7 @@ func inheritedLayers(namespaces bool) []control.Layer {
 	detected := []struct {
 		name    string
 		present bool
-	}{{"userns", mapped}, {"pid", isInit}, {"net", isInit && onlyLoopback()}, {"ipc", isInit}, {"uts", isInit}}
+	}{{"userns", mapped}, {"pid", isInit}, {"net", isInit && hasOnlyLoopback()}, {"ipc", isInit}, {"uts", isInit}}
 	for _, ns := range detected {
 		if namespaces && ns.present {
 			layers = append(layers, layerOn(ns.name, ""))
@@ -55,8 +55,8 @@ func hostUID() (uid int, mapped, dedicated bool) {
 	return uid, mapped, uid >= firstTenantUID
 }
 
-// onlyLoopback reports whether the network namespace has no interface but lo.
-func onlyLoopback() bool {
+// hasOnlyLoopback reports whether the network namespace has no interface but lo.
+func hasOnlyLoopback() bool {
 	b, err := os.ReadFile("/proc/self/net/dev")
 	if err != nil {
 		return false

@@ -14,11 +14,11 @@ func seccompRules(profile Profile, pid int) filterRules {
 		return serverRules()
 	}
 	r := filterRules{
-		arch: auditArch, x32: hasX32, highest: highestCall,
+		arch: auditArch, killX32: hasX32, highestKnownCall: highestCall,
 		allow:         slices.Concat(commonCalls, archCalls),
 		conditional:   conditionalCalls(pid),
 		unimplemented: []uint32{unix.SYS_CLONE3}, // passes its flags in memory, which a filter cannot inspect
-		kill:          slices.Clone(hostileCalls),
+		kill:          slices.Clone(forbiddenCalls),
 	}
 	if profile == Worker {
 		r.kill = append(r.kill, unix.SYS_EXECVEAT)
@@ -27,10 +27,10 @@ func seccompRules(profile Profile, pid int) filterRules {
 	r.allow = append(r.allow, pluginCalls...)
 	r.conditional = append(r.conditional,
 		// Allow only Unix stream sockets, which go-plugin listens on.
-		conditionalCall{unix.SYS_SOCKET, [][]condition{{
+		conditionalCall{unix.SYS_SOCKET, [][]argCondition{{
 			argEquals(0, unix.AF_UNIX), argMasked(1, 0xf, unix.SOCK_STREAM), argEquals(2, 0)}}},
 		// Allow executing a file only by its descriptor.
-		conditionalCall{unix.SYS_EXECVEAT, [][]condition{{argEquals(4, unix.AT_EMPTY_PATH)}}},
+		conditionalCall{unix.SYS_EXECVEAT, [][]argCondition{{argEquals(4, unix.AT_EMPTY_PATH)}}},
 	)
 	return r
 }
@@ -69,9 +69,9 @@ var commonCalls = []uint32{
 // pluginCalls lists the additional calls that a plugin needs to listen on a Unix socket.
 var pluginCalls = []uint32{unix.SYS_BIND, unix.SYS_LISTEN}
 
-// hostileCalls lists calls that a worker or plugin never has a legitimate reason to make. They indicate a
+// forbiddenCalls lists calls that a worker or plugin never has a legitimate reason to make. They indicate a
 // compromise, so the filter kills the process.
-var hostileCalls = []uint32{
+var forbiddenCalls = []uint32{
 	unix.SYS_EXECVE, unix.SYS_PTRACE, unix.SYS_PROCESS_VM_READV, unix.SYS_PROCESS_VM_WRITEV, unix.SYS_PROCESS_MADVISE,
 	unix.SYS_PIDFD_GETFD, unix.SYS_KCMP, unix.SYS_UNSHARE, unix.SYS_SETNS, unix.SYS_PERSONALITY,
 	unix.SYS_MOUNT, unix.SYS_UMOUNT2, unix.SYS_PIVOT_ROOT, unix.SYS_CHROOT, unix.SYS_OPEN_TREE, unix.SYS_MOVE_MOUNT,

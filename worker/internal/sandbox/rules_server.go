@@ -16,18 +16,18 @@ import (
 // can work without them.
 func serverRules() filterRules {
 	r := filterRules{
-		arch: auditArch, x32: hasX32, highest: highestCall,
+		arch: auditArch, killX32: hasX32, highestKnownCall: highestCall,
 		unimplemented: []uint32{unix.SYS_CLONE3}, // C libraries fall back to clone, whose flags the filter can inspect
 		conditional: []conditionalCall{
-			{unix.SYS_CLONE, [][]condition{{argMasked(0, namespaceFlags, 0)}}},
+			{unix.SYS_CLONE, [][]argCondition{{argMasked(0, namespaceFlags, 0)}}},
 			// Allow Unix and IP sockets, which stay within the sandbox, and netlink for listing interfaces.
 			// Other families, such as vsock, bypass the network namespace.
 			{unix.SYS_SOCKET, append(anyOf(0, unix.AF_UNIX, unix.AF_INET, unix.AF_INET6),
-				[]condition{argEquals(0, unix.AF_NETLINK), argEquals(2, unix.NETLINK_ROUTE)})},
+				[]argCondition{argEquals(0, unix.AF_NETLINK), argEquals(2, unix.NETLINK_ROUTE)})},
 		},
 	}
-	denied := slices.Concat(hostileCalls, serverDenied, archServerDenied, []uint32{unix.SYS_CLONE, unix.SYS_CLONE3, unix.SYS_SOCKET})
-	for call := range r.highest + 1 {
+	denied := slices.Concat(forbiddenCalls, serverDeniedCalls, archServerDenied, []uint32{unix.SYS_CLONE, unix.SYS_CLONE3, unix.SYS_SOCKET})
+	for call := range r.highestKnownCall + 1 {
 		if call == unix.SYS_EXECVE || !slices.Contains(denied, call) {
 			r.allow = append(r.allow, call)
 		}
@@ -38,10 +38,10 @@ func serverRules() filterRules {
 // namespaceFlags are the clone flags that create a namespace.
 const namespaceFlags = forbiddenCloneFlags &^ (unix.CLONE_PTRACE | unix.CLONE_VFORK)
 
-// serverDenied lists the calls that are denied to model servers in addition to hostileCalls. inotify is among
+// serverDeniedCalls lists the calls that are denied to model servers in addition to forbiddenCalls. inotify is among
 // them because its instances also count against the creator of the user namespace, so a server could use up
 // root's quota.
-var serverDenied = []uint32{
+var serverDeniedCalls = []uint32{
 	unix.SYS_INOTIFY_INIT1, unix.SYS_MKNODAT, unix.SYS_QUOTACTL_FD, unix.SYS_PROCESS_MRELEASE,
 	unix.SYS_MIGRATE_PAGES, unix.SYS_LOOKUP_DCOOKIE, unix.SYS_NFSSERVCTL,
 }

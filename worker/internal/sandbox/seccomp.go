@@ -13,7 +13,7 @@ import (
 
 // applySeccomp installs the profile's seccomp filter on all threads.
 func applySeccomp(profile Profile) control.Layer {
-	program, err := assemble(seccompRules(profile, os.Getpid()))
+	program, err := assembleFilter(seccompRules(profile, os.Getpid()))
 	if err != nil {
 		return layerOff("seccomp", err.Error())
 	}

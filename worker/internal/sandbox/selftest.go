@@ -23,7 +23,7 @@ func selfTest(dir string, profile Profile, layers []control.Layer) error {
 		return fmt.Errorf("use %s: %w", dir, err)
 	}
 	for _, op := range forbiddenOperations() {
-		blocked := slices.ContainsFunc(op.blockedBy, func(name string) bool { return isOn(layers, name) })
+		blocked := slices.ContainsFunc(op.blockedBy, func(name string) bool { return isLayerOn(layers, name) })
 		if blocked && op.try() == nil {
 			return fmt.Errorf("%s was possible", op.description)
 		}

@@ -28,9 +28,9 @@ var etcFiles = map[string]string{
 
 // mountTree is a detached copy of a tree of host mounts.
 type mountTree struct {
-	fd         int    // descriptor returned by open_tree
-	mountPoint string // mount point in the sandbox
-	device     bool   // device nodes in the tree may be used
+	fd           int    // descriptor returned by open_tree
+	mountPoint   string // mount point in the sandbox
+	allowDevices bool   // device nodes in the tree may be used
 }
 
 // buildRoot creates the root file system of a model server and switches to it. Only tmpfs directories are
@@ -176,7 +176,7 @@ func (t mountTree) attach() error {
 		return err
 	}
 	attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID}
-	if !t.device {
+	if !t.allowDevices {
 		attr.Attr_set |= unix.MOUNT_ATTR_NODEV
 	}
 	if err := unix.MountSetattr(t.fd, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attr); err != nil {

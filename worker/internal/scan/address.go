@@ -36,7 +36,7 @@ func (s *scanner) checkMediaURL(key []byte) *bulkhead.Error {
 		return nil
 	}
 	if !isPublicHTTPURL(string(text)) {
-		return errNotAllowed(printable(key), "Media URLs must use HTTP or HTTPS and a public host name. Send the content itself.")
+		return errNotAllowed(printableKey(key), "Media URLs must use HTTP or HTTPS and a public host name. Send the content itself.")
 	}
 	s.summary.HasMediaURLs = true
 	return nil

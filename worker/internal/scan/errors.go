@@ -23,7 +23,7 @@ func errSurrogate(at int) *bulkhead.Error {
 		"The request body contains an unpaired surrogate (byte "+strconv.Itoa(at)+").")
 }
 
-func errTrailing(at int) *bulkhead.Error {
+func errTrailingData(at int) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeTrailingData,
 		"The request body has data after its JSON object (byte "+strconv.Itoa(at)+").")
 }
@@ -38,40 +38,40 @@ func errTooManyKeys() *bulkhead.Error {
 		"The request body has more than "+strconv.Itoa(MaxKeys)+" keys.")
 }
 
-// errDuplicate names the key only at the top level, because deeper keys may be the client's content.
-func errDuplicate(at int, key []byte, depth int) *bulkhead.Error {
+// errDuplicateKey names the key only at the top level, because deeper keys may be the client's content.
+func errDuplicateKey(at int, key []byte, depth int) *bulkhead.Error {
 	e := bulkhead.NewError(bulkhead.CodeDuplicateKey,
 		"An object in the request body has a duplicate key (byte "+strconv.Itoa(at)+").")
 	if depth == 1 {
-		e.Param = printable(key)
+		e.Param = printableKey(key)
 	}
 	return e
 }
 
-func errAmbiguous(key []byte) *bulkhead.Error {
+func errAmbiguousKey(key []byte) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeAmbiguousKey,
-		"A key in the request body is an alternative spelling of a known parameter.").WithParam(printable(key))
+		"A key in the request body is an alternative spelling of a known parameter.").WithParam(printableKey(key))
 }
 
 func errUpstreamOverride(key []byte) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeUnknownParameter,
-		"Upstream addresses and credentials cannot be chosen by a request.").WithParam(printable(key))
+		"Upstream addresses and credentials cannot be chosen by a request.").WithParam(printableKey(key))
 }
 
-func errValue(param, must string) *bulkhead.Error {
+func errInvalidValue(param, must string) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeInvalidValue, param+" "+must+".").WithParam(param)
 }
 
-func errRange(param string, limit int64) *bulkhead.Error {
-	return errValue(param, "must be an integer from 1 to "+strconv.FormatInt(limit, 10))
+func errOutOfRange(param string, limit int64) *bulkhead.Error {
+	return errInvalidValue(param, "must be an integer from 1 to "+strconv.FormatInt(limit, 10))
 }
 
 func errNotAllowed(param, message string) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeParameterNotAllowed, message).WithParam(param)
 }
 
-// printable returns key in a form that is safe in an error: at most 64 bytes of printable ASCII.
-func printable(key []byte) string {
+// printableKey returns key in a form that is safe in an error: at most 64 bytes of printable ASCII.
+func printableKey(key []byte) string {
 	out := make([]byte, 0, 64)
 	for _, c := range key[:min(len(key), 64)] {
 		if c < 0x20 || c >= 0x7f {

@@ -14,13 +14,13 @@ const (
 
 // readTopLevelField reads the value of a top-level key. plain is false if the key has escapes.
 func (s *scanner) readTopLevelField(key []byte, plain bool) *bulkhead.Error {
-	kind := classify(key)
+	kind := classifyField(key)
 	if kind == fieldUnknown || !plain {
 		// A known key must be spelled exactly. Even escapes are rejected, because not all of the
 		// JSON editors in the adapters decode them.
-		kind = classifyFolded(key)
+		kind = classifyFoldedField(key)
 		if kind != fieldUnknown && kind != fieldUpstreamOverride {
-			return errAmbiguous(key)
+			return errAmbiguousKey(key)
 		}
 	}
 	if kind == fieldUpstreamOverride {
@@ -81,7 +81,7 @@ func (s *scanner) readContentField(kind fieldKind, key []byte) *bulkhead.Error {
 		return s.readMedia(key)
 	case fieldTools:
 		if !s.at('n') {
-			s.summary.PromptBytes = toolOverhead
+			s.summary.PromptBytes = toolOverheadBytes
 		}
 		return s.readValueIn(inTools)
 	case fieldStoredObject:
@@ -104,7 +104,7 @@ func (s *scanner) readContentField(kind fieldKind, key []byte) *bulkhead.Error {
 }
 
 // readValueIn reads a value that belongs to region r.
-func (s *scanner) readValueIn(r region) *bulkhead.Error {
+func (s *scanner) readValueIn(r requestRegion) *bulkhead.Error {
 	outer := s.region
 	s.region = r
 	err := s.readValue()
@@ -168,7 +168,7 @@ func (s *scanner) readStreamOption(key []byte, plain bool) *bulkhead.Error {
 	}
 	var buf [maxFieldName]byte
 	if folded, ok := foldCase(&buf, key); ok && string(folded) == includeUsage {
-		return errAmbiguous(key)
+		return errAmbiguousKey(key)
 	}
 	return s.readValue()
 }
@@ -210,7 +210,7 @@ func (s *scanner) readMinOutput(key []byte) *bulkhead.Error {
 	if !s.atPositiveNumber() { // 0 and -1 mean "none" and "automatic"
 		return s.readValue()
 	}
-	tokens, _, err := s.readInteger(printable(key), maxTokensValue)
+	tokens, _, err := s.readInteger(printableKey(key), maxTokensValue)
 	if !bytes.HasPrefix(key, []byte("min")) {
 		tokens++ // the output limit must exceed a thinking budget
 	}
@@ -244,15 +244,15 @@ func (s *scanner) readInteger(param string, limit int64) (v int64, set bool, err
 	}
 	for _, c := range text {
 		if !isDigit(c) {
-			return 0, false, errRange(param, limit)
+			return 0, false, errOutOfRange(param, limit)
 		}
 		v = v*10 + int64(c-'0')
 		if v > limit {
-			return 0, false, errRange(param, limit)
+			return 0, false, errOutOfRange(param, limit)
 		}
 	}
 	if v < 1 {
-		return 0, false, errRange(param, limit)
+		return 0, false, errOutOfRange(param, limit)
 	}
 	return v, true, nil
 }
@@ -274,7 +274,7 @@ func (s *scanner) readBackground() *bulkhead.Error {
 // An array of numbers is a single prompt of token IDs.
 func (s *scanner) readPrompt() *bulkhead.Error {
 	s.region = inPrompt
-	defer func() { s.region = elsewhere }()
+	defer func() { s.region = inUninspected }()
 	if s.at('{') { // a stored prompt in the Responses API
 		s.noteStoredObject([]byte("prompt"))
 	}
@@ -294,5 +294,5 @@ func (s *scanner) rejectValue(param, must string) *bulkhead.Error {
 	if err := s.readValue(); err != nil {
 		return err
 	}
-	return errValue(param, must)
+	return errInvalidValue(param, must)
 }

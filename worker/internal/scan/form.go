@@ -37,20 +37,20 @@ type formScanner struct {
 // readPart validates one part of the form and adds it to the summary.
 func (f *formScanner) readPart(part provider.FormPart, value []byte) *bulkhead.Error {
 	key := []byte(part.Name)
-	switch kind := classifyFolded(key); {
+	switch kind := classifyFoldedField(key); {
 	case kind == fieldUpstreamOverride:
 		return errUpstreamOverride(key)
-	case kind != classify(key):
-		return errAmbiguous(key)
+	case kind != classifyField(key):
+		return errAmbiguousKey(key)
 	case kind == fieldModel && f.hasModel:
-		return errDuplicate(part.Start, key, 1)
+		return errDuplicateKey(part.Start, key, 1)
 	case kind == fieldModel:
 		f.hasModel = true
 		return f.summary.setModel(value)
 	case kind == fieldN:
 		n, err := strconv.ParseInt(string(value), 10, 64)
 		if err != nil || n < 1 || n > maxChoices {
-			return errRange("n", maxChoices)
+			return errOutOfRange("n", maxChoices)
 		}
 		f.summary.N = max(f.summary.N, n)
 	case part.IsFile:

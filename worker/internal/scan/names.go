@@ -32,8 +32,8 @@ const (
 // maxFieldName is the length in bytes of the longest name that classify knows.
 const maxFieldName = 32
 
-// classify returns the kind of the field with exactly this key.
-func classify(key []byte) fieldKind {
+// classifyField returns the kind of the field with exactly this key.
+func classifyField(key []byte) fieldKind {
 	switch string(key) {
 	case "model":
 		return fieldModel
@@ -88,14 +88,14 @@ func classify(key []byte) fieldKind {
 	return fieldUnknown
 }
 
-// classifyFolded is like classify, but ignores case as a lenient parser would.
-func classifyFolded(key []byte) fieldKind {
+// classifyFoldedField is like classify, but ignores case as a lenient parser would.
+func classifyFoldedField(key []byte) fieldKind {
 	var buf [maxFieldName]byte
 	folded, ok := foldCase(&buf, key)
 	if !ok {
 		return fieldUnknown
 	}
-	return classify(folded)
+	return classifyField(folded)
 }
 
 // foldCase writes key to buf in lowercase ASCII. It returns false if no parser could mistake key for

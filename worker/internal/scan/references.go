@@ -11,13 +11,13 @@ type promptItem struct {
 	isEncrypted bool // it has encrypted_content
 }
 
-// itemDepth is the depth of the keys of such an element: body, array, element.
-const itemDepth = 3
+// promptItemDepth is the depth of the keys of such an element: body, array, element.
+const promptItemDepth = 3
 
 // noteStoredObject records that a field refers to an object that the provider stores.
 func (s *scanner) noteStoredObject(field []byte) {
 	if s.summary.StoredObjectField == "" {
-		s.summary.StoredObjectField = printable(field)
+		s.summary.StoredObjectField = printableKey(field)
 	}
 }
 
@@ -32,7 +32,7 @@ func (s *scanner) checkReference(key []byte) {
 		s.noteStoredObject(key)
 	}
 
-	if s.region != inPrompt || s.depth != itemDepth {
+	if s.region != inPrompt || s.depth != promptItemDepth {
 		return
 	}
 	switch string(key) {

@@ -15,10 +15,10 @@ const (
 	MaxNumber = 1024    // length of a number in bytes
 )
 
-// toolOverhead is added to the PromptBytes of a request with tools. Providers wrap tool definitions
+// toolOverheadBytes is added to the PromptBytes of a request with tools. Providers wrap tool definitions
 // in instructions (346 to 530 tokens at Anthropic, about 150 in Qwen's template), which the bound
 // for a small body would not cover.
-const toolOverhead = 1024
+const toolOverheadBytes = 1024
 
 // PreviousResponseID is the field with which a request continues a stored response.
 const PreviousResponseID = "previous_response_id"
@@ -123,7 +123,7 @@ type scanner struct {
 	body     []byte
 	pos      int // offset of the next byte
 	depth    int
-	region   region
+	region   requestRegion
 	endpoint bulkhead.EndpointSpec
 	summary  Summary
 	keys     keySet
@@ -135,17 +135,17 @@ type scanner struct {
 	urlKey      []byte // its key, if its strings may be URLs
 }
 
-// region is the part of the request that the scanner is in. It determines which nested members are
+// requestRegion is the part of the request that the scanner is in. It determines which nested members are
 // inspected.
-type region uint8
+type requestRegion uint8
 
 const (
-	elsewhere  region = iota // nothing is inspected
-	inPrompt                 // content of the prompt, which may contain media
-	inMedia                  // images, audio and documents
-	inThinking               // reasoning settings, which may contain a budget
-	inTools                  // tool definitions, which may include hosted tools
-	inOptions                // objects whose "id" refers to a stored object
+	inUninspected requestRegion = iota // nothing is inspected
+	inPrompt                           // content of the prompt, which may contain media
+	inMedia                            // images, audio and documents
+	inThinking                         // reasoning settings, which may contain a budget
+	inTools                            // tool definitions, which may include hosted tools
+	inOptions                          // objects whose "id" refers to a stored object
 )
 
 // objectKind selects how the members of an object are read.
@@ -167,13 +167,13 @@ func (s *scanner) readDocument() *bulkhead.Error {
 		return errJSON(s.pos, "it must be one object")
 	}
 	s.summary.Fields = make([]Field, 0, 16)
-	s.keys.stack = make([][]byte, 0, 32)
+	s.keys.keyStack = make([][]byte, 0, 32)
 	if err := s.readObject(topLevelObject); err != nil {
 		return err
 	}
 	s.skipSpace()
 	if s.pos != len(s.body) {
-		return errTrailing(s.pos)
+		return errTrailingData(s.pos)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func (s *scanner) readObject(kind objectKind) *bulkhead.Error {
 			s.skipSpace()
 		case s.at('}'):
 			s.keys.close(object)
-			if s.region == inPrompt && s.depth == itemDepth {
+			if s.region == inPrompt && s.depth == promptItemDepth {
 				s.endItem()
 			}
 			s.closeContainer()
@@ -241,12 +241,12 @@ func (s *scanner) readKey(object openObject) (key []byte, plain bool, err *bulkh
 		}
 	}
 
-	s.keys.total++
-	if s.keys.total > MaxKeys {
+	s.keys.totalKeys++
+	if s.keys.totalKeys > MaxKeys {
 		return nil, false, errTooManyKeys()
 	}
 	if !s.keys.add(object, raw) {
-		return nil, false, errDuplicate(at, raw, s.depth)
+		return nil, false, errDuplicateKey(at, raw, s.depth)
 	}
 	s.skipSpace()
 	if !s.at(':') {
@@ -260,15 +260,15 @@ func (s *scanner) readKey(object openObject) (key []byte, plain bool, err *bulkh
 // readMember reads the value of a key below the top level.
 func (s *scanner) readMember(key []byte) *bulkhead.Error {
 	switch s.region {
-	case elsewhere:
+	case inUninspected:
 		return s.readValue()
 	case inThinking:
-		if classify(key) == fieldMinOutput || string(key) == "max_tokens" { // OpenRouter's reasoning.max_tokens
+		if classifyField(key) == fieldMinOutput || string(key) == "max_tokens" { // OpenRouter's reasoning.max_tokens
 			return s.readMinOutput(key)
 		}
 		return s.readValue()
 	case inOptions:
-		if classify(key) == fieldMaxOutput {
+		if classifyField(key) == fieldMaxOutput {
 			return s.readMaxOutput(key)
 		}
 	}
@@ -279,7 +279,7 @@ func (s *scanner) readMember(key []byte) *bulkhead.Error {
 	}
 	switch {
 	case isFreeform(key):
-		return s.readValueIn(elsewhere)
+		return s.readValueIn(inUninspected)
 	case s.region == inPrompt && isMediaKey(key):
 		return s.readMedia(key)
 	case s.region == inMedia && string(key) == "content": // the parts of a document
@@ -303,7 +303,7 @@ func (s *scanner) readType() *bulkhead.Error {
 	case inMedia:
 		s.mediaIsText = s.mediaIsText || bytes.HasPrefix(kind, []byte("text"))
 	case inPrompt:
-		if s.depth == itemDepth && string(kind) == "reasoning" {
+		if s.depth == promptItemDepth && string(kind) == "reasoning" {
 			s.item.isReasoning = true
 		}
 		if string(kind) == "item_reference" {

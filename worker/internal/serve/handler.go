@@ -27,9 +27,9 @@ import (
 // endpointHandler serves one endpoint. in is the parsed form of r.
 type endpointHandler func(h *Handler, w http.ResponseWriter, r *http.Request, in call.Request)
 
-// handlers is the read-only table of the endpoints that the worker serves without a provider. All
+// localHandlers is the read-only table of the endpoints that the worker serves without a provider. All
 // other endpoints are served by serveMetered.
-var handlers = map[bulkhead.Endpoint]endpointHandler{
+var localHandlers = map[bulkhead.Endpoint]endpointHandler{
 	bulkhead.Models:   (*Handler).listModels,
 	bulkhead.Model:    (*Handler).getModel,
 	bulkhead.Feedback: (*Handler).recordFeedback,
@@ -66,7 +66,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	pathID, _ := spec.MatchPath(path)
 
-	handle, ok := handlers[spec.Endpoint]
+	handle, ok := localHandlers[spec.Endpoint]
 	if !ok {
 		handle = (*Handler).serveMetered
 	}

@@ -24,8 +24,8 @@ const (
 	// report from making all later requests exceed their limits.
 	ratioTTL = 10 * time.Minute
 
-	// ratioDecay is the divisor by which a ratio approaches a lower observation.
-	ratioDecay = 64
+	// ratioDecayDivisor is the divisor by which a ratio approaches a lower observation.
+	ratioDecayDivisor = 64
 
 	// A prompt may have marginFactor times the expected tokens, plus marginTokens.
 	marginFactor = 1.25
@@ -52,38 +52,38 @@ type Estimator struct {
 	seed maphash.Seed
 
 	mu sync.Mutex
-	// recent and older map the hash of a body or response ID to its token count. When recent is
+	// recentTokensByHash and older map the hash of a body or response ID to its token count. When recent is
 	// full, it replaces older, so the newest entries are never evicted.
-	recent map[uint64]int64
-	older  map[uint64]int64
-	ratios map[promptClass]ratio
+	recentTokensByHash map[uint64]int64
+	olderTokensByHash  map[uint64]int64
+	ratios             map[promptClass]tokenRatio
 }
 
-// ratio is the number of reported tokens per estimated token. It rises at once and falls slowly.
-type ratio struct {
+// tokenRatio is the number of reported tokens per estimated token. It rises at once and falls slowly.
+type tokenRatio struct {
 	value     float64
 	updatedAt time.Time
 }
 
 // promptClass groups prompts that are expected to have a similar ratio.
 type promptClass struct {
-	provider, model string
-	tokenBits       int  // bit length of the estimated tokens
-	mediaBits       int  // bit length of the estimated media tokens
-	expandable      bool // the provider may add stored objects or tool results to the prompt
+	provider, model   string
+	tokenCountBitLen  int  // bit length of the estimated tokens
+	mediaCountBitLen  int  // bit length of the estimated media tokens
+	providerMayExpand bool // the provider may add stored objects or tool results to the prompt
 }
 
 // Prompt identifies a request's prompt at one provider and model.
 type Prompt struct {
-	hash       uint64 // hash of provider, model and request body
-	class      promptClass
-	estimate   int64 // size-based estimate in tokens
-	repeatable bool  // an identical body has the same count, because it includes no external content
+	hash               uint64 // hash of provider, model and request body
+	class              promptClass
+	estimatedTokens    int64 // size-based estimate in tokens
+	hasRepeatableCount bool  // an identical body has the same count, because it includes no external content
 }
 
 // NewEstimator returns an Estimator without any observations.
 func NewEstimator() *Estimator {
-	return &Estimator{seed: maphash.MakeSeed(), recent: map[uint64]int64{}, ratios: map[promptClass]ratio{}}
+	return &Estimator{seed: maphash.MakeSeed(), recentTokensByHash: map[uint64]int64{}, ratios: map[promptClass]tokenRatio{}}
 }
 
 // HashBody returns the hash of a request body for use with Prompt.
@@ -105,14 +105,14 @@ func (e *Estimator) Prompt(provider, model string, bodyHash uint64, summary *sca
 	return Prompt{
 		hash: h.Sum64(),
 		class: promptClass{
-			provider:   provider,
-			model:      model,
-			tokenBits:  bits.Len64(uint64(estimate)),
-			mediaBits:  bits.Len64(uint64(summary.MediaTokens)),
-			expandable: expandable,
+			provider:          provider,
+			model:             model,
+			tokenCountBitLen:  bits.Len64(uint64(estimate)),
+			mediaCountBitLen:  bits.Len64(uint64(summary.MediaTokens)),
+			providerMayExpand: expandable,
 		},
-		estimate:   estimate,
-		repeatable: !expandable && !summary.HasMediaURLs,
+		estimatedTokens:    estimate,
+		hasRepeatableCount: !expandable && !summary.HasMediaURLs,
 	}
 }
 
@@ -122,25 +122,25 @@ func (e *Estimator) Bound(p Prompt, now time.Time) (upper, likely int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	upper, likely = p.estimate*initialRatio+templateTokens, p.estimate
-	if p.class.expandable {
+	upper, likely = p.estimatedTokens*initialRatio+templateTokens, p.estimatedTokens
+	if p.class.providerMayExpand {
 		upper += externalTokens
 	}
 
 	if r, ok := e.ratios[p.class]; ok && now.Sub(r.updatedAt) <= ratioTTL {
-		likely = int64(math.Ceil(float64(p.estimate) * r.value))
+		likely = int64(math.Ceil(float64(p.estimatedTokens) * r.value))
 
 		// The margin allows for text with shorter tokens than the observed prompts had.
-		learned := int64(float64(max(likely, p.estimate))*marginFactor) + marginTokens
-		if !p.class.expandable || learned > upper {
+		learned := int64(float64(max(likely, p.estimatedTokens))*marginFactor) + marginTokens
+		if !p.class.providerMayExpand || learned > upper {
 			upper = learned
 		}
-		if count, ok := e.lookupLocked(p.hash); ok && p.repeatable {
+		if count, ok := e.lookupLocked(p.hash); ok && p.hasRepeatableCount {
 			upper, likely = min(upper, count), min(likely, count)
 		}
 	}
 
-	if p.class.expandable { // the provider may add more to this prompt than to earlier ones
+	if p.class.providerMayExpand { // the provider may add more to this prompt than to earlier ones
 		likely = upper
 	}
 	return upper, likely
@@ -151,28 +151,28 @@ func (e *Estimator) Bound(p Prompt, now time.Time) (upper, likely int64) {
 func (e *Estimator) Estimate(p Prompt) int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if count, ok := e.lookupLocked(p.hash); ok && p.repeatable {
+	if count, ok := e.lookupLocked(p.hash); ok && p.hasRepeatableCount {
 		return count
 	}
-	return p.estimate
+	return p.estimatedTokens
 }
 
 // Observe records the number of tokens that the provider reported for p.
 func (e *Estimator) Observe(p Prompt, tokens int64, now time.Time) {
-	if tokens <= 0 || p.estimate <= 0 {
+	if tokens <= 0 || p.estimatedTokens <= 0 {
 		return
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	value := float64(tokens) / float64(p.estimate)
+	value := float64(tokens) / float64(p.estimatedTokens)
 	if old, ok := e.ratios[p.class]; ok && old.value > value {
-		value = old.value - (old.value-value)/ratioDecay
+		value = old.value - (old.value-value)/ratioDecayDivisor
 	}
 	if len(e.ratios) >= maxEntries {
 		clear(e.ratios)
 	}
-	e.ratios[p.class] = ratio{value: value, updatedAt: now}
+	e.ratios[p.class] = tokenRatio{value: value, updatedAt: now}
 	e.storeLocked(p.hash, tokens)
 }
 
@@ -193,16 +193,16 @@ func (e *Estimator) Conversation(responseID string) (tokens int64, ok bool) {
 }
 
 func (e *Estimator) lookupLocked(hash uint64) (tokens int64, ok bool) {
-	tokens, ok = e.recent[hash]
+	tokens, ok = e.recentTokensByHash[hash]
 	if !ok {
-		tokens, ok = e.older[hash]
+		tokens, ok = e.olderTokensByHash[hash]
 	}
 	return tokens, ok
 }
 
 func (e *Estimator) storeLocked(hash uint64, tokens int64) {
-	if len(e.recent) >= maxEntries {
-		e.older, e.recent = e.recent, make(map[uint64]int64, maxEntries)
+	if len(e.recentTokensByHash) >= maxEntries {
+		e.olderTokensByHash, e.recentTokensByHash = e.recentTokensByHash, make(map[uint64]int64, maxEntries)
 	}
-	e.recent[hash] = tokens
+	e.recentTokensByHash[hash] = tokens
 }

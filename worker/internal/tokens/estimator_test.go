@@ -10,7 +10,7 @@ import (
 
 // The bound is a guess until the provider has counted a similar prompt. Afterwards a higher count
 // takes effect at once, a lower count slowly, and an identical body gets its exact count.
-func TestBoundFollowsReportedCounts(t *testing.T) {
+func TestPromptBoundFollowsReportedTokenCounts(t *testing.T) {
 	e, now := NewEstimator(), time.Now()
 	promptOf := func(size int, summary scan.Summary) Prompt {
 		summary.PromptBytes = int64(size)
@@ -64,9 +64,9 @@ func TestBoundFollowsReportedCounts(t *testing.T) {
 func TestEstimatorMemoryIsBounded(t *testing.T) {
 	e := NewEstimator()
 	for i := range 3 * maxEntries {
-		e.Observe(Prompt{hash: uint64(i), class: promptClass{tokenBits: i}, estimate: 1}, 1, time.Now())
+		e.Observe(Prompt{hash: uint64(i), class: promptClass{tokenCountBitLen: i}, estimatedTokens: 1}, 1, time.Now())
 	}
-	if len(e.recent) > maxEntries || len(e.older) > maxEntries || len(e.ratios) > maxEntries {
-		t.Errorf("%d, %d and %d entries kept", len(e.recent), len(e.older), len(e.ratios))
+	if len(e.recentTokensByHash) > maxEntries || len(e.olderTokensByHash) > maxEntries || len(e.ratios) > maxEntries {
+		t.Errorf("%d, %d and %d entries kept", len(e.recentTokensByHash), len(e.olderTokensByHash), len(e.ratios))
 	}
 }

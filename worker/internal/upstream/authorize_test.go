@@ -176,7 +176,7 @@ func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 		last = *source.current.Load()
 		last.renewAt = time.Now()
 		source.current.Store(&last)
-		if _, err := source.exchange(); err == nil || !time.Now().Before(source.current.Load().renewAt) {
+		if _, err := source.fetchToken(); err == nil || !time.Now().Before(source.current.Load().renewAt) {
 			t.Errorf("%s: after a failure, %v, it asks again at once", auth, err)
 		}
 		source.current.Store(nil)
@@ -187,7 +187,7 @@ func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 }
 
 // No part of a hostile response from the token endpoint may reach the provider or an error message.
-func TestHostileTokenResponseLeaksNothing(t *testing.T) {
+func TestHostileTokenResponseIsNotQuotedInErrors(t *testing.T) {
 	var providerCalls, redirectedCalls atomic.Int64
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { providerCalls.Add(1) }))
 	defer api.Close()

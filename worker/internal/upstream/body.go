@@ -19,9 +19,9 @@ type responseBody struct {
 	raw     io.ReadCloser
 	decoded io.Reader
 	abort   context.CancelCauseFunc // aborts the transfer and closes its connection
-	// detach keeps the caller's context from aborting the transfer. It returns false if that is too late.
-	detach   func() bool
-	released bool // Release has taken over raw
+	// detachFromCaller keeps the caller's context from aborting the transfer. It returns false if that is too late.
+	detachFromCaller func() bool
+	released         bool // Release has taken over raw
 }
 
 // Read implements io.Reader.
@@ -38,7 +38,7 @@ func (b *responseBody) Close() error {
 	if b.released {
 		return nil
 	}
-	b.detach()
+	b.detachFromCaller()
 	b.abort(nil)
 	return b.raw.Close()
 }
@@ -48,12 +48,12 @@ func (b *responseBody) Close() error {
 // be reused; if that takes too long, the connection is closed. The caller must still close the body.
 func (pool *Pool) Release(resp *http.Response) {
 	body := resp.Body.(*responseBody)
-	body.released = body.detach()
+	body.released = body.detachFromCaller()
 	if !body.released {
 		return // the transfer is already being aborted
 	}
 
-	pool.draining.Go(func() {
+	pool.drainTasks.Go(func() {
 		timer := time.AfterFunc(drainTimeout, func() { body.abort(context.DeadlineExceeded) })
 		defer timer.Stop()
 		_, _ = io.CopyN(io.Discard, body.raw, maxDrainBytes) // after an error, the connection is not reused

@@ -179,7 +179,7 @@ func TestReleaseReusesConnectionOnlyIfBodyEnds(t *testing.T) {
 				t.Error("the connection stays open forever")
 			}
 		}
-		pool.draining.Wait()
+		pool.drainTasks.Wait()
 		if resp, err = pool.Send(t.Context(), requestTo(testProvider(), testRequest())); err != nil {
 			t.Fatal(err)
 		}

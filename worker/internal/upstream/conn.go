@@ -34,9 +34,9 @@ func (c *leasedConn) Write(b []byte) (int, error) {
 
 // connUse is the use of a connection by one request.
 type connUse struct {
-	conn          *leasedConn
-	tlsConn       net.Conn // wraps conn; nil without TLS
-	writtenBefore int64    // the connection's bytesWritten when the request got it
+	conn               *leasedConn
+	tlsConn            net.Conn // wraps conn; nil without TLS
+	bytesWrittenBefore int64    // the connection's bytesWritten when the request got it
 }
 
 // newConnUse records that a request starts on conn, which must come from a Pool's transport.
@@ -46,13 +46,13 @@ func newConnUse(conn net.Conn) *connUse {
 		use.tlsConn, conn = conn, wrapper.NetConn()
 	}
 	use.conn = conn.(*leasedConn)
-	use.writtenBefore = use.conn.bytesWritten.Load()
+	use.bytesWrittenBefore = use.conn.bytesWritten.Load()
 	return use
 }
 
 // wasBlockedByLease reports whether the lease prevented the whole request from being written.
 func (u *connUse) wasBlockedByLease() bool {
-	return u.conn.leaseLost.Load() && u.conn.bytesWritten.Load() == u.writtenBefore
+	return u.conn.leaseLost.Load() && u.conn.bytesWritten.Load() == u.bytesWrittenBefore
 }
 
 // rootCause returns the reason why the request failed with the transport's error err. After a failed

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-var errLost = errors.New("lease lost")
+var errTestLeaseLost = errors.New("lease lost")
 
 // expiringLease is a Lease that the test can end, directly or after a number of checks.
 type expiringLease struct {
@@ -26,7 +26,7 @@ func (l *expiringLease) Check() error {
 		l.lost.Store(true)
 	}
 	if l.lost.Load() {
-		return errLost
+		return errTestLeaseLost
 	}
 	return nil
 }
@@ -48,13 +48,13 @@ func TestLeaseIsCheckedImmediatelyBeforeWriting(t *testing.T) {
 	l := &expiringLease{}
 	pool := New(leaseLosingDialer{d, l}, l, nil)
 	defer pool.Close()
-	if _, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest())); !errors.Is(err, errLost) || !IsNotSent(err) || served.Load() != 0 {
+	if _, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest())); !errors.Is(err, errTestLeaseLost) || !IsNotSent(err) || served.Load() != 0 {
 		t.Fatalf("lost while dialing: %v, %d served", err, served.Load())
 	}
 	if dials := d.dials.Load(); dials != 1 {
 		t.Errorf("%d dials", dials)
 	}
-	if _, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest())); !errors.Is(err, errLost) || !IsNotSent(err) || d.dials.Load() != 1 {
+	if _, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest())); !errors.Is(err, errTestLeaseLost) || !IsNotSent(err) || d.dials.Load() != 1 {
 		t.Errorf("lost before: %v, %d dials", err, d.dials.Load())
 	}
 
@@ -67,7 +67,7 @@ func TestLeaseIsCheckedImmediatelyBeforeWriting(t *testing.T) {
 	}
 	readBody(t, resp)
 	held.checksLeft.Store(2) // the check in Send passes, and the check on the reused connection fails
-	if _, err := kept.Send(t.Context(), requestTo(testProvider(), testRequest())); !errors.Is(err, errLost) || !IsNotSent(err) || served.Load() != 1 {
+	if _, err := kept.Send(t.Context(), requestTo(testProvider(), testRequest())); !errors.Is(err, errTestLeaseLost) || !IsNotSent(err) || served.Load() != 1 {
 		t.Errorf("lost on a kept connection: %v, %d served", err, served.Load())
 	}
 }
@@ -79,7 +79,7 @@ func TestLeaseLostDuringUploadCountsAsNotSent(t *testing.T) {
 	pool := New(d, l, nil)
 	defer pool.Close()
 	r := &provider.Request{Path: "/x", Body: bytes.Repeat([]byte("x"), 1<<20)}
-	if _, err := pool.Send(t.Context(), requestTo(testProvider(), r)); !errors.Is(err, errLost) || !IsNotSent(err) {
+	if _, err := pool.Send(t.Context(), requestTo(testProvider(), r)); !errors.Is(err, errTestLeaseLost) || !IsNotSent(err) {
 		t.Errorf("%v, not sent %v", err, IsNotSent(err))
 	}
 }

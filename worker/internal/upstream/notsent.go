@@ -50,9 +50,9 @@ func (p *sendProgress) setBody(req *http.Request, r *provider.Request) {
 	req.Body, _ = req.GetBody()
 }
 
-// classify redacts the error of a failed round trip, and wraps it in a NotSentError if the provider
+// classifyError redacts the error of a failed round trip, and wraps it in a NotSentError if the provider
 // cannot have received the whole request.
-func (p *sendProgress) classify(err error) error {
+func (p *sendProgress) classifyError(err error) error {
 	if IsNotSent(err) {
 		return redact(err)
 	}

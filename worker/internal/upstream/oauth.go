@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// exchangeTimeout limits a request to a token endpoint.
-	exchangeTimeout = 10 * time.Second
+	// tokenExchangeTimeout limits a request to a token endpoint.
+	tokenExchangeTimeout = 10 * time.Second
 	// renewalRetryDelay is the pause after a failed renewal, during which the old token is used.
 	renewalRetryDelay = 30 * time.Second
 	// defaultTokenLifetime applies if the token endpoint reports no expiry.
@@ -48,7 +48,7 @@ func (s *tokenSource) accessToken(ctx context.Context) (string, error) {
 		return cached.token.AccessToken, nil
 	}
 
-	renewed := s.flight.DoChan("", s.exchange)
+	renewed := s.flight.DoChan("", s.fetchToken)
 	if cached != nil && cached.token.Valid() {
 		return cached.token.AccessToken, nil
 	}
@@ -61,9 +61,9 @@ func (s *tokenSource) accessToken(ctx context.Context) (string, error) {
 	}
 }
 
-// exchange requests and caches a new access token. It returns the token as a string, in the form
+// fetchToken requests and caches a new access token. It returns the token as a string, in the form
 // that singleflight requires.
-func (s *tokenSource) exchange() (any, error) {
+func (s *tokenSource) fetchToken() (any, error) {
 	now := time.Now()
 	token, err := s.newOAuthSource().Token()
 	if rejection, ok := errors.AsType[*oauth2.RetrieveError](err); ok { // its text would quote the response
@@ -88,7 +88,7 @@ func (s *tokenSource) exchange() (any, error) {
 func (s *tokenSource) newOAuthSource() oauth2.TokenSource {
 	ctx := context.WithValue(context.Background(), oauth2.HTTPClient, &http.Client{
 		Transport:     s.transport,
-		Timeout:       exchangeTimeout,
+		Timeout:       tokenExchangeTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	})
 

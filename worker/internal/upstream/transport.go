@@ -115,7 +115,7 @@ func (pool *Pool) newHTTPTransportLocked(name string) *http.Transport {
 			}
 			return &leasedConn{Conn: conn, lease: pool.lease}, nil
 		},
-		TLSClientConfig:        &tls.Config{RootCAs: pool.roots, MinVersion: tls.VersionTLS12},
+		TLSClientConfig:        &tls.Config{RootCAs: pool.rootCAs, MinVersion: tls.VersionTLS12},
 		TLSHandshakeTimeout:    10 * time.Second,
 		DisableCompression:     true,
 		MaxIdleConnsPerHost:    256,

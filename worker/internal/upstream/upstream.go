@@ -45,12 +45,12 @@ type Lease interface {
 
 // Pool keeps one HTTP transport per provider. It is safe for concurrent use.
 type Pool struct {
-	dialer   Dialer
-	lease    Lease
-	draining sync.WaitGroup // goroutines that Release has started
+	dialer     Dialer
+	lease      Lease
+	drainTasks sync.WaitGroup // goroutines that Release has started
 
 	mu         sync.Mutex
-	roots      *x509.CertPool
+	rootCAs    *x509.CertPool
 	transports map[string]*transport // by provider name
 }
 
@@ -67,7 +67,7 @@ func (pool *Pool) SetRoots(roots *x509.CertPool) {
 		roots = x509.NewCertPool() // crypto/tls would use the host's roots for nil
 	}
 	pool.mu.Lock()
-	pool.roots = roots
+	pool.rootCAs = roots
 	pool.mu.Unlock()
 	pool.Retain(nil)
 }
@@ -87,7 +87,7 @@ func (pool *Pool) Retain(names map[string]bool) {
 
 // Close waits for the connections that Release is draining, and then closes all idle connections.
 func (pool *Pool) Close() {
-	pool.draining.Wait()
+	pool.drainTasks.Wait()
 	pool.Retain(nil)
 }
 
@@ -131,7 +131,7 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, r Request)
 
 	// The transfer has a context of its own, so that Release can let it outlive ctx.
 	transferCtx, abort := context.WithCancelCause(context.WithoutCancel(ctx))
-	body := &responseBody{abort: abort, detach: context.AfterFunc(ctx, func() { abort(context.Cause(ctx)) })}
+	body := &responseBody{abort: abort, detachFromCaller: context.AfterFunc(ctx, func() { abort(context.Cause(ctx)) })}
 
 	timeout := r.ConnectTimeout
 	connectTimer := time.AfterFunc(timeout, func() { abort(&control.BrokerError{Op: "connect", Code: control.CodeTimeout}) })
@@ -148,9 +148,9 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, r Request)
 	resp, err := t.http.RoundTrip(req.WithContext(httptrace.WithClientTrace(transferCtx, trace)))
 	connectTimer.Stop()
 	if err != nil {
-		body.detach()
+		body.detachFromCaller()
 		abort(nil)
-		return nil, fmt.Errorf("call provider %s: %w", r.Provider.Name, progress.classify(err))
+		return nil, fmt.Errorf("call provider %s: %w", r.Provider.Name, progress.classifyError(err))
 	}
 
 	body.raw = resp.Body

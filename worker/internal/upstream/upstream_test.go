@@ -323,7 +323,7 @@ func TestTLSVerifiesRootsAndHostName(t *testing.T) {
 		}
 		pool.Close()
 	}
-	if pool := New(&fixedDialer{}, validLease{}, nil); pool.roots == nil {
+	if pool := New(&fixedDialer{}, validLease{}, nil); pool.rootCAs == nil {
 		t.Error("nil roots would select the host's roots")
 	}
 }

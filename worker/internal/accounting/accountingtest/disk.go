@@ -12,11 +12,11 @@ import (
 type Disk struct {
 	journal.FS
 
-	mu      sync.Mutex
-	failed  bool
-	full    bool
-	gate    chan struct{} // if not nil, syncs block until it is closed
-	stalled chan struct{} // closed when the first sync blocks
+	mu          sync.Mutex
+	failed      bool
+	full        bool
+	syncGate    chan struct{} // if not nil, syncs block until it is closed
+	syncStalled chan struct{} // closed when the first sync blocks
 }
 
 // NewDisk returns a disk without faults.
@@ -31,9 +31,9 @@ func (d *Disk) SetFull(full bool) { d.update(func() { d.full = full }) }
 // StallSyncs blocks all syncs until release is called. stalled is closed when the first sync blocks.
 func (d *Disk) StallSyncs() (stalled <-chan struct{}, release func()) {
 	gate, first := make(chan struct{}), make(chan struct{})
-	d.update(func() { d.gate, d.stalled = gate, first })
+	d.update(func() { d.syncGate, d.syncStalled = gate, first })
 	return first, sync.OnceFunc(func() {
-		d.update(func() { d.gate = nil })
+		d.update(func() { d.syncGate = nil })
 		close(gate)
 	})
 }
@@ -59,34 +59,34 @@ func (d *Disk) Free(dir string) (int64, error) {
 // Open implements journal.FS.
 func (d *Disk) Open(name string, write bool) (journal.File, error) {
 	f, err := d.FS.Open(name, write)
-	return d.wrap(f, err)
+	return d.wrapFile(f, err)
 }
 
 // Create implements journal.FS.
 func (d *Disk) Create(name string) (journal.File, error) {
 	f, err := d.FS.Create(name)
-	return d.wrap(f, err)
+	return d.wrapFile(f, err)
 }
 
-func (d *Disk) wrap(f journal.File, err error) (journal.File, error) {
+func (d *Disk) wrapFile(f journal.File, err error) (journal.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &file{f, d}, nil
+	return &faultyFile{f, d}, nil
 }
 
-// file is a journal.File whose syncs fail or block as configured in disk.
-type file struct {
+// faultyFile is a journal.File whose syncs fail or block as configured in disk.
+type faultyFile struct {
 	journal.File
 	disk *Disk
 }
 
-func (f *file) Datasync() error {
+func (f *faultyFile) Datasync() error {
 	f.disk.mu.Lock()
-	failed, gate := f.disk.failed, f.disk.gate
-	if gate != nil && f.disk.stalled != nil {
-		close(f.disk.stalled)
-		f.disk.stalled = nil
+	failed, gate := f.disk.failed, f.disk.syncGate
+	if gate != nil && f.disk.syncStalled != nil {
+		close(f.disk.syncStalled)
+		f.disk.syncStalled = nil
 	}
 	f.disk.mu.Unlock()
 	if gate != nil {

@@ -20,19 +20,19 @@ type Replica struct {
 	conn net.Conn
 	done sync.WaitGroup
 
-	mu       sync.Mutex
-	paused   bool                    // acknowledgments are paused
-	segments map[uint64]*segmentCopy // keyed by the segment's first record
-	last     uint64                  // newest stored record
-	acked    uint64                  // newest record that was acknowledged on arrival
+	mu                 sync.Mutex
+	acksPaused         bool                    // acknowledgments are paused
+	segmentsByFirstSeq map[uint64]*segmentCopy // keyed by the segment's first record
+	lastStoredSeq      uint64                  // newest stored record
+	ackedSeq           uint64                  // newest record that was acknowledged on arrival
 }
 
 // segmentCopy holds the part of a segment that the replica has received.
 type segmentCopy struct {
-	header segment.Header
-	bytes  []byte
-	seq    uint64 // number of the next record
-	chain  [32]byte
+	header    segment.Header
+	bytes     []byte
+	nextSeq   uint64 // number of the next record
+	chainHash [32]byte
 }
 
 // NewReplica starts a replica and returns it with the worker's end of its socket. The replica initially has
@@ -41,7 +41,7 @@ type segmentCopy struct {
 func NewReplica(t testing.TB, dir string) (*Replica, io.ReadWriteCloser) {
 	t.Helper()
 	ours, theirs := net.Pipe()
-	c := &Replica{t: t, conn: ours, segments: map[uint64]*segmentCopy{}}
+	c := &Replica{t: t, conn: ours, segmentsByFirstSeq: map[uint64]*segmentCopy{}}
 	c.loadSegments(dir)
 	c.done.Go(c.run)
 	t.Cleanup(func() {
@@ -56,14 +56,14 @@ func NewReplica(t testing.TB, dir string) (*Replica, io.ReadWriteCloser) {
 func (c *Replica) PauseAcks() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.paused = true
+	c.acksPaused = true
 }
 
 // ResumeAcks acknowledges all stored records and resumes acknowledging new ones.
 func (c *Replica) ResumeAcks() {
 	c.mu.Lock()
-	c.paused = false
-	last := c.last
+	c.acksPaused = false
+	last := c.lastStoredSeq
 	c.mu.Unlock()
 	_ = control.WriteAck(c.conn, last) // fails if the connection is already closed
 }
@@ -79,7 +79,7 @@ func (c *Replica) Close() {
 func (c *Replica) Last() (last, acked uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.last, c.acked
+	return c.lastStoredSeq, c.ackedSeq
 }
 
 // WriteTo writes the replica's segments to dir, where they can be opened as a journal.
@@ -90,7 +90,7 @@ func (c *Replica) WriteTo(dir string) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		c.t.Fatal(err)
 	}
-	for first, f := range c.segments {
+	for first, f := range c.segmentsByFirstSeq {
 		whole := append(append([]byte(nil), f.bytes...), make([]byte, f.header.Size-int64(len(f.bytes)))...)
 		if err := os.WriteFile(filepath.Join(dir, segment.SegmentName(first)), whole, 0o600); err != nil {
 			c.t.Fatal(err)
@@ -120,8 +120,8 @@ func (c *Replica) loadSegments(dir string) {
 		if r.Seq() == h.First { // the header of an empty segment is sent again with its first group
 			continue
 		}
-		c.segments[h.First] = &segmentCopy{header: h, bytes: b[:r.Offset()], seq: r.Seq(), chain: r.Chain()}
-		c.last = max(c.last, r.Seq()-1)
+		c.segmentsByFirstSeq[h.First] = &segmentCopy{header: h, bytes: b[:r.Offset()], nextSeq: r.Seq(), chainHash: r.Chain()}
+		c.lastStoredSeq = max(c.lastStoredSeq, r.Seq()-1)
 	}
 }
 
@@ -147,32 +147,32 @@ func (c *Replica) run() {
 func (c *Replica) storeChunk(chunk control.JournalChunk) (ack uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f, data := c.segments[chunk.Segment], chunk.Data
+	f, data := c.segmentsByFirstSeq[chunk.Segment], chunk.Data
 	if chunk.Offset == 0 {
 		h, err := segment.ParseHeader(data)
-		if err != nil || h.First != chunk.Segment || h.First != c.last+1 {
-			c.t.Errorf("segment %d after record %d: %+v, %v", chunk.Segment, c.last, h, err)
+		if err != nil || h.First != chunk.Segment || h.First != c.lastStoredSeq+1 {
+			c.t.Errorf("segment %d after record %d: %+v, %v", chunk.Segment, c.lastStoredSeq, h, err)
 			return 0, false
 		}
-		f = &segmentCopy{header: h, bytes: append([]byte(nil), data[:segment.SectorSize]...), seq: h.First, chain: h.Chain}
-		c.segments[chunk.Segment] = f
+		f = &segmentCopy{header: h, bytes: append([]byte(nil), data[:segment.SectorSize]...), nextSeq: h.First, chainHash: h.Chain}
+		c.segmentsByFirstSeq[chunk.Segment] = f
 		data = data[segment.SectorSize:]
 	} else if f == nil || chunk.Offset != int64(len(f.bytes)) {
 		c.t.Errorf("chunk of segment %d at offset %d does not follow the stored data", chunk.Segment, chunk.Offset)
 		return 0, false
 	}
-	g, err := segment.ParseGroup(&f.header, f.chain, f.seq, data)
+	g, err := segment.ParseGroup(&f.header, f.chainHash, f.nextSeq, data)
 	if err != nil || g.Bytes != int64(len(data)) {
 		c.t.Errorf("chunk of segment %d at offset %d: %+v, %v", chunk.Segment, chunk.Offset, g, err)
 		return 0, false
 	}
 	f.bytes = append(f.bytes, data...)
-	f.seq = g.Last + 1
-	f.chain = g.Chain
-	c.last = g.Last
-	if c.paused {
+	f.nextSeq = g.Last + 1
+	f.chainHash = g.Chain
+	c.lastStoredSeq = g.Last
+	if c.acksPaused {
 		return 0, false
 	}
-	c.acked = c.last
-	return c.last, true
+	c.ackedSeq = c.lastStoredSeq
+	return c.lastStoredSeq, true
 }
