@@ -43,6 +43,10 @@ linters:
       # Tests hold recorded payloads and long tables, and their helpers take parameters for clarity.
       - linters: [gocyclo, lll, unparam]
         path: _test\.go$
+      # The dashboard uses Grafana's deprecated classic schema, so that older versions can import it.
+      - linters: [staticcheck]
+        path: configs/monitoring/board_test\.go$
+        text: SA1019
 
 formatters:
   enable:

@@ -86,9 +86,12 @@ test: require-go ## Run the short tests of every package, including end-to-end t
 lint: require-go ## Run golangci-lint, shellcheck and actionlint
 	scripts/tools/lint.sh
 
+# The packages that run goroutines in a node or a worker. `make check` covers all packages.
+RACE_PACKAGES := ./cluster/... ./gpu/agent ./plugins/host ./supervisor/internal/... ./worker/...
+
 .PHONY: race
-race: require-go ## Run the short tests with the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 20m ./...
+race: require-go ## Run the short tests of concurrent packages with the race detector (needs a C compiler)
+	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 20m $(RACE_PACKAGES)
 
 # The end-to-end tests that `make test` leaves out and every change should still pass.
 SMOKE_TESTS := \

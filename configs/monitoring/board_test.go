@@ -1,7 +1,5 @@
 package monitoring
 
-//lint:file-ignore SA1019 The dashboard uses the classic schema, so that older versions of Grafana can import it.
-
 import (
 	"encoding/json"
 	"errors"
