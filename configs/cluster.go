@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// maxAddr is the maximum length of an advertised address in bytes.
-const maxAddr = 300
+// maxAddrBytes is the maximum length of an advertised address in bytes.
+const maxAddrBytes = 300
 
 // CheckAdvertise returns an error if c has no address that other nodes could dial.
 func (c Cluster) CheckAdvertise() error {
@@ -48,7 +48,7 @@ func checkDialable(addr string) error {
 	host, port, addrErr := net.SplitHostPort(addr)
 	n, portErr := strconv.ParseUint(port, 10, 16)
 	switch {
-	case addrErr != nil || portErr != nil || len(addr) > maxAddr || strings.ContainsFunc(addr, isUnprintable):
+	case addrErr != nil || portErr != nil || len(addr) > maxAddrBytes || strings.ContainsFunc(addr, isUnprintable):
 		return fmt.Errorf("%.80q is not an address such as node-1.bank.example:8082", addr)
 	case host == "" || net.ParseIP(host).IsUnspecified():
 		return errors.New("has no specific host: use an address at which the other nodes can reach this node")

@@ -86,7 +86,7 @@ func TestNodeLabelsAndCapacityAreDecoded(t *testing.T) {
 
 // The systemd unit must give running requests time to finish, restart a node whose disk stalled,
 // and not restart a node that was excluded from the cluster.
-func TestSystemdUnitRestartPolicy(t *testing.T) {
+func TestSystemdUnitRestartsOnFailure(t *testing.T) {
 	raw, err := os.ReadFile("systemd/bulkhead.service")
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "regenerate docs/configuration.md")
+var updateGolden = flag.Bool("update", false, "regenerate docs/configuration.md")
 
 // docComments returns the comments of this package's types and fields, keyed by "Type" and
 // "Type.Field".
@@ -104,7 +104,7 @@ func TestReferencePageIsCurrent(t *testing.T) {
 	}
 	section("", reflect.ValueOf(Defaults()))
 	const page = "../docs/configuration.md"
-	if *update {
+	if *updateGolden {
 		if err := os.WriteFile(page, []byte(out.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -55,7 +55,7 @@ func TestEverySettingIsRead(t *testing.T) {
 		}
 	}
 
-	for field, setting := range settingsOf(reflect.TypeFor[Server](), "") {
+	for field, setting := range settingPaths(reflect.TypeFor[Server](), "") {
 		if !read[field] {
 			t.Errorf("setting %s (%s) is never read outside validation: apply it or remove it", setting, field)
 		}
@@ -127,8 +127,8 @@ func markFieldPath(sel *types.Selection, read map[string]bool) {
 // packages, or through exported helpers of this package such as TLS.Enabled.
 func isValidation(fn *ast.FuncDecl) bool { return !fn.Name.IsExported() || fn.Name.Name == "Validate" }
 
-// settingsOf returns the YAML path of every field below typ, keyed like collectFieldReads does.
-func settingsOf(typ reflect.Type, prefix string) map[string]string {
+// settingPaths returns the YAML path of every field below typ, keyed like collectFieldReads does.
+func settingPaths(typ reflect.Type, prefix string) map[string]string {
 	for typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice || typ.Kind() == reflect.Map {
 		typ = typ.Elem()
 	}
@@ -144,7 +144,7 @@ func settingsOf(typ reflect.Type, prefix string) map[string]string {
 			continue
 		}
 		settings[typ.PkgPath()+"."+typ.Name()+"."+field.Name] = prefix + name
-		maps.Copy(settings, settingsOf(field.Type, prefix+name+"."))
+		maps.Copy(settings, settingPaths(field.Type, prefix+name+"."))
 	}
 	return settings
 }

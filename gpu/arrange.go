@@ -5,34 +5,34 @@ import (
 	"slices"
 )
 
-// search finds placements for several requests at once while moving at most limit existing slices.
+// placementSearch finds placements for several requests at once while moving at most limit existing slices.
 //
 // It is a dynamic program over the GPUs. Slices of the same kind are interchangeable, so a state is
 // only the number of slices of each kind that still need a placement. After each GPU, the search
 // keeps for every state the partial plan that reaches it with the fewest moves.
-type search struct {
-	limit            int
+type placementSearch struct {
+	moveLimit        int
 	exclusiveTenants map[string]bool // tenants with an exclusive slice; the slices of all other tenants are interchangeable
-	kinds            []Request       // the distinct kinds of slices
-	requested        []int           // number of requested slices of each kind
+	sliceKinds       []Request       // the distinct kinds of slices
+	countByKind      []int           // number of requested slices of each kind
 }
 
 // partialPlan holds the changes on one GPU and links to the plan for the GPUs before it.
 type partialPlan struct {
-	// unplaced is the number of slices of each kind that still need a placement. A negative number
+	// unplacedByKind is the number of slices of each kind that still need a placement. A negative number
 	// counts placements that are reserved for slices that later GPUs give up.
-	unplaced []int
+	unplacedByKind []int
 
-	evicted  []Allocation // slices that move off this GPU
-	slots    []slot       // placements that are created on this GPU
-	moves    int          // number of moved slices on this GPU and all before it
-	previous *partialPlan
+	evicted    []Allocation // slices that move off this GPU
+	slots      []slot       // placements that are created on this GPU
+	totalMoves int          // number of moved slices on this GPU and all before it
+	previous   *partialPlan
 }
 
-// slot is a placement for a slice of the given kind, which is an index into search.kinds.
+// slot is a placement for a slice of the given kind, which is an index into search.sliceKinds.
 type slot struct {
-	kind int
-	at   SlicePlacement
+	kindIndex int
+	placement SlicePlacement
 }
 
 // arrange finds placements for all requests together, moving at most limit existing slices.
@@ -46,20 +46,20 @@ func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 	if !n.hasHostResources(wants...) {
 		return Arrangement{}, false
 	}
-	s := &search{limit: limit, exclusiveTenants: map[string]bool{}}
+	s := &placementSearch{moveLimit: limit, exclusiveTenants: map[string]bool{}}
 	s.collectKinds(all)
-	s.requested = make([]int, len(s.kinds))
+	s.countByKind = make([]int, len(s.sliceKinds))
 	for _, w := range wants {
 		if w.needsGPU() {
-			s.requested[s.kindIndex(w)]++
+			s.countByKind[s.kindIndex(w)]++
 		}
 	}
-	plans := []*partialPlan{{unplaced: s.requested}}
+	plans := []*partialPlan{{unplacedByKind: s.countByKind}}
 	for _, c := range n.gpus {
-		plans = s.extend(plans, s.changesOn(c))
+		plans = s.extendPlans(plans, s.changesOn(c))
 	}
 	for _, w := range plans {
-		if !slices.ContainsFunc(w.unplaced, func(n int) bool { return n != 0 }) {
+		if !slices.ContainsFunc(w.unplacedByKind, func(n int) bool { return n != 0 }) {
 			return s.buildArrangement(w, wants), true
 		}
 	}
@@ -67,19 +67,19 @@ func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 }
 
 // collectKinds fills s.exclusiveTenants and s.kinds from all requested and existing slices.
-func (s *search) collectKinds(all []Request) {
+func (s *placementSearch) collectKinds(all []Request) {
 	for _, w := range all {
 		s.exclusiveTenants[w.Tenant] = s.exclusiveTenants[w.Tenant] || w.Exclusive
 	}
 	for _, w := range all {
 		if w.needsGPU() && s.kindIndex(w) < 0 {
-			s.kinds = append(s.kinds, s.kindOf(w))
+			s.sliceKinds = append(s.sliceKinds, s.kindOf(w))
 		}
 	}
 }
 
 // kindOf returns w without the fields that do not affect its placement on a GPU.
-func (s *search) kindOf(w Request) Request {
+func (s *placementSearch) kindOf(w Request) Request {
 	w.Claim, w.Resources = "", Resources{}
 	if !s.exclusiveTenants[w.Tenant] {
 		w.Tenant = ""
@@ -88,18 +88,18 @@ func (s *search) kindOf(w Request) Request {
 }
 
 // kindIndex returns the index of w's kind in s.kinds, or -1.
-func (s *search) kindIndex(w Request) int { return slices.Index(s.kinds, s.kindOf(w)) }
+func (s *placementSearch) kindIndex(w Request) int { return slices.Index(s.sliceKinds, s.kindOf(w)) }
 
 // changesOn returns the possible changes on one GPU. In each of them some existing slices move
 // away, and then some new placements are created.
-func (s *search) changesOn(c gpuState) []*partialPlan {
-	start := partialPlan{unplaced: make([]int, len(s.kinds))}
+func (s *placementSearch) changesOn(c gpuState) []*partialPlan {
+	start := partialPlan{unplacedByKind: make([]int, len(s.sliceKinds))}
 	if c.Fault != "" {
 		return []*partialPlan{&start}
 	}
 	all := planSet{indexByState: map[string]int{}}
 	var slots []slot
-	for k, w := range s.kinds {
+	for k, w := range s.sliceKinds {
 		for _, p := range c.placementsFor(w) {
 			slots = append(slots, slot{k, p})
 		}
@@ -110,10 +110,10 @@ func (s *search) changesOn(c gpuState) []*partialPlan {
 	fill = func(c gpuState, rest []slot, w partialPlan) {
 		all.add(&w)
 		for i, sp := range rest {
-			next, want := w.withUnplaced(sp.kind, -1), &s.kinds[sp.kind]
-			if next.moves+surplusSlots(next.unplaced, s.requested) <= s.limit && c.fits(want, &sp.at) {
+			next, want := w.withUnplaced(sp.kindIndex, -1), &s.sliceKinds[sp.kindIndex]
+			if next.totalMoves+surplusSlots(next.unplacedByKind, s.countByKind) <= s.moveLimit && c.fits(want, &sp.placement) {
 				next.slots = append(slices.Clip(w.slots), sp)
-				fill(c.withAllocation(want.allocationAt(sp.at)), rest[i+1:], next)
+				fill(c.withAllocation(want.allocationAt(sp.placement)), rest[i+1:], next)
 			}
 		}
 	}
@@ -126,10 +126,10 @@ func (s *search) changesOn(c gpuState) []*partialPlan {
 			return
 		}
 		leave(c.withAllocation(rest[0]), rest[1:], w)
-		if w.moves < s.limit {
+		if w.totalMoves < s.moveLimit {
 			next := w.withUnplaced(s.kindIndex(rest[0].asRequest()), 1)
 			next.evicted = append(slices.Clip(w.evicted), rest[0])
-			next.moves++
+			next.totalMoves++
 			leave(c, rest[1:], next)
 		}
 	}
@@ -142,8 +142,8 @@ func (s *search) changesOn(c gpuState) []*partialPlan {
 
 // withUnplaced returns a copy of w in which more is added to the unplaced count of a kind.
 func (w partialPlan) withUnplaced(kind, more int) partialPlan {
-	w.unplaced = slices.Clone(w.unplaced)
-	w.unplaced[kind] += more
+	w.unplacedByKind = slices.Clone(w.unplacedByKind)
+	w.unplacedByKind[kind] += more
 	return w
 }
 
@@ -156,17 +156,17 @@ func surplusSlots(open, wants []int) (n int) {
 	return n
 }
 
-// extend combines each plan with each change on the next GPU and returns the best plan for every state.
-func (s *search) extend(plans, steps []*partialPlan) []*partialPlan {
-	next, none := planSet{indexByState: map[string]int{}}, make([]int, len(s.kinds))
+// extendPlans combines each plan with each change on the next GPU and returns the best plan for every state.
+func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPlan {
+	next, none := planSet{indexByState: map[string]int{}}, make([]int, len(s.sliceKinds))
 	for _, w := range plans {
 		for _, st := range steps {
-			open := slices.Clone(w.unplaced)
-			for k, n := range st.unplaced {
+			open := slices.Clone(w.unplacedByKind)
+			for k, n := range st.unplacedByKind {
 				open[k] += n
 			}
-			if moves := w.moves + st.moves; moves+surplusSlots(open, none) <= s.limit {
-				next.add(&partialPlan{unplaced: open, evicted: st.evicted, slots: st.slots, moves: moves, previous: w})
+			if moves := w.totalMoves + st.totalMoves; moves+surplusSlots(open, none) <= s.moveLimit {
+				next.add(&partialPlan{unplacedByKind: open, evicted: st.evicted, slots: st.slots, totalMoves: moves, previous: w})
 			}
 		}
 	}
@@ -182,7 +182,7 @@ type planSet struct {
 // add inserts w unless the set has a plan for the same state with no more moves.
 func (t *planSet) add(w *partialPlan) {
 	var key []byte
-	for _, n := range w.unplaced {
+	for _, n := range w.unplacedByKind {
 		key = binary.AppendVarint(key, int64(n))
 	}
 	i, ok := t.indexByState[string(key)]
@@ -190,19 +190,19 @@ func (t *planSet) add(w *partialPlan) {
 	case !ok:
 		t.indexByState[string(key)] = len(t.plans)
 		t.plans = append(t.plans, w)
-	case w.moves < t.plans[i].moves:
+	case w.totalMoves < t.plans[i].totalMoves:
 		t.plans[i] = w
 	}
 }
 
 // buildArrangement follows the complete plan w back through the GPUs and assigns its placements to slices.
-func (s *search) buildArrangement(w *partialPlan, wants []Request) (a Arrangement) {
-	free := make([][]SlicePlacement, len(s.kinds))
+func (s *placementSearch) buildArrangement(w *partialPlan, wants []Request) (a Arrangement) {
+	free := make([][]SlicePlacement, len(s.sliceKinds))
 	var leave []Allocation
 	for ; w != nil; w = w.previous {
 		leave = append(leave, w.evicted...)
 		for _, sp := range w.slots {
-			free[sp.kind] = append(free[sp.kind], sp.at)
+			free[sp.kindIndex] = append(free[sp.kindIndex], sp.placement)
 		}
 	}
 	next := func(w Request) (p SlicePlacement) {

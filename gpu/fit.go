@@ -56,11 +56,11 @@ func (n *node) bestPlacement(w Request) (best SlicePlacement, ok bool) {
 		if len(free) == 0 {
 			continue
 		}
-		before := c.countOptions(w)
+		before := c.countPlacementsLeft(w)
 		for _, p := range free {
 			after := c.withAllocation(w.allocationAt(p))
 			size := c.memoryOf(&p)
-			blocked := before - after.countOptions(w)
+			blocked := before - after.countPlacementsLeft(w)
 			if !ok || cmp.Or(cmp.Compare(size, leastMemory), cmp.Compare(blocked, leastBlocked)) < 0 {
 				best, ok = p, true
 				leastMemory, leastBlocked = size, blocked
@@ -70,9 +70,9 @@ func (n *node) bestPlacement(w Request) (best SlicePlacement, ok bool) {
 	return best, ok
 }
 
-// countOptions returns the number of placements that w's tenant could still use on the GPU. If w is
+// countPlacementsLeft returns the number of placements that w's tenant could still use on the GPU. If w is
 // exclusive, it adds those that other tenants could use.
-func (c *gpuState) countOptions(w Request) (n int) {
+func (c *gpuState) countPlacementsLeft(w Request) (n int) {
 	by := []Request{{Tenant: w.Tenant}}
 	if w.Exclusive {
 		by = append(by, Request{})

@@ -11,10 +11,10 @@ import (
 
 // slot is a placement on a GPU with seven compute slices, in the reference model.
 type slot struct {
-	profile string
-	id      int
-	start   int
-	memory  uint8 // bit set of memory slices
+	profile    string
+	id         int
+	start      int
+	memoryMask uint8 // bit set of memory slices
 }
 
 // referenceSlots lists the placements by hand, so that it shares no arithmetic with the code under
@@ -37,11 +37,11 @@ func allLayouts() (all []layout) {
 			if set>>i&1 == 0 {
 				continue
 			}
-			if l.memory&s.memory != 0 {
+			if l.memoryMask&s.memoryMask != 0 {
 				l.slots = nil
 				break
 			}
-			l.memory |= s.memory
+			l.memoryMask |= s.memoryMask
 			l.slots = append(l.slots, s)
 		}
 		if set == 0 || l.slots != nil {
@@ -52,14 +52,14 @@ func allLayouts() (all []layout) {
 }
 
 type layout struct {
-	memory uint8
-	slots  []slot
+	memoryMask uint8
+	slots      []slot
 }
 
 // countFreeSlots returns the number of placements that do not overlap the given memory slices.
 func countFreeSlots(memory uint8) (n int) {
 	for _, s := range referenceSlots {
-		if memory&s.memory == 0 {
+		if memory&s.memoryMask == 0 {
 			n++
 		}
 	}
@@ -95,8 +95,8 @@ func TestFitBlocksFewestPlacementsInEveryLayout(t *testing.T) {
 
 		leastBlocked := map[string]int{} // fewest blocked placements for each profile
 		for _, s := range referenceSlots {
-			room := l.memory&s.memory == 0
-			if lost := countFreeSlots(l.memory) - countFreeSlots(l.memory|s.memory); room && (leastBlocked[s.profile] == 0 || lost < leastBlocked[s.profile]) {
+			room := l.memoryMask&s.memoryMask == 0
+			if lost := countFreeSlots(l.memoryMask) - countFreeSlots(l.memoryMask|s.memoryMask); room && (leastBlocked[s.profile] == 0 || lost < leastBlocked[s.profile]) {
 				leastBlocked[s.profile] = lost
 			}
 			made, err := sim.Ensure(t.Context(), place(s), 1)
@@ -121,7 +121,7 @@ func TestFitBlocksFewestPlacementsInEveryLayout(t *testing.T) {
 				continue
 			}
 			i := slices.IndexFunc(referenceSlots[:], func(s slot) bool { return s.id == got.ID && s.start == got.Start })
-			if lost := countFreeSlots(l.memory) - countFreeSlots(l.memory|referenceSlots[i].memory); lost != leastBlocked[s.profile] {
+			if lost := countFreeSlots(l.memoryMask) - countFreeSlots(l.memoryMask|referenceSlots[i].memoryMask); lost != leastBlocked[s.profile] {
 				t.Errorf("beside %v: %s at %d makes %d places impossible; another one only %d", l.slots, s.profile, got.Start, lost, leastBlocked[s.profile])
 			}
 		}

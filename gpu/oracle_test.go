@@ -94,7 +94,7 @@ func TestPlanMatchesBruteForceSearch(t *testing.T) {
 		next := func() gpu.Request {
 			for {
 				claim++
-				if w := drawRequest(t, inv, claim); w.Profile != "" {
+				if w := randomRequest(t, inv, claim); w.Profile != "" {
 					return w
 				}
 			}

@@ -14,10 +14,10 @@ import (
 
 // node is a simulated node with its GPUs and current allocations.
 type node struct {
-	sim      *gputest.Sim
-	freeHost gpu.Resources
-	taken    []gpu.Allocation
-	fence    uint64
+	sim         *gputest.Sim
+	freeHost    gpu.Resources
+	allocations []gpu.Allocation
+	fence       uint64
 }
 
 func (n *node) inventory(t *rapid.T) gpu.Inventory {
@@ -37,16 +37,16 @@ func (n *node) start(t *rapid.T, w gpu.Request, p gpu.SlicePlacement) {
 			t.Fatalf("%+v was to fit at %+v: %v", w, p, err)
 		}
 	}
-	n.taken = append(n.taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p})
+	n.allocations = append(n.allocations, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p})
 }
 
 // stop destroys a slice.
 func (n *node) stop(t *rapid.T, gone gpu.Allocation) {
-	i := slices.Index(n.taken, gone)
+	i := slices.Index(n.allocations, gone)
 	if i < 0 {
 		t.Fatalf("%+v has no slice", gone)
 	}
-	n.taken = slices.Delete(n.taken, i, i+1)
+	n.allocations = slices.Delete(n.allocations, i, i+1)
 	for _, c := range n.inventory(t).GPUs {
 		for _, i := range c.Instances {
 			if c.UUID == gone.GPU && i.ID == gone.ID && i.Start == gone.Start {
@@ -61,10 +61,10 @@ func (n *node) stop(t *rapid.T, gone gpu.Allocation) {
 // checkInvariants checks the rules that the simulated GPUs do not enforce themselves.
 func (n *node) checkInvariants(t *rapid.T) {
 	left := n.freeHost
-	for i, a := range n.taken {
+	for i, a := range n.allocations {
 		left.CPUMilli -= a.CPUMilli
 		left.MemoryBytes -= a.MemoryBytes
-		for _, b := range n.taken[:i] {
+		for _, b := range n.allocations[:i] {
 			if a.GPU != "" && a.GPU == b.GPU && a.Tenant != b.Tenant && (a.Exclusive || b.Exclusive) {
 				t.Fatalf("%+v and %+v share a card", a, b)
 			}
@@ -75,8 +75,8 @@ func (n *node) checkInvariants(t *rapid.T) {
 	}
 }
 
-// drawRequest returns a random request that one of the node's GPUs supports.
-func drawRequest(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
+// randomRequest returns a random request that one of the node's GPUs supports.
+func randomRequest(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
 	w := gpu.Request{
 		Tenant: rapid.SampledFrom([]string{"fraud", "hr", "legal"}).Draw(t, "tenant"), Claim: fmt.Sprint("c", claim),
 		Resources: gpu.Resources{CPUMilli: rapid.Int64Range(1, 4).Draw(t, "cpu") * 1000, MemoryBytes: 1 << 30},
@@ -103,13 +103,13 @@ func checkRandomPlans(t *rapid.T) {
 	claims := 0
 	next := func(t *rapid.T) gpu.Request {
 		claims++
-		return drawRequest(t, n.inventory(t), claims)
+		return randomRequest(t, n.inventory(t), claims)
 	}
 	t.Repeat(map[string]func(*rapid.T){
 		"": n.checkInvariants,
 		"claim": func(t *rapid.T) {
 			w := next(t)
-			p, err := gpu.Fit(n.inventory(t), n.taken, w)
+			p, err := gpu.Fit(n.inventory(t), n.allocations, w)
 			var why *gpu.FitError
 			if errors.As(err, &why) {
 				t.Skip(why)
@@ -117,14 +117,14 @@ func checkRandomPlans(t *rapid.T) {
 			n.start(t, w, p)
 		},
 		"end": func(t *rapid.T) {
-			if len(n.taken) == 0 {
+			if len(n.allocations) == 0 {
 				t.Skip("there is none")
 			}
-			n.stop(t, rapid.SampledFrom(n.taken).Draw(t, "slice"))
+			n.stop(t, rapid.SampledFrom(n.allocations).Draw(t, "slice"))
 		},
 		"plan": func(t *rapid.T) {
 			wants := []gpu.Request{next(t), next(t), next(t)}
-			plan, err := gpu.Plan(n.inventory(t), n.taken, wants)
+			plan, err := gpu.Plan(n.inventory(t), n.allocations, wants)
 			if err != nil {
 				t.Skip(err)
 			}
@@ -141,6 +141,6 @@ func checkRandomPlans(t *rapid.T) {
 	})
 }
 
-func TestPlansCanBeCarriedOut(t *testing.T) { rapid.Check(t, checkRandomPlans) }
+func TestRandomPlansExecuteOnSimulatedGPUs(t *testing.T) { rapid.Check(t, checkRandomPlans) }
 
 func FuzzPlans(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkRandomPlans)) }

@@ -12,9 +12,9 @@ import (
 
 // simulatedDemand generates claims with a given mix of profiles and random lifetimes.
 type simulatedDemand struct {
-	inv    gpu.Inventory
-	choose func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool)
-	load   float64 // mean number of concurrent slices if none were rejected
+	inv             gpu.Inventory
+	choosePlacement func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool)
+	meanSlices      float64 // mean number of concurrent slices if none were rejected
 }
 
 // countRejected returns how many of n claims found no placement. Every strategy gets the same claims.
@@ -27,7 +27,7 @@ func (c *simulatedDemand) countRejected(n int) (refused int) {
 	var on []slice
 	now := 0.0
 	for range n {
-		now += demand.ExpFloat64() / c.load
+		now += demand.ExpFloat64() / c.meanSlices
 		life, k := demand.ExpFloat64(), demand.IntN(100)
 		on = slices.DeleteFunc(on, func(s slice) bool { return s.end <= now })
 		var taken []gpu.Allocation
@@ -41,7 +41,7 @@ func (c *simulatedDemand) countRejected(n int) (refused int) {
 				break
 			}
 		}
-		if p, ok := c.choose(dice, taken, w); ok {
+		if p, ok := c.choosePlacement(dice, taken, w); ok {
 			on = append(on, slice{gpu.Allocation{Tenant: "t", Claim: "old", SlicePlacement: p}, now + life})
 		} else {
 			refused++

@@ -33,9 +33,9 @@ func (d *Doc) Decode(into any) Errors {
 // the document. A missing field is not an error.
 func (d *Doc) Part(field string, into any) Errors {
 	c := decoder{doc: d}
-	for _, e := range entries(d.body) {
+	for _, e := range mappingEntries(d.body) {
 		if key, ok := keyText(e.key); ok && key == field {
-			c.doc.positions[field] = positionOf(e.key)
+			c.doc.positionsByPath[field] = positionOf(e.key)
 			c.decodeValue(e.value, reflect.ValueOf(into).Elem(), field)
 			break
 		}
@@ -57,8 +57,8 @@ func (c *decoder) sortedErrors() Errors {
 	return c.errs
 }
 
-// fail records an error at the position of n. After maxErrors errors it records one final notice.
-func (c *decoder) fail(n *yaml.Node, path, reason string) {
+// addError records an error at the position of n. After maxErrors errors it records one final notice.
+func (c *decoder) addError(n *yaml.Node, path, reason string) {
 	switch len(c.errs) {
 	case maxErrors + 1:
 		return
@@ -115,24 +115,24 @@ func (c *decoder) decodeNull(n *yaml.Node, v reflect.Value, path string) {
 			return
 		}
 	}
-	c.fail(n, path, "has no value; give it a value or remove the field")
+	c.addError(n, path, "has no value; give it a value or remove the field")
 }
 
 func (c *decoder) decodeStruct(n *yaml.Node, v reflect.Value, path string) {
 	switch {
 	case n.Kind == yaml.MappingNode:
 	case v.Type() == reflect.TypeFor[manifest.Credential]():
-		c.fail(n, path, "must be {env: NAME} or {file: PATH}; do not put the secret itself in a manifest")
+		c.addError(n, path, "must be {env: NAME} or {file: PATH}; do not put the secret itself in a manifest")
 		return
 	default:
-		c.fail(n, path, "must be a block of fields, got "+describeNode(n))
+		c.addError(n, path, "must be a block of fields, got "+describeNode(n))
 		return
 	}
-	fields := fieldsOf(v.Type())
-	c.eachEntry(n, path, func(e entry, key, at string) {
+	fields := fieldIndexesByName(v.Type())
+	c.eachEntry(n, path, func(e mappingEntry, key, at string) {
 		index, ok := fields[key]
 		if !ok {
-			c.fail(e.key, at, "unknown field"+Suggest(key, slices.Collect(maps.Keys(fields))))
+			c.addError(e.key, at, "unknown field"+Suggest(key, slices.Collect(maps.Keys(fields))))
 			return
 		}
 		c.decodeValue(e.value, v.Field(index), at)
@@ -141,11 +141,11 @@ func (c *decoder) decodeStruct(n *yaml.Node, v reflect.Value, path string) {
 
 func (c *decoder) decodeMap(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.MappingNode {
-		c.fail(n, path, "must be a block of names and values, got "+describeNode(n))
+		c.addError(n, path, "must be a block of names and values, got "+describeNode(n))
 		return
 	}
 	v.Set(reflect.MakeMap(v.Type()))
-	c.eachEntry(n, path, func(e entry, key, at string) {
+	c.eachEntry(n, path, func(e mappingEntry, key, at string) {
 		elem := reflect.New(v.Type().Elem()).Elem()
 		c.decodeValue(e.value, elem, at)
 		v.SetMapIndex(reflect.ValueOf(key).Convert(v.Type().Key()), elem)
@@ -154,70 +154,70 @@ func (c *decoder) decodeMap(n *yaml.Node, v reflect.Value, path string) {
 
 // eachEntry calls visit for each entry of a mapping. It reports duplicate keys and keys that are not
 // plain text as errors.
-func (c *decoder) eachEntry(n *yaml.Node, path string, visit func(e entry, key, at string)) {
+func (c *decoder) eachEntry(n *yaml.Node, path string, visit func(e mappingEntry, key, at string)) {
 	seen := map[string]bool{}
-	for _, e := range entries(n) {
+	for _, e := range mappingEntries(n) {
 		key, ok := keyText(e.key)
 		if !ok {
-			c.fail(e.key, path, "keys must be plain names")
+			c.addError(e.key, path, "keys must be plain names")
 			continue
 		}
 		at := joinPath(path, key)
 		if seen[key] {
-			c.fail(e.key, at, "given twice")
+			c.addError(e.key, at, "given twice")
 			continue
 		}
 		seen[key] = true
-		c.doc.positions[at] = positionOf(e.key)
+		c.doc.positionsByPath[at] = positionOf(e.key)
 		visit(e, key, at)
 	}
 }
 
 func (c *decoder) decodeSlice(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.SequenceNode {
-		c.fail(n, path, "must be a list, got "+describeNode(n))
+		c.addError(n, path, "must be a list, got "+describeNode(n))
 		return
 	}
 	out := reflect.MakeSlice(v.Type(), len(n.Content), len(n.Content))
 	for i, item := range n.Content {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		c.doc.positions[at] = positionOf(item)
+		c.doc.positionsByPath[at] = positionOf(item)
 		c.decodeValue(item, out.Index(i), at)
 	}
 	v.Set(out)
 }
 
 func (c *decoder) decodeText(n *yaml.Node, u encoding.TextUnmarshaler, path string) {
-	s, ok := textOf(n)
+	s, ok := scalarText(n)
 	if !ok {
-		c.fail(n, path, "must be a single value, got "+describeNode(n))
+		c.addError(n, path, "must be a single value, got "+describeNode(n))
 		return
 	}
 	if err := u.UnmarshalText([]byte(s)); err != nil {
-		c.fail(n, path, sanitize(err.Error(), 200))
+		c.addError(n, path, sanitizeForTerminal(err.Error(), 200))
 	}
 }
 
 func (c *decoder) decodeScalar(n *yaml.Node, v reflect.Value, path string) {
 	switch {
 	case v.Type() == reflect.TypeFor[time.Duration]():
-		s, ok := textOf(n)
+		s, ok := scalarText(n)
 		d, err := time.ParseDuration(s)
 		if !ok || err != nil {
-			c.fail(n, path, `must be a duration such as "30s" or "5m", got `+describeNode(n))
+			c.addError(n, path, `must be a duration such as "30s" or "5m", got `+describeNode(n))
 			return
 		}
 		v.SetInt(int64(d))
 	case v.Kind() == reflect.String:
-		s, ok := textOf(n)
+		s, ok := scalarText(n)
 		if !ok {
-			c.fail(n, path, "must be text, got "+describeNode(n)+" (quote it if it is text)")
+			c.addError(n, path, "must be text, got "+describeNode(n)+" (quote it if it is text)")
 			return
 		}
 		v.SetString(s)
 	case v.Kind() == reflect.Bool:
 		if n.Tag != "!!bool" {
-			c.fail(n, path, "must be true or false, got "+describeNode(n))
+			c.addError(n, path, "must be true or false, got "+describeNode(n))
 			return
 		}
 		v.SetBool(strings.EqualFold(n.Value, "true"))
@@ -232,19 +232,19 @@ func (c *decoder) decodeScalar(n *yaml.Node, v reflect.Value, path string) {
 // parsers interpret differently.
 func (c *decoder) decodeInt(n *yaml.Node, v reflect.Value, path string) {
 	if n.Tag != "!!int" {
-		c.fail(n, path, "must be a whole number, got "+describeNode(n))
+		c.addError(n, path, "must be a whole number, got "+describeNode(n))
 		return
 	}
 	i, err := strconv.ParseInt(n.Value, 10, v.Type().Bits())
 	if err != nil || strconv.FormatInt(i, 10) != n.Value {
-		c.fail(n, path, "must be a plain decimal number in range, got "+describeNode(n))
+		c.addError(n, path, "must be a plain decimal number in range, got "+describeNode(n))
 		return
 	}
 	v.SetInt(i)
 }
 
-// fieldsOf maps the YAML names of the fields of the struct type t to their indexes.
-func fieldsOf(t reflect.Type) map[string]int {
+// fieldIndexesByName maps the YAML names of the fields of the struct type t to their indexes.
+func fieldIndexesByName(t reflect.Type) map[string]int {
 	out := map[string]int{}
 	for i := range t.NumField() {
 		name, _, _ := strings.Cut(cmp.Or(t.Field(i).Tag.Get("yaml"), t.Field(i).Tag.Get("json")), ",")
@@ -257,7 +257,7 @@ func fieldsOf(t reflect.Type) map[string]int {
 
 // joinPath appends key to a dotted field path, sanitized for use in error messages.
 func joinPath(path, key string) string {
-	key = sanitize(key, 80)
+	key = sanitizeForTerminal(key, 80)
 	if path == "" {
 		return key
 	}

@@ -65,9 +65,9 @@ func (es Errors) Explain() string {
 	return b.String()
 }
 
-// excerpt formats the given line, the line before it and a caret. It truncates long lines so that a
+// sourceExcerpt formats the given line, the line before it and a caret. It truncates long lines so that a
 // malicious file cannot flood a log.
-func excerpt(lines []string, line, column int) string {
+func sourceExcerpt(lines []string, line, column int) string {
 	const width = 120
 	var b strings.Builder
 	for n := line - 1; n <= line; n++ {
@@ -78,7 +78,7 @@ func excerpt(lines []string, line, column int) string {
 		if n == line {
 			mark = '>'
 		}
-		fmt.Fprintf(&b, "%c %4d | %s\n", mark, n, sanitize(redactSecrets(lines[n-1]), width))
+		fmt.Fprintf(&b, "%c %4d | %s\n", mark, n, sanitizeForTerminal(redactSecrets(lines[n-1]), width))
 	}
 	if column > 0 && column <= width && line <= len(lines) {
 		b.WriteString(strings.Repeat(" ", 9+column-1) + "^\n")
@@ -100,9 +100,9 @@ func redactSecrets(line string) string {
 	})
 }
 
-// sanitize replaces control characters, which could manipulate a terminal, with spaces. It
+// sanitizeForTerminal replaces control characters, which could manipulate a terminal, with spaces. It
 // truncates s after limit characters.
-func sanitize(s string, limit int) string {
+func sanitizeForTerminal(s string, limit int) string {
 	out := []rune(strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {
 			return ' '

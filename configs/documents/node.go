@@ -10,17 +10,17 @@ import (
 
 const nullTag = "!!null"
 
-// entry is a key-value pair of a YAML mapping.
-type entry struct{ key, value *yaml.Node }
+// mappingEntry is a key-value pair of a YAML mapping.
+type mappingEntry struct{ key, value *yaml.Node }
 
-// entries returns the entries of n, or nil if n is not a mapping.
-func entries(n *yaml.Node) []entry {
+// mappingEntries returns the entries of n, or nil if n is not a mapping.
+func mappingEntries(n *yaml.Node) []mappingEntry {
 	if n.Kind != yaml.MappingNode {
 		return nil
 	}
-	out := make([]entry, 0, len(n.Content)/2)
+	out := make([]mappingEntry, 0, len(n.Content)/2)
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		out = append(out, entry{n.Content[i], n.Content[i+1]})
+		out = append(out, mappingEntry{n.Content[i], n.Content[i+1]})
 	}
 	return out
 }
@@ -31,9 +31,9 @@ func keyText(n *yaml.Node) (string, bool) {
 	return n.Value, n.Kind == yaml.ScalarNode && n.Tag != "!!bool" && n.Tag != nullTag && !strings.ContainsAny(n.Value, "\n")
 }
 
-// textOf returns a scalar exactly as it was written, so the number 0.10 yields "0.10". It reports
+// scalarText returns a scalar exactly as it was written, so the number 0.10 yields "0.10". It reports
 // false for collections, booleans, null, .inf and .nan.
-func textOf(n *yaml.Node) (string, bool) {
+func scalarText(n *yaml.Node) (string, bool) {
 	infOrNaN := n.Tag == "!!float" && strings.ContainsAny(n.Value, "nN")
 	isText := n.Kind == yaml.ScalarNode && n.Tag != "!!bool" && n.Tag != nullTag && !infOrNaN
 	return n.Value, isText
@@ -61,7 +61,7 @@ func describeNode(n *yaml.Node) string {
 	case n.Tag == nullTag:
 		return "nothing"
 	}
-	return `"` + sanitize(n.Value, 40) + `"`
+	return `"` + sanitizeForTerminal(n.Value, 40) + `"`
 }
 
 // Suggest returns a suffix such as "; did you mean owner?" for an error about the unknown word. It

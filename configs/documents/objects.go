@@ -77,8 +77,8 @@ func Read(name string, r io.Reader) ([]Document, error) {
 	return docs, nil
 }
 
-// envelope holds the top-level fields of a manifest. Spec is decoded once the kind is known.
-type envelope struct {
+// manifestEnvelope holds the top-level fields of a manifest. Spec is decoded once the kind is known.
+type manifestEnvelope struct {
 	Kind     string   `json:"kind"`
 	Metadata metadata `json:"metadata"`
 	Spec     Raw      `json:"spec"`
@@ -94,7 +94,7 @@ type metadata struct {
 
 // decodeDocument decodes and validates the object in one YAML document.
 func decodeDocument(d *Doc) (manifest.Object, Errors) {
-	var env envelope
+	var env manifestEnvelope
 	errs := d.Decode(&env)
 	ref := manifest.Ref{
 		Kind:    manifest.Kind(env.Kind),
@@ -110,7 +110,7 @@ func decodeDocument(d *Doc) (manifest.Object, Errors) {
 		}
 	}
 	if o.Spec == nil {
-		return o, append(errs, d.At("kind", unknownKind(env.Kind)))
+		return o, append(errs, d.At("kind", unknownKindMessage(env.Kind)))
 	}
 	errs = append(errs, d.Part("spec", o.Spec)...)
 	manifest.NormalizeEnvironments(o.Spec)
@@ -137,7 +137,7 @@ func checkCredentialSource(d *Doc, c *manifest.Credential) Errors {
 	return nil
 }
 
-func unknownKind(kind string) string {
+func unknownKindMessage(kind string) string {
 	if kind == "" {
 		return "is missing; use one of " + kindList()
 	}

@@ -193,7 +193,7 @@ func TestDocumentErrorsPointToFieldLine(t *testing.T) {
 	}
 }
 
-func TestEncodeRoundTrip(t *testing.T) {
+func TestEncodedObjectsDecodeUnchanged(t *testing.T) {
 	objects := decode(t, coreManifest)
 	objects[0].Spec.(*manifest.Tenant).DisplayName = `yes: "no" # ~ é`
 	objects[0].Spec.(*manifest.Tenant).CostCenter = "007"

@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
 )
 
-// maxDepth is the maximum nesting depth of a document. Real documents need about ten levels.
-const maxDepth = 32
+// maxNestingDepth is the maximum nesting depth of a document. Real documents need about ten levels.
+const maxNestingDepth = 32
 
 // File is a parsed file of one or more documents.
 type File struct {
@@ -27,9 +27,9 @@ func (f *File) Docs() []*Doc { return f.docs }
 
 // Doc is one document of a file.
 type Doc struct {
-	file      *File
-	body      *yaml.Node
-	positions map[string]position // position of each field path; filled by Decode
+	file            *File
+	body            *yaml.Node
+	positionsByPath map[string]position // position of each field path; filled by Decode
 }
 
 type position struct{ line, column int }
@@ -62,17 +62,17 @@ func Parse(name string, r io.Reader, limit int64) (*File, error) {
 
 func (f *File) parse(source string) *Error {
 	in, err := yaml.NewLoader(strings.NewReader(source), yaml.WithV4Defaults(), yaml.WithStreamNodes(),
-		yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthValue(maxDepth))))
+		yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthValue(maxNestingDepth))))
 	for err == nil {
 		var n yaml.Node
 		if err = in.Load(&n); err != nil {
 			break
 		}
-		if e := f.checkFeatures(&n); e != nil {
+		if e := f.rejectUnsafeSyntax(&n); e != nil {
 			return e
 		}
 		if n.Kind == yaml.DocumentNode && len(n.Content) > 0 && n.Content[0].Tag != nullTag {
-			f.docs = append(f.docs, &Doc{file: f, body: n.Content[0], positions: map[string]position{}})
+			f.docs = append(f.docs, &Doc{file: f, body: n.Content[0], positionsByPath: map[string]position{}})
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -81,30 +81,30 @@ func (f *File) parse(source string) *Error {
 	return f.syntaxError(err)
 }
 
-const noAliases = "anchors and aliases are"
+const noAliasesMessage = "anchors and aliases are"
 
-// checkFeatures returns an error for the first anchor, alias, merge key, tag or directive in n. These
+// rejectUnsafeSyntax returns an error for the first anchor, alias, merge key, tag or directive in n. These
 // features make a document's value differ from its visible text.
-func (f *File) checkFeatures(n *yaml.Node) *Error {
+func (f *File) rejectUnsafeSyntax(n *yaml.Node) *Error {
 	switch {
 	case n.Anchor != "" || n.Kind == yaml.AliasNode:
-		return f.notAllowed(positionOf(n), noAliases)
+		return f.notAllowedError(positionOf(n), noAliasesMessage)
 	case n.Tag == "!!merge":
-		return f.notAllowed(positionOf(n), "merge keys are")
+		return f.notAllowedError(positionOf(n), "merge keys are")
 	case n.Style&yaml.TaggedStyle != 0 || n.Tag == "!":
-		return f.notAllowed(positionOf(n), "tags are")
+		return f.notAllowedError(positionOf(n), "tags are")
 	case n.Stream != nil && (n.Stream.Version != nil || len(n.Stream.TagDirectives) > 0):
-		return f.notAllowed(positionOf(n), "directives are")
+		return f.notAllowedError(positionOf(n), "directives are")
 	}
 	for _, child := range n.Content {
-		if e := f.checkFeatures(child); e != nil {
+		if e := f.rejectUnsafeSyntax(child); e != nil {
 			return e
 		}
 	}
 	return nil
 }
 
-func (f *File) notAllowed(at position, subject string) *Error {
+func (f *File) notAllowedError(at position, subject string) *Error {
 	return f.errorAt(at, "", subject+" not allowed (quote the value if it is text)")
 }
 
@@ -122,21 +122,21 @@ func (f *File) syntaxError(err error) *Error {
 		at = position{le.ContextMark.Line, le.ContextMark.Column}
 	}
 	if text := le.ContextMsg + le.Message; strings.Contains(text, "anchor") || strings.Contains(text, "alias") {
-		return f.notAllowed(at, noAliases)
+		return f.notAllowedError(at, noAliasesMessage)
 	}
 	if strings.Contains(le.Message+le.ContextMsg, "incompatible YAML") {
-		return f.notAllowed(at, "directives are")
+		return f.notAllowedError(at, "directives are")
 	}
 	if strings.Contains(le.Message, "max depth") {
-		return f.errorAt(at, "", fmt.Sprintf("nested deeper than %d", maxDepth))
+		return f.errorAt(at, "", fmt.Sprintf("nested deeper than %d", maxNestingDepth))
 	}
-	return f.errorAt(at, "", "syntax: "+sanitize(strings.TrimSpace(le.Message+" "+le.ContextMsg), 200))
+	return f.errorAt(at, "", "syntax: "+sanitizeForTerminal(strings.TrimSpace(le.Message+" "+le.ContextMsg), 200))
 }
 
 func (f *File) errorAt(at position, field, reason string) *Error {
 	e := &Error{File: f.name, Line: at.line, Column: at.column, Field: field, Reason: redactSecrets(reason)}
 	if at.line > 0 {
-		e.Excerpt = excerpt(f.lines, at.line, at.column)
+		e.Excerpt = sourceExcerpt(f.lines, at.line, at.column)
 	}
 	return e
 }
@@ -150,7 +150,7 @@ func (d *Doc) Line() int { return d.body.Line }
 // error points to the field's nearest ancestor.
 func (d *Doc) At(field, reason string) *Error {
 	for path := field; ; {
-		if at, ok := d.positions[path]; ok {
+		if at, ok := d.positionsByPath[path]; ok {
 			return d.file.errorAt(at, field, reason)
 		}
 		cut := strings.LastIndexAny(path, ".[")

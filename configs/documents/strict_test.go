@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-type sample struct {
+type sampleDocument struct {
 	Name  string            `yaml:"name"`
 	Count *int64            `yaml:"count"`
 	Small int8              `yaml:"small"`
@@ -19,7 +19,7 @@ type sample struct {
 	Cost  *bulkhead.Money   `yaml:"cost"`
 	Tags  []string          `yaml:"tags"`
 	Opts  map[string]string `yaml:"opts"`
-	Sub   *sample           `yaml:"sub"`
+	Sub   *sampleDocument   `yaml:"sub"`
 	Spec  Raw               `yaml:"spec"`
 	Skip  string            `yaml:"-"`
 }
@@ -30,7 +30,7 @@ func TestDecodeKeepsNumbersAsWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var s sample
+	var s sampleDocument
 	if errs := f.Docs()[0].Decode(&s); errs != nil {
 		t.Fatal(errs)
 	}
@@ -72,7 +72,7 @@ func TestDecodeRejectsWrongTypesAndUnknownFields(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			errs := f.Docs()[0].Decode(&sample{})
+			errs := f.Docs()[0].Decode(&sampleDocument{})
 			if errs.Error() != tt.want {
 				t.Errorf("got  %s\nwant %s", errs, tt.want)
 			}
@@ -96,7 +96,7 @@ func TestDocumentsAfterEmptyDocumentAreParsed(t *testing.T) {
 		}
 		var names []string
 		for _, d := range f.Docs() {
-			var s sample
+			var s sampleDocument
 			if errs := d.Decode(&s); errs != nil {
 				t.Errorf("%q: %v", in, errs)
 			}
@@ -145,25 +145,25 @@ func TestLongFilesAreAccepted(t *testing.T) {
 		t.Fatal(err)
 	}
 	docs := f.Docs()
-	var s sample
+	var s sampleDocument
 	if errs := docs[len(docs)-1].Decode(&s); errs != nil || len(docs) != 2001 || len(s.Tags) != 5000 || len(s.Sub.Tags) != 5000 {
 		t.Errorf("got %d documents, %d tags, %v", len(docs), len(s.Tags), errs)
 	}
 }
 
-func TestExplainShowsTheLine(t *testing.T) {
+func TestExplainShowsSourceLineOfError(t *testing.T) {
 	f, err := Parse("x.yaml", strings.NewReader("name: a\n\nnamed: b\n"), 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := f.Docs()[0].Decode(&sample{}).Explain()
+	got := f.Docs()[0].Decode(&sampleDocument{}).Explain()
 	want := "x.yaml:3: named: unknown field; did you mean name?\n     2 | \n>    3 | named: b\n         ^\n"
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
-func TestAtFallsBackToTheNearestAncestor(t *testing.T) {
+func TestErrorPositionFallsBackToNearestAncestorField(t *testing.T) {
 	f, err := Parse("x.yaml", strings.NewReader("---\n# one\n---\nname: a\nsub:\n  name: b\n"), 1<<20)
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func TestAtFallsBackToTheNearestAncestor(t *testing.T) {
 		t.Fatalf("got %d documents, want 1: a comment is none", len(f.Docs()))
 	}
 	d := f.Docs()[0]
-	d.Decode(&sample{})
+	d.Decode(&sampleDocument{})
 	for field, line := range map[string]int{"sub.name": 6, "sub.count": 5, "tags[0]": 4, "name": 4} {
 		if got := d.At(field, "bad").Line; got != line {
 			t.Errorf("%s: got line %d, want %d", field, got, line)
@@ -195,7 +195,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		for _, d := range file.Docs() {
-			for _, e := range d.Decode(&sample{}) {
+			for _, e := range d.Decode(&sampleDocument{}) {
 				if e.Reason == "" || e.Line < 0 || strings.ContainsAny(e.Error(), "\n\x1b") {
 					t.Fatalf("bad error: %q", e.Error())
 				}

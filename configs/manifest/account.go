@@ -19,16 +19,16 @@ func (a *ServiceAccount) check(c *objectChecker) {
 	c.checkEmail("spec.owner", a.Owner)
 	c.checkText("spec.service", a.Service, maxTagLength)
 	if a.Priority < -10 || a.Priority > 10 {
-		c.add("spec.priority", "must be between -10 and 10")
+		c.addProblem("spec.priority", "must be between -10 and 10")
 	}
 	c.checkLimits("spec.limits", a.Limits)
 }
 
-func (a *ServiceAccount) checkReferences(c *setChecker, from Ref) { c.checkProjectExists(from) }
+func (a *ServiceAccount) checkReferences(c *referenceChecker, from Ref) { c.checkProjectExists(from) }
 
 // checkProjectExists reports a problem if the project that the object belongs to is not in the set.
-func (c *setChecker) checkProjectExists(from Ref) {
-	if !c.exists[Ref{Kind: KindProject, Tenant: from.Tenant, Name: from.Project}] {
-		c.add(from, "metadata.project", fmt.Sprintf("project %q of tenant %q does not exist", from.Project, from.Tenant))
+func (c *referenceChecker) checkProjectExists(from Ref) {
+	if !c.knownRefs[Ref{Kind: KindProject, Tenant: from.Tenant, Name: from.Project}] {
+		c.addProblem(from, "metadata.project", fmt.Sprintf("project %q of tenant %q does not exist", from.Project, from.Tenant))
 	}
 }

@@ -59,22 +59,22 @@ func (rule *AlertRule) WithSecret(c *Credential) Spec {
 
 func (rule *AlertRule) check(c *objectChecker) {
 	if len(rule.Rules) > maxListLength || len(rule.To) > maxListLength {
-		c.add("spec.rules", fmt.Sprintf("more than %d names", maxListLength))
+		c.addProblem("spec.rules", fmt.Sprintf("more than %d names", maxListLength))
 	}
 	if !slices.Contains([]int{0, 50, 80, 95, 100}, rule.Percent) {
-		c.add("spec.percent", "must be 50, 80, 95 or 100")
+		c.addProblem("spec.percent", "must be 50, 80, 95 or 100")
 	}
 	if _, _, ok := rule.QuietHours(); !ok {
-		c.add("spec.quiet", fmt.Sprintf("%.40q is not a time range such as 20:00-07:00", rule.Quiet))
+		c.addProblem("spec.quiet", fmt.Sprintf("%.40q is not a time range such as 20:00-07:00", rule.Quiet))
 	}
 	if !slices.Contains([]string{"", ActionNotify, ActionThrottle, ActionSuspend}, rule.Action) {
-		c.add("spec.action", "must be notify, throttle or suspend")
+		c.addProblem("spec.action", "must be notify, throttle or suspend")
 	}
 	if (rule.Limits != nil) != (rule.Action == ActionThrottle) {
-		c.add("spec.limits", "must be set if and only if the action is throttle")
+		c.addProblem("spec.limits", "must be set if and only if the action is throttle")
 	}
 	if rule.Action != "" && rule.Action != ActionNotify && len(rule.Rules) == 0 {
-		c.add("spec.rules", "is missing; list the rules that should "+rule.Action+" a tenant")
+		c.addProblem("spec.rules", "is missing; list the rules that should "+rule.Action+" a tenant")
 	}
 	c.checkLimits("spec.limits", rule.Limits)
 	rule.checkSink(c)
@@ -87,29 +87,29 @@ func (rule *AlertRule) checkSink(c *objectChecker) {
 	switch {
 	case rule.Format == "" && rule.URL == "" && rule.From == "" && rule.To == nil && rule.Credential == nil:
 		if rule.Action == "" || rule.Action == ActionNotify {
-			c.add("spec.format", "is missing; without it the rule has no effect")
+			c.addProblem("spec.format", "is missing; without it the rule has no effect")
 		}
 	case rule.Format == FormatMail:
 		if err != nil || u.Scheme != "smtp" || u.Hostname() == "" || u.User != nil {
-			c.add("spec.url", "must be smtp://HOST:PORT; put the user in credential")
+			c.addProblem("spec.url", "must be smtp://HOST:PORT; put the user in credential")
 		}
 		c.checkEmail("spec.from", rule.From)
 		for i, to := range rule.To {
 			c.checkEmail(fmt.Sprintf("spec.to[%d]", i), to)
 		}
 	case !slices.Contains([]string{FormatWebhook, FormatSlack, FormatAlertmanager}, rule.Format):
-		c.add("spec.format", "must be webhook, slack, alertmanager or mail")
+		c.addProblem("spec.format", "must be webhook, slack, alertmanager or mail")
 	default:
 		c.checkBaseURL("spec.url", rule.URL)
 		if rule.Format == FormatWebhook && rule.Credential == nil {
-			c.add("spec.credential", "is missing; it is needed to sign webhooks")
+			c.addProblem("spec.credential", "is missing; it is needed to sign webhooks")
 		}
 	}
 }
 
-func (rule *AlertRule) checkReferences(c *setChecker, from Ref) {
+func (rule *AlertRule) checkReferences(c *referenceChecker, from Ref) {
 	if rule.Credential != nil && len(rule.Credential.Sealed) == 0 {
-		c.add(from, "spec.credential", "is not sealed to this cluster")
+		c.addProblem(from, "spec.credential", "is not sealed to this cluster")
 	}
 }
 

@@ -25,23 +25,23 @@ func (p Problem) String() string { return p.Ref.String() + ": " + p.Field + ": "
 // Time zones are checked for their syntax only, because the zone database differs between
 // machines. The admin API rejects zones that it cannot load.
 func Check(objects []Object) []Problem {
-	c := setChecker{exists: map[Ref]bool{}}
+	c := referenceChecker{knownRefs: map[Ref]bool{}}
 	for _, o := range objects {
 		c.problems = append(c.problems, o.Check()...)
-		if c.exists[o.Ref] {
-			c.add(o.Ref, "metadata.name", "appears twice in the set")
+		if c.knownRefs[o.Ref] {
+			c.addProblem(o.Ref, "metadata.name", "appears twice in the set")
 		}
-		c.exists[o.Ref] = true
+		c.knownRefs[o.Ref] = true
 	}
 	c.buildIndex(objects)
 	for _, o := range objects {
 		if !o.hasValidSpec() {
 			continue
 		}
-		if o.Tenant != "" && !c.exists[Ref{Kind: KindTenant, Name: string(o.Tenant)}] {
-			c.add(o.Ref, "metadata.tenant", fmt.Sprintf("tenant %q does not exist", o.Tenant))
+		if o.Tenant != "" && !c.knownRefs[Ref{Kind: KindTenant, Name: string(o.Tenant)}] {
+			c.addProblem(o.Ref, "metadata.tenant", fmt.Sprintf("tenant %q does not exist", o.Tenant))
 		}
-		if s, ok := o.Spec.(referrer); ok {
+		if s, ok := o.Spec.(referringSpec); ok {
 			s.checkReferences(&c, o.Ref)
 		}
 	}
@@ -51,31 +51,31 @@ func Check(objects []Object) []Problem {
 	return c.problems
 }
 
-// setChecker collects the problems found while the references within a set of objects are checked.
-type setChecker struct {
-	exists    map[Ref]bool    // objects in the set, plus a Route for each model that a provider lists
-	providers map[string]bool // names of the providers and hosted models of all tenants and the platform
-	currency  string          // currency of the platform's default price book; empty if there is none
-	problems  []Problem
+// referenceChecker collects the problems found while the references within a set of objects are checked.
+type referenceChecker struct {
+	knownRefs     map[Ref]bool    // objects in the set, plus a Route for each model that a provider lists
+	providerNames map[string]bool // names of the providers and hosted models of all tenants and the platform
+	currency      string          // currency of the platform's default price book; empty if there is none
+	problems      []Problem
 }
 
-func (c *setChecker) add(ref Ref, field, reason string) {
+func (c *referenceChecker) addProblem(ref Ref, field, reason string) {
 	c.problems = append(c.problems, Problem{Ref: ref, Field: field, Reason: reason})
 }
 
 // buildIndex records the provider names, the platform's currency and the models that need no route.
-func (c *setChecker) buildIndex(objects []Object) {
-	c.providers = map[string]bool{}
+func (c *referenceChecker) buildIndex(objects []Object) {
+	c.providerNames = map[string]bool{}
 	for _, o := range objects {
 		if o.Kind == KindProvider || o.Kind == KindModel {
-			c.providers[o.Name] = true
+			c.providerNames[o.Name] = true
 		}
 		if b, ok := o.Spec.(*PriceBook); ok && o.Tenant == "" && o.Name == DefaultPriceBook {
 			c.currency = b.Currency
 		}
 		if p, ok := o.Spec.(*Provider); ok {
 			for _, m := range p.Models {
-				c.exists[Ref{Kind: KindRoute, Tenant: o.Tenant, Name: m}] = true // clients can use this model without a route
+				c.knownRefs[Ref{Kind: KindRoute, Tenant: o.Tenant, Name: m}] = true // clients can use this model without a route
 			}
 		}
 	}
@@ -83,8 +83,8 @@ func (c *setChecker) buildIndex(objects []Object) {
 
 // isVisible reports whether the tenant can use an object of this kind and name, because either the
 // tenant or the platform has one.
-func (c *setChecker) isVisible(kind Kind, tenant bulkhead.TenantID, name string) bool {
-	return c.exists[Ref{Kind: kind, Name: name}] || c.exists[Ref{Kind: kind, Tenant: tenant, Name: name}]
+func (c *referenceChecker) isVisible(kind Kind, tenant bulkhead.TenantID, name string) bool {
+	return c.knownRefs[Ref{Kind: kind, Name: name}] || c.knownRefs[Ref{Kind: kind, Tenant: tenant, Name: name}]
 }
 
 // Check validates the object's own fields. It does not check references to other objects.
@@ -92,7 +92,7 @@ func (o Object) Check() []Problem {
 	c := objectChecker{ref: o.Ref}
 	c.checkRef()
 	if !o.hasValidSpec() {
-		c.add("spec", "must be exactly one spec of kind "+string(o.Kind))
+		c.addProblem("spec", "must be exactly one spec of kind "+string(o.Kind))
 		return c.problems
 	}
 	o.Spec.check(&c)
@@ -105,7 +105,7 @@ type objectChecker struct {
 	problems []Problem
 }
 
-func (c *objectChecker) add(field, reason string) {
+func (c *objectChecker) addProblem(field, reason string) {
 	c.problems = append(c.problems, Problem{Ref: c.ref, Field: field, Reason: reason})
 }
 
@@ -131,9 +131,9 @@ func (c *objectChecker) checkRef() {
 func (c *objectChecker) checkName(field, s string, valid func(string) bool, hint string) {
 	switch {
 	case s == "":
-		c.add(field, "is missing")
+		c.addProblem(field, "is missing")
 	case !valid(s):
-		c.add(field, fmt.Sprintf("%.80q is not a valid name: %s", s, hint))
+		c.addProblem(field, fmt.Sprintf("%.80q is not a valid name: %s", s, hint))
 	}
 }
 
@@ -141,10 +141,10 @@ func (c *objectChecker) checkName(field, s string, valid func(string) bool, hint
 func (c *objectChecker) checkParent(field, s string, required, allowed bool) {
 	switch {
 	case s == "" && required:
-		c.add(field, "is missing")
+		c.addProblem(field, "is missing")
 	case s != "" && !allowed:
-		c.add(field, fmt.Sprintf("is not allowed for kind %s", c.ref.Kind))
+		c.addProblem(field, fmt.Sprintf("is not allowed for kind %s", c.ref.Kind))
 	case s != "" && !bulkhead.ValidName(s):
-		c.add(field, fmt.Sprintf("%.80q is not a valid name", s))
+		c.addProblem(field, fmt.Sprintf("%.80q is not a valid name", s))
 	}
 }

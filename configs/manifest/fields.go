@@ -19,23 +19,23 @@ const maxTagLength = 64
 // and unnormalized Unicode, all of which could make one name look like another.
 func (c *objectChecker) checkText(field, s string, runes int) {
 	if !utf8.ValidString(s) || utf8.RuneCountInString(s) > runes {
-		c.add(field, fmt.Sprintf("must have at most %d characters", runes))
+		c.addProblem(field, fmt.Sprintf("must have at most %d characters", runes))
 		return
 	}
 	for _, r := range s {
 		if !unicode.IsPrint(r) {
-			c.add(field, fmt.Sprintf("character %U is not printable", r))
+			c.addProblem(field, fmt.Sprintf("character %U is not printable", r))
 			return
 		}
 	}
 	if !norm.NFC.IsNormalString(s) {
-		c.add(field, "is not in Unicode normalization form C")
+		c.addProblem(field, "is not in Unicode normalization form C")
 	}
 }
 
 func (c *objectChecker) checkCostCenter(field, s string) {
 	if s == "" {
-		c.add(field, "is missing; specify the cost center that pays")
+		c.addProblem(field, "is missing; specify the cost center that pays")
 	}
 	c.checkText(field, s, maxTagLength)
 }
@@ -43,9 +43,9 @@ func (c *objectChecker) checkCostCenter(field, s string) {
 func (c *objectChecker) checkEmail(field, s string) {
 	switch {
 	case s == "":
-		c.add(field, "is missing; specify the email address of the responsible person")
+		c.addProblem(field, "is missing; specify the email address of the responsible person")
 	case !ValidOwner(s):
-		c.add(field, fmt.Sprintf("%.80q is not a valid email address", s))
+		c.addProblem(field, fmt.Sprintf("%.80q is not a valid email address", s))
 	}
 }
 
@@ -95,11 +95,11 @@ func (c *objectChecker) checkOptionalDuration(field, s string, minValue, maxValu
 func (c *objectChecker) checkDuration(field, s string, minValue, maxValue time.Duration) {
 	d, err := time.ParseDuration(s)
 	if err != nil {
-		c.add(field, fmt.Sprintf(`%.40q is not a duration such as "30s" or "5m"`, s))
+		c.addProblem(field, fmt.Sprintf(`%.40q is not a duration such as "30s" or "5m"`, s))
 		return
 	}
 	if d < minValue || d > maxValue {
-		c.add(field, fmt.Sprintf("must be between %s and %s", minValue, maxValue))
+		c.addProblem(field, fmt.Sprintf("must be between %s and %s", minValue, maxValue))
 	}
 }
 
@@ -123,10 +123,10 @@ func ParseSize(s string) (int64, error) {
 func (c *objectChecker) checkSize(field, s string, minValue, maxValue int64) {
 	n, err := ParseSize(s)
 	if err != nil {
-		c.add(field, err.Error())
+		c.addProblem(field, err.Error())
 		return
 	}
 	if n < minValue || n > maxValue {
-		c.add(field, fmt.Sprintf("must be between %d and %d bytes", minValue, maxValue))
+		c.addProblem(field, fmt.Sprintf("must be between %d and %d bytes", minValue, maxValue))
 	}
 }

@@ -52,23 +52,23 @@ func (p *Policy) ProfilePolicy() *Policy {
 
 func (p *Policy) checkGuardrails(c *objectChecker) {
 	if p.Profile != "" && p.ProfilePolicy() == nil {
-		c.add("spec.profile", "must be gdpr, kz-data-law or pci")
+		c.addProblem("spec.profile", "must be gdpr, kz-data-law or pci")
 	}
 	c.checkEnumList("spec.languages", p.Languages, Languages(), "is not a supported language")
 	for i, name := range p.ServiceAccounts {
 		if !bulkhead.ValidName(name) {
-			c.add(fmt.Sprintf("spec.service_accounts[%d]", i), fmt.Sprintf("%.80q is not a valid name", name))
+			c.addProblem(fmt.Sprintf("spec.service_accounts[%d]", i), fmt.Sprintf("%.80q is not a valid name", name))
 		}
 	}
 	if len(p.ServiceAccounts) > 0 && p.hasEnvironmentRules() {
-		c.add("spec.service_accounts", "limits, personal_keys, required_tags, max_key_life, log_content, retentions and profile "+
+		c.addProblem("spec.service_accounts", "limits, personal_keys, required_tags, max_key_life, log_content, retentions and profile "+
 			"apply to whole environments; move them to another policy")
 	}
 	if e := p.Check; e != nil {
 		c.checkText("spec.check.model", e.Model, 128)
 		c.checkOptionalDuration("spec.check.timeout", e.Timeout, time.Millisecond, time.Minute)
 		if e.OnFailure != "" && e.OnFailure != FailOpen && e.OnFailure != "closed" {
-			c.add("spec.check.on_failure", "must be open or closed")
+			c.addProblem("spec.check.on_failure", "must be open or closed")
 		}
 	}
 }
@@ -80,8 +80,8 @@ func (p *Policy) hasEnvironmentRules() bool {
 	return restrictsKeys || restrictsLog || p.Limits != nil || len(p.RequiredTags) > 0 || p.Profile != ""
 }
 
-func (p *Policy) checkReferences(c *setChecker, from Ref) {
+func (p *Policy) checkReferences(c *referenceChecker, from Ref) {
 	if p.Check != nil && !c.isVisible(KindProvider, from.Tenant, p.Check.Provider) {
-		c.add(from, "spec.check.provider", notVisible("provider", from.Tenant, p.Check.Provider))
+		c.addProblem(from, "spec.check.provider", notVisibleMessage("provider", from.Tenant, p.Check.Provider))
 	}
 }

@@ -33,16 +33,16 @@ func (i *Instructions) Summary() string { return "version " + strconv.Itoa(i.Ver
 
 func (i *Instructions) check(c *objectChecker) {
 	if i.Version < 1 {
-		c.add("spec.version", "must be 1 or more")
+		c.addProblem("spec.version", "must be 1 or more")
 	}
 	c.checkEnumList("spec.environments", i.Environments, environments(), "is not an environment")
 	if i.Text == "" && len(i.Terms) == 0 {
-		c.add("spec.text", "is missing")
+		c.addProblem("spec.text", "is missing")
 	}
 	c.checkInstructions("spec.text", i.FullText())
 }
 
-func (i *Instructions) checkReferences(c *setChecker, from Ref) { c.checkProjectExists(from) }
+func (i *Instructions) checkReferences(c *referenceChecker, from Ref) { c.checkProjectExists(from) }
 
 // FullText returns Text followed by the list of Terms.
 func (i *Instructions) FullText() string {
@@ -74,11 +74,11 @@ func ExpandVariables(text string, values map[string]string) string {
 
 func (c *objectChecker) checkInstructions(field, text string) {
 	if len(text) > maxInstructionsBytes || !utf8.ValidString(text) {
-		c.add(field, fmt.Sprintf("must be valid UTF-8 of at most %d bytes", maxInstructionsBytes))
+		c.addProblem(field, fmt.Sprintf("must be valid UTF-8 of at most %d bytes", maxInstructionsBytes))
 	}
 	for _, v := range variablePattern.FindAllString(text, -1) {
 		if !slices.Contains([]string{"tenant", "project", "environment", "service", "owner"}, variableName(v)) {
-			c.add(field, fmt.Sprintf("%.40q is not a variable; use tenant, project, environment, service or owner", v))
+			c.addProblem(field, fmt.Sprintf("%.40q is not a variable; use tenant, project, environment, service or owner", v))
 		}
 	}
 }

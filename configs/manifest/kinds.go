@@ -49,10 +49,10 @@ type Spec interface {
 	check(c *objectChecker)
 }
 
-// referrer is implemented by specs that refer to other objects.
-type referrer interface {
+// referringSpec is implemented by specs that refer to other objects.
+type referringSpec interface {
 	// checkReferences reports each reference of the object from whose target is not in the set.
-	checkReferences(c *setChecker, from Ref)
+	checkReferences(c *referenceChecker, from Ref)
 }
 
 // kindTable lists the kinds in dependency order: a kind refers only to kinds above it. The YAML
@@ -170,9 +170,9 @@ func ParseKind(s string) (Kind, bool) {
 	return "", false
 }
 
-// jsonForm is the struct type through which an Object is encoded as JSON. Its fields are those of
+// objectJSONType is the struct type through which an Object is encoded as JSON. Its fields are those of
 // Ref, then the revision, then one spec field for each kind.
-var jsonForm = func() reflect.Type {
+var objectJSONType = func() reflect.Type {
 	revision, _ := reflect.TypeFor[Object]().FieldByName("Revision")
 	fields := append(slices.Collect(reflect.TypeFor[Ref]().Fields()), revision)
 	for _, row := range kindTable {
@@ -184,4 +184,4 @@ var jsonForm = func() reflect.Type {
 }()
 
 // JSONForm returns a struct type with the same JSON encoding as Object, for generating schemas.
-func JSONForm() reflect.Type { return jsonForm }
+func JSONForm() reflect.Type { return objectJSONType }

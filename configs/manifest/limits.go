@@ -6,8 +6,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// maxCount is the largest value of a limit. It keeps sums of limits from overflowing.
-const maxCount = 1 << 50
+// maxLimitValue is the largest value of a limit. It keeps sums of limits from overflowing.
+const maxLimitValue = 1 << 50
 
 // Window holds the limits for one calendar day or month. A nil field means no limit, and a limit
 // of 0 rejects every request.
@@ -47,7 +47,7 @@ func (c *objectChecker) checkLimits(field string, l *Limits) {
 	c.checkCount(field+".burst", l.Burst)
 	c.checkCount(field+".concurrency", l.Concurrency)
 	if l.Burst != nil && l.RequestsPerMinute == nil {
-		c.add(field+".burst", "requires requests_per_minute, which sets the steady rate")
+		c.addProblem(field+".burst", "requires requests_per_minute, which sets the steady rate")
 	}
 	c.checkWindow(field+".daily", l.Daily)
 	c.checkWindow(field+".monthly", l.Monthly)
@@ -60,12 +60,12 @@ func (c *objectChecker) checkWindow(field string, w *Window) {
 	c.checkCount(field+".requests", w.Requests)
 	c.checkCount(field+".tokens", w.Tokens)
 	if w.Cost != nil && *w.Cost < 0 {
-		c.add(field+".cost", "must not be negative")
+		c.addProblem(field+".cost", "must not be negative")
 	}
 }
 
 func (c *objectChecker) checkCount(field string, n *int64) {
-	if n != nil && (*n < 0 || *n > maxCount) {
-		c.add(field, fmt.Sprintf("must be between 0 and %d", int64(maxCount)))
+	if n != nil && (*n < 0 || *n > maxLimitValue) {
+		c.addProblem(field, fmt.Sprintf("must be between 0 and %d", int64(maxLimitValue)))
 	}
 }

@@ -20,8 +20,8 @@ const (
 )
 
 const (
-	maxPatterns = 32
-	maxWords    = 1000
+	maxMaskingPatterns = 32
+	maxMaskingWords    = 1000
 	// maxPatternInstructions is the maximum number of instructions in a compiled pattern. It bounds the matching
 	// cost per byte of text.
 	maxPatternInstructions = 500
@@ -39,8 +39,8 @@ type Masking struct {
 	Responses string            `json:"responses,omitempty" doc:"Action for values that appear in a response but not in its request: flag, mask or block. Default: responses are not scanned."`
 }
 
-// profileDetectors maps each value of Masking.Profile to its detectors.
-var profileDetectors = map[string][]string{
+// detectorsByProfile maps each value of Masking.Profile to its detectors.
+var detectorsByProfile = map[string][]string{
 	"pci":         {"card", "secret"},
 	"gdpr":        {"email", "phone", "ip", "iban", "card", "iin", "national_id", "passport"},
 	"kz-data-law": {"iin", "passport", "phone", "email", "card", "iban"},
@@ -48,7 +48,7 @@ var profileDetectors = map[string][]string{
 
 // Names returns the detectors of m's profile followed by m.Detectors.
 func (m *Masking) Names() []string {
-	return append(slices.Clone(profileDetectors[m.Profile]), m.Detectors...)
+	return append(slices.Clone(detectorsByProfile[m.Profile]), m.Detectors...)
 }
 
 // Injection is the name of the prompt injection detector, which is not listed by Detectors.
@@ -64,45 +64,45 @@ func (m *Masking) check(c *objectChecker, field string) {
 		return
 	}
 	if len(m.Names())+len(m.Patterns)+len(m.Words) == 0 {
-		c.add(field, "detects nothing; set profile, detectors, patterns or words")
+		c.addProblem(field, "detects nothing; set profile, detectors, patterns or words")
 	}
-	if m.Profile != "" && profileDetectors[m.Profile] == nil {
-		c.add(field+".profile", "must be one of "+strings.Join(slices.Sorted(maps.Keys(profileDetectors)), ", "))
+	if m.Profile != "" && detectorsByProfile[m.Profile] == nil {
+		c.addProblem(field+".profile", "must be one of "+strings.Join(slices.Sorted(maps.Keys(detectorsByProfile)), ", "))
 	}
 	c.checkEnumList(field+".detectors", m.Detectors, append(Detectors(), Injection), "is not a detector")
 	c.checkText(field+".message", m.Message, 300)
-	if len(m.Patterns) > maxPatterns || len(m.Words) > maxWords {
-		c.add(field, fmt.Sprintf("more than %d patterns or %d words", maxPatterns, maxWords))
+	if len(m.Patterns) > maxMaskingPatterns || len(m.Words) > maxMaskingWords {
+		c.addProblem(field, fmt.Sprintf("more than %d patterns or %d words", maxMaskingPatterns, maxMaskingWords))
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.Patterns)) {
 		at, pattern := field+".patterns."+name, m.Patterns[name]
 		if !bulkhead.ValidName(strings.ReplaceAll(name, "_", "-")) || slices.Contains(append(Detectors(), Injection, "word"), name) {
-			c.add(at, "must have a lowercase name that differs from those of the built-in detectors")
+			c.addProblem(at, "must have a lowercase name that differs from those of the built-in detectors")
 		}
 		if re, err := regexp.Compile(pattern); err != nil {
-			c.add(at, "is not a valid regular expression: "+err.Error())
+			c.addProblem(at, "is not a valid regular expression: "+err.Error())
 		} else if re.MatchString("") {
-			c.add(at, "must not match the empty string")
-		} else if countInstructions(pattern) > maxPatternInstructions {
-			c.add(at, "is too large; use fewer alternatives or repetitions")
+			c.addProblem(at, "must not match the empty string")
+		} else if regexpProgramSize(pattern) > maxPatternInstructions {
+			c.addProblem(at, "is too large; use fewer alternatives or repetitions")
 		}
 	}
 	for i, w := range m.Words {
 		if len(w) < 2 || len(w) > 200 || strings.TrimSpace(w) != w {
-			c.add(fmt.Sprintf("%s.words[%d]", field, i), "must have 2 to 200 bytes and no surrounding spaces")
+			c.addProblem(fmt.Sprintf("%s.words[%d]", field, i), "must have 2 to 200 bytes and no surrounding spaces")
 		}
 	}
 	if !slices.Contains([]string{"", FlagValues, MaskValues, RouteValues, BlockValues}, m.Action) {
-		c.add(field+".action", "must be flag, mask, route or block")
+		c.addProblem(field+".action", "must be flag, mask, route or block")
 	}
 	if !slices.Contains([]string{"", FlagValues, MaskValues, BlockValues}, m.Responses) {
-		c.add(field+".responses", "must be flag, mask or block")
+		c.addProblem(field+".responses", "must be flag, mask or block")
 	}
 }
 
-// countInstructions returns the number of instructions in the compiled pattern, or 0 if it is invalid.
-func countInstructions(pattern string) int {
+// regexpProgramSize returns the number of instructions in the compiled pattern, or 0 if it is invalid.
+func regexpProgramSize(pattern string) int {
 	tree, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {
 		return 0

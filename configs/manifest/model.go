@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	maxArguments     = 64
+	maxCommandArgs   = 64
 	maxArgumentBytes = 1024 // bytes
 	maxIdleTime      = 30 * 24 * time.Hour
 )
@@ -70,16 +70,16 @@ func (m *Model) check(c *objectChecker) {
 	case "llama.cpp", "vllm":
 		c.checkName("spec.weights", m.Weights, ValidWeights, weightsNameHint)
 		if len(m.Command) > 0 || m.Port != 0 {
-			c.add("spec.command", `command and port require "engine: command"`)
+			c.addProblem("spec.command", `command and port require "engine: command"`)
 		}
 	case "command":
 		m.checkCommand(c)
 	default:
-		c.add("spec.engine", fmt.Sprintf("%.40q is not an engine; use llama.cpp, vllm or command", m.Engine))
+		c.addProblem("spec.engine", fmt.Sprintf("%.40q is not an engine; use llama.cpp, vllm or command", m.Engine))
 	}
 	c.checkTokenCount("spec.context", m.Context)
 	if m.MinReady < 0 || m.MinReady > 1 {
-		c.add("spec.min_ready", "must be 0 or 1")
+		c.addProblem("spec.min_ready", "must be 0 or 1")
 	}
 	c.checkOptionalDuration("spec.cold_start_wait", m.ColdStartWait, 0, maxTimeout)
 	if i := m.Idle; i != nil {
@@ -90,27 +90,27 @@ func (m *Model) check(c *objectChecker) {
 }
 
 func (m *Model) checkCommand(c *objectChecker) {
-	if len(m.Command) == 0 || len(m.Command) > maxArguments || !strings.HasPrefix(m.Command[0], "/") {
-		c.add("spec.command", fmt.Sprintf("must be an absolute path followed by at most %d arguments", maxArguments-1))
+	if len(m.Command) == 0 || len(m.Command) > maxCommandArgs || !strings.HasPrefix(m.Command[0], "/") {
+		c.addProblem("spec.command", fmt.Sprintf("must be an absolute path followed by at most %d arguments", maxCommandArgs-1))
 	}
 	for i, a := range m.Command {
 		if len(a) > maxArgumentBytes || strings.Contains(a, "\x00") {
-			c.add(fmt.Sprintf("spec.command[%d]", i), fmt.Sprintf("must have at most %d bytes and no NUL byte", maxArgumentBytes))
+			c.addProblem(fmt.Sprintf("spec.command[%d]", i), fmt.Sprintf("must have at most %d bytes and no NUL byte", maxArgumentBytes))
 		}
 	}
 	if m.Port < 0 || m.Port > 65535 {
-		c.add("spec.port", "must be between 1 and 65535")
+		c.addProblem("spec.port", "must be between 1 and 65535")
 	}
 }
 
-func (m *Model) checkReferences(c *setChecker, from Ref) {
-	if !c.exists[Ref{Kind: KindSliceClaim, Tenant: from.Tenant, Name: m.Claim}] {
-		c.add(from, "spec.claim", fmt.Sprintf("tenant %q has no SliceClaim %q", from.Tenant, m.Claim))
+func (m *Model) checkReferences(c *referenceChecker, from Ref) {
+	if !c.knownRefs[Ref{Kind: KindSliceClaim, Tenant: from.Tenant, Name: m.Claim}] {
+		c.addProblem(from, "spec.claim", fmt.Sprintf("tenant %q has no SliceClaim %q", from.Tenant, m.Claim))
 	}
 	if m.Weights != "" && !c.isVisible(KindWeights, from.Tenant, m.Weights) {
-		c.add(from, "spec.weights", notVisible("Weights", from.Tenant, m.Weights)+"; see bulkhead weights add")
+		c.addProblem(from, "spec.weights", notVisibleMessage("Weights", from.Tenant, m.Weights)+"; see bulkhead weights add")
 	}
 	if c.isVisible(KindProvider, from.Tenant, from.Name) {
-		c.add(from, "metadata.name", "is already the name of a provider of the tenant; hosted models and providers share one namespace")
+		c.addProblem(from, "metadata.name", "is already the name of a provider of the tenant; hosted models and providers share one namespace")
 	}
 }

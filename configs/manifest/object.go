@@ -79,7 +79,7 @@ func (o Object) hasValidSpec() bool {
 
 // MarshalJSON implements json.Marshaler.
 func (o Object) MarshalJSON() ([]byte, error) {
-	form, ref := reflect.New(jsonForm).Elem(), reflect.ValueOf(o.Ref)
+	form, ref := reflect.New(objectJSONType).Elem(), reflect.ValueOf(o.Ref)
 	for i := range ref.NumField() {
 		form.Field(i).Set(ref.Field(i))
 	}
@@ -93,7 +93,7 @@ func (o Object) MarshalJSON() ([]byte, error) {
 // UnmarshalJSON implements json.Unmarshaler. It skips unknown fields; see UnknownFieldError.
 func (o *Object) UnmarshalJSON(text []byte) error {
 	*o = Object{}
-	form := reflect.New(jsonForm)
+	form := reflect.New(objectJSONType)
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
 	o.unknownFieldErr = strict.Decode(form.Interface())

@@ -51,10 +51,10 @@ func (c *objectChecker) checkPlacement(t *Tenant) {
 	if p.Node != "" {
 		c.checkName("spec.placement.node", p.Node, bulkhead.ValidName, "use the node_id of a node")
 		if t.Tier != "dedicated" {
-			c.add("spec.placement.node", "only a dedicated tenant can be pinned to a node; set tier: dedicated, or use labels instead")
+			c.addProblem("spec.placement.node", "only a dedicated tenant can be pinned to a node; set tier: dedicated, or use labels instead")
 		}
 	}
 	if err := CheckLabels(p.Labels); err != nil {
-		c.add("spec.placement.labels", err.Error())
+		c.addProblem("spec.placement.labels", err.Error())
 	}
 }

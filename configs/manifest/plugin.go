@@ -15,9 +15,9 @@ func (p *Plugin) Summary() string { return fmt.Sprintf("sha256:%.12s", p.SHA256)
 
 func (p *Plugin) check(c *objectChecker) {
 	if !validSHA256(p.SHA256) {
-		c.add("spec.sha256", "must be 64 lowercase hex digits")
+		c.addProblem("spec.sha256", "must be 64 lowercase hex digits")
 	}
 	if p.Size < 1 || p.Size > maxPluginBytes {
-		c.add("spec.size", fmt.Sprintf("must be between 1 and %d bytes", maxPluginBytes))
+		c.addProblem("spec.size", fmt.Sprintf("must be between 1 and %d bytes", maxPluginBytes))
 	}
 }

@@ -60,7 +60,7 @@ func (p *Policy) restrictsAnything() bool {
 
 func (p *Policy) check(c *objectChecker) {
 	if !p.restrictsAnything() {
-		c.add("spec", "restricts nothing; set required_tags, models, endpoints, limits, max_key_life, personal_keys, max_latency, "+
+		c.addProblem("spec", "restricts nothing; set required_tags, models, endpoints, limits, max_key_life, personal_keys, max_latency, "+
 			"max_ttft, max_prompt, masking, instructions, log_content, labels, profile, languages, check or a retention")
 	}
 	c.checkEnumList("spec.environments", p.Environments, environments(), "is not an environment")
@@ -88,33 +88,33 @@ func (c *objectChecker) checkEnvironment(field string, e Environment) {
 	c.checkLimits(field+".limits", e.Limits)
 	c.checkTags(field+".required_tags", e.RequiredTags)
 	if e.Log != "" && e.Log != LogFull && e.Log != LogUsage {
-		c.add(field+".log", fmt.Sprintf("%.40q is not a log mode; use %s or %s", e.Log, LogFull, LogUsage))
+		c.addProblem(field+".log", fmt.Sprintf("%.40q is not a log mode; use %s or %s", e.Log, LogFull, LogUsage))
 	}
 	c.checkLogContent(field+".log_content", e.LogContent)
 	c.checkRetention(field, e.LogRetention, e.ContentRetention)
 	if e.Launch != "" && e.Launch != LaunchRequired {
-		c.add(field+".launch", `must be "`+LaunchRequired+`" or omitted`)
+		c.addProblem(field+".launch", `must be "`+LaunchRequired+`" or omitted`)
 	}
 	c.checkOptionalDuration(field+".max_key_life", e.MaxKeyLife, minKeyLife, maxKeyLife)
 }
 
 func (c *objectChecker) checkLogContent(field, s string) {
 	if s != "" && !slices.Contains(logContentLevels(), s) {
-		c.add(field, "must be one of "+strings.Join(logContentLevels(), ", "))
+		c.addProblem(field, "must be one of "+strings.Join(logContentLevels(), ", "))
 	}
 }
 
 func (c *objectChecker) checkModels(field string, models []string) {
 	if len(models) > maxModels {
-		c.add(field, fmt.Sprintf("more than %d models", maxModels))
+		c.addProblem(field, fmt.Sprintf("more than %d models", maxModels))
 		return
 	}
 	for i, m := range models {
 		at := fmt.Sprintf("%s[%d]", field, i)
 		if !bulkhead.ValidModel(m) {
-			c.add(at, fmt.Sprintf("%.80q is not a valid model name", m))
+			c.addProblem(at, fmt.Sprintf("%.80q is not a valid model name", m))
 		} else if slices.Contains(models[:i], m) {
-			c.add(at, fmt.Sprintf("model %q is listed twice", m))
+			c.addProblem(at, fmt.Sprintf("model %q is listed twice", m))
 		}
 	}
 }
@@ -162,15 +162,15 @@ func (c *objectChecker) checkTags(field string, tags []string) {
 // completes the message about an unknown element.
 func (c *objectChecker) checkEnumList(field string, list, names []string, complaint string) {
 	if len(list) > maxModels {
-		c.add(field, fmt.Sprintf("more than %d entries", maxModels))
+		c.addProblem(field, fmt.Sprintf("more than %d entries", maxModels))
 		return
 	}
 	for i, s := range list {
 		at := fmt.Sprintf("%s[%d]", field, i)
 		if !slices.Contains(names, s) {
-			c.add(at, fmt.Sprintf("%.80q %s; use one of %s", s, complaint, strings.Join(names, ", ")))
+			c.addProblem(at, fmt.Sprintf("%.80q %s; use one of %s", s, complaint, strings.Join(names, ", ")))
 		} else if slices.Contains(list[:i], s) {
-			c.add(at, fmt.Sprintf("%q is listed twice", s))
+			c.addProblem(at, fmt.Sprintf("%q is listed twice", s))
 		}
 	}
 }
@@ -179,16 +179,16 @@ func (c *objectChecker) checkEnumList(field string, list, names []string, compla
 // endpoints exist.
 func (c *objectChecker) checkEndpoints(field string, list []string) {
 	if len(list) > maxEndpoints {
-		c.add(field, fmt.Sprintf("more than %d endpoints", maxEndpoints))
+		c.addProblem(field, fmt.Sprintf("more than %d endpoints", maxEndpoints))
 		return
 	}
 	for i, e := range list {
 		at := fmt.Sprintf("%s[%d]", field, i)
 		switch {
 		case !validEndpointName(e):
-			c.add(at, fmt.Sprintf("%.80q is not an endpoint such as chat/completions", e))
+			c.addProblem(at, fmt.Sprintf("%.80q is not an endpoint such as chat/completions", e))
 		case slices.Contains(list[:i], e):
-			c.add(at, fmt.Sprintf("endpoint %q is listed twice", e))
+			c.addProblem(at, fmt.Sprintf("endpoint %q is listed twice", e))
 		}
 	}
 }

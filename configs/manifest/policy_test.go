@@ -176,7 +176,7 @@ func TestEffectiveSettingsCombineDefaultsAndPolicies(t *testing.T) {
 	}
 }
 
-func drawPolicy(t *rapid.T) *manifest.Policy {
+func randomPolicy(t *rapid.T) *manifest.Policy {
 	some := func(name string, from []string) []string {
 		return slices.Compact(slices.Sorted(slices.Values(rapid.SliceOfN(rapid.SampledFrom(from), 0, 3).Draw(t, name))))
 	}
@@ -191,16 +191,16 @@ func drawPolicy(t *rapid.T) *manifest.Policy {
 	return p
 }
 
-func TestAnotherPolicyNeverAllowsMore(t *testing.T) {
+func TestAddingPolicyNeverAllowsMore(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var policies []*manifest.Policy
 		for range rapid.IntRange(0, 4).Draw(t, "policies") {
-			policies = append(policies, drawPolicy(t))
+			policies = append(policies, randomPolicy(t))
 		}
 		e := manifest.Environment{MaxKeyLife: rapid.SampledFrom([]string{"", "2h"}).Draw(t, "life"), LogContent: rapid.SampledFrom([]string{"", "none", "masked", "full"}).Draw(t, "log")}
 		env := rapid.SampledFrom([]string{"prod", "test", "sandbox"}).Draw(t, "env")
 		before := e.Effective(env).WithPolicies(policies...)
-		after := e.Effective(env).WithPolicies(append(policies, drawPolicy(t))...)
+		after := e.Effective(env).WithPolicies(append(policies, randomPolicy(t))...)
 		for _, personal := range []bool{true, false} {
 			if x, y := before.KeyLife(personal), after.KeyLife(personal); x != 0 && (y == 0 || y > x) {
 				t.Fatalf("keys live longer: %v, then %v", x, y)

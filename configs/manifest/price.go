@@ -10,8 +10,8 @@ import (
 // thousand tokens would overflow bulkhead.Money.
 const maxPerToken = bulkhead.Money(100_000_000_000_000)
 
-// maxPer is the largest allowed value of Price.Per.
-const maxPer = 1_000_000_000_000
+// maxPricePerUnits is the largest allowed value of Price.Per.
+const maxPricePerUnits = 1_000_000_000_000
 
 // Rates returns the price of one token or unit of each class. Classes without a price get that of
 // their fallback class. A price that is not a whole number of pico-units per token is an error and
@@ -38,8 +38,8 @@ func (p *Price) classPrices() [bulkhead.NumClasses]*string {
 
 // parseRates implements Rates and returns an error for each invalid field.
 func (p *Price) parseRates() (t bulkhead.Rates, bad []priceError) {
-	if p.Per < 1 || p.Per > maxPer {
-		return t, []priceError{{"per", fmt.Sprintf("must be between 1 and %d tokens", int64(maxPer))}}
+	if p.Per < 1 || p.Per > maxPricePerUnits {
+		return t, []priceError{{"per", fmt.Sprintf("must be between 1 and %d tokens", int64(maxPricePerUnits))}}
 	}
 	for i, text := range p.classPrices() {
 		c, per := bulkhead.Class(i), p.Per

@@ -78,10 +78,10 @@ func (b *PriceBook) Summary() string {
 
 func (b *PriceBook) check(c *objectChecker) {
 	if len(b.Currency) != 3 || strings.Trim(b.Currency, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
-		c.add("spec.currency", fmt.Sprintf("%.40q is not an ISO 4217 code such as USD", b.Currency))
+		c.addProblem("spec.currency", fmt.Sprintf("%.40q is not an ISO 4217 code such as USD", b.Currency))
 	}
 	if len(b.Prices) > maxPrices {
-		c.add("spec.prices", fmt.Sprintf("more than %d prices", maxPrices))
+		c.addProblem("spec.prices", fmt.Sprintf("more than %d prices", maxPrices))
 		return
 	}
 	for i, p := range b.Prices {
@@ -90,7 +90,7 @@ func (b *PriceBook) check(c *objectChecker) {
 		c.checkName(field+".model", p.Model, bulkhead.ValidUpstreamModel, "use the provider's model name")
 		_, bad := p.parseRates()
 		for _, e := range bad {
-			c.add(field+"."+e.class, e.reason)
+			c.addProblem(field+"."+e.class, e.reason)
 		}
 	}
 	b.checkConditions(c)
@@ -100,43 +100,43 @@ func (b *PriceBook) check(c *objectChecker) {
 // checkSurcharges validates the markups and shared costs.
 func (b *PriceBook) checkSurcharges(c *objectChecker) {
 	if c.ref.Tenant != "" && len(b.Markups)+len(b.Shared) > 0 {
-		c.add("spec", "only the platform's price book can have markups and shared costs")
+		c.addProblem("spec", "only the platform's price book can have markups and shared costs")
 	}
 	for i, m := range b.Markups {
 		field := fmt.Sprintf("spec.markups[%d]", i)
 		c.checkName(field+".name", m.Name, bulkhead.ValidName, "use letters, digits and hyphens")
 		if m.Tier != "" && m.Tier != "standard" && m.Tier != "dedicated" {
-			c.add(field+".tier", "must be standard or dedicated")
+			c.addProblem(field+".tier", "must be standard or dedicated")
 		}
 		if m.Percent < 0 || m.Monthly < 0 || (m.Percent == 0) == (m.Monthly == 0) {
-			c.add(field, "must have either percent or monthly, greater than 0")
+			c.addProblem(field, "must have either percent or monthly, greater than 0")
 		}
 	}
 	for i, s := range b.Shared {
 		field := fmt.Sprintf("spec.shared[%d]", i)
 		c.checkName(field+".name", s.Name, bulkhead.ValidName, "use letters, digits and hyphens")
 		if s.Monthly <= 0 {
-			c.add(field+".monthly", "must be greater than 0")
+			c.addProblem(field+".monthly", "must be greater than 0")
 		}
 		if !slices.Contains([]string{"held_ms", "requests", "input_tokens", "output_tokens"}, s.By) {
-			c.add(field+".by", "must be held_ms, requests, input_tokens or output_tokens")
+			c.addProblem(field+".by", "must be held_ms, requests, input_tokens or output_tokens")
 		}
 	}
 }
 
-func (b *PriceBook) checkReferences(c *setChecker, from Ref) {
+func (b *PriceBook) checkReferences(c *referenceChecker, from Ref) {
 	if from.Tenant == "" {
 		return
 	}
 	if c.currency != "" && b.Currency != c.currency {
-		c.add(from, "spec.currency", "must be "+c.currency+", as in the platform's price book")
+		c.addProblem(from, "spec.currency", "must be "+c.currency+", as in the platform's price book")
 	}
 	for i, p := range b.Prices {
-		ownProvider := c.exists[Ref{Kind: KindProvider, Tenant: from.Tenant, Name: p.Provider}]
-		ownModel := c.exists[Ref{Kind: KindModel, Tenant: from.Tenant, Name: p.Provider}]
+		ownProvider := c.knownRefs[Ref{Kind: KindProvider, Tenant: from.Tenant, Name: p.Provider}]
+		ownModel := c.knownRefs[Ref{Kind: KindModel, Tenant: from.Tenant, Name: p.Provider}]
 		// Prices of a provider that does not exist are allowed; Warnings reports them.
-		if !ownProvider && !ownModel && c.providers[p.Provider] {
-			c.add(from, fmt.Sprintf("spec.prices[%d].provider", i), fmt.Sprintf("provider %q is not the tenant's own", p.Provider))
+		if !ownProvider && !ownModel && c.providerNames[p.Provider] {
+			c.addProblem(from, fmt.Sprintf("spec.prices[%d].provider", i), fmt.Sprintf("provider %q is not the tenant's own", p.Provider))
 		}
 	}
 }

@@ -15,11 +15,11 @@ var serviceTiers = [...]string{"batch", "fast", "flex", "priority", "scale", "us
 // Validity returns the half-open interval [from, until) in which the price applies, in Unix
 // milliseconds. An omitted bound is returned as the smallest or largest int64.
 func (p *Price) Validity() (from, until int64, err error) {
-	from, err = parseBound(p.From, math.MinInt64)
+	from, err = parseValidityBound(p.From, math.MinInt64)
 	if err != nil {
 		return 0, 0, err
 	}
-	until, err = parseBound(p.Until, math.MaxInt64)
+	until, err = parseValidityBound(p.Until, math.MaxInt64)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -29,8 +29,8 @@ func (p *Price) Validity() (from, until int64, err error) {
 	return from, until, nil
 }
 
-// parseBound converts a date or an RFC 3339 time to Unix milliseconds. It returns fallback for "".
-func parseBound(text string, fallback int64) (int64, error) {
+// parseValidityBound converts a date or an RFC 3339 time to Unix milliseconds. It returns fallback for "".
+func parseValidityBound(text string, fallback int64) (int64, error) {
 	if text == "" {
 		return fallback, nil
 	}
@@ -51,8 +51,8 @@ const maxPricesPerModel = 256
 // priceEntry is an entry of a price book together with its index and its parsed validity period.
 type priceEntry struct {
 	*Price
-	index       int
-	from, until int64
+	index                   int
+	fromMillis, untilMillis int64
 }
 
 // entryAt returns the price at index i with its parsed validity period.
@@ -63,7 +63,7 @@ func (b *PriceBook) entryAt(i int) (priceEntry, error) {
 
 // overlaps reports whether two prices of the same model could apply to the same request.
 func (l priceEntry) overlaps(o priceEntry) bool {
-	return l.Tier == o.Tier && l.Above == o.Above && l.from < o.until && o.from < l.until
+	return l.Tier == o.Tier && l.Above == o.Above && l.fromMillis < o.untilMillis && o.fromMillis < l.untilMillis
 }
 
 // checkConditions verifies that exactly one price applies to each request for a priced model. Prices must not
@@ -77,15 +77,15 @@ func (b *PriceBook) checkConditions(c *objectChecker) {
 		j := slices.IndexFunc(models[key], l.overlaps)
 		switch {
 		case err != nil:
-			c.add(field, err.Error())
+			c.addProblem(field, err.Error())
 		case p.Above < 0:
-			c.add(field+".above", "must not be negative")
+			c.addProblem(field+".above", "must not be negative")
 		case p.Tier != "" && !slices.Contains(serviceTiers[:], p.Tier):
-			c.add(field+".tier", fmt.Sprintf("%.40q is not a service tier; use one of %s", p.Tier, strings.Join(serviceTiers[:], ", ")))
+			c.addProblem(field+".tier", fmt.Sprintf("%.40q is not a service tier; use one of %s", p.Tier, strings.Join(serviceTiers[:], ", ")))
 		case j >= 0:
-			c.add(field, fmt.Sprintf("%s/%s is already priced by spec.prices[%d]", p.Provider, p.Model, models[key][j].index))
+			c.addProblem(field, fmt.Sprintf("%s/%s is already priced by spec.prices[%d]", p.Provider, p.Model, models[key][j].index))
 		case len(models[key]) == maxPricesPerModel:
-			c.add(field, fmt.Sprintf("%s/%s has more than %d prices", p.Provider, p.Model, maxPricesPerModel))
+			c.addProblem(field, fmt.Sprintf("%s/%s has more than %d prices", p.Provider, p.Model, maxPricesPerModel))
 			return
 		default:
 			models[key] = append(models[key], l)
@@ -93,8 +93,8 @@ func (b *PriceBook) checkConditions(c *objectChecker) {
 	}
 	for _, lines := range models {
 		for _, l := range lines {
-			if !coversAllRequests(lines, l.from) || !coversAllRequests(lines, l.until) {
-				c.add(fmt.Sprintf("spec.prices[%d]", l.index), fmt.Sprintf("%s/%s would have requests without a price: "+
+			if !coversAllRequests(lines, l.fromMillis) || !coversAllRequests(lines, l.untilMillis) {
+				c.addProblem(fmt.Sprintf("spec.prices[%d]", l.index), fmt.Sprintf("%s/%s would have requests without a price: "+
 					"at any time, it needs a price without tier and above, and one for each combination of the two",
 					l.Provider, l.Model))
 				break
@@ -110,7 +110,7 @@ func coversAllRequests(lines []priceEntry, at int64) bool {
 	lengths := map[int64]bool{0: true}
 	n := 0
 	for _, l := range lines {
-		if l.from <= at && at < l.until {
+		if l.fromMillis <= at && at < l.untilMillis {
 			tiers[l.Tier], lengths[l.Above] = true, true
 			n++
 		}

@@ -46,12 +46,12 @@ func (p *Project) Summary() string {
 
 func (p *Project) check(c *objectChecker) {
 	if len(p.Environments) == 0 {
-		c.add("spec.environments", "is missing; specify at least one of prod, test, sandbox")
+		c.addProblem("spec.environments", "is missing; specify at least one of prod, test, sandbox")
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Environments)) {
 		field, e := "spec.environments."+name, p.Environments[name]
 		if !slices.Contains(environments(), name) {
-			c.add(field, "is not an environment; use one of "+strings.Join(environments(), ", "))
+			c.addProblem(field, "is not an environment; use one of "+strings.Join(environments(), ", "))
 		}
 		c.checkEnvironment(field, e)
 	}
@@ -59,12 +59,12 @@ func (p *Project) check(c *objectChecker) {
 	c.checkLimits("spec.limits", p.Limits)
 }
 
-func (p *Project) checkReferences(c *setChecker, from Ref) {
+func (p *Project) checkReferences(c *referenceChecker, from Ref) {
 	for env, e := range p.Environments {
 		for i, m := range e.Models {
 			if !c.isVisible(KindRoute, from.Tenant, m) {
 				field := fmt.Sprintf("spec.environments.%s.models[%d]", env, i)
-				c.add(from, field, notVisible("route", from.Tenant, m))
+				c.addProblem(from, field, notVisibleMessage("route", from.Tenant, m))
 			}
 		}
 	}

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	maxOptions    = 32
-	maxListLength = 256
-	MaxSealed     = 64 << 10 // maximum size of a sealed credential in bytes
-	maxTimeout    = time.Hour
+	maxProviderOptions = 32
+	maxListLength      = 256
+	MaxSealed          = 64 << 10 // maximum size of a sealed credential in bytes
+	maxTimeout         = time.Hour
 )
 
 // Provider is an upstream service.
@@ -88,10 +88,10 @@ func (p *Provider) check(c *objectChecker) {
 	if p.BaseURL != "" {
 		c.checkBaseURL("spec.base_url", p.BaseURL)
 	} else if p.Adapter != "echo" && p.Preset == "" {
-		c.add("spec.base_url", "is missing; it can be omitted only for presets and the echo adapter")
+		c.addProblem("spec.base_url", "is missing; it can be omitted only for presets and the echo adapter")
 	}
 	if len(p.Models) > maxListLength {
-		c.add("spec.models", fmt.Sprintf("more than %d models", maxListLength))
+		c.addProblem("spec.models", fmt.Sprintf("more than %d models", maxListLength))
 	}
 	for i, m := range p.Models {
 		field := fmt.Sprintf("spec.models[%d]", i)
@@ -99,16 +99,16 @@ func (p *Provider) check(c *objectChecker) {
 		c.checkName(field, m, bulkhead.ValidModel, "clients cannot use this name; create a route to the model")
 	}
 	if p.Hosting != "" && p.Hosting != HostingOwn {
-		c.add("spec.hosting", `must be "own" or omitted`)
+		c.addProblem("spec.hosting", `must be "own" or omitted`)
 	}
 	p.checkConnection(c)
 
-	if len(p.Options) > maxOptions {
-		c.add("spec.options", fmt.Sprintf("more than %d options", maxOptions))
+	if len(p.Options) > maxProviderOptions {
+		c.addProblem("spec.options", fmt.Sprintf("more than %d options", maxProviderOptions))
 	}
 	for k, v := range p.Options {
 		if len(k) == 0 || len(k) > 64 || len(v) > 1024 {
-			c.add("spec.options", "names must have 1 to 64 bytes and values at most 1024 bytes")
+			c.addProblem("spec.options", "names must have 1 to 64 bytes and values at most 1024 bytes")
 			break
 		}
 	}
@@ -117,16 +117,16 @@ func (p *Provider) check(c *objectChecker) {
 // checkConnection validates the authentication, proxy, TLS and timeout settings.
 func (p *Provider) checkConnection(c *objectChecker) {
 	if !slices.Contains([]string{"", AuthAWS, AuthGoogle, AuthEntra, AuthCertificate}, p.Auth) {
-		c.add("spec.auth", "must be aws, google, entra or certificate")
+		c.addProblem("spec.auth", "must be aws, google, entra or certificate")
 	}
 	if p.Proxy != "" && !bulkhead.ValidName(p.Proxy) {
-		c.add("spec.proxy", `must be "direct" or the name of a proxy in the node configuration`)
+		c.addProblem("spec.proxy", `must be "direct" or the name of a proxy in the node configuration`)
 	}
 	if p.CA != "" && (len(p.CA) > MaxSealed || !x509.NewCertPool().AppendCertsFromPEM([]byte(p.CA))) {
-		c.add("spec.ca", "must contain PEM certificates")
+		c.addProblem("spec.ca", "must contain PEM certificates")
 	}
 	if len(p.ServerName) > 253 || strings.ContainsAny(p.ServerName, "/: ") {
-		c.add("spec.server_name", "must be a host name")
+		c.addProblem("spec.server_name", "must be a host name")
 	}
 	c.checkOptionalDuration("spec.timeout", p.Timeout, time.Millisecond, maxTimeout)
 	c.checkCredential(p.Credential)
@@ -144,7 +144,7 @@ func (p *Provider) WithSecret(c *Credential) Spec {
 
 func (c *objectChecker) checkCredential(s *Credential) {
 	if s != nil && len(s.Sealed) > MaxSealed {
-		c.add("spec.credential", fmt.Sprintf("larger than %d bytes", MaxSealed))
+		c.addProblem("spec.credential", fmt.Sprintf("larger than %d bytes", MaxSealed))
 	}
 }
 
@@ -152,17 +152,17 @@ func (c *objectChecker) checkBaseURL(field, s string) {
 	u, err := url.Parse(s)
 	switch {
 	case len(s) > 2048 || err != nil:
-		c.add(field, "is not a valid URL")
+		c.addProblem(field, "is not a valid URL")
 	case u.Scheme != "http" && u.Scheme != "https":
-		c.add(field, "must start with http:// or https://")
+		c.addProblem(field, "must start with http:// or https://")
 	case u.Hostname() == "":
-		c.add(field, "has no host")
+		c.addProblem(field, "has no host")
 	case u.Port() != "" && !validPort(u.Port()):
-		c.add(field, "must have a port between 1 and 65535")
+		c.addProblem(field, "must have a port between 1 and 65535")
 	case u.User != nil:
-		c.add(field, "must not contain a user or password; use credential")
+		c.addProblem(field, "must not contain a user or password; use credential")
 	case u.RawQuery != "" || u.ForceQuery || strings.Contains(s, "#"):
-		c.add(field, "must not contain a query or fragment")
+		c.addProblem(field, "must not contain a query or fragment")
 	}
 }
 
@@ -171,14 +171,14 @@ func validPort(s string) bool {
 	return err == nil && n > 0
 }
 
-func (p *Provider) checkReferences(c *setChecker, from Ref) {
+func (p *Provider) checkReferences(c *referenceChecker, from Ref) {
 	// An empty adapter comes from the preset, and presets use only built-in adapters.
 	needsPlugin := p.Plugin || (p.Adapter != "" && !LinkedIn(p.Adapter))
-	if needsPlugin && !c.exists[Ref{Kind: KindPlugin, Name: p.Adapter}] {
-		c.add(from, "spec.adapter", fmt.Sprintf("no plugin %q is registered (see bulkhead plugin add)", p.Adapter))
+	if needsPlugin && !c.knownRefs[Ref{Kind: KindPlugin, Name: p.Adapter}] {
+		c.addProblem(from, "spec.adapter", fmt.Sprintf("no plugin %q is registered (see bulkhead plugin add)", p.Adapter))
 	}
 	if p.Credential != nil && len(p.Credential.Sealed) == 0 {
-		c.add(from, "spec.credential", "is not sealed to this cluster")
+		c.addProblem(from, "spec.credential", "is not sealed to this cluster")
 	}
 }
 

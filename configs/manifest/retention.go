@@ -34,7 +34,7 @@ func parseRetention(text string) time.Duration {
 func (c *objectChecker) checkRetention(field, log, content string) {
 	check := func(name, text string) {
 		if text != "" && parseRetention(text) == Forever {
-			c.add(field+name, "must be a number of days from 1d to 36499d, such as 90d")
+			c.addProblem(field+name, "must be a number of days from 1d to 36499d, such as 90d")
 		}
 	}
 	check(".log_retention", log)

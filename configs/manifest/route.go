@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	maxTargets        = 16
-	maxWeight         = 1_000_000
-	maxSettings       = 32
-	maxParameterBytes = 16 << 10 // bytes
+	maxTargets         = 16
+	maxTargetWeight    = 1_000_000
+	maxRouteMapEntries = 32
+	maxParameterBytes  = 16 << 10 // bytes
 )
 
 // The values of Route.Order.
@@ -79,10 +79,10 @@ func (r *Route) Summary() string {
 
 func (r *Route) check(c *objectChecker) {
 	if len(r.Targets) == 0 || len(r.Targets) > maxTargets {
-		c.add("spec.targets", fmt.Sprintf("must have 1 to %d targets", maxTargets))
+		c.addProblem("spec.targets", fmt.Sprintf("must have 1 to %d targets", maxTargets))
 	}
 	if !slices.Contains([]string{"", Ordered, Weighted, Fastest}, r.Order) {
-		c.add("spec.order", fmt.Sprintf("%.40q is not an order; use %s, %s or %s", r.Order, Ordered, Weighted, Fastest))
+		c.addProblem("spec.order", fmt.Sprintf("%.40q is not an order; use %s, %s or %s", r.Order, Ordered, Weighted, Fastest))
 	}
 	c.checkOptionalDuration("spec.max_latency", r.MaxLatency, time.Millisecond, maxTimeout)
 	c.checkOptionalDuration("spec.max_ttft", r.MaxTTFT, time.Millisecond, maxTimeout)
@@ -96,8 +96,8 @@ func (r *Route) check(c *objectChecker) {
 		c.checkTokenCount(field+".max_output", t.MaxOutput)
 		c.checkTokenCount(field+".context", t.Context)
 		c.checkEnumList(field+".unsupported", t.Unsupported, []string{"tools", "vision"}, "is not a capability")
-		if t.Weight < 0 || t.Weight > maxWeight {
-			c.add(field+".weight", fmt.Sprintf("must be between 0 and %d", maxWeight))
+		if t.Weight < 0 || t.Weight > maxTargetWeight {
+			c.addProblem(field+".weight", fmt.Sprintf("must be between 0 and %d", maxTargetWeight))
 		}
 	}
 }
@@ -113,12 +113,12 @@ func validPermission(name, value string) bool {
 
 // checkSettings validates a map of a route. requirement describes the entries that valid accepts.
 func (c *objectChecker) checkSettings(field string, m map[string]string, valid func(k, v string) bool, requirement string) {
-	if len(m) > maxSettings {
-		c.add(field, fmt.Sprintf("more than %d entries", maxSettings))
+	if len(m) > maxRouteMapEntries {
+		c.addProblem(field, fmt.Sprintf("more than %d entries", maxRouteMapEntries))
 	}
 	for k, v := range m {
 		if k == "" || len(k) > 64 || !valid(k, v) {
-			c.add(field, requirement+", and names must have 1 to 64 bytes")
+			c.addProblem(field, requirement+", and names must have 1 to 64 bytes")
 			return
 		}
 	}
@@ -126,21 +126,21 @@ func (c *objectChecker) checkSettings(field string, m map[string]string, valid f
 
 func (c *objectChecker) checkTokenCount(field string, n int64) {
 	if n < 0 || n > bulkhead.MaxTokens {
-		c.add(field, fmt.Sprintf("must be between 0 and %d tokens", int64(bulkhead.MaxTokens)))
+		c.addProblem(field, fmt.Sprintf("must be between 0 and %d tokens", int64(bulkhead.MaxTokens)))
 	}
 }
 
-func (r *Route) checkReferences(c *setChecker, from Ref) {
+func (r *Route) checkReferences(c *referenceChecker, from Ref) {
 	for i, t := range r.Targets {
 		if !c.isVisible(KindProvider, from.Tenant, t.Provider) && !c.isVisible(KindModel, from.Tenant, t.Provider) {
-			c.add(from, fmt.Sprintf("spec.targets[%d].provider", i), notVisible("provider", from.Tenant, t.Provider))
+			c.addProblem(from, fmt.Sprintf("spec.targets[%d].provider", i), notVisibleMessage("provider", from.Tenant, t.Provider))
 		}
 	}
 }
 
-// notVisible returns the message for a reference to an object that neither the tenant nor the
+// notVisibleMessage returns the message for a reference to an object that neither the tenant nor the
 // platform has.
-func notVisible(kind string, tenant bulkhead.TenantID, name string) string {
+func notVisibleMessage(kind string, tenant bulkhead.TenantID, name string) string {
 	if tenant == "" {
 		return fmt.Sprintf("the platform has no %s %q", kind, name)
 	}

@@ -56,27 +56,27 @@ func (s *SliceClaim) check(c *objectChecker) {
 		}
 	}
 	if selectors > 1 {
-		c.add("spec", "must have at most one of profile, vram and gpu")
+		c.addProblem("spec", "must have at most one of profile, vram and gpu")
 	}
 	if len(s.Profile) > maxTagLength || !containsOnly(s.Profile, "abcdefghijklmnopqrstuvwxyz0123456789.+-") {
-		c.add("spec.profile", "must be the name of a MIG profile, such as 1g.18gb; see bulkhead gpu list")
+		c.addProblem("spec.profile", "must be the name of a MIG profile, such as 1g.18gb; see bulkhead gpu list")
 	}
 	if s.VRAM != "" {
 		c.checkSize("spec.vram", s.VRAM, 1, maxSliceBytes)
 	}
 	if s.GPU != "" && s.GPU != "whole" {
-		c.add("spec.gpu", fmt.Sprintf(`%.40q is not valid; use "whole", or set profile or vram instead`, s.GPU))
+		c.addProblem("spec.gpu", fmt.Sprintf(`%.40q is not valid; use "whole", or set profile or vram instead`, s.GPU))
 	}
 	if s.CPU < 0 || s.CPU > maxCPU {
-		c.add("spec.cpu", fmt.Sprintf("must be between 1 and %d cores", maxCPU))
+		c.addProblem("spec.cpu", fmt.Sprintf("must be between 1 and %d cores", maxCPU))
 	}
 	if s.Memory != "" {
 		c.checkSize("spec.memory", s.Memory, minSliceBytes, maxSliceBytes)
 	}
 	if s.ExclusiveGPU && !s.HasGPU() {
-		c.add("spec.exclusive_gpu", "the slice has no GPU")
+		c.addProblem("spec.exclusive_gpu", "the slice has no GPU")
 	}
 	if err := CheckLabels(s.Labels); err != nil {
-		c.add("spec.labels", err.Error())
+		c.addProblem("spec.labels", err.Error())
 	}
 }

@@ -30,13 +30,13 @@ func (t *Tenant) check(c *objectChecker) {
 	c.checkEmail("spec.owner", t.Owner)
 	c.checkCostCenter("spec.cost_center", t.CostCenter)
 	if t.Tier != "" && t.Tier != "standard" && t.Tier != "dedicated" {
-		c.add("spec.tier", fmt.Sprintf("%.40q is not a tier; use standard or dedicated", t.Tier))
+		c.addProblem("spec.tier", fmt.Sprintf("%.40q is not a tier; use standard or dedicated", t.Tier))
 	}
 	if t.TimeZone != "" && !validTimeZoneName(t.TimeZone) {
-		c.add("spec.time_zone", fmt.Sprintf("%.40q is not an IANA time zone such as Europe/Berlin", t.TimeZone))
+		c.addProblem("spec.time_zone", fmt.Sprintf("%.40q is not an IANA time zone such as Europe/Berlin", t.TimeZone))
 	}
 	if t.LogContent != "" && t.LogContent != "none" {
-		c.add("spec.log_content", fmt.Sprintf("%.40q belongs in an environment of a Project; a Tenant accepts only none", t.LogContent))
+		c.addProblem("spec.log_content", fmt.Sprintf("%.40q belongs in an environment of a Project; a Tenant accepts only none", t.LogContent))
 	}
 	if t.IdleTimeout != nil {
 		c.checkDuration("spec.idle_timeout", *t.IdleTimeout, 0, maxIdleTimeout)

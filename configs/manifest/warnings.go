@@ -61,11 +61,11 @@ const maxInputOutputRatio = 20
 
 // linter holds an index of a set of objects and the warnings found so far.
 type linter struct {
-	limits      map[Ref]*Limits            // limits of tenants and projects
-	priced      map[pricedModel]bool       // models in the default price books
-	providers   map[string]bool            // names of all providers and hosted models
-	prodLimited map[bulkhead.TenantID]bool // tenants ("" for the platform) with a policy that limits prod
-	warnings    []Problem
+	limits        map[Ref]*Limits            // limits of tenants and projects
+	pricedModels  map[pricedModel]bool       // models in the default price books
+	providerNames map[string]bool            // names of all providers and hosted models
+	hasProdLimit  map[bulkhead.TenantID]bool // tenants ("" for the platform) with a policy that limits prod
+	warnings      []Problem
 }
 
 // pricedModel identifies a model in the price book of a tenant, or of the platform if tenant is empty.
@@ -76,15 +76,15 @@ type pricedModel struct {
 
 func newLinter(objects []Object) *linter {
 	l := &linter{
-		limits:      map[Ref]*Limits{},
-		priced:      map[pricedModel]bool{},
-		providers:   map[string]bool{},
-		prodLimited: map[bulkhead.TenantID]bool{},
+		limits:        map[Ref]*Limits{},
+		pricedModels:  map[pricedModel]bool{},
+		providerNames: map[string]bool{},
+		hasProdLimit:  map[bulkhead.TenantID]bool{},
 	}
 	for _, o := range objects {
 		switch s := o.Spec.(type) {
 		case *Provider, *Model:
-			l.providers[o.Name] = true
+			l.providerNames[o.Name] = true
 		case *Tenant:
 			l.limits[o.Ref] = s.Limits
 		case *Project:
@@ -94,11 +94,11 @@ func newLinter(objects []Object) *linter {
 				continue
 			}
 			for _, p := range s.Prices {
-				l.priced[pricedModel{o.Tenant, p.Provider, p.Model}] = true
+				l.pricedModels[pricedModel{o.Tenant, p.Provider, p.Model}] = true
 			}
 		case *Policy:
 			if s.Applies("prod") && len(s.Limits.Values()) > 0 {
-				l.prodLimited[o.Tenant] = true
+				l.hasProdLimit[o.Tenant] = true
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func (l *linter) lint(o Object) {
 		}
 
 		prod, hasProd := s.Environments["prod"]
-		limitedByPolicy := l.prodLimited[""] || l.prodLimited[o.Tenant]
+		limitedByPolicy := l.hasProdLimit[""] || l.hasProdLimit[o.Tenant]
 		limitCount := len(prod.Limits.Values()) + len(s.Limits.Values()) + len(l.limits[tenant].Values())
 		if hasProd && !limitedByPolicy && limitCount == 0 {
 			l.warn(o.Ref, "spec.environments.prod", "has no limit, and neither has its project or tenant")
@@ -145,7 +145,7 @@ func (l *linter) lintPrices(ref Ref, prices []Price) {
 	for i := range prices {
 		p := &prices[i]
 		field := fmt.Sprintf("spec.prices[%d]", i)
-		if !l.providers[p.Provider] {
+		if !l.providerNames[p.Provider] {
 			l.warn(ref, field, fmt.Sprintf("provider %q does not exist", p.Provider))
 		}
 
@@ -162,7 +162,7 @@ func (l *linter) lintPrices(ref Ref, prices []Price) {
 func (l *linter) warnIfUnpriced(ref Ref, field, provider, model string) {
 	limits := l.limits[Ref{Kind: KindTenant, Name: string(ref.Tenant)}].Values()
 	hasBudget := limits["daily.cost"] > 0 || limits["monthly.cost"] > 0
-	hasPrice := l.priced[pricedModel{ref.Tenant, provider, model}] || l.priced[pricedModel{"", provider, model}]
+	hasPrice := l.pricedModels[pricedModel{ref.Tenant, provider, model}] || l.pricedModels[pricedModel{"", provider, model}]
 	if hasBudget && !hasPrice && model != "*" {
 		l.warn(ref, field, provider+"/"+model+" is rejected until it has a price, because the tenant has a budget")
 	}

@@ -37,21 +37,21 @@ func (w *Weights) Summary() string {
 
 func (w *Weights) check(c *objectChecker) {
 	if len(w.Files) == 0 || len(w.Files) > maxWeightFiles {
-		c.add("spec.files", fmt.Sprintf("must have 1 to %d files", maxWeightFiles))
+		c.addProblem("spec.files", fmt.Sprintf("must have 1 to %d files", maxWeightFiles))
 	}
 	seen := map[string]bool{}
 	for i, f := range w.Files {
 		field := fmt.Sprintf("spec.files[%d]", i)
 		if !ValidWeightName(f.Name) || seen[f.Name] {
-			c.add(field+".name", fmt.Sprintf("%.80q is invalid or listed twice: use letters, digits and . _ -, "+
+			c.addProblem(field+".name", fmt.Sprintf("%.80q is invalid or listed twice: use letters, digits and . _ -, "+
 				"such as model.gguf or model-00001-of-00002.safetensors", f.Name))
 		}
 		seen[f.Name] = true
 		if !validSHA256(f.SHA256) {
-			c.add(field+".sha256", "must be 64 lowercase hex digits")
+			c.addProblem(field+".sha256", "must be 64 lowercase hex digits")
 		}
 		if f.Size < 0 || f.Size > maxWeightBytes {
-			c.add(field+".size", fmt.Sprintf("must be between 0 and %d bytes", int64(maxWeightBytes)))
+			c.addProblem(field+".size", fmt.Sprintf("must be between 0 and %d bytes", int64(maxWeightBytes)))
 		}
 	}
 }

@@ -42,7 +42,7 @@ func TestAlertsHaveRunbookAndTest(t *testing.T) {
 	}
 }
 
-func TestAlertsFire(t *testing.T) {
+func TestAlertRulesPassPromtoolTests(t *testing.T) {
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("promtool is not installed: apt-get install prometheus")
 	}

@@ -48,9 +48,9 @@ func Check(objects []manifest.Object) []manifest.Problem {
 }
 
 func checkProvider(p *manifest.Provider) []manifest.Problem {
-	preset, ok := catalog()[p.Preset]
+	preset, ok := presetsByName()[p.Preset]
 	if p.Preset != "" && !ok {
-		known := slices.Collect(maps.Keys(catalog()))
+		known := slices.Collect(maps.Keys(presetsByName()))
 		reason := fmt.Sprintf("there is no preset %.64q", p.Preset) + documents.Suggest(p.Preset, known)
 		return []manifest.Problem{{Field: "spec.preset", Reason: reason}}
 	}

@@ -44,9 +44,9 @@ type Model struct {
 //go:embed *.yaml
 var presetFiles embed.FS
 
-// catalog returns the presets by name, parsing the embedded files on first use. It panics on an
+// presetsByName returns the presets by name, parsing the embedded files on first use. It panics on an
 // invalid file, which the tests rule out.
-var catalog = sync.OnceValue(func() map[string]Preset {
+var presetsByName = sync.OnceValue(func() map[string]Preset {
 	entries, err := presetFiles.ReadDir(".")
 	if err != nil {
 		panic("internal error: " + err.Error())
@@ -85,14 +85,14 @@ func readPreset(file string) (Preset, error) {
 
 // Presets returns all presets, sorted by name.
 func Presets() []Preset {
-	return slices.SortedFunc(maps.Values(catalog()), func(a, b Preset) int { return cmp.Compare(a.Name, b.Name) })
+	return slices.SortedFunc(maps.Values(presetsByName()), func(a, b Preset) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // Effective returns a copy of p whose omitted fields are filled in from its preset. The preset's
 // options are merged individually, unless p selects a different adapter. A base URL with
 // placeholders is not inherited.
 func Effective(p *manifest.Provider) manifest.Provider {
-	out, preset := *p, catalog()[p.Preset]
+	out, preset := *p, presetsByName()[p.Preset]
 	out.Adapter, out.Auth = cmp.Or(p.Adapter, preset.Adapter), cmp.Or(p.Auth, preset.Auth)
 	if !strings.Contains(preset.BaseURL, "{") {
 		out.BaseURL = cmp.Or(p.BaseURL, preset.BaseURL)
@@ -108,7 +108,7 @@ func Effective(p *manifest.Provider) manifest.Provider {
 // The model's output limit is used only if it is below defaultMaxOutput, because each request
 // reserves the cost of the target's maximum output.
 func WithModelDefaults(p *manifest.Provider, t manifest.Target) manifest.Target {
-	for _, m := range catalog()[p.Preset].Models {
+	for _, m := range presetsByName()[p.Preset].Models {
 		if m.Name != t.Model {
 			continue
 		}

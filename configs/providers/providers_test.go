@@ -87,14 +87,14 @@ func TestOptionTableMatchesAdapters(t *testing.T) {
 	}
 }
 
-func TestEffectiveInheritsFromPreset(t *testing.T) {
+func TestProviderInheritsSettingsFromPreset(t *testing.T) {
 	p := &manifest.Provider{Preset: "cohere", Options: map[string]string{"stream_usage": "on", "project": "x"}}
 	e := Effective(p)
 	if e.Adapter != "openai" || e.BaseURL != "https://api.cohere.ai/compatibility/v1" ||
 		!maps.Equal(e.Options, map[string]string{"responses": "off", "stream_usage": "on", "project": "x"}) {
 		t.Errorf("%+v", e)
 	}
-	if len(p.Options) != 2 || catalog()["cohere"].Options["stream_usage"] != "off" {
+	if len(p.Options) != 2 || presetsByName()["cohere"].Options["stream_usage"] != "off" {
 		t.Error("Effective changed its sources")
 	}
 	other := Effective(&manifest.Provider{Preset: "cohere", Adapter: "own", BaseURL: "http://x"})

@@ -29,15 +29,15 @@ type Config struct {
 // context ends first, the call's outcome is unknown and the error wraps gpu.ErrTimeout. The call may
 // then take up to 5 s longer to return if the process is stuck in the kernel.
 type Client struct {
-	binary    *os.File
-	env       []string
-	log       *zap.Logger
-	semaphore chan struct{} // holds a token while a call runs, so that calls run one at a time
+	binary        *os.File
+	env           []string
+	log           *zap.Logger
+	callSemaphore chan struct{} // holds a token while a call runs, so that calls run one at a time
 
-	mu            sync.Mutex
-	stuck         int           // number of processes that have survived SIGKILL
-	fence         uint64        // highest fence seen so far
-	lastInventory gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
+	mu             sync.Mutex
+	stuckProcesses int           // number of processes that have survived SIGKILL
+	highestFence   uint64        // highest fence seen so far
+	lastInventory  gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
 }
 
 // Start opens the agent program and probes the driver once. The error wraps gpu.ErrAbsent if the
@@ -59,7 +59,7 @@ func Start(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the GPU agent: %w", err)
 	}
-	c := &Client{binary: binary, env: cfg.Env, log: cfg.Log, semaphore: make(chan struct{}, 1)}
+	c := &Client{binary: binary, env: cfg.Env, log: cfg.Log, callSemaphore: make(chan struct{}, 1)}
 	if c.env == nil {
 		c.env = []string{"LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH")}
 	}
@@ -94,8 +94,8 @@ const (
 // call waits for earlier calls to finish and then runs one request with the given timeout.
 func (c *Client) call(ctx context.Context, limit time.Duration, q request) (a response, err error) {
 	select {
-	case c.semaphore <- struct{}{}:
-		defer func() { <-c.semaphore }()
+	case c.callSemaphore <- struct{}{}:
+		defer func() { <-c.callSemaphore }()
 	case <-ctx.Done():
 		return a, ctx.Err()
 	}
@@ -178,10 +178,10 @@ func (c *Client) Watch(ctx context.Context, report func(gpu.Event)) error {
 func (c *Client) advanceFence(fence uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if fence < c.fence {
-		return fmt.Errorf("change for binding %d after one for %d: %w", fence, c.fence, gpu.ErrStale)
+	if fence < c.highestFence {
+		return fmt.Errorf("change for binding %d after one for %d: %w", fence, c.highestFence, gpu.ErrStale)
 	}
-	c.fence = fence
+	c.highestFence = fence
 	return nil
 }
 

@@ -103,7 +103,7 @@ func (b *driverFixture) wantError(err, kind error) {
 	}
 }
 
-func (b *driverFixture) ensure(p gpu.SlicePlacement) gpu.Instance {
+func (b *driverFixture) ensureInstance(p gpu.SlicePlacement) gpu.Instance {
 	b.Helper()
 	i, err := b.driver.Ensure(b.Context(), p, 1)
 	if err != nil {
@@ -115,7 +115,7 @@ func (b *driverFixture) ensure(p gpu.SlicePlacement) gpu.Instance {
 	return i
 }
 
-func (b *driverFixture) remove(i gpu.Instance) {
+func (b *driverFixture) removeInstance(i gpu.Instance) {
 	b.Helper()
 	if err := b.driver.Remove(b.Context(), b.placementOf(i), i.UUID, 1); err != nil {
 		b.Fatal(err)
@@ -156,21 +156,21 @@ func (b *driverFixture) testInventory() {
 func (b *driverFixture) testEveryPlacement() {
 	seen := map[string]bool{}
 	for _, p := range b.allPlacements() {
-		i := b.ensure(p)
+		i := b.ensureInstance(p)
 		if seen[i.UUID] {
 			b.Errorf("%s is used again", i.UUID)
 		}
 		seen[i.UUID] = true
 		b.wantInstances(i)
-		b.remove(i)
+		b.removeInstance(i)
 		b.wantInstances()
 	}
 }
 
 func (b *driverFixture) testEnsureIsIdempotent() {
 	p := b.allPlacements()[0]
-	i := b.ensure(p)
-	if again := b.ensure(p); again.UUID != i.UUID {
+	i := b.ensureInstance(p)
+	if again := b.ensureInstance(p); again.UUID != i.UUID {
 		b.Errorf("%s became %s", i.UUID, again.UUID)
 	}
 	b.wantInstances(i)
@@ -214,10 +214,10 @@ func (b *driverFixture) testFullGPU() {
 	b.wantInstances(have...)
 	for _, p := range b.gpu.Profiles {
 		if p.Max == 1 && len(p.Starts) > 1 {
-			b.remove(have[0])
-			b.remove(have[1])
+			b.removeInstance(have[0])
+			b.removeInstance(have[1])
 			at := gpu.SlicePlacement{GPU: b.gpu.UUID, ID: p.ID, Start: have[0].Start, Size: p.Size}
-			b.ensure(at)
+			b.ensureInstance(at)
 			at.Start = have[1].Start
 			_, err := b.driver.Ensure(b.Context(), at, 1)
 			b.wantError(err, gpu.ErrNoCapacity)
@@ -227,12 +227,12 @@ func (b *driverFixture) testFullGPU() {
 }
 
 func (b *driverFixture) testRemoval() {
-	first, second := b.ensure(b.allPlacements()[0]), b.ensure(b.allPlacements()[1])
+	first, second := b.ensureInstance(b.allPlacements()[0]), b.ensureInstance(b.allPlacements()[1])
 	b.wantError(b.driver.Remove(b.Context(), b.placementOf(first), second.UUID, 1), gpu.ErrStale)
 	b.wantError(b.driver.Remove(b.Context(), b.placementOf(first), "", 1), gpu.ErrStale)
 	b.wantInstances(first, second)
-	b.remove(first)
-	b.remove(first)
+	b.removeInstance(first)
+	b.removeInstance(first)
 	b.wantInstances(second)
 }
 

@@ -16,13 +16,13 @@ func (b *driverFixture) testPartialInstance() {
 	_, err := b.driver.Ensure(b.Context(), p, 1)
 	b.wantError(err, gpu.ErrNoCapacity)
 	b.wantInstances(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
-	i := b.ensure(p)
+	i := b.ensureInstance(p)
 	b.wantInstances(i)
 
 	b.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse)
 	b.wantError(b.driver.Remove(b.Context(), p, i.UUID, 1), gpu.ErrInUse)
 	b.wantInstances(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
-	b.remove(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
+	b.removeInstance(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
 	b.wantInstances()
 }
 
@@ -31,16 +31,16 @@ func (b *driverFixture) testLostResponse() {
 	b.sim.FailNext(gputest.Respond, gpu.ErrTimeout)
 	_, err := b.driver.Ensure(b.Context(), p, 1)
 	b.wantError(err, gpu.ErrTimeout)
-	i := b.ensure(p)
+	i := b.ensureInstance(p)
 	b.wantInstances(i)
 	b.sim.FailNext(gputest.Respond, gpu.ErrTimeout)
 	b.wantError(b.driver.Remove(b.Context(), p, i.UUID, 1), gpu.ErrTimeout)
-	b.remove(i)
+	b.removeInstance(i)
 	b.wantInstances()
 }
 
 func (b *driverFixture) testInstanceInUse() {
-	i := b.ensure(b.allPlacements()[0])
+	i := b.ensureInstance(b.allPlacements()[0])
 	end := b.sim.Use(i.UUID, 5<<30)
 	b.wantError(b.driver.Remove(b.Context(), b.placementOf(i), i.UUID, 1), gpu.ErrInUse)
 	b.wantInstances(i)
@@ -48,13 +48,13 @@ func (b *driverFixture) testInstanceInUse() {
 		b.Errorf("load of an instance with 5 GiB in use: %+v, %v", load, err)
 	}
 	end()
-	b.remove(i)
+	b.removeInstance(i)
 	b.wantInstances()
 }
 
 func (b *driverFixture) testReboot() {
 	p, boot := b.allPlacements()[0], b.readInventory().Boot
-	before := b.ensure(p)
+	before := b.ensureInstance(p)
 	b.sim.Reboot()
 	if b.readInventory().Boot == boot {
 		b.Error("the boot id is the same after a reboot")
@@ -67,13 +67,13 @@ func (b *driverFixture) testReboot() {
 			b.Fatal(err)
 		}
 	}
-	if after := b.ensure(p); after.UUID == before.UUID {
+	if after := b.ensureInstance(p); after.UUID == before.UUID {
 		b.Errorf("%s came back", before.UUID)
 	}
 }
 
 func (b *driverFixture) testPermissionDenied() {
-	i := b.ensure(b.allPlacements()[0])
+	i := b.ensureInstance(b.allPlacements()[0])
 	b.sim.DenyAccess()
 	_, err := b.driver.Ensure(b.Context(), b.allPlacements()[1], 1)
 	b.wantError(err, gpu.ErrDenied)
@@ -84,7 +84,7 @@ func (b *driverFixture) testPermissionDenied() {
 }
 
 func (b *driverFixture) testFailedGPU() {
-	i := b.ensure(b.allPlacements()[0])
+	i := b.ensureInstance(b.allPlacements()[0])
 	b.sim.FailGPU(b.gpu.UUID, "it has fallen off the bus")
 	if b.currentGPU().Fault == "" {
 		b.Error("the card looks sound")

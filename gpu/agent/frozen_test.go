@@ -11,9 +11,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// frozenFile makes dir/frozen a file whose writers hang in the kernel, out of reach of SIGKILL,
+// createHangingFile makes dir/frozen a file whose writers hang in the kernel, out of reach of SIGKILL,
 // until thaw is called.
-func frozenFile(t *testing.T, dir string) (thaw func()) {
+func createHangingFile(t *testing.T, dir string) (thaw func()) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can freeze a file system")
@@ -57,16 +57,16 @@ func (n *nvmlClient) testUnkillableAgents() {
 	if testing.Short() {
 		n.Skip("takes 20 seconds: -short")
 	}
-	thaw := frozenFile(n.T, n.dir)
+	thaw := createHangingFile(n.T, n.dir)
 	n.injectFault("nvmlDeviceGetGpuInstances freeze")
-	for range maxStuck {
+	for range maxStuckProcesses {
 		ctx, cancel := context.WithTimeout(n.Context(), time.Second)
 		_, err := n.Inventory(ctx)
 		cancel()
 		n.wantError(err, gpu.ErrTimeout)
 	}
-	if left := n.countStuck(); left != maxStuck {
-		n.Fatalf("%d agents count as stuck, want %d", left, maxStuck)
+	if left := n.countStuck(); left != maxStuckProcesses {
+		n.Fatalf("%d agents count as stuck, want %d", left, maxStuckProcesses)
 	}
 	_, err := n.Inventory(n.Context())
 	n.wantError(err, gpu.ErrTimeout)
@@ -90,5 +90,5 @@ func (n *nvmlClient) testUnkillableAgents() {
 func (n *nvmlClient) countStuck() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.stuck
+	return n.stuckProcesses
 }

@@ -19,9 +19,9 @@ import (
 
 // nvmlFixture runs the real bulkhead-gpu against the fake NVML library in testdata/nvml.c.
 type nvmlFixture struct {
-	program string
-	header  string // directory of nvml.h
-	library string
+	agentPath   string
+	headerDir   string // directory of nvml.h
+	libraryPath string
 }
 
 func newNVMLFixture(t *testing.T) nvmlFixture {
@@ -31,11 +31,11 @@ func newNVMLFixture(t *testing.T) nvmlFixture {
 			t.Skip("bulkhead-gpu and its test library are built with it: ", err)
 		}
 	}
-	r := nvmlFixture{program: filepath.Join(t.TempDir(), "bulkhead-gpu")}
+	r := nvmlFixture{agentPath: filepath.Join(t.TempDir(), "bulkhead-gpu")}
 	module := runCommand(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/NVIDIA/go-nvml")
-	r.header = filepath.Join(strings.TrimSpace(module), "pkg", "nvml")
-	runCommand(t, "make", "-C", "../..", "gpu", "GPU="+r.program)
-	r.library = r.compile(t)
+	r.headerDir = filepath.Join(strings.TrimSpace(module), "pkg", "nvml")
+	runCommand(t, "make", "-C", "../..", "gpu", "GPU="+r.agentPath)
+	r.libraryPath = r.compileLibrary(t)
 	return r
 }
 
@@ -50,11 +50,11 @@ func runCommand(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// compile builds the library without some of its functions.
-func (r nvmlFixture) compile(t *testing.T, without ...string) string {
+// compileLibrary builds the library without some of its functions.
+func (r nvmlFixture) compileLibrary(t *testing.T, without ...string) string {
 	t.Helper()
 	lib := filepath.Join(t.TempDir(), "libnvidia-ml.so.1")
-	args := []string{"-Wall", "-Werror", "-Wno-deprecated-declarations", "-shared", "-fPIC", "-I", r.header, "-Wl,-soname,libnvidia-ml.so.1", "-o", lib, "testdata/nvml.c"}
+	args := []string{"-Wall", "-Werror", "-Wno-deprecated-declarations", "-shared", "-fPIC", "-I", r.headerDir, "-Wl,-soname,libnvidia-ml.so.1", "-o", lib, "testdata/nvml.c"}
 	for _, name := range without {
 		args = append(args, "-D"+name+"=without_"+name)
 	}
@@ -76,7 +76,7 @@ func (r nvmlFixture) startClient(t *testing.T, library string) *nvmlClient {
 	if err := os.WriteFile(filepath.Join(n.dir, "frozen"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.Client = startClient(t, Config{Binary: r.program, Env: []string{"LD_PRELOAD=" + library, "NVML_TEST=" + n.dir}})
+	n.Client = startClient(t, Config{Binary: r.agentPath, Env: []string{"LD_PRELOAD=" + library, "NVML_TEST=" + n.dir}})
 	return n
 }
 
@@ -114,17 +114,17 @@ var testPlacement = gpu.SlicePlacement{GPU: h200UUID, ID: 0, Start: 3, Size: 1}
 func TestNVMLDriverConformsAndSurvivesLibraryFaults(t *testing.T) {
 	r := newNVMLFixture(t)
 	t.Run("conforms", func(t *testing.T) {
-		runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.startClient(t, r.library), nil })
+		runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.startClient(t, r.libraryPath), nil })
 	})
 	for name, test := range map[string]func(*nvmlClient){
 		"errors": (*nvmlClient).testErrorMapping, "half an instance": (*nvmlClient).testPartialInstance, "hang": (*nvmlClient).testHang, "crash": (*nvmlClient).testCrash,
 		"failed card": (*nvmlClient).testFailedGPU, "event": (*nvmlClient).testEvents, "confined": (*nvmlClient).testSandbox, "restarts": (*nvmlClient).testRestarts,
 		"stuck in the kernel": (*nvmlClient).testUnkillableAgents, "without a supervisor": (*nvmlClient).testAgentExitsWithSupervisor,
 	} {
-		t.Run(name, func(t *testing.T) { test(r.startClient(t, r.library)) })
+		t.Run(name, func(t *testing.T) { test(r.startClient(t, r.libraryPath)) })
 	}
 	t.Run("missing functions", func(t *testing.T) {
-		n := r.startClient(t, r.compile(t, "nvmlDeviceCreateGpuInstanceWithPlacement", "nvmlDeviceGetUtilizationRates", "nvmlDeviceGetFieldValues", "nvmlEventSetCreate"))
+		n := r.startClient(t, r.compileLibrary(t, "nvmlDeviceCreateGpuInstanceWithPlacement", "nvmlDeviceGetUtilizationRates", "nvmlDeviceGetFieldValues", "nvmlEventSetCreate"))
 		if n.listGPUs()[0].MIG {
 			t.Error("a card that nobody can cut looks as if it were cut")
 		}
@@ -134,12 +134,12 @@ func TestNVMLDriverConformsAndSurvivesLibraryFaults(t *testing.T) {
 		if load, err := n.Sample(t.Context(), []string{h200UUID}); err != nil || load[0].MemoryBytes != 1<<30 || load[0].Busy != -1 {
 			t.Errorf("load: %+v, %v", load, err)
 		}
-		n = r.startClient(t, r.compile(t, "nvmlErrorString"))
+		n = r.startClient(t, r.compileLibrary(t, "nvmlErrorString"))
 		_, err = n.Inventory(t.Context())
 		n.wantError(err, gpu.ErrUnsupported)
 	})
 	t.Run("this machine", func(t *testing.T) {
-		c, err := Start(Config{Binary: r.program})
+		c, err := Start(Config{Binary: r.agentPath})
 		if errors.Is(err, gpu.ErrAbsent) {
 			return // expected: without a driver the agent reports ErrAbsent
 		}
@@ -157,7 +157,7 @@ func TestNVMLDriverConformsAndSurvivesLibraryFaults(t *testing.T) {
 			}
 		}
 	})
-	t.Run("not linked with -z now", func(t *testing.T) { checkLazyBinding(t, r.program) })
+	t.Run("not linked with -z now", func(t *testing.T) { checkLazyBinding(t, r.agentPath) })
 }
 
 func (n *nvmlClient) testErrorMapping() {

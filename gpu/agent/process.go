@@ -19,19 +19,19 @@ import (
 const ServeCommand = "serve"
 
 const (
-	maxResponseSize = 1 << 20         // maximum size of one response in bytes
-	killTimeout     = 5 * time.Second // time after SIGKILL until a process counts as stuck
-	maxStuck        = 3               // number of stuck processes at which no more are started
+	maxResponseSize   = 1 << 20         // maximum size of one response in bytes
+	killTimeout       = 5 * time.Second // time after SIGKILL until a process counts as stuck
+	maxStuckProcesses = 3               // number of stuck processes at which no more are started
 )
 
 // driverError is an error that the driver reported, or the absence of a driver.
 type driverError struct {
-	text string
-	kind error // the matching Err value of package gpu, if any
+	text     string
+	sentinel error // the matching Err value of package gpu, if any
 }
 
 func (e *driverError) Error() string { return e.text }
-func (e *driverError) Unwrap() error { return e.kind }
+func (e *driverError) Unwrap() error { return e.sentinel }
 
 // runAgent sends q to a new agent process, which is killed when ctx ends. It calls onResponse with the
 // response, or with each event for verbWatch. If no response arrives, the error wraps gpu.ErrTimeout.
@@ -65,8 +65,8 @@ func (c *Client) runAgent(ctx context.Context, q request, onResponse func(respon
 func (c *Client) startProcess() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stuck >= maxStuck {
-		return nil, nil, nil, fmt.Errorf("%w: %d processes hang in it and cannot be killed", gpu.ErrTimeout, c.stuck)
+	if c.stuckProcesses >= maxStuckProcesses {
+		return nil, nil, nil, fmt.Errorf("%w: %d processes hang in it and cannot be killed", gpu.ErrTimeout, c.stuckProcesses)
 	}
 	cmd = &exec.Cmd{
 		// /proc/self would not work, because the child's descriptors are rearranged before exec.
@@ -103,7 +103,7 @@ func readResponses(out io.Reader, verb string, onResponse func(response)) error 
 			err := &driverError{text: a.Err}
 			for _, kind := range sentinelErrors {
 				if kind.Error() == a.Kind {
-					err.kind = kind
+					err.sentinel = kind
 				}
 			}
 			return err
@@ -129,18 +129,18 @@ func (c *Client) killProcess(cmd *exec.Cmd) string {
 		return cmd.ProcessState.String()
 	case <-time.After(killTimeout):
 	}
-	c.addStuck(1)
+	c.addStuckProcesses(1)
 	c.log.Error("a GPU agent hangs in the kernel and cannot be killed", zap.Int("pid", cmd.Process.Pid))
 	go func() {
 		<-ended
-		c.addStuck(-1)
+		c.addStuckProcesses(-1)
 	}()
 	return "hangs in the kernel"
 }
 
-// addStuck adjusts the number of stuck processes.
-func (c *Client) addStuck(stuck int) {
+// addStuckProcesses adjusts the number of stuck processes.
+func (c *Client) addStuckProcesses(stuck int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stuck += stuck
+	c.stuckProcesses += stuck
 }

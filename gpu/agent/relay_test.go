@@ -20,13 +20,13 @@ const relayEnv = "AGENT_RELAY"
 
 func TestMain(m *testing.M) {
 	if path := os.Getenv(relayEnv); path != "" {
-		relay(path)
+		runRelayAgent(path)
 		return
 	}
 	os.Exit(m.Run())
 }
 
-func relay(path string) {
+func runRelayAgent(path string) {
 	driver, err := net.Dial("unix", path)
 	if err != nil {
 		panic(err)
@@ -91,7 +91,7 @@ func startClient(t *testing.T, cfg Config) *Client {
 	return c
 }
 
-func TestSimConforms(t *testing.T) {
+func TestSimulatorMeetsDriverContract(t *testing.T) {
 	for _, model := range gputest.Models() {
 		t.Run(model, func(t *testing.T) {
 			runConformance(t, func(*testing.T) (gpu.Driver, *gputest.Sim) {
@@ -102,7 +102,7 @@ func TestSimConforms(t *testing.T) {
 	}
 }
 
-func TestSimBehindAnAgentConforms(t *testing.T) {
+func TestSimulatorBehindAgentMeetsDriverContract(t *testing.T) {
 	runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) {
 		s := gputest.New("n1", "H200")
 		c, _ := startWithSim(t, s)

@@ -55,7 +55,7 @@ func Serve(in io.Reader, out io.Writer, d gpu.Driver) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	done := make(chan error, 2)
-	go func() { done <- execute(ctx, json.NewEncoder(out), d, c) }()
+	go func() { done <- executeRequest(ctx, json.NewEncoder(out), d, c) }()
 	go func() {
 		_, err := io.Copy(io.Discard, in)
 		done <- err
@@ -63,8 +63,8 @@ func Serve(in io.Reader, out io.Writer, d gpu.Driver) error {
 	return <-done
 }
 
-// execute calls the method of d that c names and writes the response.
-func execute(ctx context.Context, out *json.Encoder, d gpu.Driver, c request) error {
+// executeRequest calls the method of d that c names and writes the response.
+func executeRequest(ctx context.Context, out *json.Encoder, d gpu.Driver, c request) error {
 	var a response
 	var err error
 	switch c.Verb {

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// confine sandboxes the process. It forbids new privileges and sockets and, if the kernel has Landlock,
+// sandboxProcess sandboxes the process. It forbids new privileges and sockets and, if the kernel has Landlock,
 // all files except libraries, /proc, /sys and the driver's device files.
-func confine() error {
+func sandboxProcess() error {
 	const files = 1<<17 - 1 - ll.AccessFSIoctlDev // all Landlock file rights except ioctl, which the library needs
 	all, err := landlock.NewConfig(landlock.AccessFSSet(files), landlock.AccessNetSet(1<<4-1), landlock.ScopedSet(1<<2-1))
 	if err != nil {

@@ -24,7 +24,7 @@ func main() {
 }
 
 func run(args []string) error {
-	if err := confine(); err != nil {
+	if err := sandboxProcess(); err != nil {
 		return err
 	}
 	if len(args) == 1 && args[0] == agent.ServeCommand {

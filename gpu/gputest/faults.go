@@ -34,7 +34,7 @@ func (s *Sim) FailNext(at Step, err error) { s.OnNext(at, func() error { return 
 // runHook runs the next hook of a step, if any. s.mu must be held and is released while the hook runs.
 func (s *Sim) runHook(ctx context.Context, at Step) error {
 	if len(s.hooks[at]) > 0 {
-		do, boots := s.hooks[at][0], s.boots
+		do, boots := s.hooks[at][0], s.bootCount
 		s.hooks[at] = s.hooks[at][1:]
 		s.mu.Unlock()
 		err := do()
@@ -42,7 +42,7 @@ func (s *Sim) runHook(ctx context.Context, at Step) error {
 		if err != nil {
 			return err
 		}
-		if s.boots != boots {
+		if s.bootCount != boots {
 			return gpu.ErrLost
 		}
 	}
@@ -54,12 +54,12 @@ func (s *Sim) runHook(ctx context.Context, at Step) error {
 func (s *Sim) Reboot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.boots++
-	s.fence = 0
+	s.bootCount++
+	s.highestFence = 0
 	for _, c := range s.gpus {
-		c.fault = ""
+		c.faultReason = ""
 		c.instances, c.processes = nil, nil
-		c.MIG = c.MIG && c.ampere
+		c.MIG = c.MIG && c.isAmpere
 	}
 }
 
@@ -81,7 +81,7 @@ func (s *Sim) SetMIG(on bool) error {
 func (s *Sim) CreateForeign(p gpu.SlicePlacement) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, err := s.gpuForChange(p, s.fence)
+	c, err := s.gpuForChange(p, s.highestFence)
 	if err != nil {
 		return gpu.Instance{}, err
 	}
@@ -100,7 +100,7 @@ func (s *Sim) RemoveUnused(gpuUUID string) {
 	for _, c := range s.gpus {
 		if c.UUID == gpuUUID {
 			c.instances = slices.DeleteFunc(c.instances, func(i *simInstance) bool { return !c.isInUse(i.uuid) })
-			s.emit(gpu.Event{GPU: gpuUUID, Changed: true})
+			s.emitEvent(gpu.Event{GPU: gpuUUID, Changed: true})
 		}
 	}
 }
@@ -127,7 +127,7 @@ func (s *Sim) Use(uuid string, memory int64) (end func()) {
 func (s *Sim) DenyAccess() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.denied = true
+	s.accessDenied = true
 }
 
 // FailGPU makes a GPU fail until the next reboot, without sending an event.
@@ -136,7 +136,7 @@ func (s *Sim) FailGPU(gpuUUID, why string) {
 	defer s.mu.Unlock()
 	for _, c := range s.gpus {
 		if c.UUID == gpuUUID {
-			c.fault = why
+			c.faultReason = why
 		}
 	}
 }
@@ -148,5 +148,5 @@ func (s *Sim) ReportEvent(e gpu.Event) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.emit(e)
+	s.emitEvent(e)
 }

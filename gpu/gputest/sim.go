@@ -14,14 +14,14 @@ import (
 // Sim is a [gpu.Driver] whose GPUs exist only in memory. Its additional methods simulate failures and
 // the actions of other programs. It is safe for concurrent use.
 type Sim struct {
-	mu      sync.Mutex
-	node    string
-	gpus    []*simGPU
-	boots   int
-	created int // number of MIG devices created so far, used in their UUIDs
-	fence   uint64
-	denied  bool
-	hooks   map[Step][]func() error
+	mu                sync.Mutex
+	nodeID            string
+	gpus              []*simGPU
+	bootCount         int
+	migDevicesCreated int // number of MIG devices created so far, used in their UUIDs
+	highestFence      uint64
+	accessDenied      bool
+	hooks             map[Step][]func() error
 
 	events     []gpu.Event
 	eventAdded chan struct{} // closed and replaced when an event is appended
@@ -31,32 +31,32 @@ var _ gpu.Driver = (*Sim)(nil)
 
 // simGPU is the state of one simulated GPU.
 type simGPU struct {
-	gpu.Device // description of the healthy GPU, without Instances
-	ampere     bool
-	fault      string
-	instances  []*simInstance
-	processes  []*process
+	gpu.Device  // description of the healthy GPU, without Instances
+	isAmpere    bool
+	faultReason string
+	instances   []*simInstance
+	processes   []*process
 }
 
 // process is a simulated process that uses memory on the GPU or MIG device with the given UUID.
 type process struct {
-	device string
-	memory int64
+	deviceUUID  string
+	memoryBytes int64
 }
 
 // simInstance is a simulated GPU instance. Its uuid is empty while it has no compute instance.
 type simInstance struct {
-	id      int // the driver's instance ID, which is reused
-	profile gpu.Profile
-	start   int
-	uuid    string
+	id         int // the driver's instance ID, which is reused
+	profile    gpu.Profile
+	startSlice int
+	uuid       string
 }
 
 // New returns a simulated node with one GPU in MIG mode for each model; see [Devices].
 func New(node string, models ...string) *Sim {
-	s := &Sim{node: node, hooks: map[Step][]func() error{}, eventAdded: make(chan struct{})}
+	s := &Sim{nodeID: node, hooks: map[Step][]func() error{}, eventAdded: make(chan struct{})}
 	for _, c := range Devices(node, models...) {
-		s.gpus = append(s.gpus, &simGPU{Device: c, ampere: strings.HasPrefix(c.Model, "NVIDIA A")})
+		s.gpus = append(s.gpus, &simGPU{Device: c, isAmpere: strings.HasPrefix(c.Model, "NVIDIA A")})
 	}
 	return s
 }
@@ -68,9 +68,9 @@ func (s *Sim) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	if err := s.runHook(ctx, List); err != nil {
 		return gpu.Inventory{}, fmt.Errorf("list GPUs: %w", err)
 	}
-	inv := gpu.Inventory{Boot: fmt.Sprintf("%s-boot-%d", s.node, s.boots), Driver: "580.95.05"}
+	inv := gpu.Inventory{Boot: fmt.Sprintf("%s-boot-%d", s.nodeID, s.bootCount), Driver: "580.95.05"}
 	for _, c := range s.gpus {
-		inv.GPUs = append(inv.GPUs, c.describe(s.denied))
+		inv.GPUs = append(inv.GPUs, c.describe(s.accessDenied))
 	}
 	return inv, nil
 }
@@ -79,8 +79,8 @@ func (s *Sim) Inventory(ctx context.Context) (gpu.Inventory, error) {
 func (c *simGPU) describe(denied bool) gpu.Device {
 	d := c.Device
 	switch {
-	case c.fault != "":
-		d.Fault, d.Profiles = c.fault, nil
+	case c.faultReason != "":
+		d.Fault, d.Profiles = c.faultReason, nil
 	case !c.MIG:
 		d.Profiles = nil
 		d.Compute, d.Memory = 0, 0
@@ -95,7 +95,7 @@ func (c *simGPU) describe(denied bool) gpu.Device {
 }
 
 func (c *simGPU) describeInstance(i *simInstance) gpu.Instance {
-	out := gpu.Instance{ID: i.profile.ID, Start: i.start, Size: i.profile.Size, UUID: i.uuid}
+	out := gpu.Instance{ID: i.profile.ID, Start: i.startSlice, Size: i.profile.Size, UUID: i.uuid}
 	if i.uuid != "" {
 		out.Devices = devices.InstanceFiles(c.Minor, i.id, 0)
 	}
@@ -106,14 +106,14 @@ func (c *simGPU) describeInstance(i *simInstance) gpu.Instance {
 func (s *Sim) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i, err := s.ensure(ctx, p, fence)
+	i, err := s.ensureInstance(ctx, p, fence)
 	if err != nil {
 		return gpu.Instance{}, fmt.Errorf("create an instance at %d of %s: %w", p.Start, p.GPU, err)
 	}
 	return i, nil
 }
 
-func (s *Sim) ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (none gpu.Instance, err error) {
+func (s *Sim) ensureInstance(ctx context.Context, p gpu.SlicePlacement, fence uint64) (none gpu.Instance, err error) {
 	c, err := s.gpuForChange(p, fence)
 	if err != nil {
 		return none, err
@@ -142,23 +142,23 @@ func (s *Sim) gpuForChange(p gpu.SlicePlacement, fence uint64) (*simGPU, error) 
 	switch {
 	case i < 0:
 		return nil, gpu.ErrAbsent
-	case s.gpus[i].fault != "":
+	case s.gpus[i].faultReason != "":
 		return nil, gpu.ErrLost
 	case !s.gpus[i].MIG || p.Size == 0:
 		return nil, gpu.ErrUnsupported
-	case s.denied:
+	case s.accessDenied:
 		return nil, gpu.ErrDenied
-	case fence < s.fence:
+	case fence < s.highestFence:
 		return nil, gpu.ErrStale
 	}
-	s.fence = fence
+	s.highestFence = fence
 	return s.gpus[i], nil
 }
 
 // instanceAt returns the instance at placement p, or nil.
 func (c *simGPU) instanceAt(p gpu.SlicePlacement) *simInstance {
 	for _, i := range c.instances {
-		if i.profile.ID == p.ID && i.start == p.Start {
+		if i.profile.ID == p.ID && i.startSlice == p.Start {
 			return i
 		}
 	}
@@ -176,7 +176,7 @@ func (s *Sim) createInstance(c *simGPU, p gpu.SlicePlacement) (*simInstance, err
 	var ids, used, compute, same int // ids and used are bit sets of instance IDs and memory slices
 	for _, i := range c.instances {
 		ids |= 1 << i.id
-		used |= span(i.start, i.profile.Size)
+		used |= span(i.startSlice, i.profile.Size)
 		compute += i.profile.Compute
 		if i.profile.ID == p.ID {
 			same++
@@ -189,18 +189,18 @@ func (s *Sim) createInstance(c *simGPU, p gpu.SlicePlacement) (*simInstance, err
 	for ids&(1<<id) != 0 {
 		id--
 	}
-	made := &simInstance{id: id, profile: profile, start: p.Start}
+	made := &simInstance{id: id, profile: profile, startSlice: p.Start}
 	c.instances = append(c.instances, made)
-	slices.SortFunc(c.instances, func(a, b *simInstance) int { return a.start - b.start })
-	s.emit(gpu.Event{GPU: c.UUID, Changed: true})
+	slices.SortFunc(c.instances, func(a, b *simInstance) int { return a.startSlice - b.startSlice })
+	s.emitEvent(gpu.Event{GPU: c.UUID, Changed: true})
 	return made, nil
 }
 
 // addComputeInstance creates the compute instance of i, unless it already has one.
 func (s *Sim) addComputeInstance(c *simGPU, i *simInstance) {
 	if i.uuid == "" {
-		s.created++
-		i.uuid = fmt.Sprintf("MIG-%08x-0000-4000-8000-%s", s.created, c.UUID[len(c.UUID)-12:])
+		s.migDevicesCreated++
+		i.uuid = fmt.Sprintf("MIG-%08x-0000-4000-8000-%s", s.migDevicesCreated, c.UUID[len(c.UUID)-12:])
 	}
 }
 
@@ -210,7 +210,7 @@ func (s *Sim) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fen
 	defer s.mu.Unlock()
 	c, err := s.gpuForChange(p, fence)
 	if err == nil {
-		err = s.remove(ctx, c, p, uuid)
+		err = s.removeInstance(ctx, c, p, uuid)
 	}
 	if err != nil {
 		return fmt.Errorf("remove the instance at %d of %s: %w", p.Start, p.GPU, err)
@@ -218,7 +218,7 @@ func (s *Sim) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fen
 	return nil
 }
 
-func (s *Sim) remove(ctx context.Context, c *simGPU, p gpu.SlicePlacement, uuid string) error {
+func (s *Sim) removeInstance(ctx context.Context, c *simGPU, p gpu.SlicePlacement, uuid string) error {
 	i := c.instanceAt(p)
 	if i == nil {
 		return nil
@@ -236,7 +236,7 @@ func (s *Sim) remove(ctx context.Context, c *simGPU, p gpu.SlicePlacement, uuid 
 		return err
 	}
 	c.instances = slices.DeleteFunc(c.instances, func(j *simInstance) bool { return j == i })
-	s.emit(gpu.Event{GPU: c.UUID, Changed: true})
+	s.emitEvent(gpu.Event{GPU: c.UUID, Changed: true})
 	return s.runHook(ctx, Respond)
 }
 
@@ -261,25 +261,25 @@ func (s *Sim) Sample(ctx context.Context, uuids []string) ([]gpu.Sample, error) 
 
 // hasDevice reports whether the GPU is healthy and uuid identifies it or one of its MIG devices.
 func (c *simGPU) hasDevice(uuid string) bool {
-	if c.fault != "" || uuid == "" {
+	if c.faultReason != "" || uuid == "" {
 		return false
 	}
 	return uuid == c.UUID || slices.ContainsFunc(c.instances, func(i *simInstance) bool { return i.uuid == uuid })
 }
 
 func (c *simGPU) isInUse(uuid string) bool {
-	return slices.ContainsFunc(c.processes, func(p *process) bool { return p.device == uuid })
+	return slices.ContainsFunc(c.processes, func(p *process) bool { return p.deviceUUID == uuid })
 }
 
 func (c *simGPU) sample(uuid string) gpu.Sample {
 	out := gpu.Sample{UUID: uuid}
 	for _, p := range c.processes {
-		if p.device == uuid {
-			out.MemoryBytes += p.memory
+		if p.deviceUUID == uuid {
+			out.MemoryBytes += p.memoryBytes
 			out.Busy = 1
 		}
 	}
-	if c.ampere && uuid != c.UUID {
+	if c.isAmpere && uuid != c.UUID {
 		out.Busy = -1
 	}
 	return out
@@ -306,7 +306,7 @@ func (s *Sim) Watch(ctx context.Context, report func(gpu.Event)) error {
 	}
 }
 
-func (s *Sim) emit(e gpu.Event) {
+func (s *Sim) emitEvent(e gpu.Event) {
 	s.events = append(s.events, e)
 	close(s.eventAdded)
 	s.eventAdded = make(chan struct{})

@@ -33,12 +33,12 @@ func (d Driver) Inventory(context.Context) (inv gpu.Inventory, err error) {
 		return inv, err
 	}
 	version, ret := l.SystemGetDriverVersion()
-	if err := check("read the driver's version", ret); err != nil {
+	if err := errorFromReturn("read the driver's version", ret); err != nil {
 		return inv, err
 	}
 	gpus, err := l.listGPUs()
 	for _, c := range gpus {
-		if err := l.refresh(c); err != nil {
+		if err := l.refreshGPU(c); err != nil {
 			c.Fault = err.Error()
 		}
 		inv.GPUs = append(inv.GPUs, c.Device)
@@ -63,7 +63,7 @@ func (d Driver) resolvePlacement(p gpu.SlicePlacement) (c *gpuHandle, k migProfi
 		return nil, k, nil, fmt.Errorf("%w: %s", gpu.ErrAbsent, p.GPU)
 	}
 	c = gpus[at]
-	if err := l.refresh(c); err != nil {
+	if err := l.refreshGPU(c); err != nil {
 		return nil, k, nil, err
 	}
 	at = slices.IndexFunc(c.profiles, func(k migProfile) bool {
@@ -88,7 +88,7 @@ func (d Driver) Ensure(_ context.Context, p gpu.SlicePlacement, _ uint64) (none 
 	}
 	if i == nil {
 		gi, ret := c.dev.CreateGpuInstanceWithPlacement(k.info(), &nvml.GpuInstancePlacement{Start: uint32(p.Start), Size: uint32(p.Size)})
-		if err := check("create a GPU instance", ret); err != nil {
+		if err := errorFromReturn("create a GPU instance", ret); err != nil {
 			return none, err
 		}
 		made, err := c.readInstance(k, gi)
@@ -97,16 +97,16 @@ func (d Driver) Ensure(_ context.Context, p gpu.SlicePlacement, _ uint64) (none 
 		}
 		i = &made
 	}
-	if len(i.compute) > 0 {
+	if len(i.computeInstances) > 0 {
 		return i.Instance, nil
 	}
 	if i.fullProfile == nil {
 		return none, fmt.Errorf("%w: no compute instance has all %d slices", gpu.ErrUnsupported, k.Compute)
 	}
-	if _, ret := i.gi.CreateComputeInstance(i.fullProfile); ret != nvml.SUCCESS {
-		return none, check("create a compute instance", ret)
+	if _, ret := i.handle.CreateComputeInstance(i.fullProfile); ret != nvml.SUCCESS {
+		return none, errorFromReturn("create a compute instance", ret)
 	}
-	full, err := c.readInstance(k, i.gi)
+	full, err := c.readInstance(k, i.handle)
 	return full.Instance, err
 }
 
@@ -119,12 +119,12 @@ func (d Driver) Remove(_ context.Context, p gpu.SlicePlacement, uuid string, _ u
 	if i.UUID != uuid {
 		return fmt.Errorf("%w: the instance at %d is %q, not %q", gpu.ErrStale, p.Start, i.UUID, uuid)
 	}
-	for _, ci := range i.compute {
-		if err := check("destroy a compute instance", ci.Destroy()); err != nil {
+	for _, ci := range i.computeInstances {
+		if err := errorFromReturn("destroy a compute instance", ci.Destroy()); err != nil {
 			return err
 		}
 	}
-	return check("destroy a GPU instance", i.gi.Destroy())
+	return errorFromReturn("destroy a GPU instance", i.handle.Destroy())
 }
 
 // Sample implements gpu.Driver. NVML does not report Busy for a MIG instance.
@@ -139,7 +139,7 @@ func (d Driver) Sample(_ context.Context, uuids []string) ([]gpu.Sample, error) 
 	}
 	devices := map[string]nvml.Device{}
 	for _, c := range gpus {
-		_ = l.refresh(c) // devices that could not be read get negative values
+		_ = l.refreshGPU(c) // devices that could not be read get negative values
 		devices[c.UUID] = c.dev
 		for _, i := range c.instances {
 			devices[i.UUID] = i.device
@@ -155,7 +155,7 @@ func (d Driver) Sample(_ context.Context, uuids []string) ([]gpu.Sample, error) 
 		if memory, ret := dev.GetMemoryInfo(); ret == nvml.SUCCESS {
 			out[i].MemoryBytes = int64(memory.Used)
 		}
-		if l.unsupported["load"] {
+		if l.missingFeatures["load"] {
 			continue
 		}
 		if use, ret := dev.GetUtilizationRates(); ret == nvml.SUCCESS {

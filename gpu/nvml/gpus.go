@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/devices"
 )
 
-// gpuHandle is a GPU together with its NVML handles. library.refresh fills profiles and instances.
+// gpuHandle is a GPU together with its NVML handles. library.refreshGPU fills profiles and instances.
 type gpuHandle struct {
 	gpu.Device
 	dev       nvml.Device
@@ -31,16 +31,16 @@ type migProfile struct {
 // instance is a GPU instance with its compute instances.
 type instance struct {
 	gpu.Instance
-	gi          nvml.GpuInstance
-	compute     []nvml.ComputeInstance
-	fullProfile *nvml.ComputeInstanceProfileInfo // profile of a compute instance that spans the whole GPU instance
-	device      nvml.Device                      // the MIG device; set only if there is a compute instance
+	handle           nvml.GpuInstance
+	computeInstances []nvml.ComputeInstance
+	fullProfile      *nvml.ComputeInstanceProfileInfo // profile of a compute instance that spans the whole GPU instance
+	device           nvml.Device                      // the MIG device; set only if there is a compute instance
 }
 
 // listGPUs returns the GPUs sorted by UUID. It logs and skips a GPU whose identity cannot be read.
 func (l *library) listGPUs() (out []*gpuHandle, err error) {
 	count, ret := l.DeviceGetCount()
-	if err := check("count GPUs", ret); err != nil {
+	if err := errorFromReturn("count GPUs", ret); err != nil {
 		return nil, err
 	}
 	for i := range count {
@@ -55,7 +55,7 @@ func (l *library) listGPUs() (out []*gpuHandle, err error) {
 			pci, rets[4] = c.dev.GetPciInfo()
 			c.Bus = fmt.Sprintf("%04x:%02x:%02x.0", pci.Domain, pci.Bus, pci.Device)
 		}
-		if err := check(fmt.Sprintf("read the name of GPU %d", i), slices.Max(rets[:])); err != nil {
+		if err := errorFromReturn(fmt.Sprintf("read the name of GPU %d", i), slices.Max(rets[:])); err != nil {
 			fmt.Fprintln(l.log, err)
 			continue
 		}
@@ -68,27 +68,27 @@ func (l *library) listGPUs() (out []*gpuHandle, err error) {
 	return out, nil
 }
 
-// refresh reads the memory, health, MIG profiles and instances of a GPU. An error means that it is unusable.
-func (l *library) refresh(c *gpuHandle) error {
+// refreshGPU reads the memory, health, MIG profiles and instances of a GPU. An error means that it is unusable.
+func (l *library) refreshGPU(c *gpuHandle) error {
 	memory, ret := c.dev.GetMemoryInfo()
-	if err := check("read its memory", ret); err != nil {
+	if err := errorFromReturn("read its memory", ret); err != nil {
 		return err
 	}
 	c.MemoryBytes = int64(memory.Total)
 	field := []nvml.FieldValue{{FieldId: nvml.FI_DEV_GET_GPU_RECOVERY_ACTION}} // since driver 565
-	if !l.unsupported["recovery"] && c.dev.GetFieldValues(field) == nvml.SUCCESS && nvml.Return(field[0].NvmlReturn) == nvml.SUCCESS {
+	if !l.missingFeatures["recovery"] && c.dev.GetFieldValues(field) == nvml.SUCCESS && nvml.Return(field[0].NvmlReturn) == nvml.SUCCESS {
 		if action := binary.NativeEndian.Uint32(field[0].Value[:]); action != 0 {
 			return fmt.Errorf("%w: the driver asks for recovery action %d", gpu.ErrLost, action)
 		}
 	}
-	if l.unsupported["MIG"] {
+	if l.missingFeatures["MIG"] {
 		return nil
 	}
 	mode, _, ret := c.dev.GetMigMode()
 	if ret == nvml.ERROR_NOT_SUPPORTED {
 		return nil
 	}
-	if err := check("read its MIG mode", ret); err != nil || mode != nvml.DEVICE_MIG_ENABLE {
+	if err := errorFromReturn("read its MIG mode", ret); err != nil || mode != nvml.DEVICE_MIG_ENABLE {
 		return err
 	}
 	c.MIG = true
@@ -98,7 +98,7 @@ func (l *library) refresh(c *gpuHandle) error {
 	// List the instances by profile, because listing MIG devices misses those without a compute instance.
 	for _, k := range c.profiles {
 		handles, ret := c.dev.GetGpuInstances(k.info())
-		if err := check("list its MIG instances", ret); err != nil {
+		if err := errorFromReturn("list its MIG instances", ret); err != nil {
 			return err
 		}
 		for _, gi := range handles {
@@ -132,7 +132,7 @@ func (c *gpuHandle) readProfiles() error {
 		if ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.ERROR_INVALID_ARGUMENT {
 			continue // a profile of other GPUs or newer drivers
 		}
-		if err := check("read a profile", ret); err != nil {
+		if err := errorFromReturn("read a profile", ret); err != nil {
 			return err
 		}
 		var name []byte
@@ -145,7 +145,7 @@ func (c *gpuHandle) readProfiles() error {
 			MemoryBytes: int64(info.MemorySizeMB) << 20, Max: int(info.InstanceCount),
 		}}
 		placements, ret := c.dev.GetGpuInstancePossiblePlacements(k.info())
-		if err := check("read the placements of "+k.Name, ret); err != nil {
+		if err := errorFromReturn("read the placements of "+k.Name, ret); err != nil {
 			return err
 		}
 		for _, at := range placements {
@@ -162,10 +162,10 @@ func (c *gpuHandle) readProfiles() error {
 // readInstance reads the GPU instance gi, which has the profile k, and its compute instances.
 func (c *gpuHandle) readInstance(k migProfile, gi nvml.GpuInstance) (i instance, err error) {
 	info, ret := gi.GetInfo()
-	if err := check("read a MIG instance", ret); err != nil {
+	if err := errorFromReturn("read a MIG instance", ret); err != nil {
 		return i, err
 	}
-	i = instance{gi: gi, Instance: gpu.Instance{ID: k.ID, Start: int(info.Placement.Start), Size: int(info.Placement.Size)}}
+	i = instance{handle: gi, Instance: gpu.Instance{ID: k.ID, Start: int(info.Placement.Start), Size: int(info.Placement.Size)}}
 	for id := range nvml.COMPUTE_INSTANCE_PROFILE_COUNT {
 		profile, ret := gi.GetComputeInstanceProfileInfo(id, nvml.COMPUTE_INSTANCE_ENGINE_PROFILE_SHARED)
 		if ret != nvml.SUCCESS {
@@ -175,19 +175,19 @@ func (c *gpuHandle) readInstance(k migProfile, gi nvml.GpuInstance) (i instance,
 			i.fullProfile = &profile
 		}
 		some, ret := gi.GetComputeInstances(&profile)
-		if err := check("list compute instances", ret); err != nil {
+		if err := errorFromReturn("list compute instances", ret); err != nil {
 			return i, err
 		}
-		i.compute = append(i.compute, some...)
+		i.computeInstances = append(i.computeInstances, some...)
 	}
-	if len(i.compute) == 0 {
+	if len(i.computeInstances) == 0 {
 		return i, nil
 	}
-	first, ret := i.compute[0].GetInfo()
-	if err := check("read a compute instance", ret); err != nil {
+	first, ret := i.computeInstances[0].GetInfo()
+	if err := errorFromReturn("read a compute instance", ret); err != nil {
 		return i, err
 	}
 	i.device, i.Devices = first.Device, devices.InstanceFiles(c.Minor, int(info.Id), int(first.Id))
 	i.UUID, ret = first.Device.GetUUID()
-	return i, check("read the UUID of a MIG device", ret)
+	return i, errorFromReturn("read the UUID of a MIG device", ret)
 }

@@ -39,13 +39,13 @@ var symbolsByFeature = map[string][]string{
 // library is the loaded NVML library.
 type library struct {
 	nvml.Interface
-	unsupported map[string]bool // keys of symbolsByFeature for which the driver is too old
-	log         io.Writer
+	missingFeatures map[string]bool // keys of symbolsByFeature for which the driver is too old
+	log             io.Writer
 }
 
 // openLibrary loads and initializes NVML and detects which features it supports.
 func openLibrary(log io.Writer) (*library, error) {
-	l := &library{Interface: nvml.New(), unsupported: map[string]bool{}, log: log}
+	l := &library{Interface: nvml.New(), missingFeatures: map[string]bool{}, log: log}
 	ret := l.Init()
 	if ret == nvml.ERROR_LIBRARY_NOT_FOUND {
 		return nil, fmt.Errorf("%w: libnvidia-ml.so.1 is not there", gpu.ErrAbsent)
@@ -53,19 +53,19 @@ func openLibrary(log io.Writer) (*library, error) {
 	for use, names := range symbolsByFeature {
 		for _, name := range names {
 			if l.Extensions().LookupSymbol(name) != nil {
-				l.unsupported[use] = true
+				l.missingFeatures[use] = true
 				fmt.Fprintln(log, "this driver is too old for", name)
 			}
 		}
 	}
-	if l.unsupported["required"] {
+	if l.missingFeatures["required"] {
 		return nil, fmt.Errorf("%w: it is too old", gpu.ErrUnsupported)
 	}
-	return l, check("load the driver", ret)
+	return l, errorFromReturn("load the driver", ret)
 }
 
-// check converts the return code of an NVML call to an error that wraps the matching error of package gpu.
-func check(action string, ret nvml.Return) error {
+// errorFromReturn converts the return code of an NVML call to an error that wraps the matching error of package gpu.
+func errorFromReturn(action string, ret nvml.Return) error {
 	var kind error
 	switch ret {
 	case nvml.SUCCESS:

@@ -14,8 +14,8 @@ import (
 // fatalXIDs lists the XID errors after which the whole GPU is unusable. The others affect one process.
 var fatalXIDs = []uint64{48, 62, 64, 74, 79, 95, 119, 120}
 
-// waitMillis is how long NVML waits for an event before Watch checks its context again.
-const waitMillis = 500
+// eventWaitMillis is how long NVML waits for an event before Watch checks its context again.
+const eventWaitMillis = 500
 
 // Watch implements gpu.Driver.
 func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
@@ -23,7 +23,7 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 	if err != nil {
 		return err
 	}
-	if l.unsupported["events"] {
+	if l.missingFeatures["events"] {
 		return fmt.Errorf("%w: events", gpu.ErrUnsupported)
 	}
 	gpus, err := l.listGPUs()
@@ -31,7 +31,7 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 		return err
 	}
 	set, ret := l.EventSetCreate()
-	if err := check("make a set of events", ret); err != nil {
+	if err := errorFromReturn("make a set of events", ret); err != nil {
 		return err
 	}
 	defer set.Free()
@@ -41,19 +41,19 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 			ret = c.dev.RegisterEvents(known&(nvml.EventTypeXidCriticalError|nvml.EventMigConfigChange), set)
 		}
 		if ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
-			report(gpu.Event{GPU: c.UUID, Detail: check("ask for events", ret).Error()})
+			report(gpu.Event{GPU: c.UUID, Detail: errorFromReturn("ask for events", ret).Error()})
 		}
 	}
 	for ctx.Err() == nil {
-		e, ret := set.Wait(waitMillis)
+		e, ret := set.Wait(eventWaitMillis)
 		if ret == nvml.ERROR_TIMEOUT {
 			continue
 		}
-		if err := check("wait for events", ret); err != nil {
+		if err := errorFromReturn("wait for events", ret); err != nil {
 			return err
 		}
 		uuid, ret := e.Device.GetUUID()
-		if err := check("read the GPU of an event", ret); err != nil {
+		if err := errorFromReturn("read the GPU of an event", ret); err != nil {
 			return err
 		}
 		report(convertEvent(uuid, e))

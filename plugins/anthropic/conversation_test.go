@@ -16,7 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-type object = map[string]any
+type jsonObject = map[string]any
 
 func TestConversationSurvivesRoundTripThroughChat(t *testing.T) {
 	for seed := range uint64(testbed.Scale(500)) {
@@ -42,7 +42,7 @@ func TestConversationSurvivesRoundTripThroughChat(t *testing.T) {
 
 // normalizedContent returns the content of a Messages request in a form that ignores equivalent
 // spellings.
-func normalizedContent(t *testing.T, body []byte) (out object) {
+func normalizedContent(t *testing.T, body []byte) (out jsonObject) {
 	t.Helper()
 	turn, err := translate.ParseRequest(&provider.Call{Endpoint: bulkhead.Messages, Body: body})
 	if err != nil {
@@ -74,39 +74,39 @@ func stripEquivalentFields(v any) {
 }
 
 // randomConversation returns a random request that both APIs can express.
-func randomConversation(r *rand.Rand) object {
+func randomConversation(r *rand.Rand) jsonObject {
 	word := func() string { return fmt.Sprintf("w%d <é😀> \"%d\"\n", r.IntN(1000), r.IntN(9)) }
-	text := func() object { return object{"type": "text", "text": word()} }
-	var messages, results []object
+	text := func() jsonObject { return jsonObject{"type": "text", "text": word()} }
+	var messages, results []jsonObject
 	for i := range 1 + r.IntN(4) {
 		if i > 0 {
-			response := []object{text()}[:r.IntN(2)]
+			response := []jsonObject{text()}[:r.IntN(2)]
 			results = nil
 			for c := range r.IntN(3) {
 				id := fmt.Sprintf("toolu_%d_%d", i, c)
-				response = append(response, object{"type": "tool_use", "id": id, "name": "f_1", "input": object{"a": word(), "n": []int{1}}})
-				results = append(results, object{"type": "tool_result", "tool_use_id": id, "content": []object{text()}})
+				response = append(response, jsonObject{"type": "tool_use", "id": id, "name": "f_1", "input": jsonObject{"a": word(), "n": []int{1}}})
+				results = append(results, jsonObject{"type": "tool_result", "tool_use_id": id, "content": []jsonObject{text()}})
 			}
 			if len(response) == 0 {
-				response = []object{text()}
+				response = []jsonObject{text()}
 			}
-			messages = append(messages, object{"role": "assistant", "content": response})
+			messages = append(messages, jsonObject{"role": "assistant", "content": response})
 		}
-		user := slices.Concat(results, []object{text()})
+		user := slices.Concat(results, []jsonObject{text()})
 		if r.IntN(3) == 0 {
-			user = append(user, object{"type": "image", "source": object{"type": "base64", "media_type": "image/png", "data": "aGk="}})
+			user = append(user, jsonObject{"type": "image", "source": jsonObject{"type": "base64", "media_type": "image/png", "data": "aGk="}})
 		}
-		messages = append(messages, object{"role": "user", "content": user})
+		messages = append(messages, jsonObject{"role": "user", "content": user})
 	}
-	o := object{"model": "m", "max_tokens": 1 + r.IntN(5000), "messages": messages, "tools": []object{
-		{"name": "f_1", "description": word(), "input_schema": object{"type": "object", "properties": object{"a": object{"$ref": "#/x"}}}},
-		{"name": "g", "input_schema": object{"type": "object"}, "strict": true},
+	o := jsonObject{"model": "m", "max_tokens": 1 + r.IntN(5000), "messages": messages, "tools": []jsonObject{
+		{"name": "f_1", "description": word(), "input_schema": jsonObject{"type": "object", "properties": jsonObject{"a": jsonObject{"$ref": "#/x"}}}},
+		{"name": "g", "input_schema": jsonObject{"type": "object"}, "strict": true},
 	}}
-	sometimes := object{
-		"system": []object{text()}, "temperature": 0.5, "top_p": 0.25, "top_k": 40, "stop_sequences": []string{"a", "b"},
-		"metadata":      object{"user_id": "u"},
-		"tool_choice":   []object{{"type": "any", "disable_parallel_tool_use": true}, {"type": "none"}, {"type": "auto", "disable_parallel_tool_use": true}}[r.IntN(3)],
-		"output_config": object{"format": object{"type": "json_schema", "schema": object{"type": "object", "additionalProperties": false}}},
+	sometimes := jsonObject{
+		"system": []jsonObject{text()}, "temperature": 0.5, "top_p": 0.25, "top_k": 40, "stop_sequences": []string{"a", "b"},
+		"metadata":      jsonObject{"user_id": "u"},
+		"tool_choice":   []jsonObject{{"type": "any", "disable_parallel_tool_use": true}, {"type": "none"}, {"type": "auto", "disable_parallel_tool_use": true}}[r.IntN(3)],
+		"output_config": jsonObject{"format": jsonObject{"type": "json_schema", "schema": jsonObject{"type": "object", "additionalProperties": false}}},
 	}
 	for name, value := range sometimes {
 		if r.IntN(2) == 0 {

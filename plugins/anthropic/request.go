@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// object is a JSON object of the Messages API: platform.claude.com/docs/en/api/messages.
-type object = translate.Object
+// jsonObject is a JSON object of the Messages API: platform.claude.com/docs/en/api/messages.
+type jsonObject = translate.Object
 
 // A thinking signature that goes to a client of another API gets one of these prefixes. When the
 // client sends it back, thinking without such a prefix is dropped, because Anthropic would reject it.
@@ -47,13 +47,13 @@ func modelVersion(model string) int {
 type requestBuilder int
 
 // build returns the Messages body for t.
-func (version requestBuilder) build(t *translate.Request) (object, error) {
-	o := object{
+func (version requestBuilder) build(t *translate.Request) (jsonObject, error) {
+	o := jsonObject{
 		"model":          "placeholder", // replaced by finishRequest
 		"max_tokens":     cmp.Or(t.MaxOutput, defaultMaxTokens),
 		"stream":         t.Stream,
 		"stop_sequences": t.Stop,
-		"metadata":       object{"user_id": t.User}.OmitEmpty(),
+		"metadata":       jsonObject{"user_id": t.User}.OmitEmpty(),
 	}
 
 	customSampling := false
@@ -73,7 +73,7 @@ func (version requestBuilder) build(t *translate.Request) (object, error) {
 		return nil, translate.UnsupportedField("stop")
 	}
 
-	output := object{}
+	output := jsonObject{}
 	if r := t.Reasoning; r != nil && !r.Off {
 		// Older models need a token budget instead of an effort, and no model can combine thinking
 		// with a forced tool call or custom sampling.
@@ -81,19 +81,19 @@ func (version requestBuilder) build(t *translate.Request) (object, error) {
 			t.Changed = append(t.Changed, "reasoning")
 		} else {
 			output["effort"] = strings.Replace(r.Effort, "minimal", "low", 1)
-			o["thinking"] = object{"type": "adaptive", "display": "summarized"}
+			o["thinking"] = jsonObject{"type": "adaptive", "display": "summarized"}
 		}
 	}
 	if t.Format != nil {
 		if t.Format.Schema == nil {
 			return nil, translate.UnsupportedField("response_format")
 		}
-		output["format"] = object{"type": "json_schema", "schema": t.Format.Schema}
+		output["format"] = jsonObject{"type": "json_schema", "schema": t.Format.Schema}
 	}
 	o["output_config"] = output.OmitEmpty()
 
 	if t.TakeField("prompt_cache_key") != nil {
-		o["cache_control"] = object{"type": "ephemeral"}
+		o["cache_control"] = jsonObject{"type": "ephemeral"}
 	}
 	setTools(t, o)
 	var err error
@@ -105,7 +105,7 @@ func (version requestBuilder) build(t *translate.Request) (object, error) {
 }
 
 // buildMessages returns the conversation of t, without the messages that end up empty.
-func buildMessages(t *translate.Request) (out []object, err error) {
+func buildMessages(t *translate.Request) (out []jsonObject, err error) {
 	for _, m := range t.Messages {
 		role := "user" // also for a system message inside the conversation
 		if m.Role == translate.Assistant {
@@ -116,38 +116,38 @@ func buildMessages(t *translate.Request) (out []object, err error) {
 			return nil, err
 		}
 		if len(blocks) > 0 {
-			out = append(out, object{"role": role, "content": blocks})
+			out = append(out, jsonObject{"role": role, "content": blocks})
 		}
 	}
 	return out, nil
 }
 
 // buildBlocks converts parts to content blocks.
-func buildBlocks(parts []translate.Part) (out []object, err error) {
+func buildBlocks(parts []translate.Part) (out []jsonObject, err error) {
 	for _, p := range parts {
-		var b object
+		var b jsonObject
 		switch p.Kind {
 		case translate.Text:
 			if strings.TrimSpace(p.Text) == "" {
 				continue // the API rejects blank text
 			}
-			b = object{"type": "text", "text": p.Text}
+			b = jsonObject{"type": "text", "text": p.Text}
 		case translate.Thinking:
 			if data, ok := strings.CutPrefix(p.Signature, redactedPrefix); ok {
-				b = object{"type": "redacted_thinking", "data": data}
+				b = jsonObject{"type": "redacted_thinking", "data": data}
 			} else if signature, ok := strings.CutPrefix(p.Signature, signaturePrefix); ok {
-				b = object{"type": "thinking", "thinking": p.Text, "signature": signature}
+				b = jsonObject{"type": "thinking", "thinking": p.Text, "signature": signature}
 			} else {
 				continue
 			}
 		case translate.ToolCall:
-			b = object{"type": "tool_use", "id": escapeName(p.ID), "name": escapeName(p.Name), "input": json.RawMessage(p.Arguments)}
+			b = jsonObject{"type": "tool_use", "id": escapeName(p.ID), "name": escapeName(p.Name), "input": json.RawMessage(p.Arguments)}
 		case translate.ToolResult:
 			content, err := buildBlocks(p.Parts)
 			if err != nil {
 				return nil, err
 			}
-			b = object{"type": "tool_result", "tool_use_id": escapeName(p.ID), "content": content}.OmitEmpty()
+			b = jsonObject{"type": "tool_result", "tool_use_id": escapeName(p.ID), "content": content}.OmitEmpty()
 		default:
 			if b = mediaBlock(p); b == nil {
 				return nil, translate.UnsupportedField(p.Field)
@@ -160,7 +160,7 @@ func buildBlocks(parts []translate.Part) (out []object, err error) {
 
 // mediaBlock returns the image or document block for p. It returns nil for audio, and for a file ID,
 // which would refer to a file at another provider.
-func mediaBlock(p translate.Part) object {
+func mediaBlock(p translate.Part) jsonObject {
 	if p.Kind == translate.Audio || p.Media.ID != "" {
 		return nil
 	}
@@ -168,27 +168,27 @@ func mediaBlock(p translate.Part) object {
 	if p.Kind == translate.Image {
 		kind = "image"
 	}
-	source := object{"type": "base64", "media_type": cmp.Or(p.Media.Type, "application/pdf"), "data": p.Media.Data}
+	source := jsonObject{"type": "base64", "media_type": cmp.Or(p.Media.Type, "application/pdf"), "data": p.Media.Data}
 	if p.Media.URL != "" {
-		source = object{"type": "url", "url": p.Media.URL}
+		source = jsonObject{"type": "url", "url": p.Media.URL}
 	}
-	return object{"type": kind, "source": source}
+	return jsonObject{"type": kind, "source": source}
 }
 
 // withCacheControl adds a cache breakpoint to block, unless ttl is empty, and returns block.
-func withCacheControl(block object, ttl string) object {
+func withCacheControl(block jsonObject, ttl string) jsonObject {
 	if ttl != "" {
-		block["cache_control"] = object{"type": "ephemeral", "ttl": ttl}
+		block["cache_control"] = jsonObject{"type": "ephemeral", "ttl": ttl}
 	}
 	return block
 }
 
 // setTools sets the fields tools and tool_choice of the request body o.
-func setTools(t *translate.Request, o object) {
-	choice := object{"type": "auto", "disable_parallel_tool_use": t.NoParallelCalls}
+func setTools(t *translate.Request, o jsonObject) {
+	choice := jsonObject{"type": "auto", "disable_parallel_tool_use": t.NoParallelCalls}
 	switch {
 	case t.ToolChoice.None || len(t.Tools) == 0:
-		choice = object{"type": "none"}
+		choice = jsonObject{"type": "none"}
 	case t.ToolChoice.Required:
 		choice["type"] = "any"
 	}
@@ -196,12 +196,12 @@ func setTools(t *translate.Request, o object) {
 	if len(t.Tools) == 0 && slices.ContainsFunc(t.Messages, hasToolResult) {
 		t.Tools = []translate.Tool{{Name: "none"}} // the API requires a tool if the conversation has tool calls
 	}
-	var list []object
+	var list []jsonObject
 	for _, f := range t.AllowedTools() {
-		tool := object{"name": escapeName(f.Name), "description": f.Description, "strict": f.Strict}.OmitEmpty()
+		tool := jsonObject{"name": escapeName(f.Name), "description": f.Description, "strict": f.Strict}.OmitEmpty()
 		tool["input_schema"] = f.Schema
 		if f.Schema == nil {
-			tool["input_schema"] = object{"type": "object"}
+			tool["input_schema"] = jsonObject{"type": "object"}
 		}
 		list = append(list, withCacheControl(tool, f.Cache))
 	}

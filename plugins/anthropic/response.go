@@ -13,16 +13,16 @@ import (
 // messageOrEvent decodes either a complete message or the data of a stream event
 // (platform.claude.com/docs/en/build-with-claude/streaming).
 type messageOrEvent struct {
-	content
+	contentBlock
 	Index                 int
-	Content               []content
-	Block                 content `json:"content_block"`
-	Delta                 content
+	Content               []contentBlock
+	Block                 contentBlock `json:"content_block"`
+	Delta                 contentBlock
 	Message, Usage, Error json.RawMessage
 }
 
-// content has the fields of a content block, a block delta and a message delta.
-type content struct {
+// contentBlock has the fields of a content block, a block delta and a message delta.
+type contentBlock struct {
 	Type, Text, Thinking, Signature, Data, ID, Name string
 
 	Input        json.RawMessage
@@ -67,7 +67,7 @@ func readResponse(data []byte, w *translate.Writer) error {
 }
 
 // writeTo passes the block or delta to w. key identifies the block within the message.
-func (p *content) writeTo(key string, w *translate.Writer) {
+func (p *contentBlock) writeTo(key string, w *translate.Writer) {
 	w.Text(p.Text)
 	w.Thinking(p.Thinking)
 	if p.Signature != "" {

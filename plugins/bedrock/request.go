@@ -11,21 +11,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// object is a JSON object of the Converse API:
+// jsonObject is a JSON object of the Converse API:
 // docs.aws.amazon.com/bedrock/latest/APIReference/API_runtime_Converse.html.
-type object = translate.Object
+type jsonObject = translate.Object
 
 // requestBuilder builds one Converse request.
 type requestBuilder struct {
-	model        string
-	hasToolCalls bool // the conversation contains a tool call
-	mediaBlocks  int  // number of media blocks so far
+	model           string
+	hasToolCalls    bool // the conversation contains a tool call
+	mediaBlockCount int  // number of media blocks so far
 }
 
 // build returns the Converse body for t.
-func (builder *requestBuilder) build(t *translate.Request) (object, error) {
+func (builder *requestBuilder) build(t *translate.Request) (jsonObject, error) {
 	system, _ := builder.buildBlocks(t.System) // text parts cannot fail
-	var messages []object
+	var messages []jsonObject
 	for _, m := range t.Messages {
 		role := "user"
 		if m.Role == translate.Assistant {
@@ -36,19 +36,19 @@ func (builder *requestBuilder) build(t *translate.Request) (object, error) {
 			return nil, err
 		}
 		if messages == nil && role != "user" { // the API requires the first message to be the user's
-			messages = []object{{"role": "user", "content": []object{{"text": "Please continue."}}}}
+			messages = []jsonObject{{"role": "user", "content": []jsonObject{{"text": "Please continue."}}}}
 		}
 		switch last := len(messages) - 1; {
 		case last >= 0 && messages[last]["role"] == role:
-			messages[last]["content"] = append(messages[last]["content"].([]object), blocks...)
+			messages[last]["content"] = append(messages[last]["content"].([]jsonObject), blocks...)
 		case len(blocks) > 0:
-			messages = append(messages, object{"role": role, "content": blocks})
+			messages = append(messages, jsonObject{"role": role, "content": blocks})
 		}
 	}
 
-	r := object{
+	r := jsonObject{
 		"messages": messages, "system": system,
-		"inferenceConfig": object{
+		"inferenceConfig": jsonObject{
 			"maxTokens":     t.MaxOutput,
 			"temperature":   t.Temperature,
 			"topP":          t.TopP,
@@ -70,8 +70,8 @@ func (builder *requestBuilder) build(t *translate.Request) (object, error) {
 		if t.Format.Schema == nil {
 			return nil, translate.UnsupportedField("response_format")
 		}
-		schema := object{"schema": string(t.Format.Schema), "name": t.Format.Name}.OmitEmpty()
-		r["outputConfig"] = object{"textFormat": object{"type": "json_schema", "structure": object{"jsonSchema": schema}}}
+		schema := jsonObject{"schema": string(t.Format.Schema), "name": t.Format.Name}.OmitEmpty()
+		r["outputConfig"] = jsonObject{"textFormat": jsonObject{"type": "json_schema", "structure": jsonObject{"jsonSchema": schema}}}
 	}
 	tools, err := builder.buildToolConfig(t)
 	r["toolConfig"] = tools
@@ -80,13 +80,13 @@ func (builder *requestBuilder) build(t *translate.Request) (object, error) {
 
 // modelSpecificFields returns the additionalModelRequestFields, whose names depend on the model's
 // vendor. Bedrock rejects a field that the model does not support.
-func (builder *requestBuilder) modelSpecificFields(t *translate.Request) (object, error) {
-	fields := object{}
+func (builder *requestBuilder) modelSpecificFields(t *translate.Request) (jsonObject, error) {
+	fields := jsonObject{}
 	if t.TopK != "" {
 		if !strings.Contains(builder.model, "amazon.nova") {
 			return nil, translate.UnsupportedField("top_k")
 		}
-		fields["inferenceConfig"] = object{"topK": t.TopK}
+		fields["inferenceConfig"] = jsonObject{"topK": t.TopK}
 	}
 	if t.Reasoning == nil || t.Reasoning.Off {
 		return fields, nil
@@ -98,11 +98,11 @@ func (builder *requestBuilder) modelSpecificFields(t *translate.Request) (object
 		if bounded := t.MaxOutput > 0 || t.Temperature+t.TopP != ""; bounded && effort == "high" {
 			effort = "medium"
 		}
-		fields["reasoningConfig"] = object{"type": "enabled", "maxReasoningEffort": effort}
+		fields["reasoningConfig"] = jsonObject{"type": "enabled", "maxReasoningEffort": effort}
 	case strings.Contains(builder.model, "openai.gpt-oss"), strings.Contains(builder.model, "moonshot"):
 		fields["reasoning_effort"] = effort
 	case strings.Contains(builder.model, "openai."):
-		fields["reasoning"] = object{"effort": effort}
+		fields["reasoning"] = jsonObject{"effort": effort}
 	default:
 		t.Changed = append(t.Changed, "reasoning")
 	}
@@ -111,9 +111,9 @@ func (builder *requestBuilder) modelSpecificFields(t *translate.Request) (object
 
 // buildBlocks converts parts to content blocks. Thinking is dropped, because these models do not
 // need it back.
-func (builder *requestBuilder) buildBlocks(parts []translate.Part) (blocks []object, err error) {
+func (builder *requestBuilder) buildBlocks(parts []translate.Part) (blocks []jsonObject, err error) {
 	for _, p := range parts {
-		var b object
+		var b jsonObject
 		switch p.Kind {
 		case translate.Thinking:
 			continue
@@ -121,20 +121,20 @@ func (builder *requestBuilder) buildBlocks(parts []translate.Part) (blocks []obj
 			if strings.TrimSpace(p.Text) == "" { // the API rejects blank text
 				continue
 			}
-			b = object{"text": p.Text}
+			b = jsonObject{"text": p.Text}
 		case translate.ToolCall:
 			builder.hasToolCalls = true
-			b = object{"toolUse": object{"toolUseId": toolUseID(p.ID), "name": p.Name, "input": json.RawMessage(p.Arguments)}}
+			b = jsonObject{"toolUse": jsonObject{"toolUseId": toolUseID(p.ID), "name": p.Name, "input": json.RawMessage(p.Arguments)}}
 		case translate.ToolResult:
 			content, err := builder.buildBlocks(p.Parts)
 			if err != nil {
 				return nil, err
 			}
-			result := object{"toolUseId": toolUseID(p.ID), "content": append([]object{}, content...)}
+			result := jsonObject{"toolUseId": toolUseID(p.ID), "content": append([]jsonObject{}, content...)}
 			if p.Failed {
 				result["status"] = "error"
 			}
-			b = object{"toolResult": result}
+			b = jsonObject{"toolResult": result}
 		default:
 			if b = builder.mediaBlock(p); b == nil {
 				return nil, translate.UnsupportedField(p.Field)
@@ -142,25 +142,25 @@ func (builder *requestBuilder) buildBlocks(parts []translate.Part) (blocks []obj
 		}
 		blocks = append(blocks, b)
 		if p.Cache != "" && strings.Contains(builder.model, "amazon.nova") {
-			blocks = append(blocks, object{"cachePoint": object{"type": "default"}})
+			blocks = append(blocks, jsonObject{"cachePoint": jsonObject{"type": "default"}})
 		}
 	}
 	return blocks, nil
 }
 
 // mediaBlock returns the block for the media part p, or nil if its content is not inline.
-func (builder *requestBuilder) mediaBlock(p translate.Part) object {
+func (builder *requestBuilder) mediaBlock(p translate.Part) jsonObject {
 	_, format, _ := strings.Cut(p.Media.Type, "/")
 	if p.Media.Data == "" || format == "" {
 		return nil
 	}
-	builder.mediaBlocks++
+	builder.mediaBlockCount++
 	kind := [...]string{translate.Image: "image", translate.Document: "document", translate.Audio: "audio"}[p.Kind]
-	f := object{"format": formatNames.Replace(format), "source": object{"bytes": p.Media.Data}}
+	f := jsonObject{"format": formatNames.Replace(format), "source": jsonObject{"bytes": p.Media.Data}}
 	if p.Kind == translate.Document {
-		f["name"] = fmt.Sprint("document ", builder.mediaBlocks) // must be unique, and models read it
+		f["name"] = fmt.Sprint("document ", builder.mediaBlockCount) // must be unique, and models read it
 	}
-	return object{kind: f}
+	return jsonObject{kind: f}
 }
 
 // formatNames maps media subtypes to Bedrock's format names where they differ.
@@ -182,8 +182,8 @@ func toolUseID(id string) string {
 
 // buildToolConfig returns the toolConfig with the tools that the model may call. If there are none
 // but the conversation contains tool calls, it adds a dummy tool, because the API requires one.
-func (builder *requestBuilder) buildToolConfig(t *translate.Request) (object, error) {
-	var list []object
+func (builder *requestBuilder) buildToolConfig(t *translate.Request) (jsonObject, error) {
+	var list []jsonObject
 	only := t.ToolChoice.Only
 	for i, f := range t.Tools {
 		excluded := len(only) > 0 && !slices.Contains(only, f.Name)
@@ -196,25 +196,25 @@ func (builder *requestBuilder) buildToolConfig(t *translate.Request) (object, er
 		if f.Schema == nil {
 			f.Schema = json.RawMessage(`{"type":"object"}`)
 		}
-		spec := object{
+		spec := jsonObject{
 			"name":        f.Name,
 			"description": f.Description,
-			"inputSchema": object{"json": f.Schema},
+			"inputSchema": jsonObject{"json": f.Schema},
 			"strict":      f.Strict,
 		}.OmitEmpty()
-		list = append(list, object{"toolSpec": spec})
+		list = append(list, jsonObject{"toolSpec": spec})
 	}
-	var choice object
+	var choice jsonObject
 	switch {
 	case len(list) == 0 && !builder.hasToolCalls:
 		return nil, nil
 	case len(list) == 0:
-		spec := object{"name": "none", "description": "Never call this.", "inputSchema": object{"json": object{"type": "object"}}}
-		list = []object{{"toolSpec": spec}}
+		spec := jsonObject{"name": "none", "description": "Never call this.", "inputSchema": jsonObject{"json": jsonObject{"type": "object"}}}
+		list = []jsonObject{{"toolSpec": spec}}
 	case t.ToolChoice.Required && len(only) == 1:
-		choice = object{"tool": object{"name": only[0]}}
+		choice = jsonObject{"tool": jsonObject{"name": only[0]}}
 	case t.ToolChoice.Required:
-		choice = object{"any": object{}}
+		choice = jsonObject{"any": jsonObject{}}
 	}
-	return object{"tools": list, "toolChoice": choice}.OmitEmpty(), nil
+	return jsonObject{"tools": list, "toolChoice": choice}.OmitEmpty(), nil
 }

@@ -11,16 +11,18 @@ import (
 
 // converseResponse decodes a complete Converse response or the data of one stream event.
 type converseResponse struct {
-	Output            struct{ Message struct{ Content []block } }
-	Start, Delta      block
+	Output struct {
+		Message struct{ Content []contentBlock }
+	}
+	Start, Delta      contentBlock
 	ContentBlockIndex int
 	StopReason        string
 	Usage             json.RawMessage
 	ServiceTier       json.RawMessage
 }
 
-// block decodes a content block or a block delta.
-type block struct {
+// contentBlock decodes a content block or a block delta.
+type contentBlock struct {
 	Text    string
 	ToolUse *struct {
 		ToolUseID, Name string
@@ -65,7 +67,7 @@ func readResponse(body []byte, w *translate.Writer) error {
 }
 
 // writeTo passes the block or delta to w. key identifies the block within the message.
-func (b *block) writeTo(key string, w *translate.Writer) {
+func (b *contentBlock) writeTo(key string, w *translate.Writer) {
 	w.Text(b.Text)
 	if use := b.ToolUse; use != nil {
 		if use.Name != "" {

@@ -88,7 +88,7 @@ func TestInvalidDirectivesAreRejected(t *testing.T) {
 	}
 }
 
-func TestDirectivesOnlyWhereAllowed(t *testing.T) {
+func TestDirectivesAreIgnoredUnlessEnabled(t *testing.T) {
 	c := chatCall("a [[echo fail=503]]", false)
 	c.Options = nil
 	if status, events, err := runCall(t.Context(), c); status != 200 || err != nil || !strings.Contains(events[0], "[[echo fail=503]]") {

@@ -51,7 +51,7 @@ func (e *embeddingsRequest) parse(body []byte) (tokens int64, err error) {
 func (e *embeddingsRequest) responseBody(model string, tokens int64) []byte {
 	var data []any
 	for i, text := range e.texts {
-		v := any(vector(text, e.Dimensions))
+		v := any(randomUnitVector(text, e.Dimensions))
 		if e.Format == "base64" {
 			v, _ = binary.Append(nil, binary.LittleEndian, v) // cannot fail for []float32
 		}
@@ -63,8 +63,8 @@ func (e *embeddingsRequest) responseBody(model string, tokens int64) []byte {
 	return raw
 }
 
-// vector returns a pseudorandom unit vector of n dimensions that is seeded by text.
-func vector(text string, n int) []float32 {
+// randomUnitVector returns a pseudorandom unit vector of n dimensions that is seeded by text.
+func randomUnitVector(text string, n int) []float32 {
 	h := fnv.New64a()
 	h.Write([]byte(text))
 	r := rand.New(rand.NewPCG(h.Sum64(), 0))

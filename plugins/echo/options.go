@@ -28,15 +28,15 @@ func (o *Options) applyDirective(text string) (string, error) {
 	}
 	for field := range strings.FieldsSeq(body) {
 		name, value, _ := strings.Cut(field, "=")
-		if err := o.set(name, value); err != nil {
+		if err := o.setByName(name, value); err != nil {
 			return "", err
 		}
 	}
 	return strings.TrimSpace(before + after), nil
 }
 
-// set parses value and assigns it to the named option.
-func (o *Options) set(name, value string) error {
+// setByName parses value and assigns it to the named option.
+func (o *Options) setByName(name, value string) error {
 	times := map[string]*time.Duration{"latency": &o.Latency, "delay": &o.Delay}
 	numbers := map[string]*int{"chunks": &o.Chunks, "tokens": &o.Tokens, "fail": &o.Fail, "cut": &o.Cut, "hang": &o.Hang}
 	flags := map[string]*bool{"tool": &o.Tool, "directives": &o.Directives}

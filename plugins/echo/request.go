@@ -11,20 +11,20 @@ import (
 
 // request holds the parts of a client's request that echo uses.
 type request struct {
-	text        string // text to echo
-	tool        string // name of the tool to call with the text, if any
-	inputTokens int64  // prompt tokens
-	maxOutput   int64  // output token limit; 0 if there is none
-	format      *translate.Format
-	options     Options
-	embeddings  embeddingsRequest
+	text            string // text to echo
+	toolName        string // name of the tool to call with the text, if any
+	inputTokens     int64  // prompt tokens
+	maxOutputTokens int64  // output token limit; 0 if there is none
+	format          *translate.Format
+	options         Options
+	embeddings      embeddingsRequest
 }
 
 // parseRequest parses c. An error is a *bulkhead.Error, unless a provider option is invalid.
 func parseRequest(c *provider.Call) (*request, error) {
 	req := &request{}
 	for name, value := range c.Options {
-		if err := req.options.set(name, value); err != nil {
+		if err := req.options.setByName(name, value); err != nil {
 			return nil, fmt.Errorf("option %w", err)
 		}
 	}
@@ -40,7 +40,7 @@ func parseRequest(c *provider.Call) (*request, error) {
 	if n := t.TakeField("n"); n != nil && string(n) != "1" {
 		return nil, translate.UnsupportedField("n")
 	}
-	req.format, req.maxOutput = t.Format, t.MaxOutput
+	req.format, req.maxOutputTokens = t.Format, t.MaxOutput
 	req.inputTokens = CountTokens(joinText(t.System))
 	called := false
 	for _, m := range t.Messages {
@@ -56,7 +56,7 @@ func parseRequest(c *provider.Call) (*request, error) {
 		}
 	}
 	if req.options.Tool && len(t.Tools) > 0 && !called {
-		req.tool = t.Tools[0].Name
+		req.toolName = t.Tools[0].Name
 	}
 	return req, nil
 }

@@ -19,7 +19,7 @@ import (
 type response struct {
 	id           string
 	text         string // generated text, or the arguments of the tool call
-	tool         string // name of the called tool, if any
+	toolName     string // name of the called tool, if any
 	finish       translate.FinishReason
 	inputTokens  int64 // prompt tokens
 	outputTokens int64 // generated tokens
@@ -30,7 +30,7 @@ type response struct {
 func newResponse(c *provider.Call, req *request) *response {
 	hash := fnv.New128a()
 	hash.Write(c.Body)
-	r := &response{id: hex.EncodeToString(hash.Sum(nil)), text: req.text, tool: req.tool, inputTokens: req.inputTokens}
+	r := &response{id: hex.EncodeToString(hash.Sum(nil)), text: req.text, toolName: req.toolName, inputTokens: req.inputTokens}
 
 	if n := req.options.Tokens; n > 0 {
 		words := strings.Fields(cmp.Or(strings.TrimSpace(r.text), "echo"))
@@ -40,19 +40,19 @@ func newResponse(c *provider.Call, req *request) *response {
 		r.text = strings.Join(words[:n], " ")
 	}
 	r.text = applyFormat(req.format, r.text)
-	if r.tool != "" {
+	if r.toolName != "" {
 		r.text = `{"text":` + rawjson.Quote(r.text) + `}`
 		r.finish = translate.ToolCalls
 	}
 
 	r.outputTokens = CountTokens(r.text)
-	if req.maxOutput > 0 && r.outputTokens > req.maxOutput {
+	if req.maxOutputTokens > 0 && r.outputTokens > req.maxOutputTokens {
 		end := 0
-		for range req.maxOutput {
+		for range req.maxOutputTokens {
 			end += wordEnd(r.text[end:])
 		}
 		r.text = r.text[:end]
-		r.outputTokens = req.maxOutput
+		r.outputTokens = req.maxOutputTokens
 		r.finish = translate.Length
 	}
 	return r
@@ -85,11 +85,11 @@ func (r *response) splitText(n int) (out []string) {
 // nextEvent returns the encoded event that carries text. If end is true, it is the last event.
 func (r *response) nextEvent(text string, end bool) []byte {
 	e := event{ID: r.id, Text: text, End: end, Finish: r.finish}
-	if r.tool != "" {
+	if r.toolName != "" {
 		e.Text, e.Arguments = "", text
 	}
 	if r.sentTokens == 0 {
-		e.Call = r.tool
+		e.Call = r.toolName
 	}
 
 	r.sentTokens = min(r.sentTokens+CountTokens(text), r.outputTokens)

@@ -18,16 +18,16 @@ func applyFormat(f *translate.Format, text string) string {
 	case f.Schema == nil:
 		return `{"text":` + rawjson.Quote(text) + `}`
 	}
-	e := exampleBuilder{root: f.Schema, text: rawjson.Quote(text), remaining: maxExampleValues}
+	e := exampleBuilder{rootSchema: f.Schema, nextString: rawjson.Quote(text), valuesLeft: maxExampleValues}
 	return e.buildValue(f.Schema, 0)
 }
 
 // exampleBuilder builds a JSON value that satisfies the types, properties and alternatives of a
 // JSON Schema. The first string in the value is the echoed text.
 type exampleBuilder struct {
-	root      json.RawMessage // the whole schema, for resolving $ref
-	text      string          // the next string value, quoted
-	remaining int             // number of values that may still be generated
+	rootSchema json.RawMessage // the whole schema, for resolving $ref
+	nextString string          // the next string value, quoted
+	valuesLeft int             // number of values that may still be generated
 }
 
 const (
@@ -52,8 +52,8 @@ type schema struct {
 // buildValue returns a JSON value for the schema raw, which is at the given nesting depth.
 func (e *exampleBuilder) buildValue(raw json.RawMessage, depth int) string {
 	var s schema
-	e.remaining--
-	if e.remaining < 0 || json.Unmarshal(raw, &s) != nil {
+	e.valuesLeft--
+	if e.valuesLeft < 0 || json.Unmarshal(raw, &s) != nil {
 		return "null"
 	}
 	choices := slices.Concat(s.AnyOf, s.OneOf)
@@ -89,7 +89,7 @@ func (e *exampleBuilder) buildValue(raw json.RawMessage, depth int) string {
 			s.MinItems = 1
 		}
 		var items []string
-		for range min(s.MinItems, max(e.remaining, 0)) {
+		for range min(s.MinItems, max(e.valuesLeft, 0)) {
 			items = append(items, e.buildValue(s.Items, depth+1))
 		}
 		return "[" + strings.Join(items, ",") + "]"
@@ -100,14 +100,14 @@ func (e *exampleBuilder) buildValue(raw json.RawMessage, depth int) string {
 	case s.Type == "integer" || s.Type == "number":
 		return cmp.Or(string(s.Minimum), "1")
 	}
-	text := e.text
-	e.text = `"echo"`
+	text := e.nextString
+	e.nextString = `"echo"`
 	return text
 }
 
 // resolveRef returns the subschema that a reference such as #/$defs/name points to.
 func (e *exampleBuilder) resolveRef(ref string) json.RawMessage {
-	at := []byte(e.root)
+	at := []byte(e.rootSchema)
 	for _, name := range strings.Split(ref, "/")[1:] {
 		at = rawjson.Find(at, name)
 	}

@@ -90,16 +90,16 @@ func embeddingsRequest(c *provider.Call) (*provider.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	var requests []object
+	var requests []jsonObject
 	for _, text := range e.Texts {
-		content := object{"parts": []object{{"text": text}}}
-		requests = append(requests, object{
+		content := jsonObject{"parts": []jsonObject{{"text": text}}}
+		requests = append(requests, jsonObject{
 			"model":                "models/" + c.Model,
 			"content":              content,
 			"outputDimensionality": e.Dimensions,
 		}.OmitEmpty())
 	}
-	body, err := json.Marshal(object{"requests": requests})
+	body, err := json.Marshal(jsonObject{"requests": requests})
 	return &provider.Request{Path: methodPath(c, "batchEmbedContents"), Body: body, Changed: e.Dropped}, err
 }
 

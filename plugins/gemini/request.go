@@ -9,32 +9,32 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// object is a JSON object of the Gemini API: ai.google.dev/api/generate-content and /api/caching.
-type object = translate.Object
+// jsonObject is a JSON object of the Gemini API: ai.google.dev/api/generate-content and /api/caching.
+type jsonObject = translate.Object
 
 // requestBuilder builds generateContent requests for one model.
 type requestBuilder struct {
-	vertex       bool // the provider is Vertex AI, which rejects call IDs and the field "store"
+	isVertex     bool // the provider is Vertex AI, which rejects call IDs and the field "store"
 	alwaysThinks bool // the model cannot turn thinking off
 
-	// gemini3 is true for Gemini 3 and later, which use thinking levels instead of budgets,
+	// isGemini3OrLater is true for Gemini 3 and later, which use thinking levels instead of budgets,
 	// require signatures on function calls, and accept media in function responses.
-	gemini3 bool
+	isGemini3OrLater bool
 }
 
 // newRequestBuilder returns the builder for the provider and model of c.
 func newRequestBuilder(c *provider.Call) requestBuilder {
 	version, isGemini := strings.CutPrefix(c.Model, "gemini-")
 	return requestBuilder{
-		vertex:       c.Options["vertex"] != "",
-		alwaysThinks: strings.Contains(version, "pro"),
-		gemini3:      isGemini && version >= "3", // also true for aliases such as flash-latest
+		isVertex:         c.Options["vertex"] != "",
+		alwaysThinks:     strings.Contains(version, "pro"),
+		isGemini3OrLater: isGemini && version >= "3", // also true for aliases such as flash-latest
 	}
 }
 
 // build returns the generateContent body for t.
-func (b requestBuilder) build(t *translate.Request) (object, error) {
-	generation := object{
+func (b requestBuilder) build(t *translate.Request) (jsonObject, error) {
+	generation := jsonObject{
 		"maxOutputTokens":  t.MaxOutput,
 		"temperature":      t.Temperature,
 		"topP":             t.TopP,
@@ -50,12 +50,12 @@ func (b requestBuilder) build(t *translate.Request) (object, error) {
 		generation["responseJsonSchema"] = t.Format.Schema
 	}
 
-	r := object{"generationConfig": generation.OmitEmpty()}
-	if !b.vertex {
+	r := jsonObject{"generationConfig": generation.OmitEmpty()}
+	if !b.isVertex {
 		r["store"] = false
 	}
 	if system, _, _ := b.buildParts(t.System); system != nil { // text parts cannot fail
-		r["systemInstruction"] = object{"parts": system}
+		r["systemInstruction"] = jsonObject{"parts": system}
 	}
 	if t.User != "" {
 		t.Changed = append(t.Changed, "user")
@@ -74,8 +74,8 @@ func (b requestBuilder) build(t *translate.Request) (object, error) {
 
 // buildContents converts a conversation to Gemini's contents. Function responses get a content of
 // their own. Other parts are merged into the previous content if it has the same role.
-func (b requestBuilder) buildContents(messages []translate.Message) ([]object, error) {
-	var contents []object
+func (b requestBuilder) buildContents(messages []translate.Message) ([]jsonObject, error) {
+	var contents []jsonObject
 	for _, m := range messages {
 		parts, results, err := b.buildParts(m.Parts)
 		if err != nil {
@@ -86,19 +86,19 @@ func (b requestBuilder) buildContents(messages []translate.Message) ([]object, e
 			role = "model"
 		}
 		if results > 0 {
-			contents = append(contents, object{"role": role, "parts": parts[:results]})
+			contents = append(contents, jsonObject{"role": role, "parts": parts[:results]})
 		}
 
 		others := parts[results:]
 		if last := len(contents) - 1; last >= 0 && contents[last]["role"] == role {
-			previous := contents[last]["parts"].([]object)
+			previous := contents[last]["parts"].([]jsonObject)
 			if previous[0]["functionResponse"] == nil {
 				contents[last]["parts"] = append(previous, others...)
 				continue
 			}
 		}
 		if len(others) > 0 {
-			contents = append(contents, object{"role": role, "parts": others})
+			contents = append(contents, jsonObject{"role": role, "parts": others})
 		}
 	}
 	return contents, nil
@@ -106,10 +106,10 @@ func (b requestBuilder) buildContents(messages []translate.Message) ([]object, e
 
 // buildParts converts the parts of a message. It also returns how many of the leading parts are
 // function responses.
-func (b requestBuilder) buildParts(list []translate.Part) (parts []object, results int, err error) {
+func (b requestBuilder) buildParts(list []translate.Part) (parts []jsonObject, results int, err error) {
 	// Only the first of several parallel calls needs a signature.
 	unsigned := ""
-	if b.gemini3 {
+	if b.isGemini3OrLater {
 		unsigned = placeholderSignature
 	}
 	for _, p := range list {
@@ -118,46 +118,46 @@ func (b requestBuilder) buildParts(list []translate.Part) (parts []object, resul
 			if last := len(parts) - 1; last >= 0 && parts[last]["text"] == "" {
 				parts[last]["text"] = p.Text // the preceding signature belongs to this text
 			} else {
-				parts = append(parts, object{"text": p.Text})
+				parts = append(parts, jsonObject{"text": p.Text})
 			}
 		case translate.Thinking:
 			if signature, own := strings.CutPrefix(p.Signature, signaturePrefix); own { // thinking of other providers is dropped
-				parts = append(parts, object{"text": "", "thoughtSignature": signature})
+				parts = append(parts, jsonObject{"text": "", "thoughtSignature": signature})
 			}
 		case translate.ToolCall:
 			id, signature, ok := b.decodeCallID(p)
 			if !ok {
 				return nil, 0, translate.UnsupportedField(p.Field)
 			}
-			call := object{"id": id, "name": p.Name, "args": json.RawMessage(p.Arguments)}.OmitEmpty()
-			parts = append(parts, object{"functionCall": call, "thoughtSignature": cmp.Or(signature, unsigned)}.OmitEmpty())
+			call := jsonObject{"id": id, "name": p.Name, "args": json.RawMessage(p.Arguments)}.OmitEmpty()
+			parts = append(parts, jsonObject{"functionCall": call, "thoughtSignature": cmp.Or(signature, unsigned)}.OmitEmpty())
 			unsigned = ""
 		case translate.ToolResult:
 			result, err := b.buildFunctionResponse(p)
 			if err != nil {
 				return nil, 0, err
 			}
-			parts = append(parts, object{"functionResponse": result})
+			parts = append(parts, jsonObject{"functionResponse": result})
 			results++
 		default:
 			if p.Media.Data == "" || p.Media.Type == "" {
 				return nil, 0, translate.UnsupportedField(p.Field)
 			}
-			parts = append(parts, object{"inlineData": object{"mimeType": p.Media.Type, "data": p.Media.Data}})
+			parts = append(parts, jsonObject{"inlineData": jsonObject{"mimeType": p.Media.Type, "data": p.Media.Data}})
 		}
 	}
 	return parts, results, nil
 }
 
 // buildFunctionResponse converts the tool result p.
-func (b requestBuilder) buildFunctionResponse(p translate.Part) (object, error) {
+func (b requestBuilder) buildFunctionResponse(p translate.Part) (jsonObject, error) {
 	var text string
 	var files []translate.Part
 	for _, in := range p.Parts {
 		switch {
 		case in.Kind == translate.Text:
 			text += in.Text + "\n"
-		case !b.gemini3:
+		case !b.isGemini3OrLater:
 			return nil, translate.UnsupportedField(in.Field)
 		default:
 			files = append(files, in)
@@ -169,16 +169,16 @@ func (b requestBuilder) buildFunctionResponse(p translate.Part) (object, error) 
 		key = "error"
 	}
 	id, _, _ := b.decodeCallID(p) // the ID was checked with the call
-	return object{"id": id, "name": p.Name, "response": object{key: strings.TrimSuffix(text, "\n")}, "parts": parts}.OmitEmpty(), err
+	return jsonObject{"id": id, "name": p.Name, "response": jsonObject{key: strings.TrimSuffix(text, "\n")}, "parts": parts}.OmitEmpty(), err
 }
 
 // buildTools returns the fields tools and toolConfig. The mode VALIDATED lets the model choose
 // freely, but enforces the schemas.
-func buildTools(t *translate.Request) (declared []object, config object) {
+func buildTools(t *translate.Request) (declared []jsonObject, config jsonObject) {
 	mode := "AUTO"
-	var functions []object
+	var functions []jsonObject
 	for _, f := range t.Tools {
-		functions = append(functions, object{"name": f.Name, "description": f.Description, "parametersJsonSchema": f.Schema}.OmitEmpty())
+		functions = append(functions, jsonObject{"name": f.Name, "description": f.Description, "parametersJsonSchema": f.Schema}.OmitEmpty())
 		if f.Strict || len(t.ToolChoice.Only) > 0 {
 			mode = "VALIDATED"
 		}
@@ -189,13 +189,13 @@ func buildTools(t *translate.Request) (declared []object, config object) {
 	case t.ToolChoice.None:
 		mode = "NONE"
 	}
-	calling := object{"mode": mode, "allowedFunctionNames": t.ToolChoice.Only}.OmitEmpty()
-	return []object{{"functionDeclarations": functions}}, object{"functionCallingConfig": calling}
+	calling := jsonObject{"mode": mode, "allowedFunctionNames": t.ToolChoice.Only}.OmitEmpty()
+	return []jsonObject{{"functionDeclarations": functions}}, jsonObject{"functionCallingConfig": calling}
 }
 
 // thinkingConfig converts r to Gemini's thinkingConfig, using the equivalents from
 // ai.google.dev/gemini-api/docs/openai.
-func (b requestBuilder) thinkingConfig(r *translate.Reasoning) object {
+func (b requestBuilder) thinkingConfig(r *translate.Reasoning) jsonObject {
 	if r == nil {
 		return nil
 	}
@@ -208,7 +208,7 @@ func (b requestBuilder) thinkingConfig(r *translate.Reasoning) object {
 	case r.Budget > 0:
 		level, budget = "", min(r.Budget, budget)
 	case level == "":
-		return object{"includeThoughts": true}
+		return jsonObject{"includeThoughts": true}
 	case level == "minimal" || level == "low":
 		budget = 1024
 	case level == "medium":
@@ -216,8 +216,8 @@ func (b requestBuilder) thinkingConfig(r *translate.Reasoning) object {
 	default:
 		level = "high"
 	}
-	if b.gemini3 && level != "" {
-		return object{"includeThoughts": !r.Off, "thinkingLevel": level}
+	if b.isGemini3OrLater && level != "" {
+		return jsonObject{"includeThoughts": !r.Off, "thinkingLevel": level}
 	}
-	return object{"includeThoughts": !r.Off, "thinkingBudget": budget}
+	return jsonObject{"includeThoughts": !r.Off, "thinkingBudget": budget}
 }

@@ -18,15 +18,15 @@ import (
 type response struct {
 	ResponseID string `json:"responseId"`
 	Candidates []struct {
-		Content      struct{ Parts []part }
+		Content      struct{ Parts []contentPart }
 		FinishReason string
 	}
 	PromptFeedback       struct{ BlockReason string }
 	UsageMetadata, Error json.RawMessage
 }
 
-// part decodes one part of a candidate's content.
-type part struct {
+// contentPart decodes one part of a candidate's content.
+type contentPart struct {
 	Text             *string
 	Thought          bool // Text is a summary of the model's reasoning
 	ThoughtSignature string
@@ -38,7 +38,7 @@ type part struct {
 
 // responseReader passes one Gemini response to a translate.Writer.
 type responseReader struct {
-	calls int // number of tool calls so far
+	toolCallCount int // number of tool calls so far
 }
 
 // finishReasons is a read-only table of the API's finish reasons. Any other reason, such as a
@@ -85,11 +85,11 @@ func (r *responseReader) read(body []byte, w *translate.Writer) error {
 }
 
 // readPart passes one part to w. It fails for a part that is neither text nor a function call.
-func (r *responseReader) readPart(p *part, w *translate.Writer) error {
+func (r *responseReader) readPart(p *contentPart, w *translate.Writer) error {
 	switch {
 	case p.FunctionCall != nil:
-		r.calls++
-		key, id := strconv.Itoa(r.calls), p.FunctionCall.ID
+		r.toolCallCount++
+		key, id := strconv.Itoa(r.toolCallCount), p.FunctionCall.ID
 		if p.ThoughtSignature != "" {
 			id = encodeCallID(cmp.Or(id, w.ID+"-"+key), p.ThoughtSignature, p.FunctionCall.Name)
 		}
@@ -138,7 +138,7 @@ func (b requestBuilder) decodeCallID(p translate.Part) (id, signature string, ok
 		id, signature, _ = strings.Cut(string(raw[min(len(raw), checksumLength):]), "\n")
 		ok = encodeCallID(id, signature, p.Name) == p.ID
 	}
-	if b.vertex {
+	if b.isVertex {
 		id = ""
 	}
 	return id, signature, ok

@@ -172,14 +172,14 @@ func (faultyAdapter) Stream(_ context.Context, c *provider.Call) (provider.Strea
 }
 
 type faultyStream struct {
-	fault string
-	n     int64
+	fault      string
+	batchCount int64
 }
 
 func (*faultyStream) Close() {}
 
 func (s *faultyStream) Translate([]byte) (provider.Delta, error) {
-	s.n++
+	s.batchCount++
 	switch s.fault {
 	case "stream-flood":
 		return provider.Delta{Data: []byte(strings.Repeat("data: 1\n\n", 1<<18))}, nil
@@ -188,7 +188,7 @@ func (s *faultyStream) Translate([]byte) (provider.Delta, error) {
 	case "stream-output":
 		return provider.Delta{Output: -1}, nil
 	case "stream-shrink":
-		return provider.Delta{Output: 8 - s.n, Usage: &bulkhead.Usage{Input: -s.n}}, nil
+		return provider.Delta{Output: 8 - s.batchCount, Usage: &bulkhead.Usage{Input: -s.batchCount}}, nil
 	case "stream-crash":
 		os.Exit(1)
 	}

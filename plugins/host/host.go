@@ -29,8 +29,8 @@ import (
 const (
 	defaultStartTimeout = 30 * time.Second // generous, so that a busy machine does not look like a broken plugin
 	defaultCallTimeout  = 10 * time.Second
-	startWindow         = time.Minute
-	maxStarts           = 5 // within startWindow
+	restartLimitWindow  = time.Minute
+	maxStartsPerWindow  = 5 // within restartLimitWindow
 )
 
 // ErrClosed is the cause of the error that calls return after Close.
@@ -74,10 +74,10 @@ type Adapter struct {
 
 	// lock holds one token and guards the next three fields. It is a channel so that waiting for
 	// it can be canceled.
-	lock   chan struct{}
-	proc   *process
-	starts []time.Time // times of the starts within startWindow
-	closed bool
+	lock       chan struct{}
+	proc       *process
+	startTimes []time.Time // times of the starts within restartLimitWindow
+	closed     bool
 
 	wg sync.WaitGroup // counts the goroutines that run superviseProcess
 }
@@ -139,7 +139,7 @@ func (a *Adapter) ensureProcess(ctx context.Context) (*process, error) {
 		return a.proc, nil
 	}
 	if !a.allowStart(time.Now()) {
-		return nil, a.pluginError(bulkhead.CodeAdapterFailed, fmt.Errorf("%d starts within %v", maxStarts, startWindow))
+		return nil, a.pluginError(bulkhead.CodeAdapterFailed, fmt.Errorf("%d starts within %v", maxStartsPerWindow, restartLimitWindow))
 	}
 	p, info, err := a.startProcess()
 	if err != nil {
@@ -157,15 +157,15 @@ func (a *Adapter) ensureProcess(ctx context.Context) (*process, error) {
 	return p, nil
 }
 
-// allowStart records a start and returns true, unless there were maxStarts within startWindow.
+// allowStart records a start and returns true, unless there were maxStartsPerWindow within restartLimitWindow.
 func (a *Adapter) allowStart(now time.Time) bool {
-	for len(a.starts) > 0 && now.Sub(a.starts[0]) >= startWindow {
-		a.starts = a.starts[1:]
+	for len(a.startTimes) > 0 && now.Sub(a.startTimes[0]) >= restartLimitWindow {
+		a.startTimes = a.startTimes[1:]
 	}
-	if len(a.starts) >= maxStarts {
+	if len(a.startTimes) >= maxStartsPerWindow {
 		return false
 	}
-	a.starts = append(a.starts, now)
+	a.startTimes = append(a.startTimes, now)
 	return true
 }
 

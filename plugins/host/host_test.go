@@ -238,7 +238,7 @@ func TestStartFailsIfConnectFails(t *testing.T) {
 	}
 }
 
-func TestOutputIsLoggedSafely(t *testing.T) {
+func TestPluginOutputIsSanitizedAndLimitedInLog(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	cfg := pluginConfig(t, "liar")
 	cfg.Log = zap.New(core)

@@ -20,11 +20,11 @@ type logSink struct {
 	log  *zap.Logger
 	name string
 
-	mu            sync.Mutex
-	intervalStart time.Time
-	lines         int
-	dropped       int
-	closed        bool
+	mu              sync.Mutex
+	intervalStart   time.Time
+	linesInInterval int
+	droppedLines    int
+	closed          bool
 }
 
 func newLogSink(log *zap.Logger, name string) *logSink { return &logSink{log: log, name: name} }
@@ -41,21 +41,21 @@ func (s *logSink) logLine(stream string, line []byte, cut bool) {
 	}
 	if now := time.Now(); now.Sub(s.intervalStart) >= logInterval {
 		s.reportDropped()
-		s.intervalStart, s.lines = now, 0
+		s.intervalStart, s.linesInInterval = now, 0
 	}
-	if s.lines >= linesPerInterval {
-		s.dropped++
+	if s.linesInInterval >= linesPerInterval {
+		s.droppedLines++
 		return
 	}
-	s.lines++
+	s.linesInInterval++
 	s.log.Info("plugin output", zap.String("plugin", s.name), zap.String("stream", stream),
 		zap.String("line", escapeForLog(string(line))), zap.Bool("cut", cut))
 }
 
 func (s *logSink) reportDropped() {
-	if s.dropped > 0 {
-		s.log.Warn("plugin output dropped", zap.String("plugin", s.name), zap.Int("lines", s.dropped))
-		s.dropped = 0
+	if s.droppedLines > 0 {
+		s.log.Warn("plugin output dropped", zap.String("plugin", s.name), zap.Int("lines", s.droppedLines))
+		s.droppedLines = 0
 	}
 }
 

@@ -72,9 +72,9 @@ func (a *Adapter) startProcess() (*process, provider.Info, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), a.cfg.StartTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, r.terminate)
-	rpc, err := dispense(client)
+	rpc, err := connectToPlugin(client)
 	if err == nil {
-		info, err = describe(ctx, rpc)
+		info, err = fetchPluginInfo(ctx, rpc)
 	}
 	stop()
 	if err != nil {
@@ -111,8 +111,8 @@ func (a *Adapter) dialOptions(r *launchRunner) []grpc.DialOption {
 	}
 }
 
-// dispense starts the plugin through go-plugin and returns its gRPC client.
-func dispense(client *plugin.Client) (wire.AdapterClient, error) {
+// connectToPlugin starts the plugin through go-plugin and returns its gRPC client.
+func connectToPlugin(client *plugin.Client) (wire.AdapterClient, error) {
 	protocol, err := client.Client()
 	if err != nil {
 		return nil, fmt.Errorf("start plugin: %w", err)
@@ -124,8 +124,8 @@ func dispense(client *plugin.Client) (wire.AdapterClient, error) {
 	return v.(wire.AdapterClient), nil
 }
 
-// describe fetches and validates the plugin's Info.
-func describe(ctx context.Context, rpc wire.AdapterClient) (provider.Info, error) {
+// fetchPluginInfo fetches and validates the plugin's Info.
+func fetchPluginInfo(ctx context.Context, rpc wire.AdapterClient) (provider.Info, error) {
 	reply, err := rpc.Describe(ctx, &wire.DescribeRequest{}, grpc.WaitForReady(false))
 	if err != nil {
 		return provider.Info{}, fmt.Errorf("describe plugin: %w", err)

@@ -46,7 +46,7 @@ func TestRespondFailsIfPluginIsKilled(t *testing.T) {
 	}
 }
 
-func TestRespondStopsWhenCallerDoes(t *testing.T) {
+func TestRespondStopsOnCancellationOrCallbackError(t *testing.T) {
 	a, _ := startFaultyPlugin(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	err := a.Respond(ctx, &provider.Call{}, &provider.Request{}, func(int, []byte) error { cancel(); return nil })

@@ -12,10 +12,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sdk/wire"
 )
 
-// The translation of n bytes of events may be at most n*growthFactor+growthAllowance bytes long.
+// The translation of n bytes of events may be at most n*maxOutputInputRatio+maxExtraOutputBytes bytes long.
 const (
-	growthAllowance = 1 << 20
-	growthFactor    = 8
+	maxExtraOutputBytes = 1 << 20
+	maxOutputInputRatio = 8
 )
 
 // Stream implements provider.Adapter.
@@ -48,7 +48,7 @@ type stream struct {
 	// The most recent values of the Delta fields that describe the whole response.
 	usage        *bulkhead.Usage
 	usageInvalid bool
-	output       int64
+	outputTokens int64
 }
 
 // Close implements provider.Stream.
@@ -81,7 +81,7 @@ func (s *stream) handleRPCError(err error) error {
 
 // validateDelta checks and sanitizes the plugin's translation d of inputSize bytes of events.
 func (s *stream) validateDelta(d *provider.Delta, inputSize int) error {
-	if len(d.Data)+len(d.Terminal) > inputSize*growthFactor+growthAllowance {
+	if len(d.Data)+len(d.Terminal) > inputSize*maxOutputInputRatio+maxExtraOutputBytes {
 		return errors.New("the plugin's output is much larger than its input")
 	}
 	if !endsWithCompleteEvent(d.Data) || !endsWithCompleteEvent(d.Terminal) {
@@ -90,8 +90,8 @@ func (s *stream) validateDelta(d *provider.Delta, inputSize int) error {
 	if d.Output < 0 || d.Output > bulkhead.MaxTokens {
 		return errors.New("the plugin's token estimate is out of range")
 	}
-	s.output = max(s.output, d.Output) // the estimate must not decrease
-	d.Output = s.output
+	s.outputTokens = max(s.outputTokens, d.Output) // the estimate must not decrease
+	d.Output = s.outputTokens
 	u, invalid := sanitizeUsage(d.Usage, d.UsageInvalid)
 	if u != nil || invalid {
 		s.usage, s.usageInvalid = u, invalid

@@ -82,9 +82,9 @@ func sanitizeFailure(f *provider.Failure) {
 		return
 	}
 	if f.Kind != bulkhead.RateLimited { // a failure may report the provider's rate limit
-		f.Kind = allowedKind(f.Kind)
+		f.Kind = sanitizeKind(f.Kind)
 	}
-	f.Code, f.Message = allowedCode(f.Code), allowedText(f.Message)
+	f.Code, f.Message = sanitizeCode(f.Code), sanitizeMessage(f.Message)
 	if !isPrintable(f.Param, maxNameLength) {
 		f.Param = ""
 	}
@@ -93,18 +93,18 @@ func sanitizeFailure(f *provider.Failure) {
 
 // sanitizeError replaces the fields of a plugin's error that may not be shown to a client, and returns e.
 func sanitizeError(e *bulkhead.Error) *bulkhead.Error {
-	e.Kind = allowedKind(e.Kind)
-	e.Code = allowedCode(e.Code)
-	e.Message = allowedText(e.Message)
+	e.Kind = sanitizeKind(e.Kind)
+	e.Code = sanitizeCode(e.Code)
+	e.Message = sanitizeMessage(e.Message)
 	if !isPrintable(e.Param, maxNameLength) {
 		e.Param = ""
 	}
 	return e
 }
 
-// allowedKind returns k if it blames the request or the provider, and Upstream otherwise. Only the
+// sanitizeKind returns k if it blames the request or the provider, and Upstream otherwise. Only the
 // gateway may report problems with keys, limits and permissions.
-func allowedKind(k bulkhead.Kind) bulkhead.Kind {
+func sanitizeKind(k bulkhead.Kind) bulkhead.Kind {
 	switch k {
 	case bulkhead.InvalidRequest, bulkhead.NotFound, bulkhead.Conflict, bulkhead.TooLarge, bulkhead.UnsupportedMedia,
 		bulkhead.Upstream, bulkhead.UpstreamRefused, bulkhead.Unavailable, bulkhead.UpstreamTimeout:
@@ -113,16 +113,16 @@ func allowedKind(k bulkhead.Kind) bulkhead.Kind {
 	return bulkhead.Upstream
 }
 
-// allowedCode returns code if it is a short snake_case word, and CodePluginError otherwise.
-func allowedCode(code bulkhead.Code) bulkhead.Code {
+// sanitizeCode returns code if it is a short snake_case word, and CodePluginError otherwise.
+func sanitizeCode(code bulkhead.Code) bulkhead.Code {
 	if code == "" || len(code) > maxNameLength || strings.Trim(string(code), lowercase+digits+"_") != "" {
 		return bulkhead.CodePluginError
 	}
 	return code
 }
 
-// allowedText returns s if it is a short printable message, and a generic message otherwise.
-func allowedText(s string) string {
+// sanitizeMessage returns s if it is a short printable message, and a generic message otherwise.
+func sanitizeMessage(s string) string {
 	if s == "" || !isPrintable(s, maxMessageLength) {
 		return "The provider failed."
 	}

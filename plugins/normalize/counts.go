@@ -35,14 +35,14 @@ const (
 	searchUnits                          // Cohere's billing unit for reranking
 	numCountKinds
 
-	details             // an object with further counts
+	detailsObject       // an object with further counts
 	promptDetails       // an object that breaks down the prompt tokens
 	outputDetails       // an object that breaks down the output tokens
 	promptBreakdown     // an array that breaks down the prompt tokens; see counts.parseBreakdown
 	cacheReadBreakdown  // an array that breaks down the cache reads
 	outputBreakdown     // an array that breaks down the output tokens
 	cacheWriteBreakdown // an array that breaks down the cache writes
-	iterations          // an array of usage objects, one for each model call that the provider made
+	iterationsArray     // an array of usage objects, one for each model call that the provider made
 	cacheSemantics      // a string that says whether the prompt count includes cached tokens
 	serviceTier         // the service tier in which the request was served
 )
@@ -91,14 +91,14 @@ var usageFields = [...]struct {
 	// LiteLLM and Qwen use these names, but include the counts in prompt_tokens.
 	{"cache_read_input_tokens", cacheReadExtra},
 	{"cache_creation_input_tokens", cacheWriteExtra},
-	{"cache_creation", details},
+	{"cache_creation", detailsObject},
 	{"ephemeral_1h_input_tokens", cacheWriteHour},
 	{"ephemeral_5m_input_tokens", cacheWriteShort},
 	{"thinking_tokens", reasoningIncluded},
-	{"server_tool_use", details},
+	{"server_tool_use", detailsObject},
 	{"web_search_requests", webSearches},
 	// compaction and advisors are counted only here: platform.claude.com/docs/en/build-with-claude/compaction
-	{"iterations", iterations},
+	{"iterations", iterationsArray},
 
 	// Gemini: ai.google.dev/api/generate-content#UsageMetadata
 	{"promptTokenCount", promptCount},
@@ -128,7 +128,7 @@ var usageFields = [...]struct {
 	{"cache_n", cacheReadExtra},
 	{"predicted_n", outputCount},
 
-	{"usage", details}, // inside Groq's x_groq
+	{"usage", detailsObject}, // inside Groq's x_groq
 
 	// Anthropic's tier, fast mode and inference region, and Vertex AI's traffic type
 	{"service_tier", serviceTier},
@@ -139,18 +139,18 @@ var usageFields = [...]struct {
 	{"seconds", audioSeconds}, // whisper-1: openai/openai-python, types/audio/transcription.py
 
 	// Cohere: docs.cohere.com/reference/rerank
-	{"billed_units", details},
+	{"billed_units", detailsObject},
 	{"search_units", searchUnits},
 }
 
-// counts holds the numbers of one usage object as the provider reported them.
-type counts struct {
-	n            [numCountKinds]int64 // count of each fieldKind; 0 if it was not reported
-	cacheIsExtra bool                 // the object declares that the prompt count excludes cached tokens
-	reported     bool                 // at least one count was reported, possibly 0
-	invalid      bool                 // a field had an invalid value and was ignored
-	tier         string               // service tier; empty if none was reported
-	iterations   bulkhead.Usage       // sum of the "iterations" array
+// usageCounts holds the numbers of one usage object as the provider reported them.
+type usageCounts struct {
+	byKind          [numCountKinds]int64 // count of each fieldKind; 0 if it was not reported
+	cacheIsExtra    bool                 // the object declares that the prompt count excludes cached tokens
+	hasCount        bool                 // at least one count was reported, possibly 0
+	hasInvalidField bool                 // a field had an invalid value and was ignored
+	serviceTier     string               // service tier; empty if none was reported
+	iterationsSum   bulkhead.Usage       // sum of the "iterations" array
 }
 
 // maxDetailsDepth is the nesting depth up to which objects inside a usage object are parsed.
@@ -158,7 +158,7 @@ const maxDetailsDepth = 3
 
 // parseObject adds the fields of the JSON object raw to c. kind is the kind of the field that holds
 // the object.
-func (c *counts) parseObject(raw []byte, kind fieldKind, depth int) {
+func (c *usageCounts) parseObject(raw []byte, kind fieldKind, depth int) {
 	if rawjson.IsNull(raw) || depth > maxDetailsDepth {
 		return
 	}
@@ -172,24 +172,24 @@ func (c *counts) parseObject(raw []byte, kind fieldKind, depth int) {
 		return true
 	})
 	if err != nil {
-		c.invalid = true
+		c.hasInvalidField = true
 	}
 }
 
 // parseField adds one field of the given kind to c. parent is the kind of the enclosing object.
-func (c *counts) parseField(kind fieldKind, value []byte, parent fieldKind, depth int) {
+func (c *usageCounts) parseField(kind fieldKind, value []byte, parent fieldKind, depth int) {
 	switch kind {
 	case cacheSemantics:
 		c.cacheIsExtra = string(value) == `"anthropic"`
 	case serviceTier:
 		c.setTier(parseTier(value))
-	case details, promptDetails, outputDetails:
+	case detailsObject, promptDetails, outputDetails:
 		c.parseObject(value, kind, depth+1)
 	case promptBreakdown, cacheReadBreakdown, outputBreakdown, cacheWriteBreakdown:
 		if !rawjson.IsNull(value) {
 			c.parseBreakdown(value, kind)
 		}
-	case iterations:
+	case iterationsArray:
 		c.parseIterations(value, depth)
 	case audioInput, imageInput:
 		// These names have a defined meaning only inside a breakdown.
@@ -208,44 +208,44 @@ func (c *counts) parseField(kind fieldKind, value []byte, parent fieldKind, dept
 func outputKindOf(input fieldKind) fieldKind { return input - audioInput + audioOutput }
 
 // parseCount parses value as the count of the given kind, unless it is null.
-func (c *counts) parseCount(kind fieldKind, value []byte) {
+func (c *usageCounts) parseCount(kind fieldKind, value []byte) {
 	if rawjson.IsNull(value) {
 		return
 	}
 	n, ok := rawjson.TokenCount(bytes.TrimSuffix(value, []byte(".0"))) // some servers write every number as a float
 	if !ok {
-		c.invalid = true
+		c.hasInvalidField = true
 		return
 	}
-	c.n[kind] = max(c.n[kind], n)
-	c.reported = true
+	c.byKind[kind] = max(c.byKind[kind], n)
+	c.hasCount = true
 }
 
 // setTier records a service tier. Anthropic reports several fields at once; a special tier or speed
 // takes precedence over the default tier and over the region "us".
-func (c *counts) setTier(name string) {
-	replaceable := c.tier == defaultTier || c.tier == "us"
+func (c *usageCounts) setTier(name string) {
+	replaceable := c.serviceTier == defaultTier || c.serviceTier == "us"
 	takesPrecedence := replaceable && name != defaultTier
-	if c.tier == "" || takesPrecedence {
-		c.tier = name
+	if c.serviceTier == "" || takesPrecedence {
+		c.serviceTier = name
 	}
 }
 
 // parseIterations sets c.iterations to the sum of a JSON array of usage objects.
-func (c *counts) parseIterations(list []byte, depth int) {
+func (c *usageCounts) parseIterations(list []byte, depth int) {
 	var sum bulkhead.Usage
 	err := rawjson.EachElement(list, func(raw []byte) bool {
-		var iteration counts
-		iteration.parseObject(raw, details, depth+1)
+		var iteration usageCounts
+		iteration.parseObject(raw, detailsObject, depth+1)
 		u, valid := iteration.normalize(bulkhead.Messages)
 		sum.Add(u)
-		c.invalid = c.invalid || !valid
+		c.hasInvalidField = c.hasInvalidField || !valid
 		return true
 	})
 	if err != nil {
-		c.invalid = true
+		c.hasInvalidField = true
 	}
-	c.iterations = sum
+	c.iterationsSum = sum
 }
 
 // breakdownLabels is a read-only table of the labels in a breakdown array. Tokens with any other
@@ -260,7 +260,7 @@ var breakdownLabels = map[string]fieldKind{
 
 // parseBreakdown adds a JSON array of objects that each hold a label and a token count, as Gemini
 // and Bedrock report them. listKind says which count the array breaks down.
-func (c *counts) parseBreakdown(list []byte, listKind fieldKind) {
+func (c *usageCounts) parseBreakdown(list []byte, listKind fieldKind) {
 	err := rawjson.EachElement(list, func(entry []byte) bool {
 		var kind fieldKind
 		var n int64
@@ -268,55 +268,55 @@ func (c *counts) parseBreakdown(list []byte, listKind fieldKind) {
 			if label, ok := rawjson.String(entry[start:end]); ok {
 				kind = breakdownLabels[label]
 			} else if n, ok = rawjson.TokenCount(entry[start:end]); !ok {
-				c.invalid = true
+				c.hasInvalidField = true
 			}
 			return true
 		})
 
 		switch {
 		case err != nil:
-			c.invalid = true
+			c.hasInvalidField = true
 		case kind == promptCount: // text, or an unknown label
 		case listKind == outputBreakdown && kind <= imageInput:
-			c.n[outputKindOf(kind)] += n
+			c.byKind[outputKindOf(kind)] += n
 		case listKind == cacheReadBreakdown: // cached media is priced as a cache read
-			c.n[kind] -= n
+			c.byKind[kind] -= n
 		default:
-			c.n[kind] += n
+			c.byKind[kind] += n
 		}
 		return true
 	})
 	if err != nil {
-		c.invalid = true
+		c.hasInvalidField = true
 	}
 }
 
 // normalize converts the counts to disjoint usage classes. Where servers differ in whether one
 // count includes another, the total decides; if the counts still contradict each other, the larger
 // is used. valid is false if a field was invalid or there was a contradiction.
-func (c *counts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, valid bool) {
-	cacheReads := max(c.n[cacheReadIncluded], c.n[cacheReadExtra])
-	cacheWrites := max(c.n[cacheWriteIncluded], c.n[cacheWriteExtra], c.n[cacheWriteHour]+c.n[cacheWriteShort])
+func (c *usageCounts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, valid bool) {
+	cacheReads := max(c.byKind[cacheReadIncluded], c.byKind[cacheReadExtra])
+	cacheWrites := max(c.byKind[cacheWriteIncluded], c.byKind[cacheWriteExtra], c.byKind[cacheWriteHour]+c.byKind[cacheWriteShort])
 	if endpoint == bulkhead.Embeddings {
-		return splitIntoClasses(max(c.n[promptCount], c.n[uncachedPromptCount], c.n[totalCount]), cacheReads, cacheWrites, 0, 0), !c.invalid
+		return splitIntoClasses(max(c.byKind[promptCount], c.byKind[uncachedPromptCount], c.byKind[totalCount]), cacheReads, cacheWrites, 0, 0), !c.hasInvalidField
 	}
 
 	in := c.totalPromptTokens(cacheReads + cacheWrites)
 	out, hidden, consistent := c.totalOutputTokens(in)
 	u = splitIntoClasses(in, cacheReads, cacheWrites, out, hidden)
-	moveTokens(&u.CacheWriteHour, &u.CacheWrite, c.n[cacheWriteHour])
-	moveTokens(&u.AudioInput, &u.Input, c.n[audioInput])
-	moveTokens(&u.ImageInput, &u.Input, c.n[imageInput])
-	moveTokens(&u.AudioOutput, &u.Output, c.n[audioOutput])
-	moveTokens(&u.ImageOutput, &u.Output, c.n[imageOutput])
-	if c.iterations != (bulkhead.Usage{}) && c.iterations.Total() > u.Total() {
-		u = c.iterations
+	moveTokens(&u.CacheWriteHour, &u.CacheWrite, c.byKind[cacheWriteHour])
+	moveTokens(&u.AudioInput, &u.Input, c.byKind[audioInput])
+	moveTokens(&u.ImageInput, &u.Input, c.byKind[imageInput])
+	moveTokens(&u.AudioOutput, &u.Output, c.byKind[audioOutput])
+	moveTokens(&u.ImageOutput, &u.Output, c.byKind[imageOutput])
+	if c.iterationsSum != (bulkhead.Usage{}) && c.iterationsSum.Total() > u.Total() {
+		u = c.iterationsSum
 	}
 
-	u.WebSearches = c.n[webSearches]
-	u.AudioSeconds = c.n[audioSeconds]
-	u.SearchUnits = c.n[searchUnits]
-	return u, consistent && !c.invalid
+	u.WebSearches = c.byKind[webSearches]
+	u.AudioSeconds = c.byKind[audioSeconds]
+	u.SearchUnits = c.byKind[searchUnits]
+	return u, consistent && !c.hasInvalidField
 }
 
 // moveTokens moves up to n tokens from the count *from to the count *to.
@@ -328,14 +328,14 @@ func moveTokens(to, from *int64, n int64) {
 
 // totalPromptTokens returns the size of the whole prompt, including the cacheTokens that were read
 // from or written to the cache.
-func (c *counts) totalPromptTokens(cacheTokens int64) int64 {
-	in := max(c.n[promptCount], c.n[uncachedPromptCount])
-	out := c.n[outputCount]
-	thinking := max(c.n[reasoningIncluded], c.n[reasoningExtra])
-	unexplained := max(c.n[totalCount]-in-c.n[toolPromptCount]-out, 0) // tokens that appear only in the total
+func (c *usageCounts) totalPromptTokens(cacheTokens int64) int64 {
+	in := max(c.byKind[promptCount], c.byKind[uncachedPromptCount])
+	out := c.byKind[outputCount]
+	thinking := max(c.byKind[reasoningIncluded], c.byKind[reasoningExtra])
+	unexplained := max(c.byKind[totalCount]-in-c.byKind[toolPromptCount]-out, 0) // tokens that appear only in the total
 
-	onlyExtraCacheFields := c.n[cacheReadIncluded]+c.n[cacheWriteIncluded] == 0
-	totalAllowsExtra := c.n[promptCount] == 0 || c.n[totalCount] == 0 || unexplained >= cacheTokens
+	onlyExtraCacheFields := c.byKind[cacheReadIncluded]+c.byKind[cacheWriteIncluded] == 0
+	totalAllowsExtra := c.byKind[promptCount] == 0 || c.byKind[totalCount] == 0 || unexplained >= cacheTokens
 	namesImplyExtra := onlyExtraCacheFields && totalAllowsExtra
 	cacheIsExtra := c.cacheIsExtra || namesImplyExtra
 
@@ -347,7 +347,7 @@ func (c *counts) totalPromptTokens(cacheTokens int64) int64 {
 		}
 		cacheIsExtra = false
 	case out == 0 && thinking == 0: // the output count is missing, and explains the difference
-	case unexplained > 0 && unexplained == c.n[audioInput]:
+	case unexplained > 0 && unexplained == c.byKind[audioInput]:
 		// Mistral excludes audio from the prompt count. A recorded response had 6 prompt_tokens,
 		// 375 audio_tokens, 2 completion_tokens and 383 total_tokens.
 		in += unexplained
@@ -360,15 +360,15 @@ func (c *counts) totalPromptTokens(cacheTokens int64) int64 {
 	if cacheIsExtra || cacheTokens > in {
 		in += cacheTokens
 	}
-	return in + c.n[toolPromptCount]
+	return in + c.byKind[toolPromptCount]
 }
 
 // totalOutputTokens returns the number of generated tokens and how many of them are hidden
 // reasoning, given a prompt of in tokens. consistent is false if the counts contradict each other.
-func (c *counts) totalOutputTokens(in int64) (out, hidden int64, consistent bool) {
-	out = c.n[outputCount]
-	hidden = max(c.n[reasoningIncluded], c.n[reasoningExtra])
-	unexplained := max(c.n[totalCount]-in-out, 0) // tokens that appear only in the total
+func (c *usageCounts) totalOutputTokens(in int64) (out, hidden int64, consistent bool) {
+	out = c.byKind[outputCount]
+	hidden = max(c.byKind[reasoningIncluded], c.byKind[reasoningExtra])
+	unexplained := max(c.byKind[totalCount]-in-out, 0) // tokens that appear only in the total
 	switch {
 	case out == 0 && hidden == 0: // the output count is missing
 		return unexplained, 0, true
@@ -376,7 +376,7 @@ func (c *counts) totalOutputTokens(in int64) (out, hidden int64, consistent bool
 		return out + unexplained, unexplained, true
 	case unexplained >= hidden: // xAI excludes reasoning from the output count: docs.x.ai
 		return out + unexplained, unexplained, unexplained == hidden
-	case c.n[reasoningExtra] > 0 && c.n[totalCount] == 0,
+	case c.byKind[reasoningExtra] > 0 && c.byKind[totalCount] == 0,
 		hidden/2 > out: // Perplexity's deep research excludes reasoning from both the output count and the total
 		return out + hidden, hidden, true
 	}

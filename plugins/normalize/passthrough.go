@@ -11,10 +11,10 @@ import (
 // Passthrough forwards a response of OpenAI's Responses API or Anthropic's Messages API unchanged,
 // and extracts its usage, its failure and its end on the way. It implements provider.Stream.
 type Passthrough struct {
-	reports   UsageReports
-	estimator provider.OutputEstimator
-	stopped   bool // the model has stopped generating, so further events are terminal
-	done      bool // the final event has arrived
+	reports           UsageReports
+	estimator         provider.OutputEstimator
+	generationStopped bool // the model has stopped generating, so further events are terminal
+	sawFinalEvent     bool // the final event has arrived
 }
 
 // lifecycleEvents is a read-only table of the event types that report an end or a failure instead
@@ -45,7 +45,7 @@ func (*Passthrough) Close() {}
 // Translate implements provider.Stream. It modifies batch in place to remove events without data.
 func (s *Passthrough) Translate(batch []byte) (d provider.Delta, err error) {
 	at, terminal := 0, 0
-	for at < len(batch) && !s.done {
+	for at < len(batch) && !s.sawFinalEvent {
 		event, rest := sse.CutEvent(batch[at:])
 		e := sse.ParseEvent(event)
 		if !e.HasData && e.HasFields { // an event without data aborts the Node and Python SDKs
@@ -53,36 +53,36 @@ func (s *Passthrough) Translate(batch []byte) (d provider.Delta, err error) {
 			continue
 		}
 		if e.HasData {
-			if d.Err = s.inspect(e.Data); d.Err != nil {
+			if d.Err = s.inspectEvent(e.Data); d.Err != nil {
 				break
 			}
 		}
 		at += len(event)
-		if !s.stopped {
+		if !s.generationStopped {
 			terminal = at
 		}
 	}
 
 	d.Data, d.Terminal = batch[:terminal:terminal], batch[terminal:at:at]
-	if len(batch) == 0 && s.stopped && !s.done {
-		s.done, d.Terminal = true, []byte(messageStop)
+	if len(batch) == 0 && s.generationStopped && !s.sawFinalEvent {
+		s.sawFinalEvent, d.Terminal = true, []byte(messageStop)
 	}
 	d.Usage, d.UsageInvalid = s.reports.Usage()
 	d.Tier = s.reports.Tier()
-	d.Output, d.Done = s.estimator.Output(), s.done
+	d.Output, d.Done = s.estimator.Output(), s.sawFinalEvent
 	return d, nil
 }
 
 // Response extracts the usage or failure from a non-streaming response body.
 func (s *Passthrough) Response(body []byte) *provider.Response {
-	a := &provider.Response{Err: s.inspect(body)}
+	a := &provider.Response{Err: s.inspectEvent(body)}
 	a.Usage, a.UsageInvalid = s.reports.Usage()
 	a.Tier = s.reports.Tier()
 	return a
 }
 
-// inspect processes the data of one event, or a response body, and returns the failure in it, if any.
-func (s *Passthrough) inspect(data []byte) *provider.Failure {
+// inspectEvent processes the data of one event, or a response body, and returns the failure in it, if any.
+func (s *Passthrough) inspectEvent(data []byte) *provider.Failure {
 	var kind string
 	var response, delta, errorObject []byte
 	err := rawjson.EachMember(data, func(key []byte, start, end int) bool {
@@ -124,10 +124,10 @@ func (s *Passthrough) inspect(data []byte) *provider.Failure {
 		s.estimator.Add(text)
 	}
 	if isLifecycle {
-		s.stopped = true
+		s.generationStopped = true
 	} else if text > 0 {
-		s.stopped = false // content arrived after the stop reason
+		s.generationStopped = false // content arrived after the stop reason
 	}
-	s.done = event.final
+	s.sawFinalEvent = event.final
 	return nil
 }

@@ -25,8 +25,8 @@ type errorPattern struct {
 
 // Short names for the most frequent codes in errorPatterns.
 const (
-	tooLong  = bulkhead.CodeContextLengthExceeded
-	noCredit = bulkhead.CodeUpstreamQuotaExhausted
+	codeTooLong  = bulkhead.CodeContextLengthExceeded
+	codeNoCredit = bulkhead.CodeUpstreamQuotaExhausted
 )
 
 // errorPatterns is the read-only table of all error patterns. The first matching pattern that has a
@@ -34,10 +34,10 @@ const (
 // cited source are those that agents match: badlogic/pi-mono packages/ai/src/utils/overflow.ts.
 var errorPatterns = [...]errorPattern{
 	// Billing and credentials. Some of these arrive with status 400 or 429.
-	{noCredit, `\n(?:code|type)=(?:insufficient_quota|credit_balance_exhausted|exceeded_current_quota_error)\n`}, // OpenAI, Moonshot
-	{noCredit, `\n(?:code|type|error_code)=(?:billing_\w+|(?:\w+_)?spend_limit_(?:exceeded|reached))\n`},         // OpenAI, Anthropic
-	{noCredit, `credit balance is too low`},                         // Anthropic, with 400
-	{noCredit, `\nquotaId=\w*PerDay`},                               // Gemini: google.rpc.QuotaFailure
+	{codeNoCredit, `\n(?:code|type)=(?:insufficient_quota|credit_balance_exhausted|exceeded_current_quota_error)\n`}, // OpenAI, Moonshot
+	{codeNoCredit, `\n(?:code|type|error_code)=(?:billing_\w+|(?:\w+_)?spend_limit_(?:exceeded|reached))\n`},         // OpenAI, Anthropic
+	{codeNoCredit, `credit balance is too low`},                     // Anthropic, with 400
+	{codeNoCredit, `\nquotaId=\w*PerDay`},                           // Gemini: google.rpc.QuotaFailure
 	{bulkhead.CodeUpstreamAuthFailed, `\nreason=API_KEY_INVALID\n`}, // Gemini, with 400
 
 	// Per-minute limits. A request that alone exceeds the limit cannot succeed after a delay.
@@ -50,50 +50,50 @@ var errorPatterns = [...]errorPattern{
 
 	// The prompt exceeds the context window.
 	// OpenAI, Azure, vLLM, SGLang, DeepSeek, OpenRouter, LiteLLM
-	{tooLong, `maximum context length (?:is|of) {limit}`},
+	{codeTooLong, `maximum context length (?:is|of) {limit}`},
 	// vLLM: vllm/v1/engine/input_processor.py
-	{tooLong, `t \(length {given}\) is longer than the maximum model length of {limit}`},
+	{codeTooLong, `t \(length {given}\) is longer than the maximum model length of {limit}`},
 	// SGLang: srt/managers/tokenizer_manager.py; Together
-	{tooLong, `The input \({given} tokens\) is longer than the model's context length \({limit}`},
+	{codeTooLong, `The input \({given} tokens\) is longer than the model's context length \({limit}`},
 	// LiteLLM, OpenRouter
-	{tooLong, `nput length \(?{given}\)? exceeds (?:the |model's )?maximum [a-z ]*length [of (]*{limit}`},
+	{codeTooLong, `nput length \(?{given}\)? exceeds (?:the |model's )?maximum [a-z ]*length [of (]*{limit}`},
 	// llama.cpp: tools/server/server-common.cpp
-	{tooLong, `\ntype=exceed_context_size_error\n`},
+	{codeTooLong, `\ntype=exceed_context_size_error\n`},
 	// llama.cpp, with 500 in older builds
-	{tooLong, `exceeds the available context size`},
+	{codeTooLong, `exceeds the available context size`},
 	// TGI, TEI: router/src/validation.rs
-	{tooLong, "`inputs` must have less than {limit} tokens. Given: {given}"},
+	{codeTooLong, "`inputs` must have less than {limit} tokens. Given: {given}"},
 	// TGI
-	{tooLong, "`inputs` tokens \\+ `max_new_tokens` must be <= {limit}"},
+	{codeTooLong, "`inputs` tokens \\+ `max_new_tokens` must be <= {limit}"},
 	// Mistral
-	{tooLong, `rompt contains {given} tokens.* too large for model with {limit} maximum context`},
+	{codeTooLong, `rompt contains {given} tokens.* too large for model with {limit} maximum context`},
 	// Ollama, Z.ai
-	{tooLong, `rompt too long`},
+	{codeTooLong, `rompt too long`},
 	// Ollama: embeddings
-	{tooLong, `input length exceeds the context length`},
+	{codeTooLong, `input length exceeds the context length`},
 	// Anthropic
-	{tooLong, `rompt is too long(?:: {given} tokens > {limit})?`},
+	{codeTooLong, `rompt is too long(?:: {given} tokens > {limit})?`},
 	// Anthropic, with max_tokens
-	{tooLong, `exceed context limit: \d+ \+ \d+ > {limit}`},
+	{codeTooLong, `exceed context limit: \d+ \+ \d+ > {limit}`},
 	// Gemini
-	{tooLong, `input token count (?:\({given}\) )?exceeds the maximum number of tokens(?: allowed \({limit})?`},
+	{codeTooLong, `input token count (?:\({given}\) )?exceeds the maximum number of tokens(?: allowed \({limit})?`},
 	// xAI
-	{tooLong, `maximum prompt length is {limit} but the request contains {given}`},
+	{codeTooLong, `maximum prompt length is {limit} but the request contains {given}`},
 	// LM Studio
-	{tooLong, `greater than the context length(?: \(n_keep: {given}\s*>= n_ctx: {limit})?`},
+	{codeTooLong, `greater than the context length(?: \(n_keep: {given}\s*>= n_ctx: {limit})?`},
 	// Moonshot
-	{tooLong, `exceeded model token limit: {limit} \(requested: {given}`},
+	{codeTooLong, `exceeded model token limit: {limit} \(requested: {given}`},
 	// Qwen
-	{tooLong, `ange of input length should be \[\d+, {limit}`},
+	{codeTooLong, `ange of input length should be \[\d+, {limit}`},
 	// Copilot
-	{tooLong, `token count of {given} exceeds the limit of {limit}`},
+	{codeTooLong, `token count of {given} exceeds the limit of {limit}`},
 	// Bedrock
-	{tooLong, `nput is too long for requested model`},
+	{codeTooLong, `nput is too long for requested model`},
 	// MiniMax
-	{tooLong, `context window exceeds limit`},
-	{tooLong, `=litellm.ContextWindowExceededError`},
+	{codeTooLong, `context window exceeds limit`},
+	{codeTooLong, `=litellm.ContextWindowExceededError`},
 	// OpenAI, Z.ai
-	{tooLong, `\ncode=(?:context_length_exceeded|model_context_window_exceeded)\n`},
+	{codeTooLong, `\ncode=(?:context_length_exceeded|model_context_window_exceeded)\n`},
 	{"", `total of (?:at least )?{given} tokens`},               // vLLM: vllm/renderers/params.py; SGLang
 	{"", `requested (?:about )?{given} tokens`},                 // vLLM, OpenRouter
 	{"", `resulted in {given} tokens`},                          // OpenAI

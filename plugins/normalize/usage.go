@@ -24,10 +24,10 @@ type UsageReports struct {
 	// as one-hour writes, unless the provider breaks them down.
 	HourCache bool
 
-	sum      bulkhead.Usage // all reports so far, merged
-	reported bool           // at least one count was reported, possibly 0
-	invalid  bool           // a count was implausible
-	tier     string         // the most recently reported service tier
+	merged              bulkhead.Usage // all reports so far, merged
+	hasCount            bool           // at least one count was reported, possibly 0
+	hasImplausibleCount bool           // a count was implausible
+	serviceTier         string         // the most recently reported service tier
 }
 
 // defaultTier stands for a reported service tier that has no special price.
@@ -48,7 +48,7 @@ func parseTier(value []byte) string {
 }
 
 // Tier returns the response's service tier as price books name it, or "" for the default tier.
-func (r *UsageReports) Tier() string { return strings.TrimPrefix(r.tier, defaultTier) }
+func (r *UsageReports) Tier() string { return strings.TrimPrefix(r.serviceTier, defaultTier) }
 
 // Add processes one field of a response, an event or a choice. It ignores fields that do not
 // report usage.
@@ -57,7 +57,7 @@ func (r *UsageReports) Add(name, value []byte) {
 	switch string(name) {
 	case "service_tier", "serviceTier": // OpenAI and Amazon report it outside the usage object
 		if !rawjson.IsNull(value) {
-			r.tier = parseTier(value)
+			r.serviceTier = parseTier(value)
 		}
 		return
 	case "usage": // OpenAI and most others; Moonshot puts it in the last choice (earendil-works/pi issue 2017)
@@ -75,20 +75,20 @@ func (r *UsageReports) Add(name, value []byte) {
 		return
 	}
 
-	var c counts
-	c.parseObject(value, details, 0)
+	var c usageCounts
+	c.parseObject(value, detailsObject, 0)
 	u, valid := c.normalize(r.Endpoint)
-	r.tier = cmp.Or(c.tier, r.tier)
-	r.reported = r.reported || c.reported
-	r.invalid = r.invalid || !valid
-	if r.HourCache && c.n[cacheWriteHour]+c.n[cacheWriteShort] == 0 && r.sum.CacheWrite == 0 {
+	r.serviceTier = cmp.Or(c.serviceTier, r.serviceTier)
+	r.hasCount = r.hasCount || c.hasCount
+	r.hasImplausibleCount = r.hasImplausibleCount || !valid
+	if r.HourCache && c.byKind[cacheWriteHour]+c.byKind[cacheWriteShort] == 0 && r.merged.CacheWrite == 0 {
 		moveTokens(&u.CacheWriteHour, &u.CacheWrite, u.CacheWrite)
 	}
-	if r.sum == (bulkhead.Usage{}) {
-		r.sum = u
+	if r.merged == (bulkhead.Usage{}) {
+		r.merged = u
 		return
 	}
-	r.sum = mergeUsage(r.sum, u, complete, complete && c.n[promptCount]+c.n[totalCount] == 0)
+	r.merged = mergeUsage(r.merged, u, complete, complete && c.byKind[promptCount]+c.byKind[totalCount] == 0)
 }
 
 // AddChoices calls Add for each field of each choice in the "choices" array of a response.
@@ -103,16 +103,16 @@ func (r *UsageReports) AddChoices(list []byte) {
 }
 
 // Sum returns the merged counts of all reports so far, or zero counts if there were none.
-func (r *UsageReports) Sum() bulkhead.Usage { return r.sum }
+func (r *UsageReports) Sum() bulkhead.Usage { return r.merged }
 
 // Usage returns the plausible part of all reports, or nil if there were none, and whether a count
 // was implausible. The prompt or output count is 0 if no report included it.
 func (r *UsageReports) Usage() (u *bulkhead.Usage, invalid bool) {
-	if !r.reported {
-		return nil, r.invalid
+	if !r.hasCount {
+		return nil, r.hasImplausibleCount
 	}
-	sum := r.sum
-	return &sum, r.invalid
+	sum := r.merged
+	return &sum, r.hasImplausibleCount
 }
 
 // mergeUsage combines two usage reports of one response. The later counts replace the earlier ones

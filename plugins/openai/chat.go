@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// object is a JSON object of the Chat Completions API: platform.openai.com/docs/api-reference/chat/create.
-type object = translate.Object
+// jsonObject is a JSON object of the Chat Completions API: platform.openai.com/docs/api-reference/chat/create.
+type jsonObject = translate.Object
 
 // needsTranslation reports whether the client's request must be translated to a chat completion.
 // That is so for the Messages API, and for the Responses API if the provider does not serve it or
@@ -31,7 +31,7 @@ var foreignReasoning = regexp.MustCompile(`"encrypted_content"\s*:\s*"(?:gemini_
 func translateToChat(c *provider.Call) (*provider.Request, error) {
 	chatCall := *c
 	chatCall.Endpoint = bulkhead.ChatCompletions
-	body, err := translate.BuildRequest(c, "", func(t *translate.Request) (object, error) {
+	body, err := translate.BuildRequest(c, "", func(t *translate.Request) (jsonObject, error) {
 		chatCall.MaxOutput = t.MaxOutput
 		return chatBody(&chatCall, t)
 	})
@@ -39,16 +39,16 @@ func translateToChat(c *provider.Call) (*provider.Request, error) {
 		return nil, err
 	}
 	chatCall.Body = body.Body
-	r, err := passThrough(&chatCall)
+	r, err := passthroughRequest(&chatCall)
 	if err == nil {
 		r.Changed, r.Verbatim = body.Changed, false
 	}
 	return r, err
 }
 
-// chatBody returns the Chat Completions body for t. passThrough adds the model and the output limit.
-func chatBody(c *provider.Call, t *translate.Request) (object, error) {
-	o := object{
+// chatBody returns the Chat Completions body for t. passthroughRequest adds the model and the output limit.
+func chatBody(c *provider.Call, t *translate.Request) (jsonObject, error) {
+	o := jsonObject{
 		"stream":      t.Stream,
 		"temperature": t.Temperature,
 		"top_p":       t.TopP,
@@ -65,10 +65,10 @@ func chatBody(c *provider.Call, t *translate.Request) (object, error) {
 		}
 	}
 	if f := t.Format; f != nil {
-		o["response_format"] = object{"type": "json_object"}
+		o["response_format"] = jsonObject{"type": "json_object"}
 		if f.Schema != nil {
-			schema := object{"name": cmp.Or(f.Name, "response"), "schema": f.Schema, "strict": f.Strict}
-			o["response_format"] = object{"type": "json_schema", "json_schema": schema}
+			schema := jsonObject{"name": cmp.Or(f.Name, "response"), "schema": f.Schema, "strict": f.Strict}
+			o["response_format"] = jsonObject{"type": "json_schema", "json_schema": schema}
 		}
 	}
 	if len(t.Tools) > 0 {
@@ -79,10 +79,10 @@ func chatBody(c *provider.Call, t *translate.Request) (object, error) {
 		if t.ToolChoice.None {
 			o["tool_choice"] = "none"
 		}
-		var tools []object
+		var tools []jsonObject
 		for _, f := range t.AllowedTools() {
-			function := object{"name": f.Name, "description": f.Description, "parameters": f.Schema, "strict": f.Strict}
-			tools = append(tools, object{"type": "function", "function": function.OmitEmpty()})
+			function := jsonObject{"name": f.Name, "description": f.Description, "parameters": f.Schema, "strict": f.Strict}
+			tools = append(tools, jsonObject{"type": "function", "function": function.OmitEmpty()})
 		}
 		o["tools"] = tools
 	}
@@ -97,9 +97,9 @@ func chatBody(c *provider.Call, t *translate.Request) (object, error) {
 
 // chatMessages returns the conversation of t. The model's earlier reasoning goes into the message
 // field named thinking, or is dropped if that name is empty.
-func chatMessages(t *translate.Request, thinking string) (out []object, err error) {
+func chatMessages(t *translate.Request, thinking string) (out []jsonObject, err error) {
 	if len(t.System) > 0 { // joined, because many models accept only one system message
-		out = append(out, object{"role": "system", "content": joinText(t.System, translate.Text)})
+		out = append(out, jsonObject{"role": "system", "content": joinText(t.System, translate.Text)})
 	}
 	for _, m := range t.Messages {
 		if m.Role == translate.Assistant {
@@ -112,14 +112,14 @@ func chatMessages(t *translate.Request, thinking string) (out []object, err erro
 				parts = append(parts, p)
 				continue
 			}
-			out = append(out, object{"role": "tool", "tool_call_id": p.ID, "content": joinText(p.Parts, translate.Text)})
+			out = append(out, jsonObject{"role": "tool", "tool_call_id": p.ID, "content": joinText(p.Parts, translate.Text)})
 			if p.Failed {
 				t.Changed = append(t.Changed, "is_error")
 			}
 			// A tool message can hold only text, so its media moves to the following user message.
 			parts = append(parts, slices.DeleteFunc(p.Parts, func(p translate.Part) bool { return p.Kind == translate.Text })...)
 		}
-		content := make([]object, len(parts))
+		content := make([]jsonObject, len(parts))
 		for i, p := range parts {
 			if content[i] = contentPart(&p); content[i] == nil {
 				return nil, translate.UnsupportedField(p.Field)
@@ -128,23 +128,23 @@ func chatMessages(t *translate.Request, thinking string) (out []object, err erro
 		// A system message inside the conversation is also sent as a user message.
 		switch {
 		case slices.ContainsFunc(parts, func(p translate.Part) bool { return p.Kind != translate.Text }):
-			out = append(out, object{"role": "user", "content": content})
+			out = append(out, jsonObject{"role": "user", "content": content})
 		case len(parts) > 0: // many servers accept text only as a string
-			out = append(out, object{"role": "user", "content": joinText(parts, translate.Text)})
+			out = append(out, jsonObject{"role": "user", "content": joinText(parts, translate.Text)})
 		}
 	}
 	return out, nil
 }
 
 // assistantMessage returns the chat message for the parts of an earlier response.
-func assistantMessage(parts []translate.Part, thinking string) object {
-	var calls []object
+func assistantMessage(parts []translate.Part, thinking string) jsonObject {
+	var calls []jsonObject
 	for _, p := range parts {
 		if p.Kind == translate.ToolCall {
-			calls = append(calls, object{"id": p.ID, "type": "function", "function": object{"name": p.Name, "arguments": p.Arguments}})
+			calls = append(calls, jsonObject{"id": p.ID, "type": "function", "function": jsonObject{"name": p.Name, "arguments": p.Arguments}})
 		}
 	}
-	o := object{"role": "assistant", "tool_calls": calls, thinking: joinText(parts, translate.Thinking)}.OmitEmpty()
+	o := jsonObject{"role": "assistant", "tool_calls": calls, thinking: joinText(parts, translate.Thinking)}.OmitEmpty()
 	delete(o, "") // no field for reasoning is configured
 	o["content"] = joinText(parts, translate.Text)
 	return o
@@ -162,20 +162,20 @@ func joinText(parts []translate.Part, kind translate.PartKind) string {
 }
 
 // contentPart returns p as a content part of a chat message, or nil if the API cannot express it.
-func contentPart(p *translate.Part) object {
+func contentPart(p *translate.Part) jsonObject {
 	if p.Kind == translate.Text {
-		return object{"type": "text", "text": p.Text}
+		return jsonObject{"type": "text", "text": p.Text}
 	}
 	m := p.Media
 	switch url := cmp.Or(m.URL, "data:"+m.Type+";base64,"+m.Data); {
 	case m.ID != "": // the ID refers to a file at another provider
 	case p.Kind == translate.Image:
-		return object{"type": "image_url", "image_url": object{"url": url}}
+		return jsonObject{"type": "image_url", "image_url": jsonObject{"url": url}}
 	case m.URL != "": // only images can be passed by URL
 	case p.Kind == translate.Audio:
-		return object{"type": "input_audio", "input_audio": object{"data": m.Data, "format": strings.TrimPrefix(m.Type, "audio/")}}
+		return jsonObject{"type": "input_audio", "input_audio": jsonObject{"data": m.Data, "format": strings.TrimPrefix(m.Type, "audio/")}}
 	default:
-		return object{"type": "file", "file": object{"filename": cmp.Or(m.Name, "document.pdf"), "file_data": url}}
+		return jsonObject{"type": "file", "file": jsonObject{"filename": cmp.Or(m.Name, "document.pdf"), "file_data": url}}
 	}
 	return nil
 }

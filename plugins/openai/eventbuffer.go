@@ -3,19 +3,19 @@ package openai
 // eventBuffer collects the events of one batch that are sent to the client. It copies nothing as
 // long as they form one contiguous range of the batch, which is the common case.
 type eventBuffer struct {
-	src        []byte // the batch
+	batch      []byte // the batch
 	start, end int    // range of src that has been collected; unused once buf is set
 	buf        []byte // copy of the collected events; nil until a copy is needed
 }
 
 // reset empties the buffer and makes src its batch.
-func (b *eventBuffer) reset(src []byte) { *b = eventBuffer{src: src} }
+func (b *eventBuffer) reset(src []byte) { *b = eventBuffer{batch: src} }
 
 // appendRange appends the unchanged events src[start:end].
 func (b *eventBuffer) appendRange(start, end int) {
 	leavesGap := b.start < b.end && b.end != start
 	if b.buf != nil || leavesGap {
-		b.appendCopy(b.src[start:end])
+		b.appendCopy(b.batch[start:end])
 		return
 	}
 	if b.start == b.end {
@@ -27,7 +27,7 @@ func (b *eventBuffer) appendRange(start, end int) {
 // appendCopy appends a copy of event.
 func (b *eventBuffer) appendCopy(event []byte) {
 	if b.buf == nil {
-		b.buf = append(make([]byte, 0, len(b.src)+len(event)), b.src[b.start:b.end]...)
+		b.buf = append(make([]byte, 0, len(b.batch)+len(event)), b.batch[b.start:b.end]...)
 	}
 	b.buf = append(b.buf, event...)
 }
@@ -35,7 +35,7 @@ func (b *eventBuffer) appendCopy(event []byte) {
 // bytes returns the collected events, or nil if there are none.
 func (b *eventBuffer) bytes() []byte {
 	if b.buf == nil && b.start < b.end {
-		return b.src[b.start:b.end:b.end]
+		return b.batch[b.start:b.end:b.end]
 	}
 	return b.buf
 }

@@ -18,20 +18,20 @@ import (
 // includeUsageOptions is the stream_options value that makes a provider report usage in a stream.
 const includeUsageOptions = `{"include_usage":true}`
 
-// span is the position of a raw JSON value in a body. The zero value means that it is absent.
-type span struct{ start, end int }
+// byteRange is the position of a raw JSON value in a body. The zero value means that it is absent.
+type byteRange struct{ start, end int }
 
 // slice returns the bytes of body that s covers.
-func (s span) slice(body []byte) []byte { return body[s.start:s.end] }
+func (s byteRange) slice(body []byte) []byte { return body[s.start:s.end] }
 
 // requestFields holds the positions of the request fields that the adapter reads or edits.
 type requestFields struct {
-	model, streamOptions, n, prompt span
+	model, streamOptions, n, prompt byteRange
 	hasReasoningField               bool // the request has a field that only reasoning models accept
 
 	// outputLimits has one group of spans in the order of outputLimitNames for each of three
 	// objects: the request itself, its "options" and its "extra_body".
-	outputLimits [3 * len(outputLimitNames)]span
+	outputLimits [3 * len(outputLimitNames)]byteRange
 }
 
 // outputLimitNames lists the fields that limit the output in OpenAI's API, llama.cpp, Ollama, TGI
@@ -41,7 +41,7 @@ var outputLimitNames = [...]string{"max_completion_tokens", "max_tokens", "max_o
 // locateFields finds the fields of a request body in one pass.
 func locateFields(body []byte) (f requestFields, err error) {
 	err = rawjson.EachMember(body, func(key []byte, start, end int) bool {
-		s := span{start, end}
+		s := byteRange{start, end}
 		switch string(key) {
 		case "model":
 			f.model = s
@@ -66,7 +66,7 @@ func locateFields(body []byte) (f requestFields, err error) {
 }
 
 // recordOutputLimit stores s in the given group of f.outputLimits if key names an output limit.
-func (f *requestFields) recordOutputLimit(group int, key []byte, s span) {
+func (f *requestFields) recordOutputLimit(group int, key []byte, s byteRange) {
 	for i, name := range outputLimitNames {
 		if string(key) == name {
 			f.outputLimits[group*len(outputLimitNames)+i] = s
@@ -76,9 +76,9 @@ func (f *requestFields) recordOutputLimit(group int, key []byte, s span) {
 
 // recordNestedLimits records the output limits in the object at s in the given group. It ignores a
 // value that is not an object.
-func (f *requestFields) recordNestedLimits(group int, body []byte, s span) {
+func (f *requestFields) recordNestedLimits(group int, body []byte, s byteRange) {
 	_ = rawjson.EachMember(s.slice(body), func(key []byte, start, end int) bool {
-		f.recordOutputLimit(group, key, span{s.start + start, s.start + end})
+		f.recordOutputLimit(group, key, byteRange{s.start + start, s.start + end})
 		return true
 	})
 }
@@ -88,7 +88,7 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 	if needsTranslation(c) {
 		return translateToChat(c)
 	}
-	return passThrough(c)
+	return passthroughRequest(c)
 }
 
 // geminiCallID matches a tool call ID in which the Gemini adapter has embedded a signature.
@@ -104,8 +104,8 @@ func shortenGeminiCallIDs(body []byte) []byte {
 	})
 }
 
-// passThrough returns the upstream request for a call that is already in OpenAI's API.
-func passThrough(c *provider.Call) (*provider.Request, error) {
+// passthroughRequest returns the upstream request for a call that is already in OpenAI's API.
+func passthroughRequest(c *provider.Call) (*provider.Request, error) {
 	if c.ID != "" || c.ContentType != "" {
 		return forwardNonJSON(c)
 	}
@@ -144,7 +144,7 @@ func passThrough(c *provider.Call) (*provider.Request, error) {
 }
 
 // requestStreamUsage appends an edit that sets include_usage in the stream_options at s.
-func requestStreamUsage(edits []rawjson.Edit, body []byte, s span) ([]rawjson.Edit, error) {
+func requestStreamUsage(edits []rawjson.Edit, body []byte, s byteRange) ([]rawjson.Edit, error) {
 	raw := s.slice(body)
 	if s.end == 0 {
 		return append(edits, rawjson.InsertMember(body, "stream_options", includeUsageOptions)), nil
@@ -152,7 +152,7 @@ func requestStreamUsage(edits []rawjson.Edit, body []byte, s span) ([]rawjson.Ed
 	text := includeUsageOptions
 	if !rawjson.IsNull(raw) {
 		if raw[0] != '{' {
-			return nil, invalidField("stream_options", "an object")
+			return nil, invalidFieldError("stream_options", "an object")
 		}
 		rest := rawjson.RemoveMember(raw, "include_usage")
 		text = string(rawjson.Splice(rest, []rawjson.Edit{rawjson.InsertMember(rest, "include_usage", "true")}))
@@ -174,7 +174,7 @@ func clampOutputLimits(edits []rawjson.Edit, c *provider.Call, f *requestFields)
 		name := outputLimitNames[i%len(outputLimitNames)]
 		n, err := strconv.ParseInt(string(raw), 10, 64)
 		if err != nil {
-			return nil, invalidField(name, "an integer")
+			return nil, invalidFieldError(name, "an integer")
 		}
 		isTopLevel := i < len(outputLimitNames)
 		if isTopLevel && slices.Contains(standardLimitFields(c), name) {
@@ -245,8 +245,8 @@ func upstreamHeader(c *provider.Call) (map[string]string, error) {
 	return h, nil
 }
 
-// invalidField returns the error for a request field whose value is not of the type want.
-func invalidField(name, want string) error {
+// invalidFieldError returns the error for a request field whose value is not of the type want.
+func invalidFieldError(name, want string) error {
 	return bulkhead.NewError(bulkhead.CodeInvalidType, "The field "+name+" must be "+want+".").WithParam(name)
 }
 

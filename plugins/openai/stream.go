@@ -19,17 +19,17 @@ import (
 // follows nevertheless, this provider's finish reasons do not mark the end, and only [DONE] is
 // terminal.
 type chunkStream struct {
-	call           *provider.Call
-	estimator      provider.OutputEstimator
-	wantChoices    int           // number of choices that the request asks for
-	choices        []choiceState // choices that have appeared so far
-	commonFields   []byte        // JSON fields of the first chunk that every chunk repeats, such as its ID
-	reports        normalize.UsageReports
-	finishedEarly  bool        // text followed the last finish_reason
-	inTerminalPart bool        // further events go to terminalEvents instead of dataEvents
-	done           bool        // the response is complete
-	dataEvents     eventBuffer // becomes Delta.Data
-	terminalEvents eventBuffer // becomes Delta.Terminal
+	call               *provider.Call
+	estimator          provider.OutputEstimator
+	requestedChoices   int           // number of choices that the request asks for
+	choices            []choiceState // choices that have appeared so far
+	commonFields       []byte        // JSON fields of the first chunk that every chunk repeats, such as its ID
+	reports            normalize.UsageReports
+	sawTextAfterFinish bool        // text followed the last finish_reason
+	inTerminalPart     bool        // further events go to terminalEvents instead of dataEvents
+	done               bool        // the response is complete
+	dataEvents         eventBuffer // becomes Delta.Data
+	terminalEvents     eventBuffer // becomes Delta.Terminal
 }
 
 // choiceState tracks one choice of a stream.
@@ -37,7 +37,7 @@ type choiceState struct {
 	index         int64
 	finished      bool                  // a finish_reason has arrived and no text has followed it
 	hasToolCalls  bool                  // the choice contains a tool call
-	calls         map[int64]indexedCall // tool calls by the index that the provider gave them
+	callsByIndex  map[int64]indexedCall // tool calls by the index that the provider gave them
 	nextCallIndex int64                 // lowest index above those of all tool calls so far
 }
 
@@ -51,7 +51,7 @@ type indexedCall struct {
 func newChunkStream(c *provider.Call) *chunkStream {
 	n, meter := countChoices(c), provider.NewOutputEstimator(c)
 	meter.MaxTokens *= int64(n)
-	return &chunkStream{call: c, wantChoices: n, estimator: meter, reports: normalize.UsageReports{Endpoint: c.Endpoint}}
+	return &chunkStream{call: c, requestedChoices: n, estimator: meter, reports: normalize.UsageReports{Endpoint: c.Endpoint}}
 }
 
 // Close implements provider.Stream.
@@ -67,7 +67,7 @@ func (s *chunkStream) Translate(events []byte) (provider.Delta, error) {
 		fail = s.handleEvent(event, at)
 		at += len(event)
 	}
-	if len(events) == 0 && !s.done && s.countFinished() >= s.wantChoices {
+	if len(events) == 0 && !s.done && s.countFinished() >= s.requestedChoices {
 		s.done = true
 		s.terminalEvents.appendCopy([]byte(doneEvent))
 	}
@@ -150,14 +150,14 @@ func (s *chunkStream) handleDone() *provider.Failure {
 func (s *chunkStream) trackProgress(c *chunk) {
 	s.estimator.Add(c.textBytes)
 	if s.inTerminalPart && c.textBytes > 0 {
-		s.finishedEarly, s.inTerminalPart = true, false
+		s.sawTextAfterFinish, s.inTerminalPart = true, false
 		if held := s.terminalEvents.bytes(); held != nil {
 			s.dataEvents.appendCopy(held)
-			s.terminalEvents.reset(s.terminalEvents.src)
+			s.terminalEvents.reset(s.terminalEvents.batch)
 		}
 	}
-	if !s.inTerminalPart && !s.finishedEarly {
-		s.inTerminalPart = s.countFinished() >= s.wantChoices
+	if !s.inTerminalPart && !s.sawTextAfterFinish {
+		s.inTerminalPart = s.countFinished() >= s.requestedChoices
 	}
 }
 
@@ -221,13 +221,13 @@ type chunk struct {
 // parseChunk parses the data of one event, records its usage and collects the repairs that it needs.
 func (s *chunkStream) parseChunk(data []byte) (c chunk, err error) {
 	c.numChoices = -1
-	var list span
+	var list byteRange
 	var parseErr error
 	err = rawjson.EachMember(data, func(key []byte, start, end int) bool {
 		s.reports.Add(key, data[start:end])
 		switch string(key) {
 		case "choices":
-			list = span{start, end}
+			list = byteRange{start, end}
 			parseErr = s.parseChoices(&c, data, data[start:end])
 		case "usage":
 			c.usage = data[start:end]
@@ -274,7 +274,7 @@ func (s *chunkStream) parseChoices(c *chunk, data, raw []byte) error {
 // parseChoice parses the choice raw, which starts at offset at of the event's data.
 func (s *chunkStream) parseChoice(c *chunk, at int, raw []byte) error {
 	var index, finish []byte
-	var delta, reason span
+	var delta, reason byteRange
 	var text int64
 	var tools bool
 	err := rawjson.EachMember(raw, func(key []byte, start, end int) bool {
@@ -284,13 +284,13 @@ func (s *chunkStream) parseChoice(c *chunk, at int, raw []byte) error {
 		case "index":
 			index = value
 		case "delta":
-			delta = span{start, end}
+			delta = byteRange{start, end}
 			text += rawjson.TextBytes(value, "role", "id", "type")
 			tools = bytes.Contains(value, toolCallsKey) && !isBlank(rawjson.Find(value, "tool_calls"))
 		case "text":
 			text += rawjson.TextBytes(value)
 		case "finish_reason":
-			finish, reason = value, span{start, end}
+			finish, reason = value, byteRange{start, end}
 		case "error":
 			if !isBlank(value) {
 				c.errorValue = value
@@ -331,8 +331,8 @@ func (s *chunkStream) lookupChoice(index []byte) (c *choiceState, isFirst bool) 
 			return &s.choices[i], false
 		}
 	}
-	if len(s.choices) > s.wantChoices {
-		return &s.choices[s.wantChoices], false
+	if len(s.choices) > s.requestedChoices {
+		return &s.choices[s.requestedChoices], false
 	}
 	s.choices = append(s.choices, choiceState{index: n})
 	return &s.choices[len(s.choices)-1], true
@@ -343,7 +343,7 @@ var toolCallsKey = []byte(`"tool_calls"`)
 
 // repairDelta adds a delta to the chat choice raw if it has none, and a role to the first delta of
 // a choice. SDKs fail without them.
-func (c *chunk) repairDelta(at int, raw []byte, delta span, isFirst bool) {
+func (c *chunk) repairDelta(at int, raw []byte, delta byteRange, isFirst bool) {
 	value := delta.slice(raw)
 	missing, role := rawjson.IsNull(value), `"role":"assistant"`
 	if !isFirst {
@@ -394,7 +394,7 @@ func (s *choiceState) renumberToolCalls(c *chunk, at int, delta []byte) {
 // the provider gave the index given. A delta with a new ID and a name starts a new call.
 func (s *choiceState) clientIndex(given int64, call []byte) int64 {
 	id := rawjson.Find(call, "id")
-	current, known := s.calls[given]
+	current, known := s.callsByIndex[given]
 	hasNewID := !isBlank(id) && string(id) != current.id
 	startsNewCall := hasNewID && !isBlank(rawjson.Find(rawjson.Find(call, "function"), "name"))
 	if known && !startsNewCall {
@@ -403,10 +403,10 @@ func (s *choiceState) clientIndex(given int64, call []byte) int64 {
 
 	index := max(given, s.nextCallIndex)
 	s.nextCallIndex = index + 1
-	if s.calls == nil || len(s.calls) > maxTrackedCalls {
-		s.calls = map[int64]indexedCall{}
+	if s.callsByIndex == nil || len(s.callsByIndex) > maxTrackedCalls {
+		s.callsByIndex = map[int64]indexedCall{}
 	}
-	s.calls[given] = indexedCall{string(id), index}
+	s.callsByIndex[given] = indexedCall{string(id), index}
 	return index
 }
 

@@ -120,7 +120,7 @@ func TestEventsAreTerminalFromLastFinishReason(t *testing.T) {
 	}
 }
 
-func TestStreamEndIsDetectedAndCompleted(t *testing.T) {
+func TestStreamEndIsDetectedAndRepaired(t *testing.T) {
 	const (
 		head  = `data: {"id":"c1","object":"chat.completion.chunk","created":1,"model":"m","choices":[`
 		again = `data: {"choices":[{"index":0,"delta":{"content":"on"},"finish_reason":null}]}` + "\n\n"
@@ -181,7 +181,7 @@ func TestStreamEndIsDetectedAndCompleted(t *testing.T) {
 	}
 }
 
-func TestPassThroughIsNotCopied(t *testing.T) {
+func TestUnchangedEventsAreForwardedWithoutCopy(t *testing.T) {
 	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
 	in := []byte(textEvent + textEvent)
 	d, err := s.Translate(in)

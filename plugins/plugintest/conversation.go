@@ -35,7 +35,7 @@ func testConversations(t *testing.T, a provider.Adapter) {
 			t.Fatalf("%s: %v", body, err)
 		}
 		translated++
-		for _, word := range s.words {
+		for _, word := range s.usedWords {
 			if !strings.Contains(string(r.Body), word) {
 				t.Fatalf("%s is lost of %s in %s", word, body, r.Body)
 			}
@@ -49,58 +49,58 @@ func testConversations(t *testing.T, a provider.Adapter) {
 // conversationGenerator generates random conversations in which every word is unique.
 type conversationGenerator struct {
 	*rand.Rand
-	words []string
+	usedWords []string
 }
 
-type object = map[string]any
+type jsonObject = map[string]any
 
 // newWord returns a word that has not been used yet, and records it.
 func (g *conversationGenerator) newWord() string {
-	g.words = append(g.words, fmt.Sprintf("word%04d", len(g.words))) // also valid base64
-	return g.words[len(g.words)-1]
+	g.usedWords = append(g.usedWords, fmt.Sprintf("word%04d", len(g.usedWords))) // also valid base64
+	return g.usedWords[len(g.usedWords)-1]
 }
 
-func (g *conversationGenerator) textBlock() object {
-	return object{"type": "text", "text": g.newWord()}
+func (g *conversationGenerator) textBlock() jsonObject {
+	return jsonObject{"type": "text", "text": g.newWord()}
 }
 
-func (g *conversationGenerator) request() object {
-	tool := object{"name": g.newWord(), "description": g.newWord(), "input_schema": object{"type": "object", "description": g.newWord()}}
-	var messages []object
-	var results []object
+func (g *conversationGenerator) request() jsonObject {
+	tool := jsonObject{"name": g.newWord(), "description": g.newWord(), "input_schema": jsonObject{"type": "object", "description": g.newWord()}}
+	var messages []jsonObject
+	var results []jsonObject
 	for range 1 + g.IntN(4) {
-		userContent := slices.Concat(results, []object{g.textBlock()})
+		userContent := slices.Concat(results, []jsonObject{g.textBlock()})
 		if g.IntN(4) == 0 {
 			userContent = append(userContent, g.mediaBlock())
 		}
-		messages = append(messages, object{"role": "user", "content": userContent})
-		assistantContent := []object{g.textBlock()}
+		messages = append(messages, jsonObject{"role": "user", "content": userContent})
+		assistantContent := []jsonObject{g.textBlock()}
 		results = nil
 		for range g.IntN(3) {
-			id := "call_" + fmt.Sprint(len(g.words))
-			assistantContent = append(assistantContent, object{
+			id := "call_" + fmt.Sprint(len(g.usedWords))
+			assistantContent = append(assistantContent, jsonObject{
 				"type":  "tool_use",
 				"id":    id,
 				"name":  tool["name"],
-				"input": object{"a": g.newWord()},
+				"input": jsonObject{"a": g.newWord()},
 			})
-			content := []object{g.textBlock()}
+			content := []jsonObject{g.textBlock()}
 			if g.IntN(16) == 0 {
 				content = append(content, g.mediaBlock())
 			}
-			results = append(results, object{"type": "tool_result", "tool_use_id": id, "content": content, "is_error": g.IntN(2) == 0})
+			results = append(results, jsonObject{"type": "tool_result", "tool_use_id": id, "content": content, "is_error": g.IntN(2) == 0})
 		}
-		messages = append(messages, object{"role": "assistant", "content": assistantContent})
+		messages = append(messages, jsonObject{"role": "assistant", "content": assistantContent})
 	}
-	messages = append(messages, object{"role": "user", "content": append(results, g.textBlock())})
-	return object{"model": "alias", "max_tokens": 100, "system": []object{g.textBlock()}, "messages": messages, "tools": []object{tool}}
+	messages = append(messages, jsonObject{"role": "user", "content": append(results, g.textBlock())})
+	return jsonObject{"model": "alias", "max_tokens": 100, "system": []jsonObject{g.textBlock()}, "messages": messages, "tools": []jsonObject{tool}}
 }
 
 // mediaBlock returns an image or document block. Most are inline, because few providers fetch URLs.
-func (g *conversationGenerator) mediaBlock() object {
+func (g *conversationGenerator) mediaBlock() jsonObject {
 	kind := [...][2]string{{"image", "image/png"}, {"document", "application/pdf"}}[g.IntN(2)]
 	if g.IntN(8) == 0 {
-		return object{"type": kind[0], "source": object{"type": "url", "url": "https://example.com/" + g.newWord()}}
+		return jsonObject{"type": kind[0], "source": jsonObject{"type": "url", "url": "https://example.com/" + g.newWord()}}
 	}
-	return object{"type": kind[0], "source": object{"type": "base64", "media_type": kind[1], "data": g.newWord()}}
+	return jsonObject{"type": kind[0], "source": jsonObject{"type": "base64", "media_type": kind[1], "data": g.newWord()}}
 }

@@ -132,11 +132,11 @@ func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string
 		terminal.Write(last.Terminal)
 	}
 	checkStreamEnd(t, x, last, terminal.String(), data.String())
-	return generatedValues.ReplaceAllString(data.String()+"|"+terminal.String(), "")
+	return volatileValuePattern.ReplaceAllString(data.String()+"|"+terminal.String(), "")
 }
 
-// generatedValues matches the parts of a response that differ between runs: random IDs and times.
-var generatedValues = regexp.MustCompile(`[A-Za-z2-7]{26}|"created(_at)?":\d+`)
+// volatileValuePattern matches the parts of a response that differ between runs: random IDs and times.
+var volatileValuePattern = regexp.MustCompile(`[A-Za-z2-7]{26}|"created(_at)?":\d+`)
 
 // checkStreamEnd checks the last Delta of a stream, and the terminal and other events that the client got.
 func checkStreamEnd(t *testing.T, x Exchange, last provider.Delta, terminal, data string) {

@@ -34,7 +34,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Stream:       string(rawjson.Find(body, "stream")) == "true",
 		IncludeUsage: string(rawjson.Find(rawjson.Find(body, "stream_options"), "include_usage")) == "true",
 	}
-	if err := g.serve(r.Context(), w, c); err != nil {
+	if err := g.serveCall(r.Context(), w, c); err != nil {
 		e := bulkhead.AsError(err)
 		e.SetHeader(w.Header())
 		w.WriteHeader(e.Status())
@@ -42,8 +42,8 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve handles one call. It returns an error only if nothing has been written to w.
-func (g *Gateway) serve(ctx context.Context, w http.ResponseWriter, c *provider.Call) error {
+// serveCall handles one call. It returns an error only if nothing has been written to w.
+func (g *Gateway) serveCall(ctx context.Context, w http.ResponseWriter, c *provider.Call) error {
 	req, err := g.Adapter.Request(ctx, c)
 	if err != nil {
 		return err

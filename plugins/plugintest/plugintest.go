@@ -136,17 +136,17 @@ func testRequests(t *testing.T, a provider.Adapter) {
 	}
 }
 
-// secret is a credential that the simulated provider quotes in its errors.
-const secret = "sk-proj-0123456789abcdef"
+// leakedCredential is a credential that the simulated provider quotes in its errors.
+const leakedCredential = "sk-proj-0123456789abcdef"
 
 // testFailures checks that every error status gives a failure that hides the provider's text and does
 // not blame the client's key or limits.
 func testFailures(t *testing.T, a provider.Adapter) {
 	c := Sample(a.Info().Endpoints[0], false)
 	bodies := []string{
-		"", "<html>" + secret + "</html>", `{"error":"` + secret + `"}`,
-		`{"error":{"message":"` + secret + `","type":"` + secret + `","code":"` + secret + `","param":"` + secret + `"}}`,
-		`{"error":{"message":"at http://10.0.0.7:8000/` + secret + `","code":429,"param":null}}`,
+		"", "<html>" + leakedCredential + "</html>", `{"error":"` + leakedCredential + `"}`,
+		`{"error":{"message":"` + leakedCredential + `","type":"` + leakedCredential + `","code":"` + leakedCredential + `","param":"` + leakedCredential + `"}}`,
+		`{"error":{"message":"at http://10.0.0.7:8000/` + leakedCredential + `","code":429,"param":null}}`,
 	}
 	for _, status := range []int{301, 400, 401, 402, 403, 404, 408, 409, 413, 422, 429, 451, 500, 502, 503, 504, 529} {
 		for _, body := range bodies {
@@ -155,7 +155,7 @@ func testFailures(t *testing.T, a provider.Adapter) {
 				t.Fatalf("%d %q: %+v, %v; want a failure", status, body, response, err)
 			}
 			all := fmt.Sprintf("%+v %s", *response.Err, response.Body)
-			if strings.Contains(all, secret) || strings.Contains(all, "10.0.0.7") {
+			if strings.Contains(all, leakedCredential) || strings.Contains(all, "10.0.0.7") {
 				t.Errorf("%d: text of the provider came through: %s", status, all)
 			}
 			kind := response.Err.Kind

@@ -44,7 +44,7 @@ func Config(t testing.TB, bin string, args ...string) host.Config {
 	return host.Config{
 		Name: filepath.Base(bin), TempDir: dir, Log: zaptest.NewLogger(t, zaptest.Level(zapcore.WarnLevel)),
 		StartTimeout: 30 * time.Second, // generous, because the machine may be busy
-		Launch:       func(_ context.Context, env []string) (*host.Launched, error) { return launch(bin, args, env) },
+		Launch:       func(_ context.Context, env []string) (*host.Launched, error) { return launchPlugin(bin, args, env) },
 		Connect: func(ctx context.Context, path string) (net.Conn, error) {
 			var d net.Dialer
 			return d.DialContext(ctx, "unix", path)
@@ -67,8 +67,8 @@ func Start(t testing.TB, cfg host.Config) *host.Adapter {
 	return a
 }
 
-// launch implements host.Config.Launch with os/exec.
-func launch(bin string, args, env []string) (*host.Launched, error) {
+// launchPlugin implements host.Config.Launch with os/exec.
+func launchPlugin(bin string, args, env []string) (*host.Launched, error) {
 	cmd := exec.Command(bin, args...)
 	cmd.Env = env
 	outR, outW, err := os.Pipe()

@@ -14,9 +14,9 @@ const maxBytesPerToken = 16
 // estimate exceeds it only when the number of pieces, or the size at maxBytesPerToken, proves that
 // the provider has ignored the limit.
 type OutputEstimator struct {
-	MaxTokens int64 // output limit of all choices together; 0 if there is none
-	bytes     int64
-	pieces    int64
+	MaxTokens  int64 // output limit of all choices together; 0 if there is none
+	textBytes  int64
+	pieceCount int64
 }
 
 // NewOutputEstimator returns an estimator for the response to c. MaxTokens is the highest output
@@ -40,19 +40,19 @@ func NewOutputEstimator(c *Call) (m OutputEstimator) {
 // Add counts one piece of generated text with the given length in bytes.
 func (e *OutputEstimator) Add(text int64) {
 	if text > 0 {
-		e.bytes += text
-		e.pieces++
+		e.textBytes += text
+		e.pieceCount++
 	}
 }
 
 // Bytes returns the total length of the text so far.
-func (e *OutputEstimator) Bytes() int64 { return e.bytes }
+func (e *OutputEstimator) Bytes() int64 { return e.textBytes }
 
 // Output returns the estimated number of tokens so far.
 func (e *OutputEstimator) Output() int64 {
-	likely := (e.bytes + 3) / 4
+	likely := (e.textBytes + 3) / 4
 	if e.MaxTokens > 0 {
-		likely = max(min(likely, e.MaxTokens), e.bytes/maxBytesPerToken)
+		likely = max(min(likely, e.MaxTokens), e.textBytes/maxBytesPerToken)
 	}
-	return max(likely, e.pieces)
+	return max(likely, e.pieceCount)
 }

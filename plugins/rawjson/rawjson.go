@@ -17,8 +17,8 @@ import (
 // ErrMalformed is returned for input whose JSON structure cannot be followed.
 var ErrMalformed = errors.New("malformed json")
 
-// maxDepth is the nesting depth up to which TextBytes descends into a value.
-const maxDepth = 64
+// maxNestingDepth is the nesting depth up to which TextBytes descends into a value.
+const maxNestingDepth = 64
 
 // EachMember calls f with the decoded key of each member of the JSON object b and the offsets of its
 // raw value in b, until f returns false. It makes one pass and does not copy values. It returns
@@ -190,7 +190,7 @@ func TokenCount(raw []byte) (int64, bool) {
 func TextBytes(raw []byte, except ...string) int64 { return textBytes(raw, except, 0) }
 
 func textBytes(raw []byte, except []string, depth int) (n int64) {
-	if len(raw) == 0 || depth > maxDepth {
+	if len(raw) == 0 || depth > maxNestingDepth {
 		return int64(len(raw))
 	}
 	var err error

@@ -35,12 +35,12 @@ const (
 // part of the first field. The result does not depend on how the input is chunked. The zero value is
 // ready for use. A Splitter is not safe for concurrent use.
 type Splitter struct {
-	buf      []byte // buf[off:] is the incomplete event
-	off      int    // number of bytes of buf that the last Feed returned
-	line     int    // offset in buf[off:] of the current line
-	searched int    // bytes of buf[off:] already searched, so that small reads do not take quadratic time
-	started  bool   // the check for a byte order mark is done
-	err      error
+	buf           []byte // buf[off:] is the incomplete event
+	eventStart    int    // number of bytes of buf that the last Feed returned
+	lineStart     int    // offset in buf[off:] of the current line
+	searchedBytes int    // bytes of buf[off:] already searched, so that small reads do not take quadratic time
+	bomChecked    bool   // the check for a byte order mark is done
+	err           error
 }
 
 // Feed consumes the next bytes of the stream and returns the events that they complete, concatenated,
@@ -50,19 +50,19 @@ func (s *Splitter) Feed(p []byte) ([]byte, error) {
 	if s.err != nil {
 		return nil, s.err
 	}
-	if !s.started {
+	if !s.bomChecked {
 		var more bool
 		if p, more = s.stripByteOrderMark(p); more {
 			return nil, nil
 		}
 	}
-	if s.off > 0 {
-		rest := s.buf[s.off:]
+	if s.eventStart > 0 {
+		rest := s.buf[s.eventStart:]
 		if cap(s.buf) > maxRetainedBuffer && len(rest) < maxRetainedBuffer {
 			s.buf = nil // release the memory of a large event
 		}
 		s.buf = append(s.buf[:0], rest...)
-		s.off = 0
+		s.eventStart = 0
 	}
 	src := p
 	if len(s.buf) > 0 {
@@ -70,9 +70,9 @@ func (s *Splitter) Feed(p []byte) ([]byte, error) {
 		src = s.buf
 	}
 	end, line := s.findEventsEnd(src)
-	s.line = line
+	s.lineStart = line
 	if len(s.buf) > 0 {
-		s.off = end
+		s.eventStart = end
 	} else {
 		s.buf = append(s.buf[:0], src[end:]...)
 	}
@@ -93,15 +93,15 @@ func (s *Splitter) stripByteOrderMark(p []byte) (rest []byte, more bool) {
 		s.buf = append(s.buf, p...)
 		return nil, true
 	}
-	s.started = true
+	s.bomChecked = true
 	return bytes.TrimPrefix(p, []byte(byteOrderMark)), false
 }
 
 // findEventsEnd returns the offset in src after the last complete event, and the offset of the
 // unfinished line relative to that.
 func (s *Splitter) findEventsEnd(src []byte) (end, line int) {
-	line = s.line
-	for from := s.searched; ; from = line {
+	line = s.lineStart
+	for from := s.searchedBytes; ; from = line {
 		n := bytes.IndexByte(src[from:], '\n')
 		if n < 0 {
 			break
@@ -115,7 +115,7 @@ func (s *Splitter) findEventsEnd(src []byte) (end, line int) {
 		}
 		line = next
 	}
-	s.searched = len(src) - end
+	s.searchedBytes = len(src) - end
 	if len(src)-end > MaxEventSize {
 		s.err = ErrEventTooLong
 	}
@@ -128,14 +128,14 @@ func isBlankLine(line []byte) bool {
 }
 
 // Buffered returns the size in bytes of the incomplete event.
-func (s *Splitter) Buffered() int { return len(s.buf) - s.off }
+func (s *Splitter) Buffered() int { return len(s.buf) - s.eventStart }
 
 // Flush returns the last event of a stream that ended without a final blank line, with that line
 // added. It returns nil if the event was truncated, that is, if its data is neither a complete JSON
 // object nor [DONE]. Call it only after the provider has closed the stream normally.
 func (s *Splitter) Flush() []byte {
-	tail := bytes.TrimRight(s.buf[s.off:], "\r\n")
-	*s = Splitter{started: s.started, err: s.err}
+	tail := bytes.TrimRight(s.buf[s.eventStart:], "\r\n")
+	*s = Splitter{bomChecked: s.bomChecked, err: s.err}
 	last := ParseEvent(tail)
 	if !last.IsDone() && rawjson.EachMember(last.Data, func([]byte, int, int) bool { return true }) != nil {
 		return nil

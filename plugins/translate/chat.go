@@ -6,27 +6,27 @@ package translate
 // reported as truncated.
 var chatTemplates = apiTemplates{
 	callIDPrefix: "call_",
-	start:        chatChunk(`"role":"assistant"`, "null"),
+	startEvents:  chatChunk(`"role":"assistant"`, "null"),
 	blocks: [numBlockKinds]blockTemplates{
-		textBlock:     {delta: chatChunk(`"content":$text`, "null"), item: "$raw"},
-		thinkingBlock: {delta: chatChunk(`"reasoning_content":$text`, "null"), item: "$raw"},
+		textBlock:     {delta: chatChunk(`"content":$text`, "null"), completeItem: "$raw"},
+		thinkingBlock: {delta: chatChunk(`"reasoning_content":$text`, "null"), completeItem: "$raw"},
 		toolCallBlock: {
-			begin: chatChunk(`"tool_calls":[{"index":$n,"id":$call,"type":"function","function":{"name":$name,"arguments":""}}]`, "null"),
-			delta: chatChunk(`"tool_calls":[{"index":$n,"function":{"arguments":$text}}]`, "null"),
-			item:  `{"id":$call,"type":"function","function":{"name":$name,"arguments":$text}}`,
+			openEvents:   chatChunk(`"tool_calls":[{"index":$n,"id":$call,"type":"function","function":{"name":$name,"arguments":""}}]`, "null"),
+			delta:        chatChunk(`"tool_calls":[{"index":$n,"function":{"arguments":$text}}]`, "null"),
+			completeItem: `{"id":$call,"type":"function","function":{"name":$name,"arguments":$text}}`,
 		},
 		customToolCallBlock: {
-			begin: chatChunk(`"tool_calls":[{"index":$n,"id":$call,"type":"custom","custom":{"name":$name,"input":""}}]`, "null"),
-			delta: chatChunk(`"tool_calls":[{"index":$n,"custom":{"input":$text}}]`, "null"),
-			item:  `{"id":$call,"type":"custom","custom":{"name":$name,"input":$text}}`,
+			openEvents:   chatChunk(`"tool_calls":[{"index":$n,"id":$call,"type":"custom","custom":{"name":$name,"input":""}}]`, "null"),
+			delta:        chatChunk(`"tool_calls":[{"index":$n,"custom":{"input":$text}}]`, "null"),
+			completeItem: `{"id":$call,"type":"custom","custom":{"name":$name,"input":$text}}`,
 		},
 	},
-	stop:       chatChunk("", `"$reason"`),
-	usageEvent: "data: " + chatPrefix + `.chunk","choices":[],"usage":$usage}` + "\n\n",
-	done:       "data: [DONE]\n\n",
-	response: chatPrefix + `","choices":[{"index":0,"message":{"role":"assistant","content":$content,"refusal":null$optionalFields},` +
+	stopEvents:  chatChunk("", `"$reason"`),
+	usageEvent:  "data: " + chatPrefix + `.chunk","choices":[],"usage":$usage}` + "\n\n",
+	finalEvents: "data: [DONE]\n\n",
+	responseBody: chatPrefix + `","choices":[{"index":0,"message":{"role":"assistant","content":$content,"refusal":null$optionalFields},` +
 		`"logprobs":null,"finish_reason":"$reason"}],"usage":$usage}`,
-	usage: `{"prompt_tokens":%[1]d,"completion_tokens":%[5]d,"total_tokens":%[7]d,` +
+	usageFormat: `{"prompt_tokens":%[1]d,"completion_tokens":%[5]d,"total_tokens":%[7]d,` +
 		`"prompt_tokens_details":{"cached_tokens":%[3]d,"cache_write_tokens":%[4]d},` +
 		`"completion_tokens_details":{"reasoning_tokens":%[6]d}}`,
 	finishReasons: [...]string{
@@ -52,13 +52,13 @@ func chatChunk(members, reason string) string {
 // (platform.openai.com/docs/api-reference/completions).
 var completionsTemplates = apiTemplates{
 	blocks: [numBlockKinds]blockTemplates{
-		textBlock: {delta: "data: " + textCompletion("$text", "null") + "$nullUsage}\n\n", item: "$raw"},
+		textBlock: {delta: "data: " + textCompletion("$text", "null") + "$nullUsage}\n\n", completeItem: "$raw"},
 	},
-	stop:          "data: " + textCompletion(`""`, `"$reason"`) + "$nullUsage}\n\n",
+	stopEvents:    "data: " + textCompletion(`""`, `"$reason"`) + "$nullUsage}\n\n",
 	usageEvent:    "data: " + textCompletionPrefix + `],"usage":$usage}` + "\n\n",
-	done:          chatTemplates.done,
-	response:      textCompletion("$content", `"$reason"`) + `,"usage":$usage}`,
-	usage:         chatTemplates.usage,
+	finalEvents:   chatTemplates.finalEvents,
+	responseBody:  textCompletion("$content", `"$reason"`) + `,"usage":$usage}`,
+	usageFormat:   chatTemplates.usageFormat,
 	finishReasons: chatTemplates.finishReasons,
 }
 

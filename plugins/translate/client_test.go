@@ -74,12 +74,12 @@ func require(ok bool, rule string) error {
 // Chat Completions: platform.openai.com/docs/api-reference/chat
 
 type chatClient struct {
-	wantsUsage  bool // the client asked for usage in the stream
-	message     *chatMessage
-	firstChunk  chatCompletion
-	reason      string
-	usageReport *chatUsage
-	done        bool
+	wantsUsage   bool // the client asked for usage in the stream
+	message      *chatMessage
+	firstChunk   chatCompletion
+	finishReason string
+	usageReport  *chatUsage
+	done         bool
 }
 
 type chatCompletion struct {
@@ -111,8 +111,8 @@ type chatFunction struct {
 	Arguments, Input *string
 }
 
-// target returns the kind, name and input of the call, for both functions and custom tools.
-func (c *chatCall) target() (kind, name string, text *string) {
+// kindNameAndInput returns the kind, name and input of the call, for both functions and custom tools.
+func (c *chatCall) kindNameAndInput() (kind, name string, text *string) {
 	if c.Custom != nil {
 		return "custom", c.Custom.Name, c.Custom.Input
 	}
@@ -136,7 +136,7 @@ type chatUsage struct {
 
 func (c *chatClient) readEvent(name string, data []byte) error {
 	if string(data) == "[DONE]" {
-		err := require(!c.done && c.reason != "" && c.wantsUsage == (c.usageReport != nil), "[DONE] once, at the end")
+		err := require(!c.done && c.finishReason != "" && c.wantsUsage == (c.usageReport != nil), "[DONE] once, at the end")
 		c.done = true
 		return err
 	}
@@ -155,14 +155,14 @@ func (c *chatClient) readEvent(name string, data []byte) error {
 	}
 	if len(a.Choices) == 0 {
 		c.usageReport = a.Usage
-		return require(c.wantsUsage && a.Usage != nil && c.reason != "", "usage at the end, if it was asked for")
+		return require(c.wantsUsage && a.Usage != nil && c.finishReason != "", "usage at the end, if it was asked for")
 	}
-	if c.wantsUsage != bytes.Contains(data, []byte(`"usage":null`)) || c.reason != "" {
+	if c.wantsUsage != bytes.Contains(data, []byte(`"usage":null`)) || c.finishReason != "" {
 		return errors.New("a chunk without usage, or behind the last one")
 	}
 	choice := a.Choices[0]
 	if choice.FinishReason != nil {
-		c.reason = *choice.FinishReason
+		c.finishReason = *choice.FinishReason
 	}
 	return c.readDelta(choice.Delta)
 }
@@ -178,7 +178,7 @@ func (c *chatClient) readDelta(d *chatMessage) error {
 		*c.message.Reasoning += *d.Reasoning
 	}
 	for _, call := range d.Calls {
-		kind, name, text := call.target()
+		kind, name, text := call.kindNameAndInput()
 		switch {
 		case call.Index == nil || text == nil || *call.Index > len(c.message.Calls):
 			return errors.New("odd call")
@@ -190,7 +190,7 @@ func (c *chatClient) readDelta(d *chatMessage) error {
 		case call.ID+call.Type+name != "":
 			return errors.New("a call begins twice")
 		default:
-			_, _, all := c.message.Calls[*call.Index].target()
+			_, _, all := c.message.Calls[*call.Index].kindNameAndInput()
 			*all += *text
 		}
 	}
@@ -201,7 +201,7 @@ func (c *chatClient) finishStream() (*parsedResponse, error) {
 	if !c.done {
 		return nil, errors.New("no [DONE]")
 	}
-	return c.message.toParsed(c.reason, c.usageReport)
+	return c.message.toParsed(c.finishReason, c.usageReport)
 }
 
 func (*chatClient) parseBody(body []byte) (*parsedResponse, error) {
@@ -228,7 +228,7 @@ func (m *chatMessage) toParsed(reason string, u *chatUsage) (*parsedResponse, er
 		s.Parts = append(s.Parts, part{Kind: "text", Text: *m.Content})
 	}
 	for _, c := range m.Calls {
-		kind, name, text := c.target()
+		kind, name, text := c.kindNameAndInput()
 		s.Parts = append(s.Parts, part{Kind: kind, Text: *text, ID: c.ID, Name: name})
 	}
 	if u != nil {
@@ -243,7 +243,7 @@ func (m *chatMessage) toParsed(reason string, u *chatUsage) (*parsedResponse, er
 type messagesClient struct {
 	message       *messageObject
 	blockOpen     bool
-	input         string // JSON of the open tool_use so far
+	toolInputJSON string // JSON of the open tool_use so far
 	hasStopReason bool
 	ended         bool
 }
@@ -300,7 +300,7 @@ func (c *messagesClient) readEvent(name string, data []byte) error {
 	case "content_block_start":
 		err := require(!c.blockOpen && !c.hasStopReason && *e.Index == len(c.message.Content), "the next block, behind a closed one")
 		c.message.Content = append(c.message.Content, *e.Block)
-		c.blockOpen, c.input = true, ""
+		c.blockOpen, c.toolInputJSON = true, ""
 		if e.Block.Type == "tool_use" && string(e.Block.Input) != "{}" {
 			return errors.New("input at the start of a block")
 		}
@@ -310,7 +310,7 @@ func (c *messagesClient) readEvent(name string, data []byte) error {
 	case "content_block_stop":
 		last := &c.message.Content[len(c.message.Content)-1]
 		if last.Type == "tool_use" {
-			last.Input = json.RawMessage(c.input)
+			last.Input = json.RawMessage(c.toolInputJSON)
 		}
 		err := require(c.blockOpen && *e.Index == len(c.message.Content)-1 && (last.Type != "text" || *last.Text != ""), "the end of the open block, which is not an empty text")
 		c.blockOpen = false
@@ -345,7 +345,7 @@ func (c *messagesClient) readDelta(e *messagesEvent) error {
 	case "thinking signature_delta":
 		last.Signature = d.Signature
 	case "tool_use input_json_delta":
-		c.input += *d.Partial
+		c.toolInputJSON += *d.Partial
 	default:
 		return errors.New("a delta of another kind")
 	}
@@ -388,11 +388,11 @@ func (m *messageObject) toParsed() (*parsedResponse, error) {
 // Responses: platform.openai.com/docs/api-reference/responses-streaming
 
 type responsesClient struct {
-	nextSequence int
-	response     *responseObject
-	itemOpen     bool // the last output item has not been closed
-	text         string
-	final        *responseObject
+	nextSequence  int
+	response      *responseObject
+	itemOpen      bool // the last output item has not been closed
+	openItemText  string
+	finalResponse *responseObject
 }
 
 type responseObject struct {
@@ -402,7 +402,7 @@ type responseObject struct {
 	Incomplete                *struct{ Reason string } `json:"incomplete_details"`
 	Instructions              *string
 	Metadata                  map[string]string
-	Output                    []item
+	Output                    []outputItem
 	Parallel                  bool `json:"parallel_tool_calls"`
 	Store                     bool
 	Temperature               float64
@@ -425,7 +425,7 @@ type responsesUsage struct {
 	Total int64 `json:"total_tokens"`
 }
 
-type item struct {
+type outputItem struct {
 	ID, Type, Status, Role string
 	Content, Summary       []textPart
 	Encrypted              *string `json:"encrypted_content"`
@@ -447,7 +447,7 @@ type responsesEvent struct {
 	Content   *int   `json:"content_index"`
 	Summary   *int   `json:"summary_index"`
 	Of        string `json:"item_id"`
-	Item      *item
+	Item      *outputItem
 	Part      *textPart
 	Delta     *string
 	Text      *string
@@ -461,7 +461,7 @@ func (c *responsesClient) readEvent(name string, data []byte) error {
 	if err := decodeStrictly(data, &e); err != nil {
 		return err
 	}
-	if name != e.Type || e.Number != c.nextSequence || (c.nextSequence == 0) != (name == "response.created") || c.final != nil {
+	if name != e.Type || e.Number != c.nextSequence || (c.nextSequence == 0) != (name == "response.created") || c.finalResponse != nil {
 		return errors.New("odd order, number or name")
 	}
 	c.nextSequence++
@@ -470,7 +470,7 @@ func (c *responsesClient) readEvent(name string, data []byte) error {
 	}
 	if name == "response.output_item.added" {
 		err := require(!c.itemOpen && *e.Output == len(c.response.Output) && e.Item.Status == "in_progress", "the next item, behind a closed one")
-		c.response.Output, c.itemOpen, c.text = append(c.response.Output, *e.Item), true, ""
+		c.response.Output, c.itemOpen, c.openItemText = append(c.response.Output, *e.Item), true, ""
 		return err
 	}
 	if !c.itemOpen || *e.Output != len(c.response.Output)-1 {
@@ -479,7 +479,7 @@ func (c *responsesClient) readEvent(name string, data []byte) error {
 	last := &c.response.Output[*e.Output]
 	if name == "response.output_item.done" {
 		c.itemOpen = false
-		ok := e.Item.ID == last.ID && e.Item.Type == last.Type && e.Item.text() == c.text && (len(last.Content)+len(last.Summary) > 0 || last.CallID != "" || c.text == "")
+		ok := e.Item.ID == last.ID && e.Item.Type == last.Type && e.Item.text() == c.openItemText && (len(last.Content)+len(last.Summary) > 0 || last.CallID != "" || c.openItemText == "")
 		*last = *e.Item
 		return require(ok, "the item that was added, with its text")
 	}
@@ -495,14 +495,14 @@ func (c *responsesClient) readLifecycleEvent(name string, r *responseObject) err
 		c.response = r
 		return require(r.Status == "in_progress" && r.Output != nil && len(r.Output) == 0, "an empty response")
 	case "response.completed", "response.incomplete":
-		c.final = r
+		c.finalResponse = r
 		return require(!c.itemOpen && name == "response."+r.Status && r.ID == c.response.ID && reflect.DeepEqual(c.response.Output, r.Output), "the whole response at the end")
 	}
 	return errors.New("unknown state")
 }
 
 // handleItemEvent processes an event that belongs to the open item.
-func (c *responsesClient) handleItemEvent(last *item, e *responsesEvent) error {
+func (c *responsesClient) handleItemEvent(last *outputItem, e *responsesEvent) error {
 	switch last.Type + " " + strings.TrimPrefix(e.Type, "response.") {
 	case "message content_part.added":
 		last.Content = append(last.Content, *e.Part)
@@ -511,25 +511,25 @@ func (c *responsesClient) handleItemEvent(last *item, e *responsesEvent) error {
 		last.Summary = append(last.Summary, *e.Part)
 		return require(*e.Summary == 0 && e.Part.Type == "summary_text" && e.Part.Text == "", "an empty part")
 	case "message output_text.delta", "reasoning reasoning_summary_text.delta", "function_call function_call_arguments.delta", "custom_tool_call custom_tool_call_input.delta":
-		c.text += *e.Delta
+		c.openItemText += *e.Delta
 		return require(last.CallID != "" || len(last.Content)+len(last.Summary) == 1, "a part before its text")
 	case "message output_text.done", "reasoning reasoning_summary_text.done":
-		return require(*e.Text == c.text, "the whole text")
+		return require(*e.Text == c.openItemText, "the whole text")
 	case "function_call function_call_arguments.done":
-		return require(*e.Arguments == c.text, "the whole arguments")
+		return require(*e.Arguments == c.openItemText, "the whole arguments")
 	case "custom_tool_call custom_tool_call_input.done":
-		return require(*e.Input == c.text, "the whole input")
+		return require(*e.Input == c.openItemText, "the whole input")
 	case "message content_part.done", "reasoning reasoning_summary_part.done":
-		return require(e.Part.Text == c.text, "the whole part")
+		return require(e.Part.Text == c.openItemText, "the whole part")
 	}
 	return errors.New("unknown event")
 }
 
 func (c *responsesClient) finishStream() (*parsedResponse, error) {
-	if c.final == nil {
+	if c.finalResponse == nil {
 		return nil, errors.New("no response.completed")
 	}
-	return c.final.toParsed()
+	return c.finalResponse.toParsed()
 }
 
 func (*responsesClient) parseBody(body []byte) (*parsedResponse, error) {
@@ -540,7 +540,7 @@ func (*responsesClient) parseBody(body []byte) (*parsedResponse, error) {
 	return r.toParsed()
 }
 
-func (i *item) text() (s string) {
+func (i *outputItem) text() (s string) {
 	if i.CallID != "" {
 		return *cmp.Or(i.Arguments, i.Input)
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// crossingProviders lists providers, each with a response that has thinking and a tool call, and the
+// failoverProviders lists providers, each with a response that has thinking and a tool call, and the
 // call IDs that it accepts.
-var crossingProviders = []struct {
+var failoverProviders = []struct {
 	name, model string
 	adapter     provider.Adapter
 	reply       string
@@ -38,8 +38,8 @@ var crossingProviders = []struct {
 
 // Thinking signatures must return to the provider that made them, and reach no other.
 func TestConversationContinuesAtAnotherProvider(t *testing.T) {
-	for _, from := range crossingProviders {
-		for _, to := range crossingProviders {
+	for _, from := range failoverProviders {
+		for _, to := range failoverProviders {
 			for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses} {
 				if from.name == "openai" && e == bulkhead.Responses {
 					continue // the provider speaks the client's API, so nothing is translated

@@ -4,32 +4,32 @@ package translate
 // and /build-with-claude/streaming).
 var messagesTemplates = apiTemplates{
 	callIDPrefix: "toolu_",
-	start:        typedEvent("message_start", `"message":`+messageObject("", "null", "null")),
+	startEvents:  typedEvent("message_start", `"message":`+messageObject("", "null", "null")),
 	blocks: [numBlockKinds]blockTemplates{
 		textBlock: {
-			begin: typedEvent("content_block_start", `"index":$i,"content_block":$item`),
-			delta: typedEvent("content_block_delta", `"index":$i,"delta":{"type":"text_delta","text":$text}`),
-			end:   typedEvent("content_block_stop", `"index":$i`),
-			item:  `{"type":"text","text":$text}`,
+			openEvents:   typedEvent("content_block_start", `"index":$i,"content_block":$item`),
+			delta:        typedEvent("content_block_delta", `"index":$i,"delta":{"type":"text_delta","text":$text}`),
+			closeEvents:  typedEvent("content_block_stop", `"index":$i`),
+			completeItem: `{"type":"text","text":$text}`,
 		},
 		thinkingBlock: {
-			begin: typedEvent("content_block_start", `"index":$i,"content_block":$item`),
-			delta: typedEvent("content_block_delta", `"index":$i,"delta":{"type":"thinking_delta","thinking":$text}`),
-			end: typedEvent("content_block_delta", `"index":$i,"delta":{"type":"signature_delta","signature":$signature}`) +
+			openEvents: typedEvent("content_block_start", `"index":$i,"content_block":$item`),
+			delta:      typedEvent("content_block_delta", `"index":$i,"delta":{"type":"thinking_delta","thinking":$text}`),
+			closeEvents: typedEvent("content_block_delta", `"index":$i,"delta":{"type":"signature_delta","signature":$signature}`) +
 				typedEvent("content_block_stop", `"index":$i`),
-			item: `{"type":"thinking","thinking":$text,"signature":$signature}`,
+			completeItem: `{"type":"thinking","thinking":$text,"signature":$signature}`,
 		},
 		toolCallBlock: {
-			begin: typedEvent("content_block_start", `"index":$i,"content_block":$item`),
-			delta: typedEvent("content_block_delta", `"index":$i,"delta":{"type":"input_json_delta","partial_json":$text}`),
-			end:   typedEvent("content_block_stop", `"index":$i`),
-			item:  `{"type":"tool_use","id":$call,"name":$name,"input":$input}`,
+			openEvents:   typedEvent("content_block_start", `"index":$i,"content_block":$item`),
+			delta:        typedEvent("content_block_delta", `"index":$i,"delta":{"type":"input_json_delta","partial_json":$text}`),
+			closeEvents:  typedEvent("content_block_stop", `"index":$i`),
+			completeItem: `{"type":"tool_use","id":$call,"name":$name,"input":$input}`,
 		},
 	},
-	done: typedEvent("message_delta", `"delta":{"stop_reason":"$reason","stop_sequence":$sequence},"usage":$usage`) +
+	finalEvents: typedEvent("message_delta", `"delta":{"stop_reason":"$reason","stop_sequence":$sequence},"usage":$usage`) +
 		"event: message_stop\ndata: {\"type\":\"message_stop\"}\n\n",
-	response: messageObject("$items", `"$reason"`, "$sequence"),
-	usage:    `{"input_tokens":%[2]d,"cache_creation_input_tokens":%[4]d,"cache_read_input_tokens":%[3]d,"output_tokens":%[5]d}`,
+	responseBody: messageObject("$items", `"$reason"`, "$sequence"),
+	usageFormat:  `{"input_tokens":%[2]d,"cache_creation_input_tokens":%[4]d,"cache_read_input_tokens":%[3]d,"output_tokens":%[5]d}`,
 	finishReasons: [...]string{
 		Stopped:           "end_turn",
 		Length:            "max_tokens",

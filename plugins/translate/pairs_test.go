@@ -85,7 +85,7 @@ func firstOccurrences(list []string) []int {
 func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 	served := 0
 	for seed := range uint64(testbed.Scale(200)) {
-		for _, to := range crossingProviders {
+		for _, to := range failoverProviders {
 			for e, write := range translate.Encoders {
 				turn := translate.RandomRequest(rand.New(rand.NewPCG(seed, 1)))
 				mixed := false // the conversation also has thinking from another provider
@@ -142,7 +142,7 @@ func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 // A provider's prompt cache works only if earlier turns are translated to the same bytes.
 func TestPromptPrefixIsStableAcrossTurns(t *testing.T) {
 	for seed := range uint64(testbed.Scale(100)) {
-		for _, to := range crossingProviders {
+		for _, to := range failoverProviders {
 			for e, write := range translate.Encoders {
 				var prompt [2]string
 				for i := range prompt {
@@ -170,7 +170,7 @@ func TestUpstreamRequestsMatchGoldenFiles(t *testing.T) {
 	call := func(id, city string) translate.Part {
 		return translate.Part{Kind: translate.ToolCall, ID: id, Name: "weather", Arguments: `{"city":"` + city + `"}`}
 	}
-	for _, to := range crossingProviders {
+	for _, to := range failoverProviders {
 		var got strings.Builder
 		for _, e := range clientEndpoints {
 			result := func(id, text string) translate.Part {
@@ -202,7 +202,7 @@ func TestUpstreamRequestsMatchGoldenFiles(t *testing.T) {
 			got.WriteString(pretty.String() + "\n\n")
 		}
 		file := "testdata/to-" + to.name + ".txt"
-		if *update {
+		if *updateGolden {
 			if err := os.WriteFile(file, []byte(got.String()), 0o644); err != nil {
 				t.Fatal(err)
 			}

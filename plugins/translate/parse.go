@@ -31,7 +31,7 @@ func ParseRequest(c *provider.Call) (*Request, error) {
 	o := openRequest(c)
 	r := o.parser
 	if !slices.Contains([]string{"", "2023-06-01", "2026-10-21"}, c.Header["Anthropic-Version"]) {
-		r.reject("anthropic-version", "2023-06-01 or 2026-10-21 for this provider")
+		r.rejectField("anthropic-version", "2023-06-01 or 2026-10-21 for this provider")
 	}
 	r.parseOptions(o, c)
 	r.addParts("system", append(o.takeParts("system"), o.takeParts("instructions")...)...)
@@ -55,8 +55,8 @@ func ParseRequest(c *provider.Call) (*Request, error) {
 // TakeField returns the raw value of a field that Request does not model, such as "seed" or
 // "text.verbosity", and marks the field as handled. It returns nil if the client did not set it.
 func (r *Request) TakeField(name string) json.RawMessage {
-	value := r.remaining[name]
-	delete(r.remaining, name)
+	value := r.unhandledFields[name]
+	delete(r.unhandledFields, name)
 	return value
 }
 
@@ -65,10 +65,10 @@ func (r *Request) TakeField(name string) json.RawMessage {
 // field results in an UnsupportedField error.
 func (r *Request) CheckRemaining() (dropped []string, err error) {
 	rows := strings.Fields(droppableFields)
-	for _, path := range slices.Sorted(maps.Keys(r.remaining)) {
+	for _, path := range slices.Sorted(maps.Keys(r.unhandledFields)) {
 		i := slices.IndexFunc(rows, func(row string) bool {
 			name, value, only := strings.Cut(row, "=")
-			return strings.Contains("."+path+".", "."+name+".") && (!only || value == string(r.remaining[path]))
+			return strings.Contains("."+path+".", "."+name+".") && (!only || value == string(r.unhandledFields[path]))
 		})
 		if i < 0 {
 			return nil, UnsupportedField(path)
@@ -124,7 +124,7 @@ func (p *parser) parseFormat(o jsonObject) {
 		name := in.takeString("name") // a Messages format has no name and is always strict
 		p.request.Format = &Format{Name: name, Schema: in.takeRaw("schema"), Strict: in.takeBool("strict") || name == ""}
 	default:
-		p.reject(o.fieldPath("type"), "text, json_object or json_schema")
+		p.rejectField(o.fieldPath("type"), "text, json_object or json_schema")
 	}
 }
 
@@ -132,7 +132,7 @@ func (p *parser) parseFormat(o jsonObject) {
 func (o jsonObject) takeEffort(name string) string {
 	effort := o.takeString(name)
 	if !slices.Contains([]string{"", "none", "minimal", "low", "medium", "high", "xhigh", "max"}, effort) {
-		o.reject(o.fieldPath(name), "none, minimal, low, medium, high, xhigh or max")
+		o.rejectField(o.fieldPath(name), "none, minimal, low, medium, high, xhigh or max")
 	}
 	return effort
 }
@@ -162,24 +162,24 @@ func (p *parser) orderToolResults() {
 			if part.Kind != ToolCall {
 				continue
 			}
-			found := p.results[part.ID]
+			found := p.toolResultsByID[part.ID]
 			if len(found) == 0 {
-				p.reject(part.Field, "followed by its result, and there is none for the call "+part.ID)
+				p.rejectField(part.Field, "followed by its result, and there is none for the call "+part.ID)
 				continue
 			}
 			found[0].Name = part.Name
 			results = append(results, found[0])
-			p.results[part.ID] = found[1:]
+			p.toolResultsByID[part.ID] = found[1:]
 		}
 		p.request.appendParts(User, results...)
 	}
 
-	for _, id := range slices.Sorted(maps.Keys(p.results)) {
-		for _, part := range p.results[id] {
-			p.reject(part.Field, "the result of a call, and there is no call "+id)
+	for _, id := range slices.Sorted(maps.Keys(p.toolResultsByID)) {
+		for _, part := range p.toolResultsByID[id] {
+			p.rejectField(part.Field, "the result of a call, and there is no call "+id)
 		}
 	}
 	if len(p.request.Messages) == 0 {
-		p.reject("messages", "a conversation with some content")
+		p.rejectField("messages", "a conversation with some content")
 	}
 }

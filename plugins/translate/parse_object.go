@@ -11,17 +11,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// parser parses one client request. It removes each field that it handles from Request.remaining.
+// parser parses one client request. It removes each field that it handles from Request.unhandledFields.
 // It keeps the first error; once err is set, the parsed request is meaningless.
 type parser struct {
-	request *Request
-	results map[string][]Part // tool results by call ID; some models reuse an ID later in the conversation
-	err     error
+	request         *Request
+	toolResultsByID map[string][]Part // tool results by call ID; some models reuse an ID later in the conversation
+	err             error
 }
 
-// reject records that field is invalid, unless there is an earlier error. want completes the
+// rejectField records that field is invalid, unless there is an earlier error. want completes the
 // sentence "The field ... must be".
-func (p *parser) reject(field, want string) {
+func (p *parser) rejectField(field, want string) {
 	if p.err == nil {
 		message := fmt.Sprintf("The field %.200s must be %.200s.", field, want)
 		p.err = bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam(field)
@@ -36,7 +36,7 @@ func UnsupportedField(field string) *bulkhead.Error {
 }
 
 // jsonObject is an object of the client's request whose fields have been added to
-// Request.remaining. Each take method removes the field that it returns, and returns the zero value
+// Request.unhandledFields. Each take method removes the field that it returns, and returns the zero value
 // for an absent field. An object that the client did not send behaves like an empty one.
 type jsonObject struct {
 	*parser
@@ -45,7 +45,7 @@ type jsonObject struct {
 
 // openRequest creates a parser for the request in c and returns the top-level object.
 func openRequest(c *provider.Call) jsonObject {
-	r := &parser{request: &Request{Stream: c.Stream, remaining: map[string]json.RawMessage{}}, results: map[string][]Part{}}
+	r := &parser{request: &Request{Stream: c.Stream, unhandledFields: map[string]json.RawMessage{}}, toolResultsByID: map[string][]Part{}}
 	o := r.openObject("", c.Body)
 	o.takeRaw("model")
 	o.takeRaw("stream")
@@ -53,7 +53,7 @@ func openRequest(c *provider.Call) jsonObject {
 }
 
 // openObject adds the non-null fields of the JSON object raw, located at path, to
-// Request.remaining. raw may be nil.
+// Request.unhandledFields. raw may be nil.
 func (p *parser) openObject(path string, raw []byte) jsonObject {
 	o := jsonObject{p, path}
 	if raw == nil {
@@ -65,12 +65,12 @@ func (p *parser) openObject(path string, raw []byte) jsonObject {
 			name = strconv.Quote(name)
 		}
 		if value := raw[start:end:end]; !rawjson.IsNull(value) {
-			p.request.remaining[o.fieldPath(name)] = value
+			p.request.unhandledFields[o.fieldPath(name)] = value
 		}
 		return true
 	})
 	if err != nil {
-		p.reject(path, "an object")
+		p.rejectField(path, "an object")
 	}
 	return o
 }
@@ -99,14 +99,14 @@ func (o jsonObject) takeNumber(name string) json.Number {
 // peekFirstByte returns the first byte of the named field's value, which identifies its JSON type,
 // without taking the field. It returns "" if the field is absent.
 func (o jsonObject) peekFirstByte(name string) string {
-	raw := o.request.remaining[o.fieldPath(name)]
+	raw := o.request.unhandledFields[o.fieldPath(name)]
 	return string(raw[:min(1, len(raw))])
 }
 
 // takeValue decodes the named field as a T. want describes T for the error message.
 func takeValue[T any](o jsonObject, name, want string) (v T) {
 	if raw := o.takeRaw(name); raw != nil && json.Unmarshal(raw, &v) != nil {
-		o.reject(o.fieldPath(name), want)
+		o.rejectField(o.fieldPath(name), want)
 	}
 	return v
 }
@@ -114,7 +114,7 @@ func takeValue[T any](o jsonObject, name, want string) (v T) {
 // takePositiveInt returns the integer in the named field, which must be at least 1 if present.
 func (o jsonObject) takePositiveInt(name string) int64 {
 	if first := o.peekFirstByte(name); first == "0" || first == "-" {
-		o.reject(o.fieldPath(name), "at least 1")
+		o.rejectField(o.fieldPath(name), "at least 1")
 	}
 	return takeValue[int64](o, name, "an integer")
 }
@@ -124,7 +124,7 @@ func (o jsonObject) takeString(name string) string {
 	raw := o.takeRaw(name)
 	s, ok := rawjson.String(raw) // encoding/json is too slow for base64 images
 	if !ok && raw != nil {
-		o.reject(o.fieldPath(name), "a string")
+		o.rejectField(o.fieldPath(name), "a string")
 	}
 	return s
 }
@@ -162,6 +162,6 @@ func (o jsonObject) forEachObject(name string, f func(jsonObject)) {
 		return o.err == nil
 	})
 	if err != nil {
-		o.reject(o.fieldPath(name), "a list")
+		o.rejectField(o.fieldPath(name), "a list")
 	}
 }

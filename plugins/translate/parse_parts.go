@@ -27,7 +27,7 @@ func (p *parser) parseMessage(o jsonObject) {
 		}
 		p.addParts(role, parts...)
 	default:
-		p.reject(o.fieldPath("role"), "user, assistant, system, developer or tool")
+		p.rejectField(o.fieldPath("role"), "user, assistant, system, developer or tool")
 	}
 }
 
@@ -39,14 +39,14 @@ func (p *parser) addParts(role string, parts ...Part) {
 		switch {
 		case part.isEmpty():
 		case part.Kind == ToolResult:
-			p.results[part.ID] = append(p.results[part.ID], part)
+			p.toolResultsByID[part.ID] = append(p.toolResultsByID[part.ID], part)
 			p.request.appendParts(User, part) // ends the assistant's message; orderToolResults moves it later
 		case part.Kind == Thinking || part.Kind == ToolCall || role == "assistant":
 			p.request.appendParts(Assistant, part)
 		case !system:
 			p.request.appendParts(User, part)
 		case part.Kind != Text:
-			p.reject(part.Field, "a text")
+			p.rejectField(part.Field, "a text")
 		case len(p.request.Messages) == 0:
 			p.request.System = append(p.request.System, part)
 		default:
@@ -110,11 +110,11 @@ func (o jsonObject) parsePart(kind string) Part {
 		// item can be dropped; any other would lose content.
 		p.Kind = Thinking
 		if !strings.HasPrefix(o.takeString("id"), "rs_") {
-			o.reject(o.path, "the item itself, since this provider stores none: set store to false")
+			o.rejectField(o.path, "the item itself, since this provider stores none: set store to false")
 		}
 		o.request.Changed = append(o.request.Changed, o.path)
 	default:
-		o.reject(o.fieldPath("type"), "a kind that this provider knows, not "+kind)
+		o.rejectField(o.fieldPath("type"), "a kind that this provider knows, not "+kind)
 	}
 	return p
 }
@@ -127,7 +127,7 @@ func (o jsonObject) takeArguments() string {
 	}
 	all := cmp.Or(strings.TrimPrefix(strings.TrimSpace(o.takeString("arguments")), "null"), string(o.takeRaw("input")), "{}")
 	if all[0] != '{' || !json.Valid([]byte(all)) {
-		o.reject(o.fieldPath("arguments"), "a JSON object")
+		o.rejectField(o.fieldPath("arguments"), "a JSON object")
 	}
 	return all
 }
@@ -165,11 +165,11 @@ func (o jsonObject) parseMedia() *Media {
 		case inline:
 			m.Type, m.Data = strings.TrimPrefix(head, "data:"), data
 		default:
-			o.reject(in.fieldPath(name), "an http address or a data URL in base64")
+			o.rejectField(in.fieldPath(name), "an http address or a data URL in base64")
 		}
 	}
 	if m.Data == "" && m.URL == "" && m.ID == "" {
-		o.reject(o.path, "content with data, an address or the id of a file")
+		o.rejectField(o.path, "content with data, an address or the id of a file")
 	}
 	return m
 }
@@ -178,7 +178,7 @@ func (o jsonObject) parseMedia() *Media {
 func (p *parser) parseTool(o jsonObject, namespace string) {
 	kind, in := o.takeString("type"), o.nestedOrSelf("function", "custom")
 	if !slices.Contains([]string{"", "function", "custom", "namespace"}, kind) {
-		p.reject(o.fieldPath("type"), "function for this provider, not "+kind)
+		p.rejectField(o.fieldPath("type"), "function for this provider, not "+kind)
 	}
 	t := Tool{
 		Name:        qualifyToolName(namespace, in.takeToolName()),
@@ -219,7 +219,7 @@ func (o jsonObject) takeToolName() string {
 	in := o.nestedOrSelf("function", "custom")
 	name := qualifyToolName(in.takeString("namespace"), in.takeString("name"))
 	if name == "" {
-		o.reject(in.fieldPath("name"), "the name of a tool")
+		o.rejectField(in.fieldPath("name"), "the name of a tool")
 	}
 	return name
 }
@@ -255,6 +255,6 @@ func (p *parser) parseToolChoice(o jsonObject) {
 	case "", "auto", "none":
 		c.None = kind == "none"
 	default:
-		p.reject("tool_choice", "a choice of functions for this provider, not "+kind)
+		p.rejectField("tool_choice", "a choice of functions for this provider, not "+kind)
 	}
 }

@@ -33,7 +33,7 @@ type Request struct {
 	Stream          bool
 	Changed         []string // fields that were adapted or dropped; copied to provider.Request.Changed
 
-	remaining map[string]json.RawMessage // fields that have not been handled yet, by path; see TakeField
+	unhandledFields map[string]json.RawMessage // fields that have not been handled yet, by path; see TakeField
 }
 
 // Role identifies the author of a Message.

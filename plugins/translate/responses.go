@@ -6,11 +6,11 @@ package translate
 // send back.
 var responsesTemplates = apiTemplates{
 	callIDPrefix: "call_",
-	start: responsesEvent("created", `"response":`+responseObject("in_progress", "null", "", "null")) +
+	startEvents: responsesEvent("created", `"response":`+responseObject("in_progress", "null", "", "null")) +
 		responsesEvent("in_progress", `"response":`+responseObject("in_progress", "null", "", "null")),
 	blocks: [numBlockKinds]blockTemplates{
 		textBlock: {
-			begin: itemAddedEvent,
+			openEvents: itemAddedEvent,
 			beforeText: responsesEvent("content_part.added",
 				`"item_id":"msg_$id$i","output_index":$i,"content_index":0,`+
 					`"part":{"type":"output_text","annotations":[],"logprobs":[],"text":""}`),
@@ -19,40 +19,40 @@ var responsesTemplates = apiTemplates{
 			afterText: responsesEvent("output_text.done",
 				`"item_id":"msg_$id$i","output_index":$i,"content_index":0,"logprobs":[],"text":$text`) +
 				responsesEvent("content_part.done", `"item_id":"msg_$id$i","output_index":$i,"content_index":0,"part":$part`),
-			end:  itemDoneEvent,
-			item: `{"id":"msg_$id$i","type":"message","status":"$status","role":"assistant","content":[$part]}`,
-			part: `{"type":"output_text","annotations":[],"logprobs":[],"text":$text}`,
+			closeEvents:  itemDoneEvent,
+			completeItem: `{"id":"msg_$id$i","type":"message","status":"$status","role":"assistant","content":[$part]}`,
+			contentPart:  `{"type":"output_text","annotations":[],"logprobs":[],"text":$text}`,
 		},
 		thinkingBlock: {
-			begin: itemAddedEvent,
+			openEvents: itemAddedEvent,
 			beforeText: responsesEvent("reasoning_summary_part.added",
 				`"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"part":{"type":"summary_text","text":""}`),
 			delta: responsesEvent("reasoning_summary_text.delta", `"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"delta":$text`),
 			afterText: responsesEvent("reasoning_summary_text.done",
 				`"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"text":$text`) +
 				responsesEvent("reasoning_summary_part.done", `"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"part":$part`),
-			end:  itemDoneEvent,
-			item: `{"id":"rs_$id$i","type":"reasoning","status":"$status","summary":[$part],"encrypted_content":$encrypted}`,
-			part: `{"type":"summary_text","text":$text}`,
+			closeEvents:  itemDoneEvent,
+			completeItem: `{"id":"rs_$id$i","type":"reasoning","status":"$status","summary":[$part],"encrypted_content":$encrypted}`,
+			contentPart:  `{"type":"summary_text","text":$text}`,
 		},
 		toolCallBlock: {
-			begin:     itemAddedEvent,
-			delta:     responsesEvent("function_call_arguments.delta", `"item_id":"fc_$id$i","output_index":$i,"delta":$text`),
-			afterText: responsesEvent("function_call_arguments.done", `"item_id":"fc_$id$i","output_index":$i,"arguments":$text`),
-			end:       itemDoneEvent,
-			item:      `{"id":"fc_$id$i","type":"function_call","status":"$status","call_id":$call,"name":$name,"arguments":$text}`,
+			openEvents:   itemAddedEvent,
+			delta:        responsesEvent("function_call_arguments.delta", `"item_id":"fc_$id$i","output_index":$i,"delta":$text`),
+			afterText:    responsesEvent("function_call_arguments.done", `"item_id":"fc_$id$i","output_index":$i,"arguments":$text`),
+			closeEvents:  itemDoneEvent,
+			completeItem: `{"id":"fc_$id$i","type":"function_call","status":"$status","call_id":$call,"name":$name,"arguments":$text}`,
 		},
 		customToolCallBlock: {
-			begin:     itemAddedEvent,
-			delta:     responsesEvent("custom_tool_call_input.delta", `"item_id":"ctc_$id$i","output_index":$i,"delta":$text`),
-			afterText: responsesEvent("custom_tool_call_input.done", `"item_id":"ctc_$id$i","output_index":$i,"input":$text`),
-			end:       itemDoneEvent,
-			item:      `{"id":"ctc_$id$i","type":"custom_tool_call","status":"$status","call_id":$call,"name":$name,"input":$text}`,
+			openEvents:   itemAddedEvent,
+			delta:        responsesEvent("custom_tool_call_input.delta", `"item_id":"ctc_$id$i","output_index":$i,"delta":$text`),
+			afterText:    responsesEvent("custom_tool_call_input.done", `"item_id":"ctc_$id$i","output_index":$i,"input":$text`),
+			closeEvents:  itemDoneEvent,
+			completeItem: `{"id":"ctc_$id$i","type":"custom_tool_call","status":"$status","call_id":$call,"name":$name,"input":$text}`,
 		},
 	},
-	done:     responsesEvent("$state", `"response":`+responseObject("$state", "$reason", "$items", "$usage")),
-	response: responseObject("$state", "$reason", "$items", "$usage"),
-	usage: `{"input_tokens":%[1]d,"input_tokens_details":{"cached_tokens":%[3]d,"cache_write_tokens":%[4]d},` +
+	finalEvents:  responsesEvent("$state", `"response":`+responseObject("$state", "$reason", "$items", "$usage")),
+	responseBody: responseObject("$state", "$reason", "$items", "$usage"),
+	usageFormat: `{"input_tokens":%[1]d,"input_tokens_details":{"cached_tokens":%[3]d,"cache_write_tokens":%[4]d},` +
 		`"output_tokens":%[5]d,"output_tokens_details":{"reasoning_tokens":%[6]d},"total_tokens":%[7]d}`,
 	finishReasons: [...]string{
 		Stopped:           "null",

@@ -12,8 +12,8 @@ import (
 )
 
 type (
-	dict = map[string]any
-	list = []any
+	jsonMap   = map[string]any
+	jsonArray = []any
 )
 
 func TestRandomRequestsSurviveEncodingAndParsing(t *testing.T) {
@@ -39,7 +39,7 @@ func TestRandomRequestsSurviveEncodingAndParsing(t *testing.T) {
 
 // Encoders encode a Request in each client API. They also remove from the Request the parts that the
 // API cannot express.
-var Encoders = map[bulkhead.Endpoint]func(*Request) dict{chatAPI: writeChat, responsesAPI: writeResponses, messagesAPI: writeMessages}
+var Encoders = map[bulkhead.Endpoint]func(*Request) jsonMap{chatAPI: writeChat, responsesAPI: writeResponses, messagesAPI: writeMessages}
 
 func RandomRequest(r *rand.Rand) *Request {
 	n := 0
@@ -92,43 +92,43 @@ func RandomRequest(r *rand.Rand) *Request {
 }
 
 // withCacheControl adds the cache breakpoint of p, if any, to the encoded part o.
-func withCacheControl(p Part, o dict) dict {
+func withCacheControl(p Part, o jsonMap) jsonMap {
 	if p.Cache != "" {
-		o["cache_control"] = dict{"type": "ephemeral", "ttl": p.Cache}
+		o["cache_control"] = jsonMap{"type": "ephemeral", "ttl": p.Cache}
 	}
 	return o
 }
 
-func writeChat(t *Request) dict {
-	out := dict{"model": "m", "max_completion_tokens": t.MaxOutput, "temperature": t.Temperature, "user": t.User}
-	content := func(parts []Part) (all list) {
+func writeChat(t *Request) jsonMap {
+	out := jsonMap{"model": "m", "max_completion_tokens": t.MaxOutput, "temperature": t.Temperature, "user": t.User}
+	content := func(parts []Part) (all jsonArray) {
 		for _, p := range parts {
 			if p.Kind == Text {
-				all = append(all, withCacheControl(p, dict{"type": "text", "text": p.Text}))
+				all = append(all, withCacheControl(p, jsonMap{"type": "text", "text": p.Text}))
 			} else {
-				all = append(all, dict{"type": "image_url", "image_url": dict{"url": mediaURL(p.Media)}})
+				all = append(all, jsonMap{"type": "image_url", "image_url": jsonMap{"url": mediaURL(p.Media)}})
 			}
 		}
 		return all
 	}
-	var messages list
+	var messages jsonArray
 	for _, p := range t.System {
-		messages = append(messages, dict{"role": "system", "content": p.Text})
+		messages = append(messages, jsonMap{"role": "system", "content": p.Text})
 	}
 	for _, m := range t.Messages {
 		var plain []Part
-		message := dict{"role": [...]string{"user", "assistant", "developer"}[m.Role]}
-		var calls list
+		message := jsonMap{"role": [...]string{"user", "assistant", "developer"}[m.Role]}
+		var calls jsonArray
 		for i := range m.Parts {
 			switch p := &m.Parts[i]; p.Kind {
 			case Thinking:
 				message["reasoning_content"] = p.Text
 				p.Signature = "" // it has no place for it
 			case ToolCall:
-				calls = append(calls, dict{"id": p.ID, "type": "function", "function": dict{"name": p.Name, "arguments": p.Arguments}})
+				calls = append(calls, jsonMap{"id": p.ID, "type": "function", "function": jsonMap{"name": p.Name, "arguments": p.Arguments}})
 			case ToolResult:
 				p.Failed = false // Chat Completions cannot mark a tool result as failed
-				messages = append(messages, withCacheControl(*p, dict{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
+				messages = append(messages, withCacheControl(*p, jsonMap{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
 			default:
 				plain = append(plain, *p)
 			}
@@ -140,24 +140,24 @@ func writeChat(t *Request) dict {
 		messages = append(messages, message)
 	}
 	out["messages"] = messages
-	var tools list
+	var tools jsonArray
 	for _, tool := range t.Tools {
-		tools = append(tools, dict{"type": "function", "function": dict{"name": tool.Name, "description": tool.Description, "parameters": tool.Schema, "strict": tool.Strict}})
+		tools = append(tools, jsonMap{"type": "function", "function": jsonMap{"name": tool.Name, "description": tool.Description, "parameters": tool.Schema, "strict": tool.Strict}})
 	}
 	if f := t.Format; f != nil {
-		out["response_format"] = dict{"type": "json_schema", "json_schema": dict{"name": f.Name, "schema": f.Schema, "strict": f.Strict}}
+		out["response_format"] = jsonMap{"type": "json_schema", "json_schema": jsonMap{"name": f.Name, "schema": f.Schema, "strict": f.Strict}}
 	}
 	if t.Reasoning != nil {
 		out["reasoning_effort"] = t.Reasoning.Effort
 	}
-	out["tools"], out["tool_choice"] = tools, openAIChoice(t, dict{"type": "function", "function": dict{"name": "f0"}})
+	out["tools"], out["tool_choice"] = tools, openAIChoice(t, jsonMap{"type": "function", "function": jsonMap{"name": "f0"}})
 	if t.NoParallelCalls {
 		out["parallel_tool_calls"] = false
 	}
 	return out
 }
 
-func openAIChoice(t *Request, named dict) any {
+func openAIChoice(t *Request, named jsonMap) any {
 	switch {
 	case t.ToolChoice.None:
 		return "none"
@@ -176,95 +176,95 @@ func mediaURL(m *Media) string {
 	return "data:" + m.Type + ";base64," + m.Data
 }
 
-func writeResponses(t *Request) dict {
-	out := dict{"model": "m", "max_output_tokens": t.MaxOutput, "temperature": t.Temperature, "safety_identifier": t.User}
-	content := func(role Role, parts ...Part) (all list) {
+func writeResponses(t *Request) jsonMap {
+	out := jsonMap{"model": "m", "max_output_tokens": t.MaxOutput, "temperature": t.Temperature, "safety_identifier": t.User}
+	content := func(role Role, parts ...Part) (all jsonArray) {
 		for _, p := range parts {
 			switch {
 			case p.Kind == Image:
-				all = append(all, dict{"type": "input_image", "image_url": mediaURL(p.Media)})
+				all = append(all, jsonMap{"type": "input_image", "image_url": mediaURL(p.Media)})
 			case role == Assistant:
-				all = append(all, dict{"type": "output_text", "text": p.Text, "annotations": nil})
+				all = append(all, jsonMap{"type": "output_text", "text": p.Text, "annotations": nil})
 			default:
-				all = append(all, withCacheControl(p, dict{"type": "input_text", "text": p.Text}))
+				all = append(all, withCacheControl(p, jsonMap{"type": "input_text", "text": p.Text}))
 			}
 		}
 		return all
 	}
-	var items list
+	var items jsonArray
 	for _, p := range t.System {
-		items = append(items, dict{"role": "developer", "content": p.Text})
+		items = append(items, jsonMap{"role": "developer", "content": p.Text})
 	}
 	for _, m := range t.Messages {
 		for i, p := range m.Parts {
 			m.Parts[i].Failed = false // the Responses API cannot mark a tool result as failed
 			switch p.Kind {
 			case Thinking:
-				items = append(items, dict{"type": "reasoning", "summary": list{dict{"type": "summary_text", "text": p.Text}}, "encrypted_content": p.Signature})
+				items = append(items, jsonMap{"type": "reasoning", "summary": jsonArray{jsonMap{"type": "summary_text", "text": p.Text}}, "encrypted_content": p.Signature})
 			case ToolCall:
-				items = append(items, dict{"type": "function_call", "call_id": p.ID, "name": p.Name, "arguments": p.Arguments})
+				items = append(items, jsonMap{"type": "function_call", "call_id": p.ID, "name": p.Name, "arguments": p.Arguments})
 			case ToolResult:
-				items = append(items, withCacheControl(p, dict{"type": "function_call_output", "call_id": p.ID, "output": content(User, p.Parts...)}))
+				items = append(items, withCacheControl(p, jsonMap{"type": "function_call_output", "call_id": p.ID, "output": content(User, p.Parts...)}))
 			default:
-				items = append(items, dict{"type": "message", "role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Role, p)})
+				items = append(items, jsonMap{"type": "message", "role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Role, p)})
 			}
 		}
 	}
-	var tools list
+	var tools jsonArray
 	for _, tool := range t.Tools {
-		tools = append(tools, dict{"type": "function", "name": tool.Name, "description": tool.Description, "parameters": tool.Schema, "strict": tool.Strict})
+		tools = append(tools, jsonMap{"type": "function", "name": tool.Name, "description": tool.Description, "parameters": tool.Schema, "strict": tool.Strict})
 	}
 	if f := t.Format; f != nil {
-		out["text"] = dict{"format": dict{"type": "json_schema", "name": f.Name, "schema": f.Schema, "strict": f.Strict}}
+		out["text"] = jsonMap{"format": jsonMap{"type": "json_schema", "name": f.Name, "schema": f.Schema, "strict": f.Strict}}
 	}
 	if t.Reasoning != nil {
-		out["reasoning"] = dict{"effort": t.Reasoning.Effort}
+		out["reasoning"] = jsonMap{"effort": t.Reasoning.Effort}
 	}
-	out["input"], out["tools"], out["tool_choice"] = items, tools, openAIChoice(t, dict{"type": "function", "name": "f0"})
+	out["input"], out["tools"], out["tool_choice"] = items, tools, openAIChoice(t, jsonMap{"type": "function", "name": "f0"})
 	if t.NoParallelCalls {
 		out["parallel_tool_calls"] = false
 	}
 	return out
 }
 
-func writeMessages(t *Request) dict {
-	out := dict{"model": "m", "max_tokens": t.MaxOutput, "temperature": t.Temperature, "metadata": dict{"user_id": t.User}}
-	var content func(parts []Part) list
-	content = func(parts []Part) (all list) {
+func writeMessages(t *Request) jsonMap {
+	out := jsonMap{"model": "m", "max_tokens": t.MaxOutput, "temperature": t.Temperature, "metadata": jsonMap{"user_id": t.User}}
+	var content func(parts []Part) jsonArray
+	content = func(parts []Part) (all jsonArray) {
 		for _, p := range parts {
 			switch {
 			case p.Kind == Text:
-				all = append(all, withCacheControl(p, dict{"type": "text", "text": p.Text}))
+				all = append(all, withCacheControl(p, jsonMap{"type": "text", "text": p.Text}))
 			case p.Kind == Thinking:
-				all = append(all, dict{"type": "thinking", "thinking": p.Text, "signature": p.Signature})
+				all = append(all, jsonMap{"type": "thinking", "thinking": p.Text, "signature": p.Signature})
 			case p.Kind == ToolCall:
-				all = append(all, dict{"type": "tool_use", "id": p.ID, "name": p.Name, "input": json.RawMessage(p.Arguments)})
+				all = append(all, jsonMap{"type": "tool_use", "id": p.ID, "name": p.Name, "input": json.RawMessage(p.Arguments)})
 			case p.Kind == ToolResult:
-				all = append(all, withCacheControl(p, dict{"type": "tool_result", "tool_use_id": p.ID, "content": content(p.Parts), "is_error": p.Failed}))
+				all = append(all, withCacheControl(p, jsonMap{"type": "tool_result", "tool_use_id": p.ID, "content": content(p.Parts), "is_error": p.Failed}))
 			case p.Media.URL != "":
-				all = append(all, dict{"type": "image", "source": dict{"type": "url", "url": p.Media.URL}})
+				all = append(all, jsonMap{"type": "image", "source": jsonMap{"type": "url", "url": p.Media.URL}})
 			default:
-				all = append(all, dict{"type": "image", "source": dict{"type": "base64", "media_type": p.Media.Type, "data": p.Media.Data}})
+				all = append(all, jsonMap{"type": "image", "source": jsonMap{"type": "base64", "media_type": p.Media.Type, "data": p.Media.Data}})
 			}
 		}
 		return all
 	}
-	var messages, tools list
+	var messages, tools jsonArray
 	for _, m := range t.Messages {
-		messages = append(messages, dict{"role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Parts)})
+		messages = append(messages, jsonMap{"role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Parts)})
 	}
 	for _, tool := range t.Tools {
-		tools = append(tools, dict{"name": tool.Name, "description": tool.Description, "input_schema": tool.Schema, "strict": tool.Strict})
+		tools = append(tools, jsonMap{"name": tool.Name, "description": tool.Description, "input_schema": tool.Schema, "strict": tool.Strict})
 	}
-	config := dict{}
+	config := jsonMap{}
 	if t.Format != nil {
 		t.Format.Name = "" // it has no place for it
-		config["format"] = dict{"type": "json_schema", "schema": t.Format.Schema}
+		config["format"] = jsonMap{"type": "json_schema", "schema": t.Format.Schema}
 	}
 	if t.Reasoning != nil {
 		config["effort"] = t.Reasoning.Effort
 	}
-	choice := dict{"type": "auto", "disable_parallel_tool_use": t.NoParallelCalls}
+	choice := jsonMap{"type": "auto", "disable_parallel_tool_use": t.NoParallelCalls}
 	switch {
 	case t.ToolChoice.None:
 		choice["type"] = "none"

@@ -34,7 +34,7 @@ func BuildResponse(c *provider.Call, write func(*Writer) error) (*provider.Respo
 
 	response := &provider.Response{Usage: w.usage, UsageInvalid: w.usageInvalid, Tier: w.reports.Tier(), Err: w.failure}
 	if w.failure == nil {
-		response.Body = []byte(w.expand(w.templates.response, new(block), ""))
+		response.Body = []byte(w.expandTemplate(w.templates.responseBody, new(block), ""))
 	}
 	return response, nil
 }
@@ -48,7 +48,7 @@ func NewStream(_ context.Context, c *provider.Call, read func(*sse.Event, *Write
 // stream implements provider.Stream by passing each upstream event to an adapter's callback.
 type stream struct {
 	*Writer
-	read func(*sse.Event, *Writer) error
+	readEvent func(*sse.Event, *Writer) error
 }
 
 // Close implements provider.Stream.
@@ -57,22 +57,22 @@ func (*stream) Close() {}
 // Translate implements provider.Stream.
 func (s *stream) Translate(events []byte) (provider.Delta, error) {
 	s.data.Reset()
-	s.terminal.Reset()
-	if len(events) == 0 && s.finished {
+	s.terminalData.Reset()
+	if len(events) == 0 && s.hasFinishReason {
 		s.Done()
 	}
 	for len(events) > 0 && !s.done && s.failure == nil {
 		var one []byte
 		one, events = sse.CutEvent(events)
 		if e := sse.ParseEvent(one); e.HasData {
-			if err := s.read(&e, s.Writer); err != nil {
+			if err := s.readEvent(&e, s.Writer); err != nil {
 				s.abort(err)
 			}
 		}
 	}
 	return provider.Delta{
 		Data:         s.data.Bytes(),
-		Terminal:     s.terminal.Bytes(),
+		Terminal:     s.terminalData.Bytes(),
 		Usage:        s.usage,
 		UsageInvalid: s.usageInvalid,
 		Tier:         s.reports.Tier(),
@@ -89,13 +89,13 @@ func newWriter(c *provider.Call) *Writer {
 		Created:        time.Now().Unix(),
 		call:           c,
 		templates:      templatesByEndpoint[c.Endpoint],
-		values:         map[string]string{"model": clientModel(c)},
+		templateVars:   map[string]string{"model": clientModel(c)},
 		singleToolCall: disablesParallelCalls(c.Body),
 		reports:        normalize.UsageReports{Endpoint: c.Endpoint},
 		estimator:      provider.NewOutputEstimator(c),
 	}
 	if c.IncludeUsage {
-		w.values["nullUsage"] = `,"usage":null`
+		w.templateVars["nullUsage"] = `,"usage":null`
 	}
 	return w
 }

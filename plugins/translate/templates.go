@@ -19,7 +19,7 @@ var templatesByEndpoint = map[bulkhead.Endpoint]*apiTemplates{
 }
 
 // apiTemplates holds the templates that render a response in one client API. An empty template
-// produces no output. Writer.expand replaces these variables:
+// produces no output. Writer.expandTemplate replaces these variables:
 //
 //	$id, $created, $model   the response's ID, Unix time and quoted model name
 //	$reason, $state         the finish reason, and "completed" or "incomplete"
@@ -35,30 +35,30 @@ var templatesByEndpoint = map[bulkhead.Endpoint]*apiTemplates{
 //	$signature, $encrypted  the thinking's signature for the Messages and the Responses API
 type apiTemplates struct {
 	callIDPrefix  string                        // prefix of generated tool call IDs
-	start         string                        // events that begin a stream
+	startEvents   string                        // events that begin a stream
 	blocks        [numBlockKinds]blockTemplates // templates for each kind of content block
-	stop          string                        // events after the model has stopped; usage may still follow
+	stopEvents    string                        // events after the model has stopped; usage may still follow
 	usageEvent    string                        // event that reports the usage, if the client asked for it
-	done          string                        // events that end a stream
-	response      string                        // body of a non-streaming response
-	usage         string                        // Sprintf format of the usage object; see Writer.renderUsage
+	finalEvents   string                        // events that end a stream
+	responseBody  string                        // body of a non-streaming response
+	usageFormat   string                        // Sprintf format of the usage object; see Writer.renderUsage
 	finishReasons [stoppedAtSequence + 1]string // the API's name for each FinishReason
 }
 
 // blockTemplates holds the templates that render one kind of content block in one client API.
 type blockTemplates struct {
-	begin      string // events that open the block
-	beforeText string // events before the first text delta
-	delta      string // events for one text delta
-	afterText  string // events after the last text delta
-	end        string // events that close the block
-	item       string // the complete block as it appears in a response
-	part       string // the content part inside item; omitted while the block has no text
+	openEvents   string // events that open the block
+	beforeText   string // events before the first text delta
+	delta        string // events for one text delta
+	afterText    string // events after the last text delta
+	closeEvents  string // events that close the block
+	completeItem string // the complete block as it appears in a response
+	contentPart  string // the content part inside item; omitted while the block has no text
 }
 
-// expand returns template with its variables replaced; apiTemplates lists them. s is the text of
+// expandTemplate returns template with its variables replaced; apiTemplates lists them. s is the text of
 // block b, or the delta of it that is being sent.
-func (w *Writer) expand(template string, b *block, s string) string {
+func (w *Writer) expandTemplate(template string, b *block, s string) string {
 	return os.Expand(template, func(name string) string {
 		switch name {
 		case "number":
@@ -77,9 +77,9 @@ func (w *Writer) expand(template string, b *block, s string) string {
 			if s == "" {
 				return ""
 			}
-			return w.expand(w.templates.blocks[b.kind].part, b, s)
+			return w.expandTemplate(w.templates.blocks[b.kind].contentPart, b, s)
 		case "item":
-			return w.expand(w.templates.blocks[b.kind].item, b, s)
+			return w.expandTemplate(w.templates.blocks[b.kind].completeItem, b, s)
 		case "items":
 			return w.joinItems(textBlock, customToolCallBlock, ",")
 		case "content":
@@ -89,7 +89,7 @@ func (w *Writer) expand(template string, b *block, s string) string {
 		case "usage":
 			return w.renderUsage()
 		}
-		return w.values[name] + b.values[name] // at most one of the maps has the name
+		return w.templateVars[name] + b.templateVars[name] // at most one of the maps has the name
 	})
 }
 
@@ -98,7 +98,7 @@ func (w *Writer) joinItems(from, to blockKind, separator string) string {
 	var items []string
 	for _, b := range w.blocks {
 		if from <= b.kind && b.kind <= to {
-			items = append(items, w.expand(w.templates.blocks[b.kind].item, b, string(b.text)))
+			items = append(items, w.expandTemplate(w.templates.blocks[b.kind].completeItem, b, string(b.text)))
 		}
 	}
 	return strings.Join(items, separator)
@@ -110,7 +110,7 @@ func (w *Writer) optionalMessageFields() (members string) {
 	if s := w.joinItems(thinkingBlock, thinkingBlock, ""); s != "" {
 		members = `,"reasoning_content":` + rawjson.Quote(s)
 	}
-	if w.toolCalls > 0 {
+	if w.toolCallCount > 0 {
 		members += `,"tool_calls":[` + w.joinItems(toolCallBlock, customToolCallBlock, ",") + "]"
 	}
 	return members
@@ -129,10 +129,10 @@ func (w *Writer) renderUsage() string {
 	if u.OutputTokens() == 0 {
 		u.Output = w.estimator.Output()
 	}
-	if !w.finished { // LangChain adds the counts of the first event to those of the last
+	if !w.hasFinishReason { // LangChain adds the counts of the first event to those of the last
 		u.Output, u.Reasoning = 0, 0
 	}
 	written := u.CacheWrite + u.CacheWriteHour
 	uncached := u.InputTokens() - u.CacheRead - written
-	return fmt.Sprintf(w.templates.usage, u.InputTokens(), uncached, u.CacheRead, written, u.OutputTokens(), u.Reasoning, u.Total())
+	return fmt.Sprintf(w.templates.usageFormat, u.InputTokens(), uncached, u.CacheRead, written, u.OutputTokens(), u.Reasoning, u.Total())
 }

@@ -50,24 +50,24 @@ type Writer struct {
 	templates      *apiTemplates
 	nonStreaming   bool              // the response is one JSON document, so no events are written
 	singleToolCall bool              // drop tool calls after the first, because few providers can disable parallel calls
-	values         map[string]string // template variables of the response
+	templateVars   map[string]string // template variables of the response
 
-	blocks       []*block
-	openIndex    int    // index of the open block; later blocks are buffered tool calls
-	toolCalls    int    // number of tool calls so far
-	pendingSpace string // whitespace that has arrived after the last block and has not been sent
+	blocks         []*block
+	openBlockIndex int    // index of the open block; later blocks are buffered tool calls
+	toolCallCount  int    // number of tool calls so far
+	pendingSpace   string // whitespace that has arrived after the last block and has not been sent
 
-	reason       FinishReason
-	finished     bool // a finish reason has arrived and no content has followed it
-	done         bool // the response has ended successfully
-	failure      *provider.Failure
-	usage        *bulkhead.Usage // nil until the provider reports usage
-	usageInvalid bool            // part of a usage report was implausible
-	reports      normalize.UsageReports
-	estimator    provider.OutputEstimator
-	nextSequence int // sequence number of the next event
+	reason          FinishReason
+	hasFinishReason bool // a finish reason has arrived and no content has followed it
+	done            bool // the response has ended successfully
+	failure         *provider.Failure
+	usage           *bulkhead.Usage // nil until the provider reports usage
+	usageInvalid    bool            // part of a usage report was implausible
+	reports         normalize.UsageReports
+	estimator       provider.OutputEstimator
+	nextSequence    int // sequence number of the next event
 
-	data, terminal bytes.Buffer // Data and Terminal of the provider.Delta that is being built
+	data, terminalData bytes.Buffer // Data and Terminal of the provider.Delta that is being built
 }
 
 const (
@@ -88,13 +88,13 @@ const (
 
 // block is a content block of a response: text, thinking or a tool call.
 type block struct {
-	kind   blockKind
-	index  int               // position in Writer.blocks
-	key    string            // the adapter's key of the tool call
-	id     string            // the tool call's ID as the client sees it
-	text   []byte            // the text, or the arguments of the tool call
-	sent   int               // number of bytes of text that have been sent to the client
-	values map[string]string // template variables of the block
+	kind         blockKind
+	index        int               // position in Writer.blocks
+	toolCallKey  string            // the adapter's key of the tool call
+	id           string            // the tool call's ID as the client sees it
+	text         []byte            // the text, or the arguments of the tool call
+	sentBytes    int               // number of bytes of text that have been sent to the client
+	templateVars map[string]string // template variables of the block
 }
 
 // Text appends a piece of text. Whitespace alone, which some models produce before a tool call,
@@ -103,7 +103,7 @@ func (w *Writer) Text(piece string) {
 	if w.failure != nil {
 		return
 	}
-	if w.openIndex == len(w.blocks) || w.blocks[w.openIndex].kind != textBlock {
+	if w.openBlockIndex == len(w.blocks) || w.blocks[w.openBlockIndex].kind != textBlock {
 		w.pendingSpace += piece
 		if len(w.pendingSpace) < maxPendingSpace && strings.TrimSpace(w.pendingSpace) == "" {
 			return
@@ -127,41 +127,41 @@ func (w *Writer) Signature(signature string) {
 		return
 	}
 	b := w.blockOfKind(thinkingBlock)
-	b.values["signature"] = rawjson.Quote(signature)
-	b.values["encrypted"] = b.values["signature"]
+	b.templateVars["signature"] = rawjson.Quote(signature)
+	b.templateVars["encrypted"] = b.templateVars["signature"]
 	w.closeBlock()
 }
 
 // ToolCall begins a tool call. key distinguishes it from other calls that are in progress, and is
 // passed to Arguments. If id is empty or was already used, the Writer generates an ID.
 func (w *Writer) ToolCall(key, id, name string) {
-	exceedsCallLimit := w.singleToolCall && w.toolCalls > 0
+	exceedsCallLimit := w.singleToolCall && w.toolCallCount > 0
 	if w.failure != nil || exceedsCallLimit {
 		return
 	}
-	if w.openIndex == len(w.blocks)-1 && (w.blocks[w.openIndex].kind < toolCallBlock || isJSONObject(w.blocks[w.openIndex].text)) {
+	if w.openBlockIndex == len(w.blocks)-1 && (w.blocks[w.openBlockIndex].kind < toolCallBlock || isJSONObject(w.blocks[w.openBlockIndex].text)) {
 		w.closeBlock()
 	}
 	if id == "" || slices.ContainsFunc(w.blocks, func(b *block) bool { return b.id == id }) {
-		id = w.templates.callIDPrefix + w.ID + strconv.Itoa(w.toolCalls)
+		id = w.templates.callIDPrefix + w.ID + strconv.Itoa(w.toolCallCount)
 	}
 
-	values := map[string]string{"n": strconv.Itoa(w.toolCalls), "call": rawjson.Quote(id), "name": rawjson.Quote(name)}
-	b := &block{kind: toolCallBlock, key: key, id: id, values: values}
+	values := map[string]string{"n": strconv.Itoa(w.toolCallCount), "call": rawjson.Quote(id), "name": rawjson.Quote(name)}
+	b := &block{kind: toolCallBlock, toolCallKey: key, id: id, templateVars: values}
 	if w.isCustomTool(name) {
 		b.kind = customToolCallBlock
 	}
 	if space, inner, ok := strings.Cut(name, namespaceSeparator); ok && w.call.Endpoint == bulkhead.Responses {
-		b.values["name"] = rawjson.Quote(inner) + `,"namespace":` + rawjson.Quote(space)
+		b.templateVars["name"] = rawjson.Quote(inner) + `,"namespace":` + rawjson.Quote(space)
 	}
 	w.appendBlock(b)
-	w.toolCalls++
+	w.toolCallCount++
 }
 
 // Arguments appends a piece of JSON text to the arguments of the tool call with the given key.
 func (w *Writer) Arguments(key, piece string) {
-	for _, b := range slices.Backward(w.blocks[w.openIndex:]) {
-		if b.kind >= toolCallBlock && b.key == key {
+	for _, b := range slices.Backward(w.blocks[w.openBlockIndex:]) {
+		if b.kind >= toolCallBlock && b.toolCallKey == key {
 			if len(b.text) > 0 || piece != "null" {
 				w.appendText(b, piece)
 			}
@@ -177,24 +177,24 @@ func (w *Writer) Arguments(key, piece string) {
 // matched, or empty if the provider did not report one.
 func (w *Writer) Finish(reason FinishReason, sequence string) {
 	w.ensureStarted()
-	w.values["sequence"] = "null"
+	w.templateVars["sequence"] = "null"
 	switch {
-	case reason == Stopped && w.toolCalls > 0:
+	case reason == Stopped && w.toolCallCount > 0:
 		reason = ToolCalls // agents run tool calls only with this reason
-	case reason == ToolCalls && w.toolCalls == 0:
+	case reason == ToolCalls && w.toolCallCount == 0:
 		reason = Stopped
 	case reason == Stopped && sequence != "":
-		reason, w.values["sequence"] = stoppedAtSequence, rawjson.Quote(sequence)
+		reason, w.templateVars["sequence"] = stoppedAtSequence, rawjson.Quote(sequence)
 	}
 
 	w.reason = reason
-	w.values["reason"] = w.templates.finishReasons[reason]
-	w.values["state"] = reason.status()
-	w.finished = true
-	for w.openIndex < len(w.blocks) {
+	w.templateVars["reason"] = w.templates.finishReasons[reason]
+	w.templateVars["state"] = reason.status()
+	w.hasFinishReason = true
+	for w.openBlockIndex < len(w.blocks) {
 		w.closeBlock()
 	}
-	w.emit(w.templates.stop, new(block), "")
+	w.emitEvents(w.templates.stopEvents, new(block), "")
 }
 
 // Usage sets the total usage so far, replacing any earlier value.
@@ -219,45 +219,45 @@ func (w *Writer) Done() {
 	switch {
 	case w.done || w.failure != nil:
 		return
-	case !w.finished && len(w.blocks) == 0 && (w.usage == nil || w.usage.OutputTokens() == 0):
+	case !w.hasFinishReason && len(w.blocks) == 0 && (w.usage == nil || w.usage.OutputTokens() == 0):
 		w.abort(nil) // the response is empty
-	case !w.finished:
+	case !w.hasFinishReason:
 		w.Finish(Stopped, "")
 	}
 	w.done = w.failure == nil
 	if w.call.IncludeUsage {
-		w.emit(w.templates.usageEvent, new(block), "")
+		w.emitEvents(w.templates.usageEvent, new(block), "")
 	}
-	w.emit(w.templates.done, new(block), "")
+	w.emitEvents(w.templates.finalEvents, new(block), "")
 }
 
 // ensureStarted writes the events that begin the response, unless that has been done.
 func (w *Writer) ensureStarted() {
-	if w.values["id"] == "" {
+	if w.templateVars["id"] == "" {
 		id := rawjson.Quote(w.ID)
-		w.values["id"], w.values["created"] = id[1:len(id)-1], strconv.FormatInt(w.Created, 10)
-		w.emit(w.templates.start, new(block), "")
+		w.templateVars["id"], w.templateVars["created"] = id[1:len(id)-1], strconv.FormatInt(w.Created, 10)
+		w.emitEvents(w.templates.startEvents, new(block), "")
 	}
 }
 
 // blockOfKind returns the open block if it has kind k. Otherwise it closes all blocks and opens a
 // new one.
 func (w *Writer) blockOfKind(k blockKind) *block {
-	if w.openIndex == len(w.blocks) || w.blocks[w.openIndex].kind != k {
-		for w.openIndex < len(w.blocks) {
+	if w.openBlockIndex == len(w.blocks) || w.blocks[w.openBlockIndex].kind != k {
+		for w.openBlockIndex < len(w.blocks) {
 			w.closeBlock()
 		}
 		// OpenAI tries to look up a reasoning item that has no encrypted_content, so thinking
 		// from other providers gets a placeholder.
-		w.appendBlock(&block{kind: k, values: map[string]string{"signature": `""`, "encrypted": `"unsigned"`}})
+		w.appendBlock(&block{kind: k, templateVars: map[string]string{"signature": `""`, "encrypted": `"unsigned"`}})
 	}
-	return w.blocks[w.openIndex]
+	return w.blocks[w.openBlockIndex]
 }
 
 // appendBlock adds b to the response, and opens it unless an earlier block is still open.
 func (w *Writer) appendBlock(b *block) {
 	w.ensureStarted()
-	w.finished = false
+	w.hasFinishReason = false
 	w.reason = Stopped
 	w.pendingSpace = ""
 
@@ -265,11 +265,11 @@ func (w *Writer) appendBlock(b *block) {
 	if b.index >= maxBlocks {
 		w.abort(nil)
 	}
-	b.values["i"] = strconv.Itoa(b.index)
-	b.values["status"] = "in_progress"
+	b.templateVars["i"] = strconv.Itoa(b.index)
+	b.templateVars["status"] = "in_progress"
 	w.blocks = append(w.blocks, b)
-	if w.openIndex == b.index {
-		w.emit(w.templates.blocks[b.kind].begin, b, "")
+	if w.openBlockIndex == b.index {
+		w.emitEvents(w.templates.blocks[b.kind].openEvents, b, "")
 	}
 }
 
@@ -281,40 +281,40 @@ func (w *Writer) appendText(b *block, piece string) {
 		return
 	}
 	b.text = append(b.text, piece...)
-	if b.index == w.openIndex && b.kind != customToolCallBlock {
+	if b.index == w.openBlockIndex && b.kind != customToolCallBlock {
 		w.flushText(b, completeRunesLength(b.text))
 	}
 }
 
 // flushText sends the unsent text of the open block b up to the offset end.
 func (w *Writer) flushText(b *block, end int) {
-	if end <= b.sent {
+	if end <= b.sentBytes {
 		return
 	}
-	if b.sent == 0 {
-		w.emit(w.templates.blocks[b.kind].beforeText, b, "")
+	if b.sentBytes == 0 {
+		w.emitEvents(w.templates.blocks[b.kind].beforeText, b, "")
 	}
-	w.emit(w.templates.blocks[b.kind].delta, b, string(b.text[b.sent:end]))
-	b.sent = end
+	w.emitEvents(w.templates.blocks[b.kind].delta, b, string(b.text[b.sentBytes:end]))
+	b.sentBytes = end
 }
 
 // closeBlock closes the open block and opens the next buffered one, if any.
 func (w *Writer) closeBlock() {
-	b := w.blocks[w.openIndex]
-	b.values["status"] = w.reason.status()
+	b := w.blocks[w.openBlockIndex]
+	b.templateVars["status"] = w.reason.status()
 	if b.kind >= toolCallBlock {
 		w.finishArguments(b)
 	}
 	w.flushText(b, len(b.text))
-	if b.sent > 0 {
-		w.emit(w.templates.blocks[b.kind].afterText, b, string(b.text))
+	if b.sentBytes > 0 {
+		w.emitEvents(w.templates.blocks[b.kind].afterText, b, string(b.text))
 	}
-	w.emit(w.templates.blocks[b.kind].end, b, string(b.text))
+	w.emitEvents(w.templates.blocks[b.kind].closeEvents, b, string(b.text))
 
-	w.openIndex++
-	if w.openIndex < len(w.blocks) {
-		b = w.blocks[w.openIndex]
-		w.emit(w.templates.blocks[b.kind].begin, b, "")
+	w.openBlockIndex++
+	if w.openBlockIndex < len(w.blocks) {
+		b = w.blocks[w.openBlockIndex]
+		w.emitEvents(w.templates.blocks[b.kind].openEvents, b, "")
 		w.appendText(b, "")
 	}
 }
@@ -335,15 +335,15 @@ func (w *Writer) finishArguments(b *block) {
 	}
 }
 
-// emit appends the events of a template to the current Delta. Events after the finish reason are
+// emitEvents appends the events of a template to the current Delta. Events after the finish reason are
 // terminal, so the worker holds them back until the usage is recorded.
-func (w *Writer) emit(template string, b *block, s string) {
+func (w *Writer) emitEvents(template string, b *block, s string) {
 	switch {
 	case w.nonStreaming || w.failure != nil || template == "":
-	case w.finished:
-		w.terminal.WriteString(w.expand(template, b, s))
+	case w.hasFinishReason:
+		w.terminalData.WriteString(w.expandTemplate(template, b, s))
 	default:
-		w.data.WriteString(w.expand(template, b, s))
+		w.data.WriteString(w.expandTemplate(template, b, s))
 	}
 }
 

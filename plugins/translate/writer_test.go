@@ -25,8 +25,8 @@ import (
 
 var clientEndpoints = []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses}
 
-// step is a call of a Writer's method.
-type step func(*translate.Writer)
+// writerStep is a call of a Writer's method.
+type writerStep func(*translate.Writer)
 
 func newCall(e bulkhead.Endpoint, showUsage bool) *provider.Call {
 	return &provider.Call{Endpoint: e, Model: "upstream", Body: []byte(`{"model":"m \"1\"","tools":[{"type":"function","function":{"name":"f"}},` +
@@ -34,14 +34,14 @@ func newCall(e bulkhead.Endpoint, showUsage bool) *provider.Call {
 }
 
 // eventsFor returns one event for each step, with comments between them.
-func eventsFor(steps []step) (out []byte) {
+func eventsFor(steps []writerStep) (out []byte) {
 	for i := range steps {
 		out = fmt.Appendf(out, ": ping\n\ndata: %d\n\n", i)
 	}
 	return out
 }
 
-func replaySteps(steps []step) func(*sse.Event, *translate.Writer) error {
+func replaySteps(steps []writerStep) func(*sse.Event, *translate.Writer) error {
 	return func(e *sse.Event, w *translate.Writer) error {
 		i, err := strconv.Atoi(string(e.Data))
 		if err == nil {
@@ -52,7 +52,7 @@ func replaySteps(steps []step) func(*sse.Event, *translate.Writer) error {
 }
 
 // stream translates steps in batches of the given number of events, and then ends the stream.
-func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byte, last provider.Delta) {
+func stream(t *testing.T, c *provider.Call, steps []writerStep, batch int) (data []byte, last provider.Delta) {
 	t.Helper()
 	s := translate.NewStream(context.Background(), c, replaySteps(steps))
 	defer s.Close()
@@ -78,23 +78,23 @@ func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byt
 	return data, last
 }
 
-// script is a random response: the Writer calls that produce it, and the result that clients must see.
-type script struct {
-	steps    []step
+// responseScript is a random response: the Writer calls that produce it, and the result that clients must see.
+type responseScript struct {
+	steps    []writerStep
 	want     parsedResponse
 	reason   translate.FinishReason
 	hasUsage bool // the provider has reported usage
 }
 
-func (s *script) add(f step) { s.steps = append(s.steps, f) }
+func (s *responseScript) addStep(f writerStep) { s.steps = append(s.steps, f) }
 
-const letters = "ab \"\\\n\u2028<é你😀\x00/{}[]"
+const trickyCharacters = "ab \"\\\n\u2028<é你😀\x00/{}[]"
 
 func randomText(r *rand.Rand) string {
 	var b strings.Builder
 	b.WriteString([]string{"x", " x", "\n😀"}[r.IntN(3)])
 	for range r.IntN(12) {
-		runes := []rune(letters)
+		runes := []rune(trickyCharacters)
 		b.WriteRune(runes[r.IntN(len(runes))])
 	}
 	return b.String()
@@ -109,17 +109,17 @@ func splitRandomly(r *rand.Rand, text string) (out []string) {
 	return append(out, "")
 }
 
-func newScript(r *rand.Rand) *script {
-	s := &script{}
+func newScript(r *rand.Rand) *responseScript {
+	s := &responseScript{}
 	used := bulkhead.Usage{Input: 1 + r.Int64N(9), CacheRead: r.Int64N(9), CacheWrite: r.Int64N(9), Output: 1 + r.Int64N(9), Reasoning: r.Int64N(9)}
 	if r.IntN(2) == 0 {
-		s.add(func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 7}) })
+		s.addStep(func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 7}) })
 	}
 	last, calls := "", 0
 	for range r.IntN(5) {
 		kind := []string{"text", "thinking", "call"}[r.IntN(3)]
 		if kind != last && kind != "text" && last != "text" && r.IntN(4) == 0 {
-			s.add(func(w *translate.Writer) { w.Text("\n ") })
+			s.addStep(func(w *translate.Writer) { w.Text("\n ") })
 		}
 		switch kind {
 		case last:
@@ -130,7 +130,7 @@ func newScript(r *rand.Rand) *script {
 		case "text":
 			text := randomText(r)
 			for _, p := range splitRandomly(r, text) {
-				s.add(func(w *translate.Writer) { w.Text(p) })
+				s.addStep(func(w *translate.Writer) { w.Text(p) })
 			}
 			s.want.Parts = append(s.want.Parts, part{Kind: kind, Text: text})
 			last = kind
@@ -142,7 +142,7 @@ func newScript(r *rand.Rand) *script {
 	if s.reason == translate.Stopped && r.IntN(2) == 0 {
 		s.want.Sequence = "END"
 	}
-	s.add(func(w *translate.Writer) { w.Finish(s.reason, s.want.Sequence) })
+	s.addStep(func(w *translate.Writer) { w.Finish(s.reason, s.want.Sequence) })
 	if calls > 0 && s.reason == translate.Stopped {
 		s.reason = translate.ToolCalls
 	} else if calls == 0 && s.reason == translate.ToolCalls {
@@ -150,26 +150,26 @@ func newScript(r *rand.Rand) *script {
 	}
 	if s.hasUsage = r.IntN(4) > 0; s.hasUsage {
 		s.want.Usage = used
-		s.add(func(w *translate.Writer) { w.Usage(used) })
+		s.addStep(func(w *translate.Writer) { w.Usage(used) })
 	}
 	if r.IntN(2) == 0 {
-		s.add(func(w *translate.Writer) { w.Done() })
+		s.addStep(func(w *translate.Writer) { w.Done() })
 	}
 	return s
 }
 
-func (s *script) addThinking(r *rand.Rand) string {
+func (s *responseScript) addThinking(r *rand.Rand) string {
 	text := randomText(r)
 	if r.IntN(3) == 0 {
 		text = ""
 	}
 	for _, p := range splitRandomly(r, text) {
-		s.add(func(w *translate.Writer) { w.Thinking(p) })
+		s.addStep(func(w *translate.Writer) { w.Thinking(p) })
 	}
 	signature := ""
 	if text == "" || r.IntN(2) == 0 {
 		signature = randomText(r)
-		s.add(func(w *translate.Writer) { w.Signature(signature) })
+		s.addStep(func(w *translate.Writer) { w.Signature(signature) })
 	}
 	s.want.Parts = append(s.want.Parts, part{Kind: "thinking", Text: text, Signature: signature})
 	return "thinking"
@@ -184,8 +184,8 @@ func jsonObject(members map[string]any) string {
 }
 
 // addParallelCalls adds interleaved tool calls.
-func (s *script) addParallelCalls(r *rand.Rand, before int) int {
-	var open [][]step
+func (s *responseScript) addParallelCalls(r *rand.Rand, before int) int {
+	var open [][]writerStep
 	n := 1 + r.IntN(3)
 	for i := range n {
 		key, id, kind := strconv.Itoa(i), fmt.Sprintf("id-%d", before+i), "function"
@@ -200,7 +200,7 @@ func (s *script) addParallelCalls(r *rand.Rand, before int) int {
 		} else if r.IntN(4) == 0 {
 			want, arguments = "{}", []string{"", " ", "null", "{}"}[r.IntN(4)]
 		}
-		call := []step{func(w *translate.Writer) { w.ToolCall(key, id, name) }}
+		call := []writerStep{func(w *translate.Writer) { w.ToolCall(key, id, name) }}
 		cut := splitRandomly(r, arguments)
 		if arguments == "null" {
 			cut = []string{arguments}
@@ -220,15 +220,15 @@ func (s *script) addParallelCalls(r *rand.Rand, before int) int {
 		if i > 0 && done[i-1] == 0 || done[i] == len(open[i]) {
 			continue // calls must begin in order
 		}
-		s.add(open[i][done[i]])
+		s.addStep(open[i][done[i]])
 		done[i]++
 		left--
 	}
 	return n
 }
 
-// expected returns the result that a client of the given API must see.
-func (s *script) expected(e bulkhead.Endpoint) *parsedResponse {
+// expectedFor returns the result that a client of the given API must see.
+func (s *responseScript) expectedFor(e bulkhead.Endpoint) *parsedResponse {
 	out := s.want
 	out.FinishReason = map[bulkhead.Endpoint][]string{
 		bulkhead.ChatCompletions: {"stop", "length", "tool_calls", "content_filter", "length"},
@@ -308,7 +308,7 @@ func TestStrictClientsSeeProviderContentInEveryAPI(t *testing.T) {
 		s := newScript(r)
 		for _, e := range clientEndpoints {
 			shown := e != bulkhead.ChatCompletions || r.IntN(2) == 0
-			want := s.expected(e)
+			want := s.expectedFor(e)
 			a, err := translate.BuildResponse(newCall(e, true), func(w *translate.Writer) error {
 				for _, f := range s.steps {
 					f(w)
@@ -336,10 +336,10 @@ func TestStrictClientsSeeProviderContentInEveryAPI(t *testing.T) {
 	}
 }
 
-var update = flag.Bool("update", false, "rewrite the golden files")
+var updateGolden = flag.Bool("update", false, "rewrite the golden files")
 
 func TestResponsesMatchGoldenFiles(t *testing.T) {
-	for name, say := range map[string]step{
+	for name, say := range map[string]writerStep{
 		"text": func(w *translate.Writer) {
 			w.Text("Hello ")
 			w.Text("there.")
@@ -372,10 +372,10 @@ func TestResponsesMatchGoldenFiles(t *testing.T) {
 			if err != nil || a.Err != nil {
 				t.Fatal(a, err)
 			}
-			events, _ := stream(t, newCall(e, true), []step{func(w *translate.Writer) { _ = tell(w) }}, 1)
+			events, _ := stream(t, newCall(e, true), []writerStep{func(w *translate.Writer) { _ = tell(w) }}, 1)
 			got := string(a.Body) + "\n\n" + string(events)
 			file := "testdata/" + strings.ReplaceAll(string(e), "/", "-") + "-" + name + ".txt"
-			if *update {
+			if *updateGolden {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
 				}
@@ -445,7 +445,7 @@ func TestInvalidResponseIsChargedOnlyAfterOutput(t *testing.T) {
 
 func TestStreamWithoutFinishReasonIsIncomplete(t *testing.T) {
 	for _, e := range clientEndpoints {
-		steps := []step{func(w *translate.Writer) { w.Text("a") }, func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 1, Output: 1}) }}
+		steps := []writerStep{func(w *translate.Writer) { w.Text("a") }, func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 1, Output: 1}) }}
 		if data, d := stream(t, newCall(e, true), steps, 1); d.Done || d.Err != nil || len(data) == 0 {
 			t.Errorf("%s: %+v", e, d)
 		}
@@ -460,7 +460,7 @@ func TestStreamWithoutFinishReasonIsIncomplete(t *testing.T) {
 }
 
 func TestToolCallsAreStreamedWithoutDelay(t *testing.T) {
-	steps := []step{
+	steps := []writerStep{
 		func(w *translate.Writer) { w.ToolCall("a", "", "f"); w.Arguments("a", "{}"); w.ToolCall("b", "", "g") },
 		func(w *translate.Writer) { w.Arguments("b", `{"x":`) },
 	}
@@ -493,7 +493,7 @@ func TestArgumentsTruncatedByLimitAreAccepted(t *testing.T) {
 }
 
 func TestOutputEstimateStaysWithinLimit(t *testing.T) {
-	long := []step{func(w *translate.Writer) { w.Text(strings.Repeat("incomprehensible", 3)) }}
+	long := []writerStep{func(w *translate.Writer) { w.Text(strings.Repeat("incomprehensible", 3)) }}
 	for _, c := range []struct {
 		body      string
 		maxOutput int64 // output limit that the gateway imposes
@@ -532,7 +532,7 @@ func TestOnlyFirstCallIsSentIfParallelCallsAreDisabled(t *testing.T) {
 
 func TestEndlessResponseIsMeteredAndStopped(t *testing.T) {
 	const rounds = 5000
-	var blanks, calls []step
+	var blanks, calls []writerStep
 	for range rounds {
 		blanks = append(blanks, func(w *translate.Writer) { w.Text("\n") })
 		calls = append(calls, func(w *translate.Writer) { w.ToolCall("", "", "f"); w.Arguments("", "{}") })

@@ -31,8 +31,8 @@ const (
 	BadRequest        Fault = "request refused" // status 400
 )
 
-// faultRates lists how many of 1,000 requests get each fault. The remaining requests succeed.
-var faultRates = []struct {
+// faultsPerThousand lists how many of 1,000 requests get each fault. The remaining requests succeed.
+var faultsPerThousand = []struct {
 	fault    Fault
 	perMille int
 }{
@@ -89,7 +89,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rng := p.randomFor(c.ID)
 	if !p.NoFaults {
 		n := rng.IntN(1000)
-		for _, rate := range faultRates {
+		for _, rate := range faultsPerThousand {
 			n -= rate.perMille
 			if n < 0 {
 				c.Fault = rate.fault
@@ -123,7 +123,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, `{"type":"error","error":{"type":"invalid_request_error","message":"no","code":"invalid_value"}}`)
 		return
 	}
-	c.Tokens = drawUsage(rng, &params, promptBytes(body))
+	c.Tokens = randomUsage(rng, &params, promptBytes(body))
 	p.recordCharge(c)
 	p.respond(w, r, &c, params.Stream, rng)
 }
@@ -166,9 +166,9 @@ func textBytes(v any) (n int64) {
 	return n
 }
 
-// drawUsage chooses the token counts of a request: about one input token per four bytes of prompt,
+// randomUsage chooses the token counts of a request: about one input token per four bytes of prompt,
 // some of them read from or written to a cache, and a random output within the request's maximum.
-func drawUsage(rng *rand.Rand, params *requestParams, prompt int64) (t [NumMeters]int64) {
+func randomUsage(rng *rand.Rand, params *requestParams, prompt int64) (t [NumMeters]int64) {
 	t[UncachedInput] = 4 + prompt/4
 	move := func(to Meter, n int64) { t[UncachedInput], t[to] = t[UncachedInput]-n, t[to]+n }
 	claude := strings.HasPrefix(params.Model, "claude")

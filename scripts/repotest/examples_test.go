@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 )
 
-// exampleParents are the objects that the examples in the documentation refer to.
-const exampleParents = `kind: Tenant
+// exampleParentObjects are the objects that the examples in the documentation refer to.
+const exampleParentObjects = `kind: Tenant
 metadata: {name: support}
 spec: {owner: o@bank.example, cost_center: CC-1}
 ---
@@ -39,14 +39,14 @@ func TestProviderAndRouteExamplesAreValid(t *testing.T) {
 	for _, page := range append(pages, "docs/routes.md") {
 		// The LiteLLM guide shows commands instead of manifests; an end-to-end test runs them.
 		if page != "docs/from-litellm.md" {
-			validateExamples(t, page, "Provider|Route", exampleParents)
+			validateExamples(t, page, "Provider|Route", exampleParentObjects)
 		}
 	}
 }
 
 func TestPolicyAndAlertRuleExamplesAreValid(t *testing.T) {
 	for _, page := range []string{"docs/policies.md", "OPERATIONS.md"} {
-		validateExamples(t, page, "AlertRule|Policy", exampleParents+exampleProject)
+		validateExamples(t, page, "AlertRule|Policy", exampleParentObjects+exampleProject)
 	}
 }
 

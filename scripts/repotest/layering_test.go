@@ -49,9 +49,9 @@ func TestRestrictedDependenciesHaveOnlyListedImporters(t *testing.T) {
 	}
 }
 
-// forbiddenLinks lists the dependencies that a package must not have, directly or indirectly. A
+// forbiddenDependencies lists the dependencies that a package must not have, directly or indirectly. A
 // dependency without a dot is a directory of this module.
-var forbiddenLinks = []struct {
+var forbiddenDependencies = []struct {
 	dir        string
 	dependency string
 	reason     string
@@ -74,7 +74,7 @@ var forbiddenLinks = []struct {
 
 func TestPackagesDoNotLinkForbiddenDependencies(t *testing.T) {
 	packages := listPackages(t)
-	for _, rule := range forbiddenLinks {
+	for _, rule := range forbiddenDependencies {
 		pkg, ok := packages[rule.dir]
 		if !ok {
 			t.Errorf("the rule for %s names no package", rule.dir)
@@ -96,7 +96,7 @@ func TestPackagesDoNotLinkForbiddenDependencies(t *testing.T) {
 const adapterImports = ". plugins/normalize plugins/provider plugins/rawjson plugins/sse plugins/translate"
 
 // allowedImports lists, separated by spaces, the packages of this module that a package may import
-// directly; "." is the root package. A package without a row is restricted only by forbiddenLinks.
+// directly; "." is the root package. A package without a row is restricted only by forbiddenDependencies.
 var allowedImports = []struct {
 	dir     string
 	reason  string

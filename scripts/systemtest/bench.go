@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allLimits enables every kind of limit at a level that a benchmark never reaches.
-const allLimits = `{requests_per_minute: 100000000, tokens_per_minute: 100000000000, concurrency: 100000, ` +
+// unreachedLimits enables every kind of limit at a level that a benchmark never reaches.
+const unreachedLimits = `{requests_per_minute: 100000000, tokens_per_minute: 100000000000, concurrency: 100000, ` +
 	`daily: {requests: 1000000000, tokens: 1000000000000, cost: "1000000.00"}, monthly: {cost: "9000000.00"}}`
 
 var benchPrices = priceBook(1_000_000, "0.25", "2.00")
@@ -26,8 +26,8 @@ var benchPrices = priceBook(1_000_000, "0.25", "2.00")
 // measured in the same run with the same mock provider, usually the bare reverse proxy.
 type bench struct {
 	*harness
-	node  *node  // a single `bulkhead dev`
-	proxy target // the bare reverse proxy
+	node  *node      // a single `bulkhead dev`
+	proxy loadTarget // the bare reverse proxy
 }
 
 // benchmarkCommand returns a subcommand that sets up a bench and calls measure.
@@ -53,7 +53,7 @@ func benchmarkCommand(measure func(*bench) error) func(*options) error {
 		if err != nil {
 			return err
 		}
-		b.proxy = target{url: proxyURL + chatPath, pids: fmt.Sprint(proxyPID)}
+		b.proxy = loadTarget{url: proxyURL + chatPath, measuredPIDs: fmt.Sprint(proxyPID)}
 		if b.node, err = h.startDevNode("node"); err != nil {
 			return err
 		}
@@ -96,15 +96,15 @@ func (b *bench) printEnvironment() {
 // createMeteredTenant creates a tenant on the single node with all limits and prices enabled, and
 // returns its API key.
 func (b *bench) createMeteredTenant(name string) (string, error) {
-	key, err := b.createTenant(b.node.CLI(), testbed.Tenant{Name: name, Limits: allLimits})
+	key, err := b.createTenant(b.node.CLI(), testbed.Tenant{Name: name, Limits: unreachedLimits})
 	if err != nil {
 		return "", err
 	}
 	return key, b.node.CLI().Apply(benchPrices)
 }
 
-// byLength returns full, or short if the flag -short is set.
-func byLength[T any](b *bench, full, short T) T {
+// fullOrShort returns full, or short if the flag -short is set.
+func fullOrShort[T any](b *bench, full, short T) T {
 	if b.short {
 		return short
 	}
@@ -114,9 +114,9 @@ func byLength[T any](b *bench, full, short T) T {
 // measureInTurns sends the same load to each target in turn, for the given number of rounds, so
 // that changes in the machine's speed affect all alike. A warm-up comes first. The results are
 // indexed like targets.
-func (b *bench) measureInTurns(targets []target, rounds int, warmUp string, flags ...string) ([]loadResults, error) {
+func (b *bench) measureInTurns(targets []loadTarget, rounds int, warmUp string, flags ...string) ([]loadResults, error) {
 	for _, to := range targets {
-		if _, err := b.runLoad(to.unmeasured(), slices.Concat(flags, []string{"-d", warmUp})...); err != nil {
+		if _, err := b.runLoad(to.withoutCPUMeasurement(), slices.Concat(flags, []string{"-d", warmUp})...); err != nil {
 			return nil, err
 		}
 	}
@@ -136,10 +136,10 @@ func (b *bench) measureInTurns(targets []target, rounds int, warmUp string, flag
 // loadResults holds repeated measurements of the same load. Its methods return medians.
 type loadResults []record.LoadResult
 
-func (rs loadResults) cpu() float64 {
+func (rs loadResults) medianCPU() float64 {
 	return rs.median(func(r record.LoadResult) float64 { return r.CPU })
 }
-func (rs loadResults) rate() float64 {
+func (rs loadResults) medianPerSecond() float64 {
 	return rs.median(func(r record.LoadResult) float64 { return r.PerSecond })
 }
 func (rs loadResults) p50() float64 {

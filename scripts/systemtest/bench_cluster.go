@@ -14,8 +14,8 @@ const unpinnedTenant = "unpinned"
 // clusterBench measures a cluster of three nodes on loopback.
 type clusterBench struct {
 	*bench
-	cluster *cluster
-	keys    map[string]string // API key by tenant
+	cluster      *cluster
+	keysByTenant map[string]string // API key by tenant
 
 	// bystanderErrors counts failed requests of tenants that a node loss or a flood must not affect.
 	bystanderErrors int
@@ -31,7 +31,7 @@ func (b *bench) measureCluster() error {
 	}
 	defer c.shutDown()
 
-	cb := &clusterBench{bench: b, cluster: c, keys: map[string]string{}}
+	cb := &clusterBench{bench: b, cluster: c, keysByTenant: map[string]string{}}
 	for _, step := range []func() error{
 		cb.setUp, cb.measurePlannedOperations, cb.measureFailovers, cb.createPinnedTenants, cb.measureForwarding, cb.measureReplication,
 	} {
@@ -39,7 +39,7 @@ func (b *bench) measureCluster() error {
 			return err
 		}
 	}
-	if b.check && cb.bystanderErrors > 0 {
+	if b.failOnBystanderErrors && cb.bystanderErrors > 0 {
 		return fmt.Errorf("%d requests of unaffected tenants failed during node losses and floods", cb.bystanderErrors)
 	}
 	return nil
@@ -52,7 +52,7 @@ func (b *clusterBench) setUp() error {
 			return err
 		}
 		b.cluster.nodes = append(b.cluster.nodes, n)
-		if err := b.cluster.enroll(n, "log: {level: warn}"); err != nil {
+		if err := b.cluster.enrollNode(n, "log: {level: warn}"); err != nil {
 			return err
 		}
 	}
@@ -67,12 +67,12 @@ func (b *clusterBench) setUp() error {
 
 // addTenant creates a tenant with all limits and stores its key. pinnedTo may be nil.
 func (b *clusterBench) addTenant(name string, dedicated bool, pinnedTo *node) error {
-	tenant := testbed.Tenant{Name: name, Limits: allLimits, ExtraSpec: tierSpec(dedicated)}
+	tenant := testbed.Tenant{Name: name, Limits: unreachedLimits, ExtraSpec: tierSpec(dedicated)}
 	if pinnedTo != nil {
 		tenant.ExtraSpec += ", placement: {labels: {seat: " + pinnedTo.ID + "}}"
 	}
 	var err error
-	b.keys[name], err = b.createTenant(b.cluster.cli(), tenant)
+	b.keysByTenant[name], err = b.createTenant(b.cluster.cli(), tenant)
 	return err
 }
 
@@ -91,21 +91,21 @@ func (b *clusterBench) createPinnedTenants() error {
 
 // printComparison measures the targets with 1 and with 32 connections, and prints a table with
 // ratios to the first target. names is indexed like targets.
-func (b *clusterBench) printComparison(title string, names []string, targets []target) error {
+func (b *clusterBench) printComparison(title string, names []string, targets []loadTarget) error {
 	fmt.Printf("%-34s %6s %8s %8s %8s %8s | %7s %7s %7s %7s\n",
 		title, "conns", "req/s", "p50 ms", "p99 ms", "CPU us", "req/s", "p50", "p99", "CPU")
 
 	for _, connections := range []string{"1", "32"} {
-		results, err := b.measureInTurns(targets, byLength(b.bench, 3, 1), byLength(b.bench, "2s", "300ms"),
-			"-c", connections, "-d", byLength(b.bench, "6s", "1s"), "-drain", byLength(b.bench, "1500ms", "300ms"), "-max-tokens", "256")
+		results, err := b.measureInTurns(targets, fullOrShort(b.bench, 3, 1), fullOrShort(b.bench, "2s", "300ms"),
+			"-c", connections, "-d", fullOrShort(b.bench, "6s", "1s"), "-drain", fullOrShort(b.bench, "1500ms", "300ms"), "-max-tokens", "256")
 		if err != nil {
 			return fmt.Errorf("%s: %w", title, err)
 		}
 		base := results[0]
 		for i, rs := range results {
 			fmt.Printf("%-34s %6s %8.0f %8.2f %8.2f %8.0f | %7.2f %7.2f %7.2f %7.2f\n", names[i], connections,
-				rs.rate(), rs.p50(), rs.p99(), rs.cpu(),
-				rs.rate()/base.rate(), rs.p50()/base.p50(), rs.p99()/base.p99(), rs.cpu()/base.cpu())
+				rs.medianPerSecond(), rs.p50(), rs.p99(), rs.medianCPU(),
+				rs.medianPerSecond()/base.medianPerSecond(), rs.p50()/base.p50(), rs.p99()/base.p99(), rs.medianCPU()/base.medianCPU())
 		}
 	}
 	return nil
@@ -114,9 +114,9 @@ func (b *clusterBench) printComparison(title string, names []string, targets []t
 // measureForwarding prints the cost of sending a request to a node that does not own the tenant.
 func (b *clusterBench) measureForwarding() error {
 	fmt.Println("\nForwarding: 1 KiB requests and responses, CPU time of all nodes per request; ratios to the first row")
-	key := b.keys["standard-a"]
+	key := b.keysByTenant["standard-a"]
 	err := b.printComparison("entry node", []string{"the owner", "another node"},
-		[]target{b.cluster.measuredTarget(b.cluster.nodes[0], key), b.cluster.measuredTarget(b.cluster.nodes[1], key)})
+		[]loadTarget{b.cluster.measuredTarget(b.cluster.nodes[0], key), b.cluster.measuredTarget(b.cluster.nodes[1], key)})
 	if err != nil {
 		return err
 	}
@@ -138,12 +138,12 @@ func (b *clusterBench) measureReplication() error {
 
 	owner := b.cluster.nodes[0]
 	names := []string{"single node", "three replicas, standard", "three replicas, dedicated"}
-	loaded := []target{
+	loaded := []loadTarget{
 		b.node.measuredTarget(singleKeyA),
-		b.cluster.measuredTarget(owner, b.keys["standard-a"]),
-		b.cluster.measuredTarget(owner, b.keys["dedicated-a"]),
+		b.cluster.measuredTarget(owner, b.keysByTenant["standard-a"]),
+		b.cluster.measuredTarget(owner, b.keysByTenant["dedicated-a"]),
 	}
-	victims := []target{b.node.chatTarget(singleKeyB), owner.chatTarget(b.keys["standard-b"]), owner.chatTarget(b.keys["dedicated-b"])}
+	victims := []loadTarget{b.node.chatTarget(singleKeyB), owner.chatTarget(b.keysByTenant["standard-b"]), owner.chatTarget(b.keysByTenant["dedicated-b"])}
 
 	fmt.Println("\nReplication of a tenant's journal: closed loop, all limits enabled; ratios to the single node")
 	if err := b.printComparison("journal", names, loaded); err != nil {
@@ -153,8 +153,8 @@ func (b *clusterBench) measureReplication() error {
 
 	fmt.Println("\nLatency in ms of a victim at 20 requests/s, without and with a flood of 64 connections by another tenant of its node")
 	fmt.Printf("%-34s %8s %8s %9s %9s %7s %9s\n", "journal", "p50", "p99", "flood p50", "flood p99", "ratio", "failed")
-	for _, i := range byLength(b.bench, []int{0, 1, 2}, []int{0, 2}) {
-		if err := b.printFloodEffect(names[i], loaded[i].unmeasured(), victims[i]); err != nil {
+	for _, i := range fullOrShort(b.bench, []int{0, 1, 2}, []int{0, 2}) {
+		if err := b.printFloodEffect(names[i], loaded[i].withoutCPUMeasurement(), victims[i]); err != nil {
 			return err
 		}
 	}
@@ -162,8 +162,8 @@ func (b *clusterBench) measureReplication() error {
 }
 
 // printFloodEffect measures the victim without and with a flood from the attacker, and prints a row.
-func (b *clusterBench) printFloodEffect(rowName string, attacker, victim target) error {
-	steady := []string{"-rate", "20", "-d", byLength(b.bench, "8s", "1500ms"), "-timeout", "20s", "-max-tokens", "256"}
+func (b *clusterBench) printFloodEffect(rowName string, attacker, victim loadTarget) error {
+	steady := []string{"-rate", "20", "-d", fullOrShort(b.bench, "8s", "1500ms"), "-timeout", "20s", "-max-tokens", "256"}
 	if _, err := b.runLoad(victim, slices.Concat(steady, []string{"-d", "500ms"})...); err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // tenantKey is a tenant's name together with an API key for it.
-type tenantKey struct{ tenant, key string }
+type tenantKey struct{ tenant, apiKey string }
 
 // measureColdStarts prints the cost of one process per tenant: how long a client waits for a
 // worker to start, and the memory and CPU time of many idle workers.
@@ -25,10 +25,10 @@ func (b *bench) measureColdStarts() error {
 	}
 	defer n.shutDown()
 
-	tenants := make([]tenantKey, byLength(b, 200, 50))
+	tenants := make([]tenantKey, fullOrShort(b, 200, 50))
 	for i := range tenants {
 		tenants[i].tenant = fmt.Sprintf("t%03d", i)
-		if tenants[i].key, err = b.createTenant(n.CLI(), testbed.Tenant{Name: tenants[i].tenant}); err != nil {
+		if tenants[i].apiKey, err = b.createTenant(n.CLI(), testbed.Tenant{Name: tenants[i].tenant}); err != nil {
 			return err
 		}
 	}
@@ -48,7 +48,7 @@ func (b *bench) measureColdStarts() error {
 	if err := n.startAndWait(); err != nil {
 		return err
 	}
-	sample := tenants[:byLength(b, 100, 20)]
+	sample := tenants[:fullOrShort(b, 100, 20)]
 	if err := b.printColdStarts(n, "with its data, node restarted", sample, false); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (b *bench) printColdStarts(n *node, rowName string, tenants []tenantKey, ki
 				syscall.Kill(worker.PID, syscall.SIGKILL)
 			}
 		}
-		result, err := b.runLoad(n.chatTarget(t.key), "-n", "1", "-c", "1", "-d", "30s")
+		result, err := b.runLoad(n.chatTarget(t.apiKey), "-n", "1", "-c", "1", "-d", "30s")
 		if err != nil {
 			return err
 		}

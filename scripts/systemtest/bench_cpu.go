@@ -47,15 +47,15 @@ func (b *bench) measureCPUCost() error {
 	fmt.Printf("%-28s %9s %9s %7s %9s %9s %9s %9s %9s %9s\n",
 		"load", "proxy us", "bulkh. us", "ratio", "proxy/s", "bulkh./s", "proxy p50", "bulkh.p50", "proxy p99", "bulkh.p99")
 
-	for _, w := range byLength(b, slices.Concat(closedLoopWorkloads, pacedWorkloads), closedLoopWorkloads) {
-		flags := slices.Concat(w.flags, []string{"-d", byLength(b, "6s", "2s")})
-		results, err := b.measureInTurns([]target{b.proxy, b.node.measuredTarget(key)}, cpuCostRounds, "2s", flags...)
+	for _, w := range fullOrShort(b, slices.Concat(closedLoopWorkloads, pacedWorkloads), closedLoopWorkloads) {
+		flags := slices.Concat(w.flags, []string{"-d", fullOrShort(b, "6s", "2s")})
+		results, err := b.measureInTurns([]loadTarget{b.proxy, b.node.measuredTarget(key)}, cpuCostRounds, "2s", flags...)
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
 		proxy, gateway := results[0], results[1]
 		fmt.Printf("%-28s %9.0f %9.0f %7.2f %9.0f %9.0f %9.2f %9.2f %9.2f %9.2f\n", w.name,
-			proxy.cpu(), gateway.cpu(), gateway.cpu()/proxy.cpu(), proxy.rate(), gateway.rate(),
+			proxy.medianCPU(), gateway.medianCPU(), gateway.medianCPU()/proxy.medianCPU(), proxy.medianPerSecond(), gateway.medianPerSecond(),
 			proxy.p50(), gateway.p50(), proxy.p99(), gateway.p99())
 	}
 	return nil
@@ -77,7 +77,7 @@ func (b *bench) comparePeer() error {
 	}
 
 	names := []string{"proxy", "bulkhead", "peer"}
-	targets := []target{b.proxy, b.node.measuredTarget(key), peer}
+	targets := []loadTarget{b.proxy, b.node.measuredTarget(key), peer}
 	for _, w := range closedLoopWorkloads {
 		results, err := b.measureInTurns(targets, cpuCostRounds, "3s", slices.Concat(w.flags, []string{"-d", "3s"})...)
 		if err != nil {
@@ -85,17 +85,17 @@ func (b *bench) comparePeer() error {
 		}
 		for i, rs := range results {
 			fmt.Printf("%-24s %-9s %7.0f us %7.1f x %5d MiB\n",
-				w.name, names[i], rs.cpu(), rs.cpu()/results[0].cpu(), rs[len(rs)-1].RSS>>10)
+				w.name, names[i], rs.medianCPU(), rs.medianCPU()/results[0].medianCPU(), rs[len(rs)-1].RSS>>10)
 		}
 	}
 	return nil
 }
 
 // startPeer runs the -peer command on the gateway's CPU.
-func (b *bench) startPeer() (target, error) {
+func (b *bench) startPeer() (loadTarget, error) {
 	port, err := testbed.FreePort()
 	if err != nil {
-		return target{}, err
+		return loadTarget{}, err
 	}
 	cmd := b.layout.Gateway.Command("sh", "-c", "exec "+b.peerCommand)
 	cmd.Env = append(os.Environ(), fmt.Sprint("PORT=", port), "UPSTREAM="+b.providerURL+"/v1")
@@ -103,7 +103,7 @@ func (b *bench) startPeer() (target, error) {
 
 	addr := fmt.Sprintf("%s:%d", loopbackIP, port)
 	pid, err := b.startServer(cmd, addr)
-	return target{url: "http://" + addr + chatPath, key: b.peerKey, pids: fmt.Sprint(pid)}, err
+	return loadTarget{url: "http://" + addr + chatPath, apiKey: b.peerKey, measuredPIDs: fmt.Sprint(pid)}, err
 }
 
 // maskingPrompt is about 1 KB long and contains a card number and an email address.
@@ -117,7 +117,7 @@ func (b *bench) measureMasking() error {
 		{"prompts", "action: mask"},
 		{"responses-too", "responses: mask"},
 	}
-	var targets []target
+	var targets []loadTarget
 	for _, t := range tenants {
 		key, err := b.createMeteredTenant(t.name)
 		if err != nil {
@@ -134,7 +134,7 @@ func (b *bench) measureMasking() error {
 	}
 
 	const rounds = 15
-	results, err := b.measureInTurns(targets, rounds, "1s", "-text", maskingPrompt, "-max-tokens", "256", "-d", byLength(b, "2s", "1s"))
+	results, err := b.measureInTurns(targets, rounds, "1s", "-text", maskingPrompt, "-max-tokens", "256", "-d", fullOrShort(b, "2s", "1s"))
 	if err != nil {
 		return err
 	}
@@ -144,13 +144,13 @@ func (b *bench) measureMasking() error {
 	for i, t := range tenants {
 		latencies := make([]time.Duration, 21)
 		for j := range latencies {
-			if latencies[j], err = b.timeToFirstText(targets[i].key); err != nil {
+			if latencies[j], err = b.timeToFirstText(targets[i].apiKey); err != nil {
 				return err
 			}
 		}
 		slices.Sort(latencies)
 		fmt.Printf("%-14s %9.0f %7.2f %14.1f\n",
-			t.name, results[i].cpu(), results[i].cpu()/results[0].cpu(), record.Quantile(latencies, 0.5))
+			t.name, results[i].medianCPU(), results[i].medianCPU()/results[0].medianCPU(), record.Quantile(latencies, 0.5))
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ const settleTime = 500 * time.Millisecond
 
 // warmUpTime returns how long a measurement runs before the event that it observes.
 func (b *clusterBench) warmUpTime() time.Duration {
-	return byLength(b.bench, 4*time.Second, time.Second)
+	return fullOrShort(b.bench, 4*time.Second, time.Second)
 }
 
 // prober is a background load generator that sends 50 requests per second and logs each one.
@@ -35,7 +35,7 @@ func (b *clusterBench) startProber(via *node, tenant string) (*prober, error) {
 		return nil, err
 	}
 	file.Close()
-	generator, err := b.startLoad(b.layout.Client, via.chatTarget(b.keys[tenant]),
+	generator, err := b.startLoad(b.layout.Client, via.chatTarget(b.keysByTenant[tenant]),
 		"-rate", "50", "-d", "5m", "-timeout", "20s", "-max-tokens", "256", "-out", file.Name())
 	return &prober{generator: generator, logPath: file.Name()}, err
 }
@@ -68,17 +68,17 @@ func (p *prober) waitUntilServed(since time.Time) (time.Duration, error) {
 	return elapsed, err
 }
 
-// window summarizes the requests that were in flight during a period.
-type window struct {
+// windowSummary summarizes the requests that were in flight during a period.
+type windowSummary struct {
 	latencies []time.Duration // of successful requests, sorted
 	errors    record.ErrorCounts
 }
 
 // quantile returns a quantile of the latencies in milliseconds.
-func (w window) quantile(q float64) float64 { return record.Quantile(w.latencies, q) }
+func (w windowSummary) quantile(q float64) float64 { return record.Quantile(w.latencies, q) }
 
-func summarizeWindow(requests []record.ClientRequest, from, to time.Time) window {
-	w := window{errors: record.ErrorCounts{}}
+func summarizeWindow(requests []record.ClientRequest, from, to time.Time) windowSummary {
+	w := windowSummary{errors: record.ErrorCounts{}}
 	for _, req := range requests {
 		if !req.End().After(from) || !req.Start().Before(to) {
 			continue
@@ -96,10 +96,10 @@ func summarizeWindow(requests []record.ClientRequest, from, to time.Time) window
 // nodeLoss is the effect of killing one node on a tenant of that node, and on a bystander tenant
 // of another node.
 type nodeLoss struct {
-	recovery        time.Duration      // from the kill until the tenant is served again
+	recoveryTime    time.Duration      // from the kill until the tenant is served again
 	errors          record.ErrorCounts // of the tenant, including requests in flight at the kill
-	bystanderBefore window
-	bystanderDuring window
+	bystanderBefore windowSummary
+	bystanderDuring windowSummary
 }
 
 // bystanderOn returns the name of the tenant that is pinned to n.
@@ -121,8 +121,8 @@ func (b *clusterBench) measureFailovers() error {
 		isLeader bool
 		rounds   int
 	}{
-		{"a follower that owns the tenant", false, byLength(b.bench, 8, 2)},
-		{"the leader that owns the tenant", true, byLength(b.bench, 8, 1)},
+		{"a follower that owns the tenant", false, fullOrShort(b.bench, 8, 2)},
+		{"the leader that owns the tenant", true, fullOrShort(b.bench, 8, 1)},
 	} {
 		var losses []nodeLoss
 		for range c.rounds {
@@ -145,13 +145,13 @@ func (b *clusterBench) measureFailovers() error {
 
 // prepareOwner moves the leadership to or away from the node of unpinnedTenant, and returns that node.
 func (b *clusterBench) prepareOwner(makeLeader bool) (*node, error) {
-	owner, err := b.cluster.workerNode(unpinnedTenant, b.keys[unpinnedTenant])
+	owner, err := b.cluster.workerNode(unpinnedTenant, b.keysByTenant[unpinnedTenant])
 	if err != nil {
 		return nil, err
 	}
 	nextLeader := owner
 	if !makeLeader {
-		nextLeader = b.cluster.others(owner)[0]
+		nextLeader = b.cluster.otherNodes(owner)[0]
 	}
 
 	return owner, testbed.Retry(testbed.Timeout, func() error {
@@ -171,7 +171,7 @@ func (b *clusterBench) prepareOwner(makeLeader bool) (*node, error) {
 
 // killAndRestart kills the node of unpinnedTenant, measures the failover, and restores the cluster.
 func (b *clusterBench) killAndRestart(owner *node) (nodeLoss, error) {
-	survivors := b.cluster.others(owner)
+	survivors := b.cluster.otherNodes(owner)
 	tenant, err := b.startProber(survivors[0], unpinnedTenant)
 	if err != nil {
 		return nodeLoss{}, err
@@ -209,7 +209,7 @@ func (b *clusterBench) killAndRestart(owner *node) (nodeLoss, error) {
 		return nodeLoss{}, err
 	}
 	loss := nodeLoss{
-		recovery:        recovery,
+		recoveryTime:    recovery,
 		errors:          summarizeWindow(tenantRequests, killedAt, end).errors,
 		bystanderBefore: summarizeWindow(bystanderRequests, start.Add(b.warmUpTime()/4), killedAt),
 		bystanderDuring: summarizeWindow(bystanderRequests, killedAt, end),
@@ -227,7 +227,7 @@ func printNodeLosses(rowName string, losses []nodeLoss) int {
 	tenantErrors := record.ErrorCounts{}
 	bystanderErrors := record.ErrorCounts{}
 	for _, loss := range losses {
-		recoveries = append(recoveries, loss.recovery)
+		recoveries = append(recoveries, loss.recoveryTime)
 		tenantErrors.Add(loss.errors)
 		bystanderErrors.Add(loss.bystanderBefore.errors)
 		bystanderErrors.Add(loss.bystanderDuring.errors)
@@ -251,8 +251,8 @@ func (b *clusterBench) measurePlannedOperations() error {
 	fmt.Println("\nPlanned operations: longest latency in ms during each, and the usual latency")
 	fmt.Printf("%-34s %3s %8s %8s %8s %8s\n", "operation", "n", "p50", "max", "failed", "usual")
 
-	var before, during []window
-	for range byLength(b.bench, 8, 1) {
+	var before, during []windowSummary
+	for range fullOrShort(b.bench, 8, 1) {
 		beforeDrain, duringDrain, err := b.measureDrain()
 		if err != nil {
 			return err
@@ -270,7 +270,7 @@ func (b *clusterBench) measurePlannedOperations() error {
 }
 
 // printPlannedOperation prints one row. during has one window for each repetition of the operation.
-func printPlannedOperation(rowName string, before, during []window) {
+func printPlannedOperation(rowName string, before, during []windowSummary) {
 	var usual, longest []float64
 	failed := 0
 	for _, w := range before {
@@ -284,21 +284,21 @@ func printPlannedOperation(rowName string, before, during []window) {
 }
 
 // measureDrain drains the node of unpinnedTenant while probing that tenant.
-func (b *clusterBench) measureDrain() (before, during window, err error) {
-	owner, err := b.cluster.workerNode(unpinnedTenant, b.keys[unpinnedTenant])
+func (b *clusterBench) measureDrain() (before, during windowSummary, err error) {
+	owner, err := b.cluster.workerNode(unpinnedTenant, b.keysByTenant[unpinnedTenant])
 	if err != nil {
-		return window{}, window{}, err
+		return windowSummary{}, windowSummary{}, err
 	}
-	probes, err := b.startProber(b.cluster.others(owner)[0], unpinnedTenant)
+	probes, err := b.startProber(b.cluster.otherNodes(owner)[0], unpinnedTenant)
 	if err != nil {
-		return window{}, window{}, err
+		return windowSummary{}, windowSummary{}, err
 	}
 	defer probes.stop()
 	time.Sleep(b.warmUpTime())
 
 	start := time.Now()
 	if err := b.cluster.runClusterCommand("drain", owner.ID, "--wait", "--timeout", "50s"); err != nil {
-		return window{}, window{}, err
+		return windowSummary{}, windowSummary{}, err
 	}
 	time.Sleep(settleTime)
 	end := time.Now()
@@ -320,7 +320,7 @@ func (b *clusterBench) measureLeadershipTransfers() error {
 
 	type period struct{ from, to time.Time }
 	var transfers []period
-	for range byLength(b.bench, 8, 3) {
+	for range fullOrShort(b.bench, 8, 3) {
 		from := time.Now()
 		if err := b.cluster.runClusterCommand("transfer"); err != nil {
 			return err
@@ -332,11 +332,11 @@ func (b *clusterBench) measureLeadershipTransfers() error {
 	stopWriting()
 	writer.Wait()
 
-	var during []window
+	var during []windowSummary
 	for _, transfer := range transfers {
 		during = append(during, summarizeWindow(writes, transfer.from, transfer.to))
 	}
-	printPlannedOperation("leadership: an admin write", []window{summarizeWindow(writes, time.Time{}, transfers[0].from)}, during)
+	printPlannedOperation("leadership: an admin write", []windowSummary{summarizeWindow(writes, time.Time{}, transfers[0].from)}, during)
 	return nil
 }
 

@@ -16,14 +16,14 @@ import (
 // noisyNeighbor is one way in which a tenant misbehaves on 256 connections.
 type noisyNeighbor struct {
 	name        string
-	absent      bool     // the baseline without a neighbor
+	isBaseline  bool     // the baseline without a neighbor
 	flags       []string // additional loadgen flags
 	killPlugins bool     // its plugin process is killed continuously
 }
 
 // noisyNeighbors starts with the baseline.
 var noisyNeighbors = []noisyNeighbor{
-	{name: "no neighbor", absent: true},
+	{name: "no neighbor", isBaseline: true},
 	{name: "flood"},
 	{name: "flood, 50 ms upstream", flags: []string{"-mock", "l=50"}},
 	{name: "1 MiB bodies", flags: []string{"-prompt", "1048576"}},
@@ -34,9 +34,9 @@ var noisyNeighbors = []noisyNeighbor{
 
 // victimResults holds the rounds of one victim beside one neighbor, with two simultaneous controls.
 type victimResults struct {
-	victim loadResults
-	direct loadResults // a client of the provider itself: the latency of the generator and the machine
-	disk   loadResults // synced writes, of which each request through Bulkhead needs two
+	victim       loadResults
+	directClient loadResults // a client of the provider itself: the latency of the generator and the machine
+	diskWrites   loadResults // synced writes, of which each request through Bulkhead needs two
 }
 
 // victimErrors returns the victim's errors over all rounds.
@@ -55,8 +55,8 @@ func (b *bench) measureNoisyNeighbors() error {
 	if err != nil {
 		return err
 	}
-	proxy := b.proxy.unmeasured()
-	for _, to := range []target{proxy, victim} {
+	proxy := b.proxy.withoutCPUMeasurement()
+	for _, to := range []loadTarget{proxy, victim} {
 		// Start the worker and fill the caches.
 		if _, err := b.runLoad(to, "-rate", "20", "-d", "2s"); err != nil {
 			return err
@@ -65,7 +65,7 @@ func (b *bench) measureNoisyNeighbors() error {
 
 	viaProxy := make([]victimResults, len(noisyNeighbors))
 	viaGateway := make([]victimResults, len(noisyNeighbors))
-	for range byLength(b, 3, 1) {
+	for range fullOrShort(b, 3, 1) {
 		for i, neighbor := range noisyNeighbors {
 			if !neighbor.killPlugins {
 				if err := b.measureVictim(neighbor, proxy, proxy, &viaProxy[i]); err != nil {
@@ -81,7 +81,7 @@ func (b *bench) measureNoisyNeighbors() error {
 
 	var violations []error
 	for i, neighbor := range noisyNeighbors {
-		if counts := viaGateway[i].victimErrors(); b.check && len(counts) > 0 {
+		if counts := viaGateway[i].victimErrors(); b.failOnBystanderErrors && len(counts) > 0 {
 			violations = append(violations, fmt.Errorf("the victim of %q had errors: %v", neighbor.name, counts))
 		}
 	}
@@ -90,27 +90,27 @@ func (b *bench) measureNoisyNeighbors() error {
 
 // createNeighborTenants creates both tenants. The attacker has a second model, "plugin", whose
 // adapter runs as a plugin process.
-func (b *bench) createNeighborTenants() (attacker, victim target, err error) {
+func (b *bench) createNeighborTenants() (attacker, victim loadTarget, err error) {
 	cli := b.node.CLI()
 	attackerKey, err := b.createTenant(cli, testbed.Tenant{Name: "noisy"})
 	if err != nil {
-		return target{}, target{}, err
+		return loadTarget{}, loadTarget{}, err
 	}
 	victimKey, err := b.createTenant(cli, testbed.Tenant{Name: "victim"})
 	if err != nil {
-		return target{}, target{}, err
+		return loadTarget{}, loadTarget{}, err
 	}
 	if err := b.addOpenAIPlugin(cli); err != nil {
-		return target{}, target{}, err
+		return loadTarget{}, loadTarget{}, err
 	}
-	provider := testbed.Provider{Tenant: "noisy", Name: "plugin", URL: b.providerURL, ExtraSpec: usePlugin, Route: "plugin", Model: "mock"}
+	provider := testbed.Provider{Tenant: "noisy", Name: "plugin", URL: b.providerURL, ExtraSpec: pluginSpec, Route: "plugin", Model: "mock"}
 	return b.node.chatTarget(attackerKey), b.node.chatTarget(victimKey), cli.Apply(provider.Manifests())
 }
 
 // measureVictim measures the victim at 20 requests per second beside the neighbor, and appends the
 // round to results.
-func (b *bench) measureVictim(neighbor noisyNeighbor, attacker, victim target, results *victimResults) error {
-	if !neighbor.absent {
+func (b *bench) measureVictim(neighbor noisyNeighbor, attacker, victim loadTarget, results *victimResults) error {
+	if !neighbor.isBaseline {
 		flags := slices.Concat([]string{"-c", "256", "-d", "5m", "-timeout", "1m"}, neighbor.flags)
 		generator, err := b.startLoad(b.layout.Attacker, attacker, flags...)
 		if err != nil {
@@ -128,19 +128,19 @@ func (b *bench) measureVictim(neighbor noisyNeighbor, attacker, victim target, r
 		defer cancel()
 	}
 
-	duration := byLength(b, 8*time.Second, 3*time.Second)
+	duration := fullOrShort(b, 8*time.Second, 3*time.Second)
 	steady := []string{"-rate", "20", "-d", duration.String(), "-timeout", "20s"}
 	var direct, disk record.LoadResult
 	var directErr, diskErr error
 	var controls sync.WaitGroup
-	controls.Go(func() { direct, directErr = b.runLoad(target{url: b.providerURL + chatPath}, steady...) })
+	controls.Go(func() { direct, directErr = b.runLoad(loadTarget{url: b.providerURL + chatPath}, steady...) })
 	controls.Go(func() { disk, diskErr = measureSyncedWrites(b.dir, duration) })
 	result, err := b.runLoad(victim, steady...)
 	controls.Wait()
 
 	results.victim = append(results.victim, result)
-	results.direct = append(results.direct, direct)
-	results.disk = append(results.disk, disk)
+	results.directClient = append(results.directClient, direct)
+	results.diskWrites = append(results.diskWrites, disk)
 	return errors.Join(err, directErr, diskErr)
 }
 
@@ -169,7 +169,7 @@ func printNoisyNeighbors(viaProxy, viaGateway []victimResults) {
 			total += result.OK
 		}
 		return fmt.Sprintf(" %8.2f %8.2f %7.2f %9s %8.2f %7.2f |", r.victim.p50(), r.victim.p99(), r.victim.p99()/baseline.victim.p99(),
-			fmt.Sprintf("%d/%d", failed, total), r.direct.p99(), r.disk.p99())
+			fmt.Sprintf("%d/%d", failed, total), r.directClient.p99(), r.diskWrites.p99())
 	}
 
 	fmt.Println("\nLatency in ms of a victim at 20 requests/s beside a neighbor on 256 connections; the ratio is of p99 to the first row")

@@ -55,8 +55,8 @@ func newNodeChaos(o *options, testName string) (*nodeChaos, error) {
 			{name: "linked-1", tokenLimit: unreachableLimit},
 			{name: "linked-2", tokenLimit: unreachableLimit},
 			{name: "linked-3", tokenLimit: unreachableLimit},
-			{name: "plugin-1", tokenLimit: unreachableLimit, plugin: true},
-			{name: "plugin-2", tokenLimit: unreachableLimit, plugin: true},
+			{name: "plugin-1", tokenLimit: unreachableLimit, usesPlugin: true},
+			{name: "plugin-2", tokenLimit: unreachableLimit, usesPlugin: true},
 			{name: "capped", tokenLimit: cappedTokenLimit},
 		},
 		killCounts: map[string]int{},
@@ -69,7 +69,7 @@ func runChaos(o *options) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("chaos: seed %d, %d kills, files in %s\n", o.seed, o.kills, c.dir)
+	fmt.Printf("chaos: seed %d, %d kills, files in %s\n", o.seed, o.killCount, c.dir)
 	return c.finish(c.runKills())
 }
 
@@ -79,7 +79,7 @@ func runPowerCut(o *options) error {
 		if err != nil {
 			return err
 		}
-		fmt.Printf("chaos: seed %d, %d power cuts, files in %s\n", o.seed, o.cuts, c.dir)
+		fmt.Printf("chaos: seed %d, %d power cuts, files in %s\n", o.seed, o.powerCutCount, c.dir)
 		if err := c.node.attachDisk(powerCutDiskSize); err != nil {
 			return c.finish(err)
 		}
@@ -129,7 +129,7 @@ func (c *nodeChaos) runPowerCuts() error {
 	if err := c.setUp(); err != nil {
 		return err
 	}
-	for cut := 1; cut <= c.cuts; cut++ {
+	for cut := 1; cut <= c.powerCutCount; cut++ {
 		if err := c.startGenerators(); err != nil {
 			return err
 		}
@@ -142,7 +142,7 @@ func (c *nodeChaos) runPowerCuts() error {
 		if err := c.node.startAndWait(); err != nil {
 			return fmt.Errorf("start after cut %d: %w", cut, err)
 		}
-		fmt.Printf("chaos: cut %d of %d\n", cut, c.cuts)
+		fmt.Printf("chaos: cut %d of %d\n", cut, c.powerCutCount)
 		if err := c.verify(); err != nil {
 			return fmt.Errorf("after cut %d: %w", cut, err)
 		}
@@ -166,7 +166,7 @@ func (c *nodeChaos) startGenerators() error {
 		flags = append(flags, "-d", "1h", "-max-tokens", "256", "-mix", "-cancel", "0.1", "-timeout", "20s", "-pause", "50ms",
 			"-mock", "l=5 c=20 d=1 k="+t.name, "-out", c.clientLogPath(t))
 
-		generator, err := c.startLoad(machine.Placement{}, c.node.chatTarget(t.key), flags...)
+		generator, err := c.startLoad(machine.Placement{}, c.node.chatTarget(t.apiKey), flags...)
 		if err != nil {
 			return err
 		}
@@ -186,7 +186,7 @@ func (c *nodeChaos) stopGenerators() {
 // 30 % plugins and 60 % workers.
 func (c *nodeChaos) killRandomProcesses() error {
 	total := func() int { return c.killCounts["supervisor"] + c.killCounts["plugin"] + c.killCounts["worker"] }
-	for attempt := 0; total() < c.kills && attempt < 20*c.kills; attempt++ {
+	for attempt := 0; total() < c.killCount && attempt < 20*c.killCount; attempt++ {
 		time.Sleep(time.Duration(20+c.rng.IntN(760)) * time.Millisecond)
 		switch choice := c.rng.IntN(10); {
 		case choice == 0:
@@ -254,7 +254,7 @@ func (c *nodeChaos) verify() error {
 func (c *nodeChaos) collectHistories() ([]invariant.History, error) {
 	// One more request starts each worker, which resolves the intents that the last crash left open.
 	for _, t := range c.tenants {
-		_, err := c.runLoad(c.node.chatTarget(t.key),
+		_, err := c.runLoad(c.node.chatTarget(t.apiKey),
 			"-n", "1", "-c", "1", "-d", "20s", "-max-tokens", "256", "-mock", "k="+t.name, "-out", c.clientLogPath(t))
 		if err != nil {
 			return nil, err

@@ -25,10 +25,10 @@ const recoveryTimeout = 10 * time.Minute
 // operator's commands: `cluster init`, `cluster token` and `cluster join`.
 type cluster struct {
 	nodes           []*node
-	program         string // the bulkhead program that serves as the CLI
+	cliPath         string // the bulkhead program that serves as the CLI
 	keyFile         string
 	tokenFile       string
-	token           string
+	adminToken      string
 	lastNodeNumber  int // node IDs are never reused
 	unexpectedExits int // how often waitUntilHealthy had to restart a node
 }
@@ -36,24 +36,24 @@ type cluster struct {
 // newCluster writes the shared secrets of a cluster that has no nodes yet.
 func (h *harness) newCluster() (*cluster, error) {
 	c := &cluster{
-		program:   filepath.Join(h.binDir, "bulkhead"),
-		keyFile:   filepath.Join(h.dir, "cluster.key"),
-		tokenFile: filepath.Join(h.dir, "admin.token"),
-		token:     "bha_" + strings.ToLower(rand.Text()+rand.Text()),
+		cliPath:    filepath.Join(h.binDir, "bulkhead"),
+		keyFile:    filepath.Join(h.dir, "cluster.key"),
+		tokenFile:  filepath.Join(h.dir, "admin.token"),
+		adminToken: "bha_" + strings.ToLower(rand.Text()+rand.Text()),
 	}
 	var key [32]byte
 	rand.Read(key[:])
 	return c, errors.Join(
 		os.WriteFile(c.keyFile, fmt.Appendf(nil, "%x\n", key), 0o600),
-		os.WriteFile(c.tokenFile, []byte(c.token+"\n"), 0o600))
+		os.WriteFile(c.tokenFile, []byte(c.adminToken+"\n"), 0o600))
 }
 
-// configure gives n a new node ID and writes its configuration with additional YAML sections. The
+// configureNode gives n a new node ID and writes its configuration with additional YAML sections. The
 // label "seat" holds the ID, so that a tenant can be pinned to the node.
-func (c *cluster) configure(n *node, extraConfig string) error {
+func (c *cluster) configureNode(n *node, extraConfig string) error {
 	c.lastNodeNumber++
 	id := fmt.Sprintf("node-%d", c.lastNodeNumber)
-	n.Token = c.token
+	n.Token = c.adminToken
 	return n.ConfigureServer(testbed.ServerConfig{
 		ID:          id,
 		ClusterName: "systemtest",
@@ -63,9 +63,9 @@ func (c *cluster) configure(n *node, extraConfig string) error {
 	})
 }
 
-// enroll configures an empty node, makes it a member (or the founder) of the cluster, and starts it.
-func (c *cluster) enroll(n *node, extraConfig string) error {
-	if err := c.configure(n, extraConfig); err != nil {
+// enrollNode configures an empty node, makes it a member (or the founder) of the cluster, and starts it.
+func (c *cluster) enrollNode(n *node, extraConfig string) error {
+	if err := c.configureNode(n, extraConfig); err != nil {
 		return err
 	}
 	var err error
@@ -87,8 +87,8 @@ func (c *cluster) shuffledNodes() []*node {
 	return nodes
 }
 
-// others returns all nodes except the given one.
-func (c *cluster) others(except *node) []*node {
+// otherNodes returns all nodes except the given one.
+func (c *cluster) otherNodes(except *node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n == except })
 }
 
@@ -98,7 +98,7 @@ func (c *cluster) cli() testbed.CLI {
 	for _, n := range c.shuffledNodes() {
 		urls = append(urls, n.AdminURL)
 	}
-	return testbed.CLI{Program: c.program, AdminURL: strings.Join(urls, ","), Token: c.token}
+	return testbed.CLI{Program: c.cliPath, AdminURL: strings.Join(urls, ","), Token: c.adminToken}
 }
 
 // runClusterCommand runs `bulkhead cluster ARGS`. It retries failures, because a new leader
@@ -193,10 +193,10 @@ func (c *cluster) workerNode(tenant, key string) (*node, error) {
 }
 
 // measuredTarget returns the chat endpoint of via, and measures the CPU time of all nodes.
-func (c *cluster) measuredTarget(via *node, key string) target {
+func (c *cluster) measuredTarget(via *node, key string) loadTarget {
 	var pids []string
 	for _, n := range c.nodes {
 		pids = append(pids, fmt.Sprint(n.Process.Pid))
 	}
-	return target{url: via.URL + chatPath, key: key, pids: strings.Join(pids, ",")}
+	return loadTarget{url: via.URL + chatPath, apiKey: key, measuredPIDs: strings.Join(pids, ",")}
 }

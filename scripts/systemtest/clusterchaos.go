@@ -34,12 +34,12 @@ const (
 // provider run on a fourth host.
 type clusterChaos struct {
 	*harness
-	cluster *cluster
-	rng     *rand.Rand
-	tenants []*chaosTenant
-	traffic *traffic
-	admins  *admins
-	outages map[string][]time.Duration // by fault name: the longest outage of each injection
+	cluster        *cluster
+	rng            *rand.Rand
+	tenants        []*chaosTenant
+	traffic        *traffic
+	admins         *simulatedAdmins
+	outagesByFault map[string][]time.Duration // by fault name: the longest outage of each injection
 }
 
 func clusterChaosTenants() []*chaosTenant {
@@ -47,7 +47,7 @@ func clusterChaosTenants() []*chaosTenant {
 		{name: "plain-1"},
 		{name: "plain-2"},
 		{name: "plain-3"},
-		{name: "plugin", plugin: true},
+		{name: "plugin", usesPlugin: true},
 		{name: "dedicated-1", dedicated: true},
 		{name: "dedicated-2", dedicated: true},
 		{name: "capped", tokenLimit: cappedTokenLimit},
@@ -58,9 +58,9 @@ func clusterChaosTenants() []*chaosTenant {
 func runClusterChaos(o *options) error {
 	return o.runConfined(errors.Join(machine.CheckHosts(), machine.CheckDisks()), machine.ClientHost, func() error {
 		c := &clusterChaos{
-			rng:     rand.New(rand.NewPCG(o.seed, o.seed)),
-			tenants: clusterChaosTenants(),
-			outages: map[string][]time.Duration{},
+			rng:            rand.New(rand.NewPCG(o.seed, o.seed)),
+			tenants:        clusterChaosTenants(),
+			outagesByFault: map[string][]time.Duration{},
 		}
 		faults, err := selectFaults(o)
 		if err != nil {
@@ -74,7 +74,7 @@ func runClusterChaos(o *options) error {
 			return err
 		}
 
-		fmt.Printf("cluster: seed %d, %d faults, files in %s\n", o.seed, o.faults, c.dir)
+		fmt.Printf("cluster: seed %d, %d faults, files in %s\n", o.seed, o.faultCount, c.dir)
 		fmt.Println("cluster: wall clock jumps are not tested, because all hosts share the kernel's wall clock")
 		err = c.run(faults)
 		c.tearDown()
@@ -117,7 +117,7 @@ func (c *clusterChaos) setUp() error {
 			return err
 		}
 		c.cluster.nodes = append(c.cluster.nodes, n)
-		if err := c.cluster.enroll(n, chaosNodeConfig); err != nil {
+		if err := c.cluster.enrollNode(n, chaosNodeConfig); err != nil {
 			return err
 		}
 	}
@@ -142,18 +142,18 @@ func (c *clusterChaos) tearDown() {
 // overlapping faults could cost the majority, which the cluster is not required to survive.
 func (c *clusterChaos) injectFaults(pool []fault) error {
 	start := time.Now()
-	for i := range c.faults {
+	for i := range c.faultCount {
 		if c.timeLimit > 0 && time.Since(start) > c.timeLimit {
 			fmt.Printf("cluster: time limit reached after %d faults\n", i)
 			break
 		}
 		f := pool[c.rng.IntN(len(pool))]
-		if i < len(pool) && c.faults >= len(pool) {
+		if i < len(pool) && c.faultCount >= len(pool) {
 			f = pool[i] // A run that is long enough uses every fault at least once.
 		}
 		n := c.cluster.nodes[c.rng.IntN(len(c.cluster.nodes))]
 
-		fmt.Printf("cluster: %s fault %d of %d: %s on %s\n", time.Now().Format(time.TimeOnly), i+1, c.faults, f.name, n.ID)
+		fmt.Printf("cluster: %s fault %d of %d: %s on %s\n", time.Now().Format(time.TimeOnly), i+1, c.faultCount, f.name, n.ID)
 		if err := c.injectAndRecover(f, n); err != nil {
 			return fmt.Errorf("fault %d, %s on %s: %w\n%s", i+1, f.name, n.ID, err, n.LogTail())
 		}
@@ -175,7 +175,7 @@ func (c *clusterChaos) injectAndRecover(f fault, n *node) error {
 	c.sleepSeconds(1, 3)
 
 	outage, tenant := c.traffic.longestOutage(start, time.Now())
-	c.outages[f.name] = append(c.outages[f.name], outage)
+	c.outagesByFault[f.name] = append(c.outagesByFault[f.name], outage)
 	if outage > maxOutage {
 		return fmt.Errorf("tenant %s was not served for %s", tenant, outage)
 	}
@@ -198,13 +198,13 @@ func (c *clusterChaos) printReport() {
 	fmt.Printf("cluster: %d nodes exited by themselves and were restarted\n", c.cluster.unexpectedExits)
 	fmt.Println("cluster: longest outage of any tenant, for clients of the other nodes (the goal is 6 s):")
 	var all []time.Duration
-	for _, name := range slices.Sorted(maps.Keys(c.outages)) {
-		printRow(name, c.outages[name])
-		all = append(all, c.outages[name]...)
+	for _, name := range slices.Sorted(maps.Keys(c.outagesByFault)) {
+		printRow(name, c.outagesByFault[name])
+		all = append(all, c.outagesByFault[name]...)
 	}
 	printRow("all", all)
 	fmt.Printf("cluster: requests: %v; administrators: %d operations on %d keys, with unknown outcome: %v\n",
-		c.traffic.outcomeCounts, len(c.admins.operations), c.admins.keyCount(), c.admins.failures)
+		c.traffic.outcomeCounts, len(c.admins.operations), c.admins.keyCount(), c.admins.failureCounts)
 }
 
 // verify checks all invariants after the last fault.
@@ -269,7 +269,7 @@ func (c *clusterChaos) collectHistories() ([]invariant.History, error) {
 			Tenant:     t.name,
 			Durable:    t.isDurable(),
 			TokenLimit: t.tokenLimit,
-			Requests:   c.traffic.requests[t.name],
+			Requests:   c.traffic.requestsByTenant[t.name],
 			Calls:      calls[t.name],
 			Log:        log,
 		})

@@ -12,36 +12,36 @@ import (
 )
 
 const (
-	keyAdmins   = 2 // administrators that create and revoke keys in parallel
-	usersPerKey = 3
+	keyAdminCount = 2 // administrators that create and revoke keys in parallel
+	usersPerKey   = 3
 )
 
-// admins simulates administrators who use the CLI while nodes fail. They create, use and revoke
+// simulatedAdmins simulates administrators who use the CLI while nodes fail. They create, use and revoke
 // API keys, and raise a tenant's limit.
-type admins struct {
+type simulatedAdmins struct {
 	cluster *cluster
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	mu         sync.Mutex
-	operations []invariant.KeyOperation
-	failures   map[string]int // by command: how often it failed with an unknown outcome
+	mu            sync.Mutex
+	operations    []invariant.KeyOperation
+	failureCounts map[string]int // by command: how often it failed with an unknown outcome
 }
 
-func startAdmins(h *harness, c *cluster, tenants []*chaosTenant) *admins {
+func startAdmins(h *harness, c *cluster, tenants []*chaosTenant) *simulatedAdmins {
 	ctx, cancel := context.WithCancel(context.Background())
-	a := &admins{cluster: c, cancel: cancel, failures: map[string]int{}}
+	a := &simulatedAdmins{cluster: c, cancel: cancel, failureCounts: map[string]int{}}
 
 	var unlimitedTenants []string
 	for _, t := range tenants {
-		if !t.isDurable() && !t.plugin {
+		if !t.isDurable() && !t.usesPlugin {
 			unlimitedTenants = append(unlimitedTenants, t.name)
 		}
 		if t.limitIncrease > 0 {
 			a.running.Go(func() { a.raiseLimit(ctx, h, t) })
 		}
 	}
-	for admin := range keyAdmins {
+	for admin := range keyAdminCount {
 		a.running.Go(func() {
 			for ctx.Err() == nil {
 				a.runKeyLifecycle(admin, unlimitedTenants[rand.IntN(len(unlimitedTenants))])
@@ -52,13 +52,13 @@ func startAdmins(h *harness, c *cluster, tenants []*chaosTenant) *admins {
 }
 
 // stop waits for the operations in progress and stops the administrators.
-func (a *admins) stop() {
+func (a *simulatedAdmins) stop() {
 	a.cancel()
 	a.running.Wait()
 }
 
 // runKeyLifecycle creates a key, uses it concurrently on random nodes, and revokes it meanwhile.
-func (a *admins) runKeyLifecycle(admin int, tenant string) {
+func (a *simulatedAdmins) runKeyLifecycle(admin int, tenant string) {
 	begin := time.Now().UnixMicro()
 	key, err := a.cluster.cli().CreateKey(tenant, "prod")
 	if err != nil {
@@ -66,7 +66,7 @@ func (a *admins) runKeyLifecycle(admin int, tenant string) {
 		time.Sleep(time.Second)
 		return
 	}
-	a.record(invariant.KeyOperation{
+	a.recordOperation(invariant.KeyOperation{
 		KeyID: key.ID, Action: invariant.CreateKey, OK: true, Begin: begin, End: time.Now().UnixMicro(), Client: admin,
 	})
 
@@ -90,24 +90,24 @@ func (a *admins) runKeyLifecycle(admin int, tenant string) {
 }
 
 // revokeKey tries up to three times to revoke a key, and records each attempt.
-func (a *admins) revokeKey(key testbed.APIKey, admin int) {
+func (a *simulatedAdmins) revokeKey(key testbed.APIKey, admin int) {
 	for range 3 {
 		op := invariant.KeyOperation{KeyID: key.ID, Action: invariant.RevokeKey, Begin: time.Now().UnixMicro(), Client: admin}
 		if _, err := a.cluster.cli().Run("", "key", "revoke", key.ID); err != nil {
 			a.recordFailure("revoke")
-			a.record(op)
+			a.recordOperation(op)
 			continue
 		}
 		op.OK = true
 		op.End = time.Now().UnixMicro()
-		a.record(op)
+		a.recordOperation(op)
 		return
 	}
 }
 
 // useKey sends a request with the key to a random node. It records the use only if the status is
 // 200 or 401, because any other outcome says nothing about the key.
-func (a *admins) useKey(key testbed.APIKey, user int) {
+func (a *simulatedAdmins) useKey(key testbed.APIKey, user int) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, a.cluster.shuffledNodes()[0].URL+"/v1/models", nil)
@@ -127,13 +127,13 @@ func (a *admins) useKey(key testbed.APIKey, user int) {
 	op.OK = resp.StatusCode == http.StatusOK
 	op.End = time.Now().UnixMicro()
 	if op.OK || resp.StatusCode == http.StatusUnauthorized {
-		a.record(op)
+		a.recordOperation(op)
 	}
 }
 
 // raiseLimit increases the tenant's limit every three seconds until ctx ends. t.tokenLimit is the
 // highest limit that was requested, because a failed request may still have taken effect.
-func (a *admins) raiseLimit(ctx context.Context, h *harness, t *chaosTenant) {
+func (a *simulatedAdmins) raiseLimit(ctx context.Context, h *harness, t *chaosTenant) {
 	ticker := time.NewTicker(3 * time.Second)
 	defer ticker.Stop()
 	for {
@@ -149,20 +149,20 @@ func (a *admins) raiseLimit(ctx context.Context, h *harness, t *chaosTenant) {
 	}
 }
 
-func (a *admins) record(op invariant.KeyOperation) {
+func (a *simulatedAdmins) recordOperation(op invariant.KeyOperation) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.operations = append(a.operations, op)
 }
 
-func (a *admins) recordFailure(command string) {
+func (a *simulatedAdmins) recordFailure(command string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.failures[command]++
+	a.failureCounts[command]++
 }
 
 // keyCount returns the number of keys that were created. Call it after stop.
-func (a *admins) keyCount() int {
+func (a *simulatedAdmins) keyCount() int {
 	count := 0
 	for _, op := range a.operations {
 		if op.Action == invariant.CreateKey {

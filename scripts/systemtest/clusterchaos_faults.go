@@ -20,8 +20,8 @@ type fault struct {
 	// the network. It does not wait for the cluster to recover.
 	inject func(c *clusterChaos, n *node) error
 
-	// check returns an error if the fault is unavailable in this run. It may be nil.
-	check func(o *options) error
+	// checkAvailable returns an error if the fault is unavailable in this run. It may be nil.
+	checkAvailable func(o *options) error
 }
 
 // allFaults lists every fault. A seed selects faults by their position in this list.
@@ -40,14 +40,14 @@ var allFaults = []fault{
 	{name: "reset", inject: (*clusterChaos).resetConnections},
 	{name: "power-cut", inject: (*clusterChaos).cutPower},
 	{name: "full-disk", inject: (*clusterChaos).fillDisk},
-	{name: "slow-disk", inject: (*clusterChaos).throttleDisk, check: func(*options) error { return machine.CheckThrottling() }},
+	{name: "slow-disk", inject: (*clusterChaos).throttleDisk, checkAvailable: func(*options) error { return machine.CheckThrottling() }},
 	{name: "failing-disk", inject: (*clusterChaos).failDisk},
 	{name: "bit-flip", inject: (*clusterChaos).corruptReplica},
 	{name: "wipe", inject: (*clusterChaos).replaceNode},
 	{name: "old-disk", inject: (*clusterChaos).rollBackDisk},
 	{name: "transfer", inject: (*clusterChaos).transferLeadership},
 	{name: "drain", inject: (*clusterChaos).drainNode},
-	{name: "upgrade", inject: (*clusterChaos).switchBuild, check: checkOtherBuild},
+	{name: "upgrade", inject: (*clusterChaos).switchBuild, checkAvailable: checkOtherBuild},
 }
 
 // selectFaults returns the faults that -only permits and that are available in this run.
@@ -56,7 +56,7 @@ func selectFaults(o *options) ([]fault, error) {
 	for _, f := range allFaults {
 		knownNames = append(knownNames, f.name)
 	}
-	wanted, err := parseSelection(o.only, knownNames)
+	wanted, err := parseSelection(o.onlyNames, knownNames)
 	if err != nil {
 		return nil, err
 	}
@@ -66,8 +66,8 @@ func selectFaults(o *options) ([]fault, error) {
 		if !slices.Contains(wanted, f.name) {
 			continue
 		}
-		if f.check != nil {
-			if err := f.check(o); err != nil {
+		if f.checkAvailable != nil {
+			if err := f.checkAvailable(o); err != nil {
 				fmt.Printf("cluster: skipping the fault %s: %v\n", f.name, err)
 				continue
 			}
@@ -119,7 +119,7 @@ func networkFault(
 // allPeers returns the hosts of all nodes except n.
 func (c *clusterChaos) allPeers(n *node) []string {
 	var hosts []string
-	for _, other := range c.cluster.others(n) {
+	for _, other := range c.cluster.otherNodes(n) {
 		hosts = append(hosts, other.placement.Host)
 	}
 	return hosts
@@ -274,7 +274,7 @@ func (c *clusterChaos) replaceNode(n *node) error {
 	if err := c.cluster.runClusterCommand("remove", n.ID, "--reason", "its disk was lost"); err != nil {
 		return err
 	}
-	return c.cluster.enroll(n, chaosNodeConfig)
+	return c.cluster.enrollNode(n, chaosNodeConfig)
 }
 
 // rollBackDisk restores an outdated image of a node's disk. The node must detect the rollback, log

@@ -36,11 +36,11 @@ type traffic struct {
 	cancel     context.CancelFunc
 	clients    sync.WaitGroup
 
-	mu            sync.Mutex
-	log           *os.File                          // every request, for diagnosis only
-	requests      map[string][]record.ClientRequest // by tenant; only those that received an ID
-	availableAt   map[string][]time.Time            // by tenant: when it was served or rate-limited
-	outcomeCounts map[string]int
+	mu               sync.Mutex
+	log              *os.File                          // every request, for diagnosis only
+	requestsByTenant map[string][]record.ClientRequest // by tenant; only those that received an ID
+	availableTimes   map[string][]time.Time            // by tenant: when it was served or rate-limited
+	outcomeCounts    map[string]int
 }
 
 func startTraffic(c *cluster, tenants []*chaosTenant, logPath string) (*traffic, error) {
@@ -50,15 +50,15 @@ func startTraffic(c *cluster, tenants []*chaosTenant, logPath string) (*traffic,
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	tr := &traffic{
-		cluster:       c,
-		cancel:        cancel,
-		log:           log,
-		requests:      map[string][]record.ClientRequest{},
-		availableAt:   map[string][]time.Time{},
-		outcomeCounts: map[string]int{},
+		cluster:          c,
+		cancel:           cancel,
+		log:              log,
+		requestsByTenant: map[string][]record.ClientRequest{},
+		availableTimes:   map[string][]time.Time{},
+		outcomeCounts:    map[string]int{},
 	}
 	for _, t := range tenants {
-		tr.availableAt[t.name] = nil // A tenant that is never served must still count as an outage.
+		tr.availableTimes[t.name] = nil // A tenant that is never served must still count as an outage.
 	}
 	for _, t := range tenants {
 		tr.clients.Go(func() { tr.runMixedClient(ctx, t) })
@@ -86,8 +86,8 @@ func newHTTPClient() *http.Client {
 
 // requestKind selects the form of one chat request.
 type requestKind struct {
-	stream bool
-	abort  bool // the client disconnects after a random time of up to 120 ms
+	stream     bool
+	abortEarly bool // the client disconnects after a random time of up to 120 ms
 }
 
 // runMixedClient sends one request after another until ctx ends.
@@ -95,10 +95,10 @@ func (tr *traffic) runMixedClient(ctx context.Context, t *chaosTenant) {
 	client := newHTTPClient()
 	defer client.CloseIdleConnections()
 	for ctx.Err() == nil {
-		kind := requestKind{stream: rand.IntN(2) == 0, abort: rand.IntN(10) == 0}
+		kind := requestKind{stream: rand.IntN(2) == 0, abortEarly: rand.IntN(10) == 0}
 		for _, n := range tr.cluster.shuffledNodes() {
 			// A retry on the next node is a separate request with its own ID.
-			if status := tr.send(client, n, t, kind); status != 0 && status != http.StatusServiceUnavailable {
+			if status := tr.sendRequest(client, n, t, kind); status != 0 && status != http.StatusServiceUnavailable {
 				break
 			}
 		}
@@ -129,8 +129,8 @@ func (tr *traffic) runProber(ctx context.Context, t *chaosTenant) {
 		inFlight.Add(1)
 		probes.Go(func() {
 			defer inFlight.Add(-1)
-			healthy := tr.cluster.others(tr.faultyNode.Load())
-			tr.send(client, healthy[rand.IntN(len(healthy))], t, requestKind{})
+			healthy := tr.cluster.otherNodes(tr.faultyNode.Load())
+			tr.sendRequest(client, healthy[rand.IntN(len(healthy))], t, requestKind{})
 		})
 	}
 }
@@ -140,7 +140,7 @@ func (tr *traffic) waitUntilAvailable(t *chaosTenant) error {
 	client := newHTTPClient()
 	defer client.CloseIdleConnections()
 	return testbed.Retry(time.Minute, func() error {
-		status := tr.send(client, tr.cluster.shuffledNodes()[0], t, requestKind{})
+		status := tr.sendRequest(client, tr.cluster.shuffledNodes()[0], t, requestKind{})
 		if status != http.StatusOK && status != http.StatusTooManyRequests {
 			return fmt.Errorf("tenant %s is unavailable: status %d", t.name, status)
 		}
@@ -148,11 +148,11 @@ func (tr *traffic) waitUntilAvailable(t *chaosTenant) error {
 	})
 }
 
-// send sends one request through n and records it. It returns the status, or 0 if no response
+// sendRequest sends one request through n and records it. It returns the status, or 0 if no response
 // arrived.
-func (tr *traffic) send(client *http.Client, n *node, t *chaosTenant, kind requestKind) int {
+func (tr *traffic) sendRequest(client *http.Client, n *node, t *chaosTenant, kind requestKind) int {
 	timeout := requestTimeout
-	if kind.abort {
+	if kind.abortEarly {
 		timeout = time.Duration(rand.IntN(120)) * time.Millisecond
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -171,10 +171,10 @@ func (tr *traffic) send(client *http.Client, n *node, t *chaosTenant, kind reque
 	defer tr.mu.Unlock()
 	tr.outcomeCounts[describeOutcome(req, kind)]++
 	if req.Served() || req.Status == http.StatusTooManyRequests {
-		tr.availableAt[t.name] = append(tr.availableAt[t.name], req.End())
+		tr.availableTimes[t.name] = append(tr.availableTimes[t.name], req.End())
 	}
 	if req.ID != "" {
-		tr.requests[t.name] = append(tr.requests[t.name], req)
+		tr.requestsByTenant[t.name] = append(tr.requestsByTenant[t.name], req)
 	}
 	json.NewEncoder(tr.log).Encode(req)
 	return req.Status
@@ -182,7 +182,7 @@ func (tr *traffic) send(client *http.Client, n *node, t *chaosTenant, kind reque
 
 func describeOutcome(req record.ClientRequest, kind requestKind) string {
 	switch {
-	case kind.abort && !req.Complete:
+	case kind.abortEarly && !req.Complete:
 		return "aborted"
 	case req.Status == 0:
 		return "no response"
@@ -204,7 +204,7 @@ func sendChat(ctx context.Context, client *http.Client, url string, t *chaosTena
 	if err != nil {
 		return result, err
 	}
-	req.Header.Set("Authorization", "Bearer "+t.key)
+	req.Header.Set("Authorization", "Bearer "+t.apiKey)
 	req.Header.Set("Content-Type", "application/json")
 
 	resp, err := client.Do(req)
@@ -239,7 +239,7 @@ func isCompleteBody(body []byte, stream bool) bool {
 func (tr *traffic) longestOutage(from, to time.Time) (longest time.Duration, tenant string) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	for name, times := range tr.availableAt {
+	for name, times := range tr.availableTimes {
 		if gap := longestGap(times, from, to); gap > longest {
 			longest = gap
 			tenant = name

@@ -31,25 +31,25 @@ worker: {queue_len: 16384, queue_timeout: 60s}`
 
 // limitCase is a limit that a burst of requests is sent against.
 type limitCase struct {
-	name           string
-	limits         string // the tenant's limits as a YAML mapping
-	allowed        int64  // number of requests that fit within the limit
-	countsRequests bool   // the limit counts requests, not tokens or cost
-	abortSome      bool   // clients abort a fifth of the requests
+	name            string
+	limitsYAML      string // the tenant's limits as a YAML mapping
+	allowedRequests int64  // number of requests that fit within the limit
+	countsRequests  bool   // the limit counts requests, not tokens or cost
+	abortSome       bool   // clients abort a fifth of the requests
 }
 
 var limitCases = []limitCase{
-	{name: "requests", limits: `{daily: {requests: 100}}`, allowed: 100, countsRequests: true, abortSome: true},
-	{name: "tokens", limits: dailyTokenLimit(40 * burstTokens), allowed: 40},
-	{name: "tokens-aborted", limits: dailyTokenLimit(40 * burstTokens), allowed: 40, abortSome: true},
-	{name: "cost", limits: `{monthly: {cost: "10.05"}}`, allowed: 25},
-	{name: "cost-aborted", limits: `{monthly: {cost: "10.05"}}`, allowed: 25, abortSome: true},
+	{name: "requests", limitsYAML: `{daily: {requests: 100}}`, allowedRequests: 100, countsRequests: true, abortSome: true},
+	{name: "tokens", limitsYAML: dailyTokenLimit(40 * burstTokens), allowedRequests: 40},
+	{name: "tokens-aborted", limitsYAML: dailyTokenLimit(40 * burstTokens), allowedRequests: 40, abortSome: true},
+	{name: "cost", limitsYAML: `{monthly: {cost: "10.05"}}`, allowedRequests: 25},
+	{name: "cost-aborted", limitsYAML: `{monthly: {cost: "10.05"}}`, allowedRequests: 25, abortSome: true},
 }
 
 // burstCounts holds the counts of the clients, the provider and Bulkhead for one tenant.
 type burstCounts struct {
 	// Counted by the clients.
-	ok, rejected, aborted, otherErrors int64
+	clientOK, clientRejected, clientAborted, otherErrors int64
 
 	// Counted by the provider.
 	providerCalls, providerCompleted, providerTokens int64
@@ -62,8 +62,8 @@ type burstCounts struct {
 	interrupted    int64 // admitted but not served, so the limit retains the entire reservation
 }
 
-// exactLimits checks on a single node that limits admit exactly as many requests as they allow.
-type exactLimits struct {
+// exactLimitsTest checks on a single node that limits admit exactly as many requests as they allow.
+type exactLimitsTest struct {
 	*harness
 	node *node
 }
@@ -76,13 +76,13 @@ func runExactLimits(o *options) error {
 		return err
 	}
 	defer h.close()
-	e := &exactLimits{harness: h}
+	e := &exactLimitsTest{harness: h}
 	if err := e.setUp(); err != nil {
 		return err
 	}
 	defer e.node.shutDown()
 
-	requests := int64(cmp.Or(o.requests, 1000))
+	requests := int64(cmp.Or(o.requestCount, 1000))
 	fmt.Printf("%d parallel requests against each limit, half of them streaming\n", requests)
 	fmt.Printf("%-18s %7s | %7s %8s %7s %6s | %8s %8s | %8s %7s %7s %8s | %s\n", "limit", "allowed",
 		"ok", "rejected", "aborted", "other", "provider", "complete", "admitted", "served", "tokens", "unknown", "result")
@@ -98,8 +98,8 @@ func runExactLimits(o *options) error {
 			violations = append(violations, fmt.Errorf("%s: %w", c.name, err))
 			result = "WRONG"
 		}
-		fmt.Printf("%-18s %7d | %7d %8d %7d %6d | %8d %8d | %8d %7d %7d %8d | %s\n", c.name, c.allowed,
-			x.ok, x.rejected, x.aborted, x.otherErrors, x.providerCalls, x.providerCompleted,
+		fmt.Printf("%-18s %7d | %7d %8d %7d %6d | %8d %8d | %8d %7d %7d %8d | %s\n", c.name, c.allowedRequests,
+			x.clientOK, x.clientRejected, x.clientAborted, x.otherErrors, x.providerCalls, x.providerCompleted,
 			x.admitted, x.served, x.loggedTokens, x.unknownOutcome, result)
 	}
 	if err := e.checkUnderestimatedCharges(); err != nil {
@@ -109,7 +109,7 @@ func runExactLimits(o *options) error {
 }
 
 // setUp starts the provider and the node.
-func (e *exactLimits) setUp() error {
+func (e *exactLimitsTest) setUp() error {
 	if err := e.startProvider(true); err != nil {
 		return err
 	}
@@ -120,20 +120,20 @@ func (e *exactLimits) setUp() error {
 	if e.node, err = e.newNode("node", machine.Placement{}); err != nil {
 		return err
 	}
-	if err := c.configure(e.node, burstNodeConfig); err != nil {
+	if err := c.configureNode(e.node, burstNodeConfig); err != nil {
 		return err
 	}
 	return e.node.startAndWait()
 }
 
 // prepareTenant creates a tenant with the given limits and starts its worker.
-func (e *exactLimits) prepareTenant(name, limits string) (target, error) {
+func (e *exactLimitsTest) prepareTenant(name, limits string) (loadTarget, error) {
 	key, err := e.createTenant(e.node.CLI(), testbed.Tenant{Name: name, Limits: limits})
 	if err != nil {
-		return target{}, err
+		return loadTarget{}, err
 	}
 	if err := e.node.CLI().Apply(priceBook(1000, "1", "1")); err != nil {
-		return target{}, err
+		return loadTarget{}, err
 	}
 	return e.node.chatTarget(key), e.node.startWorker(key)
 }
@@ -146,9 +146,9 @@ func burstFlags(tenant string, inputTokens int64) []string {
 	}
 }
 
-func (e *exactLimits) runBurst(c limitCase, requests int64) (burstCounts, error) {
+func (e *exactLimitsTest) runBurst(c limitCase, requests int64) (burstCounts, error) {
 	var counts burstCounts
-	to, err := e.prepareTenant(c.name, c.limits)
+	to, err := e.prepareTenant(c.name, c.limitsYAML)
 	if err != nil {
 		return counts, err
 	}
@@ -157,7 +157,7 @@ func (e *exactLimits) runBurst(c limitCase, requests int64) (burstCounts, error)
 	if c.abortSome {
 		// Sequential requests afterwards use up the reservations that aborted requests released.
 		loads[0] = append(loads[0], "-cancel", "0.2")
-		loads = append(loads, []string{"-c", "1", "-n", fmt.Sprint(2 * c.allowed)})
+		loads = append(loads, []string{"-c", "1", "-n", fmt.Sprint(2 * c.allowedRequests)})
 	}
 	for _, flags := range loads {
 		result, err := e.runLoad(to, slices.Concat(burstFlags(c.name, burstInputTokens), flags)...)
@@ -173,15 +173,15 @@ func (e *exactLimits) runBurst(c limitCase, requests int64) (burstCounts, error)
 
 func (x *burstCounts) addClientCounts(result record.LoadResult) {
 	rejected := result.Errors["http_429"]
-	x.ok += int64(result.OK)
-	x.aborted += int64(result.Canceled)
-	x.rejected += int64(rejected)
+	x.clientOK += int64(result.OK)
+	x.clientAborted += int64(result.Canceled)
+	x.clientRejected += int64(rejected)
 	x.otherErrors += int64(result.Errors.Total() - rejected)
 }
 
 // addServerCounts waits until the tenant's log and the ledger agree, and then adds their counts
 // and the provider's to x.
-func (e *exactLimits) addServerCounts(tenant string, x *burstCounts) error {
+func (e *exactLimitsTest) addServerCounts(tenant string, x *burstCounts) error {
 	var log invariant.Log
 	var ledger map[string]testbed.UsageRow
 	err := testbed.Retry(testbed.Timeout, func() (err error) {
@@ -242,27 +242,27 @@ func (c limitCase) check(x burstCounts, requests int64) error {
 	if x.providerCalls > x.admitted {
 		report("the provider received %d requests, but the limits admitted %d", x.providerCalls, x.admitted)
 	}
-	if x.ok > x.served {
-		report("clients received %d responses, but %d are logged as served", x.ok, x.served)
+	if x.clientOK > x.served {
+		report("clients received %d responses, but %d are logged as served", x.clientOK, x.served)
 	}
 	if c.countsRequests {
-		if x.admitted != c.allowed {
-			report("%d requests passed a limit of %d", x.admitted, c.allowed)
+		if x.admitted != c.allowedRequests {
+			report("%d requests passed a limit of %d", x.admitted, c.allowedRequests)
 		}
 		return errors.Join(violations...)
 	}
 
-	if x.providerCalls > c.allowed {
-		report("the provider charged %d requests, but the limit allows %d", x.providerCalls, c.allowed)
+	if x.providerCalls > c.allowedRequests {
+		report("the provider charged %d requests, but the limit allows %d", x.providerCalls, c.allowedRequests)
 	}
-	limit := c.allowed * burstTokens
+	limit := c.allowedRequests * burstTokens
 	if unused := limit - x.loggedTokens; unused < 0 || unused >= burstTokens+x.interrupted*maxRetainedTokens {
 		report("%d of %d tokens are logged, with %d interrupted requests", x.loggedTokens, limit, x.interrupted)
 	}
-	allAgree := x.ok == c.allowed && x.rejected == requests-c.allowed && x.providerCompleted == c.allowed && x.served == c.allowed
+	allAgree := x.clientOK == c.allowedRequests && x.clientRejected == requests-c.allowedRequests && x.providerCompleted == c.allowedRequests && x.served == c.allowedRequests
 	if !c.abortSome && !allAgree {
 		report("clients received %d responses and %d rejections, the provider completed %d, the log has %d; want %d served",
-			x.ok, x.rejected, x.providerCompleted, x.served, c.allowed)
+			x.clientOK, x.clientRejected, x.providerCompleted, x.served, c.allowedRequests)
 	}
 	return errors.Join(violations...)
 }
@@ -270,7 +270,7 @@ func (c limitCase) check(x burstCounts, requests int64) error {
 // checkUnderestimatedCharges lets the provider charge far more input tokens than the gateway can
 // estimate from the prompt. All of them must be recorded, and the limit may be exceeded only by
 // the requests that were in flight.
-func (e *exactLimits) checkUnderestimatedCharges() error {
+func (e *exactLimitsTest) checkUnderestimatedCharges() error {
 	const (
 		tenant        = "underestimated"
 		limit         = 150_000
@@ -294,7 +294,7 @@ func (e *exactLimits) checkUnderestimatedCharges() error {
 		return err
 	}
 	fmt.Printf("provider charges more than was reserved, %d connections: limit %d tokens, charged %d, logged %d, %d served, %d rejected\n",
-		connections, limit, x.providerTokens, x.loggedTokens, x.ok, x.rejected)
+		connections, limit, x.providerTokens, x.loggedTokens, x.clientOK, x.clientRejected)
 
 	const largestRequest = largestCharge + burstOutputTokens
 	switch {
@@ -304,7 +304,7 @@ func (e *exactLimits) checkUnderestimatedCharges() error {
 		return fmt.Errorf("the provider charged %d tokens, but %d are logged", x.providerTokens, x.loggedTokens)
 	case x.loggedTokens > limit+connections*largestRequest:
 		return fmt.Errorf("%d of %d tokens were used, more than the requests in flight explain", x.loggedTokens, limit)
-	case x.rejected == 0 || x.loggedTokens < limit-2*largestRequest:
+	case x.clientRejected == 0 || x.loggedTokens < limit-2*largestRequest:
 		return errors.New("the limit was not reached")
 	}
 	return nil

@@ -26,15 +26,15 @@ import (
 // failingProvider is a provider on loopback that fails every request in the same way. It runs
 // until the process exits.
 type failingProvider struct {
-	name  string
-	url   string // base URL without /v1
-	calls atomic.Int64
+	name      string
+	url       string // base URL without /v1
+	callCount atomic.Int64
 }
 
 func startFailingProvider(name string, respond http.HandlerFunc) *failingProvider {
 	p := &failingProvider{name: name}
 	p.url = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		p.calls.Add(1)
+		p.callCount.Add(1)
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("Content-Type", "application/json")
 		respond(w, r)
@@ -175,7 +175,7 @@ func runFailingProviders(o *options) error {
 		return err
 	}
 
-	laterRequests := max(1, cmp.Or(o.requests, 14)-1)
+	laterRequests := max(1, cmp.Or(o.requestCount, 14)-1)
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "CLIENT\tPROVIDER\tDIRECT: CALLS\tSECONDS\tOUTCOME\tFIRST REQUEST: CALLS\tSECONDS\tOUTCOME\t"+
 		"NEXT %d: CALLS\tSLOWEST\tSUCCEEDED\n", laterRequests)
@@ -191,12 +191,12 @@ func runFailingProviders(o *options) error {
 				url      string
 				requests int
 			}{{provider.url, 1}, {n.URL, 1}, {n.URL, laterRequests}} {
-				callsBefore := provider.calls.Load()
+				callsBefore := provider.callCount.Load()
 				calls, err := client.call(phase.url+"/v1", key, route, phase.requests)
 				if err != nil {
 					return err
 				}
-				fmt.Fprintf(table, "\t%d\t%s", provider.calls.Load()-callsBefore, formatSDKCalls(calls))
+				fmt.Fprintf(table, "\t%d\t%s", provider.callCount.Load()-callsBefore, formatSDKCalls(calls))
 			}
 			fmt.Fprintln(table)
 		}

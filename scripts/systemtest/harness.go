@@ -110,30 +110,30 @@ func (h *harness) toolCommand(placement machine.Placement, tool string, args []s
 	return cmd
 }
 
-// target is a chat endpoint together with the credentials for it.
-type target struct {
-	url  string
-	key  string
-	pids string // comma-separated processes whose CPU time is measured; empty for none
+// loadTarget is a chat endpoint together with the credentials for it.
+type loadTarget struct {
+	url          string
+	apiKey       string
+	measuredPIDs string // comma-separated processes whose CPU time is measured; empty for none
 }
 
 // loadFlags returns the loadgen flags that select the target, followed by flags.
-func (t target) loadFlags(flags []string) []string {
-	selection := []string{"-url", t.url, "-key", t.key}
-	if t.pids != "" {
-		selection = append(selection, "-pid", t.pids)
+func (t loadTarget) loadFlags(flags []string) []string {
+	selection := []string{"-url", t.url, "-key", t.apiKey}
+	if t.measuredPIDs != "" {
+		selection = append(selection, "-pid", t.measuredPIDs)
 	}
 	return slices.Concat(selection, flags)
 }
 
-// unmeasured returns the target without CPU measurement, which saves its final delay.
-func (t target) unmeasured() target {
-	t.pids = ""
+// withoutCPUMeasurement returns the target without CPU measurement, which saves its final delay.
+func (t loadTarget) withoutCPUMeasurement() loadTarget {
+	t.measuredPIDs = ""
 	return t
 }
 
 // runLoad runs loadgen with the given flags and returns its result.
-func (h *harness) runLoad(to target, flags ...string) (record.LoadResult, error) {
+func (h *harness) runLoad(to loadTarget, flags ...string) (record.LoadResult, error) {
 	var result record.LoadResult
 	out, err := h.toolCommand(h.layout.Client, "loadgen", to.loadFlags(flags)).Output()
 	if err != nil {
@@ -144,7 +144,7 @@ func (h *harness) runLoad(to target, flags ...string) (record.LoadResult, error)
 }
 
 // runErrorFreeLoad is like runLoad, but also returns an error if any request failed.
-func (h *harness) runErrorFreeLoad(to target, flags ...string) (record.LoadResult, error) {
+func (h *harness) runErrorFreeLoad(to loadTarget, flags ...string) (record.LoadResult, error) {
 	result, err := h.runLoad(to, flags...)
 	if err == nil && len(result.Errors) > 0 {
 		err = fmt.Errorf("requests to %s failed: %v", to.url, result.Errors)
@@ -153,7 +153,7 @@ func (h *harness) runErrorFreeLoad(to target, flags ...string) (record.LoadResul
 }
 
 // startLoad starts loadgen in the background. The caller stops it with stopLoad.
-func (h *harness) startLoad(placement machine.Placement, to target, flags ...string) (*testbed.Child, error) {
+func (h *harness) startLoad(placement machine.Placement, to loadTarget, flags ...string) (*testbed.Child, error) {
 	return testbed.Start(h.toolCommand(placement, "loadgen", to.loadFlags(flags)))
 }
 

@@ -52,18 +52,18 @@ var systemTests = []systemTest{
 
 // options holds the command-line flags; see newFlagSet for their meaning.
 type options struct {
-	binDir, toolsDir string
-	seed             uint64
-	only             string
-	requests         int
-	kills, cuts      int
-	faults           int
-	timeLimit        time.Duration
-	otherBinDir      string
-	soakDuration     time.Duration
-	short, check     bool
-	peerCommand      string
-	peerKey          string
+	binDir, toolsDir             string
+	seed                         uint64
+	onlyNames                    string
+	requestCount                 int
+	killCount, powerCutCount     int
+	faultCount                   int
+	timeLimit                    time.Duration
+	otherBinDir                  string
+	soakDuration                 time.Duration
+	short, failOnBystanderErrors bool
+	peerCommand                  string
+	peerKey                      string
 }
 
 func newFlagSet(o *options) *flag.FlagSet {
@@ -71,16 +71,16 @@ func newFlagSet(o *options) *flag.FlagSet {
 	flags.StringVar(&o.binDir, "bin", "bin", "directory of the programs under test")
 	flags.StringVar(&o.toolsDir, "tools", "", "directory of loadgen, mockprovider and bareproxy (default: build them)")
 	flags.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano()), "seed of the random faults")
-	flags.StringVar(&o.only, "only", "", "cluster, mutants: comma-separated faults or mutants to use (default: all)")
-	flags.IntVar(&o.requests, "n", 0, "exact: parallel requests (default 1000); failing-providers: requests per provider (default 14)")
-	flags.IntVar(&o.kills, "kills", 1000, "chaos: number of kills")
-	flags.IntVar(&o.cuts, "cuts", 20, "powercut: number of power cuts")
-	flags.IntVar(&o.faults, "faults", 40, "cluster: number of faults")
+	flags.StringVar(&o.onlyNames, "only", "", "cluster, mutants: comma-separated faults or mutants to use (default: all)")
+	flags.IntVar(&o.requestCount, "n", 0, "exact: parallel requests (default 1000); failing-providers: requests per provider (default 14)")
+	flags.IntVar(&o.killCount, "kills", 1000, "chaos: number of kills")
+	flags.IntVar(&o.powerCutCount, "cuts", 20, "powercut: number of power cuts")
+	flags.IntVar(&o.faultCount, "faults", 40, "cluster: number of faults")
 	flags.DurationVar(&o.timeLimit, "for", 0, "cluster: start no fault after this time (default: no limit)")
 	flags.StringVar(&o.otherBinDir, "other", "", "cluster: directory of another build, for the fault \"upgrade\"")
 	flags.DurationVar(&o.soakDuration, "d", time.Hour, "soak: duration")
 	flags.BoolVar(&o.short, "short", false, "bench: take a few minutes instead of about 25")
-	flags.BoolVar(&o.check, "check", false, "bench: fail if a noisy neighbor or a node loss causes errors for another tenant")
+	flags.BoolVar(&o.failOnBystanderErrors, "check", false, "bench: fail if a noisy neighbor or a node loss causes errors for another tenant")
 	flags.StringVar(&o.peerCommand, "peer", "", "bench-peer: shell command that serves the model \"mock\" of $UPSTREAM on 127.0.0.1:$PORT")
 	flags.StringVar(&o.peerKey, "peer-key", "", "bench-peer: API key of the other gateway")
 

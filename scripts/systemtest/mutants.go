@@ -22,12 +22,12 @@ import (
 // Bugs that need two overlapping failures, which chaos tests never cause, are covered by the
 // mutants of the simulator in cluster/replica.
 type mutant struct {
-	name        string
-	file        string // path from the module root
-	original    string // source text that occurs exactly once in the file
-	replacement string
-	test        string // arguments of the systemtest command that must fail
-	finding     string // regular expression for the violation in that command's output
+	name             string
+	file             string // path from the module root
+	original         string // source text that occurs exactly once in the file
+	replacement      string
+	testArgs         string // arguments of the systemtest command that must fail
+	violationPattern string // regular expression for the violation in that command's output
 }
 
 // lostRecordFinding matches the violations that a lost journal record causes.
@@ -35,36 +35,36 @@ const lostRecordFinding = `the client received the complete response|missing fro
 
 var mutants = []mutant{
 	{
-		name:        "respond-before-settle",
-		file:        "worker/internal/accounting/settle.go",
-		original:    "adm.accountant.waitDurable(ctx, p)",
-		replacement: "func(journal.Pending) error { return ctx.Err() }(p)",
-		test:        "powercut -cuts 6",
-		finding:     lostRecordFinding,
+		name:             "respond-before-settle",
+		file:             "worker/internal/accounting/settle.go",
+		original:         "adm.accountant.waitDurable(ctx, p)",
+		replacement:      "func(journal.Pending) error { return ctx.Err() }(p)",
+		testArgs:         "powercut -cuts 6",
+		violationPattern: lostRecordFinding,
 	},
 	{
-		name:        "skip-fsync",
-		file:        "worker/durable/segment.go",
-		original:    "unix.Fdatasync(int(f.Fd()))",
-		replacement: "error(nil)",
-		test:        "powercut -cuts 6",
-		finding:     lostRecordFinding + `|worker.failed`, // The worker may notice the gaps in its journal.
+		name:             "skip-fsync",
+		file:             "worker/durable/segment.go",
+		original:         "unix.Fdatasync(int(f.Fd()))",
+		replacement:      "error(nil)",
+		testArgs:         "powercut -cuts 6",
+		violationPattern: lostRecordFinding + `|worker.failed`, // The worker may notice the gaps in its journal.
 	},
 	{
-		name:        "quorum-of-one",
-		file:        "cluster/replica/quorum.go",
-		original:    "return seqs[len(seqs)-quorum(len(seqs))]",
-		replacement: "return seqs[len(seqs)-1]",
-		test:        "cluster -faults 8 -only cut-off,isolate,unplug,wipe",
-		finding:     lostRecordFinding,
+		name:             "quorum-of-one",
+		file:             "cluster/replica/quorum.go",
+		original:         "return seqs[len(seqs)-quorum(len(seqs))]",
+		replacement:      "return seqs[len(seqs)-1]",
+		testArgs:         "cluster -faults 8 -only cut-off,isolate,unplug,wipe",
+		violationPattern: lostRecordFinding,
 	},
 	{
-		name:        "overlong-lease",
-		file:        "cluster/lease/holder.go",
-		original:    "return sent + TTL }",
-		replacement: "return sent + 10*TTL }",
-		test:        "cluster -faults 6 -only cut-off",
-		finding:     `reached the provider|called the provider from|not linearizable`,
+		name:             "overlong-lease",
+		file:             "cluster/lease/holder.go",
+		original:         "return sent + TTL }",
+		replacement:      "return sent + 10*TTL }",
+		testArgs:         "cluster -faults 6 -only cut-off",
+		violationPattern: `reached the provider|called the provider from|not linearizable`,
 	},
 }
 
@@ -81,7 +81,7 @@ func runMutants(o *options) error {
 	for _, m := range mutants {
 		names = append(names, m.name)
 	}
-	selected, err := parseSelection(o.only, names)
+	selected, err := parseSelection(o.onlyNames, names)
 	if err != nil {
 		return err
 	}
@@ -109,17 +109,17 @@ func (m mutant) checkDetected(o *options, root string) error {
 		return err
 	}
 
-	cmd := exec.Command(machine.Self, slices.Concat(strings.Fields(m.test), o.inheritedFlags(), []string{"-bin=" + dir})...)
+	cmd := exec.Command(machine.Self, slices.Concat(strings.Fields(m.testArgs), o.inheritedFlags(), []string{"-bin=" + dir})...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+dir) // The failing test keeps its files; remove them with dir.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	out, runErr := cmd.CombinedOutput()
 
-	finding := regexp.MustCompile(`(?m)^.*(` + m.finding + `).*$`).Find(out)
+	finding := regexp.MustCompile(`(?m)^.*(` + m.violationPattern + `).*$`).Find(out)
 	if runErr == nil || finding == nil {
 		return fmt.Errorf("not detected by `systemtest %s -seed %d` (%s):\n%s",
-			m.test, o.seed, cmd.ProcessState, out[max(0, len(out)-2000):])
+			m.testArgs, o.seed, cmd.ProcessState, out[max(0, len(out)-2000):])
 	}
-	fmt.Printf("mutants: %s was detected by `systemtest %s`: %.160s\n", m.name, m.test, finding)
+	fmt.Printf("mutants: %s was detected by `systemtest %s`: %.160s\n", m.name, m.testArgs, finding)
 	return nil
 }
 

@@ -116,11 +116,13 @@ func (n *node) cutPower() error {
 }
 
 // chatTarget returns the node's chat endpoint for the given API key.
-func (n *node) chatTarget(key string) target { return target{url: n.URL + chatPath, key: key} }
+func (n *node) chatTarget(key string) loadTarget {
+	return loadTarget{url: n.URL + chatPath, apiKey: key}
+}
 
 // measuredTarget is like chatTarget, and also measures the CPU time of the node's processes.
-func (n *node) measuredTarget(key string) target {
-	return target{url: n.URL + chatPath, key: key, pids: fmt.Sprint(n.Process.Pid)}
+func (n *node) measuredTarget(key string) loadTarget {
+	return loadTarget{url: n.URL + chatPath, apiKey: key, measuredPIDs: fmt.Sprint(n.Process.Pid)}
 }
 
 // startWorker makes the key's tenant start its worker, with a request that counts against no limit.

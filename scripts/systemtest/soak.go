@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	soakTenants = 8
-	soakSamples = 60
+	soakTenantCount = 8
+	soakSampleCount = 60
 
 	// soakIdleTimeout makes all tenants but the first hibernate between waves of load, so that the
 	// test also covers starting and stopping workers.
@@ -32,11 +32,11 @@ type resourceSample struct {
 	liveWorkers              int
 }
 
-// soak applies waves of load to a single node.
-type soak struct {
+// soakTest applies waves of load to a single node.
+type soakTest struct {
 	*harness
-	node *node
-	keys []string // one for each tenant
+	node    *node
+	apiKeys []string // one for each tenant
 }
 
 // runSoak loads a node and prints how fast its memory and file descriptors grow. It fails on
@@ -50,7 +50,7 @@ func runSoak(o *options) error {
 	if err := h.startProvider(false); err != nil {
 		return err
 	}
-	s := &soak{harness: h}
+	s := &soakTest{harness: h}
 	if s.node, err = h.startDevNode("node"); err != nil {
 		return err
 	}
@@ -74,8 +74,8 @@ func runSoak(o *options) error {
 	return s.checkDescriptorsReleased(descriptorsBefore)
 }
 
-func (s *soak) createTenants() error {
-	for i := range soakTenants {
+func (s *soakTest) createTenants() error {
+	for i := range soakTenantCount {
 		tenant := testbed.Tenant{Name: fmt.Sprintf("soak-%d", i)}
 		if i > 0 {
 			tenant.IdleTimeout = soakIdleTimeout.String()
@@ -84,20 +84,20 @@ func (s *soak) createTenants() error {
 		if err != nil {
 			return err
 		}
-		s.keys = append(s.keys, key)
+		s.apiKeys = append(s.apiKeys, key)
 	}
 	return nil
 }
 
 // runWavesAndSample alternates load with pauses in which workers hibernate, for the duration of
 // the test, and samples the node's resources meanwhile.
-func (s *soak) runWavesAndSample() ([]resourceSample, error) {
+func (s *soakTest) runWavesAndSample() ([]resourceSample, error) {
 	start := time.Now()
 	ctx, stopSampling := context.WithCancel(context.Background())
 	var samples []resourceSample
 	var sampler sync.WaitGroup
 	sampler.Go(func() {
-		ticker := time.NewTicker(max(s.soakDuration/soakSamples, 100*time.Millisecond))
+		ticker := time.NewTicker(max(s.soakDuration/soakSampleCount, 100*time.Millisecond))
 		defer ticker.Stop()
 		for {
 			select {
@@ -120,10 +120,10 @@ func (s *soak) runWavesAndSample() ([]resourceSample, error) {
 }
 
 // runWave loads all tenants at once with streaming, non-streaming and aborted requests.
-func (s *soak) runWave(duration time.Duration) error {
-	errs := make([]error, len(s.keys))
+func (s *soakTest) runWave(duration time.Duration) error {
+	errs := make([]error, len(s.apiKeys))
 	var wg sync.WaitGroup
-	for i, key := range s.keys {
+	for i, key := range s.apiKeys {
 		wg.Go(func() {
 			_, errs[i] = s.runErrorFreeLoad(s.node.chatTarget(key),
 				"-c", "4", "-d", duration.String(), "-mix", "-cancel", "0.1", "-max-tokens", "256", "-mock", "l=2 c=20 d=1")
@@ -133,7 +133,7 @@ func (s *soak) runWave(duration time.Duration) error {
 	return errors.Join(errs...)
 }
 
-func (s *soak) sampleResources(elapsed time.Duration) resourceSample {
+func (s *soakTest) sampleResources(elapsed time.Duration) resourceSample {
 	sample := resourceSample{elapsed: elapsed}
 	supervisor, err := testbed.ReadProcess(s.node.Process.Pid)
 	if err != nil {
@@ -156,7 +156,7 @@ func countDescriptors(pid int) int {
 
 // checkDescriptorsReleased waits until the idle supervisor holds about as many file descriptors
 // as before the test.
-func (s *soak) checkDescriptorsReleased(before int) error {
+func (s *soakTest) checkDescriptorsReleased(before int) error {
 	return testbed.Retry(10*time.Second, func() error {
 		after := countDescriptors(s.node.Process.Pid)
 		if after > before+maxExtraDescriptors {

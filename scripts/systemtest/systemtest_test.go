@@ -15,7 +15,7 @@ func TestMutantsApplyToCurrentSource(t *testing.T) {
 		if _, err := m.writeOverlay("../..", t.TempDir()); err != nil {
 			t.Errorf("%s: %v", m.name, err)
 		}
-		command, _, _ := strings.Cut(m.test, " ")
+		command, _, _ := strings.Cut(m.testArgs, " ")
 		if !slices.ContainsFunc(systemTests, func(test systemTest) bool { return test.name == command }) {
 			t.Errorf("%s: unknown test %q", m.name, command)
 		}
@@ -24,16 +24,16 @@ func TestMutantsApplyToCurrentSource(t *testing.T) {
 
 func TestFaultsAreSelectedByUniqueName(t *testing.T) {
 	for _, f := range allFaults {
-		if f.check != nil {
+		if f.checkAvailable != nil {
 			continue
 		}
-		selected, err := selectFaults(&options{only: f.name})
+		selected, err := selectFaults(&options{onlyNames: f.name})
 		if err != nil || len(selected) != 1 || selected[0].name != f.name || selected[0].inject == nil {
 			t.Errorf("-only %s selects %v, %v", f.name, selected, err)
 		}
 	}
 	for _, only := range []string{"unknown", "upgrade"} { // "upgrade" requires -other.
-		if _, err := selectFaults(&options{only: only}); err == nil {
+		if _, err := selectFaults(&options{onlyNames: only}); err == nil {
 			t.Errorf("-only %s was accepted", only)
 		}
 	}
@@ -45,7 +45,7 @@ func TestChaosTenantManifestsReflectTierPluginAndLimit(t *testing.T) {
 		manifests := h.chaosTenantManifests(tenant)
 		for text, want := range map[string]bool{
 			"tier: dedicated": tenant.dedicated,
-			"plugin: true":    tenant.plugin,
+			"plugin: true":    tenant.usesPlugin,
 			"tokens:":         tenant.tokenLimit > 0,
 		} {
 			if strings.Contains(manifests, text) != want {
@@ -57,9 +57,9 @@ func TestChaosTenantManifestsReflectTierPluginAndLimit(t *testing.T) {
 
 func TestLimitCheckRejectsOneRequestTooManyOrTooFew(t *testing.T) {
 	const requests = 1000
-	tokenLimit := limitCase{allowed: 40}
-	tokenLimitWithAborts := limitCase{allowed: 40, abortSome: true}
-	requestLimit := limitCase{allowed: 100, countsRequests: true}
+	tokenLimit := limitCase{allowedRequests: 40}
+	tokenLimitWithAborts := limitCase{allowedRequests: 40, abortSome: true}
+	requestLimit := limitCase{allowedRequests: 100, countsRequests: true}
 
 	for _, c := range []struct {
 		name   string
@@ -81,7 +81,7 @@ func TestLimitCheckRejectsOneRequestTooManyOrTooFew(t *testing.T) {
 		{"requests: one too few", requestLimit, 99, nil, false},
 	} {
 		counts := burstCounts{
-			ok: c.served, rejected: requests - c.served, providerCalls: c.served, providerCompleted: c.served,
+			clientOK: c.served, clientRejected: requests - c.served, providerCalls: c.served, providerCompleted: c.served,
 			admitted: c.served, served: c.served, loggedTokens: c.served * burstTokens,
 		}
 		if c.change != nil {
@@ -150,7 +150,7 @@ func TestSendChatKeepsRequestIDOfBrokenStream(t *testing.T) {
 		io.WriteString(w, `{"ok":true}`)
 	}))
 	defer server.Close()
-	tenant := &chaosTenant{name: "t", key: "k"}
+	tenant := &chaosTenant{name: "t", apiKey: "k"}
 
 	req, err := sendChat(t.Context(), server.Client(), server.URL, tenant, true)
 	if err == nil || req.Complete || req.ID != "req_1" || req.Status != http.StatusOK {

@@ -41,10 +41,10 @@ func applyAndCreateKey(cli testbed.CLI, tenant, manifests string) (string, error
 	return key.Key, err
 }
 
-// usePlugin is the addition to a provider's spec that runs its adapter as a plugin process.
-const usePlugin = ", plugin: true"
+// pluginSpec is the addition to a provider's spec that runs its adapter as a plugin process.
+const pluginSpec = ", plugin: true"
 
-// addOpenAIPlugin registers the plugin that usePlugin requires.
+// addOpenAIPlugin registers the plugin that pluginSpec requires.
 func (h *harness) addOpenAIPlugin(cli testbed.CLI) error {
 	_, err := cli.Run("", "plugin", "add", "openai", filepath.Join(h.binDir, "bulkhead-provider-openai"))
 	return err
@@ -57,10 +57,10 @@ const cappedTokenLimit = 400_000
 type chaosTenant struct {
 	name          string
 	dedicated     bool   // has the tier "dedicated" instead of "standard"
-	plugin        bool   // its adapter runs as a plugin process
+	usesPlugin    bool   // its adapter runs as a plugin process
 	tokenLimit    int64  // per day; 0 means no limit
 	limitIncrease int64  // tokens that administrators periodically add to tokenLimit
-	key           string // set by createChaosTenants
+	apiKey        string // set by createChaosTenants
 }
 
 // isDurable reports whether each upstream call of the tenant requires a replicated intent.
@@ -71,8 +71,8 @@ func (h *harness) chaosTenantManifests(t *chaosTenant) string {
 	if t.tokenLimit > 0 {
 		tenant.Limits = dailyTokenLimit(t.tokenLimit)
 	}
-	if t.plugin {
-		return h.tenantManifests(tenant, usePlugin)
+	if t.usesPlugin {
+		return h.tenantManifests(tenant, pluginSpec)
 	}
 	return h.tenantManifests(tenant, "")
 }
@@ -95,7 +95,7 @@ func (h *harness) createChaosTenants(cli testbed.CLI, tenants []*chaosTenant) er
 	}
 	for _, t := range tenants {
 		var err error
-		if t.key, err = applyAndCreateKey(cli, t.name, h.chaosTenantManifests(t)); err != nil {
+		if t.apiKey, err = applyAndCreateKey(cli, t.name, h.chaosTenantManifests(t)); err != nil {
 			return err
 		}
 	}

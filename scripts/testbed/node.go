@@ -22,8 +22,8 @@ const (
 	PluginTitle = "bulkhead-provider-"
 )
 
-// anyPort is the listen address that lets the kernel choose a port.
-const anyPort = "127.0.0.1:0"
+// anyPortAddr is the listen address that lets the kernel choose a port.
+const anyPortAddr = "127.0.0.1:0"
 
 // Node is one `bulkhead dev` or `bulkhead server` with its files. It can be started and stopped
 // repeatedly, but not concurrently.
@@ -90,7 +90,7 @@ func (n *Node) SetAddresses(host string, inferencePort, adminPort, clusterPort i
 // ConfigureDev makes the node run `bulkhead dev` with the given additional flags.
 func (n *Node) ConfigureDev(flags ...string) {
 	n.Args = slices.Concat([]string{"dev"}, flags, []string{
-		"--data", n.DataDir, "--listen", cmp.Or(n.ListenAddr, anyPort), "--admin-listen", cmp.Or(n.AdminAddr, anyPort),
+		"--data", n.DataDir, "--listen", cmp.Or(n.ListenAddr, anyPortAddr), "--admin-listen", cmp.Or(n.AdminAddr, anyPortAddr),
 	})
 }
 
@@ -105,11 +105,11 @@ type ServerConfig struct {
 
 // ConfigureServer writes a configuration file and makes the node run `bulkhead server` with it.
 func (n *Node) ConfigureServer(config ServerConfig) error {
-	admin := fmt.Sprintf("listen: %q", cmp.Or(n.AdminAddr, anyPort))
+	admin := fmt.Sprintf("listen: %q", cmp.Or(n.AdminAddr, anyPortAddr))
 	if config.TokenFile != "" {
 		admin += ", token_file: " + config.TokenFile
 	}
-	cluster := fmt.Sprintf("listen: %q, key_file: %s", cmp.Or(n.ClusterAddr, anyPort), config.KeyFile)
+	cluster := fmt.Sprintf("listen: %q, key_file: %s", cmp.Or(n.ClusterAddr, anyPortAddr), config.KeyFile)
 	if config.ClusterName != "" {
 		cluster = "name: " + config.ClusterName + ", " + cluster
 	}
@@ -124,7 +124,7 @@ admin: {%s}
 cluster: {%s}
 isolation: {mode: best-effort}
 %s
-`, config.ID, n.DataDir, cmp.Or(n.ListenAddr, anyPort), admin, cluster, config.Extra), 0o600)
+`, config.ID, n.DataDir, cmp.Or(n.ListenAddr, anyPortAddr), admin, cluster, config.Extra), 0o600)
 }
 
 // Start starts the supervisor without waiting for it to become ready.

@@ -109,11 +109,11 @@ type Directive struct {
 	OutputTokens int64 // out: the reported output tokens
 	Chunks       int   // chunks: the number of content events in a chat stream
 
-	status     int    // status: the HTTP status
-	gate       string // gate: blocks before the response, or after the first event of a stream
-	redirectTo string // to: responds with a redirect
-	abort      bool   // cut: closes the connection in the middle of the response
-	rawUsage   string // usage: replaces the usage object
+	status           int    // status: the HTTP status
+	gateName         string // gate: blocks before the response, or after the first event of a stream
+	redirectTo       string // to: responds with a redirect
+	abortMidResponse bool   // cut: closes the connection in the middle of the response
+	rawUsage         string // usage: replaces the usage object
 }
 
 func parseDirective(body []byte) Directive {
@@ -133,11 +133,11 @@ func parseDirective(body []byte) Directive {
 		case "status":
 			d.status = number
 		case "gate":
-			d.gate = value
+			d.gateName = value
 		case "to":
 			d.redirectTo = value
 		case "cut":
-			d.abort = value == "1"
+			d.abortMidResponse = value == "1"
 		case "usage":
 			d.rawUsage = strings.ReplaceAll(value, `\"`, `"`)
 		}
@@ -194,12 +194,12 @@ func (u *Upstream) respond(w http.ResponseWriter, r *http.Request, body []byte, 
 		return u.writeStream(w, r, d)
 	}
 
-	if err := u.waitAtGate(r, d.gate); err != nil {
+	if err := u.waitAtGate(r, d.gateName); err != nil {
 		return err
 	}
 	w.Header().Set("Content-Type", "application/json")
 	text := ResponseBody(r.URL.Path, params.EncodingFormat, d)
-	if d.abort {
+	if d.abortMidResponse {
 		w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 		io.WriteString(w, text[:len(text)/2])
 		panic(http.ErrAbortHandler)
@@ -221,10 +221,10 @@ func (u *Upstream) writeStream(w http.ResponseWriter, r *http.Request, d Directi
 
 	for i, event := range events {
 		if i == 1 {
-			if err := u.waitAtGate(r, d.gate); err != nil {
+			if err := u.waitAtGate(r, d.gateName); err != nil {
 				return err
 			}
-			if d.abort {
+			if d.abortMidResponse {
 				panic(http.ErrAbortHandler)
 			}
 		}

@@ -2,8 +2,8 @@ package testbed
 
 import "fmt"
 
-// usage returns a usage object with the given names for the input and output fields.
-func (d Directive) usage(inputField, outputField string) string {
+// usageJSON returns a usage object with the given names for the input and output fields.
+func (d Directive) usageJSON(inputField, outputField string) string {
 	if d.rawUsage != "" {
 		return d.rawUsage
 	}
@@ -11,8 +11,8 @@ func (d Directive) usage(inputField, outputField string) string {
 		inputField, d.InputTokens, outputField, d.OutputTokens, d.InputTokens+d.OutputTokens)
 }
 
-func (d Directive) chatUsage() string      { return d.usage("prompt_tokens", "completion_tokens") }
-func (d Directive) responsesUsage() string { return d.usage("input_tokens", "output_tokens") }
+func (d Directive) chatUsage() string      { return d.usageJSON("prompt_tokens", "completion_tokens") }
+func (d Directive) responsesUsage() string { return d.usageJSON("input_tokens", "output_tokens") }
 
 // ToolCallsJSON is part of every non-streaming chat response. It has a vendor-specific field, so
 // that tests can check that the gateway forwards it byte for byte.

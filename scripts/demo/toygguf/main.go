@@ -14,17 +14,17 @@ import (
 
 // The dimensions of the model.
 const (
-	dim     = 64  // embedding length
-	hidden  = 160 // feed-forward length
-	layers  = 2
-	heads   = 4
-	kvHeads = 2
+	embedDim       = 64  // embedding length
+	feedForwardDim = 160 // feed-forward length
+	layerCount     = 2
+	headCount      = 4
+	kvHeadCount    = 2
 
 	firstWordToken = 3 + 256 // ID of the first word token, after the control and byte tokens
-	align          = 32      // alignment of tensor data in bytes
+	alignmentBytes = 32      // alignment of tensor data in bytes
 )
 
-const words = `the of and to in is that it was for on are as with his they at be this have from or one had by word but not what all were
+const vocabularyWords = `the of and to in is that it was for on are as with his they at be this have from or one had by word but not what all were
 	we when your can said there use an each which she do how their if will up other about out many then them these so some her would make
 	like him into time has look two more write go see number no way could people my than first water been call who oil its now find long`
 
@@ -43,8 +43,8 @@ func main() {
 //
 //	"GGUF" version tensors pairs | KEY TYPE VALUE ... | NAME DIMENSIONS... TYPE OFFSET ... | padding | tensors
 type ggufBuilder struct {
-	metadata, tensorInfos, data bytes.Buffer
-	metadataCount, tensorCount  uint64
+	metadata, tensorInfos, tensorData bytes.Buffer
+	metadataCount, tensorCount        uint64
 }
 
 // appendValues appends values in little-endian order. A string is preceded by its length.
@@ -83,14 +83,16 @@ func (f *ggufBuilder) addTensor(name string, value func(i uint64) float32, dims 
 		appendValues(&f.tensorInfos, d)
 		n *= d
 	}
-	appendValues(&f.tensorInfos, uint32(0), uint64(f.data.Len()))
+	appendValues(&f.tensorInfos, uint32(0), uint64(f.tensorData.Len()))
 	for i := range n {
-		appendValues(&f.data, value(i))
+		appendValues(&f.tensorData, value(i))
 	}
-	pad(&f.data)
+	padToAlignment(&f.tensorData)
 }
 
-func pad(b *bytes.Buffer) { b.Write(make([]byte, (align-b.Len()%align)%align)) }
+func padToAlignment(b *bytes.Buffer) {
+	b.Write(make([]byte, (alignmentBytes-b.Len()%alignmentBytes)%alignmentBytes))
+}
 
 func buildModel() []byte {
 	f, random := new(ggufBuilder), rand.New(rand.NewPCG(7, 7))
@@ -100,13 +102,13 @@ func buildModel() []byte {
 	// The first component of every embedding is large, and its output weight is negative for control
 	// and byte tokens. The model therefore generates only words, which are valid text.
 	embeddingWeight := func(i uint64) float32 {
-		if i%dim == 0 {
+		if i%embedDim == 0 {
 			return 16
 		}
 		return float32(random.NormFloat64())
 	}
 	outputWeight := func(i uint64) float32 {
-		if i%dim == 0 && i/dim < firstWordToken {
+		if i%embedDim == 0 && i/embedDim < firstWordToken {
 			return -8
 		}
 		return randomWeight(i)
@@ -114,33 +116,33 @@ func buildModel() []byte {
 	f.addMetadata("general.architecture", typeString, "llama")
 	tokens := f.addVocabulary()
 	f.addMetadata("llama.context_length", typeUint32, uint32(2048))
-	f.addMetadata("llama.embedding_length", typeUint32, uint32(dim))
-	f.addMetadata("llama.block_count", typeUint32, uint32(layers))
-	f.addMetadata("llama.feed_forward_length", typeUint32, uint32(hidden))
-	f.addMetadata("llama.attention.head_count", typeUint32, uint32(heads))
-	f.addMetadata("llama.attention.head_count_kv", typeUint32, uint32(kvHeads))
+	f.addMetadata("llama.embedding_length", typeUint32, uint32(embedDim))
+	f.addMetadata("llama.block_count", typeUint32, uint32(layerCount))
+	f.addMetadata("llama.feed_forward_length", typeUint32, uint32(feedForwardDim))
+	f.addMetadata("llama.attention.head_count", typeUint32, uint32(headCount))
+	f.addMetadata("llama.attention.head_count_kv", typeUint32, uint32(kvHeadCount))
 	f.addMetadata("llama.attention.layer_norm_rms_epsilon", typeFloat32, float32(1e-5))
-	f.addTensor("token_embd.weight", embeddingWeight, dim, tokens)
-	for i := range layers {
+	f.addTensor("token_embd.weight", embeddingWeight, embedDim, tokens)
+	for i := range layerCount {
 		block := fmt.Sprintf("blk.%d.", i)
-		f.addTensor(block+"attn_norm.weight", ones, dim)
-		f.addTensor(block+"attn_q.weight", randomWeight, dim, dim)
-		f.addTensor(block+"attn_k.weight", randomWeight, dim, kvHeads*dim/heads)
-		f.addTensor(block+"attn_v.weight", randomWeight, dim, kvHeads*dim/heads)
-		f.addTensor(block+"attn_output.weight", randomWeight, dim, dim)
-		f.addTensor(block+"ffn_norm.weight", ones, dim)
-		f.addTensor(block+"ffn_gate.weight", randomWeight, dim, hidden)
-		f.addTensor(block+"ffn_down.weight", randomWeight, hidden, dim)
-		f.addTensor(block+"ffn_up.weight", randomWeight, dim, hidden)
+		f.addTensor(block+"attn_norm.weight", ones, embedDim)
+		f.addTensor(block+"attn_q.weight", randomWeight, embedDim, embedDim)
+		f.addTensor(block+"attn_k.weight", randomWeight, embedDim, kvHeadCount*embedDim/headCount)
+		f.addTensor(block+"attn_v.weight", randomWeight, embedDim, kvHeadCount*embedDim/headCount)
+		f.addTensor(block+"attn_output.weight", randomWeight, embedDim, embedDim)
+		f.addTensor(block+"ffn_norm.weight", ones, embedDim)
+		f.addTensor(block+"ffn_gate.weight", randomWeight, embedDim, feedForwardDim)
+		f.addTensor(block+"ffn_down.weight", randomWeight, feedForwardDim, embedDim)
+		f.addTensor(block+"ffn_up.weight", randomWeight, embedDim, feedForwardDim)
 	}
-	f.addTensor("output_norm.weight", ones, dim)
-	f.addTensor("output.weight", outputWeight, dim, tokens)
+	f.addTensor("output_norm.weight", ones, embedDim)
+	f.addTensor("output.weight", outputWeight, embedDim, tokens)
 
 	var out bytes.Buffer
 	out.WriteString("GGUF")
 	appendValues(&out, uint32(3), f.tensorCount, f.metadataCount, f.metadata.Bytes(), f.tensorInfos.Bytes())
-	pad(&out)
-	appendValues(&out, f.data.Bytes())
+	padToAlignment(&out)
+	appendValues(&out, f.tensorData.Bytes())
 	return out.Bytes()
 }
 
@@ -161,7 +163,7 @@ func (f *ggufBuilder) addVocabulary() (n uint64) {
 	for b := range 256 {
 		token(fmt.Sprintf("<0x%02X>", b), byteToken)
 	}
-	for _, w := range strings.Fields(words) {
+	for _, w := range strings.Fields(vocabularyWords) {
 		token("▁"+w, normal)
 	}
 	f.addMetadata("tokenizer.ggml.model", typeString, "llama")

@@ -53,13 +53,13 @@ type exchange struct {
 	headerLatency time.Duration
 	requestID     string
 	status        int  // 0 until the response headers have arrived
-	reusable      bool // the connection can carry another request
+	connReusable  bool // the connection can carry another request
 }
 
-// send performs one request on conn and records its outcome. Streaming and cancellation follow
+// sendRequest performs one request on conn and records its outcome. Streaming and cancellation follow
 // from the sequence number, so that their proportions are exact.
-func (g *generator) send(conn *connection, start time.Time) {
-	n := g.sequence.Add(1)
+func (g *generator) sendRequest(conn *connection, start time.Time) {
+	n := g.requestSeq.Add(1)
 	mixedStream := g.mixStreams && n%2 == 1
 	cancel := float64(n%100) < g.cancelFraction*100
 	x := exchange{
@@ -71,7 +71,7 @@ func (g *generator) send(conn *connection, start time.Time) {
 	}
 
 	err := g.roundTrip(conn, &x)
-	if !x.reusable {
+	if !x.connReusable {
 		conn.close()
 	}
 	g.recordOutcome(&x, time.Since(start), err)
@@ -96,13 +96,13 @@ func (g *generator) recordOutcome(x *exchange, latency time.Duration, err error)
 		line.Error = err.Error()
 		g.errors[line.Error]++
 	case x.cancel:
-		g.canceled++
+		g.canceledCount++
 	default:
 		g.latencies = append(g.latencies, latency)
 		g.headerLatencies = append(g.headerLatencies, x.headerLatency)
 	}
-	if g.out != nil {
-		g.out.Encode(line)
+	if g.requestLog != nil {
+		g.requestLog.Encode(line)
 	}
 }
 
@@ -142,7 +142,7 @@ func (g *generator) roundTrip(conn *connection, x *exchange) error {
 	if err != nil {
 		return errors.New("read body")
 	}
-	x.reusable = !resp.Close
+	x.connReusable = !resp.Close
 	switch {
 	case resp.StatusCode != http.StatusOK:
 		return fmt.Errorf("http_%d", resp.StatusCode)

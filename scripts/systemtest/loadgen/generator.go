@@ -23,14 +23,14 @@ type generator struct {
 	addr          string // host:port of the target
 	plainRequest  []byte // complete HTTP request for a non-streaming response
 	streamRequest []byte // complete HTTP request for a streaming response
-	sequence      atomic.Int64
+	requestSeq    atomic.Int64
 
 	mu              sync.Mutex
 	latencies       []time.Duration // of successful requests
 	headerLatencies []time.Duration // time to the response headers of successful requests
 	errors          record.ErrorCounts
-	canceled        int
-	out             *json.Encoder // nil without -out
+	canceledCount   int
+	requestLog      *json.Encoder // nil without -out
 }
 
 func newGenerator(c config) (*generator, error) {
@@ -54,7 +54,7 @@ func newGenerator(c config) (*generator, error) {
 		if err != nil {
 			return nil, err
 		}
-		g.out = json.NewEncoder(file)
+		g.requestLog = json.NewEncoder(file)
 	}
 	return g, nil
 }
@@ -80,7 +80,7 @@ func (c config) buildRequest(target *url.URL, stream bool) ([]byte, error) {
 
 	const format = "POST %s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n" +
 		"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
-	return fmt.Appendf(nil, format, target.Path, target.Host, c.key, len(body), body), nil
+	return fmt.Appendf(nil, format, target.Path, target.Host, c.apiKey, len(body), body), nil
 }
 
 func (g *generator) run() (record.LoadResult, error) {
@@ -93,7 +93,7 @@ func (g *generator) run() (record.LoadResult, error) {
 	switch {
 	case g.burst:
 		g.runBurst()
-	case g.rate > 0:
+	case g.requestsPerSecond > 0:
 		g.runOpenLoop(start)
 	default:
 		g.runClosedLoop(start)
@@ -114,8 +114,8 @@ func (g *generator) run() (record.LoadResult, error) {
 // runClosedLoop sends the next request on each connection as soon as the previous one finishes.
 func (g *generator) runClosedLoop(start time.Time) {
 	var remaining atomic.Int64
-	remaining.Store(int64(g.requests))
-	claimRequest := func() bool { return g.requests == 0 || remaining.Add(-1) >= 0 }
+	remaining.Store(int64(g.totalRequests))
+	claimRequest := func() bool { return g.totalRequests == 0 || remaining.Add(-1) >= 0 }
 
 	var wg sync.WaitGroup
 	for range g.connections {
@@ -123,7 +123,7 @@ func (g *generator) runClosedLoop(start time.Time) {
 			var conn connection
 			defer conn.close()
 			for time.Since(start) < g.duration && claimRequest() {
-				g.send(&conn, time.Now())
+				g.sendRequest(&conn, time.Now())
 			}
 		})
 	}
@@ -134,8 +134,8 @@ func (g *generator) runClosedLoop(start time.Time) {
 func (g *generator) runOpenLoop(start time.Time) {
 	var wg sync.WaitGroup
 	idle := make(chan *connection, 4096)
-	for i := range int(g.rate * g.duration.Seconds()) {
-		scheduled := start.Add(time.Duration(float64(i) / g.rate * float64(time.Second)))
+	for i := range int(g.requestsPerSecond * g.duration.Seconds()) {
+		scheduled := start.Add(time.Duration(float64(i) / g.requestsPerSecond * float64(time.Second)))
 		time.Sleep(time.Until(scheduled))
 
 		var conn *connection
@@ -145,7 +145,7 @@ func (g *generator) runOpenLoop(start time.Time) {
 			conn = &connection{}
 		}
 		wg.Go(func() {
-			g.send(conn, scheduled)
+			g.sendRequest(conn, scheduled)
 			select {
 			case idle <- conn:
 			default:
@@ -160,12 +160,12 @@ func (g *generator) runOpenLoop(start time.Time) {
 func (g *generator) runBurst() {
 	var wg sync.WaitGroup
 	begin := make(chan struct{})
-	for range g.requests {
+	for range g.totalRequests {
 		wg.Go(func() {
 			var conn connection
 			defer conn.close()
 			<-begin
-			g.send(&conn, time.Now())
+			g.sendRequest(&conn, time.Now())
 		})
 	}
 	close(begin)
@@ -178,7 +178,7 @@ func (g *generator) summarize(elapsed time.Duration) record.LoadResult {
 	return record.LoadResult{
 		Name:       g.name,
 		OK:         len(g.latencies),
-		Canceled:   g.canceled,
+		Canceled:   g.canceledCount,
 		Errors:     g.errors,
 		Seconds:    elapsed.Seconds(),
 		PerSecond:  float64(len(g.latencies)) / elapsed.Seconds(),

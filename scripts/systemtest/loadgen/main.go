@@ -19,22 +19,22 @@ import (
 
 // config holds the command-line flags; see parseFlags for their meaning.
 type config struct {
-	name, url, key, model string
-	mockDirective         string
-	promptText            string
-	promptBytes           int
-	maxTokens             int
-	stream, mixStreams    bool
+	name, url, apiKey, model string
+	mockDirective            string
+	promptText               string
+	promptBytes              int
+	maxTokens                int
+	stream, mixStreams       bool
 
-	connections    int
-	requests       int
-	rate           float64
-	burst          bool
-	duration       time.Duration
-	timeout        time.Duration
-	readDelay      time.Duration
-	errorPause     time.Duration
-	cancelFraction float64
+	connections       int
+	totalRequests     int
+	requestsPerSecond float64
+	burst             bool
+	duration          time.Duration
+	timeout           time.Duration
+	readDelay         time.Duration
+	errorPause        time.Duration
+	cancelFraction    float64
 
 	pids      []int
 	drainTime time.Duration
@@ -45,7 +45,7 @@ func parseFlags() config {
 	var c config
 	flag.StringVar(&c.name, "name", "load", "name of the result")
 	flag.StringVar(&c.url, "url", "", "full URL of the chat endpoint")
-	flag.StringVar(&c.key, "key", "", "API key")
+	flag.StringVar(&c.apiKey, "key", "", "API key")
 	flag.StringVar(&c.model, "model", "mock", "model name")
 	flag.StringVar(&c.mockDirective, "mock", "", "directive for mockprovider, such as \"l=50 c=100\"")
 	flag.StringVar(&c.promptText, "text", "z", "text that is repeated to fill the prompt")
@@ -55,8 +55,8 @@ func parseFlags() config {
 	flag.BoolVar(&c.mixStreams, "mix", false, "request a streaming response in every second request")
 
 	flag.IntVar(&c.connections, "c", 64, "number of connections in a closed loop")
-	flag.IntVar(&c.requests, "n", 0, "total number of requests (0 runs for the duration -d)")
-	flag.Float64Var(&c.rate, "rate", 0, "requests per second in an open loop; latency counts from the scheduled start")
+	flag.IntVar(&c.totalRequests, "n", 0, "total number of requests (0 runs for the duration -d)")
+	flag.Float64Var(&c.requestsPerSecond, "rate", 0, "requests per second in an open loop; latency counts from the scheduled start")
 	flag.BoolVar(&c.burst, "burst", false, "start all -n requests at once")
 	flag.DurationVar(&c.duration, "d", 5*time.Second, "duration of the run")
 	flag.DurationVar(&c.timeout, "timeout", 30*time.Second, "timeout of each request")

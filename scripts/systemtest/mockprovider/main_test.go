@@ -21,7 +21,7 @@ func TestStreamIsWrittenEventByEvent(t *testing.T) {
 	go func() {
 		defer theirs.Close()
 		w := &responseWriter{conn: theirs}
-		w.writeStream(directive{chunks: 5, chunkBytes: 8, inputTokens: 3, outputTokens: 5})
+		w.writeStream(directive{chunkCount: 5, chunkBytes: 8, inputTokens: 3, outputTokens: 5})
 	}()
 	buf := make([]byte, 64<<10)
 	for i := 0; ; i++ {

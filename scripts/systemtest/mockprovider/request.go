@@ -23,7 +23,7 @@ import (
 //	[[mock l=50 c=100 d=10 a=1024 s=32 h=1 e=503 k=A u=0 i=256 o=256]]
 type directive struct {
 	latency      time.Duration // l: milliseconds before the response
-	chunks       int           // c: number of content events in a stream
+	chunkCount   int           // c: number of content events in a stream
 	chunkDelay   time.Duration // d: milliseconds between events
 	contentBytes int           // a: content size of a non-streaming response
 	chunkBytes   int           // s: content size of each event
@@ -36,7 +36,7 @@ type directive struct {
 }
 
 func parseDirective(body []byte) directive {
-	d := directive{chunks: 10, contentBytes: 1024, chunkBytes: 32, status: http.StatusOK, label: "-", inputTokens: 256, outputTokens: 256}
+	d := directive{chunkCount: 10, contentBytes: 1024, chunkBytes: 32, status: http.StatusOK, label: "-", inputTokens: 256, outputTokens: 256}
 	_, rest, _ := bytes.Cut(body, []byte("[[mock "))
 	settings, _, found := bytes.Cut(rest, []byte("]]"))
 	if !found {
@@ -50,7 +50,7 @@ func parseDirective(body []byte) directive {
 		case "l":
 			d.latency = time.Duration(number) * time.Millisecond
 		case "c":
-			d.chunks = number
+			d.chunkCount = number
 		case "d":
 			d.chunkDelay = time.Duration(number) * time.Millisecond
 		case "a":

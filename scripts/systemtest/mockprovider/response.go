@@ -73,7 +73,7 @@ func (w *responseWriter) writeStream(d directive) error {
 	text := strings.Repeat("y", d.chunkBytes)
 	event := appendEventChunk(nil, eventPrefix+`{"index":0,"delta":{"role":"assistant","content":"`+text+`"},"finish_reason":null}]}`)
 	laterEvent := appendEventChunk(nil, eventPrefix+`{"index":0,"delta":{"content":"`+text+`"},"finish_reason":null}]}`)
-	for range d.chunks {
+	for range d.chunkCount {
 		if _, err := w.conn.Write(event); err != nil {
 			return err
 		}

@@ -29,25 +29,25 @@ func CheckFencing(calls []Call, log Log) []error {
 
 // epochSpan is the period in which the node that owned an epoch called the provider.
 type epochSpan struct {
-	epoch       uint64
-	first, last Call
+	epoch               uint64
+	firstCall, lastCall Call
 }
 
 // isWellAfterStart reports whether call arrived too late to have been sent before the span began.
 func (s epochSpan) isWellAfterStart(call Call) bool {
-	return call.ArrivalMicros > s.first.ArrivalMicros+inFlightMicros
+	return call.ArrivalMicros > s.firstCall.ArrivalMicros+inFlightMicros
 }
 
 // millisAfterStart returns the time from the first call of the span to call.
 func (s epochSpan) millisAfterStart(call Call) int64 {
-	return (call.ArrivalMicros - s.first.ArrivalMicros) / 1000
+	return (call.ArrivalMicros - s.firstCall.ArrivalMicros) / 1000
 }
 
 // epochTimeline holds the spans of a tenant's epochs in ascending order.
 type epochTimeline []epochSpan
 
-// settlingEpoch returns the epoch that logged a known outcome for call, if there is one.
-func settlingEpoch(call Call, log Log) (epoch uint64, ok bool) {
+// epochThatLogged returns the epoch that logged a known outcome for call, if there is one.
+func epochThatLogged(call Call, log Log) (epoch uint64, ok bool) {
 	for _, r := range log[call.RequestID] {
 		if r.Attempts == call.Attempt && r.Code != CodeOutcomeUnknown {
 			return r.Epoch, true
@@ -61,7 +61,7 @@ func settlingEpoch(call Call, log Log) (epoch uint64, ok bool) {
 func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
 	callsByEpoch := map[uint64][]Call{}
 	for _, call := range calls {
-		if epoch, ok := settlingEpoch(call, log); ok {
+		if epoch, ok := epochThatLogged(call, log); ok {
 			callsByEpoch[epoch] = append(callsByEpoch[epoch], call)
 		}
 	}
@@ -72,15 +72,15 @@ func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
 		epochCalls := callsByEpoch[epoch]
 		owner := busiestNode(epochCalls)
 		first := slices.IndexFunc(epochCalls, func(call Call) bool { return call.Node == owner })
-		span := epochSpan{epoch: epoch, first: epochCalls[first]}
+		span := epochSpan{epoch: epoch, firstCall: epochCalls[first]}
 
 		// An epoch also settles calls that the previous owner sent, but those arrive early.
 		for _, call := range epochCalls {
 			if call.Node == owner {
-				span.last = call
+				span.lastCall = call
 			} else if span.isWellAfterStart(call) {
 				violations = append(violations, fmt.Errorf("%s: epoch %d called the provider from %s (%s) and from %s (%s)",
-					call.Tenant, epoch, owner, span.first.RequestID, call.Node, call.RequestID))
+					call.Tenant, epoch, owner, span.firstCall.RequestID, call.Node, call.RequestID))
 			}
 		}
 		timeline = append(timeline, span)
@@ -99,7 +99,7 @@ func busiestNode(calls []Call) string {
 
 // checkArrival returns an error if call arrived after its sender should have been fenced.
 func (t epochTimeline) checkArrival(call Call, log Log) error {
-	if epoch, ok := settlingEpoch(call, log); ok {
+	if epoch, ok := epochThatLogged(call, log); ok {
 		next := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch > epoch })
 		if next >= 0 && t[next].isWellAfterStart(call) {
 			return fmt.Errorf("%s: %s of epoch %d reached the provider %d ms after the first call of epoch %d",
@@ -111,7 +111,7 @@ func (t epochTimeline) checkArrival(call Call, log Log) error {
 	// The call's own epoch did not settle it: a later epoch resolved it, or it was lost with a node.
 	for _, r := range log[call.RequestID] {
 		i := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch == r.Epoch })
-		if i >= 0 && r.Attempts == call.Attempt && t[i].isWellAfterStart(call) && t[i].first.Node != call.Node {
+		if i >= 0 && r.Attempts == call.Attempt && t[i].isWellAfterStart(call) && t[i].firstCall.Node != call.Node {
 			return fmt.Errorf("%s: %s, resolved by epoch %d, reached the provider %d ms after that epoch's first call",
 				call.Tenant, call, r.Epoch, t[i].millisAfterStart(call))
 		}
@@ -130,17 +130,17 @@ func (t epochTimeline) checkUnsettledCall(call Call) error {
 			next = &t[i]
 		}
 	}
-	if current == nil || current.first.Node == call.Node {
+	if current == nil || current.firstCall.Node == call.Node {
 		return nil
 	}
 
 	// If there is no next epoch, a final epoch without a trace cannot be ruled out. Chaos tests
 	// avoid that case by ending with a served request for each tenant.
-	currentHadEnded := current.last.ArrivalMicros <= call.ArrivalMicros
-	couldBeSuccessor := next == nil || next.first.Node == call.Node || next.epoch > current.epoch+1
+	currentHadEnded := current.lastCall.ArrivalMicros <= call.ArrivalMicros
+	couldBeSuccessor := next == nil || next.firstCall.Node == call.Node || next.epoch > current.epoch+1
 	if currentHadEnded && couldBeSuccessor {
 		return nil
 	}
 	return fmt.Errorf("%s: %s reached the provider from %s while %s owned the tenant (epoch %d), and no epoch settled it",
-		call.Tenant, call, call.Node, current.first.Node, current.epoch)
+		call.Tenant, call, call.Node, current.firstCall.Node, current.epoch)
 }

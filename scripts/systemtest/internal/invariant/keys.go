@@ -69,7 +69,7 @@ func CheckKeys(operations []KeyOperation, timeout time.Duration) []error {
 		}
 	}
 
-	model := porcupine.Model{Init: func() any { return keyAbsent }, Step: stepKey}
+	model := porcupine.Model{Init: func() any { return keyAbsent }, Step: applyKeyOperation}
 	var violations []error
 	for key, history := range histories {
 		switch porcupine.CheckOperationsTimeout(model, history, timeout) {
@@ -83,9 +83,9 @@ func CheckKeys(operations []KeyOperation, timeout time.Duration) []error {
 	return violations
 }
 
-// stepKey reports whether the KeyOperation in input is legal in a keyState, and returns the next
+// applyKeyOperation reports whether the KeyOperation in input is legal in a keyState, and returns the next
 // state.
-func stepKey(current, input, _ any) (legal bool, next any) {
+func applyKeyOperation(current, input, _ any) (legal bool, next any) {
 	state := current.(keyState)
 	op := input.(KeyOperation)
 	outcomeUnknown := op.End == 0

@@ -14,13 +14,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// priorityShares gives the priority cgroup the CPU weight of eight tasks, so that other work on
+// priorityCPUShares gives the priority cgroup the CPU weight of eight tasks, so that other work on
 // the machine disturbs a benchmark less. A higher weight would starve the kernel's threads, which
 // are outside the cgroup, and fsync would then take hundreds of milliseconds.
-const priorityShares = "8192"
+const priorityCPUShares = "8192"
 
-// priorityPrefix, followed by its creator's PID, is the name of a priority cgroup.
-const priorityPrefix = "bulkhead-systemtest-"
+// priorityCgroupPrefix, followed by its creator's PID, is the name of a priority cgroup.
+const priorityCgroupPrefix = "bulkhead-systemtest-"
 
 // currentCgroup returns the controller list (such as "cpu,cpuacct") and the path of this process's
 // cgroup in the v1 hierarchy that has the given controller. Both are empty if there is none.
@@ -51,19 +51,19 @@ func JoinPriorityCgroup() error {
 	if parent == "" {
 		return errors.New("no cgroup v1 cpu controller: other work on this machine affects the results")
 	}
-	existing, _ := filepath.Glob(filepath.Join(parent, priorityPrefix+"*"))
+	existing, _ := filepath.Glob(filepath.Join(parent, priorityCgroupPrefix+"*"))
 	for _, dir := range existing {
-		pid := strings.TrimPrefix(filepath.Base(dir), priorityPrefix)
+		pid := strings.TrimPrefix(filepath.Base(dir), priorityCgroupPrefix)
 		if _, err := os.Stat(filepath.Join("/proc", pid)); err != nil {
 			removeCgroup(dir)
 		}
 	}
 
-	dir := filepath.Join(parent, priorityPrefix+strconv.Itoa(os.Getpid()))
+	dir := filepath.Join(parent, priorityCgroupPrefix+strconv.Itoa(os.Getpid()))
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "cpu.shares"), []byte(priorityShares), 0); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "cpu.shares"), []byte(priorityCPUShares), 0); err != nil {
 		return err
 	}
 	return moveToCgroup(dir)
@@ -73,7 +73,7 @@ func JoinPriorityCgroup() error {
 // remain in the cgroup, all of which descend from this one.
 func LeavePriorityCgroup() {
 	dir := currentCPUCgroup()
-	if !strings.HasPrefix(filepath.Base(dir), priorityPrefix) || moveToCgroup(filepath.Dir(dir)) != nil {
+	if !strings.HasPrefix(filepath.Base(dir), priorityCgroupPrefix) || moveToCgroup(filepath.Dir(dir)) != nil {
 		return
 	}
 	// If this fails, the next JoinPriorityCgroup removes the cgroup.

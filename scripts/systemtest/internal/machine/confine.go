@@ -18,8 +18,8 @@ const Self = "/proc/self/exe"
 
 // The first arguments that select a helper in RunHelper.
 const (
-	placeHelper = "helper:place"
-	initHelper  = "helper:init"
+	placeHelperArg = "helper:place"
+	initHelperArg  = "helper:init"
 )
 
 // confinedEnv is set in the environment of a program that Confine has started.
@@ -36,9 +36,9 @@ func RunHelper() {
 	}
 	var err error
 	switch os.Args[1] {
-	case placeHelper:
+	case placeHelperArg:
 		err = execWithPlacement(os.Args[2], os.Args[3:])
-	case initHelper:
+	case initHelperArg:
 		err = runInit(os.Args[2], os.Args[3:])
 	default:
 		return
@@ -81,7 +81,7 @@ func Confine(host string, args ...string) error {
 		defer os.Remove(netnsDir) // Fails harmlessly if another program uses it by now.
 	}
 
-	cmd := exec.Command(Self, append([]string{initHelper, host}, args...)...)
+	cmd := exec.Command(Self, append([]string{initHelperArg, host}, args...)...)
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWPID | unix.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}

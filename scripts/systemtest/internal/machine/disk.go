@@ -18,9 +18,9 @@ const releaseTimeout = 20 * time.Second
 
 // Disk is an ext4 image that is mounted through a loop device. It is not safe for concurrent use.
 type Disk struct {
-	Dir   string // mount point
-	image string // path of the sparse image file
-	size  int64  // in bytes
+	Dir       string // mount point
+	imagePath string // path of the sparse image file
+	sizeBytes int64  // in bytes
 }
 
 // CheckDisks returns an error that explains why simulated disks are unavailable, or nil.
@@ -36,7 +36,7 @@ func CheckDisks() error {
 
 // NewDisk creates an empty disk of size bytes and mounts it at dir. The image is stored beside dir.
 func NewDisk(dir string, size int64) (*Disk, error) {
-	d := &Disk{Dir: dir, image: dir + ".img", size: size}
+	d := &Disk{Dir: dir, imagePath: dir + ".img", sizeBytes: size}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("create mount point: %w", err)
 	}
@@ -48,20 +48,20 @@ func NewDisk(dir string, size int64) (*Disk, error) {
 
 // format replaces the image with a new file that holds an empty file system.
 func (d *Disk) format() error {
-	if err := os.Remove(d.image); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(d.imagePath); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove image: %w", err)
 	}
-	file, err := os.Create(d.image)
+	file, err := os.Create(d.imagePath)
 	if err != nil {
 		return fmt.Errorf("create image: %w", err)
 	}
-	if err := errors.Join(file.Truncate(d.size), file.Close()); err != nil {
+	if err := errors.Join(file.Truncate(d.sizeBytes), file.Close()); err != nil {
 		return fmt.Errorf("resize image: %w", err)
 	}
-	return runTool("mkfs.ext4", "-q", "-F", d.image)
+	return runTool("mkfs.ext4", "-q", "-F", d.imagePath)
 }
 
-func (d *Disk) mount() error { return runTool("mount", "-o", "loop", d.image, d.Dir) }
+func (d *Disk) mount() error { return runTool("mount", "-o", "loop", d.imagePath, d.Dir) }
 
 // Unmount unmounts the disk. It retries while killed processes still have files open.
 func (d *Disk) Unmount() error {
@@ -112,7 +112,7 @@ func (d *Disk) Snapshot(path string) error {
 		if err != nil {
 			return err
 		}
-		if err := runTool("cp", "--sparse=always", d.image, path); err != nil {
+		if err := runTool("cp", "--sparse=always", d.imagePath, path); err != nil {
 			return err
 		}
 		if after, err := readWriteCounters(device); err == nil && after == before && after.inFlight == "0" {
@@ -127,7 +127,7 @@ func (d *Disk) Restore(path string) error {
 	if err := d.Unmount(); err != nil {
 		return err
 	}
-	if err := os.Rename(path, d.image); err != nil {
+	if err := os.Rename(path, d.imagePath); err != nil {
 		return fmt.Errorf("restore disk: %w", err)
 	}
 	return d.mount()
@@ -135,13 +135,13 @@ func (d *Disk) Restore(path string) error {
 
 // sysfsDir returns the directory of the disk's loop device below /sys/block.
 func (d *Disk) sysfsDir() (string, error) {
-	out, err := exec.Command("losetup", "-n", "-O", "NAME", "-j", d.image).Output()
+	out, err := exec.Command("losetup", "-n", "-O", "NAME", "-j", d.imagePath).Output()
 	if err != nil {
 		return "", fmt.Errorf("find loop device: %w", err)
 	}
 	name := filepath.Base(strings.TrimSpace(string(out)))
 	if !strings.HasPrefix(name, "loop") {
-		return "", fmt.Errorf("find loop device of %s: losetup printed %q", d.image, out)
+		return "", fmt.Errorf("find loop device of %s: losetup printed %q", d.imagePath, out)
 	}
 	return filepath.Join("/sys/block", name), nil
 }

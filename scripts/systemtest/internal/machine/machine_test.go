@@ -66,9 +66,9 @@ func serveEcho(addr string) error {
 
 // The results of probeEcho, which become exit statuses.
 const (
-	reachable = 0
-	rejected  = 3
-	timedOut  = 4
+	probeReachable = 0
+	probeRejected  = 3
+	probeTimedOut  = 4
 )
 
 // probeEcho exchanges one byte with an echo server.
@@ -81,21 +81,21 @@ func probeEcho(addr string) int {
 	}
 	switch {
 	case err == nil:
-		return reachable
+		return probeReachable
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET):
-		return rejected
+		return probeRejected
 	default:
-		return timedOut
+		return probeTimedOut
 	}
 }
 
-// probe runs probeEcho on one simulated host against another.
-func probe(from, to string) int {
+// probeBetweenHosts runs probeEcho on one simulated host against another.
+func probeBetweenHosts(from, to string) int {
 	var exit *exec.ExitError
 	if errors.As(Placement{Host: from}.Command(Self, "probe", HostIP(to)+":7").Run(), &exit) {
 		return exit.ExitCode()
 	}
-	return reachable
+	return probeReachable
 }
 
 func TestNetworkFaultsAffectOnlyTheIntendedLinks(t *testing.T) {
@@ -105,7 +105,7 @@ func TestNetworkFaultsAffectOnlyTheIntendedLinks(t *testing.T) {
 	runConfined(t, CheckHosts(), ClientHost, func() {
 		for _, host := range allHosts {
 			requireNoError(t, Placement{Host: host}.Command(Self, "echo", HostIP(host)+":7").Start())
-			testbed.Eventually(t, "the echo server to listen", func() bool { return probe(ClientHost, host) == reachable })
+			testbed.Eventually(t, "the echo server to listen", func() bool { return probeBetweenHosts(ClientHost, host) == probeReachable })
 		}
 
 		links := [][2]string{{"n0", "n1"}, {"n1", "n0"}, {ClientHost, "n0"}, {ClientHost, "n1"}}
@@ -114,21 +114,21 @@ func TestNetworkFaultsAffectOnlyTheIntendedLinks(t *testing.T) {
 			inject func() error
 			want   [4]int // by index in links
 		}{
-			{"none", func() error { return nil }, [4]int{reachable, reachable, reachable, reachable}},
-			{"partition", func() error { return Partition("n0", "n1") }, [4]int{timedOut, timedOut, reachable, reachable}},
-			{"drop inbound", func() error { return DropInbound("n0", "n1") }, [4]int{timedOut, timedOut, reachable, reachable}},
-			{"isolate", func() error { return Isolate("n0") }, [4]int{timedOut, timedOut, timedOut, reachable}},
-			{"unplug", func() error { return Unplug("n0") }, [4]int{timedOut, timedOut, timedOut, reachable}},
-			{"reset", func() error { return ResetConnections("n0", "n1") }, [4]int{rejected, rejected, reachable, reachable}},
+			{"none", func() error { return nil }, [4]int{probeReachable, probeReachable, probeReachable, probeReachable}},
+			{"partition", func() error { return Partition("n0", "n1") }, [4]int{probeTimedOut, probeTimedOut, probeReachable, probeReachable}},
+			{"drop inbound", func() error { return DropInbound("n0", "n1") }, [4]int{probeTimedOut, probeTimedOut, probeReachable, probeReachable}},
+			{"isolate", func() error { return Isolate("n0") }, [4]int{probeTimedOut, probeTimedOut, probeTimedOut, probeReachable}},
+			{"unplug", func() error { return Unplug("n0") }, [4]int{probeTimedOut, probeTimedOut, probeTimedOut, probeReachable}},
+			{"reset", func() error { return ResetConnections("n0", "n1") }, [4]int{probeRejected, probeRejected, probeReachable, probeReachable}},
 		} {
 			requireNoError(t, fault.inject())
 			for i, link := range links {
-				if got := probe(link[0], link[1]); got != fault.want[i] {
+				if got := probeBetweenHosts(link[0], link[1]); got != fault.want[i] {
 					t.Errorf("%s: %s to %s: %d, want %d", fault.name, link[0], link[1], got, fault.want[i])
 				}
 			}
 			requireNoError(t, HealNetwork())
-			if got := probe("n1", "n0"); got != reachable {
+			if got := probeBetweenHosts("n1", "n0"); got != probeReachable {
 				t.Errorf("%s: result %d after healing", fault.name, got)
 			}
 		}

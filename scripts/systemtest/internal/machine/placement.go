@@ -29,7 +29,7 @@ type Placement struct {
 func (p Placement) Command(program string, args ...string) *exec.Cmd {
 	if p != (Placement{}) {
 		encoded, _ := json.Marshal(p)
-		args = append([]string{placeHelper, string(encoded), program}, args...)
+		args = append([]string{placeHelperArg, string(encoded), program}, args...)
 		program = Self
 	}
 	cmd := exec.Command(program, args...)
