@@ -24,8 +24,11 @@ const tenant = bulkhead.TenantID("acme")
 type proposalLog struct {
 	mu      sync.Mutex
 	acked   []bulkhead.Epoch // results of the acknowledged commands
-	base    bulkhead.Epoch   // 0 after a restore, when acked no longer lists all epochs; otherwise 1
 	unknown int              // number of commands whose outcome stayed unknown
+
+	// listsAllEpochs is true if every command since the tenant was created is recorded here, so that
+	// check can compare their number with the final epoch. A restore clears it.
+	listsAllEpochs bool
 }
 
 func newProposalLog() *proposalLog { return &proposalLog{} }
@@ -41,7 +44,8 @@ func (l *proposalLog) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.acked = nil
-	l.unknown, l.base = 0, 0
+	l.unknown = 0
+	l.listsAllEpochs = false
 }
 
 // check verifies the recorded outcomes against the tenant's final epoch.
@@ -57,7 +61,7 @@ func (l *proposalLog) check(final bulkhead.Epoch) error {
 			return fmt.Errorf("epoch %d was acknowledged, the state is at %d", e, final)
 		}
 	}
-	if l.base == 0 {
+	if !l.listsAllEpochs {
 		return nil // after a restore, older epochs are not in the list
 	}
 	if n := uint64(len(l.acked)); uint64(final) < n || uint64(final) > n+uint64(l.unknown) {
@@ -76,7 +80,7 @@ func (s *scenario) ensureTenant(ctx context.Context, n *cluster.Node) error {
 		return nil
 	}
 	s.proposals.mu.Lock()
-	s.proposals.base = 1
+	s.proposals.listsAllEpochs = true
 	s.proposals.mu.Unlock()
 	_, err := n.ProposeID(ctx, "the-tenant", &command.Apply{Upsert: []manifest.Object{
 		{

@@ -19,7 +19,8 @@ import (
 //	+------------+------+------+
 //
 // length covers the type and the body. A stream is for one tenant and one epoch, and is opened by
-// the node that owns the tenant or is failing it over:
+// the node that owns the tenant or is failing it over. The table names each frame after its constant,
+// without the prefix "type":
 //
 //	owner -> store                         store -> owner
 //	Hello(version, tenant, epoch, diskID)  -
@@ -111,7 +112,7 @@ type frame struct {
 	hello    hello
 	epoch    bulkhead.Epoch // set in Seal frames
 	position Position
-	seq      uint64 // set in FindPoint, Acked and MarkComplete frames; a Point frame echoes the request's value
+	seq      uint64 // set for typeFindPoint, typeAcked and typeMarkComplete; typePoint echoes the request's value
 	point    Point  // set in Point and Fetch frames
 	chunk    chunk
 	truncate truncation

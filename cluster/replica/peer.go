@@ -34,7 +34,7 @@ type peer struct {
 	unacked      []sentChunk // chunks that have not been acknowledged yet
 	sentSeq      uint64      // last record sent
 	inFlight     int         // total bytes of the unacknowledged chunks
-	completeSent bool        // a MarkComplete frame has been sent
+	completeSent bool        // a typeMarkComplete frame has been sent
 	lastProgress time.Time   // time of the last acknowledgment, or of the first send after an idle period
 	err          error       // why the peer is disconnected
 }
@@ -319,7 +319,7 @@ func (p *peer) receiveLoop(l *peerConn) error {
 	}
 }
 
-// handleResponse applies an Acked frame, or the Position frame that confirms MarkComplete.
+// handleResponse applies a typeAcked frame, or the typePosition frame that confirms typeMarkComplete.
 func (p *peer) handleResponse(f *frame) error {
 	o := p.owner
 	o.mu.Lock()
