@@ -20,10 +20,10 @@ const (
 	statusApplied                         // the state machine applied the command
 )
 
-// outcome is the result of one attempt to apply a command.
-type outcome struct {
+// attemptOutcome is the result of one attempt to apply a command.
+type attemptOutcome struct {
 	status   attemptStatus
-	index    uint64 // log index of the command, if it was applied or rejected
+	logIndex uint64 // log index of the command, if it was applied or rejected
 	result   any
 	err      error // nil only if the command was applied
 	inFlight bool  // with statusUnknown: the command may still be in transit to a leader
@@ -31,22 +31,22 @@ type outcome struct {
 
 // applyAsLeader appends the command to the log of this node, which must be the leader, and waits until
 // the state machine has applied it.
-func (n *Node) applyAsLeader(ctx context.Context, cmd command.Command, raw []byte) outcome {
+func (n *Node) applyAsLeader(ctx context.Context, cmd command.Command, raw []byte) attemptOutcome {
 	if err := n.stopReason(); err != nil {
-		return outcome{status: statusNotApplied, err: err}
+		return attemptOutcome{status: statusNotApplied, err: err}
 	}
-	if !n.restoring.TryRLock() {
-		return outcome{status: statusNotApplied, err: errors.New("a snapshot is being restored")}
+	if !n.restoreMu.TryRLock() {
+		return attemptOutcome{status: statusNotApplied, err: errors.New("a snapshot is being restored")}
 	}
-	result := make(chan outcome, 1)
+	result := make(chan attemptOutcome, 1)
 	begun := n.spawn(func() {
 		f := n.raft.Apply(raw, raftTimeout(ctx))
-		n.restoring.RUnlock()
+		n.restoreMu.RUnlock()
 		result <- n.outcomeOf(f)
 	})
 	if !begun {
-		n.restoring.RUnlock()
-		return outcome{status: statusNotApplied, err: errClosed}
+		n.restoreMu.RUnlock()
+		return attemptOutcome{status: statusNotApplied, err: errClosed}
 	}
 	select {
 	case o := <-result:
@@ -55,9 +55,9 @@ func (n *Node) applyAsLeader(ctx context.Context, cmd command.Command, raw []byt
 		}
 		return o
 	case <-n.failedCh: // raft may never respond
-		return outcome{status: statusUnknown, err: errStopped}
+		return attemptOutcome{status: statusUnknown, err: errStopped}
 	case <-ctx.Done():
-		return outcome{status: statusUnknown, err: ctx.Err()}
+		return attemptOutcome{status: statusUnknown, err: ctx.Err()}
 	}
 }
 
@@ -77,7 +77,7 @@ func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
 		return
 	}
 	select {
-	case n.committed <- struct{}{}:
+	case n.wakeAnnouncer <- struct{}{}:
 	default:
 	}
 }
@@ -86,7 +86,7 @@ func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
 func (n *Node) announceCommitLoop() {
 	for {
 		select {
-		case <-n.committed:
+		case <-n.wakeAnnouncer:
 			_ = n.callRaft(context.Background(), "announce commit", func() error { return n.raft.Barrier(time.Second).Error() })
 		case <-n.done:
 			return
@@ -95,22 +95,22 @@ func (n *Node) announceCommitLoop() {
 }
 
 // outcomeOf waits for raft's future and converts its result to an outcome.
-func (n *Node) outcomeOf(f raft.ApplyFuture) outcome {
+func (n *Node) outcomeOf(f raft.ApplyFuture) attemptOutcome {
 	err := f.Error()
 	switch {
 	case hadNoEffect(err):
-		return outcome{status: statusNotApplied, err: err}
+		return attemptOutcome{status: statusNotApplied, err: err}
 	case err != nil:
-		return outcome{status: statusUnknown, err: err}
+		return attemptOutcome{status: statusUnknown, err: err}
 	}
 	switch r, ok := f.Response().(applyResult); {
 	case !ok:
-		return outcome{status: statusUnknown, err: fmt.Errorf("unexpected result of type %T", f.Response())}
+		return attemptOutcome{status: statusUnknown, err: fmt.Errorf("unexpected result of type %T", f.Response())}
 	case errors.Is(r.err, errStopped):
-		return outcome{status: statusUnknown, err: r.err}
+		return attemptOutcome{status: statusUnknown, err: r.err}
 	case r.err != nil:
-		return outcome{status: statusRejected, index: f.Index(), err: r.err}
+		return attemptOutcome{status: statusRejected, logIndex: f.Index(), err: r.err}
 	default:
-		return outcome{status: statusApplied, index: f.Index(), result: r.result}
+		return attemptOutcome{status: statusApplied, logIndex: f.Index(), result: r.result}
 	}
 }

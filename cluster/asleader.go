@@ -32,7 +32,7 @@ func (n *Node) ProposeAsLeader(ctx context.Context, cmd command.Command) (any, e
 	case statusRejected:
 		return nil, o.err
 	case statusNotApplied:
-		return nil, unavailable(o.err)
+		return nil, unavailableError(o.err)
 	default:
 		return nil, &UnknownOutcomeError{id, o.err}
 	}

@@ -9,7 +9,7 @@ import (
 func TestOnlyTheLeaderProposesAsLeader(t *testing.T) {
 	t.Parallel()
 	tr := newTestCluster(t)
-	leader := tr.leader(t, "")
+	leader := tr.waitForLeader(t, "")
 	ctx := testContext(t)
 	if err := leader.VerifyLeader(ctx); err != nil {
 		t.Errorf("leader: %v", err)

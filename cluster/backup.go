@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	restoreTimeout = 5 * time.Minute
-	restorePattern = "restore-*.tmp"
+	restoreTimeout     = 5 * time.Minute
+	restoreFilePattern = "restore-*.tmp"
 )
 
 // SnapshotInfo describes a saved snapshot (a backup) of the cluster state.
@@ -45,14 +45,14 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	}
 	view := n.State().View()
 	info, _ := view.Cluster()
-	h := backupHeader{clusterID: info.ID, version: n.cfg.Version, index: view.Index(), at: time.Now().UnixMilli()}
+	h := backupHeader{clusterID: info.ID, buildVersion: n.cfg.Version, logIndex: view.Index(), savedAtMillis: time.Now().UnixMilli()}
 	// The header needs the size and checksum. Encoding the immutable view twice avoids buffering it.
 	sum := sha256.New()
 	size, err := view.WriteTo(sum)
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
-	h.size, h.sum = size, [32]byte(sum.Sum(nil))
+	h.stateBytes, h.stateSHA256 = size, [32]byte(sum.Sum(nil))
 	if _, err := w.Write(h.encode()); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
@@ -98,12 +98,12 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if err := n.checkSnapshotOrigin(saved); err != nil {
 		return err
 	}
-	n.restoring.Lock()
-	defer n.restoring.Unlock()
+	n.restoreMu.Lock()
+	defer n.restoreMu.Unlock()
 	if err := n.callRaft(ctx, "wait for pending commands", func() error { return n.raft.Barrier(raftTimeout(ctx)).Error() }); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(n.cfg.Dir, restorePattern)
+	f, err := os.CreateTemp(n.cfg.Dir, restoreFilePattern)
 	if err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
@@ -158,7 +158,7 @@ func readBackup(r io.Reader) (SnapshotInfo, *state.State, error) {
 		return SnapshotInfo{}, nil, err
 	}
 	sum := sha256.New()
-	counted := &countingReader{r: io.TeeReader(io.LimitReader(r, h.size), sum)}
+	counted := &countingReader{r: io.TeeReader(io.LimitReader(r, h.stateBytes), sum)}
 	st := state.New()
 	if err := st.Restore(counted); err != nil {
 		return SnapshotInfo{}, nil, err
@@ -166,30 +166,30 @@ func readBackup(r io.Reader) (SnapshotInfo, *state.State, error) {
 	if _, err := io.Copy(io.Discard, counted); err != nil {
 		return SnapshotInfo{}, nil, fmt.Errorf("read state: %w", err)
 	}
-	if counted.n != h.size || [32]byte(sum.Sum(nil)) != h.sum {
+	if counted.bytesRead != h.stateBytes || [32]byte(sum.Sum(nil)) != h.stateSHA256 {
 		return SnapshotInfo{}, nil, errors.New("the state does not match its checksum")
 	}
 	if n, err := io.ReadFull(r, make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
 		return SnapshotInfo{}, nil, errors.New("unexpected data after the state")
 	}
 	c, _ := st.View().Cluster()
-	if view := st.View(); c.ID != h.clusterID || view.Index() != h.index {
+	if view := st.View(); c.ID != h.clusterID || view.Index() != h.logIndex {
 		return SnapshotInfo{}, nil, errors.New("the header does not belong to the state")
 	}
 	return SnapshotInfo{
-		ClusterID: h.clusterID, Version: h.version, Index: h.index, Time: time.UnixMilli(h.at).UTC(), Size: h.size, SHA256: h.sum,
+		ClusterID: h.clusterID, Version: h.buildVersion, Index: h.logIndex, Time: time.UnixMilli(h.savedAtMillis).UTC(), Size: h.stateBytes, SHA256: h.stateSHA256,
 		Tenants: len(st.View().Tenants()), Keys: st.View().KeyCount(),
 	}, st, nil
 }
 
 type countingReader struct {
-	r io.Reader
-	n int64
+	r         io.Reader
+	bytesRead int64
 }
 
 func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
-	c.n += int64(n)
+	c.bytesRead += int64(n)
 	return n, err
 }
 

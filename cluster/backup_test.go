@@ -15,8 +15,8 @@ func initCluster(id string) *command.InitCluster {
 		Node: command.Node{ID: "n1", Addr: "127.0.0.1:8082", DiskID: "r1", Level: 1}}
 }
 
-// save returns a saved snapshot of the node's state.
-func save(t *testing.T, n *Node) []byte {
+// saveSnapshot returns a saved snapshot of the node's state.
+func saveSnapshot(t *testing.T, n *Node) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	if err := n.SaveSnapshot(testContext(t), &b); err != nil {
@@ -39,7 +39,7 @@ func TestInspectSnapshotDescribesContents(t *testing.T) {
 	propose(t, n, createAcme())
 	propose(t, n, initCluster("c-one"))
 	propose(t, n, createKey("k1", 1))
-	info, err := InspectSnapshot(bytes.NewReader(save(t, n)))
+	info, err := InspectSnapshot(bytes.NewReader(saveSnapshot(t, n)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestSnapshotCorruptionIsDetectedAtAnyOffset(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	propose(t, n, createAcme())
 	propose(t, n, createKey("k1", 1))
-	good := save(t, n)
+	good := saveSnapshot(t, n)
 	stride := 1
 	if testing.Short() {
 		stride = 7
@@ -86,7 +86,7 @@ func TestRestoreRollsBackAndAcceptsNewCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	saved := save(t, n)
+	saved := saveSnapshot(t, n)
 	propose(t, n, createKey("k2", 2))
 	if err := n.RestoreSnapshot(testContext(t), bytes.NewReader(saved)); err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestForeignSnapshotIsRejectedIfClusterHasTenants(t *testing.T) {
 	one, two := openNode(t, Config{Dir: t.TempDir(), Version: "v7"}), openNode(t, Config{Dir: t.TempDir()})
 	propose(t, one, initCluster("c-one"))
 	propose(t, one, createAcme())
-	saved := save(t, one)
+	saved := saveSnapshot(t, one)
 	if info, err := InspectSnapshot(bytes.NewReader(saved)); err != nil || info.Version != "v7" || info.ClusterID != "c-one" {
 		t.Errorf("%+v, %v", info, err)
 	}
@@ -134,7 +134,7 @@ func TestForeignSnapshotIsRejectedIfClusterHasTenants(t *testing.T) {
 }
 
 func FuzzInspectSnapshot(f *testing.F) {
-	h := backupHeader{clusterID: "c-one", index: 7, at: 1, size: 3}
+	h := backupHeader{clusterID: "c-one", logIndex: 7, savedAtMillis: 1, stateBytes: 3}
 	f.Add(h.encode())
 	f.Add(append(h.encode(), "BHST"...))
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -147,7 +147,7 @@ func FuzzInspectSnapshot(f *testing.F) {
 
 func TestSnapshotOfEarlierBuildIsRefused(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	old := save(t, n)
+	old := saveSnapshot(t, n)
 	old[len(backupMagic)+1] = backupVersion - 1
 	propose(t, n, createAcme())
 

@@ -21,11 +21,11 @@ import (
 //
 // The id field holds the cluster ID, a NUL byte and the version of the build.
 const (
-	backupMagic   = "BHBACKUP"
-	backupVersion = 3
-	backupPrefix  = 12                 // size of the fields before the cluster ID
-	backupFixed   = 8 + 8 + 8 + 32 + 4 // size of the fields after the cluster ID
-	maxClusterID  = 256
+	backupMagic       = "BHBACKUP"
+	backupVersion     = 3
+	backupPrefixBytes = 12                 // size of the fields before the cluster ID
+	backupFixedBytes  = 8 + 8 + 8 + 32 + 4 // size of the fields after the cluster ID
+	maxClusterID      = 256
 )
 
 // ErrOldSnapshot is returned for a snapshot that an earlier build saved in another format.
@@ -42,28 +42,28 @@ func SnapshotError(err error) error {
 }
 
 type backupHeader struct {
-	clusterID string
-	version   string // version of the build that saved the snapshot
-	index     uint64
-	at        int64    // Unix milliseconds
-	size      int64    // size of the state in bytes
-	sum       [32]byte // SHA-256 of the state
+	clusterID     string
+	buildVersion  string // version of the build that saved the snapshot
+	logIndex      uint64
+	savedAtMillis int64    // Unix milliseconds
+	stateBytes    int64    // size of the state in bytes
+	stateSHA256   [32]byte // SHA-256 of the state
 }
 
 func (h *backupHeader) encode() []byte {
-	b, id := []byte(backupMagic), h.clusterID+"\x00"+h.version
+	b, id := []byte(backupMagic), h.clusterID+"\x00"+h.buildVersion
 	b = binary.BigEndian.AppendUint16(b, backupVersion)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(id)))
 	b = append(b, id...)
-	b = binary.BigEndian.AppendUint64(b, h.index)
-	b = binary.BigEndian.AppendUint64(b, uint64(h.at))
-	b = binary.BigEndian.AppendUint64(b, uint64(h.size))
-	b = append(b, h.sum[:]...)
+	b = binary.BigEndian.AppendUint64(b, h.logIndex)
+	b = binary.BigEndian.AppendUint64(b, uint64(h.savedAtMillis))
+	b = binary.BigEndian.AppendUint64(b, uint64(h.stateBytes))
+	b = append(b, h.stateSHA256[:]...)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
 func readBackupHeader(r io.Reader) (h backupHeader, err error) {
-	b := make([]byte, backupPrefix, backupPrefix+maxClusterID+backupFixed)
+	b := make([]byte, backupPrefixBytes, backupPrefixBytes+maxClusterID+backupFixedBytes)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return h, fmt.Errorf("read header: %w", err)
 	}
@@ -80,21 +80,21 @@ func readBackupHeader(r io.Reader) (h backupHeader, err error) {
 	if id > maxClusterID {
 		return h, fmt.Errorf("cluster ID of %d bytes is too long", id)
 	}
-	b = b[:backupPrefix+id+backupFixed]
-	if _, err := io.ReadFull(r, b[backupPrefix:]); err != nil {
+	b = b[:backupPrefixBytes+id+backupFixedBytes]
+	if _, err := io.ReadFull(r, b[backupPrefixBytes:]); err != nil {
 		return h, fmt.Errorf("read header: %w", err)
 	}
 	end := len(b) - 4
 	if crc32.Checksum(b[:end], crc32.MakeTable(crc32.Castagnoli)) != binary.BigEndian.Uint32(b[end:]) {
 		return h, errors.New("the header is damaged")
 	}
-	f := b[backupPrefix+id:]
-	h.clusterID, h.version, _ = strings.Cut(string(b[backupPrefix:backupPrefix+id]), "\x00")
-	h.index = binary.BigEndian.Uint64(f)
-	h.at = int64(binary.BigEndian.Uint64(f[8:]))
-	h.size = int64(binary.BigEndian.Uint64(f[16:]))
-	h.sum = [32]byte(f[24:56])
-	if h.size < 0 {
+	f := b[backupPrefixBytes+id:]
+	h.clusterID, h.buildVersion, _ = strings.Cut(string(b[backupPrefixBytes:backupPrefixBytes+id]), "\x00")
+	h.logIndex = binary.BigEndian.Uint64(f)
+	h.savedAtMillis = int64(binary.BigEndian.Uint64(f[8:]))
+	h.stateBytes = int64(binary.BigEndian.Uint64(f[16:]))
+	h.stateSHA256 = [32]byte(f[24:56])
+	if h.stateBytes < 0 {
 		return h, errors.New("negative size")
 	}
 	return h, nil

@@ -10,25 +10,25 @@ import (
 )
 
 const (
-	checksumInterval = 4096 // number of log entries between two state checksums
-	checksumsKept    = 4
+	entriesPerChecksum = 4096 // number of log entries between two state checksums
+	checksumsKept      = 4
 )
 
 // checksumHistory holds the checksums of this node's state at the last few multiples of
-// checksumInterval.
+// entriesPerChecksum.
 type checksumHistory struct {
 	mu     sync.Mutex
 	recent []state.Checksums // oldest first
 }
 
 // checksumIfDue computes the checksums of the current state in the background if its index is a
-// multiple of checksumInterval.
+// multiple of entriesPerChecksum.
 func (n *Node) checksumIfDue() {
 	view := n.fsm.state.View()
-	if at := view.Index(); at == 0 || at%checksumInterval != 0 {
+	if at := view.Index(); at == 0 || at%entriesPerChecksum != 0 {
 		return
 	}
-	n.running.Go(func() {
+	n.backgroundTasks.Go(func() {
 		s, err := view.Checksums()
 		if err != nil {
 			n.cfg.Log.Warn("compute state checksums", zap.Error(err))

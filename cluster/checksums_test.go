@@ -15,7 +15,7 @@ func TestStateChecksumsAreReproducedOnReplay(t *testing.T) {
 	var all sync.WaitGroup
 	for range 64 {
 		all.Go(func() {
-			for n.State().Index() < checksumInterval+64 {
+			for n.State().Index() < entriesPerChecksum+64 {
 				if _, err := n.Propose(testContext(t), &command.SetSuspended{Tenant: "acme", Suspended: true}); err != nil {
 					t.Error(err)
 					return
@@ -26,7 +26,7 @@ func TestStateChecksumsAreReproducedOnReplay(t *testing.T) {
 	all.Wait()
 	n.crash(t) // Abort waits for the background computation
 	sums := n.StateChecksums()
-	if len(sums) != 1 || sums[0].Index != checksumInterval || len(sums[0].Sections) < 10 {
+	if len(sums) != 1 || sums[0].Index != entriesPerChecksum || len(sums[0].Sections) < 10 {
 		t.Fatalf("%+v", sums)
 	}
 	again := openNode(t, n.cfg)

@@ -28,7 +28,7 @@ func (n *Node) spawn(fn func()) bool {
 	if n.closed {
 		return false
 	}
-	n.calls.Go(fn)
+	n.raftCalls.Go(fn)
 	return true
 }
 
@@ -38,7 +38,7 @@ func (n *Node) spawn(fn func()) bool {
 func (n *Node) callRaft(ctx context.Context, op string, call func() error) error {
 	result := make(chan error, 1)
 	if !n.spawn(func() { result <- call() }) {
-		return unavailable(errClosed)
+		return unavailableError(errClosed)
 	}
 	select {
 	case err := <-result:
@@ -46,7 +46,7 @@ func (n *Node) callRaft(ctx context.Context, op string, call func() error) error
 		case err == nil:
 			return nil
 		case hadNoEffect(err):
-			return unavailable(fmt.Errorf("%s: %w", op, err))
+			return unavailableError(fmt.Errorf("%s: %w", op, err))
 		case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
 			return fmt.Errorf("%s: %w: %w", op, ErrUnknownOutcome, err)
 		}
@@ -91,7 +91,7 @@ func (n *Node) stepDown() {
 	if _, self := n.Leader(); !self || n.countOtherVoters() == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 4*n.cfg.scaled(heartbeatTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), 4*n.cfg.scaleDuration(heartbeatTimeout))
 	defer cancel()
 	if err := n.TransferLeadership(ctx); err != nil {
 		n.cfg.Log.Warn("transfer leadership", zap.Error(err))
@@ -103,7 +103,7 @@ func (n *Node) close() error {
 	n.mu.Lock()
 	n.closed = true
 	var timeout <-chan time.Time // stays nil, and so never fires, unless the node has failed
-	if n.failed != nil {
+	if n.failureErr != nil {
 		timeout = time.After(n.cfg.StallTimeout)
 	}
 	n.mu.Unlock()
@@ -124,16 +124,16 @@ func (n *Node) close() error {
 // shutdown closes the connections, raft and the disk, in that order.
 func (n *Node) shutdown() error {
 	var err error
-	if n.conns != nil { // first, so that other nodes stop relying on this node
-		err = n.conns.Close()
+	if n.raftConns != nil { // first, so that other nodes stop relying on this node
+		err = n.raftConns.Close()
 	}
 	callsDone := make(chan struct{})
-	go func() { n.calls.Wait(); close(callsDone) }()
+	go func() { n.raftCalls.Wait(); close(callsDone) }()
 	waitAtMost(callsDone, pendingCallsTimeoutBeforeShutdown)
 	if n.raft != nil {
 		err = errors.Join(err, n.raft.Shutdown().Error())
 	}
-	n.running.Wait()
+	n.backgroundTasks.Wait()
 	waitAtMost(callsDone, pendingCallsTimeoutAfterShutdown)
 	if n.disk != nil {
 		err = errors.Join(err, n.disk.close())

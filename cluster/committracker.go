@@ -17,9 +17,9 @@ import (
 // GetLog clears the Extensions so that they are not replicated.
 type commitTracker struct {
 	logStore
-	stagedCommit atomic.Uint64 // commit index to store with the next write
-	lastIndex    atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
-	restoreLimit uint64        // upper bound for GetCommitIndex; set once before raft starts
+	stagedCommit     atomic.Uint64 // commit index to store with the next write
+	lastIndex        atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
+	maxRestoredIndex uint64        // upper bound for GetCommitIndex; set once before raft starts
 }
 
 var (
@@ -27,13 +27,13 @@ var (
 	_ raft.MonotonicLogStore      = (*commitTracker)(nil)
 )
 
-// extensionTag is the first byte of the Extensions that commitTracker writes. The
+// commitExtensionTag is the first byte of the Extensions that commitTracker writes. The
 // commit index follows, 8 bytes big endian.
-const extensionTag = 'c'
+const commitExtensionTag = 'c'
 
-// maxScan is how many entries GetCommitIndex reads backward to find a commit index. The last entry
+// maxScannedEntries is how many entries GetCommitIndex reads backward to find a commit index. The last entry
 // lacks one only if the log's suffix was truncated, and a write has at most maxAppendEntries entries.
-const maxScan = 4 * maxAppendEntries
+const maxScannedEntries = 4 * maxAppendEntries
 
 func (t *commitTracker) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l}) }
 
@@ -42,7 +42,7 @@ func (t *commitTracker) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	last := *logs[len(logs)-1] // modify a copy, because raft keeps using the entries
-	last.Extensions = binary.BigEndian.AppendUint64([]byte{extensionTag}, t.stagedCommit.Load())
+	last.Extensions = binary.BigEndian.AppendUint64([]byte{commitExtensionTag}, t.stagedCommit.Load())
 	logs = slices.Clone(logs)
 	logs[len(logs)-1] = &last
 	err := t.logStore.StoreLogs(logs)
@@ -70,13 +70,13 @@ func (t *commitTracker) GetCommitIndex() (uint64, error) {
 	if err != nil || last == 0 {
 		return 0, err
 	}
-	for i := last; i >= first && last-i < maxScan; i-- {
+	for i := last; i >= first && last-i < maxScannedEntries; i-- {
 		var l raft.Log
 		if err := t.logStore.GetLog(i, &l); err != nil {
 			return 0, fmt.Errorf("read log entry %d: %w", i, err)
 		}
-		if len(l.Extensions) == 9 && l.Extensions[0] == extensionTag {
-			return min(binary.BigEndian.Uint64(l.Extensions[1:]), last, t.restoreLimit), nil
+		if len(l.Extensions) == 9 && l.Extensions[0] == commitExtensionTag {
+			return min(binary.BigEndian.Uint64(l.Extensions[1:]), last, t.maxRestoredIndex), nil
 		}
 	}
 	return 0, nil
@@ -91,18 +91,18 @@ func (t *commitTracker) GetCommitIndex() (uint64, error) {
 // configuration change, which raises the cap. snapshot is the index of the snapshot that raft will
 // start from.
 func (t *commitTracker) limitRestoredEntries(snapshot uint64) error {
-	t.restoreLimit = snapshot + 120*maxAppendEntries
+	t.maxRestoredIndex = snapshot + 120*maxAppendEntries
 	first, last, err := logBounds(t.logStore)
 	if err != nil {
 		return err
 	}
-	for i := max(first, snapshot+1); i <= min(last, t.restoreLimit); i++ {
+	for i := max(first, snapshot+1); i <= min(last, t.maxRestoredIndex); i++ {
 		var l raft.Log
 		if err := t.logStore.GetLog(i, &l); err != nil {
 			return fmt.Errorf("read log entry %d: %w", i, err)
 		}
 		if l.Type == raft.LogConfiguration {
-			t.restoreLimit = i - 1
+			t.maxRestoredIndex = i - 1
 			return nil
 		}
 	}

@@ -70,10 +70,10 @@ type Stream interface {
 }
 
 const (
-	maxAppendEntries = 256
-	trailingLogs     = 32768 // entries that are kept after a snapshot, for lagging members
-	maxNodeID        = 128
-	maxMultiplier    = 10
+	maxAppendEntries  = 256
+	trailingLogs      = 32768 // entries that are kept after a snapshot, for lagging members
+	maxNodeID         = 128
+	maxRaftMultiplier = 10
 
 	heartbeatTimeout = 500 * time.Millisecond
 	leaseTimeout     = 250 * time.Millisecond
@@ -89,8 +89,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.FailStop == nil {
 		return c, errors.New("no FailStop")
 	}
-	if c.RaftMultiplier < 0 || c.RaftMultiplier > maxMultiplier {
-		return c, fmt.Errorf("raft multiplier %d: must be between 1 and %d", c.RaftMultiplier, maxMultiplier)
+	if c.RaftMultiplier < 0 || c.RaftMultiplier > maxRaftMultiplier {
+		return c, fmt.Errorf("raft multiplier %d: must be between 1 and %d", c.RaftMultiplier, maxRaftMultiplier)
 	}
 	c.RaftMultiplier = max(c.RaftMultiplier, 1)
 	if c.Log == nil {
@@ -118,11 +118,11 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 // raftConfig returns the configuration of the Raft library.
-func (c *Config) raftConfig(log *raftLog) *raft.Config {
+func (c *Config) raftConfig(log *raftLogger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.NodeID)
 	rc.Logger = log
-	rc.HeartbeatTimeout, rc.LeaderLeaseTimeout = c.scaled(heartbeatTimeout), c.scaled(leaseTimeout)
+	rc.HeartbeatTimeout, rc.LeaderLeaseTimeout = c.scaleDuration(heartbeatTimeout), c.scaleDuration(leaseTimeout)
 	rc.ElectionTimeout = rc.HeartbeatTimeout
 	rc.CommitTimeout = 50 * time.Millisecond
 	rc.MaxAppendEntries = maxAppendEntries
@@ -136,5 +136,7 @@ func (c *Config) raftConfig(log *raftLog) *raft.Config {
 	return rc
 }
 
-// scaled returns d multiplied by RaftMultiplier.
-func (c *Config) scaled(d time.Duration) time.Duration { return d * time.Duration(c.RaftMultiplier) }
+// scaleDuration returns d multiplied by RaftMultiplier.
+func (c *Config) scaleDuration(d time.Duration) time.Duration {
+	return d * time.Duration(c.RaftMultiplier)
+}

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// maxLag is the number of log entries by which a member may trail the leader and still be caught up.
-const maxLag = 1000
+// maxLagEntries is the number of log entries by which a member may trail the leader and still be caught up.
+const maxLagEntries = 1000
 
 // contactTracker records each member's latest response to this node as the leader. On a follower, its
 // contents are left over from an earlier term.
@@ -14,19 +14,19 @@ type contactTracker struct {
 	lastIndex    func() uint64 // returns the last index of this node's log
 	aliveTimeout time.Duration // a member that is silent for longer than this is not alive
 
-	mu    sync.Mutex
-	peers map[string]contact
+	mu             sync.Mutex
+	latestByMember map[string]memberContact
 }
 
-// contact describes the latest response of one member.
-type contact struct {
-	at          time.Time // time of the response
+// memberContact describes the latest response of one member.
+type memberContact struct {
+	respondedAt time.Time // time of the response
 	lastIndex   uint64    // last index of the member's log at that time
 	stableSince time.Time // start of the period in which the member has been continuously alive and caught up
 }
 
 func newContactTracker(last func() uint64, gap time.Duration) *contactTracker {
-	return &contactTracker{lastIndex: last, aliveTimeout: gap, peers: map[string]contact{}}
+	return &contactTracker{lastIndex: last, aliveTimeout: gap, latestByMember: map[string]memberContact{}}
 }
 
 // record notes a response from the member id, whose log ends at the index last.
@@ -34,18 +34,18 @@ func (c *contactTracker) record(id string, last uint64) {
 	now, end := time.Now(), c.lastIndex()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p, known := c.peers[id]
-	if !known || now.Sub(p.at) > c.aliveTimeout || last+maxLag < end {
+	p, known := c.latestByMember[id]
+	if !known || now.Sub(p.respondedAt) > c.aliveTimeout || last+maxLagEntries < end {
 		p.stableSince = now
 	}
-	p.at, p.lastIndex = now, last
-	c.peers[id] = p
+	p.respondedAt, p.lastIndex = now, last
+	c.latestByMember[id] = p
 }
 
 // latest returns the member's latest contact and reports whether the member is alive.
-func (c *contactTracker) latest(id string) (p contact, alive bool) {
+func (c *contactTracker) latest(id string) (p memberContact, alive bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p, ok := c.peers[id]
-	return p, ok && time.Since(p.at) <= c.aliveTimeout
+	p, ok := c.latestByMember[id]
+	return p, ok && time.Since(p.respondedAt) <= c.aliveTimeout
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// childDir is the environment variable that makes the test binary run a node in the given directory until
+// childDirEnv is the environment variable that makes the test binary run a node in the given directory until
 // it is killed.
-const childDir = "BULKHEAD_CLUSTER_TEST_CHILD"
+const childDirEnv = "BULKHEAD_CLUSTER_TEST_CHILD"
 
 // runChildNode creates and revokes keys as fast as possible and prints the ID of each key whose revocation
 // was acknowledged. It returns the exit status.
@@ -74,7 +74,7 @@ func TestAcknowledgedCommandsSurviveKill(t *testing.T) {
 func runAndKill(t *testing.T, dir string, after int) (acked []string) {
 	t.Helper()
 	cmd := exec.CommandContext(testContext(t), os.Args[0])
-	cmd.Env = append(os.Environ(), childDir+"="+dir)
+	cmd.Env = append(os.Environ(), childDirEnv+"="+dir)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {

@@ -35,26 +35,26 @@ const (
 	snapshotDir         = "snapshots" // fixed by raft's snapshot store
 	snapshotsRetained   = 2
 	segmentBytes        = 16 << 20 // preallocated; holds hours of a few small commands per second
-	cacheEntries        = 512
+	logCacheEntries     = 512
 	offlineStallTimeout = time.Hour // StallTimeout for operator commands on a stopped node
 )
 
 // disk holds the open files and stores of a node.
 type disk struct {
-	dir  string
-	lock *os.File
-	wal  *wal.WAL
+	dir      string
+	lockFile *os.File
+	wal      *wal.WAL
 
-	rotating  *rotatingLog
-	guard     *stallGuard
-	stable    raft.StableStore
-	logs      *commitTracker
-	snapshots raft.SnapshotStore
+	rotatingLog *rotatingLog
+	guard       *stallGuard
+	stableStore raft.StableStore
+	logs        *commitTracker
+	snapshots   raft.SnapshotStore
 }
 
 // openDisk opens or creates the directory cfg.Dir. onFailure is called at most once, from any
 // goroutine, when the log can no longer be written.
-func openDisk(cfg *Config, log *raftLog, onFailure func(error)) (*disk, error) {
+func openDisk(cfg *Config, log *raftLogger, onFailure func(error)) (*disk, error) {
 	d := &disk{dir: cfg.Dir}
 	if err := d.open(cfg, log, onFailure); err != nil {
 		return nil, errors.Join(err, d.close())
@@ -62,14 +62,14 @@ func openDisk(cfg *Config, log *raftLog, onFailure func(error)) (*disk, error) {
 	return d, nil
 }
 
-func (d *disk) open(cfg *Config, log *raftLog, onFailure func(error)) (err error) {
+func (d *disk) open(cfg *Config, log *raftLogger, onFailure func(error)) (err error) {
 	wdir := filepath.Join(cfg.Dir, walDir)
 	for _, dir := range []string{cfg.Dir, wdir} {
 		if err := ensurePrivateDir(dir); err != nil {
 			return err
 		}
 	}
-	if d.lock, err = lockDir(cfg.Dir); err != nil {
+	if d.lockFile, err = lockDir(cfg.Dir); err != nil {
 		return err
 	}
 	d.wal, err = wal.Open(wdir, wal.WithLogger(log.Named("wal")), wal.WithSegmentSize(segmentBytes),
@@ -80,16 +80,16 @@ func (d *disk) open(cfg *Config, log *raftLog, onFailure func(error)) (err error
 	if err := makeTreePrivate(wdir); err != nil {
 		return err
 	}
-	if err := recoverCarry(d.wal, cfg.Dir); err != nil {
+	if err := recoverCarryOver(d.wal, cfg.Dir); err != nil {
 		return err
 	}
 	if err := removeUnfinishedSnapshots(cfg.Dir); err != nil {
 		return err
 	}
-	d.rotating = &rotatingLog{logStore: d.wal, dir: cfg.Dir}
-	d.guard = &stallGuard{logStore: d.rotating, limit: cfg.StallTimeout, beforeWrite: cfg.BeforeWrite, onFailure: onFailure}
-	d.stable = guardedStable{d.wal, d.guard}
-	cache, err := raft.NewLogCache(cacheEntries, d.guard)
+	d.rotatingLog = &rotatingLog{logStore: d.wal, dir: cfg.Dir}
+	d.guard = &stallGuard{logStore: d.rotatingLog, writeTimeout: cfg.StallTimeout, beforeWrite: cfg.BeforeWrite, onFailure: onFailure}
+	d.stableStore = guardedStableStore{d.wal, d.guard}
+	cache, err := raft.NewLogCache(logCacheEntries, d.guard)
 	if err != nil {
 		return fmt.Errorf("open log %s: %w", wdir, err)
 	}
@@ -100,7 +100,7 @@ func (d *disk) open(cfg *Config, log *raftLog, onFailure func(error)) (err error
 
 // prepareRestore configures the commit tracker before raft starts and returns the last index on disk.
 func (d *disk) prepareRestore() (last uint64, err error) {
-	snap, err := d.usableSnapshot()
+	snap, err := d.usableSnapshotIndex()
 	if err != nil {
 		return 0, err
 	}
@@ -111,9 +111,9 @@ func (d *disk) prepareRestore() (last uint64, err error) {
 	return max(snap, last), d.logs.limitRestoredEntries(snap)
 }
 
-// usableSnapshot returns the index of the snapshot that raft will start from: the
+// usableSnapshotIndex returns the index of the snapshot that raft will start from: the
 // newest undamaged one. It returns 0 if there is none.
-func (d *disk) usableSnapshot() (uint64, error) {
+func (d *disk) usableSnapshotIndex() (uint64, error) {
 	metas, err := d.snapshots.List()
 	if err != nil {
 		return 0, fmt.Errorf("list snapshots: %w", err)
@@ -176,10 +176,10 @@ func (d *disk) close() error {
 	if d.wal != nil {
 		err = d.wal.Close()
 	}
-	if d.lock != nil {
-		err = errors.Join(err, d.lock.Close())
+	if d.lockFile != nil {
+		err = errors.Join(err, d.lockFile.Close())
 	}
-	d.wal, d.lock = nil, nil
+	d.wal, d.lockFile = nil, nil
 	return err
 }
 

@@ -28,20 +28,20 @@ func (n *Node) probeDiskLoop() {
 		if n.IsSoleMember() {
 			continue // no other node could take over, so stopping would only prolong the outage
 		}
-		if now := n.disk.guard.writes.Load(); now != seen {
+		if now := n.disk.guard.finishedWrites.Load(); now != seen {
 			seen = now
 			continue
 		}
-		_ = n.disk.guard.write("touch the disk", n.disk.touch) // on failure, the guard stops the node
-		seen = n.disk.guard.writes.Load()
+		_ = n.disk.guard.write("touch the disk", n.disk.probeWrite) // on failure, the guard stops the node
+		seen = n.disk.guard.finishedWrites.Load()
 	}
 }
 
-// touch overwrites one byte of the lock file and syncs it. It ignores a full disk.
-func (d *disk) touch() error {
-	_, err := d.lock.WriteAt([]byte{'\n'}, 0)
+// probeWrite overwrites one byte of the lock file and syncs it. It ignores a full disk.
+func (d *disk) probeWrite() error {
+	_, err := d.lockFile.WriteAt([]byte{'\n'}, 0)
 	if err == nil {
-		err = durable.SegmentFile{File: d.lock}.Datasync()
+		err = durable.SegmentFile{File: d.lockFile}.Datasync()
 	}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return nil

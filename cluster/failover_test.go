@@ -15,11 +15,11 @@ import (
 
 // testCluster is a cluster of three voters that communicate over loopback TCP.
 type testCluster struct {
-	ids   []string
-	mu    sync.Mutex
-	nodes map[string]*Node
-	peers map[string]string
-	cfgs  map[string]Config
+	ids         []string
+	mu          sync.Mutex
+	nodes       map[string]*Node
+	addrsByNode map[string]string
+	cfgs        map[string]Config
 }
 
 func newTestCluster(t *testing.T) *testCluster {
@@ -27,7 +27,7 @@ func newTestCluster(t *testing.T) *testCluster {
 	tr := &testCluster{ids: []string{"n1", "n2", "n3"}, nodes: map[string]*Node{}, cfgs: map[string]Config{}}
 	dir := t.TempDir()
 	for i, s := range listen(t, tr.ids...) {
-		tr.peers = s.peers
+		tr.addrsByNode = s.addrsByNode
 		tr.cfgs[tr.ids[i]] = Config{
 			NodeID: tr.ids[i], Dir: filepath.Join(dir, tr.ids[i]), FailStop: failTestOnStop(t), Forward: tr.forward,
 			StallTimeout: 20 * time.Second, // tolerate a heavily loaded test machine
@@ -44,7 +44,7 @@ func newTestCluster(t *testing.T) *testCluster {
 	return tr
 }
 
-func (tr *testCluster) start(t *testing.T, id string, s loopback) {
+func (tr *testCluster) start(t *testing.T, id string, s loopbackStream) {
 	t.Helper()
 	cfg := tr.cfgs[id]
 	cfg.Stream = s
@@ -75,13 +75,13 @@ func (tr *testCluster) crash(t *testing.T, id string) {
 func (tr *testCluster) restart(t *testing.T, id string) {
 	t.Helper()
 	tr.mu.Lock()
-	addr := tr.peers[id]
+	addr := tr.addrsByNode[id]
 	tr.mu.Unlock()
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr.start(t, id, loopback{l, tr.peers})
+	tr.start(t, id, loopbackStream{l, tr.addrsByNode})
 }
 
 func (tr *testCluster) forward(ctx context.Context, leader string, raw []byte) (ForwardResult, error) {
@@ -92,8 +92,8 @@ func (tr *testCluster) forward(ctx context.Context, leader string, raw []byte) (
 	return n.HandleForward(ctx, raw)
 }
 
-// leader waits for and returns a leader whose ID differs from other.
-func (tr *testCluster) leader(t *testing.T, other string) *Node {
+// waitForLeader waits for and returns a leader whose ID differs from other.
+func (tr *testCluster) waitForLeader(t *testing.T, other string) *Node {
 	t.Helper()
 	ctx := testContext(t)
 	for ctx.Err() == nil {
@@ -110,16 +110,16 @@ func (tr *testCluster) leader(t *testing.T, other string) *Node {
 	return nil
 }
 
-// writers proposes commands from several goroutines and records their outcomes.
-type writers struct {
-	mu      sync.Mutex
-	acked   map[bulkhead.Epoch]int
-	unknown int
-	longest time.Duration
-	running sync.WaitGroup
+// writeLoad proposes commands from several goroutines and records their outcomes.
+type writeLoad struct {
+	mu           sync.Mutex
+	acksByEpoch  map[bulkhead.Epoch]int
+	unknownCount int
+	maxLatency   time.Duration
+	running      sync.WaitGroup
 }
 
-func (w *writers) write(ctx context.Context, n *Node) {
+func (w *writeLoad) write(ctx context.Context, n *Node) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		r, err := n.Propose(ctx, beginEpoch())
@@ -131,15 +131,15 @@ func (w *writers) write(ctx context.Context, n *Node) {
 	}
 }
 
-func (w *writers) record(r any, err error, took time.Duration) {
+func (w *writeLoad) record(r any, err error, took time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case err == nil:
-		w.acked[r.(bulkhead.Epoch)]++
-		w.longest = max(w.longest, took)
+		w.acksByEpoch[r.(bulkhead.Epoch)]++
+		w.maxLatency = max(w.maxLatency, took)
 	case errors.Is(err, ErrUnknownOutcome):
-		w.unknown++
+		w.unknownCount++
 	}
 }
 
@@ -152,67 +152,67 @@ func TestAcknowledgedCommandsSurviveLeaderKills(t *testing.T) {
 		rounds = 1
 	}
 	tr := newTestCluster(t)
-	propose(t, tr.leader(t, ""), createAcme())
-	propose(t, tr.leader(t, ""), initCluster("c1"))
+	propose(t, tr.waitForLeader(t, ""), createAcme())
+	propose(t, tr.waitForLeader(t, ""), initCluster("c1"))
 	for round := range rounds {
-		w := &writers{acked: map[bulkhead.Epoch]int{}}
+		w := &writeLoad{acksByEpoch: map[bulkhead.Epoch]int{}}
 		ctx, cancel := context.WithCancel(testContext(t))
-		old := tr.leader(t, "")
+		old := tr.waitForLeader(t, "")
 		for _, id := range tr.ids {
 			if n := tr.node(id); n != old {
 				w.running.Go(func() { w.write(ctx, n) })
 			}
 		}
 		w.waitForAcks(t, 20)
-		before := w.count()
+		before := w.ackedCount()
 		began := time.Now()
 		tr.crash(t, old.cfg.NodeID)
-		next := tr.leader(t, old.cfg.NodeID)
+		next := tr.waitForLeader(t, old.cfg.NodeID)
 		elected := time.Since(began)
 		w.waitForAcks(t, before+20)
 		cancel()
 		w.running.Wait()
 		t.Logf("round %d: next leader after %s, slowest acknowledged proposal %s, %d acknowledged, %d unknown",
-			round, elected.Round(time.Millisecond), w.longest.Round(time.Millisecond), w.count(), w.unknown)
+			round, elected.Round(time.Millisecond), w.maxLatency.Round(time.Millisecond), w.ackedCount(), w.unknownCount)
 		w.checkAppliedOnce(t, next)
 		tr.restart(t, old.cfg.NodeID)
 		tr.wantEqualStates(t)
 	}
 }
 
-func (w *writers) count() int {
+func (w *writeLoad) ackedCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.acked)
+	return len(w.acksByEpoch)
 }
 
 // waitForAcks waits until at least count commands have been acknowledged.
-func (w *writers) waitForAcks(t *testing.T, count int) {
+func (w *writeLoad) waitForAcks(t *testing.T, count int) {
 	t.Helper()
-	for ctx := testContext(t); w.count() < count; time.Sleep(time.Millisecond) {
+	for ctx := testContext(t); w.ackedCount() < count; time.Sleep(time.Millisecond) {
 		if ctx.Err() != nil {
-			t.Fatalf("%d acknowledged, want %d", w.count(), count)
+			t.Fatalf("%d acknowledged, want %d", w.ackedCount(), count)
 		}
 	}
 }
 
 // checkAppliedOnce verifies that the leader n has applied each acknowledged command exactly once.
-func (w *writers) checkAppliedOnce(t *testing.T, n *Node) {
+func (w *writeLoad) checkAppliedOnce(t *testing.T, n *Node) {
 	t.Helper()
 	if err := n.Barrier(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	tenant, _ := n.State().View().Tenant("acme")
 	lowest := bulkhead.Epoch(1 << 62)
-	for e, times := range w.acked {
+	for e, times := range w.acksByEpoch {
 		lowest = min(lowest, e)
 		if times != 1 || e > tenant.Epoch {
 			t.Errorf("epoch %d was acknowledged %d times, the state is at %d", e, times, tenant.Epoch)
 		}
 	}
 	applied := int(tenant.Epoch-lowest) + 1
-	if applied < len(w.acked) || applied > len(w.acked)+w.unknown {
-		t.Errorf("%d acknowledged, %d unknown, %d applied", len(w.acked), w.unknown, applied)
+	if applied < len(w.acksByEpoch) || applied > len(w.acksByEpoch)+w.unknownCount {
+		t.Errorf("%d acknowledged, %d unknown, %d applied", len(w.acksByEpoch), w.unknownCount, applied)
 	}
 }
 
@@ -240,10 +240,10 @@ func (tr *testCluster) wantEqualStates(t *testing.T) {
 func TestLeadershipTransferKeepsClusterWritable(t *testing.T) {
 	t.Parallel()
 	tr := newTestCluster(t)
-	propose(t, tr.leader(t, ""), createAcme())
-	propose(t, tr.leader(t, ""), initCluster("c1"))
+	propose(t, tr.waitForLeader(t, ""), createAcme())
+	propose(t, tr.waitForLeader(t, ""), initCluster("c1"))
 	for range 5 {
-		old := tr.leader(t, "")
+		old := tr.waitForLeader(t, "")
 		for len(old.successors()) < 2 { // wait until both followers have responded
 			time.Sleep(time.Millisecond)
 		}
@@ -251,12 +251,12 @@ func TestLeadershipTransferKeepsClusterWritable(t *testing.T) {
 		if err := old.TransferLeadership(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		next := tr.leader(t, old.cfg.NodeID)
+		next := tr.waitForLeader(t, old.cfg.NodeID)
 		propose(t, old, beginEpoch())
 		t.Logf("%s to %s, next proposal through the old leader completed after %s",
 			old.cfg.NodeID, next.cfg.NodeID, time.Since(began).Round(time.Microsecond))
 	}
-	if changes := tr.leader(t, "").Status().LeaderChanges; changes < 5 {
+	if changes := tr.waitForLeader(t, "").Status().LeaderChanges; changes < 5 {
 		t.Errorf("%d leader changes counted, there were 5", changes)
 	}
 	tr.wantEqualStates(t)

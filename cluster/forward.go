@@ -69,16 +69,16 @@ func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, er
 }
 
 // toForwardResult converts the outcome to the form that is sent to the forwarding node.
-func (o outcome) toForwardResult() ForwardResult {
+func (o attemptOutcome) toForwardResult() ForwardResult {
 	switch o.status {
 	case statusApplied:
 		raw, err := json.Marshal(o.result)
 		if err != nil {
 			return ForwardResult{Unknown: "encode the result: " + err.Error()}
 		}
-		return ForwardResult{Index: o.index, Result: raw}
+		return ForwardResult{Index: o.logIndex, Result: raw}
 	case statusRejected:
-		return ForwardResult{Index: o.index, Rejection: toRejection(bulkhead.AsError(o.err))}
+		return ForwardResult{Index: o.logIndex, Rejection: toRejection(bulkhead.AsError(o.err))}
 	case statusNotApplied:
 		return ForwardResult{NotApplied: o.err.Error()}
 	}
@@ -86,30 +86,30 @@ func (o outcome) toForwardResult() ForwardResult {
 }
 
 // toOutcome converts the leader's response to cmd into an outcome.
-func (f *ForwardResult) toOutcome(cmd command.Command) outcome {
+func (f *ForwardResult) toOutcome(cmd command.Command) attemptOutcome {
 	switch {
 	case f.Rejection != nil:
-		return outcome{status: statusRejected, index: f.Index, err: f.Rejection.toError()}
+		return attemptOutcome{status: statusRejected, logIndex: f.Index, err: f.Rejection.toError()}
 	case f.NotApplied != "":
-		return outcome{status: statusNotApplied, err: errors.New(f.NotApplied)}
+		return attemptOutcome{status: statusNotApplied, err: errors.New(f.NotApplied)}
 	case f.Unknown != "":
-		return outcome{status: statusUnknown, err: errors.New(f.Unknown)}
+		return attemptOutcome{status: statusUnknown, err: errors.New(f.Unknown)}
 	}
 	result, err := state.DecodeResult(cmd, f.Result)
 	if err != nil {
-		return outcome{status: statusUnknown, err: err}
+		return attemptOutcome{status: statusUnknown, err: err}
 	}
-	return outcome{status: statusApplied, index: f.Index, result: result}
+	return attemptOutcome{status: statusApplied, logIndex: f.Index, result: result}
 }
 
 // forward sends the command to the leader and waits for the response. It stops waiting if another node
 // becomes the leader, because the old leader may never respond.
-func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed <-chan struct{}) outcome {
+func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed <-chan struct{}) attemptOutcome {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	result := make(chan outcome, 1)
+	result := make(chan attemptOutcome, 1)
 	if !n.spawn(func() { result <- n.sendToLeader(ctx, leader, p) }) {
-		return outcome{status: statusNotApplied, err: errClosed}
+		return attemptOutcome{status: statusNotApplied, err: errClosed}
 	}
 	for {
 		select {
@@ -117,23 +117,23 @@ func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed 
 			return o
 		case <-changed:
 			if id, _ := n.Leader(); id != "" && id != leader {
-				return outcome{status: statusUnknown, inFlight: true, err: fmt.Errorf("the leader changed from %s to %s", leader, id)}
+				return attemptOutcome{status: statusUnknown, inFlight: true, err: fmt.Errorf("the leader changed from %s to %s", leader, id)}
 			}
 		case <-ctx.Done():
-			return outcome{status: statusUnknown, inFlight: true, err: ctx.Err()}
+			return attemptOutcome{status: statusUnknown, inFlight: true, err: ctx.Err()}
 		}
 	}
 }
 
 // sendToLeader calls Config.Forward once and classifies the result.
-func (n *Node) sendToLeader(ctx context.Context, leader string, p *proposal) outcome {
+func (n *Node) sendToLeader(ctx context.Context, leader string, p *proposal) attemptOutcome {
 	f, err := n.cfg.Forward(ctx, leader, p.raw)
 	var e *bulkhead.Error
 	switch {
 	case err == nil:
 		return f.toOutcome(p.cmd)
 	case errors.As(err, &e) && (e.Code == bulkhead.CodeNodeUnreachable || e.Code == bulkhead.CodeInvalidCommand):
-		return outcome{status: statusNotApplied, err: err}
+		return attemptOutcome{status: statusNotApplied, err: err}
 	}
-	return outcome{status: statusUnknown, inFlight: true, err: err}
+	return attemptOutcome{status: statusUnknown, inFlight: true, err: err}
 }

@@ -35,7 +35,7 @@ func TestUnknownCommandDoesNotEnterTheLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, typ := range []byte{99, 99 | maySkip} {
+	for _, typ := range []byte{99, 99 | ignorableBit} {
 		raw[0] = typ
 		f, err := n.HandleForward(testContext(t), raw)
 		if err != nil || f.Rejection == nil || f.Rejection.Code != "level_too_low" {
@@ -73,7 +73,7 @@ func TestForwardedResultsMatchLocalResults(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := back.toOutcome(cmd)
-		if got.status != want.status || !reflect.DeepEqual(got.result, want.result) || got.index == 0 {
+		if got.status != want.status || !reflect.DeepEqual(got.result, want.result) || got.logIndex == 0 {
 			t.Errorf("%T: %+v, want %+v", cmd, got, want)
 		}
 		if want.err != nil && (got.err == nil || got.err.Error() != want.err.Error()) {
@@ -88,15 +88,15 @@ func TestForwardResultsAreClassified(t *testing.T) {
 		what   string
 		answer ForwardResult
 		err    error
-		want   outcome
+		want   attemptOutcome
 	}{
-		{"not sent", ForwardResult{}, unreachable, outcome{status: statusNotApplied}},
-		{"no response", ForwardResult{}, errors.New("reset"), outcome{status: statusUnknown, inFlight: true}},
-		{"another leader", ForwardResult{NotApplied: "not the leader"}, nil, outcome{status: statusNotApplied}},
-		{"lost leadership", ForwardResult{Unknown: "leadership lost"}, nil, outcome{status: statusUnknown}},
-		{"refused", ForwardResult{Index: 3, Rejection: toRejection(unreachable)}, nil, outcome{status: statusRejected, index: 3}},
-		{"nonsense", ForwardResult{Index: 3, Result: []byte("{")}, nil, outcome{status: statusUnknown}},
-		{"applied", ForwardResult{Index: 3, Result: []byte("7")}, nil, outcome{status: statusApplied, index: 3, result: bulkhead.Epoch(7)}},
+		{"not sent", ForwardResult{}, unreachable, attemptOutcome{status: statusNotApplied}},
+		{"no response", ForwardResult{}, errors.New("reset"), attemptOutcome{status: statusUnknown, inFlight: true}},
+		{"another leader", ForwardResult{NotApplied: "not the leader"}, nil, attemptOutcome{status: statusNotApplied}},
+		{"lost leadership", ForwardResult{Unknown: "leadership lost"}, nil, attemptOutcome{status: statusUnknown}},
+		{"refused", ForwardResult{Index: 3, Rejection: toRejection(unreachable)}, nil, attemptOutcome{status: statusRejected, logIndex: 3}},
+		{"nonsense", ForwardResult{Index: 3, Result: []byte("{")}, nil, attemptOutcome{status: statusUnknown}},
+		{"applied", ForwardResult{Index: 3, Result: []byte("7")}, nil, attemptOutcome{status: statusApplied, logIndex: 3, result: bulkhead.Epoch(7)}},
 	} {
 		n := &Node{cfg: Config{Forward: func(context.Context, string, []byte) (ForwardResult, error) { return c.answer, c.err }}}
 		got := n.sendToLeader(t.Context(), "n2", &proposal{cmd: &command.BeginEpoch{}})
@@ -112,7 +112,7 @@ func TestRejectionAfterLostAttemptIsUnknownOutcome(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	rejection := &bulkhead.Error{Kind: bulkhead.Conflict, Code: "some_conflict", Message: "no"}
 	for _, inFlight := range []bool{false, true} {
-		_, err := n.finishProposal(testContext(t), &proposal{id: "x", inFlight: inFlight}, outcome{status: statusRejected, err: rejection})
+		_, err := n.finishProposal(testContext(t), &proposal{id: "x", inFlight: inFlight}, attemptOutcome{status: statusRejected, err: rejection})
 		if errors.Is(err, ErrUnknownOutcome) != inFlight {
 			t.Errorf("in flight %v: %v", inFlight, err)
 		}
@@ -160,8 +160,8 @@ func TestMemberIsStableOnlyAfterStayingCaughtUp(t *testing.T) {
 
 func TestVoteIsNotStoredAfterDiskFailure(t *testing.T) {
 	store := &memLog{InmemStore: raft.NewInmemStore()}
-	g := &stallGuard{logStore: store, limit: time.Minute, onFailure: func(error) {}}
-	votes := guardedStable{store.InmemStore, g}
+	g := &stallGuard{logStore: store, writeTimeout: time.Minute, onFailure: func(error) {}}
+	votes := guardedStableStore{store.InmemStore, g}
 	if err := errors.Join(votes.SetUint64([]byte("t"), 1), votes.Set([]byte("v"), []byte("n1"))); err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ type fsm struct {
 	onMembershipChange func()                // called when the Raft membership changes
 	broken             atomic.Bool           // a command or snapshot could not be applied
 	restoreErr         atomic.Pointer[error] // error of a snapshot that could not be restored
-	started            atomic.Bool           // raft has finished starting
+	raftStarted        atomic.Bool           // raft has finished starting
 }
 
 var (
@@ -73,7 +73,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if err := f.state.Restore(r); err != nil {
 		err = fmt.Errorf("restore snapshot: %w", err)
 		f.restoreErr.Store(&err)
-		if f.started.Load() {
+		if f.raftStarted.Load() {
 			f.fail(err)
 		}
 		return err

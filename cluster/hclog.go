@@ -11,27 +11,27 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// raftLog adapts a zap logger to the hclog.Logger interface that raft uses. The zap logger determines
+// raftLogger adapts a zap logger to the hclog.Logger interface that raft uses. The zap logger determines
 // the level, and SetLevel does nothing.
-type raftLog struct {
-	log     *zap.Logger
-	name    string
-	implied []any // arguments added by With
+type raftLogger struct {
+	log         *zap.Logger
+	name        string
+	impliedArgs []any // arguments added by With
 }
 
-var _ hclog.Logger = (*raftLog)(nil)
+var _ hclog.Logger = (*raftLogger)(nil)
 
-func newRaftLog(l *zap.Logger) *raftLog {
-	return &raftLog{log: l.WithOptions(zap.WithCaller(false))}
+func newRaftLog(l *zap.Logger) *raftLogger {
+	return &raftLogger{log: l.WithOptions(zap.WithCaller(false))}
 }
 
 // isRoutine reports whether msg is a warning that Raft logs during a normal start. The controller logs
 // leader changes.
-func (l *raftLog) isRoutine(msg string) bool {
+func (l *raftLogger) isRoutine(msg string) bool {
 	return msg == "heartbeat timeout reached, starting election" || msg == "skipping application of old log"
 }
 
-func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
+func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	if level == hclog.Warn && l.isRoutine(msg) {
 		level = hclog.Debug
 	}
@@ -40,51 +40,51 @@ func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	}
 }
 
-func (l *raftLog) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
-func (l *raftLog) Debug(msg string, args ...any) { l.Log(hclog.Debug, msg, args...) }
-func (l *raftLog) Info(msg string, args ...any)  { l.Log(hclog.Info, msg, args...) }
-func (l *raftLog) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
-func (l *raftLog) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
+func (l *raftLogger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
+func (l *raftLogger) Debug(msg string, args ...any) { l.Log(hclog.Debug, msg, args...) }
+func (l *raftLogger) Info(msg string, args ...any)  { l.Log(hclog.Info, msg, args...) }
+func (l *raftLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
+func (l *raftLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
-func (l *raftLog) IsTrace() bool { return false }
-func (l *raftLog) IsDebug() bool { return l.log.Core().Enabled(zapcore.DebugLevel) }
-func (l *raftLog) IsInfo() bool  { return l.log.Core().Enabled(zapcore.InfoLevel) }
-func (l *raftLog) IsWarn() bool  { return l.log.Core().Enabled(zapcore.WarnLevel) }
-func (l *raftLog) IsError() bool { return l.log.Core().Enabled(zapcore.ErrorLevel) }
+func (l *raftLogger) IsTrace() bool { return false }
+func (l *raftLogger) IsDebug() bool { return l.log.Core().Enabled(zapcore.DebugLevel) }
+func (l *raftLogger) IsInfo() bool  { return l.log.Core().Enabled(zapcore.InfoLevel) }
+func (l *raftLogger) IsWarn() bool  { return l.log.Core().Enabled(zapcore.WarnLevel) }
+func (l *raftLogger) IsError() bool { return l.log.Core().Enabled(zapcore.ErrorLevel) }
 
-func (l *raftLog) ImpliedArgs() []any { return l.implied }
+func (l *raftLogger) ImpliedArgs() []any { return l.impliedArgs }
 
-func (l *raftLog) With(args ...any) hclog.Logger {
-	return &raftLog{l.log.With(zapFields(args)...), l.name, slices.Concat(l.implied, args)}
+func (l *raftLogger) With(args ...any) hclog.Logger {
+	return &raftLogger{l.log.With(zapFields(args)...), l.name, slices.Concat(l.impliedArgs, args)}
 }
 
-func (l *raftLog) Name() string { return l.name }
+func (l *raftLogger) Name() string { return l.name }
 
-func (l *raftLog) Named(name string) hclog.Logger {
+func (l *raftLogger) Named(name string) hclog.Logger {
 	if l.name != "" {
 		name = l.name + "." + name
 	}
 	return l.ResetNamed(name)
 }
 
-func (l *raftLog) ResetNamed(name string) hclog.Logger {
-	return &raftLog{l.log, name, l.implied}
+func (l *raftLogger) ResetNamed(name string) hclog.Logger {
+	return &raftLogger{l.log, name, l.impliedArgs}
 }
 
-func (l *raftLog) SetLevel(hclog.Level) {}
+func (l *raftLogger) SetLevel(hclog.Level) {}
 
-func (l *raftLog) GetLevel() hclog.Level {
+func (l *raftLogger) GetLevel() hclog.Level {
 	if l.IsDebug() {
 		return hclog.Debug
 	}
 	return hclog.Info
 }
 
-func (l *raftLog) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
+func (l *raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 	return zap.NewStdLog(l.log)
 }
 
-func (l *raftLog) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
+func (l *raftLogger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
 	return zap.NewStdLog(l.log).Writer()
 }
 

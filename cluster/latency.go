@@ -8,23 +8,23 @@ import (
 
 // latencyWindow keeps the latest 1024 durations and computes their quantiles.
 type latencyWindow struct {
-	mu   sync.Mutex
-	ring [1024]time.Duration
-	n    uint64 // total number of durations added
+	mu         sync.Mutex
+	ring       [1024]time.Duration
+	addedCount uint64 // total number of durations added
 }
 
 func (d *latencyWindow) add(took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ring[d.n%uint64(len(d.ring))] = took
-	d.n++
+	d.ring[d.addedCount%uint64(len(d.ring))] = took
+	d.addedCount++
 }
 
 // quantiles returns the median and the 99th percentile of the kept durations, or 0 if
 // there are none.
 func (d *latencyWindow) quantiles() (p50, p99 time.Duration) {
 	d.mu.Lock()
-	sorted := slices.Clone(d.ring[:min(d.n, uint64(len(d.ring)))])
+	sorted := slices.Clone(d.ring[:min(d.addedCount, uint64(len(d.ring)))])
 	d.mu.Unlock()
 	if len(sorted) == 0 {
 		return 0, 0

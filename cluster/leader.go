@@ -85,7 +85,7 @@ func (n *Node) transferTo(ctx context.Context, targets func() []string) error {
 	}
 	ids := targets()
 	if len(ids) == 0 {
-		return unavailable(errors.New("no other voter is alive"))
+		return unavailableError(errors.New("no other voter is alive"))
 	}
 	var err error
 	for _, id := range ids[:min(len(ids), 3)] {
@@ -136,7 +136,7 @@ func (n *Node) countOtherVoters() (count int) {
 // notLeaderError returns the Unavailable error for a call that only the leader can serve.
 func notLeaderError(leader string) error {
 	if leader == "" {
-		return unavailable(errors.New("the cluster has no leader"))
+		return unavailableError(errors.New("the cluster has no leader"))
 	}
-	return unavailable(fmt.Errorf("the leader is node %s", leader))
+	return unavailableError(fmt.Errorf("the leader is node %s", leader))
 }

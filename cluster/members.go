@@ -49,16 +49,16 @@ func (n *Node) fillReplicationStatus(m *Member) {
 		return
 	}
 	p, alive := n.contacts.latest(m.ID)
-	if p.at.IsZero() {
+	if p.respondedAt.IsZero() {
 		return
 	}
 	m.Alive = alive
-	m.LastContact = time.Since(p.at)
+	m.LastContact = time.Since(p.respondedAt)
 	m.LastIndex = p.lastIndex
 	if p.lastIndex < end {
 		m.Lag = end - p.lastIndex
 	}
-	m.Stable = alive && m.Lag < maxLag && time.Since(p.stableSince) >= n.cfg.StableFor
+	m.Stable = alive && m.Lag < maxLagEntries && time.Since(p.stableSince) >= n.cfg.StableFor
 }
 
 // AddNonvoter adds a node as a member that receives the log but does not vote. It is idempotent.
@@ -143,7 +143,7 @@ func (n *Node) changeMembership(ctx context.Context, id string, check memberChec
 	defer n.membershipMu.Unlock()
 	all, err := n.Members()
 	if err != nil {
-		return unavailable(err)
+		return unavailableError(err)
 	}
 	if leader, self := n.Leader(); !self {
 		return notLeaderError(leader)
@@ -195,7 +195,7 @@ func (n *Node) checkRemovable(all []Member, m *Member) error {
 	}
 	if m.ID == n.cfg.NodeID {
 		n.stepDown()
-		return unavailable(fmt.Errorf("node %s was the leader; repeat the change on the new leader", m.ID))
+		return unavailableError(fmt.Errorf("node %s was the leader; repeat the change on the new leader", m.ID))
 	}
 	return nil
 }

@@ -16,36 +16,36 @@ import (
 
 // Node is a running member of the Raft cluster. It is safe for concurrent use.
 type Node struct {
-	cfg      Config
-	fsm      *fsm
-	disk     *disk
-	contacts *contactTracker
-	conns    io.Closer  // closes the Raft connections
-	raft     *raft.Raft // nil until raft has started
-	openedAt uint64     // last log index on disk when the node was opened
+	cfg         Config
+	fsm         *fsm
+	disk        *disk
+	contacts    *contactTracker
+	raftConns   io.Closer  // closes the Raft connections
+	raft        *raft.Raft // nil until raft has started
+	indexAtOpen uint64     // last log index on disk when the node was opened
 
-	restoring      sync.RWMutex // write-locked during RestoreSnapshot, which would discard concurrent commands
+	restoreMu      sync.RWMutex // write-locked during RestoreSnapshot, which would discard concurrent commands
 	checksums      checksumHistory
 	stateWatchers  watchers        // notified when the state changes
-	changed        <-chan struct{} // returned by Changed
+	stateChanged   <-chan struct{} // returned by Changed
 	leaderWatchers watchers        // notified when the leader changes
 	leaderChanges  atomic.Uint64   // number of leaders observed since the start
 
-	membershipMu sync.Mutex    // serializes membership changes
-	purging      chan struct{} // semaphore that serializes calls of Purge
+	membershipMu   sync.Mutex    // serializes membership changes
+	purgeSemaphore chan struct{} // semaphore that serializes calls of Purge
 
 	membershipChanged chan struct{} // signals persistMembershipLoop; capacity 1
-	committed         chan struct{} // signals announceCommitLoop; capacity 1
+	wakeAnnouncer     chan struct{} // signals announceCommitLoop; capacity 1
 	failedCh          chan struct{} // closed when the node stops because of a failure
 	done              chan struct{} // closed by Close
 	closeOnce         sync.Once
 	closeErr          error
-	running           sync.WaitGroup // the node's background goroutines
-	calls             sync.WaitGroup // goroutines that wait for raft on behalf of a caller
+	backgroundTasks   sync.WaitGroup // the node's background goroutines
+	raftCalls         sync.WaitGroup // goroutines that wait for raft on behalf of a caller
 
-	mu     sync.Mutex
-	closed bool  // Close or Abort was called
-	failed error // the failure that stopped the node, if any
+	mu         sync.Mutex
+	closed     bool  // Close or Abort was called
+	failureErr error // the failure that stopped the node, if any
 }
 
 // Open starts the node on the directory cfg.Dir. An empty directory becomes a new
@@ -85,41 +85,41 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 	n = &Node{
 		cfg:               cfg,
 		membershipChanged: make(chan struct{}, 1),
-		committed:         make(chan struct{}, 1),
-		purging:           make(chan struct{}, 1),
+		wakeAnnouncer:     make(chan struct{}, 1),
+		purgeSemaphore:    make(chan struct{}, 1),
 		failedCh:          make(chan struct{}),
 		done:              make(chan struct{}),
 	}
-	n.changed, _ = n.Watch()
+	n.stateChanged, _ = n.Watch()
 	n.fsm = &fsm{state: state.New(), onApply: n.afterApply, onFailure: n.fail, onMembershipChange: n.notifyMembershipChanged}
 	log := newRaftLog(cfg.Log.Named("raft"))
 	if n.disk, err = openDisk(&cfg, log, n.fail); err != nil {
 		return nil, err
 	}
-	n.contacts = newContactTracker(n.disk.logs.lastIndex.Load, 2*cfg.scaled(heartbeatTimeout))
+	n.contacts = newContactTracker(n.disk.logs.lastIndex.Load, 2*cfg.scaleDuration(heartbeatTimeout))
 	if err := n.startRaft(log, voters); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	n.running.Go(n.persistMembershipLoop)
-	n.running.Go(n.observeLeaderLoop)
-	n.running.Go(n.announceCommitLoop)
-	n.running.Go(n.probeDiskLoop)
+	n.backgroundTasks.Go(n.persistMembershipLoop)
+	n.backgroundTasks.Go(n.observeLeaderLoop)
+	n.backgroundTasks.Go(n.announceCommitLoop)
+	n.backgroundTasks.Go(n.probeDiskLoop)
 	n.notifyMembershipChanged()
 	return n, nil
 }
 
-func (n *Node) startRaft(log *raftLog, voters []string) error {
+func (n *Node) startRaft(log *raftLogger, voters []string) error {
 	trans, conns := n.cfg.newTransport(log, n.contacts)
-	n.conns = conns
+	n.raftConns = conns
 	rc := n.cfg.raftConfig(log)
 	if err := n.prepareDisk(rc, trans, voters); err != nil {
 		return err
 	}
 	var err error
-	if n.raft, err = raft.NewRaft(rc, n.fsm, n.disk.logs, n.disk.stable, n.disk.snapshots, trans); err != nil {
+	if n.raft, err = raft.NewRaft(rc, n.fsm, n.disk.logs, n.disk.stableStore, n.disk.snapshots, trans); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	n.fsm.started.Store(true)
+	n.fsm.raftStarted.Store(true)
 	if cause := n.fsm.restoreErr.Load(); cause != nil {
 		return *cause // raft fell back to an older snapshot, but the entries between the two may be gone
 	}
@@ -136,14 +136,14 @@ func (n *Node) prepareDisk(rc *raft.Config, trans raft.Transport, voters []strin
 	case fresh && (n.cfg.Join || n.disk.isJoining()):
 		err = n.disk.markJoining()
 	case fresh:
-		err = raft.BootstrapCluster(rc, n.disk.logs, n.disk.stable, n.disk.snapshots, trans, votersConfiguration(voters))
+		err = raft.BootstrapCluster(rc, n.disk.logs, n.disk.stableStore, n.disk.snapshots, trans, votersConfiguration(voters))
 	default:
 		err = errors.Join(n.disk.clearJoining(), n.disk.applyPeersFile(rc, trans, n.cfg.NodeID))
 	}
 	if err != nil {
 		return fmt.Errorf("prepare the Raft directory: %w", err)
 	}
-	if n.openedAt, err = n.disk.prepareRestore(); err != nil {
+	if n.indexAtOpen, err = n.disk.prepareRestore(); err != nil {
 		return err
 	}
 	return n.disk.writeNodeID(n.cfg.NodeID)
@@ -202,7 +202,7 @@ func (n *Node) State() *state.State { return n.fsm.state }
 
 // OpenedAt returns the last log index that was on disk when the node was opened. An
 // unexpectedly low index shows that the disk was rolled back.
-func (n *Node) OpenedAt() uint64 { return n.openedAt }
+func (n *Node) OpenedAt() uint64 { return n.indexAtOpen }
 
 // Healthy returns nil if the node is running and a leader is known. Otherwise it returns the reason.
 func (n *Node) Healthy() error {
@@ -220,8 +220,8 @@ func (n *Node) stopReason() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
-	case n.failed != nil:
-		return fmt.Errorf("%w: %w", errStopped, n.failed)
+	case n.failureErr != nil:
+		return fmt.Errorf("%w: %w", errStopped, n.failureErr)
 	case n.closed:
 		return errClosed
 	}
@@ -232,14 +232,14 @@ func (n *Node) stopReason() error {
 // immediately, so that other nodes stop receiving heartbeats even if the process is slow to exit.
 func (n *Node) fail(err error) {
 	n.mu.Lock()
-	first := n.failed == nil
+	first := n.failureErr == nil
 	if first {
-		n.failed = err
+		n.failureErr = err
 	}
 	n.mu.Unlock()
 	if first {
 		close(n.failedCh)
-		n.spawn(func() { _ = n.conns.Close() })
+		n.spawn(func() { _ = n.raftConns.Close() })
 		n.cfg.Log.Error("cluster node stops itself", zap.Error(err))
 		n.cfg.FailStop(err)
 	}

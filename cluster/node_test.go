@@ -20,7 +20,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(childDir); dir != "" {
+	if dir := os.Getenv(childDirEnv); dir != "" {
 		os.Exit(runChildNode(dir))
 	}
 	goleak.VerifyTestMain(m)
@@ -133,7 +133,7 @@ func TestStateSurvivesRestart(t *testing.T) {
 	}
 }
 
-func TestSnapshotTruncatesAndRestores(t *testing.T) {
+func TestSnapshotTruncatesLogAndRestoresState(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	propose(t, n, createAcme())
 	propose(t, n, createKey("k1", 1))
@@ -157,7 +157,7 @@ func TestSnapshotTruncatesAndRestores(t *testing.T) {
 	}
 }
 
-func TestFilesArePrivate(t *testing.T) {
+func TestNodeFilesAreAccessibleOnlyToOwner(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
 	n := openNode(t, Config{Dir: dir})
 	propose(t, n, createAcme())

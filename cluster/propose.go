@@ -53,7 +53,7 @@ func (n *Node) ProposeID(ctx context.Context, id string, cmd command.Command) (a
 	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
 	if err := ctx.Err(); err != nil {
-		return nil, unavailable(err)
+		return nil, unavailableError(err)
 	}
 	p := proposal{id: id, cmd: cmd, raw: raw}
 	return n.proposeWithRetry(ctx, &p)
@@ -96,8 +96,8 @@ type proposal struct {
 	cmd command.Command
 	raw []byte
 
-	unknownErr error // why an earlier attempt may have been applied; nil if none can have been
-	inFlight   bool  // an earlier attempt may still reach a leader
+	unknownOutcomeErr error // why an earlier attempt may have been applied; nil if none can have been
+	inFlight          bool  // an earlier attempt may still reach a leader
 }
 
 // proposeWithRetry repeats attempts until the command is applied or rejected, or ctx is done.
@@ -108,12 +108,12 @@ func (n *Node) proposeWithRetry(ctx context.Context, p *proposal) (any, error) {
 		if err := n.stopReason(); err != nil {
 			return nil, p.finalError(err)
 		}
-		o := n.attempt(ctx, p, changed)
+		o := n.attemptProposal(ctx, p, changed)
 		switch o.status {
 		case statusApplied, statusRejected:
 			return n.finishProposal(ctx, p, o)
 		case statusUnknown:
-			p.unknownErr = o.err
+			p.unknownOutcomeErr = o.err
 			p.inFlight = p.inFlight || o.inFlight
 		}
 		if !backOff(ctx, changed, try) || errors.Is(o.err, errNoForward) {
@@ -141,8 +141,8 @@ func backOff(ctx context.Context, changed <-chan struct{}, try int) bool {
 }
 
 // finishProposal waits until this node has applied the command too, and returns the caller's result.
-func (n *Node) finishProposal(ctx context.Context, p *proposal, o outcome) (any, error) {
-	if err := n.waitApplied(ctx, o.index); err != nil {
+func (n *Node) finishProposal(ctx context.Context, p *proposal, o attemptOutcome) (any, error) {
+	if err := n.waitApplied(ctx, o.logIndex); err != nil {
 		return nil, &UnknownOutcomeError{p.id, fmt.Errorf("applied by the leader but not yet by this node: %w", err)}
 	}
 	if o.status == statusRejected && p.inFlight { // an earlier attempt may still arrive and be accepted
@@ -153,33 +153,33 @@ func (n *Node) finishProposal(ctx context.Context, p *proposal, o outcome) (any,
 
 // finalError returns the error for a proposal that is abandoned because of cause.
 func (p *proposal) finalError(cause error) error {
-	if p.unknownErr != nil {
-		return &UnknownOutcomeError{p.id, p.unknownErr}
+	if p.unknownOutcomeErr != nil {
+		return &UnknownOutcomeError{p.id, p.unknownOutcomeErr}
 	}
 	var e *bulkhead.Error
 	if errors.As(cause, &e) {
 		return cause
 	}
-	return unavailable(cause)
+	return unavailableError(cause)
 }
 
-// attempt sends the command once to the current leader, which may be this node.
-func (n *Node) attempt(ctx context.Context, p *proposal, changed <-chan struct{}) outcome {
+// attemptProposal sends the command once to the current leader, which may be this node.
+func (n *Node) attemptProposal(ctx context.Context, p *proposal, changed <-chan struct{}) attemptOutcome {
 	leader, self := n.Leader()
 	switch {
 	case self:
 		return n.applyAsLeader(ctx, p.cmd, p.raw)
 	case leader == "" || leader == n.cfg.NodeID:
-		return outcome{status: statusNotApplied, err: errors.New("the cluster has no leader")}
+		return attemptOutcome{status: statusNotApplied, err: errors.New("the cluster has no leader")}
 	case n.cfg.Forward == nil:
-		return outcome{status: statusNotApplied, err: errNoForward}
+		return attemptOutcome{status: statusNotApplied, err: errNoForward}
 	}
 	return n.forward(ctx, leader, p, changed)
 }
 
 var errNoForward = errors.New("another node is the leader, and this node cannot forward commands")
 
-func unavailable(err error) error {
+func unavailableError(err error) error {
 	e := bulkhead.NewError(bulkhead.CodeClusterUnavailable, "The cluster cannot accept changes now. Try again.")
 	e.RetryAfter = time.Second
 	return e.WithCause(err)

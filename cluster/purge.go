@@ -27,11 +27,11 @@ const purgePollInterval = 20 * time.Millisecond
 // concurrent calls are serialized. After an error, no current data is lost but old data may remain.
 func (n *Node) Purge(ctx context.Context) error {
 	select {
-	case n.purging <- struct{}{}:
+	case n.purgeSemaphore <- struct{}{}:
 	case <-ctx.Done():
 		return fmt.Errorf("purge: %w", ctx.Err())
 	}
-	defer func() { <-n.purging }()
+	defer func() { <-n.purgeSemaphore }()
 	if err := n.stopReason(); err != nil {
 		return fmt.Errorf("purge: %w", err)
 	}
@@ -61,19 +61,19 @@ func (n *Node) purge(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := n.rotate(ctx); err != nil {
+	if err := n.rotateLog(ctx); err != nil {
 		return err
 	}
 	return n.disk.waitUntilRemoved(ctx, old)
 }
 
-// rotate moves the remaining log entries to a new segment file. If there are too many
+// rotateLog moves the remaining log entries to a new segment file. If there are too many
 // to move, it takes another snapshot first.
-func (n *Node) rotate(ctx context.Context) error {
+func (n *Node) rotateLog(ctx context.Context) error {
 	for {
 		var tooManyErr error // hidden from the stall guard, which would stop the node
 		err := n.disk.guard.write("rotate log", func() error {
-			err := n.disk.rotating.rotate()
+			err := n.disk.rotatingLog.rotate()
 			if errors.Is(err, errTooManyEntries) {
 				tooManyErr, err = err, nil
 			}
@@ -152,7 +152,7 @@ func (d *disk) waitUntilRemoved(ctx context.Context, paths []string) error {
 // removeUnfinishedSnapshots removes the files of snapshots whose writing or restoring was
 // interrupted by a crash.
 func removeUnfinishedSnapshots(dir string) error {
-	for _, pattern := range []string{filepath.Join(snapshotDir, "*.tmp"), restorePattern} {
+	for _, pattern := range []string{filepath.Join(snapshotDir, "*.tmp"), restoreFilePattern} {
 		leftovers, err := filepath.Glob(filepath.Join(dir, pattern))
 		if err != nil {
 			return fmt.Errorf("list unfinished files: %w", err)

@@ -18,8 +18,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// canaries returns the secrets that Purge must remove from disk, both raw and in base64 as JSON stores them.
-func canaries() [][]byte {
+// secretCanaries returns the secrets that Purge must remove from disk, both raw and in base64 as JSON stores them.
+func secretCanaries() [][]byte {
 	var out [][]byte
 	for _, secret := range [][]byte{keyCanary(), []byte("wrapped data key that must go")} {
 		out = append(out, secret, []byte(base64.StdEncoding.EncodeToString(secret)))
@@ -40,7 +40,7 @@ func filesWithCanary(t *testing.T, dir string) (files []string) {
 		if err != nil {
 			return err
 		}
-		for _, c := range canaries() {
+		for _, c := range secretCanaries() {
 			if bytes.Contains(raw, c) {
 				name, _ := filepath.Rel(dir, path)
 				files = append(files, name)
@@ -64,7 +64,7 @@ func plantAndEraseCanaries(t *testing.T, n *Node, nodes ...string) {
 	k := createKey("k1", 0)
 	k.Key.Hash = keyCanary()
 	propose(t, n, k)
-	propose(t, n, &command.SetDataKey{Tenant: "acme", Wrapped: canaries()[2], ShareID: make([]byte, 32)})
+	propose(t, n, &command.SetDataKey{Tenant: "acme", Wrapped: secretCanaries()[2], ShareID: make([]byte, 32)})
 	propose(t, n, &command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "the team left", By: "admin"})
 	step := func(at, next, node string) {
 		propose(t, n, &command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: at, Next: next, Node: node})
@@ -148,7 +148,7 @@ func TestPurgeRemovesErasedDataUnderLoad(t *testing.T) {
 }
 
 // A crash at any point of a rotation must preserve the whole log.
-func TestRotationSurvivesCrashes(t *testing.T) {
+func TestLogRotationSurvivesCrashes(t *testing.T) {
 	for name, crash := range map[string]func(t *testing.T, d *disk, entries []*raft.Log){
 		"before the log is emptied": func(*testing.T, *disk, []*raft.Log) {},
 		"after the log is emptied": func(t *testing.T, d *disk, entries []*raft.Log) {
@@ -181,7 +181,7 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			entries, err := d.rotating.readAll()
+			entries, err := d.rotatingLog.readAll()
 			if err != nil || len(entries) < 4 {
 				t.Fatalf("%d entries, %v", len(entries), err)
 			}
@@ -189,7 +189,7 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := durable.Replace(filepath.Join(cfg.Dir, carryFile), raw); err != nil {
+			if err := durable.Replace(filepath.Join(cfg.Dir, carryOverFile), raw); err != nil {
 				t.Fatal(err)
 			}
 			crash(t, d, entries)
@@ -198,7 +198,7 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 			}
 			again := openNode(t, n.cfg)
 			wantRevoked(t, again.State(), "k1")
-			if _, err := os.Stat(filepath.Join(cfg.Dir, carryFile)); !os.IsNotExist(err) {
+			if _, err := os.Stat(filepath.Join(cfg.Dir, carryOverFile)); !os.IsNotExist(err) {
 				t.Errorf("the file is still there: %v", err)
 			}
 		})
@@ -231,7 +231,7 @@ func TestOpenClearsUnfinishedFiles(t *testing.T) {
 func TestPurgeWorksOnLeaderAndFollowers(t *testing.T) {
 	t.Parallel()
 	tr := newTestCluster(t)
-	leader := tr.leader(t, "")
+	leader := tr.waitForLeader(t, "")
 	plantAndEraseCanaries(t, leader, "n1")
 	for _, id := range []string{"n1", "n2", "n3"} {
 		n := tr.node(id)
@@ -245,7 +245,7 @@ func TestPurgeWorksOnLeaderAndFollowers(t *testing.T) {
 	}
 	tr.crash(t, "n2")
 	tr.restart(t, "n2")
-	propose(t, tr.leader(t, ""), createGlobex())
+	propose(t, tr.waitForLeader(t, ""), createGlobex())
 	tr.wantEqualStates(t)
 	for _, id := range []string{"n1", "n2", "n3"} {
 		wantPurged(t, tr.node(id))

@@ -15,14 +15,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// loopback is a Stream over TCP on the loopback interface.
-type loopback struct {
+// loopbackStream is a Stream over TCP on the loopback interface.
+type loopbackStream struct {
 	net.Listener
-	peers map[string]string
+	addrsByNode map[string]string
 }
 
-func (l loopback) DialNode(id string, timeout time.Duration) (net.Conn, error) {
-	addr, ok := l.peers[id]
+func (l loopbackStream) DialNode(id string, timeout time.Duration) (net.Conn, error) {
+	addr, ok := l.addrsByNode[id]
 	if !ok {
 		return nil, fmt.Errorf("no node %q", id)
 	}
@@ -30,17 +30,17 @@ func (l loopback) DialNode(id string, timeout time.Duration) (net.Conn, error) {
 }
 
 // listen returns one loopback Stream per node ID. Each can dial all the others.
-func listen(t *testing.T, ids ...string) []loopback {
+func listen(t *testing.T, ids ...string) []loopbackStream {
 	t.Helper()
 	peers := map[string]string{}
-	var out []loopback
+	var out []loopbackStream
 	for _, id := range ids {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		peers[id] = l.Addr().String()
-		out = append(out, loopback{l, peers})
+		out = append(out, loopbackStream{l, peers})
 	}
 	return out
 }
@@ -52,7 +52,7 @@ func (n *Node) crash(t *testing.T) {
 	}
 }
 
-func TestSingleVoterWorksWithStream(t *testing.T) {
+func TestSingleVoterCommitsWithNetworkTransport(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir(), Stream: listen(t, "n1")[0]})
 	propose(t, n, createAcme())
 	if tenant, ok := n.State().View().Tenant("acme"); !ok || tenant.Slot != 0 {
@@ -177,8 +177,8 @@ func TestRestartWithoutSnapshotKeepsVoters(t *testing.T) {
 	wantRevoked(t, n.State(), "k1")
 }
 
-// maySkip is the bit of a command number that allows builds to skip the command if they do not support it.
-const maySkip = 0x80
+// ignorableBit is the bit of a command number that allows builds to skip the command if they do not support it.
+const ignorableBit = 0x80
 
 // Regression test: raft v1.8.0 hangs at startup if it has to restore more than 128 batches of committed entries.
 func TestRestartWithManyUnsnapshottedEntriesDoesNotHang(t *testing.T) {
@@ -188,7 +188,7 @@ func TestRestartWithManyUnsnapshottedEntriesDoesNotHang(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir(), SnapshotThreshold: 1 << 30})
 	propose(t, n, createAcme())
 	epochsUntilSnapshot(t, n)
-	ignorable := []byte{maySkip | 99, 1, 0, 0}
+	ignorable := []byte{ignorableBit | 99, 1, 0, 0}
 	copy(ignorable[2:], []byte{0, byte(len(`{"id":"x","at_ms":1}`))})
 	ignorable = append(ignorable, `{"id":"x","at_ms":1}`...)
 	var last raft.ApplyFuture

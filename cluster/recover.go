@@ -20,8 +20,8 @@ const (
 	peersInfoFile = "peers.info" // the last known members; an operator can rename it to peersFile
 )
 
-// peer is a member in peersFile and peersInfoFile, in raft's format.
-type peer struct {
+// peersFileEntry is a member in peersFile and peersInfoFile, in raft's format.
+type peersFileEntry struct {
 	ID       string `json:"id"`
 	Address  string `json:"address"`
 	NonVoter bool   `json:"non_voter"`
@@ -94,7 +94,7 @@ func (d *disk) applyPeersFile(rc *raft.Config, trans raft.Transport, nodeID stri
 	}
 	var broken error
 	scratch := &fsm{state: state.New(), onApply: func() {}, onMembershipChange: func() {}, onFailure: func(err error) { broken = err }}
-	if err := raft.RecoverCluster(rc, scratch, d.logs, d.stable, d.snapshots, trans, members); err != nil {
+	if err := raft.RecoverCluster(rc, scratch, d.logs, d.stableStore, d.snapshots, trans, members); err != nil {
 		return fmt.Errorf("recover from %s: %w", path, err)
 	}
 	if broken != nil {
@@ -119,9 +119,9 @@ func (n *Node) writePeersInfo() {
 }
 
 func writePeers(path string, members raft.Configuration) error {
-	var peers []peer
+	var peers []peersFileEntry
 	for _, s := range members.Servers {
-		peers = append(peers, peer{string(s.ID), string(s.Address), s.Suffrage != raft.Voter})
+		peers = append(peers, peersFileEntry{string(s.ID), string(s.Address), s.Suffrage != raft.Voter})
 	}
 	raw, err := json.MarshalIndent(peers, "", "  ")
 	if err != nil {

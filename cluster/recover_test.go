@@ -191,8 +191,8 @@ func TestCloseReturnsWhenDiskHangs(t *testing.T) {
 		t.Errorf("role %s", s.Role)
 	}
 	close(hang)
-	n.running.Wait() // raft and the files are closed in the background after Close has given up
-	n.calls.Wait()
+	n.backgroundTasks.Wait() // raft and the files are closed in the background after Close has given up
+	n.raftCalls.Wait()
 }
 
 // Raft never completes some calls that race with its shutdown, so callers must not wait for them.

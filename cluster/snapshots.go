@@ -14,7 +14,7 @@ type privateSnapshots struct {
 	dir string
 }
 
-func openSnapshots(dir string, log *raftLog) (raft.SnapshotStore, error) {
+func openSnapshots(dir string, log *raftLogger) (raft.SnapshotStore, error) {
 	store, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsRetained, log.Named("snapshot"))
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)

@@ -23,12 +23,12 @@ type logStore interface {
 // error, even a slow write that eventually succeeds; the next start determines the state of the disk.
 type stallGuard struct {
 	logStore
-	limit       time.Duration
-	beforeWrite func() error // Config.BeforeWrite; may be nil
-	onFailure   func(error)  // stops the node; called at most once
-	tripped     atomic.Bool
-	writes      atomic.Uint64 // number of finished writes
-	latencies   latencyWindow // durations of the writes of log entries
+	writeTimeout   time.Duration
+	beforeWrite    func() error // Config.BeforeWrite; may be nil
+	onFailure      func(error)  // stops the node; called at most once
+	tripped        atomic.Bool
+	finishedWrites atomic.Uint64 // number of finished writes
+	latencies      latencyWindow // durations of the writes of log entries
 }
 
 func (g *stallGuard) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
@@ -49,8 +49,8 @@ func (g *stallGuard) write(op string, do func() error) error {
 	if g.tripped.Load() {
 		return fmt.Errorf("%s: %w", op, errStopped)
 	}
-	timer := time.AfterFunc(g.limit, func() {
-		g.stop(fmt.Errorf("%s: the disk has not responded within %s", op, g.limit))
+	timer := time.AfterFunc(g.writeTimeout, func() {
+		g.stop(fmt.Errorf("%s: the disk has not responded within %s", op, g.writeTimeout))
 	})
 	var err error
 	if g.beforeWrite != nil {
@@ -60,7 +60,7 @@ func (g *stallGuard) write(op string, do func() error) error {
 		err = do()
 	}
 	timer.Stop()
-	g.writes.Add(1)
+	g.finishedWrites.Add(1)
 	if err != nil {
 		g.stop(fmt.Errorf("%s: %w", op, err))
 		return err
@@ -77,19 +77,19 @@ func (g *stallGuard) stop(err error) {
 	}
 }
 
-// guardedStable routes the writes of Raft's term and vote through the stallGuard.
-type guardedStable struct {
+// guardedStableStore routes the writes of Raft's term and vote through the stallGuard.
+type guardedStableStore struct {
 	raft.StableStore
 	guard *stallGuard
 }
 
-func (s guardedStable) Set(key, val []byte) error {
+func (s guardedStableStore) Set(key, val []byte) error {
 	return s.guard.write("store vote", func() error { return s.StableStore.Set(key, val) })
 }
 
 // SetUint64 stores a term. It returns nil if the node is stopping, because raft would panic on an error.
 // The missing term is harmless then, because no vote or entry is written after it.
-func (s guardedStable) SetUint64(key []byte, val uint64) error {
+func (s guardedStableStore) SetUint64(key []byte, val uint64) error {
 	err := s.guard.write("store term", func() error { return s.StableStore.SetUint64(key, val) })
 	if s.guard.tripped.Load() {
 		return nil

@@ -12,16 +12,16 @@ import (
 // memLog is an in-memory logStore whose writes can be delayed or made to fail.
 type memLog struct {
 	*raft.InmemStore
-	before func() error
-	writes int
+	beforeWrite func() error
+	writeCount  int
 }
 
 func (*memLog) IsMonotonic() bool { return true }
 
 func (m *memLog) StoreLogs(logs []*raft.Log) error {
-	m.writes++
-	if m.before != nil {
-		if err := m.before(); err != nil {
+	m.writeCount++
+	if m.beforeWrite != nil {
+		if err := m.beforeWrite(); err != nil {
 			return err
 		}
 	}
@@ -30,16 +30,16 @@ func (m *memLog) StoreLogs(logs []*raft.Log) error {
 
 func commandEntry(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 1, Type: raft.LogCommand} }
 
-func TestStallGuardStopsOnAStalledWrite(t *testing.T) {
+func TestStallGuardStopsNodeOnStalledWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &memLog{InmemStore: raft.NewInmemStore()}
 		var failures []error
-		g := &stallGuard{logStore: store, limit: 2 * time.Second, onFailure: func(err error) { failures = append(failures, err) }}
-		store.before = func() error { time.Sleep(1900 * time.Millisecond); return nil }
+		g := &stallGuard{logStore: store, writeTimeout: 2 * time.Second, onFailure: func(err error) { failures = append(failures, err) }}
+		store.beforeWrite = func() error { time.Sleep(1900 * time.Millisecond); return nil }
 		if err := g.StoreLog(commandEntry(1)); err != nil || len(failures) != 0 {
 			t.Fatalf("a write within the limit: %v, trips %v", err, failures)
 		}
-		store.before = func() error { time.Sleep(time.Minute); return nil }
+		store.beforeWrite = func() error { time.Sleep(time.Minute); return nil }
 		done := make(chan error, 1)
 		go func() { done <- g.StoreLog(commandEntry(2)) }()
 		time.Sleep(2100 * time.Millisecond)
@@ -50,10 +50,10 @@ func TestStallGuardStopsOnAStalledWrite(t *testing.T) {
 		if err := <-done; !errors.Is(err, errStopped) {
 			t.Errorf("the late write returned %v", err)
 		}
-		store.before = nil
-		before := store.writes
-		if err := g.StoreLog(commandEntry(3)); !errors.Is(err, errStopped) || store.writes != before {
-			t.Errorf("a write after the stop: %v, %d writes reached the disk", err, store.writes-before)
+		store.beforeWrite = nil
+		before := store.writeCount
+		if err := g.StoreLog(commandEntry(3)); !errors.Is(err, errStopped) || store.writeCount != before {
+			t.Errorf("a write after the stop: %v, %d writes reached the disk", err, store.writeCount-before)
 		}
 		if len(failures) != 1 {
 			t.Errorf("trips: %v, want one", failures)
@@ -61,15 +61,15 @@ func TestStallGuardStopsOnAStalledWrite(t *testing.T) {
 	})
 }
 
-func TestStallGuardStopsOnAFailedWrite(t *testing.T) {
+func TestStallGuardStopsNodeOnFailedWrite(t *testing.T) {
 	disk := errors.New("input/output error")
-	store := &memLog{InmemStore: raft.NewInmemStore(), before: func() error { return disk }}
+	store := &memLog{InmemStore: raft.NewInmemStore(), beforeWrite: func() error { return disk }}
 	var failures []error
-	g := &stallGuard{logStore: store, limit: time.Minute, onFailure: func(err error) { failures = append(failures, err) }}
+	g := &stallGuard{logStore: store, writeTimeout: time.Minute, onFailure: func(err error) { failures = append(failures, err) }}
 	if err := g.StoreLog(commandEntry(1)); !errors.Is(err, disk) {
 		t.Errorf("a failed write returned %v", err)
 	}
-	store.before = nil
+	store.beforeWrite = nil
 	if err := g.StoreLog(commandEntry(1)); !errors.Is(err, errStopped) {
 		t.Errorf("a write after a doubtful one: %v", err)
 	}

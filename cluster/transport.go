@@ -12,12 +12,12 @@ import (
 const transportTimeout = 5 * time.Second
 
 // newTransport returns a raft transport over c.Stream, and a Closer for its connections.
-func (c *Config) newTransport(log *raftLog, contacts *contactTracker) (raft.Transport, io.Closer) {
+func (c *Config) newTransport(log *raftLogger, contacts *contactTracker) (raft.Transport, io.Closer) {
 	if c.Stream == nil {
 		_, t := raft.NewInmemTransport(raft.ServerAddress(c.NodeID))
 		return t, t
 	}
-	s := &nodeStream{Stream: c.Stream, id: c.NodeID, open: map[*trackedConn]struct{}{}}
+	s := &nodeStream{Stream: c.Stream, id: c.NodeID, openConns: map[*trackedConn]struct{}{}}
 	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s, MaxPool: 3, Timeout: transportTimeout, Logger: log.Named("transport"), MsgpackUseNewTimeFormat: true,
 		// Disable pipelining. If a follower rejects an entry, raft's pipeline sender can block
@@ -59,9 +59,9 @@ type nodeStream struct {
 	Stream
 	id string
 
-	mu     sync.Mutex
-	closed bool
-	open   map[*trackedConn]struct{}
+	mu        sync.Mutex
+	closed    bool
+	openConns map[*trackedConn]struct{}
 }
 
 func (s *nodeStream) Addr() net.Addr { return nodeAddr(s.id) }
@@ -83,15 +83,15 @@ func (s *nodeStream) track(c net.Conn, err error) (net.Conn, error) {
 		c.Close()
 		return nil, net.ErrClosed
 	}
-	s.open[t] = struct{}{}
+	s.openConns[t] = struct{}{}
 	return t, nil
 }
 
 func (s *nodeStream) closeConns() {
 	s.mu.Lock()
 	s.closed = true
-	open := s.open
-	s.open = map[*trackedConn]struct{}{}
+	open := s.openConns
+	s.openConns = map[*trackedConn]struct{}{}
 	s.mu.Unlock()
 	for c := range open {
 		c.Conn.Close()
@@ -106,7 +106,7 @@ type trackedConn struct {
 
 func (c *trackedConn) Close() error {
 	c.stream.mu.Lock()
-	delete(c.stream.open, c)
+	delete(c.stream.openConns, c)
 	c.stream.mu.Unlock()
 	return c.Conn.Close()
 }

@@ -13,7 +13,7 @@ import (
 
 // A follower that occasionally rejects entries, as it does with a slow disk, must still receive all of them,
 // and the leader must be able to shut down.
-func TestRejectedEntriesAreResent(t *testing.T) {
+func TestRejectedRaftEntriesAreResent(t *testing.T) {
 	t.Parallel()
 	var ends [2]*raft.NetworkTransport
 	var servers [2]raft.Server

@@ -41,4 +41,4 @@ func (n *Node) Watch() (changed <-chan struct{}, stop func()) { return n.stateWa
 
 // Changed returns a Watch channel that is the same on every call. Only one goroutine may receive from it;
 // others must call Watch.
-func (n *Node) Changed() <-chan struct{} { return n.changed }
+func (n *Node) Changed() <-chan struct{} { return n.stateChanged }

@@ -14,7 +14,7 @@ import (
 // ErrCheckpoint means that a note is not a valid checkpoint signed with the expected key.
 var ErrCheckpoint = errors.New("not a checkpoint of this signer")
 
-const maxSize = 1 << 62 // maximum number of records in a log
+const maxLogRecords = 1 << 62 // maximum number of records in a log
 
 // Checkpoint commits to the first Size records of a log through their Merkle tree root.
 type Checkpoint struct {
@@ -30,7 +30,7 @@ func Origin(cluster, log string) string { return cluster + "/audit/" + log }
 // SignCheckpoint returns a checkpoint in the C2SP tlog-checkpoint format: a signed note whose three
 // lines are the origin, the decimal size and the base64 root.
 func SignCheckpoint(signer note.Signer, origin string, size uint64, root receipt.Hash) ([]byte, error) {
-	if origin == "" || strings.ContainsAny(origin, "\n\r") || size > maxSize {
+	if origin == "" || strings.ContainsAny(origin, "\n\r") || size > maxLogRecords {
 		return nil, fmt.Errorf("sign checkpoint of %q: invalid origin or size", origin)
 	}
 	text := origin + "\n" + strconv.FormatUint(size, 10) + "\n" + base64.StdEncoding.EncodeToString(root[:]) + "\n"
@@ -53,7 +53,7 @@ func OpenCheckpoint(raw []byte, verifier note.Verifier) (Checkpoint, error) {
 		return Checkpoint{}, fmt.Errorf("%w: expected lines for origin, size and root", ErrCheckpoint)
 	}
 	size, err := strconv.ParseUint(lines[1], 10, 64)
-	if err != nil || size > maxSize || strconv.FormatUint(size, 10) != lines[1] {
+	if err != nil || size > maxLogRecords || strconv.FormatUint(size, 10) != lines[1] {
 		return Checkpoint{}, fmt.Errorf("%w: invalid size", ErrCheckpoint)
 	}
 	root, err := base64.StdEncoding.Strict().DecodeString(lines[2])

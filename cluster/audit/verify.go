@@ -26,10 +26,10 @@ func (d *CorruptionError) Error() string {
 //
 // A Verifier is not safe for concurrent use. Its memory use does not grow with the log.
 type Verifier struct {
-	log          Log                     // position after the last added line
-	pendingRoots map[uint64]receipt.Hash // roots of the checkpoints not yet reached, by size
-	verifiedSize uint64                  // size of the last checkpoint that matched
-	err          error                   // first error; all later calls return it
+	log                Log                     // position after the last added line
+	pendingRootsBySize map[uint64]receipt.Hash // roots of the checkpoints not yet reached, by size
+	verifiedSize       uint64                  // size of the last checkpoint that matched
+	err                error                   // first error; all later calls return it
 
 	// chainBroken is set if the last line's Prev is not the hash of the line before it. One of the
 	// two lines was modified, and the next line shows which.
@@ -39,7 +39,7 @@ type Verifier struct {
 // NewVerifier returns a Verifier that continues after the trusted position from. Pass Log{Name: name}
 // to verify a log from its beginning.
 func NewVerifier(from Log) *Verifier {
-	return &Verifier{log: from, pendingRoots: map[uint64]receipt.Hash{}, verifiedSize: from.Size}
+	return &Verifier{log: from, pendingRootsBySize: map[uint64]receipt.Hash{}, verifiedSize: from.Size}
 }
 
 // Expect registers a checkpoint: the first size records must have the given root. It must be called
@@ -49,12 +49,12 @@ func (v *Verifier) Expect(size uint64, root receipt.Hash) error {
 	if v.err != nil {
 		return v.err
 	}
-	if known, ok := v.pendingRoots[size]; ok && known != root {
-		return v.corrupt(size, "two checkpoints of this size have different roots: the history was forked")
+	if known, ok := v.pendingRootsBySize[size]; ok && known != root {
+		return v.recordCorruption(size, "two checkpoints of this size have different roots: the history was forked")
 	}
 	switch {
 	case size > v.log.Size:
-		v.pendingRoots[size] = root
+		v.pendingRootsBySize[size] = root
 	case size == v.log.Size:
 		return v.checkRoot(root)
 	case size != 0:
@@ -88,7 +88,7 @@ func (v *Verifier) Add(line []byte) error {
 		return v.reportBrokenChain(linked)
 	}
 	if linked && r.At < v.log.At {
-		return v.corrupt(seq, "its time is earlier than that of the previous record")
+		return v.recordCorruption(seq, "its time is earlier than that of the previous record")
 	}
 	v.chainBroken = !linked
 	return v.advance(r, line)
@@ -100,11 +100,11 @@ func (v *Verifier) advance(r Record, line []byte) error {
 	if v.err != nil {
 		return v.err
 	}
-	root, ok := v.pendingRoots[r.Seq]
+	root, ok := v.pendingRootsBySize[r.Seq]
 	if !ok || v.chainBroken {
 		return nil // a broken chain locates the corruption more precisely than a root mismatch
 	}
-	delete(v.pendingRoots, r.Seq)
+	delete(v.pendingRootsBySize, r.Seq)
 	return v.checkRoot(root)
 }
 
@@ -116,7 +116,7 @@ func (v *Verifier) checkRoot(root receipt.Hash) error {
 		return err
 	}
 	if have != root {
-		return v.corrupt(v.log.Size,
+		return v.recordCorruption(v.log.Size,
 			fmt.Sprintf("does not match the signed checkpoint: the log was changed after record %d", v.verifiedSize))
 	}
 	v.verifiedSize = v.log.Size
@@ -128,7 +128,7 @@ func (v *Verifier) firstCorruption(seq uint64, reason string) error {
 	if v.chainBroken {
 		return v.reportBrokenChain(true)
 	}
-	return v.corrupt(seq, reason)
+	return v.recordCorruption(seq, reason)
 }
 
 // reportBrokenChain decides which of the last two records was modified. lastIntact is false if the
@@ -136,9 +136,9 @@ func (v *Verifier) firstCorruption(seq uint64, reason string) error {
 // not intact or a checkpoint has verified the earlier one.
 func (v *Verifier) reportBrokenChain(lastIntact bool) error {
 	if lastIntact && v.verifiedSize != v.log.Size-1 {
-		return v.corrupt(v.log.Size-1, "was changed: the next record contains a different hash for it")
+		return v.recordCorruption(v.log.Size-1, "was changed: the next record contains a different hash for it")
 	}
-	return v.corrupt(v.log.Size, "was changed: it does not link to the previous record, or the next record does not link to it")
+	return v.recordCorruption(v.log.Size, "was changed: it does not link to the previous record, or the next record does not link to it")
 }
 
 // Finish must be called after the last line. It returns a *CorruptionError if the chain is broken
@@ -149,8 +149,8 @@ func (v *Verifier) Finish() error {
 		return v.err
 	case v.chainBroken:
 		return v.reportBrokenChain(true)
-	case len(v.pendingRoots) > 0:
-		return v.corrupt(v.log.Size+1, "is missing: a checkpoint shows that the log was longer")
+	case len(v.pendingRootsBySize) > 0:
+		return v.recordCorruption(v.log.Size+1, "is missing: a checkpoint shows that the log was longer")
 	}
 	return nil
 }
@@ -158,8 +158,8 @@ func (v *Verifier) Finish() error {
 // Log returns the position after the lines added so far.
 func (v *Verifier) Log() Log { return v.log }
 
-// corrupt records and returns a *CorruptionError for the record seq.
-func (v *Verifier) corrupt(seq uint64, reason string) error {
+// recordCorruption records and returns a *CorruptionError for the record seq.
+func (v *Verifier) recordCorruption(seq uint64, reason string) error {
 	v.err = &CorruptionError{Log: v.log.Name, Seq: seq, Reason: reason}
 	return v.err
 }

@@ -73,7 +73,7 @@ func firstCorruptSeq(t testing.TB, name string, lines [][]byte, checkpoints map[
 	return d.Seq
 }
 
-func TestIntactLogVerifies(t *testing.T) {
+func TestIntactLogPassesVerification(t *testing.T) {
 	log, lines, roots := buildLog(t, "platform", 20)
 	checkpoints := map[uint64]receipt.Hash{}
 	for i, r := range roots {
@@ -213,7 +213,7 @@ func TestConflictingCheckpointsAreDetected(t *testing.T) {
 	}
 }
 
-func TestReadRecordIsStrict(t *testing.T) {
+func TestReadRecordRejectsMalformedLines(t *testing.T) {
 	_, lines, _ := buildLog(t, "tenant/acme", 2)
 	r, err := ReadRecord(lines[1])
 	if err != nil || r.Seq != 2 || r.Tenant != bulkhead.TenantID("acme") || r.Log != "tenant/acme" || r.Op != "op-1" {

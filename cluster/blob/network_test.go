@@ -14,10 +14,10 @@ import (
 
 // testNetwork connects nodes with real transports over TLS on loopback.
 type testNetwork struct {
-	t         *testing.T
-	authority *ca.CA
-	addrs     sync.Map          // listen address by node ID
-	stop      map[string]func() // stops a node's transport, by node ID
+	t          *testing.T
+	authority  *ca.CA
+	addrs      sync.Map          // listen address by node ID
+	stopByNode map[string]func() // stops a node's transport, by node ID
 }
 
 // must returns v, and panics if a setup step failed.
@@ -29,7 +29,7 @@ func must[T any](v T, err error) T {
 }
 
 func newTestNetwork(t *testing.T) *testNetwork {
-	return &testNetwork{t: t, authority: must(ca.New("c1")), stop: map[string]func(){}}
+	return &testNetwork{t: t, authority: must(ca.New("c1")), stopByNode: map[string]func(){}}
 }
 
 // start runs the transport of a new node until the test ends.
@@ -55,12 +55,12 @@ func (n *testNetwork) start(id string) *transport.Transport {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- tr.Run(ctx) }()
-	n.stop[id] = sync.OnceFunc(func() {
+	n.stopByNode[id] = sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
 			n.t.Errorf("transport of %s: %v", id, err)
 		}
 	})
-	n.t.Cleanup(n.stop[id])
+	n.t.Cleanup(n.stopByNode[id])
 	return tr
 }

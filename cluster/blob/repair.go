@@ -105,7 +105,7 @@ func (s *Store) fetchMissing(ctx context.Context, referenced map[string]Item) {
 		return err == nil
 	})
 	s.mu.Lock()
-	s.missing = missing
+	s.missingBlobs = missing
 	s.mu.Unlock()
 	for _, p := range slices.Sorted(maps.Keys(missing)) {
 		item, stillReferenced := s.cfg.Referenced()[p] // Check again: the previous fetch may have taken an hour.
@@ -155,7 +155,7 @@ func (s *Store) fetch(ctx context.Context, name string, size int64) error {
 func (s *Store) Missing() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	missing := s.missing
+	missing := s.missingBlobs
 	if missing == nil {
 		missing = s.cfg.Referenced()
 	}

@@ -79,8 +79,8 @@ type Store struct {
 	dirMu     sync.RWMutex  // held for writing while files are committed, renamed or deleted
 	repairNow chan struct{} // signaled by MarkDamaged to wake Run
 
-	mu      sync.Mutex
-	missing map[string]Item // referenced blobs that are not on this node; nil before Run's first scan
+	mu           sync.Mutex
+	missingBlobs map[string]Item // referenced blobs that are not on this node; nil before Run's first scan
 }
 
 // Open returns the Store in cfg.Dir. It deletes incomplete files that a crash left behind.
@@ -220,16 +220,16 @@ const bytesPerSync = 64 << 20
 
 // syncingWriter writes to a file and syncs it after every bytesPerSync bytes.
 type syncingWriter struct {
-	file     *durable.File
-	unsynced int // bytes written since the last sync
+	file          *durable.File
+	unsyncedBytes int // bytes written since the last sync
 }
 
 // Write implements io.Writer.
 func (w *syncingWriter) Write(p []byte) (int, error) {
 	n, err := w.file.Write(p)
-	w.unsynced += n
-	if err == nil && w.unsynced >= bytesPerSync {
-		w.unsynced = 0
+	w.unsyncedBytes += n
+	if err == nil && w.unsyncedBytes >= bytesPerSync {
+		w.unsyncedBytes = 0
 		err = w.file.Sync()
 	}
 	return n, err

@@ -28,33 +28,33 @@ type testCluster struct {
 	network  *testNetwork
 	dirs     map[string]string
 	stores   map[string]*Store
-	state    fakeState
+	state    fakeClusterState
 	spaceErr error // result of CheckSpace
 }
 
-// fakeState stands in for the cluster state: it lists the referenced blobs.
-type fakeState struct {
-	mu           sync.Mutex
-	referenced   map[string]Item
-	deletedOwner string // owner that OwnerAllowed rejects
+// fakeClusterState stands in for the cluster state: it lists the referenced blobs.
+type fakeClusterState struct {
+	mu              sync.Mutex
+	referencedBlobs map[string]Item
+	deletedOwner    string // owner that OwnerAllowed rejects
 }
 
-func (w *fakeState) set(paths ...string) {
+func (w *fakeClusterState) setReferenced(paths ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.referenced = map[string]Item{}
+	w.referencedBlobs = map[string]Item{}
 	for _, p := range paths {
-		w.referenced[p] = Item{Size: 4 << 20, Object: "of " + p}
+		w.referencedBlobs[p] = Item{Size: 4 << 20, Object: "of " + p}
 	}
 }
 
-func (w *fakeState) get() map[string]Item {
+func (w *fakeClusterState) listReferenced() map[string]Item {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.referenced
+	return w.referencedBlobs
 }
 
-func (w *fakeState) ownerAllowed(owner string) bool {
+func (w *fakeClusterState) ownerAllowed(owner string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return owner != w.deletedOwner
@@ -66,7 +66,7 @@ func newTestCluster(t *testing.T) *testCluster {
 	for _, id := range members {
 		tc.dirs[id] = t.TempDir()
 		tc.stores[id] = Open(Config{
-			Class: "plugins", Node: id, Dir: tc.dirs[id], Mode: 0o500, ScrubInterval: time.Hour, Referenced: tc.state.get, OwnerAllowed: tc.state.ownerAllowed,
+			Class: "plugins", Node: id, Dir: tc.dirs[id], Mode: 0o500, ScrubInterval: time.Hour, Referenced: tc.state.listReferenced, OwnerAllowed: tc.state.ownerAllowed,
 			Transport: tc.network.start(id), Members: func() []string { return members }, CheckSpace: func(int64) error { return tc.spaceErr },
 		})
 		tc.stores[id].Register()
@@ -121,7 +121,7 @@ func TestFetchSkipsNodesWithoutValidReplica(t *testing.T) {
 			tc.writeFile(t, "n2", digest, content[:len(content)-1])
 		},
 		"empty": func(tc *testCluster, digest string, content []byte) { tc.writeFile(t, "n2", digest, nil) },
-		"dead":  func(tc *testCluster, _ string, _ []byte) { tc.network.stop["n2"]() },
+		"dead":  func(tc *testCluster, _ string, _ []byte) { tc.network.stopByNode["n2"]() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc := newTestCluster(t)
@@ -161,8 +161,8 @@ func TestFailedFetchLeavesNoFile(t *testing.T) {
 	}
 }
 
-// run runs a node's Store until the test ends. The returned function signals a state change.
-func (tc *testCluster) run(t *testing.T, node string) (changed func()) {
+// runStore runs a node's Store until the test ends. The returned function signals a state change.
+func (tc *testCluster) runStore(t *testing.T, node string) (changed func()) {
 	signal := make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -202,14 +202,14 @@ func TestRunFetchesReferencedAndDeletesUnreferencedBlobs(t *testing.T) {
 		t.Fatal(err)
 	}
 	tc.stores["n1"] = Open(tc.stores["n1"].cfg)
-	tc.state.set(one)
+	tc.state.setReferenced(one)
 	if got := tc.stores["n1"].Missing(); !slices.Equal(got, []string{"of " + one}) {
 		t.Errorf("Missing before the first scan = %q", got)
 	}
-	changed := tc.run(t, "n1")
+	changed := tc.runStore(t, "n1")
 	testbed.Eventually(t, "the first file is there", func() bool { return tc.hasFile("n1", one) && len(tc.stores["n1"].Missing()) == 0 })
 	tc.checkFiles(t, "n1", map[string][]byte{one: first})
-	tc.state.set(two)
+	tc.state.setReferenced(two)
 	changed()
 	testbed.Eventually(t, "the second file is there", func() bool { return tc.hasFile("n1", two) })
 	testbed.Eventually(t, "the first file is gone", func() bool { return !tc.hasFile("n1", one) })
@@ -219,13 +219,13 @@ func TestRunFetchesReferencedAndDeletesUnreferencedBlobs(t *testing.T) {
 func TestRunReplacesDamagedBlob(t *testing.T) {
 	tc := newTestCluster(t)
 	digest, content := tc.addBlob(t, "n2", "good ")
-	tc.state.set(digest)
+	tc.state.setReferenced(digest)
 	tc.writeFile(t, "n1", digest, []byte("damaged"))
 	long := time.Now().Add(-2 * time.Hour)
 	if err := os.Chtimes(filepath.Join(tc.dirs["n1"], digest), long, long); err != nil {
 		t.Fatal(err)
 	}
-	tc.run(t, "n1")
+	tc.runStore(t, "n1")
 	testbed.Eventually(t, "the file is repaired", func() bool {
 		got, err := os.ReadFile(filepath.Join(tc.dirs["n1"], digest))
 		return err == nil && bytes.Equal(got, content)
@@ -277,8 +277,8 @@ func TestBlobsAreIsolatedByOwner(t *testing.T) {
 	if err != nil || size != 7000 {
 		t.Fatalf("%d bytes, %v", size, err)
 	}
-	tc.state.set("acme/"+digest, "bank/"+digest)
-	changed := tc.run(t, "n1")
+	tc.state.setReferenced("acme/"+digest, "bank/"+digest)
+	changed := tc.runStore(t, "n1")
 	testbed.Eventually(t, "the file is there", func() bool { return tc.hasFile("n1", "acme/"+digest) })
 	testbed.Eventually(t, "the other owner's is missed", func() bool { return slices.Equal(tc.stores["n1"].Missing(), []string{"of bank/" + digest}) })
 	tc.state.mu.Lock()

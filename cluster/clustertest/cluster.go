@@ -15,9 +15,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster"
 )
 
-// stableFor is the nodes' Config.StableFor. It is shorter than the default, because every scenario waits
+// stabilityPeriod is the nodes' Config.StableFor. It is shorter than the default, because every scenario waits
 // for it while the cluster forms.
-const stableFor = 3 * time.Second
+const stabilityPeriod = 3 * time.Second
 
 // Cluster is a set of nodes on one Network. Its methods must be called from one goroutine.
 type Cluster struct {
@@ -27,18 +27,18 @@ type Cluster struct {
 
 	dir string
 
-	mu    sync.Mutex
-	nodes map[string]*machine
-	calls sync.WaitGroup
+	mu              sync.Mutex
+	nodes           map[string]*machine
+	backgroundTasks sync.WaitGroup
 }
 
 // machine is a simulated machine. Its directory outlives its process.
 type machine struct {
-	id      string
-	dir     string
-	process *cluster.Node // nil while the machine is down
-	failed  error         // the failure that stopped the process, if any
-	stalled chan struct{} // if not nil, writes block until it is closed and then fail
+	id             string
+	dir            string
+	process        *cluster.Node // nil while the machine is down
+	failureErr     error         // the failure that stopped the process, if any
+	diskStallEnded chan struct{} // if not nil, writes block until it is closed and then fail
 }
 
 // New returns a cluster without nodes. The nodes' directories are created under dir.
@@ -56,25 +56,25 @@ func (c *Cluster) Start(id string, join bool) error {
 		c.nodes[id] = n
 	}
 	running := n.process != nil
-	n.failed, n.stalled = nil, nil
+	n.failureErr, n.diskStallEnded = nil, nil
 	c.mu.Unlock()
 	if running {
 		return fmt.Errorf("%s is up", id)
 	}
 	stream := c.Net.Listen(id)
 	p, err := cluster.Open(context.Background(), cluster.Config{
-		NodeID: id, Dir: n.dir, Stream: stream, Join: join, StableFor: stableFor,
+		NodeID: id, Dir: n.dir, Stream: stream, Join: join, StableFor: stabilityPeriod,
 		Forward: func(ctx context.Context, leader string, raw []byte) (cluster.ForwardResult, error) {
 			return c.forward(ctx, id, leader, raw)
 		},
-		FailStop:    func(err error) { c.calls.Go(func() { c.failStop(n, err) }) },
+		FailStop:    func(err error) { c.backgroundTasks.Go(func() { c.failStop(n, err) }) },
 		BeforeWrite: func() error { return c.beforeWrite(n) },
 	})
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
-	failed := n.failed
+	failed := n.failureErr
 	if failed == nil {
 		n.process = p
 	}
@@ -87,7 +87,7 @@ func (c *Cluster) Start(id string, join bool) error {
 
 func (c *Cluster) beforeWrite(n *machine) error {
 	c.mu.Lock()
-	stalled := n.stalled
+	stalled := n.diskStallEnded
 	c.mu.Unlock()
 	if stalled == nil {
 		return nil
@@ -99,12 +99,12 @@ func (c *Cluster) beforeWrite(n *machine) error {
 // failStop terminates the process of a node that has called Config.FailStop.
 func (c *Cluster) failStop(n *machine, err error) {
 	c.mu.Lock()
-	n.failed = err
+	n.failureErr = err
 	p := n.process
 	n.process = nil
-	if n.stalled != nil {
-		close(n.stalled)
-		n.stalled = nil
+	if n.diskStallEnded != nil {
+		close(n.diskStallEnded)
+		n.diskStallEnded = nil
 	}
 	c.mu.Unlock()
 	if p != nil {
@@ -148,7 +148,7 @@ func (c *Cluster) Stall(id string) error {
 	if n == nil || n.process == nil {
 		return fmt.Errorf("%s is down", id)
 	}
-	n.stalled = make(chan struct{})
+	n.diskStallEnded = make(chan struct{})
 	return nil
 }
 
@@ -157,7 +157,7 @@ func (c *Cluster) Failed(id string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n := c.nodes[id]; n != nil {
-		return n.failed
+		return n.failureErr
 	}
 	return nil
 }
@@ -220,9 +220,9 @@ func (c *Cluster) Close() error {
 	c.Net.Heal()
 	c.mu.Lock()
 	for _, n := range c.nodes {
-		if n.stalled != nil {
-			close(n.stalled)
-			n.stalled = nil
+		if n.diskStallEnded != nil {
+			close(n.diskStallEnded)
+			n.diskStallEnded = nil
 		}
 	}
 	c.mu.Unlock()
@@ -230,7 +230,7 @@ func (c *Cluster) Close() error {
 	for _, id := range c.Running() {
 		err = errors.Join(err, c.Kill(id))
 	}
-	c.calls.Wait()
+	c.backgroundTasks.Wait()
 	return err
 }
 
@@ -249,7 +249,7 @@ func (c *Cluster) forward(ctx context.Context, from, leader string, raw []byte) 
 		err error
 	}
 	response := make(chan reply, 1)
-	c.calls.Go(func() {
+	c.backgroundTasks.Go(func() {
 		f, err := p.HandleForward(context.Background(), raw)
 		if err != nil {
 			response <- reply{err: err}

@@ -64,8 +64,8 @@ type pipe struct {
 
 // message is the data of one write, with the time at which it becomes readable.
 type message struct {
-	data    []byte
-	arrives time.Time
+	data      []byte
+	arrivesAt time.Time
 }
 
 func newPipe(n *Network, from, to string) *pipe {
@@ -139,7 +139,7 @@ func (p *pipe) tryRead(b []byte, linkUp bool) (n int, until time.Time, changed <
 	until = p.readDeadline
 	if linkUp && len(p.queue) > 0 {
 		m := &p.queue[0]
-		if !time.Now().Before(m.arrives) {
+		if !time.Now().Before(m.arrivesAt) {
 			n = copy(b, m.data)
 			m.data = m.data[n:]
 			if len(m.data) == 0 {
@@ -147,8 +147,8 @@ func (p *pipe) tryRead(b []byte, linkUp bool) (n int, until time.Time, changed <
 			}
 			return n, until, nil, nil
 		}
-		if until.IsZero() || m.arrives.Before(until) {
-			until = m.arrives
+		if until.IsZero() || m.arrivesAt.Before(until) {
+			until = m.arrivesAt
 		}
 	}
 	if linkUp && len(p.queue) == 0 && p.writerClosed {

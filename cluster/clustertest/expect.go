@@ -41,7 +41,7 @@ func (s *scenario) expect(a []string) error {
 	case line == "equal":
 		return s.eventually(s.expectEqualStates)
 	case a[0] == "tolerance" && len(a) == 3:
-		return s.eventually(func() error { return s.expectTolerance(a[1], a[2]) })
+		return s.eventually(func() error { return s.expectFaultTolerance(a[1], a[2]) })
 	}
 	return errors.New("unknown expectation")
 }
@@ -51,7 +51,7 @@ func (s *scenario) expectLeader(a []string) error {
 	ok := leader != ""
 	switch {
 	case len(a) == 1 && a[0] == "same":
-		ok = leader == s.marked.leader
+		ok = leader == s.markedLeadership.leader
 	case len(a) == 1:
 		ok = leader == a[0]
 	case len(a) == 2 && a[0] == "not":
@@ -64,7 +64,7 @@ func (s *scenario) expectLeader(a []string) error {
 }
 
 func (s *scenario) expectSameTerm() error {
-	for id, term := range s.marked.terms {
+	for id, term := range s.markedLeadership.terms {
 		n := s.Node(id)
 		if n == nil {
 			continue
@@ -111,7 +111,7 @@ func (s *scenario) expectKey(id, key string, revoked bool) error {
 	return nil
 }
 
-func (s *scenario) expectTolerance(id, want string) error {
+func (s *scenario) expectFaultTolerance(id, want string) error {
 	n := s.Node(id)
 	if n == nil {
 		return fmt.Errorf("%s is down", id)

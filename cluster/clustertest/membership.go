@@ -69,13 +69,13 @@ func (s *scenario) onLeader(do func(context.Context, *cluster.Node) error) error
 	return do(ctx, leader)
 }
 
-func (s *scenario) memberVerbs() map[string]verb {
-	change := func(do func(l *cluster.Node, ctx context.Context, id string) error) verb {
-		return verb{1, func(a []string) error {
+func (s *scenario) memberVerbs() map[string]stepVerb {
+	change := func(do func(l *cluster.Node, ctx context.Context, id string) error) stepVerb {
+		return stepVerb{1, func(a []string) error {
 			return s.onLeader(func(ctx context.Context, l *cluster.Node) error { return do(l, ctx, a[0]) })
 		}}
 	}
-	return map[string]verb{
+	return map[string]stepVerb{
 		"add":     change((*cluster.Node).AddNonvoter),
 		"promote": change((*cluster.Node).Promote),
 		"demote":  change((*cluster.Node).Demote),
@@ -87,18 +87,18 @@ func (s *scenario) memberVerbs() map[string]verb {
 			}
 			return n.TransferLeadership(s.ctx)
 		}},
-		"save":    {2, s.save},
-		"restore": {2, s.restore},
+		"save":    {2, s.saveSnapshot},
+		"restore": {2, s.restoreSnapshot},
 		"damage": {1, func(a []string) error {
-			s.files[a[0]] = bytes.Clone(s.files[a[0]])
-			s.files[a[0]][len(s.files[a[0]])/2] ^= 1
+			s.snapshotsByName[a[0]] = bytes.Clone(s.snapshotsByName[a[0]])
+			s.snapshotsByName[a[0]][len(s.snapshotsByName[a[0]])/2] ^= 1
 			return nil
 		}},
 		"recover": {2, func(a []string) error { return cluster.Recover(s.Dir(a[0]), a[0], a[1:]) }},
 	}
 }
 
-func (s *scenario) save(a []string) error {
+func (s *scenario) saveSnapshot(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
 		return fmt.Errorf("%s is down", a[0])
@@ -107,17 +107,17 @@ func (s *scenario) save(a []string) error {
 	if err := n.SaveSnapshot(s.ctx, &b); err != nil {
 		return err
 	}
-	s.files[a[1]] = b.Bytes()
+	s.snapshotsByName[a[1]] = b.Bytes()
 	_, err := cluster.InspectSnapshot(bytes.NewReader(b.Bytes()))
 	return err
 }
 
-func (s *scenario) restore(a []string) error {
+func (s *scenario) restoreSnapshot(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
 		return fmt.Errorf("%s is down", a[0])
 	}
-	if err := n.RestoreSnapshot(s.ctx, bytes.NewReader(s.files[a[1]])); err != nil {
+	if err := n.RestoreSnapshot(s.ctx, bytes.NewReader(s.snapshotsByName[a[1]])); err != nil {
 		return err
 	}
 	s.proposals.reset() // commands acknowledged after the snapshot are lost by design

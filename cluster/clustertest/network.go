@@ -15,7 +15,7 @@ import (
 type Network struct {
 	mu        sync.Mutex
 	changed   chan struct{} // closed and replaced on every change of the fields below
-	cut       map[link]bool
+	cutLinks  map[link]bool
 	delay     time.Duration // one-way latency
 	listeners map[string]*listener
 }
@@ -24,21 +24,21 @@ type link struct{ from, to string }
 
 // NewNetwork returns a network without nodes and with the given one-way latency.
 func NewNetwork(delay time.Duration) *Network {
-	return &Network{changed: make(chan struct{}), cut: map[link]bool{}, delay: delay, listeners: map[string]*listener{}}
+	return &Network{changed: make(chan struct{}), cutLinks: map[link]bool{}, delay: delay, listeners: map[string]*listener{}}
 }
 
 // Cut blocks the traffic from one node to another. The opposite direction is unaffected.
-func (n *Network) Cut(from, to string) { n.update(func() { n.cut[link{from, to}] = true }) }
+func (n *Network) Cut(from, to string) { n.update(func() { n.cutLinks[link{from, to}] = true }) }
 
 // Heal restores all links.
-func (n *Network) Heal() { n.update(func() { clear(n.cut) }) }
+func (n *Network) Heal() { n.update(func() { clear(n.cutLinks) }) }
 
 // HealNode restores all links to and from one node.
 func (n *Network) HealNode(id string) {
 	n.update(func() {
-		for l := range n.cut {
+		for l := range n.cutLinks {
 			if l.from == id || l.to == id {
-				delete(n.cut, l)
+				delete(n.cutLinks, l)
 			}
 		}
 	})
@@ -59,7 +59,7 @@ func (n *Network) update(change func()) {
 func (n *Network) linkUp(from, to string) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return !n.cut[link{from, to}], n.changed
+	return !n.cutLinks[link{from, to}], n.changed
 }
 
 func (n *Network) latency() time.Duration {

@@ -22,9 +22,9 @@ const tenant = bulkhead.TenantID("acme")
 // proposalLog records the outcomes of proposals. Each proposed command increments one tenant's epoch, so
 // the final epoch reveals a command that was lost or applied twice.
 type proposalLog struct {
-	mu      sync.Mutex
-	acked   []bulkhead.Epoch // results of the acknowledged commands
-	unknown int              // number of commands whose outcome stayed unknown
+	mu           sync.Mutex
+	ackedEpochs  []bulkhead.Epoch // results of the acknowledged commands
+	unknownCount int              // number of commands whose outcome stayed unknown
 
 	// listsAllEpochs is true if every command since the tenant was created is recorded here, so that
 	// check can compare their number with the final epoch. A restore clears it.
@@ -36,15 +36,15 @@ func newProposalLog() *proposalLog { return &proposalLog{} }
 func (l *proposalLog) ack(e bulkhead.Epoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.acked = append(l.acked, e)
+	l.ackedEpochs = append(l.ackedEpochs, e)
 }
 
 // reset discards the recorded outcomes after a snapshot was restored.
 func (l *proposalLog) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.acked = nil
-	l.unknown = 0
+	l.ackedEpochs = nil
+	l.unknownCount = 0
 	l.listsAllEpochs = false
 }
 
@@ -52,9 +52,9 @@ func (l *proposalLog) reset() {
 func (l *proposalLog) check(final bulkhead.Epoch) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	slices.Sort(l.acked)
-	for i, e := range l.acked {
-		if i > 0 && e == l.acked[i-1] {
+	slices.Sort(l.ackedEpochs)
+	for i, e := range l.ackedEpochs {
+		if i > 0 && e == l.ackedEpochs[i-1] {
 			return fmt.Errorf("two commands both returned epoch %d", e)
 		}
 		if e > final {
@@ -64,8 +64,8 @@ func (l *proposalLog) check(final bulkhead.Epoch) error {
 	if !l.listsAllEpochs {
 		return nil // after a restore, older epochs are not in the list
 	}
-	if n := uint64(len(l.acked)); uint64(final) < n || uint64(final) > n+uint64(l.unknown) {
-		return fmt.Errorf("%d commands acknowledged, %d unknown, %d applied", n, l.unknown, final)
+	if n := uint64(len(l.ackedEpochs)); uint64(final) < n || uint64(final) > n+uint64(l.unknownCount) {
+		return fmt.Errorf("%d commands acknowledged, %d unknown, %d applied", n, l.unknownCount, final)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (s *scenario) proposeOnce(ctx context.Context, n *cluster.Node) error {
 	switch {
 	case errors.Is(err, cluster.ErrUnknownOutcome):
 		s.proposals.mu.Lock()
-		s.proposals.unknown++
+		s.proposals.unknownCount++
 		s.proposals.mu.Unlock()
 		return err
 	case err != nil:
@@ -186,7 +186,7 @@ func (s *scenario) endLoad() {
 	}
 }
 
-func (s *scenario) revoke(a []string) error {
+func (s *scenario) revokeKey(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
 		return fmt.Errorf("%s is down", a[0])

@@ -47,7 +47,7 @@ import (
 //	expect equal             all running nodes have the same state
 //	expect tolerance A N     the leader A reports a failure tolerance of N
 func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string, ...any)) error {
-	s := &scenario{Cluster: c, ctx: ctx, logf: logf, aliases: map[string]string{}, proposals: newProposalLog(), files: map[string][]byte{}}
+	s := &scenario{Cluster: c, ctx: ctx, logf: logf, aliases: map[string]string{}, proposals: newProposalLog(), snapshotsByName: map[string][]byte{}}
 	defer s.endLoad()
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
@@ -67,12 +67,12 @@ func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string
 // scenario holds the state of one call of RunScenario.
 type scenario struct {
 	*Cluster
-	ctx       context.Context
-	logf      func(string, ...any)
-	aliases   map[string]string // node IDs by alias
-	proposals *proposalLog
-	files     map[string][]byte // saved snapshots by name
-	marked    struct {
+	ctx              context.Context
+	logf             func(string, ...any)
+	aliases          map[string]string // node IDs by alias
+	proposals        *proposalLog
+	snapshotsByName  map[string][]byte // saved snapshots by name
+	markedLeadership struct {
 		leader string
 		terms  map[string]uint64
 	}
@@ -114,7 +114,7 @@ func (s *scenario) runStep(line string) (failed error) {
 // runVerb replaces the aliases in args with node IDs and runs the verb.
 func (s *scenario) runVerb(verb string, args []string) error {
 	if verb == "let" {
-		return s.let(args)
+		return s.defineAliases(args)
 	}
 	args = slices.Clone(args)
 	for i, a := range args {
@@ -127,20 +127,20 @@ func (s *scenario) runVerb(verb string, args []string) error {
 	if !ok {
 		return fmt.Errorf("no such verb; there are %s", slices.Sorted(maps.Keys(verbs)))
 	}
-	if len(args) < fn.min {
-		return fmt.Errorf("want at least %d arguments", fn.min)
+	if len(args) < fn.minArgs {
+		return fmt.Errorf("want at least %d arguments", fn.minArgs)
 	}
 	return fn.run(args)
 }
 
-// verb is one kind of scenario step.
-type verb struct {
-	min int // minimum number of arguments
-	run func(args []string) error
+// stepVerb is one kind of scenario step.
+type stepVerb struct {
+	minArgs int // minimum number of arguments
+	run     func(args []string) error
 }
 
-func (s *scenario) verbs() map[string]verb {
-	all := map[string]verb{
+func (s *scenario) verbs() map[string]stepVerb {
+	all := map[string]stepVerb{
 		"form":    {1, s.formCluster},
 		"up":      {1, func(a []string) error { return s.Start(a[0], false) }},
 		"join":    {1, func(a []string) error { return s.Start(a[0], true) }},
@@ -149,20 +149,20 @@ func (s *scenario) verbs() map[string]verb {
 		"wipe":    {1, func(a []string) error { return s.Wipe(a[0]) }},
 		"stall":   {1, func(a []string) error { return s.Stall(a[0]) }},
 		"sleep":   {1, s.sleep},
-		"delay":   {1, s.delay},
-		"mark":    {0, s.mark},
+		"delay":   {1, s.setNetworkDelay},
+		"mark":    {0, s.markLeadership},
 		"expect":  {1, s.expect},
 		"propose": {1, s.propose},
 		"begin":   {1, s.beginLoad},
 		"end":     {0, func([]string) error { s.endLoad(); return nil }},
-		"revoke":  {2, s.revoke},
+		"revoke":  {2, s.revokeKey},
 	}
 	maps.Copy(all, s.networkVerbs())
 	maps.Copy(all, s.memberVerbs())
 	return all
 }
 
-func (s *scenario) networkVerbs() map[string]verb {
+func (s *scenario) networkVerbs() map[string]stepVerb {
 	each := func(id string, cut func(other string)) {
 		for _, other := range s.IDs() {
 			if other != id {
@@ -170,7 +170,7 @@ func (s *scenario) networkVerbs() map[string]verb {
 			}
 		}
 	}
-	return map[string]verb{
+	return map[string]stepVerb{
 		"isolate": {1, func(a []string) error {
 			each(a[0], func(o string) { s.Net.Cut(a[0], o); s.Net.Cut(o, a[0]) })
 			return nil
@@ -193,8 +193,8 @@ func (s *scenario) networkVerbs() map[string]verb {
 	}
 }
 
-// let defines aliases for the current leader or followers.
-func (s *scenario) let(args []string) error {
+// defineAliases defines aliases for the current leader or followers.
+func (s *scenario) defineAliases(args []string) error {
 	leader := s.Leader()
 	if leader == "" || len(args) < 2 {
 		return fmt.Errorf("leader %q", leader)
@@ -221,7 +221,7 @@ func (s *scenario) sleep(a []string) error {
 	return err
 }
 
-func (s *scenario) delay(a []string) error {
+func (s *scenario) setNetworkDelay(a []string) error {
 	d, err := time.ParseDuration(a[0])
 	if err == nil {
 		s.Net.SetDelay(d)
@@ -229,10 +229,10 @@ func (s *scenario) delay(a []string) error {
 	return err
 }
 
-func (s *scenario) mark([]string) error {
-	s.marked.leader, s.marked.terms = s.Leader(), map[string]uint64{}
+func (s *scenario) markLeadership([]string) error {
+	s.markedLeadership.leader, s.markedLeadership.terms = s.Leader(), map[string]uint64{}
 	for _, id := range s.Running() {
-		s.marked.terms[id] = s.Node(id).Status().Term
+		s.markedLeadership.terms[id] = s.Node(id).Status().Term
 	}
 	return nil
 }

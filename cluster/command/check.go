@@ -13,8 +13,8 @@ import (
 const (
 	maxListedProblems = 20  // maximum number of problems listed in one error
 	maxKeyListLength  = 256 // maximum number of models, and of endpoints, per key
-	maxEndpoint       = 64  // maximum length of an endpoint name in bytes
-	maxSources        = 64  // maximum number of source networks per key
+	maxEndpointLen    = 64  // maximum length of an endpoint name in bytes
+	maxSourceNetworks = 64  // maximum number of source networks per key
 )
 
 // Check returns an invalid_manifest error if any object is invalid by itself. The state machine
@@ -39,7 +39,7 @@ func (c *Apply) Check() error {
 // many.
 func (c *CreateKey) Check() error {
 	switch k := &c.Key; {
-	case len(k.Sources) > maxSources || slices.ContainsFunc(k.Sources, func(s string) bool { return !validSource(s) }):
+	case len(k.Sources) > maxSourceNetworks || slices.ContainsFunc(k.Sources, func(s string) bool { return !validSourceNetwork(s) }):
 		return invalidCommand("sources", "A key can have at most 64 source networks, each in a form such as 192.0.2.0/24 or 2001:db8::/32.")
 	case len(k.Models) > maxKeyListLength || len(k.Endpoints) > maxKeyListLength:
 		return invalidCommand("models", "A key can list at most 256 models and 256 endpoints.")
@@ -51,14 +51,14 @@ func (c *CreateKey) Check() error {
 	return nil
 }
 
-// validSource reports whether s is a network in canonical CIDR form.
-func validSource(s string) bool {
+// validSourceNetwork reports whether s is a network in canonical CIDR form.
+func validSourceNetwork(s string) bool {
 	p, err := netip.ParsePrefix(s)
 	return err == nil && p == p.Masked() && p.String() == s && !p.Addr().Is4In6()
 }
 
 func validEndpoint(s string) bool {
-	return s != "" && len(s) <= maxEndpoint && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r >= 0x7f })
+	return s != "" && len(s) <= maxEndpointLen && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r >= 0x7f })
 }
 
 // Check returns an error if the node's labels are invalid.

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// unlimited is the deadline of a lease that does not expire.
-const unlimited time.Duration = math.MaxInt64
+// noDeadline is the deadline of a lease that does not expire.
+const noDeadline time.Duration = math.MaxInt64
 
 // Deadline publishes the time until which the node may serve. *Page implements it.
 type Deadline interface {
@@ -51,12 +51,12 @@ type Holder struct {
 	cfg      HolderConfig
 	leaseEnd func(sent, responded time.Duration) time.Duration // computes the end of a granted lease; tests replace it
 
-	transition chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
-	held       atomic.Bool           // written only while transition is held
-	deadline   atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while transition is held
-	lastErr    atomic.Pointer[error] // error of the latest renewal
-	renewNow   chan struct{}         // signaled by RenewNow
-	lastGrant  time.Duration         // end of the latest lease that the leader granted; guarded by transition
+	transitionLock chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
+	held           atomic.Bool           // written only while transition is held
+	deadlineNanos  atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while transition is held
+	lastErr        atomic.Pointer[error] // error of the latest renewal
+	renewNow       chan struct{}         // signaled by RenewNow
+	lastGrantEnd   time.Duration         // end of the latest lease that the leader granted; guarded by transition
 }
 
 // NewHolder returns a Holder without a lease; Run acquires one.
@@ -77,7 +77,7 @@ func NewHolder(cfg HolderConfig) (*Holder, error) {
 		cfg.IsSoleMember = func() bool { return false }
 	}
 	return &Holder{
-		cfg: cfg, transition: make(chan struct{}, 1), renewNow: make(chan struct{}, 1),
+		cfg: cfg, transitionLock: make(chan struct{}, 1), renewNow: make(chan struct{}, 1),
 		leaseEnd: func(sent, _ time.Duration) time.Duration { return sent + TTL },
 	}, nil
 }
@@ -94,7 +94,7 @@ func (h *Holder) Remaining() time.Duration {
 }
 
 // Deadline returns the end of the latest lease on Clock, 0 before the first.
-func (h *Holder) Deadline() time.Duration { return time.Duration(h.deadline.Load()) }
+func (h *Holder) Deadline() time.Duration { return time.Duration(h.deadlineNanos.Load()) }
 
 // Err returns the error of the latest renewal, or nil if it was granted.
 func (h *Holder) Err() error {
@@ -183,8 +183,8 @@ func (h *Holder) renewOnce(ctx context.Context) error {
 
 // withLock runs f while holding h.transition.
 func (h *Holder) withLock(f func()) {
-	h.transition <- struct{}{}
-	defer func() { <-h.transition }()
+	h.transitionLock <- struct{}{}
+	defer func() { <-h.transitionLock }()
 	f()
 }
 
@@ -193,19 +193,19 @@ func (h *Holder) withLock(f func()) {
 func (h *Holder) expireIfDue() {
 	sole := h.cfg.IsSoleMember()
 	switch {
-	case sole && h.Deadline() != unlimited:
-		h.publish(unlimited)
-	case !sole && h.Deadline() == unlimited:
-		h.publish(h.lastGrant)
+	case sole && h.Deadline() != noDeadline:
+		h.publishDeadline(noDeadline)
+	case !sole && h.Deadline() == noDeadline:
+		h.publishDeadline(h.lastGrantEnd)
 	}
 
 	if h.held.Load() && h.cfg.Clock.Now() >= h.Deadline() {
-		h.giveUp()
+		h.giveUpLease()
 	}
 }
 
-// giveUp publishes the loss of the lease and calls OnLost.
-func (h *Holder) giveUp() {
+// giveUpLease publishes the loss of the lease and calls OnLost.
+func (h *Holder) giveUpLease() {
 	h.held.Store(false)
 	h.cfg.Page.SetDeadline(0)
 	h.cfg.OnLost()
@@ -220,16 +220,16 @@ func (h *Holder) acceptGrant(sent time.Duration) {
 	}
 	now := h.cfg.Clock.Now()
 	until := h.leaseEnd(sent, now)
-	h.lastGrant = max(h.lastGrant, until)
+	h.lastGrantEnd = max(h.lastGrantEnd, until)
 	if until <= now || until <= h.Deadline() {
 		return
 	}
-	h.publish(until)
+	h.publishDeadline(until)
 }
 
-// publish holds the lease until the given time and shows that deadline to the workers.
-func (h *Holder) publish(until time.Duration) {
-	h.deadline.Store(int64(until))
+// publishDeadline holds the lease until the given time and shows that deadline to the workers.
+func (h *Holder) publishDeadline(until time.Duration) {
+	h.deadlineNanos.Store(int64(until))
 	gained := !h.held.Swap(true)
 	h.cfg.Page.SetDeadline(int64(until))
 	if gained {
@@ -241,7 +241,7 @@ func (h *Holder) publish(until time.Duration) {
 func (h *Holder) release() {
 	h.withLock(func() {
 		if h.held.Load() {
-			h.giveUp()
+			h.giveUpLease()
 		}
 	})
 }

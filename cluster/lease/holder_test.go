@@ -12,24 +12,24 @@ import (
 
 // fakeNode is a Clock and a Deadline that records the Holder's calls. It uses synctest's virtual time.
 type fakeNode struct {
-	start time.Time
-	mu    sync.Mutex
-	lines []string
-	skew  time.Duration // added to the clock to simulate a suspend
-	fail  error         // result of renewals
-	delay time.Duration // latency of renewals
+	start         time.Time
+	mu            sync.Mutex
+	recordedCalls []string
+	clockSkew     time.Duration // added to the clock to simulate a suspend
+	renewErr      error         // result of renewals
+	renewLatency  time.Duration // latency of renewals
 }
 
 func (s *fakeNode) Now() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Hour + time.Since(s.start) + s.skew
+	return time.Hour + time.Since(s.start) + s.clockSkew
 }
 
 func (s *fakeNode) record(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lines = append(s.lines, line)
+	s.recordedCalls = append(s.recordedCalls, line)
 }
 
 func (s *fakeNode) SetDeadline(ns int64) {
@@ -40,16 +40,16 @@ func (s *fakeNode) SetDeadline(ns int64) {
 	}
 }
 
-func (s *fakeNode) set(fail error, delay time.Duration) {
+func (s *fakeNode) setRenewBehavior(fail error, delay time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fail, s.delay = fail, delay
+	s.renewErr, s.renewLatency = fail, delay
 }
 
 func (s *fakeNode) renew(ctx context.Context) error {
 	s.mu.Lock()
-	fail, delay := s.fail, s.delay
-	s.lines = append(s.lines, "renew")
+	fail, delay := s.renewErr, s.renewLatency
+	s.recordedCalls = append(s.recordedCalls, "renew")
 	s.mu.Unlock()
 	select {
 	case <-time.After(delay):
@@ -63,7 +63,7 @@ func (s *fakeNode) renew(ctx context.Context) error {
 func (s *fakeNode) transitions() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Compact(slices.DeleteFunc(slices.Clone(s.lines), func(l string) bool { return l == "renew" || l == "page" }))
+	return slices.Compact(slices.DeleteFunc(slices.Clone(s.recordedCalls), func(l string) bool { return l == "renew" || l == "page" }))
 }
 
 func startHolder(t *testing.T) (*fakeNode, *Holder, func()) {
@@ -96,7 +96,7 @@ func TestLeaseIsLostOnceAndGainedAgain(t *testing.T) {
 		if !h.Held() || h.Remaining() > TTL || h.Remaining() < TTL-RenewInterval {
 			t.Errorf("after a quiet minute: held %v, left %v", h.Held(), h.Remaining())
 		}
-		s.set(errors.New("no leader"), 0)
+		s.setRenewBehavior(errors.New("no leader"), 0)
 		time.Sleep(TTL - RenewInterval - time.Millisecond)
 		if !h.Held() {
 			t.Error("lost before the time was over")
@@ -106,7 +106,7 @@ func TestLeaseIsLostOnceAndGainedAgain(t *testing.T) {
 			t.Errorf("after %v without a leader: held %v, err %v", TTL, h.Held(), h.Err())
 		}
 		time.Sleep(time.Minute)
-		s.set(nil, 0)
+		s.setRenewBehavior(nil, 0)
 		time.Sleep(time.Second)
 		if !h.Held() || h.Err() != nil {
 			t.Errorf("a second after the leader is back: held %v, err %v", h.Held(), h.Err())
@@ -129,8 +129,8 @@ func TestSuspendedNodeKillsWorkersBeforeRenewing(t *testing.T) {
 		s, h, _ := startHolder(t)
 		time.Sleep(time.Minute)
 		s.mu.Lock()
-		s.skew += 20 * time.Second // suspended: timers did not move, the clock did
-		mark := len(s.lines)
+		s.clockSkew += 20 * time.Second // suspended: timers did not move, the clock did
+		mark := len(s.recordedCalls)
 		s.mu.Unlock()
 		if h.Held() {
 			t.Error("held after 20 s of suspend")
@@ -139,7 +139,7 @@ func TestSuspendedNodeKillsWorkersBeforeRenewing(t *testing.T) {
 		time.Sleep(time.Second)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if got, want := s.lines[mark:mark+5], []string{"page 0", "lost", "renew", "page", "gained"}; !slices.Equal(got, want) {
+		if got, want := s.recordedCalls[mark:mark+5], []string{"page 0", "lost", "renew", "page", "gained"}; !slices.Equal(got, want) {
 			t.Errorf("after the suspend: %q, want %q", got, want)
 		}
 	})
@@ -149,7 +149,7 @@ func TestSuspendedNodeKillsWorkersBeforeRenewing(t *testing.T) {
 func TestLeaseIsMeasuredFromRequestTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, h, _ := startHolder(t)
-		s.set(nil, 400*time.Millisecond)
+		s.setRenewBehavior(nil, 400*time.Millisecond)
 		time.Sleep(time.Minute)
 		if !h.Held() || h.Remaining() > TTL-400*time.Millisecond+RenewInterval {
 			t.Errorf("with slow responses: held %v, left %v", h.Held(), h.Remaining())
@@ -157,7 +157,7 @@ func TestLeaseIsMeasuredFromRequestTime(t *testing.T) {
 		if got := h.Deadline() - s.Now(); got > TTL-400*time.Millisecond {
 			t.Errorf("the deadline is %v away, more than was asked for", got)
 		}
-		s.set(nil, time.Second) // slower than the holder waits
+		s.setRenewBehavior(nil, time.Second) // slower than the holder waits
 		time.Sleep(TTL + time.Second)
 		if h.Held() {
 			t.Error("held though no response came in time")
@@ -186,9 +186,9 @@ func TestNoDeadlineIsPublishedWhileWorkersAreKilled(t *testing.T) {
 		defer cancel()
 		go func() {
 			time.Sleep(2 * time.Second)
-			s.set(errors.New("cut off"), 0)
+			s.setRenewBehavior(errors.New("cut off"), 0)
 			time.Sleep(TTL + 500*time.Millisecond)
-			s.set(nil, 0)
+			s.setRenewBehavior(nil, 0)
 			time.Sleep(10 * time.Second)
 			if !h.Held() {
 				t.Error("not held again")

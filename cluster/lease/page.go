@@ -18,8 +18,8 @@ import (
 // Only this process can write to it. The memory is sealed against new writable mappings, so even a
 // process of the same user that has the file descriptor cannot.
 type Page struct {
-	file  *os.File
-	bytes []byte
+	file    *os.File
+	mapping []byte
 
 	mu     sync.Mutex // held by all methods, so that the memory is not used after Close
 	closed bool
@@ -55,7 +55,7 @@ func (p *Page) mapAndSeal(fd int) error {
 	if _, err := unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, seals); err != nil {
 		return errors.Join(fmt.Errorf("seal: %w", err), unix.Munmap(b))
 	}
-	p.bytes = b
+	p.mapping = b
 	return nil
 }
 
@@ -65,7 +65,7 @@ func (p *Page) SetDeadline(ns int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.closed {
-		atomic.StoreInt64((*int64)(unsafe.Pointer(&p.bytes[0])), ns)
+		atomic.StoreInt64((*int64)(unsafe.Pointer(&p.mapping[0])), ns)
 	}
 }
 
@@ -93,6 +93,6 @@ func (p *Page) Close() error {
 		return nil
 	}
 	p.closed = true
-	atomic.StoreInt64((*int64)(unsafe.Pointer(&p.bytes[0])), 0)
-	return errors.Join(unix.Munmap(p.bytes), p.file.Close())
+	atomic.StoreInt64((*int64)(unsafe.Pointer(&p.mapping[0])), 0)
+	return errors.Join(unix.Munmap(p.mapping), p.file.Close())
 }

@@ -41,8 +41,8 @@ func (o *driftingClock) waitWhilePaused() {
 	}
 }
 
-// preempt occasionally delays its caller for several seconds.
-func (o *driftingClock) preempt() {
+// maybePause occasionally delays its caller for several seconds.
+func (o *driftingClock) maybePause() {
 	o.mu.Lock()
 	d := time.Duration(0)
 	if o.rnd.IntN(200) == 0 {
@@ -54,9 +54,9 @@ func (o *driftingClock) preempt() {
 }
 
 func (o *driftingClock) Now() time.Duration {
-	o.preempt()
+	o.maybePause()
 	at := o.read()
-	o.preempt()
+	o.maybePause()
 	return at
 }
 
@@ -64,32 +64,32 @@ func (o *driftingClock) Now() time.Duration {
 type simNode struct {
 	clock *driftingClock
 
-	mu          sync.Mutex
-	page        int64
-	incarnation int // incremented whenever new workers are started
-	alive       bool
-	losses      int
+	mu            sync.Mutex
+	deadlineNanos int64
+	incarnation   int // incremented whenever new workers are started
+	workersAlive  bool
+	leaseLosses   int
 }
 
 func (n *simNode) SetDeadline(ns int64) {
-	n.clock.preempt()
+	n.clock.maybePause()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.page = ns
+	n.deadlineNanos = ns
 }
 
 func (n *simNode) killWorkers() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.alive = false
-	n.losses++
+	n.workersAlive = false
+	n.leaseLosses++
 }
 
 func (n *simNode) startWorkers() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.alive { // a faulty holder may not have killed the old workers
-		n.alive = true
+	if !n.workersAlive { // a faulty holder may not have killed the old workers
+		n.workersAlive = true
 		n.incarnation++
 	}
 }
@@ -98,7 +98,7 @@ func (n *simNode) startWorkers() {
 func (n *simNode) workersServing() (incarnation int, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.incarnation, n.alive && n.page > int64(n.clock.read())
+	return n.incarnation, n.workersAlive && n.deadlineNanos > int64(n.clock.read())
 }
 
 // simulation holds the state of one simulated run.
@@ -109,14 +109,14 @@ type simulation struct {
 	mu                 sync.Mutex
 	leader             *simLeader // receives the renewals; not always the current leader
 	expiredIncarnation int        // latest incarnation whose lease a leader reported as expired, or -1
-	errs               []string
+	violations         []string
 	expirations        int // number of times a leader reported the lease as expired
 }
 
 type simLeader struct {
-	clock *driftingClock
-	table *Table
-	end   time.Duration // election time of its successor, as an offset from the start
+	clock      *driftingClock
+	table      *Table
+	replacedAt time.Duration // election time of its successor, as an offset from the start
 }
 
 // mutation disables one of the rules on which the safety property depends.
@@ -126,7 +126,7 @@ type mutation struct {
 	mutateTable  func(*Table)
 }
 
-func (w *simulation) int64n(n time.Duration) time.Duration {
+func (w *simulation) randomDuration(n time.Duration) time.Duration {
 	w.rndMu.Lock()
 	defer w.rndMu.Unlock()
 	return time.Duration(w.rnd.Int64N(int64(n)))
@@ -152,7 +152,7 @@ func (w *simulation) renew(ctx context.Context) error {
 	}()
 	select {
 	case err := <-response:
-		w.node.clock.preempt()
+		w.node.clock.maybePause()
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -160,23 +160,23 @@ func (w *simulation) renew(ctx context.Context) error {
 }
 
 func (w *simulation) delay() time.Duration {
-	switch w.int64n(20) {
+	switch w.randomDuration(20) {
 	case 0:
-		return w.int64n(5 * time.Second) // longer than the timeout, but the message still arrives
+		return w.randomDuration(5 * time.Second) // longer than the timeout, but the message still arrives
 	case 1, 2, 3:
-		return w.int64n(400 * time.Millisecond)
+		return w.randomDuration(400 * time.Millisecond)
 	}
-	return w.int64n(2 * time.Millisecond)
+	return w.randomDuration(2 * time.Millisecond)
 }
 
-// lead simulates one leader. Until its successor is elected, it confirms its leadership and checks
+// runLeader simulates one leader. Until its successor is elected, it confirms its leadership and checks
 // whether the node's lease has expired.
-func (w *simulation) lead(ctx context.Context, l *simLeader, start time.Time) {
+func (w *simulation) runLeader(ctx context.Context, l *simLeader, start time.Time) {
 	l.table.Reset(l.clock.read())
 	for ctx.Err() == nil {
 		l.clock.waitWhilePaused()
 		asked := l.clock.read()
-		if time.Since(start) < l.end {
+		if time.Since(start) < l.replacedAt {
 			l.table.Confirm(asked) // a majority still accepts this leader
 			w.checkSafety(l)
 		}
@@ -193,12 +193,12 @@ func (w *simulation) checkSafety(l *simLeader) {
 	if gone {
 		w.expirations++
 		if serving {
-			w.errs = append(w.errs, "a leader calls the node gone while its workers believe in the lease")
+			w.violations = append(w.violations, "a leader calls the node gone while its workers believe in the lease")
 		}
 		w.expiredIncarnation = incarnation
 	}
 	if serving && incarnation == w.expiredIncarnation {
-		w.errs = append(w.errs, "workers whose node was called gone believe in a lease again")
+		w.violations = append(w.violations, "workers whose node was called gone believe in a lease again")
 	}
 }
 
@@ -226,9 +226,9 @@ func simulate(t *testing.T, seed uint64, v mutation) (errs []string, calls, loss
 		time.Sleep(20 * time.Second) // let requests in flight finish
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		errs = w.errs
+		errs = w.violations
 		calls = w.expirations
-		losses = w.node.losses
+		losses = w.node.leaseLosses
 	})
 	return errs, calls, losses
 }
@@ -246,14 +246,14 @@ func (w *simulation) electLeaders(ctx context.Context, all *sync.WaitGroup, rnd 
 	l := next()
 	w.leader = l
 	for at := time.Duration(0); at < time.Minute; {
-		l.end = at + 2*time.Second + time.Duration(rnd.Int64N(int64(20*time.Second)))
-		elected := l.end
+		l.replacedAt = at + 2*time.Second + time.Duration(rnd.Int64N(int64(20*time.Second)))
+		elected := l.replacedAt
 		successor := next()
-		found := l.end + time.Duration(rnd.Int64N(int64(8*time.Second))) // when the node finds the successor
+		found := l.replacedAt + time.Duration(rnd.Int64N(int64(8*time.Second))) // when the node finds the successor
 		began, present := at, l
 		all.Go(func() {
 			sleep(ctx, began-time.Since(start))
-			w.lead(ctx, present, start)
+			w.runLeader(ctx, present, start)
 		})
 		all.Go(func() {
 			sleep(ctx, found-time.Since(start))
@@ -311,8 +311,8 @@ func TestSimulationDetectsBrokenSafetyRules(t *testing.T) {
 		{name: "the node counts from the response", mutateHolder: func(h *Holder) {
 			h.leaseEnd = func(_, received time.Duration) time.Duration { return received + TTL }
 		}},
-		{name: "no margin", mutateTable: func(t *Table) { t.leaseDuration, t.initialWait = TTL, TTL }},
-		{name: "a new leader does not wait", mutateTable: func(t *Table) { t.initialWait = 0 }},
+		{name: "no margin", mutateTable: func(t *Table) { t.leaseDuration, t.assumedLeaseTime = TTL, TTL }},
+		{name: "a new leader does not wait", mutateTable: func(t *Table) { t.assumedLeaseTime = 0 }},
 		{name: "a leader grants without confirmation", mutateTable: func(t *Table) { t.confirmationTTL = time.Hour }},
 		{name: "a late response revives the workers", mutateHolder: func(h *Holder) { h.cfg.OnLost = func() {} }},
 	} {

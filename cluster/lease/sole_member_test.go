@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// bubbleNode is the Clock and the Deadline of a node in a synctest bubble.
-type bubbleNode struct {
+// synctestNode is the Clock and the Deadline of a node in a synctest bubble.
+type synctestNode struct {
 	start    time.Time
 	deadline atomic.Int64
 }
 
-func (n *bubbleNode) Now() time.Duration   { return time.Hour + time.Since(n.start) }
-func (n *bubbleNode) SetDeadline(ns int64) { n.deadline.Store(ns) }
+func (n *synctestNode) Now() time.Duration   { return time.Hour + time.Since(n.start) }
+func (n *synctestNode) SetDeadline(ns int64) { n.deadline.Store(ns) }
 
 func TestSoleMemberNeedsNoRenewalsUntilAnotherNodeJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var joined, leaderResponds atomic.Bool
 		var losses atomic.Int32
-		node := &bubbleNode{start: time.Now()}
+		node := &synctestNode{start: time.Now()}
 		holder, err := NewHolder(HolderConfig{
 			Clock:        node,
 			Page:         node,
@@ -41,7 +41,7 @@ func TestSoleMemberNeedsNoRenewalsUntilAnotherNodeJoins(t *testing.T) {
 		go holder.Run(t.Context())
 
 		time.Sleep(time.Minute)
-		if !holder.Held() || node.deadline.Load() != int64(unlimited) {
+		if !holder.Held() || node.deadline.Load() != int64(noDeadline) {
 			t.Fatalf("the sole member: held %t, deadline %d", holder.Held(), node.deadline.Load())
 		}
 

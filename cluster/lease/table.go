@@ -8,27 +8,27 @@ import (
 // Table is the leader's in-memory record of all nodes' leases. It is safe for concurrent use. All
 // times must come from the same Clock.
 type Table struct {
-	leaseDuration   time.Duration // duration of a granted lease as the leader counts it
-	confirmationTTL time.Duration // how long leases may be granted after a confirmation
-	initialWait     time.Duration // how long after Reset a node without a renewal is assumed to hold a lease
+	leaseDuration    time.Duration // duration of a granted lease as the leader counts it
+	confirmationTTL  time.Duration // how long leases may be granted after a confirmation
+	assumedLeaseTime time.Duration // how long after Reset a node without a renewal is assumed to hold a lease
 
-	mu          sync.Mutex
-	isLeader    bool
-	confirmedAt time.Duration // latest moment at which a majority confirmed the leadership
-	resetAt     time.Duration // time of the last Reset
-	nodes       map[string]renewal
+	mu             sync.Mutex
+	isLeader       bool
+	confirmedAt    time.Duration // latest moment at which a majority confirmed the leadership
+	resetAt        time.Duration // time of the last Reset
+	renewalsByNode map[string]renewal
 }
 
 // renewal is a node's latest renewal.
 type renewal struct {
-	boot     string
-	at       time.Duration
-	released bool
+	bootID    string
+	renewedAt time.Duration
+	released  bool
 }
 
 // NewTable returns a table that grants nothing until Reset.
 func NewTable() *Table {
-	return &Table{leaseDuration: TTL + Margin, confirmationTTL: ConfirmationTTL, initialWait: TTL + Margin, nodes: map[string]renewal{}}
+	return &Table{leaseDuration: TTL + Margin, confirmationTTL: ConfirmationTTL, assumedLeaseTime: TTL + Margin, renewalsByNode: map[string]renewal{}}
 }
 
 // Reset starts a term of leadership. It discards all renewals and assumes that every node holds a full
@@ -39,7 +39,7 @@ func (t *Table) Reset(now time.Duration) {
 	t.isLeader = true
 	t.resetAt = now
 	t.confirmedAt = 0
-	clear(t.nodes)
+	clear(t.renewalsByNode)
 }
 
 // Stop ends the leadership: the table grants nothing until the next Reset.
@@ -66,11 +66,11 @@ func (t *Table) RecordRenewal(node, boot string, at time.Duration) bool {
 	if !t.isLeader || t.confirmedAt < t.resetAt || at-t.confirmedAt >= t.confirmationTTL {
 		return false
 	}
-	old := t.nodes[node]
-	if old.released && old.boot == boot {
+	old := t.renewalsByNode[node]
+	if old.released && old.bootID == boot {
 		return false
 	}
-	t.nodes[node] = renewal{boot: boot, at: max(at, old.at)}
+	t.renewalsByNode[node] = renewal{bootID: boot, renewedAt: max(at, old.renewedAt)}
 	return true
 }
 
@@ -79,12 +79,12 @@ func (t *Table) RecordRenewal(node, boot string, at time.Duration) bool {
 func (t *Table) Release(node, boot string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r, ok := t.nodes[node]
-	if !ok || r.boot != boot {
+	r, ok := t.renewalsByNode[node]
+	if !ok || r.bootID != boot {
 		return
 	}
 	r.released = true
-	t.nodes[node] = r
+	t.renewalsByNode[node] = r
 }
 
 // ExpiresAt returns the time at which the node's lease has certainly expired, unless it is renewed. It
@@ -96,14 +96,14 @@ func (t *Table) ExpiresAt(node string) (time.Duration, bool) {
 }
 
 func (t *Table) expiresAt(node string) time.Duration {
-	r, ok := t.nodes[node]
+	r, ok := t.renewalsByNode[node]
 	switch {
 	case !ok:
-		return t.resetAt + t.initialWait
+		return t.resetAt + t.assumedLeaseTime
 	case r.released:
-		return r.at
+		return r.renewedAt
 	}
-	return r.at + t.leaseDuration
+	return r.renewedAt + t.leaseDuration
 }
 
 // Expired returns the subset of nodes whose leases have certainly expired at the time now, in the given
@@ -127,6 +127,6 @@ func (t *Table) Expired(now time.Duration, nodes []string) (gone []string) {
 func (t *Table) SinceRenewal(node string, now time.Duration) (ago time.Duration, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r, ok := t.nodes[node]
-	return now - r.at, ok && !r.released
+	r, ok := t.renewalsByNode[node]
+	return now - r.renewedAt, ok && !r.released
 }

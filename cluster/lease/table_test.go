@@ -8,8 +8,8 @@ import (
 
 const second = time.Second
 
-// term is the time after its last renewal at which the leader considers a lease expired.
-const term = TTL + Margin
+// expiryAfter is the time after its last renewal at which the leader considers a lease expired.
+const expiryAfter = TTL + Margin
 
 func TestNewLeaderAssumesEveryNodeHasFullLease(t *testing.T) {
 	tab := NewTable()
@@ -32,17 +32,17 @@ func TestNewLeaderAssumesEveryNodeHasFullLease(t *testing.T) {
 		at   time.Duration
 		want []string
 	}{
-		{100*second + term - 1, nil},
-		{100*second + term, []string{"n2", "n3"}},
-		{100*second + term + ConfirmationTTL - 2, []string{"n2", "n3"}},
-		{100*second + term + ConfirmationTTL, nodes},
+		{100*second + expiryAfter - 1, nil},
+		{100*second + expiryAfter, []string{"n2", "n3"}},
+		{100*second + expiryAfter + ConfirmationTTL - 2, []string{"n2", "n3"}},
+		{100*second + expiryAfter + ConfirmationTTL, nodes},
 	} {
 		if got := tab.Expired(c.at, nodes); !slices.Equal(got, c.want) {
 			t.Errorf("gone at %v: %v, want %v", c.at, got, c.want)
 		}
 	}
 	tab.Reset(105 * second)
-	if got := tab.Expired(105*second+term-1, nodes); got != nil {
+	if got := tab.Expired(105*second+expiryAfter-1, nodes); got != nil {
 		t.Errorf("gone within the second term: %v", got)
 	}
 	tab.Stop()
@@ -104,7 +104,7 @@ func TestReorderedRenewalsDoNotShortenLease(t *testing.T) {
 	tab.Confirm(10 * second)
 	tab.RecordRenewal("n1", "b", 10*second+100*time.Millisecond)
 	tab.RecordRenewal("n1", "b", 10*second)
-	if at, _ := tab.ExpiresAt("n1"); at != 10*second+term+100*time.Millisecond {
+	if at, _ := tab.ExpiresAt("n1"); at != 10*second+expiryAfter+100*time.Millisecond {
 		t.Errorf("gone at %v", at)
 	}
 }

@@ -14,16 +14,16 @@ import (
 
 // Net connects named nodes, each of which has one listener. It is safe for concurrent use.
 type Net struct {
-	mu          sync.Mutex
-	changed     chan struct{} // closed and replaced on every change, to wake blocked readers and dialers
-	listeners   map[string]chan net.Conn
-	partitioned map[[2]string]bool // partitioned links, keyed by {from, to}
-	pipes       []*memPipe
+	mu        sync.Mutex
+	changed   chan struct{} // closed and replaced on every change, to wake blocked readers and dialers
+	listeners map[string]chan net.Conn
+	cutLinks  map[[2]string]bool // partitioned links, keyed by {from, to}
+	pipes     []*memPipe
 }
 
 // New returns a network without nodes.
 func New() *Net {
-	return &Net{changed: make(chan struct{}), listeners: map[string]chan net.Conn{}, partitioned: map[[2]string]bool{}}
+	return &Net{changed: make(chan struct{}), listeners: map[string]chan net.Conn{}, cutLinks: map[[2]string]bool{}}
 }
 
 // update runs f with the lock held and then wakes all blocked readers and dialers.
@@ -37,14 +37,14 @@ func (n *Net) update(f func()) {
 
 // Partition blocks all traffic between nodes a and b if cut is true, and restores it otherwise.
 func (n *Net) Partition(a, b string, cut bool) {
-	n.update(func() { n.partitioned[[2]string{a, b}], n.partitioned[[2]string{b, a}] = cut, cut })
+	n.update(func() { n.cutLinks[[2]string{a, b}], n.cutLinks[[2]string{b, a}] = cut, cut })
 }
 
 // Lose makes all existing connections permanently silent, as if the peers had lost power and rebooted.
 func (n *Net) Lose() {
 	n.update(func() {
 		for _, p := range n.pipes {
-			p.lost = true
+			p.blackholed = true
 		}
 	})
 }
@@ -93,7 +93,7 @@ func (n *Net) Dialer(from string) func(context.Context, string) (net.Conn, error
 		for {
 			n.mu.Lock()
 			changed, accept := n.changed, n.listeners[to]
-			if n.partitioned[[2]string{from, to}] || n.partitioned[[2]string{to, from}] {
+			if n.cutLinks[[2]string{from, to}] || n.cutLinks[[2]string{to, from}] {
 				accept = nil
 			} else if accept == nil {
 				n.mu.Unlock()
@@ -115,11 +115,11 @@ func (n *Net) Dialer(from string) func(context.Context, string) (net.Conn, error
 
 // memPipe is one direction of a connection. Net.mu guards its fields.
 type memPipe struct {
-	n        *Net
-	from, to string
-	buf      []byte
-	closed   bool
-	lost     bool // neither data nor EOF is delivered any more
+	n          *Net
+	from, to   string
+	buf        []byte
+	closed     bool
+	blackholed bool // neither data nor EOF is delivered any more
 }
 
 type memConn struct {
@@ -133,7 +133,7 @@ func (c *memConn) Read(b []byte) (int, error) {
 		p := c.in
 		p.n.mu.Lock()
 		changed, deadline := p.n.changed, c.deadline
-		cut := p.lost || p.n.partitioned[[2]string{p.from, p.to}]
+		cut := p.blackholed || p.n.cutLinks[[2]string{p.from, p.to}]
 		switch {
 		case c.closed:
 			p.n.mu.Unlock()

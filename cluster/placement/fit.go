@@ -43,7 +43,7 @@ func newPlanner(f Input) *planner {
 		t := &pl.tenants[i]
 		pl.totalWeight += weight(t)
 		if p := pl.byID[t.Assigned]; p != nil {
-			p.account(t, 1)
+			p.adjustTotals(t, 1)
 		}
 		for _, r := range slices.Concat(t.Voters, t.Learners) {
 			if p := pl.byID[r.Node]; p != nil && p.DiskID == r.DiskID {
@@ -61,8 +61,8 @@ func weight(t *Tenant) float64 {
 	return idle + max(0, t.Load)
 }
 
-// account adds the tenant to the node's totals if sign is 1, and removes it if sign is -1.
-func (n *nodeState) account(t *Tenant, sign int64) {
+// adjustTotals adds the tenant to the node's totals if sign is 1, and removes it if sign is -1.
+func (n *nodeState) adjustTotals(t *Tenant, sign int64) {
 	n.reserved.MemoryBytes += sign * t.Reserve.MemoryBytes
 	n.reserved.CPUMilli += sign * t.Reserve.CPUMilli
 	n.weight += float64(sign) * weight(t)
@@ -159,21 +159,21 @@ func (pl *planner) candidates(t *Tenant) (eligible []*nodeState, reason string) 
 	return eligible, strings.Join(reasons, "; ")
 }
 
-// choose returns the best node for the tenant among the eligible nodes.
-func (pl *planner) choose(t *Tenant, eligible []*nodeState) *nodeState {
-	eligible = prefer(eligible, (*nodeState).hasDiskSpace)
-	eligible = prefer(eligible, func(p *nodeState) bool { return p.fitsClaims(t) })
-	eligible = withCurrentReplica(t, prefer(eligible, (*nodeState).isStable))
+// chooseNode returns the best node for the tenant among the eligible nodes.
+func (pl *planner) chooseNode(t *Tenant, eligible []*nodeState) *nodeState {
+	eligible = filterPreferred(eligible, (*nodeState).hasDiskSpace)
+	eligible = filterPreferred(eligible, func(p *nodeState) bool { return p.fitsClaims(t) })
+	eligible = withCurrentReplica(t, filterPreferred(eligible, (*nodeState).isStable))
 	return slices.MaxFunc(eligible, func(x, y *nodeState) int {
-		return cmp.Or(cmp.Compare(pl.score(x, t), pl.score(y, t)), cmp.Compare(rendezvousHash(t.ID, x.ID), rendezvousHash(t.ID, y.ID)))
+		return cmp.Or(cmp.Compare(pl.scoreNode(x, t), pl.scoreNode(y, t)), cmp.Compare(rendezvousHash(t.ID, x.ID), rendezvousHash(t.ID, y.ID)))
 	})
 }
 
 func (n *nodeState) hasDiskSpace() bool { return !n.Full }
 func (n *nodeState) isStable() bool     { return !n.Flapping }
 
-// prefer returns the eligible nodes for which good is true, or all of them if there are none.
-func prefer(eligible []*nodeState, good func(*nodeState) bool) []*nodeState {
+// filterPreferred returns the eligible nodes for which good is true, or all of them if there are none.
+func filterPreferred(eligible []*nodeState, good func(*nodeState) bool) []*nodeState {
 	list := slices.DeleteFunc(slices.Clone(eligible), func(p *nodeState) bool { return !good(p) })
 	if len(list) == 0 {
 		return eligible
@@ -197,11 +197,11 @@ func withCurrentReplica(t *Tenant, eligible []*nodeState) []*nodeState {
 	})
 }
 
-// score rates a node for the tenant, as Nomad's ScoreFitSpread does: higher is better.
+// scoreNode rates a node for the tenant, as Nomad's ScoreFitSpread does: higher is better.
 // More free capacity raises the score. A node that runs out of one resource loses more
 // than it can gain by another. The node's load is compared with the load of the whole
 // cluster, so without reservations the least loaded node wins.
-func (pl *planner) score(p *nodeState, t *Tenant) float64 {
+func (pl *planner) scoreNode(p *nodeState, t *Tenant) float64 {
 	score := math.Pow(10, freeFraction(p.weight+weight(t), pl.totalWeight+weight(t)))
 	score += math.Pow(10, freeFraction(float64(p.reserved.MemoryBytes+t.Reserve.MemoryBytes), float64(p.Capacity.MemoryBytes)))
 	score += math.Pow(10, freeFraction(float64(p.reserved.CPUMilli+t.Reserve.CPUMilli), float64(p.Capacity.CPUMilli)))

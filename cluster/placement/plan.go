@@ -21,7 +21,7 @@ func Plan(f Input) (moves []command.Move, stuck []Unplaced) {
 			stuck = append(stuck, Unplaced{Tenant: t.ID, Reason: reason})
 			continue
 		}
-		moves = append(moves, pl.move(t, pl.choose(t, eligible)))
+		moves = append(moves, pl.move(t, pl.chooseNode(t, eligible)))
 	}
 	slices.SortFunc(stuck, func(x, y Unplaced) int { return cmp.Compare(x.Tenant, y.Tenant) })
 	return moves, stuck
@@ -44,9 +44,9 @@ func (pl *planner) tenantsWithoutNode() (list []*Tenant) {
 func (pl *planner) move(t *Tenant, to *nodeState) command.Move {
 	m := command.Move{Tenant: t.ID, From: t.Assigned, To: to.ID}
 	if from := pl.byID[t.Assigned]; from != nil {
-		from.account(t, -1)
+		from.adjustTotals(t, -1)
 	}
-	to.account(t, 1)
+	to.adjustTotals(t, 1)
 	if len(t.Voters) == 0 {
 		m.Voters = pl.chooseVoters(t, to)
 		t.Voters = m.Voters
@@ -85,7 +85,7 @@ func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
 			stuck = append(stuck, Unplaced{Tenant: t.ID, Reason: reason})
 			continue
 		}
-		moves = append(moves, pl.move(t, pl.choose(t, eligible)))
+		moves = append(moves, pl.move(t, pl.chooseNode(t, eligible)))
 	}
 	return moves, stuck
 }

@@ -21,19 +21,19 @@ const (
 // Balancer decides when to move tenants for balance. It is not safe for concurrent use.
 // Its zero value is ready to use.
 type Balancer struct {
-	imbalanced bool          // Imbalance exceeded MaxImbalance in the previous call
-	nextMoveAt time.Duration // earliest time of the next move
+	wasImbalanced bool          // Imbalance exceeded MaxImbalance in the previous call
+	nextMoveAt    time.Duration // earliest time of the next move
 }
 
 // Next returns the next rebalancing move, if one is due. It moves one idle tenant at a time, after
 // ImbalanceDelay and at most once per MoveInterval. now can come from any monotonic clock.
 func (s *Balancer) Next(f Input, now time.Duration) (command.Move, bool) {
 	if Imbalance(f) <= MaxImbalance {
-		s.imbalanced = false
+		s.wasImbalanced = false
 		return command.Move{}, false
 	}
-	if !s.imbalanced {
-		s.imbalanced, s.nextMoveAt = true, now+ImbalanceDelay
+	if !s.wasImbalanced {
+		s.wasImbalanced, s.nextMoveAt = true, now+ImbalanceDelay
 	}
 	if now < s.nextMoveAt {
 		return command.Move{}, false

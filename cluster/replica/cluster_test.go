@@ -38,7 +38,7 @@ type testNode struct {
 	ln       net.Listener
 	tasks    sync.WaitGroup
 	cancel   context.CancelFunc
-	fence    func(bulkhead.Epoch) // called by StoreConfig.Fence with the new epoch
+	onFence  func(bulkhead.Epoch) // called by StoreConfig.Fence with the new epoch
 	faults   *faultDisk
 	down     bool
 	maxBytes int64 // StoreConfig.MaxBytes at the next start
@@ -88,8 +88,8 @@ func (n *testNode) start() {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		},
 		Fence: func(_ context.Context, _ bulkhead.TenantID, e bulkhead.Epoch) (bool, error) {
-			if n.fence != nil {
-				n.fence(e)
+			if n.onFence != nil {
+				n.onFence(e)
 			}
 			return false, nil
 		},
@@ -141,14 +141,14 @@ func (r *testCluster) voters() (all []command.Replica) {
 
 // testOwner is a fake worker together with the Store.Replicate call that serves it.
 type testOwner struct {
-	node   *testNode
-	writer *journalWriter
-	sock   *chunkSocket
-	acks   chan uint64
-	acked  uint64
-	done   chan struct{} // closed when Replicate returns
-	err    error         // result of Replicate
-	once   sync.Once
+	node     *testNode
+	writer   *journalWriter
+	sock     *chunkSocket
+	acks     chan uint64
+	ackedSeq uint64
+	done     chan struct{} // closed when Replicate returns
+	err      error         // result of Replicate
+	once     sync.Once
 }
 
 // startOwner fails the tenant over to node i in a new epoch and starts a fake worker there.
@@ -189,7 +189,7 @@ func (r *testCluster) startOwner(i int, cfg OwnerConfig) (*testOwner, error) {
 			o.acks <- seq
 		}
 	}()
-	n.fence = func(e bulkhead.Epoch) {
+	n.onFence = func(e bulkhead.Epoch) {
 		if e > o.writer.epoch {
 			o.close()
 		}
@@ -225,13 +225,13 @@ func (o *testOwner) write(n, padding int) error {
 // waitForAck waits until a quorum has acknowledged record seq.
 func (o *testOwner) waitForAck(seq uint64) error {
 	timeout := time.After(time.Minute)
-	for o.acked < seq {
+	for o.ackedSeq < seq {
 		select {
 		case s, ok := <-o.acks:
 			if !ok {
 				return errors.New("the replication socket ended")
 			}
-			o.acked = s
+			o.ackedSeq = s
 		case <-timeout:
 			return fmt.Errorf("record %d is not acknowledged", seq)
 		}

@@ -49,9 +49,9 @@ type cursor struct {
 	f            File
 	header       segment.Header
 	headerSector []byte        // sector that contains the segment's header
-	at           Point         // end of the previous group
-	last         segment.Group // the previous group
-	off          int64         // offset of the next group
+	position     Point         // end of the previous group
+	lastGroup    segment.Group // the previous group
+	nextOffset   int64         // offset of the next group
 	buf          []byte
 }
 
@@ -62,8 +62,8 @@ func (w *cursor) Close() {
 	}
 }
 
-// open moves to the beginning of the segment whose first record is first.
-func (w *cursor) open(first uint64) error {
+// openSegment moves to the beginning of the segment whose first record is first.
+func (w *cursor) openSegment(first uint64) error {
 	name := segment.SegmentName(first)
 	f, err := w.dir.Open(name, false)
 	if err != nil {
@@ -77,8 +77,8 @@ func (w *cursor) open(first uint64) error {
 	w.Close()
 	w.f = f
 	w.header, w.headerSector = h, head
-	w.off = segment.SectorSize
-	w.at = Point{first - 1, h.Chain}
+	w.nextOffset = segment.SectorSize
+	w.position = Point{first - 1, h.Chain}
 	return nil
 }
 
@@ -93,7 +93,7 @@ func (w *cursor) openSegmentOf(seq uint64) (found bool, err error) {
 	if !exact {
 		i = max(i-1, 0)
 	}
-	return true, w.open(firsts[i])
+	return true, w.openSegment(firsts[i])
 }
 
 // seek moves to the group after p. It returns ErrPosition if p is not a point of the
@@ -108,18 +108,18 @@ func (w *cursor) seek(p Point) error {
 			return fmt.Errorf("%w: no record %d in an empty journal", ErrPosition, p.Seq)
 		}
 		w.Close()
-		w.at = p
+		w.position = p
 		return nil
 	}
-	if w.at.Seq > p.Seq {
-		return fmt.Errorf("%w: begins with record %d", ErrExpired, w.at.Seq+1)
+	if w.position.Seq > p.Seq {
+		return fmt.Errorf("%w: begins with record %d", ErrExpired, w.position.Seq+1)
 	}
-	for w.at.Seq < p.Seq {
-		if more, err := w.skip(p.Seq); err != nil || !more {
+	for w.position.Seq < p.Seq {
+		if more, err := w.skipGroup(p.Seq); err != nil || !more {
 			return errors.Join(fmt.Errorf("%w: no group ends with record %d", ErrPosition, p.Seq), err)
 		}
 	}
-	if w.at != p {
+	if w.position != p {
 		return fmt.Errorf("%w: hash chain differs at record %d", ErrPosition, p.Seq)
 	}
 	return nil
@@ -133,22 +133,22 @@ func (w *cursor) lastPoint(seq uint64) (Point, error) {
 		return Point{}, err
 	}
 	for {
-		if more, err := w.skip(seq); err != nil || !more {
-			return w.at, err
+		if more, err := w.skipGroup(seq); err != nil || !more {
+			return w.position, err
 		}
 	}
 }
 
-// skip moves past one group of the current segment. It returns false if there is none
+// skipGroup moves past one group of the current segment. It returns false if there is none
 // that ends at or before limit.
-func (w *cursor) skip(limit uint64) (bool, error) {
+func (w *cursor) skipGroup(limit uint64) (bool, error) {
 	groups, err := w.advance(limit, segment.MaxGroup, 1)
 	return groups > 0, err
 }
 
 // readAfter returns the groups after p up to record limit; see next.
 func (w *cursor) readAfter(p Point, limit uint64) (chunk, error) {
-	if w.f == nil || w.at != p {
+	if w.f == nil || w.position != p {
 		if err := w.seek(p); err != nil {
 			return chunk{}, err
 		}
@@ -160,7 +160,7 @@ func (w *cursor) readAfter(p Point, limit uint64) (chunk, error) {
 // to limit. If there are none yet, the chunk is empty. Its data is valid until the next call.
 func (w *cursor) next(limit uint64, maxBytes int) (chunk, error) {
 	for {
-		r := chunk{prev: w.at, segment: w.header.First, offset: w.off}
+		r := chunk{prev: w.position, segmentFirstSeq: w.header.First, offset: w.nextOffset}
 		if w.f != nil {
 			n, err := w.read(limit, maxBytes)
 			if err != nil {
@@ -174,14 +174,14 @@ func (w *cursor) next(limit uint64, maxBytes int) (chunk, error) {
 				return r, nil
 			}
 		}
-		if w.f != nil && w.at.Seq+1 == w.header.First {
-			return chunk{prev: w.at}, nil // Only the newest segment can be empty.
+		if w.f != nil && w.position.Seq+1 == w.header.First {
+			return chunk{prev: w.position}, nil // Only the newest segment can be empty.
 		}
-		err := w.open(w.at.Seq + 1)
+		err := w.openSegment(w.position.Seq + 1)
 		if errors.Is(err, fs.ErrNotExist) {
-			return chunk{prev: w.at}, nil
+			return chunk{prev: w.position}, nil
 		}
-		if err == nil && w.at != r.prev {
+		if err == nil && w.position != r.prev {
 			err = fmt.Errorf("%w: segment %d does not continue the hash chain", ErrDamaged, w.header.First)
 		}
 		if err != nil {
@@ -190,12 +190,12 @@ func (w *cursor) next(limit uint64, maxBytes int) (chunk, error) {
 	}
 }
 
-// drain moves past all readable groups and returns the end of the last one.
-func (w *cursor) drain() (Point, error) {
+// skipToEnd moves past all readable groups and returns the end of the last one.
+func (w *cursor) skipToEnd() (Point, error) {
 	for {
 		r, err := w.next(^uint64(0), maxChunkBytes)
 		if err != nil || len(r.data) == 0 {
-			return w.at, err
+			return w.position, err
 		}
 	}
 }
@@ -203,36 +203,36 @@ func (w *cursor) drain() (Point, error) {
 // read moves past the next groups of this segment. It leaves them in buf, after the
 // sector with the header, and returns their size in bytes.
 func (w *cursor) read(limit uint64, maxBytes int) (int, error) {
-	from := w.off
+	from := w.nextOffset
 	if _, err := w.advance(limit, maxBytes, 0); err != nil {
 		return 0, err
 	}
 	copy(w.buf, w.headerSector)
-	return int(w.off - from), nil
+	return int(w.nextOffset - from), nil
 }
 
 // advance moves past the next groups of the current segment and returns their number. It passes
 // at most maxGroups groups (0 is unlimited) and maxBytes bytes, and only groups that end at or
 // before record limit.
 func (w *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err error) {
-	size := min(int64(maxBytes)/segment.SectorSize*segment.SectorSize, w.header.Size-w.off)
-	if size <= 0 || w.at.Seq >= limit {
+	size := min(int64(maxBytes)/segment.SectorSize*segment.SectorSize, w.header.Size-w.nextOffset)
+	if size <= 0 || w.position.Seq >= limit {
 		return 0, nil
 	}
 	if maxGroups == 1 {
-		size = min(size, skipWindow)
+		size = min(size, skipReadBytes)
 	}
-	have, err := w.fill(size)
+	have, err := w.fillBuffer(size)
 	if err != nil {
 		return 0, err
 	}
 	for maxGroups == 0 || n < maxGroups {
-		g, err := segment.ParseGroup(&w.header, w.at.Hash, w.at.Seq+1, have)
+		g, err := segment.ParseGroup(&w.header, w.position.Hash, w.position.Seq+1, have)
 		if errors.Is(err, segment.ErrForged) {
 			return n, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		if err != nil && maxGroups == 1 && size == skipWindow { // The group may be longer than the window.
-			if have, err = w.fill(min(int64(maxBytes), w.header.Size-w.off)); err != nil {
+		if err != nil && maxGroups == 1 && size == skipReadBytes { // The group may be longer than the window.
+			if have, err = w.fillBuffer(min(int64(maxBytes), w.header.Size-w.nextOffset)); err != nil {
 				return n, err
 			}
 			size = 0
@@ -243,24 +243,24 @@ func (w *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err erro
 		}
 		n++
 		have = have[g.Bytes:]
-		w.off += g.Bytes
-		w.at, w.last = Point{g.Last, g.Chain}, g
+		w.nextOffset += g.Bytes
+		w.position, w.lastGroup = Point{g.Last, g.Chain}, g
 	}
 	return n, nil
 }
 
-// skipWindow is how many bytes are read at once when only a single group is skipped.
-const skipWindow = 8 << 10
+// skipReadBytes is how many bytes are read at once when only a single group is skipped.
+const skipReadBytes = 8 << 10
 
-// fill reads up to size bytes at w.off into buf, after the space for a header.
-func (w *cursor) fill(size int64) ([]byte, error) {
+// fillBuffer reads up to size bytes at w.off into buf, after the space for a header.
+func (w *cursor) fillBuffer(size int64) ([]byte, error) {
 	need := segment.SectorSize + int(size)
 	if cap(w.buf) < need {
 		w.buf = make([]byte, need)
 	}
 	w.buf = w.buf[:need]
 	have := w.buf[segment.SectorSize:]
-	n, err := w.f.ReadAt(have, w.off)
+	n, err := w.f.ReadAt(have, w.nextOffset)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%w: read segment of record %d: %w", ErrDamaged, w.header.First, err)
 	}

@@ -209,10 +209,10 @@ func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
 	n := r.nodes[2]
-	n.faults.fail(syscall.EIO, nil)
+	n.faults.setErrors(syscall.EIO, nil)
 	must(t, o.write(1, 0)) // n0 and n1 form the quorum
 	n.waitForError(ErrPoisoned)
-	n.faults.fail(nil, nil)
+	n.faults.setErrors(nil, nil)
 	syncs := n.faults.datasyncCount()
 	for range 5 {
 		must(t, o.write(1, 0))
@@ -235,7 +235,7 @@ func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
 func (d *faultDisk) datasyncCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.datasyncs
+	return d.datasyncCalls
 }
 
 func TestReplicaRecoversFromFullDisk(t *testing.T) {
@@ -244,10 +244,10 @@ func TestReplicaRecoversFromFullDisk(t *testing.T) {
 	must(t, err)
 	must(t, o.waitForCatchUp("n2"))
 	n := r.nodes[2]
-	n.faults.fail(nil, syscall.ENOSPC)
+	n.faults.setErrors(nil, syscall.ENOSPC)
 	o.writeSeveralSegments(t)
 	n.waitForError(ErrLowSpace)
-	n.faults.fail(nil, nil)
+	n.faults.setErrors(nil, nil)
 	must(t, o.waitForCatchUp("n2"))
 	if n.reportsError(ErrLowSpace) {
 		t.Error("the disk is still reported as full")
@@ -268,12 +268,12 @@ func TestOpenDropsPartiallyWrittenLastGroup(t *testing.T) {
 		must(t, p.sync())
 	}
 	before := p.journal.head
-	from := p.journal.off
+	from := p.journal.writeOffset
 	must(t, p.write([]uint64{6}, 5000))
 	after := p.journal.head
-	to := p.journal.off
+	to := p.journal.writeOffset
 	p.Close()
-	f := d.dirs["journal"].live[segment.SegmentName(1)]
+	f := d.dirs["journal"].currentFiles[segment.SegmentName(1)]
 	whole := slices.Clone(f.data)
 	rng := rand.New(rand.NewPCG(3, 3))
 	for mask := range 200 {
@@ -293,8 +293,8 @@ func TestOpenDropsPartiallyWrittenLastGroup(t *testing.T) {
 		if torn {
 			want = before
 		}
-		if j.damage != nil || j.head != want {
-			t.Errorf("mask %d: ends at %d, want %d; %v", mask, j.head.Seq, want.Seq, j.damage)
+		if j.damageErr != nil || j.head != want {
+			t.Errorf("mask %d: ends at %d, want %d; %v", mask, j.head.Seq, want.Seq, j.damageErr)
 		}
 		if torn && !segment.AllZero(f.data[from:to]) {
 			t.Errorf("mask %d: the torn group is still there", mask)

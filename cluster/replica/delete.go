@@ -28,10 +28,10 @@ func (st *Store) DeleteTenant(tenant bulkhead.TenantID, epoch bulkhead.Epoch) er
 	tr.ownerMu.Unlock()
 
 	// A poisoned replica can be deleted too: the state of its files no longer matters.
-	if err := errors.Join(tr.load(), tr.close()); err != nil && tr.poisonErr == nil {
+	if err := errors.Join(tr.loadPromiseOnce(), tr.close()); err != nil && tr.poisonErr == nil {
 		return fmt.Errorf("delete replica of %s: %w", tenant, err)
 	}
-	p := promise{epoch: max(tr.promise.epoch, epoch+1)}
+	p := epochPromise{epoch: max(tr.promise.epoch, epoch+1)}
 	if p != tr.promise {
 		if err := tr.savePromise(p); err != nil {
 			return fmt.Errorf("delete replica of %s: %w", tenant, err)

@@ -109,10 +109,10 @@ func (d *osDir) Lock() error {
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return ErrBusy
 	}
-	return d.wrap("flock", "", err)
+	return d.wrapError("flock", "", err)
 }
 
-func (d *osDir) wrap(op, name string, err error) error {
+func (d *osDir) wrapError(op, name string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -122,7 +122,7 @@ func (d *osDir) wrap(op, name string, err error) error {
 func (d *osDir) List() ([]string, error) {
 	fd, err := openBeneath(d.f, ".", unix.O_DIRECTORY|unix.O_RDONLY, 0)
 	if err != nil {
-		return nil, d.wrap("open", "", err)
+		return nil, d.wrapError("open", "", err)
 	}
 	f := os.NewFile(uintptr(fd), d.f.Name())
 	defer f.Close()
@@ -155,7 +155,7 @@ func (d *osDir) Create(name string) (File, error) {
 func (d *osDir) open(name string, flags int, mode uint64) (durable.SegmentFile, error) {
 	fd, err := openBeneath(d.f, name, flags, mode)
 	if err != nil {
-		return durable.SegmentFile{}, d.wrap("open", name, err)
+		return durable.SegmentFile{}, d.wrapError("open", name, err)
 	}
 	f := durable.SegmentFile{File: os.NewFile(uintptr(fd), filepath.Join(d.f.Name(), name))}
 	var st unix.Stat_t
@@ -164,18 +164,18 @@ func (d *osDir) open(name string, flags int, mode uint64) (durable.SegmentFile, 
 		err = errors.New("not a regular file with a single hard link")
 	}
 	if err != nil {
-		return durable.SegmentFile{}, errors.Join(d.wrap("open", name, err), f.Close())
+		return durable.SegmentFile{}, errors.Join(d.wrapError("open", name, err), f.Close())
 	}
 	return f, nil
 }
 
 func (d *osDir) Rename(from, to string) error {
 	fd := int(d.f.Fd())
-	return d.wrap("rename", from, unix.Renameat(fd, from, fd, to))
+	return d.wrapError("rename", from, unix.Renameat(fd, from, fd, to))
 }
 
 func (d *osDir) Remove(name string) error {
-	return d.wrap("remove", name, unix.Unlinkat(int(d.f.Fd()), name, 0))
+	return d.wrapError("remove", name, unix.Unlinkat(int(d.f.Fd()), name, 0))
 }
 
 func (d *osDir) Sync() error { return d.f.Sync() }
@@ -183,7 +183,7 @@ func (d *osDir) Sync() error { return d.f.Sync() }
 func (d *osDir) Free() (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Fstatfs(int(d.f.Fd()), &st); err != nil {
-		return 0, d.wrap("statfs", "", err)
+		return 0, d.wrapError("statfs", "", err)
 	}
 	return int64(st.Bavail) * st.Bsize, nil
 }

@@ -40,8 +40,8 @@ var (
 	ErrClosed = errors.New("replica store is closed")
 )
 
-// errDisk means that a write, sync, rename or removal failed, so the disk's contents are unknown.
-var errDisk = errors.New("disk error")
+// errDiskWrite means that a write, sync, rename or removal failed, so the disk's contents are unknown.
+var errDiskWrite = errors.New("disk error")
 
 // wireErrors maps the codes in error frames to the errors that they stand for.
 var wireErrors = map[byte]error{
@@ -50,11 +50,13 @@ var wireErrors = map[byte]error{
 }
 
 // fencedError wraps ErrFenced and carries the epoch that this node has promised.
-type fencedError struct{ promised bulkhead.Epoch }
+type fencedError struct{ promisedEpoch bulkhead.Epoch }
 
 func (f *fencedError) Unwrap() error { return ErrFenced }
 
-func (f *fencedError) Error() string { return fmt.Sprintf("%v: %d is promised", ErrFenced, f.promised) }
+func (f *fencedError) Error() string {
+	return fmt.Sprintf("%v: %d is promised", ErrFenced, f.promisedEpoch)
+}
 
 // PromisedEpoch returns the epoch that a replica had promised when Failover failed with
 // ErrFenced, and 0 for any other error. The epoch can be higher than every epoch in the
@@ -62,44 +64,44 @@ func (f *fencedError) Error() string { return fmt.Sprintf("%v: %d is promised", 
 func PromisedEpoch(err error) bulkhead.Epoch {
 	var own *fencedError
 	if errors.As(err, &own) {
-		return own.promised
+		return own.promisedEpoch
 	}
 	var peer *peerError
 	if errors.As(err, &peer) && errors.Is(peer, ErrFenced) {
-		return peer.promised
+		return peer.promisedEpoch
 	}
 	return 0
 }
 
 const codeOther = 255
 
-// errOther stands for a peer's error that has no code in wireErrors.
-var errOther = errors.New("request failed on the peer")
+// errOtherPeerError stands for a peer's error that has no code in wireErrors.
+var errOtherPeerError = errors.New("request failed on the peer")
 
 // peerError is the error that a peer sent in an error frame.
 type peerError struct {
-	code     byte
-	promised bulkhead.Epoch // epoch that the peer has promised; 0 if unknown
-	text     string         // the peer's error message, for logs
+	code          byte
+	promisedEpoch bulkhead.Epoch // epoch that the peer has promised; 0 if unknown
+	text          string         // the peer's error message, for logs
 }
 
 func (r *peerError) Unwrap() error {
 	if err, ok := wireErrors[r.code]; ok {
 		return err
 	}
-	return errOther
+	return errOtherPeerError
 }
 
 func (r *peerError) Error() string {
-	if r.promised > 0 {
-		return fmt.Sprintf("%v (epoch %d is promised): %s", r.Unwrap(), r.promised, r.text)
+	if r.promisedEpoch > 0 {
+		return fmt.Sprintf("%v (epoch %d is promised): %s", r.Unwrap(), r.promisedEpoch, r.text)
 	}
 	return fmt.Sprintf("%v: %s", r.Unwrap(), r.text)
 }
 
 // newPeerError converts err to the contents of an error frame.
 func newPeerError(err error, promised bulkhead.Epoch) *peerError {
-	r := &peerError{code: codeOther, promised: promised, text: err.Error()}
+	r := &peerError{code: codeOther, promisedEpoch: promised, text: err.Error()}
 	for code, sentinel := range wireErrors {
 		if errors.Is(err, sentinel) {
 			r.code = code
@@ -111,7 +113,7 @@ func newPeerError(err error, promised bulkhead.Epoch) *peerError {
 	return r
 }
 
-// unavailable returns the *bulkhead.Error with which Failover reports err.
-func unavailable(code bulkhead.Code, message string, err error) error {
+// unavailableError returns the *bulkhead.Error with which Failover reports err.
+func unavailableError(code bulkhead.Code, message string, err error) error {
 	return bulkhead.NewError(code, message).WithCause(err)
 }

@@ -54,10 +54,10 @@ func (st *Store) Failover(ctx context.Context, req FailoverRequest) (Position, e
 		{ErrBusy, bulkhead.CodeLogBusy, "The tenant's journal is still in use on this node."},
 	} {
 		if errors.Is(err, c.is) {
-			return Position{}, unavailable(c.code, c.message, err)
+			return Position{}, unavailableError(c.code, c.message, err)
 		}
 	}
-	return Position{}, unavailable(bulkhead.CodeFailoverFailed, "The failover of the tenant's journal failed.", err)
+	return Position{}, unavailableError(bulkhead.CodeFailoverFailed, "The failover of the tenant's journal failed.", err)
 }
 
 func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, error) {
@@ -71,7 +71,7 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 	}
 	defer tr.release()
 
-	self := sealResult{to: command.Replica{Node: st.cfg.Node, DiskID: st.diskID}, pos: local}
+	self := sealResult{voter: command.Replica{Node: st.cfg.Node, DiskID: st.diskID}, pos: local}
 	results, err := st.sealQuorum(ctx, req, self)
 	defer func() {
 		for _, a := range results {
@@ -86,9 +86,9 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 
 	slices.SortStableFunc(results, func(a, tr sealResult) int {
 		switch {
-		case st.prefer(a.pos, tr.pos):
+		case st.prefersReplica(a.pos, tr.pos):
 			return -1
-		case st.prefer(tr.pos, a.pos):
+		case st.prefersReplica(tr.pos, a.pos):
 			return 1
 		}
 		return 0
@@ -102,7 +102,7 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 			return Position{}, err
 		}
 	}
-	return tr.handOver(req.Epoch, best)
+	return tr.handOverToWorker(req.Epoch, best)
 }
 
 // sealLocal promises epoch on this node and returns the local replica's position. After success,
@@ -118,7 +118,7 @@ func (tr *tenantReplica) sealLocal(ctx context.Context, epoch bulkhead.Epoch) (P
 	}
 	pos, err := tr.position()
 	if err == nil {
-		tr.users++
+		tr.useCount++
 	}
 	return pos, err
 }
@@ -127,8 +127,8 @@ func (tr *tenantReplica) sealLocal(ctx context.Context, epoch bulkhead.Epoch) (P
 func (tr *tenantReplica) release() {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	tr.users--
-	if tr.users == 0 && tr.poisonErr == nil {
+	tr.useCount--
+	if tr.useCount == 0 && tr.poisonErr == nil {
 		if err := tr.close(); err != nil {
 			tr.store.log.Warn("failed to close journal replica", zap.String("tenant", string(tr.tenant)), zap.Error(err))
 		}
@@ -137,10 +137,10 @@ func (tr *tenantReplica) release() {
 
 // sealResult is a voter's response to Seal.
 type sealResult struct {
-	to   command.Replica
-	conn *peerConn // nil for this node's own replica
-	pos  Position
-	err  error
+	voter command.Replica
+	conn  *peerConn // nil for this node's own replica
+	pos   Position
+	err   error
 }
 
 // sealQuorum sends Seal to all voters concurrently and returns as soon as a quorum of healthy
@@ -158,11 +158,11 @@ func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealR
 			}
 		}
 	}()
-	need := quorum(len(req.Voters))
+	need := quorumSize(len(req.Voters))
 	asked := 0
 	for _, v := range req.Voters {
 		switch {
-		case v == self.to:
+		case v == self.voter:
 			requests.Go(func() { results <- self })
 		case v.Node == st.cfg.Node: // This voter is a previous disk of this node.
 			continue
@@ -191,7 +191,7 @@ func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealR
 			}
 		case !a.pos.countsTowardQuorum():
 			damaged++
-			reasons = append(reasons, fmt.Errorf("node %s: %w up to record %d", a.to.Node, ErrDamaged, a.pos.Seq))
+			reasons = append(reasons, fmt.Errorf("node %s: %w up to record %d", a.voter.Node, ErrDamaged, a.pos.Seq))
 			if a.conn != nil {
 				a.conn.Close()
 			}
@@ -225,17 +225,17 @@ func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverR
 	for {
 		l, pos, err := st.dial(ctx, to, req.Tenant, req.Epoch)
 		if err == nil {
-			return sealResult{to: to, conn: l, pos: pos}
+			return sealResult{voter: to, conn: l, pos: pos}
 		}
 		if errors.Is(err, ErrFenced) || errors.Is(err, ErrWrongDisk) || errors.Is(err, ErrProtocol) || errors.Is(err, ErrPoisoned) {
-			return sealResult{to: to, err: err}
+			return sealResult{voter: to, err: err}
 		}
 		timer := time.NewTimer(sealRetryDelay)
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
 			timer.Stop()
-			return sealResult{to: to, err: err}
+			return sealResult{voter: to, err: err}
 		}
 	}
 }
@@ -251,13 +251,13 @@ func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, loca
 		}
 		var err error
 		if i >= len(results) {
-			if a.conn, a.pos, err = tr.store.dial(ctx, a.to, tr.tenant, epoch); err != nil {
+			if a.conn, a.pos, err = tr.store.dial(ctx, a.voter, tr.tenant, epoch); err != nil {
 				errs = append(errs, err)
 				continue
 			}
 		}
 		stop := context.AfterFunc(ctx, func() { a.conn.Close() })
-		err = tr.pull(epoch, local, best, a)
+		err = tr.pullFromPeer(epoch, local, best, a)
 		stop()
 		a.conn.Close() // After an error, the stream may be out of step.
 		if err == nil {
@@ -285,9 +285,9 @@ func (tr *tenantReplica) positionInEpoch(epoch bulkhead.Epoch) (Position, error)
 	return tr.position()
 }
 
-// pull truncates the local replica where it diverges from the peer's replica and fetches the
+// pullFromPeer truncates the local replica where it diverges from the peer's replica and fetches the
 // missing records, up to best.
-func (tr *tenantReplica) pull(epoch bulkhead.Epoch, local, best Position, from sealResult) error {
+func (tr *tenantReplica) pullFromPeer(epoch bulkhead.Epoch, local, best Position, from sealResult) error {
 	dir, err := tr.store.fs.OpenDir(tr.store.cfg.Dir(tr.tenant), false)
 	if err != nil {
 		return fmt.Errorf("open journal directory: %w", err)
@@ -302,11 +302,11 @@ func (tr *tenantReplica) pull(epoch bulkhead.Epoch, local, best Position, from s
 	t := truncation{from: local.Point, to: at}
 	nothingSalvageable := local.Damaged && at.Seq == 0
 	if !found || nothingSalvageable {
-		t.to, t.reset = from.pos.Base, true
+		t.to, t.removeAll = from.pos.Base, true
 	}
-	tr.store.log.Info("fetching journal from another replica", zap.String("tenant", string(tr.tenant)), zap.String("node", from.to.Node),
+	tr.store.log.Info("fetching journal from another replica", zap.String("tenant", string(tr.tenant)), zap.String("node", from.voter.Node),
 		zap.Uint64("from", t.to.Seq), zap.Uint64("to", best.Seq))
-	if t.reset || local.Damaged || local.Point != at {
+	if t.removeAll || local.Damaged || local.Point != at {
 		fetchLocal := func(p Point) (chunk, error) { return w.readAfter(p, local.Seq) }
 		if _, err := saveTruncatedSuffix(dir, tr.store.cfg.Node, t, w.lastPoint, fetchLocal); err != nil {
 			return err
@@ -323,7 +323,7 @@ func (tr *tenantReplica) pull(epoch bulkhead.Epoch, local, best Position, from s
 			return err
 		}
 		if len(r.data) == 0 {
-			return fmt.Errorf("node %s: replica ends at record %d, not %d: %w", from.to.Node, head.Seq, best.Seq, ErrPosition)
+			return fmt.Errorf("node %s: replica ends at record %d, not %d: %w", from.voter.Node, head.Seq, best.Seq, ErrPosition)
 		}
 		if head, err = tr.appendLocal(epoch, r); err != nil {
 			return err
@@ -356,9 +356,9 @@ func (tr *tenantReplica) appendLocal(epoch bulkhead.Epoch, r chunk) (Point, erro
 	return tr.journal.head, nil
 }
 
-// handOver passes the replica to the worker of the new epoch. The store does not modify it again
+// handOverToWorker passes the replica to the worker of the new epoch. The store does not modify it again
 // until a newer epoch is promised.
-func (tr *tenantReplica) handOver(epoch bulkhead.Epoch, best Position) (Position, error) {
+func (tr *tenantReplica) handOverToWorker(epoch bulkhead.Epoch, best Position) (Position, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if tr.promise.epoch != epoch {

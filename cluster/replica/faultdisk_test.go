@@ -10,14 +10,14 @@ import (
 // faultDisk is a disk that fails on demand.
 type faultDisk struct {
 	FS
-	mu          sync.Mutex
-	syncErr     error // returned by Datasync on segments
-	allocateErr error // returned by Allocate
-	metadataErr error // returned by WriteAt on files other than segments, such as the promise file
-	datasyncs   int   // number of Datasync calls on segments, including failed calls
+	mu            sync.Mutex
+	syncErr       error // returned by Datasync on segments
+	allocateErr   error // returned by Allocate
+	metadataErr   error // returned by WriteAt on files other than segments, such as the promise file
+	datasyncCalls int   // number of Datasync calls on segments, including failed calls
 }
 
-func (d *faultDisk) fail(sync, allocate error) {
+func (d *faultDisk) setErrors(sync, allocate error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncErr, d.allocateErr = sync, allocate
@@ -90,7 +90,7 @@ func (f faultFile) Datasync() error {
 	f.d.mu.Lock()
 	err := f.d.syncErr
 	if f.isSegment {
-		f.d.datasyncs++
+		f.d.datasyncCalls++
 	}
 	f.d.mu.Unlock()
 	if err != nil && f.isSegment {

@@ -57,7 +57,7 @@ const (
 	maxChunkBytes = control.MaxChunkSize // maximum bytes of groups in a frame
 	maxNameLen    = 256                  // maximum length of a tenant ID or disk ID
 	maxErrorLen   = 1024                 // maximum length of an error message
-	maxFrame      = maxChunkBytes + 2048
+	maxFrameBytes = maxChunkBytes + 2048
 )
 
 // Point is a boundary between two groups of records in a journal: the sequence number of the
@@ -83,13 +83,13 @@ func (p *Position) countsTowardQuorum() bool { return !p.Damaged && !p.Incomplet
 // chunk holds consecutive groups of one segment, byte for byte as in its file. A chunk at offset
 // 0 starts with the sector that contains the segment's header.
 type chunk struct {
-	prev    Point  // point before the first group
-	segment uint64 // sequence number of the segment's first record, which names the file
-	offset  int64  // offset of data in the segment file
-	data    []byte
-	// committed is the last record that the owner knows to be on a quorum. An expired segment is
+	prev            Point  // point before the first group
+	segmentFirstSeq uint64 // sequence number of the segment's first record, which names the file
+	offset          int64  // offset of data in the segment file
+	data            []byte
+	// committedSeq is the last record that the owner knows to be on a quorum. An expired segment is
 	// removed only after the record that expired it is committed.
-	committed uint64
+	committedSeq uint64
 }
 
 // hello is the body of the first frame of a stream.
@@ -101,8 +101,8 @@ type hello struct {
 
 // truncation is a request to shorten a replica that ends at from, so that it ends at to.
 type truncation struct {
-	from, to Point
-	reset    bool // remove all records, so that the replica begins at to
+	from, to  Point
+	removeAll bool // remove all records, so that the replica begins at to
 }
 
 // frame is a decoded frame. Its type determines which fields are set. The data of a chunk points
@@ -141,16 +141,16 @@ func (f *frame) appendTo(dst []byte) []byte {
 		dst = appendPoint(binary.BigEndian.AppendUint64(dst, f.seq), f.point)
 	case typeChunk, typeAppend:
 		dst = appendPoint(dst, f.chunk.prev)
-		dst = binary.BigEndian.AppendUint64(dst, f.chunk.segment)
+		dst = binary.BigEndian.AppendUint64(dst, f.chunk.segmentFirstSeq)
 		dst = binary.BigEndian.AppendUint64(dst, uint64(f.chunk.offset))
-		dst = binary.BigEndian.AppendUint64(dst, f.chunk.committed)
+		dst = binary.BigEndian.AppendUint64(dst, f.chunk.committedSeq)
 		dst = append(dst, f.chunk.data...)
 	case typeTruncate:
 		dst = appendPoint(appendPoint(dst, f.truncate.from), f.truncate.to)
-		dst = append(dst, packFlags(f.truncate.reset))
+		dst = append(dst, packFlags(f.truncate.removeAll))
 	case typeError:
 		dst = append(dst, f.err.code)
-		dst = binary.BigEndian.AppendUint64(dst, uint64(f.err.promised))
+		dst = binary.BigEndian.AppendUint64(dst, uint64(f.err.promisedEpoch))
 		dst = appendText(dst, f.err.text)
 	}
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
@@ -190,7 +190,7 @@ func readFrame(r *bufio.Reader, buf []byte) (frame, []byte, error) {
 		return frame{}, buf, err
 	}
 	n := int(binary.BigEndian.Uint32(head[:]))
-	if n < 1 || n > maxFrame {
+	if n < 1 || n > maxFrameBytes {
 		return frame{}, buf, fmt.Errorf("%w: frame of %d bytes", ErrProtocol, n)
 	}
 	if cap(buf) < n {
@@ -208,10 +208,10 @@ func readFrame(r *bufio.Reader, buf []byte) (frame, []byte, error) {
 // is safe.
 func parseFrame(b []byte) (frame, error) {
 	f := frame{typ: frameType(b[0])}
-	p := parser{rest: b[1:]}
+	p := frameParser{rest: b[1:]}
 	switch f.typ {
 	case typeHello:
-		if v := p.byte(); v != protocolVersion && !p.bad {
+		if v := p.byte(); v != protocolVersion && !p.malformed {
 			return frame{}, fmt.Errorf("%w: version %d, but this node supports %d", ErrProtocol, v, protocolVersion)
 		}
 		f.hello = hello{bulkhead.TenantID(p.text(maxNameLen)), bulkhead.Epoch(p.uint64()), p.text(maxNameLen)}
@@ -234,21 +234,21 @@ func parseFrame(b []byte) (frame, error) {
 	default:
 		return frame{}, fmt.Errorf("%w: frame of type %d", ErrProtocol, f.typ)
 	}
-	if p.bad || len(p.rest) > 0 {
+	if p.malformed || len(p.rest) > 0 {
 		return frame{}, fmt.Errorf("%w: malformed frame of type %d", ErrProtocol, f.typ)
 	}
 	return f, nil
 }
 
-// parser reads values from the front of rest; bad is set if one was missing or invalid.
-type parser struct {
-	rest []byte
-	bad  bool
+// frameParser reads values from the front of rest; bad is set if one was missing or invalid.
+type frameParser struct {
+	rest      []byte
+	malformed bool
 }
 
-func (p *parser) take(n int) []byte {
-	if p.bad || n > len(p.rest) {
-		p.bad = true
+func (p *frameParser) take(n int) []byte {
+	if p.malformed || n > len(p.rest) {
+		p.malformed = true
 		return make([]byte, n)
 	}
 	b := p.rest[:n]
@@ -256,34 +256,34 @@ func (p *parser) take(n int) []byte {
 	return b
 }
 
-func (p *parser) byte() byte     { return p.take(1)[0] }
-func (p *parser) uint64() uint64 { return binary.BigEndian.Uint64(p.take(8)) }
+func (p *frameParser) byte() byte     { return p.take(1)[0] }
+func (p *frameParser) uint64() uint64 { return binary.BigEndian.Uint64(p.take(8)) }
 
-func (p *parser) text(maxLen int) string {
+func (p *frameParser) text(maxLen int) string {
 	n := int(binary.BigEndian.Uint16(p.take(2)))
 	if n > maxLen {
-		p.bad = true
+		p.malformed = true
 		return ""
 	}
 	return string(p.take(n))
 }
 
 // flags reads a byte that may have only its lowest n bits set.
-func (p *parser) flags(n int) byte {
+func (p *frameParser) flags(n int) byte {
 	b := p.byte()
-	p.bad = p.bad || b>>n != 0
+	p.malformed = p.malformed || b>>n != 0
 	return b
 }
 
-func (p *parser) point() Point {
+func (p *frameParser) point() Point {
 	pt := Point{Seq: p.uint64(), Hash: [32]byte(p.take(32))}
 	if pt.Seq == 0 && pt.Hash != [32]byte{} {
-		p.bad = true
+		p.malformed = true
 	}
 	return pt
 }
 
-func (p *parser) position() Position {
+func (p *frameParser) position() Position {
 	pos := Position{Epoch: bulkhead.Epoch(p.uint64()), Point: p.point(), Base: p.point()}
 	b := p.flags(2)
 	pos.Damaged, pos.Incomplete = b&1 != 0, b&2 != 0
@@ -291,13 +291,13 @@ func (p *parser) position() Position {
 	return pos
 }
 
-func (p *parser) chunk() chunk {
-	r := chunk{prev: p.point(), segment: p.uint64(), offset: int64(p.uint64()), committed: p.uint64()}
+func (p *frameParser) chunk() chunk {
+	r := chunk{prev: p.point(), segmentFirstSeq: p.uint64(), offset: int64(p.uint64()), committedSeq: p.uint64()}
 	r.data, p.rest = p.rest, nil
 	validOffset := r.offset >= 0 && r.offset <= segment.MaxSegment && r.offset%segment.SectorSize == 0
 	validSize := len(r.data) <= maxChunkBytes && len(r.data)%segment.SectorSize == 0
 	if !validOffset || !validSize {
-		p.bad = true
+		p.malformed = true
 	}
 	return r
 }

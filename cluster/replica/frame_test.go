@@ -20,12 +20,12 @@ func sampleFrames() []frame {
 		{typ: typeFindPoint, seq: 5},
 		{typ: typePoint, seq: 5, point: p},
 		{typ: typeFetch, point: p},
-		{typ: typeChunk, chunk: chunk{prev: p, segment: 3, offset: 512, data: []byte{}}},
-		{typ: typeAppend, chunk: chunk{prev: p, segment: 3, offset: 1024, committed: 6, data: make([]byte, 1024)}},
+		{typ: typeChunk, chunk: chunk{prev: p, segmentFirstSeq: 3, offset: 512, data: []byte{}}},
+		{typ: typeAppend, chunk: chunk{prev: p, segmentFirstSeq: 3, offset: 1024, committedSeq: 6, data: make([]byte, 1024)}},
 		{typ: typeAcked, seq: 8},
-		{typ: typeTruncate, truncate: truncation{from: p, to: Point{}, reset: true}},
+		{typ: typeTruncate, truncate: truncation{from: p, to: Point{}, removeAll: true}},
 		{typ: typeMarkComplete, seq: 8},
-		{typ: typeError, err: &peerError{code: 1, promised: 4, text: "no"}},
+		{typ: typeError, err: &peerError{code: 1, promisedEpoch: 4, text: "no"}},
 	}
 }
 
@@ -52,7 +52,7 @@ func TestMalformedFramesAreRejected(t *testing.T) {
 	version[5]++
 	for name, b := range map[string][]byte{
 		"empty":            {0, 0, 0, 0},
-		"too long":         binary.BigEndian.AppendUint32(nil, maxFrame+1),
+		"too long":         binary.BigEndian.AppendUint32(nil, maxFrameBytes+1),
 		"unknown type":     {0, 0, 0, 1, 99},
 		"short body":       {0, 0, 0, 2, byte(typeSeal), 1},
 		"more than a body": append(binary.BigEndian.AppendUint32(nil, uint32(len(good)-4+1)), append(good[4:len(good):len(good)], 0)...),
@@ -90,7 +90,7 @@ func FuzzFrameRoundTrip(f *testing.F) {
 		f.Add(fr.appendTo(nil)[4:])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) == 0 || len(b) > maxFrame {
+		if len(b) == 0 || len(b) > maxFrameBytes {
 			return
 		}
 		got, err := parseFrame(b)
@@ -104,7 +104,7 @@ func FuzzFrameRoundTrip(f *testing.F) {
 }
 
 func FuzzPromiseRoundTrip(f *testing.F) {
-	f.Add(promise{7, true, 9}.encode())
+	f.Add(epochPromise{7, true, 9}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := parsePromise(b)
 		if err == nil && !bytes.Equal(p.encode()[:13], b[:13]) {

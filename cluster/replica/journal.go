@@ -15,32 +15,32 @@ import (
 // A group is written only after every record up to the group's Floor has been synced. That makes
 // it possible to tell a torn write after a power failure from damage; see worker/segment.
 type journal struct {
-	dir      Dir
-	prealloc *preallocator
-	segments []segment.Header // headers of the segments, oldest first; the last segment is being written
-	f        File             // file of the last segment
-	off      int64            // offset in f of the next group
-	head     Point            // end of the last group
-	epoch    bulkhead.Epoch   // epoch of the last group
-	oldest   uint64           // first record that retention keeps
-	// retireAt is the record that set oldest, or a later one. Segments before oldest are removed
-	// only once committed, the last record known to be on a quorum, reaches retireAt. Until then
+	dir           Dir
+	prealloc      *preallocator
+	segments      []segment.Header // headers of the segments, oldest first; the last segment is being written
+	f             File             // file of the last segment
+	writeOffset   int64            // offset in f of the next group
+	head          Point            // end of the last group
+	epoch         bulkhead.Epoch   // epoch of the last group
+	oldestKeptSeq uint64           // first record that retention keeps
+	// retentionSeq is the record that set oldest, or a later one. Segments before oldest are removed
+	// only once committed, the last record known to be on a quorum, reaches retentionSeq. Until then
 	// a truncation could still undo the change.
-	retireAt, committed uint64
-	synced              uint64 // last durable record
-	dirty               bool   // there are writes that have not been synced
-	base                Point  // start of the replica while it has no segments
-	resetAt             uint64 // first record after the last reset; see promise.resetAt
-	damage              error  // why the records after head are unreadable; nil if the replica is intact
+	retentionSeq, committedSeq uint64
+	syncedSeq                  uint64 // last durable record
+	dirty                      bool   // there are writes that have not been synced
+	base                       Point  // start of the replica while it has no segments
+	resetSeq                   uint64 // first record after the last reset; see promise.resetSeq
+	damageErr                  error  // why the records after head are unreadable; nil if the replica is intact
 }
 
 // openJournal opens the replica in dir. It reads the newest segment and the headers of the others,
 // or every segment if deep is set. It removes a torn write left by a power failure and makes the
-// rest durable. resetAt is the first record after the replica was last reset, or 0; segments
-// before it may be missing. Damage is not an error: journal.damage is then set, the replica ends
+// rest durable. resetSeq is the first record after the replica was last reset, or 0; segments
+// before it may be missing. Damage is not an error: journal.damageErr is then set, the replica ends
 // at the last good record, and the files are left unchanged.
 func openJournal(dir Dir, s *preallocator, resetAt uint64, deep bool) (*journal, error) {
-	j := &journal{dir: dir, prealloc: s, resetAt: resetAt}
+	j := &journal{dir: dir, prealloc: s, resetSeq: resetAt}
 	firsts, err := listSegments(dir)
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func openJournal(dir Dir, s *preallocator, resetAt uint64, deep bool) (*journal,
 	if len(firsts) == 0 {
 		return j, nil
 	}
-	unsynced, tornEnd, err := j.readNewest(firsts[len(firsts)-1])
+	unsynced, tornEnd, err := j.readNewestSegment(firsts[len(firsts)-1])
 	var leftovers []uint64
 	if err == nil {
 		leftovers, err = j.readHeaders(firsts)
@@ -59,18 +59,18 @@ func openJournal(dir Dir, s *preallocator, resetAt uint64, deep bool) (*journal,
 	if err != nil {
 		return j, j.salvage(firsts, err)
 	}
-	if err := j.repair(unsynced, tornEnd); err != nil {
+	if err := j.repairTail(unsynced, tornEnd); err != nil {
 		return nil, errors.Join(err, j.f.Close())
 	}
-	if err := j.remove(leftovers); err != nil {
+	if err := j.removeSegments(leftovers); err != nil {
 		return nil, errors.Join(err, j.f.Close())
 	}
 	return j, nil
 }
 
-// readNewest reads the newest segment up to its last group. It returns the offset of the first
+// readNewestSegment reads the newest segment up to its last group. It returns the offset of the first
 // group that may not have been synced, and the end offset of a torn write after the last group.
-func (j *journal) readNewest(first uint64) (unsynced, tornEnd int64, err error) {
+func (j *journal) readNewestSegment(first uint64) (unsynced, tornEnd int64, err error) {
 	name := segment.SegmentName(first)
 	f, err := j.dir.Open(name, true)
 	if err != nil {
@@ -99,9 +99,9 @@ func (j *journal) readNewest(first uint64) (unsynced, tornEnd int64, err error) 
 		}
 		pending = append(pending, groupOffset{g.Last, at})
 		at = r.Offset()
-		j.epoch, j.oldest = g.Epoch, g.Oldest
+		j.epoch, j.oldestKeptSeq = g.Epoch, g.Oldest
 	}
-	j.head, j.off = Point{r.Seq() - 1, r.Chain()}, r.Offset()
+	j.head, j.writeOffset = Point{r.Seq() - 1, r.Chain()}, r.Offset()
 	if err := r.Err(); err != nil {
 		return 0, 0, fmt.Errorf("%w: segment %s: %w", ErrDamaged, name, err)
 	}
@@ -111,7 +111,7 @@ func (j *journal) readNewest(first uint64) (unsynced, tornEnd int64, err error) 
 	if at == segment.SectorSize && first != 1 {
 		return 0, 0, fmt.Errorf("%w: segment %s has lost its first group", ErrDamaged, name)
 	}
-	unsynced, j.retireAt = j.off, j.head.Seq
+	unsynced, j.retentionSeq = j.writeOffset, j.head.Seq
 	if len(pending) > 0 {
 		unsynced = pending[0].off
 	}
@@ -126,16 +126,16 @@ func (j *journal) readHeaders(firsts []uint64) (leftovers []uint64, err error) {
 	i := newest
 	for ; i > 0 && j.segments[0].PrevFirst == firsts[i-1]; i-- {
 		w := cursor{dir: j.dir}
-		if err = w.open(firsts[i-1]); err != nil {
+		if err = w.openSegment(firsts[i-1]); err != nil {
 			break
 		}
 		j.segments = slices.Insert(j.segments, 0, w.header)
 		w.Close()
 	}
-	oldestIndex := slices.Index(firsts, j.oldest)
+	oldestIndex := slices.Index(firsts, j.oldestKeptSeq)
 	gapAfterOldest := oldestIndex >= 0 && i > oldestIndex
-	oldestMissing := oldestIndex < 0 && j.oldest > 0
-	if (gapAfterOldest || oldestMissing) && firsts[i] != j.resetAt {
+	oldestMissing := oldestIndex < 0 && j.oldestKeptSeq > 0
+	if (gapAfterOldest || oldestMissing) && firsts[i] != j.resetSeq {
 		return nil, errors.Join(fmt.Errorf("%w: segment before record %d is missing", ErrDamaged, firsts[i]), err)
 	}
 	return firsts[:i], nil
@@ -146,10 +146,10 @@ func (j *journal) readHeaders(firsts []uint64) (leftovers []uint64, err error) {
 func (j *journal) readAll() error {
 	w := cursor{dir: j.dir}
 	defer w.Close()
-	if err := w.open(j.segments[0].First); err != nil {
+	if err := w.openSegment(j.segments[0].First); err != nil {
 		return err
 	}
-	end, err := w.drain()
+	end, err := w.skipToEnd()
 	if err == nil && end != j.head {
 		err = fmt.Errorf("%w: the groups after record %d cannot be read", ErrDamaged, end.Seq)
 	}
@@ -167,45 +167,45 @@ func (j *journal) salvage(firsts []uint64, cause error) error {
 		return cause
 	}
 	from := firsts[0]
-	if i := slices.Index(firsts, j.oldest); i >= 0 {
+	if i := slices.Index(firsts, j.oldestKeptSeq); i >= 0 {
 		from = firsts[i]
 	}
-	j.damage = cause
+	j.damageErr = cause
 	j.segments = nil
 	j.epoch = 0
 	j.head, j.base = Point{}, Point{}
 
 	w := cursor{dir: j.dir}
 	defer w.Close()
-	if err := w.open(from); err != nil {
+	if err := w.openSegment(from); err != nil {
 		return nil
 	}
-	j.base = w.at
-	j.head, _ = w.drain()
-	j.epoch = w.last.Epoch
+	j.base = w.position
+	j.head, _ = w.skipToEnd()
+	j.epoch = w.lastGroup.Epoch
 	return nil
 }
 
-// repair zeroes a torn write after the last group, up to the offset tornEnd. It also rewrites
+// repairTail zeroes a torn write after the last group, up to the offset tornEnd. It also rewrites
 // the groups from the offset unsynced, because after an earlier disk error the kernel may hold
 // them only in memory.
-func (j *journal) repair(unsynced, tornEnd int64) error {
-	if tornEnd > j.off {
-		if _, err := j.f.WriteAt(make([]byte, tornEnd-j.off), j.off); err != nil {
-			return fmt.Errorf("%w: erase torn write: %w", errDisk, err)
+func (j *journal) repairTail(unsynced, tornEnd int64) error {
+	if tornEnd > j.writeOffset {
+		if _, err := j.f.WriteAt(make([]byte, tornEnd-j.writeOffset), j.writeOffset); err != nil {
+			return fmt.Errorf("%w: erase torn write: %w", errDiskWrite, err)
 		}
 	}
-	b := make([]byte, j.off-unsynced)
+	b := make([]byte, j.writeOffset-unsynced)
 	if _, err := j.f.ReadAt(b, unsynced); err != nil && len(b) > 0 {
 		return fmt.Errorf("read the replica's last groups: %w", err)
 	}
 	if _, err := j.f.WriteAt(b, unsynced); err != nil {
-		return fmt.Errorf("%w: rewrite the replica's last groups: %w", errDisk, err)
+		return fmt.Errorf("%w: rewrite the replica's last groups: %w", errDiskWrite, err)
 	}
 	if err := j.f.Datasync(); err != nil {
-		return fmt.Errorf("%w: sync replica: %w", errDisk, err)
+		return fmt.Errorf("%w: sync replica: %w", errDiskWrite, err)
 	}
-	j.synced = j.head.Seq
+	j.syncedSeq = j.head.Seq
 	return nil
 }
 
@@ -214,11 +214,11 @@ func (j *journal) position() (Position, error) {
 	if err := j.sync(); err != nil {
 		return Position{}, err
 	}
-	return Position{Epoch: j.epoch, Point: j.head, Base: j.start(), Damaged: j.damage != nil}, nil
+	return Position{Epoch: j.epoch, Point: j.head, Base: j.startPoint(), Damaged: j.damageErr != nil}, nil
 }
 
-// start returns the point at which the replica begins.
-func (j *journal) start() Point {
+// startPoint returns the point at which the replica begins.
+func (j *journal) startPoint() Point {
 	if len(j.segments) == 0 {
 		return j.base
 	}
@@ -229,7 +229,7 @@ func (j *journal) start() Point {
 // that is later.
 func (j *journal) pointAt(seq uint64) (Point, error) {
 	seq = min(seq, j.head.Seq)
-	if base := j.start(); seq <= base.Seq {
+	if base := j.startPoint(); seq <= base.Seq {
 		return base, nil
 	}
 	w := cursor{dir: j.dir}
@@ -241,18 +241,18 @@ func (j *journal) pointAt(seq uint64) (Point, error) {
 // sync. ErrPosition leaves the replica unchanged; after ErrProtocol it may contain the first
 // groups of the chunk.
 func (j *journal) append(c chunk, maxEpoch bulkhead.Epoch) error {
-	if j.damage != nil {
-		return fmt.Errorf("%w: %w", ErrPosition, j.damage)
+	if j.damageErr != nil {
+		return fmt.Errorf("%w: %w", ErrPosition, j.damageErr)
 	}
 	if c.prev != j.head {
 		return fmt.Errorf("%w: chunk follows record %d, but the replica ends at %d", ErrPosition, c.prev.Seq, j.head.Seq)
 	}
-	j.committed = max(j.committed, c.committed)
+	j.committedSeq = max(j.committedSeq, c.committedSeq)
 	if c.offset == 0 {
 		return j.appendSegment(c, maxEpoch)
 	}
-	if len(j.segments) == 0 || c.segment != j.segments[len(j.segments)-1].First || c.offset != j.off {
-		return fmt.Errorf("%w: chunk is at offset %d of segment %d, but the replica is at %d", ErrPosition, c.offset, c.segment, j.off)
+	if len(j.segments) == 0 || c.segmentFirstSeq != j.segments[len(j.segments)-1].First || c.offset != j.writeOffset {
+		return fmt.Errorf("%w: chunk is at offset %d of segment %d, but the replica is at %d", ErrPosition, c.offset, c.segmentFirstSeq, j.writeOffset)
 	}
 	h := &j.segments[len(j.segments)-1]
 	groups, err := parseGroups(h, c.prev, c.data, j.epoch, maxEpoch)
@@ -265,25 +265,25 @@ func (j *journal) append(c chunk, maxEpoch bulkhead.Epoch) error {
 
 	data := c.data
 	for len(groups) > 0 {
-		n, size := writableGroups(groups, j.synced)
+		n, size := writableGroups(groups, j.syncedSeq)
 		if n == 0 {
 			if err := j.sync(); err != nil {
 				return err
 			}
-			n, size = writableGroups(groups, j.synced)
+			n, size = writableGroups(groups, j.syncedSeq)
 			if n == 0 {
 				return fmt.Errorf("%w: floor %d before record %d", ErrProtocol, groups[0].Floor, groups[0].First)
 			}
 		}
-		if _, err := j.f.WriteAt(data[:size], j.off); err != nil {
-			return fmt.Errorf("%w: write record %d: %w", errDisk, groups[0].First, err)
+		if _, err := j.f.WriteAt(data[:size], j.writeOffset); err != nil {
+			return fmt.Errorf("%w: write record %d: %w", errDiskWrite, groups[0].First, err)
 		}
 		j.dirty = true
-		j.off += size
+		j.writeOffset += size
 		j.advance(groups[n-1])
 		groups, data = groups[n:], data[size:]
 	}
-	if j.off > h.Size/2 {
+	if j.writeOffset > h.Size/2 {
 		j.prealloc.prepare(nextSegmentSize(j.segments))
 	}
 	return nil
@@ -301,11 +301,11 @@ func writableGroups(groups []segment.Group, synced uint64) (n int, size int64) {
 
 // advance moves the end of the replica past the group g, which has just been written.
 func (j *journal) advance(g segment.Group) {
-	if g.Oldest != j.oldest {
-		j.retireAt = g.Last
+	if g.Oldest != j.oldestKeptSeq {
+		j.retentionSeq = g.Last
 	}
 	j.head = Point{g.Last, g.Chain}
-	j.epoch, j.oldest = g.Epoch, g.Oldest
+	j.epoch, j.oldestKeptSeq = g.Epoch, g.Oldest
 }
 
 // nextSegmentSize guesses the size of the next segment: the worker's segments grow up to a
@@ -326,20 +326,20 @@ func (j *journal) sync() error {
 		return nil
 	}
 	if err := j.f.Datasync(); err != nil {
-		return fmt.Errorf("%w: sync records up to %d: %w", errDisk, j.head.Seq, err)
+		return fmt.Errorf("%w: sync records up to %d: %w", errDiskWrite, j.head.Seq, err)
 	}
-	j.dirty, j.synced = false, j.head.Seq
+	j.dirty, j.syncedSeq = false, j.head.Seq
 	return j.removeExpired()
 }
 
 // removeExpired removes the segments that contain only records before j.oldest, once the record
 // that set j.oldest is on a quorum.
 func (j *journal) removeExpired() error {
-	if j.retireAt > j.committed {
+	if j.retentionSeq > j.committedSeq {
 		return nil
 	}
 	n := 0
-	for n+1 < len(j.segments) && j.segments[n+1].First <= j.oldest {
+	for n+1 < len(j.segments) && j.segments[n+1].First <= j.oldestKeptSeq {
 		n++
 	}
 	var firsts []uint64
@@ -347,21 +347,21 @@ func (j *journal) removeExpired() error {
 		firsts = append(firsts, h.First)
 	}
 	j.segments = j.segments[n:]
-	return j.remove(firsts)
+	return j.removeSegments(firsts)
 }
 
-// remove durably deletes the segments whose first records are firsts.
-func (j *journal) remove(firsts []uint64) error {
+// removeSegments durably deletes the segments whose first records are firsts.
+func (j *journal) removeSegments(firsts []uint64) error {
 	for _, first := range firsts {
 		if err := j.dir.Remove(segment.SegmentName(first)); err != nil {
-			return fmt.Errorf("%w: remove segment: %w", errDisk, err)
+			return fmt.Errorf("%w: remove segment: %w", errDiskWrite, err)
 		}
 	}
 	if len(firsts) == 0 {
 		return nil
 	}
 	if err := j.dir.Sync(); err != nil {
-		return fmt.Errorf("%w: remove segments: %w", errDisk, err)
+		return fmt.Errorf("%w: remove segments: %w", errDiskWrite, err)
 	}
 	return nil
 }

@@ -15,16 +15,16 @@ import (
 // memDisk is an in-memory disk that simulates power failures. A failure loses a random subset of
 // the unsynced sectors and a random suffix of the unsynced directory operations.
 type memDisk struct {
-	mu     sync.Mutex
-	dirs   map[string]*memDir
-	noSync bool // makes Datasync on journal files flush only the sectors that were dirty at the previous call
+	mu         sync.Mutex
+	dirs       map[string]*memDir
+	delaysSync bool // makes Datasync on journal files flush only the sectors that were dirty at the previous call
 }
 
 type memDir struct {
-	live    map[string]*memFile
-	durable map[string]*memFile
-	ops     []dirOp // operations since the last sync
-	lock    *memView
+	currentFiles map[string]*memFile
+	durableFiles map[string]*memFile
+	unsyncedOps  []dirOp // operations since the last sync
+	lockHolder   *processDiskView
 }
 
 type dirOp struct {
@@ -33,10 +33,10 @@ type dirOp struct {
 }
 
 type memFile struct {
-	data    []byte
-	durable []byte
-	dirty   map[int]bool // sectors that have not been synced
-	delayed map[int]bool // sectors that the next Datasync flushes if noSync is set
+	data           []byte
+	durable        []byte
+	dirtySectors   map[int]bool // sectors that have not been synced
+	delayedSectors map[int]bool // sectors that the next Datasync flushes if delaysSync is set
 }
 
 func newMemDisk() *memDisk { return &memDisk{dirs: map[string]*memDir{}} }
@@ -47,110 +47,110 @@ func (d *memDisk) powerFail(rng *rand.Rand) {
 	defer d.mu.Unlock()
 	for _, path := range slices.Sorted(maps.Keys(d.dirs)) {
 		dir := d.dirs[path]
-		for _, op := range dir.ops[:rng.IntN(len(dir.ops)+1)] {
-			dir.durable[op.name] = op.file
+		for _, op := range dir.unsyncedOps[:rng.IntN(len(dir.unsyncedOps)+1)] {
+			dir.durableFiles[op.name] = op.file
 			if op.file == nil {
-				delete(dir.durable, op.name)
+				delete(dir.durableFiles, op.name)
 			}
 		}
-		dir.live = maps.Clone(dir.durable)
-		dir.ops, dir.lock = nil, nil
-		for _, name := range slices.Sorted(maps.Keys(dir.live)) {
-			f := dir.live[name]
-			for _, s := range slices.Sorted(maps.Keys(f.dirty)) {
+		dir.currentFiles = maps.Clone(dir.durableFiles)
+		dir.unsyncedOps, dir.lockHolder = nil, nil
+		for _, name := range slices.Sorted(maps.Keys(dir.currentFiles)) {
+			f := dir.currentFiles[name]
+			for _, s := range slices.Sorted(maps.Keys(f.dirtySectors)) {
 				if rng.IntN(2) == 0 {
 					copy(f.data[s*segment.SectorSize:], f.durable[s*segment.SectorSize:min(len(f.durable), (s+1)*segment.SectorSize)])
 				}
 			}
-			f.durable, f.dirty = slices.Clone(f.data), map[int]bool{}
+			f.durable, f.dirtySectors = slices.Clone(f.data), map[int]bool{}
 		}
 	}
 }
 
 // view returns a new process's access to the disk.
-func (d *memDisk) view() *memView { return &memView{d: d} }
+func (d *memDisk) view() *processDiskView { return &processDiskView{d: d} }
 
-// memView implements FS for one simulated process. After kill, its operations fail.
-type memView struct {
-	d    *memDisk
-	dead bool
+// processDiskView implements FS for one simulated process. After kill, its operations fail.
+type processDiskView struct {
+	d      *memDisk
+	killed bool
 }
 
-var errDead = errors.New("the process is dead")
+var errProcessKilled = errors.New("the process is dead")
 
-func (v *memView) kill() {
+func (v *processDiskView) kill() {
 	v.d.mu.Lock()
 	defer v.d.mu.Unlock()
-	v.dead = true
+	v.killed = true
 	for _, dir := range v.d.dirs {
-		if dir.lock == v {
-			dir.lock = nil
+		if dir.lockHolder == v {
+			dir.lockHolder = nil
 		}
 	}
 }
 
-func (v *memView) OpenDir(path string, create bool) (Dir, error) {
+func (v *processDiskView) OpenDir(path string, create bool) (Dir, error) {
 	v.d.mu.Lock()
 	defer v.d.mu.Unlock()
-	if v.dead {
-		return nil, errDead
+	if v.killed {
+		return nil, errProcessKilled
 	}
 	dir := v.d.dirs[path]
 	if dir == nil {
 		if !create {
 			return nil, fs.ErrNotExist
 		}
-		dir = &memDir{live: map[string]*memFile{}, durable: map[string]*memFile{}}
+		dir = &memDir{currentFiles: map[string]*memFile{}, durableFiles: map[string]*memFile{}}
 		v.d.dirs[path] = dir
 	}
-	return &memHandle{v: v, dir: dir}, nil
+	return &memDirHandle{v: v, dir: dir}, nil
 }
 
-// memHandle is an open directory.
-type memHandle struct {
-	v      *memView
+// memDirHandle is an open directory.
+type memDirHandle struct {
+	v      *processDiskView
 	dir    *memDir
 	locked bool
 }
 
-func (h *memHandle) do(fn func() error) error {
+func (h *memDirHandle) do(fn func() error) error {
 	h.v.d.mu.Lock()
 	defer h.v.d.mu.Unlock()
-	if h.v.dead {
-		return errDead
+	if h.v.killed {
+		return errProcessKilled
 	}
 	return fn()
 }
 
-func (h *memHandle) set(name string, f *memFile) {
-	h.dir.ops = append(h.dir.ops, dirOp{name, f})
-	h.dir.live[name] = f
+func (h *memDirHandle) set(name string, f *memFile) {
+	h.dir.unsyncedOps = append(h.dir.unsyncedOps, dirOp{name, f})
+	h.dir.currentFiles[name] = f
 	if f == nil {
-		delete(h.dir.live, name)
+		delete(h.dir.currentFiles, name)
 	}
 }
 
-func (h *memHandle) Lock() error {
+func (h *memDirHandle) Lock() error {
 	return h.do(func() error {
-		if h.dir.lock != nil {
+		if h.dir.lockHolder != nil {
 			return ErrBusy
 		}
-		h.dir.lock, h.locked = h.v, true
+		h.dir.lockHolder, h.locked = h.v, true
 		return nil
 	})
 }
 
-func (h *memHandle) List() (names []string, err error) {
+func (h *memDirHandle) List() (names []string, err error) {
 	err = h.do(func() error {
-		names = slices.Sorted(maps.Keys(h.dir.live))
+		names = slices.Sorted(maps.Keys(h.dir.currentFiles))
 		return nil
 	})
 	return names, err
 }
 
-func (h *memHandle) Open(name string, _ bool) (f File, err error) {
+func (h *memDirHandle) Open(name string, _ bool) (f File, err error) {
 	err = h.do(func() error {
-		file := h.dir.live[name]
+		file := h.dir.currentFiles[name]
 		if file == nil {
 			return fs.ErrNotExist
 		}
@@ -160,9 +160,9 @@ func (h *memHandle) Open(name string, _ bool) (f File, err error) {
 	return f, err
 }
 
-func (h *memHandle) Create(name string) (f File, err error) {
+func (h *memDirHandle) Create(name string) (f File, err error) {
 	err = h.do(func() error {
-		file := &memFile{dirty: map[int]bool{}}
+		file := &memFile{dirtySectors: map[int]bool{}}
 		h.set(name, file)
 		f = &memOpenFile{h, file}
 		return nil
@@ -170,9 +170,9 @@ func (h *memHandle) Create(name string) (f File, err error) {
 	return f, err
 }
 
-func (h *memHandle) Rename(from, to string) error {
+func (h *memDirHandle) Rename(from, to string) error {
 	return h.do(func() error {
-		f := h.dir.live[from]
+		f := h.dir.currentFiles[from]
 		if f == nil {
 			return fs.ErrNotExist
 		}
@@ -182,9 +182,9 @@ func (h *memHandle) Rename(from, to string) error {
 	})
 }
 
-func (h *memHandle) Remove(name string) error {
+func (h *memDirHandle) Remove(name string) error {
 	return h.do(func() error {
-		if h.dir.live[name] == nil {
+		if h.dir.currentFiles[name] == nil {
 			return fs.ErrNotExist
 		}
 		h.set(name, nil)
@@ -192,20 +192,20 @@ func (h *memHandle) Remove(name string) error {
 	})
 }
 
-func (h *memHandle) Sync() error {
+func (h *memDirHandle) Sync() error {
 	return h.do(func() error {
-		h.dir.durable, h.dir.ops = maps.Clone(h.dir.live), nil
+		h.dir.durableFiles, h.dir.unsyncedOps = maps.Clone(h.dir.currentFiles), nil
 		return nil
 	})
 }
 
-func (h *memHandle) Free() (int64, error) { return 1 << 40, nil }
+func (h *memDirHandle) Free() (int64, error) { return 1 << 40, nil }
 
-func (h *memHandle) Close() error {
+func (h *memDirHandle) Close() error {
 	h.v.d.mu.Lock()
 	defer h.v.d.mu.Unlock()
-	if h.locked && h.dir.lock == h.v {
-		h.dir.lock = nil
+	if h.locked && h.dir.lockHolder == h.v {
+		h.dir.lockHolder = nil
 	}
 	h.locked = false
 	return nil
@@ -213,7 +213,7 @@ func (h *memHandle) Close() error {
 
 // memOpenFile is an open file.
 type memOpenFile struct {
-	h *memHandle
+	h *memDirHandle
 	f *memFile
 }
 
@@ -235,7 +235,7 @@ func (o *memOpenFile) WriteAt(b []byte, off int64) (int, error) {
 		o.grow(off + int64(len(b)))
 		copy(o.f.data[off:], b)
 		for s := off / segment.SectorSize; s*segment.SectorSize < off+int64(len(b)); s++ {
-			o.f.dirty[int(s)] = true
+			o.f.dirtySectors[int(s)] = true
 		}
 		return nil
 	})
@@ -267,12 +267,12 @@ func (o *memOpenFile) Allocate(size int64) error {
 
 func (o *memOpenFile) Datasync() error {
 	return o.h.do(func() error {
-		if o.h.v.d.noSync && o.h.dir == o.h.v.d.dirs["journal"] {
-			o.flush(o.f.delayed)
-			o.f.delayed = maps.Clone(o.f.dirty)
+		if o.h.v.d.delaysSync && o.h.dir == o.h.v.d.dirs["journal"] {
+			o.flush(o.f.delayedSectors)
+			o.f.delayedSectors = maps.Clone(o.f.dirtySectors)
 			return nil
 		}
-		o.flush(o.f.dirty)
+		o.flush(o.f.dirtySectors)
 		return nil
 	})
 }
@@ -281,6 +281,6 @@ func (o *memOpenFile) flush(sectors map[int]bool) {
 	for s := range sectors {
 		end := min(len(o.f.data), (s+1)*segment.SectorSize)
 		copy(o.f.durable[s*segment.SectorSize:end], o.f.data[s*segment.SectorSize:end])
-		delete(o.f.dirty, s)
+		delete(o.f.dirtySectors, s)
 	}
 }

@@ -71,7 +71,7 @@ func (st *Store) Replicate(ctx context.Context, cfg OwnerConfig) error {
 	defer tr.unregisterOwner(o)
 	defer context.AfterFunc(ctx, func() { cfg.WorkerConn.Close() })()
 
-	o.reconcile(ctx)
+	o.reconcilePeers(ctx)
 	o.tasks.Go(func() { o.sendAcks(ctx) })
 	o.tasks.Go(func() { o.promoteLoop(ctx) })
 	o.tasks.Go(func() { o.watchUpdates(ctx) })
@@ -97,20 +97,20 @@ type owner struct {
 	self    command.Replica
 	tasks   sync.WaitGroup
 
-	mu            sync.Mutex
-	head          Point             // end of the worker's journal
-	epochStart    uint64            // first record of this epoch; 0 until it is written
-	newestSegment uint64            // first record of the segment that contains head
-	replicas      Replicas          // current voters and learners
-	pending       []command.Replica // proposed voters, which may already be in effect; nil if there is no proposal
-	previous      []command.Replica // voters that the pending proposal replaces
-	want          Replicas          // replica set that the pending proposal requests
-	peers         map[command.Replica]*peer
-	recent        []chunk       // the newest contiguous chunks of the journal
-	recentBytes   int           // size of the data in recent
-	committed     uint64        // last record that is on a quorum
-	damage        error         // damage found in this node's own replica, if any
-	changed       chan struct{} // closed and replaced when a field above changes
+	mu               sync.Mutex
+	head             Point             // end of the worker's journal
+	epochFirstSeq    uint64            // first record of this epoch; 0 until it is written
+	newestSegmentSeq uint64            // first record of the segment that contains head
+	replicas         Replicas          // current voters and learners
+	proposedVoters   []command.Replica // proposed voters, which may already be in effect; nil if there is no proposal
+	previousVoters   []command.Replica // voters that the pending proposal replaces
+	proposedReplicas Replicas          // replica set that the pending proposal requests
+	peers            map[command.Replica]*peer
+	recentChunks     []chunk       // the newest contiguous chunks of the journal
+	recentBytes      int           // size of the data in recent
+	committedSeq     uint64        // last record that is on a quorum
+	damageErr        error         // damage found in this node's own replica, if any
+	changed          chan struct{} // closed and replaced when a field above changes
 
 	wakeAck chan struct{} // wakes sendAcks when committed advances
 }
@@ -194,19 +194,19 @@ func (o *owner) acceptChunk(h *segment.Header, p control.JournalChunk) (err erro
 	if err != nil || len(parsed) == 0 {
 		return err
 	}
-	if o.epochStart == 0 {
-		o.epochStart = parsed[0].First
+	if o.epochFirstSeq == 0 {
+		o.epochFirstSeq = parsed[0].First
 	}
 
-	r := chunk{prev: o.head, segment: p.Segment, offset: p.Offset, data: slices.Clone(p.Data)}
+	r := chunk{prev: o.head, segmentFirstSeq: p.Segment, offset: p.Offset, data: slices.Clone(p.Data)}
 	last := parsed[len(parsed)-1]
-	o.head, o.newestSegment = Point{last.Last, last.Chain}, p.Segment
-	o.recent = append(o.recent, r)
+	o.head, o.newestSegmentSeq = Point{last.Last, last.Chain}, p.Segment
+	o.recentChunks = append(o.recentChunks, r)
 	o.recentBytes += len(r.data)
-	for o.recentBytes > recentBufferBytes && len(o.recent) > 1 {
-		o.recentBytes -= len(o.recent[0].data)
-		o.recent[0].data = nil
-		o.recent = o.recent[1:]
+	for o.recentBytes > recentBufferBytes && len(o.recentChunks) > 1 {
+		o.recentBytes -= len(o.recentChunks[0].data)
+		o.recentChunks[0].data = nil
+		o.recentChunks = o.recentChunks[1:]
 	}
 
 	for _, p := range o.peers {
@@ -226,7 +226,7 @@ func (o *owner) readLocalHeader(first uint64) (segment.Header, error) {
 	defer dir.Close()
 	w := cursor{dir: dir}
 	defer w.Close()
-	if err := w.open(first); err != nil {
+	if err := w.openSegment(first); err != nil {
 		return segment.Header{}, err
 	}
 	return w.header, nil
@@ -244,8 +244,8 @@ func (o *owner) openDir() (Dir, error) {
 // journal. o.mu must be held.
 func (o *owner) quorumSeqLocked(voters []command.Replica) uint64 {
 	return quorumSeq(voters, o.self, o.head.Seq, func(r command.Replica) uint64 {
-		if p := o.peers[r]; p != nil && p.counted {
-			return p.acked
+		if p := o.peers[r]; p != nil && p.countsForQuorum {
+			return p.ackedSeq
 		}
 		return 0
 	})
@@ -256,13 +256,13 @@ func (o *owner) quorumSeqLocked(voters []command.Replica) uint64 {
 func (o *owner) advanceCommitLocked() {
 	o.maybeStepDownLocked()
 	seq := o.quorumSeqLocked(o.replicas.Voters)
-	if o.pending != nil {
-		seq = min(seq, o.quorumSeqLocked(o.pending))
+	if o.proposedVoters != nil {
+		seq = min(seq, o.quorumSeqLocked(o.proposedVoters))
 	}
-	if o.epochStart == 0 || seq < o.epochStart || seq <= o.committed {
+	if o.epochFirstSeq == 0 || seq < o.epochFirstSeq || seq <= o.committedSeq {
 		return
 	}
-	o.committed = seq
+	o.committedSeq = seq
 	o.notifyLocked()
 	select {
 	case o.wakeAck <- struct{}{}:
@@ -279,7 +279,7 @@ func (o *owner) sendAcks(ctx context.Context) {
 			return
 		}
 		o.mu.Lock()
-		seq := o.committed
+		seq := o.committedSeq
 		o.mu.Unlock()
 		if seq == acked {
 			continue
@@ -314,27 +314,27 @@ func (o *owner) watchUpdates(ctx context.Context) {
 // the pending proposal, which therefore cannot take effect later.
 func (o *owner) setReplicas(ctx context.Context, set Replicas, settled bool) {
 	o.mu.Lock()
-	if settled || sameSet(set.Voters, o.pending) {
-		o.pending = nil
+	if settled || sameSet(set.Voters, o.proposedVoters) {
+		o.proposedVoters = nil
 	}
 	o.replicas = set
 	o.advanceCommitLocked()
 	o.notifyLocked()
 	o.mu.Unlock()
-	o.reconcile(ctx)
+	o.reconcilePeers(ctx)
 }
 
-// reconcile starts replicating to new members of the replica set and stops for removed members.
-func (o *owner) reconcile(ctx context.Context) {
+// reconcilePeers starts replicating to new members of the replica set and stops for removed members.
+func (o *owner) reconcilePeers(ctx context.Context) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	want := slices.Concat(o.replicas.Voters, o.replicas.Learners, o.pending)
+	want := slices.Concat(o.replicas.Voters, o.replicas.Learners, o.proposedVoters)
 	for _, r := range want {
 		if r.Node == o.self.Node || o.peers[r] != nil {
 			continue
 		}
 		ctx, cancel := context.WithCancel(ctx)
-		p := &peer{owner: o, to: r, cancel: cancel, wake: make(chan struct{}, 1)}
+		p := &peer{owner: o, replica: r, cancel: cancel, wake: make(chan struct{}, 1)}
 		o.peers[r] = p
 		o.tasks.Go(func() { p.run(ctx) })
 	}

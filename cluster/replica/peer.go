@@ -15,34 +15,34 @@ const (
 	minReconnectDelay   = 50 * time.Millisecond
 	maxReconnectDelay   = time.Second
 	wrongDiskRetryDelay = 5 * time.Second       // reconnect delay after ErrWrongDisk; a replaced disk rarely comes back
-	windowBytes         = 2 << 20               // maximum unacknowledged bytes per peer
+	maxUnackedBytes     = 2 << 20               // maximum unacknowledged bytes per peer
 	stallTimeout        = 20 * time.Second      // time without an acknowledgment after which a stream is closed
 	rereadDelay         = 20 * time.Millisecond // pause when the worker has announced a group but not yet written it
 )
 
 // peer is the owner's view of the replica on one other node.
 type peer struct {
-	owner  *owner
-	to     command.Replica
-	cancel context.CancelFunc
-	wake   chan struct{} // signaled when there is data to send or an acknowledgment has arrived
+	owner   *owner
+	replica command.Replica
+	cancel  context.CancelFunc
+	wake    chan struct{} // signaled when there is data to send or an acknowledgment has arrived
 
 	// Guarded by o.mu.
-	connected    bool
-	counted      bool        // the replica is complete, so acked counts toward a quorum
-	acked        uint64      // last record that the replica has synced
-	unacked      []sentChunk // chunks that have not been acknowledged yet
-	sentSeq      uint64      // last record sent
-	inFlight     int         // total bytes of the unacknowledged chunks
-	completeSent bool        // a typeMarkComplete frame has been sent
-	lastProgress time.Time   // time of the last acknowledgment, or of the first send after an idle period
-	err          error       // why the peer is disconnected
+	connected        bool
+	countsForQuorum  bool        // the replica is complete, so acked counts toward a quorum
+	ackedSeq         uint64      // last record that the replica has synced
+	unacked          []sentChunk // chunks that have not been acknowledged yet
+	sentSeq          uint64      // last record sent
+	unackedBytes     int         // total bytes of the unacknowledged chunks
+	markCompleteSent bool        // a typeMarkComplete frame has been sent
+	lastProgress     time.Time   // time of the last acknowledgment, or of the first send after an idle period
+	err              error       // why the peer is disconnected
 }
 
 // sentChunk records the last sequence number and the size of an unacknowledged chunk.
 type sentChunk struct {
-	last  uint64
-	bytes int
+	lastSeq   uint64
+	sizeBytes int
 }
 
 func (p *peer) wakeUp() {
@@ -81,7 +81,7 @@ func (p *peer) run(ctx context.Context) {
 // ends.
 func (p *peer) runSession(ctx context.Context) error {
 	o := p.owner
-	l, pos, err := o.store.dial(ctx, p.to, o.cfg.Tenant, o.cfg.Epoch)
+	l, pos, err := o.store.dial(ctx, p.replica, o.cfg.Tenant, o.cfg.Epoch)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (p *peer) runSession(ctx context.Context) error {
 	defer dir.Close()
 	w := &cursor{dir: dir}
 	defer w.Close()
-	pos, err = p.align(ctx, l, pos, w)
+	pos, err = p.truncateDivergence(ctx, l, pos, w)
 	if err != nil {
 		return err
 	}
@@ -121,17 +121,17 @@ func (p *peer) markConnected(pos Position) {
 	p.owner.mu.Lock()
 	defer p.owner.mu.Unlock()
 	p.connected, p.err = true, nil
-	p.counted, p.completeSent = pos.countsTowardQuorum(), false
-	p.acked, p.sentSeq = pos.Seq, pos.Seq
-	p.unacked, p.inFlight = nil, 0
+	p.countsForQuorum, p.markCompleteSent = pos.countsTowardQuorum(), false
+	p.ackedSeq, p.sentSeq = pos.Seq, pos.Seq
+	p.unacked, p.unackedBytes = nil, 0
 	p.owner.advanceCommitLocked()
 	p.owner.notifyLocked()
 }
 
-// align truncates the peer's replica so that it is a prefix of this journal. Before truncating, it
+// truncateDivergence truncates the peer's replica so that it is a prefix of this journal. Before truncating, it
 // waits until the first record of the epoch is written: only then is it certain that the replica's
 // extra records are not part of the journal.
-func (p *peer) align(ctx context.Context, l *peerConn, pos Position, w *cursor) (Position, error) {
+func (p *peer) truncateDivergence(ctx context.Context, l *peerConn, pos Position, w *cursor) (Position, error) {
 	base, err := w.lastPoint(0)
 	if err != nil {
 		return pos, p.checkLocalDamage(err)
@@ -153,9 +153,9 @@ func (p *peer) align(ctx context.Context, l *peerConn, pos Position, w *cursor) 
 	t := truncation{from: pos.Point, to: at}
 	nothingSalvageable := pos.Damaged && at.Seq == 0
 	if !found || nothingSalvageable {
-		t.to, t.reset = base, true
+		t.to, t.removeAll = base, true
 	}
-	suffixFile, err := saveTruncatedSuffix(w.dir, p.to.Node, t, l.findPoint, l.fetch)
+	suffixFile, err := saveTruncatedSuffix(w.dir, p.replica.Node, t, l.findPoint, l.fetch)
 	if err == nil && suffixFile != "" {
 		err = waitSuffixRecorded(ctx, w.dir, suffixFile)
 	}
@@ -164,7 +164,7 @@ func (p *peer) align(ctx context.Context, l *peerConn, pos Position, w *cursor) 
 	}
 	pos, err = l.truncate(t)
 	if err == nil && (pos.Point != t.to || pos.Damaged) {
-		err = fmt.Errorf("node %s: %w: replica ends at record %d after truncation to %d", p.to.Node, ErrPosition, pos.Seq, t.to.Seq)
+		err = fmt.Errorf("node %s: %w: replica ends at record %d after truncation to %d", p.replica.Node, ErrPosition, pos.Seq, t.to.Seq)
 	}
 	return pos, err
 }
@@ -182,7 +182,7 @@ func (p *peer) checkLocalDamage(err error) error {
 func (p *peer) waitForFirstRecord(ctx context.Context) error {
 	for {
 		p.owner.mu.Lock()
-		began, changed := p.owner.epochStart > 0, p.owner.changed
+		began, changed := p.owner.epochFirstSeq > 0, p.owner.changed
 		p.owner.mu.Unlock()
 		if began {
 			return nil
@@ -225,43 +225,43 @@ func (p *peer) nextFromMemory(at Point) (f *frame, next Point, needFiles bool) {
 	o := p.owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	caughtUp := o.epochStart > 0 && p.acked >= max(o.epochStart, o.committed)
-	if !p.counted && !p.completeSent && caughtUp {
-		p.completeSent = true
-		return &frame{typ: typeMarkComplete, seq: p.acked}, at, false
+	caughtUp := o.epochFirstSeq > 0 && p.ackedSeq >= max(o.epochFirstSeq, o.committedSeq)
+	if !p.countsForQuorum && !p.markCompleteSent && caughtUp {
+		p.markCompleteSent = true
+		return &frame{typ: typeMarkComplete, seq: p.ackedSeq}, at, false
 	}
-	if at == o.head || p.inFlight >= windowBytes {
+	if at == o.head || p.unackedBytes >= maxUnackedBytes {
 		return nil, at, false
 	}
-	i, found := slices.BinarySearchFunc(o.recent, at.Seq, func(r chunk, seq uint64) int { return cmp.Compare(r.prev.Seq, seq) })
-	if !found || o.recent[i].prev != at {
+	i, found := slices.BinarySearchFunc(o.recentChunks, at.Seq, func(r chunk, seq uint64) int { return cmp.Compare(r.prev.Seq, seq) })
+	if !found || o.recentChunks[i].prev != at {
 		return nil, at, true
 	}
 	next = o.head
-	if i+1 < len(o.recent) {
-		next = o.recent[i+1].prev
+	if i+1 < len(o.recentChunks) {
+		next = o.recentChunks[i+1].prev
 	}
-	p.recordSentLocked(next.Seq, len(o.recent[i].data))
-	f = &frame{typ: typeAppend, chunk: o.recent[i]}
-	f.chunk.committed = o.committed
+	p.recordSentLocked(next.Seq, len(o.recentChunks[i].data))
+	f = &frame{typ: typeAppend, chunk: o.recentChunks[i]}
+	f.chunk.committedSeq = o.committedSeq
 	return f, next, false
 }
 
 // recordSentLocked adds a chunk that ends with record last to the send window. o.mu must be held.
 func (p *peer) recordSentLocked(last uint64, bytes int) {
-	if p.inFlight == 0 {
+	if p.unackedBytes == 0 {
 		p.lastProgress = time.Now()
 	}
 	p.unacked = append(p.unacked, sentChunk{last, bytes})
 	p.sentSeq = last
-	p.inFlight += bytes
+	p.unackedBytes += bytes
 }
 
 // nextFromFiles reads the next frame from this node's own files. The frame is nil if the
 // worker has announced a group but not written it yet.
 func (p *peer) nextFromFiles(w *cursor, at Point) (*frame, Point, error) {
 	p.owner.mu.Lock()
-	limit, newest := p.owner.head.Seq, p.owner.newestSegment
+	limit, newest := p.owner.head.Seq, p.owner.newestSegmentSeq
 	p.owner.mu.Unlock()
 	r, err := w.readAfter(at, limit)
 	if err == nil && len(r.data) == 0 && w.header.First < newest {
@@ -272,16 +272,16 @@ func (p *peer) nextFromFiles(w *cursor, at Point) (*frame, Point, error) {
 	}
 	p.owner.mu.Lock()
 	defer p.owner.mu.Unlock()
-	p.recordSentLocked(w.at.Seq, len(r.data))
-	r.committed = p.owner.committed
-	return &frame{typ: typeAppend, chunk: r}, w.at, nil
+	p.recordSentLocked(w.position.Seq, len(r.data))
+	r.committedSeq = p.owner.committedSeq
+	return &frame{typ: typeAppend, chunk: r}, w.position, nil
 }
 
 // wait blocks until there may be something to send, or at most for rereadDelay if poll is set. It
 // returns an error if the peer has acknowledged nothing for stallTimeout.
 func (p *peer) wait(ctx context.Context, poll bool) error {
 	p.owner.mu.Lock()
-	waiting, lastProgress := p.inFlight > 0, p.lastProgress
+	waiting, lastProgress := p.unackedBytes > 0, p.lastProgress
 	p.owner.mu.Unlock()
 	var timeout <-chan time.Time
 	if poll || waiting {
@@ -297,7 +297,7 @@ func (p *peer) wait(ctx context.Context, poll bool) error {
 	case <-p.wake:
 	case <-timeout:
 		if waiting && time.Since(lastProgress) >= stallTimeout {
-			return fmt.Errorf("timed out waiting for an acknowledgment from node %s", p.to.Node)
+			return fmt.Errorf("timed out waiting for an acknowledgment from node %s", p.replica.Node)
 		}
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -327,21 +327,21 @@ func (p *peer) handleResponse(f *frame) error {
 	switch f.typ {
 	case typeAcked:
 		if f.seq > p.sentSeq {
-			return fmt.Errorf("node %s: %w: acknowledges record %d, %d was sent", p.to.Node, ErrProtocol, f.seq, p.sentSeq)
+			return fmt.Errorf("node %s: %w: acknowledges record %d, %d was sent", p.replica.Node, ErrProtocol, f.seq, p.sentSeq)
 		}
 		n := 0
-		for ; n < len(p.unacked) && p.unacked[n].last <= f.seq; n++ {
-			p.inFlight -= p.unacked[n].bytes
+		for ; n < len(p.unacked) && p.unacked[n].lastSeq <= f.seq; n++ {
+			p.unackedBytes -= p.unacked[n].sizeBytes
 		}
 		p.unacked = p.unacked[n:]
-		p.acked, p.lastProgress = max(p.acked, f.seq), time.Now()
+		p.ackedSeq, p.lastProgress = max(p.ackedSeq, f.seq), time.Now()
 	case typePosition:
-		if !p.completeSent || !f.position.countsTowardQuorum() {
-			return fmt.Errorf("node %s: %w: unexpected Position frame", p.to.Node, ErrProtocol)
+		if !p.markCompleteSent || !f.position.countsTowardQuorum() {
+			return fmt.Errorf("node %s: %w: unexpected Position frame", p.replica.Node, ErrProtocol)
 		}
-		p.counted = true
+		p.countsForQuorum = true
 	default:
-		return fmt.Errorf("node %s: %w: frame of type %d", p.to.Node, ErrProtocol, f.typ)
+		return fmt.Errorf("node %s: %w: frame of type %d", p.replica.Node, ErrProtocol, f.typ)
 	}
 	o.advanceCommitLocked()
 	o.notifyLocked()

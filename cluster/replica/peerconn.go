@@ -18,11 +18,11 @@ const callTimeout = 20 * time.Second
 // peerConn is the client side of a stream to another node's store, for one tenant and epoch. It
 // is not safe for concurrent use.
 type peerConn struct {
-	to   command.Replica
-	conn net.Conn
-	r    *bufio.Reader
-	buf  []byte // reused for received frames
-	out  []byte // reused for sent frames
+	replica  command.Replica
+	conn     net.Conn
+	r        *bufio.Reader
+	readBuf  []byte // reused for received frames
+	writeBuf []byte // reused for sent frames
 }
 
 // dial opens a stream to another node's store, seals its replica with epoch and returns the
@@ -34,7 +34,7 @@ func (st *Store) dial(
 	if err != nil {
 		return nil, Position{}, fmt.Errorf("reach node %s: %w", to.Node, err)
 	}
-	l := &peerConn{to: to, conn: conn, r: bufio.NewReader(conn)}
+	l := &peerConn{replica: to, conn: conn, r: bufio.NewReader(conn)}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	pos, err := l.handshake(tenant, epoch)
 	if !stop() && err == nil {
@@ -49,23 +49,23 @@ func (st *Store) dial(
 
 // handshake sends Hello and Seal, and checks that the expected disk responds.
 func (pc *peerConn) handshake(tenant bulkhead.TenantID, epoch bulkhead.Epoch) (Position, error) {
-	if err := pc.send(&frame{typ: typeHello, hello: hello{tenant, epoch, pc.to.DiskID}}); err != nil {
+	if err := pc.send(&frame{typ: typeHello, hello: hello{tenant, epoch, pc.replica.DiskID}}); err != nil {
 		return Position{}, err
 	}
 	f, err := pc.call(&frame{typ: typeSeal, epoch: epoch}, typePosition)
-	if err == nil && f.position.DiskID != pc.to.DiskID {
-		err = fmt.Errorf("node %s: %w: %s", pc.to.Node, ErrWrongDisk, f.position.DiskID)
+	if err == nil && f.position.DiskID != pc.replica.DiskID {
+		err = fmt.Errorf("node %s: %w: %s", pc.replica.Node, ErrWrongDisk, f.position.DiskID)
 	}
 	return f.position, err
 }
 
 func (pc *peerConn) send(f *frame) error {
 	if err := pc.conn.SetWriteDeadline(time.Now().Add(callTimeout)); err != nil {
-		return fmt.Errorf("node %s: %w", pc.to.Node, err)
+		return fmt.Errorf("node %s: %w", pc.replica.Node, err)
 	}
-	pc.out = f.appendTo(pc.out[:0])
-	if _, err := pc.conn.Write(pc.out); err != nil {
-		return fmt.Errorf("send to node %s: %w", pc.to.Node, err)
+	pc.writeBuf = f.appendTo(pc.writeBuf[:0])
+	if _, err := pc.conn.Write(pc.writeBuf); err != nil {
+		return fmt.Errorf("send to node %s: %w", pc.replica.Node, err)
 	}
 	return nil
 }
@@ -73,13 +73,13 @@ func (pc *peerConn) send(f *frame) error {
 // receive reads the next frame. If it is an error frame, receive returns the error in
 // it.
 func (pc *peerConn) receive() (frame, error) {
-	f, buf, err := readFrame(pc.r, pc.buf)
-	pc.buf = buf
+	f, buf, err := readFrame(pc.r, pc.readBuf)
+	pc.readBuf = buf
 	if err == nil && f.typ == typeError {
 		err = f.err
 	}
 	if err != nil {
-		return frame{}, fmt.Errorf("node %s: %w", pc.to.Node, err)
+		return frame{}, fmt.Errorf("node %s: %w", pc.replica.Node, err)
 	}
 	return f, nil
 }
@@ -91,11 +91,11 @@ func (pc *peerConn) call(f *frame, want frameType) (frame, error) {
 		return frame{}, pc.peerErrorOr(err)
 	}
 	if err := pc.conn.SetReadDeadline(time.Now().Add(callTimeout)); err != nil {
-		return frame{}, fmt.Errorf("node %s: %w", pc.to.Node, err)
+		return frame{}, fmt.Errorf("node %s: %w", pc.replica.Node, err)
 	}
 	resp, err := pc.receive()
 	if err == nil && resp.typ != want {
-		err = fmt.Errorf("node %s: %w: unexpected response of type %d", pc.to.Node, ErrProtocol, resp.typ)
+		err = fmt.Errorf("node %s: %w: unexpected response of type %d", pc.replica.Node, ErrProtocol, resp.typ)
 	}
 	return resp, err
 }
@@ -115,7 +115,7 @@ func (pc *peerConn) peerErrorOr(err error) error {
 func (pc *peerConn) findPoint(seq uint64) (Point, error) {
 	f, err := pc.call(&frame{typ: typeFindPoint, seq: seq}, typePoint)
 	if err == nil && f.seq != seq {
-		err = fmt.Errorf("node %s: %w: response is for record %d, not %d", pc.to.Node, ErrProtocol, f.seq, seq)
+		err = fmt.Errorf("node %s: %w: response is for record %d, not %d", pc.replica.Node, ErrProtocol, f.seq, seq)
 	}
 	return f.point, err
 }
@@ -125,7 +125,7 @@ func (pc *peerConn) findPoint(seq uint64) (Point, error) {
 func (pc *peerConn) fetch(p Point) (chunk, error) {
 	f, err := pc.call(&frame{typ: typeFetch, point: p}, typeChunk)
 	if err == nil && f.chunk.prev != p {
-		err = fmt.Errorf("node %s: %w: response follows record %d, not %d", pc.to.Node, ErrProtocol, f.chunk.prev.Seq, p.Seq)
+		err = fmt.Errorf("node %s: %w: response follows record %d, not %d", pc.replica.Node, ErrProtocol, f.chunk.prev.Seq, p.Seq)
 	}
 	return f.chunk, err
 }

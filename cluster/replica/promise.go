@@ -12,21 +12,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// promise is a store's durable metadata about one tenant's replica. Each tenant has one promise
+// epochPromise is a store's durable metadata about one tenant's replica. Each tenant has one promise
 // file, next to the file with the disk ID. Integers are big-endian:
 //
 //	 0        4           12      13    16            24    28
 //	+--------+-----------+-------+------+-------------+-----+
-//	| "BHP1" | epoch (8) | flags | zero | resetAt (8) | CRC |
+//	| "BHP1" | epoch (8) | flags | zero | resetSeq (8) | CRC |
 //	+--------+-----------+-------+------+-------------+-----+
-type promise struct {
+type epochPromise struct {
 	epoch bulkhead.Epoch // requests of older epochs are rejected
 	// incomplete means that the replica has lost acknowledged records. It does not count toward a
 	// quorum until an owner confirms that it is complete.
 	incomplete bool
-	// resetAt is the first record after the replica was last reset, or 0 if it never was. The
+	// resetSeq is the first record after the replica was last reset, or 0 if it never was. The
 	// replica's first groups may refer to older segments that it does not have.
-	resetAt uint64
+	resetSeq uint64
 }
 
 const (
@@ -39,37 +39,37 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func (p promise) encode() []byte {
+func (p epochPromise) encode() []byte {
 	b := append(make([]byte, 0, promiseSize), promiseMagic...)
 	b = binary.BigEndian.AppendUint64(b, uint64(p.epoch))
 	b = append(b, packFlags(p.incomplete), 0, 0, 0)
-	b = binary.BigEndian.AppendUint64(b, p.resetAt)
+	b = binary.BigEndian.AppendUint64(b, p.resetSeq)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-func parsePromise(b []byte) (promise, error) {
+func parsePromise(b []byte) (epochPromise, error) {
 	if len(b) != promiseSize || string(b[:4]) != promiseMagic ||
 		binary.BigEndian.Uint32(b[24:]) != crc32.Checksum(b[:24], castagnoli) || b[12] > 1 {
-		return promise{}, fmt.Errorf("%w: promise file is malformed", ErrDamaged)
+		return epochPromise{}, fmt.Errorf("%w: promise file is malformed", ErrDamaged)
 	}
-	return promise{bulkhead.Epoch(binary.BigEndian.Uint64(b[4:])), b[12] == 1, binary.BigEndian.Uint64(b[16:])}, nil
+	return epochPromise{bulkhead.Epoch(binary.BigEndian.Uint64(b[4:])), b[12] == 1, binary.BigEndian.Uint64(b[16:])}, nil
 }
 
 // loadPromise reads a tenant's promise. It returns the zero promise if there is no
 // file.
-func loadPromise(dir Dir, tenant bulkhead.TenantID) (promise, error) {
+func loadPromise(dir Dir, tenant bulkhead.TenantID) (epochPromise, error) {
 	b, err := readSmallFile(dir, string(tenant)+promiseSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
-		return promise{}, nil
+		return epochPromise{}, nil
 	}
 	if err != nil {
-		return promise{}, fmt.Errorf("read promise: %w", err)
+		return epochPromise{}, fmt.Errorf("read promise: %w", err)
 	}
 	return parsePromise(b)
 }
 
 // save makes the promise durable.
-func (p promise) save(dir Dir, tenant bulkhead.TenantID) error {
+func (p epochPromise) save(dir Dir, tenant bulkhead.TenantID) error {
 	if err := writeFileAtomic(dir, string(tenant)+promiseSuffix, p.encode()); err != nil {
 		return fmt.Errorf("save promise: %w", err)
 	}

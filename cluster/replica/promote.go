@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// promoteLag is how many records a learner may be behind when its promotion begins. It
+// maxPromoteLagRecords is how many records a learner may be behind when its promotion begins. It
 // receives the rest while both sets of voters must acknowledge.
-const promoteLag = 1024
+const maxPromoteLagRecords = 1024
 
 // promoteLoop promotes learners to voters, one at a time, when they have nearly caught up.
 //
@@ -57,21 +57,21 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// nextLearnerLocked returns a learner that is at most promoteLag records behind, and whether there
+// nextLearnerLocked returns a learner that is at most maxPromoteLagRecords records behind, and whether there
 // is a promotion to run. If an earlier promotion's result is unknown, it returns the zero Replica
 // and true, so that this promotion is retried first.
 func (o *owner) nextLearnerLocked() (command.Replica, bool) {
-	if o.committed == 0 {
+	if o.committedSeq == 0 {
 		return command.Replica{}, false
 	}
-	if o.pending != nil {
+	if o.proposedVoters != nil {
 		return command.Replica{}, true
 	}
 	for _, l := range o.replicas.Learners {
 		if l == o.self {
 			return l, true
 		}
-		if p := o.peers[l]; p != nil && p.connected && p.counted && p.acked+promoteLag >= o.head.Seq {
+		if p := o.peers[l]; p != nil && p.connected && p.countsForQuorum && p.ackedSeq+maxPromoteLagRecords >= o.head.Seq {
 			return l, true
 		}
 	}
@@ -100,16 +100,16 @@ func (o *owner) promoteOne(ctx context.Context, learner command.Replica) error {
 		}
 	}
 	o.mu.Lock()
-	if o.pending == nil && learner == (command.Replica{}) {
+	if o.proposedVoters == nil && learner == (command.Replica{}) {
 		o.mu.Unlock()
 		return nil // The pending promotion has been settled in the meantime.
 	}
-	if o.pending == nil {
-		o.previous = o.replicas.Voters
-		o.want = Replicas{o.votersWith(learner), withoutReplica(o.replicas.Learners, learner)}
-		o.pending = o.want.Voters
+	if o.proposedVoters == nil {
+		o.previousVoters = o.replicas.Voters
+		o.proposedReplicas = Replicas{o.votersWith(learner), withoutReplica(o.replicas.Learners, learner)}
+		o.proposedVoters = o.proposedReplicas.Voters
 	}
-	previous, want := o.previous, o.want
+	previous, want := o.previousVoters, o.proposedReplicas
 	o.mu.Unlock()
 	if err := o.waitForQuorum(ctx, want.Voters); err != nil {
 		return err
@@ -126,7 +126,7 @@ func (o *owner) promoteOne(ctx context.Context, learner command.Replica) error {
 func (o *owner) waitForQuorum(ctx context.Context, voters []command.Replica) error {
 	for {
 		o.mu.Lock()
-		held, changed := o.quorumSeqLocked(voters) >= o.committed, o.changed
+		held, changed := o.quorumSeqLocked(voters) >= o.committedSeq, o.changed
 		o.mu.Unlock()
 		if held {
 			return nil
@@ -143,7 +143,7 @@ func (o *owner) waitForQuorum(ctx context.Context, voters []command.Replica) err
 // report how far.
 func (o *owner) syncLocal() error {
 	o.mu.Lock()
-	newest := o.newestSegment
+	newest := o.newestSegmentSeq
 	o.mu.Unlock()
 	dir, err := o.openDir()
 	if err != nil {
@@ -222,10 +222,10 @@ func (st *Store) Statuses() []Status {
 func (o *owner) status() Status {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s := Status{Tenant: o.cfg.Tenant, Epoch: o.cfg.Epoch, Head: o.head.Seq, Committed: o.committed, Reconfiguring: o.pending != nil}
+	s := Status{Tenant: o.cfg.Tenant, Epoch: o.cfg.Epoch, Head: o.head.Seq, Committed: o.committedSeq, Reconfiguring: o.proposedVoters != nil}
 	for r, p := range o.peers {
 		s.Peers = append(s.Peers, PeerStatus{Replica: r, Voter: slices.Contains(o.replicas.Voters, r), Connected: p.connected,
-			Counted: p.counted, Acked: p.acked, Lag: o.head.Seq - min(p.acked, o.head.Seq), Err: p.err})
+			Counted: p.countsForQuorum, Acked: p.ackedSeq, Lag: o.head.Seq - min(p.ackedSeq, o.head.Seq), Err: p.err})
 	}
 	slices.SortFunc(s.Peers, func(a, b PeerStatus) int {
 		return strings.Compare(a.Replica.Node+a.Replica.DiskID, b.Replica.Node+b.Replica.DiskID)

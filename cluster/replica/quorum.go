@@ -29,8 +29,8 @@ func sameSet(a, b []command.Replica) bool {
 	return true
 }
 
-// quorum returns the size of a majority of n voters.
-func quorum(n int) int { return n/2 + 1 }
+// quorumSize returns the size of a majority of n voters.
+func quorumSize(n int) int { return n/2 + 1 }
 
 // withVoter returns voters with learner added, or substituted for the previous disk of its node.
 func withVoter(voters []command.Replica, learner command.Replica) []command.Replica {
@@ -63,7 +63,7 @@ func quorumSeq(voters []command.Replica, self command.Replica, head uint64, acke
 		return 0
 	}
 	slices.Sort(seqs)
-	return seqs[len(seqs)-quorum(len(seqs))]
+	return seqs[len(seqs)-quorumSize(len(seqs))]
 }
 
 // moreAdvanced reports whether a failover prefers replica a to replica b: the later epoch wins,

@@ -20,7 +20,7 @@ func TestPeersEnforceMaxBytes(t *testing.T) {
 	must(t, err)
 	for range 30 {
 		p := o.writer
-		p.quorumSeq, p.oldest = o.acked, p.journal.segments[max(0, len(p.journal.segments)-4)].First
+		p.quorumSeq, p.oldestKeptSeq = o.ackedSeq, p.journal.segments[max(0, len(p.journal.segments)-4)].First
 		must(t, o.write(1, 20<<10))
 	}
 	must(t, o.waitForCatchUp("n1"))

@@ -14,8 +14,8 @@ type RateLimit struct {
 }
 
 const (
-	defaultRate  = 8 << 20
-	defaultBurst = 32 << 20
+	defaultBytesPerSecond = 8 << 20
+	defaultBurstBytes     = 32 << 20
 )
 
 // byteLimiter is a token bucket of bytes. Each tenant has its own, so waiting delays only that
@@ -23,11 +23,11 @@ const (
 type byteLimiter struct{ *rate.Limiter }
 
 func newByteLimiter(b RateLimit) byteLimiter {
-	perSecond := rate.Limit(cmp.Or(b.Rate, defaultRate))
+	perSecond := rate.Limit(cmp.Or(b.Rate, defaultBytesPerSecond))
 	if b.Rate < 0 {
 		perSecond = rate.Inf
 	}
-	return byteLimiter{rate.NewLimiter(perSecond, int(cmp.Or(b.Burst, defaultBurst)))}
+	return byteLimiter{rate.NewLimiter(perSecond, int(cmp.Or(b.Burst, defaultBurstBytes)))}
 }
 
 // wait blocks until the rate limit allows n more bytes, or ctx ends.

@@ -49,7 +49,7 @@ func (st *Store) Scrub(ctx context.Context, tenant bulkhead.TenantID) error {
 	}
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	if loadErr := tr.load(); loadErr != nil {
+	if loadErr := tr.loadPromiseOnce(); loadErr != nil {
 		return loadErr
 	}
 	if tr.promise.incomplete {
@@ -111,7 +111,7 @@ func (tr *tenantReplica) handleDamage(damage error) error {
 // tr.mu is locked, because the goroutine that holds it may be waiting for this owner to stop.
 func (tr *tenantReplica) tryHandleDamage(o *owner, damage error) {
 	o.mu.Lock()
-	known := o.damage != nil
+	known := o.damageErr != nil
 	o.mu.Unlock()
 	if known || !tr.mu.TryLock() {
 		return
@@ -125,8 +125,8 @@ func (tr *tenantReplica) tryHandleDamage(o *owner, damage error) {
 func (o *owner) stepDown(damage error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.damage == nil {
-		o.damage = damage
+	if o.damageErr == nil {
+		o.damageErr = damage
 		o.notifyLocked()
 	}
 	o.maybeStepDownLocked()
@@ -135,17 +135,17 @@ func (o *owner) stepDown(damage error) {
 // maybeStepDownLocked stops the owner if its replica is damaged and a quorum of the other voters
 // holds every committed record. o.mu must be held.
 func (o *owner) maybeStepDownLocked() {
-	if o.damage == nil || o.epochStart == 0 {
+	if o.damageErr == nil || o.epochFirstSeq == 0 {
 		return
 	}
 	upToDate := 0
 	for _, v := range o.replicas.Voters {
-		if p := o.peers[v]; v != o.self && p != nil && p.connected && p.counted && p.acked >= o.committed {
+		if p := o.peers[v]; v != o.self && p != nil && p.connected && p.countsForQuorum && p.ackedSeq >= o.committedSeq {
 			upToDate++
 		}
 	}
-	if upToDate >= quorum(len(o.replicas.Voters)) {
-		o.stop(fmt.Errorf("local replica: %w", o.damage))
+	if upToDate >= quorumSize(len(o.replicas.Voters)) {
+		o.stop(fmt.Errorf("local replica: %w", o.damageErr))
 	}
 }
 
@@ -156,7 +156,7 @@ func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, limiter byteLi
 	w := cursor{dir: dir}
 	defer w.Close()
 	for i, first := range firsts {
-		err := w.open(first)
+		err := w.openSegment(first)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -175,9 +175,9 @@ func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, limiter byteLi
 				break
 			}
 		}
-		if i+1 < len(firsts) && w.at.Seq+1 != firsts[i+1] {
+		if i+1 < len(firsts) && w.position.Seq+1 != firsts[i+1] {
 			return fmt.Errorf("%w: segment %d ends with record %d, but the next segment begins with %d",
-				ErrDamaged, first, w.at.Seq, firsts[i+1])
+				ErrDamaged, first, w.position.Seq, firsts[i+1])
 		}
 	}
 	return nil

@@ -39,8 +39,8 @@ func (j *journal) appendSegment(c chunk, maxEpoch bulkhead.Epoch) error {
 	if err != nil {
 		return err
 	}
-	if err := j.install(s, h.First, c.data); err != nil {
-		return errors.Join(fmt.Errorf("%w: begin segment %s: %w", errDisk, segment.SegmentName(h.First), err), s.f.Close())
+	if err := j.installSegment(s, h.First, c.data); err != nil {
+		return errors.Join(fmt.Errorf("%w: begin segment %s: %w", errDiskWrite, segment.SegmentName(h.First), err), s.f.Close())
 	}
 	if j.f != nil {
 		j.f.Close() // The file is synced, so an error cannot lose data.
@@ -49,10 +49,10 @@ func (j *journal) appendSegment(c chunk, maxEpoch bulkhead.Epoch) error {
 		j.segments = nil // The new segment replaces the header-only segment of an empty journal.
 	}
 	j.segments = append(j.segments, h)
-	j.f, j.off = s.f, int64(len(c.data))
+	j.f, j.writeOffset = s.f, int64(len(c.data))
 	j.advance(groups[len(groups)-1])
-	j.synced = j.head.Seq
-	if j.off > h.Size/2 {
+	j.syncedSeq = j.head.Seq
+	if j.writeOffset > h.Size/2 {
 		j.prealloc.prepare(nextSegmentSize(j.segments))
 	}
 	return j.removeExpired()
@@ -64,21 +64,21 @@ func (j *journal) checkSegment(c chunk) (segment.Header, error) {
 	if err != nil {
 		return h, fmt.Errorf("%w: %w", ErrProtocol, err)
 	}
-	if h.First != c.segment || h.First != c.prev.Seq+1 || h.Chain != c.prev.Hash || int64(len(c.data)) > h.Size {
+	if h.First != c.segmentFirstSeq || h.First != c.prev.Seq+1 || h.Chain != c.prev.Hash || int64(len(c.data)) > h.Size {
 		return h, fmt.Errorf("%w: segment header for record %d follows record %d", ErrProtocol, h.First, c.prev.Seq)
 	}
 	if len(j.segments) == 0 || h.First == 1 {
 		return h, nil
 	}
-	if last := j.segments[len(j.segments)-1]; h.PrevFirst != last.First || h.PrevEnd != j.off {
+	if last := j.segments[len(j.segments)-1]; h.PrevFirst != last.First || h.PrevEnd != j.writeOffset {
 		return h, fmt.Errorf("%w: segment %d follows offset %d of %d, not %d of %d",
-			ErrPosition, h.First, h.PrevEnd, h.PrevFirst, j.off, last.First)
+			ErrPosition, h.First, h.PrevEnd, h.PrevFirst, j.writeOffset, last.First)
 	}
 	return h, nil
 }
 
-// install writes data to the spare file s and durably renames it to the segment that starts at first.
-func (j *journal) install(s *spare, first uint64, data []byte) error {
+// installSegment writes data to the spare file s and durably renames it to the segment that starts at first.
+func (j *journal) installSegment(s *spareFile, first uint64, data []byte) error {
 	if _, err := s.f.WriteAt(data, 0); err != nil {
 		return err
 	}

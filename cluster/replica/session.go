@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	streamBuffer    = 64 << 10
-	responseTimeout = 20 * time.Second // time limit for sending a response, in case the peer stops reading
-	helloTimeout    = 10 * time.Second
+	streamBufferBytes = 64 << 10
+	responseTimeout   = 20 * time.Second // time limit for sending a response, in case the peer stops reading
+	helloTimeout      = 10 * time.Second
 )
 
 // session serves one stream from another node.
@@ -23,11 +23,11 @@ type session struct {
 	store       *Store
 	conn        net.Conn
 	r           *bufio.Reader
-	buf         []byte // reused for received frames
-	out         []byte // reused for sent frames
+	readBuf     []byte // reused for received frames
+	writeBuf    []byte // reused for sent frames
 	hello       hello
 	replica     *tenantReplica
-	sealed      bool   // Seal succeeded, so the session counts in tenantReplica.users
+	sealed      bool   // Seal succeeded, so the session counts in tenantReplica.useCount
 	needsAck    bool   // records have been appended but not yet acknowledged
 	damageCount int    // tenantReplica.damageCount when Seal succeeded
 	fetchCursor cursor // read position after the previous Fetch
@@ -45,7 +45,7 @@ func (st *Store) HandleStream(ctx context.Context, peer string, conn net.Conn) {
 	}
 	defer untrack()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	s := &session{store: st, conn: conn, r: bufio.NewReaderSize(conn, streamBuffer)}
+	s := &session{store: st, conn: conn, r: bufio.NewReaderSize(conn, streamBufferBytes)}
 	err = s.serve(ctx)
 	s.end()
 	if err == nil || isConnClosed(err) {
@@ -96,7 +96,7 @@ func (s *session) serve(ctx context.Context) error {
 }
 
 func (s *session) next() (f frame, err error) {
-	f, s.buf, err = readFrame(s.r, s.buf)
+	f, s.readBuf, err = readFrame(s.r, s.readBuf)
 	return f, err
 }
 
@@ -185,7 +185,7 @@ func (s *session) seal(ctx context.Context, f *frame) (*frame, error) {
 	resp, err := s.positionAfter(nil)
 	if err == nil && !s.sealed {
 		s.sealed, s.damageCount = true, s.replica.damageCount
-		s.replica.users++
+		s.replica.useCount++
 		s.replica.streams[s.conn] = struct{}{}
 	}
 	return resp, err
@@ -243,8 +243,8 @@ func (s *session) write(f *frame) error {
 	if err := s.conn.SetWriteDeadline(time.Now().Add(responseTimeout)); err != nil {
 		return err
 	}
-	s.out = f.appendTo(s.out[:0])
-	_, err := s.conn.Write(s.out)
+	s.writeBuf = f.appendTo(s.writeBuf[:0])
+	_, err := s.conn.Write(s.writeBuf)
 	return err
 }
 
@@ -258,8 +258,8 @@ func (s *session) end() {
 	defer tr.mu.Unlock()
 	s.fetchCursor.Close()
 	delete(tr.streams, s.conn)
-	tr.users--
-	if tr.users == 0 && tr.poisonErr == nil {
+	tr.useCount--
+	if tr.useCount == 0 && tr.poisonErr == nil {
 		if tr.journal != nil {
 			tr.recordError(tr.journal.sync())
 		}

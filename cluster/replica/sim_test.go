@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 )
 
-const simNodes = 3
+const simNodeCount = 3
 
 // errSafetyViolation marks a lost or conflicting record, as opposed to any other failure of a run.
 var errSafetyViolation = errors.New("safety violation")
@@ -32,9 +32,9 @@ type mutant string
 const (
 	noMutant              mutant = ""
 	controlMutant         mutant = "none" // no bug, but with the same random choices as a mutant run
-	forgetsPromise        mutant = "no fencing promise"
+	mutantForgetsPromise  mutant = "no fencing promise"
 	acksWithoutQuorum     mutant = "acknowledged by one"
-	skipsSync             mutant = "skipped fsync"
+	mutantSkipsSync       mutant = "skipped fsync"
 	prefersLongestJournal mutant = "longest copy"
 	ignoresDiskID         mutant = "ignored replica identity"
 )
@@ -43,42 +43,42 @@ const (
 // simulated network. A few fields stand in for the Raft state, and fake workers write numbered
 // records. A seed determines all random choices.
 type sim struct {
-	rng          *rand.Rand
-	mutant       mutant
-	net          *simNet
-	nodes        [simNodes]*simNode
-	segmentSize  int64 // size of a segment in bytes
-	corruptsDisk bool  // this run corrupts one disk instead of wiping disks
-	corrupted    bool  // the disk has been corrupted
+	rng           *rand.Rand
+	mutant        mutant
+	net           *simNet
+	nodes         [simNodeCount]*simNode
+	segmentSize   int64 // size of a segment in bytes
+	corruptsDisk  bool  // this run corrupts one disk instead of wiping disks
+	diskCorrupted bool  // the disk has been corrupted
 
 	mu                   sync.Mutex // guards epoch, set, loseNextPromoteReply and events
 	epoch                bulkhead.Epoch
-	set                  Replicas
+	replicaSet           Replicas
 	loseNextPromoteReply bool             // the next Promote succeeds but returns an error
-	events               []failoverResult // finished failovers that settle has not processed yet
-	ending               bool
+	finishedFailovers    []failoverResult // finished failovers that settle has not processed yet
+	shuttingDown         bool
 	workers              []*simWorker
-	acked                map[uint64]record // acknowledged records by sequence number
-	ackedMax             uint64
-	history              []failoverResult          // all successful failovers
-	synced               [simNodes]map[record]bool // records synced on each disk since it was last wiped
-	recovered            map[record]bool           // records that workers recovered from truncated suffixes
-	lastID               uint64                    // ID of the latest record written
+	ackedBySeq           map[uint64]record // acknowledged records by sequence number
+	maxAckedSeq          uint64
+	failoverHistory      []failoverResult              // all successful failovers
+	syncedByNode         [simNodeCount]map[record]bool // records synced on each disk since it was last wiped
+	recoveredRecords     map[record]bool               // records that workers recovered from truncated suffixes
+	lastID               uint64                        // ID of the latest record written
 	trace                func(string, ...any)
 
-	records, failovers, faults int
+	recordCount, failoverCount, faultCount int
 }
 
 // failoverResult is the outcome of one Store.Failover call.
 type failoverResult struct {
-	node    *simNode
-	boot    int
-	epoch   bulkhead.Epoch
-	set     Replicas
-	pos     Position
-	records map[uint64]record
-	base    Point
-	err     error
+	node       *simNode
+	bootCount  int
+	epoch      bulkhead.Epoch
+	replicaSet Replicas
+	pos        Position
+	records    map[uint64]record
+	base       Point
+	err        error
 }
 
 type simNode struct {
@@ -86,28 +86,28 @@ type simNode struct {
 	index            int
 	id               string
 	disk             *memDisk
-	view             *memView
+	view             *processDiskView
 	store            *Store
 	ctx              context.Context // of the process
 	cancel           context.CancelFunc
 	up               bool
-	boot             int // increases with each start of the node
+	bootCount        int // increases with each start of the node
 	pendingFailovers int // number of failovers in progress
 	tasks            sync.WaitGroup
 	worker           *simWorker
 }
 
 func newSim(seed uint64, m mutant, trace func(string, ...any)) *sim {
-	s := &sim{rng: rand.New(rand.NewPCG(seed, 1)), mutant: m, acked: map[uint64]record{}, recovered: map[record]bool{}, trace: trace}
+	s := &sim{rng: rand.New(rand.NewPCG(seed, 1)), mutant: m, ackedBySeq: map[uint64]record{}, recoveredRecords: map[record]bool{}, trace: trace}
 	s.net = &simNet{s: s}
 	s.segmentSize = []int64{4 << 10, 8 << 10, 64 << 10}[s.rng.IntN(3)]
 	s.corruptsDisk = m == noMutant && s.rng.IntN(3) == 0
 	for i := range s.nodes {
 		s.nodes[i] = &simNode{s: s, index: i, id: fmt.Sprintf("n%d", i), disk: newMemDisk()}
-		s.nodes[i].disk.noSync = m == skipsSync
-		s.synced[i] = map[record]bool{}
+		s.nodes[i].disk.delaysSync = m == mutantSkipsSync
+		s.syncedByNode[i] = map[record]bool{}
 		s.nodes[i].start()
-		s.set.Voters = append(s.set.Voters, s.nodes[i].replica())
+		s.replicaSet.Voters = append(s.replicaSet.Voters, s.nodes[i].replica())
 	}
 	return s
 }
@@ -133,12 +133,12 @@ func (n *simNode) start() {
 		panic(err)
 	}
 	if n.s.mutant == prefersLongestJournal {
-		k.prefer = func(a, b Position) bool { return a.Seq > b.Seq }
+		k.prefersReplica = func(a, b Position) bool { return a.Seq > b.Seq }
 	}
 	n.s.net.mu.Lock()
 	defer n.s.net.mu.Unlock()
 	n.store, n.up = k, true
-	n.boot++
+	n.bootCount++
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 }
 
@@ -155,7 +155,7 @@ func (n *simNode) kill() {
 	if n.worker != nil {
 		n.worker.kill()
 	}
-	n.s.net.disconnect(func(c *simConn) bool { return c.from == n.index || c.to == n.index })
+	n.s.net.disconnect(func(c *simConn) bool { return c.fromNode == n.index || c.toNode == n.index })
 	n.tasks.Wait()
 	n.store.Close() // writes nothing, because the disk view is dead
 }
@@ -170,15 +170,15 @@ func (n *simNode) fence(_ context.Context, _ bulkhead.TenantID, e bulkhead.Epoch
 	return false, nil
 }
 
-// assign starts a failover to the node in a new epoch.
-func (s *sim) assign(n *simNode) {
+// startFailover starts a failover to the node in a new epoch.
+func (s *sim) startFailover(n *simNode) {
 	s.mu.Lock()
 	s.epoch++
-	t := failoverResult{node: n, boot: n.boot, epoch: s.epoch, set: Replicas{slices.Clone(s.set.Voters), slices.Clone(s.set.Learners)}}
+	t := failoverResult{node: n, bootCount: n.bootCount, epoch: s.epoch, replicaSet: Replicas{slices.Clone(s.replicaSet.Voters), slices.Clone(s.replicaSet.Learners)}}
 	s.mu.Unlock()
 	n.pendingFailovers++
 	n.tasks.Go(func() {
-		t.pos, t.err = n.store.Failover(n.ctx, FailoverRequest{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters})
+		t.pos, t.err = n.store.Failover(n.ctx, FailoverRequest{Tenant: tenant, Epoch: t.epoch, Voters: t.replicaSet.Voters})
 		if t.err == nil {
 			if dir, err := n.view.OpenDir("journal", false); err == nil {
 				t.records, t.base, _, t.err = readRecords(dir)
@@ -188,26 +188,26 @@ func (s *sim) assign(n *simNode) {
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.events = append(s.events, t)
+		s.finishedFailovers = append(s.finishedFailovers, t)
 	})
 }
 
 // finishFailover checks that a failover kept all acknowledged records, and starts its worker.
 func (s *sim) finishFailover(t failoverResult) error {
 	t.node.pendingFailovers--
-	if t.err != nil || !t.node.up || t.node.boot != t.boot {
+	if t.err != nil || !t.node.up || t.node.bootCount != t.bootCount {
 		s.trace("failover %d on %s: %v", t.epoch, t.node.id, t.err)
 		return nil
 	}
-	s.failovers++
+	s.failoverCount++
 	s.trace("failover %d on %s up to %d", t.epoch, t.node.id, t.pos.Seq)
-	for seq, r := range s.acked {
+	for seq, r := range s.ackedBySeq {
 		mustBePresent := r.epoch < t.epoch && seq > t.base.Seq
 		if mustBePresent && t.records[seq] != r {
 			return violationf("epoch %d begins on %s without acknowledged record %d of epoch %d", t.epoch, t.node.id, seq, r.epoch)
 		}
 	}
-	s.history = append(s.history, t)
+	s.failoverHistory = append(s.failoverHistory, t)
 	n := t.node
 	dir, err := n.view.OpenDir("journal", false)
 	if err != nil {
@@ -215,12 +215,12 @@ func (s *sim) finishFailover(t failoverResult) error {
 	}
 	here, there := net.Pipe()
 	w := &simWorker{
-		n:        n,
-		epoch:    t.epoch,
-		sock:     newChunkSocket(here),
-		updates:  make(chan Replicas, 16),
-		written:  map[uint64]record{},
-		suffixes: map[string]uint64{},
+		n:              n,
+		epoch:          t.epoch,
+		sock:           newChunkSocket(here),
+		updates:        make(chan Replicas, 16),
+		writtenBySeq:   map[uint64]record{},
+		ackSeqBySuffix: map[string]uint64{},
 	}
 	w.writer, err = openJournalWriter(dir, t.epoch, s.segmentSize, func(p control.JournalChunk) { w.sock.queue <- p })
 	if err != nil {
@@ -233,10 +233,10 @@ func (s *sim) finishFailover(t failoverResult) error {
 	s.mu.Lock()
 	n.worker = w
 	s.workers = append(s.workers, w)
-	w.updates <- s.set // the replica set may have changed since the epoch began
+	w.updates <- s.replicaSet // the replica set may have changed since the epoch began
 	s.mu.Unlock()
 	n.tasks.Go(func() {
-		err := n.store.Replicate(n.ctx, OwnerConfig{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters, Learners: t.set.Learners,
+		err := n.store.Replicate(n.ctx, OwnerConfig{Tenant: tenant, Epoch: t.epoch, Voters: t.replicaSet.Voters, Learners: t.replicaSet.Learners,
 			WorkerConn: there, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
 				return s.promote(t.epoch, want)
 			}, Updates: w.updates})
@@ -265,7 +265,7 @@ func (s *sim) promote(epoch bulkhead.Epoch, want Replicas) (Replicas, error) {
 	if epoch != s.epoch {
 		return Replicas{}, errors.New("refused: not the tenant's epoch")
 	}
-	s.set = want
+	s.replicaSet = want
 	if s.loseNextPromoteReply {
 		s.loseNextPromoteReply = false
 		return Replicas{}, errors.New("outcome unknown")
@@ -278,15 +278,15 @@ func (s *sim) promote(epoch bulkhead.Epoch, want Replicas) (Replicas, error) {
 func (s *sim) settle() error {
 	for {
 		synctest.Wait()
-		if err := s.check(); err != nil {
+		if err := s.checkAckedRecords(); err != nil {
 			return err
 		}
 		s.mu.Lock()
-		events := s.events
-		s.events = nil
+		events := s.finishedFailovers
+		s.finishedFailovers = nil
 		s.workers = slices.DeleteFunc(s.workers, func(w *simWorker) bool { return w.killed })
 		s.mu.Unlock()
-		if s.mutant == forgetsPromise {
+		if s.mutant == mutantForgetsPromise {
 			s.forgetPromises()
 		}
 		if len(events) == 0 {
@@ -300,7 +300,7 @@ func (s *sim) settle() error {
 	}
 }
 
-// forgetPromises clears the promised epoch on all idle nodes, for the forgetsPromise mutant.
+// forgetPromises clears the promised epoch on all idle nodes, for the mutantForgetsPromise mutant.
 func (s *sim) forgetPromises() {
 	for _, n := range s.nodes {
 		if n.up && n.pendingFailovers == 0 && n.store.replicas[tenant] != nil {
@@ -313,10 +313,10 @@ func (s *sim) forgetPromises() {
 
 // step performs one random action: a delivery, a write, a sync, a delay, a failover or a fault.
 func (s *sim) step() error {
-	n := s.nodes[s.rng.IntN(simNodes)]
+	n := s.nodes[s.rng.IntN(simNodeCount)]
 	switch x := s.rng.IntN(1000); {
 	case x < 560:
-		if queues := s.net.ready(); len(queues) > 0 {
+		if queues := s.net.readyQueues(); len(queues) > 0 {
 			s.net.deliver(queues[s.rng.IntN(len(queues))])
 		}
 	case x < 740:
@@ -338,7 +338,7 @@ func (s *sim) step() error {
 		time.Sleep(time.Duration(s.rng.IntN(22)) * time.Second)
 	case x < 925:
 		if n.up {
-			s.assign(n)
+			s.startFailover(n)
 		}
 	default:
 		return s.injectFault(n, x)
@@ -347,8 +347,8 @@ func (s *sim) step() error {
 }
 
 func (s *sim) run(steps int) (err error) {
-	defer s.end()
-	s.assign(s.nodes[0])
+	defer s.shutDown()
+	s.startFailover(s.nodes[0])
 	for range steps {
 		if err := s.settle(); err != nil {
 			return err
@@ -363,12 +363,12 @@ func (s *sim) run(steps int) (err error) {
 	if s.mutant != noMutant {
 		return nil
 	}
-	return s.finish()
+	return s.healAndCheckLiveness()
 }
 
-func (s *sim) end() {
+func (s *sim) shutDown() {
 	s.net.mu.Lock()
-	s.ending = true
+	s.shuttingDown = true
 	s.net.mu.Unlock()
 	for _, n := range s.nodes {
 		n.kill()

@@ -12,27 +12,27 @@ import (
 
 // injectFault injects the fault that x, a random number from 925 to 999, selects.
 func (s *sim) injectFault(n *simNode, x int) error {
-	s.faults++
+	s.faultCount++
 	switch {
 	case x < 940:
-		if queues := s.net.ready(); len(queues) > 0 {
-			s.net.disturb(queues[s.rng.IntN(len(queues))], s.rng.IntN(3))
+		if queues := s.net.readyQueues(); len(queues) > 0 {
+			s.net.injectFrameFault(queues[s.rng.IntN(len(queues))], s.rng.IntN(3))
 		}
 	case x < 950:
-		m := s.rng.IntN(simNodes)
+		m := s.rng.IntN(simNodeCount)
 		s.net.mu.Lock()
-		s.net.blocked[n.index][m] = !s.net.blocked[n.index][m]
+		s.net.blockedLinks[n.index][m] = !s.net.blockedLinks[n.index][m]
 		s.net.mu.Unlock()
 	case x < 956:
 		s.net.mu.Lock()
-		s.net.blocked = [simNodes][simNodes]bool{}
+		s.net.blockedLinks = [simNodeCount][simNodeCount]bool{}
 		s.net.mu.Unlock()
 	case x < 964:
-		m := s.rng.IntN(simNodes)
-		s.net.disconnect(func(c *simConn) bool { return c.from == n.index && c.to == m })
+		m := s.rng.IntN(simNodeCount)
+		s.net.disconnect(func(c *simConn) bool { return c.fromNode == n.index && c.toNode == m })
 	case x < 974:
-		if len(s.net.closed) > 0 {
-			s.net.replay(s.net.closed[s.rng.IntN(len(s.net.closed))])
+		if len(s.net.closedStreams) > 0 {
+			s.net.replay(s.net.closedStreams[s.rng.IntN(len(s.net.closedStreams))])
 		}
 	case x < 978:
 		s.mu.Lock()
@@ -71,11 +71,11 @@ func (s *sim) injectFault(n *simNode, x int) error {
 // replaceDisk wipes a node's disk or flips a bit in its newest segment. It does nothing unless
 // all replicas are healthy, because a quorum of two survives the loss of only one disk.
 func (s *sim) replaceDisk(n *simNode) {
-	if s.corrupted {
+	if s.diskCorrupted {
 		return
 	}
 	for _, m := range s.nodes {
-		if !m.up || !slices.Contains(s.set.Voters, m.replica()) || len(s.set.Learners) > 0 {
+		if !m.up || !slices.Contains(s.replicaSet.Voters, m.replica()) || len(s.replicaSet.Learners) > 0 {
 			return
 		}
 		if b := m.store.replicas[tenant]; b != nil && b.promise.incomplete {
@@ -83,19 +83,19 @@ func (s *sim) replaceDisk(n *simNode) {
 		}
 	}
 	old := n.store.DiskID()
-	clear(s.synced[n.index])
+	clear(s.syncedByNode[n.index])
 	n.kill()
 	n.disk.powerFail(s.rng)
 	if s.corruptsDisk {
-		s.corrupted = true
+		s.diskCorrupted = true
 		s.flipBit(n)
 		n.start()
 		return
 	}
 	s.trace("wiped %s", n.id)
-	noSync := n.disk.noSync
+	noSync := n.disk.delaysSync
 	n.disk = newMemDisk()
-	n.disk.noSync = noSync
+	n.disk.delaysSync = noSync
 	if s.mutant == ignoresDiskID {
 		dir, _ := n.disk.view().OpenDir("meta", true)
 		writeFileAtomic(dir, diskIDFile, []byte(old))
@@ -106,10 +106,10 @@ func (s *sim) replaceDisk(n *simNode) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.set.Learners = []command.Replica{n.replica()}
+	s.replicaSet.Learners = []command.Replica{n.replica()}
 	for _, w := range s.workers {
 		select {
-		case w.updates <- s.set:
+		case w.updates <- s.replicaSet:
 		default:
 		}
 	}
@@ -120,9 +120,9 @@ func (s *sim) flipBit(n *simNode) {
 	if dir == nil {
 		return
 	}
-	names := slices.Sorted(maps.Keys(dir.live))
+	names := slices.Sorted(maps.Keys(dir.currentFiles))
 	for _, name := range slices.Backward(names) {
-		f := dir.live[name]
+		f := dir.currentFiles[name]
 		if strings.HasSuffix(name, ".seg") {
 			var used []int
 			for i, b := range f.data {
@@ -139,14 +139,14 @@ func (s *sim) flipBit(n *simNode) {
 	}
 }
 
-// finish removes all faults and checks liveness: the tenant must be served again and all
+// healAndCheckLiveness removes all faults and checks liveness: the tenant must be served again and all
 // replicas must be complete. Otherwise a Store that rejects everything would pass.
-func (s *sim) finish() error {
+func (s *sim) healAndCheckLiveness() error {
 	s.mu.Lock()
 	s.loseNextPromoteReply = false
 	s.mu.Unlock()
 	s.net.mu.Lock()
-	s.net.blocked = [simNodes][simNodes]bool{}
+	s.net.blockedLinks = [simNodeCount][simNodeCount]bool{}
 	s.net.mu.Unlock()
 	for _, n := range s.nodes {
 		if !n.up {
@@ -155,13 +155,13 @@ func (s *sim) finish() error {
 	}
 	for range 40 {
 		if len(s.workers) == 0 || s.workers[len(s.workers)-1].epoch != s.epoch {
-			s.assign(s.nodes[s.rng.IntN(simNodes)])
+			s.startFailover(s.nodes[s.rng.IntN(simNodeCount)])
 		}
 		for range 400 {
 			if err := s.settle(); err != nil {
 				return err
 			}
-			queues := s.net.ready()
+			queues := s.net.readyQueues()
 			if len(queues) == 0 {
 				time.Sleep(200 * time.Millisecond)
 				continue
@@ -180,7 +180,7 @@ func (s *sim) finish() error {
 				w.mu.Unlock()
 			}
 		}
-		if s.healed() {
+		if s.fullyReplicated() {
 			return s.checkNoSyncedRecordLost()
 		}
 	}
@@ -191,14 +191,14 @@ func (s *sim) finish() error {
 	return fmt.Errorf("not served after everything was repaired: epoch %d%s", s.epoch, text)
 }
 
-// healed reports whether the current owner has replicated all its records to all voters.
-func (s *sim) healed() bool {
+// fullyReplicated reports whether the current owner has replicated all its records to all voters.
+func (s *sim) fullyReplicated() bool {
 	for _, w := range s.workers {
 		if w.epoch != s.epoch {
 			continue
 		}
 		st, ok := w.n.store.Status(tenant)
-		if !ok || len(s.set.Learners) > 0 || len(st.Peers) != simNodes-1 {
+		if !ok || len(s.replicaSet.Learners) > 0 || len(st.Peers) != simNodeCount-1 {
 			return false
 		}
 		if st.Committed != st.Head || w.checkedSeq != st.Head {

@@ -14,34 +14,34 @@ import (
 // simNet delivers frames between nodes only when the simulation tells it to. It can drop,
 // duplicate, reorder and delay frames, and replay them after their stream has closed.
 type simNet struct {
-	s       *sim
-	mu      sync.Mutex
-	conns   []*simConn
-	closed  []recordedStream // the most recently closed streams, for replay
-	blocked [simNodes][simNodes]bool
-	tasks   sync.WaitGroup
+	s             *sim
+	mu            sync.Mutex
+	conns         []*simConn
+	closedStreams []recordedStream // the most recently closed streams, for replay
+	blockedLinks  [simNodeCount][simNodeCount]bool
+	tasks         sync.WaitGroup
 }
 
 // recordedStream holds the first frames that the dialing node sent on a stream.
 type recordedStream struct {
-	to     int
+	toNode int
 	frames [][]byte
 }
 
 // simConn is a simulated stream. Queue 0 carries frames from the dialing node, queue 1 to it.
 type simConn struct {
-	from, to int
-	ends     [4]net.Conn
-	queues   [2]frameQueue
-	sent     [][]byte
+	fromNode, toNode int
+	ends             [4]net.Conn
+	queues           [2]frameQueue
+	sentFrames       [][]byte
 }
 
 // frameQueue holds the undelivered frames of one direction of a stream.
 type frameQueue struct {
-	frames [][]byte
-	out    chan []byte
-	eof    bool // the sender has closed
-	done   bool // the close has been delivered to the receiver
+	frames         [][]byte
+	out            chan []byte
+	senderClosed   bool // the sender has closed
+	closeDelivered bool // the close has been delivered to the receiver
 }
 
 var errUnreachable = errors.New("network is unreachable")
@@ -50,17 +50,17 @@ func (n *simNet) open(from, to int) (net.Conn, error) {
 	target := n.s.nodes[to]
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	partitioned := n.blocked[from][to] || n.blocked[to][from]
-	if partitioned || !target.up || n.s.ending {
+	partitioned := n.blockedLinks[from][to] || n.blockedLinks[to][from]
+	if partitioned || !target.up || n.s.shuttingDown {
 		return nil, errUnreachable
 	}
-	c := &simConn{from: from, to: to}
+	c := &simConn{fromNode: from, toNode: to}
 	c.ends[0], c.ends[1] = net.Pipe()
 	c.ends[2], c.ends[3] = net.Pipe()
 	n.conns = append(n.conns, c)
 	for i := range c.queues {
 		c.queues[i].out = make(chan []byte, 1<<14)
-		n.tasks.Go(func() { n.collect(c, i, c.ends[1+i]) })
+		n.tasks.Go(func() { n.collectFrames(c, i, c.ends[1+i]) })
 		n.tasks.Go(func() { n.forward(c.queues[i].out, c.ends[2-i]) })
 	}
 	k, ctx := target.store, target.ctx
@@ -68,8 +68,8 @@ func (n *simNet) open(from, to int) (net.Conn, error) {
 	return c.ends[0], nil
 }
 
-// collect reads frames from src into queue i of the stream.
-func (n *simNet) collect(c *simConn, i int, src net.Conn) {
+// collectFrames reads frames from src into queue i of the stream.
+func (n *simNet) collectFrames(c *simConn, i int, src net.Conn) {
 	r := bufio.NewReader(src)
 	for {
 		var head [4]byte
@@ -82,13 +82,13 @@ func (n *simNet) collect(c *simConn, i int, src net.Conn) {
 		}
 		n.mu.Lock()
 		if err != nil {
-			c.queues[i].eof = true
+			c.queues[i].senderClosed = true
 			n.mu.Unlock()
 			return
 		}
 		c.queues[i].frames = append(c.queues[i].frames, body)
-		if i == 0 && len(c.sent) < 64 {
-			c.sent = append(c.sent, body)
+		if i == 0 && len(c.sentFrames) < 64 {
+			c.sentFrames = append(c.sentFrames, body)
 		}
 		n.mu.Unlock()
 	}
@@ -105,18 +105,18 @@ func (n *simNet) forward(out chan []byte, dst net.Conn) {
 	dst.Close()
 }
 
-// ready returns the queues that have a frame or a close to deliver.
-func (n *simNet) ready() (all []*frameQueue) {
+// readyQueues returns the queues that have a frame or a close to deliver.
+func (n *simNet) readyQueues() (all []*frameQueue) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.conns {
-		if n.blocked[c.from][c.to] || n.blocked[c.to][c.from] {
+		if n.blockedLinks[c.fromNode][c.toNode] || n.blockedLinks[c.toNode][c.fromNode] {
 			continue
 		}
 		for i := range c.queues {
 			l := &c.queues[i]
-			pending := len(l.frames) > 0 || l.eof
-			if pending && !l.done {
+			pending := len(l.frames) > 0 || l.senderClosed
+			if pending && !l.closeDelivered {
 				all = append(all, l)
 			}
 		}
@@ -133,12 +133,12 @@ func (n *simNet) deliver(l *frameQueue) {
 		l.frames = l.frames[1:]
 		return
 	}
-	l.done = true
+	l.closeDelivered = true
 	close(l.out)
 }
 
-// disturb drops (how = 0), duplicates (1) or reorders (2) the next frame of a queue.
-func (n *simNet) disturb(l *frameQueue, how int) {
+// injectFrameFault drops (how = 0), duplicates (1) or reorders (2) the next frame of a queue.
+func (n *simNet) injectFrameFault(l *frameQueue, how int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
@@ -164,13 +164,13 @@ func (n *simNet) disconnect(which func(*simConn) bool) {
 			e.Close()
 		}
 		for i := range c.queues {
-			if !c.queues[i].done {
+			if !c.queues[i].closeDelivered {
 				close(c.queues[i].out)
 			}
 		}
-		if len(c.sent) > 0 {
-			n.closed = append(n.closed, recordedStream{c.to, c.sent})
-			n.closed = n.closed[max(0, len(n.closed)-16):]
+		if len(c.sentFrames) > 0 {
+			n.closedStreams = append(n.closedStreams, recordedStream{c.toNode, c.sentFrames})
+			n.closedStreams = n.closedStreams[max(0, len(n.closedStreams)-16):]
 		}
 		return true
 	})
@@ -178,7 +178,7 @@ func (n *simNet) disconnect(which func(*simConn) bool) {
 
 // replay delivers the frames of a closed stream again, on a new connection.
 func (n *simNet) replay(g recordedStream) {
-	target := n.s.nodes[g.to]
+	target := n.s.nodes[g.toNode]
 	if !target.up {
 		return
 	}

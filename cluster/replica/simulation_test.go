@@ -42,17 +42,17 @@ func TestSimulatedFaultsLoseNoAcknowledgedRecord(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		records += s.records
-		failovers += s.failovers
-		faults += s.faults
+		records += s.recordCount
+		failovers += s.failoverCount
+		faults += s.faultCount
 	}
 	t.Logf("%d runs, %d acknowledged records, %d failovers, %d faults: nothing lost", seeds, records, failovers, faults)
 }
 
 func TestSimulationDetectsInjectedBugs(t *testing.T) {
-	for _, m := range []mutant{forgetsPromise, acksWithoutQuorum, skipsSync, prefersLongestJournal, ignoresDiskID} {
+	for _, m := range []mutant{mutantForgetsPromise, acksWithoutQuorum, mutantSkipsSync, prefersLongestJournal, ignoresDiskID} {
 		t.Run(string(m), func(t *testing.T) {
-			if testing.Short() && m == forgetsPromise {
+			if testing.Short() && m == mutantForgetsPromise {
 				t.Skip("needs more than 20 runs")
 			}
 			for seed := uint64(1); seed <= 2000; seed++ {

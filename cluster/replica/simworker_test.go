@@ -15,18 +15,18 @@ import (
 
 // simWorker is a fake worker that writes numbered records on a simulated node.
 type simWorker struct {
-	n          *simNode
-	epoch      bulkhead.Epoch
-	writer     *journalWriter
-	sock       *chunkSocket
-	updates    chan Replicas
-	mu         sync.Mutex
-	quorumSeq  uint64            // highest sequence number that Replicate has acknowledged
-	checkedSeq uint64            // highest sequence number that sim.check has verified
-	written    map[uint64]record // records that this worker wrote, by sequence number
-	killed     bool
-	syncedSeq  uint64            // highest sequence number that has been added to sim.synced
-	suffixes   map[string]uint64 // for each truncated suffix, the record that must be acknowledged before the file is removed
+	n              *simNode
+	epoch          bulkhead.Epoch
+	writer         *journalWriter
+	sock           *chunkSocket
+	updates        chan Replicas
+	mu             sync.Mutex
+	quorumSeq      uint64            // highest sequence number that Replicate has acknowledged
+	checkedSeq     uint64            // highest sequence number that sim.checkAckedRecords has verified
+	writtenBySeq   map[uint64]record // records that this worker wrote, by sequence number
+	killed         bool
+	syncedSeq      uint64            // highest sequence number that has been added to sim.syncedByNode
+	ackSeqBySuffix map[string]uint64 // for each truncated suffix, the record that must be acknowledged before the file is removed
 }
 
 func (w *simWorker) kill() {
@@ -52,12 +52,12 @@ func (s *sim) write(w *simWorker, n int) error {
 	for i := range n {
 		s.lastID++
 		ids = append(ids, s.lastID)
-		w.written[first+uint64(i)] = record{w.epoch, s.lastID}
+		w.writtenBySeq[first+uint64(i)] = record{w.epoch, s.lastID}
 	}
-	if s.rng.IntN(16) == 0 && s.ackedMax > 0 { // simulate retention, which deletes only whole segments of acknowledged records
+	if s.rng.IntN(16) == 0 && s.maxAckedSeq > 0 { // simulate retention, which deletes only whole segments of acknowledged records
 		for _, h := range w.writer.journal.segments[1:] {
-			if h.First > w.writer.oldest && h.First <= s.ackedMax && s.rng.IntN(2) == 0 {
-				w.writer.oldest = h.First
+			if h.First > w.writer.oldestKeptSeq && h.First <= s.maxAckedSeq && s.rng.IntN(2) == 0 {
+				w.writer.oldestKeptSeq = h.First
 			}
 		}
 	}
@@ -68,41 +68,41 @@ func (s *sim) write(w *simWorker, n int) error {
 	return nil
 }
 
-// check records the newly acknowledged records and verifies that they conflict with no failover.
-func (s *sim) check() error {
+// checkAckedRecords records the newly acknowledged records and verifies that they conflict with no failover.
+func (s *sim) checkAckedRecords() error {
 	for _, w := range s.workers {
 		w.mu.Lock()
-		upTo := min(w.writer.synced, w.quorumSeq)
+		upTo := min(w.writer.syncedSeq, w.quorumSeq)
 		if s.mutant == acksWithoutQuorum {
-			upTo = w.writer.synced
+			upTo = w.writer.syncedSeq
 		}
 		if w.killed {
 			upTo = 0
 		}
-		for ; !w.killed && w.syncedSeq < w.writer.synced; w.syncedSeq++ {
-			if r, ok := w.written[w.syncedSeq+1]; ok {
-				s.synced[w.n.index][r] = true
+		for ; !w.killed && w.syncedSeq < w.writer.syncedSeq; w.syncedSeq++ {
+			if r, ok := w.writtenBySeq[w.syncedSeq+1]; ok {
+				s.syncedByNode[w.n.index][r] = true
 			}
 		}
 		w.mu.Unlock()
 		s.recoverSuffixes(w)
 		for ; w.checkedSeq < upTo; w.checkedSeq++ {
 			seq := w.checkedSeq + 1
-			r, ok := w.written[seq]
+			r, ok := w.writtenBySeq[seq]
 			if !ok {
 				continue // written in an older epoch
 			}
-			if old, ok := s.acked[seq]; ok && old != r {
+			if old, ok := s.ackedBySeq[seq]; ok && old != r {
 				return violationf("two acknowledged records %d: of epochs %d and %d", seq, old.epoch, r.epoch)
 			}
-			for _, t := range s.history {
+			for _, t := range s.failoverHistory {
 				if t.epoch > r.epoch && seq > t.base.Seq && t.records[seq] != r {
 					return violationf("record %d of epoch %d was acknowledged after epoch %d had begun on %s without it", seq, r.epoch, t.epoch, t.node.id)
 				}
 			}
-			s.acked[seq] = r
-			s.records++
-			s.ackedMax = max(s.ackedMax, seq)
+			s.ackedBySeq[seq] = r
+			s.recordCount++
+			s.maxAckedSeq = max(s.maxAckedSeq, seq)
 		}
 	}
 	return nil
@@ -121,12 +121,12 @@ func (s *sim) recoverSuffixes(w *simWorker) {
 		return // the node has crashed
 	}
 	for _, name := range names {
-		if at, read := w.suffixes[name]; !read {
-			w.suffixes[name] = w.writer.journal.head.Seq + 1
+		if at, read := w.ackSeqBySuffix[name]; !read {
+			w.ackSeqBySuffix[name] = w.writer.journal.head.Seq + 1
 		} else if w.checkedSeq >= at {
-			maps.Copy(s.recovered, readSuffix(w.writer.journal.dir, name))
+			maps.Copy(s.recoveredRecords, readSuffix(w.writer.journal.dir, name))
 			w.writer.journal.dir.Remove(name)
-			delete(w.suffixes, name)
+			delete(w.ackSeqBySuffix, name)
 		}
 	}
 }
@@ -167,12 +167,12 @@ func readSuffix(dir Dir, name string) map[record]bool {
 // checkNoSyncedRecordLost verifies that every record synced on a surviving disk was acknowledged,
 // is in a journal, or is or was in a truncated suffix.
 func (s *sim) checkNoSyncedRecordLost() error {
-	have := maps.Clone(s.recovered)
+	have := maps.Clone(s.recoveredRecords)
 	committedEpochs := map[bulkhead.Epoch]bool{} // epochs with an acknowledged record, which also commits the records they began with
-	for _, r := range s.acked {
+	for _, r := range s.ackedBySeq {
 		have[r], committedEpochs[r.epoch] = true, true
 	}
-	for _, t := range s.history {
+	for _, t := range s.failoverHistory {
 		for _, r := range t.records {
 			have[r] = have[r] || committedEpochs[t.epoch]
 		}
@@ -191,7 +191,7 @@ func (s *sim) checkNoSyncedRecordLost() error {
 			maps.Copy(have, readSuffix(dir, name))
 		}
 	}
-	for i, records := range s.synced {
+	for i, records := range s.syncedByNode {
 		for r := range records {
 			if !have[r] {
 				return violationf("record %d of epoch %d was synced on n%d and is nowhere", r.id, r.epoch, i)

@@ -15,8 +15,8 @@ import (
 // uses the same prefix, so the worker and the store can use each other's spare files.
 const sparePrefix = "spare-"
 
-// spare is a zero-filled, synced file.
-type spare struct {
+// spareFile is a zero-filled, synced file.
+type spareFile struct {
 	name string
 	f    File
 	size int64
@@ -25,40 +25,40 @@ type spare struct {
 // preallocator prepares the next segment file of one replica in the background. Writing into
 // zeroed space cannot fail for lack of space, and makes syncs cheaper.
 type preallocator struct {
-	dir      Dir
-	minFree  int64
-	maxBytes int64 // limit on the total size of the replica's segments; 0 is unlimited
+	dir          Dir
+	minFreeBytes int64
+	maxBytes     int64 // limit on the total size of the replica's segments; 0 is unlimited
 
-	mu      sync.Mutex
-	ready   *spare
-	busy    chan struct{} // closed when the running preparation ends; nil if none is running
-	closing bool
+	mu          sync.Mutex
+	readySpare  *spareFile
+	prepareDone chan struct{} // closed when the running preparation ends; nil if none is running
+	closing     bool
 }
 
 // prepare starts to make a spare file of this size, unless one is ready or being made.
 func (s *preallocator) prepare(size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing || s.busy != nil || s.ready != nil {
+	if s.closing || s.prepareDone != nil || s.readySpare != nil {
 		return
 	}
 	done := make(chan struct{})
-	s.busy = done
+	s.prepareDone = done
 	go func() {
 		made, _ := s.reuseOrCreate(size) // After a failure, take tries again and reports the error.
 		s.mu.Lock()
-		s.ready, s.busy = made, nil
+		s.readySpare, s.prepareDone = made, nil
 		s.mu.Unlock()
 		close(done)
 	}()
 }
 
 // take returns a spare file of this size, and makes one if none is ready.
-func (s *preallocator) take(size int64) (*spare, error) {
+func (s *preallocator) take(size int64) (*spareFile, error) {
 	s.wait()
 	s.mu.Lock()
-	ready := s.ready
-	s.ready = nil
+	ready := s.readySpare
+	s.readySpare = nil
 	s.mu.Unlock()
 	if ready != nil {
 		if ready.size == size {
@@ -80,7 +80,7 @@ var errNotReady = errors.New("the next segment is not ready")
 
 func (s *preallocator) wait() {
 	s.mu.Lock()
-	busy := s.busy
+	busy := s.prepareDone
 	s.mu.Unlock()
 	if busy != nil {
 		<-busy
@@ -93,11 +93,11 @@ func (s *preallocator) Close() error {
 	s.closing = true
 	s.mu.Unlock()
 	s.wait()
-	if s.ready == nil {
+	if s.readySpare == nil {
 		return nil
 	}
-	f := s.ready.f
-	s.ready = nil
+	f := s.readySpare.f
+	s.readySpare = nil
 	return f.Close()
 }
 
@@ -105,7 +105,7 @@ var errClosing = errors.New("replica is being closed")
 
 // reuseOrCreate reuses a spare file of this size or creates one. If the disk is full, it first
 // removes spare files of other sizes.
-func (s *preallocator) reuseOrCreate(size int64) (*spare, error) {
+func (s *preallocator) reuseOrCreate(size int64) (*spareFile, error) {
 	names, err := s.dir.List()
 	if err != nil {
 		return nil, fmt.Errorf("list journal: %w", err)
@@ -121,7 +121,7 @@ func (s *preallocator) reuseOrCreate(size int64) (*spare, error) {
 			last = max(last, n)
 		}
 		if f := s.reuse(name, size); f != nil {
-			return &spare{name, f, size}, nil
+			return &spareFile{name, f, size}, nil
 		}
 		others = append(others, name)
 	}
@@ -138,7 +138,7 @@ func (s *preallocator) reuseOrCreate(size int64) (*spare, error) {
 	if err != nil {
 		return nil, fmt.Errorf("prepare segment: %w", err)
 	}
-	return &spare{name, f, size}, nil
+	return &spareFile{name, f, size}, nil
 }
 
 // reuse opens the spare file name if it has this size, and makes sure that it is
@@ -161,8 +161,8 @@ func (s *preallocator) create(name string, size int64) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.minFree > 0 && free-size < s.minFree {
-		return nil, fmt.Errorf("%w: %d bytes free on the disk, want %d left", ErrLowSpace, free, s.minFree)
+	if s.minFreeBytes > 0 && free-size < s.minFreeBytes {
+		return nil, fmt.Errorf("%w: %d bytes free on the disk, want %d left", ErrLowSpace, free, s.minFreeBytes)
 	}
 	f, err := s.dir.Create(name)
 	if err != nil {

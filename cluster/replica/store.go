@@ -43,14 +43,14 @@ const defaultMinFree = 256 << 20
 
 // Store manages a node's replicas of all tenants' journals. It is safe for concurrent use.
 type Store struct {
-	cfg    StoreConfig
-	fs     FS
-	meta   Dir
-	diskID string
-	log    *zap.Logger
-	// prefer reports whether a failover prefers replica a to replica b. The simulation test
+	cfg         StoreConfig
+	fs          FS
+	metadataDir Dir
+	diskID      string
+	log         *zap.Logger
+	// prefersReplica reports whether a failover prefers replica a to replica b. The simulation test
 	// replaces it with a wrong rule, to check that it detects the resulting data loss.
-	prefer func(a, b Position) bool
+	prefersReplica func(a, b Position) bool
 
 	mu       sync.Mutex
 	replicas map[bulkhead.TenantID]*tenantReplica
@@ -83,7 +83,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open replica store directory: %w", err), meta.Close())
 	}
-	return &Store{cfg: cfg, fs: cfg.FS, meta: meta, diskID: diskID, log: cfg.Log, prefer: moreAdvanced,
+	return &Store{cfg: cfg, fs: cfg.FS, metadataDir: meta, diskID: diskID, log: cfg.Log, prefersReplica: moreAdvanced,
 		replicas: map[bulkhead.TenantID]*tenantReplica{}, conns: map[net.Conn]context.CancelFunc{}}, nil
 }
 
@@ -113,7 +113,7 @@ func (st *Store) Close() error {
 		errs = append(errs, tr.close())
 		tr.mu.Unlock()
 	}
-	return errors.Join(append(errs, st.meta.Close())...)
+	return errors.Join(append(errs, st.metadataDir.Close())...)
 }
 
 // trackStream registers a stream, so that Close ends it and waits until untrack is called.

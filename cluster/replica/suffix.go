@@ -29,7 +29,7 @@ func saveTruncatedSuffix(
 	dir Dir, node string, t truncation, findPoint func(uint64) (Point, error), fetch func(Point) (chunk, error),
 ) (name string, err error) {
 	from := t.to
-	if t.reset {
+	if t.removeAll {
 		from, err = findPoint(t.from.Seq - min(t.from.Seq, maxSuffixRecords))
 		if errors.Is(err, ErrDamaged) {
 			return "", nil // The replica is damaged from its start.
@@ -43,7 +43,7 @@ func saveTruncatedSuffix(
 	}
 	r, err := fetch(from)
 	if err == nil && r.offset > 0 { // Start at the segment's beginning, because its header is needed for reading.
-		from, err = findPoint(r.segment - 1)
+		from, err = findPoint(r.segmentFirstSeq - 1)
 	}
 	if errors.Is(err, ErrDamaged) {
 		return "", nil

@@ -17,17 +17,17 @@ type tenantReplica struct {
 	tenant  bulkhead.TenantID
 	limiter byteLimiter // limits the rate at which other nodes write to this replica
 
-	mu          sync.Mutex // held during disk I/O, never during network I/O
-	loaded      bool       // promise has been read from disk
-	promise     promise
-	fencedEpoch bulkhead.Epoch        // workers of older epochs are known to have ended on this node
-	ownedEpoch  bulkhead.Epoch        // epoch of the local worker that writes the journal; 0 if the store may write it
-	dir         Dir                   // directory of the open journal
-	journal     *journal              // nil while the replica is closed
-	users       int                   // number of streams and failovers that keep the replica open
-	streams     map[net.Conn]struct{} // incoming streams that have sealed the replica
-	poisonErr   error                 // disk error after which the replica is unusable until a restart
-	lastErr     error                 // most recent error, reported by Store.LocalStatuses
+	mu            sync.Mutex // held during disk I/O, never during network I/O
+	promiseLoaded bool       // promise has been read from disk
+	promise       epochPromise
+	fencedEpoch   bulkhead.Epoch        // workers of older epochs are known to have ended on this node
+	ownedEpoch    bulkhead.Epoch        // epoch of the local worker that writes the journal; 0 if the store may write it
+	dir           Dir                   // directory of the open journal
+	journal       *journal              // nil while the replica is closed
+	useCount      int                   // number of streams and failovers that keep the replica open
+	streams       map[net.Conn]struct{} // incoming streams that have sealed the replica
+	poisonErr     error                 // disk error after which the replica is unusable until a restart
+	lastErr       error                 // most recent error, reported by Store.LocalStatuses
 
 	damageCount int // number of times damage was found while the replica was in use
 
@@ -39,20 +39,20 @@ type tenantReplica struct {
 	failoverPos Position       // end of the journal when that failover completed
 }
 
-// load reads the promise from disk on its first call. Like all methods in this file, it requires
+// loadPromiseOnce reads the promise from disk on its first call. Like all methods in this file, it requires
 // tr.mu to be held.
-func (tr *tenantReplica) load() error {
+func (tr *tenantReplica) loadPromiseOnce() error {
 	if tr.poisonErr != nil {
 		return tr.poisonErr
 	}
-	if tr.loaded {
+	if tr.promiseLoaded {
 		return nil
 	}
-	p, err := loadPromise(tr.store.meta, tr.tenant)
+	p, err := loadPromise(tr.store.metadataDir, tr.tenant)
 	if err != nil {
 		return tr.poison(err)
 	}
-	tr.promise, tr.loaded = p, true
+	tr.promise, tr.promiseLoaded = p, true
 	return nil
 }
 
@@ -73,7 +73,7 @@ func (tr *tenantReplica) recordError(err error) error {
 	switch {
 	case err == nil || tr.poisonErr != nil:
 		return err
-	case errors.Is(err, errDisk):
+	case errors.Is(err, errDiskWrite):
 		return tr.poison(err)
 	case errors.Is(err, ErrDamaged):
 		return tr.markIncomplete(err)
@@ -98,8 +98,8 @@ func (tr *tenantReplica) markIncomplete(err error) error {
 
 // savePromise makes p durable and current. If the disk is full, the old promise stays in effect,
 // because the file is replaced atomically.
-func (tr *tenantReplica) savePromise(p promise) error {
-	err := p.save(tr.store.meta, tr.tenant)
+func (tr *tenantReplica) savePromise(p epochPromise) error {
+	err := p.save(tr.store.metadataDir, tr.tenant)
 	if full := wrapLowSpace(err); errors.Is(full, ErrLowSpace) {
 		tr.lastErr = full
 		return full
@@ -114,7 +114,7 @@ func (tr *tenantReplica) savePromise(p promise) error {
 // promiseEpoch durably promises to reject older epochs, and ends this node's worker of an older
 // epoch. It returns ErrFenced if a newer epoch has already been promised.
 func (tr *tenantReplica) promiseEpoch(ctx context.Context, epoch bulkhead.Epoch) error {
-	if err := tr.load(); err != nil {
+	if err := tr.loadPromiseOnce(); err != nil {
 		return err
 	}
 	if epoch < tr.promise.epoch {
@@ -124,7 +124,7 @@ func (tr *tenantReplica) promiseEpoch(ctx context.Context, epoch bulkhead.Epoch)
 		return fmt.Errorf("%w: epoch 0", ErrProtocol)
 	}
 	if epoch > tr.promise.epoch {
-		if err := tr.savePromise(promise{epoch, tr.promise.incomplete, tr.promise.resetAt}); err != nil {
+		if err := tr.savePromise(epochPromise{epoch, tr.promise.incomplete, tr.promise.resetSeq}); err != nil {
 			return err
 		}
 	}
@@ -145,7 +145,7 @@ func (tr *tenantReplica) promiseEpoch(ctx context.Context, epoch bulkhead.Epoch)
 			return fmt.Errorf("%w: end the worker of an older epoch: %w", ErrBusy, err)
 		}
 		if deleted {
-			if err := errors.Join(tr.close(), tr.savePromise(promise{epoch: epoch})); err != nil {
+			if err := errors.Join(tr.close(), tr.savePromise(epochPromise{epoch: epoch})); err != nil {
 				return err
 			}
 			tr.lastErr = nil
@@ -171,18 +171,18 @@ func (tr *tenantReplica) open() error {
 	if err := dir.Lock(); err != nil {
 		return errors.Join(err, dir.Close())
 	}
-	allocator := &preallocator{dir: dir, minFree: tr.store.cfg.MinFree, maxBytes: tr.store.cfg.MaxBytes}
-	j, err := openJournal(dir, allocator, tr.promise.resetAt, tr.promise.incomplete)
-	if err == nil && j.damage != nil && !tr.promise.incomplete {
-		tr.lastErr = j.damage
+	allocator := &preallocator{dir: dir, minFreeBytes: tr.store.cfg.MinFree, maxBytes: tr.store.cfg.MaxBytes}
+	j, err := openJournal(dir, allocator, tr.promise.resetSeq, tr.promise.incomplete)
+	if err == nil && j.damageErr != nil && !tr.promise.incomplete {
+		tr.lastErr = j.damageErr
 		err = tr.savePromise(tr.promise.withIncomplete())
 	}
 	if err != nil {
 		return errors.Join(err, dir.Close())
 	}
-	if j.damage != nil {
+	if j.damageErr != nil {
 		tr.store.log.Warn("journal replica is damaged", zap.String("tenant", string(tr.tenant)),
-			zap.Uint64("good_up_to", j.head.Seq), zap.Error(j.damage))
+			zap.Uint64("good_up_to", j.head.Seq), zap.Error(j.damageErr))
 	}
 	tr.dir, tr.journal = dir, j
 	return nil
@@ -225,7 +225,7 @@ func (tr *tenantReplica) truncate(t truncation) error {
 	if pos.Point != t.from {
 		return fmt.Errorf("%w: ends at record %d, not %d", ErrPosition, pos.Seq, t.from.Seq)
 	}
-	if !t.reset && t.to == (Point{}) && pos.Base != t.to {
+	if !t.removeAll && t.to == (Point{}) && pos.Base != t.to {
 		return fmt.Errorf("%w: replica begins after record %d", ErrPosition, pos.Base.Seq)
 	}
 
@@ -233,22 +233,22 @@ func (tr *tenantReplica) truncate(t truncation) error {
 	// would appear never to have held the records before t.to, which it acknowledged. It must
 	// therefore be marked as incomplete first. A reset needs no mark: a replica that does not pass
 	// through t.to was not part of the quorum that allowed retention to advance that far.
-	becomesEmpty := !t.reset && t.to == pos.Base && t.to.Seq > 0
+	becomesEmpty := !t.removeAll && t.to == pos.Base && t.to.Seq > 0
 	if becomesEmpty && !tr.promise.incomplete {
 		if err := tr.savePromise(tr.promise.withIncomplete()); err != nil {
 			return err
 		}
 	}
 	tr.store.log.Info("truncating journal replica", zap.String("tenant", string(tr.tenant)),
-		zap.Uint64("from", t.from.Seq), zap.Uint64("to", t.to.Seq), zap.Bool("all", t.reset))
-	if t.reset {
-		err = tr.savePromise(promise{tr.promise.epoch, tr.promise.incomplete, t.to.Seq + 1})
+		zap.Uint64("from", t.from.Seq), zap.Uint64("to", t.to.Seq), zap.Bool("all", t.removeAll))
+	if t.removeAll {
+		err = tr.savePromise(epochPromise{tr.promise.epoch, tr.promise.incomplete, t.to.Seq + 1})
 		if err == nil {
 			err = tr.journal.reset(t.to)
 		}
 	} else {
 		err = tr.journal.truncate(t.to)
-		if errors.Is(err, ErrDamaged) && !errors.Is(err, errDisk) {
+		if errors.Is(err, ErrDamaged) && !errors.Is(err, errDiskWrite) {
 			err = tr.discardAll(err)
 		}
 	}
@@ -272,7 +272,7 @@ func (tr *tenantReplica) discardAll(cause error) error {
 }
 
 // withIncomplete returns a copy of p that marks the replica as incomplete.
-func (p promise) withIncomplete() promise { return promise{p.epoch, true, p.resetAt} }
+func (p epochPromise) withIncomplete() epochPromise { return epochPromise{p.epoch, true, p.resetSeq} }
 
 // markComplete lets the replica count toward a quorum again. It returns ErrPosition if the
 // replica is damaged or ends before record seq.
@@ -288,5 +288,5 @@ func (tr *tenantReplica) markComplete(seq uint64) error {
 		return nil
 	}
 	tr.lastErr = nil
-	return tr.savePromise(promise{epoch: tr.promise.epoch, resetAt: tr.promise.resetAt})
+	return tr.savePromise(epochPromise{epoch: tr.promise.epoch, resetSeq: tr.promise.resetSeq})
 }

@@ -14,7 +14,7 @@ import (
 //
 // A damaged replica is truncated in one step, because it is already marked as incomplete.
 func (j *journal) truncate(to Point) error {
-	if to == j.head && j.damage == nil {
+	if to == j.head && j.damageErr == nil {
 		return nil
 	}
 	if err := j.sync(); err != nil {
@@ -51,27 +51,27 @@ func (j *journal) truncationOffsets(w *cursor, to Point) (segmentFirst uint64, o
 	if !found {
 		return 0, nil, fmt.Errorf("%w: replica is empty", ErrPosition)
 	}
-	for w.at.Seq < to.Seq {
-		if more, err := w.skip(to.Seq); err != nil || !more {
+	for w.position.Seq < to.Seq {
+		if more, err := w.skipGroup(to.Seq); err != nil || !more {
 			break
 		}
 	}
-	if w.at != to {
+	if w.position != to {
 		return 0, nil, fmt.Errorf("%w: replica does not pass through record %d", ErrPosition, to.Seq)
 	}
-	if w.off == segment.SectorSize {
+	if w.nextOffset == segment.SectorSize {
 		return w.header.First, nil, nil
 	}
-	offsets = append(offsets, w.off)
-	if j.damage != nil {
+	offsets = append(offsets, w.nextOffset)
+	if j.damageErr != nil {
 		return w.header.First, append(offsets, w.header.Size), nil
 	}
 	for {
-		more, err := w.skip(^uint64(0))
+		more, err := w.skipGroup(^uint64(0))
 		if err != nil || !more {
 			return w.header.First, offsets, err
 		}
-		offsets = append(offsets, w.off)
+		offsets = append(offsets, w.nextOffset)
 	}
 }
 
@@ -80,7 +80,7 @@ func (j *journal) reset(base Point) error {
 	if err := j.closeSegment(); err != nil {
 		return err
 	}
-	j.resetAt = base.Seq + 1
+	j.resetSeq = base.Seq + 1
 	return errors.Join(j.removeFrom(0), j.reopen(base))
 }
 
@@ -104,7 +104,7 @@ func (j *journal) removeFrom(first uint64) error {
 		if name < first {
 			break
 		}
-		if err := j.remove([]uint64{name}); err != nil {
+		if err := j.removeSegments([]uint64{name}); err != nil {
 			return err
 		}
 	}
@@ -117,7 +117,7 @@ func (j *journal) zeroGroups(first uint64, offsets []int64) error {
 	name := segment.SegmentName(first)
 	f, err := j.dir.Open(name, true)
 	if err != nil {
-		return fmt.Errorf("%w: truncate segment %s: %w", errDisk, name, err)
+		return fmt.Errorf("%w: truncate segment %s: %w", errDiskWrite, name, err)
 	}
 	for i := len(offsets) - 1; i > 0; i-- {
 		_, err = f.WriteAt(make([]byte, offsets[i]-offsets[i-1]), offsets[i-1])
@@ -125,7 +125,7 @@ func (j *journal) zeroGroups(first uint64, offsets []int64) error {
 			err = f.Datasync()
 		}
 		if err != nil {
-			return errors.Join(fmt.Errorf("%w: truncate segment %s: %w", errDisk, name, err), f.Close())
+			return errors.Join(fmt.Errorf("%w: truncate segment %s: %w", errDiskWrite, name, err), f.Close())
 		}
 	}
 	return f.Close()
@@ -133,17 +133,17 @@ func (j *journal) zeroGroups(first uint64, offsets []int64) error {
 
 // reopen reads the replica again and returns ErrDamaged if it does not end at to.
 func (j *journal) reopen(to Point) error {
-	reopened, err := openJournal(j.dir, j.prealloc, j.resetAt, false)
+	reopened, err := openJournal(j.dir, j.prealloc, j.resetSeq, false)
 	if err != nil {
 		return err
 	}
-	if len(reopened.segments) == 0 && reopened.damage == nil {
+	if len(reopened.segments) == 0 && reopened.damageErr == nil {
 		reopened.base, reopened.head = to, to
-		reopened.synced = to.Seq
+		reopened.syncedSeq = to.Seq
 	}
 	*j = *reopened
-	if j.head != to || j.damage != nil {
-		return fmt.Errorf("%w: replica ends at record %d after truncation to %d: %w", ErrDamaged, j.head.Seq, to.Seq, j.damage)
+	if j.head != to || j.damageErr != nil {
+		return fmt.Errorf("%w: replica ends at record %d after truncation to %d: %w", ErrDamaged, j.head.Seq, to.Seq, j.damageErr)
 	}
 	return nil
 }

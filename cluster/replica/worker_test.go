@@ -21,28 +21,28 @@ type record struct {
 // journalWriter writes a journal in the worker's format, but without encryption. The ciphertext
 // of a group contains the IDs of its records.
 type journalWriter struct {
-	journal     *journal
-	epoch       bulkhead.Epoch
-	segmentSize int64 // size of new segments in bytes
-	salt        uint64
-	oldest      uint64 // first sequence number that retention keeps
-	synced      uint64 // highest sequence number synced locally
-	quorumSeq   uint64 // highest sequence number stored by a quorum, which limits retention
-	onChunk     func(control.JournalChunk)
+	journal       *journal
+	epoch         bulkhead.Epoch
+	segmentSize   int64 // size of new segments in bytes
+	salt          uint64
+	oldestKeptSeq uint64 // first sequence number that retention keeps
+	syncedSeq     uint64 // highest sequence number synced locally
+	quorumSeq     uint64 // highest sequence number stored by a quorum, which limits retention
+	onChunk       func(control.JournalChunk)
 }
 
 func openJournalWriter(dir Dir, epoch bulkhead.Epoch, size int64, onChunk func(control.JournalChunk)) (*journalWriter, error) {
 	if err := dir.Lock(); err != nil {
 		return nil, err
 	}
-	j, err := openJournal(dir, &preallocator{dir: dir, minFree: -1}, 0, false)
+	j, err := openJournal(dir, &preallocator{dir: dir, minFreeBytes: -1}, 0, false)
 	if err != nil {
 		return nil, err
 	}
-	if j.damage != nil {
-		return nil, j.damage
+	if j.damageErr != nil {
+		return nil, j.damageErr
 	}
-	return &journalWriter{journal: j, epoch: epoch, segmentSize: size, oldest: max(j.oldest, 1), synced: j.head.Seq, onChunk: onChunk}, nil
+	return &journalWriter{journal: j, epoch: epoch, segmentSize: size, oldestKeptSeq: max(j.oldestKeptSeq, 1), syncedSeq: j.head.Seq, onChunk: onChunk}, nil
 }
 
 // write appends one group of records with the given number of padding bytes.
@@ -57,7 +57,7 @@ func (p *journalWriter) write(ids []uint64, padding int) error {
 		First:       j.head.Seq + 1,
 		Last:        j.head.Seq + uint64(len(ids)),
 		Epoch:       p.epoch,
-		Oldest:      p.oldest,
+		Oldest:      p.oldestKeptSeq,
 		Incarnation: uint64(p.epoch),
 	}
 	body := append(g.AppendHeader(nil, len(text), &j.head.Hash), text...)
@@ -65,11 +65,11 @@ func (p *journalWriter) write(ids []uint64, padding int) error {
 	fits := false
 	if len(j.segments) > 0 {
 		h = j.segments[len(j.segments)-1]
-		fits = j.off+int64(segment.SectorsFor(len(text)))*segment.SectorSize <= h.Size
+		fits = j.writeOffset+int64(segment.SectorsFor(len(text)))*segment.SectorSize <= h.Size
 	}
-	r := chunk{prev: j.head, segment: h.First, offset: j.off, committed: p.quorumSeq}
+	r := chunk{prev: j.head, segmentFirstSeq: h.First, offset: j.writeOffset, committedSeq: p.quorumSeq}
 	if fits {
-		r.data = segment.AppendSectors(nil, h.Seed(), g.First, p.synced, body)
+		r.data = segment.AppendSectors(nil, h.Seed(), g.First, p.syncedSeq, body)
 		if r.offset == segment.SectorSize { // an empty journal has only a header, which is rewritten
 			fits = false
 		}
@@ -80,7 +80,7 @@ func (p *journalWriter) write(ids []uint64, padding int) error {
 		}
 		next := segment.Header{Size: p.segmentSize, First: g.First, Chain: j.head.Hash}
 		if len(j.segments) > 0 && g.First > 1 {
-			next.PrevFirst, next.PrevEnd = h.First, j.off
+			next.PrevFirst, next.PrevEnd = h.First, j.writeOffset
 		}
 		p.salt++
 		next.Salt = sha256.Sum256(fmt.Appendf(nil, "%d %d %d", p.epoch, p.salt, ids[0]))
@@ -89,15 +89,15 @@ func (p *journalWriter) write(ids []uint64, padding int) error {
 			return sum[:]
 		})
 		data = segment.AppendSectors(data, next.Seed(), g.First, g.First-1, body)
-		r = chunk{prev: j.head, segment: next.First, committed: p.quorumSeq, data: data}
+		r = chunk{prev: j.head, segmentFirstSeq: next.First, committedSeq: p.quorumSeq, data: data}
 	}
 	if err := j.append(r, p.epoch); err != nil {
 		return err
 	}
 	if r.offset == 0 {
-		p.synced = j.synced
+		p.syncedSeq = j.syncedSeq
 	}
-	p.onChunk(control.JournalChunk{Segment: r.segment, Offset: r.offset, Data: bytes.Clone(r.data)})
+	p.onChunk(control.JournalChunk{Segment: r.segmentFirstSeq, Offset: r.offset, Data: bytes.Clone(r.data)})
 	return nil
 }
 
@@ -105,7 +105,7 @@ func (p *journalWriter) sync() error {
 	if err := p.journal.sync(); err != nil {
 		return err
 	}
-	p.synced = p.journal.synced
+	p.syncedSeq = p.journal.syncedSeq
 	return nil
 }
 
@@ -125,10 +125,10 @@ func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
 	}
 	w := cursor{dir: dir}
 	defer w.Close()
-	if err := w.open(firsts[0]); err != nil {
+	if err := w.openSegment(firsts[0]); err != nil {
 		return nil, Point{}, Point{}, err
 	}
-	base = w.at
+	base = w.position
 	for {
 		f, err := dir.Open(segment.SegmentName(w.header.First), false)
 		if err != nil {
@@ -146,7 +146,7 @@ func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
 		if r.Err() != nil {
 			return nil, base, head, r.Err()
 		}
-		if err := w.open(head.Seq + 1); err != nil || w.at != head {
+		if err := w.openSegment(head.Seq + 1); err != nil || w.position != head {
 			return all, base, head, nil
 		}
 	}

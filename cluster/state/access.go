@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	day = 24 * 3600 * 1000 // milliseconds
+	dayMillis = 24 * 3600 * 1000 // milliseconds
 
-	maxWrappedKeys    = 4096
-	maxCiphertext     = 4 << 10  // maximum size of a wrapped key in bytes
-	maxWrappedKeyLife = 30 * day // maximum lifetime of a wrapped key in milliseconds
-	maxGrants         = 1024     // maximum number of grants per tenant, including those that ended within a year
-	maxGrantLife      = 30 * day
-	grantRetention    = 365 * day // how long a grant is kept after it ends
+	maxWrappedKeys     = 4096
+	maxCiphertextBytes = 4 << 10        // maximum size of a wrapped key in bytes
+	maxWrappedKeyLife  = 30 * dayMillis // maximum lifetime of a wrapped key in milliseconds
+	maxGrants          = 1024           // maximum number of grants per tenant, including those that ended within a year
+	maxGrantLife       = 30 * dayMillis
+	grantRetention     = 365 * dayMillis // how long a grant is kept after it ends
 )
 
 // scopeLogs is the only scope that a grant can have.
@@ -30,7 +30,7 @@ func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
 	if err := checkWrappedKey(&w); err != nil {
 		return err
 	}
-	if w.ExpiresAt <= t.now || w.ExpiresAt > t.now+maxWrappedKeyLife {
+	if w.ExpiresAt <= t.nowMillis || w.ExpiresAt > t.nowMillis+maxWrappedKeyLife {
 		return invalidCommandError("expires_at", "A wrapped key must expire in the future and within 30 days.")
 	}
 	if err := t.checkTenantUsable(w.Tenant); err != nil {
@@ -38,7 +38,7 @@ func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
 	}
 	k, ok := t.keys.get(string(w.Key))
 	if !ok || k.Tenant != w.Tenant {
-		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "The tenant has no key "+quote(string(w.Key))+".")
+		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "The tenant has no key "+quoteTruncated(string(w.Key))+".")
 	}
 	t.deleteExpiredWrappedKeys()
 	if _, ok := t.wrappedKeys.get(w.ID); ok {
@@ -57,9 +57,9 @@ func checkWrappedKey(w *command.CreateWrappedKey) error {
 		return invalidCommandError("id", "The ID of a wrapped key must have 1 to 64 printable ASCII characters.")
 	case len(w.Hash) != sha256.Size:
 		return invalidCommandError("hash", "The link's secret must be given as a 32-byte SHA-256 hash.")
-	case len(w.Sealed) == 0 || len(w.Sealed) > maxCiphertext:
+	case len(w.Sealed) == 0 || len(w.Sealed) > maxCiphertextBytes:
 		return invalidCommandError("sealed", "A wrapped key must have 1 to 4096 bytes.")
-	case !bulkhead.ValidName(string(w.Tenant)) || w.Key == "" || !printable(string(w.Key), maxIDLen):
+	case !bulkhead.ValidName(string(w.Tenant)) || w.Key == "" || !isPrintableASCII(string(w.Key), maxIDLen):
 		return invalidCommandError("key", "A wrapped key must name a tenant and an API key.")
 	case w.ExpiresAt < 0:
 		return invalidCommandError("expires_at", "Times must not be negative.")
@@ -71,7 +71,7 @@ func checkWrappedKey(w *command.CreateWrappedKey) error {
 // so that guessing reveals nothing.
 func (t *tx) unwrapKey(cmd *command.UnwrapKey) ([]byte, error) {
 	w, ok := t.wrappedKeys.get(cmd.ID)
-	if !ok || w.ExpiresAt <= t.now || subtle.ConstantTimeCompare(w.Hash, cmd.Hash) != 1 {
+	if !ok || w.ExpiresAt <= t.nowMillis || subtle.ConstantTimeCompare(w.Hash, cmd.Hash) != 1 {
 		return nil, bulkhead.NewError(bulkhead.CodeWrapNotFound, "The link is not valid, has expired or has already been used.")
 	}
 	t.wrappedKeys = t.wrappedKeys.del(w.ID)
@@ -83,7 +83,7 @@ func (t *tx) unwrapKey(cmd *command.UnwrapKey) ([]byte, error) {
 // deleteExpiredWrappedKeys deletes the wrapped keys that have expired.
 func (t *tx) deleteExpiredWrappedKeys() {
 	t.wrappedKeys.scan("", func(id string, w *command.CreateWrappedKey) bool {
-		if w.ExpiresAt <= t.now {
+		if w.ExpiresAt <= t.nowMillis {
 			t.wrappedKeys = t.wrappedKeys.del(id)
 		}
 		return true
@@ -92,11 +92,11 @@ func (t *tx) deleteExpiredWrappedKeys() {
 
 func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 	g := cmd.Grant
-	g.CreatedAt = t.now
+	g.CreatedAt = t.nowMillis
 	if err := checkGrant(&g); err != nil {
 		return err
 	}
-	if g.ExpiresAt <= t.now || g.ExpiresAt > t.now+maxGrantLife {
+	if g.ExpiresAt <= t.nowMillis || g.ExpiresAt > t.nowMillis+maxGrantLife {
 		return invalidCommandError("expires_at", "A grant must end in the future and within 30 days.")
 	}
 	if _, err := t.liveTenant(g.Tenant); err != nil {
@@ -120,7 +120,7 @@ func checkGrant(g *command.AccessGrant) error {
 		return invalidCommandError("id", "The ID of a grant must have 1 to 64 printable ASCII characters.")
 	case !bulkhead.ValidName(string(g.Tenant)):
 		return invalidCommandError("tenant", "A grant must name a valid tenant.")
-	case g.Grantee == "" || len(g.Grantee) > maxText || g.By == "" || len(g.By) > maxText:
+	case g.Grantee == "" || len(g.Grantee) > maxTextLen || g.By == "" || len(g.By) > maxTextLen:
 		return invalidCommandError("grantee", "A grant must name its grantee and its grantor, each in 1 to 256 bytes.")
 	case g.Scope != scopeLogs:
 		return invalidCommandError("scope", "The scope of a grant must be logs.")
@@ -139,11 +139,11 @@ func (t *tx) revokeAccess(cmd *command.RevokeAccess) error {
 	key := grantKey(cmd.Tenant, cmd.ID)
 	old, ok := t.grants.get(key)
 	if !ok {
-		return bulkhead.NewError(bulkhead.CodeGrantNotFound, "The tenant has no grant "+quote(cmd.ID)+".")
+		return bulkhead.NewError(bulkhead.CodeGrantNotFound, "The tenant has no grant "+quoteTruncated(cmd.ID)+".")
 	}
-	if old.ExpiresAt > t.now {
+	if old.ExpiresAt > t.nowMillis {
 		g := *old
-		g.ExpiresAt = t.now
+		g.ExpiresAt = t.nowMillis
 		t.grants = t.grants.put(key, &g)
 	}
 	return nil
@@ -151,8 +151,8 @@ func (t *tx) revokeAccess(cmd *command.RevokeAccess) error {
 
 // deleteOldGrants deletes the tenant's grants that ended more than a year ago.
 func (t *tx) deleteOldGrants(tenant bulkhead.TenantID) {
-	t.grants.prefix(grantKey(tenant, ""), func(key string, g *command.AccessGrant) bool {
-		if g.ExpiresAt+grantRetention <= t.now {
+	t.grants.scanPrefix(grantKey(tenant, ""), func(key string, g *command.AccessGrant) bool {
+		if g.ExpiresAt+grantRetention <= t.nowMillis {
 			t.grants = t.grants.del(key)
 		}
 		return true

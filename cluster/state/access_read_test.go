@@ -29,14 +29,14 @@ func TestRestoreRejectsInconsistentAccessState(t *testing.T) {
 	}
 	for name, edit := range map[string]func(*View){
 		"log size does not match its tree": func(v *View) { log(v, func(l *audit.Log) { l.Size = 2 }) },
-		"log time in the future":           func(v *View) { log(v, func(l *audit.Log) { l.At = v.clock + 1 }) },
+		"log time in the future":           func(v *View) { log(v, func(l *audit.Log) { l.At = v.clockMillis + 1 }) },
 		"log without records":              func(v *View) { v.auditRecords = auditRecords{} },
-		"records without a log":            func(v *View) { v.auditLogs, v.anchors = tree[*audit.Log]{}, tree[*command.Anchor]{} },
+		"records without a log":            func(v *View) { v.auditLogs, v.auditAnchors = tree[*audit.Log]{}, tree[*command.Anchor]{} },
 		"gap in the records": func(v *View) {
 			v.auditRecords = v.auditRecords.add(&AuditLine{N: 3, Log: audit.Platform, Seq: 1, Line: []byte("x")})
 		},
 		"checkpoint beyond the end of its log": func(v *View) {
-			v.anchors = v.anchors.put(audit.Platform, &command.Anchor{Log: audit.Platform, Size: 9, Note: []byte("n")})
+			v.auditAnchors = v.auditAnchors.put(audit.Platform, &command.Anchor{Log: audit.Platform, Size: 9, Note: []byte("n")})
 		},
 		"statistics of an unknown key": func(v *View) { v.keyStats = v.keyStats.put("k9", &keyStats{Key: "k9"}) },
 		"legal hold on an unknown tenant": func(v *View) {
@@ -48,7 +48,7 @@ func TestRestoreRejectsInconsistentAccessState(t *testing.T) {
 		"tenant exists after its deletion step": func(v *View) { editErasure(v, func(e *erasure) { e.Step = command.StepSnapshots }) },
 		"finished erasure of an erasing tenant": func(v *View) { editErasure(v, func(e *erasure) { e.Step = command.StepDone }) },
 		"erasure at an unknown step":            func(v *View) { editErasure(v, func(e *erasure) { e.Step = "later" }) },
-		"erasure index in the future":           func(v *View) { editErasure(v, func(e *erasure) { e.Index = v.index + 1 }) },
+		"erasure index in the future":           func(v *View) { editErasure(v, func(e *erasure) { e.Index = v.appliedIndex + 1 }) },
 		"erasure of an unknown tenant": func(v *View) {
 			v.erasures = v.erasures.put("nobody\x00"+indexKey(1), &erasure{Index: 1, Erasure: command.Erasure{
 				ID: "e", Tenant: "nobody", Reason: "r", By: "b", Step: command.StepDone,

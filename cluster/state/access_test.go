@@ -76,20 +76,20 @@ func TestPersonalKeysAreShortLived(t *testing.T) {
 		return cmd
 	}
 	fx.mustReject("invalid_command", personal("test", 0))
-	fx.mustReject("invalid_command", personal("test", 31*day))
-	fx.mustReject("invalid_command", personal("prod", day))
-	if k := fx.mustApply(personal("test", 30*day)).(command.Key); !k.Personal || k.ExpiresAt == 0 {
+	fx.mustReject("invalid_command", personal("test", 31*dayMillis))
+	fx.mustReject("invalid_command", personal("prod", dayMillis))
+	if k := fx.mustApply(personal("test", 30*dayMillis)).(command.Key); !k.Personal || k.ExpiresAt == 0 {
 		t.Errorf("created %+v", k)
 	}
 	next := rotateKey("p1", "p2", func(c *command.RotateKey) { c.Key.Env = "test" })
 	fx.mustReject("invalid_command", next) // a personal key must expire
-	next.Key.ExpiresAt = fx.timeAfter(day)
+	next.Key.ExpiresAt = fx.timeAfter(dayMillis)
 	if k := fx.mustApply(next).(command.Key); !k.Personal {
 		t.Error("the successor of a personal key is not personal")
 	}
 }
 
-func TestRotationLinksKeysAndLimitsOverlap(t *testing.T) {
+func TestKeyRotationLinksKeysAndLimitsOverlap(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	first := createKey("acme", "k1")
@@ -102,8 +102,8 @@ func TestRotationLinksKeysAndLimitsOverlap(t *testing.T) {
 	fx.mustReject("invalid_command", rotateKey("k1", "k2", func(c *command.RotateKey) { c.Key.Env = "test" }))
 	fx.mustReject("invalid_command", rotateKey("k1", "k2", func(c *command.RotateKey) { c.Key.Hash = nil }))
 	fx.mustReject("invalid_command", rotateKey("k1", "k2", func(c *command.RotateKey) { c.OldExpiresAt = -1 }))
-	end := fx.timeAfter(day)
-	at := fx.index
+	end := fx.timeAfter(dayMillis)
+	at := fx.logIndex
 	next := fx.mustApply(rotateKey("k1", "k2", func(c *command.RotateKey) { c.OldExpiresAt = end })).(command.Key)
 	inherited := next.Label == "main" && slices.Equal(next.Models, []string{"fast"}) && len(next.Sources) == 1
 	if !inherited || next.Predecessor != "k1" || next.ExpiresAt != 0 {
@@ -141,7 +141,7 @@ func TestRotationLinksKeysAndLimitsOverlap(t *testing.T) {
 	fx.mustReject("key_revoked", rotateKey("s3", "s4")) // the key has expired
 }
 
-func TestLastUsedTracksLatestRequest(t *testing.T) {
+func TestKeyLastUsedTimeTracksLatestRequest(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	if ms, n := fx.state.View().LastUsed("k1"); ms != 0 || n != 0 {
 		t.Errorf("never used: %d, %d", ms, n)
@@ -191,7 +191,7 @@ func TestUserUsageIsAttributedToExistingAccount(t *testing.T) {
 // wrapKey returns a command that stores acme's key k1 for one-time retrieval under id.
 func wrapKey(fx *fixture, id string) *command.CreateWrappedKey {
 	h := sha256.Sum256([]byte(id))
-	return &command.CreateWrappedKey{ID: id, Hash: h[:], Sealed: []byte("sealed " + id), Tenant: "acme", Key: "k1", ExpiresAt: fx.timeAfter(day)}
+	return &command.CreateWrappedKey{ID: id, Hash: h[:], Sealed: []byte("sealed " + id), Tenant: "acme", Key: "k1", ExpiresAt: fx.timeAfter(dayMillis)}
 }
 
 // unwrapKey returns the command that retrieves the wrapped key w.
@@ -211,9 +211,9 @@ func TestWrappedKeyCanBeRetrievedOnlyOnce(t *testing.T) {
 		"no ID":                func(w *command.CreateWrappedKey) { w.ID = "" },
 		"short hash":           func(w *command.CreateWrappedKey) { w.Hash = w.Hash[:31] },
 		"no ciphertext":        func(w *command.CreateWrappedKey) { w.Sealed = nil },
-		"ciphertext too large": func(w *command.CreateWrappedKey) { w.Sealed = make([]byte, maxCiphertext+1) },
+		"ciphertext too large": func(w *command.CreateWrappedKey) { w.Sealed = make([]byte, maxCiphertextBytes+1) },
 		"already expired":      func(w *command.CreateWrappedKey) { w.ExpiresAt = 1 },
-		"lifetime too long":    func(w *command.CreateWrappedKey) { w.ExpiresAt = fx.timeAfter(31 * day) },
+		"lifetime too long":    func(w *command.CreateWrappedKey) { w.ExpiresAt = fx.timeAfter(31 * dayMillis) },
 	} {
 		other := wrapKey(fx, "w2")
 		edit(other)
@@ -256,25 +256,25 @@ func grantAccess(fx *fixture, id, grantee string, life int64, envs ...string) *c
 func TestGrantsAreValidatedRevokedAndPruned(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
-	fx.mustApply(grantAccess(fx, "g1", "admin@bank.example", day, "test"))
-	fx.mustReject("grant_exists", grantAccess(fx, "g1", "admin@bank.example", day))
-	fx.mustApply(grantAccess(fx, "g2", "admin@bank.example", 2*day, "prod", "test"))
-	fx.mustApply(grantAccess(fx, "g3", "other@bank.example", day))
+	fx.mustApply(grantAccess(fx, "g1", "admin@bank.example", dayMillis, "test"))
+	fx.mustReject("grant_exists", grantAccess(fx, "g1", "admin@bank.example", dayMillis))
+	fx.mustApply(grantAccess(fx, "g2", "admin@bank.example", 2*dayMillis, "prod", "test"))
+	fx.mustApply(grantAccess(fx, "g3", "other@bank.example", dayMillis))
 	for name, edit := range map[string]func(*command.AccessGrant){
 		"unknown scope":       func(g *command.AccessGrant) { g.Scope = "all" },
 		"unknown environment": func(g *command.AccessGrant) { g.Envs = []string{"dev"} },
 		"no reason":           func(g *command.AccessGrant) { g.Reason = "" },
 		"no grantee":          func(g *command.AccessGrant) { g.Grantee = "" },
 		"no grantor":          func(g *command.AccessGrant) { g.By = "" },
-		"lifetime too long":   func(g *command.AccessGrant) { g.ExpiresAt = fx.timeAfter(31 * day) },
+		"lifetime too long":   func(g *command.AccessGrant) { g.ExpiresAt = fx.timeAfter(31 * dayMillis) },
 		"already expired":     func(g *command.AccessGrant) { g.ExpiresAt = fx.timeAfter(-1) },
 		"invalid ID":          func(g *command.AccessGrant) { g.ID = "a b" },
 	} {
-		cmd := grantAccess(fx, "g4", "x", day)
+		cmd := grantAccess(fx, "g4", "x", dayMillis)
 		edit(&cmd.Grant)
 		t.Run(name, func(t *testing.T) { fx.mustReject("invalid_command", cmd) })
 	}
-	nobody := grantAccess(fx, "g4", "x", day)
+	nobody := grantAccess(fx, "g4", "x", dayMillis)
 	nobody.Grant.Tenant = "nobody"
 	fx.mustReject("tenant_not_found", nobody)
 	fx.state = restoredCopy(t, fx.state)
@@ -289,7 +289,7 @@ func TestGrantsAreValidatedRevokedAndPruned(t *testing.T) {
 	}
 	fx.mustReject("grant_not_found", &command.RevokeAccess{Tenant: "acme", ID: "g9"})
 	fx.now = fx.now.Add((365*24 + 12) * time.Hour)
-	fx.mustApply(grantAccess(fx, "g9", "x", day))
+	fx.mustApply(grantAccess(fx, "g9", "x", dayMillis))
 	if all := fx.state.View().Grants("acme"); len(all) != 3 || all[1].ID != "g3" { // g2 ended a day before the others
 		t.Errorf("kept: %+v", all)
 	}

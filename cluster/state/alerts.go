@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	alertRetention = 40 * day // longer than a month, so that a monthly budget alert is not sent twice
-	maxAlerts      = 512      // maximum number of alerts per tenant
-	maxAlertText   = 4 << 10  // maximum length of an alert's text in bytes
+	alertRetention = 40 * dayMillis // longer than a month, so that a monthly budget alert is not sent twice
+	maxAlerts      = 512            // maximum number of alerts per tenant
+	maxAlertText   = 4 << 10        // maximum length of an alert's text in bytes
 	maxAlertSinks  = 64
 )
 
@@ -55,7 +55,7 @@ func (t *tx) setAlert(update command.Alert) error {
 		if _, err := t.liveTenant(a.Tenant); err != nil {
 			return err
 		}
-		a.At = t.now
+		a.At = t.nowMillis
 		a.Sent, a.Ack = nil, nil
 		t.pruneAlerts(a.Tenant)
 	}
@@ -90,8 +90,8 @@ func mergeAlert(stored, update command.Alert) command.Alert {
 func (t *tx) pruneAlerts(tenant bulkhead.TenantID) {
 	all := t.Alerts(tenant)
 	for i, a := range all {
-		tooOld := a.At+alertRetention < t.now
-		expiredDigest := a.Rule == command.DigestRule && a.ExpiresAt < t.now
+		tooOld := a.At+alertRetention < t.nowMillis
+		expiredDigest := a.Rule == command.DigestRule && a.ExpiresAt < t.nowMillis
 		overQuota := len(all)-i >= maxAlerts
 		if tooOld || expiredDigest || overQuota {
 			t.alerts = t.alerts.del(alertKey(tenant, a.ID))

@@ -11,7 +11,7 @@ import (
 
 // setAlert returns a command that sets an alert of acme. If change is not nil, it edits the alert first.
 func (fx *fixture) setAlert(id string, change func(*command.Alert)) *command.SetAlerts {
-	a := command.Alert{Tenant: "acme", ID: id, Rule: "spike", Subject: "tenant acme", Text: "too much", ExpiresAt: fx.timeAfter(day)}
+	a := command.Alert{Tenant: "acme", ID: id, Rule: "spike", Subject: "tenant acme", Text: "too much", ExpiresAt: fx.timeAfter(dayMillis)}
 	if change != nil {
 		change(&a)
 	}

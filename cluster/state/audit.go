@@ -28,25 +28,25 @@ type AuditLine struct {
 // auditRecords holds the recent records of all audit logs and lists the archive files with the
 // older ones.
 type auditRecords struct {
-	lines    tree[*AuditLine] // keyed by big-endian N; once non-empty, it always keeps the latest record
-	bytes    int
-	count    uint64                      // N of the last line
-	archives tree[*command.ArchiveAudit] // keyed by big-endian First
+	lines          tree[*AuditLine] // keyed by big-endian N; once non-empty, it always keeps the latest record
+	sizeBytes      int
+	lastLineNumber uint64                      // N of the last line
+	archives       tree[*command.ArchiveAudit] // keyed by big-endian First
 }
 
 func (r auditRecords) add(l *AuditLine) auditRecords {
-	r.count = l.N
+	r.lastLineNumber = l.N
 	r.lines = r.lines.put(indexKey(l.N), l)
-	r.bytes += len(l.Line)
+	r.sizeBytes += len(l.Line)
 	return r
 }
 
 // dropOldest removes the oldest record.
 func (r auditRecords) dropOldest() auditRecords {
-	oldest := r.lines.first()
+	oldest := r.lines.firstKey()
 	old, _ := r.lines.get(oldest)
 	r.lines = r.lines.del(oldest)
-	r.bytes -= len(old.Line)
+	r.sizeBytes -= len(old.Line)
 	return r
 }
 
@@ -63,11 +63,11 @@ func (t *tx) archiveAudit(cmd *command.ArchiveAudit) error {
 	}
 	first := indexKey(cmd.First)
 	replacesOrContinues := cmd.First == last.First || cmd.First == last.Last+1
-	leavesNoGap := indexKey(cmd.Last+1) >= t.auditRecords.lines.first()
-	if !replacesOrContinues || !leavesNoGap || cmd.Last > t.auditRecords.count {
+	leavesNoGap := indexKey(cmd.Last+1) >= t.auditRecords.lines.firstKey()
+	if !replacesOrContinues || !leavesNoGap || cmd.Last > t.auditRecords.lastLineNumber {
 		return invalidCommandError("first", "The files must continue or replace the latest audit archive.")
 	}
-	for t.auditRecords.lines.first() < first {
+	for t.auditRecords.lines.firstKey() < first {
 		t.auditRecords = t.auditRecords.dropOldest()
 	}
 	t.auditRecords.archives = t.auditRecords.archives.put(first, cmd)
@@ -100,12 +100,12 @@ func (t *tx) appendAudit(cmd *command.AppendAudit) error {
 		if old, ok := t.auditLogs.get(e.Log); ok {
 			log = *old
 		}
-		next, line, err := log.Append(t.now, e.Event)
+		next, line, err := log.Append(t.nowMillis, e.Event)
 		if err != nil {
 			return fmt.Errorf("append to the audit log: %w", err) // the state is corrupt, so the node must stop
 		}
 		t.auditLogs = t.auditLogs.put(e.Log, &next)
-		t.auditRecords = t.auditRecords.add(&AuditLine{N: t.auditRecords.count + 1, Log: e.Log, Seq: next.Size, Line: line})
+		t.auditRecords = t.auditRecords.add(&AuditLine{N: t.auditRecords.lastLineNumber + 1, Log: e.Log, Seq: next.Size, Line: line})
 	}
 	return nil
 }
@@ -180,8 +180,8 @@ func (t *tx) anchorAudit(cmd *command.AnchorAudit) error {
 		if !ok || a.Size > log.Size {
 			continue
 		}
-		if kept, ok := t.anchors.get(a.Log); !ok || a.Size > kept.Size {
-			t.anchors = t.anchors.put(a.Log, &a)
+		if kept, ok := t.auditAnchors.get(a.Log); !ok || a.Size > kept.Size {
+			t.auditAnchors = t.auditAnchors.put(a.Log, &a)
 		}
 	}
 	return nil
@@ -217,7 +217,7 @@ func (v *View) AuditLogs() []audit.Log {
 // Anchor returns the newest signed checkpoint of a log. It reports false if there is
 // none.
 func (v *View) Anchor(log string) (command.Anchor, bool) {
-	a, ok := v.anchors.get(log)
+	a, ok := v.auditAnchors.get(log)
 	if !ok {
 		return command.Anchor{}, false
 	}
@@ -225,7 +225,7 @@ func (v *View) Anchor(log string) (command.Anchor, bool) {
 }
 
 // AuditCount returns the total number of records in all audit logs.
-func (v *View) AuditCount() uint64 { return v.auditRecords.count }
+func (v *View) AuditCount() uint64 { return v.auditRecords.lastLineNumber }
 
 // AuditSince calls fn for each stored audit record after the n-th, in order, until fn returns
 // false. The state stores the records that are not archived yet and those of the newest archive.
@@ -233,11 +233,11 @@ func (v *View) AuditCount() uint64 { return v.auditRecords.count }
 // It returns false if some records after the n-th are no longer stored, or if there is no n-th
 // record because an older state was restored.
 func (v *View) AuditSince(n uint64, fn func(AuditLine) bool) (whole bool) {
-	if n > v.auditRecords.count {
+	if n > v.auditRecords.lastLineNumber {
 		return false
 	}
-	first := v.auditRecords.count + 1
-	if oldest := v.auditRecords.lines.first(); oldest != "" {
+	first := v.auditRecords.lastLineNumber + 1
+	if oldest := v.auditRecords.lines.firstKey(); oldest != "" {
 		first = binary.BigEndian.Uint64([]byte(oldest))
 	}
 	v.auditRecords.lines.scan(indexKey(n+1), func(_ string, l *AuditLine) bool { return fn(*l) })
@@ -246,7 +246,7 @@ func (v *View) AuditSince(n uint64, fn func(AuditLine) bool) (whole bool) {
 
 // AuditRetained returns the number and total size of the audit records that the state stores.
 func (v *View) AuditRetained() (records, bytes int) {
-	return v.auditRecords.lines.len(), v.auditRecords.bytes
+	return v.auditRecords.lines.len(), v.auditRecords.sizeBytes
 }
 
 // AuditArchives returns the registered archives of the audit log, oldest first.

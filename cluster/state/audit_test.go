@@ -187,7 +187,7 @@ func TestOnlyNewerAuditCheckpointIsStored(t *testing.T) {
 func TestAuditRecordsAreNotInChangeFeed(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
-	at := fx.index
+	at := fx.logIndex
 	fx.mustApply(appendAudit(audit.TenantLog("acme")))
 	unexpected := func([]bulkhead.KeyID, []bulkhead.TenantID, bool) { t.Error("the change feed reports a change") }
 	if !fx.state.View().Changes(at, unexpected) {

@@ -25,8 +25,8 @@ type ApplyResult struct {
 // change, so an abandoned tx has no effect.
 type tx struct {
 	View
-	now          int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
-	change       change
+	nowMillis    int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
+	change       commandChanges
 	secretsOwner bulkhead.TenantID                // tenant whose secrets are in the command's result, if any
 	decodeResult func(*cachedResult) (any, error) // (*cachedResult).decode; a direct call would form an initialization cycle with commands
 }
@@ -41,8 +41,8 @@ type tx struct {
 // that this node must stop; the state is then unchanged.
 func (s *State) Apply(index uint64, env Envelope) (result any, err error) {
 	v := s.view.Load()
-	if index <= v.index {
-		return nil, fmt.Errorf("apply index %d: the state is already at index %d", index, v.index)
+	if index <= v.appliedIndex {
+		return nil, fmt.Errorf("apply index %d: the state is already at index %d", index, v.appliedIndex)
 	}
 	next := v.beginTx(index, env)
 	result, err = next.execute(env)
@@ -61,7 +61,7 @@ func (s *State) Apply(index uint64, env Envelope) (result any, err error) {
 // DryRun returns the View that cmd would produce, or the error with which it would be rejected. It
 // does not modify v.
 func (v *View) DryRun(cmd command.Command) (*View, error) {
-	next := v.beginTx(v.index+1, Envelope{At: time.UnixMilli(v.clock)})
+	next := v.beginTx(v.appliedIndex+1, Envelope{At: time.UnixMilli(v.clockMillis)})
 	_, err := rowForCommand(cmd).apply(next, cmd)
 	return &next.View, err
 }
@@ -69,9 +69,9 @@ func (v *View) DryRun(cmd command.Command) (*View, error) {
 // beginTx starts a transaction for the command env at the given log index.
 func (v *View) beginTx(index uint64, env Envelope) *tx {
 	next := &tx{View: *v, decodeResult: (*cachedResult).decode}
-	next.index = index
-	next.clock = max(v.clock, env.At.UnixMilli())
-	next.now = next.clock
+	next.appliedIndex = index
+	next.clockMillis = max(v.clockMillis, env.At.UnixMilli())
+	next.nowMillis = next.clockMillis
 	return next
 }
 
@@ -101,9 +101,9 @@ func (t *tx) execute(env Envelope) (any, error) {
 		return nil, fmt.Errorf("cache the result of command %s: %w", env.ID, err)
 	}
 	t.results = t.results.add(&cachedResult{
-		ID: env.ID, Index: t.index, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.secretsOwner,
+		ID: env.ID, Index: t.appliedIndex, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.secretsOwner,
 	})
 	touched := t.change // copy, so that the feed does not keep the whole tx alive
-	t.changes = t.changes.add(t.index, &touched)
+	t.changes = t.changes.add(t.appliedIndex, &touched)
 	return result, nil
 }

@@ -33,11 +33,11 @@ const MaxIDLen = 128
 const ignorableBit = 0x80
 
 const (
-	version    = 1
-	prefixLen  = 4
-	maxHeader  = 1 << 10
-	maxTimeMs  = 1 << 52 // about the year 144,000; keeps times within the range of time.Time
-	typeUnused = 0       // reserved, so that zeroed bytes never decode as a command
+	envelopeVersion = 1
+	prefixLen       = 4
+	maxHeaderBytes  = 1 << 10
+	maxTimeMs       = 1 << 52 // about the year 144,000; keeps times within the range of time.Time
+	typeUnused      = 0       // reserved, so that zeroed bytes never decode as a command
 )
 
 var (
@@ -58,7 +58,7 @@ type Envelope struct {
 	Sum     [32]byte        // SHA-256 of type, version and body, to detect reuse of an ID; zero for CommitReceipts
 }
 
-type header struct {
+type envelopeHeader struct {
 	ID     string `json:"id"`
 	At     int64  `json:"at_ms"`
 	Tenant string `json:"tenant,omitempty"` // set only for CommitReceipts, whose body is not JSON
@@ -88,7 +88,7 @@ func encodeUnchecked(cmd command.Command, id string, at time.Time) ([]byte, erro
 	if row == nil {
 		return nil, fmt.Errorf("encode command: %w: %T", ErrUnknown, cmd)
 	}
-	h := header{ID: id, At: at.UnixMilli()}
+	h := envelopeHeader{ID: id, At: at.UnixMilli()}
 	if err := h.check(); err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
@@ -100,21 +100,21 @@ func encodeUnchecked(cmd command.Command, id string, at time.Time) ([]byte, erro
 	if err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
-	if len(head) > maxHeader {
-		return nil, fmt.Errorf("encode command: header of %d bytes, at most %d", len(head), maxHeader)
+	if len(head) > maxHeaderBytes {
+		return nil, fmt.Errorf("encode command: header of %d bytes, at most %d", len(head), maxHeaderBytes)
 	}
 	n := prefixLen + len(head) + len(body)
 	if n > MaxSize {
 		return nil, fmt.Errorf("encode command: %w: %d bytes, at most %d", ErrTooLarge, n, MaxSize)
 	}
 	out := make([]byte, 0, n)
-	out = append(out, row.number, version)
+	out = append(out, row.number, envelopeVersion)
 	out = binary.BigEndian.AppendUint16(out, uint16(len(head)))
 	out = append(out, head...)
 	return append(out, body...), nil
 }
 
-func encodeBody(cmd command.Command, h *header) ([]byte, error) {
+func encodeBody(cmd command.Command, h *envelopeHeader) ([]byte, error) {
 	if b, ok := cmd.(*command.CommitReceipts); ok {
 		h.Tenant = string(b.Tenant)
 		return b.Batch, nil
@@ -132,10 +132,10 @@ func Decode(raw []byte) (Envelope, error) {
 		return Envelope{}, fmt.Errorf("decode command: %w: no type", ErrMalformed)
 	}
 	n := int(binary.BigEndian.Uint16(raw[2:]))
-	if n > maxHeader || len(raw) < prefixLen+n {
+	if n > maxHeaderBytes || len(raw) < prefixLen+n {
 		return Envelope{}, fmt.Errorf("decode command: %w: header of %d bytes", ErrMalformed, n)
 	}
-	var h header
+	var h envelopeHeader
 	if err := decodeStrict(raw[prefixLen:prefixLen+n], &h); err != nil {
 		return Envelope{}, fmt.Errorf("decode command header: %w", err)
 	}
@@ -149,9 +149,9 @@ func Decode(raw []byte) (Envelope, error) {
 	return env, nil
 }
 
-func (e *Envelope) decodeBody(h header, t, ver byte, body []byte) error {
+func (e *Envelope) decodeBody(h envelopeHeader, t, ver byte, body []byte) error {
 	row := rowOfNumber(t)
-	if row == nil || ver != version {
+	if row == nil || ver != envelopeVersion {
 		if t&ignorableBit != 0 {
 			return nil
 		}
@@ -174,7 +174,7 @@ func (e *Envelope) decodeBody(h header, t, ver byte, body []byte) error {
 	return nil
 }
 
-func (h header) check() error {
+func (h envelopeHeader) check() error {
 	if len(h.ID) == 0 || len(h.ID) > MaxIDLen {
 		return fmt.Errorf("ID has %d bytes, must have 1 to %d", len(h.ID), MaxIDLen)
 	}

@@ -17,9 +17,9 @@ const (
 
 // resultCache holds the results of the latest commands. It is immutable.
 type resultCache struct {
-	byID  tree[*cachedResult]
-	order tree[string] // command IDs keyed by big-endian log index, oldest first
-	bytes int
+	byID       tree[*cachedResult]
+	idsByIndex tree[string] // command IDs keyed by big-endian log index, oldest first
+	sizeBytes  int
 }
 
 // cachedResult is the stored result of an applied command.
@@ -39,15 +39,15 @@ func (d *cachedResult) size() int { return len(d.ID) + len(d.Result) + 128 }
 // add returns the cache with d added and with the oldest results evicted as needed.
 func (w resultCache) add(d *cachedResult) resultCache {
 	w.byID = w.byID.put(d.ID, d)
-	w.order = w.order.put(indexKey(d.Index), d.ID)
-	w.bytes += d.size()
-	for w.byID.len() > resultCacheLen || (w.bytes > resultCacheBytes && w.byID.len() > 1) {
-		oldest := w.order.first()
-		id, _ := w.order.get(oldest)
+	w.idsByIndex = w.idsByIndex.put(indexKey(d.Index), d.ID)
+	w.sizeBytes += d.size()
+	for w.byID.len() > resultCacheLen || (w.sizeBytes > resultCacheBytes && w.byID.len() > 1) {
+		oldest := w.idsByIndex.firstKey()
+		id, _ := w.idsByIndex.get(oldest)
 		old, _ := w.byID.get(id)
-		w.order = w.order.del(oldest)
+		w.idsByIndex = w.idsByIndex.del(oldest)
 		w.byID = w.byID.del(id)
-		w.bytes -= old.size()
+		w.sizeBytes -= old.size()
 	}
 	return w
 }
@@ -55,7 +55,7 @@ func (w resultCache) add(d *cachedResult) resultCache {
 // replace returns the cache with d in place of the result that has the same ID.
 func (w resultCache) replace(d *cachedResult) resultCache {
 	old, _ := w.byID.get(d.ID)
-	w.bytes += d.size() - old.size()
+	w.sizeBytes += d.size() - old.size()
 	w.byID = w.byID.put(d.ID, d)
 	return w
 }
@@ -63,7 +63,7 @@ func (w resultCache) replace(d *cachedResult) resultCache {
 // lookup returns the cached result of a repeated command and reports whether its ID is in the
 // cache. It returns an error if the ID was used for a different command, whose result would wrongly
 // suggest that this command was applied.
-func (w resultCache) lookup(row *commandRow, env *Envelope) (result any, known bool, err error) {
+func (w resultCache) lookup(row *commandDef, env *Envelope) (result any, known bool, err error) {
 	d, ok := w.byID.get(env.ID)
 	if !ok {
 		return nil, false, nil
@@ -82,7 +82,7 @@ func (d *cachedResult) decode() (any, error) {
 	if row == nil || row.isIdempotent {
 		return nil, fmt.Errorf("result of command %s: type %d has no cached results", d.ID, d.Type)
 	}
-	result, err := row.result(d.Result)
+	result, err := row.decodeResult(d.Result)
 	if err != nil {
 		return nil, fmt.Errorf("result of command %s: %w", d.ID, err)
 	}

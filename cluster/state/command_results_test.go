@@ -15,13 +15,13 @@ func beginEpoch() *command.BeginEpoch {
 	return &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)}
 }
 
-func TestRepeatedIDAppliesOnce(t *testing.T) {
+func TestCommandWithRepeatedIDAppliesOnce(t *testing.T) {
 	fx := newFixture(t)
 	commands := []command.Command{
 		createTenant("acme"), initCluster("n1"), createKey("acme", "k1"), &command.RevokeKey{ID: "k1"}, beginEpoch(),
 		setDataKey("acme", "w"), &command.SetSuspended{Tenant: "acme", Suspended: true},
 		createKey("acme", "k2"), rotateKey("k2", "k3"), wrapKey(fx, "w1"),
-		grantAccess(fx, "g1", "a@bank.example", day), &command.RevokeAccess{Tenant: "acme", ID: "g1"},
+		grantAccess(fx, "g1", "a@bank.example", dayMillis), &command.RevokeAccess{Tenant: "acme", ID: "g1"},
 		appendAudit("platform"), &command.AnchorAudit{Anchors: []command.Anchor{{Log: "platform", Size: 1, Note: []byte("note")}}},
 		&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"}, &command.SetLegalHold{Tenant: "acme"},
 	}
@@ -95,8 +95,8 @@ func TestResultCacheIsBounded(t *testing.T) {
 		}
 	}
 	w := fx.state.View().results
-	if w.byID.len() != resultCacheLen || w.order.len() != resultCacheLen {
-		t.Fatalf("%d results by ID and %d in order, want %d", w.byID.len(), w.order.len(), resultCacheLen)
+	if w.byID.len() != resultCacheLen || w.idsByIndex.len() != resultCacheLen {
+		t.Fatalf("%d results by ID and %d in order, want %d", w.byID.len(), w.idsByIndex.len(), resultCacheLen)
 	}
 	last, _ := fx.state.View().Tenant("acme")
 	if r, err := fx.applyWithID("w4100", beginEpoch()); err != nil || r != bulkhead.Epoch(4101) {
@@ -111,12 +111,12 @@ func TestResultCacheIsBounded(t *testing.T) {
 	for i := range 40 {
 		big = big.add(&cachedResult{ID: fmt.Sprint(i), Index: uint64(i + 1), Result: result})
 	}
-	if big.bytes > resultCacheBytes || big.byID.len() == 0 {
-		t.Errorf("the cache has %d bytes in %d results", big.bytes, big.byID.len())
+	if big.sizeBytes > resultCacheBytes || big.byID.len() == 0 {
+		t.Errorf("the cache has %d bytes in %d results", big.sizeBytes, big.byID.len())
 	}
 }
 
-func TestRestoreCountIncludesOnlyOlderStates(t *testing.T) {
+func TestOnlyRestoreOfOlderStateCountsAsRollback(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.assignTenants()
@@ -144,7 +144,7 @@ func TestChangeFeedReportsAffectedKeysAndTenants(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.assignTenants()
-	since := fx.index
+	since := fx.logIndex
 	fx.mustApply(createKey("acme", "k1"))
 	fx.mustApply(upsert(providerObject("", "main")))
 	fx.mustReject("key_not_found", &command.RevokeKey{ID: "k9"})
@@ -162,24 +162,24 @@ func TestChangeFeedReportsAffectedKeysAndTenants(t *testing.T) {
 	if fx.state.View().Changes(since, never) {
 		t.Error("the feed covers an index that it has evicted")
 	}
-	if !fx.state.View().Changes(fx.index, never) {
+	if !fx.state.View().Changes(fx.logIndex, never) {
 		t.Error("the feed does not cover the current index")
 	}
 	if restoredCopy(t, fx.state).View().Changes(since, never) {
 		t.Error("the feed covers an index from before the restore")
 	}
-	if fx.state.View().Changes(fx.index+1, never) {
+	if fx.state.View().Changes(fx.logIndex+1, never) {
 		t.Error("the feed covers a future index")
 	}
 	if err := fx.state.Restore(bytes.NewReader(snapshotOf(t, fx.state))); err != nil {
 		t.Fatal(err)
 	}
-	if fx.state.View().Changes(fx.index, never) {
+	if fx.state.View().Changes(fx.logIndex, never) {
 		t.Error("after a restore at the same index, the feed reports that nothing changed")
 	}
 	fx.mustApply(beginEpoch())
 	fx.mustApply(beginEpoch())
-	if !fx.state.View().Changes(fx.index-1, func([]bulkhead.KeyID, []bulkhead.TenantID, bool) {}) {
+	if !fx.state.View().Changes(fx.logIndex-1, func([]bulkhead.KeyID, []bulkhead.TenantID, bool) {}) {
 		t.Error("the feed does not cover commands applied after a restore")
 	}
 }

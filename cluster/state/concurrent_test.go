@@ -44,7 +44,7 @@ func TestConcurrentReadersSeeWholeCommands(t *testing.T) {
 		fx.mustApply(createKey(name, name))
 		w := newFakeWorker(fx, name, name)
 		w.commit(w.nextReceipt())
-		fx.mustApply(&command.RevokeKey{ID: w.key})
+		fx.mustApply(&command.RevokeKey{ID: w.keyID})
 	}
 	close(stop)
 	readers.Wait()
@@ -60,7 +60,7 @@ func largeState(b *testing.B, n int) *State {
 		k := createKey("acme", fmt.Sprintf("key-%08d", i)).Key
 		v.keys = v.keys.put(string(k.ID), &k)
 		v.keysByTenant = v.keysByTenant.put(tenantKeyIndex(k.Tenant, k.ID), &k)
-		v.hashes = v.hashes.put(string(k.Hash), k.ID)
+		v.keyIDsByHash = v.keyIDsByHash.put(string(k.Hash), k.ID)
 		r := &UsageRow{Tenant: "acme", CostCenter: "CC-1042", Hosting: HostingExternal, Dimensions: receipt.Dimensions{
 			Project: "chat", Env: "prod", Account: "bot", Key: string(k.ID), Model: "tiny", Day: "2026-01-01",
 			Currency: "USD", Provider: "main", UpstreamModel: "tiny",

@@ -23,7 +23,7 @@ func (t *tx) deleteErasedTenant(id bulkhead.TenantID) error {
 	t.detachCorrections(id, string(id))
 	t.rangeTenantKeys(id, func(old *command.Key) bool {
 		if len(old.Hash) > 0 {
-			t.hashes = t.hashes.del(string(old.Hash))
+			t.keyIDsByHash = t.keyIDsByHash.del(string(old.Hash))
 			k := *old
 			k.Hash = nil
 			t.putKey(&k)

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxRecipient   = 256      // maximum length of an age public key in bytes
-	maxCertificate = 16 << 10 // maximum size of an erasure certificate in bytes
+	maxRecipientLen     = 256      // maximum length of an age public key in bytes
+	maxErasureCertBytes = 16 << 10 // maximum size of an erasure certificate in bytes
 )
 
 // erasure is a stored erasure with the index of the command that began it. The index
@@ -67,10 +67,10 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 	if cmd.IfDigest != "" && cmd.IfDigest != t.InventoryDigest(cmd.Tenant) {
 		return e, PlanChangedError()
 	}
-	record := erasure{Index: t.index, Erasure: command.Erasure{
+	record := erasure{Index: t.appliedIndex, Erasure: command.Erasure{
 		ID: cmd.ID, Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By,
 		Recipient: cmd.Recipient, NotBefore: cmd.NotBefore, AcceptLoss: cmd.AcceptLoss,
-		Step: command.StepDrain, StartedAt: t.now, StepAt: t.now, ShareID: rec.ShareID,
+		Step: command.StepDrain, StartedAt: t.nowMillis, StepAt: t.nowMillis, ShareID: rec.ShareID,
 	}}
 	if err := checkErasure(&record.Erasure); err != nil {
 		return e, err
@@ -78,7 +78,7 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 	t.rangeTenantKeys(cmd.Tenant, func(old *command.Key) bool {
 		if old.RevokedAt == 0 {
 			k := *old
-			k.RevokedAt = max(t.now, 1)
+			k.RevokedAt = max(t.nowMillis, 1)
 			t.putKey(&k)
 			record.KeysRevoked++
 		}
@@ -96,9 +96,9 @@ func checkErasure(e *command.Erasure) error {
 		return invalidCommandError("id", "The ID of an erasure must have 1 to 64 printable ASCII characters.")
 	case e.Reason == "" || len(e.Reason) > audit.MaxText:
 		return invalidCommandError("reason", "An erasure must have a reason of 1 to 512 bytes.")
-	case e.By == "" || len(e.By) > maxText:
+	case e.By == "" || len(e.By) > maxTextLen:
 		return invalidCommandError("by", "An erasure must name its requester in 1 to 256 bytes.")
-	case !printable(e.Recipient, maxRecipient):
+	case !isPrintableASCII(e.Recipient, maxRecipientLen):
 		return invalidCommandError("recipient", "The recipient of the export must be an age public key.")
 	case e.NotBefore < 0 || e.StartedAt < 0 || e.StepAt < 0 || e.FinishedAt < 0 || e.KeysRevoked < 0:
 		return invalidCommandError("not_before", "Times must not be negative.")
@@ -115,7 +115,7 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 	}
 	if old.Step != cmd.Step || old.Step == command.StepDone {
 		return e, bulkhead.NewError(bulkhead.CodeErasureStepMismatch,
-			"The erasure of tenant "+quote(string(cmd.Tenant))+" is at step "+old.Step+".")
+			"The erasure of tenant "+quoteTruncated(string(cmd.Tenant))+" is at step "+old.Step+".")
 	}
 	record := *old
 	if err := t.recordProgress(&record.Erasure, cmd); err != nil {
@@ -125,11 +125,11 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 		if err := t.checkTransition(&record.Erasure, cmd.Next); err != nil {
 			return e, err
 		}
-		record.Passed = append(slices.Clip(record.Passed), command.Confirmation{Step: record.Step, At: t.now})
+		record.Passed = append(slices.Clip(record.Passed), command.Confirmation{Step: record.Step, At: t.nowMillis})
 		if cmd.Next == command.StepShred {
 			t.recordDestroyedKeys(&record.Erasure)
 		}
-		record.Step, record.StepAt = cmd.Next, t.now
+		record.Step, record.StepAt = cmd.Next, t.nowMillis
 		record.Waiting = cmd.Waiting
 		if cmd.Next == command.StepSnapshots {
 			if err := t.deleteErasedTenant(cmd.Tenant); err != nil {
@@ -137,7 +137,7 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 			}
 		}
 		if cmd.Next == command.StepDone {
-			record.FinishedAt = t.now
+			record.FinishedAt = t.nowMillis
 		}
 	}
 	t.putErasure(&record)
@@ -164,7 +164,7 @@ func (t *tx) recordProgress(e *command.Erasure, cmd *command.AdvanceErasure) err
 		return invalidCommandError("waiting", "The reason for waiting can have at most 512 bytes.")
 	case len(cmd.ExportSHA256) != 0 && (len(cmd.ExportSHA256) != 32 || e.Step != command.StepExport):
 		return invalidCommandError("export_sha256", "The archive's SHA-256 must have 32 bytes and is allowed only in the export step.")
-	case len(cmd.Certificate) > maxCertificate || (len(cmd.Certificate) != 0 && e.Step != command.StepCertify):
+	case len(cmd.Certificate) > maxErasureCertBytes || (len(cmd.Certificate) != 0 && e.Step != command.StepCertify):
 		return invalidCommandError("certificate", "A certificate can have at most 16384 bytes and is allowed only in the certify step.")
 	}
 	if cmd.ExportLost && e.Step != command.StepExport {
@@ -187,7 +187,7 @@ func (t *tx) recordProgress(e *command.Erasure, cmd *command.AdvanceErasure) err
 	if _, err := t.member(cmd.Node); err != nil {
 		return err
 	}
-	e.Confirmed = append(slices.Clip(e.Confirmed), command.Confirmation{Step: e.Step, Node: cmd.Node, At: t.now})
+	e.Confirmed = append(slices.Clip(e.Confirmed), command.Confirmation{Step: e.Step, Node: cmd.Node, At: t.nowMillis})
 	return nil
 }
 
@@ -234,7 +234,7 @@ func (t *tx) checkDestroyable(e *command.Erasure) error {
 	if err := t.checkNoLegalHold(e.Tenant); err != nil {
 		return err
 	}
-	if t.now < e.NotBefore {
+	if t.nowMillis < e.NotBefore {
 		return bulkhead.NewError(bulkhead.CodeErasureRetained, "The data is retained until the end of the erasure's retention period.")
 	}
 	if e.Recipient != "" && len(e.ExportSHA256) == 0 && !e.ExportLost {
@@ -251,7 +251,7 @@ func (t *tx) unconfirmedNode(e *command.Erasure) (missing string) {
 	}
 	t.nodes.scan("", func(id string, _ *command.Node) bool {
 		if !isConfirmedBy(e, id) {
-			missing = "Node " + quote(id)
+			missing = "Node " + quoteTruncated(id)
 		}
 		return missing == ""
 	})
@@ -287,7 +287,7 @@ func (t *tx) setLegalHold(cmd *command.SetLegalHold) error {
 		t.legalHolds = t.legalHolds.del(string(cmd.Tenant))
 		return nil
 	}
-	h := legalHold{Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By, At: t.now}
+	h := legalHold{Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By, At: t.nowMillis}
 	if err := checkLegalHold(&h); err != nil {
 		return err
 	}
@@ -299,7 +299,7 @@ func (t *tx) setLegalHold(cmd *command.SetLegalHold) error {
 }
 
 func checkLegalHold(h *legalHold) error {
-	if h.Reason == "" || len(h.Reason) > audit.MaxText || h.By == "" || len(h.By) > maxText {
+	if h.Reason == "" || len(h.Reason) > audit.MaxText || h.By == "" || len(h.By) > maxTextLen {
 		return invalidCommandError("reason", "A legal hold must have a reason of 1 to 512 bytes and an author of 1 to 256 bytes.")
 	}
 	return nil
@@ -307,7 +307,7 @@ func checkLegalHold(h *legalHold) error {
 
 func (t *tx) checkNoLegalHold(tenant bulkhead.TenantID) error {
 	if _, held := t.legalHolds.get(string(tenant)); held {
-		return bulkhead.NewError(bulkhead.CodeLegalHold, "Tenant "+quote(string(tenant))+" is under legal hold.")
+		return bulkhead.NewError(bulkhead.CodeLegalHold, "Tenant "+quoteTruncated(string(tenant))+" is under legal hold.")
 	}
 	return nil
 }
@@ -331,13 +331,13 @@ func (t *tx) checkNotShredding(id bulkhead.TenantID) error {
 }
 
 func tenantErasingError(id bulkhead.TenantID) error {
-	return bulkhead.NewError(bulkhead.CodeTenantErasing, "Tenant "+quote(string(id))+" is being erased.")
+	return bulkhead.NewError(bulkhead.CodeTenantErasing, "Tenant "+quoteTruncated(string(id))+" is being erased.")
 }
 
 func erasureInProgressError(id bulkhead.TenantID) error {
-	return bulkhead.NewError(bulkhead.CodeErasureInProgress, "The data of tenant "+quote(string(id))+" is already being destroyed.")
+	return bulkhead.NewError(bulkhead.CodeErasureInProgress, "The data of tenant "+quoteTruncated(string(id))+" is already being destroyed.")
 }
 
 func erasureNotFoundError(id bulkhead.TenantID) error {
-	return bulkhead.NewError(bulkhead.CodeErasureNotFound, "Tenant "+quote(string(id))+" has no such erasure.")
+	return bulkhead.NewError(bulkhead.CodeErasureNotFound, "Tenant "+quoteTruncated(string(id))+" has no such erasure.")
 }

@@ -34,7 +34,7 @@ func newActiveTenantFixture(t testing.TB) *fixture {
 	fx.mustApply(wrapKey(fx, "w1"))
 	fx.mustApply(wrapKey(fx, "w2"))
 	fx.mustApply(&command.UnwrapKey{ID: "w2", Hash: wrapKey(fx, "w2").Hash})
-	fx.mustApply(grantAccess(fx, "g1", "admin@bank.example", day))
+	fx.mustApply(grantAccess(fx, "g1", "admin@bank.example", dayMillis))
 	fx.mustApply(appendAudit(audit.TenantLog("acme"), audit.Platform))
 	fx.mustApply(createTenant("globex"))
 	fx.mustApply(createKey("globex", "x1"))
@@ -67,12 +67,12 @@ func TestErasureRevokesKeysAndRemovesSecrets(t *testing.T) {
 			t.Fatalf("%q is not in the snapshot before the erasure", s)
 		}
 	}
-	at := fx.index
+	at := fx.logIndex
 	e := fx.mustApply(beginErasure("acme")).(command.Erasure)
 	if e.KeysRevoked != 2 || e.Step != command.StepDrain || !bytes.Equal(e.ShareID, setDataKey("acme", "wrapped-data-key-of-acme").ShareID) {
 		t.Errorf("begun: %+v", e)
 	}
-	if a, ok := fx.state.View().Tenant("acme"); !ok || !a.Erasing || a.Rev != fx.index {
+	if a, ok := fx.state.View().Tenant("acme"); !ok || !a.Erasing || a.Rev != fx.logIndex {
 		t.Errorf("acme: %+v, %v", a, ok)
 	}
 	for _, k := range fx.state.View().Keys("acme") {
@@ -171,8 +171,8 @@ func TestErasureRedactsCachedResults(t *testing.T) {
 	v := fx.state.View()
 	size := 0
 	v.results.byID.scan("", func(_ string, d *cachedResult) bool { size += d.size(); return true })
-	if size != v.results.bytes {
-		t.Errorf("the cached results have %d bytes, but the cache counts %d", size, v.results.bytes)
+	if size != v.results.sizeBytes {
+		t.Errorf("the cached results have %d bytes, but the cache counts %d", size, v.results.sizeBytes)
 	}
 }
 
@@ -243,7 +243,7 @@ func TestErasureStepsEnforceTheirPreconditions(t *testing.T) {
 	fx.mustApply(&command.RemoveNode{ID: "n2"}) // a removed node does not have to confirm
 	moves(command.StepCertify)
 	fx.mustReject("erasure_uncertified", to(command.StepDone))
-	fx.mustReject("invalid_command", to("", func(c *command.AdvanceErasure) { c.Certificate = make([]byte, maxCertificate+1) }))
+	fx.mustReject("invalid_command", to("", func(c *command.AdvanceErasure) { c.Certificate = make([]byte, maxErasureCertBytes+1) }))
 	moves(command.StepDone, func(c *command.AdvanceErasure) { c.Certificate = []byte("note") })
 	if len(e.Passed) != len(erasureSteps())-1 || e.Passed[2].Step != command.StepRetain || e.DataKeySHA == nil {
 		t.Errorf("passed %+v, data key %x", e.Passed, e.DataKeySHA)
@@ -300,7 +300,7 @@ func TestCanceledErasureLeavesKeysRevoked(t *testing.T) {
 	fx.mustApply(advanceErasure(e, command.StepRetain))
 	fx.mustReject("erasure_not_found", &command.CancelErasure{Tenant: "acme", ID: "other"})
 	fx.mustApply(&command.CancelErasure{Tenant: "acme", ID: e.ID})
-	if a, _ := fx.state.View().Tenant("acme"); a.Erasing || a.Rev != fx.index {
+	if a, _ := fx.state.View().Tenant("acme"); a.Erasing || a.Rev != fx.logIndex {
 		t.Errorf("acme: %+v", a)
 	}
 	if _, ok := fx.state.View().Erasure("acme"); ok || len(fx.state.View().Erasures()) != 0 {

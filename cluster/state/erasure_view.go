@@ -35,7 +35,7 @@ func (v *View) LegalHold(tenant bulkhead.TenantID) (reason string, held bool) {
 }
 
 func (v *View) lastErasure(tenant bulkhead.TenantID) (last *erasure, ok bool) {
-	v.erasures.prefix(string(tenant)+"\x00", func(_ string, e *erasure) bool {
+	v.erasures.scanPrefix(string(tenant)+"\x00", func(_ string, e *erasure) bool {
 		last = e
 		return true
 	})

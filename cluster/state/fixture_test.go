@@ -41,11 +41,11 @@ func testSize(short, full int) int {
 // fixture applies commands to a State in sequence. It encodes and decodes each command, as the Raft log
 // does, and advances the index by one and the time by one second.
 type fixture struct {
-	t     testing.TB
-	state *State
-	index uint64
-	now   time.Time
-	log   [][]byte // encoded commands applied so far
+	t        testing.TB
+	state    *State
+	logIndex uint64
+	now      time.Time
+	log      [][]byte // encoded commands applied so far
 }
 
 func newFixture(t testing.TB) *fixture {
@@ -70,7 +70,7 @@ func (fx *fixture) envelope(id string, cmd command.Command) Envelope {
 // apply applies a command under a new ID.
 func (fx *fixture) apply(cmd command.Command) (any, error) {
 	fx.t.Helper()
-	return fx.applyWithID(fmt.Sprintf("id-%d", fx.index+1), cmd)
+	return fx.applyWithID(fmt.Sprintf("id-%d", fx.logIndex+1), cmd)
 }
 
 // applyWithID validates a command and applies it under the given ID.
@@ -79,9 +79,9 @@ func (fx *fixture) applyWithID(id string, cmd command.Command) (any, error) {
 	if err := checkCommand(cmd); err != nil {
 		return nil, err
 	}
-	fx.index++
+	fx.logIndex++
 	fx.now = fx.now.Add(time.Second)
-	return fx.state.Apply(fx.index, fx.envelope(id, cmd))
+	return fx.state.Apply(fx.logIndex, fx.envelope(id, cmd))
 }
 
 // mustApply applies a command and fails the test if it is rejected.
@@ -112,7 +112,7 @@ func (fx *fixture) mustReject(code string, cmd command.Command) {
 // contentChecksum returns the checksum of the state, ignoring its index and clock.
 func (fx *fixture) contentChecksum() [32]byte {
 	v := *fx.state.View()
-	v.index, v.clock = 1<<60, 0
+	v.appliedIndex, v.clockMillis = 1<<60, 0
 	return checksumOf(fx.t, &v)
 }
 
@@ -249,9 +249,9 @@ func beginErasure(tenant string) *command.BeginErasure {
 
 // fakeWorker signs batches of receipts for one epoch, as a tenant's worker does.
 type fakeWorker struct {
-	m          *fixture
+	fx         *fixture
 	tenant     bulkhead.TenantID
-	key        bulkhead.KeyID
+	keyID      bulkhead.KeyID
 	epoch      bulkhead.Epoch
 	signingKey ed25519.PrivateKey
 	seq        uint64
@@ -268,8 +268,8 @@ func newFakeWorkerOn(fx *fixture, node, tenant, key string) *fakeWorker {
 	if t, _ := fx.state.View().Tenant(bulkhead.TenantID(tenant)); t.Assigned == "" {
 		fx.assignTenants()
 	}
-	seed := sha256.Sum256([]byte(fmt.Sprint(tenant, fx.index)))
-	w := &fakeWorker{m: fx, tenant: bulkhead.TenantID(tenant), key: bulkhead.KeyID(key), signingKey: ed25519.NewKeyFromSeed(seed[:])}
+	seed := sha256.Sum256([]byte(fmt.Sprint(tenant, fx.logIndex)))
+	w := &fakeWorker{fx: fx, tenant: bulkhead.TenantID(tenant), keyID: bulkhead.KeyID(key), signingKey: ed25519.NewKeyFromSeed(seed[:])}
 	w.epoch = fx.mustApply(&command.BeginEpoch{
 		Tenant: w.tenant, Node: node, PublicKey: w.signingKey.Public().(ed25519.PublicKey),
 	}).(bulkhead.Epoch)
@@ -288,7 +288,7 @@ func (w *fakeWorker) nextReceipt(edit ...func(*receipt.Receipt)) receipt.Receipt
 		Tenant: w.tenant, Seq: w.seq, Epoch: w.epoch,
 		Request: bulkhead.RequestID(fmt.Sprintf("req_%032x", w.seq)), Attempt: 1, Final: true,
 		Outcome: bulkhead.Served, Status: 200, StartedAt: 1_700_000_000_000, SettledAt: 1_700_000_000_500, Day: "2023-11-14",
-		Project: "chat", Env: "prod", Account: "bot", Key: w.key, KeyOwner: "dev", Endpoint: "chat/completions",
+		Project: "chat", Env: "prod", Account: "bot", Key: w.keyID, KeyOwner: "dev", Endpoint: "chat/completions",
 		Model: "tiny", Provider: "main", UpstreamModel: "tiny",
 		Usage: bulkhead.Usage{Input: 10, CacheRead: 3, CacheWrite: 2, Output: 5, Reasoning: 1},
 		Cost:  1_000_000, Currency: "USD", PriceBook: "default@1", Salt: fmt.Sprintf("%032x", w.seq),
@@ -302,8 +302,8 @@ func (w *fakeWorker) nextReceipt(edit ...func(*receipt.Receipt)) receipt.Receipt
 // signBatch returns a signed batch that covers the records from the end of the ledger to the worker's latest
 // sequence number. The edits are applied before signing.
 func (w *fakeWorker) signBatch(receipts []receipt.Receipt, edit ...func(*receipt.Batch)) *command.CommitReceipts {
-	w.m.t.Helper()
-	t, _ := w.m.state.View().Tenant(w.tenant)
+	w.fx.t.Helper()
+	t, _ := w.fx.state.View().Tenant(w.tenant)
 	b := &receipt.Batch{Tenant: w.tenant, Epoch: w.epoch, From: t.AppliedSeq + 1, To: w.seq}
 	tree := w.tree.Clone()
 	for _, r := range receipts {
@@ -317,15 +317,15 @@ func (w *fakeWorker) signBatch(receipts []receipt.Receipt, edit ...func(*receipt
 	}
 	raw, err := receipt.SignBatch(b, w.signingKey)
 	if err != nil {
-		w.m.t.Fatal(err)
+		w.fx.t.Fatal(err)
 	}
 	return &command.CommitReceipts{Tenant: w.tenant, Batch: raw}
 }
 
 // commit commits the receipts and adds them to the worker's Merkle tree.
 func (w *fakeWorker) commit(receipts ...receipt.Receipt) CommitResult {
-	w.m.t.Helper()
-	r := w.m.mustApply(w.signBatch(receipts)).(CommitResult)
+	w.fx.t.Helper()
+	r := w.fx.mustApply(w.signBatch(receipts)).(CommitResult)
 	for _, x := range receipts {
 		w.tree.Append(receipt.LeafHash(x.AppendJSON(nil)))
 	}

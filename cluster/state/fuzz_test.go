@@ -64,7 +64,7 @@ func FuzzApply(f *testing.F) {
 		appendAudit(audit.Platform, "tenant/acme"),
 		&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("x")}}},
 		rotateKey("k1", "k2"), wrapKey(fx, "w1"), unwrapKey(wrapKey(fx, "w1")),
-		grantAccess(fx, "g1", "a@bank.example", day), &command.RevokeAccess{ID: "g1", Tenant: "acme"},
+		grantAccess(fx, "g1", "a@bank.example", dayMillis), &command.RevokeAccess{ID: "g1", Tenant: "acme"},
 		beginErasure("acme"), &command.AdvanceErasure{Tenant: "acme", ID: "e-acme", Step: command.StepDrain, Next: command.StepShred},
 		&command.CancelErasure{Tenant: "acme", ID: "e-acme"}, &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "r", By: "b"},
 	} {

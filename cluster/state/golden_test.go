@@ -18,7 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-var update = flag.Bool("update", false, "write the golden log of a feature level that has none")
+var updateGolden = flag.Bool("update", false, "write the golden log of a feature level that has none")
 
 // goldenPath returns the path of a feature level's golden log. The file has one Go-quoted command per line,
 // followed by the checksum of the resulting state. It is written when the level is introduced and must
@@ -125,13 +125,13 @@ func newGoldenFixture(t testing.TB) *fixture {
 	own.Key.Models, own.Key.Endpoints = []string{"tiny"}, []string{"chat/completions"}
 	fx.mustApply(own)
 	fx.mustReject("key_exists", own)
-	fx.mustApply(rotateKey("k2", "k3", func(r *command.RotateKey) { r.OldExpiresAt = fx.timeAfter(day) }))
+	fx.mustApply(rotateKey("k2", "k3", func(r *command.RotateKey) { r.OldExpiresAt = fx.timeAfter(dayMillis) }))
 	fx.mustReject("key_rotated", rotateKey("k2", "k4"))
 	fx.mustApply(&command.RevokeKey{ID: "k2"})
 	imported := createKey("acme", "k5")
 	imported.Key.Imported = true
 	fx.mustReject("invalid_command", imported) // an imported key must expire
-	imported.Key.ExpiresAt = fx.timeAfter(90 * day)
+	imported.Key.ExpiresAt = fx.timeAfter(90 * dayMillis)
 	fx.mustApply(imported)
 	fx.mustApply(&command.SetSuspended{Tenant: "acme", Key: "k3", Suspended: true})
 	fx.mustReject("key_suspended", rotateKey("k3", "k4"))
@@ -146,8 +146,8 @@ func newGoldenFixture(t testing.TB) *fixture {
 	fx.mustApply(wrapKey(fx, "w1"))
 	fx.mustApply(wrapKey(fx, "w2"))
 	fx.mustApply(unwrapKey(wrapKey(fx, "w1")))
-	fx.mustApply(grantAccess(fx, "g1", "a@bank.example", day, "test"))
-	fx.mustApply(grantAccess(fx, "g2", "a@bank.example", day))
+	fx.mustApply(grantAccess(fx, "g1", "a@bank.example", dayMillis, "test"))
+	fx.mustApply(grantAccess(fx, "g2", "a@bank.example", dayMillis))
 	fx.mustApply(&command.RevokeAccess{ID: "g1", Tenant: "acme"})
 	event := appendAudit(audit.Platform, audit.TenantLog("acme"))
 	event.Entries[0].Event.Before, event.Entries[0].Event.Reason = []byte(`{"b": "<&>\u2028", "a": 1e3}`), "why <é>\x7f"
@@ -210,7 +210,7 @@ func newGoldenFixture(t testing.TB) *fixture {
 	fx.mustApply(&command.ResetLog{Tenant: "acme"})
 
 	alert := command.Alert{
-		Tenant: "acme", ID: "a1", Rule: "budget", Subject: "tenant acme", Text: "is at 80 %", ExpiresAt: fx.timeAfter(day),
+		Tenant: "acme", ID: "a1", Rule: "budget", Subject: "tenant acme", Text: "is at 80 %", ExpiresAt: fx.timeAfter(dayMillis),
 		Limits: &manifest.Limits{Concurrency: new(int64)}, Sinks: []string{"oncall"},
 	}
 	fx.mustApply(&command.SetAlerts{Alerts: []command.Alert{alert}})
@@ -249,7 +249,7 @@ func newGoldenFixture(t testing.TB) *fixture {
 // the build that wrote it.
 func TestGoldenLogsReplayToSameState(t *testing.T) {
 	newest := int(Level())
-	if _, err := os.Stat(goldenPath(newest)); *update && os.IsNotExist(err) {
+	if _, err := os.Stat(goldenPath(newest)); *updateGolden && os.IsNotExist(err) {
 		var out bytes.Buffer
 		fx := newGoldenFixture(t)
 		for _, raw := range fx.log {
@@ -287,7 +287,7 @@ func TestLoggedCommandIsNotValidatedAgain(t *testing.T) {
 	if cmd.Check() == nil {
 		t.Fatal("this build accepts the command, so the test needs another example")
 	}
-	if _, err := fx.state.Apply(fx.index+1, fx.envelope("odd", cmd)); err != nil {
+	if _, err := fx.state.Apply(fx.logIndex+1, fx.envelope("odd", cmd)); err != nil {
 		t.Error(err)
 	}
 	if _, _, ok := fx.state.View().Object(odd.Ref); !ok {

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	maxText  = 256 // maximum length of a key's owner, label and similar fields
-	maxIDLen = 64  // maximum length of a key ID
+	maxTextLen = 256 // maximum length of a key's owner, label and similar fields
+	maxIDLen   = 64  // maximum length of a key ID
 
 	// maxImportedLife is the maximum lifetime of an imported key in milliseconds. The extra hour
 	// allows for a proposer whose clock is ahead.
-	maxImportedLife = 90*day + day/24
+	maxImportedLife = 90*dayMillis + dayMillis/24
 )
 
 func (t *tx) createKey(cmd *command.CreateKey) (command.Key, error) {
@@ -29,15 +29,15 @@ func (t *tx) createKey(cmd *command.CreateKey) (command.Key, error) {
 // addKey validates k and stores it. CreatedAt is the command's timestamp; an empty
 // Owner or Service is inherited from the service account.
 func (t *tx) addKey(k command.Key) (command.Key, error) {
-	k.CreatedAt, k.RevokedAt = t.now, 0
+	k.CreatedAt, k.RevokedAt = t.nowMillis, 0
 	k.Successor, k.Suspended = "", false
 	if err := checkKey(&k); err != nil {
 		return k, err
 	}
-	if k.ExpiresAt != 0 && k.ExpiresAt <= t.now {
+	if k.ExpiresAt != 0 && k.ExpiresAt <= t.nowMillis {
 		return k, invalidCommandError("expires_at", "The key's expiry is in the past.")
 	}
-	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxImportedLife) {
+	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.nowMillis+maxImportedLife) {
 		return k, invalidCommandError("expires_at", "An imported key must expire within 90 days.")
 	}
 	if err := t.checkPersonal(&k); err != nil {
@@ -51,14 +51,14 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 		return k, err
 	}
 	if _, ok := t.keys.get(string(k.ID)); ok {
-		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "Key "+quote(string(k.ID))+" already exists.")
+		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "Key "+quoteTruncated(string(k.ID))+" already exists.")
 	}
-	if _, ok := t.hashes.get(string(k.Hash)); ok {
+	if _, ok := t.keyIDsByHash.get(string(k.Hash)); ok {
 		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "This key already exists.")
 	}
 	k.Owner = cmp.Or(k.Owner, account.Owner)
 	k.Service = cmp.Or(k.Service, account.Service, k.Account)
-	t.hashes = t.hashes.put(string(k.Hash), k.ID)
+	t.keyIDsByHash = t.keyIDsByHash.put(string(k.Hash), k.ID)
 	t.putKey(&k)
 	return k, nil
 }
@@ -68,14 +68,14 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 func (t *tx) revokeKey(cmd *command.RevokeKey) (command.Key, error) {
 	old, ok := t.keys.get(string(cmd.ID))
 	if !ok {
-		return command.Key{}, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.ID))+".")
+		return command.Key{}, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quoteTruncated(string(cmd.ID))+".")
 	}
 	t.secretsOwner = old.Tenant
 	if old.RevokedAt != 0 {
 		return *old, nil
 	}
 	k := *old
-	k.RevokedAt = max(t.now, 1) // 0 means not revoked
+	k.RevokedAt = max(t.nowMillis, 1) // 0 means not revoked
 	t.putKey(&k)
 	return k, nil
 }
@@ -84,9 +84,9 @@ func (t *tx) suspendKey(cmd *command.SetSuspended) error {
 	old, ok := t.keys.get(string(cmd.Key))
 	switch {
 	case !ok || old.Tenant != cmd.Tenant:
-		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.Key))+".")
+		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quoteTruncated(string(cmd.Key))+".")
 	case old.RevokedAt != 0:
-		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quote(string(cmd.Key))+" is revoked.")
+		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quoteTruncated(string(cmd.Key))+" is revoked.")
 	case old.Suspended != cmd.Suspended:
 		k := *old
 		k.Suspended = cmd.Suspended
@@ -133,33 +133,33 @@ func (t *tx) serviceAccountOf(k *command.Key) (*manifest.ServiceAccount, error) 
 	project, ok := t.objects.get(refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: k.Tenant, Name: k.Project}))
 	if !ok {
 		return nil, bulkhead.NewError(bulkhead.CodeProjectNotFound,
-			"Tenant "+quote(string(k.Tenant))+" has no project "+quote(k.Project)+".")
+			"Tenant "+quoteTruncated(string(k.Tenant))+" has no project "+quoteTruncated(k.Project)+".")
 	}
 	if _, ok := project.Object.Spec.(*manifest.Project).Environments[k.Env]; !ok {
 		return nil, bulkhead.NewError(bulkhead.CodeEnvironmentNotFound,
-			"Project "+quote(k.Project)+" has no environment "+quote(k.Env)+".")
+			"Project "+quoteTruncated(k.Project)+" has no environment "+quoteTruncated(k.Env)+".")
 	}
 	account, ok := t.objects.get(refKey(manifest.Ref{
 		Kind: manifest.KindServiceAccount, Tenant: k.Tenant, Project: k.Project, Name: k.Account,
 	}))
 	if !ok {
 		return nil, bulkhead.NewError(bulkhead.CodeServiceAccountNotFound,
-			"Project "+quote(k.Project)+" has no service account "+quote(k.Account)+".")
+			"Project "+quoteTruncated(k.Project)+" has no service account "+quoteTruncated(k.Account)+".")
 	}
 	return account.Object.Spec.(*manifest.ServiceAccount), nil
 }
 
 func checkKey(k *command.Key) error {
 	switch {
-	case !printable(string(k.ID), maxIDLen) || k.ID == "":
+	case !isPrintableASCII(string(k.ID), maxIDLen) || k.ID == "":
 		return invalidCommandError("id", "A key ID must have 1 to 64 printable ASCII characters.")
 	case strings.HasPrefix(string(k.ID), bulkhead.UserIDPrefix):
 		return invalidCommandError("id", "A key ID must not start with the prefix that is reserved for signed-in users.")
 	case len(k.Hash) != sha256.Size && (len(k.Hash) != 0 || k.RevokedAt == 0): // an erasure deletes the hash
 		return invalidCommandError("hash", "A key must be given as a 32-byte SHA-256 hash.")
-	case max(len(k.Display), len(k.Owner), len(k.Service), len(k.Label), len(k.CreatedBy)) > maxText:
+	case max(len(k.Display), len(k.Owner), len(k.Service), len(k.Label), len(k.CreatedBy)) > maxTextLen:
 		return invalidCommandError("owner", "The owner, service, label, creator and display text of a key can have at most 256 bytes each.")
-	case !printable(string(k.Successor), maxIDLen) || !printable(string(k.Predecessor), maxIDLen):
+	case !isPrintableASCII(string(k.Successor), maxIDLen) || !isPrintableASCII(string(k.Predecessor), maxIDLen):
 		return invalidCommandError("successor", "A key ID must have 1 to 64 printable ASCII characters.")
 	case k.ExpiresAt < 0:
 		return invalidCommandError("expires_at", "Times must not be negative.")
@@ -167,9 +167,9 @@ func checkKey(k *command.Key) error {
 	return nil
 }
 
-// printable reports whether s is ASCII without spaces and control characters
+// isPrintableASCII reports whether s is ASCII without spaces and control characters
 // and at most limit bytes long.
-func printable(s string, limit int) bool {
+func isPrintableASCII(s string, limit int) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] >= 0x7f {
 			return false
@@ -178,9 +178,9 @@ func printable(s string, limit int) bool {
 	return len(s) <= limit
 }
 
-// quote returns s in quotes for an error message. It truncates s after 80 bytes, so that long input
+// quoteTruncated returns s in quotes for an error message. It truncates s after 80 bytes, so that long input
 // does not produce long messages.
-func quote(s string) string {
+func quoteTruncated(s string) string {
 	if len(s) > 80 {
 		s = s[:80] + "..."
 	}

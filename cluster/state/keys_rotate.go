@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-const maxPersonalLife = 30 * day // maximum lifetime of a personal key in milliseconds
+const maxPersonalLife = 30 * dayMillis // maximum lifetime of a personal key in milliseconds
 
 // keyStats holds the usage statistics of one key, derived from its receipts.
 type keyStats struct {
@@ -24,7 +24,7 @@ type keyStats struct {
 func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	old, ok := t.keys.get(string(cmd.Old))
 	if !ok {
-		return made, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.Old))+".")
+		return made, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quoteTruncated(string(cmd.Old))+".")
 	}
 	if err := t.checkRotatable(old); err != nil {
 		return made, err
@@ -53,8 +53,8 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 		if ended.ExpiresAt == 0 || end < ended.ExpiresAt {
 			ended.ExpiresAt = end
 		}
-		if end <= t.now {
-			ended.RevokedAt = max(t.now, 1) // no overlap: revoke the key now, which also ends running streams
+		if end <= t.nowMillis {
+			ended.RevokedAt = max(t.nowMillis, 1) // no overlap: revoke the key now, which also ends running streams
 		}
 	}
 	t.putKey(&ended)
@@ -65,14 +65,14 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 func (t *tx) checkRotatable(old *command.Key) error {
 	switch {
 	case old.RevokedAt != 0:
-		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quote(string(old.ID))+" is revoked.")
-	case old.ExpiresAt != 0 && old.ExpiresAt <= t.now:
-		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quote(string(old.ID))+" has expired.")
+		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quoteTruncated(string(old.ID))+" is revoked.")
+	case old.ExpiresAt != 0 && old.ExpiresAt <= t.nowMillis:
+		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quoteTruncated(string(old.ID))+" has expired.")
 	case old.Suspended:
-		return bulkhead.NewError(bulkhead.CodeKeySuspended, "Key "+quote(string(old.ID))+" is suspended.")
+		return bulkhead.NewError(bulkhead.CodeKeySuspended, "Key "+quoteTruncated(string(old.ID))+" is suspended.")
 	case old.Successor != "":
 		return bulkhead.NewError(bulkhead.CodeKeyRotated,
-			"Key "+quote(string(old.ID))+" was already rotated to "+quote(string(old.Successor))+". Rotate that key instead.")
+			"Key "+quoteTruncated(string(old.ID))+" was already rotated to "+quoteTruncated(string(old.Successor))+". Rotate that key instead.")
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (t *tx) checkPersonal(k *command.Key) error {
 		return nil
 	case k.Env == "prod":
 		return invalidCommandError("env", "A personal key cannot be used in prod.")
-	case k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxPersonalLife:
+	case k.ExpiresAt == 0 || k.ExpiresAt > t.nowMillis+maxPersonalLife:
 		return invalidCommandError("expires_at", "A personal key must expire within 30 days.")
 	}
 	return nil
@@ -102,7 +102,7 @@ func (t *tx) addKeyStats(uses tree[*keyStats], s *receipt.Sum) tree[*keyStats] {
 		}
 		uses = uses.put(s.Key, u)
 	}
-	u.Last = max(u.Last, min(s.Last, t.now))
+	u.Last = max(u.Last, min(s.Last, t.nowMillis))
 	u.Requests += min(s.Requests, math.MaxInt64-u.Requests)
 	return uses
 }

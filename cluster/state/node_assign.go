@@ -19,9 +19,9 @@ type Replicas struct {
 	Learners []command.Replica `json:"learners,omitempty"`
 }
 
-// assign performs every valid move and returns the tenants that moved. It does not raise their Rev,
+// assignTenants performs every valid move and returns the tenants that moved. It does not raise their Rev,
 // because a tenant's configuration does not depend on its node.
-func (t *tx) assign(cmd *command.Assign) (moved []bulkhead.TenantID, err error) {
+func (t *tx) assignTenants(cmd *command.Assign) (moved []bulkhead.TenantID, err error) {
 	if len(cmd.Moves) == 0 || len(cmd.Moves) > maxMoves {
 		return moved, invalidCommandError("moves", "A command must move 1 to 4096 tenants.")
 	}
@@ -48,7 +48,7 @@ func (t *tx) applyMove(m *command.Move) error {
 	}
 	if rec.Assigned != m.From {
 		return bulkhead.NewError(bulkhead.CodeMoved,
-			"Tenant "+quote(string(m.Tenant))+" is not on node "+quote(m.From)+" anymore.")
+			"Tenant "+quoteTruncated(string(m.Tenant))+" is not on node "+quoteTruncated(m.From)+" anymore.")
 	}
 	if m.To != "" && m.To != m.From {
 		to, err := t.member(m.To)
@@ -56,7 +56,7 @@ func (t *tx) applyMove(m *command.Move) error {
 			return err
 		}
 		if to.Draining {
-			return bulkhead.NewError(bulkhead.CodeNodeDraining, "Node "+quote(m.To)+" is draining and cannot take more tenants.")
+			return bulkhead.NewError(bulkhead.CodeNodeDraining, "Node "+quoteTruncated(m.To)+" is draining and cannot take more tenants.")
 		}
 	}
 	if len(rec.Voters) == 0 && len(m.Voters) > 0 {
@@ -96,7 +96,7 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (current Replicas, err error)
 	}
 	if !slices.Equal(voters, rec.Voters) {
 		if !slices.Equal(sortedReplicas(cmd.OldVoters), rec.Voters) {
-			return current, replicasConflictError("The voters of tenant " + quote(string(cmd.Tenant)) + " have changed.")
+			return current, replicasConflictError("The voters of tenant " + quoteTruncated(string(cmd.Tenant)) + " have changed.")
 		}
 		if err := t.checkVoterChange(cmd.AcceptLoss, rec.Voters, voters); err != nil {
 			return current, err
@@ -123,7 +123,7 @@ func (t *tx) checkVoterChange(acceptLoss bool, old, voters []command.Replica) er
 	}
 	for _, r := range old {
 		if n, ok := t.nodes.get(r.Node); ok && n.DiskID == r.DiskID && !slices.Contains(voters, r) {
-			return replicasConflictError("The replica on node " + quote(r.Node) + " is not lost, because the node is still a member.")
+			return replicasConflictError("The replica on node " + quoteTruncated(r.Node) + " is not lost, because the node is still a member.")
 		}
 	}
 	return nil
@@ -146,7 +146,7 @@ func (t *tx) validatedReplicas(old, set []command.Replica) ([]command.Replica, e
 			return nil, err
 		}
 		if n.DiskID != r.DiskID {
-			return nil, replicasConflictError("Node " + quote(r.Node) + " has a different disk now.")
+			return nil, replicasConflictError("Node " + quoteTruncated(r.Node) + " has a different disk now.")
 		}
 	}
 	return set, nil

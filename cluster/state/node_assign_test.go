@@ -27,7 +27,7 @@ func TestAssignMovesTenantOnlyFromExpectedNode(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	fx.mustApply(createTenant("globex"))
 	rev, _ := fx.state.View().Tenant("globex")
-	since := fx.index
+	since := fx.logIndex
 	cmd := &command.Assign{Moves: []command.Move{
 		{Tenant: "acme", From: "n2", To: "n3"},
 		{Tenant: "globex", To: "n2", Voters: replicasOn(fx, "n3", "n2")},

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	maxCert      = 64 << 10              // maximum size of the CA certificate in bytes
-	maxCAKey     = 16 << 10              // maximum size of the sealed CA key in bytes
-	maxTokens    = 256                   // maximum number of stored join tokens
-	maxTokenLife = 30 * 24 * 3600 * 1000 // maximum lifetime of a join token in milliseconds
+	maxCACertBytes = 64 << 10              // maximum size of the CA certificate in bytes
+	maxCAKey       = 16 << 10              // maximum size of the sealed CA key in bytes
+	maxJoinTokens  = 256                   // maximum number of stored join tokens
+	maxTokenLife   = 30 * 24 * 3600 * 1000 // maximum lifetime of a join token in milliseconds
 )
 
 // Cluster is the data that all members of a cluster share.
@@ -37,7 +37,7 @@ func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 	if t.cluster != nil {
 		return n, bulkhead.NewError(bulkhead.CodeClusterExists, "This node is already in a cluster.")
 	}
-	n = newNode(cmd.Node, t.now)
+	n = newNode(cmd.Node, t.nowMillis)
 	c := Cluster{ID: cmd.ID, CACert: cmd.CACert, CAKey: cmd.CAKey, Level: n.Level}
 	if err := checkCluster(&c); err != nil {
 		return n, err
@@ -61,7 +61,7 @@ func checkCluster(c *Cluster) error {
 	switch {
 	case !bulkhead.ValidName(c.ID):
 		return invalidCommandError("id", "The cluster ID must have 1 to 63 characters of a-z, 0-9 and inner hyphens.")
-	case len(c.CACert) == 0 || len(c.CACert) > maxCert:
+	case len(c.CACert) == 0 || len(c.CACert) > maxCACertBytes:
 		return invalidCommandError("ca_cert", "The CA certificate must have 1 to 65536 bytes.")
 	case len(c.CAKey) == 0 || len(c.CAKey) > maxCAKey:
 		return invalidCommandError("ca_key", "The sealed CA key must have 1 to 16384 bytes.")
@@ -79,12 +79,12 @@ func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 	if err := checkJoinToken(&token); err != nil {
 		return err
 	}
-	if cmd.ExpiresAt <= t.now || cmd.ExpiresAt > t.now+maxTokenLife {
+	if cmd.ExpiresAt <= t.nowMillis || cmd.ExpiresAt > t.nowMillis+maxTokenLife {
 		return invalidCommandError("expires_at", "A join token must expire in the future and within 30 days.")
 	}
 	kept := t.joinTokens
 	t.joinTokens.scan("", func(id string, old *joinToken) bool {
-		if old.ExpiresAt <= t.now {
+		if old.ExpiresAt <= t.nowMillis {
 			kept = kept.del(id)
 		}
 		return true
@@ -92,7 +92,7 @@ func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 	if _, ok := kept.get(cmd.ID); ok {
 		return bulkhead.NewError(bulkhead.CodeTokenExists, "A join token with this ID already exists.")
 	}
-	if kept.len() >= maxTokens {
+	if kept.len() >= maxJoinTokens {
 		return bulkhead.NewError(bulkhead.CodeTooManyTokens, "The limit of 256 join tokens is reached. Wait until one expires.")
 	}
 	t.joinTokens = kept.put(cmd.ID, &token)
@@ -111,23 +111,23 @@ func checkJoinToken(token *joinToken) error {
 	return nil
 }
 
-// liveToken returns a join token that is neither used nor expired, or an error.
-func (t *tx) liveToken(id string) (*joinToken, error) {
+// usableJoinToken returns a join token that is neither used nor expired, or an error.
+func (t *tx) usableJoinToken(id string) (*joinToken, error) {
 	token, ok := t.joinTokens.get(id)
 	switch {
 	case !ok:
 		return nil, bulkhead.NewError(bulkhead.CodeTokenUnknown, "The join token is not valid.")
 	case token.UsedBy != "":
 		return nil, bulkhead.NewError(bulkhead.CodeTokenUsed, "The join token has already been used.")
-	case token.ExpiresAt <= t.now:
+	case token.ExpiresAt <= t.nowMillis:
 		return nil, bulkhead.NewError(bulkhead.CodeTokenExpired, "The join token has expired.")
 	}
 	return token, nil
 }
 
-// setLevel raises the cluster's feature level. It returns an error if a member's build does not
+// setFeatureLevel raises the cluster's feature level. It returns an error if a member's build does not
 // support the new level.
-func (t *tx) setLevel(cmd *command.SetLevel) error {
+func (t *tx) setFeatureLevel(cmd *command.SetLevel) error {
 	if cmd.Level == t.cluster.Level {
 		return nil
 	}
@@ -144,18 +144,18 @@ func (t *tx) setLevel(cmd *command.SetLevel) error {
 	})
 	if lowest < cmd.Level {
 		return bulkhead.NewError(bulkhead.CodeLevelUnsupported,
-			"The build of node "+quote(behind)+" supports only feature level "+formatLevel(lowest)+".")
+			"The build of node "+quoteTruncated(behind)+" supports only feature level "+formatLevel(lowest)+".")
 	}
 	c := *t.cluster
 	c.Level = cmd.Level
 	t.cluster = &c
-	t.nodesRev = t.index
+	t.nodesRev = t.appliedIndex
 	return nil
 }
 
-// checkLevel returns an error if the cluster's feature level is above supported, the highest level
+// checkFeatureLevel returns an error if the cluster's feature level is above supported, the highest level
 // that a node's build supports.
-func (t *tx) checkLevel(supported uint32) error {
+func (t *tx) checkFeatureLevel(supported uint32) error {
 	if supported >= t.cluster.Level {
 		return nil
 	}

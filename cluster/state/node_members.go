@@ -10,8 +10,8 @@ import (
 
 const (
 	maxNodes       = 7       // maximum number of members; more would slow down writes without adding safety
-	maxAddr        = 300     // maximum length of a node's address in bytes
-	maxVersion     = 128     // maximum length of a build version in bytes
+	maxAddrLen     = 300     // maximum length of a node's address in bytes
+	maxVersionLen  = 128     // maximum length of a build version in bytes
 	maxRandomIDLen = 64      // maximum length of a disk, boot, token or cluster ID
 	maxCapacity    = 1 << 60 // upper bound for memory in bytes and for CPU in thousandths of a core
 )
@@ -28,11 +28,11 @@ type removedNode struct {
 // joinNode adds a node to the cluster and marks its join token as used. If the ID belonged to a
 // former member, only its incarnation number carries over.
 func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
-	token, err := t.liveToken(cmd.Token)
+	token, err := t.usableJoinToken(cmd.Token)
 	if err != nil {
 		return n, err
 	}
-	n = newNode(cmd.Node, t.now)
+	n = newNode(cmd.Node, t.nowMillis)
 	if err := checkNode(&n); err != nil {
 		return n, err
 	}
@@ -41,17 +41,17 @@ func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 	}
 	if _, ok := t.nodes.get(n.ID); ok {
 		return n, bulkhead.NewError(bulkhead.CodeNodeExists,
-			"Node "+quote(n.ID)+" is already a member. Remove it before another machine joins with its name.")
+			"Node "+quoteTruncated(n.ID)+" is already a member. Remove it before another machine joins with its name.")
 	}
 	if t.nodes.len() >= maxNodes {
 		return n, bulkhead.NewError(bulkhead.CodeClusterFull, "A cluster can have at most 7 nodes.")
 	}
-	if err := t.checkLevel(n.Level); err != nil {
+	if err := t.checkFeatureLevel(n.Level); err != nil {
 		return n, err
 	}
 	if t.diskKnown(n.DiskID) {
 		return n, bulkhead.NewError(bulkhead.CodeDiskIDInUse,
-			"The disk of node "+quote(n.ID)+" was in the cluster before. Join with an empty data directory.")
+			"The disk of node "+quoteTruncated(n.ID)+" was in the cluster before. Join with an empty data directory.")
 	}
 	if old, ok := t.removedNodes.get(n.ID); ok {
 		n.Incarnation = old.Incarnation + 1
@@ -96,16 +96,16 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 	if cmd.Boot == "" {
 		return n, invalidCommandError("boot", "The boot ID is missing.")
 	}
-	if err := t.checkLevel(n.Level); err != nil {
+	if err := t.checkFeatureLevel(n.Level); err != nil {
 		return n, err
 	}
 	if n.DiskID != old.DiskID && t.diskUsedByOtherNode(n.ID, n.DiskID) {
-		return n, bulkhead.NewError(bulkhead.CodeDiskIDInUse, "The disk of node "+quote(n.ID)+" belongs to another node.")
+		return n, bulkhead.NewError(bulkhead.CodeDiskIDInUse, "The disk of node "+quoteTruncated(n.ID)+" belongs to another node.")
 	}
 	if n.Boot != old.Boot {
 		if cmd.RaftIndex < old.RaftIndex {
 			return n, bulkhead.NewError(bulkhead.CodeDiskRolledBack,
-				"The disk of node "+quote(n.ID)+" has fewer log entries than it acknowledged, so it was restored from a copy. "+
+				"The disk of node "+quoteTruncated(n.ID)+" has fewer log entries than it acknowledged, so it was restored from a copy. "+
 					"Remove the node and join it with an empty data directory.")
 		}
 		n.Starts++
@@ -121,7 +121,7 @@ func (t *tx) recordRaftIndexes(cmd *command.RecordRaftIndexes) error {
 	marked := t.nodes
 	t.nodes.scan("", func(id string, old *command.Node) bool {
 		mark := cmd.RaftIndex[id]
-		if mark >= t.index {
+		if mark >= t.appliedIndex {
 			err = invalidCommandError("raft_index", "The Raft index must be that of a committed entry.")
 			return false
 		}
@@ -166,17 +166,17 @@ func (t *tx) removeNode(cmd *command.RemoveNode) error {
 		t.storeTenant(id, &next)
 	}
 	t.nodes = t.nodes.del(n.ID)
-	t.offers = t.offers.del(n.ID)
+	t.sliceOffers = t.sliceOffers.del(n.ID)
 	t.removedNodes = t.removedNodes.put(n.ID, &removedNode{
-		ID: n.ID, Incarnation: n.Incarnation, DiskID: n.DiskID, RemovedAt: t.now,
+		ID: n.ID, Incarnation: n.Incarnation, DiskID: n.DiskID, RemovedAt: t.nowMillis,
 	})
-	t.nodesRev = t.index
+	t.nodesRev = t.appliedIndex
 	return nil
 }
 
 func (t *tx) putNode(n *command.Node) {
 	t.nodes = t.nodes.put(n.ID, n)
-	t.nodesRev = t.index
+	t.nodesRev = t.appliedIndex
 }
 
 // member returns a member of the cluster. It returns an error if the node was removed
@@ -186,9 +186,9 @@ func (t *tx) member(id string) (*command.Node, error) {
 		return n, nil
 	}
 	if _, ok := t.removedNodes.get(id); ok {
-		return nil, bulkhead.NewError(bulkhead.CodeNodeRemoved, "Node "+quote(id)+" was removed from the cluster.")
+		return nil, bulkhead.NewError(bulkhead.CodeNodeRemoved, "Node "+quoteTruncated(id)+" was removed from the cluster.")
 	}
-	return nil, bulkhead.NewError(bulkhead.CodeNodeUnknown, "The cluster has no node "+quote(id)+".")
+	return nil, bulkhead.NewError(bulkhead.CodeNodeUnknown, "The cluster has no node "+quoteTruncated(id)+".")
 }
 
 // diskKnown reports whether a disk ID belongs to a current or former member, or to a replica of any
@@ -233,9 +233,9 @@ func checkNode(n *command.Node) error {
 		return invalidCommandError("addr", "The address of a node must be a host:port that the other nodes can reach.")
 	case !validRandomID(n.DiskID):
 		return invalidCommandError("disk_id", "The disk ID must have 1 to 64 printable ASCII characters.")
-	case !printable(n.Boot, maxRandomIDLen):
+	case !isPrintableASCII(n.Boot, maxRandomIDLen):
 		return invalidCommandError("boot", "The boot ID can have at most 64 printable ASCII characters.")
-	case !printable(n.Version, maxVersion):
+	case !isPrintableASCII(n.Version, maxVersionLen):
 		return invalidCommandError("version", "The build version can have at most 128 printable ASCII characters.")
 	case !validCapacity(n.Capacity.MemoryBytes) || !validCapacity(n.Capacity.CPUMilli):
 		return invalidCommandError("capacity", "The capacity is negative or implausibly large.")
@@ -253,12 +253,12 @@ func validCapacity(n int64) bool { return n >= 0 && n <= maxCapacity }
 
 // validRandomID reports whether s is a valid random ID: 1 to 64 printable ASCII
 // characters.
-func validRandomID(s string) bool { return s != "" && printable(s, maxRandomIDLen) }
+func validRandomID(s string) bool { return s != "" && isPrintableASCII(s, maxRandomIDLen) }
 
 // validAddr reports whether s is host:port with a port from 1 to 65535.
 func validAddr(s string) bool {
 	i := strings.LastIndexByte(s, ':')
-	if i < 1 || !printable(s, maxAddr) {
+	if i < 1 || !isPrintableASCII(s, maxAddrLen) {
 		return false
 	}
 	port := 0

@@ -32,7 +32,7 @@ func (fx *fixture) createJoinToken(id string) *command.CreateJoinToken {
 // join adds a node to the cluster with a new join token.
 func (fx *fixture) join(n command.Node) command.Node {
 	fx.t.Helper()
-	token := fmt.Sprint("token-", fx.index)
+	token := fmt.Sprint("token-", fx.logIndex)
 	fx.mustApply(fx.createJoinToken(token))
 	return fx.mustApply(&command.JoinNode{Token: token, Node: n}).(command.Node)
 }
@@ -110,7 +110,7 @@ func TestInitClusterRejectsInvalidFields(t *testing.T) {
 		"no id":          func(c *command.InitCluster) { c.ID = "" },
 		"id":             func(c *command.InitCluster) { c.ID = "a/b" },
 		"no certificate": func(c *command.InitCluster) { c.CACert = nil },
-		"certificate":    func(c *command.InitCluster) { c.CACert = make([]byte, maxCert+1) },
+		"certificate":    func(c *command.InitCluster) { c.CACert = make([]byte, maxCACertBytes+1) },
 		"no key":         func(c *command.InitCluster) { c.CAKey = nil },
 		"key":            func(c *command.InitCluster) { c.CAKey = make([]byte, maxCAKey+1) },
 		"node id":        func(c *command.InitCluster) { c.Node.ID = "N1" },
@@ -119,11 +119,11 @@ func TestInitClusterRejectsInvalidFields(t *testing.T) {
 		"port 0":         func(c *command.InitCluster) { c.Node.Addr = "n1:0" },
 		"port":           func(c *command.InitCluster) { c.Node.Addr = "n1:65536" },
 		"port name":      func(c *command.InitCluster) { c.Node.Addr = "n1:raft" },
-		"long address":   func(c *command.InitCluster) { c.Node.Addr = strings.Repeat("n", maxAddr) + ":1" },
+		"long address":   func(c *command.InitCluster) { c.Node.Addr = strings.Repeat("n", maxAddrLen) + ":1" },
 		"no disk ID":     func(c *command.InitCluster) { c.Node.DiskID = "" },
 		"disk ID":        func(c *command.InitCluster) { c.Node.DiskID = "a b" },
 		"boot":           func(c *command.InitCluster) { c.Node.Boot = strings.Repeat("b", maxRandomIDLen+1) },
-		"version":        func(c *command.InitCluster) { c.Node.Version = strings.Repeat("v", maxVersion+1) },
+		"version":        func(c *command.InitCluster) { c.Node.Version = strings.Repeat("v", maxVersionLen+1) },
 		"memory":         func(c *command.InitCluster) { c.Node.Capacity.MemoryBytes = -1 },
 		"cpu":            func(c *command.InitCluster) { c.Node.Capacity.CPUMilli = maxCapacity + 1 },
 		"label":          func(c *command.InitCluster) { c.Node.Labels = map[string]string{"a b": ""} },
@@ -220,7 +220,7 @@ func TestJoinTokensAreValidatedAndLimited(t *testing.T) {
 	}
 	fx.mustApply(good)
 	fx.mustReject("token_exists", good)
-	for i := range maxTokens - 1 {
+	for i := range maxJoinTokens - 1 {
 		fx.mustApply(fx.createJoinToken(fmt.Sprint("t", i)))
 	}
 	fx.mustReject("too_many_tokens", fx.createJoinToken("more"))
@@ -237,15 +237,15 @@ func TestClusterHasAtMostSevenNodes(t *testing.T) {
 	fx.mustReject("cluster_full", &command.JoinNode{Token: "eighth", Node: testNode("n8")})
 }
 
-func TestRolledBackDiskDoesNotStart(t *testing.T) {
+func TestNodeWithRolledBackDiskCannotStart(t *testing.T) {
 	fx := newThreeNodeFixture(t)
-	mark := fx.index - 1
+	mark := fx.logIndex - 1
 	fx.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n2": mark, "n9": 1}})
 	fx.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n2": 1, "n1": 1}}) // recorded indexes never decrease
 	if got := fx.node("n2").RaftIndex; got != mark {
 		t.Fatalf("recorded Raft index %d, want %d", got, mark)
 	}
-	fx.mustReject("invalid_command", &command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n3": fx.index + 1}})
+	fx.mustReject("invalid_command", &command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n3": fx.logIndex + 1}})
 
 	start := startNode(fx.node("n2"), "boot-2")
 	start.RaftIndex = mark - 1
@@ -260,7 +260,7 @@ func TestRolledBackDiskDoesNotStart(t *testing.T) {
 		t.Errorf("started as %+v", n)
 	}
 	// A retry of the same start succeeds even if the recorded index has advanced since.
-	fx.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n2": fx.index}})
+	fx.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n2": fx.logIndex}})
 	if n := fx.mustApply(start).(command.Node); n.Starts != 2 || n.RaftIndex <= mark {
 		t.Errorf("the same start again: %+v", n)
 	}
@@ -363,8 +363,8 @@ func TestNodesRevChangesOnlyWithMembership(t *testing.T) {
 	}
 	fx.mustApply(initCluster("n1"))
 	rev := fx.state.View().NodesRev()
-	if rev != fx.index {
-		t.Errorf("changed at %d, want %d", rev, fx.index)
+	if rev != fx.logIndex {
+		t.Errorf("changed at %d, want %d", rev, fx.logIndex)
 	}
 	fx.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": 1}})
 	fx.mustApply(&command.SetDraining{ID: "n1"}) // no change
@@ -374,7 +374,7 @@ func TestNodesRevChangesOnlyWithMembership(t *testing.T) {
 		t.Errorf("changed at %d, want %d", got, rev)
 	}
 	fx.mustApply(&command.SetDraining{ID: "n1", Draining: true})
-	if !fx.node("n1").Draining || fx.state.View().NodesRev() != fx.index {
+	if !fx.node("n1").Draining || fx.state.View().NodesRev() != fx.logIndex {
 		t.Error("draining a node did not change the node and NodesRev")
 	}
 }

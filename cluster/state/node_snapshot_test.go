@@ -69,8 +69,8 @@ func TestRestoreRejectsInconsistentMembership(t *testing.T) {
 			acme(v, (*tenant).clearPlacement)
 		},
 		"a cluster without an id":        func(v *View) { v.cluster = &Cluster{CACert: []byte{1}, CAKey: []byte{1}} },
-		"a nodes revision in the future": func(v *View) { v.nodesRev = v.index + 1 },
-		"a Raft index in the future":     func(v *View) { node(v, "n1", func(n *command.Node) { n.RaftIndex = v.index + 1 }) },
+		"a nodes revision in the future": func(v *View) { v.nodesRev = v.appliedIndex + 1 },
+		"a Raft index in the future":     func(v *View) { node(v, "n1", func(n *command.Node) { n.RaftIndex = v.appliedIndex + 1 }) },
 		"no incarnation":                 func(v *View) { node(v, "n1", func(n *command.Node) { n.Incarnation = 0 }) },
 		"an old build":                   func(v *View) { node(v, "n1", func(n *command.Node) { n.Level = 0 }) },
 		"a node without an id":           func(v *View) { node(v, "n1", func(n *command.Node) { n.ID = "" }) },
@@ -141,10 +141,10 @@ func drawMembershipCommand(rt *rapid.T, fx *fixture, name string) command.Comman
 		return &command.JoinNode{Token: fmt.Sprint("t", rapid.IntRange(0, 9).Draw(rt, "token")), Node: disk()}
 	case 4:
 		cmd := startNode(disk(), rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "boot"))
-		cmd.RaftIndex = rapid.Uint64Range(0, fx.index).Draw(rt, "held")
+		cmd.RaftIndex = rapid.Uint64Range(0, fx.logIndex).Draw(rt, "held")
 		return cmd
 	case 5:
-		return &command.RecordRaftIndexes{RaftIndex: map[string]uint64{id(): rapid.Uint64Range(0, fx.index+2).Draw(rt, "mark"), "n9": 1}}
+		return &command.RecordRaftIndexes{RaftIndex: map[string]uint64{id(): rapid.Uint64Range(0, fx.logIndex+2).Draw(rt, "mark"), "n9": 1}}
 	case 6:
 		return &command.SetDraining{ID: id(), Draining: rapid.Bool().Draw(rt, "draining")}
 	case 7:

@@ -58,7 +58,7 @@ func (v *View) JoinToken(id string) (command.CreateJoinToken, bool) {
 func (v *View) AssignedTo(node string) []bulkhead.TenantID {
 	var out []bulkhead.TenantID
 	prefix := nodeTenantKey(node, "")
-	v.tenantsByNode.prefix(prefix, func(key string, _ bool) bool {
+	v.tenantsByNode.scanPrefix(prefix, func(key string, _ bool) bool {
 		out = append(out, bulkhead.TenantID(key[len(prefix):]))
 		return true
 	})

@@ -72,7 +72,7 @@ func checkRefs(cmd *command.Apply) error {
 func checkRef(seen *tree[bool], ref manifest.Ref) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
 		isModelName := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part) // may contain spaces and non-ASCII letters
-		if !isModelName && !printable(part, maxNamePart) {
+		if !isModelName && !isPrintableASCII(part, maxNamePart) {
 			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name contains characters that are not allowed.")
 		}
 	}
@@ -119,7 +119,7 @@ func (t *tx) checkTenantHasNoData(id bulkhead.TenantID) error {
 	}
 	rec, ok := t.tenants.get(string(id))
 	if ok && (rec.Erasing || len(rec.DataKey) > 0 || rec.AppliedSeq > 0 || rec.TreeSize > 0) {
-		return bulkhead.NewError(bulkhead.CodeUseTenantDelete, "Tenant "+quote(string(id))+
+		return bulkhead.NewError(bulkhead.CodeUseTenantDelete, "Tenant "+quoteTruncated(string(id))+
 			" has data. Delete it with: bulkhead tenant delete "+string(id))
 	}
 	return nil
@@ -147,7 +147,7 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 				return err
 			}
 		}
-		meta := Meta{Generation: old.Meta.Generation + 1, CreatedAt: old.Meta.CreatedAt, UpdatedAt: t.now, LaunchedAt: old.Meta.LaunchedAt}
+		meta := Meta{Generation: old.Meta.Generation + 1, CreatedAt: old.Meta.CreatedAt, UpdatedAt: t.nowMillis, LaunchedAt: old.Meta.LaunchedAt}
 		t.objects = t.objects.put(key, &object{o, meta})
 		res.Updated = append(res.Updated, o.Ref)
 		t.touchObject(o.Ref)
@@ -155,7 +155,7 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 	}
 	last, _ := t.retiredGenerations.get(key)
 	t.retiredGenerations = t.retiredGenerations.del(key)
-	t.objects = t.objects.put(key, &object{o, Meta{Generation: last + 1, CreatedAt: t.now, UpdatedAt: t.now}})
+	t.objects = t.objects.put(key, &object{o, Meta{Generation: last + 1, CreatedAt: t.nowMillis, UpdatedAt: t.nowMillis}})
 	if o.Kind == manifest.KindTenant {
 		if _, ok := t.runningErasure(bulkhead.TenantID(o.Name)); ok {
 			return tenantErasingError(bulkhead.TenantID(o.Name))
@@ -173,14 +173,14 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 // slice claim loses its binding, which was made for the previous spec.
 func (t *tx) touchObject(ref manifest.Ref) {
 	if ref.Kind == manifest.KindSliceClaim {
-		t.bindings = t.bindings.del(bindingKey(ref.Tenant, ref.Name))
+		t.sliceBindings = t.sliceBindings.del(bindingKey(ref.Tenant, ref.Name))
 	}
 	switch id := tenantOf(ref); {
 	case id != "":
 		t.bumpTenantRev(id)
 	default:
-		t.platformRev = t.index
-		t.change.platform = true
+		t.platformRev = t.appliedIndex
+		t.change.platformChanged = true
 	}
 }
 
@@ -225,7 +225,7 @@ func (t *tx) checkKeysNotOrphaned(res *ApplyResult) error {
 		t.rangeTenantKeys(bulkhead.TenantID(id), func(k *command.Key) bool {
 			if k.RevokedAt == 0 {
 				if _, orphaned := t.serviceAccountOf(k); orphaned != nil {
-					keys, reason = append(keys, quote(string(k.ID))), orphaned
+					keys, reason = append(keys, quoteTruncated(string(k.ID))), orphaned
 				}
 			}
 			return true
@@ -249,10 +249,10 @@ func (t *tx) recordLaunchCheck(cmd *command.RecordLaunchCheck) error {
 	key := refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: cmd.Tenant, Name: cmd.Project})
 	old, ok := t.objects.get(key)
 	if !ok {
-		return bulkhead.NewError(bulkhead.CodeProjectNotFound, "The tenant has no project "+quote(cmd.Project)+".")
+		return bulkhead.NewError(bulkhead.CodeProjectNotFound, "The tenant has no project "+quoteTruncated(cmd.Project)+".")
 	}
 	o := *old
-	o.Meta.LaunchedAt = t.now
+	o.Meta.LaunchedAt = t.nowMillis
 	t.objects = t.objects.put(key, &o)
 	return nil
 }

@@ -109,10 +109,10 @@ func TestTenantRevChangesOnlyWithItsPolicy(t *testing.T) {
 		want := map[bulkhead.TenantID]uint64{"acme": rev("acme"), "other": rev("other")}
 		fx.mustApply(cmd)
 		if acmeChanges {
-			want["acme"] = fx.index
+			want["acme"] = fx.logIndex
 		}
 		if otherChanges {
-			want["other"] = fx.index
+			want["other"] = fx.logIndex
 		}
 		for id, wantRev := range want {
 			if got := rev(id); got != wantRev {
@@ -227,7 +227,7 @@ func TestKeyOwnerFollowsServiceAccountOwner(t *testing.T) {
 	fx.mustApply(createTenant("acme"))
 	personal, named := createKey("acme", "personal"), createKey("acme", "named")
 	personal.Key.Personal, personal.Key.Env = true, "test"
-	personal.Key.Owner, personal.Key.ExpiresAt = "dev@acme.example", fx.timeAfter(day)
+	personal.Key.Owner, personal.Key.ExpiresAt = "dev@acme.example", fx.timeAfter(dayMillis)
 	named.Key.Owner = "third@acme.example"
 	fx.mustApply(createKey("acme", "service"))
 	fx.mustApply(personal)

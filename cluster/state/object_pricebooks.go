@@ -36,7 +36,7 @@ func (v *View) RangePriceBooks(fn func(b PriceBookVersion) bool) {
 		names = names.put(refKey(old.Ref), nil)
 		return true
 	})
-	v.objects.prefix(string(manifest.KindPriceBook)+"\x00", func(key string, o *object) bool {
+	v.objects.scanPrefix(string(manifest.KindPriceBook)+"\x00", func(key string, o *object) bool {
 		names = names.put(key, o)
 		return true
 	})
@@ -96,7 +96,7 @@ func (t *tx) savePriceBookVersion(o *object, next *manifest.PriceBook) error {
 
 	spec := *book
 	spec.Prices = nil
-	old := &priceBookDelta{Ref: o.Object.Ref, Generation: o.Meta.Generation, From: o.Meta.UpdatedAt, Until: t.now, Spec: &spec}
+	old := &priceBookDelta{Ref: o.Object.Ref, Generation: o.Meta.Generation, From: o.Meta.UpdatedAt, Until: t.nowMillis, Spec: &spec}
 	for _, p := range book.Prices {
 		raw, err := json.Marshal(p)
 		if err != nil {
@@ -119,7 +119,7 @@ func (t *tx) savePriceBookVersion(o *object, next *manifest.PriceBook) error {
 
 // priceHistorySize returns the approximate memory use of a tenant's old price book versions in bytes.
 func (v *View) priceHistorySize(tenant bulkhead.TenantID) (size int) {
-	v.priceHistory.prefix(priceBookPrefix(tenant), func(_ string, b *priceBookDelta) bool {
+	v.priceHistory.scanPrefix(priceBookPrefix(tenant), func(_ string, b *priceBookDelta) bool {
 		size += b.size()
 		return true
 	})
@@ -154,7 +154,7 @@ func priceBookDeltaKey(b *priceBookDelta) string {
 
 // priceBookRecordKey validates a former version from a snapshot and returns its tree key.
 func priceBookRecordKey(v *View, b *priceBookDelta) (string, error) {
-	if b.Kind != manifest.KindPriceBook || b.Spec == nil || b.Generation == 0 || b.From > b.Until || b.Until > v.clock {
+	if b.Kind != manifest.KindPriceBook || b.Spec == nil || b.Generation == 0 || b.From > b.Until || b.Until > v.clockMillis {
 		return "", fmt.Errorf("invalid former version of price book %q", PriceBookLabel(b.Ref, b.Generation))
 	}
 	return priceBookDeltaKey(b), nil

@@ -19,7 +19,7 @@ func (t *tx) checkReferences(cmd *command.Apply) error {
 		case missing == "":
 		case len(cmd.Upsert) == 0:
 			err = bulkhead.NewError(bulkhead.CodeStillReferenced,
-				"Nothing was deleted, because "+quote(o.String())+" refers to "+missing+".")
+				"Nothing was deleted, because "+quoteTruncated(o.String())+" refers to "+missing+".")
 		default:
 			err = bulkhead.NewError(bulkhead.CodeInvalidManifest, o.String()+" refers to "+missing+", which does not exist.")
 		}
@@ -44,20 +44,20 @@ func (t *tx) missingReference(o *manifest.Object, cmd *command.Apply) string {
 		return has(manifest.Ref{Kind: kind, Name: name}) || has(manifest.Ref{Kind: kind, Tenant: o.Tenant, Name: name})
 	}
 	if o.Tenant != "" && !has(tenantRef(o.Tenant)) {
-		return "tenant " + quote(string(o.Tenant))
+		return "tenant " + quoteTruncated(string(o.Tenant))
 	}
 	switch s := o.Spec.(type) {
 	case *manifest.Project:
 		for _, env := range [...]string{"prod", "test", "sandbox"} {
 			for _, model := range s.Environments[env].Models {
 				if !visible(manifest.KindRoute, model) && !t.providerListsModel(o.Tenant, model) {
-					return "route " + quote(model)
+					return "route " + quoteTruncated(model)
 				}
 			}
 		}
 	case *manifest.ServiceAccount:
 		if !has(manifest.Ref{Kind: manifest.KindProject, Tenant: o.Tenant, Name: o.Project}) {
-			return "project " + quote(o.Project)
+			return "project " + quoteTruncated(o.Project)
 		}
 	case *manifest.Provider:
 		// The set of built-in adapters can grow, so this rule does not use manifest.LinkedIn. Providers of
@@ -67,19 +67,19 @@ func (t *tx) missingReference(o *manifest.Object, cmd *command.Apply) string {
 		pluginMissing := s.Plugin && !has(plugin)
 		pluginDeleted := !alwaysBuiltIn && slices.Contains(cmd.Delete, plugin)
 		if pluginMissing || pluginDeleted {
-			return "plugin " + quote(s.Adapter)
+			return "plugin " + quoteTruncated(s.Adapter)
 		}
 	case *manifest.Model:
 		if !has(claimRef(o.Tenant, s.Claim)) {
-			return "slice claim " + quote(s.Claim)
+			return "slice claim " + quoteTruncated(s.Claim)
 		}
 		if s.Weights != "" && !visible(manifest.KindWeights, s.Weights) {
-			return "weights " + quote(s.Weights)
+			return "weights " + quoteTruncated(s.Weights)
 		}
 	case *manifest.Route:
 		for _, target := range s.Targets {
 			if !visible(manifest.KindProvider, target.Provider) && !visible(manifest.KindModel, target.Provider) {
-				return "provider " + quote(target.Provider)
+				return "provider " + quoteTruncated(target.Provider)
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func (t *tx) missingReference(o *manifest.Object, cmd *command.Apply) string {
 // providerListsModel reports whether a provider of the tenant or the platform lists the model as
 // usable without a route.
 func (t *tx) providerListsModel(tenant bulkhead.TenantID, model string) (found bool) {
-	t.objects.prefix(string(manifest.KindProvider)+"\x00", func(_ string, o *object) bool {
+	t.objects.scanPrefix(string(manifest.KindProvider)+"\x00", func(_ string, o *object) bool {
 		p := o.Object.Spec.(*manifest.Provider)
 		found = (o.Object.Tenant == "" || o.Object.Tenant == tenant) && slices.Contains(p.Models, model)
 		return !found

@@ -24,13 +24,13 @@ type Binding struct {
 
 // Offers returns the inventories that the nodes offer, sorted by node.
 func (v *View) Offers() []Offer {
-	return values(v.offers, "")
+	return values(v.sliceOffers, "")
 }
 
 // Bindings returns the bindings of a tenant's claims, sorted by claim. A claim that its node has
 // not processed yet has no binding.
 func (v *View) Bindings(id bulkhead.TenantID) []Binding {
-	return values(v.bindings, bindingKey(id, ""))
+	return values(v.sliceBindings, bindingKey(id, ""))
 }
 
 // offerSlices replaces a node's offer. Existing bindings keep their placements, even those that are
@@ -42,7 +42,7 @@ func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	if err := checkOffer(cmd); err != nil {
 		return err
 	}
-	t.offers = t.offers.put(cmd.Node, cmd)
+	t.sliceOffers = t.sliceOffers.put(cmd.Node, cmd)
 	return nil
 }
 
@@ -63,29 +63,29 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	if cmd.ClaimGeneration != claim.Meta.Generation {
 		return b, sliceTakenError("The claim has changed since it was read.")
 	}
-	offer, ok := t.offers.get(cmd.Node)
+	offer, ok := t.sliceOffers.get(cmd.Node)
 	if !ok || rec.Assigned != cmd.Node {
 		return b, notAssignedError(cmd.Tenant, cmd.Node)
 	}
-	b = Binding{BindSlice: *cmd, Generation: t.index}
+	b = Binding{BindSlice: *cmd, Generation: t.appliedIndex}
 	key := bindingKey(cmd.Tenant, cmd.Claim)
-	if old, ok := t.bindings.get(key); ok && samePlacement(old.Placement, cmd.Placement) {
+	if old, ok := t.sliceBindings.get(key); ok && samePlacement(old.Placement, cmd.Placement) {
 		b.Generation = old.Generation
 	} else if cmd.Placement != nil {
 		if err := t.checkCapacity(&b, claim.Object.Spec.(*manifest.SliceClaim), &offer.Inventory); err != nil {
 			return Binding{}, err
 		}
 	}
-	t.bindings = t.bindings.put(key, &b)
+	t.sliceBindings = t.sliceBindings.put(key, &b)
 	t.touchTenant(cmd.Tenant)
 	return b, nil
 }
 
-// unbind deletes the bindings of a tenant except those on the node keep.
-func (t *tx) unbind(id bulkhead.TenantID, keep string) {
-	t.bindings.prefix(bindingKey(id, ""), func(key string, b *Binding) bool {
+// unbindSlices deletes the bindings of a tenant except those on the node keep.
+func (t *tx) unbindSlices(id bulkhead.TenantID, keep string) {
+	t.sliceBindings.scanPrefix(bindingKey(id, ""), func(key string, b *Binding) bool {
 		if b.Node != keep {
-			t.bindings = t.bindings.del(key)
+			t.sliceBindings = t.sliceBindings.del(key)
 		}
 		return true
 	})
@@ -133,15 +133,15 @@ func checkBinding(b *command.BindSlice) error {
 // checkSlices returns an error if bindings contradict each other or the rest of the state.
 func (v *View) checkSlices() error {
 	var err error
-	v.offers.scan("", func(node string, _ *Offer) bool {
+	v.sliceOffers.scan("", func(node string, _ *Offer) bool {
 		if _, ok := v.nodes.get(node); !ok {
 			err = fmt.Errorf("offer from %q, which is not a member", node)
 		}
 		return err == nil
 	})
-	v.bindings.scan("", func(_ string, b *Binding) bool {
+	v.sliceBindings.scan("", func(_ string, b *Binding) bool {
 		rec, ok := v.tenants.get(string(b.Tenant))
-		_, offered := v.offers.get(b.Node)
+		_, offered := v.sliceOffers.get(b.Node)
 		switch {
 		case !ok || v.claim(b.Tenant, b.Claim) == nil:
 			err = errors.New("it does not exist")
@@ -163,5 +163,5 @@ func (v *View) overlapsOtherBinding(b *Binding) bool {
 	if b.Placement == nil {
 		return false
 	}
-	return slices.ContainsFunc(v.otherBindingsOnNode(b), func(other *Binding) bool { return overlap(b.Placement, other.Placement) })
+	return slices.ContainsFunc(v.otherBindingsOnNode(b), func(other *Binding) bool { return placementsOverlap(b.Placement, other.Placement) })
 }

@@ -172,7 +172,7 @@ func TestSliceIsBoundOnlyWhereItFits(t *testing.T) {
 				return
 			}
 			b := fx.mustApply(c.cmd).(Binding)
-			if list := fx.state.View().Bindings(c.cmd.Tenant); b.Generation != fx.index || !slices.Contains(list, b) {
+			if list := fx.state.View().Bindings(c.cmd.Tenant); b.Generation != fx.logIndex || !slices.Contains(list, b) {
 				t.Errorf("bound as %+v, the state has %+v", b, list)
 			}
 		})
@@ -190,7 +190,7 @@ func TestBindingGenerationChangesOnlyWithPlacement(t *testing.T) {
 	if b := fx.mustApply(lost).(Binding); b.Generation != first.Generation || b.State != "lost" {
 		t.Errorf("%+v after %+v", b, first)
 	}
-	if b := fx.mustApply(bindClaim("acme", "c1", "n1", nil)).(Binding); b.Generation != fx.index {
+	if b := fx.mustApply(bindClaim("acme", "c1", "n1", nil)).(Binding); b.Generation != fx.logIndex {
 		t.Errorf("the generation did not change when the placement was removed: %+v", b)
 	}
 }
@@ -228,7 +228,7 @@ func TestBindingEndsWithItsClaimTenantOrNode(t *testing.T) {
 	}
 }
 
-func TestInvalidOfferIsRejected(t *testing.T) {
+func TestInvalidSliceOfferIsRejected(t *testing.T) {
 	newGPUFixture(t).mustReject("node_unknown", offerGPUs(""))
 	for name, edit := range map[string]func(*command.OfferSlices){
 		"negative memory":    func(o *command.OfferSlices) { o.Inventory.Host.MemoryBytes = -1 },
@@ -355,16 +355,16 @@ func checkSliceInvariants(rt *rapid.T, v *View) {
 func TestRestoreRejectsInconsistentSlices(t *testing.T) {
 	base := *newPopulatedFixture(t).state.View()
 	bound := func(v *View, edit func(*Binding)) {
-		b := *mustFind(v.bindings.get(bindingKey("acme", "c1")))
+		b := *mustFind(v.sliceBindings.get(bindingKey("acme", "c1")))
 		edit(&b)
-		v.bindings = v.bindings.put(bindingKey(b.Tenant, b.Claim), &b)
+		v.sliceBindings = v.sliceBindings.put(bindingKey(b.Tenant, b.Claim), &b)
 	}
 	for name, edit := range map[string]func(*View){
-		"offer of an unknown node":    func(v *View) { v.offers = v.offers.put("n9", offerGPUs("n9")) },
+		"offer of an unknown node":    func(v *View) { v.sliceOffers = v.sliceOffers.put("n9", offerGPUs("n9")) },
 		"binding of an unknown claim": func(v *View) { bound(v, func(b *Binding) { b.Claim = "c9" }) },
 		"binding on another node":     func(v *View) { bound(v, func(b *Binding) { b.Node = "n2" }) },
 		"binding without a state":     func(v *View) { bound(v, func(b *Binding) { b.State = "" }) },
-		"generation in the future":    func(v *View) { bound(v, func(b *Binding) { b.Generation = v.index + 1 }) },
+		"generation in the future":    func(v *View) { bound(v, func(b *Binding) { b.Generation = v.appliedIndex + 1 }) },
 		"two claims with one placement": func(v *View) {
 			o := claimObject("acme", "c2", false)
 			v.objects = v.objects.put(refKey(o.Ref), &object{o, Meta{Generation: 1}})

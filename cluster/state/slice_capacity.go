@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxGPUs   = 64 // maximum number of GPUs per node
-	maxSlices = 64 // maximum number of slices per GPU; also limits every number in its layout
+	maxGPUs         = 64 // maximum number of GPUs per node
+	maxSlicesPerGPU = 64 // maximum number of slices per GPU; also limits every number in its layout
 )
 
 // checkCapacity returns an error if the node does not offer the placement of b or has too few
@@ -25,7 +25,7 @@ func (t *tx) checkCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inve
 	}
 	p := b.Placement
 	if p.CPUMilli > left.CPUMilli || p.MemoryBytes > left.MemoryBytes {
-		return sliceTakenError("Node " + quote(b.Node) + " has too little CPU or memory left for the slice.")
+		return sliceTakenError("Node " + quoteTruncated(b.Node) + " has too little CPU or memory left for the slice.")
 	}
 	if p.GPU == "" {
 		if *p != (gpu.SlicePlacement{Resources: p.Resources}) {
@@ -35,16 +35,16 @@ func (t *tx) checkCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inve
 	}
 	i := slices.IndexFunc(inv.GPUs, func(c gpu.Device) bool { return c.UUID == p.GPU })
 	if i < 0 || inv.GPUs[i].Fault != "" {
-		return sliceTakenError("Node " + quote(b.Node) + " does not offer the GPU " + quote(p.GPU) + ".")
+		return sliceTakenError("Node " + quoteTruncated(b.Node) + " does not offer the GPU " + quoteTruncated(p.GPU) + ".")
 	}
 	others = slices.DeleteFunc(others, func(o *Binding) bool { return o.Placement.GPU != p.GPU })
 	for _, o := range others {
 		if theirs := t.claim(o.Tenant, o.Claim); o.Tenant != b.Tenant && (claim.ExclusiveGPU || theirs.ExclusiveGPU) {
-			return sliceTakenError("The GPU " + quote(p.GPU) + " cannot be shared with another tenant.")
+			return sliceTakenError("The GPU " + quoteTruncated(p.GPU) + " cannot be shared with another tenant.")
 		}
 	}
 	if !gpuFits(&inv.GPUs[i], p, others) {
-		return sliceTakenError("The placement on the GPU " + quote(p.GPU) + " is taken, or the GPU does not offer it.")
+		return sliceTakenError("The placement on the GPU " + quoteTruncated(p.GPU) + " is taken, or the GPU does not offer it.")
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func gpuFits(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
 	}
 	compute, same := profile.Compute, 1
 	for i := range placement {
-		if overlap(p, &placement[i]) {
+		if placementsOverlap(p, &placement[i]) {
 			return false
 		}
 		if other := findProfile(c, placement[i].ID); other != nil {
@@ -91,7 +91,7 @@ func findProfile(c *gpu.Device, id int) *gpu.Profile {
 
 // otherBindingsOnNode returns the bindings other than b that have a placement on b's node.
 func (v *View) otherBindingsOnNode(b *Binding) (list []*Binding) {
-	v.bindings.scan("", func(_ string, o *Binding) bool {
+	v.sliceBindings.scan("", func(_ string, o *Binding) bool {
 		if o.Node == b.Node && o.Placement != nil && (o.Tenant != b.Tenant || o.Claim != b.Claim) {
 			list = append(list, o)
 		}
@@ -100,9 +100,9 @@ func (v *View) otherBindingsOnNode(b *Binding) (list []*Binding) {
 	return list
 }
 
-// overlap reports whether two placements are on the same GPU and share a memory slice. A whole GPU
+// placementsOverlap reports whether two placements are on the same GPU and share a memory slice. A whole GPU
 // overlaps every placement on it.
-func overlap(a, b *gpu.SlicePlacement) bool {
+func placementsOverlap(a, b *gpu.SlicePlacement) bool {
 	if a.GPU == "" || a.GPU != b.GPU {
 		return false
 	}
@@ -133,7 +133,7 @@ func checkOffer(o *command.OfferSlices) error {
 
 func validGPU(c *gpu.Device) bool {
 	small := func(numbers ...int) bool {
-		return !slices.ContainsFunc(numbers, func(n int) bool { return n < 0 || n > maxSlices })
+		return !slices.ContainsFunc(numbers, func(n int) bool { return n < 0 || n > maxSlicesPerGPU })
 	}
 	return validRandomID(c.UUID) && small(c.Compute, c.Memory, len(c.Profiles), len(c.Instances)) &&
 		!slices.ContainsFunc(c.Profiles, func(p gpu.Profile) bool { return !small(p.Compute, p.Size, p.Max) || !small(p.Starts...) }) &&

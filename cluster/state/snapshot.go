@@ -32,13 +32,13 @@ const (
 	snapshotHeaderLen = 36
 	sectionHeaderLen  = 9
 	sectionEnd        = 0xff
-	maxRecord         = 8 << 20
+	maxRecordBytes    = 8 << 20
 )
 
 // WriteTo writes a snapshot of the view to w and returns the number of bytes written.
 // It may run concurrently with Apply, because a view does not change.
 func (v *View) WriteTo(w io.Writer) (int64, error) {
-	n, _, err := v.write(w)
+	n, _, err := v.writeSnapshot(w)
 	return n, err
 }
 
@@ -68,8 +68,8 @@ type SectionChecksum struct {
 // Checksums returns the checksums of the view's snapshot. It encodes the whole view, so it
 // takes as long as WriteTo.
 func (v *View) Checksums() (Checksums, error) {
-	_, sums, err := v.write(io.Discard)
-	return Checksums{v.index, sums}, err
+	_, sums, err := v.writeSnapshot(io.Discard)
+	return Checksums{v.appliedIndex, sums}, err
 }
 
 // Diff returns the names of the sections whose checksums differ between s and o. Both must have the
@@ -84,13 +84,13 @@ func (s Checksums) Diff(o Checksums) (names []string) {
 	return names
 }
 
-// write writes a snapshot to w. It returns the number of bytes written and the
+// writeSnapshot writes a snapshot to w. It returns the number of bytes written and the
 // checksums of the sections.
-func (v *View) write(w io.Writer) (int64, []SectionChecksum, error) {
+func (v *View) writeSnapshot(w io.Writer) (int64, []SectionChecksum, error) {
 	sw := &sectionWriter{w: bufio.NewWriterSize(w, 64<<10)}
 	sw.writeHeader(v)
 	for _, s := range sections() {
-		if n := s.count(v); n > 0 || s.since == 1 {
+		if n := s.count(v); n > 0 || s.minLevel == 1 {
 			sw.writeSection(s.id, s.name, n, func(put func([]byte, error) bool) { s.write(v, put) })
 		}
 	}
@@ -99,20 +99,20 @@ func (v *View) write(w io.Writer) (int64, []SectionChecksum, error) {
 		sw.err = sw.w.Flush()
 	}
 	if sw.err != nil {
-		return sw.n, nil, fmt.Errorf("write snapshot at index %d: %w", v.index, sw.err)
+		return sw.bytesWritten, nil, fmt.Errorf("write snapshot at index %d: %w", v.appliedIndex, sw.err)
 	}
-	return sw.n, sw.sums, nil
+	return sw.bytesWritten, sw.checksums, nil
 }
 
 // sectionWriter writes a snapshot. It keeps the first error in err and writes nothing
 // after it.
 type sectionWriter struct {
-	w    *bufio.Writer
-	crc  uint32
-	sums []SectionChecksum // checksums of the header and the completed sections
-	size [4]byte
-	n    int64
-	err  error
+	w            *bufio.Writer
+	crc          uint32
+	checksums    []SectionChecksum // checksums of the header and the completed sections
+	lengthBuf    [4]byte
+	bytesWritten int64
+	err          error
 }
 
 func (w *sectionWriter) put(b []byte) {
@@ -121,13 +121,13 @@ func (w *sectionWriter) put(b []byte) {
 	}
 	w.crc = crc32.Update(w.crc, castagnoli(), b)
 	n, err := w.w.Write(b)
-	w.n += int64(n)
+	w.bytesWritten += int64(n)
 	w.err = err
 }
 
 // writeChecksum ends the named header or section with its CRC.
 func (w *sectionWriter) writeChecksum(name string) {
-	w.sums = append(w.sums, SectionChecksum{name, w.crc})
+	w.checksums = append(w.checksums, SectionChecksum{name, w.crc})
 	w.put(binary.BigEndian.AppendUint32(nil, w.crc))
 	w.crc = 0
 }
@@ -137,10 +137,10 @@ func (w *sectionWriter) writeHeader(v *View) {
 	b = append(b, snapshotMagic...)
 	b = binary.BigEndian.AppendUint16(b, snapshotVersion)
 	b = binary.BigEndian.AppendUint16(b, 0)
-	b = binary.BigEndian.AppendUint64(b, v.index)
-	b = binary.BigEndian.AppendUint64(b, uint64(v.clock))
+	b = binary.BigEndian.AppendUint64(b, v.appliedIndex)
+	b = binary.BigEndian.AppendUint64(b, uint64(v.clockMillis))
 	b = binary.BigEndian.AppendUint64(b, v.platformRev)
-	b = binary.BigEndian.AppendUint32(b, v.slots)
+	b = binary.BigEndian.AppendUint32(b, v.tenantSlotCount)
 	w.put(b)
 	w.writeChecksum("header")
 }
@@ -154,7 +154,7 @@ func (w *sectionWriter) writeSection(id byte, name string, n int, write func(put
 			if err != nil {
 				w.err = fmt.Errorf("section %s: %w", name, err)
 			}
-			w.put(binary.BigEndian.AppendUint32(w.size[:0], uint32(len(rec))))
+			w.put(binary.BigEndian.AppendUint32(w.lengthBuf[:0], uint32(len(rec))))
 			w.put(rec)
 			return w.err == nil
 		})

@@ -16,11 +16,11 @@ import (
 // buildIndexes builds the indexes and counters that are not stored in snapshots.
 func (v *View) buildIndexes() error {
 	v.results.byID.scan("", func(id string, d *cachedResult) bool {
-		v.results.order = v.results.order.put(indexKey(d.Index), id)
-		v.results.bytes += d.size()
+		v.results.idsByIndex = v.results.idsByIndex.put(indexKey(d.Index), id)
+		v.results.sizeBytes += d.size()
 		return true
 	})
-	if v.results.order.len() != v.results.byID.len() {
+	if v.results.idsByIndex.len() != v.results.byID.len() {
 		return errors.New("two cached results have the same index")
 	}
 	v.tenants.scan("", func(id string, rec *tenant) bool {
@@ -53,7 +53,7 @@ func (v *View) indexKeys() error {
 			return fmt.Errorf("hash of key %s: %w", k.ID, err)
 		}
 	}
-	v.hashes = hashes.tree()
+	v.keyIDsByHash = hashes.tree()
 	return nil
 }
 
@@ -105,8 +105,8 @@ func (v *View) checkConsistency() error {
 func (v *View) checkAuditCount() error {
 	var records uint64
 	v.auditLogs.scan("", func(_ string, l *audit.Log) bool { records += l.Size; return true })
-	if records != v.auditRecords.count {
-		return fmt.Errorf("the audit logs have %d records, but the last line has the number %d", records, v.auditRecords.count)
+	if records != v.auditRecords.lastLineNumber {
+		return fmt.Errorf("the audit logs have %d records, but the last line has the number %d", records, v.auditRecords.lastLineNumber)
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func (v *View) checkNodes() error {
 		}
 		return nil
 	}
-	if n < 1 || n > maxNodes || v.joinTokens.len() > maxTokens {
+	if n < 1 || n > maxNodes || v.joinTokens.len() > maxJoinTokens {
 		return fmt.Errorf("cluster of %d nodes with %d join tokens", n, v.joinTokens.len())
 	}
 	var err error

@@ -19,21 +19,21 @@ import (
 func (s *State) PreserveOnRestore(present *View) error {
 	v := *s.view.Load()
 	same := present.Continues(&v)
-	v.cluster, v.nodesRev = present.cluster, v.index
+	v.cluster, v.nodesRev = present.cluster, v.appliedIndex
 	v.nodes, v.removedNodes = present.nodes, present.removedNodes
 	v.joinTokens = present.joinTokens
-	v.offers, v.bindings = present.offers, tree[*Binding]{}
-	v.slots = max(v.slots, present.slots)
+	v.sliceOffers, v.sliceBindings = present.sliceOffers, tree[*Binding]{}
+	v.tenantSlotCount = max(v.tenantSlotCount, present.tenantSlotCount)
 	present.nodes.scan("", func(id string, n *command.Node) bool {
 		kept := *n
-		kept.RaftIndex = min(n.RaftIndex, v.index) // must not exceed the restored index; RecordRaftIndexes raises it again
+		kept.RaftIndex = min(n.RaftIndex, v.appliedIndex) // must not exceed the restored index; RecordRaftIndexes raises it again
 		v.nodes = v.nodes.put(id, &kept)
 		return true
 	})
 	var err error
 	if same {
 		v.preserveAudit(present)
-		err = v.preserveLogs(present)
+		err = v.preserveJournals(present)
 	} else {
 		v.resetAllLogs(present)
 	}
@@ -80,19 +80,19 @@ func (v *View) unassignOrphans() {
 // preserveAudit replaces the audit log of v with that of present, because a restore must not remove
 // records.
 func (v *View) preserveAudit(present *View) {
-	if present.auditRecords.count == 0 {
+	if present.auditRecords.lastLineNumber == 0 {
 		return
 	}
 	v.auditRecords = present.auditRecords
-	v.auditLogs, v.anchors = present.auditLogs, present.anchors
-	v.clock = max(v.clock, present.clock) // no record may be later than the clock
+	v.auditLogs, v.auditAnchors = present.auditLogs, present.auditAnchors
+	v.clockMillis = max(v.clockMillis, present.clockMillis) // no record may be later than the clock
 }
 
-// preserveLogs copies the data key and placement of every tenant's journal from present, because
+// preserveJournals copies the data key and placement of every tenant's journal from present, because
 // the journal's files still exist and no other key can decrypt them. Receipts that the restored
 // ledger lacks are committed again by the workers. A tenant that v does not have, or whose name
 // belongs to another tenant in v, is added without its API keys and other objects.
-func (v *View) preserveLogs(present *View) (err error) {
+func (v *View) preserveJournals(present *View) (err error) {
 	present.tenants.scan("", func(id string, current *tenant) bool {
 		saved, exists := v.tenants.get(id)
 		sameTenant := exists && !saved.Deleted && saved.Slot == current.Slot // not merely the same name
@@ -114,7 +114,7 @@ func (v *View) preserveLogs(present *View) (err error) {
 			v.startNewLog(bulkhead.TenantID(id), &next)
 		}
 
-		next.Rev = v.index
+		next.Rev = v.appliedIndex
 		next.Log = current.Log
 		next.DataKey, next.ShareID = current.DataKey, current.ShareID
 		next.Epoch, next.PublicKey = current.Epoch, current.PublicKey

@@ -153,11 +153,11 @@ func TestLedgerContinuesAfterLogReset(t *testing.T) {
 			t.Errorf("%s: %d of %d receipts are accounted for", what, next, previous.TreeSize)
 		}
 		on := newFixture(t)
-		on.state, on.index = st, st.Index()
+		on.state, on.logIndex = st, st.Index()
 		on.now = fx.now
 		on.mustApply(moveTenant("acme", "", node))
 		on.mustApply(setDataKey("acme", "new"))
-		sign := newFakeWorkerOn(on, node, "acme", string(w.key))
+		sign := newFakeWorkerOn(on, node, "acme", string(w.keyID))
 		if got := sign.commit(sign.nextReceipt()); got.AppliedSeq != 1 || got.TreeSize != previous.TreeSize+1 {
 			t.Errorf("%s: the ledger continues at %+v", what, got)
 		}
@@ -175,7 +175,7 @@ func TestRestoreKeepsCurrentMembers(t *testing.T) {
 	fx.mustApply(initCluster("n1"))
 	fx.join(testNode("n2"))
 	fx.mustApply(moveTenant("acme", "n1", "n2"))
-	fx.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": fx.index}})
+	fx.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": fx.logIndex}})
 	if err := old.PreserveOnRestore(fx.state.View()); err != nil {
 		t.Fatal(err)
 	}

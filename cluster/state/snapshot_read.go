@@ -23,9 +23,9 @@ func (s *State) Restore(r io.Reader) error {
 		return fmt.Errorf("restore: %w", err)
 	}
 	old := s.view.Load()
-	v.changes.floor, v.rollbacks = v.feedFloorAfterRestore(old), old.rollbacks
-	if v.index < old.index {
-		v.rollbacks++
+	v.changes.droppedUpToIndex, v.rollbackCount = v.feedFloorAfterRestore(old), old.rollbackCount
+	if v.appliedIndex < old.appliedIndex {
+		v.rollbackCount++
 	}
 	s.view.Store(v)
 	return nil
@@ -44,7 +44,7 @@ func (r *sectionReader) readView() (*View, error) {
 		return nil, err
 	}
 	for _, s := range sections() {
-		if s.since > 1 {
+		if s.minLevel > 1 {
 			if next, err := r.r.Peek(1); err == nil && next[0] != s.id {
 				continue // empty sections of a higher level are left out
 			}
@@ -105,11 +105,11 @@ func (r *sectionReader) readHeader(v *View) error {
 	if version := binary.BigEndian.Uint16(b[4:]); version != snapshotVersion {
 		return fmt.Errorf("snapshot version %d: this build reads version %d", version, snapshotVersion)
 	}
-	v.index = binary.BigEndian.Uint64(b[8:])
-	v.clock = int64(binary.BigEndian.Uint64(b[16:]))
+	v.appliedIndex = binary.BigEndian.Uint64(b[8:])
+	v.clockMillis = int64(binary.BigEndian.Uint64(b[16:]))
 	v.platformRev = binary.BigEndian.Uint64(b[24:])
-	v.slots = binary.BigEndian.Uint32(b[32:])
-	if v.clock < 0 || v.platformRev > v.index {
+	v.tenantSlotCount = binary.BigEndian.Uint32(b[32:])
+	if v.clockMillis < 0 || v.platformRev > v.appliedIndex {
 		return fmt.Errorf("%w: header out of range", ErrSnapshot)
 	}
 	return nil
@@ -132,7 +132,7 @@ func (r *sectionReader) readSection(id byte, fn func(rec []byte) error) error {
 			return err
 		}
 		n := int(binary.BigEndian.Uint32(size[:]))
-		if n > maxRecord {
+		if n > maxRecordBytes {
 			return fmt.Errorf("%w: record of %d bytes in section %d", ErrSnapshot, n, id)
 		}
 		buf = slices.Grow(buf[:0], n)[:n]

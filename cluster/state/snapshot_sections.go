@@ -11,11 +11,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// sectionRow describes one section of a snapshot.
-type sectionRow struct {
-	id    byte // first byte of the section; never reused, and never 0, so that zeroed bytes are invalid
-	name  string
-	since uint32 // feature level; above level 1, an empty section is omitted so that older builds can read the snapshot
+// sectionDef describes one section of a snapshot.
+type sectionDef struct {
+	id       byte // first byte of the section; never reused, and never 0, so that zeroed bytes are invalid
+	name     string
+	minLevel uint32 // feature level; above level 1, an empty section is omitted so that older builds can read the snapshot
 	sectionCodec
 }
 
@@ -24,8 +24,8 @@ type sectionRow struct {
 //
 // The functions named ...RecordKey validate a record that was read from a snapshot and return its
 // tree key.
-func sections() []sectionRow {
-	return []sectionRow{
+func sections() []sectionDef {
+	return []sectionDef{
 		{1, "objects", 1, jsonCodec(func(v *View) *tree[*object] { return &v.objects }, objectRecordKey)},
 		{2, "deleted objects", 1, treeCodec(func(v *View) *tree[uint64] { return &v.retiredGenerations },
 			appendRetiredGeneration, parseRetiredGeneration)},
@@ -40,14 +40,14 @@ func sections() []sectionRow {
 		{11, "audit logs", 1, jsonCodec(func(v *View) *tree[*audit.Log] { return &v.auditLogs }, auditLogRecordKey)},
 		{12, "audit records", 1, treeCodec(func(v *View) *tree[*AuditLine] { return &v.auditRecords.lines },
 			appendAuditRecord, parseAuditRecord)},
-		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.anchors }, anchorRecordKey)},
+		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.auditAnchors }, anchorRecordKey)},
 		{14, "key statistics", 1, jsonCodec(func(v *View) *tree[*keyStats] { return &v.keyStats }, keyStatsRecordKey)},
 		{15, "wrapped keys", 1, jsonCodec(func(v *View) *tree[*command.CreateWrappedKey] { return &v.wrappedKeys }, wrappedKeyRecordKey)},
 		{16, "grants", 1, jsonCodec(func(v *View) *tree[*command.AccessGrant] { return &v.grants }, grantRecordKey)},
 		{17, "erasures", 1, jsonCodec(func(v *View) *tree[*erasure] { return &v.erasures }, erasureRecordKey)},
 		{18, "holds", 1, jsonCodec(func(v *View) *tree[*legalHold] { return &v.legalHolds }, legalHoldRecordKey)},
-		{19, "offers", 1, jsonCodec(func(v *View) *tree[*Offer] { return &v.offers }, offerRecordKey)},
-		{20, "bindings", 1, jsonCodec(func(v *View) *tree[*Binding] { return &v.bindings }, bindingRecordKey)},
+		{19, "offers", 1, jsonCodec(func(v *View) *tree[*Offer] { return &v.sliceOffers }, offerRecordKey)},
+		{20, "bindings", 1, jsonCodec(func(v *View) *tree[*Binding] { return &v.sliceBindings }, bindingRecordKey)},
 		{21, "usage archives", 1, jsonCodec(func(v *View) *tree[*command.ArchiveUsage] { return &v.usageArchives }, usageArchiveRecordKey)},
 		{22, "archived totals", 1, treeCodec(func(v *View) *tree[packedTotals] { return &v.archivedTotals }, appendUsage, parseUsage)},
 		{23, "archived receipts", 1, jsonCodec(func(v *View) *tree[*command.ArchiveReceipts] { return &v.receiptArchives },
@@ -121,17 +121,17 @@ func objectRecordKey(_ *View, o *object) (string, error) {
 	return refKey(o.Object.Ref), nil
 }
 
-type retiredRecord struct {
+type retiredGenerationRecord struct {
 	Ref        string `json:"ref"`
 	Generation uint64 `json:"generation"`
 }
 
 func appendRetiredGeneration(_ []byte, ref string, gen uint64) ([]byte, error) {
-	return json.Marshal(retiredRecord{ref, gen})
+	return json.Marshal(retiredGenerationRecord{ref, gen})
 }
 
 func parseRetiredGeneration(_ *View, rec []byte) (string, uint64, error) {
-	var x retiredRecord
+	var x retiredGenerationRecord
 	err := json.Unmarshal(rec, &x)
 	return x.Ref, x.Generation, err
 }
@@ -150,7 +150,7 @@ func parseTenant(v *View, rec []byte) (string, *tenant, error) {
 	if err := json.Unmarshal(rec, &x); err != nil {
 		return "", nil, err
 	}
-	if x.Tenant == nil || x.Tenant.Slot >= v.slots || x.Tenant.Rev > v.index {
+	if x.Tenant == nil || x.Tenant.Slot >= v.tenantSlotCount || x.Tenant.Rev > v.appliedIndex {
 		return "", nil, fmt.Errorf("tenant %q out of range", x.ID)
 	}
 	var f receipt.Frontier
@@ -175,7 +175,7 @@ func parseUsage(_ *View, rec []byte) (string, packedTotals, error) {
 }
 
 func resultRecordKey(v *View, d *cachedResult) (string, error) {
-	if d.Index > v.index {
+	if d.Index > v.appliedIndex {
 		return "", fmt.Errorf("result of command %s has an index beyond the snapshot", d.ID)
 	}
 	_, err := d.decode()
@@ -207,7 +207,7 @@ func clusterCodec() sectionCodec {
 				if err := json.Unmarshal(rec, &c); err != nil {
 					return err
 				}
-				if v.cluster != nil || c.Rev > v.index {
+				if v.cluster != nil || c.Rev > v.appliedIndex {
 					return errors.New("more than one cluster record, or one with an index beyond the snapshot")
 				}
 				v.cluster, v.nodesRev = &c.Cluster, c.Rev
@@ -218,7 +218,7 @@ func clusterCodec() sectionCodec {
 }
 
 func nodeRecordKey(v *View, n *command.Node) (string, error) {
-	if n.RaftIndex > v.index || n.Incarnation == 0 || n.JoinedAt < 0 {
+	if n.RaftIndex > v.appliedIndex || n.Incarnation == 0 || n.JoinedAt < 0 {
 		return "", fmt.Errorf("invalid record of node %q", n.ID)
 	}
 	return n.ID, checkNode(n)
@@ -236,7 +236,7 @@ func joinTokenRecordKey(_ *View, token *joinToken) (string, error) {
 }
 
 func auditLogRecordKey(v *View, l *audit.Log) (string, error) {
-	if !validAuditLogName(l.Name) || l.Size == 0 || l.At < 0 || l.At > v.clock || len(l.Head) != 32 {
+	if !validAuditLogName(l.Name) || l.Size == 0 || l.At < 0 || l.At > v.clockMillis || len(l.Head) != 32 {
 		return "", fmt.Errorf("invalid record of audit log %q", l.Name)
 	}
 	var f receipt.Frontier
@@ -257,19 +257,19 @@ func parseAuditRecord(v *View, rec []byte) (string, *AuditLine, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if v.auditRecords.count != 0 && l.N != v.auditRecords.count+1 {
-		return "", nil, fmt.Errorf("audit line %d follows line %d", l.N, v.auditRecords.count)
+	if v.auditRecords.lastLineNumber != 0 && l.N != v.auditRecords.lastLineNumber+1 {
+		return "", nil, fmt.Errorf("audit line %d follows line %d", l.N, v.auditRecords.lastLineNumber)
 	}
 	if log, ok := v.auditLogs.get(l.Log); !ok || l.Seq > log.Size || l.Seq > l.N {
 		return "", nil, fmt.Errorf("audit line %d belongs to no log", l.N)
 	}
-	v.auditRecords.count = l.N
-	v.auditRecords.bytes += len(l.Line)
+	v.auditRecords.lastLineNumber = l.N
+	v.auditRecords.sizeBytes += len(l.Line)
 	return indexKey(l.N), l, nil
 }
 
 func auditArchiveRecordKey(v *View, c *command.ArchiveAudit) (string, error) {
-	if c.Last > v.auditRecords.count {
+	if c.Last > v.auditRecords.lastLineNumber {
 		return "", fmt.Errorf("audit archive ends at line %d, beyond the last line", c.Last)
 	}
 	return indexKey(c.First), checkAuditArchive(c)
@@ -298,7 +298,7 @@ func grantRecordKey(_ *View, g *command.AccessGrant) (string, error) {
 }
 
 func erasureRecordKey(v *View, e *erasure) (string, error) {
-	if !bulkhead.ValidName(string(e.Tenant)) || e.Index > v.index || !isErasureStep(e.Step) {
+	if !bulkhead.ValidName(string(e.Tenant)) || e.Index > v.appliedIndex || !isErasureStep(e.Step) {
 		return "", fmt.Errorf("invalid erasure of tenant %q", e.Tenant)
 	}
 	return erasureKey(e.Tenant, e.Index), checkErasure(&e.Erasure)
@@ -311,7 +311,7 @@ func legalHoldRecordKey(_ *View, h *legalHold) (string, error) {
 func offerRecordKey(_ *View, o *Offer) (string, error) { return o.Node, checkOffer(o) }
 
 func bindingRecordKey(v *View, b *Binding) (string, error) {
-	if b.Generation > v.index {
+	if b.Generation > v.appliedIndex {
 		return "", fmt.Errorf("binding of claim %q has an index beyond the snapshot", b.Claim)
 	}
 	return bindingKey(b.Tenant, b.Claim), checkBinding(&b.BindSlice)

@@ -54,7 +54,7 @@ func newPopulatedFixture(t testing.TB) *fixture {
 	fx.mustApply(appendAudit(audit.Platform))
 	fx.mustApply(&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("note")}}})
 	fx.mustApply(wrapKey(fx, "w1"))
-	fx.mustApply(grantAccess(fx, "g1", "a@bank.example", day))
+	fx.mustApply(grantAccess(fx, "g1", "a@bank.example", dayMillis))
 	fx.mustApply(&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
 	fx.mustApply(createTenant("left"))
 	fx.mustApply(beginErasure("left"))
@@ -106,11 +106,11 @@ func flipBit(b []byte, i int) []byte {
 func TestApplyFailsForIndexAlreadyApplied(t *testing.T) {
 	fx := newPopulatedFixture(t)
 	before := checksumOf(t, fx.state.View())
-	for _, index := range []uint64{0, 1, fx.index} {
+	for _, index := range []uint64{0, 1, fx.logIndex} {
 		_, err := fx.state.Apply(index, fx.envelope("again", beginEpoch()))
 		var rejection *bulkhead.Error
 		if err == nil || errors.As(err, &rejection) {
-			t.Errorf("index %d after %d: %v", index, fx.index, err)
+			t.Errorf("index %d after %d: %v", index, fx.logIndex, err)
 		}
 	}
 	if checksumOf(t, fx.state.View()) != before {
@@ -132,10 +132,10 @@ func TestStateClockIsMonotonic(t *testing.T) {
 func TestIgnorableCommandOnlyAdvancesIndex(t *testing.T) {
 	fx := newPopulatedFixture(t)
 	before := fx.contentChecksum()
-	if r, err := fx.state.Apply(fx.index+1, Envelope{ID: "x", At: fx.now}); r != nil || err != nil {
+	if r, err := fx.state.Apply(fx.logIndex+1, Envelope{ID: "x", At: fx.now}); r != nil || err != nil {
 		t.Errorf("%v, %v", r, err)
 	}
-	if fx.contentChecksum() != before || fx.state.Index() != fx.index+1 {
+	if fx.contentChecksum() != before || fx.state.Index() != fx.logIndex+1 {
 		t.Error("the command changed the state or did not advance the index")
 	}
 }
@@ -144,17 +144,17 @@ func TestIgnorableCommandOnlyAdvancesIndex(t *testing.T) {
 func formatIndexes(v *View) string {
 	var all []string
 	v.tenantsByNode.scan("", func(key string, _ bool) bool { all = append(all, key); return true })
-	v.hashes.scan("", func(hash string, id bulkhead.KeyID) bool {
+	v.keyIDsByHash.scan("", func(hash string, id bulkhead.KeyID) bool {
 		all = append(all, fmt.Sprintf("%x %s", hash, id))
 		return true
 	})
-	all = append(all, fmt.Sprint(v.auditRecords.count, v.auditRecords.bytes, v.results.bytes))
+	all = append(all, fmt.Sprint(v.auditRecords.lastLineNumber, v.auditRecords.sizeBytes, v.results.sizeBytes))
 	return fmt.Sprint(all)
 }
 
-// TestReplayEqualsSnapshotAndTail applies the same random commands to two states, one of which is restored
+// TestFullReplayEqualsSnapshotPlusLaterCommands applies the same random commands to two states, one of which is restored
 // from its own snapshot at random points. Both must end with the same content.
-func TestReplayEqualsSnapshotAndTail(t *testing.T) {
+func TestFullReplayEqualsSnapshotPlusLaterCommands(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		fx, first := newLedgerFixture(t)
 		if rapid.Bool().Draw(rt, "with an erasure in progress") {
@@ -169,11 +169,11 @@ func TestReplayEqualsSnapshotAndTail(t *testing.T) {
 		steps := rapid.IntRange(1, 60).Draw(rt, "steps")
 		for range steps {
 			cmd := drawCommand(rt, fx, &workers)
-			fx.index++
+			fx.logIndex++
 			fx.now = fx.now.Add(time.Second)
 			env := fx.envelope(fmt.Sprint("c", rapid.IntRange(0, 400).Draw(rt, "id")), cmd)
-			r1, err1 := fx.state.Apply(fx.index, env)
-			r2, err2 := twin.Apply(fx.index, env)
+			r1, err1 := fx.state.Apply(fx.logIndex, env)
+			r2, err2 := twin.Apply(fx.logIndex, env)
 			if fmt.Sprint(r1, err1) != fmt.Sprint(r2, err2) {
 				rt.Fatalf("%T: %v, %v on one node; %v, %v on the other", cmd, r1, err1, r2, err2)
 			}
@@ -236,17 +236,17 @@ func drawAccessCommand(rt *rapid.T, fx *fixture, name, key string) command.Comma
 	case 3, 4:
 		cmd := rotateKey(key, rapid.SampledFrom([]string{"k2", "k3", "k4", "k5"}).Draw(rt, "next"))
 		cmd.Key.Tenant = tenant
-		cmd.OldExpiresAt = rapid.SampledFrom([]int64{0, 1, fx.timeAfter(5000), fx.timeAfter(day)}).Draw(rt, "end")
+		cmd.OldExpiresAt = rapid.SampledFrom([]int64{0, 1, fx.timeAfter(5000), fx.timeAfter(dayMillis)}).Draw(rt, "end")
 		return cmd
 	case 5:
 		cmd := wrapKey(fx, id)
 		cmd.Tenant, cmd.Key = tenant, bulkhead.KeyID(key)
-		cmd.ExpiresAt = fx.timeAfter(rapid.SampledFrom([]int64{5000, day}).Draw(rt, "life"))
+		cmd.ExpiresAt = fx.timeAfter(rapid.SampledFrom([]int64{5000, dayMillis}).Draw(rt, "life"))
 		return cmd
 	case 6:
 		return unwrapKey(wrapKey(fx, id))
 	case 7:
-		cmd := grantAccess(fx, id, key, rapid.SampledFrom([]int64{5000, day}).Draw(rt, "life"))
+		cmd := grantAccess(fx, id, key, rapid.SampledFrom([]int64{5000, dayMillis}).Draw(rt, "life"))
 		cmd.Grant.Tenant = tenant
 		return cmd
 	case 8:
@@ -284,7 +284,7 @@ func drawErasureStep(rt *rapid.T, fx *fixture, tenant bulkhead.TenantID) command
 // begins the epoch of a new worker.
 func drawBatch(rt *rapid.T, fx *fixture, workers *[]*fakeWorker, tenant, key string) command.Command {
 	if rapid.IntRange(0, 5).Draw(rt, "epoch") == 0 {
-		w := &fakeWorker{m: fx, tenant: bulkhead.TenantID(tenant), key: bulkhead.KeyID(key)}
+		w := &fakeWorker{fx: fx, tenant: bulkhead.TenantID(tenant), keyID: bulkhead.KeyID(key)}
 		*workers = append(*workers, w)
 		return w.beginEpoch(byte(len(*workers)))
 	}

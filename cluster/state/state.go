@@ -18,16 +18,16 @@ type State struct {
 
 // View is the immutable state at one log index.
 type View struct {
-	index       uint64 // Raft log index of the last applied command
-	clock       int64  // highest timestamp of any command so far, Unix milliseconds
-	platformRev uint64 // index of the last change of an object that belongs to no tenant
-	slots       uint32 // number of slots assigned so far
+	appliedIndex    uint64 // Raft log index of the last applied command
+	clockMillis     int64  // highest timestamp of any command so far, Unix milliseconds
+	platformRev     uint64 // index of the last change of an object that belongs to no tenant
+	tenantSlotCount uint32 // number of slots assigned so far
 
 	objects            tree[*object]                  // by refKey
 	retiredGenerations tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey
 	tenants            tree[*tenant]                  // by tenant; deleted ones stay as tombstones
 	keys               tree[*command.Key]             // by key ID
-	hashes             tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
+	keyIDsByHash       tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
 	keysByTenant       tree[*command.Key]             // keys by tenantKeyIndex
 	usage              tree[packedTotals]             // by UsageRow.key
 	usageArchives      tree[*command.ArchiveUsage]    // by usageArchiveKey
@@ -47,19 +47,19 @@ type View struct {
 	joinTokens    tree[*joinToken]    // by ID
 	tenantsByNode tree[bool]          // assigned tenants, by node NUL tenant
 
-	auditRecords auditRecords                    // recent audit records
-	auditLogs    tree[*audit.Log]                // size and last hash of each audit log, by name
-	anchors      tree[*command.Anchor]           // newest checkpoints, by log
-	keyStats     tree[*keyStats]                 // by key ID
-	wrappedKeys  tree[*command.CreateWrappedKey] // by ID
-	grants       tree[*command.AccessGrant]      // by tenant NUL id
-	erasures     tree[*erasure]                  // by erasureKey
-	legalHolds   tree[*legalHold]                // by tenant
-	offers       tree[*Offer]                    // by node
-	bindings     tree[*Binding]                  // by bindingKey
+	auditRecords  auditRecords                    // recent audit records
+	auditLogs     tree[*audit.Log]                // size and last hash of each audit log, by name
+	auditAnchors  tree[*command.Anchor]           // newest checkpoints, by log
+	keyStats      tree[*keyStats]                 // by key ID
+	wrappedKeys   tree[*command.CreateWrappedKey] // by ID
+	grants        tree[*command.AccessGrant]      // by tenant NUL id
+	erasures      tree[*erasure]                  // by erasureKey
+	legalHolds    tree[*legalHold]                // by tenant
+	sliceOffers   tree[*Offer]                    // by node
+	sliceBindings tree[*Binding]                  // by bindingKey
 
-	changes   changeFeed // changes made by the latest commands; not replicated
-	rollbacks uint64     // number of restores of an older state; not replicated
+	changes       changeFeed // changes made by the latest commands; not replicated
+	rollbackCount uint64     // number of restores of an older state; not replicated
 }
 
 // object is a stored object of desired state.

@@ -60,13 +60,13 @@ func (t *tx) createTenant(id bulkhead.TenantID) error {
 	if err != nil {
 		return fmt.Errorf("tree of tenant %s: %w", id, err)
 	}
-	rec := tenant{Slot: t.slots, Frontier: frontier}
+	rec := tenant{Slot: t.tenantSlotCount, Frontier: frontier}
 	if old, ok := t.tenants.get(string(id)); ok {
 		rec.Epoch = old.Epoch
 		t.detachUsage(id)
 		t.detachCorrections(id, "("+string(id)+")")
 	}
-	t.slots++
+	t.tenantSlotCount++
 	t.putTenant(id, &rec)
 	return nil
 }
@@ -80,13 +80,13 @@ func (t *tx) dropTenant(id bulkhead.TenantID) {
 	next.DataKey, next.ShareID = nil, nil
 	next.clearPlacement()
 	t.putTenant(id, &next)
-	t.unbind(id, "")
+	t.unbindSlices(id, "")
 	t.alerts = t.alerts.delPrefix(alertKey(id, ""))
 }
 
 // putTenant stores a record and sets its Rev to this command's index.
 func (t *tx) putTenant(id bulkhead.TenantID, rec *tenant) {
-	rec.Rev = t.index
+	rec.Rev = t.appliedIndex
 	t.storeTenant(id, rec)
 }
 
@@ -99,7 +99,7 @@ func (t *tx) touchTenant(id bulkhead.TenantID) {
 
 // bumpTenantRev raises the tenant's Rev after a change that affects its worker's configuration.
 func (t *tx) bumpTenantRev(id bulkhead.TenantID) {
-	if rec, ok := t.tenants.get(string(id)); ok && rec.Rev != t.index {
+	if rec, ok := t.tenants.get(string(id)); ok && rec.Rev != t.appliedIndex {
 		next := *rec
 		t.putTenant(id, &next)
 	}
@@ -109,7 +109,7 @@ func (t *tx) bumpTenantRev(id bulkhead.TenantID) {
 func (t *tx) liveTenant(id bulkhead.TenantID) (tenant, error) {
 	rec, ok := t.tenants.get(string(id))
 	if !ok || rec.Deleted {
-		return tenant{}, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(id))+".")
+		return tenant{}, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(id))+".")
 	}
 	return *rec, nil
 }
@@ -192,14 +192,14 @@ func (t *tx) storeTenant(id bulkhead.TenantID, rec *tenant) {
 		if rec.Assigned != "" {
 			t.tenantsByNode = t.tenantsByNode.put(nodeTenantKey(rec.Assigned, id), true)
 		}
-		t.unbind(id, rec.Assigned)
+		t.unbindSlices(id, rec.Assigned)
 	}
 	t.tenants = t.tenants.put(string(id), rec)
 	t.touchTenant(id)
 }
 
 func notAssignedError(id bulkhead.TenantID, node string) error {
-	return bulkhead.NewError(bulkhead.CodeNotAssigned, "Tenant "+quote(string(id))+" is not assigned to node "+quote(node)+".")
+	return bulkhead.NewError(bulkhead.CodeNotAssigned, "Tenant "+quoteTruncated(string(id))+" is not assigned to node "+quoteTruncated(node)+".")
 }
 
 // invalidCommandError returns an invalid_command error about the command's field param.

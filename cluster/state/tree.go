@@ -10,19 +10,19 @@ import "github.com/bulkhead-ai/bulkhead"
 // It is a treap whose priorities are hashes of the keys. So its shape depends only on
 // its keys, not on the order in which they were inserted.
 type tree[V any] struct {
-	root *node[V]
-	n    int
+	root     *treeNode[V]
+	keyCount int
 }
 
-type node[V any] struct {
+type treeNode[V any] struct {
 	key         string
 	val         V
 	prio        uint64
-	left, right *node[V]
+	left, right *treeNode[V]
 }
 
 // len returns the number of keys.
-func (t tree[V]) len() int { return t.n }
+func (t tree[V]) len() int { return t.keyCount }
 
 // get returns the value of key.
 func (t tree[V]) get(key string) (val V, ok bool) {
@@ -41,18 +41,18 @@ func (t tree[V]) get(key string) (val V, ok bool) {
 
 // put returns a tree in which key has the value val.
 func (t tree[V]) put(key string, val V) tree[V] {
-	root, grown := insert(t.root, &node[V]{key: key, val: val, prio: priority(key)})
+	root, grown := insert(t.root, &treeNode[V]{key: key, val: val, prio: priority(key)})
 	if grown {
-		return tree[V]{root, t.n + 1}
+		return tree[V]{root, t.keyCount + 1}
 	}
-	return tree[V]{root, t.n}
+	return tree[V]{root, t.keyCount}
 }
 
 // del returns a tree without key.
 func (t tree[V]) del(key string) tree[V] {
 	root, gone := remove(t.root, key)
 	if gone {
-		return tree[V]{root, t.n - 1}
+		return tree[V]{root, t.keyCount - 1}
 	}
 	return t
 }
@@ -60,7 +60,7 @@ func (t tree[V]) del(key string) tree[V] {
 // delPrefix returns a tree without the keys that start with p.
 func (t tree[V]) delPrefix(p string) tree[V] {
 	result := t
-	t.prefix(p, func(key string, _ V) bool {
+	t.scanPrefix(p, func(key string, _ V) bool {
 		result = result.del(key)
 		return true
 	})
@@ -72,8 +72,8 @@ func (t tree[V]) scan(from string, fn func(key string, val V) bool) {
 	scan(t.root, from, fn)
 }
 
-// prefix calls fn for each key that starts with p, in order, until fn returns false.
-func (t tree[V]) prefix(p string, fn func(key string, val V) bool) {
+// scanPrefix calls fn for each key that starts with p, in order, until fn returns false.
+func (t tree[V]) scanPrefix(p string, fn func(key string, val V) bool) {
 	t.scan(p, func(key string, val V) bool {
 		return len(key) >= len(p) && key[:len(p)] == p && fn(key, val)
 	})
@@ -82,7 +82,7 @@ func (t tree[V]) prefix(p string, fn func(key string, val V) bool) {
 // values returns copies of the values whose keys begin with prefix, in the order of the keys.
 func values[V any](t tree[*V], prefix string) []V {
 	out := []V{}
-	t.prefix(prefix, func(_ string, v *V) bool { out = append(out, *v); return true })
+	t.scanPrefix(prefix, func(_ string, v *V) bool { out = append(out, *v); return true })
 	return out
 }
 
@@ -95,8 +95,8 @@ func tenantPrefix(tenant bulkhead.TenantID) string {
 	return string(tenant) + "\x00"
 }
 
-// first returns the smallest key, or "" if the tree is empty.
-func (t tree[V]) first() (key string) {
+// firstKey returns the smallest key, or "" if the tree is empty.
+func (t tree[V]) firstKey() (key string) {
 	for n := t.root; n != nil; n = n.left {
 		key = n.key
 	}
@@ -105,7 +105,7 @@ func (t tree[V]) first() (key string) {
 
 // scan calls fn in key order for the keys of subtree n that are not less than from. It returns
 // false if fn stopped the scan.
-func scan[V any](n *node[V], from string, fn func(string, V) bool) bool {
+func scan[V any](n *treeNode[V], from string, fn func(string, V) bool) bool {
 	if n == nil {
 		return true
 	}
@@ -116,7 +116,7 @@ func scan[V any](n *node[V], from string, fn func(string, V) bool) bool {
 }
 
 // insert returns n with the new node x and reports whether the key of x is new.
-func insert[V any](n, x *node[V]) (*node[V], bool) {
+func insert[V any](n, x *treeNode[V]) (*treeNode[V], bool) {
 	if n == nil {
 		return x, true
 	}
@@ -139,7 +139,7 @@ func insert[V any](n, x *node[V]) (*node[V], bool) {
 }
 
 // remove returns subtree n without key, and whether the key was present.
-func remove[V any](n *node[V], key string) (*node[V], bool) {
+func remove[V any](n *treeNode[V], key string) (*treeNode[V], bool) {
 	if n == nil {
 		return nil, false
 	}
@@ -160,7 +160,7 @@ func remove[V any](n *node[V], key string) (*node[V], bool) {
 }
 
 // split divides n into the keys below and above key. n must not contain key.
-func split[V any](n *node[V], key string) (l, r *node[V]) {
+func split[V any](n *treeNode[V], key string) (l, r *treeNode[V]) {
 	if n == nil {
 		return nil, nil
 	}
@@ -174,7 +174,7 @@ func split[V any](n *node[V], key string) (l, r *node[V]) {
 }
 
 // join merges two trees. Every key of l must be below every key of r.
-func join[V any](l, r *node[V]) *node[V] {
+func join[V any](l, r *treeNode[V]) *treeNode[V] {
 	switch {
 	case l == nil:
 		return r
@@ -193,7 +193,7 @@ func join[V any](l, r *node[V]) *node[V] {
 
 // hasHigherPriority reports whether a belongs above b in the tree. Keys break ties, so that the
 // shape depends only on the keys.
-func hasHigherPriority[V any](a, b *node[V]) bool {
+func hasHigherPriority[V any](a, b *treeNode[V]) bool {
 	if a.prio != b.prio {
 		return a.prio > b.prio
 	}

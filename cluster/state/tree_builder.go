@@ -6,35 +6,35 @@ import "fmt"
 // key. It keeps the tree's right spine. A new node takes the spine's nodes of lower priority as its
 // left subtree.
 type treeBuilder[V any] struct {
-	spine []*node[V]
-	last  string
-	n     int
+	rightSpine []*treeNode[V]
+	lastKey    string
+	keyCount   int
 }
 
 // add appends a key and its value. It returns an error if the key is not above the last
 // one.
 func (b *treeBuilder[V]) add(key string, val V) error {
-	if b.n > 0 && key <= b.last {
-		return fmt.Errorf("key %.80q after %.80q", key, b.last)
+	if b.keyCount > 0 && key <= b.lastKey {
+		return fmt.Errorf("key %.80q after %.80q", key, b.lastKey)
 	}
-	x := &node[V]{key: key, val: val, prio: priority(key)}
-	for len(b.spine) > 0 && hasHigherPriority(x, b.spine[len(b.spine)-1]) {
-		x.left = b.spine[len(b.spine)-1]
-		b.spine = b.spine[:len(b.spine)-1]
+	x := &treeNode[V]{key: key, val: val, prio: priority(key)}
+	for len(b.rightSpine) > 0 && hasHigherPriority(x, b.rightSpine[len(b.rightSpine)-1]) {
+		x.left = b.rightSpine[len(b.rightSpine)-1]
+		b.rightSpine = b.rightSpine[:len(b.rightSpine)-1]
 	}
-	if len(b.spine) > 0 {
-		b.spine[len(b.spine)-1].right = x
+	if len(b.rightSpine) > 0 {
+		b.rightSpine[len(b.rightSpine)-1].right = x
 	}
-	b.spine = append(b.spine, x)
-	b.last = key
-	b.n++
+	b.rightSpine = append(b.rightSpine, x)
+	b.lastKey = key
+	b.keyCount++
 	return nil
 }
 
 // tree returns the finished tree. The builder must not be used afterwards.
 func (b *treeBuilder[V]) tree() tree[V] {
-	if len(b.spine) == 0 {
+	if len(b.rightSpine) == 0 {
 		return tree[V]{}
 	}
-	return tree[V]{b.spine[0], b.n}
+	return tree[V]{b.rightSpine[0], b.keyCount}
 }

@@ -54,8 +54,8 @@ func checkSameContent(rt *rapid.T, got tree[int], want map[string]int) {
 	if !slices.Equal(seen, keys) || got.len() != len(keys) {
 		rt.Fatalf("keys %v (%d), want %v", seen, got.len(), keys)
 	}
-	if len(keys) > 0 && got.first() != keys[0] {
-		rt.Fatalf("first %q, want %q", got.first(), keys[0])
+	if len(keys) > 0 && got.firstKey() != keys[0] {
+		rt.Fatalf("first %q, want %q", got.firstKey(), keys[0])
 	}
 	for _, key := range append(keys, "absent") {
 		val, ok := got.get(key)
@@ -65,7 +65,7 @@ func checkSameContent(rt *rapid.T, got tree[int], want map[string]int) {
 	}
 	for _, p := range []string{"k", "k1", "k60", "z"} {
 		n := 0
-		got.prefix(p, func(string, int) bool { n++; return true })
+		got.scanPrefix(p, func(string, int) bool { n++; return true })
 		wantN := 0
 		for _, key := range keys {
 			if len(key) >= len(p) && key[:len(p)] == p {
@@ -89,7 +89,7 @@ func rebuildTree(rt *rapid.T, t tree[int]) tree[int] {
 	return b.tree()
 }
 
-func checkSameShape(rt *rapid.T, a, b *node[int]) {
+func checkSameShape(rt *rapid.T, a, b *treeNode[int]) {
 	if a == nil || b == nil {
 		if a != b {
 			rt.Fatal("two trees of the same keys have different shapes")
@@ -115,7 +115,7 @@ func TestTreeBuilderRejectsUnsortedKeys(t *testing.T) {
 	}
 }
 
-func depth[V any](n *node[V]) int {
+func depth[V any](n *treeNode[V]) int {
 	if n == nil {
 		return 0
 	}

@@ -33,7 +33,7 @@ func (v *View) UsageArchives(tenant bulkhead.TenantID) []command.ArchiveUsage {
 // They have no project, key or client model, and are dated on the first day of the month.
 func (v *View) ArchivedTotals(c *command.ArchiveUsage) []UsageRow {
 	var out []UsageRow
-	v.archivedTotals.prefix(string(c.Tenant)+"\x00", func(key string, p packedTotals) bool {
+	v.archivedTotals.scanPrefix(string(c.Tenant)+"\x00", func(key string, p packedTotals) bool {
 		if r := new(UsageRow).unpack(key, p); strings.HasPrefix(r.Day, c.Month) {
 			out = append(out, *r)
 		}
@@ -51,7 +51,7 @@ func (v *View) UsageUntil(tenant bulkhead.TenantID, until string, fn func(row *U
 	if c, ok := v.usageArchives.get(usageArchiveKey(tenant, until[:len(monthLayout)])); ok {
 		sum.Write([]byte(c.File))
 	}
-	v.usage.prefix(string(tenant)+"\x00", func(key string, p packedTotals) bool {
+	v.usage.scanPrefix(string(tenant)+"\x00", func(key string, p packedTotals) bool {
 		if r := new(UsageRow).unpack(key, p); r.Day <= until {
 			buf = appendRow(buf[:0], r)
 			sum.Write(buf)
@@ -70,7 +70,7 @@ func (t *tx) archiveUsage(cmd *command.ArchiveUsage) error {
 	if err := checkUsageArchive(cmd); err != nil {
 		return err
 	}
-	key, nextKey := usageArchiveKey(cmd.Tenant, cmd.Month), usageArchiveKey(cmd.Tenant, pendingArchive)
+	key, nextKey := usageArchiveKey(cmd.Tenant, cmd.Month), usageArchiveKey(cmd.Tenant, pendingArchiveMonth)
 	current, hasCurrent := t.usageArchives.get(key)
 	pending, hasPending := t.usageArchives.get(nextKey)
 
@@ -106,7 +106,7 @@ func (t *tx) markArchivedRows(rows []*UsageRow) {
 			continue
 		}
 		t.usage = t.usage.del(r.key())
-		r.ArchiveMark = pendingArchive
+		r.ArchiveMark = pendingArchiveMonth
 		if marked := t.findRow(tree[*UsageRow]{}, r); marked != nil { // marked for an earlier file that was lost
 			r.Add(&marked.Totals)
 		}
@@ -160,7 +160,7 @@ func (t *tx) shareCosts(cmd *command.ShareCosts) error {
 	}
 	t.sharedCosts = t.sharedCosts.put(month, cmd)
 	if t.sharedCosts.len() > sharedCostsRetention {
-		t.sharedCosts = t.sharedCosts.del(t.sharedCosts.first())
+		t.sharedCosts = t.sharedCosts.del(t.sharedCosts.firstKey())
 	}
 	return nil
 }
@@ -177,13 +177,13 @@ func sharedCostsKey(_ *View, c *command.ShareCosts) (string, error) {
 // tenant's archive files from the state, together with the salts that are needed to decrypt them.
 func (t *tx) anonymizeUsage(tenant bulkhead.TenantID) {
 	prefix, room := string(tenant)+"\x00", maxArchivedTotals
-	t.usage.prefix(prefix, func(key string, p packedTotals) bool {
+	t.usage.scanPrefix(prefix, func(key string, p packedTotals) bool {
 		r := new(UsageRow).unpack(key, p)
 		t.usage = t.usage.del(key)
 		t.addToArchivedTotals(r, r.Day[:len(monthLayout)], &room)
 		return true
 	})
-	t.archivedTotals.prefix(prefix, func(key string, p packedTotals) bool {
+	t.archivedTotals.scanPrefix(prefix, func(key string, p packedTotals) bool {
 		t.archivedTotals, t.usage = t.archivedTotals.del(key), t.usage.put(key, p)
 		return true
 	})
@@ -194,7 +194,7 @@ func (t *tx) anonymizeUsage(tenant bulkhead.TenantID) {
 // detachUsage moves the usage of a deleted tenant to "(NAME)", which is not a valid tenant name, so
 // that a new tenant with the same name does not inherit it.
 func (t *tx) detachUsage(tenant bulkhead.TenantID) {
-	t.usage.prefix(string(tenant)+"\x00", func(key string, p packedTotals) bool {
+	t.usage.scanPrefix(string(tenant)+"\x00", func(key string, p packedTotals) bool {
 		r := new(UsageRow).unpack(key, p)
 		t.usage = t.usage.del(key)
 		r.Tenant = "(" + r.Tenant + ")"
@@ -230,14 +230,14 @@ func validChecksum(s string) bool {
 func usageArchiveRecordKey(_ *View, c *command.ArchiveUsage) (string, error) {
 	month := c.Month
 	if !c.Moved {
-		month = pendingArchive
+		month = pendingArchiveMonth
 	}
 	return usageArchiveKey(c.Tenant, month), checkUsageArchive(c)
 }
 
-// pendingArchive replaces the month in the tree key of a tenant's pending archive file. It is also
+// pendingArchiveMonth replaces the month in the tree key of a tenant's pending archive file. It is also
 // the UsageRow.ArchiveMark of the rows in that file.
-const pendingArchive = "+"
+const pendingArchiveMonth = "+"
 
 // usageArchiveKey returns the tree key of a month's archive file. Files are sorted by tenant and
 // month.

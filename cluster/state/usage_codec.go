@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// An encoded usage row consists of its dimensions (see UsageRow.names) followed by its totals.
+// An encoded usage row consists of its dimensions (see UsageRow.dimensionFields) followed by its totals.
 // The totals are the counters, the two amounts as decimal strings, the number of usage classes,
 // and the count of each class. Trailing classes with a count of zero are omitted, so adding a
 // class does not change the encoding of existing rows. Numbers are uvarints, and a string is
@@ -22,8 +22,8 @@ const maxNameBytes = 1 << 10
 
 var errMalformedRow = errors.New("malformed usage row")
 
-// counters returns pointers to the counters of f, in encoding order.
-func counters(f *receipt.Totals) [16]*int64 {
+// counterFields returns pointers to the counters of f, in encoding order.
+func counterFields(f *receipt.Totals) [16]*int64 {
 	return [...]*int64{
 		&f.Requests, &f.Served, &f.Failed, &f.TimedOut, &f.Canceled,
 		&f.RefusedLimit, &f.RefusedPolicy, &f.RefusedAuth, &f.InputTokens, &f.OutputTokens,
@@ -31,14 +31,14 @@ func counters(f *receipt.Totals) [16]*int64 {
 	}
 }
 
-// amounts returns pointers to the monetary amounts of f, in encoding order.
-func amounts(f *receipt.Totals) [2]*bulkhead.Total {
+// amountFields returns pointers to the monetary amounts of f, in encoding order.
+func amountFields(f *receipt.Totals) [2]*bulkhead.Total {
 	return [...]*bulkhead.Total{&f.Cost, &f.UnknownCost}
 }
 
 // appendRow appends the encoding of r to b.
 func appendRow(b []byte, r *UsageRow) []byte {
-	for _, name := range r.names() {
+	for _, name := range r.dimensionFields() {
 		b = appendString(b, *name)
 	}
 	return appendTotals(b, &r.Totals)
@@ -46,10 +46,10 @@ func appendRow(b []byte, r *UsageRow) []byte {
 
 // appendTotals appends the encoding of f to b.
 func appendTotals(b []byte, f *receipt.Totals) []byte {
-	for _, n := range counters(f) {
+	for _, n := range counterFields(f) {
 		b = binary.AppendUvarint(b, uint64(*n))
 	}
-	for _, amount := range amounts(f) {
+	for _, amount := range amountFields(f) {
 		if amount.IsZero() {
 			b = appendString(b, "")
 		} else {
@@ -74,7 +74,7 @@ func appendString(b []byte, s string) []byte {
 
 // parse decodes the encoded row b into r, which must be the zero value.
 func (r *UsageRow) parse(b []byte) error {
-	for _, name := range r.names() {
+	for _, name := range r.dimensionFields() {
 		if !consumeString(&b, name) {
 			return errMalformedRow
 		}
@@ -84,12 +84,12 @@ func (r *UsageRow) parse(b []byte) error {
 
 // parseTotals decodes the output of appendTotals into f, which must be the zero value.
 func parseTotals(b []byte, f *receipt.Totals) error {
-	for _, n := range counters(f) {
+	for _, n := range counterFields(f) {
 		if !consumeCount(&b, n) {
 			return errMalformedRow
 		}
 	}
-	for _, amount := range amounts(f) {
+	for _, amount := range amountFields(f) {
 		var decimal string
 		if !consumeString(&b, &decimal) {
 			return errMalformedRow

@@ -29,7 +29,7 @@ type CommitResult struct {
 func (t *tx) commitReceipts(cmd *command.CommitReceipts) (corrections CommitResult, err error) {
 	old, ok := t.tenants.get(string(cmd.Tenant))
 	if !ok {
-		return corrections, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
+		return corrections, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(cmd.Tenant))+".")
 	}
 	if old.Epoch == 0 || len(old.PublicKey) != ed25519.PublicKeySize {
 		return corrections, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The tenant has no epoch, so the signature cannot be verified.")
@@ -111,8 +111,8 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 			return invalidBatchError(err)
 		}
 		sum := t.findRow(fresh, row)
-		if sum == nil && !rec.countNewRow(t.now) {
-			row.Dimensions = receipt.Dimensions{Model: OtherName, Day: max(row.Day, dateOf(t.now-maxUsageAge)), Currency: row.Currency}
+		if sum == nil && !rec.countNewRow(t.nowMillis) {
+			row.Dimensions = receipt.Dimensions{Model: OtherName, Day: max(row.Day, dateOf(t.nowMillis-maxUsageAge)), Currency: row.Currency}
 			row.Hosting = ""
 			sum = t.findRow(fresh, row)
 		}
@@ -148,23 +148,25 @@ func (t *tx) findRow(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 
 // These limits bound the memory that a compromised worker can consume on every node.
 const (
-	maxRows       = 16384    // new usage rows per tenant and UTC day; further usage is merged under the model OtherName
-	maxCurrencies = 16       // currencies per tenant
-	maxUsageAge   = 62 * day // milliseconds; merged usage that is older is attributed to the oldest day in this range
+	maxUsageRowsPerDay = 16384          // new usage rows per tenant and UTC day; further usage is merged under the model OtherName
+	maxCurrencies      = 16             // currencies per tenant
+	maxUsageAge        = 62 * dayMillis // milliseconds; merged usage that is older is attributed to the oldest day in this range
 )
 
 // countNewRow counts a new usage row and reports whether it is within the tenant's daily limit.
 func (t *tenant) countNewRow(now int64) bool {
-	if today := now / day; today != t.RowsDay {
+	if today := now / dayMillis; today != t.RowsDay {
 		t.RowsDay, t.Rows = today, 0
 	}
 	t.Rows++
-	return t.Rows <= maxRows
+	return t.Rows <= maxUsageRowsPerDay
 }
 
 // atCardinalityLimit reports whether the tenant has reached its limit of new usage rows on the day
 // of now.
-func (t *tenant) atCardinalityLimit(now int64) bool { return t.Rows >= maxRows && t.RowsDay == now/day }
+func (t *tenant) atCardinalityLimit(now int64) bool {
+	return t.Rows >= maxUsageRowsPerDay && t.RowsDay == now/dayMillis
+}
 
 // addCurrency records that the tenant has usage in a currency. It returns an error beyond
 // maxCurrencies.
@@ -196,7 +198,7 @@ func (t *tx) checkRowKey(r *UsageRow) (known bool, err error) {
 	}
 	if strings.HasPrefix(r.Key, bulkhead.UserIDPrefix) {
 		_, err := t.serviceAccountOf(&command.Key{Tenant: bulkhead.TenantID(r.Tenant), Project: r.Project, Env: r.Env, Account: r.Account})
-		return err == nil && printable(r.Key, maxIDLen), nil
+		return err == nil && isPrintableASCII(r.Key, maxIDLen), nil
 	}
 	k, ok := t.keys.get(r.Key)
 	switch {

@@ -117,7 +117,7 @@ func TestBatchWithoutReceiptsAdvancesLedger(t *testing.T) {
 	}
 }
 
-func TestInvalidBatchIsRejected(t *testing.T) {
+func TestInvalidReceiptBatchIsRejected(t *testing.T) {
 	type spoil = func(*receipt.Batch)
 	fx, w := newLedgerFixture(t)
 	fx.mustApply(createTenant("globex"))
@@ -182,7 +182,7 @@ func TestUsageOfUnknownKeyIsAttributedToTenant(t *testing.T) {
 	}
 }
 
-func TestCommitIsFencedByEpoch(t *testing.T) {
+func TestReceiptCommitIsFencedByEpoch(t *testing.T) {
 	fx, old := newLedgerFixture(t)
 	late := old.signBatch([]receipt.Receipt{old.nextReceipt()})
 	now := newFakeWorker(fx, "acme", "k1")

@@ -20,7 +20,7 @@ type Correction struct {
 // Corrections calls fn for each correction of a tenant, sorted by day. If tenant is empty, it does
 // so for all tenants.
 func (v *View) Corrections(tenant bulkhead.TenantID, fn func(c *Correction)) {
-	v.corrections.prefix(string(tenant), func(_ string, c *Correction) bool {
+	v.corrections.scanPrefix(string(tenant), func(_ string, c *Correction) bool {
 		if tenant == "" || c.Tenant == tenant {
 			fn(c)
 		}
@@ -37,13 +37,13 @@ func (c *Correction) Row() UsageRow {
 }
 
 func (t *tx) correctUsage(cmd *command.CorrectUsage) error {
-	c := &Correction{CorrectUsage: *cmd, At: t.now}
+	c := &Correction{CorrectUsage: *cmd, At: t.nowMillis}
 	key, err := correctionKey(nil, c)
 	if err != nil {
 		return err
 	}
 	if _, ok := t.tenants.get(string(cmd.Tenant)); !ok {
-		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
+		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(cmd.Tenant))+".")
 	}
 	if _, ok := t.corrections.get(key); ok {
 		return bulkhead.NewError(bulkhead.CodeCorrectionExists,
@@ -51,7 +51,7 @@ func (t *tx) correctUsage(cmd *command.CorrectUsage) error {
 	}
 	if cmd.Kind == "unknown" {
 		sum := c.Amount
-		t.corrections.prefix(strings.TrimSuffix(key, cmd.Evidence), func(_ string, old *Correction) bool {
+		t.corrections.scanPrefix(strings.TrimSuffix(key, cmd.Evidence), func(_ string, old *Correction) bool {
 			if old.Currency == cmd.Currency {
 				sum = sum.Plus(old.Amount)
 			}
@@ -72,7 +72,7 @@ func (t *tx) correctUsage(cmd *command.CorrectUsage) error {
 // detachCorrections moves a tenant's corrections to the tenant name to and removes their reason and
 // author.
 func (t *tx) detachCorrections(tenant bulkhead.TenantID, to string) {
-	t.corrections.prefix(string(tenant)+"\x00", func(key string, old *Correction) bool {
+	t.corrections.scanPrefix(string(tenant)+"\x00", func(key string, old *Correction) bool {
 		c := *old
 		c.Tenant = bulkhead.TenantID(to)
 		c.Reason, c.By = "", ""

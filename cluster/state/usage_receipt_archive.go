@@ -24,7 +24,7 @@ const (
 // CheckArchive returns an error if a file with count receipts is small and the tenant has reached
 // its daily limit of new usage rows, against which small files count.
 func (v *View) CheckArchive(id bulkhead.TenantID, count uint64) error {
-	if t, ok := v.tenants.get(string(id)); ok && count < smallArchiveReceipts && t.atCardinalityLimit(v.clock) {
+	if t, ok := v.tenants.get(string(id)); ok && count < smallArchiveReceipts && t.atCardinalityLimit(v.clockMillis) {
 		return bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker has archived too many small receipt files today.")
 	}
 	return nil
@@ -40,7 +40,7 @@ func (t *tx) archiveReceipts(cmd *command.ArchiveReceipts) error {
 	tenant, ok := t.Tenant(cmd.Tenant)
 	var nextLeaf, lastSeq uint64
 	// Scan instead of calling ReceiptArchives, which would copy a possibly long list.
-	t.receiptArchives.prefix(string(cmd.Tenant)+"\x00", func(_ string, a *command.ArchiveReceipts) bool {
+	t.receiptArchives.scanPrefix(string(cmd.Tenant)+"\x00", func(_ string, a *command.ArchiveReceipts) bool {
 		nextLeaf, lastSeq = a.First+a.Count, a.Seq
 		return true
 	})
@@ -55,7 +55,7 @@ func (t *tx) archiveReceipts(cmd *command.ArchiveReceipts) error {
 		}
 		old, _ := t.tenants.get(string(cmd.Tenant))
 		rec := *old
-		rec.countNewRow(t.now)
+		rec.countNewRow(t.nowMillis)
 		rec.Rows += smallArchiveRows - 1
 		t.tenants = t.tenants.put(string(cmd.Tenant), &rec)
 	}

@@ -61,7 +61,7 @@ func TestSmallReceiptArchivesAreBounded(t *testing.T) {
 		}
 		made++
 	}
-	if limit := uint64(maxRows / smallArchiveRows); made < limit-1 || made > limit {
+	if limit := uint64(maxUsageRowsPerDay / smallArchiveRows); made < limit-1 || made > limit {
 		t.Errorf("%d small files, want %d", made, limit)
 	}
 	if got := fx.state.View().TenantsAtCardinalityLimit(); len(got) != 1 || got[0] != "acme" {

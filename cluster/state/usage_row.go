@@ -33,8 +33,8 @@ const (
 // that collect usage beyond a tenant's daily limit of new rows.
 const OtherName = "(other)"
 
-// names returns pointers to the row's dimensions, in sort order.
-func (r *UsageRow) names() [16]*string {
+// dimensionFields returns pointers to the row's dimensions, in sort order.
+func (r *UsageRow) dimensionFields() [16]*string {
 	return [...]*string{
 		&r.Tenant, &r.Project, &r.Env, &r.Account, &r.Key, &r.Model, &r.Day, &r.Currency,
 		&r.Profile, &r.CostCenter, &r.Provider, &r.UpstreamModel, &r.Hosting, &r.Hour, &r.Tier, &r.ArchiveMark,
@@ -44,7 +44,7 @@ func (r *UsageRow) names() [16]*string {
 // key returns the tree key of the row, which sorts rows by their dimensions. No dimension contains
 // NUL, because receipts with control characters are rejected.
 func (r *UsageRow) key() string {
-	names := r.names()
+	names := r.dimensionFields()
 	var parts [len(names)]string
 	for i := range parts {
 		parts[i] = *names[i]
@@ -68,7 +68,7 @@ func (r *UsageRow) unpack(key string, p packedTotals) *UsageRow {
 	if err := parseTotals(p, &r.Totals); err != nil {
 		panic("internal error: packed usage row: " + err.Error())
 	}
-	for _, name := range r.names() {
+	for _, name := range r.dimensionFields() {
 		*name, key, _ = strings.Cut(key, "\x00")
 	}
 	return r
@@ -80,7 +80,7 @@ func dateOf(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateO
 // attributeRow sets the dimensions of a row that the worker is not trusted with: the cost center,
 // tier and hosting. It also caps the day and replaces the name of an unknown provider.
 func (t *tx) attributeRow(r *UsageRow) {
-	r.Day = min(r.Day, dateOf(t.now+day)) // some time zones are ahead of UTC
+	r.Day = min(r.Day, dateOf(t.nowMillis+dayMillis)) // some time zones are ahead of UTC
 	tenant := bulkhead.TenantID(r.Tenant)
 	if o, ok := t.objects.get(refKey(tenantRef(tenant))); ok {
 		spec := o.Object.Spec.(*manifest.Tenant)

@@ -106,9 +106,9 @@ func TestCompromisedWorkerCannotCreateUnboundedRows(t *testing.T) {
 	other.commit(other.nextReceipt())
 	// Under -short, start near the daily limit instead of creating all the rows that lead up to it.
 	const each = 1000
-	batches, counted := testSize(2, 18), testSize(maxRows-each/2, 0)
+	batches, counted := testSize(2, 18), testSize(maxUsageRowsPerDay-each/2, 0)
 	rec, _ := fx.state.View().tenants.get("acme")
-	rec.RowsDay, rec.Rows = fx.timeAfter(0)/day, counted
+	rec.RowsDay, rec.Rows = fx.timeAfter(0)/dayMillis, counted
 	for b := range batches {
 		var batch []receipt.Receipt
 		for i := range each {
@@ -125,8 +125,8 @@ func TestCompromisedWorkerCannotCreateUnboundedRows(t *testing.T) {
 		fx.state.View().UsageOf("acme", func(UsageRow) bool { rows++; return true })
 		return rows
 	}
-	others := maxCurrencies * int(maxUsageAge/day+2)
-	if n, want := count(), maxRows-counted; n < want || n > want+others {
+	others := maxCurrencies * int(maxUsageAge/dayMillis+2)
+	if n, want := count(), maxUsageRowsPerDay-counted; n < want || n > want+others {
 		t.Errorf("%d rows, want %d plus at most %d merged rows", n, want, others)
 	}
 	if got := fx.state.View().TenantsAtCardinalityLimit(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {

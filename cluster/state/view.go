@@ -10,21 +10,21 @@ import (
 )
 
 // Index returns the index of the last command that the view contains.
-func (v *View) Index() uint64 { return v.index }
+func (v *View) Index() uint64 { return v.appliedIndex }
 
 // Time returns the highest timestamp of any command so far, or the zero time before the
 // first command.
 func (v *View) Time() time.Time {
-	if v.clock == 0 {
+	if v.clockMillis == 0 {
 		return time.Time{}
 	}
-	return time.UnixMilli(v.clock).UTC()
+	return time.UnixMilli(v.clockMillis).UTC()
 }
 
 // Objects lists the objects of a kind, sorted by tenant, project and name.
 func (v *View) Objects(kind manifest.Kind) []manifest.Object {
 	var out []manifest.Object
-	v.objects.prefix(string(kind)+"\x00", func(_ string, o *object) bool {
+	v.objects.scanPrefix(string(kind)+"\x00", func(_ string, o *object) bool {
 		out = append(out, o.Object)
 		return true
 	})
@@ -35,7 +35,7 @@ func (v *View) Objects(kind manifest.Kind) []manifest.Object {
 // empty. They are sorted by project and name.
 func (v *View) ObjectsOf(kind manifest.Kind, tenant bulkhead.TenantID) []manifest.Object {
 	var out []manifest.Object
-	v.objects.prefix(string(kind)+"\x00"+string(tenant)+"\x00", func(_ string, o *object) bool {
+	v.objects.scanPrefix(string(kind)+"\x00"+string(tenant)+"\x00", func(_ string, o *object) bool {
 		out = append(out, o.Object)
 		return true
 	})
@@ -83,7 +83,7 @@ func (v *View) Tenant(id bulkhead.TenantID) (Tenant, bool) {
 // the current UTC day. Their further usage is merged into rows with the model OtherName.
 func (v *View) TenantsAtCardinalityLimit() (out []bulkhead.TenantID) {
 	v.tenants.scan("", func(id string, t *tenant) bool {
-		if t.atCardinalityLimit(v.clock) {
+		if t.atCardinalityLimit(v.clockMillis) {
 			out = append(out, bulkhead.TenantID(id))
 		}
 		return true
@@ -105,7 +105,7 @@ func (v *View) Tenants() []bulkhead.TenantID {
 
 // RangeTenantSpecs calls fn with the spec of every tenant, sorted by ID. fn must not modify spec.
 func (v *View) RangeTenantSpecs(fn func(id bulkhead.TenantID, spec *manifest.Tenant)) {
-	v.objects.prefix(string(manifest.KindTenant)+"\x00", func(_ string, o *object) bool {
+	v.objects.scanPrefix(string(manifest.KindTenant)+"\x00", func(_ string, o *object) bool {
 		fn(bulkhead.TenantID(o.Object.Name), o.Object.Spec.(*manifest.Tenant))
 		return true
 	})
@@ -122,7 +122,7 @@ func (v *View) Keys(tenant bulkhead.TenantID) []command.Key {
 }
 
 func (v *View) rangeTenantKeys(tenant bulkhead.TenantID, fn func(k *command.Key) bool) {
-	v.keysByTenant.prefix(string(tenant)+"\x00", func(_ string, k *command.Key) bool { return fn(k) })
+	v.keysByTenant.scanPrefix(string(tenant)+"\x00", func(_ string, k *command.Key) bool { return fn(k) })
 }
 
 // Key returns the key with this ID, even if it is revoked. It reports false if there is
@@ -165,7 +165,7 @@ func (v *View) Usage(fn func(row UsageRow) bool) {
 // returns false.
 func (v *View) UsageOf(tenant bulkhead.TenantID, fn func(row UsageRow) bool) {
 	var r UsageRow
-	v.usage.prefix(string(tenant)+"\x00", func(key string, p packedTotals) bool { return fn(*r.unpack(key, p)) })
+	v.usage.scanPrefix(string(tenant)+"\x00", func(key string, p packedTotals) bool { return fn(*r.unpack(key, p)) })
 }
 
 // refKey returns the tree key of an object; objects are sorted by kind, tenant, project

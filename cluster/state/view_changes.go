@@ -13,25 +13,25 @@ const changeFeedLength = 1024
 // the state incrementally. It is local to this node: snapshots do not contain it, and it is empty
 // after a restore.
 type changeFeed struct {
-	byIndex tree[*change] // by big-endian index
-	floor   uint64        // changes up to this index are no longer stored
+	byIndex          tree[*commandChanges] // by big-endian index
+	droppedUpToIndex uint64                // changes up to this index are no longer stored
 }
 
-// change lists the keys and tenants that one command changed.
-type change struct {
-	keys     []bulkhead.KeyID
-	tenants  []bulkhead.TenantID
-	platform bool // an object without a tenant changed, which raises every tenant's Rev
+// commandChanges lists the keys and tenants that one command changed.
+type commandChanges struct {
+	keys            []bulkhead.KeyID
+	tenants         []bulkhead.TenantID
+	platformChanged bool // an object without a tenant changed, which raises every tenant's Rev
 }
 
-func (f changeFeed) add(index uint64, c *change) changeFeed {
-	if len(c.keys) == 0 && len(c.tenants) == 0 && !c.platform {
+func (f changeFeed) add(index uint64, c *commandChanges) changeFeed {
+	if len(c.keys) == 0 && len(c.tenants) == 0 && !c.platformChanged {
 		return f
 	}
 	f.byIndex = f.byIndex.put(indexKey(index), c)
 	if f.byIndex.len() > changeFeedLength {
-		oldest := f.byIndex.first()
-		f.floor = binary.BigEndian.Uint64([]byte(oldest))
+		oldest := f.byIndex.firstKey()
+		f.droppedUpToIndex = binary.BigEndian.Uint64([]byte(oldest))
 		f.byIndex = f.byIndex.del(oldest)
 	}
 	return f
@@ -46,11 +46,11 @@ func (f changeFeed) add(index uint64, c *change) changeFeed {
 // a state was restored in between. The caller must then reread everything. For changes of nodes,
 // see NodesRev.
 func (v *View) Changes(since uint64, fn func(keys []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool)) bool {
-	if since < v.changes.floor || since > v.index {
+	if since < v.changes.droppedUpToIndex || since > v.appliedIndex {
 		return false
 	}
-	v.changes.byIndex.scan(indexKey(since+1), func(_ string, c *change) bool {
-		fn(c.keys, c.tenants, c.platform)
+	v.changes.byIndex.scan(indexKey(since+1), func(_ string, c *commandChanges) bool {
+		fn(c.keys, c.tenants, c.platformChanged)
 		return true
 	})
 	return true
@@ -59,16 +59,16 @@ func (v *View) Changes(since uint64, fn func(keys []bulkhead.KeyID, tenants []bu
 // RestoreCount returns how many times an older state has been restored since this node started.
 // When it increases, discard everything derived from earlier views, because epochs and revisions
 // may have decreased.
-func (v *View) RestoreCount() uint64 { return v.rollbacks }
+func (v *View) RestoreCount() uint64 { return v.rollbackCount }
 
 // feedFloorAfterRestore returns the floor of the change feed after v was restored in place of old.
 // It is above every earlier index, so that readers of old reread everything. If old was empty, it
 // is the index of v.
 func (v *View) feedFloorAfterRestore(old *View) uint64 {
-	if old.index == 0 {
-		return v.index
+	if old.appliedIndex == 0 {
+		return v.appliedIndex
 	}
-	return max(old.index, v.index) + 1
+	return max(old.appliedIndex, v.appliedIndex) + 1
 }
 
 // indexKey encodes i as a tree key that sorts in numeric order.

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	streamWindow  = 256 << 10
-	maxWriteBytes = 64 << 10 // largest single write, so that other streams do not wait long
-	acceptBacklog = 256
+	streamWindowBytes = 256 << 10
+	maxWriteBytes     = 64 << 10 // largest single write, so that other streams do not wait long
+	acceptBacklog     = 256
 
 	frameHeaderBytes = 12 // bytes of yamux's frame header: version, type, flags, stream, length
 )
@@ -23,40 +23,40 @@ const (
 // an extra TLS record and system call.
 type sessionConn struct {
 	net.Conn
-	start    time.Time
-	lastRead atomic.Int64 // when data last arrived, in nanoseconds since start
-	header   []byte       // held back until its body follows; used only by yamux's sending goroutine
+	start         time.Time
+	lastReadNanos atomic.Int64 // when data last arrived, in nanoseconds since start
+	pendingHeader []byte       // held back until its body follows; used only by yamux's sending goroutine
 }
 
 func newSessionConn(conn net.Conn) *sessionConn {
-	return &sessionConn{Conn: conn, start: time.Now(), header: make([]byte, 0, frameHeaderBytes+maxWriteBytes)}
+	return &sessionConn{Conn: conn, start: time.Now(), pendingHeader: make([]byte, 0, frameHeaderBytes+maxWriteBytes)}
 }
 
 // idleTime returns the time since data last arrived from the peer.
 func (w *sessionConn) idleTime() time.Duration {
-	return time.Since(w.start) - time.Duration(w.lastRead.Load())
+	return time.Since(w.start) - time.Duration(w.lastReadNanos.Load())
 }
 
 func (w *sessionConn) Read(b []byte) (int, error) {
 	n, err := w.Conn.Read(b)
 	if n > 0 {
-		w.lastRead.Store(int64(time.Since(w.start)))
+		w.lastReadNanos.Store(int64(time.Since(w.start)))
 	}
 	return n, err
 }
 
 func (w *sessionConn) Write(b []byte) (int, error) {
-	if len(w.header) == 0 && bodyFollows(b) {
-		w.header = append(w.header, b...)
+	if len(w.pendingHeader) == 0 && bodyFollows(b) {
+		w.pendingHeader = append(w.pendingHeader, b...)
 		return len(b), nil
 	}
-	if len(w.header) == 0 {
+	if len(w.pendingHeader) == 0 {
 		return w.Conn.Write(b)
 	}
-	held := len(w.header)
-	w.header = append(w.header, b...)
-	n, err := w.Conn.Write(w.header)
-	w.header = w.header[:0]
+	held := len(w.pendingHeader)
+	w.pendingHeader = append(w.pendingHeader, b...)
+	n, err := w.Conn.Write(w.pendingHeader)
+	w.pendingHeader = w.pendingHeader[:0]
 	return max(n-held, 0), err
 }
 
@@ -70,7 +70,7 @@ func muxConfig(log *zap.Logger) *yamux.Config {
 	c := yamux.DefaultConfig()
 	c.AcceptBacklog = acceptBacklog
 	c.EnableKeepAlive = false // session.monitorLiveness replaces it
-	c.MaxStreamWindowSize = streamWindow
+	c.MaxStreamWindowSize = streamWindowBytes
 	c.StreamOpenTimeout = 0                 // session.monitorLiveness covers it
 	c.StreamCloseTimeout = 15 * time.Minute // time for a slow client to read the rest of the data
 	c.LogOutput, c.Logger = nil, muxLog{log.Sugar()}

@@ -41,7 +41,7 @@ type Mux struct {
 
 	mu        sync.Mutex
 	handlers  map[string]Handler
-	outbounds map[[2]string]*outbound // by node and service
+	outbounds map[[2]string]*outboundSession // by node and service
 }
 
 // New returns a Mux that uses port. log may be nil.
@@ -49,7 +49,7 @@ func New(port Port, log *zap.Logger) *Mux {
 	if log == nil {
 		log = zap.NewNop()
 	}
-	return &Mux{port: port, log: log, handlers: map[string]Handler{}, outbounds: map[[2]string]*outbound{}}
+	return &Mux{port: port, log: log, handlers: map[string]Handler{}, outbounds: map[[2]string]*outboundSession{}}
 }
 
 // HandleStream sets the handler of a service. The name has 1 to 64 characters of a-z,
@@ -85,18 +85,18 @@ func (m *Mux) Run() {
 			_ = conn.Close()
 			continue
 		}
-		running.Go(s.serve)
+		running.Go(s.serveStreams)
 	}
 }
 
-// outbound holds the session from this node to one service of another node, and its redial state.
-type outbound struct {
-	mu       sync.Mutex
-	session  *session      // most recent session; nil before the first successful dial
-	dialing  chan struct{} // closed when the running dial ends; nil if no dial is running
-	failures int           // failed dials since the last session
-	retryAt  time.Time     // earliest time of the next dial
-	err      error         // why the latest dial failed
+// outboundSession holds the session from this node to one service of another node, and its redial state.
+type outboundSession struct {
+	mu          sync.Mutex
+	session     *session      // most recent session; nil before the first successful dial
+	dialDone    chan struct{} // closed when the running dial ends; nil if no dial is running
+	failedDials int           // failed dials since the last session
+	retryAt     time.Time     // earliest time of the next dial
+	err         error         // why the latest dial failed
 }
 
 // Open opens a stream to a service of a node. It fails after at most about 5 s, or at
@@ -106,7 +106,7 @@ func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) 
 	m.mu.Lock()
 	l := m.outbounds[[2]string{node, service}]
 	if l == nil {
-		l = &outbound{}
+		l = &outboundSession{}
 		m.outbounds[[2]string{node, service}] = l
 	}
 	m.mu.Unlock()
@@ -117,7 +117,7 @@ func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) 
 		}
 		if s != nil {
 			c, err := s.openStream(service)
-			if err == nil || !s.broken() || ctx.Err() != nil {
+			if err == nil || !s.isBroken() || ctx.Err() != nil {
 				return c, err
 			}
 			continue // The session had already broken; dial again.
@@ -132,23 +132,23 @@ func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) 
 
 // sessionOrDial returns l's session if it is open. Otherwise it starts a dial if necessary and
 // returns a channel that is closed when the dial ends, or the last error during the backoff.
-func (m *Mux) sessionOrDial(l *outbound, node string) (*session, <-chan struct{}, error) {
+func (m *Mux) sessionOrDial(l *outboundSession, node string) (*session, <-chan struct{}, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.session != nil && !l.session.broken():
+	case l.session != nil && !l.session.isBroken():
 		return l.session, nil, nil
-	case l.dialing == nil && time.Now().Before(l.retryAt):
+	case l.dialDone == nil && time.Now().Before(l.retryAt):
 		return nil, nil, l.err
-	case l.dialing == nil:
-		l.dialing = make(chan struct{})
+	case l.dialDone == nil:
+		l.dialDone = make(chan struct{})
 		go m.dial(l, node)
 	}
-	return nil, l.dialing, nil
+	return nil, l.dialDone, nil
 }
 
 // dial opens a session and watches it until it ends, or records the error.
-func (m *Mux) dial(l *outbound, node string) {
+func (m *Mux) dial(l *outboundSession, node string) {
 	conn, err := m.port.DialNode(node, dialTimeout)
 	var s *session
 	if err == nil {
@@ -157,14 +157,14 @@ func (m *Mux) dial(l *outbound, node string) {
 	l.mu.Lock()
 	l.err = err
 	if err == nil {
-		l.session, l.failures = s, 0
+		l.session, l.failedDials = s, 0
 	} else {
-		delay := min(minBackoff<<min(l.failures, 8), maxBackoff)
-		l.failures++
+		delay := min(minBackoff<<min(l.failedDials, 8), maxBackoff)
+		l.failedDials++
 		l.retryAt = time.Now().Add(delay/2 + rand.N(delay/2+1))
 	}
-	close(l.dialing)
-	l.dialing = nil
+	close(l.dialDone)
+	l.dialDone = nil
 	l.mu.Unlock()
 	if s != nil {
 		s.monitorLiveness()

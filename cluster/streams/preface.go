@@ -9,16 +9,16 @@ import (
 // A stream begins with a preface: one byte for the length of the service name, then the name. The
 // server responds with one status byte that accepts or rejects the stream.
 const (
-	maxService = 64
+	maxServiceNameLen = 64
 
-	streamAccepted = 'A'
-	streamUnknown  = 'U'
-	streamBusy     = 'B'
+	streamAccepted       = 'A'
+	streamUnknownService = 'U'
+	streamBusy           = 'B'
 )
 
 // validService reports whether name has 1 to 64 characters of a-z, 0-9, - and /.
 func validService(name string) bool {
-	if name == "" || len(name) > maxService {
+	if name == "" || len(name) > maxServiceNameLen {
 		return false
 	}
 	for _, c := range []byte(name) {
@@ -34,12 +34,12 @@ func encodePreface(service string) []byte {
 }
 
 func readPreface(r io.Reader) (string, error) {
-	var buf [1 + maxService]byte
+	var buf [1 + maxServiceNameLen]byte
 	if _, err := io.ReadFull(r, buf[:1]); err != nil {
 		return "", fmt.Errorf("read a stream's service: %w", err)
 	}
 	n := int(buf[0])
-	if n == 0 || n > maxService {
+	if n == 0 || n > maxServiceNameLen {
 		return "", fmt.Errorf("read a stream's service: name of %d bytes", n)
 	}
 	name := buf[1 : 1+n]

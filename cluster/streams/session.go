@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	checkInterval = 500 * time.Millisecond
-	pingAfter     = 1500 * time.Millisecond // time without received data after which the peer is pinged
-	// time without received data after which the session is closed; plus checkInterval, it is below 5 s
-	deadAfter = 4 * time.Second
+	livenessInterval = 500 * time.Millisecond
+	pingAfterIdle    = 1500 * time.Millisecond // time without received data after which the peer is pinged
+	// time without received data after which the session is closed; plus livenessInterval, it is below 5 s
+	closeAfterIdle = 4 * time.Second
 
 	prefaceTimeout = 5 * time.Second // time for a peer to name the service of a new stream
 	maxStreams     = 4096            // maximum number of streams that one session serves at a time
@@ -25,15 +25,15 @@ const (
 // session is one multiplexed connection with a peer. The side that dialed opens streams, and the
 // other side serves them.
 type session struct {
-	m     *Mux
-	peer  string
-	conn  *sessionConn
-	mux   *yamux.Session
-	slots chan struct{} // semaphore that limits the served streams to maxStreams
+	m           *Mux
+	peer        string
+	conn        *sessionConn
+	mux         *yamux.Session
+	streamSlots chan struct{} // semaphore that limits the served streams to maxStreams
 }
 
 func (m *Mux) newSession(conn net.Conn, dialed bool) (*session, error) {
-	s := &session{m: m, peer: conn.RemoteAddr().String(), conn: newSessionConn(conn), slots: make(chan struct{}, maxStreams)}
+	s := &session{m: m, peer: conn.RemoteAddr().String(), conn: newSessionConn(conn), streamSlots: make(chan struct{}, maxStreams)}
 	start := yamux.Server
 	if dialed {
 		start = yamux.Client
@@ -45,11 +45,11 @@ func (m *Mux) newSession(conn net.Conn, dialed bool) (*session, error) {
 	return s, nil
 }
 
-func (s *session) broken() bool { return s.mux.IsClosed() }
+func (s *session) isBroken() bool { return s.mux.IsClosed() }
 
-// serve serves the streams of an accepted session until it breaks, then waits for the
+// serveStreams serves the streams of an accepted session until it breaks, then waits for the
 // handlers. The context of the handlers ends with the session.
-func (s *session) serve() {
+func (s *session) serveStreams() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(s.monitorLiveness)
@@ -72,7 +72,7 @@ func (s *session) serve() {
 func (s *session) monitorLiveness() {
 	var running sync.WaitGroup
 	defer running.Wait()
-	tick := time.NewTicker(checkInterval)
+	tick := time.NewTicker(livenessInterval)
 	defer tick.Stop()
 	var pinging atomic.Bool
 	for {
@@ -82,12 +82,12 @@ func (s *session) monitorLiveness() {
 		case <-tick.C:
 		}
 		silence := s.conn.idleTime()
-		if silence >= deadAfter {
+		if silence >= closeAfterIdle {
 			s.m.log.Warn("peer stopped responding", zap.String("peer", s.peer), zap.Duration("for", silence))
 			_ = s.mux.Close()
 			return
 		}
-		if silence >= pingAfter && pinging.CompareAndSwap(false, true) {
+		if silence >= pingAfterIdle && pinging.CompareAndSwap(false, true) {
 			running.Go(func() {
 				defer pinging.Store(false)
 				_, _ = s.mux.Ping()
@@ -114,8 +114,8 @@ func (s *session) openStream(service string) (net.Conn, error) {
 func (s *session) serveStream(ctx context.Context, c *stream) {
 	defer func() { _ = c.Close() }()
 	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
+	case s.streamSlots <- struct{}{}:
+		defer func() { <-s.streamSlots }()
 	default:
 		_, _ = c.Write([]byte{streamBusy})
 		return
@@ -129,7 +129,7 @@ func (s *session) serveStream(ctx context.Context, c *stream) {
 	_ = c.SetReadDeadline(time.Time{})
 	h := s.m.handler(service)
 	if h == nil {
-		_, _ = c.Write([]byte{streamUnknown})
+		_, _ = c.Write([]byte{streamUnknownService})
 		return
 	}
 	if _, err := c.Write([]byte{streamAccepted}); err == nil {

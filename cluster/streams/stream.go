@@ -53,7 +53,7 @@ func (c *stream) translateError(err error) error {
 		return nil
 	case c.closed.Load():
 		return net.ErrClosed
-	case c.s.broken():
+	case c.s.isBroken():
 		return ErrBroken
 	case errors.Is(err, yamux.ErrTimeout):
 		return os.ErrDeadlineExceeded
@@ -136,7 +136,7 @@ func statusError(status byte) error {
 	switch status {
 	case streamAccepted:
 		return nil
-	case streamUnknown:
+	case streamUnknownService:
 		return bulkhead.NewError(bulkhead.CodeServiceUnknown, "A node of the cluster does not offer this service.")
 	case streamBusy:
 		return bulkhead.NewError(bulkhead.CodeNodeBusy, "A node of the cluster is at capacity.")

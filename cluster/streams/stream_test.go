@@ -32,7 +32,7 @@ func TestStalledStreamsDoNotBlockOthers(t *testing.T) {
 	for i := range stuck {
 		stuck[i] = open(t, a, "b", "upload")
 		uploads.Go(func() {
-			if n, err := stuck[i].Write(make([]byte, 4<<20)); err == nil || n > 2*streamWindow {
+			if n, err := stuck[i].Write(make([]byte, 4<<20)); err == nil || n > 2*streamWindowBytes {
 				t.Errorf("wrote %d bytes of an unread upload: %v", n, err)
 			}
 		})
@@ -61,7 +61,7 @@ func TestStalledStreamsDoNotBlockOthers(t *testing.T) {
 
 func TestDataWrittenBeforeCloseIsDelivered(t *testing.T) {
 	a, b, _ := startPair(t)
-	data := bytes.Repeat([]byte("0123456789abcdef"), streamWindow/16)
+	data := bytes.Repeat([]byte("0123456789abcdef"), streamWindowBytes/16)
 	given := make(chan struct{})
 	b.HandleStream("give", func(_ context.Context, _ string, c net.Conn) {
 		_, _ = c.Write(data[1:]) // the status byte has already used one byte of the window
@@ -98,7 +98,7 @@ func TestStreamClosedRightAfterWriteIsDelivered(t *testing.T) {
 	}
 }
 
-func TestHalfCloseKeepsTheOtherDirection(t *testing.T) {
+func TestHalfCloseKeepsOtherDirectionOpen(t *testing.T) {
 	a, b, _ := startPair(t)
 	b.HandleStream("sum", func(_ context.Context, _ string, c net.Conn) {
 		if data, err := io.ReadAll(c); err == nil {
@@ -162,7 +162,7 @@ func TestCloseUnblocksReadAndWrite(t *testing.T) {
 		results <- err
 	}()
 	go func() {
-		_, err := c.Write(make([]byte, 2*streamWindow))
+		_, err := c.Write(make([]byte, 2*streamWindowBytes))
 		results <- err
 	}()
 	_ = c.Close()
@@ -187,7 +187,7 @@ func TestReadAndWriteHonorDeadline(t *testing.T) {
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("read: %v", err)
 	}
-	if _, err := c.Write(make([]byte, 2*streamWindow)); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := c.Write(make([]byte, 2*streamWindowBytes)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("write: %v", err)
 	}
 }

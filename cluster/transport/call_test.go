@@ -21,7 +21,7 @@ import (
 func TestCallPreservesHandlerErrors(t *testing.T) {
 	t.Parallel()
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
+	a, b := tc.startNode("a"), tc.startNode("b")
 	give := func(_ context.Context, _ string, in json.RawMessage) (any, error) {
 		switch strings.Trim(string(in), `"`) {
 		case "own":
@@ -68,8 +68,8 @@ func TestCallPreservesHandlerErrors(t *testing.T) {
 
 func TestCallEnforcesMessageSizeLimit(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
-	tc.node("b")
+	a := tc.startNode("a")
+	tc.startNode("b")
 
 	err := a.Call(t.Context(), "b", "echo", strings.Repeat("x", maxMessageBytes), nil)
 	if bulkhead.AsError(err).Code != "message_too_large" {
@@ -101,7 +101,7 @@ func TestErrorKindNamesRoundTrip(t *testing.T) {
 func TestDeadlineAndCancellationReachTheHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, memnet.New())
-		a, b := tc.node("a"), tc.node("b")
+		a, b := tc.startNode("a"), tc.startNode("b")
 		left, ended := make(chan time.Duration, 1), make(chan struct{})
 		b.HandleCall("wait", func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
 			d, ok := ctx.Deadline()
@@ -136,7 +136,7 @@ func TestDeadlineAndCancellationReachTheHandler(t *testing.T) {
 
 func TestCallFailsWhenConnectionCloses(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
+	a, b := tc.startNode("a"), tc.startNode("b")
 	begun := make(chan struct{})
 	b.HandleCall("wait", func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
 		close(begun)
@@ -154,7 +154,7 @@ func TestCallFailsWhenConnectionCloses(t *testing.T) {
 
 func TestCallToUnreachableNodeIsRetryable(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
+	a := tc.startNode("a")
 	l := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	tc.update(func() { tc.addrs["b"] = l.Addr().String() })
 	_ = l.Close()
@@ -172,8 +172,8 @@ func TestCallDuringUndetectedPartitionReturnsErrNoResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		tc := newTestCluster(t, n)
-		a := tc.node("a")
-		tc.node("b")
+		a := tc.startNode("a")
+		tc.startNode("b")
 		mustPing(t, a, "b")
 		n.Partition("a", "b", true)
 		err := ping(t, a, "b")
@@ -187,7 +187,7 @@ func TestCallDuringUndetectedPartitionReturnsErrNoResponse(t *testing.T) {
 
 func TestCallReachesRestartedNode(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
+	a := tc.startNode("a")
 	for range 3 {
 		_, stop := tc.start(tc.config("b"))
 		testbed.Eventually(t, "b to respond", func() bool { return ping(t, a, "b") == nil })
@@ -198,7 +198,7 @@ func TestCallReachesRestartedNode(t *testing.T) {
 
 func TestCloseCancelsHandlersAndRejectsCalls(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
+	a := tc.startNode("a")
 	b, stop := tc.start(tc.config("b"))
 	begun, ended := make(chan struct{}), make(chan struct{})
 	b.HandleCall("hold", func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
@@ -226,8 +226,8 @@ func TestCloseCancelsHandlersAndRejectsCalls(t *testing.T) {
 // When nodes reconnect, many calls start at the same time on a connection that does not exist yet.
 func TestConcurrentCallsSucceed(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
-	tc.node("b")
+	a := tc.startNode("a")
+	tc.startNode("b")
 	var all sync.WaitGroup
 	for range 200 {
 		all.Go(func() {
@@ -246,7 +246,7 @@ func TestClosingNodeAcknowledgesOnlyHandledCalls(t *testing.T) {
 	}
 	for range rounds {
 		tc := newTestCluster(t, nil)
-		a := tc.node("a")
+		a := tc.startNode("a")
 		b, stop := tc.start(tc.config("b"))
 		var handled, acknowledged atomic.Int64
 		b.HandleCall("put", func(context.Context, string, json.RawMessage) (any, error) {

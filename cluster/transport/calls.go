@@ -50,7 +50,7 @@ func (t *Transport) HandleCall(method string, f CallHandler) {
 // HandleBody sets the handler of a method that takes bytes instead of JSON; see
 // HandleCall.
 func (t *Transport) HandleBody(method string, f BodyHandler) {
-	t.api.HandleFunc("POST /call/"+method, func(w http.ResponseWriter, r *http.Request) {
+	t.callHandlers.HandleFunc("POST /call/"+method, func(w http.ResponseWriter, r *http.Request) {
 		ctx := r.Context()
 		if d, err := time.ParseDuration(r.Header.Get(timeoutHeader)); err == nil {
 			var cancel context.CancelFunc
@@ -85,7 +85,7 @@ func (t *Transport) serveCalls(p *Port) {
 				panic(http.ErrAbortHandler) // Returning would send an empty response, which means success.
 			}
 			defer t.running.Done()
-			t.api.ServeHTTP(w, r)
+			t.callHandlers.ServeHTTP(w, r)
 		}),
 		BaseContext:       func(net.Listener) context.Context { return t.ctx },
 		ReadHeaderTimeout: 2 * idleConnTimeout, // This also covers a new connection before its first call.

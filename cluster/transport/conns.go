@@ -31,7 +31,7 @@ type conn struct {
 	t        *Transport
 	peer     string
 	proto    string
-	accepted bool // the peer opened the connection
+	inbound  bool // the peer opened the connection
 	once     sync.Once
 	err      error
 }
@@ -62,7 +62,7 @@ func (t *Transport) register(c *conn) error {
 	t.conns = append(t.conns, c)
 	var raft []*conn
 	for _, o := range t.conns {
-		if c.proto == protoRaft && o.proto == protoRaft && o.accepted && c.accepted && o.peer == c.peer {
+		if c.proto == protoRaft && o.proto == protoRaft && o.inbound && c.inbound && o.peer == c.peer {
 			raft = append(raft, o)
 		}
 	}

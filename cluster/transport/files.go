@@ -34,7 +34,7 @@ func IsDigest(s string) bool {
 // named by its SHA-256 in hex. Fetch refers to dir as class, and to a subdirectory as
 // class/SUBDIRECTORY.
 func (t *Transport) HandleFiles(class, dir string) {
-	t.api.HandleFunc("GET /files/"+class+"/{path...}", func(w http.ResponseWriter, r *http.Request) {
+	t.callHandlers.HandleFunc("GET /files/"+class+"/{path...}", func(w http.ResponseWriter, r *http.Request) {
 		name := r.PathValue("path")
 		err := errors.New("file name is not a SHA-256")
 		var f *os.File
@@ -56,11 +56,11 @@ func (t *Transport) HandleFiles(class, dir string) {
 // wrong data; the caller can start again without the first node.
 func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64, w io.Writer, nodes ...string) error {
 	sum := sha256.New()
-	d := download{t: t, path: "/files/" + class + "/" + digest, remaining: limit, dst: io.MultiWriter(w, sum)}
+	d := download{t: t, path: "/files/" + class + "/" + digest, remainingBytes: limit, dst: io.MultiWriter(w, sum)}
 	failures := []error{fmt.Errorf("fetch %s: no node could provide the file", digest)}
 	for _, node := range nodes {
 		for retry := true; retry && ctx.Err() == nil; {
-			before := d.received
+			before := d.receivedBytes
 			err := d.resumeFrom(ctx, node)
 			if hex.EncodeToString(sum.Sum(nil)) == digest {
 				return nil
@@ -69,7 +69,7 @@ func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64
 				return fmt.Errorf("fetch %s: %w, the last part came from node %s", digest, ErrChecksumMismatch, node)
 			}
 			failures = append(failures, fmt.Errorf("from node %s: %w", node, err))
-			retry = d.received-before >= minResumeProgress
+			retry = d.receivedBytes-before >= minResumeProgress
 		}
 	}
 	return errors.Join(append(failures, ctx.Err())...)
@@ -77,11 +77,11 @@ func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64
 
 // download is a file that is being fetched.
 type download struct {
-	t         *Transport
-	path      string
-	received  int64 // bytes received
-	remaining int64 // bytes that may still be received
-	dst       io.Writer
+	t              *Transport
+	path           string
+	receivedBytes  int64 // bytes received
+	remainingBytes int64 // bytes that may still be received
+	dst            io.Writer
 }
 
 // resumeFrom downloads the rest of the file from node.
@@ -90,18 +90,18 @@ func (d *download) resumeFrom(ctx context.Context, node string) error {
 	defer cancel()
 	idle := time.AfterFunc(fetchIdleTimeout, cancel)
 	defer idle.Stop()
-	resp, err := d.t.request(ctx, http.MethodGet, node, d.path, fmt.Sprintf("bytes=%d-", d.received), nil)
+	resp, err := d.t.request(ctx, http.MethodGet, node, d.path, fmt.Sprintf("bytes=%d-", d.receivedBytes), nil)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.ContentLength < 0 || resp.ContentLength > d.remaining {
-		return fmt.Errorf("node offers %d bytes, but at most %d are expected", resp.ContentLength, d.remaining)
+	if resp.ContentLength < 0 || resp.ContentLength > d.remainingBytes {
+		return fmt.Errorf("node offers %d bytes, but at most %d are expected", resp.ContentLength, d.remainingBytes)
 	}
 	for buf := make([]byte, 64<<10); ; idle.Reset(fetchIdleTimeout) {
 		n, err := resp.Body.Read(buf)
-		d.received += int64(n)
-		d.remaining -= int64(n)
+		d.receivedBytes += int64(n)
+		d.remainingBytes -= int64(n)
 		if _, err := d.dst.Write(buf[:n]); err != nil {
 			return fmt.Errorf("store: %w", err)
 		}

@@ -38,7 +38,7 @@ func serveFile(t *testing.T, node *Transport, name string, data []byte) {
 
 // handleFileRequests installs f as the node's file handler and sends each Range header to ranges.
 func handleFileRequests(node *Transport, ranges chan<- string, f http.HandlerFunc) {
-	node.api.HandleFunc("GET /files/plugins/{sha256}", func(w http.ResponseWriter, r *http.Request) {
+	node.callHandlers.HandleFunc("GET /files/plugins/{sha256}", func(w http.ResponseWriter, r *http.Request) {
 		ranges <- r.Header.Get("Range")
 		f(w, r)
 	})
@@ -48,8 +48,8 @@ func handleFileRequests(node *Transport, ranges chan<- string, f http.HandlerFun
 // node makes progress, and then moves to the next node.
 func TestFetchResumesInterruptedDownload(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
-	c := tc.node("c")
+	a, b := tc.startNode("a"), tc.startNode("b")
+	c := tc.startNode("c")
 	data, digest := sampleFile()
 	parts := make(chan string, 10)
 	left := []int{2 << 20, 1000} // number of bytes after which each response is aborted
@@ -75,12 +75,12 @@ func TestFetchResumesInterruptedDownload(t *testing.T) {
 // abortingWriter aborts the response after a given number of bytes.
 type abortingWriter struct {
 	http.ResponseWriter
-	left *int
+	remainingBytes *int
 }
 
 func (c abortingWriter) Write(p []byte) (int, error) {
-	n, err := c.ResponseWriter.Write(p[:min(len(p), *c.left)])
-	*c.left -= n
+	n, err := c.ResponseWriter.Write(p[:min(len(p), *c.remainingBytes)])
+	*c.remainingBytes -= n
 	if err == nil && n < len(p) {
 		_ = http.NewResponseController(c.ResponseWriter).Flush()
 		panic(http.ErrAbortHandler)
@@ -91,7 +91,7 @@ func (c abortingWriter) Write(p []byte) (int, error) {
 // A subdirectory is served as a class of its own. Neither ".." nor a symlink escapes the root.
 func TestFetchStaysInsideServedDirectory(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
+	a, b := tc.startNode("a"), tc.startNode("b")
 	data, digest := sampleFile()
 	dir := t.TempDir()
 	for _, subdir := range []string{"class/acme", "other"} {
@@ -123,8 +123,8 @@ func TestFetchStaysInsideServedDirectory(t *testing.T) {
 
 func TestFetchRejectsMissingCorruptAndOversizedFiles(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
-	tc.node("c")
+	a, b := tc.startNode("a"), tc.startNode("b")
+	tc.startNode("c")
 	data, digest := sampleFile()
 	fetch := func(digest string, limit int) error {
 		return a.Fetch(t.Context(), "plugins", digest, int64(limit), new(bytes.Buffer), "b", "c")
@@ -153,8 +153,8 @@ func TestFetchRejectsMissingCorruptAndOversizedFiles(t *testing.T) {
 func TestFetchSwitchesAwayFromStalledNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, memnet.New())
-		a, b := tc.node("a"), tc.node("b")
-		c := tc.node("c")
+		a, b := tc.startNode("a"), tc.startNode("b")
+		c := tc.startNode("c")
 		data, digest := sampleFile()
 		handleFileRequests(b, make(chan string, 1), func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", "5000")

@@ -24,7 +24,7 @@ func (t *Transport) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error
 		cfg.NextProtos = []string{protoRaft, protoCalls, protoStreams}
 		cfg.ClientAuth = tls.RequireAnyClientCert // VerifyConnection checks it
 		cfg.VerifyConnection = func(s tls.ConnectionState) error {
-			_, err := t.verify(s, x509.ExtKeyUsageClientAuth)
+			_, err := t.verifyPeer(s, x509.ExtKeyUsageClientAuth)
 			return err
 		}
 	case offers(protoJoin):
@@ -43,7 +43,7 @@ func (t *Transport) clientConfig(node, proto string) (*tls.Config, error) {
 	cfg.NextProtos = []string{proto}
 	cfg.InsecureSkipVerify = true // Nodes have no host names; VerifyConnection checks the certificate.
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
-		got, err := t.verify(s, x509.ExtKeyUsageServerAuth)
+		got, err := t.verifyPeer(s, x509.ExtKeyUsageServerAuth)
 		switch {
 		case err != nil:
 			return err
@@ -71,9 +71,9 @@ func (t *Transport) baseConfig() (*tls.Config, error) {
 	}, nil
 }
 
-// verify returns the peer's node id, or an error if the peer is not another member.
-func (t *Transport) verify(s tls.ConnectionState, usage x509.ExtKeyUsage) (string, error) {
-	node, err := t.identify(s, usage)
+// verifyPeer returns the peer's node id, or an error if the peer is not another member.
+func (t *Transport) verifyPeer(s tls.ConnectionState, usage x509.ExtKeyUsage) (string, error) {
+	node, err := t.identifyPeer(s, usage)
 	if err != nil {
 		return "", err
 	}

@@ -28,18 +28,18 @@ type testCluster struct {
 	pool *x509.CertPool
 	net  *memnet.Net // nil: loopback TCP
 
-	mu          sync.Mutex
-	removed     map[string]bool
-	addrs       map[string]string
-	certs       map[string]*tls.Certificate
-	clockOffset time.Duration // offset added to the time at which certificates are verified
+	mu           sync.Mutex
+	removedNodes map[string]bool
+	addrs        map[string]string
+	certs        map[string]*tls.Certificate
+	clockOffset  time.Duration // offset added to the time at which certificates are verified
 }
 
 var errRemoved = errors.New("is not a node of this cluster")
 
 func newTestCluster(t testing.TB, n *memnet.Net) *testCluster {
 	t.Helper()
-	tc := &testCluster{t: t, net: n, removed: map[string]bool{}, addrs: map[string]string{}, certs: map[string]*tls.Certificate{}}
+	tc := &testCluster{t: t, net: n, removedNodes: map[string]bool{}, addrs: map[string]string{}, certs: map[string]*tls.Certificate{}}
 	tc.ca = newCA(t, "c1")
 	tc.pool = must[*x509.CertPool](t)(ca.Roots(tc.ca.CertPEM()))
 	return tc
@@ -68,10 +68,10 @@ func issue(t testing.TB, by *ca.CA, node string, ttl time.Duration) *tls.Certifi
 	return must[*tls.Certificate](t)(ca.Identity(chain, key))
 }
 
-func (tc *testCluster) member(node string) error {
+func (tc *testCluster) checkMember(node string) error {
 	tc.mu.Lock()
 	defer tc.mu.Unlock()
-	if tc.removed[node] || tc.addrs[node] == "" {
+	if tc.removedNodes[node] || tc.addrs[node] == "" {
 		return errRemoved
 	}
 	return nil
@@ -105,7 +105,7 @@ func (tc *testCluster) config(node string) Config {
 		}
 	})
 	return Config{
-		ClusterID: "c1", NodeID: node, Listener: l, Dial: dial, Member: tc.member, Now: tc.now,
+		ClusterID: "c1", NodeID: node, Listener: l, Dial: dial, Member: tc.checkMember, Now: tc.now,
 		Identity: func() *tls.Certificate {
 			tc.mu.Lock()
 			defer tc.mu.Unlock()
@@ -121,8 +121,8 @@ func (tc *testCluster) config(node string) Config {
 	}
 }
 
-// node starts a node that handles the "echo" call.
-func (tc *testCluster) node(id string) *Transport {
+// startNode starts a node that handles the "echo" call.
+func (tc *testCluster) startNode(id string) *Transport {
 	tc.t.Helper()
 	tr, _ := tc.start(tc.config(id))
 	return tr

@@ -21,8 +21,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// forge uses the CA's key to sign a modified certificate for node b that CA.Sign would never issue.
-func forge(t *testing.T, by *ca.CA, change func(*x509.Certificate)) *tls.Certificate {
+// forgeCertificate uses the CA's key to sign a modified certificate for node b that CA.Sign would never issue.
+func forgeCertificate(t *testing.T, by *ca.CA, change func(*x509.Certificate)) *tls.Certificate {
 	t.Helper()
 	caKey := must[*ecdsa.PrivateKey](t)(ca.ParseKey(must[[]byte](t)(by.KeyPEM())))
 	block, _ := pem.Decode(by.CertPEM())
@@ -52,38 +52,42 @@ var invalidIdentities = []struct {
 	}},
 	{"another cluster", func(t *testing.T, _ *testCluster) *tls.Certificate { return issue(t, newCA(t, "c2"), "b", ca.NodeTTL) }},
 	{"our key, another cluster's name", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, func(c *x509.Certificate) { c.URIs[0].Host = "c2" })
+		return forgeCertificate(t, tc.ca, func(c *x509.Certificate) { c.URIs[0].Host = "c2" })
 	}},
-	{"a worker", func(t *testing.T, tc *testCluster) *tls.Certificate { return forge(t, tc.ca, withURIPath("/worker/b")) }},
-	{"an administrator", func(t *testing.T, tc *testCluster) *tls.Certificate { return forge(t, tc.ca, withURIPath("/admin/b")) }},
+	{"a worker", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forgeCertificate(t, tc.ca, withURIPath("/worker/b"))
+	}},
+	{"an administrator", func(t *testing.T, tc *testCluster) *tls.Certificate {
+		return forgeCertificate(t, tc.ca, withURIPath("/admin/b"))
+	}},
 	{"a path below a node", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, withURIPath("/node/b/worker"))
+		return forgeCertificate(t, tc.ca, withURIPath("/node/b/worker"))
 	}},
 	{"two names", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, func(c *x509.Certificate) {
+		return forgeCertificate(t, tc.ca, func(c *x509.Certificate) {
 			c.URIs = append(c.URIs, &url.URL{Scheme: "spiffe", Host: "c1", Path: "/worker/b"})
 		})
 	}},
 	{"an additional DNS name", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, func(c *x509.Certificate) { c.DNSNames = []string{"b"} })
+		return forgeCertificate(t, tc.ca, func(c *x509.Certificate) { c.DNSNames = []string{"b"} })
 	}},
 	{"no name", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, func(c *x509.Certificate) { c.URIs = nil })
+		return forgeCertificate(t, tc.ca, func(c *x509.Certificate) { c.URIs = nil })
 	}},
 	{"a node that is not in the table", func(t *testing.T, tc *testCluster) *tls.Certificate {
 		return issue(t, tc.ca, "x", ca.NodeTTL)
 	}},
 	{"expired", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Second) })
+		return forgeCertificate(t, tc.ca, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Second) })
 	}},
 	{"not yet valid", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(30 * time.Minute) })
+		return forgeCertificate(t, tc.ca, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(30 * time.Minute) })
 	}},
 	{"for servers only", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[1:] })
+		return forgeCertificate(t, tc.ca, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[1:] })
 	}},
 	{"for code only", func(t *testing.T, tc *testCluster) *tls.Certificate {
-		return forge(t, tc.ca, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning} })
+		return forgeCertificate(t, tc.ca, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning} })
 	}},
 	{"the authority itself", func(t *testing.T, tc *testCluster) *tls.Certificate {
 		key := must[*ecdsa.PrivateKey](t)(ca.ParseKey(must[[]byte](t)(tc.ca.KeyPEM())))
@@ -96,7 +100,7 @@ func TestInvalidCertificatesAreRejected(t *testing.T) {
 	for _, s := range invalidIdentities {
 		t.Run(s.name, func(t *testing.T) {
 			tc := newTestCluster(t, nil)
-			a, b := tc.node("a"), tc.node("b")
+			a, b := tc.startNode("a"), tc.startNode("b")
 			mustPing(t, b, "a") // succeeds with the valid certificate
 			a.Disconnect("b")
 			testbed.Eventually(t, "b to notice the disconnect", func() bool { return countConns(b, "a") == 0 })
@@ -124,9 +128,9 @@ func TestInvalidCertificatesAreRejected(t *testing.T) {
 // Node c listens at the address of node b. Its certificate is valid but names the wrong node.
 func TestDialRejectsCertificateOfAnotherNode(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
-	tc.node("b")
-	tc.node("c")
+	a := tc.startNode("a")
+	tc.startNode("b")
+	tc.startNode("c")
 	tc.update(func() { tc.addrs["b"] = tc.addrs["c"] })
 	if err := ping(t, a, "b"); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("call: %v", err)
@@ -139,7 +143,7 @@ func TestDialRejectsCertificateOfAnotherNode(t *testing.T) {
 
 func TestRemovedNodeIsDisconnectedAndRejected(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
+	a, b := tc.startNode("a"), tc.startNode("b")
 	ra, rb := a.Raft(), b.Raft()
 	out := must[net.Conn](t)(rb.DialNode("a", testTimeout))
 	in := must[net.Conn](t)(ra.Accept())
@@ -159,7 +163,7 @@ func TestRemovedNodeIsDisconnectedAndRejected(t *testing.T) {
 	held := make(chan error, 1)
 	go func() { held <- b.Call(t.Context(), "a", "hold", nil, nil) }()
 	<-begun
-	tc.update(func() { tc.removed["b"] = true })
+	tc.update(func() { tc.removedNodes["b"] = true })
 	a.Recheck()
 	if err := <-held; !errors.Is(err, ErrNoResponse) {
 		t.Errorf("call: %v", err)
@@ -170,13 +174,13 @@ func TestRemovedNodeIsDisconnectedAndRejected(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	tc.update(func() { tc.removed["b"] = false })
+	tc.update(func() { tc.removedNodes["b"] = false })
 	mustPing(t, a, "b") // b is a member again
 	a.Disconnect("b")
 	testbed.Eventually(t, "b to notice the disconnect", func() bool { return countConns(b, "a") == 0 })
 
 	// Node a rejects b even though b is unaware of its removal.
-	tc.update(func() { tc.removed["b"] = true })
+	tc.update(func() { tc.removedNodes["b"] = true })
 	if err := ping(t, b, "a"); !errors.Is(err, ErrRefused) {
 		t.Errorf("call by a removed node: %v", err)
 	}
@@ -198,7 +202,7 @@ func TestNodeRemovedDuringHandshakeIsDisconnected(t *testing.T) {
 		return nil
 	}
 	a, _ := tc.start(cfg)
-	b := tc.node("b")
+	b := tc.startNode("b")
 	if _, err := b.Raft().DialNode("a", testTimeout); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("raft: %v", err)
 	}
@@ -214,7 +218,7 @@ func TestNodeRemovedDuringHandshakeIsDisconnected(t *testing.T) {
 
 func TestCertificateExpiresAndIsRenewedWithoutRestart(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
+	a, b := tc.startNode("a"), tc.startNode("b")
 	mustPing(t, a, "b")
 	tc.update(func() { tc.clockOffset = ca.NodeTTL + time.Hour })
 	mustPing(t, a, "b") // the existing connection stays open
@@ -229,9 +233,9 @@ func TestCertificateExpiresAndIsRenewedWithoutRestart(t *testing.T) {
 	testbed.Eventually(t, "the renewed certificates to work", func() bool { return ping(t, a, "b") == nil })
 }
 
-func TestRotationTrustsOldAndNewRoot(t *testing.T) {
+func TestCARotationTrustsOldAndNewRoot(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
+	a, b := tc.startNode("a"), tc.startNode("b")
 	next := newCA(t, "c1")
 	both := must[*x509.CertPool](t)(ca.Roots(tc.ca.CertPEM(), next.CertPEM()))
 	tc.update(func() { tc.certs["b"] = issue(t, next, "b", ca.NodeTTL) })
@@ -253,7 +257,7 @@ func mustParse(t *testing.T, data []byte) *x509.Certificate {
 
 func TestHandshakeRequiresTLS13ALPNAndClientCertificate(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	tc.node("a")
+	tc.startNode("a")
 	tc.config("b")
 	good := tc.certs["b"]
 	for _, c := range []struct {
@@ -273,11 +277,11 @@ func TestHandshakeRequiresTLS13ALPNAndClientCertificate(t *testing.T) {
 				cfg := &tls.Config{
 					InsecureSkipVerify: true, NextProtos: []string{proto}, Certificates: []tls.Certificate{*good},
 				}
-				if !admits(t, tc.addrs["a"], cfg) {
+				if !admitsClient(t, tc.addrs["a"], cfg) {
 					t.Fatal("the valid handshake was rejected")
 				}
 				c.change(cfg)
-				if admits(t, tc.addrs["a"], cfg) {
+				if admitsClient(t, tc.addrs["a"], cfg) {
 					t.Error("admitted")
 				}
 			})
@@ -285,8 +289,8 @@ func TestHandshakeRequiresTLS13ALPNAndClientCertificate(t *testing.T) {
 	}
 }
 
-// admits reports whether the node at addr admits a client with the given TLS configuration.
-func admits(t *testing.T, addr string, cfg *tls.Config) bool {
+// admitsClient reports whether the node at addr admits a client with the given TLS configuration.
+func admitsClient(t *testing.T, addr string, cfg *tls.Config) bool {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()

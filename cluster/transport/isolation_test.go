@@ -18,7 +18,7 @@ func TestStalledStreamDoesNotDelayCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		tc := newTestCluster(t, n)
-		a, b := tc.node("a"), tc.node("b")
+		a, b := tc.startNode("a"), tc.startNode("b")
 		from, to := streams.New(a.Streams(), nil), streams.New(b.Streams(), nil)
 		to.HandleStream("upload", func(_ context.Context, _ string, c net.Conn) {
 			_, _ = c.Write([]byte("x"))

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	maxJoins        = 4 // joining nodes that are served at a time
-	maxJoinRequest  = 64 << 10
-	maxJoinResponse = 1 << 20
-	joinTimeout     = 30 * time.Second // time limit of a JoinHandler
+	maxConcurrentJoins = 4 // joining nodes that are served at a time
+	maxJoinRequest     = 64 << 10
+	maxJoinResponse    = 1 << 20
+	joinTimeout        = 30 * time.Second // time limit of a JoinHandler
 )
 
 // JoinRequest is the request of a node that wants to join. Its contents are not to be
@@ -55,7 +55,7 @@ type JoinHandler = func(context.Context, JoinRequest) (JoinResponse, error)
 func (t *Transport) HandleJoin(f JoinHandler) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.join = f
+	t.joinHandler = f
 }
 
 // serveJoin reads a join request and responds to it. Until the request has been read, the
@@ -69,8 +69,8 @@ func (t *Transport) serveJoin(tc *tls.Conn, clearPending func()) {
 	}
 	var reply joinReply
 	select {
-	case t.joins <- struct{}{}:
-		defer func() { <-t.joins }()
+	case t.joinSlots <- struct{}{}:
+		defer func() { <-t.joinSlots }()
 		clearPending()
 		_ = tc.SetDeadline(time.Now().Add(joinTimeout + handshakeTimeout))
 		reply = t.decideJoin(req)
@@ -116,7 +116,7 @@ func (t *Transport) decideJoin(req JoinRequest) (reply joinReply) {
 
 func (t *Transport) handleJoin(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	t.mu.Lock()
-	f := t.join
+	f := t.joinHandler
 	t.mu.Unlock()
 	if f == nil {
 		return JoinResponse{}, bulkhead.NewError(bulkhead.CodeJoinUnavailable, "This node does not accept new members now.")

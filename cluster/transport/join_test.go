@@ -70,7 +70,7 @@ func joinConfig(t *testing.T, tc *testCluster, tok ca.Token) JoinConfig {
 
 func TestJoinIssuesWorkingCertificateOnce(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
+	a := tc.startNode("a")
 	d := newFakeJoinServer(tc, a)
 	cfg := joinConfig(t, tc, d.token(t, time.Hour))
 	j := must[JoinResult](t)(Join(t.Context(), cfg))
@@ -78,7 +78,7 @@ func TestJoinIssuesWorkingCertificateOnce(t *testing.T) {
 		t.Errorf("joined: %q, %s", j.ClusterID, j.Payload)
 	}
 	tc.update(func() { tc.certs["n"] = must[*tls.Certificate](t)(ca.Identity(j.Chain, cfg.Key)) })
-	mustPing(t, tc.node("n"), "a")
+	mustPing(t, tc.startNode("n"), "a")
 
 	if _, err := Join(t.Context(), cfg); bulkhead.AsError(err).Code != "bad_token" {
 		t.Errorf("second use: %v", err)
@@ -87,7 +87,7 @@ func TestJoinIssuesWorkingCertificateOnce(t *testing.T) {
 
 func TestInvalidJoinIsRejected(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
+	a := tc.startNode("a")
 	_, err := Join(t.Context(), joinConfig(t, tc, must[ca.Token](t)(ca.NewToken(tc.ca.SPKI()))))
 	if bulkhead.AsError(err).Code != "join_unavailable" {
 		t.Errorf("without a join handler: %v", err)
@@ -125,7 +125,7 @@ func TestInvalidJoinIsRejected(t *testing.T) {
 
 func TestJoinProofCannotBeReplayed(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
+	a := tc.startNode("a")
 	d := newFakeJoinServer(tc, a)
 	tok := d.token(t, time.Hour)
 	var seen [][]byte
@@ -151,7 +151,7 @@ func TestJoinProofCannotBeReplayed(t *testing.T) {
 
 func TestJoinRejectsInvalidResponse(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
+	a := tc.startNode("a")
 	foreign := newCA(t, "c1")
 	for name, f := range map[string]JoinHandler{
 		"another node's name": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
@@ -186,8 +186,8 @@ func TestJoinRejectsInvalidResponse(t *testing.T) {
 // Slow joins block further joins but do not affect calls from members.
 func TestConcurrentJoinsAreLimited(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
-	release, begun := make(chan struct{}), make(chan struct{}, maxJoins)
+	a, b := tc.startNode("a"), tc.startNode("b")
+	release, begun := make(chan struct{}), make(chan struct{}, maxConcurrentJoins)
 	a.HandleJoin(func(context.Context, JoinRequest) (JoinResponse, error) {
 		begun <- struct{}{}
 		<-release
@@ -195,14 +195,14 @@ func TestConcurrentJoinsAreLimited(t *testing.T) {
 	})
 	tok := must[ca.Token](t)(ca.NewToken(tc.ca.SPKI()))
 	var wg sync.WaitGroup
-	for range maxJoins {
+	for range maxConcurrentJoins {
 		wg.Go(func() {
 			if _, err := Join(t.Context(), joinConfig(t, tc, tok)); bulkhead.AsError(err).Code != "bad_token" {
 				t.Errorf("join: %v", err)
 			}
 		})
 	}
-	for range maxJoins {
+	for range maxConcurrentJoins {
 		<-begun
 	}
 	if _, err := Join(t.Context(), joinConfig(t, tc, tok)); bulkhead.AsError(err).Code != "node_busy" {
@@ -217,7 +217,7 @@ func TestConcurrentJoinsAreLimited(t *testing.T) {
 func TestIdleHandshakesDoNotBlockOtherClients(t *testing.T) {
 	t.Parallel()
 	tc := newTestCluster(t, nil)
-	a := tc.node("a")
+	a := tc.startNode("a")
 	d := newFakeJoinServer(tc, a)
 	var idle []net.Conn
 	for i := range 3 * maxPendingPerHost {
@@ -227,7 +227,7 @@ func TestIdleHandshakesDoNotBlockOtherClients(t *testing.T) {
 		}
 		idle = append(idle, c)
 	}
-	for silent, tries := 0, 0; silent < maxJoins*2; tries++ { // clients that complete the handshake and then go silent
+	for silent, tries := 0, 0; silent < maxConcurrentJoins*2; tries++ { // clients that complete the handshake and then go silent
 		conn, err := tls.Dial("tcp", tc.addrs["a"], &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protoJoin}})
 		if err != nil && tries < 100 {
 			continue // on a busy machine the server may evict this connection to make room
@@ -238,7 +238,7 @@ func TestIdleHandshakesDoNotBlockOtherClients(t *testing.T) {
 		silent++
 		idle = append(idle, conn)
 	}
-	mustPing(t, tc.node("b"), "a")
+	mustPing(t, tc.startNode("b"), "a")
 	if _, err := Join(t.Context(), joinConfig(t, tc, d.token(t, time.Hour))); err != nil {
 		t.Errorf("join: %v", err)
 	}
@@ -251,7 +251,7 @@ func TestIdleHandshakesDoNotBlockOtherClients(t *testing.T) {
 	}
 }
 
-func TestPendingConnsEvictsOldestOfHost(t *testing.T) {
+func TestPendingLimitEvictsOldestConnOfHost(t *testing.T) {
 	var p pendingConns
 	conns := make([]net.Conn, maxPendingPerHost+1)
 	for i := range conns {
@@ -271,7 +271,7 @@ func TestPendingConnsEvictsOldestOfHost(t *testing.T) {
 		p.remove(e)
 		p.remove(e) // remove is idempotent
 	}
-	if len(p.sources) != 0 {
-		t.Errorf("sources left: %v", p.sources)
+	if len(p.countByHost) != 0 {
+		t.Errorf("sources left: %v", p.countByHost)
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	maxPending        = 256 // maximum connections that are accepted but not yet admitted
+	maxPendingConns   = 256 // maximum connections that are accepted but not yet admitted
 	maxPendingPerHost = 32  // maximum pending connections from one IP address
 )
 
@@ -15,29 +15,29 @@ const (
 // it closes the oldest. A member authenticates within milliseconds, so the oldest connection
 // rarely belongs to a member.
 type pendingConns struct {
-	mu      sync.Mutex
-	conns   list.List      // of *pendingConn, oldest first
-	sources map[string]int // number of connections by remote host
+	mu          sync.Mutex
+	conns       list.List      // of *pendingConn, oldest first
+	countByHost map[string]int // number of connections by remote host
 }
 
 type pendingConn struct {
 	net.Conn
-	source string
+	remoteHost string
 }
 
 func (p *pendingConns) add(c net.Conn) *list.Element {
 	pc := &pendingConn{c, remoteHost(c)}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.sources == nil {
-		p.sources = map[string]int{}
+	if p.countByHost == nil {
+		p.countByHost = map[string]int{}
 	}
-	if p.sources[pc.source] >= maxPendingPerHost {
-		p.evict(func(old *pendingConn) bool { return old.source == pc.source })
-	} else if p.conns.Len() >= maxPending {
+	if p.countByHost[pc.remoteHost] >= maxPendingPerHost {
+		p.evict(func(old *pendingConn) bool { return old.remoteHost == pc.remoteHost })
+	} else if p.conns.Len() >= maxPendingConns {
 		p.evict(func(*pendingConn) bool { return true })
 	}
-	p.sources[pc.source]++
+	p.countByHost[pc.remoteHost]++
 	return p.conns.PushBack(pc)
 }
 
@@ -60,9 +60,9 @@ func (p *pendingConns) removeLocked(e *list.Element) {
 	if p.conns.Len() == before {
 		return
 	}
-	p.sources[pc.source]--
-	if p.sources[pc.source] == 0 {
-		delete(p.sources, pc.source)
+	p.countByHost[pc.remoteHost]--
+	if p.countByHost[pc.remoteHost] == 0 {
+		delete(p.countByHost, pc.remoteHost)
 	}
 }
 

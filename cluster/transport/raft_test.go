@@ -20,7 +20,7 @@ var _ interface {
 
 func TestRaftPortDialsAcceptsAndReopens(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
+	a, b := tc.startNode("a"), tc.startNode("b")
 	ra, rb := a.Raft(), b.Raft()
 	if ra.Addr().String() != "a" {
 		t.Errorf("addr %v", ra.Addr())
@@ -57,7 +57,7 @@ func TestRaftPortDialsAcceptsAndReopens(t *testing.T) {
 // Stale connections, such as those left over from a partition, are evicted oldest first.
 func TestRaftConnectionsOfAPeerAreBounded(t *testing.T) {
 	tc := newTestCluster(t, nil)
-	a, b := tc.node("a"), tc.node("b")
+	a, b := tc.startNode("a"), tc.startNode("b")
 	ra, rb := a.Raft(), b.Raft()
 	var all []net.Conn
 	for range maxRaftConns + 1 {
@@ -79,8 +79,8 @@ func TestRaftConnectionsOfAPeerAreBounded(t *testing.T) {
 func TestUnacceptedRaftConnectionIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, memnet.New())
-		tc.node("a")
-		conn := must[net.Conn](t)(tc.node("b").Raft().DialNode("a", testTimeout))
+		tc.startNode("a")
+		conn := must[net.Conn](t)(tc.startNode("b").Raft().DialNode("a", testTimeout))
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
 			t.Error("read data from a connection that was never accepted")
 		}
@@ -92,8 +92,8 @@ func TestRaftDialTimesOutDuringPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		tc := newTestCluster(t, n)
-		tc.node("a")
-		b := tc.node("b")
+		tc.startNode("a")
+		b := tc.startNode("b")
 		n.Partition("a", "b", true)
 		at := time.Now()
 		if _, err := b.Raft().DialNode("a", 500*time.Millisecond); !errors.Is(err, ErrUnreachable) {

@@ -19,18 +19,18 @@ import (
 // Transport manages all connections between this node and the other nodes. It is safe for
 // concurrent use.
 type Transport struct {
-	cfg     Config
-	api     http.ServeMux   // handlers of calls from other nodes
-	client  *http.Transport // sends calls to other nodes
-	pending pendingConns
-	joins   chan struct{} // one slot for each join that is being served
+	cfg          Config
+	callHandlers http.ServeMux   // handlers of calls from other nodes
+	client       *http.Transport // sends calls to other nodes
+	pending      pendingConns
+	joinSlots    chan struct{} // one slot for each join that is being served
 
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
 	mu           sync.Mutex
-	join         JoinHandler
+	joinHandler  JoinHandler
 	conns        []*conn          // open connections, oldest first
 	ports        map[string]*Port // by protocol: the port that accepts its connections
 	portsChanged chan struct{}    // closed when ports changes
@@ -43,10 +43,10 @@ func New(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create transport: %w", err)
 	}
-	t := &Transport{cfg: cfg, joins: make(chan struct{}, maxJoins), ports: map[string]*Port{}, portsChanged: make(chan struct{})}
+	t := &Transport{cfg: cfg, joinSlots: make(chan struct{}, maxConcurrentJoins), ports: map[string]*Port{}, portsChanged: make(chan struct{})}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.client = t.newClient()
-	t.api.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+	t.callHandlers.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		e := bulkhead.NewError(bulkhead.CodeMethodUnknown, "A node of the cluster does not offer this call.")
 		writeError(w, e.WithCause(errors.New(r.URL.Path)))
 	})
@@ -60,11 +60,11 @@ func (t *Transport) Run(ctx context.Context) error {
 	defer stop()
 	calls := t.port(protoCalls)
 	t.spawn(func() { t.serveCalls(calls) })
-	err := t.accept()
+	err := t.acceptLoop()
 	return errors.Join(err, t.Close())
 }
 
-func (t *Transport) accept() error {
+func (t *Transport) acceptLoop() error {
 	if t.cfg.Listener == nil {
 		<-t.ctx.Done()
 		return nil
@@ -77,7 +77,7 @@ func (t *Transport) accept() error {
 		case err == nil:
 			delay = 0
 			enableKeepAlive(conn)
-			if !t.spawn(func() { t.serve(conn) }) {
+			if !t.spawn(func() { t.serveConn(conn) }) {
 				_ = conn.Close()
 			}
 		case t.ctx.Err() != nil:
@@ -92,8 +92,8 @@ func (t *Transport) accept() error {
 	}
 }
 
-// serve completes the handshake of an accepted connection and passes the connection on.
-func (t *Transport) serve(raw net.Conn) {
+// serveConn completes the handshake of an accepted connection and passes the connection on.
+func (t *Transport) serveConn(raw net.Conn) {
 	entry := t.pending.add(raw)
 	clearPending := func() { t.pending.remove(entry) } // After this call, the connection cannot be evicted.
 	defer clearPending()
@@ -113,19 +113,19 @@ func (t *Transport) serve(raw net.Conn) {
 		t.serveJoin(tc, clearPending)
 		return
 	}
-	node, err := t.identify(state, x509.ExtKeyUsageClientAuth)
+	node, err := t.identifyPeer(state, x509.ExtKeyUsageClientAuth)
 	if err != nil {
 		_ = raw.Close()
 		return
 	}
-	c := &conn{Conn: tc, raw: raw, t: t, peer: node, proto: state.NegotiatedProtocol, accepted: true}
+	c := &conn{Conn: tc, raw: raw, t: t, peer: node, proto: state.NegotiatedProtocol, inbound: true}
 	if err := t.admit(c, clearPending); err != nil {
 		_ = c.Close()
 		t.cfg.Log.Debug("connection refused", zap.String("peer", node), zap.Error(err))
 	}
 }
 
-func (t *Transport) identify(s tls.ConnectionState, usage x509.ExtKeyUsage) (string, error) {
+func (t *Transport) identifyPeer(s tls.ConnectionState, usage x509.ExtKeyUsage) (string, error) {
 	return ca.Verify(t.cfg.Roots(), t.cfg.ClusterID, s.PeerCertificates, t.cfg.Now(), usage)
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-const maxDetail = 1024 // longest detail of an error that is sent, in bytes
+const maxErrorDetailBytes = 1024 // longest detail of an error that is sent, in bytes
 
 // WireError is a *bulkhead.Error in the form in which nodes send it to each other. The
 // kind is sent by name, because its number may differ between builds.
@@ -82,7 +82,7 @@ func ToWire(err error) *WireError {
 	}
 	if e.Err != nil {
 		detail := e.Err.Error()
-		out.Detail = detail[:min(len(detail), maxDetail)]
+		out.Detail = detail[:min(len(detail), maxErrorDetailBytes)]
 	}
 	return out
 }

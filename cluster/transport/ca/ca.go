@@ -21,22 +21,22 @@ const NodeTTL = 7 * 24 * time.Hour
 
 const (
 	rootTTL = 20 * 365 * 24 * time.Hour
-	// backdate is subtracted from a certificate's NotBefore, so that a node with a slow clock
+	// notBeforeBackdate is subtracted from a certificate's NotBefore, so that a node with a slow clock
 	// does not reject a new certificate.
-	backdate = 24 * time.Hour
+	notBeforeBackdate = 24 * time.Hour
 )
 
 // CA signs the certificates of a cluster's nodes. It is immutable and safe for concurrent use.
 type CA struct {
-	cluster string
-	cert    *x509.Certificate
-	key     *ecdsa.PrivateKey
+	clusterID string
+	cert      *x509.Certificate
+	key       *ecdsa.PrivateKey
 }
 
 // New creates the certificate authority of a new cluster. clusterID consists of 1 to 63 lowercase
 // letters, digits and hyphens.
 func New(clusterID string) (*CA, error) {
-	if !validCluster(clusterID) {
+	if !validClusterID(clusterID) {
 		return nil, fmt.Errorf("cluster id %q: want 1 to 63 lower-case letters, digits and hyphens", clusterID)
 	}
 	key, err := NewKey()
@@ -52,7 +52,7 @@ func New(clusterID string) (*CA, error) {
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: "bulkhead cluster " + clusterID},
 		URIs:         []*url.URL{{Scheme: "spiffe", Host: clusterID}},
-		NotBefore:    now.Add(-backdate), NotAfter: now.Add(rootTTL),
+		NotBefore:    now.Add(-notBeforeBackdate), NotAfter: now.Add(rootTTL),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign,
 	}
@@ -76,7 +76,7 @@ func Load(certPEM, keyPEM []byte) (*CA, error) {
 	if len(certs) != 1 {
 		return nil, fmt.Errorf("read the cluster's root: %d certificates, want 1", len(certs))
 	}
-	cluster, err := rootCluster(certs[0])
+	cluster, err := rootClusterID(certs[0])
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func Load(certPEM, keyPEM []byte) (*CA, error) {
 }
 
 // ClusterID returns the ID of the CA's cluster.
-func (c *CA) ClusterID() string { return c.cluster }
+func (c *CA) ClusterID() string { return c.clusterID }
 
 // CertPEM returns the root certificate, which every node trusts.
 func (c *CA) CertPEM() []byte { return encodeCert(c.cert.Raw) }
@@ -123,7 +123,7 @@ func (c *CA) Sign(csr []byte, nodeID string, ttl time.Duration) ([]byte, error) 
 	if !ok || key.Curve != elliptic.P256() {
 		return nil, errors.New("the certificate request has no ECDSA P-256 key")
 	}
-	return c.issue(key, nodeURI(c.cluster, nodeID), ttl)
+	return c.issue(key, nodeURI(c.clusterID, nodeID), ttl)
 }
 
 func (c *CA) issue(key crypto.PublicKey, id *url.URL, ttl time.Duration) ([]byte, error) {
@@ -135,7 +135,7 @@ func (c *CA) issue(key crypto.PublicKey, id *url.URL, ttl time.Duration) ([]byte
 	template := &x509.Certificate{
 		SerialNumber: serial,
 		URIs:         []*url.URL{id},
-		NotBefore:    now.Add(-backdate), NotAfter: now.Add(ttl),
+		NotBefore:    now.Add(-notBeforeBackdate), NotAfter: now.Add(ttl),
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},

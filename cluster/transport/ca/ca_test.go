@@ -70,7 +70,7 @@ func TestVerifyAcceptsOnlyValidNodeCertificates(t *testing.T) {
 	}
 	for name, f := range map[string]func() (string, error){
 		"expired":         func() (string, error) { return Verify(roots, "c1", chain, now.Add(NodeTTL+time.Minute), 0) },
-		"too early":       func() (string, error) { return Verify(roots, "c1", chain, now.Add(-2*backdate), 0) },
+		"too early":       func() (string, error) { return Verify(roots, "c1", chain, now.Add(-2*notBeforeBackdate), 0) },
 		"other cluster":   func() (string, error) { return Verify(roots, "c2", chain, now, x509.ExtKeyUsageClientAuth) },
 		"other usage":     func() (string, error) { return Verify(roots, "c1", chain, now, x509.ExtKeyUsageCodeSigning) },
 		"no certificate":  func() (string, error) { return Verify(roots, "c1", nil, now, x509.ExtKeyUsageClientAuth) },

@@ -75,7 +75,7 @@ func Identity(chainPEM []byte, key *ecdsa.PrivateKey) (*tls.Certificate, error) 
 
 // RenewAt returns the time at which a third of the certificate's lifetime remains.
 func RenewAt(cert *x509.Certificate) time.Time {
-	from := cert.NotBefore.Add(backdate)
+	from := cert.NotBefore.Add(notBeforeBackdate)
 	return from.Add(cert.NotAfter.Sub(from) * 2 / 3)
 }
 
@@ -89,7 +89,7 @@ func Roots(bundles ...[]byte) (*x509.CertPool, error) {
 			return nil, fmt.Errorf("read trusted roots: %w", err)
 		}
 		for _, c := range certs {
-			if _, err := rootCluster(c); err != nil {
+			if _, err := rootClusterID(c); err != nil {
 				return nil, fmt.Errorf("read trusted roots: %w", err)
 			}
 			pool.AddCert(c)

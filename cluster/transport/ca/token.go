@@ -15,7 +15,7 @@ import (
 const (
 	tokenVersion  = "bh1"
 	secretBytes   = 32
-	maxToken      = 4096
+	maxTokenLen   = 4096
 	maxTokenAddrs = 16
 )
 
@@ -77,7 +77,7 @@ func ParseToken(s string) (Token, error) {
 }
 
 func parseToken(s string) (t Token, err error) {
-	if len(s) > maxToken {
+	if len(s) > maxTokenLen {
 		return t, errors.New("too long")
 	}
 	parts := strings.Split(s, ".")
@@ -116,7 +116,7 @@ func (t Token) validate() error {
 		return errors.New("bad id")
 	}
 	for _, c := range []byte(t.ID) {
-		if !alphanumeric(c) && c != '_' && c != '-' {
+		if !isAlphanumeric(c) && c != '_' && c != '-' {
 			return errors.New("bad id")
 		}
 	}
@@ -141,7 +141,7 @@ func (t Token) Key() []byte {
 
 // Prove returns a proof of possession of the token. The proof is valid only on the TLS connection
 // whose exported keying material is exporter.
-func (t Token) Prove(exporter []byte) []byte { return prove(t.Key(), exporter) }
+func (t Token) Prove(exporter []byte) []byte { return computeProof(t.Key(), exporter) }
 
 // VerifyProof reports, in constant time, whether proof is valid for a token's Key and the keying
 // material exported at this end of the connection.
@@ -149,10 +149,10 @@ func VerifyProof(key, exporter, proof []byte) bool {
 	if len(key) != sha256.Size || len(exporter) != ExporterBytes {
 		return false
 	}
-	return hmac.Equal(prove(key, exporter), proof)
+	return hmac.Equal(computeProof(key, exporter), proof)
 }
 
-func prove(key, exporter []byte) []byte {
+func computeProof(key, exporter []byte) []byte {
 	mac := hmac.New(sha256.New, key)
 	mac.Write(exporter)
 	return mac.Sum(nil)

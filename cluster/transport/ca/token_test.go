@@ -17,7 +17,7 @@ func newToken(t *testing.T, addrs ...string) Token {
 	return tok
 }
 
-func TestTokenRoundTrip(t *testing.T) {
+func TestJoinTokenSurvivesEncodingAndParsing(t *testing.T) {
 	for _, addrs := range [][]string{nil, {"10.0.0.1:8082"}, {"n1.example:8082", "[::1]:8082"}} {
 		tok := newToken(t, addrs...)
 		got, err := ParseToken(tok.Encode())
@@ -51,7 +51,7 @@ func TestMalformedTokensAreRejected(t *testing.T) {
 	for _, s := range []string{
 		"", "bh1", with(0, "bh2"), with(1, parts[1][2:]), with(1, strings.ToUpper(parts[1])), with(2, ""), with(2, "a b"),
 		with(2, strings.Repeat("a", 65)), with(3, parts[3][1:]), with(3, parts[3]+"="), with(4, ""), with(4, "!"), with(4, "bm9wb3J0"),
-		good + ".x", " " + good, good + "\n", strings.Repeat("a", maxToken+1),
+		good + ".x", " " + good, good + "\n", strings.Repeat("a", maxTokenLen+1),
 	} {
 		if _, err := ParseToken(s); err == nil {
 			t.Errorf("accepted %q", s)
@@ -79,8 +79,8 @@ func TestProofIsBoundToTokenAndConnection(t *testing.T) {
 	for name, ok := range map[string]bool{
 		"another connection": VerifyProof(tok.Key(), elsewhere, proof),
 		"another token":      VerifyProof(other.Key(), exporter, proof),
-		"no key":             VerifyProof(nil, exporter, prove(nil, exporter)),
-		"no exporter":        VerifyProof(tok.Key(), nil, prove(tok.Key(), nil)),
+		"no key":             VerifyProof(nil, exporter, computeProof(nil, exporter)),
+		"no exporter":        VerifyProof(tok.Key(), nil, computeProof(tok.Key(), nil)),
 		"cut short":          VerifyProof(tok.Key(), exporter, proof[:31]),
 		"empty":              VerifyProof(tok.Key(), exporter, nil),
 	} {

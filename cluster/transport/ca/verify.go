@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-const nodePath = "/node/"
+const nodeURIPath = "/node/"
 
 // Verify returns the ID of the node to which chain (leaf first) belongs. The chain must end in one
 // of the roots and be valid at the time now for usage. Its leaf must name a node of the cluster
@@ -51,7 +51,7 @@ func VerifyPinned(pin [sha256.Size]byte, chain []*x509.Certificate, now time.Tim
 		if subtle.ConstantTimeCompare(got[:], pin[:]) != 1 {
 			continue
 		}
-		if clusterID, err = rootCluster(c); err != nil {
+		if clusterID, err = rootClusterID(c); err != nil {
 			return "", nil, err
 		}
 		pool := x509.NewCertPool()
@@ -71,18 +71,18 @@ func ValidNode(id string) bool {
 		return false
 	}
 	for _, c := range []byte(id) {
-		if !alphanumeric(c) && c != '.' && c != '_' && c != '-' {
+		if !isAlphanumeric(c) && c != '.' && c != '_' && c != '-' {
 			return false
 		}
 	}
 	return true
 }
 
-func alphanumeric(c byte) bool {
+func isAlphanumeric(c byte) bool {
 	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
-func validCluster(id string) bool {
+func validClusterID(id string) bool {
 	if id == "" || len(id) > 63 {
 		return false
 	}
@@ -95,7 +95,7 @@ func validCluster(id string) bool {
 }
 
 func nodeURI(cluster, node string) *url.URL {
-	return &url.URL{Scheme: "spiffe", Host: cluster, Path: nodePath + node}
+	return &url.URL{Scheme: "spiffe", Host: cluster, Path: nodeURIPath + node}
 }
 
 // nodeOf returns the cluster ID and the node ID that a node's certificate names.
@@ -104,8 +104,8 @@ func nodeOf(cert *x509.Certificate) (cluster, node string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	node, ok := strings.CutPrefix(u.Path, nodePath)
-	if !ok || !ValidNode(node) || !validCluster(u.Host) || *u != *nodeURI(u.Host, node) {
+	node, ok := strings.CutPrefix(u.Path, nodeURIPath)
+	if !ok || !ValidNode(node) || !validClusterID(u.Host) || *u != *nodeURI(u.Host, node) {
 		return "", "", fmt.Errorf("certificate name %q is not a node", u)
 	}
 	if cert.IsCA {
@@ -114,13 +114,13 @@ func nodeOf(cert *x509.Certificate) (cluster, node string, err error) {
 	return u.Host, node, nil
 }
 
-// rootCluster returns the cluster ID that a root certificate names.
-func rootCluster(cert *x509.Certificate) (string, error) {
+// rootClusterID returns the cluster ID that a root certificate names.
+func rootClusterID(cert *x509.Certificate) (string, error) {
 	u, err := soleURI(cert)
 	if err != nil {
 		return "", err
 	}
-	if !cert.IsCA || !validCluster(u.Host) || *u != (url.URL{Scheme: "spiffe", Host: u.Host}) {
+	if !cert.IsCA || !validClusterID(u.Host) || *u != (url.URL{Scheme: "spiffe", Host: u.Host}) {
 		return "", fmt.Errorf("certificate name %q is not a cluster root", u)
 	}
 	return u.Host, nil
