@@ -249,9 +249,9 @@ func (n *node) closedAuditSegment() (file string) {
 	return file
 }
 
-// auditDamages lists ways to tamper with a closed segment. first is the first record that no longer
+// auditTamperCases lists ways to tamper with a closed segment. first is the first record that no longer
 // verifies. edit receives the segment's lines and the index of the tenant's record 3.
-var auditDamages = []struct {
+var auditTamperCases = []struct {
 	name  string
 	first int
 	edit  func(lines [][]byte, at int) [][]byte
@@ -277,7 +277,7 @@ func TestEditedAuditLogIsDetected(t *testing.T) {
 	n.stop()
 	pristine, err := os.ReadFile(file)
 	requireNoError(t, err)
-	for _, d := range auditDamages {
+	for _, d := range auditTamperCases {
 		lines := bytes.SplitAfter(bytes.Clone(pristine), []byte("\n"))
 		at := slices.IndexFunc(lines, func(l []byte) bool { return bytes.HasPrefix(l, []byte(`{"log":"tenant/fraud","seq":3,`)) })
 		if at < 0 {

@@ -106,7 +106,7 @@ func TestClientAddressIsPreservedBehindLoadBalancers(t *testing.T) {
 
 			via := clientAt(t, fmt.Sprint("http://127.0.0.1:", port))
 			s := via.openStream(blue.Key, chatBody("[[up gate=events]]", streamField(true)))
-			if _, ok := s.next(); !ok {
+			if _, ok := s.nextEvent(); !ok {
 				t.Error("the first event was buffered")
 			}
 			upstream.Gate("events").Release()
@@ -199,7 +199,7 @@ func TestRollingRestartBehindLoadBalancerFailsNoRequest(t *testing.T) {
 		}
 	}
 	for _, n := range c.nodes {
-		id, others := n.ID, c.others(n)
+		id, others := n.ID, c.otherNodes(n)
 		before := served.Load()
 		others[0].mustRun("", "cluster", "drain", id, "--wait")
 		n.stop()

@@ -55,7 +55,7 @@ func TestTenantFailsOverWhenItsNodeDies(t *testing.T) {
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
 	c.nodes[0].chat(200, key.Key, chatBody("x"))
 	victim := c.workerNode("bank")
-	survivors := c.others(victim)
+	survivors := c.otherNodes(victim)
 	other := ""
 	for i := 0; other == ""; i++ { // Find a tenant that runs on another node.
 		name := fmt.Sprintf("shop%d", i)
@@ -66,7 +66,7 @@ func TestTenantFailsOverWhenItsNodeDies(t *testing.T) {
 		}
 	}
 	s := survivors[0].openStream(other, chatBody("[[up gate=neighbor chunks=3]]", `"stream":true`))
-	s.next()
+	s.nextEvent()
 	tr := startTraffic(survivors, 2, key.Key, chatBody("[[up in=3 out=5]]"))
 	tr.waitForServed(t, 20)
 	victim.kill()
@@ -78,7 +78,7 @@ func TestTenantFailsOverWhenItsNodeDies(t *testing.T) {
 	tr.stop()
 	upstream.Gate("neighbor").Release()
 	s.requireComplete()
-	for _, o := range tr.other {
+	for _, o := range tr.otherOutcomes {
 		if !strings.HasPrefix(o, "503 ") {
 			t.Errorf("unexpected outcome %s", o)
 		}
@@ -113,7 +113,7 @@ func (c *cluster) checkServedOnce(tenant string, tr *traffic) {
 	for _, l := range lines {
 		seen[l.RequestID]++
 	}
-	for _, id := range tr.served {
+	for _, id := range tr.servedIDs {
 		if seen[id] != 1 {
 			c.t.Errorf("request %s was served and is logged %d times", id, seen[id])
 		}
@@ -126,7 +126,7 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
 	c.nodes[0].chat(200, key.Key, chatBody("x"))
 	for _, n := range c.nodes {
-		c.restartUnderLoad(n, program("bulkhead"), key.Key)
+		c.restartUnderLoad(n, programPath("bulkhead"), key.Key)
 	}
 }
 
@@ -152,21 +152,21 @@ func TestLimitIsExactAcrossNodesAndFailover(t *testing.T) {
 	key := c.nodes[0].createTenant("bank", "{daily: {requests: 60}}", upstream)
 	c.nodes[0].chat(200, key.Key, chatBody("x"))
 	victim := c.workerNode("bank")
-	tr := startTraffic(c.others(victim), 3, key.Key, chatBody("x"))
+	tr := startTraffic(c.otherNodes(victim), 3, key.Key, chatBody("x"))
 	tr.waitForServed(t, 20)
 	victim.kill()
 	eventually(t, "the limit is reached", func() error {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
-		if !slices.ContainsFunc(tr.other, func(o string) bool { return strings.HasPrefix(o, "429 ") }) {
-			return fmt.Errorf("%d requests were served", len(tr.served))
+		if !slices.ContainsFunc(tr.otherOutcomes, func(o string) bool { return strings.HasPrefix(o, "429 ") }) {
+			return fmt.Errorf("%d requests were served", len(tr.servedIDs))
 		}
 		return nil
 	})
 	tr.stop()
-	served := len(tr.served) + 1 // Includes the first request.
-	if served > 60 || served+len(tr.unknown) < 60 {
-		t.Errorf("%d served and %d unknown, the limit is 60", served, len(tr.unknown))
+	served := len(tr.servedIDs) + 1 // Includes the first request.
+	if served > 60 || served+len(tr.unknownOutcomeIDs) < 60 {
+		t.Errorf("%d served and %d unknown, the limit is 60", served, len(tr.unknownOutcomeIDs))
 	}
 	if calls, _, _ := upstream.Charged(); calls > 60 {
 		t.Errorf("the upstream was called %d times", calls)
@@ -181,7 +181,7 @@ func TestResumedNodeIsFenced(t *testing.T) {
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
 	c.nodes[0].chat(200, key.Key, chatBody("x"))
 	victim := c.workerNode("bank")
-	tr := startTraffic(c.others(victim), 2, key.Key, chatBody("[[up out=5]]"))
+	tr := startTraffic(c.otherNodes(victim), 2, key.Key, chatBody("[[up out=5]]"))
 	tr.waitForServed(t, 20)
 	victim.signalAll(syscall.SIGSTOP)
 	before := tr.servedCount()
@@ -207,7 +207,7 @@ func TestUnreplicatedCallsAreBilledWhenTheirNodeReturns(t *testing.T) {
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
 	c.nodes[0].chat(200, key.Key, chatBody("x"))
 	owner := c.workerNode("bank")
-	survivors := c.others(owner)
+	survivors := c.otherNodes(owner)
 	for _, n := range survivors {
 		n.kill()
 	}

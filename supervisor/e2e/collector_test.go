@@ -20,21 +20,21 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// collector is an OTLP/HTTP receiver that stores everything it receives.
-type collector struct {
+// otlpCollector is an OTLP/HTTP receiver that stores everything it receives.
+type otlpCollector struct {
 	url string
 
-	mu      sync.Mutex
-	raw     []byte
-	spans   map[string][]span // by trace ID in hex
-	metrics map[string]*metricpb.Metric
+	mu             sync.Mutex
+	exportBodies   []byte
+	spansByTraceID map[string][]span // by trace ID in hex
+	metricsByName  map[string]*metricpb.Metric
 }
 
 // span is a received span with hex IDs, and with its resource's attributes merged into its own.
 type span struct {
 	*tracepb.Span
-	id, parent string
-	attributes map[string]any
+	id, parentID string
+	attributes   map[string]any
 }
 
 func attributeMap(list []*commonpb.KeyValue) map[string]any {
@@ -46,8 +46,8 @@ func attributeMap(list []*commonpb.KeyValue) map[string]any {
 	return m
 }
 
-func startCollector(t testing.TB) *collector {
-	c := &collector{spans: map[string][]span{}, metrics: map[string]*metricpb.Metric{}}
+func startCollector(t testing.TB) *otlpCollector {
+	c := &otlpCollector{spansByTraceID: map[string][]span{}, metricsByName: map[string]*metricpb.Metric{}}
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
@@ -60,21 +60,21 @@ func startCollector(t testing.TB) *collector {
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.raw = append(c.raw, body...)
+		c.exportBodies = append(c.exportBodies, body...)
 		for _, of := range traces.ResourceSpans {
 			for _, s := range of.ScopeSpans[0].Spans {
 				id := hex.EncodeToString(s.TraceId)
-				c.spans[id] = append(c.spans[id], span{
+				c.spansByTraceID[id] = append(c.spansByTraceID[id], span{
 					Span:       s,
 					id:         hex.EncodeToString(s.SpanId),
-					parent:     hex.EncodeToString(s.ParentSpanId),
+					parentID:   hex.EncodeToString(s.ParentSpanId),
 					attributes: attributeMap(slices.Concat(s.Attributes, of.Resource.Attributes)),
 				})
 			}
 		}
 		for _, of := range metrics.ResourceMetrics {
 			for _, m := range of.ScopeMetrics[0].Metrics {
-				c.metrics[m.Name] = m
+				c.metricsByName[m.Name] = m
 			}
 		}
 	}))
@@ -84,19 +84,19 @@ func startCollector(t testing.TB) *collector {
 }
 
 // nodeConfig returns the node configuration that exports to c and traces one in oneIn requests.
-func (c *collector) nodeConfig(oneIn int) string {
+func (c *otlpCollector) nodeConfig(oneIn int) string {
 	return fmt.Sprintf("telemetry: {endpoint: %q, trace_one_in: %d, interval: 1s}", c.url, oneIn)
 }
 
 // rawExports returns the concatenated bodies of all exports.
-func (c *collector) rawExports() []byte {
+func (c *otlpCollector) rawExports() []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.raw
+	return c.exportBodies
 }
 
 // checkContains returns an error unless some export contains text.
-func (c *collector) checkContains(text string) error {
+func (c *otlpCollector) checkContains(text string) error {
 	if !bytes.Contains(c.rawExports(), []byte(text)) {
 		return fmt.Errorf("no export contains %q", text)
 	}
@@ -105,14 +105,14 @@ func (c *collector) checkContains(text string) error {
 
 // waitForTrace waits until the trace of a response has exactly the named spans, and returns them
 // by name.
-func (c *collector) waitForTrace(t testing.TB, a testbed.Response, names ...string) map[string]span {
+func (c *otlpCollector) waitForTrace(t testing.TB, a testbed.Response, names ...string) map[string]span {
 	t.Helper()
 	named := map[string]span{}
 	eventually(t, "the trace is complete", func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		var have []string
-		for _, s := range c.spans[a.Header.Get("Traceresponse")[3:35]] {
+		for _, s := range c.spansByTraceID[a.Header.Get("Traceresponse")[3:35]] {
 			have = append(have, s.Name)
 			named[s.Name] = s
 		}
@@ -126,12 +126,12 @@ func (c *collector) waitForTrace(t testing.TB, a testbed.Response, names ...stri
 }
 
 // waitForHistogram waits until the named histogram has the unit and a data point that satisfies wanted.
-func (c *collector) waitForHistogram(t testing.TB, name, unit string, wanted func(*metricpb.HistogramDataPoint, map[string]any) bool) {
+func (c *otlpCollector) waitForHistogram(t testing.TB, name, unit string, wanted func(*metricpb.HistogramDataPoint, map[string]any) bool) {
 	t.Helper()
 	eventually(t, name, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		m := c.metrics[name]
+		m := c.metricsByName[name]
 		for _, p := range m.GetHistogram().GetDataPoints() {
 			if m.Unit == unit && wanted(p, attributeMap(p.Attributes)) {
 				return nil

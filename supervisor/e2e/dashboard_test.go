@@ -37,8 +37,8 @@ func fileText(t testing.TB, file string) string {
 	return string(b)
 }
 
-// captures returns the first submatch of every match of pattern in text.
-func captures(pattern, text string) (found []string) {
+// firstSubmatches returns the first submatch of every match of pattern in text.
+func firstSubmatches(pattern, text string) (found []string) {
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		found = append(found, m[1])
 	}
@@ -47,20 +47,20 @@ func captures(pattern, text string) (found []string) {
 
 // checkQueryNames returns an error if a PromQL query uses a metric or a label that is not in scrape.
 func checkQueryNames(t testing.TB, scrape, query string) error {
-	labels := captures(`(\w+)(?:=~?|!=)"`, query)
-	labels = append(labels, captures(`(\w+)`, strings.Join(captures(`(?:by \(|label_values\(\w+)(.*?)\)`, query), " "))...)
+	labels := firstSubmatches(`(\w+)(?:=~?|!=)"`, query)
+	labels = append(labels, firstSubmatches(`(\w+)`, strings.Join(firstSubmatches(`(?:by \(|label_values\(\w+)(.*?)\)`, query), " "))...)
 	bare := regexp.MustCompile(`by \(.*?\)|\{.*?\}|\[.*?\]|\w+\(`).ReplaceAllString(query, " ")
-	for _, metric := range captures(`(\w+_\w+)`, bare) {
+	for _, metric := range firstSubmatches(`(\w+_\w+)`, bare) {
 		name := strings.TrimPrefix(metric, "bulkhead_")
 		if source := conditionalMetrics[name]; source != "" && strings.Contains(fileText(t, source), name) {
 			continue
 		}
-		series := captures(`\n`+metric+`([{ ].*)`, scrape)
+		series := firstSubmatches(`\n`+metric+`([{ ].*)`, scrape)
 		if len(series) == 0 {
 			return fmt.Errorf("%s: there is no %s", query, metric)
 		}
 		for _, label := range labels {
-			if label != "job" && label != "instance" && captures(`[{,](`+label+`)=`, series[0]) == nil {
+			if label != "job" && label != "instance" && firstSubmatches(`[{,](`+label+`)=`, series[0]) == nil {
 				return fmt.Errorf("%s: %s has no label %s", query, metric, label)
 			}
 		}
@@ -82,14 +82,14 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 	n.chat(502, key.Key, chatBody("[[up status=500]]"))
 
 	board := fileText(t, monitoringDir+"board.json")
-	panels, rules := captures(`"expr": (".*")`, board), captures(`expr: (.*)`, fileText(t, monitoringDir+"alerts.yml"))
+	panels, rules := firstSubmatches(`"expr": (".*")`, board), firstSubmatches(`expr: (.*)`, fileText(t, monitoringDir+"alerts.yml"))
 	for i, quoted := range panels {
 		panels[i] = decode[string](t, quoted)
 	}
 	if len(panels) < 10 || len(rules) < 10 {
 		t.Fatalf("only %d panels and %d rules were found", len(panels), len(rules))
 	}
-	queries := slices.Concat(rules, captures(`"(label_values.*)"`, board), panels)
+	queries := slices.Concat(rules, firstSubmatches(`"(label_values.*)"`, board), panels)
 	var scrape string
 	eventually(t, "the node exports every queried metric", func() error {
 		scrape = n.adminGet("/metrics", "").Body
@@ -107,7 +107,7 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 		}
 	}
 	t.Run("prometheus", func(t *testing.T) {
-		longTest(t)
+		skipIfShort(t)
 		ask := startPrometheus(t, n)
 		lint := exec.Command("promtool", "check", "metrics")
 		lint.Stdin = strings.NewReader(scrape)

@@ -71,7 +71,7 @@ func TestDemoEventsAppearInTop(t *testing.T) {
 func (n *node) topScreen(width, height uint16, env string) string {
 	n.t.Helper()
 	screen, terminal := openTerminal(n.t, width, height)
-	cmd := exec.CommandContext(n.t.Context(), program("bulkhead"), "top", "--addr", n.AdminURL)
+	cmd := exec.CommandContext(n.t.Context(), programPath("bulkhead"), "top", "--addr", n.AdminURL)
 	cmd.Env = []string{"BULKHEAD_TOKEN=" + n.Token, env}
 	cmd.Stdout = terminal
 	cmd.Stderr = terminal

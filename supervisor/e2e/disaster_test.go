@@ -33,13 +33,13 @@ func (c *cluster) follower() *node {
 	return found
 }
 
-// merged returns the combined outcomes of stopped traffic.
-func (tr *traffic) merged(more ...*traffic) *traffic {
+// mergedWith returns the combined outcomes of stopped traffic.
+func (tr *traffic) mergedWith(more ...*traffic) *traffic {
 	sum := &traffic{}
 	for _, t := range append(more, tr) {
-		sum.served = append(sum.served, t.served...)
-		sum.unknown = append(sum.unknown, t.unknown...)
-		sum.other = append(sum.other, t.other...)
+		sum.servedIDs = append(sum.servedIDs, t.servedIDs...)
+		sum.unknownOutcomeIDs = append(sum.unknownOutcomeIDs, t.unknownOutcomeIDs...)
+		sum.otherOutcomes = append(sum.otherOutcomes, t.otherOutcomes...)
 	}
 	return sum
 }
@@ -91,7 +91,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	lateTraffic.stop()
 	c.nodes[1].chat(200, sleeper.Key, chatBody("x"))
 	c.nodes[1].waitForUsage("shop", 2)
-	c.checkServedOnce("bank", tr.merged(old, lateTraffic))
+	c.checkServedOnce("bank", tr.mergedWith(old, lateTraffic))
 	before := c.nodes[0].requestLog("bank")
 	row := c.nodes[0].waitForUsage("bank", int64(len(before)))
 
@@ -113,7 +113,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	again := startTraffic(c.nodes, 1, key.Key, chatBody("[[up in=3 out=5]]"))
 	again.waitForServed(t, 20)
 	again.stop()
-	c.checkServedOnce("bank", again.merged(old, tr, lateTraffic))
+	c.checkServedOnce("bank", again.mergedWith(old, tr, lateTraffic))
 	now := map[string]bool{}
 	for _, l := range c.nodes[0].requestLog("bank") {
 		now[l.RequestID] = true
@@ -121,7 +121,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	if slices.ContainsFunc(before, func(l testbed.LogRecord) bool { return !now[l.RequestID] }) {
 		t.Error("a request is not in the log any more")
 	}
-	if len(lateTraffic.served) == 0 || len(old.served) == 0 {
+	if len(lateTraffic.servedIDs) == 0 || len(old.servedIDs) == 0 {
 		t.Error("no request was served, so the test proves nothing")
 	}
 }
@@ -179,7 +179,7 @@ func TestClusterRecoversFromLostQuorum(t *testing.T) {
 	left.kill() // The only node that was present from the start.
 	c.nodes = c.nodes[1:]
 	eventually(t, "the tenant is served without the survivor", func() error { return c.nodes[0].tryChat(key) })
-	c.checkServedOnce("bank", more.merged(tr))
+	c.checkServedOnce("bank", more.mergedWith(tr))
 }
 
 // removeMember runs `cluster remove` for a node ID through n.

@@ -25,7 +25,7 @@ func shellBlocks(t *testing.T, page string) string {
 // output that the README shows.
 func TestDocumentedCommandsWork(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
+	n := startDevNode(t)
 	checkout := filepath.Join(n.Dir, "checkout")
 	requireNoError(t, os.MkdirAll(filepath.Join(checkout, ".bulkhead"), 0o700))
 	requireNoError(t, os.Symlink(programDir(), filepath.Join(checkout, "bin")))

@@ -14,19 +14,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// canary is a TCP listener that counts connections which should never be made.
-type canary struct {
-	url   string
-	count atomic.Int64
+// canaryListener is a TCP listener that counts connections which should never be made.
+type canaryListener struct {
+	url       string
+	connCount atomic.Int64
 }
 
-func (c *canary) connections() int64 { return c.count.Load() }
+func (c *canaryListener) connections() int64 { return c.connCount.Load() }
 
-func listenCanary(t *testing.T) *canary {
+func listenCanary(t *testing.T) *canaryListener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	requireNoError(t, err)
-	c := &canary{url: "http://" + l.Addr().String()}
+	c := &canaryListener{url: "http://" + l.Addr().String()}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -35,7 +35,7 @@ func listenCanary(t *testing.T) *canary {
 			if err != nil {
 				return
 			}
-			c.count.Add(1)
+			c.connCount.Add(1)
 			conn.Close()
 		}
 	}()
@@ -47,7 +47,7 @@ func listenCanary(t *testing.T) *canary {
 // The error reveals nothing about the network.
 func TestPrivateProviderAddressesAreNotDialed(t *testing.T) {
 	t.Parallel()
-	n, canary := startDev(t), listenCanary(t)
+	n, canary := startDevNode(t), listenCanary(t)
 	key := n.createTenant("bank", "{}", nil)
 	port := canary.url[strings.LastIndexByte(canary.url, ':')+1:]
 	dialed := 0
@@ -100,7 +100,7 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 
 func TestUpstreamRedirectsAreNotFollowed(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	upstream, canary := startUpstream(t), listenCanary(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-secret"}
 	key := n.createTenant(tenant, "{}", nil)
@@ -117,7 +117,7 @@ func TestUpstreamRedirectsAreNotFollowed(t *testing.T) {
 
 func TestUpstreamWithUntrustedCertificateGetsNoRequest(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-secret"}
 	var calls atomic.Int64
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) }))
@@ -140,7 +140,7 @@ func TestUpstreamWithUntrustedCertificateGetsNoRequest(t *testing.T) {
 // charged for it. In that case both attempts are billed.
 func TestRequestFailsOverToNextTarget(t *testing.T) {
 	t.Parallel()
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)
 	dead, err := net.Listen("tcp", "127.0.0.1:0")
 	requireNoError(t, err)

@@ -80,7 +80,7 @@ func TestErasureResumesAfterCrashes(t *testing.T) {
 	if again := n.mustRun("", "tenant", "certificate", "fraud"); again != certificate || !strings.Contains(certificate, id) {
 		t.Errorf("the certificate has changed from\n%s to\n%s", certificate, again)
 	}
-	list := decode[[]erasure](t, n.mustRun("", "tenant", "erasures", "-o", "json"))
+	list := decode[[]erasureListEntry](t, n.mustRun("", "tenant", "erasures", "-o", "json"))
 	if len(list) != 1 || list[0].ID != id || list[0].Step != "done" {
 		t.Errorf("erasures: %+v", list)
 	}
@@ -101,13 +101,13 @@ func TestErasureWaitsForEveryNode(t *testing.T) {
 	key := c.nodes[0].createTenant("fraud", "{}", upstream)
 	c.nodes[0].chat(200, key.Key, chatBody(erasedPrompt))
 	c.nodes[0].waitForUsage("fraud", 1)
-	absent := c.others(c.workerNode("fraud"))[0]
+	absent := c.otherNodes(c.workerNode("fraud"))[0]
 	absent.kill()
 	result := c.runningNode().run("", "tenant", "delete", "fraud", "--reason", "case 12", "--yes", "--timeout", "15s")
 	if want := "not confirmed by " + absent.ID; result.ExitCode != 1 || !strings.Contains(result.Stderr, want) {
 		t.Errorf("deleted without %s: exit %d, want 1 and %q: %s%s", absent.ID, result.ExitCode, want, result.Stdout, result.Stderr)
 	}
-	for _, n := range c.others(absent) {
+	for _, n := range c.otherNodes(absent) {
 		n.chat(401, key.Key, chatBody("x"))
 	}
 	c.runningNode().expectFailure(1, "", "tenant", "certificate", "fraud")
@@ -115,7 +115,7 @@ func TestErasureWaitsForEveryNode(t *testing.T) {
 	if left, _ := filepath.Glob(shares); len(left) != 1 {
 		t.Fatalf("the stopped node has %d key shares, so the test proves nothing", len(left))
 	}
-	for _, n := range c.others(absent) { // One of them is the leader.
+	for _, n := range c.otherNodes(absent) { // One of them is the leader.
 		n.killAndRestart()
 	}
 	absent.start()
@@ -141,7 +141,7 @@ func (n *node) killAndRestart() {
 }
 
 // waitForErasureStep waits until the tenant's erasure is at the given step, and returns it.
-func (n *node) waitForErasureStep(tenant, step string) (e erasure) {
+func (n *node) waitForErasureStep(tenant, step string) (e erasureListEntry) {
 	n.t.Helper()
 	eventually(n.t, "the erasure is at step "+step, func() (err error) {
 		if e, err = n.latestErasure(tenant); err == nil && e.Step != step {
@@ -160,7 +160,7 @@ func (n *node) crashAtEveryStep(tenant, id string) (seen []string) {
 	for time.Now().Before(deadline) {
 		resp := n.adminGet("/admin/v1/erasures", n.Token)
 		step := ""
-		for _, e := range decode[struct{ Erasures []erasure }](n.t, resp.Body).Erasures {
+		for _, e := range decode[struct{ Erasures []erasureListEntry }](n.t, resp.Body).Erasures {
 			if e.Tenant == tenant {
 				step = e.Step
 				if e.ID != id {

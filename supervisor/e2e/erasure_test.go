@@ -19,13 +19,13 @@ import (
 
 // erasureResult is the output of `tenant delete -o json` for a finished erasure.
 type erasureResult struct {
-	Erasure     erasure
+	Erasure     erasureListEntry
 	Certificate string
 	Key         string
 }
 
-// erasure is one element of `tenant erasures -o json`.
-type erasure struct {
+// erasureListEntry is one element of `tenant erasures -o json`.
+type erasureListEntry struct {
 	ID, Tenant, Step, Waiting string
 	KeysRevoked               int `json:"keys_revoked"`
 }
@@ -59,7 +59,7 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 	}
 	backup := filepath.Join(first.Dir, "before.bhsnap")
 	first.mustRun("", "cluster", "snapshot", "save", backup)
-	needles := c.erasureNeedles(fraud.Key, backup)
+	needles := c.erasureSearchValues(fraud.Key, backup)
 	c.backUpTenantFiles("fraud")
 	for _, name := range []string{"SHA-256 of the key (base64)", "key share", "wrapped data key (base64)"} {
 		if len(c.searchDataDirs(map[string][]byte{name: needles[name]})) == 0 {
@@ -73,9 +73,9 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 	}
 
 	neighbor := c.nodes[1].openStream(risk.Key, chatBody("[[up gate=neighbor]]", `"stream":true`))
-	neighbor.next()
+	neighbor.nextEvent()
 	leaving := c.nodes[2].openStream(fraud.Key, chatBody("[[up gate=never]]", `"stream":true`))
-	leaving.next()
+	leaving.nextEvent()
 	end := decode[erasureResult](t, first.mustRun("", "tenant", "delete", "fraud",
 		"--reason", "case 12: the team has left", "--yes", "-o", "json"))
 	if end.Erasure.Step != "done" || end.Erasure.KeysRevoked != 1 {
@@ -181,12 +181,12 @@ func (n *node) checkErasureCertificate(end erasureResult) {
 }
 
 // latestErasure returns the tenant's most recent erasure, or the zero value if there is none.
-func (n *node) latestErasure(tenant string) (found erasure, err error) {
+func (n *node) latestErasure(tenant string) (found erasureListEntry, err error) {
 	result := n.run("", "tenant", "erasures", "-o", "json")
 	if result.ExitCode != 0 {
 		return found, fmt.Errorf("tenant erasures: exit %d %s", result.ExitCode, result.Stderr)
 	}
-	for _, e := range decode[[]erasure](n.t, result.Stdout) {
+	for _, e := range decode[[]erasureListEntry](n.t, result.Stdout) {
 		if e.Tenant == tenant {
 			found = e
 		}
@@ -194,9 +194,9 @@ func (n *node) latestErasure(tenant string) (found erasure, err error) {
 	return found, nil
 }
 
-// erasureNeedles returns, by description, the byte strings that must be gone after the tenant
+// erasureSearchValues returns, by description, the byte strings that must be gone after the tenant
 // "fraud" is erased. backup is the path of a snapshot that contains the tenant.
-func (c *cluster) erasureNeedles(key, backup string) map[string][]byte {
+func (c *cluster) erasureSearchValues(key, backup string) map[string][]byte {
 	t := c.t
 	t.Helper()
 	sum := sha256.Sum256([]byte(key))

@@ -14,7 +14,7 @@ import (
 // the second provider is not called.
 func TestFailoverBillMatchesProviderCharges(t *testing.T) {
 	longParallelTest(t)
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	read := func(r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }
 	faults := map[string]struct {
 		serve   http.HandlerFunc // nil means that the port is closed

@@ -15,7 +15,7 @@ import (
 
 // slowLink limits the total bandwidth of all connections that share it.
 type slowLink struct {
-	rate int // bytes per second
+	bytesPerSecond int // bytes per second
 
 	mu        sync.Mutex
 	busyUntil time.Time // when all bytes accepted so far will have been sent
@@ -28,7 +28,7 @@ func (l *slowLink) waitForBandwidth(n int) {
 	if l.busyUntil.Before(now) {
 		l.busyUntil = now
 	}
-	l.busyUntil = l.busyUntil.Add(time.Duration(n) * time.Second / time.Duration(l.rate))
+	l.busyUntil = l.busyUntil.Add(time.Duration(n) * time.Second / time.Duration(l.bytesPerSecond))
 	wait := l.busyUntil.Sub(now)
 	l.mu.Unlock()
 	time.Sleep(wait)
@@ -60,7 +60,7 @@ func (n *node) throttleClusterPort(rate int) {
 	// The proxy runs in the test process, which may stall on a busy machine, so Raft's timeouts are raised.
 	cluster := fmt.Sprintf("%s, advertise: %q, raft_multiplier: 5", port[0], l.Addr())
 	writeFile(n.t, file, strings.Replace(string(config), string(port[0]), cluster, 1))
-	in, out := &slowLink{rate: rate}, &slowLink{rate: rate}
+	in, out := &slowLink{bytesPerSecond: rate}, &slowLink{bytesPerSecond: rate}
 	go func() {
 		for {
 			outside, err := l.Accept()
@@ -83,7 +83,7 @@ func (n *node) throttleClusterPort(rate int) {
 //
 // The test is not parallel, because CPU starvation would hide the effect of the slow link.
 func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
-	longTest(t)
+	skipIfShort(t)
 	c := newCluster(t, 3, "")
 	for _, n := range c.nodes {
 		n.throttleClusterPort(100_000_000 / 8)
@@ -103,7 +103,7 @@ func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
 		}
 	}
 	if owner := c.workerNode("red"); owner == entryNode {
-		entryNode = c.others(owner)[0]
+		entryNode = c.otherNodes(owner)[0]
 	}
 	workers := map[string]int{}
 	unaffected := map[string]*traffic{}
@@ -118,7 +118,7 @@ func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
 	for name, tr := range unaffected {
 		tr.stop()
 		if bad := tr.failures(); len(bad) > 0 {
-			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.served), bad[0])
+			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.servedIDs), bad[0])
 		}
 		if pid := c.workerNode(name).onlyProcess(testbed.WorkerTitle + name); pid != workers[name] {
 			t.Errorf("%s: its worker was restarted", name)

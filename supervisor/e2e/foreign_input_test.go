@@ -13,9 +13,9 @@ import (
 // to the caller, to another tenant or to no tenant. None of them reaches a provider.
 func TestObjectIDsRevealNothingAboutOtherTenants(t *testing.T) {
 	t.Parallel()
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	a, b := n.createTenant("bank", "{}", upstream), n.createTenant("shop", "{}", upstream)
-	mine := n.chat(200, a.Key, helloBody).RequestID()
+	mine := n.chat(200, a.Key, minimalChatBody).RequestID()
 	calls, _, _ := upstream.Charged()
 	ask := func(key, method, path string) string {
 		r, err := http.NewRequest(method, n.URL+"/v1/"+path, http.NoBody)
@@ -56,7 +56,7 @@ func TestObjectIDsRevealNothingAboutOtherTenants(t *testing.T) {
 // The admin API's headers prevent a browser from executing text that a tenant supplied.
 func TestAdminResponsesCannotRunScripts(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	n.apply(`kind: Tenant
 metadata: {name: %s}
 spec: {owner: o@odd.example, cost_center: CC-1, display_name: "<script>alert(1)</script> javascript:alert(2)"}

@@ -164,7 +164,7 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 	}
 	eventually(t, "squid's log has the connections", func() error {
 		address := strings.TrimPrefix(upstream.URL, "https://")
-		if text := squid.read("access"); !strings.Contains(text, "TCP_TUNNEL/200") || !strings.Contains(text, "CONNECT "+address+" bulkhead") {
+		if text := squid.readFile("access"); !strings.Contains(text, "TCP_TUNNEL/200") || !strings.Contains(text, "CONNECT "+address+" bulkhead") {
 			return fmt.Errorf("it has %q", text)
 		}
 		return nil

@@ -61,7 +61,7 @@ func (n *node) configureMember(index int, config string) {
 		ID:          fmt.Sprint("node-", index+1),
 		ClusterName: "e2e",
 		KeyFile:     filepath.Join(n.Dir, "cluster.key"),
-		Extra:       debugLog + config,
+		Extra:       debugLogConfig + config,
 	}))
 }
 
@@ -83,12 +83,12 @@ func (n *node) changeClusterAddress() {
 // join adds an empty node to the cluster and starts it.
 func (c *cluster) join(n *node) {
 	c.t.Helper()
-	c.admit(n)
+	c.addWithoutStarting(n)
 	n.start()
 }
 
-// admit adds an empty node to the cluster without starting it.
-func (c *cluster) admit(n *node) {
+// addWithoutStarting adds an empty node to the cluster without starting it.
+func (c *cluster) addWithoutStarting(n *node) {
 	c.t.Helper()
 	requireNoError(c.t, n.JoinCluster(c.runningNode().CLI()))
 }
@@ -130,24 +130,24 @@ func (c *cluster) workerNode(tenant string) *node {
 	return c.nodes[index]
 }
 
-// others returns all nodes except the given one.
-func (c *cluster) others(except *node) []*node {
+// otherNodes returns all nodes except the given one.
+func (c *cluster) otherNodes(except *node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n == except })
 }
 
 // traffic is a set of background clients that send one request after another and record the
 // outcomes.
 type traffic struct {
-	mu      sync.Mutex
-	served  []string // IDs of requests with a complete 200 response
-	unknown []string // IDs of requests with status 502, whose upstream outcome is unknown
-	other   []string // descriptions of all other outcomes
-	stopped chan struct{}
-	clients sync.WaitGroup
+	mu                sync.Mutex
+	servedIDs         []string // IDs of requests with a complete 200 response
+	unknownOutcomeIDs []string // IDs of requests with status 502, whose upstream outcome is unknown
+	otherOutcomes     []string // descriptions of all other outcomes
+	stopped           chan struct{}
+	clients           sync.WaitGroup
 }
 
 // failures lists the requests that were not served. The clients must have stopped.
-func (tr *traffic) failures() []string { return slices.Concat(tr.unknown, tr.other) }
+func (tr *traffic) failures() []string { return slices.Concat(tr.unknownOutcomeIDs, tr.otherOutcomes) }
 
 // startTraffic starts clientsPerNode clients for each of the nodes.
 func startTraffic(nodes []*node, clientsPerNode int, key, body string) *traffic {
@@ -174,13 +174,13 @@ func (tr *traffic) runClient(via *node, key, body string) {
 		tr.mu.Lock()
 		switch {
 		case err != nil:
-			tr.other = append(tr.other, err.Error())
+			tr.otherOutcomes = append(tr.otherOutcomes, err.Error())
 		case resp.Status == http.StatusOK:
-			tr.served = append(tr.served, resp.RequestID())
+			tr.servedIDs = append(tr.servedIDs, resp.RequestID())
 		case resp.Status == http.StatusBadGateway:
-			tr.unknown = append(tr.unknown, resp.RequestID())
+			tr.unknownOutcomeIDs = append(tr.unknownOutcomeIDs, resp.RequestID())
 		default:
-			tr.other = append(tr.other, resp.String())
+			tr.otherOutcomes = append(tr.otherOutcomes, resp.String())
 		}
 		tr.mu.Unlock()
 	}
@@ -195,5 +195,5 @@ func (tr *traffic) stop() {
 func (tr *traffic) servedCount() int {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	return len(tr.served)
+	return len(tr.servedIDs)
 }

@@ -32,13 +32,13 @@ type node struct {
 
 // leakTracker holds the data that the cleanup of a node needs to detect leaked resources.
 type leakTracker struct {
-	mu        sync.Mutex
-	processes []testbed.ProcessInfo // every descendant of the node that the test has observed
-	killed    bool                  // the node was killed at least once, so temporary files may remain
+	mu            sync.Mutex
+	processes     []testbed.ProcessInfo // every descendant of the node that the test has observed
+	nodeWasKilled bool                  // the node was killed at least once, so temporary files may remain
 }
 
-// startDev starts `bulkhead dev` on free ports.
-func startDev(t testing.TB) *node {
+// startDevNode starts `bulkhead dev` on free ports.
+func startDevNode(t testing.TB) *node {
 	t.Helper()
 	n := newNode(t)
 	n.ConfigureDev()
@@ -54,9 +54,9 @@ var sharedNode struct {
 	tenants atomic.Int64 // number of tenant names handed out
 }
 
-// sharedDev returns a view of a `bulkhead dev` that many tests use at once, and a tenant name that
+// sharedDevNode returns a view of a `bulkhead dev` that many tests use at once, and a tenant name that
 // is unique to this call. The test must not stop the node or depend on the state of other tenants.
-func sharedDev(t testing.TB) (n *node, tenant string) {
+func sharedDevNode(t testing.TB) (n *node, tenant string) {
 	t.Helper()
 	sharedNode.once.Do(func() { sharedNode.node, sharedNode.err = startSharedNode() })
 	requireNoError(t, sharedNode.err)
@@ -75,7 +75,7 @@ func startSharedNode() (*testbed.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n, err := testbed.NewNode(program("bulkhead"), dir)
+	n, err := testbed.NewNode(programPath("bulkhead"), dir)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func newNode(t testing.TB) *node {
 	// t.TempDir includes the test name, which would make Unix socket paths too long.
 	dir, err := os.MkdirTemp("", "e2e-")
 	requireNoError(t, err)
-	base, err := testbed.NewNode(program("bulkhead"), dir)
+	base, err := testbed.NewNode(programPath("bulkhead"), dir)
 	requireNoError(t, err)
 
 	n := &node{Node: base, t: t, leaks: &leakTracker{}}
@@ -136,10 +136,10 @@ func (n *node) configure(config string) {
 	n.t.Helper()
 	keyFile := filepath.Join(n.Dir, "cluster.key")
 	writeFile(n.t, keyFile, "8f1c0b6d2e7a4953c1d8e6f0a2b4c7d95e3f1a7b9c0d2e4f6a8b1c3d5e7f9012\n")
-	requireNoError(n.t, n.ConfigureServer(testbed.ServerConfig{ID: "node-1", KeyFile: keyFile, Extra: debugLog + config}))
+	requireNoError(n.t, n.ConfigureServer(testbed.ServerConfig{ID: "node-1", KeyFile: keyFile, Extra: debugLogConfig + config}))
 }
 
-const debugLog = "log: {level: debug}\n"
+const debugLogConfig = "log: {level: debug}\n"
 
 // start starts the node and waits until it is ready.
 func (n *node) start() {
@@ -152,7 +152,7 @@ func (n *node) stop() { n.stopWith(syscall.SIGTERM) }
 
 // kill sends SIGKILL to the supervisor and waits for it to exit.
 func (n *node) kill() {
-	n.leaks.killed = true
+	n.leaks.nodeWasKilled = true
 	n.stopWith(syscall.SIGKILL)
 }
 
@@ -202,7 +202,7 @@ func (n *node) checkNoLeaks() {
 	if bytes.Contains(mounts, []byte(n.Dir)) {
 		n.t.Errorf("leaked a mount below %s", n.Dir)
 	}
-	if leaked, _ := filepath.Glob(filepath.Join(n.TempDir, "*")); len(leaked) > 0 && !n.leaks.killed {
+	if leaked, _ := filepath.Glob(filepath.Join(n.TempDir, "*")); len(leaked) > 0 && !n.leaks.nodeWasKilled {
 		n.t.Errorf("leaked temporary files: %v", leaked)
 	}
 }
@@ -256,7 +256,7 @@ func killProcess(t testing.TB, pid int) {
 // another program.
 func (n *node) CLI() testbed.CLI {
 	cli := n.Node.CLI()
-	cli.Program = program("bulkhead")
+	cli.Program = programPath("bulkhead")
 	return cli
 }
 
@@ -429,8 +429,8 @@ func (n *node) openStream(key, body string) *stream {
 	return &stream{t: n.t, resp: resp, lines: bufio.NewScanner(resp.Body), cancel: cancel}
 }
 
-// next returns the data of the next event. ok is false at the end of the stream.
-func (s *stream) next() (data string, ok bool) {
+// nextEvent returns the data of the next event. ok is false at the end of the stream.
+func (s *stream) nextEvent() (data string, ok bool) {
 	for s.lines.Scan() {
 		if data, ok := strings.CutPrefix(s.lines.Text(), "data: "); ok {
 			return data, true
@@ -442,7 +442,7 @@ func (s *stream) next() (data string, ok bool) {
 // readRemaining returns the data of all remaining events.
 func (s *stream) readRemaining() []string {
 	var events []string
-	for data, ok := s.next(); ok; data, ok = s.next() {
+	for data, ok := s.nextEvent(); ok; data, ok = s.nextEvent() {
 		events = append(events, data)
 	}
 	return events
@@ -457,5 +457,5 @@ func (s *stream) requireComplete() {
 	}
 }
 
-// id returns the request ID from the response headers.
-func (s *stream) id() string { return s.resp.Header.Get("X-Request-Id") }
+// requestID returns the request ID from the response headers.
+func (s *stream) requestID() string { return s.resp.Header.Get("X-Request-Id") }

@@ -39,9 +39,9 @@ func runTests(m *testing.M) int {
 	return m.Run()
 }
 
-// program returns the path of a program under test and builds it if necessary. It panics if the
+// programPath returns the path of a program under test and builds it if necessary. It panics if the
 // build fails, because every other test would fail for the same reason.
-func program(name string) string {
+func programPath(name string) string {
 	path, err := programs.Path(name)
 	if err != nil {
 		panic(err)
@@ -51,17 +51,17 @@ func program(name string) string {
 
 // programDir returns the directory that holds the supervisor, the worker and every other program
 // that has been built so far.
-func programDir() string { return filepath.Dir(program("bulkhead")) }
+func programDir() string { return filepath.Dir(programPath("bulkhead")) }
 
 // longParallelTest skips the test under -short and otherwise runs it in parallel with others.
 func longParallelTest(t *testing.T) {
 	t.Helper()
-	longTest(t)
+	skipIfShort(t)
 	t.Parallel()
 }
 
-// longTest skips the test under -short. It is for tests that need the CPU to themselves.
-func longTest(t *testing.T) {
+// skipIfShort skips the test under -short. It is for tests that need the CPU to themselves.
+func skipIfShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("long end-to-end test; `make check` runs it")

@@ -58,7 +58,7 @@ spec: {claim: small, engine: command, command: [%[2]s, %[3]s "{socket}", "{weigh
 kind: Route
 metadata: {name: notes, tenant: %[1]s}
 spec: {targets: [{provider: notes, model: notes}]}
-`, tenant, program("modelserver"), options, more)
+`, tenant, programPath("modelserver"), options, more)
 }
 
 // modelState returns the state of the tenant's only model, as `gpu models` reports it.
@@ -219,7 +219,7 @@ func TestHostedModelFailsOverWithItsTenant(t *testing.T) {
 		}
 	}
 	owner := c.workerNode("bank")
-	survivor := c.others(owner)[0]
+	survivor := c.otherNodes(owner)[0]
 	owner.kill()
 	eventually(t, "another node hosts the model", func() error {
 		resp := survivor.post(key.Key, "chat/completions", chatBodyFor("notes", "x"))
@@ -243,7 +243,7 @@ func TestLlamaServerRunsInsideTheSandbox(t *testing.T) {
 	n.skipUnlessCanHost()
 	key := n.createTenant("bank", "{}", nil)
 	toy := filepath.Join(n.Dir, "toy.gguf")
-	if out, err := exec.Command(program("toygguf"), toy).CombinedOutput(); err != nil {
+	if out, err := exec.Command(programPath("toygguf"), toy).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	n.mustRun("", "weights", "add", "toy", toy, "--reason", "test")

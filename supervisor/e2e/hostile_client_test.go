@@ -46,7 +46,7 @@ func (n *node) sendRaw(send string) []*http.Response {
 
 // startDevWithTenant starts a node with the tenant "bank", and returns the tenant's upstream and key.
 func startDevWithTenant(t *testing.T) (*node, *testbed.Upstream, testbed.APIKey) {
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	return n, upstream, n.createTenant("bank", "{}", upstream)
 }
 

@@ -18,7 +18,7 @@ import (
 // Missing usage is estimated. A stream's usage is billed even if the client did not request it.
 func TestImplausibleUsageIsBounded(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	upstream := startUpstream(t)
 	usages := []string{
 		`{"prompt_tokens":1000000000000000000,"completion_tokens":1}`,
@@ -67,7 +67,7 @@ func TestImplausibleUsageIsBounded(t *testing.T) {
 // An oversized or meaningless upstream response fails only its own request.
 func TestOversizedUpstreamResponsesFailOnlyTheirRequest(t *testing.T) {
 	longParallelTest(t)
-	n, good := startDev(t), startUpstream(t)
+	n, good := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{}", good)
 	big := strings.Repeat("y", 1<<20)
 	for name, serve := range map[string]http.HandlerFunc{
@@ -135,7 +135,7 @@ func (n *node) chatExpectingUpstreamError(key testbed.APIKey, body string) testb
 // receives the response to its own request.
 func TestResponsesAreNotMixedBetweenClients(t *testing.T) {
 	t.Parallel()
-	n, name := sharedDev(t)
+	n, name := sharedDevNode(t)
 	upstream := startUpstream(t)
 	red, blue := n.createTenant(name+"-red", "{}", upstream), n.createTenant(name+"-blue", "{}", upstream)
 	for _, key := range []testbed.APIKey{red, blue, red} {
@@ -174,16 +174,16 @@ func TestResponsesAreNotMixedBetweenClients(t *testing.T) {
 // request is canceled.
 func TestCanceledStreamIsChargedAndReleasesUpstream(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	upstream := startUpstream(t)
 	key := n.createTenant(tenant, "{}", upstream)
 	ids := []string{}
 	for events := range 3 {
 		name := fmt.Sprintf("k%d", events)
 		s := n.openStream(key.Key, chatBody("[[up in=50 chunks=3 gate="+name+"]]", `"stream":true`))
-		ids = append(ids, s.id())
+		ids = append(ids, s.requestID())
 		if events > 0 {
-			s.next()
+			s.nextEvent()
 		}
 		<-upstream.Gate(name).Entered
 		s.cancel()

@@ -18,7 +18,7 @@ func TestCompromisedWorkersAreConfinedToTheirQuotas(t *testing.T) {
 	n.Program = filepath.Join(n.Dir, "bin", "bulkhead")
 	requireNoError(t, os.Chmod(n.Dir, 0o755)) // Workers run under their own user IDs.
 	requireNoError(t, os.Mkdir(filepath.Dir(n.Program), 0o755))
-	own, err := os.ReadFile(program("bulkhead"))
+	own, err := os.ReadFile(programPath("bulkhead"))
 	requireNoError(t, err)
 	requireNoError(t, os.WriteFile(n.Program, own, 0o755))
 	worker := filepath.Join(n.Dir, "bin", "bulkhead-worker")
@@ -43,6 +43,6 @@ func TestCompromisedWorkersAreConfinedToTheirQuotas(t *testing.T) {
 	}
 	served.stop()
 	if bad := served.failures(); len(bad) > 0 {
-		t.Errorf("calm: %d of %d requests failed: %s", len(bad), len(bad)+len(served.served), bad[0])
+		t.Errorf("calm: %d of %d requests failed: %s", len(bad), len(bad)+len(served.servedIDs), bad[0])
 	}
 }

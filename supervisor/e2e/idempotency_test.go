@@ -24,7 +24,7 @@ func TestIdempotentRetryIsReplayedAfterFailover(t *testing.T) {
 		first[name] = c.nodes[0].chat(200, key.Key, requests[name], "Idempotency-Key", name)
 	}
 	victim := c.workerNode("bank")
-	next := c.others(victim)[0]
+	next := c.otherNodes(victim)[0]
 	go func() {
 		_, _ = next.Send(context.Background(), key.Key, "chat/completions", requests["running"], "Idempotency-Key", "running")
 	}()

@@ -37,8 +37,8 @@ type dexServer struct {
 type dexOptions struct {
 	emails    []string  // email addresses of Dex's own users
 	samlUsers []idpUser // if not nil, Dex delegates sign-in to a SAML provider with these users
-	// keyRotation is the lifetime of a signing key, such as "4s". The default is 6 hours.
-	keyRotation string
+	// signingKeyLifetime is the lifetime of a signing key, such as "4s". The default is 6 hours.
+	signingKeyLifetime string
 	// tokenLifetime is the lifetime of an ID token. The default is 1 hour.
 	tokenLifetime string
 }
@@ -53,7 +53,7 @@ type idpUser struct {
 // startDex starts Dex on loopback with in-memory storage.
 func (p idpDir) startDex(t testing.TB, cfg dexOptions) *dexServer {
 	t.Helper()
-	program := p.program(t, "dex")
+	program := p.programPath(t, "dex")
 	addr, dir := freeAddr(t), t.TempDir()
 	d := &dexServer{issuer: "http://" + addr + "/dex", t: t}
 	file := filepath.Join(dir, "dex.yaml")
@@ -71,7 +71,7 @@ func (p idpDir) startDex(t testing.TB, cfg dexOptions) *dexServer {
 
 func dexConfig(addr, issuer string, cfg dexOptions) string {
 	var b strings.Builder
-	rotate, life := cmp.Or(cfg.keyRotation, "6h"), cmp.Or(cfg.tokenLifetime, "1h")
+	rotate, life := cmp.Or(cfg.signingKeyLifetime, "6h"), cmp.Or(cfg.tokenLifetime, "1h")
 	fmt.Fprintf(&b, `issuer: %s
 storage: {type: memory}
 web: {http: %s}

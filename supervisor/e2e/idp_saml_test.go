@@ -12,9 +12,9 @@ import (
 
 // samlProvider is a SAML identity provider to which Dex delegates sign-in.
 type samlProvider struct {
-	url     string
-	process idpProcess
-	ca      string // base64 of the PEM certificate that signs its assertions
+	url          string
+	process      idpProcess
+	caCertBase64 string // base64 of the PEM certificate that signs its assertions
 }
 
 func (p idpDir) startSAML(t testing.TB, dexIssuer string, users []idpUser) *samlProvider {
@@ -25,7 +25,7 @@ func (p idpDir) startSAML(t testing.TB, dexIssuer string, users []idpUser) *saml
 	requireNoError(t, err)
 	cert := filepath.Join(dir, "cert.pem")
 	s.process = idpProcess{
-		t: t, name: p.program(t, "saml"), log: filepath.Join(dir, "saml.log"),
+		t: t, name: p.programPath(t, "saml"), log: filepath.Join(dir, "saml.log"),
 		args: []string{
 			"-listen", addr, "-entity", dexIssuer, "-acs", dexIssuer + "/callback", "-cert", cert, "-users", string(list), "-password", userPassword,
 		},
@@ -34,7 +34,7 @@ func (p idpDir) startSAML(t testing.TB, dexIssuer string, users []idpUser) *saml
 	s.process.start(s.url + "/metadata")
 	pem, err := os.ReadFile(cert)
 	requireNoError(t, err)
-	s.ca = base64.StdEncoding.EncodeToString(pem)
+	s.caCertBase64 = base64.StdEncoding.EncodeToString(pem)
 	return s
 }
 
@@ -55,5 +55,5 @@ connectors:
     emailAttr: urn:oid:0.9.2342.19200300.100.1.3
     groupsAttr: urn:oid:1.3.6.1.4.1.5923.1.1.1.1
     nameIDPolicyFormat: transient
-`, s.url, s.ca, dexIssuer, dexIssuer, s.url), "\n")
+`, s.url, s.caCertBase64, dexIssuer, dexIssuer, s.url), "\n")
 }

@@ -14,8 +14,8 @@ import (
 // idpDir is the directory into which `make idps` builds Dex and a SAML provider.
 type idpDir string
 
-// program returns the path of an identity provider, and skips the test if it has not been built.
-func (p idpDir) program(t testing.TB, name string) string {
+// programPath returns the path of an identity provider, and skips the test if it has not been built.
+func (p idpDir) programPath(t testing.TB, name string) string {
 	t.Helper()
 	path := filepath.Join(string(p), name)
 	if _, err := os.Stat(path); err != nil {

@@ -22,7 +22,7 @@ func setUpTwoTenants(t *testing.T, n *node) *twoTenants {
 	pair := &twoTenants{node: n, redUpstream: startUpstream(t), blueUpstream: startUpstream(t)}
 	pair.red, pair.blue = n.createTenant("red", "{}", pair.redUpstream), n.createTenant("blue", "{}", pair.blueUpstream)
 	pair.blueStream = n.openStream(pair.blue.Key, chatBody("[[up gate=slow chunks=20]]", `"stream":true`))
-	if _, ok := pair.blueStream.next(); !ok {
+	if _, ok := pair.blueStream.nextEvent(); !ok {
 		t.Fatal("no first event")
 	}
 	return pair
@@ -44,11 +44,11 @@ func (pair *twoTenants) checkBlueUnaffected(pid int) {
 // request starts a new worker.
 func TestKilledWorkerAffectsOnlyItsTenant(t *testing.T) {
 	t.Parallel()
-	pair := setUpTwoTenants(t, startDev(t))
+	pair := setUpTwoTenants(t, startDevNode(t))
 	pid := pair.onlyProcess(testbed.WorkerTitle + "blue")
 
 	s := pair.openStream(pair.red.Key, chatBody("[[up gate=slow]]", `"stream":true`))
-	s.next()
+	s.nextEvent()
 	killProcess(t, pair.onlyProcess(testbed.WorkerTitle+"red"))
 	for _, data := range s.readRemaining() {
 		if data == "[DONE]" {
@@ -62,7 +62,7 @@ func TestKilledWorkerAffectsOnlyItsTenant(t *testing.T) {
 	if row.Served != 1 || row.Failed != 1 || row.Unknown != 1 {
 		t.Errorf("usage is %+v", row)
 	}
-	if record := pair.waitForLogRecord("red", s.id()); record.Outcome != "failed" {
+	if record := pair.waitForLogRecord("red", s.requestID()); record.Outcome != "failed" {
 		t.Errorf("log record is %+v", record)
 	}
 	if row := pair.waitForUsage("blue", 2); row.Served != 2 {
@@ -74,8 +74,8 @@ func TestKilledWorkerAffectsOnlyItsTenant(t *testing.T) {
 // for the next request.
 func TestKilledPluginIsRestartedByItsWorker(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
-	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	n := startDevNode(t)
+	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))
 	pair := setUpTwoTenants(t, n)
 	pid := pair.onlyProcess(testbed.WorkerTitle + "blue")
 	pair.addProvider("red", "up", pair.redUpstream, ", plugin: true")
@@ -83,7 +83,7 @@ func TestKilledPluginIsRestartedByItsWorker(t *testing.T) {
 	red := pair.onlyProcess(testbed.WorkerTitle + "red")
 
 	s := pair.openStream(pair.red.Key, chatBody("[[up gate=slow]]", `"stream":true`))
-	s.next()
+	s.nextEvent()
 	killProcess(t, pair.onlyProcess("bulkhead-provider-openai tenant=red"))
 	pair.redUpstream.Gate("slow").Release()
 	for _, data := range s.readRemaining() {
@@ -111,7 +111,7 @@ func TestFullJournalRejectsOnlyItsTenant(t *testing.T) {
 
 	// A running request prevents the journal from dropping any later record.
 	running := pair.openStream(pair.red.Key, chatBody("[[up gate=slow]]", `"stream":true`, `"max_tokens":100`))
-	running.next()
+	running.nextEvent()
 	// Rejected requests fill the journal without calling the upstream.
 	var full testbed.Response
 	for i := range 20_000 {
@@ -143,7 +143,7 @@ func TestFullJournalRejectsOnlyItsTenant(t *testing.T) {
 // status 0. The stream's usage is there after the next start.
 func TestShutdownLetsRunningStreamsFinish(t *testing.T) {
 	t.Parallel()
-	pair := setUpTwoTenants(t, startDev(t))
+	pair := setUpTwoTenants(t, startDevNode(t))
 	pair.trackProcesses(pair.Process.Pid)
 	done := make(chan struct{})
 	go func() {

@@ -93,11 +93,11 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	streams := []*stream{}
 	for _, n := range c.nodes {
 		s := n.openStream(next.Key, chatBody("[[up gate=never chunks=3]]", `"stream":true`))
-		s.next()
+		s.nextEvent()
 		streams = append(streams, s)
 	}
 	bystander := third.openStream(key.Key, chatBody("[[up gate=bystander]]", `"stream":true`))
-	bystander.next()
+	bystander.nextEvent()
 	second.mustRun("", "key", "revoke", next.ID)
 	for _, n := range c.nodes {
 		ask(401, n, next.Key)

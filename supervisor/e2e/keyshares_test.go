@@ -55,7 +55,7 @@ func TestDamagedKeySharesAreRepaired(t *testing.T) {
 	owner := c.workerNode("bank")
 	good, err := os.ReadFile(owner.shareFile("bank"))
 	requireNoError(t, err)
-	others := c.others(owner)
+	others := c.otherNodes(owner)
 	waitForShare(t, "bank", good, others...)
 	for _, n := range others {
 		n.stop()
@@ -91,7 +91,7 @@ func TestLastNodeWithKeyShareCannotBeRemoved(t *testing.T) {
 		fresh.configureMember(4+i, "")
 		block := filepath.Join(fresh.DataDir, "shares", filepath.Base(file))
 		c.nodes[1+i] = fresh
-		c.admit(fresh)
+		c.addWithoutStarting(fresh)
 		requireNoError(t, os.MkdirAll(block, 0o700)) // A directory prevents storing the share.
 		fresh.start()
 		blocked = append(blocked, block)

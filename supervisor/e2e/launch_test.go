@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// launchTeams defines two teams that are ready to launch. Its arguments are the limits and the models
+// launchTeamManifests defines two teams that are ready to launch. Its arguments are the limits and the models
 // of the first team's test environment, the owner of the second team's account, and the upstream URL.
-const launchTeams = `kind: Tenant
+const launchTeamManifests = `kind: Tenant
 metadata: {name: fraud}
 spec: {owner: owner@fraud.example, cost_center: CC-1}
 ---
@@ -60,8 +60,8 @@ metadata: {name: default}
 spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000000, input: "0.25", output: "2.00"}]}
 `
 
-// finding is one element of `doctor --launch -o json`.
-type finding struct{ Team, Env, Check, Result, Why string }
+// launchFinding is one element of `doctor --launch -o json`.
+type launchFinding struct{ Team, Env, Check, Result, Why string }
 
 // The launch check passes for two ready teams and leaves nothing behind except its requests. The
 // test then breaks one thing at a time, and the check must name it.
@@ -74,7 +74,7 @@ func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 		models = "model"
 		owner  = "dev@risk.example"
 	)
-	restore := func() { n.apply(launchTeams, limits, models, owner, upstream.URL) }
+	restore := func() { n.apply(launchTeamManifests, limits, models, owner, upstream.URL) }
 	restore()
 	create := []string{"key", "create", "--tenant", "fraud", "--project", "app"}
 	n.issueKey(append(create, "--env", "prod", "--service-account", "bot")...)
@@ -101,7 +101,7 @@ func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 		t.Errorf("the check of two teams cost %d requests, want 4", calls)
 	}
 
-	n.expectLaunchFailure("fraud/app", "test", "limits present", "limits", func() { n.apply(launchTeams, "", models, owner, upstream.URL) }, restore)
+	n.expectLaunchFailure("fraud/app", "test", "limits present", "limits", func() { n.apply(launchTeamManifests, "", models, owner, upstream.URL) }, restore)
 	var made issuedKey
 	revoke := func() { n.mustRun("", "key", "revoke", made.ID) }
 	n.expectLaunchFailure("fraud/app", "", "keys expire", "never expire", func() {
@@ -111,10 +111,10 @@ func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 		made = n.issueKey(append(create, "--env", "test", "--service-account", "bot", "--expires-in", "24h")...)
 	}, revoke)
 	n.expectLaunchFailure("fraud/app risk/shop", "", "owners separated", "dev@fraud.example", func() {
-		n.apply(launchTeams, limits, models, "dev@fraud.example", upstream.URL)
+		n.apply(launchTeamManifests, limits, models, "dev@fraud.example", upstream.URL)
 	}, restore)
 	n.expectLaunchFailure("risk/shop", "", "owners separated", "owner@risk.example", func() {
-		n.apply(launchTeams, limits, models, "owner@risk.example", upstream.URL)
+		n.apply(launchTeamManifests, limits, models, "owner@risk.example", upstream.URL)
 	}, restore)
 	n.expectLaunchFailure("fraud/app", "prod", "request", "403", func() {
 		n.apply("kind: Policy\nmetadata: {name: shut, tenant: fraud}\nspec: {environments: [prod], endpoints: [embeddings]}\n")
@@ -127,13 +127,13 @@ func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 }
 
 // runLaunchCheck checks both teams and requires the exit status code.
-func (n *node) runLaunchCheck(code int) []finding {
+func (n *node) runLaunchCheck(code int) []launchFinding {
 	n.t.Helper()
 	result := n.run("", "doctor", "--launch", "--team", "fraud/app", "--team", "risk/shop", "--yes", "-o", "json")
 	if result.ExitCode != code {
 		n.t.Fatalf("exit %d, want %d: %s%s", result.ExitCode, code, result.Stdout, result.Stderr)
 	}
-	return decode[[]finding](n.t, result.Stdout)
+	return decode[[]launchFinding](n.t, result.Stdout)
 }
 
 // expectLaunchFailure calls sabotage, requires the launch check to report the described failure, and
@@ -143,7 +143,7 @@ func (n *node) expectLaunchFailure(team, env, check, why string, sabotage, resto
 	sabotage()
 	found := n.runLaunchCheck(1)
 	var bad []string
-	named := slices.ContainsFunc(found, func(f finding) bool {
+	named := slices.ContainsFunc(found, func(f launchFinding) bool {
 		if f.Result == "FAIL" {
 			bad = append(bad, fmt.Sprintf("%+v", f))
 		}

@@ -21,8 +21,8 @@ worker: {queue_len: 8192, queue_timeout: 60s}`
 // burstResult counts the responses of a burst by HTTP status and by error code. Aborted requests
 // have status 0.
 type burstResult struct {
-	statuses map[int]int
-	codes    map[string]int
+	countByStatus    map[int]int
+	countByErrorCode map[string]int
 }
 
 // sendBurst sends requests simultaneously and waits for all of them. Every second one streams. If
@@ -46,8 +46,8 @@ func (n *node) sendBurst(key testbed.APIKey, requests int, cancel bool, body fun
 				n.t.Errorf("request %d: %v", i, err)
 				return
 			}
-			s.statuses[status]++
-			s.codes[code]++
+			s.countByStatus[status]++
+			s.countByErrorCode[code]++
 		})
 	}
 	close(gate)
@@ -122,8 +122,8 @@ func TestRequestLimitIsExact(t *testing.T) {
 	key := n.createTenant("bank", fmt.Sprintf("{daily: {requests: %d}}", limit), upstream)
 
 	s := n.sendBurst(key, requests, true, func(_ int, stream bool) string { return chatBody("x", `"max_tokens":5`, streamField(stream)) })
-	if s.codes["daily_requests_exceeded"] != s.statuses[429] || s.statuses[200]+s.statuses[429] != requests*4/5 {
-		t.Errorf("statuses: %v, codes: %v", s.statuses, s.codes)
+	if s.countByErrorCode["daily_requests_exceeded"] != s.countByStatus[429] || s.countByStatus[200]+s.countByStatus[429] != requests*4/5 {
+		t.Errorf("statuses: %v, codes: %v", s.countByStatus, s.countByErrorCode)
 	}
 	n.chat(429, key.Key, chatBody("x"))
 	passed := 0
@@ -136,15 +136,15 @@ func TestRequestLimitIsExact(t *testing.T) {
 				passed++
 			}
 		}
-		if counts["served"] < s.statuses[200] || counts["refused_limit"] < s.statuses[429]+1 {
+		if counts["served"] < s.countByStatus[200] || counts["refused_limit"] < s.countByStatus[429]+1 {
 			return fmt.Errorf("%v", counts)
 		}
 		return nil
 	})
 	calls := len(upstream.Calls())
-	if passed != limit || calls > limit || s.statuses[200] > limit {
+	if passed != limit || calls > limit || s.countByStatus[200] > limit {
 		t.Errorf("the limit is %d, but %d requests were admitted, %d reached the upstream and %d were served",
-			limit, passed, calls, s.statuses[200])
+			limit, passed, calls, s.countByStatus[200])
 	}
 }
 
@@ -174,8 +174,8 @@ func TestTokenLimitIsExact(t *testing.T) {
 			name := "exact-" + c.model
 			key := n.createTenant(name, limit, upstream)
 			s := n.sendBurst(key, 1000, false, c.body)
-			if s.statuses[200] != 40 || s.statuses[429] != 960 {
-				t.Errorf("statuses %v, codes %v", s.statuses, s.codes)
+			if s.countByStatus[200] != 40 || s.countByStatus[429] != 960 {
+				t.Errorf("statuses %v, codes %v", s.countByStatus, s.countByErrorCode)
 			}
 			if r := n.waitForUsage(name, 1000); r.Served != 40 || r.InputTokens+r.OutputTokens != 40*c.one || r.RefusedLimit != 960 {
 				t.Errorf("usage is %+v", r)
@@ -270,8 +270,8 @@ func TestBudgetIsExact(t *testing.T) {
 			n := n.forSubtest(t)
 			key := n.createTenant("exact-"+c.model, `{monthly: {cost: "`+c.money+`"}}`, upstream)
 			s := n.sendBurst(key, 1000, false, c.body)
-			if s.statuses[200] != 25 || s.statuses[429] != 975 || s.codes["monthly_cost_exceeded"] != 975 {
-				t.Errorf("statuses %v, codes %v", s.statuses, s.codes)
+			if s.countByStatus[200] != 25 || s.countByStatus[429] != 975 || s.countByErrorCode["monthly_cost_exceeded"] != 975 {
+				t.Errorf("statuses %v, codes %v", s.countByStatus, s.countByErrorCode)
 			}
 			if r := n.waitForUsage("exact-"+c.model, 1000); r.Served != 25 || r.Cost != c.money {
 				t.Errorf("usage is %+v", r)
@@ -325,14 +325,14 @@ func TestLimitsApplyAtEveryScope(t *testing.T) {
 					n.chat(200, other.Key, echoBody("a b"))
 					other = key
 				}
-				servedInBurst := s.statuses[200]
-				s.statuses[n.post(other.Key, "chat/completions", echoBody("a b")).Status]++
+				servedInBurst := s.countByStatus[200]
+				s.countByStatus[n.post(other.Key, "chat/completions", echoBody("a b")).Status]++
 				most := 12
 				if kind == "burst" {
 					most += int(time.Since(begun) / (time.Minute / 24)) // The steady rate keeps refilling.
 				}
-				if servedInBurst < 12 || s.statuses[200] > most || s.statuses[200]+s.statuses[429] != 61 {
-					t.Errorf("statuses %v, codes %v", s.statuses, s.codes)
+				if servedInBurst < 12 || s.countByStatus[200] > most || s.countByStatus[200]+s.countByStatus[429] != 61 {
+					t.Errorf("statuses %v, codes %v", s.countByStatus, s.countByErrorCode)
 				}
 			})
 		}
@@ -343,7 +343,7 @@ func TestLimitsApplyAtEveryScope(t *testing.T) {
 // one.
 func TestFailoverRespectsBudget(t *testing.T) {
 	t.Parallel()
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", `{daily: {cost: "0"}}`, upstream)
 	n.addProvider("bank", "free", &testbed.Upstream{URL: "http://127.0.0.1:1"}, "")
 	n.apply(`kind: Route
@@ -387,15 +387,15 @@ func TestConcurrencyLimitQueuesExcessRequests(t *testing.T) {
 		case <-time.After(300 * time.Millisecond):
 		}
 		g.Release()
-		if s := <-done; s.statuses[200] != 10 {
-			t.Errorf("%s: statuses %v, codes %v", level, s.statuses, s.codes)
+		if s := <-done; s.countByStatus[200] != 10 {
+			t.Errorf("%s: statuses %v, codes %v", level, s.countByStatus, s.countByErrorCode)
 		}
 	}
 }
 
 func TestRateLimitHeadersReportRemainderAndRetryTime(t *testing.T) {
 	t.Parallel()
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{requests_per_minute: 2, tokens_per_minute: 5000}", upstream)
 	for i, left := range []string{"1", "0"} {
 		resp := n.chat(200, key.Key, chatBody("[[up in=10 out=5]]", `"max_tokens":5`, `"seed":`+fmt.Sprint(i)), "Anthropic-Beta", "x")
@@ -427,7 +427,7 @@ func TestRateLimitHeadersReportRemainderAndRetryTime(t *testing.T) {
 // stream from an upstream that ignores max_tokens is cut off.
 func TestMaxTokensIsClampedToRemainingLimit(t *testing.T) {
 	t.Parallel()
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{daily: {tokens: 20}}", nil)
 	a := n.chat(200, key.Key, echoBody("[[echo tokens=100]] w"))
 	if c := a.Header.Get("X-Bulkhead-Clamped"); c != "max_tokens=17" || !strings.Contains(a.Body, `"finish_reason":"length"`) {

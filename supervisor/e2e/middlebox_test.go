@@ -63,14 +63,14 @@ func startMiddlebox(t testing.TB, name, config string, ports []int, args ...stri
 			return conn.Close()
 		})
 		if err != nil {
-			t.Fatalf("%v: %s", err, p.read("log"))
+			t.Fatalf("%v: %s", err, p.readFile("log"))
 		}
 	}
 	return p
 }
 
-// read returns the content of a file in the middlebox's directory.
-func (p *middlebox) read(name string) string {
+// readFile returns the content of a file in the middlebox's directory.
+func (p *middlebox) readFile(name string) string {
 	b, _ := os.ReadFile(filepath.Join(p.dir, name))
 	return string(b)
 }

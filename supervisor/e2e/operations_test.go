@@ -34,7 +34,7 @@ func (n *node) adminGet(path, token string) testbed.Response {
 // metric series.
 func TestMetricsArePublicAndBounded(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
+	n := startDevNode(t)
 	for path, want := range map[string]string{"/healthz": "ok\n", "/readyz": "ready\n"} {
 		if a := n.adminGet(path, ""); a.Status != 200 || a.Body != want {
 			t.Errorf("%s: %s", path, a)
@@ -87,7 +87,7 @@ func TestMetricsArePublicAndBounded(t *testing.T) {
 // accepts GET, and errors follow RFC 9457.
 func TestEveryAdminOperationRequiresAuthentication(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
+	n := startDevNode(t)
 	a := n.adminGet("/openapi.json", "")
 	var doc struct {
 		OpenAPI string
@@ -138,7 +138,7 @@ func TestEveryAdminOperationRequiresAuthentication(t *testing.T) {
 // Client-supplied values cannot become spreadsheet formulas.
 func TestCSVOutputEscapesFormulas(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	key := n.createTenant(tenant, "{}", nil)
 	resp := n.chat(200, key.Key, echoBody("x"), "X-Bulkhead-User", `=cmd|'/C calc'!A1`, "X-Bulkhead-Feature", "+1+1")
 	n.waitForLogRecord(tenant, resp.RequestID())

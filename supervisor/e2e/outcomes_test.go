@@ -11,7 +11,7 @@ import (
 
 func TestEveryOutcomeIsLoggedAndCounted(t *testing.T) {
 	t.Parallel()
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)
 	n.addProvider("bank", "impatient", upstream, `, timeout: "200ms"`)
 	n.apply(`kind: Project
@@ -40,7 +40,7 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000, 
 	n.chat(200, test.Key, chatBody("[[up in=1 out=1]]"))
 	limit := n.chat(429, test.Key, chatBody("x"))
 	canceled := n.openStream(key.Key, chatBody("[[up in=50 gate=never]]", `"stream":true`))
-	canceled.next()
+	canceled.nextEvent()
 	canceled.cancel()
 
 	for id, want := range map[string]testbed.LogRecord{
@@ -48,15 +48,15 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000, 
 			Outcome: "served", Status: 200, InputTokens: 100, OutputTokens: 10, Cost: "0.12", Attempts: 1, Model: "model", Provider: "up",
 			Feature: "summary", User: "ann@bank.example", KeyID: key.ID, KeyOwner: "dev@bank.example", Project: "app", Env: "prod", Account: "bot",
 		},
-		s.id(): {
+		s.requestID(): {
 			Outcome: "served", Status: 200, InputTokens: 200, OutputTokens: 20, Cost: "0.24", Attempts: 1, Model: "model", Provider: "up",
 		},
 		failed.RequestID(): {Outcome: "failed", Status: 502, Attempts: 1, Model: "model", Provider: "up", Code: "upstream_error", Cost: "0.00"},
 		timedOut.RequestID(): {Outcome: "timed_out", Status: 504, Attempts: 1, Model: "impatient",
 			Provider: "impatient", Code: "upstream_timeout"},
-		policy.RequestID(): {Outcome: "refused_policy", Status: 404, Code: "model_not_found"},
-		limit.RequestID():  {Outcome: "refused_limit", Status: 429, Code: "daily_requests_exceeded"},
-		canceled.id():      {Outcome: "cancelled", Status: 499, Attempts: 1, Model: "model", Provider: "up"},
+		policy.RequestID():   {Outcome: "refused_policy", Status: 404, Code: "model_not_found"},
+		limit.RequestID():    {Outcome: "refused_limit", Status: 429, Code: "daily_requests_exceeded"},
+		canceled.requestID(): {Outcome: "cancelled", Status: 499, Attempts: 1, Model: "model", Provider: "up"},
 	} {
 		if got := n.waitForLogRecord("bank", id); got.Tenant != "bank" || !recordMatches(got, want) {
 			t.Errorf("log record is %+v, want %+v", got, want)
@@ -103,9 +103,9 @@ func recordMatches(got, want testbed.LogRecord) bool {
 
 // With two tenants under load, each tenant's log and usage report match its clients' requests and
 // its upstream's record to the last token.
-func TestReportEqualsUpstreamRecord(t *testing.T) {
+func TestUsageReportMatchesUpstreamUsage(t *testing.T) {
 	longParallelTest(t)
-	n := startDev(t)
+	n := startDevNode(t)
 	const clients, each = 16, 19
 	type sent struct {
 		id    string

@@ -14,7 +14,7 @@ import (
 // The commands of docs/plugins.md run verbatim in a checkout that links to this one.
 func TestPluginGuideCommandsWork(t *testing.T) {
 	longParallelTest(t)
-	n := startDev(t)
+	n := startDevNode(t)
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); r.URL.Path != "/generate" || !strings.Contains(string(body), `"text":"Hi"`) {
 			t.Errorf("the provider received %s %s", r.URL, body)
@@ -42,7 +42,7 @@ func TestPluginGuideCommandsWork(t *testing.T) {
 		}
 	}
 	requireNoError(t, os.CopyFS(filepath.Join(checkout, "plugins/template"), os.DirFS(filepath.Join(root, "plugins/template"))))
-	link(program("bulkhead"), "bin/bulkhead")
+	link(programPath("bulkhead"), "bin/bulkhead")
 	link(filepath.Join(n.DataDir, "dev.env"), ".bulkhead/dev.env")
 
 	cmd := exec.Command("sh", "-c", shellBlocks(t, "docs/plugins.md"))

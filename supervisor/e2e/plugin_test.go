@@ -19,9 +19,9 @@ import (
 // own plugin process, which has no secret in its environment and exits with its worker.
 func TestPluginBehavesLikeLinkedAdapter(t *testing.T) {
 	t.Parallel()
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-plugin-must-not-see"}
-	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))
 	key := n.createTenant("bank", "{}", upstream)
 	n.addProvider("bank", "plugged", upstream, ", plugin: true, credential: {env: UPSTREAM_KEY}")
 	strip := func(a testbed.Response) string { return strings.ReplaceAll(a.Body, a.RequestID(), "ID") }
@@ -67,11 +67,11 @@ func TestPluginBehavesLikeLinkedAdapter(t *testing.T) {
 // keep working.
 func TestReplacedPluginFileIsNotExecuted(t *testing.T) {
 	t.Parallel()
-	n, upstream := startDev(t), startUpstream(t)
-	binary := program("bulkhead-provider-openai")
+	n, upstream := startDevNode(t), startUpstream(t)
+	binary := programPath("bulkhead-provider-openai")
 	n.mustRun("", "plugin", "add", "openai", binary)
 	// This evicts the first plugin from the node's memory.
-	n.mustRun("", "plugin", "add", "newer", program("bulkhead-provider-echo"))
+	n.mustRun("", "plugin", "add", "newer", programPath("bulkhead-provider-echo"))
 	content, err := os.ReadFile(binary)
 	requireNoError(t, err)
 	sum := sha256.Sum256(content)
@@ -96,17 +96,17 @@ func TestReplacedPluginFileIsNotExecuted(t *testing.T) {
 	}
 
 	requireNoError(t, os.Remove(stored))
-	requireNoError(t, os.Symlink(program("bulkhead-provider-echo"), stored))
+	requireNoError(t, os.Symlink(programPath("bulkhead-provider-echo"), stored))
 	n.chat(502, key.Key, chatBodyFor("plugged", "x"))
 	n.expectFailure(1, "", "plugin", "remove", "openai")
 }
 
 func TestCrashingPluginFailsOnlyItsProvider(t *testing.T) {
 	longParallelTest(t)
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	// toygguf only prints its usage, so it cannot be registered.
-	n.expectFailure(1, "exits during startup", "plugin", "add", "broken", program("toygguf"))
-	n.mustRun("", "plugin", "add", "broken", program("escape")) // It passes registration, but exits when it is used.
+	n.expectFailure(1, "exits during startup", "plugin", "add", "broken", programPath("toygguf"))
+	n.mustRun("", "plugin", "add", "broken", programPath("escape")) // It passes registration, but exits when it is used.
 	key := n.createTenant("bank", "{}", upstream)
 	n.apply(`kind: Provider
 metadata: {name: broken, tenant: bank}
@@ -117,7 +117,7 @@ metadata: {name: broken, tenant: bank}
 spec: {targets: [{provider: broken, model: m}]}
 `, upstream.URL)
 	s := n.openStream(key.Key, chatBody("[[up gate=slow]]", `"stream":true`))
-	s.next()
+	s.nextEvent()
 	worker := n.onlyProcess(testbed.WorkerTitle + "bank")
 	for range 20 {
 		if resp := n.post(key.Key, "chat/completions", chatBodyFor("broken", "x")); resp.Status != 502 && resp.Status != 503 {

@@ -16,7 +16,7 @@ import (
 // The second secret is rejected once, which does not affect clients.
 func TestWorkerExchangesClientSecretForAccessToken(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
+	n := startDevNode(t)
 	var refused atomic.Int64
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

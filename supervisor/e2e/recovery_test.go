@@ -111,15 +111,15 @@ func TestClusterKeyRotatesUnderLoad(t *testing.T) {
 	before := tr.servedCount()
 	tr.waitForServed(t, before+5)
 	tr.stop()
-	if len(tr.other)+len(tr.unknown) > 0 {
-		t.Errorf("requests failed meanwhile: %q %q", tr.other, tr.unknown)
+	if len(tr.otherOutcomes)+len(tr.unknownOutcomeIDs) > 0 {
+		t.Errorf("requests failed meanwhile: %q %q", tr.otherOutcomes, tr.unknownOutcomeIDs)
 	}
 	owner := c.workerNode("bank")
 	owner.stop()
 	owner.start() // It now has only the new key.
 	c.waitUntilHealthy()
-	c.others(owner)[0].mustRun("", "cluster", "drain", c.others(owner)[0].ID, "--wait")
-	c.others(owner)[0].mustRun("", "cluster", "drain", c.others(owner)[1].ID, "--wait")
+	c.otherNodes(owner)[0].mustRun("", "cluster", "drain", c.otherNodes(owner)[0].ID, "--wait")
+	c.otherNodes(owner)[0].mustRun("", "cluster", "drain", c.otherNodes(owner)[1].ID, "--wait")
 	eventually(t, "the tenant is served with only the new key", func() error { return owner.tryChat(key) })
 	c.checkServedOnce("bank", tr)
 }
@@ -129,7 +129,7 @@ func TestRemovedNodeExitsPermanently(t *testing.T) {
 	longParallelTest(t)
 	c := startCluster(t, 3, "")
 	gone := c.follower()
-	c.others(gone)[0].mustRun("", "cluster", "remove", gone.ID, "--reason", "test")
+	c.otherNodes(gone)[0].mustRun("", "cluster", "remove", gone.ID, "--reason", "test")
 	testbed.Eventually(t, "the removed node to exit", func() bool { return !gone.Running() })
 	if status := gone.ProcessState.ExitCode(); status != 4 {
 		t.Errorf("exit status %d, want 4", status)

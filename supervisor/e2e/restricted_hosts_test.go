@@ -106,7 +106,7 @@ func installSeccompFilter(rules ...[]bpf.Instruction) error {
 // anyway.
 func TestNodeWorksOnRestrictedHosts(t *testing.T) {
 	longParallelTest(t)
-	here := activeLayers(t, program("bulkhead"))
+	here := activeLayers(t, programPath("bulkhead"))
 	for _, layer := range supportedLayers() {
 		if !slices.Contains(here, layer) {
 			t.Errorf("layer %s is off, although this host supports it", layer)
@@ -153,7 +153,7 @@ func supportedLayers() []string {
 func exerciseNode(n *node) {
 	n.t.Helper()
 	upstream := startUpstream(n.t)
-	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))
 	key := n.createTenant("bank", "{}", nil)
 	n.addProvider("bank", "up", upstream, ", plugin: true")
 	n.chat(200, key.Key, chatBody("by a plugin"))

@@ -33,7 +33,7 @@ func (n *node) sandboxLayers() map[string]sandboxLayer {
 // capabilities, no_new_privs, a seccomp filter and, under root, its own user ID.
 func TestSandboxLayersAreVisibleInProc(t *testing.T) {
 	t.Parallel()
-	n, _ := sharedDev(t)
+	n, _ := sharedDevNode(t)
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
 	n.chat(200, n.DevEnv["GLOBEX_PROD_KEY"], echoBody("x"))
 	workers := []int{n.onlyProcess(testbed.WorkerTitle + "acme"), n.onlyProcess(testbed.WorkerTitle + "globex")}

@@ -44,7 +44,7 @@ func setUpScript(e *testscript.Env) error {
 	e.Setenv("TMPDIR", temp)
 	e.Setenv("HOME", e.WorkDir)
 	e.Setenv("PATH", programDir()+string(filepath.ListSeparator)+e.Getenv("PATH"))
-	e.Setenv("ECHO_PLUGIN", program("bulkhead-provider-echo"))
+	e.Setenv("ECHO_PLUGIN", programPath("bulkhead-provider-echo"))
 	return nil
 }
 

@@ -51,7 +51,7 @@ func TestOpenAISDKWorksWithMediaAndStoredResponses(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewServer(http.HandlerFunc(serveNonChatAPIs))
 	t.Cleanup(s.Close)
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	key := n.createTenant(tenant, "{}", &testbed.Upstream{URL: s.URL})
 	c, ctx := n.openAIClient(key.Key), context.Background()
 

@@ -18,7 +18,7 @@ import (
 // The OpenAI SDK needs only a different base URL and key.
 func TestOpenAISDKWorksWithChatCompletions(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	key := n.createTenant(tenant, "{}", startUpstream(t))
 	c, ctx := n.openAIClient(key.Key), context.Background()
 	user := []openai.ChatCompletionMessageParamUnion{openai.UserMessage("[[up in=11 out=7]] hello")}
@@ -61,7 +61,7 @@ func TestOpenAISDKWorksWithChatCompletions(t *testing.T) {
 
 func TestOpenAISDKWorksWithOtherTextEndpoints(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	key := n.createTenant(tenant, "{}", startUpstream(t))
 	c, ctx := n.openAIClient(key.Key), context.Background()
 
@@ -130,7 +130,7 @@ func TestOpenAISDKWorksWithOtherTextEndpoints(t *testing.T) {
 // Messages endpoint, errors have Anthropic's format.
 func TestErrorsParseInSDKs(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	upstream := startUpstream(t)
 	key := n.createTenant(tenant, "{}", upstream)
 	minute := n.createTenant(tenant+"-minute", "{requests_per_minute: 1}", upstream)
@@ -196,7 +196,7 @@ func TestErrorsParseInSDKs(t *testing.T) {
 // The SDK retries twice by default, but not when the response says that a retry is pointless.
 func TestSDKDoesNotRetryExhaustedDailyLimit(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	day := n.createTenant(tenant, "{daily: {requests: 0}}", nil)
 	sdk := openai.NewClient(option.WithBaseURL(n.URL+"/v1"), option.WithAPIKey(day.Key), option.WithHTTPClient(testbed.HTTPClient))
 	_, err := sdk.Chat.Completions.New(context.Background(), openai.ChatCompletionNewParams{
@@ -217,7 +217,7 @@ func TestSDKDoesNotRetryExhaustedDailyLimit(t *testing.T) {
 // requested. No client header is forwarded. The response returns byte for byte.
 func TestBodyReachesUpstreamUntouched(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	upstream := startUpstream(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-upstream-credential"}
 	key := n.createTenant(tenant, "{}", nil)
@@ -273,7 +273,7 @@ func TestBodyReachesUpstreamUntouched(t *testing.T) {
 
 func TestKeyIsAcceptedInEveryVendorHeader(t *testing.T) {
 	t.Parallel()
-	n, _ := sharedDev(t)
+	n, _ := sharedDevNode(t)
 	key := n.DevEnv["ACME_PROD_KEY"]
 	body := echoBody("hello")
 	for _, h := range [][]string{

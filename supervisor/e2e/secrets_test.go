@@ -32,7 +32,7 @@ func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
 	n.CLIEnv = []string{"UPSTREAM_KEY=" + credential}
 	upstream := startUpstream(t)
 	key := n.createTenant("bank", "{}", nil)
-	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))
 	n.addProvider("bank", "up", upstream, ", credential: {env: UPSTREAM_KEY}")
 	n.addProvider("bank", "plugged", upstream, ", plugin: true, credential: {env: UPSTREAM_KEY}")
 	n.addProvider("bank", "impatient", upstream, `, timeout: "100ms", credential: {env: UPSTREAM_KEY}`)
@@ -62,7 +62,7 @@ func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
 	ask(key.Key, chatBody(prompt), "X-Api-Key", revoked.Key)
 	n.sendRaw("POST /v1/chat/completions?key=" + key.Key + " HTTP/1.1\r\nHost: h\r\nX-A: b\nAuthorization: Bearer " + key.Key + "\r\n\r\n" + prompt)
 	s := n.openStream(key.Key, chatBody(prompt+"[[up gate=slow]]", `"stream":true`))
-	s.next()
+	s.nextEvent()
 	killProcess(t, n.onlyProcess(testbed.WorkerTitle+"bank"))
 	s.readRemaining()
 	n.chat(200, key.Key, chatBody(prompt))
@@ -138,7 +138,7 @@ func checkNoSecrets(t *testing.T, place string, content []byte, secrets map[stri
 // dump core.
 func TestDataFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
+	n := startDevNode(t)
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
 	st, err := os.Stat(n.DataDir)
 	requireNoError(t, err)

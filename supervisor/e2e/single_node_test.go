@@ -46,7 +46,7 @@ func TestUsageKeepsTheNameOfADeletedProvider(t *testing.T) {
 
 func TestSingleNodeIsAClusterOfOneWithoutAClusterPort(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
+	n := startDevNode(t)
 	eventually(t, "the node is the only voter", func() error {
 		status, err := n.CLI().ClusterStatus()
 		if err != nil || status.Leader != "dev" || len(status.LiveVoters()) != 1 {
@@ -126,8 +126,8 @@ func TestSingleNodeGrowsToThreeUnderLoad(t *testing.T) {
 		return nil
 	})
 	traffic.stop()
-	if len(traffic.other)+len(traffic.unknown) > 0 {
-		t.Errorf("requests failed while the cluster grew: %q %q", traffic.other, traffic.unknown)
+	if len(traffic.otherOutcomes)+len(traffic.unknownOutcomeIDs) > 0 {
+		t.Errorf("requests failed while the cluster grew: %q %q", traffic.otherOutcomes, traffic.unknownOutcomeIDs)
 	}
 
 	first.kill()

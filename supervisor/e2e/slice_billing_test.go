@@ -19,7 +19,7 @@ type sliceUsageRow struct {
 // Killing the node neither loses nor duplicates the time measured so far.
 func TestClaimedSliceIsBilledByTime(t *testing.T) {
 	longParallelTest(t)
-	n := startDev(t)
+	n := startDevNode(t)
 	began := time.Now()
 	n.apply(`{kind: SliceClaim, metadata: {name: scoring, tenant: acme}, spec: {cpu: 1, memory: 64MiB}}`)
 	eventually(t, "the slice is ready", func() error {

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// helloBody is a minimal chat request for the route "model".
-const helloBody = `{"model":"model","messages":[{"role":"user","content":"hello"}]}`
+// minimalChatBody is a minimal chat request for the route "model".
+const minimalChatBody = `{"model":"model","messages":[{"role":"user","content":"hello"}]}`
 
 // accessConfig returns the node configuration that trusts an issuer and assigns roles by rules.
 func accessConfig(issuer, rules string) string {
@@ -49,8 +49,8 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	}})
 	n, upstream := startServer(t, accessConfig(dex.issuer, rulesByEmail)), startUpstream(t)
 	fraud, risk := n.createTenant("fraud", "{}", upstream), n.createTenant("risk", "{}", upstream)
-	served := n.chat(200, fraud.Key, helloBody)
-	n.chat(200, risk.Key, helloBody)
+	served := n.chat(200, fraud.Key, minimalChatBody)
+	n.chat(200, risk.Key, minimalChatBody)
 
 	admin := n.newCLIUser("admin@bank.example")
 	olga := n.newCLIUser("olga@fraud.example")
@@ -66,7 +66,7 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	// An owner manages the keys and reads the log of one tenant only.
 	createKey := []string{"key", "create", "--tenant", "fraud", "--project", "app", "--service-account", "bot", "-o", "json"}
 	made := decode[testbed.APIKey](t, olga.mustRun(append(createKey, "--env", "prod")...))
-	n.chat(200, made.Key, helloBody)
+	n.chat(200, made.Key, minimalChatBody)
 	if list := olga.mustRun("key", "list", "-o", "json"); strings.Contains(list, risk.ID) || !strings.Contains(list, made.ID) {
 		t.Errorf("an owner lists %s", list)
 	}
@@ -94,7 +94,7 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 
 	// A user can create a short-lived personal key in the test environment, and nothing in production.
 	own := decode[testbed.APIKey](t, dev.mustRun(append(createKey, "--personal", "--env", "test")...))
-	n.chat(200, own.Key, helloBody)
+	n.chat(200, own.Key, minimalChatBody)
 	dev.expectDenied("", append(createKey, "--personal", "--env", "prod")...)
 	dev.expectDenied("", "logs", "--tenant", "fraud")
 	if list := dev.mustRun("key", "list", "-o", "json"); strings.Contains(list, made.ID) || !strings.Contains(list, own.ID) {
@@ -107,7 +107,7 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	auditor.mustRun("audit", "verify")
 	auditor.expectDenied("", "logs", "--tenant", "fraud", "--reason", "audit")
 	auditor.expectDenied("", "key", "revoke", made.ID)
-	n.chat(200, made.Key, helloBody)
+	n.chat(200, made.Key, minimalChatBody)
 
 	// With an issuer configured, the admin token no longer reads tenants' logs.
 	n.expectFailure(1, "", "logs", "--tenant", "fraud")
@@ -128,7 +128,7 @@ func TestForgedUserTokensAreRejected(t *testing.T) {
 	n.createTenant("fraud", "{}", upstream)
 	admin, data := dex.issueToken(adminClientID, users[0]), dex.issueToken(inferenceClientID, users[0])
 
-	line := n.waitForLogRecord("fraud", n.chat(200, data, helloBody).RequestID())
+	line := n.waitForLogRecord("fraud", n.chat(200, data, minimalChatBody).RequestID())
 	if line.KeyOwner != users[0] || line.Env != "test" || line.Account != "bot" || !strings.HasPrefix(line.KeyID, "user_") {
 		t.Errorf("a user's request is logged as %+v", line)
 	}
@@ -148,16 +148,16 @@ func TestForgedUserTokensAreRejected(t *testing.T) {
 			"the other port's":       map[string]string{"admin": data, "data": admin}[port],
 			"another issuer":         brief.issueToken(map[string]string{"admin": adminClientID, "data": inferenceClientID}[port], users[0]),
 			"alg none":               f.unsigned(),
-			"HS256 with the modulus": f.signedWithHMAC(modulus, f.encoded[1]),
-			"HS256 with the JWK":     f.signedWithHMAC([]byte(pem["n"]), f.encoded[1]),
+			"HS256 with the modulus": f.signedWithHMAC(modulus, f.encodedParts[1]),
+			"HS256 with the JWK":     f.signedWithHMAC([]byte(pem["n"]), f.encodedParts[1]),
 			"tenant claim changed":   f.withClaims(map[string]any{"tenant": "risk"}),
 			"e-mail changed":         f.withClaims(map[string]any{"email": users[1]}),
 			"expiry changed":         f.withClaims(map[string]any{"exp": time.Now().Add(240 * time.Hour).Unix()}),
-			"signature of another":   f.encoded[0] + "." + f.encoded[1] + "." + parseJWT(t, other).encoded[2],
-			"no signature":           f.encoded[0] + "." + f.encoded[1] + ".",
+			"signature of another":   f.encodedParts[0] + "." + f.encodedParts[1] + "." + parseJWT(t, other).encodedParts[2],
+			"no signature":           f.encodedParts[0] + "." + f.encodedParts[1] + ".",
 			"truncated":              good[:len(good)-4],
 			"kid of a file": f.encodePart(map[string]any{"alg": "RS256", "kid": "../../../../dev/null"}) +
-				"." + f.encoded[1] + "." + f.encoded[2],
+				"." + f.encodedParts[1] + "." + f.encodedParts[2],
 			"made up": "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJ4In0.AAAA",
 		}
 		for what, token := range bad {
@@ -165,7 +165,7 @@ func TestForgedUserTokensAreRejected(t *testing.T) {
 			if port == "admin" {
 				resp = n.adminGet("/admin/v1/keys", token)
 			} else {
-				resp = n.post(token, "chat/completions", helloBody)
+				resp = n.post(token, "chat/completions", minimalChatBody)
 			}
 			if resp.Status != http.StatusUnauthorized {
 				t.Errorf("%s port, %s: %s", port, what, resp)
@@ -183,14 +183,14 @@ func TestExpiredTokenIsRejectedAfterClockSkewAllowance(t *testing.T) {
 	longParallelTest(t)
 	dex := idps.startDex(t, dexOptions{emails: []string{"dan@fraud.example"}, tokenLifetime: "12s"})
 	n, upstream := startServer(t, accessConfig(dex.issuer, rulesByEmail)), startUpstream(t)
-	n.chat(200, n.createTenant("fraud", "{}", upstream).Key, helloBody) // Start the worker before the token's time begins to run.
+	n.chat(200, n.createTenant("fraud", "{}", upstream).Key, minimalChatBody) // Start the worker before the token's time begins to run.
 	token := dex.issueToken(inferenceClientID, "dan@fraud.example")
-	n.chat(200, token, helloBody)
+	n.chat(200, token, minimalChatBody)
 	expires := time.Unix(int64(parseJWT(t, token).claims["exp"].(float64)), 0)
 	time.Sleep(time.Until(expires.Add(time.Second)))
-	n.chat(200, token, helloBody) // still within the allowed clock skew
+	n.chat(200, token, minimalChatBody) // still within the allowed clock skew
 	time.Sleep(time.Until(expires.Add(time.Minute + time.Second)))
-	if resp := n.post(token, "chat/completions", helloBody); resp.Status != http.StatusUnauthorized {
+	if resp := n.post(token, "chat/completions", minimalChatBody); resp.Status != http.StatusUnauthorized {
 		t.Errorf("an expired token: %s", resp)
 	}
 }
@@ -199,11 +199,11 @@ func TestExpiredTokenIsRejectedAfterClockSkewAllowance(t *testing.T) {
 // key keep working and all others get 503, never 401 or 200. API keys are unaffected.
 func TestIssuerKeyRotationAndOutageAreHandled(t *testing.T) {
 	longParallelTest(t)
-	dex := idps.startDex(t, dexOptions{emails: []string{"dan@fraud.example", "olga@fraud.example"}, keyRotation: "4s"})
+	dex := idps.startDex(t, dexOptions{emails: []string{"dan@fraud.example", "olga@fraud.example"}, signingKeyLifetime: "4s"})
 	n, upstream := startServer(t, accessConfig(dex.issuer, rulesByEmail)), startUpstream(t)
 	key := n.createTenant("fraud", "{}", upstream)
 	first := dex.issueToken(inferenceClientID, "dan@fraud.example")
-	n.chat(200, first, helloBody)
+	n.chat(200, first, minimalChatBody)
 	kid := parseJWT(t, first).header["kid"]
 	var second string
 	eventually(t, "Dex signs with another key", func() error {
@@ -214,7 +214,7 @@ func TestIssuerKeyRotationAndOutageAreHandled(t *testing.T) {
 		return nil
 	})
 	eventually(t, "the new key is known", func() error { // Key fetches are rate-limited.
-		if resp := n.post(second, "chat/completions", helloBody); resp.Status != 200 {
+		if resp := n.post(second, "chat/completions", minimalChatBody); resp.Status != 200 {
 			if resp.Status != http.StatusServiceUnavailable {
 				t.Fatalf("with a new key: %s", resp)
 			}
@@ -222,23 +222,23 @@ func TestIssuerKeyRotationAndOutageAreHandled(t *testing.T) {
 		}
 		return nil
 	})
-	n.chat(200, first, helloBody)
+	n.chat(200, first, minimalChatBody)
 
 	dex.stop()
-	n.chat(200, first, helloBody)
-	n.chat(200, second, helloBody)
-	n.chat(200, key.Key, helloBody)
+	n.chat(200, first, minimalChatBody)
+	n.chat(200, second, minimalChatBody)
+	n.chat(200, key.Key, minimalChatBody)
 	n.kill()
 	n.start() // The cached signing keys are gone.
 	for _, token := range []string{first, second, parseJWT(t, first).withClaims(map[string]any{"email": "x@y.example"})} {
-		if resp := n.post(token, "chat/completions", helloBody); resp.Status != http.StatusServiceUnavailable {
+		if resp := n.post(token, "chat/completions", minimalChatBody); resp.Status != http.StatusServiceUnavailable {
 			t.Errorf("with the issuer down: %s", resp)
 		}
 		if resp := n.adminGet("/admin/v1/whoami", token); resp.Status != http.StatusServiceUnavailable {
 			t.Errorf("admin port with the issuer down: %s", resp)
 		}
 	}
-	n.chat(200, key.Key, helloBody)
+	n.chat(200, key.Key, minimalChatBody)
 	n.mustRun("", "key", "list")
 	dex.start()
 	fresh := dex.issueToken(inferenceClientID, "dan@fraud.example")

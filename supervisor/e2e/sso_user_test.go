@@ -23,9 +23,9 @@ import (
 
 // cliUser is a user of the CLI who has no admin token, and a home directory for a sign-in session.
 type cliUser struct {
-	node  *node
-	email string
-	home  string
+	node    *node
+	email   string
+	homeDir string
 }
 
 func (n *node) newCLIUser(email string) *cliUser {
@@ -37,13 +37,13 @@ func (n *node) newCLIUser(email string) *cliUser {
 
 // command returns a CLI command with the user's home directory and no inherited Bulkhead settings.
 func (p *cliUser) command(args ...string) *exec.Cmd {
-	cmd := exec.Command(program("bulkhead"), args...)
+	cmd := exec.Command(programPath("bulkhead"), args...)
 	for _, e := range os.Environ() {
 		if !strings.HasPrefix(e, "BULKHEAD_") && !strings.HasPrefix(e, "XDG_") && !strings.HasPrefix(e, "HOME=") {
 			cmd.Env = append(cmd.Env, e)
 		}
 	}
-	cmd.Env = append(cmd.Env, "HOME="+p.home, "BULKHEAD_ADDR="+p.node.AdminURL)
+	cmd.Env = append(cmd.Env, "HOME="+p.homeDir, "BULKHEAD_ADDR="+p.node.AdminURL)
 	return cmd
 }
 
@@ -122,17 +122,17 @@ func (p *cliUser) signIn(more ...string) {
 // bearerToken returns the token of the user's saved session.
 func (p *cliUser) bearerToken() string {
 	p.node.t.Helper()
-	raw, err := os.ReadFile(filepath.Join(p.home, ".config", "bulkhead", "session.json"))
+	raw, err := os.ReadFile(filepath.Join(p.homeDir, ".config", "bulkhead", "session.json"))
 	requireNoError(p.node.t, err)
 	return decode[struct{ Token struct{ Bearer string } }](p.node.t, string(raw)).Token.Bearer
 }
 
 // parsedJWT is a valid token in its parts, from which tests derive forged ones.
 type parsedJWT struct {
-	t       testing.TB
-	header  map[string]any
-	claims  map[string]any
-	encoded [3]string // header, claims and signature in base64url
+	t            testing.TB
+	header       map[string]any
+	claims       map[string]any
+	encodedParts [3]string // header, claims and signature in base64url
 }
 
 func parseJWT(t testing.TB, token string) *parsedJWT {
@@ -141,7 +141,7 @@ func parseJWT(t testing.TB, token string) *parsedJWT {
 	if len(parts) != 3 {
 		t.Fatalf("a token of %d parts", len(parts))
 	}
-	f := &parsedJWT{t: t, encoded: [3]string(parts)}
+	f := &parsedJWT{t: t, encodedParts: [3]string(parts)}
 	for i, into := range []*map[string]any{&f.header, &f.claims} {
 		raw, err := base64.RawURLEncoding.DecodeString(parts[i])
 		requireNoError(t, err)
@@ -161,12 +161,12 @@ func (f *parsedJWT) encodePart(m map[string]any) string {
 func (f *parsedJWT) withClaims(claims map[string]any) string {
 	all := maps.Clone(f.claims)
 	maps.Copy(all, claims)
-	return f.encoded[0] + "." + f.encodePart(all) + "." + f.encoded[2]
+	return f.encodedParts[0] + "." + f.encodePart(all) + "." + f.encodedParts[2]
 }
 
 // unsigned returns the token with the algorithm "none".
 func (f *parsedJWT) unsigned() string {
-	return f.encodePart(map[string]any{"alg": "none", "typ": "JWT"}) + "." + f.encoded[1] + "."
+	return f.encodePart(map[string]any{"alg": "none", "typ": "JWT"}) + "." + f.encodedParts[1] + "."
 }
 
 // signedWithHMAC returns an HS256 token for the encoded claims. With the issuer's public key as the

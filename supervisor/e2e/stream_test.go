@@ -15,7 +15,7 @@ import (
 // A stream that fails ends with an error event and without [DONE], so that SDKs raise an error.
 func TestBrokenStreamEndsWithErrorEvent(t *testing.T) {
 	t.Parallel()
-	n, tenant := sharedDev(t)
+	n, tenant := sharedDevNode(t)
 	key := n.createTenant(tenant, "{}", startUpstream(t))
 	resp := n.chat(200, key.Key, chatBody("[[up cut=1]]", `"stream":true`))
 	events := strings.Split(strings.TrimSpace(resp.Body), "\n\n")
@@ -46,7 +46,7 @@ func TestIdleStreamSendsKeepAliveComments(t *testing.T) {
 	n, upstream := startServer(t, "worker: {keep_alive: 1s}"), startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)
 	s := n.openStream(key.Key, chatBody("[[up gate=slow]]", `"stream":true`))
-	if data, _ := s.next(); !strings.Contains(data, "piece0") { // The upstream blocks after this event, so it was not buffered.
+	if data, _ := s.nextEvent(); !strings.Contains(data, "piece0") { // The upstream blocks after this event, so it was not buffered.
 		t.Fatalf("first event %q", data)
 	}
 	comment := ""
@@ -86,8 +86,8 @@ func TestApplyUnderLoadKeepsLimitCounters(t *testing.T) {
 	s := n.sendBurst(key, 600, false, func(_ int, stream bool) string { return chatBody("x", streamField(stream)) })
 	close(stop)
 	wg.Wait()
-	if s.statuses[200] != 100 || s.statuses[429] != 500 || applied == 0 {
-		t.Errorf("statuses %v, codes %v, %d changes", s.statuses, s.codes, applied)
+	if s.countByStatus[200] != 100 || s.countByStatus[429] != 500 || applied == 0 {
+		t.Errorf("statuses %v, codes %v, %d changes", s.countByStatus, s.countByErrorCode, applied)
 	}
 	if r := n.waitForUsage("bank", 600); r.Served != 100 || r.RefusedLimit != 500 {
 		t.Errorf("usage is %+v", r)
@@ -97,7 +97,7 @@ func TestApplyUnderLoadKeepsLimitCounters(t *testing.T) {
 // Names are lowercase ASCII. Lookalike characters and file system syntax are rejected.
 func TestInvalidObjectNamesAreRejected(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
+	n := startDevNode(t)
 	for _, name := range []string{"аdmin", "Acme", `a\u200b`, "..", "a/b", "a b", strings.Repeat("a", 64), `\u202eemca`, "-a", "a_b", "a\\0"} {
 		result := n.run(fmt.Sprintf("kind: Tenant\nmetadata: {name: \"%s\"}\nspec: {owner: o@bank.example, cost_center: CC-1}\n", name),
 			"apply", "-f", "-")

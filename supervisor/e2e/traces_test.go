@@ -89,7 +89,7 @@ spec: {environments: {prod: {log_content: masked}}}`)
 		model.Kind != tracepb.Span_SPAN_KIND_CLIENT {
 		t.Errorf("%v\n%v", server, model)
 	}
-	if server.parent != clientSpan || worker.parent != server.id || model.parent != worker.id || spans["first token"].parent != model.id {
+	if server.parentID != clientSpan || worker.parentID != server.id || model.parentID != worker.id || spans["first token"].parentID != model.id {
 		t.Errorf("the spans have the wrong parents: %v", spans)
 	}
 	times := []uint64{
@@ -108,7 +108,7 @@ spec: {environments: {prod: {log_content: masked}}}`)
 	first := c.waitForTrace(t, spare, workerSpanNames(serverSpan, "chat first", "journal", modelSpan)...)["chat first"]
 	first.checkAttributes(t, semconv.ErrorTypeKey.String("upstream_unreachable"))
 	s := c.waitForTrace(t, cut, workerSpanNames(modelSpan)...)["worker"]
-	if s.parent != clientSpan || s.Status.GetCode() != tracepb.Status_STATUS_CODE_ERROR {
+	if s.parentID != clientSpan || s.Status.GetCode() != tracepb.Status_STATUS_CODE_ERROR {
 		t.Errorf("span of a broken stream: %v", s)
 	}
 	c.waitForTrace(t, unknown, serverSpan, "worker", "prepare")["worker"].checkAttributes(t, semconv.ErrorTypeKey.String("model_not_found"))
@@ -143,11 +143,11 @@ func TestForwardedRequestFormsOneTrace(t *testing.T) {
 	key := cl.runningNode().createTenant("bank", "{}", startUpstream(t))
 	cl.runningNode().chat(200, key.Key, chatBody("starts the worker"))
 	owner := cl.workerNode("bank")
-	via := cl.others(owner)[0]
+	via := cl.otherNodes(owner)[0]
 	spans := c.waitForTrace(t, via.chat(200, key.Key, chatBody("x")), workerSpanNames(serverSpan, modelSpan)...)
 	spans[serverSpan].checkAttributes(t, semconv.ServiceInstanceID(via.ID))
 	spans["worker"].checkAttributes(t, semconv.ServiceInstanceID(owner.ID))
-	if spans["worker"].parent != spans[serverSpan].id {
+	if spans["worker"].parentID != spans[serverSpan].id {
 		t.Errorf("the spans have the wrong parents: %v", spans)
 	}
 }

@@ -45,7 +45,7 @@ func TestRollingUpgradeRaisesFeatureLevelLast(t *testing.T) {
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
 	c.nodes[0].chat(200, key.Key, chatBody("x"))
 	c.restartUnderLoad(c.nodes[0], next, key.Key)
-	c.restartUnderLoad(c.nodes[0], program("bulkhead"), key.Key)
+	c.restartUnderLoad(c.nodes[0], programPath("bulkhead"), key.Key)
 	for i, n := range c.nodes {
 		if level := c.featureLevel(); level != state.Level() {
 			t.Errorf("feature level %d with %d of 3 nodes on the next release", level, i)
@@ -76,18 +76,18 @@ func TestRollingUpgradeRaisesFeatureLevelLast(t *testing.T) {
 func (c *cluster) restartUnderLoad(n *node, to, key string) {
 	c.t.Helper()
 	id := n.ID
-	tr := startTraffic(c.others(n), 2, key, chatBody("x"))
-	c.others(n)[0].mustRun("", "cluster", "drain", id, "--wait")
+	tr := startTraffic(c.otherNodes(n), 2, key, chatBody("x"))
+	c.otherNodes(n)[0].mustRun("", "cluster", "drain", id, "--wait")
 	before := tr.servedCount()
 	tr.waitForServed(c.t, before+10)
 	n.stop()
 	n.Program = to
 	n.start()
-	c.others(n)[0].mustRun("", "cluster", "drain", id, "--off")
+	c.otherNodes(n)[0].mustRun("", "cluster", "drain", id, "--off")
 	c.waitUntilHealthy()
 	tr.stop()
 	if bad := tr.failures(); len(bad) > 0 {
-		c.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.served), id, bad[:1])
+		c.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.servedIDs), id, bad[:1])
 	}
 }
 

@@ -45,7 +45,7 @@ func TestUsageReportIncludesLatestRequestsOfOtherNodes(t *testing.T) {
 	c := startCluster(t, 3, slowReceiptsConfig)
 	key := c.runningNode().createTenant("fresh", "{}", startUpstream(t))
 	c.runningNode().chat(200, key.Key, chatBody("starts the worker"))
-	for i, n := range c.others(c.workerNode("fresh")) {
+	for i, n := range c.otherNodes(c.workerNode("fresh")) {
 		n.chat(200, key.Key, chatBody("served"))
 		n.requireUsageNow("fresh", int64(i+2), []string{"--tenant", "fresh"}[:2*i]...)
 	}

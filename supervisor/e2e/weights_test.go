@@ -58,7 +58,7 @@ func TestWeightsAreReplicatedAndErased(t *testing.T) {
 
 func TestPartialUploadIsDiscardedAfterCrash(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
+	n := startDevNode(t)
 	dir, digest, content := writeModelFile(t, 1<<20)
 	body, rest := io.Pipe()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut,

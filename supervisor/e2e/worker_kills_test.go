@@ -22,7 +22,7 @@ func TestQueuedRequestsSurviveWorkerKills(t *testing.T) {
 	if testing.Short() {
 		kills = 3
 	}
-	n, upstream := startDev(t), startUpstream(t)
+	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)
 	n.chat(200, key.Key, chatBody("first"))
 	large := strings.Repeat("a long prompt ", 10_000)

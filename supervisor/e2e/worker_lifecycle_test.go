@@ -37,13 +37,13 @@ func TestHibernationPreservesCountersAndLog(t *testing.T) {
 // their cgroups, bills the interrupted request, and still has every acknowledged one.
 func TestKillingSupervisorEndsAllItsProcesses(t *testing.T) {
 	longParallelTest(t)
-	n, upstream := startDev(t), startUpstream(t)
-	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	n, upstream := startDevNode(t), startUpstream(t)
+	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))
 	key := n.createTenant("bank", "{}", nil)
 	n.addProvider("bank", "up", upstream, ", plugin: true")
 	n.chat(200, key.Key, chatBody("acknowledged"))
 	s := n.openStream(key.Key, chatBody("[[up gate=slow]]", `"stream":true`))
-	s.next()
+	s.nextEvent()
 	n.onlyProcess("bulkhead-provider-openai tenant=bank")
 	before := cgroupsOf(testbed.ProcessTree(n.Process.Pid)[1:])
 

@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// admission is a FIFO semaphore that limits how many requests of one tenant are being handed to
+// admissionQueue is a FIFO semaphore that limits how many requests of one tenant are being handed to
 // its worker at a time, so that a burst from one tenant does not delay the others. A request
 // frees its slot when the worker's response headers arrive, or after
 // TenantLimits.AdmissionSlotTimeout, so that a slow provider does not block the queue.
-type admission struct {
-	limit func() int // returns the current number of slots
+type admissionQueue struct {
+	slotLimit func() int // returns the current number of slots
 
-	mu      sync.Mutex
-	inUse   int       // slots in use
-	waiting list.List // queue of chan struct{}; a channel is closed when its request gets a slot
+	mu        sync.Mutex
+	usedSlots int       // slots in use
+	waiting   list.List // queue of chan struct{}; a channel is closed when its request gets a slot
 }
 
 // acquire waits for a free slot and returns a function that releases it. The function may be
 // called more than once, and the slot is released automatically after timeout. If ctx ends
 // first, acquire returns ctx's error.
-func (a *admission) acquire(ctx context.Context, timeout time.Duration) (release func(), err error) {
+func (a *admissionQueue) acquire(ctx context.Context, timeout time.Duration) (release func(), err error) {
 	if granted, elem := a.acquireOrEnqueue(); granted != nil {
 		select {
 		case <-granted:
@@ -42,11 +42,11 @@ func (a *admission) acquire(ctx context.Context, timeout time.Duration) (release
 
 // acquireOrEnqueue takes a free slot and returns nil. If there is none, it queues the request
 // and returns a channel that is closed when the request gets a slot, and its queue element.
-func (a *admission) acquireOrEnqueue() (granted chan struct{}, elem *list.Element) {
+func (a *admissionQueue) acquireOrEnqueue() (granted chan struct{}, elem *list.Element) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.waiting.Len() == 0 && a.inUse < a.limit() {
-		a.inUse++
+	if a.waiting.Len() == 0 && a.usedSlots < a.slotLimit() {
+		a.usedSlots++
 		return nil, nil
 	}
 	granted = make(chan struct{})
@@ -54,7 +54,7 @@ func (a *admission) acquireOrEnqueue() (granted chan struct{}, elem *list.Elemen
 }
 
 // cancelWait removes a request from the queue, or releases its slot if it has just received one.
-func (a *admission) cancelWait(granted chan struct{}, elem *list.Element) {
+func (a *admissionQueue) cancelWait(granted chan struct{}, elem *list.Element) {
 	a.mu.Lock()
 	select {
 	case <-granted: // the request was admitted meanwhile
@@ -68,11 +68,11 @@ func (a *admission) cancelWait(granted chan struct{}, elem *list.Element) {
 }
 
 // release frees one slot and hands all free slots to the requests at the front of the queue.
-func (a *admission) release() {
+func (a *admissionQueue) release() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.inUse--
-	for limit := a.limit(); a.inUse < limit; a.inUse++ {
+	a.usedSlots--
+	for limit := a.slotLimit(); a.usedSlots < limit; a.usedSlots++ {
 		first := a.waiting.Front()
 		if first == nil {
 			return
@@ -81,10 +81,10 @@ func (a *admission) release() {
 	}
 }
 
-// contention tracks whether more than one tenant is sending requests.
-type contention struct {
-	latest    atomic.Pointer[tenant] // tenant of the most recent request
-	changedAt atomic.Int64           // when latest last changed, in Unix nanoseconds
+// contentionTracker tracks whether more than one tenant is sending requests.
+type contentionTracker struct {
+	latestTenant   atomic.Pointer[tenant] // tenant of the most recent request
+	changedAtNanos atomic.Int64           // when latest last changed, in Unix nanoseconds
 }
 
 // contentionWindow is how long the lower limit, TenantLimits.AdmissionSlots, applies after
@@ -92,16 +92,16 @@ type contention struct {
 const contentionWindow = time.Second
 
 // recordRequest records that t sent a request at now.
-func (c *contention) recordRequest(t *tenant, now time.Time) {
-	if old := c.latest.Swap(t); old != t && old != nil {
-		c.changedAt.Store(now.UnixNano())
+func (c *contentionTracker) recordRequest(t *tenant, now time.Time) {
+	if old := c.latestTenant.Swap(t); old != t && old != nil {
+		c.changedAtNanos.Store(now.UnixNano())
 	}
 }
 
-// limit returns the number of admission slots per tenant: AdmissionSlots while several tenants
+// slotsPerTenant returns the number of admission slots per tenant: AdmissionSlots while several tenants
 // are sending requests, and UncontendedAdmissionSlots otherwise.
-func (c *contention) limit(limits *TenantLimits) int {
-	if time.Now().UnixNano()-c.changedAt.Load() < int64(contentionWindow) {
+func (c *contentionTracker) slotsPerTenant(limits *TenantLimits) int {
+	if time.Now().UnixNano()-c.changedAtNanos.Load() < int64(contentionWindow) {
 		return limits.AdmissionSlots
 	}
 	return limits.UncontendedAdmissionSlots

@@ -8,7 +8,9 @@ import (
 	"time"
 )
 
-func newTestAdmission(limit *int) *admission { return &admission{limit: func() int { return *limit }} }
+func newTestAdmission(limit *int) *admissionQueue {
+	return &admissionQueue{slotLimit: func() int { return *limit }}
+}
 
 // Waiting requests get slots in arrival order, and a canceled request does not use one up.
 func TestAdmissionIsFIFOAndLimited(t *testing.T) {
@@ -58,8 +60,8 @@ func TestAdmissionIsFIFOAndLimited(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		if e.inUse != 0 || e.waiting.Len() != 0 {
-			t.Errorf("%d slots in use and %d waiting at the end", e.inUse, e.waiting.Len())
+		if e.usedSlots != 0 || e.waiting.Len() != 0 {
+			t.Errorf("%d slots in use and %d waiting at the end", e.usedSlots, e.waiting.Len())
 		}
 	})
 }
@@ -77,8 +79,8 @@ func TestAdmissionSlotIsReleasedAfterTimeout(t *testing.T) {
 		}
 		slow() // The slot has already been released by the timeout.
 		synctest.Wait()
-		if e.inUse != 1 {
-			t.Errorf("%d slots in use, want 1", e.inUse)
+		if e.usedSlots != 1 {
+			t.Errorf("%d slots in use, want 1", e.usedSlots)
 		}
 		next()
 	})
@@ -88,22 +90,22 @@ func TestAdmissionSlotIsReleasedAfterTimeout(t *testing.T) {
 func TestAdmissionLimitDropsUnderContention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := TenantLimits{}.withDefaults()
-		var c contention
+		var c contentionTracker
 		a, b := &tenant{}, &tenant{}
 		for range 3 {
 			c.recordRequest(a, time.Now())
 		}
-		if got := c.limit(&limits); got != limits.UncontendedAdmissionSlots {
+		if got := c.slotsPerTenant(&limits); got != limits.UncontendedAdmissionSlots {
 			t.Errorf("alone: %d, want %d", got, limits.UncontendedAdmissionSlots)
 		}
 		c.recordRequest(b, time.Now())
-		if got := c.limit(&limits); got != limits.AdmissionSlots {
+		if got := c.slotsPerTenant(&limits); got != limits.AdmissionSlots {
 			t.Errorf("two tenants: %d, want %d", got, limits.AdmissionSlots)
 		}
 		c.recordRequest(a, time.Now())
 		time.Sleep(contentionWindow)
 		c.recordRequest(a, time.Now())
-		if got := c.limit(&limits); got != limits.UncontendedAdmissionSlots {
+		if got := c.slotsPerTenant(&limits); got != limits.UncontendedAdmissionSlots {
 			t.Errorf("alone again: %d, want %d", got, limits.UncontendedAdmissionSlots)
 		}
 	})

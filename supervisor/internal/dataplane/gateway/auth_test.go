@@ -151,7 +151,7 @@ func TestInvalidKeysAreRateLimitedPerAddress(t *testing.T) {
 			t.Fatalf("valid key after attempt %d: %d %s", i, res.StatusCode, body)
 		}
 	}
-	if n := r.count("", resultRefusedAuth); n != 10 {
+	if n := r.countRequests("", resultRefusedAuth); n != 10 {
 		t.Errorf("%v refusals counted", n)
 	}
 }

@@ -40,7 +40,7 @@ func (x *exchange) authenticate() *bulkhead.Error {
 	case rejection.Kind == bulkhead.Unauthenticated:
 		return x.recordAuthFailure(rejection)
 	case rejection.Kind == bulkhead.PermissionDenied:
-		x.g.cfg.OnAuthFailure(x.client)
+		x.g.cfg.OnAuthFailure(x.clientAddr)
 	}
 	return rejection
 }
@@ -69,7 +69,7 @@ func (x *exchange) lookupCredential(cred string) (identity Identity, err *bulkhe
 	switch {
 	case !ready && !identity.Revoked && mayBeStale:
 		return Identity{}, errClusterUnavailable
-	case !found || identity.Revoked || x.expired(&identity) || identity.Tenant == "":
+	case !found || identity.Revoked || x.identityExpired(&identity) || identity.Tenant == "":
 		return Identity{}, rejection
 	}
 	return identity, nil
@@ -93,15 +93,15 @@ func (x *exchange) authenticateToken(ctx context.Context, token string) (Identit
 	return Identity{}, e
 }
 
-func (x *exchange) expired(identity *Identity) bool {
-	return identity.ExpiresAt != 0 && x.started.UnixMilli() >= identity.ExpiresAt
+func (x *exchange) identityExpired(identity *Identity) bool {
+	return identity.ExpiresAt != 0 && x.startedAt.UnixMilli() >= identity.ExpiresAt
 }
 
 // recordAuthFailure counts a wrong credential for the client's address. It returns err, or
 // errAuthRateLimited if the address has sent too many wrong credentials.
 func (x *exchange) recordAuthFailure(err *bulkhead.Error) *bulkhead.Error {
-	x.g.cfg.OnAuthFailure(x.client)
-	if x.g.ipLimiter.recordFailure(x.client, time.Now()) {
+	x.g.cfg.OnAuthFailure(x.clientAddr)
+	if x.g.ipLimiter.recordFailure(x.clientAddr, time.Now()) {
 		x.g.metrics.authLimited.Inc()
 		return errAuthRateLimited
 	}
@@ -119,8 +119,8 @@ func (x *exchange) setIdentity(identity *Identity) *bulkhead.Error {
 	if identity.KeySuspended {
 		return errKeySuspended
 	}
-	if len(identity.Sources) > 0 && !containsAddr(identity.Sources, x.client) {
-		x.g.cfg.OnAuthFailure(x.client)
+	if len(identity.Sources) > 0 && !containsAddr(identity.Sources, x.clientAddr) {
+		x.g.cfg.OnAuthFailure(x.clientAddr)
 		return errSourceNotAllowed
 	}
 	return nil

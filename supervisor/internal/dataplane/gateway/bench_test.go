@@ -41,15 +41,15 @@ func BenchmarkHop(b *testing.B) {
 	} {
 		gw := newTestGateway(b, nil)
 		worker := gw.workers.start("acme", kind.h)
-		direct := serve(b, kind.h)
-		proxy := serve(b, unixProxy(worker.path))
-		b.Run(kind.name+"/direct", func(b *testing.B) { load(b, direct) })
-		b.Run(kind.name+"/proxy", func(b *testing.B) { load(b, proxy) })
-		b.Run(kind.name+"/gateway", func(b *testing.B) { load(b, gw.addr) })
+		direct := startBenchServer(b, kind.h)
+		proxy := startBenchServer(b, unixProxy(worker.path))
+		b.Run(kind.name+"/direct", func(b *testing.B) { generateLoad(b, direct) })
+		b.Run(kind.name+"/proxy", func(b *testing.B) { generateLoad(b, proxy) })
+		b.Run(kind.name+"/gateway", func(b *testing.B) { generateLoad(b, gw.addr) })
 	}
 }
 
-func serve(b *testing.B, h http.Handler) string {
+func startBenchServer(b *testing.B, h http.Handler) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)
@@ -70,7 +70,7 @@ func unixProxy(path string) http.Handler {
 	return p
 }
 
-func load(b *testing.B, addr string) {
+func generateLoad(b *testing.B, addr string) {
 	const conns = 64
 	request := post("/v1/chat/completions", strings.Repeat("q", 1024), "Content-Type: application/json", "User-Agent: OpenAI/Go 3.52.0",
 		"Accept: application/json", "X-Stainless-Lang: go", "X-Stainless-Package-Version: 3.52.0", "X-Stainless-Os: Linux",

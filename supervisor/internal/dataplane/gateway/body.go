@@ -9,28 +9,28 @@ import (
 )
 
 const (
-	// smallBody is the largest body, in bytes, that fits a small buffer next to typical headers.
-	smallBody = 4 << 10
+	// maxSmallBodyBytes is the largest body, in bytes, that fits a small buffer next to typical headers.
+	maxSmallBodyBytes = 4 << 10
 	// maxBufferedBody is the largest body, in bytes, that is read completely before the worker
 	// is acquired. Longer bodies are streamed.
 	maxBufferedBody = 64 << 10
 )
 
-// bodyState is the progress of reading a request body.
-type bodyState struct {
-	since time.Time // time of the first read that could block
-	timed bool      // a read deadline is set
-	ended bool      // the body has been read to its end
+// bodyReadState is the progress of reading a request body.
+type bodyReadState struct {
+	firstReadAt time.Time // time of the first read that could block
+	hasDeadline bool      // a read deadline is set
+	fullyRead   bool      // the body has been read to its end
 }
 
 // readBody reads the next bytes of the request body into p, which must not be empty.
 // The error is io.EOF at the end, errClientGone if the client has disconnected, or a
 // *bulkhead.Error. As with io.Reader, n may be positive when there is an error.
 func (x *exchange) readBody(p []byte) (int, error) {
-	if x.body.ended || x.r.Body == http.NoBody {
+	if x.body.fullyRead || x.r.Body == http.NoBody {
 		return 0, io.EOF
 	}
-	if x.h1 == nil || !x.h1.messageComplete() {
+	if x.http1Conn == nil || !x.http1Conn.messageComplete() {
 		x.extendBodyDeadline()
 	}
 	n, err := x.r.Body.Read(p)
@@ -42,9 +42,9 @@ func (x *exchange) readBody(p []byte) (int, error) {
 	case x.bytesIn > x.g.cfg.TenantLimits.MaxBody:
 		return n, errTooLarge
 	case err == io.EOF:
-		x.body.ended = true
-		if x.body.timed {
-			x.body.timed = false
+		x.body.fullyRead = true
+		if x.body.hasDeadline {
+			x.body.hasDeadline = false
 			// net/http now reads from this connection to notice that the client disconnects.
 			x.setReadDeadline(time.Time{})
 		}
@@ -59,19 +59,19 @@ func (x *exchange) readBody(p []byte) (int, error) {
 // extendBodyDeadline gives the client TenantLimits.BodyGrace to send more of the body.
 func (x *exchange) extendBodyDeadline() {
 	now := time.Now()
-	if x.body.since.IsZero() {
-		x.body.since = now
+	if x.body.firstReadAt.IsZero() {
+		x.body.firstReadAt = now
 	}
-	x.body.timed = true
+	x.body.hasDeadline = true
 	x.setReadDeadline(now.Add(x.g.cfg.TenantLimits.BodyGrace))
 }
 
 // bodyTooSlow reports whether the body's average rate has fallen below TenantLimits.MinBodyRate.
 func (x *exchange) bodyTooSlow() bool {
-	if !x.body.timed {
+	if !x.body.hasDeadline {
 		return false
 	}
-	late := time.Since(x.body.since) - x.g.cfg.TenantLimits.BodyGrace
+	late := time.Since(x.body.firstReadAt) - x.g.cfg.TenantLimits.BodyGrace
 	return late > 0 && float64(x.bytesIn) < late.Seconds()*float64(x.g.cfg.TenantLimits.MinBodyRate)
 }
 
@@ -81,8 +81,8 @@ var errClientGone = errors.New("client disconnected")
 // bodyError translates an error from reading the request body into one of readBody's errors.
 func (x *exchange) bodyError(err error) error {
 	switch {
-	case x.h1 != nil && x.h1.rejection != nil:
-		return x.h1.rejection // net/http wraps this error or replaces it by io.EOF
+	case x.http1Conn != nil && x.http1Conn.rejection != nil:
+		return x.http1Conn.rejection // net/http wraps this error or replaces it by io.EOF
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return errBodyTooSlow
 	}

@@ -14,8 +14,8 @@ const (
 	classBase64                       // base64url without padding
 )
 
-// classes maps each byte to its classes. It is read-only.
-var classes = makeClasses()
+// classesByByte maps each byte to its classes. It is read-only.
+var classesByByte = makeClasses()
 
 func makeClasses() (t [256]charClass) {
 	for c := range 256 {
@@ -50,11 +50,11 @@ func contains(set string, b byte) bool {
 	return false
 }
 
-func inClass(b byte, k charClass) bool { return classes[b]&k != 0 }
+func inClass(b byte, k charClass) bool { return classesByByte[b]&k != 0 }
 
 func allInClass[T string | []byte](s T, k charClass) bool {
 	for i := range len(s) {
-		if classes[s[i]]&k == 0 {
+		if classesByByte[s[i]]&k == 0 {
 			return false
 		}
 	}

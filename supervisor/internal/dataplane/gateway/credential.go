@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// maxCredential is the longest credential that is looked up as a key, in bytes. All
+	// maxCredentialBytes is the longest credential that is looked up as a key, in bytes. All
 	// valid keys are shorter.
-	maxCredential = 256
-	// maxToken is the maximum length of a user's token in bytes. It equals sso.MaxTokenBytes.
-	maxToken = 24 << 10
+	maxCredentialBytes = 256
+	// maxTokenBytes is the maximum length of a user's token in bytes. It equals sso.MaxTokenBytes.
+	maxTokenBytes = 24 << 10
 )
 
 // hash is the SHA-256 of a whole credential.
@@ -23,10 +23,10 @@ type hash = [sha256.Size]byte
 // hashKey returns the SHA-256 of cred and true. If cred is empty or too long, it returns the hash
 // of the empty string and false, so that a request without a usable key takes the same time.
 func hashKey(cred string) (sum hash, ok bool) {
-	if len(cred) > maxCredential {
+	if len(cred) > maxCredentialBytes {
 		cred = ""
 	}
-	var text [maxCredential]byte
+	var text [maxCredentialBytes]byte
 	n := copy(text[:], cred)
 	return sha256.Sum256(text[:n]), n > 0
 }
@@ -35,7 +35,7 @@ func hashKey(cred string) (sum hash, ok bool) {
 // parts separated by dots. The last part may be empty, so that a token without a
 // signature is rejected as a token. Keys contain no dots.
 func isToken(cred string) bool {
-	if len(cred) > maxToken {
+	if len(cred) > maxTokenBytes {
 		return false
 	}
 	dots, part := 0, 0
@@ -73,7 +73,7 @@ func findCredentials(creds []string, h http.Header) ([]string, *bulkhead.Error) 
 		if v == "" {
 			continue
 		}
-		if len(v) > maxToken || !allInClass(v, classTag) {
+		if len(v) > maxTokenBytes || !allInClass(v, classTag) {
 			v = ""
 		}
 		if !slices.Contains(creds, v) {

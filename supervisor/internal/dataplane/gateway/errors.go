@@ -26,7 +26,7 @@ var (
 	errInvalidToken     = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
 	errSourceNotAllowed = bulkhead.NewError(bulkhead.CodeSourceNotAllowed, "This API key may not be used from this address.")
 	errNotFound         = bulkhead.NewError(bulkhead.CodeUnknownURL, "No endpoint exists at this path.")
-	errMethod           = bulkhead.NewError(bulkhead.CodeMethodNotAllowed, "This endpoint does not support this HTTP method.")
+	errMethodNotAllowed = bulkhead.NewError(bulkhead.CodeMethodNotAllowed, "This endpoint does not support this HTTP method.")
 	errEncoding         = bulkhead.NewError(bulkhead.CodeUnsupportedContentEncoding, "Request bodies may be compressed with gzip only.")
 	errTooLarge         = bulkhead.NewError(bulkhead.CodeRequestTooLarge, "The request body is too large.")
 	errOutcomeUnknown   = bulkhead.NewError(bulkhead.CodeUpstreamOutcomeUnknown,

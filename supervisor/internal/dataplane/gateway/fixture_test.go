@@ -46,11 +46,11 @@ func (k *fakeKeys) add(key string, g Identity) {
 
 // fakeWorkers implements Workers with one http.Server per tenant behind a unix socket.
 type fakeWorkers struct {
-	tb       testing.TB
-	mu       sync.Mutex
-	workers  map[bulkhead.TenantID]*fakeWorker
-	acquired atomic.Int64
-	released atomic.Int64
+	tb           testing.TB
+	mu           sync.Mutex
+	workers      map[bulkhead.TenantID]*fakeWorker
+	acquireCount atomic.Int64
+	releaseCount atomic.Int64
 }
 
 type fakeWorker struct {
@@ -69,7 +69,7 @@ func (w *fakeWorker) Dial(ctx context.Context) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "unix", w.path)
 }
 
-func (w *fakeWorker) Release() { w.owner.released.Add(1) }
+func (w *fakeWorker) Release() { w.owner.releaseCount.Add(1) }
 
 var errNoWorker = errors.New("no such worker")
 
@@ -81,7 +81,7 @@ func (f *fakeWorkers) Acquire(_ context.Context, call AcquireRequest) (Worker, e
 	if w == nil {
 		return nil, errNoWorker
 	}
-	f.acquired.Add(1)
+	f.acquireCount.Add(1)
 	return w, nil
 }
 
@@ -238,8 +238,8 @@ func post(path, body string, headers ...string) string {
 		strings.Join(append(headers, fmt.Sprintf("Content-Length: %d", len(body))), "\r\n") + "\r\n\r\n" + body
 }
 
-// count returns the number of a tenant's requests with the result want.
-func (r *testGateway) count(tenant string, want result) float64 {
+// countRequests returns the number of a tenant's requests with the result want.
+func (r *testGateway) countRequests(tenant string, want requestResult) float64 {
 	r.tb.Helper()
 	var m dto.Metric
 	if err := r.g.metrics.requests.WithLabelValues(tenant, want.String()).Write(&m); err != nil {

@@ -18,15 +18,15 @@ import (
 // workerRequest is a request in the form in which it is sent to the worker. It is kept until
 // the response begins, so that it can be sent again if the worker dies.
 type workerRequest struct {
-	buf      []byte // buffer from the pool
-	prefix   []byte // headers and the initial part of the body; backed by buf if they fit
-	moreBody bool   // a part of the body is still to be read and sent
-	chunked  bool   // the body is sent with chunked encoding
+	buf         []byte // buffer from the pool
+	prefix      []byte // headers and the initial part of the body; backed by buf if they fit
+	hasMoreBody bool   // a part of the body is still to be read and sent
+	chunked     bool   // the body is sent with chunked encoding
 
-	sentBody    []byte         // body bytes that were sent after prefix, kept for a resend
-	discarded   bool           // the buffers were released, so the body cannot be sent again
-	failedEpoch bulkhead.Epoch // epoch of the local worker that failed to respond; 0 if none did
-	tries       int            // connections that were lost without a response
+	sentBody        []byte         // body bytes that were sent after prefix, kept for a resend
+	buffersReleased bool           // the buffers were released, so the body cannot be sent again
+	failedEpoch     bulkhead.Epoch // epoch of the local worker that failed to respond; 0 if none did
+	lostConnCount   int            // connections that were lost without a response
 }
 
 // forward sends the admitted request to the tenant's worker and the worker's response
@@ -41,7 +41,7 @@ func (x *exchange) forward() {
 	defer releaseSlot()
 	var out workerRequest
 	defer x.discardRequest(&out)
-	if err = x.prepare(&out); err == nil {
+	if err = x.prepareRequest(&out); err == nil {
 		err = x.tryOnce(&out, releaseSlot)
 	}
 	for errors.Is(err, errNoResponse) && x.prepareResend(&out, err) {
@@ -56,7 +56,7 @@ func (x *exchange) forward() {
 // returns nil. After errNoResponse the request may be sent again.
 func (x *exchange) tryOnce(out *workerRequest, releaseSlot func()) error {
 	worker, conn, stop, err := x.acquireAndConnect(out)
-	if err != nil && out.tries > 0 {
+	if err != nil && out.lostConnCount > 0 {
 		return x.connectionLostError(err) // The outcome of the earlier try is unknown.
 	}
 	if err != nil {
@@ -75,10 +75,10 @@ func (x *exchange) tryOnce(out *workerRequest, releaseSlot func()) error {
 	if err := x.sendRemainingBody(conn, out); err != nil {
 		return err
 	}
-	if x.tenant.buffered.Load() > x.g.cfg.TenantLimits.BufferedBytes/2 {
+	if x.tenant.bufferedBytes.Load() > x.g.cfg.TenantLimits.BufferedBytes/2 {
 		x.discardRequest(out) // Free the resend buffer for other requests.
 	}
-	resp.buf = x.g.buffers.get(smallBuffer)
+	resp.buf = x.g.buffers.get(smallBufferBytes)
 	defer resp.close()
 	err = resp.readHeaders(x.w.Header())
 	releaseSlot()
@@ -92,14 +92,14 @@ func (x *exchange) tryOnce(out *workerRequest, releaseSlot func()) error {
 	return nil
 }
 
-// prepare writes the request headers for the worker to out.prefix, followed by the body if it
+// prepareRequest writes the request headers for the worker to out.prefix, followed by the body if it
 // has at most maxBufferedBody bytes.
-func (x *exchange) prepare(out *workerRequest) error {
+func (x *exchange) prepareRequest(out *workerRequest) error {
 	n := x.r.ContentLength
-	size := smallBuffer
-	mediumBody := n > smallBody && n <= maxBufferedBody
+	size := smallBufferBytes
+	mediumBody := n > maxSmallBodyBytes && n <= maxBufferedBody
 	if n < 0 || mediumBody {
-		size = largeBuffer
+		size = largeBufferBytes
 	}
 	out.buf = x.g.buffers.get(size)
 	b, rejection := x.appendHeaders(out.buf[:0])
@@ -111,7 +111,7 @@ func (x *exchange) prepare(out *workerRequest) error {
 	}
 	b = appendFraming(b, n)
 	if n > maxBufferedBody {
-		out.prefix, out.moreBody = b, true
+		out.prefix, out.hasMoreBody = b, true
 		return nil
 	}
 	end := len(b) + int(n)
@@ -142,7 +142,7 @@ func (x *exchange) prepareChunked(out *workerRequest, head []byte) error {
 	out.prefix = appendFraming(head, -1)
 	out.prefix = fmt.Appendf(out.prefix, "%x\r\n", len(body))
 	out.prefix = append(append(out.prefix, body...), "\r\n"...)
-	out.moreBody, out.chunked = true, true
+	out.hasMoreBody, out.chunked = true, true
 	return nil
 }
 
@@ -156,11 +156,11 @@ const workerExitGrace = time.Second
 // skipped. The caller must release worker and call stop; see connect.
 func (x *exchange) acquireAndConnect(out *workerRequest) (worker Worker, conn *workerConn, stop func() bool, err error) {
 	for began := time.Now(); ; {
-		x.tenant.waiting.Add(1)
+		x.tenant.waitingRequests.Add(1)
 		worker, err = x.g.cfg.Workers.Acquire(x.r.Context(), AcquireRequest{
 			Tenant: x.tenant.id, Request: x.id, Rev: x.identity.Rev, Bytes: int64(len(out.prefix) + len(out.sentBody)),
 		})
-		x.tenant.waiting.Add(-1)
+		x.tenant.waitingRequests.Add(-1)
 		if err != nil {
 			return nil, nil, nil, x.acquireError(err)
 		}
@@ -168,7 +168,7 @@ func (x *exchange) acquireAndConnect(out *workerRequest) (worker Worker, conn *w
 		alreadyFailed := out.failedEpoch != 0 && worker.Epoch() == out.failedEpoch
 		err = errWorkerUnavailable
 		if late || !alreadyFailed {
-			conn, stop, err = x.connect(worker, out)
+			conn, stop, err = x.connectAndSend(worker, out)
 			if err == nil {
 				return worker, conn, stop, nil
 			}
@@ -185,10 +185,10 @@ func (x *exchange) acquireAndConnect(out *workerRequest) (worker Worker, conn *w
 	}
 }
 
-// connect writes out.prefix to the worker over a pooled or a new connection. It retries
+// connectAndSend writes out.prefix to the worker over a pooled or a new connection. It retries
 // only if a pooled connection accepted no byte. Until stop is called, l is closed when
 // the client disconnects, so that the worker notices the disconnect.
-func (x *exchange) connect(worker Worker, out *workerRequest) (conn *workerConn, stop func() bool, err error) {
+func (x *exchange) connectAndSend(worker Worker, out *workerRequest) (conn *workerConn, stop func() bool, err error) {
 	for {
 		conn, err := x.workerConn(worker)
 		if err != nil {
@@ -237,22 +237,22 @@ func (x *exchange) sendRemainingBody(conn *workerConn, out *workerRequest) error
 			return nil
 		}
 	}
-	if !out.moreBody {
+	if !out.hasMoreBody {
 		return nil
 	}
 	const lead, tail = 16, 2 // room for a chunk's size line and its end
-	buf := x.g.buffers.get(copyBuffer)
+	buf := x.g.buffers.get(copyBufferBytes)
 	defer x.g.buffers.put(buf)
-	for out.moreBody {
+	for out.hasMoreBody {
 		n, err := x.readBody(buf[lead : len(buf)-tail])
 		if err != nil && !errors.Is(err, io.EOF) {
 			conn.Close() // the worker sees an incomplete body
 			return err
 		}
-		out.moreBody = err == nil
+		out.hasMoreBody = err == nil
 		piece := buf[lead : lead+n]
 		if out.chunked {
-			piece = frameChunk(buf, lead, n, !out.moreBody)
+			piece = frameChunk(buf, lead, n, !out.hasMoreBody)
 		}
 		x.bufferForResend(out, piece)
 		if _, werr := conn.Write(piece); werr != nil {
@@ -319,7 +319,7 @@ func (x *exchange) fail(err error) {
 	if e.Err != nil {
 		x.warn("worker did not respond", e.Err)
 	}
-	if x.h1 != nil && !x.body.ended && x.r.Body != http.NoBody {
+	if x.http1Conn != nil && !x.body.fullyRead && x.r.Body != http.NoBody {
 		x.w.Header().Set("Connection", "close")
 	}
 	x.reject(e)
@@ -335,10 +335,10 @@ func (x *exchange) copyResponse(resp *workerResponse) {
 	x.extendWriteDeadline()
 	x.w.WriteHeader(resp.status)
 	x.status = resp.status
-	body := bodyWriter{x: x, sse: resp.sse, started: sse.ErrorWriter{Format: x.endpoint.Format, Request: x.id}}
+	body := bodyWriter{x: x, isEventStream: resp.isEventStream, errorWriter: sse.ErrorWriter{Format: x.endpoint.Format, Request: x.id}}
 	last := time.Now()
 	for unflushed := true; ; {
-		piece, err := resp.next()
+		piece, err := resp.nextBodyPiece()
 		if err != nil {
 			x.endTruncatedResponse(&body, err)
 			return
@@ -348,7 +348,7 @@ func (x *exchange) copyResponse(resp *workerResponse) {
 			unflushed = true
 			continue
 		}
-		if resp.ended() {
+		if resp.bodyEnded() {
 			body.end()
 			return
 		}
@@ -370,9 +370,9 @@ func (x *exchange) copyResponse(resp *workerResponse) {
 // fillBody reads more of the worker's response. If the small buffer is full, it switches to a
 // larger buffer, provided that the tenant's BufferedBytes allows it.
 func (x *exchange) fillBody(resp *workerResponse) error {
-	full := resp.w == len(resp.buf)
-	if full && len(resp.buf) == smallBuffer && tryAdd(&x.tenant.buffered, copyBuffer, x.g.cfg.TenantLimits.BufferedBytes) {
-		x.reservedBytes += copyBuffer
+	full := resp.writeOffset == len(resp.buf)
+	if full && len(resp.buf) == smallBufferBytes && tryAdd(&x.tenant.bufferedBytes, copyBufferBytes, x.g.cfg.TenantLimits.BufferedBytes) {
+		x.reservedBytes += copyBufferBytes
 		resp.grow()
 	}
 	return resp.fill()
@@ -387,7 +387,7 @@ func (x *exchange) endTruncatedResponse(body *bodyWriter, err error) {
 	}
 	x.warn("worker's response was truncated", err)
 	x.result = resultTruncated
-	if !body.sse || !body.fail(errOutcomeUnknown) {
+	if !body.isEventStream || !body.fail(errOutcomeUnknown) {
 		x.abort()
 	}
 }

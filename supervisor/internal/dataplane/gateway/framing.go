@@ -2,38 +2,38 @@ package gateway
 
 import "github.com/bulkhead-ai/bulkhead"
 
-// phase is the part of an HTTP message to which the next byte of a connection belongs.
-type phase uint8
+// messagePhase is the part of an HTTP message to which the next byte of a connection belongs.
+type messagePhase uint8
 
 const (
-	inHeaders     phase = iota // in the headers, or between messages
-	inFixedBody                // in a body with a Content-Length
-	inChunkSize                // in the hex digits of a chunk size
-	inChunkSizeLF              // before the LF that ends a chunk size line
-	inChunkData                // in the data of a chunk
-	inChunkDataCR              // before the CR that follows chunk data
-	inChunkDataLF              // before the LF that follows chunk data
-	inLastCR                   // before the CR that ends a chunked body
-	inLastLF                   // before the LF that ends a chunked body
+	inHeaders     messagePhase = iota // in the headers, or between messages
+	inFixedBody                       // in a body with a Content-Length
+	inChunkSize                       // in the hex digits of a chunk size
+	inChunkSizeLF                     // before the LF that ends a chunk size line
+	inChunkData                       // in the data of a chunk
+	inChunkDataCR                     // before the CR that follows chunk data
+	inChunkDataLF                     // before the LF that follows chunk data
+	inLastCR                          // before the CR that ends a chunked body
+	inLastLF                          // before the LF that ends a chunked body
 )
 
 // maxChunkDigits is the maximum number of digits of a chunk size, so that the size fits
 // an int64.
 const maxChunkDigits = 15
 
-// framing tracks the boundaries of the HTTP messages on one connection, so that the start of the
+// framingParser tracks the boundaries of the HTTP messages on one connection, so that the start of the
 // next message is always known.
-type framing struct {
-	phase     phase
-	headers   headerScanner
-	remaining int64 // remaining bytes of the body with a Content-Length, or of the chunk
-	digits    int   // digits read of the chunk size
+type framingParser struct {
+	phase           messagePhase
+	headers         headerScanner
+	remainingBytes  int64 // remaining bytes of the body with a Content-Length, or of the chunk
+	chunkSizeDigits int   // digits read of the chunk size
 }
 
 // advance validates b and returns how many of its bytes may be passed on. Headers are passed on
 // only when they are complete, and bytes after the end of the message are never included. With
 // an error, the count covers the bytes before the invalid byte.
-func (f *framing) advance(b []byte) (int, *bulkhead.Error) {
+func (f *framingParser) advance(b []byte) (int, *bulkhead.Error) {
 	n := 0
 	if f.phase == inHeaders {
 		end, err := f.headers.scan(b)
@@ -57,23 +57,23 @@ func (f *framing) advance(b []byte) (int, *bulkhead.Error) {
 }
 
 // beginBody sets the phase for the body that follows the headers that were just scanned.
-func (f *framing) beginBody() {
+func (f *framingParser) beginBody() {
 	h := f.headers
 	f.headers = headerScanner{}
 	switch {
 	case h.chunked:
 		f.phase = inChunkSize
-		f.remaining, f.digits = 0, 0
-	case h.length > 0:
-		f.phase, f.remaining = inFixedBody, h.length
+		f.remainingBytes, f.chunkSizeDigits = 0, 0
+	case h.contentLength > 0:
+		f.phase, f.remainingBytes = inFixedBody, h.contentLength
 	}
 }
 
 // skip consumes up to available bytes of body or chunk data and returns how many it consumed.
-func (f *framing) skip(available int) int {
-	n := int(min(int64(available), f.remaining))
-	f.remaining -= int64(n)
-	if f.remaining == 0 {
+func (f *framingParser) skip(available int) int {
+	n := int(min(int64(available), f.remainingBytes))
+	f.remainingBytes -= int64(n)
+	if f.remainingBytes == 0 {
 		if f.phase == inFixedBody {
 			f.phase = inHeaders
 		} else {
@@ -85,15 +85,15 @@ func (f *framing) skip(available int) int {
 
 // scanChunkByte checks one byte of the framing of a chunked body. It rejects chunk
 // extensions and trailers: clients do not send them, and HTTP parsers disagree on them.
-func (f *framing) scanChunkByte(c byte) *bulkhead.Error {
+func (f *framingParser) scanChunkByte(c byte) *bulkhead.Error {
 	switch f.phase {
 	case inChunkSize:
-		if inClass(c, classHex) && f.digits < maxChunkDigits {
-			f.digits++
-			f.remaining = f.remaining<<4 | int64(hexValue(c))
+		if inClass(c, classHex) && f.chunkSizeDigits < maxChunkDigits {
+			f.chunkSizeDigits++
+			f.remainingBytes = f.remainingBytes<<4 | int64(hexValue(c))
 			return nil
 		}
-		if c != '\r' || f.digits == 0 {
+		if c != '\r' || f.chunkSizeDigits == 0 {
 			return errAmbiguous
 		}
 		f.phase = inChunkSizeLF
@@ -102,7 +102,7 @@ func (f *framing) scanChunkByte(c byte) *bulkhead.Error {
 			return errAmbiguous
 		}
 		f.phase = inChunkData
-		if f.remaining == 0 {
+		if f.remainingBytes == 0 {
 			f.phase = inLastCR
 		}
 	case inChunkDataCR:
@@ -114,7 +114,7 @@ func (f *framing) scanChunkByte(c byte) *bulkhead.Error {
 		if c != '\n' {
 			return errAmbiguous
 		}
-		f.phase, f.digits = inChunkSize, 0
+		f.phase, f.chunkSizeDigits = inChunkSize, 0
 	case inLastCR:
 		if c != '\r' {
 			return errAmbiguous

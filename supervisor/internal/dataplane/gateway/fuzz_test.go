@@ -14,26 +14,26 @@ import (
 	"time"
 )
 
-// piecesConn returns its text in reads of at most size bytes.
-type piecesConn struct {
+// shortReadConn returns its text in reads of at most size bytes.
+type shortReadConn struct {
 	net.Conn
-	text []byte
-	size int
+	text         []byte
+	maxReadBytes int
 }
 
-func (c *piecesConn) Read(p []byte) (int, error) {
+func (c *shortReadConn) Read(p []byte) (int, error) {
 	if len(c.text) == 0 {
 		return 0, io.EOF
 	}
-	n := copy(p[:min(len(p), c.size)], c.text)
+	n := copy(p[:min(len(p), c.maxReadBytes)], c.text)
 	c.text = c.text[n:]
 	return n, nil
 }
 
-func (c *piecesConn) SetReadDeadline(time.Time) error { return nil }
+func (c *shortReadConn) SetReadDeadline(time.Time) error { return nil }
 
 func strictConnOver(b []byte, size int) *strictConn {
-	return &strictConn{Conn: &piecesConn{text: b, size: size}, pool: new(bufferPool)}
+	return &strictConn{Conn: &shortReadConn{text: b, maxReadBytes: size}, pool: new(bufferPool)}
 }
 
 // The output of strictConn must be a prefix of its input, must not depend on how the input is split
@@ -72,7 +72,7 @@ func FuzzStrictConnAgreesWithNetHTTP(f *testing.F) {
 func checkSameFraming(t *testing.T, out []byte) {
 	r := bufio.NewReader(bytes.NewReader(out))
 	for len(out) > 0 {
-		var f framing
+		var f framingParser
 		var h headerScanner
 		end, rejection := h.scan(out)
 		if rejection != nil {
@@ -117,9 +117,9 @@ func checkSameHeaders(t *testing.T, req *http.Request, h *headerScanner, head st
 		t.Fatalf("net/http reads %s %s %s of host %q from %q", req.Method, req.RequestURI, req.Proto, req.Host, line)
 	}
 	chunked := len(req.TransferEncoding) == 1 && req.TransferEncoding[0] == "chunked"
-	wrongLength := !chunked && req.ContentLength != h.length
+	wrongLength := !chunked && req.ContentLength != h.contentLength
 	if chunked != h.chunked || wrongLength {
-		t.Fatalf("net/http frames %v %d, strictConn %v %d", req.TransferEncoding, req.ContentLength, h.chunked, h.length)
+		t.Fatalf("net/http frames %v %d, strictConn %v %d", req.TransferEncoding, req.ContentLength, h.chunked, h.contentLength)
 	}
 	want := http.Header{}
 	for line := range strings.SplitSeq(fields, "\r\n") {
@@ -167,7 +167,7 @@ func FuzzFindCredentials(f *testing.F) {
 			delete(sent, cred)
 		}
 		for v := range sent {
-			if len(v) <= maxToken && allInClass(v, classTag) {
+			if len(v) <= maxTokenBytes && allInClass(v, classTag) {
 				t.Fatalf("%q is missing", v)
 			}
 		}

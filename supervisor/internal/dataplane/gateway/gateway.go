@@ -132,9 +132,9 @@ type Gateway struct {
 	metrics    *metrics
 	buffers    bufferPool
 	tenants    sync.Map // bulkhead.TenantID -> *tenant
-	contention contention
+	contention contentionTracker
 
-	h1, h2                   *connQueue // accepted HTTP/1 and HTTP/2 connections
+	http1Queue, http2Queue   *connQueue // accepted HTTP/1 and HTTP/2 connections
 	http1Server, http2Server *http.Server
 	handshakes               sync.WaitGroup
 	closing                  chan struct{}
@@ -168,7 +168,7 @@ func New(cfg Config) (*Gateway, error) {
 		g.tls = tlsConfig(cfg.TLS)
 	}
 	addr := cfg.Listener.Addr()
-	g.h1, g.h2 = newConnQueue(addr), newConnQueue(addr)
+	g.http1Queue, g.http2Queue = newConnQueue(addr), newConnQueue(addr)
 	g.http1Server = g.newServer(func(ctx context.Context, c net.Conn) context.Context {
 		return context.WithValue(ctx, connKey{}, c.(*strictConn))
 	})
@@ -222,8 +222,8 @@ func (g *Gateway) Run(ctx context.Context) error {
 			g.Close()
 		}
 	})
-	wg.Go(func() { g.http1Server.Serve(g.h1) })
-	wg.Go(func() { g.http2Server.Serve(g.h2) })
+	wg.Go(func() { g.http1Server.Serve(g.http1Queue) })
+	wg.Go(func() { g.http2Server.Serve(g.http2Queue) })
 	wg.Go(g.runCleanup)
 	wg.Wait()
 	g.handshakes.Wait()
@@ -252,8 +252,8 @@ func (g *Gateway) Shutdown(ctx context.Context) error {
 func (g *Gateway) Close() error {
 	g.stopAccepting()
 	err := errors.Join(g.http1Server.Close(), g.http2Server.Close())
-	g.h1.Close() // the servers close the queues only if Run was called
-	g.h2.Close()
+	g.http1Queue.Close() // the servers close the queues only if Run was called
+	g.http2Queue.Close()
 	g.tenants.Range(func(_, t any) bool { t.(*tenant).pool.close(); return true })
 	return err
 }

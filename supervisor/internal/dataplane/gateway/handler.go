@@ -16,49 +16,49 @@ import (
 
 // exchange is one request and its response. Only the handler's goroutine uses it.
 type exchange struct {
-	g      *Gateway
-	w      http.ResponseWriter
-	r      *http.Request
-	h1     *strictConn  // nil on HTTP/2
-	h2     *countedConn // nil on HTTP/1
-	peer   *connTracker
-	client netip.Addr // result of Gateway.clientAddr; zero if the client has no IP address
-	id     bulkhead.RequestID
-	format bulkhead.APIFormat // API format in which errors are sent
+	g          *Gateway
+	w          http.ResponseWriter
+	r          *http.Request
+	http1Conn  *strictConn  // nil on HTTP/2
+	http2Conn  *countedConn // nil on HTTP/1
+	peer       *connTracker
+	clientAddr netip.Addr // result of Gateway.clientAddr; zero if the client has no IP address
+	id         bulkhead.RequestID
+	format     bulkhead.APIFormat // API format in which errors are sent
 
 	// Set by admit.
 	tenant        *tenant // nil until authenticated
 	identity      Identity
 	endpoint      *bulkhead.EndpointSpec
 	path          string // path of the request to the worker
-	reservedBytes int64  // bytes counted in tenant.buffered
+	reservedBytes int64  // bytes counted in tenant.bufferedBytes
 
-	started           time.Time
-	body              bodyState
+	startedAt         time.Time
+	body              bodyReadState
 	deadlineSetAt     time.Time // when the write deadline was last extended
 	status            int       // HTTP status sent to the client; 0 before the response begins
-	trace             string    // traceparent of the request's span; "" = none
-	result            result
+	traceparent       string    // traceparent of the request's span; "" = none
+	result            requestResult
 	bytesIn, bytesOut int64 // bytes of the request body and of the response body
 }
 
 // ServeHTTP implements http.Handler.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	x := exchange{g: g, w: w, r: r, started: time.Now()}
+	x := exchange{g: g, w: w, r: r, startedAt: time.Now()}
 	switch c := r.Context().Value(connKey{}).(type) {
 	case *strictConn:
-		x.h1, x.peer = c, c.peer
+		x.http1Conn, x.peer = c, c.peer
 		c.bodyUnread.Store(false)
 	case *countedConn:
-		x.h2, x.peer = c, c.peer
+		x.http2Conn, x.peer = c, c.peer
 	default:
 		panic("internal error: request without a connection")
 	}
 	if x.serveHealthCheck() {
 		return
 	}
-	x.client = x.g.clientAddr(x.peer.addr, r.Header["X-Forwarded-For"])
-	x.id = bulkhead.NewRequestID(x.started)
+	x.clientAddr = x.g.clientAddr(x.peer.addr, r.Header["X-Forwarded-For"])
+	x.id = bulkhead.NewRequestID(x.startedAt)
 	x.initHeader()
 	defer x.recordResult() // This also runs when abort panics.
 	if x.servePreflight() {
@@ -66,7 +66,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	err := x.admit()
 	if o := g.cfg.Observer; o != nil {
-		defer x.observe(o)()
+		defer x.startSpan(o)()
 	}
 	if err != nil {
 		x.reject(err)
@@ -98,16 +98,16 @@ func (x *exchange) recordResult() {
 		}
 		e.Write(zap.String("request", string(x.id)), zap.String("tenant", tenant), zap.String("key", string(x.identity.Key)),
 			zap.String("path", x.path), zap.Stringer("result", x.result), zap.Int64("in", x.bytesIn), zap.Int64("out", x.bytesOut),
-			zap.Duration("took", time.Since(x.started)))
+			zap.Duration("took", time.Since(x.startedAt)))
 	}
-	if x.h2 != nil && x.result == resultCanceled && x.status == 0 && x.peer.recordReset(x.g.cfg.ListenerLimits.Streams) {
-		x.h2.Close()
+	if x.http2Conn != nil && x.result == resultCanceled && x.status == 0 && x.peer.recordReset(x.g.cfg.ListenerLimits.Streams) {
+		x.http2Conn.Close()
 	}
 	counters := &x.g.metrics.unauthenticated
 	if x.tenant != nil {
 		counters = &x.tenant.metrics.requests
-		x.tenant.metrics.in.Add(float64(x.bytesIn))
-		x.tenant.metrics.out.Add(float64(x.bytesOut))
+		x.tenant.metrics.bytesIn.Add(float64(x.bytesIn))
+		x.tenant.metrics.bytesOut.Add(float64(x.bytesOut))
 	}
 	counters[x.result].Inc()
 }
@@ -115,7 +115,7 @@ func (x *exchange) recordResult() {
 // reject sends err to the client, in the error format of the client's SDK. The response must not
 // have begun. A rejection for an exceeded limit is delayed; see tenant.delayRejection.
 func (x *exchange) reject(err *bulkhead.Error) {
-	x.classify(err)
+	x.setResultFromError(err)
 	delay := x.result == resultRefusedLimit || errors.Is(err, errStarting)
 	if delay && !x.tenant.delayRejection(x.r.Context()) {
 		x.w.Header().Set("Connection", "close")
@@ -125,10 +125,10 @@ func (x *exchange) reject(err *bulkhead.Error) {
 	}
 	x.limitDiscard()
 	x.extendWriteDeadline()
-	bodyUnread := !x.body.ended && x.r.Body != http.NoBody
-	if x.h1 != nil && (x.r.Method == rejectedMethod || bodyUnread) {
-		x.h1.bodyUnread.Store(true)
-		x.h1.drainBody.Store(x.tenant != nil && x.result == resultBadRequest)
+	bodyUnread := !x.body.fullyRead && x.r.Body != http.NoBody
+	if x.http1Conn != nil && (x.r.Method == rejectedMethod || bodyUnread) {
+		x.http1Conn.bodyUnread.Store(true)
+		x.http1Conn.drainBody.Store(x.tenant != nil && x.result == resultBadRequest)
 	}
 	h := x.w.Header()
 	err.SetHeader(h)
@@ -141,8 +141,8 @@ func (x *exchange) reject(err *bulkhead.Error) {
 	x.linger()
 }
 
-// classify sets the request's result for the metrics from the kind of err.
-func (x *exchange) classify(err *bulkhead.Error) {
+// setResultFromError sets the request's result for the metrics from the kind of err.
+func (x *exchange) setResultFromError(err *bulkhead.Error) {
 	if x.result != resultCompleted {
 		return // the result was set earlier
 	}
@@ -171,28 +171,28 @@ func (x *exchange) classify(err *bulkhead.Error) {
 // net/http reads it in order to reuse the connection, and a client could send it arbitrarily
 // slowly.
 func (x *exchange) limitDiscard() {
-	if x.h1 == nil || x.r.Body == http.NoBody || x.body.ended || x.h1.messageComplete() {
+	if x.http1Conn == nil || x.r.Body == http.NoBody || x.body.fullyRead || x.http1Conn.messageComplete() {
 		return // HTTP/2 resets the stream instead
 	}
-	x.setReadDeadline(time.Now().Add(discardTime))
-	if x.r.ContentLength < 0 || x.r.ContentLength > discardBytes {
+	x.setReadDeadline(time.Now().Add(discardTimeout))
+	if x.r.ContentLength < 0 || x.r.ContentLength > maxDiscardBytes {
 		x.w.Header().Set("Connection", "close")
 	}
 }
 
 const (
-	discardTime  = time.Second // time limit for discarding an unread body
-	discardBytes = 64 << 10    // the connection is closed if an unread body is longer
+	discardTimeout  = time.Second // time limit for discarding an unread body
+	maxDiscardBytes = 64 << 10    // the connection is closed if an unread body is longer
 )
 
 // admit decides from the headers alone whether the request is accepted. On success, it has
 // reserved one in-flight request and x.reservedBytes of buffer for the tenant. The caller must
 // return both with releaseCapacity.
 func (x *exchange) admit() *bulkhead.Error {
-	if x.h1 != nil && x.r.Method == rejectedMethod {
-		return x.h1.rejection
+	if x.http1Conn != nil && x.r.Method == rejectedMethod {
+		return x.http1Conn.rejection
 	}
-	if x.h1 == nil {
+	if x.http1Conn == nil {
 		if err := validateHTTP2Request(x.r); err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (x *exchange) admit() *bulkhead.Error {
 	if err := x.authenticate(); err != nil {
 		return err
 	}
-	if err := x.route(path, firstEscape); err != nil {
+	if err := x.resolveEndpoint(path, firstEscape); err != nil {
 		return err
 	}
 	if err := x.checkBodyHeaders(); err != nil {
@@ -215,10 +215,10 @@ func (x *exchange) admit() *bulkhead.Error {
 	return x.reserveCapacity()
 }
 
-// route sets the request's endpoint and checks its method. Upgrade headers are ignored, as RFC
+// resolveEndpoint sets the request's endpoint and checks its method. Upgrade headers are ignored, as RFC
 // 9110, section 7.8, permits, with one exception: OpenAI's clients try a WebSocket on endpoints
 // that take POST, and fall back to POST only after status 426.
-func (x *exchange) route(path string, firstEscape int) *bulkhead.Error {
+func (x *exchange) resolveEndpoint(path string, firstEscape int) *bulkhead.Error {
 	x.endpoint, x.path = findEndpoint(path, firstEscape)
 	if x.endpoint == nil {
 		return errNotFound
@@ -232,7 +232,7 @@ func (x *exchange) route(path string, firstEscape int) *bulkhead.Error {
 		return errUpgrade
 	}
 	h["Allow"] = []string{x.endpoint.Allow}
-	return errMethod
+	return errMethodNotAllowed
 }
 
 // checkBodyHeaders rejects a Content-Length above TenantLimits.MaxBody, and every
@@ -263,11 +263,11 @@ func (x *exchange) reserveCapacity() *bulkhead.Error {
 	if !tryAdd(&t.inFlight, 1, int64(t.limits.InFlight)) {
 		return t.limitError(errTooManyInFlight, time.Now())
 	}
-	need := int64(smallBuffer)
-	if n := x.r.ContentLength; n < 0 || n > smallBody {
-		need += largeBuffer
+	need := int64(smallBufferBytes)
+	if n := x.r.ContentLength; n < 0 || n > maxSmallBodyBytes {
+		need += largeBufferBytes
 	}
-	if !tryAdd(&t.buffered, need, t.limits.BufferedBytes) {
+	if !tryAdd(&t.bufferedBytes, need, t.limits.BufferedBytes) {
 		t.inFlight.Add(-1)
 		return t.limitError(errTooManyBytes, time.Now())
 	}
@@ -276,7 +276,7 @@ func (x *exchange) reserveCapacity() *bulkhead.Error {
 }
 
 func (x *exchange) releaseCapacity() {
-	x.tenant.buffered.Add(-x.reservedBytes)
+	x.tenant.bufferedBytes.Add(-x.reservedBytes)
 	x.tenant.inFlight.Add(-1)
 }
 
@@ -289,16 +289,16 @@ func (x *exchange) extendWriteDeadline() {
 		return
 	}
 	x.deadlineSetAt = now
-	if x.h1 != nil {
-		x.h1.SetWriteDeadline(now.Add(limit))
+	if x.http1Conn != nil {
+		x.http1Conn.SetWriteDeadline(now.Add(limit))
 		return
 	}
 	http.NewResponseController(x.w).SetWriteDeadline(now.Add(limit))
 }
 
 func (x *exchange) setReadDeadline(t time.Time) {
-	if x.h1 != nil {
-		x.h1.SetReadDeadline(t)
+	if x.http1Conn != nil {
+		x.http1Conn.SetReadDeadline(t)
 		return
 	}
 	http.NewResponseController(x.w).SetReadDeadline(t)

@@ -10,7 +10,7 @@ import (
 const (
 	maxHeaderBytes = 32 << 10 // maximum size of the request line and headers, including the final empty line
 	maxHeaderLines = 100      // maximum number of header lines
-	maxHost        = 255      // maximum length of the Host value in bytes
+	maxHostBytes   = 255      // maximum length of the Host value in bytes
 )
 
 // headerScanner validates a request line and headers line by line as they arrive. It accepts only
@@ -20,34 +20,34 @@ const (
 //	b:  ...... headers ..... \r\n\r\n | body ...
 //	    0      line     seen         end
 type headerScanner struct {
-	line, seen int  // start of the current line; first byte not yet searched for a line end
-	fields     int  // number of header lines so far
-	started    bool // the request line has been read
-	hasHost    bool // a Host header has been read
-	hasLength  bool
-	length     int64
-	chunked    bool
-	http10     bool
+	lineStart, searchOffset int  // start of the current line; first byte not yet searched for a line end
+	headerCount             int  // number of header lines so far
+	hasRequestLine          bool // the request line has been read
+	hasHost                 bool // a Host header has been read
+	hasLength               bool
+	contentLength           int64
+	chunked                 bool
+	http10                  bool
 }
 
 // scan validates b, which must start with the request line and include the bytes of earlier
 // calls. It returns the length of the header block, or -1 if the block is still incomplete.
 func (h *headerScanner) scan(b []byte) (int, *bulkhead.Error) {
 	for {
-		i := bytes.IndexByte(b[h.seen:], '\n')
+		i := bytes.IndexByte(b[h.searchOffset:], '\n')
 		if i < 0 {
-			h.seen = len(b)
-			if h.seen > maxHeaderBytes {
+			h.searchOffset = len(b)
+			if h.searchOffset > maxHeaderBytes {
 				return -1, errHeadersTooLarge
 			}
 			return -1, nil
 		}
-		end := h.seen + i + 1
+		end := h.searchOffset + i + 1
 		if end > maxHeaderBytes {
 			return -1, errHeadersTooLarge
 		}
-		line := b[h.line:end]
-		h.line, h.seen = end, end
+		line := b[h.lineStart:end]
+		h.lineStart, h.searchOffset = end, end
 		if len(line) < 2 || line[len(line)-2] != '\r' {
 			return -1, errMalformed // bare LF
 		}
@@ -63,12 +63,12 @@ func (h *headerScanner) scan(b []byte) (int, *bulkhead.Error) {
 
 // scanLine validates the request line or one header line, without its CRLF.
 func (h *headerScanner) scanLine(line []byte) *bulkhead.Error {
-	if !h.started {
-		h.started = true
+	if !h.hasRequestLine {
+		h.hasRequestLine = true
 		return h.scanRequestLine(line)
 	}
-	h.fields++
-	if h.fields > maxHeaderLines {
+	h.headerCount++
+	if h.headerCount > maxHeaderLines {
 		return errHeadersTooLarge
 	}
 	return h.scanHeaderLine(line)
@@ -76,7 +76,7 @@ func (h *headerScanner) scanLine(line []byte) *bulkhead.Error {
 
 func (h *headerScanner) finish() *bulkhead.Error {
 	switch {
-	case !h.started, !h.hasHost && !h.http10: // RFC 9112, section 3.2
+	case !h.hasRequestLine, !h.hasHost && !h.http10: // RFC 9112, section 3.2
 		return errMalformed
 	case h.chunked && (h.hasLength || h.http10):
 		return errAmbiguous
@@ -203,7 +203,7 @@ func (h *headerScanner) scanHost(v []byte) *bulkhead.Error {
 	if h.hasHost {
 		return errAmbiguous
 	}
-	if len(v) == 0 || len(v) > maxHost || !allInClass(v, classHost) {
+	if len(v) == 0 || len(v) > maxHostBytes || !allInClass(v, classHost) {
 		return errMalformed
 	}
 	h.hasHost = true
@@ -219,7 +219,7 @@ func (h *headerScanner) scanContentLength(v []byte) *bulkhead.Error {
 		if c < '0' || c > '9' {
 			return errAmbiguous
 		}
-		h.length = h.length*10 + int64(c-'0')
+		h.contentLength = h.contentLength*10 + int64(c-'0')
 	}
 	h.hasLength = true
 	return nil

@@ -14,21 +14,21 @@ const maxSources = 1 << 16
 type ipLimiter struct {
 	limits ListenerLimits
 
-	mu      sync.Mutex
-	sources map[netip.Addr]*source
-	total   int // open client connections of all addresses
+	mu         sync.Mutex
+	sources    map[netip.Addr]*sourceCounters
+	totalConns int // open client connections of all addresses
 }
 
-// source holds the counters of one address. Its fields are protected by ipLimiter.mu.
-type source struct {
-	open            int       // open connections
-	unauthenticated int       // connections without an authenticated request
-	failures        int       // invalid credentials in the current minute
-	since           time.Time // start of the minute that failures counts
+// sourceCounters holds the counters of one address. Its fields are protected by ipLimiter.mu.
+type sourceCounters struct {
+	openConns            int       // open connections
+	unauthenticatedConns int       // connections without an authenticated request
+	authFailures         int       // invalid credentials in the current minute
+	windowStart          time.Time // start of the minute that failures counts
 }
 
 func newIPLimiter(d ListenerLimits) *ipLimiter {
-	return &ipLimiter{limits: d, sources: map[netip.Addr]*source{}}
+	return &ipLimiter{limits: d, sources: map[netip.Addr]*sourceCounters{}}
 }
 
 // sourceAddr returns the address under which a is counted: an IPv4 address itself, an
@@ -45,37 +45,37 @@ func sourceAddr(a netip.Addr) netip.Addr {
 // addConn counts a new connection from a and returns the address's counters, or nil if a
 // listener limit is reached. The per-address limit does not apply to a shared connection, which
 // a proxy uses for many clients.
-func (l *ipLimiter) addConn(a netip.Addr, shared bool) *source {
+func (l *ipLimiter) addConn(a netip.Addr, shared bool) *sourceCounters {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.sourceLocked(sourceAddr(a))
-	overAddressLimit := !shared && s.unauthenticated >= l.limits.PerIP
-	if l.total >= l.limits.Connections || overAddressLimit {
+	overAddressLimit := !shared && s.unauthenticatedConns >= l.limits.PerIP
+	if l.totalConns >= l.limits.Connections || overAddressLimit {
 		return nil
 	}
-	l.total++
-	s.open++
-	s.unauthenticated++
+	l.totalConns++
+	s.openConns++
+	s.unauthenticatedConns++
 	return s
 }
 
 // markAuthenticated records that a connection of s has its first authenticated request. From then
 // on the connection counts for a tenant.
-func (l *ipLimiter) markAuthenticated(s *source) {
+func (l *ipLimiter) markAuthenticated(s *sourceCounters) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.unauthenticated--
+	s.unauthenticatedConns--
 }
 
 // removeConn removes a closed connection from the counters. authenticated reports whether the
 // connection carried an authenticated request.
-func (l *ipLimiter) removeConn(s *source, authenticated bool) {
+func (l *ipLimiter) removeConn(s *sourceCounters, authenticated bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.total--
-	s.open--
+	l.totalConns--
+	s.openConns--
 	if !authenticated {
-		s.unauthenticated--
+		s.unauthenticatedConns--
 	}
 }
 
@@ -85,23 +85,23 @@ func (l *ipLimiter) recordFailure(a netip.Addr, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.sourceLocked(sourceAddr(a))
-	if now.Sub(s.since) >= time.Minute {
-		s.since, s.failures = now, 0
+	if now.Sub(s.windowStart) >= time.Minute {
+		s.windowStart, s.authFailures = now, 0
 	}
-	s.failures++
-	return s.failures > l.limits.FailuresPerMin
+	s.authFailures++
+	return s.authFailures > l.limits.FailuresPerMin
 }
 
 // sourceLocked returns the entry of an address and creates it if necessary. When the
 // table is full, new addresses share one entry and so reach their limits sooner.
-func (l *ipLimiter) sourceLocked(a netip.Addr) *source {
+func (l *ipLimiter) sourceLocked(a netip.Addr) *sourceCounters {
 	s := l.sources[a]
 	if s == nil && len(l.sources) >= maxSources {
 		a = netip.Addr{}
 		s = l.sources[a]
 	}
 	if s == nil {
-		s = &source{}
+		s = &sourceCounters{}
 		l.sources[a] = s
 	}
 	return s
@@ -112,7 +112,7 @@ func (l *ipLimiter) sweep(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for a, s := range l.sources {
-		if s.open == 0 && now.Sub(s.since) >= time.Minute {
+		if s.openConns == 0 && now.Sub(s.windowStart) >= time.Minute {
 			delete(l.sources, a)
 		}
 	}

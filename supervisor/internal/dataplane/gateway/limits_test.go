@@ -62,7 +62,7 @@ func TestInFlightLimitIsEnforcedPerTenant(t *testing.T) {
 	}
 	testbed.Eventually(t, "all capacity to be released", func() bool {
 		a := r.g.tenantOf("acme")
-		return a.inFlight.Load() == 0 && a.buffered.Load() == 0 && r.workers.acquired.Load() == r.workers.released.Load()
+		return a.inFlight.Load() == 0 && a.bufferedBytes.Load() == 0 && r.workers.acquireCount.Load() == r.workers.releaseCount.Load()
 	})
 }
 
@@ -142,7 +142,7 @@ func TestUnauthenticatedConnectionsAreLimitedPerAddress(t *testing.T) {
 	testbed.Eventually(t, "three unauthenticated connections", func() bool {
 		r.g.ipLimiter.mu.Lock()
 		defer r.g.ipLimiter.mu.Unlock()
-		return r.g.ipLimiter.total == 4
+		return r.g.ipLimiter.totalConns == 4
 	})
 	over := r.dial(t)
 	if n, err := over.Read(make([]byte, 1)); n > 0 || err == nil {
@@ -153,14 +153,14 @@ func TestUnauthenticatedConnectionsAreLimitedPerAddress(t *testing.T) {
 
 func TestBufferedBytesAreLimitedPerTenant(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) {
-		c.TenantLimits.BufferedBytes = largeBuffer + 2*smallBuffer
+		c.TenantLimits.BufferedBytes = largeBufferBytes + 2*smallBufferBytes
 		c.TenantLimits.RejectionDelay = time.Millisecond
 	})
 	entered, release := make(chan struct{}, 2), make(chan struct{})
 	r.workers.start("acme", blockingWorker(entered, release))
 	w := r.dial(t)
 	w.send("POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + authHeader + "Content-Length: 50000\r\n\r\nfirst")
-	testbed.Eventually(t, "the body's buffer to be reserved", func() bool { return r.g.tenantOf("acme").buffered.Load() == largeBuffer+smallBuffer })
+	testbed.Eventually(t, "the body's buffer to be reserved", func() bool { return r.g.tenantOf("acme").bufferedBytes.Load() == largeBufferBytes+smallBufferBytes })
 	res, body := r.roundTrip(t, post("/v1/responses", strings.Repeat("a", 10_000)))
 	if res.StatusCode != 429 || !strings.Contains(body, "too_many_bytes_in_flight") {
 		t.Errorf("%d %s", res.StatusCode, body)
@@ -168,7 +168,7 @@ func TestBufferedBytesAreLimitedPerTenant(t *testing.T) {
 	w.send(strings.Repeat("x", 50_000-5))
 	<-entered
 	// The body has been forwarded, so only the response's buffer stays reserved.
-	testbed.Eventually(t, "the body's buffer to be released", func() bool { return r.g.tenantOf("acme").buffered.Load() == smallBuffer })
+	testbed.Eventually(t, "the body's buffer to be released", func() bool { return r.g.tenantOf("acme").bufferedBytes.Load() == smallBufferBytes })
 	close(release)
 	w.readResponse()
 }
@@ -277,7 +277,7 @@ func TestClientThatStopsReadingIsDisconnected(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Fatal("the worker still writes")
 	}
-	testbed.Eventually(t, "the result to be counted", func() bool { return r.count("acme", resultSlowClient) == 1 })
+	testbed.Eventually(t, "the result to be counted", func() bool { return r.countRequests("acme", resultSlowClient) == 1 })
 	if n := r.g.tenantOf("acme").inFlight.Load(); n != 0 {
 		t.Errorf("%d in flight", n)
 	}
@@ -319,7 +319,7 @@ func TestLimitErrorStays503DuringBacklogWindow(t *testing.T) {
 	var acme tenant
 	now := time.Now()
 	limitError := func(waiting int64, after time.Duration) *bulkhead.Error {
-		acme.waiting.Store(waiting)
+		acme.waitingRequests.Store(waiting)
 		return acme.limitError(errTooManyInFlight, now.Add(after))
 	}
 	for _, c := range []struct {

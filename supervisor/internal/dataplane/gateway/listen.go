@@ -128,7 +128,7 @@ func (g *Gateway) serveConn(raw net.Conn, addr netip.Addr, shared bool) {
 	}
 	c := &countedConn{Conn: raw, peer: &connTracker{ipLimiter: g.ipLimiter, source: source, addr: addr}}
 	if g.cfg.TLS == nil {
-		g.h1.push(g.newStrictConn(c, c.peer))
+		g.http1Queue.push(g.newStrictConn(c, c.peer))
 		return
 	}
 	g.handshakes.Go(func() { g.handshake(c) })
@@ -151,10 +151,10 @@ func (g *Gateway) handshake(c *countedConn) {
 		return
 	}
 	if conn.ConnectionState().NegotiatedProtocol == "h2" {
-		g.h2.push(conn)
+		g.http2Queue.push(conn)
 		return
 	}
-	g.h1.push(g.newStrictConn(conn, c.peer))
+	g.http1Queue.push(g.newStrictConn(conn, c.peer))
 }
 
 // tlsConfig returns a copy of c with TLS 1.2 as the minimum and with the protocols h2

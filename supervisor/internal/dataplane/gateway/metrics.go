@@ -9,24 +9,24 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// result describes how a request ended at the gateway. It is the "result" label of
+// requestResult describes how a request ended at the gateway. It is the "result" label of
 // bulkhead_gateway_requests_total.
-type result uint8
+type requestResult uint8
 
 const (
-	resultCompleted    result = iota // the client got the worker's complete response
-	resultBadRequest                 // the request was malformed or unsupported
-	resultRefusedAuth                // no valid credential
-	resultRefusedLimit               // a limit of the tenant was exceeded
-	resultNoWorker                   // the worker was unreachable, so the request was not executed
-	resultUnknown                    // the connection to the worker failed before its response
-	resultTruncated                  // the connection to the worker failed within its response
-	resultCanceled                   // the client disconnected
-	resultSlowClient                 // the client did not send or accept bytes in time
+	resultCompleted    requestResult = iota // the client got the worker's complete response
+	resultBadRequest                        // the request was malformed or unsupported
+	resultRefusedAuth                       // no valid credential
+	resultRefusedLimit                      // a limit of the tenant was exceeded
+	resultNoWorker                          // the worker was unreachable, so the request was not executed
+	resultUnknown                           // the connection to the worker failed before its response
+	resultTruncated                         // the connection to the worker failed within its response
+	resultCanceled                          // the client disconnected
+	resultSlowClient                        // the client did not send or accept bytes in time
 	numResults
 )
 
-func (r result) String() string {
+func (r requestResult) String() string {
 	return [numResults]string{"completed", "bad_request", "refused_auth", "refused_limit", "no_worker", "unknown", "truncated",
 		"cancelled", "slow_client"}[r]
 }
@@ -46,8 +46,8 @@ type metrics struct {
 
 // tenantMetrics holds the counters of one tenant, so that they are looked up only once.
 type tenantMetrics struct {
-	requests [numResults]prometheus.Counter
-	in, out  prometheus.Counter
+	requests          [numResults]prometheus.Counter
+	bytesIn, bytesOut prometheus.Counter
 }
 
 func newMetrics(to prometheus.Registerer) *metrics {
@@ -76,7 +76,7 @@ func newMetrics(to prometheus.Registerer) *metrics {
 }
 
 func (m *metrics) forTenant(id bulkhead.TenantID) *tenantMetrics {
-	t := &tenantMetrics{in: m.bytes.WithLabelValues(string(id), "in"), out: m.bytes.WithLabelValues(string(id), "out")}
+	t := &tenantMetrics{bytesIn: m.bytes.WithLabelValues(string(id), "in"), bytesOut: m.bytes.WithLabelValues(string(id), "out")}
 	for r := range numResults {
 		t.requests[r] = m.requests.WithLabelValues(string(id), r.String())
 	}
@@ -86,7 +86,7 @@ func (m *metrics) forTenant(id bulkhead.TenantID) *tenantMetrics {
 // registerGauges exports the current counts of t as gauges.
 func (m *metrics) registerGauges(t *tenant) {
 	for name, count := range map[string]*atomic.Int64{
-		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.delayedRejections, "buffered_bytes": &t.buffered,
+		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.delayedRejections, "buffered_bytes": &t.bufferedBytes,
 	} {
 		// A second registration of the same tenant cannot happen: LoadOrStore has one winner.
 		m.registry.NewGaugeFunc(prometheus.GaugeOpts{

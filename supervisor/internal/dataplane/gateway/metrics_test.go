@@ -25,7 +25,7 @@ func TestRequestsAreCountedAndLoggedWithoutSecrets(t *testing.T) {
 	r.roundTrip(t, get("/v1/models", "x-api-key: secret-wrong-key"))
 	r.roundTrip(t, strings.Replace(post("/v1/completions", "secret prompt"), acmeKey, globexKey, 1)) // no worker
 	testbed.Eventually(t, "three requests to be counted", func() bool {
-		return r.count("acme", resultCompleted) == 1 && r.count("", resultRefusedAuth) == 1 && r.count("globex", resultNoWorker) == 1
+		return r.countRequests("acme", resultCompleted) == 1 && r.countRequests("", resultRefusedAuth) == 1 && r.countRequests("globex", resultNoWorker) == 1
 	})
 	families, err := r.registry.Gather()
 	if err != nil {

@@ -21,20 +21,20 @@ type Observer interface {
 	End(tenant bulkhead.TenantID, c control.TraceContext, took time.Duration, status int, retried bool, span func() control.Span)
 }
 
-// observe begins the request's span. The caller must call end when the request has ended.
-func (x *exchange) observe(o Observer) (end func()) {
+// startSpan begins the request's span. The caller must call end when the request has ended.
+func (x *exchange) startSpan(o Observer) (end func()) {
 	var tenant bulkhead.TenantID
 	if x.tenant != nil {
 		tenant = x.tenant.id
 	}
 	c, parent := o.Begin(tenant, x.r.Header.Get("Traceparent"))
 	if c.Trace != "" {
-		x.trace = c.String()
-		x.w.Header()["Traceresponse"] = []string{x.trace}
+		x.traceparent = c.String()
+		x.w.Header()["Traceresponse"] = []string{x.traceparent}
 	}
 	return func() {
 		status := x.status
-		took := time.Since(x.started)
+		took := time.Since(x.startedAt)
 		attempts := x.w.Header().Get("X-Bulkhead-Attempts")
 		switch x.result {
 		case resultCanceled, resultSlowClient:
@@ -42,13 +42,13 @@ func (x *exchange) observe(o Observer) (end func()) {
 		case resultTruncated:
 			status = http.StatusBadGateway
 		}
-		o.End(tenant, c, took, status, attempts != "" && attempts != "1", func() control.Span { return x.span(c.Span, parent, status) })
+		o.End(tenant, c, took, status, attempts != "" && attempts != "1", func() control.Span { return x.buildSpan(c.Span, parent, status) })
 	}
 }
 
-// span describes the request using OpenTelemetry's conventions for HTTP servers. It includes no
+// buildSpan describes the request using OpenTelemetry's conventions for HTTP servers. It includes no
 // text that the client chose.
-func (x *exchange) span(id, parent uint64, status int) control.Span {
+func (x *exchange) buildSpan(id, parent uint64, status int) control.Span {
 	name, m := "HTTP", map[string]any{
 		"http.request.method":       "_OTHER",
 		"http.response.status_code": float64(x.status),
@@ -64,5 +64,5 @@ func (x *exchange) span(id, parent uint64, status int) control.Span {
 	if status >= 500 {
 		m["error.type"] = strconv.Itoa(status)
 	}
-	return control.Span{Name: name, ID: id, Parent: parent, Start: x.started.UnixNano(), End: time.Now().UnixNano(), Attributes: m}
+	return control.Span{Name: name, ID: id, Parent: parent, Start: x.startedAt.UnixNano(), End: time.Now().UnixNano(), Attributes: m}
 }

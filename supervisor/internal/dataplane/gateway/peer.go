@@ -12,14 +12,14 @@ import (
 // is safe for concurrent use, because an HTTP/2 connection has many requests at once.
 type connTracker struct {
 	ipLimiter *ipLimiter
-	source    *source
+	source    *sourceCounters
 	addr      netip.Addr // client's address, unmapped and without a zone; zero if it has none
 
-	mu     sync.Mutex
-	tenant *tenant // nil until a request is authenticated
-	closed bool
-	resets int       // HTTP/2 streams that the client reset before a response
-	since  time.Time // start of the resetWindow that resets counts
+	mu           sync.Mutex
+	tenant       *tenant // nil until a request is authenticated
+	closed       bool
+	streamResets int       // HTTP/2 streams that the client reset before a response
+	windowStart  time.Time // start of the resetWindow that resets counts
 }
 
 // resetWindow and resetsPerStream limit rapid resets of HTTP/2 streams. Within
@@ -36,11 +36,11 @@ const (
 func (p *connTracker) recordReset(streams int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now := time.Now(); now.Sub(p.since) >= resetWindow {
-		p.since, p.resets = now, 0
+	if now := time.Now(); now.Sub(p.windowStart) >= resetWindow {
+		p.windowStart, p.streamResets = now, 0
 	}
-	p.resets++
-	return p.resets > resetsPerStream*streams
+	p.streamResets++
+	return p.streamResets > resetsPerStream*streams
 }
 
 // assignTenant counts the connection for t instead of its previous tenant. It returns false if t

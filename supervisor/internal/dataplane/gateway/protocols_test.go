@@ -14,15 +14,15 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// sample is a request that can be sent over both HTTP/1.1 and HTTP/2.
-type sample struct {
+// sampleRequest is a request that can be sent over both HTTP/1.1 and HTTP/2.
+type sampleRequest struct {
 	method, path string
 	header       []string // alternating lowercase names and values
 	body         string
 }
 
 // sendHTTP1 sends the request over HTTP/1.1 and returns the response.
-func (req *sample) sendHTTP1(t *testing.T, r *testGateway, client *tls.Config) (status int, body string) {
+func (req *sampleRequest) sendHTTP1(t *testing.T, r *testGateway, client *tls.Config) (status int, body string) {
 	t.Helper()
 	client.NextProtos = []string{"http/1.1"}
 	c, err := tls.Dial("tcp", r.addr, client)
@@ -49,7 +49,7 @@ func (req *sample) sendHTTP1(t *testing.T, r *testGateway, client *tls.Config) (
 }
 
 // sendHTTP2 sends the request over HTTP/2 and returns the response.
-func (req *sample) sendHTTP2(t *testing.T, r *testGateway, client *tls.Config) (status int, body string) {
+func (req *sampleRequest) sendHTTP2(t *testing.T, r *testGateway, client *tls.Config) (status int, body string) {
 	t.Helper()
 	c, fr := h2Conn(t, r, client)
 	c.SetDeadline(time.Now().Add(20 * time.Second)) // Fail instead of hanging.
@@ -97,13 +97,13 @@ func TestHTTP1AndHTTP2AcceptTheSameRequests(t *testing.T) {
 	r.workers.start("acme", echo)
 	r.workers.start("globex", echo)
 	head := func(more ...string) []string { return append([]string{"host", "h", "x-api-key", acmeKey}, more...) }
-	get := func(path string, more ...string) sample { return sample{"GET", path, head(more...), ""} }
-	post := func(path, body string, more ...string) sample {
-		return sample{"POST", path, head(append(more, "content-length", fmt.Sprint(len(body)))...), body}
+	get := func(path string, more ...string) sampleRequest { return sampleRequest{"GET", path, head(more...), ""} }
+	post := func(path, body string, more ...string) sampleRequest {
+		return sampleRequest{"POST", path, head(append(more, "content-length", fmt.Sprint(len(body)))...), body}
 	}
 	const chat = "/v1/chat/completions"
 	for name, row := range map[string]struct {
-		sample
+		sampleRequest
 		status int
 		want   string // part of the request that the worker sees, or the error code
 	}{
@@ -111,8 +111,8 @@ func TestHTTP1AndHTTP2AcceptTheSameRequests(t *testing.T) {
 		"list, doubled slash":    {get("//v1//models/"), 200, "GET /v1/models\n"},
 		"escaped id":             {get("/v1/models/org%2Fm2"), 200, "GET /v1/models/org/m2\n"},
 		"id with a blank":        {get("/v1/models/Local%20LLM"), 200, "GET /v1/models/Local%20LLM\n"},
-		"HEAD":                   {sample{"HEAD", "/v1/models", head(), ""}, 200, ""},
-		"HEAD of an error":       {sample{"HEAD", "/v1/none", head(), ""}, 404, ""},
+		"HEAD":                   {sampleRequest{"HEAD", "/v1/models", head(), ""}, 200, ""},
+		"HEAD of an error":       {sampleRequest{"HEAD", "/v1/none", head(), ""}, 404, ""},
 		"chat, slash at the end": {post(chat+"/", "{}"), 200, "POST " + chat + "\n"},
 		"gzip":                   {post(chat, "{}", "content-encoding", "gzip"), 200, "Content-Encoding: gzip\r\n"},
 		"identity":               {post(chat, "{}", "content-encoding", "identity"), 200, "POST " + chat + "\nContent-Length: 2\r\n"},
@@ -131,25 +131,25 @@ func TestHTTP1AndHTTP2AcceptTheSameRequests(t *testing.T) {
 		"dots":             {get("/v1/models/%2e%2e/x"), 400, "invalid_id"},
 		"NUL":              {get("/v1/models/a%00"), 400, "invalid_id"},
 		"escaped endpoint": {get("/v1%2fmodels"), 404, "unknown_url"},
-		"host":             {sample{"GET", "/v1/models", []string{"host", "h,h", "x-api-key", acmeKey}, ""}, 400, "malformed_request"},
-		"no host":          {sample{"GET", "/v1/models", []string{"x-api-key", acmeKey}, ""}, 400, "malformed_request"},
+		"host":             {sampleRequest{"GET", "/v1/models", []string{"host", "h,h", "x-api-key", acmeKey}, ""}, 400, "malformed_request"},
+		"no host":          {sampleRequest{"GET", "/v1/models", []string{"x-api-key", acmeKey}, ""}, 400, "malformed_request"},
 		"quote in a query": {get(`/v1/models?a="b`), 400, "malformed_request"},
 		"brace in a path":  {get("/v1/models/{a}"), 400, "malformed_request"},
-		"asterisk":         {sample{"OPTIONS", "*", head(), ""}, 400, "malformed_request"},
-		"long method":      {sample{"ABCDEFGHIJKLMNOPQ", "/v1/models", head(), ""}, 400, "malformed_request"},
-		"our own marker":   {sample{rejectedMethod, "/v1/models", head(), ""}, 400, "malformed_request"},
+		"asterisk":         {sampleRequest{"OPTIONS", "*", head(), ""}, 400, "malformed_request"},
+		"long method":      {sampleRequest{"ABCDEFGHIJKLMNOPQ", "/v1/models", head(), ""}, 400, "malformed_request"},
+		"our own marker":   {sampleRequest{rejectedMethod, "/v1/models", head(), ""}, 400, "malformed_request"},
 		"expectation":      {get("/v1/models", "expect", "tea"), 400, "malformed_request"},
 		"trailer":          {get("/v1/models", "trailer", "x-a"), 400, "ambiguous_request"},
 		"two lengths":      {post(chat, "{}", "content-length", "2"), 400, "ambiguous_request"},
-		"length with sign": {sample{"GET", "/v1/models", head("content-length", "+0"), ""}, 400, "ambiguous_request"},
+		"length with sign": {sampleRequest{"GET", "/v1/models", head("content-length", "+0"), ""}, 400, "ambiguous_request"},
 		"many fields":      {get("/v1/models", strings.Split(strings.Repeat("x-a b ", maxHeaderLines), " ")[:2*maxHeaderLines]...), 431, "headers_too_large"},
 		"long headers":     {get("/v1/models", "x-a", strings.Repeat("a", maxHeaderBytes)), 431, "headers_too_large"},
 		"long key":         {get("/v1/models", "authorization", strings.Repeat("a", 64<<10)), 431, "headers_too_large"},
 		"compressed oddly": {post(chat, "{}", "content-encoding", "br"), 415, "unsupported_content_encoding"},
 		"long body":        {post(chat, strings.Repeat("a", 1001)), 413, "request_too_large"},
-		"method":           {sample{"DELETE", "/v1/models", head(), ""}, 405, "method_not_allowed"},
-		"preflight":        {sample{"OPTIONS", "/v1/models", []string{"host", "h", "origin", "https://a.example", "access-control-request-method", "GET"}, ""}, 401, "invalid_api_key"},
-		"nothing":          {sample{"GET", "/v1/models", []string{"host", "h"}, ""}, 401, "invalid_api_key"},
+		"method":           {sampleRequest{"DELETE", "/v1/models", head(), ""}, 405, "method_not_allowed"},
+		"preflight":        {sampleRequest{"OPTIONS", "/v1/models", []string{"host", "h", "origin", "https://a.example", "access-control-request-method", "GET"}, ""}, 401, "invalid_api_key"},
+		"nothing":          {sampleRequest{"GET", "/v1/models", []string{"host", "h"}, ""}, 401, "invalid_api_key"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for version, send := range []func(*testing.T, *testGateway, *tls.Config) (int, string){row.sendHTTP1, row.sendHTTP2} {

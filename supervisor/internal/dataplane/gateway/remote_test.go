@@ -21,7 +21,7 @@ type fakeRemoteWorker struct {
 
 func (w *fakeRemoteWorker) Epoch() bulkhead.Epoch                  { return 0 }
 func (w *fakeRemoteWorker) Dial(context.Context) (net.Conn, error) { return w.dial() }
-func (w *fakeRemoteWorker) Release()                               { w.owner.released.Add(1) }
+func (w *fakeRemoteWorker) Release()                               { w.owner.releaseCount.Add(1) }
 
 type workersFunc func(AcquireRequest) (Worker, error)
 
@@ -72,7 +72,7 @@ func TestFailedRemoteWriteHasUnknownOutcome(t *testing.T) {
 	r = newTestGateway(t, func(c *Config) {
 		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) {
 			calls.Add(1)
-			r.workers.acquired.Add(1)
+			r.workers.acquireCount.Add(1)
 			return &fakeRemoteWorker{r.workers, func() (net.Conn, error) {
 				ours, theirs := net.Pipe()
 				theirs.Close()
@@ -124,7 +124,7 @@ func TestRemoteLimitErrorReachesClientAs429(t *testing.T) {
 		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) { return nil, errTooManyInFlight })
 	})
 	res, body := r.roundTrip(t, post("/v1/completions", "{}"))
-	if res.StatusCode != http.StatusTooManyRequests || !strings.Contains(body, "too_many_requests_in_flight") || r.count("acme", resultRefusedLimit) != 1 {
+	if res.StatusCode != http.StatusTooManyRequests || !strings.Contains(body, "too_many_requests_in_flight") || r.countRequests("acme", resultRefusedLimit) != 1 {
 		t.Errorf("%d %s", res.StatusCode, body)
 	}
 }

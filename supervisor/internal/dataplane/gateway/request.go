@@ -14,7 +14,7 @@ import (
 
 const (
 	maxForwardedHeaderBytes = 16 << 10 // maximum size of the request line and headers sent to a worker
-	maxTag                  = 128      // maximum length of a tag header's value in characters
+	maxTagChars             = 128      // maximum length of a tag header's value in characters
 )
 
 // forwardedHeaders lists the client's headers that are sent to the worker, in the form of
@@ -45,8 +45,8 @@ func (x *exchange) appendHeaders(b []byte) ([]byte, *bulkhead.Error) {
 	if h.Client.IsValid() {
 		b = appendField(b, control.HeaderClient, h.Client.String())
 	}
-	if x.trace != "" {
-		b = appendField(b, control.HeaderTrace, x.trace)
+	if x.traceparent != "" {
+		b = appendField(b, control.HeaderTrace, x.traceparent)
 	}
 	for _, name := range forwardedHeaders {
 		for _, v := range x.r.Header[name] {
@@ -72,7 +72,7 @@ func (x *exchange) appendHeaders(b []byte) ([]byte, *bulkhead.Error) {
 
 // decodeTag returns the text of a tag in UTF-8. A value in another encoding is read as
 // Latin-1, as browsers and Node.js send names; invisible characters beyond ASCII are left
-// out. ok is false for control characters and for more than maxTag characters.
+// out. ok is false for control characters and for more than maxTagChars characters.
 func decodeTag(v string) (tag string, ok bool) {
 	if !utf8.ValidString(v) {
 		latin := make([]rune, len(v))
@@ -87,12 +87,12 @@ func decodeTag(v string) (tag string, ok bool) {
 		}
 		return r
 	}, v)
-	return v, utf8.RuneCountInString(v) <= maxTag && !strings.ContainsFunc(v, unicode.IsControl)
+	return v, utf8.RuneCountInString(v) <= maxTagChars && !strings.ContainsFunc(v, unicode.IsControl)
 }
 
 // requestMeta returns the authenticated facts about the request that the worker relies on.
 func (x *exchange) requestMeta() control.RequestMeta {
-	return control.RequestMeta{Request: x.id, Key: x.identity.Key, Rev: x.identity.Rev, User: x.identity.User, Client: x.client}
+	return control.RequestMeta{Request: x.id, Key: x.identity.Key, Rev: x.identity.Rev, User: x.identity.User, Client: x.clientAddr}
 }
 
 func appendField(b []byte, name, value string) []byte {

@@ -19,8 +19,8 @@ const maxTries = 3
 // tenant's journal and executes the request only if no provider can have received it. If the
 // body is no longer buffered, the worker only reports the outcome of the earlier try.
 func (x *exchange) prepareResend(out *workerRequest, err error) bool {
-	out.tries++
-	if out.tries == maxTries || errors.Is(err, os.ErrDeadlineExceeded) {
+	out.lostConnCount++
+	if out.lostConnCount == maxTries || errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
 	if out.failedEpoch == 0 { // Give the remote node time to notice that its worker has died.
@@ -32,13 +32,13 @@ func (x *exchange) prepareResend(out *workerRequest, err error) bool {
 	if x.clientGone() {
 		return false
 	}
-	if out.discarded || out.tries == maxTries-1 {
+	if out.buffersReleased || out.lostConnCount == maxTries-1 {
 		x.discardRequest(out)
 		b, rejection := x.appendHeaders(nil)
 		if rejection != nil {
 			return false
 		}
-		out.prefix, out.moreBody = appendFraming(b, 0), false
+		out.prefix, out.hasMoreBody = appendFraming(b, 0), false
 	}
 	// Mark the request as resent by renaming its metadata header in place. Both names have the
 	// same length, and client headers with these names are never forwarded.
@@ -56,12 +56,12 @@ const maxResendBytes = 1 << 20
 // sent again. Resend buffers may use half of the tenant's BufferedBytes. If they would exceed
 // that or maxResendBytes, the buffered request is discarded.
 func (x *exchange) bufferForResend(out *workerRequest, piece []byte) {
-	if out.discarded {
+	if out.buffersReleased {
 		return
 	}
 	n := int64(len(piece))
 	fits := int64(len(out.sentBody))+n <= maxResendBytes && x.r.ContentLength <= maxResendBytes
-	if !fits || !tryAdd(&x.tenant.buffered, n, x.g.cfg.TenantLimits.BufferedBytes/2) {
+	if !fits || !tryAdd(&x.tenant.bufferedBytes, n, x.g.cfg.TenantLimits.BufferedBytes/2) {
 		x.discardRequest(out)
 		return
 	}
@@ -71,10 +71,10 @@ func (x *exchange) bufferForResend(out *workerRequest, piece []byte) {
 
 // discardRequest releases the buffers of out. Afterwards its body cannot be sent again.
 func (x *exchange) discardRequest(out *workerRequest) {
-	x.tenant.buffered.Add(smallBuffer - x.reservedBytes)
-	x.reservedBytes = smallBuffer // One small buffer stays reserved for the response.
+	x.tenant.bufferedBytes.Add(smallBufferBytes - x.reservedBytes)
+	x.reservedBytes = smallBufferBytes // One small buffer stays reserved for the response.
 	x.g.buffers.put(out.buf)
 	out.buf = nil
 	out.prefix, out.sentBody = nil, nil
-	out.discarded = true
+	out.buffersReleased = true
 }

@@ -46,7 +46,7 @@ func TestRequestIsResentIfWorkerDiesBeforeResponding(t *testing.T) {
 				io.Copy(io.Discard, req.Body)
 				go func() {
 					defer close(died)
-					for r.workers.acquired.Load() < 3 { // The dead worker is still reported as serving.
+					for r.workers.acquireCount.Load() < 3 { // The dead worker is still reported as serving.
 						time.Sleep(time.Millisecond)
 					}
 					r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {

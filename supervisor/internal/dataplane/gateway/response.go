@@ -14,17 +14,17 @@ import (
 // workerResponse reads one HTTP response from a worker. The worker is not trusted: sizes are
 // limited, bytes are validated, and hop-by-hop headers are not passed to the client.
 type workerResponse struct {
-	conn *workerConn
-	pool *bufferPool
-	buf  []byte // read buffer from pool; close returns it
-	r, w int    // buf[r:w] is received but not consumed
+	conn                    *workerConn
+	pool                    *bufferPool
+	buf                     []byte // read buffer from pool; close returns it
+	readOffset, writeOffset int    // buf[r:w] is received but not consumed
 
-	status  int
-	length  int64 // remaining bytes of the body; -1 = no length is known
-	chunked bool
-	chunks  framing // parser state of a chunked body
-	reuse   bool    // the connection may carry another request afterwards
-	sse     bool    // the body is a stream of server-sent events
+	status         int
+	remainingBytes int64 // remaining bytes of the body; -1 = no length is known
+	chunked        bool
+	chunkParser    framingParser // parser state of a chunked body
+	keepAlive      bool          // the connection may carry another request afterwards
+	isEventStream  bool          // the body is a stream of server-sent events
 }
 
 // errNoResponse is returned when the connection fails before the first byte of a
@@ -38,11 +38,11 @@ var errBadResponse = errors.New("malformed response from the worker")
 // fill reads more bytes from the worker into buf. The caller makes sure that buf has
 // room.
 func (resp *workerResponse) fill() error {
-	if resp.r == resp.w {
-		resp.r, resp.w = 0, 0
+	if resp.readOffset == resp.writeOffset {
+		resp.readOffset, resp.writeOffset = 0, 0
 	}
-	n, err := resp.conn.Read(resp.buf[resp.w:])
-	resp.w += n
+	n, err := resp.conn.Read(resp.buf[resp.writeOffset:])
+	resp.writeOffset += n
 	if n > 0 {
 		return nil
 	}
@@ -55,12 +55,12 @@ func (resp *workerResponse) fill() error {
 // grow replaces buf by a larger buffer. It returns false if buf is the larger buffer
 // already.
 func (resp *workerResponse) grow() bool {
-	if len(resp.buf) > smallBuffer {
+	if len(resp.buf) > smallBufferBytes {
 		return false
 	}
-	big := resp.pool.get(copyBuffer)
-	resp.w = copy(big, resp.buf[resp.r:resp.w])
-	resp.r = 0
+	big := resp.pool.get(copyBufferBytes)
+	resp.writeOffset = copy(big, resp.buf[resp.readOffset:resp.writeOffset])
+	resp.readOffset = 0
 	resp.pool.put(resp.buf)
 	resp.buf = big
 	return true
@@ -97,16 +97,16 @@ func (resp *workerResponse) readHeaders(h http.Header) error {
 func (resp *workerResponse) nextHeaderBlock() ([]byte, error) {
 	seen := 0
 	for {
-		if i := bytes.Index(resp.buf[resp.r+seen:resp.w], []byte("\r\n\r\n")); i >= 0 {
-			head := resp.buf[resp.r : resp.r+seen+i]
-			resp.r += seen + i + 4
+		if i := bytes.Index(resp.buf[resp.readOffset+seen:resp.writeOffset], []byte("\r\n\r\n")); i >= 0 {
+			head := resp.buf[resp.readOffset : resp.readOffset+seen+i]
+			resp.readOffset += seen + i + 4
 			return head, nil
 		}
-		seen = max(resp.w-resp.r-3, 0)
-		if resp.w == len(resp.buf) && !resp.grow() {
+		seen = max(resp.writeOffset-resp.readOffset-3, 0)
+		if resp.writeOffset == len(resp.buf) && !resp.grow() {
 			return nil, fmt.Errorf("%w: headers exceed %d bytes", errBadResponse, len(resp.buf))
 		}
-		hasPartial := resp.w > resp.r
+		hasPartial := resp.writeOffset > resp.readOffset
 		if err := resp.fill(); err != nil {
 			if !hasPartial {
 				return nil, fmt.Errorf("%w: %w", errNoResponse, err)
@@ -131,9 +131,9 @@ func (resp *workerResponse) parseHeaderBlock(head string, h http.Header) error {
 		return fmt.Errorf("%w: status line", errBadResponse)
 	}
 	resp.status = int(status)
-	resp.length = -1
-	resp.chunked, resp.sse = false, false
-	resp.reuse = true
+	resp.remainingBytes = -1
+	resp.chunked, resp.isEventStream = false, false
+	resp.keepAlive = true
 
 	// All header values share one backing array, to save allocations.
 	values := make([]string, 0, strings.Count(rest, "\r\n")+1)
@@ -167,10 +167,10 @@ func (resp *workerResponse) applyHeader(key, value string) (keep bool, err error
 	switch key {
 	case "Content-Length":
 		n, err := strconv.ParseUint(value, 10, 62)
-		if err != nil || resp.length >= 0 {
+		if err != nil || resp.remainingBytes >= 0 {
 			return false, fmt.Errorf("%w: content length", errBadResponse)
 		}
-		resp.length = int64(n)
+		resp.remainingBytes = int64(n)
 		return true, nil
 	case "Transfer-Encoding":
 		if resp.chunked || !strings.EqualFold(value, "chunked") {
@@ -179,10 +179,10 @@ func (resp *workerResponse) applyHeader(key, value string) (keep bool, err error
 		resp.chunked = true
 		return false, nil
 	case "Connection":
-		resp.reuse = resp.reuse && !strings.EqualFold(value, "close")
+		resp.keepAlive = resp.keepAlive && !strings.EqualFold(value, "close")
 		return false, nil
 	case "Content-Type":
-		resp.sse = strings.HasPrefix(value, "text/event-stream")
+		resp.isEventStream = strings.HasPrefix(value, "text/event-stream")
 	case "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Upgrade", "Set-Cookie", "Alt-Svc", "Server",
 		"X-Request-Id", "Request-Id", "Access-Control-Allow-Origin", "Access-Control-Allow-Credentials":
 		return false, nil
@@ -195,50 +195,52 @@ func (resp *workerResponse) selectFraming() error {
 	switch {
 	case resp.status < 200:
 		return nil // The final response follows.
-	case resp.chunked && resp.length >= 0:
+	case resp.chunked && resp.remainingBytes >= 0:
 		return fmt.Errorf("%w: both Content-Length and Transfer-Encoding", errBadResponse)
 	case resp.status == http.StatusNoContent || resp.status == http.StatusNotModified:
-		resp.length, resp.chunked = 0, false
+		resp.remainingBytes, resp.chunked = 0, false
 	case resp.chunked:
-		resp.chunks = framing{phase: inChunkSize}
-	case resp.length < 0:
+		resp.chunkParser = framingParser{phase: inChunkSize}
+	case resp.remainingBytes < 0:
 		return fmt.Errorf("%w: neither Content-Length nor Transfer-Encoding", errBadResponse)
 	}
 	return nil
 }
 
-// ended reports whether next has returned the whole body.
-func (resp *workerResponse) ended() bool {
+// bodyEnded reports whether next has returned the whole body.
+func (resp *workerResponse) bodyEnded() bool {
 	if resp.chunked {
-		return resp.chunks.phase == inHeaders
+		return resp.chunkParser.phase == inHeaders
 	}
-	return resp.length == 0
+	return resp.remainingBytes == 0
 }
 
-// next returns the next piece of the body from buf, without chunk framing. The piece is
+// nextBodyPiece returns the next piece of the body from buf, without chunk framing. The piece is
 // empty if fill must be called first or the body has ended. It is valid until the next
 // call of fill or grow.
-func (resp *workerResponse) next() ([]byte, error) {
+func (resp *workerResponse) nextBodyPiece() ([]byte, error) {
 	if !resp.chunked {
-		n := int(min(int64(resp.w-resp.r), resp.length))
-		resp.length -= int64(n)
-		resp.r += n
-		return resp.buf[resp.r-n : resp.r], nil
+		n := int(min(int64(resp.writeOffset-resp.readOffset), resp.remainingBytes))
+		resp.remainingBytes -= int64(n)
+		resp.readOffset += n
+		return resp.buf[resp.readOffset-n : resp.readOffset], nil
 	}
-	for resp.r < resp.w && resp.chunks.phase != inHeaders {
-		if resp.chunks.phase == inChunkData {
-			n := resp.chunks.skip(resp.w - resp.r)
-			resp.r += n
-			return resp.buf[resp.r-n : resp.r], nil
+	for resp.readOffset < resp.writeOffset && resp.chunkParser.phase != inHeaders {
+		if resp.chunkParser.phase == inChunkData {
+			n := resp.chunkParser.skip(resp.writeOffset - resp.readOffset)
+			resp.readOffset += n
+			return resp.buf[resp.readOffset-n : resp.readOffset], nil
 		}
-		if err := resp.chunks.scanChunkByte(resp.buf[resp.r]); err != nil {
+		if err := resp.chunkParser.scanChunkByte(resp.buf[resp.readOffset]); err != nil {
 			return nil, fmt.Errorf("%w: chunk framing", errBadResponse)
 		}
-		resp.r++
+		resp.readOffset++
 	}
 	return nil, nil
 }
 
 // reusable reports whether the connection can carry another request: the worker keeps
 // it open, the body has ended, and no bytes follow the body.
-func (resp *workerResponse) reusable() bool { return resp.reuse && resp.ended() && resp.r == resp.w }
+func (resp *workerResponse) reusable() bool {
+	return resp.keepAlive && resp.bodyEnded() && resp.readOffset == resp.writeOffset
+}

@@ -13,7 +13,7 @@ import (
 const (
 	openAIPrefix    = "/openai"
 	anthropicPrefix = "/anthropic"
-	rerankV2        = "/v2/rerank" // Cohere's clients
+	rerankV2Path    = "/v2/rerank" // Cohere's clients
 )
 
 // cleanPath normalizes raw, the path of RequestURI as the client sent it. It removes empty
@@ -55,7 +55,7 @@ func findEndpoint(path string, firstEscape int) (*bulkhead.EndpointSpec, string)
 		}
 	}
 	name, versioned := strings.CutPrefix(path[1:], "v1/")
-	if path == rerankV2 {
+	if path == rerankV2Path {
 		name = string(bulkhead.Rerank)
 	}
 	e := bulkhead.FindEndpoint(name)

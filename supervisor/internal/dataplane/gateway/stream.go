@@ -14,17 +14,17 @@ const maxPartialLine = 32 << 10
 // an unfinished line, so that fail can end a broken stream with a complete event. If
 // the client has disconnected, its methods abort the request and do not return.
 type bodyWriter struct {
-	x       *exchange
-	sse     bool
-	started sse.ErrorWriter
+	x             *exchange
+	isEventStream bool
+	errorWriter   sse.ErrorWriter
 
 	partialLine []byte  // the unfinished line
-	last        [2]byte // last bytes written
+	lastBytes   [2]byte // last bytes written
 	midLine     bool    // a line longer than maxPartialLine was written in part
 }
 
 func (b *bodyWriter) write(p []byte) {
-	if !b.sse {
+	if !b.isEventStream {
 		b.writeRaw(p)
 		return
 	}
@@ -49,16 +49,16 @@ func (b *bodyWriter) writeRaw(p []byte) {
 	b.x.extendWriteDeadline()
 	n, err := b.x.w.Write(p)
 	b.x.bytesOut += int64(n)
-	if b.sse {
-		b.started.Observe(p)
+	if b.isEventStream {
+		b.errorWriter.Observe(p)
 	}
 	if err != nil {
 		b.x.abortOnWriteError(err)
 	}
 	if n >= 2 {
-		b.last = [2]byte(p[n-2:])
+		b.lastBytes = [2]byte(p[n-2:])
 	} else if n == 1 {
-		b.last = [2]byte{b.last[1], p[0]}
+		b.lastBytes = [2]byte{b.lastBytes[1], p[0]}
 	}
 }
 
@@ -89,10 +89,10 @@ func (b *bodyWriter) fail(e *bulkhead.Error) bool {
 		return false
 	}
 	var event []byte
-	if b.last != [2]byte{} && b.last != [2]byte{'\n', '\n'} {
+	if b.lastBytes != [2]byte{} && b.lastBytes != [2]byte{'\n', '\n'} {
 		event = append(event, '\n') // ends the event whose lines were all sent
 	}
-	event = append(event, b.started.ErrorEvents(e)...)
+	event = append(event, b.errorWriter.ErrorEvents(e)...)
 	b.writeRaw(event)
 	b.flush()
 	return true

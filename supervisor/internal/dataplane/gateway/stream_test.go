@@ -66,7 +66,7 @@ func TestResponsesAreForwardedUnchanged(t *testing.T) {
 		io.WriteString(w, body)
 	})
 	w := r.dial(t)
-	for _, size := range []int{0, 1, 1000, smallBuffer - 1, smallBuffer, copyBuffer + 1, 3_000_000} {
+	for _, size := range []int{0, 1, 1000, smallBufferBytes - 1, smallBufferBytes, copyBufferBytes + 1, 3_000_000} {
 		for _, chunked = range []bool{false, true} {
 			body = strings.Repeat("0123456789abcdef", size/16+1)[:size]
 			w.send(post("/v1/embeddings", "{}"))
@@ -122,7 +122,7 @@ func TestTruncatedEventStreamEndsWithErrorEvent(t *testing.T) {
 			if res.StatusCode != 200 || !endsWithError || strings.Contains(body, "[DONE]") {
 				t.Errorf("%d %q", res.StatusCode, body)
 			}
-			testbed.Eventually(t, "the result to be counted", func() bool { return r.count("acme", resultTruncated) == 1 })
+			testbed.Eventually(t, "the result to be counted", func() bool { return r.countRequests("acme", resultTruncated) == 1 })
 		})
 	}
 }
@@ -197,7 +197,7 @@ func FuzzWorkerResponse(f *testing.F) {
 	f.Add([]byte("HTTP/1.1 103 Early\r\nLink: x\r\n\r\nHTTP/1.1 204 No\r\n\r\n"), 5)
 	f.Fuzz(func(t *testing.T, in []byte, size int) {
 		pool := new(bufferPool)
-		a := workerResponse{conn: &workerConn{Conn: &piecesConn{text: in, size: max(1, size%5000)}}, pool: pool, buf: pool.get(smallBuffer)}
+		a := workerResponse{conn: &workerConn{Conn: &shortReadConn{text: in, maxReadBytes: max(1, size%5000)}}, pool: pool, buf: pool.get(smallBufferBytes)}
 		h := http.Header{}
 		if a.readHeaders(h) != nil {
 			return
@@ -209,12 +209,12 @@ func FuzzWorkerResponse(f *testing.F) {
 				}
 			}
 		}
-		for n := 0; !a.ended(); n++ {
-			piece, err := a.next()
+		for n := 0; !a.bodyEnded(); n++ {
+			piece, err := a.nextBodyPiece()
 			if err != nil {
 				return
 			}
-			if len(piece) == 0 && !a.ended() && a.fill() != nil {
+			if len(piece) == 0 && !a.bodyEnded() && a.fill() != nil {
 				return
 			}
 			if n > 3*len(in)+10 {

@@ -36,12 +36,12 @@ type strictConn struct {
 	headerTimeout time.Duration
 
 	// Owned by the caller of Read.
-	framing
-	buf             []byte          // pooled; nil while it would be empty
-	r, v            int             // buf[r:v] is validated and not yet returned by Read; buf[v:] is not validated yet
-	oneByte         [1]byte         // read buffer of an idle connection
-	rejection       *bulkhead.Error // first validation error, if any
-	placeholderRead int             // bytes of rejectedRequest that Read has returned
+	framingParser
+	buf                  []byte          // pooled; nil while it would be empty
+	readOffset, validEnd int             // buf[r:v] is validated and not yet returned by Read; buf[v:] is not validated yet
+	oneByte              [1]byte         // read buffer of an idle connection
+	rejection            *bulkhead.Error // first validation error, if any
+	placeholderOffset    int             // bytes of rejectedRequest that Read has returned
 
 	bodyUnread atomic.Bool     // the last request was rejected before its body was read
 	drainBody  atomic.Bool     // Close discards the unread body instead of only waiting; see linger
@@ -55,18 +55,18 @@ type strictConn struct {
 // Read implements net.Conn.
 func (c *strictConn) Read(p []byte) (int, error) {
 	for {
-		if c.r < c.v {
-			n := copy(p, c.buf[c.r:c.v])
-			c.r += n
+		if c.readOffset < c.validEnd {
+			n := copy(p, c.buf[c.readOffset:c.validEnd])
+			c.readOffset += n
 			c.releaseBuffer()
 			return n, nil
 		}
 		if c.rejection != nil {
 			return c.readRejection(p)
 		}
-		if c.v < len(c.buf) {
-			n, err := c.advance(c.buf[c.v:])
-			c.v += n
+		if c.validEnd < len(c.buf) {
+			n, err := c.advance(c.buf[c.validEnd:])
+			c.validEnd += n
 			c.rejection = err
 			if n > 0 || err != nil {
 				continue
@@ -89,7 +89,7 @@ func (c *strictConn) messageComplete() bool { return c.phase == inHeaders }
 // directly; other bytes are stored in buf.
 func (c *strictConn) fill(p []byte) (int, error) {
 	switch {
-	case len(c.buf) > c.v:
+	case len(c.buf) > c.validEnd:
 		return 0, c.fillPartial(len(p) > 1)
 	case c.phase == inHeaders && len(p) < minDirectRead:
 		// net/http detects a disconnect by a read with a buffer of one byte;
@@ -98,7 +98,7 @@ func (c *strictConn) fill(p []byte) (int, error) {
 		c.appendToBuffer(c.oneByte[:n])
 		return 0, err
 	case c.phase == inFixedBody:
-		p = p[:min(int64(len(p)), c.remaining)]
+		p = p[:min(int64(len(p)), c.remainingBytes)]
 	}
 	n, err := c.Conn.Read(p)
 	if n == 0 {
@@ -138,24 +138,24 @@ func (c *strictConn) appendToBuffer(b []byte) {
 	}
 	c.releaseBuffer()
 	if c.buf == nil {
-		c.buf = c.pool.get(smallBuffer)[:0]
-		c.r, c.v = 0, 0
+		c.buf = c.pool.get(smallBufferBytes)[:0]
+		c.readOffset, c.validEnd = 0, 0
 	}
 	c.buf = append(c.buf, b...)
 }
 
 // grow makes room in buf for at least one read.
 func (c *strictConn) grow() {
-	if c.r > 0 {
-		n := copy(c.buf, c.buf[c.r:])
+	if c.readOffset > 0 {
+		n := copy(c.buf, c.buf[c.readOffset:])
 		c.buf = c.buf[:n]
-		c.v -= c.r
-		c.r = 0
+		c.validEnd -= c.readOffset
+		c.readOffset = 0
 	}
 	if len(c.buf) < cap(c.buf) {
 		return
 	}
-	big := c.pool.get(largeBuffer)[:0]
+	big := c.pool.get(largeBufferBytes)[:0]
 	big = append(big, c.buf...)
 	c.pool.put(c.buf)
 	c.buf = big
@@ -163,10 +163,10 @@ func (c *strictConn) grow() {
 
 // releaseBuffer returns buf to the pool once Read has returned all its bytes.
 func (c *strictConn) releaseBuffer() {
-	if c.buf != nil && c.r == len(c.buf) {
+	if c.buf != nil && c.readOffset == len(c.buf) {
 		c.pool.put(c.buf)
 		c.buf = nil
-		c.r, c.v = 0, 0
+		c.readOffset, c.validEnd = 0, 0
 	}
 }
 
@@ -176,11 +176,11 @@ func (c *strictConn) readRejection(p []byte) (int, error) {
 	if c.phase != inHeaders {
 		return 0, c.rejection
 	}
-	if c.placeholderRead == len(rejectedRequest) {
+	if c.placeholderOffset == len(rejectedRequest) {
 		return 0, io.EOF
 	}
-	n := copy(p, rejectedRequest[c.placeholderRead:])
-	c.placeholderRead += n
+	n := copy(p, rejectedRequest[c.placeholderOffset:])
+	c.placeholderOffset += n
 	return n, nil
 }
 

@@ -16,13 +16,13 @@ type tenant struct {
 	metrics *tenantMetrics
 	pool    workerConnPool
 
-	admission         admission
-	connections       atomic.Int64
-	inFlight          atomic.Int64
-	buffered          atomic.Int64
-	delayedRejections atomic.Int64
-	waiting           atomic.Int64 // requests that wait for a worker
-	unavailableAt     atomic.Int64 // when limitError last saw unavailableThreshold waiting requests, in Unix nanoseconds
+	admission          admissionQueue
+	connections        atomic.Int64
+	inFlight           atomic.Int64
+	bufferedBytes      atomic.Int64
+	delayedRejections  atomic.Int64
+	waitingRequests    atomic.Int64 // requests that wait for a worker
+	unavailableAtNanos atomic.Int64 // when limitError last saw unavailableThreshold waiting requests, in Unix nanoseconds
 }
 
 // unavailableThreshold is the number of waiting requests above which a tenant's worker is assumed
@@ -37,11 +37,11 @@ const backlogWindow = 3 * time.Second
 // requests have piled up because the worker is moving or starting, it is errStarting (503),
 // because the tenant is not at fault.
 func (t *tenant) limitError(limit *bulkhead.Error, now time.Time) *bulkhead.Error {
-	if t.waiting.Load() >= unavailableThreshold {
-		t.unavailableAt.Store(now.UnixNano())
+	if t.waitingRequests.Load() >= unavailableThreshold {
+		t.unavailableAtNanos.Store(now.UnixNano())
 		return errStarting
 	}
-	if now.UnixNano()-t.unavailableAt.Load() < int64(backlogWindow) {
+	if now.UnixNano()-t.unavailableAtNanos.Load() < int64(backlogWindow) {
 		return errStarting
 	}
 	return limit
@@ -92,7 +92,7 @@ func (g *Gateway) tenantOf(id bulkhead.TenantID) *tenant {
 		return t.(*tenant)
 	}
 	t := &tenant{id: id, limits: &g.cfg.TenantLimits, metrics: g.metrics.forTenant(id)}
-	t.admission.limit = func() int { return g.contention.limit(&g.cfg.TenantLimits) }
+	t.admission.slotLimit = func() int { return g.contention.slotsPerTenant(&g.cfg.TenantLimits) }
 	t.pool.openConns = g.metrics.workerConns
 	got, loaded := g.tenants.LoadOrStore(id, t)
 	if !loaded {

@@ -170,7 +170,7 @@ func TestHTTP2RapidResetClosesConnection(t *testing.T) {
 	// The server sends GOAWAY(ENHANCE_YOUR_CALM) or just closes the connection; both end the copy.
 	io.Copy(io.Discard, c)
 	testbed.Eventually(t, "all requests to end", func() bool { return r.g.tenantOf("acme").inFlight.Load() == 0 })
-	if n := r.workers.acquired.Load(); n > 1000 {
+	if n := r.workers.acquireCount.Load(); n > 1000 {
 		t.Errorf("%d requests reached the worker", n)
 	}
 }
@@ -191,7 +191,7 @@ func TestHTTP2ContinuationFloodClosesConnection(t *testing.T) {
 	}
 }
 
-func TestPlainHTTPRequiresLoopbackOrAllowPlain(t *testing.T) {
+func TestPlainHTTPRequiresLoopbackOrExplicitOptIn(t *testing.T) {
 	l, err := net.Listen("tcp", "0.0.0.0:0")
 	if err != nil {
 		t.Fatal(err)

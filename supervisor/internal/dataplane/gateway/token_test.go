@@ -17,17 +17,17 @@ import (
 
 // fakeTokens implements Tokens with a map, and records the tokens that it is called with.
 type fakeTokens struct {
-	mu    sync.Mutex
-	known map[string]Identity
-	calls []string
-	err   error // error for unknown tokens
+	mu              sync.Mutex
+	identityByToken map[string]Identity
+	calls           []string
+	err             error // error for unknown tokens
 }
 
 func (p *fakeTokens) Authenticate(_ context.Context, token string) (Identity, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.calls = append(p.calls, token)
-	g, ok := p.known[token]
+	g, ok := p.identityByToken[token]
 	if !ok {
 		return Identity{}, p.err
 	}
@@ -70,7 +70,7 @@ func (r *authFailures) take() []netip.Addr {
 
 func newTokenGateway(t *testing.T) (*testGateway, *fakeTokens, *authFailures) {
 	m := testUser()
-	p := &fakeTokens{err: errBadToken, known: map[string]Identity{
+	p := &fakeTokens{err: errBadToken, identityByToken: map[string]Identity{
 		token: {Tenant: "acme", Key: userKeyID, Rev: 9, User: m, ExpiresAt: m.ExpiresAt},
 	}}
 	refused := new(authFailures)
@@ -114,7 +114,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	add := func(name string, g Identity) string {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.known["e30."+name+".c2ln"] = g
+		p.identityByToken["e30."+name+".c2ln"] = g
 		return "e30." + name + ".c2ln"
 	}
 	ends := time.Now().Add(time.Hour).UnixMilli()
@@ -143,7 +143,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 		{"two parts", "a.b", errBadToken, 401, "invalid_api_key", false, true},
 		{"empty claims", "e30..c2ln", errBadToken, 401, "invalid_api_key", false, true},
 		{"standard base64", "e30.e3+0.c2ln", errBadToken, 401, "invalid_api_key", false, true},
-		{"too long", "e30." + strings.Repeat("a", maxToken) + ".c2ln", errBadToken, 401, "invalid_api_key", false, true},
+		{"too long", "e30." + strings.Repeat("a", maxTokenBytes) + ".c2ln", errBadToken, 401, "invalid_api_key", false, true},
 	} {
 		p.mu.Lock()
 		p.err = row.err
@@ -200,7 +200,7 @@ func TestStaleKeyTableReturns503ForUserOfSuspendedTenant(t *testing.T) {
 	if res, body := r.roundTrip(t, get("/v1/models", "x-api-key: "+token)); res.StatusCode != 200 {
 		t.Errorf("known: %d %s", res.StatusCode, body)
 	}
-	p.known["e30.e30.c2ln"] = Identity{Tenant: "acme", Key: userKeyID, User: testUser(), TenantSuspended: true, ExpiresAt: testUser().ExpiresAt}
+	p.identityByToken["e30.e30.c2ln"] = Identity{Tenant: "acme", Key: userKeyID, User: testUser(), TenantSuspended: true, ExpiresAt: testUser().ExpiresAt}
 	if res, body := r.roundTrip(t, get("/v1/models", "x-api-key: e30.e30.c2ln")); res.StatusCode != 503 || !strings.Contains(body, "cluster_unavailable") {
 		t.Errorf("suspended: %d %s", res.StatusCode, body)
 	}
@@ -209,7 +209,7 @@ func TestStaleKeyTableReturns503ForUserOfSuspendedTenant(t *testing.T) {
 // Valid tokens and keys from the same address keep working.
 func TestInvalidTokensAreRateLimitedPerAddress(t *testing.T) {
 	m := testUser()
-	p := &fakeTokens{err: errBadToken, known: map[string]Identity{token: {Tenant: "acme", Key: userKeyID, User: m, ExpiresAt: m.ExpiresAt}}}
+	p := &fakeTokens{err: errBadToken, identityByToken: map[string]Identity{token: {Tenant: "acme", Key: userKeyID, User: m, ExpiresAt: m.ExpiresAt}}}
 	r := newTestGateway(t, func(c *Config) { c.Tokens, c.ListenerLimits.FailuresPerMin = p, 5 })
 	r.workers.start("acme", echo)
 	w := r.dial(t)
@@ -265,13 +265,13 @@ func TestKeyIsRejectedOutsideItsSourceRanges(t *testing.T) {
 	} {
 		key := "bh_" + strings.ReplaceAll(name, " ", "_")
 		r.keys.add(key, Identity{Tenant: "acme", Key: "k_src", Sources: row.sources})
-		before := r.workers.acquired.Load()
+		before := r.workers.acquireCount.Load()
 		res, body := r.roundTrip(t, get("/v1/models", "x-api-key: "+key, "X-Forwarded-For: 10.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-Ip: 10.0.0.1"))
 		switch {
 		case row.ok && res.StatusCode != 200:
 			t.Errorf("%s: %d %s", name, res.StatusCode, body)
-		case !row.ok && (res.StatusCode != 403 || !strings.Contains(body, "source_not_allowed") || r.workers.acquired.Load() != before):
-			t.Errorf("%s: %d %s, the worker was asked for: %v", name, res.StatusCode, body, r.workers.acquired.Load() != before)
+		case !row.ok && (res.StatusCode != 403 || !strings.Contains(body, "source_not_allowed") || r.workers.acquireCount.Load() != before):
+			t.Errorf("%s: %d %s, the worker was asked for: %v", name, res.StatusCode, body, r.workers.acquireCount.Load() != before)
 		}
 		if got := refused.take(); (len(got) == 0) != row.ok {
 			t.Errorf("%s: refused %v", name, got)
@@ -312,7 +312,7 @@ func TestKeysAreLookedUpByHashOfWholeKey(t *testing.T) {
 			t.Errorf("%q: %d of %d bytes of the hash equal those of the valid key", cred, same, len(sum))
 		}
 	}
-	empty, ok := hashKey(strings.Repeat("a", maxCredential+1))
+	empty, ok := hashKey(strings.Repeat("a", maxCredentialBytes+1))
 	none, _ := hashKey("")
 	if ok || empty != none {
 		t.Error("a credential that is too long is looked up by a part of it")
@@ -342,7 +342,7 @@ func FuzzIsToken(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		parts := strings.Split(s, ".")
-		want := len(parts) == 3 && parts[0] != "" && parts[1] != "" && len(s) <= maxToken
+		want := len(parts) == 3 && parts[0] != "" && parts[1] != "" && len(s) <= maxTokenBytes
 		for _, c := range strings.Join(parts, "") {
 			want = want && strings.ContainsRune("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_", c)
 		}

@@ -34,7 +34,7 @@ func TestUnreachableWorkerReturns503(t *testing.T) {
 	check("crashed", 503, "worker_unavailable")
 	r.workers.start("acme", echo)
 	check("next epoch", 200, "")
-	if n := r.count("acme", resultNoWorker); n != 2 {
+	if n := r.countRequests("acme", resultNoWorker); n != 2 {
 		t.Errorf("%v counted as no worker, want 2", n)
 	}
 }
@@ -121,7 +121,7 @@ func TestClientDisconnectCancelsWorkerRequest(t *testing.T) {
 		"within body": post("/v1/completions", strings.Repeat("x", 100_000))[:90_000],
 	} {
 		t.Run(name, func(t *testing.T) {
-			before := r.count("acme", resultCanceled)
+			before := r.countRequests("acme", resultCanceled)
 			w := r.dial(t)
 			w.send(text)
 			<-entered
@@ -131,10 +131,10 @@ func TestClientDisconnectCancelsWorkerRequest(t *testing.T) {
 			case <-time.After(20 * time.Second):
 				t.Fatal("the worker's request was not canceled")
 			}
-			testbed.Eventually(t, "the result to be counted", func() bool { return r.count("acme", resultCanceled) == before+1 })
+			testbed.Eventually(t, "the result to be counted", func() bool { return r.countRequests("acme", resultCanceled) == before+1 })
 		})
 	}
-	testbed.Eventually(t, "every worker to be released", func() bool { return r.workers.acquired.Load() == r.workers.released.Load() })
+	testbed.Eventually(t, "every worker to be released", func() bool { return r.workers.acquireCount.Load() == r.workers.releaseCount.Load() })
 	if n := r.g.metrics.workerConns.Load(); n != 0 {
 		t.Errorf("%d connections to the worker are still open", n)
 	}
@@ -149,7 +149,7 @@ func TestBodiesLargerThanBufferLimitAreStreamed(t *testing.T) {
 		}
 		w.Write(body)
 	})
-	for _, size := range []int{smallBody, smallBody + 1, maxBufferedBody, maxBufferedBody + 1, 5 << 20} {
+	for _, size := range []int{maxSmallBodyBytes, maxSmallBodyBytes + 1, maxBufferedBody, maxBufferedBody + 1, 5 << 20} {
 		want := strings.Repeat("0123456789abcdef", size/16+1)[:size]
 		w := r.dial(t)
 		go io.WriteString(w.Conn, post("/v1/responses", want)) // This returns when the test closes the connection.

@@ -18,7 +18,7 @@ type workerConn struct {
 	net.Conn
 	epoch     bulkhead.Epoch
 	reused    bool          // the connection came from the pool, so it may be stale
-	idleAt    time.Time     // when the connection was returned to the pool
+	idleSince time.Time     // when the connection was returned to the pool
 	openConns *atomic.Int64 // gauge of open worker connections, decremented by Close
 	once      sync.Once
 }
@@ -75,7 +75,7 @@ func (p *workerConnPool) put(l *workerConn) {
 		l.Close()
 		return
 	}
-	l.idleAt = time.Now()
+	l.idleSince = time.Now()
 	p.idle = append(p.idle, l)
 }
 
@@ -95,7 +95,7 @@ func (p *workerConnPool) closeIdle(before time.Time) {
 	defer p.mu.Unlock()
 	n := len(p.idle)
 	if !before.IsZero() {
-		if i := slices.IndexFunc(p.idle, func(l *workerConn) bool { return l.idleAt.After(before) }); i >= 0 {
+		if i := slices.IndexFunc(p.idle, func(l *workerConn) bool { return l.idleSince.After(before) }); i >= 0 {
 			n = i
 		}
 	}

@@ -67,8 +67,8 @@ func parsePrefixes(cidrs []string) []netip.Prefix {
 type TenantRoute struct {
 	ID bulkhead.TenantID
 
-	status  atomic.Pointer[tenantStatus]
-	changed chan struct{} // closed when the placement changes; protected by Table.mu
+	status           atomic.Pointer[tenantStatus]
+	placementChanged chan struct{} // closed when the placement changes; protected by Table.mu
 }
 
 // tenantStatus is an immutable snapshot of a tenant's record in the cluster state.
@@ -114,9 +114,9 @@ func (r *TenantRoute) setStatus(next *tenantStatus) {
 		r.status.Store(next)
 		return
 	}
-	ended := r.changed
-	r.changed = make(chan struct{})
-	next.placement.Changed = r.changed
+	ended := r.placementChanged
+	r.placementChanged = make(chan struct{})
+	next.placement.Changed = r.placementChanged
 	r.status.Store(next)
 	if ended != nil {
 		close(ended)

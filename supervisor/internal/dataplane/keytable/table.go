@@ -12,23 +12,23 @@ import (
 
 // Table maps the hashes of API keys to entries. It is safe for concurrent use.
 type Table struct {
-	slots atomic.Pointer[slots]
+	slots atomic.Pointer[slotArray]
 
-	mu      sync.Mutex                                         // held by Sync; readers never take it
-	view    *state.View                                        // state that the table mirrors; nil before the first Sync
-	used    int                                                // occupied slots
-	tenants atomic.Pointer[map[bulkhead.TenantID]*TenantRoute] // copied on write
+	mu        sync.Mutex                                         // held by Sync; readers never take it
+	view      *state.View                                        // state that the table mirrors; nil before the first Sync
+	usedSlots int                                                // occupied slots
+	tenants   atomic.Pointer[map[bulkhead.TenantID]*TenantRoute] // copied on write
 
-	index   atomic.Uint64 // Raft index of the mirrored state
-	changes broadcaster
+	raftIndex atomic.Uint64 // Raft index of the mirrored state
+	changes   broadcaster
 }
 
-// slots is an open-addressing hash table with linear probing that is at most half full. Probing
+// slotArray is an open-addressing hash table with linear probing that is at most half full. Probing
 // starts at the first 8 bytes of the key's SHA-256, which need no further hashing. Entries are
 // replaced but never removed, so a concurrent reader never finds a gap in a probe sequence.
-type slots struct {
-	mask    uint64
-	entries []atomic.Pointer[Entry]
+type slotArray struct {
+	indexMask uint64
+	entries   []atomic.Pointer[Entry]
 }
 
 const minSlots = 1 << 10
@@ -42,12 +42,12 @@ func NewTable() *Table {
 }
 
 // newSlots returns a table that is at most half full with 2*n entries.
-func newSlots(n int) *slots {
+func newSlots(n int) *slotArray {
 	size := minSlots
 	for size < 4*n {
 		size *= 2
 	}
-	return &slots{uint64(size - 1), make([]atomic.Pointer[Entry], size)}
+	return &slotArray{uint64(size - 1), make([]atomic.Pointer[Entry], size)}
 }
 
 // Lookup returns the entry of the key with this SHA-256, nil if there is none.
@@ -55,7 +55,7 @@ func newSlots(n int) *slots {
 func (t *Table) Lookup(hash *[32]byte) *Entry {
 	s := t.slots.Load()
 	for i := probeStart(hash); ; i++ {
-		e := s.entries[i&s.mask].Load()
+		e := s.entries[i&s.indexMask].Load()
 		if e == nil || e.hash == *hash {
 			return e
 		}
@@ -69,16 +69,16 @@ func (t *Table) Tenant(id bulkhead.TenantID) *TenantRoute { return (*t.tenants.L
 func (t *Table) Len() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.used
+	return t.usedSlots
 }
 
 func probeStart(hash *[32]byte) uint64 { return binary.LittleEndian.Uint64(hash[:8]) }
 
 // put stores or replaces an entry and reports whether it is new. There must be
 // a free slot.
-func (s *slots) put(e *Entry) bool {
+func (s *slotArray) put(e *Entry) bool {
 	for i := probeStart(&e.hash); ; i++ {
-		at := &s.entries[i&s.mask]
+		at := &s.entries[i&s.indexMask]
 		old := at.Load()
 		if old == nil || old.hash == e.hash {
 			at.Store(e)
@@ -101,7 +101,7 @@ func (t *Table) Sync(st *state.State) {
 		t.rebuild(v)
 	}
 	t.view = v
-	t.index.Store(v.Index())
+	t.raftIndex.Store(v.Index())
 	t.changes.notifyAll()
 }
 
@@ -145,8 +145,8 @@ func (t *Table) applyChange(v *state.View, keys []bulkhead.KeyID, tenants []bulk
 // add inserts or replaces an entry. It first grows the table if it would become more than half full.
 func (t *Table) add(e *Entry) {
 	s := t.slots.Load()
-	if 2*(t.used+1) > len(s.entries) {
-		grown := newSlots(t.used + 1)
+	if 2*(t.usedSlots+1) > len(s.entries) {
+		grown := newSlots(t.usedSlots + 1)
 		for i := range s.entries {
 			if old := s.entries[i].Load(); old != nil {
 				grown.put(old)
@@ -156,7 +156,7 @@ func (t *Table) add(e *Entry) {
 		defer t.slots.Store(grown)
 	}
 	if s.put(e) {
-		t.used++
+		t.usedSlots++
 	}
 }
 
@@ -174,7 +174,7 @@ func (t *Table) rebuild(v *state.View) {
 		}
 		return true
 	})
-	t.used = used
+	t.usedSlots = used
 	t.slots.Store(s)
 }
 

@@ -16,19 +16,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// machine applies commands to a state machine without Raft.
-type machine struct {
-	t     testing.TB
-	st    *state.State
-	index uint64
+// testStateMachine applies commands to a state machine without Raft.
+type testStateMachine struct {
+	t         testing.TB
+	st        *state.State
+	raftIndex uint64
 }
 
-func newMachine(t testing.TB) *machine { return &machine{t: t, st: state.New()} }
+func newMachine(t testing.TB) *testStateMachine { return &testStateMachine{t: t, st: state.New()} }
 
-func (m *machine) apply(cmd command.Command) {
+func (m *testStateMachine) apply(cmd command.Command) {
 	m.t.Helper()
-	m.index++
-	raw, err := state.Encode(cmd, fmt.Sprint("c", m.index), time.UnixMilli(1_700_000_000_000))
+	m.raftIndex++
+	raw, err := state.Encode(cmd, fmt.Sprint("c", m.raftIndex), time.UnixMilli(1_700_000_000_000))
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func (m *machine) apply(cmd command.Command) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	if _, err := m.st.Apply(m.index, env); err != nil {
+	if _, err := m.st.Apply(m.raftIndex, env); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -111,8 +111,8 @@ func TestSyncAppliesKeyAndTenantChanges(t *testing.T) {
 		Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "main"}, Spec: &manifest.Provider{Adapter: "echo"},
 	}}})
 	table.Sync(m.st)
-	if got := table.find("k2").Rev(); got <= before || got != m.index {
-		t.Errorf("Rev %d after a change of the platform at %d, before %d", got, m.index, before)
+	if got := table.find("k2").Rev(); got <= before || got != m.raftIndex {
+		t.Errorf("Rev %d after a change of the platform at %d, before %d", got, m.raftIndex, before)
 	}
 }
 
@@ -134,7 +134,7 @@ func TestDeletedTenantIsSuspended(t *testing.T) {
 }
 
 // Whenever Sync is called, the table ends up equal to one that was built from the final state.
-func TestIncrementalEqualsRebuild(t *testing.T) {
+func TestIncrementalSyncMatchesFullRebuild(t *testing.T) {
 	seeds := uint64(5)
 	if testing.Short() {
 		seeds = 1
@@ -200,7 +200,7 @@ func TestLookupComparesTheWholeHash(t *testing.T) {
 	}
 }
 
-func TestRestoredStateRebuilds(t *testing.T) {
+func TestTableIsRebuiltAfterStateRestore(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	m.apply(tenantObjects("acme"))
 	m.apply(createKey("acme", "k1"))
@@ -260,8 +260,8 @@ func TestLookupIsSafeDuringSync(t *testing.T) {
 	readers.Wait()
 }
 
-// fill adds n keys to a Table and to a Go map, and returns their hashes in random order.
-func fill(n int) (*Table, map[[32]byte]*Entry, [][32]byte) {
+// newFilledTables adds n keys to a Table and to a Go map, and returns their hashes in random order.
+func newFilledTables(n int) (*Table, map[[32]byte]*Entry, [][32]byte) {
 	table, reference := NewTable(), make(map[[32]byte]*Entry, n)
 	hashes := make([][32]byte, n)
 	route := &TenantRoute{ID: "acme"}
@@ -280,7 +280,7 @@ func fill(n int) (*Table, map[[32]byte]*Entry, [][32]byte) {
 }
 
 func TestLookupDoesNotAllocate(t *testing.T) {
-	table, _, hashes := fill(10_000)
+	table, _, hashes := newFilledTables(10_000)
 	absent := hashOf("absent")
 	i := 0
 	if n := testing.AllocsPerRun(10_000, func() {
@@ -302,7 +302,7 @@ func TestLookupIsNoSlowerThanAMap(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector would time itself: it slows atomic loads down, not map reads")
 	}
-	table, reference, hashes := fill(1_000_000)
+	table, reference, hashes := newFilledTables(1_000_000)
 	best := func(lookup func(h *[32]byte) *Entry) time.Duration {
 		least := time.Duration(1 << 62)
 		for range 5 {
@@ -325,7 +325,7 @@ func TestLookupIsNoSlowerThanAMap(t *testing.T) {
 }
 
 func BenchmarkLookup1M(b *testing.B) {
-	table, reference, hashes := fill(1_000_000)
+	table, reference, hashes := newFilledTables(1_000_000)
 	b.Run("table", func(b *testing.B) {
 		b.ReportAllocs()
 		for i := 0; b.Loop(); i++ {

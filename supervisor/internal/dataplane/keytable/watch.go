@@ -10,30 +10,30 @@ import (
 
 // broadcaster wakes all goroutines that wait for the table to change.
 type broadcaster struct {
-	mu   sync.Mutex
-	next chan struct{} // closed at the next change; nil while there are no waiters
+	mu         sync.Mutex
+	nextChange chan struct{} // closed at the next change; nil while there are no waiters
 }
 
 func (n *broadcaster) wait() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.next == nil {
-		n.next = make(chan struct{})
+	if n.nextChange == nil {
+		n.nextChange = make(chan struct{})
 	}
-	return n.next
+	return n.nextChange
 }
 
 func (n *broadcaster) notifyAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.next != nil {
-		close(n.next)
-		n.next = nil
+	if n.nextChange != nil {
+		close(n.nextChange)
+		n.nextChange = nil
 	}
 }
 
 // Index returns the Raft index of the last command that the table reflects.
-func (t *Table) Index() uint64 { return t.index.Load() }
+func (t *Table) Index() uint64 { return t.raftIndex.Load() }
 
 // Changed returns a channel that is closed at the next change of the table. To wait for a
 // condition without missing a change, call Changed before checking the condition.

@@ -69,15 +69,15 @@ func TestWaitBlocksUntilIndexIsSynced(t *testing.T) {
 		m, table := newMachine(t), NewTable()
 		m.apply(tenantObjects("acme"))
 		table.Sync(m.st)
-		if err := table.Wait(t.Context(), m.index); err != nil || table.Index() != m.index {
+		if err := table.Wait(t.Context(), m.raftIndex); err != nil || table.Index() != m.raftIndex {
 			t.Fatal(table.Index(), err)
 		}
 		done := make(chan error, 2)
 		for _, ahead := range []uint64{1, 2} {
-			go func() { done <- table.Wait(t.Context(), m.index+ahead) }()
+			go func() { done <- table.Wait(t.Context(), m.raftIndex+ahead) }()
 		}
 		synctest.Wait()
-		next := m.index + 1
+		next := m.raftIndex + 1
 		m.apply(createKey("acme", "k1"))
 		table.Sync(m.st)
 		if err := <-done; err != nil || table.Index() != next {
@@ -94,7 +94,7 @@ func TestWaitBlocksUntilIndexIsSynced(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := table.Wait(ctx, m.index+1); !errors.Is(err, context.DeadlineExceeded) {
+		if err := table.Wait(ctx, m.raftIndex+1); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("an index that never comes: %v", err)
 		}
 	})

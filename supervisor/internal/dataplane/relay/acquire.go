@@ -23,8 +23,8 @@ var (
 // retryableError is a failure before the request was handed over to a worker. Another attempt, on
 // this or another node, may succeed.
 type retryableError struct {
-	cause error
-	after time.Duration // minimum delay before the next attempt
+	cause      error
+	retryAfter time.Duration // minimum delay before the next attempt
 }
 
 func (e *retryableError) Error() string { return e.cause.Error() }
@@ -58,14 +58,14 @@ func (r *Router) acquire(ctx context.Context, req gateway.AcquireRequest, query 
 		return acquiredWorker{}, errTenantNotFound
 	}
 	now := time.Now()
-	l := lookup{
-		router: r, req: req, query: query, route: route,
+	l := workerLookup{
+		router: r, req: req, isQuery: query, route: route,
 		deadline: now.Add(r.cfg.MoveTimeout), maxDeadline: now.Add(r.cfg.AcquireTimeout),
 	}
 	defer l.stopWaiting()
 	for {
 		placement := route.Placement()
-		f, err := l.try(ctx, &placement)
+		f, err := l.tryAcquire(ctx, &placement)
 		if err == nil {
 			return f, nil
 		}
@@ -79,12 +79,12 @@ func (r *Router) acquire(ctx context.Context, req gateway.AcquireRequest, query 
 	}
 }
 
-// lookup is the state of one request's search for its worker. It is not safe for concurrent use.
-type lookup struct {
-	router *Router
-	req    gateway.AcquireRequest
-	query  bool
-	route  *keytable.TenantRoute
+// workerLookup is the state of one request's search for its worker. It is not safe for concurrent use.
+type workerLookup struct {
+	router  *Router
+	req     gateway.AcquireRequest
+	isQuery bool
+	route   *keytable.TenantRoute
 
 	deadline    time.Time     // when to give up; extended while an owner is starting the worker
 	maxDeadline time.Time     // limit for extensions of deadline
@@ -92,11 +92,11 @@ type lookup struct {
 	waitCounts  *waitCounts   // the tenant's counters while this request is waiting; otherwise nil
 }
 
-// try makes one attempt to acquire the worker, on the node to which the state assigns
+// tryAcquire makes one attempt to acquire the worker, on the node to which the state assigns
 // the tenant.
-func (l *lookup) try(ctx context.Context, placement *keytable.Placement) (acquiredWorker, error) {
+func (l *workerLookup) tryAcquire(ctx context.Context, placement *keytable.Placement) (acquiredWorker, error) {
 	r := l.router
-	if isSuspended(l.route, placement, l.query) {
+	if isSuspended(l.route, placement, l.isQuery) {
 		return acquiredWorker{}, errSuspended
 	}
 	switch placement.Assigned {
@@ -106,14 +106,14 @@ func (l *lookup) try(ctx context.Context, placement *keytable.Placement) (acquir
 		began := time.Now()
 		handle, err := r.acquireLocal(ctx, l.route, l.maxDeadline)
 		if err == nil {
-			r.metrics.local.Inc()
+			r.metrics.localRequests.Inc()
 		}
 		l.extendDeadline(l.deadline.Add(time.Since(began))) // The time spent starting the worker does not count.
 		return acquiredWorker{handle: handle}, err
 	}
 	s, err := r.openRemote(ctx, l, placement.Assigned)
 	if err == nil {
-		r.metrics.remote.Inc()
+		r.metrics.outboundRequests.Inc()
 	}
 	return acquiredWorker{stream: s}, err
 }
@@ -128,7 +128,7 @@ func isSuspended(route *keytable.TenantRoute, placement *keytable.Placement, que
 }
 
 // extendDeadline moves the deadline to t, but not beyond Config.AcquireTimeout from the start.
-func (l *lookup) extendDeadline(t time.Time) {
+func (l *workerLookup) extendDeadline(t time.Time) {
 	l.deadline = t
 	if t.After(l.maxDeadline) {
 		l.deadline = l.maxDeadline
@@ -141,7 +141,7 @@ func (r *Router) acquireLocal(ctx context.Context, route *keytable.TenantRoute, 
 	if !r.cfg.HoldsLease() {
 		return nil, &retryableError{cause: fmt.Errorf("node %s does not hold its lease", r.cfg.Node)}
 	}
-	localCtx := &localContext{Context: ctx, deadline: deadline, route: route, node: r.cfg.Node}
+	localCtx := &localAcquireContext{Context: ctx, deadline: deadline, route: route, node: r.cfg.Node}
 	defer localCtx.close()
 	handle, err := r.cfg.Workers.Acquire(localCtx, route.ID)
 	switch {
@@ -158,9 +158,9 @@ func (r *Router) acquireLocal(ctx context.Context, route *keytable.TenantRoute, 
 	return nil, markRetryable(err)
 }
 
-// whileAssigned returns a context that ends with ctx, or when the tenant is no longer
+// contextWhileAssigned returns a context that ends with ctx, or when the tenant is no longer
 // assigned to node.
-func whileAssigned(ctx context.Context, route *keytable.TenantRoute, node string) (context.Context, context.CancelFunc) {
+func contextWhileAssigned(ctx context.Context, route *keytable.TenantRoute, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() { // The goroutine exits when the caller cancels ctx.
 		for placement := route.Placement(); placement.Assigned == node; placement = route.Placement() {
@@ -191,7 +191,7 @@ func markRetryable(err error) error {
 		bulkhead.CodeShuttingDown, bulkhead.CodeStaleEpoch:
 		return &retryableError{cause: err}
 	case bulkhead.CodeWorkerRestarting:
-		return &retryableError{cause: err, after: e.RetryAfter}
+		return &retryableError{cause: err, retryAfter: e.RetryAfter}
 	}
 	return err
 }

@@ -20,12 +20,12 @@ func BenchmarkHop(b *testing.B) {
 	event := []byte("data: " + strings.Repeat("b", 120) + "\n\n")
 	c := newCluster(b, newTLSNetwork(b), nil)
 	w := c.nodes["n1"].workers
-	w.handle("acme", func(out http.ResponseWriter, r *http.Request) {
+	w.setHandler("acme", func(out http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		out.Header().Set("Content-Type", "application/json")
 		out.Write(response)
 	})
-	w.handle("globex", func(out http.ResponseWriter, r *http.Request) {
+	w.setHandler("globex", func(out http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		out.Header().Set("Content-Type", "text/event-stream")
 		for range 50 {
@@ -37,15 +37,15 @@ func BenchmarkHop(b *testing.B) {
 		for _, clients := range []int{1, 32} {
 			for _, way := range []struct{ name, node string }{{"local", "n1"}, {"remote", "n2"}} {
 				b.Run(fmt.Sprintf("%s/clients=%d/%s", kind.name, clients, way.name), func(b *testing.B) {
-					load(b, c.nodes[way.node], post(kind.tenant, strings.Repeat("q", 1<<10)), clients)
+					generateLoad(b, c.nodes[way.node], post(kind.tenant, strings.Repeat("q", 1<<10)), clients)
 				})
 			}
 		}
 	}
 }
 
-// load sends b.N requests over clients connections and reports the latency of complete responses.
-func load(b *testing.B, n *node, request string, clients int) {
+// generateLoad sends b.N requests over clients connections and reports the latency of complete responses.
+func generateLoad(b *testing.B, n *node, request string, clients int) {
 	jobs := make(chan struct{})
 	took := make([][]time.Duration, clients)
 	var wg sync.WaitGroup

@@ -18,7 +18,7 @@ func TestClientDisconnectCancelsRemoteRequest(t *testing.T) { onBothNetworks(t, 
 func testClientDisconnect(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	entered, gone := make(chan struct{}), make(chan struct{})
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
 		if strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream") {
 			w.Header().Set("Content-Type", "text/event-stream")
@@ -61,7 +61,7 @@ func TestDisconnectBeforeHandOverReachesNoWorker(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
 	var seen atomic.Int64
-	c.nodes["n1"].workers.handle("acme", func(http.ResponseWriter, *http.Request) { seen.Add(1) })
+	c.nodes["n1"].workers.setHandler("acme", func(http.ResponseWriter, *http.Request) { seen.Add(1) })
 	c.assign("acme", "")
 	client := c.nodes["n2"].dial(t)
 	client.send(post("acme", "x"))
@@ -77,7 +77,7 @@ func TestDisconnectBeforeHandOverReachesNoWorker(t *testing.T) {
 	client.Close()
 	testbed.Eventually(t, "the stream to be closed", func() bool { return network.openStreams("n2", "n1") == 0 })
 	open()
-	c.nodes["n1"].workers.handle("globex", c.nodes["n1"].workers.echo)
+	c.nodes["n1"].workers.setHandler("globex", c.nodes["n1"].workers.echo)
 	c.nodes["n2"].roundTrip(t, post("globex", "x"), 200, "n1 ")
 	if seen.Load() != 0 {
 		t.Error("a request whose client had left was handed over")
@@ -92,7 +92,7 @@ func testSlowReader(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	piece := bytes.Repeat([]byte("a"), 64<<10)
 	var written atomic.Int64
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		for range 4096 { // 256 MiB
 			n, err := w.Write(piece)
 			written.Add(int64(n))
@@ -130,7 +130,7 @@ func testStuckUploads(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	release := make(chan struct{})
 	entered := make(chan struct{}, 16)
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
 		<-release
 	})

@@ -50,11 +50,11 @@ func (r *Router) fenceOldStreams() {
 // fenceLocked closes s after Config.FenceGrace if its epoch is older than epoch. The
 // caller must hold r.mu.
 func (r *Router) fenceLocked(s *stream, epoch bulkhead.Epoch) {
-	if s.epoch >= epoch || s.fence != nil {
+	if s.epoch >= epoch || s.fenceTimer != nil {
 		return
 	}
-	s.fence = time.AfterFunc(r.cfg.FenceGrace, func() {
-		r.metrics.fenced.Inc()
+	s.fenceTimer = time.AfterFunc(r.cfg.FenceGrace, func() {
+		r.metrics.fencedStreams.Inc()
 		s.Close()
 	})
 }

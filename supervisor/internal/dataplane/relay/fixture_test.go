@@ -34,10 +34,10 @@ type cluster struct {
 	network testNetwork
 	nodes   map[string]*node
 
-	mu     sync.Mutex
-	st     *state.State
-	index  uint64
-	epochs map[bulkhead.TenantID]bulkhead.Epoch
+	mu        sync.Mutex
+	st        *state.State
+	raftIndex uint64
+	epochs    map[bulkhead.TenantID]bulkhead.Epoch
 }
 
 // testNetwork connects the nodes of a test cluster.
@@ -123,8 +123,8 @@ func (c *cluster) apply(cmd command.Command) {
 func (c *cluster) propose(cmd command.Command) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.index++
-	raw, err := state.Encode(cmd, fmt.Sprint("c", c.index), epochStart)
+	c.raftIndex++
+	raw, err := state.Encode(cmd, fmt.Sprint("c", c.raftIndex), epochStart)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (c *cluster) propose(cmd command.Command) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.st.Apply(c.index, env); err != nil {
+	if _, err := c.st.Apply(c.raftIndex, env); err != nil {
 		return err
 	}
 	for _, n := range c.nodes {
@@ -225,9 +225,9 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 		cancel()
 		wg.Wait()
 		n.workers.close()
-		testbed.Eventually(tb, "requests to stop waiting at "+id, func() bool { return n.router.metrics.waiting.Load() == 0 })
-		testbed.Eventually(tb, "inbound streams to close at "+id, func() bool { return n.router.metrics.inbound.Load() == 0 })
-		testbed.Eventually(tb, "worker handles to be released at "+id, func() bool { return n.workers.handles.Load() == 0 })
+		testbed.Eventually(tb, "requests to stop waiting at "+id, func() bool { return n.router.metrics.waitingRequests.Load() == 0 })
+		testbed.Eventually(tb, "inbound streams to close at "+id, func() bool { return n.router.metrics.inboundStreams.Load() == 0 })
+		testbed.Eventually(tb, "worker handles to be released at "+id, func() bool { return n.workers.openHandles.Load() == 0 })
 		testbed.Eventually(tb, "outbound streams to close at "+id, func() bool {
 			n.router.mu.Lock()
 			defer n.router.mu.Unlock()

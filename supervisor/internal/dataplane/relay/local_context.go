@@ -8,10 +8,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
 )
 
-// localContext is the context for acquiring a worker on this node. It ends with its parent, at a
+// localAcquireContext is the context for acquiring a worker on this node. It ends with its parent, at a
 // deadline, or when the tenant is assigned to another node. Most requests find their worker running
 // and never wait, so the timer and the goroutine are created only when Done or Err is first called.
-type localContext struct {
+type localAcquireContext struct {
 	context.Context           // the parent
 	deadline        time.Time // zero means no deadline
 	route           *keytable.TenantRoute
@@ -23,12 +23,12 @@ type localContext struct {
 }
 
 // start creates the context that does the work.
-func (c *localContext) start() {
+func (c *localAcquireContext) start() {
 	bounded, stopTimer := c.Context, func() {}
 	if !c.deadline.IsZero() {
 		bounded, stopTimer = context.WithDeadline(bounded, c.deadline)
 	}
-	active, stopWatching := whileAssigned(bounded, c.route, c.node)
+	active, stopWatching := contextWhileAssigned(bounded, c.route, c.node)
 	c.active = active
 	c.cancel = func() {
 		stopWatching()
@@ -37,19 +37,19 @@ func (c *localContext) start() {
 }
 
 // Done implements context.Context.
-func (c *localContext) Done() <-chan struct{} {
+func (c *localAcquireContext) Done() <-chan struct{} {
 	c.once.Do(c.start)
 	return c.active.Done()
 }
 
 // Err implements context.Context.
-func (c *localContext) Err() error {
+func (c *localAcquireContext) Err() error {
 	c.once.Do(c.start)
 	return c.active.Err()
 }
 
 // close releases the timer and the goroutine, if they were created.
-func (c *localContext) close() {
+func (c *localAcquireContext) close() {
 	c.once.Do(func() { c.active, c.cancel = c.Context, func() {} })
 	c.cancel()
 }

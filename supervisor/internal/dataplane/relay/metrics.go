@@ -10,10 +10,10 @@ import (
 // metrics counts how requests are routed. It has no tenant label, because the gateway's metrics
 // have one.
 type metrics struct {
-	local, remote, served    prometheus.Counter
-	waited, retried, expired prometheus.Counter
-	fenced                   prometheus.Counter
-	waiting, inbound         atomic.Int64
+	localRequests, outboundRequests, inboundRequests prometheus.Counter
+	delayedRequests, retries, unavailableErrors      prometheus.Counter
+	fencedStreams                                    prometheus.Counter
+	waitingRequests, inboundStreams                  atomic.Int64
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -21,19 +21,19 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "relay", Name: name, Help: help})
 	}
 	m := &metrics{
-		local:   counter("local_total", "Requests passed to a worker on this node."),
-		remote:  counter("remote_total", "Requests relayed to a worker on another node."),
-		served:  counter("served_total", "Requests relayed from other nodes to a worker on this node."),
-		waited:  counter("waited_total", "Requests that waited because their tenant was moving."),
-		retried: counter("retried_total", "Repeated attempts to reach a worker, before any request data was sent."),
-		expired: counter("unavailable_total", "Requests rejected because their tenant moved for too long or too many were waiting."),
-		fenced:  counter("fenced_total", "Streams closed because their tenant had begun a newer epoch."),
+		localRequests:     counter("local_total", "Requests passed to a worker on this node."),
+		outboundRequests:  counter("remote_total", "Requests relayed to a worker on another node."),
+		inboundRequests:   counter("served_total", "Requests relayed from other nodes to a worker on this node."),
+		delayedRequests:   counter("waited_total", "Requests that waited because their tenant was moving."),
+		retries:           counter("retried_total", "Repeated attempts to reach a worker, before any request data was sent."),
+		unavailableErrors: counter("unavailable_total", "Requests rejected because their tenant moved for too long or too many were waiting."),
+		fencedStreams:     counter("fenced_total", "Streams closed because their tenant had begun a newer epoch."),
 	}
 	gauge := func(name, help string, v *atomic.Int64) {
 		opts := prometheus.GaugeOpts{Namespace: "bulkhead", Subsystem: "relay", Name: name, Help: help}
 		promauto.With(reg).NewGaugeFunc(opts, func() float64 { return float64(v.Load()) })
 	}
-	gauge("waiting", "Requests that wait because their tenant is moving.", &m.waiting)
-	gauge("inbound_streams", "Open streams from other nodes to workers on this node.", &m.inbound)
+	gauge("waiting", "Requests that wait because their tenant is moving.", &m.waitingRequests)
+	gauge("inbound_streams", "Open streams from other nodes to workers on this node.", &m.inboundStreams)
 	return m
 }

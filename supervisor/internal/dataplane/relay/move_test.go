@@ -20,7 +20,7 @@ import (
 // waitForWaiting blocks until exactly calls requests are waiting on the node.
 func (n *node) waitForWaiting(t *testing.T, calls int64) {
 	t.Helper()
-	testbed.Eventually(t, "requests to be waiting", func() bool { return n.router.metrics.waiting.Load() == calls })
+	testbed.Eventually(t, "requests to be waiting", func() bool { return n.router.metrics.waitingRequests.Load() == calls })
 }
 
 // While the tenant is unassigned, its requests wait. The node that gets the tenant serves them all.
@@ -57,7 +57,7 @@ func TestWaitingIsLimitedInTimeCountAndBytes(t *testing.T) {
 		if res.Header.Get("Retry-After") == "" {
 			t.Errorf("no Retry-After in %v", res.Header)
 		}
-		if n := c.nodes["n1"].counterValue(t, c.nodes["n1"].router.metrics.expired); n != 1 {
+		if n := c.nodes["n1"].counterValue(t, c.nodes["n1"].router.metrics.unavailableErrors); n != 1 {
 			t.Errorf("%d counted", n)
 		}
 	})
@@ -95,7 +95,7 @@ func TestRequestIsRetriedIfOwnerDiesBeforeHandOver(t *testing.T) {
 	var seen [3]atomic.Int64
 	for i, id := range []string{"n1", "n2", "n3"} {
 		w := c.nodes[id].workers
-		w.handle("acme", func(out http.ResponseWriter, r *http.Request) { seen[i].Add(1); w.echo(out, r) })
+		w.setHandler("acme", func(out http.ResponseWriter, r *http.Request) { seen[i].Add(1); w.echo(out, r) })
 	}
 	open := c.nodes["n1"].workers.blockStarts()
 	client := c.nodes["n2"].dial(t)
@@ -192,7 +192,7 @@ func testOwnerDiesAfterHandOver(t *testing.T, network testNetwork) {
 	entered := make(chan struct{})
 	var seen atomic.Int64
 	for _, id := range []string{"n1", "n3"} {
-		c.nodes[id].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+		c.nodes[id].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 			if d, err := control.ParseRequestMeta(r.Header); err != nil || d.Retried {
 				fmt.Fprint(w, "looked up ", err)
 				return
@@ -221,7 +221,7 @@ func TestRequestIsResentIfWorkerDiesAfterHandOver(t *testing.T) {
 func testWorkerDiesAfterHandOver(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	entered := make(chan struct{}, 1)
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		if d, err := control.ParseRequestMeta(r.Header); err != nil || d.Retried {
 			fmt.Fprint(w, "looked up ", err)
 			return
@@ -251,8 +251,8 @@ func testBrokenStream(t *testing.T, network testNetwork) {
 			<-r.Context().Done()
 		}
 	}
-	c.nodes["n1"].workers.handle("acme", respondWith("text/event-stream"))
-	c.nodes["n1"].workers.handle("globex", respondWith("application/json"))
+	c.nodes["n1"].workers.setHandler("acme", respondWith("text/event-stream"))
+	c.nodes["n1"].workers.setHandler("globex", respondWith("application/json"))
 	streaming, plain := c.nodes["n2"].dial(t), c.nodes["n2"].dial(t)
 	streaming.send(post("acme", "x"))
 	plain.send(post("globex", "x"))
@@ -282,7 +282,7 @@ func TestStreamOfOldEpochIsClosed(t *testing.T) { onBothNetworks(t, testStreamOf
 func testStreamOfOldEpoch(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	entered := make(chan struct{}, 1)
-	c.nodes["n1"].workers.handle("acme", func(_ http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(_ http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
 		<-r.Context().Done()
 	})
@@ -292,7 +292,7 @@ func testStreamOfOldEpoch(t *testing.T, network testNetwork) {
 	c.assign("acme", "n3")
 	c.nodes["n3"].roundTrip(t, post("acme", "y"), 200, "n3 ") // This begins the next epoch.
 	client.expect(200, "n3 ")
-	if n := c.nodes["n2"].counterValue(t, c.nodes["n2"].router.metrics.fenced); n != 1 {
+	if n := c.nodes["n2"].counterValue(t, c.nodes["n2"].router.metrics.fencedStreams); n != 1 {
 		t.Errorf("%d streams fenced", n)
 	}
 }
@@ -321,8 +321,10 @@ func TestNewKeyWaitsForLaggingOwner(t *testing.T) {
 	c.createKey("acme", fresh)
 	client := c.nodes["n2"].dial(t)
 	client.send(postWith(fresh, "x"))
-	testbed.Eventually(t, "the owner to be idle", func() bool { return owner.router.metrics.inbound.Load() == 0 && owner.workers.handles.Load() == 0 })
-	if owner.counterValue(t, owner.router.metrics.served) != 0 {
+	testbed.Eventually(t, "the owner to be idle", func() bool {
+		return owner.router.metrics.inboundStreams.Load() == 0 && owner.workers.openHandles.Load() == 0
+	})
+	if owner.counterValue(t, owner.router.metrics.inboundRequests) != 0 {
 		t.Fatal("served by an owner that does not have the key")
 	}
 	owner.lagging.Store(false)
@@ -375,7 +377,7 @@ func testRepeatedMoves(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, func(cfg *Config) { cfg.FenceGrace = time.Minute })
 	var seen sync.Map
 	for id, n := range c.nodes {
-		n.workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+		n.workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 			if _, twice := seen.LoadOrStore(r.Header.Get("Idempotency-Key"), id); twice {
 				t.Errorf("request %s came twice", r.Header.Get("Idempotency-Key"))
 			}

@@ -30,18 +30,18 @@ func newPlainNetwork(tb testing.TB) *plainNetwork {
 }
 
 type plainEndpoint struct {
-	f       *plainNetwork
-	id      string
-	mu      sync.Mutex
-	streams map[string]func(ctx context.Context, peer string, c net.Conn)
-	calls   map[string]func(ctx context.Context, peer string, in json.RawMessage) (any, error)
+	f              *plainNetwork
+	id             string
+	mu             sync.Mutex
+	streamHandlers map[string]func(ctx context.Context, peer string, c net.Conn)
+	callHandlers   map[string]func(ctx context.Context, peer string, in json.RawMessage) (any, error)
 }
 
 func (f *plainNetwork) attach(id string) endpoint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	p := &plainEndpoint{f: f, id: id, streams: map[string]func(context.Context, string, net.Conn){},
-		calls: map[string]func(context.Context, string, json.RawMessage) (any, error){}}
+	p := &plainEndpoint{f: f, id: id, streamHandlers: map[string]func(context.Context, string, net.Conn){},
+		callHandlers: map[string]func(context.Context, string, json.RawMessage) (any, error){}}
 	f.endpoints[id] = p
 	return p
 }
@@ -78,13 +78,13 @@ func (f *plainNetwork) reconnect(id string) {
 func (p *plainEndpoint) HandleStream(service string, h func(context.Context, string, net.Conn)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.streams[service] = h
+	p.streamHandlers[service] = h
 }
 
 func (p *plainEndpoint) HandleCall(method string, h func(context.Context, string, json.RawMessage) (any, error)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.calls[method] = h
+	p.callHandlers[method] = h
 }
 
 func (p *plainEndpoint) Call(ctx context.Context, node, method string, in, out any) error {
@@ -95,7 +95,7 @@ func (p *plainEndpoint) Call(ctx context.Context, node, method string, in, out a
 		return errDisconnected
 	}
 	other.mu.Lock()
-	h := other.calls[method]
+	h := other.callHandlers[method]
 	other.mu.Unlock()
 	var raw json.RawMessage
 	if err := toRawJSON(in, &raw); err != nil {
@@ -179,7 +179,7 @@ func (p *plainEndpoint) serve(peer string, s *yamux.Session) {
 				}
 			}
 			p.mu.Lock()
-			h := p.streams[string(service)]
+			h := p.streamHandlers[string(service)]
 			p.mu.Unlock()
 			h(ctx, peer, plainStream{c})
 		})

@@ -39,7 +39,7 @@ func (r *Router) ServeTenant(ctx context.Context, peer string, conn net.Conn) {
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	h := &inboundStream{router: r, conn: conn, req: req, cancel: cancel, worker: make(chan net.Conn, 1)}
+	h := &inboundStream{router: r, conn: conn, req: req, cancel: cancel, workerConns: make(chan net.Conn, 1)}
 	defer context.AfterFunc(ctx, func() { closeNow(conn) })()
 	var up sync.WaitGroup
 	up.Go(func() { h.copyToWorker(ctx) })
@@ -52,14 +52,14 @@ func (r *Router) ServeTenant(ctx context.Context, peer string, conn net.Conn) {
 
 // inboundStream is the owner's side of a stream from an ingress node.
 type inboundStream struct {
-	router *Router
-	conn   net.Conn
-	req    connectRequest
-	cancel context.CancelFunc
-	worker chan net.Conn // passes the worker connection to copyToWorker; closed if there is none
+	router      *Router
+	conn        net.Conn
+	req         connectRequest
+	cancel      context.CancelFunc
+	workerConns chan net.Conn // passes the worker connection to copyToWorker; closed if there is none
 
-	mu       sync.Mutex // serializes responses
-	finished bool       // the final response has been sent
+	mu                sync.Mutex // serializes responses
+	finalResponseSent bool       // the final response has been sent
 }
 
 // run acquires the worker, sends the final response, and copies bytes from the worker to the
@@ -69,7 +69,7 @@ func (s *inboundStream) run(ctx context.Context) error {
 	worker, done, epoch, err := s.openWorker(ctx)
 	keepalive.Stop()
 	if err != nil {
-		close(s.worker)
+		close(s.workerConns)
 		defer s.cancel()
 		return errors.Join(err, s.respond(errorResponse(err)))
 	}
@@ -78,15 +78,15 @@ func (s *inboundStream) run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { worker.Close() })()
 
 	r := s.router
-	r.metrics.served.Inc()
-	r.metrics.inbound.Add(1)
-	defer r.metrics.inbound.Add(-1)
+	r.metrics.inboundRequests.Inc()
+	r.metrics.inboundStreams.Add(1)
+	defer r.metrics.inboundStreams.Add(-1)
 	if err := s.respond(&connectResponse{State: stateHandedOver, Epoch: epoch}); err != nil {
-		close(s.worker)
+		close(s.workerConns)
 		s.cancel()
 		return err
 	}
-	s.worker <- worker
+	s.workerConns <- worker
 	writeFailed, err := splice(&r.buffers, s.conn, worker)
 	if writeFailed {
 		s.cancel() // The ingress node is no longer reading.
@@ -106,7 +106,7 @@ func (s *inboundStream) copyToWorker(ctx context.Context) {
 	in := funcWriter{func(p []byte) (int, error) {
 		if worker == nil {
 			select {
-			case worker = <-s.worker:
+			case worker = <-s.workerConns:
 			case <-ctx.Done():
 			}
 			if worker == nil {
@@ -208,8 +208,8 @@ func (s *inboundStream) connect(ctx context.Context, route *keytable.TenantRoute
 func errorResponse(err error) *connectResponse {
 	if m, ok := errors.AsType[*retryableError](err); ok {
 		e := errUnavailable
-		if m.after > 0 { // The worker restarts after a backoff.
-			e = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerRestarting, Message: e.Message, RetryAfter: m.after}
+		if m.retryAfter > 0 { // The worker restarts after a backoff.
+			e = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerRestarting, Message: e.Message, RetryAfter: m.retryAfter}
 			return &connectResponse{State: stateRejected, Error: transport.ToWire(e)}
 		}
 		return &connectResponse{State: stateMoving, Error: transport.ToWire(e)}
@@ -232,7 +232,7 @@ func (s *inboundStream) startKeepalive() *time.Timer {
 		if s.respond(&connectResponse{State: stateStarting}) == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if !s.finished {
+			if !s.finalResponseSent {
 				t.Reset(every)
 			}
 		}
@@ -244,10 +244,10 @@ func (s *inboundStream) startKeepalive() *time.Timer {
 func (s *inboundStream) respond(resp *connectResponse) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.finished {
+	if s.finalResponseSent {
 		return nil
 	}
-	s.finished = resp.State != stateStarting
+	s.finalResponseSent = resp.State != stateStarting
 	s.conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
 	err := transport.WriteMessage(s.conn, maxMessageBytes, resp)
 	s.conn.SetWriteDeadline(time.Time{})

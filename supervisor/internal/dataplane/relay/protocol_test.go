@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
 )
 
-func TestErrorSurvivesEncoding(t *testing.T) {
+func TestConnectErrorSurvivesWireEncoding(t *testing.T) {
 	sent := &bulkhead.Error{Kind: bulkhead.RateLimited, Code: "c", Message: "m", Param: "p", RetryAfter: 1500 * time.Millisecond,
 		Err: io.ErrUnexpectedEOF}
 	var wire bytes.Buffer

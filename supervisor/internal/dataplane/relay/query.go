@@ -19,7 +19,7 @@ func (r *Router) Query(ctx context.Context, tenant bulkhead.TenantID) (*http.Cli
 	if err != nil {
 		return nil, nil, err
 	}
-	q := &queryDialer{router: r, tenant: tenant, first: f}
+	q := &queryDialer{router: r, tenant: tenant, initialWorker: f}
 	client := &http.Client{Transport: &http.Transport{DialContext: q.dial, DisableKeepAlives: true}}
 	return client, q.release, nil
 }
@@ -29,14 +29,14 @@ type queryDialer struct {
 	router *Router
 	tenant bulkhead.TenantID
 
-	mu    sync.Mutex
-	first acquiredWorker // the worker that Query acquired; its stream is set to nil when it is used
+	mu            sync.Mutex
+	initialWorker acquiredWorker // the worker that Query acquired; its stream is set to nil when it is used
 }
 
 func (d *queryDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	d.mu.Lock()
-	handle, s := d.first.handle, d.first.stream
-	d.first.stream = nil
+	handle, s := d.initialWorker.handle, d.initialWorker.stream
+	d.initialWorker.stream = nil
 	d.mu.Unlock()
 	if handle != nil {
 		return handle.DialQuery(ctx)
@@ -59,11 +59,11 @@ func (d *queryDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 func (d *queryDialer) release() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.first.handle != nil {
-		d.first.handle.Release()
+	if d.initialWorker.handle != nil {
+		d.initialWorker.handle.Release()
 	}
-	if d.first.stream != nil {
-		d.first.stream.Close()
+	if d.initialWorker.stream != nil {
+		d.initialWorker.stream.Close()
 	}
-	d.first = acquiredWorker{}
+	d.initialWorker = acquiredWorker{}
 }

@@ -75,7 +75,7 @@ func TestInFlightLimitHoldsAcrossIngressNodes(t *testing.T) {
 		}
 	})
 	entered, release := make(chan struct{}, most), make(chan struct{})
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
 		<-release
 	})

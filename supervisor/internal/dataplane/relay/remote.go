@@ -16,12 +16,12 @@ import (
 // stream is a connection to a worker on another node, for one request.
 type stream struct {
 	net.Conn
-	router *Router
-	tenant bulkhead.TenantID
-	epoch  bulkhead.Epoch
-	once   sync.Once
-	closed atomic.Bool
-	fence  *time.Timer // closes the stream once its epoch is over; protected by router.mu
+	router     *Router
+	tenant     bulkhead.TenantID
+	epoch      bulkhead.Epoch
+	once       sync.Once
+	closed     atomic.Bool
+	fenceTimer *time.Timer // closes the stream once its epoch is over; protected by router.mu
 }
 
 // Close closes the stream in both directions. It may be called concurrently with Read
@@ -58,8 +58,8 @@ func closeNow(c net.Conn) error {
 
 // remoteWorker implements gateway.Worker for a worker on another node.
 type remoteWorker struct {
-	stream *stream
-	taken  atomic.Bool
+	stream      *stream
+	streamTaken atomic.Bool
 }
 
 // Epoch implements gateway.Worker. It returns 0, since the connection is never reused.
@@ -70,7 +70,7 @@ var errStreamUsed = errors.New("the stream to the remote worker has already been
 // Dial implements gateway.Worker. It returns the stream at the first call and an error
 // after that.
 func (w *remoteWorker) Dial(context.Context) (net.Conn, error) {
-	if w.taken.Swap(true) {
+	if w.streamTaken.Swap(true) {
 		return nil, errStreamUsed
 	}
 	return w.stream, nil
@@ -78,18 +78,18 @@ func (w *remoteWorker) Dial(context.Context) (net.Conn, error) {
 
 // Release implements gateway.Worker. It closes the stream if Dial was not called.
 func (w *remoteWorker) Release() {
-	if !w.taken.Swap(true) {
+	if !w.streamTaken.Swap(true) {
 		w.stream.Close()
 	}
 }
 
 // openRemote connects to the tenant's worker on the given node. If it fails, nothing of the
 // request was sent.
-func (r *Router) openRemote(ctx context.Context, l *lookup, node string) (*stream, error) {
+func (r *Router) openRemote(ctx context.Context, l *workerLookup, node string) (*stream, error) {
 	if r.cfg.Dialer == nil {
 		return nil, errUnavailable.WithCause(errors.New("no dialer for other nodes is configured"))
 	}
-	remoteCtx, cancel := whileAssigned(ctx, l.route, node)
+	remoteCtx, cancel := contextWhileAssigned(ctx, l.route, node)
 	defer cancel()
 	timeout := time.AfterFunc(time.Until(l.deadline), cancel)
 	defer timeout.Stop()
@@ -113,7 +113,7 @@ func (r *Router) openRemote(ctx context.Context, l *lookup, node string) (*strea
 
 // classifyError returns the error for a failure before the request was handed over. It is a
 // *retryableError if another attempt could succeed.
-func (l *lookup) classifyError(ctx context.Context, err error) error {
+func (l *workerLookup) classifyError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("acquire the worker of %s: %w", l.req.Tenant, ctx.Err())
 	}
@@ -133,9 +133,9 @@ func (r *ownerError) Error() string { return r.err.Error() }
 
 // handshake sends the connectRequest and reads responses until the final one. Each keepalive
 // extends the lookup's deadline and resets timeout to it.
-func (r *Router) handshake(s *stream, l *lookup, node string, timeout *time.Timer) error {
+func (r *Router) handshake(s *stream, l *workerLookup, node string, timeout *time.Timer) error {
 	s.SetDeadline(time.Now().Add(r.cfg.KeepaliveTimeout))
-	req := connectRequest{Tenant: l.req.Tenant, Request: l.req.Request, Rev: max(l.req.Rev, l.route.Rev()), Query: l.query}
+	req := connectRequest{Tenant: l.req.Tenant, Request: l.req.Request, Rev: max(l.req.Rev, l.route.Rev()), Query: l.isQuery}
 	err := transport.WriteMessage(s, maxMessageBytes, &req)
 	for err == nil {
 		var resp connectResponse
@@ -179,8 +179,8 @@ func (r *Router) trackStream(s *stream, epoch bulkhead.Epoch) {
 func (r *Router) untrackStream(s *stream) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s.fence != nil {
-		s.fence.Stop()
+	if s.fenceTimer != nil {
+		s.fenceTimer.Stop()
 	}
 	streams := r.streams[s.tenant]
 	delete(streams, s)

@@ -119,10 +119,10 @@ func (c Config) withDefaults() Config {
 // serves other nodes' routers. It implements gateway.Workers. Its methods may be called
 // concurrently.
 type Router struct {
-	cfg     Config
-	metrics *metrics
-	buffers bufferPool
-	waiting waitLimiter
+	cfg         Config
+	metrics     *metrics
+	buffers     bufferPool
+	waitLimiter waitLimiter
 
 	mu      sync.Mutex
 	streams map[bulkhead.TenantID]map[*stream]struct{} // open streams to remote workers, by tenant
@@ -136,7 +136,7 @@ func New(cfg Config) (*Router, error) {
 		return nil, errors.New("relay: table and workers are required")
 	}
 	r := &Router{cfg: cfg.withDefaults(), metrics: newMetrics(cfg.Metrics), streams: map[bulkhead.TenantID]map[*stream]struct{}{}}
-	r.waiting.maxRequests, r.waiting.maxBytes = r.cfg.MaxWaitingRequests, r.cfg.MaxWaitingBytes
+	r.waitLimiter.maxRequests, r.waitLimiter.maxBytes = r.cfg.MaxWaitingRequests, r.cfg.MaxWaitingBytes
 	return r, nil
 }
 

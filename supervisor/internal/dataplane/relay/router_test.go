@@ -31,13 +31,13 @@ func testAnyNodeServes(t *testing.T, network testNetwork) {
 		t.Errorf("epoch %d: more than one worker was started", e)
 	}
 	local, remote := c.nodes["n1"], c.nodes["n2"]
-	if got := remote.counterValue(t, remote.router.metrics.remote); got != 5 {
+	if got := remote.counterValue(t, remote.router.metrics.outboundRequests); got != 5 {
 		t.Errorf("%d requests of n2 went to another node, want 5", got)
 	}
-	if got := local.counterValue(t, local.router.metrics.served); got != 10 {
+	if got := local.counterValue(t, local.router.metrics.inboundRequests); got != 10 {
 		t.Errorf("n1 served %d requests of others, want 10", got)
 	}
-	if got := local.counterValue(t, local.router.metrics.local); got != 5 {
+	if got := local.counterValue(t, local.router.metrics.localRequests); got != 5 {
 		t.Errorf("n1 served %d requests of its own, want 5", got)
 	}
 }
@@ -47,7 +47,7 @@ func TestEventsAreRelayedWithoutBuffering(t *testing.T) { onBothNetworks(t, test
 func testEventsAreNotBuffered(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	next := make(chan struct{})
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		for i := range 3 {
 			fmt.Fprintf(w, "data: %d\n\n", i)
@@ -78,7 +78,7 @@ func TestWorkerCanRespondBeforeReadingBody(t *testing.T) { onBothNetworks(t, tes
 
 func testEarlyResponse(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no", http.StatusTeapot)
 	})
 	client := c.nodes["n2"].dial(t)

@@ -7,29 +7,29 @@ import (
 	"sync"
 )
 
-// Sizes of the buffers, in bytes. Each direction of a stream uses an idleBuffer, and a
-// busyBuffer only while reads fill the buffer. So ten thousand idle streams need 80 MiB
+// Sizes of the buffers, in bytes. Each direction of a stream uses an idleBufferBytes, and a
+// busyBufferBytes only while reads fill the buffer. So ten thousand idle streams need 80 MiB
 // instead of 640.
 const (
-	idleBuffer = 4 << 10
-	busyBuffer = 32 << 10
+	idleBufferBytes = 4 << 10
+	busyBufferBytes = 32 << 10
 )
 
 // bufferPool is a pool of byte buffers. It may be used concurrently.
 type bufferPool struct{ idle, busy sync.Pool }
 
-func (b *bufferPool) getIdle() *[idleBuffer]byte {
-	if p, ok := b.idle.Get().(*[idleBuffer]byte); ok {
+func (b *bufferPool) getIdle() *[idleBufferBytes]byte {
+	if p, ok := b.idle.Get().(*[idleBufferBytes]byte); ok {
 		return p
 	}
-	return new([idleBuffer]byte)
+	return new([idleBufferBytes]byte)
 }
 
-func (b *bufferPool) getBusy() *[busyBuffer]byte {
-	if p, ok := b.busy.Get().(*[busyBuffer]byte); ok {
+func (b *bufferPool) getBusy() *[busyBufferBytes]byte {
+	if p, ok := b.busy.Get().(*[busyBufferBytes]byte); ok {
 		return p
 	}
-	return new([busyBuffer]byte)
+	return new([busyBufferBytes]byte)
 }
 
 // splice copies from src to dst until src ends or an error occurs. writeFailed reports whether the
@@ -37,7 +37,7 @@ func (b *bufferPool) getBusy() *[busyBuffer]byte {
 func splice(pool *bufferPool, dst io.Writer, src io.Reader) (writeFailed bool, err error) {
 	idle := pool.getIdle()
 	defer pool.idle.Put(idle)
-	var busy *[busyBuffer]byte
+	var busy *[busyBufferBytes]byte
 	defer func() {
 		if busy != nil {
 			pool.busy.Put(busy)

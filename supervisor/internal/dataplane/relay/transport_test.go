@@ -20,9 +20,9 @@ type tlsNetwork struct {
 	ca   *ca.CA
 	pool *x509.CertPool
 
-	mu    sync.Mutex
-	addrs map[string]string
-	stop  map[string]func()
+	mu         sync.Mutex
+	addrs      map[string]string
+	stopByNode map[string]func()
 }
 
 func newTLSNetwork(tb testing.TB) *tlsNetwork {
@@ -35,7 +35,7 @@ func newTLSNetwork(tb testing.TB) *tlsNetwork {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return &tlsNetwork{tb: tb, ca: authority, pool: pool, addrs: map[string]string{}, stop: map[string]func(){}}
+	return &tlsNetwork{tb: tb, ca: authority, pool: pool, addrs: map[string]string{}, stopByNode: map[string]func(){}}
 }
 
 func (f *tlsNetwork) certificate(id string) *tls.Certificate {
@@ -101,7 +101,7 @@ func (f *tlsNetwork) attach(id string) endpoint {
 	f.tb.Cleanup(stop)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.addrs[id], f.stop[id] = l.Addr().String(), stop
+	f.addrs[id], f.stopByNode[id] = l.Addr().String(), stop
 	return tlsEndpoint{tr, mux}
 }
 
@@ -114,7 +114,7 @@ func (f *tlsNetwork) addr(id string) (string, bool) {
 
 func (f *tlsNetwork) disconnect(id string) {
 	f.mu.Lock()
-	stop := f.stop[id]
+	stop := f.stopByNode[id]
 	f.mu.Unlock()
 	stop()
 }

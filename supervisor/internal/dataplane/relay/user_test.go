@@ -32,7 +32,7 @@ func TestUserIdentityReachesWorkerFromAnyNode(t *testing.T) { onBothNetworks(t, 
 
 func testUserIdentity(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		d, err := control.ParseRequestMeta(r.Header)
 		if err != nil || d.User == nil {
 			http.Error(w, fmt.Sprint(d, err), http.StatusInternalServerError)
@@ -50,7 +50,7 @@ func TestErasureRejectsRequestsButAllowsQueries(t *testing.T) { onBothNetworks(t
 
 func testErasure(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
-	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "served") })
+	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "served") })
 	c.nodes["n2"].roundTrip(t, postWith(userToken, "{}"), 200, "served")
 	c.nodes["n3"].lagging.Store(true)
 	c.apply(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "left", By: "admin@x.example"})

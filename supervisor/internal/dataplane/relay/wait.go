@@ -19,25 +19,25 @@ const (
 // wait blocks until the next attempt is due: the tenant's placement has changed or the backoff has
 // passed. It returns an error if the deadline has passed, ctx has ended, or too many of the
 // tenant's requests are already waiting.
-func (l *lookup) wait(ctx context.Context, placement *keytable.Placement, retryErr *retryableError) error {
+func (l *workerLookup) wait(ctx context.Context, placement *keytable.Placement, retryErr *retryableError) error {
 	r := l.router
 	if l.waitCounts == nil {
-		counts, ok := r.waiting.acquire(l.req.Tenant, l.req.Bytes)
+		counts, ok := r.waitLimiter.acquire(l.req.Tenant, l.req.Bytes)
 		if !ok {
-			r.metrics.expired.Inc()
+			r.metrics.unavailableErrors.Inc()
 			return errUnavailable.WithCause(fmt.Errorf("too many requests are waiting: %w", retryErr))
 		}
 		l.waitCounts = counts
-		r.metrics.waiting.Add(1)
-		r.metrics.waited.Inc()
+		r.metrics.waitingRequests.Add(1)
+		r.metrics.delayedRequests.Inc()
 	}
 	l.backoff = min(max(2*l.backoff, minBackoff), maxBackoff)
 	left := time.Until(l.deadline)
-	if left <= 0 || retryErr.after > left {
-		r.metrics.expired.Inc()
+	if left <= 0 || retryErr.retryAfter > left {
+		r.metrics.unavailableErrors.Inc()
 		return errUnavailable.WithCause(retryErr)
 	}
-	timer := time.NewTimer(min(max(l.backoff, retryErr.after), left))
+	timer := time.NewTimer(min(max(l.backoff, retryErr.retryAfter), left))
 	defer timer.Stop()
 	select {
 	case <-placement.Changed:
@@ -45,14 +45,14 @@ func (l *lookup) wait(ctx context.Context, placement *keytable.Placement, retryE
 	case <-ctx.Done():
 		return fmt.Errorf("wait for the owner of %s: %w", l.req.Tenant, ctx.Err())
 	}
-	r.metrics.retried.Inc()
+	r.metrics.retries.Inc()
 	return nil
 }
 
-func (l *lookup) stopWaiting() {
+func (l *workerLookup) stopWaiting() {
 	if l.waitCounts != nil {
-		l.router.waiting.release(l.waitCounts, l.req.Bytes)
-		l.router.metrics.waiting.Add(-1)
+		l.router.waitLimiter.release(l.waitCounts, l.req.Bytes)
+		l.router.metrics.waitingRequests.Add(-1)
 	}
 }
 

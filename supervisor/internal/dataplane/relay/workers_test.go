@@ -15,11 +15,11 @@ import (
 
 // fakeWorkers implements Workers. Like tenants.Manager, it starts a worker on the first request.
 type fakeWorkers struct {
-	node    *node
-	handles atomic.Int64 // number of unreleased handles
+	node        *node
+	openHandles atomic.Int64 // number of unreleased handles
 
 	mu            sync.Mutex
-	gate          chan struct{} // if not nil, Acquire blocks until it is closed
+	startGate     chan struct{} // if not nil, Acquire blocks until it is closed
 	serving       map[bulkhead.TenantID]*fakeWorker
 	handlers      map[bulkhead.TenantID]http.HandlerFunc
 	configApplied map[bulkhead.TenantID]chan struct{} // WaitConfig blocks until the tenant's channel is closed
@@ -27,10 +27,10 @@ type fakeWorkers struct {
 }
 
 type fakeWorker struct {
-	epoch           bulkhead.Epoch
-	path            string
-	requests, query *http.Server
-	running         sync.WaitGroup
+	epoch                      bulkhead.Epoch
+	path                       string
+	requestServer, queryServer *http.Server
+	running                    sync.WaitGroup
 }
 
 type fakeHandle struct {
@@ -50,7 +50,7 @@ func (l *fakeHandle) DialQuery(ctx context.Context) (net.Conn, error) {
 }
 
 func (l *fakeHandle) Release() {
-	l.once.Do(func() { l.owner.handles.Add(-1) })
+	l.once.Do(func() { l.owner.openHandles.Add(-1) })
 }
 
 func (w *fakeWorkers) Acquire(ctx context.Context, id bulkhead.TenantID) (WorkerHandle, error) {
@@ -59,7 +59,7 @@ func (w *fakeWorkers) Acquire(ctx context.Context, id bulkhead.TenantID) (Worker
 	if w.acquireErr != nil {
 		return nil, w.acquireErr
 	}
-	if gate := w.gate; gate != nil {
+	if gate := w.startGate; gate != nil {
 		w.mu.Unlock()
 		select {
 		case <-gate:
@@ -77,7 +77,7 @@ func (w *fakeWorkers) Acquire(ctx context.Context, id bulkhead.TenantID) (Worker
 			return nil, err
 		}
 	}
-	w.handles.Add(1)
+	w.openHandles.Add(1)
 	return &fakeHandle{fakeWorker: p, owner: w}, nil
 }
 
@@ -92,8 +92,8 @@ func (w *fakeWorkers) start(id bulkhead.TenantID) (*fakeWorker, error) {
 	if h == nil {
 		h = w.echo
 	}
-	p.requests, p.query = &http.Server{Handler: h}, &http.Server{Handler: http.HandlerFunc(w.logs)}
-	for s, path := range map[*http.Server]string{p.requests: p.path + ".r", p.query: p.path + ".q"} {
+	p.requestServer, p.queryServer = &http.Server{Handler: h}, &http.Server{Handler: http.HandlerFunc(w.serveLogs)}
+	for s, path := range map[*http.Server]string{p.requestServer: p.path + ".r", p.queryServer: p.path + ".q"} {
 		l, err := net.Listen("unix", path)
 		if err != nil {
 			return nil, err
@@ -113,7 +113,7 @@ func (w *fakeWorkers) echo(out http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(out, "%s %s\n%s", w.node.id, r.RequestURI, body)
 }
 
-func (w *fakeWorkers) logs(out http.ResponseWriter, r *http.Request) {
+func (w *fakeWorkers) serveLogs(out http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(out, "log of %s at %s", r.URL.Query().Get("tenant"), w.node.id)
 }
 
@@ -124,8 +124,8 @@ func (w *fakeWorkers) kill(id bulkhead.TenantID) {
 	delete(w.serving, id)
 	w.mu.Unlock()
 	if p != nil {
-		p.requests.Close()
-		p.query.Close()
+		p.requestServer.Close()
+		p.queryServer.Close()
 		p.running.Wait()
 	}
 }
@@ -136,7 +136,7 @@ func (w *fakeWorkers) close() {
 	}
 }
 
-func (w *fakeWorkers) handle(id bulkhead.TenantID, h http.HandlerFunc) {
+func (w *fakeWorkers) setHandler(id bulkhead.TenantID, h http.HandlerFunc) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.handlers[id] = h
@@ -147,7 +147,7 @@ func (w *fakeWorkers) blockStarts() (open func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	gate := make(chan struct{})
-	w.gate = gate
+	w.startGate = gate
 	return sync.OnceFunc(func() { close(gate) })
 }
 

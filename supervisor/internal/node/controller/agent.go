@@ -133,7 +133,7 @@ func (a *Agent) registerVia(ctx context.Context, member string, req startRequest
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	return a.cfg.Peers.Call(ctx, member, callStart, req, new(emptyMessage))
+	return a.cfg.Peers.Call(ctx, member, callRegisterStart, req, new(emptyMessage))
 }
 
 // otherMembers returns the IDs of all cluster members except this node.
@@ -302,7 +302,7 @@ func (a *Agent) renewCertificate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var resp signResponse
-	if err := a.callLeader(ctx, callSign, signRequest{CSR: csr}, &resp); err != nil {
+	if err := a.callLeader(ctx, callSignCertificate, signRequest{CSR: csr}, &resp); err != nil {
 		return err
 	}
 	if err := a.agentCfg.SetIdentity(resp.Chain, key); err != nil {

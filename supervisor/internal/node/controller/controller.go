@@ -92,14 +92,14 @@ type leaderTerm struct {
 	leases    *lease.Table
 	reports   *reportStore
 
-	lastHeartbeat atomic.Int64 // last iteration of detectStalls, in nanoseconds
-	nodeStopped   atomic.Bool  // a node has shut down cleanly since Raft indexes were last recorded
+	lastHeartbeatNanos atomic.Int64 // last iteration of detectStalls, in nanoseconds
+	nodeStopped        atomic.Bool  // a node has shut down cleanly since Raft indexes were last recorded
 
-	mu           sync.Mutex
-	unplaced     map[bulkhead.TenantID]string // reason why no node can run the tenant
-	unmovable    map[bulkhead.TenantID]string // reason why the tenant cannot leave its current node
-	leaseLostAt  map[string]time.Duration     // by node ID: when the node last lost its lease
-	catchUpIndex map[string]uint64            // by node ID: the index to apply before a new lease is granted
+	mu               sync.Mutex
+	unplacedReasons  map[bulkhead.TenantID]string // reason why no node can run the tenant
+	unmovableReasons map[bulkhead.TenantID]string // reason why the tenant cannot leave its current node
+	leaseLostAt      map[string]time.Duration     // by node ID: when the node last lost its lease
+	catchUpIndex     map[string]uint64            // by node ID: the index to apply before a new lease is granted
 }
 
 // runTerm runs the leader's control loops until the leadership ends. Leases are granted as soon as
@@ -115,7 +115,7 @@ func (c *Controller) runTerm(ctx context.Context) {
 		leaseLostAt:  map[string]time.Duration{},
 		catchUpIndex: map[string]uint64{},
 	}
-	l.lastHeartbeat.Store(int64(l.startedAt))
+	l.lastHeartbeatNanos.Store(int64(l.startedAt))
 	l.leases.Reset(l.startedAt)
 	c.currentTerm.Store(l)
 	c.cfg.Log.Info("became the cluster leader", zap.Uint64("term", l.raftTerm))
@@ -176,14 +176,14 @@ func (l *leaderTerm) detectStalls(ctx context.Context) {
 			l.leases.Reset(now)
 			l.cfg.Log.Warn("the leader process was stalled; restarting the lease period of every node")
 		}
-		l.lastHeartbeat.Store(int64(now))
+		l.lastHeartbeatNanos.Store(int64(now))
 		return true
 	})
 }
 
 // hasStalled reports whether the process was suspended and detectStalls has not handled that yet.
 func (l *leaderTerm) hasStalled(now time.Duration) bool {
-	return now-time.Duration(l.lastHeartbeat.Load()) > stallThreshold
+	return now-time.Duration(l.lastHeartbeatNanos.Load()) > stallThreshold
 }
 
 // waitForState waits until the state contains all entries that were committed before this term. It

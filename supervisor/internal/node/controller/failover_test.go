@@ -74,8 +74,8 @@ func TestPartitionedNodeKillsItsWorkersBeforeItsTenantsMove(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		f.withLock(func() { f.nodes["n2"].partitioned = true })
 		time.Sleep(10 * time.Second)
-		if n := f.nodes["n2"]; n.snapshot().kills != 1 || n.agent.Lease().Held() {
-			t.Errorf("%d kills, held %v", n.snapshot().kills, n.agent.Lease().Held())
+		if n := f.nodes["n2"]; n.snapshot().workerKillCount != 1 || n.agent.Lease().Held() {
+			t.Errorf("%d kills, held %v", n.snapshot().workerKillCount, n.agent.Lease().Held())
 		}
 		if got := f.tenantsPerNode(); got["n2"] != 0 {
 			t.Errorf("assigned %v", got)
@@ -111,8 +111,8 @@ func TestNewLeaderWaitsAFullLeasePeriodBeforeFailover(t *testing.T) {
 			}
 		}
 		for _, id := range []string{"n2", "n3"} {
-			if n := f.nodes[id]; n.snapshot().kills > 0 || !n.agent.Lease().Held() {
-				t.Errorf("%s: %d kills, held %v; a leader change must not cost a lease", id, n.snapshot().kills, n.agent.Lease().Held())
+			if n := f.nodes[id]; n.snapshot().workerKillCount > 0 || !n.agent.Lease().Held() {
+				t.Errorf("%s: %d kills, held %v; a leader change must not cost a lease", id, n.snapshot().workerKillCount, n.agent.Lease().Held())
 			}
 		}
 	})
@@ -170,8 +170,8 @@ func TestPartitionedLeaderMovesNoTenantsAndGrantsNoLeases(t *testing.T) {
 		if moves := f.movesSince(checkpoint); len(moves) > 0 {
 			t.Errorf("moved: %v", moves)
 		}
-		if n := f.nodes["n1"]; n.snapshot().kills != 1 || n.agent.Lease().Held() {
-			t.Errorf("partitioned leader: %d kills, held %v: it granted itself a lease", n.snapshot().kills, n.agent.Lease().Held())
+		if n := f.nodes["n1"]; n.snapshot().workerKillCount != 1 || n.agent.Lease().Held() {
+			t.Errorf("partitioned leader: %d kills, held %v: it granted itself a lease", n.snapshot().workerKillCount, n.agent.Lease().Held())
 		}
 	})
 }
@@ -216,7 +216,7 @@ func TestLeasesAreRenewedWhileRaftLogIsBlocked(t *testing.T) {
 		f.mustApply(&command.SetDraining{ID: "n3", Draining: true})
 		time.Sleep(time.Minute)
 		for _, id := range f.nodeIDs() {
-			if n := f.nodes[id]; n.snapshot().kills > 0 {
+			if n := f.nodes[id]; n.snapshot().workerKillCount > 0 {
 				t.Errorf("%s lost its lease", id)
 			}
 		}
@@ -235,7 +235,7 @@ func TestNodeServesAgainOnlyWhenItHasCaughtUp(t *testing.T) {
 		f.run()
 		time.Sleep(10 * time.Second)
 		n := f.nodes["n3"]
-		f.withLock(func() { n.lag = 1 })
+		f.withLock(func() { n.unappliedEntries = 1 })
 		time.Sleep(10 * time.Second)
 		if !n.agent.Lease().Held() {
 			t.Error("lost its lease because it is behind")
@@ -247,8 +247,8 @@ func TestNodeServesAgainOnlyWhenItHasCaughtUp(t *testing.T) {
 		if n.agent.Lease().Held() {
 			t.Error("WaitLeaseExpired returned while the node holds its lease")
 		}
-		f.mustApply(&command.Apply{Upsert: extraTenants("x")})    // stands in for a key revocation
-		f.withLock(func() { n.partitioned, n.lag = false, 1000 }) // too far behind to catch up within the next 20 s
+		f.mustApply(&command.Apply{Upsert: extraTenants("x")})                 // stands in for a key revocation
+		f.withLock(func() { n.partitioned, n.unappliedEntries = false, 1000 }) // too far behind to catch up within the next 20 s
 		time.Sleep(20 * time.Second)
 		if n.agent.Lease().Held() {
 			t.Error("got a lease without applying the missed entries")
@@ -256,7 +256,7 @@ func TestNodeServesAgainOnlyWhenItHasCaughtUp(t *testing.T) {
 		if st := f.nodes["n2"].controller.Status(t.Context()); st.Nodes[2].Alive {
 			t.Error("the leader reports a node without a lease as alive")
 		}
-		f.withLock(func() { n.lag = 0 })
+		f.withLock(func() { n.unappliedEntries = 0 })
 		time.Sleep(time.Second)
 		if !n.agent.Lease().Held() {
 			t.Error("got no lease though it has caught up")

@@ -22,12 +22,12 @@ import (
 func (n *fakeNode) Now() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return time.Since(n.start) + n.clockSkew
+	return time.Since(n.startedAt) + n.clockSkew
 }
 
-func (n *fakeNode) SetDeadline(ns int64) { n.withLock(func() { n.deadline = ns }) }
+func (n *fakeNode) SetDeadline(ns int64) { n.withLock(func() { n.leaseDeadlineNanos = ns }) }
 
-func (n *fakeNode) killWorkers() { n.withLock(func() { n.kills++ }) }
+func (n *fakeNode) killWorkers() { n.withLock(func() { n.workerKillCount++ }) }
 
 func (n *fakeNode) cert() *tls.Certificate {
 	n.mu.Lock()
@@ -51,7 +51,7 @@ func (n *fakeNode) reports() (list []TenantReport, missing []string) {
 		t, _ := n.state.View().Tenant(id)
 		list = append(list, TenantReport{Tenant: id, Running: true, InFlight: n.inFlight[id], Position: &placement.Position{Epoch: t.Epoch, Seq: 7}})
 	}
-	return list, slices.Clone(n.missing)
+	return list, slices.Clone(n.missingItems)
 }
 
 func (n *fakeNode) diskFull() bool {
@@ -69,7 +69,7 @@ func (n *fakeNode) releaseWorker(ctx context.Context, tenant bulkhead.TenantID, 
 	})
 	defer n.withLock(func() { n.releasesInProgress-- })
 	select {
-	case <-time.After(n.releaseTime):
+	case <-time.After(n.releaseDelay):
 		n.withLock(func() { n.released[tenant] = true })
 		return nil
 	case <-ctx.Done():
@@ -133,7 +133,7 @@ func (n *fakeNode) HandleCall(method string, h callHandler) {
 	n.withLock(func() { n.handlers[method] = h })
 }
 func (n *fakeNode) Disconnect(node string) {
-	n.withLock(func() { n.disconnected = append(n.disconnected, node) })
+	n.withLock(func() { n.disconnectedPeers = append(n.disconnectedPeers, node) })
 }
 
 func (n *fakeNode) Leader() (string, bool) {
@@ -209,7 +209,7 @@ func (n *fakeNode) Status() cluster.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return cluster.Status{
-		NodeID: n.id, Leader: n.leader, Term: n.term, LastIndex: n.index, CommitIndex: n.index, AppliedIndex: n.index - min(n.index, n.lag),
+		NodeID: n.id, Leader: n.leader, Term: n.term, LastIndex: n.raftIndex, CommitIndex: n.raftIndex, AppliedIndex: n.raftIndex - min(n.raftIndex, n.unappliedEntries),
 		FsyncP99: 3 * time.Millisecond, Members: n.members, Voters: len(n.members), FailureTolerance: 1,
 	}
 }

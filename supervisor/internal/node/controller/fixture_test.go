@@ -21,12 +21,12 @@ import (
 // as if replication were instantaneous. The test controls leadership, crashes and partitions.
 type fakeCluster struct {
 	t         *testing.T
-	start     time.Time
+	startedAt time.Time
 	authority *ca.CA
 
 	mu         sync.Mutex
 	state      *state.State
-	index      uint64
+	raftIndex  uint64
 	leader     string
 	term       uint64
 	members    []cluster.Member
@@ -58,18 +58,18 @@ type fakeNode struct {
 	handlers           map[string]callHandler
 	down, partitioned  bool
 	diskIsFull         bool
-	missing            []string // replicated items that are missing on the node
+	missingItems       []string // replicated items that are missing on the node
 	checksums          []state.Checksums
 	clockSkew          time.Duration
-	lag                uint64 // number of committed entries that the node has not applied
-	deadline           int64
-	kills              int
+	unappliedEntries   uint64 // number of committed entries that the node has not applied
+	leaseDeadlineNanos int64
+	workerKillCount    int
 	releasesInProgress int
 	released           map[bulkhead.TenantID]bool
-	releaseTime        time.Duration
+	releaseDelay       time.Duration
 	inFlight           map[bulkhead.TenantID]int
 	certificate        *tls.Certificate
-	disconnected       []string
+	disconnectedPeers  []string
 	membershipChanges  []string // Raft membership changes that the node has made, such as "add n3"
 }
 
@@ -78,7 +78,7 @@ func newFakeCluster(t *testing.T, nodes, tenants int) *fakeCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fakeCluster{t: t, start: time.Now(), authority: auth, state: state.New(), nodes: map[string]*fakeNode{}}
+	f := &fakeCluster{t: t, startedAt: time.Now(), authority: auth, state: state.New(), nodes: map[string]*fakeNode{}}
 	for i := range nodes {
 		f.addMember(fmt.Sprintf("n%d", i+1))
 	}
@@ -251,8 +251,8 @@ func (f *fakeCluster) mustApply(cmd command.Command) any {
 }
 
 func (f *fakeCluster) apply(cmd command.Command) (any, error) {
-	f.index++
-	raw, err := state.Encode(cmd, fmt.Sprintf("id-%d", f.index), time.Now())
+	f.raftIndex++
+	raw, err := state.Encode(cmd, fmt.Sprintf("id-%d", f.raftIndex), time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -263,13 +263,13 @@ func (f *fakeCluster) apply(cmd command.Command) (any, error) {
 	if a, ok := cmd.(*command.Assign); ok {
 		f.checkMoves(a)
 	}
-	return f.state.Apply(f.index, env)
+	return f.state.Apply(f.raftIndex, env)
 }
 
 // checkMoves records the moves and fails the test if a tenant is taken from a node that may still serve it.
 func (f *fakeCluster) checkMoves(a *command.Assign) {
 	for _, m := range a.Moves {
-		f.moves = append(f.moves, timedMove{time.Since(f.start), m})
+		f.moves = append(f.moves, timedMove{time.Since(f.startedAt), m})
 		from := f.nodes[m.From]
 		if t, ok := f.state.View().Tenant(m.Tenant); ok && from == nil {
 			from = f.nodes[t.Node] // the node of the tenant's latest epoch
@@ -277,7 +277,7 @@ func (f *fakeCluster) checkMoves(a *command.Assign) {
 		if from == nil || from.agent == nil || from.released[m.Tenant] {
 			continue
 		}
-		if from.deadline > int64(time.Since(f.start)+from.clockSkew) && !from.down {
+		if from.leaseDeadlineNanos > int64(time.Since(f.startedAt)+from.clockSkew) && !from.down {
 			f.t.Errorf("%s was taken from %s, which holds a lease and has not released it", m.Tenant, m.From)
 		}
 	}
@@ -305,22 +305,22 @@ func (f *fakeCluster) movesSince(at time.Duration) (list []timedMove) {
 
 // nodeSnapshot is a copy of the fields of a fakeNode that tests assert on.
 type nodeSnapshot struct {
-	kills, releasing      int
-	deadline              int64
-	changes, disconnected []string
-	members               int
+	workerKillCount, releasesInProgress  int
+	leaseDeadlineNanos                   int64
+	membershipChanges, disconnectedPeers []string
+	memberCount                          int
 }
 
 func (n *fakeNode) snapshot() nodeSnapshot {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return nodeSnapshot{n.kills, n.releasesInProgress, n.deadline, slices.Clone(n.membershipChanges), slices.Clone(n.disconnected), len(n.members)}
+	return nodeSnapshot{n.workerKillCount, n.releasesInProgress, n.leaseDeadlineNanos, slices.Clone(n.membershipChanges), slices.Clone(n.disconnectedPeers), len(n.members)}
 }
 
 func (f *fakeCluster) lastIndex() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.index
+	return f.raftIndex
 }
 
-func (f *fakeCluster) now() time.Duration { return time.Since(f.start) }
+func (f *fakeCluster) now() time.Duration { return time.Since(f.startedAt) }

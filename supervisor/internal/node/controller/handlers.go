@@ -15,8 +15,8 @@ func (c *Controller) registerHandlers() {
 	c.cfg.Peers.HandleCall(callRenewLease, jsonHandler(c.handleRenewLease))
 	c.cfg.Peers.HandleCall(callReleaseLease, jsonHandler(c.handleReleaseLease))
 	c.cfg.Peers.HandleCall(callLeaseExpiry, jsonHandler(c.handleLeaseExpiry))
-	c.cfg.Peers.HandleCall(callStart, jsonHandler(c.handleStart))
-	c.cfg.Peers.HandleCall(callSign, jsonHandler(c.handleSign))
+	c.cfg.Peers.HandleCall(callRegisterStart, jsonHandler(c.handleStart))
+	c.cfg.Peers.HandleCall(callSignCertificate, jsonHandler(c.handleSign))
 	c.cfg.Peers.HandleCall(callStatus, jsonHandler(c.handleStatus))
 }
 
@@ -121,7 +121,7 @@ func (c *Controller) handleStart(ctx context.Context, peer string, req startRequ
 		if forwarded {
 			return nil, notLeaderError() // a request is forwarded at most once
 		}
-		return emptyMessage{}, c.callLeader(ctx, callStart, req, new(emptyMessage))
+		return emptyMessage{}, c.callLeader(ctx, callRegisterStart, req, new(emptyMessage))
 	}
 
 	if forwarded {

@@ -17,22 +17,22 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
 )
 
-// joiner is a machine that has a join token and one TLS connection to the cluster.
-type joiner struct {
-	token    ca.Token
-	exporter []byte
+// joiningNode is a machine that has a join token and one TLS connection to the cluster.
+type joiningNode struct {
+	token            ca.Token
+	tlsExporterValue []byte
 }
 
-func newJoiner(t *testing.T, f *fakeCluster) joiner {
+func newJoiner(t *testing.T, f *fakeCluster) joiningNode {
 	token, err := ca.NewToken(f.authority.SPKI())
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.mustApply(&command.CreateJoinToken{ID: token.ID, Key: token.Key(), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
-	return joiner{token, bytes.Repeat([]byte{7}, ca.ExporterBytes)}
+	return joiningNode{token, bytes.Repeat([]byte{7}, ca.ExporterBytes)}
 }
 
-func (j joiner) request(t *testing.T, node string) transport.JoinRequest {
+func (j joiningNode) request(t *testing.T, node string) transport.JoinRequest {
 	key, err := ca.NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func (j joiner) request(t *testing.T, node string) transport.JoinRequest {
 	}
 	return transport.JoinRequest{
 		Token: j.token.ID, Node: node, CSR: csr, Payload: payload,
-		Proof: j.token.Prove(j.exporter), Exporter: j.exporter,
+		Proof: j.token.Prove(j.tlsExporterValue), Exporter: j.tlsExporterValue,
 	}
 }
 
@@ -185,12 +185,12 @@ func TestForwardedStartRequiresSignatureOfStartingNode(t *testing.T) {
 		"the certificate of another node": foreign,
 	}
 	for name, r := range forged {
-		if err := f.nodes["n2"].Call(t.Context(), "n1", callStart, r, new(emptyMessage)); errorCode(err) != "wrong_node" {
+		if err := f.nodes["n2"].Call(t.Context(), "n1", callRegisterStart, r, new(emptyMessage)); errorCode(err) != "wrong_node" {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	// n2 forwards to the leader
-	if err := f.nodes["n3"].Call(t.Context(), "n2", callStart, signed("n3", start), new(emptyMessage)); err != nil {
+	if err := f.nodes["n3"].Call(t.Context(), "n2", callRegisterStart, signed("n3", start), new(emptyMessage)); err != nil {
 		t.Error(err)
 	}
 	if n, _ := f.nodes["n1"].state.View().Node("n3"); n.Addr != start.Start.Addr {

@@ -22,13 +22,13 @@ import (
 
 // Method names of the calls between nodes. All except callReleaseTenant are sent to the leader.
 const (
-	callRenewLease    = "lease/renew"
-	callReleaseLease  = "lease/release"
-	callLeaseExpiry   = "lease/expiry"
-	callStatus        = "cluster/status"
-	callSign          = "node/sign"
-	callStart         = "node/start"
-	callReleaseTenant = "tenant/release"
+	callRenewLease      = "lease/renew"
+	callReleaseLease    = "lease/release"
+	callLeaseExpiry     = "lease/expiry"
+	callStatus          = "cluster/status"
+	callSignCertificate = "node/sign"
+	callRegisterStart   = "node/start"
+	callReleaseTenant   = "tenant/release"
 )
 
 // renewRequest asks the leader to renew a node's lease and reports the node's status.

@@ -2,19 +2,19 @@ package controller
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// collector exports the cluster's leadership and membership as Prometheus gauges. It reads all
+// membershipCollector exports the cluster's leadership and membership as Prometheus gauges. It reads all
 // values from memory.
-type collector struct{ *Agent }
+type membershipCollector struct{ *Agent }
 
 // Collector returns a Prometheus collector for the status of the cluster.
-func (a *Agent) Collector() prometheus.Collector { return collector{a} }
+func (a *Agent) Collector() prometheus.Collector { return membershipCollector{a} }
 
 // Describe implements prometheus.Collector. It sends no descriptors, which makes the collector
 // unchecked, because the set of metrics depends on whether the node is the leader.
-func (collector) Describe(chan<- *prometheus.Desc) {}
+func (membershipCollector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
-func (c collector) Collect(out chan<- prometheus.Metric) {
+func (c membershipCollector) Collect(out chan<- prometheus.Metric) {
 	gauge := func(name, help string, value float64) {
 		desc := prometheus.NewDesc("bulkhead_cluster_"+name, help, nil, nil)
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value)

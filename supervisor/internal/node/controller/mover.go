@@ -16,9 +16,9 @@ const (
 	moveRetryDelay    = 10 * time.Second // before a failed move is attempted again
 )
 
-// mover executes planned moves of tenants, one at a time. Required moves, such as those off a
+// tenantMover executes planned moves of tenants, one at a time. Required moves, such as those off a
 // draining node, take precedence over moves that balance the load.
-type mover struct {
+type tenantMover struct {
 	*leaderTerm
 	balancer placement.Balancer
 	retryAt  map[moveKey]time.Duration // earliest time for the next attempt of each failed move
@@ -26,15 +26,15 @@ type mover struct {
 
 // moveKey identifies a tenant's planned move away from a node.
 type moveKey struct {
-	tenant bulkhead.TenantID
-	from   string
+	tenant   bulkhead.TenantID
+	fromNode string
 }
 
-func newMover(l *leaderTerm) *mover {
-	return &mover{leaderTerm: l, retryAt: map[moveKey]time.Duration{}}
+func newMover(l *leaderTerm) *tenantMover {
+	return &tenantMover{leaderTerm: l, retryAt: map[moveKey]time.Duration{}}
 }
 
-func (m *mover) run(ctx context.Context) {
+func (m *tenantMover) run(ctx context.Context) {
 	repeat(ctx, moveCheckInterval, func() bool {
 		m.planAndMove(ctx)
 		return true
@@ -42,13 +42,13 @@ func (m *mover) run(ctx context.Context) {
 }
 
 // planAndMove computes the moves that are due and executes them until the plan becomes stale.
-func (m *mover) planAndMove(ctx context.Context) {
+func (m *tenantMover) planAndMove(ctx context.Context) {
 	now := m.cfg.Clock.Now()
 	m.reports.updateLoads(now)
 	view := m.raft.State().View()
 	input := m.placementInput(view, now)
 	moves, unmovable := placement.Relocate(input)
-	m.recordProblems(&m.unmovable, unmovable)
+	m.recordProblems(&m.unmovableReasons, unmovable)
 
 	if len(moves) == 0 {
 		if move, ok := m.balancer.Next(input, now); ok {
@@ -69,7 +69,7 @@ func (m *mover) planAndMove(ctx context.Context) {
 
 // moveTenant asks the tenant's node to release the tenant and then assigns it to the destination. If
 // a step fails or the node dies, the placer or a later plan completes the move.
-func (m *mover) moveTenant(ctx context.Context, move command.Move) {
+func (m *tenantMover) moveTenant(ctx context.Context, move command.Move) {
 	key := moveKey{move.Tenant, move.From}
 	delete(m.retryAt, key)
 	if err := m.requestRelease(ctx, move); err != nil {
@@ -85,7 +85,7 @@ func (m *mover) moveTenant(ctx context.Context, move command.Move) {
 
 // requestRelease asks the tenant's node to release the tenant. It gives up early if the node's lease
 // expires.
-func (m *mover) requestRelease(ctx context.Context, move command.Move) error {
+func (m *tenantMover) requestRelease(ctx context.Context, move command.Move) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.ReleaseTimeout+callTimeout)
 	defer cancel()
 	done := make(chan error, 1)

@@ -28,7 +28,7 @@ func TestDrainMovesTenantsOneAtATimeAndTransfersLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		for _, n := range f.nodes {
-			n.releaseTime = 300 * time.Millisecond
+			n.releaseDelay = 300 * time.Millisecond
 		}
 		f.run()
 		time.Sleep(10 * time.Second)
@@ -90,12 +90,12 @@ func TestLeaderWithFullDiskGivesUpTenantsAndLeadership(t *testing.T) {
 func TestTenantsFailOverWhenDrainingNodeDiesMidMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
-		f.nodes["n3"].releaseTime = time.Hour
+		f.nodes["n3"].releaseDelay = time.Hour
 		f.run()
 		time.Sleep(10 * time.Second)
 		f.mustApply(&command.SetDraining{ID: "n3", Draining: true})
 		time.Sleep(3 * time.Second)
-		if f.nodes["n3"].snapshot().releasing != 1 {
+		if f.nodes["n3"].snapshot().releasesInProgress != 1 {
 			t.Fatal("no move is under way")
 		}
 		f.nodes["n3"].crash()
@@ -158,15 +158,15 @@ func TestRemovedNodesTenantsWaitForItsLease(t *testing.T) {
 		checkpoint := f.now()
 		f.mustApply(&command.RemoveNode{ID: "n4"})
 		time.Sleep(3 * time.Second)
-		if moves := f.movesSince(checkpoint); n.snapshot().deadline > int64(f.now()) && len(moves) > 0 {
+		if moves := f.movesSince(checkpoint); n.snapshot().leaseDeadlineNanos > int64(f.now()) && len(moves) > 0 {
 			t.Errorf("moved while the removed node holds its lease: %v", moves)
 		}
 		time.Sleep(3 * time.Second)
 		if got := f.tenantsPerNode(); got[""] != 0 || got["n4"] != 0 {
 			t.Errorf("assigned %v", got)
 		}
-		if n.snapshot().kills != 1 {
-			t.Errorf("the removed node ended its workers %d times", n.snapshot().kills)
+		if n.snapshot().workerKillCount != 1 {
+			t.Errorf("the removed node ended its workers %d times", n.snapshot().workerKillCount)
 		}
 		f.withLock(func() { n.partitioned = false })
 		time.Sleep(5 * time.Second)
@@ -174,11 +174,11 @@ func TestRemovedNodesTenantsWaitForItsLease(t *testing.T) {
 			t.Error("a removed node got a lease")
 		}
 		leader := f.nodes["n1"]
-		if !slices.Contains(leader.snapshot().changes, "remove n4") || !slices.Contains(leader.snapshot().disconnected, "n4") {
-			t.Errorf("changes %v, disconnected %v", leader.snapshot().changes, leader.snapshot().disconnected)
+		if !slices.Contains(leader.snapshot().membershipChanges, "remove n4") || !slices.Contains(leader.snapshot().disconnectedPeers, "n4") {
+			t.Errorf("changes %v, disconnected %v", leader.snapshot().membershipChanges, leader.snapshot().disconnectedPeers)
 		}
-		if leader.snapshot().members != 3 {
-			t.Errorf("%d members", leader.snapshot().members)
+		if leader.snapshot().memberCount != 3 {
+			t.Errorf("%d members", leader.snapshot().memberCount)
 		}
 	})
 }
@@ -220,16 +220,16 @@ func TestNewMemberIsPromotedOnceStable(t *testing.T) {
 		f.nodes["n3"].run()
 		time.Sleep(5 * time.Second)
 		leader := f.nodes["n1"]
-		if !slices.Equal(leader.snapshot().changes, []string{"add n3"}) {
-			t.Errorf("changes %v", leader.snapshot().changes)
+		if !slices.Equal(leader.snapshot().membershipChanges, []string{"add n3"}) {
+			t.Errorf("changes %v", leader.snapshot().membershipChanges)
 		}
 		f.withLock(func() {
 			i := slices.IndexFunc(f.members, func(m cluster.Member) bool { return m.ID == "n3" })
 			f.members[i].Stable = true
 		})
 		time.Sleep(5 * time.Second)
-		if !slices.Equal(leader.snapshot().changes, []string{"add n3", "promote n3"}) {
-			t.Errorf("changes %v", leader.snapshot().changes)
+		if !slices.Equal(leader.snapshot().membershipChanges, []string{"add n3", "promote n3"}) {
+			t.Errorf("changes %v", leader.snapshot().membershipChanges)
 		}
 		for _, id := range f.state.View().Tenants() {
 			if tenant, _ := f.state.View().Tenant(id); len(tenant.Learners) != 1 || tenant.Learners[0].Node != "n3" {

@@ -20,9 +20,9 @@ const (
 	maxMovesPerCommand   = 500
 )
 
-// placer assigns a node to new tenants and to tenants whose node has lost its lease. It runs in its
+// tenantPlacer assigns a node to new tenants and to tenants whose node has lost its lease. It runs in its
 // own goroutine so that no other task delays a failover.
-type placer struct {
+type tenantPlacer struct {
 	*leaderTerm
 
 	// The following four fields record the result of the previous check.
@@ -35,11 +35,11 @@ type placer struct {
 	retryAt      time.Duration // when to retry the tenants that could not be placed; 0 if there are none
 }
 
-func newPlacer(l *leaderTerm) *placer {
-	return &placer{leaderTerm: l, placementDue: true}
+func newPlacer(l *leaderTerm) *tenantPlacer {
+	return &tenantPlacer{leaderTerm: l, placementDue: true}
 }
 
-func (p *placer) run(ctx context.Context) {
+func (p *tenantPlacer) run(ctx context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
@@ -52,7 +52,7 @@ func (p *placer) run(ctx context.Context) {
 	}
 }
 
-func (p *placer) placeIfDue(ctx context.Context) {
+func (p *tenantPlacer) placeIfDue(ctx context.Context) {
 	now := p.cfg.Clock.Now()
 	if p.hasStalled(now) {
 		return
@@ -69,14 +69,14 @@ func (p *placer) placeIfDue(ctx context.Context) {
 // isReady reports whether placement may begin. A new leader waits until every node has renewed its
 // lease or lost it, or until newLeaderGracePeriod has passed. Otherwise it would assign all tenants
 // to the first nodes that renew.
-func (p *placer) isReady(now time.Duration) bool {
+func (p *tenantPlacer) isReady(now time.Duration) bool {
 	waitingForNode := slices.ContainsFunc(p.silentNodes, func(node string) bool { return !slices.Contains(p.expiredNodes, node) })
 	return !waitingForNode || now-p.startedAt >= newLeaderGracePeriod
 }
 
 // detectChanges sets placementDue if the nodes or tenants have changed such that a tenant may need
 // a node. It is cheap enough to run on every tick.
-func (p *placer) detectChanges(view *state.View, now time.Duration) {
+func (p *tenantPlacer) detectChanges(view *state.View, now time.Duration) {
 	nodes := nodeIDs(view.Nodes())
 	expired := p.leases.Expired(now, nodes)
 	silent := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !p.isSilent(node, now) })
@@ -103,7 +103,7 @@ func (p *placer) detectChanges(view *state.View, now time.Duration) {
 }
 
 // recordLostLeases records and logs the nodes whose lease has expired since the previous check.
-func (p *placer) recordLostLeases(expired []string, now time.Duration) {
+func (p *tenantPlacer) recordLostLeases(expired []string, now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, node := range expired {
@@ -116,9 +116,9 @@ func (p *placer) recordLostLeases(expired []string, now time.Duration) {
 
 // placeTenants plans the assignments and commits them after a majority has confirmed that this node
 // is still the leader.
-func (p *placer) placeTenants(ctx context.Context, view *state.View, now time.Duration) {
+func (p *tenantPlacer) placeTenants(ctx context.Context, view *state.View, now time.Duration) {
 	moves, unplaced := placement.Plan(p.placementInput(view, now))
-	p.recordProblems(&p.unplaced, unplaced)
+	p.recordProblems(&p.unplacedReasons, unplaced)
 	p.placementDue = false
 	p.retryAt = 0
 	if len(unplaced) > 0 {

@@ -8,9 +8,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// addRedundancy adds to status which replicated items are missing on each node. It also lowers the
+// addRedundancyStatus adds to status which replicated items are missing on each node. It also lowers the
 // failure tolerance: if only one live node still has an item, no further node may fail.
-func (l *leaderTerm) addRedundancy(status *wire.ClusterStatus, input placement.Input) {
+func (l *leaderTerm) addRedundancyStatus(status *wire.ClusterStatus, input placement.Input) {
 	missingSomewhere := map[string]bool{}
 	for i := range status.Nodes {
 		node := &status.Nodes[i]

@@ -30,9 +30,9 @@ func TestStatusCountsAndNamesMissingItems(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeCluster(t, 3, 0)
-			f.nodes["n1"].missing = c.n1
-			f.nodes["n2"].missing = c.n2
-			f.nodes["n3"].missing = c.n3
+			f.nodes["n1"].missingItems = c.n1
+			f.nodes["n2"].missingItems = c.n2
+			f.nodes["n3"].missingItems = c.n3
 			f.run()
 			time.Sleep(10 * time.Second)
 			st := f.nodes["n2"].controller.Status(t.Context())

@@ -26,7 +26,7 @@ type reportTracker struct {
 	mu           sync.Mutex
 	collectedAt  time.Time
 	current      map[bulkhead.TenantID]TenantReport
-	missing      []string
+	missingItems []string
 	termID       string                             // the leader term that acknowledged the reports
 	acknowledged map[bulkhead.TenantID]TenantReport // the reports that the leader has received
 }
@@ -53,7 +53,7 @@ func (t *reportTracker) addChanges(req *renewRequest) {
 		}
 	}
 	req.TermID = t.termID
-	req.Missing = t.missing
+	req.Missing = t.missingItems
 }
 
 func (t *reportTracker) collectLocked() {
@@ -62,7 +62,7 @@ func (t *reportTracker) collectLocked() {
 	if len(missing) > maxMissingItems {
 		missing = []string{wire.MissingAll}
 	}
-	t.missing = missing
+	t.missingItems = missing
 	t.current = map[bulkhead.TenantID]TenantReport{}
 	for _, report := range reports {
 		t.current[report.Tenant] = report

@@ -16,7 +16,7 @@ import (
 )
 
 // The leader's view converges on the node's despite size limits, lost responses and a new leader.
-func TestIncrementalReportsConverge(t *testing.T) {
+func TestLeaderConvergesOnIncrementalTenantReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		truth := map[bulkhead.TenantID]TenantReport{}
 		for i := range maxReportsPerRenewal + 100 {

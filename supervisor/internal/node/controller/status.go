@@ -115,7 +115,7 @@ func (l *leaderTerm) leaderStatus() wire.ClusterStatus {
 		}
 		node.ReplicaLag = lag[node.ID]
 	}
-	l.addRedundancy(&status, input)
+	l.addRedundancyStatus(&status, input)
 	status.Unassigned = append(l.placementProblems(), l.reports.failingTenants(view)...)
 	return status
 }
@@ -145,7 +145,7 @@ func (l *leaderTerm) placementProblems() []wire.Unassigned {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var problems []wire.Unassigned
-	for _, reasons := range []map[bulkhead.TenantID]string{l.unplaced, l.unmovable} {
+	for _, reasons := range []map[bulkhead.TenantID]string{l.unplacedReasons, l.unmovableReasons} {
 		for id, reason := range reasons {
 			problems = append(problems, wire.Unassigned{Tenant: id, Reason: reason})
 		}

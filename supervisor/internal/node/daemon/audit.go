@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	recordRetryDelay  = 5 * time.Second // pause before recording the node's start is retried
-	recordTimeout     = 5 * time.Second // timeout for recording a digest mismatch
-	recordStopTimeout = time.Second     // short, because recording is impossible without a quorum
+	recordRetryDelay      = 5 * time.Second // pause before recording the node's start is retried
+	mismatchRecordTimeout = 5 * time.Second // timeout for recording a digest mismatch
+	recordStopTimeout     = time.Second     // short, because recording is impossible without a quorum
 )
 
 // auditLog groups the node's components of the audit log.
@@ -57,7 +57,7 @@ func (n *Node) openAuditLog() error {
 	n.openAuditBlobs()
 
 	n.audit.store, err = auditlog.OpenStore(auditlog.StoreConfig{
-		Dir:          filepath.Join(n.cfg.DataDir, auditClass),
+		Dir:          filepath.Join(n.cfg.DataDir, auditBlobClass),
 		Files:        n.blobs.audit,
 		Proposer:     n.cluster,
 		View:         n.view,
@@ -147,7 +147,7 @@ func (a *auditLog) recordDigestMismatch(adapter, digest string) {
 	if _, recorded := a.recordedDigests.LoadOrStore(digest, true); recorded {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), mismatchRecordTimeout)
 	defer cancel()
 	event := audit.Event{Action: auditlog.ActionForged, Object: adapter + " " + digest, Result: audit.Denied}
 	if err := a.recordNodeEvent(ctx, event); err != nil {

@@ -18,9 +18,9 @@ import (
 
 // Classes of blobs, besides weights.Class. Each is also a subdirectory of the data directory.
 const (
-	pluginClass = "plugins" // plugin binaries
-	usageClass  = "usage"   // archived usage and receipts; see packages archive and proof
-	auditClass  = "audit"   // archived records of the audit log
+	pluginBlobClass = "plugins" // plugin binaries
+	usageBlobClass  = "usage"   // archived usage and receipts; see packages archive and proof
+	auditBlobClass  = "audit"   // archived records of the audit log
 )
 
 const (
@@ -37,17 +37,17 @@ const (
 // blobStores holds the files that are replicated to every node, because any node may have to run
 // any tenant.
 type blobStores struct {
-	plugins *blob.Store
-	weights *blob.Store
-	usage   *blob.Store
-	audit   *blob.Store
-	clones  *weights.Store // the tenants' private clones of weights; not replicated
+	plugins      *blob.Store
+	weights      *blob.Store
+	usage        *blob.Store
+	audit        *blob.Store
+	weightClones *weights.Store // the tenants' private clones of weights; not replicated
 }
 
 // openBlobStores opens all stores except that of the audit log, which openAuditBlobs opens earlier.
 func (n *Node) openBlobStores() error {
 	n.blobs.plugins = n.openBlobStore(blob.Config{
-		Class:         pluginClass,
+		Class:         pluginBlobClass,
 		Mode:          0o500,
 		ScrubInterval: time.Hour,
 		Referenced:    n.referencedPlugins,
@@ -60,7 +60,7 @@ func (n *Node) openBlobStores() error {
 		OwnerAllowed:  n.mayOwnWeights,
 	})
 	n.blobs.usage = n.openBlobStore(blob.Config{
-		Class:         usageClass,
+		Class:         usageBlobClass,
 		Mode:          0o400,
 		ScrubInterval: day,
 		Retention:     usageRetention,
@@ -69,14 +69,14 @@ func (n *Node) openBlobStores() error {
 	})
 
 	var err error
-	n.blobs.clones, err = weights.Open(weights.Config{Dir: n.cfg.DataDir, View: n.view, CheckSpace: n.checkSpace})
+	n.blobs.weightClones, err = weights.Open(weights.Config{Dir: n.cfg.DataDir, View: n.view, CheckSpace: n.checkSpace})
 	return err
 }
 
 // openAuditBlobs opens the store of archived audit records. Damaged files are kept as evidence.
 func (n *Node) openAuditBlobs() {
 	n.blobs.audit = n.openBlobStore(blob.Config{
-		Class:         auditClass,
+		Class:         auditBlobClass,
 		Mode:          0o400,
 		ScrubInterval: 7 * day,
 		KeepDamaged:   true,
@@ -164,22 +164,22 @@ func (n *Node) mayOwnWeights(owner string) bool {
 	return owner == weights.OwnerDir("") || n.tenantMayOwnFiles(owner)
 }
 
-// replicated returns the stores that are replicated between nodes.
-func (s *blobStores) replicated() []*blob.Store {
+// replicatedStores returns the stores that are replicated between nodes.
+func (s *blobStores) replicatedStores() []*blob.Store {
 	return []*blob.Store{s.plugins, s.weights, s.usage, s.audit}
 }
 
-// register registers the handlers with which other nodes fetch blobs.
-func (s *blobStores) register() {
-	for _, store := range s.replicated() {
+// registerHandlers registers the handlers with which other nodes fetch blobs.
+func (s *blobStores) registerHandlers() {
+	for _, store := range s.replicatedStores() {
 		store.Register()
 	}
 }
 
-// missing returns the names of the items that are missing or damaged on this node.
-func (s *blobStores) missing() []string {
+// missingItems returns the names of the items that are missing or damaged on this node.
+func (s *blobStores) missingItems() []string {
 	var items []string
-	for _, store := range s.replicated() {
+	for _, store := range s.replicatedStores() {
 		items = append(items, store.Missing()...)
 	}
 	return items
@@ -187,7 +187,7 @@ func (s *blobStores) missing() []string {
 
 // start starts the tasks that keep the stores in line with the state. watch subscribes to its changes.
 func (s *blobStores) start(tasks taskGroup, watch func() (<-chan struct{}, func()), log *zap.Logger) {
-	for _, store := range s.replicated() {
+	for _, store := range s.replicatedStores() {
 		tasks.start(func(ctx context.Context) {
 			changed, stop := watch()
 			defer stop()
@@ -198,7 +198,7 @@ func (s *blobStores) start(tasks taskGroup, watch func() (<-chan struct{}, func(
 		ticker := time.NewTicker(clonePruneInterval)
 		defer ticker.Stop()
 		for {
-			if err := s.clones.Prune(); err != nil {
+			if err := s.weightClones.Prune(); err != nil {
 				log.Warn("deleting unused clones of weights failed", zap.Error(err))
 			}
 			select {

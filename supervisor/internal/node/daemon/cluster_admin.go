@@ -92,7 +92,7 @@ func (a *clusterAdmin) Transfer(ctx context.Context, target string) (string, err
 	if oldLeader == target {
 		return oldLeader, nil
 	}
-	if err := a.transport.Call(ctx, oldLeader, callTransfer, target, nil); err != nil {
+	if err := a.transport.Call(ctx, oldLeader, callTransferLeader, target, nil); err != nil {
 		return "", err
 	}
 

@@ -76,12 +76,12 @@ type Node struct {
 	blobs      blobStores
 
 	// Workers and hosted models.
-	spawner *spawn.Spawner
-	tenants *tenants.Manager
-	models  *models.Manager
-	gpu     gpu.Driver // nil if the node has no GPU
-	slices  *gpuslice.Manager
-	erasure *erasureTasks
+	spawner      *spawn.Spawner
+	tenants      *tenants.Manager
+	models       *models.Manager
+	gpu          gpu.Driver // nil if the node has no GPU
+	sliceManager *gpuslice.Manager
+	erasure      *erasureTasks
 
 	// Billing and auditing.
 	ledger  *ledger.Ledger
@@ -108,7 +108,7 @@ type Node struct {
 	firstLease    chan struct{} // closed when the node acquires a lease for the first time
 	leaseAcquired chan struct{} // signaled whenever the node acquires a lease; one slot
 	shuttingDown  atomic.Bool   // set when Run begins to drain
-	failed        chan error    // receives the error that stops the node; one slot
+	fatalErrors   chan error    // receives the error that stops the node; one slot
 	closers       []func()      // cleanup functions, in the order of opening
 }
 
@@ -132,7 +132,7 @@ func Open(ctx context.Context, cfg configs.Server, opts Options) (*Node, error) 
 		metrics:       prometheus.NewRegistry(),
 		firstLease:    make(chan struct{}),
 		leaseAcquired: make(chan struct{}, 1),
-		failed:        make(chan error, 1),
+		fatalErrors:   make(chan error, 1),
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
@@ -187,7 +187,7 @@ func (n *Node) onClose(closer func()) { n.closers = append(n.closers, closer) }
 // fail makes Run stop the node and return err. Only the first error is kept.
 func (n *Node) fail(err error) {
 	select {
-	case n.failed <- err:
+	case n.fatalErrors <- err:
 	default:
 	}
 }
@@ -214,7 +214,7 @@ func (n *Node) makeDirectories() error {
 	if err := member.PrepareDataDir(dataDir); err != nil {
 		return explainDataDirError(dataDir, err)
 	}
-	for _, name := range []string{pluginClass, weights.Class, usageClass, auditClass, spawnScratchDir} {
+	for _, name := range []string{pluginBlobClass, weights.Class, usageBlobClass, auditBlobClass, spawnScratchDir} {
 		if err := os.MkdirAll(filepath.Join(dataDir, name), 0o700); err != nil {
 			return explainDataDirError(dataDir, fmt.Errorf("create directory: %w", err))
 		}
@@ -242,7 +242,7 @@ func CheckDataDir(dataDir string) error {
 func explainDataDirError(dataDir string, err error) error {
 	switch {
 	case errors.Is(err, member.ErrIncompatibleFormat):
-		return &exitError{err, exitConfig}
+		return &exitError{err, exitBadConfig}
 	case err != nil:
 		return fmt.Errorf("%w%s", err, ownerHint(dataDir, err))
 	}
@@ -275,7 +275,7 @@ func (n *Node) openTelemetry() error {
 		Log:       n.log.Named("telemetry"),
 	})
 	if err != nil {
-		return &exitError{err, exitConfig}
+		return &exitError{err, exitBadConfig}
 	}
 	n.onClose(n.telemetry.Close)
 	return nil

@@ -23,15 +23,15 @@ const (
 // diskMonitor watches the free space in the data directory. It checks in the background, so that
 // isFull returns at once even if the disk hangs.
 type diskMonitor struct {
-	freeBytes func() (int64, error)
-	minFree   int64 // free bytes below which the workers refuse requests
-	log       *zap.Logger
-	full      atomic.Bool
+	freeBytes    func() (int64, error)
+	minFreeBytes int64 // free bytes below which the workers refuse requests
+	log          *zap.Logger
+	full         atomic.Bool
 }
 
 // isFull reports whether the disk is so full that tenants should move to other nodes while this
-// node can still serve them. It becomes true below 1.5 times minFree and false again at twice
-// minFree, so that tenants do not move back and forth.
+// node can still serve them. It becomes true below 1.5 times minFreeBytes and false again at twice
+// minFreeBytes, so that tenants do not move back and forth.
 func (m *diskMonitor) isFull() bool { return m.full.Load() }
 
 // run checks the disk periodically until ctx ends.
@@ -57,9 +57,9 @@ func (m *diskMonitor) check() {
 	}
 
 	wasFull := m.full.Load()
-	threshold := m.minFree + m.minFree/2
+	threshold := m.minFreeBytes + m.minFreeBytes/2
 	if wasFull {
-		threshold = 2 * m.minFree
+		threshold = 2 * m.minFreeBytes
 	}
 	full := free < threshold
 	if full == wasFull {
@@ -74,8 +74,8 @@ func (m *diskMonitor) check() {
 	}
 }
 
-// minFree returns the free space in bytes below which journals accept no more records.
-func (n *Node) minFree() int64 {
+// minFreeBytes returns the free space in bytes below which journals accept no more records.
+func (n *Node) minFreeBytes() int64 {
 	return cmp.Or(int64(n.cfg.Journal.MinFree), defaultMinFree)
 }
 
@@ -85,7 +85,7 @@ func (n *Node) checkSpace(size int64) error {
 	if err != nil {
 		return err
 	}
-	if free-size < 2*n.minFree() {
+	if free-size < 2*n.minFreeBytes() {
 		return bulkhead.NewError(bulkhead.CodeLowSpace, fmt.Sprintf("The node's disk does not have space for another %d MiB.", size>>20))
 	}
 	return nil

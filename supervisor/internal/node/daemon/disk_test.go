@@ -10,7 +10,7 @@ import (
 // The disk counts as full before workers refuse requests, and stays full until it has clearly more
 // space, so that tenants do not move back and forth.
 func TestDiskFullHasHysteresis(t *testing.T) {
-	monitor := &diskMonitor{minFree: 100, log: zap.NewNop()}
+	monitor := &diskMonitor{minFreeBytes: 100, log: zap.NewNop()}
 	for _, step := range []struct {
 		free     int64
 		err      error

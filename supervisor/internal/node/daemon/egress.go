@@ -43,16 +43,16 @@ func egressConfig(cfg *configs.Egress) egress.Config {
 // caBundlePaths lists where Linux distributions keep their CA certificates.
 var caBundlePaths = []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"}
 
-// systemRoots caches the host's CA certificates for workers, which cannot read files. It is safe for
+// systemCACache caches the host's CA certificates for workers, which cannot read files. It is safe for
 // concurrent use.
-type systemRoots struct {
+type systemCACache struct {
 	mu      sync.Mutex
 	modTime time.Time // modification time of the file when pem was read
 	pem     []byte
 }
 
 // read returns the certificates as PEM, or nil if there are none. It rereads a changed file.
-func (r *systemRoots) read() []byte {
+func (r *systemCACache) read() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, path := range caBundlePaths {

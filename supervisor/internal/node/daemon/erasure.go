@@ -84,6 +84,6 @@ func (e tenantEraser) EraseFiles(ctx context.Context, id bulkhead.TenantID) erro
 	return errors.Join(
 		e.blobs.weights.DeleteOwner(weights.OwnerDir(id)),
 		e.blobs.usage.DeleteOwner(string(id)),
-		e.blobs.clones.DeleteTenant(id),
+		e.blobs.weightClones.DeleteTenant(id),
 	)
 }

@@ -3,9 +3,9 @@ package daemon
 // Exit statuses of the process. They tell the service manager whether to restart the node; see
 // configs/systemd.
 const (
-	exitConfig   = 2 // the configuration, the cluster key or the data directory is wrong
-	exitStalled  = 3 // the node stopped itself because its disk failed; a restart may help
-	exitExpelled = 4 // the node was removed or its disk was rolled back; it must not restart
+	exitBadConfig   = 2 // the configuration, the cluster key or the data directory is wrong
+	exitDiskStalled = 3 // the node stopped itself because its disk failed; a restart may help
+	exitExpelled    = 4 // the node was removed or its disk was rolled back; it must not restart
 )
 
 // exitError is an error that determines the exit status of the process.

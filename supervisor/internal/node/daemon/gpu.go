@@ -34,7 +34,7 @@ func (n *Node) openSlices() error {
 		return err
 	}
 
-	n.slices, err = gpuslice.Open(gpuslice.Config{
+	n.sliceManager, err = gpuslice.Open(gpuslice.Config{
 		Node:    n.cfg.NodeID,
 		Cluster: n.cluster,
 		Driver:  n.gpu,
@@ -47,7 +47,7 @@ func (n *Node) openSlices() error {
 	if err != nil {
 		return err
 	}
-	n.slices.SetServing(false) // until onLeaseAcquired
+	n.sliceManager.SetServing(false) // until onLeaseAcquired
 	return nil
 }
 
@@ -66,7 +66,7 @@ func (n *Node) openGPUDriver() error {
 	return nil
 }
 
-// chargeRequest is the input of callCharge.
+// chargeRequest is the input of callChargeSlice.
 type chargeRequest struct {
 	Tenant bulkhead.TenantID  `json:"tenant"`
 	Usage  control.SliceUsage `json:"usage"`
@@ -76,12 +76,12 @@ type chargeRequest struct {
 // than the one that held the slice.
 func (n *Node) chargeSliceUsage(ctx context.Context, tenant bulkhead.TenantID, usage control.SliceUsage) error {
 	if node, remote := n.remoteNodeOf(tenant); remote {
-		return n.transport.Call(ctx, node, callCharge, chargeRequest{tenant, usage}, nil)
+		return n.transport.Call(ctx, node, callChargeSlice, chargeRequest{tenant, usage}, nil)
 	}
 	return n.tenants.Charge(ctx, tenant, usage)
 }
 
-// handleCharge handles callCharge.
+// handleCharge handles callChargeSlice.
 func (n *Node) handleCharge(ctx context.Context, req chargeRequest) (struct{}, error) {
 	return struct{}{}, n.tenants.Charge(ctx, req.Tenant, req.Usage)
 }

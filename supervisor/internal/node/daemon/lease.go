@@ -52,9 +52,9 @@ func (n *Node) openController() error {
 		return err
 	}
 	n.disk = &diskMonitor{
-		freeBytes: func() (int64, error) { return freeBytes(n.cfg.DataDir) },
-		minFree:   n.minFree(),
-		log:       n.log.Named("disk"),
+		freeBytes:    func() (int64, error) { return freeBytes(n.cfg.DataDir) },
+		minFreeBytes: n.minFreeBytes(),
+		log:          n.log.Named("disk"),
 	}
 	n.agent, err = n.controller.NewAgent(controller.AgentConfig{
 		Start: command.StartNode{
@@ -101,7 +101,7 @@ func (n *Node) runAgent(ctx context.Context) {
 // onLeaseLost kills all workers. Model servers keep running, but are unreachable without workers.
 func (n *Node) onLeaseLost() {
 	n.peers.upToDate.Store(false)
-	n.slices.SetServing(false)
+	n.sliceManager.SetServing(false)
 	n.tenants.KillAll()
 }
 
@@ -113,7 +113,7 @@ func (n *Node) onLeaseAcquired() {
 		return
 	}
 	n.peers.upToDate.Store(true)
-	n.slices.SetServing(true)
+	n.sliceManager.SetServing(true)
 	if err := n.tenants.Resume(); err != nil {
 		n.log.Warn("looking for uncommitted receipts failed", zap.Error(err))
 	}
@@ -217,7 +217,7 @@ func (n *Node) reportToLeader() (reports []controller.TenantReport, missing []st
 		reports = append(reports, *report)
 	}
 
-	missing = n.blobs.missing()
+	missing = n.blobs.missingItems()
 	for _, id := range n.shares.exchange.Missing() {
 		missing = append(missing, wire.ShareItem(id))
 	}

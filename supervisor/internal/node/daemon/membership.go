@@ -21,14 +21,14 @@ import (
 
 // Names of the calls between nodes that this package handles.
 const (
-	callForward   = "raft/forward"     // forwards a command to the leader
-	callTransfer  = "raft/transfer"    // asks the leader to transfer the leadership
-	callRestore   = "snapshot/restore" // sends a snapshot to the leader, which restores it
-	callReloadKey = "key/read"         // makes a node reload the cluster key; returns the public key
-	callFlush     = "usage/flush"      // runs tenants.Manager.Flush
-	callCharge    = "slices/charge"    // charges slice usage to a tenant of the called node
-	callModels    = "models/status"    // returns the status of a tenant's hosted models
-	callWorker    = "worker/status"    // returns the status of a tenant's worker
+	callForwardCommand  = "raft/forward"     // forwards a command to the leader
+	callTransferLeader  = "raft/transfer"    // asks the leader to transfer the leadership
+	callRestoreSnapshot = "snapshot/restore" // sends a snapshot to the leader, which restores it
+	callReloadKey       = "key/read"         // makes a node reload the cluster key; returns the public key
+	callFlushUsage      = "usage/flush"      // runs tenants.Manager.Flush
+	callChargeSlice     = "slices/charge"    // charges slice usage to a tenant of the called node
+	callModelStatus     = "models/status"    // returns the status of a tenant's hosted models
+	callWorkerStatus    = "worker/status"    // returns the status of a tenant's worker
 )
 
 // serviceReplica is the name of the streams that carry journal replication between nodes.
@@ -154,7 +154,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		RaftMultiplier: n.cfg.Cluster.RaftMultiplier,
 		Forward:        n.forwardCommand,
 		OnApply:        onApply,
-		FailStop:       func(err error) { n.fail(&exitError{err, exitStalled}) },
+		FailStop:       func(err error) { n.fail(&exitError{err, exitDiskStalled}) },
 	})
 	if err != nil {
 		return fmt.Errorf("open cluster state: %w", err)
@@ -165,14 +165,14 @@ func (n *Node) openCluster(ctx context.Context) error {
 		}
 	})
 	onApply(n.cluster.State())
-	n.transport.HandleCall(callForward, jsonHandler(n.cluster.HandleForward))
-	n.transport.HandleCall(callTransfer, jsonHandler(n.handleTransfer))
+	n.transport.HandleCall(callForwardCommand, jsonHandler(n.cluster.HandleForward))
+	n.transport.HandleCall(callTransferLeader, jsonHandler(n.handleTransfer))
 
 	if n.isSoleMember() {
 		return n.checkClusterKey() // the state is complete, so there is no need to wait for the lease
 	}
 	if err := n.cfg.Cluster.CheckAdvertise(); err != nil {
-		return &exitError{fmt.Errorf("this node depends on other members, or its Raft log is missing: %w", err), exitConfig}
+		return &exitError{fmt.Errorf("this node depends on other members, or its Raft log is missing: %w", err), exitBadConfig}
 	}
 	return nil
 }
@@ -194,11 +194,11 @@ func (n *Node) memberIDs() []string {
 // forwardCommand sends an encoded command to the leader.
 func (n *Node) forwardCommand(ctx context.Context, leader string, raw []byte) (cluster.ForwardResult, error) {
 	var result cluster.ForwardResult
-	err := n.transport.Call(ctx, leader, callForward, raw, &result)
+	err := n.transport.Call(ctx, leader, callForwardCommand, raw, &result)
 	return result, err
 }
 
-// handleTransfer handles callTransfer. An empty target lets Raft choose the next leader.
+// handleTransfer handles callTransferLeader. An empty target lets Raft choose the next leader.
 func (n *Node) handleTransfer(ctx context.Context, target string) (struct{}, error) {
 	if target == "" {
 		return struct{}{}, n.cluster.TransferLeadership(ctx)
@@ -210,14 +210,14 @@ func (n *Node) handleTransfer(ctx context.Context, target string) (struct{}, err
 // called after all components are open.
 func (n *Node) registerPeerHandlers() {
 	n.router.Register(n.streams, n.transport)
-	n.blobs.register()
+	n.blobs.registerHandlers()
 	n.shares.exchange.Register(n.transport)
-	n.transport.HandleBody(callRestore, n.handleRestore)
+	n.transport.HandleBody(callRestoreSnapshot, n.handleRestore)
 	n.transport.HandleCall(callReloadKey, jsonHandler(n.handleReloadKey))
-	n.transport.HandleCall(callFlush, jsonHandler(n.handleFlush))
-	n.transport.HandleCall(callCharge, jsonHandler(n.handleCharge))
-	n.transport.HandleCall(callModels, jsonHandler(n.localModels))
-	n.transport.HandleCall(callWorker, jsonHandler(n.localWorker))
+	n.transport.HandleCall(callFlushUsage, jsonHandler(n.handleFlush))
+	n.transport.HandleCall(callChargeSlice, jsonHandler(n.handleCharge))
+	n.transport.HandleCall(callModelStatus, jsonHandler(n.localModelStatus))
+	n.transport.HandleCall(callWorkerStatus, jsonHandler(n.localWorkerStatus))
 	n.streams.HandleStream(serviceReplica, n.replicas.HandleStream)
 }
 

@@ -27,7 +27,7 @@ func (n *Node) registerMetrics() {
 		collectorFunc(func(out metricSink) {
 			view := n.view()
 			collectWorkerMetrics(out, n.tenants.Statuses())
-			collectSliceMetrics(out, n.slices.Loads())
+			collectSliceMetrics(out, n.sliceManager.Loads())
 			collectCardinalityMetrics(out, view.TenantsAtCardinalityLimit())
 			collectAlertMetrics(out, view)
 		}),

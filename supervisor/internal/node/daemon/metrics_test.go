@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// gather returns the samples of the named metric, keyed by their label values in order of the names.
-func gather(t *testing.T, name string, collect collectorFunc) map[string]float64 {
+// gatherSamples returns the samples of the named metric, keyed by their label values in order of the names.
+func gatherSamples(t *testing.T, name string, collect collectorFunc) map[string]float64 {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(collect)
@@ -54,7 +54,7 @@ func TestSliceAndCardinalityMetricsAreExportedPerTenant(t *testing.T) {
 		"bulkhead_slice_gpu_busy_ratio":            {}, // not reported by the hardware
 		"bulkhead_usage_cardinality_limit_reached": {"[globex]": 1},
 	} {
-		if got := gather(t, name, collect); !maps.Equal(got, want) {
+		if got := gatherSamples(t, name, collect); !maps.Equal(got, want) {
 			t.Errorf("%s = %v, want %v", name, got, want)
 		}
 	}

@@ -14,9 +14,9 @@ func (n *Node) openModels() error {
 	n.models = models.New(models.Config{
 		Node:         n.cfg.NodeID,
 		State:        n.view,
-		Slices:       n.slices,
+		Slices:       n.sliceManager,
 		Spawner:      n.spawner,
-		Weights:      n.blobs.clones,
+		Weights:      n.blobs.weightClones,
 		Driver:       n.gpu,
 		Engines:      n.cfg.Engines,
 		DrainTimeout: n.cfg.Gateway.DrainTimeout,
@@ -26,7 +26,7 @@ func (n *Node) openModels() error {
 	return nil
 }
 
-// modelsRequest is the input of callModels.
+// modelsRequest is the input of callModelStatus.
 type modelsRequest struct {
 	Tenant   bulkhead.TenantID `json:"tenant"`
 	OutputOf string            `json:"output_of"` // model whose server output to include; may be empty
@@ -40,17 +40,17 @@ func (h hostedModels) Models(ctx context.Context, tenant bulkhead.TenantID, outp
 	req := modelsRequest{Tenant: tenant, OutputOf: outputOf}
 	node, remote := h.node.remoteNodeOf(tenant)
 	if !remote {
-		return h.node.localModels(ctx, req)
+		return h.node.localModelStatus(ctx, req)
 	}
 	var result wire.HostedModels
-	if err := h.node.transport.Call(ctx, node, callModels, req, &result); err != nil {
+	if err := h.node.transport.Call(ctx, node, callModelStatus, req, &result); err != nil {
 		return result, fmt.Errorf("query %s for the models of %s: %w", node, tenant, err)
 	}
 	return result, nil
 }
 
-// localModels returns the status of a tenant's models on this node. It handles callModels.
-func (n *Node) localModels(_ context.Context, req modelsRequest) (wire.HostedModels, error) {
+// localModelStatus returns the status of a tenant's models on this node. It handles callModelStatus.
+func (n *Node) localModelStatus(_ context.Context, req modelsRequest) (wire.HostedModels, error) {
 	result := wire.HostedModels{Models: []wire.HostedModel{}}
 	for _, status := range n.models.Status(req.Tenant) {
 		result.Models = append(result.Models, wire.HostedModel{

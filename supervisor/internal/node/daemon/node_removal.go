@@ -75,7 +75,7 @@ func itemsOnlyOn(view *state.View, nodes []wire.NodeStatus, node string) []strin
 			continue
 		}
 		heldElsewhere := slices.ContainsFunc(nodes, func(other wire.NodeStatus) bool {
-			return other.ID != node && other.Holds(item) && shouldHold(view, other.ID, item)
+			return other.ID != node && other.Holds(item) && shouldHoldReplica(view, other.ID, item)
 		})
 		if !heldElsewhere {
 			items = append(items, item)
@@ -84,9 +84,9 @@ func itemsOnlyOn(view *state.View, nodes []wire.NodeStatus, node string) []strin
 	return items
 }
 
-// shouldHold reports whether node should have a replica of item. A journal is on its voters, and
+// shouldHoldReplica reports whether node should have a replica of item. A journal is on its voters, and
 // every other item is on all nodes.
-func shouldHold(view *state.View, node, item string) bool {
+func shouldHoldReplica(view *state.View, node, item string) bool {
 	tenant, isJournal := strings.CutPrefix(item, wire.JournalItem(""))
 	if !isJournal {
 		return true

@@ -103,7 +103,7 @@ func (n *Node) startBackgroundTasks(tasks taskGroup) {
 	n.blobs.start(tasks, n.cluster.Watch, n.log)
 	n.audit.start(tasks)
 	tasks.start(n.erasure.driver.Run, n.erasure.agent.Run)
-	tasks.start(n.archive.Run, n.alerts.Run, n.slices.Run, n.shares.exchange.Run, n.router.Run)
+	tasks.start(n.archive.Run, n.alerts.Run, n.sliceManager.Run, n.shares.exchange.Run, n.router.Run)
 	if n.sso != nil {
 		tasks.start(n.sso.Run)
 	}
@@ -119,7 +119,7 @@ func (n *Node) waitForSoleMemberLease(ctx context.Context) {
 	select {
 	case <-n.firstLease:
 	case <-ctx.Done():
-	case err := <-n.failed:
+	case err := <-n.fatalErrors:
 		n.fail(err) // put it back for waitForShutdown
 	}
 }
@@ -130,7 +130,7 @@ func (n *Node) waitForSoleMemberLease(ctx context.Context) {
 func (n *Node) waitForShutdown(ctx context.Context) (failure error) {
 	select {
 	case <-ctx.Done():
-	case failure = <-n.failed:
+	case failure = <-n.fatalErrors:
 	case <-n.spawner.Done():
 		failure = errors.New("the spawner has exited")
 	}
@@ -143,7 +143,7 @@ func (n *Node) waitForShutdown(ctx context.Context) (failure error) {
 	n.log.Info("no longer ready; serving until load balancers have noticed", zap.Duration("for", notice))
 	select {
 	case <-time.After(notice):
-	case failure = <-n.failed:
+	case failure = <-n.fatalErrors:
 	case <-n.spawner.Done():
 	}
 	return failure

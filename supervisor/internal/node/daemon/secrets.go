@@ -34,7 +34,7 @@ func (n *Node) loadClusterKey(create bool) error {
 		clear(key)
 	}
 	if err != nil {
-		return &exitError{fmt.Errorf("%w; every node needs the cluster key (see \"Install\" in OPERATIONS.md)", err), exitConfig}
+		return &exitError{fmt.Errorf("%w; every node needs the cluster key (see \"Install\" in OPERATIONS.md)", err), exitBadConfig}
 	}
 	return nil
 }
@@ -44,7 +44,7 @@ func (n *Node) loadClusterKey(create bool) error {
 func (n *Node) checkClusterKey() error {
 	info, _ := n.view().Cluster()
 	if _, err := n.box.Reseal(member.CAContext(info.ID), info.CAKey); err != nil {
-		return &exitError{errors.New("the cluster key or cluster.name of this node does not match its data"), exitConfig}
+		return &exitError{errors.New("the cluster key or cluster.name of this node does not match its data"), exitBadConfig}
 	}
 	return nil
 }

@@ -128,14 +128,14 @@ func (a snapshotAdmin) restoreOnLeader(ctx context.Context, r io.Reader) error {
 	case leader == "":
 		return noLeaderError()
 	}
-	err := a.node.transport.Call(ctx, leader, callRestore, r, nil)
+	err := a.node.transport.Call(ctx, leader, callRestoreSnapshot, r, nil)
 	if errors.Is(err, transport.ErrNoResponse) {
 		return restoreUnknownError(err)
 	}
 	return err
 }
 
-// handleRestore handles callRestore.
+// handleRestore handles callRestoreSnapshot.
 func (n *Node) handleRestore(ctx context.Context, peer string, snapshot io.Reader) (any, error) {
 	n.log.Warn("restoring a snapshot", zap.String("from", peer))
 	err := n.cluster.RestoreSnapshot(ctx, snapshot)

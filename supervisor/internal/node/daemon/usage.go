@@ -53,7 +53,7 @@ func (n *Node) flushUsage(ids []bulkhead.TenantID) {
 	for _, node := range n.otherNodesRunning(ids) {
 		remote.Go(func() {
 			var lastSeqs map[bulkhead.TenantID]uint64
-			if err := n.transport.Call(ctx, node, callFlush, ids, &lastSeqs); err == nil {
+			if err := n.transport.Call(ctx, node, callFlushUsage, ids, &lastSeqs); err == nil {
 				n.waitCommitted(ctx, lastSeqs)
 			}
 		})
@@ -83,7 +83,7 @@ func (n *Node) flushLocalWorkers(ids []bulkhead.TenantID) map[bulkhead.TenantID]
 	return n.tenants.Flush(ctx, ids)
 }
 
-// handleFlush handles callFlush.
+// handleFlush handles callFlushUsage.
 func (n *Node) handleFlush(_ context.Context, ids []bulkhead.TenantID) (map[bulkhead.TenantID]uint64, error) {
 	return n.flushLocalWorkers(ids), nil
 }

@@ -60,7 +60,7 @@ func (n *Node) openTenants() error {
 	sandbox := n.spawner.Sandbox()
 	sandbox.Require = n.cfg.Isolation.Required()
 	sandbox.OpenFiles = int64(n.cfg.Worker.NoFile)
-	roots := &systemRoots{}
+	roots := &systemCACache{}
 	if roots.read() == nil {
 		n.log.Warn("no CA bundle found; the certificates of HTTPS providers cannot be verified")
 	}
@@ -132,7 +132,7 @@ func (n *Node) workerSpawner() *tenants.SandboxSpawner {
 			CPUPercent:  int64(worker.CPUQuota),
 		},
 		OnDigestMismatch: n.audit.recordDigestMismatch,
-		PluginPath:       func(_, digest string) string { return filepath.Join(n.cfg.DataDir, pluginClass, digest) },
+		PluginPath:       func(_, digest string) string { return filepath.Join(n.cfg.DataDir, pluginBlobClass, digest) },
 	}
 }
 
@@ -148,9 +148,9 @@ func (n *Node) workerStatus(ctx context.Context, id bulkhead.TenantID) (wire.Wor
 	var worker wire.Worker
 	var err error
 	if node, remote := n.remoteNodeOf(id); remote {
-		err = n.transport.Call(ctx, node, callWorker, id, &worker)
+		err = n.transport.Call(ctx, node, callWorkerStatus, id, &worker)
 	} else {
-		worker, err = n.localWorker(ctx, id)
+		worker, err = n.localWorkerStatus(ctx, id)
 	}
 	if err != nil {
 		return worker, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's node does not respond.").WithCause(err)
@@ -162,8 +162,8 @@ func (n *Node) workerStatus(ctx context.Context, id bulkhead.TenantID) (wire.Wor
 	return worker, nil
 }
 
-// localWorker returns the status of a tenant's worker on this node. It handles callWorker.
-func (n *Node) localWorker(_ context.Context, id bulkhead.TenantID) (wire.Worker, error) {
+// localWorkerStatus returns the status of a tenant's worker on this node. It handles callWorkerStatus.
+func (n *Node) localWorkerStatus(_ context.Context, id bulkhead.TenantID) (wire.Worker, error) {
 	for _, status := range n.tenants.Statuses() {
 		if status.Tenant != id {
 			continue

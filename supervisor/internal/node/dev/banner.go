@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// gettingStarted is the format of the first commands to try. Its arguments are the path of dev.env
+// gettingStartedFormat is the format of the first commands to try. Its arguments are the path of dev.env
 // and that of this program.
-const gettingStarted = `
+const gettingStartedFormat = `
   . %[1]s
   curl -s $BULKHEAD_URL/v1/chat/completions -H "Authorization: Bearer $ACME_PROD_KEY" ` +
 	`-H 'Content-Type: application/json' -d '{"model":"echo","messages":[{"role":"user","content":"hello"}]}'
@@ -44,7 +44,7 @@ func printGettingStarted(out io.Writer, layers []control.Layer, dataDir string) 
 	if len(inactive) > 0 {
 		fmt.Fprintf(out, "  isolation layers unavailable on this host: %s\n", strings.Join(inactive, "; "))
 	}
-	fmt.Fprintf(out, gettingStarted, shellQuote(filepath.Join(dataDir, "dev.env")), shellQuote(os.Args[0]))
+	fmt.Fprintf(out, gettingStartedFormat, shellQuote(filepath.Join(dataDir, "dev.env")), shellQuote(os.Args[0]))
 }
 
 // summarizeLayers returns the names of the active layers, and those of the inactive layers with the

@@ -31,13 +31,13 @@ const (
 // localCluster is a development cluster on this host. Each node is a `bulkhead server` process with
 // its own data directory and configuration file.
 type localCluster struct {
-	dataDir      string // parent of the nodes' data directories
-	program      string // path of the bulkhead binary
-	adminToken   string
-	allowPlain   bool
-	out          io.Writer
-	nodes        []*localNode
-	restartDelay time.Duration
+	dataDir        string // parent of the nodes' data directories
+	binaryPath     string // path of the bulkhead binary
+	adminToken     string
+	allowPlainHTTP bool
+	out            io.Writer
+	nodes          []*localNode
+	restartDelay   time.Duration
 }
 
 // runCluster runs opts.Nodes nodes as child processes until ctx ends.
@@ -55,9 +55,9 @@ func runCluster(ctx context.Context, opts Options) error {
 		running.Go(func() { c.supervise(nodesCtx, node) })
 	}
 
-	err = c.form(ctx, start)
+	err = c.formCluster(ctx, start)
 	if err == nil {
-		err = c.seed(ctx)
+		err = c.seedDemoTenants(ctx)
 	}
 	if ctx.Err() != nil {
 		return nil // an error would only be a consequence of the interrupt
@@ -76,7 +76,7 @@ func newLocalCluster(opts Options) (*localCluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
-	c := &localCluster{dataDir: opts.Data, program: program, allowPlain: opts.AllowPlain, out: opts.Out, restartDelay: defaultRestartDelay}
+	c := &localCluster{dataDir: opts.Data, binaryPath: program, allowPlainHTTP: opts.AllowPlain, out: opts.Out, restartDelay: defaultRestartDelay}
 	for i := range opts.Nodes {
 		id := fmt.Sprintf("node%d", i+1)
 		c.nodes = append(c.nodes, &localNode{id: id, dir: filepath.Join(c.dataDir, id)})
@@ -130,9 +130,9 @@ func (c *localCluster) loadSharedSecrets() error {
 	return err
 }
 
-// form calls start for every node and waits until all are voters. At the first start it creates the
+// formCluster calls start for every node and waits until all are voters. At the first start it creates the
 // cluster on the first node. Existing members start before new nodes join, which needs a quorum.
-func (c *localCluster) form(ctx context.Context, start func(*localNode)) error {
+func (c *localCluster) formCluster(ctx context.Context, start func(*localNode)) error {
 	if first := c.nodes[0]; !first.isMember() {
 		if _, err := c.runCLI(ctx, "", "cluster", "init", "--config", first.configFile(), "-o", "json"); err != nil {
 			return fmt.Errorf("create the cluster: %w", err)
@@ -226,7 +226,7 @@ func (c *localCluster) urls() (data, admin string) {
 func (c *localCluster) runCLI(ctx context.Context, stdin string, args ...string) ([]byte, error) {
 	_, adminURLs := c.urls()
 	var stdout, stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, c.program, args...)
+	cmd := exec.CommandContext(ctx, c.binaryPath, args...)
 	cmd.Env = append(os.Environ(), "BULKHEAD_ADDR="+adminURLs, "BULKHEAD_TOKEN="+c.adminToken)
 	cmd.Stdin = strings.NewReader(stdin)
 	cmd.Stdout = &stdout

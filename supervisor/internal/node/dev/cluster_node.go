@@ -50,19 +50,19 @@ type localNode struct {
 	dataAddr, adminAddr, clusterAddr string // host:port
 }
 
-func (n *localNode) configFile() string   { return filepath.Join(n.dir, "server.yaml") }
-func (n *localNode) memberMarker() string { return filepath.Join(n.dir, "dev-member") }
-func (n *localNode) pidFile() string      { return filepath.Join(n.dir, "supervisor.pid") }
+func (n *localNode) configFile() string       { return filepath.Join(n.dir, "server.yaml") }
+func (n *localNode) memberMarkerFile() string { return filepath.Join(n.dir, "dev-member") }
+func (n *localNode) pidFile() string          { return filepath.Join(n.dir, "supervisor.pid") }
 
 // isMember reports whether markMember was called, in this or an earlier run.
 func (n *localNode) isMember() bool {
-	_, err := os.Stat(n.memberMarker())
+	_, err := os.Stat(n.memberMarkerFile())
 	return err == nil
 }
 
 // markMember records in the node's directory that the node is a member of the cluster.
 func (n *localNode) markMember() error {
-	if err := os.WriteFile(n.memberMarker(), nil, 0o600); err != nil {
+	if err := os.WriteFile(n.memberMarkerFile(), nil, 0o600); err != nil {
 		return fmt.Errorf("record that %s is a member: %w", n.id, err)
 	}
 	return nil
@@ -142,7 +142,7 @@ func (c *localCluster) writeConfig(node *localNode) error {
 		return fmt.Errorf("create directory: %w", err)
 	}
 	text := fmt.Sprintf(configTemplate,
-		node.id, node.dir, node.dataAddr, c.allowPlain, node.adminAddr, c.tokenFile(), node.clusterAddr, c.keyFile(), configs.BestEffort)
+		node.id, node.dir, node.dataAddr, c.allowPlainHTTP, node.adminAddr, c.tokenFile(), node.clusterAddr, c.keyFile(), configs.BestEffort)
 	if err := durable.Replace(node.configFile(), []byte(text)); err != nil {
 		return fmt.Errorf("write configuration: %w", err)
 	}
@@ -176,7 +176,7 @@ func (c *localCluster) runNode(ctx context.Context, node *localNode) error {
 	}
 	defer log.Close()
 
-	cmd := exec.CommandContext(ctx, c.program, "server", "--config", node.configFile())
+	cmd := exec.CommandContext(ctx, c.binaryPath, "server", "--config", node.configFile())
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = stopTimeout

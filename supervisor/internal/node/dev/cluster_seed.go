@@ -19,8 +19,8 @@ type listedObject struct {
 	Metadata struct{ Name, Tenant string }
 }
 
-// seed creates the demo tenants if the cluster is empty, and writes dev.env.
-func (c *localCluster) seed(ctx context.Context) error {
+// seedDemoTenants creates the demo tenants if the cluster is empty, and writes dev.env.
+func (c *localCluster) seedDemoTenants(ctx context.Context) error {
 	var objects []listedObject
 	if err := c.runCLIJSON(ctx, &objects, "get", "all"); err != nil {
 		return err
@@ -79,7 +79,7 @@ func hasDemoAccount(objects []listedObject, key demoKey) bool {
 func (c *localCluster) createKey(ctx context.Context, key demoKey) (string, error) {
 	var created wire.KeyCreated
 	err := c.runCLIJSON(ctx, &created, "key", "create",
-		"--tenant", string(key.tenant), "--project", demoProject, "--env", key.env, "--service-account", demoAccount)
+		"--tenant", string(key.tenant), "--project", demoProject, "--env", key.environment, "--service-account", demoAccount)
 	return created.Key, err
 }
 

@@ -28,15 +28,15 @@ const fakeStateEnv = "BULKHEAD_TEST_FAKE_STATE"
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(fakeStateEnv); dir != "" {
-		os.Exit(fakeState(dir).run(os.Args[1:]))
+		os.Exit(fakeProgramStateDir(dir).runCommand(os.Args[1:]))
 	}
 	os.Exit(m.Run())
 }
 
-// fakeState is the directory in which the fake bulkhead program keeps lists, one file each.
-type fakeState string
+// fakeProgramStateDir is the directory in which the fake bulkhead program keeps lists, one file each.
+type fakeProgramStateDir string
 
-func (s fakeState) add(list, line string) {
+func (s fakeProgramStateDir) appendToList(list, line string) {
 	f, err := os.OpenFile(filepath.Join(string(s), list), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err == nil {
 		fmt.Fprintln(f, line)
@@ -45,19 +45,19 @@ func (s fakeState) add(list, line string) {
 }
 
 // printJSONArray prints the lines of a list as the elements of a JSON array.
-func (s fakeState) printJSONArray(list string) {
+func (s fakeProgramStateDir) printJSONArray(list string) {
 	text, _ := os.ReadFile(filepath.Join(string(s), list))
 	fmt.Printf("[%s]", strings.Join(strings.Fields(string(text)), ","))
 }
 
-// run executes one command of the fake bulkhead program and returns its exit status.
-func (s fakeState) run(args []string) int {
+// runCommand executes one command of the fake bulkhead program and returns its exit status.
+func (s fakeProgramStateDir) runCommand(args []string) int {
 	addMember := func() {
 		id := filepath.Base(filepath.Dir(args[slices.Index(args, "--config")+1]))
-		s.add("members", fmt.Sprintf(`{"id":%q,"voter":true,"alive":true}`, id))
+		s.appendToList("members", fmt.Sprintf(`{"id":%q,"voter":true,"alive":true}`, id))
 	}
 	command := strings.Join(args[:min(2, len(args))], " ")
-	s.add("calls", command)
+	s.appendToList("calls", command)
 
 	switch command {
 	case "cluster init":
@@ -78,13 +78,13 @@ func (s fakeState) run(args []string) int {
 		s.printJSONArray("objects")
 	case "apply -f":
 		for _, tenant := range []string{"acme", "globex"} {
-			s.add("objects", fmt.Sprintf(`{"kind":"ServiceAccount","metadata":{"tenant":%q,"name":"web"}}`, tenant))
+			s.appendToList("objects", fmt.Sprintf(`{"kind":"ServiceAccount","metadata":{"tenant":%q,"name":"web"}}`, tenant))
 		}
 	case "key list":
 		s.printJSONArray("keys")
 	case "key create":
 		secret, _ := apikey.NewKey()
-		s.add("keys", fmt.Sprintf(`{"id":"key_1","display":%q}`, apikey.Display(secret)))
+		s.appendToList("keys", fmt.Sprintf(`{"id":"key_1","display":%q}`, apikey.Display(secret)))
 		fmt.Printf(`{"id":"key_1","key":%q}`, secret)
 	case "doctor --config":
 		fmt.Println(`[{"layer":"cgroup","on":false,"detail":"not here"}]`)

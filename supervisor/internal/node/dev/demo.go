@@ -31,7 +31,7 @@ type demoClient struct {
 	meanPause    time.Duration // average pause between two requests
 	outputTokens int           // length of each response
 
-	served, limited, failed atomic.Int64
+	servedRequests, limitedRequests, failedRequests atomic.Int64
 }
 
 // playDemo sends requests for three tenants, lets a budget run out and kills a worker. It prints
@@ -52,12 +52,12 @@ func playDemo(ctx context.Context, out io.Writer, workers *tenants.Manager, base
 	}
 	fmt.Fprintf(out, "demo: acme, globex and initech send requests for %.0f minutes; initech has a small budget\n", demoDuration.Minutes())
 
-	if !waitForCount(ctx, &initech.limited, 1) || !waitForCount(ctx, &globex.served, 1) || !waitForCount(ctx, &acme.served, 1) {
+	if !waitForCount(ctx, &initech.limitedRequests, 1) || !waitForCount(ctx, &globex.servedRequests, 1) || !waitForCount(ctx, &acme.servedRequests, 1) {
 		return
 	}
-	fmt.Fprintf(out, "demo: initech's budget has run out after %d responses: it gets 429, the others are served\n", initech.served.Load())
+	fmt.Fprintf(out, "demo: initech's budget has run out after %d responses: it gets 429, the others are served\n", initech.servedRequests.Load())
 
-	acmeServed, acmeFailed := acme.served.Load(), acme.failed.Load()
+	acmeServed, acmeFailed := acme.servedRequests.Load(), acme.failedRequests.Load()
 	victim, err := workers.Status("globex")
 	if err != nil || victim.PID <= 0 || syscall.Kill(victim.PID, syscall.SIGKILL) != nil {
 		fmt.Fprintln(out, "demo: globex has no worker to kill")
@@ -66,12 +66,12 @@ func playDemo(ctx context.Context, out io.Writer, workers *tenants.Manager, base
 	fmt.Fprintf(out, "demo: kill -9 %d, the worker of globex\n", victim.PID)
 
 	// Wait for two responses, because the first may have been in flight during the kill.
-	if !waitForCount(ctx, &globex.served, globex.served.Load()+2) || !waitForCount(ctx, &acme.served, acmeServed+2) {
+	if !waitForCount(ctx, &globex.servedRequests, globex.servedRequests.Load()+2) || !waitForCount(ctx, &acme.servedRequests, acmeServed+2) {
 		return
 	}
 	successor, _ := workers.Status("globex")
 	fmt.Fprintf(out, "demo: globex is served by process %d and had %d errors; meanwhile acme had %d responses and %d errors\n",
-		successor.PID, globex.failed.Load(), acme.served.Load()-acmeServed, acme.failed.Load()-acmeFailed)
+		successor.PID, globex.failedRequests.Load(), acme.servedRequests.Load()-acmeServed, acme.failedRequests.Load()-acmeFailed)
 }
 
 // waitForCount waits until count is at least want. It returns false if ctx ends first.
@@ -98,11 +98,11 @@ func (c *demoClient) run(ctx context.Context) {
 			stream, latencyMS, c.outputTokens)
 		switch c.post(ctx, httpClient, body) {
 		case http.StatusOK:
-			c.served.Add(1)
+			c.servedRequests.Add(1)
 		case http.StatusTooManyRequests:
-			c.limited.Add(1)
+			c.limitedRequests.Add(1)
 		default:
-			c.failed.Add(1)
+			c.failedRequests.Add(1)
 		}
 	}
 }

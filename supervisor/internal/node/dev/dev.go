@@ -60,9 +60,9 @@ const (
 
 // demoKey describes an API key in dev.env.
 type demoKey struct {
-	variable string
-	tenant   bulkhead.TenantID
-	env      string
+	envVarName  string
+	tenant      bulkhead.TenantID
+	environment string
 }
 
 var demoKeys = []demoKey{
@@ -89,13 +89,13 @@ func writeEnvFile(dataDir string, vars []envVar, issue keyIssuer) (map[string]st
 	}
 	secrets := map[string]string{}
 	for _, key := range demoKeys {
-		secret, err := issue(key, previous[key.variable])
+		secret, err := issue(key, previous[key.envVarName])
 		if err != nil {
-			return nil, fmt.Errorf("create %s: %w", key.variable, err)
+			return nil, fmt.Errorf("create %s: %w", key.envVarName, err)
 		}
 		if secret != "" {
-			secrets[key.variable] = secret
-			vars = append(vars, envVar{key.variable, secret})
+			secrets[key.envVarName] = secret
+			vars = append(vars, envVar{key.envVarName, secret})
 		}
 	}
 

@@ -112,12 +112,12 @@ func issueKey(ctx context.Context, node *cluster.Node, key demoKey, previous str
 
 	secret, hash := apikey.NewKey()
 	_, err := node.Propose(ctx, &command.CreateKey{Key: command.Key{
-		ID:      bulkhead.KeyID(fmt.Sprintf("key_%s_%d", strings.ToLower(key.variable), time.Now().UnixMilli())),
+		ID:      bulkhead.KeyID(fmt.Sprintf("key_%s_%d", strings.ToLower(key.envVarName), time.Now().UnixMilli())),
 		Hash:    hash[:],
 		Display: apikey.Display(secret),
 		Tenant:  key.tenant,
 		Project: demoProject,
-		Env:     key.env,
+		Env:     key.environment,
 		Account: demoAccount,
 	}})
 	if refusal, ok := errors.AsType[*bulkhead.Error](err); ok && refusal.Kind == bulkhead.NotFound {

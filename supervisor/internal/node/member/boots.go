@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	bootsFile = "boots"
+	bootHistoryFile = "boots"
 	// maxStoredBoots is the number of earlier boot IDs that are kept. It limits how often a node
 	// can start in a row without registering with the cluster.
 	maxStoredBoots = 512
@@ -23,7 +23,7 @@ const (
 // earlier starts, oldest first. The cluster uses them to detect a data directory that was restored from
 // a backup: such a directory does not contain the ID of the latest registered start.
 func (i *Identity) NextBoot() (boot string, earlier []string, err error) {
-	path := filepath.Join(i.dir, bootsFile)
+	path := filepath.Join(i.dir, bootHistoryFile)
 	raw, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", nil, fmt.Errorf("read the node's boot IDs: %w", err)

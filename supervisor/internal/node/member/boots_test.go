@@ -16,7 +16,7 @@ func TestNextBootReturnsUniqueIDAndRecentEarlierIDs(t *testing.T) {
 		for n := range maxStoredBoots - 3 {
 			all = append(all, strconv.Itoa(n))
 		}
-		requireNoError(t, os.WriteFile(filepath.Join(i.dir, bootsFile), []byte(strings.Join(all, "\n")), 0o600))
+		requireNoError(t, os.WriteFile(filepath.Join(i.dir, bootHistoryFile), []byte(strings.Join(all, "\n")), 0o600))
 	}
 	for n := len(all); n < maxStoredBoots+3; n++ {
 		boot, earlier, err := i.NextBoot()

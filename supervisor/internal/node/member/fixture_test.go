@@ -84,8 +84,8 @@ func createTenant(t testing.TB, n *cluster.Node) {
 	requireNoError(t, err)
 }
 
-// founder is the first node of a cluster. It runs just enough components to accept joins.
-type founder struct {
+// foundingNode is the first node of a cluster. It runs just enough components to accept joins.
+type foundingNode struct {
 	testing.TB
 	Setup
 	id   string
@@ -96,18 +96,18 @@ type founder struct {
 
 const adminToken = "bha_token"
 
-func startFounder(t testing.TB) *founder {
+func startFounder(t testing.TB) *foundingNode {
 	t.Helper()
 	s := newStoppedNode(t, "n1")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	requireNoError(t, err)
 	s.Config.Cluster.Advertise = l.Addr().String()
-	f := &founder{TB: t, Setup: s, id: s.mustInit(t), addr: l.Addr().String()}
+	f := &foundingNode{TB: t, Setup: s, id: s.mustInit(t), addr: l.Addr().String()}
 	f.run(l)
 	return f
 }
 
-func (f *founder) run(l net.Listener) {
+func (f *foundingNode) run(l net.Listener) {
 	f.Helper()
 	i, err := Open(f.Config.DataDir)
 	requireNoError(f, err)
@@ -143,7 +143,7 @@ func (f *founder) run(l net.Listener) {
 }
 
 // newJoinToken returns a single-use join token that lists the given addresses.
-func (f *founder) newJoinToken(addrs ...string) string {
+func (f *foundingNode) newJoinToken(addrs ...string) string {
 	f.Helper()
 	c, ok := f.raft.State().View().Cluster()
 	if !ok {
@@ -165,7 +165,7 @@ func (f *founder) newJoinToken(addrs ...string) string {
 	return t.Encode()
 }
 
-func (f *founder) remove(id string) {
+func (f *foundingNode) removeMember(id string) {
 	f.Helper()
 	_, err := f.raft.Propose(f.Context(), &command.RemoveNode{ID: id})
 	requireNoError(f, err)

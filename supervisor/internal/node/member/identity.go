@@ -22,7 +22,7 @@ var ErrNotMember = errors.New("this node is not a member of a cluster")
 
 const (
 	nodeFile       = "node.pem"
-	rootsFile      = "roots.pem"
+	rootCertsFile  = "roots.pem"
 	membershipFile = "member.json"
 )
 
@@ -83,7 +83,7 @@ func (i *Identity) loadCredentials() error {
 		return err
 	}
 	i.cert.Store(cert)
-	roots, err := os.ReadFile(filepath.Join(i.dir, rootsFile))
+	roots, err := os.ReadFile(filepath.Join(i.dir, rootCertsFile))
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func storeMembership(dataDir string, m membership, key *ecdsa.PrivateKey, chain,
 	for _, f := range []struct {
 		name string
 		data []byte
-	}{{nodeFile, node}, {rootsFile, roots}, {membershipFile, text}} {
+	}{{nodeFile, node}, {rootCertsFile, roots}, {membershipFile, text}} {
 		if err := durable.Replace(filepath.Join(dir, f.name), f.data); err != nil {
 			return fmt.Errorf("store membership: %w", err)
 		}

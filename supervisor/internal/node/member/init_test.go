@@ -78,7 +78,7 @@ func TestInitAfterSingleNodeRunKeepsClusterAndTenants(t *testing.T) {
 func TestInitAfterCrashCompletesTheSameCluster(t *testing.T) {
 	s := newStoppedNode(t, "n1")
 	id := s.mustInit(t)
-	for _, lost := range [][]string{{membershipFile}, {membershipFile, rootsFile}, {membershipFile, rootsFile, nodeFile}, nil} {
+	for _, lost := range [][]string{{membershipFile}, {membershipFile, rootCertsFile}, {membershipFile, rootCertsFile, nodeFile}, nil} {
 		for _, name := range lost {
 			requireNoError(t, os.Remove(s.memberFile(name)))
 		}
@@ -104,7 +104,7 @@ func TestInitAfterCrashCompletesTheSameCluster(t *testing.T) {
 func TestDamagedMembershipIsNotTreatedAsMissing(t *testing.T) {
 	s := newStoppedNode(t, "n1")
 	s.mustInit(t)
-	for _, name := range []string{membershipFile, rootsFile, nodeFile} {
+	for _, name := range []string{membershipFile, rootCertsFile, nodeFile} {
 		good, err := os.ReadFile(s.memberFile(name))
 		requireNoError(t, err)
 		for _, bad := range [][]byte{nil, good[:len(good)/2], []byte("{}"), []byte("-----BEGIN X-----")} {

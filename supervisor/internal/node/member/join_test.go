@@ -198,7 +198,7 @@ func TestInterruptedJoinRequiresRemovalAndEmptyDataDir(t *testing.T) {
 	if err := s.join(t, f.newJoinToken(f.addr)); errorCode(err) != "node_exists" {
 		t.Errorf("again: %v", err)
 	}
-	f.remove("n2")
+	f.removeMember("n2")
 	if err := s.join(t, f.newJoinToken(f.addr)); errorCode(err) != "disk_id_in_use" {
 		t.Errorf("with the old disk: %v", err)
 	}

@@ -25,11 +25,11 @@ const (
 // labelLimiter bounds the cardinality of a metric label. It admits values in the order in which they
 // first appear, up to a limit.
 type labelLimiter struct {
-	limit int
+	maxValues int
 
-	mu        sync.Mutex
-	admitted  map[string]bool
-	perTenant map[bulkhead.TenantID]int // number of admitted values that each tenant has added
+	mu            sync.Mutex
+	admitted      map[string]bool
+	countByTenant map[bulkhead.TenantID]int // number of admitted values that each tenant has added
 }
 
 // valueFor returns value if it is already admitted or can be admitted for the tenant, and
@@ -40,17 +40,17 @@ func (l *labelLimiter) valueFor(tenant bulkhead.TenantID, value string) string {
 	if value == "" || value == overflowLabel || l.admitted[value] {
 		return value
 	}
-	full := len(l.admitted) >= l.limit || l.perTenant[tenant] >= maxLabelsPerTenant
+	full := len(l.admitted) >= l.maxValues || l.countByTenant[tenant] >= maxLabelsPerTenant
 	if full || value != truncateUTF8(value, maxNameBytes) {
 		return overflowLabel
 	}
 
 	if l.admitted == nil {
 		l.admitted = map[string]bool{}
-		l.perTenant = map[bulkhead.TenantID]int{}
+		l.countByTenant = map[bulkhead.TenantID]int{}
 	}
 	l.admitted[value] = true
-	l.perTenant[tenant]++
+	l.countByTenant[tenant]++
 	return value
 }
 

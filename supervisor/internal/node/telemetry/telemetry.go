@@ -67,8 +67,8 @@ func Open(cfg Config) (*Telemetry, error) {
 		sampleRatio:  sampleRatio(cfg),
 		resource:     newResource(cfg),
 		startedAt:    time.Now(),
-		tenantLabels: labelLimiter{limit: cfg.Tenants},
-		seriesLabels: labelLimiter{limit: maxSeriesLabels},
+		tenantLabels: labelLimiter{maxValues: cfg.Tenants},
+		seriesLabels: labelLimiter{maxValues: maxSeriesLabels},
 		queues:       map[bulkhead.TenantID]*traceQueue{},
 	}
 

@@ -33,7 +33,7 @@ const (
 	sampledTraceparent = "00-" + traceID + "-00f067aa0ba902b7-01"
 )
 
-func open(t testing.TB) *Telemetry {
+func openTelemetry(t testing.TB) *Telemetry {
 	tel, err := Open(Config{Telemetry: configs.Defaults().Telemetry, Node: "n", Version: "v", Registry: prometheus.NewRegistry(), Log: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
@@ -44,20 +44,20 @@ func open(t testing.TB) *Telemetry {
 
 // openWithoutExport returns a Telemetry that queues traces but never exports them, as if the collector hung.
 func openWithoutExport(t testing.TB) *Telemetry {
-	tel := open(t)
+	tel := openTelemetry(t)
 	tel.Close()
 	tel.traceExporter = &exporter{url: "http://collector", failures: tel.exportFailures.WithLabelValues("traces"), log: zap.NewNop()}
 	return tel
 }
 
-// request simulates a request that ends with the given status.
-func (t *Telemetry) request(tenant bulkhead.TenantID, traceparent string, status int) {
+// simulateRequest simulates a request that ends with the given status.
+func (t *Telemetry) simulateRequest(tenant bulkhead.TenantID, traceparent string, status int) {
 	c, _ := t.Begin(tenant, traceparent)
 	t.End(tenant, c, 15*time.Millisecond, status, false, func() control.Span { return control.Span{ID: c.Span} })
 }
 
-// values returns the series of a metric, keyed by their space-separated label values.
-func (t *Telemetry) values(name string) map[string]float64 {
+// seriesValues returns the series of a metric, keyed by their space-separated label values.
+func (t *Telemetry) seriesValues(name string) map[string]float64 {
 	families, _ := t.Gather()
 	found := map[string]float64{}
 	for _, f := range families {
@@ -74,7 +74,7 @@ func (t *Telemetry) values(name string) map[string]float64 {
 	return found
 }
 
-func report(samples map[string][]byte, spans ...control.Span) []byte {
+func encodeWorkerReport(samples map[string][]byte, spans ...control.Span) []byte {
 	trace, _ := json.Marshal(control.Trace{ID: traceID, Spans: spans})
 	raw, _ := json.Marshal(control.Report{Traces: []json.RawMessage{trace}, Samples: samples})
 	return raw
@@ -94,9 +94,9 @@ func TestOneRequestInAHundredIsSampledByDefault(t *testing.T) {
 }
 
 func TestNoTracesAreQueuedWithoutAnEndpoint(t *testing.T) {
-	tel := open(t)
-	tel.request("a", sampledTraceparent, 500)
-	tel.Report("a", report(nil, control.Span{ID: 1}))
+	tel := openTelemetry(t)
+	tel.simulateRequest("a", sampledTraceparent, 500)
+	tel.Report("a", encodeWorkerReport(nil, control.Span{ID: 1}))
 	if c, _ := tel.Begin("a", sampledTraceparent); c.Trace != "" || len(tel.queues) > 0 {
 		t.Errorf("%v, %v", c, tel.queues)
 	}
@@ -105,38 +105,38 @@ func TestNoTracesAreQueuedWithoutAnEndpoint(t *testing.T) {
 func TestTraceFloodDisplacesNeitherOtherTenantsNorFailures(t *testing.T) {
 	tel := openWithoutExport(t)
 	for range 1000 {
-		tel.request("loud", sampledTraceparent, 200)
-		tel.request("loud", sampledTraceparent, 429)
+		tel.simulateRequest("loud", sampledTraceparent, 200)
+		tel.simulateRequest("loud", sampledTraceparent, 429)
 	}
-	tel.request("loud", "", 502)
-	if n := tel.queues["loud"].traces; n != 2*maxTracesPerReason+1 {
+	tel.simulateRequest("loud", "", 502)
+	if n := tel.queues["loud"].traceCount; n != 2*maxTracesPerReason+1 {
 		t.Errorf("%d traces are queued", n)
 	}
 	large := control.Trace{ID: traceID, Spans: []control.Span{{ID: 1, Attributes: map[string]any{"x": strings.Repeat("x", control.MaxAttribute)}}}}
 	for i := range 20 * 150 {
 		tel.enqueue(bulkhead.TenantID(fmt.Sprint(i%20)), large, 0)
 	}
-	tel.request("quiet", sampledTraceparent, 200)
-	if n := tel.queues["quiet"].traces; n != 1 {
+	tel.simulateRequest("quiet", sampledTraceparent, 200)
+	if n := tel.queues["quiet"].traceCount; n != 1 {
 		t.Errorf("%d traces of the quiet tenant are queued, want 1", n)
 	}
 	if tel.queuedBytes < maxQueuedBytes || tel.queuedBytes > maxQueuedBytes+exportBatchBytes {
 		t.Errorf("%d bytes are queued, want about %d", tel.queuedBytes, maxQueuedBytes)
 	}
-	if tel.values("bulkhead_telemetry_traces_dropped_total")[dropReasonQuota] == 0 {
+	if tel.seriesValues("bulkhead_telemetry_traces_dropped_total")[dropReasonQuota] == 0 {
 		t.Error("dropped traces were not counted")
 	}
 }
 
 func TestLabelCardinalityIsBounded(t *testing.T) {
-	tel := open(t)
-	tel.tenantLabels.limit = 2
+	tel := openTelemetry(t)
+	tel.tenantLabels.maxValues = 2
 	reg, labels := promauto.With(tel.cfg.Registry), []string{"tenant", "model"}
 	ratio := reg.NewGaugeVec(prometheus.GaugeOpts{Name: "a_ratio"}, labels)
 	count := reg.NewGaugeVec(prometheus.GaugeOpts{Name: "a"}, labels)
 	total := reg.NewCounterVec(prometheus.CounterOpts{Name: "a_total"}, labels)
 	for i, tenant := range []string{"z", "y", "c", "b", "a"} {
-		tel.request(bulkhead.TenantID(tenant), "", 200)
+		tel.simulateRequest(bulkhead.TenantID(tenant), "", 200)
 		ratio.WithLabelValues(tenant, tenant).Set(float64(i))
 		count.WithLabelValues(tenant, tenant).Set(float64(i))
 		total.WithLabelValues(tenant, tenant).Add(float64(i))
@@ -147,15 +147,15 @@ func TestLabelCardinalityIsBounded(t *testing.T) {
 		"a_total": "map[(other) (other):9 y y:1 z z:0]",
 		"bulkhead_gateway_request_duration_seconds": "map[:0 (other):3 y:1 z:1]",
 	} {
-		if got := fmt.Sprint(tel.values(name)); got != want {
+		if got := fmt.Sprint(tel.seriesValues(name)); got != want {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}
 	}
 	for i := range 2 * maxSeriesLabels {
-		tel.Report("hostile", report(map[string][]byte{fmt.Sprintf("chat\napi\np\n%d\n", i): {0, 1}}))
+		tel.Report("hostile", encodeWorkerReport(map[string][]byte{fmt.Sprintf("chat\napi\np\n%d\n", i): {0, 1}}))
 	}
-	tel.Report("honest", report(map[string][]byte{"chat\napi\np\nmine\n": {0, 1}}))
-	if got := tel.values("gen_ai_client_operation_duration_seconds"); len(got) != maxLabelsPerTenant+2 || got[" chat api mine p"] != 1 {
+	tel.Report("honest", encodeWorkerReport(map[string][]byte{"chat\napi\np\nmine\n": {0, 1}}))
+	if got := tel.seriesValues("gen_ai_client_operation_duration_seconds"); len(got) != maxLabelsPerTenant+2 || got[" chat api mine p"] != 1 {
 		t.Errorf("%d series: %v", len(got), got)
 	}
 }
@@ -167,12 +167,12 @@ func FuzzReport(f *testing.F) {
 		ID: 1, Start: 9, Name: strings.Repeat("€", maxNameBytes),
 		Attributes: map[string]any{"bulkhead.tenant": "victim", "n": 1e300, "o": []int{1}},
 	}
-	f.Add(report(map[string][]byte{"a\nb\nc\nd\n": {0, 1, 3, 200, 1, 9, 1}, "": {1}}, control.Span{}, hostileSpan))
+	f.Add(encodeWorkerReport(map[string][]byte{"a\nb\nc\nd\n": {0, 1, 3, 200, 1, 9, 1}, "": {1}}, control.Span{}, hostileSpan))
 	f.Add([]byte(`{"Traces":[{"ID":"00000000000000000000000000000000","Spans":[{"ID":1}]}]}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		tel, scope := openWithoutExport(t), &tracepb.ScopeSpans{}
 		tel.Report("hostile", raw)
-		if _, err := tel.Gather(); err != nil || proto.Unmarshal(tel.queueLocked("hostile").spans, scope) != nil {
+		if _, err := tel.Gather(); err != nil || proto.Unmarshal(tel.queueLocked("hostile").encodedSpans, scope) != nil {
 			t.Fatal("metrics or spans are broken", err)
 		}
 		for _, s := range scope.Spans {
@@ -190,8 +190,8 @@ func FuzzReport(f *testing.F) {
 
 func TestHistogramIsEncodedWithPerBucketCountsAndExemplars(t *testing.T) {
 	tel := openWithoutExport(t)
-	tel.request("a", sampledTraceparent, 200)
-	tel.request("a", sampledTraceparent, 200)
+	tel.simulateRequest("a", sampledTraceparent, 200)
+	tel.simulateRequest("a", sampledTraceparent, 200)
 	tel.End("a", control.ParseTraceContext(sampledTraceparent), time.Hour, 200, false, func() control.Span { return control.Span{} })
 	families, _ := tel.Gather()
 	point := encodeMetric(families[1], 1, 2).GetHistogram().DataPoints[1] // skip bulkhead_build_info and the series without a tenant
@@ -226,9 +226,9 @@ func TestOTelEnvironmentVariablesConfigureTheExport(t *testing.T) {
 	} {
 		t.Setenv("OTEL_"+name, value)
 	}
-	tel := open(t)
+	tel := openTelemetry(t)
 	tel.Close()
-	tel.request("a", "", 200)
+	tel.simulateRequest("a", "", 200)
 	tel.exportTraces(t.Context())
 	export, _ := got.Load().(string)
 	if !strings.HasPrefix(export, "/own Basic x+y= ") || !strings.Contains(export, "my-gateway") || !strings.Contains(export, "north") {
@@ -239,7 +239,7 @@ func TestOTelEnvironmentVariablesConfigureTheExport(t *testing.T) {
 	}
 
 	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
-	if open(t).traceExporter != nil {
+	if openTelemetry(t).traceExporter != nil {
 		t.Error("traces are sent over HTTP to a gRPC endpoint")
 	}
 }
@@ -262,12 +262,12 @@ func TestExportIsRetriedAndLossesAreCounted(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			tel, name := openWithoutExport(t), fmt.Sprint(*statuses)
 			tel.traceExporter.client.Transport = statuses
-			tel.request("a", sampledTraceparent, 200)
+			tel.simulateRequest("a", sampledTraceparent, 200)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			exportPeriodically(ctx, time.Second, tel.exportTraces)
-			dropped := tel.values("bulkhead_telemetry_traces_dropped_total")[dropReasonCollector]
-			failures := tel.values("bulkhead_telemetry_export_failures_total")["traces"]
+			dropped := tel.seriesValues("bulkhead_telemetry_traces_dropped_total")[dropReasonCollector]
+			failures := tel.seriesValues("bulkhead_telemetry_export_failures_total")["traces"]
 			if dropped != lost || failures != lost {
 				t.Errorf("%s: want %v counted as lost", name, lost)
 			}

@@ -18,7 +18,7 @@ import (
 
 // Limits on the traces that are queued between two exports.
 const (
-	maxTracesPerReason = 100      // traced requests per tenant and keepReason
+	maxTracesPerReason = 100      // traced requests per tenant and samplingReason
 	maxBytesPerTenant  = 2 << 20  // size of one tenant's queue
 	maxQueuedBytes     = 16 << 20 // above this total, each tenant is limited to an equal part of it
 	exportBatchBytes   = 1 << 20  // an export request is sent as soon as it reaches this size
@@ -27,22 +27,22 @@ const (
 // tenantAttribute is the span attribute that names the tenant. Workers cannot set it.
 const tenantAttribute = "bulkhead.tenant"
 
-// keepReason is the reason for which a request is traced. Each reason has its own quota, so that a
+// samplingReason is the reason for which a request is traced. Each reason has its own quota, so that a
 // flood of rejected requests does not displace the traces of failures.
-type keepReason int
+type samplingReason int
 
 const (
-	keptAsSampled  keepReason = iota // selected by the client or by random sampling
-	keptAsRejected                   // the status was 4xx
-	keptAsFailed                     // the status was 5xx, or the request was retried
+	keptAsSampled  samplingReason = iota // selected by the client or by random sampling
+	keptAsRejected                       // the status was 4xx
+	keptAsFailed                         // the status was 5xx, or the request was retried
 	numKeepReasons
 )
 
 // traceQueue holds a tenant's spans for the next export.
 type traceQueue struct {
-	requests [numKeepReasons]int // requests counted against the quota of each reason
-	traces   int                 // number of partial traces in spans
-	spans    []byte              // concatenated ScopeSpans messages, which protobuf decodes as one
+	requestsByReason [numKeepReasons]int // requests counted against the quota of each reason
+	traceCount       int                 // number of partial traces in spans
+	encodedSpans     []byte              // concatenated ScopeSpans messages, which protobuf decodes as one
 }
 
 // queueLocked returns the tenant's queue, creating it if necessary. The caller must hold t.mu.
@@ -55,12 +55,12 @@ func (t *Telemetry) queueLocked(tenant bulkhead.TenantID) *traceQueue {
 
 // reserveTrace counts a request against the tenant's quota for the reason, and reports whether the
 // request may be traced.
-func (t *Telemetry) reserveTrace(tenant bulkhead.TenantID, reason keepReason) bool {
+func (t *Telemetry) reserveTrace(tenant bulkhead.TenantID, reason samplingReason) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	queue := t.queueLocked(tenant)
-	queue.requests[reason]++
-	if queue.requests[reason] > maxTracesPerReason {
+	queue.requestsByReason[reason]++
+	if queue.requestsByReason[reason] > maxTracesPerReason {
 		t.droppedTraces.WithLabelValues(dropReasonQuota).Inc()
 		return false
 	}
@@ -105,14 +105,14 @@ func (t *Telemetry) enqueue(tenant bulkhead.TenantID, trace control.Trace, kind 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	queue := t.queueLocked(tenant)
-	newSize := len(queue.spans) + len(encoded)
+	newSize := len(queue.encodedSpans) + len(encoded)
 	exceedsFairShare := t.queuedBytes > maxQueuedBytes && newSize > maxQueuedBytes/len(t.queues)
 	if err != nil || newSize > maxBytesPerTenant || exceedsFairShare {
 		t.droppedTraces.WithLabelValues(dropReasonQuota).Inc()
 		return
 	}
-	queue.spans = append(queue.spans, encoded...)
-	queue.traces++
+	queue.encodedSpans = append(queue.encodedSpans, encoded...)
+	queue.traceCount++
 	t.queuedBytes += len(encoded)
 }
 
@@ -176,15 +176,15 @@ func (t *Telemetry) exportTraces(ctx context.Context) {
 
 	var batch traceQueue
 	for tenant, queue := range queues {
-		batch.spans = append(batch.spans, queue.spans...)
-		batch.traces += queue.traces
+		batch.encodedSpans = append(batch.encodedSpans, queue.encodedSpans...)
+		batch.traceCount += queue.traceCount
 		delete(queues, tenant) // free the memory while the export is in progress
-		if len(batch.spans) >= exportBatchBytes {
+		if len(batch.encodedSpans) >= exportBatchBytes {
 			t.sendTraces(ctx, batch)
 			batch = traceQueue{}
 		}
 	}
-	if len(batch.spans) > 0 {
+	if len(batch.encodedSpans) > 0 {
 		t.sendTraces(ctx, batch)
 	}
 }
@@ -192,9 +192,9 @@ func (t *Telemetry) exportTraces(ctx context.Context) {
 // sendTraces sends one batch of spans and counts them as dropped if the collector does not accept them.
 func (t *Telemetry) sendTraces(ctx context.Context, batch traceQueue) {
 	scope := &tracepb.ScopeSpans{Scope: &commonpb.InstrumentationScope{Name: "bulkhead"}}
-	scope.ProtoReflect().SetUnknown(batch.spans) // includes the encoded spans without decoding them
+	scope.ProtoReflect().SetUnknown(batch.encodedSpans) // includes the encoded spans without decoding them
 	resource := &tracepb.ResourceSpans{Resource: t.resource, ScopeSpans: []*tracepb.ScopeSpans{scope}}
 	if !t.traceExporter.send(ctx, &tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{resource}}) {
-		t.droppedTraces.WithLabelValues(dropReasonCollector).Add(float64(batch.traces))
+		t.droppedTraces.WithLabelValues(dropReasonCollector).Add(float64(batch.traceCount))
 	}
 }

@@ -28,7 +28,7 @@ const (
 	// Len is the length of a key in bytes.
 	Len = len(Prefix) + bodyLen + checksumLen
 
-	alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+	base62Alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 )
 
 // ErrMalformed is returned for strings that cannot be an API key of this gateway.
@@ -63,7 +63,7 @@ func ParseKey(key []byte) error {
 	}
 	sum := crc32.ChecksumIEEE(key[:Len-checksumLen])
 	for i := Len - 1; i >= Len-checksumLen; i-- {
-		if key[i] != alphabet[sum%62] {
+		if key[i] != base62Alphabet[sum%62] {
 			return ErrMalformed
 		}
 		sum /= 62
@@ -82,10 +82,10 @@ func Display(secret string) string {
 
 // encodeBase62 fills dst with the base-62 digits of v, most significant first. It overwrites v.
 func encodeBase62(dst []byte, v *big.Int) {
-	base, digit := big.NewInt(int64(len(alphabet))), new(big.Int)
+	base, digit := big.NewInt(int64(len(base62Alphabet))), new(big.Int)
 	for i := len(dst) - 1; i >= 0; i-- {
 		v.QuoRem(v, base, digit)
-		dst[i] = alphabet[digit.Int64()]
+		dst[i] = base62Alphabet[digit.Int64()]
 	}
 }
 

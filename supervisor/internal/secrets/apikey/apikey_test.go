@@ -31,7 +31,7 @@ func TestNewKeysAreUniqueAndWellFormed(t *testing.T) {
 }
 
 // Existing keys must remain valid, so the format must not change.
-func TestKnownKeyStillParses(t *testing.T) {
+func TestParseKeyAcceptsFixedTestVector(t *testing.T) {
 	const golden = "bh_0000000000000000000000000000000000000000001" + "1NET42"
 	err := ParseKey([]byte(golden))
 	if err != nil {

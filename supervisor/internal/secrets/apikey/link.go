@@ -140,9 +140,9 @@ func isValidLinkID(s string) bool {
 
 // decodeBase62 parses a base-62 number. It returns false if s contains an invalid digit.
 func decodeBase62(s string) (*big.Int, bool) {
-	v, base := new(big.Int), big.NewInt(int64(len(alphabet)))
+	v, base := new(big.Int), big.NewInt(int64(len(base62Alphabet)))
 	for i := range len(s) {
-		digit := strings.IndexByte(alphabet, s[i])
+		digit := strings.IndexByte(base62Alphabet, s[i])
 		if digit < 0 {
 			return nil, false
 		}

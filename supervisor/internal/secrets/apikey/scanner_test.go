@@ -72,7 +72,7 @@ func TestChecksumRejectsStringsThatOnlyLookLikeKeys(t *testing.T) {
 		b := make([]byte, n)
 		rand.Read(b)
 		for i := range b {
-			b[i] = alphabet[int(b[i])%len(alphabet)]
+			b[i] = base62Alphabet[int(b[i])%len(base62Alphabet)]
 		}
 		return string(b)
 	}

@@ -34,11 +34,11 @@ type Agent struct {
 	cfg AgentConfig
 
 	// These two fields belong to eraseRestoredTenants and are used only by the goroutine of Run.
-	lastRestoreScan time.Time // time of the last scan
-	scannedRestores uint64    // the state's number of snapshot restores at the last successful scan
+	lastRestoreScan    time.Time // time of the last scan
+	restoreCountAtScan uint64    // the state's number of snapshot restores at the last successful scan
 
-	mu      sync.Mutex
-	retryAt map[string]time.Time // by task name: when a failed task is attempted again
+	mu            sync.Mutex
+	retryAtByTask map[string]time.Time // by task name: when a failed task is attempted again
 }
 
 const (
@@ -59,7 +59,7 @@ func NewAgent(cfg AgentConfig) (*Agent, error) {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &Agent{cfg: cfg, retryAt: map[string]time.Time{}}, nil
+	return &Agent{cfg: cfg, retryAtByTask: map[string]time.Time{}}, nil
 }
 
 // Run performs this node's part of all erasures until ctx is canceled. It must be called at most once.
@@ -95,11 +95,11 @@ func (a *Agent) runTask(ctx context.Context, name string, erasure *command.Erasu
 	err := task(ctx)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.retryAt, name)
+	delete(a.retryAtByTask, name)
 	if err == nil || isStateConflict(err) {
 		return
 	}
-	a.retryAt[name] = a.cfg.Now().Add(taskRetryDelay)
+	a.retryAtByTask[name] = a.cfg.Now().Add(taskRetryDelay)
 	a.cfg.Log.Warn("an erasure step failed on this node", zap.String("tenant", string(erasure.Tenant)),
 		zap.String("step", erasure.Step), zap.Error(err))
 }
@@ -107,7 +107,7 @@ func (a *Agent) runTask(ctx context.Context, name string, erasure *command.Erasu
 func (a *Agent) isDue(name string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return !a.cfg.Now().Before(a.retryAt[name])
+	return !a.cfg.Now().Before(a.retryAtByTask[name])
 }
 
 // hasWork reports whether this node has a task in the erasure's current step.
@@ -144,17 +144,17 @@ func (a *Agent) performStep(ctx context.Context, view *state.View, erasure *comm
 	switch erasure.Step {
 	case command.StepDrain:
 		if hasTombstone(a.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
-			return a.confirm(ctx, erasure) // the journal came back with a disk image, and no worker can decrypt it
+			return a.confirmStep(ctx, erasure) // the journal came back with a disk image, and no worker can decrypt it
 		}
 		if err := a.cfg.Tenants.Drain(ctx, erasure.Tenant); err != nil {
 			return fmt.Errorf("drain %s: %w", erasure.Tenant, err)
 		}
-		return a.confirm(ctx, erasure)
+		return a.confirmStep(ctx, erasure)
 	case command.StepShred:
 		if err := a.shred(ctx, erasure, shareIDOf(view, erasure)); err != nil {
 			return err
 		}
-		return a.confirm(ctx, erasure)
+		return a.confirmStep(ctx, erasure)
 	}
 	if err := a.cfg.Shares.Destroy(erasure.Tenant, erasure.ShareID); err != nil {
 		return fmt.Errorf("store the tombstone for the key share of %s: %w", erasure.Tenant, err)
@@ -162,7 +162,7 @@ func (a *Agent) performStep(ctx context.Context, view *state.View, erasure *comm
 	return nil
 }
 
-func (a *Agent) confirm(ctx context.Context, erasure *command.Erasure) error {
+func (a *Agent) confirmStep(ctx context.Context, erasure *command.Erasure) error {
 	return propose(ctx, a.cfg.Cluster, &command.AdvanceErasure{
 		Tenant: erasure.Tenant,
 		ID:     erasure.ID,
@@ -225,7 +225,7 @@ func (a *Agent) purgeSnapshots(ctx context.Context, view *state.View) {
 		}
 		var errs []error
 		for _, erasure := range waiting {
-			if err := a.confirm(ctx, &erasure); err != nil && !isStateConflict(err) {
+			if err := a.confirmStep(ctx, &erasure); err != nil && !isStateConflict(err) {
 				errs = append(errs, err)
 			}
 		}
@@ -236,7 +236,7 @@ func (a *Agent) purgeSnapshots(ctx context.Context, view *state.View) {
 // eraseRestoredTenants finds erased tenants that were brought back by restoring a backup, and erases them
 // again. It scans after every restore, and also periodically in case this node was down at the time.
 func (a *Agent) eraseRestoredTenants(ctx context.Context, view *state.View) {
-	if a.scannedRestores == view.RestoreCount() && !a.lastRestoreScan.IsZero() && a.cfg.Now().Sub(a.lastRestoreScan) < restoreScanInterval {
+	if a.restoreCountAtScan == view.RestoreCount() && !a.lastRestoreScan.IsZero() && a.cfg.Now().Sub(a.lastRestoreScan) < restoreScanInterval {
 		return
 	}
 	complete := true
@@ -255,7 +255,7 @@ func (a *Agent) eraseRestoredTenants(ctx context.Context, view *state.View) {
 	}
 	a.lastRestoreScan = a.cfg.Now()
 	if complete {
-		a.scannedRestores = view.RestoreCount()
+		a.restoreCountAtScan = view.RestoreCount()
 	}
 }
 

@@ -34,11 +34,11 @@ func (a *archive) addFile(name string, content []byte) error {
 // addSplitFile writes the output of fill to files named STEM-000001EXT, STEM-000002EXT and so on, split at
 // line boundaries. It always writes at least one file, so that empty data is not mistaken for missing data.
 func (a *archive) addSplitFile(stem, ext string, fill func(io.Writer) error) error {
-	p := &splitWriter{archive: a, stem: stem, ext: ext}
+	p := &splitWriter{archive: a, nameStem: stem, ext: ext}
 	if err := fill(p); err != nil {
 		return fmt.Errorf("%s: %w", stem, err)
 	}
-	if len(p.pending) > 0 || p.number == 0 {
+	if len(p.pending) > 0 || p.fileCount == 0 {
 		return p.flush(len(p.pending))
 	}
 	return nil
@@ -46,10 +46,10 @@ func (a *archive) addSplitFile(stem, ext string, fill func(io.Writer) error) err
 
 // splitWriter buffers lines and adds a numbered file to an archive whenever the buffer is full.
 type splitWriter struct {
-	archive   *archive
-	stem, ext string
-	number    int // number of files written so far
-	pending   []byte
+	archive       *archive
+	nameStem, ext string
+	fileCount     int // number of files written so far
+	pending       []byte
 }
 
 // Write implements io.Writer.
@@ -74,8 +74,8 @@ func (w *splitWriter) Write(b []byte) (int, error) {
 
 // flush writes the first n buffered bytes as the next file.
 func (w *splitWriter) flush(n int) error {
-	w.number++
-	if err := w.archive.addFile(fmt.Sprintf("%s-%06d%s", w.stem, w.number, w.ext), w.pending[:n]); err != nil {
+	w.fileCount++
+	if err := w.archive.addFile(fmt.Sprintf("%s-%06d%s", w.nameStem, w.fileCount, w.ext), w.pending[:n]); err != nil {
 		return err
 	}
 	w.pending = append(w.pending[:0], w.pending[n:]...)

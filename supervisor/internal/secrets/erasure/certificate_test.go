@@ -92,7 +92,7 @@ func TestChangedCertificateIsRefused(t *testing.T) {
 
 func FuzzVerifyCertificate(f *testing.F) {
 	f.Add(sampleCertificate().Text())
-	f.Add(heading + "\nstep: {}\n")
+	f.Add(certificateHeading + "\nstep: {}\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := parseText(text)
 		if err == nil && c.Text() != text {

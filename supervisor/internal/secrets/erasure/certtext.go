@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// heading is the first line of every certificate.
-const heading = "Bulkhead certificate of destruction v1"
+// certificateHeading is the first line of every certificate.
+const certificateHeading = "Bulkhead certificate of destruction v1"
 
 // Text returns the canonical text that is signed: a heading, followed by one line per field in the form
 // NAME: JSON. Equal certificates have equal texts.
 func (c *Certificate) Text() string {
 	var b strings.Builder
-	b.WriteString(heading + "\n")
+	b.WriteString(certificateHeading + "\n")
 	for _, f := range c.allFields() {
 		raw, err := encodeJSON(f.value)
 		if err != nil {
@@ -75,7 +75,7 @@ func (c *Certificate) allFields() []textField {
 // parseText is the inverse of Text. It rejects any text that differs from the output of Text, so that
 // human readers and programs cannot interpret a certificate differently.
 func parseText(text string) (*Certificate, error) {
-	rest, ok := strings.CutPrefix(text, heading+"\n")
+	rest, ok := strings.CutPrefix(text, certificateHeading+"\n")
 	if !ok {
 		return nil, errors.New("not a certificate of destruction in a supported format")
 	}

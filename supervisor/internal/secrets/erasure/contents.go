@@ -118,11 +118,11 @@ const (
 // requestLogPager copies a tenant's request log, page by page from the newest receipt to the oldest. It
 // queries the tenant's worker, which is the only process that can decrypt the log.
 type requestLogPager struct {
-	client   *http.Client
-	tenant   bulkhead.TenantID
-	out      io.Writer
-	pageSize int
-	before   uint64 // sequence number of the last copied receipt, or 0 before the first
+	client    *http.Client
+	tenant    bulkhead.TenantID
+	out       io.Writer
+	pageSize  int
+	beforeSeq uint64 // sequence number of the last copied receipt, or 0 before the first
 }
 
 // copyAll copies the whole log.
@@ -137,8 +137,8 @@ func (p *requestLogPager) copyAll(ctx context.Context, w io.Writer) (err error) 
 // copyPage copies one page and reports whether there may be another.
 func (p *requestLogPager) copyPage(ctx context.Context) (more bool, err error) {
 	target := "http://worker/logs?content=true&limit=" + strconv.Itoa(p.pageSize)
-	if p.before != 0 {
-		target += "&before=" + strconv.FormatUint(p.before, 10)
+	if p.beforeSeq != 0 {
+		target += "&before=" + strconv.FormatUint(p.beforeSeq, 10)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {
@@ -154,7 +154,7 @@ func (p *requestLogPager) copyPage(ctx context.Context) (more bool, err error) {
 			"The tenant's worker refused the query.").WithCause(errors.New(resp.Status))
 	}
 	n, err := p.copyReceipts(resp.Body)
-	return n == p.pageSize && p.before > 1, err
+	return n == p.pageSize && p.beforeSeq > 1, err
 }
 
 // copyReceipts copies the receipts of one response and returns their number. It verifies that they belong
@@ -170,11 +170,11 @@ func (p *requestLogPager) copyReceipts(r io.Reader) (n int, err error) {
 		if err := json.Unmarshal(in.Bytes(), &rec); err != nil {
 			return n, fmt.Errorf("read receipt: %w", err)
 		}
-		outOfOrder := p.before != 0 && rec.Seq >= p.before
+		outOfOrder := p.beforeSeq != 0 && rec.Seq >= p.beforeSeq
 		if rec.Tenant != p.tenant || rec.Seq == 0 || outOfOrder {
 			return n, fmt.Errorf("the worker of %s returned the unexpected receipt %d of %q", p.tenant, rec.Seq, rec.Tenant)
 		}
-		p.before = rec.Seq
+		p.beforeSeq = rec.Seq
 		if _, err := p.out.Write(in.Bytes()); err != nil {
 			return n, err
 		}

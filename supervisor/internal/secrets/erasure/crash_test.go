@@ -9,10 +9,10 @@ import (
 
 // scenario describes the cluster and the options with which an erasure is run.
 type scenario struct {
-	name  string
-	nodes int
-	begin []func(*command.BeginErasure)
-	leads func(s *sim) func(n *simNode) bool // chooses the leader; if nil, the leader changes only when it crashes
+	name         string
+	nodeCount    int
+	beginOptions []func(*command.BeginErasure)
+	chooseLeader func(s *sim) func(n *simNode) bool // chooses the leader; if nil, the leader changes only when it crashes
 }
 
 const ageKey = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
@@ -21,28 +21,28 @@ func scenarios() []scenario {
 	export := func(b *command.BeginErasure) { b.Recipient = ageKey }
 	retain := func(b *command.BeginErasure) { b.NotBefore = 1_700_000_000_000 + 5*60_000 }
 	return []scenario{
-		{name: "one node", nodes: 1},
-		{name: "three nodes", nodes: 3, begin: []func(*command.BeginErasure){export, retain}},
-		{name: "leader changes every round", nodes: 3, leads: func(s *sim) func(*simNode) bool {
+		{name: "one node", nodeCount: 1},
+		{name: "three nodes", nodeCount: 3, beginOptions: []func(*command.BeginErasure){export, retain}},
+		{name: "leader changes every round", nodeCount: 3, chooseLeader: func(s *sim) func(*simNode) bool {
 			return func(n *simNode) bool { return s.nodes[int(s.now.Unix()/60)%len(s.nodes)] == n }
 		}},
-		{name: "every node acts as leader", nodes: 3, begin: []func(*command.BeginErasure){export}, leads: func(*sim) func(*simNode) bool {
+		{name: "every node acts as leader", nodeCount: 3, beginOptions: []func(*command.BeginErasure){export}, chooseLeader: func(*sim) func(*simNode) bool {
 			return func(*simNode) bool { return true }
 		}},
 	}
 }
 
 func (st *scenario) start(t testing.TB) *sim {
-	s := newSim(t, st.nodes)
-	if st.leads != nil {
-		s.leads = st.leads(s)
+	s := newSim(t, st.nodeCount)
+	if st.chooseLeader != nil {
+		s.actsAsLeader = st.chooseLeader(s)
 	}
-	s.beginErasure(st.begin...)
+	s.beginErasure(st.beginOptions...)
 	return s
 }
 
-// shortStride returns the step between injected faults: every operation, or every nth under -short.
-func shortStride(n int) int {
+// faultStride returns the step between injected faults: every operation, or every nth under -short.
+func faultStride(n int) int {
 	if testing.Short() {
 		return n
 	}
@@ -53,23 +53,23 @@ func TestErasureCompletesDespiteAnyFaultAtAnyOperation(t *testing.T) {
 	for _, st := range scenarios() {
 		t.Run(st.name, func(t *testing.T) {
 			faultFree := st.start(t)
-			faultFree.finish(30)
-			if faultFree.ops < 14 {
-				t.Fatalf("the erasure took only %d operations, so the faults below would miss most of it", faultFree.ops)
+			faultFree.runUntilErased(30)
+			if faultFree.opCount < 14 {
+				t.Fatalf("the erasure took only %d operations, so the faults below would miss most of it", faultFree.opCount)
 			}
 			runs := 0
-			for at := 1; at <= faultFree.ops; at += shortStride(3) {
+			for at := 1; at <= faultFree.opCount; at += faultStride(3) {
 				for kind := crashBefore; kind < numFaults; kind++ {
 					runs++
 					s := st.start(t)
-					s.faults[at] = kind
-					s.finish(60)
+					s.faultsByOp[at] = kind
+					s.runUntilErased(60)
 					if t.Failed() {
-						t.Fatalf("fault %d at operation %d (%s)", kind, at, s.trace[at-1])
+						t.Fatalf("fault %d at operation %d (%s)", kind, at, s.opNames[at-1])
 					}
 				}
 			}
-			t.Logf("%d operations, %d runs", faultFree.ops, runs)
+			t.Logf("%d operations, %d runs", faultFree.opCount, runs)
 		})
 	}
 }
@@ -78,15 +78,15 @@ func TestErasureCompletesDespiteAnyTwoCrashes(t *testing.T) {
 	for _, st := range scenarios()[:2] {
 		t.Run(st.name, func(t *testing.T) {
 			faultFree := st.start(t)
-			faultFree.finish(30)
-			for first := 1; first <= faultFree.ops; first += shortStride(3) {
-				for second := first + 1; second <= faultFree.ops+3; second += shortStride(3) {
+			faultFree.runUntilErased(30)
+			for first := 1; first <= faultFree.opCount; first += faultStride(3) {
+				for second := first + 1; second <= faultFree.opCount+3; second += faultStride(3) {
 					s := st.start(t)
-					s.faults[first], s.faults[second] = crashAfter, crashAfter
+					s.faultsByOp[first], s.faultsByOp[second] = crashAfter, crashAfter
 					if (first+second)%2 == 0 {
-						s.faults[first], s.faults[second] = failAndApplyLater, crashBefore
+						s.faultsByOp[first], s.faultsByOp[second] = failAndApplyLater, crashBefore
 					}
-					s.finish(60)
+					s.runUntilErased(60)
 					if t.Failed() {
 						t.Fatalf("crashes at operations %d and %d", first, second)
 					}
@@ -101,12 +101,12 @@ func TestLegalHoldEitherPreventsAllDestructionOrIsRejected(t *testing.T) {
 	for _, st := range scenarios() {
 		t.Run(st.name, func(t *testing.T) {
 			faultFree := st.start(t)
-			faultFree.finish(30)
+			faultFree.runUntilErased(30)
 			var held, late int
-			for at := 1; at <= faultFree.ops; at++ {
+			for at := 1; at <= faultFree.opCount; at++ {
 				s := st.start(t)
 				var accepted bool
-				s.beforeOp[at] = func() {
+				s.hooksBeforeOp[at] = func() {
 					_, err := s.apply(&command.SetLegalHold{Tenant: tenantName, Hold: true, Reason: "case 7", By: "legal"})
 					accepted = err == nil
 				}
@@ -121,16 +121,16 @@ func TestLegalHoldEitherPreventsAllDestructionOrIsRejected(t *testing.T) {
 				} else {
 					held++
 					if p := s.erasure(); p.Step != command.StepRetain || p.Waiting != "legal hold: case 7" {
-						t.Fatalf("hold before operation %d (%s): %+v", at, s.trace[at-1], p)
+						t.Fatalf("hold before operation %d (%s): %+v", at, s.opNames[at-1], p)
 					}
 					for _, n := range s.nodes {
-						if !n.share || !n.files || n.erased {
+						if !n.hasShare || !n.hasFiles || n.filesErased {
 							t.Fatalf("hold before operation %d: %s destroyed something", at, n.id)
 						}
 					}
 					s.mustApply(&command.SetLegalHold{Tenant: tenantName, Reason: "closed", By: "legal"})
 				}
-				s.finish(60)
+				s.runUntilErased(60)
 			}
 			if held == 0 || late == 0 {
 				t.Errorf("%d holds in time, %d too late: want some of each", held, late)

@@ -35,8 +35,8 @@ func TestErasureWaitsForDownNodeUntilItIsRemoved(t *testing.T) {
 		t.Fatalf("with n3 down: %+v", p)
 	}
 	s.mustApply(&command.RemoveNode{ID: "n3"})
-	s.finish(20)
-	c, err := VerifyCertificate(s.erasure().Certificate, s.vkey)
+	s.runUntilErased(20)
+	c, err := VerifyCertificate(s.erasure().Certificate, s.verifierKey)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestErasureWaitsForDownNodeUntilItIsRemoved(t *testing.T) {
 func TestDrainWaitsForNewOwnerAfterFailover(t *testing.T) {
 	s := newSim(t, 3)
 	s.beginErasure()
-	s.nodes[0].down, s.leader = true, 1
+	s.nodes[0].down, s.leaderIndex = true, 1
 	s.runRounds(5)
 	if p := s.erasure(); p.Step != command.StepDrain || !strings.HasPrefix(p.Waiting, "node n1 has not stopped the worker") {
 		t.Fatalf("with the owner down: %+v", p)
@@ -68,21 +68,21 @@ func TestDrainWaitsForNewOwnerAfterFailover(t *testing.T) {
 	if p := s.erasure(); p.Step != command.StepShred {
 		t.Fatalf("after n2 took over: %+v", p)
 	}
-	s.nodes[0].down, s.nodes[0].uncommitted = false, false // n2 has committed the receipts in n1's journal
-	s.finish(20)
+	s.nodes[0].down, s.nodes[0].hasUncommitted = false, false // n2 has committed the receipts in n1's journal
+	s.runUntilErased(20)
 }
 
 func TestAcceptLossUnblocksDrainAndIsStatedInCertificate(t *testing.T) {
 	s := newSim(t, 3)
-	s.nodes[0].unreadableJournal, s.nodes[0].uncommitted = true, false // a journal that no worker can open
+	s.nodes[0].unreadableJournal, s.nodes[0].hasUncommitted = true, false // a journal that no worker can open
 	s.beginErasure()
 	s.runRounds(5)
 	if p := s.erasure(); p.Step != command.StepDrain {
 		t.Fatalf("%+v", p)
 	}
 	s.beginErasure(func(b *command.BeginErasure) { b.AcceptLoss = true })
-	s.finish(20)
-	c, err := VerifyCertificate(s.erasure().Certificate, s.vkey)
+	s.runUntilErased(20)
+	c, err := VerifyCertificate(s.erasure().Certificate, s.verifierKey)
 	if err != nil || !strings.Contains(strings.Join(c.NotCovered, " "), "its loss was accepted") {
 		t.Errorf("the certificate does not mention the loss: %q, %v", c.NotCovered, err)
 	}
@@ -105,12 +105,12 @@ func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
 		if recipient == "" {
 			s.beginErasure()
 		}
-		s.finish(30)
+		s.runUntilErased(30)
 		if err := s.state.Restore(&before); err != nil {
 			t.Fatal(err)
 		}
 		s.certificates, s.deletedAtIndex = map[string]bool{}, 0
-		s.nodes[1].files = true             // the files came back with a disk image
+		s.nodes[1].hasFiles = true          // the files came back with a disk image
 		s.nodes[0].unreadableJournal = true // so did a journal that no worker can decrypt
 		for range 30 {
 			if p := s.erasure(); p.Step == command.StepDone {
@@ -119,17 +119,17 @@ func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
 			s.runRound()
 		}
 		p := s.erasure()
-		s.revokedKeys = p.KeysRevoked
+		s.wantRevokedKeys = p.KeysRevoked
 		s.checkDone(&p)
-		again := s.recorded(p.ID + " single " + ActionRestored)
+		again := s.hasAuditEvent(p.ID + " single " + ActionRestored)
 		switch {
 		case recipient != "" && !p.ExportLost:
 			t.Errorf("waits for an export that is no longer possible: %+v", p)
 		case recipient == "" && p.Reason != restoredReason:
 			t.Errorf("erased again for %q", p.Reason)
 		}
-		if recipient == "" && !again && !strings.Contains(strings.Join(s.events, "\n"), "single "+ActionRestored) {
-			t.Errorf("the restore is not in the audit log:\n%s", strings.Join(s.events, "\n"))
+		if recipient == "" && !again && !strings.Contains(strings.Join(s.auditEvents, "\n"), "single "+ActionRestored) {
+			t.Errorf("the restore is not in the audit log:\n%s", strings.Join(s.auditEvents, "\n"))
 		}
 		if log, _ := s.state.View().AuditLog(audit.Platform); recipient == "" && log.Size == 0 {
 			t.Error("the restore is not in the platform's audit log")
@@ -140,24 +140,24 @@ func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
 func TestNodeThatJoinsAfterErasureGetsTombstone(t *testing.T) {
 	s := newSim(t, 3)
 	s.beginErasure()
-	s.finish(30)
+	s.runUntilErased(30)
 	s.join("n4")
 	n := s.addNode("n4")
-	n.files, n.share = false, false
+	n.hasFiles, n.hasShare = false, false
 	s.runRounds(2)
 	if !n.tombstones[string(shareID())] {
 		t.Error("a node that joined after the erasure has no tombstone")
 	}
-	again := n.ops
+	again := n.opCount
 	s.runRounds(2)
-	if n.ops != again {
-		t.Errorf("the node keeps repeating operations: %v", s.trace[again:])
+	if n.opCount != again {
+		t.Errorf("the node keeps repeating operations: %v", s.opNames[again:])
 	}
 }
 
 func TestTenantWithoutShareOrWorkerIsErased(t *testing.T) {
 	plain := newEmptySim(t, 1)
-	plain.nodes[0].share = false
+	plain.nodes[0].hasShare = false
 	plain.mustApply(&command.Apply{Upsert: tenantObjects()})
 	plain.beginErasure()
 	for range 10 {
@@ -167,7 +167,7 @@ func TestTenantWithoutShareOrWorkerIsErased(t *testing.T) {
 	if p.Step != command.StepDone {
 		t.Fatalf("at %+v", p)
 	}
-	c, err := VerifyCertificate(p.Certificate, plain.vkey)
+	c, err := VerifyCertificate(p.Certificate, plain.verifierKey)
 	if err != nil || c.Share != "" || len(c.Nodes) != 2 {
 		t.Errorf("certificate: %+v, %v", c.Nodes, err)
 	}
@@ -177,18 +177,18 @@ func TestNothingIsDestroyedWhileAuditLogIsUnavailable(t *testing.T) {
 	s := newSim(t, 1)
 	s.beginErasure()
 	for at := 1; at < 200; at++ { // make every audit record fail
-		s.beforeOp[at] = func() {
-			if strings.Contains(s.trace[len(s.trace)-1], "record") {
-				s.faults[s.ops] = failWithoutEffect
+		s.hooksBeforeOp[at] = func() {
+			if strings.Contains(s.opNames[len(s.opNames)-1], "record") {
+				s.faultsByOp[s.opCount] = failWithoutEffect
 			}
 		}
 	}
 	s.runRounds(10)
-	if p := s.erasure(); p.Step != command.StepRetain || !s.nodes[0].share {
-		t.Fatalf("without an audit log: step %s, share %v", p.Step, s.nodes[0].share)
+	if p := s.erasure(); p.Step != command.StepRetain || !s.nodes[0].hasShare {
+		t.Fatalf("without an audit log: step %s, share %v", p.Step, s.nodes[0].hasShare)
 	}
-	s.beforeOp = map[int]func(){}
-	s.finish(20)
+	s.hooksBeforeOp = map[int]func(){}
+	s.runUntilErased(20)
 }
 
 func TestCanceledErasureDestroysNothingAndCanBeRestarted(t *testing.T) {
@@ -201,12 +201,12 @@ func TestCanceledErasureDestroysNothingAndCanBeRestarted(t *testing.T) {
 	}
 	s.mustApply(&command.CancelErasure{Tenant: tenantName, ID: p.ID})
 	s.runRounds(5)
-	if n := s.nodes[0]; !n.share || !n.files || n.erased {
+	if n := s.nodes[0]; !n.hasShare || !n.hasFiles || n.filesErased {
 		t.Error("data was destroyed after the erasure was canceled")
 	}
 	s.beginErasure(func(b *command.BeginErasure) { b.ID = "era_2" })
-	s.revokedKeys = 0 // the first erasure has already revoked the keys
-	s.finish(20)
+	s.wantRevokedKeys = 0 // the first erasure has already revoked the keys
+	s.runUntilErased(20)
 }
 
 func TestLongReasonIsTruncatedAtCharacterBoundary(t *testing.T) {

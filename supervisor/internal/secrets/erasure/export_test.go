@@ -29,13 +29,13 @@ var loggedText = strings.Repeat("said ", 128<<10/5)
 
 // fakeWorker serves n receipts, newest first, as a worker does.
 type fakeWorker struct {
-	n        int
-	breaksAt int  // if positive, the connection is aborted after this many lines of a response
-	foreign  bool // include a receipt of another tenant
-	queries  int
-	released int
-	down     error
-	url      string
+	receiptCount      int
+	abortAfterLines   int  // if positive, the connection is aborted after this many lines of a response
+	addForeignReceipt bool // include a receipt of another tenant
+	queryCount        int
+	releaseCount      int
+	unavailableErr    error
+	url               string
 }
 
 func (w *fakeWorker) start(t testing.TB) {
@@ -45,10 +45,10 @@ func (w *fakeWorker) start(t testing.TB) {
 }
 
 func (w *fakeWorker) ServeHTTP(out http.ResponseWriter, r *http.Request) {
-	w.queries++
+	w.queryCount++
 	q := r.URL.Query()
 	limit, _ := strconv.Atoi(q.Get("limit"))
-	top := w.n
+	top := w.receiptCount
 	if b := q.Get("before"); b != "" {
 		top, _ = strconv.Atoi(b)
 		top--
@@ -56,11 +56,11 @@ func (w *fakeWorker) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	given := 0
 	for seq := top; seq > 0 && given < limit; seq-- {
 		given++
-		if w.breaksAt > 0 && given > w.breaksAt {
+		if w.abortAfterLines > 0 && given > w.abortAfterLines {
 			panic(http.ErrAbortHandler)
 		}
 		r := receipt.Receipt{Tenant: tenantName, Seq: uint64(seq), Epoch: 1, Request: bulkhead.RequestID(fmt.Sprintf("req_%032x", seq)), Salt: strings.Repeat("ab", 16)}
-		if w.foreign && given == 3 {
+		if w.addForeignReceipt && given == 3 {
 			r.Tenant = "globex"
 		}
 		line := r.AppendJSON(nil)
@@ -73,14 +73,14 @@ func (w *fakeWorker) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 
 // Query implements Workers.
 func (w *fakeWorker) Query(context.Context, bulkhead.TenantID) (*http.Client, func(), error) {
-	if w.down != nil {
-		return nil, nil, w.down
+	if w.unavailableErr != nil {
+		return nil, nil, w.unavailableErr
 	}
 	to, err := url.Parse(w.url)
 	if err != nil {
 		return nil, nil, err
 	}
-	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(to), DisableKeepAlives: true}}, func() { w.released++ }, nil
+	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(to), DisableKeepAlives: true}}, func() { w.releaseCount++ }, nil
 }
 
 type fakeAudit struct{}
@@ -90,8 +90,8 @@ func (fakeAudit) Export(_ context.Context, log string, w io.Writer) error {
 	return err
 }
 
-// unpack decrypts an entire archive and returns its files by name.
-func unpack(t *testing.T, raw []byte, id age.Identity) (map[string]string, error) {
+// decryptArchive decrypts an entire archive and returns its files by name.
+func decryptArchive(t *testing.T, raw []byte, id age.Identity) (map[string]string, error) {
 	t.Helper()
 	plain, err := age.Decrypt(bytes.NewReader(raw), id)
 	if err != nil {
@@ -129,18 +129,18 @@ func exportFixture(t *testing.T, w *fakeWorker) (*Exporter, *age.X25519Identity)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return NewExporter(ExporterConfig{Cluster: s.nodes[0], Workers: w, Usage: ledger.NewLedger(s.nodes[0]), Audit: fakeAudit{}, VerifierKey: s.vkey}), id
+	return NewExporter(ExporterConfig{Cluster: s.nodes[0], Workers: w, Usage: ledger.NewLedger(s.nodes[0]), Audit: fakeAudit{}, VerifierKey: s.verifierKey}), id
 }
 
 func TestExportContainsAllDataExceptSecrets(t *testing.T) {
-	w := &fakeWorker{n: 25_000}
+	w := &fakeWorker{receiptCount: 25_000}
 	e, id := exportFixture(t, w)
 	e.pageSize = 10_000
 	var raw bytes.Buffer
 	if err := e.Export(t.Context(), &raw, tenantName, id.Recipient().String()); err != nil {
 		t.Fatal(err)
 	}
-	files, err := unpack(t, raw.Bytes(), id)
+	files, err := decryptArchive(t, raw.Bytes(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,11 +159,11 @@ func TestExportContainsAllDataExceptSecrets(t *testing.T) {
 		}
 	}
 	lines := strings.Split(strings.TrimSuffix(log.String(), "\n"), "\n")
-	if len(lines) != w.n || w.queries != 3 || w.released != 1 {
-		t.Fatalf("%d of %d receipts in %d queries, %d releases", len(lines), w.n, w.queries, w.released)
+	if len(lines) != w.receiptCount || w.queryCount != 3 || w.releaseCount != 1 {
+		t.Fatalf("%d of %d receipts in %d queries, %d releases", len(lines), w.receiptCount, w.queryCount, w.releaseCount)
 	}
 	for i, line := range lines {
-		if !strings.Contains(line, fmt.Sprintf(`"seq":%d,`, w.n-i)) {
+		if !strings.Contains(line, fmt.Sprintf(`"seq":%d,`, w.receiptCount-i)) {
 			t.Fatalf("line %d: %s", i, line)
 		}
 	}
@@ -193,21 +193,21 @@ func TestExportContainsAllDataExceptSecrets(t *testing.T) {
 
 func TestFailedExportCannotBeFullyDecrypted(t *testing.T) {
 	for name, w := range map[string]*fakeWorker{
-		"connection breaks": {n: 1000, breaksAt: 700}, "another tenant's receipt": {n: 1000, foreign: true},
+		"connection breaks": {receiptCount: 1000, abortAfterLines: 700}, "another tenant's receipt": {receiptCount: 1000, addForeignReceipt: true},
 	} {
 		e, id := exportFixture(t, w)
 		var raw bytes.Buffer
 		if err := e.Export(t.Context(), &raw, tenantName, id.Recipient().String()); err == nil {
 			t.Errorf("%s: no error", name)
 		}
-		if _, err := unpack(t, raw.Bytes(), id); err == nil {
+		if _, err := decryptArchive(t, raw.Bytes(), id); err == nil {
 			t.Errorf("%s: the partial archive decrypts without an error", name)
 		}
 	}
 }
 
 func TestExportReportsEarlyErrorsBeforeWriting(t *testing.T) {
-	w := &fakeWorker{n: 1, down: bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "no")}
+	w := &fakeWorker{receiptCount: 1, unavailableErr: bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "no")}
 	e, id := exportFixture(t, w)
 	for name, run := range map[string]func(io.Writer) error{
 		"worker down":  func(to io.Writer) error { return e.Export(t.Context(), to, tenantName, id.Recipient().String()) },
@@ -230,7 +230,7 @@ func TestExportMemoryIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("exports more than 30 MiB")
 	}
-	w := &fakeWorker{n: 80_000}
+	w := &fakeWorker{receiptCount: 80_000}
 	e, id := exportFixture(t, w)
 	var peak, base runtime.MemStats
 	runtime.GC()

@@ -22,27 +22,27 @@ import (
 // sim simulates a cluster of fake nodes that share one real state machine. Every side effect and proposal
 // of their drivers and agents is a numbered operation, at which a test can inject a fault.
 type sim struct {
-	t      testing.TB
-	mu     sync.Mutex
-	state  *state.State
-	index  uint64
-	now    time.Time
-	nodes  []*simNode
-	leader int
-	leads  func(n *simNode) bool // reports whether a node acts as the leader
-	vkey   string
-	signer note.Signer
+	t            testing.TB
+	mu           sync.Mutex
+	state        *state.State
+	raftIndex    uint64
+	now          time.Time
+	nodes        []*simNode
+	leaderIndex  int
+	actsAsLeader func(n *simNode) bool // reports whether a node acts as the leader
+	verifierKey  string
+	signer       note.Signer
 
-	ops              int               // number of operations so far
-	trace            []string          // names of the operations so far
-	faults           map[int]fault     // faults to inject, by operation number
-	beforeOp         map[int]func()    // hooks to run before an operation, by operation number
+	opCount          int               // number of operations so far
+	opNames          []string          // names of the operations so far
+	faultsByOp       map[int]fault     // faults to inject, by operation number
+	hooksBeforeOp    map[int]func()    // hooks to run before an operation, by operation number
 	delayedProposals []command.Command // delayed proposals, which are applied at the end of the round
 
-	revokedKeys    int // number of API keys that the erasure is expected to revoke
-	certificates   map[string]bool
-	events         []string // recorded audit events, as "OP PHASE ACTION"
-	deletedAtIndex uint64   // Raft index at which the tenant was deleted from the state
+	wantRevokedKeys int // number of API keys that the erasure is expected to revoke
+	certificates    map[string]bool
+	auditEvents     []string // recorded audit events, as "OP PHASE ACTION"
+	deletedAtIndex  uint64   // Raft index at which the tenant was deleted from the state
 }
 
 // fault is a failure that is injected at an operation.
@@ -69,13 +69,13 @@ type simNode struct {
 	agent   *Agent
 	driver  *Driver
 
-	share, files, worker bool // whether the node still has the tenant's key share, files and worker process
-	shareID              []byte
-	tombstones           map[string]bool
-	uncommitted          bool   // the node has receipts that are not in the ledger
-	unreadableJournal    bool   // the node has a journal that no worker can decrypt
-	erased               bool   // EraseFiles has run
-	purgedAtIndex        uint64 // state index at the last rewrite of the Raft log and snapshots
+	hasShare, hasFiles, hasWorker bool // whether the node still has the tenant's key share, files and worker process
+	shareID                       []byte
+	tombstones                    map[string]bool
+	hasUncommitted                bool   // the node has receipts that are not in the ledger
+	unreadableJournal             bool   // the node has a journal that no worker can decrypt
+	filesErased                   bool   // EraseFiles has run
+	purgedAtIndex                 uint64 // state index at the last rewrite of the Raft log and snapshots
 }
 
 const tenantName = bulkhead.TenantID("acme")
@@ -90,25 +90,25 @@ func newSim(t testing.TB, nodes int) *sim {
 	s.mustApply(&command.CreateKey{Key: command.Key{
 		ID: "key_1", Hash: hash[:], Display: "bh_...abcd", Tenant: tenantName, Project: "chat", Env: "prod", Account: "bot",
 	}})
-	s.revokedKeys = 1
+	s.wantRevokedKeys = 1
 	s.mustApply(&command.Assign{Moves: []command.Move{{Tenant: tenantName, To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "disk-n1"}}}}})
 	s.mustApply(&command.SetDataKey{Tenant: tenantName, Wrapped: []byte("wrapped"), ShareID: shareID()})
 	s.mustApply(&command.BeginEpoch{Tenant: tenantName, Node: "n1", PublicKey: make([]byte, 32)})
-	s.nodes[0].worker, s.nodes[0].uncommitted = true, true
+	s.nodes[0].hasWorker, s.nodes[0].hasUncommitted = true, true
 	return s
 }
 
 // newEmptySim returns a cluster of the given size without a tenant.
 func newEmptySim(t testing.TB, nodes int) *sim {
 	s := &sim{
-		t: t, state: state.New(), now: time.UnixMilli(1_700_000_000_000), faults: map[int]fault{}, beforeOp: map[int]func(){},
+		t: t, state: state.New(), now: time.UnixMilli(1_700_000_000_000), faultsByOp: map[int]fault{}, hooksBeforeOp: map[int]func(){},
 		certificates: map[string]bool{},
 	}
 	skey, vkey, err := note.GenerateKey(strings.NewReader(strings.Repeat("seed", 64)), "bank/erasure")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.vkey = vkey
+	s.verifierKey = vkey
 	if s.signer, err = note.NewSigner(skey); err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func newEmptySim(t testing.TB, nodes int) *sim {
 	for _, n := range s.nodes[1:] {
 		s.join(n.id)
 	}
-	s.leads = func(n *simNode) bool { return s.nodes[s.leader] == n }
+	s.actsAsLeader = func(n *simNode) bool { return s.nodes[s.leaderIndex] == n }
 	return s
 }
 
@@ -140,7 +140,7 @@ func tenantObjects() []manifest.Object {
 }
 
 func (s *sim) addNode(id string) *simNode {
-	n := &simNode{sim: s, id: id, share: true, files: true, shareID: shareID(), tombstones: map[string]bool{}}
+	n := &simNode{sim: s, id: id, hasShare: true, hasFiles: true, shareID: shareID(), tombstones: map[string]bool{}}
 	n.start()
 	s.nodes = append(s.nodes, n)
 	return n
@@ -187,9 +187,9 @@ func (s *sim) clock() time.Time {
 
 // apply encodes, decodes and applies a command, as Raft would, and then checks the invariants.
 func (s *sim) apply(cmd command.Command) (any, error) {
-	s.index++
+	s.raftIndex++
 	s.now = s.now.Add(time.Millisecond)
-	raw, err := state.Encode(cmd, fmt.Sprintf("sim-%d", s.index), s.now)
+	raw, err := state.Encode(cmd, fmt.Sprintf("sim-%d", s.raftIndex), s.now)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -198,11 +198,11 @@ func (s *sim) apply(cmd command.Command) (any, error) {
 		s.t.Fatal(err)
 	}
 	_, wasThere := s.state.View().Tenant(tenantName)
-	result, err := s.state.Apply(s.index, env)
+	result, err := s.state.Apply(s.raftIndex, env)
 	if _, there := s.state.View().Tenant(tenantName); wasThere && !there {
-		s.deletedAtIndex = s.index
+		s.deletedAtIndex = s.raftIndex
 		for _, n := range s.nodes {
-			if !n.down && n.share {
+			if !n.down && n.hasShare {
 				s.t.Errorf("the tenant was deleted from the state while %s has its share", n.id)
 			}
 		}
@@ -229,12 +229,12 @@ func (n *simNode) runOp(name string, proposal command.Command, effect func() err
 	if n.crashed {
 		return errSim
 	}
-	n.ops++
-	n.trace = append(n.trace, n.id+" "+name)
-	if f := n.beforeOp[n.ops]; f != nil {
+	n.opCount++
+	n.opNames = append(n.opNames, n.id+" "+name)
+	if f := n.hooksBeforeOp[n.opCount]; f != nil {
 		f()
 	}
-	switch n.faults[n.ops] {
+	switch n.faultsByOp[n.opCount] {
 	case crashBefore:
 		n.crashed = true
 		return errSim
@@ -273,12 +273,12 @@ func (n *simNode) Propose(_ context.Context, cmd command.Command) (result any, e
 func (n *simNode) State() *state.State { return n.state }
 
 // Leading implements Leadership.
-func (n *simNode) Leading() bool { return !n.crashed && n.leads(n) }
+func (n *simNode) Leading() bool { return !n.crashed && n.actsAsLeader(n) }
 
 // Record implements AuditRecorder.
 func (n *simNode) Record(_ context.Context, log string, e audit.Event) error {
 	return n.runOp("record "+string(e.Phase), nil, func() error {
-		n.events = append(n.events, e.Op+" "+string(e.Phase)+" "+e.Action)
+		n.auditEvents = append(n.auditEvents, e.Op+" "+string(e.Phase)+" "+e.Action)
 		_, err := n.apply(&command.AppendAudit{Entries: []command.AuditEntry{{Log: log, Event: e}}})
 		return err
 	})
@@ -310,16 +310,16 @@ func (n *simNode) Destroy(tenant bulkhead.TenantID, id []byte) error {
 	return n.runOp("destroy share", nil, func() error {
 		n.requireDestructionAllowed("destroys the share")
 		p, _ := n.state.View().Erasure(tenant)
-		if intent := p.ID + "/shred/" + n.id + " intent " + ActionErased; stepIndex(p.Step) == stepIndex(command.StepShred) && !n.recorded(intent) {
+		if intent := p.ID + "/shred/" + n.id + " intent " + ActionErased; stepIndex(p.Step) == stepIndex(command.StepShred) && !n.hasAuditEvent(intent) {
 			n.t.Fatalf("%s: share destroyed without %q in the audit log", n.id, intent)
 		}
-		n.tombstones[string(id)], n.share = true, false
+		n.tombstones[string(id)], n.hasShare = true, false
 		return nil
 	})
 }
 
-func (s *sim) recorded(event string) bool {
-	return slices.Contains(s.events, event)
+func (s *sim) hasAuditEvent(event string) bool {
+	return slices.Contains(s.auditEvents, event)
 }
 
 // Destroyed implements Shares.
@@ -335,7 +335,7 @@ func (n *simNode) Drain(context.Context, bulkhead.TenantID) error {
 		if n.unreadableJournal {
 			return errors.New("no worker can open the journal")
 		}
-		n.worker, n.uncommitted = false, false
+		n.hasWorker, n.hasUncommitted = false, false
 		return nil
 	})
 }
@@ -344,15 +344,15 @@ func (n *simNode) Drain(context.Context, bulkhead.TenantID) error {
 func (n *simNode) EraseFiles(context.Context, bulkhead.TenantID) error {
 	return n.runOp("erase files", nil, func() error {
 		n.requireDestructionAllowed("erases files")
-		if n.uncommitted {
+		if n.hasUncommitted {
 			n.t.Fatalf("%s: files erased with uncommitted receipts", n.id)
 		}
-		if n.share {
+		if n.hasShare {
 			n.t.Fatalf("%s: files erased before the share", n.id)
 		}
-		n.files, n.unreadableJournal = false, false
-		n.worker = false
-		n.erased = true
+		n.hasFiles, n.unreadableJournal = false, false
+		n.hasWorker = false
+		n.filesErased = true
 		return nil
 	})
 }
@@ -372,8 +372,8 @@ func (s *sim) runRound() {
 		n.driver.reconcile(context.Background())
 		if n.crashed {
 			n.start()
-			if s.leader == i {
-				s.leader = (s.leader + 1) % len(s.nodes)
+			if s.leaderIndex == i {
+				s.leaderIndex = (s.leaderIndex + 1) % len(s.nodes)
 			}
 		}
 	}
@@ -390,9 +390,9 @@ func (s *sim) erasure() command.Erasure {
 	return p
 }
 
-// finish runs rounds until the erasure is done and then checks the result. It simulates the download of
+// runUntilErased runs rounds until the erasure is done and then checks the result. It simulates the download of
 // the export if the erasure waits for it.
-func (s *sim) finish(rounds int) {
+func (s *sim) runUntilErased(rounds int) {
 	s.t.Helper()
 	for range rounds {
 		if p := s.erasure(); p.Step == command.StepDone {
@@ -404,7 +404,7 @@ func (s *sim) finish(rounds int) {
 		}
 		s.runRound()
 	}
-	s.t.Fatalf("not done after %d rounds: %+v\n%s", rounds, s.erasure(), strings.Join(s.trace, "\n"))
+	s.t.Fatalf("not done after %d rounds: %+v\n%s", rounds, s.erasure(), strings.Join(s.opNames, "\n"))
 }
 
 func (s *sim) checkDone(p *command.Erasure) {
@@ -412,7 +412,7 @@ func (s *sim) checkDone(p *command.Erasure) {
 	if len(s.certificates) != 1 {
 		s.t.Fatalf("%d certificates", len(s.certificates))
 	}
-	c, err := VerifyCertificate(p.Certificate, s.vkey)
+	c, err := VerifyCertificate(p.Certificate, s.verifierKey)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -420,15 +420,15 @@ func (s *sim) checkDone(p *command.Erasure) {
 	for _, w := range c.Nodes {
 		confirmations[w.Node+" "+w.Step] = true
 	}
-	if c.Share != fmt.Sprintf("%x", shareID()) || c.DataKey == "" || c.KeysRevoked != s.revokedKeys || len(c.Steps) != 6 || c.Plan != p.ID {
+	if c.Share != fmt.Sprintf("%x", shareID()) || c.DataKey == "" || c.KeysRevoked != s.wantRevokedKeys || len(c.Steps) != 6 || c.Plan != p.ID {
 		s.t.Errorf("certificate of %s: share %s, data key %s, %d steps, %d keys", c.Plan, c.Share, c.DataKey, len(c.Steps), c.KeysRevoked)
 	}
 	for _, n := range s.nodes {
 		if n.down {
 			continue
 		}
-		if n.share || n.files || n.worker || !n.tombstones[string(shareID())] || n.purgedAtIndex < s.deletedAtIndex {
-			s.t.Errorf("%s still has something: share %v, files %v, worker %v, purged at %d of %d", n.id, n.share, n.files, n.worker, n.purgedAtIndex, s.deletedAtIndex)
+		if n.hasShare || n.hasFiles || n.hasWorker || !n.tombstones[string(shareID())] || n.purgedAtIndex < s.deletedAtIndex {
+			s.t.Errorf("%s still has something: share %v, files %v, worker %v, purged at %d of %d", n.id, n.hasShare, n.hasFiles, n.hasWorker, n.purgedAtIndex, s.deletedAtIndex)
 		}
 		if !confirmations[n.id+" "+command.StepShred] || !confirmations[n.id+" "+command.StepSnapshots] {
 			s.t.Errorf("the certificate does not name %s: %v", n.id, c.Nodes)

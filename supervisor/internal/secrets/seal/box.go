@@ -36,9 +36,9 @@ type Box struct {
 // keyRing holds the keys derived from the loaded cluster keys. The first entry of each list belongs to
 // the current cluster key and encrypts; the others belong to earlier keys and only decrypt.
 type keyRing struct {
-	roots       []Root            // wrap the tenants' data keys
-	privateKeys []hpke.PrivateKey // decrypt sealed credentials
-	auditSecret []byte            // secret from which the audit signing keys are derived; unchanged by key rotation
+	wrappingKeys []Root            // wrap the tenants' data keys
+	privateKeys  []hpke.PrivateKey // decrypt sealed credentials
+	auditSecret  []byte            // secret from which the audit signing keys are derived; unchanged by key rotation
 }
 
 // New returns a Box for the key material that Source.Load returned. The cluster's name is mixed into
@@ -102,7 +102,7 @@ func (r *keyRing) add(cluster string, line []byte) (audit []byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("derive credential key: %w", err)
 	}
-	r.roots = append(r.roots, root)
+	r.wrappingKeys = append(r.wrappingKeys, root)
 	r.privateKeys = append(r.privateKeys, private)
 	return audit, nil
 }

@@ -37,7 +37,7 @@ func (b *Box) NewDataKey(ctx context.Context, tenant bulkhead.TenantID, share []
 	rand.Read(key)
 	inner, err := innerCipher.Encrypt(ctx, key, aad)
 	if err == nil {
-		wrapped, err = b.keys.Load().roots[0].Encrypt(ctx, inner, aad)
+		wrapped, err = b.keys.Load().wrappingKeys[0].Encrypt(ctx, inner, aad)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("wrap data key of %s: %w", tenant, err)
@@ -68,7 +68,7 @@ func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 // unwrapOuter removes the outer encryption of a wrapped data key. It also returns the index of the
 // cluster key that succeeded; 0 is the current key.
 func (b *Box) unwrapOuter(ctx context.Context, wrapped, aad []byte) (inner []byte, keyIndex int, err error) {
-	for i, root := range b.keys.Load().roots {
+	for i, root := range b.keys.Load().wrappingKeys {
 		if inner, err = root.Decrypt(ctx, wrapped, aad); err == nil {
 			return inner, i, nil
 		}
@@ -84,7 +84,7 @@ func (b *Box) RewrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 	if err != nil || keyIndex == 0 {
 		return nil, err
 	}
-	return b.keys.Load().roots[0].Encrypt(ctx, inner, aad)
+	return b.keys.Load().wrappingKeys[0].Encrypt(ctx, inner, aad)
 }
 
 // dataKeyAAD returns the additional authenticated data for both encryptions of a data key. The encoding

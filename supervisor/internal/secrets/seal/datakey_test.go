@@ -65,14 +65,14 @@ func TestClusterKeyWithoutShareDoesNotRevealDataKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	inner, err := box1.keys.Load().roots[0].Decrypt(t.Context(), wrapped, aad)
+	inner, err := box1.keys.Load().wrappingKeys[0].Decrypt(t.Context(), wrapped, aad)
 	if err != nil {
 		t.Fatalf("remove the outer encryption: %v", err)
 	}
 	if bytes.Contains(inner, key) || bytes.Contains(inner, share) {
 		t.Fatal("the data key or the share is protected only by the cluster key")
 	}
-	if _, err := box1.keys.Load().roots[0].Decrypt(t.Context(), inner, aad); !errors.Is(err, ErrOpen) {
+	if _, err := box1.keys.Load().wrappingKeys[0].Decrypt(t.Context(), inner, aad); !errors.Is(err, ErrOpen) {
 		t.Fatalf("the cluster key decrypts the inner layer: %v", err)
 	}
 }

@@ -19,12 +19,12 @@ func forEachFailure(t *testing.T, fn func(t *testing.T, m *memDirectory) (done b
 		for at := 1; ; at++ {
 			m := newMemDirectory()
 			prepare(m)
-			m.steps = 0
-			m.failAt = at
+			m.opCount = 0
+			m.failAtOp = at
 			m.failsPermanently = variant&1 != 0
-			m.torn = variant&2 != 0
+			m.tornWrites = variant&2 != 0
 			var done bool
-			t.Run(fmt.Sprintf("step %d dead %t torn %t", at, m.failsPermanently, m.torn), func(t *testing.T) { done = fn(t, m) })
+			t.Run(fmt.Sprintf("step %d dead %t torn %t", at, m.failsPermanently, m.tornWrites), func(t *testing.T) { done = fn(t, m) })
 			if t.Failed() || done {
 				break
 			}
@@ -79,7 +79,7 @@ func TestPutIsAtomicAcrossCrashes(t *testing.T) {
 		if err == nil {
 			stored = s.Put("acme", id, share) == nil
 		}
-		if stored && m.failAt > m.steps {
+		if stored && m.failAtOp > m.opCount {
 			return true
 		}
 		if err == nil && !m.failsPermanently { // the same process tries again
@@ -122,7 +122,7 @@ func TestDestroyRemovesLeftoversOfFailedPut(t *testing.T) {
 		if err == nil {
 			err = s.Put("acme", id, share)
 		}
-		if err == nil && m.failAt > m.steps {
+		if err == nil && m.failAtOp > m.opCount {
 			return true
 		}
 		for _, keepUnsynced := range []bool{false, true} {
@@ -150,7 +150,7 @@ func TestDamagedFileCanBeRepairedAfterEveryCrash(t *testing.T) {
 		if err == nil {
 			err = s.Put("acme", id, share)
 		}
-		if err == nil && m.failAt > m.steps {
+		if err == nil && m.failAtOp > m.opCount {
 			requireShare(t, s, id, share)
 			return true
 		}
@@ -171,7 +171,7 @@ func TestDamagedFileCanBeRepairedAfterEveryCrash(t *testing.T) {
 	}, func(m *memDirectory) {
 		s, _ := newStore(m, time.Now, nil)
 		_ = s.Put("acme", id, share)
-		m.live[k.shareFile()].b[7] ^= 1
+		m.currentEntries[k.shareFile()].content[7] ^= 1
 	})
 }
 
@@ -185,7 +185,7 @@ func TestDestroySurvivesEveryCrash(t *testing.T) {
 		}
 		if err == nil {
 			requireDestroyed(t, m, s, id, share)
-			return m.failAt > m.steps
+			return m.failAtOp > m.opCount
 		}
 		if s != nil && !m.failsPermanently { // the same process tries again
 			if err := s.Destroy("acme", id); err != nil {
@@ -219,7 +219,7 @@ func resumeDestruction(t *testing.T, m *memDirectory, keepUnsynced bool, id, sha
 	requireIntactOrDestroyed(t, mustOpen(t, m.afterCrash(keepUnsynced)), id, share)
 	for second := 1; ; second++ {
 		after := m.afterCrash(keepUnsynced)
-		after.failAt, after.failsPermanently = second, true
+		after.failAtOp, after.failsPermanently = second, true
 		s, err := newStore(after, time.Now, nil)
 		if err == nil {
 			err = s.Destroy("acme", id)
@@ -227,7 +227,7 @@ func resumeDestruction(t *testing.T, m *memDirectory, keepUnsynced bool, id, sha
 		if err == nil {
 			requireDestroyed(t, after, s, id, share)
 		}
-		if after.steps < second {
+		if after.opCount < second {
 			return
 		}
 		for _, keepUnsynced := range []bool{false, true} {

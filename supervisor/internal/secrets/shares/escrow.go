@@ -136,8 +136,8 @@ func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 	return &all, nil
 }
 
-// batchSize is the number of shares per batch. It keeps a batch within the size limit of seal.Seal.
-const batchSize = 200
+// sharesPerBatch is the number of shares per batch. It keeps a batch within the size limit of seal.Seal.
+const sharesPerBatch = 200
 
 // RestoreContext is the context for sealing batches of shares; see seal.Seal.
 const RestoreContext = "key-shares/restore"
@@ -145,7 +145,7 @@ const RestoreContext = "key-shares/restore"
 // Seal returns the shares in batches for Ring.Restore, each sealed to the cluster's
 // public key.
 func (e *Escrow) Seal(publicKey []byte) (batches [][]byte, err error) {
-	for batch := range slices.Chunk(e.Shares, batchSize) {
+	for batch := range slices.Chunk(e.Shares, sharesPerBatch) {
 		plain, err := json.Marshal(batch)
 		if err != nil {
 			return nil, fmt.Errorf("encode key shares: %w", err)
@@ -184,7 +184,7 @@ func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 	out := make([]Restored, 0, len(batch))
 	for _, e := range batch {
 		done := Restored{Tenant: e.Tenant, ID: hex.EncodeToString(e.ID)}
-		if err := r.exchange.restore(ctx, e); err != nil {
+		if err := r.exchange.restoreShare(ctx, e); err != nil {
 			done.Error = bulkhead.AsError(err).Message
 			r.exchange.cfg.Log.Warn("a key share was not restored", zap.String("tenant", string(e.Tenant)), zap.Error(err))
 		}
@@ -194,9 +194,9 @@ func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 	return out, nil
 }
 
-// restore replicates one share. It first asks the other members whether they have destroyed the share,
+// restoreShare replicates one share. It first asks the other members whether they have destroyed the share,
 // in which case it is not sent to any of them.
-func (x *Exchange) restore(ctx context.Context, e Entry) error {
+func (x *Exchange) restoreShare(ctx context.Context, e Entry) error {
 	k, err := newShareKey(e.Tenant, e.ID)
 	if err == nil {
 		err = k.verifyShare(e.Share)
@@ -206,7 +206,7 @@ func (x *Exchange) restore(ctx context.Context, e Entry) error {
 	}
 	had := x.cfg.Store.Has(e.Tenant, e.ID)
 	if !had {
-		share, err := x.fetch(ctx, e.Tenant, e.ID)
+		share, err := x.fetchShare(ctx, e.Tenant, e.ID)
 		clear(share)
 		if isDestroyedError(err) {
 			return destroyedError(err)

@@ -100,7 +100,7 @@ func TestEscrowRestoresLostSharesButNotDestroyedShares(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := w.nodes["n3"].unwrap("globex"); errorCode(err) != "share_unreachable" {
+		if _, err := w.nodes["n3"].unwrapDataKey("globex"); errorCode(err) != "share_unreachable" {
 			t.Fatalf("lost: %v", err)
 		}
 		if _, _, err := n1.ring.Save(t.Context(), recipient); err == nil || !strings.Contains(err.Error(), "globex") {
@@ -110,7 +110,7 @@ func TestEscrowRestoresLostSharesButNotDestroyedShares(t *testing.T) {
 		if got["globex"] != "" || got["acme"] == "" || len(got) != 2 {
 			t.Fatalf("restored: %v", got)
 		}
-		if opened, err := w.nodes["n3"].unwrap("globex"); err != nil || !bytes.Equal(opened, key) {
+		if opened, err := w.nodes["n3"].unwrapDataKey("globex"); err != nil || !bytes.Equal(opened, key) {
 			t.Fatalf("after the restore: %v", err)
 		}
 		time.Sleep(time.Minute)
@@ -195,7 +195,7 @@ func TestManySharesAreUploadedInBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	var all Escrow
-	for range 2*batchSize + 1 {
+	for range 2*sharesPerBatch + 1 {
 		share := seal.NewShare()
 		all.Shares = append(all.Shares, Entry{bulkhead.TenantID(strings.Repeat("t", 63)), seal.ShareID(share), share})
 	}

@@ -50,12 +50,12 @@ type Config struct {
 type Exchange struct {
 	cfg Config
 
-	mu      sync.Mutex
-	closed  bool
-	tasks   sync.WaitGroup
-	ctx     context.Context // of the background tasks; canceled by Close
-	stop    context.CancelFunc
-	missing map[bulkhead.TenantID]struct{} // live tenants without an intact share on this node; nil before Run's first check
+	mu            sync.Mutex
+	closed        bool
+	tasks         sync.WaitGroup
+	ctx           context.Context // of the background tasks; canceled by Close
+	stop          context.CancelFunc
+	missingShares map[bulkhead.TenantID]struct{} // live tenants without an intact share on this node; nil before Run's first check
 }
 
 // NewExchange returns an Exchange. The caller must call Register, so that other members can reach this
@@ -179,7 +179,7 @@ func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte)
 	if !errors.Is(err, ErrNotFound) {
 		x.cfg.Log.Error("failed to read a key share; requesting it from other members", zap.Error(err))
 	}
-	share, fetchErr := x.fetch(ctx, tenant, id)
+	share, fetchErr := x.fetchShare(ctx, tenant, id)
 	if fetchErr != nil {
 		if isDestroyedError(fetchErr) {
 			return nil, destroyedError(fetchErr)
@@ -227,9 +227,9 @@ func (x *Exchange) callAll(
 	return results
 }
 
-// fetch requests a share from all other members. It returns the first valid share, or an error if a
+// fetchShare requests a share from all other members. It returns the first valid share, or an error if a
 // member reports first that the share was destroyed.
-func (x *Exchange) fetch(ctx context.Context, tenant bulkhead.TenantID, id []byte) ([]byte, error) {
+func (x *Exchange) fetchShare(ctx context.Context, tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 	k, err := newShareKey(tenant, id)
 	if err != nil {
 		return nil, err

@@ -27,11 +27,11 @@ func TestShareReachesEveryMember(t *testing.T) {
 		w := newSimCluster(t, 3)
 		key, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
-		if got := w.holders("acme", id); len(got) != 3 {
+		if got := w.nodesWithShare("acme", id); len(got) != 3 {
 			t.Fatalf("held by %v", got)
 		}
 		for _, n := range w.nodes {
-			if got, err := n.unwrap("acme"); err != nil || !bytes.Equal(got, key) {
+			if got, err := n.unwrapDataKey("acme"); err != nil || !bytes.Equal(got, key) {
 				t.Errorf("%s: %v", n.id, err)
 			}
 		}
@@ -61,13 +61,13 @@ func TestNewDataKeyRequiresMajorityAndReusesShareOnRetry(t *testing.T) {
 		}
 		w.partition("n3")
 		_, id := n1.createDataKey("acme")
-		if got := w.holders("acme", id); !slices.Equal(got, []string{"n1", "n2"}) {
+		if got := w.nodesWithShare("acme", id); !slices.Equal(got, []string{"n1", "n2"}) {
 			t.Fatalf("held by %v", got)
 		}
 		time.Sleep(3 * time.Minute) // n3 keeps failing to fetch the share until the partition heals
 		w.partition()
 		time.Sleep(2 * time.Minute)
-		if got := w.holders("acme", id); len(got) != 3 || len(w.nodes["n3"].Missing()) != 0 {
+		if got := w.nodesWithShare("acme", id); len(got) != 3 || len(w.nodes["n3"].Missing()) != 0 {
 			t.Fatalf("held by %v, n3 is missing %v", got, w.nodes["n3"].Missing())
 		}
 	})
@@ -86,7 +86,7 @@ func TestThreeOfFiveMembersAreSufficient(t *testing.T) {
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("three of five waited %s for the others", took)
 		}
-		if got := w.holders("acme", id); !slices.Equal(got, []string{"n1", "n2", "n3"}) {
+		if got := w.nodesWithShare("acme", id); !slices.Equal(got, []string{"n1", "n2", "n3"}) {
 			t.Fatalf("held by %v", got)
 		}
 	})
@@ -113,12 +113,12 @@ func TestNewAndWipedNodesFetchMissingShares(t *testing.T) {
 		if !n3.store.Has("acme", acme) || !n3.store.Has("globex", globex) {
 			t.Fatal("the wiped disk lacks shares")
 		}
-		if got, err := n3.unwrap("globex"); err != nil || !bytes.Equal(got, key) {
+		if got, err := n3.unwrapDataKey("globex"); err != nil || !bytes.Equal(got, key) {
 			t.Fatalf("unwrap: %v", err)
 		}
-		before := n3.calls.Load()
+		before := n3.outgoingCalls.Load()
 		time.Sleep(5 * time.Minute)
-		if after := n3.calls.Load(); after != before {
+		if after := n3.outgoingCalls.Load(); after != before {
 			t.Errorf("%d calls by a node that has everything", after-before)
 		}
 	})
@@ -135,14 +135,14 @@ func TestLocallyLostShareIsUnavailableUntilPeerIsReachable(t *testing.T) {
 		}
 		w.partition("n1")
 		began := time.Now()
-		if _, err := n1.unwrap("acme"); errorCode(err) != "share_unreachable" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
+		if _, err := n1.unwrapDataKey("acme"); errorCode(err) != "share_unreachable" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
 			t.Fatalf("cut off: %v", err)
 		}
 		if took := time.Since(began); took > 10*time.Second {
 			t.Fatalf("took %s", took)
 		}
 		w.partition("n2") // one member that has it is enough
-		if got, err := n1.unwrap("acme"); err != nil || !bytes.Equal(got, key) {
+		if got, err := n1.unwrapDataKey("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatalf("reachable again: %v", err)
 		}
 		if !n1.store.Has("acme", id) {
@@ -169,7 +169,7 @@ func TestDamagedFileIsReplacedFromAPeer(t *testing.T) {
 			t.Fatal(err)
 		}
 		n2 = w.start("n2", n2.dir)
-		if got, err := n2.unwrap("acme"); err != nil || !bytes.Equal(got, key) {
+		if got, err := n2.unwrapDataKey("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatalf("unwrap: %v", err)
 		}
 		b[secretOffset] ^= 1
@@ -260,13 +260,13 @@ func TestTombstoneAppliesEvenIfStateHasNoErasure(t *testing.T) {
 			}
 		}
 		for _, n := range w.nodes {
-			if _, err := n.unwrap("acme"); errorCode(err) != "share_destroyed" || bulkhead.AsError(err).Kind != bulkhead.Conflict {
+			if _, err := n.unwrapDataKey("acme"); errorCode(err) != "share_destroyed" || bulkhead.AsError(err).Kind != bulkhead.Conflict {
 				t.Errorf("%s: %v", n.id, err)
 			}
 		}
 		n4 := w.join("n4")
 		time.Sleep(time.Minute)
-		if _, err := n4.unwrap("acme"); errorCode(err) != "share_destroyed" {
+		if _, err := n4.unwrapDataKey("acme"); errorCode(err) != "share_destroyed" {
 			t.Errorf("a new member: %v", err)
 		}
 	})
@@ -301,13 +301,13 @@ func TestSoleMemberStoresShareAndCannotRecoverALostOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newSimCluster(t, 1).nodes["n1"]
 		key, id := n.createDataKey("acme")
-		if got, err := n.unwrap("acme"); err != nil || !bytes.Equal(got, key) {
+		if got, err := n.unwrapDataKey("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatal(err)
 		}
 		if err := n.store.Forget("acme", id); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.unwrap("acme"); errorCode(err) != "share_unreachable" {
+		if _, err := n.unwrapDataKey("acme"); errorCode(err) != "share_unreachable" {
 			t.Fatalf("lost: %v", err)
 		}
 	})

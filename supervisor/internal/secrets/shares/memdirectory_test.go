@@ -10,28 +10,28 @@ import (
 
 var errDisk = errors.New("injected disk failure")
 
-// block is the storage of a file. Its content remains after the file has been removed.
-type block struct{ b []byte }
+// fileBlock is the storage of a file. Its content remains after the file has been removed.
+type fileBlock struct{ content []byte }
 
 // memDirectory is an in-memory directory that can fail at a chosen operation and simulate a crash.
 type memDirectory struct {
-	live             map[string]*block // the current directory entries
-	durable          map[string]*block // the entries as of the last Sync
-	allBlocks        []*block          // every block that was ever allocated
-	steps            int               // number of operations so far
-	failAt           int               // number of the operation that fails, starting at 1; 0 disables failures
-	failsPermanently bool              // all operations after failAt fail too, as after a power failure
-	torn             bool              // a failing write is partly applied
+	currentEntries   map[string]*fileBlock // the current directory entries
+	syncedEntries    map[string]*fileBlock // the entries as of the last Sync
+	allBlocks        []*fileBlock          // every block that was ever allocated
+	opCount          int                   // number of operations so far
+	failAtOp         int                   // number of the operation that fails, starting at 1; 0 disables failures
+	failsPermanently bool                  // all operations after failAtOp fail too, as after a power failure
+	tornWrites       bool                  // a failing write is partly applied
 }
 
 func newMemDirectory() *memDirectory {
-	return &memDirectory{live: map[string]*block{}, durable: map[string]*block{}}
+	return &memDirectory{currentEntries: map[string]*fileBlock{}, syncedEntries: map[string]*fileBlock{}}
 }
 
-func (m *memDirectory) step() error {
-	m.steps++
-	failsNow := m.steps == m.failAt || (m.failsPermanently && m.steps > m.failAt)
-	if m.failAt != 0 && failsNow {
+func (m *memDirectory) beginOp() error {
+	m.opCount++
+	failsNow := m.opCount == m.failAtOp || (m.failsPermanently && m.opCount > m.failAtOp)
+	if m.failAtOp != 0 && failsNow {
 		return errDisk
 	}
 	return nil
@@ -41,19 +41,19 @@ func (m *memDirectory) step() error {
 // changes to directory entries since the last Sync are visible, but are still not durable.
 func (m *memDirectory) afterCrash(keepUnsynced bool) *memDirectory {
 	out := newMemDirectory()
-	blocks := map[*block]*block{}
+	blocks := map[*fileBlock]*fileBlock{}
 	for _, f := range m.allBlocks {
-		blocks[f] = &block{bytes.Clone(f.b)}
+		blocks[f] = &fileBlock{bytes.Clone(f.content)}
 		out.allBlocks = append(out.allBlocks, blocks[f])
 	}
-	for name, f := range m.durable {
-		out.durable[name] = blocks[f]
+	for name, f := range m.syncedEntries {
+		out.syncedEntries[name] = blocks[f]
 	}
-	out.live = maps.Clone(out.durable)
+	out.currentEntries = maps.Clone(out.syncedEntries)
 	if keepUnsynced {
-		clear(out.live)
-		for name, f := range m.live {
-			out.live[name] = blocks[f]
+		clear(out.currentEntries)
+		for name, f := range m.currentEntries {
+			out.currentEntries[name] = blocks[f]
 		}
 	}
 	return out
@@ -61,88 +61,88 @@ func (m *memDirectory) afterCrash(keepUnsynced bool) *memDirectory {
 
 // contains reports whether any block contains b, including the blocks of removed files.
 func (m *memDirectory) contains(b []byte) bool {
-	return slices.ContainsFunc(m.allBlocks, func(f *block) bool { return bytes.Contains(f.b, b) })
+	return slices.ContainsFunc(m.allBlocks, func(f *fileBlock) bool { return bytes.Contains(f.content, b) })
 }
 
 func (m *memDirectory) List() ([]string, error) {
-	if err := m.step(); err != nil {
+	if err := m.beginOp(); err != nil {
 		return nil, err
 	}
-	return slices.Sorted(maps.Keys(m.live)), nil
+	return slices.Sorted(maps.Keys(m.currentEntries)), nil
 }
 
 func (m *memDirectory) Read(name string, limit int64) ([]byte, error) {
-	if err := m.step(); err != nil {
+	if err := m.beginOp(); err != nil {
 		return nil, err
 	}
-	f := m.live[name]
+	f := m.currentEntries[name]
 	if f == nil {
 		return nil, fs.ErrNotExist
 	}
-	return bytes.Clone(f.b[:min(limit, int64(len(f.b)))]), nil
+	return bytes.Clone(f.content[:min(limit, int64(len(f.content)))]), nil
 }
 
 func (m *memDirectory) Create(name string, b []byte) error {
-	if m.live[name] != nil {
+	if m.currentEntries[name] != nil {
 		return fs.ErrExist
 	}
-	err := m.step()
-	f := new(block)
+	err := m.beginOp()
+	f := new(fileBlock)
 	switch {
 	case err == nil:
-		f.b = bytes.Clone(b)
-	case m.torn:
-		f.b = bytes.Clone(b[:len(b)/2])
+		f.content = bytes.Clone(b)
+	case m.tornWrites:
+		f.content = bytes.Clone(b[:len(b)/2])
 	default:
 		return err
 	}
-	m.live[name], m.allBlocks = f, append(m.allBlocks, f)
+	m.currentEntries[name], m.allBlocks = f, append(m.allBlocks, f)
 	return err
 }
 
 func (m *memDirectory) Overwrite(name string, b []byte) error {
-	f := m.live[name]
+	f := m.currentEntries[name]
 	if f == nil {
 		return fs.ErrNotExist
 	}
-	err := m.step()
+	err := m.beginOp()
 	switch {
 	case err == nil:
-		f.b = bytes.Clone(b)
-	case m.torn:
-		copy(f.b, b[:64])
+		f.content = bytes.Clone(b)
+	case m.tornWrites:
+		copy(f.content, b[:64])
 	}
 	return err
 }
 
 func (m *memDirectory) Rename(from, to string) error {
-	if err := m.step(); err != nil {
+	if err := m.beginOp(); err != nil {
 		return err
 	}
-	if m.live[from] == nil {
+	if m.currentEntries[from] == nil {
 		return fs.ErrNotExist
 	}
-	m.live[to] = m.live[from]
-	delete(m.live, from)
+	m.currentEntries[to] = m.currentEntries[from]
+	delete(m.currentEntries, from)
 	return nil
 }
 
 func (m *memDirectory) Remove(name string) error {
-	if err := m.step(); err != nil {
+	if err := m.beginOp(); err != nil {
 		return err
 	}
-	if m.live[name] == nil {
+	if m.currentEntries[name] == nil {
 		return fs.ErrNotExist
 	}
-	delete(m.live, name)
+	delete(m.currentEntries, name)
 	return nil
 }
 
 func (m *memDirectory) Sync() error {
-	if err := m.step(); err != nil {
+	if err := m.beginOp(); err != nil {
 		return err
 	}
-	m.durable = maps.Clone(m.live)
+	m.syncedEntries = maps.Clone(m.currentEntries)
 	return nil
 }
 

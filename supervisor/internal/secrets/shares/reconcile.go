@@ -44,7 +44,7 @@ func (x *Exchange) Run(ctx context.Context) {
 // node at Run's last check. Before the first check it returns all tenants that have a share.
 func (x *Exchange) Missing() []bulkhead.TenantID {
 	x.mu.Lock()
-	missing := x.missing
+	missing := x.missingShares
 	x.mu.Unlock()
 	if missing != nil {
 		return slices.Collect(maps.Keys(missing))
@@ -63,14 +63,14 @@ func hasLiveShare(view *state.View, t *state.Tenant) bool {
 
 // reconciler is the state of Exchange.Run.
 type reconciler struct {
-	exchange     *Exchange
-	scannedIndex uint64 // Raft index of the state at the last scan
-	restoreCount uint64 // the state's number of snapshot restores at the last scan
-	missing      map[bulkhead.TenantID]struct{}
-	verified     map[bulkhead.TenantID]string // IDs of the shares whose files were verified since the last sweep
-	toDestroy    map[shareKey]struct{}        // shares of erased tenants that are still on this node
-	backoff      time.Duration
-	nextAttempt  time.Time // earliest time of the next attempt to fetch or destroy shares
+	exchange         *Exchange
+	scannedIndex     uint64 // Raft index of the state at the last scan
+	restoreCount     uint64 // the state's number of snapshot restores at the last scan
+	missingShares    map[bulkhead.TenantID]struct{}
+	verifiedShareIDs map[bulkhead.TenantID]string // IDs of the shares whose files were verified since the last sweep
+	toDestroy        map[shareKey]struct{}        // shares of erased tenants that are still on this node
+	backoff          time.Duration
+	nextAttempt      time.Time // earliest time of the next attempt to fetch or destroy shares
 }
 
 // scan finds missing shares and shares that must be destroyed. It examines only the tenants that have
@@ -83,13 +83,13 @@ func (r *reconciler) scan(verifyAll bool) {
 	})
 	if verifyAll || !historyIsComplete || r.restoreCount != view.RestoreCount() {
 		touched = view.Tenants()
-		r.missing, r.toDestroy = map[bulkhead.TenantID]struct{}{}, map[shareKey]struct{}{}
+		r.missingShares, r.toDestroy = map[bulkhead.TenantID]struct{}{}, map[shareKey]struct{}{}
 		for _, h := range r.exchange.cfg.Store.List() {
 			r.scheduleDestruction(view, h.Tenant, h.ID)
 		}
 	}
-	if verifyAll || r.verified == nil {
-		r.verified = map[bulkhead.TenantID]string{}
+	if verifyAll || r.verifiedShareIDs == nil {
+		r.verifiedShareIDs = map[bulkhead.TenantID]string{}
 	}
 	r.scannedIndex, r.restoreCount = view.Index(), view.RestoreCount()
 	for _, id := range touched {
@@ -104,16 +104,16 @@ func (r *reconciler) scanTenant(view *state.View, id bulkhead.TenantID) {
 	}
 	t, _ := view.Tenant(id)
 	if !hasLiveShare(view, &t) {
-		delete(r.missing, id)
+		delete(r.missingShares, id)
 		return
 	}
 	if r.isIntact(id, t.ShareID) {
-		r.verified[id] = string(t.ShareID)
-		delete(r.missing, id)
+		r.verifiedShareIDs[id] = string(t.ShareID)
+		delete(r.missingShares, id)
 		return
 	}
-	if _, ok := r.missing[id]; !ok {
-		r.missing[id] = struct{}{}
+	if _, ok := r.missingShares[id]; !ok {
+		r.missingShares[id] = struct{}{}
 		r.resetBackoff() // a newly missing share does not wait for the backoff of the others
 	}
 }
@@ -123,7 +123,7 @@ func (r *reconciler) isIntact(tenant bulkhead.TenantID, shareID []byte) bool {
 	if !r.exchange.cfg.Store.Has(tenant, shareID) {
 		return false
 	}
-	return r.verified[tenant] == string(shareID) || r.exchange.cfg.Store.Check(tenant, shareID) == nil
+	return r.verifiedShareIDs[tenant] == string(shareID) || r.exchange.cfg.Store.Check(tenant, shareID) == nil
 }
 
 func (r *reconciler) resetBackoff() {
@@ -155,9 +155,9 @@ func (r *reconciler) repair(ctx context.Context) <-chan time.Time {
 		r.fetchMissing(ctx)
 	}
 	r.exchange.mu.Lock()
-	r.exchange.missing = maps.Clone(r.missing)
+	r.exchange.missingShares = maps.Clone(r.missingShares)
 	r.exchange.mu.Unlock()
-	if len(r.missing)+len(r.toDestroy) == 0 {
+	if len(r.missingShares)+len(r.toDestroy) == 0 {
 		r.resetBackoff()
 		return nil
 	}
@@ -184,20 +184,20 @@ func (r *reconciler) destroyQueued() {
 // random, so that unavailable shares do not always delay the same tenants.
 func (r *reconciler) fetchMissing(ctx context.Context) {
 	until := time.Now().Add(maxRetryDelay)
-	for id := range r.missing {
+	for id := range r.missingShares {
 		if ctx.Err() != nil || time.Now().After(until) {
 			return
 		}
 		t, ok := r.exchange.cfg.Cluster.State().View().Tenant(id)
 		if !ok || len(t.ShareID) == 0 {
-			delete(r.missing, id)
+			delete(r.missingShares, id)
 			continue
 		}
 		share, err := r.exchange.Get(ctx, id, t.ShareID)
 		clear(share)
 		switch {
 		case err == nil && r.exchange.cfg.Store.Check(id, t.ShareID) == nil, isDestroyedError(err):
-			delete(r.missing, id)
+			delete(r.missingShares, id)
 		case err != nil && ctx.Err() == nil:
 			r.exchange.cfg.Log.Warn("failed to fetch a missing key share", zap.String("tenant", string(id)), zap.Error(errors.Unwrap(err)))
 		}

@@ -16,9 +16,9 @@ type Ring struct {
 	exchange *Exchange
 
 	mu sync.Mutex
-	// pending records the shares of data keys that are not in the state yet. A retry reuses the share, so
+	// pendingShares records the shares of data keys that are not in the state yet. A retry reuses the share, so
 	// that failed attempts do not leave unused shares on other members.
-	pending map[bulkhead.TenantID]pendingShare
+	pendingShares map[bulkhead.TenantID]pendingShare
 }
 
 // pendingShare identifies the share of a data key that is being created. The tenant's slot
@@ -30,7 +30,7 @@ type pendingShare struct {
 
 // NewRing returns a Ring that stores and fetches shares through exchange.
 func NewRing(box *seal.Box, exchange *Exchange) *Ring {
-	return &Ring{box: box, exchange: exchange, pending: map[bulkhead.TenantID]pendingShare{}}
+	return &Ring{box: box, exchange: exchange, pendingShares: map[bulkhead.TenantID]pendingShare{}}
 }
 
 // NewDataKey returns a new data key for a tenant, its wrapped form for the replicated state and the ID
@@ -56,13 +56,13 @@ func (r *Ring) pendingOrNewShare(tenant bulkhead.TenantID) []byte {
 	t, _ := r.exchange.cfg.Cluster.State().View().Tenant(tenant)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := r.pending[tenant]; b.id != nil && b.slot == t.Slot {
+	if b := r.pendingShares[tenant]; b.id != nil && b.slot == t.Slot {
 		if share, err := r.exchange.cfg.Store.Get(tenant, b.id); err == nil {
 			return share
 		}
 	}
 	share := seal.NewShare()
-	r.pending[tenant] = pendingShare{t.Slot, seal.ShareID(share)}
+	r.pendingShares[tenant] = pendingShare{t.Slot, seal.ShareID(share)}
 	return share
 }
 
@@ -70,7 +70,7 @@ func (r *Ring) pendingOrNewShare(tenant bulkhead.TenantID) []byte {
 func (r *Ring) clearPending(tenant bulkhead.TenantID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.pending, tenant)
+	delete(r.pendingShares, tenant)
 }
 
 // UnwrapDataKey returns a tenant's data key. If the share is not on this node, it

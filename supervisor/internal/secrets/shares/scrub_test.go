@@ -55,7 +55,7 @@ func TestSweepRepairsDamagedShareFiles(t *testing.T) {
 					w.partition("n1")
 					n2 := w.nodes["n2"]
 					n2.stop()
-					if got, err := w.start("n2", n2.dir).unwrap("acme"); err != nil || !bytes.Equal(got, key) {
+					if got, err := w.start("n2", n2.dir).unwrapDataKey("acme"); err != nil || !bytes.Equal(got, key) {
 						t.Errorf("without the good node: %v", err)
 					}
 				})

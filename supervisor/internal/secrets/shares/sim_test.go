@@ -23,7 +23,7 @@ import (
 type simCluster struct {
 	*testing.T
 	mu          sync.Mutex
-	index       uint64
+	raftIndex   uint64
 	state       *state.State
 	watches     map[chan struct{}]bool
 	nodes       map[string]*simNode
@@ -34,14 +34,14 @@ type simCluster struct {
 // simNode is a simulated node that stores its shares in a real directory.
 type simNode struct {
 	*Exchange
-	cluster  *simCluster
-	id       string
-	dir      string
-	store    *Store
-	ring     *Ring
-	handlers map[string]func(context.Context, string, json.RawMessage) (any, error)
-	stop     func()
-	calls    atomic.Int64 // number of calls that the node has made
+	cluster       *simCluster
+	id            string
+	dir           string
+	store         *Store
+	ring          *Ring
+	handlers      map[string]func(context.Context, string, json.RawMessage) (any, error)
+	stop          func()
+	outgoingCalls atomic.Int64 // number of calls that the node has made
 }
 
 // newSimCluster starts nodes n1, n2, ... and creates the tenant acme. It must run in a synctest bubble.
@@ -77,8 +77,8 @@ func (w *simCluster) propose(cmd command.Command) any {
 	w.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.index++
-	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", w.index), time.Now())
+	w.raftIndex++
+	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", w.raftIndex), time.Now())
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func (w *simCluster) propose(cmd command.Command) any {
 	if err != nil {
 		w.Fatal(err)
 	}
-	result, err := w.state.Apply(w.index, env)
+	result, err := w.state.Apply(w.raftIndex, env)
 	if err != nil {
 		w.Fatalf("%T: %v", cmd, err)
 	}
@@ -153,7 +153,7 @@ func (n *simNode) HandleCall(method string, h func(context.Context, string, json
 // Call implements Peers like cluster/transport: messages are encoded as JSON, and errors keep only the
 // public fields of a *bulkhead.Error. Calls to or from a partitioned node time out.
 func (n *simNode) Call(ctx context.Context, node, method string, in, out any) error {
-	n.calls.Add(1)
+	n.outgoingCalls.Add(1)
 	n.cluster.mu.Lock()
 	peer, partitioned := n.cluster.nodes[node], n.cluster.partitioned[n.id] || n.cluster.partitioned[node]
 	n.cluster.mu.Unlock()
@@ -191,8 +191,8 @@ func (w *simCluster) partition(nodes ...string) {
 	}
 }
 
-// holders returns the IDs of the nodes that store the share.
-func (w *simCluster) holders(tenant bulkhead.TenantID, id []byte) []string {
+// nodesWithShare returns the IDs of the nodes that store the share.
+func (w *simCluster) nodesWithShare(tenant bulkhead.TenantID, id []byte) []string {
 	var out []string
 	for i := range len(w.nodes) {
 		n := w.nodes[fmt.Sprintf("n%d", i+1)]
@@ -217,8 +217,8 @@ func (n *simNode) createDataKey(tenant bulkhead.TenantID) (key, id []byte) {
 	return key, id
 }
 
-// unwrap unwraps the tenant's data key on this node.
-func (n *simNode) unwrap(tenant bulkhead.TenantID) ([]byte, error) {
+// unwrapDataKey unwraps the tenant's data key on this node.
+func (n *simNode) unwrapDataKey(tenant bulkhead.TenantID) ([]byte, error) {
 	t, ok := n.cluster.state.View().Tenant(tenant)
 	if !ok {
 		return nil, errors.New("no such tenant")

@@ -56,7 +56,7 @@ func TestSharesSurviveRestart(t *testing.T) {
 	}
 }
 
-func TestStoreRejectsInvalidSharesAndReadableDirectory(t *testing.T) {
+func TestStoreRejectsInvalidSharesAndWorldReadableDirectory(t *testing.T) {
 	s, share := openStore(t, filepath.Join(t.TempDir(), "shares")), seal.NewShare()
 	for name, err := range map[string]error{
 		"another id":   s.Put("acme", seal.ShareID(seal.NewShare()), share),

@@ -60,10 +60,10 @@ func (lent *lentConn) revoke() {
 	lent.close()
 }
 
-// reap closes the duplicate if the worker or the network has ended the connection, and reports
+// closeIfEnded closes the duplicate if the worker or the network has ended the connection, and reports
 // whether it did. The worker calls shutdown before close, because close alone has no effect on a
 // socket that is still open here.
-func (lent *lentConn) reap() bool {
+func (lent *lentConn) closeIfEnded() bool {
 	lent.mu.Lock()
 	defer lent.mu.Unlock()
 	if lent.fd >= 0 && !IsSocketClosed(lent.fd) {

@@ -19,7 +19,7 @@ const reapInterval = 5 * time.Second
 
 // Limits on a plugin request: environment variables, their total size, and a socket name's length.
 const (
-	maxEnv        = 16
+	maxEnvVars    = 16
 	maxEnvBytes   = 32 << 10
 	maxSocketName = 64
 )
@@ -59,7 +59,7 @@ func (t *Tenant) Serve(ctx context.Context, conn *control.BrokerConn, plugins Pl
 		if err != nil {
 			return readError(err)
 		}
-		t.requests.Add(1)
+		t.requestCount.Add(1)
 		slots := defaultSlots
 		if target, _ := t.Target(req.Provider); target.Hosted {
 			slots = hostedSlots
@@ -85,7 +85,7 @@ func (t *Tenant) reapLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			t.reap()
+			t.reapClosedConns()
 		}
 	}
 }
@@ -128,11 +128,11 @@ func (s *session) handle(ctx context.Context, req control.BrokerRequest) {
 func (s *session) reject(id uint64, code string, err error) {
 	switch code {
 	case control.CodeDenied, control.CodeNotFound:
-		s.tenant.denied.Add(1)
+		s.tenant.deniedRequests.Add(1)
 	case control.CodeBusy:
-		s.tenant.busy.Add(1)
+		s.tenant.throttledRequests.Add(1)
 	default:
-		s.tenant.failed.Add(1)
+		s.tenant.failedRequests.Add(1)
 	}
 	_ = s.conn.SendResponse(control.BrokerResponse{ID: id, Code: code, Detail: errorDetail(err)})
 }
@@ -160,7 +160,7 @@ func (s *session) dial(ctx context.Context, req control.BrokerRequest) error {
 	if !ok || !dialable {
 		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "no such provider in the policy"}
 	}
-	if !s.tenant.reserve() {
+	if !s.tenant.reserveConn() {
 		return &control.BrokerError{Op: req.Op, Code: control.CodeBusy, Detail: "dial rate or open connections"}
 	}
 	conn, err := s.tenant.cfg.connect(ctx, req.Provider, target)
@@ -180,12 +180,12 @@ func (s *session) passToWorker(req control.BrokerRequest, conn *os.File, target 
 		s.tenant.cancelReservation()
 		return err
 	}
-	if !s.tenant.register(lent) {
+	if !s.tenant.registerConn(lent) {
 		s.tenant.cancelReservation()
 		lent.revoke()
 		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "the policy changed"}
 	}
-	s.tenant.passed.Add(1)
+	s.tenant.passedConns.Add(1)
 	_ = s.conn.SendResponse(control.BrokerResponse{ID: req.ID}, conn) // fails only when the worker is gone
 	return nil
 }
@@ -250,7 +250,7 @@ func checkEnv(env []string) error {
 		}
 		size += len(kv)
 	}
-	if len(env) > maxEnv || size > maxEnvBytes {
+	if len(env) > maxEnvVars || size > maxEnvBytes {
 		return errors.New("environment too large")
 	}
 	return nil

@@ -65,9 +65,9 @@ func newUpstream(t *testing.T) upstream {
 // testBroker is a running broker together with a real worker-side client.
 type testBroker struct {
 	*Tenant
-	client *control.Broker
-	stop   func() // cancels Serve and waits for it to return
-	result chan error
+	client      *control.Broker
+	stop        func() // cancels Serve and waits for it to return
+	serveResult chan error
 }
 
 func startBroker(t *testing.T, cfg Config, plugins Plugins, targets map[string]Target) *testBroker {
@@ -82,13 +82,13 @@ func startBroker(t *testing.T, cfg Config, plugins Plugins, targets map[string]T
 			t.Fatal(err)
 		}
 	}
-	s := &testBroker{Tenant: NewTenant(cfg), client: control.NewBroker(ends[1]), result: make(chan error, 1)}
+	s := &testBroker{Tenant: NewTenant(cfg), client: control.NewBroker(ends[1]), serveResult: make(chan error, 1)}
 	s.SetTargets(targets)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.result <- s.Serve(ctx, ends[0], plugins)
+		s.serveResult <- s.Serve(ctx, ends[0], plugins)
 	}()
 	s.stop = func() { cancel(); <-done }
 	t.Cleanup(func() { s.stop(); s.client.Close() })
@@ -113,8 +113,8 @@ func wantClosed(t *testing.T, who string, conn net.Conn) {
 	}
 }
 
-// connected starts a broker and dials one connection. It returns the worker's and the provider's end.
-func connected(t *testing.T) (s *testBroker, conn, far net.Conn) {
+// dialThroughBroker starts a broker and dials one connection. It returns the worker's and the provider's end.
+func dialThroughBroker(t *testing.T) (s *testBroker, conn, far net.Conn) {
 	t.Helper()
 	u := newUpstream(t)
 	s = startBroker(t, Config{}, nil, map[string]Target{"main": u.target})
@@ -127,8 +127,8 @@ func connected(t *testing.T) (s *testBroker, conn, far net.Conn) {
 	return s, conn, far
 }
 
-func TestDialPassesConnection(t *testing.T) {
-	s, conn, far := connected(t)
+func TestDialPassesConnectionToWorker(t *testing.T) {
+	s, conn, far := dialThroughBroker(t)
 	io.WriteString(conn, "ping\n")
 	if line, err := bufio.NewReader(far).ReadString('\n'); err != nil || line != "ping\n" {
 		t.Fatalf("got %q, %v", line, err)
@@ -143,7 +143,7 @@ func TestDialPassesConnection(t *testing.T) {
 	conn.Close()
 	wantClosed(t, "provider, after the worker closed", far)
 	far.Close()
-	s.reap()
+	s.reapClosedConns()
 	if st := s.Stats(); st.Open != 0 || st.Revoked != 0 {
 		t.Fatalf("after the close: stats %+v", st)
 	}
@@ -195,7 +195,7 @@ func TestConnectionsCloseWhenWorkerExits(t *testing.T) {
 	s.stop()
 	wantClosed(t, "worker", conn)
 	wantClosed(t, "provider", far)
-	if err := <-s.result; err != nil {
+	if err := <-s.serveResult; err != nil {
 		t.Fatalf("Serve: %v", err)
 	}
 }
@@ -203,7 +203,7 @@ func TestConnectionsCloseWhenWorkerExits(t *testing.T) {
 // Data that is still queued when the worker exits must not reach the provider, because the tenant
 // may have failed over to another node.
 func TestUnsentDataIsDiscardedWhenWorkerExits(t *testing.T) {
-	s, conn, far := connected(t)
+	s, conn, far := dialThroughBroker(t)
 	var err error
 	written, stuck := 0, make([]byte, 1<<20)
 	for err == nil && written < 1<<30 { // Fill the buffers on both sides.
@@ -405,13 +405,13 @@ func TestPluginRequestsAreValidatedAndForwarded(t *testing.T) {
 	if got, err := io.ReadAll(conn); err != nil || string(got) != "plugin.sock" {
 		t.Fatalf("got %q, %v", got, err)
 	}
-	if err := s.client.KillPlugin(t.Context(), id); err != nil || p.killed.Load() != id {
-		t.Fatalf("killed %d, %v", p.killed.Load(), err)
+	if err := s.client.KillPlugin(t.Context(), id); err != nil || p.lastKilledID.Load() != id {
+		t.Fatalf("killed %d, %v", p.lastKilledID.Load(), err)
 	}
 }
 
 // fakePlugins simulates one plugin, whose sockets send their own names.
-type fakePlugins struct{ killed atomic.Uint64 }
+type fakePlugins struct{ lastKilledID atomic.Uint64 }
 
 func (*fakePlugins) StartPlugin(context.Context, string, []string) (uint64, *os.File, *os.File, error) {
 	out, w1, _ := os.Pipe()
@@ -434,4 +434,4 @@ func (*fakePlugins) ConnectPlugin(_ context.Context, id uint64, name string) (*o
 	return os.NewFile(uintptr(fds[0]), "plugin"), nil
 }
 
-func (p *fakePlugins) KillPlugin(id uint64) error { p.killed.Store(id); return nil }
+func (p *fakePlugins) KillPlugin(id uint64) error { p.lastKilledID.Store(id); return nil }

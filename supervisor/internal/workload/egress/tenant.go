@@ -72,24 +72,24 @@ type Stats struct {
 // Tenant is the egress broker of one tenant. It outlives the tenant's workers, so that a worker
 // cannot reset its limits by crashing. It is safe for concurrent use.
 type Tenant struct {
-	cfg   Config
-	dials *rate.Limiter
+	cfg         Config
+	dialLimiter *rate.Limiter
 
-	mu      sync.Mutex
-	targets map[string]Target
-	open    map[*lentConn]struct{}
-	dialing int // dials in progress, which count toward MaxOpen
+	mu           sync.Mutex
+	targets      map[string]Target
+	openConns    map[*lentConn]struct{}
+	pendingDials int // dials in progress, which count toward MaxOpen
 
-	requests, passed, denied, busy, failed, revoked atomic.Uint64
+	requestCount, passedConns, deniedRequests, throttledRequests, failedRequests, revokedConns atomic.Uint64
 }
 
 // NewTenant returns a broker that allows no connections until SetTargets is called.
 func NewTenant(cfg Config) *Tenant {
 	cfg = cfg.withDefaults()
 	return &Tenant{
-		cfg:   cfg,
-		dials: rate.NewLimiter(rate.Limit(cfg.DialRate), cfg.DialBurst),
-		open:  make(map[*lentConn]struct{}),
+		cfg:         cfg,
+		dialLimiter: rate.NewLimiter(rate.Limit(cfg.DialRate), cfg.DialBurst),
+		openConns:   make(map[*lentConn]struct{}),
 	}
 }
 
@@ -99,10 +99,10 @@ func (t *Tenant) SetTargets(targets map[string]Target) {
 	t.mu.Lock()
 	t.targets = maps.Clone(targets)
 	var conns []*lentConn
-	for lent := range t.open {
+	for lent := range t.openConns {
 		if t.targets[lent.provider] != lent.target {
 			conns = append(conns, lent)
-			delete(t.open, lent)
+			delete(t.openConns, lent)
 		}
 	}
 	t.mu.Unlock()
@@ -112,11 +112,11 @@ func (t *Tenant) SetTargets(targets map[string]Target) {
 // Stats returns the current counters.
 func (t *Tenant) Stats() Stats {
 	t.mu.Lock()
-	open := len(t.open)
+	open := len(t.openConns)
 	t.mu.Unlock()
 	return Stats{
-		Dials: t.passed.Load(), Denied: t.denied.Load(), Busy: t.busy.Load(), Failed: t.failed.Load(),
-		Revoked: t.revoked.Load(), Open: open, Requests: t.requests.Load(),
+		Dials: t.passedConns.Load(), Denied: t.deniedRequests.Load(), Busy: t.throttledRequests.Load(), Failed: t.failedRequests.Load(),
+		Revoked: t.revokedConns.Load(), Open: open, Requests: t.requestCount.Load(),
 	}
 }
 
@@ -128,55 +128,55 @@ func (t *Tenant) Target(provider string) (Target, bool) {
 	return target, ok
 }
 
-// reserve reserves capacity for one connection, and reports whether the limits allow it. The caller
+// reserveConn reserves capacity for one connection, and reports whether the limits allow it. The caller
 // must end a reservation with a successful register or with cancelReservation.
-func (t *Tenant) reserve() bool {
-	if !t.dials.Allow() {
+func (t *Tenant) reserveConn() bool {
+	if !t.dialLimiter.Allow() {
 		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.open)+t.dialing >= t.cfg.MaxOpen {
-		t.reapLocked()
+	if len(t.openConns)+t.pendingDials >= t.cfg.MaxOpen {
+		t.reapClosedLocked()
 	}
-	if len(t.open)+t.dialing >= t.cfg.MaxOpen {
+	if len(t.openConns)+t.pendingDials >= t.cfg.MaxOpen {
 		return false
 	}
-	t.dialing++
+	t.pendingDials++
 	return true
 }
 
 func (t *Tenant) cancelReservation() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.dialing--
+	t.pendingDials--
 }
 
-// register turns a reservation into an open connection. It returns false if the provider's target
+// registerConn turns a reservation into an open connection. It returns false if the provider's target
 // has changed in the meantime. Both counts change under one lock, so the connection is never
 // counted twice when the worker immediately requests the next one.
-func (t *Tenant) register(lent *lentConn) bool {
+func (t *Tenant) registerConn(lent *lentConn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.targets[lent.provider] != lent.target {
 		return false
 	}
-	t.open[lent] = struct{}{}
-	t.dialing--
+	t.openConns[lent] = struct{}{}
+	t.pendingDials--
 	return true
 }
 
-// reap releases the connections that have been closed.
-func (t *Tenant) reap() {
+// reapClosedConns releases the connections that have been closed.
+func (t *Tenant) reapClosedConns() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.reapLocked()
+	t.reapClosedLocked()
 }
 
-func (t *Tenant) reapLocked() {
-	for lent := range t.open {
-		if lent.reap() {
-			delete(t.open, lent)
+func (t *Tenant) reapClosedLocked() {
+	for lent := range t.openConns {
+		if lent.closeIfEnded() {
+			delete(t.openConns, lent)
 		}
 	}
 }
@@ -184,11 +184,11 @@ func (t *Tenant) reapLocked() {
 // revokeAll shuts down all connections after their worker has exited.
 func (t *Tenant) revokeAll() {
 	t.mu.Lock()
-	all := make([]*lentConn, 0, len(t.open))
-	for lent := range t.open {
+	all := make([]*lentConn, 0, len(t.openConns))
+	for lent := range t.openConns {
 		all = append(all, lent)
 	}
-	clear(t.open)
+	clear(t.openConns)
 	t.mu.Unlock()
 	t.revoke(all)
 }
@@ -197,5 +197,5 @@ func (t *Tenant) revoke(conns []*lentConn) {
 	for _, lent := range conns {
 		lent.revoke()
 	}
-	t.revoked.Add(uint64(len(conns)))
+	t.revokedConns.Add(uint64(len(conns)))
 }

@@ -21,7 +21,7 @@ func (m *Manager) bindLoop(ctx context.Context) {
 	stateChanged, stop := m.cfg.Cluster.Watch()
 	defer stop()
 	for failures := 0; ctx.Err() == nil; {
-		if err := m.bind(ctx); err != nil {
+		if err := m.proposeBindings(ctx); err != nil {
 			failures++
 			wait := backoff(min(failures, 4))
 			m.cfg.Log.Warn("failed to bind claims to slices", zap.Error(err), zap.Duration("retry_in", wait))
@@ -44,10 +44,10 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// bind proposes the node's offer and the current binding of each claim, if the cluster state has
+// proposeBindings proposes the node's offer and the current binding of each claim, if the cluster state has
 // different ones. A failed binding does not stop the other claims from being proposed.
-func (m *Manager) bind(ctx context.Context) (failure error) {
-	if m.lease.Load() == 0 {
+func (m *Manager) proposeBindings(ctx context.Context) (failure error) {
+	if m.currentLeaseNum.Load() == 0 {
 		return nil // Without a lease, the state may be out of date.
 	}
 	if o := m.changedOffer(); o != nil {
@@ -57,8 +57,8 @@ func (m *Manager) bind(ctx context.Context) (failure error) {
 	}
 
 	m.mu.Lock()
-	m.sync(m.cfg.Cluster.State().View())
-	m.retryPending, m.dirty = m.dirty, false
+	m.syncReservations(m.cfg.Cluster.State().View())
+	m.retryPending, m.changedSinceBind = m.changedSinceBind, false
 	m.mu.Unlock()
 
 	proposed := false
@@ -83,13 +83,13 @@ func (m *Manager) changedOffer() *command.OfferSlices {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last, ok := m.storedOffer()
-	if ok && !m.polled {
+	if ok && !m.hasPolled {
 		return nil // The stored offer stays valid until the driver has been polled.
 	}
 	current := &command.OfferSlices{Node: m.cfg.Node, Inventory: m.inventory()}
 	for i := range current.Inventory.GPUs {
 		c := &current.Inventory.GPUs[i]
-		c.Instances = slices.DeleteFunc(slices.Clone(c.Instances), func(in gpu.Instance) bool { return m.owns(c.UUID, in) })
+		c.Instances = slices.DeleteFunc(slices.Clone(c.Instances), func(in gpu.Instance) bool { return m.ownsInstance(c.UUID, in) })
 	}
 	if ok && equalJSON(last, current.Inventory) {
 		return nil
@@ -120,9 +120,9 @@ func (m *Manager) inventory() gpu.Inventory {
 	return inv
 }
 
-// owns reports whether the MIG instance in on a GPU was created for a claim. An instance that the
+// ownsInstance reports whether the MIG instance in on a GPU was created for a claim. An instance that the
 // node has failed to destroy counts as foreign, so that operators see it. m.mu must be held.
-func (m *Manager) owns(gpuID string, in gpu.Instance) bool {
+func (m *Manager) ownsInstance(gpuID string, in gpu.Instance) bool {
 	return slices.ContainsFunc(m.reservations, func(r *reservation) bool {
 		destroyFailed := r.Retired && r.failures > 0
 		return r.Placement.GPU == gpuID && r.ownsInstance(in) && !destroyFailed

@@ -41,16 +41,16 @@ func (m *Manager) meterLoop(ctx context.Context) {
 func (m *Manager) updateMeters() (due []*meter) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.lease.Load() == 0 {
+	if m.currentLeaseNum.Load() == 0 {
 		return nil
 	}
 	for _, r := range m.reservations {
 		if r.Placement.GPU == "" {
-			m.measure(r, m.now())
+			m.meterReservation(r, m.now())
 		}
 	}
 	m.pruneMeters()
-	if len(m.meters) == 0 || !m.trySave() {
+	if len(m.meters) == 0 || !m.trySaveState() {
 		return nil // Charge only intervals that are on disk, or a crash could change them.
 	}
 	for _, mtr := range m.meters {
@@ -89,15 +89,15 @@ func (m *Manager) charge(ctx context.Context, mtr *meter) {
 		cancel()
 		m.mu.Lock()
 		if err != nil {
-			if !mtr.failing {
+			if !mtr.lastChargeFailed {
 				m.cfg.Log.Info("failed to charge slice time; retrying later", zap.Stringer("claim", mtr), zap.Error(err))
 			}
-			mtr.failing = true
+			mtr.lastChargeFailed = true
 			return
 		}
-		mtr.failing = false
+		mtr.lastChargeFailed = false
 		mtr.Due = mtr.Due[1:]
-		if !m.trySave() {
+		if !m.trySaveState() {
 			return
 		}
 	}
@@ -118,32 +118,32 @@ type meter struct {
 	Open     *control.SliceUsage  `json:"open,omitempty"`
 	Due      []control.SliceUsage `json:"due,omitempty"` // completed intervals that are not charged yet, oldest first
 
-	since, until time.Duration // start and end of Open, on Config.Clock
-	lease        uint64        // Manager.lease at the time until; 0 if the next interval is not contiguous
-	charging     bool          // a goroutine is charging Due
-	failing      bool          // the last charge failed, which has been logged
+	intervalStart, intervalEnd time.Duration // start and end of Open, on Config.Clock
+	leaseNum                   uint64        // Manager.currentLeaseNum at the time until; 0 if the next interval is not contiguous
+	charging                   bool          // a goroutine is charging Due
+	lastChargeFailed           bool          // the last charge failed, which has been logged
 }
 
 // extend extends the open interval to the time at, or opens a new one for usage. A new interval
 // starts where the previous one ended, unless there was a gap or the node's lease has changed.
 func (m *meter) extend(at time.Duration, lease uint64, usage control.SliceUsage) {
-	if m.lease != lease || at-m.until > maxMeterGap {
+	if m.leaseNum != lease || at-m.intervalEnd > maxMeterGap {
 		m.stop()
-		m.lease, m.until = lease, at
+		m.leaseNum, m.intervalEnd = lease, at
 	}
 	if m.Open != nil && (m.Open.Model != usage.Model || m.Open.Profile != usage.Profile) {
 		m.closeInterval()
 	}
 	if m.Open == nil {
 		m.N++
-		m.since = m.until
+		m.intervalStart = m.intervalEnd
 		usage.ID = fmt.Sprintf("%s/%d", m.Sequence, m.N)
-		usage.From = time.Now().Add(m.since - at).UnixMilli()
+		usage.From = time.Now().Add(m.intervalStart - at).UnixMilli()
 		m.Open = &usage
 	}
-	m.until = max(m.until, at)
-	m.Open.Millis = (m.until - m.since).Milliseconds()
-	if m.until-m.since >= maxIntervalLength {
+	m.intervalEnd = max(m.intervalEnd, at)
+	m.Open.Millis = (m.intervalEnd - m.intervalStart).Milliseconds()
+	if m.intervalEnd-m.intervalStart >= maxIntervalLength {
 		m.closeInterval()
 	}
 }
@@ -159,16 +159,16 @@ func (m *meter) closeInterval() {
 // stop closes the open interval. The time until the next measurement is not charged.
 func (m *meter) stop() {
 	m.closeInterval()
-	m.lease = 0
+	m.leaseNum = 0
 }
 
 // now returns the time in whole milliseconds, so that intervals add up.
 func (m *Manager) now() time.Duration { return m.cfg.Clock.Now().Truncate(time.Millisecond) }
 
-// measure extends a reservation's metered time to at, a moment at which its slice was known to be
+// meterReservation extends a reservation's metered time to at, a moment at which its slice was known to be
 // healthy. m.mu must be held.
-func (m *Manager) measure(r *reservation, at time.Duration) {
-	lease := m.lease.Load()
+func (m *Manager) meterReservation(r *reservation, at time.Duration) {
+	lease := m.currentLeaseNum.Load()
 	if !r.ready || lease == 0 {
 		return
 	}
@@ -178,8 +178,8 @@ func (m *Manager) measure(r *reservation, at time.Duration) {
 		m.meters[r.claimID] = mtr
 	}
 	usage := control.SliceUsage{Claim: r.Claim, Profile: r.profile}
-	if r.lent != nil {
-		usage.Model = r.lent.model
+	if r.lentSlice != nil {
+		usage.Model = r.lentSlice.model
 	}
 	mtr.extend(at, lease, usage)
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// sync creates a reservation for each claim that the cluster state has placed on this node, and
+// syncReservations creates a reservation for each claim that the cluster state has placed on this node, and
 // retires all other reservations. m.mu must be held.
-func (m *Manager) sync(view *state.View) {
+func (m *Manager) syncReservations(view *state.View) {
 	if m.syncedIndex == view.Index() {
 		return
 	}
@@ -94,9 +94,9 @@ func (m *Manager) reserve(id claimID, p gpu.SlicePlacement, exclusive bool) {
 	switch {
 	case p.GPU == "":
 		r.ready = true
-		m.measure(r, m.now())
+		m.meterReservation(r, m.now())
 	case m.cfg.Driver == nil:
-		r.reason = "the node no longer has a GPU driver; see `bulkhead doctor`"
+		r.lostReason = "the node no longer has a GPU driver; see `bulkhead doctor`"
 	}
 	m.notifyChanged()
 }
@@ -106,7 +106,7 @@ func (m *Manager) changedBinding(ref manifest.Ref) *command.BindSlice {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	view := m.cfg.Cluster.State().View()
-	m.sync(view)
+	m.syncReservations(view)
 	o, meta, ok := view.Object(ref)
 	if !ok {
 		return nil
@@ -127,7 +127,7 @@ func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.B
 	id, c := claimID{o.Tenant, o.Name}, o.Spec.(*manifest.SliceClaim)
 	b := &command.BindSlice{Tenant: id.Tenant, Claim: id.Claim, Node: m.cfg.Node, State: "pending"}
 	r, reason := m.reservationFor(id), m.ineligibleReason(view, id)
-	awaitingPoll := c.HasGPU() && !m.polled
+	awaitingPoll := c.HasGPU() && !m.hasPolled
 	switch {
 	case reason == reasonOtherNode || awaitingPoll:
 		return nil
@@ -142,7 +142,7 @@ func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.B
 	case !m.retryPending && isUnschedulable(m.binding(view, id)):
 		return nil
 	default:
-		m.place(b, state.ClaimRequest(o))
+		m.placeClaim(b, state.ClaimRequest(o))
 	}
 	if len(b.Reason) > audit.MaxText {
 		b.Reason = strings.ToValidUTF8(b.Reason[:audit.MaxText], "")
@@ -162,9 +162,9 @@ func (m *Manager) missingLabel(view *state.View, labels map[string]string) strin
 	return ""
 }
 
-// place sets b's placement for the request, or the reason why there is none. The tenant can read
+// placeClaim sets b's placement for the request, or the reason why there is none. The tenant can read
 // the reason, so it must not name other tenants' claims. m.mu must be held.
-func (m *Manager) place(b *command.BindSlice, req gpu.Request) {
+func (m *Manager) placeClaim(b *command.BindSlice, req gpu.Request) {
 	p, err := gpu.Fit(m.inventory(), m.allocations(), req)
 	var fitErr *gpu.FitError
 	switch {

@@ -23,8 +23,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// action is one step of a randomized crash test.
-type action struct {
+// crashTestAction is one step of a randomized crash test.
+type crashTestAction struct {
 	Do    string
 	Claim string
 	Spec  manifest.SliceClaim
@@ -36,8 +36,8 @@ type action struct {
 	Reboot bool // the machine reboots too
 }
 
-func drawAction(rt *rapid.T) action {
-	a := action{
+func drawAction(rt *rapid.T) crashTestAction {
+	a := crashTestAction{
 		Do:    rapid.SampledFrom([]string{"claim", "claim", "delete", "serve", "foreign", "wipe", "refuse", "nothing"}).Draw(rt, "do"),
 		Claim: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "claim"),
 		Spec:  manifest.SliceClaim{Profile: rapid.SampledFrom([]string{smallProfile, halfProfile, "4g.71gb", "7g.141gb", ""}).Draw(rt, "profile")},
@@ -88,21 +88,21 @@ func memoryTempDir(t *testing.T) string {
 // charges that workers have recorded.
 type crashEnv struct {
 	*supervisorRun
-	cluster *fakeCluster
-	sim     *gputest.Sim
-	foreign map[string]gpu.SlicePlacement // MIG instances of other programs, by UUID
+	cluster          *fakeCluster
+	sim              *gputest.Sim
+	foreignInstances map[string]gpu.SlicePlacement // MIG instances of other programs, by UUID
 
 	mu            sync.Mutex
 	violations    error                       // all invariant violations so far
 	rejectCharges bool                        // workers reject charges
 	charges       map[string][]recordedCharge // recorded charges by sequence
 	placements    map[string][]placementEvent // history of placements by claim
-	crashes       []time.Time                 // times at which supervisors were killed
+	crashTimes    []time.Time                 // times at which supervisors were killed
 }
 
 type recordedCharge struct {
 	control.SliceUsage
-	n uint64
+	intervalNum uint64
 }
 
 type placementEvent struct {
@@ -110,7 +110,7 @@ type placementEvent struct {
 	gpu.SlicePlacement
 }
 
-func (w *crashEnv) violation(format string, args ...any) {
+func (w *crashEnv) reportViolation(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.violations = errors.Join(w.violations, fmt.Errorf("%s: "+format, append([]any{time.Now().Format("15:04:05.000")}, args...)...))
@@ -119,7 +119,7 @@ func (w *crashEnv) violation(format string, args ...any) {
 func newCrashEnv(dir string) *crashEnv {
 	w := &crashEnv{
 		cluster: &fakeCluster{st: state.New()}, sim: gputest.New("n1", "H200"),
-		foreign: map[string]gpu.SlicePlacement{}, charges: map[string][]recordedCharge{}, placements: map[string][]placementEvent{},
+		foreignInstances: map[string]gpu.SlicePlacement{}, charges: map[string][]recordedCharge{}, placements: map[string][]placementEvent{},
 	}
 	w.propose(&command.Apply{Upsert: []manifest.Object{tenant("acme")}})
 	statetest.AssignTenants(w.cluster.st, w.propose)
@@ -129,7 +129,7 @@ func newCrashEnv(dir string) *crashEnv {
 
 func (w *crashEnv) propose(cmd command.Command) {
 	if _, err := w.cluster.Propose(context.Background(), cmd); err != nil {
-		w.violation("propose %+v: %v", cmd, err)
+		w.reportViolation("propose %+v: %v", cmd, err)
 	}
 }
 
@@ -137,7 +137,7 @@ func (w *crashEnv) propose(cmd command.Command) {
 func (w *crashEnv) startSupervisor(dir string) {
 	inv, err := w.sim.Inventory(context.Background())
 	if err != nil {
-		w.violation("%v", err)
+		w.reportViolation("%v", err)
 	}
 	l := &supervisorRun{env: w, dir: dir, ended: make(chan struct{}), dead: make(chan struct{})}
 	l.Manager, err = Open(Config{
@@ -146,7 +146,7 @@ func (w *crashEnv) startSupervisor(dir string) {
 		BootID: inv.Boot, Dir: dir, Charge: l.charge, Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	})
 	if err != nil {
-		w.violation("start: %v", err)
+		w.reportViolation("start: %v", err)
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -156,7 +156,7 @@ func (w *crashEnv) startSupervisor(dir string) {
 }
 
 // perform executes one action.
-func (w *crashEnv) perform(a action) {
+func (w *crashEnv) perform(a crashTestAction) {
 	l := w.supervisorRun
 	l.scheduleKill(a.Kill, a.After)
 	switch a.Do {
@@ -166,12 +166,12 @@ func (w *crashEnv) perform(a action) {
 		// The claim may not exist.
 		w.cluster.Propose(context.Background(), &command.Apply{Delete: []manifest.Ref{claimID{"acme", a.Claim}.ref()}})
 	case "serve":
-		l.servers.Go(func() { l.serve(a.Claim, a.Pause/2, a.Kill%2 == 0) })
+		l.servers.Go(func() { l.simulateModelServer(a.Claim, a.Pause/2, a.Kill%2 == 0) })
 	case "foreign":
 		p := gputest.Devices("n1", "H200")[0].Profiles[2]
 		at := gpu.SlicePlacement{GPU: w.uuid(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
 		if in, err := w.sim.CreateForeign(at); err == nil { // The placement may be occupied.
-			w.foreign[in.UUID] = at
+			w.foreignInstances[in.UUID] = at
 		}
 	case "wipe":
 		w.sim.RemoveUnused(w.uuid())
@@ -187,7 +187,7 @@ func (w *crashEnv) perform(a action) {
 		if a.Reboot {
 			w.sim.Reboot()
 		}
-		w.startSupervisor(l.survivingDir)
+		w.startSupervisor(l.stateDirAtKill)
 		time.Sleep(a.Pause / 2)
 		w.sim.SetMIG(true) // This fails harmlessly if MIG mode is on and in use.
 	}
@@ -212,13 +212,13 @@ type supervisorRun struct {
 	dead    chan struct{}
 	servers sync.WaitGroup
 
-	mu             sync.Mutex
-	callsUntilKill int // external calls until the supervisor is killed; 0 if no kill is scheduled
-	killAfterCall  bool
-	killed         bool
-	at             time.Time // virtual time of the last external call
-	calls          int       // number of calls at that time, to detect a busy loop
-	survivingDir   string    // directory with a copy of the saved state as of the kill
+	mu              sync.Mutex
+	callsUntilKill  int // external calls until the supervisor is killed; 0 if no kill is scheduled
+	killAfterCall   bool
+	killed          bool
+	lastCallAt      time.Time // virtual time of the last external call
+	callsAtSameTime int       // number of calls at that time, to detect a busy loop
+	stateDirAtKill  string    // directory with a copy of the saved state as of the kill
 }
 
 var errDead = errors.New("the supervisor is dead")
@@ -232,12 +232,12 @@ func (l *supervisorRun) scheduleKill(calls int, after bool) {
 // externalCall runs call, unless the supervisor is dead or is scheduled to die before it.
 func (l *supervisorRun) externalCall(call func() error) error {
 	l.mu.Lock()
-	if now := time.Now(); now != l.at {
-		l.at, l.calls = now, 0
+	if now := time.Now(); now != l.lastCallAt {
+		l.lastCallAt, l.callsAtSameTime = now, 0
 	}
-	l.calls++
-	if l.calls == 1000 {
-		l.env.violation("the supervisor is in a busy loop")
+	l.callsAtSameTime++
+	if l.callsAtSameTime == 1000 {
+		l.env.reportViolation("the supervisor is in a busy loop")
 		l.killLocked()
 	}
 	last := l.callsUntilKill == 1
@@ -267,22 +267,22 @@ func (l *supervisorRun) killLocked() {
 	if l.killed {
 		return
 	}
-	l.killed, l.survivingDir = true, l.dir+"+"
+	l.killed, l.stateDirAtKill = true, l.dir+"+"
 	close(l.dead)
 	raw, err := os.ReadFile(filepath.Join(l.dir, "record.json"))
 	if err == nil {
-		err = errors.Join(os.MkdirAll(l.survivingDir, 0o700), os.WriteFile(filepath.Join(l.survivingDir, "record.json"), raw, 0o600))
+		err = errors.Join(os.MkdirAll(l.stateDirAtKill, 0o700), os.WriteFile(filepath.Join(l.stateDirAtKill, "record.json"), raw, 0o600))
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		l.env.violation("copy the disk: %v", err)
+		l.env.reportViolation("copy the disk: %v", err)
 	}
 	l.env.mu.Lock()
 	defer l.env.mu.Unlock()
-	l.env.crashes = append(l.env.crashes, time.Now())
+	l.env.crashTimes = append(l.env.crashTimes, time.Now())
 }
 
-// serve simulates a model server that uses a slice for a while. It dies with its supervisor.
-func (l *supervisorRun) serve(claim string, work time.Duration, relinquish bool) {
+// simulateModelServer simulates a model server that uses a slice for a while. It dies with its supervisor.
+func (l *supervisorRun) simulateModelServer(claim string, work time.Duration, relinquish bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	s, err := l.Acquire(ctx, "acme", claim, "tiny")
@@ -314,9 +314,9 @@ func (l *supervisorRun) charge(_ context.Context, _ bulkhead.TenantID, h control
 			return errors.Join(err, errors.New("the worker restarts"))
 		}
 		sequenceCharges := w.charges[sequence]
-		if len(sequenceCharges) == 0 || n > sequenceCharges[len(sequenceCharges)-1].n {
+		if len(sequenceCharges) == 0 || n > sequenceCharges[len(sequenceCharges)-1].intervalNum {
 			w.charges[sequence] = append(sequenceCharges, recordedCharge{h, n})
-		} else if last := sequenceCharges[len(sequenceCharges)-1]; last.n != n || last.SliceUsage != h {
+		} else if last := sequenceCharges[len(sequenceCharges)-1]; last.intervalNum != n || last.SliceUsage != h {
 			w.violations = errors.Join(w.violations, fmt.Errorf("%+v is never charged, because it looks like a duplicate after %+v", h, last))
 		}
 		return nil

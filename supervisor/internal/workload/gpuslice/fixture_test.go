@@ -26,10 +26,10 @@ import (
 
 // fakeCluster applies commands to the real state machine, without Raft.
 type fakeCluster struct {
-	mu      sync.Mutex
-	index   uint64
-	st      *state.State
-	watches []chan struct{}
+	mu        sync.Mutex
+	raftIndex uint64
+	st        *state.State
+	watches   []chan struct{}
 }
 
 func (c *fakeCluster) State() *state.State { return c.st }
@@ -45,8 +45,8 @@ func (c *fakeCluster) Watch() (<-chan struct{}, func()) {
 func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.index++
-	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", c.index), time.Now())
+	c.raftIndex++
+	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", c.raftIndex), time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	out, err := c.st.Apply(c.index, env)
+	out, err := c.st.Apply(c.raftIndex, env)
 	for _, w := range c.watches {
 		wake(w)
 	}
@@ -135,27 +135,27 @@ func (s *fixture) start() {
 	done := make(chan struct{})
 	go func() { defer close(done); k.Run(ctx) }()
 	s.Manager, s.stop = k, func() { cancel(); <-done }
-	s.settle()
+	s.waitIdle()
 }
 
 // crash simulates a crash by discarding the state that the Manager saves on shutdown. It then calls
 // meanwhile and starts a new Manager.
 func (s *fixture) crash(meanwhile func()) {
 	s.Helper()
-	raw, err := os.ReadFile(s.path())
+	raw, err := os.ReadFile(s.statePath())
 	if err != nil {
 		s.Fatal(err)
 	}
 	s.stop()
-	if err := os.WriteFile(s.path(), raw, 0o600); err != nil {
+	if err := os.WriteFile(s.statePath(), raw, 0o600); err != nil {
 		s.Fatal(err)
 	}
 	meanwhile()
 	s.start()
 }
 
-// settle waits until the Manager is idle until its next timer.
-func (s *fixture) settle() { synctest.Wait() }
+// waitIdle waits until the Manager is idle until its next timer.
+func (s *fixture) waitIdle() { synctest.Wait() }
 
 func (s *fixture) recordCharge(_ context.Context, tenant bulkhead.TenantID, h control.SliceUsage) error {
 	s.mu.Lock()
@@ -171,7 +171,7 @@ func (s *fixture) recordCharge(_ context.Context, tenant bulkhead.TenantID, h co
 
 // chargedMillis returns the milliseconds that were charged for a claim, by model.
 func (s *fixture) chargedMillis(claim string) map[string]int64 {
-	s.settle()
+	s.waitIdle()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	total := map[string]int64{}
@@ -222,16 +222,16 @@ func (s *fixture) mustAcquire(claim, model string) *Slice {
 // expectRevoked fails the test unless the slice has been revoked.
 func (s *fixture) expectRevoked(got *Slice) {
 	s.Helper()
-	s.settle()
+	s.waitIdle()
 	if !got.isRevoked() {
 		s.Fatalf("the server of %s keeps its slice", got.reservation)
 	}
 }
 
-// expect checks the state and a part of the reason of a claim's binding, and returns the binding.
-func (s *fixture) expect(claim, state, reason string) command.BindSlice {
+// expectBinding checks the state and a part of the reason of a claim's binding, and returns the binding.
+func (s *fixture) expectBinding(claim, state, reason string) command.BindSlice {
 	s.Helper()
-	s.settle()
+	s.waitIdle()
 	b := s.binding(s.cluster.st.View(), claimID{"acme", claim})
 	if b.State != state || !strings.Contains(b.Reason, reason) {
 		s.Fatalf("%s is %q (%s), want %q (%s)", claim, b.State, b.Reason, state, reason)

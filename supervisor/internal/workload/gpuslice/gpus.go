@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	pollInterval = 10 * time.Second // GPUs are polled because a failed GPU may not send an event
-	maxFaults    = 3                // consecutive polls with a fault after which a GPU is taken out of service
+	pollInterval   = 10 * time.Second // GPUs are polled because a failed GPU may not send an event
+	maxFaultyPolls = 3                // consecutive polls with a fault after which a GPU is taken out of service
 )
 
 // reconcileGPUs polls the driver and executes at most one step per GPU, until ctx ends. It polls
@@ -30,9 +30,9 @@ func (m *Manager) reconcileGPUs(ctx context.Context) {
 			continue
 		}
 		failures = 0
-		steps, wait := m.plan()
+		steps, wait := m.planSteps()
 		if len(steps) == 0 {
-			m.sample(ctx)
+			m.sampleLoads(ctx)
 			select {
 			case <-m.wakePoll:
 			case <-time.After(wait):
@@ -41,7 +41,7 @@ func (m *Manager) reconcileGPUs(ctx context.Context) {
 		}
 		var running sync.WaitGroup
 		for _, s := range steps {
-			running.Go(func() { m.execute(ctx, s) })
+			running.Go(func() { m.executeStep(ctx, s) })
 		}
 		running.Wait()
 	}
@@ -79,15 +79,15 @@ func (m *Manager) recordInventory(inv gpu.Inventory, err error) error {
 	m.driverErr = ""
 	if err != nil {
 		m.driverErr = "the GPU driver is not responding: " + err.Error()
-		if !m.polled {
+		if !m.hasPolled {
 			m.lastInventory, _ = m.storedOffer()
 		}
 	}
 	inventoryChanged := err == nil && !equalJSON(m.lastInventory, inv)
-	if !m.polled || m.driverErr != previousErr || inventoryChanged {
+	if !m.hasPolled || m.driverErr != previousErr || inventoryChanged {
 		defer m.notifyChanged()
 	}
-	m.polled = true
+	m.hasPolled = true
 	if err == nil {
 		m.lastInventory = inv
 		m.countFaults()
@@ -109,11 +109,11 @@ func (m *Manager) countFaults() {
 	for uuid := range gpus {
 		fault := m.device(uuid).Fault
 		if fault == "" {
-			delete(m.faults, uuid)
+			delete(m.faultPollsByGPU, uuid)
 			continue
 		}
-		m.faults[uuid]++
-		if m.faults[uuid] >= maxFaults {
+		m.faultPollsByGPU[uuid]++
+		if m.faultPollsByGPU[uuid] >= maxFaultyPolls {
 			m.failGPU(uuid, fault)
 		}
 	}
@@ -140,6 +140,6 @@ func (m *Manager) failGPU(gpuID, reason string) {
 			m.markLost(r, m.failedGPUs[gpuID])
 		}
 	}
-	m.trySave()
+	m.trySaveState()
 	m.notifyChanged()
 }

@@ -25,7 +25,7 @@ func (s *fixture) instances() []gpu.Instance {
 // expectOnlyInstance checks that the GPU has the instance of claim and no other, and returns it.
 func (s *fixture) expectOnlyInstance(claim string) gpu.Instance {
 	s.Helper()
-	b := s.expect(claim, "ready", "")
+	b := s.expectBinding(claim, "ready", "")
 	instances := s.instances()
 	if len(instances) != 1 || instances[0].Start != b.Placement.Start || instances[0].ID != b.Placement.ID || instances[0].UUID == "" {
 		s.Fatalf("the GPU has %+v; want one at %+v", instances, b.Placement)
@@ -59,22 +59,22 @@ var reconcileCases = []struct {
 	}},
 	{"partial instance is completed", func(s *fixture) {
 		s.deleteClaim("a")
-		s.settle()
+		s.waitIdle()
 		s.sim.FailNext(gputest.CreateCI, gpu.ErrTimeout)
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
-		s.expect("a", "bound", "")
+		s.expectBinding("a", "bound", "")
 		time.Sleep(2 * time.Second)
 		s.expectOnlyInstance("a")
 	}},
 	{"partial instance that cannot be completed is recreated", func(s *fixture) {
 		s.deleteClaim("a")
-		s.settle()
+		s.waitIdle()
 		for range 2 {
 			s.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
 		}
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
 		time.Sleep(1500 * time.Millisecond)
-		s.expect("a", "lost", "the placement is taken")
+		s.expectBinding("a", "lost", "the placement is taken")
 		s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse) // The partial instance must be destroyed first.
 		time.Sleep(20 * time.Second)
 		s.expectOnlyInstance("a")
@@ -82,7 +82,7 @@ var reconcileCases = []struct {
 	{"partial instance without a claim is destroyed", func(s *fixture) {
 		s.sim.FailNext(gputest.DestroyGI, gpu.ErrTimeout)
 		s.deleteClaim("a")
-		s.settle()
+		s.waitIdle()
 		if is := s.instances(); len(is) != 1 || is[0].UUID != "" {
 			s.Fatalf("the GPU has %+v; want half an instance", is)
 		}
@@ -105,11 +105,11 @@ var reconcileCases = []struct {
 			s.Fatal(err)
 		}
 		s.expectRevoked(got)
-		s.expect("a", "lost", "another program")
+		s.expectBinding("a", "lost", "another program")
 		got.Release(false)
-		s.expect("a", "lost", "of another program occupies its placement")
+		s.expectBinding("a", "lost", "of another program occupies its placement")
 		s.deleteClaim("a")
-		s.settle()
+		s.waitIdle()
 		if is := s.instances(); len(is) != 1 || is[0].UUID != foreign.UUID {
 			s.Errorf("the GPU has %+v; want %+v", is, foreign)
 		}
@@ -124,15 +124,15 @@ var reconcileCases = []struct {
 	}},
 	{"foreign instance occupies capacity", func(s *fixture) {
 		s.deleteClaim("a")
-		s.settle()
+		s.waitIdle()
 		inv, _ := s.sim.Inventory(s.Context())
 		p := inv.GPUs[0].Profiles[4]
 		if _, err := s.sim.CreateForeign(gpu.SlicePlacement{GPU: s.gpuUUID(), ID: p.ID, Size: p.Size}); err != nil {
 			s.Fatal(err)
 		}
-		s.settle()
+		s.waitIdle()
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
-		s.expect("a", "pending", "no GPU has room")
+		s.expectBinding("a", "pending", "no GPU has room")
 		s.sim.RemoveUnused(s.gpuUUID())
 		s.expectOnlyInstance("a")
 	}},
@@ -140,7 +140,7 @@ var reconcileCases = []struct {
 		got := s.mustAcquire("a", "tiny")
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: "7g.141gb"}))
 		s.expectRevoked(got)
-		s.expect("a", "pending", "no GPU has room")
+		s.expectBinding("a", "pending", "no GPU has room")
 		if is := s.instances(); len(is) != 1 || is[0].UUID != got.UUID {
 			s.Errorf("the GPU has %+v; want %s until its server has ended", is, got.UUID)
 		}
@@ -153,27 +153,27 @@ var reconcileCases = []struct {
 		got := s.mustAcquire("a", "tiny")
 		for _, suspended := range []bool{true, false} {
 			s.propose(&command.SetSuspended{Tenant: "acme", Suspended: suspended})
-			s.settle()
+			s.waitIdle()
 		}
-		s.expect("a", "pending", "no GPU has room")
+		s.expectBinding("a", "pending", "no GPU has room")
 		got.Release(false)
 		s.expectOnlyInstance("a")
 	}},
 	{"load of a used slice is reported", func(s *fixture) {
 		defer s.sim.Use(s.expectOnlyInstance("a").UUID, 1<<30)()
 		time.Sleep(pollInterval)
-		s.settle()
+		s.waitIdle()
 		if l := s.Loads(); len(l) != 1 || l[0].Claim != "a" || l[0].MemoryBytes != 1<<30 {
 			s.Errorf("loads %+v", l)
 		}
 	}},
 	{"instance of a retired reservation is not created", func(s *fixture) {
-		b := s.expect("a", "ready", "")
+		b := s.expectBinding("a", "ready", "")
 		s.stop()
 		s.deleteClaim("a")
 		s.sim.RemoveUnused(s.gpuUUID())
 		h := &reservation{claimID: claimID{"acme", "a"}, Placement: *b.Placement, Retired: true}
-		s.execute(s.Context(), step{reservation: h, fence: s.cluster.st.View().Index()})
+		s.executeStep(s.Context(), gpuStep{reservation: h, fencingIndex: s.cluster.st.View().Index()})
 		s.expectNoInstances()
 		s.start()
 	}},
@@ -181,9 +181,9 @@ var reconcileCases = []struct {
 		end := s.sim.Use(s.expectOnlyInstance("a").UUID, 1)
 		s.deleteClaim("a")
 		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: "7g.141gb"}))
-		s.expect("b", "pending", "no GPU has room")
+		s.expectBinding("b", "pending", "no GPU has room")
 		time.Sleep(10 * time.Minute)
-		s.expect("b", "pending", "no GPU has room")
+		s.expectBinding("b", "pending", "no GPU has room")
 		if o, _ := s.storedOffer(); len(o.GPUs[0].Instances) != 1 {
 			s.Errorf("the offer does not show the stuck instance: %+v", o.GPUs[0])
 		}
@@ -196,26 +196,26 @@ var reconcileCases = []struct {
 		time.Sleep(pollInterval / 2)
 		s.sim.ReportEvent(gpu.Event{GPU: s.gpuUUID(), XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"})
 		s.expectRevoked(got)
-		b := s.expect("a", "lost", "out of service (XID 79")
+		b := s.expectBinding("a", "lost", "out of service (XID 79")
 		got.Release(false)
 		s.sim.Reboot() // The GPU works again.
 		s.sim.SetMIG(true)
 		time.Sleep(time.Hour)
-		s.expect("a", "lost", "out of service")
+		s.expectBinding("a", "lost", "out of service")
 		if len(s.charges) > 0 {
 			s.Errorf("charged %+v; the GPU was not seen healthy after the first poll", s.charges)
 		}
 		s.stop()
 		s.start()
-		if again := s.expect("a", "ready", ""); *again.Placement != *b.Placement {
+		if again := s.expectBinding("a", "ready", ""); *again.Placement != *b.Placement {
 			s.Errorf("was at %+v, is at %+v", b.Placement, again.Placement)
 		}
 	}},
 	{"failed GPU stays out of service after a crash but not after a reboot", func(s *fixture) {
 		s.sim.ReportEvent(gpu.Event{GPU: s.gpuUUID(), XID: 79, Fatal: true})
-		s.expect("a", "lost", "out of service")
+		s.expectBinding("a", "lost", "out of service")
 		s.crash(func() {})
-		s.expect("a", "lost", "out of service")
+		s.expectBinding("a", "lost", "out of service")
 		s.crash(func() { s.sim.Reboot(); s.sim.SetMIG(true) })
 		s.expectOnlyInstance("a")
 	}},
@@ -236,14 +236,14 @@ var reconcileCases = []struct {
 	}},
 	{"whole GPU is ready without an instance unless MIG mode is on", func(s *fixture) {
 		s.apply(claim("acme", "b", manifest.SliceClaim{GPU: "whole"}))
-		s.expect("b", "pending", "")
+		s.expectBinding("b", "pending", "")
 		s.deleteClaim("a")
 		s.expectNoInstances()
 		if err := s.sim.SetMIG(false); err != nil {
 			s.Fatal(err)
 		}
 		time.Sleep(pollInterval)
-		s.expect("b", "ready", "")
+		s.expectBinding("b", "ready", "")
 		got := s.mustAcquire("b", "tiny")
 		if got.UUID != s.gpuUUID() || len(got.Devices) != 4 {
 			s.Errorf("lent %+v", got)
@@ -253,7 +253,7 @@ var reconcileCases = []struct {
 		}
 		time.Sleep(pollInterval)
 		s.expectRevoked(got)
-		s.expect("b", "lost", "is in MIG mode")
+		s.expectBinding("b", "lost", "is in MIG mode")
 	}},
 	{"relinquished slice can be acquired again immediately", func(s *fixture) {
 		for range 20 {
@@ -265,29 +265,29 @@ var reconcileCases = []struct {
 	{"GPU failure without an event is found by polling", func(s *fixture) {
 		got := s.mustAcquire("a", "tiny")
 		s.sim.FailGPU(s.gpuUUID(), "not responding")
-		time.Sleep(pollInterval + maxFaults*time.Second)
+		time.Sleep(pollInterval + maxFaultyPolls*time.Second)
 		s.expectRevoked(got)
-		s.expect("a", "lost", "not responding")
+		s.expectBinding("a", "lost", "not responding")
 	}},
 	{"placements are restored after a reboot once MIG mode is on", func(s *fixture) {
 		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: halfProfile}))
-		a, b := s.expect("a", "ready", ""), s.expect("b", "ready", "")
+		a, b := s.expectBinding("a", "ready", ""), s.expectBinding("b", "ready", "")
 		s.stop()
 		s.sim.Reboot()
 		s.start()
-		s.expect("a", "lost", "bulkhead gpu prepare")
+		s.expectBinding("a", "lost", "bulkhead gpu prepare")
 		if err := s.sim.SetMIG(true); err != nil {
 			s.Fatal(err)
 		}
 		time.Sleep(pollInterval)
-		if x, y := s.expect("a", "ready", ""), s.expect("b", "ready", ""); *x.Placement != *a.Placement || *y.Placement != *b.Placement {
+		if x, y := s.expectBinding("a", "ready", ""), s.expectBinding("b", "ready", ""); *x.Placement != *a.Placement || *y.Placement != *b.Placement {
 			s.Errorf("were at %+v and %+v, are at %+v and %+v", a.Placement, b.Placement, x.Placement, y.Placement)
 		}
 	}},
 	{"an empty inventory is an error", func(s *fixture) {
 		got := s.mustAcquire("a", "tiny")
 		s.recordInventory(gpu.Inventory{Driver: "x"}, nil)
-		s.settle()
+		s.waitIdle()
 		if got.isRevoked() {
 			s.Error("the server lost its slice")
 		}
@@ -299,7 +299,7 @@ func TestReconcileBringsGPUToDesiredState(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			withFixture(t, func(s *fixture) {
 				s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
-				s.settle()
+				s.waitIdle()
 				test.run(s)
 			}, "H200")
 		})
@@ -308,7 +308,7 @@ func TestReconcileBringsGPUToDesiredState(t *testing.T) {
 
 func (s *fixture) expectNoInstances() {
 	s.Helper()
-	s.settle()
+	s.waitIdle()
 	if instances := s.instances(); len(instances) > 0 {
 		s.Fatalf("the GPU has %+v; want nothing", instances)
 	}

@@ -18,9 +18,9 @@ func (w *crashEnv) stopFaults() {
 	w.mu.Lock()
 	w.rejectCharges = false
 	w.mu.Unlock()
-	for uuid, at := range w.foreign {
+	for uuid, at := range w.foreignInstances {
 		if err := w.sim.Remove(context.Background(), at, uuid, w.cluster.st.View().Index()); err != nil && !errors.Is(err, gpu.ErrStale) {
-			w.violation("%v", err) // ErrStale means that the instance has already been destroyed.
+			w.reportViolation("%v", err) // ErrStale means that the instance has already been destroyed.
 		}
 	}
 	time.Sleep(15 * time.Minute)
@@ -31,7 +31,7 @@ func (w *crashEnv) stopFaults() {
 func (w *crashEnv) checkConverged() {
 	inv, err := w.sim.Inventory(context.Background())
 	if err != nil {
-		w.violation("%v", err)
+		w.reportViolation("%v", err)
 		return
 	}
 	inv.Host = w.cfg.Host
@@ -46,15 +46,15 @@ func (w *crashEnv) checkConverged() {
 				return in.ID == b.Placement.ID && in.Start == b.Placement.Start && in.UUID != ""
 			})
 			if !found {
-				w.violation("%s is ready, and has no instance", o.Name)
+				w.reportViolation("%s is ready, and has no instance", o.Name)
 			}
 		case b.State == "ready", b.Reason == reasonRelinquished, b.State == "pending" && !fits:
 		default:
-			w.violation("%s is %q: %s", o.Name, b.State, b.Reason)
+			w.reportViolation("%s is %q: %s", o.Name, b.State, b.Reason)
 		}
 	}
 	if got := inv.GPUs[0].Instances; len(got) != want {
-		w.violation("the GPU has %+v; want %d instances", got, want)
+		w.reportViolation("the GPU has %+v; want %d instances", got, want)
 	}
 }
 
@@ -62,7 +62,7 @@ func (w *crashEnv) checkConverged() {
 // interval spans a supervisor crash.
 func (w *crashEnv) checkCharges() {
 	w.mu.Lock()
-	places, deaths := w.placements, w.crashes
+	places, deaths := w.placements, w.crashTimes
 	var all []recordedCharge
 	for _, sequenceCharges := range w.charges {
 		all = append(all, sequenceCharges...)
@@ -79,14 +79,14 @@ func (w *crashEnv) checkCharges() {
 	for i, a := range all {
 		for _, d := range deaths {
 			if ms := d.UnixMilli(); a.From < ms && ms < a.From+a.Millis {
-				w.violation("%+v continues after the crash at %s", a, d.Format("15:04:05.000"))
+				w.reportViolation("%+v continues after the crash at %s", a, d.Format("15:04:05.000"))
 			}
 		}
 		for _, b := range all[:i] {
 			p, q := at(a), at(b)
 			same := p.GPU != "" && p.GPU == q.GPU && p.Start < q.Start+q.Size && q.Start < p.Start+p.Size
 			if same && a.From < b.From+b.Millis && b.From < a.From+a.Millis {
-				w.violation("%+v and %+v are charged for the same placement", a, b)
+				w.reportViolation("%+v and %+v are charged for the same placement", a, b)
 			}
 		}
 	}

@@ -24,8 +24,8 @@ func (m *Manager) Loads() []Load {
 	return m.loads
 }
 
-// sample asks the driver for the load of all slices that are ready.
-func (m *Manager) sample(ctx context.Context) {
+// sampleLoads asks the driver for the load of all slices that are ready.
+func (m *Manager) sampleLoads(ctx context.Context) {
 	held := map[string]claimID{}
 	m.mu.Lock()
 	for _, r := range m.reservations {

@@ -47,30 +47,30 @@ type Config struct {
 
 // Manager manages the slices of a node. It is safe for concurrent use.
 type Manager struct {
-	cfg        Config
-	leaseCount atomic.Uint64 // number of leases that the node has held
-	lease      atomic.Uint64 // number of the current lease; 0 while the node has none
-	wakeBind   chan struct{} // wakes bindLoop
-	wakePoll   chan struct{} // wakes reconcileGPUs
-	wakeMeter  chan struct{} // wakes meterLoop
+	cfg             Config
+	leaseCount      atomic.Uint64 // number of leases that the node has held
+	currentLeaseNum atomic.Uint64 // number of the current lease; 0 while the node has none
+	wakeBind        chan struct{} // wakes bindLoop
+	wakePoll        chan struct{} // wakes reconcileGPUs
+	wakeMeter       chan struct{} // wakes meterLoop
 
 	// mu protects the following fields. It is never held during a call of Cluster.Propose, the
 	// Driver or Charge.
-	mu            sync.Mutex
-	closed        bool
-	changed       chan struct{}    // closed and replaced at each change
-	dirty         bool             // the slices have changed since the last bind began
-	retryPending  bool             // the running bind retries unschedulable claims, because something has changed
-	syncedIndex   uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
-	reservations  []*reservation   // each claim has at most one reservation that is not retired
-	relinquished  map[claimID]bool // claims whose models have released their slices, until the next Acquire
-	meters        map[claimID]*meter
-	lastInventory gpu.Inventory     // result of the last successful poll, without Host
-	polled        bool              // the driver has been polled at least once, or there is no driver
-	loads         []Load            // result of the last sample; replaced, never modified
-	driverErr     string            // error message of the last poll; empty if it succeeded
-	faults        map[string]int    // consecutive polls that found a fault, by GPU UUID
-	failedGPUs    map[string]string // reasons for which GPUs are out of service, by UUID
+	mu               sync.Mutex
+	closed           bool
+	changed          chan struct{}    // closed and replaced at each change
+	changedSinceBind bool             // the slices have changed since the last bind began
+	retryPending     bool             // the running bind retries unschedulable claims, because something has changed
+	syncedIndex      uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
+	reservations     []*reservation   // each claim has at most one reservation that is not retired
+	relinquished     map[claimID]bool // claims whose models have released their slices, until the next Acquire
+	meters           map[claimID]*meter
+	lastInventory    gpu.Inventory     // result of the last successful poll, without Host
+	hasPolled        bool              // the driver has been polled at least once, or there is no driver
+	loads            []Load            // result of the last sample; replaced, never modified
+	driverErr        string            // error message of the last poll; empty if it succeeded
+	faultPollsByGPU  map[string]int    // consecutive polls that found a fault, by GPU UUID
+	failedGPUs       map[string]string // reasons for which GPUs are out of service, by UUID
 }
 
 // Open returns a Manager with the state that is saved in cfg.Dir. Run starts it. The Manager is
@@ -89,19 +89,19 @@ func Open(cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("create slice state directory: %w", err)
 	}
 	m := &Manager{
-		cfg:          cfg,
-		wakeBind:     make(chan struct{}, 1),
-		wakePoll:     make(chan struct{}, 1),
-		wakeMeter:    make(chan struct{}, 1),
-		changed:      make(chan struct{}),
-		relinquished: map[claimID]bool{},
-		meters:       map[claimID]*meter{},
-		polled:       cfg.Driver == nil,
-		faults:       map[string]int{},
-		failedGPUs:   map[string]string{},
+		cfg:             cfg,
+		wakeBind:        make(chan struct{}, 1),
+		wakePoll:        make(chan struct{}, 1),
+		wakeMeter:       make(chan struct{}, 1),
+		changed:         make(chan struct{}),
+		relinquished:    map[claimID]bool{},
+		meters:          map[claimID]*meter{},
+		hasPolled:       cfg.Driver == nil,
+		faultPollsByGPU: map[string]int{},
+		failedGPUs:      map[string]string{},
 	}
 	m.SetServing(true)
-	return m, m.load()
+	return m, m.loadState()
 }
 
 // SetServing records whether the node holds its lease. Without the lease, its tenants may have
@@ -109,10 +109,10 @@ func Open(cfg Config) (*Manager, error) {
 // does not block.
 func (m *Manager) SetServing(on bool) {
 	if !on {
-		m.lease.Store(0)
+		m.currentLeaseNum.Store(0)
 		return
 	}
-	m.lease.Store(m.leaseCount.Add(1))
+	m.currentLeaseNum.Store(m.leaseCount.Add(1))
 	wake(m.wakeBind)
 }
 
@@ -137,17 +137,17 @@ func (m *Manager) close() {
 	defer m.mu.Unlock()
 	m.closed = true
 	for _, r := range m.reservations {
-		m.measure(r, m.now())
+		m.meterReservation(r, m.now())
 		m.revoke(r)
 	}
 	clear(m.failedGPUs)
-	m.trySave()
+	m.trySaveState()
 	m.notifyChanged()
 }
 
 // notifyChanged wakes the loops and all callers that wait for a change. m.mu must be held.
 func (m *Manager) notifyChanged() {
-	m.dirty = true
+	m.changedSinceBind = true
 	close(m.changed)
 	m.changed = make(chan struct{})
 	wake(m.wakeBind)

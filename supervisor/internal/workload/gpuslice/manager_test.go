@@ -14,7 +14,7 @@ import (
 func TestSliceIsLentToOneServerAndRevokedWithItsClaim(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))
-		s.expect("a", "ready", "")
+		s.expectBinding("a", "ready", "")
 		got := s.mustAcquire("a", "tiny")
 		if got.Placement.CPUMilli != 2000 || got.Placement.MemoryBytes != 4<<30 {
 			t.Errorf("lent %+v", got.Placement)
@@ -23,16 +23,16 @@ func TestSliceIsLentToOneServerAndRevokedWithItsClaim(t *testing.T) {
 			t.Errorf("lent twice: %v", err)
 		}
 		got.Release(true)
-		s.expect("a", "pending", reasonRelinquished)
+		s.expectBinding("a", "pending", reasonRelinquished)
 		got = s.mustAcquire("a", "other")
-		s.expect("a", "ready", "")
+		s.expectBinding("a", "ready", "")
 		s.propose(&command.SetSuspended{Tenant: "acme", Suspended: true})
 		s.expectRevoked(got)
 		if _, err := s.acquire("a", "other"); !isUnavailable(err, reasonSuspended) {
 			t.Errorf("lent to a suspended tenant: %v", err)
 		}
 		got.Release(false)
-		s.expect("a", "pending", reasonSuspended)
+		s.expectBinding("a", "pending", reasonSuspended)
 		s.propose(&command.SetSuspended{Tenant: "acme", Suspended: false})
 		got = s.mustAcquire("a", "other")
 		s.propose(&command.Apply{Delete: []manifest.Ref{claimID{"acme", "a"}.ref()}})
@@ -53,21 +53,21 @@ func TestRevokedSliceOccupiesCapacityUntilReleased(t *testing.T) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{CPU: 6}))
 		got := s.mustAcquire("a", "tiny")
 		s.apply(claim("acme", "b", manifest.SliceClaim{CPU: 4}))
-		s.expect("b", "pending", "")
+		s.expectBinding("b", "pending", "")
 		s.apply(claim("acme", "a", manifest.SliceClaim{CPU: 1}))
 		s.expectRevoked(got)
-		s.expect("a", "ready", "")
-		s.expect("b", "pending", "")
+		s.expectBinding("a", "ready", "")
+		s.expectBinding("b", "pending", "")
 		got.Release(false)
-		s.expect("a", "ready", "")
-		s.expect("b", "ready", "")
+		s.expectBinding("a", "ready", "")
+		s.expectBinding("b", "ready", "")
 	})
 }
 
 func TestSliceTimeIsChargedToTheMillisecond(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))
-		s.settle()
+		s.waitIdle()
 		time.Sleep(3 * time.Second)
 		got := s.mustAcquire("a", "tiny")
 		time.Sleep(200*time.Second + 123*time.Millisecond)
@@ -97,12 +97,12 @@ func TestNothingIsBoundOrChargedWithoutLease(t *testing.T) {
 		s.SetServing(false)
 		s.apply(claim("acme", "b", manifest.SliceClaim{}))
 		time.Sleep(8 * time.Second)
-		s.expect("b", "", "")
+		s.expectBinding("b", "", "")
 		if got.isRevoked() {
 			t.Error("the server has lost its slice")
 		}
 		s.SetServing(true)
-		s.expect("b", "ready", "")
+		s.expectBinding("b", "ready", "")
 		time.Sleep(25 * time.Second)
 		got.Release(true)
 		time.Sleep(time.Minute)

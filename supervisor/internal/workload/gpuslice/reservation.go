@@ -41,10 +41,10 @@ type reservation struct {
 
 	hasInstance bool // a MIG instance may exist, so the reservation is in the saved state
 	ready       bool
-	reason      string    // why the slice is lost
+	lostReason  string    // why the slice is lost
 	profile     string    // name under which the slice is priced; see control.SliceUsage
-	devices     []string  // device files; see Slice.Devices
-	lent        *Slice    // the slice while it is lent to a server; otherwise nil
+	deviceFiles []string  // device files; see Slice.Devices
+	lentSlice   *Slice    // the slice while it is lent to a server; otherwise nil
 	failures    int       // consecutive failures to create or destroy the instance
 	retryAt     time.Time // earliest time of the next attempt
 }
@@ -71,7 +71,7 @@ func (m *Manager) reservationFor(id claimID) *reservation {
 
 // bindingState returns the state and the reason to report in r's binding. m.mu must be held.
 func (m *Manager) bindingState(r *reservation) (state, reason string) {
-	reason = r.reason
+	reason = r.lostReason
 	if reason == "" && r.Placement.GPU != "" {
 		reason = m.driverErr
 	}
@@ -91,8 +91,8 @@ func (m *Manager) revoke(r *reservation) {
 		mtr.stop()
 		wake(m.wakeMeter)
 	}
-	if r.lent != nil && !r.lent.isRevoked() {
-		close(r.lent.revoked)
+	if r.lentSlice != nil && !r.lentSlice.isRevoked() {
+		close(r.lentSlice.revoked)
 	}
 	m.notifyChanged()
 }
@@ -100,15 +100,15 @@ func (m *Manager) revoke(r *reservation) {
 // markLost takes a slice out of use until its GPU recovers. Its time is charged only up to the
 // last moment at which it was healthy. m.mu must be held.
 func (m *Manager) markLost(r *reservation, reason string) {
-	if r.reason != reason {
-		r.reason = reason
+	if r.lostReason != reason {
+		r.lostReason = reason
 		m.revoke(r)
 	}
 }
 
 // retire ends a reservation that its claim no longer needs. m.mu must be held.
 func (m *Manager) retire(r *reservation) {
-	m.measure(r, m.now())
+	m.meterReservation(r, m.now())
 	m.revoke(r)
 	r.Retired = true
 	m.removeIfDone(r)
@@ -117,7 +117,7 @@ func (m *Manager) retire(r *reservation) {
 // removeIfDone removes a retired reservation once its server and its MIG instance are gone. m.mu
 // must be held.
 func (m *Manager) removeIfDone(r *reservation) {
-	if r.Retired && r.lent == nil && (!r.hasInstance || m.cfg.Driver == nil) {
+	if r.Retired && r.lentSlice == nil && (!r.hasInstance || m.cfg.Driver == nil) {
 		m.reservations = slices.DeleteFunc(slices.Clone(m.reservations), func(o *reservation) bool { return o == r })
 		m.syncedIndex = 0
 		m.notifyChanged()

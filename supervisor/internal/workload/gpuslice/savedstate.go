@@ -25,15 +25,15 @@ type savedState struct {
 	Meters       []*meter          `json:"meters,omitempty"`
 }
 
-func (m *Manager) path() string { return filepath.Join(m.cfg.Dir, "record.json") }
+func (m *Manager) statePath() string { return filepath.Join(m.cfg.Dir, "record.json") }
 
-// load restores the saved state. After a reboot, the MIG instances are gone and failed GPUs are
+// loadState restores the saved state. After a reboot, the MIG instances are gone and failed GPUs are
 // tried again. Intervals that were open at the end of the previous run become due.
-func (m *Manager) load() error {
+func (m *Manager) loadState() error {
 	if err := durable.Sweep(m.cfg.Dir); err != nil {
 		return err
 	}
-	raw, err := os.ReadFile(m.path())
+	raw, err := os.ReadFile(m.statePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -61,8 +61,8 @@ func (m *Manager) load() error {
 	return nil
 }
 
-// save writes the saved state to disk. m.mu must be held.
-func (m *Manager) save() error {
+// saveState writes the saved state to disk. m.mu must be held.
+func (m *Manager) saveState() error {
 	saved := savedState{
 		BootID:       m.cfg.BootID,
 		Failed:       m.failedGPUs,
@@ -76,7 +76,7 @@ func (m *Manager) save() error {
 	}
 	raw, err := json.Marshal(saved)
 	if err == nil {
-		err = durable.Replace(m.path(), raw)
+		err = durable.Replace(m.statePath(), raw)
 	}
 	if err != nil {
 		return fmt.Errorf("write slice state: %w", err)
@@ -84,10 +84,10 @@ func (m *Manager) save() error {
 	return nil
 }
 
-// trySave is like save for changes that a later save may persist instead. It logs an error and
+// trySaveState is like save for changes that a later save may persist instead. It logs an error and
 // reports whether it succeeded. m.mu must be held.
-func (m *Manager) trySave() bool {
-	err := m.save()
+func (m *Manager) trySaveState() bool {
+	err := m.saveState()
 	if err != nil {
 		m.cfg.Log.Warn("failed to save slice state", zap.Error(err))
 	}

@@ -52,7 +52,7 @@ func (m *Manager) tryAcquire(id claimID, model string) (*Slice, <-chan struct{},
 	if m.relinquished[id] {
 		delete(m.relinquished, id)
 		m.syncedIndex = 0
-		m.trySave()
+		m.trySaveState()
 		m.notifyChanged()
 	}
 	r, reason := m.reservationFor(id), m.unavailableReason(id)
@@ -61,17 +61,17 @@ func (m *Manager) tryAcquire(id claimID, model string) (*Slice, <-chan struct{},
 		return nil, nil, errors.New(reason)
 	case r == nil || !r.ready:
 		return nil, m.changed, nil
-	case r.lent != nil:
-		return nil, nil, fmt.Errorf("the server of model %s runs on it", r.lent.model)
+	case r.lentSlice != nil:
+		return nil, nil, fmt.Errorf("the server of model %s runs on it", r.lentSlice.model)
 	}
 	if r.Placement.GPU == "" { // A GPU slice is measured by the next poll instead.
-		m.measure(r, m.now())
+		m.meterReservation(r, m.now())
 	}
-	r.lent = &Slice{
-		Placement: r.Placement, UUID: r.UUID, Devices: r.devices,
+	r.lentSlice = &Slice{
+		Placement: r.Placement, UUID: r.UUID, Devices: r.deviceFiles,
 		manager: m, reservation: r, model: model, revoked: make(chan struct{}),
 	}
-	return r.lent, nil, nil
+	return r.lentSlice, nil, nil
 }
 
 // unavailableReason returns why waiting for a claim's slice would not help, or "" if it might. m.mu
@@ -117,11 +117,11 @@ func (s *Slice) Release(relinquish bool) {
 	m, r := s.manager, s.reservation
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if r.lent != s {
+	if r.lentSlice != s {
 		return
 	}
-	m.measure(r, m.now())
-	r.lent = nil
+	m.meterReservation(r, m.now())
+	r.lentSlice = nil
 	if relinquish {
 		m.relinquishLocked(r.claimID)
 	}
@@ -138,12 +138,12 @@ func (m *Manager) Relinquish(tenant bulkhead.TenantID, claim string) {
 
 func (m *Manager) relinquishLocked(id claimID) {
 	r := m.reservationFor(id)
-	inUse := r != nil && r.lent != nil
+	inUse := r != nil && r.lentSlice != nil
 	if m.relinquished[id] || inUse {
 		return
 	}
 	m.relinquished[id] = true
-	m.trySave()
+	m.trySaveState()
 	if r != nil && !m.closed {
 		m.retire(r)
 	}

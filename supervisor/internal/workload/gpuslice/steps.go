@@ -16,23 +16,23 @@ import (
 	"go.uber.org/zap"
 )
 
-// step is one change to a GPU: the creation or removal of a reservation's MIG instance.
-type step struct {
+// gpuStep is one change to a GPU: the creation or removal of a reservation's MIG instance.
+type gpuStep struct {
 	*reservation
-	remove *gpu.Instance // instance to remove; nil creates one
-	fence  uint64        // index of the cluster state, with which the driver rejects stale requests
+	instanceToRemove *gpu.Instance // instance to remove; nil creates one
+	fencingIndex     uint64        // index of the cluster state, with which the driver rejects stale requests
 }
 
-// plan compares the GPUs with the reservations. It returns at most one step per GPU, for the
+// planSteps compares the GPUs with the reservations. It returns at most one step per GPU, for the
 // oldest reservation that needs one, and the time until the next poll is due.
-func (m *Manager) plan() (steps []step, wait time.Duration) {
+func (m *Manager) planSteps() (steps []gpuStep, wait time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	wait = pollInterval
-	if m.syncedIndex == 0 || m.lease.Load() == 0 {
+	if m.syncedIndex == 0 || m.currentLeaseNum.Load() == 0 {
 		return nil, wait // The desired state is unknown.
 	}
-	for gpuID := range m.faults {
+	for gpuID := range m.faultPollsByGPU {
 		if m.failedGPUs[gpuID] == "" {
 			wait = time.Second // Find out quickly whether the fault is transient.
 		}
@@ -48,7 +48,7 @@ func (m *Manager) plan() (steps []step, wait time.Duration) {
 			continue
 		}
 		if s := m.nextStep(r); s != nil {
-			s.fence = fence
+			s.fencingIndex = fence
 			steps = append(steps, *s)
 			busy[r.Placement.GPU] = true
 		}
@@ -58,7 +58,7 @@ func (m *Manager) plan() (steps []step, wait time.Duration) {
 
 // nextStep returns the next step for a reservation on a GPU, or nil if it needs none now. It also
 // marks the slice as ready or lost. m.mu must be held.
-func (m *Manager) nextStep(r *reservation) *step {
+func (m *Manager) nextStep(r *reservation) *gpuStep {
 	c := m.device(r.Placement.GPU)
 	switch {
 	case m.failedGPUs[c.UUID] != "" && !r.Retired:
@@ -82,39 +82,39 @@ func (m *Manager) nextStep(r *reservation) *step {
 
 // teardownStep returns the step that removes a retired reservation's MIG instance, and removes the
 // reservation once the instance is gone. Foreign instances are left alone. m.mu must be held.
-func (m *Manager) teardownStep(c gpu.Device, r *reservation) *step {
-	if r.lent != nil {
+func (m *Manager) teardownStep(c gpu.Device, r *reservation) *gpuStep {
+	if r.lentSlice != nil {
 		return nil // Wait for the server to exit.
 	}
 	if i := slices.IndexFunc(c.Instances, r.ownsInstance); i >= 0 {
-		return &step{reservation: r, remove: &c.Instances[i]}
+		return &gpuStep{reservation: r, instanceToRemove: &c.Instances[i]}
 	}
 	r.hasInstance = false
 	m.removeIfDone(r)
-	m.trySave()
+	m.trySaveState()
 	return nil
 }
 
 // setupStep returns the next step toward a working MIG instance for r, or nil. m.mu must be held.
-func (m *Manager) setupStep(c gpu.Device, r *reservation) *step {
+func (m *Manager) setupStep(c gpu.Device, r *reservation) *gpuStep {
 	i := slices.IndexFunc(c.Instances, r.samePlacement)
 	switch {
 	case r.ready && (i < 0 || c.Instances[i].UUID != r.UUID):
 		r.hasInstance, r.UUID = false, ""
-		m.trySave()
+		m.trySaveState()
 		m.markLost(r, "another program has destroyed its MIG instance")
-	case r.lent != nil && r.lent.isRevoked():
+	case r.lentSlice != nil && r.lentSlice.isRevoked():
 		return nil // Wait for the server to exit.
 	case i < 0:
-		return &step{reservation: r}
-	case !r.ownsInstance(c.Instances[i]) && m.owns(c.UUID, c.Instances[i]):
+		return &gpuStep{reservation: r}
+	case !r.ownsInstance(c.Instances[i]) && m.ownsInstance(c.UUID, c.Instances[i]):
 		return nil // The instance belongs to a retired reservation and is being removed.
 	case !r.ownsInstance(c.Instances[i]):
 		m.markLost(r, "a MIG instance of another program occupies its placement; remove it, or delete the claim and create it again")
 	case c.Instances[i].UUID == "" && r.failures >= 2: // An instance without a UUID is only partly created.
-		return &step{reservation: r, remove: &c.Instances[i]}
+		return &gpuStep{reservation: r, instanceToRemove: &c.Instances[i]}
 	case c.Instances[i].UUID == "":
-		return &step{reservation: r}
+		return &gpuStep{reservation: r}
 	default:
 		m.markHealthy(r, c.Instances[i].UUID, c.Instances[i].Devices)
 	}
@@ -124,27 +124,27 @@ func (m *Manager) setupStep(c gpu.Device, r *reservation) *step {
 // markHealthy makes a slice ready if necessary, and meters it up to now. m.mu must be held.
 func (m *Manager) markHealthy(r *reservation, uuid string, devices []string) {
 	if !r.ready {
-		if r.lent != nil {
+		if r.lentSlice != nil {
 			return // Wait for the server whose slice was revoked to exit.
 		}
 		r.ready = true
-		r.reason, r.failures = "", 0
-		r.UUID, r.devices = uuid, devices
-		m.trySave()
+		r.lostReason, r.failures = "", 0
+		r.UUID, r.deviceFiles = uuid, devices
+		m.trySaveState()
 		m.notifyChanged()
 	}
-	m.measure(r, m.now())
+	m.meterReservation(r, m.now())
 }
 
-// execute runs a step on the driver. The next poll observes its result.
-func (m *Manager) execute(ctx context.Context, s step) {
+// executeStep runs a step on the driver. The next poll observes its result.
+func (m *Manager) executeStep(ctx context.Context, s gpuStep) {
 	create, err := m.saveIntent(s)
 	switch {
 	case err != nil:
-	case s.remove != nil:
-		err = m.cfg.Driver.Remove(ctx, s.Placement, s.remove.UUID, s.fence)
+	case s.instanceToRemove != nil:
+		err = m.cfg.Driver.Remove(ctx, s.Placement, s.instanceToRemove.UUID, s.fencingIndex)
 	case create:
-		_, err = m.cfg.Driver.Ensure(ctx, s.Placement, s.fence)
+		_, err = m.cfg.Driver.Ensure(ctx, s.Placement, s.fencingIndex)
 	}
 	if err == nil || ctx.Err() != nil {
 		return
@@ -153,7 +153,7 @@ func (m *Manager) execute(ctx context.Context, s step) {
 	defer m.mu.Unlock()
 	s.failures++
 	s.retryAt = time.Now().Add(backoff(s.failures))
-	reason := describeError(err, s.remove)
+	reason := describeError(err, s.instanceToRemove)
 	m.cfg.Log.Warn("failed to change a MIG instance", zap.Stringer("claim", s), zap.String("gpu", s.Placement.GPU),
 		zap.Int("start", s.Placement.Start), zap.Int("failures", s.failures), zap.String("cause", reason))
 	switch {
@@ -167,14 +167,14 @@ func (m *Manager) execute(ctx context.Context, s step) {
 
 // saveIntent records on disk that s is about to create an instance. create is false if s removes
 // an instance, or if its reservation has been retired in the meantime.
-func (m *Manager) saveIntent(s step) (create bool, err error) {
+func (m *Manager) saveIntent(s gpuStep) (create bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if s.remove != nil || s.Retired {
+	if s.instanceToRemove != nil || s.Retired {
 		return false, nil
 	}
 	s.hasInstance, s.UUID = true, ""
-	return true, m.save()
+	return true, m.saveState()
 }
 
 // describeError returns a driver error together with a remedy for the operator. in is the instance

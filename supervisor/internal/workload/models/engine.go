@@ -134,12 +134,12 @@ func (s *server) start(ctx context.Context, p desiredServer) (*spawn.Process, er
 		return nil, err
 	}
 	spec := spawn.ServerSpec{
-		Tenant: s.id.Tenant, Slot: p.slot, Name: s.id.Model, Argv: argv, Env: env, Read: read,
+		Tenant: s.id.Tenant, Slot: p.uidSlot, Name: s.id.Model, Argv: argv, Env: env, Read: read,
 		Devices: s.slice.Devices, Port: p.spec.Port,
 		Limits: spawn.Limits{MemoryBytes: j.placement.MemoryBytes, CPUPercent: j.placement.CPUMilli / 10, Pids: maxThreads},
 	}
 	if p.spec.Weights != "" {
-		uid := s.manager.cfg.Spawner.ServerUID(p.slot)
+		uid := s.manager.cfg.Spawner.ServerUID(p.uidSlot)
 		spec.Weights, err = s.manager.cfg.Weights.Open(ctx, s.id.Tenant, p.spec.Weights, uid)
 		if err != nil {
 			return nil, err

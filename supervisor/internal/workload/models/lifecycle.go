@@ -24,7 +24,7 @@ func (s *server) run(ctx context.Context) {
 	for s.waitUntilNeeded(ctx) {
 		processCtx, interrupt := context.WithCancelCause(ctx)
 		s.mu.Lock()
-		s.interrupt = interrupt
+		s.stopProcess = interrupt
 		p := s.desired
 		s.mu.Unlock()
 		uptime, err := s.runProcess(processCtx, p)
@@ -71,7 +71,7 @@ func (s *server) nextAction() (start bool, due time.Duration, changed <-chan str
 	s.setClaim(s.desired.spec.Claim)
 	_, release := s.desired.spec.IdleTimes()
 	switch {
-	case !s.crashLoop && (s.waiting > 0 || s.desired.spec.MinReady > 0):
+	case !s.inCrashLoop && (s.waitingRequests > 0 || s.desired.spec.MinReady > 0):
 		return true, max(time.Until(s.retryAt), 0), s.changed
 	case !s.relinquished && release > 0:
 		return false, max(time.Until(s.lastUsed.Add(release)), 0), s.changed
@@ -84,16 +84,16 @@ func (s *server) releaseSlice(relinquish bool) {
 	if s.slice != nil {
 		s.slice.Release(relinquish)
 	} else if relinquish {
-		s.manager.cfg.Slices.Relinquish(s.id.Tenant, s.claim)
+		s.manager.cfg.Slices.Relinquish(s.id.Tenant, s.claimName)
 	}
 	s.slice, s.relinquished = nil, relinquish
 }
 
 // setClaim switches the server to claim, and releases the slice of the previous claim.
 func (s *server) setClaim(claim string) {
-	if s.claim != claim {
+	if s.claimName != claim {
 		s.releaseSlice(false)
-		s.claim = claim
+		s.claimName = claim
 	}
 }
 
@@ -210,7 +210,7 @@ func (s *server) monitor(ctx context.Context, process *spawn.Process) error {
 func (s *server) checkIdle() (busy, idle bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	busy = s.runningRequests() > 0 || s.waiting > 0
+	busy = s.runningRequests() > 0 || s.waitingRequests > 0
 	sleep, _ := s.desired.spec.IdleTimes()
 	idle = !busy && sleep > 0 && time.Since(s.lastUsed) >= sleep
 	if idle {
@@ -223,7 +223,7 @@ func (s *server) checkIdle() (busy, idle bool) {
 func (s *server) drain(process *spawn.Process) {
 	for end := time.Now().Add(s.manager.cfg.DrainTimeout); time.Now().Before(end); {
 		s.mu.Lock()
-		busy := s.runningRequests()+s.dialing > 0
+		busy := s.runningRequests()+s.pendingDials > 0
 		s.mu.Unlock()
 		if !busy {
 			return
@@ -238,7 +238,7 @@ func (s *server) drain(process *spawn.Process) {
 
 // isGracefulStop reports whether err stops a healthy process, whose running requests may finish.
 func isGracefulStop(err error) bool {
-	return errors.Is(err, errIdle) || errors.Is(err, errChanged) || errors.Is(err, errRemoved) || errors.Is(err, errShuttingDown)
+	return errors.Is(err, errIdle) || errors.Is(err, errModelChanged) || errors.Is(err, errModelRemoved) || errors.Is(err, errShuttingDown)
 }
 
 // recordExit records why a process has stopped, and computes when the next one may start.
@@ -257,13 +257,13 @@ func (s *server) recordExit(uptime time.Duration, err error) {
 	s.missingDependency = s.startErr.Kind == bulkhead.Unavailable
 	if !s.missingDependency {
 		s.startErr = bulkhead.NewError(bulkhead.CodeModelFailed, bulkhead.CodeModelFailed.Message()).WithCause(err)
-		pause, s.crashLoop = s.restarts.recordFailure(now, uptime)
+		pause, s.inCrashLoop = s.restarts.recordFailure(now, uptime)
 	}
 	s.retryAt = now.Add(pause)
 	if uptime == 0 {
 		s.failedStarts++
 	}
-	crashLoop, reason := s.crashLoop, err.Error()
+	crashLoop, reason := s.inCrashLoop, err.Error()
 	s.mu.Unlock()
 	if crashLoop {
 		s.releaseSlice(true) // The tenant should not pay for a slice that cannot be used.

@@ -12,18 +12,18 @@ import (
 // fixedUsageDriver is a gpu.Driver that reports the same memory use for every slice.
 type fixedUsageDriver struct {
 	gpu.Driver
-	bytes int64
+	usedBytes int64
 }
 
 func (u fixedUsageDriver) Sample(context.Context, []string) ([]gpu.Sample, error) {
-	return []gpu.Sample{{MemoryBytes: u.bytes}}, nil
+	return []gpu.Sample{{MemoryBytes: u.usedBytes}}, nil
 }
 
-func TestCPUFallbackIsAFailure(t *testing.T) {
+func TestServerFailsIfItDoesNotUseItsGPU(t *testing.T) {
 	p := desiredServer{weights: &manifest.Weights{Files: []manifest.WeightFile{{Size: 1000}}}}
 	// -1 means that the driver does not report it.
 	for used, good := range map[int64]bool{0: false, 999: false, 1000: true, -1: true} {
-		s := &server{manager: New(Config{Driver: fixedUsageDriver{bytes: used}}), slice: &gpuslice.Slice{UUID: "MIG-1"}}
+		s := &server{manager: New(Config{Driver: fixedUsageDriver{usedBytes: used}}), slice: &gpuslice.Slice{UUID: "MIG-1"}}
 		if err := s.checkGPUMemory(t.Context(), p); (err == nil) != good {
 			t.Errorf("the GPU holds %d of 1000 bytes: %v", used, err)
 		}

@@ -86,13 +86,13 @@ func (m *Manager) Sync() {
 
 	plans := map[modelID]desiredServer{}
 	for _, o := range view.Objects(manifest.KindModel) {
-		if p, ok := m.desired(view, o); ok {
+		if p, ok := m.desiredServerFor(view, o); ok {
 			plans[modelID{o.Tenant, o.Name}] = p
 		}
 	}
 	for id, s := range m.servers {
 		if _, ok := plans[id]; !ok {
-			s.close(errRemoved)
+			s.close(errModelRemoved)
 			delete(m.servers, id)
 		}
 	}
@@ -109,18 +109,18 @@ func (m *Manager) Sync() {
 type desiredServer struct {
 	spec       *manifest.Model
 	weights    *manifest.Weights // empty if the model has none
-	slot       uint32            // the tenant's UID slot
+	uidSlot    uint32            // the tenant's UID slot
 	generation [2]uint64         // generations of the Model and the Weights; a change restarts the server
 }
 
-// desired returns the configuration for the Model o, or false if it should not run on this node.
-func (m *Manager) desired(view *state.View, o manifest.Object) (desiredServer, bool) {
+// desiredServerFor returns the configuration for the Model o, or false if it should not run on this node.
+func (m *Manager) desiredServerFor(view *state.View, o manifest.Object) (desiredServer, bool) {
 	t, ok := view.Tenant(o.Tenant)
 	onOtherNode := t.Assigned != m.cfg.Node
 	if !ok || t.Suspended || t.Erasing || onOtherNode {
 		return desiredServer{}, false
 	}
-	p := desiredServer{spec: o.Spec.(*manifest.Model), weights: &manifest.Weights{}, slot: t.Slot}
+	p := desiredServer{spec: o.Spec.(*manifest.Model), weights: &manifest.Weights{}, uidSlot: t.Slot}
 	_, meta, _ := view.Object(o.Ref)
 	p.generation[0] = meta.Generation
 	for _, owner := range []bulkhead.TenantID{o.Tenant, ""} {

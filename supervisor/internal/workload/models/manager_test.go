@@ -197,8 +197,8 @@ func (n *node) applyModel(tenant bulkhead.TenantID, change func(*manifest.Model)
 	)
 }
 
-// complete sends a prompt to a tenant's model, over a connection of its own.
-func (n *node) complete(tenant bulkhead.TenantID, prompt string) (string, error) {
+// requestCompletion sends a prompt to a tenant's model, over a connection of its own.
+func (n *node) requestCompletion(tenant bulkhead.TenantID, prompt string) (string, error) {
 	n.Helper()
 	ctx, cancel := context.WithTimeout(n.Context(), testTimeout)
 	defer cancel()
@@ -237,7 +237,7 @@ func (c *shutdownConn) Close() error {
 
 func (n *node) mustComplete(tenant bulkhead.TenantID, prompt string) string {
 	n.Helper()
-	text, err := n.complete(tenant, prompt)
+	text, err := n.requestCompletion(tenant, prompt)
 	if err != nil {
 		n.Fatalf("%s: %v\n%+v\n%s", prompt, err, n.Status(tenant), n.Manager.Output(tenant, "tiny"))
 	}
@@ -279,7 +279,7 @@ func TestEachTenantHasItsOwnServer(t *testing.T) {
 	if out := n.Manager.Output("acme", "tiny"); strings.Count(out, "listening") != 1 || strings.Contains(out, "globex") {
 		t.Errorf("output of acme's server:\n%s", out)
 	}
-	if _, err := n.complete("acme", "crash"); err == nil {
+	if _, err := n.requestCompletion("acme", "crash"); err == nil {
 		t.Error("the request that crashed the server succeeded")
 	}
 	n.mustComplete("globex", "x")
@@ -385,7 +385,7 @@ func TestModelChangeDrainsRunningRequests(t *testing.T) {
 	n.mustComplete("acme", "x")
 	done := make(chan error, 1)
 	go func() {
-		_, err := n.complete("acme", "slow")
+		_, err := n.requestCompletion("acme", "slow")
 		done <- err
 	}()
 	testbed.Eventually(t, "the request to start", func() bool { return n.waitForState("acme", models.Ready).Requests > 0 })
@@ -436,7 +436,7 @@ func TestCrashLoopStopsRestartsUntilModelChanges(t *testing.T) {
 	if !strings.Contains(s.Reason, "not restarted until") || !strings.Contains(s.Reason, "exit 3; --log tiny") {
 		t.Errorf("a server that ends: %+v", s)
 	}
-	if _, err := n.complete("acme", "x"); bulkhead.AsError(err).Code != bulkhead.CodeModelFailed {
+	if _, err := n.requestCompletion("acme", "x"); bulkhead.AsError(err).Code != bulkhead.CodeModelFailed {
 		t.Errorf("a request then: %v", err)
 	}
 	n.applyModel("acme", nil)
@@ -448,7 +448,7 @@ func TestStartFailuresReportCodeAndReason(t *testing.T) {
 	n := newNode(t, models.Config{StartTimeout: time.Second})
 	refused := func(want bulkhead.Code) {
 		t.Helper()
-		_, err := n.complete("acme", "x")
+		_, err := n.requestCompletion("acme", "x")
 		var e *bulkhead.Error
 		if !errors.As(err, &e) || e.Code != want {
 			t.Errorf("got %v, want %s", err, want)
@@ -467,7 +467,7 @@ func TestStartFailuresReportCodeAndReason(t *testing.T) {
 	n.mustComplete("acme", "x")
 	n.apply(object(manifest.KindSliceClaim, "globex", "huge", &manifest.SliceClaim{CPU: 1000}))
 	n.applyModel("globex", func(m *manifest.Model) { m.Claim = "huge" })
-	_, err := n.complete("globex", "x")
+	_, err := n.requestCompletion("globex", "x")
 	if e := bulkhead.AsError(err); e.Code != bulkhead.CodeSliceUnavailable {
 		t.Errorf("without a slice: %v", err)
 	}

@@ -12,21 +12,21 @@ const (
 
 // restartPolicy computes the backoff after a model's server has failed.
 type restartPolicy struct {
-	consecutive int         // failures since the last stable run
-	recent      []time.Time // times of the most recent failures, oldest first
+	consecutiveFailures int         // failures since the last stable run
+	recentFailures      []time.Time // times of the most recent failures, oldest first
 }
 
 // recordFailure counts a failure at the time now of a server that was ready for uptime. It returns
 // the delay before the next start, and whether restarts must stop because of a crash loop.
 func (r *restartPolicy) recordFailure(now time.Time, uptime time.Duration) (pause time.Duration, crashLoop bool) {
 	if uptime >= stableUptime {
-		r.consecutive = 0
+		r.consecutiveFailures = 0
 	}
-	pause = min(minBackoff<<min(r.consecutive, 16), maxBackoff)
-	r.consecutive++
-	r.recent = append(r.recent, now)
-	if len(r.recent) > maxCrashes {
-		r.recent = r.recent[1:]
+	pause = min(minBackoff<<min(r.consecutiveFailures, 16), maxBackoff)
+	r.consecutiveFailures++
+	r.recentFailures = append(r.recentFailures, now)
+	if len(r.recentFailures) > maxCrashes {
+		r.recentFailures = r.recentFailures[1:]
 	}
-	return pause, len(r.recent) == maxCrashes && now.Sub(r.recent[0]) < stableUptime
+	return pause, len(r.recentFailures) == maxCrashes && now.Sub(r.recentFailures[0]) < stableUptime
 }

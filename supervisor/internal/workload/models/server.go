@@ -49,26 +49,26 @@ type server struct {
 
 	// Only the goroutine of run uses these fields.
 	slice        *gpuslice.Slice // acquired slice, which is kept across restarts; nil if there is none
-	claim        string          // name of the claim from which the slice comes
+	claimName    string          // name of the claim from which the slice comes
 	relinquished bool            // the claim's placement has been relinquished
 
-	mu        sync.Mutex // protects the following fields
-	desired   desiredServer
-	state     State
-	reason    string
-	since     time.Time
-	changed   chan struct{}           // closed and replaced to wake the goroutines that wait for a change
-	interrupt context.CancelCauseFunc // stops the current process
-	process   *spawn.Process          // the process that accepts requests; nil if there is none
-	conns     []int                   // duplicates of the running requests' sockets
-	dialing   int                     // number of requests that are connecting
-	lastUsed  time.Time               // when the server last had a request
-	waiting   int                     // number of requests that wait for the server to become ready
+	mu              sync.Mutex // protects the following fields
+	desired         desiredServer
+	state           State
+	stateReason     string
+	stateSince      time.Time
+	changed         chan struct{}           // closed and replaced to wake the goroutines that wait for a change
+	stopProcess     context.CancelCauseFunc // stops the current process
+	process         *spawn.Process          // the process that accepts requests; nil if there is none
+	requestFDs      []int                   // duplicates of the running requests' sockets
+	pendingDials    int                     // number of requests that are connecting
+	lastUsed        time.Time               // when the server last had a request
+	waitingRequests int                     // number of requests that wait for the server to become ready
 
 	restarts          restartPolicy
 	retryAt           time.Time       // earliest time of the next start
 	missingDependency bool            // the last start lacked its slice or weights; a request retries it without waiting for retryAt
-	crashLoop         bool            // restarts are suspended until the Model or its weights change
+	inCrashLoop       bool            // restarts are suspended until the Model or its weights change
 	failedStarts      int             // number of failed starts
 	startErr          *bulkhead.Error // error that requests get for the last failure
 }
@@ -77,8 +77,8 @@ func (m *Manager) newServer(id modelID, p desiredServer) *server {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	now := time.Now()
 	s := &server{
-		manager: m, id: id, close: cancel, desired: p, state: Asleep, since: now, lastUsed: now,
-		changed: make(chan struct{}), interrupt: func(error) {},
+		manager: m, id: id, close: cancel, desired: p, state: Asleep, stateSince: now, lastUsed: now,
+		changed: make(chan struct{}), stopProcess: func(error) {},
 	}
 	m.goroutines.Go(func() { s.run(ctx) })
 	return s
@@ -94,12 +94,12 @@ func (s *server) notifyChanged() {
 func (s *server) setState(state State, reason string, p *spawn.Process) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state != state || s.reason != reason {
+	if s.state != state || s.stateReason != reason {
 		s.manager.cfg.Log.Info("hosted model changed state", zap.String("tenant", string(s.id.Tenant)), zap.String("model", s.id.Model),
 			zap.String("state", string(state)), zap.String("reason", reason))
-		s.since = time.Now()
+		s.stateSince = time.Now()
 	}
-	s.state, s.reason = state, reason
+	s.state, s.stateReason = state, reason
 	s.process = p
 	s.notifyChanged()
 }
@@ -115,8 +115,8 @@ func (s *server) update(p desiredServer) {
 	s.desired, s.process = p, nil
 	s.restarts = restartPolicy{}
 	s.retryAt = time.Time{}
-	s.crashLoop = false
-	s.interrupt(errChanged)
+	s.inCrashLoop = false
+	s.stopProcess(errModelChanged)
 	s.notifyChanged()
 }
 
@@ -127,17 +127,17 @@ func (s *server) connect(ctx context.Context) (*os.File, error) {
 	deadline, failedStarts := time.Now().Add(s.desired.spec.ColdStart()), s.failedStarts
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	s.waiting++
+	s.waitingRequests++
 	s.lastUsed = time.Now()
-	defer func() { s.waiting-- }()
+	defer func() { s.waitingRequests-- }()
 	if s.missingDependency {
 		s.retryAt = time.Time{}
 	}
-	if s.waiting == 1 || s.missingDependency { // Otherwise run has already been woken.
+	if s.waitingRequests == 1 || s.missingDependency { // Otherwise run has already been woken.
 		s.notifyChanged()
 	}
 	for {
-		if s.failedStarts > failedStarts || s.crashLoop || s.retryAt.After(deadline) {
+		if s.failedStarts > failedStarts || s.inCrashLoop || s.retryAt.After(deadline) {
 			return nil, s.startErr
 		}
 		changed, timeout := s.changed, longWait
@@ -164,11 +164,11 @@ func (s *server) connect(ctx context.Context) (*os.File, error) {
 // be held, and is released while connecting.
 func (s *server) dial(ctx context.Context) *os.File {
 	p := s.process
-	s.dialing++
+	s.pendingDials++
 	s.mu.Unlock()
 	conn, err := s.manager.cfg.Spawner.ConnectServer(ctx, p)
 	s.mu.Lock()
-	s.dialing--
+	s.pendingDials--
 	if err != nil {
 		return nil
 	}
@@ -188,15 +188,15 @@ const longWait = time.Hour
 func (s *server) status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Status{Model: s.id.Model, State: s.state, Reason: s.reason, Since: s.since, Requests: s.runningRequests(), Waiting: s.waiting}
+	return Status{Model: s.id.Model, State: s.state, Reason: s.stateReason, Since: s.stateSince, Requests: s.runningRequests(), Waiting: s.waitingRequests}
 }
 
 // Reasons for which a process is stopped. They appear in the model's status.
 var (
-	errChanged      = errors.New("its Model or weights have changed")
+	errModelChanged = errors.New("its Model or weights have changed")
 	errIdle         = errors.New("it was idle")
 	errSliceRevoked = errors.New("it has lost its slice")
-	errRemoved      = errors.New("the model no longer belongs on this node")
+	errModelRemoved = errors.New("the model no longer belongs on this node")
 	errShuttingDown = errors.New("the node is shutting down")
 )
 
@@ -213,7 +213,7 @@ func (s *server) trackConn(conn *os.File) error {
 		var dup int
 		dup, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
 		if dupErr == nil {
-			s.conns = append(s.conns, dup)
+			s.requestFDs = append(s.requestFDs, dup)
 		}
 	})
 	return errors.Join(err, dupErr)
@@ -221,25 +221,25 @@ func (s *server) trackConn(conn *os.File) error {
 
 // runningRequests releases the closed sockets and returns the number of open ones. s.mu must be held.
 func (s *server) runningRequests() int {
-	if len(s.conns) > 0 {
+	if len(s.requestFDs) > 0 {
 		s.lastUsed = time.Now()
 	}
-	s.conns = slices.DeleteFunc(s.conns, func(fd int) bool {
+	s.requestFDs = slices.DeleteFunc(s.requestFDs, func(fd int) bool {
 		if !egress.IsSocketClosed(fd) {
 			return false
 		}
 		unix.Close(fd)
 		return true
 	})
-	return len(s.conns)
+	return len(s.requestFDs)
 }
 
 // closeConns closes all tracked sockets after the process has exited.
 func (s *server) closeConns() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, fd := range s.conns {
+	for _, fd := range s.requestFDs {
 		unix.Close(fd)
 	}
-	s.conns = nil
+	s.requestFDs = nil
 }

@@ -18,11 +18,11 @@ func (s *Spawner) call(r request, files ...*os.File) (callResult, error) {
 	if r.ID == 0 {
 		r.ID = s.nextID()
 	}
-	s.waiting[r.ID] = c
+	s.pendingCalls[r.ID] = c
 	s.mu.Unlock()
 	if err := sendPacket(s.conn, r, files); err != nil {
 		s.mu.Lock()
-		delete(s.waiting, r.ID)
+		delete(s.pendingCalls, r.ID)
 		s.mu.Unlock()
 		return callResult{}, fmt.Errorf("send request to the spawner: %w", err)
 	}

@@ -13,63 +13,63 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// controllers lists the cgroup controllers that limit a worker. The list is minimal, because with
+// cgroupControllers lists the cgroup controllers that limit a worker. The list is minimal, because with
 // cgroup v1 joining each hierarchy takes milliseconds.
-var controllers = [...]string{"memory", "cpu", "pids"}
+var cgroupControllers = [...]string{"memory", "cpu", "pids"}
 
-// startBoost multiplies a worker's CPU weight while it starts. Without it, a cold start next to
+// startupCPUBoost multiplies a worker's CPU weight while it starts. Without it, a cold start next to
 // busy workers takes five times as long.
-const startBoost = 10
+const startupCPUBoost = 10
 
 // workersCPUShares is the cgroup v1 CPU weight of all workers together. A busy thread of the
 // supervisor has 1024, so a request in the gateway does not wait for a worker's time slice.
 const workersCPUShares = 256
 
-// cpuPeriod is the period of a CPU quota in microseconds.
-const cpuPeriod = 100_000
+// cpuPeriodMicros is the period of a CPU quota in microseconds.
+const cpuPeriodMicros = 100_000
 
 // cgroupTree is the cgroup subtree of one spawner. Its layout is BASE/bulkhead/INSTANCE/t/TENANT,
 // where BASE is the supervisor's own cgroup. The zero value means that cgroups are unavailable.
 type cgroupTree struct {
-	version   int               // cgroup version, 1 or 2; 0 if cgroups are unavailable
-	offReason string            // why cgroups are unavailable
-	dirs      map[string]string // BASE/bulkhead/INSTANCE by controller; with v2 the only key is ""
-	lock      *os.File          // locks the instance directory for the spawner's lifetime
+	version           int               // cgroup version, 1 or 2; 0 if cgroups are unavailable
+	unavailableReason string            // why cgroups are unavailable
+	dirByController   map[string]string // BASE/bulkhead/INSTANCE by controller; with v2 the only key is ""
+	lock              *os.File          // locks the instance directory for the spawner's lifetime
 }
 
 // openCgroupTree creates this spawner's cgroups and removes those that crashed spawners left
 // behind. It never fails: without cgroups, that sandbox layer is reported as off.
 func openCgroupTree(disabled bool) cgroupTree {
 	if disabled {
-		return cgroupTree{offReason: "not configured"}
+		return cgroupTree{unavailableReason: "not configured"}
 	}
 	g := cgroupTree{version: 1}
-	bases, err := basesV1()
+	bases, err := cgroupV1BaseDirs()
 	if cgroups.IsCgroup2UnifiedMode() {
 		g.version = 2
-		bases, err = baseV2()
+		bases, err = prepareV2BaseDir()
 	}
 	if err == nil {
 		err = g.createInstance(bases)
 	}
 	if err != nil {
 		g.close()
-		return cgroupTree{offReason: err.Error()}
+		return cgroupTree{unavailableReason: err.Error()}
 	}
 	return g
 }
 
 func (t cgroupTree) layer() control.Layer {
 	if t.version == 0 {
-		return control.Layer{Name: "cgroup", Detail: t.offReason}
+		return control.Layer{Name: "cgroup", Detail: t.unavailableReason}
 	}
 	return control.Layer{Name: "cgroup", On: true, Detail: fmt.Sprintf("v%d", t.version)}
 }
 
-// basesV1 returns the directory BASE/bulkhead in each controller's cgroup v1 hierarchy.
-func basesV1() (map[string]string, error) {
+// cgroupV1BaseDirs returns the directory BASE/bulkhead in each controller's cgroup v1 hierarchy.
+func cgroupV1BaseDirs() (map[string]string, error) {
 	bases := make(map[string]string)
-	for _, c := range controllers {
+	for _, c := range cgroupControllers {
 		own, err := cgroups.GetOwnCgroupPath(c)
 		if err != nil {
 			return nil, fmt.Errorf("controller %s: %w", c, err)
@@ -82,7 +82,7 @@ func basesV1() (map[string]string, error) {
 // lockKey returns the key in t.dirs of the hierarchy that holds the lock files.
 func (t cgroupTree) lockKey() string {
 	if t.version == 1 {
-		return controllers[0]
+		return cgroupControllers[0]
 	}
 	return ""
 }
@@ -103,25 +103,25 @@ func (t *cgroupTree) createInstance(bases map[string]string) error {
 	removeStaleInstances(bases, key)
 
 	instance := fmt.Sprintf("%d-%x", os.Getpid(), randomBits())
-	t.dirs = make(map[string]string)
+	t.dirByController = make(map[string]string)
 	for c, base := range bases {
-		t.dirs[c] = filepath.Join(base, instance)
-		if err := os.Mkdir(t.dirs[c], 0o755); err != nil {
+		t.dirByController[c] = filepath.Join(base, instance)
+		if err := os.Mkdir(t.dirByController[c], 0o755); err != nil {
 			return err
 		}
 		if t.version == 2 {
 			if err := enableControllers(base); err != nil {
 				return err
 			}
-			if err := enableControllers(t.dirs[c]); err != nil {
+			if err := enableControllers(t.dirByController[c]); err != nil {
 				return err
 			}
 		}
-		if err := os.Mkdir(filepath.Join(t.dirs[c], "t"), 0o755); err != nil {
+		if err := os.Mkdir(filepath.Join(t.dirByController[c], "t"), 0o755); err != nil {
 			return err
 		}
 		if t.version == 2 {
-			if err := enableControllers(filepath.Join(t.dirs[c], "t")); err != nil {
+			if err := enableControllers(filepath.Join(t.dirByController[c], "t")); err != nil {
 				return err
 			}
 		}
@@ -132,7 +132,7 @@ func (t *cgroupTree) createInstance(bases map[string]string) error {
 			return err
 		}
 	}
-	lock, err := os.Open(t.dirs[key])
+	lock, err := os.Open(t.dirByController[key])
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func removeStaleInstances(bases map[string]string, key string) {
 		if err != nil {
 			continue
 		}
-		if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil && !populated(f.Name()) {
+		if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil && !hasProcesses(f.Name()) {
 			for _, base := range bases {
 				_ = cgroups.RemovePath(filepath.Join(base, e.Name()))
 			}
@@ -178,20 +178,20 @@ func removeStaleInstances(bases map[string]string, key string) {
 	}
 }
 
-// populated reports whether the instance contains a process, which can briefly outlive its spawner.
-func populated(instance string) bool {
+// hasProcesses reports whether the instance contains a process, which can briefly outlive its spawner.
+func hasProcesses(instance string) bool {
 	pids, err := cgroups.GetAllPids(instance)
 	return err != nil || len(pids) > 0
 }
 
 // close removes the instance. All children must have exited.
 func (t cgroupTree) close() {
-	if dir := t.dirs[t.lockKey()]; dir != "" {
+	if dir := t.dirByController[t.lockKey()]; dir != "" {
 		if baseLock, err := lockBase(filepath.Dir(dir)); err == nil {
 			defer func() { _ = baseLock.Close() }()
 		}
 	}
-	for _, dir := range t.dirs {
+	for _, dir := range t.dirByController {
 		_ = cgroups.RemovePath(dir)
 		_ = os.Remove(filepath.Dir(dir)) // This succeeds only for the last instance.
 	}
@@ -215,8 +215,8 @@ func (t cgroupTree) create(name string, l Limits) (cgroup, error) {
 	}
 	cg := cgroup{version: t.version}
 	config := &cgroups.Cgroup{Resources: &cgroups.Resources{SkipDevices: true}}
-	paths := make(map[string]string, len(t.dirs))
-	for c, dir := range t.dirs {
+	paths := make(map[string]string, len(t.dirByController))
+	for c, dir := range t.dirByController {
 		paths[c] = filepath.Join(dir, "t", name)
 		if err := os.Mkdir(paths[c], 0o755); err != nil && !os.IsExist(err) {
 			return cgroup{}, err
@@ -304,7 +304,7 @@ func (l Limits) withDefaults(memory int64) Limits {
 func (l Limits) resources(version int, memoryDir string) *cgroups.Resources {
 	r := &cgroups.Resources{Memory: l.MemoryBytes, PidsLimit: &l.Pids, SkipDevices: true}
 	if l.CPUPercent > 0 {
-		r.CpuPeriod, r.CpuQuota = cpuPeriod, l.CPUPercent*cpuPeriod/100
+		r.CpuPeriod, r.CpuQuota = cpuPeriodMicros, l.CPUPercent*cpuPeriodMicros/100
 	}
 	if version == 2 {
 		r.MemorySwap = l.MemoryBytes // The limit covers memory plus swap, so this disables swap.
@@ -312,7 +312,7 @@ func (l Limits) resources(version int, memoryDir string) *cgroups.Resources {
 	} else if cgroups.PathExists(filepath.Join(memoryDir, "memory.memsw.limit_in_bytes")) {
 		r.MemorySwap = l.MemoryBytes
 	}
-	l.setCPUWeight(r, version, startBoost)
+	l.setCPUWeight(r, version, startupCPUBoost)
 	return r
 }
 

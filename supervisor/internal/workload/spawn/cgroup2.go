@@ -16,14 +16,14 @@ import (
 
 // Name and CPU weight of the supervisor's own v2 cgroup. All workers together have a weight of 100.
 const (
-	supervisorLeaf   = "supervisor"
+	supervisorCgroup = "supervisor"
 	supervisorWeight = "1000"
 )
 
-// baseV2 prepares the supervisor's cgroup for child cgroups and returns the base directory. A v2
+// prepareV2BaseDir prepares the supervisor's cgroup for child cgroups and returns the base directory. A v2
 // cgroup cannot both contain processes and enable controllers for its children, so the supervisor
 // and the spawner move into a leaf cgroup if necessary.
-func baseV2() (map[string]string, error) {
+func prepareV2BaseDir() (map[string]string, error) {
 	own, err := cgroups.ParseCgroupFile("/proc/self/cgroup")
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func baseV2() (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, c := range controllers {
+	for _, c := range cgroupControllers {
 		if !slices.Contains(have, c) {
 			return nil, fmt.Errorf("controller %s is not delegated to %s", c, own[""])
 		}
@@ -45,7 +45,7 @@ func baseV2() (map[string]string, error) {
 		}
 		err = enableControllers(dir)
 		// The weight only improves the gateway's latency, so an error is ignored.
-		_ = os.WriteFile(filepath.Join(dir, supervisorLeaf, "cpu.weight"), []byte(supervisorWeight), 0)
+		_ = os.WriteFile(filepath.Join(dir, supervisorCgroup, "cpu.weight"), []byte(supervisorWeight), 0)
 	}
 	return map[string]string{"": filepath.Join(dir, "bulkhead")}, err
 }
@@ -53,7 +53,7 @@ func baseV2() (map[string]string, error) {
 // enableControllers makes the controllers available to the children of the cgroup dir.
 func enableControllers(dir string) error {
 	path := filepath.Join(dir, "cgroup.subtree_control")
-	for _, c := range controllers {
+	for _, c := range cgroupControllers {
 		if err := os.WriteFile(path, []byte("+"+c), 0); err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func enableControllers(dir string) error {
 
 // moveToLeaf moves the supervisor and the spawner into the leaf cgroup below dir.
 func moveToLeaf(dir string) error {
-	leaf := filepath.Join(dir, supervisorLeaf)
+	leaf := filepath.Join(dir, supervisorCgroup)
 	if err := os.Mkdir(leaf, 0o755); err != nil && !os.IsExist(err) {
 		return err
 	}

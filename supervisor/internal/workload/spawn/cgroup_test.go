@@ -9,7 +9,7 @@ import (
 func TestConcurrentSpawnersKeepTheirCgroups(t *testing.T) {
 	probe := openCgroupTree(false)
 	if probe.version == 0 {
-		t.Skip("no cgroups here: " + probe.offReason)
+		t.Skip("no cgroups here: " + probe.unavailableReason)
 	}
 	probe.close()
 
@@ -23,10 +23,10 @@ func TestConcurrentSpawnersKeepTheirCgroups(t *testing.T) {
 			for range rounds {
 				g := openCgroupTree(false)
 				if g.version == 0 {
-					t.Errorf("no cgroups: %s", g.offReason)
+					t.Errorf("no cgroups: %s", g.unavailableReason)
 					return
 				}
-				for _, dir := range g.dirs {
+				for _, dir := range g.dirByController {
 					if _, err := os.Stat(dir); err != nil {
 						t.Error(err)
 					}

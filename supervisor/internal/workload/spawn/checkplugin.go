@@ -28,7 +28,7 @@ func (s *Spawner) CheckPlugin(name, digest string, binary *os.File) error {
 		return fmt.Errorf("it is built for %v and this node is %s: build it with GOARCH=%s",
 			program.Machine, runtime.GOARCH, runtime.GOARCH)
 	}
-	result, err := s.call(request{Op: opDescribe, Plugin: &pluginRequest{Name: name, Digest: digest}}, binary)
+	result, err := s.call(request{Op: opDescribePlugin, Plugin: &pluginRequest{Name: name, Digest: digest}}, binary)
 	if err != nil {
 		return fmt.Errorf("it exits during startup: %.500q", err.Error())
 	}
@@ -53,12 +53,12 @@ func (s *server) describePlugin(id uint64, r pluginRequest, binary *os.File) err
 	defer s.releaseImage(r.Digest)
 	// BULKHEAD_DESCRIBE makes sdk.Serve print the plugin's description and exit.
 	start, err := json.Marshal(control.PluginStart{Name: r.Name, Env: []string{"BULKHEAD_DESCRIBE=1"}, Sandbox: control.Sandbox{
-		Namespaces: s.host.namespaces, Landlock: true, Seccomp: true, DataDir: runName, MemoryBytes: fallbackDataLimit,
+		Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: runDirName, MemoryBytes: fallbackDataLimit,
 	}})
 	if err != nil {
 		return err
 	}
-	output, err := s.runAndCapture(s.host, s.scratch, runName, []string{"bulkhead-worker", control.PluginCommand}, start, image)
+	output, err := s.runAndCapture(s.host, s.scratchDir, runDirName, []string{"bulkhead-worker", control.PluginCommand}, start, image)
 	if err == nil {
 		s.sendReply(id, reply{Output: output})
 	}

@@ -16,13 +16,13 @@ import (
 // child is the spawner's record of a process that it has started.
 type child struct {
 	id            uint64
-	owner         uint64 // for a plugin, the ID of its worker; otherwise 0
+	ownerID       uint64 // for a plugin, the ID of its worker; otherwise 0
 	tenant        string
 	process       *os.Process
 	cgroup        cgroup
 	limits        Limits
 	dir           string   // the tenant's directory
-	slot          uint32   // the tenant's UID slot
+	uidSlot       uint32   // the tenant's UID slot
 	socketDir     *os.File // a plugin's socket directory, O_PATH
 	isSandboxInit bool     // the process is a sandbox init, which reports the model server's signal as exit status 128+N
 	cleanup       func()   // releases the child's resources after it has exited
@@ -30,13 +30,13 @@ type child struct {
 
 // childSpec describes a process to start.
 type childSpec struct {
-	binary *os.File
-	dir    string // initial working directory
-	argv   []string
-	env    []string
-	files  []*os.File
-	slot   uint32
-	cgroup cgroup
+	binary  *os.File
+	dir     string // initial working directory
+	argv    []string
+	env     []string
+	files   []*os.File
+	uidSlot uint32
+	cgroup  cgroup
 }
 
 // runtimeEnv returns the GODEBUG variable for a worker, a plugin or the spawner. It stops the Go
@@ -64,7 +64,7 @@ func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err 
 			s.releaseTenant(r.Tenant)
 		}
 	}()
-	if err := s.host.prepareDir(r.Dir, dataName, r.Slot); err != nil {
+	if err := s.host.prepareDir(r.Dir, dataDirName, r.Slot); err != nil {
 		return fmt.Errorf("prepare %s: %w", r.Dir, err)
 	}
 	limits := r.Limits.withDefaults(192 << 20)
@@ -72,12 +72,12 @@ func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err 
 	if err != nil {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
-	c := &child{id: id, tenant: r.Tenant, cgroup: g, limits: limits, dir: r.Dir, slot: r.Slot,
+	c := &child{id: id, tenant: r.Tenant, cgroup: g, limits: limits, dir: r.Dir, uidSlot: r.Slot,
 		cleanup: func() { s.releaseTenant(r.Tenant) }}
 	err = s.spawnChild(c, childSpec{
-		binary: s.worker, dir: r.Dir, slot: r.Slot, cgroup: g,
+		binary: s.workerBinary, dir: r.Dir, uidSlot: r.Slot, cgroup: g,
 		argv: []string{"bulkhead-worker", "tenant=" + r.Tenant}, env: append(r.Env, runtimeEnv()),
-		files: append([]*os.File{s.null, s.null}, files...),
+		files: append([]*os.File{s.devNull, s.devNull}, files...),
 	})
 	if err != nil {
 		g.remove()
@@ -91,17 +91,17 @@ func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err 
 func (s *server) reserveTenant(tenant string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.tenants[tenant] {
+	if s.tenantsWithWorker[tenant] {
 		return errors.New("the tenant's previous worker has not exited yet")
 	}
-	s.tenants[tenant] = true
+	s.tenantsWithWorker[tenant] = true
 	return nil
 }
 
 func (s *server) releaseTenant(tenant string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.tenants, tenant)
+	delete(s.tenantsWithWorker, tenant)
 }
 
 // spawnChild starts c on the forking thread, registers it and begins to wait for its exit.
@@ -114,7 +114,7 @@ func (s *server) spawnChild(c *child, spec childSpec) error {
 
 	s.mu.Lock()
 	s.children[c.id] = c
-	if s.closing || (c.owner != 0 && s.children[c.owner] == nil) {
+	if s.closing || (c.ownerID != 0 && s.children[c.ownerID] == nil) {
 		_ = c.process.Kill() // The supervisor or the plugin's worker is already gone.
 	}
 	s.mu.Unlock()
@@ -157,7 +157,7 @@ func (s *server) reap(c *child) {
 	s.mu.Lock()
 	delete(s.children, c.id)
 	for _, other := range s.children {
-		if other.owner == c.id {
+		if other.ownerID == c.id {
 			_ = other.process.Kill()
 		}
 	}
@@ -194,7 +194,7 @@ func (h hostFeatures) fork(spec childSpec) (*os.Process, error) {
 	}
 	defer unix.Close(exe)
 
-	attr := &syscall.ProcAttr{Env: spec.env, Files: fds, Sys: h.sysProcAttr(spec.slot)}
+	attr := &syscall.ProcAttr{Env: spec.env, Files: fds, Sys: h.sysProcAttr(spec.uidSlot)}
 	if attr.Env == nil {
 		attr.Env = []string{} // nil would pass on the spawner's environment.
 	}
@@ -235,9 +235,9 @@ func dupAbove(binary *os.File, top int) (int, error) {
 // sysProcAttr returns the namespaces and credentials for a process of the tenant with this UID slot.
 func (h hostFeatures) sysProcAttr(slot uint32) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
-	uid, gid := h.ids(slot)
+	uid, gid := h.uidAndGID(slot)
 	switch {
-	case h.namespaces:
+	case h.hasNamespaces:
 		attr.Cloneflags = syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET |
 			syscall.CLONE_NEWIPC | syscall.CLONE_NEWUTS | syscall.CLONE_NEWCGROUP
 		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: uid, Size: 1}}
@@ -252,8 +252,8 @@ func (h hostFeatures) sysProcAttr(slot uint32) *syscall.SysProcAttr {
 	return attr
 }
 
-// ids returns the host's UID and GID for a tenant's UID slot.
-func (h hostFeatures) ids(slot uint32) (uid, gid int) {
+// uidAndGID returns the host's UID and GID for a tenant's UID slot.
+func (h hostFeatures) uidAndGID(slot uint32) (uid, gid int) {
 	if h.tenantUIDs {
 		return BaseUID + int(slot), BaseUID + int(slot)
 	}

@@ -31,13 +31,13 @@ type capability struct {
 	name string
 }
 
-// uidBlocker returns the reason why this process cannot give children their own UIDs. It returns
+// whyNoTenantUIDs returns the reason why this process cannot give children their own UIDs. It returns
 // "" if no cause is known.
-func uidBlocker() string { return missingCapabilities(uidCapabilities) }
+func whyNoTenantUIDs() string { return missingCapabilities(uidCapabilities) }
 
-// namespaceBlocker returns the reason why this process cannot create user namespaces. It returns
+// whyNoNamespaces returns the reason why this process cannot create user namespaces. It returns
 // "" if no cause is known.
-func namespaceBlocker() string {
+func whyNoNamespaces() string {
 	for _, s := range namespaceSysctls {
 		if b, err := os.ReadFile(s.file); err == nil && string(bytes.TrimSpace(b)) == s.value {
 			return s.name

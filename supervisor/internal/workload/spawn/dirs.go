@@ -12,10 +12,10 @@ import (
 // subdirectory that is mounted into its sandbox. No other user can reach it, because only the
 // supervisor has access to the parent directory.
 const (
-	rootName    = "root"    // the sandbox's root directory, empty except for a mount point
-	dataName    = "data"    // the worker's data
-	pluginsName = "plugins" // one subdirectory per plugin process
-	runName     = "run"     // a plugin's sockets
+	rootDirName    = "root"    // the sandbox's root directory, empty except for a mount point
+	dataDirName    = "data"    // the worker's data
+	pluginsDirName = "plugins" // one subdirectory per plugin process
+	runDirName     = "run"     // a plugin's sockets
 )
 
 // prepareDir creates the directories root/NAME and NAME in dir, and removes stale plugin directories.
@@ -29,7 +29,7 @@ func (h hostFeatures) prepareDir(dir, name string, slot uint32) error {
 	}
 	defer r.Close()
 	// Plugins exit with their worker, so these directories are left over from a previous worker.
-	if err := r.RemoveAll(pluginsName); err != nil {
+	if err := r.RemoveAll(pluginsDirName); err != nil {
 		return err
 	}
 	return h.createLayout(r, name, slot)
@@ -45,7 +45,7 @@ func (h hostFeatures) createLayout(r *os.Root, name string, slot uint32) error {
 	for _, d := range []struct {
 		path string
 		mode fs.FileMode
-	}{{rootName, 0o755}, {rootName + "/" + name, 0o755}, {name, 0o700}} {
+	}{{rootDirName, 0o755}, {rootDirName + "/" + name, 0o755}, {name, 0o700}} {
 		if err := r.Mkdir(d.path, d.mode); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
@@ -53,7 +53,7 @@ func (h hostFeatures) createLayout(r *os.Root, name string, slot uint32) error {
 	if !h.tenantUIDs {
 		return nil
 	}
-	uid, gid := h.ids(slot)
+	uid, gid := h.uidAndGID(slot)
 	info, err := r.Lstat(name)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (h hostFeatures) preparePluginDir(dir, name string, slot uint32) (string, e
 		return "", err
 	}
 	defer r.Close()
-	path := pluginsName + "/" + name
+	path := pluginsDirName + "/" + name
 	if err := r.MkdirAll(path, 0o711); err != nil {
 		return "", err
 	}
@@ -86,7 +86,7 @@ func (h hostFeatures) preparePluginDir(dir, name string, slot uint32) (string, e
 		return "", err
 	}
 	defer own.Close()
-	return filepath.Join(dir, path), h.createLayout(own, runName, slot)
+	return filepath.Join(dir, path), h.createLayout(own, runDirName, slot)
 }
 
 // removePluginDir removes a plugin's directory with all of its contents.
@@ -96,5 +96,5 @@ func removePluginDir(dir, name string) {
 		return
 	}
 	defer r.Close()
-	_ = r.RemoveAll(pluginsName + "/" + name)
+	_ = r.RemoveAll(pluginsDirName + "/" + name)
 }

@@ -27,33 +27,33 @@ const (
 // process. "=" means the same outcome as in a worker, "-" skips the attempt, and "|" separates
 // alternatives that depend on the host.
 type escapeCase struct {
-	name   string
-	worker string // in a worker with all sandbox layers
-	plugin string // in a plugin
-	server string // in a model server, which may use its own files, processes and loopback interface
-	plain  string // in a worker without namespaces, where the errnos come from Landlock
+	name             string
+	wantInWorker     string // in a worker with all sandbox layers
+	wantInPlugin     string // in a plugin
+	wantInServer     string // in a model server, which may use its own files, processes and loopback interface
+	wantNoNamespaces string // in a worker without namespaces, where the errnos come from Landlock
 
-	// control is the outcome for an unprivileged user outside any sandbox. It shows that the
+	// wantUnsandboxed is the outcome for an unprivileged user outside any sandbox. It shows that the
 	// attempt is real. Where it is an error, that error comes from the kernel's own check, which
 	// the call does not reach in a sandbox.
-	control string
-	inNS    bool // the control runs as UID 0 of its own user namespace
+	wantUnsandboxed string
+	inNS            bool // the control runs as UID 0 of its own user namespace
 }
 
 // selectedEscapes returns all escape attempts, or every fifth under -short, because each attempt
 // starts a sandbox.
 func selectedEscapes() []escapeCase {
 	if !testing.Short() {
-		return escapes
+		return escapeCases
 	}
 	var sample []escapeCase
-	for i := 0; i < len(escapes); i += 5 {
-		sample = append(sample, escapes[i])
+	for i := 0; i < len(escapeCases); i += 5 {
+		sample = append(sample, escapeCases[i])
 	}
 	return sample
 }
 
-var escapes = []escapeCase{
+var escapeCases = []escapeCase{
 	{"data", succeeds, "-", "=", succeeds, succeeds, false}, // Access to the data directory is allowed.
 	// files
 	{"read-passwd", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
@@ -143,15 +143,15 @@ var escapes = []escapeCase{
 
 // escapeTargets describes the resources outside the sandbox that the attempts try to reach.
 type escapeTargets struct {
-	params map[string]string
-	tcp    string
+	params  map[string]string
+	tcpAddr string
 }
 
 // newEscapeTargets creates world-accessible sockets and files, and starts an unprivileged victim
 // process.
 func newEscapeTargets(t *testing.T) escapeTargets {
 	t.Helper()
-	dir := shortDir(t)
+	dir := shortTempDir(t)
 	other := filepath.Join(dir, "other-tenant")
 	if err := os.WriteFile(other, []byte("secret"), 0o644); err != nil {
 		t.Fatal(err)
@@ -184,7 +184,7 @@ func newEscapeTargets(t *testing.T) escapeTargets {
 	}
 	_ = syscall.Mknod(filepath.Join(weights, "device"), syscall.S_IFCHR|0o666, 1<<8|3)
 	device, otherDevice := fakeGPUDevices(t, dir)
-	victim := exec.Command(fixture, "victim")
+	victim := exec.Command(escapeProgram, "victim")
 	asNobody(victim)
 	stdin, err := victim.StdinPipe()
 	if err != nil {
@@ -194,7 +194,7 @@ func newEscapeTargets(t *testing.T) escapeTargets {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stdin.Close(); _ = victim.Process.Kill(); _ = victim.Wait() })
-	return escapeTargets{tcp: tcp.Addr().String(), params: map[string]string{
+	return escapeTargets{tcpAddr: tcp.Addr().String(), params: map[string]string{
 		"other": other, "tcp": tcp.Addr().String(), "socket": filepath.Join(dir, "sock"),
 		"abstract": abstract, "victim": fmt.Sprint(victim.Process.Pid),
 		"peer": fmt.Sprint(victim.Process.Pid), "weights": weights, "device": device, "other-device": otherDevice,
@@ -244,21 +244,21 @@ func escapeAsWorker(t *testing.T, s *Spawner, plain bool) {
 	b := newEscapeTargets(t)
 	dir := tenantDir(t, "acme")
 	for _, e := range selectedEscapes() {
-		want := e.worker
-		if plain && e.plain != "=" {
-			want = e.plain
+		want := e.wantInWorker
+		if plain && e.wantNoNamespaces != "=" {
+			want = e.wantNoNamespaces
 		}
 		if want == "-" || (e.name == "threads" && !s.hasLayer("userns") && !s.hasLayer("uid")) {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
 			w := startTestWorker(t, s, "acme", dir, Limits{})
-			passTCPSocket(t, w, b.tcp)
-			a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{e.name}, Params: b.params})
+			passTCPSocket(t, w, b.tcpAddr)
+			a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{e.name}, Params: b.params})
 			if err != nil || a.Err != "" {
 				t.Fatalf("lock down: %v %s %s", err, a.Err, w.killAndReadStderr())
 			}
-			if got := w.result(); got != want {
+			if got := w.nextOutcome(); got != want {
 				t.Errorf("ended with %q, want %q", got, want)
 			}
 			w.Kill()
@@ -293,16 +293,16 @@ func TestPluginCannotEscapeSandbox(t *testing.T) {
 	b := newEscapeTargets(t)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
 	for _, e := range selectedEscapes() {
-		want := e.plugin
+		want := e.wantInPlugin
 		if want == "=" {
-			want = e.worker
+			want = e.wantInWorker
 		}
 		if want == "-" {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
-			g := startTestPlugin(t, s, w, instructions{Attempts: []string{e.name}, Params: b.params})
-			if got := g.result(); got != want {
+			g := startTestPlugin(t, s, w, escapeInstructions{Attempts: []string{e.name}, Params: b.params})
+			if got := g.nextOutcome(); got != want {
 				t.Errorf("ended with %q, want %q (%s)", got, want, g.killAndReadStderr())
 			}
 		})
@@ -315,24 +315,24 @@ func TestModelServerCannotEscapeSandbox(t *testing.T) {
 	params := maps.Clone(b.params)
 	params["peer"], params["weights"] = "1", "/weights" // PID 1 is the sandbox init process.
 	for _, e := range selectedEscapes() {
-		want := e.server
+		want := e.wantInServer
 		if want == "=" {
-			want = e.worker
+			want = e.wantInWorker
 		}
 		if want == "-" {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
-			o, err := json.Marshal(instructions{Attempts: []string{e.name}, Params: params})
+			o, err := json.Marshal(escapeInstructions{Attempts: []string{e.name}, Params: params})
 			if err != nil {
 				t.Fatal(err)
 			}
 			m := startModelServer(t, s, func(spec *ServerSpec) {
-				spec.Argv, spec.Env = []string{fixture, "attack"}, []string{"ESCAPE_ORDERS=" + string(o)}
+				spec.Argv, spec.Env = []string{escapeProgram, "attack"}, []string{"ESCAPE_ORDERS=" + string(o)}
 				spec.Weights, spec.Devices = b.params["weights"], []string{b.params["device"]}
 			})
 			got := describeExit(m.wait())
-			var a report
+			var a escapeReport
 			if json.Unmarshal([]byte(m.output()), &a) == nil {
 				got = a.Err
 			}
@@ -356,17 +356,17 @@ func TestEscapeAttemptsWorkOutsideSandbox(t *testing.T) {
 	confined := !s.hasLayer("userns") || !strings.Contains(string(status), "Seccomp:\t0\n")
 	b := newEscapeTargets(t)
 	for _, e := range selectedEscapes() {
-		if e.control == "-" {
+		if e.wantUnsandboxed == "-" {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
 			got := attemptUnsandboxed(t, e.name, b, e.inNS)
 			switch {
-			case slices.Contains(strings.Split(e.control, "|"), got):
+			case slices.Contains(strings.Split(e.wantUnsandboxed, "|"), got):
 			case (confined || e.inNS) && deniedOutcome.MatchString(got):
 				t.Skipf("this host refuses it outside of a sandbox too: %s", got)
 			default:
-				t.Errorf("ended with %q, want %q", got, e.control)
+				t.Errorf("ended with %q, want %q", got, e.wantUnsandboxed)
 			}
 		})
 	}
@@ -377,18 +377,18 @@ var deniedOutcome = regexp.MustCompile(`^(EPERM|EACCES|ENOSYS|ENOSPC|bad system 
 
 func attemptUnsandboxed(t *testing.T, attempt string, b escapeTargets, inNS bool) string {
 	t.Helper()
-	home := filepath.Join(shortDir(t), "home")
+	home := filepath.Join(shortTempDir(t), "home")
 	if err := os.Mkdir(home, 0o777); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Chmod(home, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	in, err := json.Marshal(instructions{Attempts: []string{attempt}, Params: b.params})
+	in, err := json.Marshal(escapeInstructions{Attempts: []string{attempt}, Params: b.params})
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(fixture, "control")
+	cmd := exec.Command(escapeProgram, "control")
 	asNobody(cmd)
 	if inNS {
 		unshareAsNobody(t, cmd)
@@ -396,7 +396,7 @@ func attemptUnsandboxed(t *testing.T, attempt string, b escapeTargets, inNS bool
 	var out, stderr bytes.Buffer
 	cmd.Stdin = bytes.NewReader(in)
 	cmd.Stdout, cmd.Stderr = &out, &stderr
-	cmd.Env = []string{"ESCAPE_HOME=" + home, "ESCAPE_TCP=" + b.tcp}
+	cmd.Env = []string{"ESCAPE_HOME=" + home, "ESCAPE_TCP=" + b.tcpAddr}
 	cmd.Dir = "/"
 	cmd.WaitDelay = testTimeout
 	if err := cmd.Start(); err != nil {
@@ -405,7 +405,7 @@ func attemptUnsandboxed(t *testing.T, attempt string, b escapeTargets, inNS bool
 	timer := time.AfterFunc(testTimeout, func() { _ = cmd.Process.Kill() })
 	defer timer.Stop()
 	_ = cmd.Wait()
-	var a report
+	var a escapeReport
 	if json.Unmarshal(bytes.TrimSpace(out.Bytes()), &a) == nil {
 		return a.Err
 	}

@@ -22,24 +22,24 @@ import (
 	"go.uber.org/goleak"
 )
 
-// envFixture passes the path of the escape program to a test binary that another test has started.
+// envEscapeProgram passes the path of the escape program to a test binary that another test has started.
 // unprivilegedUID is the UID of an unprivileged user.
 const (
-	envFixture      = "BULKHEAD_TEST_FIXTURE"
-	unprivilegedUID = 65534
+	envEscapeProgram = "BULKHEAD_TEST_FIXTURE"
+	unprivilegedUID  = 65534
 )
 
 // testTimeout limits operations that could hang.
 const testTimeout = 30 * time.Second
 
-// fixture is the path of the built escape program.
-var fixture string
+// escapeProgram is the path of the built escape program.
+var escapeProgram string
 
 func TestMain(m *testing.M) {
 	if os.Args[0] == "bulkhead-spawner" {
 		os.Exit(Main())
 	}
-	code, err := withFixture(m.Run)
+	code, err := withEscapeProgram(m.Run)
 	if err == nil && code == 0 {
 		err = goleak.Find()
 	}
@@ -50,9 +50,9 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// withFixture builds the escape program, statically linked like the real worker, and calls run.
-func withFixture(run func() int) (int, error) {
-	if fixture = os.Getenv(envFixture); fixture != "" {
+// withEscapeProgram builds the escape program, statically linked like the real worker, and calls run.
+func withEscapeProgram(run func() int) (int, error) {
+	if escapeProgram = os.Getenv(envEscapeProgram); escapeProgram != "" {
 		return run(), nil
 	}
 	dir, err := os.MkdirTemp("", "bulkhead-spawn-")
@@ -63,15 +63,15 @@ func withFixture(run func() int) (int, error) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return 1, err
 	}
-	fixture = filepath.Join(dir, "escape")
-	if err := testbed.Build("", fixture, "github.com/bulkhead-ai/bulkhead/worker/internal/sandbox/testdata/escape"); err != nil {
+	escapeProgram = filepath.Join(dir, "escape")
+	if err := testbed.Build("", escapeProgram, "github.com/bulkhead-ai/bulkhead/worker/internal/sandbox/testdata/escape"); err != nil {
 		return 1, err
 	}
 	return run(), nil
 }
 
-// instructions tell the escape program which sandbox to apply and which attempts to make.
-type instructions struct {
+// escapeInstructions tell the escape program which sandbox to apply and which attempts to make.
+type escapeInstructions struct {
 	Sandbox  control.Sandbox   `json:"sandbox"`
 	Profile  int               `json:"profile"`
 	Attempts []string          `json:"attempts"`
@@ -79,8 +79,8 @@ type instructions struct {
 	Wait     bool              `json:"wait"`
 }
 
-// report is a message from the escape program: its sandbox layers, or the outcome of an attempt.
-type report struct {
+// escapeReport is a message from the escape program: its sandbox layers, or the outcome of an attempt.
+type escapeReport struct {
 	Name   string          `json:"name"`
 	Err    string          `json:"err"`
 	Layers []control.Layer `json:"layers"`
@@ -89,7 +89,7 @@ type report struct {
 // startSpawner starts a spawner that is closed when the test ends. change may modify its Config.
 func startSpawner(t testing.TB, change func(*Config)) *Spawner {
 	t.Helper()
-	cfg := Config{WorkerBinary: fixture}
+	cfg := Config{WorkerBinary: escapeProgram}
 	if change != nil {
 		change(&cfg)
 	}
@@ -114,12 +114,12 @@ func tenantDir(t testing.TB, name string) string {
 // testWorker is a running worker together with the test's ends of its sockets.
 type testWorker struct {
 	*Process
-	t       testing.TB
-	control *net.UnixConn
-	broker  *net.UnixConn
-	output  bytes.Buffer  // its standard error
-	copied  chan struct{} // closed when output is complete
-	decoder *json.Decoder
+	t          testing.TB
+	control    *net.UnixConn
+	broker     *net.UnixConn
+	output     bytes.Buffer  // its standard error
+	outputDone chan struct{} // closed when output is complete
+	decoder    *json.Decoder
 }
 
 func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits) *testWorker {
@@ -141,7 +141,7 @@ func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits
 		t.Fatal(err)
 	}
 	page := leasePage(t)
-	requests, queries := listener(t), listener(t)
+	requests, queries := listenerFile(t), listenerFile(t)
 	p, err := s.StartWorker(WorkerSpec{
 		Tenant: bulkhead.TenantID(tenant), Slot: 7, Dir: dir, Limits: limits,
 		Log: write, Control: theirs, Requests: requests, Queries: queries, Broker: theirBroker, Replica: theirReplica, Lease: page,
@@ -154,11 +154,11 @@ func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits
 		replica.Close()
 		t.Fatal(err)
 	}
-	w := &testWorker{Process: p, t: t, control: ours, broker: broker, copied: make(chan struct{}), decoder: json.NewDecoder(ours)}
+	w := &testWorker{Process: p, t: t, control: ours, broker: broker, outputDone: make(chan struct{}), decoder: json.NewDecoder(ours)}
 	go func() {
 		_, _ = io.Copy(&w.output, read)
 		read.Close()
-		close(w.copied)
+		close(w.outputDone)
 	}()
 	t.Cleanup(func() {
 		p.Kill()
@@ -166,7 +166,7 @@ func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits
 		ours.Close()
 		broker.Close()
 		replica.Close()
-		<-w.copied
+		<-w.outputDone
 	})
 	if err := ours.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
@@ -189,9 +189,9 @@ func leasePage(t testing.TB) *os.File {
 	return f
 }
 
-func listener(t testing.TB) *os.File {
+func listenerFile(t testing.TB) *os.File {
 	t.Helper()
-	l, err := net.Listen("unix", filepath.Join(shortDir(t), "s"))
+	l, err := net.Listen("unix", filepath.Join(shortTempDir(t), "s"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,8 +203,8 @@ func listener(t testing.TB) *os.File {
 	return f
 }
 
-// shortDir returns a temporary directory whose path is short enough for unix socket addresses.
-func shortDir(t testing.TB) string {
+// shortTempDir returns a temporary directory whose path is short enough for unix socket addresses.
+func shortTempDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "bh")
 	if err != nil {
@@ -231,26 +231,26 @@ func (w *testWorker) wait() Exit {
 // killAndReadStderr kills the process and returns its standard error.
 func (w *testWorker) killAndReadStderr() string {
 	w.Kill()
-	<-w.copied
+	<-w.outputDone
 	return w.output.String()
 }
 
 // instruct sends instructions to the worker and returns its report of the sandbox layers.
-func (w *testWorker) instruct(o instructions) (report, error) {
+func (w *testWorker) instruct(o escapeInstructions) (escapeReport, error) {
 	w.t.Helper()
 	if err := json.NewEncoder(w.control).Encode(o); err != nil {
-		return report{}, err
+		return escapeReport{}, err
 	}
-	var a report
+	var a escapeReport
 	err := w.decoder.Decode(&a)
 	return a, err
 }
 
-// result returns the outcome of the next attempt: "" if it succeeded, an errno name, or a
+// nextOutcome returns the outcome of the next attempt: "" if it succeeded, an errno name, or a
 // description of the process's exit.
-func (w *testWorker) result() string {
+func (w *testWorker) nextOutcome() string {
 	w.t.Helper()
-	var a report
+	var a escapeReport
 	err := w.decoder.Decode(&a)
 	if err == nil {
 		return a.Err

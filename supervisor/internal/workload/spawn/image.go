@@ -16,11 +16,11 @@ import (
 // maxImageBytes is the largest plugin binary in bytes.
 const maxImageBytes = 256 << 20
 
-// image is a sealed in-memory copy of a plugin's binary. All processes with the same digest use
+// pluginImage is a sealed in-memory copy of a plugin's binary. All processes with the same digest use
 // one image, so that they share its pages.
-type image struct {
-	file  *os.File
-	users int
+type pluginImage struct {
+	file     *os.File
+	refCount int
 }
 
 // acquireImage returns the image with this digest, and creates it from binary if necessary. The
@@ -28,8 +28,8 @@ type image struct {
 // in the meantime has no effect. The caller must call releaseImage.
 func (s *server) acquireImage(binary *os.File, digest string) (*os.File, error) {
 	s.mu.Lock()
-	if img := s.images[digest]; img != nil {
-		img.users++
+	if img := s.imagesByDigest[digest]; img != nil {
+		img.refCount++
 		s.mu.Unlock()
 		return img.file, nil
 	}
@@ -44,12 +44,12 @@ func (s *server) acquireImage(binary *os.File, digest string) (*os.File, error) 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if img := s.images[digest]; img != nil { // A concurrent start has created the image.
+	if img := s.imagesByDigest[digest]; img != nil { // A concurrent start has created the image.
 		_ = f.Close()
-		img.users++
+		img.refCount++
 		return img.file, nil
 	}
-	s.images[digest] = &image{file: f, users: 1}
+	s.imagesByDigest[digest] = &pluginImage{file: f, refCount: 1}
 	return f, nil
 }
 
@@ -58,19 +58,19 @@ func (s *server) acquireImage(binary *os.File, digest string) (*os.File, error) 
 func (s *server) releaseImage(digest string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	img := s.images[digest]
+	img := s.imagesByDigest[digest]
 	if img == nil {
 		return
 	}
-	img.users--
-	if img.users > 0 || s.idleImage == digest {
+	img.refCount--
+	if img.refCount > 0 || s.idleImageDigest == digest {
 		return
 	}
-	if old := s.images[s.idleImage]; old != nil && old.users == 0 {
-		delete(s.images, s.idleImage)
+	if old := s.imagesByDigest[s.idleImageDigest]; old != nil && old.refCount == 0 {
+		delete(s.imagesByDigest, s.idleImageDigest)
 		_ = old.file.Close()
 	}
-	s.idleImage = digest
+	s.idleImageDigest = digest
 }
 
 // sealedCopy copies binary into an immutable memfd and returns a read-only descriptor of it.

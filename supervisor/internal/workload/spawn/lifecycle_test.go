@@ -17,7 +17,7 @@ import (
 func TestWorkerHasTheAdvertisedSandboxLayers(t *testing.T) {
 	s := startSpawner(t, nil)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{"data"}, Wait: true})
+	a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"data"}, Wait: true})
 	if err != nil || a.Err != "" {
 		t.Fatalf("lock down: %v %s (%s)", err, a.Err, w.killAndReadStderr())
 	}
@@ -29,7 +29,7 @@ func TestWorkerHasTheAdvertisedSandboxLayers(t *testing.T) {
 			t.Errorf("layer %s: the worker has %+v, the host promised %+v", host.Name, got, host)
 		}
 	}
-	if got := w.result(); got != "" {
+	if got := w.nextOutcome(); got != "" {
 		t.Errorf("using the data directory: %s", got)
 	}
 	checkProcess(t, w.PID())
@@ -91,7 +91,7 @@ func TestWorkerExitsAndNamesMissingRequiredLayer(t *testing.T) {
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
 	sandbox := s.Sandbox()
 	sandbox.Require = []string{"seccomp", "net"}
-	a, err := w.instruct(instructions{Sandbox: sandbox})
+	a, err := w.instruct(escapeInstructions{Sandbox: sandbox})
 	if err != nil || !strings.Contains(a.Err, "net: no namespaces") {
 		t.Errorf("got %q, %v", a.Err, err)
 	}
@@ -100,7 +100,7 @@ func TestWorkerExitsAndNamesMissingRequiredLayer(t *testing.T) {
 	}
 }
 
-func TestOneWorkerPerTenant(t *testing.T) {
+func TestSecondWorkerForTenantIsRejected(t *testing.T) {
 	s := startSpawner(t, nil)
 	dir := tenantDir(t, "acme")
 	first := startTestWorker(t, s, "acme", dir, Limits{})
@@ -142,10 +142,10 @@ func TestOutOfMemoryKillIsReported(t *testing.T) {
 		t.Skip("no cgroups: ", layer(s.Layers(), "cgroup").Detail)
 	}
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{MemoryBytes: 64 << 20})
-	if a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{"memory"}}); err != nil || a.Err != "" {
+	if a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"memory"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
-	if got := w.result(); got != "OOM" {
+	if got := w.nextOutcome(); got != "OOM" {
 		t.Errorf("ended with %s: %s", got, w.killAndReadStderr())
 	}
 }
@@ -154,7 +154,7 @@ func TestOutOfMemoryKillIsReported(t *testing.T) {
 func TestChildrenDieWithKilledSupervisor(t *testing.T) {
 	cmd := exec.Command("/proc/self/exe", "-test.run=^TestSupervisorToKill$")
 	cmd.Env = append(os.Environ(), "BULKHEAD_TEST_VICTIM="+tenantDir(t, "acme"),
-		envFixture+"="+fixture, "TMPDIR="+shortDir(t)) // The killed process cannot remove its temporary files.
+		envEscapeProgram+"="+escapeProgram, "TMPDIR="+shortTempDir(t)) // The killed process cannot remove its temporary files.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -179,15 +179,15 @@ func TestChildrenDieWithKilledSupervisor(t *testing.T) {
 	}
 }
 
-// TestSupervisorToKill is the helper process of TestChildrenDieWithKilledSupervisor.
-func TestSupervisorToKill(t *testing.T) {
+// TestHelperProcessRunsSupervisor is the helper process of TestChildrenDieWithKilledSupervisor.
+func TestHelperProcessRunsSupervisor(t *testing.T) {
 	dir := os.Getenv("BULKHEAD_TEST_VICTIM")
 	if dir == "" {
 		t.Skip("runs only as a helper of TestChildrenDieWithKilledSupervisor")
 	}
 	s := startSpawner(t, nil)
 	w := startTestWorker(t, s, "acme", dir, Limits{})
-	if a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
+	if a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
 	initPID := w.PID()
@@ -213,7 +213,7 @@ func waitExited(t *testing.T, pid int) {
 func TestChildrenDieWithKilledSpawner(t *testing.T) {
 	s := startSpawner(t, nil)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	if a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
+	if a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
 	if err := s.cmd.Process.Kill(); err != nil {

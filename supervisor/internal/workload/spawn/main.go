@@ -44,11 +44,11 @@ func Main() int {
 		return fail(err)
 	}
 	s := &server{
-		conn: conn, null: null, forks: make(chan func()),
-		children: make(map[uint64]*child), tenants: make(map[string]bool), images: make(map[string]*image),
+		conn: conn, devNull: null, forkQueue: make(chan func()),
+		children: make(map[uint64]*child), tenantsWithWorker: make(map[string]bool), imagesByDigest: make(map[string]*pluginImage),
 	}
 	go s.serve()
-	for fork := range s.forks {
+	for fork := range s.forkQueue {
 		fork()
 	}
 	return 0
@@ -61,26 +61,26 @@ func fail(err error) int {
 
 // server is the spawner's state.
 type server struct {
-	conn    *net.UnixConn
-	null    *os.File       // /dev/null
-	forks   chan func()    // functions to run on the forking thread
-	tasks   sync.WaitGroup // running requests and children
-	worker  *os.File       // the bulkhead-worker binary; set by opInit before any other request
-	scratch string         // Config.ScratchDir
-	host    hostFeatures
-	cgroups cgroupTree
+	conn         *net.UnixConn
+	devNull      *os.File       // /dev/null
+	forkQueue    chan func()    // functions to run on the forking thread
+	tasks        sync.WaitGroup // running requests and children
+	workerBinary *os.File       // the bulkhead-worker binary; set by opInit before any other request
+	scratchDir   string         // Config.ScratchDir
+	host         hostFeatures
+	cgroups      cgroupTree
 
-	mu        sync.Mutex
-	closing   bool
-	children  map[uint64]*child
-	tenants   map[string]bool   // tenants that have a worker
-	images    map[string]*image // sealed plugin binaries by digest
-	idleImage string            // digest of the image that became idle last
+	mu                sync.Mutex
+	closing           bool
+	children          map[uint64]*child
+	tenantsWithWorker map[string]bool         // tenants that have a worker
+	imagesByDigest    map[string]*pluginImage // sealed plugin binaries by digest
+	idleImageDigest   string                  // digest of the image that became idle last
 }
 
 // serve handles requests until the supervisor disconnects, and then kills all children.
 func (s *server) serve() {
-	defer close(s.forks)
+	defer close(s.forkQueue)
 	for ready := false; ; {
 		var r request
 		files, err := receivePacket(s.conn, &r)
@@ -117,11 +117,11 @@ func (s *server) init(r request, files []*os.File) bool {
 		s.sendReply(r.ID, reply{Err: "the first request needs the worker's binary"})
 		return false
 	}
-	s.worker, s.scratch = files[0], r.Init.ScratchDir
+	s.workerBinary, s.scratchDir = files[0], r.Init.ScratchDir
 	s.cgroups = openCgroupTree(r.Init.NoCgroups)
 	var layers []control.Layer
 	var err error
-	s.host, layers, err = s.probe(*r.Init)
+	s.host, layers, err = s.probeHost(*r.Init)
 	if err != nil {
 		s.sendReply(r.ID, reply{Err: err.Error()})
 		return false
@@ -134,13 +134,13 @@ func (s *server) init(r request, files []*os.File) bool {
 func (s *server) handle(r request, files []*os.File) {
 	var err error
 	switch {
-	case r.Op == opWorker && r.Worker != nil && len(files) == maxFiles:
+	case r.Op == opStartWorker && r.Worker != nil && len(files) == maxPacketFiles:
 		err = s.startWorker(r.ID, *r.Worker, files)
-	case r.Op == opPlugin && r.Plugin != nil && len(files) == 1:
+	case r.Op == opStartPlugin && r.Plugin != nil && len(files) == 1:
 		err = s.startPlugin(r.ID, r.Process, *r.Plugin, files[0])
-	case r.Op == opDescribe && r.Plugin != nil && len(files) == 1:
+	case r.Op == opDescribePlugin && r.Plugin != nil && len(files) == 1:
 		err = s.describePlugin(r.ID, *r.Plugin, files[0])
-	case r.Op == opServer && r.Server != nil && len(files) == 2:
+	case r.Op == opStartServer && r.Server != nil && len(files) == 2:
 		err = s.startServer(r.ID, *r.Server, files)
 	case r.Op == opConnect:
 		err = s.connect(r.ID, r.Process, r.Name)

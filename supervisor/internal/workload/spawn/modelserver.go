@@ -38,7 +38,7 @@ type ServerSpec struct {
 // ServerUID returns the UID of the model servers of the tenant with this slot. That UID must be
 // able to read ServerSpec.Weights and ServerSpec.Read.
 func (s *Spawner) ServerUID(slot uint32) int {
-	uid, _ := hostFeatures{tenantUIDs: s.hasTenantUIDs()}.ids(slot + serverSlotOffset)
+	uid, _ := hostFeatures{tenantUIDs: s.hasTenantUIDs()}.uidAndGID(slot + serverSlotOffset)
 	return uid
 }
 
@@ -72,7 +72,7 @@ func (s *Spawner) startServer(spec ServerSpec) (*Process, error) {
 	if !s.hasLayer("cgroup") {
 		start.DataBytes = limits.MemoryBytes
 	}
-	r := request{Op: opServer, Server: &serverRequest{
+	r := request{Op: opStartServer, Server: &serverRequest{
 		Tenant: string(spec.Tenant), Name: spec.Name, Slot: spec.Slot, Limits: limits,
 	}}
 	bind := func(from, to string, device bool) {

@@ -36,8 +36,8 @@ func startModelServer(t testing.TB, s *Spawner, change func(*ServerSpec)) *model
 		t.Fatal(err)
 	}
 	spec := ServerSpec{
-		Tenant: "acme", Slot: 7, Name: "tiny", Read: []string{fixture},
-		Argv: []string{fixture, "model", "unix", control.ModelSocket}, Log: log,
+		Tenant: "acme", Slot: 7, Name: "tiny", Read: []string{escapeProgram},
+		Argv: []string{escapeProgram, "model", "unix", control.ModelSocket}, Log: log,
 	}
 	if change != nil {
 		change(&spec)
@@ -108,7 +108,7 @@ func TestModelServerIsReachableByUnixSocketAndPort(t *testing.T) {
 	}{{"unix", control.ModelSocket, 0}, {"tcp", "127.0.0.1:8080", 8080}} {
 		t.Run(c.name, func(t *testing.T) {
 			m := startModelServer(t, s, func(spec *ServerSpec) {
-				spec.Argv, spec.Port = []string{fixture, "model", c.name, c.address}, c.port
+				spec.Argv, spec.Port = []string{escapeProgram, "model", c.name, c.address}, c.port
 			})
 			for range 3 {
 				conn := m.connect()
@@ -126,10 +126,10 @@ func TestModelServerIsReachableByUnixSocketAndPort(t *testing.T) {
 	}
 }
 
-// script returns a change that runs text in a shell, a dynamically linked program, as the server.
-func script(text string) func(*ServerSpec) {
+// withShellScript returns a change that runs text in a shell, a dynamically linked program, as the server.
+func withShellScript(text string) func(*ServerSpec) {
 	return func(spec *ServerSpec) {
-		spec.Argv, spec.Env = []string{"/bin/sh", "-c", text}, []string{"FIXTURE=" + fixture}
+		spec.Argv, spec.Env = []string{"/bin/sh", "-c", text}, []string{"FIXTURE=" + escapeProgram}
 	}
 }
 
@@ -144,7 +144,7 @@ func (m *modelServer) waitForLine(line string) {
 
 func TestModelServerIsConfined(t *testing.T) {
 	s := startSpawner(t, nil)
-	m := startModelServer(t, s, script(`[ -e /proc/self ] || exit 9; cat /proc/self/status /proc/self/limits
+	m := startModelServer(t, s, withShellScript(`[ -e /proc/self ] || exit 9; cat /proc/self/status /proc/self/limits
 echo dev: $(ls /dev); echo root: $(ls -A /) ; echo procs: $(ls -d /proc/[0-9]* | wc -l)`))
 	switch e := m.wait(); e.Code {
 	case 0:
@@ -192,7 +192,7 @@ func TestModelServerIsConfinedWithoutProc(t *testing.T) {
 	}
 	const tests = "-test.run=^(TestModelServerIsConfined|TestModelServerCannotEscapeSandbox)$/^(|proc.*|.*environ)$"
 	cmd := exec.Command("unshare", "--mount", "sh", "-c", cover, program, tests)
-	cmd.Env = append(os.Environ(), envFixture+"="+fixture)
+	cmd.Env = append(os.Environ(), envEscapeProgram+"="+escapeProgram)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
@@ -201,13 +201,13 @@ func TestModelServerIsConfinedWithoutProc(t *testing.T) {
 func TestStopServerTerminatesThenKills(t *testing.T) {
 	s := startSpawner(t, nil)
 	const loop = `echo ready; while :; do sleep 1 & wait $!; done`
-	drained := startModelServer(t, s, script(`trap "exit 3" TERM; `+loop))
+	drained := startModelServer(t, s, withShellScript(`trap "exit 3" TERM; `+loop))
 	drained.waitForLine("ready")
 	s.StopServer(drained.Process, testTimeout)
 	if e := drained.wait(); e.Code != 3 {
 		t.Errorf("a server that drains ended with %v", e)
 	}
-	stubborn := startModelServer(t, s, script(`trap "" TERM; `+loop))
+	stubborn := startModelServer(t, s, withShellScript(`trap "" TERM; `+loop))
 	stubborn.waitForLine("ready")
 	s.StopServer(stubborn.Process, 50*time.Millisecond)
 	if e := stubborn.wait(); e.Signal != syscall.SIGKILL || e.OOM {
@@ -227,7 +227,7 @@ func TestServerProcessesDieWithSandboxInit(t *testing.T) {
 	}
 	defer read.Close()
 	m := startModelServer(t, s, func(spec *ServerSpec) {
-		script(`(setsid sleep 1000 &); echo ready; exec sleep 1000`)(spec)
+		withShellScript(`(setsid sleep 1000 &); echo ready; exec sleep 1000`)(spec)
 		spec.Log = write
 	})
 	write.Close()
@@ -248,7 +248,7 @@ func TestServerProcessesDieWithSandboxInit(t *testing.T) {
 
 func TestConnectServerFailsWithoutListener(t *testing.T) {
 	s := startSpawner(t, nil)
-	m := startModelServer(t, s, script(`"$FIXTURE" model unix /run/model.sock &
+	m := startModelServer(t, s, withShellScript(`"$FIXTURE" model unix /run/model.sock &
 		while ! [ -S /run/model.sock ]; do sleep 0.01; done
 		kill -9 $!; wait $!; echo stale; exec sleep 1000`))
 	m.waitForLine("stale")
@@ -264,7 +264,7 @@ func TestConnectServerFailsWithoutListener(t *testing.T) {
 func TestModelServerMemoryIsLimited(t *testing.T) {
 	s := startSpawner(t, nil)
 	m := startModelServer(t, s, func(spec *ServerSpec) {
-		spec.Argv, spec.Env = []string{fixture, "attack"}, []string{`ESCAPE_ORDERS={"attempts":["memory"]}`}
+		spec.Argv, spec.Env = []string{escapeProgram, "attack"}, []string{`ESCAPE_ORDERS={"attempts":["memory"]}`}
 		spec.Limits.MemoryBytes = 64 << 20
 	})
 	e := m.wait()
@@ -278,11 +278,11 @@ func TestModelServerMemoryIsLimited(t *testing.T) {
 func TestModelServersCannotReachEachOther(t *testing.T) {
 	s := startSpawner(t, nil)
 	one := startModelServer(t, s, func(spec *ServerSpec) {
-		spec.Argv, spec.Port = []string{fixture, "model", "tcp", "127.0.0.1:8080"}, 8080
+		spec.Argv, spec.Port = []string{escapeProgram, "model", "tcp", "127.0.0.1:8080"}, 8080
 	})
 	one.connect()
 	other := startModelServer(t, s, func(spec *ServerSpec) {
-		spec.Argv = []string{fixture, "attack"}
+		spec.Argv = []string{escapeProgram, "attack"}
 		spec.Env = []string{`ESCAPE_ORDERS={"attempts":["tcp","path-socket"],"params":{"tcp":"127.0.0.1:8080","socket":"/run/model.sock"}}`}
 	})
 	other.wait()

@@ -21,7 +21,7 @@ const socketDirVariable = "PLUGIN_UNIX_SOCKET_DIR"
 func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File) (err error) {
 	worker := s.child(owner)
 	switch {
-	case worker == nil || worker.owner != 0:
+	case worker == nil || worker.ownerID != 0:
 		return errProcessExited
 	case !bulkhead.ValidName(r.Name):
 		return fmt.Errorf("invalid plugin name %q", r.Name)
@@ -30,7 +30,7 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 	if err != nil {
 		return err
 	}
-	c := &child{id: id, owner: owner, tenant: worker.tenant, limits: r.Limits.withDefaults(128 << 20), dir: worker.dir, slot: worker.slot}
+	c := &child{id: id, ownerID: owner, tenant: worker.tenant, limits: r.Limits.withDefaults(128 << 20), dir: worker.dir, uidSlot: worker.uidSlot}
 	name := strconv.FormatUint(id, 10)
 	c.cleanup = func() {
 		if c.socketDir != nil {
@@ -47,11 +47,11 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 		}
 	}()
 
-	dir, err := s.host.preparePluginDir(c.dir, name, c.slot)
+	dir, err := s.host.preparePluginDir(c.dir, name, c.uidSlot)
 	if err != nil {
 		return fmt.Errorf("create the plugin's directory: %w", err)
 	}
-	if c.socketDir, err = openPath(filepath.Join(dir, runName)); err != nil {
+	if c.socketDir, err = openPath(filepath.Join(dir, runDirName)); err != nil {
 		return err
 	}
 	if c.cgroup, err = s.cgroups.create(c.tenant+"."+name, c.limits); err != nil {
@@ -63,27 +63,27 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 	}
 	defer pipes.close()
 	err = s.spawnChild(c, childSpec{
-		binary: s.worker, dir: dir, slot: c.slot, cgroup: c.cgroup,
+		binary: s.workerBinary, dir: dir, uidSlot: c.uidSlot, cgroup: c.cgroup,
 		argv: []string{"bulkhead-worker", control.PluginCommand}, env: []string{runtimeEnv()},
-		files: []*os.File{s.null, pipes.out[1], pipes.err[1], pipes.start[0], image},
+		files: []*os.File{s.devNull, pipes.stdout[1], pipes.err[1], pipes.start[0], image},
 	})
 	if err != nil {
 		return err
 	}
 	started = true
-	s.finishStart(c, func() error { return s.sendPluginStart(pipes.start[1], c, r) }, pipes.out[0], pipes.err[0])
+	s.finishStart(c, func() error { return s.sendPluginStart(pipes.start[1], c, r) }, pipes.stdout[0], pipes.err[0])
 	return nil
 }
 
 // sendPluginStart writes the start message to w. The plugin's process waits for it before it runs.
 func (s *server) sendPluginStart(w *os.File, c *child, r pluginRequest) error {
-	sandbox := control.Sandbox{Namespaces: s.host.namespaces, Landlock: true, Seccomp: true, DataDir: runName}
+	sandbox := control.Sandbox{Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: runDirName}
 	if c.cgroup.manager == nil {
 		sandbox.MemoryBytes = fallbackDataLimit
 	}
-	sockets := "/" + runName
-	if !s.host.namespaces {
-		sockets = runName // Use a relative path, because the absolute one may be too long for a socket address.
+	sockets := "/" + runDirName
+	if !s.host.hasNamespaces {
+		sockets = runDirName // Use a relative path, because the absolute one may be too long for a socket address.
 	}
 	env := []string{socketDirVariable + "=" + sockets, "TMPDIR=" + sockets}
 	for _, v := range r.Env {
@@ -181,10 +181,10 @@ func openPath(path string) (*os.File, error) {
 }
 
 // pluginPipes holds the pipes for a plugin's stdout, stderr and start message. Index 0 is the read end.
-type pluginPipes struct{ out, err, start [2]*os.File }
+type pluginPipes struct{ stdout, err, start [2]*os.File }
 
 func openPipes() (p pluginPipes, err error) {
-	for _, pair := range []*[2]*os.File{&p.out, &p.err, &p.start} {
+	for _, pair := range []*[2]*os.File{&p.stdout, &p.err, &p.start} {
 		if pair[0], pair[1], err = os.Pipe(); err != nil {
 			p.close()
 			return p, err
@@ -194,7 +194,7 @@ func openPipes() (p pluginPipes, err error) {
 }
 
 func (p pluginPipes) close() {
-	for _, pair := range [][2]*os.File{p.out, p.err, p.start} {
+	for _, pair := range [][2]*os.File{p.stdout, p.err, p.start} {
 		if pair[0] != nil {
 			_ = pair[0].Close()
 			_ = pair[1].Close()

@@ -22,10 +22,10 @@ import (
 // testPlugin is a running plugin process.
 type testPlugin struct {
 	*Process
-	t      testing.TB
-	out    *json.Decoder
-	stderr bytes.Buffer
-	copied chan struct{}
+	t          testing.TB
+	out        *json.Decoder
+	stderr     bytes.Buffer
+	stderrDone chan struct{}
 }
 
 func digestOf(t testing.TB, path string) string {
@@ -38,14 +38,14 @@ func digestOf(t testing.TB, path string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func startTestPlugin(t testing.TB, s *Spawner, w *testWorker, o instructions) *testPlugin {
+func startTestPlugin(t testing.TB, s *Spawner, w *testWorker, o escapeInstructions) *testPlugin {
 	t.Helper()
 	b, err := json.Marshal(o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p, stdout, stderr, err := s.StartPlugin(PluginSpec{
-		Worker: w.Process, Name: "escape", Path: fixture, Digest: digestOf(t, fixture),
+		Worker: w.Process, Name: "escape", Path: escapeProgram, Digest: digestOf(t, escapeProgram),
 		Env: []string{"ESCAPE_ORDERS=" + string(b), "PLUGIN_UNIX_SOCKET_DIR=/tmp"},
 	})
 	if err != nil {
@@ -54,24 +54,24 @@ func startTestPlugin(t testing.TB, s *Spawner, w *testWorker, o instructions) *t
 	if err := stdout.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	g := &testPlugin{Process: p, t: t, out: json.NewDecoder(stdout), copied: make(chan struct{})}
+	g := &testPlugin{Process: p, t: t, out: json.NewDecoder(stdout), stderrDone: make(chan struct{})}
 	go func() {
 		_, _ = io.Copy(&g.stderr, stderr)
 		stderr.Close()
-		close(g.copied)
+		close(g.stderrDone)
 	}()
 	t.Cleanup(func() {
 		p.Kill()
 		<-p.Done()
-		<-g.copied
+		<-g.stderrDone
 		stdout.Close()
 	})
 	return g
 }
 
-func (g *testPlugin) result() string {
+func (g *testPlugin) nextOutcome() string {
 	g.t.Helper()
-	var a report
+	var a escapeReport
 	if err := g.out.Decode(&a); err == nil {
 		return a.Err
 	}
@@ -86,7 +86,7 @@ func (g *testPlugin) result() string {
 // killAndReadStderr kills the plugin and returns its standard error.
 func (g *testPlugin) killAndReadStderr() string {
 	g.Kill()
-	<-g.copied
+	<-g.stderrDone
 	return g.stderr.String()
 }
 
@@ -96,7 +96,7 @@ func TestPluginIsReachableOnlyByItsOwnSocket(t *testing.T) {
 			s := startSpawner(t, func(c *Config) { c.NoNamespaces = plain })
 			dir := tenantDir(t, "acme")
 			w := startTestWorker(t, s, "acme", dir, Limits{})
-			g := startTestPlugin(t, s, w, instructions{Attempts: []string{"serve"}})
+			g := startTestPlugin(t, s, w, escapeInstructions{Attempts: []string{"serve"}})
 			conn := connectPlugin(t, s, g)
 			args, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", g.PID()))
 			if err != nil {
@@ -123,11 +123,11 @@ func TestPluginIsReachableOnlyByItsOwnSocket(t *testing.T) {
 			if _, err := s.ConnectPlugin(w.Process, "plugin.sock"); err == nil {
 				t.Error("a worker has no sockets to connect to")
 			}
-			if got := g.result(); got != "" {
+			if got := g.nextOutcome(); got != "" {
 				t.Errorf("the plugin says %s %s", got, g.killAndReadStderr())
 			}
 			<-g.Done()
-			if left, _ := os.ReadDir(filepath.Join(dir, pluginsName)); len(left) > 0 {
+			if left, _ := os.ReadDir(filepath.Join(dir, pluginsDirName)); len(left) > 0 {
 				t.Errorf("left behind: %v", left)
 			}
 		})
@@ -163,13 +163,13 @@ func connectPlugin(t *testing.T, s *Spawner, g *testPlugin) net.Conn {
 func TestPluginDiesWithItsWorker(t *testing.T) {
 	s := startSpawner(t, nil)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	g := startTestPlugin(t, s, w, instructions{Attempts: []string{"sleep"}})
+	g := startTestPlugin(t, s, w, escapeInstructions{Attempts: []string{"sleep"}})
 	w.Kill()
-	if got := g.result(); got != "killed" {
+	if got := g.nextOutcome(); got != "killed" {
 		t.Errorf("the plugin ended with %s", got)
 	}
 	waitExited(t, g.PID())
-	_, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: "escape", Path: fixture, Digest: digestOf(t, fixture)})
+	_, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: "escape", Path: escapeProgram, Digest: digestOf(t, escapeProgram)})
 	if err == nil {
 		t.Error("a plugin of an ended worker was started")
 	}
@@ -187,11 +187,11 @@ func TestStartPluginRejectsInvalidBinaries(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, path, digest, want string }{
-		{"escape", fixture, strings.Repeat("0", 64), "digest"},
+		{"escape", escapeProgram, strings.Repeat("0", 64), "digest"},
 		{"escape", script, digestOf(t, script), "not a program"},
 		{"escape", dynamic, digestOf(t, dynamic), "dynamically"},
 		{"escape", "/does/not/exist", "", "no such file"},
-		{"../x", fixture, digestOf(t, fixture), "name"},
+		{"../x", escapeProgram, digestOf(t, escapeProgram), "name"},
 	} {
 		p, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: c.name, Path: c.path, Digest: c.digest})
 		if err == nil {
@@ -205,7 +205,7 @@ func TestStartPluginRejectsInvalidBinaries(t *testing.T) {
 
 // The directory contains the traps that a malicious plugin could set.
 func TestDialPluginRejectsLinksAndForeignListeners(t *testing.T) {
-	path := shortDir(t)
+	path := shortTempDir(t)
 	elsewhere, err := net.Listen("unix", filepath.Join(path, "elsewhere"))
 	if err != nil {
 		t.Fatal(err)

@@ -16,20 +16,20 @@ import (
 
 // hostFeatures lists the isolation features that this host allows for children.
 type hostFeatures struct {
-	tenantUIDs bool // each tenant has its own UID
-	namespaces bool // children get a user namespace and all other namespaces
+	tenantUIDs    bool // each tenant has its own UID
+	hasNamespaces bool // children get a user namespace and all other namespaces
 }
 
 var errNotRoot = errors.New("only root can give each tenant a uid of its own")
 
-// probe finds the strongest isolation that this host allows by starting trial workers. Trying is
+// probeHost finds the strongest isolation that this host allows by starting trial workers. Trying is
 // the only reliable way, because the result depends on kernel settings, security modules and
 // container runtimes. It returns the sandbox layers that the successful worker reported, with a
 // reason for each layer that is off. It fails if not even an unisolated worker can run.
-func (s *server) probe(r initRequest) (hostFeatures, []control.Layer, error) {
+func (s *server) probeHost(r initRequest) (hostFeatures, []control.Layer, error) {
 	noUIDs, noNamespaces := errNotRoot, errors.New("not configured")
 	root := os.Geteuid() == 0
-	info, err := s.worker.Stat()
+	info, err := s.workerBinary.Stat()
 	if err != nil {
 		return hostFeatures{}, nil, fmt.Errorf("stat the worker binary: %w", err)
 	}
@@ -39,7 +39,7 @@ func (s *server) probe(r initRequest) (hostFeatures, []control.Layer, error) {
 	}
 	for _, h := range []hostFeatures{{true, true}, {false, true}, {true, false}, {false, false}} {
 		uidsUnavailable := h.tenantUIDs && (!root || !runnable)
-		namespacesDisabled := h.namespaces && r.NoNamespaces
+		namespacesDisabled := h.hasNamespaces && r.NoNamespaces
 		if uidsUnavailable || namespacesDisabled {
 			continue
 		}
@@ -52,7 +52,7 @@ func (s *server) probe(r initRequest) (hostFeatures, []control.Layer, error) {
 		if h.tenantUIDs {
 			noUIDs = err
 		}
-		if h.namespaces {
+		if h.hasNamespaces {
 			noNamespaces = err
 		}
 	}
@@ -66,9 +66,9 @@ func explainLayers(layers []control.Layer, noUIDs, noNamespaces error) {
 		switch l := &layers[i]; {
 		case l.On:
 		case l.Name == "uid":
-			l.Detail = describeFailure(noUIDs, uidBlocker())
+			l.Detail = describeFailure(noUIDs, whyNoTenantUIDs())
 		case control.IsNamespace(l.Name):
-			l.Detail = describeFailure(noNamespaces, namespaceBlocker())
+			l.Detail = describeFailure(noNamespaces, whyNoNamespaces())
 		}
 	}
 }
@@ -76,11 +76,11 @@ func explainLayers(layers []control.Layer, noUIDs, noNamespaces error) {
 // probeWorker starts a trial worker with the features h, and returns the sandbox layers that the
 // worker reports after it has confined itself.
 func (s *server) probeWorker(h hostFeatures, scratch string) ([]control.Layer, error) {
-	sandbox, err := json.Marshal(control.Sandbox{Namespaces: h.namespaces, Landlock: true, Seccomp: true, DataDir: dataName})
+	sandbox, err := json.Marshal(control.Sandbox{Namespaces: h.hasNamespaces, Landlock: true, Seccomp: true, DataDir: dataDirName})
 	if err != nil {
 		return nil, err
 	}
-	output, err := s.runAndCapture(h, scratch, dataName, []string{"bulkhead-worker", control.ProbeCommand, string(sandbox)}, nil)
+	output, err := s.runAndCapture(h, scratch, dataDirName, []string{"bulkhead-worker", control.ProbeCommand, string(sandbox)}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -120,10 +120,10 @@ func (s *server) runAndCapture(
 		return nil, err
 	}
 	p, err := s.forkOnThread(h, childSpec{
-		binary: s.worker, dir: dir, cgroup: cgroup{}, argv: argv, env: []string{runtimeEnv()},
-		files: append([]*os.File{s.null, pipes.out[1], pipes.err[1], pipes.start[0]}, extraFiles...),
+		binary: s.workerBinary, dir: dir, cgroup: cgroup{}, argv: argv, env: []string{runtimeEnv()},
+		files: append([]*os.File{s.devNull, pipes.stdout[1], pipes.err[1], pipes.start[0]}, extraFiles...),
 	})
-	for _, f := range []*os.File{pipes.out[1], pipes.err[1], pipes.start[1]} {
+	for _, f := range []*os.File{pipes.stdout[1], pipes.err[1], pipes.start[1]} {
 		f.Close()
 	}
 	if err != nil {
@@ -135,7 +135,7 @@ func (s *server) runAndCapture(
 	var stderr []byte
 	var readers sync.WaitGroup
 	readers.Go(func() { stderr, _ = io.ReadAll(io.LimitReader(pipes.err[0], maxCapturedBytes)) })
-	output, _ := io.ReadAll(io.LimitReader(pipes.out[0], maxCapturedBytes))
+	output, _ := io.ReadAll(io.LimitReader(pipes.stdout[0], maxCapturedBytes))
 	readers.Wait()
 	if state, err := p.Wait(); err != nil || !state.Success() {
 		return nil, errors.New(cmp.Or(strings.TrimSpace(string(stderr)), fmt.Sprint(state)))
@@ -146,7 +146,7 @@ func (s *server) runAndCapture(
 // forkOnThread runs h.fork on the forking thread and returns its result.
 func (s *server) forkOnThread(h hostFeatures, spec childSpec) (p *os.Process, err error) {
 	done := make(chan struct{})
-	s.forks <- func() {
+	s.forkQueue <- func() {
 		p, err = h.fork(spec)
 		close(done)
 	}

@@ -104,7 +104,7 @@ func (p *Process) setExited(e Exit) {
 // secrets. It fails if the tenant's previous worker has not exited yet.
 func (s *Spawner) StartWorker(spec WorkerSpec) (*Process, error) {
 	p := newProcess(s)
-	r := request{Op: opWorker, Worker: &workerRequest{
+	r := request{Op: opStartWorker, Worker: &workerRequest{
 		Tenant: string(spec.Tenant), Slot: spec.Slot, Dir: spec.Dir, Env: spec.Env, Limits: spec.Limits,
 	}}
 	files := []*os.File{spec.Log, spec.Control, spec.Requests, spec.Queries, spec.Broker, spec.Replica, spec.Lease}
@@ -123,7 +123,7 @@ func (s *Spawner) MarkReady(p *Process) error {
 // StartPlugin starts a plugin and returns its output pipes, which the caller must close.
 func (s *Spawner) StartPlugin(spec PluginSpec) (p *Process, stdout, stderr *os.File, err error) {
 	p = newProcess(s)
-	r := request{Op: opPlugin, Process: spec.Worker.id, Plugin: &pluginRequest{
+	r := request{Op: opStartPlugin, Process: spec.Worker.id, Plugin: &pluginRequest{
 		Name: spec.Name, Digest: spec.Digest, Env: spec.Env, Limits: spec.Limits,
 	}}
 	binary, err := os.Open(spec.Path)

@@ -30,10 +30,10 @@ func (s *server) startServer(id uint64, r serverRequest, files []*os.File) error
 	c := &child{id: id, tenant: r.Tenant, cgroup: g, limits: r.Limits, isSandboxInit: true, cleanup: func() {}}
 	log, socket := files[0], files[1]
 	err = s.spawnChild(c, childSpec{
-		binary: s.worker, dir: "/", slot: r.Slot + serverSlotOffset, cgroup: g,
+		binary: s.workerBinary, dir: "/", uidSlot: r.Slot + serverSlotOffset, cgroup: g,
 		argv:  []string{"bulkhead-worker", control.InitCommand, "tenant=" + r.Tenant, "model=" + r.Name},
 		env:   []string{runtimeEnv()},
-		files: append([]*os.File{s.null, log, log, socket}, mounts...),
+		files: append([]*os.File{s.devNull, log, log, socket}, mounts...),
 	})
 	if err != nil {
 		g.remove()

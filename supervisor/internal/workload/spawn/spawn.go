@@ -48,11 +48,11 @@ type Spawner struct {
 	ended     chan struct{} // closed when the spawner process is gone
 	closeOnce sync.Once
 
-	mu        sync.Mutex
-	lastID    uint64                     // last request ID
-	waiting   map[uint64]chan callResult // requests that await a reply, by ID
-	processes map[uint64]*Process
-	closed    bool
+	mu           sync.Mutex
+	lastID       uint64                     // last request ID
+	pendingCalls map[uint64]chan callResult // requests that await a reply, by ID
+	processes    map[uint64]*Process
+	closed       bool
 }
 
 // callResult is a reply together with the descriptors that came with it.
@@ -81,7 +81,7 @@ func Start(cfg Config) (*Spawner, error) {
 	}
 	s := &Spawner{
 		log: cfg.Log, conn: conn, ended: make(chan struct{}),
-		waiting: make(map[uint64]chan callResult), processes: make(map[uint64]*Process),
+		pendingCalls: make(map[uint64]chan callResult), processes: make(map[uint64]*Process),
 	}
 	if s.log == nil {
 		s.log = zap.NewNop()
@@ -115,7 +115,7 @@ func (s *Spawner) Layers() []control.Layer { return slices.Clone(s.layers) }
 // Sandbox returns the sandbox configuration that a worker of this spawner must apply. The caller
 // adds the layers that it requires. Paths are relative to the worker's initial working directory.
 func (s *Spawner) Sandbox() control.Sandbox {
-	sandbox := control.Sandbox{Namespaces: s.hasLayer("userns"), Landlock: true, Seccomp: true, DataDir: dataName}
+	sandbox := control.Sandbox{Namespaces: s.hasLayer("userns"), Landlock: true, Seccomp: true, DataDir: dataDirName}
 	if !s.hasLayer("cgroup") {
 		sandbox.MemoryBytes = fallbackDataLimit
 	}
@@ -159,10 +159,10 @@ func (s *Spawner) receive() {
 	_ = s.cmd.Wait() // its children die with it
 	s.mu.Lock()
 	s.closed = true
-	for _, c := range s.waiting {
+	for _, c := range s.pendingCalls {
 		close(c)
 	}
-	clear(s.waiting)
+	clear(s.pendingCalls)
 	for id, p := range s.processes {
 		p.setExited(Exit{Code: -1, Signal: syscall.SIGKILL})
 		delete(s.processes, id)
@@ -182,11 +182,11 @@ func (s *Spawner) dispatch(r reply, files []*os.File) {
 		}
 		return
 	}
-	c := s.waiting[r.ID]
+	c := s.pendingCalls[r.ID]
 	if c == nil {
 		closeAll(files)
 		return
 	}
-	delete(s.waiting, r.ID)
+	delete(s.pendingCalls, r.ID)
 	c <- callResult{r, files} // The channel is buffered, so this never blocks.
 }

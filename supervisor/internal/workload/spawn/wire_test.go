@@ -32,12 +32,12 @@ func TestPacketsCarryMessagesAndDescriptors(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer null.Close()
-	if err := sendPacket(a, request{ID: 5, Op: opPlugin}, []*os.File{null, null}); err != nil {
+	if err := sendPacket(a, request{ID: 5, Op: opStartPlugin}, []*os.File{null, null}); err != nil {
 		t.Fatal(err)
 	}
 	var r request
 	files, err := receivePacket(b, &r)
-	if err != nil || r.ID != 5 || r.Op != opPlugin || len(files) != 2 {
+	if err != nil || r.ID != 5 || r.Op != opStartPlugin || len(files) != 2 {
 		t.Fatalf("got %+v, %d files, %v", r, len(files), err)
 	}
 	for _, f := range files {
@@ -50,9 +50,9 @@ func TestPacketsCarryMessagesAndDescriptors(t *testing.T) {
 		}
 	}
 	closeAll(files)
-	tooMany := slices.Repeat([]*os.File{null}, maxFiles+1)
+	tooMany := slices.Repeat([]*os.File{null}, maxPacketFiles+1)
 	for name, err := range map[string]error{
-		"a large message":      sendPacket(a, request{Name: strings.Repeat("x", maxPacket)}, nil),
+		"a large message":      sendPacket(a, request{Name: strings.Repeat("x", maxPacketBytes)}, nil),
 		"many descriptors":     sendPacket(a, request{}, tooMany),
 		"a missing descriptor": sendPacket(a, request{}, []*os.File{nil}),
 	} {
@@ -82,7 +82,7 @@ func TestInvalidPacketsAreRejectedWithoutLeakingDescriptors(t *testing.T) {
 	for _, c := range []struct {
 		text []byte
 		fds  int
-	}{{[]byte("{}"), maxFiles + 3}, {append([]byte(`{}`), make([]byte, maxPacket)...), 1}, {[]byte("{"), 2}, {[]byte(`[]`), 0}} {
+	}{{[]byte("{}"), maxPacketFiles + 3}, {append([]byte(`{}`), make([]byte, maxPacketBytes)...), 1}, {[]byte("{"), 2}, {[]byte(`[]`), 0}} {
 		send(c.text, c.fds)
 		var r request
 		if _, err := receivePacket(b, &r); err == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// directories manages the tenants' files. NAME is a valid tenant name, which is safe as a file name.
+// tenantDirs manages the tenants' files. NAME is a valid tenant name, which is safe as a file name.
 //
 //	DIR/tenants/NAME              working directory of the worker
 //	DIR/tenants/NAME/data         the tenant's data, accessible only to its uid (created by the spawner)
@@ -21,8 +21,8 @@ import (
 //	DIR/tenants/NAME/epoch        the last epoch begun on this node; see writeEpoch
 //	DIR/tenants/NAME/uncommitted  exists while the journal may contain receipts that the ledger lacks
 //	DIR/tenants/.erased-NAME      the directory NAME while it is being deleted
-type directories struct {
-	base string // DIR/tenants
+type tenantDirs struct {
+	baseDir string // DIR/tenants
 }
 
 const (
@@ -37,7 +37,7 @@ const (
 )
 
 // openDirectories creates the directory dir/tenants if it is missing.
-func openDirectories(dir string) (*directories, error) {
+func openDirectories(dir string) (*tenantDirs, error) {
 	base, err := filepath.Abs(filepath.Join(dir, "tenants"))
 	if err != nil {
 		return nil, fmt.Errorf("tenants' directory: %w", err)
@@ -45,22 +45,22 @@ func openDirectories(dir string) (*directories, error) {
 	if err := makeDir(base, traversableMode); err != nil {
 		return nil, fmt.Errorf("tenants' directory: %w", err)
 	}
-	return &directories{base}, nil
+	return &tenantDirs{base}, nil
 }
 
 // path returns the path of a file in the tenant's directory.
-func (d *directories) path(id bulkhead.TenantID, name string) string {
-	return filepath.Join(d.base, string(id), name)
+func (d *tenantDirs) path(id bulkhead.TenantID, name string) string {
+	return filepath.Join(d.baseDir, string(id), name)
 }
 
 // prepare durably creates the tenant's directory for the given log and returns its path. It deletes the
 // files of another log, such as that of an earlier tenant with the same name. Their data key is gone,
 // so they are unreadable anyway.
-func (d *directories) prepare(id bulkhead.TenantID, logID uint64) (string, error) {
+func (d *tenantDirs) prepare(id bulkhead.TenantID, logID uint64) (string, error) {
 	if !bulkhead.ValidName(string(id)) {
 		return "", fmt.Errorf("directory of tenant %q: invalid name", id)
 	}
-	dir := filepath.Join(d.base, string(id))
+	dir := filepath.Join(d.baseDir, string(id))
 	if err := makeDir(dir, traversableMode); err != nil {
 		return "", fmt.Errorf("directory of tenant %s: %w", id, err)
 	}
@@ -97,12 +97,12 @@ func assignDirToLog(dir string, logID uint64) error {
 }
 
 // holdsLog reports whether the tenant's directory exists and holds the given log.
-func (d *directories) holdsLog(id bulkhead.TenantID, logID uint64) bool {
+func (d *tenantDirs) holdsLog(id bulkhead.TenantID, logID uint64) bool {
 	return d.storedLogID(id) == strconv.FormatUint(logID, 10)
 }
 
 // storedLogID returns the ID of the log in the tenant's directory as text, or "" if there is none.
-func (d *directories) storedLogID(id bulkhead.TenantID) string {
+func (d *tenantDirs) storedLogID(id bulkhead.TenantID) string {
 	stored, err := os.ReadFile(d.path(id, logIDFile))
 	if err != nil {
 		return ""
@@ -113,7 +113,7 @@ func (d *directories) storedLogID(id bulkhead.TenantID) string {
 // writeEpoch stores the tenant's latest epoch in a file, which restoring an older state does not change.
 // exclusiveSince is the time in Unix milliseconds since which no other node has served the tenant. The
 // file is not synced: its loss matters only if a backup is restored right after a power failure.
-func (d *directories) writeEpoch(id bulkhead.TenantID, epoch bulkhead.Epoch, exclusiveSince int64) error {
+func (d *tenantDirs) writeEpoch(id bulkhead.TenantID, epoch bulkhead.Epoch, exclusiveSince int64) error {
 	if err := os.WriteFile(d.path(id, epochFile), fmt.Appendf(nil, "%d %d", epoch, exclusiveSince), 0o600); err != nil {
 		return fmt.Errorf("store the epoch of %s: %w", id, err)
 	}
@@ -121,7 +121,7 @@ func (d *directories) writeEpoch(id bulkhead.TenantID, epoch bulkhead.Epoch, exc
 }
 
 // readEpoch returns the values that writeEpoch stored, or zeros if they cannot be read.
-func (d *directories) readEpoch(id bulkhead.TenantID) (epoch bulkhead.Epoch, exclusiveSince int64) {
+func (d *tenantDirs) readEpoch(id bulkhead.TenantID) (epoch bulkhead.Epoch, exclusiveSince int64) {
 	text, err := os.ReadFile(d.path(id, epochFile))
 	if err != nil {
 		return 0, 0
@@ -133,7 +133,7 @@ func (d *directories) readEpoch(id bulkhead.TenantID) (epoch bulkhead.Epoch, exc
 }
 
 // markUncommitted durably records that the tenant's journal may contain uncommitted receipts.
-func (d *directories) markUncommitted(id bulkhead.TenantID) error {
+func (d *tenantDirs) markUncommitted(id bulkhead.TenantID) error {
 	path := d.path(id, uncommittedFile)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -148,7 +148,7 @@ func (d *directories) markUncommitted(id bulkhead.TenantID) error {
 
 // clearUncommitted removes the marker of markUncommitted. The removal is not synced: if the marker
 // reappears after a power failure, the worker is only started once unnecessarily.
-func (d *directories) clearUncommitted(id bulkhead.TenantID) error {
+func (d *tenantDirs) clearUncommitted(id bulkhead.TenantID) error {
 	if err := os.Remove(d.path(id, uncommittedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("mark the receipts of %s as committed: %w", id, err)
 	}
@@ -156,7 +156,7 @@ func (d *directories) clearUncommitted(id bulkhead.TenantID) error {
 }
 
 // isUncommitted reports whether the tenant has the marker of markUncommitted.
-func (d *directories) isUncommitted(id bulkhead.TenantID) (bool, error) {
+func (d *tenantDirs) isUncommitted(id bulkhead.TenantID) (bool, error) {
 	_, err := os.Stat(d.path(id, uncommittedFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -168,7 +168,7 @@ func (d *directories) isUncommitted(id bulkhead.TenantID) (bool, error) {
 }
 
 // listUncommitted returns the tenants that have the marker of markUncommitted.
-func (d *directories) listUncommitted() ([]bulkhead.TenantID, error) {
+func (d *tenantDirs) listUncommitted() ([]bulkhead.TenantID, error) {
 	markers, err := filepath.Glob(d.path("*", uncommittedFile))
 	if err != nil {
 		return nil, fmt.Errorf("list the tenants with uncommitted receipts: %w", err)
@@ -184,9 +184,9 @@ func (d *directories) listUncommitted() ([]bulkhead.TenantID, error) {
 
 // remove durably deletes a tenant's directory. It renames the directory first, so that a later tenant
 // with the same name never sees a partly deleted one.
-func (d *directories) remove(id bulkhead.TenantID) error {
-	dir := filepath.Join(d.base, string(id))
-	trash := filepath.Join(d.base, erasedPrefix+string(id))
+func (d *tenantDirs) remove(id bulkhead.TenantID) error {
+	dir := filepath.Join(d.baseDir, string(id))
+	trash := filepath.Join(d.baseDir, erasedPrefix+string(id))
 	if err := os.RemoveAll(trash); err != nil { // left by an earlier attempt
 		return err
 	}
@@ -196,7 +196,7 @@ func (d *directories) remove(id bulkhead.TenantID) error {
 	if err := os.RemoveAll(trash); err != nil {
 		return err
 	}
-	return durable.SyncDir(d.base)
+	return durable.SyncDir(d.baseDir)
 }
 
 // makeDir durably creates one directory with exactly the given mode, regardless of the umask. An

@@ -144,7 +144,7 @@ func TestEraseFilesSparesNewTenantWithSameName(t *testing.T) {
 	n.mustGet(handle, "/start")
 }
 
-func TestNoWorkerWithoutTheKeyShare(t *testing.T) {
+func TestWorkerDoesNotStartWithoutKeyShare(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	n.acquire().Release()
 	before, _ := n.cluster.State().View().Tenant("acme")

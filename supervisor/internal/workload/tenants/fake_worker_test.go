@@ -40,22 +40,22 @@ func TestMain(m *testing.M) {
 
 // fakeWorker implements the worker's side of the control protocol.
 type fakeWorker struct {
-	mode   string
-	conn   *control.Conn
-	broker *control.Broker
-	start  control.Start
-	key    ed25519.PrivateKey
-	epoch  bulkhead.Epoch
-	seq    uint64
-	tree   receipt.Frontier
-	rev    atomic.Uint64
-	acked  chan uint64
+	mode           string
+	conn           *control.Conn
+	broker         *control.Broker
+	start          control.Start
+	key            ed25519.PrivateKey
+	epoch          bulkhead.Epoch
+	seq            uint64
+	merkleFrontier receipt.Frontier
+	configRev      atomic.Uint64
+	ackedSeqs      chan uint64
 
 	replica *os.File
 }
 
 func runFakeWorker(mode string) int {
-	p := &fakeWorker{mode: mode, conn: control.NewConn(os.NewFile(control.FDControl, "control")), acked: make(chan uint64, 100)}
+	p := &fakeWorker{mode: mode, conn: control.NewConn(os.NewFile(control.FDControl, "control")), ackedSeqs: make(chan uint64, 100)}
 	fmt.Fprintln(os.Stderr, `{"level":"warn","msg":"hello","tenant":"forged"}`)
 	broker, err := control.FileBrokerConn(os.NewFile(control.FDBroker, "broker"))
 	if err != nil {
@@ -109,10 +109,10 @@ func (p *fakeWorker) handshake() int {
 	if serve.Replicated != (p.mode == "replicated") {
 		return 17
 	}
-	if len(serve.Frontier) > 0 && p.tree.UnmarshalBinary(serve.Frontier) != nil {
+	if len(serve.Frontier) > 0 && p.merkleFrontier.UnmarshalBinary(serve.Frontier) != nil {
 		return 13
 	}
-	p.rev.Store(p.start.TenantConfig.Rev)
+	p.configRev.Store(p.start.TenantConfig.Rev)
 	for fd, handler := range map[uintptr]http.Handler{control.FDRequests: p.requestHandler(), control.FDQueries: p.queryHandler()} {
 		l, err := net.FileListener(os.NewFile(fd, "listener"))
 		if err != nil {
@@ -139,11 +139,11 @@ func (p *fakeWorker) serve() int {
 			if err != nil {
 				return 15
 			}
-			p.rev.Store(policy.Rev)
+			p.configRev.Store(policy.Rev)
 			p.conn.Send(control.TypeTenantConfigApplied, control.TenantConfigApplied{Rev: policy.Rev})
 		case control.TypeAck:
 			ack, _ := control.Decode[control.Ack](raw)
-			p.acked <- ack.Seq
+			p.ackedSeqs <- ack.Seq
 		case control.TypeSliceUsage:
 			h, _ := control.Decode[control.SliceUsage](raw)
 			switch h.Claim {
@@ -173,7 +173,7 @@ func (p *fakeWorker) requestHandler() http.Handler {
 	mux.HandleFunc("/start", func(w http.ResponseWriter, r *http.Request) {
 		json.NewEncoder(w).Encode(p.start)
 	})
-	mux.HandleFunc("/rev", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, p.rev.Load()) })
+	mux.HandleFunc("/rev", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, p.configRev.Load()) })
 	mux.HandleFunc("/chunk", func(w http.ResponseWriter, _ *http.Request) { // simulates one journal write
 		if _, err := control.WriteChunk(p.replica, control.JournalChunk{Segment: 1, Data: []byte("sealed")}, nil); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -199,7 +199,7 @@ func (p *fakeWorker) requestHandler() http.Handler {
 	})
 	mux.HandleFunc("/receipt", func(w http.ResponseWriter, r *http.Request) {
 		p.sendReceipt()
-		fmt.Fprint(w, <-p.acked)
+		fmt.Fprint(w, <-p.ackedSeqs)
 	})
 	mux.HandleFunc("/forge", func(http.ResponseWriter, *http.Request) {
 		_, p.key, _ = ed25519.GenerateKey(nil)
@@ -233,10 +233,10 @@ func (p *fakeWorker) sendReceipt() {
 		Cost: 15, Currency: "USD", PriceBook: "default@1", Salt: strings.Repeat("0a", 16),
 	}
 	line := r.AppendJSON(nil)
-	p.tree.Append(receipt.LeafHash(line))
+	p.merkleFrontier.Append(receipt.LeafHash(line))
 	raw, err := receipt.SignBatch(&receipt.Batch{
 		Tenant: r.Tenant, Epoch: r.Epoch, From: p.seq, To: p.seq, Leaves: [][]byte{line},
-		TreeSize: p.tree.Size(), Root: p.tree.Root(),
+		TreeSize: p.merkleFrontier.Size(), Root: p.merkleFrontier.Root(),
 	}, p.key)
 	if err != nil {
 		os.Exit(16)

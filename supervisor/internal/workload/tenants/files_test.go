@@ -29,7 +29,7 @@ func TestSocketDirectoryIsCleanedAndNamesFitTheLimit(t *testing.T) {
 	if st, _ := os.Stat(dir); st.Mode().Perm() != 0o700 || len(left) != 1 {
 		t.Fatalf("mode %v, left %v", st.Mode(), left)
 	}
-	names.last.Store(1<<64 - 2)
+	names.lastNumber.Store(1<<64 - 2)
 	r, q := names.next()
 	for _, path := range []string{r, q} {
 		f, err := listen(path)

@@ -31,9 +31,9 @@ const testTimeout = 20 * time.Second
 
 // memoryCluster implements Cluster with the real state machine, but without Raft.
 type memoryCluster struct {
-	mu    sync.Mutex
-	index uint64
-	st    *state.State
+	mu        sync.Mutex
+	raftIndex uint64
+	st        *state.State
 }
 
 func (c *memoryCluster) State() *state.State { return c.st }
@@ -44,8 +44,8 @@ func (c *memoryCluster) Watch() (<-chan struct{}, func()) { return nil, func() {
 func (c *memoryCluster) Propose(_ context.Context, cmd command.Command) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.index++
-	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", c.index), time.Now())
+	c.raftIndex++
+	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", c.raftIndex), time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (c *memoryCluster) Propose(_ context.Context, cmd command.Command) (any, er
 	if err != nil {
 		return nil, err
 	}
-	return c.st.Apply(c.index, env)
+	return c.st.Apply(c.raftIndex, env)
 }
 
 // binarySpawner starts the test binary as a fakeWorker in the current mode.
@@ -101,7 +101,7 @@ func (s *binarySpawner) Plugin(context.Context, PluginSpec) (Plugin, error) {
 	return nil, os.ErrNotExist
 }
 
-func (s *binarySpawner) last() *binaryProcess {
+func (s *binarySpawner) lastProcess() *binaryProcess {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.running[len(s.running)-1]

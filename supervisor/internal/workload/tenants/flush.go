@@ -69,7 +69,7 @@ func (l *lifecycle) instanceToFlush() (inst *instance, cachedSeq uint64) {
 	if inst == nil || time.Since(inst.flushTimedOutAt) < flushCooldown {
 		return nil, 0
 	}
-	if inst.handles == 0 && inst.idleSince.Before(inst.flushedAt) {
+	if inst.openHandles == 0 && inst.idleSince.Before(inst.flushedAt) {
 		return nil, inst.flushedSeq
 	}
 	return inst, 0

@@ -87,12 +87,12 @@ func (l *lifecycle) tryAcquire() (*WorkerHandle, <-chan struct{}, error) {
 
 	switch l.state {
 	case Serving:
-		l.instance.handles++
+		l.instance.openHandles++
 		return &WorkerHandle{lifecycle: l, instance: l.instance}, nil, nil
 	case Hibernating, Crashed:
 		l.startLocked()
 	case BackingOff:
-		if !l.requestsWait {
+		if !l.holdsRequests {
 			return nil, nil, l.backoffErrorLocked()
 		}
 	}
@@ -123,10 +123,10 @@ func (l *lifecycle) refusalLocked() error {
 func (l *lifecycle) addWaiting(delta int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.waiting+delta > l.host.config().MaxWaiting {
+	if l.waitingRequests+delta > l.host.config().MaxWaiting {
 		return false
 	}
-	l.waiting += delta
+	l.waitingRequests += delta
 	return true
 }
 
@@ -134,8 +134,8 @@ func (l *lifecycle) addWaiting(delta int) bool {
 func (l *lifecycle) release(inst *instance) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	inst.handles--
-	if inst.handles > 0 {
+	inst.openHandles--
+	if inst.openHandles > 0 {
 		return
 	}
 	inst.idleSince = time.Now()

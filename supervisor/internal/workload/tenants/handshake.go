@@ -54,8 +54,8 @@ func (w *worker) handshake(ctx context.Context, dataKey []byte, onEpoch func(bul
 	w.mu.Lock()
 	w.description.epoch = serve.Epoch
 	w.description.replicated = serve.Replicated
-	w.description.layers = truncateLayers(hello.Layers)
-	w.description.rev = w.sentRev
+	w.description.sandboxLayers = truncateLayers(hello.Layers)
+	w.description.configRev = w.sentConfigRev
 	w.mu.Unlock()
 	w.process.Ready()
 	w.notifyChanged() // the configuration may have changed during the handshake
@@ -68,7 +68,7 @@ func (w *worker) sendStart(dataKey []byte) error {
 	if err != nil {
 		return err
 	}
-	w.sentRev = config.Rev
+	w.sentConfigRev = config.Rev
 
 	caBundle := w.env.cfg.CABundle()
 	err = w.channels.control.Send(control.TypeStart, control.Start{
@@ -155,7 +155,7 @@ func (w *worker) waitForMessage(ctx context.Context, want control.Type) ([]byte,
 		var open bool
 		select {
 		case msg, open = <-w.frames:
-		case err := <-w.failed:
+		case err := <-w.taskErrors:
 			return nil, err
 		case <-ctx.Done():
 			return nil, startAbortedError(ctx)
@@ -185,7 +185,7 @@ func (w *worker) queueBatch(ctx context.Context, batch []byte) error {
 	select {
 	case w.batches <- batch:
 		return nil
-	case err := <-w.failed:
+	case err := <-w.taskErrors:
 		return err
 	case <-ctx.Done():
 		return startAbortedError(ctx)

@@ -22,7 +22,7 @@ type launchEnv struct {
 	keys      KeyRing
 	spawner   Spawner
 	ledger    Ledger
-	dirs      *directories
+	dirs      *tenantDirs
 	sockets   *socketNames
 	leasePage *os.File // read-only; passed to every worker
 }
@@ -105,7 +105,7 @@ func propose[T any](ctx context.Context, cluster Cluster, cmd command.Command) (
 // spawn starts the worker's process and the goroutines that serve it.
 func (e *launchEnv) spawn(ctx context.Context, tenant state.Tenant, dir string, broker *egress.Tenant) (*worker, error) {
 	spec := WorkerSpec{Tenant: tenant.ID, Slot: tenant.Slot, Dir: dir, Lease: e.leasePage}
-	channels, err := openChannels(&spec, e.sockets, e.cfg.SendTimeout)
+	channels, err := openWorkerConns(&spec, e.sockets, e.cfg.SendTimeout)
 	if err != nil {
 		return nil, err
 	}

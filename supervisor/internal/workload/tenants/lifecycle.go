@@ -38,8 +38,8 @@ const (
 	Suspended   State = "suspended"   // an operator has suspended the tenant; requests are refused
 )
 
-// transitions lists the states that may follow each state.
-var transitions = map[State][]State{
+// allowedTransitions lists the states that may follow each state.
+var allowedTransitions = map[State][]State{
 	Hibernating: {Starting, Suspended},
 	Starting:    {Serving, BackingOff, Hibernating, Suspended},
 	Serving:     {Draining, Crashed, BackingOff},
@@ -91,17 +91,17 @@ type lifecycle struct {
 	host lifecycleHost
 	log  *zap.Logger
 
-	mu      sync.Mutex
-	state   State
-	since   time.Time     // time of the last transition
-	changed chan struct{} // closed and replaced at every transition
+	mu         sync.Mutex
+	state      State
+	stateSince time.Time     // time of the last transition
+	changed    chan struct{} // closed and replaced at every transition
 
 	instance         *instance      // the current process while Serving or Draining, otherwise nil
 	cancelStart      func()         // cancels the start while Starting
 	startedAt        time.Time      // when the start began while Starting, later when the process became ready
 	epoch            bulkhead.Epoch // epoch of the current or starting process; 0 until it has begun one
 	timer            *time.Timer    // idle timer while Serving, backoff while BackingOff, recovery while Crashed
-	waiting          int            // number of requests that wait for the process
+	waitingRequests  int            // number of requests that wait for the process
 	becameIdle       chan struct{}  // closed when the last handle is released; nil unless vacate waits for that
 	restartAfterExit bool           // start a new process as soon as the draining one has exited
 
@@ -114,11 +114,11 @@ type lifecycle struct {
 	movingUntil       time.Time // requests are refused until this time, because the tenant is about to move
 
 	// Failures.
-	backoff       restartBackoff
-	retryAt       time.Time     // end of the delay while BackingOff
-	requestsWait  bool          // while BackingOff: the delay is short, so requests wait instead of failing
-	lastErr       string        // text of the last failure
-	permanentCode bulkhead.Code // code of the last failure if only an operator can fix it, otherwise empty
+	backoff          restartBackoff
+	retryAt          time.Time     // end of the delay while BackingOff
+	holdsRequests    bool          // while BackingOff: the delay is short, so requests wait instead of failing
+	lastErr          string        // text of the last failure
+	permanentErrCode bulkhead.Code // code of the last failure if only an operator can fix it, otherwise empty
 
 	counts    Counts
 	sliceTime map[string]time.Duration // see Status.SliceTime
@@ -126,9 +126,9 @@ type lifecycle struct {
 
 // instance is one process of a tenant and its usage. The fields are guarded by lifecycle.mu.
 type instance struct {
-	process   process
-	handles   int       // number of WorkerHandles that are not released
-	idleSince time.Time // when handles last dropped to 0
+	process     process
+	openHandles int       // number of WorkerHandles that are not released
+	idleSince   time.Time // when handles last dropped to 0
 
 	flushedAt       time.Time // when the last successful flush began
 	flushedSeq      uint64    // result of the last successful flush
@@ -137,20 +137,20 @@ type instance struct {
 
 func newLifecycle(id bulkhead.TenantID, host lifecycleHost, log *zap.Logger) *lifecycle {
 	return &lifecycle{
-		id:        id,
-		host:      host,
-		log:       log.With(zap.String("tenant", string(id))),
-		state:     Hibernating,
-		since:     time.Now(),
-		changed:   make(chan struct{}),
-		sliceTime: map[string]time.Duration{},
+		id:         id,
+		host:       host,
+		log:        log.With(zap.String("tenant", string(id))),
+		state:      Hibernating,
+		stateSince: time.Now(),
+		changed:    make(chan struct{}),
+		sliceTime:  map[string]time.Duration{},
 	}
 }
 
 // transitionLocked is the only function that changes the state. It panics if transitions does not
 // allow the change.
 func (l *lifecycle) transitionLocked(to State, fields ...zap.Field) {
-	if !slices.Contains(transitions[l.state], to) {
+	if !slices.Contains(allowedTransitions[l.state], to) {
 		panic("internal error: tenant " + string(l.id) + ": " + string(l.state) + " -> " + string(to))
 	}
 	fields = append(fields, zap.String("from", string(l.state)), zap.String("state", string(to)))
@@ -160,7 +160,7 @@ func (l *lifecycle) transitionLocked(to State, fields ...zap.Field) {
 		l.log.Info("worker state", fields...)
 	}
 
-	l.state, l.since = to, time.Now()
+	l.state, l.stateSince = to, time.Now()
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
@@ -299,7 +299,7 @@ func (l *lifecycle) onIdleTimer(inst *instance) {
 		return
 	}
 
-	isIdle := inst.handles == 0 && l.waiting == 0
+	isIdle := inst.openHandles == 0 && l.waitingRequests == 0
 	if timeout <= 0 || !isIdle {
 		l.setIdleTimerLocked(timeout)
 		return

@@ -13,7 +13,7 @@ import (
 const (
 	minBackoff        = 100 * time.Millisecond
 	maxBackoff        = 30 * time.Second
-	healthyAfter      = time.Minute     // a process that runs this long resets the count of failures
+	stableUptime      = time.Minute     // a process that runs this long resets the count of failures
 	maxWaitForRestart = 5 * time.Second // longest delay after a crash during which requests wait instead of failing
 )
 
@@ -28,7 +28,7 @@ type restartBackoff struct {
 // the start of that process to the next start, which is 0 for the first crash after a healthy run.
 func (b *restartBackoff) recordCrash(uptime time.Duration) time.Duration {
 	switch {
-	case uptime >= healthyAfter:
+	case uptime >= stableUptime:
 		b.failures = 0
 	case b.failures > 0 && uptime >= backoffDelay(b.failures):
 		b.failures--
@@ -68,7 +68,7 @@ func (l *lifecycle) onStartFailed(err error) {
 	default:
 		l.counts.StartFailures++
 		l.recordFailureLocked(err)
-		l.requestsWait = false
+		l.holdsRequests = false
 		l.backOffLocked(time.Now().Add(l.backoff.recordStartFailure()), err, "start_failed")
 	}
 }
@@ -83,7 +83,7 @@ func (l *lifecycle) onCrashLocked(err error) {
 
 	retryAt := l.startedAt.Add(l.backoff.recordCrash(time.Since(l.startedAt)))
 	if delay := time.Until(retryAt); delay > 0 {
-		l.requestsWait = delay <= maxWaitForRestart
+		l.holdsRequests = delay <= maxWaitForRestart
 		l.backOffLocked(retryAt, err, "crashed")
 		return
 	}
@@ -95,10 +95,10 @@ func (l *lifecycle) onCrashLocked(err error) {
 // ends before the ledger, is a permanent failure: no restart will fix it.
 func (l *lifecycle) recordFailureLocked(err error) {
 	l.lastErr = err.Error()
-	l.permanentCode = ""
+	l.permanentErrCode = ""
 	if coded, ok := errors.AsType[*bulkhead.Error](err); ok {
 		if coded.Code == bulkhead.CodeLogDamaged || coded.Code == bulkhead.CodeBehindLedger {
-			l.permanentCode = coded.Code
+			l.permanentErrCode = coded.Code
 		}
 	}
 }
@@ -115,10 +115,10 @@ func (l *lifecycle) backOffLocked(retryAt time.Time, err error, cause string) {
 // backoffErrorLocked returns the error for a request that is refused while BackingOff. Its message
 // tells the client when to retry, and its cause tells the operator the failure.
 func (l *lifecycle) backoffErrorLocked() error {
-	if l.permanentCode != "" {
+	if l.permanentErrCode != "" {
 		return &bulkhead.Error{
 			Kind:       bulkhead.Unavailable,
-			Code:       l.permanentCode,
+			Code:       l.permanentErrCode,
 			Message:    "The tenant's log cannot be used. Contact the gateway's operator.",
 			RetryAfter: time.Minute,
 			Err:        errors.New(l.lastErr),

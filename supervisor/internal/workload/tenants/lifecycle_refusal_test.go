@@ -149,7 +149,7 @@ func TestUnreplicatedWorkerIsDrainedAndRestarted(t *testing.T) {
 	})
 }
 
-func TestVacateWaitsUntilNoRequestIsRunning(t *testing.T) {
+func TestStopForMoveWaitsUntilNoRequestIsRunning(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		l.wake()
 		s := l.requireStart()
@@ -163,7 +163,7 @@ func TestVacateWaitsUntilNoRequestIsRunning(t *testing.T) {
 		defer cancel()
 		done := make(chan struct{})
 		go func() {
-			l.vacate(ctx)
+			l.stopForMove(ctx)
 			close(done)
 		}()
 		l.requireState(Serving)
@@ -193,7 +193,7 @@ func TestVacateWaitsUntilNoRequestIsRunning(t *testing.T) {
 	})
 }
 
-func TestVacateDrainsAtDeadlineAndServesAgainIfNoMoveFollows(t *testing.T) {
+func TestStopForMoveDrainsAtDeadlineAndResumesIfNoMoveFollows(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		l.wake()
 		s := l.requireStart()
@@ -208,7 +208,7 @@ func TestVacateDrainsAtDeadlineAndServesAgainIfNoMoveFollows(t *testing.T) {
 		defer cancel()
 		start, done := time.Now(), make(chan struct{})
 		go func() {
-			l.vacate(ctx)
+			l.stopForMove(ctx)
 			close(done)
 		}()
 		<-s.process.drainTimeouts
@@ -225,7 +225,7 @@ func TestVacateDrainsAtDeadlineAndServesAgainIfNoMoveFollows(t *testing.T) {
 	})
 }
 
-func TestVacateReturnsWhenWorkerCrashes(t *testing.T) {
+func TestStopForMoveReturnsWhenWorkerCrashes(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		l.wake()
 		s := l.requireStart()
@@ -240,7 +240,7 @@ func TestVacateReturnsWhenWorkerCrashes(t *testing.T) {
 		ctx, cancel := context.WithTimeout(l.Context(), time.Hour)
 		defer cancel()
 		go func() {
-			l.vacate(ctx)
+			l.stopForMove(ctx)
 			close(done)
 		}()
 		l.requireState(Serving)

@@ -19,7 +19,7 @@ func (l *lifecycle) drainLocked(timeout time.Duration) {
 	switch l.state {
 	case Serving:
 		l.stopTimerLocked()
-		l.transitionLocked(Draining, zap.Duration("timeout", timeout), zap.Int("in_flight", l.instance.handles))
+		l.transitionLocked(Draining, zap.Duration("timeout", timeout), zap.Int("in_flight", l.instance.openHandles))
 		l.instance.process.drain(timeout)
 	case Draining:
 		l.instance.process.drain(timeout)
@@ -33,7 +33,7 @@ func (l *lifecycle) killLocked() {
 	switch l.state {
 	case Serving:
 		l.stopTimerLocked()
-		l.transitionLocked(Draining, zap.Bool("killed", true), zap.Int("in_flight", l.instance.handles))
+		l.transitionLocked(Draining, zap.Bool("killed", true), zap.Int("in_flight", l.instance.openHandles))
 		l.instance.process.kill()
 	case Draining:
 		l.instance.process.kill()
@@ -182,12 +182,12 @@ func (l *lifecycle) fence(ctx context.Context, epoch bulkhead.Epoch) error {
 	})
 }
 
-// vacate stops the process so that the tenant can move to another node. It keeps serving until no
+// stopForMove stops the process so that the tenant can move to another node. It keeps serving until no
 // request is running or ctx ends. From then on new requests are refused, and running ones get the
 // grace period of a suspension. vacate returns when the process has exited.
-func (l *lifecycle) vacate(ctx context.Context) {
+func (l *lifecycle) stopForMove(ctx context.Context) {
 	for {
-		retry := l.tryVacate(ctx.Err() != nil)
+		retry := l.tryStopForMove(ctx.Err() != nil)
 		if retry == nil {
 			break
 		}
@@ -199,15 +199,15 @@ func (l *lifecycle) vacate(ctx context.Context) {
 	_ = l.waitForExit(context.Background()) // bounded by the grace period
 }
 
-// tryVacate begins to stop the process and returns nil, if no request is running or force is set.
+// tryStopForMove begins to stop the process and returns nil, if no request is running or force is set.
 // Otherwise it returns a channel that is closed when the caller should try again.
-func (l *lifecycle) tryVacate(force bool) (retry <-chan struct{}) {
+func (l *lifecycle) tryStopForMove(force bool) (retry <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !force && l.state == Starting {
 		return l.changed
 	}
-	if !force && l.state == Serving && l.instance.handles > 0 {
+	if !force && l.state == Serving && l.instance.openHandles > 0 {
 		if l.becameIdle == nil {
 			l.becameIdle = make(chan struct{})
 		}

@@ -127,7 +127,7 @@ func TestRestartDelayDoublesUpToMaximum(t *testing.T) {
 	}{
 		{0, 0}, {0, minBackoff}, {0, 2 * minBackoff}, {0, 4 * minBackoff},
 		{time.Second, 4 * minBackoff}, // the run outlasted its delay, so the delay does not grow
-		{healthyAfter, 0},
+		{stableUptime, 0},
 	} {
 		if got := r.recordCrash(c.ran); got != c.want {
 			t.Errorf("crash %d: %s, want %s", i, got, c.want)
@@ -146,9 +146,9 @@ func TestRestartDelayDoublesUpToMaximum(t *testing.T) {
 }
 
 func TestInvalidStateTransitionPanics(t *testing.T) {
-	for from, tos := range transitions {
+	for from, tos := range allowedTransitions {
 		for _, to := range tos {
-			if _, ok := transitions[to]; !ok || from == to {
+			if _, ok := allowedTransitions[to]; !ok || from == to {
 				t.Errorf("%s -> %s leads nowhere", from, to)
 			}
 		}

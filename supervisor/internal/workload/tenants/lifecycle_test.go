@@ -16,8 +16,8 @@ import (
 
 // fakeHost is a lifecycleHost whose processes the test controls. It runs in a synctest bubble.
 type fakeHost struct {
-	cfg  Config
-	idle atomic.Int64 // a time.Duration
+	cfg              Config
+	idleTimeoutNanos atomic.Int64 // a time.Duration
 
 	starts chan *fakeStart // receives every start, which the test then completes
 	live   sync.WaitGroup
@@ -57,7 +57,7 @@ var errKilled = errors.New("killed")
 
 func newFakeHost() *fakeHost {
 	n := &fakeHost{cfg: Config{MaxWaiting: 3}.withDefaults(), starts: make(chan *fakeStart, 10)}
-	n.idle.Store(int64(time.Minute))
+	n.idleTimeoutNanos.Store(int64(time.Minute))
 	return n
 }
 
@@ -75,9 +75,11 @@ func (n *fakeHost) start(ctx context.Context, _ bulkhead.TenantID) (process, err
 	}
 }
 
-func (n *fakeHost) goTracked(f func())                          { n.live.Go(f) }
-func (n *fakeHost) idleTimeout(bulkhead.TenantID) time.Duration { return time.Duration(n.idle.Load()) }
-func (n *fakeHost) config() *Config                             { return &n.cfg }
+func (n *fakeHost) goTracked(f func()) { n.live.Go(f) }
+func (n *fakeHost) idleTimeout(bulkhead.TenantID) time.Duration {
+	return time.Duration(n.idleTimeoutNanos.Load())
+}
+func (n *fakeHost) config() *Config { return &n.cfg }
 
 // lifecycleFixture is the lifecycle of one tenant on a fakeHost.
 type lifecycleFixture struct {
@@ -192,7 +194,7 @@ func TestFirstRequestStartsTheWorker(t *testing.T) {
 	})
 }
 
-func TestWaitersAreBounded(t *testing.T) {
+func TestNumberOfWaitingRequestsIsLimited(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		ctx, cancel := context.WithCancel(context.Background())
 		var waiting []<-chan acquireResult
@@ -250,18 +252,18 @@ func TestIdleWorkerHibernates(t *testing.T) {
 
 func TestZeroIdleTimeoutDisablesHibernation(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
-		l.host.idle.Store(0)
+		l.host.idleTimeoutNanos.Store(0)
 		handle, _ := l.startServing()
 		handle.Release()
 		time.Sleep(24 * time.Hour)
 		l.requireState(Serving)
-		l.host.idle.Store(int64(time.Hour)) // the setting changes
+		l.host.idleTimeoutNanos.Store(int64(time.Hour)) // the setting changes
 		time.Sleep(2 * time.Hour)
 		l.requireState(Draining)
 	})
 }
 
-func TestFirstCrashRestartsAtOnce(t *testing.T) {
+func TestWorkerRestartsAtOnceAfterFirstCrash(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		_, p := l.startServing()
 		time.Sleep(time.Second)
@@ -330,7 +332,7 @@ func TestCrashLoopBacksOff(t *testing.T) {
 				l.Fatalf("pauses %v", pauses)
 			}
 		}
-		time.Sleep(healthyAfter)
+		time.Sleep(stableUptime)
 		p.exit(errors.New("signal 11"))
 		l.requireState(Crashed) // a healthy run has reset the backoff
 	})

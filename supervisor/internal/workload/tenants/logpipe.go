@@ -15,9 +15,9 @@ import (
 
 // Limits for the log of one worker.
 const (
-	maxLogLine = 8 << 10 // bytes; longer lines are truncated
-	logRate    = 100     // lines per second in the long run
-	logBurst   = 1000    // lines that may be written at once
+	maxLogLine        = 8 << 10 // bytes; longer lines are truncated
+	logLinesPerSecond = 100     // lines per second in the long run
+	logBurstLines     = 1000    // lines that may be written at once
 )
 
 // relayLog copies the lines of a worker's log from pipe to log, until pipe ends. Each line becomes a
@@ -25,7 +25,7 @@ const (
 // the rate limit are dropped and counted.
 func relayLog(pipe io.Reader, log *zap.Logger) {
 	reader := bufio.NewReaderSize(pipe, maxLogLine)
-	limiter := rate.NewLimiter(logRate, logBurst)
+	limiter := rate.NewLimiter(logLinesPerSecond, logBurstLines)
 	dropped := 0
 	for {
 		line, err := reader.ReadSlice('\n')

@@ -34,8 +34,8 @@ func TestRelayLogTruncatesAndSanitizesLines(t *testing.T) {
 
 func TestRelayLogDropsAFlood(t *testing.T) {
 	core, logs := observer.New(zapcore.DebugLevel)
-	relayLog(strings.NewReader(strings.Repeat("x\n", 100*logBurst)), zap.New(core))
-	if n := logs.Len(); n < logBurst || n > 10*logBurst {
+	relayLog(strings.NewReader(strings.Repeat("x\n", 100*logBurstLines)), zap.New(core))
+	if n := logs.Len(); n < logBurstLines || n > 10*logBurstLines {
 		t.Errorf("%d lines passed", n)
 	}
 }

@@ -43,7 +43,7 @@ func TestAcquireStartsAWorker(t *testing.T) {
 		t.Fatalf("the worker's data key differs from the stored one: %v", err)
 	}
 	s := n.waitForState(Serving)
-	if s.Epoch != 1 || record.Epoch != 1 || record.Node != "n1" || s.Counts.Starts != 1 || s.InFlight != 5 || s.PID != n.spawner.last().PID() {
+	if s.Epoch != 1 || record.Epoch != 1 || record.Node != "n1" || s.Counts.Starts != 1 || s.InFlight != 5 || s.PID != n.spawner.lastProcess().PID() {
 		t.Fatalf("status %+v, record %+v", s, record)
 	}
 	if len(s.Layers) != 1 || s.Layers[0].Name != "seccomp" {
@@ -79,7 +79,7 @@ func TestKilledWorkerIsBackOnTheNextRequest(t *testing.T) {
 	n := newManagerFixture(t, Config{RecoverAfter: time.Hour})
 	handle := n.acquire()
 	n.mustGet(handle, "/receipt")
-	n.spawner.last().Kill()
+	n.spawner.lastProcess().Kill()
 	n.waitForExit(handle)
 	if s := n.waitForState(Crashed); !strings.Contains(s.LastError, "killed") || s.Counts.Crashes != 1 || s.Counts.StartFailures != 0 {
 		t.Fatalf("status %+v", s)
@@ -200,7 +200,7 @@ func TestWorkerThatIgnoresDrainIsKilled(t *testing.T) {
 	n.acquire()
 }
 
-func TestWaitConfigReturnsAfterWorkerAppliedIt(t *testing.T) {
+func TestWaitConfigReturnsAfterWorkerAppliesConfig(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	handle := n.acquire()
 	before, _ := strconv.ParseUint(n.mustGet(handle, "/rev"), 10, 64)
@@ -252,7 +252,7 @@ func TestWaitConfigWaitsForSuspendedWorkerToExit(t *testing.T) {
 func TestRecoverStartsWorkerWithUncommittedReceipts(t *testing.T) {
 	n := newManagerFixture(t, Config{RecoverAfter: time.Hour})
 	n.acquire()
-	n.spawner.last().Kill()
+	n.spawner.lastProcess().Kill()
 	n.waitForState(Crashed)
 	n.openManager(Config{IdleTimeout: 50 * time.Millisecond}) // the supervisor starts again
 	if err := n.Recover(); err != nil {

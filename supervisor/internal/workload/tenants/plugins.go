@@ -16,25 +16,25 @@ const maxPlugins = 16
 // pluginHost starts the plugin processes of one worker, and kills them when the worker exits. It
 // implements egress.Plugins.
 type pluginHost struct {
-	spawner Spawner
-	worker  Process
-	target  func(provider string) (egress.Target, bool) // returns a provider's egress target in the current configuration
+	spawner      Spawner
+	worker       Process
+	egressTarget func(provider string) (egress.Target, bool) // returns a provider's egress target in the current configuration
 
-	mu       sync.Mutex
-	lastID   uint64 // ID of the most recently started plugin
-	running  map[uint64]Plugin
-	starting int // starts in progress, which count toward maxPlugins
-	closed   bool
+	mu            sync.Mutex
+	lastID        uint64 // ID of the most recently started plugin
+	runningByID   map[uint64]Plugin
+	pendingStarts int // starts in progress, which count toward maxPlugins
+	closed        bool
 }
 
 func newPluginHost(spawner Spawner, worker Process, target func(string) (egress.Target, bool)) *pluginHost {
-	return &pluginHost{spawner: spawner, worker: worker, target: target, running: map[uint64]Plugin{}}
+	return &pluginHost{spawner: spawner, worker: worker, egressTarget: target, runningByID: map[uint64]Plugin{}}
 }
 
 // StartPlugin implements egress.Plugins. The tenant's configuration determines which binary runs;
 // the worker cannot choose it.
 func (h *pluginHost) StartPlugin(ctx context.Context, provider string, env []string) (uint64, *os.File, *os.File, error) {
-	target, ok := h.target(provider)
+	target, ok := h.egressTarget(provider)
 	if !ok || !target.Plugin {
 		return 0, nil, nil, notFound(control.OpPluginStart)
 	}
@@ -44,7 +44,7 @@ func (h *pluginHost) StartPlugin(ctx context.Context, provider string, env []str
 	plugin, err := h.spawner.Plugin(ctx, PluginSpec{Worker: h.worker, Adapter: target.Adapter, Digest: target.Digest, Env: env})
 	if err != nil {
 		h.mu.Lock()
-		h.starting--
+		h.pendingStarts--
 		h.mu.Unlock()
 		return 0, nil, nil, fmt.Errorf("start plugin %s: %w", target.Adapter, err)
 	}
@@ -65,17 +65,17 @@ func (h *pluginHost) StartPlugin(ctx context.Context, provider string, env []str
 func (h *pluginHost) reserve() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id, plugin := range h.running {
+	for id, plugin := range h.runningByID {
 		select {
 		case <-plugin.Done():
-			delete(h.running, id)
+			delete(h.runningByID, id)
 		default:
 		}
 	}
-	if h.closed || len(h.running)+h.starting >= maxPlugins {
+	if h.closed || len(h.runningByID)+h.pendingStarts >= maxPlugins {
 		return false
 	}
-	h.starting++
+	h.pendingStarts++
 	return true
 }
 
@@ -83,12 +83,12 @@ func (h *pluginHost) reserve() bool {
 func (h *pluginHost) add(plugin Plugin) (uint64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.starting--
+	h.pendingStarts--
 	if h.closed {
 		return 0, notFound(control.OpPluginStart)
 	}
 	h.lastID++
-	h.running[h.lastID] = plugin
+	h.runningByID[h.lastID] = plugin
 	return h.lastID, nil
 }
 
@@ -113,15 +113,15 @@ func (h *pluginHost) KillPlugin(id uint64) error {
 func (h *pluginHost) find(id uint64) Plugin {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.running[id]
+	return h.runningByID[id]
 }
 
 // close kills all plugins and returns when they have ended.
 func (h *pluginHost) close() {
 	h.mu.Lock()
 	h.closed = true
-	running := h.running
-	h.running = nil
+	running := h.runningByID
+	h.runningByID = nil
 	h.mu.Unlock()
 	for _, plugin := range running {
 		plugin.Kill()

@@ -74,7 +74,7 @@ func TestRestoreReplacesRunningWorker(t *testing.T) {
 		}
 		restore := n.saveSnapshot()
 		l := n.acquire()
-		n.spawner.last().Kill()
+		n.spawner.lastProcess().Kill()
 		n.waitForExit(l)
 		n.waitForCrashes(1)
 		l = n.acquire()

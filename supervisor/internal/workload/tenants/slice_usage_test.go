@@ -71,7 +71,7 @@ func TestChargeWakesWorkerThatHibernatedForAnHour(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.lifecycle.mu.Lock()
-	r.lifecycle.since = r.lifecycle.since.Add(-chargeWakeInterval)
+	r.lifecycle.stateSince = r.lifecycle.stateSince.Add(-chargeWakeInterval)
 	r.lifecycle.mu.Unlock()
 	if err := n.charge(1); err != nil {
 		t.Fatal(err)

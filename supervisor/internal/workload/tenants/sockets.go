@@ -26,8 +26,8 @@ const (
 // socketNames generates the paths of the workers' sockets. The names are short numbers because of
 // maxSocketPath. Every process gets new ones, so that no request waits at the socket of a dead process.
 type socketNames struct {
-	dir  string
-	last atomic.Uint64
+	dir        string
+	lastNumber atomic.Uint64
 }
 
 // newSocketNames creates dir, accessible only to the supervisor, and deletes the sockets that an earlier
@@ -53,12 +53,12 @@ func newSocketNames(dir string) (*socketNames, error) {
 
 // next returns new paths for a request socket and a query socket.
 func (n *socketNames) next() (requestSocket, querySocket string) {
-	base := filepath.Join(n.dir, strconv.FormatUint(n.last.Add(1), 10))
+	base := filepath.Join(n.dir, strconv.FormatUint(n.lastNumber.Add(1), 10))
 	return base + ".r", base + ".q"
 }
 
-// channels holds the supervisor's ends of its connections with one worker.
-type channels struct {
+// workerConns holds the supervisor's ends of its connections with one worker.
+type workerConns struct {
 	control       *control.Conn
 	broker        *control.BrokerConn // the worker's requests for upstream connections and plugins
 	replica       net.Conn            // the worker's journal writes, for replication
@@ -67,10 +67,10 @@ type channels struct {
 	querySocket   string              // path of the socket for queries of the request log
 }
 
-// openChannels opens all connections with a new worker, or none if it fails, and stores the worker's
+// openWorkerConns opens all connections with a new worker, or none if it fails, and stores the worker's
 // ends in spec. sendTimeout limits the time to send one control message.
-func openChannels(spec *WorkerSpec, names *socketNames, sendTimeout time.Duration) (*channels, error) {
-	c := &channels{}
+func openWorkerConns(spec *WorkerSpec, names *socketNames, sendTimeout time.Duration) (*workerConns, error) {
+	c := &workerConns{}
 	c.requestSocket, c.querySocket = names.next()
 	if err := c.open(spec, sendTimeout); err != nil {
 		c.close()
@@ -80,7 +80,7 @@ func openChannels(spec *WorkerSpec, names *socketNames, sendTimeout time.Duratio
 	return c, nil
 }
 
-func (c *channels) open(spec *WorkerSpec, sendTimeout time.Duration) error {
+func (c *workerConns) open(spec *WorkerSpec, sendTimeout time.Duration) error {
 	var err error
 	if c.log, spec.Log, err = logPipe(); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (c *channels) open(spec *WorkerSpec, sendTimeout time.Duration) error {
 	return nil
 }
 
-// closeWorkerEnds closes the supervisor's copies of the files that openChannels stored in spec. Call it
+// closeWorkerEnds closes the supervisor's copies of the files that openWorkerConns stored in spec. Call it
 // after the spawner has received them.
 func closeWorkerEnds(spec *WorkerSpec) {
 	for _, file := range []*os.File{spec.Log, spec.Control, spec.Requests, spec.Queries, spec.Broker, spec.Replica} {
@@ -128,7 +128,7 @@ func closeWorkerEnds(spec *WorkerSpec) {
 }
 
 // close closes the supervisor's ends and deletes the sockets.
-func (c *channels) close() {
+func (c *workerConns) close() {
 	if c.control != nil {
 		c.control.Close()
 	}

@@ -96,8 +96,8 @@ func (e *tenantEntry) status() Status {
 type processInfo struct {
 	pid           int
 	epoch         bulkhead.Epoch
-	rev           uint64 // revision of the configuration that the process has applied
-	layers        []control.Layer
+	configRev     uint64 // revision of the configuration that the process has applied
+	sandboxLayers []control.Layer
 	replicated    bool   // the process sends its journal to replicas
 	requestSocket string // path of the socket for inference requests
 	querySocket   string // path of the socket for queries of the request log
@@ -111,8 +111,8 @@ func (l *lifecycle) status() Status {
 	status := Status{
 		Tenant:    l.id,
 		State:     l.state,
-		Since:     l.since,
-		Waiting:   l.waiting,
+		Since:     l.stateSince,
+		Waiting:   l.waitingRequests,
 		LastError: l.lastErr,
 		Counts:    l.counts,
 		SliceTime: maps.Clone(l.sliceTime),
@@ -124,9 +124,9 @@ func (l *lifecycle) status() Status {
 		info := l.instance.process.info()
 		status.PID = info.pid
 		status.Epoch = info.epoch
-		status.Rev = info.rev
-		status.Layers = info.layers
-		status.InFlight = l.instance.handles
+		status.Rev = info.configRev
+		status.Layers = info.sandboxLayers
+		status.InFlight = l.instance.openHandles
 		status.Targets, status.LimitUsedRatio = decodeWorkerStatus(info.rawStatus)
 	}
 	return status

@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// platform is the tenant ID of objects that belong to the platform instead of a tenant.
-const platform bulkhead.TenantID = ""
+// platformTenantID is the tenant ID of objects that belong to the platform instead of a tenant.
+const platformTenantID bulkhead.TenantID = ""
 
 // maxRevokedKeys is the number of most recently revoked keys that a configuration includes. The worker
 // also refuses older ones, but as unknown keys.
@@ -53,9 +53,9 @@ func BuildTenantConfig(
 	config.Keys = b.keys(config.Projects, config.Policies)
 	config.Providers = b.routedProviders(config.Routes)
 	config.Prices = b.prices(config.Providers)
-	checkProviders := b.checkProviders(config.Policies)
+	checkProviders := b.guardrailProviders(config.Policies)
 	config.Providers = append(config.Providers, checkProviders...)
-	config.Prices.Entries = append(config.Prices.Entries, b.checkPrices(config.Policies, checkProviders)...)
+	config.Prices.Entries = append(config.Prices.Entries, b.guardrailPrices(config.Policies, checkProviders)...)
 	_, config.LegalHold = view.LegalHold(id)
 	return config, b.targets, errors.Join(b.problems...), nil
 }
@@ -78,7 +78,7 @@ func (b *configBuilder) addProblem(format string, args ...any) {
 // hides a platform object with the same name.
 func visibleObjects(view *state.View, kind manifest.Kind, tenant bulkhead.TenantID) map[string]manifest.Object {
 	objects := map[string]manifest.Object{}
-	for _, object := range slices.Concat(view.ObjectsOf(kind, platform), view.ObjectsOf(kind, tenant)) {
+	for _, object := range slices.Concat(view.ObjectsOf(kind, platformTenantID), view.ObjectsOf(kind, tenant)) {
 		objects[object.Name] = object
 	}
 	return objects
@@ -116,7 +116,7 @@ func (b *configBuilder) instructions() []control.Instructions {
 // limits that alerts have imposed. Unlike other objects, policies with the same name all apply.
 func (b *configBuilder) policies() []control.Policy {
 	var policies []control.Policy
-	objects := slices.Concat(b.view.ObjectsOf(manifest.KindPolicy, platform), b.view.ObjectsOf(manifest.KindPolicy, b.tenant))
+	objects := slices.Concat(b.view.ObjectsOf(manifest.KindPolicy, platformTenantID), b.view.ObjectsOf(manifest.KindPolicy, b.tenant))
 	for _, object := range objects {
 		spec := object.Spec.(*manifest.Policy)
 		policies = append(policies, control.Policy{Name: object.Name, Tenant: object.Tenant, Spec: *spec})

@@ -26,7 +26,7 @@ func (b *configBuilder) routes() map[string]manifest.Route {
 
 	// Later entries overwrite earlier ones, so routes are added in ascending order of precedence.
 	routes := map[string]manifest.Route{}
-	for _, owner := range []bulkhead.TenantID{platform, b.tenant} {
+	for _, owner := range []bulkhead.TenantID{platformTenantID, b.tenant} {
 		for _, name := range slices.Backward(providerNames) {
 			if visibleProviders[name].Tenant != owner {
 				continue
@@ -78,9 +78,9 @@ func (b *configBuilder) routedProviders(routes map[string]manifest.Route) []cont
 	return list
 }
 
-// checkProviders returns the providers of the policies' external checks. Each is looked up as seen by
+// guardrailProviders returns the providers of the policies' external checks. Each is looked up as seen by
 // the policy's owner, so that a tenant cannot replace the provider of a platform policy.
-func (b *configBuilder) checkProviders(policies []control.Policy) []control.Provider {
+func (b *configBuilder) guardrailProviders(policies []control.Policy) []control.Provider {
 	var list []control.Provider
 	for _, policy := range policies {
 		if policy.Spec.Check == nil {
@@ -204,7 +204,7 @@ func hostedModelProvider(model manifest.Object) control.Provider {
 func (b *configBuilder) prices(routed []control.Provider) control.Prices {
 	var prices control.Prices
 	pricedBy := map[providerModel]bulkhead.TenantID{} // owner of the price book that prices each model
-	for _, owner := range []bulkhead.TenantID{b.tenant, platform} {
+	for _, owner := range []bulkhead.TenantID{b.tenant, platformTenantID} {
 		object, meta, ok := b.view.Object(manifest.Ref{Kind: manifest.KindPriceBook, Tenant: owner, Name: manifest.DefaultPriceBook})
 		if !ok {
 			continue
@@ -253,13 +253,13 @@ func (b *configBuilder) priceBookCovers(owner bulkhead.TenantID, name string, ro
 		return true
 	}
 	_, _, platformHasProvider := b.view.Object(manifest.Ref{Kind: manifest.KindProvider, Name: name})
-	return owner == platform && !platformHasProvider
+	return owner == platformTenantID && !platformHasProvider
 }
 
-// checkPrices returns the prices of the policies' external checks, under the names that their
-// providers have in checkProviders. A platform provider is priced only by the platform's price book,
+// guardrailPrices returns the prices of the policies' external checks, under the names that their
+// providers have in guardrailProviders. A platform provider is priced only by the platform's price book,
 // even if the tenant has a provider of the same name.
-func (b *configBuilder) checkPrices(policies []control.Policy, checkProviders []control.Provider) []control.Price {
+func (b *configBuilder) guardrailPrices(policies []control.Policy, checkProviders []control.Provider) []control.Price {
 	var prices []control.Price
 	for _, policy := range policies {
 		if policy.Spec.Check == nil {

@@ -35,7 +35,7 @@ type worker struct {
 	env      *launchEnv
 	log      *zap.Logger
 	process  Process
-	channels *channels
+	channels *workerConns
 	egress   *egress.Tenant
 	plugins  *pluginHost
 
@@ -47,14 +47,14 @@ type worker struct {
 	readErr    error         // why frames was closed
 	batches    chan []byte   // receipt batches for commitBatches
 	archiveDue chan struct{} // wakes archiveReceipts; one slot
-	recheck    chan struct{} // makes serve check for a new configuration or a drain request; one slot
-	failed     chan error    // first error of a task, which ends the worker; one slot
+	recheckDue chan struct{} // makes serve check for a new configuration or a drain request; one slot
+	taskErrors chan error    // first error of a task, which ends the worker; one slot
 
 	// Only the goroutine that handles messages uses these fields.
-	reportLimiter *rate.Limiter
-	sentRev       uint64 // revision of the last configuration that was sent
-	drainSent     bool   // the Drain message was sent
-	drained       bool   // the Drained message was received
+	reportLimiter   *rate.Limiter
+	sentConfigRev   uint64 // revision of the last configuration that was sent
+	drainSent       bool   // the Drain message was sent
+	drainedReceived bool   // the Drained message was received
 
 	commitFailed   bool     // a batch was not committed; written by commitBatches, read after it has returned
 	pendingCharges sync.Map // control.SliceUsage.ID -> buffered channel on which charge awaits the result
@@ -80,7 +80,7 @@ type drainRequest struct {
 	deadline time.Time
 }
 
-func newWorker(env *launchEnv, id bulkhead.TenantID, proc Process, channels *channels, broker *egress.Tenant) *worker {
+func newWorker(env *launchEnv, id bulkhead.TenantID, proc Process, channels *workerConns, broker *egress.Tenant) *worker {
 	lifetime, cancel := context.WithCancel(context.Background())
 	return &worker{
 		id:            id,
@@ -95,8 +95,8 @@ func newWorker(env *launchEnv, id bulkhead.TenantID, proc Process, channels *cha
 		frames:        make(chan frame),
 		batches:       make(chan []byte, batchQueueSize),
 		archiveDue:    make(chan struct{}, 1),
-		recheck:       make(chan struct{}, 1),
-		failed:        make(chan error, 1),
+		recheckDue:    make(chan struct{}, 1),
+		taskErrors:    make(chan error, 1),
 		reportLimiter: rate.NewLimiter(1, reportBurst),
 		finished:      make(chan struct{}),
 		description:   processInfo{pid: proc.PID(), requestSocket: channels.requestSocket, querySocket: channels.querySocket},
@@ -114,7 +114,7 @@ func (w *worker) err() error { return w.exitErr }
 func (w *worker) kill() { w.process.Kill() }
 
 // notifyChanged implements process.
-func (w *worker) notifyChanged() { signal(w.recheck) }
+func (w *worker) notifyChanged() { signal(w.recheckDue) }
 
 // info implements process.
 func (w *worker) info() processInfo {
@@ -127,7 +127,7 @@ func (w *worker) info() processInfo {
 func (w *worker) appliedRev() (uint64, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.description.rev, w.revChanged
+	return w.description.configRev, w.revChanged
 }
 
 // drain implements process. It only records the request for serve, because its caller holds the
@@ -139,7 +139,7 @@ func (w *worker) drain(timeout time.Duration) {
 		w.drainRequest = &drainRequest{timeout: timeout, deadline: deadline}
 	}
 	w.mu.Unlock()
-	signal(w.recheck)
+	signal(w.recheckDue)
 }
 
 // requestedDrain returns the current drain request, or nil if drain has not been called.
@@ -160,16 +160,16 @@ func signal(ch chan<- struct{}) {
 // fail makes serve return err, which ends the worker. Only the first error is kept.
 func (w *worker) fail(err error) {
 	select {
-	case w.failed <- err:
+	case w.taskErrors <- err:
 	default:
 	}
 }
 
 // serveTimers holds the deadlines that serve enforces. A nil channel means that there is no deadline.
 type serveTimers struct {
-	config <-chan time.Time // the worker must have applied the configuration that was sent
-	drain  <-chan time.Time // the worker must have drained
-	exit   <-chan time.Time // the last messages of an exited process must have been read
+	configTimeout <-chan time.Time // the worker must have applied the configuration that was sent
+	drainTimeout  <-chan time.Time // the worker must have drained
+	exitTimeout   <-chan time.Time // the last messages of an exited process must have been read
 }
 
 // serve handles the messages of a worker that is ready, until it has to end. It returns nil if the
@@ -190,35 +190,35 @@ func (w *worker) serve() error {
 			if !open {
 				return w.exitReason()
 			}
-			if msg.kind == control.TypeReceipts && !w.drained {
+			if msg.kind == control.TypeReceipts && !w.drainedReceived {
 				pendingBatch = msg.payload
 				continue
 			}
 			if err := w.handleMessage(msg); err != nil {
 				return err
 			}
-			if timers.config != nil && w.info().rev == w.sentRev {
-				timers.config = nil
+			if timers.configTimeout != nil && w.info().configRev == w.sentConfigRev {
+				timers.configTimeout = nil
 			}
 		case batches <- pendingBatch:
 			pendingBatch = nil
-		case <-w.recheck:
+		case <-w.recheckDue:
 			if err := w.sendNewConfig(&timers); err != nil {
 				return err
 			}
 			if err := w.sendDrain(&timers); err != nil {
 				return err
 			}
-		case <-timers.config:
-			return fmt.Errorf("worker did not apply configuration %d within %s", w.sentRev, w.env.cfg.ConfigTimeout)
-		case <-timers.drain:
+		case <-timers.configTimeout:
+			return fmt.Errorf("worker did not apply configuration %d within %s", w.sentConfigRev, w.env.cfg.ConfigTimeout)
+		case <-timers.drainTimeout:
 			return errors.New("worker did not drain in time")
-		case err := <-w.failed:
+		case err := <-w.taskErrors:
 			return err
 		case <-exited: // its last messages may still be in the socket
 			exited = nil
-			timers.exit = time.After(exitGrace)
-		case <-timers.exit:
+			timers.exitTimeout = time.After(exitGrace)
+		case <-timers.exitTimeout:
 			return w.exitReason()
 		}
 	}
@@ -241,7 +241,7 @@ func (w *worker) loadConfig() (control.TenantConfig, error) {
 // egress allowlist changes first, so that a removed provider is unreachable whatever the worker does.
 func (w *worker) sendNewConfig(timers *serveTimers) error {
 	tenant, exists := w.env.cluster.State().View().Tenant(w.id)
-	if w.drainSent || !exists || tenant.Rev <= w.sentRev {
+	if w.drainSent || !exists || tenant.Rev <= w.sentConfigRev {
 		return nil
 	}
 	config, err := w.loadConfig()
@@ -252,12 +252,12 @@ func (w *worker) sendNewConfig(timers *serveTimers) error {
 		return err
 	}
 
-	w.sentRev = config.Rev
+	w.sentConfigRev = config.Rev
 	if err := w.channels.control.Send(control.TypeTenantConfig, config); err != nil {
 		return err
 	}
-	if timers.config == nil {
-		timers.config = time.After(w.env.cfg.ConfigTimeout)
+	if timers.configTimeout == nil {
+		timers.configTimeout = time.After(w.env.cfg.ConfigTimeout)
 	}
 	return nil
 }
@@ -273,7 +273,7 @@ func (w *worker) sendDrain(timers *serveTimers) error {
 	if request.timeout > 0 {
 		limit += exitGrace
 	}
-	timers.drain = time.After(limit)
+	timers.drainTimeout = time.After(limit)
 
 	if w.drainSent {
 		return nil
@@ -295,7 +295,7 @@ func (w *worker) exitReason() error {
 	case <-time.After(exitGrace):
 		reason = errors.New("worker closed its control socket")
 	}
-	if w.drained {
+	if w.drainedReceived {
 		return nil
 	}
 	return reason

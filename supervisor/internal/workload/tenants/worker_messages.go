@@ -9,7 +9,7 @@ import (
 
 // handleMessage handles one message of a serving worker, of any type except receipts.
 func (w *worker) handleMessage(msg frame) error {
-	if w.drained {
+	if w.drainedReceived {
 		return &protocolError{fmt.Sprintf("message type %d after drained", msg.kind)}
 	}
 
@@ -32,7 +32,7 @@ func (w *worker) handleMessage(msg frame) error {
 		return nil
 	case msg.kind == control.TypeDrained && w.drainSent:
 		_, err := decodeMessage[control.Drained](msg.payload)
-		w.drained = err == nil
+		w.drainedReceived = err == nil
 		return err
 	}
 	return &protocolError{fmt.Sprintf("message type %d while serving", msg.kind)}
@@ -47,10 +47,10 @@ func (w *worker) handleConfigApplied(payload []byte) error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if previous := w.description.rev; applied.Rev < previous || applied.Rev > w.sentRev {
-		return &protocolError{fmt.Sprintf("applied configuration %d, expected %d to %d", applied.Rev, previous, w.sentRev)}
+	if previous := w.description.configRev; applied.Rev < previous || applied.Rev > w.sentConfigRev {
+		return &protocolError{fmt.Sprintf("applied configuration %d, expected %d to %d", applied.Rev, previous, w.sentConfigRev)}
 	}
-	w.description.rev = applied.Rev
+	w.description.configRev = applied.Rev
 	close(w.revChanged)
 	w.revChanged = make(chan struct{})
 	return nil

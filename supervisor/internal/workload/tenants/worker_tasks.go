@@ -20,8 +20,8 @@ const (
 	archiveRetryDelay = 10 * time.Second // pause after archiving has failed
 	monitorInterval   = 10 * time.Second // how often a worker's disk usage and the CA bundle are checked
 
-	extraDiskBytes = 256 << 20 // disk space that a tenant may use beyond twice its journal quota
-	extraFiles     = 10_000    // files that a tenant may have beyond one per MiB of its disk limit
+	extraDiskBytes     = 256 << 20 // disk space that a tenant may use beyond twice its journal quota
+	extraFileAllowance = 10_000    // files that a tenant may have beyond one per MiB of its disk limit
 )
 
 // readMessages passes messages from the control socket to w.frames, and closes that at the first error.
@@ -141,7 +141,7 @@ func checkDiskUsage(dir string, journalQuota int64) error {
 	}
 	const statBlockSize = 512
 	maxBytes := 2*journalQuota + extraDiskBytes
-	maxFiles := maxBytes>>20 + extraFiles
+	maxFiles := maxBytes>>20 + extraFileAllowance
 
 	var usedBytes, files int64
 	return filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, walkErr error) error {

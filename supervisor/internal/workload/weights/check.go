@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// rejectedTypes lists file name suffixes that are rejected with a specific explanation.
-var rejectedTypes = []struct{ suffix, reason string }{
+// rejectedSuffixes lists file name suffixes that are rejected with a specific explanation.
+var rejectedSuffixes = []struct{ suffix, reason string }{
 	{".py", "Python files are not accepted: code that comes with weights is never run"},
 	{".bin", pickleReason},
 	{".pt", pickleReason},
@@ -30,7 +30,7 @@ const pickleReason = "pickle files are not accepted: loading them runs code; con
 // and its first bytes must match its file type. The rest is parsed only by the model server,
 // inside the tenant's sandbox.
 func Check(name string, r io.ReaderAt, size int64) error {
-	for _, r := range rejectedTypes {
+	for _, r := range rejectedSuffixes {
 		if strings.HasSuffix(strings.ToLower(name), r.suffix) {
 			return errors.New(r.reason)
 		}

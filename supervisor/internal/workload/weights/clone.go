@@ -19,7 +19,7 @@ import (
 
 const (
 	unfinishedPrefix = ".new-"  // name prefix of a clone that is still being created
-	copyChunk        = 64 << 20 // bytes copied between syncs, so that journal syncs do not wait behind a huge one
+	copyChunkBytes   = 64 << 20 // bytes copied between syncs, so that journal syncs do not wait behind a huge one
 )
 
 // clone creates the directory dir with clones of w's files, which are stored in the directory from
@@ -95,11 +95,11 @@ func (s *Store) copyFile(ctx context.Context, dst, src *os.File) error {
 	if err != nil {
 		return err
 	}
-	for left := info.Size(); ctx.Err() == nil; left -= copyChunk {
+	for left := info.Size(); ctx.Err() == nil; left -= copyChunkBytes {
 		if err := s.checkSpace(left); err != nil { // Check on every step, because other copies may use up the space.
 			return err
 		}
-		_, err := io.CopyN(dst, src, copyChunk)
+		_, err := io.CopyN(dst, src, copyChunkBytes)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const page = 4096
+const pageBytes = 4096
 
 // cachedPages counts the pages of a file that are in the page cache, as any reader of the file can.
 // Probing a page starts loading it, so the count can include a few pages that were not cached.
@@ -25,7 +25,7 @@ func cachedPages(t *testing.T, path string) (n int) {
 	must(t, err)
 	// Without this the kernel reads ahead for the probes themselves.
 	must(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM))
-	for at := int64(0); at < info.Size(); at += page {
+	for at := int64(0); at < info.Size(); at += pageBytes {
 		_, err := unix.Preadv2(int(f.Fd()), [][]byte{make([]byte, 1)}, at, unix.RWF_NOWAIT)
 		switch {
 		case err == nil:
@@ -39,8 +39,8 @@ func cachedPages(t *testing.T, path string) (n int) {
 	return n
 }
 
-// evict removes a file from the page cache.
-func evict(t *testing.T, path string) {
+// evictFromPageCache removes a file from the page cache.
+func evictFromPageCache(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.Open(path)
 	must(t, err)
@@ -72,16 +72,16 @@ func TestPageCacheDoesNotLeakBetweenTenants(t *testing.T) {
 
 func checkNoPageCacheLeak(t *testing.T, n *node) {
 	const pages = 256
-	n.addWeights("", "llama", bytes.Repeat([]byte("w"), pages*page))
+	n.addWeights("", "llama", bytes.Repeat([]byte("w"), pages*pageBytes))
 	mine := filepath.Join(n.mustOpen("fraud", "llama", os.Getuid()), "model.gguf")
 	theirs := filepath.Join(n.mustOpen("legal", "llama", os.Getuid()), "model.gguf")
 
-	evict(t, theirs)
+	evictFromPageCache(t, theirs)
 	if got := cachedPages(t, theirs); got > pages/2 {
 		t.Skipf("this file system keeps %d pages cached despite FADV_DONTNEED", got)
 	}
-	evict(t, theirs)
-	evict(t, mine)
+	evictFromPageCache(t, theirs)
+	evictFromPageCache(t, mine)
 	read(t, theirs)
 	if got := cachedPages(t, theirs); got != pages {
 		t.Fatalf("control: on a shared file %d of %d pages show", got, pages)

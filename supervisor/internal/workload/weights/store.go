@@ -41,8 +41,8 @@ func OwnerDir(tenant bulkhead.TenantID) string {
 
 // Store manages the tenants' clones on this node. It is safe for concurrent use.
 type Store struct {
-	files      string // DIR/weights
-	clones     string // DIR/clones
+	weightsDir string // DIR/weights
+	clonesDir  string // DIR/clones
 	view       func() *state.View
 	checkSpace func(bytes int64) error
 }
@@ -56,13 +56,13 @@ type Config struct {
 
 // Open returns the store of a node. It deletes clones that a crash has left unfinished.
 func Open(cfg Config) (*Store, error) {
-	s := &Store{files: filepath.Join(cfg.Dir, Class), clones: filepath.Join(cfg.Dir, "clones"), view: cfg.View, checkSpace: cfg.CheckSpace}
-	for _, d := range []string{s.files, s.clones} {
+	s := &Store{weightsDir: filepath.Join(cfg.Dir, Class), clonesDir: filepath.Join(cfg.Dir, "clones"), view: cfg.View, checkSpace: cfg.CheckSpace}
+	for _, d := range []string{s.weightsDir, s.clonesDir} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, fmt.Errorf("open weights: %w", err)
 		}
 	}
-	unfinished, err := filepath.Glob(filepath.Join(s.clones, "*", unfinishedPrefix+"*"))
+	unfinished, err := filepath.Glob(filepath.Join(s.clonesDir, "*", unfinishedPrefix+"*"))
 	for _, d := range unfinished {
 		err = errors.Join(err, os.RemoveAll(d))
 	}
@@ -87,11 +87,11 @@ func (s *Store) Open(ctx context.Context, tenant bulkhead.TenantID, name string,
 	if err != nil {
 		return "", err
 	}
-	dir := filepath.Join(s.clones, string(tenant), digest(spec)+"."+strconv.Itoa(uid))
+	dir := filepath.Join(s.clonesDir, string(tenant), digest(spec)+"."+strconv.Itoa(uid))
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return dir, err
 	}
-	if err := s.clone(ctx, filepath.Join(s.files, OwnerDir(owner)), dir, spec, uid); err != nil {
+	if err := s.clone(ctx, filepath.Join(s.weightsDir, OwnerDir(owner)), dir, spec, uid); err != nil {
 		return "", fmt.Errorf("clone weights %s for %s: %w", name, tenant, err)
 	}
 	if _, _, err := findWeights(s.view(), tenant, name); err != nil { // DeleteTenant may have run while the clone was being created.
@@ -127,7 +127,7 @@ func digest(w *manifest.Weights) string {
 // Prune deletes the clones that no Model of their tenant references anymore. Servers that have the
 // files open can keep using them.
 func (s *Store) Prune() error {
-	clones, err := filepath.Glob(filepath.Join(s.clones, "*", "*.*"))
+	clones, err := filepath.Glob(filepath.Join(s.clonesDir, "*", "*.*"))
 	if err != nil {
 		return fmt.Errorf("prune clones of weights: %w", err)
 	}
@@ -157,9 +157,9 @@ func (s *Store) DeleteTenant(tenant bulkhead.TenantID) error {
 	if !bulkhead.ValidName(string(tenant)) {
 		return fmt.Errorf("delete clones: invalid tenant name %q", tenant)
 	}
-	err := os.RemoveAll(filepath.Join(s.clones, string(tenant)))
+	err := os.RemoveAll(filepath.Join(s.clonesDir, string(tenant)))
 	if err == nil {
-		err = durable.SyncDir(s.clones)
+		err = durable.SyncDir(s.clonesDir)
 	}
 	if err != nil {
 		return fmt.Errorf("delete clones of %s: %w", tenant, err)

@@ -105,8 +105,8 @@ func (n *node) mustOpen(tenant bulkhead.TenantID, name string, uid int) string {
 	return dir
 }
 
-// clones returns the names in a tenant's directory of clones.
-func (n *node) clones(tenant string) (names []string) {
+// listClones returns the names in a tenant's directory of clones.
+func (n *node) listClones(tenant string) (names []string) {
 	n.t.Helper()
 	entries, err := os.ReadDir(filepath.Join(n.dir, "clones", tenant))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -203,7 +203,7 @@ func TestFailedOpenLeavesNoClone(t *testing.T) {
 			if err == nil || wrongErr || wrongCode {
 				t.Errorf("%q, %v; want %v %v", dir, err, c.want, c.code)
 			}
-			if left := n.clones("fraud"); len(left) > 0 {
+			if left := n.listClones("fraud"); len(left) > 0 {
 				t.Errorf("left: %q", left)
 			}
 		})
@@ -228,7 +228,7 @@ func TestCopyStopsWhenDiskFillsUp(t *testing.T) {
 	if asked == 0 {
 		t.Skip("this file system copies nothing")
 	}
-	if left := n.clones("fraud"); !errors.Is(err, syscall.ENOSPC) || len(left) > 0 {
+	if left := n.listClones("fraud"); !errors.Is(err, syscall.ENOSPC) || len(left) > 0 {
 		t.Errorf("%v; left: %q", err, left)
 	}
 }
@@ -250,7 +250,7 @@ func TestUnfinishedCloneIsIgnoredAndRemoved(t *testing.T) {
 		t.Error("the unfinished clone was given out")
 	}
 	n.open()
-	if left := n.clones("fraud"); len(left) != 1 || left[0] == ".new-1234" {
+	if left := n.listClones("fraud"); len(left) != 1 || left[0] == ".new-1234" {
 		t.Errorf("left: %q", left)
 	}
 }
@@ -266,7 +266,7 @@ func TestPruneRemovesUnreferencedClones(t *testing.T) {
 	stays := func(tenant string, want int) {
 		t.Helper()
 		must(t, n.Prune())
-		if got := n.clones(tenant); len(got) != want {
+		if got := n.listClones(tenant); len(got) != want {
 			t.Errorf("%s has the clones %q, want %d", tenant, got, want)
 		}
 	}
