@@ -149,7 +149,7 @@ func TestAccTeamIsCreatedImportedRepairedAndDestroyed(t *testing.T) {
 
 // changeOutsideTerraform makes changes that the next plan must detect.
 func changeOutsideTerraform(t *testing.T, f *admintest.Fixture) {
-	apply(t, f, tenant("fraud", "CC-9"), manifest.Object{
+	apply(t, f, tenantObject("fraud", "CC-9"), manifest.Object{
 		Ref:  manifest.Ref{Kind: manifest.KindProvider, Tenant: "fraud", Name: "main"},
 		Spec: &manifest.Provider{Adapter: "openai", BaseURL: "https://up.example/v1"},
 	})

@@ -16,15 +16,15 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// fakeCore drives the provider through the plugin protocol as OpenTofu's core does, but in this process.
-type fakeCore struct {
+// fakeTofuCore drives the provider through the plugin protocol as OpenTofu's core does, but in this process.
+type fakeTofuCore struct {
 	t       *testing.T
 	server  tfprotov6.ProviderServer
 	schemas map[string]*tfprotov6.Schema
 }
 
-// newCore returns a fakeCore whose provider is connected to f.
-func newCore(t *testing.T, f *admintest.Fixture) *fakeCore {
+// newFakeTofuCore returns a fakeTofuCore whose provider is connected to f.
+func newFakeTofuCore(t *testing.T, f *admintest.Fixture) *fakeTofuCore {
 	t.Helper()
 	c := newUnconfiguredCore(t, func(string) string { return "" })
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": %q}`, f.URL, admintest.Token)); err != nil {
@@ -33,9 +33,9 @@ func newCore(t *testing.T, f *admintest.Fixture) *fakeCore {
 	return c
 }
 
-func newUnconfiguredCore(t *testing.T, getenv func(string) string) *fakeCore {
+func newUnconfiguredCore(t *testing.T, getenv func(string) string) *fakeTofuCore {
 	t.Helper()
-	c := &fakeCore{t: t, server: providerserver.NewProtocol6(terraform.New(terraform.Config{Version: "test", Getenv: getenv}))()}
+	c := &fakeTofuCore{t: t, server: providerserver.NewProtocol6(terraform.New(terraform.Config{Version: "test", Getenv: getenv}))()}
 	got, err := c.server.GetProviderSchema(t.Context(), &tfprotov6.GetProviderSchemaRequest{})
 	if err := diagnosticsError(err, got.Diagnostics); err != nil {
 		t.Fatal(err)
@@ -69,12 +69,12 @@ func diagnosticsError(err error, ds []*tfprotov6.Diagnostic) error {
 	return bad
 }
 
-func (c *fakeCore) resourceType(name string) tftypes.Object {
+func (c *fakeTofuCore) resourceType(name string) tftypes.Object {
 	return c.schemas[name].ValueType().(tftypes.Object)
 }
 
 // parseConfig converts JSON to a configuration of the named resource. Omitted attributes are null.
-func (c *fakeCore) parseConfig(name, config string) tftypes.Value {
+func (c *fakeTofuCore) parseConfig(name, config string) tftypes.Value {
 	c.t.Helper()
 	dec := json.NewDecoder(strings.NewReader(config))
 	dec.UseNumber()
@@ -134,7 +134,7 @@ func valueOf(t *testing.T, want tftypes.Type, got any) tftypes.Value {
 	return tftypes.NewValue(want, got)
 }
 
-func pack(t *testing.T, v tftypes.Value) *tfprotov6.DynamicValue {
+func toDynamicValue(t *testing.T, v tftypes.Value) *tfprotov6.DynamicValue {
 	t.Helper()
 	d, err := tfprotov6.NewDynamicValue(v.Type(), v)
 	if err != nil {
@@ -143,7 +143,7 @@ func pack(t *testing.T, v tftypes.Value) *tfprotov6.DynamicValue {
 	return &d
 }
 
-func unpack(t *testing.T, d *tfprotov6.DynamicValue, typ tftypes.Type) tftypes.Value {
+func fromDynamicValue(t *testing.T, d *tfprotov6.DynamicValue, typ tftypes.Type) tftypes.Value {
 	t.Helper()
 	v, err := d.Unmarshal(typ)
 	if err != nil {
@@ -152,8 +152,8 @@ func unpack(t *testing.T, d *tfprotov6.DynamicValue, typ tftypes.Type) tftypes.V
 	return v
 }
 
-func (c *fakeCore) configure(config string) error {
-	v := pack(c.t, c.parseConfig("", config))
+func (c *fakeTofuCore) configure(config string) error {
+	v := toDynamicValue(c.t, c.parseConfig("", config))
 	checked, err := c.server.ValidateProviderConfig(c.t.Context(), &tfprotov6.ValidateProviderConfigRequest{Config: v})
 	if err := diagnosticsError(err, checked.Diagnostics); err != nil {
 		return err
@@ -163,7 +163,7 @@ func (c *fakeCore) configure(config string) error {
 }
 
 // plan returns the planned state, and whether the resource must be replaced.
-func (c *fakeCore) plan(name string, config, before tftypes.Value) (planned tftypes.Value, replace bool, err error) {
+func (c *fakeTofuCore) plan(name string, config, before tftypes.Value) (planned tftypes.Value, replace bool, err error) {
 	c.t.Helper()
 	if !config.IsNull() {
 		if err := c.validate(name, config); err != nil {
@@ -171,18 +171,18 @@ func (c *fakeCore) plan(name string, config, before tftypes.Value) (planned tfty
 		}
 	}
 	got, err := c.server.PlanResourceChange(c.t.Context(), &tfprotov6.PlanResourceChangeRequest{
-		TypeName: name, PriorState: pack(c.t, before), Config: pack(c.t, config),
-		ProposedNewState: pack(c.t, c.proposedState(name, config, before)),
+		TypeName: name, PriorState: toDynamicValue(c.t, before), Config: toDynamicValue(c.t, config),
+		ProposedNewState: toDynamicValue(c.t, c.proposedState(name, config, before)),
 	})
 	if err := diagnosticsError(err, got.Diagnostics); err != nil {
 		return before, false, err
 	}
-	return unpack(c.t, got.PlannedState, c.resourceType(name)), len(got.RequiresReplace) > 0, nil
+	return fromDynamicValue(c.t, got.PlannedState, c.resourceType(name)), len(got.RequiresReplace) > 0, nil
 }
 
-func (c *fakeCore) validate(name string, config tftypes.Value) error {
+func (c *fakeTofuCore) validate(name string, config tftypes.Value) error {
 	got, err := c.server.ValidateResourceConfig(c.t.Context(), &tfprotov6.ValidateResourceConfigRequest{
-		TypeName: name, Config: pack(c.t, config),
+		TypeName: name, Config: toDynamicValue(c.t, config),
 		ClientCapabilities: &tfprotov6.ValidateResourceConfigClientCapabilities{WriteOnlyAttributesAllowed: true},
 	})
 	return diagnosticsError(err, got.Diagnostics)
@@ -190,7 +190,7 @@ func (c *fakeCore) validate(name string, config tftypes.Value) error {
 
 // proposedState builds the proposed new state as the core does: the configuration, with computed attributes
 // taken from the prior state or unknown.
-func (c *fakeCore) proposedState(name string, config, before tftypes.Value) tftypes.Value {
+func (c *fakeTofuCore) proposedState(name string, config, before tftypes.Value) tftypes.Value {
 	if config.IsNull() {
 		return config
 	}
@@ -218,25 +218,25 @@ func (c *fakeCore) proposedState(name string, config, before tftypes.Value) tfty
 }
 
 // apply plans and applies a change. A null prior state creates the resource and a null config destroys it.
-func (c *fakeCore) apply(name string, config, before tftypes.Value) (tftypes.Value, error) {
+func (c *fakeTofuCore) apply(name string, config, before tftypes.Value) (tftypes.Value, error) {
 	c.t.Helper()
 	planned, replace, err := c.plan(name, config, before)
 	if err != nil {
 		return before, err
 	}
 	if replace {
-		if _, err := c.apply(name, c.null(name), before); err != nil {
+		if _, err := c.apply(name, c.nullValue(name), before); err != nil {
 			return before, err
 		}
-		return c.apply(name, config, c.null(name))
+		return c.apply(name, config, c.nullValue(name))
 	}
 	created, err := c.server.ApplyResourceChange(c.t.Context(), &tfprotov6.ApplyResourceChangeRequest{
-		TypeName: name, PriorState: pack(c.t, before), PlannedState: pack(c.t, planned), Config: pack(c.t, config),
+		TypeName: name, PriorState: toDynamicValue(c.t, before), PlannedState: toDynamicValue(c.t, planned), Config: toDynamicValue(c.t, config),
 	})
 	if err := diagnosticsError(err, created.Diagnostics); err != nil {
 		return before, err
 	}
-	after := unpack(c.t, created.NewState, c.resourceType(name))
+	after := fromDynamicValue(c.t, created.NewState, c.resourceType(name))
 	if !after.IsFullyKnown() {
 		c.t.Errorf("%s: the state has unknown values: %s", name, after)
 	}
@@ -245,7 +245,7 @@ func (c *fakeCore) apply(name string, config, before tftypes.Value) (tftypes.Val
 }
 
 // checkMatchesPlan fails if the new state contradicts the plan, which the core treats as a provider bug.
-func (c *fakeCore) checkMatchesPlan(name string, planned, after tftypes.Value) {
+func (c *fakeTofuCore) checkMatchesPlan(name string, planned, after tftypes.Value) {
 	c.t.Helper()
 	diffs, err := planned.Diff(after)
 	if err != nil {
@@ -258,21 +258,21 @@ func (c *fakeCore) checkMatchesPlan(name string, planned, after tftypes.Value) {
 	}
 }
 
-func (c *fakeCore) null(name string) tftypes.Value {
+func (c *fakeTofuCore) nullValue(name string) tftypes.Value {
 	return tftypes.NewValue(c.resourceType(name), nil)
 }
 
 // create applies a configuration that must be accepted.
-func (c *fakeCore) create(name, config string) tftypes.Value {
+func (c *fakeTofuCore) create(name, config string) tftypes.Value {
 	c.t.Helper()
-	v, err := c.apply(name, c.parseConfig(name, config), c.null(name))
+	v, err := c.apply(name, c.parseConfig(name, config), c.nullValue(name))
 	if err != nil {
 		c.t.Fatalf("create %s %s: %v", name, config, err)
 	}
 	return v
 }
 
-func (c *fakeCore) update(name, config string, before tftypes.Value) tftypes.Value {
+func (c *fakeTofuCore) update(name, config string, before tftypes.Value) tftypes.Value {
 	c.t.Helper()
 	v, err := c.apply(name, c.parseConfig(name, config), before)
 	if err != nil {
@@ -281,15 +281,15 @@ func (c *fakeCore) update(name, config string, before tftypes.Value) tftypes.Val
 	return v
 }
 
-func (c *fakeCore) destroy(name string, before tftypes.Value) {
+func (c *fakeTofuCore) destroy(name string, before tftypes.Value) {
 	c.t.Helper()
-	if _, err := c.apply(name, c.null(name), before); err != nil {
+	if _, err := c.apply(name, c.nullValue(name), before); err != nil {
 		c.t.Fatalf("destroy %s: %v", name, err)
 	}
 }
 
 // applyExpectingError applies a change that must fail, and returns its diagnostics.
-func (c *fakeCore) applyExpectingError(name string, config, before tftypes.Value) errorDiagnostics {
+func (c *fakeTofuCore) applyExpectingError(name string, config, before tftypes.Value) errorDiagnostics {
 	c.t.Helper()
 	_, err := c.apply(name, config, before)
 	f, ok := errors.AsType[errorDiagnostics](err)
@@ -299,26 +299,26 @@ func (c *fakeCore) applyExpectingError(name string, config, before tftypes.Value
 	return f
 }
 
-func (c *fakeCore) read(name string, state tftypes.Value) tftypes.Value {
+func (c *fakeTofuCore) read(name string, state tftypes.Value) tftypes.Value {
 	c.t.Helper()
-	got, err := c.server.ReadResource(c.t.Context(), &tfprotov6.ReadResourceRequest{TypeName: name, CurrentState: pack(c.t, state)})
+	got, err := c.server.ReadResource(c.t.Context(), &tfprotov6.ReadResourceRequest{TypeName: name, CurrentState: toDynamicValue(c.t, state)})
 	if err := diagnosticsError(err, got.Diagnostics); err != nil {
 		c.t.Fatalf("read %s: %v", name, err)
 	}
-	return unpack(c.t, got.NewState, c.resourceType(name))
+	return fromDynamicValue(c.t, got.NewState, c.resourceType(name))
 }
 
-func (c *fakeCore) importResource(name, id string) (tftypes.Value, error) {
+func (c *fakeTofuCore) importResource(name, id string) (tftypes.Value, error) {
 	c.t.Helper()
 	got, err := c.server.ImportResourceState(context.Background(), &tfprotov6.ImportResourceStateRequest{TypeName: name, ID: id})
 	if err := diagnosticsError(err, got.Diagnostics); err != nil {
 		return tftypes.Value{}, err
 	}
-	return c.read(name, unpack(c.t, got.ImportedResources[0].State, c.resourceType(name))), nil
+	return c.read(name, fromDynamicValue(c.t, got.ImportedResources[0].State, c.resourceType(name))), nil
 }
 
 // expectEmptyPlan fails if the configuration would change the state.
-func (c *fakeCore) expectEmptyPlan(name, config string, state tftypes.Value) {
+func (c *fakeTofuCore) expectEmptyPlan(name, config string, state tftypes.Value) {
 	c.t.Helper()
 	planned, replace, err := c.plan(name, c.parseConfig(name, config), state)
 	if err != nil {

@@ -69,14 +69,14 @@ func (r *objectResource) ModifyPlan(ctx context.Context, req resource.ModifyPlan
 	case !credential.IsKnown():
 		hasCredential = types.BoolUnknown()
 	case credential.IsNull():
-		hasCredential = types.BoolValue(keepsCredential(req.Plan.Raw, req.State.Raw))
+		hasCredential = types.BoolValue(keepsStoredCredential(req.Plan.Raw, req.State.Raw))
 	}
 	resp.Diagnostics.Append(resp.Plan.SetAttribute(ctx, path.Root(hasCredentialAttribute), hasCredential)...)
 }
 
-// keepsCredential reports whether the cluster will keep its stored credential when plan is applied without
+// keepsStoredCredential reports whether the cluster will keep its stored credential when plan is applied without
 // one. The cluster drops it if the address or the identity of the object changes.
-func keepsCredential(plan, state tftypes.Value) bool {
+func keepsStoredCredential(plan, state tftypes.Value) bool {
 	before, after := fieldsOf(state), fieldsOf(plan)
 	var hasCredential bool
 	if stored := before[hasCredentialAttribute]; !hasValue(stored) || stored.As(&hasCredential) != nil {

@@ -45,8 +45,8 @@ func (r *keyResource) Create(ctx context.Context, req resource.CreateRequest, re
 		resp.Diagnostics.Append(toDiagnostics("Cannot create a key", err, keyAttributePath)...)
 		return
 	}
-	m.setCreated(created)
-	m.setComputed(r.readCreated(ctx, created.ID, &m, &resp.Diagnostics))
+	m.setCreationAttributes(created)
+	m.setComputedAttributes(r.readCreatedKey(ctx, created.ID, &m, &resp.Diagnostics))
 	resp.Diagnostics.Append(resp.State.Set(ctx, m)...)
 }
 
@@ -84,8 +84,8 @@ func parseSeconds(name string, v types.String, ds *diag.Diagnostics) (seconds in
 	return int64(d / time.Second)
 }
 
-// setCreated stores the values that the server returns only when it creates a key.
-func (m *keyModel) setCreated(k wire.KeyCreated) {
+// setCreationAttributes stores the values that the server returns only when it creates a key.
+func (m *keyModel) setCreationAttributes(k wire.KeyCreated) {
 	m.ID = types.StringValue(string(k.ID))
 	m.Key = stringOrNull(k.Key)
 	m.LinkToken = stringOrNull(k.LinkToken)
@@ -93,9 +93,9 @@ func (m *keyModel) setCreated(k wire.KeyCreated) {
 	m.KeyExpiresAt = timeOrNull(k.KeyExpiresAt)
 }
 
-// readCreated reads a key that was just created. A failure is only a warning, because an error would discard
+// readCreatedKey reads a key that was just created. A failure is only a warning, because an error would discard
 // the secret; the next refresh fills in the missing attributes.
-func (r *keyResource) readCreated(ctx context.Context, id bulkhead.KeyID, m *keyModel, ds *diag.Diagnostics) wire.Key {
+func (r *keyResource) readCreatedKey(ctx context.Context, id bulkhead.KeyID, m *keyModel, ds *diag.Diagnostics) wire.Key {
 	k, found, err := r.find(ctx, m.Tenant.ValueString(), string(id))
 	if err == nil && found {
 		return k
@@ -107,8 +107,8 @@ func (r *keyResource) readCreated(ctx context.Context, id bulkhead.KeyID, m *key
 	return wire.Key{Owner: m.Owner.ValueString(), Service: m.Service.ValueString()}
 }
 
-// setComputed stores the attributes that the server fills in.
-func (m *keyModel) setComputed(k wire.Key) {
+// setComputedAttributes stores the attributes that the server fills in.
+func (m *keyModel) setComputedAttributes(k wire.Key) {
 	m.Owner, m.Service = stringOrNull(k.Owner), stringOrNull(k.Service)
 	m.Display, m.CreatedAt = stringOrNull(k.Display), timeOrNull(k.CreatedAt)
 }
@@ -144,7 +144,7 @@ func (r *keyResource) Read(ctx context.Context, req resource.ReadRequest, resp *
 		return
 	}
 	k, found, err := r.find(ctx, m.Tenant.ValueString(), m.ID.ValueString())
-	if err != nil && statusOf(err) != http.StatusNotFound {
+	if err != nil && httpStatusOf(err) != http.StatusNotFound {
 		resp.Diagnostics.AddError("Cannot read key "+m.ID.ValueString(), err.Error())
 		return
 	}
@@ -153,14 +153,14 @@ func (r *keyResource) Read(ctx context.Context, req resource.ReadRequest, resp *
 		return
 	}
 	if m.Tenant.IsNull() {
-		resp.Diagnostics.Append(m.setImported(ctx, k)...)
+		resp.Diagnostics.Append(m.setImportedAttributes(ctx, k)...)
 	}
 	if k.Successor != "" {
 		resp.Diagnostics.AddWarning(fmt.Sprintf("Key %s was rotated elsewhere", k.ID),
 			fmt.Sprintf("Its successor is %s. When this key expires, the next plan will create another key. "+
 				"To manage the successor instead, remove this key from the state and import the successor.", k.Successor))
 	}
-	m.setComputed(k)
+	m.setComputedAttributes(k)
 	m.KeyExpiresAt = timeOrNull(k.ExpiresAt)
 	resp.Diagnostics.Append(resp.State.Set(ctx, m)...)
 }
@@ -169,8 +169,8 @@ func isActive(k wire.Key, now time.Time) bool {
 	return k.RevokedAt.IsZero() && (k.ExpiresAt.IsZero() || k.ExpiresAt.After(now))
 }
 
-// setImported fills in the configurable attributes after an import, which provides only the ID.
-func (m *keyModel) setImported(ctx context.Context, k wire.Key) (ds diag.Diagnostics) {
+// setImportedAttributes fills in the configurable attributes after an import, which provides only the ID.
+func (m *keyModel) setImportedAttributes(ctx context.Context, k wire.Key) (ds diag.Diagnostics) {
 	m.Tenant = types.StringValue(string(k.Tenant))
 	m.Project = types.StringValue(k.Project)
 	m.Env = types.StringValue(k.Env)
@@ -212,8 +212,8 @@ func (r *keyResource) Update(ctx context.Context, req resource.UpdateRequest, re
 			resp.Diagnostics.Append(toDiagnostics("Cannot rotate key "+prior.ID.ValueString(), err, keyAttributePath)...)
 			return
 		}
-		m.setCreated(created)
-		m.setComputed(r.readCreated(ctx, created.ID, &m, &resp.Diagnostics))
+		m.setCreationAttributes(created)
+		m.setComputedAttributes(r.readCreatedKey(ctx, created.ID, &m, &resp.Diagnostics))
 	}
 	resp.Diagnostics.Append(resp.State.Set(ctx, m)...)
 }
@@ -227,7 +227,7 @@ func (r *keyResource) Delete(ctx context.Context, req resource.DeleteRequest, re
 		return
 	}
 	keys, err := r.list(ctx, m.Tenant.ValueString())
-	if err != nil && statusOf(err) != http.StatusNotFound {
+	if err != nil && httpStatusOf(err) != http.StatusNotFound {
 		resp.Diagnostics.AddError("Cannot find key "+m.ID.ValueString(), err.Error())
 		return
 	}
@@ -237,7 +237,7 @@ func (r *keyResource) Delete(ctx context.Context, req resource.DeleteRequest, re
 			continue
 		}
 		_, err := r.client.RevokeKey(ctx, string(k.ID))
-		if err != nil && statusOf(err) != http.StatusNotFound {
+		if err != nil && httpStatusOf(err) != http.StatusNotFound {
 			resp.Diagnostics.AddError("Cannot revoke key "+string(k.ID), err.Error())
 			return
 		}

@@ -38,13 +38,13 @@ type keyModel struct {
 	CreatedAt      types.String `tfsdk:"created_at"`
 }
 
-const keyDoc = "An API key of a service account. The API shows a key only once, so it is **stored in the state in plain text**. " +
+const keyResourceDoc = "An API key of a service account. The API shows a key only once, so it is **stored in the state in plain text**. " +
 	"Encrypt the state, or set `wrap_for` to store only the token of a single-use link. " +
 	"A key's scopes are immutable: changing them replaces the key. Destroying the resource revokes the key immediately. " +
 	"Users create personal keys themselves, with `bulkhead key create --personal`."
 
 func (r *keyResource) Schema(_ context.Context, _ resource.SchemaRequest, resp *resource.SchemaResponse) {
-	resp.Schema = schema.Schema{MarkdownDescription: keyDoc, Attributes: attributes{
+	resp.Schema = schema.Schema{MarkdownDescription: keyResourceDoc, Attributes: attributes{
 		"id":              computedString("ID of the key, `key_...`. It changes on rotation."),
 		"tenant":          immutableString("Name of the tenant.", true),
 		"project":         immutableString("Name of the project.", true),

@@ -19,10 +19,10 @@ import (
 )
 
 // newFixtureWithAccount returns a fixture that has the service account acme/web/bot.
-func newFixtureWithAccount(t *testing.T) (*admintest.Fixture, *fakeCore) {
+func newFixtureWithAccount(t *testing.T) (*admintest.Fixture, *fakeTofuCore) {
 	t.Helper()
 	f := admintest.New(t, nil)
-	c := newCore(t, f)
+	c := newFakeTofuCore(t, f)
 	c.create("bulkhead_tenant", `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`)
 	c.create("bulkhead_project", `{"name": "web", "tenant": "acme", "environments": {"prod": {}, "test": {"max_key_life": "48h"}}}`)
 	c.create("bulkhead_service_account",
@@ -131,7 +131,7 @@ func TestKeyRotatesWhenTriggerChanges(t *testing.T) {
 	}
 }
 
-func TestWrappedKeyIsNotInTheState(t *testing.T) {
+func TestWrappedKeySecretIsNotInTerraformState(t *testing.T) {
 	f, c := newFixtureWithAccount(t)
 	config := keyConfig(`, "wrap_for": "10m", "rotate_when": {"n": "1"}`)
 	state := c.create("bulkhead_key", config)
@@ -171,7 +171,7 @@ func unwrap(t *testing.T, f *admintest.Fixture, token string) (out wire.Unwrappe
 	return out
 }
 
-func TestRevokedAndExpiredKeysLeaveState(t *testing.T) {
+func TestRevokedAndExpiredKeysAreRemovedFromState(t *testing.T) {
 	f, c := newFixtureWithAccount(t)
 	revoked := c.create("bulkhead_key", keyConfig(""))
 	propose(t, f, &command.RevokeKey{ID: bulkhead.KeyID(stringAttr(t, revoked, "id"))})
@@ -188,7 +188,7 @@ func TestRevokedAndExpiredKeysLeaveState(t *testing.T) {
 	past := c.create("bulkhead_key", keyConfig(`, "expires_at": "2100-01-01T00:00:00Z"`))
 	k := storedKey(t, f, past)
 	end = time.UnixMilli(k.CreatedAt + 50) // The cluster's clock is a few commands ahead.
-	propose(t, f, &command.RotateKey{Old: k.ID, OldExpiresAt: end.UnixMilli(), Key: successor(k)})
+	propose(t, f, &command.RotateKey{Old: k.ID, OldExpiresAt: end.UnixMilli(), Key: successorOf(k)})
 	time.Sleep(time.Until(end))
 	if k = storedKey(t, f, past); k.RevokedAt != 0 {
 		t.Fatal("the key was revoked, want expired")
@@ -198,7 +198,7 @@ func TestRevokedAndExpiredKeysLeaveState(t *testing.T) {
 	}
 }
 
-func successor(k command.Key) command.Key {
+func successorOf(k command.Key) command.Key {
 	k.ID, k.Hash = "key_ffffffffffffffffffff", bytes.Repeat([]byte{7}, 32)
 	return k
 }
@@ -229,7 +229,7 @@ func TestImportedKeyIsKeptWithoutSecret(t *testing.T) {
 }
 
 // If the response to a key creation is lost, the error must name the key, so that it can be revoked.
-func TestLostKeyCreationResponseNamesKey(t *testing.T) {
+func TestErrorAfterLostCreateResponseIdentifiesTheKey(t *testing.T) {
 	f, _ := newFixtureWithAccount(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		got := httptest.NewRecorder()
@@ -245,7 +245,7 @@ func TestLostKeyCreationResponseNamesKey(t *testing.T) {
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": %q}`, server.URL, admintest.Token)); err != nil {
 		t.Fatal(err)
 	}
-	bad := c.applyExpectingError("bulkhead_key", c.parseConfig("bulkhead_key", keyConfig("")), c.null("bulkhead_key"))
+	bad := c.applyExpectingError("bulkhead_key", c.parseConfig("bulkhead_key", keyConfig("")), c.nullValue("bulkhead_key"))
 	made := 0
 	f.Cluster.State().View().RangeKeys(func(k *command.Key) bool {
 		made++

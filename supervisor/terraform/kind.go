@@ -43,11 +43,11 @@ func (k resourceKind) schema() schema.Schema {
 	return out
 }
 
-// specOnly returns fields without the attributes that are not part of the spec.
-func specOnly(fields map[string]tftypes.Value) map[string]tftypes.Value {
+// specAttributesOnly returns fields without the attributes that are not part of the spec.
+func specAttributesOnly(fields map[string]tftypes.Value) map[string]tftypes.Value {
 	out := maps.Clone(fields)
 	for _, name := range []string{idAttribute, nameAttribute, tenantAttribute, projectAttribute,
-		credentialAttribute, versionAttribute, hasCredentialAttribute} {
+		credentialAttribute, credentialVersionAttr, hasCredentialAttribute} {
 		delete(out, name)
 	}
 	return out
@@ -81,7 +81,7 @@ func (k resourceKind) toObject(plan tftypes.Value) (manifest.Object, error) {
 		return manifest.Object{}, err
 	}
 	spec := map[string]any{}
-	for name, field := range specOnly(fieldsOf(plan)) {
+	for name, field := range specAttributesOnly(fieldsOf(plan)) {
 		got, err := toJSON(field)
 		if err != nil {
 			return manifest.Object{}, fmt.Errorf("%s: %w", name, err)
@@ -125,12 +125,12 @@ func (k resourceKind) toState(o manifest.Object, want tftypes.Object, prior tfty
 	}
 	if s, ok := o.Spec.(manifest.CredentialHolder); ok {
 		spec[hasCredentialAttribute] = s.Secret() != nil
-		if version := fieldsOf(prior)[versionAttribute]; version.Type() != nil {
+		if version := fieldsOf(prior)[credentialVersionAttr]; version.Type() != nil {
 			v, err := toJSON(version)
 			if err != nil {
 				return prior, err
 			}
-			spec[versionAttribute] = v // The server does not store it.
+			spec[credentialVersionAttr] = v // The server does not store it.
 		}
 	}
 	v, err := objectFromJSON(want, prior, spec)

@@ -66,7 +66,7 @@ func (r *objectResource) Create(ctx context.Context, req resource.CreateRequest,
 		}
 	}
 	// A 404 means that the tenant does not exist, which apply reports more precisely.
-	if err != nil && statusOf(err) != http.StatusNotFound {
+	if err != nil && httpStatusOf(err) != http.StatusNotFound {
 		resp.Diagnostics.AddError("Cannot look up "+ref.String(), err.Error())
 		return
 	}
@@ -99,7 +99,7 @@ func (r *objectResource) apply(
 	fields := maps.Clone(fieldsOf(plan))
 	fields[idAttribute] = tftypes.NewValue(tftypes.String, formatID(o.Ref))
 	if s, ok := o.Spec.(manifest.CredentialHolder); ok {
-		fields[hasCredentialAttribute] = tftypes.NewValue(tftypes.Bool, s.Secret() != nil || keepsCredential(plan, before))
+		fields[hasCredentialAttribute] = tftypes.NewValue(tftypes.Bool, s.Secret() != nil || keepsStoredCredential(plan, before))
 	}
 	state.Raw = tftypes.NewValue(plan.Type(), fields)
 }
@@ -113,7 +113,7 @@ func (r *objectResource) Read(ctx context.Context, req resource.ReadRequest, res
 		o, exists, err = r.find(ctx, ref)
 	}
 	switch {
-	case statusOf(err) == http.StatusNotFound, err == nil && !exists:
+	case httpStatusOf(err) == http.StatusNotFound, err == nil && !exists:
 		resp.State.RemoveResource(ctx)
 		return
 	case err == nil:
@@ -147,8 +147,8 @@ func (r *objectResource) Delete(ctx context.Context, req resource.DeleteRequest,
 		err = r.client.DeleteObject(ctx, ref)
 	}
 	switch {
-	case err == nil, statusOf(err) == http.StatusNotFound:
-	case codeOf(err) == "use_tenant_delete":
+	case err == nil, httpStatusOf(err) == http.StatusNotFound:
+	case errorCodeOf(err) == "use_tenant_delete":
 		resp.Diagnostics.AddError(fmt.Sprintf("%s has data and cannot be destroyed by Terraform", ref), fmt.Sprintf(
 			"Erasing a tenant's data requires a reason and produces a certificate. Run\n\n"+
 				"  bulkhead tenant delete %s --reason \"...\"\n\n"+

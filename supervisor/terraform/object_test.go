@@ -52,7 +52,7 @@ var sampleResources = []struct{ name, id, config, changed string }{
 
 func TestEveryKindIsCreatedImportedUpdatedAndDestroyed(t *testing.T) {
 	f := admintest.New(t, nil)
-	c := newCore(t, f)
+	c := newFakeTofuCore(t, f)
 	plugin := manifest.Ref{Kind: manifest.KindPlugin, Name: "openai"}
 	apply(t, f, manifest.Object{Ref: plugin, Spec: &manifest.Plugin{SHA256: strings.Repeat("ab", 32), Size: 1}})
 	var states []tftypes.Value
@@ -171,7 +171,7 @@ func checkSameFields(t *testing.T, at string, got tftypes.Type, want reflect.Typ
 
 func TestValidationErrorsAreAttachedToAttributes(t *testing.T) {
 	f := admintest.New(t, nil)
-	c := newCore(t, f)
+	c := newFakeTofuCore(t, f)
 	c.create("bulkhead_tenant", `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`)
 	for _, tt := range []struct{ name, config, at, text string }{
 		{"bulkhead_tenant", `{"name": "No Name", "owner": "owner@acme.example", "cost_center": "CC-1"}`,
@@ -199,7 +199,7 @@ func TestValidationErrorsAreAttachedToAttributes(t *testing.T) {
 		{"bulkhead_key", `{"tenant": "acme", "project": "web", "env": "prod", "service_account": "bot", "expires_at": "soon"}`,
 			`AttributeName("expires_at")`, "RFC 3339"},
 	} {
-		got := c.applyExpectingError(tt.name, c.parseConfig(tt.name, tt.config), c.null(tt.name))
+		got := c.applyExpectingError(tt.name, c.parseConfig(tt.name, tt.config), c.nullValue(tt.name))
 		if len(got) != 1 || got[0].Attribute.String() != tt.at || !strings.Contains(got[0].Detail, tt.text) {
 			t.Errorf("%s\n got %s\nwant %s: %s", tt.config, got, tt.at, tt.text)
 		}
@@ -207,10 +207,10 @@ func TestValidationErrorsAreAttachedToAttributes(t *testing.T) {
 }
 
 func TestErrorsOfOtherObjectsAreNotAttachedToAttributes(t *testing.T) {
-	c := newCore(t, admintest.New(t, nil))
+	c := newFakeTofuCore(t, admintest.New(t, nil))
 	provider := c.create("bulkhead_provider", `{"name": "shared", "adapter": "echo"}`)
 	c.create("bulkhead_route", `{"name": "echo", "targets": [{"provider": "shared", "model": "echo"}]}`)
-	got := c.applyExpectingError("bulkhead_provider", c.null("bulkhead_provider"), provider)
+	got := c.applyExpectingError("bulkhead_provider", c.nullValue("bulkhead_provider"), provider)
 	if len(got) != 1 || got[0].Attribute.String() != "" || !strings.Contains(got[0].Detail, "Route echo") {
 		t.Errorf("got %s", got)
 	}
@@ -227,7 +227,7 @@ func TestErrorsOfOtherObjectsAreNotAttachedToAttributes(t *testing.T) {
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": "x"}`, server.URL)); err != nil {
 		t.Fatal(err)
 	}
-	got = c.applyExpectingError("bulkhead_tenant", c.parseConfig("bulkhead_tenant", acmeTenantConfig), c.null("bulkhead_tenant"))
+	got = c.applyExpectingError("bulkhead_tenant", c.parseConfig("bulkhead_tenant", acmeTenantConfig), c.nullValue("bulkhead_tenant"))
 	if len(got) != 2 || got[0].Attribute.String() != `AttributeName("owner")` || got[1].Attribute.String() != "" ||
 		!strings.Contains(got[1].Detail, "Tenant other: spec.owner") || strings.Contains(got.Error(), "\x1b") {
 		t.Errorf("got %s", got)
@@ -254,10 +254,10 @@ func TestRenameReplacesResource(t *testing.T) {
 
 func TestOutsideChangesAppearInPlan(t *testing.T) {
 	f := admintest.New(t, nil)
-	c := newCore(t, f)
+	c := newFakeTofuCore(t, f)
 	config := `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1", "limits": {"concurrency": 3}}`
 	state := c.create("bulkhead_tenant", config)
-	apply(t, f, tenant("acme", "CC-7"))
+	apply(t, f, tenantObject("acme", "CC-7"))
 	state = c.read("bulkhead_tenant", state)
 	if got := stringAttr(t, state, "cost_center"); got != "CC-7" {
 		t.Errorf("cost center %q after an outside change", got)
@@ -275,10 +275,10 @@ func TestOutsideChangesAppearInPlan(t *testing.T) {
 
 func TestCreateDoesNotOverwriteExistingObject(t *testing.T) {
 	f := admintest.New(t, nil)
-	c := newCore(t, f)
-	apply(t, f, tenant("acme", "CC-1"))
+	c := newFakeTofuCore(t, f)
+	apply(t, f, tenantObject("acme", "CC-1"))
 	config := c.parseConfig("bulkhead_tenant", `{"name": "acme", "owner": "other@acme.example", "cost_center": "CC-2"}`)
-	if got := c.applyExpectingError("bulkhead_tenant", config, c.null("bulkhead_tenant")); !strings.Contains(got.Error(),
+	if got := c.applyExpectingError("bulkhead_tenant", config, c.nullValue("bulkhead_tenant")); !strings.Contains(got.Error(),
 		"tofu import bulkhead_tenant.NAME acme") {
 		t.Errorf("got %s", got)
 	}
@@ -288,12 +288,12 @@ func TestCreateDoesNotOverwriteExistingObject(t *testing.T) {
 	}
 }
 
-func TestDestroyOfTenantWithDataPointsToTenantDelete(t *testing.T) {
+func TestDestroyOfTenantWithDataSuggestsTenantDeleteCommand(t *testing.T) {
 	f := admintest.New(t, nil)
-	c := newCore(t, f)
+	c := newFakeTofuCore(t, f)
 	state := c.create("bulkhead_tenant", `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`)
 	propose(t, f, &command.SetDataKey{Tenant: "acme", Wrapped: []byte("wrapped"), ShareID: make([]byte, 32)})
-	got := c.applyExpectingError("bulkhead_tenant", c.null("bulkhead_tenant"), state)
+	got := c.applyExpectingError("bulkhead_tenant", c.nullValue("bulkhead_tenant"), state)
 	if !strings.Contains(got.Error(), "bulkhead tenant delete acme --reason") {
 		t.Errorf("got %s", got)
 	}
@@ -305,7 +305,7 @@ func TestDestroyOfTenantWithDataPointsToTenantDelete(t *testing.T) {
 func TestCredentialIsSealedAndNeverKept(t *testing.T) {
 	const first, second = "sk-canary-first", "sk-canary-second"
 	f := admintest.New(t, nil)
-	c := newCore(t, f)
+	c := newFakeTofuCore(t, f)
 	with := func(secret, version string) string {
 		return `{"name": "main", "adapter": "openai", "base_url": "https://up.example/v1", "credential_wo": "` +
 			secret + `", "credential_wo_version": "` + version + `"}`
@@ -364,7 +364,7 @@ func TestCredentialIsSealedAndNeverKept(t *testing.T) {
 	}
 }
 
-func tenant(name, costCenter string) manifest.Object {
+func tenantObject(name, costCenter string) manifest.Object {
 	return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name},
 		Spec: &manifest.Tenant{Owner: "owner@acme.example", CostCenter: costCenter}}
 }

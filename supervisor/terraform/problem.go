@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// statusOf returns the HTTP status of an admin API error, or 0 for any other error.
-func statusOf(err error) int {
+// httpStatusOf returns the HTTP status of an admin API error, or 0 for any other error.
+func httpStatusOf(err error) int {
 	var p *client.Problem
 	if errors.As(err, &p) && !p.Unrecognized {
 		return p.Status
@@ -21,8 +21,8 @@ func statusOf(err error) int {
 	return 0
 }
 
-// codeOf returns the error code of an admin API error, or "" for any other error.
-func codeOf(err error) string {
+// errorCodeOf returns the error code of an admin API error, or "" for any other error.
+func errorCodeOf(err error) string {
 	var p *client.Problem
 	if errors.As(err, &p) {
 		return p.Code

@@ -47,7 +47,7 @@ func TestProviderConfigurationComesFromAttributesOrEnvironment(t *testing.T) {
 		err := c.configure(tt.config)
 		if err == nil {
 			config := strings.Replace(acmeTenantConfig, `"acme"`, fmt.Sprintf(`"acme-%d"`, i), 1)
-			_, err = c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", config), c.null("bulkhead_tenant"))
+			_, err = c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", config), c.nullValue("bulkhead_tenant"))
 		}
 		isExpected := (err == nil) == (tt.want == "") && strings.Contains(fmt.Sprint(err), tt.want)
 		if !isExpected {
@@ -74,7 +74,7 @@ func TestCAFileDeterminesTrustedServers(t *testing.T) {
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": %q}`, server.URL, admintest.Token)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", acmeTenantConfig), c.null("bulkhead_tenant")); err == nil ||
+	if _, err := c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", acmeTenantConfig), c.nullValue("bulkhead_tenant")); err == nil ||
 		!strings.Contains(err.Error(), "certificate") {
 		t.Errorf("an untrusted certificate is accepted: %v", err)
 	}
@@ -151,7 +151,7 @@ func TestResponsesFromOtherServersAreRejected(t *testing.T) {
 		if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": "bha_secret"}`, server.URL)); err != nil {
 			t.Fatal(err)
 		}
-		_, err := c.apply("bulkhead_policy", c.parseConfig("bulkhead_policy", `{"name": "p"}`), c.null("bulkhead_policy"))
+		_, err := c.apply("bulkhead_policy", c.parseConfig("bulkhead_policy", `{"name": "p"}`), c.nullValue("bulkhead_policy"))
 		if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\x1b") {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
 		}
@@ -163,7 +163,7 @@ func TestResponsesFromOtherServersAreRejected(t *testing.T) {
 }
 
 func TestImportRejectsMalformedIDs(t *testing.T) {
-	c := newCore(t, admintest.New(t, nil))
+	c := newFakeTofuCore(t, admintest.New(t, nil))
 	for name, wrong := range map[string][]string{
 		"bulkhead_tenant":          {"", "a/b"},
 		"bulkhead_project":         {"", "web", "/web", "acme/"},

@@ -22,7 +22,7 @@ const (
 	tenantAttribute        = "tenant"
 	projectAttribute       = "project"
 	credentialAttribute    = "credential_wo"
-	versionAttribute       = "credential_wo_version"
+	credentialVersionAttr  = "credential_wo_version"
 	hasCredentialAttribute = "has_credential"
 )
 
@@ -55,7 +55,7 @@ func credentialAttributes() attributes {
 			MarkdownDescription: "The upstream's credential. It is encrypted locally to the cluster's key, " +
 				"and is stored in neither plan nor state. Requires OpenTofu or Terraform 1.11.",
 		},
-		versionAttribute: schema.StringAttribute{
+		credentialVersionAttr: schema.StringAttribute{
 			Optional: true,
 			MarkdownDescription: "Arbitrary value. Change it whenever `credential_wo` changes, " +
 				"because write-only values cannot be compared.",

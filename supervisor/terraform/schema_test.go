@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
 )
 
-var update = flag.Bool("update", false, "regenerate testdata/schema.txt")
+var updateGolden = flag.Bool("update", false, "regenerate testdata/schema.txt")
 
 // Users' configurations depend on the schema, so it must not change by accident.
 func TestSchemaMatchesGoldenFile(t *testing.T) {
@@ -23,7 +23,7 @@ func TestSchemaMatchesGoldenFile(t *testing.T) {
 		describeAttributes(&out, "  ", s.Attributes)
 	}
 	const golden = "testdata/schema.txt"
-	if *update {
+	if *updateGolden {
 		if err := os.WriteFile(golden, []byte(out.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -80,14 +80,14 @@ func (a *API) registerHandlers(cfg *Config, common *base) {
 		&erasureHandlers{base: common, exporter: cfg.Workloads.Exporter},
 		&usageHandlers{base: common, usage: usage, workers: workers},
 		&requestLogHandlers{base: common, workers: workers, flushLedger: cfg.Billing.FlushLedger},
-		&billingHandlers{base: common, usage: usage, statements: cfg.Billing.Statements, receipts: cfg.Billing.Receipts, workers: workers},
+		&billingHandlers{base: common, usage: usage, statements: cfg.Billing.Statements, prover: cfg.Billing.Receipts, workers: workers},
 		&alertHandlers{base: common, alerter: cfg.Billing.Alerter},
 		&auditHandlers{base: common, store: cfg.AuditStore},
-		&clusterHandlers{base: common, membership: membership, node: cfg.Node, version: cfg.Version},
+		&clusterHandlers{base: common, membership: membership, nodeID: cfg.Node, version: cfg.Version},
 		&backupHandlers{base: common, snapshots: cfg.Cluster.Snapshots, shares: cfg.Cluster.Shares, rekey: cfg.Cluster.Rekey},
 		&pluginHandlers{base: common, store: cfg.Uploads.Plugins, checkPlugin: cfg.Uploads.CheckPlugin},
 		&sliceHandlers{base: common, membership: membership},
-		&modelHandlers{base: common, models: cfg.Workloads.Models, weights: cfg.Uploads.Weights},
+		&modelHandlers{base: common, models: cfg.Workloads.Models, weightStore: cfg.Uploads.Weights},
 	}
 	for _, group := range groups {
 		group.register(a)
@@ -142,7 +142,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !strings.HasPrefix(r.URL.Path, basePath+"/"):
 		problem.Write(w, http.StatusNotFound, noSuchRoute)
 	case pattern == "":
-		writeUnmatched(w, r, handler)
+		writeUnmatchedRoute(w, r, handler)
 	default:
 		a.mux.ServeHTTP(w, r)
 	}
@@ -151,9 +151,9 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // noSuchRoute is the detail of the 404 response for a path that no operation has.
 const noSuchRoute = "there is no such route"
 
-// writeUnmatched responds with 404 or 405 as a problem document. It runs fallback, the ServeMux's own
+// writeUnmatchedRoute responds with 404 or 405 as a problem document. It runs fallback, the ServeMux's own
 // plain-text error handler, to find out which of the two applies.
-func writeUnmatched(w http.ResponseWriter, r *http.Request, fallback http.Handler) {
+func writeUnmatchedRoute(w http.ResponseWriter, r *http.Request, fallback http.Handler) {
 	recorder := &headerRecorder{header: http.Header{}}
 	fallback.ServeHTTP(recorder, r)
 	if recorder.status != http.StatusMethodNotAllowed {

@@ -22,11 +22,11 @@ func TestNewRejectsEmptyConfig(t *testing.T) {
 // GET, HEAD and OPTIONS must never reach the state machine, whatever the path.
 func TestSafeMethodsDoNotChangeState(t *testing.T) {
 	f := newAcmeFixture(t)
-	key := f.createKey(botKey("prod"))
+	key := f.createKey(botKeyRequest("prod"))
 	index := f.view().Index()
 	fillParams := strings.NewReplacer("{id}", string(key.ID), "{tenant}", "acme", "{name}", "x")
 
-	routes := slices.Collect(maps.Values(f.operations()))
+	routes := slices.Collect(maps.Values(f.routesByOperation()))
 	for _, route := range routes {
 		_, pattern, _ := strings.Cut(route, " ")
 		isReadable := slices.Contains(routes, "GET "+pattern)
@@ -79,9 +79,9 @@ func TestRepeatedWriteWithIdempotencyKeyTakesEffectOnce(t *testing.T) {
 	f := newAcmeFixture(t)
 
 	// The server does not store the key's secret, so it can return only the ID again.
-	create := f.with(wire.HeaderIdempotencyKey, "create-0001")
-	key := create.createKey(botKey("prod"))
-	repeated := create.expect(409, "POST", "/keys", botKey("prod"))
+	create := f.withHeader(wire.HeaderIdempotencyKey, "create-0001")
+	key := create.createKey(botKeyRequest("prod"))
+	repeated := create.expect(409, "POST", "/keys", botKeyRequest("prod"))
 	if !strings.Contains(repeated.body, string(key.ID)) || strings.Contains(repeated.body, key.Key) {
 		t.Errorf("repeated creation: got %v, want the key's ID but not its secret", repeated)
 	}
@@ -89,22 +89,22 @@ func TestRepeatedWriteWithIdempotencyKeyTakesEffectOnce(t *testing.T) {
 		t.Errorf("one write created %d keys", n)
 	}
 
-	suspend := f.with(wire.HeaderIdempotencyKey, "suspend-0001")
+	suspend := f.withHeader(wire.HeaderIdempotencyKey, "suspend-0001")
 	suspend.expect(200, "POST", "/tenants/acme/suspend", nil)
 	suspend.expect(200, "POST", "/tenants/acme/suspend", nil)
 	suspend.expect(409, "POST", "/tenants/acme/resume", nil) // a different write with the same key
-	f.with(wire.HeaderIdempotencyKey, "short").expect(422, "POST", "/tenants/acme/resume", nil)
+	f.withHeader(wire.HeaderIdempotencyKey, "short").expect(422, "POST", "/tenants/acme/resume", nil)
 }
 
 func TestIdempotencyKeysAreScopedToTheCaller(t *testing.T) {
-	f := newBankFixture(t).with(wire.HeaderIdempotencyKey, "deploy-2026")
-	first := f.as(owner).createKey(botKey("prod"))
-	second := f.as(globexOwner).createKey(wire.CreateKey{Tenant: "globex", Project: "shop", Env: "prod", ServiceAccount: "bot"})
+	f := newBankFixture(t).withHeader(wire.HeaderIdempotencyKey, "deploy-2026")
+	first := f.withToken(acmeOwner).createKey(botKeyRequest("prod"))
+	second := f.withToken(globexOwner).createKey(wire.CreateKey{Tenant: "globex", Project: "shop", Env: "prod", ServiceAccount: "bot"})
 	if first.ID == second.ID || first.Key == second.Key {
 		t.Errorf("two users received the same key: %+v and %+v", first, second)
 	}
-	f.as(owner).expect(409, "POST", "/keys", botKey("prod"))
-	f.as(platformAdmin).expect(200, "PUT", "/plugins/x", elfMagic)
+	f.withToken(acmeOwner).expect(409, "POST", "/keys", botKeyRequest("prod"))
+	f.withToken(platformAdmin).expect(200, "PUT", "/plugins/x", elfMagic)
 }
 
 func TestOverlongFiltersAreRejected(t *testing.T) {

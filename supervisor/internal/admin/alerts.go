@@ -31,21 +31,21 @@ type alertHandlers struct {
 }
 
 func (h *alertHandlers) register(api *API) {
-	handle(api, get("list-alerts", "/alerts", "List the usage alerts of the last 40 days, newest first"),
+	registerOperation(api, get("list-alerts", "/alerts", "List the usage alerts of the last 40 days, newest first"),
 		h.describeList("alerts"), h.listAlerts)
-	handle(api, post("ack-alert", "/tenants/{tenant}/alerts/{id}/ack", "Acknowledge an alert and lift the limits that it imposed"),
+	registerOperation(api, post("ack-alert", "/tenants/{tenant}/alerts/{id}/ack", "Acknowledge an alert and lift the limits that it imposed"),
 		h.describeAck, h.ackAlert)
-	handle(api, post("test-alert-rule", "/alert-rules/{name}/test", "Send a test message to the destination of an AlertRule"),
-		h.describeRuleTest, h.testRule)
-	handle(api, get("usage-digest", "/tenants/{tenant}/digest", "Get the daily usage report for the tenant's owner"),
-		h.describeTenant, h.getDigest)
+	registerOperation(api, post("test-alert-rule", "/alert-rules/{name}/test", "Send a test message to the destination of an AlertRule"),
+		h.describeRuleTest, h.sendTestAlert)
+	registerOperation(api, get("usage-digest", "/tenants/{tenant}/digest", "Get the daily usage report for the tenant's owner"),
+		h.describeTenant, h.getDailyDigest)
 }
 
 func (h *alertHandlers) listAlerts(ctx context.Context, in *tenantFilterInput) (*response[[]wire.Alert], error) {
 	view := h.view()
 	alerts := []wire.Alert{}
 	for _, alert := range slices.Backward(view.Alerts(bulkhead.TenantID(in.Tenant))) {
-		if alert.Rule == command.DigestRule || !isListed(ctx, in.Tenant, alert.Tenant) {
+		if alert.Rule == command.DigestRule || !isTenantListed(ctx, in.Tenant, alert.Tenant) {
 			continue
 		}
 		row := wire.Alert{
@@ -98,7 +98,7 @@ func (h *alertHandlers) ackAlert(ctx context.Context, in *ackAlertInput) (*noCon
 
 	ack := &command.AlertAck{By: callerName(ctx), Reason: authz.CallerFrom(ctx).Reason, At: time.Now().UnixMilli()}
 	cmd := &command.SetAlerts{Alerts: []command.Alert{{Tenant: tenant, ID: in.ID, Ack: ack}}}
-	_, err := h.propose(ctx, "acknowledge alert", in.commandID, cmd, tenant)
+	_, err := h.commitAndEnforce(ctx, "acknowledge alert", in.commandID, cmd, tenant)
 	return nil, err
 }
 
@@ -115,8 +115,8 @@ func (h *alertHandlers) describeRuleTest(_ context.Context, in *alertRuleInput) 
 	return resource, err
 }
 
-// testRule sends a test message. If the destination rejects it, the response is 502 with the reason.
-func (h *alertHandlers) testRule(ctx context.Context, in *alertRuleInput) (*noContent, error) {
+// sendTestAlert sends a test message. If the destination rejects it, the response is 502 with the reason.
+func (h *alertHandlers) sendTestAlert(ctx context.Context, in *alertRuleInput) (*noContent, error) {
 	err := h.alerter.SendTest(ctx, manifest.Ref{Kind: manifest.KindAlertRule, Tenant: bulkhead.TenantID(in.Tenant), Name: in.Name})
 	if _, ok := errors.AsType[*bulkhead.Error](err); ok {
 		return nil, h.toProblem("test alert rule", err)
@@ -127,7 +127,7 @@ func (h *alertHandlers) testRule(ctx context.Context, in *alertRuleInput) (*noCo
 	return nil, nil
 }
 
-func (h *alertHandlers) getDigest(ctx context.Context, in *tenantReadInput) (*response[wire.Digest], error) {
+func (h *alertHandlers) getDailyDigest(ctx context.Context, in *tenantReadInput) (*response[wire.Digest], error) {
 	text, err := h.alerter.Digest(ctx, bulkhead.TenantID(in.Tenant), time.Now())
 	if err != nil {
 		return nil, h.toProblem("build usage digest", err)

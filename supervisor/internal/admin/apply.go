@@ -28,11 +28,11 @@ type applyInput struct {
 
 // applyPlan is the result of comparing the objects of an apply request with the state.
 type applyPlan struct {
-	view     *state.View       // the state that the objects were compared with
-	desired  []manifest.Object // the request's objects, with unchanged credentials as they are stored
-	diff     manifest.Plan
-	problems []manifest.Problem // validation errors, any of which rejects the request
-	warnings []string
+	view           *state.View       // the state that the objects were compared with
+	desiredObjects []manifest.Object // the request's objects, with unchanged credentials as they are stored
+	diff           manifest.Plan
+	problems       []manifest.Problem // validation errors, any of which rejects the request
+	warnings       []string
 }
 
 // changedRefs returns the objects that the plan creates, updates or deletes.
@@ -40,11 +40,11 @@ func (p *applyPlan) changedRefs() []manifest.Ref {
 	return slices.Concat(p.diff.Created, p.diff.Updated, p.diff.Pruned)
 }
 
-// command returns the command that executes the plan. It omits unchanged objects.
-func (p *applyPlan) command() *command.Apply {
+// buildCommand returns the command that executes the plan. It omits unchanged objects.
+func (p *applyPlan) buildCommand() *command.Apply {
 	unchanged := refSet(p.diff.Unchanged)
 	cmd := &command.Apply{Delete: p.diff.Pruned}
-	for _, object := range p.desired {
+	for _, object := range p.desiredObjects {
 		if !unchanged[object.Ref] {
 			cmd.Upsert = append(cmd.Upsert, object)
 		}
@@ -71,10 +71,10 @@ func (h *objectHandlers) describeApply(ctx context.Context, in *applyInput) (aut
 	current := view.AllObjects()
 	plan := &in.plan
 	plan.view = view
-	plan.desired = slices.Clone(in.Body.Objects)
-	plan.problems = h.keepUnchangedCredentials(view, plan.desired)
-	managed := managedObjects(caller.Principal, current, refsOf(plan.desired), resource.Tenants)
-	plan.diff = manifest.Diff(managed, plan.desired, in.Body.Prune)
+	plan.desiredObjects = slices.Clone(in.Body.Objects)
+	plan.problems = h.keepUnchangedCredentials(view, plan.desiredObjects)
+	managed := managedObjects(caller.Principal, current, refsOf(plan.desiredObjects), resource.Tenants)
+	plan.diff = manifest.Diff(managed, plan.desiredObjects, in.Body.Prune)
 	plan.validate(current)
 
 	// Without changes, the attempt is recorded in the log of every tenant that the request names.
@@ -99,7 +99,7 @@ func (p *applyPlan) describeChanges(resource *authz.Resource, current []manifest
 	}
 
 	before := newAuditedObjects(current, changed, dryRun)
-	after := newAuditedObjects(p.desired, changed, dryRun)
+	after := newAuditedObjects(p.desiredObjects, changed, dryRun)
 	resource.Before, resource.After = before, after
 	resource.ForTenant = func(tenant bulkhead.TenantID) (any, any) {
 		return before.forTenant(tenant), after.forTenant(tenant)
@@ -111,10 +111,10 @@ func (p *applyPlan) describeChanges(resource *authz.Resource, current []manifest
 func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[wire.Applied], error) {
 	plan := &in.plan
 	if len(plan.problems) > 0 {
-		return nil, invalidManifests(plan.problems)
+		return nil, invalidManifestsError(plan.problems)
 	}
 
-	cmd := plan.command()
+	cmd := plan.buildCommand()
 	after, err := plan.view.DryRun(cmd)
 	if err != nil {
 		return nil, h.toProblem("apply", err)
@@ -143,7 +143,7 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 		}
 	}
 
-	_, err = h.propose(ctx, "apply", in.commandID, cmd, affectedTenants(h.view(), plan.changedRefs())...)
+	_, err = h.commitAndEnforce(ctx, "apply", in.commandID, cmd, affectedTenants(h.view(), plan.changedRefs())...)
 	return respond(out), err
 }
 

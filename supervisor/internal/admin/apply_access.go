@@ -76,8 +76,8 @@ func refsNeedingWriteAccess(principal access.Principal, view *state.View, object
 // gainsNetworkPrivilege reports whether desired may reach private addresses or counts as self-hosted,
 // although stored did not have that privilege for the same URL. stored is nil for a new object.
 func gainsNetworkPrivilege(stored, desired manifest.Spec) bool {
-	storedURL, storedAllowsPrivate := destinationOf(stored)
-	desiredURL, desiredAllowsPrivate := destinationOf(desired)
+	storedURL, storedAllowsPrivate := credentialDestination(stored)
+	desiredURL, desiredAllowsPrivate := credentialDestination(desired)
 	if storedURL != desiredURL {
 		return desiredAllowsPrivate || declaresOwnHosting(desired)
 	}
@@ -93,9 +93,9 @@ func declaresOwnHosting(spec manifest.Spec) bool {
 	return ok && provider.Hosting == manifest.HostingOwn
 }
 
-// destinationOf returns the URL to which an object sends its credential, and whether that URL may
+// credentialDestination returns the URL to which an object sends its credential, and whether that URL may
 // resolve to a private address.
-func destinationOf(spec manifest.Spec) (url string, allowPrivate bool) {
+func credentialDestination(spec manifest.Spec) (url string, allowPrivate bool) {
 	switch spec := spec.(type) {
 	case *manifest.Provider:
 		return providers.Effective(spec).BaseURL, spec.AllowPrivate

@@ -13,8 +13,8 @@ import (
 // newlyExpiredKeys returns the keys that are valid in the state before but not in the state after,
 // because a policy or an environment shortens the maximum lifetime of keys.
 func newlyExpiredKeys(before, after *state.View, now time.Time) []command.Key {
-	isValidBefore := keyValidator(before, now)
-	isValidAfter := keyValidator(after, now)
+	isValidBefore := activeKeyFilter(before, now)
+	isValidAfter := activeKeyFilter(after, now)
 
 	var expired []command.Key
 	before.RangeKeys(func(key *command.Key) bool {
@@ -26,9 +26,9 @@ func newlyExpiredKeys(before, after *state.View, now time.Time) []command.Key {
 	return expired
 }
 
-// keyValidator returns a function that reports whether a key is neither revoked nor expired under the
+// activeKeyFilter returns a function that reports whether a key is neither revoked nor expired under the
 // settings in view. It computes the settings of each environment once.
-func keyValidator(view *state.View, now time.Time) func(*command.Key) bool {
+func activeKeyFilter(view *state.View, now time.Time) func(*command.Key) bool {
 	type environment struct {
 		tenant       bulkhead.TenantID
 		project, env string

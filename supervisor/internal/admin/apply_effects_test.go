@@ -18,17 +18,17 @@ func TestPlanReportsKeysThatAShorterLifetimeExpires(t *testing.T) {
 	f.Cluster.AdvanceClock(-2 * time.Hour)
 	f.apply(bankManifest)
 	globexKey := wire.CreateKey{Tenant: "globex", Project: "shop", Env: "prod", ServiceAccount: "bot"}
-	for _, req := range []wire.CreateKey{botKey("prod"), botKey("test"), globexKey, globexKey} {
+	for _, req := range []wire.CreateKey{botKeyRequest("prod"), botKeyRequest("test"), globexKey, globexKey} {
 		f.createKey(req)
 	}
-	revoked := f.createKey(botKey("prod"))
+	revoked := f.createKey(botKeyRequest("prod"))
 	f.expect(200, "POST", keyPath(revoked.ID, "revoke"), nil)
 
 	for lifetime, want := range map[string][]string{
 		"1h": {"expires 3 keys of 2 tenants immediately: older than the new maximum lifetime"},
 		"3h": nil,
 	} {
-		plan := f.applyRequest(wire.Apply{Objects: f.parse(maxKeyLifePolicy(lifetime)), DryRun: true})
+		plan := f.applyRequest(wire.Apply{Objects: f.parseManifest(maxKeyLifePolicy(lifetime)), DryRun: true})
 		if !slices.Equal(plan.Effects, want) {
 			t.Errorf("effects of a lifetime of %s = %q, want %q", lifetime, plan.Effects, want)
 		}

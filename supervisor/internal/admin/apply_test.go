@@ -26,7 +26,7 @@ func formatRefs(refs []manifest.Ref) string {
 
 func TestApplyCreatesUpdatesAndPrunesObjects(t *testing.T) {
 	f := newFixture(t)
-	plan := f.applyRequest(wire.Apply{Objects: f.parse(acmeManifest), DryRun: true})
+	plan := f.applyRequest(wire.Apply{Objects: f.parseManifest(acmeManifest), DryRun: true})
 	if len(plan.Created) != 5 || !plan.DryRun || f.view().Index() != 0 {
 		t.Fatalf("dry run: %+v at index %d", plan, f.view().Index())
 	}
@@ -34,7 +34,7 @@ func TestApplyCreatesUpdatesAndPrunesObjects(t *testing.T) {
 	if applied := f.apply(acmeManifest); len(applied.Created) != 5 {
 		t.Fatalf("first apply: %+v", applied)
 	}
-	f.checkAwaited("acme")
+	f.checkAwaitedTenants("acme")
 
 	// The credential is sealed again, so its ciphertext differs although it is unchanged.
 	index := f.view().Index()
@@ -48,7 +48,7 @@ func TestApplyCreatesUpdatesAndPrunesObjects(t *testing.T) {
 	}
 
 	tenantOnly, _, _ := strings.Cut(acmeManifest, "---")
-	applied = f.applyRequest(wire.Apply{Objects: f.parse(tenantOnly), Prune: true})
+	applied = f.applyRequest(wire.Apply{Objects: f.parseManifest(tenantOnly), Prune: true})
 	if len(applied.Pruned) != 4 || len(f.view().Objects(manifest.KindRoute)) != 0 {
 		t.Errorf("apply with pruning: %+v", applied)
 	}
@@ -57,16 +57,16 @@ func TestApplyCreatesUpdatesAndPrunesObjects(t *testing.T) {
 func TestOneInvalidObjectRejectsTheWholeApply(t *testing.T) {
 	f := newFixture(t)
 	replaced := func(old, replacement string) []manifest.Object {
-		return f.parse(strings.Replace(acmeManifest, old, replacement, 1))
+		return f.parseManifest(strings.Replace(acmeManifest, old, replacement, 1))
 	}
 	withCredential := func(sealed []byte) []manifest.Object {
-		objects := f.parse(acmeManifest)
+		objects := f.parseManifest(acmeManifest)
 		objects[3].Spec.(*manifest.Provider).Credential.Sealed = sealed
 		return objects
 	}
 	corrupt := f.sealCredential("acme", "main")
 	corrupt[40] ^= 1
-	negativeLimit := f.parse(acmeManifest)
+	negativeLimit := f.parseManifest(acmeManifest)
 	negativeLimit[0].Spec.(*manifest.Tenant).Limits = &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(-1))}}
 	const privateRule = "---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: alertmanager, url: \"http://10.0.0.1:9093\"}\n"
 
@@ -81,8 +81,8 @@ func TestOneInvalidObjectRejectsTheWholeApply(t *testing.T) {
 		{"credential of another tenant", withCredential(f.sealCredential("globex", "main")), "Provider acme/main: spec.credential"},
 		{"unsealed credential", withCredential(nil), "is not sealed to this cluster"},
 		{"negative limit", negativeLimit, "must not be negative"},
-		{"private webhook", f.parse(acmeManifest + privateRule), "AlertRule w: spec.url"},
-		{"duplicate object", append(f.parse(acmeManifest), f.parse(acmeManifest)[0]), "is defined more than once"},
+		{"private webhook", f.parseManifest(acmeManifest + privateRule), "AlertRule w: spec.url"},
+		{"duplicate object", append(f.parseManifest(acmeManifest), f.parseManifest(acmeManifest)[0]), "is defined more than once"},
 	}
 	for _, tt := range tests {
 		resp := f.do("POST", "/apply", wire.Apply{Objects: tt.objects})
@@ -136,45 +136,45 @@ func TestPruneDeletesOnlyWritableObjectsOfTheNamedTenants(t *testing.T) {
 	f.expect(200, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot"})
 
 	tests := []struct{ token, yaml, wantPruned, wantUnchanged string }{
-		{owner, project, "Provider/main Route/fast ServiceAccount/bot", "Project/web"},
+		{acmeOwner, project, "Provider/main Route/fast ServiceAccount/bot", "Project/web"},
 		{ownerOfBoth, project, "Provider/main Route/fast ServiceAccount/bot", "Project/web"},
-		{powerUser, account, "ServiceAccount/bot", ""},
+		{acmePowerUser, account, "ServiceAccount/bot", ""},
 	}
 	for _, tt := range tests {
-		plan := f.as(tt.token).applyRequest(wire.Apply{Objects: f.parse(tt.yaml), Prune: true, DryRun: true})
+		plan := f.withToken(tt.token).applyRequest(wire.Apply{Objects: f.parseManifest(tt.yaml), Prune: true, DryRun: true})
 		if formatRefs(plan.Pruned) != tt.wantPruned || formatRefs(plan.Unchanged) != tt.wantUnchanged {
 			t.Errorf("%s prunes %v and keeps %v, want %q and %q", tt.token, plan.Pruned, plan.Unchanged, tt.wantPruned, tt.wantUnchanged)
 		}
-		f.as(tt.token).expect(403, "POST", "/apply", wire.Apply{Prune: true}) // An empty manifest names no tenant.
+		f.withToken(tt.token).expect(403, "POST", "/apply", wire.Apply{Prune: true}) // An empty manifest names no tenant.
 	}
 
 	const globexProject = "---\nkind: Project\nmetadata: {name: shop, tenant: globex}\nspec: {environments: {prod: {}}}\n"
-	f.as(twoTenants).expectApply(200, project)
-	f.as(twoTenants).expectApply(403, project+globexProject)
+	f.withToken(userOfTwoTenants).expectApply(200, project)
+	f.withToken(userOfTwoTenants).expectApply(403, project+globexProject)
 }
 
 // The result "unchanged" would confirm a guess at an object or a credential that the caller may not read.
-func TestApplyDoesNotConfirmUnreadableContent(t *testing.T) {
+func TestApplyDoesNotRevealWhetherUnreadableObjectsMatch(t *testing.T) {
 	const (
 		policy  = "kind: Policy\nmetadata: {name: house}\nspec: {models: [tiny]}\n"
 		account = "kind: ServiceAccount\nmetadata: {name: bot, tenant: acme, project: web}\nspec: {owner: dev@bank.example}\n---\n"
 	)
 	f := newBankFixture(t)
 	f.apply(policy)
-	f.as(owner).expect(403, "POST", "/apply", wire.Apply{Objects: f.parse(account + policy), DryRun: true})
+	f.withToken(acmeOwner).expect(403, "POST", "/apply", wire.Apply{Objects: f.parseManifest(account + policy), DryRun: true})
 
-	provider := f.parse(`{kind: Provider, metadata: {name: main, tenant: acme},
+	provider := f.parseManifest(`{kind: Provider, metadata: {name: main, tenant: acme},
   spec: {adapter: openai, base_url: "https://upstream.example/v1"}}`)
-	f.as(powerUser).expect(200, "POST", "/apply", wire.Apply{Objects: provider, DryRun: true})
+	f.withToken(acmePowerUser).expect(200, "POST", "/apply", wire.Apply{Objects: provider, DryRun: true})
 
 	provider[0].Spec = provider[0].Spec.(manifest.CredentialHolder).WithSecret(&manifest.Credential{Sealed: []byte("sealed")})
 	f.propose(&command.Apply{Upsert: provider})
-	f.as(powerUser).expect(403, "POST", "/apply", wire.Apply{Objects: provider, DryRun: true})
+	f.withToken(acmePowerUser).expect(403, "POST", "/apply", wire.Apply{Objects: provider, DryRun: true})
 }
 
 // An owner must be able to apply the output of "bulkhead get all", which includes the Tenant itself.
 func TestUnchangedObjectsNeedNoWritePermission(t *testing.T) {
-	f := newBankFixture(t).as(owner)
+	f := newBankFixture(t).withToken(acmeOwner)
 	var list wire.Objects
 	f.get("/objects").decode(&list)
 
@@ -191,10 +191,10 @@ func TestUnchangedObjectsNeedNoWritePermission(t *testing.T) {
 	f.expect(403, "POST", "/apply", wire.Apply{Objects: list.Objects})
 }
 
-func TestDryRunIfDestructiveDeletesNothing(t *testing.T) {
+func TestDryRunIfDestructiveOptionPreventsDeletions(t *testing.T) {
 	f := newBankFixture(t)
 	claim := manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: "acme", Name: "cpu"}
-	objects := slices.DeleteFunc(f.parse(bankManifest), func(object manifest.Object) bool { return object.Ref == claim })
+	objects := slices.DeleteFunc(f.parseManifest(bankManifest), func(object manifest.Object) bool { return object.Ref == claim })
 
 	for _, dryRunIfDestructive := range []bool{true, false} {
 		plan := f.applyRequest(wire.Apply{Objects: objects, Prune: true, DryRunIfDestructive: dryRunIfDestructive})
@@ -213,34 +213,34 @@ func TestOnlyPlatformAdminAllowsPrivateAddresses(t *testing.T) {
 		token, host, fields string
 		status              int
 	}{
-		{owner, "10.0.0.1", "", 200},
-		{owner, "10.0.0.1", ", allow_private: true", 403},
+		{acmeOwner, "10.0.0.1", "", 200},
+		{acmeOwner, "10.0.0.1", ", allow_private: true", 403},
 		{platformAdmin, "10.0.0.1", ", allow_private: true", 200},
-		{owner, "10.0.0.1", ", allow_private: true, timeout: 60s", 200},
-		{owner, "10.0.0.1", ", allow_private: true, hosting: own", 403},
+		{acmeOwner, "10.0.0.1", ", allow_private: true, timeout: 60s", 200},
+		{acmeOwner, "10.0.0.1", ", allow_private: true, hosting: own", 403},
 		{platformAdmin, "10.0.0.1", ", hosting: own", 200},
-		{owner, "10.0.0.1", ", hosting: own", 200},
-		{owner, "10.0.0.2", ", hosting: own", 403},
-		{owner, "10.0.0.1", ", allow_private: true, hosting: own", 403},
+		{acmeOwner, "10.0.0.1", ", hosting: own", 200},
+		{acmeOwner, "10.0.0.2", ", hosting: own", 403},
+		{acmeOwner, "10.0.0.1", ", allow_private: true, hosting: own", 403},
 		{platformAdmin, "10.0.0.1", ", allow_private: true, hosting: own", 200},
-		{owner, "10.0.0.2", ", allow_private: true", 403},
-		{owner, "10.0.0.2", "", 200},
-		{owner, "10.0.0.1", ", allow_private: true", 403},
+		{acmeOwner, "10.0.0.2", ", allow_private: true", 403},
+		{acmeOwner, "10.0.0.2", "", 200},
+		{acmeOwner, "10.0.0.1", ", allow_private: true", 403},
 	}
 	const provider = "kind: Provider\nmetadata: {name: lan, tenant: acme}\nspec: {adapter: openai, base_url: \"http://%s/v1\"%s}\n"
 	for i, step := range steps {
-		objects := f.parse(fmt.Sprintf(provider, step.host, step.fields))
-		if resp := f.as(step.token).do("POST", "/apply", wire.Apply{Objects: objects}); resp.status != step.status {
+		objects := f.parseManifest(fmt.Sprintf(provider, step.host, step.fields))
+		if resp := f.withToken(step.token).do("POST", "/apply", wire.Apply{Objects: objects}); resp.status != step.status {
 			t.Fatalf("step %d, %+v: got %v", i, step, resp)
 		}
 	}
 
 	const rule = "kind: AlertRule\nmetadata: {name: w, tenant: acme}\nspec: {format: slack, url: \"http://10.0.0.1\", allow_private: true}\n"
-	f.as(owner).expectApply(403, rule)
+	f.withToken(acmeOwner).expectApply(403, rule)
 }
 
 func TestChangedInstructionsRequireANewVersion(t *testing.T) {
-	f := newBankFixture(t).as(owner)
+	f := newBankFixture(t).withToken(acmeOwner)
 	steps := []struct {
 		spec   string
 		status int

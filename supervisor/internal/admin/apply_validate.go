@@ -21,20 +21,20 @@ import (
 // validate adds the problems and warnings of the state that results from executing the plan. current
 // holds all objects of p.view.
 func (p *applyPlan) validate(current []manifest.Object) {
-	result := manifest.Overlay(current, p.desired, p.diff.Pruned)
+	result := manifest.Overlay(current, p.desiredObjects, p.diff.Pruned)
 	p.problems = slices.Concat(
 		p.problems,
-		checkTimeZones(p.desired),
-		checkDuplicates(p.desired),
-		checkInstructionVersions(p.view, p.desired),
-		checkPolicyEndpoints(p.desired),
-		providers.Check(p.desired),
-		alerting.Validate(p.desired),
+		checkTimeZones(p.desiredObjects),
+		checkDuplicates(p.desiredObjects),
+		checkInstructionVersions(p.view, p.desiredObjects),
+		checkPolicyEndpoints(p.desiredObjects),
+		providers.Check(p.desiredObjects),
+		alerting.Validate(p.desiredObjects),
 		manifest.Check(result),
 	)
 
 	// Warn only about the request's objects and the objects of the request's Tenants.
-	requested := refSet(refsOf(p.desired))
+	requested := refSet(refsOf(p.desiredObjects))
 	isRelevant := func(ref manifest.Ref) bool {
 		return requested[ref] || requested[manifest.Ref{Kind: manifest.KindTenant, Name: string(ref.Tenant)}]
 	}
@@ -42,12 +42,12 @@ func (p *applyPlan) validate(current []manifest.Object) {
 		p.warnings = append(p.warnings, warning.String())
 	}
 	if len(p.problems) == 0 {
-		p.warnings = append(p.warnings, tenfoldPriceWarnings(p.view, p.desired)...)
+		p.warnings = append(p.warnings, tenfoldPriceWarnings(p.view, p.desiredObjects)...)
 	}
 }
 
-// invalidManifests returns a 422 error with one detail per problem, located at "REF: FIELD".
-func invalidManifests(problems []manifest.Problem) error {
+// invalidManifestsError returns a 422 error with one detail per problem, located at "REF: FIELD".
+func invalidManifestsError(problems []manifest.Problem) error {
 	details := make([]error, len(problems))
 	for i, p := range problems {
 		details[i] = &huma.ErrorDetail{Location: p.Ref.String() + ": " + p.Field, Message: p.Reason}
@@ -184,8 +184,8 @@ func (h *objectHandlers) keepUnchangedCredentials(view *state.View, desired []ma
 		if holder.Secret() != nil {
 			keep, err = h.isSameSecret(object.Ref, storedCiphertext, holder.Secret().Sealed)
 		} else if storedCiphertext != nil {
-			storedURL, _ := destinationOf(stored)
-			desiredURL, _ := destinationOf(holder)
+			storedURL, _ := credentialDestination(stored)
+			desiredURL, _ := credentialDestination(holder)
 			keep = storedURL == desiredURL
 		}
 

@@ -40,23 +40,23 @@ type auditHandlers struct {
 
 func (h *auditHandlers) register(api *API) {
 	search := get("audit", "/audit", "Search an audit log, newest first; by default the platform's")
-	handle(api, search.withJSONLines("One record per line.", schemaOf[audit.Record](api)),
+	registerOperation(api, search.withJSONLines("One record per line.", schemaOf[audit.Record](api)),
 		h.describeSearch, h.search)
 
 	verify := get("verify-audit", "/audit/verify", "Verify this node's replica of an audit log; by default of all logs")
-	handle(api, verify.withJSONLines("One log per line, and then a summary with end and ok.", schemaOf[auditlog.LogReport](api)),
+	registerOperation(api, verify.withJSONLines("One log per line, and then a summary with end and ok.", schemaOf[auditlog.LogReport](api)),
 		h.describeVerify, h.verify)
 
 	export := get("export-audit", "/audit/export", "Export an audit log for offline verification; by default the platform's")
-	handle(api, export.withJSONLines("The records with their signed checkpoints.", nil),
+	registerOperation(api, export.withJSONLines("The records with their signed checkpoints.", nil),
 		h.describeExport, h.export)
 
-	handle(api, get("audit-key", "/audit/key", "Get the public key that verifies checkpoints and exports"),
-		describePlatform[noInput]("key of the audit log"), h.getKey)
+	registerOperation(api, get("audit-key", "/audit/key", "Get the public key that verifies checkpoints and exports"),
+		describePlatform[noInput]("key of the audit log"), h.getVerifierKey)
 }
 
-// selectedLog returns the name of the log that query selects, or defaultLog if it selects none.
-func selectedLog(query *wire.AuditLogQuery, defaultLog string) (string, error) {
+// selectedLogName returns the name of the log that query selects, or defaultLog if it selects none.
+func selectedLogName(query *wire.AuditLogQuery, defaultLog string) (string, error) {
 	switch {
 	case query.Log != "" && query.Tenant != "":
 		return "", problem.InvalidParam("log", "cannot be combined with tenant")
@@ -76,7 +76,7 @@ func selectedLog(query *wire.AuditLogQuery, defaultLog string) (string, error) {
 // logResource returns the resource of a request for an audit log. That is the log's tenant, which may have
 // been erased, or the platform for its own log and for all logs.
 func (h *auditHandlers) logResource(query *wire.AuditLogQuery, defaultLog string) (authz.Resource, error) {
-	log, err := selectedLog(query, defaultLog)
+	log, err := selectedLogName(query, defaultLog)
 	switch {
 	case err != nil:
 		return authz.Resource{}, err
@@ -97,12 +97,12 @@ func (h *auditHandlers) logResource(query *wire.AuditLogQuery, defaultLog string
 	return resource, nil
 }
 
-// storedLog is like selectedLog, but fails if this node does not store audit logs.
-func (h *auditHandlers) storedLog(query *wire.AuditLogQuery, defaultLog string) (string, error) {
+// storedLogName is like selectedLogName, but fails if this node does not store audit logs.
+func (h *auditHandlers) storedLogName(query *wire.AuditLogQuery, defaultLog string) (string, error) {
 	if h.store == nil {
 		return "", errNoAuditStore
 	}
-	return selectedLog(query, defaultLog)
+	return selectedLogName(query, defaultLog)
 }
 
 func (h *auditHandlers) describeSearch(_ context.Context, query *wire.AuditQuery) (authz.Resource, error) {
@@ -128,7 +128,7 @@ func checkAuditAction(action string) error {
 }
 
 func (h *auditHandlers) search(_ context.Context, in *wire.AuditQuery) (*huma.StreamResponse, error) {
-	log, err := h.storedLog(&in.AuditLogQuery, audit.Platform)
+	log, err := h.storedLogName(&in.AuditLogQuery, audit.Platform)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func (h *auditHandlers) describeVerify(_ context.Context, query *wire.AuditLogQu
 }
 
 func (h *auditHandlers) verify(_ context.Context, query *wire.AuditLogQuery) (*huma.StreamResponse, error) {
-	log, err := h.storedLog(query, allAuditLogs)
+	log, err := h.storedLogName(query, allAuditLogs)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +188,7 @@ func (h *auditHandlers) describeExport(_ context.Context, query *wire.AuditLogQu
 }
 
 func (h *auditHandlers) export(_ context.Context, query *wire.AuditLogQuery) (*huma.StreamResponse, error) {
-	log, err := h.storedLog(query, audit.Platform)
+	log, err := h.storedLogName(query, audit.Platform)
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +201,7 @@ func (h *auditHandlers) export(_ context.Context, query *wire.AuditLogQuery) (*h
 	}), nil
 }
 
-func (h *auditHandlers) getKey(context.Context, *noInput) (*response[wire.AuditKey], error) {
+func (h *auditHandlers) getVerifierKey(context.Context, *noInput) (*response[wire.AuditKey], error) {
 	if h.store == nil {
 		return nil, errNoAuditStore
 	}

@@ -83,20 +83,20 @@ func TestInvalidAuditQueriesAreRejected(t *testing.T) {
 
 func TestListOverSeveralTenantsIsRecordedInEachOfTheirLogs(t *testing.T) {
 	f := newBankFixture(t)
-	f.as(twoTenants).get("/objects")
-	f.checkEvents("tenant/acme single list-objects done", "tenant/globex single list-objects done")
+	f.withToken(userOfTwoTenants).get("/objects")
+	f.checkAuditEvents("tenant/acme single list-objects done", "tenant/globex single list-objects done")
 }
 
 func TestDangerousOperationsRequireAReason(t *testing.T) {
-	f := newFixture(t).as(platformAdmin).withReason("  ")
+	f := newFixture(t).withToken(platformAdmin).withReason("  ")
 	f.expect(422, "DELETE", "/cluster/nodes/n3", nil).mustContain(wire.HeaderReason)
 	f.expect(422, "PUT", "/cluster/snapshot", "snapshot").mustContain(wire.HeaderReason)
 	checkMembershipCalls(f)
-	f.checkEvents("platform single remove-node failed", "platform single restore-snapshot failed")
+	f.checkAuditEvents("platform single remove-node failed", "platform single restore-snapshot failed")
 }
 
 func TestOptionalReasonIsValidatedAndRecorded(t *testing.T) {
-	f := newFixture(t).as(platformAdmin)
+	f := newFixture(t).withToken(platformAdmin)
 	for name, reason := range map[string]string{
 		"too long":          strings.Repeat("x", 513),
 		"control character": "a\x1b[2Jb",
@@ -123,13 +123,13 @@ func TestAuditedOperationsFailWhileTheAuditLogIsUnavailable(t *testing.T) {
 		{platformAdmin, "GET", "/cluster/snapshot", ""},
 		{platformAdmin, "POST", "/tenants/acme/suspend", ""},
 		{platformAdmin, "POST", "/cluster/tokens", "{}"},
-		{owner, "GET", "/logs?tenant=acme", ""},
-		{owner, "POST", "/keys/{prod-key}/revoke", ""},
-		{noRole, "GET", "/keys", ""},
+		{acmeOwner, "GET", "/logs?tenant=acme", ""},
+		{acmeOwner, "POST", "/keys/{prod-key}/revoke", ""},
+		{userWithoutRole, "GET", "/keys", ""},
 		{globexOwner, "GET", "/keys?tenant=acme", ""},
 	}
 	for _, tt := range tests {
-		resp := f.as(tt.token).expect(503, tt.method, tt.path, tt.body)
+		resp := f.withToken(tt.token).expect(503, tt.method, tt.path, tt.body)
 		resp.mustContain(`"code":"audit_unavailable"`)
 		if strings.Contains(resp.body, "secret") || resp.header.Get("Retry-After") == "" {
 			t.Errorf("%s %s: got %v with headers %v, want Retry-After and no cause", tt.method, tt.path, resp, resp.header)
@@ -144,7 +144,7 @@ func TestAuditedOperationsFailWhileTheAuditLogIsUnavailable(t *testing.T) {
 
 	// Operators need these operations to diagnose the failure.
 	for _, path := range []string{"/status", "/cluster", "/whoami", "/sign-in"} {
-		f.as(platformAdmin).get(path)
+		f.withToken(platformAdmin).get(path)
 	}
 }
 
@@ -159,11 +159,11 @@ func TestWriteSucceedsIfOnlyItsOutcomeCannotBeRecorded(t *testing.T) {
 		return nil
 	})
 
-	key := f.as(owner).createKey(botKey("prod"))
+	key := f.withToken(acmeOwner).createKey(botKeyRequest("prod"))
 	if _, ok := f.view().Key(key.ID); !ok || key.Key == "" {
 		t.Errorf("key %s was not stored or not returned", key.ID)
 	}
-	f.checkEvents("tenant/acme intent create-key pending")
+	f.checkAuditEvents("tenant/acme intent create-key pending")
 }
 
 func TestOutcomeIsRecordedAfterTheClientDisconnects(t *testing.T) {
@@ -176,5 +176,5 @@ func TestOutcomeIsRecordedAfterTheClientDisconnects(t *testing.T) {
 	})
 
 	f.doContext(ctx, "POST", "/tenants/acme/suspend", nil)
-	f.checkEvents("tenant/acme intent suspend-tenant pending", "tenant/acme outcome suspend-tenant done")
+	f.checkAuditEvents("tenant/acme intent suspend-tenant pending", "tenant/acme outcome suspend-tenant done")
 }

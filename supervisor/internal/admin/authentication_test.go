@@ -20,7 +20,7 @@ import (
 // some routes that do not exist.
 func protectedRoutes(f *fixture) []string {
 	routes := []string{"GET " + apiPrefix + "/nothing", "GET /", "GET /console", "POST /openapi.json", "GET /openapi.yaml"}
-	for id, route := range f.operations() {
+	for id, route := range f.routesByOperation() {
 		method, path, _ := strings.Cut(route, " ")
 		methods := []string{"OPTIONS", "TRACE", "CONNECTX"}
 		if id != "sign-in" {
@@ -82,7 +82,7 @@ func TestIncompletePrincipalPanicsInDevelopment(t *testing.T) {
 		"anonymous method": {Subject: "x", Method: access.Anonymous, Platform: admins},
 	} {
 		f.users.byToken["broken"] = principal
-		if !panics(func() { f.as("broken").do("GET", "/whoami", nil) }) {
+		if !panics(func() { f.withToken("broken").do("GET", "/whoami", nil) }) {
 			t.Errorf("%s: the request did not panic", name)
 		}
 	}
@@ -97,9 +97,9 @@ func panics(fn func()) (panicked bool) {
 func TestIncompletePrincipalIsRejectedInProduction(t *testing.T) {
 	f := newFixture(t, func(cfg *admin.Config) { cfg.Log = zap.NewNop() })
 	f.users.byToken["broken"] = access.Principal{}
-	f.as("broken").expect(401, "GET", "/whoami", nil)
-	if f.users.failures != 1 {
-		t.Errorf("counted %d authentication failures, want 1", f.users.failures)
+	f.withToken("broken").expect(401, "GET", "/whoami", nil)
+	if f.users.failedAuthCount != 1 {
+		t.Errorf("counted %d authentication failures, want 1", f.users.failedAuthCount)
 	}
 }
 
@@ -111,26 +111,26 @@ func TestIdentityProviderOutageReturns503(t *testing.T) {
 		context.DeadlineExceeded,
 	} {
 		f.users.err = err
-		resp := f.as(owner).do("GET", "/keys", nil)
+		resp := f.withToken(acmeOwner).do("GET", "/keys", nil)
 		if resp.status != 503 || strings.Contains(resp.body, "secret") || resp.header.Get("WWW-Authenticate") != "" {
 			t.Errorf("%v: got %v, want status 503 without the cause or a challenge", err, resp)
 		}
 	}
 
 	f.get("/keys") // The admin token does not depend on the identity provider.
-	if f.users.failures != 0 {
-		t.Errorf("the outage was counted as %d authentication failures", f.users.failures)
+	if f.users.failedAuthCount != 0 {
+		t.Errorf("the outage was counted as %d authentication failures", f.users.failedAuthCount)
 	}
 }
 
 func TestWhoamiListsRolesAndAllowedActions(t *testing.T) {
 	f := newBankFixture(t)
 	whoami := func(token string) (out wire.Whoami) {
-		f.as(token).get("/whoami").decode(&out)
+		f.withToken(token).get("/whoami").decode(&out)
 		return out
 	}
 
-	got := whoami(twoTenants)
+	got := whoami(userOfTwoTenants)
 	if got.Email != "two-tenants@bank.example" || len(got.Tenants) != 2 || got.Tenants[0].Role != "tenant-owner" {
 		t.Errorf("user of two tenants: %+v", got)
 	}
@@ -138,7 +138,7 @@ func TestWhoamiListsRolesAndAllowedActions(t *testing.T) {
 		t.Errorf("actions of a tenant owner: %v", got.Actions)
 	}
 
-	got = whoami(noRole)
+	got = whoami(userWithoutRole)
 	if len(got.Tenants)+len(got.Platform) != 0 || !slices.Equal(got.Actions, []string{"sign-in", "whoami", "unwrap-key"}) {
 		t.Errorf("user without a role: %+v", got)
 	}
@@ -150,5 +150,5 @@ func TestWhoamiListsRolesAndAllowedActions(t *testing.T) {
 }
 
 func TestSignInInformationIsPublic(t *testing.T) {
-	newFixture(t).as("invalid").get("/sign-in").mustContain(`"providers":[]`)
+	newFixture(t).withToken("invalid").get("/sign-in").mustContain(`"providers":[]`)
 }

@@ -49,24 +49,24 @@ type backupHandlers struct {
 
 func (h *backupHandlers) register(api *API) {
 	save := get("save-snapshot", "/cluster/snapshot", "Download a snapshot of the replicated state, without the cluster key and key shares")
-	handle(api, save.withBinaryResponse("The snapshot."),
+	registerOperation(api, save.withBinaryResponse("The snapshot."),
 		describePlatform[noInput]("the replicated state"), h.saveSnapshot)
 
 	restore := put("restore-snapshot", "/cluster/snapshot", "Replace the state of all members with a snapshot")
-	handle(api, restore.withBinaryRequest("The snapshot."),
+	registerOperation(api, restore.withBinaryRequest("The snapshot."),
 		describePlatform[restoreSnapshotInput]("the replicated state"), h.restoreSnapshot)
 
 	drill := post("drill-snapshot", "/cluster/snapshot/drill", "Report the effects that restoring a snapshot would have")
-	handle(api, drill.withBinaryRequest("The snapshot."),
+	registerOperation(api, drill.withBinaryRequest("The snapshot."),
 		describePlatform[SnapshotUpload]("a snapshot"), h.drillSnapshot)
 
 	escrow := post("save-shares", "/cluster/shares/escrow", "Download the tenants' key shares as an encrypted escrow file")
-	handle(api, escrow.withBinaryResponse("An age-encrypted file."),
+	registerOperation(api, escrow.withBinaryResponse("An age-encrypted file."),
 		describeSaveShares, h.saveShares)
 
-	handle(api, put("restore-shares", "/cluster/shares", "Restore key shares from an escrow file to the members"),
+	registerOperation(api, put("restore-shares", "/cluster/shares", "Restore key shares from an escrow file to the members"),
 		describePlatform[restoreSharesInput](keySharesObject), h.restoreShares)
-	handle(api, post("rekey-cluster", "/cluster/rekey", "Seal every secret again with the first key in the nodes' key files"),
+	registerOperation(api, post("rekey-cluster", "/cluster/rekey", "Seal every secret again with the first key in the nodes' key files"),
 		describePlatform[WriteInput]("cluster key"), h.rekeyCluster)
 }
 

@@ -68,8 +68,8 @@ func (b *base) toProblem(action string, err error) error {
 	return problem.FromError(b.log, action, err)
 }
 
-// commit commits cmd and returns its result, without waiting until it is enforced.
-func (b *base) commit(ctx context.Context, action, commandID string, cmd command.Command) (any, error) {
+// commitCommand commits cmd and returns its result, without waiting until it is enforced.
+func (b *base) commitCommand(ctx context.Context, action, commandID string, cmd command.Command) (any, error) {
 	result, err := b.cluster.ProposeID(ctx, commandID, cmd)
 	if err != nil {
 		return nil, b.toProblem(action, err)
@@ -78,9 +78,9 @@ func (b *base) commit(ctx context.Context, action, commandID string, cmd command
 	return result, nil
 }
 
-// propose commits cmd, waits until every node enforces it for the given tenants, and returns its result.
-func (b *base) propose(ctx context.Context, action, commandID string, cmd command.Command, tenants ...bulkhead.TenantID) (any, error) {
-	result, err := b.commit(ctx, action, commandID, cmd)
+// commitAndEnforce commits cmd, waits until every node enforces it for the given tenants, and returns its result.
+func (b *base) commitAndEnforce(ctx context.Context, action, commandID string, cmd command.Command, tenants ...bulkhead.TenantID) (any, error) {
+	result, err := b.commitCommand(ctx, action, commandID, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (b *base) propose(ctx context.Context, action, commandID string, cmd comman
 // propagationTimeout for the other nodes and only logs a timeout, because the response may contain an
 // API key that is shown once.
 func (b *base) proposeBestEffort(ctx context.Context, action, commandID string, cmd command.Command, tenant bulkhead.TenantID) error {
-	if _, err := b.commit(ctx, action, commandID, cmd); err != nil {
+	if _, err := b.commitCommand(ctx, action, commandID, cmd); err != nil {
 		return err
 	}
 
@@ -191,9 +191,9 @@ func matchesFilter[S ~string](filter string, value S) bool {
 	return filter == "" || filter == string(value)
 }
 
-// isListed reports whether a list includes the rows of a tenant. They must pass the optional tenant
+// isTenantListed reports whether a list includes the rows of a tenant. They must pass the optional tenant
 // filter, and the caller must be allowed to see them.
-func isListed(ctx context.Context, tenantFilter string, tenant bulkhead.TenantID) bool {
+func isTenantListed(ctx context.Context, tenantFilter string, tenant bulkhead.TenantID) bool {
 	return matchesFilter(tenantFilter, tenant) && authz.CallerFrom(ctx).CanSeeTenant(tenant)
 }
 

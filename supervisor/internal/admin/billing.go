@@ -27,27 +27,27 @@ type billingHandlers struct {
 	*base
 	usage      Usage
 	statements Statements
-	receipts   *proof.Prover
+	prover     *proof.Prover
 	workers    Workers
 }
 
 func (h *billingHandlers) register(api *API) {
-	handle(api, get("list-statements", "/statements", "List the closed months of tenants"),
+	registerOperation(api, get("list-statements", "/statements", "List the closed months of tenants"),
 		h.describeList("statements"), h.listStatements)
-	handle(api, get("get-statement", "/statements/{tenant}/{month}", "Get a tenant's signed statement for a month"),
+	registerOperation(api, get("get-statement", "/statements/{tenant}/{month}", "Get a tenant's signed statement for a month"),
 		h.describeStatement, h.getStatement)
-	handle(api, post("correct-charge", "/corrections", "Correct a tenant's charges for a day; it appears on the current month's statement"),
+	registerOperation(api, post("correct-charge", "/corrections", "Correct a tenant's charges for a day; it appears on the current month's statement"),
 		h.describeCorrection, h.correctCharge)
-	handle(api, get("get-receipt", "/receipts/{tenant}/{request}", "Get the receipt of a request with its inclusion proof"),
+	registerOperation(api, get("get-receipt", "/receipts/{tenant}/{request}", "Get the receipt of a request with its inclusion proof"),
 		h.describeReceipt, h.getReceipt)
-	handle(api, get("list-prices", "/prices", "List the versions of price books, newest first"),
+	registerOperation(api, get("list-prices", "/prices", "List the versions of price books, newest first"),
 		describePrices, h.listPrices)
 }
 
 func (h *billingHandlers) listStatements(ctx context.Context, in *tenantFilterInput) (*response[[]wire.ClosedMonth], error) {
 	months := []wire.ClosedMonth{}
 	for _, archive := range h.view().UsageArchives("") {
-		if archive.Final && isListed(ctx, in.Tenant, archive.Tenant) {
+		if archive.Final && isTenantListed(ctx, in.Tenant, archive.Tenant) {
 			month := wire.ClosedMonth{Tenant: archive.Tenant, Month: archive.Month, Bytes: archive.Size, Moved: archive.Moved}
 			months = append(months, month)
 		}
@@ -109,7 +109,7 @@ func (h *billingHandlers) describeCorrection(_ context.Context, in *bodyInput[co
 func (h *billingHandlers) correctCharge(ctx context.Context, in *bodyInput[command.CorrectUsage]) (*noContent, error) {
 	in.Body.Reason = authz.CallerFrom(ctx).Reason
 	in.Body.By = callerName(ctx)
-	_, err := h.commit(ctx, "record correction", in.commandID, &in.Body)
+	_, err := h.commitCommand(ctx, "record correction", in.commandID, &in.Body)
 	return nil, err
 }
 
@@ -129,7 +129,7 @@ func (h *billingHandlers) getReceipt(ctx context.Context, in *receiptInput) (*re
 	queryReceipts := func(ctx context.Context, params url.Values, body io.Reader) (io.ReadCloser, error) {
 		return queryWorker(ctx, h.workers, tenant, "receipts", params, body)
 	}
-	receiptProof, err := h.receipts.Prove(ctx, tenant, bulkhead.RequestID(in.Request), queryReceipts)
+	receiptProof, err := h.prover.Prove(ctx, tenant, bulkhead.RequestID(in.Request), queryReceipts)
 	if err != nil {
 		return nil, h.toProblem("prove receipt", err)
 	}
@@ -149,7 +149,7 @@ func describePrices(ctx context.Context, query *wire.PricesQuery) (authz.Resourc
 func (h *billingHandlers) listPrices(ctx context.Context, query *wire.PricesQuery) (*response[[]wire.PriceBookVersion], error) {
 	versions := []wire.PriceBookVersion{}
 	h.view().RangePriceBooks(func(book state.PriceBookVersion) bool {
-		if !isListed(ctx, query.Tenant, book.Tenant) {
+		if !isTenantListed(ctx, query.Tenant, book.Tenant) {
 			return true
 		}
 		version := wire.PriceBookVersion{

@@ -35,7 +35,7 @@ func throttlingAlert(tenant bulkhead.TenantID) command.Alert {
 }
 
 func TestCorrectionsCannotExceedTheRecordedUpperBound(t *testing.T) {
-	f := newBankFixture(t).as(platformAdmin)
+	f := newBankFixture(t).withToken(platformAdmin)
 	f.CommitReceipts(t, unknownCostReceipt("acme"))
 	correction := func(evidenceDigit, fields string) string {
 		return fmt.Sprintf(`{"tenant":"acme","day":"2026-01-08","provider":"(other)","kind":"unknown",
@@ -52,6 +52,6 @@ func TestCorrectionsCannotExceedTheRecordedUpperBound(t *testing.T) {
 func TestOnlyPlatformAdminAcknowledgesThrottlingAlert(t *testing.T) {
 	f := newBankFixture(t)
 	f.propose(&command.SetAlerts{Alerts: []command.Alert{throttlingAlert("acme")}})
-	f.as(owner).expect(403, "POST", "/tenants/acme/alerts/"+alertID+"/ack", nil)
-	f.as(platformAdmin).expect(204, "POST", "/tenants/acme/alerts/"+alertID+"/ack", nil)
+	f.withToken(acmeOwner).expect(403, "POST", "/tenants/acme/alerts/"+alertID+"/ack", nil)
+	f.withToken(platformAdmin).expect(204, "POST", "/tenants/acme/alerts/"+alertID+"/ack", nil)
 }

@@ -42,22 +42,22 @@ const (
 type clusterHandlers struct {
 	*base
 	membership Membership
-	node       string // ID of this node
+	nodeID     string // ID of this node
 	version    string
 }
 
 func (h *clusterHandlers) register(api *API) {
-	handle(api, get("status", "/status", "Show the status of this node"),
+	registerOperation(api, get("status", "/status", "Show the status of this node"),
 		describePlatform[nodeStatusInput](""), h.showNodeStatus)
-	handle(api, get("cluster-status", "/cluster", "Show the members, leader, leases and placement"),
+	registerOperation(api, get("cluster-status", "/cluster", "Show the members, leader, leases and placement"),
 		describePlatform[noInput](""), h.showClusterStatus)
-	handle(api, post("create-join-token", "/cluster/tokens", "Create a token with which one node can join").withStatusCreated(),
+	registerOperation(api, post("create-join-token", "/cluster/tokens", "Create a token with which one node can join").withStatusCreated(),
 		describeJoinToken, h.createJoinToken)
-	handle(api, post("drain-node", "/cluster/nodes/{id}/drain", "Start or stop moving a node's tenants to other nodes"),
+	registerOperation(api, post("drain-node", "/cluster/nodes/{id}/drain", "Start or stop moving a node's tenants to other nodes"),
 		describeDrain, h.drainNode)
-	handle(api, post("transfer-leadership", "/cluster/transfer", "Make another node the leader"),
+	registerOperation(api, post("transfer-leadership", "/cluster/transfer", "Make another node the leader"),
 		describeTransfer, h.transferLeadership)
-	handle(api, del("remove-node", "/cluster/nodes/{id}", "Remove a node from the cluster permanently"),
+	registerOperation(api, del("remove-node", "/cluster/nodes/{id}", "Remove a node from the cluster permanently"),
 		describeRemoveNode, h.removeNode)
 }
 
@@ -105,7 +105,7 @@ type nodeStatusInput struct {
 
 func (h *clusterHandlers) showNodeStatus(_ context.Context, in *nodeStatusInput) (*response[wire.Status], error) {
 	view := h.view()
-	status := wire.Status{Version: h.version, Node: h.node, Healthy: true, Index: view.Index(), Tenants: len(view.Tenants())}
+	status := wire.Status{Version: h.version, Node: h.nodeID, Healthy: true, Index: view.Index(), Tenants: len(view.Tenants())}
 	if err := h.cluster.Healthy(); err != nil {
 		status.Healthy = false
 		status.Reason = err.Error()

@@ -12,20 +12,20 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// isWait reports whether a call of the fake membership waited for all nodes to apply an index.
-func isWait(call string) bool { return strings.HasPrefix(call, "everywhere ") }
+// isWaitForNodesCall reports whether a call of the fake membership waited for all nodes to apply an index.
+func isWaitForNodesCall(call string) bool { return strings.HasPrefix(call, "everywhere ") }
 
 // checkMembershipCalls compares the calls of the fake membership, except for waits, with want.
 func checkMembershipCalls(f *fixture, want ...string) {
 	f.t.Helper()
-	if got := slices.DeleteFunc(f.membership.Calls(), isWait); !slices.Equal(got, want) {
+	if got := slices.DeleteFunc(f.membership.Calls(), isWaitForNodesCall); !slices.Equal(got, want) {
 		f.t.Errorf("membership calls = %q, want %q", got, want)
 	}
 }
 
-func stopN3(status *wire.ClusterStatus) { status.Nodes[2].Alive = false }
+func markNodeN3Down(status *wire.ClusterStatus) { status.Nodes[2].Alive = false }
 
-func TestClusterStatusIsPassedThrough(t *testing.T) {
+func TestClusterStatusIsReturnedUnchanged(t *testing.T) {
 	f := newFixture(t)
 	var status wire.ClusterStatus
 	f.get("/cluster").decode(&status)
@@ -42,7 +42,7 @@ func TestNodeStatusIncludesStateDigestOnRequest(t *testing.T) {
 	var plain, before, after wire.Status
 	f.get("/status").decode(&plain)
 	f.get("/status?digest=true").decode(&before)
-	f.createKey(botKey("prod"))
+	f.createKey(botKeyRequest("prod"))
 	f.get("/status?digest=true").decode(&after)
 
 	if plain.Digest != "" {
@@ -65,7 +65,7 @@ func TestJoinTokenLifetimeHasADefaultAndALimit(t *testing.T) {
 	checkMembershipCalls(f, "token 1m30s", "token 1h0m0s")
 }
 
-func TestDrainingCanBeStartedAndStopped(t *testing.T) {
+func TestNodeDrainCanBeStartedAndStopped(t *testing.T) {
 	f := newFixture(t)
 	var node wire.NodeStatus
 	f.expect(200, "POST", "/cluster/nodes/n2/drain", wire.Drain{}).decode(&node)
@@ -82,7 +82,7 @@ func TestLeadershipIsTransferredOnlyToLiveMembers(t *testing.T) {
 	f.expect(200, "POST", "/cluster/transfer", wire.Transfer{})
 	f.expect(200, "POST", "/cluster/transfer", wire.Transfer{To: "n3"})
 	f.expect(404, "POST", "/cluster/transfer", wire.Transfer{To: "n9"})
-	f.membership.UpdateStatus(stopN3)
+	f.membership.UpdateStatus(markNodeN3Down)
 	f.expect(409, "POST", "/cluster/transfer", wire.Transfer{To: "n3"})
 	checkMembershipCalls(f, "transfer n2", "transfer n3")
 
@@ -107,8 +107,8 @@ func TestRemovingAVoterMustLeaveTwoLiveVoters(t *testing.T) {
 		status int
 	}{
 		{"one of three voters", keepAll, "n3", 204},
-		{"the dead voter", stopN3, "n3", 204},
-		{"a live voter while another is dead", stopN3, "n2", 409},
+		{"the dead voter", markNodeN3Down, "n3", 204},
+		{"a live voter while another is dead", markNodeN3Down, "n2", 409},
 		{"one of two voters", dropN3, "n2", 409},
 		{"one of two voters with a learner", demoteN3, "n2", 409},
 		{"the learner", demoteN3, "n3", 204},
@@ -137,7 +137,7 @@ func TestAcceptLossIsPassedOnButDoesNotOverrideTheVoterCheck(t *testing.T) {
 	f.expect(422, "DELETE", "/cluster/nodes/n3?accept_loss=perhaps", nil)
 	checkMembershipCalls(f, "remove n3 accepting loss", "remove n9 accepting loss")
 
-	f.membership.UpdateStatus(stopN3)
+	f.membership.UpdateStatus(markNodeN3Down)
 	f.expect(409, "DELETE", "/cluster/nodes/n2?accept_loss=true", nil)
 	checkMembershipCalls(f)
 }
@@ -145,8 +145,8 @@ func TestAcceptLossIsPassedOnButDoesNotOverrideTheVoterCheck(t *testing.T) {
 func TestSnapshotCanBeSavedAndRestored(t *testing.T) {
 	f := newFixture(t)
 	snapshot := f.get("/cluster/snapshot").body
-	f.uploading().expect(200, "PUT", "/cluster/snapshot", snapshot)
-	f.uploading().expect(422, "PUT", "/cluster/snapshot", snapshot[:4])
+	f.withBinaryBody().expect(200, "PUT", "/cluster/snapshot", snapshot)
+	f.withBinaryBody().expect(422, "PUT", "/cluster/snapshot", snapshot[:4])
 	checkMembershipCalls(f, "save", "restore")
 
 	f.membership.Fail(errors.New("disk /secret/path"))
@@ -165,7 +165,7 @@ func TestWritesWaitUntilEveryNodeEnforcesThem(t *testing.T) {
 		}
 	}
 
-	key := f.createKey(botKey("prod"))
+	key := f.createKey(botKeyRequest("prod"))
 	checkWaited("create key")
 	f.expect(200, "POST", keyPath(key.ID, "revoke"), nil)
 	checkWaited("revoke key")
@@ -173,21 +173,21 @@ func TestWritesWaitUntilEveryNodeEnforcesThem(t *testing.T) {
 	checkWaited("suspend tenant")
 
 	f.get("/keys")
-	if slices.ContainsFunc(f.membership.Calls(), isWait) {
+	if slices.ContainsFunc(f.membership.Calls(), isWaitForNodesCall) {
 		t.Error("a read waited for the other nodes")
 	}
 }
 
 func TestUnresponsiveNodeFailsWritesExceptKeyCreation(t *testing.T) {
 	f := newAcmeFixture(t)
-	key := f.createKey(botKey("prod"))
+	key := f.createKey(botKeyRequest("prod"))
 	f.membership.Fail(errors.New("n3 does not respond"))
 
 	f.expect(504, "POST", keyPath(key.ID, "revoke"), nil).mustContain("not every node has confirmed")
 	f.expect(504, "POST", "/tenants/acme/resume", nil)
 
 	// The response is the only opportunity to return the new key's secret.
-	if f.createKey(botKey("prod")).Key == "" {
+	if f.createKey(botKeyRequest("prod")).Key == "" {
 		t.Error("the new key's secret was lost")
 	}
 }

@@ -37,24 +37,24 @@ type erasureHandlers struct {
 
 func (h *erasureHandlers) register(api *API) {
 	const erasurePath = "/tenants/{tenant}/erasure"
-	handle(api, post("erase-tenant", erasurePath, "Revoke a tenant's keys and start erasing its data, or return the erasure in progress"),
+	registerOperation(api, post("erase-tenant", erasurePath, "Revoke a tenant's keys and start erasing its data, or return the erasure in progress"),
 		h.describeErase, h.eraseTenant)
-	handle(api, get("show-erasure", erasurePath, "Show how much data a tenant has and the progress of its erasure"),
+	registerOperation(api, get("show-erasure", erasurePath, "Show how much data a tenant has and the progress of its erasure"),
 		h.describeTenantOrErasure, h.showErasure)
-	handle(api, del("cancel-erasure", erasurePath, "Cancel an erasure that has not started to destroy data; keys stay revoked"),
+	registerOperation(api, del("cancel-erasure", erasurePath, "Cancel an erasure that has not started to destroy data; keys stay revoked"),
 		h.describeCancel, h.cancelErasure)
-	handle(api, get("list-erasures", "/erasures", "List erasures, including finished ones"),
+	registerOperation(api, get("list-erasures", "/erasures", "List erasures, including finished ones"),
 		describePlatform[noInput]("erasures"), h.listErasures)
-	handle(api, post("hold-tenant", "/tenants/{tenant}/hold", "Place a tenant under legal hold, or release the hold"),
-		h.describeHold, h.holdTenant)
-	handle(api, get("show-certificate", "/tenants/{tenant}/certificate", "Get the certificate of destruction of an erased tenant"),
+	registerOperation(api, post("hold-tenant", "/tenants/{tenant}/hold", "Place a tenant under legal hold, or release the hold"),
+		h.describeHold, h.setLegalHold)
+	registerOperation(api, get("show-certificate", "/tenants/{tenant}/certificate", "Get the certificate of destruction of an erased tenant"),
 		h.describeTenantOrErasure, h.showCertificate)
 
 	const exportPath = "/tenants/{tenant}/export"
 	export := get("export-tenant", exportPath, "Download all data of a tenant as a tar archive that is encrypted to an age key")
-	handle(api, export.withBinaryResponse("The archive. A truncated archive fails to decrypt."),
+	registerOperation(api, export.withBinaryResponse("The archive. A truncated archive fails to decrypt."),
 		h.describeExport, h.exportTenant)
-	handle(api, post("confirm-export", exportPath, "Confirm that the archive for which an erasure waits was downloaded completely"),
+	registerOperation(api, post("confirm-export", exportPath, "Confirm that the archive for which an erasure waits was downloaded completely"),
 		h.describeConfirmExport, h.confirmExport)
 }
 
@@ -72,7 +72,7 @@ func (h *erasureHandlers) describeErase(_ context.Context, in *tenantBodyInput[w
 	resource.Platform = true
 	resource.After = in.Body
 	if err == nil {
-		resource.Before = erasureExtent(h.view(), bulkhead.TenantID(in.Tenant))
+		resource.Before = countErasureData(h.view(), bulkhead.TenantID(in.Tenant))
 	}
 
 	// An invalid recipient takes precedence, so that the error does not depend on whether the tenant exists.
@@ -102,7 +102,7 @@ func (h *erasureHandlers) eraseTenant(ctx context.Context, in *tenantBodyInput[w
 		cmd.NotBefore = in.Body.NotBefore.UnixMilli()
 	}
 
-	result, err := h.propose(ctx, "erase tenant", in.commandID, cmd, tenant)
+	result, err := h.commitAndEnforce(ctx, "erase tenant", in.commandID, cmd, tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (h *erasureHandlers) cancelErasure(ctx context.Context, in *tenantWriteInpu
 	if !ok {
 		return nil, problem.New(http.StatusNotFound, bulkhead.CodeErasureNotFound, "the tenant is not being erased")
 	}
-	_, err := h.propose(ctx, "cancel erasure", in.commandID, &command.CancelErasure{Tenant: tenant, ID: current.ID}, tenant)
+	_, err := h.commitAndEnforce(ctx, "cancel erasure", in.commandID, &command.CancelErasure{Tenant: tenant, ID: current.ID}, tenant)
 	return nil, err
 }
 
@@ -142,10 +142,10 @@ func (h *erasureHandlers) describeHold(_ context.Context, in *tenantBodyInput[wi
 	return resource, err
 }
 
-func (h *erasureHandlers) holdTenant(ctx context.Context, in *tenantBodyInput[wire.HoldTenant]) (*response[wire.ErasureStatus], error) {
+func (h *erasureHandlers) setLegalHold(ctx context.Context, in *tenantBodyInput[wire.HoldTenant]) (*response[wire.ErasureStatus], error) {
 	tenant := bulkhead.TenantID(in.Tenant)
 	cmd := &command.SetLegalHold{Tenant: tenant, Hold: in.Body.Hold, Reason: authz.CallerFrom(ctx).Reason, By: callerName(ctx)}
-	if _, err := h.commit(ctx, "hold tenant", in.commandID, cmd); err != nil {
+	if _, err := h.commitCommand(ctx, "hold tenant", in.commandID, cmd); err != nil {
 		return nil, err
 	}
 	return respond(erasureStatus(h.view(), tenant)), nil
@@ -179,7 +179,7 @@ func (h *erasureHandlers) showCertificate(_ context.Context, in *tenantReadInput
 
 // erasureStatus returns how much data a tenant has and the progress of its erasure, if any.
 func erasureStatus(view *state.View, tenant bulkhead.TenantID) wire.ErasureStatus {
-	status := wire.ErasureStatus{Tenant: tenant, Extent: erasureExtent(view, tenant)}
+	status := wire.ErasureStatus{Tenant: tenant, Extent: countErasureData(view, tenant)}
 	status.Hold, _ = view.LegalHold(tenant)
 	_, status.Exists = view.Tenant(tenant)
 	if status.Exists {
@@ -191,8 +191,8 @@ func erasureStatus(view *state.View, tenant bulkhead.TenantID) wire.ErasureStatu
 	return status
 }
 
-// erasureExtent counts the data of a tenant that an erasure destroys or keeps.
-func erasureExtent(view *state.View, id bulkhead.TenantID) wire.ErasureExtent {
+// countErasureData counts the data of a tenant that an erasure destroys or keeps.
+func countErasureData(view *state.View, id bulkhead.TenantID) wire.ErasureExtent {
 	extent := wire.ErasureExtent{Nodes: []string{}}
 	if tenant, ok := view.Tenant(id); ok {
 		extent.Requests = tenant.TreeSize

@@ -59,7 +59,7 @@ func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*h
 		}
 
 		h.log.Error("export tenant", zap.String("tenant", in.Tenant), zap.Error(err))
-		if body.written {
+		if body.wasWritten {
 			panic(http.ErrAbortHandler)
 		}
 		doc := h.toProblem("export tenant", err)
@@ -73,12 +73,12 @@ func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*h
 
 // trackingWriter is a writer that records whether it was written to.
 type trackingWriter struct {
-	w       io.Writer
-	written bool
+	w          io.Writer
+	wasWritten bool
 }
 
 func (t *trackingWriter) Write(p []byte) (int, error) {
-	t.written = true
+	t.wasWritten = true
 	return t.w.Write(p)
 }
 
@@ -116,7 +116,7 @@ func (h *erasureHandlers) confirmExport(ctx context.Context, in *tenantBodyInput
 	}
 
 	cmd := &command.AdvanceErasure{Tenant: tenant, ID: current.ID, Step: command.StepExport, ExportSHA256: sum}
-	result, err := h.commit(ctx, "confirm export", in.commandID, cmd)
+	result, err := h.commitCommand(ctx, "confirm export", in.commandID, cmd)
 	if err != nil {
 		return nil, err
 	}

@@ -33,15 +33,15 @@ import (
 // Bearer tokens of the users that every fixture knows. A user's email address is TOKEN@bank.example. Roles
 // are in the tenant acme unless the name says otherwise.
 const (
-	platformAdmin   = "platform-admin"
-	platformAuditor = "platform-auditor"
-	owner           = "owner"
-	powerUser       = "power-user"
-	user            = "user"
-	tenantAuditor   = "tenant-auditor"
-	globexOwner     = "globex-owner"
-	noRole          = "no-role"
-	twoTenants      = "two-tenants" // owner of acme and user of globex
+	platformAdmin    = "platform-admin"
+	platformAuditor  = "platform-auditor"
+	acmeOwner        = "owner"
+	acmePowerUser    = "power-user"
+	acmeUser         = "user"
+	tenantAuditor    = "tenant-auditor"
+	globexOwner      = "globex-owner"
+	userWithoutRole  = "no-role"
+	userOfTwoTenants = "two-tenants" // owner of acme and user of globex
 )
 
 const (
@@ -131,21 +131,21 @@ type fakeUsers struct {
 	byToken map[string]access.Principal
 	err     error // if not nil, the result of every call of Identify
 
-	mu       sync.Mutex
-	failures int
+	mu              sync.Mutex
+	failedAuthCount int
 }
 
 func newFakeUsers() *fakeUsers {
 	u := &fakeUsers{byToken: map[string]access.Principal{}}
 	u.add(platformAdmin, nil, access.PlatformAdmin)
 	u.add(platformAuditor, nil, access.Auditor)
-	u.add(owner, tenantRoles{"acme": access.Owner})
-	u.add(powerUser, tenantRoles{"acme": access.PowerUser})
-	u.add(user, tenantRoles{"acme": access.User})
+	u.add(acmeOwner, tenantRoles{"acme": access.Owner})
+	u.add(acmePowerUser, tenantRoles{"acme": access.PowerUser})
+	u.add(acmeUser, tenantRoles{"acme": access.User})
 	u.add(tenantAuditor, tenantRoles{"acme": access.Auditor})
 	u.add(globexOwner, tenantRoles{"globex": access.Owner})
-	u.add(noRole, nil)
-	u.add(twoTenants, tenantRoles{"acme": access.Owner, "globex": access.User})
+	u.add(userWithoutRole, nil)
+	u.add(userOfTwoTenants, tenantRoles{"acme": access.Owner, "globex": access.User})
 	return u
 }
 
@@ -174,7 +174,7 @@ func (u *fakeUsers) Identify(_ context.Context, token string) (access.Principal,
 func (u *fakeUsers) countFailure(netip.Addr) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.failures++
+	u.failedAuthCount++
 }
 
 // fixture is an admin API on node n1 of a fake three-node cluster, together with the headers that requests
@@ -187,8 +187,8 @@ type fixture struct {
 	membership *admintest.Membership
 	log        *observer.ObservedLogs
 
-	// ids maps names to the IDs that newBankFixture created. "{NAME}" in a request path is replaced with the ID.
-	ids map[string]string
+	// idsByName maps names to the IDs that newBankFixture created. "{NAME}" in a request path is replaced with the ID.
+	idsByName map[string]string
 }
 
 // newFixture starts an API with an empty state. Each of options can adjust its configuration.
@@ -229,18 +229,18 @@ func newBankFixture(t *testing.T) *fixture {
 	f := newFixture(t)
 	f.apply(bankManifest)
 
-	personal := botKey("test")
+	personal := botKeyRequest("test")
 	personal.Personal = true
 	globex := wire.CreateKey{Tenant: "globex", Project: "shop", Env: "prod", ServiceAccount: "bot"}
 	var grant wire.Grant
 	newGrant := wire.CreateGrant{To: "guest@bank.example", Reason: "incident 7", ExpiresIn: 3600}
-	f.as(owner).expect(201, "POST", "/tenants/acme/grants", newGrant).decode(&grant)
+	f.withToken(acmeOwner).expect(201, "POST", "/tenants/acme/grants", newGrant).decode(&grant)
 
-	f.ids = map[string]string{
-		"prod-key":     string(f.as(owner).createKey(botKey("prod")).ID),
-		"test-key":     string(f.as(owner).createKey(botKey("test")).ID),
-		"personal-key": string(f.as(user).createKey(personal).ID),
-		"globex-key":   string(f.as(globexOwner).createKey(globex).ID),
+	f.idsByName = map[string]string{
+		"prod-key":     string(f.withToken(acmeOwner).createKey(botKeyRequest("prod")).ID),
+		"test-key":     string(f.withToken(acmeOwner).createKey(botKeyRequest("test")).ID),
+		"personal-key": string(f.withToken(acmeUser).createKey(personal).ID),
+		"globex-key":   string(f.withToken(globexOwner).createKey(globex).ID),
 		"grant":        grant.ID,
 	}
 	f.resetRecords()
@@ -254,8 +254,8 @@ func (f *fixture) resetRecords() {
 	f.membership.Calls()
 }
 
-// with returns a copy of f whose requests carry the given header, or omit it if value is empty.
-func (f *fixture) with(name, value string) *fixture {
+// withHeader returns a copy of f whose requests carry the given header, or omit it if value is empty.
+func (f *fixture) withHeader(name, value string) *fixture {
 	clone := *f
 	clone.header = f.header.Clone()
 	clone.header.Del(name)
@@ -265,13 +265,17 @@ func (f *fixture) with(name, value string) *fixture {
 	return &clone
 }
 
-// as returns a copy of f whose requests carry the given bearer token.
-func (f *fixture) as(token string) *fixture { return f.with("Authorization", "Bearer "+token) }
+// withToken returns a copy of f whose requests carry the given bearer token.
+func (f *fixture) withToken(token string) *fixture {
+	return f.withHeader("Authorization", "Bearer "+token)
+}
 
-func (f *fixture) withReason(reason string) *fixture { return f.with(wire.HeaderReason, reason) }
+func (f *fixture) withReason(reason string) *fixture { return f.withHeader(wire.HeaderReason, reason) }
 
-// uploading returns a copy of f whose requests have a binary body.
-func (f *fixture) uploading() *fixture { return f.with("Content-Type", "application/octet-stream") }
+// withBinaryBody returns a copy of f whose requests have a binary body.
+func (f *fixture) withBinaryBody() *fixture {
+	return f.withHeader("Content-Type", "application/octet-stream")
+}
 
 // response is a complete or aborted response of the API.
 type response struct {
@@ -309,7 +313,7 @@ func (f *fixture) do(method, path string, body any) response {
 
 func (f *fixture) doContext(ctx context.Context, method, path string, body any) response {
 	f.t.Helper()
-	for name, id := range f.ids {
+	for name, id := range f.idsByName {
 		path = strings.ReplaceAll(path, "{"+name+"}", id)
 	}
 	req := httptest.NewRequestWithContext(ctx, method, apiPrefix+path, f.encodeBody(body))
@@ -372,8 +376,8 @@ func (f *fixture) get(path string) response {
 	return f.expect(200, "GET", path, nil)
 }
 
-// parse returns the objects of a YAML manifest, with providerSecret sealed into every credential.
-func (f *fixture) parse(yaml string) []manifest.Object {
+// parseManifest returns the objects of a YAML manifest, with providerSecret sealed into every credential.
+func (f *fixture) parseManifest(yaml string) []manifest.Object {
 	f.t.Helper()
 	objects, err := documents.Objects("test", strings.NewReader(yaml))
 	requireNoError(f.t, err)
@@ -395,7 +399,7 @@ func (f *fixture) sealCredential(tenant bulkhead.TenantID, provider string) []by
 // apply applies a YAML manifest, which must succeed.
 func (f *fixture) apply(yaml string) wire.Applied {
 	f.t.Helper()
-	return f.applyRequest(wire.Apply{Objects: f.parse(yaml)})
+	return f.applyRequest(wire.Apply{Objects: f.parseManifest(yaml)})
 }
 
 // applyRequest sends an apply request that must succeed.
@@ -409,11 +413,11 @@ func (f *fixture) applyRequest(req wire.Apply) wire.Applied {
 // expectApply applies a YAML manifest and ends the test unless the response has the given status.
 func (f *fixture) expectApply(status int, yaml string) {
 	f.t.Helper()
-	f.expect(status, "POST", "/apply", wire.Apply{Objects: f.parse(yaml)})
+	f.expect(status, "POST", "/apply", wire.Apply{Objects: f.parseManifest(yaml)})
 }
 
-// botKey returns a request for a key of the service account acme/web/bot.
-func botKey(env string) wire.CreateKey {
+// botKeyRequest returns a request for a key of the service account acme/web/bot.
+func botKeyRequest(env string) wire.CreateKey {
 	return wire.CreateKey{Tenant: "acme", Project: "web", Env: env, ServiceAccount: "bot"}
 }
 
@@ -464,16 +468,16 @@ func (f *fixture) takeEventSummaries() []string {
 	return lines
 }
 
-// checkEvents compares the result of takeEventSummaries with want.
-func (f *fixture) checkEvents(want ...string) {
+// checkAuditEvents compares the result of takeEventSummaries with want.
+func (f *fixture) checkAuditEvents(want ...string) {
 	f.t.Helper()
 	if got := f.takeEventSummaries(); !slices.Equal(got, want) {
 		f.t.Errorf("audit events = %q, want %q", got, want)
 	}
 }
 
-// checkAwaited checks for which tenants the API has waited on the data plane since the last call.
-func (f *fixture) checkAwaited(want ...bulkhead.TenantID) {
+// checkAwaitedTenants checks for which tenants the API has waited on the data plane since the last call.
+func (f *fixture) checkAwaitedTenants(want ...bulkhead.TenantID) {
 	f.t.Helper()
 	if got := f.Cluster.Awaited(); !slices.Equal(got, want) {
 		f.t.Errorf("awaited tenants = %v, want %v", got, want)
@@ -489,9 +493,9 @@ func (f *fixture) logText() string {
 	return text.String()
 }
 
-// operations returns the "METHOD /path" of every operation in the OpenAPI document, by operation ID. The
+// routesByOperation returns the "METHOD /path" of every operation in the OpenAPI document, by operation ID. The
 // paths are relative to apiPrefix.
-func (f *fixture) operations() map[string]string {
+func (f *fixture) routesByOperation() map[string]string {
 	f.t.Helper()
 	var doc struct {
 		OpenAPI string `json:"openapi"`

@@ -22,11 +22,11 @@ type grantHandlers struct{ *base }
 
 func (h *grantHandlers) register(api *API) {
 	const grants = "/tenants/{tenant}/grants"
-	handle(api, post("create-grant", grants, "Let a user read the tenant's request log for a limited time").withStatusCreated(),
+	registerOperation(api, post("create-grant", grants, "Let a user read the tenant's request log for a limited time").withStatusCreated(),
 		h.describeCreate, h.createGrant)
-	handle(api, get("list-grants", grants, "List the tenant's active and expired grants"),
+	registerOperation(api, get("list-grants", grants, "List the tenant's active and expired grants"),
 		h.describeTenant, h.listGrants)
-	handle(api, del("revoke-grant", grants+"/{id}", "Revoke a grant before it expires"),
+	registerOperation(api, del("revoke-grant", grants+"/{id}", "Revoke a grant before it expires"),
 		h.describeRevoke, h.revokeGrant)
 }
 
@@ -56,7 +56,7 @@ func (h *grantHandlers) createGrant(ctx context.Context, in *tenantBodyInput[wir
 		By:        callerName(ctx),
 		ExpiresAt: now.Add(time.Duration(in.Body.ExpiresIn) * time.Second).UnixMilli(),
 	}
-	if _, err := h.commit(ctx, "create grant", in.commandID, &command.GrantAccess{Grant: grant}); err != nil {
+	if _, err := h.commitCommand(ctx, "create grant", in.commandID, &command.GrantAccess{Grant: grant}); err != nil {
 		return nil, err
 	}
 
@@ -103,7 +103,7 @@ func (h *grantHandlers) describeRevoke(ctx context.Context, in *revokeGrantInput
 
 func (h *grantHandlers) revokeGrant(ctx context.Context, in *revokeGrantInput) (*noContent, error) {
 	tenant := bulkhead.TenantID(in.Tenant)
-	_, err := h.propose(ctx, "revoke grant", in.commandID, &command.RevokeAccess{ID: in.ID, Tenant: tenant}, tenant)
+	_, err := h.commitAndEnforce(ctx, "revoke grant", in.commandID, &command.RevokeAccess{ID: in.ID, Tenant: tenant}, tenant)
 	return nil, err
 }
 

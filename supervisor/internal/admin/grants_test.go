@@ -23,12 +23,12 @@ var testEnvGrant = wire.CreateGrant{To: "Platform-Admin@bank.example", Envs: []s
 func createTestEnvGrant(f *fixture) wire.Grant {
 	f.t.Helper()
 	var grant wire.Grant
-	f.as(owner).expect(201, "POST", grantsPath, testEnvGrant).decode(&grant)
+	f.withToken(acmeOwner).expect(201, "POST", grantsPath, testEnvGrant).decode(&grant)
 	return grant
 }
 
 func TestPlatformAdminReadsContentOnlyWithAGrantAndAReason(t *testing.T) {
-	f := newBankFixture(t).as(platformAdmin)
+	f := newBankFixture(t).withToken(platformAdmin)
 	f.CommitReceipts(t, servedReceipt("acme", "prod"), servedReceipt("acme", "test"))
 	f.expect(403, "GET", testLogPath, nil)
 	f.expect(403, "POST", grantsPath, testEnvGrant)
@@ -36,7 +36,7 @@ func TestPlatformAdminReadsContentOnlyWithAGrantAndAReason(t *testing.T) {
 	createTestEnvGrant(f)
 	f.expect(403, "GET", "/logs?tenant=acme", nil)
 	f.expect(403, "GET", "/logs?tenant=acme&env=prod", nil)
-	f.as(noRole).expect(404, "GET", testLogPath, nil)
+	f.withToken(userWithoutRole).expect(404, "GET", testLogPath, nil)
 	f.withReason("").expect(422, "GET", testLogPath, nil).mustContain(`"reason_required"`)
 
 	if log := f.get(testLogPath).body; strings.Count(log, "\n") != 1 || !strings.Contains(log, `"env":"test"`) {
@@ -49,7 +49,7 @@ func TestUseOfAGrantIsRecordedInTheTenantsAuditLog(t *testing.T) {
 	f := newBankFixture(t)
 	grant := createTestEnvGrant(f)
 	f.resetRecords()
-	f.as(platformAdmin).withReason(reason).get(testLogPath + "&model=fast")
+	f.withToken(platformAdmin).withReason(reason).get(testLogPath + "&model=fast")
 
 	events := f.AuditRecorder.TakeEvents()
 	if len(events) != 1 {
@@ -74,26 +74,26 @@ func TestRevokingAGrantEndsAccessAndOpenStreams(t *testing.T) {
 	f.resetRecords()
 
 	followed := make(chan response, 1)
-	go func() { followed <- f.as(platformAdmin).do("GET", testLogPath+"&follow=true", nil) }()
+	go func() { followed <- f.withToken(platformAdmin).do("GET", testLogPath+"&follow=true", nil) }()
 	testbed.Eventually(t, "the stream to be audited", func() bool { return len(f.AuditRecorder.TakeEvents()) > 0 })
 
-	f.as(owner).expect(204, "DELETE", grantsPath+"/"+grant.ID, nil)
+	f.withToken(acmeOwner).expect(204, "DELETE", grantsPath+"/"+grant.ID, nil)
 	if resp := <-followed; !resp.aborted {
 		t.Errorf("the stream ended with %v, want an aborted connection", resp)
 	}
-	f.as(platformAdmin).expect(403, "GET", testLogPath, nil)
+	f.withToken(platformAdmin).expect(403, "GET", testLogPath, nil)
 
 	var list wire.Grants
-	f.as(tenantAuditor).get(grantsPath).decode(&list)
+	f.withToken(tenantAuditor).get(grantsPath).decode(&list)
 	i := slices.IndexFunc(list.Grants, func(listed wire.Grant) bool { return listed.ID == grant.ID })
 	if i < 0 || list.Grants[i].Live || list.Grants[i].By != "owner@bank.example" {
 		t.Errorf("grants = %+v, want %s to be listed as ended", list.Grants, grant.ID)
 	}
-	f.as(owner).expect(404, "DELETE", grantsPath+"/grant_none", nil)
+	f.withToken(acmeOwner).expect(404, "DELETE", grantsPath+"/grant_none", nil)
 }
 
 func TestInvalidGrantsAreRejected(t *testing.T) {
-	f := newBankFixture(t).as(owner)
+	f := newBankFixture(t).withToken(acmeOwner)
 	for name, req := range map[string]wire.CreateGrant{
 		"31 days":             {To: "a@b.example", Reason: "x", ExpiresIn: int64((31 * day).Seconds())},
 		"no expiry":           {To: "a@b.example", Reason: "x"},
@@ -117,6 +117,6 @@ func TestAdminTokenNeedsAGrantUnlessConfiguredToReadContent(t *testing.T) {
 	grant := wire.CreateGrant{To: "token", Reason: "x", ExpiresIn: 99}
 	f.expect(403, "GET", "/logs?tenant=acme", nil)
 	f.expect(403, "POST", grantsPath, grant)
-	f.as(owner).expect(201, "POST", grantsPath, grant)
+	f.withToken(acmeOwner).expect(201, "POST", grantsPath, grant)
 	f.get("/logs?tenant=acme")
 }

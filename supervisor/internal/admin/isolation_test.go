@@ -15,7 +15,7 @@ import (
 // The tests in this file check that a user learns nothing about the tenants in which the user has no role.
 
 func TestForeignTenantIsIndistinguishableFromMissingTenant(t *testing.T) {
-	f := newBankFixture(t).as(owner)
+	f := newBankFixture(t).withToken(acmeOwner)
 	toMissing := strings.NewReplacer("globex", "ghosts").Replace
 	tests := []struct{ method, path, body string }{
 		{"GET", "/objects?tenant=globex", ""},
@@ -46,17 +46,17 @@ func TestForeignTenantIsIndistinguishableFromMissingTenant(t *testing.T) {
 func TestForeignKeyIsIndistinguishableFromMissingKey(t *testing.T) {
 	f := newBankFixture(t)
 	const missingID = "key_00000000000000000000"
-	for _, token := range []string{owner, user} {
-		foreign := f.as(token).expect(404, "POST", "/keys/{globex-key}/revoke", nil)
-		missing := f.as(token).expect(404, "POST", keyPath(missingID, "revoke"), nil)
-		if strings.ReplaceAll(foreign.body, f.ids["globex-key"], missingID) != missing.body {
+	for _, token := range []string{acmeOwner, acmeUser} {
+		foreign := f.withToken(token).expect(404, "POST", "/keys/{globex-key}/revoke", nil)
+		missing := f.withToken(token).expect(404, "POST", keyPath(missingID, "revoke"), nil)
+		if strings.ReplaceAll(foreign.body, f.idsByName["globex-key"], missingID) != missing.body {
 			t.Errorf("as %s:\nforeign key: %v\nmissing key: %v", token, foreign, missing)
 		}
 	}
 }
 
-// mentions returns the space-separated names of the tenants and keys of newBankFixture that occur in body.
-func mentions(f *fixture, body string) string {
+// mentionedNames returns the space-separated names of the tenants and keys of newBankFixture that occur in body.
+func mentionedNames(f *fixture, body string) string {
 	var found []string
 	for _, tenant := range []string{"acme", "globex", "spare"} {
 		if strings.Contains(body, `"`+tenant+`"`) {
@@ -64,7 +64,7 @@ func mentions(f *fixture, body string) string {
 		}
 	}
 	for _, key := range []string{"prod-key", "test-key", "personal-key", "globex-key"} {
-		if strings.Contains(body, f.ids[key]) {
+		if strings.Contains(body, f.idsByName[key]) {
 			found = append(found, key)
 		}
 	}
@@ -76,23 +76,23 @@ func TestUnfilteredListsContainOnlyVisibleObjectsAndKeys(t *testing.T) {
 	tests := []struct{ token, objects, keys string }{
 		{platformAdmin, "acme globex spare", "acme globex prod-key test-key personal-key globex-key"},
 		{platformAuditor, "acme globex spare", "acme globex prod-key test-key personal-key globex-key"},
-		{owner, "acme", "acme prod-key test-key personal-key"},
+		{acmeOwner, "acme", "acme prod-key test-key personal-key"},
 		{tenantAuditor, "acme", "acme prod-key test-key personal-key"},
-		{powerUser, "acme", "acme test-key personal-key"},
-		{user, "acme", "acme personal-key"},
+		{acmePowerUser, "acme", "acme test-key personal-key"},
+		{acmeUser, "acme", "acme personal-key"},
 		{globexOwner, "globex", "globex globex-key"},
-		{twoTenants, "acme globex", "acme prod-key test-key personal-key"},
+		{userOfTwoTenants, "acme globex", "acme prod-key test-key personal-key"},
 	}
 	for _, tt := range tests {
 		for path, want := range map[string]string{"/objects": tt.objects, "/keys": tt.keys} {
-			if got := mentions(f, f.as(tt.token).get(path).body); got != want {
+			if got := mentionedNames(f, f.withToken(tt.token).get(path).body); got != want {
 				t.Errorf("%s as %s mentions %q, want %q", path, tt.token, got, want)
 			}
 		}
 	}
 
 	for _, path := range []string{"/objects", "/keys"} {
-		if got := mentions(f, f.as(noRole).expect(403, "GET", path, nil).body); got != "" {
+		if got := mentionedNames(f, f.withToken(userWithoutRole).expect(403, "GET", path, nil).body); got != "" {
 			t.Errorf("%s without a role mentions %q", path, got)
 		}
 	}
@@ -104,17 +104,17 @@ func TestUsageReportContainsOnlyVisibleTenants(t *testing.T) {
 	f.CommitReceipts(t, servedReceipt("globex", "prod"))
 
 	for token, want := range map[string][]string{
-		platformAdmin: {"acme", "globex"},
-		owner:         {"acme"},
-		user:          {"acme"},
-		globexOwner:   {"globex"},
-		twoTenants:    {"acme", "globex"},
+		platformAdmin:    {"acme", "globex"},
+		acmeOwner:        {"acme"},
+		acmeUser:         {"acme"},
+		globexOwner:      {"globex"},
+		userOfTwoTenants: {"acme", "globex"},
 	} {
 		var rows, totals []struct {
 			Tenant   string `json:"tenant"`
 			Requests int    `json:"requests"`
 		}
-		f.as(token).get("/usage?by=tenant").decode(&rows)
+		f.withToken(token).get("/usage?by=tenant").decode(&rows)
 		var got []string
 		for _, row := range rows {
 			got = append(got, row.Tenant)
@@ -123,7 +123,7 @@ func TestUsageReportContainsOnlyVisibleTenants(t *testing.T) {
 			t.Errorf("%s sees the usage of %v, want %v", token, got, want)
 		}
 
-		f.as(token).get("/usage").decode(&totals)
+		f.withToken(token).get("/usage").decode(&totals)
 		if len(totals) != 1 || totals[0].Requests != len(want) {
 			t.Errorf("%s sees the totals %+v, want %d requests", token, totals, len(want))
 		}
@@ -131,16 +131,16 @@ func TestUsageReportContainsOnlyVisibleTenants(t *testing.T) {
 }
 
 // The number of omitted rows must not reveal other tenants either.
-func TestActivityContainsOnlyVisibleTenants(t *testing.T) {
+func TestActivityStreamContainsOnlyVisibleTenants(t *testing.T) {
 	f := newBankFixture(t)
 	for token, want := range map[string]string{
-		platformAdmin: "[acme globex] and 1 more",
-		user:          "[acme] and 0 more",
-		globexOwner:   "[globex] and 0 more",
-		twoTenants:    "[acme globex] and 0 more",
+		platformAdmin:    "[acme globex] and 1 more",
+		acmeUser:         "[acme] and 0 more",
+		globexOwner:      "[globex] and 0 more",
+		userOfTwoTenants: "[acme globex] and 0 more",
 	} {
 		var frame wire.Activity
-		f.as(token).get("/activity?rows=2").decode(&frame)
+		f.withToken(token).get("/activity?rows=2").decode(&frame)
 		var tenants []bulkhead.TenantID
 		for _, row := range frame.Tenants {
 			tenants = append(tenants, row.Tenant)
@@ -165,12 +165,12 @@ func TestBillingListsContainOnlyVisibleTenants(t *testing.T) {
 		seesAcme, seesGlobex bool
 	}{
 		{platformAdmin, true, true},
-		{owner, true, false},
+		{acmeOwner, true, false},
 		{globexOwner, false, true},
 	}
 	for _, path := range []string{"/alerts", "/statements", "/prices"} {
 		for _, tt := range tests {
-			body := f.as(tt.token).get(path).body
+			body := f.withToken(tt.token).get(path).body
 			if strings.Contains(body, "acme") != tt.seesAcme || strings.Contains(body, "globex") != tt.seesGlobex {
 				t.Errorf("%s as %s: %s", path, tt.token, body)
 			}
@@ -182,11 +182,11 @@ func TestSliceListContainsOnlyVisibleTenants(t *testing.T) {
 	f := newGPUFixture(t)
 	for token, want := range map[string][]bulkhead.TenantID{
 		platformAdmin: {"acme", "acme", "globex"},
-		user:          {"acme", "acme"},
+		acmeUser:      {"acme", "acme"},
 		globexOwner:   {"globex"},
 	} {
 		var list wire.Slices
-		f.as(token).get("/slices").decode(&list)
+		f.withToken(token).get("/slices").decode(&list)
 		var got []bulkhead.TenantID
 		for _, slice := range list.Slices {
 			got = append(got, slice.Tenant)

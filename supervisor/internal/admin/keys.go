@@ -18,9 +18,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// defaultOverlap is how long a rotated key stays valid by default, which leaves time to roll out its
+// defaultRotationOverlap is how long a rotated key stays valid by default, which leaves time to roll out its
 // successor.
-const defaultOverlap = 24 * time.Hour
+const defaultRotationOverlap = 24 * time.Hour
 
 // keyIDPrefix starts the ID of every API key.
 const keyIDPrefix = "key_"
@@ -28,30 +28,30 @@ const keyIDPrefix = "key_"
 // keyHandlers serves the operations on API keys.
 type keyHandlers struct {
 	*base
-	usage        Usage
-	invalidLinks invalidLinkThrottle
+	usage             Usage
+	linkAuditThrottle invalidLinkThrottle
 }
 
 func (h *keyHandlers) register(api *API) {
-	handle(api, post("create-key", "/keys", "Create a key; the key or its link is shown only in this response").withStatusCreated(),
+	registerOperation(api, post("create-key", "/keys", "Create a key; the key or its link is shown only in this response").withStatusCreated(),
 		h.describeCreate, h.createKey)
-	handle(api, post("rotate-key", "/keys/{id}/rotate", "Create a successor with the same scopes; both keys overlap").withStatusCreated(),
+	registerOperation(api, post("rotate-key", "/keys/{id}/rotate", "Create a successor with the same scopes; both keys overlap").withStatusCreated(),
 		h.describeRotate, h.rotateKey)
-	handle(api, post("revoke-key", "/keys/{id}/revoke", "Revoke a key permanently on all nodes"),
+	registerOperation(api, post("revoke-key", "/keys/{id}/revoke", "Revoke a key permanently on all nodes"),
 		h.describeKey, h.revokeKey)
-	handle(api, post("suspend-key", "/keys/{id}/suspend", "Reject a key on all nodes until it is resumed"),
+	registerOperation(api, post("suspend-key", "/keys/{id}/suspend", "Reject a key on all nodes until it is resumed"),
 		h.describeKey, h.suspendKey)
-	handle(api, post("resume-key", "/keys/{id}/resume", "Accept a suspended key again"),
+	registerOperation(api, post("resume-key", "/keys/{id}/resume", "Accept a suspended key again"),
 		h.describeKey, h.resumeKey)
-	handle(api, post("revoke-keys", "/keys/revoke", "Revoke all keys of a user or a service account on all nodes"),
+	registerOperation(api, post("revoke-keys", "/keys/revoke", "Revoke all keys of a user or a service account on all nodes"),
 		h.describeRevokeKeys, h.revokeKeys)
-	handle(api, post("unwrap-key", "/unwrap", "Exchange the token of a one-time link for its key; needs no other credential"),
+	registerOperation(api, post("unwrap-key", "/unwrap", "Exchange the token of a one-time link for its key; needs no other credential"),
 		h.describeUnwrap, h.unwrapKey)
-	handle(api, post("pass-launch", "/launches", "Record that a project passed the launch check, which allows long-lived keys"),
+	registerOperation(api, post("pass-launch", "/launches", "Record that a project passed the launch check, which allows long-lived keys"),
 		h.describeLaunch, h.recordLaunchCheck)
-	handle(api, get("list-keys", "/keys", "List keys"),
+	registerOperation(api, get("list-keys", "/keys", "List keys"),
 		h.describeList("keys"), h.listKeys)
-	handle(api, get("key-rotations", "/keys/rotations", "List rotated keys that are still valid, and whether they are in use"),
+	registerOperation(api, get("key-rotations", "/keys/rotations", "List rotated keys that are still valid, and whether they are in use"),
 		h.describeList("keys"), h.listRotations)
 }
 
@@ -226,7 +226,7 @@ func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*respo
 func overlapEnd(now time.Time, overlapSeconds *int64) time.Time {
 	switch {
 	case overlapSeconds == nil:
-		return now.Add(defaultOverlap)
+		return now.Add(defaultRotationOverlap)
 	case *overlapSeconds == 0:
 		return now.Add(-time.Minute)
 	}
@@ -257,13 +257,13 @@ func (h *keyHandlers) deliverKey(
 		return nil, h.toProblem("wrap key", err)
 	}
 	out.LinkToken = token
-	out.Link = linkPath + "#" + token
+	out.Link = oneTimeLinkPath + "#" + token
 	return respond(out), nil
 }
 
 // revokeUndeliveredKey revokes a key whose secret will never reach the client. It only logs a failure.
 func (h *keyHandlers) revokeUndeliveredKey(ctx context.Context, commandID string, key *command.Key) {
-	_, err := h.propose(ctx, "revoke undelivered key", subcommandID(commandID, "revoke"), &command.RevokeKey{ID: key.ID}, key.Tenant)
+	_, err := h.commitAndEnforce(ctx, "revoke undelivered key", subcommandID(commandID, "revoke"), &command.RevokeKey{ID: key.ID}, key.Tenant)
 	if err != nil {
 		h.log.Error("an undelivered key could not be revoked", zap.String("key", string(key.ID)), zap.Error(err))
 	}
@@ -285,7 +285,7 @@ func (h *keyHandlers) resumeKey(ctx context.Context, in *keyInput) (*response[wi
 
 // updateKey commits cmd, waits until every node enforces it, and returns the updated key.
 func (h *keyHandlers) updateKey(ctx context.Context, in *keyInput, action string, cmd command.Command) (*response[wire.Key], error) {
-	if _, err := h.commit(ctx, action, in.commandID, cmd); err != nil {
+	if _, err := h.commitCommand(ctx, action, in.commandID, cmd); err != nil {
 		return nil, err
 	}
 	view := h.view()
@@ -307,6 +307,6 @@ func (h *keyHandlers) describeLaunch(_ context.Context, in *bodyInput[wire.Launc
 
 func (h *keyHandlers) recordLaunchCheck(ctx context.Context, in *bodyInput[wire.Launch]) (*noContent, error) {
 	cmd := &command.RecordLaunchCheck{Tenant: in.Body.Tenant, Project: in.Body.Project}
-	_, err := h.commit(ctx, "record launch check", in.commandID, cmd)
+	_, err := h.commitCommand(ctx, "record launch check", in.commandID, cmd)
 	return nil, err
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 )
 
-// linkPath is the path at which the token of a one-time link is exchanged for its key. Links carry the
+// oneTimeLinkPath is the path at which the token of a one-time link is exchanged for its key. Links carry the
 // token in the URL fragment, which clients do not send to servers, so a proxy, log or mail scanner that
 // opens a link can neither use nor store the token.
-const linkPath = basePath + "/unwrap"
+const oneTimeLinkPath = basePath + "/unwrap"
 
 // errInvalidLink is the response to every invalid link, whatever the cause, so that guesses reveal nothing.
 var errInvalidLink = problem.New(http.StatusNotFound, bulkhead.CodeWrapNotFound,
@@ -73,7 +73,7 @@ func (h *keyHandlers) describeUnwrap(_ context.Context, in *bodyInput[wire.Unwra
 	if isUsable && subtle.ConstantTimeCompare(wrapped.Hash, link.Hash()) == 1 {
 		return resource, nil
 	}
-	resource.InvalidCredential = !h.invalidLinks.shouldRecord(key.ID, now)
+	resource.InvalidCredential = !h.linkAuditThrottle.shouldRecord(key.ID, now)
 	return resource, errInvalidLink
 }
 
@@ -86,7 +86,7 @@ func (h *keyHandlers) unwrapKey(ctx context.Context, in *bodyInput[wire.Unwrap])
 	}
 
 	// The command ID is random, because a repeated request must not get the key again.
-	result, err := h.commit(ctx, "unwrap key", randomCommandID(), &command.UnwrapKey{ID: link.ID(), Hash: link.Hash()})
+	result, err := h.commitCommand(ctx, "unwrap key", randomCommandID(), &command.UnwrapKey{ID: link.ID(), Hash: link.Hash()})
 	if problem.Status(err) == http.StatusNotFound {
 		return nil, errInvalidLink
 	}
@@ -112,8 +112,8 @@ const (
 // invalidLinkThrottle limits audit events about invalid links. Without it, knowing a key's ID would be
 // enough to flood the tenant's audit log. The zero value is ready for use.
 type invalidLinkThrottle struct {
-	mu           sync.Mutex
-	lastRecorded map[bulkhead.KeyID]time.Time
+	mu             sync.Mutex
+	lastAuditByKey map[bulkhead.KeyID]time.Time
 }
 
 // shouldRecord reports whether an attempt with an invalid link to key gets an audit event.
@@ -121,12 +121,12 @@ func (t *invalidLinkThrottle) shouldRecord(key bulkhead.KeyID, now time.Time) bo
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if last, ok := t.lastRecorded[key]; ok && now.Sub(last) < invalidLinkInterval {
+	if last, ok := t.lastAuditByKey[key]; ok && now.Sub(last) < invalidLinkInterval {
 		return false
 	}
-	if t.lastRecorded == nil || len(t.lastRecorded) >= maxThrottledKeys {
-		t.lastRecorded = map[bulkhead.KeyID]time.Time{}
+	if t.lastAuditByKey == nil || len(t.lastAuditByKey) >= maxThrottledKeys {
+		t.lastAuditByKey = map[bulkhead.KeyID]time.Time{}
 	}
-	t.lastRecorded[key] = now
+	t.lastAuditByKey[key] = now
 	return true
 }

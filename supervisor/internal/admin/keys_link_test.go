@@ -16,9 +16,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// wrappedKey returns a request for a key that is delivered through a one-time link.
-func wrappedKey() wire.CreateKey {
-	req := botKey("prod")
+// wrappedKeyRequest returns a request for a key that is delivered through a one-time link.
+func wrappedKeyRequest() wire.CreateKey {
+	req := botKeyRequest("prod")
 	req.WrapSeconds = 3600
 	return req
 }
@@ -26,7 +26,7 @@ func wrappedKey() wire.CreateKey {
 // unwrap opens a link without authentication, and ends the test unless the response has the given status.
 func (f *fixture) unwrap(status int, linkToken string) response {
 	f.t.Helper()
-	return f.with("Authorization", "").expect(status, "POST", "/unwrap", wire.Unwrap{Token: linkToken})
+	return f.withHeader("Authorization", "").expect(status, "POST", "/unwrap", wire.Unwrap{Token: linkToken})
 }
 
 // stateText returns the serialized replicated state.
@@ -38,10 +38,10 @@ func (f *fixture) stateText() string {
 	return text.String()
 }
 
-func TestLinkRevealsItsKeyOnce(t *testing.T) {
+func TestOneTimeLinkRevealsItsKeyOnce(t *testing.T) {
 	f := newAcmeFixture(t)
 	var created wire.KeyCreated
-	resp := f.as(owner).expect(201, "POST", "/keys", wrappedKey())
+	resp := f.withToken(acmeOwner).expect(201, "POST", "/keys", wrappedKeyRequest())
 	resp.decode(&created)
 	if created.Key != "" || strings.Contains(resp.body, "bh_") || created.Link != apiPrefix+"/unwrap#"+created.LinkToken {
 		t.Fatalf("got %v, want a link instead of the key", resp)
@@ -60,7 +60,7 @@ func TestLinkRevealsItsKeyOnce(t *testing.T) {
 
 func TestUseAndReuseOfALinkAreAudited(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKey())
+	created := f.createKey(wrappedKeyRequest())
 	object := "Key " + string(created.ID)
 	f.resetRecords()
 
@@ -84,12 +84,12 @@ func TestUseAndReuseOfALinkAreAudited(t *testing.T) {
 
 	// Reuse is recorded at most once a minute, so that an anonymous caller cannot flood the log.
 	f.unwrap(404, created.LinkToken)
-	f.checkEvents()
+	f.checkAuditEvents()
 }
 
 func TestGuessedLinkLooksLikeAUsedLinkAndIsOnlyCounted(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKey())
+	created := f.createKey(wrappedKeyRequest())
 	var unwrapped wire.Unwrapped
 	f.unwrap(200, created.LinkToken).decode(&unwrapped)
 	used := f.unwrap(404, created.LinkToken)
@@ -101,16 +101,16 @@ func TestGuessedLinkLooksLikeAUsedLinkAndIsOnlyCounted(t *testing.T) {
 			t.Errorf("guessed link: %v\nused link: %v", resp, used)
 		}
 	}
-	f.checkEvents()
-	if f.users.failures < len(guesses) {
-		t.Errorf("counted %d authentication failures, want at least %d", f.users.failures, len(guesses))
+	f.checkAuditEvents()
+	if f.users.failedAuthCount < len(guesses) {
+		t.Errorf("counted %d authentication failures, want at least %d", f.users.failedAuthCount, len(guesses))
 	}
 }
 
 // The secrets must not leak even if a client sends them in the wrong place or in a malformed body.
 func TestKeyAndLinkTokenAreNeverStoredLoggedOrEchoed(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKey())
+	created := f.createKey(wrappedKeyRequest())
 	token := created.LinkToken
 	texts := []string{f.stateText()}
 
@@ -165,14 +165,14 @@ func checkNoSecret(t *testing.T, text, secret string) {
 
 func TestRevokingAKeyInvalidatesItsLink(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKey())
+	created := f.createKey(wrappedKeyRequest())
 	f.expect(200, "POST", keyPath(created.ID, "revoke"), nil)
 	f.unwrap(404, created.LinkToken)
 }
 
 func TestRotationCanDeliverTheNewKeyThroughALink(t *testing.T) {
 	f := newAcmeFixture(t)
-	old := f.createKey(wrappedKey())
+	old := f.createKey(wrappedKeyRequest())
 	successor := f.rotateKey(old.ID, wire.RotateKey{WrapSeconds: 60})
 
 	var unwrapped wire.Unwrapped
@@ -185,7 +185,7 @@ func TestRotationCanDeliverTheNewKeyThroughALink(t *testing.T) {
 
 func TestLinkIsNotConsumedIfItsUseCannotBeAudited(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKey())
+	created := f.createKey(wrappedKeyRequest())
 	f.AuditRecorder.Fail(func(audit.Event) error { return errors.New("disk full") })
 	f.unwrap(503, created.LinkToken)
 	f.AuditRecorder.Fail(nil)
@@ -203,7 +203,7 @@ func TestKeyIsRevokedIfItsLinkCannotBeStored(t *testing.T) {
 		return nil
 	})
 
-	f.expect(503, "POST", "/keys", wrappedKey())
+	f.expect(503, "POST", "/keys", wrappedKeyRequest())
 	if keys := f.view().Keys("acme"); attempts != 1 || len(keys) != 1 || keys[0].RevokedAt == 0 {
 		t.Errorf("after %d attempts to store the link, keys = %+v; want one revoked key", attempts, keys)
 	}

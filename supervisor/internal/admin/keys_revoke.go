@@ -20,14 +20,14 @@ import (
 
 // revocationPlan lists the unrevoked keys that a wire.RevokeKeys request selects.
 type revocationPlan struct {
-	revoke []bulkhead.KeyID
-	keep   []bulkhead.KeyID // service keys, which are still needed after their owner has left
+	keysToRevoke []bulkhead.KeyID
+	keysToKeep   []bulkhead.KeyID // service keys, which are still needed after their owner has left
 }
 
 // digest identifies the set of keys that the plan revokes.
 func (p *revocationPlan) digest() string {
-	ids := make([]string, len(p.revoke))
-	for i, id := range p.revoke {
+	ids := make([]string, len(p.keysToRevoke))
+	for i, id := range p.keysToRevoke {
 		ids[i] = string(id)
 	}
 	return hashID(sha256.Size, "bulkhead/revocation-plan", ids...)
@@ -44,7 +44,7 @@ func planRevocation(view *state.View, req *wire.RevokeKeys) (*revocationPlan, er
 		return nil, problem.InvalidParam("owner", "is not an email address")
 	}
 
-	plan := &revocationPlan{revoke: []bulkhead.KeyID{}, keep: []bulkhead.KeyID{}}
+	plan := &revocationPlan{keysToRevoke: []bulkhead.KeyID{}, keysToKeep: []bulkhead.KeyID{}}
 	anyMatch := false
 	for _, key := range view.Keys(req.Tenant) {
 		matchesOwner := req.Owner == "" || strings.EqualFold(req.Owner, key.Owner)
@@ -56,9 +56,9 @@ func planRevocation(view *state.View, req *wire.RevokeKeys) (*revocationPlan, er
 			continue
 		}
 		if key.Personal || req.ServiceAccount != "" {
-			plan.revoke = append(plan.revoke, key.ID)
+			plan.keysToRevoke = append(plan.keysToRevoke, key.ID)
 		} else {
-			plan.keep = append(plan.keep, key.ID)
+			plan.keysToKeep = append(plan.keysToKeep, key.ID)
 		}
 	}
 
@@ -105,17 +105,17 @@ func (h *keyHandlers) revokeKeys(ctx context.Context, in *bodyInput[wire.RevokeK
 	}
 
 	view := h.view()
-	for i, id := range slices.Concat(plan.revoke, plan.keep) {
+	for i, id := range slices.Concat(plan.keysToRevoke, plan.keysToKeep) {
 		key, ok := view.Key(id)
 		if !ok {
 			continue
 		}
-		if req.DryRun && i < len(plan.revoke) {
+		if req.DryRun && i < len(plan.keysToRevoke) {
 			key.RevokedAt = time.Now().UnixMilli()
 		}
 		out.Keys = append(out.Keys, toWireKey(view, &key))
 	}
-	authz.CallerFrom(ctx).SetAuditAfter(map[string]any{"revoked": plan.revoke, "kept": plan.keep, "dry_run": req.DryRun})
+	authz.CallerFrom(ctx).SetAuditAfter(map[string]any{"revoked": plan.keysToRevoke, "kept": plan.keysToKeep, "dry_run": req.DryRun})
 	return respond(out), nil
 }
 
@@ -123,11 +123,11 @@ func (h *keyHandlers) revokeKeys(ctx context.Context, in *bodyInput[wire.RevokeK
 // names one key, so a key that is created in the meantime cannot be affected.
 func (h *keyHandlers) executeRevocation(ctx context.Context, in *bodyInput[wire.RevokeKeys], plan *revocationPlan) error {
 	// An empty plan succeeds with any digest, so that a confirmed request can be retried safely.
-	if in.Body.PlanDigest != "" && len(plan.revoke) > 0 && in.Body.PlanDigest != plan.digest() {
+	if in.Body.PlanDigest != "" && len(plan.keysToRevoke) > 0 && in.Body.PlanDigest != plan.digest() {
 		return h.toProblem("revoke keys", state.PlanChangedError())
 	}
-	for _, id := range plan.revoke {
-		if _, err := h.commit(ctx, "revoke key", subcommandID(in.commandID, string(id)), &command.RevokeKey{ID: id}); err != nil {
+	for _, id := range plan.keysToRevoke {
+		if _, err := h.commitCommand(ctx, "revoke key", subcommandID(in.commandID, string(id)), &command.RevokeKey{ID: id}); err != nil {
 			return err
 		}
 	}

@@ -85,29 +85,31 @@ func (f *fixture) recordKeyUse(id bulkhead.KeyID, at time.Time) {
 	})
 }
 
-func isAbout(got, want, tolerance time.Duration) bool { return (got - want).Abs() <= tolerance }
+func isWithinTolerance(got, want, tolerance time.Duration) bool {
+	return (got - want).Abs() <= tolerance
+}
 
 func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 	f := newAcmeFixture(t)
-	key := f.createKey(botKey("prod"))
+	key := f.createKey(botKeyRequest("prod"))
 	if err := apikey.ParseKey([]byte(key.Key)); err != nil || !strings.HasPrefix(string(key.ID), "key_") {
 		t.Fatalf("key %+v is malformed: %v", key, err)
 	}
-	f.checkAwaited("acme")
+	f.checkAwaitedTenants("acme")
 
 	next := f.rotateKey(key.ID, nil)
 	old, successor := f.storedKey(key.ID), f.storedKey(next.ID)
 	if next.Key == key.Key || old.RevokedAt != 0 || successor.Account != "bot" || successor.Owner != "dev@acme.example" {
 		t.Errorf("rotated %+v to %+v", old, successor)
 	}
-	f.checkAwaited("acme")
+	f.checkAwaitedTenants("acme")
 
 	var revoked wire.Key
 	f.expect(200, "POST", keyPath(key.ID, "revoke"), nil).decode(&revoked)
 	if revoked.RevokedAt.IsZero() {
 		t.Errorf("revoked key = %+v, want a revocation time", revoked)
 	}
-	f.checkAwaited("acme")
+	f.checkAwaitedTenants("acme")
 	f.expect(200, "POST", keyPath(key.ID, "revoke"), nil)
 	f.expect(409, "POST", keyPath(key.ID, "rotate"), nil)
 	f.expect(404, "POST", "/keys/key_none/revoke", nil)
@@ -127,7 +129,7 @@ func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 
 func TestNewKeyHasNormalizedSourcesAndTheMaximumLifetime(t *testing.T) {
 	f := newKeyFixture(t, 0)
-	req := botKey("prod")
+	req := botKeyRequest("prod")
 	req.Label = "ci"
 	req.Service = "invoices"
 	req.Sources = []string{"10.1.2.3/8", "192.0.2.7", "::ffff:192.0.2.7", "2001:db8::1", "10.0.0.0/8"}
@@ -138,7 +140,7 @@ func TestNewKeyHasNormalizedSourcesAndTheMaximumLifetime(t *testing.T) {
 	if !slices.Equal(key.Sources, wantSources) || key.Label != "ci" || key.Service != "invoices" {
 		t.Errorf("key = %+v", key)
 	}
-	if lifetime := key.ExpiresAt.Sub(key.CreatedAt); !isAbout(lifetime, 30*day, time.Hour) {
+	if lifetime := key.ExpiresAt.Sub(key.CreatedAt); !isWithinTolerance(lifetime, 30*day, time.Hour) {
 		t.Errorf("lifetime = %s, want the environment's maximum of 30 days", lifetime)
 	}
 }
@@ -167,7 +169,7 @@ func TestInvalidKeyRequestsAreRejected(t *testing.T) {
 		{"owner is a formula", 422, func(req *wire.CreateKey) { req.Owner = "=cmd|x" }},
 	}
 	for _, tt := range tests {
-		req := botKey("prod")
+		req := botKeyRequest("prod")
 		tt.edit(&req)
 		if resp := f.do("POST", "/keys", req); resp.status != tt.status {
 			t.Errorf("%s: got %v, want status %d", tt.name, resp, tt.status)
@@ -178,8 +180,8 @@ func TestInvalidKeyRequestsAreRejected(t *testing.T) {
 	}
 }
 
-func personalKey() wire.CreateKey {
-	req := botKey("test")
+func personalKeyRequest() wire.CreateKey {
+	req := botKeyRequest("test")
 	req.Personal = true
 	req.Label = "=cmd|' /C calc'!A0" // A label may look like a spreadsheet formula; exports escape it.
 	return req
@@ -196,28 +198,28 @@ func TestPersonalKeyCreationDependsOnRoleAndEnvironment(t *testing.T) {
 		status      int
 		edit        func(*wire.CreateKey)
 	}{
-		{"own key", user, 201, unchanged},
-		{"own key", powerUser, 201, unchanged},
-		{"own key", owner, 201, unchanged},
+		{"own key", acmeUser, 201, unchanged},
+		{"own key", acmePowerUser, 201, unchanged},
+		{"own key", acmeOwner, 201, unchanged},
 		{"own key", tenantAuditor, 403, unchanged},
 		{"no owner", admintest.Token, 422, unchanged},
 		{"for another user", admintest.Token, 201, forOtherUser},
-		{"for another user", owner, 422, forOtherUser},
-		{"for another user", user, 403, forOtherUser},
-		{"own address in other case", user, 201, func(req *wire.CreateKey) { req.Owner = "USER@bank.example" }},
-		{"in production", owner, 422, inProd},
-		{"in production", user, 403, inProd},
-		{"forbidden by the environment", user, 403, func(req *wire.CreateKey) { req.Env = "sandbox" }},
-		{"lifetime above the maximum", user, 422, func(req *wire.CreateKey) { req.ExpiresAt = time.Now().Add(80 * time.Hour) }},
-		{"lifetime of a day", user, 201, func(req *wire.CreateKey) { req.ExpiresAt = time.Now().Add(day) }},
-		{"service key", user, 403, func(req *wire.CreateKey) { req.Personal = false }},
-		{"foreign tenant", user, 404, func(req *wire.CreateKey) { req.Tenant = "globex" }},
-		{"unknown tenant", user, 404, func(req *wire.CreateKey) { req.Tenant = "ghost" }},
+		{"for another user", acmeOwner, 422, forOtherUser},
+		{"for another user", acmeUser, 403, forOtherUser},
+		{"own address in other case", acmeUser, 201, func(req *wire.CreateKey) { req.Owner = "USER@bank.example" }},
+		{"in production", acmeOwner, 422, inProd},
+		{"in production", acmeUser, 403, inProd},
+		{"forbidden by the environment", acmeUser, 403, func(req *wire.CreateKey) { req.Env = "sandbox" }},
+		{"lifetime above the maximum", acmeUser, 422, func(req *wire.CreateKey) { req.ExpiresAt = time.Now().Add(80 * time.Hour) }},
+		{"lifetime of a day", acmeUser, 201, func(req *wire.CreateKey) { req.ExpiresAt = time.Now().Add(day) }},
+		{"service key", acmeUser, 403, func(req *wire.CreateKey) { req.Personal = false }},
+		{"foreign tenant", acmeUser, 404, func(req *wire.CreateKey) { req.Tenant = "globex" }},
+		{"unknown tenant", acmeUser, 404, func(req *wire.CreateKey) { req.Tenant = "ghost" }},
 	}
 	for _, tt := range tests {
-		req := personalKey()
+		req := personalKeyRequest()
 		tt.edit(&req)
-		if resp := f.as(tt.token).do("POST", "/keys", req); resp.status != tt.status {
+		if resp := f.withToken(tt.token).do("POST", "/keys", req); resp.status != tt.status {
 			t.Errorf("%s as %s: got %v, want status %d", tt.name, tt.token, resp, tt.status)
 		}
 	}
@@ -225,27 +227,27 @@ func TestPersonalKeyCreationDependsOnRoleAndEnvironment(t *testing.T) {
 
 func TestPersonalKeyIsShortLivedAndManagedByItsUser(t *testing.T) {
 	f := newKeyFixture(t, 0)
-	principal := f.users.byToken[user]
+	principal := f.users.byToken[acmeUser]
 	principal.Email = "User@bank.example" // Addresses must be compared without regard to case.
-	f.users.byToken[user] = principal
+	f.users.byToken[acmeUser] = principal
 
-	created := f.as(user).createKey(personalKey())
+	created := f.withToken(acmeUser).createKey(personalKeyRequest())
 	key := f.storedKey(created.ID)
 	if !key.Personal || key.Owner != "User@bank.example" || key.CreatedBy != "user@bank.example" || key.Service != "chat-bot" {
 		t.Errorf("key = %+v", key)
 	}
 	lifetime := time.Duration(key.ExpiresAt-key.CreatedAt) * time.Millisecond
-	if !isAbout(lifetime, 8*time.Hour, time.Minute) || created.KeyExpiresAt.Unix() != key.ExpiresAt/1000 {
+	if !isWithinTolerance(lifetime, 8*time.Hour, time.Minute) || created.KeyExpiresAt.Unix() != key.ExpiresAt/1000 {
 		t.Errorf("lifetime = %s with reported expiry %s, want 8 hours", lifetime, created.KeyExpiresAt)
 	}
 
-	f.as(owner).expect(403, "POST", keyPath(key.ID, "rotate"), nil)
-	f.as(tenantAuditor).expect(403, "POST", keyPath(key.ID, "revoke"), nil)
-	f.as(user).expect(201, "POST", keyPath(key.ID, "rotate"), nil)
-	f.as(user).expect(200, "POST", keyPath(key.ID, "revoke"), nil)
+	f.withToken(acmeOwner).expect(403, "POST", keyPath(key.ID, "rotate"), nil)
+	f.withToken(tenantAuditor).expect(403, "POST", keyPath(key.ID, "revoke"), nil)
+	f.withToken(acmeUser).expect(201, "POST", keyPath(key.ID, "rotate"), nil)
+	f.withToken(acmeUser).expect(200, "POST", keyPath(key.ID, "revoke"), nil)
 
-	f.as(powerUser).createKey(personalKey())
-	own, all := f.as(user).listKeys(""), f.as(tenantAuditor).listKeys("?tenant=acme")
+	f.withToken(acmePowerUser).createKey(personalKeyRequest())
+	own, all := f.withToken(acmeUser).listKeys(""), f.withToken(tenantAuditor).listKeys("?tenant=acme")
 	isForeign := func(listed wire.Key) bool { return !strings.EqualFold(listed.Owner, principal.Email) }
 	if len(own) != 2 || len(all) != 3 || slices.ContainsFunc(own, isForeign) {
 		t.Errorf("the user sees %+v of %d keys, want only the user's own two", own, len(all))
@@ -255,7 +257,7 @@ func TestPersonalKeyIsShortLivedAndManagedByItsUser(t *testing.T) {
 func TestRotationCopiesRestrictionsAndKeepsOldKeyForTheOverlap(t *testing.T) {
 	f := newKeyFixture(t, 0)
 	f.apply("kind: Provider\nmetadata: {name: up, tenant: acme}\nspec: {adapter: echo, models: [fast]}\n")
-	req := botKey("prod")
+	req := botKeyRequest("prod")
 	req.Label = "ci"
 	req.Sources = []string{"10.0.0.0/8"}
 	req.Models = []string{"fast"}
@@ -263,7 +265,7 @@ func TestRotationCopiesRestrictionsAndKeepsOldKeyForTheOverlap(t *testing.T) {
 	first := f.createKey(req)
 	next := f.rotateKey(first.ID, nil)
 	old, successor := f.storedKey(first.ID), f.storedKey(next.ID)
-	if overlap := time.Until(time.UnixMilli(old.ExpiresAt)); !isAbout(overlap, day, time.Hour) {
+	if overlap := time.Until(time.UnixMilli(old.ExpiresAt)); !isWithinTolerance(overlap, day, time.Hour) {
 		t.Errorf("default overlap = %s, want a day", overlap)
 	}
 	if old.RevokedAt != 0 || old.Successor != next.ID || successor.Predecessor != first.ID {
@@ -290,10 +292,10 @@ func TestRotationListShowsWhetherOldKeysAreStillUsed(t *testing.T) {
 		f.get("/keys/rotations" + query).decode(&list)
 		return list.Rotations
 	}
-	used, idle := f.createKey(botKey("prod")), f.createKey(botKey("prod"))
+	used, idle := f.createKey(botKeyRequest("prod")), f.createKey(botKeyRequest("prod"))
 	successor := f.rotateKey(used.ID, nil)
 	f.rotateKey(idle.ID, wire.RotateKey{OverlapSeconds: new(int64(3600))})
-	f.rotateKey(f.createKey(botKey("test")).ID, wire.RotateKey{OverlapSeconds: new(int64(0))})
+	f.rotateKey(f.createKey(botKeyRequest("test")).ID, wire.RotateKey{OverlapSeconds: new(int64(0))})
 	f.recordKeyUse(used.ID, time.Now().Add(time.Minute))
 
 	rotations := listRotations("")
@@ -320,7 +322,7 @@ func TestRotationListShowsWhetherOldKeysAreStillUsed(t *testing.T) {
 	if foreign := listRotations("?tenant=globex"); len(foreign) != 0 {
 		t.Errorf("rotations of globex = %+v, want none", foreign)
 	}
-	f.as(owner).expect(404, "GET", "/keys/rotations?tenant=globex", nil)
+	f.withToken(acmeOwner).expect(404, "GET", "/keys/rotations?tenant=globex", nil)
 }
 
 func TestRevokingByOwnerKeepsAndListsServiceKeys(t *testing.T) {
@@ -329,16 +331,16 @@ func TestRevokingByOwnerKeepsAndListsServiceKeys(t *testing.T) {
 		req.Owner = keyOwner
 		f.createKey(req)
 	}
-	create(personalKey(), "Leaver@acme.example")
-	create(personalKey(), "leaver@acme.example")
-	create(botKey("prod"), "leaver@acme.example")
-	create(botKey("test"), "stayer@acme.example")
+	create(personalKeyRequest(), "Leaver@acme.example")
+	create(personalKeyRequest(), "leaver@acme.example")
+	create(botKeyRequest("prod"), "leaver@acme.example")
+	create(botKeyRequest("test"), "stayer@acme.example")
 	f.resetRecords()
 
 	// revoke returns "ENV revoked" or "ENV kept" for each key in the response.
 	revoke := func(token string, req wire.RevokeKeys) []string {
 		var result wire.RevokedKeys
-		f.as(token).expect(200, "POST", "/keys/revoke", req).decode(&result)
+		f.withToken(token).expect(200, "POST", "/keys/revoke", req).decode(&result)
 		var lines []string
 		for _, key := range result.Keys {
 			if key.RevokedAt.IsZero() {
@@ -351,18 +353,18 @@ func TestRevokingByOwnerKeepsAndListsServiceKeys(t *testing.T) {
 	}
 
 	byOwner := wire.RevokeKeys{Tenant: "acme", Owner: "leaver@acme.example"}
-	if got := revoke(owner, byOwner); !slices.Equal(got, []string{"test revoked", "test revoked", "prod kept"}) {
+	if got := revoke(acmeOwner, byOwner); !slices.Equal(got, []string{"test revoked", "test revoked", "prod kept"}) {
 		t.Errorf("revocation by owner: %q", got)
 	}
-	f.checkAwaited("acme")
+	f.checkAwaitedTenants("acme")
 	if got := revoke(admintest.Token, byOwner); !slices.Equal(got, []string{"prod kept"}) {
 		t.Errorf("repeated revocation by owner: %q", got)
 	}
 
 	f.expect(404, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "acme", Owner: "typo@acme.example"})
 	f.expect(422, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "acme"})
-	f.as(owner).expect(404, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "globex", ServiceAccount: "bot"})
-	f.as(powerUser).expect(403, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot"})
+	f.withToken(acmeOwner).expect(404, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "globex", ServiceAccount: "bot"})
+	f.withToken(acmePowerUser).expect(403, "POST", "/keys/revoke", wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot"})
 
 	got := revoke(admintest.Token, wire.RevokeKeys{Tenant: "acme", Project: "web", ServiceAccount: "bot"})
 	slices.Sort(got)

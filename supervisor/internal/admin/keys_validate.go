@@ -38,7 +38,7 @@ func buildKey(view *state.View, creator access.Principal, req *wire.CreateKey, n
 	if err := cmp.Or(checkKeyOwner(creator, req, owner), checkKeyFields(req), checkKeyScopes(view, req)); err != nil {
 		return command.Key{}, err
 	}
-	sources, err := parseSources(req.Sources)
+	sources, err := parseSourceCIDRs(req.Sources)
 	if err != nil {
 		return command.Key{}, err
 	}
@@ -254,11 +254,11 @@ func personalKeysForbidden(env string) error {
 	return problem.New(http.StatusForbidden, bulkhead.CodePersonalKeysForbidden, "personal keys are not allowed in this environment: "+env)
 }
 
-// parseSources converts addresses and CIDRs to canonical CIDRs, without duplicates.
-func parseSources(sources []string) ([]string, error) {
+// parseSourceCIDRs converts addresses and CIDRs to canonical CIDRs, without duplicates.
+func parseSourceCIDRs(sources []string) ([]string, error) {
 	var cidrs []string
 	for _, source := range sources {
-		prefix, ok := parseSource(strings.TrimSpace(source))
+		prefix, ok := parseSourceCIDR(strings.TrimSpace(source))
 		if !ok {
 			reason := fmt.Sprintf("%.60q is neither an address such as 192.0.2.7 nor a CIDR such as 10.0.0.0/8", source)
 			return nil, problem.InvalidParam("sources", reason)
@@ -270,8 +270,8 @@ func parseSources(sources []string) ([]string, error) {
 	return cidrs, nil
 }
 
-// parseSource parses a CIDR, or an address as the prefix that contains only that address.
-func parseSource(source string) (prefix netip.Prefix, ok bool) {
+// parseSourceCIDR parses a CIDR, or an address as the prefix that contains only that address.
+func parseSourceCIDR(source string) (prefix netip.Prefix, ok bool) {
 	if strings.Contains(source, "/") {
 		prefix, err := netip.ParsePrefix(source)
 		return prefix, err == nil && !prefix.Addr().Is4In6()

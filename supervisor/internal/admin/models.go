@@ -23,20 +23,20 @@ type Models interface {
 // modelHandlers serves the operations on hosted models and their weights.
 type modelHandlers struct {
 	*base
-	models  Models
-	weights BlobStore
+	models      Models
+	weightStore BlobStore
 }
 
 func (h *modelHandlers) register(api *API) {
-	handle(api, get("list-models", "/models", "Show the status of a tenant's hosted models"),
+	registerOperation(api, get("list-models", "/models", "Show the status of a tenant's hosted models"),
 		h.describeModels, h.listModels)
 	// An engine may print prompts, so package access treats the output like the request log.
-	handle(api, get("model-output", "/models/{model}/output", "Show the recent output of a hosted model's servers"),
+	registerOperation(api, get("model-output", "/models/{model}/output", "Show the recent output of a hosted model's servers"),
 		h.describeOutput, h.showOutput)
 
 	// This only stores a file. The Weights object that refers to it is applied like any other object.
 	upload := put("upload-weights", "/weights/{name}/files/{sha256}", "Upload a file of a model, unless this node has it already")
-	handle(api, upload.withBinaryRequest("The file."),
+	registerOperation(api, upload.withBinaryRequest("The file."),
 		h.describeUpload, h.uploadWeights)
 }
 
@@ -99,11 +99,11 @@ func (h *modelHandlers) describeUpload(_ context.Context, in *uploadWeightsInput
 // so a client that waits for 100 Continue need not send it.
 func (h *modelHandlers) uploadWeights(_ context.Context, in *uploadWeightsInput) (*noContent, error) {
 	owner := weights.OwnerDir(bulkhead.TenantID(in.Tenant))
-	if existing, err := h.weights.Open(path.Join(owner, in.SHA256)); err == nil {
+	if existing, err := h.weightStore.Open(path.Join(owner, in.SHA256)); err == nil {
 		return nil, existing.Close()
 	}
 
-	digest, size, err := h.weights.Put(owner, in.Size, in.body)
+	digest, size, err := h.weightStore.Put(owner, in.Size, in.body)
 	if err != nil && size <= in.Size {
 		return nil, h.toProblem("store weights", err)
 	}

@@ -30,13 +30,13 @@ type objectHandlers struct {
 func (h *objectHandlers) register(api *API) {
 	apply := post("apply", "/apply", "Apply manifests atomically")
 	apply.MaxBodyBytes = 2 * state.MaxSize // The state machine's own size limit gives a clearer error.
-	handle(api, apply, h.describeApply, h.apply)
+	registerOperation(api, apply, h.describeApply, h.apply)
 
-	handle(api, get("list-objects", "/objects", "List objects of the desired state"),
+	registerOperation(api, get("list-objects", "/objects", "List objects of the desired state"),
 		describeObjects, h.listObjects)
-	handle(api, del("delete-object", "/objects", "Delete an object that no other object refers to"),
+	registerOperation(api, del("delete-object", "/objects", "Delete an object that no other object refers to"),
 		h.describeDelete, h.deleteObject)
-	handle(api, get("sealing-key", "/sealing-key", "Get the public key to which credentials are sealed"),
+	registerOperation(api, get("sealing-key", "/sealing-key", "Get the public key to which credentials are sealed"),
 		describePlatform[noInput]("sealing key"), h.getSealingKey)
 }
 
@@ -60,7 +60,7 @@ func (h *objectHandlers) listObjects(ctx context.Context, query *wire.ObjectsQue
 		matches := matchesFilter(string(kind), object.Kind) &&
 			matchesFilter(query.Project, object.Project) &&
 			matchesFilter(query.Name, object.Name)
-		if !matches || !isListed(ctx, query.Tenant, authz.OwningTenant(object.Ref)) {
+		if !matches || !isTenantListed(ctx, query.Tenant, authz.OwningTenant(object.Ref)) {
 			continue
 		}
 		_, meta, _ := view.Object(object.Ref)
@@ -108,7 +108,7 @@ func (h *objectHandlers) deleteObject(ctx context.Context, in *deleteObjectInput
 		return nil, err
 	}
 	refs := []manifest.Ref{ref}
-	_, err = h.propose(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs}, affectedTenants(h.view(), refs)...)
+	_, err = h.commitAndEnforce(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs}, affectedTenants(h.view(), refs)...)
 	return nil, err
 }
 

@@ -39,5 +39,5 @@ func TestOnlyUnreferencedObjectsCanBeDeleted(t *testing.T) {
 
 	f.resetRecords()
 	f.expect(204, "DELETE", "/objects?kind=Route&tenant=acme&name=org/fast", nil)
-	f.checkAwaited("acme")
+	f.checkAwaitedTenants("acme")
 }

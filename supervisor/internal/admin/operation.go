@@ -78,8 +78,8 @@ func schemaOf[T any](api *API) *huma.Schema {
 	return api.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[T](), true, "")
 }
 
-// handle registers an operation behind authorization and auditing.
-func handle[I, O any](api *API, op operation, describe authz.DescribeFunc[I], handler func(context.Context, *I) (*O, error)) {
+// registerOperation registers an operation behind authorization and auditing.
+func registerOperation[I, O any](api *API, op operation, describe authz.DescribeFunc[I], handler func(context.Context, *I) (*O, error)) {
 	authz.Register(api.guard, api.huma, op.Operation, describe, handler)
 }
 

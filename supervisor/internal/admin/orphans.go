@@ -26,7 +26,7 @@ const (
 	reasonNoAccount     = "no_account"
 	reasonNoEnvironment = "no_environment"
 	reasonNoKeys        = "no_keys"
-	reasonOwned         = "owned"
+	reasonOwnedByUser   = "owned"
 )
 
 // orphanGraceDays is for how many days a new item is not reported merely because it has not been used yet.
@@ -43,7 +43,7 @@ var orphanReportLimitations = []string{
 type orphanHandlers struct{ *base }
 
 func (h *orphanHandlers) register(api *API) {
-	handle(api, get("list-orphans", "/orphans", "List keys, service accounts and tenants that are unused or have no valid owner"),
+	registerOperation(api, get("list-orphans", "/orphans", "List keys, service accounts and tenants that are unused or have no valid owner"),
 		h.describeOrphans, h.listOrphans)
 }
 
@@ -56,7 +56,7 @@ func (h *orphanHandlers) listOrphans(ctx context.Context, query *wire.OrphansQue
 	finder := orphanFinder{view: h.view(), now: now, unusedCutoff: now.AddDate(0, 0, -query.UnusedDays), orphans: []wire.Orphan{}}
 	for _, id := range finder.view.Tenants() {
 		tenant, _ := finder.view.Tenant(id)
-		if tenant.Erasing || !isListed(ctx, query.Tenant, id) {
+		if tenant.Erasing || !isTenantListed(ctx, query.Tenant, id) {
 			continue
 		}
 		if query.Owner != "" {
@@ -88,8 +88,8 @@ type orphanFinder struct {
 // accountName identifies a service account within a tenant.
 type accountName struct{ project, name string }
 
-// report adds item to the report, unless it is too new to be reported for that reason.
-func (f *orphanFinder) report(item wire.Orphan, reason, explanation, remedy string) {
+// addOrphan adds item to the report, unless it is too new to be reported for that reason.
+func (f *orphanFinder) addOrphan(item wire.Orphan, reason, explanation, remedy string) {
 	isNotUsedYet := reason == reasonNeverUsed || reason == reasonNoKeys
 	isNew := item.CreatedAt.After(f.unusedCutoff) && item.CreatedAt.After(f.now.AddDate(0, 0, -orphanGraceDays))
 	if isNotUsedYet && isNew {
@@ -124,15 +124,15 @@ func (f *orphanFinder) findInTenant(tenant *state.Tenant) {
 // keys of the owner's service accounts, because they follow their account to its new owner.
 func (f *orphanFinder) findOwnedBy(tenant *state.Tenant, owner string) {
 	if strings.EqualFold(tenant.Spec.Owner, owner) {
-		f.report(tenantItem(tenant), reasonOwned, "its owner has full access to it", "apply it with another owner")
+		f.addOrphan(orphanForTenant(tenant), reasonOwnedByUser, "its owner has full access to it", "apply it with another owner")
 	}
 
 	ownsAccount := map[accountName]bool{}
 	for _, account := range f.view.ObjectsOf(manifest.KindServiceAccount, tenant.ID) {
-		item := accountItem(&account)
+		item := orphanForAccount(&account)
 		if strings.EqualFold(item.Owner, owner) {
 			ownsAccount[accountName{account.Project, account.Name}] = true
-			f.report(item, reasonOwned, "its keys stay valid", "apply it with another owner, who also gets its keys")
+			f.addOrphan(item, reasonOwnedByUser, "its keys stay valid", "apply it with another owner, who also gets its keys")
 		}
 	}
 
@@ -141,9 +141,9 @@ func (f *orphanFinder) findOwnedBy(tenant *state.Tenant, owner string) {
 			continue
 		}
 		if key.Personal {
-			f.report(keyItem(&key), reasonOwned, "it is a personal key", "bulkhead key revoke "+string(key.ID))
+			f.addOrphan(orphanForKey(&key), reasonOwnedByUser, "it is a personal key", "bulkhead key revoke "+string(key.ID))
 		} else if !ownsAccount[accountName{key.Project, key.Account}] {
-			f.report(keyItem(&key), reasonOwned, "a service uses it", "bulkhead key rotate "+string(key.ID)+" --owner EMAIL")
+			f.addOrphan(orphanForKey(&key), reasonOwnedByUser, "a service uses it", "bulkhead key rotate "+string(key.ID)+" --owner EMAIL")
 		}
 	}
 }
@@ -151,31 +151,31 @@ func (f *orphanFinder) findOwnedBy(tenant *state.Tenant, owner string) {
 // checkKey reports an unrevoked key for each reason that applies to it.
 func (f *orphanFinder) checkKey(key *command.Key) {
 	lastUsed, _ := f.view.LastUsed(key.ID)
-	item := keyItem(key)
+	item := orphanForKey(key)
 	item.CreatedAt = timeFromMillis(key.CreatedAt)
 	item.LastUsed = timeFromMillis(lastUsed)
 	revoke := "bulkhead key revoke " + string(key.ID)
 
 	if !manifest.ValidOwner(key.Owner) {
-		f.report(item, reasonOwnerless, "its owner is not an email address", "create a key with an owner and "+revoke)
+		f.addOrphan(item, reasonOwnerless, "its owner is not an email address", "create a key with an owner and "+revoke)
 	}
-	if reason, explanation := f.missingScope(key); reason != "" {
-		f.report(item, reason, explanation, revoke)
+	if reason, explanation := f.missingScopeReason(key); reason != "" {
+		f.addOrphan(item, reason, explanation, revoke)
 	}
 
 	askThenRevoke := "ask " + key.Owner + ", then " + revoke
 	switch {
 	case !isKeyActive(key, f.now):
-		f.report(item, reasonExpired, "it expired on "+timeFromMillis(key.ExpiresAt).Format(time.DateOnly)+" and is not revoked", revoke)
+		f.addOrphan(item, reasonExpired, "it expired on "+timeFromMillis(key.ExpiresAt).Format(time.DateOnly)+" and is not revoked", revoke)
 	case lastUsed == 0:
-		f.report(item, reasonNeverUsed, "never used, created "+item.CreatedAt.Format(time.DateOnly), askThenRevoke)
+		f.addOrphan(item, reasonNeverUsed, "never used, created "+item.CreatedAt.Format(time.DateOnly), askThenRevoke)
 	case item.LastUsed.Before(f.unusedCutoff):
-		f.report(item, reasonUnused, "last used "+item.LastUsed.Format(time.DateOnly), askThenRevoke)
+		f.addOrphan(item, reasonUnused, "last used "+item.LastUsed.Format(time.DateOnly), askThenRevoke)
 	}
 }
 
-// missingScope returns a reason if the key's project, environment or service account no longer exists.
-func (f *orphanFinder) missingScope(key *command.Key) (reason, explanation string) {
+// missingScopeReason returns a reason if the key's project, environment or service account no longer exists.
+func (f *orphanFinder) missingScopeReason(key *command.Key) (reason, explanation string) {
 	projectRef := manifest.Ref{Kind: manifest.KindProject, Tenant: key.Tenant, Name: key.Project}
 	project, ok := storedSpec(f.view, projectRef).(*manifest.Project)
 	if !ok {
@@ -195,21 +195,21 @@ func (f *orphanFinder) missingScope(key *command.Key) (reason, explanation strin
 // checkAccount reports a service account that has no valid owner or no active key.
 func (f *orphanFinder) checkAccount(account *manifest.Object, hasActiveKey bool) {
 	_, meta, _ := f.view.Object(account.Ref)
-	item := accountItem(account)
+	item := orphanForAccount(account)
 	item.CreatedAt = timeFromMillis(meta.CreatedAt)
 
 	if !manifest.ValidOwner(item.Owner) {
-		f.report(item, reasonOwnerless, "its owner is not an email address", "apply it with an owner")
+		f.addOrphan(item, reasonOwnerless, "its owner is not an email address", "apply it with an owner")
 	}
 	if !hasActiveKey {
 		remedy := fmt.Sprintf("bulkhead delete ServiceAccount %s --tenant %s --project %s", account.Name, account.Tenant, account.Project)
-		f.report(item, reasonNoKeys, "it has no active key", remedy)
+		f.addOrphan(item, reasonNoKeys, "it has no active key", remedy)
 	}
 }
 
 // checkTenant reports a tenant that has no active key or no recent usage.
 func (f *orphanFinder) checkTenant(tenant *state.Tenant, hasActiveKey bool) {
-	item := tenantItem(tenant)
+	item := orphanForTenant(tenant)
 	item.CreatedAt = timeFromMillis(tenant.CreatedAt)
 	lastDay := f.lastUsageDay(tenant.ID)
 	if lastUsed, err := time.Parse(time.DateOnly, lastDay); err == nil {
@@ -218,13 +218,13 @@ func (f *orphanFinder) checkTenant(tenant *state.Tenant, hasActiveKey bool) {
 
 	remedy := "ask " + tenant.Spec.Owner + ", then bulkhead tenant delete " + string(tenant.ID) + " --reason unused"
 	if !hasActiveKey {
-		f.report(item, reasonNoKeys, "it has no active key", remedy)
+		f.addOrphan(item, reasonNoKeys, "it has no active key", remedy)
 	}
 	switch {
 	case lastDay == "":
-		f.report(item, reasonNeverUsed, "it never had a request", remedy)
+		f.addOrphan(item, reasonNeverUsed, "it never had a request", remedy)
 	case lastDay < f.unusedCutoff.In(ledger.TimeZone(f.view, tenant.ID)).Format(time.DateOnly):
-		f.report(item, reasonUnused, "last request "+lastDay, remedy)
+		f.addOrphan(item, reasonUnused, "last request "+lastDay, remedy)
 	}
 }
 
@@ -241,8 +241,8 @@ func (f *orphanFinder) lastUsageDay(tenant bulkhead.TenantID) string {
 	return last
 }
 
-// keyItem returns the fields of a report entry that identify a key.
-func keyItem(key *command.Key) wire.Orphan {
+// orphanForKey returns the fields of a report entry that identify a key.
+func orphanForKey(key *command.Key) wire.Orphan {
 	return wire.Orphan{
 		Kind:    "Key",
 		Tenant:  key.Tenant,
@@ -254,13 +254,13 @@ func keyItem(key *command.Key) wire.Orphan {
 	}
 }
 
-// accountItem returns the fields of a report entry that identify a service account.
-func accountItem(account *manifest.Object) wire.Orphan {
+// orphanForAccount returns the fields of a report entry that identify a service account.
+func orphanForAccount(account *manifest.Object) wire.Orphan {
 	owner := account.Spec.(*manifest.ServiceAccount).Owner
 	return wire.Orphan{Kind: string(account.Kind), Tenant: account.Tenant, Project: account.Project, Name: account.Name, Owner: owner}
 }
 
-// tenantItem returns the fields of a report entry that identify a tenant.
-func tenantItem(tenant *state.Tenant) wire.Orphan {
+// orphanForTenant returns the fields of a report entry that identify a tenant.
+func orphanForTenant(tenant *state.Tenant) wire.Orphan {
 	return wire.Orphan{Kind: string(manifest.KindTenant), Tenant: tenant.ID, Name: string(tenant.ID), Owner: tenant.Spec.Owner}
 }

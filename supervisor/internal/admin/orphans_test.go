@@ -36,7 +36,7 @@ func checkOrphans(f *fixture, query string, want ...string) {
 
 func createKeyExpiringIn(f *fixture, remaining time.Duration) wire.KeyCreated {
 	f.t.Helper()
-	req := botKey("prod")
+	req := botKeyRequest("prod")
 	req.ExpiresAt = time.Now().Add(remaining)
 	return f.createKey(req)
 }
@@ -54,11 +54,11 @@ func TestUnusedKeysAccountsAndTenantsAreOrphans(t *testing.T) {
 	inGlobex := []string{"ServiceAccount globex bot no_keys", "Tenant globex globex no_keys", "Tenant globex globex never_used"}
 	checkOrphans(f, "", slices.Concat(inAcme, inGlobex)...)
 	checkOrphans(f, "?tenant=acme", inAcme...)
-	checkOrphans(f.as(tenantAuditor), "", inAcme...)
+	checkOrphans(f.withToken(tenantAuditor), "", inAcme...)
 	checkOrphans(f, "?tenant=acme&unused_days=200", neverUsedKey)
 
-	f.as(user).expect(403, "GET", "/orphans", nil)
-	f.as(owner).expect(404, "GET", "/orphans?tenant=globex", nil)
+	f.withToken(acmeUser).expect(403, "GET", "/orphans", nil)
+	f.withToken(acmeOwner).expect(404, "GET", "/orphans?tenant=globex", nil)
 	f.expect(422, "GET", "/orphans?unused_days=-1", nil)
 }
 

@@ -11,30 +11,32 @@ import (
 )
 
 // matrixCallers are the columns of the permission matrix. The admin token is configured to read content.
-var matrixCallers = []string{admintest.Token, platformAdmin, platformAuditor, owner, powerUser, user, tenantAuditor, globexOwner, noRole}
+var matrixCallers = []string{admintest.Token, platformAdmin, platformAuditor, acmeOwner, acmePowerUser, acmeUser, tenantAuditor, globexOwner, userWithoutRole}
 
 // verdict is the expected treatment of a request.
 type verdict byte
 
 const (
-	allowed         verdict = 'A'
-	failsLater      verdict = 'F' // authorized, but the handler fails with a status other than 403
-	rejectedLater   verdict = 'R' // authorized, but the handler responds with 403 because of the key's owner
-	denied          verdict = 'D' // 403
-	hidden          verdict = 'H' // 404, because the caller may not know that the tenant exists
-	unauthenticated verdict = 'U' // 401
+	allowed          verdict = 'A'
+	failsInHandler   verdict = 'F' // authorized, but the handler fails with a status other than 403
+	deniedByHandler  verdict = 'R' // authorized, but the handler responds with 403 because of the key's owner
+	denied           verdict = 'D' // 403
+	hiddenAsNotFound verdict = 'H' // 404, because the caller may not know that the tenant exists
+	unauthenticated  verdict = 'U' // 401
 )
 
-func (v verdict) reachesHandler() bool { return v == allowed || v == failsLater || v == rejectedLater }
+func (v verdict) reachesHandler() bool {
+	return v == allowed || v == failsInHandler || v == deniedByHandler
+}
 
 // auditMode describes the audit events of an operation.
 type auditMode int
 
 const (
-	auditedRead  auditMode = iota // one event
-	auditedWrite                  // an intent and an outcome, or one event if the request is not authorized
-	unaudited                     // no event
-	public                        // no event and no authentication
+	auditedRead     auditMode = iota // one event
+	auditedWrite                     // an intent and an outcome, or one event if the request is not authorized
+	unaudited                        // no event
+	publicUnaudited                  // no event and no authentication
 )
 
 // The audit logs that can receive the events of a request.
@@ -47,11 +49,11 @@ var (
 
 // matrixRow is a request and its expected treatment for each caller.
 type matrixRow struct {
-	verdicts  string // one verdict for each of matrixCallers
-	operation string
-	audit     auditMode
-	logs      []string
-	status    int // if the request is allowed
+	verdictPerCaller string // one verdict for each of matrixCallers
+	operation        string
+	audit            auditMode
+	auditLogs        []string
+	statusIfAllowed  int // if the request is allowed
 
 	method, path, body string
 }
@@ -72,7 +74,7 @@ const (
 // component that serves the operation.
 var permissionMatrix = []matrixRow{
 	{"AAAAAAAAA", "whoami", unaudited, nil, 200, "GET", "/whoami", ""},
-	{"AAAAAAAAA", "sign-in", public, nil, 200, "GET", "/sign-in", ""},
+	{"AAAAAAAAA", "sign-in", publicUnaudited, nil, 200, "GET", "/sign-in", ""},
 	{"AAADDDDDD", "status", unaudited, nil, 200, "GET", "/status", ""},
 	{"AAADDDDDD", "cluster-status", unaudited, nil, 200, "GET", "/cluster", ""},
 
@@ -114,7 +116,7 @@ var permissionMatrix = []matrixRow{
 	{"AAAAAAAHH", "key-rotations", auditedRead, acmeLog, 200, "GET", "/keys/rotations?tenant=acme", ""},
 	{"AADADDDHH", "pass-launch", auditedWrite, acmeLog, 204, "POST", "/launches", `{"tenant":"acme","project":"web"}`},
 	{"AAAADDAHH", "list-orphans", auditedRead, acmeLog, 200, "GET", "/orphans?tenant=acme", ""},
-	{"AAAAAAAAA", "unwrap-key", public, nil, 404, "POST", "/unwrap", `{"token":"made up"}`},
+	{"AAAAAAAAA", "unwrap-key", publicUnaudited, nil, 404, "POST", "/unwrap", `{"token":"made up"}`},
 
 	{"AAAAAAAHH", "usage-report", auditedRead, acmeLog, 200, "GET", "/usage?tenant=acme", ""},
 	{"AAAADDAHH", "list-statements", auditedRead, acmeLog, 200, "GET", "/statements?tenant=acme", ""},
@@ -216,7 +218,7 @@ func keyBody(env, extraFields string) string {
 }
 
 func TestPermissionMatrixCoversEveryOperation(t *testing.T) {
-	routes := newFixture(t).operations()
+	routes := newFixture(t).routesByOperation()
 	covered := map[string]bool{}
 	for _, row := range permissionMatrix {
 		covered[row.operation] = true
@@ -245,7 +247,7 @@ func TestEveryOperationIsAuthorizedAndAudited(t *testing.T) {
 		row.check(f, "invalid-token", unauthenticated)
 		for i, token := range matrixCallers {
 			// Creating a fixture is the expensive part, so one is used until a request changes its state.
-			if changedState := row.check(f, token, verdict(row.verdicts[i])); changedState {
+			if changedState := row.check(f, token, verdict(row.verdictPerCaller[i])); changedState {
 				f = newBankFixture(t)
 			}
 		}
@@ -256,7 +258,7 @@ func TestEveryOperationIsAuthorizedAndAudited(t *testing.T) {
 func (row *matrixRow) check(f *fixture, token string, want verdict) (changedState bool) {
 	f.t.Helper()
 	name := fmt.Sprintf("%s %s %s as %s", row.method, row.path, row.body, token)
-	if row.audit == public {
+	if row.audit == publicUnaudited {
 		want = allowed
 	}
 
@@ -266,7 +268,7 @@ func (row *matrixRow) check(f *fixture, token string, want verdict) (changedStat
 		disconnect() // The stream lasts until the client disconnects.
 	}
 	index := f.view().Index()
-	resp := f.as(token).doContext(ctx, row.method, row.path, row.body)
+	resp := f.withToken(token).doContext(ctx, row.method, row.path, row.body)
 	changedState = f.view().Index() != index
 
 	if !row.acceptsStatus(want, resp.status) {
@@ -288,12 +290,12 @@ func (row *matrixRow) check(f *fixture, token string, want verdict) (changedStat
 func (row *matrixRow) acceptsStatus(want verdict, status int) bool {
 	switch want {
 	case allowed:
-		return status == row.status
-	case failsLater:
+		return status == row.statusIfAllowed
+	case failsInHandler:
 		return status >= 400 && status != 403
-	case denied, rejectedLater:
+	case denied, deniedByHandler:
 		return status == 403
-	case hidden:
+	case hiddenAsNotFound:
 		return status == 404
 	default:
 		return status == 401
@@ -309,12 +311,12 @@ func (row *matrixRow) expectedEvents(want verdict) []string {
 	switch want {
 	case allowed:
 		result = "done"
-	case failsLater:
+	case failsInHandler:
 		result = "failed"
 	}
 
 	var events []string
-	for _, log := range row.logs {
+	for _, log := range row.auditLogs {
 		if row.audit == auditedWrite && want.reachesHandler() {
 			events = append(events, log+" intent "+row.operation+" pending", log+" outcome "+row.operation+" "+result)
 		} else {

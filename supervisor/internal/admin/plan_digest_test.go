@@ -14,7 +14,7 @@ import (
 // The tests in this file check that a request with the digest of a reviewed plan executes exactly that plan
 // or nothing.
 
-const planChanged = `"code":"plan_changed"`
+const planChangedCodeJSON = `"code":"plan_changed"`
 
 func modelPolicy(name, model string) string {
 	return "kind: Policy\nmetadata: {name: " + name + "}\nspec: {models: [" + model + "]}\n"
@@ -24,8 +24,8 @@ func acmeWithModel(model string) string {
 	return strings.ReplaceAll(acmeManifest, "model: tiny", "model: "+model)
 }
 
-// confirmApply performs a dry run of req and returns req with the digest of the resulting plan.
-func confirmApply(f *fixture, req wire.Apply) wire.Apply {
+// withPlanDigest performs a dry run of req and returns req with the digest of the resulting plan.
+func withPlanDigest(f *fixture, req wire.Apply) wire.Apply {
 	f.t.Helper()
 	dryRun := req
 	dryRun.DryRun = true
@@ -41,14 +41,14 @@ func newConfirmedPrune(t *testing.T) (*fixture, wire.Apply) {
 	t.Helper()
 	f := newAcmeFixture(t)
 	f.apply(modelPolicy("old", "tiny"))
-	return f, confirmApply(f, wire.Apply{Objects: f.parse(acmeWithModel("big")), Prune: true})
+	return f, withPlanDigest(f, wire.Apply{Objects: f.parseManifest(acmeWithModel("big")), Prune: true})
 }
 
 // expectPlanChanged sends a request that must fail with plan_changed and leave all objects and keys unchanged.
 func expectPlanChanged(f *fixture, method, path string, body any) {
 	f.t.Helper()
 	before := f.view().InventoryDigest("")
-	f.expect(409, method, path, body).mustContain(planChanged)
+	f.expect(409, method, path, body).mustContain(planChangedCodeJSON)
 	if f.view().InventoryDigest("") != before {
 		f.t.Errorf("%s %s changed objects or keys", method, path)
 	}
@@ -63,7 +63,7 @@ func TestApplyRejectsAChangedPlan(t *testing.T) {
 			f.apply(modelPolicy("old", "tiny"))
 		},
 		"updated object was edited": func(f *fixture, _ *wire.Apply) { f.apply(acmeWithModel("medium")) },
-		"request has other content": func(f *fixture, req *wire.Apply) { req.Objects = f.parse(acmeWithModel("huge")) },
+		"request has other content": func(f *fixture, req *wire.Apply) { req.Objects = f.parseManifest(acmeWithModel("huge")) },
 	}
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
@@ -76,10 +76,10 @@ func TestApplyRejectsAChangedPlan(t *testing.T) {
 
 func TestApplyRejectsAPlanThatWouldExpireMoreKeys(t *testing.T) {
 	f := newKeyFixture(t, 2*time.Hour)
-	f.createKey(botKey("prod"))
-	req := confirmApply(f, wire.Apply{Objects: f.parse(maxKeyLifePolicy("1h"))})
+	f.createKey(botKeyRequest("prod"))
+	req := withPlanDigest(f, wire.Apply{Objects: f.parseManifest(maxKeyLifePolicy("1h"))})
 
-	f.createKey(botKey("prod"))
+	f.createKey(botKeyRequest("prod"))
 	expectPlanChanged(f, "POST", "/apply", req)
 }
 
@@ -89,11 +89,11 @@ func TestApplyRejectsAChangeBetweenCheckAndCommit(t *testing.T) {
 	f, req := newConfirmedPrune(t)
 	f.Cluster.SetProposeHook(func(command.Command) error {
 		f.Cluster.SetProposeHook(nil)
-		f.propose(&command.Apply{Upsert: f.parse(modelPolicy("old", "big"))})
+		f.propose(&command.Apply{Upsert: f.parseManifest(modelPolicy("old", "big"))})
 		return nil
 	})
 
-	f.expect(409, "POST", "/apply", req).mustContain(planChanged)
+	f.expect(409, "POST", "/apply", req).mustContain(planChangedCodeJSON)
 	if len(f.view().Objects(manifest.KindPolicy)) != 1 {
 		t.Error("the edited policy was pruned")
 	}
@@ -101,7 +101,7 @@ func TestApplyRejectsAChangeBetweenCheckAndCommit(t *testing.T) {
 
 func TestConfirmedApplySurvivesUnrelatedChangesAndRetries(t *testing.T) {
 	f, req := newConfirmedPrune(t)
-	f.createKey(botKey("prod"))
+	f.createKey(botKeyRequest("prod"))
 
 	applied := f.applyRequest(req)
 	if applied.DryRun || formatRefs(applied.Pruned) != "Policy/old" || formatRefs(applied.Updated) != "Route/org/fast" {
@@ -120,9 +120,9 @@ func TestBulkRevocationRejectsAChangedPlan(t *testing.T) {
 		return wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot", PlanDigest: plan.PlanDigest}
 	}
 
-	f.createKey(botKey("prod"))
+	f.createKey(botKeyRequest("prod"))
 	stale := confirm()
-	added := f.createKey(botKey("prod"))
+	added := f.createKey(botKeyRequest("prod"))
 	expectPlanChanged(f, "POST", "/keys/revoke", stale)
 
 	current := confirm()
@@ -133,7 +133,7 @@ func TestBulkRevocationRejectsAChangedPlan(t *testing.T) {
 	}
 }
 
-func TestErasureRejectsAChangedTenant(t *testing.T) {
+func TestErasureIsRejectedIfTenantChangedSinceThePlan(t *testing.T) {
 	const path = "/tenants/acme/erasure"
 	f := newAcmeFixture(t)
 	confirm := func() wire.BeginErasure {
@@ -143,7 +143,7 @@ func TestErasureRejectsAChangedTenant(t *testing.T) {
 	}
 
 	stale := confirm()
-	f.createKey(botKey("prod"))
+	f.createKey(botKeyRequest("prod"))
 	expectPlanChanged(f, "POST", path, stale)
 	if _, ok := f.view().Erasure("acme"); ok {
 		t.Fatal("the erasure has started")
@@ -160,18 +160,18 @@ func TestSnapshotRestoreRejectsAChangedPlan(t *testing.T) {
 	f := newAcmeFixture(t)
 	confirmedPath := func(snapshot string) string {
 		var drill wire.SnapshotDrill
-		f.uploading().expect(200, "POST", "/cluster/snapshot/drill", snapshot).decode(&drill)
+		f.withBinaryBody().expect(200, "POST", "/cluster/snapshot/drill", snapshot).decode(&drill)
 		return "/cluster/snapshot?plan_digest=" + drill.PlanDigest
 	}
 
-	expectPlanChanged(f.uploading(), "PUT", confirmedPath("another snapshot"), "snapshot")
+	expectPlanChanged(f.withBinaryBody(), "PUT", confirmedPath("another snapshot"), "snapshot")
 	stale := confirmedPath("snapshot")
-	f.createKey(botKey("prod"))
-	expectPlanChanged(f.uploading(), "PUT", stale, "snapshot")
+	f.createKey(botKeyRequest("prod"))
+	expectPlanChanged(f.withBinaryBody(), "PUT", stale, "snapshot")
 	if slices.Contains(f.membership.Calls(), "restore") {
 		t.Fatal("an unconfirmed snapshot was restored")
 	}
 
-	f.uploading().expect(200, "PUT", confirmedPath("snapshot"), "snapshot")
+	f.withBinaryBody().expect(200, "PUT", confirmedPath("snapshot"), "snapshot")
 	checkMembershipCalls(f, "drill", "restore")
 }

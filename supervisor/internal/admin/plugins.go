@@ -28,12 +28,12 @@ type pluginHandlers struct {
 
 func (h *pluginHandlers) register(api *API) {
 	add := put("add-plugin", "/plugins/{name}", "Upload a plugin binary and register it by its SHA-256")
-	handle(api, add.withBinaryRequest(fmt.Sprintf("A static Linux binary of at most %d bytes.", maxPluginBytes)),
+	registerOperation(api, add.withBinaryRequest(fmt.Sprintf("A static Linux binary of at most %d bytes.", maxPluginBytes)),
 		h.describeAdd, h.addPlugin)
 
-	handle(api, get("list-plugins", "/plugins", "List registered plugins"),
+	registerOperation(api, get("list-plugins", "/plugins", "List registered plugins"),
 		describePlatform[noInput]("plugins"), h.listPlugins)
-	handle(api, del("remove-plugin", "/plugins/{name}", "Remove a plugin that no provider uses"),
+	registerOperation(api, del("remove-plugin", "/plugins/{name}", "Remove a plugin that no provider uses"),
 		h.describeRemove, h.removePlugin)
 }
 
@@ -130,12 +130,12 @@ func (h *pluginHandlers) checkAndRegister(ctx context.Context, in *addPluginInpu
 	}
 
 	cmd := &command.Apply{Upsert: []manifest.Object{{Ref: pluginRef(in.Name), Spec: plugin}}}
-	_, err = h.propose(ctx, action, in.commandID, cmd, h.view().Tenants()...)
+	_, err = h.commitAndEnforce(ctx, action, in.commandID, cmd, h.view().Tenants()...)
 	return err
 }
 
 func (h *pluginHandlers) removePlugin(ctx context.Context, in *removePluginInput) (*noContent, error) {
 	cmd := &command.Apply{Delete: []manifest.Ref{pluginRef(in.Name)}}
-	_, err := h.propose(ctx, "remove plugin", in.commandID, cmd, h.view().Tenants()...)
+	_, err := h.commitAndEnforce(ctx, "remove plugin", in.commandID, cmd, h.view().Tenants()...)
 	return nil, err
 }

@@ -24,8 +24,8 @@ import (
 
 // Settings for following request logs.
 const (
-	followInterval = time.Second // time between two polls
-	followTail     = 10          // default number of existing lines to send first
+	followInterval   = time.Second // time between two polls
+	defaultTailLines = 10          // default number of existing lines to send first
 
 	// followIdlePolls is the number of polls without new receipts in the ledger after which a worker is no
 	// longer queried, so that it can hibernate.
@@ -50,17 +50,17 @@ type requestLogHandlers struct {
 
 func (h *requestLogHandlers) register(api *API) {
 	logs := get("logs", "/logs", "Stream a tenant's request log, newest first")
-	handle(api, logs.withJSONLines("One request per line.", schemaOf[wire.LogLine](api)),
+	registerOperation(api, logs.withJSONLines("One request per line.", schemaOf[wire.LogLine](api)),
 		h.describeLogs, h.streamLogs)
 
-	handle(api, get("list-requests", "/requests", "List requests across tenants, newest first, without users, costs and content"),
+	registerOperation(api, get("list-requests", "/requests", "List requests across tenants, newest first, without users, costs and content"),
 		describeRequests, h.listRequests)
 	follow := get("follow-requests", "/requests/follow", "Stream recent requests across tenants, oldest first, and then new ones")
-	handle(api, follow.withJSONLines("One request per line.", schemaOf[wire.RequestLine](api)),
+	registerOperation(api, follow.withJSONLines("One request per line.", schemaOf[wire.RequestLine](api)),
 		describeRequests, h.followRequests)
 
-	handle(api, get("latency", "/latency", "Show the median and 99th percentile latency of recent requests"),
-		h.describeList("latency"), h.latency)
+	registerOperation(api, get("latency", "/latency", "Show the median and 99th percentile latency of recent requests"),
+		h.describeList("latency"), h.reportLatency)
 }
 
 // logFilterParams returns the filters of query as parameters for a worker's query socket.
@@ -198,7 +198,7 @@ func newLogEncoder(out lineWriter) *json.Encoder {
 func (h *requestLogHandlers) followLogs(ctx context.Context, out lineWriter, query *wire.LogsQuery) error {
 	params := finalRecordParams(query)
 	if query.Limit == 0 {
-		params.Set("limit", strconv.Itoa(followTail))
+		params.Set("limit", strconv.Itoa(defaultTailLines))
 	}
 	encoder := newLogEncoder(out)
 	cursors := ledgerCursors{}

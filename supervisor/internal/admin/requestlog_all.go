@@ -243,9 +243,9 @@ func (c ledgerCursors) advanceAll(view *state.View, tenantFilter string) []bulkh
 	return moved
 }
 
-func (h *requestLogHandlers) latency(ctx context.Context, in *tenantFilterInput) (*response[wire.Latency], error) {
+func (h *requestLogHandlers) reportLatency(ctx context.Context, in *tenantFilterInput) (*response[wire.Latency], error) {
 	query := &wire.LogsQuery{Outcome: string(bulkhead.Served), From: time.Now().Add(-latencyWindow), Limit: latencySampleSize}
-	tenants := recentlyActiveTenants(h.view(), query.From, func(id bulkhead.TenantID) bool { return isListed(ctx, in.Tenant, id) })
+	tenants := recentlyActiveTenants(h.view(), query.From, func(id bulkhead.TenantID) bool { return isTenantListed(ctx, in.Tenant, id) })
 	sample := h.mergeRequests(ctx, tenants, finalRecordParams(query), query.Limit)
 
 	out := wire.Latency{Requests: len(sample.Requests), Unresponsive: sample.Unresponsive}

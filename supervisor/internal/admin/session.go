@@ -18,11 +18,11 @@ type sessionHandlers struct {
 }
 
 func (h *sessionHandlers) register(api *API) {
-	handle(api, get("whoami", "/whoami", "Show the caller's identity, roles and permitted operations"),
+	registerOperation(api, get("whoami", "/whoami", "Show the caller's identity, roles and permitted operations"),
 		describePlatform[noInput](""), whoami)
-	handle(api, get("sign-in", "/sign-in", "List the identity providers; needs no token"),
+	registerOperation(api, get("sign-in", "/sign-in", "List the identity providers; needs no token"),
 		describePlatform[noInput](""), h.listProviders)
-	handle(api, post("console-link", "/console/links", "Create a link that signs one browser in to this node's console as the caller"),
+	registerOperation(api, post("console-link", "/console/links", "Create a link that signs one browser in to this node's console as the caller"),
 		describePlatform[WriteInput]("console"), h.createConsoleLink)
 }
 

@@ -18,11 +18,11 @@ type sliceHandlers struct {
 }
 
 func (h *sliceHandlers) register(api *API) {
-	handle(api, get("list-gpus", "/gpus", "List the hardware that the nodes offer to model servers, and its allocations"),
+	registerOperation(api, get("list-gpus", "/gpus", "List the hardware that the nodes offer to model servers, and its allocations"),
 		describePlatform[noInput]("GPUs"), h.listGPUs)
-	handle(api, get("list-slices", "/slices", "Show the status of slice claims"),
+	registerOperation(api, get("list-slices", "/slices", "Show the status of slice claims"),
 		h.describeList("slices"), h.listSlices)
-	handle(api, post("plan-slices", "/slices/plan", "Report where claims would fit and which slices would have to move; changes nothing"),
+	registerOperation(api, post("plan-slices", "/slices/plan", "Report where claims would fit and which slices would have to move; changes nothing"),
 		describePlatform[planSlicesInput]("plan of slices"), h.planSlices)
 }
 
@@ -60,20 +60,20 @@ func (h *sliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[wir
 // freeSlices returns how many more slices of each profile fit on device, omitting profiles that do not fit.
 func freeSlices(device gpu.Device, allocations []gpu.Allocation) []wire.FreeSlices {
 	free := []wire.FreeSlices{}
-	if count := countFitting(device, allocations, gpu.Request{Whole: true}); count > 0 {
+	if count := countFittingSlices(device, allocations, gpu.Request{Whole: true}); count > 0 {
 		free = append(free, wire.FreeSlices{Profile: "whole", Count: count})
 	}
 	for _, profile := range device.Profiles {
-		if count := countFitting(device, allocations, gpu.Request{Profile: profile.Name}); count > 0 {
+		if count := countFittingSlices(device, allocations, gpu.Request{Profile: profile.Name}); count > 0 {
 			free = append(free, wire.FreeSlices{Profile: profile.Name, Count: count})
 		}
 	}
 	return free
 }
 
-// countFitting returns how many times request fits on device in addition to allocations. It ignores the
+// countFittingSlices returns how many times request fits on device in addition to allocations. It ignores the
 // host's CPU and memory.
-func countFitting(device gpu.Device, allocations []gpu.Allocation, request gpu.Request) int {
+func countFittingSlices(device gpu.Device, allocations []gpu.Allocation, request gpu.Request) int {
 	inventory := gpu.Inventory{Host: gpu.Resources{CPUMilli: math.MaxInt64, MemoryBytes: math.MaxInt64}, GPUs: []gpu.Device{device}}
 	allocations = slices.Clip(allocations)
 	for count := 0; ; count++ {
@@ -89,7 +89,7 @@ func (h *sliceHandlers) listSlices(ctx context.Context, in *tenantFilterInput) (
 	view := h.view()
 	out := wire.Slices{Slices: []wire.Slice{}}
 	for _, claim := range view.Objects(manifest.KindSliceClaim) {
-		if isListed(ctx, in.Tenant, claim.Tenant) {
+		if isTenantListed(ctx, in.Tenant, claim.Tenant) {
 			out.Slices = append(out.Slices, claimStatus(view, claim))
 		}
 	}

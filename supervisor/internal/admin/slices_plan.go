@@ -28,7 +28,7 @@ func (h *sliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*r
 		}
 	}
 	if len(problems) > 0 {
-		return nil, invalidManifests(problems)
+		return nil, invalidManifestsError(problems)
 	}
 	if len(tenants) == 0 {
 		return nil, problem.InvalidParam("objects", "must include a SliceClaim")
@@ -51,32 +51,32 @@ func (h *sliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*r
 
 // slicePlanner accumulates the simulated placement of claims on nodes.
 type slicePlanner struct {
-	view      *state.View
-	submitted []manifest.Object
-	nodes     []plannedNode
-	unplaced  []wire.PlannedSlice // submitted claims that do not fit, with the reasons
+	view             *state.View
+	submittedObjects []manifest.Object
+	nodes            []plannedNode
+	unplaced         []wire.PlannedSlice // submitted claims that do not fit, with the reasons
 }
 
 // plannedNode is a node with the claims that the simulation has placed on it.
 type plannedNode struct {
 	placement.Node
-	kept        []gpu.Allocation // existing slices of submitted claims that are unchanged
-	requests    []gpu.Request    // claims that need new slices
-	arrangement gpu.Arrangement  // placements of requests, and the moves that make room for them
+	keptSlices       []gpu.Allocation // existing slices of submitted claims that are unchanged
+	newSliceRequests []gpu.Request    // claims that need new slices
+	arrangement      gpu.Arrangement  // placements of requests, and the moves that make room for them
 }
 
 // nodeCandidate is the result of trying to place one tenant's claims on one node.
 type nodeCandidate struct {
-	index    int               // position in slicePlanner.nodes
-	node     plannedNode       // the node with the claims that fit
-	rejected map[string]string // reasons by the names of the claims that do not fit
-	eligible bool              // false if the node cannot run the tenant at all
-	rank     []int             // compared lexicographically; the lowest wins
+	nodeIndex         int               // position in slicePlanner.nodes
+	node              plannedNode       // the node with the claims that fit
+	rejectionsByClaim map[string]string // reasons by the names of the claims that do not fit
+	canRunTenant      bool              // false if the node cannot run the tenant at all
+	rank              []int             // compared lexicographically; the lowest wins
 }
 
 // newSlicePlanner starts from the current allocations, except those of claims that submitted changes.
 func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []manifest.Object) *slicePlanner {
-	p := &slicePlanner{view: view, submitted: submitted}
+	p := &slicePlanner{view: view, submittedObjects: submitted}
 	isReplaced := func(allocation gpu.Allocation) bool {
 		claim, ok := p.submittedClaim(allocation.Tenant, allocation.Claim)
 		stored, _, _ := view.Object(claim.Ref)
@@ -101,7 +101,7 @@ func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []m
 
 // submittedClaim returns the SliceClaim with the given tenant and name if the request contains it.
 func (p *slicePlanner) submittedClaim(tenant, name string) (manifest.Object, bool) {
-	for _, object := range p.submitted {
+	for _, object := range p.submittedObjects {
 		if object.Kind == manifest.KindSliceClaim && string(object.Tenant) == tenant && object.Name == name {
 			return object, true
 		}
@@ -116,20 +116,20 @@ func (p *slicePlanner) placeTenant(id bulkhead.TenantID) {
 	reasons := map[string][]string{} // by claim, the reason of each node that rejects it
 	for i := range p.nodes {
 		candidate := p.tryNode(i, tenant)
-		for claim, reason := range candidate.rejected {
+		for claim, reason := range candidate.rejectionsByClaim {
 			reasons[claim] = append(reasons[claim], candidate.node.ID+": "+reason)
 		}
-		if candidate.eligible && (best == nil || slices.Compare(candidate.rank, best.rank) < 0) {
+		if candidate.canRunTenant && (best == nil || slices.Compare(candidate.rank, best.rank) < 0) {
 			best = candidate
 		}
 	}
 	if best != nil {
-		p.nodes[best.index] = best.node
+		p.nodes[best.nodeIndex] = best.node
 	}
 
 	for _, claim := range tenant.Claims {
 		_, isSubmitted := p.submittedClaim(claim.Tenant, claim.Claim)
-		isPlaced := best != nil && best.rejected[claim.Claim] == ""
+		isPlaced := best != nil && best.rejectionsByClaim[claim.Claim] == ""
 		if isSubmitted && !isPlaced {
 			reason := cmp.Or(strings.Join(reasons[claim.Claim], "; "), "no node offers resources for slices")
 			p.unplaced = append(p.unplaced, wire.PlannedSlice{Tenant: claim.Tenant, Claim: claim.Claim, Reason: reason})
@@ -152,7 +152,7 @@ func (p *slicePlanner) desiredTenant(id bulkhead.TenantID) placement.Tenant {
 
 	stored, _ := p.view.Tenant(id)
 	tenant := placement.Tenant{ID: id, Assigned: stored.Assigned, Voters: stored.Voters}
-	for _, object := range manifest.Overlay(current, p.submitted, nil) {
+	for _, object := range manifest.Overlay(current, p.submittedObjects, nil) {
 		switch spec := object.Spec.(type) {
 		case *manifest.Tenant:
 			if spec.Placement != nil && object.Name == string(id) {
@@ -171,7 +171,7 @@ func (p *slicePlanner) desiredTenant(id bulkhead.TenantID) placement.Tenant {
 // tryNode places as many of the tenant's claims as possible on a copy of p.nodes[index], and ranks the result.
 func (p *slicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidate {
 	node := p.nodes[index]
-	node.kept = slices.Clip(node.kept) // Appending must not write into the original's array.
+	node.keptSlices = slices.Clip(node.keptSlices) // Appending must not write into the original's array.
 	tenantRejection := placement.RejectionReason(node.Node, tenant)
 	rejected := map[string]string{}
 
@@ -181,7 +181,7 @@ func (p *slicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidat
 		})
 		if existing >= 0 {
 			if _, ok := p.submittedClaim(claim.Tenant, claim.Claim); ok {
-				node.kept = append(node.kept, node.Allocations[existing])
+				node.keptSlices = append(node.keptSlices, node.Allocations[existing])
 			}
 			continue
 		}
@@ -192,19 +192,19 @@ func (p *slicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidat
 			continue
 		}
 
-		requests := append(slices.Clip(node.requests), claim.Request)
+		requests := append(slices.Clip(node.newSliceRequests), claim.Request)
 		arrangement, err := gpu.Plan(node.Offer, node.Allocations, requests)
 		if err != nil {
 			rejected[claim.Claim] = err.Error()
 			continue
 		}
-		node.requests = requests
+		node.newSliceRequests = requests
 		node.arrangement = arrangement
 	}
 
 	newMoves := len(node.arrangement.Moves) - len(p.nodes[index].arrangement.Moves)
 	rank := candidateRank(len(rejected), newMoves, node.ID == tenant.Assigned)
-	return &nodeCandidate{index: index, node: node, rejected: rejected, eligible: tenantRejection == "", rank: rank}
+	return &nodeCandidate{nodeIndex: index, node: node, rejectionsByClaim: rejected, canRunTenant: tenantRejection == "", rank: rank}
 }
 
 // candidateRank prefers nodes that fit all claims: first by the fewest moves of other slices, and then the
@@ -227,10 +227,10 @@ func (p *slicePlanner) result() wire.SlicePlan {
 		addClaim := func(tenant, claim string, at gpu.SlicePlacement) {
 			plan.Claims = append(plan.Claims, wire.PlannedSlice{Tenant: tenant, Claim: claim, Node: node.ID, Placement: &at})
 		}
-		for _, allocation := range node.kept {
+		for _, allocation := range node.keptSlices {
 			addClaim(allocation.Tenant, allocation.Claim, allocation.SlicePlacement)
 		}
-		for i, request := range node.requests {
+		for i, request := range node.newSliceRequests {
 			addClaim(request.Tenant, request.Claim, node.arrangement.Placements[i])
 		}
 		for _, move := range node.arrangement.Moves {

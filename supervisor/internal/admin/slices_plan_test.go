@@ -60,7 +60,7 @@ func newGPUFixture(t *testing.T) *fixture {
 func planNewClaim(f *fixture, tenant bulkhead.TenantID, spec string) (planned wire.PlannedSlice, moves int) {
 	f.t.Helper()
 	var plan wire.SlicePlan
-	f.expect(200, "POST", "/slices/plan", wire.Objects{Objects: f.parse(sliceClaim(tenant, "new", spec))}).decode(&plan)
+	f.expect(200, "POST", "/slices/plan", wire.Objects{Objects: f.parseManifest(sliceClaim(tenant, "new", spec))}).decode(&plan)
 	i := slices.IndexFunc(plan.Claims, func(claim wire.PlannedSlice) bool { return claim.Claim == "new" })
 	if i < 0 {
 		f.t.Fatalf("the plan %+v omits the new claim", plan)

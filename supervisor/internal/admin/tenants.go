@@ -21,15 +21,15 @@ type tenantHandlers struct {
 }
 
 func (h *tenantHandlers) register(api *API) {
-	handle(api, get("list-tenants", "/tenants", "List tenants with their nodes and states"),
+	registerOperation(api, get("list-tenants", "/tenants", "List tenants with their nodes and states"),
 		describePlatform[wire.TenantsQuery]("tenants"), h.listTenants)
-	handle(api, post("suspend-tenant", "/tenants/{tenant}/suspend", "Reject all requests of a tenant and stop its worker"),
+	registerOperation(api, post("suspend-tenant", "/tenants/{tenant}/suspend", "Reject all requests of a tenant and stop its worker"),
 		h.describeSuspension(true), h.suspendTenant)
-	handle(api, post("resume-tenant", "/tenants/{tenant}/resume", "Serve a suspended tenant again"),
+	registerOperation(api, post("resume-tenant", "/tenants/{tenant}/resume", "Serve a suspended tenant again"),
 		h.describeSuspension(false), h.resumeTenant)
-	handle(api, post("renew-log", "/tenants/{tenant}/renew", "Discard a tenant's lost or damaged journal and start a new one"),
+	registerOperation(api, post("renew-log", "/tenants/{tenant}/renew", "Discard a tenant's lost or damaged journal and start a new one"),
 		h.describeResetLog, h.resetLog)
-	handle(api, get("show-worker", "/tenants/{tenant}/worker", "Show the status of a tenant's worker without starting it"),
+	registerOperation(api, get("show-worker", "/tenants/{tenant}/worker", "Show the status of a tenant's worker without starting it"),
 		h.describeTenant, h.showWorker)
 }
 
@@ -112,7 +112,7 @@ func (h *tenantHandlers) resumeTenant(ctx context.Context, in *tenantWriteInput)
 }
 
 func (h *tenantHandlers) setSuspended(ctx context.Context, action, commandID string, id bulkhead.TenantID, suspended bool) error {
-	_, err := h.propose(ctx, action, commandID, &command.SetSuspended{Tenant: id, Suspended: suspended}, id)
+	_, err := h.commitAndEnforce(ctx, action, commandID, &command.SetSuspended{Tenant: id, Suspended: suspended}, id)
 	return err
 }
 
@@ -130,7 +130,7 @@ func (h *tenantHandlers) resetLog(ctx context.Context, in *tenantWriteInput) (*r
 	// The suspensions get random command IDs, because a repeated request must execute them again.
 	err := h.setSuspended(ctx, action, randomCommandID(), id, true)
 	if err == nil {
-		_, err = h.propose(ctx, action, in.commandID, &command.ResetLog{Tenant: id}, id)
+		_, err = h.commitAndEnforce(ctx, action, in.commandID, &command.ResetLog{Tenant: id}, id)
 	}
 	restoreErr := h.setSuspended(context.WithoutCancel(ctx), action, randomCommandID(), id, before.Suspended)
 	if err := cmp.Or(err, restoreErr); err != nil {

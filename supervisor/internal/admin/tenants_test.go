@@ -17,7 +17,7 @@ func TestTenantCanBeSuspendedAndResumed(t *testing.T) {
 		if want := action == "suspend"; stored.Suspended != want || reported.Suspended != want {
 			t.Errorf("after %s: stored %+v, reported %+v", action, stored, reported)
 		}
-		f.checkAwaited("acme")
+		f.checkAwaitedTenants("acme")
 	}
 	f.expect(404, "POST", "/tenants/ghost/suspend", nil)
 }
@@ -25,7 +25,7 @@ func TestTenantCanBeSuspendedAndResumed(t *testing.T) {
 // Renewing a log suspends the tenant temporarily. The tenant must be resumed after a failure, and again
 // after a retry with the same idempotency key.
 func TestFailedLogRenewalResumesTenantAndCanBeRetried(t *testing.T) {
-	f := newAcmeFixture(t).with(wire.HeaderIdempotencyKey, "renew-0001")
+	f := newAcmeFixture(t).withHeader(wire.HeaderIdempotencyKey, "renew-0001")
 	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if _, ok := cmd.(*command.ResetLog); ok {
 			return bulkhead.NewError(bulkhead.CodeLevelTooLow, "Not yet.")

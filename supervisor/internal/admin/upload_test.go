@@ -14,11 +14,11 @@ import (
 // elfMagic is the shortest file that is accepted as a plugin.
 const elfMagic = "\x7fELF"
 
-func TestPluginsAreStoredOncePerContent(t *testing.T) {
+func TestIdenticalPluginBinariesAreStoredOnce(t *testing.T) {
 	f := newFixture(t)
 	binary := elfMagic + strings.Repeat("x", 1<<20)
 	upload := func(name string) (plugin wire.RegisteredPlugin) {
-		f.uploading().expect(200, "PUT", "/plugins/"+name, binary).decode(&plugin)
+		f.withBinaryBody().expect(200, "PUT", "/plugins/"+name, binary).decode(&plugin)
 		return plugin
 	}
 
@@ -35,8 +35,8 @@ func TestPluginsAreStoredOncePerContent(t *testing.T) {
 
 	f.expect(204, "DELETE", "/plugins/special", nil)
 	f.expect(404, "DELETE", "/plugins/special", nil)
-	f.uploading().expect(422, "PUT", "/plugins/script", "#!/bin/sh\n")
-	f.uploading().expect(422, "PUT", "/plugins/Bad", binary)
+	f.withBinaryBody().expect(422, "PUT", "/plugins/script", "#!/bin/sh\n")
+	f.withBinaryBody().expect(422, "PUT", "/plugins/Bad", binary)
 
 	var list wire.Plugins
 	f.get("/plugins").decode(&list)
@@ -51,18 +51,18 @@ func TestPluginsAreStoredOncePerContent(t *testing.T) {
 func TestPluginInUseIsNeitherRemovedNorPruned(t *testing.T) {
 	const provider = "kind: Provider\nmetadata: {name: p}\nspec: {adapter: special, base_url: \"https://x.example\"}\n"
 	f := newFixture(t)
-	f.uploading().expect(200, "PUT", "/plugins/special", elfMagic)
+	f.withBinaryBody().expect(200, "PUT", "/plugins/special", elfMagic)
 	f.apply(provider)
 
 	f.expect(409, "DELETE", "/plugins/special", nil)
-	if applied := f.applyRequest(wire.Apply{Objects: f.parse(provider), Prune: true}); len(applied.Pruned) != 0 {
+	if applied := f.applyRequest(wire.Apply{Objects: f.parseManifest(provider), Prune: true}); len(applied.Pruned) != 0 {
 		t.Errorf("pruned %v, although manifests do not manage plugins", applied.Pruned)
 	}
 }
 
 func TestWeightsAreStoredOnlyForTheirTenant(t *testing.T) {
 	const content = "\x02\x00\x00\x00\x00\x00\x00\x00{}" // an empty safetensors file
-	f := newAcmeFixture(t).uploading()
+	f := newAcmeFixture(t).withBinaryBody()
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(content)))
 	path := fmt.Sprintf("/weights/tiny/files/%s?size=%d&tenant=", sum, len(content))
 

@@ -33,18 +33,18 @@ type usageHandlers struct {
 }
 
 func (h *usageHandlers) register(api *API) {
-	handle(api, get("usage-report", "/usage", "Sum usage and cost, grouped by the given dimensions"),
-		describeReport, h.report)
-	handle(api, get("usage-explain", "/usage/explain", "Explain the cost difference to the previous period, largest cause first"),
-		describeExplain, h.explain)
-	handle(api, get("limits", "/limits", "List the limits that apply to a tenant's requests, closest to exhaustion first"),
+	registerOperation(api, get("usage-report", "/usage", "Sum usage and cost, grouped by the given dimensions"),
+		describeReport, h.reportUsage)
+	registerOperation(api, get("usage-explain", "/usage/explain", "Explain the cost difference to the previous period, largest cause first"),
+		describeExplain, h.explainCostChange)
+	registerOperation(api, get("limits", "/limits", "List the limits that apply to a tenant's requests, closest to exhaustion first"),
 		h.describeLimits, h.listLimits)
-	handle(api, get("overview", "/overview", "Compare today's spending with yesterday's and with the budgets"),
-		h.describeList("usage"), h.overview)
+	registerOperation(api, get("overview", "/overview", "Compare today's spending with yesterday's and with the budgets"),
+		h.describeList("usage"), h.getOverview)
 
 	// Activity is streamed because polling would add an audit event for every frame and tenant.
 	activity := get("watch-activity", "/activity", "Stream request rates, usage and limits of the busiest tenants")
-	handle(api, activity.withJSONLines("One frame per line.", schemaOf[wire.Activity](api)),
+	registerOperation(api, activity.withJSONLines("One frame per line.", schemaOf[wire.Activity](api)),
 		h.describeActivity, h.watchActivity)
 }
 
@@ -91,7 +91,7 @@ func describeReport(ctx context.Context, in *wire.UsageQuery) (authz.Resource, e
 	return resource, nil
 }
 
-func (h *usageHandlers) report(ctx context.Context, in *wire.UsageQuery) (*response[[]usageRow], error) {
+func (h *usageHandlers) reportUsage(ctx context.Context, in *wire.UsageQuery) (*response[[]usageRow], error) {
 	query := ledgerQuery(ctx, in.UsageFilter)
 	query.Sort = in.Sort
 	query.Compare = in.Compare
@@ -124,7 +124,7 @@ func describeExplain(ctx context.Context, in *wire.UsageFilter) (authz.Resource,
 	return resource, nil
 }
 
-func (h *usageHandlers) explain(ctx context.Context, in *wire.UsageFilter) (*response[[]ledger.CostDriver], error) {
+func (h *usageHandlers) explainCostChange(ctx context.Context, in *wire.UsageFilter) (*response[[]ledger.CostDriver], error) {
 	parts, err := h.usage.Explain(ledgerQuery(ctx, *in))
 	if err != nil {
 		return nil, h.toProblem("explain usage", err)

@@ -15,8 +15,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// frameInterval is the time between two frames of activity. It also limits the wait for a worker's limits.
-const frameInterval = 2 * time.Second
+// activityFrameInterval is the time between two frames of activity. It also limits the wait for a worker's limits.
+const activityFrameInterval = 2 * time.Second
 
 func (h *usageHandlers) describeActivity(ctx context.Context, query *wire.ActivityQuery) (authz.Resource, error) {
 	return h.checkedListResource(ctx, query.Tenant, "activity")
@@ -26,10 +26,10 @@ func (h *usageHandlers) describeActivity(ctx context.Context, query *wire.Activi
 // error can still be sent as a problem document.
 func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQuery) (*huma.StreamResponse, error) {
 	stream := &activityStream{
-		handlers:     h,
-		query:        query,
-		lastRequests: map[bulkhead.TenantID]int64{},
-		wasActive:    map[bulkhead.TenantID]bool{},
+		handlers:          h,
+		query:             query,
+		lastRequestCounts: map[bulkhead.TenantID]int64{},
+		wasActive:         map[bulkhead.TenantID]bool{},
 	}
 	frame, err := stream.nextFrame(ctx)
 	if err != nil {
@@ -45,7 +45,7 @@ func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQ
 			if err := out.flushToClient(); err != nil {
 				return err
 			}
-			if !sleep(ctx, time.Until(frame.At.Add(frameInterval))) {
+			if !sleep(ctx, time.Until(frame.At.Add(activityFrameInterval))) {
 				return nil
 			}
 
@@ -62,9 +62,9 @@ type activityStream struct {
 	handlers *usageHandlers
 	query    *wire.ActivityQuery
 
-	lastFrameAt  time.Time
-	lastRequests map[bulkhead.TenantID]int64 // request counts in the last frame
-	wasActive    map[bulkhead.TenantID]bool  // true for tenants with requests since the first frame
+	lastFrameAt       time.Time
+	lastRequestCounts map[bulkhead.TenantID]int64 // request counts in the last frame
+	wasActive         map[bulkhead.TenantID]bool  // true for tenants with requests since the first frame
 }
 
 // nextFrame returns the current activity of the tenants that the caller may see.
@@ -80,7 +80,7 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 	view := s.handlers.view()
 	tenants := []wire.TenantActivity{}
 	for _, id := range view.Tenants() {
-		if !isListed(ctx, s.query.Tenant, id) {
+		if !isTenantListed(ctx, s.query.Tenant, id) {
 			continue
 		}
 		tenant, _ := view.Tenant(id)
@@ -88,12 +88,12 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 		activity.Tenant = id
 		activity.Suspended = tenant.Suspended
 
-		newRequests := activity.Requests - s.lastRequests[id] // negative after midnight
+		newRequests := activity.Requests - s.lastRequestCounts[id] // negative after midnight
 		if newRequests > 0 && !s.lastFrameAt.IsZero() {
 			activity.Rate = float64(newRequests) / query.Now.Sub(s.lastFrameAt).Seconds()
 			s.wasActive[id] = true
 		}
-		s.lastRequests[id] = activity.Requests
+		s.lastRequestCounts[id] = activity.Requests
 		tenants = append(tenants, activity)
 	}
 	s.lastFrameAt = query.Now
@@ -140,7 +140,7 @@ func sumByTenant(rows []ledger.Row) (sums map[bulkhead.TenantID]wire.TenantActiv
 // addClosestLimits queries the tenants' workers in parallel for the limit that is closest to exhaustion. It
 // does not wake the worker of a tenant that had no request today.
 func (h *usageHandlers) addClosestLimits(ctx context.Context, tenants []wire.TenantActivity) {
-	ctx, cancel := context.WithTimeout(ctx, frameInterval)
+	ctx, cancel := context.WithTimeout(ctx, activityFrameInterval)
 	defer cancel()
 
 	var wg sync.WaitGroup

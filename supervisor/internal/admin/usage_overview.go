@@ -15,7 +15,7 @@ import (
 // maxTopTenants is the length of wire.Overview.Top.
 const maxTopTenants = 10
 
-func (h *usageHandlers) overview(ctx context.Context, in *tenantFilterInput) (*response[wire.Overview], error) {
+func (h *usageHandlers) getOverview(ctx context.Context, in *tenantFilterInput) (*response[wire.Overview], error) {
 	query := ledgerQuery(ctx, wire.UsageFilter{From: "today", Tenant: in.Tenant})
 	query.By = []string{"tenant"}
 	query.Compare = true
@@ -28,7 +28,7 @@ func (h *usageHandlers) overview(ctx context.Context, in *tenantFilterInput) (*r
 	budgets := map[bulkhead.TenantID]*bulkhead.Total{}
 	var totalBudget bulkhead.Total
 	h.view().RangeTenantSpecs(func(id bulkhead.TenantID, spec *manifest.Tenant) {
-		if !isListed(ctx, in.Tenant, id) {
+		if !isTenantListed(ctx, in.Tenant, id) {
 			return
 		}
 		out.Tenants++

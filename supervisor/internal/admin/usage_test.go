@@ -15,7 +15,7 @@ func requestID(digit string) string { return "req_" + strings.Repeat(digit, 32) 
 // Request a is served on its second attempt, b is served immediately, and c fails.
 func commitThreeRequests(f *fixture) bulkhead.KeyID {
 	f.t.Helper()
-	key := f.createKey(botKey("prod")).ID
+	key := f.createKey(botKeyRequest("prod")).ID
 	served := func(digit string) receipt.Receipt {
 		return receipt.Receipt{
 			Tenant: "acme", Request: bulkhead.RequestID(requestID(digit)), Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200,
@@ -60,9 +60,9 @@ func TestUsageReportCountsEachRequestOnce(t *testing.T) {
 
 func TestActivityStreamFlushesFramesAndIsAuditedOnce(t *testing.T) {
 	f := newBankFixture(t)
-	resp := f.as(owner).get("/activity?frames=2")
+	resp := f.withToken(acmeOwner).get("/activity?frames=2")
 	if strings.Count(resp.body, "\n") != 2 || !resp.flushed {
 		t.Errorf("got %v (flushed: %t), want two flushed frames", resp, resp.flushed)
 	}
-	f.checkEvents("tenant/acme single watch-activity done")
+	f.checkAuditEvents("tenant/acme single watch-activity done")
 }

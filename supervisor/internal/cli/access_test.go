@@ -12,11 +12,11 @@ import (
 func TestWhoamiShowsRolesAndOperations(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	if out := s.ok("whoami"); !strings.Contains(out, "platform-admin") || !strings.Contains(out, "allowed: sign-in, whoami, list-objects") {
+	if out := s.mustRun("whoami"); !strings.Contains(out, "platform-admin") || !strings.Contains(out, "allowed: sign-in, whoami, list-objects") {
 		t.Errorf("whoami:\n%s", out)
 	}
 	var who struct{ Method string }
-	if err := json.Unmarshal([]byte(s.ok("whoami", "-o", "json")), &who); err != nil || who.Method != "token" {
+	if err := json.Unmarshal([]byte(s.mustRun("whoami", "-o", "json")), &who); err != nil || who.Method != "token" {
 		t.Errorf("as json: %+v %v", who, err)
 	}
 }
@@ -24,11 +24,11 @@ func TestWhoamiShowsRolesAndOperations(t *testing.T) {
 func TestGrantCanBeCreatedListedAndRevoked(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	create := []string{"grant", "create", "--tenant", "acme", "--to", "Guest@bank.example",
 		"--env", "test", "--expires-in", "2h", "--reason", "incident 7", "-o", "json"}
 	var g map[string]any
-	if err := json.Unmarshal([]byte(s.ok(create...)), &g); err != nil ||
+	if err := json.Unmarshal([]byte(s.mustRun(create...)), &g); err != nil ||
 		g["to"] != "guest@bank.example" || g["live"] != true || g["reason"] != "incident 7" {
 		t.Fatalf("grant: %v %v", g, err)
 	}
@@ -36,38 +36,38 @@ func TestGrantCanBeCreatedListedAndRevoked(t *testing.T) {
 		got[0].ExpiresAt-got[0].CreatedAt > 2*3600_000+5_000 {
 		t.Errorf("in the state: %+v", got)
 	}
-	if out := s.ok("grant", "list", "--tenant", "acme"); !strings.Contains(out, "incident 7") || !strings.Contains(out, "true") {
+	if out := s.mustRun("grant", "list", "--tenant", "acme"); !strings.Contains(out, "incident 7") || !strings.Contains(out, "true") {
 		t.Errorf("list:\n%s", out)
 	}
-	s.ok("grant", "revoke", "--tenant", "acme", g["id"].(string), "--reason", "over")
-	if out := s.ok("grant", "list", "--tenant", "acme"); strings.Contains(out, "true") {
+	s.mustRun("grant", "revoke", "--tenant", "acme", g["id"].(string), "--reason", "over")
+	if out := s.mustRun("grant", "list", "--tenant", "acme"); strings.Contains(out, "true") {
 		t.Errorf("after revoke:\n%s", out)
 	}
-	s.fails(cli.ExitUsage, "--reason is required", slices.Delete(slices.Clone(create), 10, 12)...)
-	s.fails(cli.ExitUsage, "--to is required", "grant", "create", "--tenant", "acme", "--reason", "x", "--expires-in", "1h")
-	s.fails(cli.ExitUsage, "up to 720h", "grant", "create", "--tenant", "acme",
+	s.mustFail(cli.ExitUsage, "--reason is required", slices.Delete(slices.Clone(create), 10, 12)...)
+	s.mustFail(cli.ExitUsage, "--to is required", "grant", "create", "--tenant", "acme", "--reason", "x", "--expires-in", "1h")
+	s.mustFail(cli.ExitUsage, "up to 720h", "grant", "create", "--tenant", "acme",
 		"--to", "a@b.example", "--reason", "x", "--expires-in", "721h")
-	s.fails(cli.ExitFailure, `no tenant "ghost"`, "grant", "list", "--tenant", "ghost")
-	s.fails(cli.ExitFailure, "no grant", "grant", "revoke", "--tenant", "acme", "grant_none")
-	s.fails(cli.ExitUsage, "a subcommand is required: create, list, revoke", "grant")
+	s.mustFail(cli.ExitFailure, `no tenant "ghost"`, "grant", "list", "--tenant", "ghost")
+	s.mustFail(cli.ExitFailure, "no grant", "grant", "revoke", "--tenant", "acme", "grant_none")
+	s.mustFail(cli.ExitUsage, "a subcommand is required: create, list, revoke", "grant")
 }
 
 func TestReasonFlagIsValidatedAndAudited(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
 	f.AuditRecorder.TakeEvents()
-	s.ok("get", "all", "--reason", "Prüfung des Jahres")
+	s.mustRun("get", "all", "--reason", "Prüfung des Jahres")
 	if e := f.AuditRecorder.TakeEvents(); len(e) != 1 || e[0].Reason != "Prüfung des Jahres" {
 		t.Errorf("events: %+v", e)
 	}
-	s.fails(cli.ExitUsage, "--reason: expected one line", "get", "all", "--reason", "two\nlines")
-	s.fails(cli.ExitUsage, "--reason: expected one line", "get", "all", "--reason", strings.Repeat("x", 513))
+	s.mustFail(cli.ExitUsage, "--reason: expected one line", "get", "all", "--reason", "two\nlines")
+	s.mustFail(cli.ExitUsage, "--reason: expected one line", "get", "all", "--reason", strings.Repeat("x", 513))
 }
 
 func TestClusterRemoveRequiresReason(t *testing.T) {
 	t.Parallel()
-	s, _, membership, _ := startMember(t)
-	s.fails(cli.ExitFailure, "give a reason with --reason TEXT", "cluster", "remove", "n3")
+	s, _, membership, _ := startClusterMember(t)
+	s.mustFail(cli.ExitFailure, "give a reason with --reason TEXT", "cluster", "remove", "n3")
 	if calls := membership.Calls(); len(calls) != 0 {
 		t.Errorf("the cluster was called: %q", calls)
 	}

@@ -23,9 +23,9 @@ import (
 // maxCredentialBytes limits the size of a provider credential.
 const maxCredentialBytes = 48 << 10
 
-// errManifest marks an invalid manifest. The command line itself was valid, so the exit status is
+// errInvalidManifest marks an invalid manifest. The command line itself was valid, so the exit status is
 // ExitFailure.
-var errManifest = errors.New("nothing was applied")
+var errInvalidManifest = errors.New("nothing was applied")
 
 func (a *app) applyCommand() *cobra.Command {
 	var files []string
@@ -105,10 +105,10 @@ func (a *app) readManifests(ctx context.Context, files []string) ([]documents.Do
 		all = append(all, docs...)
 	}
 	if errs != nil {
-		return nil, fmt.Errorf("%w: %w", errManifest, errs)
+		return nil, fmt.Errorf("%w: %w", errInvalidManifest, errs)
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("%w: no document in %s", errManifest, strings.Join(files, ", "))
+		return nil, fmt.Errorf("%w: no document in %s", errInvalidManifest, strings.Join(files, ", "))
 	}
 	return all, nil
 }
@@ -152,7 +152,7 @@ func (a *app) sealCredentials(ctx context.Context, api *client.Client, docs []do
 			_, err = manifest.SigningKey(string(secret))
 		}
 		if err != nil {
-			return fmt.Errorf("%w: %w", errManifest, documents.Errors{d.At("spec.credential", err.Error())})
+			return fmt.Errorf("%w: %w", errInvalidManifest, documents.Errors{d.At("spec.credential", err.Error())})
 		}
 		if key.PublicKey == nil {
 			key, err = api.SealingKey(ctx)
@@ -213,7 +213,7 @@ func withSourceLocations(err error, docs []documents.Document) error {
 	if len(found) < len(p.Errors) || len(found) == 0 {
 		return err // Some errors are not about the files, so keep the server's message.
 	}
-	return fmt.Errorf("%w: %w", errManifest, found)
+	return fmt.Errorf("%w: %w", errInvalidManifest, found)
 }
 
 func (a *app) printApplied(result wire.Applied) error {

@@ -26,8 +26,8 @@ type auditFilter struct {
 	tenant, log, from, to                    string
 	action, actor, object, result, requestID string
 	since                                    time.Duration
-	changes, all                             bool
-	after                                    uint64
+	changesOnly, allLogs                     bool
+	afterSeq                                 uint64
 }
 
 func (a *app) auditCommand() *cobra.Command {
@@ -50,7 +50,7 @@ func (a *app) auditCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if f.all {
+			if f.allLogs {
 				l.shortColumns = append(l.shortColumns, "log")
 				return searchAllAuditLogs(cmd.Context(), api, q, l.print)
 			}
@@ -60,21 +60,21 @@ func (a *app) auditCommand() *cobra.Command {
 	flags := c.Flags()
 	flags.StringVar(&f.tenant, "tenant", "", "search this tenant's log (default: the platform log)")
 	flags.StringVar(&f.log, "log", "", "log to search: platform or tenant/NAME (instead of --tenant)")
-	flags.BoolVar(&f.all, "all", false, "search the platform log and all tenant logs that you may read")
-	flags.Uint64Var(&f.after, "after", 0, "only records with a higher sequence number, for polling without gaps or duplicates")
+	flags.BoolVar(&f.allLogs, "all", false, "search the platform log and all tenant logs that you may read")
+	flags.Uint64Var(&f.afterSeq, "after", 0, "only records with a higher sequence number, for polling without gaps or duplicates")
 	flags.StringVar(&f.from, "from", "", "start of the range: YYYY-MM-DD or a time such as 2006-01-02T15:04:05Z")
 	flags.StringVar(&f.to, "to", "", "end of the range; a date is inclusive")
 	durationVar(flags, &f.since, "since", 0, "only records newer than this, such as 1h (instead of --from)")
 	flags.StringVar(&f.action, "action", "", "only this action, such as create-key")
 	flags.StringVar(&f.actor, "actor", "", "only this actor: a subject, email address or client address")
 	flags.StringVar(&f.object, "object", "", `only this object; "Tenant acme" also selects that tenant's log`)
-	flags.BoolVar(&f.changes, "changes", false, "only the outcomes of changes, without reads")
+	flags.BoolVar(&f.changesOnly, "changes", false, "only the outcomes of changes, without reads")
 	flags.StringVar(&f.result, "result", "", "only this result: pending, done, denied, failed or unknown")
 	flags.StringVar(&f.requestID, "request", "", "only this request ID")
 	for _, one := range []string{"tenant", "log", "after"} {
 		c.MarkFlagsMutuallyExclusive("all", one)
 	}
-	addLimitFlag(c, &l.limit)
+	addLimitFlag(c, &l.maxRecords)
 	c.AddCommand(a.auditVerifyCommand(), a.auditExportCommand(), a.auditKeyCommand(), a.auditCoverageCommand())
 	return c
 }
@@ -84,7 +84,7 @@ func (f *auditFilter) query() (q wire.AuditQuery, err error) {
 	if f.tenant != "" && f.log != "" {
 		return q, usageErrorf("--log and --tenant cannot be used together")
 	}
-	if name, ok := strings.CutPrefix(f.object, "Tenant "); ok && f.tenant+f.log == "" && !f.all {
+	if name, ok := strings.CutPrefix(f.object, "Tenant "); ok && f.tenant+f.log == "" && !f.allLogs {
 		f.tenant = name
 	}
 	results := []audit.Result{"", audit.Pending, audit.Done, audit.Denied, audit.Failed, audit.Unknown}
@@ -95,7 +95,7 @@ func (f *auditFilter) query() (q wire.AuditQuery, err error) {
 	q = wire.AuditQuery{
 		AuditLogQuery: wire.AuditLogQuery{Tenant: f.tenant, Log: f.log},
 		Action:        f.action, Actor: f.actor, Object: f.object, Result: f.result, Request: f.requestID,
-		After: f.after, Changes: f.changes,
+		After: f.afterSeq, Changes: f.changesOnly,
 	}
 	if f.since > 0 {
 		q.From = time.Now().Add(-f.since).UTC().Truncate(time.Second)

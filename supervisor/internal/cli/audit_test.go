@@ -19,11 +19,11 @@ func startAuditedNode(t *testing.T) (*shell, string) {
 	return newShell(t, f.URL), key
 }
 
-func TestAuditIsReadAndVerified(t *testing.T) {
+func TestAuditCommandPrintsAndVerifiesLog(t *testing.T) {
 	t.Parallel()
 	s, _ := startAuditedNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest), "--reason", "new team")
-	out := s.ok("audit", "--tenant", "acme", "--action", "apply", "--since", "10000h", "-o", "json")
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest), "--reason", "new team")
+	out := s.mustRun("audit", "--tenant", "acme", "--action", "apply", "--since", "10000h", "-o", "json")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	if len(lines) != 2 {
 		t.Fatalf("want intent and outcome, got %s", out)
@@ -36,21 +36,21 @@ func TestAuditIsReadAndVerified(t *testing.T) {
 			t.Fatalf("%v %s", err, l)
 		}
 	}
-	if strings.Contains(s.ok("audit", "--tenant", "acme", "-o", "json"), "sk-canary") {
+	if strings.Contains(s.mustRun("audit", "--tenant", "acme", "-o", "json"), "sk-canary") {
 		t.Fatal("the audit log contains a credential")
 	}
-	if out := s.ok("audit", "--tenant", "acme"); !strings.Contains(out, "new team") || !strings.HasPrefix(out, "AT ") {
+	if out := s.mustRun("audit", "--tenant", "acme"); !strings.Contains(out, "new team") || !strings.HasPrefix(out, "AT ") {
 		t.Fatal(out)
 	}
-	s.ok("apply", "-f", s.tempFile("acme.yaml", strings.Replace(acmeManifest, "CC-1", "CC-2", 1)), "--dry-run")
-	s.ok("get", "tenants")
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", strings.Replace(acmeManifest, "CC-1", "CC-2", 1)), "--dry-run")
+	s.mustRun("get", "tenants")
 	for _, args := range [][]string{{"--object", "Tenant acme"}, {"--tenant", "acme"}} {
-		out := s.ok(append([]string{"audit", "--changes", "--action", "apply"}, args...)...)
+		out := s.mustRun(append([]string{"audit", "--changes", "--action", "apply"}, args...)...)
 		if strings.Count(out, "Tenant acme, Provider acme/main") != 1 || strings.Contains(out, "intent") {
 			t.Errorf("%s: %s", args, out)
 		}
 	}
-	if out := s.ok("audit", "verify"); !strings.Contains(out, "tenant/acme") || !strings.Contains(out, "true") {
+	if out := s.mustRun("audit", "verify"); !strings.Contains(out, "tenant/acme") || !strings.Contains(out, "true") {
 		t.Fatal(out)
 	}
 }
@@ -58,13 +58,13 @@ func TestAuditIsReadAndVerified(t *testing.T) {
 func TestAuditAllMergesLogsNewestFirst(t *testing.T) {
 	t.Parallel()
 	s, _ := startAuditedNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
-	s.ok("apply", "-f", s.tempFile("bank.yaml", "kind: Tenant\nmetadata: {name: bank}\nspec: {owner: o@bank.example, cost_center: CC-2}\n"))
-	s.ok("apply", "-f",
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("bank.yaml", "kind: Tenant\nmetadata: {name: bank}\nspec: {owner: o@bank.example, cost_center: CC-2}\n"))
+	s.mustRun("apply", "-f",
 		s.tempFile("rule.yaml", "kind: Policy\nmetadata: {name: rule}\nspec: {environments: [test], limits: {daily: {requests: 5}}}\n"))
 	var logs []string
 	last := int64(math.MaxInt64)
-	for line := range strings.Lines(s.ok("audit", "--all", "--changes", "-o", "json")) {
+	for line := range strings.Lines(s.mustRun("audit", "--all", "--changes", "-o", "json")) {
 		var r struct {
 			Log string
 			At  int64
@@ -87,15 +87,15 @@ func TestAuditAllMergesLogsNewestFirst(t *testing.T) {
 func TestAuditExportVerifiesWithoutANode(t *testing.T) {
 	t.Parallel()
 	s, key := startAuditedNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	file := filepath.Join(t.TempDir(), "acme.audit")
-	s.ok("audit", "export", "--log", "tenant/acme", "-f", file)
-	if got := strings.TrimSpace(s.ok("audit", "key")); got != key {
+	s.mustRun("audit", "export", "--log", "tenant/acme", "-f", file)
+	if got := strings.TrimSpace(s.mustRun("audit", "key")); got != key {
 		t.Fatal(got)
 	}
 	clear(s.env) // Verification must work without an address or token.
-	s.ok("audit", "verify", "--file", file, "--key", key)
-	s.ok("audit", "verify", "--file", file, "--key", s.tempFile("audit.key", key+"\n"))
+	s.mustRun("audit", "verify", "--file", file, "--key", key)
+	s.mustRun("audit", "verify", "--file", file, "--key", s.tempFile("audit.key", key+"\n"))
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestAuditExportVerifiesWithoutANode(t *testing.T) {
 func TestAuditCoverageIsPrinted(t *testing.T) {
 	t.Parallel()
 	s := &shell{t: t, env: map[string]string{}}
-	if out := s.ok("audit", "coverage"); !strings.Contains(out, "10.2.1.3") ||
+	if out := s.mustRun("audit", "coverage"); !strings.Contains(out, "10.2.1.3") ||
 		!strings.Contains(out, "AU-12") || !strings.Contains(out, "A.8.15") {
 		t.Fatal(out)
 	}

@@ -80,7 +80,7 @@ func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 	if !summary.End || summary.Logs != len(reports) {
 		return errors.New("the response was truncated, so the audit log is not verified")
 	}
-	if err := a.print(verifyTable(reports), reports); err != nil {
+	if err := a.print(auditVerifyTable(reports), reports); err != nil {
 		return err
 	}
 	return verificationError(reports, summary.OK)
@@ -102,7 +102,7 @@ func verificationError(reports []auditlog.LogReport, ok bool) error {
 	return errors.New(strings.Join(append([]string{"the audit log failed verification"}, lines...), "\n  "))
 }
 
-func verifyTable(reports []auditlog.LogReport) output.Table {
+func auditVerifyTable(reports []auditlog.LogReport) output.Table {
 	t := output.NewTable("log", "ok", "records", "signed", "checkpoints", "first_damaged", "why")
 	for _, r := range reports {
 		first, why := "", ""
@@ -181,7 +181,7 @@ func (a *app) auditKeyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.output == "" {
+			if a.outputFlag == "" {
 				return output.Write(a.streams.Out, []byte(k.Key+"\n"))
 			}
 			t := output.NewTable("key")
@@ -259,7 +259,7 @@ func (a *app) auditCoverageCommand() *cobra.Command {
 			for _, r := range rows {
 				t.Add(r.Standard, r.Item, r.Requirement, r.Implementation, strings.Join(r.Actions, " "), strings.Join(r.Tests, " "))
 			}
-			if a.output == "" {
+			if a.outputFlag == "" {
 				t = t.Select("standard", "item", "met_by", "events")
 				t = t.Wrap()
 			}

@@ -52,8 +52,8 @@ func TestMonthCanBeReconciledClosedAndVerified(t *testing.T) {
 	})
 	checkCorrections(t, s)
 
-	s.fails(cli.ExitUsage, "not a month such as", "statement", "show", "january", "--tenant", "acme")
-	s.fails(cli.ExitFailure, "had no usage", "statement", "show", "2026-01", "--tenant", "acme")
+	s.mustFail(cli.ExitUsage, "not a month such as", "statement", "show", "january", "--tenant", "acme")
+	s.mustFail(cli.ExitFailure, "had no usage", "statement", "show", "2026-01", "--tenant", "acme")
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func checkReconciliation(t *testing.T, s *shell) {
 2026-01-07,`+outputCost+`,usd,200.0,"gpt-5-2025-08-07, output"
 `)
 	}
-	if out := s.ok("reconcile", "openai", invoice("0.002000")); !strings.Contains(out, "matched") ||
+	if out := s.mustRun("reconcile", "openai", invoice("0.002000")); !strings.Contains(out, "matched") ||
 		!strings.Contains(out, "Invoice 0.003, ledger 0.003 USD: 0.00 difference.") {
 		t.Errorf("an equal invoice:\n%s", out)
 	}
@@ -87,9 +87,9 @@ func checkReconciliation(t *testing.T, s *shell) {
 			t.Errorf("charged %s: %v\n%s", cost, err, text)
 		}
 	}
-	s.fails(cli.ExitFailure, "unknown provider azure: see bulkhead get Provider", "reconcile", "azure", invoice("0.002000"))
-	s.fails(cli.ExitFailure, `there is no tenant "amce"`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
-	s.fails(cli.ExitFailure, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
+	s.mustFail(cli.ExitFailure, "unknown provider azure: see bulkhead get Provider", "reconcile", "azure", invoice("0.002000"))
+	s.mustFail(cli.ExitFailure, `there is no tenant "amce"`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
+	s.mustFail(cli.ExitFailure, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
 	for _, provider := range []string{"openai", "unused"} {
 		quiet := s.tempFile("quiet.csv", "usage_date_utc,model_version,usage_input_tokens_no_cache\n2026-01-05,gpt-5,9\n")
 		if status, out, _ := s.run("reconcile", provider, quiet); status != cli.ExitFailure ||
@@ -108,22 +108,22 @@ func checkCorrections(t *testing.T, s *shell) {
 		!strings.Contains(out, "1 attempts were interrupted") {
 		t.Errorf("an interrupted response: exit %d\n%s", status, out)
 	}
-	s.fails(cli.ExitFailure, "--reason TEXT", "reconcile", "openai", broken, "--resolve")
-	if out := s.ok("reconcile", "openai", broken, "--resolve", "--reason", "invoice of January"); !strings.Contains(out, "settled") {
+	s.mustFail(cli.ExitFailure, "--reason TEXT", "reconcile", "openai", broken, "--resolve")
+	if out := s.mustRun("reconcile", "openai", broken, "--resolve", "--reason", "invoice of January"); !strings.Contains(out, "settled") {
 		t.Errorf("resolved:\n%s", out)
 	}
-	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.004"`) ||
+	if out := s.mustRun("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.004"`) ||
 		!strings.Contains(out, `"cost": "0.003"`) {
 		t.Errorf("the report does not show the correction and the cost separately:\n%s", out)
 	}
 
 	correct := []string{"statement", "correct", "2026-01-08", "--tenant", "acme",
 		"--provider", "openai", "--model", "gpt-5", "--evidence", broken, "--cost"}
-	s.fails(cli.ExitUsage, "--reason", append(correct, "-0.001")...)
-	s.fails(cli.ExitUsage, "not an amount", append(correct, "much", "--reason", "outage")...)
-	s.ok(append(correct, "-0.001", "--reason", "outage")...)
-	s.fails(cli.ExitFailure, "has already been used", append(correct, "-0.001", "--reason", "outage")...)
-	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.003"`) {
+	s.mustFail(cli.ExitUsage, "--reason", append(correct, "-0.001")...)
+	s.mustFail(cli.ExitUsage, "not an amount", append(correct, "much", "--reason", "outage")...)
+	s.mustRun(append(correct, "-0.001", "--reason", "outage")...)
+	s.mustFail(cli.ExitFailure, "has already been used", append(correct, "-0.001", "--reason", "outage")...)
+	if out := s.mustRun("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.003"`) {
 		t.Errorf("after a refund:\n%s", out)
 	}
 }
@@ -131,10 +131,10 @@ func checkCorrections(t *testing.T, s *shell) {
 // checkStatement shows, saves and verifies the statement of January. key is the cluster's public key.
 func checkStatement(t *testing.T, s *shell, nodeURL, key string) {
 	t.Helper()
-	if out := s.ok("statement", "list"); !strings.Contains(out, "2026-01") {
+	if out := s.mustRun("statement", "list"); !strings.Contains(out, "2026-01") {
 		t.Errorf("closed months:\n%s", out)
 	}
-	if out := s.ok("statement", "show", "2026-01", "--tenant", "acme"); !strings.Contains(out, "acme, 2026-01: 0.003 USD") ||
+	if out := s.mustRun("statement", "show", "2026-01", "--tenant", "acme"); !strings.Contains(out, "acme, 2026-01: 0.003 USD") ||
 		!strings.Contains(out, "CC-1") {
 		t.Errorf("statement:\n%s", out)
 	}
@@ -147,17 +147,17 @@ func checkStatement(t *testing.T, s *shell, nodeURL, key string) {
 		r.Out.URL.Path = strings.Replace(r.Out.URL.Path, "2026-02", "2026-01", 1)
 	}})
 	defer wrongMonth.Close()
-	s.fails(cli.ExitFailure, "wrong statement: tenant acme, month 2026-01", "--addr",
+	s.mustFail(cli.ExitFailure, "wrong statement: tenant acme, month 2026-01", "--addr",
 		wrongMonth.URL, "statement", "show", "2026-02", "--tenant", "acme")
-	if out := s.ok("usage", "2026-01", "-o", "csv"); !strings.Contains(out, "0.003") {
+	if out := s.mustRun("usage", "2026-01", "-o", "csv"); !strings.Contains(out, "0.003") {
 		t.Errorf("the report omits the closed month:\n%s", out)
 	}
 	file := s.tempFile("statement", "")
-	s.ok("statement", "show", "2026-01", "--tenant", "acme", "-f", file)
-	s.ok("statement", "verify", file, "--key", key)
+	s.mustRun("statement", "show", "2026-01", "--tenant", "acme", "-f", file)
+	s.mustRun("statement", "verify", file, "--key", key)
 	for format, want := range map[string]string{"html": "<h2>CC-1</h2>",
 		"focus": "BilledCost,", "csv": "month,cost_center,", "json": `"root": `} {
-		if out := s.ok("statement", "verify", file, "--key", key, "-o", format); !strings.Contains(out, want) {
+		if out := s.mustRun("statement", "verify", file, "--key", key, "-o", format); !strings.Contains(out, want) {
 			t.Errorf("-o %s:\n%s", format, out)
 		}
 	}
@@ -165,11 +165,11 @@ func checkStatement(t *testing.T, s *shell, nodeURL, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.ExitFailure, "failed verification", "statement", "verify",
+	s.mustFail(cli.ExitFailure, "failed verification", "statement", "verify",
 		s.tempFile("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
 }
 
-func TestCommandsInQuestionsPageRun(t *testing.T) {
+func TestCommandsDocumentedInQuestionsPageSucceed(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/questions.md")
 	if err != nil {
@@ -189,24 +189,24 @@ func TestCommandsInQuestionsPageRun(t *testing.T) {
 	}
 }
 
-func TestUnknownNamesAreErrors(t *testing.T) {
+func TestFiltersNamingUnknownObjectsFail(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	for _, c := range []struct {
 		want string
 		args string
 	}{
 		{"there is no Project", "limits --tenant acme --project nope"}, {"there is no tenant", "usage --tenant nope"}, {"want req_", "logs --tenant acme --request foo"},
 	} {
-		s.fails(cli.ExitFailure, c.want, strings.Fields(c.args)...)
+		s.mustFail(cli.ExitFailure, c.want, strings.Fields(c.args)...)
 	}
-	s.fails(cli.ExitUsage, "did you mean --tenant acme", "limits", "acme")
-	s.fails(cli.ExitUsage, "bulkhead logs --tenant TENANT --by feature", "usage", "--by", "feature")
+	s.mustFail(cli.ExitUsage, "did you mean --tenant acme", "limits", "acme")
+	s.mustFail(cli.ExitUsage, "bulkhead logs --tenant TENANT --by feature", "usage", "--by", "feature")
 }
 
 // The test message ignores the rule's filters and quiet hours, and a delivery failure is reported.
-func TestAlertsTestSendsMessage(t *testing.T) {
+func TestAlertsTestCommandSendsMessageToSink(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
@@ -232,12 +232,12 @@ func TestAlertsTestSendsMessage(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.ExitFailure, "the destination returned 403", "alerts", "test", "chat")
-	s.fails(cli.ExitFailure, "There is no", "alerts", "test", "am")
-	s.fails(cli.ExitFailure, "sends nothing", "alerts", "test", "limits")
+	s.mustFail(cli.ExitFailure, "the destination returned 403", "alerts", "test", "chat")
+	s.mustFail(cli.ExitFailure, "There is no", "alerts", "test", "am")
+	s.mustFail(cli.ExitFailure, "sends nothing", "alerts", "test", "limits")
 	status = http.StatusNoContent
 	for want, args := range map[string][]string{`platform: This is a test of the alert rule chat.`: {"chat"}, `"alertname":"bulkhead_test"`: {"am", "--tenant", "acme"}} {
-		if out := s.ok(append([]string{"alerts", "test"}, args...)...); !strings.Contains(out, "accepted") || !strings.Contains(got, want) {
+		if out := s.mustRun(append([]string{"alerts", "test"}, args...)...); !strings.Contains(out, "accepted") || !strings.Contains(got, want) {
 			t.Errorf("%v: %s; the sink got %s", args, out, got)
 		}
 	}

@@ -72,12 +72,12 @@ func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 	root.SetErr(s.Err)
 	err := root.ExecuteContext(ctx)
 	if err == nil {
-		return a.status
+		return a.exitStatus
 	}
 	fmt.Fprintln(s.Err, "bulkhead: "+formatError(err))
 	var usage *usageError
 	var config configs.Errors
-	isConfigError := errors.As(err, &config) && !errors.Is(err, errManifest)
+	isConfigError := errors.As(err, &config) && !errors.Is(err, errInvalidManifest)
 	if errors.As(err, &usage) || isConfigError {
 		return ExitUsage
 	}
@@ -93,8 +93,8 @@ func formatError(err error) string {
 	var es configs.Errors
 	if errors.As(err, &es) && len(es) > 0 {
 		text := strings.TrimRight(es.Explain(), "\n")
-		if errors.Is(err, errManifest) {
-			text += "\n" + errManifest.Error()
+		if errors.Is(err, errInvalidManifest) {
+			text += "\n" + errInvalidManifest.Error()
 		}
 		return text
 	}
@@ -111,17 +111,17 @@ func usageErrorf(format string, args ...any) error { return &usageError{fmt.Erro
 
 // app holds the global flags and the state of one invocation.
 type app struct {
-	streams  Streams
-	programs Programs
-	status   int // exit status if the command returns no error
+	streams    Streams
+	programs   Programs
+	exitStatus int // exit status if the command returns no error
 
 	addr, tokenFile, caFile string
 	contextName             string         // name of the context in use; empty if there is none
 	currentContext          clusterContext // the context in use, set by adminAddrs
-	reason                  string         // recorded in the audit log
-	output                  output.Format
-	wide                    bool // tables show all columns
-	excel                   bool // CSV starts with a byte order mark
+	auditReason             string         // recorded in the audit log
+	outputFlag              output.Format
+	showAllColumns          bool // tables show all columns
+	writeCSVBOM             bool // CSV starts with a byte order mark
 }
 
 func (a *app) rootCommand() *cobra.Command {
@@ -134,8 +134,8 @@ func (a *app) rootCommand() *cobra.Command {
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		Version:       a.programs.Version,
 		PersistentPreRun: func(*cobra.Command, []string) {
-			if a.output == output.FormatWide {
-				a.output, a.wide = output.FormatTable, true
+			if a.outputFlag == output.FormatWide {
+				a.outputFlag, a.showAllColumns = output.FormatTable, true
 			}
 		},
 	}
@@ -150,9 +150,9 @@ func (a *app) rootCommand() *cobra.Command {
 		"file with the admin token, mode 0600 (default: $BULKHEAD_TOKEN, $BULKHEAD_TOKEN_FILE, or the current context)")
 	f.StringVar(&a.caFile, "ca-file", "",
 		"PEM file with trusted CA certificates (default: $BULKHEAD_CA_FILE, the current context, or the system's)")
-	f.StringVar(&a.reason, "reason", "", "reason to record in the audit log; required by some commands")
-	f.VarP(&a.output, "output", "o", "output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
-	f.BoolVar(&a.excel, "excel", false, "with -o csv, start with a byte order mark so that Excel detects UTF-8")
+	f.StringVar(&a.auditReason, "reason", "", "reason to record in the audit log; required by some commands")
+	f.VarP(&a.outputFlag, "output", "o", "output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
+	f.BoolVar(&a.writeCSVBOM, "excel", false, "with -o csv, start with a byte order mark so that Excel detects UTF-8")
 	root.AddCommand(
 		a.serverCommand(), a.devCommand(), a.doctorCommand(), a.versionCommand(), a.spawnerCommand(),
 		a.applyCommand(), a.getCommand(), a.deleteCommand(), a.topCommand(), a.upgradeCommand(), a.manCommand(),
@@ -168,15 +168,15 @@ func (a *app) rootCommand() *cobra.Command {
 	// Cobra's completion command exits with 0 for an unknown shell, so replace it with a group.
 	if c, _, err := root.Find([]string{"completion"}); err == nil {
 		root.RemoveCommand(c)
-		root.AddCommand(newGroup(c.Use, c.Short, c.Commands()...))
+		root.AddCommand(newCommandGroup(c.Use, c.Short, c.Commands()...))
 	}
 	a.addCompletions(root)
 	addExamples(root)
 	return root
 }
 
-// newGroup returns a command that only contains subcommands. Running it without one is a usage error.
-func newGroup(use, short string, commands ...*cobra.Command) *cobra.Command {
+// newCommandGroup returns a command that only contains subcommands. Running it without one is a usage error.
+func newCommandGroup(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 		var names []string
 		for _, c := range commands {

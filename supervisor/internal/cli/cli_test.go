@@ -68,8 +68,8 @@ func (s *shell) run(args ...string) (status int, out, errs string) {
 	return status, o.String(), e.String()
 }
 
-// ok runs a command that must succeed without writing to standard error, and returns its output.
-func (s *shell) ok(args ...string) string {
+// mustRun runs a command that must succeed without writing to standard error, and returns its output.
+func (s *shell) mustRun(args ...string) string {
 	s.t.Helper()
 	status, out, errs := s.run(args...)
 	if status != cli.ExitOK || strings.TrimSuffix(errs, "bulkhead: there is nothing to show\n") != "" {
@@ -78,8 +78,8 @@ func (s *shell) ok(args ...string) string {
 	return out
 }
 
-// fails runs a command that must exit with status and print an error that contains want.
-func (s *shell) fails(status int, want string, args ...string) {
+// mustFail runs a command that must exit with status and print an error that contains want.
+func (s *shell) mustFail(status int, want string, args ...string) {
 	s.t.Helper()
 	got, out, errs := s.run(args...)
 	if got != status || !strings.HasPrefix(errs, "bulkhead: ") || !strings.Contains(errs, want) || out != "" {
@@ -113,14 +113,14 @@ func TestObjectsCanBeAppliedListedAndDeleted(t *testing.T) {
 	s, f := startNode(t)
 	path := s.tempFile("acme.yaml", acmeManifest)
 	const plan = "+ Tenant acme\n+ Provider acme/main\n+ Route acme/fast\n+ Project acme/web\n+ ServiceAccount acme/web/bot\n"
-	out := s.ok("apply", "-f", path, "--dry-run")
+	out := s.mustRun("apply", "-f", path, "--dry-run")
 	if out != plan+"5 created, 0 updated, 0 pruned, 0 unchanged (dry run: nothing was applied)\n" {
 		t.Errorf("dry run:\n%s", out)
 	}
-	if out := s.ok("apply", "-f", path); out != plan+"5 created, 0 updated, 0 pruned, 0 unchanged\n" {
+	if out := s.mustRun("apply", "-f", path); out != plan+"5 created, 0 updated, 0 pruned, 0 unchanged\n" {
 		t.Errorf("apply:\n%s", out)
 	}
-	if out := s.ok("apply", "-f", path); out != "0 created, 0 updated, 0 pruned, 5 unchanged\n" {
+	if out := s.mustRun("apply", "-f", path); out != "0 created, 0 updated, 0 pruned, 5 unchanged\n" {
 		t.Errorf("apply again:\n%s", out)
 	}
 	o, _, _ := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindProvider, Tenant: "acme", Name: "main"})
@@ -128,7 +128,7 @@ func TestObjectsCanBeAppliedListedAndDeleted(t *testing.T) {
 	if err != nil || string(plain) != "sk-canary" {
 		t.Errorf("credential in the state: %q, %v", plain, err)
 	}
-	out = s.ok("get", "tenants")
+	out = s.mustRun("get", "tenants")
 	if out != "KIND    TENANT  PROJECT  NAME  ABOUT\nTenant  -       -        acme  standard, owner@acme.example\n" {
 		t.Errorf("get table:\n%s", out)
 	}
@@ -137,30 +137,30 @@ func TestObjectsCanBeAppliedListedAndDeleted(t *testing.T) {
 		Metadata map[string]string
 		Spec     map[string]any
 	}
-	if err := json.Unmarshal([]byte(s.ok("get", "route", "fast", "--tenant", "acme", "-o", "json")), &doc); err != nil ||
+	if err := json.Unmarshal([]byte(s.mustRun("get", "route", "fast", "--tenant", "acme", "-o", "json")), &doc); err != nil ||
 		doc.Metadata["tenant"] != "acme" || doc.Spec["targets"] == nil {
 		t.Errorf("get json: %+v, %v", doc, err)
 	}
-	all := s.ok("get", "all", "-o", "yaml")
+	all := s.mustRun("get", "all", "-o", "yaml")
 	if back, err := documents.Objects("all", strings.NewReader(all)); err != nil || len(back) != 5 || strings.Contains(all, "sk-canary") {
 		t.Errorf("the output of get -o yaml cannot be parsed: %v\n%s", err, all)
 	}
 	s.stdin = all
-	if out := s.ok("apply", "-f", "-"); !strings.Contains(out, "0 created, 0 updated, 0 pruned, 5 unchanged") {
+	if out := s.mustRun("apply", "-f", "-"); !strings.Contains(out, "0 created, 0 updated, 0 pruned, 5 unchanged") {
 		t.Errorf("reapplying the output of get -o yaml without a credential:\n%s", out)
 	}
 	s.stdin = strings.Replace(all, "upstream.example", "elsewhere.example", 1)
-	s.ok("apply", "-f", "-")
+	s.mustRun("apply", "-f", "-")
 	o, _, _ = f.Cluster.State().View().Object(o.Ref)
 	if o.Spec.(*manifest.Provider).BaseURL != "https://elsewhere.example/v1" || o.Spec.(*manifest.Provider).Credential != nil {
 		t.Errorf("the credential was kept after the provider's address changed: %+v", o.Spec.(*manifest.Provider))
 	}
-	s.fails(cli.ExitFailure, "Project acme/web", "delete", "Route", "fast", "--tenant", "acme")
-	s.fails(cli.ExitFailure, "there is no Route nope", "get", "route", "nope")
-	s.ok("delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
-	s.fails(cli.ExitFailure, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
+	s.mustFail(cli.ExitFailure, "Project acme/web", "delete", "Route", "fast", "--tenant", "acme")
+	s.mustFail(cli.ExitFailure, "there is no Route nope", "get", "route", "nope")
+	s.mustRun("delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
+	s.mustFail(cli.ExitFailure, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.stdin = strings.Split(acmeManifest, "---")[0]
-	out = s.ok("apply", "-f", "-", "--prune", "--yes", "-o", "csv")
+	out = s.mustRun("apply", "-f", "-", "--prune", "--yes", "-o", "csv")
 	if out != "action,kind,tenant,project,name\n"+
 		"pruned,Provider,acme,,main\npruned,Route,acme,,fast\npruned,Project,acme,,web\nunchanged,Tenant,,,acme\n" {
 		t.Errorf("prune:\n%s", out)
@@ -191,13 +191,13 @@ func TestApplyErrorsNameFileAndLine(t *testing.T) {
 	}
 	for _, tt := range tests {
 		path := s.tempFile("acme.yaml", strings.Replace(acmeManifest, tt.from, tt.to, 1))
-		s.fails(cli.ExitFailure, tt.want, "apply", "-f", path)
+		s.mustFail(cli.ExitFailure, tt.want, "apply", "-f", path)
 	}
 	good := s.tempFile("a.yaml", acmeManifest)
-	s.fails(cli.ExitFailure, "Tenant acme is already defined in another file", "apply",
+	s.mustFail(cli.ExitFailure, "Tenant acme is already defined in another file", "apply",
 		"-f", good, "-f", s.tempFile("b.yaml", acmeManifest))
-	s.fails(cli.ExitFailure, "no such file", "apply", "-f", "/nonexistent/x.yaml")
-	s.fails(cli.ExitFailure, "no document", "apply", "-f", s.tempFile("c.yaml", "# nothing\n"))
+	s.mustFail(cli.ExitFailure, "no such file", "apply", "-f", "/nonexistent/x.yaml")
+	s.mustFail(cli.ExitFailure, "no document", "apply", "-f", s.tempFile("c.yaml", "# nothing\n"))
 	if f.Cluster.State().Index() != 0 {
 		t.Error("a rejected file changed the state")
 	}
@@ -206,39 +206,39 @@ func TestApplyErrorsNameFileAndLine(t *testing.T) {
 func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	create := []string{"key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot", "-o", "json"}
-	out := s.ok(create...)
+	out := s.mustRun(create...)
 	var k map[string]string
 	if err := json.Unmarshal([]byte(out), &k); err != nil || len(k) != 2 || !strings.HasPrefix(k["key"], "bh_") || k["id"] == "" {
 		t.Fatalf("key create: %s", out)
 	}
 	var next map[string]string
-	if err := json.Unmarshal([]byte(s.ok("key", "rotate", k["id"], "-o", "json")), &next); err != nil || next["id"] == k["id"] {
+	if err := json.Unmarshal([]byte(s.mustRun("key", "rotate", k["id"], "-o", "json")), &next); err != nil || next["id"] == k["id"] {
 		t.Errorf("rotate: %v %v", next, err)
 	}
-	if out := s.ok("key", "revoke", k["id"]); !strings.Contains(out, k["id"]) {
+	if out := s.mustRun("key", "revoke", k["id"]); !strings.Contains(out, k["id"]) {
 		t.Errorf("revoke: %s", out)
 	}
 	if old, _ := f.Cluster.State().View().Key(bulkhead.KeyID(k["id"])); old.RevokedAt == 0 {
 		t.Error("revoked key lives")
 	}
-	list := s.ok("key", "list", "--tenant", "acme")
+	list := s.mustRun("key", "list", "--tenant", "acme")
 	if strings.Count(list, "\n") != 3 || strings.Contains(list, k["key"]) || strings.Contains(list, next["key"]) {
 		t.Errorf("list:\n%s", list)
 	}
-	s.fails(cli.ExitUsage, "--service-account is required", create[:8]...)
-	s.fails(cli.ExitFailure, `no environment "sandbox"`, "key", "create", "--tenant",
+	s.mustFail(cli.ExitUsage, "--service-account is required", create[:8]...)
+	s.mustFail(cli.ExitFailure, `no environment "sandbox"`, "key", "create", "--tenant",
 		"acme", "--project", "web", "--env", "dev", "--service-account", "bot")
-	s.fails(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
+	s.mustFail(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
 }
 
 func TestRequestAppearsInUsageReportAndLogs(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	var k map[string]string
-	if err := json.Unmarshal([]byte(s.ok("key", "create", "--tenant", "acme", "--project", "web",
+	if err := json.Unmarshal([]byte(s.mustRun("key", "create", "--tenant", "acme", "--project", "web",
 		"--env", "prod", "--service-account", "bot", "-o", "json")), &k); err != nil {
 		t.Fatal(err)
 	}
@@ -251,7 +251,7 @@ func TestRequestAppearsInUsageReportAndLogs(t *testing.T) {
 		Cost: 1_250_000_000_000, Currency: "USD", PriceBook: "default@1", LatencyMS: 100,
 	})
 	var rows []map[string]any
-	if err := json.Unmarshal([]byte(s.ok("usage", "report", "--by", "tenant,project,env,key,model,day",
+	if err := json.Unmarshal([]byte(s.mustRun("usage", "report", "--by", "tenant,project,env,key,model,day",
 		"--from", today, "--to", today, "-o", "json")), &rows); err != nil {
 		t.Fatal(err)
 	}
@@ -265,48 +265,48 @@ func TestRequestAppearsInUsageReportAndLogs(t *testing.T) {
 			t.Errorf("usage %s: %v, want %v", name, rows, v)
 		}
 	}
-	if out := s.ok("usage", "report", "--to", "2024-01-01", "-o", "json"); out != "[]\n" {
+	if out := s.mustRun("usage", "report", "--to", "2024-01-01", "-o", "json"); out != "[]\n" {
 		t.Errorf("no usage: %s", out)
 	}
-	if out := s.ok("usage", "report", "--to", "2024-01-01"); !strings.HasPrefix(out, "TENANT  REQUESTS  SERVED") ||
+	if out := s.mustRun("usage", "report", "--to", "2024-01-01"); !strings.HasPrefix(out, "TENANT  REQUESTS  SERVED") ||
 		strings.Count(out, "\n") != 1 {
 		t.Errorf("no usage, table: %q", out)
 	}
-	if out := s.ok("usage", "export"); !strings.HasPrefix(out, "tenant,project,env,service_account,key,model,day,profile,") ||
+	if out := s.mustRun("usage", "export"); !strings.HasPrefix(out, "tenant,project,env,service_account,key,model,day,profile,") ||
 		strings.Count(out, "\n") != 2 {
 		t.Errorf("export:\n%s", out)
 	}
 	for _, bad := range [][]string{{"--by", "color"}, {"--by", "day,day"},
 		{"--from", "2023-13-01"}, {"--from", "2023-02-01", "--to", "2023-01-01"}} {
-		s.fails(cli.ExitUsage, "", append([]string{"usage", "report"}, bad...)...)
+		s.mustFail(cli.ExitUsage, "", append([]string{"usage", "report"}, bad...)...)
 	}
-	line := s.ok("logs", "--tenant", "acme", "--request", string(request), "-o", "json")
+	line := s.mustRun("logs", "--tenant", "acme", "--request", string(request), "-o", "json")
 	if strings.Count(line, "\n") != 1 || !strings.Contains(line, `"cost":"1.25"`) {
 		t.Errorf("logs: %s", line)
 	}
-	if out := s.ok("logs", "--tenant", "acme", "-o", "csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,") {
+	if out := s.mustRun("logs", "--tenant", "acme", "-o", "csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,") {
 		t.Errorf("a formula in CSV:\n%s", out)
 	}
-	if out := s.ok("logs", "--tenant", "acme"); !strings.HasPrefix(out, "STARTED AT") || strings.Count(out, "\n") != 2 {
+	if out := s.mustRun("logs", "--tenant", "acme"); !strings.HasPrefix(out, "STARTED AT") || strings.Count(out, "\n") != 2 {
 		t.Errorf("logs table:\n%s", out)
 	}
 	f.Workers.SetTruncate(true)
 	if status, _, errs := s.run("logs", "--tenant", "acme", "-o", "json"); status != cli.ExitFailure || errs == "" {
 		t.Errorf("truncated log: exit %d %s", status, errs)
 	}
-	s.fails(cli.ExitUsage, "--project requires --tenant", "logs", "--project", "web")
-	if out := s.ok("tenant", "suspend", "acme", "-o", "yaml"); out != "tenant: acme\nsuspended: true\n" {
+	s.mustFail(cli.ExitUsage, "--project requires --tenant", "logs", "--project", "web")
+	if out := s.mustRun("tenant", "suspend", "acme", "-o", "yaml"); out != "tenant: acme\nsuspended: true\n" {
 		t.Errorf("suspend: %s", out)
 	}
-	s.ok("tenant", "resume", "acme")
-	s.fails(cli.ExitFailure, "ghost", "tenant", "suspend", "ghost")
+	s.mustRun("tenant", "resume", "acme")
+	s.mustFail(cli.ExitFailure, "ghost", "tenant", "suspend", "ghost")
 }
 
 func TestPluginCanBeAddedListedAndRemoved(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	path := s.tempFile("plugin", "\x7fELF"+strings.Repeat("x", 300_000))
-	if out := s.ok("plugin", "add", "special", path); !strings.Contains(out, "300004") {
+	if out := s.mustRun("plugin", "add", "special", path); !strings.Contains(out, "300004") {
 		t.Errorf("add: %s", out)
 	}
 	s.isTerminal = true
@@ -315,17 +315,17 @@ func TestPluginCanBeAddedListedAndRemoved(t *testing.T) {
 		t.Errorf("no progress bar on a terminal: %q", errs)
 	}
 	s.isTerminal = false
-	if out := s.ok("plugin", "list", "-o", "json"); !strings.Contains(out, `"name": "special"`) {
+	if out := s.mustRun("plugin", "list", "-o", "json"); !strings.Contains(out, `"name": "special"`) {
 		t.Errorf("list: %s", out)
 	}
-	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", s.tempFile("script", "#!/bin/sh\n"))
+	s.mustFail(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", s.tempFile("script", "#!/bin/sh\n"))
 	large := s.tempFile("large", strings.Repeat("no binary", 2<<20)) // larger than the socket buffers
-	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", large)
-	s.fails(cli.ExitFailure, "name must be 1 to 63", "plugin", "add", "Bad Name", large)
-	s.fails(cli.ExitFailure, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
-	s.fails(cli.ExitFailure, "is not a regular file", "plugin", "add", "x", t.TempDir())
-	s.ok("plugin", "remove", "special")
-	s.fails(cli.ExitFailure, "There is no Plugin special", "plugin", "remove", "special")
+	s.mustFail(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", large)
+	s.mustFail(cli.ExitFailure, "name must be 1 to 63", "plugin", "add", "Bad Name", large)
+	s.mustFail(cli.ExitFailure, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
+	s.mustFail(cli.ExitFailure, "is not a regular file", "plugin", "add", "x", t.TempDir())
+	s.mustRun("plugin", "remove", "special")
+	s.mustFail(cli.ExitFailure, "There is no Plugin special", "plugin", "remove", "special")
 }
 
 func TestAddressAndTokenComeFromFlagsOrEnvironment(t *testing.T) {
@@ -338,24 +338,24 @@ func TestAddressAndTokenComeFromFlagsOrEnvironment(t *testing.T) {
 	dead := "http://" + l.Addr().String()
 	l.Close()
 	s.env["BULKHEAD_ADDR"] = dead + " , " + strings.TrimPrefix(f.URL, "http://") + "/"
-	s.ok("get", "all")
-	s.fails(cli.ExitFailure, "nothing is listening at "+dead+"; is the node running? Set BULKHEAD_ADDR or --addr",
+	s.mustRun("get", "all")
+	s.mustFail(cli.ExitFailure, "nothing is listening at "+dead+"; is the node running? Set BULKHEAD_ADDR or --addr",
 		"get", "all", "--addr", dead)
 	f.Cluster.SetDown(&bulkhead.Error{Kind: bulkhead.Unavailable, Code: "x", Message: "The cluster cannot take changes now."})
-	s.fails(cli.ExitFailure, "The cluster cannot take changes now.", "plugin", "remove", "x", "--addr", f.URL+","+f.URL)
+	s.mustFail(cli.ExitFailure, "The cluster cannot take changes now.", "plugin", "remove", "x", "--addr", f.URL+","+f.URL)
 	f.Cluster.SetDown(nil)
 	token := s.tempFile("token", admintest.Token+"\n")
 	s.env["BULKHEAD_TOKEN"] = "wrong"
-	s.fails(cli.ExitFailure, f.URL+" refused the admin token (see BULKHEAD_TOKEN and --token-file)", "get", "all")
-	s.ok("get", "all", "--token-file", token)
+	s.mustFail(cli.ExitFailure, f.URL+" refused the admin token (see BULKHEAD_TOKEN and --token-file)", "get", "all")
+	s.mustRun("get", "all", "--token-file", token)
 	if err := os.Chmod(token, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.ExitFailure, "mode 0644", "get", "all", "--token-file", token)
+	s.mustFail(cli.ExitFailure, "mode 0644", "get", "all", "--token-file", token)
 	delete(s.env, "BULKHEAD_TOKEN")
-	s.fails(cli.ExitUsage, "no admin token", "get", "all")
+	s.mustFail(cli.ExitUsage, "no admin token", "get", "all")
 	for _, bad := range []string{"ftp://x", "http://", "http://u:p@h", "http://h/admin", ","} {
-		s.fails(cli.ExitUsage, "address", "get", "all", "--addr", bad)
+		s.mustFail(cli.ExitUsage, "address", "get", "all", "--addr", bad)
 	}
 }
 
@@ -367,13 +367,13 @@ func TestRedirectsAndForeignServersAreRejected(t *testing.T) {
 	defer thief.Close()
 	lure := httptest.NewServer(http.RedirectHandler(thief.URL, http.StatusTemporaryRedirect))
 	defer lure.Close()
-	s.fails(cli.ExitFailure, "is this the admin port?", "get", "all", "--addr", lure.URL)
+	s.mustFail(cli.ExitFailure, "is this the admin port?", "get", "all", "--addr", lure.URL)
 	data := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		io.WriteString(w, `{"error":{"message":"The API key is missing or not valid."}}`)
 	}))
 	defer data.Close()
-	s.fails(cli.ExitFailure, "401 Unauthorized; is this the admin port?", "get", "all", "--addr", data.URL)
+	s.mustFail(cli.ExitFailure, "401 Unauthorized; is this the admin port?", "get", "all", "--addr", data.URL)
 	hostile := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(400)
 		io.WriteString(w, `{"detail": "\u001b[2Jgone"}`)
@@ -388,7 +388,7 @@ func TestRedirectsAndForeignServersAreRejected(t *testing.T) {
 func TestRetriedKeyCreateMakesOneKey(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = io.NopCloser(r.Body)
 		f.API.ServeHTTP(httptest.NewRecorder(), r)
@@ -396,14 +396,14 @@ func TestRetriedKeyCreateMakesOneKey(t *testing.T) {
 	}))
 	defer broken.Close()
 	s.env["BULKHEAD_ADDR"] = broken.URL + "," + f.URL
-	s.fails(cli.ExitFailure, "revoke it and create another", "key", "create", "--tenant",
+	s.mustFail(cli.ExitFailure, "revoke it and create another", "key", "create", "--tenant",
 		"acme", "--project", "web", "--env", "prod", "--service-account", "bot")
 	if n := len(f.Cluster.State().View().Keys("acme")); n != 1 {
 		t.Errorf("one command created %d keys", n)
 	}
 }
 
-func TestNodeCommandsCallInjectedPrograms(t *testing.T) {
+func TestNodeCommandsCallInjectedImplementations(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	var got []any
@@ -420,9 +420,9 @@ func TestNodeCommandsCallInjectedPrograms(t *testing.T) {
 		},
 		Spawner: func() int { return 7 },
 	}
-	s.ok("server", "--config", s.tempFile("n.yaml", "node_id: n1\nallow_plain: true\n"))
-	s.ok("dev", "--listen", "127.0.0.1:1")
-	s.fails(cli.ExitFailure, "layer uid is missing", "doctor", "-o", "json")
+	s.mustRun("server", "--config", s.tempFile("n.yaml", "node_id: n1\nallow_plain: true\n"))
+	s.mustRun("dev", "--listen", "127.0.0.1:1")
+	s.mustFail(cli.ExitFailure, "layer uid is missing", "doctor", "-o", "json")
 	want := []any{"n1", ".bulkhead", true, "127.0.0.1:1", "127.0.0.1:8081", "json"}
 	for i := range want {
 		if len(got) != len(want) || got[i] != want[i] {
@@ -432,18 +432,18 @@ func TestNodeCommandsCallInjectedPrograms(t *testing.T) {
 	if status, _, _ := s.run("spawner", "--anything", "probe"); status != 7 {
 		t.Errorf("spawner: exit %d, want the spawner's status 7", status)
 	}
-	if out := s.ok("version"); !strings.Contains(out, "v1.2.3") {
+	if out := s.mustRun("version"); !strings.Contains(out, "v1.2.3") {
 		t.Errorf("version: %s", out)
 	}
-	if out := s.ok("version", "-o", "json"); !strings.Contains(out, `"version": "v1.2.3"`) {
+	if out := s.mustRun("version", "-o", "json"); !strings.Contains(out, `"version": "v1.2.3"`) {
 		t.Errorf("version: %s", out)
 	}
-	s.fails(cli.ExitUsage,
+	s.mustFail(cli.ExitUsage,
 		"n.yaml:2: listne: unknown field; did you mean listen?\n     1 | node_id: n1\n>    2 | listne: x\n         ^",
 		"server", "--config", s.tempFile("n.yaml", "node_id: n1\nlistne: x\n"))
-	s.fails(cli.ExitUsage, "no such file", "server", "--config", "/nonexistent/n.yaml")
-	s.fails(cli.ExitUsage, "--config is required", "server")
-	s.fails(cli.ExitUsage, "is not supported by this command", "doctor", "-o", "csv")
+	s.mustFail(cli.ExitUsage, "no such file", "server", "--config", "/nonexistent/n.yaml")
+	s.mustFail(cli.ExitUsage, "--config is required", "server")
+	s.mustFail(cli.ExitUsage, "is not supported by this command", "doctor", "-o", "csv")
 }
 
 func TestInvalidCommandLinesExitWithUsageError(t *testing.T) {
@@ -465,7 +465,7 @@ func TestInvalidCommandLinesExitWithUsageError(t *testing.T) {
 		`--limit: expected a positive number`:              {"logs", "--tenant", "acme", "--limit", "0"},
 		`invalid argument`:                                 {"logs", "--tenant", "acme", "--limit", "x"},
 	} {
-		s.fails(cli.ExitUsage, want, args...)
+		s.mustFail(cli.ExitUsage, want, args...)
 	}
 	if status, out, _ := s.run("--help"); status != cli.ExitOK || !strings.Contains(out, "apply") || strings.Contains(out, "spawner") {
 		t.Errorf("help: exit %d\n%s", status, out)

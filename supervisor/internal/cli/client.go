@@ -58,13 +58,13 @@ func (a *app) newAnonymousClient() (*client.Client, error) {
 }
 
 func (a *app) newClientWithToken(addrs []string, token string) (*client.Client, error) {
-	if err := checkReason(a.reason); err != nil {
+	if err := checkReason(a.auditReason); err != nil {
 		return nil, err
 	}
 	return client.New(client.Config{
 		Addrs:  addrs,
 		Token:  token,
-		Reason: a.reason,
+		Reason: a.auditReason,
 		CAFile: a.caFilePath(),
 		OnWait: a.startWaitIndicator,
 		Hints: client.Hints{

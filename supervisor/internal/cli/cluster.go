@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return newGroup("cluster", "Manage the cluster",
+	return newCommandGroup("cluster", "Manage the cluster",
 		a.clusterInitCommand(), a.clusterTokenCommand(), a.clusterJoinCommand(), a.clusterStatusCommand(),
 		a.clusterDrainCommand(), a.clusterTransferCommand(), a.clusterRemoveCommand(),
 		a.snapshotCommand(), a.sharesCommand(), a.clusterRekeyCommand(), a.clusterRecoverCommand())
@@ -76,7 +76,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 				a.printClusterSummary(&st)
 			}
 			if st.NoLeaderMessage() != "" {
-				a.status = ExitFailure
+				a.exitStatus = ExitFailure
 			}
 			if err := a.print(t, st); err != nil || out != output.FormatTable {
 				return err

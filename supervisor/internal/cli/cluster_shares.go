@@ -28,7 +28,7 @@ const ageHeader = "age-encryption.org/v1\n"
 const maxIdentitiesBytes = 64 << 10
 
 func (a *app) sharesCommand() *cobra.Command {
-	return newGroup("shares", "Back up and restore the tenants' key shares, which snapshots do not contain",
+	return newCommandGroup("shares", "Back up and restore the tenants' key shares, which snapshots do not contain",
 		a.sharesSaveCommand(), a.sharesRestoreCommand())
 }
 

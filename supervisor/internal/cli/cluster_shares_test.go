@@ -48,7 +48,7 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 		cfg.Cluster.Shares = ring
 	})
 	s := newShell(t, f.URL)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	key, wrapped, id, err := ring.NewDataKey(t.Context(), "acme")
 	if err != nil {
 		t.Fatal(err)
@@ -67,10 +67,10 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	file, recipient := filepath.Join(dir, "escrow"), owner.Recipient().String()
 	identity := s.tempFile("identity", "# created by the owner\n"+owner.String()+"\n")
 
-	s.fails(cli.ExitUsage, "--recipient", "cluster", "shares", "save", "-f", file, "--reason", "backup")
-	s.fails(cli.ExitUsage, "-f is required", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
-	s.fails(cli.ExitFailure, "give a reason", "cluster", "shares", "save", "--recipient", recipient, "-f", file)
-	s.ok("cluster", "shares", "save", "--recipient", recipient, "-f", file, "--reason", "backup")
+	s.mustFail(cli.ExitUsage, "--recipient", "cluster", "shares", "save", "-f", file, "--reason", "backup")
+	s.mustFail(cli.ExitUsage, "-f is required", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
+	s.mustFail(cli.ExitFailure, "give a reason", "cluster", "shares", "save", "--recipient", recipient, "-f", file)
+	s.mustRun("cluster", "shares", "save", "--recipient", recipient, "-f", file, "--reason", "backup")
 	raw, err := os.ReadFile(file)
 	if err != nil || bytes.Contains(raw, share) {
 		t.Fatalf("the escrow file is unreadable (%v) or contains the plaintext share", err)
@@ -83,12 +83,12 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	if err := store.Forget("acme", id); err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.ExitFailure, "give a reason", restore[:len(restore)-2]...)
-	s.fails(cli.ExitFailure, "does not contain an age private key", "cluster", "shares", "restore",
+	s.mustFail(cli.ExitFailure, "give a reason", restore[:len(restore)-2]...)
+	s.mustFail(cli.ExitFailure, "does not contain an age private key", "cluster", "shares", "restore",
 		"-f", file, "--identity", s.tempFile("other", "x"), "--reason", "x")
-	s.fails(cli.ExitFailure, "decrypt", "cluster", "shares", "restore", "-f",
+	s.mustFail(cli.ExitFailure, "decrypt", "cluster", "shares", "restore", "-f",
 		s.tempFile("bad", "x"), "--identity", identity, "--reason", "x")
-	if out := s.ok(restore...); !strings.Contains(out, "acme") || !strings.Contains(out, "yes") {
+	if out := s.mustRun(restore...); !strings.Contains(out, "acme") || !strings.Contains(out, "yes") {
 		t.Errorf("restore:\n%s", out)
 	}
 	if got, err := ring.UnwrapDataKey(t.Context(), "acme", wrapped, id); err != nil || !bytes.Equal(got, key) {

@@ -20,7 +20,7 @@ import (
 )
 
 func (a *app) snapshotCommand() *cobra.Command {
-	return newGroup("snapshot", "Back up, test and restore the replicated state",
+	return newCommandGroup("snapshot", "Back up, test and restore the replicated state",
 		a.snapshotSaveCommand(), a.snapshotDrillCommand(), a.snapshotRestoreCommand(), a.snapshotInspectCommand())
 }
 
@@ -159,7 +159,7 @@ func (a *app) snapshotDrillCommand() *cobra.Command {
 				return err
 			}
 			if d.KeyError != "" || len(d.MissingShares) > 0 {
-				a.status = ExitFailure
+				a.exitStatus = ExitFailure
 			}
 			if !a.isTableOutput() {
 				return a.print(snapshotTable(d.SnapshotInfo), d)

@@ -28,22 +28,22 @@ import (
 // fakeClusterOps records the operations on a stopped node.
 type fakeClusterOps struct {
 	calls []string
-	fail  error
+	err   error
 }
 
 func (o *fakeClusterOps) Init(_ context.Context, cfg configs.Server) (cli.InitResult, error) {
 	o.calls = append(o.calls, "init "+cfg.NodeID)
-	return cli.InitResult{ID: "c1", Node: cfg.NodeID, Addr: cfg.Cluster.Listen}, o.fail
+	return cli.InitResult{ID: "c1", Node: cfg.NodeID, Addr: cfg.Cluster.Listen}, o.err
 }
 
 func (o *fakeClusterOps) Join(_ context.Context, cfg configs.Server, token string, peers []string) error {
 	o.calls = append(o.calls, fmt.Sprintf("join %s %s %v", cfg.NodeID, token, peers))
-	return o.fail
+	return o.err
 }
 
 func (o *fakeClusterOps) Recover(_ context.Context, cfg configs.Server, voters []string) error {
 	o.calls = append(o.calls, fmt.Sprintf("recover %s %v", cfg.NodeID, voters))
-	return o.fail
+	return o.err
 }
 
 func (o *fakeClusterOps) NextKey(configs.Server) ([]byte, error) { return []byte("next\n"), nil }
@@ -56,7 +56,7 @@ func (o *fakeClusterOps) InspectSnapshot(r io.Reader) (wire.SnapshotInfo, error)
 	return wire.SnapshotInfo{Cluster: "c1", Version: "v9", Index: 40, Tenants: 2, Size: int64(len(raw))}, nil
 }
 
-func startMember(t *testing.T) (*shell, *admintest.Fixture, *admintest.Membership, *fakeClusterOps) {
+func startClusterMember(t *testing.T) (*shell, *admintest.Fixture, *admintest.Membership, *fakeClusterOps) {
 	membership, o := admintest.NewMembership(), new(fakeClusterOps)
 	f := admintest.NewMember(t, nil, membership)
 	s := newShell(t, f.URL)
@@ -73,49 +73,49 @@ cluster: {name: c, listen: "127.0.0.1:8082", key_file: /nonexistent/key}
 
 func TestOfflineClusterCommandsCallClusterOps(t *testing.T) {
 	t.Parallel()
-	s, _, _, o := startMember(t)
+	s, _, _, o := startClusterMember(t)
 	path := s.tempFile("n2.yaml", nodeConfig)
-	out := s.ok("cluster", "init", "--config", path)
+	out := s.mustRun("cluster", "init", "--config", path)
 	for _, want := range []string{"cluster c1 was created with node n2 at 127.0.0.1:8082", "bulkhead cluster token",
 		"cluster join --config FILE --token TOKEN", "server --config " + path} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output of init lacks %q:\n%s", want, out)
 		}
 	}
-	if out := s.ok("cluster", "init", "--config", path, "-o", "json"); !strings.Contains(out, `"id": "c1"`) {
+	if out := s.mustRun("cluster", "init", "--config", path, "-o", "json"); !strings.Contains(out, `"id": "c1"`) {
 		t.Errorf("init json: %s", out)
 	}
-	s.ok("cluster", "join", "--config", path, "--token", "bh1.x", "--peer", "a:1,b:2", "--peer", "c:3")
+	s.mustRun("cluster", "join", "--config", path, "--token", "bh1.x", "--peer", "a:1,b:2", "--peer", "c:3")
 	s.stdin = "bh1.y\n"
-	s.ok("cluster", "join", "--config", path, "--token", "-")
-	s.ok("cluster", "join", "--config", path, "--token-from", s.tempFile("token", "bh1.z\n"))
-	s.ok("cluster", "recover", "--config", path)
-	s.ok("cluster", "recover", "--config", path, "--voter", "n2,n3=h:1")
+	s.mustRun("cluster", "join", "--config", path, "--token", "-")
+	s.mustRun("cluster", "join", "--config", path, "--token-from", s.tempFile("token", "bh1.z\n"))
+	s.mustRun("cluster", "recover", "--config", path)
+	s.mustRun("cluster", "recover", "--config", path, "--voter", "n2,n3=h:1")
 	want := []string{"init n2", "init n2", "join n2 bh1.x [a:1 b:2 c:3]", "join n2 bh1.y []",
 		"join n2 bh1.z []", "recover n2 [n2]", "recover n2 [n2 n3=h:1]"}
 	if !slices.Equal(o.calls, want) {
 		t.Errorf("calls %q", o.calls)
 	}
-	s.fails(cli.ExitUsage, "--config is required", "cluster", "init")
-	s.fails(cli.ExitUsage, "no such file", "cluster", "init", "--config", "/nonexistent/n.yaml")
-	s.fails(cli.ExitUsage, "node_id", "cluster", "join", "--token", "x", "--config", s.tempFile("bad.yaml", "listen: x\n"))
-	s.fails(cli.ExitUsage, "--token is required", "cluster", "join", "--config", path)
-	s.fails(cli.ExitUsage, "--token and --token-from cannot be used together", "cluster",
+	s.mustFail(cli.ExitUsage, "--config is required", "cluster", "init")
+	s.mustFail(cli.ExitUsage, "no such file", "cluster", "init", "--config", "/nonexistent/n.yaml")
+	s.mustFail(cli.ExitUsage, "node_id", "cluster", "join", "--token", "x", "--config", s.tempFile("bad.yaml", "listen: x\n"))
+	s.mustFail(cli.ExitUsage, "--token is required", "cluster", "join", "--config", path)
+	s.mustFail(cli.ExitUsage, "--token and --token-from cannot be used together", "cluster",
 		"join", "--config", path, "--token", "a", "--token-from", "b")
-	s.fails(cli.ExitFailure, "contains whitespace", "cluster", "join", "--config", path, "--token", "a b")
-	s.fails(cli.ExitUsage,
+	s.mustFail(cli.ExitFailure, "contains whitespace", "cluster", "join", "--config", path, "--token", "a b")
+	s.mustFail(cli.ExitUsage,
 		"a subcommand is required: init, token, join, status, drain, transfer, remove, snapshot, shares, rekey, recover", "cluster")
-	o.fail = errors.New("the node runs")
-	s.fails(cli.ExitFailure, "the node runs", "cluster", "init", "--config", path)
+	o.err = errors.New("the node runs")
+	s.mustFail(cli.ExitFailure, "the node runs", "cluster", "init", "--config", path)
 }
 
 func TestClusterCommandsCallAdminAPI(t *testing.T) {
 	t.Parallel()
-	s, _, membership, _ := startMember(t)
-	if out := s.ok("cluster", "token", "--expires-in", "10m"); out != "bh1.pin.t1.secret\n" {
+	s, _, membership, _ := startClusterMember(t)
+	if out := s.mustRun("cluster", "token", "--expires-in", "10m"); out != "bh1.pin.t1.secret\n" {
 		t.Errorf("token is not alone on its line: %q", out)
 	}
-	if out := s.ok("cluster", "token", "-o", "json"); !strings.Contains(out, `"expires_at"`) {
+	if out := s.mustRun("cluster", "token", "-o", "json"); !strings.Contains(out, `"expires_at"`) {
 		t.Errorf("token json: %s", out)
 	}
 	membership.UpdateStatus(func(st *wire.ClusterStatus) {
@@ -125,7 +125,7 @@ func TestClusterCommandsCallAdminAPI(t *testing.T) {
 		st.Unassigned = []wire.Unassigned{{Tenant: "acme", Reason: "no node has the label gpu"}}
 		st.Nodes[0].Cooldown = []string{"acme/main/tiny"}
 	})
-	out := s.ok("cluster", "status")
+	out := s.mustRun("cluster", "status")
 	for _, want := range []string{"leader n1, term 3, index 40", "failure tolerance 1",
 		"n1.example:8082  leader", "alive, draining", "dead", "never", "2500ms", "TENANT"} {
 		if !strings.Contains(out, want) {
@@ -133,42 +133,42 @@ func TestClusterCommandsCallAdminAPI(t *testing.T) {
 		}
 	}
 	for _, format := range []string{"table", "json", "yaml", "csv"} {
-		if out := s.ok("cluster", "status", "-o", format); !strings.Contains(out, "acme/main/tiny") {
+		if out := s.mustRun("cluster", "status", "-o", format); !strings.Contains(out, "acme/main/tiny") {
 			t.Errorf("status as %s does not name the target in cooldown:\n%s", format, out)
 		}
 	}
 	var st wire.ClusterStatus
-	if err := json.Unmarshal([]byte(s.ok("cluster", "status", "-o", "json")), &st); err != nil ||
+	if err := json.Unmarshal([]byte(s.mustRun("cluster", "status", "-o", "json")), &st); err != nil ||
 		len(st.Nodes) != 3 || st.Unassigned[0].Tenant != "acme" {
 		t.Errorf("status json: %+v, %v", st, err)
 	}
 	membership.Calls()
-	if out := s.ok("cluster", "transfer", "n1"); out != "LEADER\nn1\n" {
+	if out := s.mustRun("cluster", "transfer", "n1"); out != "LEADER\nn1\n" {
 		t.Errorf("transfer: %q", out)
 	}
-	s.ok("cluster", "transfer")
-	s.ok("cluster", "drain", "n1", "--off")
-	s.ok("cluster", "remove", "--reason", "test", "n3")
-	s.ok("cluster", "remove", "--reason", "test", "n3", "--accept-loss")
+	s.mustRun("cluster", "transfer")
+	s.mustRun("cluster", "drain", "n1", "--off")
+	s.mustRun("cluster", "remove", "--reason", "test", "n3")
+	s.mustRun("cluster", "remove", "--reason", "test", "n3", "--accept-loss")
 	if got := membership.Calls(); !slices.Equal(got,
 		[]string{"transfer n1", "transfer n2", "draining n1 false", "remove n3", "remove n3 accepting loss"}) {
 		t.Errorf("asked %q", got)
 	}
-	s.fails(cli.ExitFailure, "1 live voters", "cluster", "remove", "--reason", "test", "n2")
-	s.fails(cli.ExitFailure, `no node "n9"`, "cluster", "drain", "n9")
-	s.fails(cli.ExitUsage, "expected NODE", "cluster", "drain")
-	s.fails(cli.ExitUsage, "at most one NODE", "cluster", "transfer", "a", "b")
-	s.fails(cli.ExitUsage, "cannot be used together", "cluster", "drain", "n1", "--off", "--wait")
-	s.fails(cli.ExitUsage, "--expires-in", "cluster", "token", "--expires-in", "1000h")
+	s.mustFail(cli.ExitFailure, "1 live voters", "cluster", "remove", "--reason", "test", "n2")
+	s.mustFail(cli.ExitFailure, `no node "n9"`, "cluster", "drain", "n9")
+	s.mustFail(cli.ExitUsage, "expected NODE", "cluster", "drain")
+	s.mustFail(cli.ExitUsage, "at most one NODE", "cluster", "transfer", "a", "b")
+	s.mustFail(cli.ExitUsage, "cannot be used together", "cluster", "drain", "n1", "--off", "--wait")
+	s.mustFail(cli.ExitUsage, "--expires-in", "cluster", "token", "--expires-in", "1000h")
 	single, _ := startNode(t)
-	if out := single.ok("cluster", "status"); !strings.Contains(out, "leader n1") || !strings.Contains(out, "alive") {
+	if out := single.mustRun("cluster", "status"); !strings.Contains(out, "leader n1") || !strings.Contains(out, "alive") {
 		t.Errorf("status of a single-node cluster: %s", out)
 	}
 }
 
 func TestDrainWaitsUntilNodeIsEmpty(t *testing.T) {
 	t.Parallel()
-	s, _, membership, _ := startMember(t)
+	s, _, membership, _ := startClusterMember(t)
 	s.isTerminal = true
 	membership.OnStatus(func(st *wire.ClusterStatus) {
 		if n := &st.Nodes[1]; n.Draining && n.Tenants > 0 {
@@ -180,19 +180,19 @@ func TestDrainWaitsUntilNodeIsEmpty(t *testing.T) {
 		t.Errorf("drain: exit %d\n%s\n%s", status, out, errs)
 	}
 	s.isTerminal = false
-	s.fails(cli.ExitFailure, "2 tenants remain", "cluster", "drain", "n3", "--wait", "--timeout", "50ms")
+	s.mustFail(cli.ExitFailure, "2 tenants remain", "cluster", "drain", "n3", "--wait", "--timeout", "50ms")
 }
 
 func TestSnapshotIsVerifiedAndConfirmedBeforeRestore(t *testing.T) {
 	t.Parallel()
-	s, _, membership, _ := startMember(t)
+	s, _, membership, _ := startClusterMember(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "backup")
-	if out := s.ok("cluster", "snapshot", "save", path); !strings.Contains(out, "v9") {
+	if out := s.mustRun("cluster", "snapshot", "save", path); !strings.Contains(out, "v9") {
 		t.Errorf("save: %s", out)
 	}
-	s.ok("cluster", "snapshot", "inspect", path)
-	s.fails(cli.ExitFailure, "exists", "cluster", "snapshot", "save", path)
+	s.mustRun("cluster", "snapshot", "inspect", path)
+	s.mustFail(cli.ExitFailure, "exists", "cluster", "snapshot", "save", path)
 	if status, _, errs := s.run("cluster", "snapshot", "restore", "--reason", "test", path); status != cli.ExitUsage ||
 		!strings.Contains(errs, "--yes") {
 		t.Errorf("restore without confirmation: exit %d, %s", status, errs)
@@ -200,16 +200,16 @@ func TestSnapshotIsVerifiedAndConfirmedBeforeRestore(t *testing.T) {
 	if got := membership.Calls(); slices.Contains(got, "restore") || !slices.Contains(got, "drill") {
 		t.Errorf("calls before the confirmation: %q", got)
 	}
-	if out := s.ok("cluster", "snapshot", "drill", path); !strings.Contains(out, "It can be restored here") {
+	if out := s.mustRun("cluster", "snapshot", "drill", path); !strings.Contains(out, "It can be restored here") {
 		t.Errorf("drill: %s", out)
 	}
-	s.ok("cluster", "snapshot", "restore", "--reason", "test", "--yes", path)
+	s.mustRun("cluster", "snapshot", "restore", "--reason", "test", "--yes", path)
 	if got := membership.Calls(); !slices.Contains(got, "restore") {
 		t.Errorf("asked %q", got)
 	}
 	bad := s.tempFile("bad", "snap")
-	s.fails(cli.ExitFailure, "checksum", "cluster", "snapshot", "inspect", bad)
-	s.fails(cli.ExitFailure, "checksum", "cluster", "snapshot", "restore", "--reason", "test", bad)
+	s.mustFail(cli.ExitFailure, "checksum", "cluster", "snapshot", "inspect", bad)
+	s.mustFail(cli.ExitFailure, "checksum", "cluster", "snapshot", "restore", "--reason", "test", bad)
 	if got := membership.Calls(); len(got) != 0 {
 		t.Errorf("an invalid file was uploaded: %q", got)
 	}
@@ -224,10 +224,10 @@ func TestSnapshotIsVerifiedAndConfirmedBeforeRestore(t *testing.T) {
 
 // stubAdmin is an admin port with a configurable readiness and handler.
 type stubAdmin struct {
-	mu    sync.Mutex
-	keys  []string
-	ready bool
-	serve http.HandlerFunc
+	mu                  sync.Mutex
+	seenIdempotencyKeys []string
+	ready               bool
+	handler             http.HandlerFunc
 }
 
 func (u *stubAdmin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -238,17 +238,17 @@ func (u *stubAdmin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	u.mu.Lock()
-	u.keys = append(u.keys, r.Header.Get(wire.HeaderIdempotencyKey))
+	u.seenIdempotencyKeys = append(u.seenIdempotencyKeys, r.Header.Get(wire.HeaderIdempotencyKey))
 	u.mu.Unlock()
 	io.Copy(io.Discard, r.Body)
-	u.serve(w, r)
+	u.handler(w, r)
 }
 
 // idempotencyKeys returns the idempotency key of each request so far.
 func (u *stubAdmin) idempotencyKeys() []string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return slices.Clone(u.keys)
+	return slices.Clone(u.seenIdempotencyKeys)
 }
 
 func respondWithProblem(status int, detail string) http.HandlerFunc {
@@ -272,8 +272,8 @@ func TestUnresponsiveNodeIsSkipped(t *testing.T) {
 		other   *stubAdmin
 		wantErr string
 	}{
-		"another node is ready": {&stubAdmin{ready: true, serve: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{}`) }}, ""},
-		"no node is ready":      {&stubAdmin{serve: respondWithProblem(503, "no lease")}, "does not respond"},
+		"another node is ready": {&stubAdmin{ready: true, handler: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{}`) }}, ""},
+		"no node is ready":      {&stubAdmin{handler: respondWithProblem(503, "no lease")}, "does not respond"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -316,19 +316,19 @@ func TestWriteFailsOverToNextAddress(t *testing.T) {
 		wantErr string
 		asked   [2]int // expected number of requests at each address
 	}{
-		{"refused", nil, &stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
-		{"no lease", &stubAdmin{serve: respondWithProblem(503, "no lease")},
-			&stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
-		{"ready, then not", &stubAdmin{ready: true, serve: respondWithProblem(503, "no leader")},
-			&stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
-		{"cut in a write", &stubAdmin{ready: true, serve: cut}, &stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
-		{"unknown outcome", &stubAdmin{ready: true, serve: respondWithProblem(504, "unknown")},
-			&stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
-		{"unknown everywhere", &stubAdmin{ready: true, serve: respondWithProblem(504, "unknown")},
-			&stubAdmin{ready: true, serve: respondWithProblem(504, "unknown here too")}, cli.ExitFailure, "unknown here too", [2]int{2, 2}},
-		{"refused for a reason", &stubAdmin{ready: true, serve: respondWithProblem(404, "no key")},
-			&stubAdmin{ready: true, serve: revoked}, cli.ExitFailure, "no key", [2]int{1, 0}},
-		{"none ready", &stubAdmin{serve: respondWithProblem(503, "no lease")}, &stubAdmin{serve: respondWithProblem(503, "no lease here")},
+		{"refused", nil, &stubAdmin{ready: true, handler: revoked}, cli.ExitOK, "", [2]int{0, 1}},
+		{"no lease", &stubAdmin{handler: respondWithProblem(503, "no lease")},
+			&stubAdmin{ready: true, handler: revoked}, cli.ExitOK, "", [2]int{0, 1}},
+		{"ready, then not", &stubAdmin{ready: true, handler: respondWithProblem(503, "no leader")},
+			&stubAdmin{ready: true, handler: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"cut in a write", &stubAdmin{ready: true, handler: cut}, &stubAdmin{ready: true, handler: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"unknown outcome", &stubAdmin{ready: true, handler: respondWithProblem(504, "unknown")},
+			&stubAdmin{ready: true, handler: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"unknown everywhere", &stubAdmin{ready: true, handler: respondWithProblem(504, "unknown")},
+			&stubAdmin{ready: true, handler: respondWithProblem(504, "unknown here too")}, cli.ExitFailure, "unknown here too", [2]int{2, 2}},
+		{"refused for a reason", &stubAdmin{ready: true, handler: respondWithProblem(404, "no key")},
+			&stubAdmin{ready: true, handler: revoked}, cli.ExitFailure, "no key", [2]int{1, 0}},
+		{"none ready", &stubAdmin{handler: respondWithProblem(503, "no lease")}, &stubAdmin{handler: respondWithProblem(503, "no lease here")},
 			cli.ExitFailure, "no lease here", [2]int{1, 1}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -375,14 +375,14 @@ func TestWriteFailsOverToNextAddress(t *testing.T) {
 	}
 }
 
-func TestDevAcceptsOneOrThreeNodes(t *testing.T) {
+func TestDevCommandAcceptsOneOrThreeNodes(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	var got cli.DevOptions
 	s.programs.Dev = func(_ context.Context, o cli.DevOptions) error { got = o; return nil }
-	s.ok("dev", "--nodes", "3", "--data", t.TempDir())
+	s.mustRun("dev", "--nodes", "3", "--data", t.TempDir())
 	if got.Nodes != 3 {
 		t.Errorf("%+v", got)
 	}
-	s.fails(cli.ExitUsage, "expected 1 or 3", "dev", "--nodes", "2")
+	s.mustFail(cli.ExitUsage, "expected 1 or 3", "dev", "--nodes", "2")
 }

@@ -54,7 +54,7 @@ func (a *app) loadContexts() (c contextsFile, err error) {
 }
 
 func (a *app) contextCommand() *cobra.Command {
-	return newGroup("context", "Manage named cluster connections",
+	return newCommandGroup("context", "Manage named cluster connections",
 		a.contextEditCommand("add NAME --addr URL", "Save --addr, --token-file and --ca-file as a context and select it",
 			func(c *contextsFile, name string) error {
 				p := clusterContext{a.addr, a.tokenFile, a.caFile}

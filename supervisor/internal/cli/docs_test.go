@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var update = flag.Bool("update", false, "regenerate docs/manifest.md")
+var updateGolden = flag.Bool("update", false, "regenerate docs/manifest.md")
 
 // userDocs returns the content of the user documentation, by path.
 func userDocs(t *testing.T) map[string]string {
@@ -164,7 +164,7 @@ func TestManifestReferenceIsUpToDate(t *testing.T) {
 		blockTable(string(k), reflect.TypeOf(k.NewSpec()).Elem())
 	}
 	const page = "../../../docs/manifest.md"
-	if *update {
+	if *updateGolden {
 		if err := os.WriteFile(page, []byte(out.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -39,7 +39,7 @@ func TestParquetExportIsReadableByDuckDB(t *testing.T) {
 	dir := t.TempDir()
 	args := strings.Fields(strings.ReplaceAll(shown[1], "2026-11", last))
 	args[len(args)-1] = filepath.Join(dir, args[len(args)-1])
-	s.ok(args...)
+	s.mustRun(args...)
 	cmd := exec.CommandContext(t.Context(), program, "-csv", "-c", shown[2])
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
@@ -49,5 +49,5 @@ func TestParquetExportIsReadableByDuckDB(t *testing.T) {
 		!strings.Contains(string(out), "CC-1,large,"+last+",USD,9000000.000000000000\n") || strings.Count(string(out), "\n") != 4 {
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
 	}
-	s.fails(2, "--format excel", "usage", "export", "--format", "excel")
+	s.mustFail(2, "--format excel", "usage", "export", "--format", "excel")
 }

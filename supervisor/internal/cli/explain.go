@@ -24,7 +24,7 @@ func (a *app) explainCommand() *cobra.Command {
 			var out strings.Builder
 			if len(args) == 0 {
 				for _, k := range manifest.Kinds() {
-					writeEntry(&out, string(k), k.Doc())
+					writeHelpEntry(&out, string(k), k.Doc())
 				}
 				return output.Write(a.streams.Out, []byte(out.String()))
 			}
@@ -44,18 +44,18 @@ func (a *app) explainCommand() *cobra.Command {
 				title += "." + name
 				doc, fieldType = fields[at].Doc, fields[at].Type
 			}
-			writeEntry(&out, title+describeType(fieldType), doc)
+			writeHelpEntry(&out, title+describeType(fieldType), doc)
 			for _, f := range nestedFields(fieldType) {
 				out.WriteByte('\n')
-				writeEntry(&out, "  "+f.Name+describeType(f.Type)+requiredSuffix(f), f.Doc)
+				writeHelpEntry(&out, "  "+f.Name+describeType(f.Type)+requiredSuffix(f), f.Doc)
 			}
 			return output.Write(a.streams.Out, []byte(out.String()))
 		},
 	}
 }
 
-// writeEntry writes a heading, followed by text that is indented and wrapped at 100 columns.
-func writeEntry(out *strings.Builder, heading, text string) {
+// writeHelpEntry writes a heading, followed by text that is indented and wrapped at 100 columns.
+func writeHelpEntry(out *strings.Builder, heading, text string) {
 	indent := strings.Repeat(" ", 4+len(heading)-len(strings.TrimLeft(heading, " ")))
 	out.WriteString(heading + "\n")
 	for _, line := range output.WrapText(text, 100-len(indent)) {

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) gpuCommand() *cobra.Command {
-	return newGroup("gpu", "Manage GPUs and the slices that model servers run on", a.gpuListCommand(),
+	return newCommandGroup("gpu", "Manage GPUs and the slices that model servers run on", a.gpuListCommand(),
 		a.gpuSlicesCommand(), a.gpuPlanCommand(), a.gpuModelsCommand(), a.gpuPrepareCommand())
 }
 

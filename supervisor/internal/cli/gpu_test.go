@@ -28,7 +28,7 @@ spec: {cpu: 1, memory: 2GiB}
 // "scoring", and its second half has an unclaimed instance.
 func startNodeWithGPU(t *testing.T) (*shell, *admintest.Fixture) {
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest+"---\n"+claimsManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest+"---\n"+claimsManifest))
 	propose := func(cmd command.Command) {
 		if _, err := f.Cluster.Propose(t.Context(), cmd); err != nil {
 			t.Fatal(err)
@@ -56,7 +56,7 @@ func startNodeWithGPU(t *testing.T) (*shell, *admintest.Fixture) {
 // csvRows runs a command with -o csv and returns the rows after the header, with cells joined by "|".
 func (s *shell) csvRows(args ...string) (rows []string) {
 	s.t.Helper()
-	all, err := csv.NewReader(strings.NewReader(s.ok(append(args, "-o", "csv")...))).ReadAll()
+	all, err := csv.NewReader(strings.NewReader(s.mustRun(append(args, "-o", "csv")...))).ReadAll()
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestGPUListShowsAllocationsAndFreeSlices(t *testing.T) {
 		"n1||host|||ok||6 cores, 12 GiB",
 		"n1|GPU-a|NVIDIA H200|580.1|true|ok|acme/scoring 1g.18gb at 3|3 1g.18gb",
 		"n1|GPU-b|NVIDIA H200|580.1|false|XID 79||")
-	if out := s.ok("gpu", "list", "-o", "yaml"); !strings.Contains(out, "uuid: GPU-a") || !strings.Contains(out, "claim: scoring") {
+	if out := s.mustRun("gpu", "list", "-o", "yaml"); !strings.Contains(out, "uuid: GPU-a") || !strings.Contains(out, "claim: scoring") {
 		t.Errorf("yaml:\n%s", out)
 	}
 }
@@ -94,9 +94,9 @@ func TestGPUSlicesShowsClaimStates(t *testing.T) {
 		`acme|host|1 cores, 2048 MiB|pending||||no node has tried to place it yet`,
 		`acme|large|3g.71gb, 1 cores, 1024 MiB|pending|n1|||no GPU has room for 3g.71gb`,
 		`acme|scoring|1g.18gb, 2 cores, 4096 MiB|ready|n1|GPU-a|1g.18gb at 3|`)
-	s.ok("apply", "-f", s.tempFile("b.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: a@b.example, cost_center: C}\n"))
+	s.mustRun("apply", "-f", s.tempFile("b.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: a@b.example, cost_center: C}\n"))
 	expectRows(t, s.csvRows("gpu", "slices", "--tenant", "globex"))
-	s.fails(cli.ExitFailure, "there is no tenant", "gpu", "slices", "--tenant", "nobody")
+	s.mustFail(cli.ExitFailure, "there is no tenant", "gpu", "slices", "--tenant", "nobody")
 }
 
 func TestGPUPlanPlacesClaimsWithoutChangingState(t *testing.T) {
@@ -128,8 +128,8 @@ func TestGPUPlanPlacesClaimsWithoutChangingState(t *testing.T) {
 	if f.Cluster.State().Index() != before {
 		t.Error("the plan changed the state")
 	}
-	s.fails(cli.ExitUsage, "-f is required", "gpu", "plan")
-	s.fails(cli.ExitFailure, "must include a SliceClaim", "gpu", "plan", "-f", s.tempFile("none.yaml", acmeManifest))
-	s.fails(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f",
+	s.mustFail(cli.ExitUsage, "-f is required", "gpu", "plan")
+	s.mustFail(cli.ExitFailure, "must include a SliceClaim", "gpu", "plan", "-f", s.tempFile("none.yaml", acmeManifest))
+	s.mustFail(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f",
 		s.tempFile("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
 }

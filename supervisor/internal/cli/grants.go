@@ -15,7 +15,7 @@ import (
 const maxGrantLifetime = 30 * 24 * time.Hour
 
 func (a *app) grantCommand() *cobra.Command {
-	return newGroup("grant", "Manage temporary access to a tenant's request log (tenant owners only)",
+	return newCommandGroup("grant", "Manage temporary access to a tenant's request log (tenant owners only)",
 		a.grantCreateCommand(), a.grantListCommand(), a.grantRevokeCommand())
 }
 
@@ -33,7 +33,7 @@ func (a *app) grantCreateCommand() *cobra.Command {
 			if expires < time.Second || expires > maxGrantLifetime {
 				return usageErrorf("--expires-in: expected a duration of up to 720h")
 			}
-			g.Reason = a.reason
+			g.Reason = a.auditReason
 			g.Scope = "logs"
 			g.ExpiresIn = int64(expires / time.Second)
 			api, err := a.newClient()

@@ -60,7 +60,7 @@ func (a *app) importCommand() *cobra.Command {
 			for _, note := range done.Notes {
 				fmt.Fprintln(a.streams.Err, output.Printable(note))
 				if strict && strings.HasPrefix(note, litellm.MissingPrefix) {
-					a.status = ExitFailure
+					a.exitStatus = ExitFailure
 				}
 			}
 			if keys != "" {
@@ -79,7 +79,7 @@ func (a *app) importCommand() *cobra.Command {
 	f.StringVar(&keyEnv, "key-env", "LITELLM_MASTER_KEY", "with --url, the environment variable that holds the proxy's master key")
 	f.StringVar(&keys, "keys", "", "with --url, write the keys to this file for bulkhead key import")
 	f.BoolVar(&strict, "strict", false, "fail if any setting cannot be converted")
-	return newGroup("import", "Migrate from another gateway", c)
+	return newCommandGroup("import", "Migrate from another gateway", c)
 }
 
 // writeKeys writes keys to the named file, one JSON object per line.

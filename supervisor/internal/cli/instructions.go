@@ -75,7 +75,7 @@ func (a *app) instructionsCommand() *cobra.Command {
 	f.StringVar(&model, "model", "", "model to send the prompts to (required)")
 	f.StringArrayVar(&keys, "key-file", nil, "file with an API key; repeat for each column (required)")
 	f.StringVar(&url, "url", "", "address of the inference API (default $BULKHEAD_URL)")
-	return newGroup("instructions", "Test instructions before rolling them out", test)
+	return newCommandGroup("instructions", "Test instructions before rolling them out", test)
 }
 
 // completePrompt sends prompt as a chat completion. It returns the model's text or, if the request is

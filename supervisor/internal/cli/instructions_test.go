@@ -27,7 +27,7 @@ func TestInstructionsTestShowsResponsesSideBySide(t *testing.T) {
 		"--key-file", s.tempFile("prod.key", "k1\n"), "--key-file", s.tempFile("test.key", "k2")}
 	want := [][]string{{"prompt", "prod.key", "test.key"}, {"hello", "as k1 said", "as k2 said"},
 		{"be rude", "as k1 said", "403 content_blocked (no)"}}
-	for i, line := range strings.Split(strings.TrimSpace(s.ok(args...)), "\n") {
+	for i, line := range strings.Split(strings.TrimSpace(s.mustRun(args...)), "\n") {
 		for _, cell := range want[i] {
 			if !strings.Contains(strings.ToLower(line), cell) {
 				t.Errorf("line %d is %q, want %q", i, line, want[i])
@@ -35,9 +35,9 @@ func TestInstructionsTestShowsResponsesSideBySide(t *testing.T) {
 		}
 	}
 	var all []map[string]string
-	if err := json.Unmarshal([]byte(s.ok(append(args, "-o", "json")...)), &all); err != nil ||
+	if err := json.Unmarshal([]byte(s.mustRun(append(args, "-o", "json")...)), &all); err != nil ||
 		len(all) != 2 || all[0]["prod.key"] != "as k1\nsaid" {
 		t.Errorf("%v, %v", all, err)
 	}
-	s.fails(2, "--key-file is required", "instructions", "test", "--model", "m", "--prompts", "x")
+	s.mustFail(2, "--key-file is required", "instructions", "test", "--model", "m", "--prompts", "x")
 }

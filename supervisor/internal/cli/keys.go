@@ -17,7 +17,7 @@ import (
 )
 
 func (a *app) keyCommand() *cobra.Command {
-	return newGroup("key", "Manage API keys",
+	return newCommandGroup("key", "Manage API keys",
 		a.keyCreateCommand(), a.keyRotateCommand(), a.keyRevokeCommand(),
 		a.keyActionCommand("suspend", "Suspend a key on all nodes until it is resumed", (*client.Client).SuspendKey),
 		a.keyActionCommand("resume", "Resume a suspended key", (*client.Client).ResumeKey),
@@ -194,7 +194,7 @@ func (a *app) keyListCommand() *cobra.Command {
 // printKeys prints keys as a table, with only the main columns by default, or value as JSON or YAML.
 func (a *app) printKeys(keys []wire.Key, value any) error {
 	t := keyTable(keys...)
-	if a.isTableOutput() && !a.wide {
+	if a.isTableOutput() && !a.showAllColumns {
 		t = t.Select("id", "tenant", "project", "env", "service_account", "owner", "state")
 	}
 	return a.print(t, value)

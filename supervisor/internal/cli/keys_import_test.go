@@ -17,17 +17,17 @@ import (
 func TestImportedKeysExpireAndCanBeRotated(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	row := func(key, more string) string {
 		sum := sha256.Sum256([]byte(key))
 		return `{"tenant":"acme","project":"web","env":"prod","service_account":"bot","hash":"` +
 			hex.EncodeToString(sum[:]) + `","display":"sk-...` + key[len(key)-4:] + `"` + more + "}\n"
 	}
 	file := s.tempFile("keys.json", row("sk-first-1111", "")+row("sk-second-2222", `,"models":["fast"]`))
-	if out := s.ok("key", "import", file); !strings.HasPrefix(out, "2 keys imported, 0 already existed") {
+	if out := s.mustRun("key", "import", file); !strings.HasPrefix(out, "2 keys imported, 0 already existed") {
 		t.Error(out)
 	}
-	if out := s.ok("key", "import", file); !strings.HasPrefix(out, "0 keys imported, 2 already existed") {
+	if out := s.mustRun("key", "import", file); !strings.HasPrefix(out, "0 keys imported, 2 already existed") {
 		t.Errorf("again: %s", out)
 	}
 	var first command.Key
@@ -41,22 +41,22 @@ func TestImportedKeysExpireAndCanBeRotated(t *testing.T) {
 		}
 		return true
 	})
-	if out := s.ok("key", "rotations"); strings.Count(out, "\n") != 3 {
+	if out := s.mustRun("key", "rotations"); strings.Count(out, "\n") != 3 {
 		t.Errorf("rotations:\n%s", out)
 	}
 	var next struct{ ID bulkhead.KeyID }
-	if err := json.Unmarshal([]byte(s.ok("key", "rotate", string(first.ID), "--overlap", "0", "-o", "json")), &next); err != nil {
+	if err := json.Unmarshal([]byte(s.mustRun("key", "rotate", string(first.ID), "--overlap", "0", "-o", "json")), &next); err != nil {
 		t.Fatal(err)
 	}
 	if k, _ := f.Cluster.State().View().Key(next.ID); k.Imported || k.ExpiresAt != 0 || k.Predecessor != first.ID {
 		t.Errorf("the successor is %+v", k)
 	}
-	if out := s.ok("key", "rotations"); strings.Count(out, "\n") != 2 || strings.Contains(out, string(first.ID)) {
+	if out := s.mustRun("key", "rotations"); strings.Count(out, "\n") != 2 || strings.Contains(out, string(first.ID)) {
 		t.Errorf("rotations after one key was rotated:\n%s", out)
 	}
-	s.fails(cli.ExitFailure, "maximum key lifetime here is 2160h", "key", "import",
+	s.mustFail(cli.ExitFailure, "maximum key lifetime here is 2160h", "key", "import",
 		s.tempFile("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
-	s.fails(cli.ExitFailure, "object 1: the key has no hash", "key", "import", s.tempFile("bare.json", `{"tenant":"acme"}`))
-	s.fails(cli.ExitFailure, "only service keys can be imported", "key", "import",
+	s.mustFail(cli.ExitFailure, "object 1: the key has no hash", "key", "import", s.tempFile("bare.json", `{"tenant":"acme"}`))
+	s.mustFail(cli.ExitFailure, "only service keys can be imported", "key", "import",
 		s.tempFile("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
 }

@@ -42,8 +42,8 @@ func decodeJSON(t *testing.T, out string) map[string]any {
 func TestWrappedKeyCanBeUnwrappedOnce(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	made := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod", "--wrap", "1h")...))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	made := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod", "--wrap", "1h")...))
 	token, _ := made["link_token"].(string)
 	if made["key"] != nil || !strings.HasPrefix(token, "bhl_") ||
 		made["link"] != s.env["BULKHEAD_ADDR"]+"/admin/v1/unwrap#"+token || made["expires_at"] == nil {
@@ -53,73 +53,73 @@ func TestWrappedKeyCanBeUnwrappedOnce(t *testing.T) {
 	addr := s.env["BULKHEAD_ADDR"]
 	delete(s.env, "BULKHEAD_ADDR") // The link contains the address.
 	s.stdin = made["link"].(string) + "\n"
-	got := decodeJSON(t, s.ok("key", "unwrap", "-", "-o", "json"))
+	got := decodeJSON(t, s.mustRun("key", "unwrap", "-", "-o", "json"))
 	if key, _ := got["key"].(string); got["id"] != made["id"] || !strings.HasPrefix(key, "bh_") {
 		t.Errorf("unwrapped: %v", got)
 	}
 	s.env["BULKHEAD_ADDR"] = addr
-	s.fails(cli.ExitFailure, "used already", "key", "unwrap", token)
-	s.fails(cli.ExitFailure, "the link is not valid", "key", "unwrap", "bhl_nonsense")
-	s.fails(cli.ExitUsage, "no token", "key", "unwrap", " ")
+	s.mustFail(cli.ExitFailure, "used already", "key", "unwrap", token)
+	s.mustFail(cli.ExitFailure, "the link is not valid", "key", "unwrap", "bhl_nonsense")
+	s.mustFail(cli.ExitUsage, "no token", "key", "unwrap", " ")
 }
 
 func TestKeyCreateFlagsAreValidatedAndStored(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	made := decodeJSON(t, s.ok(keyCreateArgs("--env", "test", "--personal", "--owner", "me@acme.example", "--label", "=cmd|' /C calc'!A0",
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	made := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "test", "--personal", "--owner", "me@acme.example", "--label", "=cmd|' /C calc'!A0",
 		"--source", "10.0.0.0/8", "--source", "192.0.2.7", "--expires-in", "1h")...))
 	k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(made["id"].(string)))
 	if !k.Personal || len(k.Sources) != 2 || k.Label == "" || time.Until(time.UnixMilli(k.ExpiresAt)) > time.Hour+time.Minute {
 		t.Errorf("key %+v", k)
 	}
-	if out := s.ok("key", "list", "-o", "csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,") ||
+	if out := s.mustRun("key", "list", "-o", "csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,") ||
 		!strings.Contains(out, ",10.0.0.0/8 192.0.2.7/32,") {
 		t.Errorf("csv:\n%s", out)
 	}
-	if out := s.ok("get", "orphans", "--tenant", "acme", "--unused-days", "0", "-o",
+	if out := s.mustRun("get", "orphans", "--tenant", "acme", "--unused-days", "0", "-o",
 		"csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,never_used,") {
 		t.Errorf("orphans as csv:\n%s", out)
 	}
 	key := made["key"].(string)
 	for _, verb := range []string{"revoke", "rotate"} {
-		s.fails(cli.ExitUsage, "that is a secret key; use its ID", "key", verb, key)
+		s.mustFail(cli.ExitUsage, "that is a secret key; use its ID", "key", verb, key)
 		if _, out, errs := s.run("key", verb, key); strings.Contains(out+errs, key) {
 			t.Errorf("key %s printed the secret key: %s%s", verb, out, errs)
 		}
 	}
-	s.fails(cli.ExitUsage, "whole seconds", keyCreateArgs("--env", "test", "--wrap", "1500ms")...)
-	s.fails(cli.ExitFailure, "is neither an address", keyCreateArgs("--env", "test", "--source", "office")...)
-	s.fails(cli.ExitFailure, "wrap_seconds", keyCreateArgs("--env", "test", "--wrap", "1s")...)
+	s.mustFail(cli.ExitUsage, "whole seconds", keyCreateArgs("--env", "test", "--wrap", "1500ms")...)
+	s.mustFail(cli.ExitFailure, "is neither an address", keyCreateArgs("--env", "test", "--source", "office")...)
+	s.mustFail(cli.ExitFailure, "wrap_seconds", keyCreateArgs("--env", "test", "--wrap", "1s")...)
 }
 
 func TestRotatedKeyIsListedDuringOverlap(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	old := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod")...))["id"].(string)
-	next := decodeJSON(t, s.ok("key", "rotate", old, "--overlap", "2h", "-o", "json"))["id"].(string)
-	if out := s.ok("key", "rotations", "--tenant", "acme", "-o", "csv"); !strings.Contains(out,
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	old := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod")...))["id"].(string)
+	next := decodeJSON(t, s.mustRun("key", "rotate", old, "--overlap", "2h", "-o", "json"))["id"].(string)
+	if out := s.mustRun("key", "rotations", "--tenant", "acme", "-o", "csv"); !strings.Contains(out,
 		"\n"+old+","+next+",acme,web,prod,bot,dev@acme.example,") || !strings.Contains(out, ",false,0\n") {
 		t.Errorf("rotations:\n%s", out)
 	}
-	s.ok("key", "rotate", next, "--overlap", "0")
+	s.mustRun("key", "rotate", next, "--overlap", "0")
 	if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(next)); k.RevokedAt == 0 {
 		t.Error("the old key is still valid with an overlap of 0")
 	}
-	s.fails(cli.ExitFailure, "overlap_seconds", "key", "rotate", old, "--overlap", "2161h")
-	s.fails(cli.ExitUsage, "--overlap", "key", "rotate", old, "--overlap", "-1h")
+	s.mustFail(cli.ExitFailure, "overlap_seconds", "key", "rotate", old, "--overlap", "2161h")
+	s.mustFail(cli.ExitUsage, "--overlap", "key", "rotate", old, "--overlap", "-1h")
 }
 
 // Revoking by owner asks once, keeps service account keys, and lists the objects that need a new owner.
 func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	s.ok("apply", "-f", s.tempFile("globex.yaml", strings.ReplaceAll(ownedManifest, "acme", "globex")))
-	personal := decodeJSON(t, s.ok(keyCreateArgs("--env", "test", "--personal", "--owner", "dev@acme.example")...))["id"].(string)
-	service := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod")...))["id"].(string)
-	named := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod", "--owner", "other@acme.example")...))["id"].(string)
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("globex.yaml", strings.ReplaceAll(ownedManifest, "acme", "globex")))
+	personal := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "test", "--personal", "--owner", "dev@acme.example")...))["id"].(string)
+	service := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod")...))["id"].(string)
+	named := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod", "--owner", "other@acme.example")...))["id"].(string)
 	revoke := []string{"key", "revoke", "--owner", "Dev@acme.example"}
 	for terminal, want := range map[bool]int{false: cli.ExitUsage, true: cli.ExitFailure} {
 		s.isTerminal, s.stdin = terminal, "n\n"
@@ -141,74 +141,74 @@ func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 		!strings.Contains(errs, "kept "+service) || live(personal) || !live(service) {
 		t.Errorf("revoked:\n%s%s", out, errs)
 	}
-	left := s.ok("get", "orphans", "--owner", "dev@acme.example", "-o", "csv")
+	left := s.mustRun("get", "orphans", "--owner", "dev@acme.example", "-o", "csv")
 	if strings.Count(left, "\n") != 2 || !strings.Contains(left, "ServiceAccount,acme,web,,bot,") {
 		t.Errorf("to hand over:\n%s", left)
 	}
-	s.ok("apply", "-f", s.tempFile("heir.yaml", strings.ReplaceAll(ownedManifest, "dev@", "heir@")))
-	if out := s.ok("get", "orphans", "--owner", "dev@acme.example", "-o", "csv"); strings.Count(out, "\n") != 1 {
+	s.mustRun("apply", "-f", s.tempFile("heir.yaml", strings.ReplaceAll(ownedManifest, "dev@", "heir@")))
+	if out := s.mustRun("get", "orphans", "--owner", "dev@acme.example", "-o", "csv"); strings.Count(out, "\n") != 1 {
 		t.Errorf("after the handover:\n%s", out)
 	}
 	if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(service)); k.Owner != "heir@acme.example" {
 		t.Errorf("the service's key belongs to %s", k.Owner)
 	}
-	if out := s.ok("get", "orphans", "--owner", "other@acme.example", "-o", "csv"); !strings.Contains(out, "key rotate "+named+" --owner") {
+	if out := s.mustRun("get", "orphans", "--owner", "other@acme.example", "-o", "csv"); !strings.Contains(out, "key rotate "+named+" --owner") {
 		t.Errorf("a key with an explicit owner:\n%s", out)
 	}
-	next := decodeJSON(t, s.ok("key", "rotate", named, "--owner", "heir@acme.example", "-o", "json"))["id"].(string)
+	next := decodeJSON(t, s.mustRun("key", "rotate", named, "--owner", "heir@acme.example", "-o", "json"))["id"].(string)
 	if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(next)); k.Owner != "heir@acme.example" {
 		t.Errorf("its successor belongs to %s", k.Owner)
 	}
-	s.ok("key", "revoke", "--service-account", "bot", "--tenant", "acme", "--yes")
+	s.mustRun("key", "revoke", "--service-account", "bot", "--tenant", "acme", "--yes")
 	if live(service) || live(next) {
 		t.Error("the service account's keys are still valid")
 	}
-	s.fails(cli.ExitFailure, "no keys of", "key", "revoke", "--owner", "nobody@acme.example", "--tenant", "acme")
-	s.fails(cli.ExitFailure, "owns no keys", "key", "revoke", "--owner", "nobody@acme.example")
-	s.fails(cli.ExitUsage, "--tenant is required", "key", "revoke", "--service-account", "bot")
-	s.fails(cli.ExitUsage, "expected ID", "key", "revoke")
-	s.fails(cli.ExitUsage, "an ID cannot be used together", "key", "revoke", "key_1", "--owner", "leaver@acme.example")
+	s.mustFail(cli.ExitFailure, "no keys of", "key", "revoke", "--owner", "nobody@acme.example", "--tenant", "acme")
+	s.mustFail(cli.ExitFailure, "owns no keys", "key", "revoke", "--owner", "nobody@acme.example")
+	s.mustFail(cli.ExitUsage, "--tenant is required", "key", "revoke", "--service-account", "bot")
+	s.mustFail(cli.ExitUsage, "expected ID", "key", "revoke")
+	s.mustFail(cli.ExitUsage, "an ID cannot be used together", "key", "revoke", "key_1", "--owner", "leaver@acme.example")
 }
 
 // A suspended key cannot be rotated, because its successor would work.
 func TestKeyCanBeSuspendedAndResumed(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	id := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod")...))["id"].(string)
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	id := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod")...))["id"].(string)
 	for _, verb := range []string{"suspend", "resume"} {
-		s.ok("key", verb, id)
+		s.mustRun("key", verb, id)
 		if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(id)); k.Suspended != (verb == "suspend") {
 			t.Errorf("key %s: %+v", verb, k)
 		}
 		if verb == "suspend" {
-			s.fails(cli.ExitFailure, "is suspended", "key", "rotate", id)
+			s.mustFail(cli.ExitFailure, "is suspended", "key", "rotate", id)
 		}
 	}
-	s.ok("key", "revoke", id)
-	s.fails(cli.ExitFailure, "is revoked", "key", "suspend", id)
-	s.fails(cli.ExitFailure, "there is no key", "key", "suspend", "key_none")
+	s.mustRun("key", "revoke", id)
+	s.mustFail(cli.ExitFailure, "is revoked", "key", "suspend", id)
+	s.mustFail(cli.ExitFailure, "there is no key", "key", "suspend", "key_none")
 }
 
 func TestOrphansListsUnusedObjectsWithRemedy(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	if out := s.ok("get", "orphans"); strings.Contains(out, "acme") {
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	if out := s.mustRun("get", "orphans"); strings.Contains(out, "acme") {
 		t.Errorf("newly created objects are listed as orphans:\n%s", out)
 	}
-	if all := s.ok("get", "orphans", "--unused-days", "0", "-o", "wide"); !strings.Contains(all, " no_keys ") {
+	if all := s.mustRun("get", "orphans", "--unused-days", "0", "-o", "wide"); !strings.Contains(all, " no_keys ") {
 		t.Errorf("want no_keys in\n%s", all)
 	}
-	out := s.ok("get", "orphans", "--unused-days", "0")
+	out := s.mustRun("get", "orphans", "--unused-days", "0")
 	for _, want := range []string{"bot", "bulkhead delete ServiceAccount bot --tenant acme --project web",
 		"not checked: whether an owner still works here"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("want %q in\n%s", want, out)
 		}
 	}
-	if found := decodeJSON(t, s.ok("get", "orphans", "--unused-days", "0", "-o", "json")); found["unused_days"] != 0.0 {
+	if found := decodeJSON(t, s.mustRun("get", "orphans", "--unused-days", "0", "-o", "json")); found["unused_days"] != 0.0 {
 		t.Errorf("orphans: %v", found)
 	}
-	s.fails(cli.ExitUsage, "--unused-days", "get", "orphans", "--unused-days", "-1")
+	s.mustFail(cli.ExitUsage, "--unused-days", "get", "orphans", "--unused-days", "-1")
 }

@@ -13,20 +13,20 @@ import (
 
 // launchOptions holds the flags of doctor --launch.
 type launchOptions struct {
-	enabled bool
-	teams   []string
-	url     string
-	model   string
-	yes     bool
+	enabled          bool
+	teams            []string
+	gatewayURL       string
+	model            string
+	skipConfirmation bool
 }
 
 func (o *launchOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&o.enabled, "launch", false, "check with real requests that teams are ready for production")
 	f.StringArrayVar(&o.teams, "team", nil, "with --launch, a team as TENANT/PROJECT; may be repeated")
-	f.StringVar(&o.url, "url", "", "with --launch, the address of the inference API (default $BULKHEAD_URL)")
+	f.StringVar(&o.gatewayURL, "url", "", "with --launch, the address of the inference API (default $BULKHEAD_URL)")
 	f.StringVar(&o.model, "model", "", "with --launch, the model to use (default: a model that the environments allow)")
-	f.BoolVar(&o.yes, "yes", false, "with --launch, do not ask for confirmation")
+	f.BoolVar(&o.skipConfirmation, "yes", false, "with --launch, do not ask for confirmation")
 }
 
 // runLaunchCheck runs the launch check and prints its findings. A failed check sets the exit status
@@ -43,14 +43,14 @@ func (a *app) runLaunchCheck(cmd *cobra.Command, o launchOptions) error {
 	if _, err := a.standardFormat(); err != nil {
 		return err
 	}
-	a.reason = cmp.Or(a.reason, "launch check")
-	checker, err := a.newChecker(ctx, o.url, o.model)
+	a.auditReason = cmp.Or(a.auditReason, "launch check")
+	checker, err := a.newChecker(ctx, o.gatewayURL, o.model)
 	if err != nil {
 		return err
 	}
 
 	fmt.Fprint(a.streams.Err, checker.Describe(teams))
-	if err := a.confirm(ctx, o.yes); err != nil {
+	if err := a.confirm(ctx, o.skipConfirmation); err != nil {
 		return err
 	}
 	findings, err := checker.CheckTeams(ctx, teams)
@@ -80,7 +80,7 @@ func (a *app) printFindings(findings []launchcheck.Finding) error {
 	for _, f := range findings {
 		t.Add(f.Team, f.Env, f.Check, string(f.Result), f.Detail)
 		if f.Result == launchcheck.Failed {
-			a.status = ExitFailure
+			a.exitStatus = ExitFailure
 		}
 	}
 	return a.print(t, findings)

@@ -78,13 +78,13 @@ spec:
 // fakeGateway is a minimal inference API. It takes keys, scopes and limits from the real state, commits real
 // receipts, and misbehaves in the way that fault names.
 type fakeGateway struct {
-	f         *admintest.Fixture
-	t         *testing.T
-	mu        sync.Mutex
-	served    map[bulkhead.KeyID]int64
-	fault     string
-	requests  []string // the environment, model and outcome of each request
-	onRequest func()
+	fixture          *admintest.Fixture
+	t                *testing.T
+	mu               sync.Mutex
+	servedCountByKey map[bulkhead.KeyID]int64
+	faultName        string
+	requests         []string // the environment, model and outcome of each request
+	onRequest        func()
 }
 
 func (d *fakeGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -98,7 +98,7 @@ func (d *fakeGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	json.NewDecoder(r.Body).Decode(&body)
 	request := bulkhead.NewRequestID(time.Now())
-	if d.fault == "one request id" {
+	if d.faultName == "one request id" {
 		request = bulkhead.RequestID("req_" + strings.Repeat("a", 32))
 	}
 	w.Header().Set("X-Request-Id", string(request))
@@ -112,12 +112,12 @@ func (d *fakeGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Write(err.Body(bulkhead.OpenAI, request))
 		return
 	}
-	if d.fault == "provider down" {
+	if d.faultName == "provider down" {
 		w.WriteHeader(http.StatusBadGateway)
 		return
 	}
 	w.Header().Set("X-Bulkhead-Cost", "0.00000625")
-	if d.fault == "other cost" {
+	if d.faultName == "other cost" {
 		w.Header().Set("X-Bulkhead-Cost", "0.01")
 	}
 	fmt.Fprint(w, `{"choices":[]}`)
@@ -125,7 +125,7 @@ func (d *fakeGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (d *fakeGateway) admit(r *http.Request, model string) (command.Key, *bulkhead.Error) {
 	hash := sha256.Sum256([]byte(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")))
-	st := d.f.Cluster.State()
+	st := d.fixture.Cluster.State()
 	var k command.Key
 	st.View().RangeKeys(func(one *command.Key) bool {
 		if string(one.Hash) == string(hash[:]) {
@@ -133,23 +133,23 @@ func (d *fakeGateway) admit(r *http.Request, model string) (command.Key, *bulkhe
 		}
 		return true
 	})
-	if k.ID == "" || (k.RevokedAt != 0 && d.fault != "revoked key works") {
+	if k.ID == "" || (k.RevokedAt != 0 && d.faultName != "revoked key works") {
 		return k, bulkhead.NewError(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
 	}
 	project, _, _ := st.View().Object(manifest.Ref{Kind: manifest.KindProject, Tenant: k.Tenant, Name: k.Project})
 	env := project.Spec.(*manifest.Project).Environments[k.Env]
-	if len(env.Models) > 0 && !slices.Contains(env.Models, model) && d.fault != "models open" {
+	if len(env.Models) > 0 && !slices.Contains(env.Models, model) && d.faultName != "models open" {
 		return k, bulkhead.NewError(bulkhead.CodeModelNotAllowed, "This API key may not use this model.")
 	}
-	if slices.Contains(env.RequiredTags, "feature") && r.Header.Get("X-Bulkhead-Feature") == "" && d.fault != "tags open" {
+	if slices.Contains(env.RequiredTags, "feature") && r.Header.Get("X-Bulkhead-Feature") == "" && d.faultName != "tags open" {
 		return k, bulkhead.NewError(bulkhead.CodeMissingTag, "The request lacks the required tag feature.")
 	}
 	account, _, ok := st.View().Object(manifest.Ref{Kind: manifest.KindServiceAccount,
 		Tenant: k.Tenant, Project: k.Project, Name: k.Account})
-	if ok && d.served[k.ID] >= *account.Spec.(*manifest.ServiceAccount).Limits.Daily.Requests && d.fault != "no limit" {
+	if ok && d.servedCountByKey[k.ID] >= *account.Spec.(*manifest.ServiceAccount).Limits.Daily.Requests && d.faultName != "no limit" {
 		return k, bulkhead.NewError(bulkhead.CodeDailyRequestsExceeded, "The service account's limit of requests per day is reached.")
 	}
-	d.served[k.ID]++
+	d.servedCountByKey[k.ID]++
 	return k, nil
 }
 
@@ -174,24 +174,24 @@ func (d *fakeGateway) commitReceipt(k *command.Key, request bulkhead.RequestID, 
 		rec.Currency = ""
 		rec.PriceBook = ""
 	}
-	if d.fault == "no feature" {
+	if d.faultName == "no feature" {
 		rec.Feature = ""
 	}
-	d.f.CommitReceipts(d.t, rec)
+	d.fixture.CommitReceipts(d.t, rec)
 }
 
-// startLaunch starts a node and a fake gateway, applies the manifests, and creates two keys for acme.
-func startLaunch(t *testing.T, desired string) (*shell, *fakeGateway) {
+// startLaunchFixture starts a node and a fake gateway, applies the manifests, and creates two keys for acme.
+func startLaunchFixture(t *testing.T, desired string) (*shell, *fakeGateway) {
 	s, f := startNode(t)
-	return prepareLaunch(s, f, desired)
+	return prepareLaunchFixture(s, f, desired)
 }
 
-func prepareLaunch(s *shell, f *admintest.Fixture, desired string) (*shell, *fakeGateway) {
+func prepareLaunchFixture(s *shell, f *admintest.Fixture, desired string) (*shell, *fakeGateway) {
 	t := s.t
-	s.ok("apply", "-f", s.tempFile("ready.yaml", desired))
-	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot")
-	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "test", "--service-account", "bot-test", "--expires-in", "720h")
-	d := &fakeGateway{f: f, t: t, served: map[bulkhead.KeyID]int64{}}
+	s.mustRun("apply", "-f", s.tempFile("ready.yaml", desired))
+	s.mustRun("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot")
+	s.mustRun("key", "create", "--tenant", "acme", "--project", "web", "--env", "test", "--service-account", "bot-test", "--expires-in", "720h")
+	d := &fakeGateway{fixture: f, t: t, servedCountByKey: map[bulkhead.KeyID]int64{}}
 	server := httptest.NewServer(d)
 	t.Cleanup(server.Close)
 	s.env["BULKHEAD_URL"] = server.URL
@@ -211,7 +211,7 @@ func (s *shell) runLaunchCheck(args ...string) (status int, found []launchFindin
 
 func TestLaunchCheckPassesForReadyTeams(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, readyTeamsManifest)
+	s, d := startLaunchFixture(t, readyTeamsManifest)
 	status, found, errs := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
 	if status != cli.ExitOK || !strings.Contains(errs, "send two small requests to "+s.env["BULKHEAD_URL"]) {
 		t.Errorf("exit %d: %+v\n%s", status, found, errs)
@@ -248,7 +248,7 @@ func TestLaunchCheckPassesForReadyTeams(t *testing.T) {
 func TestLaunchCheckWorksWithoutLogAccess(t *testing.T) {
 	t.Parallel()
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.TokenReadsContent = false })
-	s, d := prepareLaunch(newShell(t, f.URL), f, readyTeamsManifest)
+	s, d := prepareLaunchFixture(newShell(t, f.URL), f, readyTeamsManifest)
 	status, found, _ := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
 	records := 0
 	for _, f := range found {
@@ -265,30 +265,30 @@ func TestLaunchCheckWorksWithoutLogAccess(t *testing.T) {
 // With launch: required, prod accepts no long-lived key until the project has passed the check.
 func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
+	s, d := startLaunchFixture(t, strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
 	create := []string{"key", "create", "--tenant", "globex", "--project", "shop", "--service-account", "bot", "--env"}
-	s.fails(cli.ExitFailure, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
-	s.ok(append(create, "prod", "--expires-in", "10m")...)
-	d.fault = "no limit"
+	s.mustFail(cli.ExitFailure, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
+	s.mustRun(append(create, "prod", "--expires-in", "10m")...)
+	d.faultName = "no limit"
 	if status, _, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure {
 		t.Fatalf("exit %d", status)
 	}
-	s.fails(cli.ExitFailure, "requires a launch check", append(create, "prod")...)
-	d.fault = ""
+	s.mustFail(cli.ExitFailure, "requires a launch check", append(create, "prod")...)
+	d.faultName = ""
 	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitOK {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
-	s.ok("apply", "-f", s.tempFile("more.yaml",
+	s.mustRun("apply", "-f", s.tempFile("more.yaml",
 		// Changing the project keeps the result.
 		strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
-	s.ok(append(create, "prod")...)
+	s.mustRun(append(create, "prod")...)
 }
 
-func TestLaunchCheckRequiresOnlyNonProdEnvironment(t *testing.T) {
+func TestLaunchCheckNeedsANonProdEnvironmentButNoProd(t *testing.T) {
 	t.Parallel()
 	const prod = "    prod: {limits: {daily: {cost: \"10.00\"}}}\n"
 	const sandbox = "    sandbox: {limits: {daily: {cost: \"1.00\"}}}\n"
-	s, d := startLaunch(t, strings.Replace(readyTeamsManifest, prod, "", 1))
+	s, d := startLaunchFixture(t, strings.Replace(readyTeamsManifest, prod, "", 1))
 	status, found, _ := s.runLaunchCheck("--team", "globex/shop")
 	served := 0
 	for _, f := range found {
@@ -300,7 +300,7 @@ func TestLaunchCheckRequiresOnlyNonProdEnvironment(t *testing.T) {
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	d.expectCleanedUp(2)
-	s, _ = startLaunch(t, strings.Replace(readyTeamsManifest, sandbox, "", 1))
+	s, _ = startLaunchFixture(t, strings.Replace(readyTeamsManifest, sandbox, "", 1))
 	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure ||
 		!strings.Contains(found[0].Why, "neither test nor sandbox") {
 		t.Errorf("only prod: exit %d: %+v", status, found)
@@ -311,13 +311,13 @@ func TestLaunchCheckRequiresOnlyNonProdEnvironment(t *testing.T) {
 func (d *fakeGateway) expectCleanedUp(n int) {
 	d.t.Helper()
 	living := 0
-	d.f.Cluster.State().View().RangeKeys(func(k *command.Key) bool {
+	d.fixture.Cluster.State().View().RangeKeys(func(k *command.Key) bool {
 		if k.RevokedAt == 0 {
 			living++
 		}
 		return true
 	})
-	for _, o := range d.f.Cluster.State().View().Objects(manifest.KindServiceAccount) {
+	for _, o := range d.fixture.Cluster.State().View().Objects(manifest.KindServiceAccount) {
 		if strings.HasPrefix(o.Name, "launch-check") {
 			d.t.Errorf("left behind: %s", o.Ref)
 		}
@@ -364,13 +364,13 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 			if desired == "" {
 				desired = readyTeamsManifest
 			}
-			s, d := startLaunch(t, desired)
+			s, d := startLaunchFixture(t, desired)
 			living := 2
 			if tt.create != nil {
-				s.ok(append([]string{"key", "create", "--tenant", "acme", "--project", "web"}, tt.create...)...)
+				s.mustRun(append([]string{"key", "create", "--tenant", "acme", "--project", "web"}, tt.create...)...)
 				living++
 			}
-			d.fault = tt.fault
+			d.faultName = tt.fault
 			teams := []string{"--team", "acme/web"}
 			if name == "shared owner" {
 				teams = append(teams, "--team", "globex/shop")
@@ -392,8 +392,8 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 
 func TestLaunchCheckSkipsLedgerIfRequestFails(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, readyTeamsManifest)
-	d.fault = "provider down"
+	s, d := startLaunchFixture(t, readyTeamsManifest)
+	d.faultName = "provider down"
 	_, found, _ := s.runLaunchCheck("--team", "acme/web")
 	for _, f := range found {
 		if (f.Check == "cost recorded" && f.Why != "no request was served") || (f.Check == "request" && f.Result != "FAIL") {
@@ -404,7 +404,7 @@ func TestLaunchCheckSkipsLedgerIfRequestFails(t *testing.T) {
 
 func TestLaunchCheckRequiresConfirmation(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, readyTeamsManifest)
+	s, d := startLaunchFixture(t, readyTeamsManifest)
 	s.isTerminal = true
 	for answer, want := range map[string]string{"n\n": "nothing was done", "\n": "nothing was done", "": "nothing was done"} {
 		s.stdin = answer
@@ -435,12 +435,12 @@ func TestLaunchCheckRequiresConfirmation(t *testing.T) {
 		}
 	}
 	delete(s.env, "BULKHEAD_URL")
-	s.fails(cli.ExitUsage, "set BULKHEAD_URL or use --url", "doctor", "--launch", "--team", "acme/web", "--yes")
+	s.mustFail(cli.ExitUsage, "set BULKHEAD_URL or use --url", "doctor", "--launch", "--team", "acme/web", "--yes")
 }
 
 func TestLaunchCheckReportsMissingTeamAndGateway(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, readyTeamsManifest)
+	s, d := startLaunchFixture(t, readyTeamsManifest)
 	status, found, _ := s.runLaunchCheck("--team", "acme/nothing", "--team", "ghost/web")
 	if status != cli.ExitFailure || len(found) < 2 || len(found) > 3 || !strings.Contains(found[0].Why, "no project nothing") ||
 		!strings.Contains(found[1].Why, "no tenant ghost") {
@@ -461,7 +461,7 @@ func TestInterruptedLaunchCheckCleansUp(t *testing.T) {
 	t.Parallel()
 	for at := 1; at <= 8; at += 2 {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			s, d := startLaunch(t, readyTeamsManifest)
+			s, d := startLaunchFixture(t, readyTeamsManifest)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			n := 0

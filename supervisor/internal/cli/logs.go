@@ -18,11 +18,11 @@ import (
 
 // logsOptions holds the flags of bulkhead logs.
 type logsOptions struct {
-	query wire.LogsQuery
-	since time.Duration
-	at    string
-	by    []string
-	limit int
+	query   wire.LogsQuery
+	since   time.Duration
+	at      string
+	groupBy []string
+	limit   int
 }
 
 func (a *app) logsCommand() *cobra.Command {
@@ -50,7 +50,7 @@ func (a *app) logsCommand() *cobra.Command {
 	f.StringVar(&q.Grep, "grep", "", "only requests whose logged prompt or response contains these words in order, ignoring case")
 	durationVar(f, &opts.since, "since", 0, "only requests newer than this, such as 1h")
 	f.StringVar(&opts.at, "at", "", `only this minute or hour in local time, such as 10:42, 10h or "2026-12-24 10:42"`)
-	f.StringSliceVar(&opts.by, "by", nil, "print totals, highest cost first, grouped by any of "+strings.Join(logDimensions(), ","))
+	f.StringSliceVar(&opts.groupBy, "by", nil, "print totals, highest cost first, grouped by any of "+strings.Join(logDimensions(), ","))
 	c.MarkFlagsMutuallyExclusive("since", "at")
 	c.MarkFlagsMutuallyExclusive("request", "by")
 	addLimitFlag(c, &opts.limit)
@@ -84,19 +84,19 @@ func (a *app) runLogs(cmd *cobra.Command, opts *logsOptions) error {
 			return err
 		}
 	}
-	if len(opts.by) > 0 {
+	if len(opts.groupBy) > 0 {
 		q.Content, q.Follow = false, false
-		return a.printLogTotals(ctx, api, q, opts.by)
+		return a.printLogTotals(ctx, api, q, opts.groupBy)
 	}
 	if q.Follow {
-		err := api.Logs(ctx, q, a.printFollowed)
+		err := api.Logs(ctx, q, a.printLogStream)
 		if ctx.Err() != nil {
 			return nil // An interrupt is the normal way to stop following.
 		}
 		return err
 	}
 
-	printer := &recordPrinter{app: a, logName: "log", limit: opts.limit}
+	printer := &recordPrinter{app: a, logName: "log", maxRecords: opts.limit}
 	q.Limit, err = printer.resolveLimit(cmd)
 	if err != nil {
 		return err
@@ -158,14 +158,14 @@ func (a *app) printAllRequests(cmd *cobra.Command, api *client.Client, q wire.Re
 	for _, id := range all.Unresponsive {
 		fmt.Fprintf(a.streams.Err, "bulkhead: the log of %s is unavailable; see bulkhead tenant list\n", output.Printable(string(id)))
 	}
-	if a.output == output.FormatJSON { // One object per line, as for a single tenant.
+	if a.outputFlag == output.FormatJSON { // One object per line, as for a single tenant.
 		return output.Write(a.streams.Out, slices.Concat(rows...))
 	}
 	return a.print(t, all.Requests)
 }
 
-// printFollowed prints each log line in r as soon as it arrives.
-func (a *app) printFollowed(r io.Reader) error {
+// printLogStream prints each log line in r as soon as it arrives.
+func (a *app) printLogStream(r io.Reader) error {
 	out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON)
 	if err != nil {
 		return err

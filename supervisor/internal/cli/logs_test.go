@@ -99,17 +99,17 @@ func TestEveryLogFieldAppearsInEveryFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out := s.ok("logs", "--tenant", "acme", "-o", "json"); strings.TrimSpace(out) != string(raw) {
+	if out := s.mustRun("logs", "--tenant", "acme", "-o", "json"); strings.TrimSpace(out) != string(raw) {
 		t.Errorf("json: %s\nwant %s", out, raw)
 	}
-	rows, err := csv.NewReader(strings.NewReader(s.ok("logs", "--tenant", "acme", "-o", "csv"))).ReadAll()
+	rows, err := csv.NewReader(strings.NewReader(s.mustRun("logs", "--tenant", "acme", "-o", "csv"))).ReadAll()
 	if err != nil || len(rows) != 2 {
 		t.Fatalf("csv: %v, %v", rows, err)
 	}
 	if !slices.Equal(rows[0][:4], []string{"request_id", "tenant", "project", "env"}) {
 		t.Errorf("csv begins with %v", rows[0][:4])
 	}
-	one := s.ok("logs", "--tenant", "acme", "--request", "req_1")
+	one := s.mustRun("logs", "--tenant", "acme", "--request", "req_1")
 	var members map[string]any
 	d := json.NewDecoder(strings.NewReader(string(raw)))
 	d.UseNumber()
@@ -160,12 +160,12 @@ func TestLogTableMarksEstimatedAndUnknownUsage(t *testing.T) {
 func TestExcelFlagAddsByteOrderMark(t *testing.T) {
 	t.Parallel()
 	s := shellWithStubLog(t, 1, func(int) any { return wire.LogLine{Feature: "Größe"} })
-	plain := s.ok("logs", "--tenant", "acme", "-o", "csv")
-	if marked := s.ok("logs", "--tenant", "acme", "-o", "csv", "--excel"); marked != "\ufeff"+plain || !strings.Contains(plain, ",Größe,") {
+	plain := s.mustRun("logs", "--tenant", "acme", "-o", "csv")
+	if marked := s.mustRun("logs", "--tenant", "acme", "-o", "csv", "--excel"); marked != "\ufeff"+plain || !strings.Contains(plain, ",Größe,") {
 		t.Errorf("%q\nwithout --excel %q", marked, plain)
 	}
 	node, _ := startNode(t)
-	if keys := node.ok("key", "list", "-o", "csv", "--excel"); !strings.HasPrefix(keys, "\ufeffid,") {
+	if keys := node.mustRun("key", "list", "-o", "csv", "--excel"); !strings.HasPrefix(keys, "\ufeffid,") {
 		t.Errorf("key list: %q", keys)
 	}
 }

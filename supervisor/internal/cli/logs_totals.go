@@ -16,8 +16,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
-// atLayouts lists the formats of the --at flag, each with the length of the period that it denotes.
-var atLayouts = []struct {
+// atFlagLayouts lists the formats of the --at flag, each with the length of the period that it denotes.
+var atFlagLayouts = []struct {
 	layout string
 	length time.Duration
 }{
@@ -32,7 +32,7 @@ var atLayouts = []struct {
 // parseAtFlag returns the minute, hour or day that text denotes in the time zone of now. A time without a
 // date means its most recent occurrence.
 func parseAtFlag(text string, now time.Time) (from time.Time, length time.Duration, err error) {
-	for _, form := range atLayouts {
+	for _, form := range atFlagLayouts {
 		t, err := time.ParseInLocation(form.layout, text, now.Location())
 		if err != nil {
 			continue
@@ -57,12 +57,12 @@ func logDimensions() []string {
 
 // logTotal holds the totals of the requests that have the same dimension values and currency.
 type logTotal struct {
-	values                          []string
-	requests, served, input, output int64
-	cost                            bulkhead.Total
-	currency                        string
-	scored                          int64   // number of requests with a score
-	scoreSum                        float64 // sum of their scores
+	dimensionValues                                     []string
+	requests, servedRequests, inputTokens, outputTokens int64
+	cost                                                bulkhead.Total
+	currency                                            string
+	scoredRequests                                      int64   // number of requests with a score
+	scoreSum                                            float64 // sum of their scores
 }
 
 // printLogTotals prints the totals of the requests that q selects, grouped by the dimensions in by.
@@ -84,32 +84,32 @@ func (a *app) printLogTotals(ctx context.Context, api *client.Client, q wire.Log
 	for _, key := range slices.Backward(slices.Sorted(maps.Keys(sums))) {
 		s := sums[key]
 		// Requests without a cost have no currency. Merge them into a row with the same dimension values.
-		if n := len(list); n > 0 && s.currency == "" && slices.Equal(list[n-1].values, s.values) {
+		if n := len(list); n > 0 && s.currency == "" && slices.Equal(list[n-1].dimensionValues, s.dimensionValues) {
 			list[n-1].requests += s.requests
-			list[n-1].served += s.served
-			list[n-1].input += s.input
-			list[n-1].output += s.output
-			list[n-1].scored += s.scored
+			list[n-1].servedRequests += s.servedRequests
+			list[n-1].inputTokens += s.inputTokens
+			list[n-1].outputTokens += s.outputTokens
+			list[n-1].scoredRequests += s.scoredRequests
 			list[n-1].scoreSum += s.scoreSum
 			continue
 		}
 		list = append(list, s)
 	}
 	slices.SortFunc(list, func(x, y *logTotal) int {
-		return cmp.Or(y.cost.Cmp(x.cost), cmp.Compare(y.requests, x.requests), slices.Compare(x.values, y.values))
+		return cmp.Or(y.cost.Cmp(x.cost), cmp.Compare(y.requests, x.requests), slices.Compare(x.dimensionValues, y.dimensionValues))
 	})
 	t := output.Table{Columns: append(slices.Clone(by), "requests", "served", "input_tokens", "output_tokens", "cost", "currency")}
-	if slices.ContainsFunc(list, func(s *logTotal) bool { return s.scored > 0 }) {
+	if slices.ContainsFunc(list, func(s *logTotal) bool { return s.scoredRequests > 0 }) {
 		t.Columns = append(t.Columns, "scored", "mean_score")
 	}
 	for _, s := range list {
 		mean := ""
-		if s.scored > 0 {
-			mean = strconv.FormatFloat(s.scoreSum/float64(s.scored), 'f', 2, 64)
+		if s.scoredRequests > 0 {
+			mean = strconv.FormatFloat(s.scoreSum/float64(s.scoredRequests), 'f', 2, 64)
 		}
 		n := func(i int64) string { return strconv.FormatInt(i, 10) }
-		t.Add(append(s.values, n(s.requests), n(s.served), n(s.input), n(s.output),
-			s.cost.String(), s.currency, n(s.scored), mean)[:len(t.Columns)]...)
+		t.Add(append(s.dimensionValues, n(s.requests), n(s.servedRequests), n(s.inputTokens), n(s.outputTokens),
+			s.cost.String(), s.currency, n(s.scoredRequests), mean)[:len(t.Columns)]...)
 	}
 	return a.print(t, t.Records())
 }
@@ -127,18 +127,18 @@ func addToTotals(sums map[string]*logTotal, line *wire.LogLine, by []string) {
 	key := strings.Join(append(slices.Clone(values), line.Currency), "\x00")
 	s := sums[key]
 	if s == nil {
-		s = &logTotal{values: values, currency: line.Currency}
+		s = &logTotal{dimensionValues: values, currency: line.Currency}
 		sums[key] = s
 	}
 	s.requests++
 	if line.Outcome == bulkhead.Served {
-		s.served++
+		s.servedRequests++
 	}
 	if line.Score != nil {
-		s.scored++
+		s.scoredRequests++
 		s.scoreSum += *line.Score
 	}
-	s.input += line.InputTokens
-	s.output += line.OutputTokens
+	s.inputTokens += line.InputTokens
+	s.outputTokens += line.OutputTokens
 	s.cost = s.cost.Add(line.Cost)
 }

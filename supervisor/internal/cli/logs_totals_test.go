@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestLogsByGroupsAndSumsRequests(t *testing.T) {
+func TestLogsByFlagGroupsAndSumsRequests(t *testing.T) {
 	t.Parallel()
 	s := shellWithStubLog(t, 5, func(i int) any {
 		line := wire.LogLine{Feature: "faq", User: "cust-" + string(rune('0'+i%2)), Outcome: "served", InputTokens: 10,
@@ -21,21 +21,21 @@ func TestLogsByGroupsAndSumsRequests(t *testing.T) {
 		}
 		return line
 	})
-	out := strings.Join(strings.Fields(s.ok("logs", "--tenant", "acme", "--by", "user,hour")), " ")
+	out := strings.Join(strings.Fields(s.mustRun("logs", "--tenant", "acme", "--by", "user,hour")), " ")
 	if want := "cust-0 2026-12-24T10 3 2 30 3 0.50 USD cust-1 2026-12-24T10 2 2 20 2 0.50 USD"; !strings.HasSuffix(out, want) {
 		t.Errorf("%s\nwant %s", out, want)
 	}
-	if out := s.ok("logs", "--tenant", "acme", "--by", "feature", "-o", "json"); !strings.Contains(out, `"requests": "5"`) {
+	if out := s.mustRun("logs", "--tenant", "acme", "--by", "feature", "-o", "json"); !strings.Contains(out, `"requests": "5"`) {
 		t.Errorf("json: %s", out)
 	}
-	s.fails(cli.ExitUsage, "use any of", "logs", "--tenant", "acme", "--by", "color")
-	s.fails(cli.ExitUsage, "is not a time", "logs", "--tenant", "acme", "--at", "noon")
+	s.mustFail(cli.ExitUsage, "use any of", "logs", "--tenant", "acme", "--by", "color")
+	s.mustFail(cli.ExitUsage, "is not a time", "logs", "--tenant", "acme", "--at", "noon")
 }
 
 func TestAllTenantLogsPrintOneJSONObjectPerLine(t *testing.T) {
 	t.Parallel()
 	s := shellWithStubLog(t, 1, func(int) any { return wire.Requests{Requests: make([]wire.RequestLine, 2)} })
-	out := s.ok("logs", "--failed", "-o", "json")
+	out := s.mustRun("logs", "--failed", "-o", "json")
 	if strings.Count(out, "\n") != 2 || strings.Count(out, "\n{") != 1 {
 		t.Errorf("want two lines, an object each:\n%s", out)
 	}

@@ -150,7 +150,7 @@ func (a *app) printObjects(objects []manifest.Object, single bool) error {
 		docs = append(docs, documents.FormOf(o))
 	}
 	switch {
-	case a.output == output.FormatYAML:
+	case a.outputFlag == output.FormatYAML:
 		return documents.Write(a.streams.Out, objects)
 	case single:
 		return a.print(t, docs[0])

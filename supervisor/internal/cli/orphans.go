@@ -34,7 +34,7 @@ func (a *app) printOrphans(cmd *cobra.Command, tenant, owner string, unusedDays 
 		if owner != "" {
 			list.NotChecked = nil
 		}
-		if !a.wide {
+		if !a.showAllColumns {
 			t = t.Select("kind", "tenant", "project", "why", "to_do")
 			t = t.Wrap("to_do") // Keep the commands on one line, so that they can be copied.
 		}

@@ -15,9 +15,9 @@ import (
 func TestConfirmedCommandFailsIfItsPlanHasChanged(t *testing.T) {
 	t.Parallel()
 	addPolicy := func(s *shell) {
-		s.ok("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: added}\nspec: {models: [tiny]}\n"))
+		s.mustRun("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: added}\nspec: {models: [tiny]}\n"))
 	}
-	addKey := func(s *shell) { s.ok(keyCreateArgs("--env", "test")...) }
+	addKey := func(s *shell) { s.mustRun(keyCreateArgs("--env", "test")...) }
 
 	tests := []struct {
 		name         string
@@ -51,7 +51,7 @@ func TestConfirmedCommandFailsIfItsPlanHasChanged(t *testing.T) {
 			name: "cluster snapshot restore",
 			args: func(s *shell) []string {
 				path := filepath.Join(s.t.TempDir(), "backup")
-				s.ok("cluster", "snapshot", "save", path)
+				s.mustRun("cluster", "snapshot", "save", path)
 				return []string{"cluster", "snapshot", "restore", "--reason", "test", path}
 			},
 			confirmation: "y",
@@ -61,8 +61,8 @@ func TestConfirmedCommandFailsIfItsPlanHasChanged(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			s, f, membership, _ := startMember(t)
-			s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest+"---\nkind: Policy\nmetadata: {name: old}\nspec: {models: [tiny]}\n"))
+			s, f, membership, _ := startClusterMember(t)
+			s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest+"---\nkind: Policy\nmetadata: {name: old}\nspec: {models: [tiny]}\n"))
 			addKey(s)
 			args := tt.args(s)
 

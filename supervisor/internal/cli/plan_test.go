@@ -13,18 +13,18 @@ import (
 func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	s.ok(keyCreateArgs("--env", "prod")...)
-	s.ok(keyCreateArgs("--env", "test")...)
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun(keyCreateArgs("--env", "prod")...)
+	s.mustRun(keyCreateArgs("--env", "test")...)
 	more := s.tempFile("more.yaml", strings.Replace(ownedManifest, "{concurrency: 64}", "{concurrency: 32, daily: {requests: 5}}", 1))
-	plan := s.ok("apply", "-f", more, "--dry-run")
+	plan := s.mustRun("apply", "-f", more, "--dry-run")
 	if !strings.Contains(plan,
 		"~ Tenant acme\n    spec.limits.concurrency: 64 -> 32\n    spec.limits.daily: (none) -> {\"requests\":5}\n") {
 		t.Errorf("the fields:\n%s", plan)
 	}
 	prune := []string{"apply", "-f", s.tempFile("acme.yaml", ownedManifest), "--prune"}
 	for answer, want := range map[string]int{"n\n": cli.ExitFailure, "": cli.ExitFailure, "y\n": cli.ExitOK} {
-		s.ok("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
+		s.mustRun("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
 		s.isTerminal, s.stdin = true, answer
 		if status, out, errs := s.run(prune...); status != want ||
 			!strings.Contains(errs, "- Policy house\n") || (out != "") != (want == cli.ExitOK) {
@@ -39,32 +39,32 @@ func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 	// A dry run fails with the same message as the real change.
 	tenant := s.tempFile("tenant.yaml", strings.Split(ownedManifest, "---")[0])
 	for _, args := range [][]string{{"--dry-run"}, {"--yes"}} {
-		s.fails(cli.ExitFailure, "These keys belong to objects that would be deleted: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
+		s.mustFail(cli.ExitFailure, "These keys belong to objects that would be deleted: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
 	}
 }
 
 func TestApplyRejectsStaleRevision(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	read := s.ok("get", "tenant", "acme", "-o", "yaml")
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	read := s.mustRun("get", "tenant", "acme", "-o", "yaml")
 	edit := func(to string) string { return s.tempFile(to+".yaml", strings.Replace(read, "CC-1", to, 1)) }
-	s.ok("apply", "-f", edit("CC-2"))
+	s.mustRun("apply", "-f", edit("CC-2"))
 	for _, args := range [][]string{{}, {"--dry-run"}} {
-		s.fails(cli.ExitFailure, "Tenant acme has changed since it was read", append([]string{"apply", "-f", edit("CC-3")}, args...)...)
+		s.mustFail(cli.ExitFailure, "Tenant acme has changed since it was read", append([]string{"apply", "-f", edit("CC-3")}, args...)...)
 	}
-	if out := s.ok("apply", "-f", edit("CC-2")); !strings.Contains(out, "1 unchanged") {
+	if out := s.mustRun("apply", "-f", edit("CC-2")); !strings.Contains(out, "1 unchanged") {
 		t.Errorf("the same again:\n%s", out)
 	}
-	s.fails(cli.ExitFailure, "metadata.revision", "apply", "-f", s.tempFile("x.yaml", strings.Replace(read, `"1"`, `"-1"`, 1)))
+	s.mustFail(cli.ExitFailure, "metadata.revision", "apply", "-f", s.tempFile("x.yaml", strings.Replace(read, `"1"`, `"-1"`, 1)))
 }
 
 func TestInterruptAbortsConfirmationPrompt(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	s.ok(keyCreateArgs("--env", "test")...)
-	s.ok("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun(keyCreateArgs("--env", "test")...)
+	s.mustRun("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
 	asked := 0
 	for _, args := range [][]string{
 		{"tenant", "delete", "acme", "--reason", "x"},
@@ -99,7 +99,7 @@ func (w writerFunc) Write(b []byte) (int, error) { w(b); return len(b), nil }
 func TestInvalidFilterValuesAreRejected(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	s.fails(cli.ExitUsage, "is not an environment", "logs", "--tenant", "acme", "--env", "nope")
-	s.fails(cli.ExitFailure, "did you mean revoke-key?", "audit", "--action", "revoke-kay")
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustFail(cli.ExitUsage, "is not an environment", "logs", "--tenant", "acme", "--env", "nope")
+	s.mustFail(cli.ExitFailure, "did you mean revoke-key?", "audit", "--action", "revoke-kay")
 }

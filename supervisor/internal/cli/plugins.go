@@ -11,7 +11,7 @@ import (
 )
 
 func (a *app) pluginCommand() *cobra.Command {
-	return newGroup("plugin", "Manage provider plugins", a.pluginListCommand(), a.pluginAddCommand(), a.pluginRemoveCommand())
+	return newCommandGroup("plugin", "Manage provider plugins", a.pluginListCommand(), a.pluginAddCommand(), a.pluginRemoveCommand())
 }
 
 func (a *app) pluginListCommand() *cobra.Command {

@@ -21,7 +21,7 @@ import (
 var errNoPriceBook = errors.New("unknown price book")
 
 func (a *app) pricesCommand() *cobra.Command {
-	return newGroup("prices", "Inspect, compare and import price books",
+	return newCommandGroup("prices", "Inspect, compare and import price books",
 		a.pricesListCommand(), a.pricesShowCommand(), a.pricesDiffCommand(),
 		a.pricesPreviewCommand(), a.pricesSharedCommand(), a.pricesImportCommand())
 }
@@ -74,7 +74,7 @@ func (a *app) pricesShowCommand() *cobra.Command {
 				}
 				spec.Prices = spec.Prices[n-1 : n]
 			}
-			a.output = cmp.Or(a.output, output.FormatYAML)
+			a.outputFlag = cmp.Or(a.outputFlag, output.FormatYAML)
 			return a.printObjects([]manifest.Object{book}, true)
 		},
 	}

@@ -52,7 +52,7 @@ func (a *app) pricesImportCommand() *cobra.Command {
 				prices, err := litellm.Prices(providers[from], name, list[key],
 					func(field string) bool { return slices.Contains(ignored, field) })
 				if unknown, ok := errors.AsType[*litellm.UnknownPriceError](err); ok {
-					a.status = ExitFailure
+					a.exitStatus = ExitFailure
 					fmt.Fprintf(a.streams.Err, "%s:%d: skipped %s: %s\n",
 						args[0], lineOf(raw, key, unknown.Field), output.Printable(name), output.Printable(err.Error()))
 				} else if err != nil {
@@ -79,7 +79,7 @@ func (a *app) pricesImportCommand() *cobra.Command {
 		"maps a litellm_provider to a Provider name, such as openai=main; may be repeated (required)")
 	c.Flags().StringSliceVar(&ignored, "ignore", nil, "price field to ignore because you do not use that feature; may be repeated")
 	c.Flags().StringSliceVar(&models, "model", nil, "only this model, or a prefix such as gpt-5*; may be repeated")
-	return newGroup("import", "Create a price book from a published price list", c)
+	return newCommandGroup("import", "Create a price book from a published price list", c)
 }
 
 // lineOf returns the line number of a model's field in the JSON text raw, or of the model itself if the

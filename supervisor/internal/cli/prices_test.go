@@ -24,11 +24,11 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
-	s.ok("apply", "-f",
+	s.mustRun("apply", "-f",
 		s.tempFile("team.yaml",
 			"kind: Tenant\nmetadata: {name: acme}\nspec: {owner: o@acme.example, cost_center: CC-1}\n---\n"+
 				"kind: Provider\nmetadata: {name: main}\nspec: {adapter: echo}\n"))
-	s.ok("apply", "-f", s.tempFile("old.yaml", priceBookManifest))
+	s.mustRun("apply", "-f", s.tempFile("old.yaml", priceBookManifest))
 	for _, r := range []receipt.Receipt{
 		{UpstreamModel: "m", Usage: bulkhead.Usage{Input: 600, CacheRead: 400, Output: 1000}, Cost: 4_000_000_000_000, Currency: "USD"},
 		{UpstreamModel: "other", Usage: bulkhead.Usage{Input: 1}, Cost: 1_000_000_000_000, Currency: "USD"},
@@ -48,7 +48,7 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 	next := s.tempFile("new.yaml", strings.Replace(priceBookManifest, `"3"}`, `"40"}
     - {provider: main, model: m, per: 1000, input: "2", cache_read: "0", output: "40", above: 200000}
     - {provider: late, model: m, per: 1, input: 0, output: 0}`, 1))
-	if out := s.ok("prices", "diff", "-f", next, "-o", "csv"); out != "provider,model,terms,class,old,new,change,for\n"+
+	if out := s.mustRun("prices", "diff", "-f", next, "-o", "csv"); out != "provider,model,terms,class,old,new,change,for\n"+
 		"main,m,,output,3000.00,40000.00,1233.3 %,1M tokens\nmain,m,above 200000,input,,2000.00,new,1M tokens\n"+
 		"main,m,above 200000,cache_read,,0.00,new,1M tokens\nmain,m,above 200000,output,,40000.00,new,1M tokens\n"+
 		"late,m,,input,,0.00,new,1M tokens\nlate,m,,output,,0.00,new,1M tokens\n" {
@@ -60,7 +60,7 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
 	euros := s.tempFile("eur.yaml", strings.Replace(priceBookManifest, "USD", "EUR", 1))
-	if out := s.ok("prices", "diff", "-f", euros, "-o",
+	if out := s.mustRun("prices", "diff", "-f", euros, "-o",
 		"csv"); out != "provider,model,terms,class,old,new,change,for\n,,,currency,USD,EUR,new,all prices\n" {
 		t.Errorf("another currency:\n%s", out)
 	}
@@ -69,34 +69,34 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 		t.Errorf("another currency:\n%s", out)
 	}
 	first := s.tempFile("house.yaml", strings.Replace(priceBookManifest, "{name: default}", "{name: default, tenant: acme}", 1))
-	if out := s.ok("prices", "diff", "-f", first, "-o", "csv"); !strings.HasSuffix(out,
+	if out := s.mustRun("prices", "diff", "-f", first, "-o", "csv"); !strings.HasSuffix(out,
 		"\n,,,currency,,USD,new,all prices\nmain,m,,input,,1000.00,new,1M tokens\nmain,m,,output,,3000.00,new,1M tokens\n") {
 		t.Errorf("a tenant's first book:\n%s", out)
 	}
-	s.fails(cli.ExitUsage, "--month december: expected a month such as 2026-11", "prices", "preview", "-f", next, "--month", "december")
+	s.mustFail(cli.ExitUsage, "--month december: expected a month such as 2026-11", "prices", "preview", "-f", next, "--month", "december")
 	if _, _, errs := s.run("apply", "-f", next); !strings.Contains(errs, "output of main/m goes from 0.003 to 0.04") ||
 		!strings.Contains(errs, `provider "late" does not exist`) {
 		t.Errorf("warnings: %s", errs)
 	}
-	if out := s.ok("prices", "list", "-o", "csv"); !strings.Contains(out, "\ndefault@2,3,USD,") ||
+	if out := s.mustRun("prices", "list", "-o", "csv"); !strings.Contains(out, "\ndefault@2,3,USD,") ||
 		!strings.Contains(out, "\ndefault@1,1,USD,") {
 		t.Errorf("versions:\n%s", out)
 	}
-	if out := s.ok("prices", "show", "default@1"); !strings.Contains(out, `output: "3"`) || strings.Contains(out, "above") {
+	if out := s.mustRun("prices", "show", "default@1"); !strings.Contains(out, `output: "3"`) || strings.Contains(out, "above") {
 		t.Errorf("the first version:\n%s", out)
 	}
-	if out := s.ok("prices", "show", "default@2#2"); !strings.Contains(out, "above: 200000") || strings.Contains(out, "late") {
+	if out := s.mustRun("prices", "show", "default@2#2"); !strings.Contains(out, "above: 200000") || strings.Contains(out, "late") {
 		t.Errorf("price referenced by a receipt:\n%s", out)
 	}
-	s.fails(cli.ExitFailure, "unknown price book default@3", "prices", "show", "default@3")
-	s.fails(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
-	s.ok("delete", string(manifest.KindProvider), "main") // A price does not prevent the deletion.
+	s.mustFail(cli.ExitFailure, "unknown price book default@3", "prices", "show", "default@3")
+	s.mustFail(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
+	s.mustRun("delete", string(manifest.KindProvider), "main") // A price does not prevent the deletion.
 
 	s.run("apply", "-f", s.tempFile("shared.yaml",
 		priceBookManifest+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
 	r := receipt.Receipt{Tenant: "globex", Day: "2026-01-07", Final: true, Attempt: 1, Outcome: bulkhead.Canceled,
 		Status: 499, Endpoint: "chat/completions", Request: bulkhead.NewRequestID(time.Now())}
-	s.ok("apply", "-f",
+	s.mustRun("apply", "-f",
 		s.tempFile("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
 	f.CommitReceipts(t, r)
 	status, out, errs = s.run("prices", "shared", "--month", "2026-01", "-o", "csv")
@@ -121,13 +121,13 @@ func TestPricesImportSkipsModelsWithUnknownPrices(t *testing.T) {
 		strings.Count(out, "model:") != 1 || !strings.Contains(out, "provider: main") || !strings.Contains(out, `input: "1.25"`) {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
-	if out := s.ok("prices", "import", "litellm", list, "--provider", "openai=main", "--ignore", "input_cost_per_dream",
+	if out := s.mustRun("prices", "import", "litellm", list, "--provider", "openai=main", "--ignore", "input_cost_per_dream",
 		"--model", "gpt-6*"); strings.Count(out, "model:") != 1 || !strings.Contains(out, "gpt-6") {
 		t.Errorf("without dreams:\n%s", out)
 	}
-	s.fails(cli.ExitUsage, "provider", "prices", "import", "litellm", list)
-	s.fails(cli.ExitFailure, "list.json has no models of provider foo; its providers include openai, azure, one of many",
+	s.mustFail(cli.ExitUsage, "provider", "prices", "import", "litellm", list)
+	s.mustFail(cli.ExitFailure, "list.json has no models of provider foo; its providers include openai, azure, one of many",
 		"prices", "import", "litellm", list, "--provider", "foo=main")
-	s.fails(cli.ExitFailure, "no usable prices", "prices", "import",
+	s.mustFail(cli.ExitFailure, "no usable prices", "prices", "import",
 		"litellm", list, "--provider", "openai=main", "--model", "o9")
 }

@@ -44,7 +44,7 @@ func (a *app) pricesPreviewCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.printPreview(t, book.Spec.(*manifest.PriceBook), on)
+			return a.printRepricedUsage(t, book.Spec.(*manifest.PriceBook), on)
 		},
 	}
 	c.Flags().StringVarP(&file, "file", "f", "", "manifest with the price book (required)")
@@ -108,9 +108,9 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 	return c
 }
 
-// printPreview reprices the rows of a usage report. It omits rows that have neither a price in book nor a
+// printRepricedUsage reprices the rows of a usage report. It omits rows that have neither a price in book nor a
 // recorded cost.
-func (a *app) printPreview(usage output.Table, book *manifest.PriceBook, on time.Time) error {
+func (a *app) printRepricedUsage(usage output.Table, book *manifest.PriceBook, on time.Time) error {
 	schedules := map[[2]string]control.PriceSchedule{}
 	for i := range book.Prices {
 		p, err := control.NewPrice(&book.Prices[i])

@@ -11,13 +11,13 @@ import (
 // outputFormat returns the format chosen with -o, or fallback if the flag is absent. It returns a
 // usage error if the chosen format is not in allowed.
 func (a *app) outputFormat(fallback output.Format, allowed ...output.Format) (output.Format, error) {
-	if a.output == "" {
+	if a.outputFlag == "" {
 		return fallback, nil
 	}
-	if !slices.Contains(allowed, a.output) {
-		return "", usageErrorf("-o %s is not supported by this command; use one of %v", a.output, allowed)
+	if !slices.Contains(allowed, a.outputFlag) {
+		return "", usageErrorf("-o %s is not supported by this command; use one of %v", a.outputFlag, allowed)
 	}
-	return a.output, nil
+	return a.outputFlag, nil
 }
 
 // standardFormat is outputFormat for the formats that most commands support.
@@ -27,7 +27,7 @@ func (a *app) standardFormat() (output.Format, error) {
 
 // isTableOutput reports whether the result is printed as text for a human reader.
 func (a *app) isTableOutput() bool {
-	return a.output == "" || a.output == output.FormatTable
+	return a.outputFlag == "" || a.outputFlag == output.FormatTable
 }
 
 // print writes a result in the format chosen with -o. The table and CSV formats print t; JSON and
@@ -43,7 +43,7 @@ func (a *app) print(t output.Table, value any) error {
 	case output.FormatYAML:
 		return output.WriteYAML(a.streams.Out, value)
 	case output.FormatCSV:
-		return t.WriteCSV(a.streams.Out, a.excel)
+		return t.WriteCSV(a.streams.Out, a.writeCSVBOM)
 	}
 
 	if err := t.WriteText(a.streams.Out); err != nil {

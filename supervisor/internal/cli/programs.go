@@ -118,7 +118,7 @@ func (a *app) spawnerCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "spawner", Hidden: true, DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			a.status = a.programs.Spawner()
+			a.exitStatus = a.programs.Spawner()
 			return nil
 		},
 	}

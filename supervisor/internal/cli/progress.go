@@ -13,10 +13,10 @@ import (
 
 // transferProgress is an io.Writer that counts bytes and shows the count on the terminal.
 type transferProgress struct {
-	app        *app
-	n, size    int64  // bytes so far and in total; size is 0 if unknown
-	isEstimate bool   // size is an estimate, so only finish draws 100 %
-	shown      string // the text that is currently displayed
+	app                          *app
+	transferredBytes, totalBytes int64  // bytes so far and in total; size is 0 if unknown
+	isTotalEstimated             bool   // size is an estimate, so only finish draws 100 %
+	displayedText                string // the text that is currently displayed
 }
 
 // fileUpload returns an upload of the file at path, which has the given size, with a progress bar.
@@ -38,7 +38,7 @@ func (a *app) withProgress(f *os.File, size int64) io.ReadCloser {
 	return struct {
 		io.Reader
 		io.Closer
-	}{io.TeeReader(f, &transferProgress{app: a, size: size}), f}
+	}{io.TeeReader(f, &transferProgress{app: a, totalBytes: size}), f}
 }
 
 // copyWithProgress copies a download of unknown size and shows the number of bytes received.
@@ -50,16 +50,16 @@ func (a *app) copyWithProgress(to io.Writer, from io.Reader) error {
 
 // start resets the count and takes the estimated size from a response header.
 func (t *transferProgress) start(h http.Header) {
-	t.n, t.isEstimate = 0, true
-	t.size, _ = strconv.ParseInt(h.Get(wire.HeaderExpectedBytes), 10, 64)
+	t.transferredBytes, t.isTotalEstimated = 0, true
+	t.totalBytes, _ = strconv.ParseInt(h.Get(wire.HeaderExpectedBytes), 10, 64)
 }
 
 // Write implements io.Writer.
 func (t *transferProgress) Write(p []byte) (int, error) {
-	t.n += int64(len(p))
-	if t.size <= 0 {
-		t.app.setStatusLine(fmt.Sprintf("%d KiB received", t.n>>10))
-	} else if percent := int(100 * t.n / t.size); percent < 100 || !t.isEstimate {
+	t.transferredBytes += int64(len(p))
+	if t.totalBytes <= 0 {
+		t.app.setStatusLine(fmt.Sprintf("%d KiB received", t.transferredBytes>>10))
+	} else if percent := int(100 * t.transferredBytes / t.totalBytes); percent < 100 || !t.isTotalEstimated {
 		t.draw(percent)
 	}
 	return len(p), nil
@@ -68,8 +68,8 @@ func (t *transferProgress) Write(p []byte) (int, error) {
 func (t *transferProgress) finish() { t.draw(100) }
 
 func (t *transferProgress) draw(percent int) {
-	if text := fmt.Sprintf("%3d %%", percent); text != t.shown {
-		t.shown = text
+	if text := fmt.Sprintf("%3d %%", percent); text != t.displayedText {
+		t.displayedText = text
 		t.app.showProgress(percent, 100, text)
 	}
 }

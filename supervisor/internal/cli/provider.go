@@ -21,8 +21,8 @@ func (a *app) providerCommand() *cobra.Command {
 			t, all := output.NewTable("name", "title", "adapter", "base_url", "models", "note"), providers.Presets()
 			if len(args) > 0 {
 				all = slices.DeleteFunc(all, func(p providers.Preset) bool { return p.Name != args[0] })
-				if a.output == "" {
-					a.output = output.FormatYAML
+				if a.outputFlag == "" {
+					a.outputFlag = output.FormatYAML
 				}
 			}
 			if len(all) == 0 {
@@ -41,7 +41,7 @@ func (a *app) providerCommand() *cobra.Command {
 			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
 			}
-			a.reason = cmp.Or(a.reason, "provider test")
+			a.auditReason = cmp.Or(a.auditReason, "provider test")
 			checker, err := a.newChecker(cmd.Context(), url, model)
 			if err != nil {
 				return err
@@ -60,5 +60,5 @@ func (a *app) providerCommand() *cobra.Command {
 	test.Flags().StringVar(&tenant, "tenant", "", "tenant that uses the provider and pays for the test (required)")
 	test.Flags().StringVar(&model, "model", "", "upstream model to test (default: a model from the provider or its routes)")
 	test.Flags().StringVar(&url, "url", "", "address of the inference API (default $BULKHEAD_URL)")
-	return newGroup("provider", "List provider presets and test providers", presets, test)
+	return newCommandGroup("provider", "List provider presets and test providers", presets, test)
 }

@@ -58,19 +58,19 @@ func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 	commit(now, 2) // These are on no statement yet.
 
 	statement := s.tempFile("january", "")
-	s.ok("statement", "show", "2026-01", "--tenant", "acme", "-f", statement)
+	s.mustRun("statement", "show", "2026-01", "--tenant", "acme", "-f", statement)
 	body, reply := s.tempFile("question", question), s.tempFile("answer", answer)
 	check := func(i int) {
 		id := ids[i]
-		shown := s.ok("receipt", "show", "acme/"+string(id))
+		shown := s.mustRun("receipt", "show", "acme/"+string(id))
 		file := s.tempFile("receipt", shown)
-		if out := s.ok("receipt", "verify", file, "--key", key, "--request", body, "--response", reply); !strings.Contains(out, string(id)) {
+		if out := s.mustRun("receipt", "verify", file, "--key", key, "--request", body, "--response", reply); !strings.Contains(out, string(id)) {
 			t.Errorf("receipt %d: %s", i, out)
 		}
 		if i < 13 {
-			s.ok("receipt", "verify", file, "--key", key, "--statement", statement)
+			s.mustRun("receipt", "verify", file, "--key", key, "--statement", statement)
 		} else {
-			s.fails(cli.ExitFailure, "the receipt is in another statement", "receipt",
+			s.mustFail(cli.ExitFailure, "the receipt is in another statement", "receipt",
 				"verify", file, "--key", key, "--statement", statement)
 		}
 		verifyWithSumDB(t, shown, key)
@@ -84,7 +84,7 @@ func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 	}
 	checkAll()
 
-	shown := s.ok("receipt", "show", string(ids[4]), "--tenant", "acme")
+	shown := s.mustRun("receipt", "show", string(ids[4]), "--tenant", "acme")
 	forge := func(old, new string) string {
 		if !strings.Contains(shown, old) {
 			t.Fatalf("no %q in\n%s", old, shown)
@@ -100,12 +100,12 @@ func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 		forge(`"tenant": "acme"`, `"tenant": "acm3"`):  "the receipt was changed",
 		forge(`"tenant": "acme"`, `"tenants": "acme"`): "unknown field",
 	} {
-		s.fails(cli.ExitFailure, want, "receipt", "verify", file, "--key", key)
+		s.mustFail(cli.ExitFailure, want, "receipt", "verify", file, "--key", key)
 	}
 	good := s.tempFile("receipt", shown)
-	s.fails(cli.ExitFailure, "request "+reply+" failed verification: the content does not match the receipt",
+	s.mustFail(cli.ExitFailure, "request "+reply+" failed verification: the content does not match the receipt",
 		"receipt", "verify", good, "--key", key, "--request", reply, "--response", reply)
-	s.fails(cli.ExitFailure, "response "+body+" failed verification", "receipt",
+	s.mustFail(cli.ExitFailure, "response "+body+" failed verification", "receipt",
 		"verify", good, "--key", key, "--request", body, "--response", body)
 
 	// The proofs also work after most receipts have been archived.
@@ -122,7 +122,7 @@ func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 	}
 	commit(now, 2)
 	checkAll()
-	s.fails(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
+	s.mustFail(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
 }
 
 func TestDroppedReceiptsDoNotBlockLaterProofs(t *testing.T) {
@@ -158,9 +158,9 @@ func TestDroppedReceiptsDoNotBlockLaterProofs(t *testing.T) {
 	commit(6)
 	archive()
 	commit(2)
-	s.fails(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(ids[4]))
+	s.mustFail(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(ids[4]))
 	for _, id := range ids[13:] {
-		s.ok("receipt", "show", "acme/"+string(id))
+		s.mustRun("receipt", "show", "acme/"+string(id))
 	}
 }
 

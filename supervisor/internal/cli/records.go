@@ -23,7 +23,7 @@ type recordPrinter struct {
 	*app
 	output.Table                                     // the columns, and the buffered rows
 	logName      string                              // name of the log in error messages
-	limit        int                                 // maximum number of records to print; 0 means all
+	maxRecords   int                                 // maximum number of records to print; 0 means all
 	shortColumns []string                            // columns of the table without -o wide; nil means all
 	toCells      func(line []byte) ([]string, error) // converts a record to a row
 }
@@ -37,16 +37,16 @@ func addLimitFlag(c *cobra.Command, limit *int) {
 // resolveLimit validates --limit, applies its default, and returns the limit to request from the API. That
 // is one more than is printed, to detect whether records were omitted, or 0 for no limit.
 func (p *recordPrinter) resolveLimit(cmd *cobra.Command) (int, error) {
-	if cmd.Flags().Changed("limit") && p.limit < 1 {
+	if cmd.Flags().Changed("limit") && p.maxRecords < 1 {
 		return 0, usageErrorf("--limit: expected a positive number")
 	}
-	if p.limit == 0 && p.isTableOutput() {
-		p.limit = defaultTableRows
+	if p.maxRecords == 0 && p.isTableOutput() {
+		p.maxRecords = defaultTableRows
 	}
-	if p.limit == 0 {
+	if p.maxRecords == 0 {
 		return 0, nil
 	}
-	return p.limit + 1, nil
+	return p.maxRecords + 1, nil
 }
 
 // print prints the records in r, and reports on standard error if it omits some.
@@ -59,11 +59,11 @@ func (p *recordPrinter) print(r io.Reader) error {
 	in.Buffer(make([]byte, 64<<10), maxRecordBytes)
 	var csvWriter output.CSVWriter
 	if out == output.FormatCSV {
-		csvWriter = output.NewCSVWriter(p.streams.Out, p.excel, p.Columns)
+		csvWriter = output.NewCSVWriter(p.streams.Out, p.writeCSVBOM, p.Columns)
 	}
 	var raw []json.RawMessage
 	for n := 0; in.Scan(); n++ {
-		if p.limit > 0 && n == p.limit {
+		if p.maxRecords > 0 && n == p.maxRecords {
 			fmt.Fprintf(p.streams.Err,
 				"bulkhead: only the newest %d records are shown; raise --limit, or use -o csv or -o json without it\n", n)
 			break
@@ -94,7 +94,7 @@ func (p *recordPrinter) print(r io.Reader) error {
 	case output.FormatCSV:
 		return csvWriter.Flush()
 	}
-	if p.shortColumns != nil && out == output.FormatTable && !p.wide {
+	if p.shortColumns != nil && out == output.FormatTable && !p.showAllColumns {
 		p.Table = p.Select(p.shortColumns...)
 		p.Table = p.Wrap()
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 func (a *app) statementCommand() *cobra.Command {
-	return newGroup("statement", "Show and verify signed monthly statements", a.statementListCommand(),
+	return newCommandGroup("statement", "Show and verify signed monthly statements", a.statementListCommand(),
 		a.statementShowCommand(), a.statementVerifyCommand(), a.statementCorrectCommand())
 }
 
@@ -155,7 +155,7 @@ func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month str
 	if tenant != "" && (string(s.Tenant) != tenant || s.Month != month) {
 		return fmt.Errorf("the node returned the wrong statement: tenant %s, month %s", s.Tenant, s.Month)
 	}
-	switch a.output {
+	switch a.outputFlag {
 	case output.FormatHTML:
 		return s.WriteHTML(a.streams.Out)
 	case output.FormatFOCUS:
@@ -163,7 +163,7 @@ func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month str
 		if t.Columns, t.Rows, err = s.FOCUS(); err != nil {
 			return err
 		}
-		return t.WriteCSV(a.streams.Out, a.excel)
+		return t.WriteCSV(a.streams.Out, a.writeCSVBOM)
 	}
 	t, err := output.TableFromJSON(s.Lines)
 	if err != nil {

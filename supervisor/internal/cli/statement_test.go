@@ -45,12 +45,12 @@ func TestStatementWithMarkupAndSharedCostPrintsInEveryFormat(t *testing.T) {
 
 	show := []string{"statement", "show", "2026-01", "--tenant", "acme"}
 	file := s.tempFile("statement", "")
-	s.ok(append(show, "-f", file)...)
+	s.mustRun(append(show, "-f", file)...)
 	verify := []string{"statement", "verify", file, "--key", key}
 
 	for _, format := range []string{"table", "wide", "json", "yaml", "csv", "html", "focus"} {
 		for _, args := range [][]string{show, verify} {
-			out := s.ok(append(args, "-o", format)...)
+			out := s.mustRun(append(args, "-o", format)...)
 			for _, want := range []string{"fast", "(fee 7.00 %)", "0.70", "(gpus)", "100.00"} {
 				if !strings.Contains(out, want) {
 					t.Errorf("statement %s -o %s lacks %q:\n%s", args[1], format, want, out)
@@ -58,7 +58,7 @@ func TestStatementWithMarkupAndSharedCostPrintsInEveryFormat(t *testing.T) {
 			}
 		}
 	}
-	if out := s.ok(verify...); !strings.Contains(out, "acme, 2026-01: 110.70 USD") {
+	if out := s.mustRun(verify...); !strings.Contains(out, "acme, 2026-01: 110.70 USD") {
 		t.Errorf("the total is wrong:\n%s", out)
 	}
 }

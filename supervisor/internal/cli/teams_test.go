@@ -12,10 +12,10 @@ func TestTeamsCSVRoundTrips(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
 	table := "team,project,owner,service,budget\nsearch,faq,sue@x.example,faq-bot,20.00\nsearch,faq,tom@x.example,crawler,\ncare,,ann@x.example,,\n"
-	if out := s.ok("apply", "-f", s.tempFile("teams.csv", table), "--dry-run"); !strings.Contains(out, "6 created") {
+	if out := s.mustRun("apply", "-f", s.tempFile("teams.csv", table), "--dry-run"); !strings.Contains(out, "6 created") {
 		t.Errorf("dry run:\n%s", out)
 	}
-	s.ok("apply", "-f", s.tempFile("teams.csv", table))
+	s.mustRun("apply", "-f", s.tempFile("teams.csv", table))
 	v := f.Cluster.State().View()
 	search, _ := v.Tenant("search")
 	budget := strings.TrimSuffix(search.Spec.Limits.Monthly.Cost.String(), ".00")
@@ -26,35 +26,35 @@ func TestTeamsCSVRoundTrips(t *testing.T) {
 	if crawler.Spec == nil || crawler.Spec.Summary() != "tom@x.example" {
 		t.Errorf("service %+v", crawler)
 	}
-	back := s.ok("get", "teams", "-o", "csv")
+	back := s.mustRun("get", "teams", "-o", "csv")
 	if !strings.HasPrefix(back,
 		"team,project,owner,service,budget,cost_center,tier,environments\n"+
 			"care,main,ann@x.example,,,care,,prod test sandbox\nsearch,faq,sue@x.example,,20") {
 		t.Errorf("the table:\n%s", back)
 	}
-	if out := s.ok("apply", "-f", s.tempFile("back.csv", "\ufeff"+strings.ReplaceAll(back, ",", ";"))); !strings.Contains(out,
+	if out := s.mustRun("apply", "-f", s.tempFile("back.csv", "\ufeff"+strings.ReplaceAll(back, ",", ";"))); !strings.Contains(out,
 		"0 created, 0 updated, 0 pruned, 6 unchanged") {
 		t.Errorf("applied again:\n%s", out)
 	}
 	fresh, other := startNode(t)
-	fresh.ok("apply", "-f", fresh.tempFile("back.csv", back))
+	fresh.mustRun("apply", "-f", fresh.tempFile("back.csv", back))
 	if search, _ := other.Cluster.State().View().Tenant("search"); search.Spec.Owner != "sue@x.example" {
 		t.Errorf("in a new cluster, the team's owner is %s", search.Spec.Owner)
 	}
 	// Fields that the table does not have stay unchanged.
-	s.ok("apply", "-f", s.tempFile("more.yaml",
+	s.mustRun("apply", "-f", s.tempFile("more.yaml",
 		"kind: Tenant\nmetadata: {name: care}\nspec: {owner: ann@x.example, cost_center: care, time_zone: Europe/Berlin}\n"))
-	if out := s.ok("apply", "-f", s.tempFile("teams.csv", "Tenant,Environment,Tier\ncare,dev,dedicated\n")); !strings.Contains(out,
+	if out := s.mustRun("apply", "-f", s.tempFile("teams.csv", "Tenant,Environment,Tier\ncare,dev,dedicated\n")); !strings.Contains(out,
 		"~ Tenant care\n    spec.tier: (none) -> \"dedicated\"\n0 created, 1 updated") {
 		t.Errorf("one cell:\n%s", out)
 	}
 }
 
-func TestTeamsCSVErrorsNameEveryLine(t *testing.T) {
+func TestTeamsCSVErrorsCiteEveryInvalidLine(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.fails(cli.ExitFailure, "did you mean budget?", "apply", "-f", s.tempFile("a.csv", "team,bugdet\na,1\n"))
-	s.fails(cli.ExitFailure, "team: is missing", "apply", "-f", s.tempFile("a.csv", "project\na\n"))
+	s.mustFail(cli.ExitFailure, "did you mean budget?", "apply", "-f", s.tempFile("a.csv", "team,bugdet\na,1\n"))
+	s.mustFail(cli.ExitFailure, "team: is missing", "apply", "-f", s.tempFile("a.csv", "project\na\n"))
 	_, _, errs := s.run("apply", "-f",
 		s.tempFile("a.csv",
 			"team,owner,service,budget,env\na,nobody,bot,1,\nB C,o@x.example,bot,,\nd,o@x.example,,much,\ne,o@x.example,,,live\na,,bot,2,\n"))

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) tenantCommand() *cobra.Command {
-	return newGroup("tenant", "Manage tenants",
+	return newCommandGroup("tenant", "Manage tenants",
 		a.tenantListCommand(), a.tenantWorkerCommand(),
 		a.tenantActionCommand("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
 		a.tenantActionCommand("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
@@ -125,7 +125,7 @@ func (a *app) tenantHoldCommand() *cobra.Command {
 
 // requireReason returns a usage error if --reason is empty.
 func (a *app) requireReason(cmd *cobra.Command) error {
-	if a.reason == "" {
+	if a.auditReason == "" {
 		return usageErrorf("%s: --reason is required for the audit log", cmd.CommandPath())
 	}
 	return nil

@@ -22,11 +22,11 @@ type tenantDeletion struct {
 	api  *client.Client
 	name string
 
-	yes, wait, cancel bool
-	acceptLoss        bool
-	recipient, file   string
-	notBefore         string
-	timeout           time.Duration
+	skipConfirmation, waitIfBlocked, cancel bool
+	acceptLoss                              bool
+	exportRecipient, exportFile             string
+	notBefore                               string
+	timeout                                 time.Duration
 }
 
 func (a *app) tenantDeleteCommand() *cobra.Command {
@@ -44,13 +44,13 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&d.yes, "yes", false, "do not ask for confirmation")
-	f.BoolVar(&d.wait, "wait", false, "also wait for a retention date, a legal hold or another user's export")
+	f.BoolVar(&d.skipConfirmation, "yes", false, "do not ask for confirmation")
+	f.BoolVar(&d.waitIfBlocked, "wait", false, "also wait for a retention date, a legal hold or another user's export")
 	f.BoolVar(&d.cancel, "cancel", false, "cancel an erasure that has not destroyed any data yet; keys stay revoked")
 	f.BoolVar(&d.acceptLoss, "accept-loss", false,
 		"continue without the last receipts if the tenant's worker cannot start; also applies to a running erasure")
-	f.StringVar(&d.recipient, "recipient", "", "age public key; nothing is destroyed until an export encrypted to it has been downloaded")
-	f.StringVar(&d.file, "export", "", "download that export to this file")
+	f.StringVar(&d.exportRecipient, "recipient", "", "age public key; nothing is destroyed until an export encrypted to it has been downloaded")
+	f.StringVar(&d.exportFile, "export", "", "download that export to this file")
 	f.StringVar(&d.notBefore, "not-before", "", "keep the data until this day (YYYY-MM-DD, UTC) or time (RFC 3339)")
 	durationVar(f, &d.timeout, "timeout", 30*time.Minute, "maximum time to wait; the erasure continues afterwards")
 	return c
@@ -60,7 +60,7 @@ func (d *tenantDeletion) run(cmd *cobra.Command) error {
 	if _, err := d.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML); err != nil {
 		return err
 	}
-	if d.file != "" && d.recipient == "" {
+	if d.exportFile != "" && d.exportRecipient == "" {
 		return usageErrorf("%s: --export requires --recipient, the key that the export is encrypted to", cmd.CommandPath())
 	}
 	body, err := d.buildRequest()
@@ -81,7 +81,7 @@ func (d *tenantDeletion) run(cmd *cobra.Command) error {
 		return err
 	}
 	if !d.mustRequestErasure(&status) {
-		return d.follow(cmd.Context(), status)
+		return d.pollErasure(cmd.Context(), status)
 	}
 	if err := d.requireReason(cmd); err != nil {
 		return err
@@ -94,7 +94,7 @@ func (d *tenantDeletion) run(cmd *cobra.Command) error {
 		return err
 	}
 	status.Erasure = &e
-	return d.follow(cmd.Context(), status)
+	return d.pollErasure(cmd.Context(), status)
 }
 
 // mustRequestErasure reports whether the command has to send an erasure request, as opposed to only
@@ -112,7 +112,7 @@ func (d *tenantDeletion) mustRequestErasure(status *wire.ErasureStatus) bool {
 }
 
 func (d *tenantDeletion) buildRequest() (wire.BeginErasure, error) {
-	b := wire.BeginErasure{Recipient: d.recipient, AcceptLoss: d.acceptLoss}
+	b := wire.BeginErasure{Recipient: d.exportRecipient, AcceptLoss: d.acceptLoss}
 	if d.notBefore == "" {
 		return b, nil
 	}
@@ -128,7 +128,7 @@ func (d *tenantDeletion) buildRequest() (wire.BeginErasure, error) {
 // confirmErasure shows the effects of the erasure and has the user type the tenant's name, unless --yes is
 // set.
 func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.ErasureStatus, b *wire.BeginErasure) error {
-	if d.yes {
+	if d.skipConfirmation {
 		return nil
 	}
 	b.PlanDigest = status.PlanDigest // The erasure fails if the tenant changes after this prompt.
@@ -156,8 +156,8 @@ func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.Erasur
 	return err
 }
 
-// follow polls the erasure and shows its progress until it is complete or blocked.
-func (d *tenantDeletion) follow(ctx context.Context, status wire.ErasureStatus) error {
+// pollErasure polls the erasure and shows its progress until it is complete or blocked.
+func (d *tenantDeletion) pollErasure(ctx context.Context, status wire.ErasureStatus) error {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	tick := time.NewTicker(pollInterval)
@@ -177,7 +177,7 @@ func (d *tenantDeletion) follow(ctx context.Context, status wire.ErasureStatus) 
 				if err := d.downloadAndConfirmExport(ctx, e); err != nil {
 					return err
 				}
-			} else if !d.wait && isBlocked(&status) {
+			} else if !d.waitIfBlocked && isErasureBlocked(&status) {
 				return d.printBlocked(&status)
 			}
 		}
@@ -201,11 +201,11 @@ func (d *tenantDeletion) follow(ctx context.Context, status wire.ErasureStatus) 
 // shouldDownloadExport reports whether the erasure is waiting for the export that this command was told to
 // download.
 func (d *tenantDeletion) shouldDownloadExport(e *wire.Erasure) bool {
-	return d.file != "" && e.Step == command.StepExport && e.ExportSHA256 == "" && e.Recipient == d.recipient
+	return d.exportFile != "" && e.Step == command.StepExport && e.ExportSHA256 == "" && e.Recipient == d.exportRecipient
 }
 
-// isBlocked reports whether the erasure is waiting for a retention date, a legal hold or an export.
-func isBlocked(status *wire.ErasureStatus) bool {
+// isErasureBlocked reports whether the erasure is waiting for a retention date, a legal hold or an export.
+func isErasureBlocked(status *wire.ErasureStatus) bool {
 	e := status.Erasure
 	if e.Waiting == "" {
 		return false // The controller has not processed the step yet.

@@ -33,7 +33,7 @@ func (d *tenantDeletion) showStep(e *wire.Erasure) {
 
 // downloadAndConfirmExport downloads the export that the erasure is waiting for, and confirms its receipt.
 func (d *tenantDeletion) downloadAndConfirmExport(ctx context.Context, e *wire.Erasure) error {
-	sum, err := d.downloadExport(ctx, d.api, d.name, e.Recipient, d.file)
+	sum, err := d.downloadExport(ctx, d.api, d.name, e.Recipient, d.exportFile)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (d *tenantDeletion) printCertificate(ctx context.Context, e *wire.Erasure) 
 	if err != nil {
 		return err
 	}
-	switch d.output {
+	switch d.outputFlag {
 	case output.FormatJSON:
 		return output.WriteJSON(d.streams.Out, erasureResult{e, c.Certificate, c.Key})
 	case output.FormatYAML:

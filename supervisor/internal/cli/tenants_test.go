@@ -25,21 +25,21 @@ import (
 
 // fakeErasureNode implements the node's side of an erasure, without processes or files.
 type fakeErasureNode struct {
-	mu        sync.Mutex
-	destroyed map[string]bool
+	mu               sync.Mutex
+	isShareDestroyed map[string]bool
 }
 
 func (e *fakeErasureNode) Destroy(_ bulkhead.TenantID, id []byte) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.destroyed[string(id)] = true
+	e.isShareDestroyed[string(id)] = true
 	return nil
 }
 
 func (e *fakeErasureNode) Destroyed(_ bulkhead.TenantID, id []byte) (time.Time, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return time.Time{}, e.destroyed[string(id)]
+	return time.Time{}, e.isShareDestroyed[string(id)]
 }
 
 func (*fakeErasureNode) Drain(context.Context, bulkhead.TenantID) error      { return nil }
@@ -60,11 +60,11 @@ func startErasingNode(t *testing.T) (*shell, *admintest.Fixture, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	exports := new(lateExporter)
+	exports := new(lateBoundExporter)
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Workloads.Exporter = exports })
 	exports.Exporter = erasure.NewExporter(erasure.ExporterConfig{Cluster: f.Cluster,
 		Workers: f.Workers, Usage: ledger.NewLedger(f.Cluster), VerifierKey: vkey})
-	node := &fakeErasureNode{destroyed: map[string]bool{}}
+	node := &fakeErasureNode{isShareDestroyed: map[string]bool{}}
 	driver, err := erasure.NewDriver(erasure.DriverConfig{
 		Node: "n1", Name: "test", Cluster: f.Cluster, Watch: node, Leadership: node, Shares: node, Signer: signer, Audit: f.AuditRecorder,
 	})
@@ -83,21 +83,21 @@ func startErasingNode(t *testing.T) (*shell, *admintest.Fixture, string) {
 	loops.Go(func() { agent.Run(ctx) })
 	t.Cleanup(func() { cancel(); loops.Wait() })
 	s := newShell(t, f.URL)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	f.AssignTenants(t)
 	return s, f, vkey
 }
 
-// lateExporter lets the test set the exporter after the API, which it depends on, has been created.
-type lateExporter struct{ *erasure.Exporter }
+// lateBoundExporter lets the test set the exporter after the API, which it depends on, has been created.
+type lateBoundExporter struct{ *erasure.Exporter }
 
 func TestTenantDeleteRequiresConfirmation(t *testing.T) {
 	t.Parallel()
 	s, f, _ := startErasingNode(t)
-	s.fails(cli.ExitUsage, "--reason is required", "tenant", "delete", "acme", "--yes")
-	s.fails(cli.ExitUsage, "--export requires --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
-	s.fails(cli.ExitUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
-	s.fails(cli.ExitFailure, "there is no tenant", "tenant", "delete", "nobody", "--reason", "x", "--yes")
+	s.mustFail(cli.ExitUsage, "--reason is required", "tenant", "delete", "acme", "--yes")
+	s.mustFail(cli.ExitUsage, "--export requires --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
+	s.mustFail(cli.ExitUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
+	s.mustFail(cli.ExitFailure, "there is no tenant", "tenant", "delete", "nobody", "--reason", "x", "--yes")
 	status, out, errs := s.run("tenant", "delete", "acme", "--reason", "the team leaves")
 	if status != cli.ExitUsage || out != "" || !strings.Contains(errs, "requires a terminal; use --yes") ||
 		!strings.Contains(errs, "0 API keys") {
@@ -126,7 +126,7 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 		Certificate string
 		Key         string
 	}
-	if err := json.Unmarshal([]byte(s.ok("tenant", "delete", "acme", "--reason", "the team leaves", "--yes", "-o", "json")),
+	if err := json.Unmarshal([]byte(s.mustRun("tenant", "delete", "acme", "--reason", "the team leaves", "--yes", "-o", "json")),
 		&done); err != nil {
 		t.Fatal(err)
 	}
@@ -136,14 +136,14 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 	if _, ok := f.Cluster.State().View().Tenant("acme"); ok {
 		t.Error("the tenant still exists")
 	}
-	again := s.ok("tenant", "delete", "acme", "--reason", "once more", "--yes")
+	again := s.mustRun("tenant", "delete", "acme", "--reason", "once more", "--yes")
 	if again != done.Certificate {
 		t.Errorf("repeated command:\n%s", again)
 	}
 	file := filepath.Join(t.TempDir(), "acme.cert")
-	s.ok("tenant", "certificate", "acme", "-f", file)
+	s.mustRun("tenant", "certificate", "acme", "-f", file)
 	s.env = map[string]string{} // offline
-	if out := s.ok("tenant", "certificate", "--verify", file, "--key", vkey); !strings.Contains(out, "the team leaves") {
+	if out := s.mustRun("tenant", "certificate", "--verify", file, "--key", vkey); !strings.Contains(out, "the team leaves") {
 		t.Errorf("verify:\n%s", out)
 	}
 	raw, err := os.ReadFile(file)
@@ -151,28 +151,28 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	bad := s.tempFile("bad.cert", strings.Replace(string(raw), "the team leaves", "the team stayed", 1))
-	s.fails(cli.ExitFailure, "verify certificate", "tenant", "certificate", "--verify", bad, "--key", vkey)
-	s.fails(cli.ExitUsage, "--key is required", "tenant", "certificate", "--verify", file)
+	s.mustFail(cli.ExitFailure, "verify certificate", "tenant", "certificate", "--verify", bad, "--key", vkey)
+	s.mustFail(cli.ExitUsage, "--key is required", "tenant", "certificate", "--verify", file)
 }
 
 func TestTenantDeleteIsBlockedByHoldAndRetention(t *testing.T) {
 	t.Parallel()
 	s, f, _ := startErasingNode(t)
-	s.fails(cli.ExitUsage, "--reason is required", "tenant", "hold", "acme")
-	s.ok("tenant", "hold", "acme", "--reason", "case 7")
-	s.fails(cli.ExitFailure, "under legal hold", "tenant", "delete", "acme", "--reason", "x", "--yes")
-	s.ok("tenant", "hold", "acme", "--release", "--reason", "closed")
-	out := s.ok("tenant", "delete", "acme", "--reason", "x", "--yes", "--not-before", "2999-01-01")
+	s.mustFail(cli.ExitUsage, "--reason is required", "tenant", "hold", "acme")
+	s.mustRun("tenant", "hold", "acme", "--reason", "case 7")
+	s.mustFail(cli.ExitFailure, "under legal hold", "tenant", "delete", "acme", "--reason", "x", "--yes")
+	s.mustRun("tenant", "hold", "acme", "--release", "--reason", "closed")
+	out := s.mustRun("tenant", "delete", "acme", "--reason", "x", "--yes", "--not-before", "2999-01-01")
 	if !strings.Contains(out, "retain") || !strings.Contains(out, "retention until 2999-01-01") {
 		t.Errorf("with a date:\n%s", out)
 	}
-	if out := s.ok("tenant", "delete", "acme"); !strings.Contains(out, "retention until") {
+	if out := s.mustRun("tenant", "delete", "acme"); !strings.Contains(out, "retention until") {
 		t.Errorf("repeated command:\n%s", out)
 	}
-	if out := s.ok("tenant", "erasures"); !strings.Contains(out, "acme") {
+	if out := s.mustRun("tenant", "erasures"); !strings.Contains(out, "acme") {
 		t.Errorf("erasures:\n%s", out)
 	}
-	s.ok("tenant", "delete", "acme", "--cancel", "--reason", "they stay")
+	s.mustRun("tenant", "delete", "acme", "--cancel", "--reason", "they stay")
 	if _, ok := f.Cluster.State().View().Erasure("acme"); ok {
 		t.Error("the canceled erasure still exists")
 	}
@@ -186,11 +186,11 @@ func TestTenantDeleteWaitsForExport(t *testing.T) {
 		t.Fatal(err)
 	}
 	recipient, file := id.Recipient().String(), filepath.Join(t.TempDir(), "acme.age")
-	if out := s.ok("tenant", "delete", "acme", "--reason", "x", "--yes", "--recipient",
+	if out := s.mustRun("tenant", "delete", "acme", "--reason", "x", "--yes", "--recipient",
 		recipient); !strings.Contains(out, "has not been downloaded") {
 		t.Errorf("the erasure does not wait for the export:\n%s", out)
 	}
-	s.fails(cli.ExitFailure, "recipient", "tenant", "export", "acme", "--recipient", "age1bad", "-f", file)
+	s.mustFail(cli.ExitFailure, "recipient", "tenant", "export", "acme", "--recipient", "age1bad", "-f", file)
 	if _, err := os.Stat(file); err == nil {
 		t.Error("a rejected export left a file behind")
 	}
@@ -212,7 +212,7 @@ func TestTenantDeleteWaitsForExport(t *testing.T) {
 		bytes.Contains(text, []byte("sk-canary")) {
 		t.Errorf("archive: %v", err)
 	}
-	cert := s.ok("tenant", "delete", "acme")
+	cert := s.mustRun("tenant", "delete", "acme")
 	c, err := erasure.VerifyCertificate([]byte(cert), vkey)
 	if err != nil || c.Export == "" {
 		t.Errorf("certificate: %+v, %v", c, err)
@@ -222,8 +222,8 @@ func TestTenantDeleteWaitsForExport(t *testing.T) {
 	}
 }
 
-func TestDeleteTenantPointsToTenantDelete(t *testing.T) {
+func TestGenericDeleteOfTenantSuggestsTenantDeleteCommand(t *testing.T) {
 	t.Parallel()
 	s, _, _ := startErasingNode(t)
-	s.fails(cli.ExitFailure, "tenant delete", "delete", "tenant", "acme")
+	s.mustFail(cli.ExitFailure, "tenant delete", "delete", "tenant", "acme")
 }

@@ -11,7 +11,7 @@ import (
 func TestShellCompletionOffersCommandsAndTenants(t *testing.T) {
 	t.Parallel()
 	s, _ := startNodeWithTeams(t)
-	s.fails(cli.ExitUsage, "tcsh", "completion", "tcsh")
+	s.mustFail(cli.ExitUsage, "tcsh", "completion", "tcsh")
 	for line, want := range map[string]string{
 		"key rev": "revoke\t", "limits --tenant ": "chatbot\nfraud\n", "tenant suspend ": "chatbot\nfraud\n", "get rou": "route\n",
 		"usage -o ": "table\n", "logs --env ": "prod\n", "--addr http://127.0.0.1:1 limits --tenant ": ":4\n",
@@ -31,11 +31,11 @@ func TestUsageReportShowsSparklines(t *testing.T) {
 	recordUsage(t, f, "fraud", month+"-02", "fast", 4*oneUSD)
 	recordUsage(t, f, "chatbot", month+"-02", "fast", oneUSD)
 	recordUsage(t, f, "fraud", month+"-04", "fast", 8*oneUSD)
-	if out := s.ok("usage", "report", "--by",
+	if out := s.mustRun("usage", "report", "--by",
 		"project"); !regexp.MustCompile(`COST BY DAY.*\nchatbot +scoring +▁█▁▁ .*\nfraud +scoring +▂▅▁█ `).MatchString(out) {
 		t.Errorf("report:\n%s", out)
 	}
-	if out := s.ok("usage", "report", "-o", "csv") + s.ok("usage", "report", "--by", "day"); strings.Contains(out, "█") {
+	if out := s.mustRun("usage", "report", "-o", "csv") + s.mustRun("usage", "report", "--by", "day"); strings.Contains(out, "█") {
 		t.Errorf("CSV and report by day:\n%s", out)
 	}
 }
@@ -46,7 +46,7 @@ func TestUsageReportOmitsZeroColumns(t *testing.T) {
 	month, _ := previousMonths()
 	recordUsage(t, f, "fraud", month+"-01", "fast", oneUSD)
 	for format, all := range map[string]bool{"table": false, "wide": true} {
-		if out := s.ok("usage", "report", "-o", format); strings.Contains(out, "WEB SEARCHES") != all || !strings.Contains(out, "SERVED") {
+		if out := s.mustRun("usage", "report", "-o", format); strings.Contains(out, "WEB SEARCHES") != all || !strings.Contains(out, "SERVED") {
 			t.Errorf("-o %s:\n%s", format, out)
 		}
 	}
@@ -54,7 +54,7 @@ func TestUsageReportOmitsZeroColumns(t *testing.T) {
 
 func TestProviderTestShowsProgress(t *testing.T) {
 	t.Parallel()
-	s, _ := startLaunch(t, readyTeamsManifest+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
+	s, _ := startLaunchFixture(t, readyTeamsManifest+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
 	for _, s.isTerminal = range []bool{true, false} {
 		if _, out, errs := s.run("provider", "test", "tried", "--tenant", "acme", "--model",
 			"echo"); strings.Contains(errs, "] connection") != s.isTerminal {

@@ -30,11 +30,11 @@ type topView struct {
 	wire.Activity
 	Nodes []wire.NodeStatus `json:"nodes,omitempty"` // empty unless the caller may view the cluster
 
-	app         *app
-	tenant      string
-	rows        int
-	nodesDenied bool // the caller may not view the cluster
-	rates       map[bulkhead.TenantID][]float64
+	app              *app
+	tenant           string
+	maxRows          int
+	isNodeListDenied bool // the caller may not view the cluster
+	rateHistory      map[bulkhead.TenantID][]float64
 }
 
 func (a *app) topCommand() *cobra.Command {
@@ -44,10 +44,10 @@ func (a *app) topCommand() *cobra.Command {
 		Long: "Watch the tenants' request rates, spending and nearest limits, and the nodes. Press Ctrl-C to exit.\n" +
 			"In a pipe or with -o, it measures for two seconds and prints once.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if t.rows < 1 || t.rows > 100 {
-				return usageErrorf("--rows %d: expected 1 to 100", t.rows)
+			if t.maxRows < 1 || t.maxRows > 100 {
+				return usageErrorf("--rows %d: expected 1 to 100", t.maxRows)
 			}
-			if width, _ := a.screenSize(); width > 0 && a.output == "" {
+			if width, _ := a.screenSize(); width > 0 && a.outputFlag == "" {
 				return t.runLive(cmd.Context())
 			}
 			if err := t.readFrames(cmd.Context(), 2, func() {}); err != nil {
@@ -60,7 +60,7 @@ func (a *app) topCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&t.tenant, "tenant", "", "limit to this tenant")
-	c.Flags().IntVar(&t.rows, "rows", 20, "maximum number of tenants, busiest first")
+	c.Flags().IntVar(&t.maxRows, "rows", 20, "maximum number of tenants, busiest first")
 	return c
 }
 
@@ -98,7 +98,7 @@ func (t *topView) readFrames(ctx context.Context, frames int, show func()) error
 	defer cancel()
 	silence := time.AfterFunc(topIdleTimeout, cancel)
 	defer silence.Stop()
-	return api.WatchActivity(ctx, wire.ActivityQuery{Tenant: t.tenant, Rows: t.rows, Frames: frames}, func(body io.Reader) error {
+	return api.WatchActivity(ctx, wire.ActivityQuery{Tenant: t.tenant, Rows: t.maxRows, Frames: frames}, func(body io.Reader) error {
 		in := json.NewDecoder(body)
 		for i := range frames {
 			var frame wire.Activity
@@ -119,18 +119,18 @@ func (t *topView) readFrames(ctx context.Context, frames int, show func()) error
 func (t *topView) update(ctx context.Context, api *client.Client, frame wire.Activity) {
 	rates := map[bulkhead.TenantID][]float64{}
 	for _, r := range frame.Tenants {
-		past := append(slices.Clone(t.rates[r.Tenant]), r.Rate)
+		past := append(slices.Clone(t.rateHistory[r.Tenant]), r.Rate)
 		rates[r.Tenant] = past[max(0, len(past)-topHistoryFrames):]
 	}
 	var st wire.ClusterStatus
-	if !t.nodesDenied {
+	if !t.isNodeListDenied {
 		var err error
 		st, err = api.ClusterStatus(ctx)
-		t.nodesDenied = hasStatus(err, http.StatusForbidden)
+		t.isNodeListDenied = hasStatus(err, http.StatusForbidden)
 	}
 	t.Activity = frame
 	t.Nodes = st.Nodes
-	t.rates = rates
+	t.rateHistory = rates
 }
 
 func (t *topView) tenantTable() output.Table {
@@ -142,7 +142,7 @@ func (t *topView) tenantTable() output.Table {
 		}
 		slices.Sort(cost)
 		limit, _ := limitCell(r)
-		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate), fmt.Sprintf("%*s", topHistoryFrames, output.Sparkline(t.rates[r.Tenant])),
+		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate), fmt.Sprintf("%*s", topHistoryFrames, output.Sparkline(t.rateHistory[r.Tenant])),
 			fmt.Sprintf("%5d", r.Requests), fmt.Sprintf("%6d", r.Failed), fmt.Sprintf("%7d", r.Refused), strings.Join(cost, " + "), limit)
 	}
 	return out

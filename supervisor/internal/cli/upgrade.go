@@ -34,7 +34,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 			add := func(name string, f upgradeFinding) {
 				t.Add(name, f.result, f.detail)
 				if f.result == "stop" {
-					a.status = ExitFailure
+					a.exitStatus = ExitFailure
 				}
 			}
 			add("configuration", checkUpgradeConfig(path))

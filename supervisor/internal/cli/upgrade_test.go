@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestUpgradeCheckReportsBlockersAndOrder(t *testing.T) {
+func TestUpgradeCheckReportsBlockersAndNodeOrder(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		change       func(*wire.ClusterStatus)
@@ -25,7 +25,7 @@ func TestUpgradeCheckReportsBlockersAndOrder(t *testing.T) {
 		{func(st *wire.ClusterStatus) { st.FailureTolerance = 0 }, "", "would lose the quorum", cli.ExitFailure},
 		{func(*wire.ClusterStatus) {}, "retired: true\n", "retired", cli.ExitFailure},
 	} {
-		s, _, membership, _ := startMember(t)
+		s, _, membership, _ := startClusterMember(t)
 		s.programs.Version = "v2"
 		membership.UpdateStatus(c.change)
 		if status, out, errs := s.run("upgrade", "--check", "--config", s.tempFile("n.yaml", nodeConfig+c.config)); status != c.status ||
@@ -33,5 +33,5 @@ func TestUpgradeCheckReportsBlockersAndOrder(t *testing.T) {
 			t.Errorf("exit %d, want %d and %q:\n%s%s", status, c.status, c.want, out, errs)
 		}
 	}
-	(&shell{t: t}).fails(cli.ExitUsage, "--check is required", "upgrade")
+	(&shell{t: t}).mustFail(cli.ExitUsage, "--check is required", "upgrade")
 }

@@ -21,27 +21,27 @@ func TestContextSuppliesAddressAndToken(t *testing.T) {
 	s, f := startNode(t)
 	s.env = map[string]string{"XDG_CONFIG_HOME": t.TempDir()}
 	token := s.tempFile("admin.token", admintest.Token)
-	s.ok("context", "add", "prod", "--addr", f.URL, "--token-file", token)
-	s.ok("get", "all")
-	s.ok("context", "add", "gone", "--addr", "http://127.0.0.1:1", "--token-file", token)
-	s.fails(cli.ExitFailure, "nothing is listening at http://127.0.0.1:1", "get", "all")
-	s.ok("context", "use", "prod")
-	s.ok("get", "all")
-	if out := s.ok("context", "list"); !strings.Contains(out, "*        prod") || !strings.Contains(out, "-        gone") {
+	s.mustRun("context", "add", "prod", "--addr", f.URL, "--token-file", token)
+	s.mustRun("get", "all")
+	s.mustRun("context", "add", "gone", "--addr", "http://127.0.0.1:1", "--token-file", token)
+	s.mustFail(cli.ExitFailure, "nothing is listening at http://127.0.0.1:1", "get", "all")
+	s.mustRun("context", "use", "prod")
+	s.mustRun("get", "all")
+	if out := s.mustRun("context", "list"); !strings.Contains(out, "*        prod") || !strings.Contains(out, "-        gone") {
 		t.Errorf("contexts:\n%s", out)
 	}
-	s.fails(cli.ExitUsage, "no admin token", "get", "all", "--addr", f.URL)
+	s.mustFail(cli.ExitUsage, "no admin token", "get", "all", "--addr", f.URL)
 	s.env["BULKHEAD_ADDR"] = f.URL
-	s.fails(cli.ExitUsage, "no admin token", "get", "all")
+	s.mustFail(cli.ExitUsage, "no admin token", "get", "all")
 	s.env["BULKHEAD_TOKEN_FILE"] = token
-	s.ok("get", "all")
+	s.mustRun("get", "all")
 	delete(s.env, "BULKHEAD_ADDR")
 	delete(s.env, "BULKHEAD_TOKEN_FILE")
-	s.ok("context", "remove", "prod")
-	s.fails(cli.ExitUsage, "no admin token", "get", "all")
-	s.fails(cli.ExitFailure, "no context", "context", "use", "prod")
-	s.fails(cli.ExitUsage, "no admin address", "context", "add", "x")
-	s.fails(cli.ExitUsage, "a name may contain only", "context", "add", "../x", "--addr", f.URL)
+	s.mustRun("context", "remove", "prod")
+	s.mustFail(cli.ExitUsage, "no admin token", "get", "all")
+	s.mustFail(cli.ExitFailure, "no context", "context", "use", "prod")
+	s.mustFail(cli.ExitUsage, "no admin address", "context", "add", "x")
+	s.mustFail(cli.ExitUsage, "a name may contain only", "context", "add", "../x", "--addr", f.URL)
 }
 
 func TestTLSMismatchErrorsSuggestFix(t *testing.T) {
@@ -52,19 +52,19 @@ func TestTLSMismatchErrorsSuggestFix(t *testing.T) {
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
 	secure.StartTLS()
 	defer secure.Close()
-	s.fails(cli.ExitFailure, "use https://", "get", "all", "--addr", strings.Replace(secure.URL, "https", "http", 1))
-	s.fails(cli.ExitFailure, "use http://", "get", "all", "--addr", strings.Replace(f.URL, "http", "https", 1))
-	s.fails(cli.ExitFailure, "BULKHEAD_CA_FILE", "get", "all", "--addr", secure.URL)
+	s.mustFail(cli.ExitFailure, "use https://", "get", "all", "--addr", strings.Replace(secure.URL, "https", "http", 1))
+	s.mustFail(cli.ExitFailure, "use http://", "get", "all", "--addr", strings.Replace(f.URL, "http", "https", 1))
+	s.mustFail(cli.ExitFailure, "BULKHEAD_CA_FILE", "get", "all", "--addr", secure.URL)
 	s.env["BULKHEAD_CA_FILE"] = s.tempFile("ca.pem",
 		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
-	s.ok("get", "all", "--addr", secure.URL)
+	s.mustRun("get", "all", "--addr", secure.URL)
 }
 
 func TestTablesFit120Columns(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
-	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod",
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.mustRun("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod",
 		"--service-account", "bot", "--label", strings.Repeat("long ", 12))
 	for _, args := range []string{"key list", "get orphans", "audit coverage", "usage", "logs --tenant acme"} {
 		status, out, errs := s.run(strings.Fields(args)...)
@@ -77,7 +77,7 @@ func TestTablesFit120Columns(t *testing.T) {
 			}
 		}
 	}
-	if out := s.ok("key", "list", "-o", "wide"); !strings.Contains(out, "LABEL") {
+	if out := s.mustRun("key", "list", "-o", "wide"); !strings.Contains(out, "LABEL") {
 		t.Errorf("-o wide:\n%s", out)
 	}
 }
@@ -90,10 +90,10 @@ func TestTyposGetSuggestions(t *testing.T) {
 		"apply " + filepath.Join("configs", "acme.yaml"): "did you mean -f configs/acme.yaml?",
 		"explain Rout": "unknown kind", "explain Route.target": "its fields are targets, order",
 	} {
-		s.fails(cli.ExitUsage, want, strings.Fields(args)...)
+		s.mustFail(cli.ExitUsage, want, strings.Fields(args)...)
 	}
 	s.programs.Version = "v1.2.3"
-	if out := s.ok("--version"); out != "v1.2.3\n" {
+	if out := s.mustRun("--version"); out != "v1.2.3\n" {
 		t.Errorf("--version: %q", out)
 	}
 }

@@ -20,8 +20,8 @@ import (
 
 // usageFlags holds the flags that select and group a usage report.
 type usageFlags struct {
-	from, to, tenant, sort string
-	by                     []string
+	from, to, tenant, sortColumn string
+	groupBy                      []string
 }
 
 func (p *usageFlags) addFlags(c *cobra.Command) {
@@ -31,19 +31,19 @@ func (p *usageFlags) addFlags(c *cobra.Command) {
 }
 
 func (p *usageFlags) addByFlag(c *cobra.Command) {
-	c.Flags().StringSliceVar(&p.by, "by", []string{"tenant"}, "group by any of "+strings.Join(ledger.Dimensions(), ","))
+	c.Flags().StringSliceVar(&p.groupBy, "by", []string{"tenant"}, "group by any of "+strings.Join(ledger.Dimensions(), ","))
 }
 
 // query validates the flags as the node would, and returns the normalized query.
 func (p *usageFlags) query(compare bool) (ledger.Query, error) {
-	for _, name := range p.by {
+	for _, name := range p.groupBy {
 		if slices.Contains(logDimensions(), name) && !slices.Contains(ledger.Dimensions(), name) {
 			return ledger.Query{}, usageErrorf("--by %s is available only from the request log: bulkhead logs --tenant TENANT --by %s",
 				name, name)
 		}
 	}
-	q := ledger.Query{By: p.by, From: p.from, To: p.to, Now: time.Now(),
-		Tenant: bulkhead.TenantID(p.tenant), Sort: p.sort, Compare: compare}
+	q := ledger.Query{By: p.groupBy, From: p.from, To: p.to, Now: time.Now(),
+		Tenant: bulkhead.TenantID(p.tenant), Sort: p.sortColumn, Compare: compare}
 	q, err := q.Normalize()
 	if err != nil {
 		return q, usageErrorf("--%s", bulkhead.AsError(err).Message)
@@ -73,7 +73,7 @@ func (p *usageFlags) comparisonCommand(c *cobra.Command, run func(*cobra.Command
 			return usageErrorf("%s: expected one period (see --help)", cmd.CommandPath())
 		case len(args) == 1:
 			p.from, p.to = args[0], args[0]
-		case !given && !slices.Contains(p.by, "month"):
+		case !given && !slices.Contains(p.groupBy, "month"):
 			p.from, p.to = "month", "month"
 		}
 		q, err := p.query(true)
@@ -90,7 +90,7 @@ func (p *usageFlags) comparisonCommand(c *cobra.Command, run func(*cobra.Command
 
 func (a *app) usageCommand() *cobra.Command {
 	var p usageFlags
-	var v billOptions
+	var v costReportOptions
 	c := p.comparisonCommand(&cobra.Command{
 		Use: "usage [PERIOD]", Short: "Show usage and cost by tenant, compared with the previous period",
 		Long: "Show usage and cost, highest cost first. By default, this month so far is compared with the same days of last month.\n\n" +
@@ -102,11 +102,11 @@ func (a *app) usageCommand() *cobra.Command {
 		if q.Sort == "" && !ledger.IsChronological(q.By) {
 			q.Sort = "cost"
 		}
-		v.sort = q.Sort
+		v.sortColumn = q.Sort
 		return a.fetchAndPrintBill(cmd.Context(), &v, q)
 	})
 	p.addByFlag(c)
-	c.Flags().StringVar(&p.sort, "sort", "", "sort by this numeric column, descending (default: cost, or time if grouped by time)")
+	c.Flags().StringVar(&p.sortColumn, "sort", "", "sort by this numeric column, descending (default: cost, or time if grouped by time)")
 	v.addFlags(c)
 	c.AddCommand(a.usageExplainCommand(), a.usageDigestCommand(),
 		a.usageReportCommand("report", "Print usage for scripts: all time and all columns by default, sorted by group", output.FormatTable),
@@ -116,7 +116,7 @@ func (a *app) usageCommand() *cobra.Command {
 
 func (a *app) usageExplainCommand() *cobra.Command {
 	var p usageFlags
-	var v billOptions
+	var v costReportOptions
 	c := p.comparisonCommand(&cobra.Command{
 		Use: "explain [PERIOD]", Short: "Explain why the cost grew or shrank, largest cause first",
 		Long: "Explain why the cost grew or shrank, largest cause first. By default it compares this month so far with the same days of\n" +
@@ -124,11 +124,11 @@ func (a *app) usageExplainCommand() *cobra.Command {
 			"PERIOD is as for bulkhead usage.",
 	}, func(cmd *cobra.Command, q ledger.Query) error {
 		if a.isTableOutput() {
-			if err := a.fetchAndPrintBill(cmd.Context(), &billOptions{}, q); err != nil {
+			if err := a.fetchAndPrintBill(cmd.Context(), &costReportOptions{}, q); err != nil {
 				return err
 			}
 			if !cmd.Flags().Changed("top") {
-				v.top = 10
+				v.maxRows = 10
 			}
 		}
 		api, err := a.newClient()
@@ -143,7 +143,7 @@ func (a *app) usageExplainCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.printBill(&v, 4, t, rows)
+		return a.printCostReport(&v, 4, t, rows)
 	})
 	v.addFlags(c)
 	return c
@@ -152,7 +152,7 @@ func (a *app) usageExplainCommand() *cobra.Command {
 // usageReportCommand returns usage report or, if defaultFormat is CSV, usage export, which always groups by
 // every dimension.
 func (a *app) usageReportCommand(name, short string, defaultFormat output.Format) *cobra.Command {
-	p := usageFlags{by: ledger.Dimensions()}
+	p := usageFlags{groupBy: ledger.Dimensions()}
 	var fileFormat, out string
 	var utc bool
 	c := &cobra.Command{
@@ -164,7 +164,7 @@ func (a *app) usageReportCommand(name, short string, defaultFormat output.Format
 			if fileFormat != "" && fileFormat != "parquet" {
 				return usageErrorf("--format %s: expected parquet; use -o for csv, json or yaml", fileFormat)
 			}
-			a.output = cmp.Or(a.output, defaultFormat)
+			a.outputFlag = cmp.Or(a.outputFlag, defaultFormat)
 			q, err := p.query(false)
 			if err != nil {
 				return err
@@ -205,24 +205,24 @@ func (a *app) printUsageReport(ctx context.Context, q ledger.Query, asParquet bo
 	}
 	if a.isTableOutput() && len(rows) > 0 {
 		if !ledger.IsChronological(q.By) {
-			if err := a.addTrend(ctx, q, &t); err != nil {
+			if err := a.addCostSparklines(ctx, q, &t); err != nil {
 				return err
 			}
 		}
-		if !a.wide {
+		if !a.showAllColumns {
 			t = t.WithoutZeroColumns(append([]string{"requests", "cost"}, q.By...))
 		}
 	}
 	return a.print(t, rows)
 }
 
-// fetchAndPrintBill runs the report for q and prints it with printBill.
-func (a *app) fetchAndPrintBill(ctx context.Context, v *billOptions, q ledger.Query) error {
+// fetchAndPrintBill runs the report for q and prints it with printCostReport.
+func (a *app) fetchAndPrintBill(ctx context.Context, v *costReportOptions, q ledger.Query) error {
 	t, rows, err := a.fetchUsage(ctx, q)
 	if err != nil {
 		return err
 	}
-	return a.printBill(v, len(q.By), t, rows)
+	return a.printCostReport(v, len(q.By), t, rows)
 }
 
 // fetchUsage runs the report for q on the node, and returns it both as a table and as JSON rows.

@@ -18,26 +18,26 @@ import (
 // maxBillWidth is the maximum line width of a cost table without -o wide.
 const maxBillWidth = 100
 
-// billOptions controls how a cost report is displayed.
-type billOptions struct {
-	top  int
-	plot bool
-	wide bool   // show all columns
-	sort string // the column that the rows are sorted by, if any
+// costReportOptions controls how a cost report is displayed.
+type costReportOptions struct {
+	maxRows        int
+	showBars       bool
+	showAllColumns bool   // show all columns
+	sortColumn     string // the column that the rows are sorted by, if any
 }
 
-func (opts *billOptions) addFlags(c *cobra.Command) {
-	c.Flags().IntVar(&opts.top, "top", 0, "show only this many rows; a table sums up the rest (default: all)")
-	c.Flags().BoolVar(&opts.plot, "plot", false, "draw a bar for the cost of each row")
+func (opts *costReportOptions) addFlags(c *cobra.Command) {
+	c.Flags().IntVar(&opts.maxRows, "top", 0, "show only this many rows; a table sums up the rest (default: all)")
+	c.Flags().BoolVar(&opts.showBars, "plot", false, "draw a bar for the cost of each row")
 }
 
-// printBill prints a cost report whose first numLabels columns are labels. The table format adds totals
+// printCostReport prints a cost report whose first numLabels columns are labels. The table format adds totals
 // and rounds amounts; the other formats print the rows as the node returned them.
-func (a *app) printBill(opts *billOptions, numLabels int, t output.Table, raw []json.RawMessage) error {
-	opts.wide = a.wide
+func (a *app) printCostReport(opts *costReportOptions, numLabels int, t output.Table, raw []json.RawMessage) error {
+	opts.showAllColumns = a.showAllColumns
 	shown := len(t.Rows)
-	if opts.top > 0 {
-		shown = min(shown, opts.top)
+	if opts.maxRows > 0 {
+		shown = min(shown, opts.maxRows)
 	}
 	more := len(t.Rows) - shown
 	if !a.isTableOutput() {
@@ -51,7 +51,7 @@ func (a *app) printBill(opts *billOptions, numLabels int, t output.Table, raw []
 		sums := append(sumRows(&t, fmt.Sprintf("others (%d)", more), numLabels, t.Rows[shown:]), sumRows(&t, "total", numLabels, t.Rows)...)
 		t.Rows = append(t.Rows[:shown:shown], sums...)
 	}
-	return a.print(formatBill(&t, opts, numLabels, shown), nil)
+	return a.print(formatCostReport(&t, opts, numLabels, shown), nil)
 }
 
 // sumRows returns one total row per currency, with label in place of the first numLabels columns. Rows
@@ -92,13 +92,13 @@ func addCells(a, b string) string {
 	return sum
 }
 
-// formatBill prepares a cost report for a terminal. It keeps the most important non-zero columns that fit
+// formatCostReport prepares a cost report for a terminal. It keeps the most important non-zero columns that fit
 // into maxBillWidth and right-aligns numbers. The rows from index numDataRows on are totals.
-func formatBill(t *output.Table, opts *billOptions, numLabels, numDataRows int) output.Table {
+func formatCostReport(t *output.Table, opts *costReportOptions, numLabels, numDataRows int) output.Table {
 	addComparison(t, opts, numLabels, numDataRows)
 	var order []string
 	preferred := []string{
-		"cost", opts.sort, "plot", "change", "%", "currency", "unpriced", "unknown", "unknown_cost", "owner",
+		"cost", opts.sortColumn, "plot", "change", "%", "currency", "unpriced", "unknown", "unknown_cost", "owner",
 		"requests", "input_tokens", "output_tokens",
 	}
 	for _, name := range slices.Concat(t.Columns[:numLabels], preferred, t.Columns) {
@@ -115,7 +115,7 @@ func formatBill(t *output.Table, opts *billOptions, numLabels, numDataRows int) 
 			continue
 		}
 		width := len(name)
-		isShown := i <= numLabels || opts.wide
+		isShown := i <= numLabels || opts.showAllColumns
 		for _, row := range t.Rows {
 			width = max(width, len(row[at]))
 			isShown = isShown || strings.Trim(row[at], "0. ") != ""
@@ -124,7 +124,7 @@ func formatBill(t *output.Table, opts *billOptions, numLabels, numDataRows int) 
 			continue
 		}
 		room -= width
-		if room < 0 && i > numLabels && !opts.wide {
+		if room < 0 && i > numLabels && !opts.showAllColumns {
 			break
 		}
 		room -= len("  ")
@@ -141,7 +141,7 @@ func formatBill(t *output.Table, opts *billOptions, numLabels, numDataRows int) 
 
 // addComparison rounds the amounts in t, and adds columns for the change since the previous period and
 // for the --plot bars.
-func addComparison(t *output.Table, opts *billOptions, numLabels, numDataRows int) {
+func addComparison(t *output.Table, opts *costReportOptions, numLabels, numDataRows int) {
 	cost := slices.Index(t.Columns, "cost")
 	before := slices.Index(t.Columns, "cost_before")
 	maxCost := new(big.Rat)
@@ -174,12 +174,12 @@ func addComparison(t *output.Table, opts *billOptions, numLabels, numDataRows in
 			}
 		}
 		t.Rows[i] = append(row, change, percent)
-		if opts.plot {
+		if opts.showBars {
 			t.Rows[i] = append(t.Rows[i], bar)
 		}
 	}
 	t.Columns = append(t.Columns, "change", "%")
-	if opts.plot {
+	if opts.showBars {
 		t.Columns = append(t.Columns, "plot")
 	}
 }

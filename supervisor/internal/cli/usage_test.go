@@ -16,7 +16,7 @@ import (
 func startNodeWithTeams(t *testing.T) (*shell, *admintest.Fixture) {
 	s, f := startNode(t)
 	for _, team := range []string{"chatbot", "fraud"} {
-		s.ok("apply", "-f", s.tempFile(team+".yaml", fmt.Sprintf(`kind: Tenant
+		s.mustRun("apply", "-f", s.tempFile(team+".yaml", fmt.Sprintf(`kind: Tenant
 metadata: {name: %[1]s}
 spec: {owner: lead@%[1]s.example, cost_center: CC-1}
 ---
@@ -28,7 +28,7 @@ kind: ServiceAccount
 metadata: {name: bot, tenant: %[1]s, project: scoring}
 spec: {owner: dev@%[1]s.example}
 `, team)))
-		s.ok("key", "create", "--tenant", team, "--project", "scoring", "--env", "prod", "--service-account", "bot")
+		s.mustRun("key", "create", "--tenant", team, "--project", "scoring", "--env", "prod", "--service-account", "bot")
 	}
 	return s, f
 }
@@ -94,7 +94,7 @@ MONTH    COST  PLOT                   CHANGE    %  CURRENCY  REQUESTS  INPUT TOK
 total    5.00                                      USD              2          2000            100
 `,
 	} {
-		if out := s.ok(append([]string{"usage"}, strings.Fields(line)...)...); "\n"+trimLines(out) != want {
+		if out := s.mustRun(append([]string{"usage"}, strings.Fields(line)...)...); "\n"+trimLines(out) != want {
 			t.Errorf("usage %s:\n%s", line, out)
 		}
 	}
@@ -106,10 +106,10 @@ total    5.00                                      USD              2          2
 	if _, out, errs := s.run("usage", "2001"); !strings.Contains(errs, "nothing to show") {
 		t.Errorf("output without any usage:\n%s%s", out, errs)
 	}
-	s.fails(cli.ExitUsage, `PERIOD: "someday": expected today`, "usage", "someday")
+	s.mustFail(cli.ExitUsage, `PERIOD: "someday": expected today`, "usage", "someday")
 	for _, bad := range []string{"--to someday", "--today --week", "2026-11 --from 2026-10",
 		"--by minute", "--sort color", "--from 2026-11 --to 2026-10"} {
-		s.fails(cli.ExitUsage, "", append([]string{"usage"}, strings.Fields(bad)...)...)
+		s.mustFail(cli.ExitUsage, "", append([]string{"usage"}, strings.Fields(bad)...)...)
 	}
 }
 
@@ -129,13 +129,13 @@ func TestUsageTableFits100Columns(t *testing.T) {
 		})
 	}
 	for _, by := range []string{"", "tenant", "model", "project,model", "cost_center,provider,hosting"} {
-		out := s.ok("usage", last, "--by", by)
+		out := s.mustRun("usage", last, "--by", by)
 		for line := range strings.Lines(out) {
 			if len(line) > 101 {
 				t.Errorf("by %s: %d characters: %s", by, len(line), line)
 			}
 		}
-		if strings.Contains(out, "WEB SEARCHES") || !strings.Contains(s.ok("usage", last, "--by", by, "-o", "wide"), "WEB SEARCHES") {
+		if strings.Contains(out, "WEB SEARCHES") || !strings.Contains(s.mustRun("usage", last, "--by", by, "-o", "wide"), "WEB SEARCHES") {
 			t.Errorf("by %s:\n%s", by, out)
 		}
 	}
@@ -154,7 +154,7 @@ func TestUsageExplainListsCostDrivers(t *testing.T) {
 	t.Parallel()
 	s, f := startNodeWithTeams(t)
 	last, before := previousMonths()
-	s.ok("apply", "-f", s.tempFile("prices.yaml", `kind: Provider
+	s.mustRun("apply", "-f", s.tempFile("prices.yaml", `kind: Provider
 metadata: {name: main}
 spec: {adapter: openai, base_url: "https://upstream.example"}
 ---
@@ -183,15 +183,15 @@ more requests          fraud    scoring  large  20.00  USD
 longer responses       chatbot  scoring  small   2.00  USD
 total                                           58.00  USD
 `
-	if out := s.ok("usage", "explain", last); "\n"+trimLines(out) != want {
+	if out := s.mustRun("usage", "explain", last); "\n"+trimLines(out) != want {
 		t.Errorf("explain:\n%s", out)
 	}
-	if out := s.ok("usage", "explain", last, "--tenant", "chatbot", "-o",
+	if out := s.mustRun("usage", "explain", last, "--tenant", "chatbot", "-o",
 		"csv"); out != "cause,tenant,project,model,cost,currency\nlonger responses,chatbot,scoring,small,2.00,USD\n" {
 		t.Errorf("csv:\n%s", out)
 	}
-	if out := s.ok("usage", "explain", "2022-W03", "-o", "csv"); out != "cause,tenant,project,model,cost,currency\n" {
+	if out := s.mustRun("usage", "explain", "2022-W03", "-o", "csv"); out != "cause,tenant,project,model,cost,currency\n" {
 		t.Errorf("nothing:\n%s", out)
 	}
-	s.ok("usage", "explain")
+	s.mustRun("usage", "explain")
 }

@@ -13,9 +13,9 @@ import (
 // maxTrendDays is the number of days that a report's sparkline covers at most.
 const maxTrendDays = 31
 
-// addTrend adds a sparkline of the daily cost to each row of t, the report for q. All sparklines cover the
+// addCostSparklines adds a sparkline of the daily cost to each row of t, the report for q. All sparklines cover the
 // same days, ending with the last day that has any usage.
-func (a *app) addTrend(ctx context.Context, q ledger.Query, t *output.Table) error {
+func (a *app) addCostSparklines(ctx context.Context, q ledger.Query, t *output.Table) error {
 	numLabels := len(q.By)
 	q.By = append(slices.Clone(q.By), "day")
 	daily, _, err := a.fetchUsage(ctx, q)

@@ -19,7 +19,7 @@ import (
 )
 
 func (a *app) weightsCommand() *cobra.Command {
-	return newGroup("weights", "Manage the weight files of hosted models",
+	return newCommandGroup("weights", "Manage the weight files of hosted models",
 		a.weightsAddCommand(), a.weightsListCommand(), a.weightsRemoveCommand())
 }
 

@@ -30,7 +30,7 @@ func tinyModel() string {
 func TestWeightsUploadSkipsExistingFiles(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.ok("apply", "-f",
+	s.mustRun("apply", "-f",
 		s.tempFile("acme.yaml", "kind: Tenant\nmetadata: {name: acme}\nspec: {owner: owner@bank.example, cost_center: CC-1}\n"))
 	dir := modelDir(t, map[string]string{"model.safetensors": tinyModel(), "config.json": "{}"})
 	s.isTerminal = true
@@ -54,8 +54,8 @@ func TestWeightsUploadSkipsExistingFiles(t *testing.T) {
 		t.Errorf("stored %v, %v", stored, err)
 	}
 	expectRows(t, s.csvRows("weights", "list"), "Weights|acme||tiny|2 files, 1 MiB")
-	s.fails(cli.ExitFailure, "There is no Weights tiny", "weights", "remove", "tiny")
-	s.ok("weights", "remove", "tiny", "--tenant", "acme")
+	s.mustFail(cli.ExitFailure, "There is no Weights tiny", "weights", "remove", "tiny")
+	s.mustRun("weights", "remove", "tiny", "--tenant", "acme")
 	expectRows(t, s.csvRows("get", "weights"))
 }
 
@@ -80,10 +80,10 @@ func TestInvalidWeightFilesAreListedAndNotUploaded(t *testing.T) {
 			t.Errorf("not said: %s\n%s", want, errs)
 		}
 	}
-	s.fails(cli.ExitUsage, "--reason is required", "weights", "add", "tiny", dir)
-	s.fails(cli.ExitUsage, "expected NAME PATH...", "weights", "add", "Bad Name", dir, "--reason", "a test")
-	s.fails(cli.ExitFailure, "no such file", "weights", "add", "tiny", "/nonexistent", "--reason", "a test")
-	s.fails(cli.ExitFailure, "is empty", "weights", "add", "tiny", t.TempDir(), "--reason", "a test")
+	s.mustFail(cli.ExitUsage, "--reason is required", "weights", "add", "tiny", dir)
+	s.mustFail(cli.ExitUsage, "expected NAME PATH...", "weights", "add", "Bad Name", dir, "--reason", "a test")
+	s.mustFail(cli.ExitFailure, "no such file", "weights", "add", "tiny", "/nonexistent", "--reason", "a test")
+	s.mustFail(cli.ExitFailure, "is empty", "weights", "add", "tiny", t.TempDir(), "--reason", "a test")
 	if stored, err := os.ReadDir(f.WeightsDir); err != nil || len(stored) > 0 {
 		t.Errorf("stored %v, %v", stored, err)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// action describes a form and how its submission is handled. Exactly one of run and buildObjects is set.
-type action struct {
+// formAction describes a form and how its submission is handled. Exactly one of run and buildObjects is set.
+type formAction struct {
 	Name         string // the last element of its URL path, and the name of the template with its fields
 	Title        string
 	Parent       string // name of the page that links to it, and to which the user returns
@@ -29,8 +29,8 @@ type action struct {
 	buildObjects func(*pageContext) ([]manifest.Object, error)
 }
 
-// actions lists all forms of the console.
-var actions = []action{
+// formActions lists all forms of the console.
+var formActions = []formAction{
 	{Name: "create-tenant", Title: "Create a tenant", Parent: "tenant", buildObjects: newTenantObjects},
 	{Name: "set-limits", Title: "Change limits", Parent: "tenant", buildObjects: tenantWithNewLimits},
 	{Name: "edit-policy", Title: "Apply a policy", Parent: "policies", buildObjects: parseManifestField},
@@ -60,23 +60,23 @@ var actions = []action{
 }
 
 // HasPlan reports whether submitting the form first shows a plan.
-func (a action) HasPlan() bool { return a.buildObjects != nil }
+func (a formAction) HasPlan() bool { return a.buildObjects != nil }
 
-// setCurrent makes the action available to the templates that p renders.
-func (a action) setCurrent(p *pageContext) {
+// exposeToTemplates makes the action available to the templates that p renders.
+func (a formAction) exposeToTemplates(p *pageContext) {
 	p.Action = &a
 	p.Page = page{Title: a.Title, Parent: a.Parent}
 }
 
 // serveForm renders the action's empty form.
-func (a action) serveForm(p *pageContext) error {
-	a.setCurrent(p)
+func (a formAction) serveForm(p *pageContext) error {
+	a.exposeToTemplates(p)
 	return p.render(http.StatusOK, a.Name, "form")
 }
 
 // submit executes the action. If that fails, it renders the form again with the submitted values and the error.
-func (a action) submit(p *pageContext) error {
-	a.setCurrent(p)
+func (a formAction) submit(p *pageContext) error {
+	a.exposeToTemplates(p)
 	var err error
 	if a.HasPlan() {
 		err = a.planOrApply(p)
@@ -96,7 +96,7 @@ func (a action) submit(p *pageContext) error {
 }
 
 // execute runs an action that has no plan, provided that the user has confirmed it where required.
-func (a action) execute(p *pageContext) error {
+func (a formAction) execute(p *pageContext) error {
 	if a.ConfirmField != "" && p.Param("confirm") != p.Param(a.ConfirmField) {
 		return notConfirmedError(p.Param(a.ConfirmField))
 	}
@@ -118,7 +118,7 @@ func notConfirmedError(name string) error {
 
 // planOrApply applies the form's manifests if the form carries the digest of their plan and the user has typed
 // the name of the first object. Otherwise, or if the plan has changed since, it shows the current plan.
-func (a action) planOrApply(p *pageContext) error {
+func (a formAction) planOrApply(p *pageContext) error {
 	objects, err := a.buildObjects(p)
 	if err != nil {
 		return err

@@ -16,39 +16,39 @@ func TestLimitsChangeOnlyAfterThePlanIsConfirmed(t *testing.T) {
 	b, owner := f.signIn("admin"), f.signIn("owner")
 	const raise = "set-limits?tenant=fraud&revision=1&daily_cost=555.00"
 
-	plan := b.expect(200, b.post(raise), "400.00", "555.00")
-	b.expect(422, b.confirmation(plan, "support"), "type fraud")
-	b.expect(422, b.post(raise, "burst", "many"), "not a whole number", "555.00")
-	owner.expect(403, owner.confirmation(plan, "fraud"))
-	b.expect(200, b.get(raise+"&confirm=fraud"))
-	b.expect(200, b.post(raise, "confirm", "fraud"), "This is the plan") // The digest is missing.
-	b.expect(200, b.get("set-limits?tenant=fraud"), `value="400.00"`)
+	plan := b.expect(200, b.newPostRequest(raise), "400.00", "555.00")
+	b.expect(422, b.newConfirmRequest(plan, "support"), "type fraud")
+	b.expect(422, b.newPostRequest(raise, "burst", "many"), "not a whole number", "555.00")
+	owner.expect(403, owner.newConfirmRequest(plan, "fraud"))
+	b.expect(200, b.newGetRequest(raise+"&confirm=fraud"))
+	b.expect(200, b.newPostRequest(raise, "confirm", "fraud"), "This is the plan") // The digest is missing.
+	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `value="400.00"`)
 
-	b.expect(303, b.confirmation(plan, "fraud"))
-	b.expect(303, b.confirmation(plan, "fraud"))       // Submitting the form again is harmless.
-	b.expect(409, b.post(raise, "daily_cost", "1.00")) // The form shows an old revision.
-	b.expect(200, b.get("set-limits?tenant=fraud"), `value="555.00"`)
+	b.expect(303, b.newConfirmRequest(plan, "fraud"))
+	b.expect(303, b.newConfirmRequest(plan, "fraud"))            // Submitting the form again is harmless.
+	b.expect(409, b.newPostRequest(raise, "daily_cost", "1.00")) // The form shows an old revision.
+	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `value="555.00"`)
 }
 
 func TestLimitsFormReplacesOnlyTheLimits(t *testing.T) {
 	b := newFixture(t).signIn("admin")
-	b.expect(422, b.post("set-limits?tenant=fraud", "daily_cost", `1", tokens: "5`))
+	b.expect(422, b.newPostRequest("set-limits?tenant=fraud", "daily_cost", `1", tokens: "5`))
 
-	b.applyPlan(b.post("set-limits?tenant=fraud&burst=7&requests_per_minute=60&monthly_tokens=2000000"), "fraud")
-	b.expect(200, b.get("set-limits?tenant=fraud"), `value="7"`, `value="2000000"`, "!400.00")
+	b.applyPlan(b.newPostRequest("set-limits?tenant=fraud&burst=7&requests_per_minute=60&monthly_tokens=2000000"), "fraud")
+	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `value="7"`, `value="2000000"`, "!400.00")
 
-	b.applyPlan(b.post("set-limits?tenant=fraud"), "fraud")
-	b.expect(200, b.get("set-limits?tenant=fraud"), `!value="7"`)
-	b.expect(200, b.get("tenant?tenant=fraud"), "Fraud prevention")
+	b.applyPlan(b.newPostRequest("set-limits?tenant=fraud"), "fraud")
+	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `!value="7"`)
+	b.expect(200, b.newGetRequest("tenant?tenant=fraud"), "Fraud prevention")
 }
 
 func TestNewTenantIsReadyForKeys(t *testing.T) {
 	b := newFixture(t).signIn("admin")
-	b.expect(404, b.get("tenant?tenant=new"))
+	b.expect(404, b.newGetRequest("tenant?tenant=new"))
 
-	b.applyPlan(b.post("create-tenant?name=new&owner=o@bank.example&cost_center=7&project=app&account=bot"), "new")
-	b.expect(200, b.post("create-key?tenant=new&account=app/bot&env=prod&seconds=86400"), "expires <time")
-	b.expect(409, b.post("create-tenant", "name", "fraud"), "already exists")
+	b.applyPlan(b.newPostRequest("create-tenant?name=new&owner=o@bank.example&cost_center=7&project=app&account=bot"), "new")
+	b.expect(200, b.newPostRequest("create-key?tenant=new&account=app/bot&env=prod&seconds=86400"), "expires <time")
+	b.expect(409, b.newPostRequest("create-tenant", "name", "fraud"), "already exists")
 }
 
 // policyManifest returns a policy named few that allows one model, with a browser's line endings.
@@ -64,15 +64,15 @@ func TestChangedPlanIsShownAgainInsteadOfApplied(t *testing.T) {
 		return policy.Spec.(*manifest.Policy).Models[0]
 	}
 
-	createPlan := b.expect(200, b.post("edit-policy", "document", policyManifest("fraud", "private")), ">create<")
-	colleague.applyPlan(colleague.post("edit-policy", "document", policyManifest("fraud", "fast")), "few")
+	createPlan := b.expect(200, b.newPostRequest("edit-policy", "document", policyManifest("fraud", "private")), ">create<")
+	colleague.applyPlan(colleague.newPostRequest("edit-policy", "document", policyManifest("fraud", "fast")), "few")
 
-	updatePlan := b.expect(409, b.confirmation(createPlan, "few"), "no longer the one that was confirmed", ">update<")
+	updatePlan := b.expect(409, b.newConfirmRequest(createPlan, "few"), "no longer the one that was confirmed", ">update<")
 	if got := allowedModel(); got != "fast" {
 		t.Fatalf("the policy allows %s, so a plan that the user had not seen overwrote it", got)
 	}
 
-	b.expect(303, b.confirmation(updatePlan, "few"))
+	b.expect(303, b.newConfirmRequest(updatePlan, "few"))
 	if got := allowedModel(); got != "private" {
 		t.Errorf("the policy allows %s after the new plan was confirmed, want private", got)
 	}
@@ -80,31 +80,31 @@ func TestChangedPlanIsShownAgainInsteadOfApplied(t *testing.T) {
 
 func TestManifestEditorRejectsOtherTenantsAndCredentials(t *testing.T) {
 	b := newFixture(t).signIn("owner")
-	b.expect(200, b.get("edit-policy?kind=Policy&id=cards"), "profile: pci")
-	b.applyPlan(b.post("edit-policy", "document", policyManifest("fraud", "private")), "few")
-	b.expect(200, b.get("policies"), "few", "private")
+	b.expect(200, b.newGetRequest("edit-policy?kind=Policy&id=cards"), "profile: pci")
+	b.applyPlan(b.newPostRequest("edit-policy", "document", policyManifest("fraud", "private")), "few")
+	b.expect(200, b.newGetRequest("policies"), "few", "private")
 
-	b.expect(404, b.post("edit-policy", "document", policyManifest("support", "fast")))
+	b.expect(404, b.newPostRequest("edit-policy", "document", policyManifest("support", "fast")))
 	const provider = `
 kind: Provider
 metadata: {name: p, tenant: fraud}
 spec: {adapter: openai, base_url: 'https://x.example', credential: {env: HOME}}`
-	b.expect(422, b.post("edit-route", "document", provider), "set credentials with")
+	b.expect(422, b.newPostRequest("edit-route", "document", provider), "set credentials with")
 }
 
 func TestKeyIsShownOnlyOnce(t *testing.T) {
 	b := newFixture(t).signIn("owner")
 	const create = "create-key?account=scoring/backend&env=test&idempotency_key=ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-	created := regexp.MustCompile(`"(bh_\w+)"> <small>(key_\w+)`).FindStringSubmatch(b.expect(200, b.post(create)).Body.String())
+	created := regexp.MustCompile(`"(bh_\w+)"> <small>(key_\w+)`).FindStringSubmatch(b.expect(200, b.newPostRequest(create)).Body.String())
 	secret, id := created[1], created[2]
-	b.expect(409, b.post(create), "!"+secret)
+	b.expect(409, b.newPostRequest(create), "!"+secret)
 
-	b.expect(422, b.post("revoke-key", "id", id))
-	b.expect(200, b.post("rotate-key", "id", id, "confirm", id, "seconds", 3600), `"bh_`, "!"+secret)
-	b.expect(200, b.get("keys"), id, "Rotated keys", "!"+secret)
+	b.expect(422, b.newPostRequest("revoke-key", "id", id))
+	b.expect(200, b.newPostRequest("rotate-key", "id", id, "confirm", id, "seconds", 3600), `"bh_`, "!"+secret)
+	b.expect(200, b.newGetRequest("keys"), id, "Rotated keys", "!"+secret)
 
-	b.expect(303, b.post("revoke-key", "id", id, "confirm", id))
-	b.expect(200, b.get("keys"), "!"+id)
+	b.expect(303, b.newPostRequest("revoke-key", "id", id, "confirm", id))
+	b.expect(200, b.newGetRequest("keys"), "!"+id)
 }
 
 func TestOperatorActionsRequireThePlatformAdminRole(t *testing.T) {
@@ -117,22 +117,22 @@ func TestOperatorActionsRequireThePlatformAdminRole(t *testing.T) {
 		{"undrain-node?id=n2", "cluster", "!Draining n2"},
 		{"ack-alert?tenant=support&id=a1&reason=known", "overview", "No open alerts"},
 	} {
-		b.expect(200, b.get(tt.form))
-		auditor.expect(403, auditor.post(tt.form))
-		b.expect(303, b.post(tt.form))
-		b.expect(200, b.get(tt.resultPage), tt.wantText)
+		b.expect(200, b.newGetRequest(tt.form))
+		auditor.expect(403, auditor.newPostRequest(tt.form))
+		b.expect(303, b.newPostRequest(tt.form))
+		b.expect(200, b.newGetRequest(tt.resultPage), tt.wantText)
 	}
 }
 
 func TestAuditorCanVerifyAuditLogAndStatement(t *testing.T) {
 	f := newFixture(t).withSampleData()
 	b := f.signIn("tenant-auditor")
-	b.expect(200, b.post("verify-audit"), "is intact", "tenant/fraud", "!support")
+	b.expect(200, b.newPostRequest("verify-audit"), "is intact", "tenant/fraud", "!support")
 
-	downloaded := b.expect(200, b.get("statement.note?month="+f.closedMonth)).Body.String()
+	downloaded := b.expect(200, b.newGetRequest("statement.note?month="+f.closedMonth)).Body.String()
 	pasted := strings.ReplaceAll(downloaded, "\n", "\r\n")
-	b.expect(200, b.post("verify-statement", "note", pasted), "Verified", "812.34")
-	b.expect(422, b.post("verify-statement", "note", strings.Replace(pasted, "812.34", "812.33", 1)), "is not valid")
+	b.expect(200, b.newPostRequest("verify-statement", "note", pasted), "Verified", "812.34")
+	b.expect(422, b.newPostRequest("verify-statement", "note", strings.Replace(pasted, "812.34", "812.33", 1)), "is not valid")
 }
 
 // A live view must also leave only one audit record and must not wake the workers of idle tenants.
@@ -145,7 +145,7 @@ func TestLiveViewStreamsMatchingRequestsUntilSignOut(t *testing.T) {
 			b := f.signIn(user)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
-			events := bufio.NewScanner(f.openStream(f.console, b.get("live?model=fast").WithContext(ctx)).Body)
+			events := bufio.NewScanner(f.openStream(f.console, b.newGetRequest("live?model=fast").WithContext(ctx)).Body)
 
 			// Each round records one request that matches the filter and one that does not.
 			nextRound := func() (matchingID, row string) {
@@ -171,7 +171,7 @@ func TestLiveViewStreamsMatchingRequestsUntilSignOut(t *testing.T) {
 				t.Errorf("an idle worker was queried %d times", n)
 			}
 
-			b.expect(303, b.post("sign-out"))
+			b.expect(303, b.newPostRequest("sign-out"))
 			if _, row := nextRound(); row != "" || ctx.Err() != nil {
 				t.Errorf("after the sign-out: row %q, error %v", row, ctx.Err())
 			}
@@ -182,16 +182,16 @@ func TestLiveViewStreamsMatchingRequestsUntilSignOut(t *testing.T) {
 // countAuditRecords returns how many records with the given action the audit page shows.
 func (b *fakeBrowser) countAuditRecords(action string) int {
 	b.t.Helper()
-	return strings.Count(b.expect(200, b.get("audit?all=true&action="+action)).Body.String(), "<data")
+	return strings.Count(b.expect(200, b.newGetRequest("audit?all=true&action="+action)).Body.String(), "<data")
 }
 
 func TestErrorsCiteLineNumbersOnlyForTypedManifests(t *testing.T) {
 	b := newFixture(t).signIn("admin")
-	b.expect(422, b.post("set-limits?tenant=fraud", "daily_cost", "-1"), "must not be negative", "!form:")
-	b.expect(422, b.post("edit-policy?tenant=fraud", "document", "a: ["), "form:2")
+	b.expect(422, b.newPostRequest("set-limits?tenant=fraud", "daily_cost", "-1"), "must not be negative", "!form:")
+	b.expect(422, b.newPostRequest("edit-policy?tenant=fraud", "document", "a: ["), "form:2")
 }
 
 func TestKeyFormOffersOnlyExistingEnvironments(t *testing.T) {
 	b := newFixture(t).signIn("user")
-	b.expect(200, b.get("create-key"), ">test<", ">prod<", "!>sandbox<")
+	b.expect(200, b.newGetRequest("create-key"), ">test<", ">prod<", "!>sandbox<")
 }

@@ -23,61 +23,63 @@ type jsonObject = map[string]any
 // templateAPI lets templates read from the admin API. Its methods cover the selected tenant, or all visible
 // tenants if none is selected, and return decoded JSON. An error aborts the template, and the browser gets
 // the API's status.
-type templateAPI struct{ p *pageContext }
+type templateAPI struct{ page *pageContext }
 
 // API returns the methods with which templates read from the admin API.
 func (p *pageContext) API() templateAPI { return templateAPI{p} }
 
 // Overview returns a wire.Overview.
 func (a templateAPI) Overview() (any, error) {
-	return asJSON(a.p.client().Overview(a.p.ctx(), a.p.Tenant))
+	return asJSON(a.page.client().Overview(a.page.ctx(), a.page.Tenant))
 }
 
 // Latency returns a wire.Latency.
 func (a templateAPI) Latency() (any, error) {
-	return asJSON(a.p.client().Latency(a.p.ctx(), a.p.Tenant))
+	return asJSON(a.page.client().Latency(a.page.ctx(), a.page.Tenant))
 }
 
 // Alerts returns a list of wire.Alert.
 func (a templateAPI) Alerts() (any, error) {
-	return asJSON(a.p.client().ListAlerts(a.p.ctx(), a.p.Tenant))
+	return asJSON(a.page.client().ListAlerts(a.page.ctx(), a.page.Tenant))
 }
 
 // Keys returns a wire.Keys.
 func (a templateAPI) Keys() (any, error) {
-	return asJSON(a.p.client().ListKeys(a.p.ctx(), a.p.Tenant))
+	return asJSON(a.page.client().ListKeys(a.page.ctx(), a.page.Tenant))
 }
 
 // Rotations returns a wire.Rotations.
 func (a templateAPI) Rotations() (any, error) {
-	return asJSON(a.p.client().ListRotations(a.p.ctx(), a.p.Tenant))
+	return asJSON(a.page.client().ListRotations(a.page.ctx(), a.page.Tenant))
 }
 
 // Grants returns a wire.Grants.
 func (a templateAPI) Grants() (any, error) {
-	return asJSON(a.p.client().ListGrants(a.p.ctx(), a.p.Tenant))
+	return asJSON(a.page.client().ListGrants(a.page.ctx(), a.page.Tenant))
 }
 
 // Statements returns a list of wire.ClosedMonth.
 func (a templateAPI) Statements() (any, error) {
-	return asJSON(a.p.client().ListStatements(a.p.ctx(), a.p.Tenant))
+	return asJSON(a.page.client().ListStatements(a.page.ctx(), a.page.Tenant))
 }
 
 // Slices returns a wire.Slices.
 func (a templateAPI) Slices() (any, error) {
-	return asJSON(a.p.client().ListSlices(a.p.ctx(), a.p.Tenant))
+	return asJSON(a.page.client().ListSlices(a.page.ctx(), a.page.Tenant))
 }
 
 // GPUs returns a wire.Hardware.
-func (a templateAPI) GPUs() (any, error) { return asJSON(a.p.client().ListGPUs(a.p.ctx())) }
+func (a templateAPI) GPUs() (any, error) { return asJSON(a.page.client().ListGPUs(a.page.ctx())) }
 
 // Cluster returns a wire.ClusterStatus.
-func (a templateAPI) Cluster() (any, error) { return asJSON(a.p.client().ClusterStatus(a.p.ctx())) }
+func (a templateAPI) Cluster() (any, error) {
+	return asJSON(a.page.client().ClusterStatus(a.page.ctx()))
+}
 
 // Tenants returns the wire.Tenants that the parameters search and after select.
 func (a templateAPI) Tenants() (any, error) {
-	query := wire.TenantsQuery{Search: a.p.Param("search"), After: a.p.Param("after"), Limit: pageSize}
-	return asJSON(a.p.client().ListTenants(a.p.ctx(), query))
+	query := wire.TenantsQuery{Search: a.page.Param("search"), After: a.page.Param("after"), Limit: pageSize}
+	return asJSON(a.page.client().ListTenants(a.page.ctx(), query))
 }
 
 // Usage returns the usage since the start of the period from, grouped by the comma-separated dimensions in by.
@@ -96,32 +98,32 @@ func (a templateAPI) HourlyUsage() (any, error) {
 }
 
 func (a templateAPI) usageReport(from string, query wire.UsageQuery) (any, error) {
-	query.UsageFilter = wire.UsageFilter{Tenant: a.p.Tenant, From: from}
-	return asJSON(a.p.client().UsageReport(a.p.ctx(), query))
+	query.UsageFilter = wire.UsageFilter{Tenant: a.page.Tenant, From: from}
+	return asJSON(a.page.client().UsageReport(a.page.ctx(), query))
 }
 
 // AuditRecords returns the audit records that the parameters all, actor, action and before select.
 func (a templateAPI) AuditRecords() ([]any, error) {
-	before, err := a.p.beforeParam()
+	before, err := a.page.beforeSeqParam()
 	if err != nil {
 		return nil, err
 	}
 	query := wire.AuditQuery{
-		AuditLogQuery: wire.AuditLogQuery{Tenant: a.p.Tenant},
-		Changes:       a.p.Param("all") == "",
-		Actor:         a.p.Param("actor"),
-		Action:        a.p.Param("action"),
+		AuditLogQuery: wire.AuditLogQuery{Tenant: a.page.Tenant},
+		Changes:       a.page.Param("all") == "",
+		Actor:         a.page.Param("actor"),
+		Action:        a.page.Param("action"),
 		Before:        before,
 		Limit:         pageSize,
 	}
 
 	var records []any
-	err = a.p.client().SearchAudit(a.p.ctx(), query, collectJSONLines(&records))
+	err = a.page.client().SearchAudit(a.page.ctx(), query, collectJSONLines(&records))
 	return records, err
 }
 
-// beforeParam returns the parameter before, the sequence number below which a page of a log starts, or 0.
-func (p *pageContext) beforeParam() (uint64, error) {
+// beforeSeqParam returns the parameter before, the sequence number below which a page of a log starts, or 0.
+func (p *pageContext) beforeSeqParam() (uint64, error) {
 	before, err := strconv.ParseUint(cmp.Or(p.Param("before"), "0"), 10, 64)
 	if err != nil {
 		return 0, userError(http.StatusUnprocessableEntity, "%.40q is not a sequence number.", p.Param("before"))
@@ -151,45 +153,45 @@ func (a templateAPI) TryCluster() optionalResult { return newOptionalResult(a.Cl
 
 // TryWorker returns a wire.Worker.
 func (a templateAPI) TryWorker() optionalResult {
-	return newOptionalResult(asJSON(a.p.client().Worker(a.p.ctx(), a.p.Tenant)))
+	return newOptionalResult(asJSON(a.page.client().Worker(a.page.ctx(), a.page.Tenant)))
 }
 
 // TryLimits returns a list of control.LimitStatus.
 func (a templateAPI) TryLimits() optionalResult {
-	return newOptionalResult(asJSON(a.p.client().Limits(a.p.ctx(), wire.LimitsQuery{Tenant: a.p.Tenant})))
+	return newOptionalResult(asJSON(a.page.client().Limits(a.page.ctx(), wire.LimitsQuery{Tenant: a.page.Tenant})))
 }
 
 // TryModels returns a wire.HostedModels.
 func (a templateAPI) TryModels() optionalResult {
-	return newOptionalResult(asJSON(a.p.client().ListModels(a.p.ctx(), a.p.Tenant)))
+	return newOptionalResult(asJSON(a.page.client().ListModels(a.page.ctx(), a.page.Tenant)))
 }
 
 // Objects returns the objects of one kind.
 func (a templateAPI) Objects(kind string) (any, error) {
-	list, err := a.p.client().ListObjects(a.p.ctx(), wire.ObjectsQuery{Kind: kind, Tenant: a.p.Tenant})
+	list, err := a.page.client().ListObjects(a.page.ctx(), wire.ObjectsQuery{Kind: kind, Tenant: a.page.Tenant})
 	return asJSON(list.Objects, err)
 }
 
 // EffectiveObjects is like Objects, but appends the platform's objects if the user may see them.
 func (a templateAPI) EffectiveObjects(kind string) (any, error) {
-	if a.p.Tenant == "" || len(a.p.Me.Platform) == 0 {
+	if a.page.Tenant == "" || len(a.page.Me.Platform) == 0 {
 		return a.Objects(kind)
 	}
-	list, err := a.p.client().ListObjects(a.p.ctx(), wire.ObjectsQuery{Kind: kind})
-	return asJSON(slices.Concat(ownedBy(a.p.Tenant, list.Objects), ownedBy("", list.Objects)), err)
+	list, err := a.page.client().ListObjects(a.page.ctx(), wire.ObjectsQuery{Kind: kind})
+	return asJSON(slices.Concat(objectsOwnedBy(a.page.Tenant, list.Objects), objectsOwnedBy("", list.Objects)), err)
 }
 
 // TenantObject returns the Tenant object of the selected tenant.
-func (a templateAPI) TenantObject() (any, error) { return asJSON(a.p.tenantObject()) }
+func (a templateAPI) TenantObject() (any, error) { return asJSON(a.page.tenantObject()) }
 
 // ObjectYAML returns the manifest of one object, or "" if it does not exist.
 func (a templateAPI) ObjectYAML(kind, name string) (string, error) {
-	list, err := a.p.client().ListObjects(a.p.ctx(), wire.ObjectsQuery{Kind: kind, Tenant: a.p.Tenant, Name: name})
+	list, err := a.page.client().ListObjects(a.page.ctx(), wire.ObjectsQuery{Kind: kind, Tenant: a.page.Tenant, Name: name})
 	if err != nil {
 		return "", err
 	}
 	var out strings.Builder
-	err = documents.Write(&out, ownedBy(a.p.Tenant, list.Objects))
+	err = documents.Write(&out, objectsOwnedBy(a.page.Tenant, list.Objects))
 	return out.String(), err
 }
 
@@ -207,8 +209,8 @@ func (p *pageContext) tenantObject() (manifest.Object, error) {
 	return manifest.Object{}, userError(http.StatusNotFound, "There is no such tenant.")
 }
 
-// ownedBy returns the objects of tenant, or those of the platform if tenant is empty.
-func ownedBy(tenant string, objects []manifest.Object) []manifest.Object {
+// objectsOwnedBy returns the objects of tenant, or those of the platform if tenant is empty.
+func objectsOwnedBy(tenant string, objects []manifest.Object) []manifest.Object {
 	var owned []manifest.Object
 	for _, object := range objects {
 		if string(object.Tenant) == tenant {

@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestBrowser runs scripts/compat/browser/screens.mjs, which checks every page in Chromium and takes the
+// TestEveryPageRendersInChromium runs scripts/compat/browser/screens.mjs, which checks every page in Chromium and takes the
 // screenshots for the documentation.
-func TestBrowser(t *testing.T) {
+func TestEveryPageRendersInChromium(t *testing.T) {
 	if os.Getenv("BROWSER_SHOTS") == "" {
 		t.Skip("needs Chromium and Node: run make browser")
 	}
@@ -26,7 +26,7 @@ func TestBrowser(t *testing.T) {
 	}
 	f.withSampleData()
 
-	node := exec.CommandContext(t.Context(), "node", "../../../scripts/compat/browser/screens.mjs", f.url, f.sampleRequest, f.closedMonth)
+	node := exec.CommandContext(t.Context(), "node", "../../../scripts/compat/browser/screens.mjs", f.url, f.sampleRequestID, f.closedMonth)
 	node.Stdout, node.Stderr = os.Stdout, os.Stderr
 	f.requireNoError(node.Run())
 }
@@ -34,7 +34,7 @@ func TestBrowser(t *testing.T) {
 // monthOfUsage returns 30 days of receipts by tenant. Costs follow a daily cycle and drop on weekends, so that the
 // charts look realistic, and every 13th request fails.
 func (f *fixture) monthOfUsage() map[bulkhead.TenantID][]receipt.Receipt {
-	teams := slices.Sorted(maps.Keys(f.keys))
+	teams := slices.Sorted(maps.Keys(f.keysByProject))
 	teamWeights := []int64{4, 9, 2, 6, 3, 9, 12}
 	failures := []bulkhead.Outcome{"failed", "timed_out", "failed", "cancelled"}
 

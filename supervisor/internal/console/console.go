@@ -33,9 +33,9 @@ const (
 	maxSignInFormBytes = 8 << 10  // the sign-in form, which needs no session
 	maxJSONLinesBytes  = 64 << 20 // a streamed response of the API, which may come from an untrusted worker
 
-	browserTimeout = 30 * time.Second // limits sending a form and receiving a response
-	pageTimeout    = 30 * time.Second // limits the API calls of one page
-	actionTimeout  = 5 * time.Minute  // limits the API calls of one action
+	browserIOTimeout = 30 * time.Second // limits sending a form and receiving a response
+	pageTimeout      = 30 * time.Second // limits the API calls of one page
+	actionTimeout    = 5 * time.Minute  // limits the API calls of one action
 )
 
 // Config configures a Console. All fields except Providers are required.
@@ -113,7 +113,7 @@ func (c *Console) registerPages() {
 	for _, page := range pages {
 		c.handleSignedIn(http.MethodGet, page.Name, pageTimeout, page.serve)
 	}
-	for _, action := range actions {
+	for _, action := range formActions {
 		c.handleSignedIn(http.MethodGet, action.Name, pageTimeout, action.serveForm)
 		c.handleSignedIn(http.MethodPost, action.Name, actionTimeout, action.submit)
 	}
@@ -165,7 +165,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // writeResponse writes a complete response. It never compresses the response to a form, which may contain a
 // secret next to text that an attacker chose (the BREACH attack).
 func writeResponse(w http.ResponseWriter, r *http.Request, status int, mediaType string, body []byte) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(browserTimeout)) // It fails only without a connection.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(browserIOTimeout)) // It fails only without a connection.
 	w.Header().Set("Content-Type", mediaType+"; charset=utf-8")
 	w.Header().Set("Vary", "Accept-Encoding")
 

@@ -28,19 +28,19 @@ const pageSize = 50
 // pageContext holds the state of one request from a browser. It is the data of every template, so templates
 // refer to its exported fields and methods by name.
 type pageContext struct {
-	console   *Console
-	w         http.ResponseWriter
-	r         *http.Request
-	form      url.Values // the fields of a POST, followed by the query parameters
-	session   *session
-	principal access.Principal // the roles in Me, for Can and CanWrite
-	rules     []access.Rule
+	console     *Console
+	w           http.ResponseWriter
+	r           *http.Request
+	form        url.Values // the fields of a POST, followed by the query parameters
+	session     *session
+	principal   access.Principal // the roles in Me, for Can and CanWrite
+	accessRules []access.Rule
 
 	Now    time.Time
 	Me     wire.Whoami // the signed-in user; zero before sign-in
 	Tenant string      // the selected tenant; empty for all tenants that the user may see
 	Page   page
-	Action *action       // the action whose form or result is shown, if any
+	Action *formAction   // the action whose form or result is shown, if any
 	Result any           // the result of Action
 	Error  string        // message that explains why the request failed
 	Body   template.HTML // output of the previous template, for one that wraps it, such as the layout
@@ -104,7 +104,7 @@ func (p *pageContext) readForm(limit int64) error {
 	}
 
 	conn := http.NewResponseController(p.w)
-	_ = conn.SetReadDeadline(time.Now().Add(browserTimeout)) // It fails only without a connection.
+	_ = conn.SetReadDeadline(time.Now().Add(browserIOTimeout)) // It fails only without a connection.
 	p.r.Body = http.MaxBytesReader(p.w, p.r.Body, limit)
 	if err := p.r.ParseForm(); err != nil {
 		return userError(http.StatusBadRequest, "The form cannot be read: %v.", err)
@@ -123,7 +123,7 @@ func (p *pageContext) identifyUser() error {
 	}
 
 	p.Me = me
-	p.rules = access.Table()
+	p.accessRules = access.Table()
 	p.principal = access.Principal{
 		Subject:      me.Subject,
 		Method:       me.Method,
@@ -142,7 +142,7 @@ func (p *pageContext) identifyUser() error {
 // Can reports whether the user's roles allow one of the API operations in the selected tenant. It only
 // controls which links are shown; the API enforces the permissions.
 func (p *pageContext) Can(operations ...string) bool {
-	return slices.ContainsFunc(p.rules, func(rule access.Rule) bool {
+	return slices.ContainsFunc(p.accessRules, func(rule access.Rule) bool {
 		if !slices.Contains(operations, rule.Action) {
 			return false
 		}

@@ -28,33 +28,33 @@ type fakeBrowser struct {
 func (f *fixture) signIn(user string) *fakeBrowser {
 	f.t.Helper()
 	b := &fakeBrowser{fixture: f}
-	resp := b.expect(http.StatusSeeOther, b.post("sign-in", "link", f.sessions.NewLink(user, user).Link))
+	resp := b.expect(http.StatusSeeOther, b.newPostRequest("sign-in", "link", f.sessions.NewLink(user, user).Link))
 	b.cookie, _, _ = strings.Cut(resp.Header().Get("Set-Cookie"), ";")
 	return b
 }
 
-// get returns a request for a URL relative to /console/.
-func (b *fakeBrowser) get(page string) *http.Request {
+// newGetRequest returns a request for a URL relative to /console/.
+func (b *fakeBrowser) newGetRequest(page string) *http.Request {
 	r := httptest.NewRequest(http.MethodGet, "/console/"+page, nil)
 	r.Header = http.Header{"Cookie": {b.cookie}, "Sec-Fetch-Site": {"same-origin"}}
 	return r
 }
 
-// post returns a request that submits a form with the given names and values.
-func (b *fakeBrowser) post(page string, fields ...any) *http.Request {
+// newPostRequest returns a request that submits a form with the given names and values.
+func (b *fakeBrowser) newPostRequest(page string, fields ...any) *http.Request {
 	return b.postValues(page, buildQuery(fields...))
 }
 
 func (b *fakeBrowser) postValues(page string, fields url.Values) *http.Request {
-	r := b.get(page)
+	r := b.newGetRequest(page)
 	r.Method = http.MethodPost
 	r.Body = io.NopCloser(strings.NewReader(fields.Encode()))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	return r
 }
 
-// confirmation returns the request that submits the form on a plan page, with typed as its confirmation.
-func (b *fakeBrowser) confirmation(planPage *httptest.ResponseRecorder, typed string) *http.Request {
+// newConfirmRequest returns the request that submits the form on a plan page, with typed as its confirmation.
+func (b *fakeBrowser) newConfirmRequest(planPage *httptest.ResponseRecorder, typed string) *http.Request {
 	b.t.Helper()
 	body := planPage.Body.String()
 	action := formActionPattern.FindStringSubmatch(body)
@@ -72,7 +72,7 @@ func (b *fakeBrowser) confirmation(planPage *httptest.ResponseRecorder, typed st
 // applyPlan submits a form that has a plan, and confirms the plan by typing name.
 func (b *fakeBrowser) applyPlan(form *http.Request, name string) {
 	b.t.Helper()
-	b.expect(http.StatusSeeOther, b.confirmation(b.expect(http.StatusOK, form), name))
+	b.expect(http.StatusSeeOther, b.newConfirmRequest(b.expect(http.StatusOK, form), name))
 }
 
 func (b *fakeBrowser) send(r *http.Request) *httptest.ResponseRecorder {

@@ -52,31 +52,31 @@ var (
 // usage in the past.
 type fixture struct {
 	*admintest.Fixture
-	t          testing.TB
-	url        string // serves both the API and the console
-	console    *Console
-	sessions   Sessions
-	membership *admintest.Membership
-	keys       map[string]bulkhead.KeyID // one key per TENANT/PROJECT
+	t             testing.TB
+	url           string // serves both the API and the console
+	console       *Console
+	sessions      Sessions
+	membership    *admintest.Membership
+	keysByProject map[string]bulkhead.KeyID // one key per TENANT/PROJECT
 
 	// These are set by withSampleData.
-	sampleRequest string // ID of the newest request of the tenant fraud
-	closedMonth   string
+	sampleRequestID string // ID of the newest request of the tenant fraud
+	closedMonth     string
 
-	mu            sync.Mutex
-	logs          map[bulkhead.TenantID][]receipt.Record
-	workerQueries map[bulkhead.TenantID]int
-	disabledUser  string // the user whose token is no longer valid
+	mu                sync.Mutex
+	logs              map[bulkhead.TenantID][]receipt.Record
+	workerQueryCounts map[bulkhead.TenantID]int
+	disabledUser      string // the user whose token is no longer valid
 }
 
 func newFixture(t testing.TB, options ...func(*admin.Config)) *fixture {
 	t.Helper()
 	f := &fixture{
-		t:             t,
-		membership:    admintest.NewMembership(),
-		keys:          map[string]bulkhead.KeyID{},
-		logs:          map[bulkhead.TenantID][]receipt.Record{},
-		workerQueries: map[bulkhead.TenantID]int{},
+		t:                 t,
+		membership:        admintest.NewMembership(),
+		keysByProject:     map[string]bulkhead.KeyID{},
+		logs:              map[bulkhead.TenantID][]receipt.Record{},
+		workerQueryCounts: map[bulkhead.TenantID]int{},
 	}
 	useFakes := func(cfg *admin.Config) {
 		cfg.Auth.Users = f
@@ -117,7 +117,7 @@ func (f *fixture) createTenants() {
 			req := wire.CreateKey{Tenant: object.Tenant, Project: object.Name, Env: "prod", ServiceAccount: "backend", Label: object.Name}
 			key, err := api.CreateKey(f.t.Context(), req)
 			f.requireNoError(err)
-			f.keys[string(object.Tenant)+"/"+object.Name] = key.ID
+			f.keysByProject[string(object.Tenant)+"/"+object.Name] = key.ID
 		}
 	}
 }
@@ -170,7 +170,7 @@ func (f *fixture) disableUser(name string) {
 func (f *fixture) Query(_ context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.workerQueries[tenant]++
+	f.workerQueryCounts[tenant]++
 	log := f.logs[tenant]
 
 	return inProcessClient(func(w http.ResponseWriter, r *http.Request) {
@@ -185,7 +185,7 @@ func (f *fixture) Query(_ context.Context, tenant bulkhead.TenantID) (*http.Clie
 func (f *fixture) workerQueryCount(tenant bulkhead.TenantID) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.workerQueries[tenant]
+	return f.workerQueryCounts[tenant]
 }
 
 // inProcessClient returns an HTTP client whose requests go directly to handler.
@@ -254,7 +254,7 @@ func (f *fixture) servedReceipt(team string, at time.Time, cents, variant int64)
 	timeZone := ledger.TimeZone(f.Cluster.State().View(), bulkhead.TenantID(tenant))
 
 	return receipt.Receipt{
-		Tenant: bulkhead.TenantID(tenant), Project: project, Env: "prod", Account: "backend", Key: f.keys[team],
+		Tenant: bulkhead.TenantID(tenant), Project: project, Env: "prod", Account: "backend", Key: f.keysByProject[team],
 		Request: bulkhead.NewRequestID(at), Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200, Stream: true,
 		Endpoint: "chat/completions", Model: route.model, Provider: route.provider, UpstreamModel: route.upstreamModel,
 		StartedAt: at.UnixMilli(), SettledAt: at.UnixMilli(), Day: at.In(timeZone).Format(time.DateOnly),
@@ -290,12 +290,12 @@ func (f *fixture) recordRequests(receipts ...receipt.Receipt) {
 // draining node.
 func (f *fixture) withSampleData() *fixture {
 	ctx := f.t.Context()
-	_, err := f.clientOf("admin").RotateKey(ctx, string(f.keys["fraud/triage"]), wire.RotateKey{})
+	_, err := f.clientOf("admin").RotateKey(ctx, string(f.keysByProject["fraud/triage"]), wire.RotateKey{})
 	f.requireNoError(err)
 
 	past := time.Now().UTC().AddDate(0, 0, -70)
 	f.closedMonth = past.Format("2006-01")
-	for i, team := range slices.Sorted(maps.Keys(f.keys)) {
+	for i, team := range slices.Sorted(maps.Keys(f.keysByProject)) {
 		n := int64(i)
 		f.CommitReceipts(f.t, f.servedReceipt(team, past, 81234+n*977, 0), f.servedReceipt(team, past, 145078-n*9133, 1))
 
@@ -304,7 +304,7 @@ func (f *fixture) withSampleData() *fixture {
 		recent.LatencyMS = 780 + n*97
 		f.recordRequests(recent)
 		if recent.Tenant == "fraud" {
-			f.sampleRequest = string(recent.Request)
+			f.sampleRequestID = string(recent.Request)
 		}
 	}
 	f.requireNoError(f.Archive.ClosePeriods(ctx, time.Now()))
@@ -376,8 +376,8 @@ func (f *fixture) addTenants(count int) {
 
 func numberedTenant(i int) string { return fmt.Sprintf("t%05d", i) }
 
-// charge commits one current request with the given cost for a tenant without projects.
-func (f *fixture) charge(tenant string, cents int64) {
+// chargeTenant commits one current request with the given cost for a tenant without projects.
+func (f *fixture) chargeTenant(tenant string, cents int64) {
 	r := f.servedReceipt(tenant, time.Now(), cents, 0)
 	r.Env, r.Account = "", ""
 	f.CommitReceipts(f.t, r)

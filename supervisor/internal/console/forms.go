@@ -176,12 +176,12 @@ func parseManifestField(p *pageContext) ([]manifest.Object, error) {
 func parseLimits(p *pageContext) (*manifest.Limits, error) {
 	form := limitsForm{page: p}
 	limits := manifest.Limits{
-		RequestsPerMinute: form.count("requests_per_minute"),
-		TokensPerMinute:   form.count("tokens_per_minute"),
-		Burst:             form.count("burst"),
-		Concurrency:       form.count("concurrency"),
-		Daily:             form.window("daily"),
-		Monthly:           form.window("monthly"),
+		RequestsPerMinute: form.parseCount("requests_per_minute"),
+		TokensPerMinute:   form.parseCount("tokens_per_minute"),
+		Burst:             form.parseCount("burst"),
+		Concurrency:       form.parseCount("concurrency"),
+		Daily:             form.parseWindow("daily"),
+		Monthly:           form.parseWindow("monthly"),
 	}
 	if limits == (manifest.Limits{}) {
 		return nil, form.err
@@ -195,7 +195,7 @@ type limitsForm struct {
 	err  error // the error of the first invalid field
 }
 
-func (f *limitsForm) count(field string) *int64 {
+func (f *limitsForm) parseCount(field string) *int64 {
 	if f.page.Param(field) == "" {
 		return nil
 	}
@@ -204,7 +204,7 @@ func (f *limitsForm) count(field string) *int64 {
 	return &count
 }
 
-func (f *limitsForm) cost(field string) *bulkhead.Money {
+func (f *limitsForm) parseCost(field string) *bulkhead.Money {
 	text := f.page.Param(field)
 	if text == "" {
 		return nil
@@ -216,9 +216,9 @@ func (f *limitsForm) cost(field string) *bulkhead.Money {
 	return &cost
 }
 
-// window parses the fields PREFIX_requests, PREFIX_tokens and PREFIX_cost.
-func (f *limitsForm) window(prefix string) *manifest.Window {
-	window := manifest.Window{Requests: f.count(prefix + "_requests"), Tokens: f.count(prefix + "_tokens"), Cost: f.cost(prefix + "_cost")}
+// parseWindow parses the fields PREFIX_requests, PREFIX_tokens and PREFIX_cost.
+func (f *limitsForm) parseWindow(prefix string) *manifest.Window {
+	window := manifest.Window{Requests: f.parseCount(prefix + "_requests"), Tokens: f.parseCount(prefix + "_tokens"), Cost: f.parseCost(prefix + "_cost")}
 	if window == (manifest.Window{}) {
 		return nil
 	}

@@ -63,40 +63,40 @@ func (p *pageContext) requestsQuery() wire.RequestsQuery {
 
 // Requests returns the newest requests that match the page's filters, in the JSON form of wire.Requests.
 func (a templateAPI) Requests() (any, error) {
-	if a.p.UsesTenantLog() {
+	if a.page.UsesTenantLog() {
 		return a.tenantLogRequests()
 	}
 
-	query := a.p.requestsQuery()
-	if to := a.p.Param("to"); to != "" {
+	query := a.page.requestsQuery()
+	if to := a.page.Param("to"); to != "" {
 		var err error
 		query.To, err = time.Parse(time.RFC3339Nano, to)
 		if err != nil {
 			return nil, userError(http.StatusUnprocessableEntity, "%.40q is not a time.", to)
 		}
 	}
-	return asJSON(a.p.client().ListRequests(a.p.ctx(), query))
+	return asJSON(a.page.client().ListRequests(a.page.ctx(), query))
 }
 
 func (a templateAPI) tenantLogRequests() (any, error) {
-	before, err := a.p.beforeParam()
+	before, err := a.page.beforeSeqParam()
 	if err != nil {
 		return nil, err
 	}
-	query := a.p.logsQuery()
+	query := a.page.logsQuery()
 	query.Before = before
-	query.Content = a.p.Param("content") == "true"
+	query.Content = a.page.Param("content") == "true"
 
 	var lines []any
-	err = a.p.client().Logs(a.p.ctx(), query, collectJSONLines(&lines))
+	err = a.page.client().Logs(a.page.ctx(), query, collectJSONLines(&lines))
 	return jsonObject{"requests": lines, "more": len(lines) == pageSize}, err
 }
 
 // streamLiveRequests sends a table row for each new request as a server-sent event. It makes a single API call,
 // so a live view leaves one audit record however long it stays open.
 func (p *pageContext) streamLiveRequests() error {
-	open := p.session.liveStreams.Add(1)
-	defer p.session.liveStreams.Add(-1)
+	open := p.session.liveStreamCount.Add(1)
+	defer p.session.liveStreamCount.Add(-1)
 	if open > maxLiveStreams {
 		return userError(http.StatusTooManyRequests, "This session has too many live views.")
 	}
@@ -138,7 +138,7 @@ func (p *pageContext) sendEvents(requests <-chan jsonObject) {
 
 	event := "retry: 10000" // the browser's reconnection delay in milliseconds
 	for p.findSession(lookupPeek) != nil {
-		_ = conn.SetWriteDeadline(time.Now().Add(heartbeatInterval + browserTimeout)) // It fails only without a connection.
+		_ = conn.SetWriteDeadline(time.Now().Add(heartbeatInterval + browserIOTimeout)) // It fails only without a connection.
 		if _, err := io.WriteString(p.w, event+"\n\n"); err != nil {
 			return
 		}

@@ -50,18 +50,18 @@ func TestEveryPageRendersOrIsDeniedAccordingToRole(t *testing.T) {
 		}
 
 		for _, pg := range pages {
-			url := pg.Name + "?tenant=fraud&month=" + f.closedMonth + "&request=" + f.sampleRequest
-			checkNoActiveContent(t, b.expect(statusByLetter[access[pg.Name][i]], b.get(url), forbidden...))
+			url := pg.Name + "?tenant=fraud&month=" + f.closedMonth + "&request=" + f.sampleRequestID
+			checkNoActiveContent(t, b.expect(statusByLetter[access[pg.Name][i]], b.newGetRequest(url), forbidden...))
 		}
 
 		// Every page in the navigation must work without a tenant in the URL.
-		links := navigationLink.FindAllStringSubmatch(b.send(b.get("tenants")).Body.String(), -1)
+		links := navigationLink.FindAllStringSubmatch(b.send(b.newGetRequest("tenants")).Body.String(), -1)
 		if len(links) != navigationLinkCounts[i] {
 			t.Errorf("%s has %d links in the navigation, want %d", user, len(links), navigationLinkCounts[i])
 		}
 		for _, link := range links {
 			if name := link[1]; !hasPlatformRole || !pageOrDefault(name).needsTenant {
-				b.expect(200, b.get(name), forbidden...)
+				b.expect(200, b.newGetRequest(name), forbidden...)
 			}
 		}
 	}
@@ -97,15 +97,15 @@ func TestUserInputIsEscapedOnPagesAndForms(t *testing.T) {
 	f.recordRequests(request)
 
 	b := f.signIn("owner")
-	b.expect(200, b.post("create-key", "account", "scoring/backend", "env", "test", "label", evil, "reason", evil))
-	b.expect(303, b.post("create-grant", "to", "a@bank.example", "seconds", 60, "reason", evil))
+	b.expect(200, b.newPostRequest("create-key", "account", "scoring/backend", "env", "test", "label", evil, "reason", evil))
+	b.expect(303, b.newPostRequest("create-grant", "to", "a@bank.example", "seconds", 60, "reason", evil))
 	for _, name := range []string{"tenant", "keys", "users", "audit", "requests", "request?request=" + string(request.Request)} {
-		checkNoActiveContent(t, b.expect(200, b.get(name), "&lt;evil"))
+		checkNoActiveContent(t, b.expect(200, b.newGetRequest(name), "&lt;evil"))
 	}
 
-	for _, action := range actions {
-		form := b.get(pageURL(action.Name, buildQuery("id", evil)))
-		submission := b.post(action.Name, "id", evil, "confirm", evil, "document", evil, "note", evil, "name", evil)
+	for _, action := range formActions {
+		form := b.newGetRequest(pageURL(action.Name, buildQuery("id", evil)))
+		submission := b.newPostRequest(action.Name, "id", evil, "confirm", evil, "document", evil, "note", evil, "name", evil)
 		for _, r := range []*http.Request{form, submission} {
 			w := b.send(r)
 			checkNoActiveContent(t, w)
@@ -119,24 +119,24 @@ func TestUserInputIsEscapedOnPagesAndForms(t *testing.T) {
 func TestPromptsRequireAGrantAndReadsAreAudited(t *testing.T) {
 	f := newFixture(t).withSampleData()
 	b, owner := f.signIn("admin"), f.signIn("owner")
-	page := "request?tenant=fraud&content=true&request=" + f.sampleRequest
-	b.expect(200, b.get(page), "!confidential")
-	b.expect(403, b.get(page+"&reason=ticket-7"), "!confidential")
+	page := "request?tenant=fraud&content=true&request=" + f.sampleRequestID
+	b.expect(200, b.newGetRequest(page), "!confidential")
+	b.expect(403, b.newGetRequest(page+"&reason=ticket-7"), "!confidential")
 
-	owner.expect(303, owner.post("create-grant", "to", "admin@bank.example", "seconds", 3600, "reason", "help"))
-	b.expect(200, b.get(page+"&reason=ticket-8"), "confidential", "Failed attempt", "Stream")
-	crossSite := b.get(page + "&reason=forged")
+	owner.expect(303, owner.newPostRequest("create-grant", "to", "admin@bank.example", "seconds", 3600, "reason", "help"))
+	b.expect(200, b.newGetRequest(page+"&reason=ticket-8"), "confidential", "Failed attempt", "Stream")
+	crossSite := b.newGetRequest(page + "&reason=forged")
 	crossSite.Header.Set("Sec-Fetch-Site", "cross-site")
 	b.expect(200, crossSite, "!confidential")
-	owner.expect(200, owner.get("audit?all=true&action=logs&actor=192.0.2.1"),
+	owner.expect(200, owner.newGetRequest("audit?all=true&action=logs&actor=192.0.2.1"),
 		"admin@bank.example", "ticket-7", "denied", "ticket-8", "!forged")
 
 	list, err := f.clientOf("owner").ListGrants(t.Context(), "fraud")
 	f.requireNoError(err)
 	for _, grant := range list.Grants {
-		owner.expect(303, owner.post("revoke-grant", "id", grant.ID))
+		owner.expect(303, owner.newPostRequest("revoke-grant", "id", grant.ID))
 	}
-	b.expect(403, b.get(page+"&reason=ticket-8"), "!confidential")
+	b.expect(403, b.newGetRequest(page+"&reason=ticket-8"), "!confidential")
 }
 
 func TestOverviewAndLatencyCoverOnlyVisibleTenants(t *testing.T) {
@@ -179,7 +179,7 @@ func TestOverviewListsTheTenMostExpensiveTenants(t *testing.T) {
 	f.addTenants(20)
 	f.setTimeZonesToNoon()
 	for i := range 20 {
-		f.charge(numberedTenant(i), int64(i*7%20))
+		f.chargeTenant(numberedTenant(i), int64(i*7%20))
 	}
 
 	overview, err := f.clientOf("admin").Overview(t.Context(), "")
@@ -200,7 +200,7 @@ func TestChartScalesBarsToARoundMaximum(t *testing.T) {
 	f.recordRequests(f.servedReceipt("fraud/scoring", firstDay, 100, 0), f.servedReceipt("fraud/scoring", time.Now(), 350, 0))
 
 	b := f.signIn("user")
-	b.expect(200, b.get("tenant"),
+	b.expect(200, b.newGetRequest("tenant"),
 		"<span>4.00</span>",
 		`x="0%" y="75%" width="2.4%" height="25%"`,
 		`x="96.67%" y="12.5%" width="2.4%" height="87.5%" rx="2" class="today"`)
@@ -212,18 +212,18 @@ func TestChartAxisShowsFractionsOfACent(t *testing.T) {
 	f.recordRequests(f.servedReceipt("fraud/scoring", time.Now(), 5, 0))
 
 	b := f.signIn("user")
-	b.expect(200, b.get("tenant"), "<span>0.05</span><span>0.025</span>")
+	b.expect(200, b.newGetRequest("tenant"), "<span>0.05</span><span>0.025</span>")
 }
 
 func TestLongListsArePaginated(t *testing.T) {
 	f := newFixture(t)
 	f.addTenants(60)
 	b := f.signIn("admin")
-	b.expect(200, b.get("tenants"), "fraud", "after=t00044", "!t00045")
-	b.expect(200, b.get("tenants?after=t00044"), "t00045", "t00059", "!fraud", "!Next page")
-	b.expect(200, b.get("tenants?search=rau"), "fraud", "!t000")
-	b.expect(200, b.get("audit?tenant=fraud&all=true&before=3"), `value="2"`, `!value="3"`)
-	b.expect(200, b.get("policies?skip=99"), "Previous page", "!thrift")
+	b.expect(200, b.newGetRequest("tenants"), "fraud", "after=t00044", "!t00045")
+	b.expect(200, b.newGetRequest("tenants?after=t00044"), "t00045", "t00059", "!fraud", "!Next page")
+	b.expect(200, b.newGetRequest("tenants?search=rau"), "fraud", "!t000")
+	b.expect(200, b.newGetRequest("audit?tenant=fraud&all=true&before=3"), `value="2"`, `!value="3"`)
+	b.expect(200, b.newGetRequest("policies?skip=99"), "Previous page", "!thrift")
 }
 
 // BenchmarkOverview reports the CPU time of the overview with 10,000 tenants, and its compressed size including
@@ -234,13 +234,13 @@ func BenchmarkOverview(b *testing.B) {
 			f := newFixture(b)
 			f.addTenants(10_000)
 			for i := range activeTenants {
-				f.charge(numberedTenant(i), int64(i*7919%1000))
+				f.chargeTenant(numberedTenant(i), int64(i*7919%1000))
 			}
 
 			browser := f.signIn("admin")
 			size := 0
 			for _, url := range slices.AppendSeq([]string{"overview"}, maps.Values(f.console.assetURLs)) {
-				r := browser.get(url)
+				r := browser.newGetRequest(url)
 				r.Header.Set("Accept-Encoding", "gzip")
 				size += browser.expect(200, r).Body.Len()
 			}
@@ -252,7 +252,7 @@ func BenchmarkOverview(b *testing.B) {
 			}
 			start := cpuNanos()
 			for b.Loop() {
-				browser.expect(200, browser.get("overview"))
+				browser.expect(200, browser.newGetRequest("overview"))
 			}
 			b.ReportMetric(float64(cpuNanos()-start)/1e6/float64(b.N), "cpu-ms/op")
 			b.ReportMetric(float64(size)/1e3, "kB")

@@ -62,9 +62,9 @@ func TestStatusPagesAreAuditedButWorkWithoutTheAuditLog(t *testing.T) {
 	b, owner := f.signIn("admin"), f.signIn("owner")
 	readStatus := func() {
 		for _, name := range []string{"cluster", "nodes", "tenants"} {
-			b.expect(200, b.get(name))
+			b.expect(200, b.newGetRequest(name))
 		}
-		owner.expect(403, owner.get("cluster"))
+		owner.expect(403, owner.newGetRequest("cluster"))
 		_, err := f.clientOf("admin").ClusterStatus(t.Context())
 		f.requireNoError(err)
 	}
@@ -98,7 +98,7 @@ func (f *floodingWorkers) Query(context.Context, bulkhead.TenantID) (*http.Clien
 	}), func() {}, nil
 }
 
-func TestRequestListStopsReadingAWorkerAtTheLimit(t *testing.T) {
+func TestRequestListReadsOnlyLimitRecordsFromAWorker(t *testing.T) {
 	var workers floodingWorkers
 	f := newFixture(t, func(cfg *admin.Config) { cfg.Workloads.Workers = &workers })
 	f.recordRequests(f.servedReceipt("fraud/scoring", time.Now(), 1, 0))
@@ -111,7 +111,7 @@ func TestRequestListStopsReadingAWorkerAtTheLimit(t *testing.T) {
 	}
 }
 
-func TestFullNodeEvictsFromTheUsersWithTheMostSessions(t *testing.T) {
+func TestFullSessionStoreEvictsFromUsersWithMostSessions(t *testing.T) {
 	var s Sessions
 	expiry := time.Now().Add(maxSessionLifetime)
 	oldest := s.add(&session{user: "bystander", expiresAt: expiry})
@@ -133,12 +133,12 @@ func TestCrossSiteSignInWarnsAndDropsTheReason(t *testing.T) {
 	b := &fakeBrowser{fixture: newFixture(t)}
 	const warning = `id="cross-site-warning"`
 	for site, want := range map[string]string{"none": "!" + warning, "cross-site": warning, "same-site": warning} {
-		r := b.get("sign-in")
+		r := b.newGetRequest("sign-in")
 		r.Header.Set("Sec-Fetch-Site", site)
 		b.expect(200, r, want)
 	}
 
-	r := b.post("sign-in", "link", b.sessions.NewLink("owner", "owner").Link, "next", "requests?reason=forged")
+	r := b.newPostRequest("sign-in", "link", b.sessions.NewLink("owner", "owner").Link, "next", "requests?reason=forged")
 	if location := b.expect(303, r).Header().Get("Location"); location != "requests" {
 		t.Errorf("redirected to %s, want requests", location)
 	}
@@ -146,13 +146,13 @@ func TestCrossSiteSignInWarnsAndDropsTheReason(t *testing.T) {
 
 func TestOversizedFormAndInvalidTenantAreRejected(t *testing.T) {
 	b := newFixture(t).signIn("owner")
-	b.expect(400, b.post("sign-in", "link", strings.Repeat("x", maxSignInFormBytes)))
-	b.expect(404, b.get("users?tenant=fraud/../support"), "not the name of a tenant")
+	b.expect(400, b.newPostRequest("sign-in", "link", strings.Repeat("x", maxSignInFormBytes)))
+	b.expect(404, b.newGetRequest("users?tenant=fraud/../support"), "not the name of a tenant")
 }
 
 func TestPageWithASecretIsNotCompressed(t *testing.T) {
 	b := newFixture(t).signIn("owner")
-	r := b.post("create-key", "account", "scoring/backend", "env", "test")
+	r := b.newPostRequest("create-key", "account", "scoring/backend", "env", "test")
 	r.Header.Set("Accept-Encoding", "gzip")
 	if encoding := b.expect(200, r).Header().Get("Content-Encoding"); encoding != "" {
 		t.Errorf("Content-Encoding = %s", encoding)
@@ -163,7 +163,7 @@ func TestBackgroundRequestsDoNotKeepTheSessionAlive(t *testing.T) {
 	b := newFixture(t).signIn("owner")
 	for _, sess := range b.sessions.byID {
 		before := sess.lastUsed
-		b.expect(200, b.get("latency"))
+		b.expect(200, b.newGetRequest("latency"))
 		if !sess.lastUsed.Equal(before) {
 			t.Error("loading a fragment restarted the idle timeout")
 		}
@@ -177,7 +177,7 @@ func TestLiveViewsPerSessionAreLimited(t *testing.T) {
 		if i == maxLiveStreams {
 			want = http.StatusTooManyRequests
 		}
-		if got := b.openStream(b.console, b.get("live")).StatusCode; got != want {
+		if got := b.openStream(b.console, b.newGetRequest("live")).StatusCode; got != want {
 			t.Errorf("live view %d: status %d, want %d", i, got, want)
 		}
 	}

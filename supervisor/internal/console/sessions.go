@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	linkLifetime       = 15 * time.Minute
+	signInLinkLifetime = 15 * time.Minute
 	sessionIdleTimeout = 30 * time.Minute
 	maxSessionLifetime = 10 * time.Hour
 
@@ -40,12 +40,12 @@ type Sessions struct {
 
 // session is a signed-in browser, or a sign-in link that has not been used yet.
 type session struct {
-	user        string // issuer and subject
-	fingerprint string // the browser that the session is bound to; empty for a link
-	expiresAt   time.Time
-	lastUsed    time.Time        // guarded by Sessions.mu
-	provider    *signin.Provider // renews the token; nil if it cannot be renewed
-	liveStreams atomic.Int32     // number of open live views
+	user               string // issuer and subject
+	browserFingerprint string // the browser that the session is bound to; empty for a link
+	expiresAt          time.Time
+	lastUsed           time.Time        // guarded by Sessions.mu
+	provider           *signin.Provider // renews the token; nil if it cannot be renewed
+	liveStreamCount    atomic.Int32     // number of open live views
 
 	mu    sync.Mutex // held while the token is renewed, because a refresh token may work only once
 	token signin.Token
@@ -54,7 +54,7 @@ type session struct {
 // NewLink returns a link that signs one browser in as user within the next 15 minutes. The session will call the
 // API with bearerToken.
 func (s *Sessions) NewLink(user, bearerToken string) wire.ConsoleLink {
-	link := &session{user: user, token: signin.Token{Bearer: bearerToken}, expiresAt: time.Now().Add(linkLifetime)}
+	link := &session{user: user, token: signin.Token{Bearer: bearerToken}, expiresAt: time.Now().Add(signInLinkLifetime)}
 	return wire.ConsoleLink{Link: "/console/sign-in#" + s.add(link), ExpiresAt: link.expiresAt.UTC().Truncate(time.Second)}
 }
 
@@ -115,7 +115,7 @@ func (s *Sessions) find(secret, fingerprint string, mode lookupMode) *session {
 	id := sha256.Sum256([]byte(secret))
 	sess, ok := s.byID[id]
 	switch {
-	case !ok || sess.fingerprint != fingerprint || sess.isExpired():
+	case !ok || sess.browserFingerprint != fingerprint || sess.isExpired():
 		return nil
 	case mode == lookupTouch:
 		sess.lastUsed = time.Now()

@@ -31,7 +31,7 @@ func TestFormsFromOtherOriginsAreRejected(t *testing.T) {
 		{"", "http://example.com:8080", 403},
 		{"", "https://evil.example", 403},
 	} {
-		r := b.post("resume-tenant?tenant=fraud")
+		r := b.newPostRequest("resume-tenant?tenant=fraud")
 		r.Header.Set("Sec-Fetch-Site", tt.fetchSite)
 		r.Header.Set("Origin", tt.origin)
 		if got := b.send(r).Code; got != tt.wantStatus {
@@ -48,20 +48,20 @@ func TestSignInLinkWorksOnlyOnce(t *testing.T) {
 	// The link's secret does not work as a session cookie.
 	_, secret, _ := strings.Cut(link.Link, "#")
 	b.cookie = "bulkhead-n1-session=" + secret
-	b.expect(303, b.get("overview"))
+	b.expect(303, b.newGetRequest("overview"))
 
-	r := b.post("sign-in", "link", link.Link, "next", "//evil.example/")
+	r := b.newPostRequest("sign-in", "link", link.Link, "next", "//evil.example/")
 	r.TLS = &tls.ConnectionState{}
 	header := b.expect(303, r).Header()
 	secureCookie := regexp.MustCompile(`^__Host-.*; Path=/; HttpOnly; Secure; SameSite=Lax$`)
 	if !secureCookie.MatchString(header.Get("Set-Cookie")) || header.Get("Location") != "overview" {
 		t.Errorf("headers: %v", header)
 	}
-	b.expect(401, b.post("sign-in", "link", link.Link))
+	b.expect(401, b.newPostRequest("sign-in", "link", link.Link))
 
 	b.cookie, _, _ = strings.Cut(strings.TrimPrefix(header.Get("Set-Cookie"), "__Host-"), ";")
-	b.expect(200, b.get("overview"), "user@bank.example")
-	b.expect(400, b.get("callback?code=c&state="))
+	b.expect(200, b.newGetRequest("overview"), "user@bank.example")
+	b.expect(400, b.newGetRequest("callback?code=c&state="))
 }
 
 func TestSessionIsBoundToItsBrowserAndToken(t *testing.T) {
@@ -70,17 +70,17 @@ func TestSessionIsBoundToItsBrowserAndToken(t *testing.T) {
 		"another address":     func(_ *fakeBrowser, r *http.Request) { r.RemoteAddr = "192.0.2.9:1" },
 		"another user agent":  func(_ *fakeBrowser, r *http.Request) { r.Header.Set("User-Agent", "curl") },
 		"only a bearer token": func(_ *fakeBrowser, r *http.Request) { r.Header = http.Header{"Authorization": {"Bearer owner"}} },
-		"signed out":          func(b *fakeBrowser, _ *http.Request) { b.send(b.post("sign-out")) },
+		"signed out":          func(b *fakeBrowser, _ *http.Request) { b.send(b.newPostRequest("sign-out")) },
 		"token expired":       func(*fakeBrowser, *http.Request) { f.disableUser("owner") },
 		"signed in again": func(b *fakeBrowser, _ *http.Request) {
-			b.send(b.post("sign-in", "link", f.sessions.NewLink("user", "user").Link))
+			b.send(b.newPostRequest("sign-in", "link", f.sessions.NewLink("user", "user").Link))
 		},
 	} {
 		f.disableUser("")
 		b := f.signIn("owner")
-		b.expect(200, b.get("keys"))
+		b.expect(200, b.newGetRequest("keys"))
 
-		r := b.get("keys?all=true")
+		r := b.newGetRequest("keys?all=true")
 		invalidate(b, r)
 		if location := b.send(r).Header().Get("Location"); location != "sign-in?next=keys%3Fall%3Dtrue" {
 			t.Errorf("%s: redirected to %q, want the sign-in page", name, location)
@@ -90,7 +90,7 @@ func TestSessionIsBoundToItsBrowserAndToken(t *testing.T) {
 
 func TestAPIDoesNotAcceptTheSessionCookie(t *testing.T) {
 	f := newFixture(t)
-	r := f.signIn("admin").get("")
+	r := f.signIn("admin").newGetRequest("")
 	r.URL.Path = "/admin/v1/whoami"
 	w := httptest.NewRecorder()
 	f.API.ServeHTTP(w, r)
@@ -162,20 +162,20 @@ func TestSSOSignInChecksStateAndRenewsTheToken(t *testing.T) {
 	b := &fakeBrowser{fixture: newFixture(t)}
 	b.console.cfg.Providers = []signin.Provider{{Issuer: issuer.URL, ClientID: "cli", HTTP: issuer.Client()}}
 
-	b.expect(404, b.get("sso?issuer=http://evil.example"))
-	started := b.expect(303, b.get("sso?next=keys&issuer="+issuer.URL)).Result()
+	b.expect(404, b.newGetRequest("sso?issuer=http://evil.example"))
+	started := b.expect(303, b.newGetRequest("sso?next=keys&issuer="+issuer.URL)).Result()
 	authURL, err := started.Location()
 	b.requireNoError(err)
 
 	callback := "callback?code=good&state=" + authURL.Query().Get("state")
-	b.expect(400, b.get(callback)) // The attempt's cookie is missing.
+	b.expect(400, b.newGetRequest(callback)) // The attempt's cookie is missing.
 	b.cookie = started.Cookies()[0].String()
-	b.expect(400, b.get(callback+"x"))
-	b.expect(400, b.get(callback+"&iss=http://evil.example"))
+	b.expect(400, b.newGetRequest(callback+"x"))
+	b.expect(400, b.newGetRequest(callback+"&iss=http://evil.example"))
 
-	finished := b.expect(303, b.get(callback)).Result()
+	finished := b.expect(303, b.newGetRequest(callback)).Result()
 	b.cookie = finished.Cookies()[1].String()
-	b.expect(200, b.get(finished.Header.Get("Location")), "owner@bank.example", "Create a key")
+	b.expect(200, b.newGetRequest(finished.Header.Get("Location")), "owner@bank.example", "Create a key")
 	if n := renewals.Load(); n != 1 {
 		t.Errorf("%d renewals, want 1", n)
 	}

@@ -17,8 +17,8 @@ import (
 
 // Suffixes of the names of the console's cookies.
 const (
-	sessionCookie = "session"
-	attemptCookie = "attempt" // holds the state of an SSO sign-in while the browser is at the identity provider
+	sessionCookie    = "session"
+	ssoAttemptCookie = "attempt" // holds the state of an SSO sign-in while the browser is at the identity provider
 )
 
 const (
@@ -114,7 +114,7 @@ func (p *pageContext) startSession(sess *session, next string) error {
 
 	p.findSession(lookupRemove)
 	sess.user = p.Me.Issuer + " " + p.Me.Subject
-	sess.fingerprint = p.browserFingerprint()
+	sess.browserFingerprint = p.browserFingerprint()
 	sess.expiresAt = time.Now().Add(maxSessionLifetime)
 	p.setCookie(sessionCookie, p.console.cfg.Sessions.add(sess), 0)
 
@@ -170,18 +170,18 @@ func (p *pageContext) beginSSO() error {
 		"verifier", attempt.Verifier,
 		"next", p.Param("next"),
 	)
-	p.setCookie(attemptCookie, saved.Encode(), ssoAttemptLifetime)
+	p.setCookie(ssoAttemptCookie, saved.Encode(), ssoAttemptLifetime)
 	return p.redirect(authURL)
 }
 
 // finishSSO starts a session for a browser that returns from the identity provider.
 func (p *pageContext) finishSSO() error {
-	saved, _ := url.ParseQuery(p.cookieValue(attemptCookie))
+	saved, _ := url.ParseQuery(p.cookieValue(ssoAttemptCookie))
 	provider := p.console.findProvider(saved.Get("issuer"))
 	if provider == nil || !p.isCallbackFor(provider.Issuer, saved.Get("state")) {
 		return p.renderSignIn(http.StatusBadRequest, "This sign-in was not started in this browser, or has timed out. Try again.")
 	}
-	p.deleteCookie(attemptCookie)
+	p.deleteCookie(ssoAttemptCookie)
 	if p.Param("code") == "" {
 		return p.renderSignIn(http.StatusForbidden, fmt.Sprintf("The identity provider refused the sign-in: %.100s", p.Param("error")))
 	}

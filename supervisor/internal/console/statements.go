@@ -18,11 +18,11 @@ type verifiedStatement struct {
 
 // Statement returns the verified statement for the month in the parameter month.
 func (a templateAPI) Statement() (*verifiedStatement, error) {
-	signed, err := a.p.fetchStatement()
+	signed, err := a.page.fetchStatement()
 	if err != nil {
 		return nil, err
 	}
-	return a.p.verifyStatement(signed)
+	return a.page.verifyStatement(signed)
 }
 
 // downloadStatement sends the signed statement for the month in the parameter month as a file.

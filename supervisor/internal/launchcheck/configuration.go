@@ -15,11 +15,11 @@ import (
 
 // environment is the effective configuration of one environment of a team.
 type environment struct {
-	team     Team
-	name     string
-	spec     manifest.Environment
-	settings manifest.Settings // after applying policies
-	models   []string          // the models that it may use, sorted
+	team          Team
+	name          string
+	spec          manifest.Environment
+	settings      manifest.Settings // after applying policies
+	allowedModels []string          // the models that it may use, sorted
 }
 
 // environmentsToCheck returns the team's prod environment, if it has one, followed by test or, failing
@@ -44,11 +44,11 @@ func (c *Checker) environmentsToCheck(t Team) ([]environment, error) {
 	for _, name := range []string{"prod", nonProd} {
 		if spec, ok := project.Environments[name]; ok {
 			envs = append(envs, environment{
-				team:     t,
-				name:     name,
-				spec:     spec,
-				settings: spec.Effective(name).WithPolicies(c.policies(t.Tenant)...),
-				models:   c.allowedModels(t.Tenant, name, spec),
+				team:          t,
+				name:          name,
+				spec:          spec,
+				settings:      spec.Effective(name).WithPolicies(c.policies(t.Tenant)...),
+				allowedModels: c.allowedModels(t.Tenant, name, spec),
 			})
 		}
 	}
@@ -89,12 +89,12 @@ func (c *Checker) chooseModel(env environment, all []environment) string {
 	if c.cfg.Model != "" {
 		return c.cfg.Model
 	}
-	for _, model := range env.models {
-		if !slices.ContainsFunc(all, func(e environment) bool { return !slices.Contains(e.models, model) }) {
+	for _, model := range env.allowedModels {
+		if !slices.ContainsFunc(all, func(e environment) bool { return !slices.Contains(e.allowedModels, model) }) {
 			return model
 		}
 	}
-	return cmp.Or(env.models...)
+	return cmp.Or(env.allowedModels...)
 }
 
 // checkLimitsPresent verifies that the environment has limits of its own. With only a shared limit, test
@@ -146,9 +146,9 @@ func (c *Checker) checkKeys(t Team) {
 				account, strings.Join(envs, " and ")))
 		}
 	}
-	c.report(t, "", "keys separated", fmt.Sprintf("%d keys, no service account in two environments", len(keys)), shared...)
-	c.report(t, "", "keys expire", "all keys outside prod expire", listProblem("keys outside prod that never expire", neverExpiring))
-	c.report(t, "", "keys owned", "every key has an owner", listProblem("keys whose owner is not an email address", ownerless))
+	c.addProblemFinding(t, "", "keys separated", fmt.Sprintf("%d keys, no service account in two environments", len(keys)), shared...)
+	c.addProblemFinding(t, "", "keys expire", "all keys outside prod expire", formatProblemList("keys outside prod that never expire", neverExpiring))
+	c.addProblemFinding(t, "", "keys owned", "every key has an owner", formatProblemList("keys whose owner is not an email address", ownerless))
 }
 
 // ownersOf returns the lower-case email addresses of the owners of a team's keys and service accounts.
@@ -159,7 +159,7 @@ func (c *Checker) ownersOf(t Team) []string {
 	}
 	for _, o := range c.objects {
 		account, ok := o.Spec.(*manifest.ServiceAccount)
-		if ok && o.Tenant == t.Tenant && o.Project == t.Project && account.Service != marker {
+		if ok && o.Tenant == t.Tenant && o.Project == t.Project && account.Service != launchCheckName {
 			owners = append(owners, strings.ToLower(account.Owner))
 		}
 	}
@@ -185,7 +185,7 @@ func (c *Checker) checkOwners(teams []Team) {
 		if len(owners) == 1 && strings.EqualFold(owners[0], tenant.Owner) {
 			problem = tenant.Owner + " is the only owner of the tenant, its service accounts and its keys"
 		}
-		c.report(t, "", check, "services have owners other than the tenant's owner", problem)
+		c.addProblemFinding(t, "", check, "services have owners other than the tenant's owner", problem)
 	}
 
 	for _, owner := range slices.Sorted(maps.Keys(teamsByOwner)) {

@@ -53,8 +53,8 @@ func (g *Gateway) ChatCompletion(ctx context.Context, key string, body []byte, t
 	req.Header.Set("Authorization", "Bearer "+key)
 	req.Header.Set("Content-Type", "application/json")
 	if tagged {
-		req.Header.Set("X-Bulkhead-Feature", marker)
-		req.Header.Set("X-Bulkhead-User", marker)
+		req.Header.Set("X-Bulkhead-Feature", launchCheckName)
+		req.Header.Set("X-Bulkhead-User", launchCheckName)
 	}
 
 	resp, err := g.HTTP.Do(req)

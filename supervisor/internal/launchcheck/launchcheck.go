@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// marker is the name of the service, feature and user in everything that the check creates or sends.
-	marker = "launch-check"
+	// launchCheckName is the name of the service, feature and user in everything that the check creates or sends.
+	launchCheckName = "launch-check"
 	// cleanupTimeout limits the removal of temporary objects, which also runs after an interrupt.
 	cleanupTimeout = time.Minute
 )
@@ -91,10 +91,10 @@ type Checker struct {
 	cfg   Config
 	runID string // makes the names of temporary objects unique
 
-	objects    []manifest.Object                // all objects, as they were before the run
-	activeKeys map[bulkhead.TenantID][]wire.Key // valid keys, excluding those of launch checks
-	logsDenied bool                             // the caller may not read the tenants' request logs
-	findings   []Finding
+	objects           []manifest.Object                // all objects, as they were before the run
+	activeKeys        map[bulkhead.TenantID][]wire.Key // valid keys, excluding those of launch checks
+	isLogAccessDenied bool                             // the caller may not read the tenants' request logs
+	findings          []Finding
 }
 
 // New loads the current objects and returns a Checker. It changes nothing.
@@ -119,7 +119,7 @@ func (c *Checker) Describe(teams []Team) string {
   create a service account %s-...-%s limited to one request a day, and a key that expires within %s;
   send two small requests to %s, of which one is served and billed, and some that must be rejected;
   revoke the key and delete the service account. The requests stay in the log and on the bill, tagged %s.
-`, strings.Join(names, ", "), marker, c.runID, wire.TrialKeyLifetime, c.cfg.Gateway.URL, marker)
+`, strings.Join(names, ", "), launchCheckName, c.runID, wire.TrialKeyLifetime, c.cfg.Gateway.URL, launchCheckName)
 }
 
 // CheckTeams runs all checks for the teams, and records the launch of each team that passes. Failed checks
@@ -137,7 +137,7 @@ func (c *Checker) CheckTeams(ctx context.Context, teams []Team) ([]Finding, erro
 	for _, t := range teams {
 		if !c.hasFailed(t) {
 			err := c.cfg.Admin.PassLaunch(ctx, wire.Launch{Tenant: t.Tenant, Project: t.Project})
-			c.report(t, "", "launch recorded", "the project has passed", errorText(err))
+			c.addProblemFinding(t, "", "launch recorded", "the project has passed", errorText(err))
 		}
 	}
 	return c.findings, nil
@@ -155,7 +155,7 @@ func (c *Checker) loadActiveKeys(ctx context.Context, teams []Team) error {
 		}
 		c.activeKeys[t.Tenant] = slices.DeleteFunc(list.Keys, func(k wire.Key) bool {
 			isExpired := !k.ExpiresAt.IsZero() && k.ExpiresAt.Before(time.Now())
-			return isExpired || !k.RevokedAt.IsZero() || k.Service == marker
+			return isExpired || !k.RevokedAt.IsZero() || k.Service == launchCheckName
 		})
 	}
 	return nil
@@ -172,9 +172,9 @@ func (c *Checker) addFinding(t Team, env, check string, result Result, detail st
 	c.findings = append(c.findings, Finding{t.String(), env, check, result, detail})
 }
 
-// report adds a failed finding that lists the non-empty problems or, if there are none, a passed finding
+// addProblemFinding adds a failed finding that lists the non-empty problems or, if there are none, a passed finding
 // with the text success.
-func (c *Checker) report(t Team, env, check, success string, problems ...string) {
+func (c *Checker) addProblemFinding(t Team, env, check, success string, problems ...string) {
 	problems = slices.DeleteFunc(problems, func(p string) bool { return p == "" })
 	if len(problems) > 0 {
 		c.addFinding(t, env, check, Failed, strings.Join(problems, "; "))
@@ -218,16 +218,16 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// listProblem returns "label: item, item", or "" if there are no items.
-func listProblem(label string, items []string) string {
+// formatProblemList returns "label: item, item", or "" if there are no items.
+func formatProblemList(label string, items []string) string {
 	if len(items) == 0 {
 		return ""
 	}
 	return label + ": " + strings.Join(items, ", ")
 }
 
-// mismatch describes the difference between the values got and want of a field, or returns "".
-func mismatch(field, got, want string) string {
+// describeMismatch describes the difference between the values got and want of a field, or returns "".
+func describeMismatch(field, got, want string) string {
 	if got == want {
 		return ""
 	}

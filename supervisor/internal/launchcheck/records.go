@@ -20,16 +20,16 @@ import (
 
 // The request log and the ledger are updated shortly after a request, so the checks poll them.
 const (
-	recordTimeout = 20 * time.Second
-	pollInterval  = 200 * time.Millisecond
+	recordingWaitTimeout = 20 * time.Second
+	pollInterval         = 200 * time.Millisecond
 )
 
 // errNotRecorded means that a record is missing, but may still arrive.
 var errNotRecorded = errors.New("not recorded")
 
-// poll calls attempt until it returns something other than errNotRecorded, or recordTimeout has passed.
-func poll(ctx context.Context, attempt func() error) error {
-	timeout := time.After(recordTimeout)
+// pollUntilRecorded calls attempt until it returns something other than errNotRecorded, or recordingWaitTimeout has passed.
+func pollUntilRecorded(ctx context.Context, attempt func() error) error {
+	timeout := time.After(recordingWaitTimeout)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
@@ -41,7 +41,7 @@ func poll(ctx context.Context, attempt func() error) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-timeout:
-			return fmt.Errorf("%w after %s", err, recordTimeout)
+			return fmt.Errorf("%w after %s", err, recordingWaitTimeout)
 		case <-tick.C:
 		}
 	}
@@ -49,15 +49,15 @@ func poll(ctx context.Context, attempt func() error) error {
 
 // checkLogRecord verifies that the served request is in the request log exactly once, with the right
 // project, environment, account and tags.
-func (c *Checker) checkLogRecord(ctx context.Context, tr *trial) {
+func (c *Checker) checkLogRecord(ctx context.Context, tr *envTrial) {
 	const check = "log record"
-	id := tr.served.RequestID
+	id := tr.servedResponse.RequestID
 	if id == "" {
 		c.addFinding(tr.team, tr.name, check, Skipped, "no request was served")
 		return
 	}
 	var line wire.LogLine
-	err := poll(ctx, func() error {
+	err := pollUntilRecorded(ctx, func() error {
 		lines, err := c.fetchLogLines(ctx, tr)
 		switch {
 		case err != nil:
@@ -78,14 +78,14 @@ func (c *Checker) checkLogRecord(ctx context.Context, tr *trial) {
 	hasDetails := line.KeyID != ""
 	keyProblem := ""
 	if hasDetails {
-		keyProblem = mismatch("key", string(line.KeyID), string(tr.key.ID))
+		keyProblem = describeMismatch("key", string(line.KeyID), string(tr.key.ID))
 	}
-	c.report(tr.team, tr.name, check, fmt.Sprintf("request %s is in the log of %s", line.RequestID, tr.name),
-		mismatch("project", line.Project, tr.team.Project),
-		mismatch("environment", line.Env, tr.name),
-		mismatch("service account", line.Account, tr.account),
+	c.addProblemFinding(tr.team, tr.name, check, fmt.Sprintf("request %s is in the log of %s", line.RequestID, tr.name),
+		describeMismatch("project", line.Project, tr.team.Project),
+		describeMismatch("environment", line.Env, tr.name),
+		describeMismatch("service account", line.Account, tr.account),
 		keyProblem,
-		mismatch("status", strconv.Itoa(line.Status), "200"),
+		describeMismatch("status", strconv.Itoa(line.Status), "200"),
 	)
 	if !hasDetails {
 		c.addFinding(tr.team, tr.name, "tags present", Skipped, "only the tenant's owner or a user with a grant may read the tags")
@@ -96,11 +96,11 @@ func (c *Checker) checkLogRecord(ctx context.Context, tr *trial) {
 
 // fetchLogLines returns the log lines of the served request. If the caller may not read the tenant's log,
 // it falls back to the platform's request metadata, which has no keys or tags.
-func (c *Checker) fetchLogLines(ctx context.Context, tr *trial) ([]wire.LogLine, error) {
+func (c *Checker) fetchLogLines(ctx context.Context, tr *envTrial) ([]wire.LogLine, error) {
 	var lines []wire.LogLine
 	var logErr error
-	if !c.logsDenied {
-		q := wire.LogsQuery{Tenant: string(tr.team.Tenant), Request: string(tr.served.RequestID), Env: tr.name}
+	if !c.isLogAccessDenied {
+		q := wire.LogsQuery{Tenant: string(tr.team.Tenant), Request: string(tr.servedResponse.RequestID), Env: tr.name}
 		logErr = c.cfg.Admin.Logs(ctx, q, func(r io.Reader) error {
 			lines = nil
 			for in := json.NewDecoder(r); in.More(); {
@@ -117,11 +117,11 @@ func (c *Checker) fetchLogLines(ctx context.Context, tr *trial) ([]wire.LogLine,
 		}
 	}
 
-	list, err := c.cfg.Admin.ListRequests(ctx, wire.RequestsQuery{Request: string(tr.served.RequestID)})
+	list, err := c.cfg.Admin.ListRequests(ctx, wire.RequestsQuery{Request: string(tr.servedResponse.RequestID)})
 	if err != nil {
 		return nil, errors.Join(logErr, err)
 	}
-	c.logsDenied = true
+	c.isLogAccessDenied = true
 	for _, r := range list.Requests {
 		lines = append(lines, wire.LogLine{RequestID: r.RequestID, Project: r.Project, Env: r.Env, Account: r.Account, Status: r.Status})
 	}
@@ -130,7 +130,7 @@ func (c *Checker) fetchLogLines(ctx context.Context, tr *trial) ([]wire.LogLine,
 
 // checkTagsLogged verifies that the request can be attributed to an owner, a cost center and a service. It
 // checks the feature tag only if the environment logs full records.
-func (c *Checker) checkTagsLogged(tr *trial, line *wire.LogLine) {
+func (c *Checker) checkTagsLogged(tr *envTrial, line *wire.LogLine) {
 	tags := map[string]string{
 		manifest.TagOwner:      line.KeyOwner,
 		manifest.TagCostCenter: cmp.Or(c.project(tr.team).CostCenter, c.tenant(tr.team).CostCenter),
@@ -146,9 +146,9 @@ func (c *Checker) checkTagsLogged(tr *trial, line *wire.LogLine) {
 
 	featureProblem := ""
 	if tr.settings.Log == manifest.LogFull {
-		featureProblem = mismatch("feature", line.Feature, marker)
+		featureProblem = describeMismatch("feature", line.Feature, launchCheckName)
 	}
-	c.report(tr.team, tr.name, "tags present", "owner, cost center and service are known", listProblem("missing", missing), featureProblem)
+	c.addProblemFinding(tr.team, tr.name, "tags present", "owner, cost center and service are known", formatProblemList("missing", missing), featureProblem)
 }
 
 // usageRow holds the fields of a usage report row that checkLedger examines.
@@ -164,19 +164,19 @@ type usageRow struct {
 
 // checkLedger verifies that the trial's requests are in the ledger, under the team's project only, with the
 // cost that the client was told.
-func (c *Checker) checkLedger(ctx context.Context, tr *trial) {
+func (c *Checker) checkLedger(ctx context.Context, tr *envTrial) {
 	const check = "cost recorded"
-	if tr.served.Status != http.StatusOK {
+	if tr.servedResponse.Status != http.StatusOK {
 		c.addFinding(tr.team, tr.name, check, Skipped, "no request was served")
 		return
 	}
 	var wantRejected int64
-	if tr.rejected.Status == http.StatusTooManyRequests {
+	if tr.rejectedResponse.Status == http.StatusTooManyRequests {
 		wantRejected = 1
 	}
 
 	var rows []usageRow
-	err := poll(ctx, func() (err error) {
+	err := pollUntilRecorded(ctx, func() (err error) {
 		rows, err = c.fetchUsageRows(ctx, tr)
 		if err != nil {
 			return err
@@ -200,18 +200,18 @@ func (c *Checker) checkLedger(ctx context.Context, tr *trial) {
 	}
 
 	row := rows[0]
-	c.report(tr.team, tr.name, check, "on project "+tr.team.Project+", cost "+cmp.Or(tr.served.Cost, "not reported"),
-		mismatch("project", row.Project, tr.team.Project),
-		mismatch("environment", row.Env, tr.name),
-		mismatch("service account", row.Account, tr.account),
-		mismatch("served", fmt.Sprint(row.Served), "1"),
-		mismatch("rejected by limit", fmt.Sprint(row.RefusedLimit), fmt.Sprint(wantRejected)),
-		costMismatch(row.Cost, tr.served.Cost),
+	c.addProblemFinding(tr.team, tr.name, check, "on project "+tr.team.Project+", cost "+cmp.Or(tr.servedResponse.Cost, "not reported"),
+		describeMismatch("project", row.Project, tr.team.Project),
+		describeMismatch("environment", row.Env, tr.name),
+		describeMismatch("service account", row.Account, tr.account),
+		describeMismatch("served", fmt.Sprint(row.Served), "1"),
+		describeMismatch("rejected by limit", fmt.Sprint(row.RefusedLimit), fmt.Sprint(wantRejected)),
+		costMismatch(row.Cost, tr.servedResponse.Cost),
 	)
 }
 
 // fetchUsageRows returns the ledger rows of the trial's key.
-func (c *Checker) fetchUsageRows(ctx context.Context, tr *trial) ([]usageRow, error) {
+func (c *Checker) fetchUsageRows(ctx context.Context, tr *envTrial) ([]usageRow, error) {
 	report, err := c.cfg.Admin.UsageReport(ctx, wire.UsageQuery{
 		UsageFilter: wire.UsageFilter{Tenant: string(tr.team.Tenant)},
 		By:          "project,env,service_account,key",

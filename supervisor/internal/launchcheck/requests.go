@@ -15,14 +15,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// trial holds the temporary credentials and the observed responses for one environment.
-type trial struct {
+// envTrial holds the temporary credentials and the observed responses for one environment.
+type envTrial struct {
 	environment
-	account  string // name of the temporary service account
-	key      wire.KeyCreated
-	model    string
-	served   Response // to the first request, which must succeed
-	rejected Response // to the second request, which must exceed the account's limit
+	account          string // name of the temporary service account
+	key              wire.KeyCreated
+	model            string
+	servedResponse   Response // to the first request, which must succeed
+	rejectedResponse Response // to the second request, which must exceed the account's limit
 }
 
 // checkTeam runs the checks of one team, and always removes the objects that it creates.
@@ -36,15 +36,15 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 	if len(envs) == 1 {
 		success = "the project has no prod, so only " + envs[0].name + " is checked"
 	}
-	c.report(t, "", "environments", success, errorText(err))
+	c.addProblemFinding(t, "", "environments", success, errorText(err))
 	if err != nil {
 		return
 	}
 
-	trials := make([]*trial, len(envs))
+	trials := make([]*envTrial, len(envs))
 	for i, e := range envs {
 		c.checkLimitsPresent(e)
-		trials[i] = &trial{environment: e, account: fmt.Sprintf("%s-%s-%s", marker, e.name, c.runID), model: c.chooseModel(e, envs)}
+		trials[i] = &envTrial{environment: e, account: fmt.Sprintf("%s-%s-%s", launchCheckName, e.name, c.runID), model: c.chooseModel(e, envs)}
 	}
 	c.checkKeys(t)
 
@@ -74,7 +74,7 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 }
 
 // createCredentials creates a service account with a limit of dailyRequests, and a key, for each trial.
-func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*trial, dailyRequests int64) error {
+func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*envTrial, dailyRequests int64) error {
 	owner := c.tenant(t).Owner
 	if me, err := c.cfg.Admin.Whoami(ctx); err == nil && manifest.ValidOwner(me.Email) {
 		owner = me.Email
@@ -84,7 +84,7 @@ func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*trial
 		accounts = append(accounts, manifest.Object{
 			Ref: accountRef(t, tr.account),
 			Spec: &manifest.ServiceAccount{
-				Owner: owner, Service: marker, Limits: &manifest.Limits{Daily: &manifest.Window{Requests: &dailyRequests}},
+				Owner: owner, Service: launchCheckName, Limits: &manifest.Limits{Daily: &manifest.Window{Requests: &dailyRequests}},
 			},
 		})
 	}
@@ -107,7 +107,7 @@ func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*trial
 
 // removeCredentials revokes the keys and deletes the service accounts of the trials, even if ctx has been
 // canceled. It revokes by account, which also covers a key whose creation was interrupted.
-func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*trial) {
+func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*envTrial) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 
@@ -122,7 +122,7 @@ func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*trial
 			problems = append(problems, fmt.Sprintf("service account %s was not deleted: %v", tr.account, err))
 		}
 	}
-	c.report(t, "", "cleaned up", "the temporary keys and service accounts were removed", problems...)
+	c.addProblemFinding(t, "", "cleaned up", "the temporary keys and service accounts were removed", problems...)
 }
 
 func accountRef(t Team, name string) manifest.Ref {
@@ -135,9 +135,9 @@ func isNotFound(err error) bool {
 	return ok && p.Status == http.StatusNotFound && !p.Unrecognized
 }
 
-// send sends a small chat completion with the trial's key. If there is no response, it adds a failed
+// sendChatCompletion sends a small chat completion with the trial's key. If there is no response, it adds a failed
 // finding for check and returns false.
-func (c *Checker) send(ctx context.Context, tr *trial, check, model string, tagged bool) (Response, bool) {
+func (c *Checker) sendChatCompletion(ctx context.Context, tr *envTrial, check, model string, tagged bool) (Response, bool) {
 	body, _ := json.Marshal(map[string]any{ // Encoding these types cannot fail.
 		"model":      model,
 		"max_tokens": 8,
@@ -153,7 +153,7 @@ func (c *Checker) send(ctx context.Context, tr *trial, check, model string, tagg
 
 // checkOwnerRequired verifies that the API rejects a service account without an owner.
 func (c *Checker) checkOwnerRequired(ctx context.Context, t Team) {
-	account := manifest.Object{Ref: accountRef(t, marker+"-no-owner-"+c.runID), Spec: &manifest.ServiceAccount{}}
+	account := manifest.Object{Ref: accountRef(t, launchCheckName+"-no-owner-"+c.runID), Spec: &manifest.ServiceAccount{}}
 	_, err := c.cfg.Admin.Apply(ctx, wire.Apply{Objects: []manifest.Object{account}, DryRun: true})
 
 	problem := ""
@@ -164,12 +164,12 @@ func (c *Checker) checkOwnerRequired(ctx context.Context, t Team) {
 	case !isProblem || p.Status != http.StatusUnprocessableEntity:
 		problem = err.Error()
 	}
-	c.report(t, "", "required tags", "a service account without an owner is rejected", problem)
+	c.addProblemFinding(t, "", "required tags", "a service account without an owner is rejected", problem)
 }
 
 // checkTagsRequired verifies that an untagged request is rejected, if the environment requires a tag that
 // clients set.
-func (c *Checker) checkTagsRequired(ctx context.Context, tr *trial) {
+func (c *Checker) checkTagsRequired(ctx context.Context, tr *envTrial) {
 	const check = "required tags"
 	clientTags := slices.DeleteFunc(slices.Clone(tr.settings.RequiredTags), func(tag string) bool {
 		return tag != manifest.TagFeature && tag != manifest.TagUser
@@ -178,7 +178,7 @@ func (c *Checker) checkTagsRequired(ctx context.Context, tr *trial) {
 		c.addFinding(tr.team, tr.name, check, Skipped, fmt.Sprintf("the required tags %v all come from the key", tr.settings.RequiredTags))
 		return
 	}
-	resp, ok := c.send(ctx, tr, check, tr.model, false)
+	resp, ok := c.sendChatCompletion(ctx, tr, check, tr.model, false)
 	if !ok {
 		return
 	}
@@ -186,19 +186,19 @@ func (c *Checker) checkTagsRequired(ctx context.Context, tr *trial) {
 	if resp.Status != http.StatusForbidden || resp.Code != bulkhead.CodeMissingTag {
 		problem = fmt.Sprintf("a request without %v got %s, expected 403 missing_tag", clientTags, resp)
 	}
-	c.report(tr.team, tr.name, check, fmt.Sprintf("a request without %v is rejected", clientTags), problem)
+	c.addProblemFinding(tr.team, tr.name, check, fmt.Sprintf("a request without %v is rejected", clientTags), problem)
 }
 
 // checkProdModelForbidden verifies that the test key cannot use a model that only prod may use.
-func (c *Checker) checkProdModelForbidden(ctx context.Context, prod, test *trial) {
+func (c *Checker) checkProdModelForbidden(ctx context.Context, prod, test *envTrial) {
 	const check = "models separated"
-	i := slices.IndexFunc(prod.models, func(m string) bool { return !slices.Contains(test.models, m) })
+	i := slices.IndexFunc(prod.allowedModels, func(m string) bool { return !slices.Contains(test.allowedModels, m) })
 	if i < 0 {
 		c.addFinding(test.team, test.name, check, Skipped, test.name+" may use every model that prod may use")
 		return
 	}
-	model := prod.models[i]
-	resp, ok := c.send(ctx, test, check, model, true)
+	model := prod.allowedModels[i]
+	resp, ok := c.sendChatCompletion(ctx, test, check, model, true)
 	if !ok {
 		return
 	}
@@ -206,48 +206,48 @@ func (c *Checker) checkProdModelForbidden(ctx context.Context, prod, test *trial
 	if resp.Status != http.StatusForbidden {
 		problem = fmt.Sprintf("a request for %s, which only prod may use, got %s, expected 403", model, resp)
 	}
-	c.report(test.team, test.name, check, model+", which only prod may use, is rejected", problem)
+	c.addProblemFinding(test.team, test.name, check, model+", which only prod may use, is rejected", problem)
 }
 
 // checkRequestAndLimit verifies that the first request is served and that the second exceeds the account's
 // limit of one request a day.
-func (c *Checker) checkRequestAndLimit(ctx context.Context, tr *trial) {
+func (c *Checker) checkRequestAndLimit(ctx context.Context, tr *envTrial) {
 	var ok bool
-	tr.served, ok = c.send(ctx, tr, "request", tr.model, true)
+	tr.servedResponse, ok = c.sendChatCompletion(ctx, tr, "request", tr.model, true)
 	if !ok {
 		return
 	}
 	problem := ""
 	switch {
-	case tr.served.Status != http.StatusOK:
-		problem = "got " + tr.served.String()
-	case tr.served.RequestID == "":
+	case tr.servedResponse.Status != http.StatusOK:
+		problem = "got " + tr.servedResponse.String()
+	case tr.servedResponse.RequestID == "":
 		problem = "the response has no x-request-id"
 	}
-	c.report(tr.team, tr.name, "request", fmt.Sprintf("model %s responded", tr.model), problem)
+	c.addProblemFinding(tr.team, tr.name, "request", fmt.Sprintf("model %s responded", tr.model), problem)
 	if problem != "" {
 		return
 	}
 
 	const check = "limit enforced"
-	tr.rejected, ok = c.send(ctx, tr, check, tr.model, true)
+	tr.rejectedResponse, ok = c.sendChatCompletion(ctx, tr, check, tr.model, true)
 	if !ok {
 		return
 	}
-	if tr.rejected.Status != http.StatusTooManyRequests || tr.rejected.Code != bulkhead.CodeDailyRequestsExceeded {
-		problem = fmt.Sprintf("the second request under a limit of one a day got %s, expected 429 daily_requests_exceeded", tr.rejected)
+	if tr.rejectedResponse.Status != http.StatusTooManyRequests || tr.rejectedResponse.Code != bulkhead.CodeDailyRequestsExceeded {
+		problem = fmt.Sprintf("the second request under a limit of one a day got %s, expected 429 daily_requests_exceeded", tr.rejectedResponse)
 	}
-	c.report(tr.team, tr.name, check, "the second request is rejected by the account's limit", problem)
+	c.addProblemFinding(tr.team, tr.name, check, "the second request is rejected by the account's limit", problem)
 }
 
 // checkRevocation revokes the trial's key and verifies that it is rejected immediately.
-func (c *Checker) checkRevocation(ctx context.Context, tr *trial) {
+func (c *Checker) checkRevocation(ctx context.Context, tr *envTrial) {
 	const check = "revocation"
 	if _, err := c.cfg.Admin.RevokeKey(ctx, string(tr.key.ID)); err != nil {
 		c.addFinding(tr.team, tr.name, check, Failed, err.Error())
 		return
 	}
-	resp, ok := c.send(ctx, tr, check, tr.model, true)
+	resp, ok := c.sendChatCompletion(ctx, tr, check, tr.model, true)
 	if !ok {
 		return
 	}
@@ -255,20 +255,20 @@ func (c *Checker) checkRevocation(ctx context.Context, tr *trial) {
 	if resp.Status != http.StatusUnauthorized {
 		problem = fmt.Sprintf("the revoked key got %s, expected 401", resp)
 	}
-	c.report(tr.team, tr.name, check, "the revoked key is rejected", problem)
+	c.addProblemFinding(tr.team, tr.name, check, "the revoked key is rejected", problem)
 }
 
 // checkRequestIDsUnique verifies that no two requests of the trials got the same request ID.
-func (c *Checker) checkRequestIDsUnique(t Team, trials []*trial) {
+func (c *Checker) checkRequestIDsUnique(t Team, trials []*envTrial) {
 	envByID := map[bulkhead.RequestID]string{}
 	problem := ""
 	for _, tr := range trials {
-		for _, id := range []bulkhead.RequestID{tr.served.RequestID, tr.rejected.RequestID} {
+		for _, id := range []bulkhead.RequestID{tr.servedResponse.RequestID, tr.rejectedResponse.RequestID} {
 			if env, seen := envByID[id]; seen && id != "" {
 				problem = fmt.Sprintf("request ID %s was used for requests in %s and %s", id, env, tr.name)
 			}
 			envByID[id] = tr.name
 		}
 	}
-	c.report(t, "", "unique request IDs", "every request has its own ID", problem)
+	c.addProblemFinding(t, "", "unique request IDs", "every request has its own ID", problem)
 }

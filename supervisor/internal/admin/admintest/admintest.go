@@ -85,7 +85,7 @@ func Start(t testing.TB, log *zap.Logger, membership *Membership, configure func
 
 	f := &Fixture{
 		Cluster:       newCluster(),
-		Box:           newBox(t),
+		Box:           newSealBox(t),
 		Workers:       newWorkers(),
 		AuditRecorder: new(AuditRecorder),
 		PluginDir:     t.TempDir(),
@@ -167,8 +167,8 @@ func (f *Fixture) setUpBilling(t testing.TB) admin.BillingConfig {
 	return admin.BillingConfig{Usage: usage, Statements: f.Archive, Receipts: f.Receipts, Alerter: f.Alerter}
 }
 
-// newBox returns a seal.Box whose key is the same in every test.
-func newBox(t testing.TB) *seal.Box {
+// newSealBox returns a seal.Box whose key is the same in every test.
+func newSealBox(t testing.TB) *seal.Box {
 	t.Helper()
 	box, err := seal.New(clusterName, []byte("0123456789abcdef0123456789abcdef"))
 	requireNoError(t, err)

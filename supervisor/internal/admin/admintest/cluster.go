@@ -24,12 +24,12 @@ type Cluster struct {
 	state   *state.State
 	signers map[bulkhead.TenantID]*receiptSigner // used only by the test's goroutine
 
-	mu          sync.Mutex
-	index       uint64
-	now         time.Time // timestamp of the next command
-	downErr     error
-	proposeHook func(command.Command) error
-	awaited     []bulkhead.TenantID
+	mu             sync.Mutex
+	logIndex       uint64
+	now            time.Time // timestamp of the next command
+	outageErr      error
+	proposeHook    func(command.Command) error
+	awaitedTenants []bulkhead.TenantID
 }
 
 func newCluster() *Cluster {
@@ -39,7 +39,7 @@ func newCluster() *Cluster {
 // ProposeID implements admin.Cluster.
 func (c *Cluster) ProposeID(_ context.Context, id string, cmd command.Command) (any, error) {
 	c.mu.Lock()
-	hook, err := c.proposeHook, c.downErr
+	hook, err := c.proposeHook, c.outageErr
 	c.mu.Unlock()
 	if err == nil && hook != nil {
 		err = hook(cmd)
@@ -58,9 +58,9 @@ func (c *Cluster) ProposeID(_ context.Context, id string, cmd command.Command) (
 	if err != nil {
 		return nil, err
 	}
-	c.index++
+	c.logIndex++
 	c.now = c.now.Add(time.Millisecond)
-	return c.state.Apply(c.index, envelope)
+	return c.state.Apply(c.logIndex, envelope)
 }
 
 // Propose is like ProposeID with a random command ID.
@@ -75,7 +75,7 @@ func (c *Cluster) State() *state.State { return c.state }
 func (c *Cluster) Healthy() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.downErr
+	return c.outageErr
 }
 
 // Await implements admin.DataPlane. It returns immediately and records the tenant for Awaited.
@@ -85,7 +85,7 @@ func (c *Cluster) Await(_ context.Context, id bulkhead.TenantID, rev uint64) err
 	if tenant, ok := c.state.View().Tenant(id); ok && tenant.Rev != rev {
 		return fmt.Errorf("waited for revision %d of %s, which is at %d", rev, id, tenant.Rev)
 	}
-	c.awaited = append(c.awaited, id)
+	c.awaitedTenants = append(c.awaitedTenants, id)
 	return nil
 }
 
@@ -93,8 +93,8 @@ func (c *Cluster) Await(_ context.Context, id bulkhead.TenantID, rev uint64) err
 func (c *Cluster) Awaited() []bulkhead.TenantID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	awaited := c.awaited
-	c.awaited = nil
+	awaited := c.awaitedTenants
+	c.awaitedTenants = nil
 	return awaited
 }
 
@@ -117,7 +117,7 @@ func (c *Cluster) AdvanceClock(d time.Duration) {
 func (c *Cluster) SetDown(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.downErr = err
+	c.outageErr = err
 }
 
 // AssignTenants assigns all unassigned tenants to the fixture's node, as the controller would.
@@ -131,10 +131,10 @@ func (f *Fixture) AssignTenants(t testing.TB) {
 
 // receiptSigner holds the state with which a tenant's worker signs batches of receipts in one epoch.
 type receiptSigner struct {
-	key   ed25519.PrivateKey
-	epoch bulkhead.Epoch
-	tree  receipt.Frontier
-	seq   uint64 // sequence number of the last receipt
+	key     ed25519.PrivateKey
+	epoch   bulkhead.Epoch
+	tree    receipt.Frontier
+	lastSeq uint64 // sequence number of the last receipt
 }
 
 // CommitReceipts adds receipts of one tenant to the ledger and to the request log of its fake worker. It
@@ -146,14 +146,14 @@ func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 	batch := &receipt.Batch{
 		Tenant: tenant,
 		Epoch:  signer.epoch,
-		From:   signer.seq + 1,
+		From:   signer.lastSeq + 1,
 		Zone:   ledger.TimeZone(f.Cluster.State().View(), tenant),
 	}
 
 	for i := range receipts {
 		r := &receipts[i]
-		signer.seq++
-		r.Seq = signer.seq
+		signer.lastSeq++
+		r.Seq = signer.lastSeq
 		r.Epoch = signer.epoch
 		r.Salt = strings.Repeat("ab", 16)
 		requireNoError(t, r.Validate())
@@ -164,7 +164,7 @@ func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 		f.Workers.appendToLog(tenant, line)
 	}
 
-	batch.To = signer.seq
+	batch.To = signer.lastSeq
 	batch.TreeSize = signer.tree.Size()
 	batch.Root = signer.tree.Root()
 	signed, err := receipt.SignBatch(batch, signer.key)
@@ -179,7 +179,7 @@ func (f *Fixture) FailOver(t testing.TB, tenant bulkhead.TenantID) {
 	previous := f.signerOf(t, tenant)
 	delete(f.Cluster.signers, tenant)
 	next := f.signerOf(t, tenant)
-	next.tree, next.seq = previous.tree, previous.seq
+	next.tree, next.lastSeq = previous.tree, previous.lastSeq
 }
 
 // signerOf returns the signer of the tenant's current epoch, and starts an epoch if there is none.

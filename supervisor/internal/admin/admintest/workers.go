@@ -31,43 +31,43 @@ type Workers struct {
 	// Dropped is the number of records that were deleted from the start of each journal without being archived.
 	Dropped int
 
-	mu       sync.Mutex
-	logs     map[bulkhead.TenantID][][]byte // receipts as JSON; the one at index i has sequence number i+1
-	truncate bool
-	leases   int
+	mu               sync.Mutex
+	receiptsByTenant map[bulkhead.TenantID][][]byte // receipts as JSON; the one at index i has sequence number i+1
+	truncatesLogs    bool
+	activeLeaseCount int
 }
 
-func newWorkers() *Workers { return &Workers{logs: map[bulkhead.TenantID][][]byte{}} }
+func newWorkers() *Workers { return &Workers{receiptsByTenant: map[bulkhead.TenantID][][]byte{}} }
 
 // SetTruncate controls whether request logs end with a read error, as if the connection had broken.
 func (w *Workers) SetTruncate(truncate bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.truncate = truncate
+	w.truncatesLogs = truncate
 }
 
 // Leases returns the number of calls of Query whose workers have not been released.
 func (w *Workers) Leases() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.leases
+	return w.activeLeaseCount
 }
 
 func (w *Workers) appendToLog(tenant bulkhead.TenantID, line []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.logs[tenant] = append(w.logs[tenant], line)
+	w.receiptsByTenant[tenant] = append(w.receiptsByTenant[tenant], line)
 }
 
 // Query implements admin.Workers.
 func (w *Workers) Query(_ context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.leases++
+	w.activeLeaseCount++
 	release := func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.leases--
+		w.activeLeaseCount--
 	}
 	return &http.Client{Transport: workerTransport{workers: w, tenant: tenant}}, release, nil
 }
@@ -95,25 +95,25 @@ func (t workerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	case "/limits":
 		err = json.NewEncoder(recorder).Encode(w.Limits)
 	case "/receipts":
-		err = serveLeaves(recorder, req, w.logs[t.tenant])
+		err = serveMerkleLeaves(recorder, req, w.receiptsByTenant[t.tenant])
 	case "/bundle":
-		serveBundle(recorder, req, w.logs[t.tenant], w.Dropped)
+		serveArchiveFile(recorder, req, w.receiptsByTenant[t.tenant], w.Dropped)
 	default:
-		serveLog(recorder, req, w.logs[t.tenant])
+		serveRequestLog(recorder, req, w.receiptsByTenant[t.tenant])
 	}
 	if err != nil {
 		return nil, err
 	}
 
 	resp := recorder.Result()
-	if w.truncate && req.URL.Path == "/logs" {
+	if w.truncatesLogs && req.URL.Path == "/logs" {
 		resp.Body = io.NopCloser(io.MultiReader(resp.Body, iotest.ErrReader(io.ErrUnexpectedEOF)))
 	}
 	return resp, nil
 }
 
-// serveLog writes the request log, newest first. It supports only the filters request and env.
-func serveLog(w io.Writer, req *http.Request, log [][]byte) {
+// serveRequestLog writes the request log, newest first. It supports only the filters request and env.
+func serveRequestLog(w io.Writer, req *http.Request, log [][]byte) {
 	query := req.URL.Query()
 	for _, line := range slices.Backward(log) {
 		if hasField(line, "request_id", query.Get("request")) && hasField(line, "env", query.Get("env")) {
@@ -127,8 +127,8 @@ func hasField(line []byte, field, value string) bool {
 	return value == "" || bytes.Contains(line, []byte(`"`+field+`":"`+value+`"`))
 }
 
-// serveLeaves writes the Merkle leaves of a range of the log or, for a POST, of the archive file in the body.
-func serveLeaves(w io.Writer, req *http.Request, log [][]byte) error {
+// serveMerkleLeaves writes the Merkle leaves of a range of the log or, for a POST, of the archive file in the body.
+func serveMerkleLeaves(w io.Writer, req *http.Request, log [][]byte) error {
 	if req.Method == http.MethodPost {
 		file, err := io.ReadAll(req.Body)
 		if err != nil {
@@ -145,8 +145,8 @@ func serveLeaves(w io.Writer, req *http.Request, log [][]byte) error {
 	return nil
 }
 
-// serveBundle writes a range of the log as an archive file. Unlike a real worker, it does not encrypt the file.
-func serveBundle(w http.ResponseWriter, req *http.Request, log [][]byte, dropped int) {
+// serveArchiveFile writes a range of the log as an archive file. Unlike a real worker, it does not encrypt the file.
+func serveArchiveFile(w http.ResponseWriter, req *http.Request, log [][]byte, dropped int) {
 	after, count := intParam(req, "after"), intParam(req, "count")
 	if count == 0 {
 		w.WriteHeader(http.StatusNoContent)

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// recordTimeout limits the time to commit one audit event.
-	recordTimeout = 5 * time.Second
+	// auditCommitTimeout limits the time to commit one audit event.
+	auditCommitTimeout = 5 * time.Second
 	// maxConcurrentRecords limits how many audit logs one request writes to at a time.
 	maxConcurrentRecords = 64
 	// auditRetryAfter is the delay suggested to a client whose request could not be recorded.
@@ -42,7 +42,7 @@ type logDestination struct {
 func (r *request) skipsAudit() bool {
 	rule := r.caller.rule
 	needsNoRole := rule.Public || rule.AnyAuthenticated
-	return rule.Unaudited && (needsNoRole || !r.caller.forceRecord)
+	return rule.Unaudited && (needsNoRole || !r.caller.forceAudit)
 }
 
 // recordIntent records that a write is about to be executed. If it fails, the write must not run.
@@ -75,15 +75,15 @@ func (r *request) recordRejection(ctx context.Context, rejection error) error {
 		result = audit.Denied
 	}
 
-	if err := r.recordSingle(ctx, result, rejection, nil); err != nil {
+	if err := r.recordSingleEvent(ctx, result, rejection, nil); err != nil {
 		return err
 	}
 	return rejection
 }
 
-// finish records the result of the handler. It returns handlerErr, or another error if a read cannot
+// recordHandlerResult records the result of the handler. It returns handlerErr, or another error if a read cannot
 // be recorded and its response must therefore be withheld.
-func (r *request) finish(ctx context.Context, handlerErr error) error {
+func (r *request) recordHandlerResult(ctx context.Context, handlerErr error) error {
 	if r.skipsAudit() {
 		return handlerErr
 	}
@@ -92,11 +92,11 @@ func (r *request) finish(ctx context.Context, handlerErr error) error {
 		return handlerErr
 	}
 
-	after := r.caller.after
+	after := r.caller.auditAfterValue
 	if after == nil {
 		after = r.resource.After
 	}
-	if err := r.recordSingle(ctx, auditResult(handlerErr), handlerErr, after); err != nil {
+	if err := r.recordSingleEvent(ctx, auditResult(handlerErr), handlerErr, after); err != nil {
 		if r.caller.onDiscard != nil {
 			r.caller.onDiscard()
 		}
@@ -105,11 +105,11 @@ func (r *request) finish(ctx context.Context, handlerErr error) error {
 	return handlerErr
 }
 
-// recordSingle records the only event of a read or of a rejected request, even if the client has
+// recordSingleEvent records the only event of a read or of a rejected request, even if the client has
 // disconnected. On failure it returns the error for the client, unless the operation must keep working
 // without the audit log.
-func (r *request) recordSingle(ctx context.Context, result audit.Result, responseErr error, after any) error {
-	event := withResponse(r.newEvent(audit.Single, result), responseErr)
+func (r *request) recordSingleEvent(ctx context.Context, result audit.Result, responseErr error, after any) error {
+	event := withResponseStatus(r.newEvent(audit.Single, result), responseErr)
 	err := r.record(context.WithoutCancel(ctx), event, nil, after)
 	if err == nil {
 		return nil
@@ -125,9 +125,9 @@ func (r *request) recordSingle(ctx context.Context, result audit.Result, respons
 // recordOutcome records how a write ended, even if the client has disconnected. It only logs and
 // counts a failure, because the write cannot be undone.
 func (r *request) recordOutcome(ctx context.Context, responseErr error) {
-	event := withResponse(r.newEvent(audit.Outcome, auditResult(responseErr)), responseErr)
-	if err := r.record(context.WithoutCancel(ctx), event, nil, r.caller.after); err != nil {
-		r.guard.lostOutcomes.Inc()
+	event := withResponseStatus(r.newEvent(audit.Outcome, auditResult(responseErr)), responseErr)
+	if err := r.record(context.WithoutCancel(ctx), event, nil, r.caller.auditAfterValue); err != nil {
+		r.guard.unrecordedOutcomes.Inc()
 		r.guard.node.Log.Error("record the outcome of "+r.caller.rule.Action, zap.String("request", event.Request), zap.Error(err))
 	}
 }
@@ -151,7 +151,7 @@ func (r *request) newEvent(phase audit.Phase, result audit.Result) audit.Event {
 		Name:    truncate(principal.Email),
 		Method:  principal.Method,
 		Issuer:  truncate(principal.Issuer),
-		Role:    r.role,
+		Role:    r.allowingRole,
 	}
 	if r.grantID != "" {
 		actor.Role = "grantee " + r.grantID
@@ -173,8 +173,8 @@ func (r *request) newEvent(phase audit.Phase, result audit.Result) audit.Event {
 	}
 }
 
-// withResponse returns event with the HTTP status and error code of responseErr, which may be nil.
-func withResponse(event audit.Event, responseErr error) audit.Event {
+// withResponseStatus returns event with the HTTP status and error code of responseErr, which may be nil.
+func withResponseStatus(event audit.Event, responseErr error) audit.Event {
 	event.Status = problem.Status(responseErr)
 	event.Code = string(problem.Code(responseErr))
 	return event
@@ -197,16 +197,16 @@ func auditResult(err error) audit.Result {
 
 // record writes event to every audit log that the request concerns. It returns the first error.
 func (r *request) record(ctx context.Context, event audit.Event, before, after any) error {
-	if r.logs == nil {
-		r.logs = r.selectLogs()
+	if r.auditLogs == nil {
+		r.auditLogs = r.selectLogs()
 	}
 
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentRecords)
-	for _, log := range r.logs {
+	for _, log := range r.auditLogs {
 		logEvent := r.eventForLog(log, event, before, after)
 		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+			ctx, cancel := context.WithTimeout(ctx, auditCommitTimeout)
 			defer cancel()
 			return r.guard.cfg.Recorder.Record(ctx, log.name, logEvent)
 		})

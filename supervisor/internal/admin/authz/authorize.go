@@ -23,16 +23,16 @@ type request struct {
 	resource Resource
 	isWrite  bool
 
-	admitted bool
-	role     string           // the role that allowed the request
-	grantID  string           // the grant that allowed the request, if no role did
-	logs     []logDestination // fixed by the first event, so that the outcome follows the intent
+	admitted     bool
+	allowingRole string           // the role that allowed the request
+	grantID      string           // the grant that allowed the request, if no role did
+	auditLogs    []logDestination // fixed by the first event, so that the outcome follows the intent
 }
 
 // admit authorizes the request and records the intent of a write. describeErr is the error of the
 // operation's DescribeFunc. If admit returns an error, the handler must not run.
 func (r *request) admit(ctx context.Context, describeErr error) error {
-	if err := r.rejection(describeErr); err != nil {
+	if err := r.rejectionError(describeErr); err != nil {
 		return r.recordRejection(ctx, err)
 	}
 
@@ -43,12 +43,12 @@ func (r *request) admit(ctx context.Context, describeErr error) error {
 	return nil
 }
 
-// rejection returns the error with which the request is rejected, or nil if it may be executed.
-func (r *request) rejection(describeErr error) error {
+// rejectionError returns the error with which the request is rejected, or nil if it may be executed.
+func (r *request) rejectionError(describeErr error) error {
 	if describeErr == nil {
 		return r.authorize()
 	}
-	if errors.Is(describeErr, errHidden) {
+	if errors.Is(describeErr, errTenantHidden) {
 		return r.notFound()
 	}
 	if denied, ok := errors.AsType[*deniedError](describeErr); ok {
@@ -70,7 +70,7 @@ func (r *request) authorize() error {
 	rule := r.caller.rule
 	resource := access.Resource{Tenants: r.resource.Tenants, Env: r.resource.Env, Owner: r.resource.Owner}
 	verdict, role := rule.Decide(r.caller.Principal, resource)
-	r.role = string(role)
+	r.allowingRole = string(role)
 
 	if verdict != access.Allow && rule.Grantable {
 		r.grantID = r.findGrant()

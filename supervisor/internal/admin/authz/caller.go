@@ -20,8 +20,8 @@ import (
 // TokenSubject is the subject of callers who present the admin token.
 const TokenSubject = "token"
 
-// tokenRequired is the detail of every 401 response.
-const tokenRequired = "a valid token is required: send it as Authorization: Bearer TOKEN"
+// tokenRequiredMessage is the detail of every 401 response.
+const tokenRequiredMessage = "a valid token is required: send it as Authorization: Bearer TOKEN"
 
 // Caller is the sender of one request. Only that request's goroutine may use it.
 type Caller struct {
@@ -31,21 +31,21 @@ type Caller struct {
 	// BearerToken is the credential of the request. It must never be logged or recorded.
 	BearerToken string
 
-	guard       *Guard
-	rule        access.Rule // rule of the requested operation
-	address     netip.Addr
-	requestID   bulkhead.RequestID
-	forceRecord bool   // set by the header wire.HeaderRecord
-	after       any    // set by SetAuditAfter
-	onDiscard   func() // set by OnDiscard
+	guard           *Guard
+	rule            access.Rule // rule of the requested operation
+	address         netip.Addr
+	requestID       bulkhead.RequestID
+	forceAudit      bool   // set by the header wire.HeaderRecord
+	auditAfterValue any    // set by SetAuditAfter
+	onDiscard       func() // set by OnDiscard
 }
 
-type callerKey struct{}
+type callerContextKey struct{}
 
 // CallerFrom returns the caller of the request that ctx belongs to. It panics if the request did not
 // pass through Guard.Authenticate.
 func CallerFrom(ctx context.Context) *Caller {
-	caller, ok := ctx.Value(callerKey{}).(*Caller)
+	caller, ok := ctx.Value(callerContextKey{}).(*Caller)
 	if !ok {
 		panic("internal error: a request without a caller")
 	}
@@ -54,7 +54,7 @@ func CallerFrom(ctx context.Context) *Caller {
 
 // SetAuditAfter sets the "after" value of the audit event that records the outcome. Handlers use it
 // for results that are unknown beforehand. The value must not contain secrets.
-func (c *Caller) SetAuditAfter(after any) { c.after = after }
+func (c *Caller) SetAuditAfter(after any) { c.auditAfterValue = after }
 
 // OnDiscard registers a function that frees the resources of a streamed response. It is called if the
 // response is discarded because the read could not be recorded.
@@ -85,7 +85,7 @@ func (c *Caller) CheckRole(tenants []bulkhead.TenantID) error {
 	case access.Allow:
 		return nil
 	case access.Hide:
-		return errHidden
+		return errTenantHidden
 	default:
 		return Deny("%s", c.denialMessage())
 	}
@@ -127,7 +127,7 @@ func (g *Guard) Authenticate(w http.ResponseWriter, r *http.Request, pattern str
 		guard:       g,
 		address:     peerAddress(r),
 		requestID:   bulkhead.NewRequestID(time.Now()),
-		forceRecord: r.Header.Get(wire.HeaderRecord) == "true",
+		forceAudit:  r.Header.Get(wire.HeaderRecord) == "true",
 	}
 
 	if !g.publicPatterns[pattern] {
@@ -141,7 +141,7 @@ func (g *Guard) Authenticate(w http.ResponseWriter, r *http.Request, pattern str
 		if !principal.IsAuthenticated() {
 			g.cfg.OnAuthFailure(caller.address)
 			w.Header().Set("WWW-Authenticate", `Bearer realm="bulkhead admin"`)
-			problem.Write(w, http.StatusUnauthorized, tokenRequired)
+			problem.Write(w, http.StatusUnauthorized, tokenRequiredMessage)
 			return nil, false
 		}
 		caller.Principal = principal
@@ -152,7 +152,7 @@ func (g *Guard) Authenticate(w http.ResponseWriter, r *http.Request, pattern str
 		return nil, false
 	}
 	w.Header().Set("X-Request-Id", string(caller.requestID))
-	return r.WithContext(context.WithValue(r.Context(), callerKey{}, caller)), true
+	return r.WithContext(context.WithValue(r.Context(), callerContextKey{}, caller)), true
 }
 
 // identify returns the principal to whom token belongs, or the zero Principal if the token is invalid.

@@ -69,9 +69,9 @@ type Guard struct {
 	cfg  Config
 	node Node
 
-	publicPatterns map[string]bool // ServeMux patterns of the operations that need no credential
-	missingRules   []string        // IDs of the operations that have no rule in package access
-	lostOutcomes   prometheus.Counter
+	publicPatterns        map[string]bool // ServeMux patterns of the operations that need no credential
+	operationsWithoutRule []string        // IDs of the operations that have no rule in package access
+	unrecordedOutcomes    prometheus.Counter
 }
 
 // NewGuard returns a Guard without operations. It fails if a required field of cfg is missing.
@@ -87,14 +87,14 @@ func NewGuard(cfg Config, node Node) (*Guard, error) {
 		Name: "bulkhead_admin_outcomes_unrecorded_total",
 		Help: "Changes that were made but whose outcome is missing from the audit log.",
 	})
-	return &Guard{cfg: cfg, node: node, publicPatterns: map[string]bool{}, lostOutcomes: lostOutcomes}, nil
+	return &Guard{cfg: cfg, node: node, publicPatterns: map[string]bool{}, unrecordedOutcomes: lostOutcomes}, nil
 }
 
 // CheckRules returns an error if an operation was passed to Register that has no rule in package
 // access. Such an operation is not served.
 func (g *Guard) CheckRules() error {
-	if len(g.missingRules) > 0 {
-		return fmt.Errorf("package access has no rule for %s", strings.Join(g.missingRules, ", "))
+	if len(g.operationsWithoutRule) > 0 {
+		return fmt.Errorf("package access has no rule for %s", strings.Join(g.operationsWithoutRule, ", "))
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ type DescribeFunc[I any] func(ctx context.Context, in *I) (Resource, error)
 func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe DescribeFunc[I], handle func(context.Context, *I) (*O, error)) {
 	rule, ok := access.Find(op.OperationID)
 	if !ok {
-		g.missingRules = append(g.missingRules, op.OperationID)
+		g.operationsWithoutRule = append(g.operationsWithoutRule, op.OperationID)
 		return
 	}
 	if rule.Public {
@@ -128,7 +128,7 @@ func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe Desc
 		if !rule.Public && !caller.Principal.IsAuthenticated() {
 			// Authenticate has rejected such requests already. This is a second line of defense.
 			g.node.Log.DPanic("internal error: an unauthenticated request reached " + rule.Action)
-			return nil, problem.New(http.StatusUnauthorized, bulkhead.CodeUnauthenticated, tokenRequired)
+			return nil, problem.New(http.StatusUnauthorized, bulkhead.CodeUnauthenticated, tokenRequiredMessage)
 		}
 		caller.rule = rule
 
@@ -139,7 +139,7 @@ func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe Desc
 		}
 
 		out, err := handle(ctx, in)
-		if err := req.finish(ctx, err); err != nil {
+		if err := req.recordHandlerResult(ctx, err); err != nil {
 			return nil, err
 		}
 		return out, nil

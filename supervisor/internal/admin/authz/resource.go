@@ -48,8 +48,8 @@ type Summarizer interface {
 	AuditSummary() any
 }
 
-// errHidden is returned by Caller.CheckRole for a tenant whose existence the caller may not learn.
-var errHidden = errors.New("tenant is hidden from the caller")
+// errTenantHidden is returned by Caller.CheckRole for a tenant whose existence the caller may not learn.
+var errTenantHidden = errors.New("tenant is hidden from the caller")
 
 // deniedError is the error that Deny returns.
 type deniedError struct{ message string }

@@ -23,7 +23,7 @@ const maxTokenLength = 512
 
 // Token is the SHA-256 hash of the admin token. The process does not keep the token
 // itself.
-type Token struct{ sum [sha256.Size]byte }
+type Token struct{ secretHash [sha256.Size]byte }
 
 // NewToken returns the hash of secret. It fails unless secret has 32 to 512 printable
 // ASCII characters without spaces.
@@ -97,5 +97,5 @@ func (t Token) isZero() bool { return t == Token{} }
 // timing reveals neither the token nor its length.
 func (t Token) matches(secret string) bool {
 	sum := sha256.Sum256([]byte(secret))
-	return !t.isZero() && subtle.ConstantTimeCompare(sum[:], t.sum[:]) == 1
+	return !t.isZero() && subtle.ConstantTimeCompare(sum[:], t.secretHash[:]) == 1
 }

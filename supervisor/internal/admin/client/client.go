@@ -61,9 +61,9 @@ type Hints struct {
 
 // Client calls the admin API. It is safe for concurrent use.
 type Client struct {
-	cfg      Config
-	http     *http.Client
-	lastAddr atomic.Pointer[string] // address of the node that served the last call
+	cfg             Config
+	httpClient      *http.Client
+	lastServingAddr atomic.Pointer[string] // address of the node that served the last call
 }
 
 // New returns a client without connecting. It fails if cfg.CAFile cannot be loaded.
@@ -91,12 +91,12 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Transport != nil {
 		httpClient.Transport = cfg.Transport
 	}
-	return &Client{cfg: cfg, http: httpClient}, nil
+	return &Client{cfg: cfg, httpClient: httpClient}, nil
 }
 
 // LastAddr returns the address that served the last successful call, or "" if there was none.
 func (c *Client) LastAddr() string {
-	if addr := c.lastAddr.Load(); addr != nil {
+	if addr := c.lastServingAddr.Load(); addr != nil {
 		return *addr
 	}
 	return ""

@@ -37,19 +37,19 @@ func (e *retryableError) Unwrap() error { return e.err }
 
 // do sends req and decodes the JSON response into out. The package comment describes the retries.
 func (c *Client) do(ctx context.Context, req *request, out any) error {
-	path, err := req.target()
+	path, err := req.pathAndQuery()
 	if err != nil {
 		return err
 	}
 	encoded := &encodedRequest{request: req, path: path, idempotencyKey: strings.ToLower(rand.Text())}
 	if req.body != nil {
-		encoded.json, err = json.Marshal(req.body)
+		encoded.jsonBody, err = json.Marshal(req.body)
 		if err != nil {
 			return fmt.Errorf("encode request: %w", err)
 		}
 	}
 
-	if c.cfg.OnWait != nil && req.read == nil && req.upload == nil {
+	if c.cfg.OnWait != nil && req.readStream == nil && req.upload == nil {
 		done := c.cfg.OnWait()
 		defer done()
 	}
@@ -65,10 +65,10 @@ func (c *Client) do(ctx context.Context, req *request, out any) error {
 // is true if all attempts failed and at least one of them may have been executed.
 func (c *Client) tryEachNode(ctx context.Context, req *encodedRequest, out any) (outcomeUnknown bool, err error) {
 	var failures []error
-	for addr, unresponsive := range c.candidates(ctx) {
+	for addr, unresponsive := range c.candidateAddrs(ctx) {
 		err := c.tryNode(ctx, addr, unresponsive, req, out)
 		if err == nil {
-			c.lastAddr.Store(&addr)
+			c.lastServingAddr.Store(&addr)
 			return false, nil
 		}
 		if ctx.Err() != nil {
@@ -85,9 +85,9 @@ func (c *Client) tryEachNode(ctx context.Context, req *encodedRequest, out any) 
 	return outcomeUnknown, errors.Join(failures...)
 }
 
-// candidates yields every address and whether its readiness probe timed out. Ready nodes come first,
+// candidateAddrs yields every address and whether its readiness probe timed out. Ready nodes come first,
 // starting with the node that served the last call. Unresponsive nodes come last.
-func (c *Client) candidates(ctx context.Context) iter.Seq2[string, bool] {
+func (c *Client) candidateAddrs(ctx context.Context) iter.Seq2[string, bool] {
 	return func(yield func(addr string, unresponsive bool) bool) {
 		if len(c.cfg.Addrs) == 1 {
 			yield(c.cfg.Addrs[0], false)
@@ -132,7 +132,7 @@ func (c *Client) isReady(ctx context.Context, addr string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	resp, err := c.http.Do(req)
+	resp, err := c.httpClient.Do(req)
 	if err != nil {
 		return false, err
 	}

@@ -17,27 +17,27 @@ import (
 
 // Whoami returns the caller's identity, roles and permitted operations.
 func (c *Client) Whoami(ctx context.Context) (wire.Whoami, error) {
-	return decode[wire.Whoami](ctx, c, get("whoami"))
+	return sendAndDecode[wire.Whoami](ctx, c, get("whoami"))
 }
 
 // SignIn returns the identity providers with which users can sign in. It needs no token.
 func (c *Client) SignIn(ctx context.Context) (wire.SignIn, error) {
-	return decode[wire.SignIn](ctx, c, get("sign-in"))
+	return sendAndDecode[wire.SignIn](ctx, c, get("sign-in"))
 }
 
 // CreateConsoleLink returns a one-time link that signs a browser in to the console as the caller.
 func (c *Client) CreateConsoleLink(ctx context.Context) (wire.ConsoleLink, error) {
-	return decode[wire.ConsoleLink](ctx, c, post("console", "links"))
+	return sendAndDecode[wire.ConsoleLink](ctx, c, post("console", "links"))
 }
 
 // ListObjects returns the objects of the desired state that match q, without credentials.
 func (c *Client) ListObjects(ctx context.Context, q wire.ObjectsQuery) (wire.Objects, error) {
-	return decode[wire.Objects](ctx, c, get("objects").withQuery(q))
+	return sendAndDecode[wire.Objects](ctx, c, get("objects").withQuery(q))
 }
 
 // Apply applies manifests atomically, or only computes the plan, and returns the plan.
 func (c *Client) Apply(ctx context.Context, req wire.Apply) (wire.Applied, error) {
-	return decode[wire.Applied](ctx, c, post("apply").withBody(req))
+	return sendAndDecode[wire.Applied](ctx, c, post("apply").withBody(req))
 }
 
 // DeleteObject deletes an object that no other object refers to.
@@ -48,57 +48,57 @@ func (c *Client) DeleteObject(ctx context.Context, ref manifest.Ref) error {
 
 // SealingKey returns the public key to which provider credentials must be sealed.
 func (c *Client) SealingKey(ctx context.Context) (wire.SealingKey, error) {
-	return decode[wire.SealingKey](ctx, c, get("sealing-key"))
+	return sendAndDecode[wire.SealingKey](ctx, c, get("sealing-key"))
 }
 
 // ListKeys returns API keys, without their secrets.
 func (c *Client) ListKeys(ctx context.Context, tenant string) (wire.Keys, error) {
-	return decode[wire.Keys](ctx, c, get("keys").withParam("tenant", tenant))
+	return sendAndDecode[wire.Keys](ctx, c, get("keys").withParam("tenant", tenant))
 }
 
 // CreateKey creates an API key. Its secret cannot be retrieved again.
 func (c *Client) CreateKey(ctx context.Context, req wire.CreateKey) (wire.KeyCreated, error) {
-	return decode[wire.KeyCreated](ctx, c, post("keys").withBody(req))
+	return sendAndDecode[wire.KeyCreated](ctx, c, post("keys").withBody(req))
 }
 
 // RotateKey creates a successor of a key with the same scopes.
 func (c *Client) RotateKey(ctx context.Context, id string, req wire.RotateKey) (wire.KeyCreated, error) {
-	return decode[wire.KeyCreated](ctx, c, post("keys", id, "rotate").withBody(req))
+	return sendAndDecode[wire.KeyCreated](ctx, c, post("keys", id, "rotate").withBody(req))
 }
 
 // RevokeKey revokes a key permanently. It returns once every node rejects the key.
 func (c *Client) RevokeKey(ctx context.Context, id string) (wire.Key, error) {
-	return decode[wire.Key](ctx, c, post("keys", id, "revoke"))
+	return sendAndDecode[wire.Key](ctx, c, post("keys", id, "revoke"))
 }
 
 // SuspendKey makes every node reject a key until it is resumed.
 func (c *Client) SuspendKey(ctx context.Context, id string) (wire.Key, error) {
-	return decode[wire.Key](ctx, c, post("keys", id, "suspend"))
+	return sendAndDecode[wire.Key](ctx, c, post("keys", id, "suspend"))
 }
 
 // ResumeKey makes a suspended key valid again.
 func (c *Client) ResumeKey(ctx context.Context, id string) (wire.Key, error) {
-	return decode[wire.Key](ctx, c, post("keys", id, "resume"))
+	return sendAndDecode[wire.Key](ctx, c, post("keys", id, "resume"))
 }
 
 // RevokeKeys revokes all keys of a user or a service account, or only computes which keys those are.
 func (c *Client) RevokeKeys(ctx context.Context, req wire.RevokeKeys) (wire.RevokedKeys, error) {
-	return decode[wire.RevokedKeys](ctx, c, post("keys", "revoke").withBody(req))
+	return sendAndDecode[wire.RevokedKeys](ctx, c, post("keys", "revoke").withBody(req))
 }
 
 // ListRotations returns rotated and imported keys that are still valid.
 func (c *Client) ListRotations(ctx context.Context, tenant string) (wire.Rotations, error) {
-	return decode[wire.Rotations](ctx, c, get("keys", "rotations").withParam("tenant", tenant))
+	return sendAndDecode[wire.Rotations](ctx, c, get("keys", "rotations").withParam("tenant", tenant))
 }
 
 // UnwrapKey exchanges the token of a one-time link for its key. It needs no bearer token.
 func (c *Client) UnwrapKey(ctx context.Context, token string) (wire.Unwrapped, error) {
-	return decode[wire.Unwrapped](ctx, c, post("unwrap").withBody(wire.Unwrap{Token: token}).withoutRetry())
+	return sendAndDecode[wire.Unwrapped](ctx, c, post("unwrap").withBody(wire.Unwrap{Token: token}).withoutRetry())
 }
 
 // ListOrphans returns keys, service accounts and tenants that are unused or have no valid owner.
 func (c *Client) ListOrphans(ctx context.Context, q wire.OrphansQuery) (wire.Orphans, error) {
-	return decode[wire.Orphans](ctx, c, get("orphans").withQuery(q))
+	return sendAndDecode[wire.Orphans](ctx, c, get("orphans").withQuery(q))
 }
 
 // PassLaunch records that a project has passed the launch check.
@@ -108,37 +108,37 @@ func (c *Client) PassLaunch(ctx context.Context, req wire.Launch) error {
 
 // ListTenants returns tenants with their nodes and states.
 func (c *Client) ListTenants(ctx context.Context, q wire.TenantsQuery) (wire.Tenants, error) {
-	return decode[wire.Tenants](ctx, c, get("tenants").withQuery(q))
+	return sendAndDecode[wire.Tenants](ctx, c, get("tenants").withQuery(q))
 }
 
 // SuspendTenant rejects all requests of a tenant and stops its worker.
 func (c *Client) SuspendTenant(ctx context.Context, tenant string) (wire.TenantState, error) {
-	return decode[wire.TenantState](ctx, c, post("tenants", tenant, "suspend"))
+	return sendAndDecode[wire.TenantState](ctx, c, post("tenants", tenant, "suspend"))
 }
 
 // ResumeTenant serves a suspended tenant again.
 func (c *Client) ResumeTenant(ctx context.Context, tenant string) (wire.TenantState, error) {
-	return decode[wire.TenantState](ctx, c, post("tenants", tenant, "resume"))
+	return sendAndDecode[wire.TenantState](ctx, c, post("tenants", tenant, "resume"))
 }
 
 // RenewLog discards a tenant's lost or damaged journal and starts a new one.
 func (c *Client) RenewLog(ctx context.Context, tenant string) (wire.TenantState, error) {
-	return decode[wire.TenantState](ctx, c, post("tenants", tenant, "renew"))
+	return sendAndDecode[wire.TenantState](ctx, c, post("tenants", tenant, "renew"))
 }
 
 // Worker returns the status of a tenant's worker without starting it.
 func (c *Client) Worker(ctx context.Context, tenant string) (wire.Worker, error) {
-	return decode[wire.Worker](ctx, c, get("tenants", tenant, "worker"))
+	return sendAndDecode[wire.Worker](ctx, c, get("tenants", tenant, "worker"))
 }
 
 // EraseTenant starts the erasure of a tenant, or returns the erasure that is in progress.
 func (c *Client) EraseTenant(ctx context.Context, tenant string, req wire.BeginErasure) (wire.Erasure, error) {
-	return decode[wire.Erasure](ctx, c, post("tenants", tenant, "erasure").withBody(req))
+	return sendAndDecode[wire.Erasure](ctx, c, post("tenants", tenant, "erasure").withBody(req))
 }
 
 // ErasureStatus returns how much data a tenant has and the progress of its erasure, if any.
 func (c *Client) ErasureStatus(ctx context.Context, tenant string) (wire.ErasureStatus, error) {
-	return decode[wire.ErasureStatus](ctx, c, get("tenants", tenant, "erasure"))
+	return sendAndDecode[wire.ErasureStatus](ctx, c, get("tenants", tenant, "erasure"))
 }
 
 // CancelErasure cancels an erasure that has not started to destroy data.
@@ -148,17 +148,17 @@ func (c *Client) CancelErasure(ctx context.Context, tenant string) error {
 
 // ListErasures returns all erasures, including finished ones.
 func (c *Client) ListErasures(ctx context.Context) (wire.Erasures, error) {
-	return decode[wire.Erasures](ctx, c, get("erasures"))
+	return sendAndDecode[wire.Erasures](ctx, c, get("erasures"))
 }
 
 // HoldTenant places a tenant under legal hold or releases the hold.
 func (c *Client) HoldTenant(ctx context.Context, tenant string, hold bool) (wire.ErasureStatus, error) {
-	return decode[wire.ErasureStatus](ctx, c, post("tenants", tenant, "hold").withBody(wire.HoldTenant{Hold: hold}))
+	return sendAndDecode[wire.ErasureStatus](ctx, c, post("tenants", tenant, "hold").withBody(wire.HoldTenant{Hold: hold}))
 }
 
 // Certificate returns the certificate of destruction of an erased tenant.
 func (c *Client) Certificate(ctx context.Context, tenant string) (wire.Certificate, error) {
-	return decode[wire.Certificate](ctx, c, get("tenants", tenant, "certificate"))
+	return sendAndDecode[wire.Certificate](ctx, c, get("tenants", tenant, "certificate"))
 }
 
 // ExportTenant streams all data of a tenant to read, as an archive that is encrypted to the age key
@@ -171,17 +171,17 @@ func (c *Client) ExportTenant(ctx context.Context, tenant, recipient string, onH
 
 // ConfirmExport tells an erasure that the archive with this SHA-256 was downloaded completely.
 func (c *Client) ConfirmExport(ctx context.Context, tenant, sha256 string) (wire.Erasure, error) {
-	return decode[wire.Erasure](ctx, c, post("tenants", tenant, "export").withBody(wire.ConfirmExport{SHA256: sha256}))
+	return sendAndDecode[wire.Erasure](ctx, c, post("tenants", tenant, "export").withBody(wire.ConfirmExport{SHA256: sha256}))
 }
 
 // ListGrants returns the grants of a tenant, newest first.
 func (c *Client) ListGrants(ctx context.Context, tenant string) (wire.Grants, error) {
-	return decode[wire.Grants](ctx, c, get("tenants", tenant, "grants"))
+	return sendAndDecode[wire.Grants](ctx, c, get("tenants", tenant, "grants"))
 }
 
 // CreateGrant lets a user read a tenant's request log for a limited time.
 func (c *Client) CreateGrant(ctx context.Context, tenant string, req wire.CreateGrant) (wire.Grant, error) {
-	return decode[wire.Grant](ctx, c, post("tenants", tenant, "grants").withBody(req))
+	return sendAndDecode[wire.Grant](ctx, c, post("tenants", tenant, "grants").withBody(req))
 }
 
 // RevokeGrant ends a grant before it expires.
@@ -191,22 +191,22 @@ func (c *Client) RevokeGrant(ctx context.Context, tenant, id string) error {
 
 // UsageReport returns sums from the ledger. Each row is a JSON object whose columns depend on q.
 func (c *Client) UsageReport(ctx context.Context, q wire.UsageQuery) ([]json.RawMessage, error) {
-	return decode[[]json.RawMessage](ctx, c, get("usage").withQuery(q))
+	return sendAndDecode[[]json.RawMessage](ctx, c, get("usage").withQuery(q))
 }
 
 // ExplainUsage returns the causes of the cost difference to the previous period, one JSON object each.
 func (c *Client) ExplainUsage(ctx context.Context, q wire.UsageFilter) ([]json.RawMessage, error) {
-	return decode[[]json.RawMessage](ctx, c, get("usage", "explain").withQuery(q))
+	return sendAndDecode[[]json.RawMessage](ctx, c, get("usage", "explain").withQuery(q))
 }
 
 // Overview returns today's spending.
 func (c *Client) Overview(ctx context.Context, tenant string) (wire.Overview, error) {
-	return decode[wire.Overview](ctx, c, get("overview").withParam("tenant", tenant))
+	return sendAndDecode[wire.Overview](ctx, c, get("overview").withParam("tenant", tenant))
 }
 
 // Latency returns latency percentiles of recent requests.
 func (c *Client) Latency(ctx context.Context, tenant string) (wire.Latency, error) {
-	return decode[wire.Latency](ctx, c, get("latency").withParam("tenant", tenant))
+	return sendAndDecode[wire.Latency](ctx, c, get("latency").withParam("tenant", tenant))
 }
 
 // WatchActivity streams [wire.Activity] frames to read as JSON lines.
@@ -216,12 +216,12 @@ func (c *Client) WatchActivity(ctx context.Context, q wire.ActivityQuery, read S
 
 // Limits returns the limits that apply to a scope, the closest to exhaustion first.
 func (c *Client) Limits(ctx context.Context, q wire.LimitsQuery) ([]control.LimitStatus, error) {
-	return decode[[]control.LimitStatus](ctx, c, get("limits").withQuery(q))
+	return sendAndDecode[[]control.LimitStatus](ctx, c, get("limits").withQuery(q))
 }
 
 // ListPrices returns versions of price books, newest first.
 func (c *Client) ListPrices(ctx context.Context, q wire.PricesQuery) ([]wire.PriceBookVersion, error) {
-	return decode[[]wire.PriceBookVersion](ctx, c, get("prices").withQuery(q))
+	return sendAndDecode[[]wire.PriceBookVersion](ctx, c, get("prices").withQuery(q))
 }
 
 // Logs streams a tenant's request log to read as JSON lines of [wire.LogLine].
@@ -231,7 +231,7 @@ func (c *Client) Logs(ctx context.Context, q wire.LogsQuery, read StreamFunc) er
 
 // ListRequests returns requests across tenants, without users, costs and content.
 func (c *Client) ListRequests(ctx context.Context, q wire.RequestsQuery) (wire.Requests, error) {
-	return decode[wire.Requests](ctx, c, get("requests").withQuery(q))
+	return sendAndDecode[wire.Requests](ctx, c, get("requests").withQuery(q))
 }
 
 // FollowRequests streams new requests to read as JSON lines of [wire.RequestLine], until ctx is canceled.
@@ -241,17 +241,17 @@ func (c *Client) FollowRequests(ctx context.Context, q wire.RequestsQuery, read 
 
 // Receipt returns the receipt of a request with its inclusion proof.
 func (c *Client) Receipt(ctx context.Context, tenant, requestID string) (wire.ReceiptProof, error) {
-	return decode[wire.ReceiptProof](ctx, c, get("receipts", tenant, requestID))
+	return sendAndDecode[wire.ReceiptProof](ctx, c, get("receipts", tenant, requestID))
 }
 
 // ListStatements returns the closed months, each of which has a statement.
 func (c *Client) ListStatements(ctx context.Context, tenant string) ([]wire.ClosedMonth, error) {
-	return decode[[]wire.ClosedMonth](ctx, c, get("statements").withParam("tenant", tenant))
+	return sendAndDecode[[]wire.ClosedMonth](ctx, c, get("statements").withParam("tenant", tenant))
 }
 
 // Statement returns a tenant's signed statement for a month (YYYY-MM).
 func (c *Client) Statement(ctx context.Context, tenant, month string) (wire.Statement, error) {
-	return decode[wire.Statement](ctx, c, get("statements", tenant, month))
+	return sendAndDecode[wire.Statement](ctx, c, get("statements", tenant, month))
 }
 
 // CorrectCharge records a correction of a tenant's charges for one day.
@@ -261,7 +261,7 @@ func (c *Client) CorrectCharge(ctx context.Context, correction command.CorrectUs
 
 // ListAlerts returns the alerts of the last 40 days, newest first.
 func (c *Client) ListAlerts(ctx context.Context, tenant string) ([]wire.Alert, error) {
-	return decode[[]wire.Alert](ctx, c, get("alerts").withParam("tenant", tenant))
+	return sendAndDecode[[]wire.Alert](ctx, c, get("alerts").withParam("tenant", tenant))
 }
 
 // AckAlert acknowledges an alert, which lifts any limits that the alert imposed.
@@ -277,7 +277,7 @@ func (c *Client) TestAlertRule(ctx context.Context, tenant, name string) error {
 
 // UsageDigest returns the daily report for a tenant's owner.
 func (c *Client) UsageDigest(ctx context.Context, tenant string) (wire.Digest, error) {
-	return decode[wire.Digest](ctx, c, get("tenants", tenant, "digest"))
+	return sendAndDecode[wire.Digest](ctx, c, get("tenants", tenant, "digest"))
 }
 
 // SearchAudit streams matching audit records to read as JSON lines, newest first.
@@ -297,32 +297,32 @@ func (c *Client) ExportAudit(ctx context.Context, q wire.AuditLogQuery, read Str
 
 // AuditKey returns the public key that verifies checkpoints, exports and statements.
 func (c *Client) AuditKey(ctx context.Context) (wire.AuditKey, error) {
-	return decode[wire.AuditKey](ctx, c, get("audit", "key"))
+	return sendAndDecode[wire.AuditKey](ctx, c, get("audit", "key"))
 }
 
 // Status returns the status of the node that responds. withDigest adds a hash of its replicated state.
 func (c *Client) Status(ctx context.Context, withDigest bool) (wire.Status, error) {
-	return decode[wire.Status](ctx, c, get("status").withParam("digest", strconv.FormatBool(withDigest)))
+	return sendAndDecode[wire.Status](ctx, c, get("status").withParam("digest", strconv.FormatBool(withDigest)))
 }
 
 // ClusterStatus returns the members, the leader and the health of the cluster.
 func (c *Client) ClusterStatus(ctx context.Context) (wire.ClusterStatus, error) {
-	return decode[wire.ClusterStatus](ctx, c, get("cluster"))
+	return sendAndDecode[wire.ClusterStatus](ctx, c, get("cluster"))
 }
 
 // CreateJoinToken creates a token with which one node can join the cluster.
 func (c *Client) CreateJoinToken(ctx context.Context, req wire.CreateJoinToken) (wire.JoinToken, error) {
-	return decode[wire.JoinToken](ctx, c, post("cluster", "tokens").withBody(req))
+	return sendAndDecode[wire.JoinToken](ctx, c, post("cluster", "tokens").withBody(req))
 }
 
 // DrainNode starts or stops moving a node's tenants to other nodes.
 func (c *Client) DrainNode(ctx context.Context, node string, req wire.Drain) (wire.NodeStatus, error) {
-	return decode[wire.NodeStatus](ctx, c, post("cluster", "nodes", node, "drain").withBody(req))
+	return sendAndDecode[wire.NodeStatus](ctx, c, post("cluster", "nodes", node, "drain").withBody(req))
 }
 
 // TransferLeadership makes node the leader, or the most suitable voter if node is empty.
 func (c *Client) TransferLeadership(ctx context.Context, node string) (wire.Transferred, error) {
-	return decode[wire.Transferred](ctx, c, post("cluster", "transfer").withBody(wire.Transfer{To: node}))
+	return sendAndDecode[wire.Transferred](ctx, c, post("cluster", "transfer").withBody(wire.Transfer{To: node}))
 }
 
 // RemoveNode removes a node from the cluster permanently. With acceptLoss it succeeds even if
@@ -333,7 +333,7 @@ func (c *Client) RemoveNode(ctx context.Context, node string, acceptLoss bool) e
 
 // Rekey seals every secret again with the first key in the nodes' key files.
 func (c *Client) Rekey(ctx context.Context) (wire.Rekeyed, error) {
-	return decode[wire.Rekeyed](ctx, c, post("cluster", "rekey"))
+	return sendAndDecode[wire.Rekeyed](ctx, c, post("cluster", "rekey"))
 }
 
 // SaveSnapshot streams a snapshot of the replicated state to read.
@@ -343,14 +343,14 @@ func (c *Client) SaveSnapshot(ctx context.Context, read StreamFunc) error {
 
 // DrillSnapshot reports the effects that restoring a snapshot would have, without restoring it.
 func (c *Client) DrillSnapshot(ctx context.Context, snapshot Upload) (wire.SnapshotDrill, error) {
-	return decode[wire.SnapshotDrill](ctx, c, post("cluster", "snapshot", "drill").withUpload(snapshot).withoutRetry())
+	return sendAndDecode[wire.SnapshotDrill](ctx, c, post("cluster", "snapshot", "drill").withUpload(snapshot).withoutRetry())
 }
 
 // RestoreSnapshot replaces the replicated state with a snapshot. planDigest is optional; see
 // [wire.SnapshotDrill].
 func (c *Client) RestoreSnapshot(ctx context.Context, snapshot Upload, planDigest string) (wire.SnapshotRestored, error) {
 	req := put("cluster", "snapshot").withParam("plan_digest", planDigest).withUpload(snapshot).withoutRetry()
-	return decode[wire.SnapshotRestored](ctx, c, req)
+	return sendAndDecode[wire.SnapshotRestored](ctx, c, req)
 }
 
 // SaveShares streams the tenants' key shares to read, encrypted to the age key recipient.
@@ -360,17 +360,17 @@ func (c *Client) SaveShares(ctx context.Context, recipient string, read StreamFu
 
 // RestoreShares restores a batch of key shares that is sealed to the cluster's public key.
 func (c *Client) RestoreShares(ctx context.Context, sealed []byte) (wire.SharesRestored, error) {
-	return decode[wire.SharesRestored](ctx, c, put("cluster", "shares").withBody(wire.RestoreShares{Sealed: sealed}))
+	return sendAndDecode[wire.SharesRestored](ctx, c, put("cluster", "shares").withBody(wire.RestoreShares{Sealed: sealed}))
 }
 
 // ListPlugins returns the registered plugins.
 func (c *Client) ListPlugins(ctx context.Context) (wire.Plugins, error) {
-	return decode[wire.Plugins](ctx, c, get("plugins"))
+	return sendAndDecode[wire.Plugins](ctx, c, get("plugins"))
 }
 
 // AddPlugin uploads a plugin binary and registers it under name.
 func (c *Client) AddPlugin(ctx context.Context, name string, binary Upload) (wire.RegisteredPlugin, error) {
-	return decode[wire.RegisteredPlugin](ctx, c, put("plugins", name).withUpload(binary))
+	return sendAndDecode[wire.RegisteredPlugin](ctx, c, put("plugins", name).withUpload(binary))
 }
 
 // RemovePlugin removes a plugin that no provider uses.
@@ -387,25 +387,25 @@ func (c *Client) UploadWeights(ctx context.Context, tenant, name, sha256 string,
 
 // ListGPUs returns the hardware that the nodes offer to model servers.
 func (c *Client) ListGPUs(ctx context.Context) (wire.Hardware, error) {
-	return decode[wire.Hardware](ctx, c, get("gpus"))
+	return sendAndDecode[wire.Hardware](ctx, c, get("gpus"))
 }
 
 // ListSlices returns the status of slice claims.
 func (c *Client) ListSlices(ctx context.Context, tenant string) (wire.Slices, error) {
-	return decode[wire.Slices](ctx, c, get("slices").withParam("tenant", tenant))
+	return sendAndDecode[wire.Slices](ctx, c, get("slices").withParam("tenant", tenant))
 }
 
 // PlanSlices reports where the slice claims among the objects would be placed. It changes nothing.
 func (c *Client) PlanSlices(ctx context.Context, objects wire.Objects) (wire.SlicePlan, error) {
-	return decode[wire.SlicePlan](ctx, c, post("slices", "plan").withBody(objects))
+	return sendAndDecode[wire.SlicePlan](ctx, c, post("slices", "plan").withBody(objects))
 }
 
 // ListModels returns the status of a tenant's hosted models.
 func (c *Client) ListModels(ctx context.Context, tenant string) (wire.HostedModels, error) {
-	return decode[wire.HostedModels](ctx, c, get("models").withParam("tenant", tenant))
+	return sendAndDecode[wire.HostedModels](ctx, c, get("models").withParam("tenant", tenant))
 }
 
 // ModelOutput is like ListModels, but also returns the recent output of one model's servers.
 func (c *Client) ModelOutput(ctx context.Context, tenant, model string) (wire.HostedModels, error) {
-	return decode[wire.HostedModels](ctx, c, get("models", model, "output").withParam("tenant", tenant))
+	return sendAndDecode[wire.HostedModels](ctx, c, get("models", model, "output").withParam("tenant", tenant))
 }

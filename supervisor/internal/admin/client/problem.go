@@ -32,8 +32,8 @@ type Problem struct {
 	// address is not an admin port.
 	Unrecognized bool `json:"-"`
 
-	addr  string
-	hints Hints
+	nodeAddr string
+	hints    Hints
 }
 
 // ProblemField describes one invalid field of a request.
@@ -44,7 +44,7 @@ type ProblemField struct {
 
 // readProblem converts an error response into a *Problem.
 func (c *Client) readProblem(resp *http.Response, addr string) error {
-	p := &Problem{addr: addr, hints: c.cfg.Hints}
+	p := &Problem{nodeAddr: addr, hints: c.cfg.Hints}
 	raw, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes)) // A truncated body is handled below.
 	err := json.Unmarshal(raw, p)
 
@@ -58,10 +58,10 @@ func (c *Client) readProblem(resp *http.Response, addr string) error {
 	}
 
 	p.Status = resp.StatusCode
-	p.Title = printable(p.Title)
-	p.Detail = printable(p.Detail)
+	p.Title = replaceUnprintable(p.Title)
+	p.Detail = replaceUnprintable(p.Detail)
 	for i, field := range p.Errors {
-		p.Errors[i] = ProblemField{Location: printable(field.Location), Message: printable(field.Message)}
+		p.Errors[i] = ProblemField{Location: replaceUnprintable(field.Location), Message: replaceUnprintable(field.Message)}
 	}
 	return p
 }
@@ -69,13 +69,13 @@ func (c *Client) readProblem(resp *http.Response, addr string) error {
 // Error returns the detail, followed by one line for each invalid field.
 func (p *Problem) Error() string {
 	if p.Status == http.StatusUnauthorized && !p.Unrecognized {
-		return fmt.Sprintf("%s refused the admin token (see %s)", p.addr, p.hints.Token)
+		return fmt.Sprintf("%s refused the admin token (see %s)", p.nodeAddr, p.hints.Token)
 	}
 	if p.Code == string(bulkhead.CodeReasonRequired) {
-		return p.addr + ": give a reason with " + p.hints.Reason + "; it is recorded in the audit log"
+		return p.nodeAddr + ": give a reason with " + p.hints.Reason + "; it is recorded in the audit log"
 	}
 
-	lines := []string{p.addr + ": " + cmp.Or(p.Detail, p.Title)}
+	lines := []string{p.nodeAddr + ": " + cmp.Or(p.Detail, p.Title)}
 	for _, field := range p.Errors {
 		if field.Message != "" && !strings.Contains(p.Detail, field.Message) {
 			lines = append(lines, "  "+strings.TrimPrefix(field.Location+": "+field.Message, ": "))
@@ -84,8 +84,8 @@ func (p *Problem) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// printable replaces unprintable characters, with which a server could control the terminal.
-func printable(s string) string {
+// replaceUnprintable replaces unprintable characters, with which a server could control the terminal.
+func replaceUnprintable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r

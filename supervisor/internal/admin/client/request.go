@@ -31,18 +31,18 @@ type Upload struct {
 
 // request describes one call of the API, independently of the node that receives it.
 type request struct {
-	method   string
-	segments []string // unescaped path segments below /admin/v1
-	query    url.Values
-	body     any // sent as JSON
-	upload   *Upload
-	read     StreamFunc        // if nil, the response is decoded as JSON
-	onHeader func(http.Header) // called before read
-	noRetry  bool              // forbids another attempt if the outcome of the first is unknown
+	method       string
+	pathSegments []string // unescaped path segments below /admin/v1
+	query        url.Values
+	body         any // sent as JSON
+	upload       *Upload
+	readStream   StreamFunc        // if nil, the response is decoded as JSON
+	onHeader     func(http.Header) // called before read
+	noRetry      bool              // forbids another attempt if the outcome of the first is unknown
 }
 
 func newRequest(method string, segments []string) *request {
-	return &request{method: method, segments: segments, query: url.Values{}}
+	return &request{method: method, pathSegments: segments, query: url.Values{}}
 }
 
 func get(segments ...string) *request  { return newRequest(http.MethodGet, segments) }
@@ -94,12 +94,12 @@ func (r *request) withQuery(query any) *request {
 	return r
 }
 
-// target returns the escaped path and query. It rejects segments that a server would clean away,
+// pathAndQuery returns the escaped path and query. It rejects segments that a server would clean away,
 // because the request would then reach another operation.
-func (r *request) target() (string, error) {
+func (r *request) pathAndQuery() (string, error) {
 	var target strings.Builder
 	target.WriteString("/admin/v1")
-	for _, segment := range r.segments {
+	for _, segment := range r.pathSegments {
 		if segment == "" || segment == "." || segment == ".." {
 			return "", fmt.Errorf("%w: %q", ErrInvalidName, segment)
 		}
@@ -116,12 +116,12 @@ func (r *request) target() (string, error) {
 type encodedRequest struct {
 	*request
 	path           string // includes the query
-	json           []byte // nil if the request has no JSON body
+	jsonBody       []byte // nil if the request has no JSON body
 	idempotencyKey string
 }
 
-// decode sends req and returns its JSON response.
-func decode[T any](ctx context.Context, c *Client, req *request) (T, error) {
+// sendAndDecode sends req and returns its JSON response.
+func sendAndDecode[T any](ctx context.Context, c *Client, req *request) (T, error) {
 	var out T
 	err := c.do(ctx, req, &out)
 	return out, err
@@ -129,7 +129,7 @@ func decode[T any](ctx context.Context, c *Client, req *request) (T, error) {
 
 // stream sends req and passes the response body to read.
 func (c *Client) stream(ctx context.Context, req *request, read StreamFunc) error {
-	req.read = read
+	req.readStream = read
 	return c.do(ctx, req, nil)
 }
 
@@ -148,8 +148,8 @@ func (c *Client) send(ctx context.Context, addr string, req *encodedRequest) (*h
 		// Wait for the server's approval. If it rejected an upload that is already being sent,
 		// the user would see a broken connection instead of the reason.
 		header.Set("Expect", "100-continue")
-	case req.json != nil:
-		body = bytes.NewReader(req.json)
+	case req.jsonBody != nil:
+		body = bytes.NewReader(req.jsonBody)
 		header.Set("Content-Type", "application/json")
 	}
 
@@ -171,7 +171,7 @@ func (c *Client) send(ctx context.Context, addr string, req *encodedRequest) (*h
 	if req.upload != nil {
 		httpReq.ContentLength = req.upload.Size
 	}
-	return c.http.Do(httpReq)
+	return c.httpClient.Do(httpReq)
 }
 
 // readResponse consumes and closes resp. It decodes a successful response into out unless the
@@ -185,8 +185,8 @@ func (c *Client) readResponse(resp *http.Response, addr string, req *request, ou
 	if req.onHeader != nil {
 		req.onHeader(resp.Header)
 	}
-	if req.read != nil {
-		return req.read(resp.Body)
+	if req.readStream != nil {
+		return req.readStream(resp.Body)
 	}
 	if out == nil {
 		return nil

@@ -62,9 +62,9 @@ func (u *DailyUsage) isSignificant(n, oneIn int64) bool {
 // meanPromptTokens returns the mean number of input tokens per served request.
 func (u *DailyUsage) meanPromptTokens() float64 { return float64(u.Input) / float64(max(1, u.Served)) }
 
-// activeHours returns a bit set of the hours with requests. If the hours of the requests are unknown,
+// activeHourMask returns a bit set of the hours with requests. If the hours of the requests are unknown,
 // all 24 bits are set.
-func (u *DailyUsage) activeHours() (set uint32) {
+func (u *DailyUsage) activeHourMask() (set uint32) {
 	for h, n := range u.Hours {
 		if n > 0 {
 			set |= 1 << h
@@ -150,7 +150,7 @@ func NewBaseline(past *[historyDays]DailyUsage, today time.Time) Baseline {
 			b.ActiveDays++
 		}
 		if isWeekend(weekday(i)) == isWeekend(int(today.Weekday())) {
-			b.ActiveHours |= d.activeHours()
+			b.ActiveHours |= d.activeHourMask()
 		}
 		if d.Cost > 0 {
 			costs = append(costs, d.Cost)

@@ -96,7 +96,7 @@ func (m *Monitor) formatDigest(ctx context.Context, view *state.View, f *Facts) 
 	writeSection("Most expensive services", lines)
 
 	for _, c := range m.queryLimits(ctx, f.Tenant) {
-		if strings.HasSuffix(c.Limit, perMonth) {
+		if strings.HasSuffix(c.Limit, monthlyLimitSuffix) {
 			limitLines = append(limitLines,
 				fmt.Sprintf("%.0f %% of the %s of %s %s: %s of %s", 100*c.Utilization, c.Limit, c.Level, c.Name, c.Used, c.Max))
 		}

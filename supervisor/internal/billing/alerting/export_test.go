@@ -4,7 +4,7 @@ package alerting
 func Find(name string, f *Facts) []Finding {
 	for _, r := range rules {
 		if r.name == name {
-			return r.find(f)
+			return r.evaluate(f)
 		}
 	}
 	panic("no rule " + name)

@@ -21,9 +21,9 @@ import (
 // fakeSMTPServer implements just enough of SMTP to receive mail.
 type fakeSMTPServer struct {
 	net.Listener
-	mu    sync.Mutex
-	got   []string // envelope and text of each mail
-	conns sync.WaitGroup
+	mu            sync.Mutex
+	receivedMails []string // envelope and text of each mail
+	connHandlers  sync.WaitGroup
 }
 
 func newFakeSMTPServer(t *testing.T) *fakeSMTPServer {
@@ -33,16 +33,16 @@ func newFakeSMTPServer(t *testing.T) *fakeSMTPServer {
 		t.Fatal(err)
 	}
 	p := &fakeSMTPServer{Listener: l}
-	p.conns.Go(func() {
+	p.connHandlers.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			p.conns.Go(func() { p.serve(conn) })
+			p.connHandlers.Go(func() { p.serve(conn) })
 		}
 	})
-	t.Cleanup(func() { l.Close(); p.conns.Wait() })
+	t.Cleanup(func() { l.Close(); p.connHandlers.Wait() })
 	return p
 }
 
@@ -63,7 +63,7 @@ func (p *fakeSMTPServer) serve(conn net.Conn) {
 				text += in.Text() + "\r\n"
 			}
 			p.mu.Lock()
-			p.got = append(p.got, envelope+"\n"+text)
+			p.receivedMails = append(p.receivedMails, envelope+"\n"+text)
 			p.mu.Unlock()
 			fmt.Fprint(conn, "250 taken\r\n")
 		case "QUIT":
@@ -97,18 +97,18 @@ func TestOwnerReceivesAlertAndDigestByMailOnce(t *testing.T) {
 		}
 		w.now = w.now.Add(time.Minute)
 	}
-	if len(server.got) != 2 {
-		t.Fatalf("%d mails, want an alert and a digest: %q", len(server.got), server.got)
+	if len(server.receivedMails) != 2 {
+		t.Fatalf("%d mails, want an alert and a digest: %q", len(server.receivedMails), server.receivedMails)
 	}
 	for i, want := range []string{"project web has used 80 % of its cost per month: 8.00 of 10.00.", "web/bot: 7.50 USD for 3 requests"} {
-		envelope, text, _ := strings.Cut(server.got[i], "\n\n")
+		envelope, text, _ := strings.Cut(server.receivedMails[i], "\n\n")
 		msg, err := mail.ReadMessage(strings.NewReader(text))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(envelope, "TO:<o@acme.example>") ||
 			!strings.Contains(strings.ReplaceAll(text, "=\r\n", ""), want) || msg.Header.Get("Message-Id") == "" {
-			t.Errorf("mail %d lacks %q: %s", i, want, server.got[i])
+			t.Errorf("mail %d lacks %q: %s", i, want, server.receivedMails[i])
 		}
 	}
 	digest, err := w.Alerter.Digest(t.Context(), "acme", w.now)
@@ -120,12 +120,12 @@ func TestOwnerReceivesAlertAndDigestByMailOnce(t *testing.T) {
 // failingLedger returns errors after the given number of reports.
 type failingLedger struct {
 	*ledger.Ledger
-	reports int
+	reportsUntilFailure int
 }
 
 func (c *failingLedger) Report(q ledger.Query) ([]ledger.Row, error) {
-	c.reports--
-	if c.reports < 0 {
+	c.reportsUntilFailure--
+	if c.reportsUntilFailure < 0 {
 		return nil, errors.New("no usage here")
 	}
 	return c.Ledger.Report(q)

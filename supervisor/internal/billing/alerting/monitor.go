@@ -62,29 +62,29 @@ const (
 // Monitor raises alerts and delivers them. Evaluate and SendPending may run concurrently with each
 // other, but not with themselves.
 type Monitor struct {
-	cfg      Config
-	progress map[bulkhead.TenantID]tenantProgress
-	backoffs map[string]backoff // of failing sinks, by sink ID
-	raised   chan struct{}      // signals that there are new alerts to send; has a buffer of one
+	cfg              Config
+	progressByTenant map[bulkhead.TenantID]tenantProgress
+	backoffsBySink   map[string]backoff // of failing sinks, by sink ID
+	alertsRaised     chan struct{}      // signals that there are new alerts to send; has a buffer of one
 
 	FailingSeconds *prometheus.GaugeVec // time for which each alert rule has been failing to deliver
 }
 
 // tenantProgress is the state that carries over from one evaluation of a tenant to the next.
 type tenantProgress struct {
-	day        string
-	seq        uint64 // journal sequence number up to which usage has been evaluated
-	baselines  map[Subject]Baseline
-	digestDone bool // yesterday's digest has been raised or is not needed
+	day          string
+	evaluatedSeq uint64 // journal sequence number up to which usage has been evaluated
+	baselines    map[Subject]Baseline
+	digestDone   bool // yesterday's digest has been raised or is not needed
 }
 
 // New returns a Monitor. It does nothing until Run is called.
 func New(cfg Config) *Monitor {
 	return &Monitor{
-		cfg:      cfg,
-		progress: map[bulkhead.TenantID]tenantProgress{},
-		backoffs: map[string]backoff{},
-		raised:   make(chan struct{}, 1),
+		cfg:              cfg,
+		progressByTenant: map[bulkhead.TenantID]tenantProgress{},
+		backoffsBySink:   map[string]backoff{},
+		alertsRaised:     make(chan struct{}, 1),
 		FailingSeconds: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "bulkhead_alert_delivery_failing_seconds",
 			Help: "Time for which an alert rule has been failing to deliver its alerts. Only the leader reports it.",
@@ -96,12 +96,12 @@ func New(cfg Config) *Monitor {
 func (m *Monitor) Run(ctx context.Context) {
 	var sender sync.WaitGroup
 	sender.Go(func() {
-		m.runWhileLeader(ctx, "failed to send alerts", m.raised, m.SendPending, func() {
-			clear(m.backoffs)
+		m.runWhileLeader(ctx, "failed to send alerts", m.alertsRaised, m.SendPending, func() {
+			clear(m.backoffsBySink)
 			m.FailingSeconds.Reset()
 		})
 	})
-	m.runWhileLeader(ctx, "failed to evaluate alert rules", nil, m.Evaluate, func() { clear(m.progress) })
+	m.runWhileLeader(ctx, "failed to evaluate alert rules", nil, m.Evaluate, func() { clear(m.progressByTenant) })
 	sender.Wait()
 }
 
@@ -141,7 +141,7 @@ func (m *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 		if !ok || t.Erasing {
 			continue
 		}
-		before := m.progress[id]
+		before := m.progressByTenant[id]
 		g.Go(func() error {
 			last := before
 			alerts, err := m.evaluateTenant(ctx, view, &t, &last, now.In(ledger.TimeZone(view, id)))
@@ -149,7 +149,7 @@ func (m *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 				m.cfg.Log.Warn("failed to evaluate alert rules", zap.String("tenant", string(id)), zap.Error(err))
 			}
 			// Store each tenant's alerts separately, so that one failure does not suppress the others.
-			err = m.raise(ctx, alerts)
+			err = m.raiseAlerts(ctx, alerts)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -161,7 +161,7 @@ func (m *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 		})
 	}
 	g.Wait()
-	m.progress = next
+	m.progressByTenant = next
 	return errors.Join(errs...)
 }
 
@@ -173,7 +173,7 @@ func (m *Monitor) evaluateTenant(
 		*last = tenantProgress{day: day}
 	}
 	digest, err := m.dueDigest(ctx, view, t, last, now)
-	if err != nil || last.seq == t.AppliedSeq {
+	if err != nil || last.evaluatedSeq == t.AppliedSeq {
 		return digest, err
 	}
 	f, err := m.collectFacts(t.ID, now, last.baselines)
@@ -182,7 +182,7 @@ func (m *Monitor) evaluateTenant(
 	}
 	// Except on a leader's first pass, new usage means that the worker is running, so querying it does
 	// not wake a hibernated tenant.
-	if len(m.progress) > 0 && len(f.Today) > 0 {
+	if len(m.progressByTenant) > 0 && len(f.Today) > 0 {
 		f.Limits = m.queryLimits(ctx, t.ID)
 		queryCtx, cancel := context.WithTimeout(ctx, workerTimeout)
 		defer cancel()
@@ -190,7 +190,7 @@ func (m *Monitor) evaluateTenant(
 			m.cfg.Log.Warn("failed to query key networks", zap.String("tenant", string(t.ID)), zap.Error(err))
 		}
 	}
-	last.baselines, last.seq = f.Baselines, t.AppliedSeq
+	last.baselines, last.evaluatedSeq = f.Baselines, t.AppliedSeq
 	return append(digest, applyRules(view, f)...), nil
 }
 
@@ -206,7 +206,7 @@ func (m *Monitor) queryLimits(ctx context.Context, id bulkhead.TenantID) []contr
 	return slices.DeleteFunc(list, func(c control.LimitStatus) bool {
 		text := c.Level + c.Name + c.Limit + c.Max + c.Used
 		isUnprintable := func(r rune) bool { return !unicode.IsPrint(r) }
-		isPeriodic := strings.HasSuffix(c.Limit, perDay) || strings.HasSuffix(c.Limit, perMonth)
+		isPeriodic := strings.HasSuffix(c.Limit, dailyLimitSuffix) || strings.HasSuffix(c.Limit, monthlyLimitSuffix)
 		return len(text) > 512 || strings.ContainsFunc(text, isUnprintable) || !isPeriodic
 	})
 }
@@ -221,7 +221,7 @@ func applyRules(view *state.View, f *Facts) (out []command.Alert) {
 	}
 	sinks := sinksFor(view, f.Tenant)
 	for _, r := range rules {
-		found := r.find(f)
+		found := r.evaluate(f)
 		slices.SortFunc(found, func(a, b Finding) int { return cmp.Compare(a.Subject.String(), b.Subject.String()) })
 		for _, finding := range found {
 			a := newAlert(f, r.name, finding)
@@ -230,7 +230,7 @@ func applyRules(view *state.View, f *Facts) (out []command.Alert) {
 			}
 			today[r.name]++
 			for _, s := range sinks {
-				s.subscribe(&a, finding.Percent)
+				s.subscribeToAlert(&a, finding.Percent)
 			}
 			out = append(out, a)
 		}
@@ -258,9 +258,9 @@ func endOfDay(now time.Time) time.Time {
 	return time.Date(y, m, d+1, 0, 0, 0, 0, now.Location())
 }
 
-// raise records alerts in the audit log, stores them, and wakes the sender. An alert that is already
+// raiseAlerts records alerts in the audit log, stores them, and wakes the sender. An alert that is already
 // stored is not changed.
-func (m *Monitor) raise(ctx context.Context, alerts []command.Alert) error {
+func (m *Monitor) raiseAlerts(ctx context.Context, alerts []command.Alert) error {
 	for i := range alerts {
 		a := &alerts[i]
 		if a.Rule == command.DigestRule {
@@ -279,17 +279,17 @@ func (m *Monitor) raise(ctx context.Context, alerts []command.Alert) error {
 		}
 		m.cfg.Log.Warn("alert", zap.String("tenant", string(a.Tenant)), zap.String("rule", a.Rule), zap.String("text", a.Text))
 	}
-	err := m.store(ctx, alerts)
+	err := m.storeAlerts(ctx, alerts)
 	if len(alerts) > 0 {
 		select {
-		case m.raised <- struct{}{}:
+		case m.alertsRaised <- struct{}{}:
 		default:
 		}
 	}
 	return err
 }
 
-func (m *Monitor) store(ctx context.Context, alerts []command.Alert) error {
+func (m *Monitor) storeAlerts(ctx context.Context, alerts []command.Alert) error {
 	for part := range slices.Chunk(alerts, command.MaxAlerts) {
 		if _, err := m.cfg.Cluster.Propose(ctx, &command.SetAlerts{Alerts: part}); err != nil {
 			return fmt.Errorf("store alerts: %w", err)

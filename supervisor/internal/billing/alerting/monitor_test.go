@@ -35,8 +35,8 @@ import (
 // monitorFixture is an in-memory cluster with the tenant acme, which has one request today.
 type monitorFixture struct {
 	*admintest.Fixture
-	now            time.Time
-	queryDeadlines []bool // for each query to the worker, whether its context had a deadline
+	now              time.Time
+	queryHadDeadline []bool // for each query to the worker, whether its context had a deadline
 }
 
 func newMonitorFixture(t *testing.T) *monitorFixture {
@@ -150,7 +150,7 @@ func (w *monitorFixture) newMonitor(usage interface {
 
 func (w *monitorFixture) recordQuery(ctx context.Context) {
 	_, ends := ctx.Deadline()
-	w.queryDeadlines = append(w.queryDeadlines, ends)
+	w.queryHadDeadline = append(w.queryHadDeadline, ends)
 }
 
 func TestWorkerQueriesHaveDeadlines(t *testing.T) {
@@ -159,8 +159,8 @@ func TestWorkerQueriesHaveDeadlines(t *testing.T) {
 	w.evaluate(t)
 	w.recordRequest(t, 0, nil)
 	w.evaluate(t)
-	if len(w.queryDeadlines) != 2 || slices.Contains(w.queryDeadlines, false) {
-		t.Errorf("queries with a deadline: %v, want two", w.queryDeadlines)
+	if len(w.queryHadDeadline) != 2 || slices.Contains(w.queryHadDeadline, false) {
+		t.Errorf("queries with a deadline: %v, want two", w.queryHadDeadline)
 	}
 }
 
@@ -314,12 +314,12 @@ func TestOffHoursRuleFiresAtNightAndOnWeekends(t *testing.T) {
 	}
 }
 
-// receiver is an HTTP alert destination that records requests, and returns 503 while down is set.
-type receiver struct {
+// webhookReceiver is an HTTP alert destination that records requests, and returns 503 while down is set.
+type webhookReceiver struct {
 	*httptest.Server
-	mu   sync.Mutex
-	down bool
-	got  []receivedRequest
+	mu       sync.Mutex
+	isDown   bool
+	requests []receivedRequest
 }
 
 type receivedRequest struct {
@@ -328,14 +328,14 @@ type receivedRequest struct {
 	body   []byte
 }
 
-func newReceiver(t *testing.T) *receiver {
-	r := &receiver{down: true}
+func newReceiver(t *testing.T) *webhookReceiver {
+	r := &webhookReceiver{isDown: true}
 	r.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		body, _ := io.ReadAll(q.Body)
-		r.got = append(r.got, receivedRequest{q.Header, q.URL.Path, body})
-		if r.down {
+		r.requests = append(r.requests, receivedRequest{q.Header, q.URL.Path, body})
+		if r.isDown {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}))
@@ -343,12 +343,12 @@ func newReceiver(t *testing.T) *receiver {
 	return r
 }
 
-// drain returns the requests received since the last call, and sets whether later requests fail.
-func (r *receiver) drain(down bool) []receivedRequest {
+// takeRequests returns the requests received since the last call, and sets whether later requests fail.
+func (r *webhookReceiver) takeRequests(down bool) []receivedRequest {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := r.got
-	r.got, r.down = nil, down
+	out := r.requests
+	r.requests, r.isDown = nil, down
 	return out
 }
 
@@ -376,11 +376,11 @@ func TestFailedWebhookIsRetriedWithBackoff(t *testing.T) {
 	if err := w.Alerter.SendPending(t.Context(), w.now); err == nil {
 		t.Error("the delivery failure is not reported")
 	}
-	first := r.drain(false)
-	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.drain(false)) > 0 {
+	first := r.takeRequests(false)
+	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.takeRequests(false)) > 0 {
 		t.Errorf("the delivery is retried without a backoff: %v", err)
 	}
-	r.drain(true)
+	r.takeRequests(true)
 	if err := w.Alerter.SendPending(t.Context(), w.now.Add(2*time.Hour)); err == nil {
 		t.Error("it is not tried again after two hours")
 	}
@@ -389,14 +389,14 @@ func TestFailedWebhookIsRetriedWithBackoff(t *testing.T) {
 	if got, err := metrics.Gather(); err != nil || len(got) != 1 || got[0].Metric[0].GetGauge().GetValue() != 7200 {
 		t.Errorf("after two hours the metric is %v, %v", got, err)
 	}
-	r.drain(false)
+	r.takeRequests(false)
 	w.changeLeader(t)
 	for range 2 {
 		if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 	}
-	second := r.drain(false)
+	second := r.takeRequests(false)
 	if len(first) != 1 || len(second) != 1 || first[0].header.Get("Webhook-Id") != second[0].header.Get("Webhook-Id") {
 		t.Fatalf("sent %d and then %d, want the same one twice", len(first), len(second))
 	}
@@ -433,7 +433,7 @@ func TestEveryFailingSinkIsReportedAndBacksOff(t *testing.T) {
 
 func TestSlackGetsAlertOnceAndAlertmanagerUntilItEnds(t *testing.T) {
 	w, r := newMonitorFixture(t), newReceiver(t)
-	r.drain(false)
+	r.takeRequests(false)
 	slack := w.ruleWithSecret(t, "",
 		&manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL + "/services", AllowPrivate: true}, "T0/B0/x")
 	am := w.ruleWithSecret(t, "acme", &manifest.AlertRule{Format: manifest.FormatAlertmanager, URL: r.URL, AllowPrivate: true}, "token")
@@ -447,7 +447,7 @@ func TestSlackGetsAlertOnceAndAlertmanagerUntilItEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 		texts := 0
-		for _, got := range r.drain(false) {
+		for _, got := range r.takeRequests(false) {
 			switch got.path {
 			case "/services/T0/B0/x":
 				texts++
@@ -473,7 +473,7 @@ func TestSlackGetsAlertOnceAndAlertmanagerUntilItEnds(t *testing.T) {
 		t.Errorf("the Alertmanager got %q", labels)
 	}
 	w.now = w.now.AddDate(0, 0, 2)
-	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.drain(false)) > 0 {
+	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.takeRequests(false)) > 0 {
 		t.Errorf("after its end it is sent again: %v", err)
 	}
 }
@@ -490,7 +490,7 @@ func TestPrivateDestinationRequiresAllowPrivate(t *testing.T) {
 		w.evaluate(t)
 		w.changeLeader(t)
 		err := w.Alerter.SendPending(t.Context(), w.now)
-		if err == nil || !strings.Contains(err.Error(), "allow_private") || len(r.drain(false)) > 0 {
+		if err == nil || !strings.Contains(err.Error(), "allow_private") || len(r.takeRequests(false)) > 0 {
 			t.Errorf("%s: %v", spec.Format, err)
 		}
 	}
@@ -506,7 +506,7 @@ func TestNewAlertIsSentImmediately(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { w.Alerter.Run(ctx) })
-	testbed.Eventually(t, "the first delivery attempt", func() bool { return len(r.drain(true)) > 0 })
+	testbed.Eventually(t, "the first delivery attempt", func() bool { return len(r.takeRequests(true)) > 0 })
 	stop()
 	running.Wait()
 	unsent := func() []string {
@@ -526,7 +526,7 @@ func TestNewAlertIsSentImmediately(t *testing.T) {
 
 func TestAlertsAreDeferredDuringQuietHours(t *testing.T) {
 	w, r := newMonitorFixture(t), newReceiver(t)
-	r.drain(false)
+	r.takeRequests(false)
 	at := func(d time.Duration) string { return w.now.Add(d).Format("15:04") }
 	w.apply(t, w.ruleWithSecret(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL,
 		AllowPrivate: true, Quiet: at(-time.Hour) + "-" + at(time.Hour)}, "x"))
@@ -539,7 +539,7 @@ func TestAlertsAreDeferredDuringQuietHours(t *testing.T) {
 		if err := w.Alerter.SendPending(t.Context(), w.now.Add(step.after)); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.drain(false); len(got) != step.want {
+		if got := r.takeRequests(false); len(got) != step.want {
 			t.Errorf("after %s: %d texts, want %d", step.after, len(got), step.want)
 		}
 	}

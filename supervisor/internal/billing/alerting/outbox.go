@@ -26,7 +26,7 @@ const (
 const maxSinks = 64
 
 // sinksFor returns the platform's alert rules followed by the tenant's, at most maxSinks in total.
-func sinksFor(view *state.View, id bulkhead.TenantID) (out []sink) {
+func sinksFor(view *state.View, id bulkhead.TenantID) (out []alertSink) {
 	for _, o := range append(view.ObjectsOf(manifest.KindAlertRule, ""), view.ObjectsOf(manifest.KindAlertRule, id)...) {
 		out = append(out, newSink(view, o))
 	}
@@ -34,14 +34,14 @@ func sinksFor(view *state.View, id bulkhead.TenantID) (out []sink) {
 }
 
 // subscribesTo reports whether the sink handles the alerts of the named built-in rule.
-func (s *sink) subscribesTo(rule string) bool {
+func (s *alertSink) subscribesTo(rule string) bool {
 	return len(s.Rules) == 0 || slices.Contains(s.Rules, rule)
 }
 
-// subscribe adds the sink as a recipient of a new alert and attaches the limits of its action, if the
+// subscribeToAlert adds the sink as a recipient of a new alert and attaches the limits of its action, if the
 // sink handles the alert. percent is the finding's budget percentage, or 0. Among several sinks, the
 // first throttle wins, and a suspension overrides any throttle.
-func (s *sink) subscribe(a *command.Alert, percent int) {
+func (s *alertSink) subscribeToAlert(a *command.Alert, percent int) {
 	isBelowThreshold := percent > 0 && percent < s.Percent
 	if !s.subscribesTo(a.Rule) || isBelowThreshold {
 		return
@@ -58,7 +58,7 @@ func (s *sink) subscribe(a *command.Alert, percent int) {
 }
 
 // isQuiet reports whether now, in the tenant's time zone, is within the sink's quiet hours.
-func (s *sink) isQuiet(now time.Time) bool {
+func (s *alertSink) isQuiet(now time.Time) bool {
 	from, to, _ := s.QuietHours()
 	at := time.Duration(now.Hour())*time.Hour + time.Duration(now.Minute())*time.Minute
 	if from <= to {
@@ -69,8 +69,8 @@ func (s *sink) isQuiet(now time.Time) bool {
 
 // backoff is the retry state of a failing sink. The delay doubles after each failure.
 type backoff struct {
-	since, until time.Time // the first failure and the next attempt
-	delay        time.Duration
+	firstFailureAt, nextAttemptAt time.Time // the first failure and the next attempt
+	delay                         time.Duration
 }
 
 // SendPending delivers the alerts that have not been sent yet, and returns the delivery errors.
@@ -85,9 +85,9 @@ func (m *Monitor) SendPending(ctx context.Context, now time.Time) error {
 		s := newSink(view, o)
 		s.egress = m.cfg.Egress
 		mu.Lock()
-		last := m.backoffs[s.id]
+		last := m.backoffsBySink[s.id]
 		mu.Unlock()
-		if now.Before(last.until) {
+		if now.Before(last.nextAttemptAt) {
 			continue
 		}
 		wg.Go(func() {
@@ -95,17 +95,17 @@ func (m *Monitor) SendPending(ctx context.Context, now time.Time) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
-				delete(m.backoffs, s.id)
+				delete(m.backoffsBySink, s.id)
 				m.FailingSeconds.DeleteLabelValues(s.id)
 				return
 			}
-			if last.since.IsZero() {
-				last.since = now
+			if last.firstFailureAt.IsZero() {
+				last.firstFailureAt = now
 			}
 			last.delay = min(max(evaluationInterval, 2*last.delay), maxBackoff)
-			last.until = now.Add(last.delay)
-			m.backoffs[s.id] = last
-			m.FailingSeconds.WithLabelValues(s.id).Set(now.Sub(last.since).Seconds())
+			last.nextAttemptAt = now.Add(last.delay)
+			m.backoffsBySink[s.id] = last
+			m.FailingSeconds.WithLabelValues(s.id).Set(now.Sub(last.firstFailureAt).Seconds())
 			errs = append(errs, fmt.Errorf("alert rule %s: %w", s.id, err))
 		})
 	}
@@ -144,7 +144,7 @@ func (m *Monitor) SendTest(ctx context.Context, ref manifest.Ref) error {
 }
 
 // flushSink sends the pending alerts of one sink, oldest first, and records the accepted alerts.
-func (m *Monitor) flushSink(ctx context.Context, s *sink, now time.Time) error {
+func (m *Monitor) flushSink(ctx context.Context, s *alertSink, now time.Time) error {
 	var due, sent []command.Alert
 	for _, a := range s.view.Alerts(s.ref.Tenant) {
 		// Alertmanager expects an active alert to be repeated until it ends.
@@ -169,5 +169,5 @@ func (m *Monitor) flushSink(ctx context.Context, s *sink, now time.Time) error {
 			}
 		}
 	}
-	return errors.Join(err, m.store(context.WithoutCancel(ctx), sent))
+	return errors.Join(err, m.storeAlerts(context.WithoutCancel(ctx), sent))
 }

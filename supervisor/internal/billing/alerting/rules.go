@@ -21,8 +21,8 @@ type Finding struct {
 
 // rule is a built-in alert condition.
 type rule struct {
-	name, doc string
-	find      func(*Facts) []Finding
+	name, description string
+	evaluate          func(*Facts) []Finding
 }
 
 // Thresholds below which the rules do not fire.
@@ -38,9 +38,9 @@ var rules = [...]rule{
 	{"budget", "50, 80, 95 or 100 % of a daily or monthly limit is used", findUsedBudgets},
 	{"projection", "the monthly cost will exceed its limit if spending continues as usual", findProjectedOverruns},
 	{"spike", "the day's cost is more than 3 times the third highest of the last 4 weeks",
-		perSubject(checkSpike, levelTenant, levelAccount)},
+		perSubject(checkCostSpike, levelTenant, levelAccount)},
 	{"unusual", "the day's cost is far above the usual cost for its weekday, after steady spending",
-		perSubject(checkUnusual, levelTenant, levelAccount)},
+		perSubject(checkUnusualCost, levelTenant, levelAccount)},
 	{"prompts", "prompts are more than 3 times as long as on any day of the last 4 weeks", perSubject(checkPromptSize, levelAccount)},
 	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", perSubject(checkOffHours, levelAccount)},
 	{"new_model", "an upstream model is used for the first time in 8 weeks", perSubject(checkNewModel, levelModel)},
@@ -71,7 +71,7 @@ func perSubject(check subjectCheck, levels ...string) func(*Facts) []Finding {
 	}
 }
 
-func checkSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
+func checkCostSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
 	threshold := float64(minSpikeCost)
 	if baseline.DaysWithCost < minActiveDays {
 		threshold *= 10 // The history is too short for a reliable comparison.
@@ -83,9 +83,9 @@ func checkSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
 		f.formatMoney(today.Cost), f.formatMoney(baseline.ThirdHighestCost))
 }
 
-func checkUnusual(f *Facts, today *DailyUsage, baseline *Baseline) string {
+func checkUnusualCost(f *Facts, today *DailyUsage, baseline *Baseline) string {
 	isSteady := baseline.DaysWithCost >= minActiveDays && baseline.LogDeviation <= maxSteadyDeviation && baseline.WeekdayMedian > 0
-	isSpike := today.Cost > 3*baseline.ThirdHighestCost // reported by checkSpike
+	isSpike := today.Cost > 3*baseline.ThirdHighestCost // reported by checkCostSpike
 	isHigh := today.Cost > minSpikeCost && today.Cost > baseline.WeekdayMedian*baseline.SpikeFactor()
 	if !isSteady || isSpike || !isHigh {
 		return ""
@@ -166,8 +166,8 @@ func checkUnknownCharges(_ *Facts, today *DailyUsage, _ *Baseline) string {
 
 // Suffixes of control.LimitStatus.Limit that identify the period of a limit.
 const (
-	perDay   = " per day"
-	perMonth = " per month"
+	dailyLimitSuffix   = " per day"
+	monthlyLimitSuffix = " per month"
 )
 
 // findUsedBudgets reports the highest threshold that each limit has reached.
@@ -177,7 +177,7 @@ func findUsedBudgets(f *Facts) (out []Finding) {
 		for _, percent := range []int{100, 95, 80, 50} {
 			if limit > 0 && used*100 >= limit*float64(percent) {
 				text := fmt.Sprintf("has used %d %% of its %s: %s of %s", percent, c.Limit, c.Used, c.Max)
-				out = append(out, Finding{Subject{c.Level, c.Name}, text, percent, strings.HasSuffix(c.Limit, perMonth)})
+				out = append(out, Finding{Subject{c.Level, c.Name}, text, percent, strings.HasSuffix(c.Limit, monthlyLimitSuffix)})
 				break
 			}
 		}
@@ -192,7 +192,7 @@ func findProjectedOverruns(f *Facts) (out []Finding) {
 		baseline := f.Baselines[s]
 		projected := baseline.MonthToDate + max(f.Today[s].Cost, baseline.WeekdayMedian) + baseline.RestOfMonth
 		willExceed := projected > parseDecimal(c.Max) && parseDecimal(c.Used) < parseDecimal(c.Max)
-		if c.Limit == "cost"+perMonth && baseline.Days >= minHistoryDays && willExceed {
+		if c.Limit == "cost"+monthlyLimitSuffix && baseline.Days >= minHistoryDays && willExceed {
 			text := fmt.Sprintf("is projected to cost %s by the end of the month; its limit is %s", f.formatMoney(projected), c.Max)
 			out = append(out, Finding{Subject: s, Text: text, Monthly: true})
 		}
@@ -203,8 +203,8 @@ func findProjectedOverruns(f *Facts) (out []Finding) {
 // DescribeRules returns help text with one line for each built-in rule.
 func DescribeRules() string {
 	var b strings.Builder
-	for _, r := range append(rules[:], rule{name: command.DigestRule, doc: "the daily report"}) {
-		fmt.Fprintf(&b, "  %-13s %s\n", r.name, r.doc)
+	for _, r := range append(rules[:], rule{name: command.DigestRule, description: "the daily report"}) {
+		fmt.Fprintf(&b, "  %-13s %s\n", r.name, r.description)
 	}
 	return b.String()
 }

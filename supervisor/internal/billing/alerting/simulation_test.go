@@ -11,23 +11,23 @@ import (
 
 // spendingProfile describes a simulated tenant whose daily cost has a log-normal distribution.
 type spendingProfile struct {
-	name             string
-	weekday, weekend float64            // median costs
-	sigma, idle      float64            // idle is the fraction of days without cost
-	maxFalseSpikes   float64            // tolerated false alarms of the rule "spike", per tenant and month
-	maxFalseUnusual  float64            // likewise for the rule "unusual"
-	minDetectionRate map[string]float64 // by rule, the minimum detection rate at 10 (spike) or 2.9 (unusual) times the median
+	name                                 string
+	weekdayMedianCost, weekendMedianCost float64            // median costs
+	logNormalSigma, idleDayFraction      float64            // idle is the fraction of days without cost
+	maxFalseSpikes                       float64            // tolerated false alarms of the rule "spike", per tenant and month
+	maxFalseUnusual                      float64            // likewise for the rule "unusual"
+	minDetectionRate                     map[string]float64 // by rule, the minimum detection rate at 10 (spike) or 2.9 (unusual) times the median
 }
 
 func (k *spendingProfile) median(d time.Weekday) float64 {
 	if d == time.Saturday || d == time.Sunday {
-		return k.weekend
+		return k.weekendMedianCost
 	}
-	return k.weekday
+	return k.weekdayMedianCost
 }
 
 func (k *spendingProfile) randomCost(r *rand.Rand, d time.Weekday) float64 {
-	if cost := k.median(d) * math.Exp(k.sigma*r.NormFloat64()); r.Float64() >= k.idle {
+	if cost := k.median(d) * math.Exp(k.logNormalSigma*r.NormFloat64()); r.Float64() >= k.idleDayFraction {
 		return cost
 	}
 	return 0

@@ -26,9 +26,9 @@ import (
 	"github.com/wneessen/go-mail"
 )
 
-// sink delivers alerts to the destination of one AlertRule. Its connections are subject to the same
+// alertSink delivers alerts to the destination of one AlertRule. Its connections are subject to the same
 // egress restrictions as those of a provider with the same allow_private setting.
-type sink struct {
+type alertSink struct {
 	*manifest.AlertRule
 	view   *state.View
 	ref    manifest.Ref
@@ -37,8 +37,8 @@ type sink struct {
 	egress egress.Config
 }
 
-func newSink(view *state.View, o manifest.Object) sink {
-	return sink{AlertRule: o.Spec.(*manifest.AlertRule), view: view, ref: o.Ref, id: strings.TrimPrefix(string(o.Tenant)+"/"+o.Name, "/")}
+func newSink(view *state.View, o manifest.Object) alertSink {
+	return alertSink{AlertRule: o.Spec.(*manifest.AlertRule), view: view, ref: o.Ref, id: strings.TrimPrefix(string(o.Tenant)+"/"+o.Name, "/")}
 }
 
 // PendingRules returns the IDs of the existing AlertRules that have not delivered the alert yet.
@@ -52,7 +52,7 @@ func PendingRules(view *state.View, a *command.Alert) (out []string) {
 }
 
 // loadSecret decrypts the AlertRule's credential into s.secret, if there is a credential.
-func (s *sink) loadSecret(decrypt func(bulkhead.TenantID, string, []byte) ([]byte, error)) error {
+func (s *alertSink) loadSecret(decrypt func(bulkhead.TenantID, string, []byte) ([]byte, error)) error {
 	if s.Credential == nil {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (s *sink) loadSecret(decrypt func(bulkhead.TenantID, string, []byte) ([]byt
 	return err
 }
 
-func (s *sink) dial(ctx context.Context, _, address string) (net.Conn, error) {
+func (s *alertSink) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	target, err := egress.ParseTarget("http://" + address)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (s *sink) dial(ctx context.Context, _, address string) (net.Conn, error) {
 }
 
 // send delivers alerts. Only Alertmanager accepts several at once; for other formats, pass exactly one.
-func (s *sink) send(ctx context.Context, alerts []command.Alert) error {
+func (s *alertSink) send(ctx context.Context, alerts []command.Alert) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	a, header := &alerts[0], http.Header{}
@@ -100,7 +100,7 @@ var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 
 // sendWebhook posts an alert in the Standard Webhooks 1.0 format, with a message ID derived from the
 // alert's ID so that the receiver can discard duplicates.
-func (s *sink) sendWebhook(ctx context.Context, a *command.Alert) error {
+func (s *alertSink) sendWebhook(ctx context.Context, a *command.Alert) error {
 	key, err := manifest.SigningKey(s.secret)
 	if err != nil {
 		return fmt.Errorf("the credential %w", err)
@@ -140,7 +140,7 @@ func alertmanagerBody(alerts []command.Alert) (out []map[string]any) {
 
 // post sends body as JSON and expects a 2xx status. It does not follow redirects. Its errors never
 // include the URL, which may contain a secret.
-func (s *sink) post(ctx context.Context, to string, header http.Header, body any) error {
+func (s *alertSink) post(ctx context.Context, to string, header http.Header, body any) error {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("encode alert: %w", err)
@@ -164,7 +164,7 @@ func (s *sink) post(ctx context.Context, to string, header http.Header, body any
 
 // sendMail sends an alert by SMTP. If the AlertRule lists no recipients, it goes to the tenant's owner.
 // TLS is mandatory if there is a password.
-func (s *sink) sendMail(ctx context.Context, a *command.Alert) error {
+func (s *alertSink) sendMail(ctx context.Context, a *command.Alert) error {
 	u, err := url.Parse(s.URL)
 	if err != nil {
 		return fmt.Errorf("parse mail server address: %w", err)

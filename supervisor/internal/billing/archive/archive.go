@@ -47,16 +47,16 @@ type Config struct {
 }
 
 const (
-	closeInterval = 10 * time.Minute
-	// dayGrace is the time between the end of a day and its closing. Later receipts go into the next
+	periodCloseInterval = 10 * time.Minute
+	// dayCloseDelay is the time between the end of a day and its closing. Later receipts go into the next
 	// version of the file.
-	dayGrace = 24 * time.Hour
-	// monthGrace is the time between the end of a month and its statement. Later receipts go into the
+	dayCloseDelay = 24 * time.Hour
+	// monthCloseDelay is the time between the end of a month and its statement. Later receipts go into the
 	// next statement.
-	monthGrace = 3 * 24 * time.Hour
-	// lostAfter is how long this node tries to fetch a file that is not replicated before it treats
+	monthCloseDelay = 3 * 24 * time.Hour
+	// fileLostTimeout is how long this node tries to fetch a file that is not replicated before it treats
 	// the file as lost.
-	lostAfter = 24 * time.Hour
+	fileLostTimeout = 24 * time.Hour
 	// maxMonthsBack is the number of past months that get their own statement. The earliest statement
 	// includes all older usage, because a compromised worker can report any date.
 	maxMonthsBack = 36
@@ -64,8 +64,8 @@ const (
 
 // Archive closes days and months and reads closed ones. Its methods may be called concurrently.
 type Archive struct {
-	cfg     Config
-	started time.Time
+	cfg       Config
+	startedAt time.Time
 }
 
 // New returns an Archive. It closes days and months while Run runs.
@@ -81,7 +81,7 @@ func New(cfg Config) *Archive {
 // fn must not retain the row. If this node has not fetched the file yet, Rows returns the error
 // usage_not_available without calling fn.
 func (a *Archive) Rows(c *command.ArchiveUsage, names []string, fn func(r *state.UsageRow)) error {
-	file, err := a.read(c)
+	file, err := a.readFile(c)
 	if err != nil {
 		return err
 	}
@@ -95,14 +95,14 @@ func (a *Archive) Rows(c *command.ArchiveUsage, names []string, fn func(r *state
 func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, error) {
 	for _, c := range a.cfg.Cluster.State().View().UsageArchives(tenant) {
 		if c.Month == month && c.Final {
-			file, err := a.read(&c)
+			file, err := a.readFile(&c)
 			if err != nil {
 				return nil, err
 			}
 			return readStatement(file)
 		}
 	}
-	if month < time.Now().Add(-monthGrace-closeInterval).Format(monthLayout) {
+	if month < time.Now().Add(-monthCloseDelay-periodCloseInterval).Format(monthLayout) {
 		return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound, "The tenant has no statement for "+month+" because it had no usage.")
 	}
 	return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound,
@@ -111,7 +111,7 @@ func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, err
 
 // Run closes days and months until ctx ends. It may be called once.
 func (a *Archive) Run(ctx context.Context) {
-	tick := time.NewTicker(closeInterval)
+	tick := time.NewTicker(periodCloseInterval)
 	defer tick.Stop()
 	for {
 		if a.cfg.IsLeader() {
@@ -138,7 +138,7 @@ func (a *Archive) ClosePeriods(ctx context.Context, now time.Time) error {
 	for _, id := range view.Tenants() {
 		for more := true; more; {
 			var err error
-			if more, err = a.advanceTenant(ctx, id, now, isReplicated); err != nil {
+			if more, err = a.archiveNextStep(ctx, id, now, isReplicated); err != nil {
 				errs = append(errs, fmt.Errorf("tenant %s: %w", id, err))
 			}
 		}
@@ -146,8 +146,8 @@ func (a *Archive) ClosePeriods(ctx context.Context, now time.Time) error {
 	return errors.Join(errs...)
 }
 
-// advanceTenant takes the next archiving step for a tenant and reports whether more may follow.
-func (a *Archive) advanceTenant(
+// archiveNextStep takes the next archiving step for a tenant and reports whether more may follow.
+func (a *Archive) archiveNextStep(
 	ctx context.Context, id bulkhead.TenantID, now time.Time, isReplicated func(*command.ArchiveUsage) bool,
 ) (more bool, err error) {
 	view := a.cfg.Cluster.State().View()
@@ -185,14 +185,14 @@ func (a *Archive) advanceTenant(
 	if last != nil && last.Final {
 		oldest, last = max(oldest, nextMonth(last.Month)), nil // Older usage arrived late and joins the next month.
 	}
-	c := nextDue(last, oldest, now.In(zone))
+	c := nextDuePeriod(last, oldest, now.In(zone))
 	if c == nil {
 		return false, nil
 	}
 	var archivedRows []state.UsageRow
 	if last != nil {
 		err = a.Rows(last, nil, func(r *state.UsageRow) { archivedRows = append(archivedRows, *r) })
-		if err != nil && now.Sub(a.started) > lostAfter && !isReplicated(last) {
+		if err != nil && now.Sub(a.startedAt) > fileLostTimeout && !isReplicated(last) {
 			archivedRows, err = view.ArchivedTotals(last), nil
 		}
 	}
@@ -214,17 +214,17 @@ func oldestOpenDay(view *state.View, id bulkhead.TenantID) string {
 	return oldest
 }
 
-// nextDue returns the next period to archive, or nil if none is due. It continues the month of last,
+// nextDuePeriod returns the next period to archive, or nil if none is due. It continues the month of last,
 // the most recent file. If last is nil, it starts the month of oldest, the earliest unarchived day.
-func nextDue(last *command.ArchiveUsage, oldest string, now time.Time) *command.ArchiveUsage {
+func nextDuePeriod(last *command.ArchiveUsage, oldest string, now time.Time) *command.ArchiveUsage {
 	c := new(command.ArchiveUsage)
 	if last != nil {
 		c.Month = last.Month
 	} else {
 		c.Month = max(oldest, now.AddDate(0, -maxMonthsBack, 0).Format(monthLayout))[:len(monthLayout)]
 	}
-	c.Final = c.Month < now.Add(-monthGrace).Format(monthLayout)
-	c.Until = min(c.Month+"-31", now.Add(-dayGrace).AddDate(0, 0, -1).Format(time.DateOnly))
+	c.Final = c.Month < now.Add(-monthCloseDelay).Format(monthLayout)
+	c.Until = min(c.Month+"-31", now.Add(-dayCloseDelay).AddDate(0, 0, -1).Format(time.DateOnly))
 	if last != nil {
 		c.Until = max(c.Until, last.Until) // The tenant's time zone may have changed.
 	}
@@ -268,7 +268,7 @@ func (a *Archive) writeFile(
 	if err := t.Close(); err != nil {
 		return false, fmt.Errorf("write usage as Parquet: %w", err)
 	}
-	sealed, salt, err := a.seal(tenant.ID, plain.Bytes())
+	sealed, salt, err := a.sealFile(tenant.ID, plain.Bytes())
 	if err != nil {
 		return false, err
 	}

@@ -64,15 +64,15 @@ func ledgerTotal(t *testing.T, f *admintest.Fixture) ledger.Row {
 	return rows[0]
 }
 
-// finalFiles returns acme's archive files that contain a statement.
-func finalFiles(f *admintest.Fixture) []command.ArchiveUsage {
+// filesWithStatement returns acme's archive files that contain a statement.
+func filesWithStatement(f *admintest.Fixture) []command.ArchiveUsage {
 	return slices.DeleteFunc(f.Cluster.State().View().UsageArchives("acme"), func(c command.ArchiveUsage) bool { return !c.Final })
 }
 
 // statementTotal verifies all of acme's statements and returns the sum of their totals.
 func statementTotal(t *testing.T, f *admintest.Fixture, key note.Verifier) (sum bulkhead.Total) {
 	t.Helper()
-	for _, c := range finalFiles(f) {
+	for _, c := range filesWithStatement(f) {
 		signed, err := f.Archive.Statement("acme", c.Month)
 		if err != nil {
 			t.Fatal(err)
@@ -161,7 +161,7 @@ func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
 	}
 }
 
-func TestReportsAreUnchangedByClosing(t *testing.T) {
+func TestClosingPeriodsLeavesReportsUnchanged(t *testing.T) {
 	t.Parallel()
 	f, _ := newFixture(t, "Pacific/Apia")
 	now := time.Now()
@@ -355,7 +355,7 @@ func TestRowsLeaveStateOnlyAfterTheirFileIsReplicated(t *testing.T) {
 		if err := f.Archive.ClosePeriods(t.Context(), at); err != nil {
 			t.Fatal(err)
 		}
-		if closed := finalFiles(f); len(closed) != 1 || closed[0].Moved == f.Unreplicated {
+		if closed := filesWithStatement(f); len(closed) != 1 || closed[0].Moved == f.Unreplicated {
 			t.Errorf("held by others: %t; closed: %+v", !f.Unreplicated, closed)
 		}
 	}
@@ -378,7 +378,7 @@ func TestUsageFromDistantPastJoinsOneStatement(t *testing.T) {
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	if closed := finalFiles(f); len(closed) != 1 || statementTotal(t, f, key).Cmp(bulkhead.TotalOf(50)) != 0 {
+	if closed := filesWithStatement(f); len(closed) != 1 || statementTotal(t, f, key).Cmp(bulkhead.TotalOf(50)) != 0 {
 		t.Errorf("closed: %+v", closed)
 	}
 }
@@ -482,7 +482,7 @@ func TestArchiveFileIsUnreadableWithoutItsSalt(t *testing.T) {
 		if err := f.Archive.ClosePeriods(t.Context(), tt.at); err != nil {
 			t.Fatal(err)
 		}
-		if got := finalFiles(f); len(got) != tt.want {
+		if got := filesWithStatement(f); len(got) != tt.want {
 			t.Errorf("at %s: %+v", tt.at, got)
 		}
 	}

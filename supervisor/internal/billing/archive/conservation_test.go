@@ -22,10 +22,10 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// sums holds nonzero totals, keyed by tenant, month, column and currency.
-type sums map[string]*big.Int
+// totalsByKey holds nonzero totals, keyed by tenant, month, column and currency.
+type totalsByKey map[string]*big.Int
 
-func (s sums) add(key string, n *big.Int) {
+func (s totalsByKey) add(key string, n *big.Int) {
 	if n.Sign() != 0 {
 		if s[key] == nil {
 			s[key] = new(big.Int)
@@ -34,7 +34,7 @@ func (s sums) add(key string, n *big.Int) {
 	}
 }
 
-func (s sums) firstDifference(other sums) string {
+func (s totalsByKey) firstDifference(other totalsByKey) string {
 	for _, key := range slices.Sorted(maps.Keys(s)) {
 		if other[key] == nil || s[key].Cmp(other[key]) != 0 {
 			return fmt.Sprintf("%s: %s and %s", key, s[key], other[key])
@@ -64,7 +64,7 @@ func countedColumns(r *receipt.Receipt) map[string]int64 {
 }
 
 // addLine adds a line of a report or a statement.
-func (s sums) addLine(t *testing.T, tenant, time string, line []byte) {
+func (s totalsByKey) addLine(t *testing.T, tenant, time string, line []byte) {
 	t.Helper()
 	var cells map[string]any
 	read := json.NewDecoder(bytes.NewReader(line))
@@ -92,21 +92,21 @@ func (s sums) addLine(t *testing.T, tenant, time string, line []byte) {
 // monthEndSimulation is a cluster whose tenants, in several time zones, have usage around month ends.
 type monthEndSimulation struct {
 	*admintest.Fixture
-	t         *testing.T
-	rand      *rand.Rand
-	now       time.Time
-	zones     map[bulkhead.TenantID]string
-	want      sums
-	committed []*command.CommitReceipts
+	t          *testing.T
+	rand       *rand.Rand
+	now        time.Time
+	timeZones  map[bulkhead.TenantID]string
+	wantTotals totalsByKey
+	committed  []*command.CommitReceipts
 }
 
 func newMonthEndSimulation(t *testing.T, seed uint64) (*monthEndSimulation, note.Verifier) {
 	f, key := newFixture(t, "Europe/Berlin")
 	m := &monthEndSimulation{
-		Fixture: f, t: t, rand: rand.New(rand.NewPCG(seed, 7)), now: time.Now(), want: sums{},
-		zones: map[bulkhead.TenantID]string{"acme": "Europe/Berlin", "apia": "Pacific/Apia", "angels": "America/Los_Angeles"},
+		Fixture: f, t: t, rand: rand.New(rand.NewPCG(seed, 7)), now: time.Now(), wantTotals: totalsByKey{},
+		timeZones: map[bulkhead.TenantID]string{"acme": "Europe/Berlin", "apia": "Pacific/Apia", "angels": "America/Los_Angeles"},
 	}
-	for id, zone := range m.zones {
+	for id, zone := range m.timeZones {
 		tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(id)},
 			Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1", TimeZone: zone}}
 		if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
@@ -124,8 +124,8 @@ func newMonthEndSimulation(t *testing.T, seed uint64) (*monthEndSimulation, note
 
 // commitUsage commits a few requests of a random tenant, dated within two days of the end of a month.
 func (m *monthEndSimulation) commitUsage() {
-	id := slices.Sorted(maps.Keys(m.zones))[m.rand.IntN(len(m.zones))]
-	zone, err := time.LoadLocation(m.zones[id])
+	id := slices.Sorted(maps.Keys(m.timeZones))[m.rand.IntN(len(m.timeZones))]
+	zone, err := time.LoadLocation(m.timeZones[id])
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -164,10 +164,10 @@ func (m *monthEndSimulation) commitUsage() {
 		r := &list[i]
 		at := fmt.Sprintf("%s %s", id, r.Day[:len("2006-01")])
 		for column, n := range countedColumns(r) {
-			m.want.add(at+" "+column, big.NewInt(n))
+			m.wantTotals.add(at+" "+column, big.NewInt(n))
 		}
-		m.want.add(at+" cost "+r.Currency, big.NewInt(int64(r.Cost)))
-		m.want.add(at+" unknown_cost "+r.Currency, big.NewInt(int64(r.UpperBound)))
+		m.wantTotals.add(at+" cost "+r.Currency, big.NewInt(int64(r.Cost)))
+		m.wantTotals.add(at+" unknown_cost "+r.Currency, big.NewInt(int64(r.UpperBound)))
 	}
 }
 
@@ -195,9 +195,9 @@ func (m *monthEndSimulation) restart() {
 	}
 }
 
-// report returns the totals of `bulkhead usage --by tenant,month`.
-func (m *monthEndSimulation) report() sums {
-	got := sums{}
+// reportedTotals returns the totals of `bulkhead usage --by tenant,month`.
+func (m *monthEndSimulation) reportedTotals() totalsByKey {
+	got := totalsByKey{}
 	l := ledger.NewLedger(m.Cluster)
 	l.Archive = m.Archive
 	rows, err := l.Report(ledger.Query{By: []string{"tenant", "month"}, Now: m.now})
@@ -243,7 +243,7 @@ func TestReportsAndStatementsEqualSumOfReceipts(t *testing.T) {
 			if step%8 > 0 {
 				continue // Reports are slow, because they read all archive files.
 			}
-			if differ := m.want.firstDifference(m.report()); differ != "" {
+			if differ := m.wantTotals.firstDifference(m.reportedTotals()); differ != "" {
 				t.Fatalf("seed %d: the receipts and the report have %s", seed, differ)
 			}
 		}
@@ -251,7 +251,7 @@ func TestReportsAndStatementsEqualSumOfReceipts(t *testing.T) {
 		if err := m.Archive.ClosePeriods(t.Context(), m.now.AddDate(0, 2, 0)); err != nil {
 			t.Fatal(err)
 		}
-		got, seen := sums{}, map[string]bool{}
+		got, seen := totalsByKey{}, map[string]bool{}
 		for _, c := range m.Cluster.State().View().UsageArchives("") {
 			if seen[string(c.Tenant)+c.Month] {
 				continue
@@ -269,10 +269,10 @@ func TestReportsAndStatementsEqualSumOfReceipts(t *testing.T) {
 				got.addLine(t, string(c.Tenant), "month", line)
 			}
 		}
-		if differ := m.want.firstDifference(got); differ != "" {
+		if differ := m.wantTotals.firstDifference(got); differ != "" {
 			t.Errorf("seed %d: the receipts and the statements have %s", seed, differ)
 		}
-		if differ := m.want.firstDifference(m.report()); differ != "" {
+		if differ := m.wantTotals.firstDifference(m.reportedTotals()); differ != "" {
 			t.Errorf("seed %d: the receipts and the report of closed months have %s", seed, differ)
 		}
 	}

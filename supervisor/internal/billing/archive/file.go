@@ -16,9 +16,9 @@ import (
 // state's limit of 16,384 rows per day.
 const maxFileBytes = 256 << 20
 
-// seal compresses and encrypts the content of a tenant's file. Every file has its own salt and
+// sealFile compresses and encrypts the content of a tenant's file. Every file has its own salt and
 // therefore its own key, which makes the all-zero nonce safe.
-func (a *Archive) seal(tenant bulkhead.TenantID, plain []byte) (sealed, salt []byte, err error) {
+func (a *Archive) sealFile(tenant bulkhead.TenantID, plain []byte) (sealed, salt []byte, err error) {
 	salt = make([]byte, 32)
 	rand.Read(salt)
 	aead, err := a.newAEAD(tenant, salt)
@@ -44,8 +44,8 @@ func (a *Archive) newAEAD(tenant bulkhead.TenantID, salt []byte) (cipher.AEAD, e
 	return cipher.NewGCM(block)
 }
 
-// read returns the decrypted content of a file. It reports every failure as usage_not_available.
-func (a *Archive) read(c *command.ArchiveUsage) ([]byte, error) {
+// readFile returns the decrypted content of a file. It reports every failure as usage_not_available.
+func (a *Archive) readFile(c *command.ArchiveUsage) ([]byte, error) {
 	plain, err := a.decrypt(c)
 	if err != nil {
 		message := "This node is still fetching the usage of " + c.Month + ". Try again, or use another node."

@@ -21,19 +21,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// member is a node that closes periods by its own, skewed clock. While faults are enabled, it may crash
+// archiverNode is a node that closes periods by its own, skewed clock. While faults are enabled, it may crash
 // or lose leadership before or after each proposal.
-type member struct {
+type archiverNode struct {
 	*cluster.Node
-	clockSkew time.Duration // how far its clock is ahead
-	files     *blob.Store
-	archive   *archive.Archive
-	faultsOff *bool // disables the faults of all members
+	clockSkew      time.Duration // how far its clock is ahead
+	files          *blob.Store
+	archive        *archive.Archive
+	faultsDisabled *bool // disables the faults of all members
 }
 
-func (m *member) Propose(ctx context.Context, cmd command.Command) (any, error) {
+func (m *archiverNode) Propose(ctx context.Context, cmd command.Command) (any, error) {
 	fault := rand.IntN(5)
-	if *m.faultsOff || fault == 0 {
+	if *m.faultsDisabled || fault == 0 {
 		return m.Node.Propose(ctx, cmd)
 	}
 	if fault == 1 {
@@ -50,13 +50,13 @@ func (m *member) Propose(ctx context.Context, cmd command.Command) (any, error) 
 	return nil, errors.Join(errors.New("ended after the command"), err)
 }
 
-func (m *member) hasFile(c *command.ArchiveUsage) bool {
+func (m *archiverNode) hasFile(c *command.ArchiveUsage) bool {
 	f, err := m.files.Open(string(c.Tenant) + "/" + c.File)
 	return err == nil && f.Close() == nil
 }
 
-// fetch copies the registered archive files from another node.
-func (m *member) fetch(t *testing.T, from *member) {
+// fetchFilesFrom copies the registered archive files from another node.
+func (m *archiverNode) fetchFilesFrom(t *testing.T, from *archiverNode) {
 	for _, c := range m.State().View().UsageArchives("") {
 		f, err := from.files.Open(string(c.Tenant) + "/" + c.File)
 		if err != nil || m.hasFile(&c) {
@@ -69,8 +69,8 @@ func (m *member) fetch(t *testing.T, from *member) {
 	}
 }
 
-// newMembers returns a member for each running node of c, with clocks that are 150 minutes apart.
-func newMembers(t *testing.T, c *clustertest.Cluster, dir string, faultsOff *bool) map[string]*member {
+// newArchiverNodes returns a member for each running node of c, with clocks that are 150 minutes apart.
+func newArchiverNodes(t *testing.T, c *clustertest.Cluster, dir string, faultsOff *bool) map[string]*archiverNode {
 	box, err := seal.New("test", []byte("0123456789abcdef0123456789abcdef"))
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func newMembers(t *testing.T, c *clustertest.Cluster, dir string, faultsOff *boo
 		t.Fatal(err)
 	}
 
-	members := map[string]*member{}
+	members := map[string]*archiverNode{}
 	isOnMajority := func(file *command.ArchiveUsage) bool {
 		n := 0
 		for _, m := range members {
@@ -95,7 +95,7 @@ func newMembers(t *testing.T, c *clustertest.Cluster, dir string, faultsOff *boo
 		if err := os.Mkdir(files, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		m := &member{Node: c.Node(id), clockSkew: time.Duration(i-1) * 150 * time.Minute, faultsOff: faultsOff}
+		m := &archiverNode{Node: c.Node(id), clockSkew: time.Duration(i-1) * 150 * time.Minute, faultsDisabled: faultsOff}
 		m.files = blob.Open(blob.Config{Dir: files, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
 		m.archive = archive.New(archive.Config{
 			Cluster: m, Files: m.files, Keys: box, ClusterName: "test", Signer: signer, IsLeader: func() bool { return true },
@@ -130,7 +130,7 @@ func TestStatementsAgreeDespiteLeaderChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		var faultsOff bool
-		members := newMembers(t, c, dir, &faultsOff)
+		members := newArchiverNodes(t, c, dir, &faultsOff)
 		workers := []*fakeWorker{newFakeWorker(t, members["a"].Node, "team1"), newFakeWorker(t, members["a"].Node, "team2")}
 		var requests int64
 		first := time.Date(1999, 10, 1, 0, 0, 0, 0, time.UTC) // The synctest clock starts in the year 2000.
@@ -152,7 +152,7 @@ func TestStatementsAgreeDespiteLeaderChanges(t *testing.T) {
 			for _, m := range members {
 				for _, other := range members {
 					if faultsOff || rand.IntN(4) == 0 {
-						m.fetch(t, other)
+						m.fetchFilesFrom(t, other)
 					}
 				}
 			}
@@ -167,7 +167,7 @@ func TestStatementsAgreeDespiteLeaderChanges(t *testing.T) {
 
 // checkMembersAgree checks that all members have identical states and statements, and report the given
 // number of requests.
-func checkMembersAgree(t *testing.T, members map[string]*member, requests int64) {
+func checkMembersAgree(t *testing.T, members map[string]*archiverNode, requests int64) {
 	var want []byte
 	for id, m := range members {
 		var got bytes.Buffer

@@ -156,7 +156,7 @@ func aggregateColumns(dimensions, measures []columnData, numRows int) []state.Us
 	groupOfRow := make([]int32, numRows)
 	numGroups := 1
 	for _, c := range dimensions {
-		numGroups = splitGroups(groupOfRow, c.codes)
+		numGroups = splitGroups(groupOfRow, c.dictionaryIndexes)
 	}
 
 	// Groups are numbered in order of appearance, so the first row of each is easy to recognize.
@@ -167,7 +167,7 @@ func aggregateColumns(dimensions, measures []columnData, numRows int) []state.Us
 			continue
 		}
 		for _, c := range dimensions {
-			*c.field(&sums[group]).(*string) = c.dictionary[c.codes[row]]
+			*c.field(&sums[group]).(*string) = c.dictionary[c.dictionaryIndexes[row]]
 		}
 		nextGroup++
 	}
@@ -202,17 +202,17 @@ func splitGroups(groupOfRow, codes []int32) int {
 // columnData holds one decoded column of a row group. Depending on the column's type, its values are
 // in codes, counts or amounts.
 type columnData struct {
-	field      func(*state.UsageRow) any // returns the corresponding field of a row
-	codes      []int32                   // indexes into dictionary
-	dictionary []string
-	counts     []int64
-	amounts    [][16]byte // 128-bit decimals
+	field             func(*state.UsageRow) any // returns the corresponding field of a row
+	dictionaryIndexes []int32                   // indexes into dictionary
+	dictionary        []string
+	counts            []int64
+	amounts           [][16]byte // 128-bit decimals
 }
 
 func readColumn(chunk parquet.ColumnChunk, rows int) (c columnData, err error) {
 	pages := chunk.Pages()
 	defer pages.Close()
-	for len(c.codes)+len(c.counts)+len(c.amounts) < rows {
+	for len(c.dictionaryIndexes)+len(c.counts)+len(c.amounts) < rows {
 		page, err := pages.ReadPage()
 		if err != nil {
 			return c, err
@@ -220,7 +220,7 @@ func readColumn(chunk parquet.ColumnChunk, rows int) (c columnData, err error) {
 		data := page.Data()
 		switch texts := page.Dictionary(); {
 		case texts != nil:
-			c.codes = append(c.codes, data.Int32()...)
+			c.dictionaryIndexes = append(c.dictionaryIndexes, data.Int32()...)
 			for i := len(c.dictionary); i < texts.Len(); i++ {
 				c.dictionary = append(c.dictionary, texts.Index(int32(i)).String())
 			}

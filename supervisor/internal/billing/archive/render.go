@@ -2,7 +2,7 @@ package archive
 
 import (
 	"cmp"
-	_ "embed" // for pageText
+	_ "embed" // for htmlTemplateText
 	"encoding/json"
 	"fmt"
 	"html/template"
@@ -96,7 +96,7 @@ func sumByCurrency(charges []lineItem) (sums []Sum) {
 }
 
 //go:embed page.html
-var pageText string
+var htmlTemplateText string
 
 // costCenterSection holds the charges of one cost center on the HTML page.
 type costCenterSection struct {
@@ -107,7 +107,7 @@ type costCenterSection struct {
 
 // WriteHTML writes the statement as a printable HTML page.
 func (s *Statement) WriteHTML(w io.Writer) error {
-	page, err := template.New("statement").Parse(pageText)
+	page, err := template.New("statement").Parse(htmlTemplateText)
 	if err != nil {
 		return fmt.Errorf("parse statement template: %w", err)
 	}

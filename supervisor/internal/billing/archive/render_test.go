@@ -56,7 +56,7 @@ func TestHTMLStatementShowsSubtotalsAndEscapesNames(t *testing.T) {
 	}
 }
 
-func TestRoundedUsesMinorUnitAndHalfToEven(t *testing.T) {
+func TestAmountsAreRoundedHalfToEvenInMinorUnits(t *testing.T) {
 	t.Parallel()
 	for _, tt := range [][3]string{
 		{"0.005", "USD", "0.00"}, {"0.015", "USD", "0.02"}, {"0.025", "USD", "0.02"},

@@ -46,9 +46,9 @@ func lineDimensions() []string {
 	return []string{"month", "cost_center", "tenant", "project", "env", "model", "provider", "hosting"}
 }
 
-// maxLines is the number of lines above which a statement stops distinguishing models. Only a
+// maxStatementLines is the number of lines above which a statement stops distinguishing models. Only a
 // compromised worker reports that many, and statements are built in memory that all tenants share.
-const maxLines = 10_000
+const maxStatementLines = 10_000
 
 // signStatement builds and signs a tenant's statement from rows, which hold all unbilled usage up to
 // the end of month. It may overwrite the model names in rows.
@@ -60,7 +60,7 @@ func (a *Archive) signStatement(
 		ClosedAt: now.UTC().Truncate(time.Second), Receipts: tenant.TreeSize, Root: base64.StdEncoding.EncodeToString(tenant.TreeRoot),
 	}
 	lines, err := ledger.Sum(rows, lineDimensions())
-	if len(lines) > maxLines {
+	if len(lines) > maxStatementLines {
 		for i := range rows {
 			rows[i].Model = state.OtherName
 		}

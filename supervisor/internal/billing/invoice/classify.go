@@ -35,8 +35,8 @@ const (
 	OnlyInCost    Verdict = "only in cost"
 )
 
-// reasons holds the explanation of each verdict. comparison.reason fills in the placeholders.
-var reasons = map[Verdict]string{
+// verdictExplanations holds the explanation of each verdict. comparison.explainVerdict fills in the placeholders.
+var verdictExplanations = map[Verdict]string{
 	Rounding:      "equal except for rounding in the file",
 	Settled:       "the cost is equal after the recorded corrections",
 	Early:         "the provider may still add usage to these days",
@@ -59,32 +59,34 @@ var reasons = map[Verdict]string{
 // OK reports whether the verdict needs no investigation.
 func (v Verdict) OK() bool { return slices.Contains([]Verdict{Matched, Rounding, Settled, Early}, v) }
 
-// side holds the totals of either the invoice or the ledger in a comparison.
-type side struct {
+// sideTotals holds the totals of either the invoice or the ledger in a comparison.
+type sideTotals struct {
 	Counts
-	costs map[string]*big.Rat // by currency
-	lines int64               // number of invoice lines or ledger rows
+	costsByCurrency map[string]*big.Rat // by currency
+	lineCount       int64               // number of invoice lines or ledger rows
 }
 
-func (s *side) add(o side) {
+func (s *sideTotals) add(o sideTotals) {
 	s.Counts = s.plus(o.Counts, 1)
-	s.lines += o.lines
-	for currency, amount := range o.costs {
-		if s.costs == nil {
-			s.costs = map[string]*big.Rat{}
+	s.lineCount += o.lineCount
+	for currency, amount := range o.costsByCurrency {
+		if s.costsByCurrency == nil {
+			s.costsByCurrency = map[string]*big.Rat{}
 		}
-		s.costs[currency] = new(big.Rat).Add(s.amount(currency), amount)
+		s.costsByCurrency[currency] = new(big.Rat).Add(s.amount(currency), amount)
 	}
 }
 
 // amount returns the cost in a currency, which is zero if there is none.
-func (s *side) amount(currency string) *big.Rat { return cmp.Or(s.costs[currency], new(big.Rat)) }
+func (s *sideTotals) amount(currency string) *big.Rat {
+	return cmp.Or(s.costsByCurrency[currency], new(big.Rat))
+}
 
 // currencies returns the sorted currencies in which the sides have a cost, or [""] if there are none.
 // It ignores the zero cost without a currency that unpriced usage has.
-func currencies(sides ...side) (all []string) {
+func currencies(sides ...sideTotals) (all []string) {
 	for _, s := range sides {
-		for currency, amount := range s.costs {
+		for currency, amount := range s.costsByCurrency {
 			if currency != "" || amount.Sign() != 0 {
 				all = append(all, currency)
 			}
@@ -115,23 +117,23 @@ func (c Counts) plus(d Counts, sign int64) Counts {
 // comparison holds the invoice and ledger totals of one model, either for one day or for all days
 // that have the same verdict.
 type comparison struct {
-	days            []string // the days that were merged into this comparison
-	isNonModel      bool     // the charge is not for a model
-	hasTokens       bool     // the invoice has token counts
-	invoice, ledger side
-	duplicates      side // the invoice lines that are duplicates
-	tiers           []string
-	rounding        *big.Rat     // the largest total error that rounding in the invoice can cause
-	evidence        string       // SHA-256 of the invoice file that has the cost
-	counters        LedgerRow    // sums of the ledger's other counters, such as Unpriced
-	unresolved      []*LedgerRow // the ledger rows that have attempts with an unknown charge
-	verdict         Verdict
+	days              []string // the days that were merged into this comparison
+	isNonModel        bool     // the charge is not for a model
+	hasTokens         bool     // the invoice has token counts
+	invoice, ledger   sideTotals
+	duplicates        sideTotals // the invoice lines that are duplicates
+	serviceTiers      []string
+	maxRoundingError  *big.Rat     // the largest total error that rounding in the invoice can cause
+	invoiceFileHash   string       // SHA-256 of the invoice file that has the cost
+	ledgerCounters    LedgerRow    // sums of the ledger's other counters, such as Unpriced
+	unknownChargeRows []*LedgerRow // the ledger rows that have attempts with an unknown charge
+	verdict           Verdict
 }
 
 func (c *comparison) addLine(l *Line) {
-	s := side{Counts: l.Counts, lines: 1}
+	s := sideTotals{Counts: l.Counts, lineCount: 1}
 	if l.Cost != nil {
-		s.costs = map[string]*big.Rat{l.Currency: l.Cost}
+		s.costsByCurrency = map[string]*big.Rat{l.Currency: l.Cost}
 	}
 	c.invoice.add(s)
 	if l.IsDuplicate {
@@ -139,33 +141,33 @@ func (c *comparison) addLine(l *Line) {
 	}
 	c.isNonModel = l.Model == ""
 	c.hasTokens = c.hasTokens || l.HasTokens
-	c.rounding = new(big.Rat).Add(cmp.Or(c.rounding, new(big.Rat)), cmp.Or(l.Rounding, new(big.Rat)))
+	c.maxRoundingError = new(big.Rat).Add(cmp.Or(c.maxRoundingError, new(big.Rat)), cmp.Or(l.Rounding, new(big.Rat)))
 	c.addTier(l.Tier)
 }
 
 func (c *comparison) addTier(tiers ...string) {
 	for _, t := range tiers {
-		if t != "" && !slices.Contains(c.tiers, t) {
-			c.tiers = append(c.tiers, t)
+		if t != "" && !slices.Contains(c.serviceTiers, t) {
+			c.serviceTiers = append(c.serviceTiers, t)
 		}
 	}
 }
 
 func (c *comparison) addRow(r *LedgerRow) {
 	write := r.CacheWrite + r.CacheWriteHour
-	c.ledger.add(side{
-		Counts: Counts{r.Input - r.CacheRead - write, r.CacheRead, write, r.Output},
-		costs:  map[string]*big.Rat{r.Currency: toRat(r.Cost.Plus(r.Corrections))},
-		lines:  1,
+	c.ledger.add(sideTotals{
+		Counts:          Counts{r.Input - r.CacheRead - write, r.CacheRead, write, r.Output},
+		costsByCurrency: map[string]*big.Rat{r.Currency: toRat(r.Cost.Plus(r.Corrections))},
+		lineCount:       1,
 	})
 	c.addCounters(r)
 	if r.Unknown > 0 {
-		c.unresolved = append(c.unresolved, r)
+		c.unknownChargeRows = append(c.unknownChargeRows, r)
 	}
 }
 
 func (c *comparison) addCounters(r *LedgerRow) {
-	s := &c.counters
+	s := &c.ledgerCounters
 	s.Unpriced += r.Unpriced
 	s.Unknown += r.Unknown
 	s.Estimated += r.Estimated
@@ -181,8 +183,8 @@ func (c *comparison) merge(d *comparison, day string) {
 	c.invoice.add(d.invoice)
 	c.ledger.add(d.ledger)
 	c.duplicates.add(d.duplicates)
-	c.addTier(d.tiers...)
-	c.addCounters(&d.counters)
+	c.addTier(d.serviceTiers...)
+	c.addCounters(&d.ledgerCounters)
 }
 
 // toRat converts a ledger amount to a rational number of currency units.
@@ -194,7 +196,7 @@ func toRat(t bulkhead.Total) *big.Rat {
 // tokenDifference returns the invoice's tokens minus the ledger's. It is zero if the invoice has lines
 // but no token counts.
 func (c *comparison) tokenDifference() Counts {
-	if !c.hasTokens && c.invoice.lines > 0 {
+	if !c.hasTokens && c.invoice.lineCount > 0 {
 		return Counts{}
 	}
 	return c.invoice.plus(c.ledger.Counts, -1)
@@ -214,11 +216,11 @@ func (c *comparison) classify() Verdict {
 
 	tokenDiff, costDiff := c.tokenDifference(), c.costDifference(worst)
 	sameTokens := tokenDiff == Counts{}
-	hasCost := c.invoice.costs != nil
-	sameCost := hasCost && distance(worst).Cmp(big.NewRat(c.invoice.lines, 1_000_000)) < 0 // within a millionth per line
+	hasCost := c.invoice.costsByCurrency != nil
+	sameCost := hasCost && distance(worst).Cmp(big.NewRat(c.invoice.lineCount, 1_000_000)) < 0 // within a millionth per line
 
 	otherCurrencies := hasCost && len(all) > 1 && !slices.Equal(currencies(c.invoice), currencies(c.ledger))
-	onlyDuplicates := c.duplicates.lines > 0 && tokenDiff == c.duplicates.Counts &&
+	onlyDuplicates := c.duplicates.lineCount > 0 && tokenDiff == c.duplicates.Counts &&
 		(!hasCost || costDiff.Cmp(c.duplicates.amount(worst)) == 0)
 	switch {
 	case c.isNonModel:
@@ -229,15 +231,15 @@ func (c *comparison) classify() Verdict {
 		return Duplicate
 	case sameTokens && (!hasCost || sameCost):
 		return Matched
-	case sameTokens && distance(worst).Cmp(c.rounding) < 0:
+	case sameTokens && distance(worst).Cmp(c.maxRoundingError) < 0:
 		return Rounding
-	case sameTokens && c.counters.Unpriced > 0:
+	case sameTokens && c.ledgerCounters.Unpriced > 0:
 		return Unpriced
 	case sameTokens && c.hasTokens:
 		return Price
 	}
 
-	withinUnknownCost := hasCost && len(all) == 1 && costDiff.Sign() > 0 && costDiff.Cmp(toRat(c.counters.UnknownCost)) <= 0
+	withinUnknownCost := hasCost && len(all) == 1 && costDiff.Sign() > 0 && costDiff.Cmp(toRat(c.ledgerCounters.UnknownCost)) <= 0
 	return c.classifyUsage(sameCost, withinUnknownCost)
 }
 
@@ -250,15 +252,15 @@ func (c *comparison) classifyUsage(sameCost, withinUnknownCost bool) Verdict {
 	switch {
 	case !sameTokens && extraTokens == 0 && tokenDiff[Output] == 0:
 		return CachedSplit
-	case sameCost && !c.counters.Corrections.IsZero():
+	case sameCost && !c.ledgerCounters.Corrections.IsZero():
 		return Settled
-	case extraTokens > 0 && c.counters.Suspect > 0:
+	case extraTokens > 0 && c.ledgerCounters.Suspect > 0:
 		return Bounded
 	case withinUnknownCost && slices.Min(tokenDiff[:]) >= 0:
 		return Unknown
-	case !sameTokens && max(extraTokens, -extraTokens) <= c.counters.Estimated:
+	case !sameTokens && max(extraTokens, -extraTokens) <= c.ledgerCounters.Estimated:
 		return Estimated
-	case extraTokens > 0 || c.ledger.lines == 0:
+	case extraTokens > 0 || c.ledger.lineCount == 0:
 		return MissingOurs
 	case sameTokens:
 		return Money
@@ -266,8 +268,8 @@ func (c *comparison) classifyUsage(sameCost, withinUnknownCost bool) Verdict {
 	return MissingTheirs
 }
 
-// reason explains the verdict v in one sentence, with the numbers of c in the given currency.
-func (c *comparison) reason(v Verdict, currency string) string {
+// explainVerdict explains the verdict v in one sentence, with the numbers of c in the given currency.
+func (c *comparison) explainVerdict(v Verdict, currency string) string {
 	itoa := func(n int64) string { return strconv.FormatInt(n, 10) }
 	tokenDiff := c.tokenDifference()
 
@@ -276,29 +278,29 @@ func (c *comparison) reason(v Verdict, currency string) string {
 		times = new(big.Rat).Quo(c.invoice.amount(currency), recorded).FloatString(3)
 	}
 	missing := "all usage of this model"
-	if c.ledger.lines > 0 && c.invoice.lines > 0 {
+	if c.ledger.lineCount > 0 && c.invoice.lineCount > 0 {
 		missing = itoa(max(tokenDiff.Total(), -tokenDiff.Total())) + " tokens"
 	}
 	return strings.NewReplacer(
 		"{times}", times,
 		"{missing}", missing,
-		"{tier}", strings.Join(c.tiers, ", "),
+		"{tier}", strings.Join(c.serviceTiers, ", "),
 		"{invoice}", strings.Join(currencies(c.invoice), " and "),
 		"{ledger}", strings.Join(currencies(c.ledger), " and "),
 		"{cached}", itoa(tokenDiff[CacheRead]),
-		"{duplicates}", itoa(c.duplicates.lines),
-		"{unpriced}", itoa(c.counters.Unpriced),
-		"{unknown}", itoa(c.counters.Unknown),
-		"{suspect}", itoa(c.counters.Suspect),
-		"{estimated}", itoa(c.counters.Estimated),
-	).Replace(reasons[v])
+		"{duplicates}", itoa(c.duplicates.lineCount),
+		"{unpriced}", itoa(c.ledgerCounters.Unpriced),
+		"{unknown}", itoa(c.ledgerCounters.Unknown),
+		"{suspect}", itoa(c.ledgerCounters.Suspect),
+		"{estimated}", itoa(c.ledgerCounters.Estimated),
+	).Replace(verdictExplanations[v])
 }
 
 // finding summarizes c for one currency.
 func (c *comparison) finding(name string, v Verdict, currency string) Finding {
 	// Compare tokens if they differ or if the invoice is a usage export without costs.
 	invoiced, recorded := c.invoice.amount(currency), c.ledger.amount(currency)
-	if len(c.invoice.costs) == 0 || c.tokenDifference() != (Counts{}) {
+	if len(c.invoice.costsByCurrency) == 0 || c.tokenDifference() != (Counts{}) {
 		invoiced, recorded = big.NewRat(c.invoice.Total(), 1), big.NewRat(c.ledger.Total(), 1)
 	}
 	diff := new(big.Rat).Sub(invoiced, recorded)
@@ -310,9 +312,9 @@ func (c *comparison) finding(name string, v Verdict, currency string) Finding {
 		diff.Quo(diff, larger)
 	}
 	return Finding{
-		Model: name, Verdict: v, Reason: c.reason(v, currency), First: c.days[0], Last: c.days[len(c.days)-1], Days: len(c.days),
+		Model: name, Verdict: v, Reason: c.explainVerdict(v, currency), First: c.days[0], Last: c.days[len(c.days)-1], Days: len(c.days),
 		InvoiceTokens: c.invoice.Counts, LedgerTokens: c.ledger.Counts,
-		InvoiceCost: toTotal(c.invoice.costs[currency]), LedgerCost: toTotal(c.ledger.costs[currency]),
+		InvoiceCost: toTotal(c.invoice.costsByCurrency[currency]), LedgerCost: toTotal(c.ledger.costsByCurrency[currency]),
 		Currency: currency, DiffPercent: diff.Mul(diff, big.NewRat(100, 1)).FloatString(2),
 	}
 }

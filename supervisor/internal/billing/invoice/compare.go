@@ -70,26 +70,26 @@ func Compare(files []*File, rows []LedgerRow, now time.Time) *Result {
 	models := groupByModel(files, rows)
 	matchingTiers, delay := classifyDays(models), 0
 	for _, f := range files {
-		delay = max(delay, f.delayDays)
+		delay = max(delay, f.lateUsageDays)
 	}
 	firstOpenDay := now.UTC().AddDate(0, 0, -delay).Format(time.DateOnly)
-	r := &Result{Files: files, Coverage: coverage(models)}
+	r := &Result{Files: files, Coverage: tokenCoveragePercent(models)}
 	for _, key := range slices.Sorted(maps.Keys(models)) {
 		m := models[key]
 		byVerdict := map[Verdict]*comparison{}
-		for _, day := range slices.Sorted(maps.Keys(m.days)) {
-			c := m.days[day]
+		for _, day := range slices.Sorted(maps.Keys(m.comparisonsByDay)) {
+			c := m.comparisonsByDay[day]
 			switch {
 			case !c.verdict.OK() && day >= firstOpenDay:
 				c.verdict = Early
 			case c.verdict == Price && len(matchingTiers) > 0 &&
-				slices.ContainsFunc(c.tiers, func(t string) bool { return !matchingTiers[t] }):
+				slices.ContainsFunc(c.serviceTiers, func(t string) bool { return !matchingTiers[t] }):
 				c.verdict = Tier
-			case c.verdict == Unknown && len(c.unresolved) == 1:
-				o := c.unresolved[0]
+			case c.verdict == Unknown && len(c.unknownChargeRows) == 1:
+				o := c.unknownChargeRows[0]
 				r.Resolved = append(r.Resolved, command.CorrectUsage{
 					Tenant: o.Tenant, Day: day, Provider: o.Provider, Model: o.Model, Kind: string(Unknown),
-					Amount: *toTotal(c.costDifference(o.Currency)), Currency: o.Currency, Evidence: c.evidence,
+					Amount: *toTotal(c.costDifference(o.Currency)), Currency: o.Currency, Evidence: c.invoiceFileHash,
 				})
 			}
 			if byVerdict[c.verdict] == nil {
@@ -126,11 +126,11 @@ func classifyDays(models map[string]*modelDays) map[string]bool {
 	matchingTiers := map[string]bool{}
 	for _, m := range models {
 		m.markShiftedDays()
-		for _, c := range m.days {
+		for _, c := range m.comparisonsByDay {
 			c.verdict = cmp.Or(c.verdict, c.classify())
 			if c.verdict.OK() {
 				matchingTiers[""] = true
-				for _, t := range c.tiers {
+				for _, t := range c.serviceTiers {
 					matchingTiers[t] = true
 				}
 			}
@@ -141,8 +141,8 @@ func classifyDays(models map[string]*modelDays) map[string]bool {
 
 // modelDays holds the daily comparisons of a model, or of a charge that is not for a model.
 type modelDays struct {
-	name string
-	days map[string]*comparison
+	name             string
+	comparisonsByDay map[string]*comparison
 }
 
 // groupByModel groups the invoice lines and ledger rows by model and day.
@@ -151,19 +151,19 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDays {
 	comparisonFor := func(name, item, day string) *comparison {
 		key, ok := keys[name]
 		if !ok {
-			key = modelKey(name)
+			key = normalizeModelName(name)
 			keys[name] = key
 		}
 		if name == "" && item != "" {
 			name, key = item, "\x00"+item // The NUL keeps it distinct from every model key.
 		}
 		if models[key] == nil {
-			models[key] = &modelDays{name: name, days: map[string]*comparison{}}
+			models[key] = &modelDays{name: name, comparisonsByDay: map[string]*comparison{}}
 		}
-		if models[key].days[day] == nil {
-			models[key].days[day] = new(comparison)
+		if models[key].comparisonsByDay[day] == nil {
+			models[key].comparisonsByDay[day] = new(comparison)
 		}
-		return models[key].days[day]
+		return models[key].comparisonsByDay[day]
 	}
 	for i := range rows {
 		if r := &rows[i]; r.Input+r.Output > 0 || !r.Cost.IsZero() || !r.UnknownCost.IsZero() {
@@ -179,7 +179,7 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDays {
 			c := comparisonFor(l.Model, l.Item, l.Day)
 			c.addLine(&l)
 			if l.Cost != nil {
-				c.evidence = f.SHA256
+				c.invoiceFileHash = f.SHA256
 			}
 		}
 	}
@@ -189,11 +189,11 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDays {
 // markShiftedDays gives the verdict Clock to each run of consecutive days whose token differences add
 // up to zero in every meter. The two sides then only disagree about the day of some requests.
 func (m *modelDays) markShiftedDays() {
-	days := slices.Sorted(maps.Keys(m.days))
+	days := slices.Sorted(maps.Keys(m.comparisonsByDay))
 	for i := 0; i < len(days); i++ {
 		sum, last := Counts{}, i
 		for j := i; j < len(days) && (j == i || nextDay(days[j-1]) == days[j]); j++ {
-			d := m.days[days[j]].tokenDifference()
+			d := m.comparisonsByDay[days[j]].tokenDifference()
 			sum = sum.plus(d, 1)
 			if d == (Counts{}) {
 				break
@@ -204,7 +204,7 @@ func (m *modelDays) markShiftedDays() {
 			}
 		}
 		for ; i < last; i++ {
-			m.days[days[i]].verdict, m.days[days[i+1]].verdict = Clock, Clock
+			m.comparisonsByDay[days[i]].verdict, m.comparisonsByDay[days[i+1]].verdict = Clock, Clock
 		}
 	}
 }
@@ -217,11 +217,11 @@ func nextDay(day string) string {
 	return t.AddDate(0, 0, 1).Format(time.DateOnly)
 }
 
-// coverage returns the percentage of the invoiced tokens that is in the ledger, or "" if there are none.
-func coverage(models map[string]*modelDays) string {
+// tokenCoveragePercent returns the percentage of the invoiced tokens that is in the ledger, or "" if there are none.
+func tokenCoveragePercent(models map[string]*modelDays) string {
 	var have, all int64
 	for _, m := range models {
-		for _, c := range m.days {
+		for _, c := range m.comparisonsByDay {
 			all += c.invoice.Total()
 			have += min(c.invoice.Total(), c.ledger.Total())
 		}

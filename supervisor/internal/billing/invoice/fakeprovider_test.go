@@ -23,14 +23,14 @@ import (
 
 // simulatedMonth holds the fake provider's charges for last month, and the receipts of the same requests.
 type simulatedMonth struct {
-	charges  []fakeprovider.Charge
-	receipts []receipt.Receipt
-	lines    []fakeprovider.InvoiceLine
-	target   int // index of the request into which a test injects a difference
+	charges             []fakeprovider.Charge
+	receipts            []receipt.Receipt
+	lines               []fakeprovider.InvoiceLine
+	alteredRequestIndex int // index of the request into which a test injects a difference
 }
 
 func (m *simulatedMonth) clone() *simulatedMonth {
-	return &simulatedMonth{charges: slices.Clone(m.charges), receipts: slices.Clone(m.receipts), target: m.target}
+	return &simulatedMonth{charges: slices.Clone(m.charges), receipts: slices.Clone(m.receipts), alteredRequestIndex: m.alteredRequestIndex}
 }
 
 func simulateMonth(seed uint64) *simulatedMonth {
@@ -51,7 +51,7 @@ func simulateMonth(seed uint64) *simulatedMonth {
 	for i := range m.charges {
 		m.receipts = append(m.receipts, receiptFor(&m.charges[i]))
 	}
-	m.target = 30 + r.IntN(len(m.charges)-60)
+	m.alteredRequestIndex = 30 + r.IntN(len(m.charges)-60)
 	return m
 }
 
@@ -161,7 +161,7 @@ func TestDifferencesInFakeProviderInvoiceAreClassified(t *testing.T) {
 		t.Run(string(tt.want), func(t *testing.T) {
 			t.Parallel()
 			for seed, month := range months {
-				m, i := month.clone(), month.target
+				m, i := month.clone(), month.alteredRequestIndex
 				model, day := m.charges[i].Model, m.charges[i].At.Format(time.DateOnly)
 				if tt.inject != nil {
 					tt.inject(m, i)

@@ -44,10 +44,10 @@ type Line struct {
 
 // fileFormat describes one type of file that a provider exports.
 type fileFormat struct {
-	name      string
-	columns   []string // a file that has all these columns is of this format
-	delayDays int      // number of days during which the provider may still add usage to a day
-	parse     func(*row) (Line, error)
+	name            string
+	requiredColumns []string // a file that has all these columns is of this format
+	lateUsageDays   int      // number of days during which the provider may still add usage to a day
+	parse           func(*row) (Line, error)
 }
 
 // fileFormats lists the supported formats in the order in which they are tried. The column names come
@@ -80,21 +80,21 @@ var fileFormats = [...]fileFormat{
 
 func parseOpenAIUsage(r *row) (l Line, err error) {
 	if l.Model = r.text("model"); l.Model == "" {
-		if r.count("num_model_requests") > 0 {
+		if r.tokenCount("num_model_requests") > 0 {
 			return l, errors.New("model is empty: export the usage grouped by model")
 		}
 		return l, nil // a day without requests
 	}
 	l.Day = r.day("start_time_iso", "start_time")
-	l.Tier = r.tier("service_tier")
+	l.Tier = r.serviceTier("service_tier")
 	l.HasTokens = true
 	if r.text("batch") == "true" {
 		l.Tier = "batch"
 	}
-	l.Counts[CacheRead] = r.count("input_cached_tokens")
-	l.Counts[CacheWrite] = r.count("input_cache_write_tokens")
-	l.Counts[Prompt] = r.count("input_tokens") - l.Counts[CacheRead] - l.Counts[CacheWrite]
-	l.Counts[Output] = r.count("output_tokens")
+	l.Counts[CacheRead] = r.tokenCount("input_cached_tokens")
+	l.Counts[CacheWrite] = r.tokenCount("input_cache_write_tokens")
+	l.Counts[Prompt] = r.tokenCount("input_tokens") - l.Counts[CacheRead] - l.Counts[CacheWrite]
+	l.Counts[Output] = r.tokenCount("output_tokens")
 	return l, nil
 }
 
@@ -111,7 +111,7 @@ func parseOpenAICosts(r *row) (l Line, err error) {
 		l.Model = l.Item[:i]
 		// Quantities without a meter are searches, seconds and other units.
 		if m, ok := parseMeter(l.Item[i:]); ok && r.text("quantity") != "" {
-			l.HasTokens, l.Counts[m] = true, r.count("quantity")
+			l.HasTokens, l.Counts[m] = true, r.tokenCount("quantity")
 		}
 	}
 	return l, nil
@@ -119,12 +119,12 @@ func parseOpenAICosts(r *row) (l Line, err error) {
 
 func parseAnthropicUsage(r *row) (l Line, err error) {
 	l = Line{Day: r.day("usage_date_utc", "starting_at"), Model: r.text("model_version", "model"), HasTokens: true}
-	l.Tier = r.tier("service_tier", "context_window", "inference_geo")
-	l.Counts[Prompt] = r.count("usage_input_tokens_no_cache", "uncached_input_tokens")
-	l.Counts[CacheRead] = r.count("usage_input_tokens_cache_read", "cache_read_input_tokens")
-	l.Counts[CacheWrite] = r.count("usage_input_tokens_cache_write_5m", "cache_creation.ephemeral_5m_input_tokens") +
-		r.count("usage_input_tokens_cache_write_1h", "cache_creation.ephemeral_1h_input_tokens")
-	l.Counts[Output] = r.count("usage_output_tokens", "output_tokens")
+	l.Tier = r.serviceTier("service_tier", "context_window", "inference_geo")
+	l.Counts[Prompt] = r.tokenCount("usage_input_tokens_no_cache", "uncached_input_tokens")
+	l.Counts[CacheRead] = r.tokenCount("usage_input_tokens_cache_read", "cache_read_input_tokens")
+	l.Counts[CacheWrite] = r.tokenCount("usage_input_tokens_cache_write_5m", "cache_creation.ephemeral_5m_input_tokens") +
+		r.tokenCount("usage_input_tokens_cache_write_1h", "cache_creation.ephemeral_1h_input_tokens")
+	l.Counts[Output] = r.tokenCount("usage_output_tokens", "output_tokens")
 	if l.Model == "" && l.Counts != (Counts{}) {
 		return l, errors.New("model is empty: fetch the usage grouped by model")
 	}
@@ -140,7 +140,7 @@ func parseAnthropicCosts(r *row) (l Line, err error) {
 // parseAnthropicCostReport parses a row of Anthropic's cost API, whose amounts are in cents.
 func parseAnthropicCostReport(r *row) (l Line, err error) {
 	l = Line{Day: r.day("starting_at"), Model: r.text("model"), Item: r.text("cost_type")}
-	l.Tier = r.tier("service_tier", "context_window", "inference_geo")
+	l.Tier = r.serviceTier("service_tier", "context_window", "inference_geo")
 	r.setCost(&l, r.text("currency"), "amount")
 	if l.Cost == nil {
 		return l, errors.New("amount is empty")
@@ -158,8 +158,8 @@ func parseAnthropicCostReport(r *row) (l Line, err error) {
 // defaultTiers lists the values with which providers denote the standard service tier or region.
 var defaultTiers = []string{"", "standard", "default", "auto", "global", "not_available", "0-200k"}
 
-// tier joins the values of the columns, omitting defaultTiers.
-func (r *row) tier(columns ...string) string {
+// serviceTier joins the values of the columns, omitting defaultTiers.
+func (r *row) serviceTier(columns ...string) string {
 	var parts []string
 	for _, c := range columns {
 		if s := strings.ToLower(r.text(c)); !slices.Contains(defaultTiers, s) {
@@ -213,13 +213,13 @@ func (c cloudColumns) parse(r *row) (l Line, err error) {
 		return l, nil
 	}
 	l.Model, l.HasTokens = meter, true
-	l.Tier = strings.ToLower(strings.TrimSpace(strings.Join(tierPattern.FindAllString(meter, -1), " ") + " " + r.tier(c.region)))
+	l.Tier = strings.ToLower(strings.TrimSpace(strings.Join(tierPattern.FindAllString(meter, -1), " ") + " " + r.serviceTier(c.region)))
 	n, _ := r.number(c.quantity)
 	if n == nil {
 		return l, errors.New(c.quantity + " is empty")
 	}
 	n.Mul(n, tokensPerUnit(unit)).Add(n, big.NewRat(1, 2))
-	l.Counts[m] = r.tokens(c.quantity, new(big.Int).Div(n.Num(), n.Denom()))
+	l.Counts[m] = r.toTokenCount(c.quantity, new(big.Int).Div(n.Num(), n.Denom()))
 	return l, nil
 }
 

@@ -11,29 +11,29 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// bill is a provider's charge for one model on one day. price is in millionths of the currency per token.
-type bill struct {
+// dailyCharge is a provider's charge for one model on one day. price is in millionths of the currency per token.
+type dailyCharge struct {
 	day, model string
 	counts     Counts
 	price      Counts
 	tier       string
 }
 
-func (c *bill) micros() (sum int64) {
+func (c *dailyCharge) costMicros() (sum int64) {
 	for m := range c.counts {
 		sum += c.counts[m] * c.price[m]
 	}
 	return sum
 }
 
-func decimal(micros int64) string { return big.NewRat(micros, 1_000_000).FloatString(6) }
+func formatMicros(micros int64) string { return big.NewRat(micros, 1_000_000).FloatString(6) }
 
-// novemberBills returns 30 days of charges for two models.
-func novemberBills() (all []bill) {
+// novemberCharges returns 30 days of charges for two models.
+func novemberCharges() (all []dailyCharge) {
 	for day := range 30 {
 		for i, model := range []string{"gpt-4o-2024-08-06", "claude-sonnet-4-5-20250929"} {
 			n := int64(1000*(day+1) + 17*i)
-			all = append(all, bill{
+			all = append(all, dailyCharge{
 				day: fmt.Sprintf("2026-11-%02d", day+1), model: model,
 				counts: Counts{5 * n, 3 * n, n, 2 * n}, price: Counts{4, 1, 5, 12 + int64(i)},
 			})
@@ -42,9 +42,9 @@ func novemberBills() (all []bill) {
 	return all
 }
 
-func rowsOf(all []bill) (rows []LedgerRow) {
+func ledgerRowsOf(all []dailyCharge) (rows []LedgerRow) {
 	for _, c := range all {
-		cost, err := bulkhead.ParseTotal(decimal(c.micros()))
+		cost, err := bulkhead.ParseTotal(formatMicros(c.costMicros()))
 		if err != nil {
 			panic(err)
 		}
@@ -70,8 +70,8 @@ func unixSeconds(day string) int64 {
 var cloudModelNames = map[string]string{"claude-sonnet-4-5-20250929": "Claude4.5Sonnet", "gpt-4o-2024-08-06": "gpt-4o"}
 
 // exporters render charges in each provider's file format.
-var exporters = map[string]func([]bill) string{
-	"OpenAI's activity": func(all []bill) string {
+var exporters = map[string]func([]dailyCharge) string{
+	"OpenAI's activity": func(all []dailyCharge) string {
 		s := "start_time,start_time_iso,num_model_requests,model,input_tokens,output_tokens,input_cached_tokens,input_cache_write_tokens\n1,2026-11-30T00:00:00,,,,,,\n"
 		for _, c := range all {
 			s += fmt.Sprintf("1,%sT00:00:00+00:00,3.0,%s,%d.0,%d.0,%d.0,%d.0\n", c.day, c.model,
@@ -79,17 +79,17 @@ var exporters = map[string]func([]bill) string{
 		}
 		return s
 	},
-	"OpenAI's costs": func(all []bill) string {
+	"OpenAI's costs": func(all []dailyCharge) string {
 		s := "start_time_iso,amount_value,amount_currency,quantity,quantity_unit,line_item\n2026-11-30T00:00:00,,,,,\n"
 		for _, c := range all {
 			for m, name := range []string{"input", "cached input", "cache write input", "output"} {
 				s += fmt.Sprintf("%s,%s000000000000000000000000,usd,%d.0,tokens,\"%s, %s\"\n",
-					c.day, decimal(c.counts[m]*c.price[m]), c.counts[m], c.model, name)
+					c.day, formatMicros(c.counts[m]*c.price[m]), c.counts[m], c.model, name)
 			}
 		}
 		return s
 	},
-	"Anthropic's usage": func(all []bill) string {
+	"Anthropic's usage": func(all []dailyCharge) string {
 		s := "\ufeffusage_date_utc,model_version,api_key,usage_input_tokens_no_cache,usage_input_tokens_cache_write_5m,usage_input_tokens_cache_write_1h,usage_input_tokens_cache_read,usage_output_tokens\n"
 		for _, c := range all {
 			s += fmt.Sprintf("%s,%s,\"a key, named\",%d,%d,%d,%d,%d\n", c.day, c.model, c.counts[Prompt],
@@ -97,7 +97,7 @@ var exporters = map[string]func([]bill) string{
 		}
 		return s
 	},
-	"Anthropic's costs": func(all []bill) string {
+	"Anthropic's costs": func(all []dailyCharge) string {
 		names := map[string]string{"claude-sonnet-4-5-20250929": "Claude Sonnet 4.5", "gpt-4o-2024-08-06": "GPT 4o"}
 		s := "usage_date_utc,model,token_type,cost_usd,cost_type\n"
 		for _, c := range all {
@@ -108,7 +108,7 @@ var exporters = map[string]func([]bill) string{
 		}
 		return s
 	},
-	"OpenAI's usage API": func(all []bill) string {
+	"OpenAI's usage API": func(all []dailyCharge) string {
 		s := "{\"object\":\"page\",\"data\":[\n"
 		for i, c := range all {
 			s += fmt.Sprintf(`%s{"object":"bucket","start_time":%d,"end_time":0,"results":[{"object":"organization.usage.completions.result","input_tokens":%d,"output_tokens":%d,"input_cached_tokens":%d,"input_cache_write_tokens":%d,"num_model_requests":5,"project_id":null,"model":%q,"batch":%t,"service_tier":null}]}`+"\n",
@@ -117,18 +117,18 @@ var exporters = map[string]func([]bill) string{
 		}
 		return s + "],\"has_more\":false,\"next_page\":null}"
 	},
-	"OpenAI's costs API": func(all []bill) string {
+	"OpenAI's costs API": func(all []dailyCharge) string {
 		s := ""
 		for _, c := range all { // each day is a page of its own
 			s += fmt.Sprintf(`{"object":"page","data":[{"object":"bucket","start_time":%d,"results":[`, unixSeconds(c.day))
 			for m, name := range []string{"input", "cached input", "cache write input", "output"} {
-				s += fmt.Sprintf(`%s{"object":"organization.costs.result","amount":{"value":%s,"currency":"usd"},"line_item":"%s, %s","project_id":null}`, strings.Repeat(",", min(m, 1)), decimal(c.counts[m]*c.price[m]), c.model, name)
+				s += fmt.Sprintf(`%s{"object":"organization.costs.result","amount":{"value":%s,"currency":"usd"},"line_item":"%s, %s","project_id":null}`, strings.Repeat(",", min(m, 1)), formatMicros(c.counts[m]*c.price[m]), c.model, name)
 			}
 			s += fmt.Sprintf("]}],\"has_more\":%t}\n", c != all[len(all)-1])
 		}
 		return s
 	},
-	"Anthropic's usage API": func(all []bill) string {
+	"Anthropic's usage API": func(all []dailyCharge) string {
 		s := `{"data":[`
 		for i, c := range all {
 			s += fmt.Sprintf(`%s{"starting_at":"%sT00:00:00Z","ending_at":"2026-12-01T00:00:00Z","results":[{"uncached_input_tokens":%d,"cache_creation":{"ephemeral_1h_input_tokens":%d,"ephemeral_5m_input_tokens":%d},"cache_read_input_tokens":%d,"output_tokens":%d,"server_tool_use":{"web_search_requests":10},"api_key_id":null,"model":%q,"service_tier":"standard","context_window":"0-200k"}]}`,
@@ -137,7 +137,7 @@ var exporters = map[string]func([]bill) string{
 		}
 		return s + `],"has_more":false,"next_page":null}`
 	},
-	"Anthropic's costs API": func(all []bill) string {
+	"Anthropic's costs API": func(all []dailyCharge) string {
 		s := `{"data":[`
 		for i, c := range all {
 			s += fmt.Sprintf(`%s{"ending_at":"2026-12-01T00:00:00Z","results":[`, strings.Repeat(",", min(i, 1)))
@@ -150,34 +150,34 @@ var exporters = map[string]func([]bill) string{
 		}
 		return s + `],"has_more":false,"next_page":null}`
 	},
-	"AWS's CUR": func(all []bill) string {
+	"AWS's CUR": func(all []dailyCharge) string {
 		s := "line_item_line_item_type,line_item_product_code,line_item_usage_start_date,line_item_usage_type,line_item_usage_amount,pricing_unit,line_item_unblended_cost,line_item_currency_code,product_region_code\nUsage,AmazonEC2,2026-11-02T00:00:00.000Z,USE1-BoxUsage:m5.large,24,Hrs,2.304,USD,us-east-1\n"
 		for _, c := range all {
 			for m, name := range []string{"input-tokens", "cache-read-input-token-count",
 				"cache-write-input-token-count", "output-tokens"} {
 				s += fmt.Sprintf("Usage,AmazonBedrock,%sT00:00:00.000Z,USE1-%s-%s%s,%s,1K tokens,%s,USD,us-east-1\n", c.day,
-					cloudModelNames[c.model], name, c.tier, big.NewRat(c.counts[m], 1000).FloatString(3), decimal(c.counts[m]*c.price[m]))
+					cloudModelNames[c.model], name, c.tier, big.NewRat(c.counts[m], 1000).FloatString(3), formatMicros(c.counts[m]*c.price[m]))
 			}
 		}
 		return s
 	},
-	"Google's export": func(all []bill) string {
+	"Google's export": func(all []dailyCharge) string {
 		s := `{"service":{"id":"6F81-5844-456A","description":"Compute Engine"},"sku":{"description":"N1 Core"},"usage_start_time":"2026-11-02 07:00:00 UTC","cost":100.0,"currency":"USD","usage":{"amount":3600,"unit":"seconds"},"credits":[],"cost_type":"regular"}` + "\n"
 		for _, c := range all {
 			for m, name := range []string{"Text Input", "Cached Text Input", "Cache Write Text Input", "Text Output"} {
 				s += fmt.Sprintf(`{"service":{"id":"C7E2-9256-1C43","description":"Vertex AI"},"sku":{"description":"%s GA %s - Predictions"},"usage_start_time":"%s 08:00:00 UTC","cost":%s,"currency":"USD","usage":{"amount":%d,"unit":"count","amount_in_pricing_units":1,"pricing_unit":"count"},"credits":[],"cost_type":"regular"}`+"\n",
-					cloudModelNames[c.model], name, c.day, decimal(c.counts[m]*c.price[m]), c.counts[m])
+					cloudModelNames[c.model], name, c.day, formatMicros(c.counts[m]*c.price[m]), c.counts[m])
 			}
 		}
 		return s
 	},
-	"FOCUS": func(all []bill) string {
+	"FOCUS": func(all []dailyCharge) string {
 		names := map[string]string{"claude-sonnet-4-5-20250929": "USE1-Claude4.5Sonnet-%s-tokens",
 			"gpt-4o-2024-08-06": "gpt 4o 0806 %s glbl Tokens"}
 		s := "BilledCost,BillingCurrency,ChargePeriodStart,ConsumedQuantity,ConsumedUnit,x_SkuMeterName,ServiceName\n99.5,USD,2026-11-02T00:00:00Z,720,Hours,D4s v5,Virtual Machines\n"
 		for _, c := range all {
 			for m, name := range []string{"input", "cache-read-input", "cache-write-input", "Outp"} {
-				s += fmt.Sprintf("%s,USD,%sT00:00:00Z,%s,1K,%s,Models\n", decimal(c.counts[m]*c.price[m]), c.day,
+				s += fmt.Sprintf("%s,USD,%sT00:00:00Z,%s,1K,%s,Models\n", formatMicros(c.counts[m]*c.price[m]), c.day,
 					big.NewRat(c.counts[m], 1000).FloatString(3), fmt.Sprintf(names[c.model], name))
 			}
 		}
@@ -221,35 +221,37 @@ var formatContents = map[string]int{
 func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
 	t.Parallel()
 	const model, day = "gpt-4o-2024-08-06", "2026-11-12"
-	more := func(n int64) func(*bill, *LedgerRow) { return func(c *bill, _ *LedgerRow) { c.counts[Output] += n } }
+	more := func(n int64) func(*dailyCharge, *LedgerRow) {
+		return func(c *dailyCharge, _ *LedgerRow) { c.counts[Output] += n }
+	}
 	for _, tt := range []struct {
 		want   Verdict
-		inject func(c *bill, r *LedgerRow) // changes the invoice or the ledger for that day
+		inject func(c *dailyCharge, r *LedgerRow) // changes the invoice or the ledger for that day
 		needs  int
 	}{
-		{Matched, func(*bill, *LedgerRow) {}, 0},
-		{Price, func(c *bill, _ *LedgerRow) { c.price[Output]++ }, withTokens | withCosts},
-		{Tier, func(c *bill, _ *LedgerRow) { c.price[Output] *= 2; c.tier = "-priority" }, withTokens | withCosts | withTiers},
+		{Matched, func(*dailyCharge, *LedgerRow) {}, 0},
+		{Price, func(c *dailyCharge, _ *LedgerRow) { c.price[Output]++ }, withTokens | withCosts},
+		{Tier, func(c *dailyCharge, _ *LedgerRow) { c.price[Output] *= 2; c.tier = "-priority" }, withTokens | withCosts | withTiers},
 		{MissingOurs, more(700), withTokens},
 		{MissingTheirs, more(-700), withTokens},
-		{CachedSplit, func(c *bill, _ *LedgerRow) { c.counts[CacheRead] -= 5; c.counts[Prompt] += 5 }, withTokens},
-		{Unknown, func(c *bill, r *LedgerRow) {
+		{CachedSplit, func(c *dailyCharge, _ *LedgerRow) { c.counts[CacheRead] -= 5; c.counts[Prompt] += 5 }, withTokens},
+		{Unknown, func(c *dailyCharge, r *LedgerRow) {
 			c.counts[Output] += 16
 			r.Unknown, r.UnknownCost = 14, bulkhead.TotalOf(200_000_000)
 		}, withTokens | withCosts},
-		{MissingOurs, func(c *bill, r *LedgerRow) { // The difference exceeds the maximum cost of the interrupted attempts.
+		{MissingOurs, func(c *dailyCharge, r *LedgerRow) { // The difference exceeds the maximum cost of the interrupted attempts.
 			c.counts[Output] += 700
 			r.Unknown, r.UnknownCost = 14, bulkhead.TotalOf(200_000_000)
 		}, withTokens | withCosts},
-		{Bounded, func(c *bill, r *LedgerRow) { c.counts[Output] += 9_000_000; r.Suspect = 1 }, withTokens},
-		{Estimated, func(c *bill, r *LedgerRow) { c.counts[Output] -= 30; r.Estimated = 100 }, withTokens},
-		{MissingTheirs, func(c *bill, r *LedgerRow) { c.counts[Output] -= 700; r.Estimated = 100 }, withTokens},
-		{Unpriced, func(_ *bill, r *LedgerRow) {
+		{Bounded, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] += 9_000_000; r.Suspect = 1 }, withTokens},
+		{Estimated, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] -= 30; r.Estimated = 100 }, withTokens},
+		{MissingTheirs, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] -= 700; r.Estimated = 100 }, withTokens},
+		{Unpriced, func(_ *dailyCharge, r *LedgerRow) {
 			r.Unpriced = 1
 			r.Cost = bulkhead.Total{}
 			r.Currency = ""
 		}, withTokens | withCosts},
-		{Currency, func(_ *bill, r *LedgerRow) { r.Currency = "EUR" }, withTokens | withCosts},
+		{Currency, func(_ *dailyCharge, r *LedgerRow) { r.Currency = "EUR" }, withTokens | withCosts},
 	} {
 		for name, export := range exporters {
 			if formatContents[name]&tt.needs != tt.needs {
@@ -258,8 +260,8 @@ func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
 			if testing.Short() && tt.want != Matched && name != "AWS's CUR" && name != "OpenAI's costs" {
 				continue
 			}
-			bills := novemberBills()
-			rows := rowsOf(bills)
+			bills := novemberCharges()
+			rows := ledgerRowsOf(bills)
 			for i := range bills {
 				if bills[i].model == model && bills[i].day == day {
 					tt.inject(&bills[i], &rows[i])
@@ -283,7 +285,7 @@ func checkOnlyDifference(t *testing.T, format string, findings []Finding, verdic
 			continue
 		}
 		got++
-		if f.Verdict != verdict || modelKey(f.Model) != modelKey(model) || f.First != day || f.Last != day || f.Reason == "" {
+		if f.Verdict != verdict || normalizeModelName(f.Model) != normalizeModelName(model) || f.First != day || f.Last != day || f.Reason == "" {
 			t.Errorf("%s: got %+v, want %s for %s on %s", format, f, verdict, model, day)
 		}
 		if f.DiffPercent == "0.00" && !mayCostTheSame {
@@ -318,20 +320,20 @@ func TestDifferencesAcrossDaysAndFilesAreClassified(t *testing.T) {
 			t.Errorf("%s: %q", what, s)
 		}
 	}
-	bills := novemberBills()
-	rows := rowsOf(bills)
+	bills := novemberCharges()
+	rows := ledgerRowsOf(bills)
 	bills[10].counts[Output] -= 40 // the same model a day later
 	bills[12].counts[Output] += 40
 	expect("moved", compare(t, rows, exporters["OpenAI's activity"](bills)), "gpt-4o-2024-08-06 clock 2026-11-06 2")
 
-	bills = novemberBills()
+	bills = novemberCharges()
 	file := exporters["OpenAI's activity"](bills)
 	lines := strings.SplitAfter(file, "\n")
 	expect("twice", compare(t, rows, file+lines[4]), "gpt-4o-2024-08-06 duplicate 2026-11-02 1 the file has 1 duplicate rows")
 
 	expect("tokens and costs in separate files",
 		compare(t, rows, exporters["Anthropic's usage API"](bills), exporters["Anthropic's costs API"](bills)))
-	costlier := novemberBills()
+	costlier := novemberCharges()
 	for i := range costlier {
 		costlier[i].price[Output] += int64(i%2) * 3
 	}
@@ -344,7 +346,7 @@ func TestDifferencesAcrossDaysAndFilesAreClassified(t *testing.T) {
 	expect("a tool, and a model of the ledger", compare(t, append(rows, LedgerRow{Day: "2026-11-01", Model: "gpt-5", Input: 1}), file),
 		"file search tool calls only in cost 2026-11-01 1 a charge that is not for a model", "gpt-5 missing theirs")
 
-	searches := rowsOf(bills)
+	searches := ledgerRowsOf(bills)
 	searches[0].Cost = searches[0].Cost.Plus(bulkhead.TotalOf(30_000_000_000))
 	expect("searches for a model",
 		compare(t, searches, exporters["OpenAI's costs"](bills)+"2026-11-01,0.03,usd,3,calls,\"gpt-4o-2024-08-06, web search\"\n"))
@@ -353,7 +355,7 @@ func TestDifferencesAcrossDaysAndFilesAreClassified(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := Compare([]*File{f}, rowsOf(bills)[:22], time.Date(2026, 11, 11, 9, 0, 0, 0, time.UTC))
+	r := Compare([]*File{f}, ledgerRowsOf(bills)[:22], time.Date(2026, 11, 11, 9, 0, 0, 0, time.UTC))
 	expect("not complete yet", r.Findings, "claude-sonnet-4-5-20250929 early 2026-11-11", "gpt-4o-2024-08-06 early 2026-11-11")
 }
 
@@ -378,7 +380,7 @@ func TestCreditsAndTaxesBecomeSeparateItems(t *testing.T) {
 			t.Errorf("got %q, want %q", s, want)
 		}
 	}
-	f, err := Read(strings.NewReader(exporters["Google's export"](novemberBills())))
+	f, err := Read(strings.NewReader(exporters["Google's export"](novemberCharges())))
 	if err != nil || f.Skipped != 1 || f.SkippedCost["USD"].String() != "100.00" {
 		t.Errorf("%+v, %v", f, err)
 	}
@@ -440,14 +442,14 @@ func TestModelKeyUnifiesSpellingsOfOneModel(t *testing.T) {
 	keys := map[string]string{}
 	for _, names := range groups {
 		for _, name := range names {
-			if modelKey(name) != modelKey(names[0]) {
-				t.Errorf("%q is %q, and %q is %q", name, modelKey(name), names[0], modelKey(names[0]))
+			if normalizeModelName(name) != normalizeModelName(names[0]) {
+				t.Errorf("%q is %q, and %q is %q", name, normalizeModelName(name), names[0], normalizeModelName(names[0]))
 			}
 		}
-		if other, ok := keys[modelKey(names[0])]; ok {
+		if other, ok := keys[normalizeModelName(names[0])]; ok {
 			t.Errorf("%q and %q have the same key", other, names[0])
 		}
-		keys[modelKey(names[0])] = names[0]
+		keys[normalizeModelName(names[0])] = names[0]
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 // Patterns for the parts of a name that do not identify the model: the vendor, region, snapshot date,
 // revision, and the description of the meter.
 var (
-	vendorPrefixPattern = regexp.MustCompile(`^.*/|^([a-z]+\.)+`)                                        // anthropic/, us.anthropic.
-	noisePattern        = regexp.MustCompile(`-v[0-9]+(:[0-9]+)?$|\b20[0-9]{2}-?[0-9]{2}-?[0-9]{2}\b|` + // -v1:0, 2024-08-06
+	vendorPrefixPattern   = regexp.MustCompile(`^.*/|^([a-z]+\.)+`)                                        // anthropic/, us.anthropic.
+	modelNameNoisePattern = regexp.MustCompile(`-v[0-9]+(:[0-9]+)?$|\b20[0-9]{2}-?[0-9]{2}-?[0-9]{2}\b|` + // -v1:0, 2024-08-06
 		`\b[0-9]{4}\b|^(us|eu|ap|ca|sa|me|af|il)[a-z]{1,2}[0-9]-|` + // 0513, USE1-
 		`\b(cache|cached|cchd|read|write|creation|input|inp|output|outp|completion|prompt|tokens?|tokencount|count|units?|1[km]|` +
 		`global|glbl|regional|regnl|data|zone|dzone|dz|batch|standard|` +
@@ -18,11 +18,11 @@ var (
 	wordPattern = regexp.MustCompile(`[a-z]+|[0-9]+`)
 )
 
-// modelKey normalizes a model name, so that claude-sonnet-4-5-20250929, "Claude Sonnet 4.5" and
+// normalizeModelName normalizes a model name, so that claude-sonnet-4-5-20250929, "Claude Sonnet 4.5" and
 // USE1-Claude4.5Sonnet-input-tokens give the same key. All snapshots of a model share one key.
-func modelKey(name string) string {
+func normalizeModelName(name string) string {
 	name = vendorPrefixPattern.ReplaceAllString(strings.ReplaceAll(strings.ToLower(strings.TrimSpace(name)), "_", "-"), "")
-	parts := wordPattern.FindAllString(noisePattern.ReplaceAllString(name, " "), -1)
+	parts := wordPattern.FindAllString(modelNameNoisePattern.ReplaceAllString(name, " "), -1)
 	slices.Sort(parts)
 	return strings.Join(parts, " ")
 }

@@ -29,7 +29,7 @@ type File struct {
 	Skipped     int                       `json:"left_out"`      // number of lines for services that have no models
 	SkippedCost map[string]bulkhead.Total `json:"left_out_cost"` // cost of those lines, by currency
 
-	delayDays int // number of days during which the provider may still add usage to a day
+	lateUsageDays int // number of days during which the provider may still add usage to a day
 }
 
 const maxFileBytes = 256 << 20 // size limit for a provider's file
@@ -65,7 +65,7 @@ func Read(r io.Reader) (*File, error) {
 
 // addRow parses a row and appends its lines. seen holds the digests of the earlier rows.
 func (f *File) addRow(r *row, seen map[[sha256.Size]byte]bool) error {
-	at := slices.IndexFunc(fileFormats[:], func(k fileFormat) bool { return !slices.ContainsFunc(k.columns, r.isMissing) })
+	at := slices.IndexFunc(fileFormats[:], func(k fileFormat) bool { return !slices.ContainsFunc(k.requiredColumns, r.isMissing) })
 	if at < 0 {
 		var known []string
 		for _, k := range fileFormats {
@@ -73,7 +73,7 @@ func (f *File) addRow(r *row, seen map[[sha256.Size]byte]bool) error {
 		}
 		return errors.New("unknown file format; the supported formats are " + strings.Join(known, ", "))
 	}
-	f.Kind, f.delayDays = fileFormats[at].name, max(f.delayDays, fileFormats[at].delayDays)
+	f.Kind, f.lateUsageDays = fileFormats[at].name, max(f.lateUsageDays, fileFormats[at].lateUsageDays)
 	l, err := fileFormats[at].parse(r)
 	if err = errors.Join(r.err, err); err != nil {
 		return err

@@ -132,8 +132,8 @@ func (r *row) number(columns ...string) (v *big.Rat, digits int) {
 	return v, len(fraction) - shift
 }
 
-// count returns a whole number of tokens, 0 if the column is empty.
-func (r *row) count(columns ...string) int64 {
+// tokenCount returns a whole number of tokens, 0 if the column is empty.
+func (r *row) tokenCount(columns ...string) int64 {
 	v, _ := r.number(columns...)
 	if v == nil {
 		return 0
@@ -142,11 +142,11 @@ func (r *row) count(columns ...string) int64 {
 		r.fail(columns[0], r.text(columns...), "a whole number")
 		return 0
 	}
-	return r.tokens(columns[0], v.Num())
+	return r.toTokenCount(columns[0], v.Num())
 }
 
-// tokens converts n, the value of column, to a token count and checks its range.
-func (r *row) tokens(column string, n *big.Int) int64 {
+// toTokenCount converts n, the value of column, to a token count and checks its range.
+func (r *row) toTokenCount(column string, n *big.Int) int64 {
 	if n.CmpAbs(big.NewInt(maxRowTokens)) > 0 {
 		r.fail(column, r.text(column), "fewer tokens")
 		return 0

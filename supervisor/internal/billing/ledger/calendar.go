@@ -94,13 +94,13 @@ func (s dateOffset) addTo(day string) string {
 
 // dateRange is the range of days that a query covers in one time zone.
 type dateRange struct {
-	first, last string     // inclusive bounds as YYYY-MM-DD; empty means unbounded
-	offset      dateOffset // distance to the comparison period
-	today, hour string     // the current day (YYYY-MM-DD) and hour (HH)
+	firstDay, lastDay  string     // inclusive bounds as YYYY-MM-DD; empty means unbounded
+	offset             dateOffset // distance to the comparison period
+	today, currentHour string     // the current day (YYYY-MM-DD) and hour (HH)
 }
 
 func (s *dateRange) contains(day string) bool {
-	return (s.first == "" || day >= s.first) && (s.last == "" || day <= s.last)
+	return (s.firstDay == "" || day >= s.firstDay) && (s.lastDay == "" || day <= s.lastDay)
 }
 
 // dateRange resolves the query's period in a time zone.
@@ -111,7 +111,7 @@ func (s *dateRange) contains(day string) bool {
 func (q *Query) dateRange(zone *time.Location) (s dateRange, err error) {
 	now := q.Now.In(zone)
 	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, time.UTC)
-	s.today, s.hour = today.Format(time.DateOnly), now.Format("15")
+	s.today, s.currentHour = today.Format(time.DateOnly), now.Format("15")
 
 	var first time.Time
 	var ok bool
@@ -120,22 +120,22 @@ func (q *Query) dateRange(zone *time.Location) (s dateRange, err error) {
 		if _, last, ok = parsePeriod(q.To, today); !ok {
 			return s, invalidQueryError("to", fmt.Sprintf("%q: %s", q.To, periodSyntaxHint))
 		}
-		s.last = last.Format(time.DateOnly)
+		s.lastDay = last.Format(time.DateOnly)
 	}
 	if q.From != "" {
 		if first, _, ok = parsePeriod(q.From, today); !ok {
 			return s, invalidQueryError("from", fmt.Sprintf("%q: %s", q.From, periodSyntaxHint))
 		}
-		s.first = first.Format(time.DateOnly)
-		if s.last != "" && s.last < s.first {
-			return s, invalidQueryError("to", fmt.Sprintf("%s is before %s", s.last, s.first))
+		s.firstDay = first.Format(time.DateOnly)
+		if s.lastDay != "" && s.lastDay < s.firstDay {
+			return s, invalidQueryError("to", fmt.Sprintf("%s is before %s", s.lastDay, s.firstDay))
 		}
 	}
 	if !q.Compare {
 		return s, nil
 	}
 
-	s.last = min(last.Format(time.DateOnly), s.today)
+	s.lastDay = min(last.Format(time.DateOnly), s.today)
 	s.offset = comparisonOffset(q.By)
 	if s.offset != (dateOffset{}) {
 		return s, nil

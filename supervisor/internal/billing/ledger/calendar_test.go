@@ -29,7 +29,7 @@ func TestPeriodsAreResolvedInTenantTimeZone(t *testing.T) {
 			day := first.AddDate(0, 0, i).Format(time.DateOnly)
 			days = append(days, func(r *receipt.Receipt) { r.Day, r.Cost = day, 1_000_000_000_000 })
 		}
-		if _, err := l.Commit(t.Context(), w.tenant, w.batch(t, days...)); err != nil {
+		if _, err := l.Commit(t.Context(), w.tenant, w.signBatch(t, days...)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -70,9 +70,9 @@ type projectCurrency struct{ tenant, project, currency string }
 
 // requestShift summarizes how a project's requests moved between its models.
 type requestShift struct {
-	gained, lost int64  // summed over the models with more and with fewer requests than before
-	topModel     string // the model that gained the most requests
-	topGain      int64
+	requestsGained, requestsLost int64  // summed over the models with more and with fewer requests than before
+	topGainingModel              string // the model that gained the most requests
+	topGain                      int64
 }
 
 // requestShifts returns the requestShift of every project in rows. See costDrivers for rows.
@@ -82,10 +82,10 @@ func requestShifts(rows []Row) map[projectCurrency]requestShift {
 		project := projectCurrency{r.Values[0], r.Values[1], r.Currency}
 		shift := shifts[project]
 		change := r.Served - r.Previous.Served
-		shift.gained += max(0, change)
-		shift.lost += max(0, -change)
+		shift.requestsGained += max(0, change)
+		shift.requestsLost += max(0, -change)
 		if change > shift.topGain {
-			shift.topGain, shift.topModel = change, r.Values[3]
+			shift.topGain, shift.topGainingModel = change, r.Values[3]
 		}
 		shifts[project] = shift
 	}
@@ -110,13 +110,13 @@ func costDrivers(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 		steps := r.substitutionSteps(rates(&r))
 
 		// Split the effect of the request count into a change of model and a change of volume.
-		changedRequests := max(1, shift.gained)
+		changedRequests := max(1, shift.requestsGained)
 		if r.Served < r.Previous.Served {
-			changedRequests = shift.lost
+			changedRequests = shift.requestsLost
 		}
 		countEffect := steps[0].Minus(r.Previous.Cost)
-		modelEffect := countEffect.MulRat(big.NewRat(min(shift.gained, shift.lost), changedRequests))
-		add(driverKey{project, shift.topModel, causeModels}, modelEffect)
+		modelEffect := countEffect.MulRat(big.NewRat(min(shift.requestsGained, shift.requestsLost), changedRequests))
+		add(driverKey{project, shift.topGainingModel, causeModels}, modelEffect)
 		add(driverKey{project, model, causeRequests}, countEffect.Minus(modelEffect))
 
 		for i, next := range steps[1:] {

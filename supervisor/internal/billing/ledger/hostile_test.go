@@ -52,7 +52,7 @@ func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
 		good, bad := c.startWorker(t, "globex"), c.startWorker(t, "acme")
 		commit := func(w *fakeWorker, edits ...func(*receipt.Receipt)) error {
 			before := *w
-			_, err := l.Commit(t.Context(), w.tenant, w.batch(t, edits...))
+			_, err := l.Commit(t.Context(), w.tenant, w.signBatch(t, edits...))
 			if err != nil {
 				*w = before
 			}
@@ -64,7 +64,7 @@ func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
 			}
 		}
 		size := func() int64 {
-			n, err := c.st.View().WriteTo(io.Discard)
+			n, err := c.state.View().WriteTo(io.Discard)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -106,7 +106,7 @@ func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
 			t.Errorf("every node keeps %v bytes after as many rounds", sizes)
 		}
 		t.Logf("%d receipts in each of %d rounds; every node keeps %v bytes", batches*each, rounds, sizes)
-		if got := c.st.View().TenantsAtCardinalityLimit(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {
+		if got := c.state.View().TenantsAtCardinalityLimit(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {
 			t.Errorf("the alarm names %v", got)
 		}
 		if after := globexReports(t, l); after != before {
@@ -130,7 +130,7 @@ func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
 		if requests != rounds*batches*each {
 			t.Errorf("%d of its requests are on the bill, want %d", requests, rounds*batches*each)
 		}
-		if err := commit(good, unchanged); err != nil {
+		if err := commit(good, keepDefaultReceipt); err != nil {
 			t.Errorf("the other tenant's next request: %v", err)
 		}
 	})

@@ -25,27 +25,27 @@ import (
 // fakeCluster runs the real state machine without Raft. The before hook can fail a proposal before it
 // is applied, and the after hook can lose its response.
 type fakeCluster struct {
-	mu            sync.Mutex
-	index         uint64
-	st            *state.State
-	now           time.Time // the zero value means the current time
-	proposals     int
-	before, after func(n int) error
+	mu                      sync.Mutex
+	logIndex                uint64
+	state                   *state.State
+	now                     time.Time // the zero value means the current time
+	proposalCount           int
+	beforeApply, afterApply func(n int) error
 }
 
-func (c *fakeCluster) State() *state.State { return c.st }
+func (c *fakeCluster) State() *state.State { return c.state }
 
 func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.proposals++
-	if c.before != nil {
-		if err := c.before(c.proposals); err != nil {
+	c.proposalCount++
+	if c.beforeApply != nil {
+		if err := c.beforeApply(c.proposalCount); err != nil {
 			return nil, err
 		}
 	}
-	c.index++
-	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", c.index), cmp.Or(c.now, time.Now()))
+	c.logIndex++
+	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", c.logIndex), cmp.Or(c.now, time.Now()))
 	if err != nil {
 		return nil, err
 	}
@@ -53,9 +53,9 @@ func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	result, err := c.st.Apply(c.index, env)
-	if c.after != nil && err == nil {
-		if lost := c.after(c.proposals); lost != nil {
+	result, err := c.state.Apply(c.logIndex, env)
+	if c.afterApply != nil && err == nil {
+		if lost := c.afterApply(c.proposalCount); lost != nil {
 			return nil, lost
 		}
 	}
@@ -73,7 +73,7 @@ type fakeWorker struct {
 
 func newCluster(t *testing.T, tenants ...bulkhead.TenantID) *fakeCluster {
 	t.Helper()
-	c := &fakeCluster{st: state.New()}
+	c := &fakeCluster{state: state.New()}
 	var objects []manifest.Object
 	for _, id := range tenants {
 		objects = append(objects, manifest.Object{
@@ -100,13 +100,13 @@ func (c *fakeCluster) startWorker(t *testing.T, tenant bulkhead.TenantID) *fakeW
 	if err != nil {
 		t.Fatal(err)
 	}
-	statetest.AssignTenants(c.st, func(cmd command.Command) { c.mustPropose(t, cmd) })
+	statetest.AssignTenants(c.state, func(cmd command.Command) { c.mustPropose(t, cmd) })
 	epoch := c.mustPropose(t, &command.BeginEpoch{Tenant: tenant, Node: "n1", PublicKey: public}).(bulkhead.Epoch)
 	return &fakeWorker{tenant: tenant, epoch: epoch, key: private}
 }
 
-// batch signs one receipt per edit function, each applied to a default receipt.
-func (s *fakeWorker) batch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
+// signBatch signs one receipt per edit function, each applied to a default receipt.
+func (s *fakeWorker) signBatch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
 	t.Helper()
 	b := receipt.Batch{Tenant: s.tenant, Epoch: s.epoch, From: s.seq + 1}
 	for _, edit := range edits {
@@ -131,7 +131,7 @@ func (s *fakeWorker) batch(t *testing.T, edits ...func(*receipt.Receipt)) []byte
 	return raw
 }
 
-func unchanged(*receipt.Receipt) {}
+func keepDefaultReceipt(*receipt.Receipt) {}
 
 func ledgerTotal(t *testing.T, l *Ledger) Row {
 	t.Helper()
@@ -148,7 +148,7 @@ func ledgerTotal(t *testing.T, l *Ledger) Row {
 func TestRepeatedBatchIsCommittedOnce(t *testing.T) {
 	c := newCluster(t, "acme")
 	l, w := NewLedger(c), c.startWorker(t, "acme")
-	first, second := w.batch(t, unchanged, unchanged), w.batch(t, unchanged)
+	first, second := w.signBatch(t, keepDefaultReceipt, keepDefaultReceipt), w.signBatch(t, keepDefaultReceipt)
 	for i, step := range []struct {
 		raw  []byte
 		want uint64
@@ -166,15 +166,15 @@ func TestCommitRetriesAfterTransientFailure(t *testing.T) {
 	trouble := bulkhead.NewError(bulkhead.CodeNoLeader, "no leader")
 	lost := errors.New("unknown whether the command was applied")
 	for name, set := range map[string]func(c *fakeCluster, until int){
-		"not applied": func(c *fakeCluster, until int) { c.before = failUntil(until, trouble) },
-		"applied":     func(c *fakeCluster, until int) { c.after = failUntil(until, lost) },
+		"not applied": func(c *fakeCluster, until int) { c.beforeApply = failUntil(until, trouble) },
+		"applied":     func(c *fakeCluster, until int) { c.afterApply = failUntil(until, lost) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, "acme")
 				l, w := NewLedger(c), c.startWorker(t, "acme")
-				set(c, c.proposals+5)
-				if seq, err := l.Commit(t.Context(), "acme", w.batch(t, unchanged)); err != nil || seq != 1 {
+				set(c, c.proposalCount+5)
+				if seq, err := l.Commit(t.Context(), "acme", w.signBatch(t, keepDefaultReceipt)); err != nil || seq != 1 {
 					t.Fatalf("committed up to %d, %v", seq, err)
 				}
 				if sum := ledgerTotal(t, l); sum.Requests != 1 {
@@ -198,10 +198,10 @@ func TestCommitStopsWhenContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acme")
 		l, w := NewLedger(c), c.startWorker(t, "acme")
-		c.before = func(int) error { return bulkhead.NewError(bulkhead.CodeNoLeader, "no leader") }
+		c.beforeApply = func(int) error { return bulkhead.NewError(bulkhead.CodeNoLeader, "no leader") }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err := l.Commit(ctx, "acme", w.batch(t, unchanged))
+		_, err := l.Commit(ctx, "acme", w.signBatch(t, keepDefaultReceipt))
 		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrRejected) {
 			t.Fatalf("got %v", err)
 		}
@@ -212,7 +212,7 @@ func TestForgedBatchesAreRejected(t *testing.T) {
 	c := newCluster(t, "acme", "globex")
 	l := NewLedger(c)
 	w, other := c.startWorker(t, "acme"), c.startWorker(t, "globex")
-	good := w.batch(t, unchanged)
+	good := w.signBatch(t, keepDefaultReceipt)
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-2] ^= 1
 	stranger := *w
@@ -223,23 +223,23 @@ func TestForgedBatchesAreRejected(t *testing.T) {
 		"nothing":          nil,
 		"rubbish":          []byte("BHR1 and so on"),
 		"changed":          flipped,
-		"another key":      stranger.batch(t, unchanged),
-		"another tenant's": other.batch(t, unchanged),
-		"gap":              skipped.batch(t, unchanged),
+		"another key":      stranger.signBatch(t, keepDefaultReceipt),
+		"another tenant's": other.signBatch(t, keepDefaultReceipt),
+		"gap":              skipped.signBatch(t, keepDefaultReceipt),
 		"too large":        make([]byte, receipt.MaxBatch+1),
 	} {
-		before := c.proposals
+		before := c.proposalCount
 		if _, err := l.Commit(t.Context(), "acme", raw); !errors.Is(err, ErrRejected) {
 			t.Errorf("%s: got %v, want ErrRejected", name, err)
 		}
-		if c.proposals != before {
+		if c.proposalCount != before {
 			t.Errorf("%s: the batch was proposed", name)
 		}
 	}
 	if _, err := l.Commit(t.Context(), "nobody", good); !errors.Is(err, ErrRejected) {
 		t.Errorf("no tenant: %v", err)
 	}
-	foreign := w.batch(t, func(r *receipt.Receipt) {
+	foreign := w.signBatch(t, func(r *receipt.Receipt) {
 		r.Key = "k-of-globex"
 		r.Project = "p"
 		r.Env = "prod"
@@ -269,7 +269,7 @@ func TestReportGroupsAndFiltersUsage(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	commit(acme, acme.batch(t, unchanged,
+	commit(acme, acme.signBatch(t, keepDefaultReceipt,
 		func(r *receipt.Receipt) { r.Day, r.Outcome = "2026-03-02", bulkhead.Canceled },
 		func(r *receipt.Receipt) {
 			r.Model = "free"
@@ -285,7 +285,7 @@ func TestReportGroupsAndFiltersUsage(t *testing.T) {
 			r.UpperBound = 7
 		},
 	))
-	commit(globex, globex.batch(t, unchanged, func(r *receipt.Receipt) { r.Currency = "EUR" },
+	commit(globex, globex.signBatch(t, keepDefaultReceipt, func(r *receipt.Receipt) { r.Currency = "EUR" },
 		func(r *receipt.Receipt) {
 			r.Outcome = bulkhead.RefusedLimit
 			r.Cost = 0
@@ -358,7 +358,7 @@ func TestReportShowsGPUTimeAsUnpriced(t *testing.T) {
 		}
 	}
 	if _, err := l.Commit(t.Context(), "acme",
-		w.batch(t, unchanged, held(60_000, "1g.18gb"), held(500, "1g.18gb"), held(7, "cpu"))); err != nil {
+		w.signBatch(t, keepDefaultReceipt, held(60_000, "1g.18gb"), held(500, "1g.18gb"), held(7, "cpu"))); err != nil {
 		t.Fatal(err)
 	}
 	for by, want := range map[string]string{
@@ -401,13 +401,13 @@ func TestBatchesAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acme")
 		l, w := NewLedger(c), c.startWorker(t, "acme")
-		begin, before := time.Now(), c.proposals
+		begin, before := time.Now(), c.proposalCount
 		for time.Since(begin) < 5*time.Second {
-			if _, err := l.Commit(t.Context(), "acme", w.batch(t, unchanged)); err != nil {
+			if _, err := l.Commit(t.Context(), "acme", w.signBatch(t, keepDefaultReceipt)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if n := c.proposals - before; n != 5*batchBytesPerSecond/minBatchBytes {
+		if n := c.proposalCount - before; n != 5*batchBytesPerSecond/minBatchBytes {
 			t.Errorf("%d batches in 5 s, want %d", n, 5*batchBytesPerSecond/minBatchBytes)
 		}
 	})

@@ -120,12 +120,12 @@ func (q *Query) allowsTenant(tenant bulkhead.TenantID) bool {
 // rowFilter passes the usage rows that a query selects to a callback. It evaluates the query's
 // period in the time zone of each row's tenant.
 type rowFilter struct {
-	view      *state.View
-	query     *Query
-	emit      func(r *state.UsageRow, isPrevious bool)
-	utcRange  dateRange
-	zoneNames map[string]string        // time zone name by tenant
-	calendars map[string]*zoneCalendar // by time zone name
+	view              *state.View
+	query             *Query
+	emit              func(r *state.UsageRow, isPrevious bool)
+	utcRange          dateRange
+	zoneNamesByTenant map[string]string        // time zone name by tenant
+	calendarsByZone   map[string]*zoneCalendar // by time zone name
 }
 
 // zoneCalendar caches the date calculations that are common to all tenants of a time zone.
@@ -140,20 +140,20 @@ func newRowFilter(view *state.View, q *Query, emit func(*state.UsageRow, bool)) 
 	utcRange, _ := q.dateRange(time.UTC) // Normalize has validated the period.
 	return &rowFilter{
 		view: view, query: q, emit: emit, utcRange: utcRange,
-		zoneNames: zoneNames(view, q.Tenant), calendars: map[string]*zoneCalendar{},
+		zoneNamesByTenant: zoneNames(view, q.Tenant), calendarsByZone: map[string]*zoneCalendar{},
 	}
 }
 
 func (f *rowFilter) calendarFor(tenant string) *zoneCalendar {
-	zoneName := f.zoneNames[tenant]
-	if c := f.calendars[zoneName]; c != nil {
+	zoneName := f.zoneNamesByTenant[tenant]
+	if c := f.calendarsByZone[zoneName]; c != nil {
 		return c
 	}
 	c := &zoneCalendar{days: f.utcRange, zone: TimeZone(f.view, bulkhead.TenantID(tenant)), shiftedDays: map[string]string{}}
 	if !f.query.UTC {
 		c.days, _ = f.query.dateRange(c.zone)
 	}
-	f.calendars[zoneName] = c
+	f.calendarsByZone[zoneName] = c
 	return c
 }
 
@@ -180,13 +180,13 @@ func (f *rowFilter) visit(r *state.UsageRow) {
 		c.shiftedDays[r.Day] = c.days.offset.addTo(r.Day)
 	}
 	r.Day = c.shiftedDays[r.Day]
-	isLaterToday := r.Day == c.days.today && r.Hour > c.days.hour
+	isLaterToday := r.Day == c.days.today && r.Hour > c.days.currentHour
 	if c.days.contains(r.Day) && !isLaterToday {
 		f.emit(r, true)
 	}
 }
 
-// zoneNames returns the time zone name of every tenant that has one. If only names a tenant, it
+// zoneNamesByTenant returns the time zone name of every tenant that has one. If only names a tenant, it
 // returns an empty map, because all rows then share one time zone.
 func zoneNames(view *state.View, only bulkhead.TenantID) map[string]string {
 	zones := map[string]string{}
@@ -207,7 +207,7 @@ func (s *dateRange) mayOverlap(c *command.ArchiveUsage) bool {
 	if s.offset != (dateOffset{}) {
 		last = s.offset.addTo(last)
 	}
-	return c.Moved && (s.first == "" || last >= dateOffset{days: -1}.addTo(s.first)) && (s.last == "" || c.First <= s.last)
+	return c.Moved && (s.firstDay == "" || last >= dateOffset{days: -1}.addTo(s.firstDay)) && (s.lastDay == "" || c.First <= s.lastDay)
 }
 
 // newRow returns a report row with the given dimension values and zero totals.
@@ -268,19 +268,19 @@ func Sum(rows []state.UsageRow, by []string) ([]Row, error) {
 
 // aggregator sums usage rows by group and currency.
 type aggregator struct {
-	view       *state.View
-	query      *Query
-	extractors []func(*state.UsageRow) string // one function per dimension of the query
-	index      map[string]int                 // maps the NUL-terminated dimension values to an index into groups
-	groups     [][]*Row                       // each group has one row per currency, sorted by currency
+	view            *state.View
+	query           *Query
+	extractors      []func(*state.UsageRow) string // one function per dimension of the query
+	groupIndexByKey map[string]int                 // maps the NUL-terminated dimension values to an index into groups
+	groups          [][]*Row                       // each group has one row per currency, sorted by currency
 
-	// values and key are scratch buffers for add.
-	values []string
-	key    []byte
+	// scratchValues and key are scratch buffers for add.
+	scratchValues []string
+	scratchKey    []byte
 }
 
 func newAggregator(view *state.View, q *Query) *aggregator {
-	agg := &aggregator{view: view, query: q, index: map[string]int{}}
+	agg := &aggregator{view: view, query: q, groupIndexByKey: map[string]int{}}
 	for _, by := range q.By {
 		agg.extractors = append(agg.extractors, dimensions[slices.Index(Dimensions(), by)].value)
 	}
@@ -288,18 +288,18 @@ func newAggregator(view *state.View, q *Query) *aggregator {
 }
 
 func (agg *aggregator) add(r *state.UsageRow, isPrevious bool) {
-	agg.values, agg.key = agg.values[:0], agg.key[:0]
+	agg.scratchValues, agg.scratchKey = agg.scratchValues[:0], agg.scratchKey[:0]
 	for i, extract := range agg.extractors {
-		agg.values = append(agg.values, extract(r))
-		agg.key = append(append(agg.key, agg.values[i]...), 0)
+		agg.scratchValues = append(agg.scratchValues, extract(r))
+		agg.scratchKey = append(append(agg.scratchKey, agg.scratchValues[i]...), 0)
 	}
-	g, ok := agg.index[string(agg.key)]
+	g, ok := agg.groupIndexByKey[string(agg.scratchKey)]
 	if !ok {
 		g = len(agg.groups)
 		if agg.query.MaxGroups > 0 && g == agg.query.MaxGroups {
 			return
 		}
-		agg.index[string(agg.key)] = g
+		agg.groupIndexByKey[string(agg.scratchKey)] = g
 		agg.groups = append(agg.groups, nil)
 	}
 
@@ -307,7 +307,7 @@ func (agg *aggregator) add(r *state.UsageRow, isPrevious bool) {
 		return cmp.Compare(sum.Currency, currency)
 	})
 	if !ok {
-		sum := agg.query.newRow(slices.Clone(agg.values))
+		sum := agg.query.newRow(slices.Clone(agg.scratchValues))
 		sum.Currency = r.Currency
 		if agg.query.Compare {
 			sum.Owner = ownerOf(agg.view, agg.query.By, r)

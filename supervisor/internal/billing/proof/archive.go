@@ -52,7 +52,7 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 		if quotaErr != nil {
 			next.Count = 0 // Fetch nothing, but still tell the worker which receipts it may delete.
 		}
-		more, err := p.archiveNext(ctx, &t, next, safeSeq, worker)
+		more, err := p.archiveNextReceipts(ctx, &t, next, safeSeq, worker)
 		switch {
 		case err != nil:
 			return err
@@ -73,9 +73,9 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 	}
 }
 
-// archiveNext archives the receipts that follow journal record next.Seq, and tells the worker that it
+// archiveNextReceipts archives the receipts that follow journal record next.Seq, and tells the worker that it
 // may delete receipts up to record safeSeq. more is false if the journal has enough free space.
-func (p *Prover) archiveNext(
+func (p *Prover) archiveNextReceipts(
 	ctx context.Context, t *state.Tenant, next command.ArchiveReceipts, safeSeq uint64, worker *http.Client,
 ) (more bool, err error) {
 	target := fmt.Sprintf("http://worker/bundle?safe=%d&after=%d&count=%d", safeSeq, next.Seq, next.Count)
@@ -93,7 +93,7 @@ func (p *Prover) archiveNext(
 	case http.StatusNoContent:
 		return false, nil
 	case http.StatusGone:
-		return next.Count > 0, p.recordMissing(ctx, t, next.First)
+		return next.Count > 0, p.recordMissingReceipts(ctx, t, next.First)
 	default:
 		return false, fmt.Errorf("fetch receipts: %s", resp.Status)
 	}
@@ -112,10 +112,10 @@ func (p *Prover) archiveNext(
 	return err == nil, err
 }
 
-// recordMissing records that the receipts from index first on are neither in the journal nor in an
+// recordMissingReceipts records that the receipts from index first on are neither in the journal nor in an
 // archive file, for example after an older state was restored. It stores the subtree roots of the
 // tenant's Merkle frontier, which are enough to prove later receipts.
-func (p *Prover) recordMissing(ctx context.Context, t *state.Tenant, first uint64) error {
+func (p *Prover) recordMissingReceipts(ctx context.Context, t *state.Tenant, first uint64) error {
 	for _, missing := range state.MissingReceiptRanges(t.ID, first, t.TreeSize, t.Frontier) {
 		missing.Seq = t.AppliedSeq
 		if _, err := p.Cluster.Propose(ctx, &missing); err != nil {

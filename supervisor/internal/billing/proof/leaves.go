@@ -19,20 +19,20 @@ import (
 // leafReader reads the leaves of a tenant's Merkle tree of receipts, first from the archive files and
 // then from the journal. It implements tlog.HashReader.
 type leafReader struct {
-	ctx      context.Context
-	fetch    LeafFetcher
-	files    archive.BlobStore
-	archived []command.ArchiveReceipts
-	size     uint64 // total number of leaves in the tree
-	lastSeq  uint64 // journal sequence number of the last leaf
+	ctx       context.Context
+	fetch     LeafFetcher
+	files     archive.BlobStore
+	archived  []command.ArchiveReceipts
+	leafCount uint64 // total number of leaves in the tree
+	lastSeq   uint64 // journal sequence number of the last leaf
 }
 
 // leafFunc receives the hash of the leaf at index. canonical is the encoded receipt if it belongs to
 // the requested request ID, and nil otherwise.
 type leafFunc func(index uint64, h receipt.Hash, canonical []byte) error
 
-// errStop is returned by a leafFunc to end the iteration early.
-var errStop = errors.New("stop iteration")
+// errStopIteration is returned by a leafFunc to end the iteration early.
+var errStopIteration = errors.New("stop iteration")
 
 // forEach calls fn for the leaves of each archive file that wanted selects, then for the journal's.
 func (l *leafReader) forEach(request bulkhead.RequestID, wanted func(a *command.ArchiveReceipts) bool, fn leafFunc) error {
@@ -47,7 +47,7 @@ func (l *leafReader) forEach(request bulkhead.RequestID, wanted func(a *command.
 		first, after = a.First+a.Count, a.Seq
 	}
 	q := url.Values{"request": {string(request)}, "after": {strconv.FormatUint(after, 10)}, "to": {strconv.FormatUint(l.lastSeq, 10)}}
-	return l.read(q, nil, first, l.size, fn)
+	return l.readFromWorker(q, nil, first, l.leafCount, fn)
 }
 
 func (l *leafReader) readFile(request bulkhead.RequestID, a *command.ArchiveReceipts, fn leafFunc) error {
@@ -60,14 +60,14 @@ func (l *leafReader) readFile(request bulkhead.RequestID, a *command.ArchiveRece
 		return bulkhead.NewError(bulkhead.CodeReceiptsMissing, message).WithCause(err)
 	}
 	defer f.Close()
-	return l.read(url.Values{"request": {string(request)}}, f, a.First, a.First+a.Count, fn)
+	return l.readFromWorker(url.Values{"request": {string(request)}}, f, a.First, a.First+a.Count, fn)
 }
 
 var errReceiptsMissing = bulkhead.NewError(bulkhead.CodeReceiptsMissing,
 	"These receipts were deleted from the journal before they were archived.")
 
-// read fetches the leaves in the index range [first, end) from the worker and passes them to fn.
-func (l *leafReader) read(q url.Values, body io.Reader, first, end uint64, fn leafFunc) error {
+// readFromWorker fetches the leaves in the index range [first, end) from the worker and passes them to fn.
+func (l *leafReader) readFromWorker(q url.Values, body io.Reader, first, end uint64, fn leafFunc) error {
 	resp, err := l.fetch(l.ctx, q, body)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (l *leafReader) findReceipt(request bulkhead.RequestID) (r *receipt.Receipt
 		found, err := receipt.Parse(canonical)
 		if err == nil && found.Final && found.Request == request {
 			r, index = &found, i
-			return errStop
+			return errStopIteration
 		}
 		return err
 	})

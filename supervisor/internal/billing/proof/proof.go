@@ -17,8 +17,8 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// origin returns the origin line that identifies a tenant's receipt log in a checkpoint.
-func origin(cluster string, r *receipt.Receipt) string {
+// checkpointOrigin returns the origin line that identifies a tenant's receipt log in a checkpoint.
+func checkpointOrigin(cluster string, r *receipt.Receipt) string {
 	return cluster + "/receipts/" + string(r.Tenant)
 }
 
@@ -45,7 +45,7 @@ func Verify(raw []byte, key note.Verifier) (*receipt.Receipt, audit.Checkpoint, 
 		return nil, c, errors.New("the receipt was changed, or the proof is for another receipt")
 	case err != nil:
 		return nil, c, fmt.Errorf("the proof was changed: %w", err)
-	case c.Origin != origin(key.Name(), &p.Receipt):
+	case c.Origin != checkpointOrigin(key.Name(), &p.Receipt):
 		return nil, c, fmt.Errorf("the checkpoint belongs to %s", c.Origin)
 	}
 	return &p.Receipt, c, nil

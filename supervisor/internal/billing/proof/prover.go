@@ -48,7 +48,7 @@ func (p *Prover) Prove(
 		return nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no such tenant.")
 	}
 	reader := &leafReader{ctx: ctx, fetch: fetch, files: p.Files,
-		archived: view.ReceiptArchives(tenant), size: t.TreeSize, lastSeq: t.AppliedSeq}
+		archived: view.ReceiptArchives(tenant), leafCount: t.TreeSize, lastSeq: t.AppliedSeq}
 	r, index, err := reader.findReceipt(request)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (p *Prover) Prove(
 	if err != nil {
 		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The worker's receipts do not match the ledger.").WithCause(err)
 	}
-	signed, err := audit.SignCheckpoint(p.Signer, origin(p.Signer.Name(), r), size, root)
+	signed, err := audit.SignCheckpoint(p.Signer, checkpointOrigin(p.Signer.Name(), r), size, root)
 	if err != nil {
 		return nil, err
 	}

@@ -49,27 +49,27 @@ const MissingPrefix = "missing: "
 
 // conversion holds the state of one call of Convert.
 type conversion struct {
-	to        Target
-	config    map[string]any
-	providers map[string]*manifest.Provider // by name
-	ids       map[string]string             // identity (address and key) by provider name; also the used PROJECT/ACCOUNT names
-	routes    map[string]*manifest.Route
-	prices    map[string][]manifest.Price // by provider and model
-	notes     map[string]bool
-	objects   []manifest.Object
+	target           Target
+	config           map[string]any
+	providers        map[string]*manifest.Provider // by name
+	identitiesByName map[string]string             // identity (address and key) by provider name; also the used PROJECT/ACCOUNT names
+	routes           map[string]*manifest.Route
+	prices           map[string][]manifest.Price // by provider and model
+	notes            map[string]bool
+	objects          []manifest.Object
 }
 
 // Convert converts a proxy's configuration to manifests and key imports.
 func Convert(s Source, to Target) Result {
 	config := asMap(s.Config)
 	c := &conversion{
-		to:        to,
-		config:    config,
-		providers: map[string]*manifest.Provider{},
-		ids:       map[string]string{},
-		routes:    map[string]*manifest.Route{},
-		prices:    map[string][]manifest.Price{},
-		notes:     map[string]bool{},
+		target:           to,
+		config:           config,
+		providers:        map[string]*manifest.Provider{},
+		identitiesByName: map[string]string{},
+		routes:           map[string]*manifest.Route{},
+		prices:           map[string][]manifest.Price{},
+		notes:            map[string]bool{},
 	}
 	for _, m := range asList(config["model_list"]) {
 		c.addDeployment(asMap(m))
@@ -81,27 +81,29 @@ func Convert(s Source, to Target) Result {
 	}
 	all := c.applySettings()
 	for name, p := range c.providers {
-		c.add(manifest.KindProvider, to.Tenant, "", name, p)
+		c.addObject(manifest.KindProvider, to.Tenant, "", name, p)
 	}
 	for name, r := range c.routes {
-		c.add(manifest.KindRoute, to.Tenant, "", name, r)
+		c.addObject(manifest.KindRoute, to.Tenant, "", name, r)
 	}
 	c.addPriceBook()
 	limits := c.convertLimits("tenant "+string(to.Tenant),
 		map[string]any{"max_budget": all["max_budget"], "budget_duration": all["budget_duration"]}, nil)
 	if to.CostCenter != "" {
-		c.add(manifest.KindTenant, "", "", string(to.Tenant), &manifest.Tenant{Owner: to.Owner, CostCenter: to.CostCenter, Limits: limits})
+		c.addObject(manifest.KindTenant, "", "", string(to.Tenant), &manifest.Tenant{Owner: to.Owner, CostCenter: to.CostCenter, Limits: limits})
 	} else if limits != nil {
-		c.note(MissingPrefix + "setting max_budget: the tenant already exists; set its limit manually")
+		c.addNote(MissingPrefix + "setting max_budget: the tenant already exists; set its limit manually")
 	}
 	keys := c.addTeams(s.Teams, s.Keys)
 	manifest.Sort(c.objects)
 	return Result{c.objects, keys, slices.Sorted(maps.Keys(c.notes))}
 }
 
-func (c *conversion) note(format string, args ...any) { c.notes[fmt.Sprintf(format, args...)] = true }
+func (c *conversion) addNote(format string, args ...any) {
+	c.notes[fmt.Sprintf(format, args...)] = true
+}
 
-func (c *conversion) add(kind manifest.Kind, tenant bulkhead.TenantID, project, name string, spec manifest.Spec) {
+func (c *conversion) addObject(kind manifest.Kind, tenant bulkhead.TenantID, project, name string, spec manifest.Spec) {
 	c.objects = append(c.objects, manifest.Object{Ref: manifest.Ref{Kind: kind, Tenant: tenant, Project: project, Name: name}, Spec: spec})
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 )
 
-var update = flag.Bool("update", false, "write the golden files")
+var updateGolden = flag.Bool("update", false, "write the golden files")
 
 // The conversion of each sample must also be deterministic, contain no secret, and pass validation.
 func TestSamplesMatchGoldenFiles(t *testing.T) {
@@ -31,7 +31,7 @@ func TestSamplesMatchGoldenFiles(t *testing.T) {
 				t.Errorf("the second conversion differs:\n%s", again)
 			}
 			golden := name + ".golden"
-			if *update {
+			if *updateGolden {
 				if err := os.WriteFile(golden, []byte(got), 0o600); err != nil {
 					t.Fatal(err)
 				}

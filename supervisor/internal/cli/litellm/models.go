@@ -29,7 +29,7 @@ func (c *conversion) addDeployment(m map[string]any) {
 		}
 		prefix = cmp.Or(prefix, "openai")
 	}
-	vendor, ok := vendors[prefix]
+	vendor, ok := presetsByModelPrefix[prefix]
 	p, problem := providerSpec(vendor.preset, params)
 	switch mode := asString(info["mode"]); {
 	case asString(params[unsetVariableKey]) != "":
@@ -44,7 +44,7 @@ func (c *conversion) addDeployment(m map[string]any) {
 		problem = "the name is not a valid model name"
 	}
 	if problem != "" {
-		c.note(MissingPrefix+"model %s: %s", name, problem)
+		c.addNote(MissingPrefix+"model %s: %s", name, problem)
 		return
 	}
 	t := manifest.Target{Provider: c.addProvider(p, vendor.env, params),
@@ -92,7 +92,7 @@ func (c *conversion) resolveParams(params map[string]any) map[string]any {
 		if !ok || slices.Contains(secretFields, field) {
 			continue
 		}
-		value := cmp.Or(asString(asMap(c.config["environment_variables"])[variable]), c.to.Getenv(variable))
+		value := cmp.Or(asString(asMap(c.config["environment_variables"])[variable]), c.target.Getenv(variable))
 		out[field] = value
 		if value == "" && slices.Contains(convertedFields, field) {
 			out[unsetVariableKey] = variable
@@ -149,17 +149,17 @@ func (c *conversion) addProvider(p manifest.Provider, env string, params map[str
 		stem = slug(u.Hostname(), stem)
 	}
 	name := stem
-	for n := 2; c.ids[name] != "" && c.ids[name] != id; n++ {
+	for n := 2; c.identitiesByName[name] != "" && c.identitiesByName[name] != id; n++ {
 		name = fmt.Sprintf("%s-%d", stem, n)
 	}
-	if c.ids[name] == "" {
-		c.ids[name], c.providers[name] = id, &p
+	if c.identitiesByName[name] == "" {
+		c.identitiesByName[name], c.providers[name] = id, &p
 		variable, named := strings.CutPrefix(key, "os.environ/")
 		if key == "" && !p.AllowPrivate {
 			variable = env
 		} else if key != "" && (!named || p.Auth != "") {
 			variable = strings.ToUpper(strings.ReplaceAll(name, "-", "_")) + "_CREDENTIAL"
-			c.note("provider %s: set %s to its credential, which is not copied%s", name, variable, credentialFormats[p.Auth])
+			c.addNote("provider %s: set %s to its credential, which is not copied%s", name, variable, credentialFormats[p.Auth])
 		}
 		if variable != "" {
 			p.Credential = &manifest.Credential{Env: variable}
@@ -185,11 +185,11 @@ func (c *conversion) addParameters(name string, r *manifest.Route, params map[st
 		case v == nil || field == unsetVariableKey || slices.Contains(convertedFields, field) ||
 			slices.Contains(secretFields, field) || strings.Contains(field, "cost"):
 		case field == "rpm" || field == "tpm" || field == "max_parallel_requests":
-			c.note("model %s: %s is skipped; limits apply to tenants, projects and keys", name, field)
+			c.addNote("model %s: %s is skipped; limits apply to tenants, projects and keys", name, field)
 		case body[field] == nil && !slices.Contains(requestParameters, field):
-			c.note(MissingPrefix+"model %s: %s is not supported", name, field)
+			c.addNote(MissingPrefix+"model %s: %s is not supported", name, field)
 		case ok && old != value:
-			c.note("model %s: %s differs between its targets; the first value is used for all", name, field)
+			c.addNote("model %s: %s differs between its targets; the first value is used for all", name, field)
 		default:
 			r.Parameters[field] = value
 		}
@@ -201,11 +201,11 @@ func (c *conversion) addPrices(t manifest.Target, params, info map[string]any) {
 	all := maps.Clone(params)
 	maps.Copy(all, info)
 	prices, err := Prices(t.Provider, t.Model, all, func(field string) bool {
-		c.note(MissingPrefix+"model %s of %s: the price %s is not supported", t.Model, t.Provider, field)
+		c.addNote(MissingPrefix+"model %s of %s: the price %s is not supported", t.Model, t.Provider, field)
 		return true
 	})
 	if err != nil {
-		c.note(MissingPrefix+"model %s of %s has no price: %s", t.Model, t.Provider, err)
+		c.addNote(MissingPrefix+"model %s of %s has no price: %s", t.Model, t.Provider, err)
 	} else if len(prices) > 0 {
 		c.prices[t.Provider+"\x00"+t.Model] = prices
 	}
@@ -220,5 +220,5 @@ func (c *conversion) addPriceBook() {
 	for _, id := range slices.Sorted(maps.Keys(c.prices)) {
 		b.Prices = append(b.Prices, c.prices[id]...)
 	}
-	c.add(manifest.KindPriceBook, c.to.Tenant, "", manifest.DefaultPriceBook, b)
+	c.addObject(manifest.KindPriceBook, c.target.Tenant, "", manifest.DefaultPriceBook, b)
 }

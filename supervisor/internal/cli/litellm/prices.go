@@ -47,8 +47,8 @@ func (e *UnknownPriceError) Error() string { return e.Field + " " + e.Reason }
 
 // priceCondition selects the requests that a price applies to.
 type priceCondition struct {
-	tier  string
-	above int64 // threshold for the prompt size, in tokens
+	tier        string
+	aboveTokens int64 // threshold for the prompt size, in tokens
 }
 
 // priceTable holds the unit prices of one model, by condition and usage class.
@@ -80,7 +80,7 @@ func Prices(provider, model string, described map[string]any, ignored func(field
 		}
 		t := priceCondition{tier: strings.Replace(part[3], "batches", "batch", 1)}
 		thousands, _ := strconv.ParseInt(part[2], 10, 32) // The pattern matches only digits.
-		t.above = thousands * 1000
+		t.aboveTokens = thousands * 1000
 		if s[t] == nil {
 			s[t] = map[string]*big.Rat{}
 		}
@@ -100,11 +100,11 @@ func (s priceTable) lookup(t priceCondition, class string, lengths []int64) *big
 	if highest != nil {
 		return highest
 	}
-	if i := slices.Index(lengths, t.above); i > 0 {
+	if i := slices.Index(lengths, t.aboveTokens); i > 0 {
 		highest = s.lookup(priceCondition{t.tier, lengths[i-1]}, class, lengths)
 	}
 	if t.tier != "" {
-		if usual := s.lookup(priceCondition{"", t.above}, class, lengths); highest == nil || (usual != nil && usual.Cmp(highest) > 0) {
+		if usual := s.lookup(priceCondition{"", t.aboveTokens}, class, lengths); highest == nil || (usual != nil && usual.Cmp(highest) > 0) {
 			highest = usual
 		}
 	}
@@ -115,7 +115,7 @@ func (s priceTable) lookup(t priceCondition, class string, lengths []int64) *big
 func (s priceTable) prices(provider, model string) (out []manifest.Price, err error) {
 	tiers, lengths := map[string]bool{"": true}, map[int64]bool{0: true}
 	for t := range s {
-		tiers[t.tier], lengths[t.above] = true, true
+		tiers[t.tier], lengths[t.aboveTokens] = true, true
 	}
 	above := slices.Sorted(maps.Keys(lengths))
 	for _, tier := range slices.Sorted(maps.Keys(tiers)) {

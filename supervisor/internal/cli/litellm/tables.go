@@ -1,8 +1,8 @@
 package litellm
 
-// vendors maps LiteLLM's model prefixes to a provider preset, and to the environment variable from which
+// presetsByModelPrefix maps LiteLLM's model prefixes to a provider preset, and to the environment variable from which
 // LiteLLM reads the key by default.
-var vendors = map[string]struct{ preset, env string }{
+var presetsByModelPrefix = map[string]struct{ preset, env string }{
 	"anthropic":    {"anthropic", "ANTHROPIC_API_KEY"},
 	"azure":        {"azure", "AZURE_API_KEY"},
 	"bedrock":      {"bedrock", "AWS_BEARER_TOKEN_BEDROCK"},

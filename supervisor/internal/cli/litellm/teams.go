@@ -46,9 +46,9 @@ func (c *conversion) applySettings() map[string]any {
 	}
 	for name, v := range all {
 		if why, ok := settingNotes[name]; !ok && isSet(v) {
-			c.note(MissingPrefix+"setting %s: is not supported", name)
+			c.addNote(MissingPrefix+"setting %s: is not supported", name)
 		} else if why != "" {
-			c.note("setting %s: %s", name, why)
+			c.addNote("setting %s: %s", name, why)
 		}
 	}
 	return all
@@ -63,7 +63,7 @@ const primaryWeightFactor = 10_000
 func (c *conversion) addFallback(name, other string, own map[string][]manifest.Target) {
 	r := c.routes[name]
 	if r == nil || own[other] == nil {
-		c.note(MissingPrefix+"fallback of %s to %s: one of the models was not converted", name, other)
+		c.addNote(MissingPrefix+"fallback of %s to %s: one of the models was not converted", name, other)
 		return
 	}
 	if len(r.Targets) == len(own[name]) {
@@ -89,7 +89,7 @@ func (c *conversion) addTeams(teams, keys []any) (out []wire.CreateKey) {
 	taken := map[string]bool{}
 	allowed := map[string][]string{} // models by project name
 	for _, v := range append([]any{map[string]any{"team_alias": "main"}}, teams...) {
-		t := withBudget(v)
+		t := mergeSharedBudget(v)
 		id := asString(t["team_id"])
 		name := slug(asString(t["team_alias"]), slug(id, "team"))
 		if taken[name] {
@@ -100,13 +100,13 @@ func (c *conversion) addTeams(teams, keys []any) (out []wire.CreateKey) {
 			taken[name] = true
 			allowed[name] = models
 			c.noteUnknownFields("team "+name, t)
-			c.add(manifest.KindProject, c.to.Tenant, "", name,
+			c.addObject(manifest.KindProject, c.target.Tenant, "", name,
 				&manifest.Project{Environments: map[string]manifest.Environment{"prod": {Models: models}},
 					Limits: c.convertLimits("team "+name, t, models)})
 		}
 	}
 	for _, v := range keys {
-		k := withBudget(v)
+		k := mergeSharedBudget(v)
 		if project := projects[asString(k["team_id"])]; k["blocked"] != true && project != "" {
 			out = append(out, c.addKey(k, project, allowed[project])...)
 		}
@@ -114,8 +114,8 @@ func (c *conversion) addTeams(teams, keys []any) (out []wire.CreateKey) {
 	return out
 }
 
-// withBudget returns a team or key with the limits of its shared budget merged in.
-func withBudget(v any) map[string]any {
+// mergeSharedBudget returns a team or key with the limits of its shared budget merged in.
+func mergeSharedBudget(v any) map[string]any {
 	out := maps.Clone(asMap(v))
 	for field, limit := range asMap(out["litellm_budget_table"]) {
 		if out[field] == nil {
@@ -129,10 +129,10 @@ func withBudget(v any) map[string]any {
 // its restrictions cannot be expressed. allowed lists the project's models.
 func (c *conversion) addKey(k map[string]any, project string, allowed []string) []wire.CreateKey {
 	name := slug(asString(k["key_alias"]), fmt.Sprintf("key-%.8s", asString(k["token"])))
-	if id := project + "/" + name; c.ids[id] != "" {
+	if id := project + "/" + name; c.identitiesByName[id] != "" {
 		name = fmt.Sprintf("%s-%.8s", name, asString(k["token"]))
 	} else {
-		c.ids[id] = name
+		c.identitiesByName[id] = name
 	}
 	subject := "key " + name
 	end, err := time.Parse(time.RFC3339, asString(k["expires"]))
@@ -142,21 +142,21 @@ func (c *conversion) addKey(k map[string]any, project string, allowed []string) 
 	endpoints, served := c.allowedEndpoints(k)
 	models, ok := c.allowedModels(subject, k)
 	switch {
-	case !ok || (!end.IsZero() && end.Before(c.to.Now)):
+	case !ok || (!end.IsZero() && end.Before(c.target.Now)):
 		return nil
 	case !served || (err != nil && k["expires"] != nil):
-		c.note(MissingPrefix+"%s: its allowed routes or its expiry cannot be converted", subject)
+		c.addNote(MissingPrefix+"%s: its allowed routes or its expiry cannot be converted", subject)
 		return nil
-	case end.After(c.to.Now.Add(90 * 24 * time.Hour)):
+	case end.After(c.target.Now.Add(90 * 24 * time.Hour)):
 		end = time.Time{} // Use the longest lifetime that is allowed for imported keys.
 	}
 	c.noteUnknownFields(subject, k)
 	if len(models) > 0 {
 		allowed = models
 	}
-	c.add(manifest.KindServiceAccount, c.to.Tenant, project, name,
-		&manifest.ServiceAccount{Owner: c.to.Owner, Limits: c.convertLimits(subject, k, allowed)})
-	return []wire.CreateKey{{Tenant: c.to.Tenant, Project: project, Env: "prod", ServiceAccount: name, Label: asString(k["key_alias"]),
+	c.addObject(manifest.KindServiceAccount, c.target.Tenant, project, name,
+		&manifest.ServiceAccount{Owner: c.target.Owner, Limits: c.convertLimits(subject, k, allowed)})
+	return []wire.CreateKey{{Tenant: c.target.Tenant, Project: project, Env: "prod", ServiceAccount: name, Label: asString(k["key_alias"]),
 		Hash: asString(k["token"]), Display: asString(k["key_name"]), Models: models, Endpoints: endpoints, ExpiresAt: end}}
 }
 
@@ -179,7 +179,7 @@ func (c *conversion) allowedEndpoints(k map[string]any) (out []string, ok bool) 
 func (c *conversion) noteUnknownFields(subject string, entry map[string]any) {
 	for field, v := range entry {
 		if isSet(v) && !slices.Contains(knownTeamAndKeyFields, field) {
-			c.note(MissingPrefix+"%s: %s is not supported", subject, field)
+			c.addNote(MissingPrefix+"%s: %s is not supported", subject, field)
 		}
 	}
 }
@@ -197,7 +197,7 @@ func (c *conversion) allowedModels(subject string, entry map[string]any) (out []
 	}
 	ok = len(out) > 0 || len(asList(entry["models"])) == 0
 	if !ok {
-		c.note(MissingPrefix+"%s: none of its models was converted", subject)
+		c.addNote(MissingPrefix+"%s: none of its models was converted", subject)
 	}
 	return out, ok
 }
@@ -212,15 +212,15 @@ func (c *conversion) convertLimits(subject string, entry map[string]any, models 
 		budget := &manifest.Window{Cost: &cost}
 		switch span := asString(b["budget_duration"]); {
 		case b["max_budget"] == nil:
-		case err != nil || !c.allPriced(models):
-			c.note(MissingPrefix+"%s: its budget is skipped, because it would reject models that have no price", subject)
+		case err != nil || !c.allModelsHavePrices(models):
+			c.addNote(MissingPrefix+"%s: its budget is skipped, because it would reject models that have no price", subject)
 		case span == "1d" || span == "24h":
 			l.Daily = budget
 		case span == "30d" || span == "1mo":
 			l.Monthly = budget
-			c.note("%s: its budget is for a calendar month, not for 30 days", subject)
+			c.addNote("%s: its budget is for a calendar month, not for 30 days", subject)
 		default:
-			c.note(MissingPrefix+"%s: its budget for %q is skipped; budgets are daily or monthly", subject, span)
+			c.addNote(MissingPrefix+"%s: its budget for %q is skipped; budgets are daily or monthly", subject, span)
 		}
 	}
 	if l == (manifest.Limits{}) {
@@ -229,8 +229,8 @@ func (c *conversion) convertLimits(subject string, entry map[string]any, models 
 	return &l
 }
 
-// allPriced reports whether every target of the given models (nil means all) has a price.
-func (c *conversion) allPriced(models []string) bool {
+// allModelsHavePrices reports whether every target of the given models (nil means all) has a price.
+func (c *conversion) allModelsHavePrices(models []string) bool {
 	for name, r := range c.routes {
 		for _, t := range r.Targets {
 			if (len(models) == 0 || slices.Contains(models, name)) && len(c.prices[t.Provider+"\x00"+t.Model]) == 0 {

@@ -53,9 +53,9 @@ func (c CSVWriter) Flush() error {
 	return nil
 }
 
-// formulaStart matches a character that starts a formula, either at the start of a cell or after a
+// formulaStartPattern matches a character that starts a formula, either at the start of a cell or after a
 // separator at which a spreadsheet may split the cell. Some spreadsheets accept full-width forms.
-var formulaStart = regexp.MustCompile(`(^|[;\t\r\n])([=+\-@\t\r\n＝＋－＠])`)
+var formulaStartPattern = regexp.MustCompile(`(^|[;\t\r\n])([=+\-@\t\r\n＝＋－＠])`)
 
 // EscapeFormula inserts an apostrophe before text that a spreadsheet would evaluate as a formula.
 // Negative numbers are left unchanged.
@@ -64,5 +64,5 @@ func EscapeFormula(cell string) string {
 	if isNegativeNumber {
 		return cell
 	}
-	return formulaStart.ReplaceAllString(cell, "$1'$2")
+	return formulaStartPattern.ReplaceAllString(cell, "$1'$2")
 }

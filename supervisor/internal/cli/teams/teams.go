@@ -31,10 +31,10 @@ var defaultLimits = map[string][2]int64{"": {600, 32}, "standard": {600, 32}, "d
 
 // tableReader accumulates the objects that the rows describe.
 type tableReader struct {
-	objects map[manifest.Ref]manifest.Object // the existing objects, as changed by the rows so far
-	budgets map[string]string                // the budget cell of each team in the rows so far
-	out     []documents.Document
-	errs    documents.Errors
+	objects       map[manifest.Ref]manifest.Object // the existing objects, as changed by the rows so far
+	budgetsByTeam map[string]string                // the budget cell of each team in the rows so far
+	changedDocs   []documents.Document
+	errs          documents.Errors
 }
 
 // Read parses a CSV table and returns the objects that its rows describe, merged with the current objects.
@@ -51,7 +51,7 @@ func Read(name string, r io.Reader, current []manifest.Object) ([]documents.Docu
 	if !strings.Contains(lines[0], ",") && strings.Contains(lines[0], ";") {
 		rows.Comma = ';' // Spreadsheets use semicolons in locales with a decimal comma.
 	}
-	t := tableReader{objects: map[manifest.Ref]manifest.Object{}, budgets: map[string]string{}}
+	t := tableReader{objects: map[manifest.Ref]manifest.Object{}, budgetsByTeam: map[string]string{}}
 	for _, o := range current {
 		t.objects[o.Ref] = o
 	}
@@ -85,7 +85,7 @@ func Read(name string, r io.Reader, current []manifest.Object) ([]documents.Docu
 	if t.errs != nil {
 		return nil, t.errs
 	}
-	return t.out, nil
+	return t.changedDocs, nil
 }
 
 func parseHeader(cells []string, at func(manifest.Object) documents.Document) (header []string, errs documents.Errors) {
@@ -123,11 +123,11 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 	setIfNotEmpty(&tenant.Tier, row["tier"])
 	if budget := row["budget"]; budget != "" {
 		cost, err := bulkhead.ParseMoney(budget)
-		if before := t.budgets[team]; err != nil || (before != "" && before != budget) {
+		if before := t.budgetsByTeam[team]; err != nil || (before != "" && before != budget) {
 			fail("budget", "expected the team's monthly budget, such as 20.00, with the same value in all of its rows")
 			return
 		}
-		t.budgets[team] = budget
+		t.budgetsByTeam[team] = budget
 		limits, month := manifest.Limits{}, manifest.Window{}
 		if tenant.Limits != nil {
 			limits = *tenant.Limits
@@ -139,7 +139,7 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 		limits.Monthly = &month
 		tenant.Limits = &limits
 	}
-	t.put(manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: team}, Spec: tenant}, at)
+	t.putObject(manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: team}, Spec: tenant}, at)
 
 	projectRef := manifest.Ref{Kind: manifest.KindProject, Tenant: bulkhead.TenantID(team), Name: project}
 	p, isNew := copySpec[manifest.Project](t, projectRef)
@@ -166,7 +166,7 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 		}
 	}
 	p.Environments = environments
-	t.put(manifest.Object{Ref: projectRef, Spec: p}, at)
+	t.putObject(manifest.Object{Ref: projectRef, Spec: p}, at)
 
 	if row["service"] == "" {
 		return
@@ -177,7 +177,7 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 		account.Owner = tenant.Owner
 	}
 	setIfNotEmpty(&account.Owner, row["owner"])
-	t.put(manifest.Object{Ref: ref, Spec: account}, at)
+	t.putObject(manifest.Object{Ref: ref, Spec: account}, at)
 }
 
 // copySpec returns a shallow copy of an object's spec, or an empty spec if the object does not exist.
@@ -196,20 +196,20 @@ func setIfNotEmpty(field *string, cell string) {
 	}
 }
 
-// put stores a new or changed object. It validates an object only for the first row that mentions it.
-func (t *tableReader) put(o manifest.Object, at func(manifest.Object) documents.Document) {
+// putObject stores a new or changed object. It validates an object only for the first row that mentions it.
+func (t *tableReader) putObject(o manifest.Object, at func(manifest.Object) documents.Document) {
 	o.Revision = t.objects[o.Ref].Revision
 	t.objects[o.Ref] = o
 	d := at(o)
-	i := slices.IndexFunc(t.out, func(d documents.Document) bool { return d.Ref == o.Ref })
+	i := slices.IndexFunc(t.changedDocs, func(d documents.Document) bool { return d.Ref == o.Ref })
 	if i >= 0 {
-		t.out[i].Object = o
+		t.changedDocs[i].Object = o
 		return
 	}
 	for _, p := range o.Check() {
 		t.errs = append(t.errs, d.At(p.Field, p.Reason))
 	}
-	t.out = append(t.out, d)
+	t.changedDocs = append(t.changedDocs, d)
 }
 
 // Rows returns the table for the tenants in objects, starting with the header row.

@@ -13,11 +13,11 @@ type tenantRoles = map[bulkhead.TenantID]access.Role
 
 var platformAdmin = []access.Role{access.PlatformAdmin}
 
-func inTenants(tenants ...bulkhead.TenantID) access.Resource {
+func resourceInTenants(tenants ...bulkhead.TenantID) access.Resource {
 	return access.Resource{Tenants: tenants}
 }
 
-func inEnv(tenant bulkhead.TenantID, env, owner string) access.Resource {
+func resourceInEnv(tenant bulkhead.TenantID, env, owner string) access.Resource {
 	return access.Resource{Tenants: []bulkhead.TenantID{tenant}, Env: env, Owner: owner}
 }
 
@@ -53,7 +53,7 @@ func TestUnauthenticatedPrincipalsCanUseOnlyPublicOperations(t *testing.T) {
 	}
 	for _, rule := range access.Table() {
 		for name, p := range principals {
-			if isAllowed(rule, p, inTenants("acme")) && !rule.Public {
+			if isAllowed(rule, p, resourceInTenants("acme")) && !rule.Public {
 				t.Errorf("%s is allowed with %s", rule.Action, name)
 			}
 			tenants, all := rule.VisibleTenants(p)
@@ -90,7 +90,7 @@ func TestAuditorsCanNeitherWriteNorReadContent(t *testing.T) {
 		Tenants:  tenantRoles{"acme": access.Auditor},
 	}
 	for _, rule := range access.Table() {
-		if isAllowed(rule, auditor, inEnv("acme", "test", "")) && !slices.Contains(harmless, rule.Action) {
+		if isAllowed(rule, auditor, resourceInEnv("acme", "test", "")) && !slices.Contains(harmless, rule.Action) {
 			t.Errorf("%s is allowed for an auditor", rule.Action)
 		}
 	}
@@ -112,25 +112,25 @@ func TestVerdictDependsOnRoleEnvironmentAndOwner(t *testing.T) {
 		resource     access.Resource
 		want         access.Verdict
 	}{
-		{"owner in production", "create-key", jo, inEnv("acme", "prod", ""), access.Allow},
-		{"power user in test", "create-key", jo, inEnv("beta", "test", ""), access.Allow},
-		{"power user in sandbox", "create-key", jo, inEnv("beta", "sandbox", ""), access.Allow},
-		{"power user in production", "create-key", jo, inEnv("beta", "prod", ""), access.Deny},
-		{"power user without an environment", "create-key", jo, inTenants("beta"), access.Deny},
-		{"environment in another case", "create-key", jo, inEnv("beta", "Test", ""), access.Deny},
-		{"user's own key", "revoke-key", jo, inEnv("care", "test", "jo@bank.example"), access.Allow},
-		{"another user's key", "revoke-key", jo, inEnv("care", "test", "bo@bank.example"), access.Deny},
-		{"key without an owner", "revoke-key", jo, inEnv("care", "test", ""), access.Deny},
-		{"user's own key in production", "revoke-key", jo, inEnv("care", "prod", "jo@bank.example"), access.Deny},
-		{"insufficient role in one of two tenants", "apply", jo, inTenants("acme", "care"), access.Deny},
-		{"hiding takes precedence over denial", "apply", jo, inTenants("care", "foreign"), access.Hide},
-		{"platform resource", "apply", jo, inTenants(), access.Deny},
-		{"list without a tenant", "list-keys", jo, inTenants(), access.Allow},
-		{"administrator", "apply", admin, inTenants("acme"), access.Allow},
-		{"administrator reads content", "logs", admin, inTenants("acme"), access.Deny},
-		{"administrator grants content", "create-grant", admin, inTenants("acme"), access.Deny},
-		{"token reads content", "logs", token, inTenants("acme"), access.Allow},
-		{"token grants content", "create-grant", token, inTenants("acme"), access.Allow},
+		{"owner in production", "create-key", jo, resourceInEnv("acme", "prod", ""), access.Allow},
+		{"power user in test", "create-key", jo, resourceInEnv("beta", "test", ""), access.Allow},
+		{"power user in sandbox", "create-key", jo, resourceInEnv("beta", "sandbox", ""), access.Allow},
+		{"power user in production", "create-key", jo, resourceInEnv("beta", "prod", ""), access.Deny},
+		{"power user without an environment", "create-key", jo, resourceInTenants("beta"), access.Deny},
+		{"environment in another case", "create-key", jo, resourceInEnv("beta", "Test", ""), access.Deny},
+		{"user's own key", "revoke-key", jo, resourceInEnv("care", "test", "jo@bank.example"), access.Allow},
+		{"another user's key", "revoke-key", jo, resourceInEnv("care", "test", "bo@bank.example"), access.Deny},
+		{"key without an owner", "revoke-key", jo, resourceInEnv("care", "test", ""), access.Deny},
+		{"user's own key in production", "revoke-key", jo, resourceInEnv("care", "prod", "jo@bank.example"), access.Deny},
+		{"insufficient role in one of two tenants", "apply", jo, resourceInTenants("acme", "care"), access.Deny},
+		{"hiding takes precedence over denial", "apply", jo, resourceInTenants("care", "foreign"), access.Hide},
+		{"platform resource", "apply", jo, resourceInTenants(), access.Deny},
+		{"list without a tenant", "list-keys", jo, resourceInTenants(), access.Allow},
+		{"administrator", "apply", admin, resourceInTenants("acme"), access.Allow},
+		{"administrator reads content", "logs", admin, resourceInTenants("acme"), access.Deny},
+		{"administrator grants content", "create-grant", admin, resourceInTenants("acme"), access.Deny},
+		{"token reads content", "logs", token, resourceInTenants("acme"), access.Allow},
+		{"token grants content", "create-grant", token, resourceInTenants("acme"), access.Allow},
 	}
 	for _, tt := range tests {
 		rule, ok := access.Find(tt.action)
@@ -143,7 +143,7 @@ func TestVerdictDependsOnRoleEnvironmentAndOwner(t *testing.T) {
 	}
 }
 
-func TestRolesCanWriteOnlyTheirKinds(t *testing.T) {
+func TestRolesCanWriteOnlyTheirManifestKinds(t *testing.T) {
 	writable := map[access.Role][]manifest.Kind{
 		access.PlatformAdmin: manifest.Kinds(),
 		access.Owner:         {"Project", "ServiceAccount", "Provider", "Route", "Policy", "Model", "PriceBook", "AlertRule", "Instructions"},

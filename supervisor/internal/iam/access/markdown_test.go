@@ -11,11 +11,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-var update = flag.Bool("update", false, "regenerate TABLE.md")
+var updateGolden = flag.Bool("update", false, "regenerate TABLE.md")
 
 func TestTableDocumentMatchesRules(t *testing.T) {
 	want := tableMarkdown()
-	if *update {
+	if *updateGolden {
 		if err := os.WriteFile("TABLE.md", []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}

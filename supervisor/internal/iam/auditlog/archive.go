@@ -25,9 +25,9 @@ const (
 	// minArchiveInterval gives the nodes time to report that they lack the previous archive file.
 	minArchiveInterval = 10 * time.Second
 
-	// An archive is due after archiveRecords records. If the records in the state take up more than
+	// An archive is due after recordsPerArchive records. If the records in the state take up more than
 	// largeRetainedBytes, it is already due after minArchiveRecords.
-	archiveRecords     = 1024
+	recordsPerArchive  = 1024
 	minArchiveRecords  = 64
 	largeRetainedBytes = 8 << 20
 
@@ -87,7 +87,7 @@ func (logs snapshot) isArchiveDue() bool {
 	if _, size := logs.AuditRetained(); size > largeRetainedBytes {
 		return pending >= minArchiveRecords
 	}
-	return pending >= archiveRecords
+	return pending >= recordsPerArchive
 }
 
 // nextArchiveStart returns the index of the first record of the next archive. It returns false if the
@@ -154,7 +154,7 @@ func (s *Store) writeArchiveFile(view *state.View, first uint64) (command.AuditF
 		if !ok || checkpoint.Size < firstSeq[log] || checkpoint.Size > lastSeq[log] {
 			continue
 		}
-		if err := writeJSONLine(&file, controlLine{Log: log, Checkpoint: string(checkpoint.Note)}); err != nil {
+		if err := writeJSONLine(&file, checkpointOrEndLine{Log: log, Checkpoint: string(checkpoint.Note)}); err != nil {
 			return command.AuditFile{}, err
 		}
 	}

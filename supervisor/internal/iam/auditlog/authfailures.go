@@ -23,12 +23,12 @@ const (
 type AuthFailures struct {
 	log *zap.Logger
 
-	mu       sync.Mutex
-	counts   map[failureSource]int64
-	overflow int64 // failures from the sources that did not fit into counts
+	mu             sync.Mutex
+	countsBySource map[failureSource]int64
+	overflowCount  int64 // failures from the sources that did not fit into counts
 }
 
-// failureSource is the origin of failed authentications. The zero value represents AuthFailures.overflow.
+// failureSource is the origin of failed authentications. The zero value represents AuthFailures.overflowCount.
 type failureSource struct {
 	port string
 	addr netip.Addr
@@ -39,7 +39,7 @@ func NewAuthFailures(log *zap.Logger) *AuthFailures {
 	if log == nil {
 		log = zap.NewNop()
 	}
-	return &AuthFailures{log: log, counts: map[failureSource]int64{}}
+	return &AuthFailures{log: log, countsBySource: map[failureSource]int64{}}
 }
 
 // Add counts one failed authentication from addr on a named port, such as "admin". It does no I/O.
@@ -50,12 +50,12 @@ func (f *AuthFailures) Add(port string, addr netip.Addr) {
 func (f *AuthFailures) add(source failureSource, n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	_, isTracked := f.counts[source]
-	hasRoom := isTracked || len(f.counts) < maxFailureSources
+	_, isTracked := f.countsBySource[source]
+	hasRoom := isTracked || len(f.countsBySource) < maxFailureSources
 	if hasRoom && source != (failureSource{}) {
-		f.counts[source] += n
+		f.countsBySource[source] += n
 	} else {
-		f.overflow += n
+		f.overflowCount += n
 	}
 }
 
@@ -63,11 +63,11 @@ func (f *AuthFailures) add(source failureSource, n int64) {
 func (f *AuthFailures) Pending() (sources int, failures int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	failures = f.overflow
-	for _, n := range f.counts {
+	failures = f.overflowCount
+	for _, n := range f.countsBySource {
 		failures += n
 	}
-	return len(f.counts), failures
+	return len(f.countsBySource), failures
 }
 
 // Run records the counts every minute, and once more when ctx is canceled.
@@ -106,12 +106,12 @@ func (f *AuthFailures) flush(ctx context.Context, recorder EventRecorder) {
 func (f *AuthFailures) takeCounts() map[failureSource]int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	counts := f.counts
-	if f.overflow > 0 {
-		counts[failureSource{}] = f.overflow
+	counts := f.countsBySource
+	if f.overflowCount > 0 {
+		counts[failureSource{}] = f.overflowCount
 	}
-	f.counts = map[failureSource]int64{}
-	f.overflow = 0
+	f.countsBySource = map[failureSource]int64{}
+	f.overflowCount = 0
 	return counts
 }
 

@@ -33,8 +33,8 @@ type bundleHeader struct {
 	Key     string `json:"key"` // informational only; a verifier must obtain the key separately
 }
 
-// controlLine is a checkpoint in a bundle or an archive file, or the end marker of a bundle.
-type controlLine struct {
+// checkpointOrEndLine is a checkpoint in a bundle or an archive file, or the end marker of a bundle.
+type checkpointOrEndLine struct {
 	Log        string `json:"log,omitempty"` // set only in archive files, which contain several logs
 	Checkpoint string `json:"checkpoint,omitempty"`
 	End        uint64 `json:"end,omitempty"` // number of records in the bundle
@@ -56,7 +56,7 @@ func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
 
 	bundle := &bundleWriter{
 		out:   bufio.NewWriterSize(w, bundleBufferSize),
-		key:   s.key,
+		key:   s.verifierKey,
 		log:   log,
 		chain: audit.NewVerifier(audit.Log{Name: name}),
 	}
@@ -108,7 +108,7 @@ func (b *bundleWriter) writeCheckpoint(signed []byte) error {
 	if err := b.chain.Expect(checkpoint.Size, checkpoint.Root); err != nil {
 		return err
 	}
-	return writeJSONLine(b.out, controlLine{Checkpoint: string(signed)})
+	return writeJSONLine(b.out, checkpointOrEndLine{Checkpoint: string(signed)})
 }
 
 // finish checks that no record is missing, writes the end marker and flushes the output.
@@ -116,7 +116,7 @@ func (b *bundleWriter) finish() error {
 	if err := b.chain.Finish(); err != nil {
 		return err
 	}
-	if err := writeJSONLine(b.out, controlLine{End: b.log.Size}); err != nil {
+	if err := writeJSONLine(b.out, checkpointOrEndLine{End: b.log.Size}); err != nil {
 		return err
 	}
 	if err := b.out.Flush(); err != nil {
@@ -154,12 +154,12 @@ func VerifyBundle(r io.Reader, key note.Verifier) (BundleReport, error) {
 
 // bundleReader is the state of one call of VerifyBundle.
 type bundleReader struct {
-	lines  *bufio.Scanner
-	key    note.Verifier
-	header bundleHeader
-	chain  *audit.Verifier
-	signed uint64 // number of records that the newest checkpoint covers
-	report BundleReport
+	lines             *bufio.Scanner
+	key               note.Verifier
+	header            bundleHeader
+	chain             *audit.Verifier
+	signedRecordCount uint64 // number of records that the newest checkpoint covers
+	report            BundleReport
 }
 
 func (b *bundleReader) verify() error {
@@ -197,7 +197,7 @@ func (b *bundleReader) readHeader() error {
 func (b *bundleReader) readBody() error {
 	for b.lines.Scan() {
 		line := b.lines.Bytes()
-		var control controlLine
+		var control checkpointOrEndLine
 		err := json.Unmarshal(line, &control)
 		switch {
 		case err == nil && control.Checkpoint != "":
@@ -225,8 +225,8 @@ func (b *bundleReader) addCheckpoint(signed []byte) error {
 		return err
 	}
 	b.report.Checkpoints++
-	if checkpoint.Size >= b.signed {
-		b.signed = checkpoint.Size
+	if checkpoint.Size >= b.signedRecordCount {
+		b.signedRecordCount = checkpoint.Size
 		b.report.Origin = checkpoint.Origin
 	}
 	return b.chain.Expect(checkpoint.Size, checkpoint.Root)
@@ -253,8 +253,8 @@ func (b *bundleReader) checkEnd(endMarker uint64) error {
 	if endMarker != records || b.header.Records != records {
 		return fmt.Errorf("%w: the file declares %d records but has %d", ErrInvalidBundle, b.header.Records, records)
 	}
-	if b.signed != records {
-		return fmt.Errorf("%w: the checkpoints cover only %d of %d records", ErrInvalidBundle, b.signed, records)
+	if b.signedRecordCount != records {
+		return fmt.Errorf("%w: the checkpoints cover only %d of %d records", ErrInvalidBundle, b.signedRecordCount, records)
 	}
 	return nil
 }

@@ -16,10 +16,10 @@ import (
 func newBundles(t *testing.T) (acme, globex []byte, key note.Verifier) {
 	t.Helper()
 	c := newFakeCluster(t)
-	c.appendN(acmeLog, 5)
+	c.appendIdenticalEvents(acmeLog, 5)
 	c.signAllLogs()
-	c.appendN(acmeLog, 5)
-	c.appendN("tenant/globex", 3)
+	c.appendIdenticalEvents(acmeLog, 5)
+	c.appendIdenticalEvents("tenant/globex", 3)
 
 	node := newNode(c, nil)
 	export := func(log string) []byte {

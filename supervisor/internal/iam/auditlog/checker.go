@@ -11,20 +11,20 @@ import (
 )
 
 const (
-	checkInterval = 24 * time.Hour
+	integrityCheckInterval = 24 * time.Hour
 
 	// After a failed check or damage, the next check follows after minRecheckDelay plus recheckDelayFactor
 	// times the duration of the last one. This limits rechecking to about 5% of the time.
 	minRecheckDelay    = 5 * time.Second
 	recheckDelayFactor = 20
 
-	// fetchTimeout is the time after a start until a missing archive file counts as damage.
-	fetchTimeout        = 10 * time.Minute
+	// missingFileGrace is the time after a start until a missing archive file counts as damage.
+	missingFileGrace    = 10 * time.Minute
 	catchUpPollInterval = 250 * time.Millisecond
 )
 
-// runChecker verifies all logs after the start, every day and on request, until ctx is canceled.
-func (s *Store) runChecker(ctx context.Context, recorder EventRecorder) {
+// runIntegrityChecker verifies all logs after the start, every day and on request, until ctx is canceled.
+func (s *Store) runIntegrityChecker(ctx context.Context, recorder EventRecorder) {
 	s.waitUntilCaughtUp(ctx)
 	for ctx.Err() == nil {
 		start := time.Now()
@@ -33,7 +33,7 @@ func (s *Store) runChecker(ctx context.Context, recorder EventRecorder) {
 			s.cfg.Log.Warn("check audit logs", zap.Error(err))
 		}
 
-		wait := checkInterval
+		wait := integrityCheckInterval
 		if err != nil || s.Damaged() > 0 {
 			wait = minRecheckDelay + recheckDelayFactor*time.Since(start)
 		}
@@ -45,7 +45,7 @@ func (s *Store) runChecker(ctx context.Context, recorder EventRecorder) {
 	}
 }
 
-// requestCheck makes runChecker start its next check immediately.
+// requestCheck makes runIntegrityChecker start its next check immediately.
 func (s *Store) requestCheck() {
 	select {
 	case s.checkRequested <- struct{}{}:
@@ -56,7 +56,7 @@ func (s *Store) requestCheck() {
 // waitUntilCaughtUp waits until this node has the current state and has fetched the archive files that it
 // lacks. An earlier check would report those files as damage.
 func (s *Store) waitUntilCaughtUp(ctx context.Context) {
-	fetchDeadline := time.Now().Add(fetchTimeout)
+	fetchDeadline := time.Now().Add(missingFileGrace)
 	for ctx.Err() == nil {
 		isFetching := s.canFetchMissingFiles() && time.Now().Before(fetchDeadline)
 		if s.cfg.IsCurrent() && s.Ready() == nil && !isFetching {
@@ -87,7 +87,7 @@ func (s *Store) checkLogs(ctx context.Context, recorder EventRecorder) error {
 		}
 		errs = append(errs, s.recordDamageChange(ctx, recorder, report))
 	}
-	s.damagedLogs.Store(damaged)
+	s.damagedLogCount.Store(damaged)
 	return errors.Join(errs...)
 }
 
@@ -107,7 +107,7 @@ func (s *Store) recordDamageChange(ctx context.Context, recorder EventRecorder, 
 		event.Result = audit.Failed
 		firstDamaged = report.Findings[0].From
 	}
-	if s.reportedDamage[report.Log] == firstDamaged {
+	if s.reportedDamageByLog[report.Log] == firstDamaged {
 		return nil
 	}
 
@@ -124,6 +124,6 @@ func (s *Store) recordDamageChange(ctx context.Context, recorder EventRecorder, 
 	if err := recorder.Record(ctx, audit.Platform, event); err != nil {
 		return err
 	}
-	s.reportedDamage[report.Log] = firstDamaged
+	s.reportedDamageByLog[report.Log] = firstDamaged
 	return nil
 }

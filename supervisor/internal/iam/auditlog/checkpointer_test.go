@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-func TestLeaderSignsLogsThatHaveGrown(t *testing.T) {
+func TestLeaderCheckpointsLogsThatHaveGrown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t)
 		var isLeader atomic.Bool
@@ -25,12 +25,12 @@ func TestLeaderSignsLogsThatHaveGrown(t *testing.T) {
 			}
 		}
 
-		c.appendN(acmeLog, 3)
+		c.appendIdenticalEvents(acmeLog, 3)
 		checkSignedAfter(10*time.Minute, 0, "as a follower")
 		isLeader.Store(true)
 		checkSignedAfter(30*time.Second, 0, "after half a minute")
 		checkSignedAfter(35*time.Second, 3, "after a minute")
-		c.appendN(acmeLog, maxUnsignedRecords)
+		c.appendIdenticalEvents(acmeLog, maxUnsignedRecords)
 		checkSignedAfter(2*time.Second, 3+maxUnsignedRecords, "after many records")
 
 		latest, _ := c.View().Anchor(acmeLog)
@@ -52,7 +52,7 @@ func TestLeaderSignsLogsThatHaveGrown(t *testing.T) {
 func TestManyCheckpointsAreSplitIntoSeveralCommands(t *testing.T) {
 	c := newFakeCluster(t)
 	for i := range command.MaxAuditEntries + 5 {
-		c.appendN(fmt.Sprintf("tenant/t%d", i), 1)
+		c.appendIdenticalEvents(fmt.Sprintf("tenant/t%d", i), 1)
 	}
 	c.signAllLogs()
 

@@ -14,13 +14,13 @@ type Control struct {
 
 // Coverage returns the controls from which COMPLIANCE.md is generated. A test checks that their actions and
 // tests exist. Only an assessor can determine whether an organization complies with a standard.
-func Coverage() []Control { return slices.Clone(controls) }
+func Coverage() []Control { return slices.Clone(complianceControls) }
 
 const (
-	pci      = "PCI DSS 4.0.1"
-	iso      = "ISO/IEC 27001:2022"
-	nist     = "NIST SP 800-53 r5"
-	aiLabels = "Labels of generated content: EU 2024/1689 (AI Act), China's measures of 2025"
+	standardPCI      = "PCI DSS 4.0.1"
+	standardISO      = "ISO/IEC 27001:2022"
+	standardNIST     = "NIST SP 800-53 r5"
+	standardAILabels = "Labels of generated content: EU 2024/1689 (AI Act), China's measures of 2025"
 )
 
 // Groups of actions that several controls refer to.
@@ -37,9 +37,9 @@ var (
 	damageEvents = []string{ActionDamaged, ActionRepaired}
 )
 
-var controls = []Control{
+var complianceControls = []Control{
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.2.1.1",
 		Requirement:    "individual access to sensitive data",
 		Implementation: "every read of a tenant's request log is recorded in that tenant's audit log, with the reason and the filter",
@@ -47,7 +47,7 @@ var controls = []Control{
 		Tests:          []string{"TestSignedInUsersAreLimitedByTheirRoles", "TestRecordIsCommittedWhenItReturns"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.2.1.2",
 		Requirement:    "actions of administrators",
 		Implementation: "an intent is recorded before each change, and the outcome after it",
@@ -55,7 +55,7 @@ var controls = []Control{
 		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestRecordIsCommittedWhenItReturns"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.2.1.3",
 		Requirement:    "access to audit logs",
 		Implementation: "reading, verifying and exporting an audit log are themselves recorded",
@@ -63,7 +63,7 @@ var controls = []Control{
 		Tests:          []string{"TestAuditLogAccessIsItselfAudited"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.2.1.4",
 		Requirement:    "invalid access attempts",
 		Implementation: "failed authentications are counted per address and minute; each denial of an authenticated caller is an event",
@@ -71,7 +71,7 @@ var controls = []Control{
 		Tests:          []string{"TestAuthFailuresAreCountedPerSourceAndMinute", "TestAuthFailureEventsAreBounded"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.2.1.5",
 		Requirement:    "changes to credentials",
 		Implementation: "changes to keys, one-time links, grants and join tokens are recorded",
@@ -79,7 +79,7 @@ var controls = []Control{
 		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.2.1.6",
 		Requirement:    "start, stop and pause of logging",
 		Implementation: "each node records its start and stop; a node that cannot record refuses audited operations",
@@ -87,7 +87,7 @@ var controls = []Control{
 		Tests:          []string{"TestRecordFailsWithoutArchiveDirectory"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.2.1.7",
 		Requirement:    "creation and deletion of system objects",
 		Implementation: "the event contains the object before and after the change",
@@ -95,14 +95,14 @@ var controls = []Control{
 		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.2.2",
 		Requirement:    "user, event, time, result, origin and object",
 		Implementation: "every record has the fields actor, action, at, result, address and object",
 		Tests:          []string{"TestSearchFiltersRecords"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.3.1",
 		Requirement:    "read access limited by need",
 		Implementation: "roles grant access per tenant; only the owner of the files and directories can read them",
@@ -110,21 +110,21 @@ var controls = []Control{
 		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestArchiveFilesArePrivate"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.3.2",
 		Requirement:    "no modification by individuals",
 		Implementation: "no operation changes a record; the hash chain reveals changes to a file",
 		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.3.3",
 		Requirement:    "prompt copy to another system",
 		Implementation: "a quorum commits each event before the action; every node keeps a copy",
 		Tests:          []string{"TestRecordsLeaveTheStateOnlyAfterReplication", "TestDamagedFileIsFetchedAgain"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.3.4",
 		Requirement:    "change detection",
 		Implementation: "a hash chain, a Merkle tree and signed checkpoints are verified at every start and every day",
@@ -132,21 +132,21 @@ var controls = []Control{
 		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.5.1",
 		Requirement:    "retention for 12 months, with 3 months immediately available",
 		Implementation: "no record is deleted; the operator provides the disk space",
 		Tests:          []string{"TestSearchFiltersRecords"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.6.1-3",
 		Requirement:    "synchronized time",
 		Implementation: "the cluster assigns timestamps, which never decrease; the operator runs NTP",
 		Tests:          []string{"TestRecordTimesNeverDecrease"},
 	},
 	{
-		Standard:       pci,
+		Standard:       standardPCI,
 		Item:           "10.7.2-3",
 		Requirement:    "detection of and response to logging failures",
 		Implementation: "requests fail with 503 audit_unavailable; metrics and events report damage and repair",
@@ -158,7 +158,7 @@ var controls = []Control{
 		},
 	},
 	{
-		Standard:       iso,
+		Standard:       standardISO,
 		Item:           "A.8.10",
 		Requirement:    "deletion of information",
 		Implementation: "each step of an erasure is an event; the tenant's audit log is kept",
@@ -166,7 +166,7 @@ var controls = []Control{
 		Tests:          []string{"TestErasureLeavesNoTenantDataOnDisk"},
 	},
 	{
-		Standard:       iso,
+		Standard:       standardISO,
 		Item:           "A.8.15",
 		Requirement:    "production, protection and analysis of logs",
 		Implementation: "see PCI DSS 10.2 and 10.3",
@@ -174,14 +174,14 @@ var controls = []Control{
 		Tests:          []string{"TestSearchFiltersRecords", "TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
 	},
 	{
-		Standard:       iso,
+		Standard:       standardISO,
 		Item:           "A.8.17",
 		Requirement:    "clock synchronization",
 		Implementation: "see PCI DSS 10.6",
 		Tests:          []string{"TestRecordTimesNeverDecrease"},
 	},
 	{
-		Standard:    nist,
+		Standard:    standardNIST,
 		Item:        "AU-2",
 		Requirement: "events to log",
 		Implementation: "every operation of the admin API is recorded, except health, metrics, node and cluster " +
@@ -190,21 +190,21 @@ var controls = []Control{
 		Tests:   []string{"TestEveryOperationIsAuthorizedAndAudited", "TestCoverageNamesExistingActionsAndTests"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-3",
 		Requirement:    "content of records",
 		Implementation: "every record has the type of event, time, node, source, outcome and identity",
 		Tests:          []string{"TestSearchFiltersRecords"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-4",
 		Requirement:    "storage capacity",
 		Implementation: "a node that cannot store records refuses new events instead of dropping old ones",
 		Tests:          []string{"TestRecordFailsWithoutArchiveDirectory", "TestStoreIsNotReadyWhileArchivingIsBehind"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-5",
 		Requirement:    "response to failures",
 		Implementation: "an operation fails within five seconds if it cannot be recorded",
@@ -212,7 +212,7 @@ var controls = []Control{
 		Tests:          []string{"TestRecordReturnsWithinItsTimeout", "TestRecordFailsWithoutArchiveDirectory"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-6",
 		Requirement:    "review, analysis and reporting",
 		Implementation: "bulkhead audit filters records and prints one JSON object per line",
@@ -220,7 +220,7 @@ var controls = []Control{
 		Tests:          []string{"TestSearchFiltersRecords"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-7",
 		Requirement:    "reduction and report generation",
 		Implementation: "filters never change the stored records",
@@ -228,21 +228,21 @@ var controls = []Control{
 		Tests:          []string{"TestSearchFiltersRecords"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-8",
 		Requirement:    "time stamps",
 		Implementation: "timestamps are UTC milliseconds and never decrease within a log",
 		Tests:          []string{"TestRecordTimesNeverDecrease"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-9(2)",
 		Requirement:    "storage on other systems",
 		Implementation: "every node keeps a copy and repairs it from the other nodes",
 		Tests:          []string{"TestDamagedFileIsFetchedAgain"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-9(3)",
 		Requirement:    "cryptographic protection",
 		Implementation: "see PCI DSS 10.3.4",
@@ -254,7 +254,7 @@ var controls = []Control{
 		},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-10",
 		Requirement:    "non-repudiation",
 		Implementation: "exports can be verified offline with the public key",
@@ -262,21 +262,21 @@ var controls = []Control{
 		Tests:          []string{"TestTamperedBundleIsRejected"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-11",
 		Requirement:    "retention",
 		Implementation: "see PCI DSS 10.5.1",
 		Tests:          []string{"TestSearchFiltersRecords"},
 	},
 	{
-		Standard:       nist,
+		Standard:       standardNIST,
 		Item:           "AU-12",
 		Requirement:    "record generation",
 		Implementation: "concurrent events share a commit, but each is acknowledged separately",
 		Tests:          []string{"TestConcurrentEventsAreBatched", "TestInvalidEventDoesNotFailItsBatch"},
 	},
 	{
-		Standard:    aiLabels,
+		Standard:    standardAILabels,
 		Item:        "50(2), EU",
 		Requirement: "machine-readable marking of generated content",
 		Implementation: "a Policy's labels add the header x-bulkhead-ai-generated; the signed receipt has the " +
@@ -284,14 +284,14 @@ var controls = []Control{
 		Tests: []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded"},
 	},
 	{
-		Standard:       aiLabels,
+		Standard:       standardAILabels,
 		Item:           "50(4), EU",
 		Requirement:    "visible disclosure of generated text",
 		Implementation: "a Policy's labels add a line at the end of each text",
 		Tests:          []string{"TestLabelEndsProseOnceButNotJSONOrToolCalls"},
 	},
 	{
-		Standard:       aiLabels,
+		Standard:       standardAILabels,
 		Item:           "4 and 5, China",
 		Requirement:    "explicit and implicit labels",
 		Implementation: "see 50(4) and 50(2); files that models generate are not labeled",

@@ -15,9 +15,9 @@ import (
 
 const repoRoot = "../../../.."
 
-var update = flag.Bool("update", false, "regenerate COMPLIANCE.md")
+var updateGolden = flag.Bool("update", false, "regenerate COMPLIANCE.md")
 
-func TestCoverageNamesExistingActionsAndTests(t *testing.T) {
+func TestComplianceControlsCiteExistingActionsAndTests(t *testing.T) {
 	isRecorded := map[string]bool{}
 	for _, rule := range access.Table() {
 		isRecorded[rule.Action] = !rule.Unaudited
@@ -55,9 +55,9 @@ func TestCoverageHasOneCompleteControlForEachRequiredItem(t *testing.T) {
 	}
 
 	for standard, items := range map[string][]string{
-		pci:  {"10.2.1.1", "10.2.1.2", "10.2.1.3", "10.2.1.4", "10.2.1.5", "10.2.1.6", "10.2.1.7", "10.2.2", "10.5.1"},
-		iso:  {"A.8.10", "A.8.15", "A.8.17"},
-		nist: {"AU-2", "AU-5", "AU-12"},
+		standardPCI:  {"10.2.1.1", "10.2.1.2", "10.2.1.3", "10.2.1.4", "10.2.1.5", "10.2.1.6", "10.2.1.7", "10.2.2", "10.5.1"},
+		standardISO:  {"A.8.10", "A.8.15", "A.8.17"},
+		standardNIST: {"AU-2", "AU-5", "AU-12"},
 	} {
 		for _, item := range items {
 			if !covered[standard+" "+item] {
@@ -95,7 +95,7 @@ func repositoryTests(t *testing.T) map[string]bool {
 func TestComplianceDocumentMatchesCoverage(t *testing.T) {
 	path := filepath.Join(repoRoot, "COMPLIANCE.md")
 	want := complianceMarkdown()
-	if *update {
+	if *updateGolden {
 		requireNoError(t, os.WriteFile(path, []byte(want), 0o644))
 	}
 

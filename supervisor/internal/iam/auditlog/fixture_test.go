@@ -72,8 +72,8 @@ func (c *fakeCluster) appendEvents(log string, events ...audit.Event) {
 	}
 }
 
-// appendN appends n identical events to a log.
-func (c *fakeCluster) appendN(log string, n int) {
+// appendIdenticalEvents appends n identical events to a log.
+func (c *fakeCluster) appendIdenticalEvents(log string, n int) {
 	c.t.Helper()
 	c.appendEvents(log, slices.Repeat([]audit.Event{newEvent("create-key")}, n)...)
 }

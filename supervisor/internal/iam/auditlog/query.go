@@ -71,7 +71,7 @@ func (s *Store) Search(ctx context.Context, q Query, fn func(line []byte) error)
 	search := &search{query: q, emit: fn}
 
 	var unarchived [][]byte
-	logs.AuditSince(logs.lastArchived, func(record state.AuditLine) bool {
+	logs.AuditSince(logs.lastArchivedIndex, func(record state.AuditLine) bool {
 		unarchived = append(unarchived, record.Line)
 		return true
 	})
@@ -93,9 +93,9 @@ func (s *Store) Search(ctx context.Context, q Query, fn func(line []byte) error)
 
 // search is the state of one call of Store.Search.
 type search struct {
-	query   Query
-	emit    func(line []byte) error
-	emitted int
+	query        Query
+	emit         func(line []byte) error
+	emittedCount int
 }
 
 // scan emits the selected records among lines, last first. It returns true if no older record can be selected.
@@ -121,8 +121,8 @@ func (s *search) scan(ctx context.Context, lines [][]byte) (done bool, err error
 		if err := s.emit(line); err != nil {
 			return false, err
 		}
-		s.emitted++
-		if s.emitted == s.query.Limit {
+		s.emittedCount++
+		if s.emittedCount == s.query.Limit {
 			return true, nil
 		}
 	}

@@ -66,9 +66,9 @@ func TestSearchFiltersRecords(t *testing.T) {
 	}
 }
 
-func TestSearchReportsErrors(t *testing.T) {
+func TestSearchReturnsCallbackAndQueryErrors(t *testing.T) {
 	c := newFakeCluster(t)
-	c.appendN(acmeLog, 1)
+	c.appendIdenticalEvents(acmeLog, 1)
 	node := newNode(c, nil)
 	discard := func([]byte) error { return nil }
 
@@ -88,9 +88,9 @@ func TestSearchReportsErrors(t *testing.T) {
 
 func TestRecordTimesNeverDecrease(t *testing.T) {
 	c := newFakeCluster(t)
-	c.appendN(acmeLog, 1)
+	c.appendIdenticalEvents(acmeLog, 1)
 	c.now = c.now.Add(-time.Hour)
-	c.appendN(acmeLog, 1)
+	c.appendIdenticalEvents(acmeLog, 1)
 
 	if records := newNode(c, nil).search(Query{Log: acmeLog}); len(records) != 2 || records[0].At < records[1].At {
 		t.Errorf("records, newest first = %+v", records)

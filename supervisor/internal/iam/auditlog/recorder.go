@@ -173,7 +173,7 @@ func (r *Recorder) commitQueue() {
 
 		err := r.propose(batch...)
 		// One invalid event must not fail the other events of its batch.
-		retryIndividually := len(batch) > 1 && isRejection(err)
+		retryIndividually := len(batch) > 1 && isCommandRejected(err)
 		for _, pending := range batch {
 			if retryIndividually {
 				err = r.propose(pending)
@@ -183,8 +183,8 @@ func (r *Recorder) commitQueue() {
 	}
 }
 
-// isRejection reports whether err means that the state machine refused a command because of its content.
-func isRejection(err error) bool {
+// isCommandRejected reports whether err means that the state machine refused a command because of its content.
+func isCommandRejected(err error) bool {
 	coded, ok := errors.AsType[*bulkhead.Error](err)
 	return ok && coded.Kind != bulkhead.Unavailable && !errors.Is(err, command.ErrUnknownOutcome)
 }

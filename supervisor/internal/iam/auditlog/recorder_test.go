@@ -70,7 +70,7 @@ func TestRecordIsCommittedWhenItReturns(t *testing.T) {
 	}
 }
 
-func TestRecordFailsWithoutProposing(t *testing.T) {
+func TestUnrecordableEventFailsWithoutAProposal(t *testing.T) {
 	var sizes []int
 	proposer := slowProposer(0, &sizes)
 

@@ -54,14 +54,14 @@ type StoreConfig struct {
 // Store reads the audit logs from the archive files and the replicated state. While Run is active, it also
 // archives records and checks the logs for damage. It is safe for concurrent use.
 type Store struct {
-	cfg StoreConfig
-	key note.Verifier
+	cfg         StoreConfig
+	verifierKey note.Verifier
 
-	checkRequested chan struct{}
-	damagedLogs    atomic.Int64
+	checkRequested  chan struct{}
+	damagedLogCount atomic.Int64
 
-	lastArchivedAt time.Time         // used only by runArchiver
-	reportedDamage map[string]uint64 // by log, the damaged record that was last reported; used only by runChecker
+	lastArchivedAt      time.Time         // used only by runArchiver
+	reportedDamageByLog map[string]uint64 // by log, the damaged record that was last reported; used only by runIntegrityChecker
 }
 
 // OpenStore returns a Store. It fails if cfg.Key is not the verifier key of cfg.Signer.
@@ -76,7 +76,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &Store{cfg: cfg, key: key, checkRequested: make(chan struct{}, 1), reportedDamage: map[string]uint64{}}, nil
+	return &Store{cfg: cfg, verifierKey: key, checkRequested: make(chan struct{}, 1), reportedDamageByLog: map[string]uint64{}}, nil
 }
 
 // Run archives records and checks the logs until ctx is canceled. It reports damage and repairs to
@@ -84,7 +84,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 func (s *Store) Run(ctx context.Context, recorder EventRecorder) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.runArchiver(ctx) })
-	s.runChecker(ctx, recorder)
+	s.runIntegrityChecker(ctx, recorder)
 	wg.Wait()
 }
 
@@ -92,7 +92,7 @@ func (s *Store) Run(ctx context.Context, recorder EventRecorder) {
 func (s *Store) Key() string { return s.cfg.Key }
 
 // Damaged returns the number of logs in which the last check found damage.
-func (s *Store) Damaged() int { return int(s.damagedLogs.Load()) }
+func (s *Store) Damaged() int { return int(s.damagedLogCount.Load()) }
 
 // ArchivedFiles returns all archive files in order. Every node must have them.
 func (s *Store) ArchivedFiles() []command.AuditFile { return s.snapshot().files }
@@ -119,21 +119,21 @@ func (s *Store) Ready() error {
 // snapshot is a consistent view of all logs: the records in files, followed by the later ones in the state.
 type snapshot struct {
 	*state.View
-	files        []command.AuditFile
-	lastArchived uint64 // index of the last record in files, counted over all logs
+	files             []command.AuditFile
+	lastArchivedIndex uint64 // index of the last record in files, counted over all logs
 }
 
 func (s *Store) snapshot() snapshot {
 	logs := snapshot{View: s.cfg.View()}
 	for _, archive := range logs.AuditArchives() {
 		logs.files = append(logs.files, archive.Files...)
-		logs.lastArchived = archive.Last
+		logs.lastArchivedIndex = archive.Last
 	}
 	return logs
 }
 
 func (logs snapshot) unarchivedRecords() uint64 {
-	return logs.AuditCount() - min(logs.lastArchived, logs.AuditCount())
+	return logs.AuditCount() - min(logs.lastArchivedIndex, logs.AuditCount())
 }
 
 // readArchiveFile returns the lines of a file, or none if this node lacks it. If the file is damaged, it
@@ -176,7 +176,7 @@ func (s *Store) forEachLine(ctx context.Context, logs snapshot, fn func(line []b
 	}
 
 	var err error
-	logs.AuditSince(logs.lastArchived, func(record state.AuditLine) bool {
+	logs.AuditSince(logs.lastArchivedIndex, func(record state.AuditLine) bool {
 		err = fn(record.Line)
 		return err == nil
 	})
@@ -196,7 +196,7 @@ func checkpointInLine(line []byte) []byte {
 	if !bytes.HasPrefix(line, []byte(`{"log":"`+logOfLine(line)+`","checkpoint":`)) {
 		return nil
 	}
-	var control controlLine
+	var control checkpointOrEndLine
 	if err := json.Unmarshal(line, &control); err != nil {
 		return nil
 	}

@@ -22,12 +22,12 @@ func newArchivedCluster(t *testing.T) (c *fakeCluster, leader *testNode) {
 	c = newFakeCluster(t)
 	leader = newNode(c, nil)
 	for range 2 {
-		c.appendN(acmeLog, 500)
-		c.appendN(audit.Platform, 50)
+		c.appendIdenticalEvents(acmeLog, 500)
+		c.appendIdenticalEvents(audit.Platform, 50)
 	}
 	c.signAllLogs()
 	leader.archive()
-	c.appendN(acmeLog, 10)
+	c.appendIdenticalEvents(acmeLog, 10)
 
 	if n := len(c.View().AuditArchives()); n != 1 {
 		t.Fatalf("got %d archives, want 1", n)
@@ -42,7 +42,7 @@ func TestRecordsLeaveTheStateOnlyAfterReplication(t *testing.T) {
 		t.Errorf("report = %+v, want the checkpoint to be in the file as well as in the state", report)
 	}
 
-	c.appendN(acmeLog, 1100)
+	c.appendIdenticalEvents(acmeLog, 1100)
 	leader.isReplicated = false
 	leader.archive()
 	if n := c.retainedRecords(); n != 2210 {
@@ -66,7 +66,7 @@ func TestRecordsLeaveTheStateOnlyAfterReplication(t *testing.T) {
 	}
 }
 
-func TestArchiveFilesArePrivate(t *testing.T) {
+func TestArchiveFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
 	_, leader := newArchivedCluster(t)
 	requireNoError(t, filepath.WalkDir(leader.dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || path == leader.dir {
@@ -83,7 +83,7 @@ func TestArchiveFilesArePrivate(t *testing.T) {
 func TestNewLeaderReplacesAnArchiveThatItLacks(t *testing.T) {
 	c, oldLeader := newArchivedCluster(t)
 	newLeader := newNode(c, nil)
-	c.appendN(acmeLog, 1100)
+	c.appendIdenticalEvents(acmeLog, 1100)
 	newLeader.archive()
 
 	if archives := c.View().AuditArchives(); len(archives) != 1 || archives[0].Last != 2210 {
@@ -177,7 +177,7 @@ func TestDamageIsRecordedOnceAndDoesNotBlockNewEvents(t *testing.T) {
 	if !namesAcme || !slices.Equal(recorder.actions(), slices.Repeat([]string{ActionDamaged}, leader.Damaged())) {
 		t.Errorf("events = %+v, want one for each of the %d damaged logs", recorder.recorded(), leader.Damaged())
 	}
-	c.appendN(acmeLog, 1)
+	c.appendIdenticalEvents(acmeLog, 1)
 	requireNoError(t, leader.Ready())
 }
 
@@ -229,9 +229,9 @@ func TestRecordFailsWithoutArchiveDirectory(t *testing.T) {
 func TestStoreIsNotReadyWhileArchivingIsBehind(t *testing.T) {
 	c := newFakeCluster(t)
 	node := newNode(c, nil)
-	c.appendN(audit.Platform, maxRetainedRecords)
+	c.appendIdenticalEvents(audit.Platform, maxRetainedRecords)
 	requireNoError(t, node.Ready())
-	c.appendN(audit.Platform, 1)
+	c.appendIdenticalEvents(audit.Platform, 1)
 	if node.Ready() == nil {
 		t.Fatal("the store is ready although the state exceeds its limit")
 	}
@@ -239,7 +239,7 @@ func TestStoreIsNotReadyWhileArchivingIsBehind(t *testing.T) {
 	// The first archive frees no space, but the store must accept the record that triggers the second one.
 	node.archive()
 	requireNoError(t, node.Ready())
-	c.appendN(audit.Platform, 1)
+	c.appendIdenticalEvents(audit.Platform, 1)
 	if node.Ready() == nil {
 		t.Fatal("the store accepts more than one record beyond its limit")
 	}

@@ -62,7 +62,7 @@ func (s *Store) verifyLogs(ctx context.Context, name string) ([]LogReport, error
 		if name != "" && log.Name != name {
 			continue
 		}
-		verifier, err := newLogVerifier(log, s.key)
+		verifier, err := newLogVerifier(log, s.verifierKey)
 		if err != nil {
 			return nil, err
 		}

@@ -67,15 +67,15 @@ func (p Provider) authOptions(pkceVerifier string) []oauth2.AuthCodeOption {
 	return options
 }
 
-// client holds the endpoints and keys from a provider's discovery document.
-type client struct {
+// oidcClient holds the endpoints and keys from a provider's discovery document.
+type oidcClient struct {
 	provider Provider
 	oauth    oauth2.Config
 	verifier *oidc.IDTokenVerifier
 }
 
 // discover fetches the provider's discovery document. ctx must come from withHTTPClient.
-func (p Provider) discover(ctx context.Context) (*client, error) {
+func (p Provider) discover(ctx context.Context) (*oidcClient, error) {
 	discovered, err := oidc.NewProvider(ctx, p.Issuer)
 	if err != nil {
 		return nil, fmt.Errorf("fetch the OIDC configuration of %s: %w", p.Issuer, err)
@@ -87,7 +87,7 @@ func (p Provider) discover(ctx context.Context) (*client, error) {
 			scopes = append(scopes, scope)
 		}
 	}
-	return &client{
+	return &oidcClient{
 		provider: p,
 		oauth:    oauth2.Config{ClientID: p.ClientID, Endpoint: discovered.Endpoint(), Scopes: scopes},
 		verifier: discovered.VerifierContext(ctx, &oidc.Config{ClientID: p.ClientID}),
@@ -96,7 +96,7 @@ func (p Provider) discover(ctx context.Context) (*client, error) {
 
 // extractToken selects the bearer token from the provider's response, and verifies the ID token if there is
 // one. nonce is empty for grants that have no nonce.
-func (c *client) extractToken(ctx context.Context, issued *oauth2.Token, nonce string) (Token, error) {
+func (c *oidcClient) extractToken(ctx context.Context, issued *oauth2.Token, nonce string) (Token, error) {
 	token := Token{Bearer: issued.AccessToken, Refresh: issued.RefreshToken, Expiry: issued.Expiry}
 	rawIDToken, _ := issued.Extra("id_token").(string)
 	if rawIDToken == "" && c.provider.UseIDToken {

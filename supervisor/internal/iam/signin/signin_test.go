@@ -35,7 +35,7 @@ func TestCallbackIgnoresUnrelatedRequests(t *testing.T) {
 	}
 }
 
-func TestOnlyTheFirstCallbackCounts(t *testing.T) {
+func TestOnlyTheFirstOAuthCallbackIsAccepted(t *testing.T) {
 	handler := newCallbackHandler("right")
 	w := sendCallback(handler, "GET", "/callback?state=right&code=first")
 	if w.Code != http.StatusOK || strings.Contains(w.Body.String(), "first") {
@@ -58,7 +58,7 @@ func TestRefusalIsReturnedButNotEchoedToTheBrowser(t *testing.T) {
 	}
 }
 
-func TestSessionFileIsPrivate(t *testing.T) {
+func TestSessionFileIsReadableOnlyByItsOwner(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "bulkhead", "session.json")
 	if _, err := Load(path); !errors.Is(err, ErrNoSession) {
 		t.Errorf("error before Save = %v, want %v", err, ErrNoSession)

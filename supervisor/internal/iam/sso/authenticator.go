@@ -54,9 +54,9 @@ type Config struct {
 
 // Authenticator identifies users by their tokens. It is safe for concurrent use.
 type Authenticator struct {
-	cfg     Config
-	issuers map[string]*issuer // by URL, which is the value of the iss claim
-	cache   *tokenCache
+	cfg          Config
+	issuersByURL map[string]*issuer // by URL, which is the value of the iss claim
+	cache        *tokenCache
 }
 
 // User is an authenticated user of the data plane, with the scope to which requests are charged.
@@ -75,7 +75,7 @@ func New(cfg Config) (*Authenticator, error) {
 		cfg.Log = zap.NewNop()
 	}
 
-	a := &Authenticator{cfg: cfg, issuers: map[string]*issuer{}, cache: newTokenCache(maxCachedTokens)}
+	a := &Authenticator{cfg: cfg, issuersByURL: map[string]*issuer{}, cache: newTokenCache(maxCachedTokens)}
 	for _, issuerConfig := range cfg.Issuers {
 		iss, err := newIssuer(issuerConfig, cfg.transport, cfg.Log)
 		if err != nil {
@@ -84,7 +84,7 @@ func New(cfg Config) (*Authenticator, error) {
 		if err := iss.registerMetrics(cfg.Metrics); err != nil {
 			return nil, err
 		}
-		a.issuers[issuerConfig.Issuer] = iss
+		a.issuersByURL[issuerConfig.Issuer] = iss
 	}
 	return a, nil
 }
@@ -93,7 +93,7 @@ func New(cfg Config) (*Authenticator, error) {
 // a withdrawn key may then go unnoticed.
 func (a *Authenticator) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, iss := range a.issuers {
+	for _, iss := range a.issuersByURL {
 		wg.Go(func() { iss.runRefresher(ctx) })
 	}
 	wg.Wait()
@@ -101,7 +101,7 @@ func (a *Authenticator) Run(ctx context.Context) {
 
 // Client returns the HTTP client for a configured issuer, or nil if there is no such issuer.
 func (a *Authenticator) Client(issuerURL string) *http.Client {
-	if iss := a.issuers[issuerURL]; iss != nil {
+	if iss := a.issuersByURL[issuerURL]; iss != nil {
 		return iss.client
 	}
 	return nil
@@ -142,7 +142,7 @@ func (a *Authenticator) IdentifyUser(ctx context.Context, token string) (User, e
 		Project:   scope.Project,
 		Env:       scope.Env,
 		Account:   scope.ServiceAccount,
-		Owner:     id.receiptName(),
+		Owner:     id.nameForReceipts(),
 		ExpiresAt: id.expiresAt.UnixMilli(),
 	}}, nil
 }
@@ -173,7 +173,7 @@ func (a *Authenticator) verify(ctx context.Context, token string, now time.Time)
 	if err != nil {
 		return nil, errInvalidToken.WithCause(err)
 	}
-	iss := a.issuers[claims.issuer]
+	iss := a.issuersByURL[claims.issuer]
 	if iss == nil {
 		return nil, errInvalidToken.WithCause(errors.New("unknown issuer"))
 	}

@@ -23,18 +23,18 @@ func checkAllRejected(t *testing.T, idp *fakeIssuer, tokens map[string]string) {
 		auth := idp.newAuthenticator()
 		for range 2 {
 			principal, err := auth.Identify(t.Context(), token)
-			if errorCode(err) != invalid || bulkhead.AsError(err).Kind != bulkhead.Unauthenticated || principal.IsAuthenticated() {
+			if errorCode(err) != codeInvalid || bulkhead.AsError(err).Kind != bulkhead.Unauthenticated || principal.IsAuthenticated() {
 				t.Fatalf("%s: Identify = %+v, %v", name, principal, err)
 			}
 			body := string(bulkhead.AsError(err).Body(bulkhead.OpenAI, ""))
 			if !strings.Contains(body, `"message":"The token is not valid."`) {
 				t.Errorf("%s: the response reveals details: %s", name, body)
 			}
-			if _, err := auth.IdentifyUser(t.Context(), token); errorCode(err) != invalid {
+			if _, err := auth.IdentifyUser(t.Context(), token); errorCode(err) != codeInvalid {
 				t.Fatalf("%s: error on the data plane = %v", name, err)
 			}
 		}
-		checkToken(t, auth, "valid token after "+name, valid, accepted)
+		checkToken(t, auth, "valid token after "+name, valid, codeAccepted)
 	}
 }
 
@@ -47,15 +47,15 @@ func TestForgedAndMalformedTokensAreRejected(t *testing.T) {
 	rs512Key := key
 	rs512Key.algorithm = "RS512"
 
-	publicDER, err := x509.MarshalPKIXPublicKey(key.private.Public())
+	publicDER, err := x509.MarshalPKIXPublicKey(key.privateKey.Public())
 	requireNoError(t, err)
 	publicPEM := pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: publicDER})
 
-	claims := idp.claims(adminAudience, object{"groups": []string{"admins"}, "tenant": "globex", "employee": true})
+	claims := idp.claims(adminAudience, jsonObject{"groups": []string{"admins"}, "tenant": "globex", "employee": true})
 	valid := key.sign(t, nil, claims)
 	parts := strings.Split(valid, ".")
 	signed, signature := parts[0]+"."+parts[1], parts[2]
-	criticalHeader := object{"alg": "RS256", "kid": key.id, "crit": []string{"b64"}, "b64": false}
+	criticalHeader := jsonObject{"alg": "RS256", "kid": key.id, "crit": []string{"b64"}, "b64": false}
 
 	checkAllRejected(t, idp, map[string]string{
 		"empty":                   "",
@@ -83,23 +83,23 @@ func TestForgedAndMalformedTokensAreRejected(t *testing.T) {
 		"foreign key":                attackerKey.sign(t, nil, claims),
 		"foreign key with known ID":  attackerKey.withID(key.id).sign(t, nil, claims),
 		"foreign key without ID":     attackerKey.withID("").sign(t, nil, claims),
-		"foreign key in jwk header":  attackerKey.withID("").sign(t, object{"jwk": attackerKey.jwk("")}, claims),
-		"foreign key set in jku":     attackerKey.sign(t, object{"jku": "https://evil.example/keys"}, claims),
+		"foreign key in jwk header":  attackerKey.withID("").sign(t, jsonObject{"jwk": attackerKey.jwk("")}, claims),
+		"foreign key set in jku":     attackerKey.sign(t, jsonObject{"jku": "https://evil.example/keys"}, claims),
 		"path traversal in key ID":   key.withID("../../../../dev/null").sign(t, nil, claims),
 		"URL as key ID":              key.withID("https://evil.example/keys").sign(t, nil, claims),
 		"SQL in key ID":              key.withID("' OR 1=1--").sign(t, nil, claims),
 		"overlong key ID":            key.withID(strings.Repeat("k", 600)).sign(t, nil, claims),
-		"numeric key ID":             assembleToken(t, object{"alg": "RS256", "kid": 7}, claims, signature),
+		"numeric key ID":             assembleToken(t, jsonObject{"alg": "RS256", "kid": 7}, claims, signature),
 		"unknown critical extension": assembleToken(t, criticalHeader, claims, signature),
-		"logout token type":          key.sign(t, object{"typ": "logout+jwt"}, claims),
+		"logout token type":          key.sign(t, jsonObject{"typ": "logout+jwt"}, claims),
 	})
 }
 
 func TestSignedTokensWithInvalidClaimsAreRejected(t *testing.T) {
 	idp := newFakeIssuer(t)
 	tokens := map[string]string{}
-	for name, overrides := range map[string]object{
-		"security event":          {"events": object{"http://schemas.openid.net/event/backchannel-logout": object{}}},
+	for name, overrides := range map[string]jsonObject{
+		"security event":          {"events": jsonObject{"http://schemas.openid.net/event/backchannel-logout": jsonObject{}}},
 		"unknown issuer":          {"iss": "https://evil.example"},
 		"issuer with a slash":     {"iss": issuerURL + "/"},
 		"issuer in uppercase":     {"iss": strings.ToUpper(issuerURL)},
@@ -131,18 +131,18 @@ func TestValidTokensAreAcceptedAndCached(t *testing.T) {
 	rsaKey, edKey := newKey(t, "RS256"), newKey(t, "EdDSA")
 	idp.publish(rsaKey)
 	idp.publish(edKey)
-	claims := idp.claims(adminAudience, inGroups("x", "admins"))
+	claims := idp.claims(adminAudience, groupClaims("x", "admins"))
 
 	for name, token := range map[string]string{
 		"RS256":                 rsaKey.sign(t, nil, claims),
 		"ES256":                 idp.key.sign(t, nil, claims),
 		"EdDSA":                 edKey.sign(t, nil, claims),
 		"no key ID":             idp.key.withID("").sign(t, nil, claims),
-		"type at+jwt":           idp.key.sign(t, object{"typ": "at+jwt"}, claims),
-		"type JWT":              idp.key.sign(t, object{"typ": "JWT"}, claims),
-		"exp within clock skew": idp.adminToken(object{"groups": "admins", "exp": time.Now().Add(-maxClockSkew / 2).Unix()}),
-		"nbf within clock skew": idp.adminToken(object{"groups": "admins", "nbf": time.Now().Add(maxClockSkew / 2).Unix()}),
-		"several audiences":     idp.adminToken(object{"groups": "admins", "aud": []string{"wiki", "console"}}),
+		"type at+jwt":           idp.key.sign(t, jsonObject{"typ": "at+jwt"}, claims),
+		"type JWT":              idp.key.sign(t, jsonObject{"typ": "JWT"}, claims),
+		"exp within clock skew": idp.adminToken(jsonObject{"groups": "admins", "exp": time.Now().Add(-maxClockSkew / 2).Unix()}),
+		"nbf within clock skew": idp.adminToken(jsonObject{"groups": "admins", "nbf": time.Now().Add(maxClockSkew / 2).Unix()}),
+		"several audiences":     idp.adminToken(jsonObject{"groups": "admins", "aud": []string{"wiki", "console"}}),
 	} {
 		auth := idp.newAuthenticator()
 		for range 2 {
@@ -164,11 +164,11 @@ func TestValidTokensAreAcceptedAndCached(t *testing.T) {
 func TestTokenIsValidOnlyForTheAPIOfItsAudience(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
-	adminToken, dataToken := idp.adminToken(inGroups("acme-dev")), idp.dataToken(inGroups("acme-dev"))
+	adminToken, dataToken := idp.adminToken(groupClaims("acme-dev")), idp.dataPlaneToken(groupClaims("acme-dev"))
 	for range 2 {
-		checkToken(t, auth, "data token on the admin API", dataToken, invalid)
-		checkToken(t, auth, "admin token on the admin API", adminToken, accepted)
-		if _, err := auth.IdentifyUser(t.Context(), adminToken); errorCode(err) != invalid {
+		checkToken(t, auth, "data token on the admin API", dataToken, codeInvalid)
+		checkToken(t, auth, "admin token on the admin API", adminToken, codeAccepted)
+		if _, err := auth.IdentifyUser(t.Context(), adminToken); errorCode(err) != codeInvalid {
 			t.Errorf("admin token on the data plane: error = %v", err)
 		}
 
@@ -183,8 +183,8 @@ func TestTokenIsValidOnlyForTheAPIOfItsAudience(t *testing.T) {
 func TestCacheDoesNotMatchTokensWithACommonPrefix(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
-	token := idp.adminToken(inGroups("admins"))
-	checkToken(t, auth, "original token", token, accepted)
+	token := idp.adminToken(groupClaims("admins"))
+	checkToken(t, auth, "original token", token, codeAccepted)
 	if auth.cache.entries[sha256.Sum256([]byte(token))] == nil {
 		t.Fatal("the cache key is not the SHA-256 of the whole token")
 	}
@@ -196,7 +196,7 @@ func TestCacheDoesNotMatchTokensWithACommonPrefix(t *testing.T) {
 	}
 	for _, variant := range variants {
 		if variant != token {
-			checkToken(t, auth, variant, variant, invalid)
+			checkToken(t, auth, variant, variant, codeInvalid)
 		}
 	}
 	if entries, fetches := len(auth.cache.entries), idp.takeFetchCount(); entries != 1 || fetches > onDemandFetchBurst {
@@ -204,13 +204,13 @@ func TestCacheDoesNotMatchTokensWithACommonPrefix(t *testing.T) {
 	}
 }
 
-func TestCacheSizeIsBounded(t *testing.T) {
+func TestTokenCacheSizeIsBounded(t *testing.T) {
 	const capacity = 4
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
 	auth.cache = newTokenCache(capacity)
 	for i := range 20 {
-		checkToken(t, auth, "new token", idp.adminToken(object{"jti": i}), accepted)
+		checkToken(t, auth, "new token", idp.adminToken(jsonObject{"jti": i}), codeAccepted)
 		if n := len(auth.cache.entries); n > capacity {
 			t.Fatalf("the cache has %d entries", n)
 		}
@@ -221,7 +221,7 @@ func FuzzToken(f *testing.F) {
 	idp := newFakeIssuer(f)
 	idp.rotate(newKey(f, "EdDSA")) // Unlike ECDSA, Ed25519 has only one valid signature per message.
 	auth := idp.newAuthenticator()
-	valid := idp.adminToken(object{"groups": []string{"admins"}, "exp": 99999999999})
+	valid := idp.adminToken(jsonObject{"groups": []string{"admins"}, "exp": 99999999999})
 	f.Add(valid)
 	f.Add(unsignedToken(f, "none", idp.claims(adminAudience, nil)))
 	f.Add(hmacToken(f, "x", []byte("k"), idp.claims(adminAudience, nil)))
@@ -233,7 +233,7 @@ func FuzzToken(f *testing.F) {
 		if isValid := token == valid; (err == nil) != isValid || principal.IsAuthenticated() != isValid {
 			t.Fatalf("Identify(%q) = %+v, %v", token, principal, err)
 		}
-		if !slices.Contains([]bulkhead.Code{accepted, invalid, unavailable}, errorCode(err)) {
+		if !slices.Contains([]bulkhead.Code{codeAccepted, codeInvalid, codeUnavailable}, errorCode(err)) {
 			t.Fatalf("unexpected error: %v", err)
 		}
 	})

@@ -19,9 +19,9 @@ type tokenHash = [sha256.Size]byte
 type tokenCache struct {
 	capacity int
 
-	mu      sync.RWMutex
-	entries map[tokenHash]*identity
-	sweptAt time.Time
+	mu          sync.RWMutex
+	entries     map[tokenHash]*identity
+	lastSweepAt time.Time
 }
 
 func newTokenCache(capacity int) *tokenCache {
@@ -43,8 +43,8 @@ func (c *tokenCache) get(hash tokenHash, now time.Time) *identity {
 func (c *tokenCache) put(hash tokenHash, id *identity, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.entries) >= c.capacity && now.Sub(c.sweptAt) >= minSweepInterval {
-		c.sweptAt = now
+	if len(c.entries) >= c.capacity && now.Sub(c.lastSweepAt) >= minSweepInterval {
+		c.lastSweepAt = now
 		maps.DeleteFunc(c.entries, func(_ tokenHash, cached *identity) bool { return !cached.isValid(now) })
 	}
 	for victim := range c.entries {

@@ -55,21 +55,21 @@ func parseToken(token string) (tokenHeader, *tokenClaims, error) {
 	}
 
 	var header tokenHeader
-	if err := decodePart(parts[0], &header); err != nil {
+	if err := decodeJWTPart(parts[0], &header); err != nil {
 		return tokenHeader{}, nil, fmt.Errorf("read header: %w", err)
 	}
 	claims := new(tokenClaims)
-	if err := decodePart(parts[1], &claims.raw); err != nil {
+	if err := decodeJWTPart(parts[1], &claims.raw); err != nil {
 		return tokenHeader{}, nil, fmt.Errorf("read claims: %w", err)
 	}
-	if err := claims.parseRegistered(); err != nil {
+	if err := claims.parseRegisteredClaims(); err != nil {
 		return tokenHeader{}, nil, err
 	}
 	return header, claims, nil
 }
 
-// decodePart decodes a JWT's header or payload. It discards the decoders' errors, which may quote the token.
-func decodePart(part string, out any) error {
+// decodeJWTPart decodes a JWT's header or payload. It discards the decoders' errors, which may quote the token.
+func decodeJWTPart(part string, out any) error {
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(part)
 	if err != nil {
 		return errMalformedToken
@@ -80,8 +80,8 @@ func decodePart(part string, out any) error {
 	return nil
 }
 
-// parseRegistered reads the required claims iss, sub, aud and exp, and the optional claim nbf.
-func (c *tokenClaims) parseRegistered() error {
+// parseRegisteredClaims reads the required claims iss, sub, aud and exp, and the optional claim nbf.
+func (c *tokenClaims) parseRegisteredClaims() error {
 	c.issuer = c.stringClaim("iss")
 	c.subject = c.stringClaim("sub")
 	c.audience = c.listClaim("aud")

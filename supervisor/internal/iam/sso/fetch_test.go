@@ -33,10 +33,10 @@ func TestIssuerCertificateIsVerifiedWithTheCAFile(t *testing.T) {
 
 	caFile := filepath.Join(t.TempDir(), "ca.pem")
 	requireNoError(t, os.WriteFile(caFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
-	for path, want := range map[string]bulkhead.Code{caFile: accepted, "": unavailable} {
+	for path, want := range map[string]bulkhead.Code{caFile: codeAccepted, "": codeUnavailable} {
 		cfg := newConfig(server.URL, nil)
 		cfg.Issuers[0].CAFile = path
-		checkToken(t, mustNew(t, cfg), fmt.Sprintf("ca_file %q", path), idp.adminToken(nil), want)
+		checkToken(t, mustNewAuthenticator(t, cfg), fmt.Sprintf("ca_file %q", path), idp.adminToken(nil), want)
 	}
 }
 
@@ -64,18 +64,18 @@ func TestUnsafeIssuerResponsesCountAsAnOutage(t *testing.T) {
 			}
 		}
 	}
-	discovery := func(fields object) http.HandlerFunc {
+	discovery := func(fields jsonObject) http.HandlerFunc {
 		return override("openid-configuration", string(toJSON(t, fields)))
 	}
 	keysURL := issuerURL + "/keys"
 	secret := base64.RawURLEncoding.EncodeToString(bytes.Repeat([]byte{1}, 32))
 
 	for name, handler := range map[string]http.HandlerFunc{
-		"another issuer":        discovery(object{"issuer": "https://evil.example", "jwks_uri": keysURL}),
-		"keys over HTTP":        discovery(object{"issuer": issuerURL, "jwks_uri": "http://login.bank.example/keys"}),
-		"keys in a file":        discovery(object{"issuer": issuerURL, "jwks_uri": "file:///etc/passwd"}),
-		"no key set URL":        discovery(object{"issuer": issuerURL}),
-		"oversized discovery":   discovery(object{"issuer": issuerURL, "jwks_uri": keysURL, "x": strings.Repeat("x", maxResponseBytes)}),
+		"another issuer":        discovery(jsonObject{"issuer": "https://evil.example", "jwks_uri": keysURL}),
+		"keys over HTTP":        discovery(jsonObject{"issuer": issuerURL, "jwks_uri": "http://login.bank.example/keys"}),
+		"keys in a file":        discovery(jsonObject{"issuer": issuerURL, "jwks_uri": "file:///etc/passwd"}),
+		"no key set URL":        discovery(jsonObject{"issuer": issuerURL}),
+		"oversized discovery":   discovery(jsonObject{"issuer": issuerURL, "jwks_uri": keysURL, "x": strings.Repeat("x", maxResponseBytes)}),
 		"discovery is not JSON": override("openid-configuration", `<html>`),
 		"key set is not JSON":   override("/keys", `keys`),
 		"empty key set":         override("/keys", `{"keys":[]}`),
@@ -86,10 +86,10 @@ func TestUnsafeIssuerResponsesCountAsAnOutage(t *testing.T) {
 		},
 		"server error": func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "x", http.StatusInternalServerError) },
 	} {
-		auth := mustNew(t, newConfig(issuerURL, handlerTransport(handler)))
+		auth := mustNewAuthenticator(t, newConfig(issuerURL, handlerTransport(handler)))
 		_, err := auth.Identify(t.Context(), idp.adminToken(nil))
-		if errorCode(err) != unavailable || len(err.Error()) > 1000 {
-			t.Errorf("%s: error = %.1100v, want a short one with code %s", name, err, unavailable)
+		if errorCode(err) != codeUnavailable || len(err.Error()) > 1000 {
+			t.Errorf("%s: error = %.1100v, want a short one with code %s", name, err, codeUnavailable)
 		}
 	}
 }

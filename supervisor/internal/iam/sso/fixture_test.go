@@ -24,25 +24,25 @@ import (
 )
 
 const (
-	issuerURL     = "https://login.bank.example/realms/staff"
-	adminAudience = "cli"
-	dataAudience  = "api"
+	issuerURL         = "https://login.bank.example/realms/staff"
+	adminAudience     = "cli"
+	dataPlaneAudience = "api"
 )
 
 // Results of errorCode.
 const (
-	accepted    bulkhead.Code = ""
-	invalid                   = bulkhead.CodeInvalidToken
-	unavailable               = bulkhead.CodeIdentityProviderUnavailable
+	codeAccepted    bulkhead.Code = ""
+	codeInvalid                   = bulkhead.CodeInvalidToken
+	codeUnavailable               = bulkhead.CodeIdentityProviderUnavailable
 )
 
-type object = map[string]any
+type jsonObject = map[string]any
 
-func inGroups(groups ...string) object { return object{"groups": groups} }
+func groupClaims(groups ...string) jsonObject { return jsonObject{"groups": groups} }
 
 func errorCode(err error) bulkhead.Code {
 	if err == nil {
-		return accepted
+		return codeAccepted
 	}
 	return bulkhead.AsError(err).Code
 }
@@ -52,7 +52,7 @@ func issuerConfig(url string) configs.Issuer {
 	return configs.Issuer{
 		Issuer:     url,
 		ClientID:   adminAudience,
-		Audiences:  configs.Audiences{Admin: []string{adminAudience, "console"}, Data: []string{dataAudience}},
+		Audiences:  configs.Audiences{Admin: []string{adminAudience, "console"}, Data: []string{dataPlaneAudience}},
 		Algorithms: []string{"RS256", "ES256", "EdDSA"},
 		Claims:     configs.Claims{Email: "email", Groups: "groups", Tenant: "tenant"},
 		Roles: []configs.RoleRule{
@@ -85,7 +85,7 @@ func newConfig(url string, transport http.RoundTripper) Config {
 	}
 }
 
-func mustNew(tb testing.TB, cfg Config) *Authenticator {
+func mustNewAuthenticator(tb testing.TB, cfg Config) *Authenticator {
 	tb.Helper()
 	auth, err := New(cfg)
 	requireNoError(tb, err)
@@ -102,9 +102,9 @@ func checkToken(t *testing.T, auth *Authenticator, description, token string, wa
 
 // testKey is a private key with its ID and algorithm.
 type testKey struct {
-	id        string
-	algorithm string
-	private   crypto.Signer
+	id         string
+	algorithm  string
+	privateKey crypto.Signer
 }
 
 // newKey generates a key with a random ID for RS256, ES256, ES384 or EdDSA. RSA keys are slow to generate.
@@ -114,13 +114,13 @@ func newKey(tb testing.TB, algorithm string) testKey {
 	var err error
 	switch algorithm {
 	case "ES256":
-		key.private, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+		key.privateKey, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	case "ES384":
-		key.private, err = ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
+		key.privateKey, err = ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
 	case "EdDSA":
-		_, key.private, err = ed25519.GenerateKey(rand.Reader)
+		_, key.privateKey, err = ed25519.GenerateKey(rand.Reader)
 	default:
-		key.private, err = rsa.GenerateKey(rand.Reader, 2048)
+		key.privateKey, err = rsa.GenerateKey(rand.Reader, 2048)
 	}
 	requireNoError(tb, err)
 	return key
@@ -132,11 +132,11 @@ func (k testKey) withID(id string) testKey {
 }
 
 func (k testKey) jwk(use string) jose.JSONWebKey {
-	return jose.JSONWebKey{Key: k.private.Public(), KeyID: k.id, Use: use}
+	return jose.JSONWebKey{Key: k.privateKey.Public(), KeyID: k.id, Use: use}
 }
 
 // sign returns a token with the given claims. The fields of header are added to its header.
-func (k testKey) sign(tb testing.TB, header, claims object) string {
+func (k testKey) sign(tb testing.TB, header, claims jsonObject) string {
 	tb.Helper()
 	options := new(jose.SignerOptions)
 	if k.id != "" {
@@ -145,7 +145,7 @@ func (k testKey) sign(tb testing.TB, header, claims object) string {
 	for name, value := range header {
 		options.WithHeader(jose.HeaderKey(name), value)
 	}
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.SignatureAlgorithm(k.algorithm), Key: k.private}, options)
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.SignatureAlgorithm(k.algorithm), Key: k.privateKey}, options)
 	requireNoError(tb, err)
 	signed, err := signer.Sign(toJSON(tb, claims))
 	requireNoError(tb, err)
@@ -161,10 +161,10 @@ type fakeIssuer struct {
 	url string
 	key testKey // signs tokens; used only by the test's goroutine
 
-	mu        sync.Mutex
-	published []testKey
-	down      bool
-	fetches   int // requests for the key set
+	mu               sync.Mutex
+	publishedKeys    []testKey
+	isDown           bool
+	keySetFetchCount int // requests for the key set
 }
 
 // newFakeIssuer returns an issuer at issuerURL with one ES256 key.
@@ -178,7 +178,7 @@ func newFakeIssuer(tb testing.TB) *fakeIssuer {
 // newAuthenticator returns an Authenticator that trusts only idp.
 func (idp *fakeIssuer) newAuthenticator() *Authenticator {
 	idp.tb.Helper()
-	return mustNew(idp.tb, newConfig(idp.url, idp))
+	return mustNewAuthenticator(idp.tb, newConfig(idp.url, idp))
 }
 
 // rotate makes key the signing key and withdraws all others.
@@ -186,35 +186,35 @@ func (idp *fakeIssuer) rotate(key testKey) {
 	idp.mu.Lock()
 	defer idp.mu.Unlock()
 	idp.key = key
-	idp.published = []testKey{key}
+	idp.publishedKeys = []testKey{key}
 }
 
 // publish adds a key to the key set without signing with it.
 func (idp *fakeIssuer) publish(key testKey) {
 	idp.mu.Lock()
 	defer idp.mu.Unlock()
-	idp.published = append(idp.published, key)
+	idp.publishedKeys = append(idp.publishedKeys, key)
 }
 
 func (idp *fakeIssuer) setDown(down bool) {
 	idp.mu.Lock()
 	defer idp.mu.Unlock()
-	idp.down = down
+	idp.isDown = down
 }
 
 // takeFetchCount returns the number of requests for the key set since the last call.
 func (idp *fakeIssuer) takeFetchCount() int {
 	idp.mu.Lock()
 	defer idp.mu.Unlock()
-	n := idp.fetches
-	idp.fetches = 0
+	n := idp.keySetFetchCount
+	idp.keySetFetchCount = 0
 	return n
 }
 
 // claims returns claims that are valid for an hour, modified by overrides. A nil value removes a claim.
-func (idp *fakeIssuer) claims(audience string, overrides object) object {
+func (idp *fakeIssuer) claims(audience string, overrides jsonObject) jsonObject {
 	now := time.Now()
-	claims := object{
+	claims := jsonObject{
 		"iss": idp.url, "sub": "u-1", "aud": audience, "iat": now.Unix(), "exp": now.Add(time.Hour).Unix(),
 		"email": "ann@bank.example", "email_verified": true,
 	}
@@ -223,17 +223,17 @@ func (idp *fakeIssuer) claims(audience string, overrides object) object {
 	return claims
 }
 
-func (idp *fakeIssuer) adminToken(overrides object) string {
+func (idp *fakeIssuer) adminToken(overrides jsonObject) string {
 	return idp.key.sign(idp.tb, nil, idp.claims(adminAudience, overrides))
 }
 
-func (idp *fakeIssuer) dataToken(overrides object) string {
-	return idp.key.sign(idp.tb, nil, idp.claims(dataAudience, overrides))
+func (idp *fakeIssuer) dataPlaneToken(overrides jsonObject) string {
+	return idp.key.sign(idp.tb, nil, idp.claims(dataPlaneAudience, overrides))
 }
 
 func (idp *fakeIssuer) RoundTrip(req *http.Request) (*http.Response, error) {
 	idp.mu.Lock()
-	down := idp.down
+	down := idp.isDown
 	idp.mu.Unlock()
 	if down {
 		return nil, errors.New("connection refused")
@@ -249,9 +249,9 @@ func (idp *fakeIssuer) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	case strings.HasSuffix(req.URL.Path, "/.well-known/openid-configuration"):
 		fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%q}`, idp.url, idp.url+"/keys")
 	case strings.HasSuffix(req.URL.Path, "/keys"):
-		idp.fetches++
+		idp.keySetFetchCount++
 		var set jose.JSONWebKeySet
-		for _, key := range idp.published {
+		for _, key := range idp.publishedKeys {
 			set.Keys = append(set.Keys, key.jwk("sig"))
 		}
 		json.NewEncoder(w).Encode(set)

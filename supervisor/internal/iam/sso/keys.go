@@ -26,7 +26,7 @@ const (
 type signingKey struct {
 	id         string
 	algorithm  string // empty if the key may be used with any algorithm for its type
-	public     crypto.PublicKey
+	publicKey  crypto.PublicKey
 	thumbprint string // see RFC 7638
 }
 
@@ -66,7 +66,7 @@ func parseSigningKey(entry json.RawMessage) (signingKey, bool) {
 	if err != nil {
 		return signingKey{}, false
 	}
-	return signingKey{id: jwk.KeyID, algorithm: jwk.Algorithm, public: jwk.Key, thumbprint: string(thumbprint)}, true
+	return signingKey{id: jwk.KeyID, algorithm: jwk.Algorithm, publicKey: jwk.Key, thumbprint: string(thumbprint)}, true
 }
 
 // isAcceptableKey reports whether a public key has a supported type and size.
@@ -86,7 +86,7 @@ func (k *signingKey) supports(algorithm string) bool {
 	if k.algorithm != "" && k.algorithm != algorithm {
 		return false
 	}
-	switch public := k.public.(type) {
+	switch public := k.publicKey.(type) {
 	case *rsa.PublicKey:
 		return slices.Contains([]string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"}, algorithm)
 	case *ecdsa.PublicKey:

@@ -12,11 +12,11 @@ import (
 const (
 	fetchTimeout = 5 * time.Second
 
-	// Keys are fetched in the background every refreshInterval. After a failure, the delay starts at
+	// Keys are fetched in the background every keyRefreshInterval. After a failure, the delay starts at
 	// minRetryDelay and doubles up to maxRetryDelay.
-	refreshInterval = 5 * time.Minute
-	minRetryDelay   = time.Second
-	maxRetryDelay   = time.Minute
+	keyRefreshInterval = 5 * time.Minute
+	minRetryDelay      = time.Second
+	maxRetryDelay      = time.Minute
 
 	// Tokens with unknown keys can trigger onDemandFetchBurst fetches at once, and then one more in each
 	// onDemandFetchInterval.
@@ -61,7 +61,7 @@ func (iss *issuer) candidateKeys(header tokenHeader) keyCandidates {
 	for _, key := range iss.keys {
 		matchesID := header.KeyID == "" || key.id == header.KeyID
 		if matchesID && key.supports(header.Algorithm) {
-			candidates.keys = append(candidates.keys, key.public)
+			candidates.keys = append(candidates.keys, key.publicKey)
 		}
 	}
 	return candidates
@@ -168,7 +168,7 @@ func (iss *issuer) runRefresher(ctx context.Context) {
 			return
 		}
 
-		delay := refreshInterval
+		delay := keyRefreshInterval
 		if err != nil {
 			if retryDelay == 0 {
 				iss.log.Warn("identity provider is unreachable; tokens with known keys are still accepted", zap.Error(err))

@@ -51,11 +51,11 @@ func TestKeyRotationTakesEffectWithTheFirstNewToken(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
 		oldToken := idp.adminToken(nil)
-		checkToken(t, auth, "old key", oldToken, accepted)
+		checkToken(t, auth, "old key", oldToken, codeAccepted)
 
 		idp.rotate(newKey(t, "EdDSA"))
-		checkToken(t, auth, "new key", idp.adminToken(nil), accepted)
-		checkToken(t, auth, "cached token of the withdrawn key", oldToken, invalid)
+		checkToken(t, auth, "new key", idp.adminToken(nil), codeAccepted)
+		checkToken(t, auth, "cached token of the withdrawn key", oldToken, codeInvalid)
 	})
 }
 
@@ -64,15 +64,15 @@ func TestKeyCanBeReplacedUnderTheSameID(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
 		oldToken := idp.adminToken(nil)
-		checkToken(t, auth, "old key", oldToken, accepted)
+		checkToken(t, auth, "old key", oldToken, codeAccepted)
 
 		idp.rotate(newKey(t, "ES256").withID(idp.key.id))
-		checkToken(t, auth, "new key", idp.adminToken(nil), accepted)
-		checkToken(t, auth, "cached token of the replaced key", oldToken, invalid)
+		checkToken(t, auth, "new key", idp.adminToken(nil), codeAccepted)
+		checkToken(t, auth, "cached token of the replaced key", oldToken, codeInvalid)
 
 		idp.takeFetchCount()
 		for i := range 100 {
-			checkToken(t, auth, "forged token", flipSignatureBit(t, idp.adminToken(object{"jti": i})), invalid)
+			checkToken(t, auth, "forged token", flipSignatureBit(t, idp.adminToken(jsonObject{"jti": i})), codeInvalid)
 		}
 		checkFetches(t, idp, "forged tokens with a known key ID", 1)
 	})
@@ -84,12 +84,12 @@ func TestBackgroundRefreshNoticesAWithdrawnKey(t *testing.T) {
 		auth := startAuthenticator(t, idp)
 		token := idp.adminToken(nil)
 		idp.publish(newKey(t, "ES256"))
-		time.Sleep(2 * refreshInterval)
-		checkToken(t, auth, "after another key was added", token, accepted)
+		time.Sleep(2 * keyRefreshInterval)
+		checkToken(t, auth, "after another key was added", token, codeAccepted)
 
 		idp.rotate(newKey(t, "ES256"))
-		time.Sleep(refreshInterval + time.Second)
-		checkToken(t, auth, "after the key was withdrawn", token, invalid)
+		time.Sleep(keyRefreshInterval + time.Second)
+		checkToken(t, auth, "after the key was withdrawn", token, codeInvalid)
 	})
 }
 
@@ -100,18 +100,18 @@ func TestIssuerThatIsDownAtStartCauses503UntilItRecovers(t *testing.T) {
 		auth := startAuthenticator(t, idp)
 		for range 20 { // more than the rate limit allows
 			_, err := auth.Identify(t.Context(), idp.adminToken(nil))
-			if coded := bulkhead.AsError(err); errorCode(err) != unavailable || coded.Status() != 503 || coded.RetryAfter <= 0 {
+			if coded := bulkhead.AsError(err); errorCode(err) != codeUnavailable || coded.Status() != 503 || coded.RetryAfter <= 0 {
 				t.Fatalf("error on the admin API = %v, want a retryable 503", err)
 			}
-			if _, err := auth.IdentifyUser(t.Context(), idp.dataToken(nil)); errorCode(err) != unavailable {
-				t.Fatalf("error on the data plane = %v, want code %s", err, unavailable)
+			if _, err := auth.IdentifyUser(t.Context(), idp.dataPlaneToken(nil)); errorCode(err) != codeUnavailable {
+				t.Fatalf("error on the data plane = %v, want code %s", err, codeUnavailable)
 			}
 		}
-		checkToken(t, auth, "unsigned token", unsignedToken(t, "none", idp.claims(adminAudience, nil)), invalid)
+		checkToken(t, auth, "unsigned token", unsignedToken(t, "none", idp.claims(adminAudience, nil)), codeInvalid)
 
 		idp.setDown(false)
 		time.Sleep(maxRetryDelay)
-		checkToken(t, auth, "after the recovery", idp.adminToken(nil), accepted)
+		checkToken(t, auth, "after the recovery", idp.adminToken(nil), codeAccepted)
 	})
 }
 
@@ -120,17 +120,17 @@ func TestKnownKeysKeepWorkingWhileTheIssuerIsDown(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
 		cached := idp.adminToken(nil)
-		checkToken(t, auth, "before the outage", cached, accepted)
+		checkToken(t, auth, "before the outage", cached, codeAccepted)
 
 		idp.setDown(true)
-		time.Sleep(3 * refreshInterval)
-		checkToken(t, auth, "cached token", cached, accepted)
-		checkToken(t, auth, "new token of a known key", idp.adminToken(nil), accepted)
-		checkToken(t, auth, "unknown key", newKey(t, "ES256").sign(t, nil, idp.claims(adminAudience, nil)), unavailable)
-		checkToken(t, auth, "wrong signature of a known key", flipSignatureBit(t, idp.adminToken(nil)), invalid)
+		time.Sleep(3 * keyRefreshInterval)
+		checkToken(t, auth, "cached token", cached, codeAccepted)
+		checkToken(t, auth, "new token of a known key", idp.adminToken(nil), codeAccepted)
+		checkToken(t, auth, "unknown key", newKey(t, "ES256").sign(t, nil, idp.claims(adminAudience, nil)), codeUnavailable)
+		checkToken(t, auth, "wrong signature of a known key", flipSignatureBit(t, idp.adminToken(nil)), codeInvalid)
 
 		time.Sleep(time.Hour)
-		checkToken(t, auth, "expired token", cached, invalid)
+		checkToken(t, auth, "expired token", cached, codeInvalid)
 	})
 }
 
@@ -147,7 +147,7 @@ func TestUnknownKeysCauseOnlyALimitedRateOfFetches(t *testing.T) {
 
 		idp.takeFetchCount()
 		for range 100 {
-			if got := sendForged(-1); got != invalid {
+			if got := sendForged(-1); got != codeInvalid {
 				t.Fatalf("repeated unknown key: code %q", got)
 			}
 		}
@@ -156,18 +156,18 @@ func TestUnknownKeysCauseOnlyALimitedRateOfFetches(t *testing.T) {
 		results := map[bulkhead.Code]int{}
 		for i := range 100 {
 			results[sendForged(i)]++
-			checkToken(t, auth, "known key during the flood", idp.adminToken(object{"jti": i}), accepted)
+			checkToken(t, auth, "known key during the flood", idp.adminToken(jsonObject{"jti": i}), codeAccepted)
 		}
 		checkFetches(t, idp, "100 unknown keys", onDemandFetchBurst)
-		if results[invalid] == 0 || results[invalid]+results[unavailable] != 100 {
+		if results[codeInvalid] == 0 || results[codeInvalid]+results[codeUnavailable] != 100 {
 			t.Errorf("results of the forged tokens = %v", results)
 		}
 
 		// A real new key must not be reported as invalid merely because the limit is exhausted.
 		idp.rotate(newKey(t, "ES256"))
-		checkToken(t, auth, "new key while fetches are limited", idp.adminToken(nil), unavailable)
+		checkToken(t, auth, "new key while fetches are limited", idp.adminToken(nil), codeUnavailable)
 		time.Sleep(onDemandFetchInterval)
-		checkToken(t, auth, "new key after the interval", idp.adminToken(nil), accepted)
+		checkToken(t, auth, "new key after the interval", idp.adminToken(nil), codeAccepted)
 
 		idp.takeFetchCount()
 		for i := range 600 {
@@ -182,12 +182,12 @@ func TestConcurrentRequestsShareOneFetchEvenIfSomeAreCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		release := make(chan struct{})
-		auth := mustNew(t, newConfig(issuerURL, blockedTransport(idp, release)))
+		auth := mustNewAuthenticator(t, newConfig(issuerURL, blockedTransport(idp, release)))
 		cancelable, cancel := context.WithCancel(t.Context())
 
 		var wg sync.WaitGroup
 		for i := range 50 {
-			token := idp.adminToken(object{"jti": i})
+			token := idp.adminToken(jsonObject{"jti": i})
 			ctx := t.Context()
 			if i%2 == 0 {
 				ctx = cancelable
@@ -213,9 +213,9 @@ func TestConcurrentRequestsShareOneFetchEvenIfSomeAreCanceled(t *testing.T) {
 func TestFetchFromAHangingIssuerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
-		auth := mustNew(t, newConfig(issuerURL, blockedTransport(idp, nil)))
+		auth := mustNewAuthenticator(t, newConfig(issuerURL, blockedTransport(idp, nil)))
 		start := time.Now()
-		checkToken(t, auth, "hanging issuer", idp.adminToken(nil), unavailable)
+		checkToken(t, auth, "hanging issuer", idp.adminToken(nil), codeUnavailable)
 		if elapsed := time.Since(start); elapsed != fetchTimeout {
 			t.Errorf("the request took %s, want %s", elapsed, fetchTimeout)
 		}
@@ -226,12 +226,12 @@ func TestCachedTokenExpiresOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
-		token := idp.adminToken(object{"exp": time.Now().Unix()})
-		checkToken(t, auth, "at exp", token, accepted)
+		token := idp.adminToken(jsonObject{"exp": time.Now().Unix()})
+		checkToken(t, auth, "at exp", token, codeAccepted)
 		time.Sleep(maxClockSkew - time.Second)
-		checkToken(t, auth, "just within the clock skew", token, accepted)
+		checkToken(t, auth, "just within the clock skew", token, codeAccepted)
 		time.Sleep(time.Second)
-		checkToken(t, auth, "after the clock skew", token, invalid)
+		checkToken(t, auth, "after the clock skew", token, codeInvalid)
 	})
 }
 
@@ -242,31 +242,31 @@ func TestIssuersAreIndependent(t *testing.T) {
 	byHost := map[string]*fakeIssuer{"a.example": a, "b.example": b}
 	cfg := newConfig(a.url, roundTripFunc(func(req *http.Request) (*http.Response, error) { return byHost[req.URL.Host].RoundTrip(req) }))
 	cfg.Issuers = append(cfg.Issuers, issuerConfig(b.url))
-	auth := mustNew(t, cfg)
+	auth := mustNewAuthenticator(t, cfg)
 
 	if principal, err := auth.Identify(t.Context(), a.adminToken(nil)); err != nil || principal.Issuer != a.url {
 		t.Fatalf("Identify = %+v, %v; want a principal of %s", principal, err, a.url)
 	}
-	userOfA, err := auth.IdentifyUser(t.Context(), a.dataToken(inGroups("acme-dev")))
+	userOfA, err := auth.IdentifyUser(t.Context(), a.dataPlaneToken(groupClaims("acme-dev")))
 	requireNoError(t, err)
-	userOfB, err := auth.IdentifyUser(t.Context(), b.dataToken(inGroups("acme-dev")))
+	userOfB, err := auth.IdentifyUser(t.Context(), b.dataPlaneToken(groupClaims("acme-dev")))
 	requireNoError(t, err)
 	if userOfA.ID == userOfB.ID {
 		t.Errorf("the same subject has the ID %s at both issuers", userOfA.ID)
 	}
 
-	checkToken(t, auth, "claims of a with the key of b", b.key.sign(t, nil, a.claims(adminAudience, nil)), invalid)
+	checkToken(t, auth, "claims of a with the key of b", b.key.sign(t, nil, a.claims(adminAudience, nil)), codeInvalid)
 	a.setDown(true)
-	checkToken(t, auth, "token of b while a is down", b.adminToken(nil), accepted)
+	checkToken(t, auth, "token of b while a is down", b.adminToken(nil), codeAccepted)
 }
 
-func TestAgeOfKeysIsExported(t *testing.T) {
+func TestAgeOfIssuerKeysIsExportedAsAMetric(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		registry := prometheus.NewRegistry()
 		cfg := newConfig(issuerURL, idp)
 		cfg.Metrics = registry
-		auth := mustNew(t, cfg)
+		auth := mustNewAuthenticator(t, cfg)
 		checkAge := func(want float64) {
 			t.Helper()
 			families, err := registry.Gather()
@@ -279,7 +279,7 @@ func TestAgeOfKeysIsExported(t *testing.T) {
 		}
 
 		checkAge(-1)
-		checkToken(t, auth, "first token", idp.adminToken(nil), accepted)
+		checkToken(t, auth, "first token", idp.adminToken(nil), codeAccepted)
 		time.Sleep(time.Minute)
 		checkAge(60)
 	})

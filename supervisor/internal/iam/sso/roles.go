@@ -73,8 +73,8 @@ func (id *identity) isValid(now time.Time) bool {
 	return now.Before(id.expiresAt) && id.keyGeneration == id.issuer.keyGeneration.Load()
 }
 
-// receiptName returns a nonempty, printable name of the user for receipts.
-func (id *identity) receiptName() string {
+// nameForReceipts returns a nonempty, printable name of the user for receipts.
+func (id *identity) nameForReceipts() string {
 	if id.email != "" {
 		return id.email
 	}

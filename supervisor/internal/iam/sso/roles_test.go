@@ -22,18 +22,18 @@ func TestClaimsDeterminePlatformRoles(t *testing.T) {
 	auth := idp.newAuthenticator()
 	tests := []struct {
 		name   string
-		claims object
+		claims jsonObject
 		want   []access.Role
 	}{
 		{"no groups", nil, nil},
-		{"similar groups", inGroups("admins2", "Admins", "admin", ""), nil},
-		{"one group", inGroups("admins"), []access.Role{access.PlatformAdmin}},
-		{"group as a string", object{"groups": "admins"}, []access.Role{access.PlatformAdmin}},
-		{"several groups", inGroups("auditors", "admins", "admins"), []access.Role{access.PlatformAdmin, access.Auditor}},
-		{"groups joined in a string", object{"groups": "x admins,admins"}, nil},
-		{"groups as an object", object{"groups": object{"admins": true}}, nil},
-		{"nested groups", object{"groups": []any{[]string{"admins"}, 7, nil}}, nil},
-		{"role name in other claims", object{"roles": []string{"platform-admin"}, "role": "platform-admin"}, nil},
+		{"similar groups", groupClaims("admins2", "Admins", "admin", ""), nil},
+		{"one group", groupClaims("admins"), []access.Role{access.PlatformAdmin}},
+		{"group as a string", jsonObject{"groups": "admins"}, []access.Role{access.PlatformAdmin}},
+		{"several groups", groupClaims("auditors", "admins", "admins"), []access.Role{access.PlatformAdmin, access.Auditor}},
+		{"groups joined in a string", jsonObject{"groups": "x admins,admins"}, nil},
+		{"groups as an object", jsonObject{"groups": jsonObject{"admins": true}}, nil},
+		{"nested groups", jsonObject{"groups": []any{[]string{"admins"}, 7, nil}}, nil},
+		{"role name in other claims", jsonObject{"roles": []string{"platform-admin"}, "role": "platform-admin"}, nil},
 	}
 	for _, tt := range tests {
 		p, err := auth.Identify(t.Context(), idp.adminToken(tt.claims))
@@ -50,34 +50,34 @@ func TestClaimsDetermineTenantRoles(t *testing.T) {
 	for range 199 {
 		manyGroups = append(manyGroups, "8c9f1a52-7e4b-4c1d-9a3e-"+rand.Text()[:12])
 	}
-	employeeOf := func(tenant any) object { return object{"employee": true, "tenant": tenant} }
+	employeeOf := func(tenant any) jsonObject { return jsonObject{"employee": true, "tenant": tenant} }
 
 	tests := []struct {
 		name   string
-		claims object
+		claims jsonObject
 		want   tenantRoles
 	}{
-		{"first rule wins", inGroups("acme-dev", "acme-leads"), tenantRoles{"acme": access.Owner}},
-		{"first rule wins even if weaker", inGroups("acme-leads", "acme-audit"), tenantRoles{"acme": access.Auditor}},
-		{"200 groups", inGroups(manyGroups...), tenantRoles{"acme": access.PowerUser}},
-		{"missing tenant", inGroups("initech-dev"), nil},
+		{"first rule wins", groupClaims("acme-dev", "acme-leads"), tenantRoles{"acme": access.Owner}},
+		{"first rule wins even if weaker", groupClaims("acme-leads", "acme-audit"), tenantRoles{"acme": access.Auditor}},
+		{"200 groups", groupClaims(manyGroups...), tenantRoles{"acme": access.PowerUser}},
+		{"missing tenant", groupClaims("initech-dev"), nil},
 
 		{"tenant claim", employeeOf("globex"), tenantRoles{"globex": access.User}},
 		{"tenant claim as a list", employeeOf([]string{"globex", "initech", "acme"}), tenantRoles{"globex": access.User, "acme": access.User}},
 		{"tenant claim in uppercase", employeeOf("GLOBEX"), nil},
-		{"tenant claim without a matching rule", object{"tenant": "globex"}, nil},
-		{"boolean as a string", object{"employee": "true", "tenant": "globex"}, tenantRoles{"globex": access.User}},
-		{"other claim value", object{"employee": "yes", "tenant": "globex"}, nil},
-		{"tenant claim and group", object{"employee": true, "tenant": "acme", "groups": "acme-dev"}, tenantRoles{"acme": access.PowerUser}},
-		{"tenant claim keeps other roles", object{"tenant": "globex", "groups": "acme-dev"}, tenantRoles{"acme": access.PowerUser}},
+		{"tenant claim without a matching rule", jsonObject{"tenant": "globex"}, nil},
+		{"boolean as a string", jsonObject{"employee": "true", "tenant": "globex"}, tenantRoles{"globex": access.User}},
+		{"other claim value", jsonObject{"employee": "yes", "tenant": "globex"}, nil},
+		{"tenant claim and group", jsonObject{"employee": true, "tenant": "acme", "groups": "acme-dev"}, tenantRoles{"acme": access.PowerUser}},
+		{"tenant claim keeps other roles", jsonObject{"tenant": "globex", "groups": "acme-dev"}, tenantRoles{"acme": access.PowerUser}},
 
-		{"nested claim", object{"realm_access": object{"roles": []string{"x", "lead"}}}, tenantRoles{"globex": access.Owner}},
-		{"nested claim is not an object", object{"realm_access": "lead"}, nil},
-		{"dot in the claim's name", object{"https://bank.example/roles": "check"}, tenantRoles{"globex": access.Auditor}},
+		{"nested claim", jsonObject{"realm_access": jsonObject{"roles": []string{"x", "lead"}}}, tenantRoles{"globex": access.Owner}},
+		{"nested claim is not an object", jsonObject{"realm_access": "lead"}, nil},
+		{"dot in the claim's name", jsonObject{"https://bank.example/roles": "check"}, tenantRoles{"globex": access.Auditor}},
 
-		{"tenant's owner", object{"email": "lead@bank.example"}, tenantRoles{"acme": access.Owner}},
-		{"ownership precedes rules", object{"email": "lead@bank.example", "groups": "acme-dev"}, tenantRoles{"acme": access.Owner}},
-		{"owner's address is unverified", object{"email": "lead@bank.example", "email_verified": false}, nil},
+		{"tenant's owner", jsonObject{"email": "lead@bank.example"}, tenantRoles{"acme": access.Owner}},
+		{"ownership precedes rules", jsonObject{"email": "lead@bank.example", "groups": "acme-dev"}, tenantRoles{"acme": access.Owner}},
+		{"owner's address is unverified", jsonObject{"email": "lead@bank.example", "email_verified": false}, nil},
 	}
 	for _, tt := range tests {
 		p, err := auth.Identify(t.Context(), idp.adminToken(tt.claims))
@@ -92,24 +92,24 @@ func TestClaimsDetermineTheRequestScope(t *testing.T) {
 	auth := idp.newAuthenticator()
 	tests := []struct {
 		name   string
-		claims object
+		claims jsonObject
 		want   string // TENANT/PROJECT/ENV/ACCOUNT, or empty if the user may not send requests
 	}{
 		{"no role", nil, ""},
-		{"platform administrator", inGroups("admins"), ""},
-		{"platform auditor", inGroups("auditors"), ""},
-		{"tenant auditor", inGroups("acme-audit"), ""},
-		{"scope for a group", inGroups("acme-leads"), "acme/lab/prod/leads"},
-		{"scope for a tenant", inGroups("acme-dev"), "acme/lab/test/staff"},
-		{"scope for the tenant claim", object{"employee": true, "tenant": "globex"}, "globex/desk/sandbox/staff"},
-		{"claim names a missing tenant", object{"employee": true, "tenant": "initech"}, ""},
-		{"claim names the group's tenant", object{"groups": "acme-dev", "tenant": "acme"}, "acme/lab/test/staff"},
-		{"claim overrides the group", object{"groups": "acme-dev", "employee": true, "tenant": "globex"}, "globex/desk/sandbox/staff"},
-		{"claim names a tenant without a role", object{"groups": "acme-dev", "tenant": "globex"}, ""},
-		{"claim is not a name", object{"groups": "acme-dev", "tenant": object{"id": "acme"}}, ""},
+		{"platform administrator", groupClaims("admins"), ""},
+		{"platform auditor", groupClaims("auditors"), ""},
+		{"tenant auditor", groupClaims("acme-audit"), ""},
+		{"scope for a group", groupClaims("acme-leads"), "acme/lab/prod/leads"},
+		{"scope for a tenant", groupClaims("acme-dev"), "acme/lab/test/staff"},
+		{"scope for the tenant claim", jsonObject{"employee": true, "tenant": "globex"}, "globex/desk/sandbox/staff"},
+		{"claim names a missing tenant", jsonObject{"employee": true, "tenant": "initech"}, ""},
+		{"claim names the group's tenant", jsonObject{"groups": "acme-dev", "tenant": "acme"}, "acme/lab/test/staff"},
+		{"claim overrides the group", jsonObject{"groups": "acme-dev", "employee": true, "tenant": "globex"}, "globex/desk/sandbox/staff"},
+		{"claim names a tenant without a role", jsonObject{"groups": "acme-dev", "tenant": "globex"}, ""},
+		{"claim is not a name", jsonObject{"groups": "acme-dev", "tenant": jsonObject{"id": "acme"}}, ""},
 	}
 	for _, tt := range tests {
-		user, err := auth.IdentifyUser(t.Context(), idp.dataToken(tt.claims))
+		user, err := auth.IdentifyUser(t.Context(), idp.dataPlaneToken(tt.claims))
 		if tt.want == "" {
 			if errorCode(err) != bulkhead.CodeMemberNotAllowed || bulkhead.AsError(err).Status() != 403 {
 				t.Errorf("%s: IdentifyUser = %+v, %v; want status 403", tt.name, user, err)
@@ -127,8 +127,8 @@ func TestCachedTokenFollowsTheCreationAndDeletionOfTenants(t *testing.T) {
 	var owner string // empty while the tenants do not exist
 	cfg := newConfig(issuerURL, idp)
 	cfg.Owner = func(bulkhead.TenantID) string { return owner }
-	auth := mustNew(t, cfg)
-	adminToken, dataToken := idp.adminToken(inGroups("acme-dev")), idp.dataToken(inGroups("acme-dev"))
+	auth := mustNewAuthenticator(t, cfg)
+	adminToken, dataToken := idp.adminToken(groupClaims("acme-dev")), idp.dataPlaneToken(groupClaims("acme-dev"))
 
 	for _, owner = range []string{"lead@bank.example", "", "lead@bank.example"} {
 		exists := owner != ""
@@ -145,16 +145,16 @@ func TestCachedTokenFollowsTheCreationAndDeletionOfTenants(t *testing.T) {
 func TestOmittedGroupsAreReported(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
-	distributed := func(claim string) object {
-		return object{"_claim_names": object{claim: "src1"}, "_claim_sources": object{"src1": object{"endpoint": "https://graph.example/u-1"}}}
+	distributed := func(claim string) jsonObject {
+		return jsonObject{"_claim_names": jsonObject{claim: "src1"}, "_claim_sources": jsonObject{"src1": jsonObject{"endpoint": "https://graph.example/u-1"}}}
 	}
 	tests := []struct {
 		name   string
-		claims object
+		claims jsonObject
 		want   bool
 	}{
 		{"distributed groups claim", distributed("groups"), true},
-		{"hasgroups claim", object{"hasgroups": true}, true},
+		{"hasgroups claim", jsonObject{"hasgroups": true}, true},
 		{"another distributed claim", distributed("address"), false},
 	}
 	for _, tt := range tests {
@@ -162,7 +162,7 @@ func TestOmittedGroupsAreReported(t *testing.T) {
 		if err != nil || p.GroupsOmitted != tt.want || len(p.Tenants) != 0 {
 			t.Errorf("%s: Identify = %+v, %v", tt.name, p, err)
 		}
-		_, err = auth.IdentifyUser(t.Context(), idp.dataToken(tt.claims))
+		_, err = auth.IdentifyUser(t.Context(), idp.dataPlaneToken(tt.claims))
 		if hasHint := strings.Contains(fmt.Sprint(err), access.GroupsOmittedHint); hasHint != tt.want {
 			t.Errorf("%s: error on the data plane = %v", tt.name, err)
 		}
@@ -175,26 +175,26 @@ func TestOnlyVerifiedAndPrintableEmailAddressesAreUsed(t *testing.T) {
 	auth := idp.newAuthenticator()
 	tests := []struct {
 		name        string
-		claims      object
+		claims      jsonObject
 		email       string
 		receiptName string // empty if receipts must use the user's ID
 	}{
-		{"verified", object{}, ann, ann},
-		{"verification not stated", object{"email_verified": nil}, ann, ann},
-		{"verified as a string", object{"email_verified": "true"}, ann, ann},
-		{"uppercase", object{"email": "Ann@Bank.Example"}, ann, ann},
-		{"unverified", object{"email_verified": false}, "", "u-1"},
-		{"unverified as a string", object{"email_verified": "false"}, "", "u-1"},
-		{"verified as a number", object{"email_verified": 1}, "", "u-1"},
-		{"missing", object{"email": nil}, "", "u-1"},
-		{"list", object{"email": []string{ann}}, "", "u-1"},
-		{"no domain", object{"email": "ann"}, "", "u-1"},
-		{"two addresses", object{"email": ann + ",bob@bank.example"}, "", "u-1"},
-		{"line break", object{"email": ann + "\r\nx-bulkhead-user: bob"}, "", "u-1"},
-		{"space", object{"email": "ann @bank.example"}, "", "u-1"},
-		{"Cyrillic letter", object{"email": "аnn@bank.example"}, "", "u-1"},
-		{"line break in the subject", object{"email": nil, "sub": "u\r\n1"}, "", ""},
-		{"non-ASCII subject", object{"email": nil, "sub": "ünser"}, "", ""},
+		{"verified", jsonObject{}, ann, ann},
+		{"verification not stated", jsonObject{"email_verified": nil}, ann, ann},
+		{"verified as a string", jsonObject{"email_verified": "true"}, ann, ann},
+		{"uppercase", jsonObject{"email": "Ann@Bank.Example"}, ann, ann},
+		{"unverified", jsonObject{"email_verified": false}, "", "u-1"},
+		{"unverified as a string", jsonObject{"email_verified": "false"}, "", "u-1"},
+		{"verified as a number", jsonObject{"email_verified": 1}, "", "u-1"},
+		{"missing", jsonObject{"email": nil}, "", "u-1"},
+		{"list", jsonObject{"email": []string{ann}}, "", "u-1"},
+		{"no domain", jsonObject{"email": "ann"}, "", "u-1"},
+		{"two addresses", jsonObject{"email": ann + ",bob@bank.example"}, "", "u-1"},
+		{"line break", jsonObject{"email": ann + "\r\nx-bulkhead-user: bob"}, "", "u-1"},
+		{"space", jsonObject{"email": "ann @bank.example"}, "", "u-1"},
+		{"Cyrillic letter", jsonObject{"email": "аnn@bank.example"}, "", "u-1"},
+		{"line break in the subject", jsonObject{"email": nil, "sub": "u\r\n1"}, "", ""},
+		{"non-ASCII subject", jsonObject{"email": nil, "sub": "ünser"}, "", ""},
 	}
 	for _, tt := range tests {
 		if p, err := auth.Identify(t.Context(), idp.adminToken(tt.claims)); err != nil || p.Email != tt.email {
@@ -202,7 +202,7 @@ func TestOnlyVerifiedAndPrintableEmailAddressesAreUsed(t *testing.T) {
 		}
 
 		tt.claims["groups"] = "acme-dev"
-		user, err := auth.IdentifyUser(t.Context(), idp.dataToken(tt.claims))
+		user, err := auth.IdentifyUser(t.Context(), idp.dataPlaneToken(tt.claims))
 		if want := cmp.Or(tt.receiptName, string(user.ID)); err != nil || user.Owner != want {
 			t.Errorf("%s: name in receipts = %q, %v; want %q", tt.name, user.Owner, err, want)
 		}
