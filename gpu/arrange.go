@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// placementSearch finds placements for several requests at once while moving at most limit existing slices.
+// placementSearch finds placements for several requests at once while moving at most moveLimit existing slices.
 //
 // It is a dynamic program over the GPUs. Slices of the same kind are interchangeable, so a state is
 // only the number of slices of each kind that still need a placement. After each GPU, the search
@@ -29,7 +29,7 @@ type partialPlan struct {
 	previous   *partialPlan
 }
 
-// slot is a placement for a slice of the given kind, which is an index into search.sliceKinds.
+// slot is a placement for a slice of the given kind, which is an index into placementSearch.sliceKinds.
 type slot struct {
 	kindIndex int
 	placement SlicePlacement
@@ -66,7 +66,7 @@ func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 	return Arrangement{}, false
 }
 
-// collectKinds fills s.exclusiveTenants and s.kinds from all requested and existing slices.
+// collectKinds fills s.exclusiveTenants and s.sliceKinds from all requested and existing slices.
 func (s *placementSearch) collectKinds(all []Request) {
 	for _, w := range all {
 		s.exclusiveTenants[w.Tenant] = s.exclusiveTenants[w.Tenant] || w.Exclusive
@@ -87,7 +87,7 @@ func (s *placementSearch) kindOf(w Request) Request {
 	return w
 }
 
-// kindIndex returns the index of w's kind in s.kinds, or -1.
+// kindIndex returns the index of w's kind in s.sliceKinds, or -1.
 func (s *placementSearch) kindIndex(w Request) int { return slices.Index(s.sliceKinds, s.kindOf(w)) }
 
 // changesOn returns the possible changes on one GPU. In each of them some existing slices move

@@ -111,6 +111,7 @@ func (m *Model) checkReferences(c *referenceChecker, from Ref) {
 		c.addProblem(from, "spec.weights", notVisibleMessage("Weights", from.Tenant, m.Weights)+"; see bulkhead weights add")
 	}
 	if c.isVisible(KindProvider, from.Tenant, from.Name) {
-		c.addProblem(from, "metadata.name", "is already the name of a provider of the tenant; hosted models and providers share one namespace")
+		c.addProblem(from, "metadata.name",
+			"is already the name of a provider of the tenant; hosted models and providers share one namespace")
 	}
 }

@@ -51,7 +51,8 @@ func (c *objectChecker) checkPlacement(t *Tenant) {
 	if p.Node != "" {
 		c.checkName("spec.placement.node", p.Node, bulkhead.ValidName, "use the node_id of a node")
 		if t.Tier != "dedicated" {
-			c.addProblem("spec.placement.node", "only a dedicated tenant can be pinned to a node; set tier: dedicated, or use labels instead")
+			c.addProblem("spec.placement.node",
+				"only a dedicated tenant can be pinned to a node; set tier: dedicated, or use labels instead")
 		}
 	}
 	if err := CheckLabels(p.Labels); err != nil {

@@ -81,7 +81,8 @@ func (b *PriceBook) checkConditions(c *objectChecker) {
 		case p.Above < 0:
 			c.addProblem(field+".above", "must not be negative")
 		case p.Tier != "" && !slices.Contains(serviceTiers[:], p.Tier):
-			c.addProblem(field+".tier", fmt.Sprintf("%.40q is not a service tier; use one of %s", p.Tier, strings.Join(serviceTiers[:], ", ")))
+			c.addProblem(field+".tier",
+				fmt.Sprintf("%.40q is not a service tier; use one of %s", p.Tier, strings.Join(serviceTiers[:], ", ")))
 		case j >= 0:
 			c.addProblem(field, fmt.Sprintf("%s/%s is already priced by spec.prices[%d]", p.Provider, p.Model, models[key][j].index))
 		case len(models[key]) == maxPricesPerModel:

@@ -36,7 +36,8 @@ func (t *Tenant) check(c *objectChecker) {
 		c.addProblem("spec.time_zone", fmt.Sprintf("%.40q is not an IANA time zone such as Europe/Berlin", t.TimeZone))
 	}
 	if t.LogContent != "" && t.LogContent != "none" {
-		c.addProblem("spec.log_content", fmt.Sprintf("%.40q belongs in an environment of a Project; a Tenant accepts only none", t.LogContent))
+		c.addProblem("spec.log_content",
+			fmt.Sprintf("%.40q belongs in an environment of a Project; a Tenant accepts only none", t.LogContent))
 	}
 	if t.IdleTimeout != nil {
 		c.checkDuration("spec.idle_timeout", *t.IdleTimeout, 0, maxIdleTimeout)

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sandboxProcess sandboxes the process. It forbids new privileges and sockets and, if the kernel has Landlock,
+// sandboxProcess forbids new privileges and sockets and, if the kernel has Landlock,
 // all files except libraries, /proc, /sys and the driver's device files.
 func sandboxProcess() error {
 	const files = 1<<17 - 1 - ll.AccessFSIoctlDev // all Landlock file rights except ioctl, which the library needs

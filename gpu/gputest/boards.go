@@ -13,7 +13,7 @@ import (
 type profileLayout struct {
 	id, computeSlices          int
 	name                       string // start of the profile's name, before the memory size
-	nameSuffix                 string
+	suffix                     string
 	sizeIndex                  int // index into the board's sizes
 	starts                     []int
 	memorySlices, maxInstances int
@@ -26,7 +26,7 @@ var sevenSliceProfiles = []profileLayout{
 	{id: 2, name: "3g.", sizeIndex: 2, computeSlices: 3, starts: []int{0, 4}, memorySlices: 4, maxInstances: 2},
 	{id: 3, name: "4g.", sizeIndex: 2, computeSlices: 4, starts: []int{0}, memorySlices: 4, maxInstances: 1},
 	{id: 4, name: "7g.", sizeIndex: 3, computeSlices: 7, starts: []int{0}, memorySlices: 8, maxInstances: 1},
-	{id: 7, name: "1g.", nameSuffix: "+me", sizeIndex: 0, computeSlices: 1, starts: []int{0, 1, 2, 3, 4, 5, 6}, memorySlices: 1, maxInstances: 1},
+	{id: 7, name: "1g.", suffix: "+me", sizeIndex: 0, computeSlices: 1, starts: []int{0, 1, 2, 3, 4, 5, 6}, memorySlices: 1, maxInstances: 1},
 	{id: 9, name: "1g.", sizeIndex: 1, computeSlices: 1, starts: []int{0, 2, 4, 6}, memorySlices: 2, maxInstances: 4},
 }
 
@@ -34,8 +34,8 @@ var fourSliceProfiles = []profileLayout{
 	{id: 0, name: "1g.", sizeIndex: 0, computeSlices: 1, starts: []int{0, 1, 2, 3}, memorySlices: 1, maxInstances: 4},
 	{id: 1, name: "2g.", sizeIndex: 1, computeSlices: 2, starts: []int{0, 2}, memorySlices: 2, maxInstances: 2},
 	{id: 3, name: "4g.", sizeIndex: 2, computeSlices: 4, starts: []int{0}, memorySlices: 4, maxInstances: 1},
-	{id: 7, name: "1g.", nameSuffix: "+me", sizeIndex: 0, computeSlices: 1, starts: []int{0, 1, 2, 3}, memorySlices: 1, maxInstances: 1},
-	{id: 8, name: "2g.", nameSuffix: "+me", sizeIndex: 1, computeSlices: 2, starts: []int{0, 2}, memorySlices: 2, maxInstances: 1},
+	{id: 7, name: "1g.", suffix: "+me", sizeIndex: 0, computeSlices: 1, starts: []int{0, 1, 2, 3}, memorySlices: 1, maxInstances: 1},
+	{id: 8, name: "2g.", suffix: "+me", sizeIndex: 1, computeSlices: 2, starts: []int{0, 2}, memorySlices: 2, maxInstances: 1},
 }
 
 // gpuModels lists the GPU models that a Sim supports. Memory sizes are in GiB as the driver reports them;
@@ -80,7 +80,7 @@ func Devices(node string, models ...string) (gpus []gpu.Device) {
 		}
 		for _, s := range b.shapes {
 			p := gpu.Profile{
-				ID: s.id, Name: s.name + b.sizes[s.sizeIndex] + s.nameSuffix, Compute: s.computeSlices,
+				ID: s.id, Name: s.name + b.sizes[s.sizeIndex] + s.suffix, Compute: s.computeSlices,
 				MemoryBytes: int64(b.gib[s.sizeIndex] * (1 << 30)), Starts: s.starts, Size: s.memorySlices, Max: s.maxInstances,
 			}
 			c.Profiles = append(c.Profiles, p)

@@ -209,7 +209,11 @@ func (builder *requestBuilder) buildToolConfig(t *translate.Request) (jsonObject
 	case len(list) == 0 && !builder.hasToolCalls:
 		return nil, nil
 	case len(list) == 0:
-		spec := jsonObject{"name": "none", "description": "Never call this.", "inputSchema": jsonObject{"json": jsonObject{"type": "object"}}}
+		spec := jsonObject{
+			"name":        "none",
+			"description": "Never call this.",
+			"inputSchema": jsonObject{"json": jsonObject{"type": "object"}},
+		}
 		list = []jsonObject{{"toolSpec": spec}}
 	case t.ToolChoice.Required && len(only) == 1:
 		choice = jsonObject{"tool": jsonObject{"name": only[0]}}

@@ -169,7 +169,12 @@ func (b requestBuilder) buildFunctionResponse(p translate.Part) (jsonObject, err
 		key = "error"
 	}
 	id, _, _ := b.decodeCallID(p) // the ID was checked with the call
-	return jsonObject{"id": id, "name": p.Name, "response": jsonObject{key: strings.TrimSuffix(text, "\n")}, "parts": parts}.OmitEmpty(), err
+	return jsonObject{
+		"id":       id,
+		"name":     p.Name,
+		"response": jsonObject{key: strings.TrimSuffix(text, "\n")},
+		"parts":    parts,
+	}.OmitEmpty(), err
 }
 
 // buildTools returns the fields tools and toolConfig. The mode VALIDATED lets the model choose
@@ -178,7 +183,11 @@ func buildTools(t *translate.Request) (declared []jsonObject, config jsonObject)
 	mode := "AUTO"
 	var functions []jsonObject
 	for _, f := range t.Tools {
-		functions = append(functions, jsonObject{"name": f.Name, "description": f.Description, "parametersJsonSchema": f.Schema}.OmitEmpty())
+		functions = append(functions, jsonObject{
+			"name":                 f.Name,
+			"description":          f.Description,
+			"parametersJsonSchema": f.Schema,
+		}.OmitEmpty())
 		if f.Strict || len(t.ToolChoice.Only) > 0 {
 			mode = "VALIDATED"
 		}

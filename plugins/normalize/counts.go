@@ -38,7 +38,7 @@ const (
 	detailsObject       // an object with further counts
 	promptDetails       // an object that breaks down the prompt tokens
 	outputDetails       // an object that breaks down the output tokens
-	promptBreakdown     // an array that breaks down the prompt tokens; see counts.parseBreakdown
+	promptBreakdown     // an array that breaks down the prompt tokens; see usageCounts.parseBreakdown
 	cacheReadBreakdown  // an array that breaks down the cache reads
 	outputBreakdown     // an array that breaks down the output tokens
 	cacheWriteBreakdown // an array that breaks down the cache writes
@@ -49,7 +49,7 @@ const (
 
 // usageFields is a read-only table of the fields that providers use in usage objects. If an object
 // has two fields of the same kind, the larger count is used. Some servers deviate in whether a
-// count is included or extra; counts.normalize detects that from the total.
+// count is included or extra; usageCounts.normalize detects that from the total.
 var usageFields = [...]struct {
 	name string
 	kind fieldKind
@@ -231,7 +231,7 @@ func (c *usageCounts) setTier(name string) {
 	}
 }
 
-// parseIterations sets c.iterations to the sum of a JSON array of usage objects.
+// parseIterations sets c.iterationsSum to the sum of a JSON array of usage objects.
 func (c *usageCounts) parseIterations(list []byte, depth int) {
 	var sum bulkhead.Usage
 	err := rawjson.EachElement(list, func(raw []byte) bool {
@@ -298,7 +298,8 @@ func (c *usageCounts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, v
 	cacheReads := max(c.byKind[cacheReadIncluded], c.byKind[cacheReadExtra])
 	cacheWrites := max(c.byKind[cacheWriteIncluded], c.byKind[cacheWriteExtra], c.byKind[cacheWriteHour]+c.byKind[cacheWriteShort])
 	if endpoint == bulkhead.Embeddings {
-		return splitIntoClasses(max(c.byKind[promptCount], c.byKind[uncachedPromptCount], c.byKind[totalCount]), cacheReads, cacheWrites, 0, 0), !c.hasInvalidField
+		return splitIntoClasses(max(c.byKind[promptCount], c.byKind[uncachedPromptCount], c.byKind[totalCount]), cacheReads,
+			cacheWrites, 0, 0), !c.hasInvalidField
 	}
 
 	in := c.totalPromptTokens(cacheReads + cacheWrites)

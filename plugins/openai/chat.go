@@ -141,7 +141,11 @@ func assistantMessage(parts []translate.Part, thinking string) jsonObject {
 	var calls []jsonObject
 	for _, p := range parts {
 		if p.Kind == translate.ToolCall {
-			calls = append(calls, jsonObject{"id": p.ID, "type": "function", "function": jsonObject{"name": p.Name, "arguments": p.Arguments}})
+			calls = append(calls, jsonObject{
+				"id":       p.ID,
+				"type":     "function",
+				"function": jsonObject{"name": p.Name, "arguments": p.Arguments},
+			})
 		}
 	}
 	o := jsonObject{"role": "assistant", "tool_calls": calls, thinking: joinText(parts, translate.Thinking)}.OmitEmpty()

@@ -3,15 +3,15 @@ package openai
 // eventBuffer collects the events of one batch that are sent to the client. It copies nothing as
 // long as they form one contiguous range of the batch, which is the common case.
 type eventBuffer struct {
-	batch      []byte // the batch
-	start, end int    // range of src that has been collected; unused once buf is set
+	batch      []byte
+	start, end int    // range of batch that has been collected; unused once buf is set
 	buf        []byte // copy of the collected events; nil until a copy is needed
 }
 
 // reset empties the buffer and makes src its batch.
 func (b *eventBuffer) reset(src []byte) { *b = eventBuffer{batch: src} }
 
-// appendRange appends the unchanged events src[start:end].
+// appendRange appends the unchanged events batch[start:end].
 func (b *eventBuffer) appendRange(start, end int) {
 	leavesGap := b.start < b.end && b.end != start
 	if b.buf != nil || leavesGap {

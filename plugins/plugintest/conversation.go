@@ -65,7 +65,11 @@ func (g *conversationGenerator) textBlock() jsonObject {
 }
 
 func (g *conversationGenerator) request() jsonObject {
-	tool := jsonObject{"name": g.newWord(), "description": g.newWord(), "input_schema": jsonObject{"type": "object", "description": g.newWord()}}
+	tool := jsonObject{
+		"name":         g.newWord(),
+		"description":  g.newWord(),
+		"input_schema": jsonObject{"type": "object", "description": g.newWord()},
+	}
 	var messages []jsonObject
 	var results []jsonObject
 	for range 1 + g.IntN(4) {
@@ -93,7 +97,13 @@ func (g *conversationGenerator) request() jsonObject {
 		messages = append(messages, jsonObject{"role": "assistant", "content": assistantContent})
 	}
 	messages = append(messages, jsonObject{"role": "user", "content": append(results, g.textBlock())})
-	return jsonObject{"model": "alias", "max_tokens": 100, "system": []jsonObject{g.textBlock()}, "messages": messages, "tools": []jsonObject{tool}}
+	return jsonObject{
+		"model":      "alias",
+		"max_tokens": 100,
+		"system":     []jsonObject{g.textBlock()},
+		"messages":   messages,
+		"tools":      []jsonObject{tool},
+	}
 }
 
 // mediaBlock returns an image or document block. Most are inline, because few providers fetch URLs.

@@ -145,7 +145,8 @@ func testFailures(t *testing.T, a provider.Adapter) {
 	c := Sample(a.Info().Endpoints[0], false)
 	bodies := []string{
 		"", "<html>" + leakedCredential + "</html>", `{"error":"` + leakedCredential + `"}`,
-		`{"error":{"message":"` + leakedCredential + `","type":"` + leakedCredential + `","code":"` + leakedCredential + `","param":"` + leakedCredential + `"}}`,
+		`{"error":{"message":"` + leakedCredential + `","type":"` + leakedCredential + `","code":"` + leakedCredential +
+			`","param":"` + leakedCredential + `"}}`,
 		`{"error":{"message":"at http://10.0.0.7:8000/` + leakedCredential + `","code":429,"param":null}}`,
 	}
 	for _, status := range []int{301, 400, 401, 402, 403, 404, 408, 409, 413, 422, 429, 451, 500, 502, 503, 504, 529} {

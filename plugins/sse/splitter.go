@@ -35,10 +35,10 @@ const (
 // part of the first field. The result does not depend on how the input is chunked. The zero value is
 // ready for use. A Splitter is not safe for concurrent use.
 type Splitter struct {
-	buf           []byte // buf[off:] is the incomplete event
+	buf           []byte // buf[eventStart:] is the incomplete event
 	eventStart    int    // number of bytes of buf that the last Feed returned
-	lineStart     int    // offset in buf[off:] of the current line
-	searchedBytes int    // bytes of buf[off:] already searched, so that small reads do not take quadratic time
+	lineStart     int    // offset in buf[eventStart:] of the current line
+	searchedBytes int    // bytes of buf[eventStart:] already searched, so that small reads do not take quadratic time
 	bomChecked    bool   // the check for a byte order mark is done
 	err           error
 }

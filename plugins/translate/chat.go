@@ -11,7 +11,8 @@ var chatTemplates = apiTemplates{
 		textBlock:     {delta: chatChunk(`"content":$text`, "null"), completeItem: "$raw"},
 		thinkingBlock: {delta: chatChunk(`"reasoning_content":$text`, "null"), completeItem: "$raw"},
 		toolCallBlock: {
-			openEvents:   chatChunk(`"tool_calls":[{"index":$n,"id":$call,"type":"function","function":{"name":$name,"arguments":""}}]`, "null"),
+			openEvents: chatChunk(`"tool_calls":[{"index":$n,"id":$call,"type":"function",`+
+				`"function":{"name":$name,"arguments":""}}]`, "null"),
 			delta:        chatChunk(`"tool_calls":[{"index":$n,"function":{"arguments":$text}}]`, "null"),
 			completeItem: `{"id":$call,"type":"function","function":{"name":$name,"arguments":$text}}`,
 		},

@@ -139,7 +139,8 @@ func (w *Writer) ToolCall(key, id, name string) {
 	if w.failure != nil || exceedsCallLimit {
 		return
 	}
-	if w.openBlockIndex == len(w.blocks)-1 && (w.blocks[w.openBlockIndex].kind < toolCallBlock || isJSONObject(w.blocks[w.openBlockIndex].text)) {
+	if w.openBlockIndex == len(w.blocks)-1 &&
+		(w.blocks[w.openBlockIndex].kind < toolCallBlock || isJSONObject(w.blocks[w.openBlockIndex].text)) {
 		w.closeBlock()
 	}
 	if id == "" || slices.ContainsFunc(w.blocks, func(b *block) bool { return b.id == id }) {

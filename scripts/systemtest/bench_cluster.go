@@ -97,7 +97,8 @@ func (b *clusterBench) printComparison(title string, names []string, targets []l
 
 	for _, connections := range []string{"1", "32"} {
 		results, err := b.measureInTurns(targets, fullOrShort(b.bench, 3, 1), fullOrShort(b.bench, "2s", "300ms"),
-			"-c", connections, "-d", fullOrShort(b.bench, "6s", "1s"), "-drain", fullOrShort(b.bench, "1500ms", "300ms"), "-max-tokens", "256")
+			"-c", connections, "-d", fullOrShort(b.bench, "6s", "1s"), "-drain", fullOrShort(b.bench, "1500ms", "300ms"),
+			"-max-tokens", "256")
 		if err != nil {
 			return fmt.Errorf("%s: %w", title, err)
 		}
@@ -143,7 +144,11 @@ func (b *clusterBench) measureReplication() error {
 		b.cluster.measuredTarget(owner, b.keysByTenant["standard-a"]),
 		b.cluster.measuredTarget(owner, b.keysByTenant["dedicated-a"]),
 	}
-	victims := []loadTarget{b.node.chatTarget(singleKeyB), owner.chatTarget(b.keysByTenant["standard-b"]), owner.chatTarget(b.keysByTenant["dedicated-b"])}
+	victims := []loadTarget{
+		b.node.chatTarget(singleKeyB),
+		owner.chatTarget(b.keysByTenant["standard-b"]),
+		owner.chatTarget(b.keysByTenant["dedicated-b"]),
+	}
 
 	fmt.Println("\nReplication of a tenant's journal: closed loop, all limits enabled; ratios to the single node")
 	if err := b.printComparison("journal", names, loaded); err != nil {

@@ -55,7 +55,8 @@ func (b *bench) measureCPUCost() error {
 		}
 		proxy, gateway := results[0], results[1]
 		fmt.Printf("%-28s %9.0f %9.0f %7.2f %9.0f %9.0f %9.2f %9.2f %9.2f %9.2f\n", w.name,
-			proxy.medianCPU(), gateway.medianCPU(), gateway.medianCPU()/proxy.medianCPU(), proxy.medianPerSecond(), gateway.medianPerSecond(),
+			proxy.medianCPU(), gateway.medianCPU(), gateway.medianCPU()/proxy.medianCPU(), proxy.medianPerSecond(),
+			gateway.medianPerSecond(),
 			proxy.p50(), gateway.p50(), proxy.p99(), gateway.p99())
 	}
 	return nil

@@ -259,7 +259,8 @@ func (c limitCase) check(x burstCounts, requests int64) error {
 	if unused := limit - x.loggedTokens; unused < 0 || unused >= burstTokens+x.interrupted*maxRetainedTokens {
 		report("%d of %d tokens are logged, with %d interrupted requests", x.loggedTokens, limit, x.interrupted)
 	}
-	allAgree := x.clientOK == c.allowedRequests && x.clientRejected == requests-c.allowedRequests && x.providerCompleted == c.allowedRequests && x.served == c.allowedRequests
+	allAgree := x.clientOK == c.allowedRequests && x.clientRejected == requests-c.allowedRequests &&
+		x.providerCompleted == c.allowedRequests && x.served == c.allowedRequests
 	if !c.abortSome && !allAgree {
 		report("clients received %d responses and %d rejections, the provider completed %d, the log has %d; want %d served",
 			x.clientOK, x.clientRejected, x.providerCompleted, x.served, c.allowedRequests)

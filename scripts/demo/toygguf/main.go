@@ -24,7 +24,8 @@ const (
 	alignmentBytes = 32      // alignment of tensor data in bytes
 )
 
-const vocabularyWords = `the of and to in is that it was for on are as with his they at be this have from or one had by word but not what all were
+const vocabularyWords = `the of and to in is that it was for on are as with his they at be this have from or one had
+by word but not what all were
 	we when your can said there use an each which she do how their if will up other about out many then them these so some her would make
 	like him into time has look two more write go see number no way could people my than first water been call who oil its now find long`
 

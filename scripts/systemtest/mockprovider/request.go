@@ -36,7 +36,15 @@ type directive struct {
 }
 
 func parseDirective(body []byte) directive {
-	d := directive{chunkCount: 10, contentBytes: 1024, chunkBytes: 32, status: http.StatusOK, label: "-", inputTokens: 256, outputTokens: 256}
+	d := directive{
+		chunkCount:   10,
+		contentBytes: 1024,
+		chunkBytes:   32,
+		status:       http.StatusOK,
+		label:        "-",
+		inputTokens:  256,
+		outputTokens: 256,
+	}
 	_, rest, _ := bytes.Cut(body, []byte("[[mock "))
 	settings, _, found := bytes.Cut(rest, []byte("]]"))
 	if !found {

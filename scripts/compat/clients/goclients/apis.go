@@ -4,16 +4,16 @@ package main
 // contain % are format strings.
 type apiFormat struct {
 	conversationField string // name of the field that holds the messages
-	defaults          string // members of every request that does not set maxTokens
+	defaultMembers    string // members of every request that does not have maxTokensMember
 
 	// Optional members of a request.
-	tools, schema, thinking, maxTokens string
+	toolsMember, schemaMember, thinkingMember, maxTokensMember string
 
 	maxTokensReason string // finish reason of a response that reached maxTokens
 	userMessage     string // a user message around its content parts
 
 	// Content parts.
-	text, image, document string
+	textPart, imagePart, documentPart string
 
 	toolResult          string // one tool result, from the call ID and a text
 	toolResultSeparator string
@@ -32,48 +32,48 @@ const (
 var (
 	chatAPI = apiFormat{
 		conversationField: "messages",
-		tools:             `"tools":[{"type":"function","function":{"name":"get_weather","parameters":` + citySchema + `}}]`,
-		schema: `"response_format":{"type":"json_schema","json_schema":{"name":"place","strict":true,"schema":` +
+		toolsMember:       `"tools":[{"type":"function","function":{"name":"get_weather","parameters":` + citySchema + `}}]`,
+		schemaMember: `"response_format":{"type":"json_schema","json_schema":{"name":"place","strict":true,"schema":` +
 			weatherSchema + `}}`,
-		thinking:            `"reasoning_effort":"high"`,
-		maxTokens:           `"max_completion_tokens":16`,
+		thinkingMember:      `"reasoning_effort":"high"`,
+		maxTokensMember:     `"max_completion_tokens":16`,
 		maxTokensReason:     "length",
 		userMessage:         `{"role":"user","content":[%s]}`,
-		text:                `{"type":"text","text":%q}`,
-		image:               `{"type":"image_url","image_url":{"url":"data:image/png;base64,` + base64PNG + `"}}`,
-		document:            `{"type":"file","file":{"filename":"a.pdf","file_data":"data:application/pdf;base64,` + base64PDF + `"}}`,
+		textPart:            `{"type":"text","text":%q}`,
+		imagePart:           `{"type":"image_url","image_url":{"url":"data:image/png;base64,` + base64PNG + `"}}`,
+		documentPart:        `{"type":"file","file":{"filename":"a.pdf","file_data":"data:application/pdf;base64,` + base64PDF + `"}}`,
 		toolResult:          `{"role":"tool","tool_call_id":%q,"content":%q}`,
 		toolResultSeparator: "\n",
 		toolResultMessages:  "%s",
 	}
 	responsesAPI = apiFormat{
 		conversationField:   "input",
-		defaults:            `"store":false`,
-		tools:               `"tools":[{"type":"function","name":"get_weather","strict":true,"parameters":` + citySchema + `}]`,
-		schema:              `"text":{"format":{"type":"json_schema","name":"place","strict":true,"schema":` + weatherSchema + `}}`,
-		thinking:            `"reasoning":{"effort":"high","summary":"auto"},"include":["reasoning.encrypted_content"]`,
-		maxTokens:           `"max_output_tokens":16`,
+		defaultMembers:      `"store":false`,
+		toolsMember:         `"tools":[{"type":"function","name":"get_weather","strict":true,"parameters":` + citySchema + `}]`,
+		schemaMember:        `"text":{"format":{"type":"json_schema","name":"place","strict":true,"schema":` + weatherSchema + `}}`,
+		thinkingMember:      `"reasoning":{"effort":"high","summary":"auto"},"include":["reasoning.encrypted_content"]`,
+		maxTokensMember:     `"max_output_tokens":16`,
 		maxTokensReason:     "max_output_tokens",
 		userMessage:         `{"type":"message","role":"user","content":[%s]}`, // openai-go drops messages without a type.
-		text:                `{"type":"input_text","text":%q}`,
-		image:               `{"type":"input_image","detail":"auto","image_url":"data:image/png;base64,` + base64PNG + `"}`,
-		document:            `{"type":"input_file","filename":"a.pdf","file_data":"data:application/pdf;base64,` + base64PDF + `"}`,
+		textPart:            `{"type":"input_text","text":%q}`,
+		imagePart:           `{"type":"input_image","detail":"auto","image_url":"data:image/png;base64,` + base64PNG + `"}`,
+		documentPart:        `{"type":"input_file","filename":"a.pdf","file_data":"data:application/pdf;base64,` + base64PDF + `"}`,
 		toolResult:          `{"type":"function_call_output","call_id":%q,"output":%q}`,
 		toolResultSeparator: "\n",
 		toolResultMessages:  "%s",
 	}
 	messagesAPI = apiFormat{
 		conversationField:   "messages",
-		defaults:            `"max_tokens":2000`,
-		tools:               `"tools":[{"name":"get_weather","input_schema":` + citySchema + `,"cache_control":{"type":"ephemeral"}}]`,
-		schema:              `"output_config":{"format":{"type":"json_schema","schema":` + weatherSchema + `}}`,
-		thinking:            `"thinking":{"type":"enabled","budget_tokens":1024}`,
-		maxTokens:           `"max_tokens":16`,
+		defaultMembers:      `"max_tokens":2000`,
+		toolsMember:         `"tools":[{"name":"get_weather","input_schema":` + citySchema + `,"cache_control":{"type":"ephemeral"}}]`,
+		schemaMember:        `"output_config":{"format":{"type":"json_schema","schema":` + weatherSchema + `}}`,
+		thinkingMember:      `"thinking":{"type":"enabled","budget_tokens":1024}`,
+		maxTokensMember:     `"max_tokens":16`,
 		maxTokensReason:     "max_tokens",
 		userMessage:         `{"role":"user","content":[%s]}`,
-		text:                `{"type":"text","text":%q}`,
-		image:               `{"type":"image","source":{"type":"base64","media_type":"image/png","data":"` + base64PNG + `"}}`,
-		document:            `{"type":"document","source":{"type":"base64","media_type":"application/pdf","data":"` + base64PDF + `"}}`,
+		textPart:            `{"type":"text","text":%q}`,
+		imagePart:           `{"type":"image","source":{"type":"base64","media_type":"image/png","data":"` + base64PNG + `"}}`,
+		documentPart:        `{"type":"document","source":{"type":"base64","media_type":"application/pdf","data":"` + base64PDF + `"}}`,
 		toolResult:          `{"type":"tool_result","tool_use_id":%q,"content":%q}`,
 		toolResultSeparator: ",",
 		toolResultMessages:  `{"role":"user","content":[%s]}`,

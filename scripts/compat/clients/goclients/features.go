@@ -53,8 +53,8 @@ func (s *session) request(model string, stream bool, conversation []any, members
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Contains(members, s.api.maxTokens) && s.api.defaults != "" {
-		members = append(members, s.api.defaults)
+	if !slices.Contains(members, s.api.maxTokensMember) && s.api.defaultMembers != "" {
+		members = append(members, s.api.defaultMembers)
 	}
 	members = slices.Insert(members, 0, fmt.Sprintf(`"model":%q,%q:%s`, model, s.api.conversationField, encoded))
 	return s.send(s, []byte("{"+strings.Join(members, ",")+"}"), stream)
@@ -62,7 +62,7 @@ func (s *session) request(model string, stream bool, conversation []any, members
 
 // userMessage returns a conversation of one user message, in which parts precede the text.
 func (s *session) userMessage(text string, parts ...string) []any {
-	parts = append(parts, fmt.Sprintf(s.api.text, text))
+	parts = append(parts, fmt.Sprintf(s.api.textPart, text))
 	return []any{json.RawMessage(fmt.Sprintf(s.api.userMessage, strings.Join(parts, ",")))}
 }
 
@@ -96,11 +96,11 @@ func (s *session) expectText(model, text string, stream bool, parts ...string) e
 func toolUseTest(prompt string, stream bool, cities ...string) featureTest {
 	return func(s *session, model string) error {
 		conversation := s.userMessage(prompt)
-		first, err := s.request(model, stream, conversation, s.api.tools)
+		first, err := s.request(model, stream, conversation, s.api.toolsMember)
 		if err != nil {
 			return err
 		}
-		last, err := s.request(model, false, slices.Concat(conversation, first.History, s.toolResults(first.ToolCalls)), s.api.tools)
+		last, err := s.request(model, false, slices.Concat(conversation, first.History, s.toolResults(first.ToolCalls)), s.api.toolsMember)
 		if err != nil {
 			return err
 		}
@@ -113,14 +113,14 @@ func toolUseTest(prompt string, stream bool, cities ...string) featureTest {
 // reasoning and the tool calls of the given model.
 func testThinkingAcrossModels(s *session, model string) error {
 	conversation := s.userMessage("think: weather in both?")
-	first, err := s.request(model, true, conversation, s.api.tools, s.api.thinking)
+	first, err := s.request(model, true, conversation, s.api.toolsMember, s.api.thinkingMember)
 	if err != nil {
 		return err
 	}
 
 	conversation = slices.Concat(conversation, first.History, s.toolResults(first.ToolCalls))
 	for _, other := range s.models {
-		last, err := s.request(other, true, conversation, s.api.tools, s.api.thinking)
+		last, err := s.request(other, true, conversation, s.api.toolsMember, s.api.thinkingMember)
 		if err == nil {
 			err = expect(strings.Contains(last.Text, "sunny in Rome and sunny in Oslo"), "the weather", last)
 		}
@@ -135,7 +135,7 @@ func testThinkingAcrossModels(s *session, model string) error {
 const longPrompt = "tell me about a ship that survives a flooded compartment because its bulkheads hold back all of the water"
 
 func testMaxTokens(s *session, model string) error {
-	resp, err := s.request(model, false, s.userMessage(longPrompt), s.api.maxTokens)
+	resp, err := s.request(model, false, s.userMessage(longPrompt), s.api.maxTokensMember)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func testMaxTokens(s *session, model string) error {
 }
 
 func testStructuredOutput(s *session, model string) error {
-	resp, err := s.request(model, false, s.userMessage("where?"), s.api.schema)
+	resp, err := s.request(model, false, s.userMessage("where?"), s.api.schemaMember)
 	if err != nil {
 		return err
 	}
@@ -176,9 +176,11 @@ var commonFeatures = []feature{
 	{"parallel tools", toolUseTest("weather in both?", false, "Rome", "Oslo")},
 	{"streamed tools", toolUseTest("weather in both?", true, "Rome", "Oslo")},
 	{"structured", testStructuredOutput},
-	{"image", func(s *session, model string) error { return s.expectText(model, "I see an image", false, s.api.image) }},
+	{"image", func(s *session, model string) error {
+		return s.expectText(model, "I see an image", false, s.api.imagePart)
+	}},
 	{"document", func(s *session, model string) error {
-		return s.expectText(model, "I read a document", false, s.api.document)
+		return s.expectText(model, "I read a document", false, s.api.documentPart)
 	}},
 	{"max tokens", testMaxTokens},
 	{"thinking, moved to others", testThinkingAcrossModels},

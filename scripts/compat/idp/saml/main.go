@@ -104,16 +104,16 @@ func addUsers(store samlidp.Store, users, password string) error {
 }
 
 // singleServiceProvider is a registry of exactly one service provider.
-type singleServiceProvider struct{ entity, acs string }
+type singleServiceProvider struct{ entityID, acsURL string }
 
 func (o singleServiceProvider) GetServiceProvider(_ *http.Request, id string) (*saml.EntityDescriptor, error) {
-	if id != o.entity {
+	if id != o.entityID {
 		return nil, os.ErrNotExist
 	}
 	return &saml.EntityDescriptor{
-		EntityID: o.entity,
+		EntityID: o.entityID,
 		SPSSODescriptors: []saml.SPSSODescriptor{{
-			AssertionConsumerServices: []saml.IndexedEndpoint{{Binding: saml.HTTPPostBinding, Location: o.acs, Index: 1}},
+			AssertionConsumerServices: []saml.IndexedEndpoint{{Binding: saml.HTTPPostBinding, Location: o.acsURL, Index: 1}},
 		}},
 	}, nil
 }
