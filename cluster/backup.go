@@ -177,7 +177,8 @@ func readBackup(r io.Reader) (SnapshotInfo, *state.State, error) {
 		return SnapshotInfo{}, nil, errors.New("the header does not belong to the state")
 	}
 	return SnapshotInfo{
-		ClusterID: h.clusterID, Version: h.buildVersion, Index: h.logIndex, Time: time.UnixMilli(h.savedAtMillis).UTC(), Size: h.stateBytes, SHA256: h.stateSHA256,
+		ClusterID: h.clusterID, Version: h.buildVersion, Index: h.logIndex, Time: time.UnixMilli(h.savedAtMillis).UTC(),
+		Size: h.stateBytes, SHA256: h.stateSHA256,
 		Tenants: len(st.View().Tenants()), Keys: st.View().KeyCount(),
 	}, st, nil
 }

@@ -117,7 +117,11 @@ func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed 
 			return o
 		case <-changed:
 			if id, _ := n.Leader(); id != "" && id != leader {
-				return attemptOutcome{status: statusUnknown, inFlight: true, err: fmt.Errorf("the leader changed from %s to %s", leader, id)}
+				return attemptOutcome{
+					status:   statusUnknown,
+					inFlight: true,
+					err:      fmt.Errorf("the leader changed from %s to %s", leader, id),
+				}
 			}
 		case <-ctx.Done():
 			return attemptOutcome{status: statusUnknown, inFlight: true, err: ctx.Err()}

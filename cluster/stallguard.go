@@ -18,7 +18,7 @@ type logStore interface {
 	raft.MonotonicLogStore
 }
 
-// stallGuard stops the node when a write to the log fails or takes longer than limit. The other nodes
+// stallGuard stops the node when a write to the log fails or takes longer than writeTimeout. The other nodes
 // would not notice, because Raft's heartbeats do not touch the disk. Afterwards every write returns an
 // error, even a slow write that eventually succeeds; the next start determines the state of the disk.
 type stallGuard struct {
@@ -44,7 +44,7 @@ func (g *stallGuard) DeleteRange(from, to uint64) error {
 	return g.write("truncate log", func() error { return g.logStore.DeleteRange(from, to) })
 }
 
-// write calls do, and stops the node if do fails or takes longer than limit.
+// write calls do, and stops the node if do fails or takes longer than writeTimeout.
 func (g *stallGuard) write(op string, do func() error) error {
 	if g.tripped.Load() {
 		return fmt.Errorf("%s: %w", op, errStopped)

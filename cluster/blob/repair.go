@@ -97,7 +97,7 @@ func (s *Store) deleteUnreferenced(previous map[string]Item, deleteOrphans bool)
 	return referenced
 }
 
-// fetchMissing downloads the referenced blobs that are not on this node, and updates s.missing.
+// fetchMissing downloads the referenced blobs that are not on this node, and updates s.missingBlobs.
 func (s *Store) fetchMissing(ctx context.Context, referenced map[string]Item) {
 	missing := maps.Clone(referenced)
 	maps.DeleteFunc(missing, func(p string, _ Item) bool {

@@ -47,7 +47,14 @@ import (
 //	expect equal             all running nodes have the same state
 //	expect tolerance A N     the leader A reports a failure tolerance of N
 func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string, ...any)) error {
-	s := &scenario{Cluster: c, ctx: ctx, logf: logf, aliases: map[string]string{}, proposals: newProposalLog(), snapshotsByName: map[string][]byte{}}
+	s := &scenario{
+		Cluster:         c,
+		ctx:             ctx,
+		logf:            logf,
+		aliases:         map[string]string{},
+		proposals:       newProposalLog(),
+		snapshotsByName: map[string][]byte{},
+	}
 	defer s.endLoad()
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")

@@ -52,11 +52,11 @@ type Holder struct {
 	leaseEnd func(sent, responded time.Duration) time.Duration // computes the end of a granted lease; tests replace it
 
 	transitionLock chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
-	held           atomic.Bool           // written only while transition is held
-	deadlineNanos  atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while transition is held
+	held           atomic.Bool           // written only while transitionLock is held
+	deadlineNanos  atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while transitionLock is held
 	lastErr        atomic.Pointer[error] // error of the latest renewal
 	renewNow       chan struct{}         // signaled by RenewNow
-	lastGrantEnd   time.Duration         // end of the latest lease that the leader granted; guarded by transition
+	lastGrantEnd   time.Duration         // end of the latest lease that the leader granted; guarded by transitionLock
 }
 
 // NewHolder returns a Holder without a lease; Run acquires one.
@@ -181,7 +181,7 @@ func (h *Holder) renewOnce(ctx context.Context) error {
 	return nil
 }
 
-// withLock runs f while holding h.transition.
+// withLock runs f while holding h.transitionLock.
 func (h *Holder) withLock(f func()) {
 	h.transitionLock <- struct{}{}
 	defer func() { <-h.transitionLock }()

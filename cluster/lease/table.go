@@ -28,7 +28,12 @@ type renewal struct {
 
 // NewTable returns a table that grants nothing until Reset.
 func NewTable() *Table {
-	return &Table{leaseDuration: TTL + Margin, confirmationTTL: ConfirmationTTL, assumedLeaseTime: TTL + Margin, renewalsByNode: map[string]renewal{}}
+	return &Table{
+		leaseDuration:    TTL + Margin,
+		confirmationTTL:  ConfirmationTTL,
+		assumedLeaseTime: TTL + Margin,
+		renewalsByNode:   map[string]renewal{},
+	}
 }
 
 // Reset starts a term of leadership. It discards all renewals and assumes that every node holds a full

@@ -165,7 +165,8 @@ func (pl *planner) chooseNode(t *Tenant, eligible []*nodeState) *nodeState {
 	eligible = filterPreferred(eligible, func(p *nodeState) bool { return p.fitsClaims(t) })
 	eligible = withCurrentReplica(t, filterPreferred(eligible, (*nodeState).isStable))
 	return slices.MaxFunc(eligible, func(x, y *nodeState) int {
-		return cmp.Or(cmp.Compare(pl.scoreNode(x, t), pl.scoreNode(y, t)), cmp.Compare(rendezvousHash(t.ID, x.ID), rendezvousHash(t.ID, y.ID)))
+		return cmp.Or(cmp.Compare(pl.scoreNode(x, t), pl.scoreNode(y, t)),
+			cmp.Compare(rendezvousHash(t.ID, x.ID), rendezvousHash(t.ID, y.ID)))
 	})
 }
 

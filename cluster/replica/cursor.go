@@ -252,7 +252,7 @@ func (w *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err erro
 // skipReadBytes is how many bytes are read at once when only a single group is skipped.
 const skipReadBytes = 8 << 10
 
-// fillBuffer reads up to size bytes at w.off into buf, after the space for a header.
+// fillBuffer reads up to size bytes at w.nextOffset into buf, after the space for a header.
 func (w *cursor) fillBuffer(size int64) ([]byte, error) {
 	need := segment.SectorSize + int(size)
 	if cap(w.buf) < need {

@@ -240,7 +240,7 @@ func parseFrame(b []byte) (frame, error) {
 	return f, nil
 }
 
-// frameParser reads values from the front of rest; bad is set if one was missing or invalid.
+// frameParser reads values from the front of rest; malformed is set if one was missing or invalid.
 type frameParser struct {
 	rest      []byte
 	malformed bool

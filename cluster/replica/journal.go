@@ -23,14 +23,14 @@ type journal struct {
 	head          Point            // end of the last group
 	epoch         bulkhead.Epoch   // epoch of the last group
 	oldestKeptSeq uint64           // first record that retention keeps
-	// retentionSeq is the record that set oldest, or a later one. Segments before oldest are removed
-	// only once committed, the last record known to be on a quorum, reaches retentionSeq. Until then
-	// a truncation could still undo the change.
+	// retentionSeq is the record that set oldestKeptSeq, or a later one. Segments before oldestKeptSeq
+	// are removed only once committedSeq, the last record known to be on a quorum, reaches
+	// retentionSeq. Until then a truncation could still undo the change.
 	retentionSeq, committedSeq uint64
 	syncedSeq                  uint64 // last durable record
 	dirty                      bool   // there are writes that have not been synced
 	base                       Point  // start of the replica while it has no segments
-	resetSeq                   uint64 // first record after the last reset; see promise.resetSeq
+	resetSeq                   uint64 // first record after the last reset; see epochPromise.resetSeq
 	damageErr                  error  // why the records after head are unreadable; nil if the replica is intact
 }
 
@@ -252,7 +252,8 @@ func (j *journal) append(c chunk, maxEpoch bulkhead.Epoch) error {
 		return j.appendSegment(c, maxEpoch)
 	}
 	if len(j.segments) == 0 || c.segmentFirstSeq != j.segments[len(j.segments)-1].First || c.offset != j.writeOffset {
-		return fmt.Errorf("%w: chunk is at offset %d of segment %d, but the replica is at %d", ErrPosition, c.offset, c.segmentFirstSeq, j.writeOffset)
+		return fmt.Errorf("%w: chunk is at offset %d of segment %d, but the replica is at %d", ErrPosition, c.offset,
+			c.segmentFirstSeq, j.writeOffset)
 	}
 	h := &j.segments[len(j.segments)-1]
 	groups, err := parseGroups(h, c.prev, c.data, j.epoch, maxEpoch)
@@ -332,8 +333,8 @@ func (j *journal) sync() error {
 	return j.removeExpired()
 }
 
-// removeExpired removes the segments that contain only records before j.oldest, once the record
-// that set j.oldest is on a quorum.
+// removeExpired removes the segments that contain only records before j.oldestKeptSeq, once the record
+// that set j.oldestKeptSeq is on a quorum.
 func (j *journal) removeExpired() error {
 	if j.retentionSeq > j.committedSeq {
 		return nil

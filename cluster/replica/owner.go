@@ -107,12 +107,12 @@ type owner struct {
 	proposedReplicas Replicas          // replica set that the pending proposal requests
 	peers            map[command.Replica]*peer
 	recentChunks     []chunk       // the newest contiguous chunks of the journal
-	recentBytes      int           // size of the data in recent
+	recentBytes      int           // size of the data in recentChunks
 	committedSeq     uint64        // last record that is on a quorum
 	damageErr        error         // damage found in this node's own replica, if any
 	changed          chan struct{} // closed and replaced when a field above changes
 
-	wakeAck chan struct{} // wakes sendAcks when committed advances
+	wakeAck chan struct{} // wakes sendAcks when committedSeq advances
 }
 
 // registerOwner makes o the tenant's owner. It fails unless the failover to o's epoch has completed.
@@ -251,7 +251,7 @@ func (o *owner) quorumSeqLocked(voters []command.Replica) uint64 {
 	})
 }
 
-// advanceCommitLocked advances o.committed to the last record that is on a quorum of every voter
+// advanceCommitLocked advances o.committedSeq to the last record that is on a quorum of every voter
 // set that may be in effect. o.mu must be held.
 func (o *owner) advanceCommitLocked() {
 	o.maybeStepDownLocked()
@@ -270,7 +270,7 @@ func (o *owner) advanceCommitLocked() {
 	}
 }
 
-// sendAcks sends o.committed to the worker whenever it has grown.
+// sendAcks sends o.committedSeq to the worker whenever it has grown.
 func (o *owner) sendAcks(ctx context.Context) {
 	for acked := uint64(0); ; {
 		select {

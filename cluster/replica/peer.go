@@ -29,7 +29,7 @@ type peer struct {
 
 	// Guarded by o.mu.
 	connected        bool
-	countsForQuorum  bool        // the replica is complete, so acked counts toward a quorum
+	countsForQuorum  bool        // the replica is complete, so ackedSeq counts toward a quorum
 	ackedSeq         uint64      // last record that the replica has synced
 	unacked          []sentChunk // chunks that have not been acknowledged yet
 	sentSeq          uint64      // last record sent

@@ -222,7 +222,13 @@ func (st *Store) Statuses() []Status {
 func (o *owner) status() Status {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s := Status{Tenant: o.cfg.Tenant, Epoch: o.cfg.Epoch, Head: o.head.Seq, Committed: o.committedSeq, Reconfiguring: o.proposedVoters != nil}
+	s := Status{
+		Tenant:        o.cfg.Tenant,
+		Epoch:         o.cfg.Epoch,
+		Head:          o.head.Seq,
+		Committed:     o.committedSeq,
+		Reconfiguring: o.proposedVoters != nil,
+	}
 	for r, p := range o.peers {
 		s.Peers = append(s.Peers, PeerStatus{Replica: r, Voter: slices.Contains(o.replicas.Voters, r), Connected: p.connected,
 			Counted: p.countsForQuorum, Acked: p.ackedSeq, Lag: o.head.Seq - min(p.ackedSeq, o.head.Seq), Err: p.err})

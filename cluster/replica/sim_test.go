@@ -51,7 +51,7 @@ type sim struct {
 	corruptsDisk  bool  // this run corrupts one disk instead of wiping disks
 	diskCorrupted bool  // the disk has been corrupted
 
-	mu                   sync.Mutex // guards epoch, set, loseNextPromoteReply and events
+	mu                   sync.Mutex // guards epoch, replicaSet, loseNextPromoteReply and finishedFailovers
 	epoch                bulkhead.Epoch
 	replicaSet           Replicas
 	loseNextPromoteReply bool             // the next Promote succeeds but returns an error

@@ -211,7 +211,7 @@ func (tr *tenantReplica) position() (Position, error) {
 	return p, nil
 }
 
-// truncate removes the records after t.to. With t.reset it removes all records, and the replica
+// truncate removes the records after t.to. With t.removeAll it removes all records, and the replica
 // then begins at t.to. It returns ErrPosition if the replica does not end at t.from. If the
 // replica is damaged before t.to, it becomes empty.
 func (tr *tenantReplica) truncate(t truncation) error {

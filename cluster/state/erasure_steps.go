@@ -335,7 +335,8 @@ func tenantErasingError(id bulkhead.TenantID) error {
 }
 
 func erasureInProgressError(id bulkhead.TenantID) error {
-	return bulkhead.NewError(bulkhead.CodeErasureInProgress, "The data of tenant "+quoteTruncated(string(id))+" is already being destroyed.")
+	return bulkhead.NewError(bulkhead.CodeErasureInProgress,
+		"The data of tenant "+quoteTruncated(string(id))+" is already being destroyed.")
 }
 
 func erasureNotFoundError(id bulkhead.TenantID) error {

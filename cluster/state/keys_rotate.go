@@ -72,7 +72,8 @@ func (t *tx) checkRotatable(old *command.Key) error {
 		return bulkhead.NewError(bulkhead.CodeKeySuspended, "Key "+quoteTruncated(string(old.ID))+" is suspended.")
 	case old.Successor != "":
 		return bulkhead.NewError(bulkhead.CodeKeyRotated,
-			"Key "+quoteTruncated(string(old.ID))+" was already rotated to "+quoteTruncated(string(old.Successor))+". Rotate that key instead.")
+			"Key "+quoteTruncated(string(old.ID))+" was already rotated to "+
+				quoteTruncated(string(old.Successor))+". Rotate that key instead.")
 	}
 	return nil
 }

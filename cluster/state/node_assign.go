@@ -123,7 +123,8 @@ func (t *tx) checkVoterChange(acceptLoss bool, old, voters []command.Replica) er
 	}
 	for _, r := range old {
 		if n, ok := t.nodes.get(r.Node); ok && n.DiskID == r.DiskID && !slices.Contains(voters, r) {
-			return replicasConflictError("The replica on node " + quoteTruncated(r.Node) + " is not lost, because the node is still a member.")
+			return replicasConflictError("The replica on node " + quoteTruncated(r.Node) +
+				" is not lost, because the node is still a member.")
 		}
 	}
 	return nil

@@ -147,7 +147,12 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 				return err
 			}
 		}
-		meta := Meta{Generation: old.Meta.Generation + 1, CreatedAt: old.Meta.CreatedAt, UpdatedAt: t.nowMillis, LaunchedAt: old.Meta.LaunchedAt}
+		meta := Meta{
+			Generation: old.Meta.Generation + 1,
+			CreatedAt:  old.Meta.CreatedAt,
+			UpdatedAt:  t.nowMillis,
+			LaunchedAt: old.Meta.LaunchedAt,
+		}
 		t.objects = t.objects.put(key, &object{o, meta})
 		res.Updated = append(res.Updated, o.Ref)
 		t.touchObject(o.Ref)

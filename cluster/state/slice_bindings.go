@@ -163,5 +163,6 @@ func (v *View) overlapsOtherBinding(b *Binding) bool {
 	if b.Placement == nil {
 		return false
 	}
-	return slices.ContainsFunc(v.otherBindingsOnNode(b), func(other *Binding) bool { return placementsOverlap(b.Placement, other.Placement) })
+	return slices.ContainsFunc(v.otherBindingsOnNode(b),
+		func(other *Binding) bool { return placementsOverlap(b.Placement, other.Placement) })
 }

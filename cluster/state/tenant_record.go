@@ -199,7 +199,8 @@ func (t *tx) storeTenant(id bulkhead.TenantID, rec *tenant) {
 }
 
 func notAssignedError(id bulkhead.TenantID, node string) error {
-	return bulkhead.NewError(bulkhead.CodeNotAssigned, "Tenant "+quoteTruncated(string(id))+" is not assigned to node "+quoteTruncated(node)+".")
+	return bulkhead.NewError(bulkhead.CodeNotAssigned,
+		"Tenant "+quoteTruncated(string(id))+" is not assigned to node "+quoteTruncated(node)+".")
 }
 
 // invalidCommandError returns an invalid_command error about the command's field param.

@@ -112,7 +112,11 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 		}
 		sum := t.findRow(fresh, row)
 		if sum == nil && !rec.countNewRow(t.nowMillis) {
-			row.Dimensions = receipt.Dimensions{Model: OtherName, Day: max(row.Day, dateOf(t.nowMillis-maxUsageAge)), Currency: row.Currency}
+			row.Dimensions = receipt.Dimensions{
+				Model:    OtherName,
+				Day:      max(row.Day, dateOf(t.nowMillis-maxUsageAge)),
+				Currency: row.Currency,
+			}
 			row.Hosting = ""
 			sum = t.findRow(fresh, row)
 		}

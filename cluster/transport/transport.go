@@ -43,7 +43,12 @@ func New(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create transport: %w", err)
 	}
-	t := &Transport{cfg: cfg, joinSlots: make(chan struct{}, maxConcurrentJoins), ports: map[string]*Port{}, portsChanged: make(chan struct{})}
+	t := &Transport{
+		cfg:          cfg,
+		joinSlots:    make(chan struct{}, maxConcurrentJoins),
+		ports:        map[string]*Port{},
+		portsChanged: make(chan struct{}),
+	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.client = t.newClient()
 	t.callHandlers.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {

@@ -53,7 +53,7 @@ var mutants = []mutant{
 	{
 		name:             "quorum-of-one",
 		file:             "cluster/replica/quorum.go",
-		original:         "return seqs[len(seqs)-quorum(len(seqs))]",
+		original:         "return seqs[len(seqs)-quorumSize(len(seqs))]",
 		replacement:      "return seqs[len(seqs)-1]",
 		testArgs:         "cluster -faults 8 -only cut-off,isolate,unplug,wipe",
 		violationPattern: lostRecordFinding,
