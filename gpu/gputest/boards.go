@@ -26,7 +26,8 @@ var sevenSliceProfiles = []profileLayout{
 	{id: 2, name: "3g.", sizeIndex: 2, computeSlices: 3, starts: []int{0, 4}, memorySlices: 4, maxInstances: 2},
 	{id: 3, name: "4g.", sizeIndex: 2, computeSlices: 4, starts: []int{0}, memorySlices: 4, maxInstances: 1},
 	{id: 4, name: "7g.", sizeIndex: 3, computeSlices: 7, starts: []int{0}, memorySlices: 8, maxInstances: 1},
-	{id: 7, name: "1g.", suffix: "+me", sizeIndex: 0, computeSlices: 1, starts: []int{0, 1, 2, 3, 4, 5, 6}, memorySlices: 1, maxInstances: 1},
+	{id: 7, name: "1g.", suffix: "+me", sizeIndex: 0, computeSlices: 1,
+		starts: []int{0, 1, 2, 3, 4, 5, 6}, memorySlices: 1, maxInstances: 1},
 	{id: 9, name: "1g.", sizeIndex: 1, computeSlices: 1, starts: []int{0, 2, 4, 6}, memorySlices: 2, maxInstances: 4},
 }
 
