@@ -84,7 +84,7 @@ func (a *admissionQueue) release() {
 // contentionTracker tracks whether more than one tenant is sending requests.
 type contentionTracker struct {
 	latestTenant   atomic.Pointer[tenant] // tenant of the most recent request
-	changedAtNanos atomic.Int64           // when latest last changed, in Unix nanoseconds
+	changedAtNanos atomic.Int64           // when latestTenant last changed, in Unix nanoseconds
 }
 
 // contentionWindow is how long the lower limit, TenantLimits.AdmissionSlots, applies after

@@ -68,7 +68,7 @@ func FuzzStrictConnAgreesWithNetHTTP(f *testing.F) {
 	})
 }
 
-// checkSameFraming checks that net/http and framing split the accepted bytes into the same requests.
+// checkSameFraming checks that net/http and framingParser split the accepted bytes into the same requests.
 func checkSameFraming(t *testing.T, out []byte) {
 	r := bufio.NewReader(bytes.NewReader(out))
 	for len(out) > 0 {

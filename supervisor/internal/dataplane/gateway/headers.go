@@ -18,7 +18,7 @@ const (
 // framing. FuzzStrictConnAgreesWithNetHTTP tests this.
 //
 //	b:  ...... headers ..... \r\n\r\n | body ...
-//	    0      line     seen         end
+//	    0      lineStart searchOffset end
 type headerScanner struct {
 	lineStart, searchOffset int  // start of the current line; first byte not yet searched for a line end
 	headerCount             int  // number of header lines so far

@@ -24,7 +24,7 @@ type sourceCounters struct {
 	openConns            int       // open connections
 	unauthenticatedConns int       // connections without an authenticated request
 	authFailures         int       // invalid credentials in the current minute
-	windowStart          time.Time // start of the minute that failures counts
+	windowStart          time.Time // start of the minute that authFailures counts
 }
 
 func newIPLimiter(d ListenerLimits) *ipLimiter {

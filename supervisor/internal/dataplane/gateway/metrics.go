@@ -86,7 +86,8 @@ func (m *metrics) forTenant(id bulkhead.TenantID) *tenantMetrics {
 // registerGauges exports the current counts of t as gauges.
 func (m *metrics) registerGauges(t *tenant) {
 	for name, count := range map[string]*atomic.Int64{
-		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.delayedRejections, "buffered_bytes": &t.bufferedBytes,
+		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.delayedRejections,
+		"buffered_bytes": &t.bufferedBytes,
 	} {
 		// A second registration of the same tenant cannot happen: LoadOrStore has one winner.
 		m.registry.NewGaugeFunc(prometheus.GaugeOpts{

@@ -42,7 +42,8 @@ func (x *exchange) startSpan(o Observer) (end func()) {
 		case resultTruncated:
 			status = http.StatusBadGateway
 		}
-		o.End(tenant, c, took, status, attempts != "" && attempts != "1", func() control.Span { return x.buildSpan(c.Span, parent, status) })
+		o.End(tenant, c, took, status, attempts != "" && attempts != "1",
+			func() control.Span { return x.buildSpan(c.Span, parent, status) })
 	}
 }
 

@@ -19,7 +19,7 @@ type connTracker struct {
 	tenant       *tenant // nil until a request is authenticated
 	closed       bool
 	streamResets int       // HTTP/2 streams that the client reset before a response
-	windowStart  time.Time // start of the resetWindow that resets counts
+	windowStart  time.Time // start of the resetWindow that streamResets counts
 }
 
 // resetWindow and resetsPerStream limit rapid resets of HTTP/2 streams. Within

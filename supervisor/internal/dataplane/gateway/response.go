@@ -17,7 +17,7 @@ type workerResponse struct {
 	conn                    *workerConn
 	pool                    *bufferPool
 	buf                     []byte // read buffer from pool; close returns it
-	readOffset, writeOffset int    // buf[r:w] is received but not consumed
+	readOffset, writeOffset int    // buf[readOffset:writeOffset] is received but not consumed
 
 	status         int
 	remainingBytes int64 // remaining bytes of the body; -1 = no length is known

@@ -24,7 +24,7 @@ const rejectedRequest = rejectedMethod + " / HTTP/1.1\r\nHost: refused\r\nConnec
 const minDirectRead = 512
 
 // strictConn is a client's HTTP/1.x connection that prevents request smuggling. Its Read returns
-// only bytes of messages that framing has validated. After the first invalid message, it returns
+// only bytes of messages that framingParser has validated. After the first invalid message, it returns
 // no more of the client's data.
 //
 // Read must not be called concurrently (net/http does not); the deadlines may be set
@@ -38,7 +38,7 @@ type strictConn struct {
 	// Owned by the caller of Read.
 	framingParser
 	buf                  []byte          // pooled; nil while it would be empty
-	readOffset, validEnd int             // buf[r:v] is validated and not yet returned by Read; buf[v:] is not validated yet
+	readOffset, validEnd int             // Read returns buf[readOffset:validEnd] next; the rest is not validated yet
 	oneByte              [1]byte         // read buffer of an idle connection
 	rejection            *bulkhead.Error // first validation error, if any
 	placeholderOffset    int             // bytes of rejectedRequest that Read has returned

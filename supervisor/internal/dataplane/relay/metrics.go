@@ -21,13 +21,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "relay", Name: name, Help: help})
 	}
 	m := &metrics{
-		localRequests:     counter("local_total", "Requests passed to a worker on this node."),
-		outboundRequests:  counter("remote_total", "Requests relayed to a worker on another node."),
-		inboundRequests:   counter("served_total", "Requests relayed from other nodes to a worker on this node."),
-		delayedRequests:   counter("waited_total", "Requests that waited because their tenant was moving."),
-		retries:           counter("retried_total", "Repeated attempts to reach a worker, before any request data was sent."),
-		unavailableErrors: counter("unavailable_total", "Requests rejected because their tenant moved for too long or too many were waiting."),
-		fencedStreams:     counter("fenced_total", "Streams closed because their tenant had begun a newer epoch."),
+		localRequests:    counter("local_total", "Requests passed to a worker on this node."),
+		outboundRequests: counter("remote_total", "Requests relayed to a worker on another node."),
+		inboundRequests:  counter("served_total", "Requests relayed from other nodes to a worker on this node."),
+		delayedRequests:  counter("waited_total", "Requests that waited because their tenant was moving."),
+		retries:          counter("retried_total", "Repeated attempts to reach a worker, before any request data was sent."),
+		unavailableErrors: counter("unavailable_total",
+			"Requests rejected because their tenant moved for too long or too many were waiting."),
+		fencedStreams: counter("fenced_total", "Streams closed because their tenant had begun a newer epoch."),
 	}
 	gauge := func(name, help string, v *atomic.Int64) {
 		opts := prometheus.GaugeOpts{Namespace: "bulkhead", Subsystem: "relay", Name: name, Help: help}

@@ -209,7 +209,12 @@ func errorResponse(err error) *connectResponse {
 	if m, ok := errors.AsType[*retryableError](err); ok {
 		e := errUnavailable
 		if m.retryAfter > 0 { // The worker restarts after a backoff.
-			e = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerRestarting, Message: e.Message, RetryAfter: m.retryAfter}
+			e = &bulkhead.Error{
+				Kind:       bulkhead.Unavailable,
+				Code:       bulkhead.CodeWorkerRestarting,
+				Message:    e.Message,
+				RetryAfter: m.retryAfter,
+			}
 			return &connectResponse{State: stateRejected, Error: transport.ToWire(e)}
 		}
 		return &connectResponse{State: stateMoving, Error: transport.ToWire(e)}

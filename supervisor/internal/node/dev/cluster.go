@@ -76,7 +76,13 @@ func newLocalCluster(opts Options) (*localCluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
-	c := &localCluster{dataDir: opts.Data, binaryPath: program, allowPlainHTTP: opts.AllowPlain, out: opts.Out, restartDelay: defaultRestartDelay}
+	c := &localCluster{
+		dataDir:        opts.Data,
+		binaryPath:     program,
+		allowPlainHTTP: opts.AllowPlain,
+		out:            opts.Out,
+		restartDelay:   defaultRestartDelay,
+	}
 	for i := range opts.Nodes {
 		id := fmt.Sprintf("node%d", i+1)
 		c.nodes = append(c.nodes, &localNode{id: id, dir: filepath.Join(c.dataDir, id)})

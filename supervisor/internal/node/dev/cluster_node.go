@@ -142,7 +142,8 @@ func (c *localCluster) writeConfig(node *localNode) error {
 		return fmt.Errorf("create directory: %w", err)
 	}
 	text := fmt.Sprintf(configTemplate,
-		node.id, node.dir, node.dataAddr, c.allowPlainHTTP, node.adminAddr, c.tokenFile(), node.clusterAddr, c.keyFile(), configs.BestEffort)
+		node.id, node.dir, node.dataAddr, c.allowPlainHTTP, node.adminAddr, c.tokenFile(), node.clusterAddr, c.keyFile(),
+		configs.BestEffort)
 	if err := durable.Replace(node.configFile(), []byte(text)); err != nil {
 		return fmt.Errorf("write configuration: %w", err)
 	}

@@ -52,10 +52,12 @@ func playDemo(ctx context.Context, out io.Writer, workers *tenants.Manager, base
 	}
 	fmt.Fprintf(out, "demo: acme, globex and initech send requests for %.0f minutes; initech has a small budget\n", demoDuration.Minutes())
 
-	if !waitForCount(ctx, &initech.limitedRequests, 1) || !waitForCount(ctx, &globex.servedRequests, 1) || !waitForCount(ctx, &acme.servedRequests, 1) {
+	if !waitForCount(ctx, &initech.limitedRequests, 1) || !waitForCount(ctx, &globex.servedRequests, 1) ||
+		!waitForCount(ctx, &acme.servedRequests, 1) {
 		return
 	}
-	fmt.Fprintf(out, "demo: initech's budget has run out after %d responses: it gets 429, the others are served\n", initech.servedRequests.Load())
+	fmt.Fprintf(out, "demo: initech's budget has run out after %d responses: it gets 429, the others are served\n",
+		initech.servedRequests.Load())
 
 	acmeServed, acmeFailed := acme.servedRequests.Load(), acme.failedRequests.Load()
 	victim, err := workers.Status("globex")
@@ -66,7 +68,8 @@ func playDemo(ctx context.Context, out io.Writer, workers *tenants.Manager, base
 	fmt.Fprintf(out, "demo: kill -9 %d, the worker of globex\n", victim.PID)
 
 	// Wait for two responses, because the first may have been in flight during the kill.
-	if !waitForCount(ctx, &globex.servedRequests, globex.servedRequests.Load()+2) || !waitForCount(ctx, &acme.servedRequests, acmeServed+2) {
+	if !waitForCount(ctx, &globex.servedRequests, globex.servedRequests.Load()+2) ||
+		!waitForCount(ctx, &acme.servedRequests, acmeServed+2) {
 		return
 	}
 	successor, _ := workers.Status("globex")

@@ -41,7 +41,7 @@ const (
 // traceQueue holds a tenant's spans for the next export.
 type traceQueue struct {
 	requestsByReason [numKeepReasons]int // requests counted against the quota of each reason
-	traceCount       int                 // number of partial traces in spans
+	traceCount       int                 // number of partial traces in encodedSpans
 	encodedSpans     []byte              // concatenated ScopeSpans messages, which protobuf decodes as one
 }
 

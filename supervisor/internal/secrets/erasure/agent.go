@@ -236,7 +236,8 @@ func (a *Agent) purgeSnapshots(ctx context.Context, view *state.View) {
 // eraseRestoredTenants finds erased tenants that were brought back by restoring a backup, and erases them
 // again. It scans after every restore, and also periodically in case this node was down at the time.
 func (a *Agent) eraseRestoredTenants(ctx context.Context, view *state.View) {
-	if a.restoreCountAtScan == view.RestoreCount() && !a.lastRestoreScan.IsZero() && a.cfg.Now().Sub(a.lastRestoreScan) < restoreScanInterval {
+	if a.restoreCountAtScan == view.RestoreCount() && !a.lastRestoreScan.IsZero() &&
+		a.cfg.Now().Sub(a.lastRestoreScan) < restoreScanInterval {
 		return
 	}
 	complete := true

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// bindLoop runs bind after every change of the cluster state or of the local slices, until ctx ends.
+// bindLoop runs proposeBindings after every change of the cluster state or of the local slices, until ctx ends.
 func (m *Manager) bindLoop(ctx context.Context) {
 	stateChanged, stop := m.cfg.Cluster.Watch()
 	defer stop()

@@ -119,7 +119,7 @@ type meter struct {
 	Due      []control.SliceUsage `json:"due,omitempty"` // completed intervals that are not charged yet, oldest first
 
 	intervalStart, intervalEnd time.Duration // start and end of Open, on Config.Clock
-	leaseNum                   uint64        // Manager.currentLeaseNum at the time until; 0 if the next interval is not contiguous
+	leaseNum                   uint64        // Manager.currentLeaseNum at intervalEnd; 0 if the next interval is not contiguous
 	charging                   bool          // a goroutine is charging Due
 	lastChargeFailed           bool          // the last charge failed, which has been logged
 }

@@ -59,8 +59,8 @@ type Manager struct {
 	mu               sync.Mutex
 	closed           bool
 	changed          chan struct{}    // closed and replaced at each change
-	changedSinceBind bool             // the slices have changed since the last bind began
-	retryPending     bool             // the running bind retries unschedulable claims, because something has changed
+	changedSinceBind bool             // the slices have changed since the last call of proposeBindings began
+	retryPending     bool             // proposeBindings now retries unschedulable claims, because something has changed
 	syncedIndex      uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
 	reservations     []*reservation   // each claim has at most one reservation that is not retired
 	relinquished     map[claimID]bool // claims whose models have released their slices, until the next Acquire

@@ -84,7 +84,7 @@ func (m *Manager) saveState() error {
 	return nil
 }
 
-// trySaveState is like save for changes that a later save may persist instead. It logs an error and
+// trySaveState is like saveState for changes that a later save may persist instead. It logs an error and
 // reports whether it succeeded. m.mu must be held.
 func (m *Manager) trySaveState() bool {
 	err := m.saveState()

@@ -188,7 +188,14 @@ const longWait = time.Hour
 func (s *server) status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Status{Model: s.id.Model, State: s.state, Reason: s.stateReason, Since: s.stateSince, Requests: s.runningRequests(), Waiting: s.waitingRequests}
+	return Status{
+		Model:    s.id.Model,
+		State:    s.state,
+		Reason:   s.stateReason,
+		Since:    s.stateSince,
+		Requests: s.runningRequests(),
+		Waiting:  s.waitingRequests,
+	}
 }
 
 // Reasons for which a process is stopped. They appear in the model's status.

@@ -79,7 +79,7 @@ func cgroupV1BaseDirs() (map[string]string, error) {
 	return bases, nil
 }
 
-// lockKey returns the key in t.dirs of the hierarchy that holds the lock files.
+// lockKey returns the key in t.dirByController of the hierarchy that holds the lock files.
 func (t cgroupTree) lockKey() string {
 	if t.version == 1 {
 		return cgroupControllers[0]

@@ -152,7 +152,7 @@ func TestOutOfMemoryKillIsReported(t *testing.T) {
 
 // The supervisor runs in a separate process and gets SIGKILL while a worker and a model server run.
 func TestChildrenDieWithKilledSupervisor(t *testing.T) {
-	cmd := exec.Command("/proc/self/exe", "-test.run=^TestSupervisorToKill$")
+	cmd := exec.Command("/proc/self/exe", "-test.run=^TestHelperProcessRunsSupervisor$")
 	cmd.Env = append(os.Environ(), "BULKHEAD_TEST_VICTIM="+tenantDir(t, "acme"),
 		envEscapeProgram+"="+escapeProgram, "TMPDIR="+shortTempDir(t)) // The killed process cannot remove its temporary files.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -30,7 +30,14 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 	if err != nil {
 		return err
 	}
-	c := &child{id: id, ownerID: owner, tenant: worker.tenant, limits: r.Limits.withDefaults(128 << 20), dir: worker.dir, uidSlot: worker.uidSlot}
+	c := &child{
+		id:      id,
+		ownerID: owner,
+		tenant:  worker.tenant,
+		limits:  r.Limits.withDefaults(128 << 20),
+		dir:     worker.dir,
+		uidSlot: worker.uidSlot,
+	}
 	name := strconv.FormatUint(id, 10)
 	c.cleanup = func() {
 		if c.socketDir != nil {

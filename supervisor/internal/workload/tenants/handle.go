@@ -144,7 +144,7 @@ func (l *lifecycle) release(inst *instance) {
 	}
 }
 
-// notifyIdleLocked wakes vacate if it is waiting for the running requests to finish.
+// notifyIdleLocked wakes stopForMove if it is waiting for the running requests to finish.
 func (l *lifecycle) notifyIdleLocked() {
 	if l.becameIdle != nil {
 		close(l.becameIdle)

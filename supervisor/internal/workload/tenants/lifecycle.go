@@ -102,7 +102,7 @@ type lifecycle struct {
 	epoch            bulkhead.Epoch // epoch of the current or starting process; 0 until it has begun one
 	timer            *time.Timer    // idle timer while Serving, backoff while BackingOff, recovery while Crashed
 	waitingRequests  int            // number of requests that wait for the process
-	becameIdle       chan struct{}  // closed when the last handle is released; nil unless vacate waits for that
+	becameIdle       chan struct{}  // closed when the last handle is released; nil unless stopForMove waits for that
 	restartAfterExit bool           // start a new process as soon as the draining one has exited
 
 	// Reasons why the tenant may not be served here; see refusalLocked.
@@ -128,7 +128,7 @@ type lifecycle struct {
 type instance struct {
 	process     process
 	openHandles int       // number of WorkerHandles that are not released
-	idleSince   time.Time // when handles last dropped to 0
+	idleSince   time.Time // when openHandles last dropped to 0
 
 	flushedAt       time.Time // when the last successful flush began
 	flushedSeq      uint64    // result of the last successful flush
@@ -147,7 +147,7 @@ func newLifecycle(id bulkhead.TenantID, host lifecycleHost, log *zap.Logger) *li
 	}
 }
 
-// transitionLocked is the only function that changes the state. It panics if transitions does not
+// transitionLocked is the only function that changes the state. It panics if allowedTransitions does not
 // allow the change.
 func (l *lifecycle) transitionLocked(to State, fields ...zap.Field) {
 	if !slices.Contains(allowedTransitions[l.state], to) {

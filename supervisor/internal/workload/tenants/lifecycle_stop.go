@@ -184,7 +184,7 @@ func (l *lifecycle) fence(ctx context.Context, epoch bulkhead.Epoch) error {
 
 // stopForMove stops the process so that the tenant can move to another node. It keeps serving until no
 // request is running or ctx ends. From then on new requests are refused, and running ones get the
-// grace period of a suspension. vacate returns when the process has exited.
+// grace period of a suspension. stopForMove returns when the process has exited.
 func (l *lifecycle) stopForMove(ctx context.Context) {
 	for {
 		retry := l.tryStopForMove(ctx.Err() != nil)

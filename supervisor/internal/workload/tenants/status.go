@@ -92,7 +92,7 @@ func (e *tenantEntry) status() Status {
 	return status
 }
 
-// processInfo describes a running process. Only rev and rawStatus change after it has become ready.
+// processInfo describes a running process. Only configRev and rawStatus change after it has become ready.
 type processInfo struct {
 	pid           int
 	epoch         bulkhead.Epoch

@@ -64,7 +64,7 @@ type worker struct {
 
 	mu           sync.Mutex
 	description  processInfo
-	revChanged   chan struct{} // closed and replaced when description.rev is set
+	revChanged   chan struct{} // closed and replaced when description.configRev is set
 	drainRequest *drainRequest // nil until drain is called
 }
 

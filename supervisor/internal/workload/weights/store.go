@@ -56,7 +56,12 @@ type Config struct {
 
 // Open returns the store of a node. It deletes clones that a crash has left unfinished.
 func Open(cfg Config) (*Store, error) {
-	s := &Store{weightsDir: filepath.Join(cfg.Dir, Class), clonesDir: filepath.Join(cfg.Dir, "clones"), view: cfg.View, checkSpace: cfg.CheckSpace}
+	s := &Store{
+		weightsDir: filepath.Join(cfg.Dir, Class),
+		clonesDir:  filepath.Join(cfg.Dir, "clones"),
+		view:       cfg.View,
+		checkSpace: cfg.CheckSpace,
+	}
 	for _, d := range []string{s.weightsDir, s.clonesDir} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, fmt.Errorf("open weights: %w", err)
