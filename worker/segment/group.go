@@ -147,7 +147,8 @@ func parsePayload(header sectorHeader, payload []byte, before *[32]byte) (g Grou
 	switch {
 	case count == 0 || g.Last < g.First:
 		err = fmt.Errorf("%w: %d records", ErrForged, count)
-	case length == 0 || end > min(MaxGroup, int64(len(payload))) || SectorsFor(int(length)) != int(header.groupSectors) || !AllZero(payload[end:]):
+	case length == 0 || end > min(MaxGroup, int64(len(payload))) || SectorsFor(int(length)) != int(header.groupSectors) ||
+		!AllZero(payload[end:]):
 		err = fmt.Errorf("%w: %d bytes in %d sectors", ErrForged, length, header.groupSectors)
 	case g.Epoch == 0 || g.Checkpoint > g.Last || g.Oldest == 0 || g.Oldest > g.Last:
 		err = fmt.Errorf("%w: epoch %d, checkpoint %d, oldest record %d", ErrForged, g.Epoch, g.Checkpoint, g.Oldest)

@@ -36,7 +36,15 @@ type Reader struct {
 // NewReader returns a Reader for the segment r, whose header is h. If the file is shorter than h.Size,
 // the missing part reads as zeros.
 func NewReader(r io.ReaderAt, h Header) *Reader {
-	return &Reader{file: r, size: h.Size, checksumSeed: h.Seed(), chainHash: h.Chain, nextSeq: h.First, nextOffset: SectorSize, endOffset: h.Size}
+	return &Reader{
+		file:         r,
+		size:         h.Size,
+		checksumSeed: h.Seed(),
+		chainHash:    h.Chain,
+		nextSeq:      h.First,
+		nextOffset:   SectorSize,
+		endOffset:    h.Size,
+	}
 }
 
 // Next advances to the next group. It returns false at the end of the segment and at the first
@@ -66,7 +74,7 @@ func (r *Reader) Next() bool {
 	return true
 }
 
-// readPayload reads the sectors of the group at r.off into r.payload. ok is false if it is incomplete.
+// readPayload reads the sectors of the group at r.nextOffset into r.payload. ok is false if it is incomplete.
 func (r *Reader) readPayload() (header sectorHeader, ok bool) {
 	r.payload = r.payload[:0]
 	for i := 0; i == 0 || i < int(header.groupSectors); i++ {

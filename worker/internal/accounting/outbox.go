@@ -78,7 +78,7 @@ func (o *outbox) flush() uint64 {
 	return max(o.urgentSeq, o.sentSeq)
 }
 
-// signalIfDue notifies o.due if a batch is due and none is in flight. The caller must hold o.mu.
+// signalIfDue notifies o.batchDue if a batch is due and none is in flight. The caller must hold o.mu.
 func (o *outbox) signalIfDue() {
 	if (len(o.pending) >= batchDueReceipts || o.urgentSeq > o.sentSeq) && o.sentSeq == o.committedSeq {
 		select {

@@ -30,7 +30,7 @@ type memoryShare struct {
 	// These fields are guarded by pool.mu.
 	heldBytes      int64
 	requestedBytes int64         // the bytes that acquire is waiting for
-	granted        chan struct{} // closed when the requested bytes have been added to held
+	granted        chan struct{} // closed when the requested bytes have been added to heldBytes
 }
 
 // acquire adds n bytes to the share. If the pool is full, it waits until other requests release

@@ -22,7 +22,7 @@ func settleContext() (context.Context, context.CancelFunc) {
 }
 
 // settleSuccess settles a request that t has served. The caller must send last, the bytes that complete
-// the response, only if succeed returns no error. firstByte is the time from the request's arrival
+// the response, only if settleSuccess returns no error. firstByte is the time from the request's arrival
 // to the start of the response.
 func (d *dispatcher) settleSuccess(t *target, firstByte time.Duration, usage *meteredUsage, last []byte) (*accounting.Settlement, error) {
 	req := d.req
@@ -108,7 +108,7 @@ func (d *dispatcher) settleFailure(t *target, result accounting.Result, usage *m
 	case err == nil:
 		return nil
 	case errors.Is(err, accounting.ErrSettled):
-		return nil // succeed has settled the request, and the failure is the error that it returned
+		return nil // settleSuccess has settled the request, and the failure is the error that it returned
 	case accounting.ClientError(err).Code == accounting.ErrReplicationTimeout.Code:
 		log.Warn("receipt is not yet replicated", d.req.idField(), zap.Error(err))
 		return nil

@@ -14,7 +14,7 @@ import (
 const detachedTimeout = 10 * time.Minute
 
 // replayIdempotent responds with the stored response if an earlier request had the same idempotency
-// key. Otherwise it claims the key in req.claim and arranges for the response to be stored.
+// key. Otherwise it claims the key in req.idempotencyClaim and arranges for the response to be stored.
 func replayIdempotent(req *request) error {
 	header := req.in.IdempotencyKey
 	if header == "" || req.spec.Free {

@@ -38,7 +38,7 @@ type streamHandler struct {
 
 	terminalEvents  []byte // withheld events that may complete the response
 	collectedEvents []byte // all other events, if the client asked for a unary response
-	memoryBytes     int    // memory acquired for large events and for collected
+	memoryBytes     int    // memory acquired for large events and for collectedEvents
 
 	hasIDs     bool       // the endpoint's responses have IDs that must be mapped
 	responseID string     // the provider's ID of the response, once an event has named it

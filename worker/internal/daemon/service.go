@@ -104,7 +104,11 @@ func newService(w *worker) (*service, error) {
 	})
 
 	errorLog := zap.NewStdLog(w.log.Named("http"))
-	s.requestServer = &http.Server{Handler: s.runningRequests.wrap(serve.New(s.caller, w.log)), ErrorLog: errorLog, MaxHeaderBytes: 64 << 10}
+	s.requestServer = &http.Server{
+		Handler:        s.runningRequests.wrap(serve.New(s.caller, w.log)),
+		ErrorLog:       errorLog,
+		MaxHeaderBytes: 64 << 10,
+	}
 	s.queryHTTPServer = &http.Server{Handler: newQueryHandler(w.accountant, w.log), ErrorLog: errorLog, ReadHeaderTimeout: 5 * time.Second}
 	s.startServer(s.requestServer, socks.requests)
 	s.startServer(s.queryHTTPServer, socks.queries)

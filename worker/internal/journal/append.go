@@ -25,7 +25,7 @@ const (
 // afterwards the writer owns it.
 type batch struct {
 	plaintext        []byte // encoded, unencrypted records
-	recordEnds       []int  // end offset of each record in plain
+	recordEnds       []int  // end offset of each record in plaintext
 	firstSeq         uint64 // sequence number of the first record
 	headerUpdates    []headerUpdate
 	spaceBytes       int64  // the batch's contribution to Journal.queuedBytes
@@ -166,7 +166,7 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 
 	var p Pending
 	err := errNoRoom
-	for errors.Is(err, errNoRoom) { // at most twice, because the first pass raises j.longestRecord
+	for errors.Is(err, errNoRoom) { // at most twice, because the first pass raises j.longestRecordBytes
 		if err := j.waitForSpaceLocked(kind); err != nil {
 			return Pending{}, err
 		}
@@ -202,7 +202,7 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 		level = Synced
 	}
 
-	// Encode beyond the end of b.plain, so that b is unchanged if build panics or the record is rejected.
+	// Encode beyond the end of b.plaintext, so that b is unchanged if build panics or the record is rejected.
 	b := j.currentBatch
 	seq := j.lastSeq + 1
 	plain := b.plaintext

@@ -110,7 +110,7 @@ type Journal struct {
 	mu sync.Mutex // guards the following fields, up to writer
 
 	// Appending.
-	writerWake   sync.Cond // wakes the writer when current has records or closing is set
+	writerWake   sync.Cond // wakes the writer when currentBatch has records or closing is set
 	currentBatch *batch    // collects new records until the writer swaps it out
 	freeBuffers  [][]byte  // reusable buffers for batch.plaintext
 	lastSeq      uint64    // newest record, written or queued

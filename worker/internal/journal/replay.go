@@ -25,7 +25,7 @@ type Cursor struct {
 	replicatedOnly bool          // read only records that are Replicated
 	nextSeq        uint64        // next record to pass to the callback
 	f              File          // file that scan reads; nil if no segment is open
-	scanner        *groupScanner // positioned at or before seq
+	scanner        *groupScanner // positioned at or before nextSeq
 	err            error         // error of the last Read
 }
 
@@ -83,7 +83,7 @@ func (c *Cursor) Read(fn func(Record) error) error {
 type callbackError struct{ error }
 
 // advance calls fn for the groups up to record upTo. It starts with the segment that
-// contains c.seq or, if a segment is open already, where the last call stopped.
+// contains c.nextSeq or, if a segment is open already, where the last call stopped.
 func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*groupScanner) error) error {
 	c.nextSeq = max(c.nextSeq, segments[0].First)
 	next := c.nextSeq

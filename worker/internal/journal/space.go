@@ -130,7 +130,7 @@ func (j *Journal) retryPreparingLocked() {
 	j.tasks.Go(j.prepareSpares)
 }
 
-// prepareSpares creates spares until no more are needed. If that fails, it sets j.lowSpace. Only one
+// prepareSpares creates spares until no more are needed. If that fails, it sets j.lowSpaceErr. Only one
 // call runs at a time.
 func (j *Journal) prepareSpares() {
 	j.mu.Lock()

@@ -186,7 +186,7 @@ func (b *batch) countFitting(from int, room int64) int {
 	return end - from
 }
 
-// offsetOf returns the offset in b.plain of the record with index i.
+// offsetOf returns the offset in b.plaintext of the record with index i.
 func (b *batch) offsetOf(i int) int {
 	if i == 0 {
 		return 0

@@ -8,7 +8,7 @@ type calendar struct {
 	wallNanos   int64 // latest wall clock time seen, in Unix nanoseconds
 	dayYYYYMMDD int64 // current day as the number YYYYMMDD
 	monthYYYYMM int64 // current month as the number YYYYMM
-	dayEndNanos int64 // Unix nanoseconds at which day must be recomputed
+	dayEndNanos int64 // Unix nanoseconds at which the day must be recomputed
 	started     bool
 }
 

@@ -6,7 +6,7 @@ import "time"
 // per-minute rate, and lets at most burst requests run ahead of that schedule.
 type gcra struct {
 	nextArrivalNanos int64 // theoretical arrival time of the next request, on the limiter's clock
-	resetAtNanos     int64 // clock at which due was last reset after an idle period
+	resetAtNanos     int64 // clock at which nextArrivalNanos was last reset after an idle period
 }
 
 // emissionInterval returns the nanoseconds between two requests at the given rate, rounded up.

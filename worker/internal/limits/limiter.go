@@ -23,7 +23,7 @@ type Limiter struct {
 	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
 
 	clockNanos  int64     // monotonic time of the minute windows, in nanoseconds
-	lastAdvance time.Time // time at which clock was last advanced
+	lastAdvance time.Time // time at which clockNanos was last advanced
 	cal         calendar
 
 	buckets        map[BucketID]*bucket
@@ -203,7 +203,13 @@ func (l *Limiter) Reserve(req Request) Decision {
 
 // evaluate checks the request against the limits of every bucket.
 func (l *Limiter) evaluate(req Request, buckets []*bucket) evaluation {
-	eval := evaluation{request: req, cal: &l.cal, expiringPolicies: l.expiringPolicies, possibleOutput: unlimited, availableOutput: unlimited}
+	eval := evaluation{
+		request:          req,
+		cal:              &l.cal,
+		expiringPolicies: l.expiringPolicies,
+		possibleOutput:   unlimited,
+		availableOutput:  unlimited,
+	}
 	for _, b := range buckets {
 		if !req.Priced && b.limits.hasBudget() {
 			eval.unpriced = true

@@ -105,7 +105,8 @@ func privateKeyEnd(s string, i int) int {
 // none. The ID is followed by a colon and 35 characters that start with "AA".
 func telegramTokenEnd(s string, run digitRun) int {
 	end := run.lastOffset + 1 + len(":") + 35
-	if run.digits() < 8 || end > len(s) || !strings.HasPrefix(s[run.lastOffset+1:], ":AA") || strings.ContainsAny(s[run.lastOffset:end], " \n") {
+	if run.digits() < 8 || end > len(s) || !strings.HasPrefix(s[run.lastOffset+1:], ":AA") ||
+		strings.ContainsAny(s[run.lastOffset:end], " \n") {
 		return 0
 	}
 	return end

@@ -25,8 +25,8 @@ const (
 	cacheBytes    = 2 << 20  // must not be 0, which makes Badger panic if encryption is on
 	maxValueSize  = 64 << 10 // larger values would go to the value log
 
-	maxLevel0Tables   = 4  // number of level 0 tables at which flatten compacts them
-	stallLevel0Tables = 64 // never reached, because flatten checks after every half memtable
+	maxLevel0Tables   = 4  // number of level 0 tables at which compactLevel0 compacts them
+	stallLevel0Tables = 64 // never reached, because compactLevel0 checks after every half memtable
 )
 
 // store is an open Badger database with the layout described in layout.go.

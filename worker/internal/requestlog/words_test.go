@@ -14,7 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-var grepTestRecords = flag.Int("records", 2000, "number of requests in TestGrepOpensFewBlocks")
+var grepTestRecords = flag.Int("records", 2000, "number of requests in TestGrepForRareWordOpensFewBlocks")
 
 // TestGrepForRareWordOpensFewBlocks searches for a rare word, and logs the records visited and the CPU time next to
 // those of a full scan. Each request has a unique number and 40 words from a vocabulary of 50,000.
