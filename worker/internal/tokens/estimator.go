@@ -52,8 +52,8 @@ type Estimator struct {
 	seed maphash.Seed
 
 	mu sync.Mutex
-	// recentTokensByHash and olderTokensByHash map the hash of a body or response ID to its token count. When the first is
-	// full, it replaces older, so the newest entries are never evicted.
+	// recentTokensByHash and olderTokensByHash map the hash of a body or response ID to its token count.
+	// When the recent map is full, it replaces the older one, so the newest entries are never evicted.
 	recentTokensByHash map[uint64]int64
 	olderTokensByHash  map[uint64]int64
 	ratios             map[promptClass]tokenRatio
