@@ -9,7 +9,7 @@ export CHROMIUM BROWSER_SHOTS
 for dir in scripts/compat/browser scripts/compat/idp/oidc-provider; do
 	[ $dir/node_modules/.package-lock.json -nt $dir/package-lock.json ] || (cd $dir && npm ci --ignore-scripts --no-audit --no-fund)
 done
-go test -trimpath -vet=off -count=1 -v -timeout 30m -run 'TestBrowser$' ./supervisor/internal/console
+go test -trimpath -vet=off -count=1 -v -timeout 30m -run 'TestEveryPageRendersInChromium$' ./supervisor/internal/console
 node scripts/compat/browser/walkthrough.mjs
 if [ -n "${UPDATE:-}" ]; then
 	for shot in "$BROWSER_SHOTS"/docs/*.png; do

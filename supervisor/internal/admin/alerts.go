@@ -33,7 +33,8 @@ type alertHandlers struct {
 func (h *alertHandlers) register(api *API) {
 	registerOperation(api, get("list-alerts", "/alerts", "List the usage alerts of the last 40 days, newest first"),
 		h.describeList("alerts"), h.listAlerts)
-	registerOperation(api, post("ack-alert", "/tenants/{tenant}/alerts/{id}/ack", "Acknowledge an alert and lift the limits that it imposed"),
+	registerOperation(api, post("ack-alert", "/tenants/{tenant}/alerts/{id}/ack",
+		"Acknowledge an alert and lift the limits that it imposed"),
 		h.describeAck, h.ackAlert)
 	registerOperation(api, post("test-alert-rule", "/alert-rules/{name}/test", "Send a test message to the destination of an AlertRule"),
 		h.describeRuleTest, h.sendTestAlert)

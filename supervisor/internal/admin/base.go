@@ -79,7 +79,8 @@ func (b *base) commitCommand(ctx context.Context, action, commandID string, cmd 
 }
 
 // commitAndEnforce commits cmd, waits until every node enforces it for the given tenants, and returns its result.
-func (b *base) commitAndEnforce(ctx context.Context, action, commandID string, cmd command.Command, tenants ...bulkhead.TenantID) (any, error) {
+func (b *base) commitAndEnforce(ctx context.Context, action, commandID string, cmd command.Command,
+	tenants ...bulkhead.TenantID) (any, error) {
 	result, err := b.commitCommand(ctx, action, commandID, cmd)
 	if err != nil {
 		return nil, err

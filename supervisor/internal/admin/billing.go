@@ -36,7 +36,8 @@ func (h *billingHandlers) register(api *API) {
 		h.describeList("statements"), h.listStatements)
 	registerOperation(api, get("get-statement", "/statements/{tenant}/{month}", "Get a tenant's signed statement for a month"),
 		h.describeStatement, h.getStatement)
-	registerOperation(api, post("correct-charge", "/corrections", "Correct a tenant's charges for a day; it appears on the current month's statement"),
+	registerOperation(api, post("correct-charge", "/corrections",
+		"Correct a tenant's charges for a day; it appears on the current month's statement"),
 		h.describeCorrection, h.correctCharge)
 	registerOperation(api, get("get-receipt", "/receipts/{tenant}/{request}", "Get the receipt of a request with its inclusion proof"),
 		h.describeReceipt, h.getReceipt)

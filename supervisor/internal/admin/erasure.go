@@ -37,7 +37,8 @@ type erasureHandlers struct {
 
 func (h *erasureHandlers) register(api *API) {
 	const erasurePath = "/tenants/{tenant}/erasure"
-	registerOperation(api, post("erase-tenant", erasurePath, "Revoke a tenant's keys and start erasing its data, or return the erasure in progress"),
+	registerOperation(api, post("erase-tenant", erasurePath,
+		"Revoke a tenant's keys and start erasing its data, or return the erasure in progress"),
 		h.describeErase, h.eraseTenant)
 	registerOperation(api, get("show-erasure", erasurePath, "Show how much data a tenant has and the progress of its erasure"),
 		h.describeTenantOrErasure, h.showErasure)
@@ -47,14 +48,16 @@ func (h *erasureHandlers) register(api *API) {
 		describePlatform[noInput]("erasures"), h.listErasures)
 	registerOperation(api, post("hold-tenant", "/tenants/{tenant}/hold", "Place a tenant under legal hold, or release the hold"),
 		h.describeHold, h.setLegalHold)
-	registerOperation(api, get("show-certificate", "/tenants/{tenant}/certificate", "Get the certificate of destruction of an erased tenant"),
+	registerOperation(api, get("show-certificate", "/tenants/{tenant}/certificate",
+		"Get the certificate of destruction of an erased tenant"),
 		h.describeTenantOrErasure, h.showCertificate)
 
 	const exportPath = "/tenants/{tenant}/export"
 	export := get("export-tenant", exportPath, "Download all data of a tenant as a tar archive that is encrypted to an age key")
 	registerOperation(api, export.withBinaryResponse("The archive. A truncated archive fails to decrypt."),
 		h.describeExport, h.exportTenant)
-	registerOperation(api, post("confirm-export", exportPath, "Confirm that the archive for which an erasure waits was downloaded completely"),
+	registerOperation(api, post("confirm-export", exportPath,
+		"Confirm that the archive for which an erasure waits was downloaded completely"),
 		h.describeConfirmExport, h.confirmExport)
 }
 

@@ -33,9 +33,11 @@ type keyHandlers struct {
 }
 
 func (h *keyHandlers) register(api *API) {
-	registerOperation(api, post("create-key", "/keys", "Create a key; the key or its link is shown only in this response").withStatusCreated(),
+	registerOperation(api, post("create-key", "/keys",
+		"Create a key; the key or its link is shown only in this response").withStatusCreated(),
 		h.describeCreate, h.createKey)
-	registerOperation(api, post("rotate-key", "/keys/{id}/rotate", "Create a successor with the same scopes; both keys overlap").withStatusCreated(),
+	registerOperation(api, post("rotate-key", "/keys/{id}/rotate",
+		"Create a successor with the same scopes; both keys overlap").withStatusCreated(),
 		h.describeRotate, h.rotateKey)
 	registerOperation(api, post("revoke-key", "/keys/{id}/revoke", "Revoke a key permanently on all nodes"),
 		h.describeKey, h.revokeKey)
@@ -263,7 +265,8 @@ func (h *keyHandlers) deliverKey(
 
 // revokeUndeliveredKey revokes a key whose secret will never reach the client. It only logs a failure.
 func (h *keyHandlers) revokeUndeliveredKey(ctx context.Context, commandID string, key *command.Key) {
-	_, err := h.commitAndEnforce(ctx, "revoke undelivered key", subcommandID(commandID, "revoke"), &command.RevokeKey{ID: key.ID}, key.Tenant)
+	_, err := h.commitAndEnforce(ctx, "revoke undelivered key", subcommandID(commandID, "revoke"),
+		&command.RevokeKey{ID: key.ID}, key.Tenant)
 	if err != nil {
 		h.log.Error("an undelivered key could not be revoked", zap.String("key", string(key.ID)), zap.Error(err))
 	}

@@ -108,7 +108,8 @@ func (h *objectHandlers) deleteObject(ctx context.Context, in *deleteObjectInput
 		return nil, err
 	}
 	refs := []manifest.Ref{ref}
-	_, err = h.commitAndEnforce(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs}, affectedTenants(h.view(), refs)...)
+	_, err = h.commitAndEnforce(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs},
+		affectedTenants(h.view(), refs)...)
 	return nil, err
 }
 

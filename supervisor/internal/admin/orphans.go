@@ -43,7 +43,8 @@ var orphanReportLimitations = []string{
 type orphanHandlers struct{ *base }
 
 func (h *orphanHandlers) register(api *API) {
-	registerOperation(api, get("list-orphans", "/orphans", "List keys, service accounts and tenants that are unused or have no valid owner"),
+	registerOperation(api, get("list-orphans", "/orphans",
+		"List keys, service accounts and tenants that are unused or have no valid owner"),
 		h.describeOrphans, h.listOrphans)
 }
 

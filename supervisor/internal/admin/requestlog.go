@@ -53,7 +53,8 @@ func (h *requestLogHandlers) register(api *API) {
 	registerOperation(api, logs.withJSONLines("One request per line.", schemaOf[wire.LogLine](api)),
 		h.describeLogs, h.streamLogs)
 
-	registerOperation(api, get("list-requests", "/requests", "List requests across tenants, newest first, without users, costs and content"),
+	registerOperation(api, get("list-requests", "/requests",
+		"List requests across tenants, newest first, without users, costs and content"),
 		describeRequests, h.listRequests)
 	follow := get("follow-requests", "/requests/follow", "Stream recent requests across tenants, oldest first, and then new ones")
 	registerOperation(api, follow.withJSONLines("One request per line.", schemaOf[wire.RequestLine](api)),

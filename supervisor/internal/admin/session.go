@@ -22,7 +22,8 @@ func (h *sessionHandlers) register(api *API) {
 		describePlatform[noInput](""), whoami)
 	registerOperation(api, get("sign-in", "/sign-in", "List the identity providers; needs no token"),
 		describePlatform[noInput](""), h.listProviders)
-	registerOperation(api, post("console-link", "/console/links", "Create a link that signs one browser in to this node's console as the caller"),
+	registerOperation(api, post("console-link", "/console/links",
+		"Create a link that signs one browser in to this node's console as the caller"),
 		describePlatform[WriteInput]("console"), h.createConsoleLink)
 }
 

@@ -22,7 +22,8 @@ func (h *sliceHandlers) register(api *API) {
 		describePlatform[noInput]("GPUs"), h.listGPUs)
 	registerOperation(api, get("list-slices", "/slices", "Show the status of slice claims"),
 		h.describeList("slices"), h.listSlices)
-	registerOperation(api, post("plan-slices", "/slices/plan", "Report where claims would fit and which slices would have to move; changes nothing"),
+	registerOperation(api, post("plan-slices", "/slices/plan",
+		"Report where claims would fit and which slices would have to move; changes nothing"),
 		describePlatform[planSlicesInput]("plan of slices"), h.planSlices)
 }
 

@@ -35,7 +35,8 @@ type usageHandlers struct {
 func (h *usageHandlers) register(api *API) {
 	registerOperation(api, get("usage-report", "/usage", "Sum usage and cost, grouped by the given dimensions"),
 		describeReport, h.reportUsage)
-	registerOperation(api, get("usage-explain", "/usage/explain", "Explain the cost difference to the previous period, largest cause first"),
+	registerOperation(api, get("usage-explain", "/usage/explain",
+		"Explain the cost difference to the previous period, largest cause first"),
 		describeExplain, h.explainCostChange)
 	registerOperation(api, get("limits", "/limits", "List the limits that apply to a tenant's requests, closest to exhaustion first"),
 		h.describeLimits, h.listLimits)

@@ -151,7 +151,8 @@ func (a *app) rootCommand() *cobra.Command {
 	f.StringVar(&a.caFile, "ca-file", "",
 		"PEM file with trusted CA certificates (default: $BULKHEAD_CA_FILE, the current context, or the system's)")
 	f.StringVar(&a.auditReason, "reason", "", "reason to record in the audit log; required by some commands")
-	f.VarP(&a.outputFlag, "output", "o", "output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
+	f.VarP(&a.outputFlag, "output", "o",
+		"output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
 	f.BoolVar(&a.writeCSVBOM, "excel", false, "with -o csv, start with a byte order mark so that Excel detects UTF-8")
 	root.AddCommand(
 		a.serverCommand(), a.devCommand(), a.doctorCommand(), a.versionCommand(), a.spawnerCommand(),

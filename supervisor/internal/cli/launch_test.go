@@ -76,7 +76,7 @@ spec:
 `
 
 // fakeGateway is a minimal inference API. It takes keys, scopes and limits from the real state, commits real
-// receipts, and misbehaves in the way that fault names.
+// receipts, and misbehaves in the way that faultName names.
 type fakeGateway struct {
 	fixture          *admintest.Fixture
 	t                *testing.T

@@ -14,8 +14,8 @@ import (
 // transferProgress is an io.Writer that counts bytes and shows the count on the terminal.
 type transferProgress struct {
 	app                          *app
-	transferredBytes, totalBytes int64  // bytes so far and in total; size is 0 if unknown
-	isTotalEstimated             bool   // size is an estimate, so only finish draws 100 %
+	transferredBytes, totalBytes int64  // totalBytes is 0 if unknown
+	isTotalEstimated             bool   // totalBytes is an estimate, so only finish draws 100 %
 	displayedText                string // the text that is currently displayed
 }
 

@@ -12,7 +12,8 @@ import (
 )
 
 func (a *app) receiptCommand() *cobra.Command {
-	return newCommandGroup("receipt", "Prove the charge and the content of a single request", a.receiptShowCommand(), a.receiptVerifyCommand())
+	return newCommandGroup("receipt", "Prove the charge and the content of a single request", a.receiptShowCommand(),
+		a.receiptVerifyCommand())
 }
 
 func (a *app) receiptShowCommand() *cobra.Command {

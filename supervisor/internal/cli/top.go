@@ -142,7 +142,8 @@ func (t *topView) tenantTable() output.Table {
 		}
 		slices.Sort(cost)
 		limit, _ := limitCell(r)
-		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate), fmt.Sprintf("%*s", topHistoryFrames, output.Sparkline(t.rateHistory[r.Tenant])),
+		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate),
+			fmt.Sprintf("%*s", topHistoryFrames, output.Sparkline(t.rateHistory[r.Tenant])),
 			fmt.Sprintf("%5d", r.Requests), fmt.Sprintf("%6d", r.Failed), fmt.Sprintf("%7d", r.Refused), strings.Join(cost, " + "), limit)
 	}
 	return out

@@ -218,7 +218,11 @@ func (f *limitsForm) parseCost(field string) *bulkhead.Money {
 
 // parseWindow parses the fields PREFIX_requests, PREFIX_tokens and PREFIX_cost.
 func (f *limitsForm) parseWindow(prefix string) *manifest.Window {
-	window := manifest.Window{Requests: f.parseCount(prefix + "_requests"), Tokens: f.parseCount(prefix + "_tokens"), Cost: f.parseCost(prefix + "_cost")}
+	window := manifest.Window{
+		Requests: f.parseCount(prefix + "_requests"),
+		Tokens:   f.parseCount(prefix + "_tokens"),
+		Cost:     f.parseCost(prefix + "_cost"),
+	}
 	if window == (manifest.Window{}) {
 		return nil
 	}

@@ -147,8 +147,10 @@ func (c *Checker) checkKeys(t Team) {
 		}
 	}
 	c.addProblemFinding(t, "", "keys separated", fmt.Sprintf("%d keys, no service account in two environments", len(keys)), shared...)
-	c.addProblemFinding(t, "", "keys expire", "all keys outside prod expire", formatProblemList("keys outside prod that never expire", neverExpiring))
-	c.addProblemFinding(t, "", "keys owned", "every key has an owner", formatProblemList("keys whose owner is not an email address", ownerless))
+	c.addProblemFinding(t, "", "keys expire", "all keys outside prod expire",
+		formatProblemList("keys outside prod that never expire", neverExpiring))
+	c.addProblemFinding(t, "", "keys owned", "every key has an owner",
+		formatProblemList("keys whose owner is not an email address", ownerless))
 }
 
 // ownersOf returns the lower-case email addresses of the owners of a team's keys and service accounts.

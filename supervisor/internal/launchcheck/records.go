@@ -148,7 +148,8 @@ func (c *Checker) checkTagsLogged(tr *envTrial, line *wire.LogLine) {
 	if tr.settings.Log == manifest.LogFull {
 		featureProblem = describeMismatch("feature", line.Feature, launchCheckName)
 	}
-	c.addProblemFinding(tr.team, tr.name, "tags present", "owner, cost center and service are known", formatProblemList("missing", missing), featureProblem)
+	c.addProblemFinding(tr.team, tr.name, "tags present", "owner, cost center and service are known",
+		formatProblemList("missing", missing), featureProblem)
 }
 
 // usageRow holds the fields of a usage report row that checkLedger examines.

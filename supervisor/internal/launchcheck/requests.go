@@ -44,7 +44,11 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 	trials := make([]*envTrial, len(envs))
 	for i, e := range envs {
 		c.checkLimitsPresent(e)
-		trials[i] = &envTrial{environment: e, account: fmt.Sprintf("%s-%s-%s", launchCheckName, e.name, c.runID), model: c.chooseModel(e, envs)}
+		trials[i] = &envTrial{
+			environment: e,
+			account:     fmt.Sprintf("%s-%s-%s", launchCheckName, e.name, c.runID),
+			model:       c.chooseModel(e, envs),
+		}
 	}
 	c.checkKeys(t)
 
@@ -235,7 +239,8 @@ func (c *Checker) checkRequestAndLimit(ctx context.Context, tr *envTrial) {
 		return
 	}
 	if tr.rejectedResponse.Status != http.StatusTooManyRequests || tr.rejectedResponse.Code != bulkhead.CodeDailyRequestsExceeded {
-		problem = fmt.Sprintf("the second request under a limit of one a day got %s, expected 429 daily_requests_exceeded", tr.rejectedResponse)
+		problem = fmt.Sprintf("the second request under a limit of one a day got %s, expected 429 daily_requests_exceeded",
+			tr.rejectedResponse)
 	}
 	c.addProblemFinding(tr.team, tr.name, check, "the second request is rejected by the account's limit", problem)
 }

@@ -314,7 +314,7 @@ func TestOffHoursRuleFiresAtNightAndOnWeekends(t *testing.T) {
 	}
 }
 
-// webhookReceiver is an HTTP alert destination that records requests, and returns 503 while down is set.
+// webhookReceiver is an HTTP alert destination that records requests, and returns 503 while isDown is set.
 type webhookReceiver struct {
 	*httptest.Server
 	mu       sync.Mutex

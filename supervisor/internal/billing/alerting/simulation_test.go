@@ -12,8 +12,8 @@ import (
 // spendingProfile describes a simulated tenant whose daily cost has a log-normal distribution.
 type spendingProfile struct {
 	name                                 string
-	weekdayMedianCost, weekendMedianCost float64            // median costs
-	logNormalSigma, idleDayFraction      float64            // idle is the fraction of days without cost
+	weekdayMedianCost, weekendMedianCost float64
+	logNormalSigma, idleDayFraction      float64
 	maxFalseSpikes                       float64            // tolerated false alarms of the rule "spike", per tenant and month
 	maxFalseUnusual                      float64            // likewise for the rule "unusual"
 	minDetectionRate                     map[string]float64 // by rule, the minimum detection rate at 10 (spike) or 2.9 (unusual) times the median

@@ -38,7 +38,12 @@ type alertSink struct {
 }
 
 func newSink(view *state.View, o manifest.Object) alertSink {
-	return alertSink{AlertRule: o.Spec.(*manifest.AlertRule), view: view, ref: o.Ref, id: strings.TrimPrefix(string(o.Tenant)+"/"+o.Name, "/")}
+	return alertSink{
+		AlertRule: o.Spec.(*manifest.AlertRule),
+		view:      view,
+		ref:       o.Ref,
+		id:        strings.TrimPrefix(string(o.Tenant)+"/"+o.Name, "/"),
+	}
 }
 
 // PendingRules returns the IDs of the existing AlertRules that have not delivered the alert yet.

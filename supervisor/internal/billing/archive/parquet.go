@@ -200,7 +200,7 @@ func splitGroups(groupOfRow, codes []int32) int {
 }
 
 // columnData holds one decoded column of a row group. Depending on the column's type, its values are
-// in codes, counts or amounts.
+// in dictionaryIndexes, counts or amounts.
 type columnData struct {
 	field             func(*state.UsageRow) any // returns the corresponding field of a row
 	dictionaryIndexes []int32                   // indexes into dictionary

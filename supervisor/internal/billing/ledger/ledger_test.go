@@ -22,8 +22,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// fakeCluster runs the real state machine without Raft. The before hook can fail a proposal before it
-// is applied, and the after hook can lose its response.
+// fakeCluster runs the real state machine without Raft. The beforeApply hook can fail a proposal before it
+// is applied, and the afterApply hook can lose its response.
 type fakeCluster struct {
 	mu                      sync.Mutex
 	logIndex                uint64

@@ -186,7 +186,7 @@ func (f *rowFilter) visit(r *state.UsageRow) {
 	}
 }
 
-// zoneNamesByTenant returns the time zone name of every tenant that has one. If only names a tenant, it
+// zoneNames returns the time zone name of every tenant that has one. If only names a tenant, it
 // returns an empty map, because all rows then share one time zone.
 func zoneNames(view *state.View, only bulkhead.TenantID) map[string]string {
 	zones := map[string]string{}
@@ -274,7 +274,7 @@ type aggregator struct {
 	groupIndexByKey map[string]int                 // maps the NUL-terminated dimension values to an index into groups
 	groups          [][]*Row                       // each group has one row per currency, sorted by currency
 
-	// scratchValues and key are scratch buffers for add.
+	// scratchValues and scratchKey are scratch buffers for add.
 	scratchValues []string
 	scratchKey    []byte
 }

@@ -90,7 +90,11 @@ func Convert(s Source, to Target) Result {
 	limits := c.convertLimits("tenant "+string(to.Tenant),
 		map[string]any{"max_budget": all["max_budget"], "budget_duration": all["budget_duration"]}, nil)
 	if to.CostCenter != "" {
-		c.addObject(manifest.KindTenant, "", "", string(to.Tenant), &manifest.Tenant{Owner: to.Owner, CostCenter: to.CostCenter, Limits: limits})
+		c.addObject(manifest.KindTenant, "", "", string(to.Tenant), &manifest.Tenant{
+			Owner:      to.Owner,
+			CostCenter: to.CostCenter,
+			Limits:     limits,
+		})
 	} else if limits != nil {
 		c.addNote(MissingPrefix + "setting max_budget: the tenant already exists; set its limit manually")
 	}

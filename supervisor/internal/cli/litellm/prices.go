@@ -104,7 +104,8 @@ func (s priceTable) lookup(t priceCondition, class string, lengths []int64) *big
 		highest = s.lookup(priceCondition{t.tier, lengths[i-1]}, class, lengths)
 	}
 	if t.tier != "" {
-		if usual := s.lookup(priceCondition{"", t.aboveTokens}, class, lengths); highest == nil || (usual != nil && usual.Cmp(highest) > 0) {
+		if usual := s.lookup(priceCondition{"", t.aboveTokens}, class, lengths); highest == nil ||
+			(usual != nil && usual.Cmp(highest) > 0) {
 			highest = usual
 		}
 	}

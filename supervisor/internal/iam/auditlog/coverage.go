@@ -107,7 +107,7 @@ var complianceControls = []Control{
 		Requirement:    "read access limited by need",
 		Implementation: "roles grant access per tenant; only the owner of the files and directories can read them",
 		Actions:        auditReads,
-		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestArchiveFilesArePrivate"},
+		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestArchiveFilesAreAccessibleOnlyToTheirOwner"},
 	},
 	{
 		Standard:       standardPCI,
@@ -187,7 +187,7 @@ var complianceControls = []Control{
 		Implementation: "every operation of the admin API is recorded, except health, metrics, node and cluster " +
 			"status, whoami and sign-in",
 		Actions: adminActions,
-		Tests:   []string{"TestEveryOperationIsAuthorizedAndAudited", "TestCoverageNamesExistingActionsAndTests"},
+		Tests:   []string{"TestEveryOperationIsAuthorizedAndAudited", "TestComplianceControlsCiteExistingActionsAndTests"},
 	},
 	{
 		Standard:       standardNIST,
