@@ -236,7 +236,7 @@ func highestNumber(v any) (n float64) {
 }
 
 // Only max_tokens is reserved, so a server that obeys another field must not get a higher value there.
-func TestNonstandardOutputLimitsAreLoweredToMaxTokens(t *testing.T) {
+func TestProviderSpecificOutputLimitsAreCappedAtMaxTokens(t *testing.T) {
 	for _, other := range []string{`"n_predict":400000`, `"n_predict":-1`, `"options":{"num_predict":9000}`} {
 		var asked requestRecorder
 		f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: asked.wrap(reply(200, completion(goodUsage)))})
