@@ -28,7 +28,8 @@ type HolderConfig struct {
 	Renew func(ctx context.Context) error
 
 	// Ready reports whether the node may start to serve. While it returns false, a node without
-	// a lease does not accept a new one. If it is nil, the node is always ready.
+	// a lease does not accept a new one. If it is nil, the node is always ready. It does not apply
+	// to a sole member, which needs no grant.
 	Ready func() bool
 
 	// OnLost is called each time the lease is lost, before the node accepts a new one.

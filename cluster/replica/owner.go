@@ -209,8 +209,8 @@ func (o *owner) acceptChunk(h *segment.Header, p control.JournalChunk) (err erro
 		o.recentChunks = o.recentChunks[1:]
 	}
 
-	for _, p := range o.peers {
-		p.wakeUp()
+	for _, peer := range o.peers {
+		peer.wakeUp()
 	}
 	o.advanceCommitLocked()
 	o.notifyLocked()

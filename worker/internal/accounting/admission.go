@@ -367,10 +367,10 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 // QueueResources returns the queue.Ticket.Resources of a request with the given scope: one for each
 // bucket of limits that can block it.
 func (a *Accountant) QueueResources(scope limits.Scope) []queue.Resource {
-	scopes := a.limiter.Buckets(scope)
-	out := make([]queue.Resource, len(scopes))
-	for i, s := range scopes {
-		out[i] = queueResource(s)
+	buckets := a.limiter.Buckets(scope)
+	out := make([]queue.Resource, len(buckets))
+	for i, id := range buckets {
+		out[i] = queueResource(id)
 	}
 	return out
 }

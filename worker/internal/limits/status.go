@@ -32,14 +32,14 @@ func (s Status) Utilization() float64 {
 
 // forEachStatus calls yield for every limit that is set on b.
 func (b *bucket) forEachStatus(clock int64, cal *calendar, yield func(Status)) {
-	add := func(kind Kind, limit, used, held int64, reset time.Duration) {
+	add := func(kind Kind, limit, used, reserved int64, reset time.Duration) {
 		if limit == unlimited {
 			return
 		}
 		if kind >= dailyRequests {
 			reset = cal.untilReset(kind)
 		}
-		yield(Status{b.limit(kind, limit), used, held, reset})
+		yield(Status{b.limit(kind, limit), used, reserved, reset})
 	}
 	limits, empty := &b.limits, b.minute.timeUntilEmpty(clock)
 	add(requestsPerMinute, limits.requestsPerMinute, b.minute.requests, 0, empty)

@@ -198,8 +198,8 @@ func (c *strictConn) startHeaderDeadline() {
 
 // deadlineLocked returns the earlier of the two read deadlines, or zero if neither is set.
 func (c *strictConn) deadlineLocked() time.Time {
-	outerIsEarlier := !c.callerDeadline.IsZero() && c.callerDeadline.Before(c.headerDeadline)
-	if c.headerDeadline.IsZero() || outerIsEarlier {
+	callerIsEarlier := !c.callerDeadline.IsZero() && c.callerDeadline.Before(c.headerDeadline)
+	if c.headerDeadline.IsZero() || callerIsEarlier {
 		return c.callerDeadline
 	}
 	return c.headerDeadline
