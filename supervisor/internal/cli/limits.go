@@ -133,9 +133,13 @@ func addKeyLimitFlags(c *cobra.Command) func() *manifest.Limits {
 	count("tokens-per-minute", "tokens per minute", &l.TokensPerMinute)
 	count("concurrency", "concurrent requests", &l.Concurrency)
 	for name, w := range map[string]*manifest.Window{"daily": day, "monthly": month} {
-		count(name+"-requests", "requests, counted in the tenant's time zone", &w.Requests)
-		count(name+"-tokens", "input and output tokens", &w.Tokens)
-		c.Flags().Func(name+"-cost", "limit the key to this cost, such as 25.00", func(s string) error {
+		period := "per day"
+		if w == month {
+			period = "per month"
+		}
+		count(name+"-requests", "requests "+period+", in the tenant's time zone", &w.Requests)
+		count(name+"-tokens", "input and output tokens "+period, &w.Tokens)
+		c.Flags().Func(name+"-cost", "limit the key to this cost "+period+", such as 25.00", func(s string) error {
 			m, err := bulkhead.ParseMoney(s)
 			w.Cost = &m
 			return err

@@ -51,7 +51,7 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 		"continue without the last receipts if the tenant's worker cannot start; also applies to a running erasure")
 	f.StringVar(&d.exportRecipient, "recipient", "",
 		"age public key; nothing is destroyed until an export encrypted to it has been downloaded")
-	f.StringVar(&d.exportFile, "export", "", "download that export to this file")
+	f.StringVar(&d.exportFile, "export", "", "download the encrypted export (see --recipient) to this file")
 	f.StringVar(&d.notBefore, "not-before", "", "keep the data until this day (YYYY-MM-DD, UTC) or time (RFC 3339)")
 	durationVar(f, &d.timeout, "timeout", 30*time.Minute, "maximum time to wait; the erasure continues afterwards")
 	return c
