@@ -88,12 +88,16 @@ func (a *app) revokeKeys(cmd *cobra.Command, selector wire.RevokeKeys, tenant st
 		}
 	}
 	keys := []wire.Key{}
-	for _, request := range requests {
+	for i, request := range requests {
 		if yes {
 			request.PlanDigest = "" // The user did not review a plan, so revoke whatever matches now.
 		}
 		result, err := api.RevokeKeys(cmd.Context(), request)
 		if err != nil {
+			if i > 0 { // The error concerns one tenant, but may say that nothing was changed.
+				fmt.Fprintf(a.streams.Err, "bulkhead: the keys in %s were revoked, but revoking those in %s failed.\n",
+					strings.Join(tenants[:i], ", "), strings.Join(tenants[i:], ", "))
+			}
 			return err
 		}
 		keys = append(keys, result.Keys...)

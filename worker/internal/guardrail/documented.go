@@ -54,6 +54,10 @@ const riskyUnknownFields = manifest.UnknownFields + "_beyond"
 // sensitiveWords are the parts of a field name that suggest other models, tools, hosts or tiers.
 const sensitiveWords = `model|tool|server|plugin|search|url|host|endpoint|hook|callback|fallback|tier|priority`
 
+// optionalFeatures matches the features that a client may turn off without a permission. Hooks,
+// callbacks and plugins are not among them, because a provider's own guardrails may run in those.
+const optionalFeatures = `(?:fallbacks?|tools?|(?:web[_-]?)?search)`
+
 var (
 	// urlOrEscape matches a URL, and ASCII that is written as an escape sequence to evade matching.
 	urlOrEscape = regexp.MustCompile(`(?i)://|\\u00[2-7]`)
@@ -62,8 +66,14 @@ var (
 	// the name, and the value if that is a number, a boolean or null.
 	sensitiveMemberRegexp = regexp.MustCompile(`(?i)"([^"]*(?:` + sensitiveWords + `)[^"]*)"\s*:\s*([\w.+-]*)`)
 
-	// negatedFlagPattern matches the name of a flag that turns a feature off when it is true.
-	negatedFlagPattern = regexp.MustCompile(`(?i)^(?:disable|no[_-]|skip[_-])|disabled$`)
+	// offSwitchRegexp matches a name and a JSON literal, joined by a colon, that turn an optional feature
+	// off. It matches whole names, because a longer name can mean the opposite ("skip_tool_approval"),
+	// and because 0 can also be an index or the highest priority.
+	offSwitchRegexp = regexp.MustCompile(`(?i)^(?:` +
+		`(?:disable|no|skip)[_-]?` + optionalFeatures + `:true|` +
+		`(?:(?:allow|enable|use)[_-]?)?` + optionalFeatures + `:false|` +
+		optionalFeatures + `[_-]?(?:disabled:true|enabled:false)|` +
+		`max[_-]?` + optionalFeatures + `:0)$`)
 )
 
 // mayExtendRequest reports whether an undocumented field may make the provider contact an address
@@ -90,8 +100,5 @@ func mayExtendRequest(name string, value []byte) bool {
 // turnsFeatureOff reports whether a member with the given name and JSON literal disables a feature,
 // as "disable_fallbacks": true, "allow_fallbacks": false and "max_fallbacks": 0 do.
 func turnsFeatureOff(name, literal string) bool {
-	if negatedFlagPattern.MatchString(name) {
-		return literal == "true"
-	}
-	return literal == "false" || literal == "0" || literal == "null"
+	return literal == "null" || offSwitchRegexp.MatchString(name+":"+literal)
 }

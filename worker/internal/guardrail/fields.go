@@ -78,8 +78,8 @@ func (f *fieldFilter) checkField(field scan.Field) (keep bool, err error) {
 	case "tools":
 		return f.filterTools(field)
 	case "models", "fallback", "fallbacks": // OpenRouter, Anthropic and LiteLLM
-		if !canNameModels(value) {
-			return true, nil
+		if !canNameModels(value) { // true would let the provider choose the models
+			return f.checkUndocumented(string(field.Key), value)
 		}
 		return true, f.checkModelList(string(field.Key), value)
 	}
