@@ -234,3 +234,19 @@ func TestExternalCheckFailsClosedWhenTenantExhaustsItsConnections(t *testing.T) 
 		t.Errorf("%d %s after %d calls", resp.status, resp.body, model.count())
 	}
 }
+
+// The checked request holds all of the tenant's memory while it waits for the verdict. If the check
+// had to wait for that memory, it would time out and fail open.
+func TestCheckDoesNotWaitForMemoryOfTheCheckedRequest(t *testing.T) {
+	t.Parallel()
+	padding := strings.Repeat(" ", 200<<10)
+	f := newFixture(t, fixtureOptions{
+		main:   reply(200, completion(goodUsage)),
+		spare:  reply(200, `{"results":[{"flagged":true}]`+padding+`}`),
+		tenant: withCheck(manifest.ExternalCheck{Timeout: "10s", OnFailure: manifest.FailOpen}),
+		config: func(c *call.Config) { c.MaxMemoryBytes = 1 },
+	})
+	if resp := f.do(testRequest{body: chatBody + padding}); resp.code() != "content_blocked" {
+		t.Errorf("%d %s, want content_blocked", resp.status, resp.body)
+	}
+}

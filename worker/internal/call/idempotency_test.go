@@ -275,3 +275,17 @@ func TestStoredResponseWithMaskedValuesIsEncrypted(t *testing.T) {
 		}
 	}
 }
+
+func TestResponseIsNotReplayedAfterKeyLosesAccessToTheModel(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+	request := withIdempotencyKey(testRequest{body: chatBody}, "k1")
+	if first := f.do(request); first.status != 200 {
+		t.Fatalf("%d %s", first.status, first.body)
+	}
+
+	f.updateKey(func(k *control.Key) { k.Models = []string{"fast"} })
+	if retry := f.do(request); retry.status == 200 {
+		t.Errorf("the response was replayed: %s", retry.body)
+	}
+}
