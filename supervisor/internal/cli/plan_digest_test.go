@@ -108,3 +108,30 @@ func (in *promptInput) Read(p []byte) (int, error) {
 	}
 	return in.text.Read(p)
 }
+
+// Keys are revoked tenant by tenant, so the plan of a later tenant can turn out to have changed after
+// keys were already revoked. The output must not only claim that nothing was changed.
+func TestRevocationNamesTheTenantsThatItFinishedBeforeFailing(t *testing.T) {
+	t.Parallel()
+	s, _ := startNode(t)
+	addKey := func(tenant string) {
+		s.ok("key", "create", "--tenant", tenant, "--project", "web", "--env", "test", "--service-account", "bot",
+			"--personal", "--owner", "dev@acme.example")
+	}
+	for _, tenant := range []string{"acme", "globex"} {
+		manifests := strings.NewReplacer("name: acme", "name: "+tenant, "tenant: acme", "tenant: "+tenant).Replace(ownedManifest)
+		s.ok("apply", "-f", s.tempFile("tenant.yaml", manifests))
+		addKey(tenant)
+	}
+
+	stdin := &promptInput{text: strings.NewReader("y\n"), beforeFirstRead: func() { addKey("globex") }}
+	var stderr strings.Builder
+	streams := cli.Streams{In: stdin, Out: io.Discard, Err: &stderr, Progress: true}
+	streams.Getenv = func(name string) string { return s.env[name] }
+
+	args := []string{"key", "revoke", "--owner", "dev@acme.example"}
+	status := cli.Main(t.Context(), args, streams, s.programs)
+	if status != cli.ExitFailure || !strings.Contains(stderr.String(), "the keys in acme were revoked, but revoking those in globex failed") {
+		t.Errorf("exit %d:\n%s", status, &stderr)
+	}
+}
