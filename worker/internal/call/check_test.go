@@ -241,12 +241,12 @@ func TestCheckDoesNotWaitForMemoryOfTheCheckedRequest(t *testing.T) {
 	t.Parallel()
 	padding := strings.Repeat(" ", 200<<10)
 	f := newFixture(t, fixtureOptions{
-		main:   reply(200, completion(goodUsage)),
-		spare:  reply(200, `{"results":[{"flagged":true}]`+padding+`}`),
-		tenant: withCheck(manifest.ExternalCheck{Timeout: "10s", OnFailure: manifest.FailOpen}),
-		config: func(c *call.Config) { c.MaxMemoryBytes = 1 },
+		main:       reply(200, completion(goodUsage)),
+		spare:      reply(200, `{"results":[{"flagged":true}]`+padding+`}`),
+		tenant:     withExternalCheck(manifest.ExternalCheck{Timeout: "10s", OnFailure: manifest.FailOpen}),
+		editConfig: func(c *call.Config) { c.MaxMemoryBytes = 1 },
 	})
-	if resp := f.do(testRequest{body: chatBody + padding}); resp.code() != "content_blocked" {
+	if resp := f.do(testRequest{body: chatBody + padding}); resp.errorCode() != "content_blocked" {
 		t.Errorf("%d %s, want content_blocked", resp.status, resp.body)
 	}
 }
