@@ -115,12 +115,12 @@ func TestRevocationNamesTheTenantsThatItFinishedBeforeFailing(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	addKey := func(tenant string) {
-		s.ok("key", "create", "--tenant", tenant, "--project", "web", "--env", "test", "--service-account", "bot",
+		s.mustRun("key", "create", "--tenant", tenant, "--project", "web", "--env", "test", "--service-account", "bot",
 			"--personal", "--owner", "dev@acme.example")
 	}
 	for _, tenant := range []string{"acme", "globex"} {
 		manifests := strings.NewReplacer("name: acme", "name: "+tenant, "tenant: acme", "tenant: "+tenant).Replace(ownedManifest)
-		s.ok("apply", "-f", s.tempFile("tenant.yaml", manifests))
+		s.mustRun("apply", "-f", s.tempFile("tenant.yaml", manifests))
 		addKey(tenant)
 	}
 
