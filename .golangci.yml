@@ -31,6 +31,7 @@ linters:
     misspell:
       locale: US
       mode: restricted # comments only; strings hold other systems' spellings
+      ignore-rules: [cancelled] # the outcome's name in reports, spelled as in OpenAI's API
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -43,6 +44,9 @@ linters:
       # Tests hold recorded payloads and long tables, and their helpers take parameters for clarity.
       - linters: [gocyclo, lll, unparam]
         path: _test\.go$
+      # Naming the embedded field, as in object.Ref.String(), tells the reader whose method is called.
+      - linters: [staticcheck]
+        text: QF1008
       # The dashboard uses Grafana's deprecated classic schema, so that older versions can import it.
       - linters: [staticcheck]
         path: configs/monitoring/board_test\.go$

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"sync/atomic"
 	"text/tabwriter"
 	"time"
@@ -57,7 +58,7 @@ func startUnreachableProvider() (*failingProvider, error) {
 		return nil, err
 	}
 
-	addr := fmt.Sprintf("%s:%d", loopbackIP, bound.(*unix.SockaddrInet4).Port)
+	addr := net.JoinHostPort(loopbackIP, strconv.Itoa(bound.(*unix.SockaddrInet4).Port))
 	for range 4 {
 		_, _ = net.DialTimeout("tcp", addr, 100*time.Millisecond) // Fails once the backlog is full.
 	}

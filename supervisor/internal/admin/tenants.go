@@ -83,7 +83,7 @@ func toTenantRow(view *state.View, id bulkhead.TenantID, failure string) wire.Te
 		State:  cmp.Or(strings.Join(states, ", "), "ok"),
 		Reason: cmp.Or(failure, holdReason),
 		Owner:  tenant.Spec.Owner,
-		Tier:   string(tenant.Spec.Tier),
+		Tier:   tenant.Spec.Tier,
 	}
 }
 

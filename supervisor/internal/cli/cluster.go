@@ -28,7 +28,7 @@ func (a *app) clusterTokenCommand() *cobra.Command {
 				return usageErrorf("--expires-in: expected 1s to 168h")
 			}
 			// Check the format first, because the token cannot be shown again.
-			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
+			out, err := a.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML)
 			if err != nil {
 				return err
 			}

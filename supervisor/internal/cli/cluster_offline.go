@@ -43,7 +43,7 @@ func (a *app) offlineCommand(use, short string, run func(cmd *cobra.Command, pat
 func (a *app) clusterInitCommand() *cobra.Command {
 	return a.offlineCommand("init --config FILE", "Prepare a stopped node as the first member of a multi-node cluster",
 		func(cmd *cobra.Command, path string, cfg configs.Server) error {
-			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
+			out, err := a.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML)
 			if err != nil {
 				return err
 			}

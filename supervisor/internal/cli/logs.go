@@ -166,7 +166,7 @@ func (a *app) printAllRequests(cmd *cobra.Command, api *client.Client, q wire.Re
 
 // printLogStream prints each log line in r as soon as it arrives.
 func (a *app) printLogStream(r io.Reader) error {
-	out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON)
+	out, err := a.outputFormat(output.FormatTable, output.FormatJSON)
 	if err != nil {
 		return err
 	}

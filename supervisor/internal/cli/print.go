@@ -8,11 +8,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
-// outputFormat returns the format chosen with -o, or fallback if the flag is absent. It returns a
+// outputFormat returns the format chosen with -o, or a table if the flag is absent. It returns a
 // usage error if the chosen format is not in allowed.
-func (a *app) outputFormat(fallback output.Format, allowed ...output.Format) (output.Format, error) {
+func (a *app) outputFormat(allowed ...output.Format) (output.Format, error) {
 	if a.outputFlag == "" {
-		return fallback, nil
+		return output.FormatTable, nil
 	}
 	if !slices.Contains(allowed, a.outputFlag) {
 		return "", usageErrorf("-o %s is not supported by this command; use one of %v", a.outputFlag, allowed)
@@ -22,7 +22,7 @@ func (a *app) outputFormat(fallback output.Format, allowed ...output.Format) (ou
 
 // standardFormat is outputFormat for the formats that most commands support.
 func (a *app) standardFormat() (output.Format, error) {
-	return a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML, output.FormatCSV)
+	return a.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML, output.FormatCSV)
 }
 
 // isTableOutput reports whether the result is printed as text for a human reader.

@@ -80,7 +80,7 @@ func (a *app) doctorCommand() *cobra.Command {
 			if launch.enabled {
 				return a.runLaunchCheck(cmd, launch)
 			}
-			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON)
+			out, err := a.outputFormat(output.FormatTable, output.FormatJSON)
 			if err != nil {
 				return err
 			}

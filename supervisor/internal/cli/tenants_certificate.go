@@ -43,7 +43,7 @@ func (a *app) tenantCertificateCommand() *cobra.Command {
 }
 
 func (a *app) showCertificate(cmd *cobra.Command, name, file string) error {
-	out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
+	out, err := a.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML)
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 }
 
 func (d *tenantDeletion) run(cmd *cobra.Command) error {
-	if _, err := d.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML); err != nil {
+	if _, err := d.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML); err != nil {
 		return err
 	}
 	if d.exportFile != "" && d.exportRecipient == "" {

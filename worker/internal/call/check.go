@@ -30,6 +30,7 @@ func (req *request) sendCheck(p *control.Policy, checker *control.Provider, body
 	defer check.runCleanups()
 
 	err := check.callChecker(p.Spec.Check, checker, body)
+	req.checkDuration += time.Since(check.arrival)
 	switch {
 	case err == nil:
 		return verdict.body, nil

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -248,5 +250,37 @@ func TestCheckDoesNotWaitForMemoryOfTheCheckedRequest(t *testing.T) {
 	})
 	if resp := f.do(testRequest{body: chatBody + padding}); resp.errorCode() != "content_blocked" {
 		t.Errorf("%d %s, want content_blocked", resp.status, resp.body)
+	}
+}
+
+// With one concurrency slot and several waiting checks, a request that has passed its check must get
+// the slot before the remaining checks have all been sent.
+func TestCheckedRequestDoesNotQueueBehindLaterChecks(t *testing.T) {
+	t.Parallel()
+	const requests = 20
+	slots := int64(1)
+	allWaiting := make(chan struct{})
+	f := newFixture(t, fixtureOptions{
+		limits: &manifest.Limits{Concurrency: &slots},
+		main:   reply(200, completion(goodUsage)),
+		spare: func(w http.ResponseWriter, r *http.Request) {
+			<-allWaiting
+			reply(200, harmlessVerdict)(w, r)
+		},
+		tenant:     withExternalCheck(manifest.ExternalCheck{}),
+		editConfig: func(c *call.Config) { c.QueueTimeout = time.Minute },
+	})
+
+	var senders sync.WaitGroup
+	for range requests {
+		senders.Go(func() { f.do(testRequest{body: chatBody}) })
+	}
+	testbed.Eventually(t, "all requests to start", func() bool { return len(f.caller.InflightKeys()) == requests })
+	close(allWaiting)
+	senders.Wait()
+
+	isChat := func(r receipt.Receipt) bool { return r.Endpoint != "moderations" }
+	if checksBefore := slices.IndexFunc(f.waitForReceipts(2*requests), isChat); checksBefore == requests {
+		t.Errorf("the first request was served only after all %d checks", requests)
 	}
 }

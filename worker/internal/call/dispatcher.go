@@ -178,7 +178,8 @@ func (d *dispatcher) nextTarget(f *failure) bool {
 	overflow := f.err.Code == bulkhead.CodeContextLengthExceeded
 	tooSlow := f.err.Code == bulkhead.CodeLatencyExceeded
 	usageReported := f.usage != nil && !f.usage.estimated
-	if !(f.retryable || overflow) || f.responseStarted || usageReported {
+	mayRetry := f.retryable || overflow
+	if !mayRetry || f.responseStarted || usageReported {
 		return false
 	}
 

@@ -41,6 +41,7 @@ type request struct {
 	route            policy.Route        // set by resolveRoute
 	strippedNames    []string            // set by filterFields: names of removed fields and tools
 	masking          *pii.Session        // set by maskValues; nil if nothing is masked or labeled
+	checkDuration    time.Duration       // set by sendCheck: time spent on external checks, including queueing
 	targets          []*target           // set by selectTargets; sorted by orderTargets
 	selection        routing.Selection   // set by orderTargets
 

@@ -25,10 +25,14 @@ func dispatch(req *request) error {
 // durable. The caller must run the returned dispatcher, which settles the reservation.
 func (req *request) admit() (*dispatcher, error) {
 	cfg := &req.caller.cfg
+	// A request that has passed an external check keeps its place in the queue and gets the full
+	// timeout again. Otherwise, under overload, checks would use up the limit and be billed while the
+	// checked requests time out.
 	ticket := queue.Ticket{
 		Key:       string(req.key.ID),
 		Priority:  req.view.Priority(req.key),
-		Deadline:  req.arrival.Add(cfg.QueueTimeout),
+		Deadline:  req.arrival.Add(req.checkDuration + cfg.QueueTimeout),
+		Waited:    req.checkDuration,
 		Resources: cfg.Accountant.QueueResources(req.scope()),
 	}
 

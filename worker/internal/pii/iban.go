@@ -39,7 +39,7 @@ func ibanEnd(s string, i int) int {
 		for isWordByte(s[i-1]) && spaceOrHyphenLen(s[i:]) > 0 {
 			i += spaceOrHyphenLen(s[i:])
 		}
-		if i == len(s) || !(isDigit(s[i]) || isLetter(s[i])) {
+		if i == len(s) || (!isDigit(s[i]) && !isLetter(s[i])) {
 			return -1
 		}
 		remainder = appendMod97(remainder, s[i])

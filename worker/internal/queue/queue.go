@@ -33,6 +33,10 @@ type Ticket struct {
 	Priority  int        // higher goes first
 	Deadline  time.Time  // latest time to stop waiting; zero means only the context limits the wait
 	Resources []Resource // resources that the request can be blocked on
+
+	// Waited is the time since the request first entered the queue, if it enters it again. It counts
+	// toward aging, so that the request does not start over behind those that arrived after it.
+	Waited time.Duration
 }
 
 // Outcome tells whether an attempt admitted the request, refused it or has to be repeated later.
@@ -94,6 +98,8 @@ func New(c Config) *Queue {
 // try runs under the queue's lock, possibly in another caller's goroutine. It must be fast and must
 // not call the queue.
 func (q *Queue) Enter(ctx context.Context, t Ticket, try func() Decision) error {
+	t.Priority += int((t.Waited + q.cfg.AgeStep - 1) / q.cfg.AgeStep)
+
 	q.activeCallers.Add(1)
 	w, err := q.tryOrEnqueue(ctx, &t, try)
 	if w == nil {

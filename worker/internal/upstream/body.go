@@ -27,7 +27,7 @@ type responseBody struct {
 // Read implements io.Reader.
 func (b *responseBody) Read(p []byte) (int, error) {
 	n, err := b.decoded.Read(p)
-	if err != nil && err != io.EOF {
+	if err != nil && err != io.EOF { //nolint:errorlint // Only io.EOF itself ends a stream; errors that wrap it need redaction.
 		err = redact(err)
 	}
 	return n, err

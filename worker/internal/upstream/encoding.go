@@ -32,7 +32,7 @@ var decompressors = map[string]func(io.Reader) (io.Reader, error){
 	"gzip":    newGzipReader,
 	"x-gzip":  newGzipReader,
 	"deflate": newDeflateReader,
-	"br":      func(r io.Reader) (io.Reader, error) { return brotli.NewReader(r), nil },
+	"br":      newBrotliReader,
 	"zstd":    newZstdReader,
 }
 
@@ -101,4 +101,8 @@ func newDeflateReader(r io.Reader) (io.Reader, error) {
 		return zlib.NewReader(buffered)
 	}
 	return flate.NewReader(buffered), nil
+}
+
+func newBrotliReader(r io.Reader) (io.Reader, error) {
+	return brotli.NewReader(r), nil
 }

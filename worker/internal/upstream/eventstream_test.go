@@ -3,6 +3,7 @@ package upstream
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"io"
 	"net/http"
@@ -60,7 +61,7 @@ func TestAmazonEventStreamBecomesServerSentEvents(t *testing.T) {
 		if lastMessageEnd(in, cut) != cut {
 			ends = io.ErrUnexpectedEOF
 		}
-		if got, err := decodeEventStream(t, bytes.NewReader(in[:cut])); !strings.HasPrefix(want, got) || err != ends {
+		if got, err := decodeEventStream(t, bytes.NewReader(in[:cut])); !strings.HasPrefix(want, got) || !errors.Is(err, ends) {
 			t.Errorf("cut after %d bytes: %q, %v", cut, got, err)
 		}
 	}

@@ -95,7 +95,7 @@ func (c *fakeCluster) signAllLogs() {
 // retainedRecords returns the number of records in the replicated state.
 func (c *fakeCluster) retainedRecords() int {
 	n, _ := c.View().AuditRetained()
-	return int(n)
+	return n
 }
 
 func newEvent(action string) audit.Event {

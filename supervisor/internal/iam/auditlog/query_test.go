@@ -26,7 +26,7 @@ func TestSearchFiltersRecords(t *testing.T) {
 		}
 		c.appendEvents(acmeLog, event)
 	}
-	at := func(ms time.Duration) time.Time { return start.Add(ms * time.Millisecond) }
+	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 
 	tests := []struct {
 		name  string
