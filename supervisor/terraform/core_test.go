@@ -16,7 +16,8 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// fakeTofuCore drives the provider through the plugin protocol as OpenTofu's core does, but in this process.
+// fakeTofuCore drives the provider through the plugin protocol as OpenTofu (the Terraform fork) does, but in
+// this process.
 type fakeTofuCore struct {
 	t       *testing.T
 	server  tfprotov6.ProviderServer

@@ -218,8 +218,8 @@ func (r *keyResource) Update(ctx context.Context, req resource.UpdateRequest, re
 	resp.Diagnostics.Append(resp.State.Set(ctx, m)...)
 }
 
-// Delete implements resource.Resource. It revokes the key and its predecessors, which may still be valid
-// during an overlap.
+// Delete implements resource.Resource. It revokes the key and the keys that it replaced in rotations, which may
+// still be valid for a grace period.
 func (r *keyResource) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
 	var m keyModel
 	resp.Diagnostics.Append(req.State.Get(ctx, &m)...)

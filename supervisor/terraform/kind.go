@@ -103,8 +103,8 @@ func (k resourceKind) toObject(plan tftypes.Value) (manifest.Object, error) {
 	return o, nil
 }
 
-// toState converts an object from the server to a state value. Equivalent values keep the spelling that they
-// have in prior.
+// toState converts an object from the server to a Terraform state value. A value that is equivalent to the one
+// in prior, such as "25.00" and "25", is taken from prior, so that the plan shows no change.
 func (k resourceKind) toState(o manifest.Object, want tftypes.Object, prior tftypes.Value) (tftypes.Value, error) {
 	raw, err := json.Marshal(o.Spec)
 	if err != nil {

@@ -75,8 +75,9 @@ type ackAlertInput struct {
 	ID     string `path:"id" maxLength:"64"`
 }
 
-// describeAck lets only platform administrators acknowledge an alert whose limits are active, because the
-// platform may have imposed those limits on the tenant.
+// describeAck returns the resource to authorize for acknowledging an alert. If the alert is throttling the
+// tenant, only platform administrators may acknowledge it, because that lifts limits which the platform may have
+// imposed.
 func (h *alertHandlers) describeAck(ctx context.Context, in *ackAlertInput) (authz.Resource, error) {
 	alert, _ := h.view().Alert(bulkhead.TenantID(in.Tenant), in.ID)
 	resource, err := h.tenantResource(in.Tenant)

@@ -52,9 +52,9 @@ func (p *applyPlan) buildCommand() *command.Apply {
 	return cmd
 }
 
-// describeApply checks that the caller may write the objects, computes the plan and stores it in the
-// input. Callers other than platform administrators may include only objects that they may write, and
-// unchanged objects that they may read.
+// describeApply returns the resource to authorize and audit for an apply request. It checks that the caller may
+// write the objects, computes the plan and stores it in the input. Callers other than platform administrators
+// may include only objects that they may write, and unchanged objects that they may read.
 func (h *objectHandlers) describeApply(ctx context.Context, in *applyInput) (authz.Resource, error) {
 	caller := authz.CallerFrom(ctx)
 	view := h.view()
@@ -147,8 +147,9 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 	return respond(out), err
 }
 
-// applyPlanDigest identifies a plan by the objects that cmd writes and deletes, their versions in view,
-// and the keys that expire as a result.
+// applyPlanDigest returns a hash that identifies a plan, so that a client can confirm exactly the plan of a dry
+// run. It covers the objects that cmd writes and deletes, their versions in view, and the API keys that expire
+// as a result.
 func applyPlanDigest(view *state.View, cmd *command.Apply, expiredKeys []command.Key) (string, error) {
 	upserts, err := json.Marshal(cmd.Upsert)
 	if err != nil {

@@ -105,8 +105,8 @@ func credentialDestination(spec manifest.Spec) (url string, allowPrivate bool) {
 	return "", false
 }
 
-// gainsHostCommand reports whether desired is a Model that runs a program on the host, other than the
-// program that stored already runs.
+// gainsHostCommand reports whether desired is a Model that runs a program on the host which the stored version
+// of that Model does not already run.
 func gainsHostCommand(stored, desired manifest.Spec) bool {
 	model, ok := desired.(*manifest.Model)
 	if !ok || len(model.Command) == 0 {

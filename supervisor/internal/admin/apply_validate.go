@@ -18,8 +18,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// validate adds the problems and warnings of the state that results from executing the plan. current
-// holds all objects of p.view.
+// validate checks the configuration that would result from executing the plan, and adds the findings to
+// p.problems and p.warnings. current holds all objects of p.view.
 func (p *applyPlan) validate(current []manifest.Object) {
 	result := manifest.Overlay(current, p.desiredObjects, p.diff.Pruned)
 	p.problems = slices.Concat(
@@ -33,7 +33,7 @@ func (p *applyPlan) validate(current []manifest.Object) {
 		manifest.Check(result),
 	)
 
-	// Warn only about the request's objects and the objects of the request's Tenants.
+	// Warn only about objects that are in the request, or that belong to a Tenant that is in the request.
 	requested := refSet(refsOf(p.desiredObjects))
 	isRelevant := func(ref manifest.Ref) bool {
 		return requested[ref] || requested[manifest.Ref{Kind: manifest.KindTenant, Name: string(ref.Tenant)}]
@@ -85,8 +85,8 @@ func checkDuplicates(objects []manifest.Object) []manifest.Problem {
 	return problems
 }
 
-// checkInstructionVersions reports Instructions whose text or terms change while their version stays
-// the same. Receipts name only the version, so they could not tell the two apart.
+// checkInstructionVersions reports Instructions objects whose text or terms change while their version stays the
+// same. The usage record of a request names only the version, so it could not tell the old text from the new.
 func checkInstructionVersions(view *state.View, objects []manifest.Object) []manifest.Problem {
 	var problems []manifest.Problem
 	for _, object := range objects {

@@ -73,8 +73,9 @@ func selectedLogName(query *wire.AuditLogQuery, defaultLog string) (string, erro
 	return log, nil
 }
 
-// logResource returns the resource of a request for an audit log. That is the log's tenant, which may have
-// been erased, or the platform for its own log and for all logs.
+// logResource returns the resource to authorize for a request that reads an audit log. For a tenant's log that
+// is the tenant, even if it has been erased. For the platform's log, and for all logs at once, it is the
+// platform.
 func (h *auditHandlers) logResource(query *wire.AuditLogQuery, defaultLog string) (authz.Resource, error) {
 	log, err := selectedLogName(query, defaultLog)
 	switch {

@@ -148,8 +148,8 @@ func TestAuditedOperationsFailWhileTheAuditLogIsUnavailable(t *testing.T) {
 	}
 }
 
-// Withholding the response would lose the new key's secret. The intent without an outcome shows that the
-// result is unknown.
+// Withholding the response would lose the new API key's secret. The audit log then has the event from before the
+// write but none from after it, which shows that the result is unknown.
 func TestWriteSucceedsIfOnlyItsOutcomeCannotBeRecorded(t *testing.T) {
 	f := newAcmeFixture(t)
 	f.AuditRecorder.Fail(func(event audit.Event) error {

@@ -25,8 +25,9 @@ type Snapshots interface {
 	SaveSnapshot(ctx context.Context, w io.Writer) error
 	// DrillSnapshot reads a snapshot and reports the effects that restoring it would have.
 	DrillSnapshot(ctx context.Context, r io.Reader) (wire.SnapshotDrill, error)
-	// RestoreSnapshot reads and verifies the whole snapshot, and then replaces the state of all members
-	// with it. Epochs never decrease, so old workers stay fenced.
+	// RestoreSnapshot reads and verifies the whole snapshot, and then replaces the state of all members with it.
+	// The tenants' epochs (the fencing tokens of their workers) are not rolled back, so a worker that has been
+	// replaced stays locked out.
 	RestoreSnapshot(ctx context.Context, r io.Reader) error
 }
 
@@ -114,8 +115,9 @@ func (in *SnapshotUpload) Resolve(ctx huma.Context) []error {
 	return in.WriteInput.Resolve(ctx)
 }
 
-// restorePlanDigest identifies the restore of one snapshot, whose bytes were written to snapshotHash, over
-// the objects and keys of view.
+// restorePlanDigest returns a hash of a snapshot and of the objects and API keys in view, which restoring it
+// would overwrite. Clients use it to confirm that neither has changed since the dry run. The snapshot's bytes
+// must have been written to snapshotHash.
 func restorePlanDigest(snapshotHash hash.Hash, view *state.View) string {
 	return hashID(sha256.Size, "bulkhead/restore-plan", string(snapshotHash.Sum(nil)), view.InventoryDigest(""))
 }
@@ -125,7 +127,8 @@ func (h *backupHandlers) drillSnapshot(ctx context.Context, in *SnapshotUpload) 
 		return nil, errNoSnapshots
 	}
 
-	// The digest uses the state from before the drill, so it cannot cover a change that the drill missed.
+	// Read the state before the dry run, so that the plan digest cannot cover a change that the dry run did not
+	// see.
 	view := h.view()
 	snapshotHash := sha256.New()
 	body := io.TeeReader(in.body, snapshotHash)
@@ -172,14 +175,18 @@ func (h *backupHandlers) restoreSnapshot(ctx context.Context, in *restoreSnapsho
 	return respond(out), nil
 }
 
-// confirmedSnapshotReader reads an uploaded snapshot, but withholds its last bytes unless the restore is the
-// one that was confirmed. It thus compares the state after the upload, which can take minutes.
+// confirmedSnapshotReader reads an uploaded snapshot. Before it returns the last bytes, it checks that the
+// snapshot and the cluster state still match the plan digest that the user confirmed, and fails otherwise. The
+// check comes last because the state can change during an upload, which can take minutes.
 type confirmedSnapshotReader struct {
-	body        *bufio.Reader
-	hash        hash.Hash
-	view        func() *state.View
-	planDigest  string      // if empty, every restore is allowed
-	planChanged atomic.Bool // Read may run in a goroutine that forwards the snapshot to the leader
+	body *bufio.Reader
+	hash hash.Hash
+	view func() *state.View
+	// planDigest is the hash that the user confirmed after a dry run. If it is empty, nothing is checked.
+	planDigest string
+	// planChanged is set if planDigest did not match. It is atomic because Read may run in a goroutine that
+	// forwards the snapshot to the leader.
+	planChanged atomic.Bool
 }
 
 func (r *confirmedSnapshotReader) Read(p []byte) (int, error) {

@@ -15,7 +15,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// KeyShares saves and restores the tenants' key shares, which snapshots do not contain.
+// KeyShares saves and restores the tenants' key shares: the per-tenant secrets that are needed to decrypt a
+// tenant's data. Snapshots do not contain them.
 type KeyShares interface {
 	// Save returns a file with the key shares of all existing tenants, encrypted to recipient, and the
 	// number of shares in it.
@@ -36,7 +37,7 @@ type saveSharesInput struct{ Body wire.SaveShares }
 type savedSharesDetail struct {
 	Recipient string `json:"recipient"`
 	Tenants   int    `json:"tenants,omitempty"`
-	SHA256    string `json:"sha256,omitempty"` // hash of the escrow file
+	SHA256    string `json:"sha256,omitempty"` // hash of the encrypted backup file
 }
 
 func parseRecipient(in *saveSharesInput) (age.Recipient, error) {

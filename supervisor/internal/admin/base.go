@@ -21,8 +21,9 @@ const (
 	// not accept a new configuration is killed well before that.
 	enforcementTimeout = 30 * time.Second
 
-	// propagationTimeout limits how long the response with a new key waits for the other nodes. It is
-	// longer than a lease, after which an unreachable node stops serving.
+	// propagationTimeout limits how long the response with a new API key waits for the other nodes to learn
+	// about the key. It is longer than a node's lease, the time for which a node keeps serving without contact
+	// to the cluster.
 	propagationTimeout = 6 * time.Second
 )
 
@@ -39,8 +40,9 @@ type Cluster interface {
 
 // DataPlane reports when this node enforces a change of the state.
 type DataPlane interface {
-	// Await returns nil once the key table reflects the state and no worker of the tenant uses a
-	// configuration older than rev (see state.Tenant.Rev). It returns an error if ctx ends first.
+	// Await returns nil once this node authenticates API keys according to the current state, and no worker of
+	// the tenant uses a configuration older than the revision rev (see state.Tenant.Rev). It returns an error if
+	// ctx ends first.
 	Await(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error
 }
 
@@ -149,20 +151,21 @@ func (b *base) requireTenant(id bulkhead.TenantID) error {
 	return nil
 }
 
-// tenantResource returns the resource of a request that acts on one tenant. If the tenant does not
-// exist, it also returns a 404 error.
+// tenantResource returns the resource to authorize and audit for a request that acts on one tenant. If the
+// tenant does not exist, it also returns a 404 error.
 func (b *base) tenantResource(name string) (authz.Resource, error) {
 	id := bulkhead.TenantID(name)
 	return authz.Resource{Tenants: []bulkhead.TenantID{id}, Object: "Tenant " + name}, b.requireTenant(id)
 }
 
-// describeTenant is the describe function of reads whose path names a tenant.
+// describeTenant returns the resource to authorize for a read whose URL path names a tenant. It is an
+// authz.DescribeFunc.
 func (b *base) describeTenant(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
 	return b.tenantResource(in.Tenant)
 }
 
-// listResource returns the resource of a list that is restricted to tenant or, if that is empty, covers
-// all tenants that the caller may see. Each of those tenants gets an audit record.
+// listResource returns the resource to authorize for a list request. The list is restricted to tenant or, if
+// that is empty, covers all tenants that the caller may see. Each of those tenants gets an audit record.
 func listResource(ctx context.Context, tenant, object string) authz.Resource {
 	if tenant != "" {
 		return authz.Resource{Tenants: []bulkhead.TenantID{bulkhead.TenantID(tenant)}, Object: object}
@@ -180,7 +183,8 @@ func (b *base) checkedListResource(ctx context.Context, tenant, object string) (
 	return resource, b.requireTenant(bulkhead.TenantID(tenant))
 }
 
-// describeList returns the describe function of a list with an optional tenant filter.
+// describeList returns a function that determines the resource to authorize for a list request with an optional
+// tenant filter. object names the list in audit events.
 func (b *base) describeList(object string) authz.DescribeFunc[tenantFilterInput] {
 	return func(ctx context.Context, in *tenantFilterInput) (authz.Resource, error) {
 		return b.checkedListResource(ctx, in.Tenant, object)

@@ -16,7 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
 )
 
-// Statements provides the signed statements of closed months.
+// Statements provides the signed billing statements of months whose usage is final.
 type Statements interface {
 	// Statement returns the signed note for a tenant and a month (YYYY-MM).
 	Statement(tenant bulkhead.TenantID, month string) ([]byte, error)
@@ -73,9 +73,10 @@ func (h *billingHandlers) getStatement(_ context.Context, in *statementInput) (*
 	return respond(wire.Statement{Note: string(note)}), nil
 }
 
-// describeCorrection overwrites the correction's Bound, which clients may not choose. If the correction
-// settles attempts with an unknown charge, Bound is their maximum cost according to the ledger, and the
-// state machine limits the sum of such corrections to it.
+// describeCorrection returns the resource to authorize for a billing correction. It also overwrites the
+// correction's Bound, which clients may not choose. If the correction sets the price of provider calls whose
+// cost was unknown, Bound is the most that those calls can have cost according to the usage ledger. The state
+// machine rejects corrections that add up to more.
 func (h *billingHandlers) describeCorrection(_ context.Context, in *bodyInput[command.CorrectUsage]) (authz.Resource, error) {
 	correction := &in.Body
 	correction.Bound = bulkhead.Total{}
@@ -137,7 +138,8 @@ func (h *billingHandlers) getReceipt(ctx context.Context, in *receiptInput) (*re
 	return respond(receiptProof), nil
 }
 
-// describePrices restricts the query to one tenant if the requested version names one (TENANT/NAME).
+// describePrices returns the resource to authorize for listing price books. If the requested version has the
+// form TENANT/NAME, it also restricts the query to that tenant.
 func describePrices(ctx context.Context, query *wire.PricesQuery) (authz.Resource, error) {
 	if tenant, _, ok := strings.Cut(query.Version, "/"); ok {
 		query.Tenant = tenant

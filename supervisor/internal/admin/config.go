@@ -75,8 +75,8 @@ type BillingConfig struct {
 	Statements Statements
 	Receipts   *proof.Prover
 	Alerter    Alerter
-	// FlushLedger returns once the ledger includes all completed requests. It may be nil if the
-	// ledger never lags.
+	// FlushLedger returns once the usage ledger includes all completed requests. It may be nil if the ledger is
+	// always up to date.
 	FlushLedger func()
 }
 

@@ -61,7 +61,8 @@ func (h *erasureHandlers) register(api *API) {
 		h.describeConfirmExport, h.confirmExport)
 }
 
-// describeTenantOrErasure is like describeTenant, but also accepts a tenant that has been erased.
+// describeTenantOrErasure returns the resource to authorize for a read whose URL path names a tenant. Unlike
+// describeTenant, it also accepts a tenant that has been erased.
 func (h *erasureHandlers) describeTenantOrErasure(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
 	resource, err := h.tenantResource(in.Tenant)
 	if _, ok := h.view().Erasure(bulkhead.TenantID(in.Tenant)); ok {
@@ -78,7 +79,7 @@ func (h *erasureHandlers) describeErase(_ context.Context, in *tenantBodyInput[w
 		resource.Before = countErasureData(h.view(), bulkhead.TenantID(in.Tenant))
 	}
 
-	// An invalid recipient takes precedence, so that the error does not depend on whether the tenant exists.
+	// Check the export's encryption key first, so that the error does not reveal whether the tenant exists.
 	if in.Body.Recipient != "" {
 		if err := erasure.CheckRecipient(in.Body.Recipient); err != nil {
 			return resource, h.toProblem("erase tenant", err)

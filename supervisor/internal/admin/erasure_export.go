@@ -29,7 +29,7 @@ func (h *erasureHandlers) describeExport(_ context.Context, in *exportInput) (au
 	resource.Object = "export of " + in.Tenant
 	resource.After = map[string]string{"recipient": in.Recipient}
 
-	// An invalid recipient takes precedence, so that the error does not depend on whether the tenant exists.
+	// Check the export's encryption key first, so that the error does not reveal whether the tenant exists.
 	if err := erasure.CheckRecipient(in.Recipient); err != nil {
 		return resource, h.toProblem("export tenant", err)
 	}
@@ -99,8 +99,9 @@ func (h *erasureHandlers) describeConfirmExport(_ context.Context, in *tenantBod
 	return resource, err
 }
 
-// confirmExport records the archive's hash in the erasure. Confirming the same archive again changes
-// nothing. While the erasure is still at the export step, another archive replaces the confirmed one.
+// confirmExport records that the client has downloaded the export of a tenant that is being erased, by storing
+// the archive's hash. Confirming the same archive again changes nothing. While the erasure is still at the
+// export step, another archive replaces the confirmed one.
 func (h *erasureHandlers) confirmExport(ctx context.Context, in *tenantBodyInput[wire.ConfirmExport]) (*response[wire.Erasure], error) {
 	sum, err := hex.DecodeString(in.Body.SHA256)
 	if err != nil {

@@ -476,7 +476,8 @@ func (f *fixture) checkAuditEvents(want ...string) {
 	}
 }
 
-// checkAwaitedTenants checks for which tenants the API has waited on the data plane since the last call.
+// checkAwaitedTenants checks that, since the last call, the API has waited for a change to take effect in
+// exactly the given tenants.
 func (f *fixture) checkAwaitedTenants(want ...bulkhead.TenantID) {
 	f.t.Helper()
 	if got := f.Cluster.Awaited(); !slices.Equal(got, want) {

@@ -30,8 +30,8 @@ func (h *grantHandlers) register(api *API) {
 		h.describeRevoke, h.revokeGrant)
 }
 
-// describeCreate normalizes the grantee and checks that it is an email address. Only the identity provider
-// could check that the user exists.
+// describeCreate returns the resource to authorize for creating a grant. It also normalizes the grantee and
+// checks that it is an email address. Only the identity provider could check that the user exists.
 func (h *grantHandlers) describeCreate(_ context.Context, in *tenantBodyInput[wire.CreateGrant]) (authz.Resource, error) {
 	in.Body.To = strings.ToLower(in.Body.To)
 	resource, err := h.tenantResource(in.Tenant)

@@ -76,8 +76,8 @@ func (h *keyHandlers) describeRotate(_ context.Context, in *rotateKeyInput) (aut
 	return h.keyResource(in.ID)
 }
 
-// keyResource returns the resource of a request that acts on one key. A missing key and a key that the
-// caller may not see get the same response.
+// keyResource returns the resource to authorize for a request that acts on one API key. A missing key and a key
+// that the caller may not see get the same response.
 func (h *keyHandlers) keyResource(id string) (authz.Resource, error) {
 	if !strings.HasPrefix(id, keyIDPrefix) {
 		// The value may be a secret key that was pasted by mistake, so it is neither echoed nor recorded.

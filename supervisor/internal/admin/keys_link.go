@@ -47,9 +47,10 @@ func (h *keyHandlers) createLink(ctx context.Context, commandID string, key *com
 	return link.Token(), err
 }
 
-// describeUnwrap finds the key to which a link's token belongs. An attempt with a used or expired token is
-// recorded in the audit log of the key's tenant, because the key may have been stolen. A token that belongs
-// to no key is a guess, and is counted like other invalid credentials.
+// describeUnwrap returns the resource to authorize for opening a one-time link, by finding the API key to which
+// the link's token belongs. An attempt with a used or expired token is recorded in the audit log of the key's
+// tenant, because the key may have been stolen. A token that belongs to no key is a guess, and is counted like
+// other invalid credentials.
 func (h *keyHandlers) describeUnwrap(_ context.Context, in *bodyInput[wire.Unwrap]) (authz.Resource, error) {
 	link, err := apikey.ParseLink(in.Body.Token)
 	if err != nil {
@@ -105,7 +106,8 @@ func (h *keyHandlers) unwrapKey(ctx context.Context, in *bodyInput[wire.Unwrap])
 const (
 	// invalidLinkInterval is the minimum time between two audit events about invalid links to one key.
 	invalidLinkInterval = time.Minute
-	// maxThrottledKeys limits the memory of an invalidLinkThrottle, which is reset when it is reached.
+	// maxThrottledKeys is the number of API keys that an invalidLinkThrottle tracks at most. When it is reached,
+	// the throttle forgets all keys.
 	maxThrottledKeys = 1024
 )
 

@@ -87,8 +87,9 @@ func (h *keyHandlers) listRotations(ctx context.Context, in *tenantFilterInput) 
 	return respond(wire.Rotations{Rotations: rotations}), nil
 }
 
-// toWireRotation describes the rotation of key. It sets RequestsSince only for an imported key without a
-// successor, all of whose requests count; see countRequestsSinceRotation for the others.
+// toWireRotation converts a rotated or imported API key to its entry in the list of rotations. For an imported
+// key that has not been rotated, RequestsSince is the key's total number of requests. For rotated keys it is 0
+// until countRequestsSinceRotation fills it in.
 func toWireRotation(view *state.View, key *command.Key) wire.Rotation {
 	lastUsed, requests := view.LastUsed(key.ID)
 	successor, isRotated := view.Key(key.Successor)

@@ -21,7 +21,8 @@ import (
 // revocationPlan lists the unrevoked keys that a wire.RevokeKeys request selects.
 type revocationPlan struct {
 	keysToRevoke []bulkhead.KeyID
-	keysToKeep   []bulkhead.KeyID // service keys, which are still needed after their owner has left
+	// keysToKeep lists the keys of services, which must keep working after their owner has left.
+	keysToKeep []bulkhead.KeyID
 }
 
 // digest identifies the set of keys that the plan revokes.

@@ -75,7 +75,8 @@ func buildKey(view *state.View, creator access.Principal, req *wire.CreateKey, n
 	return key, nil
 }
 
-// newKeyOwner returns the email address of a new key's owner, or "" for the owner of its service account.
+// newKeyOwner returns the email address of a new API key's owner. An empty result means that the key belongs to
+// whoever owns its service account.
 func newKeyOwner(creator access.Principal, req *wire.CreateKey) string {
 	if req.Personal && req.Owner == "" {
 		return creator.Email
@@ -166,8 +167,8 @@ func availableModels(view *state.View, tenant bulkhead.TenantID) []string {
 	return names
 }
 
-// requireLaunchCheck returns an error if the key's environment requires a launch check that its project
-// has not passed.
+// requireLaunchCheck returns an error if the key's environment requires the launch check (the readiness test run
+// by "bulkhead doctor --launch") and the key's project has not passed it.
 func requireLaunchCheck(view *state.View, req *wire.CreateKey) error {
 	project, meta, ok := view.Object(manifest.Ref{Kind: manifest.KindProject, Tenant: req.Tenant, Name: req.Project})
 	if !ok || meta.LaunchedAt > 0 {

@@ -30,7 +30,8 @@ type modelHandlers struct {
 func (h *modelHandlers) register(api *API) {
 	registerOperation(api, get("list-models", "/models", "Show the status of a tenant's hosted models"),
 		h.describeModels, h.listModels)
-	// An engine may print prompts, so package access treats the output like the request log.
+	// A model server may print prompts, so reading its output needs the same permission as reading the request
+	// log.
 	registerOperation(api, get("model-output", "/models/{model}/output", "Show the recent output of a hosted model's servers"),
 		h.describeOutput, h.showOutput)
 

@@ -83,8 +83,8 @@ func registerOperation[I, O any](api *API, op operation, describe authz.Describe
 	authz.Register(api.guard, api.huma, op.Operation, describe, handler)
 }
 
-// describePlatform returns the describe function of an operation that acts on no tenant. object names
-// the resource in audit events.
+// describePlatform returns an authz.DescribeFunc for an operation that acts on the installation as a whole
+// instead of on a tenant. object names the resource in audit events.
 func describePlatform[I any](object string) authz.DescribeFunc[I] {
 	return func(context.Context, *I) (authz.Resource, error) {
 		return authz.Resource{Object: object}, nil

@@ -17,7 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
-// Values of wire.Orphan.Reason.
+// Values of wire.Orphan.Reason, which says why an item is listed as unused or ownerless.
 const (
 	reasonUnused        = "unused"
 	reasonNeverUsed     = "never_used"
@@ -78,7 +78,8 @@ func (h *orphanHandlers) listOrphans(ctx context.Context, query *wire.OrphansQue
 	return respond(wire.Orphans{Orphans: finder.orphans, UnusedDays: query.UnusedDays, NotChecked: orphanReportLimitations}), nil
 }
 
-// orphanFinder collects orphans from one view of the state.
+// orphanFinder collects the unused and ownerless keys, service accounts and tenants in one snapshot of the
+// state.
 type orphanFinder struct {
 	view         *state.View
 	now          time.Time
@@ -103,7 +104,8 @@ func (f *orphanFinder) addOrphan(item wire.Orphan, reason, explanation, remedy s
 	f.orphans = append(f.orphans, item)
 }
 
-// findInTenant reports the orphans among a tenant's keys and service accounts, and the tenant itself.
+// findInTenant adds a tenant's unused and ownerless keys and service accounts to the report, and also the tenant
+// itself if it is unused.
 func (f *orphanFinder) findInTenant(tenant *state.Tenant) {
 	hasActiveKey := map[accountName]bool{}
 	for _, key := range f.view.Keys(tenant.ID) {
@@ -149,7 +151,8 @@ func (f *orphanFinder) findOwnedBy(tenant *state.Tenant, owner string) {
 	}
 }
 
-// checkKey reports an unrevoked key for each reason that applies to it.
+// checkKey adds an unrevoked API key to the report once for each problem that it has, such as being unused,
+// expired or ownerless.
 func (f *orphanFinder) checkKey(key *command.Key) {
 	lastUsed, _ := f.view.LastUsed(key.ID)
 	item := orphanForKey(key)
@@ -242,7 +245,8 @@ func (f *orphanFinder) lastUsageDay(tenant bulkhead.TenantID) string {
 	return last
 }
 
-// orphanForKey returns the fields of a report entry that identify a key.
+// orphanForKey returns an entry for the report of unused and ownerless items that identifies an API key. The
+// reason is not yet filled in.
 func orphanForKey(key *command.Key) wire.Orphan {
 	return wire.Orphan{
 		Kind:    "Key",
@@ -255,13 +259,15 @@ func orphanForKey(key *command.Key) wire.Orphan {
 	}
 }
 
-// orphanForAccount returns the fields of a report entry that identify a service account.
+// orphanForAccount returns an entry for the report of unused and ownerless items that identifies a service
+// account. The reason is not yet filled in.
 func orphanForAccount(account *manifest.Object) wire.Orphan {
 	owner := account.Spec.(*manifest.ServiceAccount).Owner
 	return wire.Orphan{Kind: string(account.Kind), Tenant: account.Tenant, Project: account.Project, Name: account.Name, Owner: owner}
 }
 
-// orphanForTenant returns the fields of a report entry that identify a tenant.
+// orphanForTenant returns an entry for the report of unused and ownerless items that identifies a tenant. The
+// reason is not yet filled in.
 func orphanForTenant(tenant *state.Tenant) wire.Orphan {
 	return wire.Orphan{Kind: string(manifest.KindTenant), Tenant: tenant.ID, Name: string(tenant.ID), Owner: tenant.Spec.Owner}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// orphanAge is older than the week during which an object is not yet expected to be used.
+// orphanAge is an age at which a never-used object is reported as unused, because its first week has passed.
 const orphanAge = 8 * day
 
 // checkOrphans compares the orphans, formatted as "KIND TENANT NAME REASON", with want in any order.

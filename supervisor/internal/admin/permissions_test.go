@@ -33,10 +33,11 @@ func (v verdict) reachesHandler() bool {
 type auditMode int
 
 const (
-	auditedRead     auditMode = iota // one event
-	auditedWrite                     // an intent and an outcome, or one event if the request is not authorized
-	unaudited                        // no event
-	publicUnaudited                  // no event and no authentication
+	auditedRead auditMode = iota // one event
+	// an event before and one after the write, or one event if the request is not authorized
+	auditedWrite
+	unaudited       // no event
+	publicUnaudited // no event and no authentication
 )
 
 // The audit logs that can receive the events of a request.
@@ -53,7 +54,7 @@ type matrixRow struct {
 	operation        string
 	audit            auditMode
 	auditLogs        []string
-	statusIfAllowed  int // if the request is allowed
+	statusIfAllowed  int // expected HTTP status if the request is allowed
 
 	method, path, body string
 }

@@ -57,8 +57,9 @@ func (h *pluginHandlers) describeRemove(_ context.Context, in *removePluginInput
 	return h.pluginResource(in.Name), nil
 }
 
-// pluginResource returns the resource of a request that acts on one plugin, with the hash of its current
-// binary. The hash of an upload is not known yet; addPlugin records it with the outcome.
+// pluginResource returns the resource to authorize and audit for a request that acts on one plugin, with the
+// hash of its current binary. The hash of an upload is not known yet; addPlugin adds it to the final audit
+// event.
 func (h *pluginHandlers) pluginResource(name string) authz.Resource {
 	resource := authz.Resource{Object: string(manifest.KindPlugin) + " " + name}
 	if plugin, ok := storedSpec(h.view(), pluginRef(name)).(*manifest.Plugin); ok {

@@ -27,11 +27,11 @@ const (
 	followInterval   = time.Second // time between two polls
 	defaultTailLines = 10          // default number of existing lines to send first
 
-	// followIdlePolls is the number of polls without new receipts in the ledger after which a worker is no
-	// longer queried, so that it can hibernate.
+	// followIdlePolls is the number of polls without new usage of a tenant after which its worker is no longer
+	// queried, so that the idle worker can be stopped.
 	followIdlePolls = 2
-	// followLookback is how long before the previous poll a new record may have been settled, given that
-	// the clocks of nodes differ.
+	// followLookback is how far before the previous poll the next poll starts to search for new records. The
+	// overlap is needed because the clocks of nodes differ.
 	followLookback = time.Minute
 )
 
@@ -104,15 +104,17 @@ func logFilterParams(query *wire.LogsQuery) url.Values {
 	return params
 }
 
-// finalRecordParams is like logFilterParams, but selects only the final record of each request.
+// finalRecordParams returns the filters of query as parameters for a worker. A request can have one record per
+// upstream attempt; the parameters select only the last.
 func finalRecordParams(query *wire.LogsQuery) url.Values {
 	params := logFilterParams(query)
 	params.Set("final", "true")
 	return params
 }
 
-// skipRecordsBeforePoll restricts params to records that may be newer than a poll at the given time.
-// Otherwise a filter that matches nothing would scan the whole log in every poll.
+// skipRecordsBeforePoll adds a start time to params, so that the worker skips the records that the previous
+// poll, at polledAt, has already covered. Otherwise a filter that matches nothing would scan the whole log in
+// every poll.
 func skipRecordsBeforePoll(params url.Values, polledAt time.Time) {
 	params.Set("settled", polledAt.Add(-followLookback).Format(time.RFC3339Nano))
 }
@@ -267,11 +269,13 @@ func (h *requestLogHandlers) sendNewLines(
 	return lastSent, err
 }
 
-// ledgerCursors holds the sequence number of each tenant's last committed receipt. Streams use it to query
-// only the workers that have new records, so that idle workers can hibernate.
+// ledgerCursors holds, for each tenant, the sequence number of the last usage record that a log stream has seen
+// in the billing ledger. Streams use it to query only the workers that have new records, so that idle workers
+// can be stopped.
 type ledgerCursors map[bulkhead.TenantID]uint64
 
-// advance moves the tenant's cursor to the end of the ledger and reports whether it has moved.
+// advance stores the sequence number of the tenant's newest usage record, and reports whether there were new
+// records since the last call.
 func (c ledgerCursors) advance(view *state.View, id bulkhead.TenantID) bool {
 	tenant, _ := view.Tenant(id)
 	moved := c[id] != tenant.AppliedSeq
@@ -332,7 +336,7 @@ func toLogLine(record *receipt.Record) wire.LogLine {
 	}
 }
 
-// usageByClass returns the nonzero counters of usage by the names of their classes.
+// usageByClass returns the nonzero counters of usage, keyed by names such as "input" and "output".
 func usageByClass(usage *bulkhead.Usage) map[string]int64 {
 	counts := map[string]int64{}
 	for class := range bulkhead.Class(bulkhead.NumClasses) {

@@ -25,8 +25,8 @@ import (
 // costs or content, so they need no grant.
 
 const (
-	// maxConcurrentQueries limits how many workers are queried at a time. It is also the number of
-	// recently active tenants that a sample covers.
+	// maxConcurrentQueries limits how many workers are queried at a time. It also limits how many tenants
+	// recentlyActiveTenants returns.
 	maxConcurrentQueries = 16
 	// workerQueryTimeout limits the query of one worker, which may have to start first.
 	workerQueryTimeout = 10 * time.Second

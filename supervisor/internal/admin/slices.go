@@ -97,7 +97,8 @@ func (h *sliceHandlers) listSlices(ctx context.Context, in *tenantFilterInput) (
 	return respond(out), nil
 }
 
-// claimStatus returns the status of a SliceClaim according to its binding.
+// claimStatus returns the status of a SliceClaim (a tenant's request for a part of a GPU), according to the
+// slice that is allocated to it, if any.
 func claimStatus(view *state.View, claim manifest.Object) wire.Slice {
 	status := wire.Slice{
 		Tenant:    claim.Tenant,

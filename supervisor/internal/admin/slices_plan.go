@@ -17,7 +17,8 @@ import (
 
 type planSlicesInput struct{ Body wire.Objects }
 
-// planSlices simulates the placement of the submitted claims, one tenant after another.
+// planSlices simulates on which nodes and GPUs the submitted SliceClaim objects would be placed, one tenant
+// after another.
 func (h *sliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*response[wire.SlicePlan], error) {
 	var problems []manifest.Problem
 	var tenants []bulkhead.TenantID
@@ -49,7 +50,7 @@ func (h *sliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*r
 	return respond(planner.result()), nil
 }
 
-// slicePlanner accumulates the simulated placement of claims on nodes.
+// slicePlanner simulates the placement of slice claims (requests for a part of a GPU) on nodes.
 type slicePlanner struct {
 	view             *state.View
 	submittedObjects []manifest.Object
@@ -57,15 +58,16 @@ type slicePlanner struct {
 	unplaced         []wire.PlannedSlice // submitted claims that do not fit, with the reasons
 }
 
-// plannedNode is a node with the claims that the simulation has placed on it.
+// plannedNode is a node with the GPU slice claims that the simulation has placed on it.
 type plannedNode struct {
 	placement.Node
 	keptSlices       []gpu.Allocation // existing slices of submitted claims that are unchanged
 	newSliceRequests []gpu.Request    // claims that need new slices
-	arrangement      gpu.Arrangement  // placements of requests, and the moves that make room for them
+	// arrangement says where newSliceRequests go, and which existing slices must move to make room.
+	arrangement gpu.Arrangement
 }
 
-// nodeCandidate is the result of trying to place one tenant's claims on one node.
+// nodeCandidate is the result of trying to place one tenant's GPU slice claims on one node.
 type nodeCandidate struct {
 	nodeIndex         int               // position in slicePlanner.nodes
 	node              plannedNode       // the node with the claims that fit
@@ -74,7 +76,8 @@ type nodeCandidate struct {
 	rank              []int             // compared lexicographically; the lowest wins
 }
 
-// newSlicePlanner starts from the current allocations, except those of claims that submitted changes.
+// newSlicePlanner returns a planner that starts from the current GPU allocations. It leaves out the allocations
+// of claims that the submitted objects change, because those are placed anew.
 func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []manifest.Object) *slicePlanner {
 	p := &slicePlanner{view: view, submittedObjects: submitted}
 	isReplaced := func(allocation gpu.Allocation) bool {
@@ -109,7 +112,8 @@ func (p *slicePlanner) submittedClaim(tenant, name string) (manifest.Object, boo
 	return manifest.Object{}, false
 }
 
-// placeTenant adds the tenant's claims to the best node, and records the submitted claims that do not fit.
+// placeTenant places all of the tenant's GPU slice claims on the best node, and records the submitted claims
+// that do not fit.
 func (p *slicePlanner) placeTenant(id bulkhead.TenantID) {
 	tenant := p.desiredTenant(id)
 	var best *nodeCandidate
@@ -207,8 +211,9 @@ func (p *slicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidat
 	return &nodeCandidate{nodeIndex: index, node: node, rejectionsByClaim: rejected, canRunTenant: tenantRejection == "", rank: rank}
 }
 
-// candidateRank prefers nodes that fit all claims: first by the fewest moves of other slices, and then the
-// tenant's current node. Among the remaining nodes it prefers the current one, and then the fewest rejections.
+// candidateRank returns the sort key of a node for a tenant's GPU slice claims; the lowest key wins. Nodes that
+// fit all claims come first, ordered by how few other slices must move, with ties going to the tenant's current
+// node. Among the remaining nodes the current one comes first, and then those that reject the fewest claims.
 func candidateRank(rejectedClaims, moves int, isCurrentNode bool) []int {
 	relocation := 1
 	if isCurrentNode {
@@ -220,7 +225,8 @@ func candidateRank(rejectedClaims, moves int, isCurrentNode bool) []int {
 	return []int{1, relocation, rejectedClaims}
 }
 
-// result returns the submitted claims, sorted by tenant and name, and the moves that they need.
+// result returns the planned placement of the submitted claims, sorted by tenant and name, and the existing GPU
+// slices that must move to make room.
 func (p *slicePlanner) result() wire.SlicePlan {
 	plan := wire.SlicePlan{Claims: p.unplaced, Moves: []wire.PlannedMove{}}
 	for _, node := range p.nodes {

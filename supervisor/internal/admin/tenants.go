@@ -87,7 +87,8 @@ func toTenantRow(view *state.View, id bulkhead.TenantID, failure string) wire.Te
 	}
 }
 
-// describeSuspension returns the describe function for suspending or resuming a tenant.
+// describeSuspension returns a function that determines the resource to authorize and audit for suspending or
+// resuming a tenant.
 func (h *tenantHandlers) describeSuspension(suspended bool) authz.DescribeFunc[tenantWriteInput] {
 	return func(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
 		resource, err := h.tenantResource(in.Tenant)
@@ -120,8 +121,8 @@ func (h *tenantHandlers) describeResetLog(_ context.Context, in *tenantWriteInpu
 	return h.tenantResource(in.Tenant)
 }
 
-// resetLog replaces a tenant's journal. It suspends the tenant meanwhile, so that no worker has the old
-// journal open, and restores the previous suspension state even if the reset fails.
+// resetLog replaces a tenant's request log with an empty one. It suspends the tenant meanwhile, so that no
+// worker has the old log open, and restores the previous suspension state even if the reset fails.
 func (h *tenantHandlers) resetLog(ctx context.Context, in *tenantWriteInput) (*response[wire.TenantState], error) {
 	const action = "renew log"
 	id := bulkhead.TenantID(in.Tenant)

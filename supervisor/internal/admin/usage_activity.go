@@ -15,15 +15,16 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// activityFrameInterval is the time between two frames of activity. It also limits the wait for a worker's limits.
+// activityFrameInterval is the time between two updates of the live activity stream. It is also the timeout for
+// asking a worker how much of its limits is used.
 const activityFrameInterval = 2 * time.Second
 
 func (h *usageHandlers) describeActivity(ctx context.Context, query *wire.ActivityQuery) (authz.Resource, error) {
 	return h.checkedListResource(ctx, query.Tenant, "activity")
 }
 
-// watchActivity streams frames of activity. It computes the first frame before responding, so that an
-// error can still be sent as a problem document.
+// watchActivity streams periodic snapshots (frames) of the tenants' request rates, usage and limits. It computes
+// the first frame before responding, so that an error can still be sent as a problem document.
 func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQuery) (*huma.StreamResponse, error) {
 	stream := &activityStream{
 		handlers:          h,
@@ -88,7 +89,8 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 		activity.Tenant = id
 		activity.Suspended = tenant.Suspended
 
-		newRequests := activity.Requests - s.lastRequestCounts[id] // negative after midnight
+		// negative after midnight, when the daily count restarts
+		newRequests := activity.Requests - s.lastRequestCounts[id]
 		if newRequests > 0 && !s.lastFrameAt.IsZero() {
 			activity.Rate = float64(newRequests) / query.Now.Sub(s.lastFrameAt).Seconds()
 			s.wasActive[id] = true
@@ -112,8 +114,8 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 	return wire.Activity{At: query.Now, Tenants: shown, More: len(tenants) - len(shown)}, nil
 }
 
-// sumByTenant merges rows, of which a tenant has one per currency. sortCosts adds up different currencies,
-// so it is only good for ordering.
+// sumByTenant adds up the usage rows of each tenant, which has one row per currency. sortCosts holds each
+// tenant's cost summed across currencies without conversion, so it is only good for ordering.
 func sumByTenant(rows []ledger.Row) (sums map[bulkhead.TenantID]wire.TenantActivity, sortCosts map[bulkhead.TenantID]bulkhead.Total) {
 	sums = map[bulkhead.TenantID]wire.TenantActivity{}
 	sortCosts = map[bulkhead.TenantID]bulkhead.Total{}

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
-// maxTopTenants is the length of wire.Overview.Top.
+// maxTopTenants is how many of the most expensive tenants the overview lists in wire.Overview.Top.
 const maxTopTenants = 10
 
 func (h *usageHandlers) getOverview(ctx context.Context, in *tenantFilterInput) (*response[wire.Overview], error) {

@@ -126,7 +126,8 @@ func (a *app) readManifest(ctx context.Context, name string) ([]documents.Docume
 		return documents.Read(name, f)
 	}
 
-	// A row for an existing team changes only the fields that the table has.
+	// A row of the teams CSV changes only the fields that have a column, so it is merged with the stored
+	// objects.
 	api, err := a.newClient()
 	if err != nil {
 		return nil, err

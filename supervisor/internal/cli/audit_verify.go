@@ -86,8 +86,8 @@ func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 	return verificationError(reports, summary.OK)
 }
 
-// verificationError returns an error that lists the findings, unless the node's summary (ok) and every
-// single report are positive.
+// verificationError returns nil if the node's overall result (ok) and the report of every audit log say that the
+// logs are intact. Otherwise it returns an error that lists the damage.
 func verificationError(reports []auditlog.LogReport, ok bool) error {
 	var lines []string
 	for _, r := range reports {

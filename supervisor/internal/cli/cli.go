@@ -116,7 +116,7 @@ type app struct {
 	exitStatus int // exit status if the command returns no error
 
 	addr, tokenFile, caFile string
-	contextName             string         // name of the context in use; empty if there is none
+	contextName             string         // name of the selected cluster in contexts.json; empty if there is none
 	currentContext          clusterContext // the context in use, set by adminAddrs
 	auditReason             string         // recorded in the audit log
 	outputFlag              output.Format

@@ -12,7 +12,7 @@ import (
 // unchanged. A method fails without changing anything if a node is running on the directory, or if the
 // directory is not in a suitable state.
 type ClusterOps interface {
-	// Init opens the cluster of a single node to further members. The node keeps its data.
+	// Init turns a standalone node into a cluster that other nodes can join. The node keeps its data.
 	Init(ctx context.Context, cfg configs.Server) (InitResult, error)
 	// Join registers the node with an existing cluster and stores the data that it needs to start. peers
 	// lists cluster addresses to try in addition to those in the token.

@@ -142,7 +142,8 @@ func readShares(file, identity string) (*shares.Escrow, error) {
 	return shares.ReadEscrow(f, identities...)
 }
 
-// restoreShares uploads the shares and prints the result for each. It fails if any was rejected.
+// restoreShares uploads the tenants' key shares from a backup and prints the result for each. It fails if any
+// was rejected.
 func (a *app) restoreShares(ctx context.Context, api *client.Client, all *shares.Escrow) error {
 	key, err := api.SealingKey(ctx)
 	if err != nil {

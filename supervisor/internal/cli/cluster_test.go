@@ -302,8 +302,8 @@ func TestUnresponsiveNodeIsSkipped(t *testing.T) {
 	}
 }
 
-// The CLI moves on from a node that is down, has no lease, or drops the connection. Every retry of a write
-// has the same idempotency key.
+// The CLI tries the next address if a node is down, is not ready, or drops the connection. Every retry of a
+// write has the same idempotency key.
 func TestWriteFailsOverToNextAddress(t *testing.T) {
 	t.Parallel()
 	revoked := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"id":"key_1"}`) }

@@ -120,7 +120,8 @@ func slicePlanTable(plan wire.SlicePlan) output.Table {
 	return t
 }
 
-// formatAllocations lists the claims that have a slice of the given GPU, or CPU-only claims if gpuID is "".
+// formatAllocations lists the tenants' claims that hold a slice of the given GPU. If gpuID is "", it lists the
+// claims that use only CPUs.
 func formatAllocations(allocations []gpu.Allocation, gpuID string) string {
 	var list []string
 	for _, t := range allocations {

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxGrantLifetime is the longest time for which a grant can be valid.
+// maxGrantLifetime is the longest time for which a user can be granted access to a tenant's request log.
 const maxGrantLifetime = 30 * 24 * time.Hour
 
 func (a *app) grantCommand() *cobra.Command {

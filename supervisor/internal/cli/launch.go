@@ -29,8 +29,8 @@ func (o *launchOptions) addFlags(c *cobra.Command) {
 	f.BoolVar(&o.skipConfirmation, "yes", false, "with --launch, do not ask for confirmation")
 }
 
-// runLaunchCheck runs the launch check and prints its findings. A failed check sets the exit status
-// instead of returning an error.
+// runLaunchCheck tests whether the selected projects are ready for production, and prints the findings. A failed
+// check sets the exit status instead of returning an error.
 func (a *app) runLaunchCheck(cmd *cobra.Command, o launchOptions) error {
 	ctx := cmd.Context()
 	if len(o.teams) == 0 {

@@ -262,7 +262,8 @@ func TestLaunchCheckWorksWithoutLogAccess(t *testing.T) {
 	d.expectCleanedUp(2)
 }
 
-// With launch: required, prod accepts no long-lived key until the project has passed the check.
+// If the prod environment has the setting "launch: required", it accepts no long-lived API key until the project
+// has passed the launch check.
 func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
 	t.Parallel()
 	s, d := startLaunchFixture(t, strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
@@ -279,7 +280,7 @@ func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
 	s.mustRun("apply", "-f", s.tempFile("more.yaml",
-		// Changing the project keeps the result.
+		// A passed launch check stays valid when the project is changed.
 		strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
 	s.mustRun(append(create, "prod")...)
 }

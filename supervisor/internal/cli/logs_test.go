@@ -17,7 +17,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// shellWithStubLog returns a shell whose node responds to every request with up to n JSON lines.
+// shellWithStubLog returns a shell whose node responds to every request with up to n JSON lines, which the
+// function line generates.
 func shellWithStubLog(t *testing.T, n int, line func(i int) any) *shell {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		most := n

@@ -72,7 +72,8 @@ func (a *app) getCommand() *cobra.Command {
 	return c
 }
 
-// teamsKind is the pseudo-kind for which get prints the table of teams. With -o csv, apply can read it.
+// teamsKind is the argument with which "bulkhead get" prints the table of teams instead of objects of one kind.
+// With -o csv, the output is valid input for "bulkhead apply".
 const teamsKind = "teams"
 
 func (a *app) printTeams(cmd *cobra.Command, tenant string) error {

@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// orphansKind is the pseudo-kind for which get lists unused and ownerless objects.
+// orphansKind is the argument with which "bulkhead get" lists unused and ownerless objects instead of objects of
+// one kind.
 const orphansKind = "orphans"
 
 // printOrphans lists unused and ownerless objects or, if owner is set, the objects of that user.

@@ -82,8 +82,8 @@ func (a *app) pricesImportCommand() *cobra.Command {
 	return newCommandGroup("import", "Create a price book from a published price list", c)
 }
 
-// lineOf returns the line number of a model's field in the JSON text raw, or of the model itself if the
-// field does not follow it.
+// lineOf returns the line number of a model's field in the JSON text raw. If the field does not occur after the
+// model's name, it returns the line of that name.
 func lineOf(raw []byte, model, field string) int {
 	at := max(0, bytes.Index(raw, []byte(`"`+model+`"`)))
 	at += max(0, bytes.Index(raw[at:], []byte(`"`+field+`"`)))

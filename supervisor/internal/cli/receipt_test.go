@@ -21,8 +21,8 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// A receipt proves the request, the response, the charge and the statement offline. For a forged receipt,
-// the error names the part that was changed.
+// A usage receipt lets a client verify offline the request, the response, the charge and the monthly statement
+// that includes it. For a forged receipt, the error names the part that was changed.
 func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 	t.Parallel()
 	f, key := admintest.NewAudited(t)
@@ -55,7 +55,7 @@ func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 	}
 	commit("2026-02-01", 6)
 	now := time.Now().UTC().Format(time.DateOnly)
-	commit(now, 2) // These are on no statement yet.
+	commit(now, 2) // These two receipts are in the current month, which has no statement yet.
 
 	statement := s.tempFile("january", "")
 	s.mustRun("statement", "show", "2026-01", "--tenant", "acme", "-f", statement)

@@ -31,7 +31,8 @@ func (d *tenantDeletion) showStep(e *wire.Erasure) {
 	d.showProgress(at, last, fmt.Sprintf("%d/%d %.70s", at, last, text))
 }
 
-// downloadAndConfirmExport downloads the export that the erasure is waiting for, and confirms its receipt.
+// downloadAndConfirmExport downloads the export of the tenant's data and reports the completed download to the
+// server, so that the erasure can continue.
 func (d *tenantDeletion) downloadAndConfirmExport(ctx context.Context, e *wire.Erasure) error {
 	sum, err := d.downloadExport(ctx, d.api, d.name, e.Recipient, d.exportFile)
 	if err != nil {

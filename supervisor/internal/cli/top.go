@@ -21,7 +21,7 @@ import (
 const (
 	topHistoryFrames    = 10               // number of frames in a tenant's sparkline
 	topFullWidth        = 100              // terminal width needed to show all columns
-	topFramesPerRequest = 30               // frames per request, which is one minute
+	topFramesPerRequest = 30               // updates per API request; 30 last one minute
 	topIdleTimeout      = 30 * time.Second // a stream without a frame for this long is abandoned
 )
 
@@ -88,7 +88,8 @@ func (t *topView) runLive(ctx context.Context) error {
 	}
 }
 
-// readFrames requests the given number of frames, and calls show after storing each in t.
+// readFrames reads the given number of updates (frames) from the activity stream, and calls show after storing
+// each in t.
 func (t *topView) readFrames(ctx context.Context, frames int, show func()) error {
 	api, err := t.app.newClient() // A new client refreshes an expiring login session.
 	if err != nil {
@@ -149,7 +150,8 @@ func (t *topView) tenantTable() output.Table {
 	return out
 }
 
-// limitCell describes the nearest limit of r, and returns the style for its row.
+// limitCell returns the table cell for the tenant's limit that is closest to exhaustion, and the style for the
+// tenant's row.
 func limitCell(r wire.TenantActivity) (text string, s textStyle) {
 	switch {
 	case r.Suspended:

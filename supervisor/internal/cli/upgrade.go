@@ -62,7 +62,8 @@ func checkUpgradeConfig(path string) upgradeFinding {
 	return upgradeFinding{"ok", "this build accepts " + path}
 }
 
-// checkFeatureLevel compares the cluster's active feature level with the highest that this build supports.
+// checkFeatureLevel compares the feature level (the compatibility version that all nodes agree on) that is
+// active in the cluster with the highest that this build supports.
 func checkFeatureLevel(active, supported uint32) upgradeFinding {
 	switch {
 	case supported < active:

@@ -15,7 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// The current context applies only if no flag or variable gives an address, so its token goes nowhere else.
+// The selected CLI context applies only if no flag or variable gives an address, so that the context's token is
+// never sent to another address.
 func TestContextSuppliesAddressAndToken(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)

@@ -149,8 +149,8 @@ func (a *app) usageExplainCommand() *cobra.Command {
 	return c
 }
 
-// usageReportCommand returns usage report or, if defaultFormat is CSV, usage export, which always groups by
-// every dimension.
+// usageReportCommand returns the command "usage report" or, if defaultFormat is CSV, the command "usage export",
+// which always groups by every dimension.
 func (a *app) usageReportCommand(name, short string, defaultFormat output.Format) *cobra.Command {
 	p := usageFlags{groupBy: ledger.Dimensions()}
 	var fileFormat, out string

@@ -115,7 +115,8 @@ func (a *app) addWeights(ctx context.Context, tenant, name string, paths []strin
 	if _, err := api.Apply(ctx, wire.Apply{Objects: []manifest.Object{o}}); err != nil {
 		return err
 	}
-	// A file that was skipped because an older model had it may have been deleted before the registration.
+	// Upload again: a file that was skipped because the node already had it may have been deleted before the new
+	// model was registered.
 	if err := uploadAll(); err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ var formActions = []formAction{
 	},
 }
 
-// HasPlan reports whether submitting the form first shows a plan.
+// HasPlan reports whether submitting the form first shows a preview of the changes, which the user must confirm.
 func (a formAction) HasPlan() bool { return a.buildObjects != nil }
 
 // exposeToTemplates makes the action available to the templates that p renders.
@@ -95,7 +95,8 @@ func (a formAction) submit(p *pageContext) error {
 	return p.render(status, a.Name, "form")
 }
 
-// execute runs an action that has no plan, provided that the user has confirmed it where required.
+// execute runs an action that needs no preview of its changes. If the action has a ConfirmField, the user must
+// have typed that field's value.
 func (a formAction) execute(p *pageContext) error {
 	if a.ConfirmField != "" && p.Param("confirm") != p.Param(a.ConfirmField) {
 		return notConfirmedError(p.Param(a.ConfirmField))
@@ -146,7 +147,7 @@ func (a formAction) planOrApply(p *pageContext) error {
 	return p.redirect(p.URL(a.Parent))
 }
 
-// planView is the data of the template "plan".
+// planView is the data of the template "plan", which previews the changes of a form and asks for confirmation.
 type planView struct {
 	Plan         any        // a wire.Applied as decoded JSON
 	ConfirmName  string     // the text that the user must type to confirm

@@ -28,55 +28,59 @@ type templateAPI struct{ page *pageContext }
 // API returns the methods with which templates read from the admin API.
 func (p *pageContext) API() templateAPI { return templateAPI{p} }
 
-// Overview returns a wire.Overview.
+// Overview returns today's spending, as the decoded JSON of a wire.Overview.
 func (a templateAPI) Overview() (any, error) {
 	return asJSON(a.page.client().Overview(a.page.ctx(), a.page.Tenant))
 }
 
-// Latency returns a wire.Latency.
+// Latency returns the latency percentiles of recent requests, as the decoded JSON of a wire.Latency.
 func (a templateAPI) Latency() (any, error) {
 	return asJSON(a.page.client().Latency(a.page.ctx(), a.page.Tenant))
 }
 
-// Alerts returns a list of wire.Alert.
+// Alerts returns the recent usage alerts, as the decoded JSON of a list of wire.Alert.
 func (a templateAPI) Alerts() (any, error) {
 	return asJSON(a.page.client().ListAlerts(a.page.ctx(), a.page.Tenant))
 }
 
-// Keys returns a wire.Keys.
+// Keys returns the API keys without their secrets, as the decoded JSON of a wire.Keys.
 func (a templateAPI) Keys() (any, error) {
 	return asJSON(a.page.client().ListKeys(a.page.ctx(), a.page.Tenant))
 }
 
-// Rotations returns a wire.Rotations.
+// Rotations returns the rotated and imported API keys that are still valid, as the decoded JSON of a
+// wire.Rotations.
 func (a templateAPI) Rotations() (any, error) {
 	return asJSON(a.page.client().ListRotations(a.page.ctx(), a.page.Tenant))
 }
 
-// Grants returns a wire.Grants.
+// Grants returns the time-limited permissions to read the tenant's request log, as the decoded JSON of a
+// wire.Grants.
 func (a templateAPI) Grants() (any, error) {
 	return asJSON(a.page.client().ListGrants(a.page.ctx(), a.page.Tenant))
 }
 
-// Statements returns a list of wire.ClosedMonth.
+// Statements returns the months that have a billing statement, as the decoded JSON of a list of
+// wire.ClosedMonth.
 func (a templateAPI) Statements() (any, error) {
 	return asJSON(a.page.client().ListStatements(a.page.ctx(), a.page.Tenant))
 }
 
-// Slices returns a wire.Slices.
+// Slices returns the status of the claims for GPU slices, as the decoded JSON of a wire.Slices.
 func (a templateAPI) Slices() (any, error) {
 	return asJSON(a.page.client().ListSlices(a.page.ctx(), a.page.Tenant))
 }
 
-// GPUs returns a wire.Hardware.
+// GPUs returns the nodes' GPUs and their allocations, as the decoded JSON of a wire.Hardware.
 func (a templateAPI) GPUs() (any, error) { return asJSON(a.page.client().ListGPUs(a.page.ctx())) }
 
-// Cluster returns a wire.ClusterStatus.
+// Cluster returns the members and the health of the cluster, as the decoded JSON of a wire.ClusterStatus.
 func (a templateAPI) Cluster() (any, error) {
 	return asJSON(a.page.client().ClusterStatus(a.page.ctx()))
 }
 
-// Tenants returns the wire.Tenants that the parameters search and after select.
+// Tenants returns one page of the list of tenants, selected by the URL parameters "search" and "after", as the
+// decoded JSON of a wire.Tenants.
 func (a templateAPI) Tenants() (any, error) {
 	query := wire.TenantsQuery{Search: a.page.Param("search"), After: a.page.Param("after"), Limit: pageSize}
 	return asJSON(a.page.client().ListTenants(a.page.ctx(), query))
@@ -102,7 +106,7 @@ func (a templateAPI) usageReport(from string, query wire.UsageQuery) (any, error
 	return asJSON(a.page.client().UsageReport(a.page.ctx(), query))
 }
 
-// AuditRecords returns the audit records that the parameters all, actor, action and before select.
+// AuditRecords returns the audit records that match the URL parameters "all", "actor", "action" and "before".
 func (a templateAPI) AuditRecords() ([]any, error) {
 	before, err := a.page.beforeSeqParam()
 	if err != nil {
@@ -122,7 +126,8 @@ func (a templateAPI) AuditRecords() ([]any, error) {
 	return records, err
 }
 
-// beforeSeqParam returns the parameter before, the sequence number below which a page of a log starts, or 0.
+// beforeSeqParam returns the URL parameter "before", or 0 if it is absent. It is the pagination cursor of a log:
+// only records with a lower sequence number are shown.
 func (p *pageContext) beforeSeqParam() (uint64, error) {
 	before, err := strconv.ParseUint(cmp.Or(p.Param("before"), "0"), 10, 64)
 	if err != nil {
@@ -148,20 +153,24 @@ func newOptionalResult(value any, err error) optionalResult {
 	return optionalResult{Value: jsonObject{"items": value}}
 }
 
-// TryCluster is like Cluster, but does not abort the template.
+// TryCluster returns the status of the cluster. A failure is reported in the result, so that the rest of the
+// page still renders.
 func (a templateAPI) TryCluster() optionalResult { return newOptionalResult(a.Cluster()) }
 
-// TryWorker returns a wire.Worker.
+// TryWorker returns the status of the tenant's worker process (a wire.Worker). A failure is reported in the
+// result, so that the rest of the page still renders.
 func (a templateAPI) TryWorker() optionalResult {
 	return newOptionalResult(asJSON(a.page.client().Worker(a.page.ctx(), a.page.Tenant)))
 }
 
-// TryLimits returns a list of control.LimitStatus.
+// TryLimits returns the tenant's limits and their use (a list of control.LimitStatus). A failure is reported in
+// the result, so that the rest of the page still renders.
 func (a templateAPI) TryLimits() optionalResult {
 	return newOptionalResult(asJSON(a.page.client().Limits(a.page.ctx(), wire.LimitsQuery{Tenant: a.page.Tenant})))
 }
 
-// TryModels returns a wire.HostedModels.
+// TryModels returns the status of the tenant's hosted models (a wire.HostedModels). A failure is reported in the
+// result, so that the rest of the page still renders.
 func (a templateAPI) TryModels() optionalResult {
 	return newOptionalResult(asJSON(a.page.client().ListModels(a.page.ctx(), a.page.Tenant)))
 }

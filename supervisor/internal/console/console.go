@@ -29,9 +29,9 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types console"
 
 const (
-	maxFormBytes       = 4 << 20  // a form from a signed-in browser
-	maxSignInFormBytes = 8 << 10  // the sign-in form, which needs no session
-	maxJSONLinesBytes  = 64 << 20 // a streamed response of the API, which may come from an untrusted worker
+	maxFormBytes       = 4 << 20  // size limit of a form from a signed-in browser
+	maxSignInFormBytes = 8 << 10  // size limit of the sign-in form, which needs no session
+	maxJSONLinesBytes  = 64 << 20 // size limit of a streamed API response, which an untrusted worker may produce
 
 	browserIOTimeout = 30 * time.Second // limits sending a form and receiving a response
 	pageTimeout      = 30 * time.Second // limits the API calls of one page
@@ -47,8 +47,8 @@ type Config struct {
 	Node string
 	// Providers lists the identity providers. Without any, users can sign in only with one-time links.
 	Providers []signin.Provider
-	// Launch runs the launch check for team, which is TENANT/PROJECT, and returns its findings. The check
-	// sends requests to model or, if that is empty, to a route that the user can see.
+	// Launch tests whether team, which is TENANT/PROJECT, is ready for production, and returns the findings. The
+	// check sends requests to model or, if that is empty, to a route that the user can see.
 	Launch func(ctx context.Context, api *client.Client, team, model string) (any, error)
 	// OnAuthFailure is called with the browser's address for every invalid link.
 	OnAuthFailure func(addr netip.Addr)

@@ -33,7 +33,7 @@ type pageContext struct {
 	r           *http.Request
 	form        url.Values // the fields of a POST, followed by the query parameters
 	session     *session
-	principal   access.Principal // the roles in Me, for Can and CanWrite
+	principal   access.Principal // the user's roles from Me, in the form that Can and CanWrite need
 	accessRules []access.Rule
 
 	Now    time.Time

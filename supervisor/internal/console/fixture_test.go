@@ -286,8 +286,8 @@ func (f *fixture) recordRequests(receipts ...receipt.Receipt) {
 	}
 }
 
-// withSampleData adds data for every page: usage, a closed month, a rotation, a grant, an alert, GPUs and a
-// draining node.
+// withSampleData adds data for every console page: usage, a month with a billing statement, a rotated API key,
+// an access grant, an alert, GPUs and a draining node.
 func (f *fixture) withSampleData() *fixture {
 	ctx := f.t.Context()
 	_, err := f.clientOf("admin").RotateKey(ctx, string(f.keysByProject["fraud/triage"]), wire.RotateKey{})

@@ -19,8 +19,9 @@ const (
 	heartbeatInterval = 15 * time.Second
 )
 
-// UsesTenantLog reports whether requests are read from the tenant's own request log, through a role or a grant.
-// Otherwise they come from the platform's list, which has no users, costs or content.
+// UsesTenantLog reports whether the page reads requests from the tenant's own request log, which the user's role
+// or a grant from the tenant's owner must allow. Otherwise they come from the cross-tenant list of requests,
+// which has no users, costs or content.
 func (p *pageContext) UsesTenantLog() bool {
 	usesGrant := p.Param("reason") != ""
 	return p.Tenant != "" && (p.Can("logs") || usesGrant || !p.Can("list-requests"))

@@ -16,7 +16,7 @@ import (
 )
 
 func TestEveryPageRendersOrIsDeniedAccordingToRole(t *testing.T) {
-	// Each page has one letter per entry of testUsers: S is shown, D is denied, H is hidden.
+	// Each page has one letter per entry of testUsers: S is shown (200), D is denied (403), H is hidden (404).
 	statusByLetter := map[byte]int{'S': 200, 'D': 403, 'H': 404}
 	access := map[string]string{
 		"overview":   "SSSSSSHH",

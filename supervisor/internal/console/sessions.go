@@ -21,7 +21,7 @@ const (
 	// tokenRenewalMargin is how long before its expiry an SSO token is renewed.
 	tokenRenewalMargin = 30 * time.Second
 
-	// These limits count both sessions and unused links.
+	// These limits count both sessions and unused sign-in links.
 	maxSessionsPerUser = 16
 	maxSessionsPerNode = 4096
 )

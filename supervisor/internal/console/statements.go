@@ -16,7 +16,7 @@ type verifiedStatement struct {
 	Key       string // the key that verified it
 }
 
-// Statement returns the verified statement for the month in the parameter month.
+// Statement returns the verified billing statement for the month in the URL parameter "month".
 func (a templateAPI) Statement() (*verifiedStatement, error) {
 	signed, err := a.page.fetchStatement()
 	if err != nil {
@@ -25,7 +25,7 @@ func (a templateAPI) Statement() (*verifiedStatement, error) {
 	return a.page.verifyStatement(signed)
 }
 
-// downloadStatement sends the signed statement for the month in the parameter month as a file.
+// downloadStatement sends the signed billing statement for the month in the URL parameter "month" as a file.
 func (p *pageContext) downloadStatement() error {
 	signed, err := p.fetchStatement()
 	if err != nil {
@@ -42,7 +42,8 @@ func verifyPastedStatement(p *pageContext) (any, error) {
 	return p.verifyStatement(strings.ReplaceAll(p.Param("note"), "\r\n", "\n") + "\n")
 }
 
-// fetchStatement returns the selected tenant's signed note for the month in the parameter month.
+// fetchStatement returns the selected tenant's signed billing statement for the month in the URL parameter
+// "month".
 func (p *pageContext) fetchStatement() (string, error) {
 	month := p.Param("month")
 	if _, err := time.Parse("2006-01", month); err != nil || p.Tenant == "" {

@@ -39,10 +39,11 @@ func (p *pageContext) clientWithKey(idempotencyKey string) *client.Client {
 // handlerTransport is an http.RoundTripper that passes requests to a handler in the same process, as if the
 // browser had sent them. Response bodies are streamed.
 type handlerTransport struct {
-	handler           http.Handler
-	remoteAddr        string // the browser's address and port
-	idempotencyKey    string // if not empty, replaces the key that the client generated
-	recordStatusReads bool   // value of the header wire.HeaderRecord
+	handler        http.Handler
+	remoteAddr     string // the browser's address and port
+	idempotencyKey string // if not empty, replaces the key that the client generated
+	// recordStatusReads asks the API to audit status reads too, through the header wire.HeaderRecord.
+	recordStatusReads bool
 	log               *zap.Logger
 }
 

@@ -169,8 +169,8 @@ func (c *Checker) ownersOf(t Team) []string {
 	return slices.Compact(owners)
 }
 
-// checkOwners verifies that ownership is meaningful: the tenant's owner must not own everything in a team,
-// and no user may own keys or service accounts in several teams.
+// checkOwners verifies that responsibility is assigned to individual teams: the tenant's owner must not own
+// everything in a team, and no user may own keys or service accounts in several teams.
 func (c *Checker) checkOwners(teams []Team) {
 	const check = "owners separated"
 	teamsByOwner := map[string][]string{}

@@ -43,8 +43,9 @@ func (r Response) String() string {
 	return s
 }
 
-// ChatCompletion sends body with the given API key. If tagged is set, it adds the launch check's feature and
-// user headers. An HTTP error status is not an error, and errors never contain the key.
+// ChatCompletion sends body with the given API key. If tagged is set, it adds the headers that attribute the
+// request to a feature and a user, both named "launch-check". An HTTP error status is not an error, and errors
+// never contain the key.
 func (g *Gateway) ChatCompletion(ctx context.Context, key string, body []byte, tagged bool) (Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, g.URL+"/v1/chat/completions", bytes.NewReader(body))
 	if err != nil {

@@ -122,8 +122,8 @@ func (c *Checker) Describe(teams []Team) string {
 `, strings.Join(names, ", "), launchCheckName, c.runID, wire.TrialKeyLifetime, c.cfg.Gateway.URL, launchCheckName)
 }
 
-// CheckTeams runs all checks for the teams, and records the launch of each team that passes. Failed checks
-// and an interrupt are reported as findings. An error means that the run could not start.
+// CheckTeams runs all checks for the teams, and tells the server which teams have passed. Failed checks and an
+// interrupt are reported as findings. An error means that the run could not start.
 func (c *Checker) CheckTeams(ctx context.Context, teams []Team) ([]Finding, error) {
 	if err := c.loadActiveKeys(ctx, teams); err != nil {
 		return nil, err

@@ -163,8 +163,8 @@ type usageRow struct {
 	Cost         string `json:"cost"`
 }
 
-// checkLedger verifies that the trial's requests are in the ledger, under the team's project only, with the
-// cost that the client was told.
+// checkLedger verifies that the test requests of tr are in the billing ledger, under the team's project only,
+// with the cost that the response header reported.
 func (c *Checker) checkLedger(ctx context.Context, tr *envTrial) {
 	const check = "cost recorded"
 	if tr.servedResponse.Status != http.StatusOK {
@@ -211,7 +211,7 @@ func (c *Checker) checkLedger(ctx context.Context, tr *envTrial) {
 	)
 }
 
-// fetchUsageRows returns the ledger rows of the trial's key.
+// fetchUsageRows returns the usage that the billing ledger has recorded for the temporary API key of tr.
 func (c *Checker) fetchUsageRows(ctx context.Context, tr *envTrial) ([]usageRow, error) {
 	report, err := c.cfg.Admin.UsageReport(ctx, wire.UsageQuery{
 		UsageFilter: wire.UsageFilter{Tenant: string(tr.team.Tenant)},

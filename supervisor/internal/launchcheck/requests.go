@@ -77,7 +77,8 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 	c.checkRequestIDsUnique(t, trials)
 }
 
-// createCredentials creates a service account with a limit of dailyRequests, and a key, for each trial.
+// createCredentials creates a temporary service account and API key for each environment under test. Each
+// account is limited to dailyRequests requests per day.
 func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*envTrial, dailyRequests int64) error {
 	owner := c.tenant(t).Owner
 	if me, err := c.cfg.Admin.Whoami(ctx); err == nil && manifest.ValidOwner(me.Email) {
@@ -245,7 +246,7 @@ func (c *Checker) checkRequestAndLimit(ctx context.Context, tr *envTrial) {
 	c.addProblemFinding(tr.team, tr.name, check, "the second request is rejected by the account's limit", problem)
 }
 
-// checkRevocation revokes the trial's key and verifies that it is rejected immediately.
+// checkRevocation revokes the temporary API key of tr and verifies that it is rejected immediately.
 func (c *Checker) checkRevocation(ctx context.Context, tr *envTrial) {
 	const check = "revocation"
 	if _, err := c.cfg.Admin.RevokeKey(ctx, string(tr.key.ID)); err != nil {
@@ -263,7 +264,7 @@ func (c *Checker) checkRevocation(ctx context.Context, tr *envTrial) {
 	c.addProblemFinding(tr.team, tr.name, check, "the revoked key is rejected", problem)
 }
 
-// checkRequestIDsUnique verifies that no two requests of the trials got the same request ID.
+// checkRequestIDsUnique verifies that no two test requests, in any of the environments, got the same request ID.
 func (c *Checker) checkRequestIDsUnique(t Team, trials []*envTrial) {
 	envByID := map[bulkhead.RequestID]string{}
 	problem := ""

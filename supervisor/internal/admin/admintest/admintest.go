@@ -119,7 +119,8 @@ func Start(t testing.TB, log *zap.Logger, membership *Membership, configure func
 	return f
 }
 
-// setUpBilling creates the fixture's archive, receipt prover and alerter, and a ledger over its cluster.
+// setUpBilling creates the fixture's billing components: the usage ledger, the archive of closed months, the
+// prover of usage receipts and the alerter.
 func (f *Fixture) setUpBilling(t testing.TB) admin.BillingConfig {
 	t.Helper()
 	signer, verifierKey := auditKeys(t, f.Box)
@@ -175,7 +176,8 @@ func newSealBox(t testing.TB) *seal.Box {
 	return box
 }
 
-// auditKeys returns the signer of checkpoints and statements, and the key that verifies them.
+// auditKeys returns the signer of audit log checkpoints and billing statements, and the public key that verifies
+// its signatures.
 func auditKeys(t testing.TB, box *seal.Box) (signer note.Signer, verifierKey string) {
 	t.Helper()
 	signer, err := box.AuditSigner(clusterName)

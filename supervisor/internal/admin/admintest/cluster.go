@@ -78,7 +78,8 @@ func (c *Cluster) Healthy() error {
 	return c.outageErr
 }
 
-// Await implements admin.DataPlane. It returns immediately and records the tenant for Awaited.
+// Await implements admin.DataPlane. It does not wait, but only remembers the tenant, so that a test can get it
+// from Awaited.
 func (c *Cluster) Await(_ context.Context, id bulkhead.TenantID, rev uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,7 +130,8 @@ func (f *Fixture) AssignTenants(t testing.TB) {
 	})
 }
 
-// receiptSigner holds the state with which a tenant's worker signs batches of receipts in one epoch.
+// receiptSigner signs batches of usage receipts in place of a tenant's worker. It is valid for one epoch, which
+// is one run of that worker with its own signing key.
 type receiptSigner struct {
 	key     ed25519.PrivateKey
 	epoch   bulkhead.Epoch
@@ -137,8 +139,8 @@ type receiptSigner struct {
 	lastSeq uint64 // sequence number of the last receipt
 }
 
-// CommitReceipts adds receipts of one tenant to the ledger and to the request log of its fake worker. It
-// fills in their sequence numbers, epoch and salt.
+// CommitReceipts adds receipts (the usage records of requests) of one tenant to the billing ledger and to the
+// request log of the tenant's fake worker. It fills in their sequence numbers, epoch and salt.
 func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 	t.Helper()
 	tenant := receipts[0].Tenant
@@ -173,7 +175,9 @@ func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 	requireNoError(t, err)
 }
 
-// FailOver starts a new epoch for a tenant, whose receipts continue at the end of the ledger.
+// FailOver simulates that a tenant's worker is replaced by a new one, as after a node failure. Later usage
+// receipts are signed with a new key and a new epoch number, but their sequence numbers continue after the last
+// committed receipt.
 func (f *Fixture) FailOver(t testing.TB, tenant bulkhead.TenantID) {
 	t.Helper()
 	previous := f.signerOf(t, tenant)
@@ -182,7 +186,8 @@ func (f *Fixture) FailOver(t testing.TB, tenant bulkhead.TenantID) {
 	next.tree, next.lastSeq = previous.tree, previous.lastSeq
 }
 
-// signerOf returns the signer of the tenant's current epoch, and starts an epoch if there is none.
+// signerOf returns the signer of the tenant's usage receipts. If there is none, it generates a key and registers
+// it with the cluster, as a starting worker does.
 func (f *Fixture) signerOf(t testing.TB, tenant bulkhead.TenantID) *receiptSigner {
 	t.Helper()
 	if signer, ok := f.Cluster.signers[tenant]; ok {

@@ -19,8 +19,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Workers is a fake of the workers' query sockets. A test may access its exported fields only while no
-// request is in progress.
+// Workers is a fake of the tenants' worker processes that answers the admin API's queries, such as for request
+// logs and limits. A test may access its exported fields only while no request is in progress.
 type Workers struct {
 	// Queries lists the raw query strings that the workers have received.
 	Queries []string
@@ -28,7 +28,8 @@ type Workers struct {
 	Limits []control.LimitStatus
 	// KeyNetworks is every worker's response to admin.QueryKeyNetworks.
 	KeyNetworks map[bulkhead.KeyID]int
-	// Dropped is the number of records that were deleted from the start of each journal without being archived.
+	// Dropped simulates data loss: it is the number of oldest records of each tenant's request log that were
+	// deleted before they could be archived.
 	Dropped int
 
 	mu               sync.Mutex
@@ -46,7 +47,7 @@ func (w *Workers) SetTruncate(truncate bool) {
 	w.truncatesLogs = truncate
 }
 
-// Leases returns the number of calls of Query whose workers have not been released.
+// Leases returns how many calls of Query have not yet been followed by a call of their release function.
 func (w *Workers) Leases() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -127,7 +128,8 @@ func hasField(line []byte, field, value string) bool {
 	return value == "" || bytes.Contains(line, []byte(`"`+field+`":"`+value+`"`))
 }
 
-// serveMerkleLeaves writes the Merkle leaves of a range of the log or, for a POST, of the archive file in the body.
+// serveMerkleLeaves writes the Merkle tree leaves for the requested range of the usage receipts in log. For a
+// POST, it takes the receipts from the archive file in the request body instead.
 func serveMerkleLeaves(w io.Writer, req *http.Request, log [][]byte) error {
 	if req.Method == http.MethodPost {
 		file, err := io.ReadAll(req.Body)

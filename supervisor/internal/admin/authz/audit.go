@@ -34,7 +34,7 @@ var errAuditUnavailable = problem.New(http.StatusServiceUnavailable, bulkhead.Co
 // logDestination is an audit log to which a request is recorded.
 type logDestination struct {
 	name   string
-	tenant bulkhead.TenantID // the tenant that events in this log name, if any
+	tenant bulkhead.TenantID // tenant is the tenant ID that is written into the events for this log, if any.
 }
 
 // skipsAudit reports whether the request leaves no audit event. Status reads leave one only if the
@@ -49,7 +49,7 @@ func (r *request) skipsAudit() bool {
 func (r *request) recordIntent(ctx context.Context) error {
 	err := r.record(ctx, r.newEvent(audit.Intent, audit.Pending), r.resource.Before, r.resource.After)
 	if err != nil {
-		// The intent may have reached some of the logs, where it needs an outcome.
+		// The event may have been written to some of the audit logs. Follow it there with a failed outcome.
 		r.recordOutcome(ctx, errAuditUnavailable)
 		return r.auditFailure(ctx, err)
 	}
@@ -214,7 +214,8 @@ func (r *request) record(ctx context.Context, event audit.Event, before, after a
 	return group.Wait()
 }
 
-// eventForLog completes event with the details that the readers of one log may see.
+// eventForLog returns event with its object and its before and after values filled in, limited to the details
+// that the readers of the given audit log may see.
 func (r *request) eventForLog(log logDestination, event audit.Event, before, after any) audit.Event {
 	if r.resource.ForTenant != nil && log.name != audit.Platform && event.Phase == audit.Intent {
 		before, after = r.resource.ForTenant(log.tenant)

@@ -13,7 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// GrantScopeLogs is the scope of grants that open a tenant's request log. There is no other scope.
+// GrantScopeLogs is the scope of a grant (a time-limited permission from a tenant's owner) that allows reading
+// the tenant's request log. There is no other scope.
 const GrantScopeLogs = "logs"
 
 // request holds the state of one request while it is authorized and audited.
@@ -24,13 +25,15 @@ type request struct {
 	isWrite  bool
 
 	admitted     bool
-	allowingRole string           // the role that allowed the request
-	grantID      string           // the grant that allowed the request, if no role did
-	auditLogs    []logDestination // fixed by the first event, so that the outcome follows the intent
+	allowingRole string // the role that allowed the request
+	grantID      string // the grant that allowed the request, if no role did
+	// auditLogs lists the logs that record the request. It is computed once, so that the events before and after
+	// a write go to the same logs.
+	auditLogs []logDestination
 }
 
-// admit authorizes the request and records the intent of a write. describeErr is the error of the
-// operation's DescribeFunc. If admit returns an error, the handler must not run.
+// admit authorizes the request and, for a write, records in the audit log that it is about to run. describeErr
+// is the error of the operation's DescribeFunc. If admit returns an error, the handler must not run.
 func (r *request) admit(ctx context.Context, describeErr error) error {
 	if err := r.rejectionError(describeErr); err != nil {
 		return r.recordRejection(ctx, err)

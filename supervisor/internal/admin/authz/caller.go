@@ -31,13 +31,15 @@ type Caller struct {
 	// BearerToken is the credential of the request. It must never be logged or recorded.
 	BearerToken string
 
-	guard           *Guard
-	rule            access.Rule // rule of the requested operation
-	address         netip.Addr
-	requestID       bulkhead.RequestID
-	forceAudit      bool   // set by the header wire.HeaderRecord
-	auditAfterValue any    // set by SetAuditAfter
-	onDiscard       func() // set by OnDiscard
+	guard     *Guard
+	rule      access.Rule // rule of the requested operation
+	address   netip.Addr
+	requestID bulkhead.RequestID
+	// forceAudit records even a status read, which is normally not audited. The header wire.HeaderRecord sets
+	// it.
+	forceAudit      bool
+	auditAfterValue any    // auditAfterValue is the "after" value of the request's audit event; see SetAuditAfter.
+	onDiscard       func() // onDiscard frees a streamed response that will not be sent; see OnDiscard.
 }
 
 type callerContextKey struct{}

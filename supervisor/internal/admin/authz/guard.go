@@ -107,8 +107,8 @@ func (g *Guard) CheckRules() error {
 // and for a hidden one.
 type DescribeFunc[I any] func(ctx context.Context, in *I) (Resource, error)
 
-// Register adds op to api. Its handler runs only for requests that are authorized and, if they are
-// writes, recorded as intents. The package comment lists the steps.
+// Register adds op to api. Its handler runs only after the request has been authorized and, if it is a write,
+// announced in the audit log. The package comment lists the steps.
 func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe DescribeFunc[I], handle func(context.Context, *I) (*O, error)) {
 	rule, ok := access.Find(op.OperationID)
 	if !ok {

@@ -17,7 +17,7 @@ type Resource struct {
 	Tenants []bulkhead.TenantID
 	// Platform records the request in the platform's audit log as well as in those of Tenants.
 	Platform bool
-	// NewTenants lists the Tenants that the request creates. Their audit logs start with it.
+	// NewTenants lists the tenants that the request creates. The request is the first entry in their audit logs.
 	NewTenants []bulkhead.TenantID
 	// Env is the affected environment, if there is only one.
 	Env string
@@ -26,7 +26,8 @@ type Resource struct {
 
 	// Object names the resource in audit events, as in "Tenant acme".
 	Object string
-	// Changed, if set, replaces Object: each audit log names the entries that belong to its tenant.
+	// Changed, if set, lists the changed objects and is recorded instead of Object. Each tenant's audit log
+	// names only the objects of that tenant.
 	Changed []manifest.Ref
 	// Before and After are recorded as JSON. They must not contain secrets, because audit logs are
 	// never deleted. A value that may be large can implement Summarizer.

@@ -61,8 +61,8 @@ func (c *Client) do(ctx context.Context, req *request, out any) error {
 	return err
 }
 
-// tryEachNode sends req to one node after another until one gives a definite result. outcomeUnknown
-// is true if all attempts failed and at least one of them may have been executed.
+// tryEachNode sends req to one node after another until it succeeds or fails with an error that is not
+// retryable. outcomeUnknown is true if all attempts failed and at least one of them may have been executed.
 func (c *Client) tryEachNode(ctx context.Context, req *encodedRequest, out any) (outcomeUnknown bool, err error) {
 	var failures []error
 	for addr, unresponsive := range c.candidateAddrs(ctx) {

@@ -101,7 +101,8 @@ func (c *Client) ListOrphans(ctx context.Context, q wire.OrphansQuery) (wire.Orp
 	return sendAndDecode[wire.Orphans](ctx, c, get("orphans").withQuery(q))
 }
 
-// PassLaunch records that a project has passed the launch check.
+// PassLaunch records that a project has passed the launch check, the readiness test that an environment can
+// require before it issues long-lived API keys.
 func (c *Client) PassLaunch(ctx context.Context, req wire.Launch) error {
 	return c.do(ctx, post("launches").withBody(req), nil)
 }
@@ -121,7 +122,7 @@ func (c *Client) ResumeTenant(ctx context.Context, tenant string) (wire.TenantSt
 	return sendAndDecode[wire.TenantState](ctx, c, post("tenants", tenant, "resume"))
 }
 
-// RenewLog discards a tenant's lost or damaged journal and starts a new one.
+// RenewLog discards a tenant's lost or damaged request log (its journal) and starts an empty one.
 func (c *Client) RenewLog(ctx context.Context, tenant string) (wire.TenantState, error) {
 	return sendAndDecode[wire.TenantState](ctx, c, post("tenants", tenant, "renew"))
 }
@@ -169,12 +170,13 @@ func (c *Client) ExportTenant(ctx context.Context, tenant, recipient string, onH
 	return c.stream(ctx, req, read)
 }
 
-// ConfirmExport tells an erasure that the archive with this SHA-256 was downloaded completely.
+// ConfirmExport reports that the export of a tenant's data with this SHA-256 was downloaded completely, so that
+// an erasure of the tenant that is waiting for the export can continue.
 func (c *Client) ConfirmExport(ctx context.Context, tenant, sha256 string) (wire.Erasure, error) {
 	return sendAndDecode[wire.Erasure](ctx, c, post("tenants", tenant, "export").withBody(wire.ConfirmExport{SHA256: sha256}))
 }
 
-// ListGrants returns the grants of a tenant, newest first.
+// ListGrants returns the time-limited permissions to read a tenant's request log, newest first.
 func (c *Client) ListGrants(ctx context.Context, tenant string) (wire.Grants, error) {
 	return sendAndDecode[wire.Grants](ctx, c, get("tenants", tenant, "grants"))
 }
@@ -184,7 +186,7 @@ func (c *Client) CreateGrant(ctx context.Context, tenant string, req wire.Create
 	return sendAndDecode[wire.Grant](ctx, c, post("tenants", tenant, "grants").withBody(req))
 }
 
-// RevokeGrant ends a grant before it expires.
+// RevokeGrant withdraws a user's time-limited permission to read a tenant's request log before it expires.
 func (c *Client) RevokeGrant(ctx context.Context, tenant, id string) error {
 	return c.do(ctx, del("tenants", tenant, "grants", id), nil)
 }
@@ -239,12 +241,12 @@ func (c *Client) FollowRequests(ctx context.Context, q wire.RequestsQuery, read 
 	return c.stream(ctx, get("requests", "follow").withQuery(q), read)
 }
 
-// Receipt returns the receipt of a request with its inclusion proof.
+// Receipt returns the usage record of a request, with a Merkle proof that it is in the tenant's signed log.
 func (c *Client) Receipt(ctx context.Context, tenant, requestID string) (wire.ReceiptProof, error) {
 	return sendAndDecode[wire.ReceiptProof](ctx, c, get("receipts", tenant, requestID))
 }
 
-// ListStatements returns the closed months, each of which has a statement.
+// ListStatements returns the months whose usage is final. Each of them has a signed billing statement.
 func (c *Client) ListStatements(ctx context.Context, tenant string) ([]wire.ClosedMonth, error) {
 	return sendAndDecode[[]wire.ClosedMonth](ctx, c, get("statements").withParam("tenant", tenant))
 }
@@ -325,8 +327,8 @@ func (c *Client) TransferLeadership(ctx context.Context, node string) (wire.Tran
 	return sendAndDecode[wire.Transferred](ctx, c, post("cluster", "transfer").withBody(wire.Transfer{To: node}))
 }
 
-// RemoveNode removes a node from the cluster permanently. With acceptLoss it succeeds even if
-// journals lose the majority of their replicas.
+// RemoveNode removes a node from the cluster permanently. With acceptLoss it succeeds even if a tenant's request
+// log loses the majority of its replicas, and therefore possibly some records.
 func (c *Client) RemoveNode(ctx context.Context, node string, acceptLoss bool) error {
 	return c.do(ctx, del("cluster", "nodes", node).withParam("accept_loss", strconv.FormatBool(acceptLoss)), nil)
 }
@@ -353,7 +355,8 @@ func (c *Client) RestoreSnapshot(ctx context.Context, snapshot Upload, planDiges
 	return sendAndDecode[wire.SnapshotRestored](ctx, c, req)
 }
 
-// SaveShares streams the tenants' key shares to read, encrypted to the age key recipient.
+// SaveShares passes a backup of the tenants' key shares (the secrets needed to decrypt their data) to the
+// function read. The backup is encrypted to recipient, an age public key.
 func (c *Client) SaveShares(ctx context.Context, recipient string, read StreamFunc) error {
 	return c.stream(ctx, post("cluster", "shares", "escrow").withBody(wire.SaveShares{Recipient: recipient}), read)
 }
@@ -390,12 +393,13 @@ func (c *Client) ListGPUs(ctx context.Context) (wire.Hardware, error) {
 	return sendAndDecode[wire.Hardware](ctx, c, get("gpus"))
 }
 
-// ListSlices returns the status of slice claims.
+// ListSlices returns the status of slice claims, which are the tenants' requests for a part of a GPU.
 func (c *Client) ListSlices(ctx context.Context, tenant string) (wire.Slices, error) {
 	return sendAndDecode[wire.Slices](ctx, c, get("slices").withParam("tenant", tenant))
 }
 
-// PlanSlices reports where the slice claims among the objects would be placed. It changes nothing.
+// PlanSlices reports on which nodes and GPUs the SliceClaim objects among objects would be placed. It changes
+// nothing.
 func (c *Client) PlanSlices(ctx context.Context, objects wire.Objects) (wire.SlicePlan, error) {
 	return sendAndDecode[wire.SlicePlan](ctx, c, post("slices", "plan").withBody(objects))
 }

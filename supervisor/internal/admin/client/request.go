@@ -37,7 +37,7 @@ type request struct {
 	body         any // sent as JSON
 	upload       *Upload
 	readStream   StreamFunc        // if nil, the response is decoded as JSON
-	onHeader     func(http.Header) // called before read
+	onHeader     func(http.Header) // onHeader receives the response headers before readStream is called.
 	noRetry      bool              // forbids another attempt if the outcome of the first is unknown
 }
 

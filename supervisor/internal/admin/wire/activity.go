@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Activity is one frame of GET /activity: a snapshot of the tenants that the caller may see.
+// Activity is one message of the stream GET /activity: the current usage of the tenants that the caller may see.
 type Activity struct {
 	At      time.Time        `json:"at"`
 	Tenants []TenantActivity `json:"tenants" doc:"Tenants with requests since the first frame come first, and then those with the highest cost."`

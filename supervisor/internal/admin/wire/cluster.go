@@ -77,10 +77,12 @@ type NodeStatus struct {
 	StateDiffers []string `json:"state_differs,omitempty" doc:"Sections of the replicated state that differ from the leader's. Any entry indicates a bug or corruption."`
 }
 
-// JournalItem returns the entry of NodeStatus.Missing for a replica of a tenant's journal.
+// JournalItem returns the name under which NodeStatus.Missing lists a replica of a tenant's journal (its request
+// log).
 func JournalItem(tenant bulkhead.TenantID) string { return "journal/" + string(tenant) }
 
-// ShareItem returns the entry of NodeStatus.Missing for a tenant's key share.
+// ShareItem returns the name under which NodeStatus.Missing lists a tenant's key share, the secret that is
+// needed to decrypt the tenant's data.
 func ShareItem(tenant bulkhead.TenantID) string { return "share/" + string(tenant) }
 
 // PluginItem returns the entry of NodeStatus.Missing for a plugin binary.

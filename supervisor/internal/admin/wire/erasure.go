@@ -25,7 +25,7 @@ type HoldTenant struct {
 	Hold bool `json:"hold" doc:"True places the hold, false releases it."`
 }
 
-// ConfirmExport confirms that the client has received an archive completely.
+// ConfirmExport confirms that the client has completely downloaded the export of a tenant that is being erased.
 type ConfirmExport struct {
 	SHA256 string `json:"sha256" doc:"Hex-encoded SHA-256 of the encrypted archive." pattern:"^[0-9a-f]{64}$"`
 }

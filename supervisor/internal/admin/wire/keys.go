@@ -7,11 +7,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TrialKeyLifetime is the maximum lifetime of a key in an environment whose required launch check
-// has not been passed.
+// TrialKeyLifetime is the maximum lifetime of an API key in an environment that requires the launch check (a
+// readiness test), as long as the project has not passed that check.
 const TrialKeyLifetime = 10 * time.Minute
 
-// Launch names a project that has passed the launch check.
+// Launch names a project that has passed the launch check, the readiness test run by "bulkhead doctor --launch".
 type Launch struct {
 	Tenant  bulkhead.TenantID `json:"tenant"`
 	Project string            `json:"project"`
@@ -151,8 +151,8 @@ type Orphan struct {
 	LastUsed    time.Time         `json:"last_used,omitzero"`
 }
 
-// Orphans is a list of orphans, ordered by tenant, kind and name. An object appears
-// once for every reason.
+// Orphans lists unused and ownerless keys, service accounts and tenants, ordered by tenant, kind and name. An
+// object appears once for every reason why it is listed.
 type Orphans struct {
 	Orphans    []Orphan `json:"orphans"`
 	UnusedDays int      `json:"unused_days"`

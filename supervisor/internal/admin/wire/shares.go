@@ -1,11 +1,12 @@
 package wire
 
-// SaveShares requests an escrow file with the tenants' key shares.
+// SaveShares requests an encrypted backup of the tenants' key shares, the secrets that are needed to decrypt
+// their data.
 type SaveShares struct {
 	Recipient string `json:"recipient" doc:"The age public key to which the file is encrypted." minLength:"1" maxLength:"4096"`
 }
 
-// RestoreShares requests that a batch of key shares from an escrow file be restored.
+// RestoreShares requests that a batch of the tenants' key shares be restored from a backup made with SaveShares.
 type RestoreShares struct {
 	Sealed []byte `json:"sealed" doc:"The batch, sealed to the cluster's sealing key."`
 }

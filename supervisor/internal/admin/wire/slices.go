@@ -33,12 +33,12 @@ type FreeSlices struct {
 	Count   int    `json:"count" doc:"Number of slices that still fit if no slice of another profile is allocated."`
 }
 
-// Slices lists the status of slice claims.
+// Slices lists the status of slice claims, which are the tenants' requests for a part of a GPU.
 type Slices struct {
 	Slices []Slice `json:"slices" doc:"Sorted by tenant and claim."`
 }
 
-// Slice is the status of one slice claim.
+// Slice is the status of one slice claim, a tenant's request for a part of a GPU.
 type Slice struct {
 	Tenant    bulkhead.TenantID   `json:"tenant"`
 	Claim     string              `json:"claim"`
@@ -49,14 +49,14 @@ type Slice struct {
 	Placement *gpu.SlicePlacement `json:"placement,omitempty"`
 }
 
-// SlicePlan reports where claims would be placed and which existing slices would have to move. All
-// claims of a tenant are placed on one node.
+// SlicePlan reports where claims for GPU slices would be placed and which existing slices would have to move.
+// All claims of a tenant are placed on one node.
 type SlicePlan struct {
 	Claims []PlannedSlice `json:"claims"`
 	Moves  []PlannedMove  `json:"moves" doc:"Existing slices that would have to move. They are not moved automatically."`
 }
 
-// PlannedSlice is a claim with its planned placement, or with the reason why it has none.
+// PlannedSlice is a claim for a GPU slice with its planned placement, or with the reason why it has none.
 type PlannedSlice struct {
 	Tenant    string              `json:"tenant"`
 	Claim     string              `json:"claim"`
@@ -65,7 +65,7 @@ type PlannedSlice struct {
 	Reason    string              `json:"reason,omitempty" doc:"Explains why no node has room for the claim."`
 }
 
-// PlannedMove is an existing slice that would have to move within its node.
+// PlannedMove is an existing GPU slice that would have to move within its node to make room for another.
 type PlannedMove struct {
 	Node string `json:"node"`
 	gpu.Move

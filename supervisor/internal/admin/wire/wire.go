@@ -41,7 +41,7 @@ type Apply struct {
 	PlanDigest          string            `json:"plan_digest,omitempty" maxLength:"64" doc:"Apply only if the plan is still that of the dry run that returned this digest."`
 }
 
-// Applied is the plan of an Apply request. The plan was executed unless DryRun is set.
+// Applied is the response to an Apply request and lists its changes. They were made unless DryRun is set.
 type Applied struct {
 	manifest.Plan
 	DryRun     bool     `json:"dry_run"`
@@ -140,8 +140,8 @@ type LogLine struct {
 	receipt.Details
 }
 
-// RequestLine is the part of a LogLine that the platform may see without a grant. It has no users,
-// costs or content.
+// RequestLine is the part of a LogLine that platform staff may see without the tenant's permission. It has no
+// users, costs or content.
 type RequestLine struct {
 	StartedAt     string             `json:"started_at"`
 	RequestID     bulkhead.RequestID `json:"request_id"`
@@ -192,12 +192,13 @@ type PriceBookVersion struct {
 	Spec     *manifest.PriceBook `json:"spec,omitempty" doc:"The prices. Only set if a single version was requested."`
 }
 
-// Statement is the signed statement of a month.
+// Statement is a tenant's signed billing statement for one month.
 type Statement struct {
 	Note string `json:"note" doc:"A C2SP signed note whose text is JSON. The audit key verifies it."`
 }
 
-// ReceiptProof proves that a receipt is included in its tenant's signed Merkle log.
+// ReceiptProof proves that a receipt (the usage record of one request) is included in its tenant's signed Merkle
+// log.
 type ReceiptProof struct {
 	Receipt receipt.Receipt `json:"receipt" doc:"The receipt. Its canonical form is a leaf of the log."`
 	Proof   string          `json:"proof" doc:"A C2SP tlog-proof whose checkpoint is signed with the audit key."`

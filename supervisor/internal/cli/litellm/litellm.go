@@ -41,7 +41,7 @@ type Target struct {
 type Result struct {
 	Objects []manifest.Object // sorted
 	Keys    []wire.CreateKey  // imports of the existing keys, by hash
-	Notes   []string          // sorted; see MissingPrefix
+	Notes   []string          // Notes holds sorted remarks for the user about the conversion; see MissingPrefix.
 }
 
 // MissingPrefix starts each note about a setting that matters but could not be converted.
@@ -49,10 +49,12 @@ const MissingPrefix = "missing: "
 
 // conversion holds the state of one call of Convert.
 type conversion struct {
-	target           Target
-	config           map[string]any
-	providers        map[string]*manifest.Provider // by name
-	identitiesByName map[string]string             // identity (address and key) by provider name; also the used PROJECT/ACCOUNT names
+	target    Target
+	config    map[string]any
+	providers map[string]*manifest.Provider // by name
+	// identitiesByName maps the name of each generated provider to its address and API key, so that equal
+	// providers are merged. It also holds the PROJECT/ACCOUNT names that are already taken.
+	identitiesByName map[string]string
 	routes           map[string]*manifest.Route
 	prices           map[string][]manifest.Price // by provider and model
 	notes            map[string]bool

@@ -172,7 +172,8 @@ func (c *conversion) addProvider(p manifest.Provider, env string, params map[str
 	return name
 }
 
-// addParameters copies the request parameters of a deployment to its route, and notes the others.
+// addParameters copies the request parameters of a LiteLLM deployment, such as temperature, to the route r. It
+// adds a note for the user about the parameters that it cannot convert.
 func (c *conversion) addParameters(name string, r *manifest.Route, params map[string]any) {
 	fields, body := maps.Clone(params), asMap(params["extra_body"])
 	maps.Copy(fields, body)
@@ -196,7 +197,7 @@ func (c *conversion) addParameters(name string, r *manifest.Route, params map[st
 	}
 }
 
-// addPrices stores the prices of a target, if it has any.
+// addPrices stores the prices that a LiteLLM deployment's params and info give for the route target t, if any.
 func (c *conversion) addPrices(t manifest.Target, params, info map[string]any) {
 	all := maps.Clone(params)
 	maps.Copy(all, info)

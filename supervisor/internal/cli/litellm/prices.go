@@ -92,9 +92,10 @@ func Prices(provider, model string, described map[string]any, ignored func(field
 	return s.prices(provider, model)
 }
 
-// lookup returns the unit price of a class under condition t, or nil if there is none. lengths lists the
-// prompt size thresholds in ascending order. LiteLLM omits prices that a tier or a long prompt does not
-// change. If it omits the combination of both, the higher of the two prices applies.
+// lookup returns the unit price of a usage class, such as input tokens, for the service tier and prompt size in
+// t, or nil if there is none. lengths lists the prompt size thresholds in ascending order. LiteLLM omits prices
+// that a tier or a long prompt does not change. If it has a price for the tier and one for long prompts, but
+// none for both together, the higher of the two applies.
 func (s priceTable) lookup(t priceCondition, class string, lengths []int64) *big.Rat {
 	highest := s[t][class]
 	if highest != nil {

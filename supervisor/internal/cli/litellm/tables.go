@@ -62,8 +62,8 @@ var knownTeamAndKeyFields = []string{"team_id", "team_alias", "models", "rpm_lim
 	"model_spend", "metadata", "members", "members_with_roles", "admins", "keys",
 	"members_count", "keys_count", "model_id", "object_permission_id", "rotation_count", "last_rotation_at", "key_rotation_at"}
 
-// settingNotes holds the note for each known global setting. The note is empty if the setting is converted or
-// is unnecessary in Bulkhead.
+// settingNotes maps each known global LiteLLM setting to the message that tells the user about its conversion.
+// The message is empty if the setting is converted or is unnecessary in Bulkhead.
 var settingNotes = map[string]string{
 	"model_list": "", "fallbacks": "", "context_window_fallbacks": "", "default_fallbacks": "",
 	"model_group_alias": "", "routing_strategy": "",

@@ -125,8 +125,8 @@ func mergeSharedBudget(v any) map[string]any {
 	return out
 }
 
-// addKey adds a service account for k and returns the key's import. It returns nil if the key has expired or
-// its restrictions cannot be expressed. allowed lists the project's models.
+// addKey adds a service account for the LiteLLM key k and returns the request that imports the key. It returns
+// nil if the key has expired or its restrictions cannot be expressed. allowed lists the project's models.
 func (c *conversion) addKey(k map[string]any, project string, allowed []string) []wire.CreateKey {
 	name := slug(asString(k["key_alias"]), fmt.Sprintf("key-%.8s", asString(k["token"])))
 	if id := project + "/" + name; c.identitiesByName[id] != "" {

@@ -106,7 +106,8 @@ func parseHeader(cells []string, at func(manifest.Object) documents.Document) (h
 	return header, errs
 }
 
-// addRow merges a row into its tenant, project and service account. at locates an object at the row's line.
+// addRow merges a CSV row into its tenant, project and service account. The function at attaches the row's line
+// number to an object, for error messages.
 func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) documents.Document) {
 	fail := func(column, why string) { t.errs = append(t.errs, at(manifest.Object{}).At(column, why)) }
 	team, project := row["team"], row["project"]
@@ -160,7 +161,7 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 		if _, ok := environments[env]; !ok {
 			minute := defaultLimits[tenant.Tier][0]
 			if env != "prod" {
-				minute /= 10 // Leave most of the team's limit to prod.
+				minute /= 10 // Environments other than prod get a tenth of the team's requests per minute.
 			}
 			environments[env] = manifest.Environment{Limits: &manifest.Limits{RequestsPerMinute: &minute}}
 		}

@@ -25,7 +25,7 @@ const (
 	Owner         Role = "tenant-owner"
 	PowerUser     Role = "power-user"
 	User          Role = "user"
-	Auditor       Role = "auditor" // read-only and without content, on the platform or in a tenant
+	Auditor       Role = "auditor" // may read, but not prompts or responses; on the platform or in a tenant
 )
 
 // IsPlatformRole reports whether the role can be held without a tenant.

@@ -14,17 +14,20 @@ type Rule struct {
 
 	Platform []Role // platform roles, which apply to every tenant
 	Tenant   []Role // tenant roles
-	NonProd  []Role // tenant roles, limited to the environments test and sandbox
-	Own      []Role // tenant roles, limited to the user's own resources and, except in lists, to test and sandbox
+	NonProd  []Role // tenant roles that are allowed only in the environments test and sandbox
+	// Own lists tenant roles that are allowed only on the user's own resources. Except in list operations, those
+	// must also be in the environment test or sandbox.
+	Own []Role
 
-	// Filtered marks a list. A principal that may see any row can call it, and receives the rows for which
-	// AllowsRow is true.
+	// Filtered marks an operation that returns a list. A principal that may see any row can call it, and
+	// receives the rows for which AllowsRow is true.
 	Filtered bool
 	// AnyAuthenticated allows every authenticated principal, even one without a role.
 	AnyAuthenticated bool
 	// Public allows callers without authentication.
 	Public bool
-	// Content marks access to a tenant's content. It additionally allows a principal with ReadsContent.
+	// Content marks an operation that reveals a tenant's content, such as prompts. A principal with ReadsContent
+	// may call it in addition to the listed roles.
 	Content bool
 	// Grantable additionally allows a caller that has an active grant from the tenant's owner and gives a reason.
 	Grantable bool
@@ -84,7 +87,8 @@ func (r Rule) Decide(p Principal, resource Resource) (Verdict, Role) {
 	return Allow, role
 }
 
-// decideWithoutTenant allows a principal without a platform role only to call a list of which it can see rows.
+// decideWithoutTenant decides a request that names no tenant, from a principal without a suitable platform role.
+// It allows the request only if it is for a list in which the principal may see some rows.
 func (r Rule) decideWithoutTenant(p Principal) (Verdict, Role) {
 	tenants, _ := r.VisibleTenants(p)
 	if !r.Filtered || len(tenants) == 0 {

@@ -95,7 +95,8 @@ var rules = []Rule{
 	{Action: "list-grants", Platform: platformReaderRoles, Tenant: ownerOrAuditor},
 	{Action: "revoke-grant", Tenant: ownerOnly, Content: true},
 
-	// Erasure. A grant allows an export, but not the confirmation that lets the erasure proceed.
+	// Erasure of tenants. A grant from the owner allows exporting a tenant's data, but not confirming the
+	// export, which lets the erasure proceed.
 	{Action: "erase-tenant", Platform: platformAdminRoles, RequiresReason: true},
 	{Action: "cancel-erasure", Platform: platformAdminRoles, RequiresReason: true},
 	{Action: "hold-tenant", Platform: platformAdminRoles, RequiresReason: true},

@@ -22,7 +22,8 @@ import (
 const (
 	archivePollInterval = 250 * time.Millisecond
 
-	// minArchiveInterval gives the nodes time to report that they lack the previous archive file.
+	// minArchiveInterval is the minimum time between two archive files. It gives the nodes time to report that
+	// they lack the previous file.
 	minArchiveInterval = 10 * time.Second
 
 	// An archive is due after recordsPerArchive records. If the records in the state take up more than
@@ -31,7 +32,8 @@ const (
 	minArchiveRecords  = 64
 	largeRetainedBytes = 8 << 20
 
-	// New events are refused while the state holds more than these limits.
+	// New events are refused while the audit records in the replicated state exceed this number or this total
+	// size.
 	maxRetainedRecords = 16 << 10
 	maxRetainedBytes   = 64 << 20
 )
@@ -90,8 +92,8 @@ func (logs snapshot) isArchiveDue() bool {
 	return pending >= recordsPerArchive
 }
 
-// nextArchiveStart returns the index of the first record of the next archive. It returns false if the
-// previous archive must be replicated first.
+// nextArchiveStart returns the index of the first audit record that belongs in the next archive file. It returns
+// false if the previous file must be replicated first.
 func (s *Store) nextArchiveStart(ctx context.Context, view *state.View) (first uint64, ok bool) {
 	archives := view.AuditArchives()
 	if len(archives) == 0 {

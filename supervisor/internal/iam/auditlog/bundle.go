@@ -132,7 +132,7 @@ func writeJSONLine(w io.Writer, value any) error {
 	return nil
 }
 
-// BundleReport describes a verified bundle.
+// BundleReport describes an exported audit log (a bundle) that has passed verification.
 type BundleReport struct {
 	Log         string    `json:"log"`
 	Records     uint64    `json:"records"`
@@ -152,7 +152,7 @@ func VerifyBundle(r io.Reader, key note.Verifier) (BundleReport, error) {
 	return bundle.report, err
 }
 
-// bundleReader is the state of one call of VerifyBundle.
+// bundleReader holds the state of VerifyBundle while it reads and verifies an exported audit log.
 type bundleReader struct {
 	lines             *bufio.Scanner
 	key               note.Verifier

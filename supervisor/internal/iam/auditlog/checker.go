@@ -18,7 +18,8 @@ const (
 	minRecheckDelay    = 5 * time.Second
 	recheckDelayFactor = 20
 
-	// missingFileGrace is the time after a start until a missing archive file counts as damage.
+	// missingFileGrace is how long after the node starts a missing archive file is not yet reported as damage,
+	// because it may still be fetched from another node.
 	missingFileGrace    = 10 * time.Minute
 	catchUpPollInterval = 250 * time.Millisecond
 )

@@ -18,7 +18,8 @@ const (
 	defaultRecordTimeout = 5 * time.Second
 	proposeRetryInterval = 50 * time.Millisecond
 
-	// maxBatchDetailBytes limits the Before and After values of the events in one command.
+	// maxBatchDetailBytes limits the total size of the Before and After values of all audit events that are
+	// committed in one Raft command.
 	maxBatchDetailBytes = 256 << 10
 )
 

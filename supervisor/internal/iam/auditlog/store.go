@@ -34,8 +34,9 @@ type StoreConfig struct {
 	Node    string // ID of this node
 	Cluster string // name of the cluster, which is part of every signed checkpoint
 
-	Files BlobStore // must reference the files that Store.ArchivedFiles returns
-	Dir   string    // directory of Files
+	// Files stores the archive files. It must keep and replicate those that Store.ArchivedFiles returns.
+	Files BlobStore
+	Dir   string // directory of Files
 
 	Proposer Proposer
 	View     func() *state.View
@@ -60,8 +61,10 @@ type Store struct {
 	checkRequested  chan struct{}
 	damagedLogCount atomic.Int64
 
-	lastArchivedAt      time.Time         // used only by runArchiver
-	reportedDamageByLog map[string]uint64 // by log, the damaged record that was last reported; used only by runIntegrityChecker
+	lastArchivedAt time.Time // used only by runArchiver
+	// reportedDamageByLog holds, for each log, the sequence number of the damaged record that was last reported.
+	// Only runIntegrityChecker uses it.
+	reportedDamageByLog map[string]uint64
 }
 
 // OpenStore returns a Store. It fails if cfg.Key is not the verifier key of cfg.Signer.
@@ -107,8 +110,8 @@ func (s *Store) Ready() error {
 		return fmt.Errorf("audit directory: %s is not a directory", s.cfg.Dir)
 	}
 
-	// If every record is archived, one more is accepted, because only the next archive removes the records
-	// of the previous one from the state.
+	// If every record is already in an archive file, accept one more despite the limit. Archived records leave
+	// the replicated state only when the next file is written, and that needs a new record.
 	logs := s.snapshot()
 	if exceedsRetentionLimit(logs.View) && logs.unarchivedRecords() > 0 {
 		return errors.New("too many audit records are waiting to be archived")

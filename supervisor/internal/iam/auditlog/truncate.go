@@ -42,7 +42,8 @@ type truncatedDetail struct {
 	Bytes  int    `json:"bytes"` // length of the original value
 }
 
-// maxDetailPrefix leaves room for JSON escaping, which can turn one byte into six.
+// maxDetailPrefix is how many bytes of an oversized Before or After value are kept. It is well below the size
+// limit because JSON escaping can turn one byte into six.
 const maxDetailPrefix = audit.MaxDetail / 8
 
 // truncateDetail returns a Before or After value as valid JSON of at most audit.MaxDetail bytes.

@@ -73,7 +73,9 @@ func (iss *issuer) countFetches() uint64 {
 	return iss.fetchesStarted
 }
 
-// rememberUnknownKeyID ignores the empty ID, because a token without a key ID can belong to any key.
+// rememberUnknownKeyID notes that the issuer has no valid key with this ID, so that more tokens with it do not
+// trigger another fetch for a while. It ignores the empty ID, because a token without a key ID can belong to any
+// key.
 func (iss *issuer) rememberUnknownKeyID(id string) {
 	if id == "" {
 		return

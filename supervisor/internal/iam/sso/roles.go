@@ -16,7 +16,7 @@ import (
 // can be cached.
 type identity struct {
 	issuer        *issuer
-	keyGeneration uint64 // of the issuer, when the token was verified
+	keyGeneration uint64 // value of issuer.keyGeneration when the token was verified
 	audience      []string
 	expiresAt     time.Time
 
@@ -73,7 +73,7 @@ func (id *identity) isValid(now time.Time) bool {
 	return now.Before(id.expiresAt) && id.keyGeneration == id.issuer.keyGeneration.Load()
 }
 
-// nameForReceipts returns a nonempty, printable name of the user for receipts.
+// nameForReceipts returns a nonempty, printable name that identifies the user in the usage records of requests.
 func (id *identity) nameForReceipts() string {
 	if id.email != "" {
 		return id.email
@@ -139,7 +139,9 @@ func (a *Authenticator) tenantRole(id *identity, tenant bulkhead.TenantID) acces
 	return ""
 }
 
-// requestScope returns the first scope rule that applies to the user and its tenant, or nil if none does.
+// requestScope returns the first scope rule that applies to the user, and the tenant that it selects. The rule
+// determines the project, environment and account to which the user's requests are charged. It is nil if no rule
+// applies.
 func (a *Authenticator) requestScope(id *identity) (*configs.ScopeRule, bulkhead.TenantID) {
 	for i := range id.issuer.cfg.RequestScopes {
 		scope := &id.issuer.cfg.RequestScopes[i]
