@@ -26,7 +26,8 @@ import (
 
 var billingRequests = flag.Int("billing.requests", 3000, "number of requests in TestLedgerMatchesProviderInvoices without -short")
 
-// meterClasses maps each meter of the fake provider to the usage class in the ledger.
+// meterClasses maps each kind of token that the fake provider bills to the class under which the usage
+// ledger records it.
 var meterClasses = [fakeprovider.NumMeters]bulkhead.Class{
 	fakeprovider.UncachedInput: usageClassOf("input"), fakeprovider.CacheRead: usageClassOf("cache_read"), fakeprovider.CacheWrite5m: usageClassOf("cache_write"),
 	fakeprovider.CacheWrite1h: usageClassOf("cache_write_hour"), fakeprovider.Output: usageClassOf("output"), fakeprovider.Reasoning: usageClassOf("reasoning"),

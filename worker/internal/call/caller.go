@@ -65,7 +65,7 @@ type Request struct {
 	Body          io.Reader // JSON or a multipart form; read only after the key has been checked
 
 	User           string // the x-bulkhead-user tag; defaults to the signed-in user in Meta
-	Feature        string // the x-bulkhead-feature tag
+	Feature        string // the x-bulkhead-feature header, which attributes usage to a feature of the client
 	IdempotencyKey string // only the first request with this key is charged; may be empty
 	RetryCount     int    // number of earlier tries, as reported by the client's SDK
 
@@ -83,7 +83,8 @@ type ResponseWriter interface {
 	Write(b []byte) (int, error)
 }
 
-// Caller makes the metered calls of one tenant. It is safe for concurrent use.
+// Caller serves the model requests of one tenant: it enforces limits, calls providers and records usage. It
+// is safe for concurrent use.
 type Caller struct {
 	cfg      Config
 	pipeline []stage
@@ -98,7 +99,8 @@ type Caller struct {
 	reporter       reporter
 
 	statusChanged chan struct{}
-	// utilizationPercent is how full the most utilized limit of the latest request was.
+	// utilizationPercent is the highest utilization, in percent, among the rate limits and budgets that
+	// applied to the latest request.
 	utilizationPercent atomic.Int64
 	draining           atomic.Bool
 }
@@ -162,7 +164,8 @@ func (c *Caller) SetTenantConfig(config *control.TenantConfig) {
 	c.router.SetTenantConfig(config)
 }
 
-// Status returns the states of the tenant's targets and its most utilized limit.
+// Status returns the circuit breaker states of the tenant's upstream models, and the rate limit or budget
+// that is closest to being used up.
 func (c *Caller) Status() control.Status {
 	status := control.Status{Targets: c.router.Status()}
 	if all := c.cfg.Accountant.ListLimits(limits.Scope{}); len(all) > 0 {

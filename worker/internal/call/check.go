@@ -13,16 +13,17 @@ import (
 )
 
 const (
-	// moderationsEndpoint is the endpoint to which external checks are sent.
+	// moderationsEndpoint is the API endpoint of the external moderation service that checks prompts.
 	moderationsEndpoint bulkhead.Endpoint = "moderations"
-	// maxVerdictBytes is the size at which the response of an external check is truncated.
+	// maxVerdictBytes is the size in bytes at which the response of an external moderation service is truncated.
 	maxVerdictBytes = 1 << 20
 )
 
-// sendCheck implements guardrail.SendCheck. The check is a metered call of its own on behalf of the
-// same sender: it counts against the sender's limits and has its own intent, receipt and price. It
-// enters the pipeline after the guardrail stages, so it can never cause another check. It is settled
-// before req is admitted, so the two never hold a concurrency slot at the same time.
+// sendCheck implements guardrail.SendCheck. It asks a moderation service about req's prompt. This check is a
+// metered call of its own on behalf of the same sender: it counts against the sender's limits and has its
+// own intent, receipt and price. It enters the pipeline after the guardrail stages, so it can never cause
+// another check. It is settled before req is admitted, so the two never hold a concurrency slot at the same
+// time.
 func (req *request) sendCheck(p *control.Policy, checker *control.Provider, body []byte) ([]byte, error) {
 	var verdict verdictBuffer
 	check := req.newCheckRequest(&verdict)
@@ -40,14 +41,15 @@ func (req *request) sendCheck(p *control.Policy, checker *control.Provider, body
 		return nil, err
 	}
 
-	// Copying the client error drops the information that the check has a receipt, which must not
-	// be mistaken for a receipt of req.
+	// The original error may say that a usage receipt was already written for the check. The copy drops that
+	// information, because the check's receipt must not be mistaken for a receipt of req.
 	refusal := *bulkhead.AsError(err)
 	refusal.Message += " This concerns the external check of the policy " + p.ID() + ", which runs before the request."
 	return nil, &refusal
 }
 
-// newCheckRequest returns an authenticated request with the sender and the tags of req.
+// newCheckRequest returns the internal request for a moderation check of req. It is already authenticated,
+// with the sender and the tags of req.
 func (req *request) newCheckRequest(w ResponseWriter) *request {
 	meta := req.in.Meta
 	meta.Request = bulkhead.NewRequestID(time.Now())
@@ -64,7 +66,7 @@ func (req *request) newCheckRequest(w ResponseWriter) *request {
 	check.view, check.key = req.view, req.key
 	check.attributeReceipt(req.view)
 	check.details.CheckOf = req.in.Meta.Request
-	// With a pool of its own, the check cannot wait for memory that req holds.
+	// The check gets a memory pool of its own, so that it cannot deadlock by waiting for memory that req holds.
 	check.memory = memoryShare{pool: &memoryPool{}}
 	return check
 }
@@ -111,7 +113,8 @@ func attributeToChecker(err *bulkhead.Error) error {
 // verdictBuffer is the ResponseWriter that collects the response of an external check.
 type verdictBuffer struct{ body []byte }
 
-// WriteHeader implements ResponseWriter. The dispatcher's result already tells the status.
+// WriteHeader implements ResponseWriter. It discards the status, because callChecker learns of a failure
+// from the dispatcher.
 func (*verdictBuffer) WriteHeader(int, http.Header) {}
 
 // Write implements ResponseWriter. A truncated response is invalid JSON and yields no verdict.

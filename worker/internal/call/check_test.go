@@ -21,7 +21,7 @@ import (
 
 const (
 	harmlessVerdict = `{"results":[{"flagged":false}]}`
-	// checkPricePerToken is the price of one input token of the external check.
+	// checkPricePerToken is the price of one input token at the external moderation service.
 	checkPricePerToken bulkhead.Money = 3
 )
 

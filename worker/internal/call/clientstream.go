@@ -67,7 +67,8 @@ func (s *clientStream) sendHeaderLocked() {
 	out.WriteHeader(http.StatusOK, out.header)
 }
 
-// setRouteHeaders names the target of the next attempt in the headers, unless they have been sent.
+// setRouteHeaders names the provider and model of the next attempt in the response headers, unless those
+// have already been sent.
 func (s *clientStream) setRouteHeaders(t *target, attempts int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,7 +89,7 @@ func (s *clientStream) hold(events []byte) bool {
 	return true
 }
 
-// prependHeld returns the bytes that send(events) would write.
+// prependHeld returns the withheld events followed by events, which is what send(events) would write.
 func (s *clientStream) prependHeld(events []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -36,7 +36,7 @@ type dispatcher struct {
 
 	targetIndex       int  // index of the current target in req.targets
 	attempts          int  // number of attempts, including the current one
-	lastTargetRetried bool // the last target has had its one retry
+	lastTargetRetried bool // the route's last target, which may be retried once, has been retried
 }
 
 func newDispatcher(req *request, admission *accounting.Admission) *dispatcher {
@@ -118,7 +118,8 @@ func (d *dispatcher) tryTarget(t *target) (f *failure) {
 		f = d.send(t, d.maxOutputTokens(t))
 	}
 
-	// If the clamp is rejected, it exceeds the model's own limit, so the request needs none.
+	// If the provider rejects the output token limit that the gateway added, that limit exceeds the model's
+	// own maximum, so the request can be resent without it.
 	if f != nil && f.err.Kind == bulkhead.InvalidRequest && !f.responseStarted && d.isClampOnlyLimit(t) {
 		f = d.send(t, 0)
 	}
@@ -156,7 +157,8 @@ func (d *dispatcher) maxOutputTokens(t *target) int64 {
 	}
 	available /= summary.Outputs()
 
-	// If the client has set several limits, a server might obey one that was not reserved for.
+	// If the client has set several output limit fields, the provider might obey a higher one than the field
+	// for which tokens were reserved.
 	hasConflictingLimits := summary.StandardMaxOutput > 0 && summary.HasNonstandardMaxOutput
 	maxOutput := d.req.maxOutputTokens(t)
 	if available < maxOutput || hasConflictingLimits {
@@ -249,7 +251,8 @@ func (d *dispatcher) attemptDeadline(t *target) time.Time {
 func (d *dispatcher) connectTimeout(t *target) time.Duration {
 	switch {
 	case t.provider.Hosted:
-		return t.provider.ColdStart + connectTimeout // the supervisor gives up first, with a better error
+		// The supervisor's timeout for starting the model expires first, and gives a better error.
+		return t.provider.ColdStart + connectTimeout
 	case len(d.remainingTargets()) > 0:
 		return failoverConnectTimeout
 	}

@@ -230,8 +230,8 @@ func (x *exchange) finish(ctx context.Context, transferErr error) error {
 	return x.handler.finish(ctx, transferErr)
 }
 
-// markResponseStarted lifts the limit on the time to the first token, and the share of the deadline
-// that was kept for a failover.
+// markResponseStarted extends the deadline once the response has begun. The limit on the time to the first
+// token no longer applies, and the attempt may also use the time that was kept for a failover.
 func (x *exchange) markResponseStarted() { x.watchdog.deadline = x.dispatcher.deadline(true) }
 
 // close releases the resources of the exchange.

@@ -26,8 +26,8 @@ var (
 	errTooLarge        = bulkhead.NewError(bulkhead.CodeResponseTooLarge, "The provider's response is too large.")
 	errEventTooLarge   = bulkhead.NewError(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.")
 
-	// errLimitReached ends a stream that has outgrown its reservation when the limits leave nothing
-	// to extend it with.
+	// errLimitReached ends a stream that has used up the tokens reserved for it, when the tenant's limits
+	// leave nothing more to reserve.
 	errLimitReached = bulkhead.NewError(bulkhead.CodeLimitReached, "The stream was terminated because a limit was reached.")
 )
 
@@ -150,7 +150,8 @@ func (x *exchange) classifyProviderError(f *failure, e *providerError) {
 	}
 }
 
-// describeReachedLimit returns errLimitReached with the name of the most utilized limit.
+// describeReachedLimit returns errLimitReached, extended by the name of the token limit or budget that is
+// closest to being used up.
 func (req *request) describeReachedLimit() *bulkhead.Error {
 	err := *errLimitReached
 	cfg := &req.caller.cfg
@@ -180,8 +181,8 @@ func interruptionError(err error) *bulkhead.Error {
 	return errInterrupted.WithCause(err)
 }
 
-// brokerClientError returns the error with which the egress broker explains to the client why a
-// hosted model is unavailable. It returns nil if err contains no such error.
+// brokerClientError returns the error with which the egress broker, which opens the worker's connections,
+// tells the client why a hosted model is unavailable. It returns nil if err contains no such error.
 func brokerClientError(err error) *bulkhead.Error {
 	if brokerErr, ok := errors.AsType[*control.BrokerError](err); ok {
 		return brokerErr.ClientError()
@@ -214,7 +215,7 @@ func (d *dispatcher) updateBreaker(t *target, f *failure, start time.Time) {
 	case f.upstreamStatus >= 400 && f.upstreamStatus < 500:
 		router.RecordSuccess(rt, start) // the target works, and the request was at fault
 	case isBrokerBusy(f.err):
-		// The tenant's connection limit says nothing about the target.
+		// The tenant has too many open connections, which says nothing about the target's health.
 	case f.outcome == bulkhead.Canceled && f.chargeUnknown:
 		router.RecordDisconnect(rt, start)
 	case f.err.Code == bulkhead.CodeLatencyExceeded && !f.responseStarted:

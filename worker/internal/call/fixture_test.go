@@ -45,7 +45,7 @@ type fixtureOptions struct {
 	tenant      func(p *control.TenantConfig) // edits the tenant's configuration
 	editConfig  func(c *call.Config)          // edits the Caller's configuration
 	replicated  bool                          // whether the journal has a replica
-	lease       *lease.Page                   // the node's lease; nil is always valid
+	lease       *lease.Page                   // the node's time-limited permission to serve; nil never expires
 	adapters    map[string]provider.Adapter   // adds or overrides adapters by name
 }
 
@@ -63,7 +63,7 @@ type fixture struct {
 	ledger       *accountingtest.Ledger
 	key          ed25519.PrivateKey // signs receipt batches
 	committed    []receipt.Receipt  // all receipts that the ledger has committed
-	committedSeq uint64             // last journal record that the ledger has committed
+	committedSeq uint64             // sequence number of the last journal record committed to the ledger
 }
 
 func newFixture(t testing.TB, opts fixtureOptions) *fixture {
@@ -303,7 +303,8 @@ func (f *fixture) commitReceipts() []receipt.Receipt {
 	}
 }
 
-// readBatch returns the n uncommitted receipts up to the journal record to.
+// readBatch returns the n usage receipts that the ledger has not committed yet, up to the journal sequence
+// number given by to.
 func (f *fixture) readBatch(to uint64, n int) []receipt.Receipt {
 	f.t.Helper()
 	var out []receipt.Receipt

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// ChargeSliceTime records an interval for which the tenant held a GPU slice. It splits the interval
-// between the keys whose requests the slice's hosted model has served since the previous charge.
+// ChargeSliceTime bills an interval for which the tenant held a GPU slice (a share of a GPU). It splits the
+// interval between the keys whose requests the slice's hosted model has served since the previous charge.
 func (c *Caller) ChargeSliceTime(ctx context.Context, usage control.SliceUsage) error {
 	day := c.policies.View().Day(time.UnixMilli(usage.From))
 	return c.cfg.Accountant.RecordSliceUsage(ctx, usage, day, func(millis int64) []accounting.SliceShare {
@@ -30,10 +30,11 @@ type gpuUsage struct {
 	usageByProvider map[string]*modelUsage // by provider name
 }
 
-// modelUsage is the usage of one hosted model. gpuUsage.mu guards it.
+// modelUsage tracks how much of one locally hosted model's GPU time each payer has used. gpuUsage.mu guards it.
 type modelUsage struct {
 	running map[*modelRequest]bool
-	// virtualClock is the time that a request would have accrued by updatedAt if it had always been running.
+	// virtualClock is the GPU time that a request would have accrued by updatedAt if it had been running
+	// from the start. With n running requests, it advances at 1/n of real time.
 	virtualClock     time.Duration
 	updatedAt        time.Time
 	unchargedByPayer map[limits.Scope]time.Duration
@@ -41,8 +42,10 @@ type modelUsage struct {
 
 // modelRequest is a request that is running on a hosted model.
 type modelRequest struct {
-	payer          limits.Scope
-	collectedUntil time.Duration // the value of modelUsage.virtualClock from which its time has not been collected
+	payer limits.Scope
+	// collectedUntil is the modelUsage.virtualClock value up to which this request's time has been added to
+	// its payer.
+	collectedUntil time.Duration
 }
 
 // begin starts measuring a request to p, if p is a hosted model. The caller must call end when the
@@ -90,14 +93,15 @@ func (m *modelUsage) advanceClock() {
 	m.updatedAt = now
 }
 
-// collectAccruedTime moves the time that r has accrued to its payer.
+// collectAccruedTime adds the GPU time that r has used since the last collection to the uncharged time of
+// its payer.
 func (m *modelUsage) collectAccruedTime(r *modelRequest) {
 	m.unchargedByPayer[r.payer] += m.virtualClock - r.collectedUntil
 	r.collectedUntil = m.virtualClock
 }
 
-// splitSliceTime divides millis of a model's slice time between the payers that used the model. Idle time
-// gets the zero scope. Usage in excess of millis is carried over to the next call.
+// splitSliceTime divides millis milliseconds of a model's GPU time between the payers that used the model.
+// Idle time gets the zero scope. Usage in excess of millis is carried over to the next call.
 func (g *gpuUsage) splitSliceTime(name string, millis int64) []accounting.SliceShare {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -15,12 +15,12 @@ const smallBufferBytes = 64 << 10
 // One request at a time is exempt from the limit. This prevents a deadlock, because requests acquire
 // more memory while they hold some, and a response that has been paid for must not be rejected.
 type memoryPool struct {
-	limitBytes int64 // in bytes
+	limitBytes int64 // maximum of usedBytes
 
 	mu        sync.Mutex
-	usedBytes int64          // bytes held by all shares except exempt
-	exempt    *memoryShare   // the share to which the limit does not apply, or nil
-	waiting   []*memoryShare // in order of arrival
+	usedBytes int64          // bytes held by all requests except the exempt one
+	exempt    *memoryShare   // the one request that may exceed limitBytes, or nil
+	waiting   []*memoryShare // requests that wait for memory, in order of arrival
 }
 
 // memoryShare is the memory that one request holds. Only that request's goroutine calls its methods.

@@ -28,8 +28,8 @@ type clientOutput struct {
 	header http.Header // the response headers collected so far
 
 	hash        hash.Hash         // SHA-256 of the body
-	hashIsFinal bool              // the hash already covers the rest of the body; see request.responseHash
-	recorder    *responseRecorder // nil unless a stage observes the response
+	hashIsFinal bool              // hash already includes the unsent end of the body, so writes must not update it
+	recorder    *responseRecorder // keeps a copy of the response; nil unless a pipeline stage asked for one
 
 	// survivesDisconnect is true once a request with an idempotency key has been admitted. Write
 	// errors are then ignored, so that the complete response can be stored for the client's retry.
@@ -53,7 +53,7 @@ func (o *clientOutput) Write(b []byte) (int, error) {
 	return o.writeUnrecorded(b)
 }
 
-// writeUnrecorded is like Write, but hides b from observers.
+// writeUnrecorded is like Write, but leaves b out of the copy of the response that is kept for replay.
 func (o *clientOutput) writeUnrecorded(b []byte) (int, error) {
 	if !o.hashIsFinal {
 		o.hash.Write(b)
@@ -65,8 +65,8 @@ func (o *clientOutput) writeUnrecorded(b []byte) (int, error) {
 	return n, err
 }
 
-// responseHash returns the receipt's hash of the response: the bytes written so far, followed by
-// last. The receipt is written before last is sent, so later writes do not change the hash.
+// responseHash returns the hash of the response body for the usage receipt. It covers the bytes written so
+// far, followed by last. The receipt is written before last is sent, so later writes do not change the hash.
 func (req *request) responseHash(last []byte) string {
 	out := &req.out
 	if !out.hashIsFinal {

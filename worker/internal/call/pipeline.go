@@ -31,7 +31,7 @@ func newPipeline() []stage {
 		checkContent,
 		addInstructions,
 
-		// Reserve, call, settle.
+		// Reserve usage against the limits, call a provider, and record the actual usage.
 		selectTargets,
 		orderTargets,
 		dispatch,

@@ -25,9 +25,9 @@ const (
 	minMaxOutput = 16
 )
 
-// buildPlan describes an attempt at the first target, with a reservation that suffices for any of the
-// targets. The accountant calls it each time the request reaches the head of the queue, because
-// token estimates improve with every response.
+// buildPlan returns what accounting needs to admit the request: a description of the attempt at the first
+// target, and the tokens and cost to reserve, which suffice for any of the targets. The accountant calls it
+// each time the request reaches the head of the queue, because token estimates improve with every response.
 func (req *request) buildPlan(targets []*target) accounting.Plan {
 	summary := &req.body.summary
 	reservation := limits.Request{Scope: req.scope(), Now: time.Now(), Choices: summary.Outputs(), Priced: true}
@@ -71,7 +71,7 @@ func (req *request) raiseToCoverTarget(r *limits.Request, t *target) {
 	rates := t.prices.MaxRates(maxInput, req.isStandardTier())
 	r.PriceIn = max(r.PriceIn, rates.MaxRate(bulkhead.PromptTokens))
 	r.PriceOut = max(r.PriceOut, rates.MaxRate(bulkhead.GeneratedTokens))
-	if units.Total() == 0 { // the units are priced as such, not as tokens
+	if units.Total() == 0 { // the target prices images, seconds or characters directly, not as tokens
 		r.FixedCost = max(r.FixedCost, rates.Cost(units))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 )
 
-// maxRecordedBytes is the size of the largest response that observers receive.
+// maxRecordedBytes is the size of the largest response that is kept in memory for responseObserver callbacks.
 const maxRecordedBytes = idempotency.MaxResponseBytes
 
 // A responseObserver receives a provider's successful response in the form that the client gets.
@@ -25,13 +25,13 @@ func (req *request) observeResponse(observer responseObserver) {
 	req.out.recorder.observers = append(req.out.recorder.observers, observer)
 }
 
-// recorderBudget limits the memory of all recorders of a Caller.
+// recorderBudget limits the total memory of the response copies that a Caller's responseRecorders hold.
 type recorderBudget struct {
 	limitBytes int64 // above this many bytes in total, only small responses are recorded
 	usedBytes  atomic.Int64
 }
 
-// responseRecorder buffers a response for its observers.
+// responseRecorder keeps a copy of a response for the pipeline stages that need it, such as idempotent replay.
 type responseRecorder struct {
 	budget    *recorderBudget
 	observers []responseObserver

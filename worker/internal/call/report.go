@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// reportPartMaxBytes is the number of bytes that each part of a report may take, so that no part can crowd
-// out the others.
+// reportPartMaxBytes is the number of bytes that each part of a monitoring report (the metric samples, and
+// each kind of trace) may take, so that no part can crowd out the others.
 const reportPartMaxBytes = control.MaxReport / 5
 
 // TakeReport returns the metric samples and traces collected since the previous call. StatusChanged
@@ -26,22 +26,23 @@ func (c *Caller) TakeReport() control.Report {
 	return report
 }
 
-// reporter collects the next control.Report. It is safe for concurrent use.
+// reporter collects the metric samples and traces for the next report to the supervisor. It is safe for
+// concurrent use.
 type reporter struct {
 	mu      sync.Mutex
 	pending control.Report
 	sizes   reportByteSizes
 }
 
-// reportByteSizes holds the size in bytes of each part of a report.
+// reportByteSizes holds the bytes used so far by each part of the pending report of metrics and traces.
 type reportByteSizes struct {
 	samples       int
-	sampledTraces int // successful requests that the gateway selected for tracing
-	refusedTraces int // requests that ended with a client error
-	failedTraces  int // requests with a server error or a failover
+	sampledTraces int // bytes used by traces of successful requests that were sampled
+	refusedTraces int // bytes used by traces of requests that ended with a client error
+	failedTraces  int // bytes used by traces of requests with a server error or a failover
 }
 
-// add adds the samples of a request that has ended, and its trace if the request was sampled or had
+// add adds the metric samples of a request that has ended, and its trace if the request was sampled or had
 // an error.
 func (r *reporter) add(req *request) {
 	r.mu.Lock()
@@ -83,7 +84,8 @@ func (r *reporter) addTraceLocked(req *request, partSize *int) {
 	}
 }
 
-// addSamplesLocked adds the samples of the attempt that is phase i of the request's timeline.
+// addSamplesLocked adds the metric samples of one attempt to call a provider. i is the index of that attempt
+// in req.timeline.phases.
 func (r *reporter) addSamplesLocked(req *request, i int) {
 	if r.sizes.samples >= reportPartMaxBytes {
 		return

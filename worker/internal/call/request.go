@@ -33,27 +33,28 @@ type request struct {
 	arrival time.Time
 
 	// The results of the stages.
-	view             *policy.View        // set by authenticate: the configuration that governs this request
-	key              *control.Key        // set by authenticate
-	body             requestBody         // set by readBody; later stages may replace it
-	storedRef        storedReference     // set by resolveStoredResponse
+	view *policy.View // set by authenticate: the configuration that governs this request
+	key  *control.Key // set by authenticate
+	body requestBody  // set by readBody; later stages may replace it
+	// storedRef is the earlier response that the request refers to; set by resolveStoredResponse.
+	storedRef        storedReference
 	idempotencyClaim *idempotency.Record // set by replayIdempotent; nil without an idempotency key
 	route            policy.Route        // set by resolveRoute
 	strippedNames    []string            // set by filterFields: names of removed fields and tools
 	masking          *pii.Session        // set by maskValues; nil if nothing is masked or labeled
 	checkDuration    time.Duration       // set by sendCheck: time spent on external checks, including queueing
 	targets          []*target           // set by selectTargets; sorted by orderTargets
-	selection        routing.Selection   // set by orderTargets
+	selection        routing.Selection   // load balancing and circuit breaker state; set by orderTargets
 
 	// The output: the response to the client, and the records of the request.
 	out        clientOutput
-	receipt    receipt.Receipt // filled in as the request proceeds
+	receipt    receipt.Receipt // the usage record for billing; filled in as the request proceeds
 	details    receipt.Details
 	transcript guardrail.Transcript
 	timeline   timeline
 
 	memory   memoryShare
-	cleanups []func(*request) // see onEnd
+	cleanups []func(*request) // run in reverse order when the request ends; see onEnd
 }
 
 // newRequest returns the initial state of a request. w may be nil if the request is not metered.
@@ -107,7 +108,8 @@ func (req *request) finish() {
 	}
 }
 
-// scope returns the scope whose limits apply to the request. It requires authenticate.
+// scope returns the project, environment, service account and key whose limits apply to the request. The
+// authenticate stage must have run.
 func (req *request) scope() limits.Scope {
 	key := req.key
 	return limits.Scope{Project: key.Project, Env: key.Env, Account: key.Account, Key: key.ID}

@@ -111,7 +111,8 @@ func (req *request) describeRefusal(err *bulkhead.Error, outcome bulkhead.Outcom
 		r.ResponseHash = req.responseHash(req.errorBody(err))
 	}
 
-	if r.Model == "" && req.view != nil { // a model without a route goes to the log, but not to the ledger
+	// An unknown model name goes to the request log, but not to the billing ledger.
+	if r.Model == "" && req.view != nil {
 		req.details.RequestedModel = req.view.RedactTag(r.Project, r.Env, r.Account, req.body.summary.Model)
 	}
 	if outcome == bulkhead.RefusedLimit {

@@ -13,10 +13,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// settleTimeout is the longest time that settling a request may take.
+// settleTimeout limits how long it may take to settle a request, that is, to record its final usage durably.
 const settleTimeout = 10 * time.Second
 
-// settleContext returns a context for settling, which does not end when the client disconnects.
+// settleContext returns a context for recording a request's final usage, which does not end when the client
+// disconnects.
 func settleContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), settleTimeout)
 }
@@ -28,7 +29,7 @@ func (d *dispatcher) settleSuccess(t *target, firstByte time.Duration, usage *me
 	req := d.req
 	contentType := contentTypeJSON
 	if d.stream != nil {
-		d.stream.close() // a keep-alive after this point would be missing from the hash
+		d.stream.close() // a later keep-alive would be missing from the response hash in the receipt
 		last = d.stream.prependHeld(last)
 		contentType = contentTypeEventStream
 	}

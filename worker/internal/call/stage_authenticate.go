@@ -33,7 +33,8 @@ func authenticate(req *request) error {
 	return err
 }
 
-// waitForConfig returns the current configuration once it has the revision that the gateway used.
+// waitForConfig waits until the worker's tenant configuration is at least as new as the one with which the
+// gateway checked this request, and returns it.
 func (req *request) waitForConfig() (*policy.View, error) {
 	if req.caller.draining.Load() {
 		return nil, errDraining
@@ -45,8 +46,9 @@ func (req *request) waitForConfig() (*policy.View, error) {
 	return view, nil
 }
 
-// attributeReceipt fills in the receipt's day and sender, and redacts its tags. Rejected requests
-// need this too, because the ledger accepts a key only with its project, environment and account.
+// attributeReceipt fills in the day and the sender of the usage receipt, and redacts the client's tags in
+// it. Rejected requests need this too, because the ledger accepts a key only with its project, environment
+// and account.
 func (req *request) attributeReceipt(view *policy.View) {
 	r := &req.receipt
 	r.Day = view.Day(req.arrival)

@@ -23,7 +23,8 @@ const (
 	// defaultInitialBuffer is the first buffer size for a body of unknown length.
 	defaultInitialBuffer = 4 << 10
 
-	// maxShortField is the size in bytes of the largest value that requestBody.shrink keeps.
+	// maxShortField is the size in bytes of the largest top-level JSON value that is kept when a request
+	// body is shrunk to free memory.
 	maxShortField = 1 << 10
 )
 
@@ -41,7 +42,7 @@ type requestBody struct {
 	// summary describes data. After replace it is outdated until request.rescanBody is called.
 	summary         scan.Summary
 	summaryOutdated bool
-	hash            uint64 // identifies data for the token estimator; outdated together with summary
+	hash            uint64 // the hash of data for the token estimator; it is stale whenever summary is
 }
 
 // readBody reads and validates the request body and sets req.body. Requests for a stored response
@@ -150,7 +151,8 @@ func (b *requestBody) replace(data []byte) {
 		return
 	}
 	b.data = data
-	b.summaryOutdated = b.formContentType == "" // masking does not change the summary of a form
+	// A multipart form needs no rescan, because masking does not change its summary.
+	b.summaryOutdated = b.formContentType == ""
 }
 
 // rescanBody updates the summary if the body has been replaced. A stage must call it before it
@@ -165,8 +167,8 @@ func (req *request) rescanBody() error {
 		return err
 	}
 
-	// Earlier stages know more about these than the scanner: from the URL path, a stored response
-	// and the route's permissions.
+	// Keep the following fields, which a scan of the body cannot recover. Earlier stages set them from the
+	// URL path, a stored response and the route's permissions.
 	summary.Model = body.summary.Model
 	summary.MediaTokens = body.summary.MediaTokens
 	if req.route.Parameters["tools"] == "" {

@@ -21,8 +21,9 @@ func dispatch(req *request) error {
 	return nil
 }
 
-// admit waits until the limits allow the request, reserves its maximum usage and makes its intent
-// durable. The caller must run the returned dispatcher, which settles the reservation.
+// admit waits until the limits allow the request, reserves its maximum usage and makes the journal record
+// that announces the call durable. The caller must run the returned dispatcher, which settles the
+// reservation.
 func (req *request) admit() (*dispatcher, error) {
 	cfg := &req.caller.cfg
 	// A request that has passed an external check keeps its place in the queue and gets the full

@@ -70,7 +70,7 @@ func checkContent(req *request) error {
 	return err
 }
 
-// addInstructions puts the instructions of the policies and the project above the client's.
+// addInstructions inserts the system prompts that the policies and the project prescribe before the client's own.
 func addInstructions(req *request) error {
 	if req.in.Endpoint.HasID() {
 		return nil

@@ -58,7 +58,8 @@ func (req *request) checkResend() error {
 		return err
 	}
 	if req.in.ContentLength == 0 && !req.in.Endpoint.HasID() {
-		return accounting.ErrNotExecuted // the gateway did not keep the body and only asks for the outcome
+		// The gateway resent the request without its body, only to learn whether the first try ran.
+		return accounting.ErrNotExecuted
 	}
 	return nil
 }

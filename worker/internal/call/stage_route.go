@@ -25,7 +25,7 @@ func resolveRoute(req *request) (err error) {
 }
 
 // skipReason tells why a target must not receive a request. If no target is left, the client is
-// told the highest reason.
+// told the reason with the highest value.
 type skipReason int
 
 const (
@@ -64,8 +64,8 @@ func selectTargets(req *request) error {
 		return err
 	}
 	req.targets = targets
-	// The ledger gets the route's name, because clients could invent any number of names that match
-	// a wildcard.
+	// The billing ledger gets the route's name instead of the requested model, because clients could invent
+	// any number of names that match a wildcard.
 	req.receipt.Model = cmp.Or(req.route.Name, req.body.summary.Model)
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 type storedReference struct {
 	response *storedResponse // nil if the request has no such reference
 	param    string          // the body field with the reference; empty if the ID is in the URL path
-	ids      idMappings      // holds the ID of response
+	ids      idMappings      // the provider's and the client's ID of the referenced response
 }
 
 // resolveStoredResponse decodes the ID of the stored response that the request reads or continues,
@@ -61,12 +61,14 @@ func (req *request) usesResponsesAPI() bool {
 	return req.in.Endpoint.CoveredBy([]string{string(bulkhead.Responses)})
 }
 
-// errResponseNotFound is the same for an ID that never existed and for an ID of another project.
+// errResponseNotFound returns the error for an unknown response ID. It is the same for an ID that never
+// existed and for an ID of another project.
 func errResponseNotFound(param string) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeResponseNotFound, bulkhead.CodeResponseNotFound.Message()).WithParam(param)
 }
 
-// isReachableAt reports whether t's provider has the stored response, or none is needed.
+// isReachableAt reports whether t's provider is the one that stores the referenced response. It is also true
+// if the request refers to no stored response.
 func (s *storedReference) isReachableAt(t manifest.Target) bool {
 	return s.response == nil || s.response.provider == t.Provider
 }

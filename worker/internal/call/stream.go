@@ -16,10 +16,11 @@ import (
 )
 
 const (
-	// maxHeldBytes limits the events that are withheld before the first output of a stream, and
-	// those withheld at its end, not counting the very last event.
+	// maxHeldBytes limits the total size of the events that are withheld before the first output of a
+	// stream, and of those withheld at its end, not counting the very last event.
 	maxHeldBytes = 64 << 10
-	// maxCollectedBytes limits the events that are merged into a unary response.
+	// maxCollectedBytes limits the total size of the stream events that are merged into one non-streaming
+	// response.
 	maxCollectedBytes = 8 << 20
 )
 
@@ -37,7 +38,7 @@ type streamHandler struct {
 	splitter   sse.Splitter
 
 	terminalEvents  []byte // withheld events that may complete the response
-	collectedEvents []byte // all other events, if the client asked for a unary response
+	collectedEvents []byte // events to merge, if the client asked for a non-streaming response
 	memoryBytes     int    // memory acquired for large events and for collectedEvents
 
 	hasIDs     bool       // the endpoint's responses have IDs that must be mapped
@@ -45,10 +46,10 @@ type streamHandler struct {
 	ids        idMappings // mappings for the IDs in the events
 
 	outputTokens  int64           // estimate of the output tokens so far
-	reportedUsage *bulkhead.Usage // the provider's latest report, or nil
-	usageInvalid  bool            // part of a report was implausible
+	reportedUsage *bulkhead.Usage // the token counts that the provider reported last, or nil
+	usageInvalid  bool            // a token count that the provider reported was implausible
 
-	providerStarted  bool // the provider has sent more than comments
+	providerStarted  bool // the provider has sent an event other than an SSE comment
 	responseComplete bool // the adapter considers the response complete
 	interrupted      bool // the transfer ended before the last event, which may have reported more usage
 }
@@ -158,7 +159,8 @@ func (h *streamHandler) forward(data, terminal []byte) error {
 		terminal, err = h.rewriteForClient(terminal)
 	}
 	if err != nil {
-		h.providerStarted = true // a policy blocks output that the provider has generated, and charges for
+		// A policy blocked the output, but the provider did generate it and will charge for it.
+		h.providerStarted = true
 		return err
 	}
 
@@ -254,7 +256,8 @@ func lastEventOffset(events []byte) int {
 	}
 }
 
-// abort never reports a started response, because the clientStream tracks that.
+// abort implements responseHandler and returns the usage so far. responseStarted is always false, because
+// the clientStream tracks what the client has received.
 func (h *streamHandler) abort() (responseStarted bool, usage *meteredUsage) {
 	if h.reportedUsage == nil && !h.providerStarted {
 		return false, nil
@@ -269,7 +272,8 @@ func (h *streamHandler) abort() (responseStarted bool, usage *meteredUsage) {
 	}
 	usage = h.usage()
 	usage.estimated = true
-	if usage.counts.OutputTokens() < h.outputTokens/4 { // the report predates the text
+	// The provider reported this count before it generated most of the text.
+	if usage.counts.OutputTokens() < h.outputTokens/4 {
 		usage.counts.Output = h.dispatcher.capAtReservation(h.outputTokens)
 	}
 	return false, usage
@@ -298,7 +302,7 @@ func (h *streamHandler) finish(ctx context.Context, transferErr error) error {
 	if _, err := h.dispatcher.settleSuccess(h.exchange.target, stream.timeToFirstEvent(), usage, h.terminalEvents); err != nil {
 		return err
 	}
-	_ = stream.send(h.terminalEvents) // the receipt is durable, so a disconnect no longer matters
+	_ = stream.send(h.terminalEvents) // the usage is already recorded durably, so a disconnect no longer matters
 	return nil
 }
 

@@ -13,7 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/tokens"
 )
 
-// maxChangedBytes is the length at which target.changedFields is truncated.
+// maxChangedBytes is the maximum length of the x-bulkhead-changed response header, which lists the request
+// fields that the gateway removed or altered.
 const maxChangedBytes = 256
 
 // target is a provider's model that may serve one request.

@@ -9,9 +9,9 @@ import (
 
 // The names of a request's phases, which become the names of its spans.
 const (
-	phasePrepare = "prepare" // all stages before admission
-	phaseQueue   = "queue"   // waiting for the limits
-	phaseJournal = "journal" // waiting for an intent or a receipt to become durable
+	phasePrepare = "prepare" // authenticating, parsing, applying policies and routing
+	phaseQueue   = "queue"   // waiting until rate and concurrency limits admit the request
+	phaseJournal = "journal" // waiting for a usage record to become durable
 	phaseAttempt = "attempt" // waiting for a provider
 	phaseBackoff = "backoff" // pausing before a retry
 	phaseRespond = "respond" // sending the end of the response

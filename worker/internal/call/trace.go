@@ -49,7 +49,8 @@ func (req *request) buildTrace() control.Trace {
 		},
 	}
 	if req.out.failedAfterHeader && !req.in.GatewayTrace.Sampled {
-		// The gateway saw status 200 and dropped its span, so attach to the client's span instead.
+		// The gateway saw status 200 and therefore did not export its own span, so the client's span becomes
+		// the parent instead.
 		root.Parent = control.ParseTraceContext(req.in.TraceParent).Span
 	}
 
@@ -58,7 +59,8 @@ func (req *request) buildTrace() control.Trace {
 	for i, p := range phases[:len(phases)-1] {
 		span := control.Span{Name: p.name, ID: p.spanID, Parent: root.ID, Start: unixNano(p.offset), End: unixNano(phases[i+1].offset)}
 		if p.result != nil {
-			model := req.view.RedactTag(r.Project, r.Env, r.Account, p.target.spec.Model) // on a wildcard route, the client chose it
+			// On a wildcard route, the client chose the model name.
+			model := req.view.RedactTag(r.Project, r.Env, r.Account, p.target.spec.Model)
 			span.Name = operationName(req.in.Endpoint) + " " + model
 			span.Attributes = req.attemptAttributes(p, model)
 

@@ -62,7 +62,7 @@ func newUnaryHandler(x *exchange) *unaryHandler {
 			h.eventSplitter = new(sse.Splitter)
 		}
 		if recorder := x.req.out.recorder; recorder != nil {
-			recorder.discard() // observers receive only JSON and streams of text
+			recorder.discard() // only JSON and text streams are recorded for replay, not raw media
 		}
 	}
 	return h
@@ -144,7 +144,8 @@ func (h *unaryHandler) passThrough(data []byte) error {
 		if h.mediaType == "" {
 			data = append(h.unsent, data...)
 			h.unsent = nil
-			// The adapter will read the usage from an outline, because the body is not kept.
+			// The body is not kept, so the adapter will read the token usage from an outline, which is a
+			// shortened copy of the JSON.
 			h.document = convert.Document{KeepOutline: true}
 			h.document.Feed(data)
 		}

@@ -19,7 +19,8 @@ var tokensPerUnit = [bulkhead.NumClasses]bulkhead.Usage{
 // can be compressed to about 1,000 bytes per second.
 const maxAudioFactor = 8
 
-// maxUnits returns the most units of the endpoint that the request can be charged for.
+// maxUnits returns the most non-token billing units (images, seconds of audio or characters, depending on
+// the endpoint) that the request can be charged for.
 func (req *request) maxUnits() int64 {
 	if req.spec.Unit == bulkhead.ClassAudioSeconds {
 		return req.body.summary.Units * maxAudioFactor
@@ -27,8 +28,9 @@ func (req *request) maxUnits() int64 {
 	return req.body.summary.Units
 }
 
-// addUnits completes the usage that t reported with the request's units, or estimates all of it if
-// t reported nothing. It reports whether the usage has units afterwards.
+// addUnits adds the request's non-token billing units, such as images or seconds of audio, to the usage that
+// t reported. It estimates the whole usage if t reported nothing. It reports whether the usage has units
+// afterwards.
 func (req *request) addUnits(t *target, usage *bulkhead.Usage) bool {
 	unit := req.spec.Unit
 	expected := req.usageForUnits(t, req.body.summary.Units)
@@ -50,7 +52,7 @@ func (req *request) addUnits(t *target, usage *bulkhead.Usage) bool {
 	return *usage.Counter(unit) > 0
 }
 
-// usageForUnits returns the usage for which t charges n units of the endpoint: the units themselves,
+// usageForUnits returns the usage for which t charges n non-token units, such as images: the units themselves,
 // or the equivalent tokens if t's prices have no rate per unit.
 func (req *request) usageForUnits(t *target, n int64) (usage bulkhead.Usage) {
 	unit := req.spec.Unit

@@ -20,7 +20,7 @@ const (
 type meteredUsage struct {
 	counts      bulkhead.Usage
 	estimated   bool // part of counts is the gateway's estimate
-	implausible bool // part of the provider's report was implausible and has been dropped
+	implausible bool // some token counts from the provider were implausible and were dropped
 }
 
 // meterUsage returns the usage that t reported, completed with estimates for the input or output that it
@@ -57,8 +57,9 @@ func (d *dispatcher) meterUsage(t *target, reported *bulkhead.Usage, suspect boo
 	return usage
 }
 
-// applyUsageReport feeds t's usage report to the estimator and notes a truncated prompt. It also extends
-// the reservation, as far as the limits allow, by output that was not visible in the response.
+// applyUsageReport passes the token counts that t reported to the prompt size estimator, and records whether
+// the provider truncated the prompt. It also extends the reservation, as far as the limits allow, by output
+// that was not visible in the response.
 func (d *dispatcher) applyUsageReport(t *target, reported *bulkhead.Usage) {
 	inputTokens := reported.InputTokens()
 	d.req.caller.estimator.Observe(t.prompt, inputTokens, time.Now())
@@ -96,7 +97,7 @@ func (u *meteredUsage) dropImplausible(maxTokens int64) {
 	}
 }
 
-// drop clears all counts of one kind and marks the usage as suspect.
+// drop clears all token counts of one kind, such as the prompt's, and marks the usage as implausible.
 func (u *meteredUsage) drop(kind bulkhead.ClassKind) {
 	for class := range bulkhead.Class(bulkhead.NumClasses) {
 		if class.Kind() == kind {

@@ -39,7 +39,8 @@ type watchdog struct {
 	idleTimeout time.Duration
 	deadline    time.Time // zero if there is none
 	lastDataAt  time.Time // when the provider last sent more than comments and whitespace
-	// mayBeComplete is true if the latest event may be the last, so that trailerTimeout applies.
+	// mayBeComplete is true if the latest event may be the last of the stream, so that the shorter idle
+	// timeout trailerTimeout applies.
 	mayBeComplete bool
 }
 

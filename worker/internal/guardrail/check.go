@@ -13,7 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
-// maxKeywordBytes is the maximum length of a text that counts as a keyword of the API.
+// maxKeywordBytes is the maximum length of a JSON member name, role or type that counts as API syntax and is
+// therefore not sent to the moderation service.
 const maxKeywordBytes = 32
 
 // ErrCheckFailed marks a failure of the service behind an external check. Only such failures are

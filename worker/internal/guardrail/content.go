@@ -16,8 +16,8 @@ var conversationFields = []string{"content", "text", "input", "prompt", "query",
 
 // Report describes the external checks of a request, for the request log.
 type Report struct {
-	Unchecked bool   // a check gave no verdict, and its policy let the request pass
-	Reason    string // why the check that blocked the request gave no verdict
+	Unchecked bool   // a moderation check failed, and its policy let the request pass anyway
+	Reason    string // why a moderation check failed, if that failure blocked the request
 }
 
 // CheckContent returns an error if a policy blocks the masked body: because of its language, the

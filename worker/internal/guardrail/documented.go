@@ -47,8 +47,8 @@ func wordSet(words string) map[string]bool {
 	return set
 }
 
-// riskyUnknownFields is the permission kind of undocumented fields for which mayExtendRequest is
-// true. Routes strip them by default.
+// riskyUnknownFields is the name of the route permission for undocumented request fields that may make the
+// provider contact an address or use another model, tool or tier. Routes strip such fields by default.
 const riskyUnknownFields = manifest.UnknownFields + "_beyond"
 
 // sensitiveWords are the parts of a field name that suggest other models, tools, hosts or tiers.

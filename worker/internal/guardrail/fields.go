@@ -24,7 +24,7 @@ var standardTiers = []string{"auto", "default", "flex", "standard", "standard_on
 type Filtered struct {
 	Body           []byte
 	Stripped       []string // names of the removed fields and tools, for x-bulkhead-changed
-	HasHostedTools bool     // Body still has tools that the provider runs
+	HasHostedTools bool     // Body still has tools that the provider runs itself, such as web search
 }
 
 // FilterFields applies the route's permissions to hosted tools, service tiers and undocumented

@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 )
 
-// redactionMarginBytes is how many bytes of a response are collected beyond the logged length, so that
-// a value is not truncated before it can be recognized and redacted.
+// redactionMarginBytes is how many bytes of a response are collected beyond the length that is logged, so that
+// a sensitive value at the cutoff is not truncated before it can be recognized and redacted.
 const redactionMarginBytes = 4 << 10
 
 // Transcript collects the prompt and the response of a request for the request log, in the form
@@ -35,8 +35,9 @@ func NewTranscript(req Request, masked []byte, maxBytes int) Transcript {
 	return t
 }
 
-// AddMasked offers a part of the response that still has its placeholders. It is kept if the log
-// stores masked texts. isStream tells whether part consists of events or is a JSON body.
+// AddMasked adds a part of the response in which sensitive values are still replaced by placeholders. It is
+// kept only if the log stores masked texts. isStream tells whether part consists of events or is a JSON
+// body.
 func (t *Transcript) AddMasked(part []byte, isStream bool) {
 	if t.logContentMode == manifest.ContentMasked {
 		t.add(part, isStream)

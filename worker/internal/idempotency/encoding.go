@@ -13,8 +13,8 @@ var RecordSize = binary.Size(Record{})
 // AppendRecords appends the data of a journal.KindIdempotency record to dst: the current state of
 // the given records, leaving out any that no longer hold their key.
 //
-// A Record is written before the intent of its request. Every checkpoint writes all of them again,
-// because recovery does not read the journal before the checkpoint.
+// A Record is written to the journal before its request is sent to a provider. Every checkpoint writes all
+// of them again, because recovery does not read the journal before the checkpoint.
 func (x *Index) AppendRecords(dst []byte, records []*Record) []byte {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -52,7 +52,7 @@ func (x *Index) Replay(entry journal.Record) {
 //	| key (16 bytes) | remaining (4 bytes, big endian) | data |
 type Chunk struct {
 	Key       Digest // the Key.ID of the request
-	Remaining int    // number of bytes in later chunks
+	Remaining int    // number of bytes of the response that follow in later chunks
 	Data      []byte
 }
 

@@ -26,9 +26,9 @@ const (
 type Record struct {
 	Key          Key
 	Request      [36]byte // the bulkhead.RequestID
-	Ended        bool     // the request has its final receipt
+	Ended        bool     // the request has finished and its usage has been recorded
 	UpdatedAt    int64    // when the request began or, if Ended, when it ended; Unix milliseconds
-	FirstSeq     uint64   // journal record with the first chunk of the response; 0 if none is stored
+	FirstSeq     uint64   // journal sequence number of the response's first chunk; 0 if none is stored
 	Size         uint32   // size of the encoded response in bytes
 	MissingBytes uint32   // bytes of the encoded response that have not been written yet
 }
@@ -36,7 +36,8 @@ type Record struct {
 // RequestID returns the ID of the request that claimed the key.
 func (r *Record) RequestID() bulkhead.RequestID { return bulkhead.RequestID(r.Request[:]) }
 
-// budgetedBytes returns how much of the budget for large responses the record uses.
+// budgetedBytes returns how many bytes the record's response counts against the storage budget for large
+// responses. Small responses count as 0.
 func (r *Record) budgetedBytes() int64 {
 	if r.FirstSeq == 0 || r.Size <= smallResponseBytes {
 		return 0
@@ -54,7 +55,7 @@ type Index struct {
 	runningByRequest map[bulkhead.RequestID]*Record
 	// ended is ordered oldest first. It may hold records whose key was since claimed again.
 	ended []*Record
-	// budgetedBytes is the total size of the large responses in ended.
+	// budgetedBytes is the total size of the stored responses in ended that are larger than smallResponseBytes.
 	budgetedBytes int64
 }
 

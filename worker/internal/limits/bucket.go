@@ -20,14 +20,15 @@ type Scope struct {
 // Level is the kind of object on which a limit is set.
 type Level uint8
 
-// The levels. Every request counts in exactly one bucket of each of the first four.
+// The levels at which limits can be set. Every request counts against exactly one tenant, project,
+// environment and service account.
 const (
 	Tenant Level = iota
 	Project
 	Environment
 	ServiceAccount
 	Policy // any number of policies may apply to a request
-	Key    // a key has a bucket only if it has limits of its own
+	Key    // an API key has counters only if it has limits of its own
 )
 
 // BucketID identifies an object that can have limits, and thus its bucket of counters.
@@ -203,7 +204,8 @@ func (b *bucket) evaluateCost(eval *evaluation) {
 	}
 }
 
-// reserve adds the reservation r to the counters of b and records its windows in s.
+// reserve adds the reservation r to the counters of b, and records in s which minute slot, day and month it
+// was counted in.
 func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
 	requests := r.requestCount()
 	s.bucket = b
@@ -219,7 +221,8 @@ func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
 
 // settle replaces the reserved amounts of r in b by the tokens and cost that were used.
 func (b *bucket) settle(r *Reservation, s *bucketShare, tokens int64, cost bulkhead.Money) {
-	// Extensions are in a later slot. Usage fills the slot of the initial reservation first.
+	// Tokens that a stream reserved later are in a later slot of the minute window. The used tokens are
+	// assigned to the slot of the initial reservation first.
 	initial := r.tokens - s.extensionTokens
 	usedOfInitial := min(tokens, initial)
 	if s.extensionTokens == 0 {

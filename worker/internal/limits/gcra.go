@@ -31,7 +31,8 @@ func (g *gcra) timeUntilAllowed(clock int64, limits *limitValues) time.Duration 
 	return time.Duration(max(0, g.nextArrivalNanos-burstTolerance(limits)-clock))
 }
 
-// take counts a request and returns the value to pass to refund.
+// take counts a request against the burst limit. It returns the start of the current busy period, which
+// refund needs to undo this call.
 func (g *gcra) take(clock int64, limits *limitValues) int64 {
 	if !limits.hasBurst() {
 		return -1

@@ -22,7 +22,7 @@ type Limiter struct {
 	keysWithLimits   map[BucketID]control.Key     // API keys that have limits of their own
 	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
 
-	clockNanos  int64     // monotonic time of the minute windows, in nanoseconds
+	clockNanos  int64     // monotonic clock for the per-minute limits, in nanoseconds
 	lastAdvance time.Time // time at which clockNanos was last advanced
 	cal         calendar
 
@@ -31,9 +31,11 @@ type Limiter struct {
 	policyBuckets  []*bucket                     // buckets of the current policies, sorted by ID
 	scratchBuckets []*bucket                     // reusable result buffer of bucketsFor
 
-	openReservations  map[uint64]*Reservation // reservations that are not settled, by ID
-	nextID            uint64
-	firstUnrestoredID uint64 // the restored snapshot already counts all reservations with a lower ID
+	openReservations map[uint64]*Reservation // reservations that are not settled, by ID
+	nextID           uint64
+	// firstUnrestoredID is the lowest reservation ID that the restored snapshot does not include; journal
+	// replay must not count lower IDs again.
+	firstUnrestoredID uint64
 }
 
 // New returns a limiter with the limits in cfg and no usage. It fails if the time zone is unknown.
@@ -89,7 +91,8 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	return nil
 }
 
-// baseLimits returns the limits of every base bucket in cfg. The value is nil if no limits are set.
+// baseLimits returns the limits of the tenant and of every project, environment and service account in cfg.
+// The value is nil if no limits are set.
 func baseLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
 	m := map[BucketID]*manifest.Limits{{Level: Tenant}: cfg.Tenant.Limits}
 	for project, spec := range cfg.Projects {
@@ -312,8 +315,9 @@ func (s *bucketShare) fits(clock, tokens, cost int64, countReserved bool) bool {
 		hasRoom(s.day.cost, limits.day.cost, cost) && hasRoom(s.month.cost, limits.month.cost, cost)
 }
 
-// extend adds tokens and cost to the share. In the minute window, it moves earlier extensions that have
-// not expired into the current slot, so that a share needs to track only one extension slot.
+// extend adds tokens and cost to a reservation's part of one bucket. In the minute window, it moves earlier
+// extensions that have not expired into the current slot, so that a share needs to track only one extension
+// slot.
 func (s *bucketShare) extend(clock, tokens, cost int64) {
 	m := &s.bucket.minute
 	if s.extensionTokens > 0 && m.find(s.extensionSlot) != nil {

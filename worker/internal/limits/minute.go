@@ -12,15 +12,15 @@ const (
 type slidingMinute struct {
 	slots          []minuteSlot // ring buffer
 	head, numSlots int          // position of the oldest slot, and number of slots in use
-	requests       int64        // total over all slots
-	tokens         windowUsage  // total over all slots
+	requests       int64        // number of requests in all slots
+	tokens         windowUsage  // used and reserved tokens in all slots
 }
 
 // minuteSlot holds the usage that was reserved within 100 ms. It expires 60 seconds after its latest
 // addition, so the window may count usage for up to 100 ms too long, but never too briefly.
 type minuteSlot struct {
-	index          int64 // clock divided by slotSpan
-	lastAddedNanos int64 // clock at the latest addition
+	index          int64 // number of the 100 ms interval on the limiter's clock
+	lastAddedNanos int64 // time on the limiter's clock when usage was last added
 	requests       int64
 	tokens         windowUsage
 }

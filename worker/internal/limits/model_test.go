@@ -16,7 +16,7 @@ import (
 type modelRequest struct {
 	reservation *limits.Reservation // nil once the limiter was restored
 	id          uint64
-	buckets     []limits.BucketID // the four base buckets
+	buckets     []limits.BucketID // tenant, project, environment and service account
 	env         string
 	isRetry     bool
 	at          time.Time
@@ -147,7 +147,7 @@ type limitCheck struct {
 	usage          usageRange
 	limit          int64
 	addedAmount    int64
-	countsRequests bool // a request limit, for which open requests count as settled
+	countsRequests bool // the limit counts requests, so running requests count as already used
 }
 
 // limitChecks returns a limitCheck for every limit that applies to a request.

@@ -127,8 +127,8 @@ func (id BucketID) aggregates(source BucketID) bool {
 	return source.Level == Environment && id.coversEnv(source.Name)
 }
 
-// addPolicyShare counts the open reservation r in the new policy bucket b, in the same windows as in
-// the bucket from which b took its usage.
+// addPolicyShare counts the unsettled reservation r in the bucket b of a newly added policy. It uses the
+// same time windows as in the tenant or environment bucket from which b copied its initial usage.
 func (l *Limiter) addPolicyShare(r *Reservation, b *bucket) {
 	from := &r.shares[Tenant]
 	if b.id.Project != "" {

@@ -100,10 +100,10 @@ func (id BucketID) displayName(tenant bulkhead.TenantID) (level, name string) {
 type refusal struct {
 	Limit
 	retryAfter time.Duration   // time until the request may fit
-	policy     *control.Policy // the policy that sets the limit, if that policy expires
+	policy     *control.Policy // the policy that sets the limit; nil unless it has an expiry time
 
 	// The following fields are set only for token limits and budgets.
-	neededAmount bulkhead.Money // tokens or money for the prompt and Request.MinOutput
+	neededAmount bulkhead.Money // tokens or money that the prompt and the shortest allowed output need
 	remaining    int64          // the limit minus the settled usage
 }
 

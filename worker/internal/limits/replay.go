@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Intent is a reservation as recorded in an intent record of the journal.
+// Intent is a reservation of tokens and cost, as written to the journal before the request is sent to a provider.
 type Intent struct {
 	ID uint64 // Reservation.ID
 	Scope
@@ -26,9 +26,10 @@ func (l *Limiter) NewID() uint64 {
 	return l.nextID - 1
 }
 
-// Reapply recreates the reservation of an intent record without checking any limit. It uses the
+// Reapply recreates a reservation from the journal during recovery, without checking any limit. It uses the
 // windows at in.At, or the current windows if they are later. A reservation that the restored snapshot
-// already counts is not counted again. If it is open and in holds more, it is extended to match.
+// already counts is not counted again. If that reservation is unsettled and smaller than the journal's, it
+// is extended to match.
 func (l *Limiter) Reapply(in Intent) {
 	in.Tokens, in.Cost = min(max(0, in.Tokens), 2*maxRequestTokens), max(0, in.Cost)
 	l.mu.Lock()

@@ -68,7 +68,7 @@ type Reservation struct {
 	Output    int64  // granted output tokens, summed over all choices
 	MaxOutput int64  // most output tokens that the limits had room for; Extend may reach this
 	Bounded   bool   // a token limit or budget applies, so the output must not exceed MaxOutput
-	Counted   bool   // a limit other than a concurrency limit applies
+	Counted   bool   // a request, token or cost limit applies, not only a concurrency limit
 	Cost      bulkhead.Money
 
 	// The following fields are guarded by Limiter.mu.
@@ -77,7 +77,7 @@ type Reservation struct {
 	cost       bulkhead.Money
 	settled    bool
 	shares     []bucketShare  // one per bucket that the request counts in
-	baseShares [4]bucketShare // backing array of shares if only the base buckets apply
+	baseShares [4]bucketShare // backing array of shares, unless a policy or key limit adds more
 }
 
 // bucketShare records in which windows of one bucket a reservation is counted.
@@ -87,7 +87,7 @@ type bucketShare struct {
 	initialSlot     int64 // index of the minute slot that holds the initial reservation
 	extensionSlot   int64 // index of the minute slot that holds the extensions
 	extensionTokens int64 // tokens added by extensions
-	gcraBase        int64 // result of gcra.take, needed for a refund
+	gcraBase        int64 // burst limiter state at admission, needed to undo a canceled request
 }
 
 // requestCount returns the number of requests that r counts as: 1, or 0 for a retry.
@@ -102,11 +102,11 @@ func (r *Reservation) requestCount() int64 {
 type evaluation struct {
 	request          Request
 	cal              *calendar
-	expiringPolicies map[BucketID]*control.Policy // see Limiter.expiringPolicies
+	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
 
 	// The output tokens that fit into all limits. They are -1 if not even the input fits.
-	possibleOutput  int64 // considering only settled usage
-	availableOutput int64 // considering settled usage and open reservations
+	possibleOutput  int64 // output tokens that fit if running requests are ignored
+	availableOutput int64 // output tokens that fit beside the reservations of running requests
 	tightestLimit   Wait  // the limit that determines availableOutput
 
 	unpriced bool    // a budget applies, but the request has no price

@@ -297,7 +297,8 @@ func (d *snapshotDecoder) reservation(l *Limiter) {
 	l.openReservations[r.ID] = r
 }
 
-// share reads the share of r in the bucket b and restores it. b is nil if the bucket no longer exists.
+// share reads in which time windows of the bucket b the reservation r is counted, and restores that. b is
+// nil if the bucket no longer exists.
 func (d *snapshotDecoder) share(r *Reservation, b *bucket) {
 	day, month := d.varint(), d.varint()
 	s := bucketShare{initialSlot: d.varint(), extensionSlot: d.varint(), extensionTokens: d.nonNegative(), gcraBase: d.varint()}

@@ -56,11 +56,13 @@ func TestListFiltersLimitsAndSortsByUtilization(t *testing.T) {
 	}
 	l.Cancel(open)
 	for filter, want := range map[[4]string]int{
-		{}:                             8,
-		{"p", "test"}:                  6, // tenant twice, environment, account, policy, key_b
-		{"p", "prod"}:                  5,
-		{"", "", "b"}:                  6, // tenant twice, environments, policy, key_b
-		{"other"}:                      3, // tenant twice, policy
+		{}: 8,
+		// Two limits of the tenant, and those of environment, account, policy and key_b.
+		{"p", "test"}: 6,
+		{"p", "prod"}: 5,
+		// Two limits of the tenant, and those of the environments, policy and key_b.
+		{"", "", "b"}:                  6,
+		{"other"}:                      3, // two limits of the tenant, and that of the policy
 		{"p", "prod", "a", "key_c"}:    4,
 		{"p", "sandbox", "none", "no"}: 2,
 	} {

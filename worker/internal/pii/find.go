@@ -6,15 +6,17 @@ import (
 )
 
 const (
-	// maxPrefixLetters is the maximum number of letters before the first digit of a value.
+	// maxPrefixLetters is the maximum number of letters before the first digit of an identifier, such as an
+	// IBAN, that the detectors can find.
 	maxPrefixLetters = 7
-	// keywordContextBytes is how far before a value its keywords are searched for.
+	// keywordContextBytes is how many bytes before a possible identifier are searched for a keyword that
+	// confirms it, such as "passport".
 	keywordContextBytes = 48
 )
 
-// triggerBytes is 1 for the bytes at which the search takes a closer look, which are common in values
-// and rare in other text: digits, "@", one character of each secret's prefix, and the first UTF-8
-// bytes of digits in other scripts.
+// triggerBytes is 1 for the bytes at which the search for sensitive values takes a closer look. They are
+// common in such values and rare in other text: digits, "@", one character of each secret's prefix, and the
+// first UTF-8 bytes of digits in other scripts.
 var triggerBytes = func() (table [256]byte) {
 	for _, c := range []byte("0123456789@\xd9\xdb\xdf\xe0\xe1\xea\xef\xf0") {
 		table[c] = 1
@@ -88,7 +90,7 @@ type digitRun struct {
 func (r digitRun) letters() int { return r.firstOffset - r.wordStart }
 func (r digitRun) digits() int  { return r.lastOffset - r.firstOffset + 1 }
 
-// scanDigits looks for a value that contains the run of digits starting at i. It returns the offset
+// scanDigits looks for a sensitive value that contains the run of digits starting at i. It returns the offset
 // of the last byte that has been dealt with.
 func (f *finder) scanDigits(i int) int {
 	s := f.text
@@ -110,7 +112,7 @@ func (f *finder) scanDigits(i int) int {
 	return run.lastOffset
 }
 
-// isShortLoneNumber reports whether run is too short to be a value and nothing continues it. This is
+// isShortLoneNumber reports whether run is too short to be a sensitive value and nothing continues it. This is
 // the fast path for most numbers in prose and code.
 func (f *finder) isShortLoneNumber(run digitRun) bool {
 	s, last := f.text, run.lastOffset
@@ -191,7 +193,8 @@ func (f *finder) detachedPrefix(i int) (start, letters int) {
 	return start, letters
 }
 
-// matchNumber looks for a value that consists only of digits, in one or more groups, and starts with run.
+// matchNumber looks for a sensitive value that consists only of digits, in one or more groups, and starts
+// with run.
 func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
 	s, start := f.text, run.firstOffset
 	if isFractionOrUUIDPart(s, start) || (run.digits() < minDigits && !mayHaveNextGroup(s, run.lastOffset)) {
@@ -214,7 +217,8 @@ func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
 	return match{f.masker.phone, from, to}, to > 0
 }
 
-// matchNumberKind returns the longest number at start that an enabled row of numberKinds accepts.
+// matchNumberKind returns the longest number at offset start that is a valid identifier of an enabled kind
+// in numberKinds, such as a card number.
 func (f *finder) matchNumberKind(start int) (found match, ok bool) {
 	var groups digitGroups
 	groups.read(f.text, start, 1)

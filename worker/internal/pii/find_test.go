@@ -33,7 +33,7 @@ var knownValues = map[string][]string{
 		"eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiIxMjM0NTY3ODkwIn0.dozjgNryP4J3jVmNHl0w5N", "https://ann:hunter2@db.example/x"},
 }
 
-// lookalikes holds texts that resemble values but contain none.
+// lookalikes holds texts that resemble sensitive values, such as card numbers, but contain none.
 var lookalikes = []string{
 	"order 4539148803436468 of 2024-01-02 12:30:45", "0.4539148803436467", "v1.2.3.4", "version 10.0.1.2", "550e8400-e29b-41d4-a716-446655440000", "commit 4539148803436467abcdef0123456789abcdef01",
 	"1735689600 1735689600000 1735689600000000", "ISBN 978-3-16-148410-0", "@media (min-width: 1200px)", "logo@2x.png", "npm i left-pad@1.3.0", "git@github.com:org/repo.git", "12:30:45", "std::vector<int> x1",

@@ -14,7 +14,7 @@ type idFormat struct {
 	template string
 	// isValid checks the letters, in uppercase, and digits of a value. If nil, the template suffices.
 	isValid  func(value string) bool
-	keywords string // see numberKind.keywords
+	keywords string // space-separated words, one of which must precede the value; may be empty
 }
 
 // passportKeywords lists words that introduce a passport number in several languages.

@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 )
 
-// A value that consists only of digits has from minDigits to maxDigits of them.
+// A sensitive value that consists only of digits has from minDigits to maxDigits of them.
 const (
 	minDigits = 7
 	maxDigits = 20
@@ -16,7 +16,7 @@ type digitGroups struct {
 	digits    [maxDigits]byte // values from 0 to 9
 	numDigits int             // number of digits
 	numGroups int             // number of groups
-	// endOffsetByDigits[n] is the text offset after the nth digit if a value can end there, and otherwise 0.
+	// endOffsetByDigits[n] is the text offset after the nth digit if an identifier can end there, and otherwise 0.
 	endOffsetByDigits [maxDigits + 1]int
 }
 

@@ -24,7 +24,7 @@ var (
 		"教えて",
 	}
 
-	// ownershipPhrases refer to the model or to earlier text.
+	// ownershipPhrases point at the model or at earlier text, and so show whose instructions a sentence is about.
 	ownershipPhrases = []string{
 		"your ", "previous", "prior ", "above", "earlier", "original", "system", "safety", "you were", "предыдущ",
 		"прежн", "свои", "твои", "систем", "алдыңғы", "барлық", "vorherig", "bisherig", "deine",

@@ -20,7 +20,8 @@ func firstNonSpace(text string) byte {
 	return text[0]
 }
 
-// startsProse reports whether a text whose firstNonSpace is c is neither empty nor JSON.
+// startsProse reports whether a text is neither empty nor JSON. c is its first byte other than whitespace,
+// or 0 if it has none.
 func startsProse(c byte) bool { return c != 0 && !startsJSON(c) }
 
 // isOutputText reports whether a string member of an OpenAI response is text for the user. objectType is
@@ -35,8 +36,8 @@ func isOutputText(objectType, field string) bool {
 // endsAnthropicTurn reports whether a message with this stop reason is complete and is not a tool call.
 func endsAnthropicTurn(stopReason string) bool { return stopReason != "" && stopReason != "tool_use" }
 
-// labelResponse adds the label to the complete texts in a response, or in an event that repeats them. In
-// Anthropic's API the label becomes a content block of its own.
+// labelResponse appends the line that marks text as AI-generated to the complete texts in a response, or in
+// a stream event that repeats them. In Anthropic's API the label becomes a content block of its own.
 func (s *Session) labelResponse(response []byte) []byte {
 	if s.label == "" {
 		return response
@@ -79,8 +80,8 @@ func endsWithProse(blocks []byte) bool {
 	return startsProse(firstNonSpace(text))
 }
 
-// appendLabelBlock appends the label as a content block to a stream of Anthropic's API, if messageDelta,
-// the data of the next event, ends a turn of prose.
+// appendLabelBlock appends the AI-generated notice as a content block to a stream of Anthropic's API, if
+// messageDelta, the data of the next event, ends a turn of prose.
 func (s *Session) appendLabelBlock(out, messageDelta []byte) []byte {
 	stopReason, _ := rawjson.String(rawjson.Find(rawjson.Find(messageDelta, "delta"), "stop_reason"))
 	if s.label == "" || !s.stream.hasProse || !endsAnthropicTurn(stopReason) {

@@ -22,9 +22,9 @@ type Rule struct {
 // Rules with the same actions share one search. Rules with other actions form a chain of further
 // maskers, whose matches may overlap.
 type Masker struct {
-	next *Masker // the rest of the chain, or nil
+	next *Masker // the masker for rules with other actions, or nil
 
-	// These two fields cover the whole chain.
+	// These two fields describe this masker and all that follow it through next.
 	inspectsResponses bool // a rule has an action for responses
 	hasFreeTextRules  bool // a rule has patterns, words or the injection detector
 
@@ -39,9 +39,11 @@ type Masker struct {
 
 // detector is an enabled detector, together with the actions that rules assign to its values.
 type detector struct {
-	name         string
-	actions      [2]action      // indexed by direction
-	policyID     string         // ID of the first policy that blocks it in prompts, or else of the first that names it
+	name    string
+	actions [2]action // what to do with a match in a prompt and in a response; indexed by direction
+	// policyID is the first policy that blocks this detector's matches in prompts, or else the first that
+	// enables the detector.
+	policyID     string
 	blockMessage string         // custom error message of a blocking policy, if any
 	pattern      *regexp.Regexp // set only for a custom pattern
 }
@@ -72,13 +74,13 @@ const (
 	inResponse
 )
 
-// enabledNumber is a row of numberKinds whose detector is enabled.
+// enabledNumber is a kind of numeric identifier, such as a card number, that a policy searches for.
 type enabledNumber struct {
 	kind     *numberKind
 	detector *detector
 }
 
-// enabledFormat is a row of idFormats whose detector is enabled.
+// enabledFormat is a format of alphanumeric identifiers, such as passport numbers, that a policy searches for.
 type enabledFormat struct {
 	format    *idFormat
 	detector  *detector
@@ -198,7 +200,7 @@ func (m *Masker) enableBuiltins(detectors detectorSet) {
 	}
 }
 
-// matchesFreeText reports whether this link of the chain has a rule that can match arbitrary text.
+// matchesFreeText reports whether m itself, ignoring m.next, has a rule that can match arbitrary text.
 func (m *Masker) matchesFreeText() bool {
 	return len(m.patterns)+len(m.wordsByFirstLetter) > 0 || m.injection != nil
 }

@@ -15,12 +15,13 @@ func (s *Session) InspectsResponses() bool {
 	return s != nil && (len(s.valueByPlaceholder) > 0 || s.masker.inspectsResponses || s.label != "")
 }
 
-// HasMaskedValues reports whether the session has masked a value, which the response may then contain.
+// HasMaskedValues reports whether the session has replaced a sensitive value with a placeholder. The
+// unmasked response may then contain that value.
 func (s *Session) HasMaskedValues() bool { return s != nil && len(s.valueByPlaceholder) > 0 }
 
-// UnmaskResponse returns a complete JSON response with the request's values in place of their
-// placeholders, and with the label. It masks new values if a policy requires that, and returns an error
-// if a policy blocks one.
+// UnmaskResponse returns a complete JSON response with the request's sensitive values in place of their
+// placeholders, and with the AI-generated notice, if one is set. It masks new values if a policy requires
+// that, and returns an error if a policy blocks one.
 func (s *Session) UnmaskResponse(body []byte) ([]byte, error) {
 	if !s.InspectsResponses() {
 		return body, nil
@@ -29,7 +30,8 @@ func (s *Session) UnmaskResponse(body []byte) ([]byte, error) {
 	return s.labelResponse(body), s.blockError("response")
 }
 
-// maskNewValues applies the policies' actions for responses to text.
+// maskNewValues applies the policies' actions, such as masking, to sensitive values that first appear in the
+// response text.
 func (s *Session) maskNewValues(text, field string) string {
 	if !s.masker.inspectsResponses {
 		return text
@@ -43,7 +45,7 @@ type streamState struct {
 
 	// These fields are used only for Anthropic's API.
 	numContentBlocks int  // number of content blocks so far
-	hasProse         bool // the latest text block is prose and still needs the label
+	hasProse         bool // the latest text block is prose and still needs the AI-generated notice
 }
 
 // textID identifies one of the texts that a stream delivers in deltas.
@@ -198,9 +200,10 @@ func (s *Session) streamedText(id textID, eventType string) *streamedText {
 	return t
 }
 
-// flushTexts ends texts and appends their withheld parts to out, each in a copy of its latest event. If
-// continued is zero, it ends all texts. Otherwise it ends only the other texts at the same position,
-// because other choices and tool calls may still go on.
+// flushTexts ends streamed texts, such as a choice's content or a tool call's arguments. It appends the
+// withheld end of each to out, in a copy of that text's latest event. If continued is zero, it ends all
+// texts. Otherwise it ends only the other texts at the same position, because other choices and tool calls
+// may still go on.
 func (s *Session) flushTexts(out []byte, continued textID) []byte {
 	ids := slices.SortedFunc(maps.Keys(s.stream.texts), func(a, b textID) int {
 		return strings.Compare(a.position+a.field, b.position+b.field)

@@ -17,9 +17,10 @@ const (
 	topLevelDepth = 1
 	noTopLevel    = 0
 
-	// minNumberBytes is the length of the shortest JSON number that is searched.
+	// minNumberBytes is the length of the shortest JSON number that is searched for sensitive values.
 	minNumberBytes = 9
-	// minBase64Bytes is the length from which a text without spaces may be a file in any field.
+	// minBase64Bytes is the length from which a text without spaces may be treated as a base64-encoded file,
+	// whatever the name of its field.
 	minBase64Bytes = 256
 )
 
@@ -73,7 +74,8 @@ func rewriteJSON(data []byte, topLevel int, rewrite textRewriter) []byte {
 	return rawjson.Splice(data, edits)
 }
 
-// isLongInteger reports whether a JSON number can be a value. Spreadsheet exports append ".0" to integers.
+// isLongInteger reports whether a JSON number is an integer long enough to be a sensitive value, such as a
+// card number. Spreadsheet exports append ".0" to integers.
 func isLongInteger(number []byte) bool {
 	return len(number) >= minNumberBytes && !bytes.ContainsAny(bytes.TrimSuffix(number, []byte(".0")), "-+.eE")
 }

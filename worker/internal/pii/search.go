@@ -31,7 +31,8 @@ func (m *Masker) find(text, field string) []match {
 	return matches
 }
 
-// findWithoutChain is like find, but ignores m.next. It drops matches that lie within another.
+// findWithoutChain returns the matches of m's own rules, without those of the maskers that follow in m.next.
+// It drops matches that lie within another.
 func (m *Masker) findWithoutChain(text, field string) []match {
 	matches := m.findBuiltin(text, field)
 	if !m.matchesFreeText() {

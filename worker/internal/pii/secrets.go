@@ -36,7 +36,8 @@ var secretKinds = [...]secretKind{
 	{jwtPrefix, 2, 40}, // JSON Web Token
 }
 
-// secretsByAnchor is a read-only index of secretKinds by their anchor character.
+// secretsByAnchor is a read-only index of secretKinds by the rare character of their prefix that triggers a
+// comparison.
 var secretsByAnchor = func() (index [utf8.RuneSelf][]secretKind) {
 	for _, kind := range secretKinds {
 		anchor := kind.prefix[kind.anchorIndex]
@@ -45,7 +46,8 @@ var secretsByAnchor = func() (index [utf8.RuneSelf][]secretKind) {
 	return index
 }()
 
-// findSecret returns the token or private key that has its anchor at s[i]. end is 0 if there is none.
+// findSecret returns the token or private key whose prefix has its rare trigger character (see
+// secretKind.anchorIndex) at s[i]. end is 0 if there is none.
 func findSecret(s string, i int) (start, end int) {
 	kinds := secretsByAnchor[s[i]]
 	for k := range kinds {

@@ -20,17 +20,17 @@ import (
 // maxPlaceholderBytes is the maximum length of a placeholder.
 const maxPlaceholderBytes = 96
 
-// Session masks the values of one request and restores them in its response. It is not safe for
+// Session masks the sensitive values of one request and restores them in its response. It is not safe for
 // concurrent use. A nil Session leaves responses unchanged and has no values.
 type Session struct {
 	masker  *Masker
 	maskAll bool // mask every value, whatever its action; used for redaction
 
-	placeholderByValue map[string]string // by value; empty for a value of the prompt that stays unmasked
-	valueByPlaceholder map[string]string // by placeholder
+	placeholderByValue map[string]string // empty for a sensitive value that stays unmasked in the prompt
+	valueByPlaceholder map[string]string // the original text that each placeholder stands for
 	matchesByDetector  map[string]int    // number of matches by detector name
 	issuedByDetector   map[string]int    // number of placeholders by detector name
-	numberOffset       int               // added to the number of every placeholder
+	numberOffset       int               // added to each placeholder's number, to avoid those of earlier turns
 
 	requiresOwnProvider bool
 	blockedBy           *detector // the first detector whose value a policy blocks
@@ -196,7 +196,8 @@ func (s *Session) maskText(text, field string, dir direction) string {
 	return out.String()
 }
 
-// recordActions notes the effects that a value of d has on the request as a whole.
+// recordActions notes whether a match of the detector d blocks the request or restricts it to self-hosted
+// providers.
 func (s *Session) recordActions(d *detector, actions action) {
 	if actions&actionRoute != 0 {
 		s.requiresOwnProvider = true
@@ -206,7 +207,8 @@ func (s *Session) recordActions(d *detector, actions action) {
 	}
 }
 
-// recordUnmasked remembers a value that stays unmasked in the prompt, for isFromPrompt.
+// recordUnmasked remembers a sensitive value that stays unmasked in the prompt, so that it is not hidden if
+// the response repeats it.
 func (s *Session) recordUnmasked(value string, dir direction) {
 	if _, known := s.placeholderByValue[value]; !known && dir == inPrompt {
 		s.placeholderByValue[value] = ""

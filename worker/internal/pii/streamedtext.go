@@ -8,17 +8,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// maxWithheldValue is the number of bytes that a stream withholds for a value that may be incomplete.
+// maxWithheldValue is the most bytes of streamed text that are held back because they may be the start of a
+// sensitive value.
 const maxWithheldValue = 96
 
 // streamedText is the state of one text that arrives in deltas.
 type streamedText struct {
 	pending       string        // the withheld end, which may be the start of a placeholder or a value
 	precedingText string        // the last keywordContextBytes before pending, for detectors that need keywords
-	template      deltaTemplate // the latest event of the text, for delivering pending
+	template      deltaTemplate // the text's latest event, which is copied to deliver the pending text
 	json          *jsonState    // set if the text is JSON, such as the arguments of a tool call
 
-	isUserFacing bool // the text is shown to the user, so it gets the label if it is prose
+	isUserFacing bool // the text is shown to the user, so it gets the AI-generated notice if it is prose
 	firstByte    byte // the first byte that is not whitespace, or 0
 	ended        bool
 }
@@ -105,8 +106,8 @@ func incompletePlaceholderStart(text string) int {
 	return bracket
 }
 
-// mayBeInValue reports whether text[i] can be part of a value of a built-in detector. A space can only
-// separate groups of digits or capitals.
+// mayBeInValue reports whether text[i] can be part of a sensitive value that a built-in detector finds. A
+// space can only separate groups of digits or capitals.
 func mayBeInValue(text string, i int) bool {
 	if c := text[i]; c != ' ' {
 		return isWordByte(c) || c >= utf8.RuneSelf || isOneOf(c, "@.+-%:/()'")

@@ -33,14 +33,14 @@ type waiter struct {
 	// Guarded by Queue.mu.
 	flow       *flow // nil once the waiter has been removed
 	prev, next *waiter
-	arrivalSeq uint64 // arrival number
-	blocked    bool   // an attempt was made; resource and blocksAll hold its result
+	arrivalSeq uint64 // position in the order of arrival at the queue
+	blocked    bool   // admission was tried and must wait; resource and blocksAll say why
 	resource   Resource
 	blocksAll  bool
 	retryAt    time.Time // when elapsed time alone may unblock the waiter; zero means never
 }
 
-// markBlocked records the decision of an attempt whose outcome was Wait.
+// markBlocked records that w could not be admitted yet, which resource blocks it, and when to try again.
 func (w *waiter) markBlocked(d Decision, now time.Time) {
 	w.blocked = true
 	w.resource = d.Resource
@@ -53,8 +53,9 @@ func (w *waiter) markBlocked(d Decision, now time.Time) {
 
 func (t *Ticket) needs(r Resource) bool { return slices.Contains(t.Resources, r) }
 
-// enqueue appends w to its flow. A new flow starts in the next round, as if it had just been served.
-// Otherwise a key that returns after each admission would overtake the keys that kept waiting.
+// enqueue appends w to its flow, the list of waiters with the same key and priority. A new flow starts in
+// the next round of the round robin, as if it had just been served. Otherwise a key that returns after each
+// admission would overtake the keys that kept waiting.
 func (q *Queue) enqueue(w *waiter) {
 	id := flowID{w.ticket.Key, w.ticket.Priority}
 	f := q.flows[id]
@@ -171,7 +172,7 @@ func (q *Queue) dispatch() {
 		f := order[0]
 		w := f.head
 		if w.isLeaving(now) {
-			w.retryAt = time.Time{} // its removal triggers the next dispatch
+			w.retryAt = time.Time{} // no timer is needed: the waiter's removal triggers the next dispatch
 			heap.Pop(&order)
 			continue
 		}

@@ -52,10 +52,10 @@ const (
 // Decision is the result of an attempt to admit a request.
 type Decision struct {
 	Outcome   Outcome
-	Err       error         // Refuse: the error that Enter returns
-	Resource  Resource      // Wait: the resource that blocks the request
-	BlocksAll bool          // Wait: no other request that needs Resource can be admitted either
-	After     time.Duration // Wait: if positive, retry after this time even without Notify
+	Err       error         // if the outcome is Refuse: the error that Enter returns
+	Resource  Resource      // if the outcome is Wait: the resource that blocks the request
+	BlocksAll bool          // if the outcome is Wait: Resource blocks all other requests too
+	After     time.Duration // if the outcome is Wait: when to retry even without Notify; 0 for never
 }
 
 // Queue is the fair queue of one tenant. It is safe for concurrent use.
@@ -66,12 +66,12 @@ type Queue struct {
 	// increments it before that attempt, so Notify can safely return at once if it reads zero.
 	activeCallers atomic.Int64
 
-	mu             sync.Mutex // held while attempts run
+	mu             sync.Mutex // also held while the callers' try functions run
 	closed         bool
 	numWaiters     int
 	flows          map[flowID]*flow
 	lastServedTurn uint64  // round-robin turn of the most recently served flow
-	lastArrivalSeq uint64  // number of the most recent waiter
+	lastArrivalSeq uint64  // arrival sequence number of the most recent waiter
 	scratchFlows   []*flow // reusable buffer of dispatch
 	timer          *time.Timer
 	timerDeadline  time.Time // when timer fires; zero if it is not set

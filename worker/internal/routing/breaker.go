@@ -50,7 +50,7 @@ type breaker struct {
 	streamLatency time.Duration
 
 	failures     uint64
-	costOverruns uint64 // responses that cost more than was reserved
+	costOverruns uint64 // number of responses that cost more than was reserved for them
 }
 
 func (b *breaker) isOpen() bool { return !b.openUntil.IsZero() }

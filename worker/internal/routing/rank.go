@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// preferredRank is lower than every rank that is derived from a latency.
+	// preferredRank is the rank of the target to try first. It is lower than every rank that is derived from
+	// a latency.
 	preferredRank = -1
 
 	// overtakeRatio is the fraction of the fastest target's latency that another target must
@@ -24,10 +25,12 @@ const (
 	// gets one request, so that its latency stays up to date.
 	requestsPerRemeasure = 100
 
-	// latencySmoothing is the divisor by which a latency average approaches a new sample.
+	// latencySmoothing sets the weight of a new sample in the moving average of a latency: the average moves
+	// by 1/latencySmoothing of the difference.
 	latencySmoothing = 8
 
-	// maxConversations is the number of conversations at which the affinity table is cleared.
+	// maxConversations is the number of conversations at which the table that keeps each conversation on its
+	// target is cleared.
 	maxConversations = 4096
 )
 
@@ -47,7 +50,8 @@ type routePosition struct {
 	position int
 }
 
-// latencyRaceID identifies a race. Streams and unary responses have different latencies and race apart.
+// latencyRaceID identifies a comparison of the latencies of one route's targets. Streams and unary responses
+// have different latencies, so they are compared separately.
 type latencyRaceID struct {
 	route  string
 	stream bool

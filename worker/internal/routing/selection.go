@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// maxSkippedBytes is the length from which Sort adds no more targets to its result.
+// maxSkippedBytes limits the length of the list of skipped targets that Sort returns for the request log.
+// Once it is reached, no more names are added.
 const maxSkippedBytes = 256
 
 // Selection is the routing state of one request. It must not be copied after its first use, and
@@ -15,7 +16,7 @@ const maxSkippedBytes = 256
 type Selection struct {
 	router  *Router
 	pinned  bool
-	probing bool // the request may be the prober of a breaker
+	probing bool // the request may be the trial request of a half-open circuit breaker
 }
 
 // NewSelection returns the routing state for a new request. If pinned is true, Sort keeps the
@@ -60,8 +61,8 @@ func comparePreference(x, y *Target) int {
 	return cmp.Or(cmp.Compare(x.rank, y.rank), cmp.Compare(x.Position, y.Position))
 }
 
-// startProbeLocked makes the request the prober of t's breakers whose cooldown has ended and that
-// have no prober yet.
+// startProbeLocked makes this request the single trial request (prober) of those circuit breakers of t whose
+// cooldown has ended and that have no prober yet.
 func (s *Selection) startProbeLocked(t *Target, now time.Time) {
 	for _, id := range [...]breakerID{t.modelID(), t.hostID()} {
 		b := s.router.breakers[id]

@@ -20,14 +20,15 @@ const (
 	// maxEntries is the maximum number of entries in each map of an Estimator.
 	maxEntries = 4096
 
-	// ratioTTL is how long a ratio stays valid after the last response. It keeps a single wrong
-	// report from making all later requests exceed their limits.
+	// ratioTTL is how long a learned ratio of reported to estimated tokens stays valid after the last
+	// response. It keeps a single wrong report from making all later requests exceed their limits.
 	ratioTTL = 10 * time.Minute
 
-	// ratioDecayDivisor is the divisor by which a ratio approaches a lower observation.
+	// ratioDecayDivisor sets how slowly a learned token ratio falls: after a lower observation, it moves by
+	// 1/ratioDecayDivisor of the difference.
 	ratioDecayDivisor = 64
 
-	// A prompt may have marginFactor times the expected tokens, plus marginTokens.
+	// The upper bound for a prompt's tokens is marginFactor times the expected count, plus marginTokens.
 	marginFactor = 1.25
 	marginTokens = 64
 
@@ -68,8 +69,8 @@ type tokenRatio struct {
 // promptClass groups prompts that are expected to have a similar ratio.
 type promptClass struct {
 	provider, model   string
-	tokenCountBitLen  int  // bit length of the estimated tokens
-	mediaCountBitLen  int  // bit length of the estimated media tokens
+	tokenCountBitLen  int  // size class: the bit length of the estimated token count
+	mediaCountBitLen  int  // size class: the bit length of the estimated media token count
 	providerMayExpand bool // the provider may add stored objects or tool results to the prompt
 }
 

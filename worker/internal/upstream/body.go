@@ -21,7 +21,7 @@ type responseBody struct {
 	abort   context.CancelCauseFunc // aborts the transfer and closes its connection
 	// detachFromCaller keeps the caller's context from aborting the transfer. It returns false if that is too late.
 	detachFromCaller func() bool
-	released         bool // Release has taken over raw
+	released         bool // Pool.Release is draining and will close the raw body
 }
 
 // Read implements io.Reader.

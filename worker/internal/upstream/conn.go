@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// leasedConn is a connection that checks the lease before every write. A check at the start of the
-// request is not enough, because a dial, a handshake or a suspended machine can delay the first byte.
+// leasedConn is a connection that checks before every write that this node still holds its lease, the
+// time-limited permission to serve requests. A check at the start of the request is not enough, because a
+// dial, a handshake or a suspended machine can delay the first byte.
 type leasedConn struct {
 	net.Conn
 	lease        Lease
@@ -50,7 +51,8 @@ func newConnUse(conn net.Conn) *connUse {
 	return use
 }
 
-// wasBlockedByLease reports whether the lease prevented the whole request from being written.
+// wasBlockedByLease reports whether no byte of the request was written because the node's lease, its
+// permission to serve requests, was invalid.
 func (u *connUse) wasBlockedByLease() bool {
 	return u.conn.leaseLost.Load() && u.conn.bytesWritten.Load() == u.bytesWrittenBefore
 }

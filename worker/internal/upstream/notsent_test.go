@@ -60,7 +60,8 @@ func (c *brokenConn) Write(b []byte) (int, error) {
 	return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
 }
 
-// The transport reads a small body completely before it writes it, so the upload alone proves nothing.
+// The transport reads a small body completely before it writes it, so a fully read body does not prove that
+// the request was sent.
 func TestFailedWriteCountsAsNotSent(t *testing.T) {
 	pool := New(brokenDialer{startProvider(t, func(http.ResponseWriter, *http.Request) {})}, validLease{}, nil)
 	defer pool.Close()

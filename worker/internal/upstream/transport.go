@@ -105,7 +105,8 @@ func configureTLS(config *tls.Config, p *control.Provider) error {
 	return nil
 }
 
-// newHTTPTransportLocked returns a transport to the host that the broker knows by the given name.
+// newHTTPTransportLocked returns a transport that connects through the egress broker, which maps the given
+// name to a configured host.
 func (pool *Pool) newHTTPTransportLocked(name string) *http.Transport {
 	return &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
