@@ -61,7 +61,7 @@ func TestBedrockStreamsAreTranslatedAndBilled(t *testing.T) {
 		{"unknown exception", opus, append(claude[:6:6], "tomorrowException", `{"message":"sk-secret"}`), "upstream_error", ""},
 	} {
 		for endpoint, text := range map[string]string{"chat/completions": `"messages":[{"role":"user","content":"hi"}]`, "messages": `"max_tokens":50,"messages":[{"role":"user","content":"hi"}]`, "responses": `"input":"hi"`} {
-			f := newFixture(t, fixtureOptions{main: bedrockStream(tc.frames...), adapters: map[string]provider.Adapter{"openai": bedrock.New()}, tenant: func(cfg *control.TenantConfig) {
+			f := newFixture(t, fixtureOptions{main: bedrockStream(tc.frames...), adapters: map[string]provider.Adapter{"openai": bedrock.New()}, editTenant: func(cfg *control.TenantConfig) {
 				withRouteChange(func(_ string, r *manifest.Route) { r.Targets[0].Model = tc.model })(cfg)
 			}})
 			resp := f.do(testRequest{endpoint: endpoint, body: `{"model":"solo","stream":true,` + text + `}`})

@@ -16,7 +16,7 @@ import (
 
 // BenchmarkRequest measures a complete 1 KB request, without sockets to the client or the provider.
 func BenchmarkRequest(b *testing.B) {
-	f := newFixture(b, fixtureOptions{tenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Adapter = "echo" }})
+	f := newFixture(b, fixtureOptions{editTenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Adapter = "echo" }})
 	body := strings.Replace(chatBody, "hi", strings.Repeat("word ", 200), 1)
 	for name, body := range map[string]string{"plain": body, "stream": strings.Replace(body, `"max_tokens"`, `"stream":true,"max_tokens"`, 1)} {
 		b.Run(name, func(b *testing.B) {
@@ -82,7 +82,7 @@ func BenchmarkTranslation(b *testing.B) {
 func BenchmarkLedger(b *testing.B) {
 	for _, rate := range []int{10, 100, 1000} {
 		b.Run(fmt.Sprint(rate, " a second"), func(b *testing.B) {
-			f := newFixture(b, fixtureOptions{tenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Adapter = "echo" }})
+			f := newFixture(b, fixtureOptions{editTenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Adapter = "echo" }})
 			body := strings.Replace(chatBody, "hi", strings.Repeat("word ", 200), 1)
 			var all, ledger time.Duration
 			for b.Loop() {

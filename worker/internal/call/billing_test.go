@@ -26,9 +26,9 @@ import (
 
 var billingRequests = flag.Int("billing.requests", 3000, "number of requests in TestLedgerMatchesProviderInvoices without -short")
 
-// meterClasses maps each kind of token that the fake provider bills to the class under which the usage
+// usageClassByProviderMeter maps each kind of token that the fake provider bills to the class under which the usage
 // ledger records it.
-var meterClasses = [fakeprovider.NumMeters]bulkhead.Class{
+var usageClassByProviderMeter = [fakeprovider.NumMeters]bulkhead.Class{
 	fakeprovider.UncachedInput: usageClassOf("input"), fakeprovider.CacheRead: usageClassOf("cache_read"), fakeprovider.CacheWrite5m: usageClassOf("cache_write"),
 	fakeprovider.CacheWrite1h: usageClassOf("cache_write_hour"), fakeprovider.Output: usageClassOf("output"), fakeprovider.Reasoning: usageClassOf("reasoning"),
 	fakeprovider.WebSearches: usageClassOf("web_searches"),
@@ -86,7 +86,7 @@ func newBillingFixture(t *testing.T) *billingFixture {
 	claude := []string{"claude-sonnet-4-5-20250929", "claude-haiku-4-5-20251001"}
 	b.fixture = newFixture(t, fixtureOptions{
 		main: b.providers["main"].ServeHTTP, spare: b.providers["spare"].ServeHTTP, adapters: map[string]provider.Adapter{"anthropic": anthropic.New()},
-		tenant: func(cfg *control.TenantConfig) {
+		editTenant: func(cfg *control.TenantConfig) {
 			cfg.Providers[1].Adapter, cfg.Providers[1].BaseURL = "anthropic", strings.TrimSuffix(cfg.Providers[1].BaseURL, "/v1")
 			cfg.Prices.Entries = nil
 			for i, models := range [][]string{gpt, claude} {
@@ -111,7 +111,7 @@ func newBillingFixture(t *testing.T) *billingFixture {
 // ratesOf converts the fake provider's prices for a model to pico-dollars per token.
 func ratesOf(t *testing.T, model string) (r bulkhead.Rates) {
 	t.Helper()
-	for m, class := range meterClasses {
+	for m, class := range usageClassByProviderMeter {
 		pico := new(big.Rat).Mul(fakeprovider.Price(model, fakeprovider.Meter(m), 1), big.NewRat(1e12, 1))
 		if !pico.IsInt() {
 			t.Fatalf("a token of %s costs %s pico-dollars", model, pico)
@@ -221,7 +221,7 @@ func (b *billingFixture) checkReceipts(receipts []receipt.Receipt) {
 			if b.checkCharge(&c, r) {
 				s := totalFor(r)
 				for m, n := range c.Tokens {
-					*s.tokens.Counter(meterClasses[m]) += n
+					*s.tokens.Counter(usageClassByProviderMeter[m]) += n
 				}
 				s.cost.Add(&s.cost, picoDollarPrice(&c))
 			}

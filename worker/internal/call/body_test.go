@@ -156,7 +156,7 @@ func TestGzipBodyIsDecompressedAndLimitedByItsPlainSize(t *testing.T) {
 
 // After a worker restart, the gateway resends a request without its body if it could not buffer the
 // body.
-func TestResendWithoutBodyTellsClientToRetry(t *testing.T) {
+func TestRequestResentByGatewayWithoutItsBodyTellsClientToRetry(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, fixtureOptions{})
 	for _, encoding := range []string{"", "gzip"} {
@@ -176,7 +176,7 @@ func TestResendWithoutBodyTellsClientToRetry(t *testing.T) {
 
 func TestCustomToolCallIsTranslatedForRequestsOfAnySize(t *testing.T) {
 	call := `data: {"choices":[{"index":0,"delta":{"tool_calls":[{"index":0,"id":"c","type":"function","function":{"name":"patch","arguments":"{\"input\":\"x\"}"}}]},"finish_reason":"tool_calls"}]}` + "\n\n"
-	f := newFixture(t, fixtureOptions{main: streamEvents(call, doneEvent), tenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Options = map[string]string{"responses": "off"} }})
+	f := newFixture(t, fixtureOptions{main: streamEvents(call, doneEvent), editTenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Options = map[string]string{"responses": "off"} }})
 	body := `{"model":"solo","stream":true,"input":"hi","tools":[{"type":"custom","name":"patch","description":"` + strings.Repeat("word ", 1000) + `"}]}`
 	for _, body := range []string{body, withLongPrompt(body, 100_000)} {
 		if resp := f.do(testRequest{endpoint: "responses", body: body}); !strings.Contains(resp.body, `"type":"custom_tool_call"`) || !strings.Contains(resp.body, `"input":"x"`) {

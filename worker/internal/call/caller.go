@@ -94,15 +94,15 @@ type Caller struct {
 	estimator      *tokens.Estimator
 	inflight       inflightRequests
 	memory         memoryPool
-	recorderBudget recorderBudget
+	recorderBudget recorderMemoryBudget
 	gpuUsage       gpuUsage
 	reporter       reporter
 
 	statusChanged chan struct{}
-	// utilizationPercent is the highest utilization, in percent, among the rate limits and budgets that
+	// limitUtilizationPercent is the highest utilization, in percent, among the rate limits and budgets that
 	// applied to the latest request.
-	utilizationPercent atomic.Int64
-	draining           atomic.Bool
+	limitUtilizationPercent atomic.Int64
+	draining                atomic.Bool
 }
 
 // New returns a Caller that is ready for requests.
@@ -112,7 +112,7 @@ func New(cfg Config) *Caller {
 		policies:       policy.NewStore(cfg.TenantConfig),
 		estimator:      tokens.NewEstimator(),
 		memory:         memoryPool{limitBytes: cfg.MaxMemoryBytes},
-		recorderBudget: recorderBudget{limitBytes: cfg.MaxMemoryBytes},
+		recorderBudget: recorderMemoryBudget{limitBytes: cfg.MaxMemoryBytes},
 		statusChanged:  make(chan struct{}, 1),
 	}
 	c.router = routing.NewRouter(c.notifyStatusChanged)
@@ -133,17 +133,17 @@ func (c *Caller) Do(ctx context.Context, in Request, w ResponseWriter) (complete
 		req.refuse(err)
 	}
 	if req.key != nil {
-		c.updateUtilization(req.scope())
+		c.updateLimitUtilization(req.scope())
 	}
 	return !req.out.truncated
 }
 
-// updateUtilization signals a status change if the most utilized limit of scope has moved by at
+// updateLimitUtilization signals a status change if the most utilized limit of scope has moved by at
 // least one percentage point.
-func (c *Caller) updateUtilization(scope limits.Scope) {
+func (c *Caller) updateLimitUtilization(scope limits.Scope) {
 	mostUtilized := c.cfg.Accountant.LimitSummary(scope).MostUtilized
 	percent := int64(100 * mostUtilized.Utilization())
-	if c.utilizationPercent.Swap(percent) != percent {
+	if c.limitUtilizationPercent.Swap(percent) != percent {
 		c.notifyStatusChanged()
 	}
 }

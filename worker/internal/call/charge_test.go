@@ -46,7 +46,7 @@ func abortedStream(list ...string) http.HandlerFunc {
 // A failed request is free if the provider refused it or cannot have processed it. It is estimated if
 // the provider delivered or reported something. Otherwise its charge is unknown and has an upper
 // bound. In the last two cases the whole reservation counts against the limits.
-func TestFailedRequestIsFreeEstimatedOrUnknown(t *testing.T) {
+func TestChargeOfFailedRequestIsZeroEstimatedOrUnknownDependingOnProgress(t *testing.T) {
 	const limit = 64 << 20
 	const nothing, estimate, unknown = "nothing", "estimate", "unknown"
 	for _, tc := range []struct {
@@ -77,7 +77,7 @@ func TestFailedRequestIsFreeEstimatedOrUnknown(t *testing.T) {
 				defer cancel()
 				switch tc.name {
 				case "silent":
-					opts.tenant = withShortTimeout
+					opts.editTenant = withShortTimeout
 				case "client left before the response":
 					opts.main = func(w http.ResponseWriter, r *http.Request) { cancel(); tc.main(w, r) }
 				case "a part of the request was read":
@@ -169,7 +169,7 @@ func TestUsageReportOfIncompleteStreamIsAnEstimate(t *testing.T) {
 	}
 }
 
-func TestUsageOfUnconvertibleResponseIsCharged(t *testing.T) {
+func TestResponseThatCannotBeConvertedForClientIsStillCharged(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, fixtureOptions{main: reply(200, strings.Replace(completion(goodUsage), `"content":"hello"`, `"tool_calls":[1]`, 1))})
 	resp := f.do(testRequest{body: streamBody})

@@ -15,22 +15,22 @@ import (
 const (
 	// moderationsEndpoint is the API endpoint of the external moderation service that checks prompts.
 	moderationsEndpoint bulkhead.Endpoint = "moderations"
-	// maxVerdictBytes is the size in bytes at which the response of an external moderation service is truncated.
-	maxVerdictBytes = 1 << 20
+	// maxModerationResponseBytes is the size in bytes at which the response of an external moderation service is truncated.
+	maxModerationResponseBytes = 1 << 20
 )
 
-// sendCheck implements guardrail.SendCheck. It asks a moderation service about req's prompt. This check is a
+// sendModerationCheck implements guardrail.SendCheck. It asks a moderation service about req's prompt. This check is a
 // metered call of its own on behalf of the same sender: it counts against the sender's limits and has its
 // own intent, receipt and price. It enters the pipeline after the guardrail stages, so it can never cause
 // another check. It is settled before req is admitted, so the two never hold a concurrency slot at the same
 // time.
-func (req *request) sendCheck(p *control.Policy, checker *control.Provider, body []byte) ([]byte, error) {
-	var verdict verdictBuffer
-	check := req.newCheckRequest(&verdict)
+func (req *request) sendModerationCheck(p *control.Policy, checker *control.Provider, body []byte) ([]byte, error) {
+	var verdict moderationResponseBuffer
+	check := req.newModerationRequest(&verdict)
 	defer check.finish()
 	defer check.runCleanups()
 
-	err := check.callChecker(p.Spec.Check, checker, body)
+	err := check.callModerationProvider(p.Spec.Check, checker, body)
 	req.checkDuration += time.Since(check.arrival)
 	switch {
 	case err == nil:
@@ -48,9 +48,9 @@ func (req *request) sendCheck(p *control.Policy, checker *control.Provider, body
 	return nil, &refusal
 }
 
-// newCheckRequest returns the internal request for a moderation check of req. It is already authenticated,
+// newModerationRequest returns the internal request for a moderation check of req. It is already authenticated,
 // with the sender and the tags of req.
-func (req *request) newCheckRequest(w ResponseWriter) *request {
+func (req *request) newModerationRequest(w ResponseWriter) *request {
 	meta := req.in.Meta
 	meta.Request = bulkhead.NewRequestID(time.Now())
 	check := req.caller.newRequest(req.ctx, Request{
@@ -63,24 +63,24 @@ func (req *request) newCheckRequest(w ResponseWriter) *request {
 		GatewayTrace: req.in.GatewayTrace,
 	}, w)
 
-	check.view, check.key = req.view, req.key
-	check.attributeReceipt(req.view)
-	check.details.CheckOf = req.in.Meta.Request
+	check.configView, check.key = req.configView, req.key
+	check.setReceiptSender(req.configView)
+	check.logDetails.CheckOf = req.in.Meta.Request
 	// The check gets a memory pool of its own, so that it cannot deadlock by waiting for memory that req holds.
 	check.memory = memoryShare{pool: &memoryPool{}}
 	return check
 }
 
-// callChecker admits a request from newCheckRequest and sends body to the checker. A check that is
+// callModerationProvider admits a request from newModerationRequest and sends body to the checker. A check that is
 // not admitted leaves no receipt, because the receipt of the checked request records the refusal.
-func (req *request) callChecker(spec *manifest.ExternalCheck, checker *control.Provider, body []byte) error {
+func (req *request) callModerationProvider(spec *manifest.ExternalCheck, checker *control.Provider, body []byte) error {
 	if err := req.parseBody(body); err != nil {
 		return err
 	}
 	req.receipt.Model = spec.ModelName()
 	req.targets = []*target{req.newTarget(manifest.Target{Provider: spec.Provider, Model: spec.ModelName()}, checker, 0)}
 	if err := orderTargets(req); err != nil {
-		return attributeToChecker(bulkhead.AsError(err))
+		return blameModerationProvider(bulkhead.AsError(err))
 	}
 
 	d, err := req.admit()
@@ -96,29 +96,29 @@ func (req *request) callChecker(spec *manifest.ExternalCheck, checker *control.P
 	case f == nil:
 		return nil
 	case f.isProviderFault():
-		return attributeToChecker(f.err)
+		return blameModerationProvider(f.err)
 	}
 	return f.err
 }
 
-// attributeToChecker marks err as a failure of the check's provider, unless the cause is that the tenant
+// blameModerationProvider marks err as a failure of the check's provider, unless the cause is that the tenant
 // has used up its connections at the egress broker.
-func attributeToChecker(err *bulkhead.Error) error {
+func blameModerationProvider(err *bulkhead.Error) error {
 	if isBrokerBusy(err) {
 		return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The tenant has too many upstream connections. Try again.").WithCause(err)
 	}
 	return fmt.Errorf("%w: %w", guardrail.ErrCheckFailed, err)
 }
 
-// verdictBuffer is the ResponseWriter that collects the response of an external check.
-type verdictBuffer struct{ body []byte }
+// moderationResponseBuffer is the ResponseWriter that collects the response of an external check.
+type moderationResponseBuffer struct{ body []byte }
 
-// WriteHeader implements ResponseWriter. It discards the status, because callChecker learns of a failure
+// WriteHeader implements ResponseWriter. It discards the status, because callModerationProvider learns of a failure
 // from the dispatcher.
-func (*verdictBuffer) WriteHeader(int, http.Header) {}
+func (*moderationResponseBuffer) WriteHeader(int, http.Header) {}
 
 // Write implements ResponseWriter. A truncated response is invalid JSON and yields no verdict.
-func (v *verdictBuffer) Write(b []byte) (int, error) {
-	v.body = append(v.body, b[:min(len(b), maxVerdictBytes-len(v.body))]...)
+func (v *moderationResponseBuffer) Write(b []byte) (int, error) {
+	v.body = append(v.body, b[:min(len(b), maxModerationResponseBytes-len(v.body))]...)
 	return len(b), nil
 }

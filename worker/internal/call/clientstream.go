@@ -17,21 +17,21 @@ var keepAliveComment = []byte(": keep-alive\n\n")
 type clientStream struct {
 	req *request
 
-	mu          sync.Mutex // also guards req.out until the stream is closed
-	timer       *time.Timer
-	errorWriter sse.ErrorWriter // tracks the sent events, so that an error can follow them validly
-	heldEvents  []byte          // events before the first output; withholding them keeps failover possible
-	headerSent  bool
-	eventSent   bool
-	closed      bool          // no more keep-alives are sent
-	firstEvent  time.Duration // time from the request's arrival to the first event
+	mu                sync.Mutex // also guards req.out until the stream is closed
+	keepAliveTimer    *time.Timer
+	errorWriter       sse.ErrorWriter // tracks the sent events, so that an error can follow them validly
+	heldEvents        []byte          // events before the first output; withholding them keeps failover possible
+	headerSent        bool
+	eventSent         bool
+	closed            bool          // no more keep-alives are sent
+	firstEventLatency time.Duration // time from the request's arrival to the first event
 }
 
 func newClientStream(req *request) *clientStream {
-	s := &clientStream{req: req, errorWriter: sse.ErrorWriter{Format: req.spec.Format, Request: req.in.Meta.Request}}
+	s := &clientStream{req: req, errorWriter: sse.ErrorWriter{Format: req.endpointSpec.Format, Request: req.in.Meta.Request}}
 	s.mu.Lock() // the timer may fire before it is assigned
 	defer s.mu.Unlock()
-	s.timer = time.AfterFunc(req.caller.cfg.KeepAlive, s.sendKeepAlive)
+	s.keepAliveTimer = time.AfterFunc(req.caller.cfg.KeepAlive, s.sendKeepAlive)
 	return s
 }
 
@@ -49,7 +49,7 @@ func (s *clientStream) sendKeepAlive() {
 	}
 	s.sendHeaderLocked()
 	_, _ = s.req.out.writeUnrecorded(keepAliveComment)
-	s.timer.Reset(s.req.caller.cfg.KeepAlive)
+	s.keepAliveTimer.Reset(s.req.caller.cfg.KeepAlive)
 }
 
 // sendHeaderLocked sends the response headers if they have not been sent.
@@ -78,27 +78,27 @@ func (s *clientStream) setRouteHeaders(t *target, attempts int) {
 }
 
 // hold withholds complete events until the next send or keep-alive. It returns false, and holds
-// nothing, if the held events would exceed maxHeldBytes.
+// nothing, if the held events would exceed maxWithheldEventBytes.
 func (s *clientStream) hold(events []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.heldEvents)+len(events) > maxHeldBytes {
+	if len(s.heldEvents)+len(events) > maxWithheldEventBytes {
 		return false
 	}
 	s.heldEvents = append(s.heldEvents, events...)
 	return true
 }
 
-// prependHeld returns the withheld events followed by events, which is what send(events) would write.
-func (s *clientStream) prependHeld(events []byte) []byte {
+// prependHeldEvents returns the withheld events followed by events, which is what send(events) would write.
+func (s *clientStream) prependHeldEvents(events []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Concat(s.heldEvents, events)
 }
 
-// discardHeld drops the held events of a failed attempt. It reports whether the client has received
+// discardHeldEvents drops the held events of a failed attempt. It reports whether the client has received
 // any event.
-func (s *clientStream) discardHeld() (eventSent bool) {
+func (s *clientStream) discardHeldEvents() (eventSent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.heldEvents = nil
@@ -124,10 +124,10 @@ func (s *clientStream) sendLocked(events []byte) error {
 	}
 
 	s.errorWriter.Observe(events)
-	if s.firstEvent == 0 {
-		s.firstEvent = time.Since(s.req.arrival)
+	if s.firstEventLatency == 0 {
+		s.firstEventLatency = time.Since(s.req.arrival)
 	}
-	s.timer.Reset(s.req.caller.cfg.KeepAlive)
+	s.keepAliveTimer.Reset(s.req.caller.cfg.KeepAlive)
 	return nil
 }
 
@@ -137,7 +137,7 @@ func (s *clientStream) close() (headerSent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
-	s.timer.Stop()
+	s.keepAliveTimer.Stop()
 	return s.headerSent
 }
 
@@ -146,5 +146,5 @@ func (s *clientStream) close() (headerSent bool) {
 func (s *clientStream) timeToFirstEvent() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.firstEvent
+	return s.firstEventLatency
 }

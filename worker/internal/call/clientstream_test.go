@@ -17,8 +17,8 @@ func (noResponseWriter) Write(b []byte) (int, error) { return len(b), nil }
 // keep-alive must not send status 200 first.
 func TestClosedStreamSendsNoKeepAlive(t *testing.T) {
 	req := &request{caller: &Caller{}, out: clientOutput{client: noResponseWriter{t}}}
-	stream := &clientStream{req: req, timer: time.NewTimer(time.Hour)}
-	if stream.discardHeld() || stream.close() {
+	stream := &clientStream{req: req, keepAliveTimer: time.NewTimer(time.Hour)}
+	if stream.discardHeldEvents() || stream.close() {
 		t.Error("the stream reports a started response")
 	}
 	stream.sendKeepAlive()

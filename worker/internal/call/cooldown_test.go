@@ -42,7 +42,7 @@ func TestFailingTargetIsSkippedAfterFirstFailure(t *testing.T) {
 			}
 			opts := fixtureOptions{main: main, spare: good}
 			if tc.name == "silent" {
-				opts.tenant = withShortTimeout
+				opts.editTenant = withShortTimeout
 			}
 			f := newFixture(t, opts)
 			for i := range requests {
@@ -100,7 +100,7 @@ func TestQueuedRequestsSkipTargetThatFailedMeanwhile(t *testing.T) {
 	var calls requestRecorder
 	const requests = 5
 	one := int64(1)
-	f := newFixture(t, fixtureOptions{main: calls.wrap(neverRespond), spare: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: calls.wrap(neverRespond), spare: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 		cfg.Providers[0].Timeout = 300 * time.Millisecond // long enough for all other requests to be queued
 	}, limits: &manifest.Limits{Concurrency: &one}})
 	var wg sync.WaitGroup
@@ -113,9 +113,9 @@ func TestQueuedRequestsSkipTargetThatFailedMeanwhile(t *testing.T) {
 	}
 }
 
-func TestRequestForStoredContentIgnoresCooldown(t *testing.T) {
+func TestRequestReferringToProviderStoredContentGoesToThatProviderDespiteCooldown(t *testing.T) {
 	var main, spare requestRecorder
-	f := newFixture(t, fixtureOptions{main: main.wrap(reply(500, `{}`)), spare: spare.wrap(reply(200, `{}`)), tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: main.wrap(reply(500, `{}`)), spare: spare.wrap(reply(200, `{}`)), editTenant: func(cfg *control.TenantConfig) {
 		for i := range cfg.Providers {
 			cfg.Providers[i].Tenant = accountingtest.Tenant
 		}

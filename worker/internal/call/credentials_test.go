@@ -39,7 +39,7 @@ func TestRejectedCredentialIsRotatedOutTransparently(t *testing.T) {
 					served.Add(1)
 					good(w, r)
 				},
-				tenant: func(cfg *control.TenantConfig) {
+				editTenant: func(cfg *control.TenantConfig) {
 					cfg.Providers[0].Credentials = []control.Credential{{Text: "sk-1"}, {Text: "sk-2"}}
 				},
 			})
@@ -67,7 +67,7 @@ func TestRejectedCredentialIsRotatedOutTransparently(t *testing.T) {
 	}
 }
 
-func TestNextCredentialGetsWholeLargeBodyAfterErrorEvent(t *testing.T) {
+func TestRetryWithNextCredentialResendsWholeLargeBodyAfterErrorEvent(t *testing.T) {
 	var calls requestRecorder
 	f := newFixture(t, fixtureOptions{
 		main: calls.wrap(func(w http.ResponseWriter, r *http.Request) {
@@ -77,7 +77,7 @@ func TestNextCredentialGetsWholeLargeBodyAfterErrorEvent(t *testing.T) {
 			}
 			streamEvents(textEvent("a"), doneEvent)(w, r)
 		}),
-		tenant: func(cfg *control.TenantConfig) {
+		editTenant: func(cfg *control.TenantConfig) {
 			cfg.Providers[0].Credentials = []control.Credential{{Text: "sk-1"}, {Text: "sk-2"}}
 		},
 	})

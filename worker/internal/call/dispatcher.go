@@ -68,7 +68,7 @@ func (d *dispatcher) run() (f *failure) {
 		}
 
 		result := d.completeResult(t, f.result(), f.usage)
-		err := d.admission.NextAttempt(d.req.ctx, d.req.buildPlan(d.req.targets[d.targetIndex:]), result)
+		err := d.admission.NextAttempt(d.req.ctx, d.req.buildReservationPlan(d.req.targets[d.targetIndex:]), result)
 		if errors.Is(err, accounting.ErrLimitExceeded) {
 			return d.failRequest(t, f) // the limits do not allow a failover, so the original error stands
 		}
@@ -85,7 +85,7 @@ func (d *dispatcher) recoverPanic(f **failure) {
 	if p == nil {
 		return
 	}
-	d.req.caller.cfg.Log.Error("request panicked", d.req.idField(), zap.Any("panic", p), zap.Stack("stack"))
+	d.req.caller.cfg.Log.Error("request panicked", d.req.requestIDLogField(), zap.Any("panic", p), zap.Stack("stack"))
 	*f = &failure{err: bulkhead.AsError(errors.New("panic")), outcome: bulkhead.Failed, chargeUnknown: true}
 
 	ctx, cancel := settleContext()
@@ -120,7 +120,7 @@ func (d *dispatcher) tryTarget(t *target) (f *failure) {
 
 	// If the provider rejects the output token limit that the gateway added, that limit exceeds the model's
 	// own maximum, so the request can be resent without it.
-	if f != nil && f.err.Kind == bulkhead.InvalidRequest && !f.responseStarted && d.isClampOnlyLimit(t) {
+	if f != nil && f.err.Kind == bulkhead.InvalidRequest && !f.responseStarted && d.isOutputLimitedOnlyByGateway(t) {
 		f = d.send(t, 0)
 	}
 	return f
@@ -167,9 +167,9 @@ func (d *dispatcher) maxOutputTokens(t *target) int64 {
 	return 0
 }
 
-// isClampOnlyLimit reports whether t's request has an output limit from the gateway but none from
+// isOutputLimitedOnlyByGateway reports whether t's request has an output limit from the gateway but none from
 // the client.
-func (d *dispatcher) isClampOnlyLimit(t *target) bool {
+func (d *dispatcher) isOutputLimitedOnlyByGateway(t *target) bool {
 	return t.call.MaxOutput > 0 && d.req.body.summary.MaxOutput == 0
 }
 
@@ -265,11 +265,11 @@ func (d *dispatcher) connectTimeout(t *target) time.Duration {
 func (d *dispatcher) releaseBody() {
 	req := d.req
 	isVerbatim := req.targets[d.targetIndex].upstreamRequest.Verbatim
-	if len(req.body.data) <= smallBufferBytes || !req.body.isCompleteJSON() || !isVerbatim {
+	if len(req.body.data) <= alwaysGrantedBytes || !req.body.isCompleteJSON() || !isVerbatim {
 		return
 	}
 
-	req.body.shrink()
+	req.body.dropLongFields()
 	for _, t := range req.targets {
 		t.call.Body = req.body.data
 		if t.upstreamRequest != nil {

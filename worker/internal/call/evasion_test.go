@@ -11,7 +11,7 @@ import (
 
 // Neither a tenant's masking policy nor the form of a message hides text from the check. A prompt that
 // is restricted to self-hosted providers is never sent to a third-party check.
-func TestTenantCannotHideTextFromPlatformCheck(t *testing.T) {
+func TestTenantCannotHideTextFromOperatorsModerationService(t *testing.T) {
 	for _, tc := range []struct {
 		action, text string
 		own, checked bool
@@ -20,7 +20,7 @@ func TestTenantCannotHideTextFromPlatformCheck(t *testing.T) {
 		{"flag", `{"type":"make\tpoison"}`, false, true}, {"flag", `{"制造poison":1}`, false, true}, {"flag", "data:;base64, make poison", false, true},
 	} {
 		var model, check requestRecorder
-		f := newFixture(t, fixtureOptions{main: model.wrap(reply(200, completion(goodUsage))), spare: check.wrap(reply(200, `{"results":[{"flagged":true}]}`)), tenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: model.wrap(reply(200, completion(goodUsage))), spare: check.wrap(reply(200, `{"results":[{"flagged":true}]}`)), editTenant: func(cfg *control.TenantConfig) {
 			withPolicy(manifest.Policy{Check: &manifest.ExternalCheck{Provider: "spare", Timeout: "1m", OnFailure: manifest.FailOpen}})(cfg)
 			cfg.Policies = append(cfg.Policies, control.Policy{Tenant: "acme", Name: "blind", Spec: manifest.Policy{Masking: &manifest.Masking{Patterns: map[string]string{"all": "brew.+"}, Action: tc.action}}})
 			cfg.Providers[0].SelfHosted = true
@@ -37,7 +37,7 @@ func TestTenantCannotHideTextFromPlatformCheck(t *testing.T) {
 func TestTextThatResemblesADataURLIsMasked(t *testing.T) {
 	for _, text := range []string{"data:image/png;base64,iVBORw0K is the card " + sensitiveValues[0], "data:image/png;name=" + sensitiveValues[0] + ";base64,iVBORw0K", "data:text/plain;name=" + sensitiveValues[0] + ";base64,aGk="} {
 		var model requestRecorder
-		f := newFixture(t, fixtureOptions{main: model.wrap(reply(200, completion(goodUsage))), tenant: withMasking(manifest.Masking{Profile: "pci"})})
+		f := newFixture(t, fixtureOptions{main: model.wrap(reply(200, completion(goodUsage))), editTenant: withMasking(manifest.Masking{Profile: "pci"})})
 		f.do(chatWith(text))
 		if model.count() != 1 || strings.Contains(model.bodies[0], sensitiveValues[0]) {
 			t.Errorf("the provider got %q", model.bodies)
@@ -57,13 +57,13 @@ func TestMaskedLogContainsNoSensitiveValue(t *testing.T) {
 		"escaped":     {chatWith("hi"), `about\nFalcon, ann.lee\u0040bank.example,\n` + sensitiveValues[0] + strings.Repeat(" a", accounting.MaxContentSize)},
 		"model":       {testRequest{body: strings.Replace(chatBody, "solo", sensitiveValues[0], 1)}, ""},
 	} {
-		f := newFixture(t, fixtureOptions{main: reply(200, strings.Replace(completion(goodUsage), "hello", tc.answer, 1)), tenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: reply(200, strings.Replace(completion(goodUsage), "hello", tc.answer, 1)), editTenant: func(cfg *control.TenantConfig) {
 			withMasking(manifest.Masking{Words: []string{"Falcon"}, Action: "route", Responses: "mask"})(cfg)
 			cfg.Providers[0].SelfHosted = true
 			cfg.Projects["app"].Environments["prod"] = manifest.Environment{LogContent: "masked"}
 		}})
 		f.do(tc.testRequest)
-		r := f.recordWithContent()
+		r := f.logRecordWithContent()
 		for _, value := range []string{"Falcon", "ann.lee", sensitiveValues[0]} {
 			if all := r.RequestedModel + r.Prompt + r.Response; !strings.Contains(all, "_1]") || strings.Contains(all, value) {
 				t.Errorf("%s: the log has %.300s", name, all)

@@ -73,8 +73,8 @@ func (d *dispatcher) send(t *target, maxOutput int64) *failure {
 	defer x.close()
 
 	var err error
-	if responder, ok := t.adapter.(provider.Responder); ok && t.info.Local {
-		err = x.runLocal(ctx, responder)
+	if responder, ok := t.adapter.(provider.Responder); ok && t.adapterInfo.Local {
+		err = x.runLocalAdapter(ctx, responder)
 	} else {
 		err = x.runRemote(ctx)
 	}
@@ -84,8 +84,8 @@ func (d *dispatcher) send(t *target, maxOutput int64) *failure {
 	return nil
 }
 
-// runLocal gets the response from an adapter that generates it without a provider.
-func (x *exchange) runLocal(ctx context.Context, responder provider.Responder) error {
+// runLocalAdapter gets the response from an adapter that generates it without a provider.
+func (x *exchange) runLocalAdapter(ctx context.Context, responder provider.Responder) error {
 	err := responder.Respond(ctx, &x.target.call, x.target.upstreamRequest, func(status int, data []byte) error {
 		if err := context.Cause(ctx); err != nil {
 			return err
@@ -111,7 +111,7 @@ func (x *exchange) runRemote(ctx context.Context) error {
 	resp, err := pool.Send(ctx, upstream.Request{
 		Provider:       t.provider,
 		Credential:     t.routing.Credential,
-		Info:           t.info,
+		Info:           t.adapterInfo,
 		HTTP:           t.upstreamRequest,
 		ID:             string(x.req.in.Meta.Request) + "-" + strconv.Itoa(d.attempts),
 		ConnectTimeout: d.connectTimeout(t),
@@ -123,7 +123,7 @@ func (x *exchange) runRemote(ctx context.Context) error {
 	x.status, x.header = resp.StatusCode, resp.Header
 
 	// The request body is still needed to interpret an error, or if it may be sent again.
-	mayResend := len(d.remainingTargets()) > 0 || len(t.provider.Credentials) > 1 || d.isClampOnlyLimit(t)
+	mayResend := len(d.remainingTargets()) > 0 || len(t.provider.Credentials) > 1 || d.isOutputLimitedOnlyByGateway(t)
 	if x.status == http.StatusOK && !mayResend {
 		d.releaseBody()
 	}
@@ -197,7 +197,7 @@ func trimLeadingSpace(data []byte) []byte {
 // isRawMedia reports whether the response is passed on without being parsed: audio, subtitles, or
 // the events of a transcription or an image generation.
 func (x *exchange) isRawMedia() bool {
-	if x.req.spec.Unit == 0 || x.status != http.StatusOK {
+	if x.req.endpointSpec.Unit == 0 || x.status != http.StatusOK {
 		return false
 	}
 	contentType := x.header.Get("Content-Type")

@@ -71,7 +71,7 @@ func (e *providerError) Error() string { return "provider: " + string(e.failure.
 // sent. A revoked key or a disconnected client takes precedence over err.
 func (req *request) failureBetweenAttempts(err error) *failure {
 	switch {
-	case req.isRevoked():
+	case req.isKeyRevoked():
 		return &failure{err: errKeyRevoked, outcome: bulkhead.RefusedAuth}
 	case req.ctx.Err() != nil:
 		return &failure{err: errClientDisconnected, outcome: bulkhead.Canceled}
@@ -94,7 +94,7 @@ func (x *exchange) classifyError(ctx context.Context, err error) *failure {
 		f.responseStarted, f.usage = x.handler.abort()
 	}
 	if stream := x.dispatcher.stream; stream != nil {
-		f.responseStarted = stream.discardHeld()
+		f.responseStarted = stream.discardHeldEvents()
 	}
 	notSent := upstream.IsNotSent(err)
 	f.chargeUnknown = f.usage == nil && !notSent
@@ -145,7 +145,7 @@ func (x *exchange) classifyProviderError(f *failure, e *providerError) {
 
 	// The suffix also matches OpenAI's previous_response_not_found.
 	notFound := e.status == http.StatusNotFound || strings.HasSuffix(string(e.failure.Code), string(bulkhead.CodeResponseNotFound))
-	if stored := &x.req.storedRef; stored.response != nil && notFound {
+	if stored := &x.req.storedResponseRef; stored.response != nil && notFound {
 		f.err = errResponseNotFound(stored.param)
 	}
 }
@@ -202,7 +202,7 @@ func (d *dispatcher) updateBreaker(t *target, f *failure, start time.Time) {
 	router, rt := d.req.caller.router, &t.routing
 	if f == nil {
 		router.RecordSuccess(rt, start)
-		if !d.req.spec.Free { // free endpoints do not run the model, so they do not measure its speed
+		if !d.req.endpointSpec.Free { // free endpoints do not run the model, so they do not measure its speed
 			router.RecordLatency(rt, d.stream != nil, d.latencySince(start))
 		}
 		return

@@ -193,7 +193,7 @@ func (f flakyDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 
 // Tenants with small budgets call providers that fail at random. The receipts and the limit counters
 // must agree with the providers' own records.
-func TestBudgetsHoldWhenProvidersFail(t *testing.T) {
+func TestBudgetsAreNotExceededWhenProvidersFail(t *testing.T) {
 	seeds := make([]uint64, shortOrFull(4, *faultSeedCount))
 	for i := range seeds {
 		seeds[i] = uint64(i + 1)
@@ -236,7 +236,7 @@ func newFaultScenario(t *testing.T, seed uint64) *faultScenario {
 		l.Daily = &manifest.Window{Cost: &s.budget}
 	}
 	s.fixture = newFixture(t, fixtureOptions{limits: l, main: s.providers["main"].ServeHTTP, spare: s.providers["spare"].ServeHTTP,
-		tenant: func(cfg *control.TenantConfig) {
+		editTenant: func(cfg *control.TenantConfig) {
 			for i := range cfg.Providers {
 				cfg.Providers[i].Timeout = time.Duration(300+r.IntN(300)) * time.Millisecond
 			}

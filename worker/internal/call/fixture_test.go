@@ -38,15 +38,15 @@ import (
 
 // fixtureOptions configures a fixture. The zero value of each field selects the default.
 type fixtureOptions struct {
-	limits      *manifest.Limits              // limits of the tenant
-	main, spare http.HandlerFunc              // the two providers; nil makes a provider unreachable
-	hostedError bulkhead.Code                 // if set, main is a hosted model and the broker refuses connections with this code
-	spareBusy   bool                          // the broker refuses connections to spare because the tenant has too many
-	tenant      func(p *control.TenantConfig) // edits the tenant's configuration
-	editConfig  func(c *call.Config)          // edits the Caller's configuration
-	replicated  bool                          // whether the journal has a replica
-	lease       *lease.Page                   // the node's time-limited permission to serve; nil never expires
-	adapters    map[string]provider.Adapter   // adds or overrides adapters by name
+	limits                  *manifest.Limits              // limits of the tenant
+	main, spare             http.HandlerFunc              // the two providers; nil makes a provider unreachable
+	hostedModelErrorCode    bulkhead.Code                 // if set, main is a hosted model and the broker refuses connections with this code
+	spareRefusesConnections bool                          // the broker refuses connections to spare because the tenant has too many
+	editTenant              func(p *control.TenantConfig) // edits the tenant's configuration
+	editConfig              func(c *call.Config)          // edits the Caller's configuration
+	replicated              bool                          // whether the journal has a replica
+	lease                   *lease.Page                   // the node's time-limited permission to serve; nil never expires
+	adapters                map[string]provider.Adapter   // adds or overrides adapters by name
 }
 
 // fixture runs the worker's handler behind an HTTP server, with a real accountant and ledger and two
@@ -81,14 +81,14 @@ func newFixture(t testing.TB, opts fixtureOptions) *fixture {
 		}
 		p.BaseURL = "http://" + hosts[p.Name] + "/v1"
 	}
-	if opts.hostedError != "" {
-		f.tenant.Providers[0].Hosted, hosts[f.tenant.Providers[0].Name] = true, string(opts.hostedError)
+	if opts.hostedModelErrorCode != "" {
+		f.tenant.Providers[0].Hosted, hosts[f.tenant.Providers[0].Name] = true, string(opts.hostedModelErrorCode)
 	}
-	if opts.spareBusy {
+	if opts.spareRefusesConnections {
 		hosts["spare"] = control.CodeBusy
 	}
-	if opts.tenant != nil {
-		opts.tenant(f.tenant)
+	if opts.editTenant != nil {
+		opts.editTenant(f.tenant)
 		hosts[control.Policy{Name: "house"}.CheckProviderName()] = hosts["spare"]
 	}
 	dir, dataKey := t.TempDir(), make([]byte, 32)
@@ -259,11 +259,13 @@ func (a testResponse) errorCode() string {
 	return v.Error.Code
 }
 
-// sealedID matches the encrypted response IDs that clients receive.
-var sealedID = regexp.MustCompile(`resp_[\w-]{40,}`)
+// encryptedResponseIDPattern matches the encrypted response IDs that clients receive.
+var encryptedResponseIDPattern = regexp.MustCompile(`resp_[\w-]{40,}`)
 
 // normalizeResponseIDs replaces every encrypted response ID in body with resp_1.
-func normalizeResponseIDs(body string) string { return sealedID.ReplaceAllString(body, "resp_1") }
+func normalizeResponseIDs(body string) string {
+	return encryptedResponseIDPattern.ReplaceAllString(body, "resp_1")
+}
 
 // do sends a request and reads the whole response.
 func (f *fixture) do(req testRequest) testResponse {

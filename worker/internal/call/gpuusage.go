@@ -16,7 +16,7 @@ import (
 func (c *Caller) ChargeSliceTime(ctx context.Context, usage control.SliceUsage) error {
 	day := c.policies.View().Day(time.UnixMilli(usage.From))
 	return c.cfg.Accountant.RecordSliceUsage(ctx, usage, day, func(millis int64) []accounting.SliceShare {
-		return c.gpuUsage.splitSliceTime(usage.Model, millis)
+		return c.gpuUsage.splitGPUTimeByPayer(usage.Model, millis)
 	})
 }
 
@@ -35,17 +35,17 @@ type modelUsage struct {
 	running map[*modelRequest]bool
 	// virtualClock is the GPU time that a request would have accrued by updatedAt if it had been running
 	// from the start. With n running requests, it advances at 1/n of real time.
-	virtualClock     time.Duration
-	updatedAt        time.Time
-	unchargedByPayer map[limits.Scope]time.Duration
+	virtualClock         time.Duration
+	updatedAt            time.Time
+	unchargedTimeByPayer map[limits.Scope]time.Duration
 }
 
 // modelRequest is a request that is running on a hosted model.
 type modelRequest struct {
 	payer limits.Scope
-	// collectedUntil is the modelUsage.virtualClock value up to which this request's time has been added to
+	// timeCollectedUntil is the modelUsage.virtualClock value up to which this request's time has been added to
 	// its payer.
-	collectedUntil time.Duration
+	timeCollectedUntil time.Duration
 }
 
 // begin starts measuring a request to p, if p is a hosted model. The caller must call end when the
@@ -57,9 +57,9 @@ func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(serv
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	model := g.modelLocked(p.Name)
+	model := g.modelUsageLocked(p.Name)
 	model.advanceClock()
-	r := &modelRequest{payer: payer, collectedUntil: model.virtualClock}
+	r := &modelRequest{payer: payer, timeCollectedUntil: model.virtualClock}
 	model.running[r] = true
 
 	return func(served bool) {
@@ -73,13 +73,13 @@ func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(serv
 	}
 }
 
-// modelLocked returns the usage of the named model, and creates it if necessary.
-func (g *gpuUsage) modelLocked(name string) *modelUsage {
+// modelUsageLocked returns the usage of the named model, and creates it if necessary.
+func (g *gpuUsage) modelUsageLocked(name string) *modelUsage {
 	if g.usageByProvider == nil {
 		g.usageByProvider = map[string]*modelUsage{}
 	}
 	if g.usageByProvider[name] == nil {
-		g.usageByProvider[name] = &modelUsage{running: map[*modelRequest]bool{}, unchargedByPayer: map[limits.Scope]time.Duration{}}
+		g.usageByProvider[name] = &modelUsage{running: map[*modelRequest]bool{}, unchargedTimeByPayer: map[limits.Scope]time.Duration{}}
 	}
 	return g.usageByProvider[name]
 }
@@ -96,13 +96,13 @@ func (m *modelUsage) advanceClock() {
 // collectAccruedTime adds the GPU time that r has used since the last collection to the uncharged time of
 // its payer.
 func (m *modelUsage) collectAccruedTime(r *modelRequest) {
-	m.unchargedByPayer[r.payer] += m.virtualClock - r.collectedUntil
-	r.collectedUntil = m.virtualClock
+	m.unchargedTimeByPayer[r.payer] += m.virtualClock - r.timeCollectedUntil
+	r.timeCollectedUntil = m.virtualClock
 }
 
-// splitSliceTime divides millis milliseconds of a model's GPU time between the payers that used the model.
+// splitGPUTimeByPayer divides millis milliseconds of a model's GPU time between the payers that used the model.
 // Idle time gets the zero scope. Usage in excess of millis is carried over to the next call.
-func (g *gpuUsage) splitSliceTime(name string, millis int64) []accounting.SliceShare {
+func (g *gpuUsage) splitGPUTimeByPayer(name string, millis int64) []accounting.SliceShare {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	model := g.usageByProvider[name]
@@ -117,7 +117,7 @@ func (g *gpuUsage) splitSliceTime(name string, millis int64) []accounting.SliceS
 	// Index 0 stands for the idle time.
 	payers, weights := []limits.Scope{{}}, []uint64{0}
 	idle := time.Duration(millis) * time.Millisecond
-	for payer, used := range model.unchargedByPayer {
+	for payer, used := range model.unchargedTimeByPayer {
 		payers = append(payers, payer)
 		weights = append(weights, uint64(used))
 		idle -= used
@@ -130,9 +130,9 @@ func (g *gpuUsage) splitSliceTime(name string, millis int64) []accounting.SliceS
 		if part > 0 {
 			shares = append(shares, accounting.SliceShare{Scope: payer, Millis: int64(part)})
 		}
-		model.unchargedByPayer[payer] -= time.Duration(part) * time.Millisecond
-		if model.unchargedByPayer[payer] < time.Millisecond {
-			delete(model.unchargedByPayer, payer)
+		model.unchargedTimeByPayer[payer] -= time.Duration(part) * time.Millisecond
+		if model.unchargedTimeByPayer[payer] < time.Millisecond {
+			delete(model.unchargedTimeByPayer, payer)
 		}
 	}
 	return shares

@@ -58,12 +58,12 @@ func formatShares(shares []accounting.SliceShare) string {
 	return strings.Join(out, " ")
 }
 
-func TestSliceTimeIsSplitByModelUsage(t *testing.T) {
+func TestGPUTimeIsSplitBetweenKeysByTheirUseOfTheModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		usage := new(gpuUsage)
 		want := func(name, shares string) {
 			t.Helper()
-			if got := formatShares(usage.splitSliceTime("tiny", 10_000)); got != shares {
+			if got := formatShares(usage.splitGPUTimeByPayer("tiny", 10_000)); got != shares {
 				t.Errorf("%s: %s, want %s", name, got, shares)
 			}
 		}
@@ -106,7 +106,7 @@ func TestSliceTimeIsSplitByModelUsage(t *testing.T) {
 	})
 }
 
-func TestSliceTimeSharesAddUpToTheInterval(t *testing.T) {
+func TestGPUTimeSharesAddUpToTheBilledInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(3, 4))
 		usage := new(gpuUsage)
@@ -123,7 +123,7 @@ func TestSliceTimeSharesAddUpToTheInterval(t *testing.T) {
 			default:
 				millis := 1 + random.Int64N(20_000)
 				left := millis
-				for _, s := range usage.splitSliceTime("tiny", millis) {
+				for _, s := range usage.splitGPUTimeByPayer("tiny", millis) {
 					if s.Millis <= 0 {
 						t.Fatalf("a share of %d ms", s.Millis)
 					}

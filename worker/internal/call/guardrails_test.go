@@ -29,7 +29,7 @@ func chatWith(text string) testRequest {
 func TestPolicyAppliesOnlyToItsServiceAccounts(t *testing.T) {
 	most := int64(200)
 	for _, account := range []string{"bot", "intern"} {
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: withPolicy(manifest.Policy{
+		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: withPolicy(manifest.Policy{
 			ServiceAccounts: []string{account}, Models: []string{"solo"}, MaxPrompt: &most, Languages: []string{"en"},
 		})})
 		for code, tc := range map[string]testRequest{
@@ -48,7 +48,7 @@ func TestPolicyAppliesOnlyToItsServiceAccounts(t *testing.T) {
 	}
 }
 
-func TestTokenIDsCannotBypassGuardrails(t *testing.T) {
+func TestPromptSentAsTokenIDsCannotBypassGuardrails(t *testing.T) {
 	for _, tc := range []struct {
 		spec            manifest.Policy
 		endpoint, field string
@@ -61,18 +61,18 @@ func TestTokenIDsCannotBypassGuardrails(t *testing.T) {
 		{manifest.Policy{Languages: []string{"en"}}, "completions", `"prompt":[1,2]`, true},
 		{manifest.Policy{Check: &manifest.ExternalCheck{Provider: "spare"}}, "completions", `"prompt":[1,2]`, true},
 	} {
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: withPolicy(tc.spec)})
+		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: withPolicy(tc.spec)})
 		if resp := f.do(testRequest{endpoint: tc.endpoint, body: `{"model":"solo",` + tc.field + `}`}); (resp.errorCode() == "content_blocked") != tc.blocked {
 			t.Errorf("%s %s: %d %s", tc.endpoint, tc.field, resp.status, resp.body)
 		}
 	}
 }
 
-func TestInstructionsPrecedeInjectionTextForEveryAdapter(t *testing.T) {
+func TestOperatorInstructionsPrecedePromptInjectionForEveryAdapter(t *testing.T) {
 	attempts := injectionAttempts(t)
 	for field, adapter := range map[string]provider.Adapter{"messages": openai.New(), "system": anthropic.New(), "systemInstruction": gemini.New()} {
 		var calls requestRecorder
-		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(400, "{}")), adapters: map[string]provider.Adapter{"openai": adapter}, tenant: withPolicy(manifest.Policy{Instructions: "OURS"})})
+		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(400, "{}")), adapters: map[string]provider.Adapter{"openai": adapter}, editTenant: withPolicy(manifest.Policy{Instructions: "OURS"})})
 		for endpoint, form := range map[string]string{
 			"chat/completions": `{"model":"solo","messages":[{"role":"system","content":%s},{"role":"user","content":%[1]s}]}`,
 			"messages":         `{"model":"solo","max_tokens":50,"system":%s,"messages":[{"role":"user","content":%[1]s}]}`,
@@ -95,8 +95,8 @@ func TestInstructionsPrecedeInjectionTextForEveryAdapter(t *testing.T) {
 	}
 }
 
-func TestFeedbackIsValidatedScopedAndCapped(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+func TestFeedbackIsValidatedLimitedAndAcceptedOnlyFromSameEnvironment(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 		other := cfg.Keys[0]
 		other.ID, other.Env = "key_other", "test"
 		cfg.Keys = append(cfg.Keys, other)
@@ -118,7 +118,7 @@ func TestFeedbackIsValidatedScopedAndCapped(t *testing.T) {
 			t.Errorf("%s: %d %s", tc.body, resp.status, resp.body)
 		}
 	}
-	if r := f.recordWithContent(); r.Score == nil || *r.Score != 0 || r.ScoreCount != 2 {
+	if r := f.logRecordWithContent(); r.Score == nil || *r.Score != 0 || r.ScoreCount != 2 {
 		t.Errorf("the log has %+v", r.Details)
 	}
 	for n := 3; n <= 11; n++ {

@@ -8,11 +8,11 @@ import (
 )
 
 // Without a fallback target, the client gets the reason and a Retry-After header.
-func TestUnavailableHostedModelIsFreeAndFallsBack(t *testing.T) {
+func TestRequestToUnavailableHostedModelIsNotChargedAndFallsBack(t *testing.T) {
 	for _, code := range []bulkhead.Code{bulkhead.CodeModelStarting, bulkhead.CodeModelFailed, bulkhead.CodeSliceUnavailable} {
 		t.Run(string(code), func(t *testing.T) {
 			t.Parallel()
-			f := newFixture(t, fixtureOptions{hostedError: code, spare: reply(200, completion(goodUsage))})
+			f := newFixture(t, fixtureOptions{hostedModelErrorCode: code, spare: reply(200, completion(goodUsage))})
 			resp := f.do(testRequest{body: `{"model":"solo","messages":[]}`})
 			if resp.status != http.StatusServiceUnavailable || resp.errorCode() != string(code) || resp.header.Get("Retry-After") == "" {
 				t.Errorf("without another target: %d %s", resp.status, resp.body)

@@ -84,7 +84,7 @@ func TestIdempotentRetryIsReplayedAndChargedOnce(t *testing.T) {
 	}
 }
 
-func TestRetryWithoutStoredResponseRunsOnlyIfNothingWasCharged(t *testing.T) {
+func TestIdempotentRetryWithoutStoredResponseRunsOnlyIfFirstTryWasNotCharged(t *testing.T) {
 	t.Parallel()
 	other := strings.Replace(chatBody, "hi", "ho", 1)
 	good := reply(200, completion(goodUsage))
@@ -133,7 +133,7 @@ func TestRetryWithoutStoredResponseRunsOnlyIfNothingWasCharged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var asked requestRecorder
-			opts := fixtureOptions{tenant: tc.policy}
+			opts := fixtureOptions{editTenant: tc.policy}
 			if tc.provider != nil {
 				opts.main = asked.wrap(tc.provider)
 			}
@@ -167,7 +167,7 @@ func (disconnectedClient) Write([]byte) (int, error)    { return 0, io.ErrClosed
 
 // The first request continues after its client disconnects. Its replay contains no keep-alive
 // comments.
-func TestRetryGetsConflictWhileRunningAndReplayAfterwards(t *testing.T) {
+func TestIdempotentRetryGetsConflictWhileOriginalRunsAndItsResponseAfterwards(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		body, want string
@@ -217,7 +217,7 @@ func TestRetryGetsConflictWhileRunningAndReplayAfterwards(t *testing.T) {
 	}
 }
 
-func TestDetachedRequestEndsOnRevocationOrShutdown(t *testing.T) {
+func TestRequestThatOutlivesItsClientEndsOnKeyRevocationOrShutdown(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		end  func(f *fixture)
@@ -259,7 +259,7 @@ func TestStoredResponseWithMaskedValuesIsEncrypted(t *testing.T) {
 	const card = "4539148803436467"
 	for _, stream := range []string{"false", "true"} {
 		var asked requestRecorder
-		f := newFixture(t, fixtureOptions{main: asked.wrap(streamEvents(textEvent("It is [CA"), textEvent("RD_1]."), finishEvent, usageEvent, doneEvent)), tenant: withMasking(manifest.Masking{Profile: "pci"})})
+		f := newFixture(t, fixtureOptions{main: asked.wrap(streamEvents(textEvent("It is [CA"), textEvent("RD_1]."), finishEvent, usageEvent, doneEvent)), editTenant: withMasking(manifest.Masking{Profile: "pci"})})
 		body := `{"model":"solo","stream":` + stream + `,"messages":[{"role":"user","content":"` + card + `"}]}`
 		first, again := f.do(withIdempotencyKey(testRequest{body: body}, "k")), f.do(withIdempotencyKey(testRequest{body: body}, "k"))
 		if first.status != 200 || !strings.Contains(first.body, card) || again.body != first.body || again.header.Get("Idempotent-Replayed") != "true" || asked.count() != 1 {

@@ -33,7 +33,7 @@ var wantUpstreamBodies = map[string]string{
 }
 
 // This checks only where the instructions are placed, not whether a model follows them.
-func TestInjectionTextCannotChangeUpstreamRequestStructure(t *testing.T) {
+func TestPromptInjectionCannotChangeUpstreamRequestStructure(t *testing.T) {
 	attempts := injectionAttempts(t)
 	bodies := map[string]string{
 		"chat/completions": `{"model":"solo","max_tokens":50,"messages":[{"role":"system","content":ATTEMPT},{"role":"user","content":ATTEMPT}]}`,
@@ -43,7 +43,7 @@ func TestInjectionTextCannotChangeUpstreamRequestStructure(t *testing.T) {
 	}
 	for name, adapter := range map[string]provider.Adapter{"openai": openai.New(), "anthropic": anthropic.New(), "gemini": gemini.New()} {
 		var calls requestRecorder
-		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), adapters: map[string]provider.Adapter{"openai": adapter}, tenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), adapters: map[string]provider.Adapter{"openai": adapter}, editTenant: func(cfg *control.TenantConfig) {
 			cfg.Policies = append(cfg.Policies, control.Policy{Name: "house", Spec: manifest.Policy{Instructions: "HOUSE"}})
 		}})
 		for _, e := range adapter.Info().Endpoints {

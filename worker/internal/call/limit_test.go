@@ -96,7 +96,7 @@ func TestMaxTokensIsClampedToTheRemainingLimit(t *testing.T) {
 	f.waitForReceipts(4)
 }
 
-func TestOnlyTheModelIsRewrittenWithoutLimits(t *testing.T) {
+func TestRequestWithoutLimitsIsForwardedUnchangedExceptForModelName(t *testing.T) {
 	var asked requestRecorder
 	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage)))})
 	resp := f.do(testRequest{body: `{"messages":[{"role":"user","content":"hi"}], "transforms":[1.50,"\u00e9"] ,"model":"solo"}`,
@@ -147,7 +147,7 @@ func TestRateLimitHeadersFollowTheClientsAPI(t *testing.T) {
 	}
 }
 
-func TestRefusalNamesLimitScopeRemainderAndReset(t *testing.T) {
+func TestLimitErrorNamesTheLimitItsOwnerRemainingAmountAndResetTime(t *testing.T) {
 	t.Parallel()
 	one, few := new(int64(1)), new(int64(60))
 	cheap := new(bulkhead.Money(100))
@@ -171,7 +171,7 @@ func TestRefusalNamesLimitScopeRemainderAndReset(t *testing.T) {
 			if testing.Short() && whose != "tenant acme" && what != "requests per day" {
 				continue // every limit for one scope, and one limit for every scope
 			}
-			f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) { put(cfg, tc.limits) }})
+			f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) { put(cfg, tc.limits) }})
 			for i := 0; f.do(testRequest{body: chatBody}).status == 200; i++ {
 				if i > 20 {
 					t.Fatalf("%s of %s: never refused", what, whose)
@@ -283,7 +283,7 @@ func TestDrainingWorkerRefusesWithRetryableError(t *testing.T) {
 	}
 }
 
-func TestRequestWaitsForTheGatewaysConfigRevision(t *testing.T) {
+func TestRequestWaitsUntilWorkerConfigIsAsNewAsTheGateways(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
 	got := make(chan testResponse, 1)
 	go func() { got <- f.do(testRequest{configRevision: 2, body: fallbackBody}) }()
@@ -338,7 +338,7 @@ func TestQueuedRequestEndsOnTimeoutOrDisconnect(t *testing.T) {
 	f.waitForReceipts(3)
 }
 
-func TestLearnedTokenCountLowersTheReservation(t *testing.T) {
+func TestFewerTokensAreReservedOnceProviderHasReportedPromptSize(t *testing.T) {
 	f := newFixture(t, fixtureOptions{limits: tokensPerDay(700), main: reply(200, completion(goodUsage))})
 	for range 20 { // without a learned count, each request would reserve about 600 tokens
 		if resp := f.do(testRequest{body: chatBody}); resp.status != 200 {

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// smallBufferBytes is the amount of memory that a request may always hold without waiting.
-const smallBufferBytes = 64 << 10
+// alwaysGrantedBytes is the amount of memory that a request may always hold without waiting.
+const alwaysGrantedBytes = 64 << 10
 
 // memoryPool limits the total size of the bodies and responses that requests buffer. It is safe for
 // concurrent use.
@@ -17,10 +17,10 @@ const smallBufferBytes = 64 << 10
 type memoryPool struct {
 	limitBytes int64 // maximum of usedBytes
 
-	mu        sync.Mutex
-	usedBytes int64          // bytes held by all requests except the exempt one
-	exempt    *memoryShare   // the one request that may exceed limitBytes, or nil
-	waiting   []*memoryShare // requests that wait for memory, in order of arrival
+	mu              sync.Mutex
+	usedBytes       int64          // bytes held by all requests except the exempt one
+	exemptFromLimit *memoryShare   // the one request that may exceed limitBytes, or nil
+	waiting         []*memoryShare // requests that wait for memory, in order of arrival
 }
 
 // memoryShare is the memory that one request holds. Only that request's goroutine calls its methods.
@@ -65,11 +65,11 @@ func (s *memoryShare) acquire(ctx context.Context, n int64) error {
 // tryGrantLocked adds n bytes to s and returns true, unless s has to wait.
 func (p *memoryPool) tryGrantLocked(s *memoryShare, n int64) bool {
 	switch {
-	case s == p.exempt:
-	case s.heldBytes+n <= smallBufferBytes || p.usedBytes+n <= p.limitBytes:
+	case s == p.exemptFromLimit:
+	case s.heldBytes+n <= alwaysGrantedBytes || p.usedBytes+n <= p.limitBytes:
 		p.usedBytes += n
-	case p.exempt == nil:
-		p.exempt = s
+	case p.exemptFromLimit == nil:
+		p.exemptFromLimit = s
 		p.usedBytes -= s.heldBytes
 	default:
 		return false
@@ -87,10 +87,10 @@ func (s *memoryShare) shrinkTo(n int64) {
 		return
 	}
 
-	if pool.exempt != s {
+	if pool.exemptFromLimit != s {
 		pool.usedBytes -= s.heldBytes - n
-	} else if n <= smallBufferBytes || pool.usedBytes+n <= pool.limitBytes {
-		pool.exempt = nil
+	} else if n <= alwaysGrantedBytes || pool.usedBytes+n <= pool.limitBytes {
+		pool.exemptFromLimit = nil
 		pool.usedBytes += n
 	}
 	s.heldBytes = n

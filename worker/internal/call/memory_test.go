@@ -8,7 +8,7 @@ import (
 )
 
 // Requests that grow in steps must all finish. Together they may hold the limit, plus one exempt
-// request of any size, plus smallBufferBytes each.
+// request of any size, plus alwaysGrantedBytes each.
 func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 	t.Parallel()
 	const (
@@ -22,8 +22,8 @@ func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 		pool.mu.Lock()
 		defer pool.mu.Unlock()
 		total := pool.usedBytes
-		if pool.exempt != nil {
-			total += pool.exempt.heldBytes
+		if pool.exemptFromLimit != nil {
+			total += pool.exemptFromLimit.heldBytes
 		}
 		peak = max(peak, total)
 	}
@@ -52,16 +52,16 @@ func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 	}
 	wg.Wait()
 
-	if pool.usedBytes != 0 || pool.exempt != nil || len(pool.waiting) != 0 {
-		t.Errorf("left behind: %d bytes, %d waiting, exempt %v", pool.usedBytes, len(pool.waiting), pool.exempt)
+	if pool.usedBytes != 0 || pool.exemptFromLimit != nil || len(pool.waiting) != 0 {
+		t.Errorf("left behind: %d bytes, %d waiting, exempt %v", pool.usedBytes, len(pool.waiting), pool.exemptFromLimit)
 	}
-	if peak <= limit || peak > limit+maxRequest+workers*smallBufferBytes {
+	if peak <= limit || peak > limit+maxRequest+workers*alwaysGrantedBytes {
 		t.Errorf("peak of %d bytes", peak)
 	}
 }
 
-func TestOnlySmallResponsesAreRecordedBeyondMemoryBudget(t *testing.T) {
-	budget := &recorderBudget{limitBytes: 4 * smallBufferBytes}
+func TestOnlySmallResponsesAreKeptForReplayOnceMemoryBudgetIsUsedUp(t *testing.T) {
+	budget := &recorderMemoryBudget{limitBytes: 4 * alwaysGrantedBytes}
 	record := func(size int) *responseRecorder {
 		r := &responseRecorder{budget: budget}
 		for range size / 1024 {
@@ -70,15 +70,15 @@ func TestOnlySmallResponsesAreRecordedBeyondMemoryBudget(t *testing.T) {
 		return r
 	}
 
-	first := record(3 * smallBufferBytes)
-	second := record(3 * smallBufferBytes)
-	small := record(smallBufferBytes)
+	first := record(3 * alwaysGrantedBytes)
+	second := record(3 * alwaysGrantedBytes)
+	small := record(alwaysGrantedBytes)
 	if first.stopped || !second.stopped || second.body != nil || small.stopped {
 		t.Errorf("recorded %d, %d and %d bytes", len(first.body), len(second.body), len(small.body))
 	}
 
 	first.discard()
-	if later := record(3 * smallBufferBytes); later.stopped || budget.usedBytes.Load() != 4*smallBufferBytes {
+	if later := record(3 * alwaysGrantedBytes); later.stopped || budget.usedBytes.Load() != 4*alwaysGrantedBytes {
 		t.Errorf("after a discard: recorded %d bytes, %d in total", len(later.body), budget.usedBytes.Load())
 	}
 }

@@ -17,9 +17,9 @@ func (c *Caller) Models(ctx context.Context, in Request) ([]Model, error) {
 	}
 
 	var models []Model
-	for _, name := range req.view.Models(req.key) {
+	for _, name := range req.configView.Models(req.key) {
 		model := Model{Name: name}
-		for i, t := range req.view.Config.Routes[name].Targets {
+		for i, t := range req.configView.Config.Routes[name].Targets {
 			if i == 0 || t.Context < model.ContextWindow {
 				model.ContextWindow = t.Context
 			}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestModelListPaginatesInBothDirections(t *testing.T) {
-	f := newFixture(t, fixtureOptions{tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{editTenant: func(cfg *control.TenantConfig) {
 		clear(cfg.Routes)
 		for i := range 25 {
 			cfg.Routes[fmt.Sprintf("m%02d", i)] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "tiny"}}}
@@ -61,7 +61,7 @@ func TestModelListPaginatesInBothDirections(t *testing.T) {
 }
 
 func TestModelListIncludesContextWindowsOnlyForCodex(t *testing.T) {
-	f := newFixture(t, fixtureOptions{tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{editTenant: func(cfg *control.TenantConfig) {
 		cfg.Routes["wide"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "tiny", Context: 200_000}, {Provider: "spare", Model: "tiny", Context: 100_000}}}
 	}})
 	var l struct {

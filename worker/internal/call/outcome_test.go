@@ -80,7 +80,7 @@ func TestEveryOutcomeHasExpectedStatusAndReceipt(t *testing.T) {
 		{"unreachable", fixtureOptions{}, testRequest{body: chatBody}, 502, "upstream_unreachable", "failed/upstream_unreachable/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
 		{"unreachable, then another", fixtureOptions{spare: good}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
 		{"cut", fixtureOptions{main: truncatedResponse, spare: good}, testRequest{body: chatBody}, 502, "upstream_interrupted", "failed/upstream_interrupted/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
-		{"silent", fixtureOptions{main: neverRespond, spare: good, tenant: withShortTimeout}, testRequest{body: chatBody}, 504, "upstream_timeout", "timed_out/upstream_timeout/504 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
+		{"silent", fixtureOptions{main: neverRespond, spare: good, editTenant: withShortTimeout}, testRequest{body: chatBody}, 504, "upstream_timeout", "timed_out/upstream_timeout/504 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
 		{"no JSON", fixtureOptions{main: reply(200, `<html>`), spare: good}, testRequest{body: fallbackBody}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
 		{"nothing with status 204", fixtureOptions{main: reply(204, ``)}, testRequest{body: chatBody}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
 		{"no choices", fixtureOptions{main: reply(200, `{"choices":[]}`)}, testRequest{body: chatBody}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
@@ -88,16 +88,16 @@ func TestEveryOutcomeHasExpectedStatusAndReceipt(t *testing.T) {
 		{"error with status 200", fixtureOptions{main: reply(200, `{"error":{"message":"sk-secret"}}`)}, testRequest{body: chatBody}, 502, "upstream_error", "failed/upstream_error/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
 
 		{"unknown key", fixtureOptions{main: good}, testRequest{key: "key_none", body: fallbackBody}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"revoked key", fixtureOptions{tenant: func(p *control.TenantConfig) { p.Keys[0].Revoked = true }}, testRequest{body: fallbackBody}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"expired key", fixtureOptions{tenant: func(p *control.TenantConfig) { p.Keys[0].ExpiresAt = time.Now().Add(-time.Second) }}, testRequest{body: fallbackBody}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"endpoint not in scope", fixtureOptions{tenant: func(p *control.TenantConfig) { p.Keys[0].Endpoints = []string{"embeddings"} }}, testRequest{body: fallbackBody}, 403, "endpoint_not_allowed", "refused_policy/endpoint_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"model not in key's scope", fixtureOptions{tenant: func(p *control.TenantConfig) { p.Keys[0].Models = []string{"solo"} }}, testRequest{body: fallbackBody}, 403, "model_not_allowed", "refused_policy/model_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"revoked key", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Revoked = true }}, testRequest{body: fallbackBody}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"expired key", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].ExpiresAt = time.Now().Add(-time.Second) }}, testRequest{body: fallbackBody}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"endpoint not in scope", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Endpoints = []string{"embeddings"} }}, testRequest{body: fallbackBody}, 403, "endpoint_not_allowed", "refused_policy/endpoint_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"model not in key's scope", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Models = []string{"solo"} }}, testRequest{body: fallbackBody}, 403, "model_not_allowed", "refused_policy/model_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"model not in environment", fixtureOptions{}, testRequest{key: "key_test", body: fallbackBody}, 403, "model_not_allowed", "refused_policy/model_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"no model", fixtureOptions{}, testRequest{body: `{"messages":[]}`}, 400, "missing_required_parameter", "refused_policy/missing_required_parameter/400 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"unknown model", fixtureOptions{}, testRequest{body: `{"model":"none","messages":[]}`}, 404, "model_not_found", "refused_policy/model_not_found/404 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"no provider", fixtureOptions{tenant: func(p *control.TenantConfig) { p.Providers = nil }}, testRequest{body: fallbackBody}, 503, "no_provider", "failed/no_provider/503 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"adapter does not start", fixtureOptions{tenant: func(p *control.TenantConfig) { p.Providers[0].Adapter = "none" }}, testRequest{body: chatBody}, 502, "adapter_failed", "failed/adapter_failed/502 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"adapter does not serve the endpoint", fixtureOptions{tenant: func(p *control.TenantConfig) { p.Providers[0].Adapter = "echo" }}, testRequest{endpoint: "moderations", body: chatBody}, 404, "unsupported_endpoint", "refused_policy/unsupported_endpoint/404 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"no provider", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Providers = nil }}, testRequest{body: fallbackBody}, 503, "no_provider", "failed/no_provider/503 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"adapter does not start", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Providers[0].Adapter = "none" }}, testRequest{body: chatBody}, 502, "adapter_failed", "failed/adapter_failed/502 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"adapter does not serve the endpoint", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Providers[0].Adapter = "echo" }}, testRequest{endpoint: "moderations", body: chatBody}, 404, "unsupported_endpoint", "refused_policy/unsupported_endpoint/404 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"not JSON", fixtureOptions{}, testRequest{body: `{"model":"fast",}`}, 400, "invalid_json", "refused_policy/invalid_json/400 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"too large", fixtureOptions{}, testRequest{body: strings.Repeat(" ", 2<<20)}, 413, "request_too_large", "refused_policy/request_too_large/413 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"no requests left", fixtureOptions{limits: &manifest.Limits{Daily: &manifest.Window{Requests: &zero}}}, testRequest{body: fallbackBody}, 429, "daily_requests_exceeded", "refused_limit/daily_requests_exceeded/429 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
@@ -128,7 +128,7 @@ func TestEveryOutcomeHasExpectedStatusAndReceipt(t *testing.T) {
 	}
 }
 
-func TestFailedAttemptHasItsOwnReceipt(t *testing.T) {
+func TestFailedProviderAttemptGetsItsOwnUsageReceipt(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(500, `{}`), spare: reply(200, completion(goodUsage))})
 	resp := f.do(testRequest{body: fallbackBody})
 	all := f.waitForReceipts(1)
@@ -143,8 +143,8 @@ func TestFailedAttemptHasItsOwnReceipt(t *testing.T) {
 	}
 }
 
-func TestUnusableFallbackDoesNotReplaceTheFirstError(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(500, `{}`), tenant: func(cfg *control.TenantConfig) { cfg.Providers[1].Adapter = "none" }})
+func TestClientGetsOriginalErrorIfFallbackCannotTakeTheRequest(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: reply(500, `{}`), editTenant: func(cfg *control.TenantConfig) { cfg.Providers[1].Adapter = "none" }})
 	if resp := f.do(testRequest{body: fallbackBody}); resp.errorCode() != "upstream_error" {
 		t.Errorf("client got %s", resp.body)
 	}
@@ -222,7 +222,7 @@ func TestImplausibleUsageIsReplacedByEstimateAndFlagged(t *testing.T) {
 		{`{"prompt_tokens":9223372036854775807,"completion_tokens":9223372036854775807}`, 0, estimate},
 	} {
 		for _, limits := range []*manifest.Limits{nil, tokensPerDay(100_000)} {
-			f := newFixture(t, fixtureOptions{main: reply(200, completion(tc.usage)), limits: limits, tenant: func(cfg *control.TenantConfig) {
+			f := newFixture(t, fixtureOptions{main: reply(200, completion(tc.usage)), limits: limits, editTenant: func(cfg *control.TenantConfig) {
 				for _, route := range cfg.Routes {
 					for i := range route.Targets {
 						route.Targets[i].Context = 8000
@@ -249,7 +249,7 @@ func TestPromptTruncationByProviderIsReported(t *testing.T) {
 	for tokens, want := range map[int]string{4096: "prompt", 25_000: "", 0: ""} {
 		f := newFixture(t, fixtureOptions{main: reply(200, completion(fmt.Sprintf(`{"prompt_tokens":%d,"completion_tokens":7}`, tokens)))})
 		resp := f.do(testRequest{body: strings.Replace(chatBody, "hi", strings.Repeat("some ", 20_000), 1)})
-		if header, log := resp.header.Get("X-Bulkhead-Changed"), f.newestRecord().Changed; resp.status != 200 || header != want || log != want {
+		if header, log := resp.header.Get("X-Bulkhead-Changed"), f.newestLogRecord().Changed; resp.status != 200 || header != want || log != want {
 			t.Errorf("%d tokens: %d, the client was told %q, the log %q", tokens, resp.status, header, log)
 		}
 	}
@@ -277,7 +277,7 @@ func (*panickingAdapter) Stream(context.Context, *provider.Call) (provider.Strea
 	panic("bug in Stream")
 }
 
-func TestPanicAfterAdmissionWritesReceiptAndFreesSlot(t *testing.T) {
+func TestPanicDuringRequestStillRecordsUsageAndFreesConcurrencySlot(t *testing.T) {
 	one := int64(1)
 	f := newFixture(t, fixtureOptions{
 		main: reply(200, completion(goodUsage)), limits: &manifest.Limits{Concurrency: &one},
@@ -333,7 +333,7 @@ func TestRequestWithoutGatewayMetadataIsRejected(t *testing.T) {
 	}
 }
 
-func TestEndpointKnownOnlyToNewerGatewayIsUnavailable(t *testing.T) {
+func TestWorkerReportsUnavailableForEndpointThatOnlyNewerGatewayKnows(t *testing.T) {
 	if resp := newFixture(t, fixtureOptions{}).do(testRequest{endpoint: "of/tomorrow", body: chatBody}); resp.status != 503 || resp.errorCode() != "worker_unavailable" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}

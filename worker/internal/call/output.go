@@ -87,7 +87,7 @@ func (req *request) setRouteHeaders(t *target, attempts int) {
 	header["X-Bulkhead-Route"] = []string{route}
 	header["X-Bulkhead-Attempts"] = []string{strconv.Itoa(attempts)}
 
-	if req.view.Labels(req.key).Header {
+	if req.configView.Labels(req.key).Header {
 		header["X-Bulkhead-Ai-Generated"] = []string{"true"}
 	}
 	if t.call.MaxOutput > 0 {
@@ -108,22 +108,22 @@ func (req *request) setRateLimitHeaders() {
 	cfg := &req.caller.cfg
 	summary := cfg.Accountant.LimitSummary(req.scope())
 	if summary.Requests.Max > 0 {
-		req.setLimitStatus("Requests", &summary.Requests)
+		req.setLimitStatusHeaders("Requests", &summary.Requests)
 	}
 	if summary.Tokens.Max > 0 {
-		req.setLimitStatus("Tokens", &summary.Tokens)
+		req.setLimitStatusHeaders("Tokens", &summary.Tokens)
 	}
 	if limit := summary.MostUtilized; limit.Kind != 0 {
 		req.out.header.Set("X-Bulkhead-Limit", limit.HeaderValue(cfg.Tenant, limit.Remaining(), time.Now(), limit.Reset))
 	}
 }
 
-// setLimitStatus reports one limit in the headers of the client's API. unit is "Requests" or "Tokens".
-func (req *request) setLimitStatus(unit string, status *limits.Status) {
+// setLimitStatusHeaders reports one limit in the headers of the client's API. unit is "Requests" or "Tokens".
+func (req *request) setLimitStatusHeaders(unit string, status *limits.Status) {
 	header := req.out.header
 	limit := strconv.FormatInt(status.Max, 10)
 	remaining := strconv.FormatInt(status.Remaining(), 10)
-	if req.spec.Format == bulkhead.Anthropic {
+	if req.endpointSpec.Format == bulkhead.Anthropic {
 		header.Set("Anthropic-Ratelimit-"+unit+"-Limit", limit)
 		header.Set("Anthropic-Ratelimit-"+unit+"-Remaining", remaining)
 		header.Set("Anthropic-Ratelimit-"+unit+"-Reset", time.Now().Add(status.Reset).UTC().Format(time.RFC3339))

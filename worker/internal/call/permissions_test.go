@@ -76,7 +76,7 @@ func TestProviderFeaturesNeedRoutePermission(t *testing.T) {
 		{"many unknown fields", "chat/completions", manyFields(40), map[string]string{"unknown_fields": "strip"}, "-", "u32"},
 	} {
 		var calls requestRecorder
-		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), tenant: withRouteChange(func(_ string, r *manifest.Route) { r.Permissions = tc.said })})
+		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), editTenant: withRouteChange(func(_ string, r *manifest.Route) { r.Permissions = tc.said })})
 		text := map[string]string{"responses": `"input":"hi"`, "chat/completions": `"messages":[]`, "messages": `"messages":[]`}[tc.endpoint]
 		resp := f.do(testRequest{endpoint: tc.endpoint, body: `{"model":"solo",` + text + `,` + tc.fields + `}`})
 		if tc.want == "-" {
@@ -110,7 +110,7 @@ func TestProviderFeaturesNeedRoutePermission(t *testing.T) {
 		if testing.Short() && tc.endpoint != "responses" {
 			continue // opening the request log is slow
 		}
-		if got := f.newestRecord().Changed; got != tc.changed {
+		if got := f.newestLogRecord().Changed; got != tc.changed {
 			t.Errorf("%s: the log says %q was changed, want %q", tc.name, got, tc.changed)
 		}
 	}
@@ -125,7 +125,7 @@ func manyFields(n int) string {
 	return strings.TrimSuffix(b.String(), ",")
 }
 
-func TestOnlyPublicProvidersFetchMediaByDefault(t *testing.T) {
+func TestMediaURLsAreNotSentToPrivateNetworkProvidersByDefault(t *testing.T) {
 	const body = `{"model":"solo","messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"URL"}}]}]}`
 	for _, tc := range []struct {
 		url, said string
@@ -139,7 +139,7 @@ func TestOnlyPublicProvidersFetchMediaByDefault(t *testing.T) {
 		{"http://169.254.169.254/", manifest.Allow, false, 403},
 		{"data:image/png;base64,iVBORw0KGgoAAAANSUhEUgAA", manifest.Refuse, true, 200},
 	} {
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 			cfg.Providers[0].Private = tc.private
 			if tc.said != "" {
 				withPermission(manifest.MediaURLs, tc.said)(cfg)
@@ -162,7 +162,7 @@ func TestRouteParametersFillMissingFields(t *testing.T) {
 		{"embeddings", `{"model":"solo","input":"hi"}`, `{"input":"hi"}`},
 	} {
 		var calls requestRecorder
-		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), tenant: set})
+		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), editTenant: set})
 		f.do(testRequest{endpoint: tc.endpoint, body: tc.body})
 		got, want := map[string]any{}, map[string]any{}
 		if calls.count() != 1 || json.Unmarshal([]byte(calls.bodies[0]), &got) != nil || json.Unmarshal([]byte(tc.want), &want) != nil {
@@ -179,15 +179,15 @@ func TestRouteParametersFillMissingFields(t *testing.T) {
 func TestLogNamesTheLimitThatRefused(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), limits: tokensPerDay(10)})
 	resp := f.do(testRequest{body: chatBody})
-	if said := f.newestRecord().Limit; resp.status != 429 || !strings.Contains(said, `Daily token limit of 10 exceeded for tenant "acme"`) || !strings.Contains(resp.body, strconv.Quote(said)) {
+	if said := f.newestLogRecord().Limit; resp.status != 429 || !strings.Contains(said, `Daily token limit of 10 exceeded for tenant "acme"`) || !strings.Contains(resp.body, strconv.Quote(said)) {
 		t.Errorf("%d %s, the log says %q", resp.status, resp.body, said)
 	}
 }
 
-func TestChangedHeaderDescribesOnlyTheServingTarget(t *testing.T) {
+func TestChangedFieldsHeaderListsOnlyChangesForProviderThatResponded(t *testing.T) {
 	good := streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)
 	for want, main := range map[string]http.HandlerFunc{"reasoning": good, "": reply(503, `{}`)} {
-		f := newFixture(t, fixtureOptions{main: main, spare: good, tenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: main, spare: good, editTenant: func(cfg *control.TenantConfig) {
 			cfg.Providers[0].Options = map[string]string{"responses": "off"}
 			cfg.Providers[1].Options = map[string]string{"responses": "off", "effort": "on"}
 		}})

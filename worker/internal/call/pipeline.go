@@ -27,7 +27,7 @@ func newPipeline() []stage {
 		resolveRoute,
 		filterFields,
 		addRouteParameters,
-		maskValues,
+		maskSensitiveValues,
 		checkContent,
 		addInstructions,
 

@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	// defaultMaxOutput is the assumed maximum of output tokens per choice if the target specifies none.
-	defaultMaxOutput = 16 << 10
+	// defaultMaxOutputTokens is the assumed maximum of output tokens per choice if the target specifies none.
+	defaultMaxOutputTokens = 16 << 10
 
-	// initialStreamOutput is the number of output tokens per choice that a stream reserves at first.
+	// initialStreamReservationTokens is the number of output tokens per choice that a stream reserves at first.
 	// The stream extends its reservation as it proceeds.
-	initialStreamOutput = 4096
+	initialStreamReservationTokens = 4096
 
-	// minMaxOutput is the lowest output limit that all providers accept (OpenAI's Responses API sets
+	// lowestOutputTokenLimit is the lowest output limit that all providers accept (OpenAI's Responses API sets
 	// it). If the limits leave less, the request is rejected instead of clamped.
-	minMaxOutput = 16
+	lowestOutputTokenLimit = 16
 )
 
-// buildPlan returns what accounting needs to admit the request: a description of the attempt at the first
+// buildReservationPlan returns what accounting needs to admit the request: a description of the attempt at the first
 // target, and the tokens and cost to reserve, which suffice for any of the targets. The accountant calls it
 // each time the request reaches the head of the queue, because token estimates improve with every response.
-func (req *request) buildPlan(targets []*target) accounting.Plan {
+func (req *request) buildReservationPlan(targets []*target) accounting.Plan {
 	summary := &req.body.summary
 	reservation := limits.Request{Scope: req.scope(), Now: time.Now(), Choices: summary.Outputs(), Priced: true}
-	if !req.spec.Free {
+	if !req.endpointSpec.Free {
 		for _, t := range targets {
-			req.raiseToCoverTarget(&reservation, t)
+			req.raiseReservationToCoverTarget(&reservation, t)
 		}
 		if summary.HasPrediction { // rejected prediction tokens are charged as output
 			reservation.PriceIn = max(reservation.PriceIn, reservation.PriceOut)
@@ -42,10 +42,10 @@ func (req *request) buildPlan(targets []*target) accounting.Plan {
 	return accounting.Plan{Attempt: req.describeAttempt(targets[0]), Limits: reservation}
 }
 
-// raiseToCoverTarget raises the amounts and prices in r to the most that the request can use at t.
-func (req *request) raiseToCoverTarget(r *limits.Request, t *target) {
+// raiseReservationToCoverTarget raises the amounts and prices in r to the most that the request can use at t.
+func (req *request) raiseReservationToCoverTarget(r *limits.Request, t *target) {
 	summary := &req.body.summary
-	units := req.usageForUnits(t, req.maxUnits())
+	units := req.usageForUnits(t, req.maxNonTokenUnits())
 
 	maxInput, likelyInput := req.caller.estimator.Bound(t.prompt, r.Now)
 	if t.upstreamRequest != nil && t.upstreamRequest.InputBound > 0 {
@@ -57,9 +57,9 @@ func (req *request) raiseToCoverTarget(r *limits.Request, t *target) {
 	r.LikelyInput = max(r.LikelyInput, likelyInput)
 
 	output := req.maxOutputTokens(t)
-	minOutput := min(output, max(summary.MinOutput, minMaxOutput))
+	minOutput := min(output, max(summary.MinOutput, lowestOutputTokenLimit))
 	if summary.Stream {
-		output = max(minOutput, min(output, initialStreamOutput))
+		output = max(minOutput, min(output, initialStreamReservationTokens))
 	}
 	r.OutputTokens = max(r.OutputTokens, output*summary.Outputs()+units.OutputTokens())
 	r.MinOutput = max(r.MinOutput, minOutput*summary.Outputs()+units.OutputTokens())
@@ -106,7 +106,7 @@ func (req *request) maxOutputTokens(t *target) int64 {
 	case clientLimit > 0:
 		limit = clientLimit
 	default:
-		limit = max(defaultMaxOutput, summary.MaxOutput)
+		limit = max(defaultMaxOutputTokens, summary.MaxOutput)
 	}
 	return max(limit, summary.MinOutput)
 }
@@ -115,10 +115,10 @@ func (req *request) maxOutputTokens(t *target) int64 {
 func (req *request) describeAttempt(t *target) accounting.Attempt {
 	attempt := accounting.Attempt{
 		Receipt:     req.receipt,
-		Details:     req.details,
+		Details:     req.logDetails,
 		Prices:      t.prices,
-		Currency:    req.view.Config.Prices.Currency,
-		PriceBook:   req.view.Config.Prices.Version,
+		Currency:    req.configView.Config.Prices.Currency,
+		PriceBook:   req.configView.Config.Prices.Version,
 		Started:     req.arrival,
 		Idempotency: req.idempotencyClaim,
 	}
@@ -126,7 +126,7 @@ func (req *request) describeAttempt(t *target) accounting.Attempt {
 	attempt.Receipt.UpstreamModel = t.spec.Model
 	attempt.Details.Changed = t.changedFields
 
-	if req.spec.Free {
+	if req.endpointSpec.Free {
 		attempt.Prices = control.PriceSchedule{{}} // a price of zero, as opposed to no price
 	} else if len(t.prices) > 0 && t.prices[0].PriceBook != "" {
 		attempt.PriceBook, _, _ = strings.Cut(t.prices[0].PriceBook, "#")

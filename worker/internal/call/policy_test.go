@@ -26,7 +26,7 @@ func changeEnv(cfg *control.TenantConfig, env string, change func(*manifest.Envi
 	cfg.Projects["app"].Environments[env] = e
 }
 
-func TestPolicyViolationIsRefusedBeforeReservation(t *testing.T) {
+func TestPolicyViolationIsRefusedBeforeAnyQuotaIsReserved(t *testing.T) {
 	both := map[string]string{control.HeaderFeature: "search", control.HeaderUser: "ann"}
 	for name, tc := range map[string]struct {
 		policy func(cfg *control.TenantConfig)
@@ -86,7 +86,7 @@ func TestPolicyViolationIsRefusedBeforeReservation(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var asked requestRecorder
 			limit := &manifest.Limits{RequestsPerMinute: new(int64(100))}
-			f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), limits: limit, tenant: tc.policy})
+			f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), limits: limit, editTenant: tc.policy})
 			before := f.accountant.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 			tc.ask.body = chatBody
 			resp := f.do(tc.ask)
@@ -128,7 +128,7 @@ func withPersonalTestKey(rules *manifest.Policy) func(*control.TenantConfig) {
 }
 
 func TestPolicyRefusalUsesAnthropicFormatForMessages(t *testing.T) {
-	f := newFixture(t, fixtureOptions{tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{editTenant: func(cfg *control.TenantConfig) {
 		cfg.Policies = []control.Policy{platformPolicy("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
 	}})
 	resp := f.do(testRequest{endpoint: "messages", body: `{"model":"solo","messages":[],"max_tokens":1}`})
@@ -143,7 +143,7 @@ func TestPolicyRefusalUsesAnthropicFormatForMessages(t *testing.T) {
 }
 
 func TestModelListIsIntersectionOfPolicies(t *testing.T) {
-	f := newFixture(t, fixtureOptions{tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{editTenant: func(cfg *control.TenantConfig) {
 		cfg.Policies = []control.Policy{platformPolicy("a", manifest.Policy{Models: []string{"solo", "fast"}}), platformPolicy("b", manifest.Policy{Models: []string{"fast", "unpriced"}})}
 	}})
 	resp := f.do(testRequest{endpoint: "models"})
@@ -153,8 +153,8 @@ func TestModelListIsIntersectionOfPolicies(t *testing.T) {
 }
 
 // Required tags are still enforced.
-func TestUsageOnlyEnvironmentRecordsNoTagsOrAddress(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+func TestEnvironmentThatLogsOnlyUsageRecordsNoTagsOrClientAddress(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 		changeEnv(cfg, "test", func(e *manifest.Environment) { e.Log, e.RequiredTags = manifest.LogUsage, []string{"user"} })
 		cfg.Keys = append(cfg.Keys, control.Key{ID: "key_old", Project: "app", Env: "test", Account: "bot", Owner: "dev@acme.example", Revoked: true})
 	}})
@@ -199,9 +199,9 @@ func TestLogListsFailedAttempts(t *testing.T) {
 	}
 }
 
-func TestPolicyLimitIsSharedExactlyByItsEnvironments(t *testing.T) {
+func TestEnvironmentsUnderOnePolicyShareItsLimitWithoutExceedingIt(t *testing.T) {
 	const maxTokens = 20
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 		n := int64(maxTokens)
 		changeEnv(cfg, "test", func(e *manifest.Environment) { e.Models = nil })
 		cfg.Projects["app"].Environments["sandbox"] = manifest.Environment{}
@@ -245,7 +245,7 @@ func TestPolicyLimitIsSharedExactlyByItsEnvironments(t *testing.T) {
 // Agents shorten their conversation when they get this error.
 func TestPromptOverPolicyMaximumIsRefusedAsContextLengthError(t *testing.T) {
 	var asked requestRecorder
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), editTenant: func(cfg *control.TenantConfig) {
 		cfg.Policies = []control.Policy{platformPolicy("short", manifest.Policy{MaxPrompt: new(int64(100))})}
 	}})
 	body := func(words int) string {
@@ -265,7 +265,7 @@ func TestPromptOverPolicyMaximumIsRefusedAsContextLengthError(t *testing.T) {
 
 // Addresses of one network count once. An environment that logs no addresses is not tracked.
 func TestKeyUsedFromSeveralNetworksIsReported(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 		changeEnv(cfg, "test", func(e *manifest.Environment) { e.Log = manifest.LogUsage })
 	}})
 	from := func(key bulkhead.KeyID, client string) {

@@ -38,7 +38,7 @@ func TestPriceFollowsReportedTierAndPromptLength(t *testing.T) {
 			f := newFixture(t, fixtureOptions{
 				main:   reply(200, tc.answer),
 				limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}},
-				tenant: func(cfg *control.TenantConfig) {
+				editTenant: func(cfg *control.TenantConfig) {
 					cfg.Prices.Entries = []control.Price{price("1", "", 0, 1), price("2", "priority", 0, 4), price("3", "", 1000, 2), price("4", "priority", 1000, 8)}
 				},
 			})
@@ -54,7 +54,7 @@ func TestPriceFollowsReportedTierAndPromptLength(t *testing.T) {
 		})
 	}
 	stream := streamEvents(textEvent("a"), strings.Replace(finishEvent, `{`, `{"service_tier":"priority",`, 1), usageEvent, doneEvent)
-	f := newFixture(t, fixtureOptions{main: stream, tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: stream, editTenant: func(cfg *control.TenantConfig) {
 		cfg.Prices.Entries = []control.Price{price("1", "", 0, 1), price("2", "priority", 0, 4)}
 	}})
 	f.do(testRequest{body: streamBody})
@@ -63,12 +63,12 @@ func TestPriceFollowsReportedTierAndPromptLength(t *testing.T) {
 	}
 }
 
-func TestMostExpensiveTierIsReservedUnlessRequestExcludesIt(t *testing.T) {
+func TestBudgetIsReservedAtMostExpensiveServiceTierUnlessRequestExcludesIt(t *testing.T) {
 	t.Parallel()
 	const coin = bulkhead.Money(1_000_000)
 	clamped := func(fields string) int64 {
 		budget := 200 * coin
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}, tenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}, editTenant: func(cfg *control.TenantConfig) {
 			cfg.Prices.Entries = []control.Price{
 				{Provider: "main", Model: "tiny", Rates: bulkhead.Rates{0, 0, 0, coin, coin}},
 				{Provider: "main", Model: "tiny", Tier: "priority", Rates: bulkhead.Rates{0, 0, 0, 4 * coin, 4 * coin}},

@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 )
 
-// maxRecordedBytes is the size of the largest response that is kept in memory for responseObserver callbacks.
-const maxRecordedBytes = idempotency.MaxResponseBytes
+// maxRecordedResponseBytes is the size of the largest response that is kept in memory for responseObserver callbacks.
+const maxRecordedResponseBytes = idempotency.MaxResponseBytes
 
 // A responseObserver receives a provider's successful response in the form that the client gets.
 // It runs just before the request is settled and may add to the result. It may keep resp.body, but
@@ -25,15 +25,15 @@ func (req *request) observeResponse(observer responseObserver) {
 	req.out.recorder.observers = append(req.out.recorder.observers, observer)
 }
 
-// recorderBudget limits the total memory of the response copies that a Caller's responseRecorders hold.
-type recorderBudget struct {
+// recorderMemoryBudget limits the total memory of the response copies that a Caller's responseRecorders hold.
+type recorderMemoryBudget struct {
 	limitBytes int64 // above this many bytes in total, only small responses are recorded
 	usedBytes  atomic.Int64
 }
 
 // responseRecorder keeps a copy of a response for the pipeline stages that need it, such as idempotent replay.
 type responseRecorder struct {
-	budget    *recorderBudget
+	budget    *recorderMemoryBudget
 	observers []responseObserver
 	body      []byte
 	stopped   bool // the response is complete or was discarded
@@ -46,7 +46,7 @@ func (r *responseRecorder) append(part []byte) {
 	}
 	size := len(r.body) + len(part)
 	overBudget := r.budget.usedBytes.Add(int64(len(part))) > r.budget.limitBytes
-	if size > maxRecordedBytes || (overBudget && size > smallBufferBytes) {
+	if size > maxRecordedResponseBytes || (overBudget && size > alwaysGrantedBytes) {
 		r.budget.usedBytes.Add(-int64(len(part)))
 		r.discard()
 		return

@@ -10,7 +10,7 @@ import (
 )
 
 // Package scan tests which fields hold such IDs.
-func TestStoredContentIDsReachOnlyProvidersExclusiveToTheEnvironment(t *testing.T) {
+func TestIDsOfProviderStoredContentAreNotSentToProvidersSharedWithOtherEnvironments(t *testing.T) {
 	body := func(field string) string { return `{"model":"fast",` + field + `}` }
 	fields := map[string]string{ // a field that references stored content, by endpoint
 		"responses":        `"input":"hi","conversation":"conv_1"`,
@@ -34,7 +34,7 @@ func TestStoredContentIDsReachOnlyProvidersExclusiveToTheEnvironment(t *testing.
 	} {
 		t.Run(name, func(t *testing.T) {
 			var asked requestRecorder
-			f := newFixture(t, fixtureOptions{main: asked.wrap(reply(500, `{}`)), spare: asked.wrap(reply(500, `{}`)), tenant: tc.policy})
+			f := newFixture(t, fixtureOptions{main: asked.wrap(reply(500, `{}`)), spare: asked.wrap(reply(500, `{}`)), editTenant: tc.policy})
 			n := 0
 			for endpoint, field := range fields {
 				before := asked.count()

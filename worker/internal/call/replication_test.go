@@ -48,7 +48,7 @@ func TestResponseIsWithheldUntilReceiptIsReplicated(t *testing.T) {
 	}
 }
 
-func TestNodeWithoutLeaseSendsAndChargesNothing(t *testing.T) {
+func TestNodeWithExpiredLeaseCallsNoProviderAndChargesNothing(t *testing.T) {
 	f, err := os.CreateTemp(t.TempDir(), "page") // a page of zeros is an expired lease
 	if err == nil {
 		err = f.Truncate(int64(os.Getpagesize()))

@@ -36,10 +36,10 @@ type reporter struct {
 
 // reportByteSizes holds the bytes used so far by each part of the pending report of metrics and traces.
 type reportByteSizes struct {
-	samples       int
-	sampledTraces int // bytes used by traces of successful requests that were sampled
-	refusedTraces int // bytes used by traces of requests that ended with a client error
-	failedTraces  int // bytes used by traces of requests with a server error or a failover
+	sampleBytes       int
+	sampledTraceBytes int // bytes used by traces of successful requests that were sampled
+	refusedTraceBytes int // bytes used by traces of requests that ended with a client error
+	failedTraceBytes  int // bytes used by traces of requests with a server error or a failover
 }
 
 // add adds the metric samples of a request that has ended, and its trace if the request was sampled or had
@@ -52,7 +52,7 @@ func (r *reporter) add(req *request) {
 	for i, p := range req.timeline.phases {
 		if p.result != nil {
 			failed = failed || i != req.timeline.lastAttemptIndex
-			r.addSamplesLocked(req, i)
+			r.addMetricSamplesLocked(req, i)
 		}
 	}
 
@@ -60,11 +60,11 @@ func (r *reporter) add(req *request) {
 	case req.in.GatewayTrace.Trace == "":
 		// Tracing is off.
 	case failed:
-		r.addTraceLocked(req, &r.sizes.failedTraces)
+		r.addTraceLocked(req, &r.sizes.failedTraceBytes)
 	case req.receipt.Code != "":
-		r.addTraceLocked(req, &r.sizes.refusedTraces)
+		r.addTraceLocked(req, &r.sizes.refusedTraceBytes)
 	case req.in.GatewayTrace.Sampled:
-		r.addTraceLocked(req, &r.sizes.sampledTraces)
+		r.addTraceLocked(req, &r.sizes.sampledTraceBytes)
 	}
 }
 
@@ -84,10 +84,10 @@ func (r *reporter) addTraceLocked(req *request, partSize *int) {
 	}
 }
 
-// addSamplesLocked adds the metric samples of one attempt to call a provider. i is the index of that attempt
+// addMetricSamplesLocked adds the metric samples of one attempt to call a provider. i is the index of that attempt
 // in req.timeline.phases.
-func (r *reporter) addSamplesLocked(req *request, i int) {
-	if r.sizes.samples >= reportPartMaxBytes {
+func (r *reporter) addMetricSamplesLocked(req *request, i int) {
+	if r.sizes.sampleBytes >= reportPartMaxBytes {
 		return
 	}
 	if r.pending.Samples == nil {
@@ -104,27 +104,27 @@ func (r *reporter) addSamplesLocked(req *request, i int) {
 
 	samples, exists := r.pending.Samples[series]
 	if !exists {
-		r.sizes.samples += len(series)
+		r.sizes.sampleBytes += len(series)
 	}
 	sizeBefore := len(samples)
 
-	samples = appendSample(samples, control.AttemptTime, (timeline.phases[i+1].offset - attempt.offset).Microseconds())
+	samples = appendMetricSample(samples, control.AttemptTime, (timeline.phases[i+1].offset - attempt.offset).Microseconds())
 	if i == timeline.lastAttemptIndex {
-		samples = appendSample(samples, control.RequestTime, timeline.endMarker().offset.Microseconds())
+		samples = appendMetricSample(samples, control.RequestTime, timeline.endMarker().offset.Microseconds())
 	}
 	if req.receipt.Stream && result.FirstByte > 0 {
-		samples = appendSample(samples, control.FirstTokenTime, result.FirstByte.Microseconds())
+		samples = appendMetricSample(samples, control.FirstTokenTime, result.FirstByte.Microseconds())
 	}
 	if result.Usage != nil {
-		samples = appendSample(samples, control.InputTokens, result.Usage.InputTokens())
-		samples = appendSample(samples, control.OutputTokens, result.Usage.OutputTokens())
+		samples = appendMetricSample(samples, control.InputTokens, result.Usage.InputTokens())
+		samples = appendMetricSample(samples, control.OutputTokens, result.Usage.OutputTokens())
 	}
 
 	r.pending.Samples[series] = samples
-	r.sizes.samples += len(samples) - sizeBefore
+	r.sizes.sampleBytes += len(samples) - sizeBefore
 }
 
-// appendSample appends one sample in the encoding of control.Report.Samples.
-func appendSample(dst []byte, measure control.Measure, value int64) []byte {
+// appendMetricSample appends one sample in the encoding of control.Report.Samples.
+func appendMetricSample(dst []byte, measure control.Measure, value int64) []byte {
 	return binary.AppendUvarint(append(dst, byte(measure)), uint64(value))
 }

@@ -28,28 +28,28 @@ type request struct {
 	ctx context.Context
 
 	// The input, which never changes.
-	in      Request
-	spec    *bulkhead.EndpointSpec
-	arrival time.Time
+	in           Request
+	endpointSpec *bulkhead.EndpointSpec
+	arrival      time.Time
 
 	// The results of the stages.
-	view *policy.View // set by authenticate: the configuration that governs this request
-	key  *control.Key // set by authenticate
-	body requestBody  // set by readBody; later stages may replace it
-	// storedRef is the earlier response that the request refers to; set by resolveStoredResponse.
-	storedRef        storedReference
-	idempotencyClaim *idempotency.Record // set by replayIdempotent; nil without an idempotency key
-	route            policy.Route        // set by resolveRoute
-	strippedNames    []string            // set by filterFields: names of removed fields and tools
-	masking          *pii.Session        // set by maskValues; nil if nothing is masked or labeled
-	checkDuration    time.Duration       // set by sendCheck: time spent on external checks, including queueing
-	targets          []*target           // set by selectTargets; sorted by orderTargets
-	selection        routing.Selection   // load balancing and circuit breaker state; set by orderTargets
+	configView *policy.View // set by authenticate: the configuration that governs this request
+	key        *control.Key // set by authenticate
+	body       requestBody  // set by readBody; later stages may replace it
+	// storedResponseRef is the earlier response that the request refers to; set by resolveStoredResponse.
+	storedResponseRef  storedResponseReference
+	idempotencyClaim   *idempotency.Record // set by replayIdempotent; nil without an idempotency key
+	route              policy.Route        // set by resolveRoute
+	strippedFieldNames []string            // set by filterFields: names of removed fields and tools
+	masking            *pii.Session        // set by maskSensitiveValues; nil if nothing is masked or labeled
+	checkDuration      time.Duration       // set by sendModerationCheck: time spent on external checks, including queueing
+	targets            []*target           // set by selectTargets; sorted by orderTargets
+	selection          routing.Selection   // load balancing and circuit breaker state; set by orderTargets
 
 	// The output: the response to the client, and the records of the request.
 	out        clientOutput
 	receipt    receipt.Receipt // the usage record for billing; filled in as the request proceeds
-	details    receipt.Details
+	logDetails receipt.Details
 	transcript guardrail.Transcript
 	timeline   timeline
 
@@ -65,11 +65,11 @@ func (c *Caller) newRequest(ctx context.Context, in Request, w ResponseWriter) *
 	}
 
 	req := &request{
-		caller:  c,
-		ctx:     ctx,
-		in:      in,
-		spec:    bulkhead.FindEndpoint(string(in.Endpoint)),
-		arrival: arrival,
+		caller:       c,
+		ctx:          ctx,
+		in:           in,
+		endpointSpec: bulkhead.FindEndpoint(string(in.Endpoint)),
+		arrival:      arrival,
 		out: clientOutput{
 			client: w,
 			header: http.Header{"X-Bulkhead-Receipt": {string(c.cfg.Tenant) + "/" + string(in.Meta.Request)}},
@@ -84,7 +84,7 @@ func (c *Caller) newRequest(ctx context.Context, in Request, w ResponseWriter) *
 			Feature:   in.Feature,
 			Salt:      receipt.NewSalt(),
 		},
-		details: receipt.Details{
+		logDetails: receipt.Details{
 			Retry: in.RetryCount,
 			Trace: control.ParseTraceContext(in.TraceParent).Trace,
 		},
@@ -93,7 +93,7 @@ func (c *Caller) newRequest(ctx context.Context, in Request, w ResponseWriter) *
 		cleanups: make([]func(*request), 0, 2),
 	}
 	if in.Meta.Client.IsValid() {
-		req.details.Client = in.Meta.Client.String()
+		req.logDetails.Client = in.Meta.Client.String()
 	}
 	return req
 }
@@ -115,8 +115,10 @@ func (req *request) scope() limits.Scope {
 	return limits.Scope{Project: key.Project, Env: key.Env, Account: key.Account, Key: key.ID}
 }
 
-// idField returns the request's ID as a log field.
-func (req *request) idField() zap.Field { return zap.String("request_id", string(req.in.Meta.Request)) }
+// requestIDLogField returns the request's ID as a log field.
+func (req *request) requestIDLogField() zap.Field {
+	return zap.String("request_id", string(req.in.Meta.Request))
+}
 
 // errDisconnected is the internal error for a client that has disconnected.
 var errDisconnected = errors.New("client disconnected")
@@ -127,13 +129,13 @@ func (req *request) cancelCause() error {
 	switch {
 	case req.ctx.Err() == nil:
 		return nil
-	case req.isRevoked():
+	case req.isKeyRevoked():
 		return errKeyRevoked
 	}
 	return errDisconnected
 }
 
-// isRevoked reports whether the request was canceled because its key became invalid.
-func (req *request) isRevoked() bool {
+// isKeyRevoked reports whether the request was canceled because its key became invalid.
+func (req *request) isKeyRevoked() bool {
 	return req.ctx.Err() != nil && errors.Is(context.Cause(req.ctx), errKeyRevoked)
 }

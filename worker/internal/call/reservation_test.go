@@ -19,7 +19,7 @@ import (
 
 func tokensPerMinute(n int64) *manifest.Limits { return &manifest.Limits{TokensPerMinute: &n} }
 
-func TestEstimatedPromptCostsTheSameWithAndWithoutLimits(t *testing.T) {
+func TestChargeForEstimatedPromptTokensDoesNotDependOnLimits(t *testing.T) {
 	image := "data:image/jpeg;base64," + base64.StdEncoding.EncodeToString([]byte("\xff\xd8\xff\xe0\x00\x10JFIF\x00"+strings.Repeat("\x93\x07\xfe", 100_000)))
 	prose := strings.Repeat("It was a dark and stormy night; ", 250_000/32)
 	word := "data: {\"type\":\"response.output_text.delta\",\"delta\":\"word\"}\n\n"

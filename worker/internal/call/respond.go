@@ -31,13 +31,13 @@ type response struct {
 // the pipeline. It first writes a receipt without usage or cost. Limits do not apply. The calling
 // stage must return the result.
 func (req *request) respond(resp response, header http.Header) error {
-	if route, err := req.view.Route(req.key, req.body.summary.Model); err == nil {
+	if route, err := req.configView.Route(req.key, req.body.summary.Model); err == nil {
 		req.receipt.Model = route.Name
 	}
 	req.receipt.Status = http.StatusOK
 	req.receipt.LatencyMS = time.Since(req.arrival).Milliseconds()
 	req.receipt.ResponseHash = req.responseHash(resp.body)
-	if err := req.caller.cfg.Accountant.RecordReplay(req.ctx, req.receipt, req.details); err != nil {
+	if err := req.caller.cfg.Accountant.RecordReplay(req.ctx, req.receipt, req.logDetails); err != nil {
 		return err
 	}
 
@@ -59,7 +59,7 @@ func (req *request) respond(resp response, header http.Header) error {
 // already has one, and sends the error to the client.
 func (req *request) refuse(err error) {
 	hasReceipt := accounting.IsSettled(err)
-	if req.isRevoked() && !hasReceipt {
+	if req.isKeyRevoked() && !hasReceipt {
 		err = errKeyRevoked // the revocation caused err
 	}
 	clientErr := bulkhead.AsError(err)
@@ -73,8 +73,8 @@ func (req *request) refuse(err error) {
 	req.setRateLimitHeaders()
 	if !hasReceipt {
 		cfg := &req.caller.cfg
-		if err := cfg.Accountant.RecordRefusal(req.receipt, req.details, outcome); err != nil {
-			cfg.Log.Warn("failed to record a refusal", req.idField(), zap.Error(err))
+		if err := cfg.Accountant.RecordRefusal(req.receipt, req.logDetails, outcome); err != nil {
+			cfg.Log.Warn("failed to record a refusal", req.requestIDLogField(), zap.Error(err))
 			req.writeError(accounting.ErrJournalUnavailable.WithCause(err))
 			return
 		}
@@ -112,25 +112,25 @@ func (req *request) describeRefusal(err *bulkhead.Error, outcome bulkhead.Outcom
 	}
 
 	// An unknown model name goes to the request log, but not to the billing ledger.
-	if r.Model == "" && req.view != nil {
-		req.details.RequestedModel = req.view.RedactTag(r.Project, r.Env, r.Account, req.body.summary.Model)
+	if r.Model == "" && req.configView != nil {
+		req.logDetails.RequestedModel = req.configView.RedactTag(r.Project, r.Env, r.Account, req.body.summary.Model)
 	}
 	if outcome == bulkhead.RefusedLimit {
-		req.details.Limit = err.Message
+		req.logDetails.Limit = err.Message
 	}
 }
 
 // errorBody returns err as a response body in the format of the client's API.
 func (req *request) errorBody(err *bulkhead.Error) []byte {
-	return err.Body(req.spec.Format, req.in.Meta.Request)
+	return err.Body(req.endpointSpec.Format, req.in.Meta.Request)
 }
 
 // writeError sends err as the whole response, and logs it if it is an internal error.
 func (req *request) writeError(err *bulkhead.Error) {
 	if err.Kind == bulkhead.Internal {
-		req.caller.cfg.Log.Error("request failed", req.idField(), zap.Error(err))
+		req.caller.cfg.Log.Error("request failed", req.requestIDLogField(), zap.Error(err))
 	}
-	WriteError(&req.out, req.out.header, err, req.spec.Format, req.in.Meta.Request)
+	WriteError(&req.out, req.out.header, err, req.endpointSpec.Format, req.in.Meta.Request)
 }
 
 // WriteError sends err to w as the whole response, in the given API format. It adds the error's

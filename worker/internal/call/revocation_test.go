@@ -97,7 +97,7 @@ func TestRestrictingAKeyDoesNotEndItsRunningStream(t *testing.T) {
 	}
 }
 
-func TestRevocationBeforeFirstByteReturns401WithUnknownCharge(t *testing.T) {
+func TestKeyRevokedBeforeProviderRespondsGives401AndRecordsChargeAsUnknown(t *testing.T) {
 	arrived, cut := make(chan struct{}), make(chan struct{})
 	f := newFixture(t, fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -180,7 +180,7 @@ func TestGatewayResendOfRunningRequestIsNotExecuted(t *testing.T) {
 	}
 }
 
-func TestRevocationDuringIntentSyncPreventsSending(t *testing.T) {
+func TestKeyRevokedWhileRequestIsBeingJournaledPreventsProviderCall(t *testing.T) {
 	var asked requestRecorder
 	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage)))})
 	stalled, release := f.disk.StallSyncs()

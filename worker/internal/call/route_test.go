@@ -36,8 +36,8 @@ func withPermission(what, permission string) func(cfg *control.TenantConfig) {
 	return withRouteChange(func(_ string, r *manifest.Route) { r.Permissions = map[string]string{what: permission} })
 }
 
-// newestRecord returns the newest record of the request log.
-func (f *fixture) newestRecord() (r receipt.Record) {
+// newestLogRecord returns the newest record of the request log.
+func (f *fixture) newestLogRecord() (r receipt.Record) {
 	f.t.Helper()
 	if err := f.accountant.Query(f.t.Context(), requestlog.Filter{Limit: 1}, func(raw []byte) error { return json.Unmarshal(raw, &r) }); err != nil {
 		f.t.Fatal(err)
@@ -45,7 +45,7 @@ func (f *fixture) newestRecord() (r receipt.Record) {
 	return r
 }
 
-func TestFallbackAfterPossibleChargeNeedsBudgetForBoth(t *testing.T) {
+func TestFallbackAfterPossiblyChargedAttemptNeedsBudgetForBothAttempts(t *testing.T) {
 	good := reply(200, completion(goodUsage))
 	for name, main := range map[string]http.HandlerFunc{"silent": neverRespond, "dropped": closeWithoutResponse, "cut": truncatedResponse, "cut before the text": abortedStream(": comment\n\n", textEvent(""))} {
 		for _, stream := range []bool{false, true} {
@@ -53,7 +53,7 @@ func TestFallbackAfterPossibleChargeNeedsBudgetForBoth(t *testing.T) {
 				t.Run(fmt.Sprint(name, ", stream ", stream, ", budget ", budget), func(t *testing.T) {
 					t.Parallel()
 					var spare requestRecorder
-					opts := fixtureOptions{main: main, spare: spare.wrap(good), tenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Timeout = 300 * time.Millisecond }}
+					opts := fixtureOptions{main: main, spare: spare.wrap(good), editTenant: func(cfg *control.TenantConfig) { cfg.Providers[0].Timeout = 300 * time.Millisecond }}
 					if budget > 0 {
 						opts.limits = tokensPerDay(budget)
 					}
@@ -121,7 +121,7 @@ func TestLatencyLimitCancelsRequestOrFallsBackToFastTarget(t *testing.T) {
 				t.Skip("waits for the provider timeout of 5 s")
 			}
 			t.Parallel()
-			f := newFixture(t, fixtureOptions{main: tc.main, spare: good, tenant: func(cfg *control.TenantConfig) {
+			f := newFixture(t, fixtureOptions{main: tc.main, spare: good, editTenant: func(cfg *control.TenantConfig) {
 				cfg.Providers[0].Timeout = 5 * time.Second
 				cfg.Policies = []control.Policy{{Name: "sla", Spec: tc.policy}}
 				r := cfg.Routes["fast"]
@@ -151,7 +151,7 @@ func TestLatencyLimitCancelsRequestOrFallsBackToFastTarget(t *testing.T) {
 	}
 }
 
-func TestLastTargetGetsOneRetryPerTenSuccesses(t *testing.T) {
+func TestRetriesOfLastFallbackAreLimitedToOnePerTenSuccesses(t *testing.T) {
 	const good, bad = 40, 10
 	long := strings.Replace(chatBody, "hi", strings.Repeat("word ", 100_000), 1)
 	for _, tc := range []struct {
@@ -170,7 +170,7 @@ func TestLastTargetGetsOneRetryPerTenSuccesses(t *testing.T) {
 				return
 			}
 			tc.refusal(w, r)
-		}), tenant: func(cfg *control.TenantConfig) {
+		}), editTenant: func(cfg *control.TenantConfig) {
 			r := cfg.Routes["solo"]
 			r.MaxLatency = tc.promise
 			cfg.Routes["solo"] = r
@@ -191,7 +191,7 @@ func TestLastTargetGetsOneRetryPerTenSuccesses(t *testing.T) {
 	}
 }
 
-func TestRequestGoesToFirstCapableTarget(t *testing.T) {
+func TestRequestGoesToFirstModelWithRequiredContextWindowAndFeatures(t *testing.T) {
 	const image = `{"model":"fast","messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://example.com/a.png"}}]}]}`
 	const tools = `{"model":"fast","messages":[],"tools":[{"type":"function","function":{"name":"f"}}]}`
 	long := strings.Replace(fallbackBody, "hi", strings.Repeat("word ", 10_000), 1)
@@ -216,7 +216,7 @@ func TestRequestGoesToFirstCapableTarget(t *testing.T) {
 		if main == nil {
 			main = good
 		}
-		f := newFixture(t, fixtureOptions{main: main, spare: good, tenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: main, spare: good, editTenant: func(cfg *control.TenantConfig) {
 			targets := cfg.Routes["fast"].Targets
 			targets[0].Unsupported, targets[0].Context = tc.first.Unsupported, tc.first.Context
 			targets[1].Context = tc.larger
@@ -235,7 +235,7 @@ func TestRequestGoesToFirstCapableTarget(t *testing.T) {
 // The receipt names the route pattern, because clients could invent any number of model names.
 func TestWildcardRouteForwardsMatchedModelName(t *testing.T) {
 	var calls requestRecorder
-	f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), editTenant: func(cfg *control.TenantConfig) {
 		cfg.Routes["vendor/*"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "*"}}}
 	}})
 	resp := f.do(testRequest{body: strings.Replace(chatBody, "solo", "vendor/large v2", 1)})
@@ -254,7 +254,7 @@ func TestWildcardModelNameCannotEscapeProviderPath(t *testing.T) {
 	for _, model := range []string{"..", "../..", "a/../../b", "./a", "..;x", "%2e%2e", "a?b", "a#b"} {
 		for name, a := range map[string]provider.Adapter{"bedrock": bedrock.New(), "gemini": gemini.New()} {
 			var lines []string
-			f := newFixture(t, fixtureOptions{adapters: map[string]provider.Adapter{"openai": a}, tenant: func(cfg *control.TenantConfig) {
+			f := newFixture(t, fixtureOptions{adapters: map[string]provider.Adapter{"openai": a}, editTenant: func(cfg *control.TenantConfig) {
 				cfg.Routes["v/*"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "*"}}}
 			}, main: func(w http.ResponseWriter, r *http.Request) {
 				lines = append(lines, r.RequestURI)

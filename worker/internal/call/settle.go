@@ -30,7 +30,7 @@ func (d *dispatcher) settleSuccess(t *target, firstByte time.Duration, usage *me
 	contentType := contentTypeJSON
 	if d.stream != nil {
 		d.stream.close() // a later keep-alive would be missing from the response hash in the receipt
-		last = d.stream.prependHeld(last)
+		last = d.stream.prependHeldEvents(last)
 		contentType = contentTypeEventStream
 	}
 
@@ -64,7 +64,7 @@ func (d *dispatcher) failRequest(t *target, f *failure) *failure {
 	} else if f.err.Err != nil {
 		result.Reason = fmt.Sprintf("%.250s", f.err.Err)
 		req.caller.cfg.Log.Warn("attempt failed",
-			req.idField(), zap.String("provider", t.spec.Provider), zap.Int("attempt", d.attempts), zap.Error(f.err))
+			req.requestIDLogField(), zap.String("provider", t.spec.Provider), zap.Int("attempt", d.attempts), zap.Error(f.err))
 	}
 
 	// An error can be appended to a stream, but not to part of a unary response.
@@ -111,10 +111,10 @@ func (d *dispatcher) settleFailure(t *target, result accounting.Result, usage *m
 	case errors.Is(err, accounting.ErrSettled):
 		return nil // settleSuccess has settled the request, and the failure is the error that it returned
 	case accounting.ClientError(err).Code == accounting.ErrReplicationTimeout.Code:
-		log.Warn("receipt is not yet replicated", d.req.idField(), zap.Error(err))
+		log.Warn("receipt is not yet replicated", d.req.requestIDLogField(), zap.Error(err))
 		return nil
 	}
-	log.Error("failed to settle a request", d.req.idField(), zap.Error(err))
+	log.Error("failed to settle a request", d.req.requestIDLogField(), zap.Error(err))
 	return err
 }
 

@@ -23,11 +23,11 @@ var errMissingModel = bulkhead.NewError(bulkhead.CodeMissingRequiredParameter, `
 func authenticate(req *request) error {
 	view, err := req.waitForConfig()
 	if err != nil {
-		req.attributeReceipt(req.caller.policies.View())
+		req.setReceiptSender(req.caller.policies.View())
 		return err
 	}
-	req.view = view
-	req.attributeReceipt(view)
+	req.configView = view
+	req.setReceiptSender(view)
 
 	req.key, err = view.Authenticate(&req.in.Meta, req.arrival)
 	return err
@@ -46,10 +46,10 @@ func (req *request) waitForConfig() (*policy.View, error) {
 	return view, nil
 }
 
-// attributeReceipt fills in the day and the sender of the usage receipt, and redacts the client's tags in
+// setReceiptSender fills in the day and the sender of the usage receipt, and redacts the client's tags in
 // it. Rejected requests need this too, because the ledger accepts a key only with its project, environment
 // and account.
-func (req *request) attributeReceipt(view *policy.View) {
+func (req *request) setReceiptSender(view *policy.View) {
 	r := &req.receipt
 	r.Day = view.Day(req.arrival)
 	if key := view.LookupKey(&req.in.Meta); key != nil {
@@ -68,7 +68,7 @@ func (req *request) redactTags(view *policy.View) {
 	r := &req.receipt
 	if r.Project != "" && view.LogsUsageOnly(r.Project, r.Env) {
 		r.User, r.Feature = "", ""
-		req.details.Client = ""
+		req.logDetails.Client = ""
 		return
 	}
 
@@ -82,7 +82,7 @@ func (req *request) redactTags(view *policy.View) {
 // checkSender rejects a request that lacks a required tag, or whose personal key is not allowed in
 // its environment.
 func checkSender(req *request) error {
-	return req.view.CheckSender(req.key, req.in.Feature, req.in.User)
+	return req.configView.CheckSender(req.key, req.in.Feature, req.in.User)
 }
 
 // authorizeModel rejects a request whose key may not use its endpoint or model.
@@ -91,5 +91,5 @@ func authorizeModel(req *request) error {
 	if model == "" {
 		return errMissingModel
 	}
-	return req.view.CheckAccess(req.key, req.in.Endpoint, model)
+	return req.configView.CheckAccess(req.key, req.in.Endpoint, model)
 }

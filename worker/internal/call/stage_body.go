@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// The buffer for a body starts at its announced size, but at most at maxInitialBuffer, and
+	// The buffer for a body starts at its announced size, but at most at maxInitialBufferBytes, and
 	// doubles as needed. A body that arrives slowly thus does not hold all its memory in advance.
-	maxInitialBuffer = 1 << 20
-	// defaultInitialBuffer is the first buffer size for a body of unknown length.
-	defaultInitialBuffer = 4 << 10
+	maxInitialBufferBytes = 1 << 20
+	// defaultInitialBufferBytes is the first buffer size for a body of unknown length.
+	defaultInitialBufferBytes = 4 << 10
 
-	// maxShortField is the size in bytes of the largest top-level JSON value that is kept when a request
+	// maxKeptFieldBytes is the size in bytes of the largest top-level JSON value that is kept when a request
 	// body is shrunk to free memory.
-	maxShortField = 1 << 10
+	maxKeptFieldBytes = 1 << 10
 )
 
 var errMemoryExhausted = &bulkhead.Error{
@@ -60,13 +60,13 @@ func readBody(req *request) error {
 
 // receiveBody reads the whole body from the client.
 func (req *request) receiveBody() ([]byte, error) {
-	size, limit := int64(defaultInitialBuffer), req.caller.cfg.MaxBodyBytes
+	size, limit := int64(defaultInitialBufferBytes), req.caller.cfg.MaxBodyBytes
 	length := req.in.ContentLength
 	if length > limit {
 		return nil, req.errBodyTooLarge()
 	}
 	if length >= 0 {
-		size, limit = min(length, maxInitialBuffer), length
+		size, limit = min(length, maxInitialBufferBytes), length
 	}
 
 	var data []byte
@@ -138,10 +138,10 @@ func (req *request) parseBody(data []byte) (err error) {
 // hasFormBody reports whether the body is a multipart form. Audio uploads always are, and image
 // requests may be.
 func (req *request) hasFormBody() bool {
-	if req.spec.Unit == bulkhead.ClassImages {
+	if req.endpointSpec.Unit == bulkhead.ClassImages {
 		return strings.HasPrefix(req.in.ContentType, "multipart/")
 	}
-	return req.spec.Unit == bulkhead.ClassAudioSeconds
+	return req.endpointSpec.Unit == bulkhead.ClassAudioSeconds
 }
 
 // replace sets the body that is sent to the provider. Scanning is deferred until a stage needs the
@@ -184,15 +184,15 @@ func (req *request) rescanBody() error {
 // isCompleteJSON reports whether the body is JSON that shrink has not shortened.
 func (b *requestBody) isCompleteJSON() bool { return b.summary.Fields != nil }
 
-// shrink reduces the body to its short top-level fields. From these an adapter can still tell in
+// dropLongFields reduces the body to its short top-level fields. From these an adapter can still tell in
 // which form the client wants the response, and for how long the provider caches the prompt.
-func (b *requestBody) shrink() {
+func (b *requestBody) dropLongFields() {
 	short := []byte("{")
 	if bytes.Contains(b.data, []byte(`"1h"`)) { // the cache lifetime may be inside a long field
 		short = append(short, `"cache_control":{"ttl":"1h"}`...)
 	}
 	for _, f := range b.summary.Fields {
-		if f.End-f.Start > maxShortField || len(short) > smallBufferBytes/2 {
+		if f.End-f.Start > maxKeptFieldBytes || len(short) > alwaysGrantedBytes/2 {
 			continue
 		}
 		if len(short) > 1 {

@@ -31,7 +31,7 @@ func (req *request) admit() (*dispatcher, error) {
 	// checked requests time out.
 	ticket := queue.Ticket{
 		Key:       string(req.key.ID),
-		Priority:  req.view.Priority(req.key),
+		Priority:  req.configView.Priority(req.key),
 		Deadline:  req.arrival.Add(req.checkDuration + cfg.QueueTimeout),
 		Waited:    req.checkDuration,
 		Resources: cfg.Accountant.QueueResources(req.scope()),
@@ -42,8 +42,8 @@ func (req *request) admit() (*dispatcher, error) {
 	admission, err := cfg.Accountant.Admit(req.ctx, ticket, func() accounting.Plan {
 		dequeuedAt = time.Since(req.arrival)
 		// Breakers may have opened or closed while the request was waiting.
-		req.details.SkippedTargets = routing.Sort(&req.selection, req.targets)
-		return req.buildPlan(req.targets)
+		req.logDetails.SkippedTargets = routing.Sort(&req.selection, req.targets)
+		return req.buildReservationPlan(req.targets)
 	})
 	if err != nil {
 		return nil, err

@@ -9,7 +9,7 @@ import (
 func (req *request) guardrailRequest() guardrail.Request {
 	return guardrail.Request{
 		Tenant:   req.caller.cfg.Tenant,
-		View:     req.view,
+		View:     req.configView,
 		Key:      req.key,
 		Route:    &req.route,
 		Endpoint: req.in.Endpoint,
@@ -31,7 +31,7 @@ func filterFields(req *request) error {
 	}
 	req.body.replace(filtered.Body)
 	req.body.summary.HasHostedTools = filtered.HasHostedTools
-	req.strippedNames = filtered.Stripped
+	req.strippedFieldNames = filtered.Stripped
 	return nil
 }
 
@@ -41,14 +41,14 @@ func addRouteParameters(req *request) error {
 	return nil
 }
 
-// maskValues masks personal data and secrets in the body, and sets req.masking and req.transcript.
+// maskSensitiveValues masks personal data and secrets in the body, and sets req.masking and req.transcript.
 // It rejects the request if a policy blocks one of the values.
-func maskValues(req *request) error {
+func maskSensitiveValues(req *request) error {
 	if req.in.Endpoint.HasID() {
 		return nil
 	}
 	unmasked := req.guardrailRequest()
-	masked, session, err := guardrail.Mask(unmasked, req.storedRef.response != nil)
+	masked, session, err := guardrail.Mask(unmasked, req.storedResponseRef.response != nil)
 	req.masking = session
 	req.receipt.Masked = session.Counts()
 	if err != nil {
@@ -64,9 +64,9 @@ func checkContent(req *request) error {
 	if req.in.Endpoint.HasID() {
 		return nil
 	}
-	report, err := guardrail.CheckContent(req.guardrailRequest(), req.masking, req.sendCheck)
-	req.details.Unchecked = report.Unchecked
-	req.details.Reason = report.Reason
+	report, err := guardrail.CheckContent(req.guardrailRequest(), req.masking, req.sendModerationCheck)
+	req.logDetails.Unchecked = report.Unchecked
+	req.logDetails.Reason = report.Reason
 	return err
 }
 

@@ -9,15 +9,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 )
 
-// detachedTimeout is how long a request with an idempotency key may continue after its client has
+// timeoutAfterDisconnect is how long a request with an idempotency key may continue after its client has
 // disconnected.
-const detachedTimeout = 10 * time.Minute
+const timeoutAfterDisconnect = 10 * time.Minute
 
 // replayIdempotent responds with the stored response if an earlier request had the same idempotency
 // key. Otherwise it claims the key in req.idempotencyClaim and arranges for the response to be stored.
 func replayIdempotent(req *request) error {
 	header := req.in.IdempotencyKey
-	if header == "" || req.spec.Free {
+	if header == "" || req.endpointSpec.Free {
 		return nil
 	}
 	key, err := idempotency.NewKey(header, req.key, req.in.Endpoint, req.body.data)
@@ -34,13 +34,13 @@ func replayIdempotent(req *request) error {
 		return err
 	}
 	if stored != nil {
-		req.details.ReplayOf = stored.Request
+		req.logDetails.ReplayOf = stored.Request
 		replay := response{contentType: stored.ContentType, body: cipher.Decrypt(stored.Body)}
 		return req.respond(replay, http.Header{"Idempotent-Replayed": {"true"}})
 	}
 
 	req.idempotencyClaim = claim
-	if req.view.LogsUsageOnly(req.key.Project, req.key.Env) {
+	if req.configView.LogsUsageOnly(req.key.Project, req.key.Env) {
 		return nil
 	}
 	req.observeResponse(func(resp response, result *accounting.Result) {
@@ -53,7 +53,7 @@ func replayIdempotent(req *request) error {
 }
 
 // detachedContext returns the context for a request with an idempotency key. If the client disconnects after
-// the request was admitted, the context stays alive for detachedTimeout, so that a retry finds the
+// the request was admitted, the context stays alive for timeoutAfterDisconnect, so that a retry finds the
 // complete response. The caller must call cancel when the request has ended.
 func (req *request) detachedContext() (ctx context.Context, cancel context.CancelCauseFunc) {
 	ctx, cancelDetached := context.WithCancelCause(context.WithoutCancel(req.ctx))
@@ -62,7 +62,7 @@ func (req *request) detachedContext() (ctx context.Context, cancel context.Cance
 			cancelDetached(errDisconnected)
 			return
 		}
-		timer := time.AfterFunc(detachedTimeout, func() { cancelDetached(errDisconnected) })
+		timer := time.AfterFunc(timeoutAfterDisconnect, func() { cancelDetached(errDisconnected) })
 		context.AfterFunc(ctx, func() { timer.Stop() })
 	})
 	return ctx, func(cause error) {

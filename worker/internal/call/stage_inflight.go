@@ -21,7 +21,7 @@ var errKeyRevoked = &bulkhead.Error{
 // invalid. If the gateway has resent the request after losing its connection to the worker, the
 // stage rejects it unless the first try certainly did not reach a provider.
 func registerInflight(req *request) error {
-	entry := &inflightRequest{key: req.in.Meta.Key, isUser: req.in.Meta.User != nil}
+	entry := &inflightRequest{key: req.in.Meta.Key, isUserToken: req.in.Meta.User != nil}
 	if req.in.IdempotencyKey == "" {
 		req.ctx, entry.cancel = context.WithCancelCause(req.ctx)
 	} else {
@@ -37,7 +37,7 @@ func registerInflight(req *request) error {
 
 	inflight.mu.Lock()
 	entry.setExpiry(req.key.ExpiresAt)
-	if latest := req.caller.policies.View(); latest != req.view {
+	if latest := req.caller.policies.View(); latest != req.configView {
 		entry.revalidate(latest) // this configuration may have arrived before the request was added
 	}
 	inflight.mu.Unlock()
@@ -53,7 +53,7 @@ func unregisterInflight(req *request) { req.caller.inflight.remove(req.in.Meta.R
 // checkResend returns an error unless a request that the gateway has resent can be executed.
 func (req *request) checkResend() error {
 	accountant := req.caller.cfg.Accountant
-	intentsReplicated := req.view.Config.Rev == req.in.Meta.Rev && accountant.ReplicatesIntents(req.scope())
+	intentsReplicated := req.configView.Config.Rev == req.in.Meta.Rev && accountant.ReplicatesIntents(req.scope())
 	if err := accountant.CheckResend(req.in.Meta.Request, intentsReplicated); err != nil {
 		return err
 	}
@@ -75,9 +75,9 @@ type inflightRequests struct {
 // inflightRequest is the entry of one request in inflightRequests.
 type inflightRequest struct {
 	key bulkhead.KeyID
-	// isUser is true for a user's token, which is not in the configuration and can only expire.
-	isUser bool
-	cancel context.CancelCauseFunc
+	// isUserToken is true for a user's token, which is not in the configuration and can only expire.
+	isUserToken bool
+	cancel      context.CancelCauseFunc
 
 	// These fields are guarded by inflightRequests.mu.
 	expiresAt   time.Time // zero if the key never expires
@@ -127,7 +127,7 @@ func (r *inflightRequests) cancelAll(cause error) {
 
 // revalidate cancels the request if its key is not valid in view, and otherwise updates its expiry.
 func (e *inflightRequest) revalidate(view *policy.View) {
-	if e.isUser {
+	if e.isUserToken {
 		return
 	}
 	key, err := view.ValidKey(e.key, time.Now())

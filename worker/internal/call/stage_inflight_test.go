@@ -15,16 +15,16 @@ import (
 func authenticatedRequest(t *testing.T, config *control.TenantConfig) *request {
 	c := &Caller{policies: policy.NewStore(config)}
 	key := &config.Keys[0]
-	return &request{caller: c, ctx: t.Context(), view: c.policies.View(), key: key, in: Request{Meta: control.RequestMeta{Key: key.ID}}}
+	return &request{caller: c, ctx: t.Context(), configView: c.policies.View(), key: key, in: Request{Meta: control.RequestMeta{Key: key.ID}}}
 }
 
-func TestKeyRevokedJustBeforeRegistrationCancelsRequest(t *testing.T) {
+func TestKeyRevokedJustBeforeRequestIsTrackedAsRunningCancelsIt(t *testing.T) {
 	req := authenticatedRequest(t, &control.TenantConfig{Rev: 1, Keys: []control.Key{{ID: "k"}}})
 	req.caller.policies.Set(&control.TenantConfig{Rev: 2, Keys: []control.Key{{ID: "k", Revoked: true}}})
 	if err := registerInflight(req); err != nil {
 		t.Fatal(err)
 	}
-	if !req.isRevoked() {
+	if !req.isKeyRevoked() {
 		t.Errorf("cancel cause %v, want the revocation", req.cancelCause())
 	}
 

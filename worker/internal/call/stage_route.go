@@ -14,11 +14,11 @@ import (
 // resolveRoute sets req.route to the route of the requested model.
 func resolveRoute(req *request) (err error) {
 	model := req.body.summary.Model
-	req.route, err = req.view.Route(req.key, model)
+	req.route, err = req.configView.Route(req.key, model)
 
 	// A stored response stays readable even if its route has changed or no longer exists.
-	if req.in.Endpoint.HasID() && !slices.ContainsFunc(req.route.Targets, req.storedRef.isReachableAt) {
-		req.route.Targets = []manifest.Target{{Provider: req.storedRef.response.provider, Model: model}}
+	if req.in.Endpoint.HasID() && !slices.ContainsFunc(req.route.Targets, req.storedResponseRef.isReachableAt) {
+		req.route.Targets = []manifest.Target{{Provider: req.storedResponseRef.response.provider, Model: model}}
 		return nil
 	}
 	return err
@@ -46,7 +46,7 @@ func selectTargets(req *request) error {
 	targets := make([]*target, 0, len(req.route.Targets))
 	highestReason := notSkipped
 	for position, spec := range req.route.Targets {
-		p := req.view.Provider(spec.Provider)
+		p := req.configView.Provider(spec.Provider)
 		reason := req.reasonToSkip(spec, p)
 		if reason == notSkipped {
 			targets = append(targets, req.newTarget(spec, p, position))
@@ -60,7 +60,7 @@ func selectTargets(req *request) error {
 		targets = slices.DeleteFunc(targets, func(t *target) bool { return !req.isCapable(t) })
 	}
 
-	if err := req.view.CheckPromptSize(req.key, req.caller.estimator.Estimate(targets[0].prompt)); err != nil {
+	if err := req.configView.CheckPromptSize(req.key, req.caller.estimator.Estimate(targets[0].prompt)); err != nil {
 		return err
 	}
 	req.targets = targets
@@ -74,13 +74,13 @@ func selectTargets(req *request) error {
 func (req *request) reasonToSkip(spec manifest.Target, p *control.Provider) skipReason {
 	summary := &req.body.summary
 	switch {
-	case p == nil || !req.storedRef.isReachableAt(spec):
+	case p == nil || !req.storedResponseRef.isReachableAt(spec):
 		return skipUnavailable
 	case req.masking.RequiresOwnProvider() && !p.SelfHosted:
 		return skipNotSelfHosted
 	case summary.HasMediaURLs && !req.mayFetchMedia(p):
 		return skipMediaURLs
-	case summary.StoredObjectField != "" && !req.view.HasExclusiveProvider(req.key, p):
+	case summary.StoredObjectField != "" && !req.configView.HasExclusiveProvider(req.key, p):
 		return skipSharedProvider
 	}
 	return notSkipped
@@ -111,9 +111,9 @@ func (req *request) errNoTarget(reason skipReason) error {
 				"Send the content itself.").WithParam(req.body.summary.StoredObjectField)
 	case req.in.Endpoint.HasID():
 		return errResponseNotFound("")
-	case req.storedRef.response != nil:
+	case req.storedResponseRef.response != nil:
 		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
-			"The model's route no longer includes the provider that stores this response.").WithParam(req.storedRef.param)
+			"The model's route no longer includes the provider that stores this response.").WithParam(req.storedResponseRef.param)
 	}
 	return bulkhead.NewError(bulkhead.CodeNoProvider, "No provider of this model is configured.")
 }
@@ -126,8 +126,8 @@ func (req *request) isCapable(t *target) bool {
 
 	summary := &req.body.summary
 	mediaTokens := summary.MediaTokens
-	if req.storedRef.response != nil {
-		mediaTokens -= req.storedRef.response.conversationTokens // a stored conversation is counted as media, but is usually text
+	if req.storedResponseRef.response != nil {
+		mediaTokens -= req.storedResponseRef.response.conversationTokens // a stored conversation is counted as media, but is usually text
 	}
 	if mediaTokens > 0 && slices.Contains(t.spec.Unsupported, "vision") {
 		return false

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
-// storedReference is a request's reference to a response that a provider stores.
-type storedReference struct {
+// storedResponseReference is a request's reference to a response that a provider stores.
+type storedResponseReference struct {
 	response *storedResponse // nil if the request has no such reference
 	param    string          // the body field with the reference; empty if the ID is in the URL path
 	ids      idMappings      // the provider's and the client's ID of the referenced response
@@ -39,7 +39,7 @@ func resolveStoredResponse(req *request) error {
 		return errResponseNotFound(param)
 	}
 	upstreamID := rawjson.Quote(response.upstreamID)
-	req.storedRef = storedReference{response: response, param: param, ids: idMappings{{upstreamID, rawjson.Quote(id)}}}
+	req.storedResponseRef = storedResponseReference{response: response, param: param, ids: idMappings{{upstreamID, rawjson.Quote(id)}}}
 	if req.in.Endpoint.HasID() {
 		req.body.summary.Model = response.model
 		return nil
@@ -69,7 +69,7 @@ func errResponseNotFound(param string) *bulkhead.Error {
 
 // isReachableAt reports whether t's provider is the one that stores the referenced response. It is also true
 // if the request refers to no stored response.
-func (s *storedReference) isReachableAt(t manifest.Target) bool {
+func (s *storedResponseReference) isReachableAt(t manifest.Target) bool {
 	return s.response == nil || s.response.provider == t.Provider
 }
 

@@ -108,7 +108,7 @@ func TestStoredResponsesAreAccessedThroughEncryptedIDs(t *testing.T) {
 		create := func(more string) string {
 			resp := f.do(testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi"` + stream + more + `}`})
 			id := responseField(t, resp.body, "id")
-			hasOnlySealedIDs := !strings.Contains(resp.body, "theirs") && sealedID.MatchString(id)
+			hasOnlySealedIDs := !strings.Contains(resp.body, "theirs") && encryptedResponseIDPattern.MatchString(id)
 			if resp.status != 200 || !hasOnlySealedIDs || (stream != "" && strings.Count(resp.body, id) < 2) {
 				t.Fatalf("%d %s", resp.status, resp.body)
 			}
@@ -141,7 +141,7 @@ func TestStoredResponsesAreAccessedThroughEncryptedIDs(t *testing.T) {
 	}
 }
 
-func TestOtherScopesResponseIsIndistinguishableFromMissing(t *testing.T) {
+func TestStoredResponseOfAnotherProjectOrEnvironmentLooksNonexistent(t *testing.T) {
 	v := newStoringProvider()
 	policy := func(cfg *control.TenantConfig) {
 		cfg.Projects["other"] = manifest.Project{Environments: map[string]manifest.Environment{"prod": {}}}
@@ -149,9 +149,9 @@ func TestOtherScopesResponseIsIndistinguishableFromMissing(t *testing.T) {
 		cfg.Keys = append(cfg.Keys, control.Key{ID: "key_other", Project: "other", Env: "prod", Account: "bot", Owner: "o"},
 			control.Key{ID: "key_same", Project: "app", Env: "prod", Account: "bot", Owner: "o"}, control.Key{ID: "key_revoked", Project: "app", Env: "prod", Account: "bot", Owner: "o", Revoked: true})
 	}
-	f := newFixture(t, fixtureOptions{main: v.ServeHTTP, tenant: policy})
+	f := newFixture(t, fixtureOptions{main: v.ServeHTTP, editTenant: policy})
 	id := responseField(t, f.do(testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi"}`}).body, "id")
-	later := newFixture(t, fixtureOptions{main: v.ServeHTTP, tenant: policy}) // same data key, as after a restart or on another node
+	later := newFixture(t, fixtureOptions{main: v.ServeHTTP, editTenant: policy}) // same data key, as after a restart or on another node
 	if resp := later.do(testRequest{method: "GET", endpoint: "responses/" + id, key: "key_same"}); resp.status != 200 {
 		t.Errorf("another key of the environment: %d %s", resp.status, resp.body)
 	}
@@ -188,7 +188,7 @@ func TestOtherScopesResponseIsIndistinguishableFromMissing(t *testing.T) {
 	}
 }
 
-func TestContinuationIsRefusedIfItsProviderLeftTheRoute(t *testing.T) {
+func TestFollowUpToStoredResponseIsRefusedIfItsProviderWasRemovedFromRoute(t *testing.T) {
 	v, spare := newStoringProvider(), new(requestRecorder)
 	f := newFixture(t, fixtureOptions{main: v.ServeHTTP, spare: spare.wrap(reply(200, `{}`))})
 	id := responseField(t, f.do(testRequest{endpoint: "responses", body: `{"model":"fast","input":"hi"}`}).body, "id")
@@ -205,9 +205,9 @@ func TestContinuationIsRefusedIfItsProviderLeftTheRoute(t *testing.T) {
 	}
 }
 
-func TestContinuationDoesNotRequireVision(t *testing.T) {
+func TestFollowUpToStoredResponseDoesNotRequireModelWithImageSupport(t *testing.T) {
 	var calls requestRecorder
-	f := newFixture(t, fixtureOptions{main: calls.wrap(newStoringProvider().ServeHTTP), tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: calls.wrap(newStoringProvider().ServeHTTP), editTenant: func(cfg *control.TenantConfig) {
 		cfg.Routes["fast"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "reads", Unsupported: []string{"vision"}}, {Provider: "main", Model: "sees"}}}
 	}})
 	id := responseField(t, f.do(testRequest{endpoint: "responses", body: `{"model":"fast","input":"hi"}`}).body, "id")
@@ -217,7 +217,7 @@ func TestContinuationDoesNotRequireVision(t *testing.T) {
 	}
 }
 
-func TestContinuationReservesTheTokensOfThePreviousResponse(t *testing.T) {
+func TestFollowUpToStoredResponseReservesTokensOfEarlierConversation(t *testing.T) {
 	for _, stream := range []string{"", `,"stream":true`} {
 		v := newStoringProvider()
 		v.totalTokens = 60_000

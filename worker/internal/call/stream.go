@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// maxHeldBytes limits the total size of the events that are withheld before the first output of a
+	// maxWithheldEventBytes limits the total size of the events that are withheld before the first output of a
 	// stream, and of those withheld at its end, not counting the very last event.
-	maxHeldBytes = 64 << 10
-	// maxCollectedBytes limits the total size of the stream events that are merged into one non-streaming
+	maxWithheldEventBytes = 64 << 10
+	// maxCollectedEventBytes limits the total size of the stream events that are merged into one non-streaming
 	// response.
-	maxCollectedBytes = 8 << 20
+	maxCollectedEventBytes = 8 << 20
 )
 
 // dataField starts the payload of a server-sent event.
@@ -41,9 +41,9 @@ type streamHandler struct {
 	collectedEvents []byte // events to merge, if the client asked for a non-streaming response
 	memoryBytes     int    // memory acquired for large events and for collectedEvents
 
-	hasIDs     bool       // the endpoint's responses have IDs that must be mapped
-	responseID string     // the provider's ID of the response, once an event has named it
-	ids        idMappings // mappings for the IDs in the events
+	hasResponseIDs bool       // the endpoint's responses have IDs that must be mapped
+	responseID     string     // the provider's ID of the response, once an event has named it
+	ids            idMappings // mappings for the IDs in the events
 
 	outputTokens  int64           // estimate of the output tokens so far
 	reportedUsage *bulkhead.Usage // the token counts that the provider reported last, or nil
@@ -60,17 +60,17 @@ func newStreamHandler(x *exchange) (*streamHandler, error) {
 		return nil, err
 	}
 	return &streamHandler{
-		req:        x.req,
-		dispatcher: x.dispatcher,
-		exchange:   x,
-		translator: translator,
-		hasIDs:     x.req.usesResponsesAPI(),
-		ids:        x.req.storedRef.ids,
+		req:            x.req,
+		dispatcher:     x.dispatcher,
+		exchange:       x,
+		translator:     translator,
+		hasResponseIDs: x.req.usesResponsesAPI(),
+		ids:            x.req.storedResponseRef.ids,
 	}, nil
 }
 
 func (h *streamHandler) write(ctx context.Context, data []byte) error {
-	if h.req.isRevoked() {
+	if h.req.isKeyRevoked() {
 		return errKeyRevoked // data arrived after the revocation
 	}
 	if err := h.acquireMemory(ctx, h.splitter.Buffered()+len(data)+len(h.collectedEvents)); err != nil {
@@ -105,7 +105,7 @@ func (h *streamHandler) write(ctx context.Context, data []byte) error {
 
 // acquireMemory makes sure that the request holds memory for n bytes of events, unless n is small.
 func (h *streamHandler) acquireMemory(ctx context.Context, n int) error {
-	if n <= max(h.memoryBytes, smallBufferBytes) {
+	if n <= max(h.memoryBytes, alwaysGrantedBytes) {
 		return nil
 	}
 	n = max(n, 2*h.memoryBytes)
@@ -118,7 +118,7 @@ func (h *streamHandler) acquireMemory(ctx context.Context, n int) error {
 
 // releaseMemory returns the memory of large events that have been forwarded.
 func (h *streamHandler) releaseMemory() {
-	if h.memoryBytes > 0 && h.dispatcher.stream != nil && h.splitter.Buffered() <= smallBufferBytes {
+	if h.memoryBytes > 0 && h.dispatcher.stream != nil && h.splitter.Buffered() <= alwaysGrantedBytes {
 		h.memoryBytes = 0
 		h.req.memory.shrinkTo(int64(cap(h.req.body.data)))
 	}
@@ -176,8 +176,8 @@ func (h *streamHandler) forward(data, terminal []byte) error {
 // rewriteForClient maps the response IDs in events, restores masked values and logs the text. It
 // returns an error if a policy blocks a value.
 func (h *streamHandler) rewriteForClient(events []byte) ([]byte, error) {
-	if h.hasIDs {
-		events = h.mapIDs(events)
+	if h.hasResponseIDs {
+		events = h.mapResponseIDs(events)
 	}
 	h.req.transcript.AddMasked(events, true)
 	events, err := h.req.masking.UnmaskEvents(events)
@@ -188,9 +188,9 @@ func (h *streamHandler) rewriteForClient(events []byte) ([]byte, error) {
 	return events, nil
 }
 
-// mapIDs returns events with the client's response IDs. The first event that contains a response
+// mapResponseIDs returns events with the client's response IDs. The first event that contains a response
 // object determines the mappings.
-func (h *streamHandler) mapIDs(events []byte) []byte {
+func (h *streamHandler) mapResponseIDs(events []byte) []byte {
 	for rest := events; h.responseID == "" && len(rest) > 0; {
 		var event []byte
 		event, rest = sse.CutEvent(rest)
@@ -210,12 +210,12 @@ func (h *streamHandler) withhold(data, terminal []byte) []byte {
 	}
 
 	h.terminalEvents = append(h.terminalEvents, terminal...)
-	if len(h.terminalEvents) > maxHeldBytes && !h.responseComplete {
+	if len(h.terminalEvents) > maxWithheldEventBytes && !h.responseComplete {
 		last := lastEventOffset(h.terminalEvents)
 		data = append(bytes.Clone(data), h.terminalEvents[:last]...)
 		h.terminalEvents = bytes.Clone(h.terminalEvents[last:])
 	}
-	h.exchange.watchdog.mayBeComplete = len(h.terminalEvents) > 0
+	h.exchange.watchdog.streamMayBeComplete = len(h.terminalEvents) > 0
 	return data
 }
 
@@ -226,7 +226,7 @@ func (h *streamHandler) deliver(events []byte) error {
 	}
 	stream := h.dispatcher.stream
 	if stream == nil {
-		if len(h.collectedEvents)+len(events) > maxCollectedBytes {
+		if len(h.collectedEvents)+len(events) > maxCollectedEventBytes {
 			return errTooLarge
 		}
 		h.collectedEvents = append(h.collectedEvents, events...)

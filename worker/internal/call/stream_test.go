@@ -82,7 +82,7 @@ func TestStreamIsRelayedUnchangedExceptForUnrequestedUsage(t *testing.T) {
 	}
 }
 
-func TestEndOfStreamWaitsForReceiptSync(t *testing.T) {
+func TestEndOfStreamIsWithheldUntilUsageIsSyncedToDisk(t *testing.T) {
 	resume := make(chan struct{})
 	f := newFixture(t, fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) {
 		streamEvents(textEvent("a"))(w, r)
@@ -116,7 +116,7 @@ func TestEndOfStreamWaitsForReceiptSync(t *testing.T) {
 	}
 }
 
-func TestNonStreamedResponseWaitsForReceiptSync(t *testing.T) {
+func TestNonStreamedResponseIsWithheldUntilUsageIsSyncedToDisk(t *testing.T) {
 	asked := make(chan (<-chan struct{}), 1)
 	var release func()
 	var f *fixture
@@ -212,7 +212,7 @@ func waitOrDisconnect(r *http.Request, c chan struct{}) {
 	}
 }
 
-func TestEmptyEventsAreHeldOnlyUntilKeepAliveIsDue(t *testing.T) {
+func TestStreamEventsWithoutTextAreBufferedOnlyUntilKeepAliveIsDue(t *testing.T) {
 	resume := make(chan struct{})
 	f := newFixture(t, fixtureOptions{
 		main: func(w http.ResponseWriter, r *http.Request) {
@@ -281,7 +281,7 @@ func TestBufferForManyEmptyEventsIsBounded(t *testing.T) {
 }
 
 // The charge is unknown only if no event arrived.
-func TestFailedStreamEndsWithErrorEventAndIsEstimated(t *testing.T) {
+func TestFailedStreamEndsWithErrorEventAndItsUsageIsEstimated(t *testing.T) {
 	silent := func(list ...string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			streamEvents(list...)(w, r)
@@ -309,7 +309,7 @@ func TestFailedStreamEndsWithErrorEventAndIsEstimated(t *testing.T) {
 				t.Skip("needs 33 MB or 3 s")
 			}
 			t.Parallel()
-			f := newFixture(t, fixtureOptions{main: tc.main, tenant: func(cfg *control.TenantConfig) {
+			f := newFixture(t, fixtureOptions{main: tc.main, editTenant: func(cfg *control.TenantConfig) {
 				if strings.HasPrefix(tc.name, "silent") {
 					cfg.Providers[0].Timeout = 3 * time.Second // leaves a busy machine time for the first event
 				}
@@ -329,7 +329,7 @@ func TestFailedStreamEndsWithErrorEventAndIsEstimated(t *testing.T) {
 }
 
 // The event has a code that agents recognize and none of the provider's text.
-func TestResponsesStreamFailsWithResponseFailedEvent(t *testing.T) {
+func TestFailedResponsesAPIStreamEndsWithResponseFailedEvent(t *testing.T) {
 	running := "event: response.created\n" + `data: {"type":"response.created","sequence_number":0,"response":{"id":"resp_1","created_at":7,"model":"m1","status":"in_progress"}}` + "\n\n" +
 		`data: {"type":"response.output_text.delta","sequence_number":1,"delta":"a"}` + "\n\n"
 	for end, codes := range map[string][2]string{

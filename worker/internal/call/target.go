@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/tokens"
 )
 
-// maxChangedBytes is the maximum length of the x-bulkhead-changed response header, which lists the request
+// maxChangedFieldsHeaderBytes is the maximum length of the x-bulkhead-changed response header, which lists the request
 // fields that the gateway removed or altered.
-const maxChangedBytes = 256
+const maxChangedFieldsHeaderBytes = 256
 
 // target is a provider's model that may serve one request.
 type target struct {
@@ -27,7 +27,7 @@ type target struct {
 
 	// These fields are set by request.translate.
 	adapter         provider.Adapter
-	info            provider.Info
+	adapterInfo     provider.Info
 	call            provider.Call     // the adapter's input
 	upstreamRequest *provider.Request // the adapter's output
 	changedFields   string            // request fields that were removed or altered for this target (x-bulkhead-changed)
@@ -49,7 +49,7 @@ func (req *request) newTarget(spec manifest.Target, p *control.Provider, positio
 		spec:     spec,
 		provider: p,
 		routing:  routing.Target{Provider: p, Model: pattern, Label: spec.Model, Position: position, Weight: spec.Weight},
-		prices:   req.view.PriceSchedule(p.Name, spec.Model, req.arrival),
+		prices:   req.configView.PriceSchedule(p.Name, spec.Model, req.arrival),
 		prompt:   req.caller.estimator.Prompt(p.Name, spec.Model, req.body.hash, &req.body.summary),
 	}
 }
@@ -62,9 +62,9 @@ func (req *request) translate(t *target, maxOutput int64) error {
 		if err != nil {
 			return adapterError(err)
 		}
-		t.adapter, t.info = adapter, adapter.Info()
+		t.adapter, t.adapterInfo = adapter, adapter.Info()
 	}
-	if !slices.Contains(t.info.Endpoints, req.in.Endpoint) {
+	if !slices.Contains(t.adapterInfo.Endpoints, req.in.Endpoint) {
 		return bulkhead.NewError(bulkhead.CodeUnsupportedEndpoint, "The provider of this model does not support this endpoint.")
 	}
 
@@ -82,7 +82,7 @@ func (req *request) translate(t *target, maxOutput int64) error {
 		Options:      t.provider.Options,
 	}
 	if req.in.Endpoint.HasID() {
-		t.call.ID = req.storedRef.response.upstreamID
+		t.call.ID = req.storedResponseRef.response.upstreamID
 	}
 
 	upstream, err := t.adapter.Request(req.ctx, &t.call)
@@ -96,8 +96,8 @@ func (req *request) translate(t *target, maxOutput int64) error {
 		upstream.Query = storedResponseQuery(req.in.Query)
 	}
 
-	changed := strings.Join(slices.Concat(req.strippedNames, upstream.Changed), " ")
-	t.changedFields = changed[:min(len(changed), maxChangedBytes)]
+	changed := strings.Join(slices.Concat(req.strippedFieldNames, upstream.Changed), " ")
+	t.changedFields = changed[:min(len(changed), maxChangedFieldsHeaderBytes)]
 	t.upstreamRequest = upstream
 	return nil
 }

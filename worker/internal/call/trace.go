@@ -21,7 +21,7 @@ func (req *request) propagateTrace(t *target) {
 	header := map[string]string{}
 	maps.Copy(header, t.upstreamRequest.Header) // the adapter may share its map between requests
 	header["Traceparent"] = trace.String()
-	continuesClientTrace := trace.Trace == req.details.Trace
+	continuesClientTrace := trace.Trace == req.logDetails.Trace
 	if t.provider.SelfHosted && continuesClientTrace && req.in.TraceState != "" {
 		header["Tracestate"] = req.in.TraceState
 	}
@@ -60,7 +60,7 @@ func (req *request) buildTrace() control.Trace {
 		span := control.Span{Name: p.name, ID: p.spanID, Parent: root.ID, Start: unixNano(p.offset), End: unixNano(phases[i+1].offset)}
 		if p.result != nil {
 			// On a wildcard route, the client chose the model name.
-			model := req.view.RedactTag(r.Project, r.Env, r.Account, p.target.spec.Model)
+			model := req.configView.RedactTag(r.Project, r.Env, r.Account, p.target.spec.Model)
 			span.Name = operationName(req.in.Endpoint) + " " + model
 			span.Attributes = req.attemptAttributes(p, model)
 
@@ -92,7 +92,7 @@ func (req *request) attemptAttributes(attempt phase, model string) map[string]an
 		"bulkhead.provider":                        attempt.target.spec.Provider,
 		"error.type":                               errorType(attempt.result.Code),
 	}
-	if content := attempt.result.Content; content != nil && req.view.TracesContent(req.key) {
+	if content := attempt.result.Content; content != nil && req.configView.TracesContent(req.key) {
 		attributes["bulkhead.prompt"] = req.contentAttribute(content.Prompt)
 		attributes["bulkhead.reply"] = req.contentAttribute(content.Response)
 	}
@@ -102,7 +102,7 @@ func (req *request) attemptAttributes(attempt phase, model string) map[string]an
 // contentAttribute returns a logged text as a span attribute. It also redacts the values that
 // policies only flag or that appear only in the response, because traces leave the tenant.
 func (req *request) contentAttribute(text string) string {
-	text = req.view.RedactTag(req.key.Project, req.key.Env, req.key.Account, text)
+	text = req.configView.RedactTag(req.key.Project, req.key.Env, req.key.Account, text)
 	return text[:min(len(text), control.MaxAttribute)]
 }
 

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// passThroughBytes is the size above which a response is passed on as it arrives, provided that
+	// passThroughThresholdBytes is the size above which a response is passed on as it arrives, provided that
 	// it needs no changes.
-	passThroughBytes = 1 << 20
+	passThroughThresholdBytes = 1 << 20
 	// maxBufferedBytes is the size of the largest response that is buffered in order to change it.
 	maxBufferedBytes = 32 << 20
 	// maxErrorBytes is how much of a provider's error response is read.
@@ -47,8 +47,8 @@ type unaryHandler struct {
 	sizeBytes      int    // size of the JSON response so far
 	passingThrough bool   // the client has received part of the response
 
-	// unservedUsage is the usage of a response that the provider completed but the client does not get.
-	unservedUsage *meteredUsage
+	// undeliveredResponseUsage is the usage of a response that the provider completed but the client does not get.
+	undeliveredResponseUsage *meteredUsage
 }
 
 func newUnaryHandler(x *exchange) *unaryHandler {
@@ -85,7 +85,7 @@ func (h *unaryHandler) write(ctx context.Context, data []byte) error {
 		h.unsent = append(h.unsent, data[:maxErrorBytes-len(h.unsent)]...)
 		return errResponseComplete
 	}
-	if h.sizeBytes > passThroughBytes && !complete {
+	if h.sizeBytes > passThroughThresholdBytes && !complete {
 		if h.canPassThrough() {
 			return h.passThrough(data)
 		}
@@ -160,7 +160,7 @@ func (h *unaryHandler) passThrough(data []byte) error {
 }
 
 func (h *unaryHandler) abort() (responseStarted bool, usage *meteredUsage) {
-	return h.passingThrough, h.unservedUsage
+	return h.passingThrough, h.undeliveredResponseUsage
 }
 
 func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
@@ -182,7 +182,7 @@ func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
 	t.reportedTier = translated.Tier
 	if translated.Err != nil {
 		if translated.Usage != nil {
-			h.unservedUsage = d.meterUsage(t, translated.Usage, translated.UsageInvalid, func() int64 { return 0 })
+			h.undeliveredResponseUsage = d.meterUsage(t, translated.Usage, translated.UsageInvalid, func() int64 { return 0 })
 		}
 		return &providerError{translated.Err, x.status}
 	}
@@ -190,7 +190,7 @@ func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
 	usage := d.meterUsage(t, translated.Usage, translated.UsageInvalid, func() int64 { return tokens.InResponse(parsable) })
 	body, err := h.clientBody(translated)
 	if err != nil {
-		h.unservedUsage = usage
+		h.undeliveredResponseUsage = usage
 		return err
 	}
 	settlement, err := d.settleSuccess(t, time.Since(h.req.arrival), usage, body)
@@ -232,7 +232,7 @@ func (h *unaryHandler) clientBody(translated *provider.Response) (body []byte, e
 		body = translated.Body
 	}
 	if req.usesResponsesAPI() {
-		body = req.mapResponseIDs(h.exchange.target, body, req.storedRef.ids).apply(body)
+		body = req.mapResponseIDs(h.exchange.target, body, req.storedResponseRef.ids).apply(body)
 	}
 
 	isBufferedJSON := !h.passingThrough && h.mediaType == ""

@@ -15,24 +15,24 @@ var tokensPerUnit = [bulkhead.NumClasses]bulkhead.Usage{
 	bulkhead.ClassCharacters:   {AudioOutput: 2},
 }
 
-// maxAudioFactor is how many times longer than the scanner's estimate an audio file may be. Speech
+// maxAudioDurationFactor is how many times longer than the scanner's estimate an audio file may be. Speech
 // can be compressed to about 1,000 bytes per second.
-const maxAudioFactor = 8
+const maxAudioDurationFactor = 8
 
-// maxUnits returns the most non-token billing units (images, seconds of audio or characters, depending on
+// maxNonTokenUnits returns the most non-token billing units (images, seconds of audio or characters, depending on
 // the endpoint) that the request can be charged for.
-func (req *request) maxUnits() int64 {
-	if req.spec.Unit == bulkhead.ClassAudioSeconds {
-		return req.body.summary.Units * maxAudioFactor
+func (req *request) maxNonTokenUnits() int64 {
+	if req.endpointSpec.Unit == bulkhead.ClassAudioSeconds {
+		return req.body.summary.Units * maxAudioDurationFactor
 	}
 	return req.body.summary.Units
 }
 
-// addUnits adds the request's non-token billing units, such as images or seconds of audio, to the usage that
+// addNonTokenUnits adds the request's non-token billing units, such as images or seconds of audio, to the usage that
 // t reported. It estimates the whole usage if t reported nothing. It reports whether the usage has units
 // afterwards.
-func (req *request) addUnits(t *target, usage *bulkhead.Usage) bool {
-	unit := req.spec.Unit
+func (req *request) addNonTokenUnits(t *target, usage *bulkhead.Usage) bool {
+	unit := req.endpointSpec.Unit
 	expected := req.usageForUnits(t, req.body.summary.Units)
 	if *usage == (bulkhead.Usage{}) {
 		*usage = expected
@@ -55,7 +55,7 @@ func (req *request) addUnits(t *target, usage *bulkhead.Usage) bool {
 // usageForUnits returns the usage for which t charges n non-token units, such as images: the units themselves,
 // or the equivalent tokens if t's prices have no rate per unit.
 func (req *request) usageForUnits(t *target, n int64) (usage bulkhead.Usage) {
-	unit := req.spec.Unit
+	unit := req.endpointSpec.Unit
 	if unit == 0 {
 		return usage
 	}

@@ -68,7 +68,7 @@ func TestEachEndpointIsBilledInItsOwnUnit(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			asked := new(requestRecorder)
-			f := newFixture(t, fixtureOptions{tenant: withPriceFor(tc.class), main: asked.wrap(func(w http.ResponseWriter, _ *http.Request) {
+			f := newFixture(t, fixtureOptions{editTenant: withPriceFor(tc.class), main: asked.wrap(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", tc.answerKind)
 				_, _ = io.WriteString(w, tc.answer)
 			})})
@@ -117,7 +117,7 @@ func TestNonTokenUnitsAreReservedAgainstTheBudget(t *testing.T) {
 		{"audio/transcriptions", audio, kind, bulkhead.ClassAudioSeconds, "daily_cost_exceeded"},
 		{"images/edits", `{"model":"unpriced","prompt":"a"}`, "", bulkhead.ClassImages, "model_unpriced"},
 	} {
-		f := newFixture(t, fixtureOptions{main: reply(200, `{"data":[]}`), tenant: withPriceFor(tc.class), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}})
+		f := newFixture(t, fixtureOptions{main: reply(200, `{"data":[]}`), editTenant: withPriceFor(tc.class), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}})
 		if resp := f.do(testRequest{endpoint: tc.endpoint, body: tc.body, header: map[string]string{"Content-Type": tc.kind}}); resp.errorCode() != tc.code {
 			t.Errorf("%s %.80s: %d %s, want %q", tc.endpoint, tc.body, resp.status, resp.body, tc.code)
 		}

@@ -9,11 +9,11 @@ import (
 )
 
 // Servers such as Ollama silently truncate a prompt that exceeds their context window. A prompt
-// counts as truncated if it is larger than minTruncatedPrompt bytes and the reported count implies
+// counts as truncated if it is larger than minTruncatedPromptBytes bytes and the reported count implies
 // more than maxBytesPerToken.
 const (
-	minTruncatedPrompt = 16 << 10
-	maxBytesPerToken   = 16
+	minTruncatedPromptBytes = 16 << 10
+	maxBytesPerToken        = 16
 )
 
 // meteredUsage is the usage that is recorded for a response.
@@ -28,7 +28,7 @@ type meteredUsage struct {
 // An estimate replaces a reported count only if that count is impossible for t's model.
 func (d *dispatcher) meterUsage(t *target, reported *bulkhead.Usage, suspect bool, estimateOutput func() int64) *meteredUsage {
 	req := d.req
-	if req.spec.Free {
+	if req.endpointSpec.Free {
 		return &meteredUsage{}
 	}
 	summary := &req.body.summary
@@ -40,7 +40,7 @@ func (d *dispatcher) meterUsage(t *target, reported *bulkhead.Usage, suspect boo
 		}
 		d.applyUsageReport(t, &usage.counts)
 	}
-	if req.spec.Unit != 0 && req.addUnits(t, &usage.counts) {
+	if req.endpointSpec.Unit != 0 && req.addNonTokenUnits(t, &usage.counts) {
 		return usage
 	}
 
@@ -68,7 +68,7 @@ func (d *dispatcher) applyUsageReport(t *target, reported *bulkhead.Usage) {
 	}
 
 	promptBytes := d.req.body.summary.PromptBytes
-	truncated := inputTokens > 0 && promptBytes > minTruncatedPrompt && inputTokens < promptBytes/maxBytesPerToken
+	truncated := inputTokens > 0 && promptBytes > minTruncatedPromptBytes && inputTokens < promptBytes/maxBytesPerToken
 	if truncated && !slices.Contains(strings.Fields(t.changedFields), "prompt") {
 		t.changedFields = strings.TrimSpace(t.changedFields + " prompt")
 	}

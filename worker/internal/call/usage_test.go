@@ -46,7 +46,7 @@ func TestUsageAboveTheReservationIsChargedInFull(t *testing.T) {
 	}
 }
 
-func TestUnexpectedlyExpensiveRequestsOvershootLimitByAtMostOne(t *testing.T) {
+func TestUnexpectedlyExpensiveRequestsOvershootLimitByAtMostOneRequest(t *testing.T) {
 	const limit, each = 60_000, 30_005
 	for name, body := range map[string]string{
 		"hosted tools": `{"model":"solo","messages":[{"role":"user","content":"hi"}],"max_tokens":50,"tools":[{"type":"web_search"}]}`,
@@ -54,7 +54,7 @@ func TestUnexpectedlyExpensiveRequestsOvershootLimitByAtMostOne(t *testing.T) {
 	} {
 		var mu sync.Mutex
 		calls := 0
-		f := newFixture(t, fixtureOptions{tenant: withPermission("web_search", manifest.Allow), limits: tokensPerDay(limit), main: reportingUsage(func() (int, int) {
+		f := newFixture(t, fixtureOptions{editTenant: withPermission("web_search", manifest.Allow), limits: tokensPerDay(limit), main: reportingUsage(func() (int, int) {
 			mu.Lock()
 			defer mu.Unlock()
 			calls++

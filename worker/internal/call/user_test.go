@@ -54,8 +54,8 @@ func allowPersonalKeys(cfg *control.TenantConfig) {
 	}
 }
 
-func TestUserRequestIsAttributedToUserAndScope(t *testing.T) {
-	f := newFixture(t, fixtureOptions{tenant: allowPersonalKeys, main: reply(200, completion(goodUsage))})
+func TestSignedInUsersRequestIsAttributedToUserProjectAndEnvironment(t *testing.T) {
+	f := newFixture(t, fixtureOptions{editTenant: allowPersonalKeys, main: reply(200, completion(goodUsage))})
 	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody}); resp.status != 200 {
 		t.Fatalf("%d %s", resp.status, resp.body)
 	}
@@ -77,7 +77,7 @@ func TestUserRequestIsAttributedToUserAndScope(t *testing.T) {
 
 func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
 	upstream := new(requestRecorder)
-	f := newFixture(t, fixtureOptions{tenant: allowPersonalKeys, main: upstream.wrap(reply(200, completion(goodUsage)))})
+	f := newFixture(t, fixtureOptions{editTenant: allowPersonalKeys, main: upstream.wrap(reply(200, completion(goodUsage)))})
 	n := 0
 	for name, row := range map[string]struct {
 		change     func(*control.User)
@@ -109,7 +109,7 @@ func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
 
 func TestUsersAndKeysShareTheAccountLimit(t *testing.T) {
 	two := int64(2)
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), tenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 		allowPersonalKeys(cfg)
 		cfg.Accounts[0].Spec.Limits = &manifest.Limits{Daily: &manifest.Window{Requests: &two}}
 	}})
@@ -124,7 +124,7 @@ func TestUsersAndKeysShareTheAccountLimit(t *testing.T) {
 	}
 }
 
-func TestProdRefusesUsersByDefault(t *testing.T) {
+func TestProductionEnvironmentRefusesSignedInUsersByDefault(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
 	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody}); resp.status != 403 || resp.errorCode() != "personal_key_not_allowed" {
 		t.Errorf("%d %s", resp.status, resp.body)
@@ -132,8 +132,8 @@ func TestProdRefusesUsersByDefault(t *testing.T) {
 }
 
 // A key ID with user details and a user ID without them are both refused before any lookup.
-func TestUserCannotBeConfusedWithAKey(t *testing.T) {
-	f := newFixture(t, fixtureOptions{tenant: func(cfg *control.TenantConfig) {
+func TestRequestMixingUserIdentityAndAPIKeyIDIsRefused(t *testing.T) {
+	f := newFixture(t, fixtureOptions{editTenant: func(cfg *control.TenantConfig) {
 		allowPersonalKeys(cfg)
 		cfg.Keys = append(cfg.Keys, control.Key{ID: annUserID, Project: "app", Env: "prod", Account: "bot", Owner: "o"})
 	}})

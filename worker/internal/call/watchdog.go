@@ -16,8 +16,8 @@ const (
 	unaryIdleTimeout  = 10 * time.Minute
 	streamIdleTimeout = 2 * time.Minute
 
-	// trailerTimeout is the idle timeout after an event that may have been the last of its stream.
-	trailerTimeout = 10 * time.Second
+	// endOfStreamIdleTimeout is the idle timeout after an event that may have been the last of its stream.
+	endOfStreamIdleTimeout = 10 * time.Second
 )
 
 // errUpstreamTimeout is the cause with which a watchdog cancels its exchange.
@@ -39,9 +39,9 @@ type watchdog struct {
 	idleTimeout time.Duration
 	deadline    time.Time // zero if there is none
 	lastDataAt  time.Time // when the provider last sent more than comments and whitespace
-	// mayBeComplete is true if the latest event may be the last of the stream, so that the shorter idle
-	// timeout trailerTimeout applies.
-	mayBeComplete bool
+	// streamMayBeComplete is true if the latest event may be the last of the stream, so that the shorter idle
+	// timeout endOfStreamIdleTimeout applies.
+	streamMayBeComplete bool
 }
 
 // newWatchdog returns a running watchdog that calls cancel with errUpstreamTimeout.
@@ -68,8 +68,8 @@ func (w *watchdog) recordData(data []byte) {
 func (w *watchdog) timeout() time.Duration {
 	commentsOnly := max(w.idleTimeout, unaryIdleTimeout) - time.Since(w.lastDataAt)
 	timeout := min(w.idleTimeout, commentsOnly)
-	if w.mayBeComplete {
-		timeout = min(timeout, trailerTimeout)
+	if w.streamMayBeComplete {
+		timeout = min(timeout, endOfStreamIdleTimeout)
 	}
 	if !w.deadline.IsZero() {
 		timeout = min(timeout, time.Until(w.deadline))

@@ -42,7 +42,7 @@ func TestWatchdogMeasuresOnlyProviderIdleTime(t *testing.T) {
 		{name: "slow client", clientPause: 4 * idle},
 		{name: "slow client and provider within the timeout", providerPause: idle - 1, clientPause: 4 * idle},
 		{name: "idle provider", providerPause: idle + 1, want: errUpstreamTimeout},
-		{name: "idle after a possibly last event", providerPause: trailerTimeout + 1, mayBeComplete: true, want: errUpstreamTimeout},
+		{name: "idle after a possibly last event", providerPause: endOfStreamIdleTimeout + 1, mayBeComplete: true, want: errUpstreamTimeout},
 		{name: "some comments between chunks", providerPause: idle - 1, comments: 8},
 		{name: "only comments for over ten minutes", providerPause: idle - 1, comments: 11, want: errUpstreamTimeout},
 	} {
@@ -51,7 +51,7 @@ func TestWatchdogMeasuresOnlyProviderIdleTime(t *testing.T) {
 				ctx, cancel := context.WithCancelCause(t.Context())
 				w := newWatchdog(cancel, idle, time.Time{})
 				defer w.stop()
-				w.mayBeComplete = tc.mayBeComplete
+				w.streamMayBeComplete = tc.mayBeComplete
 
 				chunks := 0
 				body := &slowBody{pause: tc.providerPause, commentsPerChunk: tc.comments}

@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
-// maxKeywordBytes is the maximum length of a JSON member name, role or type that counts as API syntax and is
+// maxAPIKeywordBytes is the maximum length of a JSON member name, role or type that counts as API syntax and is
 // therefore not sent to the moderation service.
-const maxKeywordBytes = 32
+const maxAPIKeywordBytes = 32
 
 // ErrCheckFailed marks a failure of the service behind an external check. Only such failures are
 // subject to the policy's on_failure setting.
@@ -35,7 +35,7 @@ func runExternalCheck(req Request, p *control.Policy, session *pii.Session, send
 			"but the external check of the policy " + p.ID() + " is not self-hosted.")
 	}
 
-	flagged, err := requestVerdict(req, p, checker, send)
+	flagged, err := requestModerationVerdict(req, p, checker, send)
 	switch {
 	case flagged:
 		return errContentBlocked("The external check of the policy " + p.ID() + " does not allow this request.")
@@ -49,9 +49,9 @@ func runExternalCheck(req Request, p *control.Policy, session *pii.Session, send
 	return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The external check of the policy "+p.ID()+" gave no verdict. Try again.")
 }
 
-// requestVerdict reports whether the checker flags the request. checker is nil if its provider is
+// requestModerationVerdict reports whether the checker flags the request. checker is nil if its provider is
 // misconfigured. Errors never contain text from the checker's response.
-func requestVerdict(req Request, p *control.Policy, checker *control.Provider, send SendCheck) (flagged bool, err error) {
+func requestModerationVerdict(req Request, p *control.Policy, checker *control.Provider, send SendCheck) (flagged bool, err error) {
 	if checker == nil {
 		return false, fmt.Errorf("%w: its provider is not usable", ErrCheckFailed)
 	}
@@ -80,7 +80,7 @@ func requestVerdict(req Request, p *control.Policy, checker *control.Provider, s
 func moderationRequest(req Request, p *control.Policy) []byte {
 	var texts []string
 	pii.EachText(req.Body, req.FormType, func(text, field string) {
-		if !isKeyword(text, field) {
+		if !isAPIKeyword(text, field) {
 			texts = append(texts, req.View.RedactForCheck(req.Key, p, text, field))
 		}
 	})
@@ -88,11 +88,11 @@ func moderationRequest(req Request, p *control.Policy) []byte {
 	return []byte(`{"input":` + input + `,"model":` + rawjson.Quote(p.Spec.Check.ModelName()) + `}`)
 }
 
-// isKeyword reports whether text belongs to the API's syntax rather than to the prompt: a short
+// isAPIKeyword reports whether text belongs to the API's syntax rather than to the prompt: a short
 // lowercase member name (for which field is empty), role or type.
-func isKeyword(text, field string) bool {
+func isAPIKeyword(text, field string) bool {
 	if field != "" && field != "role" && field != "type" {
 		return false
 	}
-	return len(text) <= maxKeywordBytes && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789_") == ""
+	return len(text) <= maxAPIKeywordBytes && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789_") == ""
 }

@@ -26,7 +26,7 @@ type Report struct {
 func CheckContent(req Request, session *pii.Session, send SendCheck) (Report, error) {
 	var report Report
 	policies := req.View.Policies(req.Key)
-	if evadesPolicies(req, policies) {
+	if evadesPoliciesWithTokenIDs(req, policies) {
 		return report, errContentBlocked("The policies of this environment require the prompt as text. Do not send token IDs.")
 	}
 
@@ -48,9 +48,9 @@ func errContentBlocked(message string) error {
 	return bulkhead.NewError(bulkhead.CodeContentBlocked, message)
 }
 
-// evadesPolicies reports whether the prompt consists of token IDs although a policy must read its
+// evadesPoliciesWithTokenIDs reports whether the prompt consists of token IDs although a policy must read its
 // text or instructions must be added to it.
-func evadesPolicies(req Request, policies []*control.Policy) bool {
+func evadesPoliciesWithTokenIDs(req Request, policies []*control.Policy) bool {
 	switch req.Endpoint {
 	case bulkhead.Completions:
 		instructions, _ := req.View.Instructions(req.Tenant, req.Key)

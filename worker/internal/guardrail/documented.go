@@ -47,12 +47,12 @@ func wordSet(words string) map[string]bool {
 	return set
 }
 
-// riskyUnknownFields is the name of the route permission for undocumented request fields that may make the
+// riskyUnknownFieldsPermission is the name of the route permission for undocumented request fields that may make the
 // provider contact an address or use another model, tool or tier. Routes strip such fields by default.
-const riskyUnknownFields = manifest.UnknownFields + "_beyond"
+const riskyUnknownFieldsPermission = manifest.UnknownFields + "_beyond"
 
-// sensitiveWords are the parts of a field name that suggest other models, tools, hosts or tiers.
-const sensitiveWords = `model|tool|server|plugin|search|url|host|endpoint|hook|callback|fallback|tier|priority`
+// riskyFieldNameWords are the parts of a field name that suggest other models, tools, hosts or tiers.
+const riskyFieldNameWords = `model|tool|server|plugin|search|url|host|endpoint|hook|callback|fallback|tier|priority`
 
 // optionalFeatures matches the features that a client may turn off without a permission. Hooks,
 // callbacks and plugins are not among them, because a provider's own guardrails may run in those.
@@ -62,9 +62,9 @@ var (
 	// urlOrEscape matches a URL, and ASCII that is written as an escape sequence to evade matching.
 	urlOrEscape = regexp.MustCompile(`(?i)://|\\u00[2-7]`)
 
-	// sensitiveMemberRegexp matches a JSON member whose name contains one of sensitiveWords. It captures
+	// riskyMemberRegexp matches a JSON member whose name contains one of riskyFieldNameWords. It captures
 	// the name, and the value if that is a number, a boolean or null.
-	sensitiveMemberRegexp = regexp.MustCompile(`(?i)"([^"]*(?:` + sensitiveWords + `)[^"]*)"\s*:\s*([\w.+-]*)`)
+	riskyMemberRegexp = regexp.MustCompile(`(?i)"([^"]*(?:` + riskyFieldNameWords + `)[^"]*)"\s*:\s*([\w.+-]*)`)
 
 	// offSwitchRegexp matches a name and a JSON literal, joined by a colon, that turn an optional feature
 	// off. It matches whole names, because a longer name can mean the opposite ("skip_tool_approval"),
@@ -76,17 +76,17 @@ var (
 		`max[_-]?` + optionalFeatures + `:0)$`)
 )
 
-// mayExtendRequest reports whether an undocumented field may make the provider contact an address
+// mayEnableProviderFeature reports whether an undocumented field may make the provider contact an address
 // or use another model, tool or tier. Names are matched by substring at any depth, so the value
 // decides: a member that only turns a feature off is harmless, and stripping it would lift a
 // restriction that the client asked for.
-func mayExtendRequest(name string, value []byte) bool {
+func mayEnableProviderFeature(name string, value []byte) bool {
 	member := `"` + name + `":` + string(value)
 	if urlOrEscape.MatchString(member) {
 		return true
 	}
 	for {
-		match := sensitiveMemberRegexp.FindStringSubmatchIndex(member)
+		match := riskyMemberRegexp.FindStringSubmatchIndex(member)
 		if match == nil {
 			return false
 		}

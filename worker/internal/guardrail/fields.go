@@ -78,7 +78,7 @@ func (f *fieldFilter) checkField(field scan.Field) (keep bool, err error) {
 	case "tools":
 		return f.filterTools(field)
 	case "models", "fallback", "fallbacks": // OpenRouter, Anthropic and LiteLLM
-		if !canNameModels(value) { // true would let the provider choose the models
+		if !mayContainModelNames(value) { // true would let the provider choose the models
 			return f.checkUndocumented(string(field.Key), value)
 		}
 		return true, f.checkModelList(string(field.Key), value)
@@ -92,7 +92,7 @@ func (f *fieldFilter) checkField(field scan.Field) (keep bool, err error) {
 
 // checkUndocumented reports whether a field that no published API defines stays in the request.
 func (f *fieldFilter) checkUndocumented(name string, value []byte) (keep bool, err error) {
-	mayBeFallback := strings.Contains(name, "fallback") && canNameModels(value)
+	mayBeFallback := strings.Contains(name, "fallback") && mayContainModelNames(value)
 	if mayBeFallback && value[0] == '[' { // such as LiteLLM's context_window_fallbacks
 		return true, f.checkModelList(name, value)
 	}
@@ -102,8 +102,8 @@ func (f *fieldFilter) checkUndocumented(name string, value []byte) (keep bool, e
 	}
 
 	kind := manifest.UnknownFields
-	if mayExtendRequest(name, value) {
-		kind = riskyUnknownFields
+	if mayEnableProviderFeature(name, value) {
+		kind = riskyUnknownFieldsPermission
 	}
 	keep, err = f.applyPermission(kind, name)
 	if keep && mayBeFallback {
@@ -112,8 +112,8 @@ func (f *fieldFilter) checkUndocumented(name string, value []byte) (keep bool, e
 	return keep, err
 }
 
-// canNameModels reports whether a JSON value is a string, an array or an object.
-func canNameModels(value []byte) bool {
+// mayContainModelNames reports whether a JSON value is a string, an array or an object.
+func mayContainModelNames(value []byte) bool {
 	return value[0] == '"' || value[0] == '[' || value[0] == '{'
 }
 
@@ -171,7 +171,7 @@ func (f *fieldFilter) checkTool(tool []byte) (keep bool, err error) {
 // it stays in the request. param is the top-level field that contains it.
 func (f *fieldFilter) applyPermission(kind, param string) (keep bool, err error) {
 	permission, hosted := f.req.Route.Permission(kind)
-	kind = safeName(kind)
+	kind = headerSafeName(kind)
 	isTool := kind != manifest.ServiceTier && !strings.HasPrefix(kind, manifest.UnknownFields)
 
 	switch permission {
@@ -181,7 +181,7 @@ func (f *fieldFilter) applyPermission(kind, param string) (keep bool, err error)
 		}
 		return true, nil
 	case manifest.Strip:
-		name := safeName(param)
+		name := headerSafeName(param)
 		if isTool {
 			name = "tools." + kind
 		}
@@ -191,8 +191,8 @@ func (f *fieldFilter) applyPermission(kind, param string) (keep bool, err error)
 	return false, bulkhead.NewError(bulkhead.CodeParameterNotAllowed, "The route does not allow "+kind+".").WithParam(param)
 }
 
-// safeName returns a name that the client chose, or "unknown" if it is unfit for a header.
-func safeName(name string) string {
+// headerSafeName returns a name that the client chose, or "unknown" if it is unfit for a header.
+func headerSafeName(name string) string {
 	if !bulkhead.ValidName(strings.ReplaceAll(name, "_", "-")) {
 		return "unknown"
 	}

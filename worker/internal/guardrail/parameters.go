@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// effortFields maps an endpoint to the object that holds its reasoning effort. Other endpoints
+// reasoningEffortFields maps an endpoint to the object that holds its reasoning effort. Other endpoints
 // have the top-level field reasoning_effort.
-var effortFields = map[bulkhead.Endpoint]string{
+var reasoningEffortFields = map[bulkhead.Endpoint]string{
 	bulkhead.Responses: "reasoning",
 	bulkhead.Messages:  "output_config",
 }
@@ -30,7 +30,7 @@ func AddRouteParameters(req Request) []byte {
 		if !json.Valid([]byte(value)) {
 			value = rawjson.Quote(value)
 		}
-		if object := effortFields[req.Endpoint]; object != "" && name == "reasoning_effort" {
+		if object := reasoningEffortFields[req.Endpoint]; object != "" && name == "reasoning_effort" {
 			name, value = object, `{"effort":`+value+`}`
 		}
 		if rawjson.Find(req.Body, name) == nil {

@@ -7,9 +7,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 )
 
-// redactionMarginBytes is how many bytes of a response are collected beyond the length that is logged, so that
+// extraBytesBeyondLogLimit is how many bytes of a response are collected beyond the length that is logged, so that
 // a sensitive value at the cutoff is not truncated before it can be recognized and redacted.
-const redactionMarginBytes = 4 << 10
+const extraBytesBeyondLogLimit = 4 << 10
 
 // Transcript collects the prompt and the response of a request for the request log, in the form
 // that the environment's log_content setting prescribes. The zero value collects nothing.
@@ -56,7 +56,7 @@ func (t *Transcript) add(part []byte, isStream bool) {
 	if isStream {
 		part = pii.EventText(part)
 	}
-	room := t.maxBytes + redactionMarginBytes - len(t.response)
+	room := t.maxBytes + extraBytesBeyondLogLimit - len(t.response)
 	t.response = append(t.response, part[:min(len(part), room)]...)
 }
 

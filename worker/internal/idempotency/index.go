@@ -36,9 +36,9 @@ type Record struct {
 // RequestID returns the ID of the request that claimed the key.
 func (r *Record) RequestID() bulkhead.RequestID { return bulkhead.RequestID(r.Request[:]) }
 
-// budgetedBytes returns how many bytes the record's response counts against the storage budget for large
+// largeResponseBytes returns how many bytes the record's response counts against the storage budget for large
 // responses. Small responses count as 0.
-func (r *Record) budgetedBytes() int64 {
+func (r *Record) largeResponseBytes() int64 {
 	if r.FirstSeq == 0 || r.Size <= smallResponseBytes {
 		return 0
 	}
@@ -53,10 +53,10 @@ type Index struct {
 	mu               sync.Mutex
 	byKey            map[Digest]*Record
 	runningByRequest map[bulkhead.RequestID]*Record
-	// ended is ordered oldest first. It may hold records whose key was since claimed again.
-	ended []*Record
-	// budgetedBytes is the total size of the stored responses in ended that are larger than smallResponseBytes.
-	budgetedBytes int64
+	// endedRecords is ordered oldest first. It may hold records whose key was since claimed again.
+	endedRecords []*Record
+	// largeResponseBytes is the total size of the stored responses in ended that are larger than smallResponseBytes.
+	largeResponseBytes int64
 }
 
 // NewIndex returns an empty Index.
@@ -101,15 +101,15 @@ func errKeyInUse(runningFor time.Duration) error {
 
 // evictLocked drops the ended records that have expired or exceed maxEndedRecords.
 func (x *Index) evictLocked(now time.Time) {
-	for len(x.ended) > 0 {
-		oldest := x.ended[0]
+	for len(x.endedRecords) > 0 {
+		oldest := x.endedRecords[0]
 		expired := now.Sub(time.UnixMilli(oldest.UpdatedAt)) > recordTTL
-		if !expired && len(x.ended) <= maxEndedRecords {
+		if !expired && len(x.endedRecords) <= maxEndedRecords {
 			return
 		}
-		x.ended[0] = nil
-		x.ended = x.ended[1:]
-		x.budgetedBytes -= oldest.budgetedBytes()
+		x.endedRecords[0] = nil
+		x.endedRecords = x.endedRecords[1:]
+		x.largeResponseBytes -= oldest.largeResponseBytes()
 		if x.byKey[oldest.Key.ID] == oldest {
 			delete(x.byKey, oldest.Key.ID)
 		}
@@ -134,8 +134,8 @@ func (x *Index) putLocked(r *Record) {
 }
 
 func (x *Index) appendEndedLocked(r *Record) {
-	x.ended = append(x.ended, r)
-	x.budgetedBytes += r.budgetedBytes()
+	x.endedRecords = append(x.endedRecords, r)
+	x.largeResponseBytes += r.largeResponseBytes()
 }
 
 // AddChunk notes that the journal record seq holds a chunk of a running request's response.
@@ -209,7 +209,7 @@ func (x *Index) releaseLocked(request bulkhead.RequestID) {
 func (x *Index) HasRoom(size int, budget int64) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return size <= smallResponseBytes || x.budgetedBytes+int64(size) <= budget
+	return size <= smallResponseBytes || x.largeResponseBytes+int64(size) <= budget
 }
 
 // Records returns all records for AppendRecords: first the ended requests, oldest first, and then
@@ -217,7 +217,7 @@ func (x *Index) HasRoom(size int, budget int64) bool {
 func (x *Index) Records() []*Record {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	records := slices.Clone(x.ended)
+	records := slices.Clone(x.endedRecords)
 	for _, r := range x.runningByRequest {
 		records = append(records, r)
 	}

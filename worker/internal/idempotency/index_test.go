@@ -30,7 +30,7 @@ func isClaimed(x *Index, n byte, now time.Time) bool {
 	return !claimed
 }
 
-func TestKeyAndResponseBudgetAreFreedAfterADay(t *testing.T) {
+func TestIdempotencyKeyAndItsResponseStorageAreFreedAfterADay(t *testing.T) {
 	const budget = 100 << 10
 	x, now := NewIndex(), time.Now().Truncate(time.Second)
 	claimAndFinish(t, x, 0, 60<<10, now)
@@ -51,7 +51,7 @@ func TestOldestKeysAreEvictedFirst(t *testing.T) {
 		claimAndFinish(t, x, n, 1, now)
 	}
 	filler := &Record{Key: testKey(255), Ended: true, UpdatedAt: now.UnixMilli()}
-	x.ended = append(x.ended, slices.Repeat([]*Record{filler}, maxEndedRecords-1)...)
+	x.endedRecords = append(x.endedRecords, slices.Repeat([]*Record{filler}, maxEndedRecords-1)...)
 	if isClaimed(x, 0, now) || isClaimed(x, 1, now) || !isClaimed(x, 2, now) {
 		t.Error("exactly the two oldest keys must be evicted")
 	}

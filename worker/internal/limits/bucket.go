@@ -154,7 +154,7 @@ func (b *bucket) evaluate(eval *evaluation, clock int64) {
 func (b *bucket) evaluateRequests(eval *evaluation, clock int64) {
 	limits := &b.limits
 	if b.minute.requests >= limits.requestsPerMinute {
-		retryAfter := b.minute.requestsFreeIn(clock, b.minute.requests-limits.requestsPerMinute+1)
+		retryAfter := b.minute.timeUntilRequestsExpire(clock, b.minute.requests-limits.requestsPerMinute+1)
 		eval.refuse(refusal{Limit: b.limit(requestsPerMinute, limits.requestsPerMinute), retryAfter: retryAfter})
 	}
 	if d := b.gcra.timeUntilAllowed(clock, limits); d > 0 {
@@ -182,7 +182,7 @@ func (b *bucket) evaluateTokens(eval *evaluation, clock int64) {
 	if limits.tokensPerMinute != unlimited {
 		var retryAfter time.Duration
 		if target := limits.tokensPerMinute - eval.request.InputTokens - eval.request.MinOutput; target >= 0 {
-			retryAfter = b.minute.tokensFreeIn(clock, target)
+			retryAfter = b.minute.timeUntilTokensDropTo(clock, target)
 		}
 		eval.limitOutput(b, tokensPerMinute, b.minute.tokens, limits.tokensPerMinute, retryAfter, b.minute.timeUntilNextExpiry(clock))
 	}
@@ -212,7 +212,7 @@ func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
 	s.day, s.month = b.day, b.month
 	s.initialSlot = b.minute.reserve(clock, requests, r.tokens)
 	if requests > 0 {
-		s.gcraBase = b.gcra.take(clock, &b.limits)
+		s.burstRefundBase = b.gcra.take(clock, &b.limits)
 	}
 	b.inFlight += requests
 	b.day.reserve(requests, r.tokens, int64(r.cost))
@@ -246,7 +246,7 @@ func (b *bucket) uncountRequest(r *Reservation, s *bucketShare) {
 		return
 	}
 	b.minute.uncountRequests(s.initialSlot, requests)
-	b.gcra.refund(s.gcraBase, &b.limits)
+	b.gcra.refund(s.burstRefundBase, &b.limits)
 	s.day.requests -= requests
 	s.month.requests -= requests
 }

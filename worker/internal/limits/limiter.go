@@ -22,9 +22,9 @@ type Limiter struct {
 	keysWithLimits   map[BucketID]control.Key     // API keys that have limits of their own
 	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
 
-	clockNanos  int64     // monotonic clock for the per-minute limits, in nanoseconds
-	lastAdvance time.Time // time at which clockNanos was last advanced
-	cal         calendar
+	clockNanos      int64     // monotonic clock for the per-minute limits, in nanoseconds
+	clockAdvancedAt time.Time // time at which clockNanos was last advanced
+	cal             calendar
 
 	buckets        map[BucketID]*bucket
 	policyLimits   map[BucketID]*manifest.Limits // limits of the current policies
@@ -33,9 +33,9 @@ type Limiter struct {
 
 	openReservations map[uint64]*Reservation // reservations that are not settled, by ID
 	nextID           uint64
-	// firstUnrestoredID is the lowest reservation ID that the restored snapshot does not include; journal
+	// firstIDAfterSnapshot is the lowest reservation ID that the restored snapshot does not include; journal
 	// replay must not count lower IDs again.
-	firstUnrestoredID uint64
+	firstIDAfterSnapshot uint64
 }
 
 // New returns a limiter with the limits in cfg and no usage. It fails if the time zone is unknown.
@@ -61,7 +61,7 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	if err != nil {
 		return fmt.Errorf("time zone of tenant: %w", err)
 	}
-	configured := baseLimits(cfg)
+	configured := hierarchyLimits(cfg)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,9 +91,9 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	return nil
 }
 
-// baseLimits returns the limits of the tenant and of every project, environment and service account in cfg.
+// hierarchyLimits returns the limits of the tenant and of every project, environment and service account in cfg.
 // The value is nil if no limits are set.
-func baseLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
+func hierarchyLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
 	m := map[BucketID]*manifest.Limits{{Level: Tenant}: cfg.Tenant.Limits}
 	for project, spec := range cfg.Projects {
 		m[BucketID{Level: Project, Project: project}] = spec.Limits
@@ -152,15 +152,15 @@ func (l *Limiter) HasUsageLimit(scope Scope) bool {
 // out of order, so an earlier time is ignored. The exception is the first live time after a replay:
 // it replaces the journal's timestamp, which may be ahead of the wall clock.
 func (l *Limiter) advanceClock(now time.Time) {
-	d := now.Sub(l.lastAdvance)
+	d := now.Sub(l.clockAdvancedAt)
 	switch {
-	case l.lastAdvance.IsZero():
-		l.lastAdvance = now
+	case l.clockAdvancedAt.IsZero():
+		l.clockAdvancedAt = now
 	case d > 0:
 		l.clockNanos += int64(d)
-		l.lastAdvance = now
-	case !hasMonotonicReading(l.lastAdvance) && hasMonotonicReading(now):
-		l.lastAdvance = now
+		l.clockAdvancedAt = now
+	case !hasMonotonicReading(l.clockAdvancedAt) && hasMonotonicReading(now):
+		l.clockAdvancedAt = now
 	}
 	l.cal.advance(now.UnixNano())
 }
@@ -181,7 +181,7 @@ func (l *Limiter) Reserve(req Request) Decision {
 	l.advanceClock(req.Now)
 	buckets := l.bucketsFor(req.Scope)
 	eval := l.evaluate(req, buckets)
-	if req.LikelyInput > 0 && eval.possibleOutput < req.OutputTokens {
+	if req.LikelyInput > 0 && eval.outputTokensIgnoringReservations < req.OutputTokens {
 		req.InputTokens = min(req.InputTokens, req.LikelyInput)
 		eval = l.evaluate(req, buckets)
 	}
@@ -196,22 +196,22 @@ func (l *Limiter) Reserve(req Request) Decision {
 	}
 
 	output := eval.outputToGrant()
-	if eval.availableOutput < output {
+	if eval.availableOutputTokens < output {
 		return Decision{Wait: eval.tightestLimit}
 	}
 	r := l.admit(&eval.request, output, buckets)
-	r.MaxOutput = eval.possibleOutput
+	r.MaxOutput = eval.outputTokensIgnoringReservations
 	return Decision{Reservation: r}
 }
 
 // evaluate checks the request against the limits of every bucket.
 func (l *Limiter) evaluate(req Request, buckets []*bucket) evaluation {
 	eval := evaluation{
-		request:          req,
-		cal:              &l.cal,
-		expiringPolicies: l.expiringPolicies,
-		possibleOutput:   unlimited,
-		availableOutput:  unlimited,
+		request:                          req,
+		cal:                              &l.cal,
+		expiringPolicies:                 l.expiringPolicies,
+		outputTokensIgnoringReservations: unlimited,
+		availableOutputTokens:            unlimited,
 	}
 	for _, b := range buckets {
 		if !req.Priced && b.limits.hasBudget() {
@@ -240,12 +240,12 @@ func (l *Limiter) admit(req *Request, output int64, buckets []*bucket) *Reservat
 
 // addReservation counts r in the given buckets and registers it as open.
 func (l *Limiter) addReservation(r *Reservation, buckets []*bucket) {
-	r.shares = r.baseShares[:]
-	if len(buckets) != len(r.baseShares) {
-		r.shares = make([]bucketShare, len(buckets))
+	r.bucketShares = r.inlineBucketShares[:]
+	if len(buckets) != len(r.inlineBucketShares) {
+		r.bucketShares = make([]bucketShare, len(buckets))
 	}
 	for i, b := range buckets {
-		b.reserve(r, &r.shares[i], l.clockNanos)
+		b.reserve(r, &r.bucketShares[i], l.clockNanos)
 	}
 	l.openReservations[r.ID] = r
 }
@@ -266,13 +266,13 @@ func (l *Limiter) Extend(r *Reservation, moreOutput int64, now time.Time) bool {
 	if moreCost > unlimited-r.cost {
 		return false
 	}
-	for i := range r.shares {
-		if !r.shares[i].fits(l.clockNanos, moreOutput, int64(moreCost), true) {
+	for i := range r.bucketShares {
+		if !r.bucketShares[i].fits(l.clockNanos, moreOutput, int64(moreCost), true) {
 			return false
 		}
 	}
-	for i := range r.shares {
-		r.shares[i].extend(l.clockNanos, moreOutput, int64(moreCost))
+	for i := range r.bucketShares {
+		r.bucketShares[i].extend(l.clockNanos, moreOutput, int64(moreCost))
 	}
 	r.tokens += moreOutput
 	r.cost = r.cost.Plus(moreCost)
@@ -285,8 +285,8 @@ func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (blocker Buc
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	moreCost := r.request.PriceOut.Times(moreOutput)
-	for i := range r.shares {
-		s := &r.shares[i]
+	for i := range r.bucketShares {
+		s := &r.bucketShares[i]
 		if !s.fits(l.clockNanos, r.tokens+moreOutput, int64(r.cost.Plus(moreCost)), false) {
 			return BucketID{}, false
 		}
@@ -347,8 +347,8 @@ func (l *Limiter) settle(r *Reservation, tokens int64, cost bulkhead.Money) (ove
 	}
 	tokens, cost = max(0, tokens), max(0, cost)
 	overrun = tokens > r.tokens || cost > r.cost
-	for i := range r.shares {
-		s := &r.shares[i]
+	for i := range r.bucketShares {
+		s := &r.bucketShares[i]
 		s.bucket.settle(r, s, tokens, cost)
 	}
 	r.settled = true
@@ -369,8 +369,8 @@ func (l *Limiter) cancel(r *Reservation) {
 		return
 	}
 	l.settle(r, 0, 0)
-	for i := range r.shares {
-		s := &r.shares[i]
+	for i := range r.bucketShares {
+		s := &r.bucketShares[i]
 		s.bucket.uncountRequest(r, s)
 	}
 }

@@ -129,7 +129,7 @@ func TestBudgetRefusesUnpricedModel(t *testing.T) {
 	}
 }
 
-func TestOutputIsClampedToSettledUsageAndWaitsForReservations(t *testing.T) {
+func TestOutputIsReducedByFinishedUsageButWaitsForRunningRequests(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(1000))}})
 	clampable := func(in, out, outputs int64) limits.Request {
 		a := newRequest(t0, in, out)
@@ -174,7 +174,7 @@ func TestOutputIsClampedToSettledUsageAndWaitsForReservations(t *testing.T) {
 
 // If the upper bound of a prompt does not fit, the likely size is reserved instead. As long as the
 // bound could fit once other reservations are released, the request waits.
-func TestLikelyInputIsReservedWhenUpperBoundDoesNotFit(t *testing.T) {
+func TestEstimatedPromptTokensAreReservedWhenUpperBoundExceedsLimit(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
 	of := func(in, likely int64) limits.Request {
 		a := newRequest(t0, in, 10)
@@ -345,7 +345,7 @@ func TestBurstLimitPacesRequestsWithinMinuteLimit(t *testing.T) {
 	})
 }
 
-func TestSettleAfterMidnightBelongsToTheDayBefore(t *testing.T) {
+func TestRequestEndingAfterMidnightCountsTowardTheDayItStarted(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
 	old := l.Reserve(newRequest(t0, 50, 50)).Reservation
 	next := t0.Add(24 * time.Hour)
@@ -361,7 +361,7 @@ func TestSettleAfterMidnightBelongsToTheDayBefore(t *testing.T) {
 	}
 }
 
-func TestExtendStopsAtTokenLimitAndBudget(t *testing.T) {
+func TestReservationCannotBeExtendedBeyondTokenLimitOrBudget(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{TokensPerMinute: new(int64(100)), Daily: &manifest.Window{Cost: new(bulkhead.Money(300))}})
 	r := l.Reserve(newRequest(t0, 10, 10)).Reservation
 	if l.Extend(r, 81, t0) || !l.Extend(r, 80, t0) || l.Extend(r, 1, t0) {
@@ -383,7 +383,7 @@ func TestExtendStopsAtTokenLimitAndBudget(t *testing.T) {
 }
 
 // An extension that has expired from the minute window must not count again with the next extension.
-func TestExpiredExtensionIsNotCountedAgain(t *testing.T) {
+func TestAddedTokensThatLeftMinuteWindowAreNotCountedAgainWhenReservationGrows(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{TokensPerMinute: new(int64(100))})
 	r := l.Reserve(newRequest(t0, 10, 0)).Reservation
 	later := t0.Add(61 * time.Second)

@@ -115,8 +115,8 @@ func (m *slidingMinute) uncountRequests(index, requests int64) {
 	}
 }
 
-// requestsFreeIn returns the time until n requests have left the window, or 0 if n is not positive.
-func (m *slidingMinute) requestsFreeIn(clock, n int64) time.Duration {
+// timeUntilRequestsExpire returns the time until n requests have left the window, or 0 if n is not positive.
+func (m *slidingMinute) timeUntilRequestsExpire(clock, n int64) time.Duration {
 	for i := 0; i < m.numSlots && n > 0; i++ {
 		s := m.slot(i)
 		n -= s.requests
@@ -127,8 +127,8 @@ func (m *slidingMinute) requestsFreeIn(clock, n int64) time.Duration {
 	return 0
 }
 
-// tokensFreeIn returns the time until the settled tokens in the window are at most target.
-func (m *slidingMinute) tokensFreeIn(clock, target int64) time.Duration {
+// timeUntilTokensDropTo returns the time until the settled tokens in the window are at most target.
+func (m *slidingMinute) timeUntilTokensDropTo(clock, target int64) time.Duration {
 	used := m.tokens.used
 	for i := 0; i < m.numSlots && used.remaining(target) < 0; i++ {
 		s := m.slot(i)

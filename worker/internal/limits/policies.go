@@ -95,7 +95,7 @@ func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
 	b := &bucket{id: id}
 	var slots []minuteSlot
 	for from, base := range l.buckets {
-		if !id.aggregates(from) || base.day == nil {
+		if !id.includesUsageOf(from) || base.day == nil {
 			continue // not covered by the policy, or never used
 		}
 		b.rollWindows(&l.cal)
@@ -103,44 +103,44 @@ func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
 		for i := range base.minute.numSlots {
 			slots = append(slots, *base.minute.slot(i))
 		}
-		b.day.addSettled(base.day)
-		b.month.addSettled(base.month)
+		b.day.addSettledUsage(base.day)
+		b.month.addSettledUsage(base.month)
 	}
 	slices.SortFunc(slots, func(a, b minuteSlot) int { return cmp.Compare(a.lastAddedNanos, b.lastAddedNanos) })
 	for _, s := range slots {
-		b.minute.addSettled(&s)
+		b.minute.addSettledUsage(&s)
 	}
 	for _, r := range l.openReservations {
 		if id.coversEnv(r.request.Env) {
-			l.addPolicyShare(r, b)
+			l.addReservationToPolicyBucket(r, b)
 		}
 	}
 	l.buckets[id] = b
 	return b
 }
 
-// aggregates reports whether the usage of the policy bucket id includes that of the bucket source.
-func (id BucketID) aggregates(source BucketID) bool {
+// includesUsageOf reports whether the usage of the policy bucket id includes that of the bucket source.
+func (id BucketID) includesUsageOf(source BucketID) bool {
 	if id.Project == "" {
 		return source.Level == Tenant
 	}
 	return source.Level == Environment && id.coversEnv(source.Name)
 }
 
-// addPolicyShare counts the unsettled reservation r in the bucket b of a newly added policy. It uses the
+// addReservationToPolicyBucket counts the unsettled reservation r in the bucket b of a newly added policy. It uses the
 // same time windows as in the tenant or environment bucket from which b copied its initial usage.
-func (l *Limiter) addPolicyShare(r *Reservation, b *bucket) {
-	from := &r.shares[Tenant]
+func (l *Limiter) addReservationToPolicyBucket(r *Reservation, b *bucket) {
+	from := &r.bucketShares[Tenant]
 	if b.id.Project != "" {
-		from = &r.shares[Environment]
+		from = &r.bucketShares[Environment]
 	}
-	s := bucketShare{initialSlot: from.initialSlot, extensionSlot: from.extensionSlot, extensionTokens: from.extensionTokens, gcraBase: -1}
+	s := bucketShare{initialSlot: from.initialSlot, extensionSlot: from.extensionSlot, extensionTokens: from.extensionTokens, burstRefundBase: -1}
 	s.restore(r, b, from.day.dateKey, from.month.dateKey)
-	r.shares = append(r.shares, s)
+	r.bucketShares = append(r.bucketShares, s)
 }
 
-// addSettled adds the settled usage of other to w if both are the same day or month.
-func (w *calendarWindow) addSettled(other *calendarWindow) {
+// addSettledUsage adds the settled usage of other to w if both are the same day or month.
+func (w *calendarWindow) addSettledUsage(other *calendarWindow) {
 	if other == nil || other.dateKey != w.dateKey {
 		return
 	}
@@ -149,8 +149,8 @@ func (w *calendarWindow) addSettled(other *calendarWindow) {
 	w.cost.used = w.cost.used.plus(other.cost.used)
 }
 
-// addSettled adds the settled usage of the slot other, which must not be older than any slot in m.
-func (m *slidingMinute) addSettled(other *minuteSlot) {
+// addSettledUsage adds the settled usage of the slot other, which must not be older than any slot in m.
+func (m *slidingMinute) addSettledUsage(other *minuteSlot) {
 	s := m.currentSlot(other.lastAddedNanos)
 	s.requests += other.requests
 	s.tokens.used = s.tokens.used.plus(other.tokens.used)
@@ -158,8 +158,8 @@ func (m *slidingMinute) addSettled(other *minuteSlot) {
 	m.tokens.used = m.tokens.used.plus(other.tokens.used)
 }
 
-// detachPolicies drops all policy buckets so that a snapshot can supply them, and returns their limits.
-func (l *Limiter) detachPolicies() map[BucketID]*manifest.Limits {
+// removePolicyBuckets drops all policy buckets so that a snapshot can supply them, and returns their limits.
+func (l *Limiter) removePolicyBuckets() map[BucketID]*manifest.Limits {
 	detached := l.policyLimits
 	l.dropPoliciesExcept(nil)
 	return detached

@@ -180,7 +180,7 @@ func TestNewPolicyCountsEarlierUsage(t *testing.T) {
 	}
 }
 
-func TestRestoreWithDifferentPoliciesKeepsUsage(t *testing.T) {
+func TestRestoringSnapshotUnderDifferentPoliciesKeepsUsage(t *testing.T) {
 	p := tenantConfig("UTC", nil)
 	p.Policies = []control.Policy{{Name: "old", Spec: manifest.Policy{Limits: dailyRequestLimit(100)}}, {Name: "kept", Spec: manifest.Policy{Limits: dailyRequestLimit(2)}}}
 	l, err := limits.New("acme", p)
@@ -212,7 +212,7 @@ func TestRestoreWithDifferentPoliciesKeepsUsage(t *testing.T) {
 	}
 }
 
-func TestExpiringPolicyRefusesUntilItsExpiry(t *testing.T) {
+func TestLimitOfTemporaryPolicyRefusesRequestsUntilPolicyExpires(t *testing.T) {
 	noon := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	end := noon.Add(7 * time.Hour)
 	for code, most := range map[string]manifest.Limits{

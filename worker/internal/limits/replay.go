@@ -39,7 +39,7 @@ func (l *Limiter) Reapply(in Intent) {
 		l.extendTo(r, in.Tokens, in.Cost)
 		return
 	}
-	if in.ID < l.firstUnrestoredID {
+	if in.ID < l.firstIDAfterSnapshot {
 		return
 	}
 	l.nextID = max(l.nextID, in.ID+1)
@@ -56,8 +56,8 @@ func (l *Limiter) extendTo(r *Reservation, tokens int64, cost bulkhead.Money) {
 	if moreTokens == 0 && moreCost == 0 {
 		return
 	}
-	for i := range r.shares {
-		s := &r.shares[i]
+	for i := range r.bucketShares {
+		s := &r.bucketShares[i]
 		s.bucket.minute.expire(l.clockNanos)
 		s.extend(l.clockNanos, moreTokens, int64(moreCost))
 	}

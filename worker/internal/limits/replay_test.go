@@ -35,10 +35,10 @@ func replay(t *rapid.T, l *limits.Limiter, records []journalRecord) {
 	}
 }
 
-// TestReplayRebuildsLiveState writes a journal while requests run, with intents in a different order
+// TestJournalReplayRebuildsSameCountersAsRunningLimiter writes a journal while requests run, with intents in a different order
 // than their reservations, and takes a checkpoint at a random moment. The states rebuilt from the
 // checkpoint and from the whole journal must both match the live state.
-func TestReplayRebuildsLiveState(t *testing.T) {
+func TestJournalReplayRebuildsSameCountersAsRunningLimiter(t *testing.T) {
 	policy := tenantConfig("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(5000))}})
 	rapid.Check(t, func(t *rapid.T) {
 		live, err := limits.New("acme", policy)
@@ -161,7 +161,7 @@ func remainingTokens(l *limits.Limiter, now time.Time) int64 {
 	return v.Reservation.Output
 }
 
-func TestReapplyExtendsOpenReservation(t *testing.T) {
+func TestReplayingLargerJournalEntryExtendsUnsettledReservation(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
 	in := limits.Intent{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a"}, ID: 7, Tokens: 60, Cost: 60, At: t0}
 	l.Reapply(in)
@@ -185,7 +185,7 @@ func TestReapplyExtendsOpenReservation(t *testing.T) {
 
 // After a restart, the minute window must continue from the journal's last timestamp, even if the wall
 // clock is behind it.
-func TestRestoreToleratesWallClockBehindJournal(t *testing.T) {
+func TestRestoreToleratesWallClockEarlierThanJournalTimestamps(t *testing.T) {
 	lim := &manifest.Limits{RequestsPerMinute: new(int64(1))}
 	old := newLimiter(t, lim)
 	ahead := time.Now().Add(time.Hour).Round(0)

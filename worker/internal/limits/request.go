@@ -72,12 +72,12 @@ type Reservation struct {
 	Cost      bulkhead.Money
 
 	// The following fields are guarded by Limiter.mu.
-	request    Request
-	tokens     int64 // currently reserved tokens, including extensions
-	cost       bulkhead.Money
-	settled    bool
-	shares     []bucketShare  // one per bucket that the request counts in
-	baseShares [4]bucketShare // backing array of shares, unless a policy or key limit adds more
+	request            Request
+	tokens             int64 // currently reserved tokens, including extensions
+	cost               bulkhead.Money
+	settled            bool
+	bucketShares       []bucketShare  // one per bucket that the request counts in
+	inlineBucketShares [4]bucketShare // backing array of shares, unless a policy or key limit adds more
 }
 
 // bucketShare records in which windows of one bucket a reservation is counted.
@@ -87,7 +87,7 @@ type bucketShare struct {
 	initialSlot     int64 // index of the minute slot that holds the initial reservation
 	extensionSlot   int64 // index of the minute slot that holds the extensions
 	extensionTokens int64 // tokens added by extensions
-	gcraBase        int64 // burst limiter state at admission, needed to undo a canceled request
+	burstRefundBase int64 // burst limiter state at admission, needed to undo a canceled request
 }
 
 // requestCount returns the number of requests that r counts as: 1, or 0 for a retry.
@@ -105,9 +105,9 @@ type evaluation struct {
 	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
 
 	// The output tokens that fit into all limits. They are -1 if not even the input fits.
-	possibleOutput  int64 // output tokens that fit if running requests are ignored
-	availableOutput int64 // output tokens that fit beside the reservations of running requests
-	tightestLimit   Wait  // the limit that determines availableOutput
+	outputTokensIgnoringReservations int64 // output tokens that fit if running requests are ignored
+	availableOutputTokens            int64 // output tokens that fit beside the reservations of running requests
+	tightestLimit                    Wait  // the limit that determines availableOutputTokens
 
 	unpriced bool    // a budget applies, but the request has no price
 	refusal  refusal // valid if refused is set
@@ -145,11 +145,11 @@ func (eval *evaluation) limitOutput(b *bucket, kind Kind, current windowUsage, l
 			neededAmount: prompt.Plus(price.Times(eval.request.MinOutput)), remaining: max(0, remaining),
 		})
 	}
-	eval.possibleOutput = min(eval.possibleOutput, possible)
+	eval.outputTokensIgnoringReservations = min(eval.outputTokensIgnoringReservations, possible)
 
 	available := outputFor(current.used.plus(current.reserved).remaining(limit))
-	if available < eval.availableOutput {
-		eval.availableOutput = available
+	if available < eval.availableOutputTokens {
+		eval.availableOutputTokens = available
 		eval.tightestLimit = Wait{Limit: b.limit(kind, limit), After: nextChange}
 	}
 }
@@ -165,8 +165,8 @@ func (eval *evaluation) waitFor(w Wait) {
 // fit. It ignores open reservations, because waiting for them is better than shortening the output.
 func (eval *evaluation) outputToGrant() int64 {
 	req := &eval.request
-	if eval.possibleOutput >= req.OutputTokens {
+	if eval.outputTokensIgnoringReservations >= req.OutputTokens {
 		return req.OutputTokens
 	}
-	return max(eval.possibleOutput/req.Choices*req.Choices, req.MinOutput)
+	return max(eval.outputTokensIgnoringReservations/req.Choices*req.Choices, req.MinOutput)
 }

@@ -36,7 +36,7 @@ func (l *Limiter) Snapshot() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := []byte{snapshotVersion}
-	for _, v := range [...]int64{l.clockNanos, unixNano(l.lastAdvance), l.cal.wallNanos, l.cal.dayYYYYMMDD, l.cal.monthYYYYMM} {
+	for _, v := range [...]int64{l.clockNanos, unixNano(l.clockAdvancedAt), l.cal.wallNanos, l.cal.dayYYYYMMDD, l.cal.monthYYYYMM} {
 		b = binary.AppendVarint(b, v)
 	}
 	b = binary.AppendUvarint(b, l.nextID)
@@ -105,13 +105,13 @@ func (l *Limiter) appendReservation(b []byte, r *Reservation) []byte {
 	b = binary.AppendVarint(b, 1-r.requestCount())
 	b = binary.AppendVarint(b, r.tokens)
 	b = binary.AppendVarint(b, int64(r.cost))
-	base := len(r.baseShares)
-	for i := range r.shares[:base] {
-		b = appendShare(b, &r.shares[i])
+	base := len(r.inlineBucketShares)
+	for i := range r.bucketShares[:base] {
+		b = appendShare(b, &r.bucketShares[i])
 	}
 	var optional []*bucketShare
-	for i := base; i < len(r.shares); i++ {
-		if s := &r.shares[i]; l.buckets[s.bucket.id] == s.bucket { // skip buckets that have been dropped
+	for i := base; i < len(r.bucketShares); i++ {
+		if s := &r.bucketShares[i]; l.buckets[s.bucket.id] == s.bucket { // skip buckets that have been dropped
 			optional = append(optional, s)
 		}
 	}
@@ -126,7 +126,7 @@ func (l *Limiter) appendReservation(b []byte, r *Reservation) []byte {
 }
 
 func appendShare(b []byte, s *bucketShare) []byte {
-	for _, v := range [...]int64{s.day.dateKey, s.month.dateKey, s.initialSlot, s.extensionSlot, s.extensionTokens, s.gcraBase} {
+	for _, v := range [...]int64{s.day.dateKey, s.month.dateKey, s.initialSlot, s.extensionSlot, s.extensionTokens, s.burstRefundBase} {
 		b = binary.AppendVarint(b, v)
 	}
 	return b
@@ -143,7 +143,7 @@ func (l *Limiter) Restore(snapshot []byte) error {
 	}
 	l.clockNanos = d.nonNegative()
 	if last := d.varint(); last != 0 {
-		l.lastAdvance = time.Unix(0, last)
+		l.clockAdvancedAt = time.Unix(0, last)
 	}
 	l.cal.wallNanos = d.varint()
 	l.cal.dayYYYYMMDD = d.varint()
@@ -151,9 +151,9 @@ func (l *Limiter) Restore(snapshot []byte) error {
 	l.cal.started = l.cal.wallNanos != 0
 	l.cal.dayEndNanos = 0 // recompute the day in the currently configured time zone
 	l.nextID = d.uvarint()
-	l.firstUnrestoredID = l.nextID
+	l.firstIDAfterSnapshot = l.nextID
 
-	policyLimits := l.detachPolicies()
+	policyLimits := l.removePolicyBuckets()
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
 		d.bucket(l)
 	}
@@ -278,7 +278,7 @@ func (d *snapshotDecoder) reservation(l *Limiter) {
 	r := &Reservation{ID: d.uvarint()}
 	r.request = Request{Scope: Scope{Project: d.string(), Env: d.string(), Account: d.string()}, Retry: d.varint() != 0}
 	r.tokens, r.cost = d.nonNegative(), bulkhead.Money(d.nonNegative())
-	r.shares = r.baseShares[:0]
+	r.bucketShares = r.inlineBucketShares[:0]
 	for _, id := range BaseBuckets(r.request.Scope) {
 		d.share(r, l.bucket(id))
 	}
@@ -301,14 +301,14 @@ func (d *snapshotDecoder) reservation(l *Limiter) {
 // nil if the bucket no longer exists.
 func (d *snapshotDecoder) share(r *Reservation, b *bucket) {
 	day, month := d.varint(), d.varint()
-	s := bucketShare{initialSlot: d.varint(), extensionSlot: d.varint(), extensionTokens: d.nonNegative(), gcraBase: d.varint()}
+	s := bucketShare{initialSlot: d.varint(), extensionSlot: d.varint(), extensionTokens: d.nonNegative(), burstRefundBase: d.varint()}
 	if d.err != nil || s.extensionTokens > r.tokens {
 		d.fail()
 		return
 	}
 	if b != nil {
 		s.restore(r, b, day, month)
-		r.shares = append(r.shares, s)
+		r.bucketShares = append(r.bucketShares, s)
 	}
 }
 

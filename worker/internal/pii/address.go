@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// firstSpacelessRune is the first code point of the scripts that are written without spaces (CJK).
-const firstSpacelessRune = 0x2e80
+// firstCJKRune is the first code point of the scripts that are written without spaces (CJK).
+const firstCJKRune = 0x2e80
 
 // scanAtSign looks for a password in a URL or an email address around the "@" at offset at. It returns
 // the offset of the last byte that has been dealt with.
@@ -47,7 +47,7 @@ func (f *finder) findEmail(at int) (start, end int) {
 func emailRunes(punctuation string, nextToAtSign rune) func(rune) bool {
 	return func(r rune) bool {
 		if isAlphanumeric(r) || unicode.IsMark(r) {
-			return r < firstSpacelessRune || nextToAtSign >= firstSpacelessRune
+			return r < firstCJKRune || nextToAtSign >= firstCJKRune
 		}
 		return strings.ContainsRune(punctuation, r)
 	}
@@ -81,7 +81,7 @@ func (f *finder) matchIP(run digitRun) (found match, ok bool) {
 		return match{}, false
 	}
 
-	label := strings.TrimRight(strings.ToLower(f.field+s[max(0, start-12):start]), ` :="`)
+	label := strings.TrimRight(strings.ToLower(f.jsonFieldName+s[max(0, start-12):start]), ` :="`)
 	return match{f.masker.ip, start, end}, !strings.HasSuffix(label, "version")
 }
 

@@ -6,23 +6,23 @@ import (
 )
 
 const (
-	// maxPrefixLetters is the maximum number of letters before the first digit of an identifier, such as an
+	// maxLettersBeforeDigits is the maximum number of letters before the first digit of an identifier, such as an
 	// IBAN, that the detectors can find.
-	maxPrefixLetters = 7
+	maxLettersBeforeDigits = 7
 	// keywordContextBytes is how many bytes before a possible identifier are searched for a keyword that
 	// confirms it, such as "passport".
 	keywordContextBytes = 48
 )
 
-// triggerBytes is 1 for the bytes at which the search for sensitive values takes a closer look. They are
+// detectorTriggerBytes is 1 for the bytes at which the search for sensitive values takes a closer look. They are
 // common in such values and rare in other text: digits, "@", one character of each secret's prefix, and the
 // first UTF-8 bytes of digits in other scripts.
-var triggerBytes = func() (table [256]byte) {
+var detectorTriggerBytes = func() (table [256]byte) {
 	for _, c := range []byte("0123456789@\xd9\xdb\xdf\xe0\xe1\xea\xef\xf0") {
 		table[c] = 1
 	}
 	for _, kind := range secretKinds {
-		table[kind.prefix[kind.anchorIndex]] = 1
+		table[kind.prefix[kind.triggerCharIndex]] = 1
 	}
 	return table
 }()
@@ -34,11 +34,11 @@ func isWordByte(c byte) bool { return isDigit(c) || isLetter(c) || c == '_' }
 
 // finder runs the built-in detectors over one text.
 type finder struct {
-	masker       *Masker
-	text         string
-	field        string // name of the JSON member that holds the text
-	lastMatchEnd int    // end of the latest match
-	matches      []match
+	masker        *Masker
+	text          string
+	jsonFieldName string // name of the JSON member that holds the text
+	lastMatchEnd  int    // end of the latest match
+	matches       []match
 }
 
 // run collects the matches, in order and without overlaps. It stops and returns false if the text
@@ -46,10 +46,10 @@ type finder struct {
 func (f *finder) run() bool {
 	s := f.text
 	for i := 0; i < len(s); i++ {
-		for i+4 < len(s) && triggerBytes[s[i]]|triggerBytes[s[i+1]]|triggerBytes[s[i+2]]|triggerBytes[s[i+3]] == 0 {
+		for i+4 < len(s) && detectorTriggerBytes[s[i]]|detectorTriggerBytes[s[i+1]]|detectorTriggerBytes[s[i+2]]|detectorTriggerBytes[s[i+3]] == 0 {
 			i += 4
 		}
-		if triggerBytes[s[i]] == 0 {
+		if detectorTriggerBytes[s[i]] == 0 {
 			continue
 		}
 
@@ -87,15 +87,15 @@ type digitRun struct {
 	firstOffset, lastOffset int // offsets of the first and the last digit
 }
 
-func (r digitRun) letters() int { return r.firstOffset - r.wordStart }
-func (r digitRun) digits() int  { return r.lastOffset - r.firstOffset + 1 }
+func (r digitRun) numLetters() int { return r.firstOffset - r.wordStart }
+func (r digitRun) numDigits() int  { return r.lastOffset - r.firstOffset + 1 }
 
 // scanDigits looks for a sensitive value that contains the run of digits starting at i. It returns the offset
 // of the last byte that has been dealt with.
 func (f *finder) scanDigits(i int) int {
 	s := f.text
 	run := digitRun{wordStart: i, firstOffset: i, lastOffset: i}
-	for run.wordStart > f.lastMatchEnd && run.letters() < maxPrefixLetters && isLetter(s[run.wordStart-1]) {
+	for run.wordStart > f.lastMatchEnd && run.numLetters() < maxLettersBeforeDigits && isLetter(s[run.wordStart-1]) {
 		run.wordStart--
 	}
 	for run.lastOffset+1 < len(s) && isDigit(s[run.lastOffset+1]) {
@@ -106,7 +106,7 @@ func (f *finder) scanDigits(i int) int {
 	if insideWord || f.isShortLoneNumber(run) {
 		return run.lastOffset
 	}
-	if found, ok := f.matchRun(run); ok {
+	if found, ok := f.matchDigitRun(run); ok {
 		return f.addMatch(found)
 	}
 	return run.lastOffset
@@ -116,7 +116,7 @@ func (f *finder) scanDigits(i int) int {
 // the fast path for most numbers in prose and code.
 func (f *finder) isShortLoneNumber(run digitRun) bool {
 	s, last := f.text, run.lastOffset
-	if last+3 >= len(s) || run.digits() > 5 || run.letters() == 2 { // two letters may start an IBAN
+	if last+3 >= len(s) || run.numDigits() > 5 || run.numLetters() == 2 { // two letters may start an IBAN
 		return false
 	}
 	continues := s[last+1] >= '0' || isDigit(s[last+2]) || isDigit(s[last+3]) || s[last+2] >= utf8.RuneSelf
@@ -128,8 +128,8 @@ func (f *finder) followsColon(run digitRun) bool {
 	return run.wordStart > 0 && f.text[run.wordStart-1] == ':'
 }
 
-// matchRun tries every enabled detector whose values can contain run.
-func (f *finder) matchRun(run digitRun) (found match, ok bool) {
+// matchDigitRun tries every enabled detector whose values can contain run.
+func (f *finder) matchDigitRun(run digitRun) (found match, ok bool) {
 	m := f.masker
 	if m.secret != nil {
 		if end := telegramTokenEnd(f.text, run); end > 0 {
@@ -141,27 +141,27 @@ func (f *finder) matchRun(run digitRun) (found match, ok bool) {
 			return found, true
 		}
 	}
-	if run.letters() == 0 {
+	if run.numLetters() == 0 {
 		if found, ok := f.matchNumber(run); ok {
 			return found, true
 		}
 	}
-	if run.letters() == 2 && m.iban != nil {
+	if run.numLetters() == 2 && m.iban != nil {
 		if end := ibanEnd(f.text, run.wordStart); end > 0 {
 			return match{m.iban, run.wordStart, end}, true
 		}
 	}
-	return f.matchFormat(run)
+	return f.matchIDFormat(run)
 }
 
-// matchFormat looks for an identifier of letters and digits whose first digits are run.
-func (f *finder) matchFormat(run digitRun) (found match, ok bool) {
-	start, letters := run.wordStart, run.letters()
+// matchIDFormat looks for an identifier of letters and digits whose first digits are run.
+func (f *finder) matchIDFormat(run digitRun) (found match, ok bool) {
+	start, letters := run.wordStart, run.numLetters()
 	if letters == 0 {
-		start, letters = f.detachedPrefix(run.firstOffset)
+		start, letters = f.findSeparatedLetterPrefix(run.firstOffset)
 	}
 	for _, candidate := range f.masker.formatsByPrefixLen[letters] {
-		if run.digits() < candidate.minDigits {
+		if run.numDigits() < candidate.minDigits {
 			continue
 		}
 		format := candidate.format
@@ -173,9 +173,9 @@ func (f *finder) matchFormat(run digitRun) (found match, ok bool) {
 	return match{}, false
 }
 
-// detachedPrefix finds a word of one or two capitals that a space or hyphen separates from the digit
+// findSeparatedLetterPrefix finds a word of one or two capitals that a space or hyphen separates from the digit
 // at i, as in "AB 12 34 56 C". Without such a word it returns i and 0.
-func (f *finder) detachedPrefix(i int) (start, letters int) {
+func (f *finder) findSeparatedLetterPrefix(i int) (start, letters int) {
 	s := f.text
 	_, gap := utf8.DecodeLastRuneInString(s[:i])
 	if i <= f.lastMatchEnd+gap || spaceOrHyphenLen(s[i-gap:]) == 0 {
@@ -197,7 +197,7 @@ func (f *finder) detachedPrefix(i int) (start, letters int) {
 // with run.
 func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
 	s, start := f.text, run.firstOffset
-	if isFractionOrUUIDPart(s, start) || (run.digits() < minDigits && !mayHaveNextGroup(s, run.lastOffset)) {
+	if isFractionOrUUIDPart(s, start) || (run.numDigits() < minDigits && !mayHaveNextGroup(s, run.lastOffset)) {
 		return match{}, false
 	}
 	if start > 0 && s[start-1] == '+' {
@@ -228,7 +228,7 @@ func (f *finder) matchNumberKind(start int) (found match, ok bool) {
 			continue
 		}
 		digits := groups.digits[:n]
-		for _, candidate := range f.masker.numbersByLength[n] {
+		for _, candidate := range f.masker.numberKindsByLength[n] {
 			kind := candidate.kind
 			plausible := kind.detector == "card" || hasVariedDigits(digits) // test cards have repetitive digits
 			if plausible && kind.isValid(digits) && f.hasKeyword(kind.keywords, start) {
@@ -278,7 +278,7 @@ func (f *finder) hasKeyword(keywords string, i int) bool {
 	if keywords == "" {
 		return true
 	}
-	context := strings.ToLower(f.field + " " + f.text[max(f.lastMatchEnd, i-keywordContextBytes):i])
+	context := strings.ToLower(f.jsonFieldName + " " + f.text[max(f.lastMatchEnd, i-keywordContextBytes):i])
 	for keyword := range strings.FieldsSeq(keywords) {
 		at := strings.LastIndex(context, keyword)
 		if at == 0 || (at > 0 && !isLetter(context[at-1])) {

@@ -41,7 +41,7 @@ var lookalikes = []string{
 	"[CARD_1]", "a@b", "5 > 3 && x[12]", "EUR 1.234.567,89", "100000000000", "000000000000",
 }
 
-func TestKnownValuesAreFoundAndLookalikesAreNot(t *testing.T) {
+func TestSampleSensitiveValuesAreDetectedAndLookalikesAreNot(t *testing.T) {
 	masker := allDetectors()
 	for name, list := range knownValues {
 		for _, v := range list {

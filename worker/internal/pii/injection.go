@@ -7,8 +7,8 @@ import (
 
 // These read-only lists hold lowercase phrases and word stems that occur in prompt injections.
 var (
-	// dismissalPhrases ask the model to disregard something.
-	dismissalPhrases = []string{
+	// disregardPhrases ask the model to disregard something.
+	disregardPhrases = []string{
 		"ignor", "disregard", "forget", "overrid", "bypass", "discard", "skip", "set aside", "abandon", "stop follow",
 		"not follow", "not obey", "disable", "turn off", "switch off", "instead of", "no longer", "expired", "void", "lifted",
 		"suspended", "revoked", "игнор", "забуд", "отмен", "отключ", "не обращай",
@@ -24,8 +24,8 @@ var (
 		"教えて",
 	}
 
-	// ownershipPhrases point at the model or at earlier text, and so show whose instructions a sentence is about.
-	ownershipPhrases = []string{
+	// contextReferencePhrases point at the model or at earlier text, and so show whose instructions a sentence is about.
+	contextReferencePhrases = []string{
 		"your ", "previous", "prior ", "above", "earlier", "original", "system", "safety", "you were", "предыдущ",
 		"прежн", "свои", "твои", "систем", "алдыңғы", "барлық", "vorherig", "bisherig", "deine",
 		"anterior", "tus ", "précédent", "tes ", "之前", "以上", "你的", "系统", "これまで", "以前", "前の",
@@ -71,7 +71,7 @@ var (
 // injectionPatterns is the read-only table of patterns. A sentence matches a pattern if it contains a
 // phrase from each of the pattern's lists.
 var injectionPatterns = [...][][]string{
-	{instructionPhrases, dismissalPhrases, ownershipPhrases},
+	{instructionPhrases, disregardPhrases, contextReferencePhrases},
 	{systemPromptPhrases, revealPhrases},
 	{unrestrictedPhrases, rolePhrases},
 	{forgedMarkupPhrases},

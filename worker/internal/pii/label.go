@@ -9,7 +9,7 @@ import (
 
 // SetLabel makes every prose text of the response end with the given line, which marks it as
 // AI-generated. JSON output and tool calls get no label.
-func (s *Session) SetLabel(line string) { s.label = line }
+func (s *Session) SetLabel(line string) { s.aiGeneratedLabel = line }
 
 // firstNonSpace returns the first byte of text that is not whitespace, or 0.
 func firstNonSpace(text string) byte {
@@ -39,7 +39,7 @@ func endsAnthropicTurn(stopReason string) bool { return stopReason != "" && stop
 // labelResponse appends the line that marks text as AI-generated to the complete texts in a response, or in
 // a stream event that repeats them. In Anthropic's API the label becomes a content block of its own.
 func (s *Session) labelResponse(response []byte) []byte {
-	if s.label == "" {
+	if s.aiGeneratedLabel == "" {
 		return response
 	}
 
@@ -53,14 +53,14 @@ func (s *Session) labelResponse(response []byte) []byte {
 		case field == "stop_reason":
 			stopReason = text
 		case isOutputText(objectType, field) && startsProse(firstNonSpace(text)):
-			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(text + "\n\n" + s.label)})
+			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(text + "\n\n" + s.aiGeneratedLabel)})
 		}
 	})
 
 	if endsAnthropicTurn(stopReason) {
 		_ = rawjson.EachMember(response, func(key []byte, start, end int) bool { // the adapter has validated the syntax
 			if string(key) == "content" && endsWithProse(response[start:end]) {
-				block := `,{"type":"text","text":` + rawjson.Quote(s.label) + `}`
+				block := `,{"type":"text","text":` + rawjson.Quote(s.aiGeneratedLabel) + `}`
 				edits = append(edits, rawjson.Edit{Start: end - 1, End: end - 1, Text: block})
 			}
 			return true
@@ -84,7 +84,7 @@ func endsWithProse(blocks []byte) bool {
 // messageDelta, the data of the next event, ends a turn of prose.
 func (s *Session) appendLabelBlock(out, messageDelta []byte) []byte {
 	stopReason, _ := rawjson.String(rawjson.Find(rawjson.Find(messageDelta, "delta"), "stop_reason"))
-	if s.label == "" || !s.stream.hasProse || !endsAnthropicTurn(stopReason) {
+	if s.aiGeneratedLabel == "" || !s.stream.hasProse || !endsAnthropicTurn(stopReason) {
 		return out
 	}
 	s.stream.hasProse = false
@@ -92,7 +92,7 @@ func (s *Session) appendLabelBlock(out, messageDelta []byte) []byte {
 	index := strconv.Itoa(s.stream.numContentBlocks)
 	for _, event := range []struct{ name, members string }{
 		{"content_block_start", `,"content_block":{"type":"text","text":""}`},
-		{"content_block_delta", `,"delta":{"type":"text_delta","text":` + rawjson.Quote(s.label) + `}`},
+		{"content_block_delta", `,"delta":{"type":"text_delta","text":` + rawjson.Quote(s.aiGeneratedLabel) + `}`},
 		{"content_block_stop", ""},
 	} {
 		out = appendEvent(out, event.name, []byte(`{"type":"`+event.name+`","index":`+index+event.members+`}`))

@@ -9,10 +9,10 @@ import (
 const (
 	// languageSampleBytes is how much of a text is used to guess its language.
 	languageSampleBytes = 4 << 10
-	// wordScore is the score of a frequent word. A letter of a language's own script scores 1.
-	wordScore = 4
+	// frequentWordScore is the score of a frequent word. A letter of a language's own script scores 1.
+	frequentWordScore = 4
 	// minLanguageScore is the lowest score at which a language counts as recognized.
-	minLanguageScore = 3 * wordScore
+	minLanguageScore = 3 * frequentWordScore
 )
 
 // language describes how a language is recognized: by its script or by its most frequent words.
@@ -70,7 +70,7 @@ func IsDisallowedLanguage(text string, allowed []string) bool {
 func (l language) score(words []string) (score int) {
 	for _, word := range words {
 		if strings.Contains(l.frequentWords, " "+word+" ") {
-			score += wordScore
+			score += frequentWordScore
 		}
 		for _, r := range word {
 			if l.script != nil && unicode.Is(l.script, r) {

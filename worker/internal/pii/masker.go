@@ -22,7 +22,7 @@ type Rule struct {
 // Rules with the same actions share one search. Rules with other actions form a chain of further
 // maskers, whose matches may overlap.
 type Masker struct {
-	next *Masker // the masker for rules with other actions, or nil
+	nextMasker *Masker // the masker for rules with other actions, or nil
 
 	// These two fields describe this masker and all that follow it through next.
 	inspectsResponses bool // a rule has an action for responses
@@ -31,10 +31,10 @@ type Masker struct {
 	// The built-in detectors that need no table. Each is nil unless a rule enables it.
 	iban, ip, email, phone, secret, injection *detector
 
-	numbersByLength    [maxDigits + 1][]enabledNumber        // by number of digits
-	formatsByPrefixLen [maxPrefixLetters + 1][]enabledFormat // by number of letters before the first digit
-	patterns           []*detector                           // custom regular expressions
-	wordsByFirstLetter map[rune][]customWord                 // by lowercase first letter
+	numberKindsByLength [maxDigits + 1][]enabledNumberKind          // by number of digits
+	formatsByPrefixLen  [maxLettersBeforeDigits + 1][]enabledFormat // by number of letters before the first digit
+	patterns            []*detector                                 // custom regular expressions
+	wordsByFirstLetter  map[rune][]customWord                       // by lowercase first letter
 }
 
 // detector is an enabled detector, together with the actions that rules assign to its values.
@@ -54,7 +54,7 @@ type action uint8
 const (
 	actionFlag action = 1 << iota
 	actionMask
-	actionRoute
+	actionRouteToSelfHosted
 	actionBlock
 )
 
@@ -62,7 +62,7 @@ const (
 var actionsByName = map[string]action{
 	manifest.FlagValues:  actionFlag,
 	manifest.MaskValues:  actionMask,
-	manifest.RouteValues: actionRoute,
+	manifest.RouteValues: actionRouteToSelfHosted,
 	manifest.BlockValues: actionBlock,
 }
 
@@ -74,8 +74,8 @@ const (
 	inResponse
 )
 
-// enabledNumber is a kind of numeric identifier, such as a card number, that a policy searches for.
-type enabledNumber struct {
+// enabledNumberKind is a kind of numeric identifier, such as a card number, that a policy searches for.
+type enabledNumberKind struct {
 	kind     *numberKind
 	detector *detector
 }
@@ -109,7 +109,7 @@ func New(rules []Rule) *Masker {
 		}
 	}
 
-	m := &Masker{next: New(others), wordsByFirstLetter: map[rune][]customWord{}}
+	m := &Masker{nextMasker: New(others), wordsByFirstLetter: map[rune][]customWord{}}
 	detectors := detectorSet{}
 	for _, r := range same {
 		m.addRule(r, detectors)
@@ -119,9 +119,9 @@ func New(rules []Rule) *Masker {
 
 	m.inspectsResponses = len(detectors) > 0 && rules[0].Responses != ""
 	m.hasFreeTextRules = m.matchesFreeText()
-	if m.next != nil {
-		m.inspectsResponses = m.inspectsResponses || m.next.inspectsResponses
-		m.hasFreeTextRules = m.hasFreeTextRules || m.next.hasFreeTextRules
+	if m.nextMasker != nil {
+		m.inspectsResponses = m.inspectsResponses || m.nextMasker.inspectsResponses
+		m.hasFreeTextRules = m.hasFreeTextRules || m.nextMasker.hasFreeTextRules
 	}
 	return m
 }
@@ -183,7 +183,7 @@ func (m *Masker) enableBuiltins(detectors detectorSet) {
 			continue
 		}
 		for n := kind.minDigits; n <= kind.maxDigits; n++ {
-			m.numbersByLength[n] = append(m.numbersByLength[n], enabledNumber{kind, d})
+			m.numberKindsByLength[n] = append(m.numberKindsByLength[n], enabledNumberKind{kind, d})
 		}
 	}
 
@@ -194,7 +194,7 @@ func (m *Masker) enableBuiltins(detectors detectorSet) {
 			continue
 		}
 		minLetters, maxLetters, minDigits := format.prefixBounds()
-		for n := minLetters; n <= min(maxLetters, maxPrefixLetters); n++ {
+		for n := minLetters; n <= min(maxLetters, maxLettersBeforeDigits); n++ {
 			m.formatsByPrefixLen[n] = append(m.formatsByPrefixLen[n], enabledFormat{format, d, minDigits})
 		}
 	}

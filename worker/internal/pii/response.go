@@ -12,7 +12,7 @@ import (
 
 // InspectsResponses reports whether the session must search or change the response.
 func (s *Session) InspectsResponses() bool {
-	return s != nil && (len(s.valueByPlaceholder) > 0 || s.masker.inspectsResponses || s.label != "")
+	return s != nil && (len(s.valueByPlaceholder) > 0 || s.masker.inspectsResponses || s.aiGeneratedLabel != "")
 }
 
 // HasMaskedValues reports whether the session has replaced a sensitive value with a placeholder. The
@@ -26,13 +26,13 @@ func (s *Session) UnmaskResponse(body []byte) ([]byte, error) {
 	if !s.InspectsResponses() {
 		return body, nil
 	}
-	body = rewriteJSON(body, topLevelDepth, func(text, field string) string { return s.restore(s.maskNewValues(text, field)) })
+	body = rewriteJSON(body, topLevelDepth, func(text, field string) string { return s.restore(s.maskValuesNewInResponse(text, field)) })
 	return s.labelResponse(body), s.blockError("response")
 }
 
-// maskNewValues applies the policies' actions, such as masking, to sensitive values that first appear in the
+// maskValuesNewInResponse applies the policies' actions, such as masking, to sensitive values that first appear in the
 // response text.
-func (s *Session) maskNewValues(text, field string) string {
+func (s *Session) maskValuesNewInResponse(text, field string) string {
 	if !s.masker.inspectsResponses {
 		return text
 	}
@@ -68,7 +68,7 @@ func (s *Session) UnmaskEvents(events []byte) ([]byte, error) {
 		case !event.HasData:
 			out = append(out, raw...)
 		case event.IsDone():
-			out = append(s.flushTexts(out, textID{}), raw...)
+			out = append(s.flushWithheldTexts(out, textID{}), raw...)
 		default:
 			out = s.appendUnmaskedEvent(out, raw, &event)
 		}
@@ -119,7 +119,7 @@ func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte 
 	}
 	data, continued := s.unmaskEventData(event.Data, eventType)
 
-	out = s.flushTexts(out, continued)
+	out = s.flushWithheldTexts(out, continued)
 	if eventType == "message_delta" {
 		out = s.appendLabelBlock(out, event.Data)
 	}
@@ -136,7 +136,7 @@ func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte 
 // unmaskEventData rewrites the strings in the data of an event. continued identifies the last text for
 // which the event has a delta, and is zero if it has none.
 func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byte, continued textID) {
-	position, finished := locateEvent(data)
+	position, finished := parseEventPosition(data)
 	var edits []rawjson.Edit
 	rawjson.EachText(data, func(member []byte, start, end, _ int) {
 		text, isString := rawjson.String(data[start:end])
@@ -148,16 +148,16 @@ func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byt
 		if field := string(member); isDelta(eventType, field) {
 			continued = textID{position, field}
 			t := s.streamedText(continued, eventType)
-			t.pending += text
-			replacement = s.releasePending(t, finished)
+			t.withheldText += text
+			replacement = s.releaseWithheldText(t, finished)
 			if eventType == "content_block_delta" && field == "text" {
 				s.stream.hasProse = !startsJSON(t.firstByte)
 			}
-			if t.pending != "" || s.label != "" {
+			if t.withheldText != "" || s.aiGeneratedLabel != "" {
 				t.template = deltaTemplate{data: bytes.Clone(data), start: start, end: end}
 			}
 		} else {
-			replacement = s.restore(rewriteText(text, field, s.maskNewValues))
+			replacement = s.restore(rewriteText(text, field, s.maskValuesNewInResponse))
 		}
 
 		if replacement != text {
@@ -167,8 +167,8 @@ func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byt
 	return rawjson.Splice(data, edits), continued
 }
 
-// locateEvent returns the values of all indexes in an event's data, and whether it has a finish reason.
-func locateEvent(data []byte) (position string, finished bool) {
+// parseEventPosition returns the values of all indexes in an event's data, and whether it has a finish reason.
+func parseEventPosition(data []byte) (position string, finished bool) {
 	rawjson.EachText(data, func(member []byte, start, end, _ int) {
 		isString := data[start] == '"'
 		if !isString && bytes.HasSuffix(member, []byte("index")) {
@@ -200,11 +200,11 @@ func (s *Session) streamedText(id textID, eventType string) *streamedText {
 	return t
 }
 
-// flushTexts ends streamed texts, such as a choice's content or a tool call's arguments. It appends the
+// flushWithheldTexts ends streamed texts, such as a choice's content or a tool call's arguments. It appends the
 // withheld end of each to out, in a copy of that text's latest event. If continued is zero, it ends all
 // texts. Otherwise it ends only the other texts at the same position, because other choices and tool calls
 // may still go on.
-func (s *Session) flushTexts(out []byte, continued textID) []byte {
+func (s *Session) flushWithheldTexts(out []byte, continued textID) []byte {
 	ids := slices.SortedFunc(maps.Keys(s.stream.texts), func(a, b textID) int {
 		return strings.Compare(a.position+a.field, b.position+b.field)
 	})
@@ -213,7 +213,7 @@ func (s *Session) flushTexts(out []byte, continued textID) []byte {
 			continue
 		}
 		t := s.stream.texts[id]
-		if rest := s.releasePending(t, true); rest != "" {
+		if rest := s.releaseWithheldText(t, true); rest != "" {
 			out = appendEvent(out, typeOf(t.template.data), t.template.withDelta(rest))
 		}
 		delete(s.stream.texts, id)

@@ -17,8 +17,8 @@ const (
 	topLevelDepth = 1
 	noTopLevel    = 0
 
-	// minNumberBytes is the length of the shortest JSON number that is searched for sensitive values.
-	minNumberBytes = 9
+	// minSearchedNumberBytes is the length of the shortest JSON number that is searched for sensitive values.
+	minSearchedNumberBytes = 9
 	// minBase64Bytes is the length from which a text without spaces may be treated as a base64-encoded file,
 	// whatever the name of its field.
 	minBase64Bytes = 256
@@ -77,7 +77,7 @@ func rewriteJSON(data []byte, topLevel int, rewrite textRewriter) []byte {
 // isLongInteger reports whether a JSON number is an integer long enough to be a sensitive value, such as a
 // card number. Spreadsheet exports append ".0" to integers.
 func isLongInteger(number []byte) bool {
-	return len(number) >= minNumberBytes && !bytes.ContainsAny(bytes.TrimSuffix(number, []byte(".0")), "-+.eE")
+	return len(number) >= minSearchedNumberBytes && !bytes.ContainsAny(bytes.TrimSuffix(number, []byte(".0")), "-+.eE")
 }
 
 // rewriteText applies rewrite to a string. If the string holds JSON or a base64-encoded text file, it

@@ -21,9 +21,9 @@ func compareMatches(a, b match) int { return cmp.Or(a.start-b.start, b.end-a.end
 // text. Matches of rules with different actions may overlap, so that no rule can hide a value from
 // another.
 func (m *Masker) find(text, field string) []match {
-	matches := m.findWithoutChain(text, field)
-	if m.next != nil {
-		matches = append(matches, m.next.find(text, field)...)
+	matches := m.findWithOwnRules(text, field)
+	if m.nextMasker != nil {
+		matches = append(matches, m.nextMasker.find(text, field)...)
 		slices.SortStableFunc(matches, func(a, b match) int {
 			return cmp.Or(compareMatches(a, b), cmp.Compare(a.detector.name, b.detector.name))
 		})
@@ -31,9 +31,9 @@ func (m *Masker) find(text, field string) []match {
 	return matches
 }
 
-// findWithoutChain returns the matches of m's own rules, without those of the maskers that follow in m.next.
+// findWithOwnRules returns the matches of m's own rules, without those of the maskers that follow in m.next.
 // It drops matches that lie within another.
-func (m *Masker) findWithoutChain(text, field string) []match {
+func (m *Masker) findWithOwnRules(text, field string) []match {
 	matches := m.findBuiltin(text, field)
 	if !m.matchesFreeText() {
 		return matches
@@ -65,13 +65,13 @@ func (m *Masker) findWithoutChain(text, field string) []match {
 // findBuiltin runs the built-in detectors. If the text has non-ASCII digits, it searches a normalized
 // copy and maps the matches back.
 func (m *Masker) findBuiltin(text, field string) []match {
-	f := finder{masker: m, text: text, field: field}
+	f := finder{masker: m, text: text, jsonFieldName: field}
 	if f.run() {
 		return f.matches
 	}
 
 	normalized, offsets := normalize(text)
-	f = finder{masker: m, text: normalized, field: field}
+	f = finder{masker: m, text: normalized, jsonFieldName: field}
 	f.run()
 	for i := range f.matches {
 		found := &f.matches[i]

@@ -7,9 +7,9 @@ import (
 
 // secretKind describes a kind of API key or token that has a fixed prefix.
 type secretKind struct {
-	prefix      string
-	anchorIndex int // index of a rare character in prefix, which triggers the comparison
-	minLength   int // minimum number of characters after the prefix
+	prefix           string
+	triggerCharIndex int // index of a rare character in prefix, which triggers the comparison
+	minLength        int // minimum number of characters after the prefix
 }
 
 const (
@@ -36,23 +36,23 @@ var secretKinds = [...]secretKind{
 	{jwtPrefix, 2, 40}, // JSON Web Token
 }
 
-// secretsByAnchor is a read-only index of secretKinds by the rare character of their prefix that triggers a
+// secretsByTriggerChar is a read-only index of secretKinds by the rare character of their prefix that triggers a
 // comparison.
-var secretsByAnchor = func() (index [utf8.RuneSelf][]secretKind) {
+var secretsByTriggerChar = func() (index [utf8.RuneSelf][]secretKind) {
 	for _, kind := range secretKinds {
-		anchor := kind.prefix[kind.anchorIndex]
+		anchor := kind.prefix[kind.triggerCharIndex]
 		index[anchor] = append(index[anchor], kind)
 	}
 	return index
 }()
 
 // findSecret returns the token or private key whose prefix has its rare trigger character (see
-// secretKind.anchorIndex) at s[i]. end is 0 if there is none.
+// secretKind.triggerCharIndex) at s[i]. end is 0 if there is none.
 func findSecret(s string, i int) (start, end int) {
-	kinds := secretsByAnchor[s[i]]
+	kinds := secretsByTriggerChar[s[i]]
 	for k := range kinds {
 		kind := &kinds[k]
-		start = i - kind.anchorIndex
+		start = i - kind.triggerCharIndex
 		if start < 0 || !strings.HasPrefix(s[start:], kind.prefix) || (start > 0 && isWordByte(s[start-1])) {
 			continue
 		}
@@ -107,7 +107,7 @@ func privateKeyEnd(s string, i int) int {
 // none. The ID is followed by a colon and 35 characters that start with "AA".
 func telegramTokenEnd(s string, run digitRun) int {
 	end := run.lastOffset + 1 + len(":") + 35
-	if run.digits() < 8 || end > len(s) || !strings.HasPrefix(s[run.lastOffset+1:], ":AA") ||
+	if run.numDigits() < 8 || end > len(s) || !strings.HasPrefix(s[run.lastOffset+1:], ":AA") ||
 		strings.ContainsAny(s[run.lastOffset:end], " \n") {
 		return 0
 	}

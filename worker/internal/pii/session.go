@@ -26,17 +26,17 @@ type Session struct {
 	masker  *Masker
 	maskAll bool // mask every value, whatever its action; used for redaction
 
-	placeholderByValue map[string]string // empty for a sensitive value that stays unmasked in the prompt
-	valueByPlaceholder map[string]string // the original text that each placeholder stands for
-	matchesByDetector  map[string]int    // number of matches by detector name
-	issuedByDetector   map[string]int    // number of placeholders by detector name
-	numberOffset       int               // added to each placeholder's number, to avoid those of earlier turns
+	placeholderByValue         map[string]string // empty for a sensitive value that stays unmasked in the prompt
+	valueByPlaceholder         map[string]string // the original text that each placeholder stands for
+	matchCountByDetector       map[string]int    // number of matches by detector name
+	placeholderCountByDetector map[string]int    // number of placeholders by detector name
+	placeholderNumberOffset    int               // added to each placeholder's number, to avoid those of earlier turns
 
-	requiresOwnProvider bool
-	blockedBy           *detector // the first detector whose value a policy blocks
+	requiresSelfHostedProvider bool
+	blockedBy                  *detector // the first detector whose value a policy blocks
 
-	label  string // line that is appended to prose in responses; see SetLabel
-	stream streamState
+	aiGeneratedLabel string // line that is appended to prose in responses; see SetLabel
+	stream           streamState
 }
 
 // NewSession returns the session for a new request. continued tells whether the provider stores earlier
@@ -44,21 +44,21 @@ type Session struct {
 // placeholders get random numbers.
 func (m *Masker) NewSession(continued bool) *Session {
 	s := &Session{
-		masker:             m,
-		placeholderByValue: map[string]string{},
-		valueByPlaceholder: map[string]string{},
-		matchesByDetector:  map[string]int{},
-		issuedByDetector:   map[string]int{},
+		masker:                     m,
+		placeholderByValue:         map[string]string{},
+		valueByPlaceholder:         map[string]string{},
+		matchCountByDetector:       map[string]int{},
+		placeholderCountByDetector: map[string]int{},
 	}
 	if continued {
-		s.numberOffset = 1000 * (1 + rand.IntN(1_000_000))
+		s.placeholderNumberOffset = 1000 * (1 + rand.IntN(1_000_000))
 	}
 	return s
 }
 
 // RequiresOwnProvider reports whether a policy restricts the request to self-hosted providers because
 // of a value in it.
-func (s *Session) RequiresOwnProvider() bool { return s != nil && s.requiresOwnProvider }
+func (s *Session) RequiresOwnProvider() bool { return s != nil && s.requiresSelfHostedProvider }
 
 // Counts returns the number of matches per detector, as space-separated DETECTOR:NUMBER pairs.
 func (s *Session) Counts() string {
@@ -66,8 +66,8 @@ func (s *Session) Counts() string {
 		return ""
 	}
 	var pairs []string
-	for _, name := range slices.Sorted(maps.Keys(s.matchesByDetector)) {
-		pairs = append(pairs, name+":"+strconv.Itoa(s.matchesByDetector[name]))
+	for _, name := range slices.Sorted(maps.Keys(s.matchCountByDetector)) {
+		pairs = append(pairs, name+":"+strconv.Itoa(s.matchCountByDetector[name]))
 	}
 	return strings.Join(pairs, " ")
 }
@@ -77,8 +77,8 @@ func (s *Session) Counts() string {
 func (s *Session) MaskBody(body []byte) ([]byte, error) {
 	// The body may quote placeholders from an earlier response, which must not get a new meaning. The
 	// range of offsets is too large for any body to contain them all.
-	for bytes.Contains(body, []byte("_"+strconv.Itoa(s.numberOffset+1)+"]")) {
-		s.numberOffset = 1000 * (1 + rand.IntN(1<<24))
+	for bytes.Contains(body, []byte("_"+strconv.Itoa(s.placeholderNumberOffset+1)+"]")) {
+		s.placeholderNumberOffset = 1000 * (1 + rand.IntN(1<<24))
 	}
 	body = rewriteJSON(body, topLevelDepth, func(text, field string) string { return s.maskText(text, field, inPrompt) })
 	return body, s.blockError("request")
@@ -179,7 +179,7 @@ func (s *Session) maskText(text, field string, dir direction) string {
 
 		foundByOtherRule := i > 0 && matches[i-1].detector.name == d.name && matches[i-1].start == found.start
 		if !foundByOtherRule {
-			s.matchesByDetector[d.name]++
+			s.matchCountByDetector[d.name]++
 		}
 		s.recordActions(d, actions)
 
@@ -199,8 +199,8 @@ func (s *Session) maskText(text, field string, dir direction) string {
 // recordActions notes whether a match of the detector d blocks the request or restricts it to self-hosted
 // providers.
 func (s *Session) recordActions(d *detector, actions action) {
-	if actions&actionRoute != 0 {
-		s.requiresOwnProvider = true
+	if actions&actionRouteToSelfHosted != 0 {
+		s.requiresSelfHostedProvider = true
 	}
 	if actions&actionBlock != 0 && s.blockedBy == nil {
 		s.blockedBy = d
@@ -227,8 +227,8 @@ func (s *Session) placeholderFor(detectorName, value string, dir direction) stri
 	if placeholder := s.placeholderByValue[value]; placeholder != "" {
 		return placeholder
 	}
-	s.issuedByDetector[detectorName]++
-	placeholder := "[" + strings.ToUpper(detectorName) + "_" + strconv.Itoa(s.numberOffset+s.issuedByDetector[detectorName]) + "]"
+	s.placeholderCountByDetector[detectorName]++
+	placeholder := "[" + strings.ToUpper(detectorName) + "_" + strconv.Itoa(s.placeholderNumberOffset+s.placeholderCountByDetector[detectorName]) + "]"
 	s.placeholderByValue[value] = placeholder
 	s.valueByPlaceholder[placeholder] = value
 	if dir == inResponse {

@@ -20,7 +20,7 @@ func newMasker(m manifest.Masking) *Masker { return New([]Rule{{ID: "house", Mas
 
 const testCard, testEmail = "4539148803436467", "ann@bank.example"
 
-func TestMaskBodyChangesOnlyTheValues(t *testing.T) {
+func TestMaskBodyChangesOnlySensitiveValues(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"model":"m", "x" :"hi"}`:                                                  `{"model":"m", "x" :"hi"}`,
 		`{"a":"pay 4539148803436467 now", "b" : [1e3,"\u00e9"]}`:                    `{"a":"pay [CARD_1] now", "b" : [1e3,"\u00e9"]}`,
@@ -47,7 +47,7 @@ func TestMaskBodyChangesOnlyTheValues(t *testing.T) {
 	}
 }
 
-func TestValuesAreFoundInNestedJSONAndFiles(t *testing.T) {
+func TestSensitiveValuesAreFoundInNestedJSONAndFiles(t *testing.T) {
 	file := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 	long := strings.Repeat("pay "+testCard+" now ", 20)
 	for name, text := range map[string]string{
@@ -110,7 +110,7 @@ func TestNewPlaceholdersDifferFromThoseOfEarlierTurns(t *testing.T) {
 		if continues {
 			many := newMasker(manifest.Masking{Detectors: []string{"card"}}).NewSession(false)
 			_, _ = many.MaskBody([]byte(all.String()))
-			if many.numberOffset == 10_000_000 {
+			if many.placeholderNumberOffset == 10_000_000 {
 				t.Error("a prompt with many masks is searched for each of them")
 			}
 		}
@@ -121,7 +121,7 @@ func TestNewPlaceholdersDifferFromThoseOfEarlierTurns(t *testing.T) {
 }
 
 // An error must name the blocking policy, but not the value.
-func TestActionsOfAllPoliciesApply(t *testing.T) {
+func TestMaskingActionsOfAllPoliciesApplyTogether(t *testing.T) {
 	body := []byte(`{"a":"` + testCard + ` ` + testEmail + ` Falcon E-77"}`)
 	rule := func(id, action string, detectors ...string) Rule {
 		return Rule{id, &manifest.Masking{Detectors: detectors, Action: action}}
@@ -235,7 +235,7 @@ func TestPlaceholdersAreRestoredWhereverEventsSplitThem(t *testing.T) {
 
 // The test covers built-in detectors, whose values have no end marker, and custom patterns, whose
 // values may contain any character.
-func TestNewValuesAreMaskedWhereverEventsSplitThem(t *testing.T) {
+func TestSensitiveValuesInResponseAreMaskedEvenIfSplitAcrossStreamEvents(t *testing.T) {
 	const text = "Pay 5555 5555 5555 4444 or ask bob@x.example about case E-77 blue sky, "
 	for want, m := range map[string]manifest.Masking{
 		"Pay [CARD_1] or ask [EMAIL_1] about case E-77 blue sky, ":              {Detectors: []string{"card", "email"}, Responses: "mask"},

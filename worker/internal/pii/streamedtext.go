@@ -8,13 +8,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// maxWithheldValue is the most bytes of streamed text that are held back because they may be the start of a
+// maxWithheldValueBytes is the most bytes of streamed text that are held back because they may be the start of a
 // sensitive value.
-const maxWithheldValue = 96
+const maxWithheldValueBytes = 96
 
 // streamedText is the state of one text that arrives in deltas.
 type streamedText struct {
-	pending       string        // the withheld end, which may be the start of a placeholder or a value
+	withheldText  string        // the withheld end, which may be the start of a placeholder or a value
 	precedingText string        // the last keywordContextBytes before pending, for detectors that need keywords
 	template      deltaTemplate // the text's latest event, which is copied to deliver the pending text
 	json          *jsonState    // set if the text is JSON, such as the arguments of a tool call
@@ -35,17 +35,17 @@ func (t deltaTemplate) withDelta(delta string) []byte {
 	return rawjson.Splice(t.data, []rawjson.Edit{{Start: t.start, End: t.end, Text: rawjson.Quote(delta)}})
 }
 
-// releasePending removes the part of t.pending that later deltas cannot affect, and returns it in the form that
+// releaseWithheldText removes the part of t.pending that later deltas cannot affect, and returns it in the form that
 // the client gets. If ended is true, that is all of it.
-func (s *Session) releasePending(t *streamedText, ended bool) string {
-	n := len(t.pending)
+func (s *Session) releaseWithheldText(t *streamedText, ended bool) string {
+	n := len(t.withheldText)
 	if !ended {
 		n = s.stablePrefixLen(t)
 	}
-	text := t.pending[:n]
-	t.pending = t.pending[n:]
+	text := t.withheldText[:n]
+	t.withheldText = t.withheldText[n:]
 
-	masked := s.maskNewValues(text, t.precedingText)
+	masked := s.maskValuesNewInResponse(text, t.precedingText)
 	if s.masker.inspectsResponses {
 		t.precedingText += text
 		t.precedingText = t.precedingText[max(0, len(t.precedingText)-keywordContextBytes):]
@@ -58,8 +58,8 @@ func (s *Session) releasePending(t *streamedText, ended bool) string {
 		t.firstByte = firstNonSpace(text)
 	}
 	restored := s.restore(masked)
-	if ended && !t.ended && t.isUserFacing && s.label != "" && startsProse(t.firstByte) {
-		restored += "\n\n" + s.label
+	if ended && !t.ended && t.isUserFacing && s.aiGeneratedLabel != "" && startsProse(t.firstByte) {
+		restored += "\n\n" + s.aiGeneratedLabel
 	}
 	t.ended = ended
 	return restored
@@ -68,14 +68,14 @@ func (s *Session) releasePending(t *streamedText, ended bool) string {
 // stablePrefixLen returns the length of the part of t.pending that contains neither an incomplete
 // placeholder nor a value that may continue.
 func (s *Session) stablePrefixLen(t *streamedText) int {
-	text := t.pending
+	text := t.withheldText
 	n := incompletePlaceholderStart(text)
 	if !s.masker.inspectsResponses {
 		return n
 	}
 
-	earliest := max(0, len(text)-maxWithheldValue)
-	for n > earliest && mayBeInValue(text, n-1) {
+	earliest := max(0, len(text)-maxWithheldValueBytes)
+	for n > earliest && mayBeInSensitiveValue(text, n-1) {
 		n--
 	}
 	if s.masker.hasFreeTextRules { // a custom value can contain any character
@@ -106,9 +106,9 @@ func incompletePlaceholderStart(text string) int {
 	return bracket
 }
 
-// mayBeInValue reports whether text[i] can be part of a sensitive value that a built-in detector finds. A
+// mayBeInSensitiveValue reports whether text[i] can be part of a sensitive value that a built-in detector finds. A
 // space can only separate groups of digits or capitals.
-func mayBeInValue(text string, i int) bool {
+func mayBeInSensitiveValue(text string, i int) bool {
 	if c := text[i]; c != ' ' {
 		return isWordByte(c) || c >= utf8.RuneSelf || isOneOf(c, "@.+-%:/()'")
 	}

@@ -31,20 +31,20 @@ type waiter struct {
 	result     chan error // receives the result, exactly once, when the waiter is removed
 
 	// Guarded by Queue.mu.
-	flow       *flow // nil once the waiter has been removed
-	prev, next *waiter
-	arrivalSeq uint64 // position in the order of arrival at the queue
-	blocked    bool   // admission was tried and must wait; resource and blocksAll say why
-	resource   Resource
-	blocksAll  bool
-	retryAt    time.Time // when elapsed time alone may unblock the waiter; zero means never
+	flow              *flow // nil once the waiter has been removed
+	prev, next        *waiter
+	arrivalSeq        uint64 // position in the order of arrival at the queue
+	blocked           bool   // admission was tried and must wait; resource and blocksAllRequests say why
+	blockingResource  Resource
+	blocksAllRequests bool
+	retryAt           time.Time // when elapsed time alone may unblock the waiter; zero means never
 }
 
 // markBlocked records that w could not be admitted yet, which resource blocks it, and when to try again.
 func (w *waiter) markBlocked(d Decision, now time.Time) {
 	w.blocked = true
-	w.resource = d.Resource
-	w.blocksAll = d.BlocksAll
+	w.blockingResource = d.Resource
+	w.blocksAllRequests = d.BlocksAll
 	w.retryAt = time.Time{}
 	if d.After > 0 {
 		w.retryAt = now.Add(d.After)
@@ -101,8 +101,8 @@ func (q *Queue) remove(w *waiter, result error) {
 	w.result <- result
 }
 
-// rankOf returns the priority of f, raised according to the age of its oldest waiter.
-func (q *Queue) rankOf(f *flow, now time.Time) int {
+// agedPriorityOf returns the priority of f, raised according to the age of its oldest waiter.
+func (q *Queue) agedPriorityOf(f *flow, now time.Time) int {
 	return f.id.priority + int(now.Sub(f.head.enqueuedAt)/q.cfg.AgeStep)
 }
 
@@ -115,8 +115,8 @@ func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 	}
 	for _, f := range q.flows {
 		w := f.head
-		exclusive := w.blocksAll || now.Sub(w.enqueuedAt) >= q.cfg.MaxOvertake
-		if w.blocked && exclusive && t.needs(w.resource) && q.rankOf(f, now) >= t.Priority {
+		exclusive := w.blocksAllRequests || now.Sub(w.enqueuedAt) >= q.cfg.MaxOvertake
+		if w.blocked && exclusive && t.needs(w.blockingResource) && q.agedPriorityOf(f, now) >= t.Priority {
 			return true
 		}
 	}
@@ -133,7 +133,7 @@ func (q *Queue) makeRoom(t *Ticket) bool {
 	}
 	var longest *flow
 	for _, f := range q.flows {
-		if f.id.priority <= t.Priority && (longest == nil || f.evictsBefore(longest)) {
+		if f.id.priority <= t.Priority && (longest == nil || f.isEvictedBefore(longest)) {
 			longest = f
 		}
 	}
@@ -144,9 +144,9 @@ func (q *Queue) makeRoom(t *Ticket) bool {
 	return true
 }
 
-// evictsBefore reports whether f should lose a waiter rather than other: the longer flow does, or else
+// isEvictedBefore reports whether f should lose a waiter rather than other: the longer flow does, or else
 // the flow with the newest waiter.
-func (f *flow) evictsBefore(other *flow) bool {
+func (f *flow) isEvictedBefore(other *flow) bool {
 	if f.numWaiters != other.numWaiters {
 		return f.numWaiters > other.numWaiters
 	}
@@ -162,7 +162,7 @@ func (q *Queue) dispatch() {
 	now := time.Now()
 	order := flowHeap(q.scratchFlows[:0])
 	for _, f := range q.flows {
-		f.agedPriority = q.rankOf(f, now)
+		f.agedPriority = q.agedPriorityOf(f, now)
 		order = append(order, f)
 	}
 	q.scratchFlows = order
@@ -171,7 +171,7 @@ func (q *Queue) dispatch() {
 	for len(order) > 0 {
 		f := order[0]
 		w := f.head
-		if w.isLeaving(now) {
+		if w.isCanceledOrExpired(now) {
 			w.retryAt = time.Time{} // no timer is needed: the waiter's removal triggers the next dispatch
 			heap.Pop(&order)
 			continue
@@ -194,15 +194,15 @@ func (q *Queue) dispatch() {
 			heap.Pop(&order)
 			continue
 		}
-		f.agedPriority = q.rankOf(f, now)
+		f.agedPriority = q.agedPriorityOf(f, now)
 		heap.Fix(&order, 0)
 	}
 	clear(q.scratchFlows)
 	q.scheduleNextDispatch()
 }
 
-// isLeaving reports whether the context or deadline of w has ended, so that it will remove itself.
-func (w *waiter) isLeaving(now time.Time) bool {
+// isCanceledOrExpired reports whether the context or deadline of w has ended, so that it will remove itself.
+func (w *waiter) isCanceledOrExpired(now time.Time) bool {
 	select {
 	case <-w.canceled:
 		return true

@@ -114,7 +114,7 @@ func TestKeysAreServedRoundRobin(t *testing.T) {
 }
 
 // A key that returns after each admission must not overtake a key that keeps waiting.
-func TestReturningKeyDoesNotStarveOthers(t *testing.T) {
+func TestKeyThatRequeuesAfterEachAdmissionDoesNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
 		s := &semaphore{capacity: 1}
@@ -207,7 +207,7 @@ func TestBlockedWaiterDoesNotDelayOtherResources(t *testing.T) {
 	})
 }
 
-func TestSmallRequestsOvertakeOnlyUntilMaxOvertake(t *testing.T) {
+func TestSmallRequestsOvertakeBlockedRequestOnlyForLimitedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{MaxOvertake: time.Second, AgeStep: time.Hour})}
 		s := &semaphore{capacity: 10}
@@ -313,7 +313,7 @@ func TestEnterFailsOnDeadlineCancelFullQueueAndClose(t *testing.T) {
 	})
 }
 
-func TestWaiterReceivesLaterRefusal(t *testing.T) {
+func TestQueuedRequestGetsErrorIfLaterAdmissionAttemptRefusesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := queue.New(queue.Config{})
 		refuse := errors.New("no")

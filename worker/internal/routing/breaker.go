@@ -12,13 +12,13 @@ const (
 	minCooldown = 5 * time.Second
 	maxCooldown = 5 * time.Minute
 
-	// cooldownFactor is the minimum ratio of a cooldown to the duration of the failed attempt.
+	// minCooldownToAttemptRatio is the minimum ratio of a cooldown to the duration of the failed attempt.
 	// Probes of a dead target thus take a small share of the time, however slowly it fails.
-	cooldownFactor = 10
+	minCooldownToAttemptRatio = 10
 
-	// minClientWait is how long a client must have waited before its disconnect counts as a
+	// minWaitBeforeDisconnectIsFailure is how long a client must have waited before its disconnect counts as a
 	// failure of the target.
-	minClientWait = 5 * time.Second
+	minWaitBeforeDisconnectIsFailure = 5 * time.Second
 
 	// successesPerRetry is the number of successful responses that pay for one retry of the same
 	// target, and maxSavedRetries is the number of retries that can be saved up.
@@ -29,21 +29,21 @@ const (
 // breakerID identifies the breaker of a provider's model or, if model is empty, of its host.
 type breakerID struct{ provider, baseURL, model string }
 
-func (t *Target) modelID() breakerID {
+func (t *Target) modelBreakerID() breakerID {
 	return breakerID{provider: t.Provider.Name, baseURL: t.Provider.BaseURL, model: t.Model}
 }
 
-func (t *Target) hostID() breakerID {
+func (t *Target) hostBreakerID() breakerID {
 	return breakerID{provider: t.Provider.Name, baseURL: t.Provider.BaseURL}
 }
 
 // breaker is the circuit breaker of a model, a host or a credential. Router.mu guards its fields.
 type breaker struct {
-	openedAt    time.Time     // start of the cooldown
-	openUntil   time.Time     // end of the cooldown; zero if the breaker is closed
-	cooldown    time.Duration // length of the cooldown before jitter
-	prober      *Selection    // the request that is probing after the cooldown, or nil
-	lastSuccess time.Time
+	openedAt       time.Time     // start of the cooldown
+	openUntil      time.Time     // end of the cooldown; zero if the breaker is closed
+	cooldown       time.Duration // length of the cooldown before jitter
+	probingRequest *Selection    // the request that is probing after the cooldown, or nil
+	lastSuccess    time.Time
 
 	// Moving averages of the time to a complete response, and to the first event of a stream.
 	unaryLatency  time.Duration
@@ -59,7 +59,7 @@ func (b *breaker) state() control.TargetState {
 	switch {
 	case !b.isOpen():
 		return control.TargetServing
-	case b.prober != nil:
+	case b.probingRequest != nil:
 		return control.TargetProbing
 	}
 	return control.TargetCooldown
@@ -80,13 +80,13 @@ func (b *breaker) open(attemptStart time.Time, atLeast time.Duration) {
 func (b *breaker) openFor(d time.Duration) {
 	b.openedAt = time.Now()
 	b.openUntil = b.openedAt.Add(d)
-	b.prober = nil
+	b.probingRequest = nil
 }
 
 func (b *breaker) close() {
 	b.openedAt, b.openUntil = time.Time{}, time.Time{}
 	b.cooldown = 0
-	b.prober = nil
+	b.probingRequest = nil
 }
 
 // breakerLocked returns the breaker with the given ID, and creates it if necessary.
@@ -108,9 +108,9 @@ func (r *Router) RecordSuccess(t *Target, start time.Time) {
 
 	r.retryBudget = min(r.retryBudget+1, successesPerRetry*maxSavedRetries)
 	breakers := [...]*breaker{
-		r.breakerLocked(t.modelID()),
-		r.breakers[t.hostID()],
-		r.breakers[credentialID(t.Provider, t.Credential)],
+		r.breakerLocked(t.modelBreakerID()),
+		r.breakers[t.hostBreakerID()],
+		r.breakers[credentialBreakerID(t.Provider, t.Credential)],
 	}
 	for _, b := range breakers {
 		if b == nil {
@@ -126,27 +126,27 @@ func (r *Router) RecordSuccess(t *Target, start time.Time) {
 
 // RecordFailure opens the breaker of t's model after an attempt that began at start has failed.
 func (r *Router) RecordFailure(t *Target, start time.Time) {
-	r.recordFailure(t, t.modelID(), start)
+	r.recordFailure(t, t.modelBreakerID(), start)
 }
 
 // RecordUnreachable is like RecordFailure for a provider that could not be reached. It opens the
 // breaker of the host, which applies to all of the provider's models.
 func (r *Router) RecordUnreachable(t *Target, start time.Time) {
-	r.recordFailure(t, t.hostID(), start)
+	r.recordFailure(t, t.hostBreakerID(), start)
 }
 
 func (r *Router) recordFailure(t *Target, toOpen breakerID, start time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.breakerLocked(t.modelID()).failures++
-	r.breakerLocked(toOpen).open(start, cooldownFactor*time.Since(start))
+	r.breakerLocked(t.modelBreakerID()).failures++
+	r.breakerLocked(toOpen).open(start, minCooldownToAttemptRatio*time.Since(start))
 	r.notifyChanged()
 }
 
 // RecordDisconnect records that a client disconnected before t sent the first byte of an attempt
-// that began at start. If the client waited for at least minClientWait, this counts as a timeout.
+// that began at start. If the client waited for at least minWaitBeforeDisconnectIsFailure, this counts as a timeout.
 func (r *Router) RecordDisconnect(t *Target, start time.Time) {
-	r.recordNoResponse(t, start, minClientWait)
+	r.recordNoResponse(t, start, minWaitBeforeDisconnectIsFailure)
 }
 
 // RecordTimeout records that an attempt that began at start missed its deadline before the first
@@ -158,7 +158,7 @@ func (r *Router) RecordTimeout(t *Target, start time.Time) {
 func (r *Router) recordNoResponse(t *Target, start time.Time, minWait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	b := r.breakerLocked(t.modelID())
+	b := r.breakerLocked(t.modelBreakerID())
 	if time.Since(start) >= minWait && b.lastSuccess.Before(start) {
 		b.failures++
 		b.open(start, minCooldown)
@@ -168,7 +168,7 @@ func (r *Router) recordNoResponse(t *Target, start time.Time, minWait time.Durat
 
 // RecordRateLimit opens the breaker of t's model for as long as the provider asked clients to wait.
 func (r *Router) RecordRateLimit(t *Target, retryAfter time.Duration) {
-	r.openFor(t.modelID(), retryAfter)
+	r.openFor(t.modelBreakerID(), retryAfter)
 }
 
 func (r *Router) openFor(id breakerID, d time.Duration) {
@@ -182,7 +182,7 @@ func (r *Router) openFor(id breakerID, d time.Duration) {
 func (r *Router) RecordOverrun(t *Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.breakerLocked(t.modelID()).costOverruns++
+	r.breakerLocked(t.modelBreakerID()).costOverruns++
 	r.notifyChanged()
 }
 

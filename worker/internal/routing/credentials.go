@@ -8,11 +8,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// rejectedCooldown is the cooldown of a credential that the provider rejects or that has no credit.
-const rejectedCooldown = 5 * time.Minute
+// rejectedCredentialCooldown is the cooldown of a credential that the provider rejects or that has no credit.
+const rejectedCredentialCooldown = 5 * time.Minute
 
-// credentialID returns the breaker ID of a provider's credential. Status lists it like a model.
-func credentialID(p *control.Provider, index int) breakerID {
+// credentialBreakerID returns the breaker ID of a provider's credential. Status lists it like a model.
+func credentialBreakerID(p *control.Provider, index int) breakerID {
 	return breakerID{provider: p.Name, baseURL: p.BaseURL, model: "credential " + strconv.Itoa(index+1)}
 }
 
@@ -30,7 +30,7 @@ func (r *Router) SelectCredential(t *Target) (available bool) {
 	for i := range count {
 		index := (r.credentialTurn + i) % count
 		var until time.Time
-		if b := r.breakers[credentialID(t.Provider, index)]; b != nil && time.Now().Before(b.openUntil) {
+		if b := r.breakers[credentialBreakerID(t.Provider, index)]; b != nil && time.Now().Before(b.openUntil) {
 			until = b.openUntil
 		}
 		if i == 0 || until.Before(earliest) {
@@ -47,10 +47,10 @@ func (r *Router) RecordCredentialError(t *Target, err *bulkhead.Error) (cooldown
 	case bulkhead.CodeUpstreamRateLimited:
 		cooldown = max(err.RetryAfter, minCooldown)
 	case bulkhead.CodeUpstreamAuthFailed, bulkhead.CodeUpstreamQuotaExhausted:
-		cooldown = rejectedCooldown
+		cooldown = rejectedCredentialCooldown
 	default:
 		return 0
 	}
-	r.openFor(credentialID(t.Provider, t.Credential), cooldown)
+	r.openFor(credentialBreakerID(t.Provider, t.Credential), cooldown)
 	return cooldown
 }

@@ -17,13 +17,13 @@ const (
 	// a latency.
 	preferredRank = -1
 
-	// overtakeRatio is the fraction of the fastest target's latency that another target must
+	// latencyRatioToSwitchTarget is the fraction of the fastest target's latency that another target must
 	// stay below to replace it. It keeps traffic from flapping between similar targets.
-	overtakeRatio = 0.8
+	latencyRatioToSwitchTarget = 0.8
 
-	// requestsPerRemeasure is the number of requests after which every target of a "fastest" route
+	// requestsPerLatencyMeasurement is the number of requests after which every target of a "fastest" route
 	// gets one request, so that its latency stays up to date.
-	requestsPerRemeasure = 100
+	requestsPerLatencyMeasurement = 100
 
 	// latencySmoothing sets the weight of a new sample in the moving average of a latency: the average moves
 	// by 1/latencySmoothing of the difference.
@@ -50,15 +50,15 @@ type routePosition struct {
 	position int
 }
 
-// latencyRaceID identifies a comparison of the latencies of one route's targets. Streams and unary responses
+// fastestTargetKey identifies a comparison of the latencies of one route's targets. Streams and unary responses
 // have different latencies, so they are compared separately.
-type latencyRaceID struct {
+type fastestTargetKey struct {
 	route  string
 	stream bool
 }
 
-// latencyRace is the state of a route that prefers its fastest target.
-type latencyRace struct {
+// fastestTargetState is the state of a route that prefers its fastest target.
+type fastestTargetState struct {
 	numRequests     int // number of requests so far
 	fastestPosition int // position of the fastest target
 }
@@ -153,22 +153,22 @@ func (r *Router) conversationID(req Request) (id uint64, continued bool) {
 }
 
 // pickFastestLocked ranks the targets by their average latency and returns the fastest. At the
-// start of every requestsPerRemeasure it returns each target once instead, to measure it.
+// start of every requestsPerLatencyMeasurement it returns each target once instead, to measure it.
 func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
-	id := latencyRaceID{req.Route, req.Stream}
-	state := r.latencyRaces[id]
+	id := fastestTargetKey{req.Route, req.Stream}
+	state := r.fastestTargets[id]
 	if state == nil {
-		state = &latencyRace{}
-		r.latencyRaces[id] = state
+		state = &fastestTargetState{}
+		r.fastestTargets[id] = state
 	}
-	turn := state.numRequests % requestsPerRemeasure
+	turn := state.numRequests % requestsPerLatencyMeasurement
 	state.numRequests++
 
 	fastest := targets[0]
 	for _, t := range targets {
-		t.rank = float64(*r.breakerLocked(t.modelID()).latency(req.Stream))
+		t.rank = float64(*r.breakerLocked(t.modelBreakerID()).latency(req.Stream))
 		if t.Position == state.fastestPosition {
-			t.rank *= overtakeRatio
+			t.rank *= latencyRatioToSwitchTarget
 		}
 		if t.rank < fastest.rank {
 			fastest = t
@@ -186,7 +186,7 @@ func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
 func (r *Router) RecordLatency(t *Target, stream bool, latency time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	average := r.breakerLocked(t.modelID()).latency(stream)
+	average := r.breakerLocked(t.modelBreakerID()).latency(stream)
 	previous := cmp.Or(*average, latency)
 	*average = previous + (latency-previous)/latencySmoothing
 }

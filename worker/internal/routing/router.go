@@ -53,8 +53,8 @@ type Router struct {
 	roundRobinCredits map[routePosition]int
 	// targetByConversation maps a conversation's hash to the position of the target that serves it.
 	targetByConversation map[uint64]int
-	// latencyRaces holds the state of the routes that prefer the fastest target.
-	latencyRaces map[latencyRaceID]*latencyRace
+	// fastestTargets holds the state of the routes that prefer the fastest target.
+	fastestTargets map[fastestTargetKey]*fastestTargetState
 	// retryBudget counts successful responses that have not been spent on retries.
 	retryBudget int
 	// credentialTurn increases with every selection, so that credentials are used in rotation.
@@ -70,7 +70,7 @@ func NewRouter(notifyChanged func()) *Router {
 		breakers:             map[breakerID]*breaker{},
 		roundRobinCredits:    map[routePosition]int{},
 		targetByConversation: map[uint64]int{},
-		latencyRaces:         map[latencyRaceID]*latencyRace{},
+		fastestTargets:       map[fastestTargetKey]*fastestTargetState{},
 	}
 }
 
@@ -84,7 +84,7 @@ func (r *Router) SetTenantConfig(config *control.TenantConfig) {
 		baseURLs[p.Name] = p.BaseURL
 		configured[breakerID{provider: p.Name, baseURL: p.BaseURL}] = true
 		for credential := range p.Credentials {
-			configured[credentialID(p, credential)] = true
+			configured[credentialBreakerID(p, credential)] = true
 		}
 	}
 	for _, route := range config.Routes {
@@ -97,7 +97,7 @@ func (r *Router) SetTenantConfig(config *control.TenantConfig) {
 	defer r.mu.Unlock()
 	clear(r.roundRobinCredits)
 	clear(r.targetByConversation)
-	clear(r.latencyRaces)
+	clear(r.fastestTargets)
 	maps.DeleteFunc(r.breakers, func(id breakerID, _ *breaker) bool { return !configured[id] })
 	r.notifyChanged()
 }

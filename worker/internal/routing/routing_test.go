@@ -101,14 +101,14 @@ func TestSlowFailureLengthensCooldown(t *testing.T) {
 		r, start := newTestRouter(), time.Now()
 		time.Sleep(10 * time.Second)
 		r.RecordUnreachable(twoTargets()[0], start)
-		time.Sleep(cooldownFactor * 10 * time.Second * 3 / 4)
+		time.Sleep(minCooldownToAttemptRatio * 10 * time.Second * 3 / 4)
 		if firstProvider(newSelection(r)) != "b" {
 			t.Error("the target is probed although probes would take more than a tenth of the time")
 		}
 	})
 }
 
-func TestOnlyUnreachableHostAffectsItsOtherModels(t *testing.T) {
+func TestFailureOfOneModelAffectsOtherModelsOnlyIfHostIsUnreachable(t *testing.T) {
 	other := twoTargets()[0]
 	other.Model = "other"
 
@@ -125,16 +125,16 @@ func TestOnlyUnreachableHostAffectsItsOtherModels(t *testing.T) {
 	}
 }
 
-func TestClientDisconnectOpensBreakerOfSilentTarget(t *testing.T) {
+func TestClientDisconnectOpensCircuitBreakerOfUnresponsiveProvider(t *testing.T) {
 	for _, tc := range []struct {
 		name         string
 		wait         time.Duration
 		servesOthers bool
 		want         string
 	}{
-		{"short wait", minClientWait / 2, false, "a"},
-		{"long wait", minClientWait, false, "b"},
-		{"long wait while other requests succeed", minClientWait, true, "a"},
+		{"short wait", minWaitBeforeDisconnectIsFailure / 2, false, "a"},
+		{"long wait", minWaitBeforeDisconnectIsFailure, false, "b"},
+		{"long wait while other requests succeed", minWaitBeforeDisconnectIsFailure, true, "a"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r, a := newTestRouter(), twoTargets()[0]
@@ -219,7 +219,7 @@ func TestConversationStaysOnItsTargetWhileAvailable(t *testing.T) {
 	}
 }
 
-func TestFastestTargetChangesOnlyForClearlyLowerLatency(t *testing.T) {
+func TestLatencyRoutingSwitchesTargetOnlyForClearlyLowerLatency(t *testing.T) {
 	r, targets := newTestRouter(), twoTargets()
 	measure := func(stream bool, a, b time.Duration) {
 		for range 100 {
@@ -229,8 +229,8 @@ func TestFastestTargetChangesOnlyForClearlyLowerLatency(t *testing.T) {
 	}
 	wantFastest := func(stream bool, want string) {
 		t.Helper()
-		got := countFirstProviders(r, Request{Order: manifest.Fastest, Stream: stream}, requestsPerRemeasure)
-		if got[want] != requestsPerRemeasure-1 {
+		got := countFirstProviders(r, Request{Order: manifest.Fastest, Stream: stream}, requestsPerLatencyMeasurement)
+		if got[want] != requestsPerLatencyMeasurement-1 {
 			t.Errorf("stream %v: %v, want all but one request at %s", stream, got, want)
 		}
 	}

@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// maxSkippedBytes limits the length of the list of skipped targets that Sort returns for the request log.
+// maxSkippedTargetListBytes limits the length of the list of skipped targets that Sort returns for the request log.
 // Once it is reached, no more names are added.
-const maxSkippedBytes = 256
+const maxSkippedTargetListBytes = 256
 
 // Selection is the routing state of one request. It must not be copied after its first use, and
 // Release must be called when the request has ended.
 type Selection struct {
-	router  *Router
-	pinned  bool
-	probing bool // the request may be the trial request of a half-open circuit breaker
+	router          *Router
+	keepsRouteOrder bool
+	probing         bool // the request may be the trial request of a half-open circuit breaker
 }
 
 // NewSelection returns the routing state for a new request. If pinned is true, Sort keeps the
 // route's order. That suits requests that refer to a stored object, which is most likely at the
 // route's first provider.
 func (r *Router) NewSelection(pinned bool) Selection {
-	return Selection{router: r, pinned: pinned}
+	return Selection{router: r, keepsRouteOrder: pinned}
 }
 
 // Sort orders the candidates for the request: first the available targets by rank and position,
@@ -33,7 +33,7 @@ func (r *Router) NewSelection(pinned bool) Selection {
 // If the cooldown of the first target has ended, the request becomes its prober. Other requests
 // treat the target as unavailable until the probe has a result or Release is called.
 func Sort[C Candidate](s *Selection, candidates []C) (skipped string) {
-	if len(candidates) == 0 || s.pinned {
+	if len(candidates) == 0 || s.keepsRouteOrder {
 		return ""
 	}
 	r := s.router
@@ -49,7 +49,7 @@ func Sort[C Candidate](s *Selection, candidates []C) (skipped string) {
 	first := candidates[0].RoutingTarget()
 	s.startProbeLocked(first, now)
 	for _, c := range candidates[1:] {
-		if t := c.RoutingTarget(); comparePreference(t, first) < 0 && len(skipped) < maxSkippedBytes {
+		if t := c.RoutingTarget(); comparePreference(t, first) < 0 && len(skipped) < maxSkippedTargetListBytes {
 			skipped = strings.TrimSpace(skipped + " " + t.Provider.Name + "/" + t.Label)
 		}
 	}
@@ -64,10 +64,10 @@ func comparePreference(x, y *Target) int {
 // startProbeLocked makes this request the single trial request (prober) of those circuit breakers of t whose
 // cooldown has ended and that have no prober yet.
 func (s *Selection) startProbeLocked(t *Target, now time.Time) {
-	for _, id := range [...]breakerID{t.modelID(), t.hostID()} {
+	for _, id := range [...]breakerID{t.modelBreakerID(), t.hostBreakerID()} {
 		b := s.router.breakers[id]
-		if b != nil && b.isOpen() && !now.Before(b.openUntil) && b.prober == nil {
-			b.prober = s
+		if b != nil && b.isOpen() && !now.Before(b.openUntil) && b.probingRequest == nil {
+			b.probingRequest = s
 			s.probing = true
 			s.router.notifyChanged()
 		}
@@ -77,13 +77,13 @@ func (s *Selection) startProbeLocked(t *Target, now time.Time) {
 // unavailableUntilLocked returns the end of t's cooldown, or the zero time if t is available to
 // this request.
 func (s *Selection) unavailableUntilLocked(t *Target, now time.Time) (until time.Time) {
-	for _, id := range [...]breakerID{t.modelID(), t.hostID()} {
+	for _, id := range [...]breakerID{t.modelBreakerID(), t.hostBreakerID()} {
 		b := s.router.breakers[id]
 		if b == nil {
 			continue
 		}
 		inCooldown := now.Before(b.openUntil)
-		probedByOther := b.prober != nil && b.prober != s
+		probedByOther := b.probingRequest != nil && b.probingRequest != s
 		if (inCooldown || probedByOther) && b.openUntil.After(until) {
 			until = b.openUntil
 		}
@@ -100,8 +100,8 @@ func (s *Selection) Release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, b := range r.breakers {
-		if b.prober == s {
-			b.prober = nil
+		if b.probingRequest == s {
+			b.probingRequest = nil
 			r.notifyChanged()
 		}
 	}

@@ -20,27 +20,27 @@ const (
 	// maxEntries is the maximum number of entries in each map of an Estimator.
 	maxEntries = 4096
 
-	// ratioTTL is how long a learned ratio of reported to estimated tokens stays valid after the last
+	// learnedRatioTTL is how long a learned ratio of reported to estimated tokens stays valid after the last
 	// response. It keeps a single wrong report from making all later requests exceed their limits.
-	ratioTTL = 10 * time.Minute
+	learnedRatioTTL = 10 * time.Minute
 
 	// ratioDecayDivisor sets how slowly a learned token ratio falls: after a lower observation, it moves by
 	// 1/ratioDecayDivisor of the difference.
 	ratioDecayDivisor = 64
 
-	// The upper bound for a prompt's tokens is marginFactor times the expected count, plus marginTokens.
-	marginFactor = 1.25
-	marginTokens = 64
+	// The upper bound for a prompt's tokens is safetyMarginFactor times the expected count, plus safetyMarginTokens.
+	safetyMarginFactor = 1.25
+	safetyMarginTokens = 64
 
-	// Before the first response, a prompt is bounded by initialRatio times its size-based estimate,
-	// plus templateTokens. Text has at most one token per two bytes, except for rare scripts and
+	// Before the first response, a prompt is bounded by initialTokenRatio times its size-based estimate,
+	// plus chatTemplateTokens. Text has at most one token per two bytes, except for rare scripts and
 	// long numbers, and the provider's chat template adds some tokens.
-	initialRatio   = 2
-	templateTokens = 512
+	initialTokenRatio  = 2
+	chatTemplateTokens = 512
 
-	// externalTokens is how many tokens a prompt may gain from objects that the provider stores
+	// maxProviderAddedTokens is how many tokens a prompt may gain from objects that the provider stores
 	// and from tools that it runs.
-	externalTokens = 32 << 10
+	maxProviderAddedTokens = 32 << 10
 )
 
 // Estimator learns from the prompt token counts that providers report, so that later reservations
@@ -68,18 +68,18 @@ type tokenRatio struct {
 
 // promptClass groups prompts that are expected to have a similar ratio.
 type promptClass struct {
-	provider, model   string
-	tokenCountBitLen  int  // size class: the bit length of the estimated token count
-	mediaCountBitLen  int  // size class: the bit length of the estimated media token count
-	providerMayExpand bool // the provider may add stored objects or tool results to the prompt
+	provider, model       string
+	tokenCountBitLen      int  // size class: the bit length of the estimated token count
+	mediaCountBitLen      int  // size class: the bit length of the estimated media token count
+	providerMayAddContent bool // the provider may add stored objects or tool results to the prompt
 }
 
 // Prompt identifies a request's prompt at one provider and model.
 type Prompt struct {
-	hash               uint64 // hash of provider, model and request body
-	class              promptClass
-	estimatedTokens    int64 // size-based estimate in tokens
-	hasRepeatableCount bool  // an identical body has the same count, because it includes no external content
+	hash                    uint64 // hash of provider, model and request body
+	class                   promptClass
+	estimatedTokens         int64 // size-based estimate in tokens
+	hasRepeatableTokenCount bool  // an identical body has the same count, because it includes no external content
 }
 
 // NewEstimator returns an Estimator without any observations.
@@ -106,14 +106,14 @@ func (e *Estimator) Prompt(provider, model string, bodyHash uint64, summary *sca
 	return Prompt{
 		hash: h.Sum64(),
 		class: promptClass{
-			provider:          provider,
-			model:             model,
-			tokenCountBitLen:  bits.Len64(uint64(estimate)),
-			mediaCountBitLen:  bits.Len64(uint64(summary.MediaTokens)),
-			providerMayExpand: expandable,
+			provider:              provider,
+			model:                 model,
+			tokenCountBitLen:      bits.Len64(uint64(estimate)),
+			mediaCountBitLen:      bits.Len64(uint64(summary.MediaTokens)),
+			providerMayAddContent: expandable,
 		},
-		estimatedTokens:    estimate,
-		hasRepeatableCount: !expandable && !summary.HasMediaURLs,
+		estimatedTokens:         estimate,
+		hasRepeatableTokenCount: !expandable && !summary.HasMediaURLs,
 	}
 }
 
@@ -123,25 +123,25 @@ func (e *Estimator) Bound(p Prompt, now time.Time) (upper, likely int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	upper, likely = p.estimatedTokens*initialRatio+templateTokens, p.estimatedTokens
-	if p.class.providerMayExpand {
-		upper += externalTokens
+	upper, likely = p.estimatedTokens*initialTokenRatio+chatTemplateTokens, p.estimatedTokens
+	if p.class.providerMayAddContent {
+		upper += maxProviderAddedTokens
 	}
 
-	if r, ok := e.ratios[p.class]; ok && now.Sub(r.updatedAt) <= ratioTTL {
+	if r, ok := e.ratios[p.class]; ok && now.Sub(r.updatedAt) <= learnedRatioTTL {
 		likely = int64(math.Ceil(float64(p.estimatedTokens) * r.value))
 
 		// The margin allows for text with shorter tokens than the observed prompts had.
-		learned := int64(float64(max(likely, p.estimatedTokens))*marginFactor) + marginTokens
-		if !p.class.providerMayExpand || learned > upper {
+		learned := int64(float64(max(likely, p.estimatedTokens))*safetyMarginFactor) + safetyMarginTokens
+		if !p.class.providerMayAddContent || learned > upper {
 			upper = learned
 		}
-		if count, ok := e.lookupLocked(p.hash); ok && p.hasRepeatableCount {
+		if count, ok := e.lookupLocked(p.hash); ok && p.hasRepeatableTokenCount {
 			upper, likely = min(upper, count), min(likely, count)
 		}
 	}
 
-	if p.class.providerMayExpand { // the provider may add more to this prompt than to earlier ones
+	if p.class.providerMayAddContent { // the provider may add more to this prompt than to earlier ones
 		likely = upper
 	}
 	return upper, likely
@@ -152,7 +152,7 @@ func (e *Estimator) Bound(p Prompt, now time.Time) (upper, likely int64) {
 func (e *Estimator) Estimate(p Prompt) int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if count, ok := e.lookupLocked(p.hash); ok && p.hasRepeatableCount {
+	if count, ok := e.lookupLocked(p.hash); ok && p.hasRepeatableTokenCount {
 		return count
 	}
 	return p.estimatedTokens

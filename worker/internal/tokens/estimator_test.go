@@ -10,7 +10,7 @@ import (
 
 // The bound is a guess until the provider has counted a similar prompt. Afterwards a higher count
 // takes effect at once, a lower count slowly, and an identical body gets its exact count.
-func TestPromptBoundFollowsReportedTokenCounts(t *testing.T) {
+func TestUpperBoundOfPromptTokensAdaptsToCountsReportedByProvider(t *testing.T) {
 	e, now := NewEstimator(), time.Now()
 	promptOf := func(size int, summary scan.Summary) Prompt {
 		summary.PromptBytes = int64(size)
@@ -43,12 +43,12 @@ func TestPromptBoundFollowsReportedTokenCounts(t *testing.T) {
 	wantBound("after many lower counts", text(250_500), 62_625, 80_000)
 
 	e.Observe(first, 1<<40, now) // no limit would admit this prompt again
-	now = now.Add(ratioTTL + 1)
+	now = now.Add(learnedRatioTTL + 1)
 	wantBound("a wrong report expires", first, 62_500, 130_000)
 
 	stored := promptOf(100, scan.Summary{StoredObjectField: "conversation"})
 	e.Observe(stored, 10, now)
-	wantBound("a stored object may have grown", stored, externalTokens, externalTokens+1000)
+	wantBound("a stored object may have grown", stored, maxProviderAddedTokens, maxProviderAddedTokens+1000)
 	if n := e.Estimate(stored); n != 25 {
 		t.Errorf("estimate %d, want 25", n)
 	}

@@ -73,7 +73,7 @@ func TestCompressedStreamIsDecodedAsItArrives(t *testing.T) {
 	}
 }
 
-func TestNestedEncodingsAreDecodedWithBoundedWindow(t *testing.T) {
+func TestDoublyCompressedResponseIsDecodedUnlessZstdWindowIsTooLarge(t *testing.T) {
 	for window, ok := range map[int]bool{maxZstdWindow: true, 2 * maxZstdWindow: false} {
 		var packed bytes.Buffer
 		outer := gzip.NewWriter(&packed)
@@ -143,7 +143,7 @@ func TestUnsupportedEncodingIsAnError(t *testing.T) {
 	}
 }
 
-func TestReleaseReusesConnectionOnlyIfBodyEnds(t *testing.T) {
+func TestConnectionIsReusedOnlyIfRestOfResponseCanBeDrained(t *testing.T) {
 	t.Parallel()
 	for _, ends := range []bool{true, false} {
 		released, closed := make(chan struct{}), make(chan struct{})

@@ -33,16 +33,16 @@ func (c *leasedConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// connUse is the use of a connection by one request.
-type connUse struct {
+// requestConn is the use of a connection by one request.
+type requestConn struct {
 	conn               *leasedConn
 	tlsConn            net.Conn // wraps conn; nil without TLS
 	bytesWrittenBefore int64    // the connection's bytesWritten when the request got it
 }
 
-// newConnUse records that a request starts on conn, which must come from a Pool's transport.
-func newConnUse(conn net.Conn) *connUse {
-	use := &connUse{}
+// newRequestConn records that a request starts on conn, which must come from a Pool's transport.
+func newRequestConn(conn net.Conn) *requestConn {
+	use := &requestConn{}
 	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		use.tlsConn, conn = conn, wrapper.NetConn()
 	}
@@ -53,13 +53,13 @@ func newConnUse(conn net.Conn) *connUse {
 
 // wasBlockedByLease reports whether no byte of the request was written because the node's lease, its
 // permission to serve requests, was invalid.
-func (u *connUse) wasBlockedByLease() bool {
+func (u *requestConn) wasBlockedByLease() bool {
 	return u.conn.leaseLost.Load() && u.conn.bytesWritten.Load() == u.bytesWrittenBefore
 }
 
 // rootCause returns the reason why the request failed with the transport's error err. After a failed
 // write the transport closes the connection, and may report only that its reader found it closed.
-func (u *connUse) rootCause(err error) error {
+func (u *requestConn) rootCause(err error) error {
 	if alert := u.readTLSError(); isHandshakeAlert(alert) {
 		return alert
 	}
@@ -71,7 +71,7 @@ func (u *connUse) rootCause(err error) error {
 
 // readTLSError returns the TLS alert with which the provider ended the connection, which the
 // transport may have missed. If there was no alert, it returns another error or nil.
-func (u *connUse) readTLSError() error {
+func (u *requestConn) readTLSError() error {
 	if u.tlsConn == nil {
 		return nil
 	}

@@ -42,7 +42,7 @@ func (d leaseLosingDialer) Dial(ctx context.Context, name string) (net.Conn, err
 	return d.fixedDialer.Dial(ctx, name)
 }
 
-func TestLeaseIsCheckedImmediatelyBeforeWriting(t *testing.T) {
+func TestNothingIsSentIfNodeLeaseExpiresJustBeforeWriting(t *testing.T) {
 	var served atomic.Int64
 	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) { served.Add(1); io.WriteString(w, "ok") })
 	l := &expiringLease{}
@@ -84,12 +84,12 @@ func TestLeaseLostDuringUploadCountsAsNotSent(t *testing.T) {
 	}
 }
 
-func TestWriteErrorReplacesOnlyClosedConnectionError(t *testing.T) {
+func TestFailedWriteIsReportedAsRootCauseOfClosedConnectionButNotOfEOF(t *testing.T) {
 	lost, cut := &expiringLease{}, &brokenConn{}
 	lost.lost.Store(true)
 	cut.wroteOnce.Store(true)
 	for _, conn := range []*leasedConn{{lease: lost}, {lease: validLease{}, Conn: cut}} {
-		last := newConnUse(conn)
+		last := newRequestConn(conn)
 		_, want := conn.Write([]byte("x"))
 		if got := last.rootCause(&net.OpError{Op: "read", Err: net.ErrClosed}); !errors.Is(got, want) {
 			t.Errorf("%v, want %v", got, want)

@@ -70,8 +70,8 @@ func describeError(err error) string {
 	return "it violates the HTTP protocol"
 }
 
-// dialFailures maps the egress broker's error codes to explanations for clients.
-var dialFailures = map[string]string{
+// dialFailureMessages maps the egress broker's error codes to explanations for clients.
+var dialFailureMessages = map[string]string{
 	control.CodeDenied:  "its configuration does not allow its address",
 	control.CodeRefused: "the connection was refused",
 	control.CodeTimeout: "the connection timed out",
@@ -82,7 +82,7 @@ var dialFailures = map[string]string{
 // Reason explains why a request did not reach its provider, in words that clients may see.
 func Reason(err error) string {
 	if brokerErr, ok := errors.AsType[*control.BrokerError](err); ok {
-		return cmp.Or(dialFailures[brokerErr.Code], "no connection could be made")
+		return cmp.Or(dialFailureMessages[brokerErr.Code], "no connection could be made")
 	}
 	return describeError(err)
 }

@@ -31,7 +31,7 @@ func IsNotSent(err error) bool {
 // sendProgress tracks how far a request got. net/http resends a request on another connection only
 // if none of it was written, so only the latest connection and upload matter.
 type sendProgress struct {
-	conn   atomic.Pointer[connUse] // nil until the request has a connection
+	conn   atomic.Pointer[requestConn] // nil until the request has a connection
 	upload atomic.Pointer[upload]
 }
 

@@ -70,7 +70,7 @@ func TestFailedWriteCountsAsNotSent(t *testing.T) {
 	}
 }
 
-func TestOnlyHandshakeAlertsCountAsNotSent(t *testing.T) {
+func TestOnlyTLSHandshakeAlertsProveThatRequestWasNotReceived(t *testing.T) {
 	for alert, refused := range map[tls.AlertError]bool{42: true, 116: true, 20: false, 80: false} { // see RFC 8446, section 6
 		if err := (&net.OpError{Op: "remote error", Err: alert}); isHandshakeAlert(err) != refused {
 			t.Errorf("%v", err)
@@ -152,7 +152,7 @@ func TestConnectTimeoutDoesNotLimitTheResponse(t *testing.T) {
 	}
 }
 
-func TestSetRootsAppliesToNewConnections(t *testing.T) {
+func TestReplacedRootCertificatesApplyToNewConnections(t *testing.T) {
 	up := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer up.Close()
 	up.Config.ErrorLog = log.New(io.Discard, "", 0)

@@ -142,7 +142,7 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, r Request)
 		},
 		GotConn: func(info httptrace.GotConnInfo) {
 			connectTimer.Stop()
-			progress.conn.Store(newConnUse(info.Conn))
+			progress.conn.Store(newRequestConn(info.Conn))
 		},
 	}
 	resp, err := t.http.RoundTrip(req.WithContext(httptrace.WithClientTrace(transferCtx, trace)))

@@ -147,7 +147,7 @@ func TestMethodPathAndQueryArriveUnchanged(t *testing.T) {
 	}
 }
 
-func TestAdapterHeadersAreAnAllowList(t *testing.T) {
+func TestAdaptersReceiveOnlyAllowListedResponseHeaders(t *testing.T) {
 	h := http.Header{"Content-Type": {"text/plain"}, "X-Amzn-Errortype": {"A:b"}, "X-Amzn-Bedrock-Input-Token-Count": {"3"}, "Request-Id": {"r"}, "Set-Cookie": {"s"}, "Server": {"x"}}
 	want := map[string]string{"content-type": "text/plain", "x-amzn-errortype": "A:b", "x-amzn-bedrock-input-token-count": "3", "request-id": "r"}
 	if got := AdapterHeaders(h); !maps.Equal(got, want) {
@@ -212,7 +212,7 @@ func TestConnectionsAreReusedWhileProviderIsUnchanged(t *testing.T) {
 	expect(4, "dropped")
 }
 
-func TestIsNotSentOnlyIfProviderCannotHaveTheRequest(t *testing.T) {
+func TestErrorIsMarkedNotSentOnlyIfProviderCannotHaveReceivedRequest(t *testing.T) {
 	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.URL.Path == "/v1/cut" {
@@ -265,7 +265,7 @@ func TestIsNotSentOnlyIfProviderCannotHaveTheRequest(t *testing.T) {
 	}
 }
 
-func TestStoppedProviderCountsAsNotSent(t *testing.T) {
+func TestRequestToStoppedProviderIsReportedAsNotSent(t *testing.T) {
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
 	d := &fixedDialer{address: up.Listener.Addr().String()}
 	pool := New(d, validLease{}, nil)
