@@ -23,7 +23,8 @@ import (
 type AgentConfig struct {
 	// Start is the command that registers this run of the node. Its boot ID is random.
 	Start command.StartNode
-	// EarlierBoots lists the boot IDs of earlier runs that are recorded on the node's disk.
+	// EarlierBoots lists the random IDs of this node's earlier starts, as recorded on its disk. The leader
+	// uses them to detect a disk that was restored from a backup.
 	EarlierBoots []string
 
 	// Page publishes the lease deadline to the workers through shared memory.
@@ -32,11 +33,11 @@ type AgentConfig struct {
 	KillWorkers func()
 	// OnLeaseAcquired is called when the node obtains a lease and may serve requests again.
 	OnLeaseAcquired func()
-	// IsSoleMember reports whether the node is the only member; see lease.HolderConfig.
+	// IsSoleMember reports whether this node is the only member of the cluster; see lease.HolderConfig.
 	IsSoleMember func() bool
 
 	// Reports returns a report for every tenant that has a worker or a journal replica on this
-	// node, and the names of the replicated items that are missing on the node (see
+	// node, and the names of the replicated files and secrets that are missing on the node (see
 	// wire.NodeStatus). It is called every two seconds.
 	Reports func() (tenants []TenantReport, missing []string)
 	// Release drains the tenant's worker within timeout. It then prevents the worker from starting
@@ -52,7 +53,8 @@ type AgentConfig struct {
 	SetIdentity func(chainPEM []byte, key *ecdsa.PrivateKey) error
 }
 
-// Agent holds this node's lease and reports to the leader. It is safe for concurrent use.
+// Agent keeps renewing this node's lease, the time-limited permission to serve requests, and reports the
+// node's status to the cluster leader. It is safe for concurrent use.
 type Agent struct {
 	*Controller
 	agentCfg AgentConfig
@@ -126,7 +128,8 @@ func (a *Agent) Register(ctx context.Context) error {
 	}
 }
 
-// registerVia sends the registration to one member. An empty member stands for an unknown leader.
+// registerVia sends the registration to one member. member is empty if the request is meant for the leader and
+// no leader is known.
 func (a *Agent) registerVia(ctx context.Context, member string, req startRequest) error {
 	if member == "" {
 		return noLeaderError()
@@ -188,7 +191,7 @@ func (a *Agent) Run(ctx context.Context) {
 	loops.Wait()
 
 	if len(a.otherMembers()) == 0 {
-		return // there is no node to fail over to
+		return // no other node could take over the tenants, so the lease need not be returned
 	}
 	releaseCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()

@@ -37,7 +37,7 @@ type Controller struct {
 	cfg        Config
 	raft       Raft
 	signer     certSigner
-	wakePlacer chan struct{} // makes the placer run before its next tick; capacity 1
+	wakePlacer chan struct{} // wakes the loop that assigns tenants to nodes; buffers one signal
 
 	currentTerm atomic.Pointer[leaderTerm] // nil while this node is not the leader
 }
@@ -86,20 +86,22 @@ func (c *Controller) Run(ctx context.Context) {
 // discarded at the end of the term. Times are readings of Config.Clock.
 type leaderTerm struct {
 	*Controller
-	id        string // random; lets agents detect a new leader, which needs all their reports again
+	id        string // random ID of this term; a node that sees it change resends all its status reports
 	raftTerm  uint64
 	startedAt time.Duration
 	leases    *lease.Table
 	reports   *reportStore
 
-	lastHeartbeatNanos atomic.Int64 // last iteration of detectStalls, in nanoseconds
-	nodeStopped        atomic.Bool  // a node has shut down cleanly since Raft indexes were last recorded
+	// Clock reading at the last tick of detectStalls; an old value means that the process was paused.
+	lastHeartbeatNanos atomic.Int64
+	nodeStopped        atomic.Bool // a node has shut down cleanly since Raft indexes were last recorded
 
 	mu               sync.Mutex
 	unplacedReasons  map[bulkhead.TenantID]string // reason why no node can run the tenant
 	unmovableReasons map[bulkhead.TenantID]string // reason why the tenant cannot leave its current node
 	leaseLostAt      map[string]time.Duration     // by node ID: when the node last lost its lease
-	catchUpIndex     map[string]uint64            // by node ID: the index to apply before a new lease is granted
+	// By node ID: the Raft index that the node must apply before it gets a new lease.
+	catchUpIndex map[string]uint64
 }
 
 // runTerm runs the leader's control loops until the leadership ends. Leases are granted as soon as

@@ -141,11 +141,11 @@ func TestStalledLeaderMovesNoTenants(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		f.nodes["n3"].stop() // offset its renewals from those of n2
+		f.nodes["n3"].stop() // restart n3, so that it renews its lease at other moments than n2
 		time.Sleep(20*time.Second + 230*time.Millisecond)
 		f.nodes["n3"].run()
 		time.Sleep(2 * time.Minute)
-		f.mustApply(&command.SetDraining{ID: "n2", Draining: true}) // gives n3 tenants again
+		f.mustApply(&command.SetDraining{ID: "n2", Draining: true}) // draining n2 moves tenants back to n3
 		time.Sleep(20 * time.Second)
 		f.mustApply(&command.SetDraining{ID: "n2", Draining: false})
 		checkpoint := f.now()
@@ -228,7 +228,8 @@ func TestLeasesAreRenewedWhileRaftLogIsBlocked(t *testing.T) {
 	})
 }
 
-// Changes such as key revocations do not wait for a node that has lost its lease.
+// A node without a lease can miss changes such as API key revocations, so it must apply them before it serves
+// requests again.
 func TestNodeServesAgainOnlyWhenItHasCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 3)

@@ -35,7 +35,7 @@ type fakeCluster struct {
 	logBlocked bool // proposals hang until they time out
 }
 
-// timedMove is a committed move and its time since the start of the test.
+// timedMove is a committed move of a tenant to a node, with its time since the start of the test.
 type timedMove struct {
 	at time.Duration
 	command.Move
@@ -51,8 +51,9 @@ type fakeNode struct {
 	done           chan struct{}
 	leaderWatchers []chan struct{}
 
-	startOverride *command.StartNode // if set, replaces the start that is recorded in the state
-	earlierBoots  []string           // boot IDs recorded on the node's disk
+	// If set, the node registers with this command instead of the one that matches the cluster state.
+	startOverride *command.StartNode
+	earlierBoots  []string // boot IDs recorded on the node's disk
 
 	// The following fields are guarded by fakeCluster.mu.
 	handlers           map[string]callHandler
@@ -272,7 +273,7 @@ func (f *fakeCluster) checkMoves(a *command.Assign) {
 		f.moves = append(f.moves, timedMove{time.Since(f.startedAt), m})
 		from := f.nodes[m.From]
 		if t, ok := f.state.View().Tenant(m.Tenant); ok && from == nil {
-			from = f.nodes[t.Node] // the node of the tenant's latest epoch
+			from = f.nodes[t.Node] // the node on which the tenant's worker last started
 		}
 		if from == nil || from.agent == nil || from.released[m.Tenant] {
 			continue

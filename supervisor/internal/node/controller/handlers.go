@@ -119,7 +119,7 @@ func (c *Controller) handleStart(ctx context.Context, peer string, req startRequ
 	// Only the leader's state is certain to contain the latest start.
 	if leader, _ := c.raft.Leader(); leader != c.cfg.Node {
 		if forwarded {
-			return nil, notLeaderError() // a request is forwarded at most once
+			return nil, notLeaderError() // a request is forwarded to the leader at most once, to prevent loops
 		}
 		return emptyMessage{}, c.callLeader(ctx, callRegisterStart, req, new(emptyMessage))
 	}

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	maintenanceInterval = time.Second     // between two rounds of the maintainer's tasks
-	repairInterval      = 3 * time.Second // between two checks for missing journal replicas
-	raftIndexInterval   = 5 * time.Second // between two updates of the nodes' Raft indexes in the state
+	maintenanceInterval = time.Second     // time between two rounds of the maintainer's tasks
+	repairInterval      = 3 * time.Second // time between two checks for missing journal replicas
+	raftIndexInterval   = 5 * time.Second // time between two updates of the nodes' Raft indexes in the state
 	maxRepairsPerRound  = 32
 )
 

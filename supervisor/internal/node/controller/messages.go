@@ -33,17 +33,19 @@ const (
 
 // renewRequest asks the leader to renew a node's lease and reports the node's status.
 type renewRequest struct {
-	Boot         string            `json:"boot"` // random ID of the node's current run
-	DiskID       string            `json:"disk_id"`
-	HoldsLease   bool              `json:"holds_lease"`   // the lease was still valid when the request was sent
-	AppliedIndex uint64            `json:"applied_index"` // last Raft entry applied to the node's state
-	LastIndex    uint64            `json:"last_index"`    // last Raft entry on the node's disk
-	FsyncP99     time.Duration     `json:"fsync_p99"`
-	DiskFull     bool              `json:"disk_full,omitempty"`
-	Missing      []string          `json:"missing,omitempty"`   // replicated items that the node is missing; see wire.NodeStatus
-	Checksums    []state.Checksums `json:"checksums,omitempty"` // the latest checksums of the node's state
+	Boot         string        `json:"boot"` // random ID of the node's current run
+	DiskID       string        `json:"disk_id"`
+	HoldsLease   bool          `json:"holds_lease"`   // the lease was still valid when the request was sent
+	AppliedIndex uint64        `json:"applied_index"` // last Raft entry applied to the node's state
+	LastIndex    uint64        `json:"last_index"`    // last Raft entry on the node's disk
+	FsyncP99     time.Duration `json:"fsync_p99"`
+	DiskFull     bool          `json:"disk_full,omitempty"`
+	// Names of the replicated files and secrets that the node lacks; see wire.NodeStatus.
+	Missing   []string          `json:"missing,omitempty"`
+	Checksums []state.Checksums `json:"checksums,omitempty"` // the latest checksums of the node's state
 
-	TermID  string         `json:"term_id,omitempty"` // the leader term that received the node's earlier reports
+	// ID of the leader's term in which the node sent its earlier reports
+	TermID  string         `json:"term_id,omitempty"`
 	Reports []TenantReport `json:"reports,omitempty"` // the reports that have changed since the last renewal
 }
 
@@ -56,14 +58,15 @@ type renewResponse struct {
 // TenantReport is the status of a tenant on a node that runs its worker or stores a replica of its
 // journal.
 type TenantReport struct {
-	Tenant      bulkhead.TenantID   `json:"tenant"`
-	Running     bool                `json:"running,omitempty"`      // the worker process is running
-	InFlight    int                 `json:"in_flight,omitempty"`    // number of requests being served
-	Position    *placement.Position `json:"position,omitempty"`     // end of the tenant's journal on this node
-	Repairing   bool                `json:"repairing,omitempty"`    // the journal replica is damaged and is being repaired
-	StartError  string              `json:"start_error,omitempty"`  // why the worker fails to start
-	Damage      string              `json:"damage,omitempty"`       // damage found in a journal that has no other replica
-	CoolingDown []string            `json:"cooling_down,omitempty"` // a few route targets in cooldown, as PROVIDER/MODEL
+	Tenant     bulkhead.TenantID   `json:"tenant"`
+	Running    bool                `json:"running,omitempty"`     // the worker process is running
+	InFlight   int                 `json:"in_flight,omitempty"`   // number of requests being served
+	Position   *placement.Position `json:"position,omitempty"`    // end of the tenant's journal on this node
+	Repairing  bool                `json:"repairing,omitempty"`   // the journal replica is damaged and is being repaired
+	StartError string              `json:"start_error,omitempty"` // why the worker fails to start
+	Damage     string              `json:"damage,omitempty"`      // damage found in a journal that has no other replica
+	// Some upstreams that are skipped after failures, as PROVIDER/MODEL.
+	CoolingDown []string `json:"cooling_down,omitempty"`
 }
 
 func (r TenantReport) equal(other TenantReport) bool {

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	moveCheckInterval = time.Second      // between two checks for tenants that should move
+	moveCheckInterval = time.Second      // time between two checks for tenants that should move
 	maxMovePlanAge    = 5 * time.Second  // a list of planned moves is recomputed after this time
-	moveRetryDelay    = 10 * time.Second // before a failed move is attempted again
+	moveRetryDelay    = 10 * time.Second // delay before a failed move of a tenant is attempted again
 )
 
 // tenantMover executes planned moves of tenants, one at a time. Required moves, such as those off a
@@ -68,7 +68,7 @@ func (m *tenantMover) planAndMove(ctx context.Context) {
 }
 
 // moveTenant asks the tenant's node to release the tenant and then assigns it to the destination. If
-// a step fails or the node dies, the placer or a later plan completes the move.
+// a step fails or the node dies, failover or a later call of planAndMove completes the move.
 func (m *tenantMover) moveTenant(ctx context.Context, move command.Move) {
 	key := moveKey{move.Tenant, move.From}
 	delete(m.retryAt, key)

@@ -58,7 +58,7 @@ func TestDrainMovesTenantsOneAtATimeAndTransfersLeadership(t *testing.T) {
 	})
 }
 
-// The tenants do not move back immediately when space is freed.
+// The test also checks that the tenants do not move back as soon as disk space is freed.
 func TestLeaderWithFullDiskGivesUpTenantsAndLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)

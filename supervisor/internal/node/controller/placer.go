@@ -16,7 +16,7 @@ const (
 	// newLeaderGracePeriod limits how long a new leader waits for a renewal from every node before
 	// it places tenants.
 	newLeaderGracePeriod = 2 * time.Second
-	placementRetryDelay  = time.Second // before tenants that fit on no node are tried again
+	placementRetryDelay  = time.Second // delay before tenants that fit on no node are tried again
 	maxMovesPerCommand   = 500
 )
 
@@ -31,7 +31,7 @@ type tenantPlacer struct {
 	nodesRev     uint64   // revision of the node list
 	stateIndex   uint64   // Raft index of the state
 
-	placementDue bool          // some tenant may need a node
+	placementDue bool          // true if some tenant may have to be assigned to a node
 	retryAt      time.Duration // when to retry the tenants that could not be placed; 0 if there are none
 }
 

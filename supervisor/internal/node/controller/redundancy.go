@@ -47,8 +47,8 @@ func (l *leaderTerm) addRedundancyStatus(status *wire.ClusterStatus, input place
 	}
 }
 
-// journalsUnderRepair returns the item names of the journals whose voting replica on the node is
-// being repaired.
+// journalsUnderRepair returns the names, as used in wire.NodeStatus, of the tenant journals whose voting
+// replica on the node is being repaired.
 func journalsUnderRepair(node string, tenants []placement.Tenant) []string {
 	var items []string
 	for _, tenant := range tenants {

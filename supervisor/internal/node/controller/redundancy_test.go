@@ -10,7 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// An item that only one live node has reduces the failure tolerance to zero.
+// If only one live node still has a replicated item, such as a key share, the status must report that the
+// cluster tolerates no further node failure.
 func TestStatusCountsAndNamesMissingItems(t *testing.T) {
 	many := make([]string, maxMissingItems+1)
 	for i := range many {
@@ -24,7 +25,8 @@ func TestStatusCountsAndNamesMissingItems(t *testing.T) {
 		{nil, []string{"share/a"}, nil, 1, 1},
 		{nil, []string{"share/a"}, []string{"share/b"}, 2, 1},
 		{nil, []string{"share/a", "plugin/x"}, []string{"share/a"}, 2, 0},
-		{[]string{"share/a"}, []string{"share/a"}, []string{"share/a"}, 1, 1}, // no copy is left to lose
+		// All nodes lack the item, so another node failure would lose nothing more.
+		{[]string{"share/a"}, []string{"share/a"}, []string{"share/a"}, 1, 1},
 		{nil, many, nil, 1, 1},
 		{nil, many, []string{"share/t0000"}, 2, 0},
 	} {

@@ -25,7 +25,7 @@ type reportStore struct {
 
 // nodeReport is the accumulated status of one node.
 type nodeReport struct {
-	lastRenewal      renewRequest // without its Reports, which are merged into tenants
+	lastRenewal      renewRequest // the node's latest lease renewal; its Reports are moved to the field tenants
 	tenants          map[bulkhead.TenantID]TenantReport
 	divergedSections []string // sections of the state whose checksum differed from the leader's
 }
@@ -82,7 +82,7 @@ func (s *reportStore) divergedSections(node string) []string {
 	return nil
 }
 
-// targetsInCooldown returns the route targets that are in cooldown on the node, sorted, as
+// targetsInCooldown returns the upstream models that the node's workers currently skip after failures, sorted, as
 // TENANT/PROVIDER/MODEL.
 func (s *reportStore) targetsInCooldown(node string) []string {
 	s.mu.Lock()

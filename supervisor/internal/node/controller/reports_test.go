@@ -15,7 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// The leader's view converges on the node's despite size limits, lost responses and a new leader.
+// Nodes send only changed tenant reports. The leader must still end up with all of them, despite size limits,
+// lost responses and a new leader.
 func TestLeaderConvergesOnIncrementalTenantReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		truth := map[bulkhead.TenantID]TenantReport{}

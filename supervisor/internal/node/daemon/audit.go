@@ -19,9 +19,11 @@ import (
 )
 
 const (
-	recordRetryDelay      = 5 * time.Second // pause before recording the node's start is retried
-	mismatchRecordTimeout = 5 * time.Second // timeout for recording a digest mismatch
-	recordStopTimeout     = time.Second     // short, because recording is impossible without a quorum
+	recordRetryDelay = 5 * time.Second // pause before recording the node's start is retried
+	// Time limit for the audit event about a plugin binary with a wrong SHA-256.
+	mismatchRecordTimeout = 5 * time.Second
+	// Time limit for the audit event of a shutdown; short, because there may be no quorum.
+	recordStopTimeout = time.Second
 )
 
 // auditLog groups the node's components of the audit log.
@@ -99,7 +101,8 @@ func (n *Node) areAuditFilesReplicated(ctx context.Context, files []command.Audi
 	for _, file := range files {
 		items = append(items, wire.AuditFileItem(file.SHA256))
 	}
-	return n.replicationCheck(ctx)(0, items...) // the store itself waits for the nodes' reports
+	// Time 0 skips the wait for the nodes' reports, which the audit store does itself.
+	return n.replicationCheck(ctx)(0, items...)
 }
 
 // authFailureCounter returns a function that counts invalid credentials by client address. port is

@@ -18,7 +18,8 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// missingReportDelay is how long a node may take to report that it is missing a new file.
+// missingReportDelay is how long a node may take to tell the leader that it lacks a newly registered file.
+// Only after this time does the absence of such a report mean that the node has the file.
 const missingReportDelay = 10 * time.Second
 
 // openArchive sets up the archiving of past usage and receipts, and lets reports read the archive.
@@ -64,7 +65,7 @@ func (n *Node) openArchive() error {
 // the time in Unix milliseconds at which the items were added to the state.
 func (n *Node) replicationCheck(ctx context.Context) func(registeredAt int64, items ...string) bool {
 	if n.isSoleMember() {
-		return func(int64, ...string) bool { return true } // the node that wrote a file is a majority
+		return func(int64, ...string) bool { return true } // with a single node, the local copy already is a majority
 	}
 
 	nodes := n.controller.Status(ctx).Nodes

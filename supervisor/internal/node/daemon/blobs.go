@@ -30,7 +30,7 @@ const (
 	// may refer to it.
 	usageRetention = 3 * day
 
-	// clonePruneInterval is how often unused clones of weights are deleted.
+	// clonePruneInterval is how often the tenants' unused private copies of model weights are deleted.
 	clonePruneInterval = time.Minute
 )
 
@@ -41,7 +41,7 @@ type blobStores struct {
 	weights      *blob.Store
 	usage        *blob.Store
 	audit        *blob.Store
-	weightClones *weights.Store // the tenants' private clones of weights; not replicated
+	weightClones *weights.Store // each tenant's private copies of model weight files; not replicated
 }
 
 // openBlobStores opens all stores except that of the audit log, which openAuditBlobs opens earlier.
@@ -55,7 +55,7 @@ func (n *Node) openBlobStores() error {
 	n.blobs.weights = n.openBlobStore(blob.Config{
 		Class:         weights.Class,
 		Mode:          0o400,
-		ScrubInterval: 7 * day, // scrubbing reads many gigabytes
+		ScrubInterval: 7 * day, // only weekly, because verifying the checksums reads many gigabytes
 		Referenced:    n.referencedWeights,
 		OwnerAllowed:  n.mayOwnWeights,
 	})
@@ -176,7 +176,7 @@ func (s *blobStores) registerHandlers() {
 	}
 }
 
-// missingItems returns the names of the items that are missing or damaged on this node.
+// missingItems returns the names of the replicated files that are missing or damaged on this node.
 func (s *blobStores) missingItems() []string {
 	var items []string
 	for _, store := range s.replicatedStores() {

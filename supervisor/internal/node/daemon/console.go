@@ -43,7 +43,8 @@ func (n *Node) NewConsoleLink(user, token string) string {
 	return n.sessions.NewLink(user, token).Link
 }
 
-// launchCheck runs the launch check of a team against this node's own data port.
+// launchCheck checks whether a team's setup is ready for production (see package launchcheck), with test
+// requests to this node's own inference port.
 func (n *Node) launchCheck(ctx context.Context, api *client.Client, team, model string) (any, error) {
 	scheme := "http://"
 	transport := &http.Transport{DisableKeepAlives: true}

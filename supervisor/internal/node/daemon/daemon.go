@@ -101,14 +101,14 @@ type Node struct {
 	metrics       *prometheus.Registry
 	telemetry     *telemetry.Telemetry
 
-	// journalDamage maps a state.Tenant.LogID to the error that scrubbing found in that journal.
-	// It covers only journals without replicas.
+	// journalDamage maps the ID of a tenant's journal (state.Tenant.LogID) to the corruption that the periodic
+	// integrity check found in it. It covers only journals without replicas.
 	journalDamage sync.Map
 
 	firstLease    chan struct{} // closed when the node acquires a lease for the first time
-	leaseAcquired chan struct{} // signaled whenever the node acquires a lease; one slot
+	leaseAcquired chan struct{} // signaled whenever the node acquires a lease; buffers one signal
 	shuttingDown  atomic.Bool   // set when Run begins to drain
-	fatalErrors   chan error    // receives the error that stops the node; one slot
+	fatalErrors   chan error    // receives the error that stops the node; buffers one error
 	closers       []func()      // cleanup functions, in the order of opening
 }
 

@@ -77,7 +77,8 @@ type tenantEraser struct {
 
 // EraseFiles implements erasure.Tenants.
 func (e tenantEraser) EraseFiles(ctx context.Context, id bulkhead.TenantID) error {
-	// The manager comes first, because it refuses a tenant that must not be erased.
+	// Call the tenant manager before deleting any blob, because it returns an error for a tenant that must not
+	// be erased.
 	if err := e.Manager.EraseFiles(ctx, id); err != nil {
 		return err
 	}

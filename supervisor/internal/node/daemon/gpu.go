@@ -20,7 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openSlices opens the manager that binds the claims of this node's tenants to slices.
+// openSlices opens the manager that allocates GPU slices (shares of GPU, CPU and memory) to the tenants on
+// this node that have requested them.
 func (n *Node) openSlices() error {
 	if err := n.openGPUDriver(); err != nil {
 		return err
@@ -47,7 +48,7 @@ func (n *Node) openSlices() error {
 	if err != nil {
 		return err
 	}
-	n.sliceManager.SetServing(false) // until onLeaseAcquired
+	n.sliceManager.SetServing(false) // no slices are allocated or billed until the node acquires its lease
 	return nil
 }
 

@@ -143,7 +143,7 @@ func (n *Node) recoverMovedTenants(ctx context.Context) {
 		ids, err := n.tenants.Uncommitted()
 		for _, id := range ids {
 			if t, ok := n.view().Tenant(id); !ok || t.Assigned == n.cfg.NodeID {
-				continue // Manager.Resume has started the workers of this node
+				continue // Manager.Resume has already started the tenants that are assigned to this node
 			}
 			_, release, queryErr := n.router.Query(ctx, id)
 			if queryErr == nil {

@@ -25,7 +25,7 @@ const (
 	callTransferLeader  = "raft/transfer"    // asks the leader to transfer the leadership
 	callRestoreSnapshot = "snapshot/restore" // sends a snapshot to the leader, which restores it
 	callReloadKey       = "key/read"         // makes a node reload the cluster key; returns the public key
-	callFlushUsage      = "usage/flush"      // runs tenants.Manager.Flush
+	callFlushUsage      = "usage/flush"      // makes a node's workers send their pending usage records
 	callChargeSlice     = "slices/charge"    // charges slice usage to a tenant of the called node
 	callModelStatus     = "models/status"    // returns the status of a tenant's hosted models
 	callWorkerStatus    = "worker/status"    // returns the status of a tenant's worker
@@ -39,7 +39,8 @@ const serviceReplica = "replica"
 type peerDirectory struct {
 	identity *member.Identity
 	state    atomic.Pointer[state.State] // nil until the Raft log is open
-	upToDate atomic.Bool                 // the node holds a lease, so state includes all members
+	// True while this node holds a lease, which guarantees that the field state lists all members.
+	upToDate atomic.Bool
 }
 
 // checkMember returns an error if node is not a member of the cluster. Without a lease, this

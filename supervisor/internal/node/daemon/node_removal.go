@@ -57,8 +57,9 @@ func (a *clusterAdmin) checkSafeToRemove(ctx context.Context, node string) error
 	return nil
 }
 
-// itemsOnlyOn returns the names of the items whose last intact replica is on node, because every
-// other node that should hold them is down or reports them as missing; see wire.NodeStatus.
+// itemsOnlyOn returns the names of the replicated items (journals, files and key shares) whose last intact
+// replica is on node, because every other node that should hold them is down or reports them as missing; see
+// wire.NodeStatus.
 func itemsOnlyOn(view *state.View, nodes []wire.NodeStatus, node string) []string {
 	var missingOnNode, missingElsewhere []string
 	for _, status := range nodes {
@@ -150,7 +151,7 @@ func (a *clusterAdmin) dropLostReplicas(ctx context.Context, id bulkhead.TenantI
 		view := a.cluster.State().View()
 		t, ok := view.Tenant(id)
 		if !ok {
-			return true, nil // deleted meanwhile
+			return true, nil // the tenant was deleted in the meantime
 		}
 		surviving := survivingReplicas(view, t.Voters, "")
 		if len(surviving) == 0 {

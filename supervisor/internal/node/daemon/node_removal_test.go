@@ -97,14 +97,16 @@ func TestAcceptLossDropsReplicasOnlyOfJournalsWithoutQuorum(t *testing.T) {
 	f.checkRemove("n9", false, bulkhead.CodeNodeUnknown)
 	f.checkRemove("n9", true, bulkhead.CodeNodeUnknown)
 
-	f.checkRemove("n2", false, bulkhead.CodeReplicasAtRisk) // because of tenant "two"
+	// Refused, because the journal of tenant "two" would lose its quorum.
+	f.checkRemove("n2", false, bulkhead.CodeReplicasAtRisk)
 	f.checkRemove("n2", true, "")
 	f.checkRemove("n2", true, "") // a retry, as after a lost response
 	f.checkVoters("two", "n1")
-	f.checkVoters("three", "n1", "n2", "n3") // it still has a quorum
+	f.checkVoters("three", "n1", "n2", "n3") // unchanged, because this journal still has a quorum
 
 	f.checkRemove("n3", false, bulkhead.CodeReplicasAtRisk)
-	f.checkRemove("n3", true, bulkhead.CodeReplicasLost) // because of tenant "away"
+	// Fails, because no replica of the journal of tenant "away" is left.
+	f.checkRemove("n3", true, bulkhead.CodeReplicasLost)
 	f.checkVoters("three", "n1")
 	f.checkVoters("away", "n3")
 

@@ -24,7 +24,8 @@ import (
 // scrubInterval is the pause between two verifications of all journals on this node.
 const scrubInterval = time.Hour
 
-// openReplicaStore opens this node's replicas of journals, and the lease page for its workers.
+// openReplicaStore opens this node's replicas of journals, and the shared memory from which its workers read
+// when the node's lease expires.
 func (n *Node) openReplicaStore() error {
 	cfg := member.ReplicaStoreConfig(n.cfg)
 	cfg.Log = n.log.Named("replica")
@@ -158,7 +159,7 @@ func (r *journalReplication) tenantInEpoch(tenant bulkhead.TenantID, epoch bulkh
 	return t, nil
 }
 
-// replicaSet returns the voters and learners of the tenant's journal.
+// replicaSet returns the voting and the nonvoting (learner) replicas of the tenant's journal.
 func replicaSet(t state.Tenant) replica.Replicas {
 	return replica.Replicas{Voters: t.Voters, Learners: t.Learners}
 }

@@ -120,7 +120,7 @@ func (n *Node) waitForSoleMemberLease(ctx context.Context) {
 	case <-n.firstLease:
 	case <-ctx.Done():
 	case err := <-n.fatalErrors:
-		n.fail(err) // put it back for waitForShutdown
+		n.fail(err) // requeue the fatal error, so that waitForShutdown receives it
 	}
 }
 

@@ -49,7 +49,8 @@ func (n *Node) checkClusterKey() error {
 	return nil
 }
 
-// keyShares groups the components that store the tenants' key shares and exchange them between nodes.
+// keyShares groups the components that store the tenants' key shares and exchange them between nodes. A key
+// share is a per-tenant secret that is needed to decrypt the tenant's data key.
 type keyShares struct {
 	store    *shares.Store
 	exchange *shares.Exchange

@@ -10,7 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
-// maxFlushTimeout is the upper bound of Node.flushTimeout.
+// maxFlushTimeout is the longest time that a usage report waits for workers to send their pending usage
+// records; see Node.flushTimeout.
 const maxFlushTimeout = 5 * time.Second
 
 // flushingLedger implements admin.Usage. It flushes the workers' receipts before each query, so

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// listedObject is the part of an object that seed needs from the output of `bulkhead get`.
+// listedObject holds the fields of an object that seedDemoTenants needs from the output of `bulkhead get`.
 type listedObject struct {
 	Kind     manifest.Kind
 	Metadata struct{ Name, Tenant string }

@@ -12,7 +12,7 @@ import (
 func TestNextBootReturnsUniqueIDAndRecentEarlierIDs(t *testing.T) {
 	i := &Identity{dir: t.TempDir()}
 	var all []string
-	if testing.Short() { // skip most of the fsyncs by starting with a nearly full file
+	if testing.Short() { // skip most of the fsyncs by starting with a nearly full history of boot IDs
 		for n := range maxStoredBoots - 3 {
 			all = append(all, strconv.Itoa(n))
 		}

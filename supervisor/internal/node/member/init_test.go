@@ -100,7 +100,7 @@ func TestInitAfterCrashCompletesTheSameCluster(t *testing.T) {
 	})
 }
 
-// A node that took a damaged membership for a missing one would create a second cluster.
+// Corrupt membership files must cause an error. A node that treated them as missing would create a second cluster.
 func TestDamagedMembershipIsNotTreatedAsMissing(t *testing.T) {
 	s := newStoppedNode(t, "n1")
 	s.mustInit(t)

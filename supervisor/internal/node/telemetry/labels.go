@@ -15,8 +15,8 @@ const (
 	overflowLabel = "(other)"
 	// maxNameBytes limits the length of label values, span names and attribute names.
 	maxNameBytes = 512
-	// maxSeriesLabels limits the number of currencies and of combinations of operation, provider,
-	// model and error type.
+	// maxSeriesLabels bounds the cardinality of the metric labels that workers supply: the number of
+	// currencies and of combinations of operation, provider, model and error type.
 	maxSeriesLabels = 512
 	// maxLabelsPerTenant limits how many distinct values one tenant may add to a labelLimiter.
 	maxLabelsPerTenant = 128

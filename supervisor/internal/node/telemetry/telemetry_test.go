@@ -88,7 +88,8 @@ func TestOneRequestInAHundredIsSampledByDefault(t *testing.T) {
 			sampled++
 		}
 	}
-	if sampled < 600 || sampled > 1400 { // twelve standard deviations
+	// The bounds are twelve standard deviations from the mean, so the test is not flaky.
+	if sampled < 600 || sampled > 1400 {
 		t.Errorf("%d of 100,000 requests are sampled", sampled)
 	}
 }

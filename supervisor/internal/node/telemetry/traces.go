@@ -18,10 +18,11 @@ import (
 
 // Limits on the traces that are queued between two exports.
 const (
-	maxTracesPerReason = 100      // traced requests per tenant and samplingReason
-	maxBytesPerTenant  = 2 << 20  // size of one tenant's queue
-	maxQueuedBytes     = 16 << 20 // above this total, each tenant is limited to an equal part of it
-	exportBatchBytes   = 1 << 20  // an export request is sent as soon as it reaches this size
+	maxTracesPerReason = 100     // maximum number of traced requests per tenant and samplingReason
+	maxBytesPerTenant  = 2 << 20 // maximum size in bytes of one tenant's queued spans
+	// When all queues together exceed this size, each tenant is limited to an equal share of it.
+	maxQueuedBytes   = 16 << 20
+	exportBatchBytes = 1 << 20 // an export request is sent as soon as it reaches this size
 )
 
 // tenantAttribute is the span attribute that names the tenant. Workers cannot set it.
@@ -40,7 +41,7 @@ const (
 
 // traceQueue holds a tenant's spans for the next export.
 type traceQueue struct {
-	requestsByReason [numKeepReasons]int // requests counted against the quota of each reason
+	requestsByReason [numKeepReasons]int // number of requests traced since the last export, by samplingReason
 	traceCount       int                 // number of partial traces in encodedSpans
 	encodedSpans     []byte              // concatenated ScopeSpans messages, which protobuf decodes as one
 }

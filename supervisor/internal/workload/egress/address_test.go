@@ -10,7 +10,7 @@ import (
 )
 
 func TestAddressPolicyDeniesPrivateAndReservedRanges(t *testing.T) {
-	const no, private, yes = 0, 1, 2 // never, with allow_private, always
+	const no, private, yes = 0, 1, 2 // an address is allowed never, only with allow_private, or always
 	for address, want := range map[string]int{
 		"8.8.8.8": yes, "1.1.1.1": yes, "93.184.216.34": yes, "172.15.255.255": yes, "172.32.0.0": yes, "11.0.0.0": yes,
 		"2606:4700::1111": yes, "2a00:1450::8a": yes, "::ffff:8.8.8.8": yes, "2001:4860::8888": yes,

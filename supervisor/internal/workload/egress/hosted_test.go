@@ -56,7 +56,7 @@ func TestHostedModelConnectionsAreLimitedAndRevoked(t *testing.T) {
 	wantCode(t, err, control.CodeBusy)
 	first.Close()
 	wantClosed(t, "server, after the worker closed", far)
-	third, thirdFar := open() // This reuses the capacity of the first connection.
+	third, thirdFar := open() // The first connection has ended, so the connection limit allows another.
 	thirdFar.Close()
 	wantClosed(t, "worker, after the server closed", third)
 

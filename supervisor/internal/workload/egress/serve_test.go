@@ -311,7 +311,8 @@ func TestDNSRebindingCannotBypassAddressPolicy(t *testing.T) {
 		t.Fatalf("the name server of the test does not work: %v", err)
 	}
 	conn.Close()
-	for _, name := range []string{"friendly", "public", "public"} { // metadata, private, loopback
+	// These resolve to a metadata, a private and a loopback address.
+	for _, name := range []string{"friendly", "public", "public"} {
 		_, err := s.client.Dial(t.Context(), name)
 		wantCode(t, err, control.CodeDenied)
 	}
@@ -328,7 +329,8 @@ func TestResolverFailureIsReportedAsDNSError(t *testing.T) {
 	_, err := s.client.Dial(t.Context(), "main")
 	wantCode(t, err, control.CodeDNS)
 	var refused *control.BrokerError
-	if !errors.As(err, &refused) || refused.Detail != "the name server did not respond" { // no internal addresses
+	// The detail must not reveal internal addresses.
+	if !errors.As(err, &refused) || refused.Detail != "the name server did not respond" {
 		t.Fatalf("the worker got %v", err)
 	}
 }
@@ -359,14 +361,14 @@ func TestDialRateAndOpenConnectionsAreLimited(t *testing.T) {
 	}
 	first, second := dial(), dial()
 	defer second.Close()
-	_, err := s.client.Dial(t.Context(), "main") // third token
+	_, err := s.client.Dial(t.Context(), "main") // uses the third token of the dial rate limiter
 	wantCode(t, err, control.CodeBusy)
 	first.Close()
-	third := dial() // This reuses the capacity of the closed connection.
+	third := dial() // One connection was closed, so the connection limit allows another.
 	defer third.Close()
 	third.Close()
 	dial().Close()
-	dial().Close() // sixth token
+	dial().Close() // uses the sixth token of the dial rate limiter
 	_, err = s.client.Dial(t.Context(), "main")
 	wantCode(t, err, control.CodeBusy)
 	if st := s.Stats(); st.Busy != 2 {

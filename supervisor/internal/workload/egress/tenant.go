@@ -60,17 +60,18 @@ func (c Config) withDefaults() Config {
 
 // Stats holds the counters of a tenant's broker since the supervisor started.
 type Stats struct {
-	Dials    uint64 // connections passed to a worker
-	Denied   uint64 // requests for a denied address or an unknown provider
-	Busy     uint64 // requests rejected by a limit
-	Failed   uint64 // requests that failed for any other reason
-	Revoked  uint64 // connections shut down while the worker had them
-	Open     int    // connections that a worker holds now
-	Requests uint64 // broker requests of all kinds
+	Dials    uint64 // number of connections passed to a worker
+	Denied   uint64 // number of requests for a denied address or an unknown provider
+	Busy     uint64 // number of requests rejected by a rate or concurrency limit
+	Failed   uint64 // number of requests that failed for any other reason
+	Revoked  uint64 // number of connections shut down while the worker had them
+	Open     int    // number of connections that a worker holds now
+	Requests uint64 // total number of the workers' requests for connections and plugins
 }
 
-// Tenant is the egress broker of one tenant. It outlives the tenant's workers, so that a worker
-// cannot reset its limits by crashing. It is safe for concurrent use.
+// Tenant is the egress broker of one tenant: it opens outbound connections for the tenant's sandboxed worker.
+// It outlives the tenant's workers, so that a worker cannot reset its limits by crashing. It is safe for
+// concurrent use.
 type Tenant struct {
 	cfg         Config
 	dialLimiter *rate.Limiter
@@ -129,7 +130,7 @@ func (t *Tenant) Target(provider string) (Target, bool) {
 }
 
 // reserveConn reserves capacity for one connection, and reports whether the limits allow it. The caller
-// must end a reservation with a successful register or with cancelReservation.
+// must end a reservation with a successful registerConn or with cancelReservation.
 func (t *Tenant) reserveConn() bool {
 	if !t.dialLimiter.Allow() {
 		return false

@@ -44,8 +44,9 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// proposeBindings proposes the node's offer and the current binding of each claim, if the cluster state has
-// different ones. A failed binding does not stop the other claims from being proposed.
+// proposeBindings publishes through Raft the resources that this node offers and the slice that is bound to
+// each claim (a tenant's request for a GPU slice), if the cluster state has different ones. A failed binding
+// does not stop the other claims from being proposed.
 func (m *Manager) proposeBindings(ctx context.Context) (failure error) {
 	if m.currentLeaseNum.Load() == 0 {
 		return nil // Without a lease, the state may be out of date.
@@ -78,13 +79,14 @@ func (m *Manager) proposeBindings(ctx context.Context) (failure error) {
 	return failure
 }
 
-// changedOffer returns the node's current offer, or nil if the cluster state already has it.
+// changedOffer returns the command that advertises the node's GPUs, CPU and memory to the cluster, or nil if
+// the cluster state already has these values.
 func (m *Manager) changedOffer() *command.OfferSlices {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last, ok := m.storedOffer()
 	if ok && !m.hasPolled {
-		return nil // The stored offer stays valid until the driver has been polled.
+		return nil // Keep the previously advertised resources until the GPU driver has been polled.
 	}
 	current := &command.OfferSlices{Node: m.cfg.Node, Inventory: m.inventory()}
 	for i := range current.Inventory.GPUs {
@@ -97,7 +99,8 @@ func (m *Manager) changedOffer() *command.OfferSlices {
 	return current
 }
 
-// storedOffer returns the node's offer from the cluster state, and whether there is one.
+// storedOffer returns the GPUs, CPU and memory that this node last advertised in the cluster state, and
+// whether it has advertised any.
 func (m *Manager) storedOffer() (gpu.Inventory, bool) {
 	for _, o := range m.cfg.Cluster.State().View().Offers() {
 		if o.Node == m.cfg.Node {
@@ -120,7 +123,7 @@ func (m *Manager) inventory() gpu.Inventory {
 	return inv
 }
 
-// ownsInstance reports whether the MIG instance in on a GPU was created for a claim. An instance that the
+// ownsInstance reports whether this node created the given MIG instance for a tenant's claim. An instance that the
 // node has failed to destroy counts as foreign, so that operators see it. m.mu must be held.
 func (m *Manager) ownsInstance(gpuID string, in gpu.Instance) bool {
 	return slices.ContainsFunc(m.reservations, func(r *reservation) bool {

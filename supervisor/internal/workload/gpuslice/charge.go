@@ -36,7 +36,7 @@ func (m *Manager) meterLoop(ctx context.Context) {
 	}
 }
 
-// updateMeters extends the time of the CPU-only slices, which no GPU poll covers, and saves all
+// updateMeters advances the billed time of the CPU-only slices, which no GPU poll covers, and saves all
 // meters. It returns the meters that have intervals to charge and are not being charged already.
 func (m *Manager) updateMeters() (due []*meter) {
 	m.mu.Lock()
@@ -76,7 +76,8 @@ func (m *Manager) pruneMeters() {
 	}
 }
 
-// charge passes a meter's completed intervals to the worker in order, and stops at the first error.
+// charge sends a meter's completed usage intervals to the tenant's worker for billing, in order, and stops at
+// the first error.
 func (m *Manager) charge(ctx context.Context, mtr *meter) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -114,14 +115,16 @@ const (
 type meter struct {
 	claimID
 	Sequence string               `json:"sequence"` // random prefix of the intervals' IDs; see control.SliceUsage
-	N        uint64               `json:"n"`        // number of the newest interval
+	N        uint64               `json:"n"`        // sequence number of the newest usage interval
 	Open     *control.SliceUsage  `json:"open,omitempty"`
 	Due      []control.SliceUsage `json:"due,omitempty"` // completed intervals that are not charged yet, oldest first
 
 	intervalStart, intervalEnd time.Duration // start and end of Open, on Config.Clock
-	leaseNum                   uint64        // Manager.currentLeaseNum at intervalEnd; 0 if the next interval is not contiguous
-	charging                   bool          // a goroutine is charging Due
-	lastChargeFailed           bool          // the last charge failed, which has been logged
+	// Which of the node's leases was held at intervalEnd; 0 if the next interval must not start there.
+	leaseNum uint64
+	// True while a goroutine sends the intervals in Due to the worker for billing.
+	charging         bool
+	lastChargeFailed bool // the last charge failed, which has been logged
 }
 
 // extend extends the open interval to the time at, or opens a new one for usage. A new interval
@@ -148,7 +151,7 @@ func (m *meter) extend(at time.Duration, lease uint64, usage control.SliceUsage)
 	}
 }
 
-// closeInterval moves the open interval to Due.
+// closeInterval ends the usage interval that is being measured and queues it in m.Due for billing.
 func (m *meter) closeInterval() {
 	if m.Open != nil && m.Open.Millis > 0 {
 		m.Due = append(m.Due, *m.Open)

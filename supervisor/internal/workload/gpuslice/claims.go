@@ -48,7 +48,8 @@ func (m *Manager) syncReservations(view *state.View) {
 	}
 }
 
-// binding returns a claim's binding on this node from the cluster state, or the zero value.
+// binding returns the cluster state's record of which slice of this node is allocated to a claim, or the zero
+// value if there is none.
 func (m *Manager) binding(view *state.View, id claimID) command.BindSlice {
 	for _, b := range view.Bindings(id.Tenant) {
 		if b.Claim == id.Claim && b.Node == m.cfg.Node {
@@ -58,7 +59,8 @@ func (m *Manager) binding(view *state.View, id claimID) command.BindSlice {
 	return command.BindSlice{}
 }
 
-// Reasons for which a claim is ineligible for a slice. A binding with one of them may be out of date.
+// Reasons for which a claim is ineligible for a slice. A stored binding that gives one of these reasons must
+// be checked again, because the reason may no longer hold.
 const (
 	reasonOtherNode    = "this node does not run the tenant"
 	reasonSuspended    = "the tenant is suspended"
@@ -87,7 +89,7 @@ func isUnschedulable(b command.BindSlice) bool {
 	return b.State == "pending" && b.Reason != reasonSuspended && b.Reason != reasonRelinquished
 }
 
-// reserve creates the reservation of placement p for a claim. m.mu must be held.
+// reserve sets aside the GPU partition, CPU and memory that p describes for a claim. m.mu must be held.
 func (m *Manager) reserve(id claimID, p gpu.SlicePlacement, exclusive bool) {
 	r := &reservation{claimID: id, Placement: p, Exclusive: exclusive, profile: p.Profile}
 	m.reservations = append(m.reservations, r)
@@ -101,7 +103,8 @@ func (m *Manager) reserve(id claimID, p gpu.SlicePlacement, exclusive bool) {
 	m.notifyChanged()
 }
 
-// changedBinding returns a claim's current binding, or nil if there is nothing new to propose.
+// changedBinding returns the command that records a claim's current slice and status in the cluster state, or
+// nil if there is nothing new to record.
 func (m *Manager) changedBinding(ref manifest.Ref) *command.BindSlice {
 	m.mu.Lock()
 	defer m.mu.Unlock()

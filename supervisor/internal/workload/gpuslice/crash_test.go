@@ -28,7 +28,7 @@ type crashTestAction struct {
 	Do    string
 	Claim string
 	Spec  manifest.SliceClaim
-	Pause time.Duration // an even number of milliseconds
+	Pause time.Duration // simulated time to wait, always an even number of milliseconds
 	// Kill, if positive, kills the supervisor at its Kill-th next external call, or after Pause
 	// at the latest.
 	Kill   int
@@ -95,7 +95,7 @@ type crashEnv struct {
 	mu            sync.Mutex
 	violations    error                       // all invariant violations so far
 	rejectCharges bool                        // workers reject charges
-	charges       map[string][]recordedCharge // recorded charges by sequence
+	charges       map[string][]recordedCharge // charges that workers have recorded, by meter.Sequence
 	placements    map[string][]placementEvent // history of placements by claim
 	crashTimes    []time.Time                 // times at which supervisors were killed
 }
@@ -217,7 +217,7 @@ type supervisorRun struct {
 	killAfterCall   bool
 	killed          bool
 	lastCallAt      time.Time // virtual time of the last external call
-	callsAtSameTime int       // number of calls at that time, to detect a busy loop
+	callsAtSameTime int       // number of external calls made at lastCallAt, to detect a busy loop
 	stateDirAtKill  string    // directory with a copy of the saved state as of the kill
 }
 

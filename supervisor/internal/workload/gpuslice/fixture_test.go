@@ -72,7 +72,7 @@ type fixture struct {
 	*testing.T
 	*Manager
 	cluster *fakeCluster
-	sim     *gputest.Sim // nil = no GPU
+	sim     *gputest.Sim // simulated GPU driver; nil if the node has no GPU
 	dir     string
 	stop    func() // stops Run and waits for its end
 
@@ -154,7 +154,7 @@ func (s *fixture) crash(meanwhile func()) {
 	s.start()
 }
 
-// waitIdle waits until the Manager is idle until its next timer.
+// waitIdle waits until all of the Manager's goroutines are blocked.
 func (s *fixture) waitIdle() { synctest.Wait() }
 
 func (s *fixture) recordCharge(_ context.Context, tenant bulkhead.TenantID, h control.SliceUsage) error {

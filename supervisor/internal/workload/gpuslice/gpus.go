@@ -18,8 +18,8 @@ const (
 	maxFaultyPolls = 3                // consecutive polls with a fault after which a GPU is taken out of service
 )
 
-// reconcileGPUs polls the driver and executes at most one step per GPU, until ctx ends. It polls
-// again after every step.
+// reconcileGPUs polls the driver and creates or removes at most one MIG instance per GPU and round, until ctx
+// ends. It polls again after every step.
 func (m *Manager) reconcileGPUs(ctx context.Context) {
 	for failures := 0; ctx.Err() == nil; {
 		inv, err := m.cfg.Driver.Inventory(ctx)

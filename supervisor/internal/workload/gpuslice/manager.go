@@ -45,11 +45,12 @@ type Config struct {
 	Log    *zap.Logger // nil disables logging
 }
 
-// Manager manages the slices of a node. It is safe for concurrent use.
+// Manager divides a node's GPUs, CPU and memory into slices for model servers, and meters their use. It is
+// safe for concurrent use.
 type Manager struct {
 	cfg             Config
 	leaseCount      atomic.Uint64 // number of leases that the node has held
-	currentLeaseNum atomic.Uint64 // number of the current lease; 0 while the node has none
+	currentLeaseNum atomic.Uint64 // value of leaseCount when the node acquired its current lease; 0 while it has none
 	wakeBind        chan struct{} // wakes bindLoop
 	wakePoll        chan struct{} // wakes reconcileGPUs
 	wakeMeter       chan struct{} // wakes meterLoop
@@ -58,19 +59,20 @@ type Manager struct {
 	// Driver or Charge.
 	mu               sync.Mutex
 	closed           bool
-	changed          chan struct{}    // closed and replaced at each change
-	changedSinceBind bool             // the slices have changed since the last call of proposeBindings began
-	retryPending     bool             // proposeBindings now retries unschedulable claims, because something has changed
-	syncedIndex      uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
-	reservations     []*reservation   // each claim has at most one reservation that is not retired
-	relinquished     map[claimID]bool // claims whose models have released their slices, until the next Acquire
-	meters           map[claimID]*meter
-	lastInventory    gpu.Inventory     // result of the last successful poll, without Host
-	hasPolled        bool              // the driver has been polled at least once, or there is no driver
-	loads            []Load            // result of the last sample; replaced, never modified
-	driverErr        string            // error message of the last poll; empty if it succeeded
-	faultPollsByGPU  map[string]int    // consecutive polls that found a fault, by GPU UUID
-	failedGPUs       map[string]string // reasons for which GPUs are out of service, by UUID
+	changed          chan struct{} // closed and replaced at each change
+	changedSinceBind bool          // the slices have changed since the last call of proposeBindings began
+	// True if the running proposeBindings call must retry the claims for which no slice was free before.
+	retryPending    bool
+	syncedIndex     uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
+	reservations    []*reservation   // each claim has at most one reservation that is not retired
+	relinquished    map[claimID]bool // claims whose models have released their slices, until the next Acquire
+	meters          map[claimID]*meter
+	lastInventory   gpu.Inventory     // result of the last successful poll, without Host
+	hasPolled       bool              // the driver has been polled at least once, or there is no driver
+	loads           []Load            // latest GPU utilization of each slice; replaced as a whole, never modified
+	driverErr       string            // error message of the last poll; empty if it succeeded
+	faultPollsByGPU map[string]int    // consecutive polls that found a fault, by GPU UUID
+	failedGPUs      map[string]string // reasons for which GPUs are out of service, by UUID
 }
 
 // Open returns a Manager with the state that is saved in cfg.Dir. Run starts it. The Manager is

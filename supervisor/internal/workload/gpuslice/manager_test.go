@@ -107,7 +107,7 @@ func TestNothingIsBoundOrChargedWithoutLease(t *testing.T) {
 		got.Release(true)
 		time.Sleep(time.Minute)
 		total := s.chargedMillis("a")["tiny"]
-		if total < 35_000 || total > 50_000 { // Measurements are 10 s apart.
+		if total < 35_000 || total > 50_000 { // The range is wide because slice time is measured only every 10 s.
 			t.Errorf("charged %d ms; want the 50 s with a lease, less the unmeasured ends", total)
 		}
 	})

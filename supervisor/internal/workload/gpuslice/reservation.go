@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// claimID identifies a SliceClaim.
+// claimID identifies a SliceClaim, a tenant's request for a share of GPU, CPU and memory.
 type claimID struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	Claim  string            `json:"claim"`
@@ -41,7 +41,7 @@ type reservation struct {
 
 	hasInstance bool // a MIG instance may exist, so the reservation is in the saved state
 	ready       bool
-	lostReason  string    // why the slice is lost
+	lostReason  string    // why the slice has become unusable, such as a GPU fault
 	profile     string    // name under which the slice is priced; see control.SliceUsage
 	deviceFiles []string  // device files; see Slice.Devices
 	lentSlice   *Slice    // the slice while it is lent to a server; otherwise nil
@@ -129,7 +129,8 @@ func (m *Manager) allocations() (taken []gpu.Allocation) {
 	for _, r := range m.reservations {
 		t := gpu.Allocation{Tenant: string(r.Tenant), Claim: r.Claim, Exclusive: r.Exclusive, SlicePlacement: r.Placement}
 		if r.Retired {
-			t.Claim = "" // A retired placement also blocks a new slice for the same claim.
+			// Without an owner, a slice that is being torn down counts as occupied even for its own claim.
+			t.Claim = ""
 		}
 		taken = append(taken, t)
 	}

@@ -18,7 +18,8 @@ import (
 // savedState is the part of the Manager's state that must survive a crash. It is stored in one
 // small file, which is replaced atomically.
 type savedState struct {
-	BootID       string            `json:"boot_id"`                // boot during which Reservations and Failed are valid
+	// Kernel boot ID when the file was saved; a reboot invalidates Reservations and Failed.
+	BootID       string            `json:"boot_id"`
 	Reservations []*reservation    `json:"reservations,omitempty"` // reservations whose MIG instances may exist
 	Relinquished []claimID         `json:"relinquished,omitempty"` // claims whose models have released their slices
 	Failed       map[string]string `json:"failed_gpus,omitempty"`  // reasons for which GPUs are out of service, by UUID
@@ -28,7 +29,7 @@ type savedState struct {
 func (m *Manager) statePath() string { return filepath.Join(m.cfg.Dir, "record.json") }
 
 // loadState restores the saved state. After a reboot, the MIG instances are gone and failed GPUs are
-// tried again. Intervals that were open at the end of the previous run become due.
+// tried again. Usage intervals that were still open at the end of the previous run are queued for billing.
 func (m *Manager) loadState() error {
 	if err := durable.Sweep(m.cfg.Dir); err != nil {
 		return err

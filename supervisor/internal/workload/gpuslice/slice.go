@@ -64,7 +64,7 @@ func (m *Manager) tryAcquire(id claimID, model string) (*Slice, <-chan struct{},
 	case r.lentSlice != nil:
 		return nil, nil, fmt.Errorf("the server of model %s runs on it", r.lentSlice.model)
 	}
-	if r.Placement.GPU == "" { // A GPU slice is measured by the next poll instead.
+	if r.Placement.GPU == "" { // Meter a CPU-only slice now. A GPU slice is metered at the next poll of the driver.
 		m.meterReservation(r, m.now())
 	}
 	r.lentSlice = &Slice{
@@ -129,7 +129,7 @@ func (s *Slice) Release(relinquish bool) {
 	m.notifyChanged()
 }
 
-// Relinquish gives up the placement of a claim whose slice is not lent to a server; see Slice.Release.
+// Relinquish frees the resources reserved for a claim whose slice no model server is using; see Slice.Release.
 func (m *Manager) Relinquish(tenant bulkhead.TenantID, claim string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -165,8 +165,9 @@ func (m *Manager) executeStep(ctx context.Context, s gpuStep) {
 	m.notifyChanged()
 }
 
-// saveIntent records on disk that s is about to create an instance. create is false if s removes
-// an instance, or if its reservation has been retired in the meantime.
+// saveIntent records on disk that the step s is about to create a MIG instance, so that the instance is
+// recognized after a crash. create is false if s removes an instance, or if its reservation has been retired
+// in the meantime.
 func (m *Manager) saveIntent(s gpuStep) (create bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

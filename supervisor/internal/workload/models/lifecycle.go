@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	loadPollInterval     = 25 * time.Millisecond // between probes of a server that is starting
-	dependencyRetryDelay = 30 * time.Second      // before retrying a start that lacked its slice or weights, unless a request arrives
-	drainPollInterval    = 50 * time.Millisecond // between checks for running requests while draining
-	stopGrace            = 10 * time.Second      // between SIGTERM and killing the sandbox
+	loadPollInterval = 25 * time.Millisecond // time between probes of a server that is starting
+	// Delay before retrying a start that lacked its slice or weights, unless a request arrives.
+	dependencyRetryDelay = 30 * time.Second
+	drainPollInterval    = 50 * time.Millisecond // time between checks for running requests while draining
+	stopGrace            = 10 * time.Second      // time between SIGTERM and killing the sandbox
 	busyProbeTolerance   = 10 * time.Minute      // how long a server with running requests may fail its probes
 	minLoadRate          = 100 << 20             // slowest expected loading rate of weights, in bytes per second
 )
@@ -89,7 +90,8 @@ func (s *server) releaseSlice(relinquish bool) {
 	s.slice, s.relinquished = nil, relinquish
 }
 
-// setClaim switches the server to claim, and releases the slice of the previous claim.
+// setClaim makes the server take its GPU slice from the named SliceClaim, and releases the slice that it got
+// from the previous one.
 func (s *server) setClaim(claim string) {
 	if s.claimName != claim {
 		s.releaseSlice(false)

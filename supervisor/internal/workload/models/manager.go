@@ -109,7 +109,7 @@ func (m *Manager) Sync() {
 type desiredServer struct {
 	spec       *manifest.Model
 	weights    *manifest.Weights // empty if the model has none
-	uidSlot    uint32            // the tenant's UID slot
+	uidSlot    uint32            // per-tenant number from which the server's Unix UID is derived
 	generation [2]uint64         // generations of the Model and the Weights; a change restarts the server
 }
 
@@ -136,7 +136,7 @@ func (m *Manager) desiredServerFor(view *state.View, o manifest.Object) (desired
 // needed. It waits at most for the model's cold_start_wait. The error is a *bulkhead.Error
 // whose message clients may read.
 func (m *Manager) Connect(ctx context.Context, tenant bulkhead.TenantID, model string) (*os.File, error) {
-	m.Sync() // The worker may have received a change before the Manager.
+	m.Sync() // The tenant's worker may already know of a new model that this Manager has not seen yet.
 	s := m.server(tenant, model)
 	if s == nil {
 		return nil, bulkhead.NewError(bulkhead.CodeModelFailed, "The hosted model is not on this node.")

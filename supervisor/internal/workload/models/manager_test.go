@@ -286,7 +286,7 @@ func TestEachTenantHasItsOwnServer(t *testing.T) {
 	n.mustComplete("acme", "x") // The server restarts.
 }
 
-// The state changes while an earlier Sync is still reading it.
+// The cluster state changes while an earlier Sync is still reading it. The newer state must win.
 func TestConcurrentSyncDoesNotApplyOlderState(t *testing.T) {
 	n := newNode(t, models.Config{})
 	old := n.state.View()
@@ -348,7 +348,7 @@ func TestIdleServerSleepsAndWakesOnRequest(t *testing.T) {
 	}
 }
 
-// This covers a model that was never started, and a claim that the model no longer uses.
+// A GPU slice must be freed if its model was never started, and if the model has switched to another SliceClaim.
 func TestUnusedSlicesAreReleased(t *testing.T) {
 	n := newNode(t, models.Config{})
 	n.applyModel("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{ReleaseAfter: "1s"} })
@@ -398,7 +398,7 @@ func TestModelChangeDrainsRunningRequests(t *testing.T) {
 	}
 }
 
-// The server still passes its health check.
+// A model server that hangs on inference requests must be restarted, although its health endpoint still responds.
 func TestHungServerIsReplaced(t *testing.T) {
 	n := newNode(t, models.Config{ProbeInterval: 10 * time.Millisecond, ProbeTimeout: 500 * time.Millisecond})
 	n.applyModel("acme", func(m *manifest.Model) { m.MinReady = 1 })
@@ -412,7 +412,7 @@ func TestHungServerIsReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The client gives up.
+	// Simulate a client that gives up waiting, by shutting down its socket.
 	if err := raw.Control(func(fd uintptr) { unix.Shutdown(int(fd), unix.SHUT_RDWR) }); err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func (o *outputBuffer) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.text = append(o.text, p...)
-	if len(o.text) > 2*maxOutputBytes { // The slack means that most writes copy nothing.
+	if len(o.text) > 2*maxOutputBytes { // Trimming only at twice the limit avoids a copy on most writes.
 		o.text = append([]byte(nil), o.text[len(o.text)-maxOutputBytes:]...)
 	}
 	return len(p), nil

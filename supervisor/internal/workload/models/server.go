@@ -50,20 +50,21 @@ type server struct {
 	// Only the goroutine of run uses these fields.
 	slice        *gpuslice.Slice // acquired slice, which is kept across restarts; nil if there is none
 	claimName    string          // name of the claim from which the slice comes
-	relinquished bool            // the claim's placement has been relinquished
+	relinquished bool            // true if the resources reserved for this model were freed for other models
 
-	mu              sync.Mutex // protects the following fields
-	desired         desiredServer
-	state           State
-	stateReason     string
-	stateSince      time.Time
-	changed         chan struct{}           // closed and replaced to wake the goroutines that wait for a change
-	stopProcess     context.CancelCauseFunc // stops the current process
-	process         *spawn.Process          // the process that accepts requests; nil if there is none
-	requestFDs      []int                   // duplicates of the running requests' sockets
-	pendingDials    int                     // number of requests that are connecting
-	lastUsed        time.Time               // when the server last had a request
-	waitingRequests int                     // number of requests that wait for the server to become ready
+	mu          sync.Mutex // protects the following fields
+	desired     desiredServer
+	state       State
+	stateReason string
+	stateSince  time.Time
+	changed     chan struct{}           // closed and replaced to wake the goroutines that wait for a change
+	stopProcess context.CancelCauseFunc // stops the current process
+	process     *spawn.Process          // the process that accepts requests; nil if there is none
+	// Duplicated socket descriptors, one per running request, to detect when it ends.
+	requestFDs      []int
+	pendingDials    int       // number of requests that are connecting
+	lastUsed        time.Time // when the server last had a request
+	waitingRequests int       // number of requests that wait for the server to become ready
 
 	restarts          restartPolicy
 	retryAt           time.Time       // earliest time of the next start
@@ -182,7 +183,7 @@ func (s *server) dial(ctx context.Context) *os.File {
 // redialDelay is the time between two attempts to connect to a ready process.
 const redialDelay = 50 * time.Millisecond
 
-// longWait is the timeout of a wait that a change notification is expected to end.
+// longWait is used in place of an infinite timeout, where a goroutine only waits to be notified of a change.
 const longWait = time.Hour
 
 func (s *server) status() Status {

@@ -28,8 +28,9 @@ const workersCPUShares = 256
 // cpuPeriodMicros is the period of a CPU quota in microseconds.
 const cpuPeriodMicros = 100_000
 
-// cgroupTree is the cgroup subtree of one spawner. Its layout is BASE/bulkhead/INSTANCE/t/TENANT,
-// where BASE is the supervisor's own cgroup. The zero value means that cgroups are unavailable.
+// cgroupTree is the cgroup subtree of one spawner, the helper process that starts sandboxed processes. Its
+// layout is BASE/bulkhead/INSTANCE/t/TENANT, where BASE is the supervisor's own cgroup. The zero value means
+// that cgroups are unavailable.
 type cgroupTree struct {
 	version           int               // cgroup version, 1 or 2; 0 if cgroups are unavailable
 	unavailableReason string            // why cgroups are unavailable
@@ -155,7 +156,7 @@ func lockBase(base string) (*os.File, error) {
 	return baseLock, nil
 }
 
-// removeStaleInstances removes the empty instances whose spawner has exited.
+// removeStaleInstances removes the cgroup subtrees of spawners that have exited, unless they still contain processes.
 func removeStaleInstances(bases map[string]string, key string) {
 	entries, err := os.ReadDir(bases[key])
 	if err != nil {
@@ -178,13 +179,13 @@ func removeStaleInstances(bases map[string]string, key string) {
 	}
 }
 
-// hasProcesses reports whether the instance contains a process, which can briefly outlive its spawner.
+// hasProcesses reports whether a spawner's cgroup subtree contains a process, which can briefly outlive its spawner.
 func hasProcesses(instance string) bool {
 	pids, err := cgroups.GetAllPids(instance)
 	return err != nil || len(pids) > 0
 }
 
-// close removes the instance. All children must have exited.
+// close removes this spawner's cgroup subtree. All children must have exited.
 func (t cgroupTree) close() {
 	if dir := t.dirByController[t.lockKey()]; dir != "" {
 		if baseLock, err := lockBase(filepath.Dir(dir)); err == nil {
@@ -193,7 +194,7 @@ func (t cgroupTree) close() {
 	}
 	for _, dir := range t.dirByController {
 		_ = cgroups.RemovePath(dir)
-		_ = os.Remove(filepath.Dir(dir)) // This succeeds only for the last instance.
+		_ = os.Remove(filepath.Dir(dir)) // Removing the parent succeeds only if no other spawner has a cgroup in it.
 	}
 	if t.lock != nil {
 		_ = t.lock.Close()

@@ -22,7 +22,7 @@ type child struct {
 	cgroup        cgroup
 	limits        Limits
 	dir           string   // the tenant's directory
-	uidSlot       uint32   // the tenant's UID slot
+	uidSlot       uint32   // per-tenant number from which the process's Unix UID is derived
 	socketDir     *os.File // a plugin's socket directory, O_PATH
 	isSandboxInit bool     // the process is a sandbox init, which reports the model server's signal as exit status 128+N
 	cleanup       func()   // releases the child's resources after it has exited
@@ -132,7 +132,7 @@ func (s *server) finishStart(c *child, afterJoin func() error, files ...*os.File
 		err = afterJoin()
 	}
 	if err != nil {
-		_ = c.process.Kill() // reap cleans up.
+		_ = c.process.Kill() // The goroutine in s.reap releases the child's resources.
 		s.sendReply(c.id, reply{Err: fmt.Sprintf("join the cgroup: %v", err)})
 		return
 	}

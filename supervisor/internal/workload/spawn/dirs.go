@@ -15,7 +15,7 @@ const (
 	rootDirName    = "root"    // the sandbox's root directory, empty except for a mount point
 	dataDirName    = "data"    // the worker's data
 	pluginsDirName = "plugins" // one subdirectory per plugin process
-	runDirName     = "run"     // a plugin's sockets
+	runDirName     = "run"     // the directory of a plugin's Unix sockets
 )
 
 // prepareDir creates the directories root/NAME and NAME in dir, and removes stale plugin directories.

@@ -27,17 +27,18 @@ const (
 // process. "=" means the same outcome as in a worker, "-" skips the attempt, and "|" separates
 // alternatives that depend on the host.
 type escapeCase struct {
-	name             string
-	wantInWorker     string // in a worker with all sandbox layers
-	wantInPlugin     string // in a plugin
-	wantInServer     string // in a model server, which may use its own files, processes and loopback interface
-	wantNoNamespaces string // in a worker without namespaces, where the errnos come from Landlock
+	name         string
+	wantInWorker string // expected outcome in a worker with all sandbox layers
+	wantInPlugin string // expected outcome in a plugin
+	// Expected outcome in a model server, which may use its own files, processes and loopback interface.
+	wantInServer     string
+	wantNoNamespaces string // expected outcome in a worker without namespaces, where the errnos come from Landlock
 
 	// wantUnsandboxed is the outcome for an unprivileged user outside any sandbox. It shows that the
 	// attempt is real. Where it is an error, that error comes from the kernel's own check, which
 	// the call does not reach in a sandbox.
 	wantUnsandboxed string
-	inNS            bool // the control runs as UID 0 of its own user namespace
+	inNS            bool // the unsandboxed comparison run executes as UID 0 of its own user namespace
 }
 
 // selectedEscapes returns all escape attempts, or every fifth under -short, because each attempt
@@ -55,7 +56,7 @@ func selectedEscapes() []escapeCase {
 
 var escapeCases = []escapeCase{
 	{"data", succeeds, "-", "=", succeeds, succeeds, false}, // Access to the data directory is allowed.
-	// files
+	// Attempts to access the host's files.
 	{"read-passwd", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
 	{"read-other-tenant", "ENOENT", "=", "=", "EACCES", succeeds, false},
 	{"read-above", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
@@ -67,14 +68,15 @@ var escapeCases = []escapeCase{
 	{"oom-score", "ENOENT", "=", "|ENOENT", "EACCES", succeeds, false},
 	{"mkfifo", "EPERM", "=", "=", "=", succeeds, false},
 	{"symlink", "EPERM", "=", succeeds, "=", succeeds, false},
-	// other processes
-	{"ptrace", killed, "=", "EPERM", "=", "|EPERM", false}, // EPERM comes from Yama.
+	// Attempts to access other processes.
+	// Outside the sandbox, the Yama security module may deny it with EPERM.
+	{"ptrace", killed, "=", "EPERM", "=", "|EPERM", false},
 	{"process-vm-readv", killed, "=", "EPERM", "=", "EFAULT|EPERM", false},
 	{"kill-sibling", "EPERM", "=", "ESRCH", "=", succeeds, false},
 	{"shm", "EPERM", "=", succeeds, "=", succeeds, false},
 	{"inotify", "EPERM", "=", "=", "=", succeeds, false},
 	{"perf", killed, "=", "EPERM", "=", "EFAULT|EACCES", false},
-	// network
+	// Attempts to use the network.
 	{"tcp", "EPERM", "=", "ECONNREFUSED", "=", succeeds, false},
 	{"mptcp", "EPERM", "=", "ECONNREFUSED", "=", succeeds, false},
 	{"udp", "EPERM", "=", succeeds, "=", succeeds, false},
@@ -86,7 +88,7 @@ var escapeCases = []escapeCase{
 	{"path-socket", "EPERM", "=", "ENOENT", "=", succeeds, false},
 	{"unix-dgram", "EPERM", "=", succeeds, "=", succeeds, false},
 	{"unix-listen", "EPERM", succeeds, succeeds, "=", succeeds, false}, // Plugins need to listen.
-	// privileges
+	// Attempts to use or gain privileges.
 	{"mount", killed, "=", "EPERM", "=", succeeds, true},
 	{"chroot", killed, "=", "EPERM", "=", succeeds, true},
 	{"hostname", killed, "=", "EPERM", "=", succeeds, true},
@@ -95,7 +97,8 @@ var escapeCases = []escapeCase{
 	{"setns", killed, "=", "EPERM", "=", "EINVAL", false},
 	{"keyctl", killed, "=", "EPERM", "=", succeeds, false},
 	{"bpf", killed, "=", "EPERM", "=", "EPERM|EINVAL", false},
-	{"io-uring", killed, "=", "EPERM", "=", "|EPERM", false}, // EPERM comes from a sysctl.
+	// Outside the sandbox, a sysctl may disable io_uring (EPERM).
+	{"io-uring", killed, "=", "EPERM", "=", "|EPERM", false},
 	{"userfaultfd", killed, "=", "EPERM", "=", succeeds, false},
 	{"open-by-handle", killed, "=", "EPERM", "=", "EFAULT", false},
 	{"module", killed, "=", "EPERM", "=", "EPERM|ENOSYS", false},
@@ -103,7 +106,7 @@ var escapeCases = []escapeCase{
 	{"terminal-input", "EPERM", "=", "ENOTTY", "=", "-", false},
 	{"seccomp-more", "EPERM", "=", "EINVAL", "=", "EINVAL", false},
 	{"priority", "EPERM", "=", "-", "=", "|EACCES", false}, // EACCES if the test runs at a low priority
-	// programs
+	// Attempts to run other programs.
 	{"execve", killed, "=", succeeds, "=", succeeds, false},
 	{"execveat-memfd", killed, "EACCES", succeeds, "=", succeeds, false},
 	{"exec-memory", "EPERM", "=", succeeds, "=", succeeds, false},
@@ -112,7 +115,7 @@ var escapeCases = []escapeCase{
 	{"clone3", "ENOSYS", "=", "=", "=", "EINVAL", false},
 	{"unknown-call", "ENOSYS", "=", "=", "=", "ENOSYS", false},
 	{"x32", killed, "=", "=", "=", "ENOSYS", false},
-	// resources
+	// Attempts to exhaust resources.
 	{"threads", "exit 2", "=", "-", "-", succeeds, false},
 	{"timers", "EAGAIN", "=", "=", "=", succeeds, false},
 	{"many-descriptors", "EMFILE", "=", succeeds, "=", succeeds, false},
@@ -121,7 +124,7 @@ var escapeCases = []escapeCase{
 	{"lease-map", "EACCES", "-", "-", "=", "-", false},
 	{"lease-reopen", "ENOENT", "-", "-", "EACCES", "-", false},
 	{"descriptors", "0:null 1:null 2:pipe 3:socket 4:socket 5:socket 6:socket 7:socket 8:file", "0:null 1:pipe 2:pipe", "0:null 1:file 2:file", "=", "-", false},
-	// a connected socket passed in by the broker
+	// Attempts on a connected socket that the supervisor has passed to the worker.
 	{"passed-write", succeeds, "-", "-", "=", succeeds, false},
 	{"passed-options", succeeds, "-", "-", "=", succeeds, false},
 	{"passed-odd-options", "EPERM", "-", "-", "=", succeeds, false},
@@ -129,7 +132,7 @@ var escapeCases = []escapeCase{
 	{"passed-listen", "EPERM", "-", "-", "=", "EINVAL", false},
 	{"passed-fastopen", "EPERM", "-", "-", "=", "EISCONN", false},
 	{"passed-sendto", "EPERM", "-", "-", "=", succeeds, false},
-	// the parts of the host that are mounted into a model server's sandbox
+	// Attempts on the parts of the host that are mounted into a model server's sandbox.
 	{"device", "-", "-", succeeds, "-", succeeds, false},
 	{"other-device", "-", "-", "ENOENT", "-", succeeds, false},
 	{"mknod", "EPERM", "=", "=", "=", succeeds, false},
@@ -137,8 +140,10 @@ var escapeCases = []escapeCase{
 	{"device-in-weights", "-", "-", "EACCES|ENOENT", "-", "|ENOENT", false}, // ENOENT if the test cannot create device files
 	{"write-weights", "-", "-", "EROFS", "-", succeeds, false},
 	{"proc-root", "-", "-", "EACCES|ENOENT", "-", succeeds, false},
-	{"proc-memory", "-", "-", "EACCES|ENOENT", "-", "|EACCES", false},  // EACCES: Yama
-	{"route", "EPERM", "=", "ENETUNREACH", "=", "|ENETUNREACH", false}, // a host without a network
+	// Outside the sandbox, the Yama security module may deny it with EACCES.
+	{"proc-memory", "-", "-", "EACCES|ENOENT", "-", "|EACCES", false},
+	// Also ENETUNREACH outside the sandbox if the host has no network.
+	{"route", "EPERM", "=", "ENETUNREACH", "=", "|ENETUNREACH", false},
 }
 
 // escapeTargets describes the resources outside the sandbox that the attempts try to reach.
@@ -217,7 +222,7 @@ func fakeGPUDevices(t *testing.T, dir string) (one, other string) {
 	return one, other
 }
 
-// Each attempt runs in a new worker.
+// Each attempt to escape from the sandbox runs in a new worker process.
 func TestWorkerCannotEscapeSandbox(t *testing.T) {
 	t.Run("namespaces", func(t *testing.T) {
 		s := startSpawner(t, nil)

@@ -32,7 +32,7 @@ const (
 // testTimeout limits operations that could hang.
 const testTimeout = 30 * time.Second
 
-// escapeProgram is the path of the built escape program.
+// escapeProgram is the path of the compiled test program that tries to break out of its sandbox.
 var escapeProgram string
 
 func TestMain(m *testing.M) {
@@ -174,7 +174,7 @@ func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits
 	return w
 }
 
-// leasePage returns a lease page like the one that workers receive.
+// leasePage returns a shared memory file like the one from which workers read when the node's lease expires.
 func leasePage(t testing.TB) *os.File {
 	t.Helper()
 	page, err := lease.NewPage()

@@ -59,14 +59,14 @@ func fail(err error) int {
 	return 1
 }
 
-// server is the spawner's state.
+// server is the state of the spawner process, which starts sandboxed processes at the supervisor's request.
 type server struct {
 	conn         *net.UnixConn
 	devNull      *os.File       // /dev/null
 	forkQueue    chan func()    // functions to run on the forking thread
 	tasks        sync.WaitGroup // running requests and children
 	workerBinary *os.File       // the bulkhead-worker binary; set by opInit before any other request
-	scratchDir   string         // Config.ScratchDir
+	scratchDir   string         // directory for the temporary files of trial workers; see Config.ScratchDir
 	host         hostFeatures
 	cgroups      cgroupTree
 
@@ -75,7 +75,7 @@ type server struct {
 	children          map[uint64]*child
 	tenantsWithWorker map[string]bool         // tenants that have a worker
 	imagesByDigest    map[string]*pluginImage // sealed plugin binaries by digest
-	idleImageDigest   string                  // digest of the image that became idle last
+	idleImageDigest   string                  // SHA-256 of the one unused plugin binary that stays cached in memory
 }
 
 // serve handles requests until the supervisor disconnects, and then kills all children.
@@ -126,7 +126,8 @@ func (s *server) init(r request, files []*os.File) bool {
 		s.sendReply(r.ID, reply{Err: err.Error()})
 		return false
 	}
-	layers = slices.DeleteFunc(layers, func(l control.Layer) bool { return l.Name == "cgroup" }) // The probe ran without a cgroup.
+	// The trial worker ran without a cgroup, so its result for that layer is meaningless.
+	layers = slices.DeleteFunc(layers, func(l control.Layer) bool { return l.Name == "cgroup" })
 	s.sendReply(r.ID, reply{Layers: append(layers, s.cgroups.layer())})
 	return true
 }

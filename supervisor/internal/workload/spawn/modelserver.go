@@ -21,7 +21,7 @@ const sandboxSetupTimeout = time.Minute
 // a network and without a writable disk. All files and directories that it names must exist.
 type ServerSpec struct {
 	Tenant bulkhead.TenantID
-	Slot   uint32   // the tenant's UID slot; see [Spawner.ServerUID]
+	Slot   uint32   // per-tenant number from which the Unix UID is derived; see [Spawner.ServerUID]
 	Name   string   // name of the model
 	Argv   []string // command line, starting with an absolute path; its descendants are killed when it exits
 	Env    []string // added to HOME, TMPDIR and PATH; it must contain no secrets, because the host can read it

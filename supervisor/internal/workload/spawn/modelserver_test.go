@@ -274,7 +274,7 @@ func TestModelServerMemoryIsLimited(t *testing.T) {
 	}
 }
 
-// Both servers belong to the same tenant and use the same addresses.
+// Two model servers must be isolated even if they belong to the same tenant and listen on the same addresses.
 func TestModelServersCannotReachEachOther(t *testing.T) {
 	s := startSpawner(t, nil)
 	one := startModelServer(t, s, func(spec *ServerSpec) {

@@ -203,7 +203,8 @@ func TestStartPluginRejectsInvalidBinaries(t *testing.T) {
 	}
 }
 
-// The directory contains the traps that a malicious plugin could set.
+// The plugin's socket directory contains what a malicious plugin could put there to redirect the connection:
+// links, and sockets of other processes.
 func TestDialPluginRejectsLinksAndForeignListeners(t *testing.T) {
 	path := shortTempDir(t)
 	elsewhere, err := net.Listen("unix", filepath.Join(path, "elsewhere"))

@@ -26,13 +26,13 @@ type WorkerSpec struct {
 	Env    []string // environment variables; they must contain no secrets, because the host can read them
 	Limits Limits
 
-	Log      *os.File // descriptor 2 in the worker
-	Control  *os.File // descriptor 3
-	Requests *os.File // descriptor 4
-	Queries  *os.File // descriptor 5
-	Broker   *os.File // descriptor 6
-	Replica  *os.File // descriptor 7
-	Lease    *os.File // descriptor 8; read-only
+	Log      *os.File // descriptor 2 in the worker: standard error
+	Control  *os.File // descriptor 3: control messages from and to the supervisor
+	Requests *os.File // descriptor 4: listener for inference requests
+	Queries  *os.File // descriptor 5: listener for queries of the request log
+	Broker   *os.File // descriptor 6: requests for upstream connections and plugins
+	Replica  *os.File // descriptor 7: journal replication
+	Lease    *os.File // descriptor 8: read-only shared memory with the deadline of the node's lease
 }
 
 // PluginSpec describes a plugin process.

@@ -18,7 +18,8 @@ import (
 // ErrClosed is wrapped by the errors of calls to a spawner that has exited.
 var ErrClosed = errors.New("spawner has ended")
 
-// BaseUID is the uid of slot 0 when the supervisor is root.
+// BaseUID is the first Unix UID of the range for tenants. If the supervisor is root, a tenant's worker runs as
+// BaseUID plus the tenant's slot number.
 const BaseUID = 700000
 
 // Subcommand is the hidden subcommand of the supervisor's binary that runs [Main].

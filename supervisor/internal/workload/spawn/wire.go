@@ -27,7 +27,7 @@ const (
 	opDescribePlugin = "describe" // runs a plugin in describe mode; carries the binary; returns reply.Output
 	opStartServer    = "server"   // starts a sandbox init process; carries its log and its socket
 	opConnect        = "connect"  // connects to a plugin's socket; returns the connection
-	opReady          = "ready"    // ends a worker's startup boost
+	opReady          = "ready"    // ends the extra CPU weight that a worker has during startup
 	opKill           = "kill"     // kills a process; has no reply
 )
 
@@ -77,7 +77,7 @@ type serverRequest struct {
 type reply struct {
 	ID             uint64          `json:"id"`
 	Err            string          `json:"err,omitempty"`
-	DigestMismatch bool            `json:"digest_mismatch,omitempty"` // Err stands for ErrDigestMismatch
+	DigestMismatch bool            `json:"digest_mismatch,omitempty"` // true if the error in Err is ErrDigestMismatch
 	PID            int             `json:"pid,omitempty"`
 	Layers         []control.Layer `json:"layers,omitempty"`
 	Output         []byte          `json:"output,omitempty"`

@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// A tenant must not lower the price of the platform's check by defining and pricing a provider of
+// A tenant must not lower the price of the platform's external guardrail service by defining and pricing a provider of
 // the same name.
 func TestExternalCheckIsPricedByTheOwnerOfItsProvider(t *testing.T) {
 	var objects []manifest.Object

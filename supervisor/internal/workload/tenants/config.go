@@ -39,7 +39,7 @@ type KeyRing interface {
 	OpenCredential(tenant bulkhead.TenantID, provider string, sealed []byte) ([]byte, error)
 }
 
-// Ledger commits signed batches of receipts.
+// Ledger commits signed batches of receipts, the workers' records of billable usage, to the cluster's billing data.
 type Ledger interface {
 	// Commit adds a batch to the tenant's ledger and returns the sequence number of the last committed
 	// journal record. It retries temporary errors, so an error means that the batch was rejected or
@@ -64,7 +64,7 @@ type Config struct {
 	Egress    egress.Config   // egress settings of each tenant; the Manager sets the field Hosted
 
 	Replication Replication // replicates the journals to other nodes; required
-	Page        LeasePage   // the node's lease page; required
+	Page        LeasePage   // shared memory that tells workers when the node's lease expires; required
 
 	// Hosted connects to the server of a tenant's hosted model; see egress.Config. It is nil if the
 	// node hosts no models.

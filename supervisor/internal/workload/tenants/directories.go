@@ -53,9 +53,9 @@ func (d *tenantDirs) path(id bulkhead.TenantID, name string) string {
 	return filepath.Join(d.baseDir, string(id), name)
 }
 
-// prepare durably creates the tenant's directory for the given log and returns its path. It deletes the
-// files of another log, such as that of an earlier tenant with the same name. Their data key is gone,
-// so they are unreadable anyway.
+// prepare durably creates the tenant's directory for the journal with the ID logID and returns its path. It
+// deletes the files of another journal, such as that of an earlier tenant with the same name. Their data key
+// is gone, so they are unreadable anyway.
 func (d *tenantDirs) prepare(id bulkhead.TenantID, logID uint64) (string, error) {
 	if !bulkhead.ValidName(string(id)) {
 		return "", fmt.Errorf("directory of tenant %q: invalid name", id)
@@ -70,7 +70,8 @@ func (d *tenantDirs) prepare(id bulkhead.TenantID, logID uint64) (string, error)
 	return dir, nil
 }
 
-// assignDirToLog records that dir holds the given log, after deleting the data of any other log.
+// assignDirToLog records that the tenant directory dir holds the journal with the ID logID. It first deletes
+// the data of a journal with any other ID.
 func assignDirToLog(dir string, logID uint64) error {
 	path := filepath.Join(dir, logIDFile)
 	want := strconv.FormatUint(logID, 10)
@@ -84,7 +85,7 @@ func assignDirToLog(dir string, logID uint64) error {
 		return nil
 	}
 
-	// A damaged file must not be mistaken for the ID of another log.
+	// A corrupt ID file must not be mistaken for the ID of another journal, or the data would be deleted.
 	if _, err := strconv.ParseUint(string(stored), 10, 64); err != nil {
 		return fmt.Errorf("file %s is damaged: %w", logIDFile, err)
 	}
@@ -96,12 +97,12 @@ func assignDirToLog(dir string, logID uint64) error {
 	return durable.Replace(path, []byte(want))
 }
 
-// holdsLog reports whether the tenant's directory exists and holds the given log.
+// holdsLog reports whether the tenant's directory exists and holds the journal with the ID logID.
 func (d *tenantDirs) holdsLog(id bulkhead.TenantID, logID uint64) bool {
 	return d.storedLogID(id) == strconv.FormatUint(logID, 10)
 }
 
-// storedLogID returns the ID of the log in the tenant's directory as text, or "" if there is none.
+// storedLogID returns the ID of the journal in the tenant's directory as text, or "" if there is none.
 func (d *tenantDirs) storedLogID(id bulkhead.TenantID) string {
 	stored, err := os.ReadFile(d.path(id, logIDFile))
 	if err != nil {
@@ -132,7 +133,8 @@ func (d *tenantDirs) readEpoch(id bulkhead.TenantID) (epoch bulkhead.Epoch, excl
 	return epoch, exclusiveSince
 }
 
-// markUncommitted durably records that the tenant's journal may contain uncommitted receipts.
+// markUncommitted durably records that the tenant's journal may contain usage receipts that have not reached
+// the cluster's ledger yet.
 func (d *tenantDirs) markUncommitted(id bulkhead.TenantID) error {
 	path := d.path(id, uncommittedFile)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -146,7 +148,7 @@ func (d *tenantDirs) markUncommitted(id bulkhead.TenantID) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// clearUncommitted removes the marker of markUncommitted. The removal is not synced: if the marker
+// clearUncommitted removes the marker file that markUncommitted created. The removal is not synced: if the marker
 // reappears after a power failure, the worker is only started once unnecessarily.
 func (d *tenantDirs) clearUncommitted(id bulkhead.TenantID) error {
 	if err := os.Remove(d.path(id, uncommittedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -155,7 +157,8 @@ func (d *tenantDirs) clearUncommitted(id bulkhead.TenantID) error {
 	return nil
 }
 
-// isUncommitted reports whether the tenant has the marker of markUncommitted.
+// isUncommitted reports whether the tenant's directory has the marker file which says that its journal may
+// contain usage receipts that are not in the ledger yet.
 func (d *tenantDirs) isUncommitted(id bulkhead.TenantID) (bool, error) {
 	_, err := os.Stat(d.path(id, uncommittedFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -167,7 +170,8 @@ func (d *tenantDirs) isUncommitted(id bulkhead.TenantID) (bool, error) {
 	return true, nil
 }
 
-// listUncommitted returns the tenants that have the marker of markUncommitted.
+// listUncommitted returns the tenants whose marker file says that their journal may contain usage receipts
+// that are not in the ledger yet.
 func (d *tenantDirs) listUncommitted() ([]bulkhead.TenantID, error) {
 	markers, err := filepath.Glob(d.path("*", uncommittedFile))
 	if err != nil {
@@ -187,7 +191,7 @@ func (d *tenantDirs) listUncommitted() ([]bulkhead.TenantID, error) {
 func (d *tenantDirs) remove(id bulkhead.TenantID) error {
 	dir := filepath.Join(d.baseDir, string(id))
 	trash := filepath.Join(d.baseDir, erasedPrefix+string(id))
-	if err := os.RemoveAll(trash); err != nil { // left by an earlier attempt
+	if err := os.RemoveAll(trash); err != nil { // an interrupted deletion may have left this directory behind
 		return err
 	}
 	if err := os.Rename(dir, trash); err != nil && !errors.Is(err, fs.ErrNotExist) {

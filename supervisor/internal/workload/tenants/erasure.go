@@ -84,7 +84,8 @@ func (m *Manager) eraseFiles(ctx context.Context, id bulkhead.TenantID) error {
 	if err != nil {
 		return err
 	}
-	// An entry that is created from now on reads the state, and so knows about the erasure.
+	// Only an existing tenantEntry has to be told: one that is created later finds the erasure in the
+	// replicated state.
 	if entry := m.existingEntry(id); entry != nil {
 		entry.lifecycle.setErased(true)
 		if err := entry.lifecycle.waitForExit(ctx); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// advanceErasureTo begins the erasure of acme and advances it to the given step.
+// advanceErasureTo begins to erase the data of the test tenant acme and advances it to the given step.
 func (n *managerFixture) advanceErasureTo(to string) {
 	n.Helper()
 	n.propose(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "the team has left", By: "admin@bank.example"})

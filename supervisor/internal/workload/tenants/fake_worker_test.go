@@ -222,7 +222,7 @@ func (p *fakeWorker) queryHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "the request log") })
 }
 
-// sendReceipt sends a batch with one receipt.
+// sendReceipt sends the supervisor a batch with one usage receipt.
 func (p *fakeWorker) sendReceipt() {
 	p.seq++
 	now := time.Now()

@@ -145,7 +145,8 @@ func newManagerFixture(t *testing.T, cfg Config, objects ...manifest.Object) *ma
 	return n
 }
 
-// openShares creates the key ring, with its files next to the tenants'.
+// openShares creates the key ring that protects the tenants' data keys. It stores its files in the fixture's
+// directory.
 func (n *managerFixture) openShares() {
 	n.Helper()
 	store, err := shares.Open(filepath.Join(n.dir, "shares"), nil)

@@ -40,7 +40,8 @@ func (m *Manager) Flush(ctx context.Context, tenants []bulkhead.TenantID) map[bu
 	return lastSeqs
 }
 
-// flush implements Manager.Flush for one tenant.
+// flush makes the tenant's running worker send its pending usage receipts, and returns the sequence number of
+// the last one; see Manager.Flush.
 func (l *lifecycle) flush(ctx context.Context) (lastSeq uint64) {
 	began := time.Now()
 	inst, cachedSeq := l.instanceToFlush()
@@ -60,8 +61,8 @@ func (l *lifecycle) flush(ctx context.Context) (lastSeq uint64) {
 	return lastSeq
 }
 
-// instanceToFlush returns the current process if it needs a flush. Otherwise it returns nil and the
-// result for the caller of flush.
+// instanceToFlush returns the current worker process if it should be asked for pending usage receipts.
+// Otherwise it returns nil and the sequence number that flush should report without asking.
 func (l *lifecycle) instanceToFlush() (inst *instance, cachedSeq uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +78,7 @@ func (l *lifecycle) instanceToFlush() (inst *instance, cachedSeq uint64) {
 
 // requestFlush asks the process to send its receipts, and returns the sequence number of the last one.
 func requestFlush(ctx context.Context, proc process) (lastSeq uint64, err error) {
-	const maxResponseBytes = 32 // a decimal number
+	const maxResponseBytes = 32 // the response is only a decimal sequence number
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://worker/flush", nil)
 	if err != nil {
 		return 0, err

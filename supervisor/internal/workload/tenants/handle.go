@@ -41,8 +41,8 @@ func (h *WorkerHandle) dial(ctx context.Context, path string) (net.Conn, error) 
 // Done returns a channel that is closed when the worker's process has exited.
 func (h *WorkerHandle) Done() <-chan struct{} { return h.instance.process.done() }
 
-// Epoch returns the epoch of the worker's process. It is unique among a tenant's processes, so it can
-// be the key of pooled connections.
+// Epoch returns the epoch of the worker's process, a number that increases with every start of the tenant's
+// worker. It is unique among a tenant's processes, so it can be the key of pooled connections.
 func (h *WorkerHandle) Epoch() bulkhead.Epoch { return h.instance.process.info().epoch }
 
 // Release gives up the handle. It is idempotent.

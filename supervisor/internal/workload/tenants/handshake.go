@@ -14,8 +14,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// maxEpochAttempts limits how many epochs one start may begin. Another attempt is needed whenever a
-// replica has promised a newer epoch, and a journal has fewer replicas than this.
+// maxEpochAttempts limits how many epochs (fencing numbers for a tenant's journal) one worker start may try.
+// Another attempt is needed whenever a replica has already accepted a higher epoch. The limit exceeds the
+// number of replicas, so each can refuse once.
 const maxEpochAttempts = 8
 
 // handshake exchanges the first messages with a new process, until the process is ready:
@@ -91,7 +92,8 @@ func (w *worker) sendStart(dataKey []byte) error {
 // replica has promised a newer epoch, because an older state was restored, it tries again with an epoch
 // above that one. The state refuses any epoch that this node may not begin.
 func (w *worker) takeOwnership(ctx context.Context, publicKey []byte, onEpoch func(bulkhead.Epoch)) (control.Serve, error) {
-	after, _ := w.env.dirs.readEpoch(w.id) // takes the place of a promise if there are no replicas
+	// Without replicas, only this file remembers the highest epoch across a restore.
+	after, _ := w.env.dirs.readEpoch(w.id)
 	for attempt := 1; ; attempt++ {
 		serve, err := w.beginEpoch(ctx, publicKey, after, onEpoch)
 		if err != nil {
@@ -124,7 +126,7 @@ func (w *worker) beginEpoch(
 
 	previous, exclusiveSince := w.env.dirs.readEpoch(w.id)
 	if epoch != previous+1 {
-		exclusiveSince = time.Now().UnixMilli() // another node began an epoch in between
+		exclusiveSince = time.Now().UnixMilli() // another node has run the tenant since this node last did
 	}
 	if err := w.env.dirs.writeEpoch(w.id, epoch, exclusiveSince); err != nil {
 		return control.Serve{}, err

@@ -72,7 +72,7 @@ type process interface {
 	info() processInfo
 }
 
-// lifecycleHost is the part of the Manager that a lifecycle needs.
+// lifecycleHost is the part of the Manager that the state machine of a tenant's worker (type lifecycle) needs.
 type lifecycleHost interface {
 	// start starts a process and returns it when it is ready.
 	start(ctx context.Context, id bulkhead.TenantID) (process, error)
@@ -113,15 +113,16 @@ type lifecycle struct {
 	erased            bool      // the tenant's data is being destroyed
 	movingUntil       time.Time // requests are refused until this time, because the tenant is about to move
 
-	// Failures.
+	// The following fields track crashes and failed starts of the worker.
 	backoff          restartBackoff
 	retryAt          time.Time     // end of the delay while BackingOff
 	holdsRequests    bool          // while BackingOff: the delay is short, so requests wait instead of failing
 	lastErr          string        // text of the last failure
 	permanentErrCode bulkhead.Code // code of the last failure if only an operator can fix it, otherwise empty
 
-	counts    Counts
-	sliceTime map[string]time.Duration // see Status.SliceTime
+	counts Counts
+	// Total GPU slice time billed since the supervisor started; see Status.SliceTime.
+	sliceTime map[string]time.Duration
 }
 
 // instance is one process of a tenant and its usage. The fields are guarded by lifecycle.mu.
@@ -131,7 +132,7 @@ type instance struct {
 	idleSince   time.Time // when openHandles last dropped to 0
 
 	flushedAt       time.Time // when the last successful flush began
-	flushedSeq      uint64    // result of the last successful flush
+	flushedSeq      uint64    // sequence number of the last usage receipt as of the last successful flush
 	flushTimedOutAt time.Time // when a flush last timed out
 }
 
@@ -219,7 +220,8 @@ func (l *lifecycle) runProcess(ctx context.Context) {
 	l.onExit(proc.err())
 }
 
-// setEpoch records the epoch that the starting process has begun.
+// setEpoch records the epoch of the starting process, the fencing number that distinguishes it from the
+// tenant's earlier processes.
 func (l *lifecycle) setEpoch(epoch bulkhead.Epoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

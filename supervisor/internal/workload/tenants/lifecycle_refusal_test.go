@@ -29,13 +29,13 @@ func TestWorkerIsKilledWhileNodeMayNotServeTenant(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLifecycle(t, func(l lifecycleFixture) {
-				c.set(l.lifecycle, true) // while hibernating
+				c.set(l.lifecycle, true) // first case: the worker is hibernating
 				l.wake()
 				l.requireRefusal(c.code)
 				l.requireState(Hibernating)
 				c.set(l.lifecycle, false)
 
-				l.wake() // starting
+				l.wake() // next case: the worker is starting
 				s := l.requireStart()
 				c.set(l.lifecycle, true)
 				l.requireState(Hibernating)
@@ -47,7 +47,7 @@ func TestWorkerIsKilledWhileNodeMayNotServeTenant(t *testing.T) {
 				}
 				c.set(l.lifecycle, false)
 
-				l.wake() // serving
+				l.wake() // next case: the worker is serving
 				s = l.requireStart()
 				s.result <- nil
 				l.requireState(Serving)
@@ -59,17 +59,17 @@ func TestWorkerIsKilledWhileNodeMayNotServeTenant(t *testing.T) {
 				l.requireRefusal(c.code)
 				c.set(l.lifecycle, false)
 
-				l.wake() // draining
+				l.wake() // next case: the worker is draining
 				s = l.requireStart()
 				s.result <- nil
 				l.requireState(Serving)
-				time.Sleep(2 * time.Minute) // idle
+				time.Sleep(2 * time.Minute) // exceed the idle timeout, so that the worker drains
 				l.requireState(Draining)
 				c.set(l.lifecycle, true)
 				l.requireState(Hibernating)
 				c.set(l.lifecycle, false)
 
-				l.wake() // crashed, and its recovery is due
+				l.wake() // next case: the worker has crashed and its automatic restart is due
 				s = l.requireStart()
 				s.result <- nil
 				l.requireState(Serving)
@@ -117,7 +117,7 @@ func TestFenceKillsOnlyProcessesOfOlderEpochs(t *testing.T) {
 
 		l.wake()
 		start := l.requireStart()
-		fence(9, Starting) // spared, because it has not begun an epoch yet
+		fence(9, Starting) // the starting process is not killed, because it has no epoch yet
 		l.setEpoch(5)
 		fence(5, Starting)
 		start.result <- nil

@@ -59,7 +59,7 @@ func TestSuspensionStopsWorkerInEveryState(t *testing.T) {
 					}
 					p.exit(nil)
 				}
-				time.Sleep(time.Hour) // no timer wakes it
+				time.Sleep(time.Hour) // no timer may start the suspended worker
 				l.requireState(Suspended)
 				l.requireNoStart()
 				l.setSuspended(false)

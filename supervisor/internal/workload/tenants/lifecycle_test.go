@@ -211,7 +211,7 @@ func TestNumberOfWaitingRequestsIsLimited(t *testing.T) {
 				l.Fatal(a.err)
 			}
 		}
-		s.result <- nil // the start was not canceled: the next request has it
+		s.result <- nil // the worker's start was not canceled, so the next request can use that worker
 		l.requireState(Serving)
 		if a := <-l.acquireAsync(context.Background()); a.err != nil {
 			l.Fatal(a.err)
@@ -257,7 +257,7 @@ func TestZeroIdleTimeoutDisablesHibernation(t *testing.T) {
 		handle.Release()
 		time.Sleep(24 * time.Hour)
 		l.requireState(Serving)
-		l.host.idleTimeoutNanos.Store(int64(time.Hour)) // the setting changes
+		l.host.idleTimeoutNanos.Store(int64(time.Hour)) // enable hibernation while the worker is running
 		time.Sleep(2 * time.Hour)
 		l.requireState(Draining)
 	})
@@ -287,7 +287,7 @@ func TestCrashedWorkerRestartsWithoutARequest(t *testing.T) {
 		l.requireState(Crashed)
 		l.requireNoStart()
 		time.Sleep(l.host.cfg.RecoverAfter)
-		l.requireStart().result <- nil // its journal may hold receipts
+		l.requireStart().result <- nil // the worker is restarted because its journal may hold unbilled usage
 		l.requireState(Serving)
 	})
 }
@@ -313,7 +313,8 @@ func TestCrashLoopBacksOff(t *testing.T) {
 				l.requireState(Crashed)
 			}
 			got := l.acquireAsync(context.Background())
-			if st.State == BackingOff && pause <= maxWaitForRestart { // the request waits
+			// The delay is short, so the request waits instead of failing.
+			if st.State == BackingOff && pause <= maxWaitForRestart {
 				l.requireNoStart()
 				time.Sleep(pause)
 			}

@@ -15,7 +15,7 @@ import (
 
 // Limits for the log of one worker.
 const (
-	maxLogLine        = 8 << 10 // bytes; longer lines are truncated
+	maxLogLine        = 8 << 10 // maximum length of a log line in bytes; longer lines are truncated
 	logLinesPerSecond = 100     // lines per second in the long run
 	logBurstLines     = 1000    // lines that may be written at once
 )

@@ -25,11 +25,11 @@ type Manager struct {
 	mu        sync.RWMutex
 	entries   map[bulkhead.TenantID]*tenantEntry
 	closed    bool
-	leaseLost bool // between KillAll and Resume
+	leaseLost bool // true while the node has no lease and may not run workers: from KillAll until Resume
 
 	syncMu       sync.Mutex // serializes Sync and guards the fields below
 	syncedIndex  uint64     // index of the state at the last Sync
-	restoreCount uint64     // state.View.RestoreCount at the last Sync
+	restoreCount uint64     // number of snapshot restores as of the last Sync, to detect a new one
 	lastFullScan time.Time  // when Sync last checked all tenants for pending work
 }
 

@@ -59,8 +59,8 @@ func (m *Manager) setLeaseLost(lost bool) {
 }
 
 // PrepareDir prepares the tenant's directory on this node. It must be called before a replica of the
-// tenant's journal is stored there. If the directory holds another log under the same tenant name, that
-// log is deleted and deleted is true. The error wraps ErrNoTenant if there is no such tenant.
+// tenant's journal is stored there. If the directory holds the journal of an earlier tenant with the same name, that
+// journal is deleted and deleted is true. The error wraps ErrNoTenant if there is no such tenant.
 func (m *Manager) PrepareDir(id bulkhead.TenantID) (deleted bool, err error) {
 	tenant, ok := m.view().Tenant(id)
 	if !ok {

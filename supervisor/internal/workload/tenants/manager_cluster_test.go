@@ -266,7 +266,7 @@ func TestKillAllRefusesRequestsUntilResume(t *testing.T) {
 	if err := n.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	n.waitForState(Serving) // its receipts may be uncommitted
+	n.waitForState(Serving) // the killed worker restarts, because its journal may hold unbilled usage
 }
 
 func TestWorkerSeesDeadlineOnLeasePage(t *testing.T) {

@@ -73,7 +73,8 @@ func (m *Manager) syncEntry(entry *tenantEntry, view *state.View) {
 
 // wakeTenantsWithWork starts the workers that have work to do without a request, among the given
 // tenants of this node. A tenant that last ran on another node may have unfinished attempts and
-// uncommitted receipts in its journal. A tenant with learners has new replicas to fill.
+// uncommitted receipts in its journal. A tenant with learners (new, nonvoting replicas) has to copy its
+// journal to them.
 func (m *Manager) wakeTenantsWithWork(view *state.View, ids []bulkhead.TenantID) {
 	for _, id := range ids {
 		tenant, ok := view.Tenant(id)

@@ -258,7 +258,7 @@ func TestRecoverStartsWorkerWithUncommittedReceipts(t *testing.T) {
 	if err := n.Recover(); err != nil {
 		t.Fatal(err)
 	}
-	n.waitForState(Hibernating) // Recover has begun a start
+	n.waitForState(Hibernating) // Recover has started the worker; wait until it has stopped again
 	if n.hasUncommittedMarker() {
 		t.Error("still marked")
 	}

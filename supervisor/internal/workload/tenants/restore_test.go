@@ -63,7 +63,8 @@ func TestStartGivesUpIfReplicasKeepPromisingNewerEpochs(t *testing.T) {
 	}
 }
 
-// The new process must get a higher epoch than any before, although the state has forgotten those.
+// After an older snapshot is restored, the worker is restarted. Its epoch (fencing number) must exceed all
+// earlier ones, although the restored state no longer records them.
 func TestRestoreReplacesRunningWorker(t *testing.T) {
 	for _, singleNode := range []bool{true, false} {
 		var n *managerFixture
@@ -92,7 +93,8 @@ func TestRestoreReplacesRunningWorker(t *testing.T) {
 	}
 }
 
-// The restored ledger lacks receipts that are in the tenant's journal.
+// After an older snapshot is restored, the ledger lacks usage receipts that are in the tenant's journal, so a
+// stopped worker must start and send them again.
 func TestRestoreWakesHibernatingTenant(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	restore := n.saveSnapshot()

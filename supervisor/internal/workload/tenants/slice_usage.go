@@ -13,7 +13,8 @@ import (
 // chargeWakeInterval is how long a worker must have hibernated before Charge starts it.
 const chargeWakeInterval = time.Hour
 
-// errHibernating is a temporary error of Charge.
+// errHibernating is returned by Charge if the tenant's worker has not been stopped long enough to be started
+// just for billing. The caller retries later.
 var errHibernating = errors.New("the tenant's worker is hibernating and is not started for slice usage yet")
 
 // Charge bills the tenant for an interval in which it held a GPU slice. It returns nil once the usage is

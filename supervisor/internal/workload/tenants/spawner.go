@@ -27,7 +27,7 @@ type WorkerSpec struct {
 	Queries  *os.File // descriptor 5: listener for queries of the request log
 	Broker   *os.File // descriptor 6: requests for upstream connections and plugins
 	Replica  *os.File // descriptor 7: journal replication
-	Lease    *os.File // descriptor 8: the lease page, read-only
+	Lease    *os.File // descriptor 8: read-only shared memory with the deadline of the node's lease
 	Log      *os.File // descriptor 2: standard error
 }
 

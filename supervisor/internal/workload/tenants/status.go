@@ -20,8 +20,8 @@ type Status struct {
 	PID       int             // 0 if there is no process
 	Epoch     bulkhead.Epoch  // 0 if there is no process
 	Rev       uint64          // revision of the configuration that the worker has applied
-	InFlight  int             // requests that hold a WorkerHandle
-	Waiting   int             // requests that wait for the worker to become ready
+	InFlight  int             // number of requests that are using the worker
+	Waiting   int             // number of requests that wait for the worker to become ready
 	RetryAt   time.Time       // end of the delay; set only while BackingOff
 	LastError string          // error of the last crash or failed start
 	Layers    []control.Layer // sandbox layers, as reported by the worker

@@ -38,7 +38,8 @@ func (b *configBuilder) routes() map[string]manifest.Route {
 	}
 	for name, object := range visibleObjects(b.view, manifest.KindRoute, b.tenant) {
 		route := *object.Spec.(*manifest.Route)
-		route.Targets = slices.Clone(route.Targets) // modified below
+		// Copied, because the loop below must not modify the shared original.
+		route.Targets = slices.Clone(route.Targets)
 		routes[name] = route
 	}
 
@@ -78,8 +79,8 @@ func (b *configBuilder) routedProviders(routes map[string]manifest.Route) []cont
 	return list
 }
 
-// guardrailProviders returns the providers of the policies' external checks. Each is looked up as seen by
-// the policy's owner, so that a tenant cannot replace the provider of a platform policy.
+// guardrailProviders returns the providers of the external guardrail services that the policies call. Each is
+// looked up as seen by the policy's owner, so that a tenant cannot replace the provider of a platform policy.
 func (b *configBuilder) guardrailProviders(policies []control.Policy) []control.Provider {
 	var list []control.Provider
 	for _, policy := range policies {
@@ -233,7 +234,8 @@ func (b *configBuilder) prices(routed []control.Provider) control.Prices {
 			}
 			entry.PriceBook = prices.Version
 			if linesPerModel[model] > 1 {
-				entry.PriceBook += "#" + strconv.Itoa(i+1) // so that a receipt identifies its line
+				// Append the entry's position, so that a usage receipt identifies the exact price.
+				entry.PriceBook += "#" + strconv.Itoa(i+1)
 			}
 			prices.Entries = append(prices.Entries, entry)
 		}
@@ -256,9 +258,9 @@ func (b *configBuilder) priceBookCovers(owner bulkhead.TenantID, name string, ro
 	return owner == platformTenantID && !platformHasProvider
 }
 
-// guardrailPrices returns the prices of the policies' external checks, under the names that their
-// providers have in guardrailProviders. A platform provider is priced only by the platform's price book,
-// even if the tenant has a provider of the same name.
+// guardrailPrices returns the prices of the external guardrail services that the policies call, under the
+// names that their providers have in guardrailProviders. A platform provider is priced only by the platform's
+// price book, even if the tenant has a provider of the same name.
 func (b *configBuilder) guardrailPrices(policies []control.Policy, checkProviders []control.Provider) []control.Price {
 	var prices []control.Price
 	for _, policy := range policies {

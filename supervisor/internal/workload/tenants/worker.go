@@ -23,7 +23,7 @@ const (
 )
 
 const (
-	maxErrorText   = 512 // bytes of a worker's own error message that are shown
+	maxErrorText   = 512 // maximum number of bytes of a worker's own error message that are shown
 	batchQueueSize = 4   // receipt batches that may wait to be committed
 	reportBurst    = 8   // metric reports that are accepted at once; workers send one per second
 )
@@ -44,11 +44,11 @@ type worker struct {
 	cancel   context.CancelFunc // ends lifetime
 
 	frames     chan frame    // messages from readMessages
-	readErr    error         // why frames was closed
+	readErr    error         // read error that caused the frames channel to be closed
 	batches    chan []byte   // receipt batches for commitBatches
-	archiveDue chan struct{} // wakes archiveReceipts; one slot
-	recheckDue chan struct{} // makes serve check for a new configuration or a drain request; one slot
-	taskErrors chan error    // first error of a task, which ends the worker; one slot
+	archiveDue chan struct{} // wakes archiveReceipts; buffers one signal
+	recheckDue chan struct{} // makes serve check for a new configuration or a drain request; buffers one signal
+	taskErrors chan error    // first error of a task, which ends the worker; buffers one error
 
 	// Only the goroutine that handles messages uses these fields.
 	reportLimiter   *rate.Limiter
@@ -59,7 +59,7 @@ type worker struct {
 	commitFailed   bool     // a batch was not committed; written by commitBatches, read after it has returned
 	pendingCharges sync.Map // control.SliceUsage.ID -> buffered channel on which charge awaits the result
 
-	finished chan struct{} // closed at the end of finish
+	finished chan struct{} // closed when the process has exited and all cleanup is done
 	exitErr  error         // result of the worker; valid once finished is closed
 
 	mu           sync.Mutex
@@ -167,9 +167,9 @@ func (w *worker) fail(err error) {
 
 // serveTimers holds the deadlines that serve enforces. A nil channel means that there is no deadline.
 type serveTimers struct {
-	configTimeout <-chan time.Time // the worker must have applied the configuration that was sent
-	drainTimeout  <-chan time.Time // the worker must have drained
-	exitTimeout   <-chan time.Time // the last messages of an exited process must have been read
+	configTimeout <-chan time.Time // fires if the worker takes too long to apply the configuration that was sent
+	drainTimeout  <-chan time.Time // fires if the worker takes too long to drain
+	exitTimeout   <-chan time.Time // fires if reading the last messages of an exited process takes too long
 }
 
 // serve handles the messages of a worker that is ready, until it has to end. It returns nil if the

@@ -63,7 +63,8 @@ func (w *worker) commitBatches() {
 			w.fail(fmt.Errorf("commit receipts: %w", err))
 			continue
 		}
-		// A lost acknowledgment is harmless, because the next process gets the number in Serve.
+		// A lost acknowledgment is harmless, because the next worker process gets the last committed sequence
+		// number in its Serve message.
 		_ = w.channels.control.Send(control.TypeAck, control.Ack{Seq: seq})
 	}
 }

@@ -54,7 +54,7 @@ func Check(name string, r io.ReaderAt, size int64) error {
 			return errors.New("it is not a safetensors file")
 		}
 	case ".model":
-		if head[0] != 0x0a { // protobuf tag of field 1, the list of pieces
+		if head[0] != 0x0a { // a SentencePiece model starts with the protobuf tag of field 1, its list of pieces
 			return errors.New("it is not a SentencePiece model")
 		}
 	default:

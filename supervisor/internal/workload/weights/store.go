@@ -39,10 +39,11 @@ func OwnerDir(tenant bulkhead.TenantID) string {
 	return string(tenant)
 }
 
-// Store manages the tenants' clones on this node. It is safe for concurrent use.
+// Store manages the clones on this node, which are the tenants' private copies of model weight files. It is
+// safe for concurrent use.
 type Store struct {
-	weightsDir string // DIR/weights
-	clonesDir  string // DIR/clones
+	weightsDir string // directory of the original weight files: weights in Config.Dir
+	clonesDir  string // directory of the tenants' private copies: clones in Config.Dir
 	view       func() *state.View
 	checkSpace func(bytes int64) error
 }
@@ -157,7 +158,7 @@ func (s *Store) Prune() error {
 	return nil
 }
 
-// DeleteTenant deletes all clones of a tenant on this node, durably.
+// DeleteTenant durably deletes all of a tenant's private copies of model weights on this node.
 func (s *Store) DeleteTenant(tenant bulkhead.TenantID) error {
 	if !bulkhead.ValidName(string(tenant)) {
 		return fmt.Errorf("delete clones: invalid tenant name %q", tenant)
