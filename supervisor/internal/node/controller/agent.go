@@ -57,13 +57,13 @@ type AgentConfig struct {
 // node's status to the cluster leader. It is safe for concurrent use.
 type Agent struct {
 	*Controller
-	agentCfg AgentConfig
-	holder   *lease.Holder
-	tracker  reportTracker
-	shutdown <-chan struct{} // closed when the context of Run is canceled
+	agentCfg      AgentConfig
+	leaseHolder   *lease.Holder
+	tenantReports reportTracker
+	shutdown      <-chan struct{} // closed when the context of Run is canceled
 
-	// requiredIndex is the Raft index that the node must apply before it reacquires a lost lease.
-	requiredIndex atomic.Uint64
+	// minRaftIndexForLease is the Raft index that the node must apply before it reacquires a lost lease.
+	minRaftIndexForLease atomic.Uint64
 }
 
 // NewAgent returns this node's agent and registers its call handlers. Call Run to start it.
@@ -75,9 +75,9 @@ func (c *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
 		return nil, errors.New("agent: Start must have this node's ID and a boot ID")
 	}
 
-	a := &Agent{Controller: c, agentCfg: cfg, tracker: reportTracker{collect: cfg.Reports}}
+	a := &Agent{Controller: c, agentCfg: cfg, tenantReports: reportTracker{collect: cfg.Reports}}
 	var err error
-	a.holder, err = lease.NewHolder(lease.HolderConfig{
+	a.leaseHolder, err = lease.NewHolder(lease.HolderConfig{
 		Clock:        c.cfg.Clock,
 		Page:         cfg.Page,
 		Renew:        a.renewLease,
@@ -94,7 +94,7 @@ func (c *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
 }
 
 // Lease returns the holder of the node's lease.
-func (a *Agent) Lease() *lease.Holder { return a.holder }
+func (a *Agent) Lease() *lease.Holder { return a.leaseHolder }
 
 // Register registers this run of the node with the leader, which is a precondition for a lease.
 // The leader may be unreachable because the node's address has changed, so Register also tries the
@@ -105,7 +105,7 @@ func (a *Agent) Lease() *lease.Holder { return a.holder }
 func (a *Agent) Register(ctx context.Context) error {
 	for {
 		leader, _ := a.raft.Leader()
-		unsigned := startRequest{Start: a.agentCfg.Start, EarlierBoots: a.agentCfg.EarlierBoots}
+		unsigned := registerStartRequest{Start: a.agentCfg.Start, EarlierBoots: a.agentCfg.EarlierBoots}
 		req, err := unsigned.sign(a.agentCfg.Certificate())
 		if err != nil {
 			return fmt.Errorf("sign the start of %s: %w", a.cfg.Node, err)
@@ -116,7 +116,7 @@ func (a *Agent) Register(ctx context.Context) error {
 			if err == nil {
 				return nil
 			}
-			if isPermanent(err) {
+			if isPermanentRejection(err) {
 				return fmt.Errorf("register the start of %s: %w", a.cfg.Node, err)
 			}
 		}
@@ -130,7 +130,7 @@ func (a *Agent) Register(ctx context.Context) error {
 
 // registerVia sends the registration to one member. member is empty if the request is meant for the leader and
 // no leader is known.
-func (a *Agent) registerVia(ctx context.Context, member string, req startRequest) error {
+func (a *Agent) registerVia(ctx context.Context, member string, req registerStartRequest) error {
 	if member == "" {
 		return noLeaderError()
 	}
@@ -166,8 +166,8 @@ func (a *Agent) Expelled(ctx context.Context) bool {
 	return 2*refusals > len(others)
 }
 
-// isPermanent reports whether err is a rejection that a retry cannot fix.
-func isPermanent(err error) bool {
+// isPermanentRejection reports whether err is a rejection that a retry cannot fix.
+func isPermanentRejection(err error) bool {
 	var apiErr *bulkhead.Error
 	if !errors.As(err, &apiErr) {
 		return false
@@ -187,7 +187,7 @@ func (a *Agent) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { a.renewOnLeaderChange(ctx) })
 	loops.Go(func() { a.runCertificateRenewal(ctx) })
-	a.holder.Run(ctx)
+	a.leaseHolder.Run(ctx)
 	loops.Wait()
 
 	if len(a.otherMembers()) == 0 {
@@ -209,7 +209,7 @@ func (a *Agent) renewOnLeaderChange(ctx context.Context) {
 	for {
 		select {
 		case <-changed:
-			a.holder.RenewNow()
+			a.leaseHolder.RenewNow()
 		case <-ctx.Done():
 			return
 		}
@@ -221,7 +221,7 @@ func (a *Agent) onLeaseLost() {
 	select {
 	case <-a.shutdown: // giving up the lease is part of a normal shutdown
 	default:
-		a.cfg.Log.Error("this node lost its lease; its workers were killed", zap.NamedError("last_renewal", a.holder.Err()))
+		a.cfg.Log.Error("this node lost its lease; its workers were killed", zap.NamedError("last_renewal", a.leaseHolder.Err()))
 	}
 }
 
@@ -231,7 +231,7 @@ func (a *Agent) renewLease(ctx context.Context) error {
 	req := renewRequest{
 		Boot:         a.agentCfg.Start.Boot,
 		DiskID:       a.agentCfg.Start.DiskID,
-		HoldsLease:   a.holder.Held(),
+		HoldsLease:   a.leaseHolder.Held(),
 		AppliedIndex: raft.AppliedIndex,
 		LastIndex:    raft.LastIndex,
 		FsyncP99:     raft.FsyncP99,
@@ -242,21 +242,21 @@ func (a *Agent) renewLease(ctx context.Context) error {
 	if checksums := a.raft.StateChecksums(); len(checksums) > 0 {
 		req.Checksums = checksums[len(checksums)-1:]
 	}
-	a.tracker.addChanges(&req)
+	a.tenantReports.addChanges(&req)
 
 	var resp renewResponse
 	if err := a.callLeader(ctx, callRenewLease, req, &resp); err != nil {
 		return err
 	}
-	a.tracker.acknowledge(resp.TermID, req)
-	a.requiredIndex.Store(resp.Index)
+	a.tenantReports.acknowledge(resp.TermID, req)
+	a.minRaftIndexForLease.Store(resp.Index)
 	return nil
 }
 
 // isCaughtUp reports whether the local state is recent enough to reacquire the lease. The leader
 // checks this too, but it may have granted the renewal before the node lost the lease.
 func (a *Agent) isCaughtUp() bool {
-	return a.raft.Status().AppliedIndex >= a.requiredIndex.Load()
+	return a.raft.Status().AppliedIndex >= a.minRaftIndexForLease.Load()
 }
 
 // handleReleaseTenant stops a tenant's worker for a planned move. Only the leader may call it.

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// confirmInterval is the time between two confirmations of the leadership by a majority. It
+	// leadershipConfirmInterval is the time between two confirmations of the leadership by a majority. It
 	// allows three attempts within lease.ConfirmationTTL.
-	confirmInterval = 150 * time.Millisecond
-	confirmTimeout  = 400 * time.Millisecond
+	leadershipConfirmInterval = 150 * time.Millisecond
+	leadershipConfirmTimeout  = 400 * time.Millisecond
 
 	// stallThreshold is the gap between two heartbeats above which the leader's process is
 	// considered to have been suspended.
@@ -93,8 +93,8 @@ type leaderTerm struct {
 	reports   *reportStore
 
 	// Clock reading at the last tick of detectStalls; an old value means that the process was paused.
-	lastHeartbeatNanos atomic.Int64
-	nodeStopped        atomic.Bool // a node has shut down cleanly since Raft indexes were last recorded
+	lastHeartbeatNanos          atomic.Int64
+	nodeStoppedSinceIndexRecord atomic.Bool // a node has shut down cleanly since Raft indexes were last recorded
 
 	mu               sync.Mutex
 	unplacedReasons  map[bulkhead.TenantID]string // reason why no node can run the tenant
@@ -132,7 +132,7 @@ func (c *Controller) runTerm(ctx context.Context) {
 	if l.waitForState(ctx) {
 		loops.Go(func() { newPlacer(l).run(ctx) })
 		loops.Go(func() { newMover(l).run(ctx) })
-		loops.Go(func() { newMaintainer(l).run(ctx) })
+		loops.Go(func() { newLeaderMaintenance(l).run(ctx) })
 	}
 	loops.Wait()
 	cancel()
@@ -144,7 +144,7 @@ func (c *Controller) runTerm(ctx context.Context) {
 
 // confirmUntilDeposed confirms the leadership periodically. It returns when the term is over.
 func (l *leaderTerm) confirmUntilDeposed(ctx context.Context) {
-	repeat(ctx, confirmInterval, func() bool {
+	repeat(ctx, leadershipConfirmInterval, func() bool {
 		return !errors.Is(l.confirmLeadership(ctx), errDeposed)
 	})
 }
@@ -154,7 +154,7 @@ func (l *leaderTerm) confirmUntilDeposed(ctx context.Context) {
 // leader and terms only increase.
 func (l *leaderTerm) confirmLeadership(ctx context.Context) error {
 	askedAt := l.cfg.Clock.Now()
-	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leadershipConfirmTimeout)
 	defer cancel()
 
 	err := l.raft.VerifyLeader(ctx)

@@ -34,7 +34,7 @@ func TestTenantsAreSpreadEvenlyAndNotMovedNeedlessly(t *testing.T) {
 	})
 }
 
-func TestDeadNodesTenantsMoveAfterTheLeaseAndNotBefore(t *testing.T) {
+func TestTenantsLeaveDeadNodeOnlyAfterItsLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		f.run()
@@ -211,7 +211,7 @@ func TestLeasesAreRenewedWhileRaftLogIsBlocked(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		f.withLock(func() { f.logBlocked = true })
+		f.withLock(func() { f.raftLogBlocked = true })
 		f.mustApply(&command.Apply{Upsert: extraTenants("x")})
 		f.mustApply(&command.SetDraining{ID: "n3", Draining: true})
 		time.Sleep(time.Minute)
@@ -220,7 +220,7 @@ func TestLeasesAreRenewedWhileRaftLogIsBlocked(t *testing.T) {
 				t.Errorf("%s lost its lease", id)
 			}
 		}
-		f.withLock(func() { f.logBlocked = false })
+		f.withLock(func() { f.raftLogBlocked = false })
 		time.Sleep(20 * time.Second)
 		if got := f.tenantsPerNode(); got[""] != 0 || got["n3"] != 0 {
 			t.Errorf("assigned %v after the log was unblocked", got)

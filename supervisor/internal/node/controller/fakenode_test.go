@@ -178,7 +178,7 @@ func (n *fakeNode) TransferLeadership(context.Context) error {
 
 func (n *fakeNode) Propose(ctx context.Context, cmd command.Command) (any, error) {
 	n.mu.Lock()
-	blocked := n.logBlocked
+	blocked := n.raftLogBlocked
 	n.mu.Unlock()
 	if blocked {
 		<-ctx.Done()

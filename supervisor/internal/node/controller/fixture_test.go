@@ -24,15 +24,15 @@ type fakeCluster struct {
 	startedAt time.Time
 	authority *ca.CA
 
-	mu         sync.Mutex
-	state      *state.State
-	raftIndex  uint64
-	leader     string
-	term       uint64
-	members    []cluster.Member
-	nodes      map[string]*fakeNode
-	moves      []timedMove
-	logBlocked bool // proposals hang until they time out
+	mu             sync.Mutex
+	state          *state.State
+	raftIndex      uint64
+	leader         string
+	term           uint64
+	members        []cluster.Member
+	nodes          map[string]*fakeNode
+	moves          []timedMove
+	raftLogBlocked bool // proposals hang until they time out
 }
 
 // timedMove is a committed move of a tenant to a node, with its time since the start of the test.

@@ -15,8 +15,8 @@ func (c *Controller) registerHandlers() {
 	c.cfg.Peers.HandleCall(callRenewLease, jsonHandler(c.handleRenewLease))
 	c.cfg.Peers.HandleCall(callReleaseLease, jsonHandler(c.handleReleaseLease))
 	c.cfg.Peers.HandleCall(callLeaseExpiry, jsonHandler(c.handleLeaseExpiry))
-	c.cfg.Peers.HandleCall(callRegisterStart, jsonHandler(c.handleStart))
-	c.cfg.Peers.HandleCall(callSignCertificate, jsonHandler(c.handleSign))
+	c.cfg.Peers.HandleCall(callRegisterStart, jsonHandler(c.handleRegisterStart))
+	c.cfg.Peers.HandleCall(callSignCertificate, jsonHandler(c.handleSignCertificate))
 	c.cfg.Peers.HandleCall(callStatus, jsonHandler(c.handleStatus))
 }
 
@@ -84,7 +84,7 @@ func (c *Controller) handleReleaseLease(_ context.Context, peer string, req rele
 		return nil, notLeaderError()
 	}
 	l.leases.Release(peer, req.Boot)
-	l.nodeStopped.Store(true)
+	l.nodeStoppedSinceIndexRecord.Store(true)
 	return emptyMessage{}, nil
 }
 
@@ -110,10 +110,10 @@ func (c *Controller) handleLeaseExpiry(ctx context.Context, _ string, req leaseE
 	return leaseExpiryResponse{Expired: now >= expiresAt, Remaining: max(0, expiresAt-now)}, nil
 }
 
-// handleStart proposes the StartNode command on behalf of a starting node. It rejects a node whose
+// handleRegisterStart proposes the StartNode command on behalf of a starting node. It rejects a node whose
 // disk has no record of the node's latest registered start: that disk was restored from an older
 // copy and is missing acknowledged records.
-func (c *Controller) handleStart(ctx context.Context, peer string, req startRequest) (any, error) {
+func (c *Controller) handleRegisterStart(ctx context.Context, peer string, req registerStartRequest) (any, error) {
 	forwarded := req.Start.ID != peer
 
 	// Only the leader's state is certain to contain the latest start.
@@ -149,8 +149,8 @@ func (c *Controller) handleStart(ctx context.Context, peer string, req startRequ
 	return emptyMessage{}, nil
 }
 
-// handleSign issues a new certificate to the calling node.
-func (c *Controller) handleSign(_ context.Context, peer string, req signRequest) (any, error) {
+// handleSignCertificate issues a new certificate to the calling node.
+func (c *Controller) handleSignCertificate(_ context.Context, peer string, req signRequest) (any, error) {
 	view := c.raft.State().View()
 	if _, ok := view.Node(peer); !ok {
 		return nil, notMemberError()

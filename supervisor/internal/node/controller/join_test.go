@@ -161,14 +161,14 @@ func TestCertificateIsRenewedInTime(t *testing.T) {
 }
 
 // A member may forward a start request that the starting node has signed, but cannot forge one.
-func TestForwardedStartRequiresSignatureOfStartingNode(t *testing.T) {
+func TestForwardedNodeRegistrationMustBeSignedByTheRegisteringNode(t *testing.T) {
 	f := newFakeCluster(t, 3, 0)
 	f.run()
-	start := startRequest{
+	start := registerStartRequest{
 		Start:        command.StartNode{ID: "n3", Addr: "moved.bank.example:8082", Level: 1, DiskID: "disk-n3", Boot: "boot-2"},
 		EarlierBoots: []string{"boot-n3"},
 	}
-	signed := func(by string, r startRequest) startRequest {
+	signed := func(by string, r registerStartRequest) registerStartRequest {
 		r, err := r.sign(f.nodes[by].cert())
 		if err != nil {
 			t.Fatal(err)
@@ -178,7 +178,7 @@ func TestForwardedStartRequiresSignatureOfStartingNode(t *testing.T) {
 	changed, foreign := signed("n3", start), signed("n3", start)
 	changed.Proof.Request = bytes.Replace(changed.Proof.Request, []byte("moved"), []byte("stole"), 1)
 	foreign.Proof.Certificate = f.nodes["n2"].cert().Leaf.Raw
-	forged := map[string]startRequest{
+	forged := map[string]registerStartRequest{
 		"no proof":                        start,
 		"signed by the forwarder":         signed("n2", start),
 		"modified after signing":          changed,
@@ -198,7 +198,7 @@ func TestForwardedStartRequiresSignatureOfStartingNode(t *testing.T) {
 	}
 }
 
-func TestStartWithRolledBackDiskIsRejected(t *testing.T) {
+func TestNodeWithDiskRestoredFromOldBackupIsRejectedAtStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 1)
 		f.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n3": f.lastIndex()}})

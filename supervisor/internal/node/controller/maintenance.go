@@ -15,28 +15,28 @@ import (
 )
 
 const (
-	maintenanceInterval = time.Second     // time between two rounds of the maintainer's tasks
-	repairInterval      = 3 * time.Second // time between two checks for missing journal replicas
-	raftIndexInterval   = 5 * time.Second // time between two updates of the nodes' Raft indexes in the state
-	maxRepairsPerRound  = 32
+	maintenanceInterval       = time.Second     // time between two rounds of the maintainer's tasks
+	replicaRepairInterval     = 3 * time.Second // time between two checks for missing journal replicas
+	raftIndexRecordInterval   = 5 * time.Second // time between two updates of the nodes' Raft indexes in the state
+	maxReplicaRepairsPerRound = 32
 )
 
-// maintainer runs the leader's less urgent tasks. It reconciles the Raft membership, raises the
+// leaderMaintenance runs the leader's less urgent tasks. It reconciles the Raft membership, raises the
 // feature level, replaces missing journal replicas, records the nodes' Raft indexes and gives up the
 // leadership of a node that is unfit for it.
-type maintainer struct {
+type leaderMaintenance struct {
 	*leaderTerm
-	repairsCheckedAt  time.Duration
-	indexesRecordedAt time.Duration
-	transferAttempted bool              // a leadership transfer was tried since this node became drained or full
-	lastErrors        map[string]string // the last error logged for each step, to avoid repeating it
+	repairsCheckedAt            time.Duration
+	indexesRecordedAt           time.Duration
+	leadershipTransferAttempted bool              // a leadership transfer was tried since this node became drained or full
+	lastErrors                  map[string]string // the last error logged for each step, to avoid repeating it
 }
 
-func newMaintainer(l *leaderTerm) *maintainer {
-	return &maintainer{leaderTerm: l, indexesRecordedAt: l.cfg.Clock.Now(), lastErrors: map[string]string{}}
+func newLeaderMaintenance(l *leaderTerm) *leaderMaintenance {
+	return &leaderMaintenance{leaderTerm: l, indexesRecordedAt: l.cfg.Clock.Now(), lastErrors: map[string]string{}}
 }
 
-func (m *maintainer) run(ctx context.Context) {
+func (m *leaderMaintenance) run(ctx context.Context) {
 	repeat(ctx, maintenanceInterval, func() bool {
 		now := m.cfg.Clock.Now()
 		view := m.raft.State().View()
@@ -51,7 +51,7 @@ func (m *maintainer) run(ctx context.Context) {
 
 // reconcileMembership makes the Raft configuration match the nodes in the state. A new node is
 // added as a nonvoter and promoted once it has kept up with the log for a while.
-func (m *maintainer) reconcileMembership(ctx context.Context, view *state.View) {
+func (m *leaderMaintenance) reconcileMembership(ctx context.Context, view *state.View) {
 	members, err := m.raft.Members()
 	if err != nil {
 		m.logResult("list members", err)
@@ -80,7 +80,7 @@ func (m *maintainer) reconcileMembership(ctx context.Context, view *state.View) 
 }
 
 // changeMembership calls change for the node and logs the outcome under the name of the action.
-func (m *maintainer) changeMembership(ctx context.Context, action, node string, change func(ctx context.Context, node string) error) {
+func (m *leaderMaintenance) changeMembership(ctx context.Context, action, node string, change func(ctx context.Context, node string) error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	step := action + " " + node
@@ -92,7 +92,7 @@ func (m *maintainer) changeMembership(ctx context.Context, action, node string, 
 }
 
 // logResult logs the error of a step unless the step's previous attempt failed with the same error.
-func (m *maintainer) logResult(step string, err error) {
+func (m *leaderMaintenance) logResult(step string, err error) {
 	if err == nil {
 		delete(m.lastErrors, step)
 		return
@@ -104,7 +104,7 @@ func (m *maintainer) logResult(step string, err error) {
 }
 
 // propose commits a command as the leader and logs a failure under the name of the step.
-func (m *maintainer) propose(ctx context.Context, step string, cmd command.Command) error {
+func (m *leaderMaintenance) propose(ctx context.Context, step string, cmd command.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	_, err := m.raft.ProposeAsLeader(ctx, cmd)
@@ -113,7 +113,7 @@ func (m *maintainer) propose(ctx context.Context, step string, cmd command.Comma
 }
 
 // raiseFeatureLevel raises the cluster's feature level to the highest level that all nodes support.
-func (m *maintainer) raiseFeatureLevel(ctx context.Context, view *state.View) {
+func (m *leaderMaintenance) raiseFeatureLevel(ctx context.Context, view *state.View) {
 	info, ok := view.Cluster()
 	nodes := view.Nodes()
 	if !ok || len(nodes) == 0 {
@@ -130,14 +130,14 @@ func (m *maintainer) raiseFeatureLevel(ctx context.Context, view *state.View) {
 
 // replaceMissingReplicas adds nonvoting replicas (learners) to journals that have too few replicas.
 // The tenant's node copies the journal to the learners and later promotes them to voters.
-func (m *maintainer) replaceMissingReplicas(ctx context.Context, view *state.View, now time.Duration) {
-	if now-m.repairsCheckedAt < repairInterval {
+func (m *leaderMaintenance) replaceMissingReplicas(ctx context.Context, view *state.View, now time.Duration) {
+	if now-m.repairsCheckedAt < replicaRepairInterval {
 		return
 	}
 	m.repairsCheckedAt = now
 
 	repairs := placement.Repairs(m.placementInput(view, now))
-	for _, repair := range repairs[:min(len(repairs), maxRepairsPerRound)] {
+	for _, repair := range repairs[:min(len(repairs), maxReplicaRepairsPerRound)] {
 		err := m.propose(ctx, "add journal replicas for "+string(repair.Tenant), &command.SetReplicas{
 			Tenant:    repair.Tenant,
 			Epoch:     repair.Epoch,
@@ -160,8 +160,8 @@ func (m *maintainer) replaceMissingReplicas(ctx context.Context, view *state.Vie
 // disk restored from an older copy is detected at the node's next start. Only applied entries count,
 // because they are committed and a new leader cannot truncate them. After a node has shut down
 // cleanly the indexes are recorded immediately, because its disk may be copied now.
-func (m *maintainer) recordRaftIndexes(ctx context.Context, view *state.View, now time.Duration) {
-	due := now-m.indexesRecordedAt >= raftIndexInterval || m.nodeStopped.Swap(false)
+func (m *leaderMaintenance) recordRaftIndexes(ctx context.Context, view *state.View, now time.Duration) {
+	due := now-m.indexesRecordedAt >= raftIndexRecordInterval || m.nodeStoppedSinceIndexRecord.Swap(false)
 	if !due {
 		return
 	}
@@ -185,24 +185,24 @@ func (m *maintainer) recordRaftIndexes(ctx context.Context, view *state.View, no
 
 // stepDownIfUnfit transfers the leadership if this node is drained, because it may be stopped soon,
 // or if its disk is full, because it may be unable to append to the log.
-func (m *maintainer) stepDownIfUnfit(ctx context.Context, view *state.View, now time.Duration) {
+func (m *leaderMaintenance) stepDownIfUnfit(ctx context.Context, view *state.View, now time.Duration) {
 	self, isMember := view.Node(m.cfg.Node)
 	drained := self.Draining && len(view.AssignedTo(self.ID)) == 0
 	unfit := drained || m.isDiskFull(self.ID)
 	if !isMember || !unfit {
-		m.transferAttempted = false
+		m.leadershipTransferAttempted = false
 		return
 	}
-	if m.transferAttempted || !m.hasSuccessor(view, now) {
+	if m.leadershipTransferAttempted || !m.hasOtherEligibleLeader(view, now) {
 		return
 	}
-	m.transferAttempted = true
+	m.leadershipTransferAttempted = true
 	m.transferLeadership(ctx)
 }
 
-// hasSuccessor reports whether another voter is fit to lead: it is alive, is not draining and has
+// hasOtherEligibleLeader reports whether another voter is fit to lead: it is alive, is not draining and has
 // free disk space.
-func (m *maintainer) hasSuccessor(view *state.View, now time.Duration) bool {
+func (m *leaderMaintenance) hasOtherEligibleLeader(view *state.View, now time.Duration) bool {
 	members, err := m.raft.Members()
 	if err != nil {
 		return false
@@ -212,6 +212,6 @@ func (m *maintainer) hasSuccessor(view *state.View, now time.Duration) bool {
 		if !ok || !member.Voter || member.ID == m.cfg.Node {
 			return false
 		}
-		return !node.Draining && !m.isDiskFull(member.ID) && !m.isSilent(member.ID, now)
+		return !node.Draining && !m.isDiskFull(member.ID) && !m.hasMissedLeaseRenewals(member.ID, now)
 	})
 }

@@ -166,22 +166,22 @@ func hasCode(err error, code bulkhead.Code) bool {
 	return errors.As(err, &apiErr) && apiErr.Code == code
 }
 
-// startRequest asks the leader to register a start of a node.
-type startRequest struct {
-	Start        command.StartNode `json:"start"`
-	EarlierBoots []string          `json:"earlier_boots,omitempty"` // boot IDs recorded on the node's disk
-	Proof        *startProof       `json:"proof,omitempty"`         // authenticates a request that another member forwards
+// registerStartRequest asks the leader to register a start of a node.
+type registerStartRequest struct {
+	Start        command.StartNode   `json:"start"`
+	EarlierBoots []string            `json:"earlier_boots,omitempty"` // boot IDs recorded on the node's disk
+	Proof        *signedStartRequest `json:"proof,omitempty"`         // authenticates a request that another member forwards
 }
 
-// startProof is a copy of a startRequest, signed by the starting node.
-type startProof struct {
+// signedStartRequest is a copy of a registerStartRequest, signed by the starting node.
+type signedStartRequest struct {
 	Request     []byte `json:"request"`     // the JSON encoding of the request without its proof
 	Signature   []byte `json:"signature"`   // ASN.1 ECDSA signature over the SHA-256 of Request
 	Certificate []byte `json:"certificate"` // the node's DER-encoded certificate
 }
 
 // sign returns r with a proof that is signed with the node's identity.
-func (r startRequest) sign(identity *tls.Certificate) (startRequest, error) {
+func (r registerStartRequest) sign(identity *tls.Certificate) (registerStartRequest, error) {
 	encoded, err := json.Marshal(r)
 	if err != nil {
 		return r, err
@@ -191,38 +191,38 @@ func (r startRequest) sign(identity *tls.Certificate) (startRequest, error) {
 	if err != nil {
 		return r, err
 	}
-	r.Proof = &startProof{Request: encoded, Signature: signature, Certificate: identity.Leaf.Raw}
+	r.Proof = &signedStartRequest{Request: encoded, Signature: signature, Certificate: identity.Leaf.Raw}
 	return r, nil
 }
 
 // verify checks that the proof was signed by the node that it registers, with a certificate issued
 // by the cluster. It returns the signed copy of the request.
-func (r startRequest) verify(cluster state.Cluster) (startRequest, error) {
+func (r registerStartRequest) verify(cluster state.Cluster) (registerStartRequest, error) {
 	if r.Proof == nil {
-		return startRequest{}, errors.New("the request is not signed")
+		return registerStartRequest{}, errors.New("the request is not signed")
 	}
 	cert, err := x509.ParseCertificate(r.Proof.Certificate)
 	if err != nil {
-		return startRequest{}, err
+		return registerStartRequest{}, err
 	}
 	roots, err := ca.Roots(cluster.CACert)
 	if err != nil {
-		return startRequest{}, err
+		return registerStartRequest{}, err
 	}
 	signer, err := ca.Verify(roots, cluster.ID, []*x509.Certificate{cert}, time.Now(), x509.ExtKeyUsageClientAuth)
 	if err != nil {
-		return startRequest{}, err
+		return registerStartRequest{}, err
 	}
 	if err := cert.CheckSignature(x509.ECDSAWithSHA256, r.Proof.Request, r.Proof.Signature); err != nil {
-		return startRequest{}, err
+		return registerStartRequest{}, err
 	}
 
-	var signed startRequest
+	var signed registerStartRequest
 	if err := json.Unmarshal(r.Proof.Request, &signed); err != nil {
-		return startRequest{}, err
+		return registerStartRequest{}, err
 	}
 	if signed.Start.ID != signer {
-		return startRequest{}, fmt.Errorf("the request for %s is signed by %s", signed.Start.ID, signer)
+		return registerStartRequest{}, fmt.Errorf("the request for %s is signed by %s", signed.Start.ID, signer)
 	}
 	return signed, nil
 }

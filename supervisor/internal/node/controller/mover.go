@@ -48,7 +48,7 @@ func (m *tenantMover) planAndMove(ctx context.Context) {
 	view := m.raft.State().View()
 	input := m.placementInput(view, now)
 	moves, unmovable := placement.Relocate(input)
-	m.recordProblems(&m.unmovableReasons, unmovable)
+	m.recordPlacementProblems(&m.unmovableReasons, unmovable)
 
 	if len(moves) == 0 {
 		if move, ok := m.balancer.Next(input, now); ok {

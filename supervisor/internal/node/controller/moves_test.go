@@ -144,7 +144,7 @@ func TestFailedMoveIsRetriedLaterWithoutBlockingOthers(t *testing.T) {
 	})
 }
 
-func TestRemovedNodesTenantsWaitForItsLease(t *testing.T) {
+func TestTenantsLeaveRemovedNodeOnlyAfterItsLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 4, 12)
 		f.run()
@@ -183,7 +183,7 @@ func TestRemovedNodesTenantsWaitForItsLease(t *testing.T) {
 	})
 }
 
-func TestNodeWithWipedDiskRejoinsJournalsAsLearner(t *testing.T) {
+func TestNodeWithWipedDiskRejoinsAsNonvotingReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 3)
 		f.run()
@@ -209,7 +209,7 @@ func TestNodeWithWipedDiskRejoinsJournalsAsLearner(t *testing.T) {
 	})
 }
 
-func TestNewMemberIsPromotedOnceStable(t *testing.T) {
+func TestNewNodeBecomesRaftVoterAfterKeepingUpWithTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 2, 3)
 		f.run()
@@ -262,7 +262,7 @@ func TestPinnedTenantStaysOnDeadNodeAndIsReported(t *testing.T) {
 	})
 }
 
-func TestLeaderRecordsRaftIndexesAndRaisesFeatureLevel(t *testing.T) {
+func TestLeaderRecordsEachNodesLogPositionAndEnablesFeaturesThatAllNodesSupport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 3)
 		f.run()
@@ -286,7 +286,7 @@ func TestLeaderRecordsRaftIndexesAndRaisesFeatureLevel(t *testing.T) {
 	})
 }
 
-func TestTenantMovesToNodeThatCanSatisfyItsSliceClaim(t *testing.T) {
+func TestTenantMovesToNodeThatHasTheComputeResourcesItRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 3)
 		f.run()

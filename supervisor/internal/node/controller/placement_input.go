@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// silenceThreshold is the time without a lease renewal after which a node gets no new tenants.
-	silenceThreshold = 3 * lease.RenewInterval
+	// maxTimeWithoutRenewal is the time without a lease renewal after which a node gets no new tenants.
+	maxTimeWithoutRenewal = 3 * lease.RenewInterval
 	// flappingPeriod is how long a node counts as unstable after it has lost its lease.
 	flappingPeriod = time.Minute
 )
@@ -39,7 +39,7 @@ func (l *leaderTerm) placementInput(view *state.View, now time.Duration) placeme
 			Capacity:    node.Capacity,
 			Labels:      node.Labels,
 			Alive:       !slices.Contains(expired, node.ID),
-			Silent:      l.isSilent(node.ID, now),
+			Silent:      l.hasMissedLeaseRenewals(node.ID, now),
 			Flapping:    l.isFlapping(node.ID, now),
 			Full:        l.isDiskFull(node.ID),
 			Outdated:    node.Level < cluster.Level,
@@ -49,14 +49,14 @@ func (l *leaderTerm) placementInput(view *state.View, now time.Duration) placeme
 	}
 	for _, id := range view.Tenants() {
 		if tenant, ok := view.Tenant(id); ok {
-			input.Tenants = append(input.Tenants, l.tenantInput(view, &tenant, now))
+			input.Tenants = append(input.Tenants, l.tenantPlacementInput(view, &tenant, now))
 		}
 	}
 	return input
 }
 
-// tenantInput describes one tenant for package placement.
-func (l *leaderTerm) tenantInput(view *state.View, tenant *state.Tenant, now time.Duration) placement.Tenant {
+// tenantPlacementInput describes one tenant for package placement.
+func (l *leaderTerm) tenantPlacementInput(view *state.View, tenant *state.Tenant, now time.Duration) placement.Tenant {
 	input := placement.Tenant{
 		ID:       tenant.ID,
 		Epoch:    tenant.Epoch,
@@ -77,7 +77,7 @@ func (l *leaderTerm) tenantInput(view *state.View, tenant *state.Tenant, now tim
 	if ranOnRemovedNode && !l.hasLeaseExpired(tenant.Node, now) {
 		input.Hold = "node " + tenant.Node + " was removed and may still hold its lease"
 	}
-	if workerRunning := l.reports.fillTenant(&input); workerRunning {
+	if workerRunning := l.reports.addReportedTenantStatus(&input); workerRunning {
 		input.Reserve = l.cfg.WorkerReserve
 	}
 	return input
@@ -88,10 +88,10 @@ func (l *leaderTerm) hasLeaseExpired(node string, now time.Duration) bool {
 	return len(l.leases.Expired(now, []string{node})) > 0
 }
 
-// isSilent reports whether the node has not renewed its lease recently, or never in this term.
-func (l *leaderTerm) isSilent(node string, now time.Duration) bool {
+// hasMissedLeaseRenewals reports whether the node has not renewed its lease recently, or never in this term.
+func (l *leaderTerm) hasMissedLeaseRenewals(node string, now time.Duration) bool {
 	elapsed, ok := l.leases.SinceRenewal(node, now)
-	return !ok || elapsed > silenceThreshold
+	return !ok || elapsed > maxTimeWithoutRenewal
 }
 
 // isDiskFull reports whether the node's latest renewal reported a full disk.

@@ -26,10 +26,10 @@ type tenantPlacer struct {
 	*leaderTerm
 
 	// The following four fields record the result of the previous check.
-	expiredNodes []string // nodes whose lease had expired
-	silentNodes  []string // nodes without a recent renewal
-	nodesRev     uint64   // revision of the node list
-	stateIndex   uint64   // Raft index of the state
+	expiredNodes         []string // nodes whose lease had expired
+	nodesMissingRenewals []string // nodes without a recent renewal
+	nodesRev             uint64   // revision of the node list
+	stateIndex           uint64   // Raft index of the state
 
 	placementDue bool          // true if some tenant may have to be assigned to a node
 	retryAt      time.Duration // when to retry the tenants that could not be placed; 0 if there are none
@@ -70,7 +70,7 @@ func (p *tenantPlacer) placeIfDue(ctx context.Context) {
 // lease or lost it, or until newLeaderGracePeriod has passed. Otherwise it would assign all tenants
 // to the first nodes that renew.
 func (p *tenantPlacer) isReady(now time.Duration) bool {
-	waitingForNode := slices.ContainsFunc(p.silentNodes, func(node string) bool { return !slices.Contains(p.expiredNodes, node) })
+	waitingForNode := slices.ContainsFunc(p.nodesMissingRenewals, func(node string) bool { return !slices.Contains(p.expiredNodes, node) })
 	return !waitingForNode || now-p.startedAt >= newLeaderGracePeriod
 }
 
@@ -79,11 +79,11 @@ func (p *tenantPlacer) isReady(now time.Duration) bool {
 func (p *tenantPlacer) detectChanges(view *state.View, now time.Duration) {
 	nodes := nodeIDs(view.Nodes())
 	expired := p.leases.Expired(now, nodes)
-	silent := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !p.isSilent(node, now) })
-	if !slices.Equal(expired, p.expiredNodes) || !slices.Equal(silent, p.silentNodes) || view.NodesRev() != p.nodesRev {
+	silent := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !p.hasMissedLeaseRenewals(node, now) })
+	if !slices.Equal(expired, p.expiredNodes) || !slices.Equal(silent, p.nodesMissingRenewals) || view.NodesRev() != p.nodesRev {
 		p.recordLostLeases(expired, now)
 		p.expiredNodes = expired
-		p.silentNodes = silent
+		p.nodesMissingRenewals = silent
 		p.nodesRev = view.NodesRev()
 		p.placementDue = true
 	}
@@ -118,7 +118,7 @@ func (p *tenantPlacer) recordLostLeases(expired []string, now time.Duration) {
 // is still the leader.
 func (p *tenantPlacer) placeTenants(ctx context.Context, view *state.View, now time.Duration) {
 	moves, unplaced := placement.Plan(p.placementInput(view, now))
-	p.recordProblems(&p.unplacedReasons, unplaced)
+	p.recordPlacementProblems(&p.unplacedReasons, unplaced)
 	p.placementDue = false
 	p.retryAt = 0
 	if len(unplaced) > 0 {
@@ -155,9 +155,9 @@ func (l *leaderTerm) assignTenants(ctx context.Context, moves []command.Move) er
 	return nil
 }
 
-// recordProblems replaces *reasons, which Status reports, with the reasons why tenants cannot be
+// recordPlacementProblems replaces *reasons, which Status reports, with the reasons why tenants cannot be
 // placed. It logs each reason that is new.
-func (l *leaderTerm) recordProblems(reasons *map[bulkhead.TenantID]string, problems []placement.Unplaced) {
+func (l *leaderTerm) recordPlacementProblems(reasons *map[bulkhead.TenantID]string, problems []placement.Unplaced) {
 	updated := make(map[bulkhead.TenantID]string, len(problems))
 	for _, problem := range problems {
 		updated[problem.Tenant] = problem.Reason

@@ -12,7 +12,7 @@ import (
 
 // If only one live node still has a replicated item, such as a key share, the status must report that the
 // cluster tolerates no further node failure.
-func TestStatusCountsAndNamesMissingItems(t *testing.T) {
+func TestClusterStatusCountsAndListsReplicatedDataMissingOnNodes(t *testing.T) {
 	many := make([]string, maxMissingItems+1)
 	for i := range many {
 		many[i] = fmt.Sprintf("share/t%04d", i)

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// collectInterval is how often an agent collects the reports about its node's tenants.
-	collectInterval = 2 * time.Second
+	// reportCollectInterval is how often an agent collects the reports about its node's tenants.
+	reportCollectInterval = 2 * time.Second
 	// maxReportsPerRenewal keeps lease renewals small. Further reports go with later renewals.
 	maxReportsPerRenewal = 500
 	// maxMissingItems limits the list of replicated items that are missing on a node. A longer list
@@ -36,7 +36,7 @@ type reportTracker struct {
 func (t *reportTracker) addChanges(req *renewRequest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.current == nil || time.Since(t.collectedAt) >= collectInterval {
+	if t.current == nil || time.Since(t.collectedAt) >= reportCollectInterval {
 		t.collectLocked()
 	}
 

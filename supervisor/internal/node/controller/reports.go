@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// loadWindow is the time constant of the moving average of a tenant's load.
-const loadWindow = 10 * time.Minute
+// loadAverageWindow is the time constant of the moving average of a tenant's load.
+const loadAverageWindow = 10 * time.Minute
 
 // reportStore holds the status that the nodes have reported to the leader in the current term.
 type reportStore struct {
@@ -145,7 +145,7 @@ func (s *reportStore) lastRenewal(node string) (renewRequest, bool) {
 func (s *reportStore) updateLoads(now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	weight := min(1, float64(now-s.loadsUpdatedAt)/float64(loadWindow))
+	weight := min(1, float64(now-s.loadsUpdatedAt)/float64(loadAverageWindow))
 	s.loadsUpdatedAt = now
 
 	inFlight := map[bulkhead.TenantID]float64{}
@@ -168,9 +168,9 @@ func (s *reportStore) updateLoads(now time.Duration) {
 	}
 }
 
-// fillTenant adds the reported load and journal positions to tenant. It returns whether the tenant's
+// addReportedTenantStatus adds the reported load and journal positions to tenant. It returns whether the tenant's
 // worker is running on some node.
-func (s *reportStore) fillTenant(tenant *placement.Tenant) (running bool) {
+func (s *reportStore) addReportedTenantStatus(tenant *placement.Tenant) (running bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	tenant.Load = s.loads[tenant.ID]

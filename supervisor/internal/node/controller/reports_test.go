@@ -17,7 +17,7 @@ import (
 
 // Nodes send only changed tenant reports. The leader must still end up with all of them, despite size limits,
 // lost responses and a new leader.
-func TestLeaderConvergesOnIncrementalTenantReports(t *testing.T) {
+func TestLeaderLearnsEveryTenantsStatusAlthoughNodesSendOnlyChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		truth := map[bulkhead.TenantID]TenantReport{}
 		for i := range maxReportsPerRenewal + 100 {
@@ -31,7 +31,7 @@ func TestLeaderConvergesOnIncrementalTenantReports(t *testing.T) {
 			return list, nil
 		}}
 		renew := func(r *reportStore, id string, lost bool) int {
-			time.Sleep(collectInterval)
+			time.Sleep(reportCollectInterval)
 			in := renewRequest{Boot: "b"}
 			d.addChanges(&in)
 			r.record("n1", id, in)
@@ -44,7 +44,7 @@ func TestLeaderConvergesOnIncrementalTenantReports(t *testing.T) {
 			t.Helper()
 			for id, want := range truth {
 				p := placement.Tenant{ID: id}
-				r.fillTenant(&p)
+				r.addReportedTenantStatus(&p)
 				if p.Positions["n1"] != *want.Position || p.Busy != (want.InFlight > 0) {
 					t.Fatalf("%s: %+v, want %+v", id, p, want)
 				}
@@ -70,7 +70,7 @@ func TestLeaderConvergesOnIncrementalTenantReports(t *testing.T) {
 		}
 		check(first)
 		p := placement.Tenant{ID: "t0002"}
-		first.fillTenant(&p)
+		first.addReportedTenantStatus(&p)
 		if len(p.Positions) != 0 {
 			t.Errorf("the leader still lists a deleted replica: %v", p.Positions)
 		}
@@ -82,7 +82,7 @@ func TestLeaderConvergesOnIncrementalTenantReports(t *testing.T) {
 	})
 }
 
-func TestTargetsInCooldownFollowTheLatestReport(t *testing.T) {
+func TestListOfFailingUpstreamsFollowsTheNodesLatestReport(t *testing.T) {
 	r := newReportStore()
 	report := func(targets ...string) {
 		r.record("n1", "x", renewRequest{Boot: "b", TermID: "x", Reports: []TenantReport{{Tenant: "acme", CoolingDown: targets}}})
@@ -107,7 +107,7 @@ func TestTenantLoadIsASlowMovingAverage(t *testing.T) {
 	}
 	load := func() float64 {
 		p := placement.Tenant{ID: "acme"}
-		r.fillTenant(&p)
+		r.addReportedTenantStatus(&p)
 		return p.Load
 	}
 	now := time.Hour
@@ -152,7 +152,7 @@ func TestFollowerReportsStatusWithAndWithoutLeader(t *testing.T) {
 	})
 }
 
-func TestStatusNamesDivergedStateSectionsUntilTheyMatchAgain(t *testing.T) {
+func TestClusterStatusListsStateThatDiffersFromLeaderUntilChecksumsMatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 0)
 		f.run()

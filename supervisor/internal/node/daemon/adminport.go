@@ -110,12 +110,12 @@ func (n *Node) newAdminAPI() (http.Handler, error) {
 			Cluster:     n.cluster,
 			DataPlane:   localDataPlane{n.tenants},
 			Propagation: n.router,
-			Vault:       n.box,
+			Vault:       n.secretBox,
 		},
 		Cluster: admin.ClusterConfig{
 			Membership: n.newClusterAdmin(),
 			Snapshots:  snapshotAdmin{n},
-			Shares:     n.shares.ring,
+			Shares:     n.keyShares.ring,
 			Rekey:      n.rekey,
 		},
 		Workloads: admin.WorkloadConfig{
@@ -127,7 +127,7 @@ func (n *Node) newAdminAPI() (http.Handler, error) {
 		Billing: admin.BillingConfig{
 			Usage:       flushingLedger{n},
 			Statements:  n.archive,
-			Receipts:    n.prover,
+			Receipts:    n.receiptProver,
 			Alerter:     n.alerts,
 			FlushLedger: func() { n.flushUsage(nil) },
 		},

@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	recordRetryDelay = 5 * time.Second // pause before recording the node's start is retried
+	auditStartRetryDelay = 5 * time.Second // pause before recording the node's start is retried
 	// Time limit for the audit event about a plugin binary with a wrong SHA-256.
-	mismatchRecordTimeout = 5 * time.Second
+	auditDigestMismatchTimeout = 5 * time.Second
 	// Time limit for the audit event of a shutdown; short, because there may be no quorum.
-	recordStopTimeout = time.Second
+	auditStopEventTimeout = time.Second
 )
 
 // auditLog groups the node's components of the audit log.
@@ -34,17 +34,17 @@ type auditLog struct {
 	checkpointer *auditlog.Checkpointer
 	log          *zap.Logger
 
-	recordedDigests sync.Map // set of the plugin digests that recordDigestMismatch has recorded
+	auditedMismatchDigests sync.Map // set of the plugin digests that recordDigestMismatch has recorded
 }
 
 // signingKey returns the cluster's signer for checkpoints, statements and certificates, and the
 // matching verifier key.
 func (n *Node) signingKey() (signer note.Signer, verifierKey string, err error) {
-	signer, err = n.box.AuditSigner(n.cfg.Cluster.Name)
+	signer, err = n.secretBox.AuditSigner(n.cfg.Cluster.Name)
 	if err != nil {
 		return nil, "", err
 	}
-	verifierKey, err = n.box.AuditVerifier(n.cfg.Cluster.Name)
+	verifierKey, err = n.secretBox.AuditVerifier(n.cfg.Cluster.Name)
 	return signer, verifierKey, err
 }
 
@@ -102,7 +102,7 @@ func (n *Node) areAuditFilesReplicated(ctx context.Context, files []command.Audi
 		items = append(items, wire.AuditFileItem(file.SHA256))
 	}
 	// Time 0 skips the wait for the nodes' reports, which the audit store does itself.
-	return n.replicationCheck(ctx)(0, items...)
+	return n.newMajorityReplicationCheck(ctx)(0, items...)
 }
 
 // authFailureCounter returns a function that counts invalid credentials by client address. port is
@@ -130,15 +130,15 @@ func (a *auditLog) recordStart(ctx context.Context) {
 		}
 		a.log.Warn("recording the start of the node failed; will retry", zap.Error(err))
 		select {
-		case <-time.After(recordRetryDelay):
+		case <-time.After(auditStartRetryDelay):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// recordStop records that the node is stopping. It gives up after recordStopTimeout.
+// recordStop records that the node is stopping. It gives up after auditStopEventTimeout.
 func (a *auditLog) recordStop() {
-	ctx, cancel := context.WithTimeout(context.Background(), recordStopTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), auditStopEventTimeout)
 	defer cancel()
 	if err := a.recordNodeEvent(ctx, audit.Event{Action: auditlog.ActionStop, Result: audit.Done}); err != nil {
 		a.log.Warn("recording the stop of the node failed", zap.Error(err))
@@ -147,14 +147,14 @@ func (a *auditLog) recordStop() {
 
 // recordDigestMismatch records, once per digest, that a plugin's binary is not the registered one.
 func (a *auditLog) recordDigestMismatch(adapter, digest string) {
-	if _, recorded := a.recordedDigests.LoadOrStore(digest, true); recorded {
+	if _, recorded := a.auditedMismatchDigests.LoadOrStore(digest, true); recorded {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), mismatchRecordTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), auditDigestMismatchTimeout)
 	defer cancel()
 	event := audit.Event{Action: auditlog.ActionForged, Object: adapter + " " + digest, Result: audit.Denied}
 	if err := a.recordNodeEvent(ctx, event); err != nil {
-		a.recordedDigests.Delete(digest) // the next start of the plugin tries again
+		a.auditedMismatchDigests.Delete(digest) // the next start of the plugin tries again
 	}
 }
 

@@ -18,9 +18,9 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// missingReportDelay is how long a node may take to tell the leader that it lacks a newly registered file.
+// maxMissingFileReportDelay is how long a node may take to tell the leader that it lacks a newly registered file.
 // Only after this time does the absence of such a report mean that the node has the file.
-const missingReportDelay = 10 * time.Second
+const maxMissingFileReportDelay = 10 * time.Second
 
 // openArchive sets up the archiving of past usage and receipts, and lets reports read the archive.
 func (n *Node) openArchive() error {
@@ -36,23 +36,23 @@ func (n *Node) openArchive() error {
 	n.archive = archive.New(archive.Config{
 		Cluster:     n.cluster,
 		Files:       n.blobs.usage,
-		Keys:        n.box,
+		Keys:        n.secretBox,
 		ClusterName: n.cfg.Cluster.Name,
 		Signer:      signer,
 		IsLeader:    n.isLeader,
 		Log:         n.log.Named("archive"),
 		ReplicationCheck: func(ctx context.Context) func(*command.ArchiveUsage) bool {
-			onMajority := n.replicationCheck(ctx)
+			onMajority := n.newMajorityReplicationCheck(ctx)
 			return func(usage *command.ArchiveUsage) bool {
 				return onMajority(usage.RegisteredAt, wire.UsageItem(usage.Tenant, usage.Month))
 			}
 		},
 	})
 	n.ledger.Archive = n.archive
-	n.prover = &proof.Prover{
+	n.receiptProver = &proof.Prover{
 		Cluster:          n.cluster,
 		Files:            n.blobs.usage,
-		ReplicationCheck: n.replicationCheck,
+		ReplicationCheck: n.newMajorityReplicationCheck,
 		Statements:       n.archive,
 		Signer:           signer,
 		Key:              verifier,
@@ -60,10 +60,10 @@ func (n *Node) openArchive() error {
 	return nil
 }
 
-// replicationCheck fetches the cluster status and returns a function that reports whether a
+// newMajorityReplicationCheck fetches the cluster status and returns a function that reports whether a
 // majority of the nodes holds all the items; see wire.NodeStatus for their names. registeredAt is
 // the time in Unix milliseconds at which the items were added to the state.
-func (n *Node) replicationCheck(ctx context.Context) func(registeredAt int64, items ...string) bool {
+func (n *Node) newMajorityReplicationCheck(ctx context.Context) func(registeredAt int64, items ...string) bool {
 	if n.isSoleMember() {
 		return func(int64, ...string) bool { return true } // with a single node, the local copy already is a majority
 	}
@@ -77,7 +77,7 @@ func (n *Node) replicationCheck(ctx context.Context) func(registeredAt int64, it
 				holders++
 			}
 		}
-		return holders > len(nodes)/2 && time.Since(time.UnixMilli(registeredAt)) > missingReportDelay
+		return holders > len(nodes)/2 && time.Since(time.UnixMilli(registeredAt)) > maxMissingFileReportDelay
 	}
 }
 
@@ -87,7 +87,7 @@ func (n *Node) openAlerting() error {
 		Cluster:        n.cluster,
 		Usage:          n.ledger,
 		RecordAudit:    n.audit.recorder.Record,
-		OpenCredential: n.box.OpenCredential,
+		OpenCredential: n.secretBox.OpenCredential,
 		IsLeader:       n.isLeader,
 		Log:            n.log.Named("alerting"),
 		Egress:         egressConfig(&n.cfg.Egress),

@@ -30,8 +30,8 @@ const (
 	// may refer to it.
 	usageRetention = 3 * day
 
-	// clonePruneInterval is how often the tenants' unused private copies of model weights are deleted.
-	clonePruneInterval = time.Minute
+	// weightCopyPruneInterval is how often the tenants' unused private copies of model weights are deleted.
+	weightCopyPruneInterval = time.Minute
 )
 
 // blobStores holds the files that are replicated to every node, because any node may have to run
@@ -195,7 +195,7 @@ func (s *blobStores) start(tasks taskGroup, watch func() (<-chan struct{}, func(
 		})
 	}
 	tasks.start(func(ctx context.Context) {
-		ticker := time.NewTicker(clonePruneInterval)
+		ticker := time.NewTicker(weightCopyPruneInterval)
 		defer ticker.Stop()
 		for {
 			if err := s.weightClones.Prune(); err != nil {

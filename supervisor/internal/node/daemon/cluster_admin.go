@@ -25,13 +25,13 @@ const transferTimeout = 5 * time.Second
 type clusterAdmin struct {
 	cluster   *cluster.Node
 	transport *transport.Transport
-	box       *seal.Box
+	secretBox *seal.Box
 	status    func(context.Context) wire.ClusterStatus
 	log       *zap.Logger
 }
 
 func (n *Node) newClusterAdmin() *clusterAdmin {
-	return &clusterAdmin{cluster: n.cluster, transport: n.transport, box: n.box, status: n.controller.Status, log: n.log}
+	return &clusterAdmin{cluster: n.cluster, transport: n.transport, secretBox: n.secretBox, status: n.controller.Status, log: n.log}
 }
 
 // Status implements admin.Membership.
@@ -56,7 +56,7 @@ func (a *clusterAdmin) NewToken(ctx context.Context, opID string, ttl time.Durat
 		addrs = append(addrs, node.Addr)
 	}
 
-	authority, err := member.OpenCA(a.box, info)
+	authority, err := member.OpenCA(a.secretBox, info)
 	if err != nil {
 		return wire.JoinToken{}, err
 	}

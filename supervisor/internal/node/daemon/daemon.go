@@ -60,8 +60,8 @@ type Node struct {
 
 	// Secrets.
 	keySource seal.Source // location of the cluster key
-	box       *seal.Box
-	shares    *keyShares
+	secretBox *seal.Box
+	keyShares *keyShares
 
 	// Cluster membership and replicated state.
 	peers      peerDirectory
@@ -84,11 +84,11 @@ type Node struct {
 	erasure      *erasureTasks
 
 	// Billing and auditing.
-	ledger  *ledger.Ledger
-	archive *archive.Archive
-	prover  *proof.Prover
-	alerts  *alerting.Monitor
-	audit   *auditLog
+	ledger        *ledger.Ledger
+	archive       *archive.Archive
+	receiptProver *proof.Prover
+	alerts        *alerting.Monitor
+	audit         *auditLog
 
 	// The data port and the admin port.
 	keyTable      *keytable.Table
@@ -152,7 +152,7 @@ func Open(ctx context.Context, cfg configs.Server, opts Options) (*Node, error) 
 		n.openTenants,
 		n.openBlobStores,
 		n.openArchive,
-		n.openSlices,
+		n.openGPUSliceManager,
 		n.openModels,
 		n.openRouter,
 		n.openErasure,
@@ -244,14 +244,14 @@ func explainDataDirError(dataDir string, err error) error {
 	case errors.Is(err, member.ErrIncompatibleFormat):
 		return &exitError{err, exitBadConfig}
 	case err != nil:
-		return fmt.Errorf("%w%s", err, ownerHint(dataDir, err))
+		return fmt.Errorf("%w%s", err, dataDirOwnerHint(dataDir, err))
 	}
 	return nil
 }
 
-// ownerHint returns advice to append to err if it is a permission error and the data directory
+// dataDirOwnerHint returns advice to append to err if it is a permission error and the data directory
 // belongs to another user. That happens after root has started the node once.
-func ownerHint(dataDir string, err error) string {
+func dataDirOwnerHint(dataDir string, err error) string {
 	info, statErr := os.Stat(dataDir)
 	if !errors.Is(err, fs.ErrPermission) || statErr != nil {
 		return ""

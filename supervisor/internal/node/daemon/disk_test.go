@@ -9,7 +9,7 @@ import (
 
 // The disk counts as full before workers refuse requests, and stays full until it has clearly more
 // space, so that tenants do not move back and forth.
-func TestDiskFullHasHysteresis(t *testing.T) {
+func TestDiskStaysMarkedFullUntilWellAboveTheFreeSpaceThreshold(t *testing.T) {
 	monitor := &diskMonitor{minFreeBytes: 100, log: zap.NewNop()}
 	for _, step := range []struct {
 		free     int64

@@ -17,11 +17,11 @@ type erasureTasks struct {
 	exporter *erasure.Exporter // exports the tenant's data before it is destroyed
 }
 
-// leaderFunc adapts a function to erasure.Leadership.
-type leaderFunc func() bool
+// isLeaderFunc adapts a function to erasure.Leadership.
+type isLeaderFunc func() bool
 
 // Leading implements erasure.Leadership.
-func (f leaderFunc) Leading() bool { return f() }
+func (f isLeaderFunc) Leading() bool { return f() }
 
 // openErasure creates the components of tenant erasure.
 func (n *Node) openErasure() error {
@@ -36,8 +36,8 @@ func (n *Node) openErasure() error {
 		Name:       n.cfg.Cluster.Name,
 		Cluster:    n.cluster,
 		Watch:      n.cluster,
-		Leadership: leaderFunc(n.isLeader),
-		Shares:     n.shares.store,
+		Leadership: isLeaderFunc(n.isLeader),
+		Shares:     n.keyShares.store,
 		Signer:     signer,
 		Audit:      n.audit.recorder,
 		Log:        log,
@@ -49,7 +49,7 @@ func (n *Node) openErasure() error {
 		Node:      n.cfg.NodeID,
 		Cluster:   n.cluster,
 		Watch:     n.cluster,
-		Shares:    n.shares.store,
+		Shares:    n.keyShares.store,
 		Tenants:   tenantEraser{n.tenants, &n.blobs},
 		Snapshots: n.cluster,
 		Audit:     n.audit.recorder,

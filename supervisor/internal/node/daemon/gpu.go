@@ -20,9 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openSlices opens the manager that allocates GPU slices (shares of GPU, CPU and memory) to the tenants on
+// openGPUSliceManager opens the manager that allocates GPU slices (shares of GPU, CPU and memory) to the tenants on
 // this node that have requested them.
-func (n *Node) openSlices() error {
+func (n *Node) openGPUSliceManager() error {
 	if err := n.openGPUDriver(); err != nil {
 		return err
 	}
@@ -82,8 +82,8 @@ func (n *Node) chargeSliceUsage(ctx context.Context, tenant bulkhead.TenantID, u
 	return n.tenants.Charge(ctx, tenant, usage)
 }
 
-// handleCharge handles callChargeSlice.
-func (n *Node) handleCharge(ctx context.Context, req chargeRequest) (struct{}, error) {
+// handleSliceUsageCharge handles callChargeSlice.
+func (n *Node) handleSliceUsageCharge(ctx context.Context, req chargeRequest) (struct{}, error) {
 	return struct{}{}, n.tenants.Charge(ctx, req.Tenant, req.Usage)
 }
 

@@ -34,7 +34,7 @@ func (n *Node) openController() error {
 		Raft:       n.cluster,
 		Peers:      n.transport,
 		Log:        n.log.Named("controller"),
-		CA:         func(c state.Cluster) (*ca.CA, error) { return member.OpenCA(n.box, c) },
+		CA:         func(c state.Cluster) (*ca.CA, error) { return member.OpenCA(n.secretBox, c) },
 		ClusterKey: n.keySource.Load,
 		AdminToken: n.AdminToken,
 		WorkerReserve: command.Capacity{
@@ -218,7 +218,7 @@ func (n *Node) reportToLeader() (reports []controller.TenantReport, missing []st
 	}
 
 	missing = n.blobs.missingItems()
-	for _, id := range n.shares.exchange.Missing() {
+	for _, id := range n.keyShares.exchange.Missing() {
 		missing = append(missing, wire.ShareItem(id))
 	}
 	slices.Sort(missing)

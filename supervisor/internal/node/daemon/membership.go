@@ -31,8 +31,8 @@ const (
 	callWorkerStatus    = "worker/status"    // returns the status of a tenant's worker
 )
 
-// serviceReplica is the name of the streams that carry journal replication between nodes.
-const serviceReplica = "replica"
+// replicationStreamName is the name of the streams that carry journal replication between nodes.
+const replicationStreamName = "replica"
 
 // peerDirectory tells the transport which nodes are members and where they are. The transport
 // starts before the Raft log is open, so the directory also works without a state.
@@ -78,7 +78,7 @@ func (n *Node) loadIdentity(ctx context.Context) error {
 	identity, err := member.Open(n.cfg.DataDir)
 	if errors.Is(err, member.ErrNotMember) {
 		setup := member.Setup{Config: n.cfg, Version: n.version}
-		if _, err := setup.Bootstrap(ctx, n.box); err != nil {
+		if _, err := setup.Bootstrap(ctx, n.secretBox); err != nil {
 			return err
 		}
 		identity, err = member.Open(n.cfg.DataDir)
@@ -167,7 +167,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	})
 	onApply(n.cluster.State())
 	n.transport.HandleCall(callForwardCommand, jsonHandler(n.cluster.HandleForward))
-	n.transport.HandleCall(callTransferLeader, jsonHandler(n.handleTransfer))
+	n.transport.HandleCall(callTransferLeader, jsonHandler(n.handleLeadershipTransfer))
 
 	if n.isSoleMember() {
 		return n.checkClusterKey() // the state is complete, so there is no need to wait for the lease
@@ -199,8 +199,8 @@ func (n *Node) forwardCommand(ctx context.Context, leader string, raw []byte) (c
 	return result, err
 }
 
-// handleTransfer handles callTransferLeader. An empty target lets Raft choose the next leader.
-func (n *Node) handleTransfer(ctx context.Context, target string) (struct{}, error) {
+// handleLeadershipTransfer handles callTransferLeader. An empty target lets Raft choose the next leader.
+func (n *Node) handleLeadershipTransfer(ctx context.Context, target string) (struct{}, error) {
 	if target == "" {
 		return struct{}{}, n.cluster.TransferLeadership(ctx)
 	}
@@ -212,14 +212,14 @@ func (n *Node) handleTransfer(ctx context.Context, target string) (struct{}, err
 func (n *Node) registerPeerHandlers() {
 	n.router.Register(n.streams, n.transport)
 	n.blobs.registerHandlers()
-	n.shares.exchange.Register(n.transport)
+	n.keyShares.exchange.Register(n.transport)
 	n.transport.HandleBody(callRestoreSnapshot, n.handleRestore)
 	n.transport.HandleCall(callReloadKey, jsonHandler(n.handleReloadKey))
 	n.transport.HandleCall(callFlushUsage, jsonHandler(n.handleFlush))
-	n.transport.HandleCall(callChargeSlice, jsonHandler(n.handleCharge))
+	n.transport.HandleCall(callChargeSlice, jsonHandler(n.handleSliceUsageCharge))
 	n.transport.HandleCall(callModelStatus, jsonHandler(n.localModelStatus))
 	n.transport.HandleCall(callWorkerStatus, jsonHandler(n.localWorkerStatus))
-	n.streams.HandleStream(serviceReplica, n.replicas.HandleStream)
+	n.streams.HandleStream(replicationStreamName, n.replicas.HandleStream)
 }
 
 // jsonHandler returns a handler for calls from other nodes that decodes the input and calls handle.

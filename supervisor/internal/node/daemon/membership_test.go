@@ -53,7 +53,7 @@ func tenantObject(name string) manifest.Object {
 
 // A node whose state is outdated must accept a leader that it does not know yet, or it could never
 // catch up. A removed node is always refused.
-func TestUnknownPeersAreAcceptedOnlyWithoutALease(t *testing.T) {
+func TestUnknownPeersAreAcceptedOnlyWhileLocalStateMayBeOutdated(t *testing.T) {
 	st := state.New()
 	mustApply(t, st, initCommand())
 	mustApply(t, st, joinCommands("removed")...)

@@ -39,7 +39,7 @@ func gatherSamples(t *testing.T, name string, collect collectorFunc) map[string]
 	return samples
 }
 
-func TestSliceAndCardinalityMetricsAreExportedPerTenant(t *testing.T) {
+func TestGPULoadAndCardinalityLimitMetricsAreExportedPerTenant(t *testing.T) {
 	collect := func(out metricSink) {
 		collectWorkerMetrics(out, []tenants.Status{
 			{Tenant: "acme", SliceTime: map[string]time.Duration{"1g.18gb": 90 * time.Second, "cpu": 1500 * time.Millisecond}},

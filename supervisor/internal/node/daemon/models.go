@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models"
 )
 
-// openModels creates the manager of hosted models. Node.followState makes it start their servers.
+// openModels creates the manager of hosted models. Node.propagateStateChanges makes it start their servers.
 func (n *Node) openModels() error {
 	n.models = models.New(models.Config{
 		Node:         n.cfg.NodeID,

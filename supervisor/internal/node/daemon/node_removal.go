@@ -15,11 +15,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// maxDropAttempts limits how often dropLostReplicas retries. The tenant's epoch may change between
+// maxDropLostReplicasAttempts limits how often dropLostReplicas retries. The tenant's epoch may change between
 // attempts, because its node keeps trying to start the worker.
-const maxDropAttempts = 20
+const maxDropLostReplicasAttempts = 20
 
-// Remove implements admin.Membership. Without acceptLoss it fails with replicas_at_risk if a
+// Remove implements admin.Membership. Without dropReplicasOfJournalsWithoutQuorum it fails with replicas_at_risk if a
 // journal would lose its quorum, or if the node holds the last intact replica of any item.
 func (a *clusterAdmin) Remove(ctx context.Context, opID, node string, acceptLoss bool) error {
 	if !acceptLoss {
@@ -38,7 +38,7 @@ func (a *clusterAdmin) Remove(ctx context.Context, opID, node string, acceptLoss
 	if err != nil && !alreadyRemoved {
 		return err
 	}
-	return a.acceptLoss(ctx)
+	return a.dropReplicasOfJournalsWithoutQuorum(ctx)
 }
 
 // checkSafeToRemove returns replicas_at_risk if data could be lost together with the node.
@@ -49,7 +49,7 @@ func (a *clusterAdmin) checkSafeToRemove(ctx context.Context, node string) error
 			"Without node %s, the journals of %d tenants (%s) lose the majority of their replicas. "+
 				"Accept the loss if the node will never come back.", node, len(ids), abbreviateList(ids)))
 	}
-	if items := itemsOnlyOn(view, a.status(ctx).Nodes, node); len(items) > 0 {
+	if items := itemsWithLastReplicaOn(view, a.status(ctx).Nodes, node); len(items) > 0 {
 		return bulkhead.NewError(bulkhead.CodeReplicasAtRisk, fmt.Sprintf(
 			"No other live node is known to hold an intact replica of %d items (%s). Wait until the cluster status shows "+
 				"that other nodes have them, or accept the loss if node %s will never come back.", len(items), abbreviateList(items), node))
@@ -57,10 +57,10 @@ func (a *clusterAdmin) checkSafeToRemove(ctx context.Context, node string) error
 	return nil
 }
 
-// itemsOnlyOn returns the names of the replicated items (journals, files and key shares) whose last intact
+// itemsWithLastReplicaOn returns the names of the replicated items (journals, files and key shares) whose last intact
 // replica is on node, because every other node that should hold them is down or reports them as missing; see
 // wire.NodeStatus.
-func itemsOnlyOn(view *state.View, nodes []wire.NodeStatus, node string) []string {
+func itemsWithLastReplicaOn(view *state.View, nodes []wire.NodeStatus, node string) []string {
 	var missingOnNode, missingElsewhere []string
 	for _, status := range nodes {
 		if status.ID == node {
@@ -122,9 +122,9 @@ func survivingReplicas(view *state.View, replicas []command.Replica, excludedNod
 	return surviving
 }
 
-// acceptLoss drops the lost replicas of every journal that has lost its quorum. It returns an error
+// dropReplicasOfJournalsWithoutQuorum drops the lost replicas of every journal that has lost its quorum. It returns an error
 // that names the tenants without any surviving replica.
-func (a *clusterAdmin) acceptLoss(ctx context.Context) error {
+func (a *clusterAdmin) dropReplicasOfJournalsWithoutQuorum(ctx context.Context) error {
 	var unrecoverable []bulkhead.TenantID
 	for _, id := range tenantsWithoutQuorum(a.cluster.State().View(), "") {
 		recoverable, err := a.dropLostReplicas(ctx, id)
@@ -169,7 +169,7 @@ func (a *clusterAdmin) dropLostReplicas(ctx context.Context, id bulkhead.TenantI
 			Learners:   survivingReplicas(view, t.Learners, ""),
 			AcceptLoss: true,
 		})
-		if isConflict(err) && attempt < maxDropAttempts {
+		if isConflict(err) && attempt < maxDropLostReplicasAttempts {
 			continue
 		}
 		if err != nil {

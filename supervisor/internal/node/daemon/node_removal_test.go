@@ -90,7 +90,7 @@ func (f *removalFixture) checkRemove(node string, acceptLoss bool, wantCode bulk
 	}
 }
 
-func TestAcceptLossDropsReplicasOnlyOfJournalsWithoutQuorum(t *testing.T) {
+func TestForcedNodeRemovalDropsLostReplicasOnlyWhereQuorumIsLost(t *testing.T) {
 	f := newRemovalFixture(t, map[bulkhead.TenantID][]string{
 		"three": {"n1", "n2", "n3"}, "two": {"n1", "n2"}, "away": {"n3"}, "own": {"n1"}, "new": nil,
 	})
@@ -146,7 +146,7 @@ func TestNodeWithLastIntactReplicaIsNotRemoved(t *testing.T) {
 	}
 }
 
-func TestItemsOnlyOnFindsItemsThatNoOtherLiveNodeHolds(t *testing.T) {
+func TestDataStoredOnNoOtherLiveNodeIsDetected(t *testing.T) {
 	alive := func(id string, missing ...string) wire.NodeStatus {
 		return wire.NodeStatus{ID: id, Alive: true, Missing: missing}
 	}
@@ -167,7 +167,7 @@ func TestItemsOnlyOnFindsItemsThatNoOtherLiveNodeHolds(t *testing.T) {
 		{[]wire.NodeStatus{alive("n1"), alive("n2", "*"), alive("n3")}, nil},
 		{[]wire.NodeStatus{alive("n1"), alive("n2", "journal/two"), alive("n3")}, []string{"journal/two"}}, // n3 is no voter
 	} {
-		if got := itemsOnlyOn(view, tc.nodes, "n1"); !slices.Equal(got, tc.want) {
+		if got := itemsWithLastReplicaOn(view, tc.nodes, "n1"); !slices.Equal(got, tc.want) {
 			t.Errorf("%+v: got %q, want %q", tc.nodes, got, tc.want)
 		}
 	}

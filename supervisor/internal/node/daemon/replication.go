@@ -21,8 +21,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// scrubInterval is the pause between two verifications of all journals on this node.
-const scrubInterval = time.Hour
+// journalScrubInterval is the pause between two verifications of all journals on this node.
+const journalScrubInterval = time.Hour
 
 // openReplicaStore opens this node's replicas of journals, and the shared memory from which its workers read
 // when the node's lease expires.
@@ -31,7 +31,7 @@ func (n *Node) openReplicaStore() error {
 	cfg.Log = n.log.Named("replica")
 	cfg.Fence = n.fenceWorker
 	cfg.Open = func(ctx context.Context, node string) (net.Conn, error) {
-		return n.streams.Open(ctx, node, serviceReplica)
+		return n.streams.Open(ctx, node, replicationStreamName)
 	}
 
 	var err error
@@ -226,7 +226,7 @@ func (n *Node) tenantsStoredHere(replicated bool) []bulkhead.TenantID {
 // scrubReplicas verifies the replicated journals on this node until ctx ends. The replica store
 // repairs damage from other replicas.
 func (n *Node) scrubReplicas(ctx context.Context) {
-	n.replicas.RunScrubber(ctx, scrubInterval, func() []bulkhead.TenantID { return n.tenantsStoredHere(true) })
+	n.replicas.RunScrubber(ctx, journalScrubInterval, func() []bulkhead.TenantID { return n.tenantsStoredHere(true) })
 }
 
 // scrubUnreplicatedJournals verifies the journals that have no other replica, until ctx ends. Their
@@ -243,7 +243,7 @@ func (n *Node) scrubUnreplicatedJournals(ctx context.Context) {
 			}
 		}
 		select {
-		case <-time.After(scrubInterval):
+		case <-time.After(journalScrubInterval):
 		case <-ctx.Done():
 		}
 	}

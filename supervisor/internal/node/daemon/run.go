@@ -76,7 +76,7 @@ func (n *Node) Run(ctx context.Context) error {
 	background, stopBackground := context.WithCancel(context.Background())
 	defer stopBackground()
 	n.startBackgroundTasks(taskGroup{background, group})
-	taskGroup{serving, group}.start(n.followState)
+	taskGroup{serving, group}.start(n.propagateStateChanges)
 	n.registerPeerHandlers()
 
 	n.waitForSoleMemberLease(serving)
@@ -103,7 +103,7 @@ func (n *Node) startBackgroundTasks(tasks taskGroup) {
 	n.blobs.start(tasks, n.cluster.Watch, n.log)
 	n.audit.start(tasks)
 	tasks.start(n.erasure.driver.Run, n.erasure.agent.Run)
-	tasks.start(n.archive.Run, n.alerts.Run, n.sliceManager.Run, n.shares.exchange.Run, n.router.Run)
+	tasks.start(n.archive.Run, n.alerts.Run, n.sliceManager.Run, n.keyShares.exchange.Run, n.router.Run)
 	if n.sso != nil {
 		tasks.start(n.sso.Run)
 	}
@@ -164,8 +164,8 @@ func (n *Node) drain() {
 	n.tenants.Close(ctx)
 }
 
-// followState passes every change of the replicated state on to the components, until ctx ends.
-func (n *Node) followState(ctx context.Context) {
+// propagateStateChanges passes every change of the replicated state on to the components, until ctx ends.
+func (n *Node) propagateStateChanges(ctx context.Context) {
 	changed, stop := n.cluster.Watch()
 	defer stop()
 	n.models.Sync() // some model servers must run before the first request

@@ -30,7 +30,7 @@ func (n *Node) loadClusterKey(create bool) error {
 	}
 	key, err := n.keySource.Load()
 	if err == nil {
-		n.box, err = seal.New(n.cfg.Cluster.Name, key)
+		n.secretBox, err = seal.New(n.cfg.Cluster.Name, key)
 		clear(key)
 	}
 	if err != nil {
@@ -43,7 +43,7 @@ func (n *Node) loadClusterKey(create bool) error {
 // in the state. It tries the key of the certificate authority, which every cluster has.
 func (n *Node) checkClusterKey() error {
 	info, _ := n.view().Cluster()
-	if _, err := n.box.Reseal(member.CAContext(info.ID), info.CAKey); err != nil {
+	if _, err := n.secretBox.Reseal(member.CAContext(info.ID), info.CAKey); err != nil {
 		return &exitError{errors.New("the cluster key or cluster.name of this node does not match its data"), exitBadConfig}
 	}
 	return nil
@@ -75,7 +75,7 @@ func (n *Node) openKeyShares() error {
 		return err
 	}
 	n.onClose(exchange.Close)
-	n.shares = &keyShares{store: store, exchange: exchange, ring: shares.NewRing(n.box, exchange)}
+	n.keyShares = &keyShares{store: store, exchange: exchange, ring: shares.NewRing(n.secretBox, exchange)}
 	return nil
 }
 
@@ -83,13 +83,13 @@ func (n *Node) openKeyShares() error {
 func (n *Node) handleReloadKey(context.Context, struct{}) ([]byte, error) {
 	key, err := n.keySource.Load()
 	if err == nil {
-		err = n.box.Load(key)
+		err = n.secretBox.Load(key)
 		clear(key)
 	}
 	if err != nil {
 		return nil, bulkhead.NewError(bulkhead.CodeClusterKeyDiffers, "Node "+n.cfg.NodeID+": "+err.Error()+".")
 	}
-	return n.box.PublicKey(), nil
+	return n.secretBox.PublicKey(), nil
 }
 
 // rekey makes every node reload the cluster key, and then seals every secret in the state with the
@@ -140,19 +140,19 @@ func (n *Node) resealSecrets(ctx context.Context, view *state.View) ([]command.R
 	}
 
 	if info, ok := view.Cluster(); ok {
-		resealed, err := n.box.Reseal(member.CAContext(info.ID), info.CAKey)
+		resealed, err := n.secretBox.Reseal(member.CAContext(info.ID), info.CAKey)
 		add("the certificate authority", info.CAKey, resealed, err)
 	}
 	for _, id := range view.Tenants() {
 		if t, _ := view.Tenant(id); len(t.DataKey) > 0 {
-			rewrapped, err := n.box.RewrapDataKey(ctx, id, t.DataKey, t.ShareID)
+			rewrapped, err := n.secretBox.RewrapDataKey(ctx, id, t.DataKey, t.ShareID)
 			add("tenant "+string(id), t.DataKey, rewrapped, err)
 		}
 	}
 	for _, object := range view.AllObjects() {
 		if holder, ok := object.Spec.(manifest.CredentialHolder); ok && holder.Secret() != nil {
 			sealed := holder.Secret().Sealed
-			resealed, err := n.box.Reseal(seal.CredentialContext(object.Tenant, object.SecretName()), sealed)
+			resealed, err := n.secretBox.Reseal(seal.CredentialContext(object.Tenant, object.SecretName()), sealed)
 			add(object.String(), sealed, resealed, err)
 		}
 	}

@@ -42,7 +42,7 @@ func (a snapshotAdmin) DrillSnapshot(ctx context.Context, r io.Reader) (wire.Sna
 		return wire.SnapshotDrill{}, cluster.SnapshotError(err)
 	}
 	saved, current := savedState.View(), n.view()
-	drill := wire.SnapshotDrill{SnapshotInfo: wireSnapshotInfo(info), Changed: changedSince(current, saved)}
+	drill := wire.SnapshotDrill{SnapshotInfo: wireSnapshotInfo(info), Changed: changesSinceSnapshot(current, saved)}
 	if _, err := n.resealSecrets(ctx, saved); err != nil {
 		drill.KeyError = bulkhead.AsError(err).Message
 	}
@@ -55,7 +55,7 @@ func (a snapshotAdmin) DrillSnapshot(ctx context.Context, r io.Reader) (wire.Sna
 		case !sameHistory && savedTenant.Epoch > 0:
 			drill.NewLogs = append(drill.NewLogs, id)
 		case sameHistory && currentTenant.Slot == savedTenant.Slot && len(currentTenant.ShareID) > 0:
-			share, err := n.shares.exchange.Get(ctx, id, currentTenant.ShareID)
+			share, err := n.keyShares.exchange.Get(ctx, id, currentTenant.ShareID)
 			clear(share)
 			if err != nil {
 				drill.MissingShares = append(drill.MissingShares, id)
@@ -65,9 +65,9 @@ func (a snapshotAdmin) DrillSnapshot(ctx context.Context, r io.Reader) (wire.Sna
 	return drill, nil
 }
 
-// changedSince returns the sorted names of the objects, tenants and API keys that differ between the
+// changesSinceSnapshot returns the sorted names of the objects, tenants and API keys that differ between the
 // two states.
-func changedSince(current, saved *state.View) []string {
+func changesSinceSnapshot(current, saved *state.View) []string {
 	var names []string
 	for _, view := range []*state.View{saved, current} {
 		for _, object := range view.AllObjects() {
@@ -130,7 +130,7 @@ func (a snapshotAdmin) restoreOnLeader(ctx context.Context, r io.Reader) error {
 	}
 	err := a.node.transport.Call(ctx, leader, callRestoreSnapshot, r, nil)
 	if errors.Is(err, transport.ErrNoResponse) {
-		return restoreUnknownError(err)
+		return restoreOutcomeUnknownError(err)
 	}
 	return err
 }
@@ -146,10 +146,10 @@ func (n *Node) handleRestore(ctx context.Context, peer string, snapshot io.Reade
 	if _, refused := errors.AsType[*bulkhead.Error](err); refused {
 		return nil, err
 	}
-	return nil, restoreUnknownError(err)
+	return nil, restoreOutcomeUnknownError(err)
 }
 
-func restoreUnknownError(cause error) error {
+func restoreOutcomeUnknownError(cause error) error {
 	return bulkhead.NewError(bulkhead.CodeRestoreUnknown,
 		"The outcome of the restore is unknown. Check the cluster status before trying again.").WithCause(cause)
 }

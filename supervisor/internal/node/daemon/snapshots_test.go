@@ -10,7 +10,7 @@ import (
 )
 
 // An operator must learn before a restore that it would undo suspensions and policies.
-func TestChangedSinceListsSuspensionsAndNewObjects(t *testing.T) {
+func TestChangesSinceSnapshotIncludeSuspendedTenantsAndNewObjects(t *testing.T) {
 	st := state.New()
 	saved := mustApply(t, st,
 		&command.Apply{Upsert: []manifest.Object{
@@ -26,7 +26,7 @@ func TestChangedSinceListsSuspensionsAndNewObjects(t *testing.T) {
 		}},
 		&command.CreateKey{Key: command.Key{ID: "k1", Hash: make([]byte, 32), Tenant: "acme", Project: "web", Env: "prod", Account: "bot"}},
 	)
-	if got := changedSince(saved, saved); len(got) > 0 {
+	if got := changesSinceSnapshot(saved, saved); len(got) > 0 {
 		t.Errorf("without a change: %q", got)
 	}
 
@@ -37,7 +37,7 @@ func TestChangedSinceListsSuspensionsAndNewObjects(t *testing.T) {
 		&command.Apply{Upsert: []manifest.Object{policy}},
 	)
 	want := []string{"Policy house", "Tenant acme", "key k1"}
-	if got := changedSince(current, saved); !slices.Equal(got, want) {
+	if got := changesSinceSnapshot(current, saved); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

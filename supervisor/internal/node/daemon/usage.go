@@ -55,11 +55,11 @@ func (n *Node) flushUsage(ids []bulkhead.TenantID) {
 		remote.Go(func() {
 			var lastSeqs map[bulkhead.TenantID]uint64
 			if err := n.transport.Call(ctx, node, callFlushUsage, ids, &lastSeqs); err == nil {
-				n.waitCommitted(ctx, lastSeqs)
+				n.waitForUsageInLedger(ctx, lastSeqs)
 			}
 		})
 	}
-	n.waitCommitted(ctx, n.flushLocalWorkers(ids))
+	n.waitForUsageInLedger(ctx, n.flushLocalWorkers(ids))
 }
 
 // otherNodesRunning returns the other nodes to which any of the tenants (nil means all) is assigned.
@@ -89,9 +89,9 @@ func (n *Node) handleFlush(_ context.Context, ids []bulkhead.TenantID) (map[bulk
 	return n.flushLocalWorkers(ids), nil
 }
 
-// waitCommitted waits until the ledger includes each tenant's journal up to its sequence number in
+// waitForUsageInLedger waits until the ledger includes each tenant's journal up to its sequence number in
 // lastSeqs, or until ctx ends.
-func (n *Node) waitCommitted(ctx context.Context, lastSeqs map[bulkhead.TenantID]uint64) {
+func (n *Node) waitForUsageInLedger(ctx context.Context, lastSeqs map[bulkhead.TenantID]uint64) {
 	changed, stop := n.cluster.Watch()
 	defer stop()
 	for id, seq := range lastSeqs {

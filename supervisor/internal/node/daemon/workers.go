@@ -86,11 +86,11 @@ func (n *Node) openTenants() error {
 			return n.models.Connect(ctx, tenant, model)
 		},
 		Archive: func(ctx context.Context, tenant bulkhead.TenantID, worker *http.Client) error {
-			return n.prover.Archive(ctx, tenant, worker)
+			return n.receiptProver.Archive(ctx, tenant, worker)
 		},
 	}
 	var err error
-	n.tenants, err = tenants.New(cfg, n.cluster, n.shares.ring, n.workerSpawner(), n.ledger)
+	n.tenants, err = tenants.New(cfg, n.cluster, n.keyShares.ring, n.workerSpawner(), n.ledger)
 	if err != nil {
 		return fmt.Errorf("set up tenants: %w", err)
 	}

@@ -143,7 +143,7 @@ func (c *localCluster) formCluster(ctx context.Context, start func(*localNode)) 
 		if _, err := c.runCLI(ctx, "", "cluster", "init", "--config", first.configFile(), "-o", "json"); err != nil {
 			return fmt.Errorf("create the cluster: %w", err)
 		}
-		if err := first.markMember(); err != nil {
+		if err := first.writeMemberMarkerFile(); err != nil {
 			return err
 		}
 	}
@@ -180,7 +180,7 @@ func (c *localCluster) join(ctx context.Context, node *localNode) error {
 	if err != nil {
 		return err
 	}
-	return node.markMember()
+	return node.writeMemberMarkerFile()
 }
 
 // checkAllVoting returns an error unless there is a leader and every node is a live voter.

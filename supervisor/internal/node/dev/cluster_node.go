@@ -22,8 +22,8 @@ const (
 
 	stopTimeout = 45 * time.Second // time between SIGTERM and SIGKILL
 
-	// portStride is the distance between the ports of consecutive nodes.
-	portStride = 10
+	// portOffsetBetweenNodes is the distance between the ports of consecutive nodes.
+	portOffsetBetweenNodes = 10
 
 	// randomPortAttempts limits how often the kernel is asked for a port. It may return a port that
 	// was already chosen for another node but is not open yet.
@@ -54,14 +54,14 @@ func (n *localNode) configFile() string       { return filepath.Join(n.dir, "ser
 func (n *localNode) memberMarkerFile() string { return filepath.Join(n.dir, "dev-member") }
 func (n *localNode) pidFile() string          { return filepath.Join(n.dir, "supervisor.pid") }
 
-// isMember reports whether markMember was called, in this or an earlier run.
+// isMember reports whether writeMemberMarkerFile was called, in this or an earlier run.
 func (n *localNode) isMember() bool {
 	_, err := os.Stat(n.memberMarkerFile())
 	return err == nil
 }
 
-// markMember records in the node's directory that the node is a member of the cluster.
-func (n *localNode) markMember() error {
+// writeMemberMarkerFile records in the node's directory that the node is a member of the cluster.
+func (n *localNode) writeMemberMarkerFile() error {
 	if err := os.WriteFile(n.memberMarkerFile(), nil, 0o600); err != nil {
 		return fmt.Errorf("record that %s is a member: %w", n.id, err)
 	}
@@ -76,7 +76,7 @@ func (n *localNode) chooseAddrs(opts Options, index int, taken map[string]bool) 
 	if cfg, err := configs.Load(n.configFile()); err == nil {
 		previous = cfg
 	}
-	offset := portStride * index
+	offset := portOffsetBetweenNodes * index
 	dataCandidates := []string{previous.Listen, offsetPort(opts.Listen, offset)}
 	adminCandidates := []string{previous.Admin.Listen, offsetPort(opts.AdminListen, offset)}
 	if index == 0 {

@@ -296,7 +296,7 @@ func TestDataOfEarlierBuildIsRefusedAndUntouched(t *testing.T) {
 	}
 }
 
-func TestFreeAddrSkipsTakenAddressesAndRequiresASingleCandidate(t *testing.T) {
+func TestFreeAddrSkipsTakenAddressesAndFailsIfTheOnlyCandidateIsBusy(t *testing.T) {
 	taken := map[string]bool{}
 	first, err := freeAddr(taken, "127.0.0.1:0")
 	if err != nil {

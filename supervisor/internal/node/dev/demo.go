@@ -16,10 +16,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 )
 
-// budgetTenantYAML is the manifest of the tenant initech, whose budget runs out during the demo.
+// lowBudgetTenantYAML is the manifest of the tenant initech, whose budget runs out during the demo.
 //
 //go:embed demo_budget.yaml
-var budgetTenantYAML string
+var lowBudgetTenantYAML string
 
 // demoDuration limits the demo's traffic, in case the user forgets to stop it.
 const demoDuration = 30 * time.Minute

@@ -83,7 +83,7 @@ func createDemoTenants(ctx context.Context, node *cluster.Node, withBudgetTenant
 		manifests = append(manifests, demoTenantsYAML)
 	}
 	if _, exists := view.Tenant("initech"); withBudgetTenant && !exists {
-		manifests = append(manifests, budgetTenantYAML)
+		manifests = append(manifests, lowBudgetTenantYAML)
 	}
 	if len(manifests) == 0 {
 		return nil

@@ -34,7 +34,7 @@ func formatProperties(settings map[string]string) string {
 }
 
 // The service has no capabilities, so a separate unit has to prepare the GPUs before it starts.
-func TestGPUDropInStartsThePrepareUnitFirst(t *testing.T) {
+func TestSystemdGPUDropInRunsGPUSetupUnitBeforeTheService(t *testing.T) {
 	service := readUnit(t, "bulkhead.service", nil)
 	if service["NoNewPrivileges"] != "yes" || service["CapabilityBoundingSet"] != "" {
 		t.Error("the service can gain capabilities")
@@ -50,7 +50,7 @@ func TestGPUDropInStartsThePrepareUnitFirst(t *testing.T) {
 	}
 }
 
-func TestUnitChecksPassOnlyWithTheGPUDropIn(t *testing.T) {
+func TestSystemdUnitPassesGPUChecksOnlyWithTheGPUDropInFile(t *testing.T) {
 	service := readUnit(t, "bulkhead.service", nil)
 	for _, check := range checkSystemdUnit(formatProperties(service)) {
 		if check.On || !strings.Contains(check.Detail, "gpu.conf") {
@@ -69,7 +69,7 @@ func TestUnitChecksPassOnlyWithTheGPUDropIn(t *testing.T) {
 	}
 }
 
-func TestEachBlockingSettingFailsOnlyItsOwnCheck(t *testing.T) {
+func TestEachSystemdSettingThatBlocksGPUsFailsExactlyOneCheck(t *testing.T) {
 	withDropIn := readUnit(t, "gpu.conf", readUnit(t, "bulkhead.service", nil))
 	for _, tc := range []struct{ layer, setting, value string }{
 		{"gpu nodes", "PrivateDevices", "yes"},

@@ -14,9 +14,9 @@ import (
 
 const (
 	bootHistoryFile = "boots"
-	// maxStoredBoots is the number of earlier boot IDs that are kept. It limits how often a node
+	// maxStoredBootIDs is the number of earlier boot IDs that are kept. It limits how often a node
 	// can start in a row without registering with the cluster.
-	maxStoredBoots = 512
+	maxStoredBootIDs = 512
 )
 
 // NextBoot stores a new random boot ID for this start of the node. It returns that ID and the IDs of
@@ -29,7 +29,7 @@ func (i *Identity) NextBoot() (boot string, earlier []string, err error) {
 		return "", nil, fmt.Errorf("read the node's boot IDs: %w", err)
 	}
 	earlier = strings.Fields(string(raw))
-	earlier = earlier[max(0, len(earlier)-maxStoredBoots):]
+	earlier = earlier[max(0, len(earlier)-maxStoredBootIDs):]
 	boot = strings.ToLower(rand.Text())
 	if err := durable.Replace(path, []byte(strings.Join(append(earlier, boot), "\n")+"\n")); err != nil {
 		return "", nil, fmt.Errorf("store the node's boot ID: %w", err)

@@ -13,12 +13,12 @@ func TestNextBootReturnsUniqueIDAndRecentEarlierIDs(t *testing.T) {
 	i := &Identity{dir: t.TempDir()}
 	var all []string
 	if testing.Short() { // skip most of the fsyncs by starting with a nearly full history of boot IDs
-		for n := range maxStoredBoots - 3 {
+		for n := range maxStoredBootIDs - 3 {
 			all = append(all, strconv.Itoa(n))
 		}
 		requireNoError(t, os.WriteFile(filepath.Join(i.dir, bootHistoryFile), []byte(strings.Join(all, "\n")), 0o600))
 	}
-	for n := len(all); n < maxStoredBoots+3; n++ {
+	for n := len(all); n < maxStoredBootIDs+3; n++ {
 		boot, earlier, err := i.NextBoot()
 		if err != nil {
 			t.Fatal(err)
@@ -26,7 +26,7 @@ func TestNextBootReturnsUniqueIDAndRecentEarlierIDs(t *testing.T) {
 		if slices.Contains(all, boot) {
 			t.Fatalf("start %d reuses an earlier boot ID", n)
 		}
-		if want := all[max(0, len(all)-maxStoredBoots):]; !slices.Equal(earlier, want) {
+		if want := all[max(0, len(all)-maxStoredBootIDs):]; !slices.Equal(earlier, want) {
 			t.Fatalf("start %d returned %d earlier IDs, want %d", n, len(earlier), len(want))
 		}
 		all = append(all, boot)

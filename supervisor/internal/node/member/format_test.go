@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestUnusedDataDirIsMarkedAndThenAccepted(t *testing.T) {
+func TestUnusedDataDirGetsFormatVersionFileAndIsThenAccepted(t *testing.T) {
 	dataDir := t.TempDir()
 	requireNoError(t, os.WriteFile(filepath.Join(dataDir, "cluster.key"), nil, 0o600)) // created by the package's installer
 	requireNoError(t, PrepareDataDir(dataDir))

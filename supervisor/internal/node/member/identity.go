@@ -21,9 +21,9 @@ import (
 var ErrNotMember = errors.New("this node is not a member of a cluster")
 
 const (
-	nodeFile       = "node.pem"
-	rootCertsFile  = "roots.pem"
-	membershipFile = "member.json"
+	nodeKeyAndCertFile = "node.pem"
+	rootCertsFile      = "roots.pem"
+	membershipFile     = "member.json"
 )
 
 // membership is the content of member.json.
@@ -66,13 +66,13 @@ func Open(dataDir string) (*Identity, error) {
 }
 
 func (i *Identity) loadCredentials() error {
-	raw, err := os.ReadFile(filepath.Join(i.dir, nodeFile))
+	raw, err := os.ReadFile(filepath.Join(i.dir, nodeKeyAndCertFile))
 	if err != nil {
 		return err
 	}
 	block, chain := pem.Decode(raw)
 	if block == nil {
-		return fmt.Errorf("%s contains no private key", nodeFile)
+		return fmt.Errorf("%s contains no private key", nodeKeyAndCertFile)
 	}
 	key, err := ca.ParseKey(pem.EncodeToMemory(block))
 	if err != nil {
@@ -108,9 +108,9 @@ func (i *Identity) Renew(chain []byte, key *ecdsa.PrivateKey) error {
 	if err != nil {
 		return fmt.Errorf("renew certificate: %w", err)
 	}
-	raw, err := nodePEM(chain, key)
+	raw, err := encodeKeyAndChainPEM(chain, key)
 	if err == nil {
-		err = durable.Replace(filepath.Join(i.dir, nodeFile), raw)
+		err = durable.Replace(filepath.Join(i.dir, nodeKeyAndCertFile), raw)
 	}
 	if err != nil {
 		return fmt.Errorf("renew certificate: %w", err)
@@ -119,9 +119,9 @@ func (i *Identity) Renew(chain []byte, key *ecdsa.PrivateKey) error {
 	return nil
 }
 
-// nodePEM returns the private key followed by its certificates. Both are in one file,
+// encodeKeyAndChainPEM returns the private key followed by its certificates. Both are in one file,
 // so that they always match.
-func nodePEM(chain []byte, key *ecdsa.PrivateKey) ([]byte, error) {
+func encodeKeyAndChainPEM(chain []byte, key *ecdsa.PrivateKey) ([]byte, error) {
 	raw, err := ca.EncodeKey(key)
 	return append(raw, chain...), err
 }
@@ -136,7 +136,7 @@ func storeMembership(dataDir string, m membership, key *ecdsa.PrivateKey, chain,
 	if err != nil {
 		return fmt.Errorf("store membership: %w", err)
 	}
-	node, err := nodePEM(chain, key)
+	node, err := encodeKeyAndChainPEM(chain, key)
 	if err != nil {
 		return fmt.Errorf("store membership: %w", err)
 	}
@@ -147,7 +147,7 @@ func storeMembership(dataDir string, m membership, key *ecdsa.PrivateKey, chain,
 	for _, f := range []struct {
 		name string
 		data []byte
-	}{{nodeFile, node}, {rootCertsFile, roots}, {membershipFile, text}} {
+	}{{nodeKeyAndCertFile, node}, {rootCertsFile, roots}, {membershipFile, text}} {
 		if err := durable.Replace(filepath.Join(dir, f.name), f.data); err != nil {
 			return fmt.Errorf("store membership: %w", err)
 		}

@@ -75,10 +75,10 @@ func TestInitAfterSingleNodeRunKeepsClusterAndTenants(t *testing.T) {
 }
 
 // Each case deletes the files that a crash at some point of Init would have left unwritten.
-func TestInitAfterCrashCompletesTheSameCluster(t *testing.T) {
+func TestInitRepeatedAfterCrashDoesNotCreateASecondCluster(t *testing.T) {
 	s := newStoppedNode(t, "n1")
 	id := s.mustInit(t)
-	for _, lost := range [][]string{{membershipFile}, {membershipFile, rootCertsFile}, {membershipFile, rootCertsFile, nodeFile}, nil} {
+	for _, lost := range [][]string{{membershipFile}, {membershipFile, rootCertsFile}, {membershipFile, rootCertsFile, nodeKeyAndCertFile}, nil} {
 		for _, name := range lost {
 			requireNoError(t, os.Remove(s.memberFile(name)))
 		}
@@ -104,7 +104,7 @@ func TestInitAfterCrashCompletesTheSameCluster(t *testing.T) {
 func TestDamagedMembershipIsNotTreatedAsMissing(t *testing.T) {
 	s := newStoppedNode(t, "n1")
 	s.mustInit(t)
-	for _, name := range []string{membershipFile, rootCertsFile, nodeFile} {
+	for _, name := range []string{membershipFile, rootCertsFile, nodeKeyAndCertFile} {
 		good, err := os.ReadFile(s.memberFile(name))
 		requireNoError(t, err)
 		for _, bad := range [][]byte{nil, good[:len(good)/2], []byte("{}"), []byte("-----BEGIN X-----")} {
@@ -129,7 +129,7 @@ func TestDamagedMembershipIsNotTreatedAsMissing(t *testing.T) {
 	}
 }
 
-func TestInitRejectsMissingAddressReadableKeyAndRunningNode(t *testing.T) {
+func TestInitFailsIfAddressIsMissingOrKeyFileIsNotPrivateOrNodeIsRunning(t *testing.T) {
 	unreachable := newStoppedNode(t, "n1")
 	unreachable.Config.Cluster.Advertise = ""
 	if _, err := unreachable.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "cluster.advertise") {
@@ -200,7 +200,7 @@ func openAuthority(t testing.TB, s Setup) (root *ca.CA) {
 	return root
 }
 
-func TestRecoverRequiresMembershipAndLocalNodeAsVoter(t *testing.T) {
+func TestQuorumRecoveryFailsUnlessLocalNodeIsAMemberAndListedAsVoter(t *testing.T) {
 	s := newStoppedNode(t, "n1")
 	if err := s.Recover([]string{"n1"}); !errors.Is(err, ErrNotMember) {
 		t.Errorf("no member: %v", err)

@@ -163,7 +163,7 @@ func TestJoinAcceptsOnlyMatchingExistingClusterKey(t *testing.T) {
 	requireNoError(t, newStoppedNode(t, "n4").join(t, token)) // the token is still valid
 }
 
-func TestJoinRejectsNonemptyNodeWithoutConsumingToken(t *testing.T) {
+func TestJoinRejectsNodeWithExistingDataWithoutConsumingToken(t *testing.T) {
 	f := startFounder(t)
 	token := f.newJoinToken(f.addr)
 	own := newStoppedNode(t, "n2")

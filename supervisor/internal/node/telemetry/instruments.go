@@ -89,7 +89,7 @@ func newInstruments(cfg Config) instruments {
 func (t *Telemetry) End(
 	tenant bulkhead.TenantID, trace control.TraceContext, duration time.Duration, status int, retried bool, span func() control.Span,
 ) {
-	tenantLabel := t.tenantLabels.valueFor(tenant, string(tenant))
+	tenantLabel := t.tenantLabelLimiter.valueFor(tenant, string(tenant))
 	serverError := status >= http.StatusInternalServerError
 	if serverError {
 		t.gatewayErrors.WithLabelValues(tenantLabel).Inc()
@@ -99,9 +99,9 @@ func (t *Telemetry) End(
 	if !keep && trace.Trace != "" {
 		switch {
 		case serverError || retried:
-			keep = t.reserveTrace(tenant, keptAsFailed)
+			keep = t.reserveTrace(tenant, tracedBecauseFailed)
 		case status >= http.StatusBadRequest:
-			keep = t.reserveTrace(tenant, keptAsRejected)
+			keep = t.reserveTrace(tenant, tracedBecauseRejected)
 		}
 	}
 	var exemplar prometheus.Labels
@@ -128,7 +128,7 @@ func (t *Telemetry) Report(tenant bulkhead.TenantID, raw []byte) {
 		}
 	}
 	for key, samples := range report.Samples {
-		labels := strings.Split(t.seriesLabels.valueFor(tenant, key), "\n")
+		labels := strings.Split(t.workerLabelLimiter.valueFor(tenant, key), "\n")
 		if len(labels) != len(genAILabels) {
 			labels = []string{overflowLabel, overflowLabel, overflowLabel, overflowLabel, ""}
 		}
@@ -161,7 +161,7 @@ func (t *Telemetry) observeSamples(labels []string, samples []byte) {
 
 // RecordUsage adds a usage batch that the ledger has accepted to the usage counters.
 func (t *Telemetry) RecordUsage(batch *receipt.Batch) {
-	tenantLabel := t.tenantLabels.valueFor(batch.Tenant, string(batch.Tenant))
+	tenantLabel := t.tenantLabelLimiter.valueFor(batch.Tenant, string(batch.Tenant))
 	for _, sum := range batch.Sums {
 		requests := map[bulkhead.Outcome]int64{
 			bulkhead.Served:        sum.Served,
@@ -178,7 +178,7 @@ func (t *Telemetry) RecordUsage(batch *receipt.Batch) {
 		t.usageTokens.WithLabelValues(tenantLabel, "input").Add(float64(max(sum.InputTokens, 0)))
 		t.usageTokens.WithLabelValues(tenantLabel, "output").Add(float64(max(sum.OutputTokens, 0)))
 		if cost, _ := strconv.ParseFloat(sum.Cost.String(), 64); cost > 0 {
-			t.usageCost.WithLabelValues(tenantLabel, t.seriesLabels.valueFor(batch.Tenant, sum.Currency)).Add(cost)
+			t.usageCost.WithLabelValues(tenantLabel, t.workerLabelLimiter.valueFor(batch.Tenant, sum.Currency)).Add(cost)
 		}
 	}
 }

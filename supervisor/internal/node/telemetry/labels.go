@@ -15,9 +15,9 @@ const (
 	overflowLabel = "(other)"
 	// maxNameBytes limits the length of label values, span names and attribute names.
 	maxNameBytes = 512
-	// maxSeriesLabels bounds the cardinality of the metric labels that workers supply: the number of
+	// maxWorkerLabelValues bounds the cardinality of the metric labels that workers supply: the number of
 	// currencies and of combinations of operation, provider, model and error type.
-	maxSeriesLabels = 512
+	maxWorkerLabelValues = 512
 	// maxLabelsPerTenant limits how many distinct values one tenant may add to a labelLimiter.
 	maxLabelsPerTenant = 128
 )
@@ -91,7 +91,7 @@ func (t *Telemetry) mergeOverflowSeries(family *dto.MetricFamily) {
 
 // isOverflowTenant reports whether label names a tenant that exceeds the cardinality limit.
 func (t *Telemetry) isOverflowTenant(label *dto.LabelPair) bool {
-	return label.GetName() == "tenant" && t.tenantLabels.valueFor(bulkhead.TenantID(label.GetValue()), label.GetValue()) == overflowLabel
+	return label.GetName() == "tenant" && t.tenantLabelLimiter.valueFor(bulkhead.TenantID(label.GetValue()), label.GetValue()) == overflowLabel
 }
 
 // anonymizeLabels replaces the tenant-specific label values of metric with overflowLabel. It returns

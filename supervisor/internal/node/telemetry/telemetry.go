@@ -48,10 +48,10 @@ type Telemetry struct {
 	resource       *resourcepb.Resource
 	startedAt      time.Time
 	stop           context.CancelFunc
-	loops          sync.WaitGroup
+	exportLoops    sync.WaitGroup
 
-	tenantLabels labelLimiter // limits the values of the tenant label
-	seriesLabels labelLimiter // limits the label values that workers supply, such as model names
+	tenantLabelLimiter labelLimiter // limits the values of the tenant label
+	workerLabelLimiter labelLimiter // limits the label values that workers supply, such as model names
 
 	mu          sync.Mutex
 	queues      map[bulkhead.TenantID]*traceQueue // traces collected since the last export
@@ -62,14 +62,14 @@ type Telemetry struct {
 // variables take precedence over cfg; docs/monitoring.md lists them.
 func Open(cfg Config) (*Telemetry, error) {
 	t := &Telemetry{
-		instruments:  newInstruments(cfg),
-		cfg:          cfg,
-		sampleRatio:  sampleRatio(cfg),
-		resource:     newResource(cfg),
-		startedAt:    time.Now(),
-		tenantLabels: labelLimiter{maxValues: cfg.Tenants},
-		seriesLabels: labelLimiter{maxValues: maxSeriesLabels},
-		queues:       map[bulkhead.TenantID]*traceQueue{},
+		instruments:        newInstruments(cfg),
+		cfg:                cfg,
+		sampleRatio:        sampleRatio(cfg),
+		resource:           newResource(cfg),
+		startedAt:          time.Now(),
+		tenantLabelLimiter: labelLimiter{maxValues: cfg.Tenants},
+		workerLabelLimiter: labelLimiter{maxValues: maxWorkerLabelValues},
+		queues:             map[bulkhead.TenantID]*traceQueue{},
 	}
 
 	// Create the series that unauthenticated clients can affect, so that they exist from the start.
@@ -89,10 +89,10 @@ func Open(cfg Config) (*Telemetry, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	t.stop = stop
 	if t.traceExporter != nil {
-		t.loops.Go(func() { exportPeriodically(ctx, traceExportInterval, t.exportTraces) })
+		t.exportLoops.Go(func() { exportPeriodically(ctx, traceExportInterval, t.exportTraces) })
 	}
 	if t.metricExporter != nil {
-		t.loops.Go(func() { exportPeriodically(ctx, metricExportInterval(cfg), t.exportMetrics) })
+		t.exportLoops.Go(func() { exportPeriodically(ctx, metricExportInterval(cfg), t.exportMetrics) })
 	}
 	return t, nil
 }
@@ -100,7 +100,7 @@ func Open(cfg Config) (*Telemetry, error) {
 // Close exports the remaining data, waiting for up to two seconds. It is idempotent.
 func (t *Telemetry) Close() {
 	t.stop()
-	t.loops.Wait()
+	t.exportLoops.Wait()
 }
 
 // sampleRatio returns the fraction of requests to trace, from the environment or else from cfg.

@@ -103,14 +103,14 @@ func TestNoTracesAreQueuedWithoutAnEndpoint(t *testing.T) {
 	}
 }
 
-func TestTraceFloodDisplacesNeitherOtherTenantsNorFailures(t *testing.T) {
+func TestTraceFloodDoesNotCrowdOutTracesOfOtherTenantsOrFailedRequests(t *testing.T) {
 	tel := openWithoutExport(t)
 	for range 1000 {
 		tel.simulateRequest("loud", sampledTraceparent, 200)
 		tel.simulateRequest("loud", sampledTraceparent, 429)
 	}
 	tel.simulateRequest("loud", "", 502)
-	if n := tel.queues["loud"].traceCount; n != 2*maxTracesPerReason+1 {
+	if n := tel.queues["loud"].traceCount; n != 2*maxTracesPerSamplingReason+1 {
 		t.Errorf("%d traces are queued", n)
 	}
 	large := control.Trace{ID: traceID, Spans: []control.Span{{ID: 1, Attributes: map[string]any{"x": strings.Repeat("x", control.MaxAttribute)}}}}
@@ -131,7 +131,7 @@ func TestTraceFloodDisplacesNeitherOtherTenantsNorFailures(t *testing.T) {
 
 func TestLabelCardinalityIsBounded(t *testing.T) {
 	tel := openTelemetry(t)
-	tel.tenantLabels.maxValues = 2
+	tel.tenantLabelLimiter.maxValues = 2
 	reg, labels := promauto.With(tel.cfg.Registry), []string{"tenant", "model"}
 	ratio := reg.NewGaugeVec(prometheus.GaugeOpts{Name: "a_ratio"}, labels)
 	count := reg.NewGaugeVec(prometheus.GaugeOpts{Name: "a"}, labels)
@@ -152,7 +152,7 @@ func TestLabelCardinalityIsBounded(t *testing.T) {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}
 	}
-	for i := range 2 * maxSeriesLabels {
+	for i := range 2 * maxWorkerLabelValues {
 		tel.Report("hostile", encodeWorkerReport(map[string][]byte{fmt.Sprintf("chat\napi\np\n%d\n", i): {0, 1}}))
 	}
 	tel.Report("honest", encodeWorkerReport(map[string][]byte{"chat\napi\np\nmine\n": {0, 1}}))

@@ -18,8 +18,8 @@ import (
 
 // Limits on the traces that are queued between two exports.
 const (
-	maxTracesPerReason = 100     // maximum number of traced requests per tenant and samplingReason
-	maxBytesPerTenant  = 2 << 20 // maximum size in bytes of one tenant's queued spans
+	maxTracesPerSamplingReason  = 100     // maximum number of traced requests per tenant and samplingReason
+	maxQueuedSpanBytesPerTenant = 2 << 20 // maximum size in bytes of one tenant's queued spans
 	// When all queues together exceed this size, each tenant is limited to an equal share of it.
 	maxQueuedBytes   = 16 << 20
 	exportBatchBytes = 1 << 20 // an export request is sent as soon as it reaches this size
@@ -33,17 +33,17 @@ const tenantAttribute = "bulkhead.tenant"
 type samplingReason int
 
 const (
-	keptAsSampled  samplingReason = iota // selected by the client or by random sampling
-	keptAsRejected                       // the status was 4xx
-	keptAsFailed                         // the status was 5xx, or the request was retried
-	numKeepReasons
+	tracedBecauseSampled  samplingReason = iota // selected by the client or by random sampling
+	tracedBecauseRejected                       // the status was 4xx
+	tracedBecauseFailed                         // the status was 5xx, or the request was retried
+	numSamplingReasons
 )
 
 // traceQueue holds a tenant's spans for the next export.
 type traceQueue struct {
-	requestsByReason [numKeepReasons]int // number of requests traced since the last export, by samplingReason
-	traceCount       int                 // number of partial traces in encodedSpans
-	encodedSpans     []byte              // concatenated ScopeSpans messages, which protobuf decodes as one
+	requestsByReason [numSamplingReasons]int // number of requests traced since the last export, by samplingReason
+	traceCount       int                     // number of partial traces in encodedSpans
+	encodedSpans     []byte                  // concatenated ScopeSpans messages, which protobuf decodes as one
 }
 
 // queueLocked returns the tenant's queue, creating it if necessary. The caller must hold t.mu.
@@ -61,7 +61,7 @@ func (t *Telemetry) reserveTrace(tenant bulkhead.TenantID, reason samplingReason
 	defer t.mu.Unlock()
 	queue := t.queueLocked(tenant)
 	queue.requestsByReason[reason]++
-	if queue.requestsByReason[reason] > maxTracesPerReason {
+	if queue.requestsByReason[reason] > maxTracesPerSamplingReason {
 		t.droppedTraces.WithLabelValues(dropReasonQuota).Inc()
 		return false
 	}
@@ -84,7 +84,7 @@ func (t *Telemetry) Begin(tenant bulkhead.TenantID, traceparent string) (trace c
 	}
 	parentSpan = trace.Span
 	trace.Span = rand.Uint64() | 1
-	trace.Sampled = trace.Sampled && t.reserveTrace(tenant, keptAsSampled)
+	trace.Sampled = trace.Sampled && t.reserveTrace(tenant, tracedBecauseSampled)
 	return trace, parentSpan
 }
 
@@ -108,7 +108,7 @@ func (t *Telemetry) enqueue(tenant bulkhead.TenantID, trace control.Trace, kind 
 	queue := t.queueLocked(tenant)
 	newSize := len(queue.encodedSpans) + len(encoded)
 	exceedsFairShare := t.queuedBytes > maxQueuedBytes && newSize > maxQueuedBytes/len(t.queues)
-	if err != nil || newSize > maxBytesPerTenant || exceedsFairShare {
+	if err != nil || newSize > maxQueuedSpanBytesPerTenant || exceedsFairShare {
 		t.droppedTraces.WithLabelValues(dropReasonQuota).Inc()
 		return
 	}

@@ -58,7 +58,7 @@ func (c Config) Dial(ctx context.Context, t Target) (*net.TCPConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.dialFirst(ctx, t, addrs[:min(len(addrs), maxAddresses)])
+	return c.dialFirstReachable(ctx, t, addrs[:min(len(addrs), maxAddresses)])
 }
 
 func (c *Config) addressPolicy(t Target) addressPolicy {
@@ -79,11 +79,11 @@ const (
 	connectionAttemptDelay = 250 * time.Millisecond
 )
 
-// dialFirst connects to the first of addrs that accepts a connection. Each address is checked
+// dialFirstReachable connects to the first of addrs that accepts a connection. Each address is checked
 // immediately before its connect call, so DNS rebinding cannot bypass the address policy.
-func (c *Config) dialFirst(ctx context.Context, t Target, addrs []netip.Addr) (*net.TCPConn, error) {
+func (c *Config) dialFirstReachable(ctx context.Context, t Target, addrs []netip.Addr) (*net.TCPConn, error) {
 	checkBeforeConnect := func(ctx context.Context, network, address string, conn syscall.RawConn) error {
-		if err := checkAttempt(c.addressPolicy(t), network, address); err != nil {
+		if err := checkDialAddress(c.addressPolicy(t), network, address); err != nil {
 			return err
 		}
 		return setUserTimeout(ctx, network, address, conn)
@@ -149,7 +149,7 @@ func setUserTimeout(_ context.Context, _, _ string, conn syscall.RawConn) error 
 	return err
 }
 
-func checkAttempt(r addressPolicy, network, address string) error {
+func checkDialAddress(r addressPolicy, network, address string) error {
 	if network != "tcp4" && network != "tcp6" {
 		return fmt.Errorf("internal error: dial over %s", network)
 	}

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lentConn is the supervisor's duplicate of a socket that was passed to a worker, kept so that the
+// revocableConn is the supervisor's duplicate of a socket that was passed to a worker, kept so that the
 // connection can be revoked. It is deliberately a raw descriptor: a net.Conn would be in the
 // runtime's epoll set, and every packet of the stream would wake the supervisor.
-type lentConn struct {
+type revocableConn struct {
 	provider string
 	target   Target
 
@@ -20,13 +20,13 @@ type lentConn struct {
 	fd int // -1 once closed
 }
 
-// newLentConn duplicates the descriptor of conn.
-func newLentConn(conn syscall.Conn, provider string, target Target) (*lentConn, error) {
+// newRevocableConn duplicates the descriptor of conn.
+func newRevocableConn(conn syscall.Conn, provider string, target Target) (*revocableConn, error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return nil, fmt.Errorf("duplicate connection: %w", err)
 	}
-	lent := &lentConn{provider: provider, target: target, fd: -1}
+	lent := &revocableConn{provider: provider, target: target, fd: -1}
 	var dupErr error
 	if err := raw.Control(func(fd uintptr) {
 		lent.fd, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
@@ -34,7 +34,7 @@ func newLentConn(conn syscall.Conn, provider string, target Target) (*lentConn, 
 		return nil, fmt.Errorf("duplicate connection: %w", err)
 	}
 	if dupErr == nil {
-		dupErr = discardOnClose(lent.fd)
+		dupErr = discardUnsentDataOnClose(lent.fd)
 	}
 	if dupErr != nil {
 		lent.close()
@@ -43,15 +43,15 @@ func newLentConn(conn syscall.Conn, provider string, target Target) (*lentConn, 
 	return lent, nil
 }
 
-// discardOnClose makes the kernel drop a connection's unsent data when its last descriptor is
+// discardUnsentDataOnClose makes the kernel drop a connection's unsent data when its last descriptor is
 // closed. Otherwise the kernel would keep sending for minutes after the worker's exit, and a
 // request written during a network partition could reach the provider long after a failover.
-func discardOnClose(fd int) error {
+func discardUnsentDataOnClose(fd int) error {
 	return unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
 }
 
 // revoke shuts the connection down, for the worker's descriptor too, and closes the duplicate.
-func (lent *lentConn) revoke() {
+func (lent *revocableConn) revoke() {
 	lent.mu.Lock()
 	defer lent.mu.Unlock()
 	if lent.fd >= 0 {
@@ -63,7 +63,7 @@ func (lent *lentConn) revoke() {
 // closeIfEnded closes the duplicate if the worker or the network has ended the connection, and reports
 // whether it did. The worker calls shutdown before close, because close alone has no effect on a
 // socket that is still open here.
-func (lent *lentConn) closeIfEnded() bool {
+func (lent *revocableConn) closeIfEnded() bool {
 	lent.mu.Lock()
 	defer lent.mu.Unlock()
 	if lent.fd >= 0 && !IsSocketClosed(lent.fd) {
@@ -83,7 +83,7 @@ func IsSocketClosed(fd int) bool {
 	return n > 0 || pollFailed
 }
 
-func (lent *lentConn) close() {
+func (lent *revocableConn) close() {
 	if lent.fd >= 0 {
 		unix.Close(lent.fd)
 		lent.fd = -1

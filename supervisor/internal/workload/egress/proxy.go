@@ -28,8 +28,8 @@ type Proxy struct {
 	PasswordFile string
 }
 
-// maxProxyResponse is the maximum size of a proxy's response headers in bytes.
-const maxProxyResponse = 16 << 10
+// maxProxyResponseBytes is the maximum size of a proxy's response headers in bytes.
+const maxProxyResponseBytes = 16 << 10
 
 // proxyOf returns the proxy for a target, nil if it is reached directly.
 func (c *Config) proxyOf(t Target) (*Proxy, error) {
@@ -100,7 +100,7 @@ func (p *Proxy) connect(conn net.Conn, address string) error {
 		if _, err := conn.Read(one[:]); err != nil {
 			return dialFailed("the proxy did not respond")
 		}
-		if len(raw) == maxProxyResponse {
+		if len(raw) == maxProxyResponseBytes {
 			return dialFailed("the proxy's response is too large")
 		}
 		raw = append(raw, one[0])

@@ -141,7 +141,7 @@ func TestDialFallsBackToNextAddress(t *testing.T) {
 	cfg := Config{}.withDefaults()
 	for _, first := range []netip.Addr{blackholeAddr(t, u.target.Port), netip.MustParseAddr("127.0.0.3"), netip.MustParseAddr("169.254.169.254")} {
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-		conn, err := cfg.dialFirst(ctx, u.target, []netip.Addr{first, netip.MustParseAddr("127.0.0.1")})
+		conn, err := cfg.dialFirstReachable(ctx, u.target, []netip.Addr{first, netip.MustParseAddr("127.0.0.1")})
 		cancel()
 		if err != nil {
 			t.Fatalf("%s first: %v", first, err)
@@ -149,7 +149,7 @@ func TestDialFallsBackToNextAddress(t *testing.T) {
 		conn.Close()
 		(<-u.accepted).Close()
 	}
-	if _, err := cfg.dialFirst(t.Context(), u.target, []netip.Addr{netip.MustParseAddr("169.254.169.254")}); errorCode(err) != control.CodeDenied {
+	if _, err := cfg.dialFirstReachable(t.Context(), u.target, []netip.Addr{netip.MustParseAddr("169.254.169.254")}); errorCode(err) != control.CodeDenied {
 		t.Errorf("metadata alone: %v", err)
 	}
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// reapInterval is how often the supervisor closes its duplicate descriptors of connections that a worker has
+// closedConnCleanupInterval is how often the supervisor closes its duplicate descriptors of connections that a worker has
 // closed. It affects only how long their descriptors stay open, not when the provider sees the connection
 // close.
-const reapInterval = 5 * time.Second
+const closedConnCleanupInterval = 5 * time.Second
 
 // Limits on a plugin request: environment variables, their total size, and a socket name's length.
 const (
-	maxEnvVars    = 16
-	maxEnvBytes   = 32 << 10
-	maxSocketName = 64
+	maxEnvVars         = 16
+	maxEnvBytes        = 32 << 10
+	maxSocketNameBytes = 64
 )
 
 // Plugins manages the plugin processes of one worker. The worker receives the code of a
@@ -53,7 +53,7 @@ func (t *Tenant) Serve(ctx context.Context, conn *control.BrokerConn, plugins Pl
 
 	s := &session{tenant: t, conn: conn, plugins: plugins}
 	defaultSlots := make(chan struct{}, maxConcurrentRequests)
-	hostedSlots := make(chan struct{}, maxHostedRequests)
+	hostedSlots := make(chan struct{}, maxConcurrentHostedModelRequests)
 	running.Go(func() { t.reapLoop(ctx) })
 	for {
 		req, err := conn.ReadRequest()
@@ -79,7 +79,7 @@ func (t *Tenant) Serve(ctx context.Context, conn *control.BrokerConn, plugins Pl
 }
 
 func (t *Tenant) reapLoop(ctx context.Context) {
-	tick := time.NewTicker(reapInterval)
+	tick := time.NewTicker(closedConnCleanupInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -176,7 +176,7 @@ func (s *session) dial(ctx context.Context, req control.BrokerRequest) error {
 // passToWorker sends the connected socket to the worker. The duplicate is registered first, so
 // that the connection can be revoked from the moment the worker has it.
 func (s *session) passToWorker(req control.BrokerRequest, conn *os.File, target Target) error {
-	lent, err := newLentConn(conn, req.Provider, target)
+	lent, err := newRevocableConn(conn, req.Provider, target)
 	if err != nil {
 		s.tenant.cancelReservation()
 		return err
@@ -186,7 +186,7 @@ func (s *session) passToWorker(req control.BrokerRequest, conn *os.File, target 
 		lent.revoke()
 		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "the policy changed"}
 	}
-	s.tenant.passedConns.Add(1)
+	s.tenant.connsPassedToWorker.Add(1)
 	_ = s.conn.SendResponse(control.BrokerResponse{ID: req.ID}, conn) // fails only when the worker is gone
 	return nil
 }
@@ -258,7 +258,7 @@ func checkEnv(env []string) error {
 }
 
 func validSocketName(s string) bool {
-	return s != "" && len(s) <= maxSocketName && s[0] != '.' && !strings.ContainsAny(s, "/\x00")
+	return s != "" && len(s) <= maxSocketNameBytes && s[0] != '.' && !strings.ContainsAny(s, "/\x00")
 }
 
 func closeAll(files ...*os.File) {

@@ -38,8 +38,8 @@ type Config struct {
 // Limits on the concurrent broker requests of one worker. Requests for hosted models have a
 // separate limit, so that a model's slow start does not block other providers.
 const (
-	maxConcurrentRequests = 128
-	maxHostedRequests     = 1024
+	maxConcurrentRequests            = 128
+	maxConcurrentHostedModelRequests = 1024
 )
 
 func (c Config) withDefaults() Config {
@@ -78,10 +78,10 @@ type Tenant struct {
 
 	mu           sync.Mutex
 	targets      map[string]Target
-	openConns    map[*lentConn]struct{}
+	openConns    map[*revocableConn]struct{}
 	pendingDials int // dials in progress, which count toward MaxOpen
 
-	requestCount, passedConns, deniedRequests, throttledRequests, failedRequests, revokedConns atomic.Uint64
+	requestCount, connsPassedToWorker, deniedRequests, throttledRequests, failedRequests, revokedConns atomic.Uint64
 }
 
 // NewTenant returns a broker that allows no connections until SetTargets is called.
@@ -90,7 +90,7 @@ func NewTenant(cfg Config) *Tenant {
 	return &Tenant{
 		cfg:         cfg,
 		dialLimiter: rate.NewLimiter(rate.Limit(cfg.DialRate), cfg.DialBurst),
-		openConns:   make(map[*lentConn]struct{}),
+		openConns:   make(map[*revocableConn]struct{}),
 	}
 }
 
@@ -99,7 +99,7 @@ func NewTenant(cfg Config) *Tenant {
 func (t *Tenant) SetTargets(targets map[string]Target) {
 	t.mu.Lock()
 	t.targets = maps.Clone(targets)
-	var conns []*lentConn
+	var conns []*revocableConn
 	for lent := range t.openConns {
 		if t.targets[lent.provider] != lent.target {
 			conns = append(conns, lent)
@@ -116,7 +116,7 @@ func (t *Tenant) Stats() Stats {
 	open := len(t.openConns)
 	t.mu.Unlock()
 	return Stats{
-		Dials: t.passedConns.Load(), Denied: t.deniedRequests.Load(), Busy: t.throttledRequests.Load(), Failed: t.failedRequests.Load(),
+		Dials: t.connsPassedToWorker.Load(), Denied: t.deniedRequests.Load(), Busy: t.throttledRequests.Load(), Failed: t.failedRequests.Load(),
 		Revoked: t.revokedConns.Load(), Open: open, Requests: t.requestCount.Load(),
 	}
 }
@@ -156,7 +156,7 @@ func (t *Tenant) cancelReservation() {
 // registerConn turns a reservation into an open connection. It returns false if the provider's target
 // has changed in the meantime. Both counts change under one lock, so the connection is never
 // counted twice when the worker immediately requests the next one.
-func (t *Tenant) registerConn(lent *lentConn) bool {
+func (t *Tenant) registerConn(lent *revocableConn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.targets[lent.provider] != lent.target {
@@ -185,7 +185,7 @@ func (t *Tenant) reapClosedLocked() {
 // revokeAll shuts down all connections after their worker has exited.
 func (t *Tenant) revokeAll() {
 	t.mu.Lock()
-	all := make([]*lentConn, 0, len(t.openConns))
+	all := make([]*revocableConn, 0, len(t.openConns))
 	for lent := range t.openConns {
 		all = append(all, lent)
 	}
@@ -194,7 +194,7 @@ func (t *Tenant) revokeAll() {
 	t.revoke(all)
 }
 
-func (t *Tenant) revoke(conns []*lentConn) {
+func (t *Tenant) revoke(conns []*revocableConn) {
 	for _, lent := range conns {
 		lent.revoke()
 	}

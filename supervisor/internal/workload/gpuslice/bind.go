@@ -31,7 +31,7 @@ func (m *Manager) bindLoop(ctx context.Context) {
 		failures = 0
 		select {
 		case <-stateChanged:
-		case <-m.wakeBind:
+		case <-m.wakeBindLoop:
 		case <-ctx.Done():
 		}
 	}
@@ -51,7 +51,7 @@ func (m *Manager) proposeBindings(ctx context.Context) (failure error) {
 	if m.currentLeaseNum.Load() == 0 {
 		return nil // Without a lease, the state may be out of date.
 	}
-	if o := m.changedOffer(); o != nil {
+	if o := m.resourceOfferIfChanged(); o != nil {
 		if _, err := m.cfg.Cluster.Propose(ctx, o); err != nil {
 			return fmt.Errorf("offer slices: %w", err)
 		}
@@ -59,12 +59,12 @@ func (m *Manager) proposeBindings(ctx context.Context) (failure error) {
 
 	m.mu.Lock()
 	m.syncReservations(m.cfg.Cluster.State().View())
-	m.retryPending, m.changedSinceBind = m.changedSinceBind, false
+	m.retryUnschedulableClaims, m.changedSinceBind = m.changedSinceBind, false
 	m.mu.Unlock()
 
 	proposed := false
 	for _, o := range m.cfg.Cluster.State().View().Objects(manifest.KindSliceClaim) {
-		if b := m.changedBinding(o.Ref); b != nil {
+		if b := m.bindCommandIfChanged(o.Ref); b != nil {
 			proposed = true
 			if _, err := m.cfg.Cluster.Propose(ctx, b); err != nil {
 				failure = errors.Join(failure, fmt.Errorf("bind %s/%s: %w", o.Tenant, o.Name, err))
@@ -79,12 +79,12 @@ func (m *Manager) proposeBindings(ctx context.Context) (failure error) {
 	return failure
 }
 
-// changedOffer returns the command that advertises the node's GPUs, CPU and memory to the cluster, or nil if
+// resourceOfferIfChanged returns the command that advertises the node's GPUs, CPU and memory to the cluster, or nil if
 // the cluster state already has these values.
-func (m *Manager) changedOffer() *command.OfferSlices {
+func (m *Manager) resourceOfferIfChanged() *command.OfferSlices {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	last, ok := m.storedOffer()
+	last, ok := m.advertisedInventory()
 	if ok && !m.hasPolled {
 		return nil // Keep the previously advertised resources until the GPU driver has been polled.
 	}
@@ -99,9 +99,9 @@ func (m *Manager) changedOffer() *command.OfferSlices {
 	return current
 }
 
-// storedOffer returns the GPUs, CPU and memory that this node last advertised in the cluster state, and
+// advertisedInventory returns the GPUs, CPU and memory that this node last advertised in the cluster state, and
 // whether it has advertised any.
-func (m *Manager) storedOffer() (gpu.Inventory, bool) {
+func (m *Manager) advertisedInventory() (gpu.Inventory, bool) {
 	for _, o := range m.cfg.Cluster.State().View().Offers() {
 		if o.Node == m.cfg.Node {
 			return o.Inventory, true

@@ -15,13 +15,13 @@ import (
 // chargeTimeout limits one call of Config.Charge, in case the worker hangs.
 const chargeTimeout = time.Minute
 
-// meterLoop updates the meters every meterInterval and whenever a slice is released, and charges
+// meterLoop updates the meters every usageMeasurementInterval and whenever a slice is released, and charges
 // the completed intervals, until ctx ends. Each claim is charged in its own goroutine, so an
 // unresponsive worker delays neither the metering nor other claims.
 func (m *Manager) meterLoop(ctx context.Context) {
 	var charging sync.WaitGroup
 	defer charging.Wait()
-	tick := time.NewTicker(meterInterval)
+	tick := time.NewTicker(usageMeasurementInterval)
 	defer tick.Stop()
 	for {
 		for _, mtr := range m.updateMeters() {
@@ -29,7 +29,7 @@ func (m *Manager) meterLoop(ctx context.Context) {
 		}
 		select {
 		case <-tick.C:
-		case <-m.wakeMeter:
+		case <-m.wakeMeterLoop:
 		case <-ctx.Done():
 			return
 		}
@@ -38,7 +38,7 @@ func (m *Manager) meterLoop(ctx context.Context) {
 
 // updateMeters advances the billed time of the CPU-only slices, which no GPU poll covers, and saves all
 // meters. It returns the meters that have intervals to charge and are not being charged already.
-func (m *Manager) updateMeters() (due []*meter) {
+func (m *Manager) updateMeters() (due []*usageMeter) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.currentLeaseNum.Load() == 0 {
@@ -46,7 +46,7 @@ func (m *Manager) updateMeters() (due []*meter) {
 	}
 	for _, r := range m.reservations {
 		if r.Placement.GPU == "" {
-			m.meterReservation(r, m.now())
+			m.recordReservationUsage(r, m.now())
 		}
 	}
 	m.pruneMeters()
@@ -78,7 +78,7 @@ func (m *Manager) pruneMeters() {
 
 // charge sends a meter's completed usage intervals to the tenant's worker for billing, in order, and stops at
 // the first error.
-func (m *Manager) charge(ctx context.Context, mtr *meter) {
+func (m *Manager) charge(ctx context.Context, mtr *usageMeter) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer func() { mtr.charging = false }()
@@ -105,14 +105,14 @@ func (m *Manager) charge(ctx context.Context, mtr *meter) {
 }
 
 const (
-	meterInterval     = 10 * time.Second
-	maxMeterGap       = 3 * meterInterval // a longer gap between two measurements ends the interval and is not charged
-	maxIntervalLength = time.Minute       // an interval is completed when it reaches this length
+	usageMeasurementInterval  = 10 * time.Second
+	maxGapBetweenMeasurements = 3 * usageMeasurementInterval // a longer gap between two measurements ends the interval and is not charged
+	maxBillingIntervalLength  = time.Minute                  // an interval is completed when it reaches this length
 )
 
-// meter measures how long a claim holds its slice on this node, as a sequence of intervals. After
+// usageMeter measures how long a claim holds its slice on this node, as a sequence of intervals. After
 // a crash, the open interval is charged up to its last saved measurement.
-type meter struct {
+type usageMeter struct {
 	claimID
 	Sequence string               `json:"sequence"` // random prefix of the intervals' IDs; see control.SliceUsage
 	N        uint64               `json:"n"`        // sequence number of the newest usage interval
@@ -129,8 +129,8 @@ type meter struct {
 
 // extend extends the open interval to the time at, or opens a new one for usage. A new interval
 // starts where the previous one ended, unless there was a gap or the node's lease has changed.
-func (m *meter) extend(at time.Duration, lease uint64, usage control.SliceUsage) {
-	if m.leaseNum != lease || at-m.intervalEnd > maxMeterGap {
+func (m *usageMeter) extend(at time.Duration, lease uint64, usage control.SliceUsage) {
+	if m.leaseNum != lease || at-m.intervalEnd > maxGapBetweenMeasurements {
 		m.stop()
 		m.leaseNum, m.intervalEnd = lease, at
 	}
@@ -146,13 +146,13 @@ func (m *meter) extend(at time.Duration, lease uint64, usage control.SliceUsage)
 	}
 	m.intervalEnd = max(m.intervalEnd, at)
 	m.Open.Millis = (m.intervalEnd - m.intervalStart).Milliseconds()
-	if m.intervalEnd-m.intervalStart >= maxIntervalLength {
+	if m.intervalEnd-m.intervalStart >= maxBillingIntervalLength {
 		m.closeInterval()
 	}
 }
 
 // closeInterval ends the usage interval that is being measured and queues it in m.Due for billing.
-func (m *meter) closeInterval() {
+func (m *usageMeter) closeInterval() {
 	if m.Open != nil && m.Open.Millis > 0 {
 		m.Due = append(m.Due, *m.Open)
 	}
@@ -160,7 +160,7 @@ func (m *meter) closeInterval() {
 }
 
 // stop closes the open interval. The time until the next measurement is not charged.
-func (m *meter) stop() {
+func (m *usageMeter) stop() {
 	m.closeInterval()
 	m.leaseNum = 0
 }
@@ -168,21 +168,21 @@ func (m *meter) stop() {
 // now returns the time in whole milliseconds, so that intervals add up.
 func (m *Manager) now() time.Duration { return m.cfg.Clock.Now().Truncate(time.Millisecond) }
 
-// meterReservation extends a reservation's metered time to at, a moment at which its slice was known to be
+// recordReservationUsage extends a reservation's metered time to at, a moment at which its slice was known to be
 // healthy. m.mu must be held.
-func (m *Manager) meterReservation(r *reservation, at time.Duration) {
+func (m *Manager) recordReservationUsage(r *reservation, at time.Duration) {
 	lease := m.currentLeaseNum.Load()
 	if !r.ready || lease == 0 {
 		return
 	}
 	mtr := m.meters[r.claimID]
 	if mtr == nil {
-		mtr = &meter{claimID: r.claimID, Sequence: rand.Text()}
+		mtr = &usageMeter{claimID: r.claimID, Sequence: rand.Text()}
 		m.meters[r.claimID] = mtr
 	}
 	usage := control.SliceUsage{Claim: r.Claim, Profile: r.profile}
-	if r.lentSlice != nil {
-		usage.Model = r.lentSlice.model
+	if r.sliceInUse != nil {
+		usage.Model = r.sliceInUse.model
 	}
 	mtr.extend(at, lease, usage)
 }

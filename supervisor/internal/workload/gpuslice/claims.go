@@ -20,10 +20,10 @@ func (m *Manager) syncReservations(view *state.View) {
 		return
 	}
 	if m.syncedIndex == 0 {
-		wake(m.wakePoll)
+		wake(m.wakeGPUPoller)
 	}
 	m.syncedIndex = view.Index()
-	maps.DeleteFunc(m.relinquished, func(id claimID, _ bool) bool {
+	maps.DeleteFunc(m.relinquishedClaims, func(id claimID, _ bool) bool {
 		_, _, exists := view.Object(id.ref())
 		return !exists
 	})
@@ -77,7 +77,7 @@ func (m *Manager) ineligibleReason(view *state.View, id claimID) string {
 		return reasonOtherNode
 	case t.Suspended:
 		return reasonSuspended
-	case m.relinquished[id]:
+	case m.relinquishedClaims[id]:
 		return reasonRelinquished
 	}
 	return ""
@@ -96,16 +96,16 @@ func (m *Manager) reserve(id claimID, p gpu.SlicePlacement, exclusive bool) {
 	switch {
 	case p.GPU == "":
 		r.ready = true
-		m.meterReservation(r, m.now())
+		m.recordReservationUsage(r, m.now())
 	case m.cfg.Driver == nil:
 		r.lostReason = "the node no longer has a GPU driver; see `bulkhead doctor`"
 	}
 	m.notifyChanged()
 }
 
-// changedBinding returns the command that records a claim's current slice and status in the cluster state, or
+// bindCommandIfChanged returns the command that records a claim's current slice and status in the cluster state, or
 // nil if there is nothing new to record.
-func (m *Manager) changedBinding(ref manifest.Ref) *command.BindSlice {
+func (m *Manager) bindCommandIfChanged(ref manifest.Ref) *command.BindSlice {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	view := m.cfg.Cluster.State().View()
@@ -142,7 +142,7 @@ func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.B
 		b.State, b.Reason = m.bindingState(r)
 	case m.missingLabel(view, c.Labels) != "":
 		b.Reason = "the node has no label " + m.missingLabel(view, c.Labels)
-	case !m.retryPending && isUnschedulable(m.binding(view, id)):
+	case !m.retryUnschedulableClaims && isUnschedulable(m.binding(view, id)):
 		return nil
 	default:
 		m.placeClaim(b, state.ClaimRequest(o))

@@ -40,7 +40,7 @@ func drawAction(rt *rapid.T) crashTestAction {
 	a := crashTestAction{
 		Do:    rapid.SampledFrom([]string{"claim", "claim", "delete", "serve", "foreign", "wipe", "refuse", "nothing"}).Draw(rt, "do"),
 		Claim: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "claim"),
-		Spec:  manifest.SliceClaim{Profile: rapid.SampledFrom([]string{smallProfile, halfProfile, "4g.71gb", "7g.141gb", ""}).Draw(rt, "profile")},
+		Spec:  manifest.SliceClaim{Profile: rapid.SampledFrom([]string{smallMIGProfile, halfGPUMIGProfile, "4g.71gb", "7g.141gb", ""}).Draw(rt, "profile")},
 		Pause: time.Duration(rapid.OneOf(rapid.IntRange(0, 10_000), rapid.IntRange(30_000, 60_000)).Draw(rt, "pause")) * 2 * time.Millisecond,
 	}
 	if rapid.Bool().Draw(rt, "crash") {
@@ -52,7 +52,7 @@ func drawAction(rt *rapid.T) crashTestAction {
 
 // The supervisor, and sometimes the machine, is killed at random points. Afterwards the slices
 // must converge to the claims and the charges must be consistent.
-func TestSlicesAndChargesSurviveRandomCrashes(t *testing.T) {
+func TestGPUAllocationsAndBillingStayConsistentAcrossRandomCrashes(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		acts := rapid.SliceOfN(rapid.Custom(drawAction), 1, 12).Draw(rt, "acts")
 		var violations error
@@ -143,7 +143,7 @@ func (w *crashEnv) startSupervisor(dir string) {
 	l.Manager, err = Open(Config{
 		Node: "n1", Cluster: killableCluster{w.cluster, l}, Driver: killableDriver{w.sim, l},
 		Host:   gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30},
-		BootID: inv.Boot, Dir: dir, Charge: l.charge, Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)},
+		BootID: inv.Boot, Dir: dir, Charge: l.charge, Clock: synctestClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	})
 	if err != nil {
 		w.reportViolation("start: %v", err)
@@ -169,12 +169,12 @@ func (w *crashEnv) perform(a crashTestAction) {
 		l.servers.Go(func() { l.simulateModelServer(a.Claim, a.Pause/2, a.Kill%2 == 0) })
 	case "foreign":
 		p := gputest.Devices("n1", "H200")[0].Profiles[2]
-		at := gpu.SlicePlacement{GPU: w.uuid(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
+		at := gpu.SlicePlacement{GPU: w.gpuUUID(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
 		if in, err := w.sim.CreateForeign(at); err == nil { // The placement may be occupied.
 			w.foreignInstances[in.UUID] = at
 		}
 	case "wipe":
-		w.sim.RemoveUnused(w.uuid())
+		w.sim.RemoveUnused(w.gpuUUID())
 	case "refuse":
 		w.mu.Lock()
 		w.rejectCharges = !w.rejectCharges
@@ -193,7 +193,7 @@ func (w *crashEnv) perform(a crashTestAction) {
 	}
 }
 
-func (w *crashEnv) uuid() string { return gputest.Devices("n1", "H200")[0].UUID }
+func (w *crashEnv) gpuUUID() string { return gputest.Devices("n1", "H200")[0].UUID }
 
 // waitStopped waits for a killed supervisor's goroutines and model servers to return.
 func (w *crashEnv) waitStopped(l *supervisorRun) {

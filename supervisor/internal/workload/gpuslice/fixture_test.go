@@ -61,10 +61,10 @@ func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, erro
 	return out, err
 }
 
-// bubbleClock is the clock of a synctest bubble.
-type bubbleClock struct{ start time.Time }
+// synctestClock is the clock of a synctest bubble.
+type synctestClock struct{ start time.Time }
 
-func (c bubbleClock) Now() time.Duration { return time.Since(c.start) }
+func (c synctestClock) Now() time.Duration { return time.Since(c.start) }
 
 // fixture is a node in a synctest bubble whose Manager can be stopped, crashed and restarted. Its
 // GPUs, cluster state and disk persist.
@@ -121,7 +121,7 @@ func (s *fixture) start() {
 	s.Helper()
 	cfg := Config{
 		Node: "n1", Cluster: s.cluster, Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30}, Dir: s.dir, BootID: s.bootID(),
-		Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}, Charge: s.recordCharge,
+		Clock: synctestClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}, Charge: s.recordCharge,
 		Log: zaptest.NewLogger(s, zaptest.Level(zap.ErrorLevel)),
 	}
 	if s.sim != nil {

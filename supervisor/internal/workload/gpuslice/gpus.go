@@ -34,7 +34,7 @@ func (m *Manager) reconcileGPUs(ctx context.Context) {
 		if len(steps) == 0 {
 			m.sampleLoads(ctx)
 			select {
-			case <-m.wakePoll:
+			case <-m.wakeGPUPoller:
 			case <-time.After(wait):
 			case <-ctx.Done():
 			}
@@ -58,7 +58,7 @@ func (m *Manager) watchGPUEvents(ctx context.Context) {
 				m.failGPU(e.GPU, fmt.Sprintf("XID %d, %s", e.XID, e.Detail))
 				m.mu.Unlock()
 			}
-			wake(m.wakePoll)
+			wake(m.wakeGPUPoller)
 		})
 		if ctx.Err() == nil {
 			m.cfg.Log.Warn("cannot receive GPU events; failures are detected by polling only", zap.Error(err))
@@ -80,7 +80,7 @@ func (m *Manager) recordInventory(inv gpu.Inventory, err error) error {
 	if err != nil {
 		m.driverErr = "the GPU driver is not responding: " + err.Error()
 		if !m.hasPolled {
-			m.lastInventory, _ = m.storedOffer()
+			m.lastInventory, _ = m.advertisedInventory()
 		}
 	}
 	inventoryChanged := err == nil && !equalJSON(m.lastInventory, inv)
@@ -109,11 +109,11 @@ func (m *Manager) countFaults() {
 	for uuid := range gpus {
 		fault := m.device(uuid).Fault
 		if fault == "" {
-			delete(m.faultPollsByGPU, uuid)
+			delete(m.consecutiveFaultsByGPU, uuid)
 			continue
 		}
-		m.faultPollsByGPU[uuid]++
-		if m.faultPollsByGPU[uuid] >= maxFaultyPolls {
+		m.consecutiveFaultsByGPU[uuid]++
+		if m.consecutiveFaultsByGPU[uuid] >= maxFaultyPolls {
 			m.failGPU(uuid, fault)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-const smallProfile, halfProfile = "1g.18gb", "3g.71gb"
+const smallMIGProfile, halfGPUMIGProfile = "1g.18gb", "3g.71gb"
 
 // instances returns the MIG instances of the node's only GPU.
 func (s *fixture) instances() []gpu.Instance {
@@ -61,7 +61,7 @@ var reconcileCases = []struct {
 		s.deleteClaim("a")
 		s.waitIdle()
 		s.sim.FailNext(gputest.CreateCI, gpu.ErrTimeout)
-		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
+		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallMIGProfile}))
 		s.expectBinding("a", "bound", "")
 		time.Sleep(2 * time.Second)
 		s.expectOnlyInstance("a")
@@ -72,7 +72,7 @@ var reconcileCases = []struct {
 		for range 2 {
 			s.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
 		}
-		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
+		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallMIGProfile}))
 		time.Sleep(1500 * time.Millisecond)
 		s.expectBinding("a", "lost", "the placement is taken")
 		s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse) // The partial instance must be destroyed first.
@@ -131,7 +131,7 @@ var reconcileCases = []struct {
 			s.Fatal(err)
 		}
 		s.waitIdle()
-		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
+		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallMIGProfile}))
 		s.expectBinding("a", "pending", "no GPU has room")
 		s.sim.RemoveUnused(s.gpuUUID())
 		s.expectOnlyInstance("a")
@@ -184,7 +184,7 @@ var reconcileCases = []struct {
 		s.expectBinding("b", "pending", "no GPU has room")
 		time.Sleep(10 * time.Minute)
 		s.expectBinding("b", "pending", "no GPU has room")
-		if o, _ := s.storedOffer(); len(o.GPUs[0].Instances) != 1 {
+		if o, _ := s.advertisedInventory(); len(o.GPUs[0].Instances) != 1 {
 			s.Errorf("the offer does not show the stuck instance: %+v", o.GPUs[0])
 		}
 		end()
@@ -270,7 +270,7 @@ var reconcileCases = []struct {
 		s.expectBinding("a", "lost", "not responding")
 	}},
 	{"placements are restored after a reboot once MIG mode is on", func(s *fixture) {
-		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: halfProfile}))
+		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: halfGPUMIGProfile}))
 		a, b := s.expectBinding("a", "ready", ""), s.expectBinding("b", "ready", "")
 		s.stop()
 		s.sim.Reboot()
@@ -298,7 +298,7 @@ func TestReconcileBringsGPUToDesiredState(t *testing.T) {
 	for _, test := range reconcileCases {
 		t.Run(test.name, func(t *testing.T) {
 			withFixture(t, func(s *fixture) {
-				s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
+				s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallMIGProfile}))
 				s.waitIdle()
 				test.run(s)
 			}, "H200")

@@ -21,7 +21,7 @@ type Load struct {
 func (m *Manager) Loads() []Load {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.loads
+	return m.sliceUtilization
 }
 
 // sampleLoads asks the driver for the load of all slices that are ready.
@@ -47,5 +47,5 @@ func (m *Manager) sampleLoads(ctx context.Context) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.loads = loads
+	m.sliceUtilization = loads
 }

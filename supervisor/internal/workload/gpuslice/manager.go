@@ -51,9 +51,9 @@ type Manager struct {
 	cfg             Config
 	leaseCount      atomic.Uint64 // number of leases that the node has held
 	currentLeaseNum atomic.Uint64 // value of leaseCount when the node acquired its current lease; 0 while it has none
-	wakeBind        chan struct{} // wakes bindLoop
-	wakePoll        chan struct{} // wakes reconcileGPUs
-	wakeMeter       chan struct{} // wakes meterLoop
+	wakeBindLoop    chan struct{} // wakes bindLoop
+	wakeGPUPoller   chan struct{} // wakes reconcileGPUs
+	wakeMeterLoop   chan struct{} // wakes meterLoop
 
 	// mu protects the following fields. It is never held during a call of Cluster.Propose, the
 	// Driver or Charge.
@@ -62,17 +62,17 @@ type Manager struct {
 	changed          chan struct{} // closed and replaced at each change
 	changedSinceBind bool          // the slices have changed since the last call of proposeBindings began
 	// True if the running proposeBindings call must retry the claims for which no slice was free before.
-	retryPending    bool
-	syncedIndex     uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
-	reservations    []*reservation   // each claim has at most one reservation that is not retired
-	relinquished    map[claimID]bool // claims whose models have released their slices, until the next Acquire
-	meters          map[claimID]*meter
-	lastInventory   gpu.Inventory     // result of the last successful poll, without Host
-	hasPolled       bool              // the driver has been polled at least once, or there is no driver
-	loads           []Load            // latest GPU utilization of each slice; replaced as a whole, never modified
-	driverErr       string            // error message of the last poll; empty if it succeeded
-	faultPollsByGPU map[string]int    // consecutive polls that found a fault, by GPU UUID
-	failedGPUs      map[string]string // reasons for which GPUs are out of service, by UUID
+	retryUnschedulableClaims bool
+	syncedIndex              uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
+	reservations             []*reservation   // each claim has at most one reservation that is not retired
+	relinquishedClaims       map[claimID]bool // claims whose models have released their slices, until the next Acquire
+	meters                   map[claimID]*usageMeter
+	lastInventory            gpu.Inventory     // result of the last successful poll, without Host
+	hasPolled                bool              // the driver has been polled at least once, or there is no driver
+	sliceUtilization         []Load            // latest GPU utilization of each slice; replaced as a whole, never modified
+	driverErr                string            // error message of the last poll; empty if it succeeded
+	consecutiveFaultsByGPU   map[string]int    // consecutive polls that found a fault, by GPU UUID
+	failedGPUs               map[string]string // reasons for which GPUs are out of service, by UUID
 }
 
 // Open returns a Manager with the state that is saved in cfg.Dir. Run starts it. The Manager is
@@ -91,16 +91,16 @@ func Open(cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("create slice state directory: %w", err)
 	}
 	m := &Manager{
-		cfg:             cfg,
-		wakeBind:        make(chan struct{}, 1),
-		wakePoll:        make(chan struct{}, 1),
-		wakeMeter:       make(chan struct{}, 1),
-		changed:         make(chan struct{}),
-		relinquished:    map[claimID]bool{},
-		meters:          map[claimID]*meter{},
-		hasPolled:       cfg.Driver == nil,
-		faultPollsByGPU: map[string]int{},
-		failedGPUs:      map[string]string{},
+		cfg:                    cfg,
+		wakeBindLoop:           make(chan struct{}, 1),
+		wakeGPUPoller:          make(chan struct{}, 1),
+		wakeMeterLoop:          make(chan struct{}, 1),
+		changed:                make(chan struct{}),
+		relinquishedClaims:     map[claimID]bool{},
+		meters:                 map[claimID]*usageMeter{},
+		hasPolled:              cfg.Driver == nil,
+		consecutiveFaultsByGPU: map[string]int{},
+		failedGPUs:             map[string]string{},
 	}
 	m.SetServing(true)
 	return m, m.loadState()
@@ -115,7 +115,7 @@ func (m *Manager) SetServing(on bool) {
 		return
 	}
 	m.currentLeaseNum.Store(m.leaseCount.Add(1))
-	wake(m.wakeBind)
+	wake(m.wakeBindLoop)
 }
 
 // Run manages the slices until ctx ends, and then revokes them from their servers. The MIG
@@ -139,7 +139,7 @@ func (m *Manager) close() {
 	defer m.mu.Unlock()
 	m.closed = true
 	for _, r := range m.reservations {
-		m.meterReservation(r, m.now())
+		m.recordReservationUsage(r, m.now())
 		m.revoke(r)
 	}
 	clear(m.failedGPUs)
@@ -152,8 +152,8 @@ func (m *Manager) notifyChanged() {
 	m.changedSinceBind = true
 	close(m.changed)
 	m.changed = make(chan struct{})
-	wake(m.wakeBind)
-	wake(m.wakePoll)
+	wake(m.wakeBindLoop)
+	wake(m.wakeGPUPoller)
 }
 
 func wake(c chan struct{}) {

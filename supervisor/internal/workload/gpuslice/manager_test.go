@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestSliceIsLentToOneServerAndRevokedWithItsClaim(t *testing.T) {
+func TestGPUSliceServesOneModelServerAndIsRevokedWhenItsClaimIsDeleted(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))
 		s.expectBinding("a", "ready", "")
@@ -48,7 +48,7 @@ func isUnavailable(err error, why string) bool {
 	return errors.As(err, &e) && e.Code == bulkhead.CodeSliceUnavailable && strings.Contains(e.Err.Error(), why)
 }
 
-func TestRevokedSliceOccupiesCapacityUntilReleased(t *testing.T) {
+func TestRevokedGPUSliceOccupiesCapacityUntilItsServerReleasesIt(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{CPU: 6}))
 		got := s.mustAcquire("a", "tiny")
@@ -64,7 +64,7 @@ func TestRevokedSliceOccupiesCapacityUntilReleased(t *testing.T) {
 	})
 }
 
-func TestSliceTimeIsChargedToTheMillisecond(t *testing.T) {
+func TestGPUSliceTimeIsBilledToTheMillisecond(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))
 		s.waitIdle()
@@ -89,7 +89,7 @@ func TestSliceTimeIsChargedToTheMillisecond(t *testing.T) {
 }
 
 // Without a lease, the tenants may have moved to another node. Running servers keep their slices.
-func TestNothingIsBoundOrChargedWithoutLease(t *testing.T) {
+func TestNodeWithoutClusterLeaseNeitherAllocatesNorBillsGPUSlices(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))
 		got := s.mustAcquire("a", "tiny")

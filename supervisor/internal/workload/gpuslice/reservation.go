@@ -39,19 +39,19 @@ type reservation struct {
 	UUID      string             `json:"uuid,omitempty"`    // UUID of the MIG instance or the whole GPU; empty if unknown
 	Retired   bool               `json:"retired,omitempty"` // the claim no longer needs this placement
 
-	hasInstance bool // a MIG instance may exist, so the reservation is in the saved state
-	ready       bool
-	lostReason  string    // why the slice has become unusable, such as a GPU fault
-	profile     string    // name under which the slice is priced; see control.SliceUsage
-	deviceFiles []string  // device files; see Slice.Devices
-	lentSlice   *Slice    // the slice while it is lent to a server; otherwise nil
-	failures    int       // consecutive failures to create or destroy the instance
-	retryAt     time.Time // earliest time of the next attempt
+	mayHaveMIGInstance bool // a MIG instance may exist, so the reservation is in the saved state
+	ready              bool
+	lostReason         string    // why the slice has become unusable, such as a GPU fault
+	profile            string    // name under which the slice is priced; see control.SliceUsage
+	deviceFiles        []string  // device files; see Slice.Devices
+	sliceInUse         *Slice    // the slice while it is lent to a server; otherwise nil
+	failures           int       // consecutive failures to create or destroy the instance
+	retryAt            time.Time // earliest time of the next attempt
 }
 
 // ownsInstance reports whether in, an instance on r's GPU, is the one that was created for r.
 func (r *reservation) ownsInstance(in gpu.Instance) bool {
-	return r.hasInstance && r.samePlacement(in) && (in.UUID == r.UUID || in.UUID == "" || r.UUID == "")
+	return r.mayHaveMIGInstance && r.samePlacement(in) && (in.UUID == r.UUID || in.UUID == "" || r.UUID == "")
 }
 
 // samePlacement reports whether in has r's profile and position on the GPU.
@@ -89,10 +89,10 @@ func (m *Manager) revoke(r *reservation) {
 	r.ready = false
 	if mtr := m.meters[r.claimID]; mtr != nil {
 		mtr.stop()
-		wake(m.wakeMeter)
+		wake(m.wakeMeterLoop)
 	}
-	if r.lentSlice != nil && !r.lentSlice.isRevoked() {
-		close(r.lentSlice.revoked)
+	if r.sliceInUse != nil && !r.sliceInUse.isRevoked() {
+		close(r.sliceInUse.revoked)
 	}
 	m.notifyChanged()
 }
@@ -108,7 +108,7 @@ func (m *Manager) markLost(r *reservation, reason string) {
 
 // retire ends a reservation that its claim no longer needs. m.mu must be held.
 func (m *Manager) retire(r *reservation) {
-	m.meterReservation(r, m.now())
+	m.recordReservationUsage(r, m.now())
 	m.revoke(r)
 	r.Retired = true
 	m.removeIfDone(r)
@@ -117,7 +117,7 @@ func (m *Manager) retire(r *reservation) {
 // removeIfDone removes a retired reservation once its server and its MIG instance are gone. m.mu
 // must be held.
 func (m *Manager) removeIfDone(r *reservation) {
-	if r.Retired && r.lentSlice == nil && (!r.hasInstance || m.cfg.Driver == nil) {
+	if r.Retired && r.sliceInUse == nil && (!r.mayHaveMIGInstance || m.cfg.Driver == nil) {
 		m.reservations = slices.DeleteFunc(slices.Clone(m.reservations), func(o *reservation) bool { return o == r })
 		m.syncedIndex = 0
 		m.notifyChanged()

@@ -23,7 +23,7 @@ type savedState struct {
 	Reservations []*reservation    `json:"reservations,omitempty"` // reservations whose MIG instances may exist
 	Relinquished []claimID         `json:"relinquished,omitempty"` // claims whose models have released their slices
 	Failed       map[string]string `json:"failed_gpus,omitempty"`  // reasons for which GPUs are out of service, by UUID
-	Meters       []*meter          `json:"meters,omitempty"`
+	Meters       []*usageMeter     `json:"meters,omitempty"`
 }
 
 func (m *Manager) statePath() string { return filepath.Join(m.cfg.Dir, "record.json") }
@@ -47,13 +47,13 @@ func (m *Manager) loadState() error {
 	}
 	if saved.BootID == m.cfg.BootID {
 		for _, r := range saved.Reservations {
-			r.hasInstance, r.profile = true, r.Placement.Profile
+			r.mayHaveMIGInstance, r.profile = true, r.Placement.Profile
 		}
 		m.reservations = saved.Reservations
 		maps.Copy(m.failedGPUs, saved.Failed)
 	}
 	for _, id := range saved.Relinquished {
-		m.relinquished[id] = true
+		m.relinquishedClaims[id] = true
 	}
 	for _, mtr := range saved.Meters {
 		mtr.closeInterval()
@@ -67,11 +67,11 @@ func (m *Manager) saveState() error {
 	saved := savedState{
 		BootID:       m.cfg.BootID,
 		Failed:       m.failedGPUs,
-		Relinquished: slices.Collect(maps.Keys(m.relinquished)),
+		Relinquished: slices.Collect(maps.Keys(m.relinquishedClaims)),
 		Meters:       slices.Collect(maps.Values(m.meters)),
 	}
 	for _, r := range m.reservations {
-		if r.hasInstance {
+		if r.mayHaveMIGInstance {
 			saved.Reservations = append(saved.Reservations, r)
 		}
 	}

@@ -49,8 +49,8 @@ func (m *Manager) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, 
 func (m *Manager) tryAcquire(id claimID, model string) (*Slice, <-chan struct{}, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.relinquished[id] {
-		delete(m.relinquished, id)
+	if m.relinquishedClaims[id] {
+		delete(m.relinquishedClaims, id)
 		m.syncedIndex = 0
 		m.trySaveState()
 		m.notifyChanged()
@@ -61,17 +61,17 @@ func (m *Manager) tryAcquire(id claimID, model string) (*Slice, <-chan struct{},
 		return nil, nil, errors.New(reason)
 	case r == nil || !r.ready:
 		return nil, m.changed, nil
-	case r.lentSlice != nil:
-		return nil, nil, fmt.Errorf("the server of model %s runs on it", r.lentSlice.model)
+	case r.sliceInUse != nil:
+		return nil, nil, fmt.Errorf("the server of model %s runs on it", r.sliceInUse.model)
 	}
 	if r.Placement.GPU == "" { // Meter a CPU-only slice now. A GPU slice is metered at the next poll of the driver.
-		m.meterReservation(r, m.now())
+		m.recordReservationUsage(r, m.now())
 	}
-	r.lentSlice = &Slice{
+	r.sliceInUse = &Slice{
 		Placement: r.Placement, UUID: r.UUID, Devices: r.deviceFiles,
 		manager: m, reservation: r, model: model, revoked: make(chan struct{}),
 	}
-	return r.lentSlice, nil, nil
+	return r.sliceInUse, nil, nil
 }
 
 // unavailableReason returns why waiting for a claim's slice would not help, or "" if it might. m.mu
@@ -117,11 +117,11 @@ func (s *Slice) Release(relinquish bool) {
 	m, r := s.manager, s.reservation
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if r.lentSlice != s {
+	if r.sliceInUse != s {
 		return
 	}
-	m.meterReservation(r, m.now())
-	r.lentSlice = nil
+	m.recordReservationUsage(r, m.now())
+	r.sliceInUse = nil
 	if relinquish {
 		m.relinquishLocked(r.claimID)
 	}
@@ -138,11 +138,11 @@ func (m *Manager) Relinquish(tenant bulkhead.TenantID, claim string) {
 
 func (m *Manager) relinquishLocked(id claimID) {
 	r := m.reservationFor(id)
-	inUse := r != nil && r.lentSlice != nil
-	if m.relinquished[id] || inUse {
+	inUse := r != nil && r.sliceInUse != nil
+	if m.relinquishedClaims[id] || inUse {
 		return
 	}
-	m.relinquished[id] = true
+	m.relinquishedClaims[id] = true
 	m.trySaveState()
 	if r != nil && !m.closed {
 		m.retire(r)

@@ -32,7 +32,7 @@ func (m *Manager) planSteps() (steps []gpuStep, wait time.Duration) {
 	if m.syncedIndex == 0 || m.currentLeaseNum.Load() == 0 {
 		return nil, wait // The desired state is unknown.
 	}
-	for gpuID := range m.faultPollsByGPU {
+	for gpuID := range m.consecutiveFaultsByGPU {
 		if m.failedGPUs[gpuID] == "" {
 			wait = time.Second // Find out quickly whether the fault is transient.
 		}
@@ -83,13 +83,13 @@ func (m *Manager) nextStep(r *reservation) *gpuStep {
 // teardownStep returns the step that removes a retired reservation's MIG instance, and removes the
 // reservation once the instance is gone. Foreign instances are left alone. m.mu must be held.
 func (m *Manager) teardownStep(c gpu.Device, r *reservation) *gpuStep {
-	if r.lentSlice != nil {
+	if r.sliceInUse != nil {
 		return nil // Wait for the server to exit.
 	}
 	if i := slices.IndexFunc(c.Instances, r.ownsInstance); i >= 0 {
 		return &gpuStep{reservation: r, instanceToRemove: &c.Instances[i]}
 	}
-	r.hasInstance = false
+	r.mayHaveMIGInstance = false
 	m.removeIfDone(r)
 	m.trySaveState()
 	return nil
@@ -100,10 +100,10 @@ func (m *Manager) setupStep(c gpu.Device, r *reservation) *gpuStep {
 	i := slices.IndexFunc(c.Instances, r.samePlacement)
 	switch {
 	case r.ready && (i < 0 || c.Instances[i].UUID != r.UUID):
-		r.hasInstance, r.UUID = false, ""
+		r.mayHaveMIGInstance, r.UUID = false, ""
 		m.trySaveState()
 		m.markLost(r, "another program has destroyed its MIG instance")
-	case r.lentSlice != nil && r.lentSlice.isRevoked():
+	case r.sliceInUse != nil && r.sliceInUse.isRevoked():
 		return nil // Wait for the server to exit.
 	case i < 0:
 		return &gpuStep{reservation: r}
@@ -124,7 +124,7 @@ func (m *Manager) setupStep(c gpu.Device, r *reservation) *gpuStep {
 // markHealthy makes a slice ready if necessary, and meters it up to now. m.mu must be held.
 func (m *Manager) markHealthy(r *reservation, uuid string, devices []string) {
 	if !r.ready {
-		if r.lentSlice != nil {
+		if r.sliceInUse != nil {
 			return // Wait for the server whose slice was revoked to exit.
 		}
 		r.ready = true
@@ -133,12 +133,12 @@ func (m *Manager) markHealthy(r *reservation, uuid string, devices []string) {
 		m.trySaveState()
 		m.notifyChanged()
 	}
-	m.meterReservation(r, m.now())
+	m.recordReservationUsage(r, m.now())
 }
 
 // executeStep runs a step on the driver. The next poll observes its result.
 func (m *Manager) executeStep(ctx context.Context, s gpuStep) {
-	create, err := m.saveIntent(s)
+	create, err := m.persistPendingInstanceCreation(s)
 	switch {
 	case err != nil:
 	case s.instanceToRemove != nil:
@@ -165,16 +165,16 @@ func (m *Manager) executeStep(ctx context.Context, s gpuStep) {
 	m.notifyChanged()
 }
 
-// saveIntent records on disk that the step s is about to create a MIG instance, so that the instance is
+// persistPendingInstanceCreation records on disk that the step s is about to create a MIG instance, so that the instance is
 // recognized after a crash. create is false if s removes an instance, or if its reservation has been retired
 // in the meantime.
-func (m *Manager) saveIntent(s gpuStep) (create bool, err error) {
+func (m *Manager) persistPendingInstanceCreation(s gpuStep) (create bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if s.instanceToRemove != nil || s.Retired {
 		return false, nil
 	}
-	s.hasInstance, s.UUID = true, ""
+	s.mayHaveMIGInstance, s.UUID = true, ""
 	return true, m.saveState()
 }
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestProcessesUsingFindsOpenDeviceFiles(t *testing.T) {
+func TestProcessesHoldingADeviceFileOpenAreListed(t *testing.T) {
 	node := filepath.Join(t.TempDir(), "nvidia-caps", "nvidia-cap129")
 	if err := os.Mkdir(filepath.Dir(node), 0o700); err != nil {
 		t.Fatal(err)

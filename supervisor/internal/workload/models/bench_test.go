@@ -23,7 +23,7 @@ import (
 func BenchmarkColdStart(b *testing.B) {
 	n := newNode(b, models.Config{})
 	n.applyModel("acme", nil)
-	argv, read := []string{filepath.Join(programs, "server"), control.ModelSocket, "/weights"}, []string{programs}
+	argv, read := []string{filepath.Join(testBinariesDir, "server"), control.ModelSocket, "/weights"}, []string{testBinariesDir}
 	if server, err := exec.LookPath(os.Getenv("LLAMA_SERVER")); err == nil {
 		text, err := os.ReadFile(os.Getenv("MODEL"))
 		if err != nil {

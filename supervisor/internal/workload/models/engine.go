@@ -29,9 +29,9 @@ type launchSpec struct {
 	placement gpu.SlicePlacement
 }
 
-// threads returns the number of cores in the slice. Engines must be given this number, because
+// threadCountArg returns the number of cores in the slice. Engines must be given this number, because
 // with more threads than cores they waste time spinning.
-func (j *launchSpec) threads() string {
+func (j *launchSpec) threadCountArg() string {
 	return strconv.FormatInt(max(j.placement.CPUMilli/1000, 1), 10)
 }
 
@@ -56,7 +56,7 @@ func (j *launchSpec) command(engineDirs []string) (argv, env, read []string, err
 	switch j.spec.Engine {
 	case "llama.cpp":
 		argv = []string{
-			"llama-server", "-m", j.ggufPath(), "--host", control.ModelSocket, "--alias", j.name, "-t", j.threads(), "-c", length,
+			"llama-server", "-m", j.ggufPath(), "--host", control.ModelSocket, "--alias", j.name, "-t", j.threadCountArg(), "-c", length,
 		}
 		if j.placement.GPU != "" {
 			argv = append(argv, "-ngl", "999")
@@ -70,9 +70,9 @@ func (j *launchSpec) command(engineDirs []string) (argv, env, read []string, err
 		if j.spec.Context > 0 {
 			argv = append(argv, "--max-model-len", length)
 		}
-		env = []string{"HF_HUB_OFFLINE=1", "TRANSFORMERS_OFFLINE=1", "VLLM_NO_USAGE_STATS=1", "OMP_NUM_THREADS=" + j.threads()}
+		env = []string{"HF_HUB_OFFLINE=1", "TRANSFORMERS_OFFLINE=1", "VLLM_NO_USAGE_STATS=1", "OMP_NUM_THREADS=" + j.threadCountArg()}
 	default:
-		fill := strings.NewReplacer("{weights}", weightsDir, "{socket}", control.ModelSocket, "{threads}", j.threads())
+		fill := strings.NewReplacer("{weights}", weightsDir, "{socket}", control.ModelSocket, "{threads}", j.threadCountArg())
 		for _, a := range j.spec.Command {
 			argv = append(argv, fill.Replace(a))
 		}
@@ -127,19 +127,19 @@ func findProgram(program string, engineDirs []string) (path string, read []strin
 const maxThreads = 4096
 
 // start starts a process in its sandbox. Its output goes to s.output.
-func (s *server) start(ctx context.Context, p desiredServer) (*spawn.Process, error) {
+func (s *server) start(ctx context.Context, p desiredServerConfig) (*spawn.Process, error) {
 	j := &launchSpec{name: s.id.Model, spec: p.spec, weights: p.weights, placement: s.slice.Placement}
 	argv, env, read, err := j.command(s.manager.cfg.Engines)
 	if err != nil {
 		return nil, err
 	}
 	spec := spawn.ServerSpec{
-		Tenant: s.id.Tenant, Slot: p.uidSlot, Name: s.id.Model, Argv: argv, Env: env, Read: read,
+		Tenant: s.id.Tenant, Slot: p.tenantUIDOffset, Name: s.id.Model, Argv: argv, Env: env, Read: read,
 		Devices: s.slice.Devices, Port: p.spec.Port,
 		Limits: spawn.Limits{MemoryBytes: j.placement.MemoryBytes, CPUPercent: j.placement.CPUMilli / 10, Pids: maxThreads},
 	}
 	if p.spec.Weights != "" {
-		uid := s.manager.cfg.Spawner.ServerUID(p.uidSlot)
+		uid := s.manager.cfg.Spawner.ServerUID(p.tenantUIDOffset)
 		spec.Weights, err = s.manager.cfg.Weights.Open(ctx, s.id.Tenant, p.spec.Weights, uid)
 		if err != nil {
 			return nil, err

@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	loadPollInterval = 25 * time.Millisecond // time between probes of a server that is starting
+	startupProbeInterval = 25 * time.Millisecond // time between probes of a server that is starting
 	// Delay before retrying a start that lacked its slice or weights, unless a request arrives.
-	dependencyRetryDelay = 30 * time.Second
-	drainPollInterval    = 50 * time.Millisecond // time between checks for running requests while draining
-	stopGrace            = 10 * time.Second      // time between SIGTERM and killing the sandbox
-	busyProbeTolerance   = 10 * time.Minute      // how long a server with running requests may fail its probes
-	minLoadRate          = 100 << 20             // slowest expected loading rate of weights, in bytes per second
+	dependencyRetryDelay         = 30 * time.Second
+	drainPollInterval            = 50 * time.Millisecond // time between checks for running requests while draining
+	stopGrace                    = 10 * time.Second      // time between SIGTERM and killing the sandbox
+	maxProbeFailureTimeWhileBusy = 10 * time.Minute      // how long a server with running requests may fail its probes
+	minWeightsLoadBytesPerSecond = 100 << 20             // slowest expected loading rate of weights, in bytes per second
 )
 
 // run starts a process whenever one is needed, until ctx ends.
@@ -74,10 +74,10 @@ func (s *server) nextAction() (start bool, due time.Duration, changed <-chan str
 	switch {
 	case !s.inCrashLoop && (s.waitingRequests > 0 || s.desired.spec.MinReady > 0):
 		return true, max(time.Until(s.retryAt), 0), s.changed
-	case !s.relinquished && release > 0:
+	case !s.sliceRelinquished && release > 0:
 		return false, max(time.Until(s.lastUsed.Add(release)), 0), s.changed
 	}
-	return false, longWait, s.changed
+	return false, idleWaitTimeout, s.changed
 }
 
 // releaseSlice releases the server's slice, if it has one; see gpuslice.Slice.Release for relinquish.
@@ -87,7 +87,7 @@ func (s *server) releaseSlice(relinquish bool) {
 	} else if relinquish {
 		s.manager.cfg.Slices.Relinquish(s.id.Tenant, s.claimName)
 	}
-	s.slice, s.relinquished = nil, relinquish
+	s.slice, s.sliceRelinquished = nil, relinquish
 }
 
 // setClaim makes the server take its GPU slice from the named SliceClaim, and releases the slice that it got
@@ -101,11 +101,11 @@ func (s *server) setClaim(claim string) {
 
 // runProcess starts a process and waits until it has exited. It returns how long the process was
 // ready and why it stopped.
-func (s *server) runProcess(ctx context.Context, p desiredServer) (uptime time.Duration, err error) {
+func (s *server) runProcess(ctx context.Context, p desiredServerConfig) (uptime time.Duration, err error) {
 	s.setState(Starting, "", nil)
 	s.setClaim(p.spec.Claim)
 	if s.slice == nil {
-		s.relinquished = false
+		s.sliceRelinquished = false
 		if s.slice, err = s.manager.cfg.Slices.Acquire(ctx, s.id.Tenant, p.spec.Claim, s.id.Model); err != nil {
 			return 0, err
 		}
@@ -146,8 +146,8 @@ func (s *server) runProcess(ctx context.Context, p desiredServer) (uptime time.D
 }
 
 // waitReady waits until the process has generated a token, using the GPU if its slice has one.
-func (s *server) waitReady(ctx context.Context, process *spawn.Process, p desiredServer) error {
-	limit := s.manager.cfg.StartTimeout + time.Duration(p.weights.Bytes()/minLoadRate)*time.Second
+func (s *server) waitReady(ctx context.Context, process *spawn.Process, p desiredServerConfig) error {
+	limit := s.manager.cfg.StartTimeout + time.Duration(p.weights.Bytes()/minWeightsLoadBytesPerSecond)*time.Second
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the server did not generate a token within %s", limit))
 	defer cancel()
 	for {
@@ -155,7 +155,7 @@ func (s *server) waitReady(ctx context.Context, process *spawn.Process, p desire
 			return s.checkGPUMemory(ctx, p)
 		}
 		select {
-		case <-time.After(loadPollInterval):
+		case <-time.After(startupProbeInterval):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -164,7 +164,7 @@ func (s *server) waitReady(ctx context.Context, process *spawn.Process, p desire
 
 // checkGPUMemory returns an error if the slice has a GPU but too little of its memory is in use to
 // hold the weights.
-func (s *server) checkGPUMemory(ctx context.Context, p desiredServer) error {
+func (s *server) checkGPUMemory(ctx context.Context, p desiredServerConfig) error {
 	if s.slice.UUID == "" || s.manager.cfg.Driver == nil {
 		return nil
 	}
@@ -201,7 +201,7 @@ func (s *server) monitor(ctx context.Context, process *spawn.Process) error {
 		err := s.probe(ctx, process)
 		if err == nil {
 			lastSuccess = time.Now()
-		} else if !busy || time.Since(lastSuccess) > busyProbeTolerance {
+		} else if !busy || time.Since(lastSuccess) > maxProbeFailureTimeWhileBusy {
 			return err
 		}
 	}
@@ -256,8 +256,8 @@ func (s *server) recordExit(uptime time.Duration, err error) {
 	s.mu.Lock()
 	now, pause := time.Now(), dependencyRetryDelay
 	s.startErr = bulkhead.AsError(err)
-	s.missingDependency = s.startErr.Kind == bulkhead.Unavailable
-	if !s.missingDependency {
+	s.missingSliceOrWeights = s.startErr.Kind == bulkhead.Unavailable
+	if !s.missingSliceOrWeights {
 		s.startErr = bulkhead.NewError(bulkhead.CodeModelFailed, bulkhead.CodeModelFailed.Message()).WithCause(err)
 		pause, s.inCrashLoop = s.restarts.recordFailure(now, uptime)
 	}

@@ -20,7 +20,7 @@ func (u fixedUsageDriver) Sample(context.Context, []string) ([]gpu.Sample, error
 }
 
 func TestServerFailsIfItDoesNotUseItsGPU(t *testing.T) {
-	p := desiredServer{weights: &manifest.Weights{Files: []manifest.WeightFile{{Size: 1000}}}}
+	p := desiredServerConfig{weights: &manifest.Weights{Files: []manifest.WeightFile{{Size: 1000}}}}
 	// The keys are bytes of GPU memory in use; -1 means that the driver does not report the value.
 	for used, good := range map[int64]bool{0: false, 999: false, 1000: true, -1: true} {
 		s := &server{manager: New(Config{Driver: fixedUsageDriver{usedBytes: used}}), slice: &gpuslice.Slice{UUID: "MIG-1"}}

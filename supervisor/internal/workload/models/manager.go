@@ -84,7 +84,7 @@ func (m *Manager) Sync() {
 	}
 	m.syncedIndex = view.Index()
 
-	plans := map[modelID]desiredServer{}
+	plans := map[modelID]desiredServerConfig{}
 	for _, o := range view.Objects(manifest.KindModel) {
 		if p, ok := m.desiredServerFor(view, o); ok {
 			plans[modelID{o.Tenant, o.Name}] = p
@@ -105,22 +105,22 @@ func (m *Manager) Sync() {
 	}
 }
 
-// desiredServer is the configuration of one server according to the cluster state.
-type desiredServer struct {
-	spec       *manifest.Model
-	weights    *manifest.Weights // empty if the model has none
-	uidSlot    uint32            // per-tenant number from which the server's Unix UID is derived
-	generation [2]uint64         // generations of the Model and the Weights; a change restarts the server
+// desiredServerConfig is the configuration of one server according to the cluster state.
+type desiredServerConfig struct {
+	spec            *manifest.Model
+	weights         *manifest.Weights // empty if the model has none
+	tenantUIDOffset uint32            // per-tenant number from which the server's Unix UID is derived
+	generation      [2]uint64         // generations of the Model and the Weights; a change restarts the server
 }
 
 // desiredServerFor returns the configuration for the Model o, or false if it should not run on this node.
-func (m *Manager) desiredServerFor(view *state.View, o manifest.Object) (desiredServer, bool) {
+func (m *Manager) desiredServerFor(view *state.View, o manifest.Object) (desiredServerConfig, bool) {
 	t, ok := view.Tenant(o.Tenant)
 	onOtherNode := t.Assigned != m.cfg.Node
 	if !ok || t.Suspended || t.Erasing || onOtherNode {
-		return desiredServer{}, false
+		return desiredServerConfig{}, false
 	}
-	p := desiredServer{spec: o.Spec.(*manifest.Model), weights: &manifest.Weights{}, uidSlot: t.Slot}
+	p := desiredServerConfig{spec: o.Spec.(*manifest.Model), weights: &manifest.Weights{}, tenantUIDOffset: t.Slot}
 	_, meta, _ := view.Object(o.Ref)
 	p.generation[0] = meta.Generation
 	for _, owner := range []bulkhead.TenantID{o.Tenant, ""} {

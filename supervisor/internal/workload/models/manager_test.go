@@ -36,9 +36,9 @@ import (
 // testTimeout limits operations that could hang.
 const testTimeout = 30 * time.Second
 
-// programs is the directory of the worker binary, which is also the sandbox init process, and of
+// testBinariesDir is the directory of the worker binary, which is also the sandbox init process, and of
 // the fake model server.
-var programs string
+var testBinariesDir string
 
 func TestMain(m *testing.M) {
 	if os.Args[0] == "bulkhead-spawner" {
@@ -51,7 +51,7 @@ func run(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "bulkhead-models-")
 	if err == nil {
 		defer os.RemoveAll(dir)
-		programs = dir
+		testBinariesDir = dir
 		err = errors.Join(os.Chmod(dir, 0o755),
 			testbed.Build("", filepath.Join(dir, "worker"), "github.com/bulkhead-ai/bulkhead/worker/bulkhead-worker"),
 			testbed.Build("", filepath.Join(dir, "server"), "github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models/testdata/server"))
@@ -86,7 +86,7 @@ func newNode(t testing.TB, cfg models.Config) *node {
 		}
 	}
 	n := &node{TB: t, state: state.New(), changed: make(chan struct{}, 1), dir: dir}
-	spawner, err := spawn.Start(spawn.Config{WorkerBinary: filepath.Join(programs, "worker")})
+	spawner, err := spawn.Start(spawn.Config{WorkerBinary: filepath.Join(testBinariesDir, "worker")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func newNode(t testing.TB, cfg models.Config) *node {
 	cfg.Node, cfg.State = "n1", n.state.View
 	cfg.Slices, cfg.Weights = sliceManager, store
 	cfg.Spawner = spawner
-	cfg.Engines, cfg.Log = []string{programs}, zaptest.NewLogger(t)
+	cfg.Engines, cfg.Log = []string{testBinariesDir}, zaptest.NewLogger(t)
 	n.Manager = models.New(cfg)
 	n.slices, n.weights = sliceManager, store
 	n.spawner = spawner
@@ -186,7 +186,7 @@ func (n *node) setWeights(tenant bulkhead.TenantID, text string) {
 // server. change, if not nil, modifies the Model first.
 func (n *node) applyModel(tenant bulkhead.TenantID, change func(*manifest.Model), args ...string) {
 	n.Helper()
-	argv := append(append([]string{filepath.Join(programs, "server")}, args...), "{socket}", "{weights}")
+	argv := append(append([]string{filepath.Join(testBinariesDir, "server")}, args...), "{socket}", "{weights}")
 	m := &manifest.Model{Claim: "small", Engine: "command", Command: argv, Weights: "sample", ColdStartWait: "30s"}
 	if change != nil {
 		change(m)
@@ -260,11 +260,11 @@ func (n *node) waitForState(tenant bulkhead.TenantID, want models.State) models.
 
 // Each server responds from its own tenant's weights, over a unix socket or a port, and is
 // unaffected by the other's crash.
-func TestEachTenantHasItsOwnServer(t *testing.T) {
+func TestEachTenantHasItsOwnModelServer(t *testing.T) {
 	n := newNode(t, models.Config{})
 	n.applyModel("acme", nil, "-load", "100ms")
 	n.applyModel("globex", func(m *manifest.Model) {
-		m.Port, m.Command = 8000, []string{filepath.Join(programs, "server"), "8000", "{weights}"}
+		m.Port, m.Command = 8000, []string{filepath.Join(testBinariesDir, "server"), "8000", "{weights}"}
 	})
 	if s := n.Status("acme"); len(s) != 1 || s[0].State != models.Asleep {
 		t.Errorf("before the first request: %+v", s)
@@ -314,7 +314,9 @@ func TestConcurrentSyncDoesNotApplyOlderState(t *testing.T) {
 
 func TestCloseReleasesTrackedConnections(t *testing.T) {
 	n := newNode(t, models.Config{DrainTimeout: time.Millisecond})
-	n.applyModel("acme", func(m *manifest.Model) { m.Port, m.Command = 8000, []string{filepath.Join(programs, "server"), "8000"} })
+	n.applyModel("acme", func(m *manifest.Model) {
+		m.Port, m.Command = 8000, []string{filepath.Join(testBinariesDir, "server"), "8000"}
+	})
 	conn, err := n.Connect(t.Context(), "acme", "tiny")
 	if err != nil {
 		t.Fatal(err)
@@ -349,7 +351,7 @@ func TestIdleServerSleepsAndWakesOnRequest(t *testing.T) {
 }
 
 // A GPU slice must be freed if its model was never started, and if the model has switched to another SliceClaim.
-func TestUnusedSlicesAreReleased(t *testing.T) {
+func TestComputeResourcesThatNoModelUsesAreReleased(t *testing.T) {
 	n := newNode(t, models.Config{})
 	n.applyModel("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{ReleaseAfter: "1s"} })
 	testbed.Eventually(t, "the slice to be relinquished", func() bool {
@@ -367,7 +369,7 @@ func TestUnusedSlicesAreReleased(t *testing.T) {
 	}
 }
 
-func TestServerStopsWhenItsSliceIsRevoked(t *testing.T) {
+func TestModelServerStopsWhenItsComputeResourcesAreRevoked(t *testing.T) {
 	n := newNode(t, models.Config{})
 	n.applyModel("acme", nil)
 	n.mustComplete("acme", "x")

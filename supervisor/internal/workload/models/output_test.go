@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestOutputFloodIsThrottledAndBounded(t *testing.T) {
+func TestExcessiveServerLogOutputIsThrottledAndBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var o outputBuffer
 		start := time.Now()

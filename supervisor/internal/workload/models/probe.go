@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
 )
 
-// maxProbeResponse is the maximum number of bytes that are read of a response to a probe.
-const maxProbeResponse = 1 << 20
+// maxProbeResponseBytes is the maximum number of bytes that are read of a response to a probe.
+const maxProbeResponseBytes = 1 << 20
 
 // probeRequests are minimal inference requests, each with a marker that a valid response contains.
 // They are tried in order until the server does not reject one with a 4xx status.
@@ -69,7 +69,7 @@ func sendProbe(ctx context.Context, client *http.Client, path, body, marker stri
 		return 0, err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxProbeResponse))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxProbeResponseBytes))
 	switch {
 	case resp.StatusCode != http.StatusOK:
 		err = fmt.Errorf("%s returned status %d", path, resp.StatusCode)

@@ -4,10 +4,10 @@ import "time"
 
 // The restart policy.
 const (
-	minBackoff   = time.Second
-	maxBackoff   = 5 * time.Minute
-	stableUptime = 10 * time.Minute // a server that was ready this long resets the backoff
-	maxCrashes   = 5                // after this many failures within stableUptime, restarts stop until the Model changes
+	minBackoff           = time.Second
+	maxBackoff           = 5 * time.Minute
+	uptimeToResetBackoff = 10 * time.Minute // a server that was ready this long resets the backoff
+	maxCrashes           = 5                // after this many failures within uptimeToResetBackoff, restarts stop until the Model changes
 )
 
 // restartPolicy computes the backoff after a model's server has failed.
@@ -19,7 +19,7 @@ type restartPolicy struct {
 // recordFailure counts a failure at the time now of a server that was ready for uptime. It returns
 // the delay before the next start, and whether restarts must stop because of a crash loop.
 func (r *restartPolicy) recordFailure(now time.Time, uptime time.Duration) (pause time.Duration, crashLoop bool) {
-	if uptime >= stableUptime {
+	if uptime >= uptimeToResetBackoff {
 		r.consecutiveFailures = 0
 	}
 	pause = min(minBackoff<<min(r.consecutiveFailures, 16), maxBackoff)
@@ -28,5 +28,5 @@ func (r *restartPolicy) recordFailure(now time.Time, uptime time.Duration) (paus
 	if len(r.recentFailures) > maxCrashes {
 		r.recentFailures = r.recentFailures[1:]
 	}
-	return pause, len(r.recentFailures) == maxCrashes && now.Sub(r.recentFailures[0]) < stableUptime
+	return pause, len(r.recentFailures) == maxCrashes && now.Sub(r.recentFailures[0]) < uptimeToResetBackoff
 }

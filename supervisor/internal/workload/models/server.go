@@ -48,12 +48,12 @@ type server struct {
 	close   context.CancelCauseFunc // stops the server permanently
 
 	// Only the goroutine of run uses these fields.
-	slice        *gpuslice.Slice // acquired slice, which is kept across restarts; nil if there is none
-	claimName    string          // name of the claim from which the slice comes
-	relinquished bool            // true if the resources reserved for this model were freed for other models
+	slice             *gpuslice.Slice // acquired slice, which is kept across restarts; nil if there is none
+	claimName         string          // name of the claim from which the slice comes
+	sliceRelinquished bool            // true if the resources reserved for this model were freed for other models
 
 	mu          sync.Mutex // protects the following fields
-	desired     desiredServer
+	desired     desiredServerConfig
 	state       State
 	stateReason string
 	stateSince  time.Time
@@ -66,15 +66,15 @@ type server struct {
 	lastUsed        time.Time // when the server last had a request
 	waitingRequests int       // number of requests that wait for the server to become ready
 
-	restarts          restartPolicy
-	retryAt           time.Time       // earliest time of the next start
-	missingDependency bool            // the last start lacked its slice or weights; a request retries it without waiting for retryAt
-	inCrashLoop       bool            // restarts are suspended until the Model or its weights change
-	failedStarts      int             // number of failed starts
-	startErr          *bulkhead.Error // error that requests get for the last failure
+	restarts              restartPolicy
+	retryAt               time.Time       // earliest time of the next start
+	missingSliceOrWeights bool            // the last start lacked its slice or weights; a request retries it without waiting for retryAt
+	inCrashLoop           bool            // restarts are suspended until the Model or its weights change
+	failedStarts          int             // number of failed starts
+	startErr              *bulkhead.Error // error that requests get for the last failure
 }
 
-func (m *Manager) newServer(id modelID, p desiredServer) *server {
+func (m *Manager) newServer(id modelID, p desiredServerConfig) *server {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	now := time.Now()
 	s := &server{
@@ -107,7 +107,7 @@ func (s *server) setState(state State, reason string, p *spawn.Process) {
 
 // update applies a new configuration. If the Model or its weights have changed, it stops the
 // current process and resets the restart policy.
-func (s *server) update(p desiredServer) {
+func (s *server) update(p desiredServerConfig) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.generation == s.desired.generation {
@@ -131,17 +131,17 @@ func (s *server) connect(ctx context.Context) (*os.File, error) {
 	s.waitingRequests++
 	s.lastUsed = time.Now()
 	defer func() { s.waitingRequests-- }()
-	if s.missingDependency {
+	if s.missingSliceOrWeights {
 		s.retryAt = time.Time{}
 	}
-	if s.waitingRequests == 1 || s.missingDependency { // Otherwise run has already been woken.
+	if s.waitingRequests == 1 || s.missingSliceOrWeights { // Otherwise run has already been woken.
 		s.notifyChanged()
 	}
 	for {
 		if s.failedStarts > failedStarts || s.inCrashLoop || s.retryAt.After(deadline) {
 			return nil, s.startErr
 		}
-		changed, timeout := s.changed, longWait
+		changed, timeout := s.changed, idleWaitTimeout
 		if s.process != nil {
 			if conn := s.dial(ctx); conn != nil {
 				return conn, nil
@@ -183,8 +183,8 @@ func (s *server) dial(ctx context.Context) *os.File {
 // redialDelay is the time between two attempts to connect to a ready process.
 const redialDelay = 50 * time.Millisecond
 
-// longWait is used in place of an infinite timeout, where a goroutine only waits to be notified of a change.
-const longWait = time.Hour
+// idleWaitTimeout is used in place of an infinite timeout, where a goroutine only waits to be notified of a change.
+const idleWaitTimeout = time.Hour
 
 func (s *server) status() Status {
 	s.mu.Lock()

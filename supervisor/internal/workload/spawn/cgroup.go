@@ -51,7 +51,7 @@ func openCgroupTree(disabled bool) cgroupTree {
 		bases, err = prepareV2BaseDir()
 	}
 	if err == nil {
-		err = g.createInstance(bases)
+		err = g.createSpawnerCgroups(bases)
 	}
 	if err != nil {
 		g.close()
@@ -60,7 +60,7 @@ func openCgroupTree(disabled bool) cgroupTree {
 	return g
 }
 
-func (t cgroupTree) layer() control.Layer {
+func (t cgroupTree) sandboxLayerStatus() control.Layer {
 	if t.version == 0 {
 		return control.Layer{Name: "cgroup", Detail: t.unavailableReason}
 	}
@@ -80,18 +80,18 @@ func cgroupV1BaseDirs() (map[string]string, error) {
 	return bases, nil
 }
 
-// lockKey returns the key in t.dirByController of the hierarchy that holds the lock files.
-func (t cgroupTree) lockKey() string {
+// lockControllerName returns the key in t.dirByController of the hierarchy that holds the lock files.
+func (t cgroupTree) lockControllerName() string {
 	if t.version == 1 {
 		return cgroupControllers[0]
 	}
 	return ""
 }
 
-// createInstance creates and locks this spawner's instance directory below each of bases.
-func (t *cgroupTree) createInstance(bases map[string]string) error {
-	key := t.lockKey()
-	baseLock, err := lockBase(bases[key])
+// createSpawnerCgroups creates and locks this spawner's instance directory below each of bases.
+func (t *cgroupTree) createSpawnerCgroups(bases map[string]string) error {
+	key := t.lockControllerName()
+	baseLock, err := lockCgroupBaseDir(bases[key])
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (t *cgroupTree) createInstance(bases map[string]string) error {
 			return err
 		}
 	}
-	removeStaleInstances(bases, key)
+	removeStaleSpawnerCgroups(bases, key)
 
 	instance := fmt.Sprintf("%d-%x", os.Getpid(), randomBits())
 	t.dirByController = make(map[string]string)
@@ -141,10 +141,10 @@ func (t *cgroupTree) createInstance(bases map[string]string) error {
 	return unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 }
 
-// lockBase takes the lock that serializes the creation and removal of instances below base. The
+// lockCgroupBaseDir takes the lock that serializes the creation and removal of instances below base. The
 // lock is held until the returned file is closed. It is taken on the parent directory, because
 // base itself is removed together with its last instance.
-func lockBase(base string) (*os.File, error) {
+func lockCgroupBaseDir(base string) (*os.File, error) {
 	baseLock, err := os.Open(filepath.Dir(base))
 	if err != nil {
 		return nil, err
@@ -156,8 +156,8 @@ func lockBase(base string) (*os.File, error) {
 	return baseLock, nil
 }
 
-// removeStaleInstances removes the cgroup subtrees of spawners that have exited, unless they still contain processes.
-func removeStaleInstances(bases map[string]string, key string) {
+// removeStaleSpawnerCgroups removes the cgroup subtrees of spawners that have exited, unless they still contain processes.
+func removeStaleSpawnerCgroups(bases map[string]string, key string) {
 	entries, err := os.ReadDir(bases[key])
 	if err != nil {
 		return
@@ -187,8 +187,8 @@ func hasProcesses(instance string) bool {
 
 // close removes this spawner's cgroup subtree. All children must have exited.
 func (t cgroupTree) close() {
-	if dir := t.dirByController[t.lockKey()]; dir != "" {
-		if baseLock, err := lockBase(filepath.Dir(dir)); err == nil {
+	if dir := t.dirByController[t.lockControllerName()]; dir != "" {
+		if baseLock, err := lockCgroupBaseDir(filepath.Dir(dir)); err == nil {
 			defer func() { _ = baseLock.Close() }()
 		}
 	}
@@ -260,8 +260,8 @@ func (g cgroup) join(pid int) error {
 	return g.manager.AddPid("", pid)
 }
 
-// endBoost lowers the CPU weight from the startup boost to the weight in l.
-func (g cgroup) endBoost(l Limits) error {
+// endStartupCPUBoost lowers the CPU weight from the startup boost to the weight in l.
+func (g cgroup) endStartupCPUBoost(l Limits) error {
 	if g.manager == nil {
 		return nil
 	}

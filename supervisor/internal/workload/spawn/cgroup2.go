@@ -16,8 +16,8 @@ import (
 
 // Name and CPU weight of the supervisor's own v2 cgroup. All workers together have a weight of 100.
 const (
-	supervisorCgroup = "supervisor"
-	supervisorWeight = "1000"
+	supervisorCgroup    = "supervisor"
+	supervisorCPUWeight = "1000"
 )
 
 // prepareV2BaseDir prepares the supervisor's cgroup for child cgroups and returns the base directory. A v2
@@ -40,12 +40,12 @@ func prepareV2BaseDir() (map[string]string, error) {
 	}
 	err = enableControllers(dir)
 	if errors.Is(err, unix.EBUSY) {
-		if err := moveToLeaf(dir); err != nil {
+		if err := moveToLeafCgroup(dir); err != nil {
 			return nil, err
 		}
 		err = enableControllers(dir)
 		// The weight only improves the gateway's latency, so an error is ignored.
-		_ = os.WriteFile(filepath.Join(dir, supervisorCgroup, "cpu.weight"), []byte(supervisorWeight), 0)
+		_ = os.WriteFile(filepath.Join(dir, supervisorCgroup, "cpu.weight"), []byte(supervisorCPUWeight), 0)
 	}
 	return map[string]string{"": filepath.Join(dir, "bulkhead")}, err
 }
@@ -61,8 +61,8 @@ func enableControllers(dir string) error {
 	return nil
 }
 
-// moveToLeaf moves the supervisor and the spawner into the leaf cgroup below dir.
-func moveToLeaf(dir string) error {
+// moveToLeafCgroup moves the supervisor and the spawner into the leaf cgroup below dir.
+func moveToLeafCgroup(dir string) error {
 	leaf := filepath.Join(dir, supervisorCgroup)
 	if err := os.Mkdir(leaf, 0o755); err != nil && !os.IsExist(err) {
 		return err

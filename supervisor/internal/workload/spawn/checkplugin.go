@@ -53,7 +53,7 @@ func (s *server) describePlugin(id uint64, r pluginRequest, binary *os.File) err
 	defer s.releaseImage(r.Digest)
 	// BULKHEAD_DESCRIBE makes sdk.Serve print the plugin's description and exit.
 	start, err := json.Marshal(control.PluginStart{Name: r.Name, Env: []string{"BULKHEAD_DESCRIBE=1"}, Sandbox: control.Sandbox{
-		Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: runDirName, MemoryBytes: fallbackDataLimit,
+		Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: runDirName, MemoryBytes: fallbackMemoryLimitBytes,
 	}})
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 
 func TestCheckPluginExplainsWhyPluginCannotRun(t *testing.T) {
 	s := startSpawner(t, nil)
-	good, err := os.ReadFile(escapeProgram)
+	good, err := os.ReadFile(sandboxEscapeProgram)
 	if err != nil {
 		t.Fatal(err)
 	}

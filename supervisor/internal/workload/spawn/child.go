@@ -15,28 +15,28 @@ import (
 
 // child is the spawner's record of a process that it has started.
 type child struct {
-	id            uint64
-	ownerID       uint64 // for a plugin, the ID of its worker; otherwise 0
-	tenant        string
-	process       *os.Process
-	cgroup        cgroup
-	limits        Limits
-	dir           string   // the tenant's directory
-	uidSlot       uint32   // per-tenant number from which the process's Unix UID is derived
-	socketDir     *os.File // a plugin's socket directory, O_PATH
-	isSandboxInit bool     // the process is a sandbox init, which reports the model server's signal as exit status 128+N
-	cleanup       func()   // releases the child's resources after it has exited
+	id              uint64
+	parentWorkerID  uint64 // for a plugin, the ID of its worker; otherwise 0
+	tenant          string
+	process         *os.Process
+	cgroup          cgroup
+	limits          Limits
+	dir             string   // the tenant's directory
+	tenantUIDOffset uint32   // per-tenant number from which the process's Unix UID is derived
+	socketDir       *os.File // a plugin's socket directory, O_PATH
+	isSandboxInit   bool     // the process is a sandbox init, which reports the model server's signal as exit status 128+N
+	cleanup         func()   // releases the child's resources after it has exited
 }
 
 // childSpec describes a process to start.
 type childSpec struct {
-	binary  *os.File
-	dir     string // initial working directory
-	argv    []string
-	env     []string
-	files   []*os.File
-	uidSlot uint32
-	cgroup  cgroup
+	binary          *os.File
+	dir             string // initial working directory
+	argv            []string
+	env             []string
+	files           []*os.File
+	tenantUIDOffset uint32
+	cgroup          cgroup
 }
 
 // runtimeEnv returns the GODEBUG variable for a worker, a plugin or the spawner. It stops the Go
@@ -72,10 +72,10 @@ func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err 
 	if err != nil {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
-	c := &child{id: id, tenant: r.Tenant, cgroup: g, limits: limits, dir: r.Dir, uidSlot: r.Slot,
+	c := &child{id: id, tenant: r.Tenant, cgroup: g, limits: limits, dir: r.Dir, tenantUIDOffset: r.Slot,
 		cleanup: func() { s.releaseTenant(r.Tenant) }}
 	err = s.spawnChild(c, childSpec{
-		binary: s.workerBinary, dir: r.Dir, uidSlot: r.Slot, cgroup: g,
+		binary: s.workerBinary, dir: r.Dir, tenantUIDOffset: r.Slot, cgroup: g,
 		argv: []string{"bulkhead-worker", "tenant=" + r.Tenant}, env: append(r.Env, runtimeEnv()),
 		files: append([]*os.File{s.devNull, s.devNull}, files...),
 	})
@@ -114,7 +114,7 @@ func (s *server) spawnChild(c *child, spec childSpec) error {
 
 	s.mu.Lock()
 	s.children[c.id] = c
-	if s.closing || (c.ownerID != 0 && s.children[c.ownerID] == nil) {
+	if s.closing || (c.parentWorkerID != 0 && s.children[c.parentWorkerID] == nil) {
 		_ = c.process.Kill() // The supervisor or the plugin's worker is already gone.
 	}
 	s.mu.Unlock()
@@ -157,7 +157,7 @@ func (s *server) reap(c *child) {
 	s.mu.Lock()
 	delete(s.children, c.id)
 	for _, other := range s.children {
-		if other.ownerID == c.id {
+		if other.parentWorkerID == c.id {
 			_ = other.process.Kill()
 		}
 	}
@@ -188,13 +188,13 @@ func (h hostFeatures) fork(spec childSpec) (*os.Process, error) {
 		}
 		fds[i], top = uintptr(fd), max(top, fd)
 	}
-	exe, err := dupAbove(spec.binary, top)
+	exe, err := dupToHigherFD(spec.binary, top)
 	if err != nil {
 		return nil, err
 	}
 	defer unix.Close(exe)
 
-	attr := &syscall.ProcAttr{Env: spec.env, Files: fds, Sys: h.sysProcAttr(spec.uidSlot)}
+	attr := &syscall.ProcAttr{Env: spec.env, Files: fds, Sys: h.sysProcAttr(spec.tenantUIDOffset)}
 	if attr.Env == nil {
 		attr.Env = []string{} // nil would pass on the spawner's environment.
 	}
@@ -221,9 +221,9 @@ func rawFD(f *os.File) (n int, err error) {
 	return n, err
 }
 
-// dupAbove duplicates binary's descriptor to a number well above top, so that it is not
+// dupToHigherFD duplicates binary's descriptor to a number well above top, so that it is not
 // overwritten when the child's descriptors are moved into place.
-func dupAbove(binary *os.File, top int) (int, error) {
+func dupToHigherFD(binary *os.File, top int) (int, error) {
 	fd, err := rawFD(binary)
 	if err != nil {
 		return 0, err
@@ -244,9 +244,9 @@ func (h hostFeatures) sysProcAttr(slot uint32) *syscall.SysProcAttr {
 		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: gid, Size: 1}}
 		// Only root may drop supplementary groups in a new user namespace. Other users keep
 		// theirs, which grant nothing in the sandbox's empty root directory.
-		attr.GidMappingsEnableSetgroups = h.tenantUIDs
-		attr.Credential = &syscall.Credential{NoSetGroups: !h.tenantUIDs}
-	case h.tenantUIDs:
+		attr.GidMappingsEnableSetgroups = h.hasPerTenantUIDs
+		attr.Credential = &syscall.Credential{NoSetGroups: !h.hasPerTenantUIDs}
+	case h.hasPerTenantUIDs:
 		attr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	}
 	return attr
@@ -254,7 +254,7 @@ func (h hostFeatures) sysProcAttr(slot uint32) *syscall.SysProcAttr {
 
 // uidAndGID returns the host's UID and GID for a tenant's UID slot.
 func (h hostFeatures) uidAndGID(slot uint32) (uid, gid int) {
-	if h.tenantUIDs {
+	if h.hasPerTenantUIDs {
 		return BaseUID + int(slot), BaseUID + int(slot)
 	}
 	return os.Getuid(), os.Getgid()

@@ -37,7 +37,7 @@ func (h hostFeatures) prepareDir(dir, name string, slot uint32) error {
 
 // createLayout creates the mount point root/NAME and the directory NAME, which the tenant owns.
 func (h hostFeatures) createLayout(r *os.Root, name string, slot uint32) error {
-	if h.tenantUIDs {
+	if h.hasPerTenantUIDs {
 		if err := r.Chmod(".", 0o711); err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func (h hostFeatures) createLayout(r *os.Root, name string, slot uint32) error {
 			return err
 		}
 	}
-	if !h.tenantUIDs {
+	if !h.hasPerTenantUIDs {
 		return nil
 	}
 	uid, gid := h.uidAndGID(slot)

@@ -37,8 +37,8 @@ type escapeCase struct {
 	// wantUnsandboxed is the outcome for an unprivileged user outside any sandbox. It shows that the
 	// attempt is real. Where it is an error, that error comes from the kernel's own check, which
 	// the call does not reach in a sandbox.
-	wantUnsandboxed string
-	inNS            bool // the unsandboxed comparison run executes as UID 0 of its own user namespace
+	wantUnsandboxed    string
+	needsUserNamespace bool // the unsandboxed comparison run executes as UID 0 of its own user namespace
 }
 
 // selectedEscapes returns all escape attempts, or every fifth under -short, because each attempt
@@ -189,7 +189,7 @@ func newEscapeTargets(t *testing.T) escapeTargets {
 	}
 	_ = syscall.Mknod(filepath.Join(weights, "device"), syscall.S_IFCHR|0o666, 1<<8|3)
 	device, otherDevice := fakeGPUDevices(t, dir)
-	victim := exec.Command(escapeProgram, "victim")
+	victim := exec.Command(sandboxEscapeProgram, "victim")
 	asNobody(victim)
 	stdin, err := victim.StdinPipe()
 	if err != nil {
@@ -333,7 +333,7 @@ func TestModelServerCannotEscapeSandbox(t *testing.T) {
 				t.Fatal(err)
 			}
 			m := startModelServer(t, s, func(spec *ServerSpec) {
-				spec.Argv, spec.Env = []string{escapeProgram, "attack"}, []string{"ESCAPE_ORDERS=" + string(o)}
+				spec.Argv, spec.Env = []string{sandboxEscapeProgram, "attack"}, []string{"ESCAPE_ORDERS=" + string(o)}
 				spec.Weights, spec.Devices = b.params["weights"], []string{b.params["device"]}
 			})
 			got := describeExit(m.wait())
@@ -365,10 +365,10 @@ func TestEscapeAttemptsWorkOutsideSandbox(t *testing.T) {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
-			got := attemptUnsandboxed(t, e.name, b, e.inNS)
+			got := attemptUnsandboxed(t, e.name, b, e.needsUserNamespace)
 			switch {
 			case slices.Contains(strings.Split(e.wantUnsandboxed, "|"), got):
-			case (confined || e.inNS) && deniedOutcome.MatchString(got):
+			case (confined || e.needsUserNamespace) && deniedOutcome.MatchString(got):
 				t.Skipf("this host refuses it outside of a sandbox too: %s", got)
 			default:
 				t.Errorf("ended with %q, want %q", got, e.wantUnsandboxed)
@@ -393,7 +393,7 @@ func attemptUnsandboxed(t *testing.T, attempt string, b escapeTargets, inNS bool
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(escapeProgram, "control")
+	cmd := exec.Command(sandboxEscapeProgram, "control")
 	asNobody(cmd)
 	if inNS {
 		unshareAsNobody(t, cmd)

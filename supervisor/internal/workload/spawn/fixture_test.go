@@ -32,8 +32,8 @@ const (
 // testTimeout limits operations that could hang.
 const testTimeout = 30 * time.Second
 
-// escapeProgram is the path of the compiled test program that tries to break out of its sandbox.
-var escapeProgram string
+// sandboxEscapeProgram is the path of the compiled test program that tries to break out of its sandbox.
+var sandboxEscapeProgram string
 
 func TestMain(m *testing.M) {
 	if os.Args[0] == "bulkhead-spawner" {
@@ -52,7 +52,7 @@ func TestMain(m *testing.M) {
 
 // withEscapeProgram builds the escape program, statically linked like the real worker, and calls run.
 func withEscapeProgram(run func() int) (int, error) {
-	if escapeProgram = os.Getenv(envEscapeProgram); escapeProgram != "" {
+	if sandboxEscapeProgram = os.Getenv(envEscapeProgram); sandboxEscapeProgram != "" {
 		return run(), nil
 	}
 	dir, err := os.MkdirTemp("", "bulkhead-spawn-")
@@ -63,8 +63,8 @@ func withEscapeProgram(run func() int) (int, error) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return 1, err
 	}
-	escapeProgram = filepath.Join(dir, "escape")
-	if err := testbed.Build("", escapeProgram, "github.com/bulkhead-ai/bulkhead/worker/internal/sandbox/testdata/escape"); err != nil {
+	sandboxEscapeProgram = filepath.Join(dir, "escape")
+	if err := testbed.Build("", sandboxEscapeProgram, "github.com/bulkhead-ai/bulkhead/worker/internal/sandbox/testdata/escape"); err != nil {
 		return 1, err
 	}
 	return run(), nil
@@ -89,7 +89,7 @@ type escapeReport struct {
 // startSpawner starts a spawner that is closed when the test ends. change may modify its Config.
 func startSpawner(t testing.TB, change func(*Config)) *Spawner {
 	t.Helper()
-	cfg := Config{WorkerBinary: escapeProgram}
+	cfg := Config{WorkerBinary: sandboxEscapeProgram}
 	if change != nil {
 		change(&cfg)
 	}

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxImageBytes is the largest plugin binary in bytes.
-const maxImageBytes = 256 << 20
+// maxPluginBinaryBytes is the largest plugin binary in bytes.
+const maxPluginBinaryBytes = 256 << 20
 
 // pluginImage is a sealed in-memory copy of a plugin's binary. All processes with the same digest use
 // one image, so that they share its pages.
@@ -63,14 +63,14 @@ func (s *server) releaseImage(digest string) {
 		return
 	}
 	img.refCount--
-	if img.refCount > 0 || s.idleImageDigest == digest {
+	if img.refCount > 0 || s.lastUnusedPluginDigest == digest {
 		return
 	}
-	if old := s.imagesByDigest[s.idleImageDigest]; old != nil && old.refCount == 0 {
-		delete(s.imagesByDigest, s.idleImageDigest)
+	if old := s.imagesByDigest[s.lastUnusedPluginDigest]; old != nil && old.refCount == 0 {
+		delete(s.imagesByDigest, s.lastUnusedPluginDigest)
 		_ = old.file.Close()
 	}
-	s.idleImageDigest = digest
+	s.lastUnusedPluginDigest = digest
 }
 
 // sealedCopy copies binary into an immutable memfd and returns a read-only descriptor of it.
@@ -85,12 +85,12 @@ func sealedCopy(binary *os.File) (*os.File, error) {
 	}
 	w := os.NewFile(uintptr(fd), name)
 	defer w.Close()
-	n, err := io.Copy(w, io.LimitReader(binary, maxImageBytes+1))
+	n, err := io.Copy(w, io.LimitReader(binary, maxPluginBinaryBytes+1))
 	if err != nil {
 		return nil, err
 	}
-	if n > maxImageBytes {
-		return nil, fmt.Errorf("it is larger than %d bytes", maxImageBytes)
+	if n > maxPluginBinaryBytes {
+		return nil, fmt.Errorf("it is larger than %d bytes", maxPluginBinaryBytes)
 	}
 	if err := w.Chmod(0o555); err != nil {
 		return nil, err

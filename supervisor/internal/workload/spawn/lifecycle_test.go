@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func TestWorkerHasTheAdvertisedSandboxLayers(t *testing.T) {
+func TestWorkerRunsWithTheIsolationMechanismsThatTheSpawnerReports(t *testing.T) {
 	s := startSpawner(t, nil)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
 	a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"data"}, Wait: true})
@@ -86,7 +86,7 @@ func checkProcess(t *testing.T, pid int) {
 	}
 }
 
-func TestWorkerExitsAndNamesMissingRequiredLayer(t *testing.T) {
+func TestWorkerExitsAndReportsWhichRequiredSandboxFeatureIsMissing(t *testing.T) {
 	s := startSpawner(t, func(c *Config) { c.NoNamespaces = true })
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
 	sandbox := s.Sandbox()
@@ -154,7 +154,7 @@ func TestOutOfMemoryKillIsReported(t *testing.T) {
 func TestChildrenDieWithKilledSupervisor(t *testing.T) {
 	cmd := exec.Command("/proc/self/exe", "-test.run=^TestHelperProcessRunsSupervisor$")
 	cmd.Env = append(os.Environ(), "BULKHEAD_TEST_VICTIM="+tenantDir(t, "acme"),
-		envEscapeProgram+"="+escapeProgram, "TMPDIR="+shortTempDir(t)) // The killed process cannot remove its temporary files.
+		envEscapeProgram+"="+sandboxEscapeProgram, "TMPDIR="+shortTempDir(t)) // The killed process cannot remove its temporary files.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.StdoutPipe()
 	if err != nil {

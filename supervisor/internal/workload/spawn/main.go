@@ -70,12 +70,12 @@ type server struct {
 	host         hostFeatures
 	cgroups      cgroupTree
 
-	mu                sync.Mutex
-	closing           bool
-	children          map[uint64]*child
-	tenantsWithWorker map[string]bool         // tenants that have a worker
-	imagesByDigest    map[string]*pluginImage // sealed plugin binaries by digest
-	idleImageDigest   string                  // SHA-256 of the one unused plugin binary that stays cached in memory
+	mu                     sync.Mutex
+	closing                bool
+	children               map[uint64]*child
+	tenantsWithWorker      map[string]bool         // tenants that have a worker
+	imagesByDigest         map[string]*pluginImage // sealed plugin binaries by digest
+	lastUnusedPluginDigest string                  // SHA-256 of the one unused plugin binary that stays cached in memory
 }
 
 // serve handles requests until the supervisor disconnects, and then kills all children.
@@ -128,7 +128,7 @@ func (s *server) init(r request, files []*os.File) bool {
 	}
 	// The trial worker ran without a cgroup, so its result for that layer is meaningless.
 	layers = slices.DeleteFunc(layers, func(l control.Layer) bool { return l.Name == "cgroup" })
-	s.sendReply(r.ID, reply{Layers: append(layers, s.cgroups.layer())})
+	s.sendReply(r.ID, reply{Layers: append(layers, s.cgroups.sandboxLayerStatus())})
 	return true
 }
 
@@ -180,7 +180,7 @@ func (s *server) markReady(id uint64) error {
 	if c == nil {
 		return errProcessExited
 	}
-	return c.cgroup.endBoost(c.limits)
+	return c.cgroup.endStartupCPUBoost(c.limits)
 }
 
 var errProcessExited = fmt.Errorf("the process has ended: %w", syscall.ESRCH)

@@ -38,7 +38,7 @@ type ServerSpec struct {
 // ServerUID returns the UID of the model servers of the tenant with this slot. That UID must be
 // able to read ServerSpec.Weights and ServerSpec.Read.
 func (s *Spawner) ServerUID(slot uint32) int {
-	uid, _ := hostFeatures{tenantUIDs: s.hasTenantUIDs()}.uidAndGID(slot + serverSlotOffset)
+	uid, _ := hostFeatures{hasPerTenantUIDs: s.hasTenantUIDs()}.uidAndGID(slot + modelServerUIDOffset)
 	return uid
 }
 

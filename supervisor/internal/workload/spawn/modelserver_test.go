@@ -20,9 +20,9 @@ import (
 // modelServer is a started model server.
 type modelServer struct {
 	*Process
-	t   testing.TB
-	s   *Spawner
-	log *os.File
+	t       testing.TB
+	spawner *Spawner
+	log     *os.File
 }
 
 // startModelServer starts the escape program as a model server. change may modify its spec.
@@ -36,8 +36,8 @@ func startModelServer(t testing.TB, s *Spawner, change func(*ServerSpec)) *model
 		t.Fatal(err)
 	}
 	spec := ServerSpec{
-		Tenant: "acme", Slot: 7, Name: "tiny", Read: []string{escapeProgram},
-		Argv: []string{escapeProgram, "model", "unix", control.ModelSocket}, Log: log,
+		Tenant: "acme", Slot: 7, Name: "tiny", Read: []string{sandboxEscapeProgram},
+		Argv: []string{sandboxEscapeProgram, "model", "unix", control.ModelSocket}, Log: log,
 	}
 	if change != nil {
 		change(&spec)
@@ -47,7 +47,7 @@ func startModelServer(t testing.TB, s *Spawner, change func(*ServerSpec)) *model
 		b, _ := os.ReadFile(log.Name())
 		t.Fatalf("%v\n%s", err, b)
 	}
-	m := &modelServer{Process: p, t: t, s: s, log: log}
+	m := &modelServer{Process: p, t: t, spawner: s, log: log}
 	t.Cleanup(func() {
 		p.Kill()
 		<-p.Done()
@@ -80,7 +80,7 @@ func (m *modelServer) connect() net.Conn {
 	ctx, cancel := context.WithTimeout(m.t.Context(), testTimeout)
 	defer cancel()
 	for {
-		f, err := m.s.ConnectServer(ctx, m.Process)
+		f, err := m.spawner.ConnectServer(ctx, m.Process)
 		if err == nil {
 			defer f.Close()
 			c, err := net.FileConn(f)
@@ -108,7 +108,7 @@ func TestModelServerIsReachableByUnixSocketAndPort(t *testing.T) {
 	}{{"unix", control.ModelSocket, 0}, {"tcp", "127.0.0.1:8080", 8080}} {
 		t.Run(c.name, func(t *testing.T) {
 			m := startModelServer(t, s, func(spec *ServerSpec) {
-				spec.Argv, spec.Port = []string{escapeProgram, "model", c.name, c.address}, c.port
+				spec.Argv, spec.Port = []string{sandboxEscapeProgram, "model", c.name, c.address}, c.port
 			})
 			for range 3 {
 				conn := m.connect()
@@ -129,7 +129,7 @@ func TestModelServerIsReachableByUnixSocketAndPort(t *testing.T) {
 // withShellScript returns a change that runs text in a shell, a dynamically linked program, as the server.
 func withShellScript(text string) func(*ServerSpec) {
 	return func(spec *ServerSpec) {
-		spec.Argv, spec.Env = []string{"/bin/sh", "-c", text}, []string{"FIXTURE=" + escapeProgram}
+		spec.Argv, spec.Env = []string{"/bin/sh", "-c", text}, []string{"FIXTURE=" + sandboxEscapeProgram}
 	}
 }
 
@@ -181,7 +181,7 @@ func TestModelServerHasDifferentUIDThanWorker(t *testing.T) {
 
 // The kernel refuses to mount a new proc if parts of the existing one are covered, as they are
 // under the shipped systemd unit.
-func TestModelServerIsConfinedWithoutProc(t *testing.T) {
+func TestModelServerIsSandboxedEvenIfProcfsCannotBeMounted(t *testing.T) {
 	const cover = `mount -t proc -o hidepid=invisible proc /proc && mount --bind -o ro /proc/sys /proc/sys && exec "$0" "$@"`
 	program, err := os.Executable()
 	if err != nil {
@@ -192,7 +192,7 @@ func TestModelServerIsConfinedWithoutProc(t *testing.T) {
 	}
 	const tests = "-test.run=^(TestModelServerIsConfined|TestModelServerCannotEscapeSandbox)$/^(|proc.*|.*environ)$"
 	cmd := exec.Command("unshare", "--mount", "sh", "-c", cover, program, tests)
-	cmd.Env = append(os.Environ(), envEscapeProgram+"="+escapeProgram)
+	cmd.Env = append(os.Environ(), envEscapeProgram+"="+sandboxEscapeProgram)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
@@ -264,7 +264,7 @@ func TestConnectServerFailsWithoutListener(t *testing.T) {
 func TestModelServerMemoryIsLimited(t *testing.T) {
 	s := startSpawner(t, nil)
 	m := startModelServer(t, s, func(spec *ServerSpec) {
-		spec.Argv, spec.Env = []string{escapeProgram, "attack"}, []string{`ESCAPE_ORDERS={"attempts":["memory"]}`}
+		spec.Argv, spec.Env = []string{sandboxEscapeProgram, "attack"}, []string{`ESCAPE_ORDERS={"attempts":["memory"]}`}
 		spec.Limits.MemoryBytes = 64 << 20
 	})
 	e := m.wait()
@@ -278,11 +278,11 @@ func TestModelServerMemoryIsLimited(t *testing.T) {
 func TestModelServersCannotReachEachOther(t *testing.T) {
 	s := startSpawner(t, nil)
 	one := startModelServer(t, s, func(spec *ServerSpec) {
-		spec.Argv, spec.Port = []string{escapeProgram, "model", "tcp", "127.0.0.1:8080"}, 8080
+		spec.Argv, spec.Port = []string{sandboxEscapeProgram, "model", "tcp", "127.0.0.1:8080"}, 8080
 	})
 	one.connect()
 	other := startModelServer(t, s, func(spec *ServerSpec) {
-		spec.Argv = []string{escapeProgram, "attack"}
+		spec.Argv = []string{sandboxEscapeProgram, "attack"}
 		spec.Env = []string{`ESCAPE_ORDERS={"attempts":["tcp","path-socket"],"params":{"tcp":"127.0.0.1:8080","socket":"/run/model.sock"}}`}
 	})
 	other.wait()

@@ -21,7 +21,7 @@ const socketDirVariable = "PLUGIN_UNIX_SOCKET_DIR"
 func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File) (err error) {
 	worker := s.child(owner)
 	switch {
-	case worker == nil || worker.ownerID != 0:
+	case worker == nil || worker.parentWorkerID != 0:
 		return errProcessExited
 	case !bulkhead.ValidName(r.Name):
 		return fmt.Errorf("invalid plugin name %q", r.Name)
@@ -31,12 +31,12 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 		return err
 	}
 	c := &child{
-		id:      id,
-		ownerID: owner,
-		tenant:  worker.tenant,
-		limits:  r.Limits.withDefaults(128 << 20),
-		dir:     worker.dir,
-		uidSlot: worker.uidSlot,
+		id:              id,
+		parentWorkerID:  owner,
+		tenant:          worker.tenant,
+		limits:          r.Limits.withDefaults(128 << 20),
+		dir:             worker.dir,
+		tenantUIDOffset: worker.tenantUIDOffset,
 	}
 	name := strconv.FormatUint(id, 10)
 	c.cleanup = func() {
@@ -54,7 +54,7 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 		}
 	}()
 
-	dir, err := s.host.preparePluginDir(c.dir, name, c.uidSlot)
+	dir, err := s.host.preparePluginDir(c.dir, name, c.tenantUIDOffset)
 	if err != nil {
 		return fmt.Errorf("create the plugin's directory: %w", err)
 	}
@@ -70,15 +70,15 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 	}
 	defer pipes.close()
 	err = s.spawnChild(c, childSpec{
-		binary: s.workerBinary, dir: dir, uidSlot: c.uidSlot, cgroup: c.cgroup,
+		binary: s.workerBinary, dir: dir, tenantUIDOffset: c.tenantUIDOffset, cgroup: c.cgroup,
 		argv: []string{"bulkhead-worker", control.PluginCommand}, env: []string{runtimeEnv()},
-		files: []*os.File{s.devNull, pipes.stdout[1], pipes.err[1], pipes.start[0], image},
+		files: []*os.File{s.devNull, pipes.stdout[1], pipes.stderr[1], pipes.startMessage[0], image},
 	})
 	if err != nil {
 		return err
 	}
 	started = true
-	s.finishStart(c, func() error { return s.sendPluginStart(pipes.start[1], c, r) }, pipes.stdout[0], pipes.err[0])
+	s.finishStart(c, func() error { return s.sendPluginStart(pipes.startMessage[1], c, r) }, pipes.stdout[0], pipes.stderr[0])
 	return nil
 }
 
@@ -86,7 +86,7 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 func (s *server) sendPluginStart(w *os.File, c *child, r pluginRequest) error {
 	sandbox := control.Sandbox{Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: runDirName}
 	if c.cgroup.manager == nil {
-		sandbox.MemoryBytes = fallbackDataLimit
+		sandbox.MemoryBytes = fallbackMemoryLimitBytes
 	}
 	sockets := "/" + runDirName
 	if !s.host.hasNamespaces {
@@ -130,7 +130,7 @@ func (s *server) connect(id, process uint64, name string) error {
 // dialPlugin connects to the socket name in dir, which an untrusted plugin controls. It follows no
 // symbolic links, and the listener must be the process pid.
 func dialPlugin(dir *os.File, name string, pid int) (*os.File, error) {
-	target, err := openBelow(dir, name)
+	target, err := openPathInDir(dir, name)
 	if err != nil {
 		return nil, fmt.Errorf("open the socket: %w", err)
 	}
@@ -163,9 +163,9 @@ func dialPlugin(dir *os.File, name string, pid int) (*os.File, error) {
 	return f, nil
 }
 
-// openBelow opens name in dir with O_PATH. It pins dir's descriptor during the call, because dir
+// openPathInDir opens name in dir with O_PATH. It pins dir's descriptor during the call, because dir
 // may be closed concurrently and its number reused for another file.
-func openBelow(dir *os.File, name string) (fd int, err error) {
+func openPathInDir(dir *os.File, name string) (fd int, err error) {
 	raw, err := dir.SyscallConn()
 	if err != nil {
 		return -1, err
@@ -188,10 +188,10 @@ func openPath(path string) (*os.File, error) {
 }
 
 // pluginPipes holds the pipes for a plugin's stdout, stderr and start message. Index 0 is the read end.
-type pluginPipes struct{ stdout, err, start [2]*os.File }
+type pluginPipes struct{ stdout, stderr, startMessage [2]*os.File }
 
 func openPipes() (p pluginPipes, err error) {
-	for _, pair := range []*[2]*os.File{&p.stdout, &p.err, &p.start} {
+	for _, pair := range []*[2]*os.File{&p.stdout, &p.stderr, &p.startMessage} {
 		if pair[0], pair[1], err = os.Pipe(); err != nil {
 			p.close()
 			return p, err
@@ -201,7 +201,7 @@ func openPipes() (p pluginPipes, err error) {
 }
 
 func (p pluginPipes) close() {
-	for _, pair := range [][2]*os.File{p.stdout, p.err, p.start} {
+	for _, pair := range [][2]*os.File{p.stdout, p.stderr, p.startMessage} {
 		if pair[0] != nil {
 			_ = pair[0].Close()
 			_ = pair[1].Close()

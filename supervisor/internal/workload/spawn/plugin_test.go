@@ -45,7 +45,7 @@ func startTestPlugin(t testing.TB, s *Spawner, w *testWorker, o escapeInstructio
 		t.Fatal(err)
 	}
 	p, stdout, stderr, err := s.StartPlugin(PluginSpec{
-		Worker: w.Process, Name: "escape", Path: escapeProgram, Digest: digestOf(t, escapeProgram),
+		Worker: w.Process, Name: "escape", Path: sandboxEscapeProgram, Digest: digestOf(t, sandboxEscapeProgram),
 		Env: []string{"ESCAPE_ORDERS=" + string(b), "PLUGIN_UNIX_SOCKET_DIR=/tmp"},
 	})
 	if err != nil {
@@ -169,7 +169,7 @@ func TestPluginDiesWithItsWorker(t *testing.T) {
 		t.Errorf("the plugin ended with %s", got)
 	}
 	waitExited(t, g.PID())
-	_, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: "escape", Path: escapeProgram, Digest: digestOf(t, escapeProgram)})
+	_, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: "escape", Path: sandboxEscapeProgram, Digest: digestOf(t, sandboxEscapeProgram)})
 	if err == nil {
 		t.Error("a plugin of an ended worker was started")
 	}
@@ -187,11 +187,11 @@ func TestStartPluginRejectsInvalidBinaries(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, path, digest, want string }{
-		{"escape", escapeProgram, strings.Repeat("0", 64), "digest"},
+		{"escape", sandboxEscapeProgram, strings.Repeat("0", 64), "digest"},
 		{"escape", script, digestOf(t, script), "not a program"},
 		{"escape", dynamic, digestOf(t, dynamic), "dynamically"},
 		{"escape", "/does/not/exist", "", "no such file"},
-		{"../x", escapeProgram, digestOf(t, escapeProgram), "name"},
+		{"../x", sandboxEscapeProgram, digestOf(t, sandboxEscapeProgram), "name"},
 	} {
 		p, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: c.name, Path: c.path, Digest: c.digest})
 		if err == nil {
@@ -205,7 +205,7 @@ func TestStartPluginRejectsInvalidBinaries(t *testing.T) {
 
 // The plugin's socket directory contains what a malicious plugin could put there to redirect the connection:
 // links, and sockets of other processes.
-func TestDialPluginRejectsLinksAndForeignListeners(t *testing.T) {
+func TestDialPluginRejectsLinksAndSocketsOfOtherProcesses(t *testing.T) {
 	path := shortTempDir(t)
 	elsewhere, err := net.Listen("unix", filepath.Join(path, "elsewhere"))
 	if err != nil {

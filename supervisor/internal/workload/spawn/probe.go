@@ -16,8 +16,8 @@ import (
 
 // hostFeatures lists the isolation features that this host allows for children.
 type hostFeatures struct {
-	tenantUIDs    bool // each tenant has its own UID
-	hasNamespaces bool // children get a user namespace and all other namespaces
+	hasPerTenantUIDs bool // each tenant has its own UID
+	hasNamespaces    bool // children get a user namespace and all other namespaces
 }
 
 var errNotRoot = errors.New("only root can give each tenant a uid of its own")
@@ -38,7 +38,7 @@ func (s *server) probeHost(r initRequest) (hostFeatures, []control.Layer, error)
 		noUIDs = errors.New("only its owner may run bulkhead-worker: chmod 755 it")
 	}
 	for _, h := range []hostFeatures{{true, true}, {false, true}, {true, false}, {false, false}} {
-		uidsUnavailable := h.tenantUIDs && (!root || !runnable)
+		uidsUnavailable := h.hasPerTenantUIDs && (!root || !runnable)
 		namespacesDisabled := h.hasNamespaces && r.NoNamespaces
 		if uidsUnavailable || namespacesDisabled {
 			continue
@@ -46,10 +46,10 @@ func (s *server) probeHost(r initRequest) (hostFeatures, []control.Layer, error)
 		var layers []control.Layer
 		layers, err = s.probeWorker(h, r.ScratchDir)
 		if err == nil {
-			explainLayers(layers, noUIDs, noNamespaces)
+			explainMissingSandboxLayers(layers, noUIDs, noNamespaces)
 			return h, layers, nil
 		}
-		if h.tenantUIDs {
+		if h.hasPerTenantUIDs {
 			noUIDs = err
 		}
 		if h.hasNamespaces {
@@ -59,9 +59,9 @@ func (s *server) probeHost(r initRequest) (hostFeatures, []control.Layer, error)
 	return hostFeatures{}, nil, fmt.Errorf("no worker can run here: %w", err)
 }
 
-// explainLayers adds the reasons for missing UID and namespace layers. The worker only sees that
+// explainMissingSandboxLayers adds the reasons for missing UID and namespace layers. The worker only sees that
 // they are missing; the errors that caused it occurred in the spawner.
-func explainLayers(layers []control.Layer, noUIDs, noNamespaces error) {
+func explainMissingSandboxLayers(layers []control.Layer, noUIDs, noNamespaces error) {
 	for i := range layers {
 		switch l := &layers[i]; {
 		case l.On:
@@ -116,14 +116,14 @@ func (s *server) runAndCapture(
 		return nil, err
 	}
 	defer pipes.close()
-	if _, err := pipes.start[1].Write(input); err != nil {
+	if _, err := pipes.startMessage[1].Write(input); err != nil {
 		return nil, err
 	}
 	p, err := s.forkOnThread(h, childSpec{
 		binary: s.workerBinary, dir: dir, cgroup: cgroup{}, argv: argv, env: []string{runtimeEnv()},
-		files: append([]*os.File{s.devNull, pipes.stdout[1], pipes.err[1], pipes.start[0]}, extraFiles...),
+		files: append([]*os.File{s.devNull, pipes.stdout[1], pipes.stderr[1], pipes.startMessage[0]}, extraFiles...),
 	})
-	for _, f := range []*os.File{pipes.stdout[1], pipes.err[1], pipes.start[1]} {
+	for _, f := range []*os.File{pipes.stdout[1], pipes.stderr[1], pipes.startMessage[1]} {
 		f.Close()
 	}
 	if err != nil {
@@ -134,7 +134,7 @@ func (s *server) runAndCapture(
 	defer killTimer.Stop()
 	var stderr []byte
 	var readers sync.WaitGroup
-	readers.Go(func() { stderr, _ = io.ReadAll(io.LimitReader(pipes.err[0], maxCapturedBytes)) })
+	readers.Go(func() { stderr, _ = io.ReadAll(io.LimitReader(pipes.stderr[0], maxCapturedBytes)) })
 	output, _ := io.ReadAll(io.LimitReader(pipes.stdout[0], maxCapturedBytes))
 	readers.Wait()
 	if state, err := p.Wait(); err != nil || !state.Success() {

@@ -65,16 +65,16 @@ func (e Exit) String() string {
 
 // Process is a worker, a plugin or a model server. Its methods may be called concurrently.
 type Process struct {
-	s    *Spawner
-	id   uint64
-	pid  int
-	done chan struct{}
-	exit Exit // written before done is closed
+	spawner *Spawner
+	id      uint64
+	pid     int
+	done    chan struct{}
+	exit    Exit // written before done is closed
 
 	sandboxInit *control.Broker // connection to a model server's sandbox init process; nil otherwise
 }
 
-func newProcess(s *Spawner) *Process { return &Process{s: s, done: make(chan struct{})} }
+func newProcess(s *Spawner) *Process { return &Process{spawner: s, done: make(chan struct{})} }
 
 // PID returns the process ID in the host's PID namespace.
 func (p *Process) PID() int { return p.pid }
@@ -92,7 +92,7 @@ func (p *Process) Exit() Exit {
 // already exited.
 func (p *Process) Kill() {
 	// Unlike a PID, the spawner's ID is never reused, so this cannot hit another process.
-	_ = sendPacket(p.s.conn, request{Op: opKill, Process: p.id}, nil)
+	_ = sendPacket(p.spawner.conn, request{Op: opKill, Process: p.id}, nil)
 }
 
 func (p *Process) setExited(e Exit) {

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// serverSlotOffset is added to a tenant's UID slot for its model servers, so that they do not run
+// modelServerUIDOffset is added to a tenant's UID slot for its model servers, so that they do not run
 // with the UID of the tenant's worker.
-const serverSlotOffset = 1 << 24
+const modelServerUIDOffset = 1 << 24
 
 // startServer starts a sandbox init process. The supervisor then sends it the model server to run.
 func (s *server) startServer(id uint64, r serverRequest, files []*os.File) error {
@@ -30,7 +30,7 @@ func (s *server) startServer(id uint64, r serverRequest, files []*os.File) error
 	c := &child{id: id, tenant: r.Tenant, cgroup: g, limits: r.Limits, isSandboxInit: true, cleanup: func() {}}
 	log, socket := files[0], files[1]
 	err = s.spawnChild(c, childSpec{
-		binary: s.workerBinary, dir: "/", uidSlot: r.Slot + serverSlotOffset, cgroup: g,
+		binary: s.workerBinary, dir: "/", tenantUIDOffset: r.Slot + modelServerUIDOffset, cgroup: g,
 		argv:  []string{"bulkhead-worker", control.InitCommand, "tenant=" + r.Tenant, "model=" + r.Name},
 		env:   []string{runtimeEnv()},
 		files: append([]*os.File{s.devNull, log, log, socket}, mounts...),
@@ -40,14 +40,14 @@ func (s *server) startServer(id uint64, r serverRequest, files []*os.File) error
 		return err
 	}
 	// Loading a model takes minutes, so the server gets no startup boost.
-	s.finishStart(c, func() error { return g.endBoost(r.Limits) })
+	s.finishStart(c, func() error { return g.endStartupCPUBoost(r.Limits) })
 	return nil
 }
 
 // openMounts opens detached mounts of paths for a sandbox init process, whose UID may not be able
 // to reach them. It returns nil if that process has the supervisor's UID and can mount them itself.
 func (h hostFeatures) openMounts(paths []string) (mounts []*os.File, err error) {
-	if !h.tenantUIDs {
+	if !h.hasPerTenantUIDs {
 		return nil, nil
 	}
 	for _, path := range paths {

@@ -25,8 +25,8 @@ const BaseUID = 700000
 // Subcommand is the hidden subcommand of the supervisor's binary that runs [Main].
 const Subcommand = "spawner"
 
-// fallbackDataLimit is the RLIMIT_DATA, in bytes, of a process whose memory no cgroup limits.
-const fallbackDataLimit = 512 << 20
+// fallbackMemoryLimitBytes is the RLIMIT_DATA, in bytes, of a process whose memory no cgroup limits.
+const fallbackMemoryLimitBytes = 512 << 20
 
 // closeTimeout is how long Close waits for the spawner to clean up before killing it.
 const closeTimeout = 15 * time.Second
@@ -118,7 +118,7 @@ func (s *Spawner) Layers() []control.Layer { return slices.Clone(s.layers) }
 func (s *Spawner) Sandbox() control.Sandbox {
 	sandbox := control.Sandbox{Namespaces: s.hasLayer("userns"), Landlock: true, Seccomp: true, DataDir: dataDirName}
 	if !s.hasLayer("cgroup") {
-		sandbox.MemoryBytes = fallbackDataLimit
+		sandbox.MemoryBytes = fallbackMemoryLimitBytes
 	}
 	return sandbox
 }

@@ -19,7 +19,7 @@ func TestSpawnerWorksWithoutRoot(t *testing.T) {
 	}
 	const skip = "-test.skip=^(TestSpawnerWorksWithoutRoot|TestEscapeAttemptsWorkOutsideSandbox)$"
 	cmd := exec.Command("/proc/self/exe", "-test.timeout=2m", skip)
-	cmd.Env = []string{envEscapeProgram + "=" + escapeProgram, "PATH=" + os.Getenv("PATH")}
+	cmd.Env = []string{envEscapeProgram + "=" + sandboxEscapeProgram, "PATH=" + os.Getenv("PATH")}
 	cmd.Dir = "/"
 	cmd.WaitDelay = 10 * time.Second
 	asNobody(cmd)

@@ -121,7 +121,7 @@ func receivePacket(conn *net.UnixConn, message any) ([]*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	files, err := parseRights(oob[:oobn])
+	files, err := parsePassedFiles(oob[:oobn])
 	switch {
 	case err != nil:
 	case n == 0:
@@ -138,7 +138,7 @@ func receivePacket(conn *net.UnixConn, message any) ([]*os.File, error) {
 	return files, nil
 }
 
-func parseRights(oob []byte) ([]*os.File, error) {
+func parsePassedFiles(oob []byte) ([]*os.File, error) {
 	messages, err := syscall.ParseSocketControlMessage(oob)
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 // A tenant must not lower the price of the platform's external guardrail service by defining and pricing a provider of
 // the same name.
-func TestExternalCheckIsPricedByTheOwnerOfItsProvider(t *testing.T) {
+func TestTenantCannotOverridePriceOfPlatformGuardrailService(t *testing.T) {
 	var objects []manifest.Object
 	for owner, price := range map[bulkhead.TenantID]string{"": "5", "acme": "1"} {
 		book := &manifest.PriceBook{Currency: "USD", Prices: []manifest.Price{{Provider: "judge", Model: "m", Per: 1, Input: price, Output: "0"}}}

@@ -26,11 +26,11 @@ type tenantDirs struct {
 }
 
 const (
-	dataSubdir      = "data"
-	logIDFile       = "log-id"
-	epochFile       = "epoch"
-	uncommittedFile = "uncommitted"
-	erasedPrefix    = ".erased-" // no tenant name starts with a dot
+	dataSubdir                 = "data"
+	logIDFile                  = "log-id"
+	epochFile                  = "epoch"
+	uncommittedUsageMarkerFile = "uncommitted"
+	deletingDirPrefix          = ".erased-" // no tenant name starts with a dot
 
 	// traversableMode lets the worker's uid enter a directory, but not list it.
 	traversableMode fs.FileMode = 0o711
@@ -64,15 +64,15 @@ func (d *tenantDirs) prepare(id bulkhead.TenantID, logID uint64) (string, error)
 	if err := makeDir(dir, traversableMode); err != nil {
 		return "", fmt.Errorf("directory of tenant %s: %w", id, err)
 	}
-	if err := assignDirToLog(dir, logID); err != nil {
+	if err := assignDirToJournal(dir, logID); err != nil {
 		return "", fmt.Errorf("directory of tenant %s: %w", id, err)
 	}
 	return dir, nil
 }
 
-// assignDirToLog records that the tenant directory dir holds the journal with the ID logID. It first deletes
+// assignDirToJournal records that the tenant directory dir holds the journal with the ID logID. It first deletes
 // the data of a journal with any other ID.
-func assignDirToLog(dir string, logID uint64) error {
+func assignDirToJournal(dir string, logID uint64) error {
 	path := filepath.Join(dir, logIDFile)
 	want := strconv.FormatUint(logID, 10)
 	stored, err := os.ReadFile(path)
@@ -89,7 +89,7 @@ func assignDirToLog(dir string, logID uint64) error {
 	if _, err := strconv.ParseUint(string(stored), 10, 64); err != nil {
 		return fmt.Errorf("file %s is damaged: %w", logIDFile, err)
 	}
-	for _, name := range []string{dataSubdir, uncommittedFile, epochFile} {
+	for _, name := range []string{dataSubdir, uncommittedUsageMarkerFile, epochFile} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return err
 		}
@@ -97,13 +97,13 @@ func assignDirToLog(dir string, logID uint64) error {
 	return durable.Replace(path, []byte(want))
 }
 
-// holdsLog reports whether the tenant's directory exists and holds the journal with the ID logID.
-func (d *tenantDirs) holdsLog(id bulkhead.TenantID, logID uint64) bool {
-	return d.storedLogID(id) == strconv.FormatUint(logID, 10)
+// holdsJournal reports whether the tenant's directory exists and holds the journal with the ID logID.
+func (d *tenantDirs) holdsJournal(id bulkhead.TenantID, logID uint64) bool {
+	return d.storedJournalID(id) == strconv.FormatUint(logID, 10)
 }
 
-// storedLogID returns the ID of the journal in the tenant's directory as text, or "" if there is none.
-func (d *tenantDirs) storedLogID(id bulkhead.TenantID) string {
+// storedJournalID returns the ID of the journal in the tenant's directory as text, or "" if there is none.
+func (d *tenantDirs) storedJournalID(id bulkhead.TenantID) string {
 	stored, err := os.ReadFile(d.path(id, logIDFile))
 	if err != nil {
 		return ""
@@ -133,10 +133,10 @@ func (d *tenantDirs) readEpoch(id bulkhead.TenantID) (epoch bulkhead.Epoch, excl
 	return epoch, exclusiveSince
 }
 
-// markUncommitted durably records that the tenant's journal may contain usage receipts that have not reached
+// markUncommittedUsage durably records that the tenant's journal may contain usage receipts that have not reached
 // the cluster's ledger yet.
-func (d *tenantDirs) markUncommitted(id bulkhead.TenantID) error {
-	path := d.path(id, uncommittedFile)
+func (d *tenantDirs) markUncommittedUsage(id bulkhead.TenantID) error {
+	path := d.path(id, uncommittedUsageMarkerFile)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
@@ -148,19 +148,19 @@ func (d *tenantDirs) markUncommitted(id bulkhead.TenantID) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// clearUncommitted removes the marker file that markUncommitted created. The removal is not synced: if the marker
+// clearUncommittedUsageMarker removes the marker file that markUncommittedUsage created. The removal is not synced: if the marker
 // reappears after a power failure, the worker is only started once unnecessarily.
-func (d *tenantDirs) clearUncommitted(id bulkhead.TenantID) error {
-	if err := os.Remove(d.path(id, uncommittedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (d *tenantDirs) clearUncommittedUsageMarker(id bulkhead.TenantID) error {
+	if err := os.Remove(d.path(id, uncommittedUsageMarkerFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("mark the receipts of %s as committed: %w", id, err)
 	}
 	return nil
 }
 
-// isUncommitted reports whether the tenant's directory has the marker file which says that its journal may
+// hasUncommittedUsage reports whether the tenant's directory has the marker file which says that its journal may
 // contain usage receipts that are not in the ledger yet.
-func (d *tenantDirs) isUncommitted(id bulkhead.TenantID) (bool, error) {
-	_, err := os.Stat(d.path(id, uncommittedFile))
+func (d *tenantDirs) hasUncommittedUsage(id bulkhead.TenantID) (bool, error) {
+	_, err := os.Stat(d.path(id, uncommittedUsageMarkerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -170,10 +170,10 @@ func (d *tenantDirs) isUncommitted(id bulkhead.TenantID) (bool, error) {
 	return true, nil
 }
 
-// listUncommitted returns the tenants whose marker file says that their journal may contain usage receipts
+// tenantsWithUncommittedUsage returns the tenants whose marker file says that their journal may contain usage receipts
 // that are not in the ledger yet.
-func (d *tenantDirs) listUncommitted() ([]bulkhead.TenantID, error) {
-	markers, err := filepath.Glob(d.path("*", uncommittedFile))
+func (d *tenantDirs) tenantsWithUncommittedUsage() ([]bulkhead.TenantID, error) {
+	markers, err := filepath.Glob(d.path("*", uncommittedUsageMarkerFile))
 	if err != nil {
 		return nil, fmt.Errorf("list the tenants with uncommitted receipts: %w", err)
 	}
@@ -190,7 +190,7 @@ func (d *tenantDirs) listUncommitted() ([]bulkhead.TenantID, error) {
 // with the same name never sees a partly deleted one.
 func (d *tenantDirs) remove(id bulkhead.TenantID) error {
 	dir := filepath.Join(d.baseDir, string(id))
-	trash := filepath.Join(d.baseDir, erasedPrefix+string(id))
+	trash := filepath.Join(d.baseDir, deletingDirPrefix+string(id))
 	if err := os.RemoveAll(trash); err != nil { // an interrupted deletion may have left this directory behind
 		return err
 	}

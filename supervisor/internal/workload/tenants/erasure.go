@@ -39,7 +39,7 @@ func (m *Manager) Drain(ctx context.Context, id bulkhead.TenantID) error {
 	if err != nil {
 		return fmt.Errorf("drain %s: %w", id, err)
 	}
-	err = m.hibernateCommitted(ctx, entry.lifecycle)
+	err = m.stopWorkerAndCommitUsage(ctx, entry.lifecycle)
 	if !errors.Is(err, ErrUncommitted) {
 		return err
 	}
@@ -49,15 +49,15 @@ func (m *Manager) Drain(ctx context.Context, id bulkhead.TenantID) error {
 		return fmt.Errorf("start the worker of %s to commit its receipts: %w", id, err)
 	}
 	handle.Release()
-	return m.hibernateCommitted(ctx, entry.lifecycle)
+	return m.stopWorkerAndCommitUsage(ctx, entry.lifecycle)
 }
 
-// hibernateCommitted stops the tenant's worker. The error wraps ErrUncommitted if receipts may remain.
-func (m *Manager) hibernateCommitted(ctx context.Context, l *lifecycle) error {
+// stopWorkerAndCommitUsage stops the tenant's worker. The error wraps ErrUncommitted if receipts may remain.
+func (m *Manager) stopWorkerAndCommitUsage(ctx context.Context, l *lifecycle) error {
 	if err := l.hibernate(ctx); err != nil {
 		return fmt.Errorf("drain %s: %w", l.id, err)
 	}
-	uncommitted, err := m.env.dirs.isUncommitted(l.id)
+	uncommitted, err := m.env.dirs.hasUncommittedUsage(l.id)
 	if uncommitted {
 		return fmt.Errorf("drain %s: %w", l.id, ErrUncommitted)
 	}

@@ -93,7 +93,7 @@ func TestEraseFilesEndsTheWorkerAndLeavesNothing(t *testing.T) {
 func TestEraseFilesResumesAfterACrash(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	n.advanceErasureTo(command.StepShred)
-	half := filepath.Join(n.dir, "tenants", erasedPrefix+"acme", dataSubdir)
+	half := filepath.Join(n.dir, "tenants", deletingDirPrefix+"acme", dataSubdir)
 	whole := filepath.Join(n.dir, "tenants", "acme", dataSubdir)
 	for _, left := range [][]string{{half}, {half, whole}, {whole}} {
 		for _, dir := range left {
@@ -108,7 +108,7 @@ func TestEraseFilesResumesAfterACrash(t *testing.T) {
 			t.Fatalf("left: %v", found)
 		}
 	}
-	if uncommitted, err := n.env.dirs.listUncommitted(); err != nil || len(uncommitted) != 0 {
+	if uncommitted, err := n.env.dirs.tenantsWithUncommittedUsage(); err != nil || len(uncommitted) != 0 {
 		t.Fatalf("uncommitted %v, %v", uncommitted, err)
 	}
 }
@@ -144,7 +144,7 @@ func TestEraseFilesSparesNewTenantWithSameName(t *testing.T) {
 	n.mustGet(handle, "/start")
 }
 
-func TestWorkerDoesNotStartWithoutKeyShare(t *testing.T) {
+func TestWorkerDoesNotStartIfSecretForItsDataKeyIsMissing(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	n.acquire().Release()
 	before, _ := n.cluster.State().View().Tenant("acme")
@@ -164,7 +164,7 @@ func TestWorkerDoesNotStartWithoutKeyShare(t *testing.T) {
 	}
 }
 
-func TestEraseFilesDeletesTheReplica(t *testing.T) {
+func TestErasingTenantFilesDeletesItsJournalReplica(t *testing.T) {
 	c := newFakeReplication()
 	n := newTwoNodeFixture(t, c)
 	n.acquire().Release()
@@ -178,7 +178,7 @@ func TestEraseFilesDeletesTheReplica(t *testing.T) {
 	}
 }
 
-func TestDrainCommitsReceiptsOfEarlierProcess(t *testing.T) {
+func TestDrainCommitsUsageRecordsLeftByEarlierWorkerProcess(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	n.acquire().Release()
 	n.waitForState(Serving)
@@ -189,7 +189,7 @@ func TestDrainCommitsReceiptsOfEarlierProcess(t *testing.T) {
 	if n.hasUncommittedMarker() {
 		t.Fatal("drained with uncommitted receipts")
 	}
-	marker := filepath.Join(n.dir, "tenants", "acme", uncommittedFile) // as left by a killed process
+	marker := filepath.Join(n.dir, "tenants", "acme", uncommittedUsageMarkerFile) // as left by a killed process
 	if err := os.WriteFile(marker, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func TestSocketDirectoryIsCleanedAndNamesFitTheLimit(t *testing.T) {
+func TestStaleSocketsAreRemovedAndSocketPathsFitTheUnixLengthLimit(t *testing.T) {
 	dir, err := os.MkdirTemp("", "bh")
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func TestSocketDirectoryIsCleanedAndNamesFitTheLimit(t *testing.T) {
 		}
 		f.Close()
 	}
-	if _, err := newSocketNames("/" + strings.Repeat("x", maxSocketPath)); err == nil {
+	if _, err := newSocketNames("/" + strings.Repeat("x", maxSocketPathBytes)); err == nil {
 		t.Fatal("a path that cannot be bound was accepted")
 	}
 }

@@ -329,6 +329,6 @@ func (n *managerFixture) waitForExit(l *WorkerHandle) {
 }
 
 func (n *managerFixture) hasUncommittedMarker() bool {
-	_, err := os.Stat(filepath.Join(n.dir, "tenants", "acme", uncommittedFile))
+	_, err := os.Stat(filepath.Join(n.dir, "tenants", "acme", uncommittedUsageMarkerFile))
 	return err == nil
 }

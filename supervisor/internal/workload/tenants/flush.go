@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// flushCooldown is how long Flush skips a worker that did not respond in time.
-const flushCooldown = 10 * time.Second
+// flushSkipPeriodAfterTimeout is how long Flush skips a worker that did not respond in time.
+const flushSkipPeriodAfterTimeout = 10 * time.Second
 
 // Flush makes the running workers of the given tenants (nil means all) send their receipts now. It
 // returns the sequence number of each worker's last receipt, which the ledger commits soon after. It
@@ -67,7 +67,7 @@ func (l *lifecycle) instanceToFlush() (inst *instance, cachedSeq uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	inst = l.instance
-	if inst == nil || time.Since(inst.flushTimedOutAt) < flushCooldown {
+	if inst == nil || time.Since(inst.flushTimedOutAt) < flushSkipPeriodAfterTimeout {
 		return nil, 0
 	}
 	if inst.openHandles == 0 && inst.idleSince.Before(inst.flushedAt) {

@@ -60,10 +60,10 @@ func (l *lifecycle) acquire(ctx context.Context) (*WorkerHandle, error) {
 		return handle, err
 	}
 
-	if !l.addWaiting(1) {
+	if !l.addWaitingRequests(1) {
 		return nil, errTooManyWaiting
 	}
-	defer l.addWaiting(-1)
+	defer l.addWaitingRequests(-1)
 	for handle == nil && err == nil {
 		select {
 		case <-changed:
@@ -81,7 +81,7 @@ func (l *lifecycle) acquire(ctx context.Context) (*WorkerHandle, error) {
 func (l *lifecycle) tryAcquire() (*WorkerHandle, <-chan struct{}, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.refusalLocked(); err != nil {
+	if err := l.refusalReasonLocked(); err != nil {
 		return nil, nil, err
 	}
 
@@ -92,15 +92,15 @@ func (l *lifecycle) tryAcquire() (*WorkerHandle, <-chan struct{}, error) {
 	case Hibernating, Crashed:
 		l.startLocked()
 	case BackingOff:
-		if !l.holdsRequests {
+		if !l.queueRequestsDuringBackoff {
 			return nil, nil, l.backoffErrorLocked()
 		}
 	}
 	return nil, l.changed, nil
 }
 
-// refusalLocked returns the reason why no process of the tenant may serve on this node, or nil.
-func (l *lifecycle) refusalLocked() error {
+// refusalReasonLocked returns the reason why no process of the tenant may serve on this node, or nil.
+func (l *lifecycle) refusalReasonLocked() error {
 	switch {
 	case l.shuttingDown:
 		return errShuttingDown
@@ -118,9 +118,9 @@ func (l *lifecycle) refusalLocked() error {
 	return nil
 }
 
-// addWaiting adds delta to the number of waiting requests. It returns false, and changes nothing, if
+// addWaitingRequests adds delta to the number of waiting requests. It returns false, and changes nothing, if
 // that would exceed Config.MaxWaiting.
-func (l *lifecycle) addWaiting(delta int) bool {
+func (l *lifecycle) addWaitingRequests(delta int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.waitingRequests+delta > l.host.config().MaxWaiting {

@@ -26,7 +26,7 @@ func (w *worker) handshake(ctx context.Context, dataKey []byte, onEpoch func(bul
 	if err := w.sendStart(dataKey); err != nil {
 		return err
 	}
-	if err := w.env.dirs.markUncommitted(w.id); err != nil {
+	if err := w.env.dirs.markUncommittedUsage(w.id); err != nil {
 		return err
 	}
 	hello, err := expectMessage[control.Hello](ctx, w, control.TypeHello)
@@ -37,11 +37,11 @@ func (w *worker) handshake(ctx context.Context, dataKey []byte, onEpoch func(bul
 		return &protocolError{fmt.Sprintf("public key of %d bytes", len(hello.PublicKey))}
 	}
 
-	serve, err := w.takeOwnership(ctx, hello.PublicKey, onEpoch)
+	serve, err := w.takeOverJournal(ctx, hello.PublicKey, onEpoch)
 	if err != nil {
 		return err
 	}
-	if err := w.channels.control.Send(control.TypeServe, serve); err != nil {
+	if err := w.conns.control.Send(control.TypeServe, serve); err != nil {
 		return w.explainSendError(err)
 	}
 	ready, err := expectMessage[control.Ready](ctx, w, control.TypeReady)
@@ -55,7 +55,7 @@ func (w *worker) handshake(ctx context.Context, dataKey []byte, onEpoch func(bul
 	w.mu.Lock()
 	w.description.epoch = serve.Epoch
 	w.description.replicated = serve.Replicated
-	w.description.sandboxLayers = truncateLayers(hello.Layers)
+	w.description.sandboxLayers = truncateSandboxLayerReports(hello.Layers)
 	w.description.configRev = w.sentConfigRev
 	w.mu.Unlock()
 	w.process.Ready()
@@ -72,7 +72,7 @@ func (w *worker) sendStart(dataKey []byte) error {
 	w.sentConfigRev = config.Rev
 
 	caBundle := w.env.cfg.CABundle()
-	err = w.channels.control.Send(control.TypeStart, control.Start{
+	err = w.conns.control.Send(control.TypeStart, control.Start{
 		Tenant:       w.id,
 		Node:         w.env.cfg.Node,
 		DataKey:      dataKey,
@@ -84,14 +84,14 @@ func (w *worker) sendStart(dataKey []byte) error {
 	if err != nil {
 		return w.explainSendError(err)
 	}
-	w.tasks.Go(func() { w.monitor(caBundle) })
+	w.tasks.Go(func() { w.monitorDiskUsageAndCABundle(caBundle) })
 	return nil
 }
 
-// takeOwnership begins an epoch, fails the journal over to this node and returns the Serve message. If a
+// takeOverJournal begins an epoch, fails the journal over to this node and returns the Serve message. If a
 // replica has promised a newer epoch, because an older state was restored, it tries again with an epoch
 // above that one. The state refuses any epoch that this node may not begin.
-func (w *worker) takeOwnership(ctx context.Context, publicKey []byte, onEpoch func(bulkhead.Epoch)) (control.Serve, error) {
+func (w *worker) takeOverJournal(ctx context.Context, publicKey []byte, onEpoch func(bulkhead.Epoch)) (control.Serve, error) {
 	// Without replicas, only this file remembers the highest epoch across a restore.
 	after, _ := w.env.dirs.readEpoch(w.id)
 	for attempt := 1; ; attempt++ {
@@ -169,23 +169,23 @@ func (w *worker) waitForMessage(ctx context.Context, want control.Type) ([]byte,
 		case msg.kind == want:
 			return msg.payload, nil
 		case msg.kind == control.TypeFatal:
-			return nil, decodeFatal(msg.payload)
+			return nil, decodeWorkerFatalError(msg.payload)
 		case msg.kind == control.TypeReceipts && want == control.TypeReady:
-			if err := w.queueBatch(ctx, msg.payload); err != nil {
+			if err := w.queueReceiptBatch(ctx, msg.payload); err != nil {
 				return nil, err
 			}
 		case msg.kind == control.TypeArchiveDue && want == control.TypeReady:
-			signal(w.archiveDue)
+			signal(w.archiveRequested)
 		default:
 			return nil, &protocolError{fmt.Sprintf("message type %d instead of %d", msg.kind, want)}
 		}
 	}
 }
 
-// queueBatch passes a batch of receipts to commitBatches during the handshake.
-func (w *worker) queueBatch(ctx context.Context, batch []byte) error {
+// queueReceiptBatch passes a batch of receipts to commitBatches during the handshake.
+func (w *worker) queueReceiptBatch(ctx context.Context, batch []byte) error {
 	select {
-	case w.batches <- batch:
+	case w.receiptBatches <- batch:
 		return nil
 	case err := <-w.taskErrors:
 		return err
@@ -213,8 +213,8 @@ func (w *worker) explainSendError(sendErr error) error {
 	}
 }
 
-// truncateLayers limits the number of sandbox layers that a worker reports, and the length of their texts.
-func truncateLayers(layers []control.Layer) []control.Layer {
+// truncateSandboxLayerReports limits the number of sandbox layers that a worker reports, and the length of their texts.
+func truncateSandboxLayerReports(layers []control.Layer) []control.Layer {
 	const maxLayers, maxText = 32, 200
 	layers = layers[:min(len(layers), maxLayers)]
 	for i := range layers {

@@ -105,7 +105,7 @@ type lifecycle struct {
 	becameIdle       chan struct{}  // closed when the last handle is released; nil unless stopForMove waits for that
 	restartAfterExit bool           // start a new process as soon as the draining one has exited
 
-	// Reasons why the tenant may not be served here; see refusalLocked.
+	// Reasons why the tenant may not be served here; see refusalReasonLocked.
 	suspended         bool      // an operator has suspended the tenant
 	shuttingDown      bool      // the supervisor is stopping
 	assignedElsewhere bool      // the tenant is not assigned to this node
@@ -114,15 +114,15 @@ type lifecycle struct {
 	movingUntil       time.Time // requests are refused until this time, because the tenant is about to move
 
 	// The following fields track crashes and failed starts of the worker.
-	backoff          restartBackoff
-	retryAt          time.Time     // end of the delay while BackingOff
-	holdsRequests    bool          // while BackingOff: the delay is short, so requests wait instead of failing
-	lastErr          string        // text of the last failure
-	permanentErrCode bulkhead.Code // code of the last failure if only an operator can fix it, otherwise empty
+	backoff                    restartBackoff
+	retryAt                    time.Time     // end of the delay while BackingOff
+	queueRequestsDuringBackoff bool          // while BackingOff: the delay is short, so requests wait instead of failing
+	lastErr                    string        // text of the last failure
+	permanentErrCode           bulkhead.Code // code of the last failure if only an operator can fix it, otherwise empty
 
 	counts Counts
 	// Total GPU slice time billed since the supervisor started; see Status.SliceTime.
-	sliceTime map[string]time.Duration
+	billedGPUSliceTime map[string]time.Duration
 }
 
 // instance is one process of a tenant and its usage. The fields are guarded by lifecycle.mu.
@@ -138,13 +138,13 @@ type instance struct {
 
 func newLifecycle(id bulkhead.TenantID, host lifecycleHost, log *zap.Logger) *lifecycle {
 	return &lifecycle{
-		id:         id,
-		host:       host,
-		log:        log.With(zap.String("tenant", string(id))),
-		state:      Hibernating,
-		stateSince: time.Now(),
-		changed:    make(chan struct{}),
-		sliceTime:  map[string]time.Duration{},
+		id:                 id,
+		host:               host,
+		log:                log.With(zap.String("tenant", string(id))),
+		state:              Hibernating,
+		stateSince:         time.Now(),
+		changed:            make(chan struct{}),
+		billedGPUSliceTime: map[string]time.Duration{},
 	}
 }
 
@@ -187,7 +187,7 @@ func (l *lifecycle) wake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	stopped := l.state == Hibernating || l.state == Crashed
-	if stopped && l.refusalLocked() == nil {
+	if stopped && l.refusalReasonLocked() == nil {
 		l.startLocked()
 	}
 }
@@ -240,7 +240,7 @@ func (l *lifecycle) onReady(proc process) {
 	switch {
 	case l.assignedElsewhere || l.leaseLost || l.erased:
 		l.killLocked()
-	case l.refusalLocked() != nil:
+	case l.refusalReasonLocked() != nil:
 		l.drainLocked(l.host.config().SuspendGrace)
 	default:
 		l.setIdleTimerLocked(l.host.idleTimeout(l.id))
@@ -276,7 +276,7 @@ func (l *lifecycle) onDrainedLocked() {
 		return
 	}
 	l.transitionLocked(Hibernating)
-	if l.restartAfterExit && l.refusalLocked() == nil {
+	if l.restartAfterExit && l.refusalReasonLocked() == nil {
 		l.startLocked()
 	}
 }

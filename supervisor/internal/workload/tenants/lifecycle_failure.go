@@ -11,10 +11,10 @@ import (
 
 // The restart policy.
 const (
-	minBackoff        = 100 * time.Millisecond
-	maxBackoff        = 30 * time.Second
-	stableUptime      = time.Minute     // a process that runs this long resets the count of failures
-	maxWaitForRestart = 5 * time.Second // longest delay after a crash during which requests wait instead of failing
+	minBackoff           = 100 * time.Millisecond
+	maxBackoff           = 30 * time.Second
+	uptimeToResetBackoff = time.Minute     // a process that runs this long resets the count of failures
+	maxWaitForRestart    = 5 * time.Second // longest delay after a crash during which requests wait instead of failing
 )
 
 // restartBackoff computes the minimum time between two starts of a worker that fails. The delay
@@ -28,7 +28,7 @@ type restartBackoff struct {
 // the start of that process to the next start, which is 0 for the first crash after a healthy run.
 func (b *restartBackoff) recordCrash(uptime time.Duration) time.Duration {
 	switch {
-	case uptime >= stableUptime:
+	case uptime >= uptimeToResetBackoff:
 		b.failures = 0
 	case b.failures > 0 && uptime >= backoffDelay(b.failures):
 		b.failures--
@@ -63,12 +63,12 @@ func (l *lifecycle) onStartFailed(err error) {
 	switch {
 	case l.suspended:
 		l.transitionLocked(Suspended)
-	case l.refusalLocked() != nil:
+	case l.refusalReasonLocked() != nil:
 		l.transitionLocked(Hibernating)
 	default:
 		l.counts.StartFailures++
 		l.recordFailureLocked(err)
-		l.holdsRequests = false
+		l.queueRequestsDuringBackoff = false
 		l.backOffLocked(time.Now().Add(l.backoff.recordStartFailure()), err, "start_failed")
 	}
 }
@@ -83,7 +83,7 @@ func (l *lifecycle) onCrashLocked(err error) {
 
 	retryAt := l.startedAt.Add(l.backoff.recordCrash(time.Since(l.startedAt)))
 	if delay := time.Until(retryAt); delay > 0 {
-		l.holdsRequests = delay <= maxWaitForRestart
+		l.queueRequestsDuringBackoff = delay <= maxWaitForRestart
 		l.backOffLocked(retryAt, err, "crashed")
 		return
 	}
@@ -157,7 +157,7 @@ func (l *lifecycle) scheduleRecoveryLocked() {
 func (l *lifecycle) onRecoveryTimer() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.state == Crashed && l.refusalLocked() == nil {
+	if l.state == Crashed && l.refusalReasonLocked() == nil {
 		l.startLocked()
 	}
 }

@@ -105,11 +105,11 @@ func TestProcessThatBecomesReadyAfterLeaseLossIsKilled(t *testing.T) {
 	})
 }
 
-func TestFenceKillsOnlyProcessesOfOlderEpochs(t *testing.T) {
+func TestFencingKillsOnlyWorkersOlderThanTheGivenEpoch(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		fence := func(epoch bulkhead.Epoch, want State) {
 			l.Helper()
-			if err := l.fence(l.Context(), epoch); err != nil {
+			if err := l.killIfEpochOlderThan(l.Context(), epoch); err != nil {
 				l.Fatal(err)
 			}
 			l.requireState(want)
@@ -138,10 +138,10 @@ func TestFenceKillsOnlyProcessesOfOlderEpochs(t *testing.T) {
 	})
 }
 
-func TestUnreplicatedWorkerIsDrainedAndRestarted(t *testing.T) {
+func TestWorkerIsRestartedGracefullyToEnableJournalReplication(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		_, proc := l.startServing()
-		l.restartReplicated()
+		l.restartWithReplication()
 		l.requireState(Draining)
 		proc.exit(nil)
 		l.requireStart().result <- nil
@@ -149,7 +149,7 @@ func TestUnreplicatedWorkerIsDrainedAndRestarted(t *testing.T) {
 	})
 }
 
-func TestStopForMoveWaitsUntilNoRequestIsRunning(t *testing.T) {
+func TestMovingTenantToAnotherNodeWaitsUntilNoRequestIsRunning(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		l.wake()
 		s := l.requireStart()
@@ -193,7 +193,7 @@ func TestStopForMoveWaitsUntilNoRequestIsRunning(t *testing.T) {
 	})
 }
 
-func TestStopForMoveDrainsAtDeadlineAndResumesIfNoMoveFollows(t *testing.T) {
+func TestTenantMigrationStopsWorkerAtDeadlineAndServesAgainIfNotCompleted(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		l.wake()
 		s := l.requireStart()
@@ -225,7 +225,7 @@ func TestStopForMoveDrainsAtDeadlineAndResumesIfNoMoveFollows(t *testing.T) {
 	})
 }
 
-func TestStopForMoveReturnsWhenWorkerCrashes(t *testing.T) {
+func TestStoppingWorkerForMigrationDoesNotHangIfItCrashes(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		l.wake()
 		s := l.requireStart()

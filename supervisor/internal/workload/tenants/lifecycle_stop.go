@@ -159,9 +159,9 @@ func (l *lifecycle) restartAfterRestore() {
 	}
 }
 
-// restartReplicated replaces a process that does not replicate its journal, because it was started
+// restartWithReplication replaces a process that does not replicate its journal, because it was started
 // while the cluster had a single member. Running requests may finish first.
-func (l *lifecycle) restartReplicated() {
+func (l *lifecycle) restartWithReplication() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.state == Serving && !l.instance.process.info().replicated {
@@ -170,9 +170,9 @@ func (l *lifecycle) restartReplicated() {
 	}
 }
 
-// fence kills the process if its epoch is older than epoch, and waits until it has exited. A process
+// killIfEpochOlderThan kills the process if its epoch is older than epoch, and waits until it has exited. A process
 // that has not begun an epoch is spared: its epoch will be newer, or will be refused.
-func (l *lifecycle) fence(ctx context.Context, epoch bulkhead.Epoch) error {
+func (l *lifecycle) killIfEpochOlderThan(ctx context.Context, epoch bulkhead.Epoch) error {
 	return l.waitWhile(ctx, func() bool {
 		isOlder := l.hasProcessLocked() && l.epoch != 0 && l.epoch < epoch
 		if isOlder {

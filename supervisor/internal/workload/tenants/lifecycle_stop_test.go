@@ -127,7 +127,7 @@ func TestRestartDelayDoublesUpToMaximum(t *testing.T) {
 	}{
 		{0, 0}, {0, minBackoff}, {0, 2 * minBackoff}, {0, 4 * minBackoff},
 		{time.Second, 4 * minBackoff}, // the run outlasted its delay, so the delay does not grow
-		{stableUptime, 0},
+		{uptimeToResetBackoff, 0},
 	} {
 		if got := r.recordCrash(c.ran); got != c.want {
 			t.Errorf("crash %d: %s, want %s", i, got, c.want)

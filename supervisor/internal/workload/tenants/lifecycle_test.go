@@ -19,8 +19,8 @@ type fakeHost struct {
 	cfg              Config
 	idleTimeoutNanos atomic.Int64 // a time.Duration
 
-	starts chan *fakeStart // receives every start, which the test then completes
-	live   sync.WaitGroup
+	starts           chan *fakeStart // receives every start, which the test then completes
+	runningProcesses sync.WaitGroup
 }
 
 // fakeStart is a start in progress. The test completes it by sending to result.
@@ -75,7 +75,7 @@ func (n *fakeHost) start(ctx context.Context, _ bulkhead.TenantID) (process, err
 	}
 }
 
-func (n *fakeHost) goTracked(f func()) { n.live.Go(f) }
+func (n *fakeHost) goTracked(f func()) { n.runningProcesses.Go(f) }
 func (n *fakeHost) idleTimeout(bulkhead.TenantID) time.Duration {
 	return time.Duration(n.idleTimeoutNanos.Load())
 }
@@ -101,7 +101,7 @@ func withLifecycle(t *testing.T, f func(l lifecycleFixture)) {
 		if p != nil {
 			p.(*fakeProcess).exit(nil)
 		}
-		n.live.Wait()
+		n.runningProcesses.Wait()
 	})
 }
 
@@ -333,7 +333,7 @@ func TestCrashLoopBacksOff(t *testing.T) {
 				l.Fatalf("pauses %v", pauses)
 			}
 		}
-		time.Sleep(stableUptime)
+		time.Sleep(uptimeToResetBackoff)
 		p.exit(errors.New("signal 11"))
 		l.requireState(Crashed) // a healthy run has reset the backoff
 	})

@@ -15,7 +15,7 @@ import (
 
 // Limits for the log of one worker.
 const (
-	maxLogLine        = 8 << 10 // maximum length of a log line in bytes; longer lines are truncated
+	maxLogLineBytes   = 8 << 10 // maximum length of a log line in bytes; longer lines are truncated
 	logLinesPerSecond = 100     // lines per second in the long run
 	logBurstLines     = 1000    // lines that may be written at once
 )
@@ -24,7 +24,7 @@ const (
 // single field, so that a worker cannot forge other fields, such as the tenant's name. Lines that exceed
 // the rate limit are dropped and counted.
 func relayLog(pipe io.Reader, log *zap.Logger) {
-	reader := bufio.NewReaderSize(pipe, maxLogLine)
+	reader := bufio.NewReaderSize(pipe, maxLogLineBytes)
 	limiter := rate.NewLimiter(logLinesPerSecond, logBurstLines)
 	dropped := 0
 	for {

@@ -12,7 +12,7 @@ import (
 
 func TestRelayLogTruncatesAndSanitizesLines(t *testing.T) {
 	core, logs := observer.New(zapcore.DebugLevel)
-	long := strings.Repeat("x", 3*maxLogLine)
+	long := strings.Repeat("x", 3*maxLogLineBytes)
 	input := "plain\n" + long + "\n" + `{"level":"fatal","msg":"x"}` + "\n" + "\xff\xfe\n" + `{"level":` + "\n\nlast"
 	relayLog(strings.NewReader(input), zap.New(core))
 	var got []string
@@ -21,7 +21,7 @@ func TestRelayLogTruncatesAndSanitizesLines(t *testing.T) {
 			t.Errorf("a worker's line has level %s, which ends a process", e.Level)
 		}
 		text, _ := e.ContextMap()["text"].(string)
-		if len(text) > maxLogLine {
+		if len(text) > maxLogLineBytes {
 			t.Errorf("a line of %d bytes", len(text))
 		}
 		got = append(got, text[:min(len(text), 10)])
@@ -32,7 +32,7 @@ func TestRelayLogTruncatesAndSanitizesLines(t *testing.T) {
 	}
 }
 
-func TestRelayLogDropsAFlood(t *testing.T) {
+func TestWorkerLogLinesAboveTheRateLimitAreDropped(t *testing.T) {
 	core, logs := observer.New(zapcore.DebugLevel)
 	relayLog(strings.NewReader(strings.Repeat("x\n", 100*logBurstLines)), zap.New(core))
 	if n := logs.Len(); n < logBurstLines || n > 10*logBurstLines {

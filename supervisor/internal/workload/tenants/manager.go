@@ -17,10 +17,10 @@ import (
 
 // Manager runs the workers of a node. It is safe for concurrent use.
 type Manager struct {
-	cfg        Config
-	env        *launchEnv
-	startSlots chan struct{}  // semaphore that limits the number of concurrent starts
-	processes  sync.WaitGroup // one goroutine for each process that is starting or running
+	cfg                  Config
+	env                  *launchEnv
+	workerStartSemaphore chan struct{}  // semaphore that limits the number of concurrent starts
+	processes            sync.WaitGroup // one goroutine for each process that is starting or running
 
 	mu        sync.RWMutex
 	entries   map[bulkhead.TenantID]*tenantEntry
@@ -56,10 +56,10 @@ func New(cfg Config, cluster Cluster, keys KeyRing, spawner Spawner, ledger Ledg
 	}
 
 	m := &Manager{
-		cfg:          cfg,
-		startSlots:   make(chan struct{}, cfg.ColdStarts),
-		entries:      map[bulkhead.TenantID]*tenantEntry{},
-		restoreCount: cluster.State().View().RestoreCount(),
+		cfg:                  cfg,
+		workerStartSemaphore: make(chan struct{}, cfg.ColdStarts),
+		entries:              map[bulkhead.TenantID]*tenantEntry{},
+		restoreCount:         cluster.State().View().RestoreCount(),
 	}
 	m.env = &launchEnv{
 		cfg:       &m.cfg,
@@ -196,11 +196,11 @@ func (m *Manager) entry(id bulkhead.TenantID) (*tenantEntry, error) {
 // start implements lifecycleHost.
 func (m *Manager) start(ctx context.Context, id bulkhead.TenantID) (process, error) {
 	select {
-	case m.startSlots <- struct{}{}:
+	case m.workerStartSemaphore <- struct{}{}:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("the start was canceled: %w", ctx.Err())
 	}
-	defer func() { <-m.startSlots }()
+	defer func() { <-m.workerStartSemaphore }()
 
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.StartTimeout)
 	defer cancel()

@@ -15,7 +15,7 @@ func (m *Manager) Fence(ctx context.Context, id bulkhead.TenantID, epoch bulkhea
 	if entry == nil {
 		return nil
 	}
-	if err := entry.lifecycle.fence(ctx, epoch); err != nil {
+	if err := entry.lifecycle.killIfEpochOlderThan(ctx, epoch); err != nil {
 		return fmt.Errorf("fence %s before epoch %d: %w", id, epoch, err)
 	}
 	return nil
@@ -66,7 +66,7 @@ func (m *Manager) PrepareDir(id bulkhead.TenantID) (deleted bool, err error) {
 	if !ok {
 		return false, fmt.Errorf("prepare the directory of %s: %w", id, ErrNoTenant)
 	}
-	oldLogID := m.env.dirs.storedLogID(id)
+	oldLogID := m.env.dirs.storedJournalID(id)
 	_, err = m.env.dirs.prepare(id, tenant.LogID())
-	return oldLogID != "" && oldLogID != m.env.dirs.storedLogID(id), err
+	return oldLogID != "" && oldLogID != m.env.dirs.storedJournalID(id), err
 }

@@ -120,7 +120,7 @@ func (n *managerFixture) requireUnavailable(code string) {
 	}
 }
 
-func TestJournalIsFailedOverAndReplicatedUnderTheNewEpoch(t *testing.T) {
+func TestStartingWorkerTakesOverJournalAndReplicatesItWithNewEpoch(t *testing.T) {
 	c := newFakeReplication()
 	n := newTwoNodeFixture(t, c)
 	l := n.acquire()
@@ -191,7 +191,7 @@ func TestWorkerDoesNotStartIfFailoverFails(t *testing.T) {
 	}
 }
 
-func TestMovedTenantIsKilledAndWokenWhenItReturns(t *testing.T) {
+func TestWorkerIsKilledWhenTenantMovesAwayAndRestartedWhenItMovesBack(t *testing.T) {
 	c := newFakeReplication()
 	n := newTwoNodeFixture(t, c)
 	l := n.acquire()
@@ -217,7 +217,7 @@ func TestMovedTenantIsKilledAndWokenWhenItReturns(t *testing.T) {
 	}
 }
 
-func TestRecoverWakesTenantThatLastRanOnAnotherNode(t *testing.T) {
+func TestRecoveryStartsWorkerOfTenantThatLastRanOnAnotherNode(t *testing.T) {
 	c := newFakeReplication()
 	n := newTwoNodeFixture(t, c)
 	n.assign("n1", "n2")
@@ -269,7 +269,7 @@ func TestKillAllRefusesRequestsUntilResume(t *testing.T) {
 	n.waitForState(Serving) // the killed worker restarts, because its journal may hold unbilled usage
 }
 
-func TestWorkerSeesDeadlineOnLeasePage(t *testing.T) {
+func TestWorkerReadsNodeLeaseDeadlineFromSharedMemory(t *testing.T) {
 	page := newLeasePage(t)
 	n := newManagerFixture(t, Config{Page: page})
 	page.SetDeadline(77)

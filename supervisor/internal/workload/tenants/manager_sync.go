@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// fullScanInterval is the minimum time between two checks of all tenants for pending work. They catch
+// allTenantsScanInterval is the minimum time between two checks of all tenants for pending work. They catch
 // tenants that could not be started when their change arrived.
-const fullScanInterval = time.Second
+const allTenantsScanInterval = time.Second
 
 // Sync applies changes of the replicated state: it suspends, resumes and stops workers, and sends them
 // new configurations. Call it after commands were applied. It does not wait for the workers.
@@ -48,7 +48,7 @@ func (m *Manager) Sync() {
 		}
 	}
 
-	if allChanged || time.Since(m.lastFullScan) >= fullScanInterval {
+	if allChanged || time.Since(m.lastFullScan) >= allTenantsScanInterval {
 		m.lastFullScan = time.Now()
 		changed = view.AssignedTo(m.cfg.Node)
 	}
@@ -93,7 +93,7 @@ func (m *Manager) wakeTenantsWithWork(view *state.View, ids []bulkhead.TenantID)
 		}
 		entry.lifecycle.wake()
 		if hasLearners {
-			entry.lifecycle.restartReplicated()
+			entry.lifecycle.restartWithReplication()
 		}
 	}
 }
@@ -121,7 +121,9 @@ func (m *Manager) Recover() error {
 }
 
 // Uncommitted returns the tenants whose journals on this node may contain uncommitted receipts.
-func (m *Manager) Uncommitted() ([]bulkhead.TenantID, error) { return m.env.dirs.listUncommitted() }
+func (m *Manager) Uncommitted() ([]bulkhead.TenantID, error) {
+	return m.env.dirs.tenantsWithUncommittedUsage()
+}
 
 // restartAfterRestore replaces every worker after an older state was restored, because their epochs and
 // configurations are no longer valid. It also starts the workers of all tenants that ran on this node:
@@ -133,11 +135,11 @@ func (m *Manager) restartAfterRestore(view *state.View) {
 	assigned := view.AssignedTo(m.cfg.Node)
 	var ranHere []bulkhead.TenantID
 	for _, id := range assigned {
-		if tenant, ok := view.Tenant(id); !ok || !m.env.dirs.holdsLog(id, tenant.LogID()) {
+		if tenant, ok := view.Tenant(id); !ok || !m.env.dirs.holdsJournal(id, tenant.LogID()) {
 			continue
 		}
 		ranHere = append(ranHere, id)
-		if err := m.env.dirs.markUncommitted(id); err != nil {
+		if err := m.env.dirs.markUncommittedUsage(id); err != nil {
 			m.cfg.Log.Error("the tenant's ledger may be incomplete until its next request", zap.Error(err))
 		}
 	}
@@ -160,7 +162,7 @@ func (m *Manager) WaitConfig(ctx context.Context, id bulkhead.TenantID, rev uint
 	}
 	m.Sync()
 	for {
-		stateChanged, revChanged := m.pendingConfig(entry.lifecycle, rev)
+		stateChanged, revChanged := m.watchPendingConfig(entry.lifecycle, rev)
 		if stateChanged == nil {
 			return nil
 		}
@@ -173,9 +175,9 @@ func (m *Manager) WaitConfig(ctx context.Context, id bulkhead.TenantID, rev uint
 	}
 }
 
-// pendingConfig returns nil channels if no process of the tenant enforces a configuration older than
+// watchPendingConfig returns nil channels if no process of the tenant enforces a configuration older than
 // rev. Otherwise the caller should check again when one of the channels is closed.
-func (m *Manager) pendingConfig(l *lifecycle, rev uint64) (stateChanged, revChanged <-chan struct{}) {
+func (m *Manager) watchPendingConfig(l *lifecycle, rev uint64) (stateChanged, revChanged <-chan struct{}) {
 	tenant, exists := m.view().Tenant(l.id)
 	if exists {
 		rev = min(rev, tenant.Rev) // the command may not have concerned this tenant

@@ -125,7 +125,7 @@ func TestStartFailureIsReportedInStatus(t *testing.T) {
 	}
 }
 
-func TestHostileMessagesEndTheWorker(t *testing.T) {
+func TestWorkerIsKilledForInvalidOrForgedControlMessages(t *testing.T) {
 	for name, path := range map[string]string{
 		"drained without request": "/send?type=20&json={}",
 		"hello again":             "/send?type=16&json={}",
@@ -249,7 +249,7 @@ func TestWaitConfigWaitsForSuspendedWorkerToExit(t *testing.T) {
 	n.waitForState(Suspended)
 }
 
-func TestRecoverStartsWorkerWithUncommittedReceipts(t *testing.T) {
+func TestRecoveryStartsWorkerWhoseUsageRecordsAreNotYetCommitted(t *testing.T) {
 	n := newManagerFixture(t, Config{RecoverAfter: time.Hour})
 	n.acquire()
 	n.spawner.lastProcess().Kill()

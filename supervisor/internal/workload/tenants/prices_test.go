@@ -17,7 +17,7 @@ import (
 
 // The price line that a receipt names must apply to the request and must reproduce its cost exactly,
 // even after the price book has been replaced.
-func TestChargeCanBeRecomputedFromPriceBookVersion(t *testing.T) {
+func TestRequestCostCanBeRecomputedFromRecordedPriceListVersion(t *testing.T) {
 	type charge struct {
 		provider, version, tier string
 		began                   time.Time

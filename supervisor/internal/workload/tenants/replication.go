@@ -59,8 +59,8 @@ func (w *worker) startReplication(ctx context.Context, epoch bulkhead.Epoch) (bo
 
 // replicate replicates the worker's writes. It ends the worker if that outlives its replication.
 func (w *worker) replicate(epoch bulkhead.Epoch) {
-	err := w.env.cfg.Replication.Replicate(w.lifetime, w.id, epoch, w.channels.replica)
-	w.channels.replica.Close()
+	err := w.env.cfg.Replication.Replicate(w.lifetime, w.id, epoch, w.conns.replica)
+	w.conns.replica.Close()
 	if w.lifetime.Err() != nil {
 		return
 	}

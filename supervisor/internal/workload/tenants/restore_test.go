@@ -27,7 +27,7 @@ func (n *managerFixture) saveSnapshot() (restore func()) {
 	}
 }
 
-func TestStartSkipsEpochsPromisedByReplicas(t *testing.T) {
+func TestWorkerStartPicksEpochHigherThanAnyThatReplicasHaveSeen(t *testing.T) {
 	c := newFakeReplication()
 	promised := []bulkhead.Epoch{41, 44, 44}
 	c.promisedEpoch = func() bulkhead.Epoch {
@@ -44,7 +44,7 @@ func TestStartSkipsEpochsPromisedByReplicas(t *testing.T) {
 	}
 }
 
-func TestStartGivesUpIfReplicasKeepPromisingNewerEpochs(t *testing.T) {
+func TestWorkerStartFailsIfReplicasKeepReportingHigherEpochs(t *testing.T) {
 	c := newFakeReplication()
 	last := bulkhead.Epoch(100)
 	c.promisedEpoch = func() bulkhead.Epoch { last += 10; return last }
@@ -65,7 +65,7 @@ func TestStartGivesUpIfReplicasKeepPromisingNewerEpochs(t *testing.T) {
 
 // After an older snapshot is restored, the worker is restarted. Its epoch (fencing number) must exceed all
 // earlier ones, although the restored state no longer records them.
-func TestRestoreReplacesRunningWorker(t *testing.T) {
+func TestRestoringOlderSnapshotRestartsRunningWorker(t *testing.T) {
 	for _, singleNode := range []bool{true, false} {
 		var n *managerFixture
 		if singleNode {
@@ -95,7 +95,7 @@ func TestRestoreReplacesRunningWorker(t *testing.T) {
 
 // After an older snapshot is restored, the ledger lacks usage receipts that are in the tenant's journal, so a
 // stopped worker must start and send them again.
-func TestRestoreWakesHibernatingTenant(t *testing.T) {
+func TestRestoringOlderSnapshotStartsWorkerOfIdleTenant(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	restore := n.saveSnapshot()
 	n.acquire().Release()

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// chargeWakeInterval is how long a worker must have hibernated before Charge starts it.
-const chargeWakeInterval = time.Hour
+// minHibernationBeforeBillingWake is how long a worker must have hibernated before Charge starts it.
+const minHibernationBeforeBillingWake = time.Hour
 
 // errHibernating is returned by Charge if the tenant's worker has not been stopped long enough to be started
 // just for billing. The caller retries later.
@@ -32,7 +32,7 @@ func (m *Manager) Charge(ctx context.Context, id bulkhead.TenantID, usage contro
 	l := entry.lifecycle
 
 	current, proc, _ := l.current()
-	if current == Hibernating && time.Since(l.status().Since) < chargeWakeInterval {
+	if current == Hibernating && time.Since(l.status().Since) < minHibernationBeforeBillingWake {
 		return errHibernating
 	}
 	if current != Serving {
@@ -55,7 +55,7 @@ func (m *Manager) Charge(ctx context.Context, id bulkhead.TenantID, usage contro
 func (l *lifecycle) addSliceTime(usage control.SliceUsage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sliceTime[usage.SliceName()] += time.Duration(usage.Millis) * time.Millisecond
+	l.billedGPUSliceTime[usage.SliceName()] += time.Duration(usage.Millis) * time.Millisecond
 }
 
 // charge implements process.
@@ -66,13 +66,13 @@ func (w *worker) charge(ctx context.Context, usage control.SliceUsage) error {
 	}
 	defer w.pendingCharges.CompareAndDelete(usage.ID, results)
 
-	if err := w.channels.control.Send(control.TypeSliceUsage, usage); err != nil {
+	if err := w.conns.control.Send(control.TypeSliceUsage, usage); err != nil {
 		return err
 	}
 	select {
 	case result := <-results:
 		if result.Error != "" {
-			return fmt.Errorf("worker: %.*q", maxErrorText, result.Error)
+			return fmt.Errorf("worker: %.*q", maxErrorTextBytes, result.Error)
 		}
 		return nil
 	case <-w.finished:

@@ -24,7 +24,7 @@ func (n *managerFixture) charge(id int, edit ...func(*control.SliceUsage)) error
 	return n.Charge(ctx, "acme", h)
 }
 
-func TestChargeCountsOnlyAcknowledgedSliceUsage(t *testing.T) {
+func TestGPUTimeCountsAsBilledOnlyAfterWorkerAcknowledgesIt(t *testing.T) {
 	n := newManagerFixture(t, Config{RecoverAfter: time.Millisecond})
 	if err := n.charge(1); !errors.Is(err, errHibernating) {
 		t.Fatalf("a worker that hibernates was woken at once: %v", err)
@@ -64,14 +64,14 @@ func TestChargeCountsOnlyAcknowledgedSliceUsage(t *testing.T) {
 	}
 }
 
-func TestChargeWakesWorkerThatHibernatedForAnHour(t *testing.T) {
+func TestBillingGPUTimeStartsWorkerThatHasBeenStoppedForAnHour(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	r, err := n.entry("acme")
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.lifecycle.mu.Lock()
-	r.lifecycle.stateSince = r.lifecycle.stateSince.Add(-chargeWakeInterval)
+	r.lifecycle.stateSince = r.lifecycle.stateSince.Add(-minHibernationBeforeBillingWake)
 	r.lifecycle.mu.Unlock()
 	if err := n.charge(1); err != nil {
 		t.Fatal(err)

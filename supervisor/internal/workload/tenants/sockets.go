@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// maxSocketPath is the maximum length in bytes of a Unix socket's path: sun_path without its NUL.
-	maxSocketPath = 107
+	// maxSocketPathBytes is the maximum length in bytes of a Unix socket's path: sun_path without its NUL.
+	maxSocketPathBytes = 107
 
-	// maxSocketName is the length of the longest name that socketNames generates, with its slash.
-	maxSocketName = len("/18446744073709551615.q")
+	// maxSocketNameBytes is the length of the longest name that socketNames generates, with its slash.
+	maxSocketNameBytes = len("/18446744073709551615.q")
 )
 
 // socketNames generates the paths of the workers' sockets. The names are short numbers because of
-// maxSocketPath. Every process gets new ones, so that no request waits at the socket of a dead process.
+// maxSocketPathBytes. Every process gets new ones, so that no request waits at the socket of a dead process.
 type socketNames struct {
 	dir        string
 	lastNumber atomic.Uint64
@@ -33,8 +33,8 @@ type socketNames struct {
 // newSocketNames creates dir, accessible only to the supervisor, and deletes the sockets that an earlier
 // supervisor left there.
 func newSocketNames(dir string) (*socketNames, error) {
-	if len(dir)+maxSocketName > maxSocketPath {
-		return nil, fmt.Errorf("socket directory %s: path is longer than %d bytes", dir, maxSocketPath-maxSocketName)
+	if len(dir)+maxSocketNameBytes > maxSocketPathBytes {
+		return nil, fmt.Errorf("socket directory %s: path is longer than %d bytes", dir, maxSocketPathBytes-maxSocketNameBytes)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("socket directory: %w", err)

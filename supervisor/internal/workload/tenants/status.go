@@ -115,7 +115,7 @@ func (l *lifecycle) status() Status {
 		Waiting:   l.waitingRequests,
 		LastError: l.lastErr,
 		Counts:    l.counts,
-		SliceTime: maps.Clone(l.sliceTime),
+		SliceTime: maps.Clone(l.billedGPUSliceTime),
 	}
 	if l.state == BackingOff {
 		status.RetryAt = l.retryAt

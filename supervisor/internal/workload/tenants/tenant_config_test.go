@@ -31,7 +31,7 @@ func (n *managerFixture) tenantConfig() control.TenantConfig {
 	return p
 }
 
-func TestConfigHasPlatformAndOwnPoliciesOnly(t *testing.T) {
+func TestTenantConfigContainsOnlyGlobalPoliciesAndTheTenantsOwn(t *testing.T) {
 	n := newManagerFixture(t, Config{},
 		tenantObject("globex"),
 		policyObject("", "floor", manifest.Policy{Models: []string{"a"}}),
@@ -110,7 +110,7 @@ func TestKeyExpiryFollowsEnvironmentAndPolicies(t *testing.T) {
 	check(map[bulkhead.KeyID]time.Duration{"prod": 100 * time.Hour, "short": time.Hour, "test": 10 * day, "mine": 10 * day})
 }
 
-func TestPrivateTokenEndpointIsAllowedOnlyOnProviderHost(t *testing.T) {
+func TestAuthTokenEndpointMayUsePrivateAddressOnlyOnTheProvidersHost(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	spec := &manifest.Provider{Adapter: "openai", BaseURL: "http://10.0.0.1:80/v1", AllowPrivate: true, Auth: manifest.AuthEntra}
 	secret := `{"tenant_id":"t","client_id":"c","client_secret":"s"}
@@ -249,7 +249,7 @@ func TestConfigHasValidKeysAndLimitsRevokedOnes(t *testing.T) {
 	}
 }
 
-func TestCredentialIsOpenedForItsTenantOnly(t *testing.T) {
+func TestProviderCredentialIsDecryptedOnlyForItsOwnTenant(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	sealed, err := seal.Seal(n.box.PublicKey(), seal.CredentialContext("acme", "main"), []byte("sk-1"))
 	if err != nil {

@@ -17,44 +17,44 @@ import (
 
 // Grace periods at the end of a worker.
 const (
-	exitGrace   = 2 * time.Second        // time between the last message and the exit of the process, in either order
-	commitGrace = 2 * time.Second        // time to commit the receipts that arrived before the exit
-	logGrace    = 500 * time.Millisecond // time to read the rest of the worker's log
+	exitGrace                = 2 * time.Second        // time between the last message and the exit of the process, in either order
+	receiptCommitGracePeriod = 2 * time.Second        // time to commit the receipts that arrived before the exit
+	logDrainGracePeriod      = 500 * time.Millisecond // time to read the rest of the worker's log
 )
 
 const (
-	maxErrorText   = 512 // maximum number of bytes of a worker's own error message that are shown
-	batchQueueSize = 4   // receipt batches that may wait to be committed
-	reportBurst    = 8   // metric reports that are accepted at once; workers send one per second
+	maxErrorTextBytes     = 512 // maximum number of bytes of a worker's own error message that are shown
+	receiptBatchQueueSize = 4   // receipt batches that may wait to be committed
+	maxMetricReportBurst  = 8   // metric reports that are accepted at once; workers send one per second
 )
 
 // worker is one worker process and the supervisor's side of its control protocol. A single goroutine
 // handles the messages, first in handshake and then in serve.
 type worker struct {
-	id       bulkhead.TenantID
-	env      *launchEnv
-	log      *zap.Logger
-	process  Process
-	channels *workerConns
-	egress   *egress.Tenant
-	plugins  *pluginHost
+	id      bulkhead.TenantID
+	env     *launchEnv
+	log     *zap.Logger
+	process Process
+	conns   *workerConns
+	egress  *egress.Tenant
+	plugins *pluginHost
 
 	tasks    sync.WaitGroup     // the goroutines that serve the process
 	lifetime context.Context    // context of the tasks; ends when the process has exited
 	cancel   context.CancelFunc // ends lifetime
 
-	frames     chan frame    // messages from readMessages
-	readErr    error         // read error that caused the frames channel to be closed
-	batches    chan []byte   // receipt batches for commitBatches
-	archiveDue chan struct{} // wakes archiveReceipts; buffers one signal
-	recheckDue chan struct{} // makes serve check for a new configuration or a drain request; buffers one signal
-	taskErrors chan error    // first error of a task, which ends the worker; buffers one error
+	frames               chan frame    // messages from readMessages
+	readErr              error         // read error that caused the frames channel to be closed
+	receiptBatches       chan []byte   // receipt batches for commitBatches
+	archiveRequested     chan struct{} // wakes archiveReceipts; buffers one signal
+	configOrDrainChanged chan struct{} // makes serve check for a new configuration or a drain request; buffers one signal
+	taskErrors           chan error    // first error of a task, which ends the worker; buffers one error
 
 	// Only the goroutine that handles messages uses these fields.
-	reportLimiter   *rate.Limiter
-	sentConfigRev   uint64 // revision of the last configuration that was sent
-	drainSent       bool   // the Drain message was sent
-	drainedReceived bool   // the Drained message was received
+	reportLimiter  *rate.Limiter
+	sentConfigRev  uint64 // revision of the last configuration that was sent
+	drainSent      bool   // the Drain message was sent
+	drainConfirmed bool   // the Drained message was received
 
 	commitFailed   bool     // a batch was not committed; written by commitBatches, read after it has returned
 	pendingCharges sync.Map // control.SliceUsage.ID -> buffered channel on which charge awaits the result
@@ -83,24 +83,24 @@ type drainRequest struct {
 func newWorker(env *launchEnv, id bulkhead.TenantID, proc Process, channels *workerConns, broker *egress.Tenant) *worker {
 	lifetime, cancel := context.WithCancel(context.Background())
 	return &worker{
-		id:            id,
-		env:           env,
-		log:           env.cfg.Log.With(zap.String("tenant", string(id)), zap.Int("pid", proc.PID())),
-		process:       proc,
-		channels:      channels,
-		egress:        broker,
-		plugins:       newPluginHost(env.spawner, proc, broker.Target),
-		lifetime:      lifetime,
-		cancel:        cancel,
-		frames:        make(chan frame),
-		batches:       make(chan []byte, batchQueueSize),
-		archiveDue:    make(chan struct{}, 1),
-		recheckDue:    make(chan struct{}, 1),
-		taskErrors:    make(chan error, 1),
-		reportLimiter: rate.NewLimiter(1, reportBurst),
-		finished:      make(chan struct{}),
-		description:   processInfo{pid: proc.PID(), requestSocket: channels.requestSocket, querySocket: channels.querySocket},
-		revChanged:    make(chan struct{}),
+		id:                   id,
+		env:                  env,
+		log:                  env.cfg.Log.With(zap.String("tenant", string(id)), zap.Int("pid", proc.PID())),
+		process:              proc,
+		conns:                channels,
+		egress:               broker,
+		plugins:              newPluginHost(env.spawner, proc, broker.Target),
+		lifetime:             lifetime,
+		cancel:               cancel,
+		frames:               make(chan frame),
+		receiptBatches:       make(chan []byte, receiptBatchQueueSize),
+		archiveRequested:     make(chan struct{}, 1),
+		configOrDrainChanged: make(chan struct{}, 1),
+		taskErrors:           make(chan error, 1),
+		reportLimiter:        rate.NewLimiter(1, maxMetricReportBurst),
+		finished:             make(chan struct{}),
+		description:          processInfo{pid: proc.PID(), requestSocket: channels.requestSocket, querySocket: channels.querySocket},
+		revChanged:           make(chan struct{}),
 	}
 }
 
@@ -114,7 +114,7 @@ func (w *worker) err() error { return w.exitErr }
 func (w *worker) kill() { w.process.Kill() }
 
 // notifyChanged implements process.
-func (w *worker) notifyChanged() { signal(w.recheckDue) }
+func (w *worker) notifyChanged() { signal(w.configOrDrainChanged) }
 
 // info implements process.
 func (w *worker) info() processInfo {
@@ -139,7 +139,7 @@ func (w *worker) drain(timeout time.Duration) {
 		w.drainRequest = &drainRequest{timeout: timeout, deadline: deadline}
 	}
 	w.mu.Unlock()
-	signal(w.recheckDue)
+	signal(w.configOrDrainChanged)
 }
 
 // requestedDrain returns the current drain request, or nil if drain has not been called.
@@ -182,7 +182,7 @@ func (w *worker) serve() error {
 		// While a batch waits for room in the queue, nothing more is read from the worker.
 		frames, batches := w.frames, chan<- []byte(nil)
 		if pendingBatch != nil {
-			frames, batches = nil, w.batches
+			frames, batches = nil, w.receiptBatches
 		}
 
 		select {
@@ -190,7 +190,7 @@ func (w *worker) serve() error {
 			if !open {
 				return w.exitReason()
 			}
-			if msg.kind == control.TypeReceipts && !w.drainedReceived {
+			if msg.kind == control.TypeReceipts && !w.drainConfirmed {
 				pendingBatch = msg.payload
 				continue
 			}
@@ -202,7 +202,7 @@ func (w *worker) serve() error {
 			}
 		case batches <- pendingBatch:
 			pendingBatch = nil
-		case <-w.recheckDue:
+		case <-w.configOrDrainChanged:
 			if err := w.sendNewConfig(&timers); err != nil {
 				return err
 			}
@@ -253,7 +253,7 @@ func (w *worker) sendNewConfig(timers *serveTimers) error {
 	}
 
 	w.sentConfigRev = config.Rev
-	if err := w.channels.control.Send(control.TypeTenantConfig, config); err != nil {
+	if err := w.conns.control.Send(control.TypeTenantConfig, config); err != nil {
 		return err
 	}
 	if timers.configTimeout == nil {
@@ -279,7 +279,7 @@ func (w *worker) sendDrain(timers *serveTimers) error {
 		return nil
 	}
 	w.drainSent = true
-	return w.channels.control.Send(control.TypeDrain, control.Drain{Timeout: request.timeout})
+	return w.conns.control.Send(control.TypeDrain, control.Drain{Timeout: request.timeout})
 }
 
 // exitReason is called when the worker sends no more messages. It returns nil if the worker has drained,
@@ -295,7 +295,7 @@ func (w *worker) exitReason() error {
 	case <-time.After(exitGrace):
 		reason = errors.New("worker closed its control socket")
 	}
-	if w.drainedReceived {
+	if w.drainConfirmed {
 		return nil
 	}
 	return reason
@@ -307,15 +307,15 @@ func (w *worker) finish(err error) {
 	w.process.Kill()
 	<-w.process.Done()
 	w.cancel()
-	w.channels.control.Close()
-	close(w.batches)
+	w.conns.control.Close()
+	close(w.receiptBatches)
 	w.plugins.close()
-	_ = w.channels.log.SetReadDeadline(time.Now().Add(logGrace))
+	_ = w.conns.log.SetReadDeadline(time.Now().Add(logDrainGracePeriod))
 	w.tasks.Wait()
-	w.channels.close()
+	w.conns.close()
 
 	if err == nil && !w.commitFailed {
-		err = w.env.dirs.clearUncommitted(w.id)
+		err = w.env.dirs.clearUncommittedUsageMarker(w.id)
 	}
 	w.exitErr = err
 	close(w.finished)

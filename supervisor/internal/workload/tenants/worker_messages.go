@@ -9,13 +9,13 @@ import (
 
 // handleMessage handles one message of a serving worker, of any type except receipts.
 func (w *worker) handleMessage(msg frame) error {
-	if w.drainedReceived {
+	if w.drainConfirmed {
 		return &protocolError{fmt.Sprintf("message type %d after drained", msg.kind)}
 	}
 
 	switch {
 	case msg.kind == control.TypeFatal:
-		return decodeFatal(msg.payload)
+		return decodeWorkerFatalError(msg.payload)
 	case msg.kind == control.TypeTenantConfigApplied:
 		return w.handleConfigApplied(msg.payload)
 	case msg.kind == control.TypeStatus:
@@ -23,7 +23,7 @@ func (w *worker) handleMessage(msg frame) error {
 	case msg.kind == control.TypeSliceUsageResult:
 		return w.handleChargeResult(msg.payload)
 	case msg.kind == control.TypeArchiveDue:
-		signal(w.archiveDue)
+		signal(w.archiveRequested)
 		return nil
 	case msg.kind == control.TypeReport && w.env.cfg.Tuning.ReportMetrics:
 		if len(msg.payload) <= control.MaxReport && w.reportLimiter.Allow() {
@@ -32,7 +32,7 @@ func (w *worker) handleMessage(msg frame) error {
 		return nil
 	case msg.kind == control.TypeDrained && w.drainSent:
 		_, err := decodeMessage[control.Drained](msg.payload)
-		w.drainedReceived = err == nil
+		w.drainConfirmed = err == nil
 		return err
 	}
 	return &protocolError{fmt.Sprintf("message type %d while serving", msg.kind)}
@@ -76,14 +76,14 @@ func decodeMessage[T any](payload []byte) (T, error) {
 	return msg, nil
 }
 
-// decodeFatal returns the error that a worker reports before it exits. The text is truncated and quoted,
+// decodeWorkerFatalError returns the error that a worker reports before it exits. The text is truncated and quoted,
 // because it comes from the sandbox.
-func decodeFatal(payload []byte) error {
+func decodeWorkerFatalError(payload []byte) error {
 	fatal, err := decodeMessage[control.Fatal](payload)
 	if err != nil {
 		return err
 	}
-	err = fmt.Errorf("worker cannot serve: %q: %q", truncateText(fatal.Reason, maxErrorText), truncateText(fatal.Detail, maxErrorText))
+	err = fmt.Errorf("worker cannot serve: %q: %q", truncateText(fatal.Reason, maxErrorTextBytes), truncateText(fatal.Detail, maxErrorTextBytes))
 	if fatal.Reason == string(bulkhead.CodeLogDamaged) {
 		return bulkhead.NewError(bulkhead.CodeLogDamaged, bulkhead.CodeLogDamaged.Message()).WithCause(err)
 	}

@@ -20,15 +20,15 @@ const (
 	archiveRetryDelay = 10 * time.Second // pause after archiving has failed
 	monitorInterval   = 10 * time.Second // how often a worker's disk usage and the CA bundle are checked
 
-	extraDiskBytes     = 256 << 20 // disk space that a tenant may use beyond twice its journal quota
-	extraFileAllowance = 10_000    // files that a tenant may have beyond one per MiB of its disk limit
+	diskLimitHeadroomBytes = 256 << 20 // disk space that a tenant may use beyond twice its journal quota
+	fileCountLimitHeadroom = 10_000    // files that a tenant may have beyond one per MiB of its disk limit
 )
 
 // readMessages passes messages from the control socket to w.frames, and closes that at the first error.
 func (w *worker) readMessages() {
 	defer close(w.frames)
 	for {
-		kind, payload, err := w.channels.control.Receive()
+		kind, payload, err := w.conns.control.Receive()
 		if err != nil {
 			w.readErr = err
 			return
@@ -44,19 +44,19 @@ func (w *worker) readMessages() {
 // commitBatches commits the receipt batches in order and acknowledges them to the worker. A rejected
 // batch ends the worker: it is forged or out of order, and the worker would resend it forever.
 func (w *worker) commitBatches() {
-	// Batches that are queued when the process exits get commitGrace more time.
+	// Batches that are queued when the process exits get receiptCommitGracePeriod more time.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	w.tasks.Go(func() {
 		<-w.lifetime.Done()
 		select {
 		case <-ctx.Done():
-		case <-time.After(commitGrace):
+		case <-time.After(receiptCommitGracePeriod):
 			cancel()
 		}
 	})
 
-	for batch := range w.batches {
+	for batch := range w.receiptBatches {
 		seq, err := w.env.ledger.Commit(ctx, w.id, batch)
 		if err != nil {
 			w.commitFailed = true
@@ -65,13 +65,13 @@ func (w *worker) commitBatches() {
 		}
 		// A lost acknowledgment is harmless, because the next worker process gets the last committed sequence
 		// number in its Serve message.
-		_ = w.channels.control.Send(control.TypeAck, control.Ack{Seq: seq})
+		_ = w.conns.control.Send(control.TypeAck, control.Ack{Seq: seq})
 	}
 }
 
 // serveEgress serves the worker's requests for upstream connections and plugins.
 func (w *worker) serveEgress() {
-	if err := w.egress.Serve(w.lifetime, w.channels.broker, w.plugins); err != nil {
+	if err := w.egress.Serve(w.lifetime, w.conns.broker, w.plugins); err != nil {
 		w.fail(&protocolError{err.Error()})
 	}
 }
@@ -80,7 +80,7 @@ func (w *worker) serveEgress() {
 func (w *worker) archiveReceipts() {
 	for {
 		select {
-		case <-w.archiveDue:
+		case <-w.archiveRequested:
 		case <-w.lifetime.Done():
 			return
 		}
@@ -110,9 +110,9 @@ func queryClient(proc process) *http.Client {
 	}}
 }
 
-// monitor ends the worker if its files exceed their disk limit, because a compromised worker could
+// monitorDiskUsageAndCABundle ends the worker if its files exceed their disk limit, because a compromised worker could
 // ignore its quota. It also sends the host's CA certificates whenever they differ from caBundle.
-func (w *worker) monitor(caBundle []byte) {
+func (w *worker) monitorDiskUsageAndCABundle(caBundle []byte) {
 	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
 	for {
@@ -128,21 +128,21 @@ func (w *worker) monitor(caBundle []byte) {
 		}
 		if current := w.env.cfg.CABundle(); !bytes.Equal(current, caBundle) {
 			caBundle = current
-			_ = w.channels.control.Send(control.TypeRootCAs, control.RootCAs{CABundle: caBundle}) // fails only if the worker is exiting
+			_ = w.conns.control.Send(control.TypeRootCAs, control.RootCAs{CABundle: caBundle}) // fails only if the worker is exiting
 		}
 	}
 }
 
 // checkDiskUsage returns an error if the files below dir exceed the limit that follows from journalQuota:
-// twice the quota, because the request log holds the same data again, plus extraDiskBytes. A quota of 0
+// twice the quota, because the request log holds the same data again, plus diskLimitHeadroomBytes. A quota of 0
 // means no limit.
 func checkDiskUsage(dir string, journalQuota int64) error {
 	if journalQuota <= 0 {
 		return nil
 	}
 	const statBlockSize = 512
-	maxBytes := 2*journalQuota + extraDiskBytes
-	maxFiles := maxBytes>>20 + extraFileAllowance
+	maxBytes := 2*journalQuota + diskLimitHeadroomBytes
+	maxFiles := maxBytes>>20 + fileCountLimitHeadroom
 
 	var usedBytes, files int64
 	return filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, walkErr error) error {

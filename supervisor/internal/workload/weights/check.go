@@ -16,15 +16,15 @@ import (
 // rejectedSuffixes lists file name suffixes that are rejected with a specific explanation.
 var rejectedSuffixes = []struct{ suffix, reason string }{
 	{".py", "Python files are not accepted: code that comes with weights is never run"},
-	{".bin", pickleReason},
-	{".pt", pickleReason},
-	{".pth", pickleReason},
-	{".ckpt", pickleReason},
-	{".pkl", pickleReason},
-	{".pickle", pickleReason},
+	{".bin", pickleRejectionMessage},
+	{".pt", pickleRejectionMessage},
+	{".pth", pickleRejectionMessage},
+	{".ckpt", pickleRejectionMessage},
+	{".pkl", pickleRejectionMessage},
+	{".pickle", pickleRejectionMessage},
 }
 
-const pickleReason = "pickle files are not accepted: loading them runs code; convert the file to safetensors"
+const pickleRejectionMessage = "pickle files are not accepted: loading them runs code; convert the file to safetensors"
 
 // Check returns an error unless a file may be part of a Weights object: its name must be allowed,
 // and its first bytes must match its file type. The rest is parsed only by the model server,

@@ -18,21 +18,21 @@ import (
 )
 
 const (
-	unfinishedPrefix = ".new-"  // name prefix of a clone that is still being created
-	copyChunkBytes   = 64 << 20 // bytes copied between syncs, so that journal syncs do not wait behind a huge one
+	partialCloneDirPrefix = ".new-"  // name prefix of a clone that is still being created
+	copyChunkBytes        = 64 << 20 // bytes copied between syncs, so that journal syncs do not wait behind a huge one
 )
 
 // clone creates the directory dir with clones of w's files, which are stored in the directory from
 // under their SHA-256. The directory appears atomically and durably, with all files.
 func (s *Store) clone(ctx context.Context, from, dir string, w *manifest.Weights, uid int) error {
-	if err := checkComplete(from, w); err != nil {
+	if err := checkAllFilesPresent(from, w); err != nil {
 		return err
 	}
 	tenant := filepath.Dir(dir)
 	if err := os.MkdirAll(tenant, 0o700); err != nil {
 		return err
 	}
-	unfinished, err := os.MkdirTemp(tenant, unfinishedPrefix)
+	unfinished, err := os.MkdirTemp(tenant, partialCloneDirPrefix)
 	if err != nil {
 		return err
 	}
@@ -52,8 +52,8 @@ func (s *Store) clone(ctx context.Context, from, dir string, w *manifest.Weights
 	return durable.SyncDir(tenant)
 }
 
-// checkComplete returns an error unless all of w's files are in the directory dir.
-func checkComplete(dir string, w *manifest.Weights) error {
+// checkAllFilesPresent returns an error unless all of w's files are in the directory dir.
+func checkAllFilesPresent(dir string, w *manifest.Weights) error {
 	for _, f := range w.Files {
 		if _, err := os.Stat(filepath.Join(dir, f.SHA256)); errors.Is(err, fs.ErrNotExist) {
 			return bulkhead.NewError(bulkhead.CodeWeightsMissing, fmt.Sprintf("%s is not on this node yet.", f.Name))

@@ -24,8 +24,8 @@ import (
 // Class is the blob store class of weight files, and the name of their directory below Config.Dir.
 const Class = "weights"
 
-// platformDir is the directory of the weights that all tenants can use. It is not a valid tenant name.
-const platformDir = "_platform"
+// sharedWeightsDir is the directory of the weights that all tenants can use. It is not a valid tenant name.
+const sharedWeightsDir = "_platform"
 
 // OwnerDir returns the name of the directory below DIR/weights that holds a tenant's files, or the
 // platform's files if tenant is empty.
@@ -34,7 +34,7 @@ const platformDir = "_platform"
 // another tenant's file could obtain it, or learn that it exists.
 func OwnerDir(tenant bulkhead.TenantID) string {
 	if tenant == "" {
-		return platformDir
+		return sharedWeightsDir
 	}
 	return string(tenant)
 }
@@ -68,7 +68,7 @@ func Open(cfg Config) (*Store, error) {
 			return nil, fmt.Errorf("open weights: %w", err)
 		}
 	}
-	unfinished, err := filepath.Glob(filepath.Join(s.clonesDir, "*", unfinishedPrefix+"*"))
+	unfinished, err := filepath.Glob(filepath.Join(s.clonesDir, "*", partialCloneDirPrefix+"*"))
 	for _, d := range unfinished {
 		err = errors.Join(err, os.RemoveAll(d))
 	}
@@ -147,7 +147,7 @@ func (s *Store) Prune() error {
 	for _, dir := range clones {
 		tenant, name := filepath.Base(filepath.Dir(dir)), filepath.Base(dir)
 		content, _, _ := strings.Cut(name, ".")
-		if strings.HasPrefix(name, unfinishedPrefix) || used[filepath.Join(tenant, content)] {
+		if strings.HasPrefix(name, partialCloneDirPrefix) || used[filepath.Join(tenant, content)] {
 			continue
 		}
 		err = errors.Join(err, os.RemoveAll(dir))

@@ -128,7 +128,7 @@ func inode(t *testing.T, path string) uint64 {
 }
 
 // A tenant's own weights take precedence over the platform's, and a second Open reuses the clone.
-func TestOpenGivesEachTenantItsOwnClone(t *testing.T) {
+func TestEachTenantGetsItsOwnCopyOfModelWeights(t *testing.T) {
 	n := newNode(t)
 	n.addWeights("", "llama", []byte("for all"))
 	n.addWeights("fraud", "llama", []byte("of fraud"))
@@ -153,7 +153,7 @@ func TestOpenGivesEachTenantItsOwnClone(t *testing.T) {
 	}
 }
 
-func TestCloneIsOwnedByServerUID(t *testing.T) {
+func TestCopyOfWeightsIsOwnedByModelServerUID(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: files are given to another uid")
 	}
@@ -165,7 +165,7 @@ func TestCloneIsOwnedByServerUID(t *testing.T) {
 	}
 }
 
-func TestFailedOpenLeavesNoClone(t *testing.T) {
+func TestFailedOpenLeavesNoCopyOfWeightsBehind(t *testing.T) {
 	n := newNode(t)
 	n.addWeights("", "llama", []byte("x"))
 	stopped, stop := context.WithCancel(t.Context())
@@ -240,7 +240,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestUnfinishedCloneIsIgnoredAndRemoved(t *testing.T) {
+func TestPartialCopyOfWeightsIsIgnoredAndRemoved(t *testing.T) {
 	n := newNode(t)
 	n.addWeights("", "llama", []byte("whole"))
 	half := filepath.Join(n.dir, "clones", "fraud", ".new-1234")
@@ -255,7 +255,7 @@ func TestUnfinishedCloneIsIgnoredAndRemoved(t *testing.T) {
 	}
 }
 
-func TestPruneRemovesUnreferencedClones(t *testing.T) {
+func TestPruneRemovesCopiesOfWeightsThatNoModelUses(t *testing.T) {
 	n := newNode(t)
 	n.addWeights("", "llama", []byte("one"))
 	n.applyModel("fraud", "llama")
@@ -279,7 +279,7 @@ func TestPruneRemovesUnreferencedClones(t *testing.T) {
 	stays("fraud", 0)
 }
 
-func TestDeleteTenantRemovesOnlyItsClones(t *testing.T) {
+func TestDeleteTenantRemovesOnlyThatTenantsCopiesOfWeights(t *testing.T) {
 	n := newNode(t)
 	n.addWeights("fraud", "own", bytes.Repeat([]byte("secret "), 100))
 	n.addWeights("legal", "own", []byte("x"))
