@@ -213,8 +213,8 @@ func (b *Broker) readLoop() {
 	}
 }
 
-// deliverResult passes a response to the call that is waiting for it. It sends while holding the lock, so
-// that abandon finds either the map entry or the response in the channel.
+// deliverResult passes a response to the call that is waiting for it. It sends while holding the lock, so that
+// abandonCall finds either the map entry or the response in the channel.
 func (b *Broker) deliverResult(result brokerResult) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

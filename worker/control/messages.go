@@ -116,14 +116,16 @@ type Hello struct {
 	Layers    []Layer `json:"layers"`
 }
 
-// Serve tells the worker to open its journal and start serving. It carries the epoch that Raft has
-// committed for this process, and the ledger's position in the tenant's journal.
+// Serve is the message that tells the worker to open its journal and start serving. It carries the epoch (the
+// fencing number that Raft has committed for this process), and says up to which journal record the cluster's
+// usage ledger already has the tenant's receipts.
 type Serve struct {
 	Epoch bulkhead.Epoch `json:"epoch"`
-	// AppliedSeq is the last journal record that the ledger has committed. The worker resends all
-	// later receipts.
+	// AppliedSeq is the sequence number of the last journal record whose receipt is in the cluster's usage ledger.
+	// The worker resends all later receipts.
 	AppliedSeq uint64 `json:"applied_seq"`
-	// Frontier is the encoded receipt.Frontier of the tenant's receipt tree at AppliedSeq.
+	// Frontier is the right edge of the Merkle tree over the tenant's receipts up to AppliedSeq, as an encoded
+	// receipt.Frontier. The worker continues the tree from there.
 	Frontier []byte `json:"frontier"`
 	// ExclusiveSince is the time, in Unix milliseconds, since which no other node has served the
 	// tenant. It is 0 if no other node ever has.
@@ -156,7 +158,7 @@ type Drain struct {
 
 // Drained is the worker's last message after Drain.
 type Drained struct {
-	HeadSeq uint64 `json:"head_seq"` // last durable record of the journal
+	HeadSeq uint64 `json:"head_seq"` // sequence number of the last durable record in the journal
 }
 
 // Fatal reports why the worker cannot serve. The worker exits after sending it.

@@ -69,15 +69,15 @@ type Trace struct {
 
 // Size limits of a Report, in bytes.
 const (
-	MaxReport    = 768 << 10 // the report's JSON encoding
-	MaxAttribute = 16 << 10  // a string value in Span.Attributes
+	MaxReport    = 768 << 10 // maximum size of the report's JSON encoding
+	MaxAttribute = 16 << 10  // maximum size of a string value in Span.Attributes
 )
 
 // Report carries the traces and metric samples that a worker has collected since its last Report. It
 // is sent along with a Status if Tuning.ReportMetrics is set.
 type Report struct {
 	Traces  []json.RawMessage // JSON-encoded Trace values
-	Dropped uint16            // number of traces that exceeded MaxReport
+	Dropped uint16            // number of traces left out to keep the report within MaxReport bytes
 	// Samples maps a series to pairs of uvarints, each a Measure and its value. The key joins the
 	// operation, API format, provider, model and error type with newlines.
 	Samples map[string][]byte

@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// SliceUsage is an interval during which a tenant held a slice for a hosted model. The supervisor
-// measures it and sends it to the tenant's worker. The worker charges each ID once: it splits the
-// time among the API keys whose requests the model served, and signs a receipt for each share.
+// SliceUsage is a billable time interval during which a tenant held a slice (a GPU, part of a GPU, or CPU
+// capacity) to run a hosted model. The supervisor measures the interval and sends it to the tenant's worker. The
+// worker charges each ID once: it splits the time among the API keys whose requests the model served, and signs a
+// receipt for each part.
 type SliceUsage struct {
 	// ID has the form SEQUENCE/N and is stable across restarts of the supervisor. The intervals of
 	// a sequence are charged in order of increasing N, and an interval with a lower N than the last

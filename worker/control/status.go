@@ -4,7 +4,7 @@ import "time"
 
 // Size limits of a Status.
 const (
-	MaxStatus  = 256 << 10 // maximum size of its JSON encoding in bytes
+	MaxStatus  = 256 << 10 // maximum size of a JSON-encoded Status in bytes
 	MaxTargets = 128       // maximum length of Status.Targets
 )
 
@@ -36,7 +36,7 @@ type TargetStatus struct {
 	Model    string      `json:"model"` // model name at the provider
 	State    TargetState `json:"state"`
 	Failures uint64      `json:"failures"` // attempts that got no response or a server error
-	Overruns uint64      `json:"overruns"` // responses whose usage exceeded the amount reserved against a limit
+	Overruns uint64      `json:"overruns"` // number of responses that used more than was reserved for them
 }
 
 // TargetState is the state of a target's circuit breaker.

@@ -28,8 +28,9 @@ type Policy struct {
 	Name   string            `json:"name"`
 	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // owner of the policy; empty for the platform
 	Spec   manifest.Policy   `json:"spec"`
-	Until  time.Time         `json:"until,omitzero"`   // when the policy's limits expire; zero means never
-	Reason string            `json:"reason,omitempty"` // if an alert created the policy, a sentence that describes its finding
+	Until  time.Time         `json:"until,omitzero"` // when the policy's limits expire; zero means never
+	// If an alert created the policy, a sentence that describes its finding.
+	Reason string `json:"reason,omitempty"`
 }
 
 // ID returns a name that is unique among the tenant's policies: NAME for a platform policy and
@@ -61,12 +62,13 @@ type Account struct {
 
 // Key holds the metadata and restrictions of an API key, but not its secret.
 type Key struct {
-	ID        bulkhead.KeyID   `json:"id"`
-	Project   string           `json:"project"`
-	Env       string           `json:"env"`
-	Account   string           `json:"account"`
-	Owner     string           `json:"owner"`
-	Service   string           `json:"service,omitempty"`   // service that uses the key; empty means that of the service account
+	ID      bulkhead.KeyID `json:"id"`
+	Project string         `json:"project"`
+	Env     string         `json:"env"`
+	Account string         `json:"account"`
+	Owner   string         `json:"owner"`
+	// Name of the application that uses the key; if empty, the service account's setting applies.
+	Service   string           `json:"service,omitempty"`
 	Personal  bool             `json:"personal,omitempty"`  // the key belongs to a user, not to a service
 	Models    []string         `json:"models,omitempty"`    // allowed models; empty means all that the environment allows
 	Endpoints []string         `json:"endpoints,omitempty"` // allowed endpoints, such as "chat/completions"; empty means all

@@ -36,8 +36,8 @@ type Batch struct {
 	Tenant   bulkhead.TenantID
 	Epoch    bulkhead.Epoch // epoch of the worker that signs the batch
 	From, To uint64         // inclusive range of journal sequence numbers, 1 <= From <= To
-	TreeSize uint64         // size of the tenant's receipt tree, including this batch
-	Root     Hash           // root hash of that tree
+	TreeSize uint64         // number of receipts in the tenant's Merkle tree, including this batch
+	Root     Hash           // root hash of the tenant's Merkle tree, including this batch
 
 	// The following fields are inputs of SignBatch. They are not part of the encoded batch.
 	Leaves [][]byte       // canonical receipts in journal order

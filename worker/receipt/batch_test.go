@@ -68,8 +68,8 @@ func TestBatchRoundTrip(t *testing.T) {
 	}
 }
 
-// TestBatchIsSmallerThanItsReceipts uses the longest receipts, each in a group of its own. The outbox
-// relies on this bound when it fills a batch.
+// TestBatchIsSmallerThanItsReceipts uses the worst case: the longest receipts, each with different Dimensions, so
+// that each needs its own sum. The worker relies on this size bound when it fills a batch.
 func TestBatchIsSmallerThanItsReceipts(t *testing.T) {
 	var f Frontier
 	b := &Batch{Tenant: "acme", Epoch: math.MaxUint64, From: 1, To: 64}

@@ -53,15 +53,17 @@ type Receipt struct {
 	// has several prices, the suffix #N identifies the entry that was used.
 	PriceBook string `json:"price_book,omitempty"`
 
-	LatencyMS int64  `json:"latency_ms"`         // time from arrival to the last byte of the response
-	QueueMS   int64  `json:"queue_ms"`           // time from arrival to admission
-	FirstMS   int64  `json:"first_ms,omitempty"` // time from arrival to the first byte of the response
-	Stream    bool   `json:"stream,omitempty"`
-	Clamped   int64  `json:"clamped,omitempty"`  // max output tokens, if the gateway imposed a maximum
-	Claim     string `json:"claim,omitempty"`    // slice usage only: name of the SliceClaim
-	Interval  string `json:"interval,omitempty"` // slice usage only: ID of the charged interval
-	HeldMS    int64  `json:"held_ms,omitempty"`  // charged slice time; 0 in the receipt of a request
-	Profile   string `json:"profile,omitempty"`  // slice usage only: MIG profile, GPU model or "cpu"
+	LatencyMS int64 `json:"latency_ms"`         // time from arrival to the last byte of the response
+	QueueMS   int64 `json:"queue_ms"`           // time from arrival to admission
+	FirstMS   int64 `json:"first_ms,omitempty"` // time from arrival to the first byte of the response
+	Stream    bool  `json:"stream,omitempty"`
+	Clamped   int64 `json:"clamped,omitempty"` // max output tokens, if the gateway imposed a maximum
+	// For GPU slice usage: name of the SliceClaim that reserved the slice.
+	Claim    string `json:"claim,omitempty"`
+	Interval string `json:"interval,omitempty"` // slice usage only: ID of the charged interval
+	// Milliseconds of GPU slice time that are charged; 0 in the receipt of a request.
+	HeldMS  int64  `json:"held_ms,omitempty"`
+	Profile string `json:"profile,omitempty"` // slice usage only: MIG profile, GPU model or "cpu"
 
 	Masked       string `json:"found,omitempty"`        // values detected by masking, as space-separated DETECTOR:COUNT
 	Instructions string `json:"instructions,omitempty"` // instructions added to the prompt, as space-separated NAME@VERSION

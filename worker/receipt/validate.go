@@ -14,12 +14,12 @@ import (
 // Maximum lengths of a receipt's strings, in bytes.
 const (
 	maxNameLen      = 63  // project, environment, service account, provider, endpoint, key ID
-	maxCodeLen      = 48  // error code
-	maxCurrencyLen  = 16  // currency
+	maxCodeLen      = 48  // maximum length of an error code
+	maxCurrencyLen  = 16  // maximum length of a currency name
 	maxModelLen     = 128 // model, upstream model
 	maxTextLen      = 256 // key owner, user, feature, masked values, instructions
 	maxPriceBookLen = 84  // price book name with its generation
-	maxIntervalLen  = 200 // ID of a slice usage interval
+	maxIntervalLen  = 200 // maximum length of the ID of a GPU slice usage interval
 )
 
 // maxUnixMillis is the last millisecond of the year 9999, in Unix milliseconds.

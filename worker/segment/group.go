@@ -47,11 +47,11 @@ type Group struct {
 	First, Last uint64 // sequence numbers of the first and last record
 	Epoch       bulkhead.Epoch
 	Floor       uint64   // all records up to Floor were synced before this group was written
-	Checkpoint  uint64   // newest checkpoint record up to and including this group; 0 if none
-	Oldest      uint64   // first record that retention keeps
+	Checkpoint  uint64   // sequence number of the newest checkpoint record up to and including this group; 0 if none
+	Oldest      uint64   // sequence number of the oldest record that retention has not deleted
 	Incarnation uint64   // random number chosen when the writing process opened the journal
 	Bytes       int64    // size on disk
-	Chain       [32]byte // chain hash after this group
+	Chain       [32]byte // value of the journal's hash chain after this group
 }
 
 // Errors returned when a group cannot be parsed.

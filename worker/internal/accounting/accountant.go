@@ -61,8 +61,8 @@ var ErrReplicationTimeout = &bulkhead.Error{
 	Message: "The record of this request could not be confirmed in time. Its usage has been recorded.", RetryAfter: 5 * time.Second,
 }
 
-// ClientError converts an error of Settle to the error for the client: ErrReplicationTimeout if the
-// replicas did not acknowledge the receipt in time, and otherwise ErrJournalUnavailable. It wraps err.
+// ClientError converts an error of Settle to the error for the client: ErrReplicationTimeout if the replicas did
+// not acknowledge the receipt in time, and otherwise ErrJournalUnavailable. It wraps err.
 func ClientError(err error) *bulkhead.Error {
 	if errors.Is(err, errNotReplicated) {
 		return ErrReplicationTimeout.WithCause(err)
@@ -73,8 +73,8 @@ func ClientError(err error) *bulkhead.Error {
 // errNotReplicated means that a record is durable on this node, but lacks a quorum of replicas.
 var errNotReplicated = errors.New("not enough replicas have acknowledged the record")
 
-// IsReplicationTimeout reports whether Begin failed because the replicas did not acknowledge the first
-// records of the epoch in time.
+// IsReplicationTimeout reports whether Accountant.Begin failed because the journal's replicas on other nodes did
+// not acknowledge the worker's first records in time.
 func IsReplicationTimeout(err error) bool { return errors.Is(err, errNotReplicated) }
 
 // Errors of package journal that Open and Begin can return.
@@ -92,8 +92,9 @@ type Config struct {
 	DataKey       []byte // 32 bytes; copied
 
 	SegmentBytes, MaxBytes, MinFree int64 // see journal.Config
-	ReplayBytes                     int64 // journal size that recovery may need before a checkpoint is forced; 0 for no limit
-	QueueLen                        int   // maximum number of waiting requests; default 1024
+	// A checkpoint is forced once recovery would replay more journal bytes than this; 0 for no limit.
+	ReplayBytes int64
+	QueueLen    int // maximum number of waiting requests; default 1024
 
 	TenantConfig *control.TenantConfig
 	ReplicaConn  io.ReadWriteCloser // replication socket, which Close closes; nil if there are no replicas
@@ -105,12 +106,13 @@ type Config struct {
 	LazyRequestLog bool
 }
 
-// Epoch holds the epoch that Begin starts and the ledger's position at that time.
+// Epoch is the argument of Accountant.Begin. It identifies the new epoch (one worker process's period of owning
+// the tenant's journal), and says up to which journal record the cluster's usage ledger already has the receipts.
 type Epoch struct {
 	Number         bulkhead.Epoch
-	AppliedSeq     uint64 // last journal record that the ledger has committed
-	Frontier       []byte // encoded receipt.Frontier at AppliedSeq
-	ExclusiveSince int64  // see control.Serve.ExclusiveSince
+	AppliedSeq     uint64 // sequence number of the last journal record that is in the usage ledger
+	Frontier       []byte // right edge of the receipts' Merkle tree at AppliedSeq, an encoded receipt.Frontier
+	ExclusiveSince int64  // since when no other node has served the tenant, in Unix milliseconds; 0 if none ever has
 }
 
 // Accountant admits and settles the requests of one tenant. It is safe for concurrent use once Begin
@@ -129,15 +131,16 @@ type Accountant struct {
 	idempotencyKeys *idempotency.Index
 	sliceProgress   sliceProgress
 	epochs          epochHistory // used by Begin, and afterwards only by maintenanceLoop
-	// unfinishedBySuffix holds the state of truncated suffixes whose recovery was interrupted, by file name.
-	// Only maintenanceLoop uses it.
+	// unfinishedBySuffix holds, by file name, the requests that were still unfinished when the import of a file of
+	// records lost in a failover was interrupted (see recoverTruncated). Only maintenanceLoop uses it.
 	unfinishedBySuffix map[string]*unfinishedRequests
-	recentRequests     recentRequests // used by CheckResend
+	recentRequests     recentRequests // lets CheckResend tell whether a resent request has already run
 	networks           clientNetworks
 	epoch              bulkhead.Epoch // set by Begin
 	epochBegun         bool           // Begin has succeeded
 
-	isDedicatedTier    atomic.Bool // the tenant's tier is "dedicated", so every intent is replicated
+	// The tenant's tier is "dedicated", so every request is recorded on the replicas before it is sent.
+	isDedicatedTier    atomic.Bool
 	zone               atomic.Pointer[time.Location]
 	retention          atomic.Pointer[retentionTable]
 	expiredSegments    atomic.Pointer[expiredRange] // nil unless expired segments await deletion
@@ -149,7 +152,7 @@ type Accountant struct {
 	// write-locked while a checkpoint reads both.
 	settleMu sync.RWMutex
 
-	poisoned   chan struct{} // closed when the journal is poisoned
+	poisoned   chan struct{} // closed when a disk error has made the journal unwritable
 	poisonOnce sync.Once
 	background sync.WaitGroup
 	closing    chan struct{}
@@ -330,8 +333,8 @@ func (a *Accountant) waitDurable(ctx context.Context, p journal.Pending) error {
 	return err
 }
 
-// checkPoisoned returns err. If err shows that the journal is poisoned, it also closes the channel
-// returned by Poisoned.
+// checkPoisoned returns err unchanged. If err shows that a disk error has made the journal permanently unwritable
+// (journal.ErrPoisoned), it also closes the channel returned by Poisoned.
 func (a *Accountant) checkPoisoned(err error) error {
 	if errors.Is(err, journal.ErrPoisoned) {
 		a.poisonOnce.Do(func() { close(a.poisoned) })
@@ -339,8 +342,8 @@ func (a *Accountant) checkPoisoned(err error) error {
 	return err
 }
 
-// Poisoned returns a channel that is closed once the journal is poisoned, after which this process cannot
-// write any more records.
+// Poisoned returns a channel that is closed once a write or sync of the journal has failed, after which this
+// process cannot write any more records.
 func (a *Accountant) Poisoned() <-chan struct{} { return a.poisoned }
 
 // NextBatch returns the next batch of receipts for the ledger, signed with key, or nil if no receipts
@@ -386,8 +389,8 @@ func (a *Accountant) syncReplicas(ctx context.Context) {
 // next interval.
 func (a *Accountant) BatchDue() <-chan struct{} { return a.outbox.batchDue }
 
-// FlushReceipts makes BatchDue fire until all current receipts have been sent, and returns the journal
-// record of the last one. It does not block.
+// FlushReceipts asks for all queued receipts to be sent to the ledger without delay, by making BatchDue fire until
+// they are sent. It returns the sequence number of the last one, and does not block.
 func (a *Accountant) FlushReceipts() uint64 { return a.outbox.flush() }
 
 // Ack records that the ledger has committed every journal record up to seq, and deletes segments that
@@ -400,8 +403,8 @@ func (a *Accountant) Ack(seq uint64) error {
 	return a.dropOldSegments()
 }
 
-// dropOldSegments deletes journal segments that are no longer needed. If the replicas are too slow to
-// acknowledge that, it only logs a warning, and the next call tries again.
+// dropOldSegments deletes journal segment files that are no longer needed. If the replicas are too slow to
+// acknowledge the record that announces the deletion, it only logs a warning, and the next call tries again.
 func (a *Accountant) dropOldSegments() error {
 	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()

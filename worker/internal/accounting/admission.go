@@ -37,29 +37,32 @@ type Plan struct {
 
 // Admission is an admitted request. It is not safe for concurrent use, and must be ended with Settle.
 type Admission struct {
-	accountant          *Accountant
-	current             Attempt
-	reservation         *limits.Reservation
-	deferredSettlements []func()        // settle, at the end, earlier attempts for which the provider may have charged
-	pending             journal.Pending // the newest intent record
+	accountant  *Accountant
+	current     Attempt
+	reservation *limits.Reservation
+	// Functions that Settle calls to release the reservations of earlier attempts that may have been charged.
+	deferredSettlements []func()
+	pending             journal.Pending // handle of the newest journal record that announces an upstream attempt
 	settled             atomic.Bool
 }
 
 // Result describes how an attempt ended.
 type Result struct {
-	Outcome      bulkhead.Outcome
-	Code         bulkhead.Code         // error code if the attempt was not served
-	Status       int                   // HTTP status sent to the client
-	Reason       string                // see receipt.Details.Reason
-	Usage        *bulkhead.Usage       // charged in full, even if it exceeds the reservation
-	Tier         string                // service tier that the provider used; empty for the standard tier
-	Estimated    bool                  // part of Usage is an estimate that the provider did not report
-	Suspect      bool                  // part of the provider's usage report was implausible
-	Unknown      bool                  // the provider's charge is unknown, so the whole reservation counts as used
-	FirstByte    time.Duration         // time from arrival to the first byte of the response
-	Clamped      int64                 // max output tokens imposed by the gateway; 0 if none
-	Changed      string                // replaces the Plan's receipt.Details.Changed unless empty
-	Masked       string                // replaces the Plan's receipt.Receipt.Masked unless empty
+	Outcome   bulkhead.Outcome
+	Code      bulkhead.Code   // error code if the attempt was not served
+	Status    int             // HTTP status sent to the client
+	Reason    string          // see receipt.Details.Reason
+	Usage     *bulkhead.Usage // charged in full, even if it exceeds the reservation
+	Tier      string          // service tier that the provider used; empty for the standard tier
+	Estimated bool            // part of Usage is an estimate that the provider did not report
+	Suspect   bool            // part of the provider's usage report was implausible
+	Unknown   bool            // the provider's charge is unknown, so the whole reservation counts as used
+	FirstByte time.Duration   // time from arrival to the first byte of the response
+	Clamped   int64           // max output tokens imposed by the gateway; 0 if none
+	// Request fields changed for the provider; if not empty, replaces the Plan's receipt.Details.Changed.
+	Changed string
+	// Counts of masked sensitive values; if not empty, replaces the Plan's receipt.Receipt.Masked.
+	Masked       string
 	ResponseHash string                // see receipt.Receipt.ResponseHash
 	Content      *Content              // texts for the request log; nil if content is not logged
 	Response     *idempotency.Response // response to store for idempotent replay, or nil
@@ -72,9 +75,9 @@ type Settlement struct {
 	Overrun  bool // the usage exceeded the amount reserved against a limit
 }
 
-// Admit waits in the fair queue until the limits allow the request. It then reserves the request's usage
-// and writes a durable intent. It calls plan on every try, possibly from another goroutine, so plan must
-// be fast.
+// Admit waits in the fair queue until the limits allow the request. It then reserves the request's usage and
+// durably writes an intent, which is the journal record that announces an upstream attempt. It calls plan on every
+// try, possibly from another goroutine, so plan must be fast.
 //
 // The error is a *bulkhead.Error or that of ctx. After an error, nothing may be sent upstream, and
 // IsSettled reports whether the request already has its receipt.
@@ -124,7 +127,8 @@ func (a *Accountant) annotateQueueError(w limits.Wait, err error) error {
 	return &annotated
 }
 
-// start writes the intent of the first attempt. If that fails, it cancels the reservation.
+// start writes the journal record that announces the request's first upstream attempt. If that fails, it cancels
+// the reservation.
 func (adm *Admission) start(attempt Attempt, reservation *limits.Reservation) error {
 	adm.current, adm.reservation = attempt, reservation
 	adm.current.Attempt = 1
@@ -191,8 +195,8 @@ func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt
 	return r
 }
 
-// waitForIntent waits until the newest intent is durable. If that fails or ctx has ended, it settles the
-// admission and returns a settledError.
+// waitForIntent waits until the journal record that announces the current upstream attempt is durable. If that
+// fails or ctx has ended, it ends the request with a final receipt and returns a settledError.
 func (adm *Admission) waitForIntent(ctx context.Context) error {
 	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
@@ -364,8 +368,8 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 	return ctx.Err()
 }
 
-// QueueResources returns the queue.Ticket.Resources of a request with the given scope: one for each
-// bucket of limits that can block it.
+// QueueResources returns the value of queue.Ticket.Resources for a request with the given scope (project,
+// environment, account and key). It has one entry for each set of limit counters that can make the request wait.
 func (a *Accountant) QueueResources(scope limits.Scope) []queue.Resource {
 	buckets := a.limiter.Buckets(scope)
 	out := make([]queue.Resource, len(buckets))
@@ -375,7 +379,8 @@ func (a *Accountant) QueueResources(scope limits.Scope) []queue.Resource {
 	return out
 }
 
-// ScopeOf returns the scope of the request that r belongs to.
+// ScopeOf returns the project, environment, service account and API key of the request with the receipt r, which
+// determine the limits that apply to the request.
 func ScopeOf(r *receipt.Receipt) limits.Scope {
 	return limits.Scope{Project: r.Project, Env: r.Env, Account: r.Account, Key: r.Key}
 }

@@ -35,13 +35,14 @@ type Bundle struct {
 // cluster state was restored from an older backup.
 var ErrDropped = errors.New("the journal no longer has these receipts")
 
-// lastDisposableSeq returns the last journal record that neither recovery, the ledger nor the archive needs.
+// lastDisposableSeq returns the sequence number up to which journal records may be deleted, because crash
+// recovery, the usage ledger and the receipt archive no longer need them.
 func (a *Accountant) lastDisposableSeq() uint64 {
 	return min(a.checkpointer.lastUnneededSeq(), a.archive.archivedSeq.Load())
 }
 
-// needsArchiving reports whether the records after the archived record take more than maxBytes, or
-// include expired ones.
+// needsArchiving reports whether the journal records after the sequence number archived, which are not in the
+// archive yet, take more than maxBytes or include records whose retention period has ended.
 func (a *Accountant) needsArchiving(archived uint64, maxBytes int64) bool {
 	return a.journal.BytesAfter(archived) > maxBytes || archived < a.lastExpiredSeq()
 }
@@ -61,9 +62,9 @@ func (a *Accountant) signalArchiveDue() {
 // ArchiveDue returns a channel that receives a value when NextBundle has receipts for the archive.
 func (a *Accountant) ArchiveDue() <-chan struct{} { return a.archive.due }
 
-// NextBundle returns a bundle of the first count receipts after the journal record after. The ledger must
-// have committed them. It returns nil if count is 0, or if the unarchived records take at most a quarter
-// of the journal's quota and none has expired.
+// NextBundle returns the next receipts to copy to the archive: the first count receipts whose sequence numbers are
+// greater than after. The ledger must have committed them. It returns nil if count is 0, or if the unarchived
+// records take at most a quarter of the journal's quota and none has expired.
 //
 // archived is the record up to which the archive safely holds all receipts. The journal may delete them.
 func (a *Accountant) NextBundle(archived, after, count uint64) (*Bundle, error) {

@@ -26,8 +26,9 @@ func (a *Accountant) checkpointDue() bool {
 	return freesSegment && a.cfg.ReplayBytes > 0 && a.journal.BytesAfter(oldest) > a.cfg.ReplayBytes
 }
 
-// writeCheckpoint saves the limit counters in a file and appends the file's marker to the journal, with the
-// given durability. The previous checkpoint is deleted only once the marker is replicated.
+// writeCheckpoint saves the limit counters in a file and appends a record that identifies this file (the marker)
+// to the journal, with the given durability. The previous checkpoint is deleted only once the marker is
+// replicated.
 //
 // The order of the steps makes recovery exact. The journal position is read first. The oldest open intent
 // and the snapshot are then read while nothing can be settled. The snapshot may include records after the

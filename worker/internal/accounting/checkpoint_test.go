@@ -65,7 +65,8 @@ func (a *Accountant) generateLoad(stop <-chan struct{}) {
 	running.Wait()
 }
 
-// snapshotFile holds the content of a checkpoint file and the journal record that is its marker.
+// snapshotFile holds the content of a checkpoint file and the sequence number of the journal record that refers to
+// that file.
 type snapshotFile struct {
 	markerSeq uint64
 	raw       []byte

@@ -27,12 +27,13 @@ type checkpointer struct {
 	aead cipher.AEAD
 
 	mu            sync.Mutex
-	checkpointSeq uint64 // last record that the newest checkpoint includes
-	replayFromSeq uint64 // first record that recovery must replay with that checkpoint
-	committedSeq  uint64 // last record that the ledger has committed
+	checkpointSeq uint64 // sequence number of the last record that the newest checkpoint includes
+	replayFromSeq uint64 // sequence number at which recovery from that checkpoint starts its replay
+	committedSeq  uint64 // sequence number of the last record that is in the usage ledger
 }
 
-// A checkpoint's marker has this layout:
+// A checkpoint's marker is the journal record that refers to a checkpoint file. It holds the sequence numbers of
+// the last record that the checkpoint includes and of the oldest unfinished attempt (BE means big-endian):
 //
 //	+----------+--------------------+---------------------+
 //	| position | oldest open intent | SHA-256 of the file |
@@ -85,8 +86,9 @@ func (c *checkpointer) writeFile(at, oldest uint64, snapshot []byte) (marker, se
 	return append(marker, sum[:]...), sealed, nil
 }
 
-// commit makes the checkpoint at the current one and deletes all other checkpoint files. Call it once the
-// checkpoint's marker is replicated.
+// commit makes the checkpoint with the sequence number at the current one, and deletes all other checkpoint files.
+// oldest is the first record that recovery must replay. Call it once the journal record that refers to the
+// checkpoint is replicated.
 func (c *checkpointer) commit(at, oldest uint64) {
 	c.setCurrent(at, oldest)
 	c.removeAllExcept(at)
@@ -111,8 +113,9 @@ func (c *checkpointer) removeAllExcept(at uint64) {
 	}
 }
 
-// loadNewest reads the checkpoint of the journal's last marker. It returns the last record that the
-// checkpoint includes, the first record to replay, and the snapshot. All are zero if there is no marker.
+// loadNewest reads the newest checkpoint that the journal refers to. It returns the sequence numbers of the last
+// record that the checkpoint includes and of the first record to replay, and the saved limit counters. All are
+// zero if there is no checkpoint.
 func (c *checkpointer) loadNewest(j *journal.Journal) (at, oldest uint64, snapshot []byte, err error) {
 	seq := j.LastCheckpoint()
 	if seq == 0 {
@@ -150,9 +153,10 @@ func (c *checkpointer) loadNewest(j *journal.Journal) (at, oldest uint64, snapsh
 // journalPartBytes is the size of the parts into which large data is split for the journal.
 const journalPartBytes = 64 << 10
 
-// copyToJournal appends the file of the checkpoint at to the journal. Each KindCheckpointPart record holds
-// at (8 bytes, big-endian) and the next part of the file. Recovery replays from record at+1 or earlier, so
-// retention keeps the parts as long as the marker.
+// copyToJournal appends the content of a checkpoint file to the journal, so that the replicas get it too. at is
+// the checkpoint's sequence number. Each KindCheckpointPart record holds at (8 bytes, big-endian) and the next
+// part of the file. Recovery replays from record at+1 or earlier, so retention keeps the parts as long as the
+// checkpoint is needed.
 func (c *checkpointer) copyToJournal(j *journal.Journal, at uint64, file []byte) error {
 	for part := range slices.Chunk(file, journalPartBytes) {
 		_, err := j.Append(journal.KindCheckpointPart, journal.Written, func(dst []byte, _ uint64) []byte {
@@ -165,8 +169,8 @@ func (c *checkpointer) copyToJournal(j *journal.Journal, at uint64, file []byte)
 	return nil
 }
 
-// readFromJournal reassembles the file of the checkpoint at from the parts that precede its marker, the
-// record markerSeq. It returns nil if there are none.
+// readFromJournal reassembles a checkpoint file from the parts that copyToJournal wrote. at is the checkpoint's
+// sequence number, and the parts precede the record markerSeq. It returns nil if there are none.
 func (c *checkpointer) readFromJournal(j *journal.Journal, at, markerSeq uint64) (file []byte, err error) {
 	err = j.Replay(at+1, func(r journal.Record) error {
 		if r.Seq >= markerSeq {
@@ -192,7 +196,8 @@ func (c *checkpointer) isInJournal(j *journal.Journal) bool {
 	return err == nil && len(file) > 0
 }
 
-// decrypt checks a checkpoint file against its marker and returns the snapshot in it.
+// decrypt checks an encrypted checkpoint file against marker, the journal record that holds its hash, and returns
+// the limit counters saved in the file.
 func (c *checkpointer) decrypt(sealed, marker []byte) ([]byte, error) {
 	if sum := sha256.Sum256(sealed); !bytes.Equal(sum[:], marker[markerHeaderSize:]) {
 		return nil, errors.New("the checkpoint file does not match its marker")
@@ -228,11 +233,12 @@ func (c *checkpointer) lastUnneededSeq() uint64 {
 	return min(c.replayFromSeq-1, c.committedSeq)
 }
 
-// openIntents tracks the journal record of every open intent, so that a checkpoint knows where recovery
-// must start. add is called under the journal's lock.
+// openIntents tracks the journal records of upstream attempts that have started but have no receipt yet, so that a
+// checkpoint knows where recovery must start. add is called under the journal's lock.
 type openIntents struct {
-	mu                 sync.Mutex
-	seqByReservationID map[uint64]uint64 // record of the newest intent, by reservation ID
+	mu sync.Mutex
+	// Sequence number of the record that announced the newest attempt, by reservation ID.
+	seqByReservationID map[uint64]uint64
 }
 
 func (o *openIntents) add(reservation, seq uint64) {
@@ -247,7 +253,7 @@ func (o *openIntents) remove(reservation uint64) {
 	delete(o.seqByReservationID, reservation)
 }
 
-// oldestSeq returns the lowest record number of any open intent, but at most upperBound.
+// oldestSeq returns the lowest journal sequence number of any unfinished attempt, but at most upperBound.
 func (o *openIntents) oldestSeq(upperBound uint64) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

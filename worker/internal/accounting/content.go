@@ -23,9 +23,9 @@ type Content struct {
 // MaxContentSize is the maximum size of each text of a Content, in bytes.
 const MaxContentSize = 64 << 10
 
-// hasSpaceForContent reports whether size more bytes of texts may be logged. Texts may fill at most a
-// quarter of the journal's quota. They are also dropped if the ledger or the archive is so far behind
-// that receipts may need the space.
+// hasSpaceForContent reports whether size more bytes of prompts and responses may be logged. They may fill at most
+// a quarter of the journal's disk quota. They are also dropped if the ledger or the archive is so far behind that
+// the journal may need the space for receipts.
 func (a *Accountant) hasSpaceForContent(size int64) bool {
 	indexed, seq := a.indexer.contentSize()
 	unindexed := min(a.journal.BytesAfter(seq), a.loggedContentBytes.Load()) // an upper bound
@@ -33,8 +33,8 @@ func (a *Accountant) hasSpaceForContent(size int64) bool {
 	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDisposableSeq()) <= quota/8*5
 }
 
-// logContent appends the texts of a request to the journal, ahead of its receipt. It returns the record
-// of the prompt, or 0 if the texts could not be logged.
+// logContent appends the prompt and response of a request to the journal, ahead of its receipt. It returns the
+// sequence number of the prompt's record, or 0 if they could not be logged.
 func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first uint64) {
 	size := int64(len(c.Prompt) + len(c.Response))
 	if !a.hasSpaceForContent(size) {
@@ -55,13 +55,15 @@ func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first u
 	return p.Seq
 }
 
-// queryRefiner applies retention periods to the records of one query, and searches or adds their texts.
+// queryRefiner post-processes the results of one request log query. It hides what has outlived its retention
+// period, and searches or attaches the logged prompts and responses.
 type queryRefiner struct {
-	accountant       *Accountant
-	now              time.Time
-	grep             string                          // see requestlog.Filter.Grep
-	includeContent   bool                            // add the texts to each record
-	contentByRequest map[bulkhead.RequestID]*Content // cache of the segment that was read last
+	accountant     *Accountant
+	now            time.Time
+	grep           string // see requestlog.Filter.Grep
+	includeContent bool   // attach the logged prompt and response to each result
+	// Prompts and responses of the journal segment that was read last.
+	contentByRequest map[bulkhead.RequestID]*Content
 }
 
 // refine implements requestlog.Filter.Refine. It omits a record that has expired or whose texts lack
@@ -97,9 +99,9 @@ func (c *Content) contains(phrase string) bool {
 		strings.Contains(requestlog.NormalizeWords(c.Response), words)
 }
 
-// readContent returns the texts of the record line, whose receipt is r, or nil if the journal does not
-// have them. A segment can only be read from its start, and records arrive newest first, so it caches
-// all texts that it passes.
+// readContent returns the logged prompt and response of a request, or nil if the journal does not have them. line
+// is the request's entry in the request log, and r its receipt. A journal segment can only be read from its start,
+// and a query goes from newest to oldest, so readContent caches all texts that it passes.
 func (q *queryRefiner) readContent(r *receipt.Receipt, line []byte) (*Content, error) {
 	first, _ := q.accountant.journal.SegmentOf(contentSeqOf(line))
 	if first == 0 {

@@ -262,7 +262,7 @@ func TestFailedBeginLeavesNoCheckpoint(t *testing.T) {
 	}
 }
 
-// emptyFrontier returns the encoded frontier of a ledger without receipts.
+// emptyFrontier returns the encoded state of an empty Merkle tree, as a ledger without receipts would send it.
 func emptyFrontier(t *testing.T) []byte {
 	raw, err := new(receipt.Frontier).MarshalBinary()
 	if err != nil {

@@ -9,9 +9,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
 )
 
-// epochHistory holds the last accounted record of each epoch, so that a record from a truncated suffix
-// counts only once. That is the last record before the next epoch began, or a later one that has been
-// recovered since. One number per epoch is enough, because an epoch has a single writer.
+// epochHistory ensures that journal records that were lost in a failover and delivered later are counted only
+// once. For each epoch (one worker process's period of writing the journal), it holds the sequence number of the
+// last record that has been counted. That is the last record before the next epoch began, or a later one that has
+// been recovered since. One number per epoch is enough, because an epoch has a single writer.
 //
 // If the journal has replicas, each checkpoint saves the history in a KindEpochHistory record. It has two
 // uvarints per epoch: the difference from the previous epoch, and epochSpan.lastAccountedSeq.
@@ -20,7 +21,7 @@ type epochHistory []epochSpan
 // epochSpan is the entry of one epoch in an epochHistory.
 type epochSpan struct {
 	epoch            bulkhead.Epoch
-	lastAccountedSeq uint64 // last accounted record; 0 for the current epoch
+	lastAccountedSeq uint64 // sequence number of the epoch's last record that was counted; 0 for the current epoch
 }
 
 // maxEpochSpans is the number of epochs that an epochHistory keeps. More might not fit into one record.
@@ -47,14 +48,15 @@ func (h epochHistory) find(e bulkhead.Epoch) *epochSpan {
 	return &h[i]
 }
 
-// isAccounted reports whether the record seq of the epoch e is accounted for. It is true for all records
-// of an unknown epoch.
+// isAccounted reports whether the usage in the journal record seq of the epoch e has already been counted. It is
+// true for all records of an unknown epoch.
 func (h epochHistory) isAccounted(e bulkhead.Epoch, seq uint64) bool {
 	s := h.find(e)
 	return s == nil || s.lastAccountedSeq == 0 || seq <= s.lastAccountedSeq
 }
 
-// markAccounted records that the truncated record seq of the epoch e has been recovered.
+// markAccounted notes that the record seq of the epoch e, which was lost in a failover and delivered later, has
+// now been counted.
 func (h epochHistory) markAccounted(e bulkhead.Epoch, seq uint64) {
 	if s := h.find(e); s != nil && s.lastAccountedSeq > 0 {
 		s.lastAccountedSeq = max(s.lastAccountedSeq, seq)

@@ -70,7 +70,7 @@ type fixture struct {
 	key    ed25519.PrivateKey
 }
 
-// epochOf returns the argument of Begin for the epoch that serve announces.
+// epochOf converts the supervisor's Serve message to the argument of Accountant.Begin.
 func epochOf(serve control.Serve) Epoch {
 	return Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier}
 }
@@ -142,7 +142,8 @@ func newAttempt(id bulkhead.RequestID) Attempt {
 	}
 }
 
-// newPlan returns a plan that reserves 10 input and 20 output tokens, or 10*2 + 20*4 pico-units.
+// newPlan returns a plan that reserves 10 input and 20 output tokens. At the test prices, they cost 10*2 + 20*4
+// pico-units (10^-12 of the currency).
 func newPlan(id bulkhead.RequestID) Plan {
 	return Plan{Attempt: newAttempt(id), Limits: limits.Request{
 		Scope: limits.Scope{Project: "app", Env: "prod", Account: "bot"},
@@ -244,7 +245,7 @@ func formatCounters(b []byte) string {
 // requestSummary summarizes the journal records of one request.
 type requestSummary struct {
 	tokens, cost                   int64 // usage that the limits must have counted
-	admitted                       bool  // the request has an intent
+	admitted                       bool  // the request was admitted, so the journal announces an attempt
 	finalReceipts, unknownReceipts int   // number of final receipts and of receipts with an unknown outcome
 	lastReceipt                    receipt.Receipt
 }

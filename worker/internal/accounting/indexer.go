@@ -62,7 +62,8 @@ func (ix *indexer) notify() {
 	}
 }
 
-// contentSize returns requestlog.Log.ContentSize, or zeros if the request log is not open.
+// contentSize returns the total bytes of logged prompts and responses up to the last indexed journal record, and
+// that record's sequence number. Both are 0 if the request log is not open.
 func (ix *indexer) contentSize() (size int64, seq uint64) {
 	if log := ix.logIfOpen(); log != nil {
 		return log.ContentSize()

@@ -11,7 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// intent is the reservation in a KindIntent or KindExtend record, whose data has this layout:
+// intent is the amount of tokens and cost that an upstream attempt has reserved against the limits. It is written
+// to the journal before the attempt, in a KindIntent or KindExtend record, whose data has this layout:
 //
 //	+---------+-----------------+-----------------+-----------------+-------------------+
 //	| version | reservation     | tokens held     | cost held       | canonical receipt |
@@ -28,8 +29,9 @@ type intent struct {
 
 const (
 	intentVersion = 1
-	// statusAwaitsReplicas marks an intent whose attempt cannot have started unless the record was
-	// replicated. If a failover truncates such an intent, nothing was sent.
+	// statusAwaitsReplicas is the status in the journal record that announces an upstream attempt, if the attempt
+	// may start only after that record is replicated. If a failover loses such a record, nothing was sent to the
+	// provider.
 	statusAwaitsReplicas = http.StatusServiceUnavailable
 )
 

@@ -26,11 +26,12 @@ type outbox struct {
 
 	mu           sync.Mutex
 	epoch        bulkhead.Epoch
-	pending      []queuedReceipt  // receipts that are not in a batch yet, in journal order
-	sentSeq      uint64           // last journal record covered by a batch
-	committedSeq uint64           // last journal record that the ledger has committed
-	urgentSeq    uint64           // receipts up to this record must not wait for the interval
-	frontier     receipt.Frontier // receipt tree after the newest batch
+	pending      []queuedReceipt // receipts that are not in a batch yet, in journal order
+	sentSeq      uint64          // sequence number of the last journal record covered by a batch
+	committedSeq uint64          // sequence number of the last journal record that the ledger has committed
+	// Receipts up to this sequence number are sent at once, not with the next periodic batch.
+	urgentSeq uint64
+	frontier  receipt.Frontier // state of the Merkle tree over all receipts, including the newest batch
 }
 
 // queuedReceipt is a canonical receipt and the number of its journal record.
@@ -43,7 +44,8 @@ func newOutbox(tenant bulkhead.TenantID) *outbox {
 	return &outbox{tenant: tenant, batchDue: make(chan struct{}, 1)}
 }
 
-// begin sets the epoch and the ledger's position: the last committed record and the encoded receipt tree.
+// begin initializes the outbox for a new epoch with what the usage ledger already has: applied is the sequence
+// number of the last committed journal record, and frontier is the encoded Merkle tree of the receipts up to it.
 func (o *outbox) begin(epoch bulkhead.Epoch, applied uint64, frontier []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -67,7 +69,8 @@ func (o *outbox) add(seq uint64, raw []byte) {
 	o.signalIfDue()
 }
 
-// flush marks all queued receipts as urgent and returns the last journal record that is queued or sent.
+// flush makes all queued receipts due immediately, instead of at the next periodic batch. It returns the sequence
+// number of the last receipt that is queued or sent.
 func (o *outbox) flush() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -45,9 +45,10 @@ func newUnfinishedRequests() *unfinishedRequests {
 	return &unfinishedRequests{intents: map[attemptID]*openIntent{}, betweenAttempts: map[string]*openIntent{}}
 }
 
-// Begin recovers from the journal and starts the epoch e. It restores the limit counters, queues the
-// receipts that the ledger has not committed, and records an unknown outcome for every open intent. It
-// fails with ErrDamaged if the journal ends before e.AppliedSeq. Call it once, before the first request.
+// Begin recovers from the journal and starts the epoch e, in which this process is the journal's only writer. It
+// restores the limit counters, queues the receipts that the ledger has not committed, and records an unknown
+// outcome for every upstream attempt that has no receipt. It fails with ErrDamaged if the journal ends before
+// e.AppliedSeq. Call it once, before the first request.
 func (a *Accountant) Begin(e Epoch) error {
 	if err := a.outbox.begin(e.Number, e.AppliedSeq, e.Frontier); err != nil {
 		return err
@@ -209,7 +210,7 @@ func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found
 		return nil
 	}
 
-	// An intent that is not Final belongs to a request that has already ended; see recoverRecord.
+	// If the attempt's fallback receipt is not Final, the request has already ended; see recoverIntent.
 	requestContinues := !rec.Final && open.receipt.Final
 	switch {
 	case requestContinues:
@@ -301,8 +302,8 @@ func sortedBySeq(m map[attemptID]*openIntent) []*openIntent {
 	return slices.SortedFunc(maps.Values(m), func(x, y *openIntent) int { return cmp.Compare(x.receipt.Seq, y.receipt.Seq) })
 }
 
-// maintenanceLoop runs the periodic background work until Close: it recovers truncated suffixes from
-// other nodes, deletes expired records, and writes checkpoints.
+// maintenanceLoop runs the periodic background work until Close: it imports records that were lost in a failover
+// and that other nodes have delivered since, deletes expired records, and writes checkpoints.
 func (a *Accountant) maintenanceLoop() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

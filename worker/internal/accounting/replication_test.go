@@ -38,8 +38,8 @@ func (f *fixture) tryAdmit() (*Admission, error) {
 	return f.Admit(f.t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
 }
 
-// An intent waits for the replicas if a rate limit, a budget or the dedicated tier applies. Otherwise it
-// waits only for the local disk.
+// Before a request is sent upstream, its journal record must reach the replicas if a rate limit, a budget or the
+// dedicated tier applies. Otherwise it only has to reach the local disk.
 func TestIntentWaitsForReplicasOnlyWhenRequired(t *testing.T) {
 	one, many := int64(1000), bulkhead.Money(1e12)
 	for name, c := range map[string]struct {
@@ -127,7 +127,8 @@ func TestSettleWaitsForReplicas(t *testing.T) {
 	})
 }
 
-// Begin succeeds only once the replicas have the epoch's first record and the unknown outcomes.
+// Begin succeeds only once the replicas have the new worker's first journal record, and the receipts that it wrote
+// for requests that the crash interrupted.
 func TestBeginWaitsForReplicas(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -33,10 +33,10 @@ var ErrNotExecuted = &bulkhead.Error{
 // connection between the gateway and the worker has failed, so the first CheckResend builds it.
 type recentRequests struct {
 	mu                   sync.Mutex
-	epochFirstSeq        uint64 // first record of the current epoch
-	exclusiveSinceMillis int64  // see Epoch.ExclusiveSince
+	epochFirstSeq        uint64 // sequence number of the first record that this worker process wrote
+	exclusiveSinceMillis int64  // since when no other node has served the tenant, in Unix milliseconds
 	cursor               *journal.Cursor
-	indexedSeq           uint64                      // last record that ids includes
+	indexedSeq           uint64                      // sequence number of the last record that maybeSentByID includes
 	maybeSentByID        map[bulkhead.RequestID]bool // true if the request may have been sent to a provider
 }
 
@@ -82,8 +82,9 @@ func (a *Accountant) CheckResend(id bulkhead.RequestID, intentsReplicated bool) 
 	return nil
 }
 
-// ReplicatesIntents reports whether requests with the given scope wait for their intent to be replicated.
-// That is the case in the dedicated tier, and if a request, token or cost limit applies.
+// ReplicatesIntents reports whether requests with the given scope are sent to a provider only after the journal
+// record that announces them has been replicated to other nodes. That is the case for tenants in the dedicated
+// tier, and if a request, token or cost limit applies.
 func (a *Accountant) ReplicatesIntents(scope limits.Scope) bool {
 	return a.isDedicatedTier.Load() || a.limiter.HasUsageLimit(scope)
 }

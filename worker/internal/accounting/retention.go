@@ -107,9 +107,10 @@ func (a *Accountant) appendPadding(size int64) error {
 	return nil
 }
 
-// expiredRange identifies the segments that have expired under a particular retention table.
+// expiredRange identifies the oldest journal segments, whose requests have all outlived their retention periods.
+// It is valid only for the retention settings with which it was computed.
 type expiredRange struct {
-	lastSeq   uint64 // last record of those segments
+	lastSeq   uint64 // sequence number of the last record in the expired segments
 	retention *retentionTable
 }
 

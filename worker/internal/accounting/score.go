@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// maxScoresPerRequest is the number of scores that a request can receive. No limit counts scores, so this bounds
-// their disk usage.
+// maxScoresPerRequest is how many times a client can submit a feedback score for one request. Scores do not count
+// against any rate limit or budget, so this constant bounds their disk usage.
 const maxScoresPerRequest = 10
 
 // RecordScore sets the feedback score of a finished request, replacing any earlier score. On success, the

@@ -48,8 +48,9 @@ func (adm *Admission) Settle(ctx context.Context, res Result) (*Settlement, erro
 	return &Settlement{Cost: r.Cost, Unpriced: r.Unpriced, Overrun: adm.current.Details.Overrun}, nil
 }
 
-// settleReservation settles the reservation and appends the receipt r. If the record cannot be written,
-// the intent stays open, and the next Begin records an unknown outcome for it.
+// settleReservation replaces the reserved amounts in the limit counters by the actual usage, and appends the
+// receipt r to the journal. If the receipt cannot be written, the next worker process records an unknown outcome
+// for the attempt.
 func (adm *Admission) settleReservation(r *receipt.Receipt) (journal.Pending, error) {
 	adm.accountant.settleMu.RLock()
 	defer adm.accountant.settleMu.RUnlock()

@@ -15,16 +15,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// SliceShare is the part of a slice usage interval that is charged to one scope. The zero Scope stands
-// for idle time.
+// SliceShare is the part of a GPU slice's billed time that is charged to one scope (project, environment, account
+// and API key). The zero Scope stands for idle time.
 type SliceShare struct {
 	limits.Scope
 	Millis int64
 }
 
-// RecordSliceUsage writes a receipt for each share of an interval during which the tenant held a slice.
-// split must divide its argument into shares that add up to it. day is the date of usage.From. On
-// success, the receipts are as durable as after Settle.
+// RecordSliceUsage charges the tenant for a time interval during which it held a GPU slice. split must divide the
+// given milliseconds into shares that add up to them, and each share gets a receipt. day is the date of
+// usage.From. On success, the receipts are as durable as after Settle.
 //
 // Each interval is charged once. If a crash or an error interrupts a call, the next call with the same
 // ID charges the remainder.
@@ -88,20 +88,22 @@ func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template rece
 	return nil
 }
 
-// sliceProgress tracks how far each sequence of slice usage has been charged. It changes only with
-// journal records, so a replay reproduces it. It is locked while such records are appended.
+// sliceProgress tracks which intervals of GPU slice usage have been charged, so that none is charged twice. The
+// intervals are numbered within named sequences. The progress changes only with journal records, so a replay
+// reproduces it. It is locked while such records are appended.
 type sliceProgress struct {
 	sync.Mutex
 	lastBySequence map[string]chargedInterval // by sequence name; see control.SliceUsage.ID
 }
 
-// chargedInterval is the newest interval of a sequence that has a receipt. All earlier ones are charged.
+// chargedInterval is the newest interval of GPU slice usage, within one numbered sequence of intervals, that has a
+// receipt. All earlier intervals of the sequence are fully charged.
 type chargedInterval struct {
 	number        uint64 // number of the interval within its sequence
 	chargedMillis int64  // part of the interval that is charged
 }
 
-// add counts the receipt r if it is for slice usage.
+// add advances the progress by the GPU slice time that the receipt r charges. It ignores receipts of requests.
 func (p *sliceProgress) add(r *receipt.Receipt) {
 	if r.HeldMS == 0 {
 		return
@@ -145,7 +147,8 @@ func (p *sliceProgress) replay(r journal.Record) error {
 	return nil
 }
 
-// writeSliceProgress appends a KindSliceProgress record for every sequence.
+// writeSliceProgress saves in the journal how far GPU slice usage has been charged, with one KindSliceProgress
+// record for each sequence of usage intervals.
 func (a *Accountant) writeSliceProgress() error {
 	a.sliceProgress.Lock()
 	defer a.sliceProgress.Unlock()

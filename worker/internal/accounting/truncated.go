@@ -12,17 +12,18 @@ import (
 	"go.uber.org/zap"
 )
 
-// recoverTruncated accounts for records that a failover truncated from a replica of the journal, once
-// that replica's node has delivered them (see segment.TruncatedExt). Each intent gets the outcome found in
-// the truncated suffix, or an unknown outcome. These intents count in the current limit windows and
-// cannot be refused.
+// recoverTruncated counts the usage in journal records that were lost in a failover. A node that had such records
+// removes them from its replica and later delivers them as a file, called a truncated suffix (see
+// segment.TruncatedExt). Each upstream attempt (intent) in the file gets the outcome found there, or an unknown
+// outcome. These attempts count in the current limit windows and cannot be refused.
 //
 // An intent is appended to the journal again before its receipt, so a crash in between leaves an ordinary
 // open intent. It keeps its original epoch and sequence number, so it counts once even if several
 // replicas deliver it.
 func (a *Accountant) recoverTruncated() {
 	names, err := a.journal.TruncatedFiles()
-	for _, name := range slices.Backward(names) { // the longest suffix has the most outcomes
+	// Start with the file that ends latest, because it has the most outcomes.
+	for _, name := range slices.Backward(names) {
 		err = errors.Join(err, a.recoverTruncatedFile(name))
 	}
 	if err != nil {
@@ -30,7 +31,8 @@ func (a *Accountant) recoverTruncated() {
 	}
 }
 
-// recoverTruncatedFile accounts for the records in one truncated suffix and then deletes the file.
+// recoverTruncatedFile counts the usage in one file of journal records that were lost in a failover, and then
+// deletes the file.
 func (a *Accountant) recoverTruncatedFile(name string) error {
 	found := a.unfinishedBySuffix[name]
 	if found == nil {
@@ -60,8 +62,8 @@ func (a *Accountant) recoverTruncatedFile(name string) error {
 	return a.journal.RemoveTruncated(name)
 }
 
-// recoverRecord appends the record r of a truncated suffix to the journal again, unless it is already
-// accounted for. It ignores refusals, which cost nothing.
+// recoverRecord appends the record r, which was lost in a failover, to the journal again, unless it has already
+// been counted. It ignores refusals, which cost nothing.
 func (a *Accountant) recoverRecord(r journal.Record, found *unfinishedRequests) error {
 	switch r.Kind {
 	case journal.KindIntent, journal.KindExtend:
@@ -72,8 +74,8 @@ func (a *Accountant) recoverRecord(r journal.Record, found *unfinishedRequests) 
 	return nil
 }
 
-// recoverIntent handles a KindIntent or KindExtend record of a truncated suffix. It skips intents that
-// had to wait for the replicas: those were never acknowledged, so nothing was sent.
+// recoverIntent handles a KindIntent or KindExtend record that was lost in a failover. It skips attempts that had
+// to wait for the record to be replicated: that never happened, so nothing was sent to the provider.
 func (a *Accountant) recoverIntent(r journal.Record, found *unfinishedRequests) error {
 	in, fallback, err := parseIntent(r.Data)
 	if err != nil {
@@ -91,7 +93,8 @@ func (a *Accountant) recoverIntent(r journal.Record, found *unfinishedRequests) 
 		in.id = previous.reservationID
 	default:
 		in.id = a.limiter.NewID()
-		// If the previous attempt was not truncated, recovery has already given the request its final receipt.
+		// If the record of the previous attempt survived the failover, recovery has already given the request its
+		// final receipt.
 		fallback.Final = fallback.Attempt <= 1
 	}
 
@@ -103,7 +106,7 @@ func (a *Accountant) recoverIntent(r journal.Record, found *unfinishedRequests) 
 	return a.replayIntent(r, true, found)
 }
 
-// recoverSettlement handles a KindSettle or KindUnknown record of a truncated suffix.
+// recoverSettlement handles a receipt (a KindSettle or KindUnknown record) that was lost in a failover.
 func (a *Accountant) recoverSettlement(r journal.Record, found *unfinishedRequests) error {
 	rec, err := receipt.Parse(r.Data)
 	if err != nil {

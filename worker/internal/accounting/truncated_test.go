@@ -20,8 +20,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// truncatedFileOf returns the name and content of the file that a replica would save if it had to truncate
-// the whole journal in dir.
+// truncatedFileOf returns the name and content of the file in which a replica would save all records of the
+// journal in dir, if a failover had discarded them.
 func truncatedFileOf(t testing.TB, dir string) (name string, suffix []byte) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "journal", "*.seg"))
@@ -46,7 +46,8 @@ func truncatedFileOf(t testing.TB, dir string) (name string, suffix []byte) {
 	return name, suffix
 }
 
-// deliverTruncatedFile stores a truncated suffix in the journal directory, as a replica would.
+// deliverTruncatedFile stores a file of records that were lost in a failover in the journal directory, as a
+// replica would.
 func deliverTruncatedFile(t testing.TB, dir, name string, suffix []byte) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(dir, "journal", name), suffix, 0o600); err != nil {
@@ -79,13 +80,14 @@ func TestTruncatedRecordsAreRecoveredOnce(t *testing.T) {
 
 // failoverScenario is one random run of TestTruncatedRecordsAreRecoveredOnce.
 type failoverScenario struct {
-	t                *testing.T
-	rng              *rand.Rand
-	ledger           *accountingtest.Ledger
-	singleSuffix     bool              // only the complete suffix of the first node is delivered
+	t      *testing.T
+	rng    *rand.Rand
+	ledger *accountingtest.Ledger
+	// Only one file of lost records is delivered, with all records of the first node.
+	singleSuffix     bool
 	admittedIDs      map[string]bool   // IDs of all admitted requests
 	outputTokensByID map[string]int64  // output tokens of the settled requests, by ID
-	suffixesByName   map[string][]byte // truncated suffixes, by file name
+	suffixesByName   map[string][]byte // files of records that were lost in a failover, by name
 }
 
 func (s *failoverScenario) run() {
@@ -162,15 +164,15 @@ func (s *failoverScenario) serveRequests(f *fixture, n int) {
 	}
 }
 
-// saveSuffix adds the journal in dir to the truncated suffixes.
+// saveSuffix saves the records of the journal in dir as if a failover had discarded them, for later delivery.
 func (s *failoverScenario) saveSuffix(dir string) {
 	name, suffix := truncatedFileOf(s.t, dir)
 	s.suffixesByName[name] = suffix
 }
 
-// runSuccessor runs one epoch on the journal in dir, in which it recovers a random subset of the suffixes and
-// then crashes. It returns the directory from which the next epoch starts, which sometimes lacks the
-// recovered records.
+// runSuccessor simulates the worker that takes over the journal in dir. It imports a random subset of the files of
+// lost records and then crashes. It returns the directory from which the next worker starts, which sometimes lacks
+// the imported records.
 func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir string) {
 	f := openWithReplica(s.t, dir, s.ledger, nil)
 	defer f.Close()
@@ -200,8 +202,8 @@ func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir
 	return afterRecovery
 }
 
-// If a limit applies, nothing is sent upstream before the replicas have acknowledged the intent. A truncated
-// intent of such a request has therefore cost nothing, and recovery ignores it.
+// If a limit applies, nothing is sent upstream before the replicas have acknowledged the record that announces the
+// attempt. If a failover loses that record, the request has therefore cost nothing, and recovery ignores it.
 func TestTruncatedUnreplicatedIntentIsNotCharged(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -229,8 +231,8 @@ func TestTruncatedUnreplicatedIntentIsNotCharged(t *testing.T) {
 	})
 }
 
-// The history must fit into one record and survive encoding. Epochs that it does not contain, for example
-// because they are too old, count as accounted.
+// The list of each epoch's last counted record must fit into one journal record and survive encoding. Records of
+// epochs that are not in the list, for example because they are too old, are treated as already counted.
 func TestEpochHistoryRoundTrip(t *testing.T) {
 	var p epochHistory
 	for e := range uint64(maxEpochSpans + 10) {

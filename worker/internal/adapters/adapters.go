@@ -75,7 +75,7 @@ type plugin struct {
 	err          error
 }
 
-// New returns a Registry with the linked adapters. It starts no plugins.
+// New returns a Registry with the adapters that are compiled into the binary. It starts no plugins.
 func New(cfg Config) *Registry {
 	return &Registry{
 		cfg: cfg,

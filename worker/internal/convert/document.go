@@ -3,9 +3,11 @@ package convert
 import "bytes"
 
 const (
-	// maxOutlineString is the number of bytes that an outline keeps of each string.
+	// maxOutlineString is the number of bytes of each string that are kept in the abridged copy of a JSON document
+	// (see Document.Outline).
 	maxOutlineString = 4 << 10
-	// maxOutlineLists is the size of an outline above which further elements of arrays are omitted.
+	// maxOutlineLists is the size in bytes of the abridged copy of a JSON document (see Document.Outline) above
+	// which further array elements are omitted.
 	maxOutlineLists = 64 << 10
 )
 

@@ -11,7 +11,7 @@ import (
 type requestCounter struct {
 	mu         sync.Mutex
 	numRunning int
-	idle       chan struct{} // closed when n drops to 0; nil unless wait is in progress
+	idle       chan struct{} // closed when numRunning drops to 0; nil unless wait is in progress
 }
 
 // wrap returns a handler that counts its calls of next while they run.

@@ -39,8 +39,8 @@ import (
 
 // Grace periods for running requests when the worker stops without a Drain message.
 const (
-	orphanGrace   = 10 * time.Second // the supervisor has exited
-	poisonedGrace = time.Second      // the journal is poisoned, so requests only need time to report the error
+	orphanGrace   = 10 * time.Second // grace period after the supervisor has exited
+	poisonedGrace = time.Second      // after a disk error in the journal, requests only need time to report the error
 )
 
 // worker is the state of the worker process. Only the control loop writes its fields.
@@ -93,7 +93,8 @@ func (w *worker) run() int {
 	return 0
 }
 
-// mapInheritedLease maps the lease page that the process inherited as control.FDLease.
+// mapInheritedLease maps the shared memory page in which the supervisor publishes when this node's lease to serve
+// requests expires. The process inherits the page as control.FDLease.
 func mapInheritedLease() (*lease.Page, error) {
 	f := os.NewFile(control.FDLease, "lease")
 	defer f.Close()
@@ -275,7 +276,8 @@ func (w *worker) handleDrain(raw []byte) error {
 	return w.control.Send(control.TypeDrained, control.Drained{HeadSeq: w.lastSeq()})
 }
 
-// poisoned returns a channel that is closed once the journal is poisoned, or nil if it is not open yet.
+// poisoned returns a channel that is closed once a disk error has made the journal unwritable, or nil if the
+// journal is not open yet.
 func (w *worker) poisoned() <-chan struct{} {
 	if w.accountant == nil {
 		return nil

@@ -66,13 +66,14 @@ func (s *queryServer) serveLogs(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveFlush starts sending all pending receipts to the ledger, and responds with the journal record of the
-// last one.
+// serveFlush starts sending all pending receipts to the ledger, and responds with the journal sequence number of
+// the last one.
 func (s *queryServer) serveFlush(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprint(w, s.accountant.FlushReceipts())
 }
 
-// serveClientNetworks responds with the result of Accountant.ClientNetworks as JSON.
+// serveClientNetworks responds with the number of IP networks from which each API key was used today, as JSON; see
+// Accountant.ClientNetworks.
 func (s *queryServer) serveClientNetworks(w http.ResponseWriter, _ *http.Request) {
 	if err := json.NewEncoder(w).Encode(s.accountant.ClientNetworks()); err != nil {
 		s.log.Warn("send client networks", zap.Error(err))
@@ -98,9 +99,9 @@ func (s *queryServer) serveReceipts(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveBundle responds with the next bundle for the receipt archive. The parameters safe, after and count are
-// the arguments of Accountant.NextBundle. The status is 204 if no bundle is due, and 410 if the journal no
-// longer has the receipts.
+// serveBundle responds with the next encrypted file of receipts that the supervisor should archive. The query
+// parameters safe, after and count are the arguments of Accountant.NextBundle. The status is 204 if nothing needs
+// archiving, and 410 if the journal no longer has the receipts.
 func (s *queryServer) serveBundle(w http.ResponseWriter, r *http.Request) {
 	bundle, err := s.accountant.NextBundle(uintParam(r, "safe"), uintParam(r, "after"), uintParam(r, "count"))
 	switch {

@@ -28,24 +28,26 @@ type batch struct {
 	recordEnds       []int  // end offset of each record in plaintext
 	firstSeq         uint64 // sequence number of the first record
 	headerUpdates    []headerUpdate
-	spaceBytes       int64  // the batch's contribution to Journal.queuedBytes
+	spaceBytes       int64  // disk space reserved for the batch, as counted in Journal.queuedBytes
 	lastSeq          uint64 // last sequence number in the journal once the batch is written
 	needsSync        bool   // a caller waits for Synced or Replicated
 	needsReplication bool   // a caller waits for Replicated
 	flushRequested   bool   // Flush was called, so the writer processes the batch even if it is empty
 
-	// doneByLevel[level] is closed when the batch has reached the level or failed to. In the latter case,
-	// errs[level] is set first.
+	// doneByLevel[level] is closed when the batch has reached that durability level or failed to. In the latter
+	// case, errByLevel[level] is set first.
 	doneByLevel [numDurabilityLevels]chan struct{}
 	errByLevel  [numDurabilityLevels]error
 }
 
-// headerUpdate describes a record that changes a header field of its group and of all later groups.
+// headerUpdate describes a record that changes the epoch, the newest checkpoint or the oldest retained record.
+// These values are stored in the header of every group (the records of one disk write) from that record on.
 type headerUpdate struct {
-	recordIndex   int            // position of the record in the batch
-	checkpointSeq uint64         // sequence number of a KindCheckpoint record
-	oldestSeq     uint64         // first record that a KindRetention record keeps
-	epoch         bulkhead.Epoch // epoch that a KindEpoch record begins
+	recordIndex   int    // position of the record in the batch
+	checkpointSeq uint64 // sequence number of a KindCheckpoint record
+	// For a KindRetention record, the sequence number of the first record that is not deleted.
+	oldestSeq uint64
+	epoch     bulkhead.Epoch // epoch that a KindEpoch record begins
 }
 
 func (j *Journal) newBatch(buf []byte) *batch {
@@ -188,8 +190,8 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 	return p, nil
 }
 
-// errNoRoom means that a record is the longest so far and needs more space than waitForSpaceLocked
-// has ensured.
+// errNoRoom means that a record is longer than all earlier ones, so the disk space that waitForSpaceLocked has
+// waited for is not enough. The caller must wait again.
 var errNoRoom = errors.New("no space for a record of this size yet")
 
 // addLocked encodes a record, preceded by its details if it has any, into the current batch. The

@@ -61,8 +61,8 @@ func verifyRecords(t testing.TB, cfg Config) (n uint64, err error) {
 	return n, err
 }
 
-// smallJournal writes an epoch record and three short synced groups. It returns the directory's image,
-// the name of the segment, and the end offset of each group.
+// smallJournal creates a journal with an epoch record and three short synced writes (groups of records). It
+// returns a copy of the directory's files, the name of the segment file, and the end offset of each group.
 func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []int64) {
 	t.Helper()
 	cfg = testConfig(t)
@@ -140,9 +140,9 @@ func countRecords(t testing.TB, cfg Config) (n uint64, err error) {
 	return n, err
 }
 
-// TestZeroingFromAnyByteIsDetectedOrRecovered zeroes the file from each byte offset on. Within a sector,
-// a power failure cannot cause that, so Open must fail. At a sector boundary, it looks like a rollback,
-// which only an anchor reveals, or like a torn last group, which is discarded.
+// TestZeroingFromAnyByteIsDetectedOrRecovered zeroes the file from each byte offset on. Within a sector, a power
+// failure cannot cause that, so Open must fail. At a sector boundary, it looks either like a rollback, which only
+// Config.AnchorSeq reveals, or like an interrupted last write, which is discarded.
 func TestZeroingFromAnyByteIsDetectedOrRecovered(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	total, err := countRecords(t, cfg)
@@ -183,7 +183,8 @@ func TestZeroingFromAnyByteIsDetectedOrRecovered(t *testing.T) {
 	}
 }
 
-// TestLossOfSyncedGroupIsDamage zeroes sectors of groups that the floor of a later group covers.
+// TestLossOfSyncedGroupIsDamage zeroes sectors of records that, according to the header of a later write, had
+// already been synced. A power failure cannot explain that.
 func TestLossOfSyncedGroupIsDamage(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	for i := range len(ends) - 2 {

@@ -289,7 +289,8 @@ func TestOpenOnFullDiskFailsAndLeavesNoFiles(t *testing.T) {
 	}
 }
 
-// A prepared spare must still be usable after a restart, even if the disk has filled up since.
+// A file that was preallocated for the next segment must still be usable after a restart, even if the disk has
+// filled up since.
 func TestSpareSegmentSurvivesRestart(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)

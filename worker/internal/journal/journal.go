@@ -113,41 +113,42 @@ type Journal struct {
 	writerWake   sync.Cond // wakes the writer when currentBatch has records or closing is set
 	currentBatch *batch    // collects new records until the writer swaps it out
 	freeBuffers  [][]byte  // reusable buffers for batch.plaintext
-	lastSeq      uint64    // newest record, written or queued
+	lastSeq      uint64    // sequence number of the newest record, written or queued
 	epoch        bulkhead.Epoch
 	epochStarted bool  // this process has appended its epoch record
 	poisonErr    error // non-nil after a failed write or sync
 	closing      bool
 
 	// Disk space, in bytes.
-	spaceChanged       chan struct{} // closed and replaced when the available space may have changed
-	spaceWaiters       int           // number of goroutines that wait for spaceChanged
-	openIntents        int           // number of intents without a settlement
-	queuedBytes        int64         // upper bound of the space that the unwritten records need
-	longestRecordBytes int64         // space of the longest record so far whose Kind.isLarge
-	segmentFreeBytes   int64         // free space in the newest segment, before subtracting queuedBytes
-	spares             []*spareFile  // zeroed files that are ready to become segments
-	uncheckedSpares    []*spareFile  // spares found by Open, which may not be zeroed
-	preparingSpares    bool          // prepareSpares is running
-	lastSpareNumber    int           // number in the name of the newest spare
-	lastPrepareAt      time.Time     // start of the last attempt to prepare a spare
-	lowSpaceErr        error         // error of that attempt, if it failed
+	spaceChanged chan struct{} // closed and replaced when the available space may have changed
+	spaceWaiters int           // number of goroutines that wait for spaceChanged
+	openIntents  int           // number of upstream attempts whose receipt has yet to be appended
+	queuedBytes  int64         // upper bound of the space that the unwritten records need
+	// Disk space of the longest record so far that is neither an intent nor a receipt.
+	longestRecordBytes int64
+	segmentFreeBytes   int64        // free space in the newest segment, before subtracting queuedBytes
+	spares             []*spareFile // zeroed files that are ready to become segments
+	uncheckedSpares    []*spareFile // preallocated segment files left by an earlier process, which may not be zeroed
+	preparingSpares    bool         // prepareSpares is preallocating a file for the next segment
+	lastSpareNumber    int          // number in the name of the newest preallocated segment file
+	lastPrepareAt      time.Time    // start of the last attempt to preallocate a segment file
+	lowSpaceErr        error        // error of the last attempt to preallocate a segment file, if it failed
 
 	// Durability and retention.
 	segments         []segmentFile // oldest first; the last one is being written
-	durableEnd       position      // end of the synced groups
+	durableEnd       position      // position after the last synced record
 	ackedSeq         uint64        // newest record that a quorum of replicas has acknowledged since Open
 	unackedBatches   []*batch      // synced batches whose callers wait for Replicated, in order
-	checkpointSeq    uint64        // newest checkpoint record, written or queued
-	expiredSeq       uint64        // last record that Retain deletes regardless of size; see Expire
-	firstRetainedSeq uint64        // first record that retention keeps
+	checkpointSeq    uint64        // sequence number of the newest checkpoint record, written or queued
+	expiredSeq       uint64        // Retain deletes records up to this one even if there is enough space; see Expire
+	firstRetainedSeq uint64        // sequence number of the first record that retention keeps
 
 	writer writer // owned by the writer goroutine
 	tasks  sync.WaitGroup
 }
 
-// position is the end of a group: its last record, the chain hash after it, and the file offset of the
-// next group.
+// position is a point in the journal between two groups (the records of one disk write). It consists of the last
+// record's sequence number, the hash chain's value at that point, and the file offset of the next group.
 type position struct {
 	seq  uint64
 	hash [32]byte
@@ -212,7 +213,7 @@ func (j *Journal) Epoch() bulkhead.Epoch {
 	return j.epoch
 }
 
-// Size returns the disk space of all segments and spares, in bytes.
+// Size returns the disk space of all segment files, including preallocated ones, in bytes.
 func (j *Journal) Size() int64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -13,23 +13,26 @@ type Kind byte
 
 // The record kinds. The values are stored on disk.
 const (
-	// KindEpoch marks the start of a worker's epoch. Only Journal.Begin writes it.
+	// KindEpoch marks the start of an epoch, which is the period in which one worker process writes the journal.
+	// Only Journal.Begin writes it.
 	KindEpoch Kind = 'E'
 	// KindRetention announces the deletion of old segments. Only Journal.Retain writes it.
 	KindRetention Kind = 'R'
-	// kindDetails holds the details of the next record in its group. Readers never see this kind;
-	// they get its data as Record.Details.
+	// kindDetails holds the diagnostic details that belong to the next record. Readers never see this kind; they
+	// get its data as Record.Details.
 	kindDetails Kind = 'D'
 
-	// KindIntent precedes an upstream attempt and reserves disk space for its settlement.
+	// KindIntent announces an upstream attempt before it is sent. It also reserves disk space for the attempt's
+	// receipt.
 	KindIntent Kind = 'I'
-	// KindExtend raises the reservation of an open intent. It needs no settlement of its own.
+	// KindExtend raises the tokens and cost reserved for a running upstream attempt. It reserves no disk space for
+	// another receipt.
 	KindExtend Kind = 'X'
 	// KindSettle holds the receipt of an attempt that had an intent and whose outcome is known.
 	KindSettle Kind = 'S'
 	// KindUnknown holds the receipt of an attempt whose outcome is unknown.
 	KindUnknown Kind = 'U'
-	// KindRefuse holds the receipt of a request that ended without an open intent, for example
+	// KindRefuse holds the receipt of a request that ended while no upstream attempt was running, for example
 	// because it was refused.
 	KindRefuse Kind = 'F'
 	// KindSliceUsage holds a receipt for the time during which the tenant held a GPU slice.
@@ -39,9 +42,11 @@ const (
 	KindCheckpoint Kind = 'C'
 	// KindCheckpointPart holds a part of a checkpoint file, so that replicas have the file too.
 	KindCheckpointPart Kind = 'K'
-	// KindEpochHistory lists the last accounted record of each earlier epoch.
+	// KindEpochHistory lists, for each earlier worker process (epoch), the last of its records whose usage has
+	// been counted.
 	KindEpochHistory Kind = 'H'
-	// KindSliceProgress holds the position up to which a sequence of slice usage is charged.
+	// KindSliceProgress holds the last charged interval in a sequence of GPU slice usage intervals, so that no
+	// interval is charged twice.
 	KindSliceProgress Kind = 'L'
 	// KindIdempotency holds the state of one or more idempotency keys.
 	KindIdempotency Kind = 'Y'
@@ -109,10 +114,12 @@ type Record struct {
 // recordHeaderSize is the size of a record's kind and length fields, in bytes.
 const recordHeaderSize = 1 + 4
 
-// maxSettlementGroup is the size in bytes of a group that holds the longest receipt with its details.
+// maxSettlementGroup is the size in bytes of a disk write (a group) that holds only the longest possible receipt
+// with its details.
 const maxSettlementGroup = segment.GroupHeaderSize + 2*recordHeaderSize + MaxDetails + MaxRequestData + sealOverhead
 
-// settlementSpace is the disk space that every open intent reserves for its settlement, in bytes.
+// settlementSpace is the disk space, in bytes, that every running upstream attempt reserves so that its receipt
+// can always be written.
 const settlementSpace = int64(maxSettlementGroup+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
 // housekeepingSpace is the disk space reserved for records that no request causes, in bytes: epochs,

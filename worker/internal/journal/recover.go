@@ -61,7 +61,8 @@ func (j *Journal) recover() error {
 	return j.removeSegments(leftovers)
 }
 
-// listSegments returns the first record number of every segment, sorted. It also opens the spares.
+// listSegments returns the first record number of every segment, sorted. It also opens the files that an earlier
+// process preallocated for future segments.
 func (j *Journal) listSegments() (firsts []uint64, err error) {
 	entries, err := j.fs.ReadDir(j.cfg.Dir)
 	if err != nil {
@@ -80,8 +81,8 @@ func (j *Journal) listSegments() (firsts []uint64, err error) {
 	return firsts, nil
 }
 
-// adoptSpare opens a spare that an earlier process left, or deletes it if its size is invalid. If the
-// disk is full, that process's open intents need the spare for their settlements.
+// adoptSpare opens a preallocated segment file that an earlier process left, or deletes it if its size is invalid.
+// If the disk is full, the file is needed for the receipts of the requests that the crash interrupted.
 func (j *Journal) adoptSpare(name string) error {
 	path := filepath.Join(j.cfg.Dir, name)
 	f, err := j.fs.Open(path, true)
@@ -136,9 +137,9 @@ type recoveryState struct {
 	tornEndOffset  int64          // file offset at which the remains of a torn write end
 	unsyncedOffset int64          // file offset of the first group that may not be synced
 	epoch          bulkhead.Epoch // epoch of the last record
-	checkpointSeq  uint64         // Group.Checkpoint of the last group
-	oldestSeq      uint64         // Group.Oldest of the last group
-	anchorHash     [32]byte       // chain hash after Config.AnchorSeq; valid if foundAnchor is set
+	checkpointSeq  uint64         // sequence number of the newest checkpoint record
+	oldestSeq      uint64         // sequence number of the first record that retention keeps
+	anchorHash     [32]byte       // hash chain value after record Config.AnchorSeq; valid if foundAnchor is set
 	foundAnchor    bool
 }
 
@@ -168,7 +169,7 @@ func (j *Journal) readGroups(state *recoveryState) error {
 		last uint64
 		off  int64
 	}
-	var unsynced []groupPosition // groups that the floor of no later group covers
+	var unsynced []groupPosition // groups that no later group's header declares as synced
 	at := s.Offset()
 	for s.next() {
 		g := s.Group()
@@ -206,7 +207,8 @@ func (j *Journal) readGroups(state *recoveryState) error {
 	return nil
 }
 
-// captureAnchor stores the chain hash of the current group if that group ends with record seq.
+// captureAnchor saves the hash chain's current value if the group of records that s has just read ends with record
+// seq. Open compares the value with Config.AnchorHash to detect a rollback.
 func (state *recoveryState) captureAnchor(seq uint64, s *groupScanner) {
 	if seq != 0 && s.Group().Last == seq {
 		state.anchorHash, state.foundAnchor = s.Chain(), true
@@ -242,8 +244,8 @@ func (j *Journal) checkSegments(firsts []uint64, state *recoveryState) (leftover
 	return firsts[:keep], nil
 }
 
-// checkAnchor returns ErrDamaged if the journal contradicts Config.AnchorSeq or
-// AnchorHash.
+// checkAnchor detects a journal that was rolled back or replaced. It returns ErrDamaged if the journal ends before
+// the record Config.AnchorSeq, or if its hash there differs from Config.AnchorHash.
 func (j *Journal) checkAnchor(state *recoveryState) error {
 	seq := j.cfg.AnchorSeq
 	if seq == 0 {

@@ -24,7 +24,7 @@ type Cursor struct {
 	j              *Journal
 	replicatedOnly bool          // read only records that are Replicated
 	nextSeq        uint64        // next record to pass to the callback
-	f              File          // file that scan reads; nil if no segment is open
+	f              File          // segment file that scanner reads; nil if no segment is open
 	scanner        *groupScanner // positioned at or before nextSeq
 	err            error         // error of the last Read
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// groupScanner reads and decrypts the groups of one segment, in order.
+// groupScanner reads and decrypts one segment file in order, one group at a time. A group holds the records of one
+// disk write.
 type groupScanner struct {
 	*segment.Reader
 	sealer    *sealer

@@ -93,8 +93,8 @@ func (k *keyring) newSealer(h *segment.Header) (*sealer, error) {
 	return &sealer{aead: aead, firstSeq: h.First, checksumSeed: h.Seed()}, nil
 }
 
-// prepare sets the nonce and associated data for the group g and returns its encoded header. length
-// is the size of the ciphertext, and before is the chain hash that precedes g.
+// prepare sets the nonce and associated data for encrypting or decrypting the group of records g, and returns its
+// encoded header. length is the size of the ciphertext, and before is the hash chain's value before g.
 func (s *sealer) prepare(g *segment.Group, length int, before *[32]byte) []byte {
 	binary.BigEndian.PutUint64(s.nonce[:], g.Incarnation)
 	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.firstSeq))

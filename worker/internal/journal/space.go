@@ -15,10 +15,11 @@ import (
 // spaceTimeout is how long a record waits for a new segment before it fails with ErrLowSpace.
 const spaceTimeout = 5 * time.Second
 
-// prepareRetryInterval is the minimum time between two attempts to prepare a spare while space is low.
+// prepareRetryInterval is the minimum time between two attempts to preallocate a segment file while disk space is
+// low.
 const prepareRetryInterval = time.Second
 
-// maxUnusedAtEnd is the most space that stays unused at the end of a segment because the next intent or
+// maxUnusedAtEnd is the most space, in bytes, that stays unused at the end of a segment because the next intent or
 // receipt did not fit. Large records can waste more, so addLocked counts their size twice.
 const maxUnusedAtEnd = settlementSpace
 
@@ -32,8 +33,8 @@ func (j *Journal) availableSpaceLocked() int64 {
 	return n
 }
 
-// requiredSpaceLocked returns the space that must be available before a record of this kind is
-// accepted, in bytes. Settlements use the space that their intent reserved. All other
+// requiredSpaceLocked returns the disk space that must be available before a record of this kind is accepted, in
+// bytes. The receipt of an upstream attempt may use the space that was reserved when the attempt began. All other
 // kinds must leave that space free.
 func (j *Journal) requiredSpaceLocked(kind Kind) int64 {
 	reserved := int64(j.openIntents) * settlementSpace
@@ -87,7 +88,7 @@ func (j *Journal) waitForSpaceLocked(kind Kind) error {
 	}
 }
 
-// sizeLocked returns the disk space of all segments and spares, in bytes.
+// sizeLocked returns the disk space of all segment files, including preallocated ones, in bytes.
 func (j *Journal) sizeLocked() (n int64) {
 	for _, s := range j.segments {
 		n += s.Size
@@ -101,17 +102,17 @@ func (j *Journal) sizeLocked() (n int64) {
 	return n
 }
 
-// needsSpareLocked reports whether another spare should be prepared. That is the case if the newest
-// segment is half full and there is no spare, if open intents have reserved most of the available
-// space, or if the longest record so far would not fit.
+// needsSpareLocked reports whether another file should be preallocated for a future segment. That is the case if
+// the newest segment is half full and there is no such file, if running requests have reserved most of the
+// available space, or if the longest record so far would not fit.
 func (j *Journal) needsSpareLocked() bool {
 	half := j.segments[len(j.segments)-1].Size / 2
 	fillingUp := len(j.spares) == 0 && j.segmentFreeBytes-j.queuedBytes < half
 	return fillingUp || j.availableSpaceLocked() < max(j.requiredSpaceLocked(KindIntent)*3/2, j.requiredSpaceLocked(KindCheckpoint))
 }
 
-// startPreparingLocked starts prepareSpares in the background if a spare is needed and it is not
-// running yet.
+// startPreparingLocked starts preallocating a segment file in the background, if one is needed and prepareSpares
+// is not running yet.
 func (j *Journal) startPreparingLocked() {
 	if j.preparingSpares || j.lowSpaceErr != nil || j.errLocked() != nil || !j.needsSpareLocked() {
 		return
@@ -130,8 +131,8 @@ func (j *Journal) retryPreparingLocked() {
 	j.tasks.Go(j.prepareSpares)
 }
 
-// prepareSpares creates spares until no more are needed. If that fails, it sets j.lowSpaceErr. Only one
-// call runs at a time.
+// prepareSpares preallocates files for future segments until no more are needed. If that fails, it sets
+// j.lowSpaceErr. Only one call runs at a time.
 func (j *Journal) prepareSpares() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -156,8 +157,8 @@ func (j *Journal) prepareSpares() {
 	j.lowSpaceErr = nil // there is enough space
 }
 
-// prepareSpareLocked returns a zeroed spare, which is either one that Open found or a new file. It
-// releases j.mu during I/O.
+// prepareSpareLocked returns a zero-filled file for a future segment, which is either one that Open found or a new
+// file. It releases j.mu during I/O.
 func (j *Journal) prepareSpareLocked() (*spareFile, error) {
 	if n := len(j.uncheckedSpares); n > 0 {
 		s := j.uncheckedSpares[n-1]

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// TruncatedFiles returns the names of the truncated suffixes in the journal's directory, ordered by
-// their last record. These files hold records that a failover removed from a replica; see
+// TruncatedFiles returns the names of the files in the journal's directory that hold records lost in a failover,
+// ordered by their last record. A replica delivers such a file after it had to discard the records; see
 // segment.TruncatedExt.
 func (j *Journal) TruncatedFiles() (names []string, err error) {
 	entries, err := j.fs.ReadDir(j.cfg.Dir)
@@ -26,8 +26,9 @@ func (j *Journal) TruncatedFiles() (names []string, err error) {
 	return names, nil
 }
 
-// ReadTruncated calls fn for every record in the named truncated suffix, in order. The records are
-// authentic, but some may also be in the journal. It returns ErrDamaged or the unchanged error of fn.
+// ReadTruncated calls fn, in order, for every record in the named file of records lost in a failover (see
+// TruncatedFiles). The records are authentic, but some may also be in the journal. It returns ErrDamaged or the
+// unchanged error of fn.
 func (j *Journal) ReadTruncated(name string, fn func(Record) error) error {
 	f, err := j.fs.Open(filepath.Join(j.cfg.Dir, name), false)
 	if err != nil {
@@ -74,7 +75,8 @@ func (j *Journal) readTruncatedSegment(r io.ReaderAt, fn func(Record) error) (in
 	return s.Offset(), nil
 }
 
-// RemoveTruncated deletes the named truncated suffix. The caller must have accounted for its records.
+// RemoveTruncated deletes the named file of records lost in a failover (see TruncatedFiles). The caller must have
+// counted the usage in its records.
 func (j *Journal) RemoveTruncated(name string) error {
 	err := errors.Join(j.fs.Remove(filepath.Join(j.cfg.Dir, name)), j.fs.SyncDir(j.cfg.Dir))
 	if err != nil {

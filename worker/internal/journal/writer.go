@@ -21,12 +21,12 @@ type writer struct {
 	sealer        *sealer
 	end           position // end of the written groups
 	segmentBytes  int64    // size of the segment in bytes
-	syncedSeq     uint64   // newest synced record, which is the floor of the next group
+	syncedSeq     uint64   // sequence number of the newest synced record, written as the next Group.Floor
 	dirty         bool     // something was written since the last sync
 	rate          rateMeter
 	epoch         bulkhead.Epoch // epoch of the newest written record
 	checkpointSeq uint64         // newest checkpoint record written
-	oldestSeq     uint64         // first retained record, as of the newest written record
+	oldestSeq     uint64         // sequence number of the first retained record, as of the newest written record
 	buf           []byte
 	scratch       []byte
 }
@@ -53,7 +53,8 @@ func (j *Journal) writeLoop() {
 // A sync costs more than the records in it. Under high load, the writer therefore waits for
 // groupCommitDelay before each batch, to collect more records.
 const (
-	groupCommitMinIntents = 8    // with fewer open intents, the next record may be waiting for this batch
+	// Minimum number of running requests for the delay; with fewer, it would mostly add latency.
+	groupCommitMinIntents = 8
 	groupCommitMinRate    = 2000 // records per second above which the load counts as high
 	groupCommitDelay      = 2 * time.Millisecond
 )
@@ -273,7 +274,7 @@ func (j *Journal) installSpare(s *spareFile, first uint64) error {
 	return j.fs.SyncDir(dir)
 }
 
-// takeSpare removes and returns the next spare. It waits if one is being prepared.
+// takeSpare removes and returns the next preallocated segment file. It waits if one is being prepared.
 func (j *Journal) takeSpare() (*spareFile, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

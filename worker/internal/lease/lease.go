@@ -30,14 +30,15 @@ var ErrLost = &bulkhead.Error{
 	RetryAfter: time.Second,
 }
 
-// Page is a read-only mapping of the lease page. A nil Page never expires. Check is safe for concurrent
-// use.
+// Page is a read-only mapping of the shared memory page in which the supervisor publishes when this node's lease
+// to serve requests expires. A nil Page never expires. Check is safe for concurrent use.
 type Page struct {
 	mem             []byte
 	expiryBootNanos *int64 // expiry time as CLOCK_BOOTTIME in nanoseconds
 }
 
-// Map maps the lease page in f. The caller may close f afterwards.
+// Map maps the shared memory file f, in which the supervisor publishes the expiry of the node's lease. The caller
+// may close f afterwards.
 func Map(f *os.File) (*Page, error) {
 	mem, err := unix.Mmap(int(f.Fd()), 0, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {

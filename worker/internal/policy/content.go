@@ -14,7 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
-// collectMasking sets the maskers and the labels from r.policies.
+// collectMasking derives from r.policies the maskers that hide sensitive values, and the labels that mark
+// responses as AI-generated.
 func (r *ruleSet) collectMasking() {
 	var all, platform []pii.Rule
 	for _, p := range r.policies {
@@ -33,8 +34,8 @@ func (r *ruleSet) collectMasking() {
 	r.masker, r.platformMasker = pii.New(all), pii.New(platform)
 }
 
-// collectInstructions sets the instructions: first from r.policies, then from the project. A
-// policy has no version number, so a prefix of its text's hash serves as one.
+// collectInstructions gathers the texts that the gateway adds to the system prompt: first those of r.policies,
+// then those of the project. A policy has no version number, so a prefix of its text's hash serves as one.
 func (r *ruleSet) collectInstructions(candidates []control.Instructions, project, env string) {
 	var versions []string
 	for _, p := range r.policies {
@@ -53,7 +54,7 @@ func (r *ruleSet) collectInstructions(candidates []control.Instructions, project
 	r.instructionVersions = strings.Join(versions, " ")
 }
 
-// maskerWithout returns a masker with all built-in detectors except the given ones.
+// maskerWithout returns a masker with all built-in detectors of sensitive values except the named ones.
 func maskerWithout(excluded ...string) *pii.Masker {
 	detectors := slices.DeleteFunc(manifest.Detectors(), func(name string) bool { return slices.Contains(excluded, name) })
 	return pii.New([]pii.Rule{{Masking: &manifest.Masking{Detectors: detectors}}})
@@ -62,8 +63,9 @@ func maskerWithout(excluded ...string) *pii.Masker {
 // Masker returns the masker for requests with the given key, or nil if no policy masks values.
 func (v *View) Masker(key *control.Key) *pii.Masker { return v.rulesFor(key).masker }
 
-// RedactTag returns a client's tag in the form in which it may be logged. It applies the policies of
-// the service account, and always redacts secrets and card, account, ID and phone numbers.
+// RedactTag returns a usage tag that the client sent, such as its feature or user name, in the form in which it
+// may be logged. It applies the policies of the service account, and always redacts secrets and card, account, ID
+// and phone numbers.
 func (v *View) RedactTag(project, env, account, text string) string {
 	if text == "" {
 		return ""

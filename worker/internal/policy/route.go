@@ -59,8 +59,8 @@ func shorterLimit(limit time.Duration, text string) time.Duration {
 }
 
 var (
-	// optionalHostedTools are stripped by default, because coding agents offer them on their own
-	// initiative and work without them.
+	// optionalHostedTools lists provider-run tools that are removed from a request by default instead of causing a
+	// refusal, because coding agents offer them on their own initiative and work without them.
 	optionalHostedTools = []string{"web_search", "web_fetch", "image_generation"}
 
 	// clientTools are executed by the client, so they are allowed by default.

@@ -28,7 +28,7 @@ type ruleSet struct {
 	labels         manifest.Labels
 
 	instructions        []string // texts whose variables have not been expanded
-	instructionVersions string   // the value of receipt.Receipt.Instructions
+	instructionVersions string   // NAME@VERSION of each added system prompt, for receipt.Receipt.Instructions
 }
 
 // newRuleSet returns the rules of an environment. account may be empty, which leaves out the

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// revisionTimeout is how long a request waits for a revision that the gateway already had when it
-// forwarded the request.
+// revisionTimeout is how long a request waits for the worker to receive the revision of the tenant's configuration
+// that the gateway already had when it forwarded the request.
 const revisionTimeout = 5 * time.Second
 
 // Store holds the latest View and lets requests wait for a newer revision. It is safe for

@@ -53,10 +53,10 @@ const (
 // indexState is the database's metadata entry. Every transaction updates it.
 type indexState struct {
 	salt          [16]byte
-	appliedSeq    uint64 // journal record up to which the index is complete
-	newestOrdinal uint64 // ordinal of the newest receipt
-	prunedOrdinal uint64 // ordinal of the newest pruned receipt
-	contentSize   uint64 // total size of the logged texts of all blocks
+	appliedSeq    uint64 // sequence number of the last journal record that has been indexed
+	newestOrdinal uint64 // running number of the newest receipt; the first is 1
+	prunedOrdinal uint64 // running number of the newest receipt that has been deleted
+	contentSize   uint64 // total bytes of the logged prompts and responses of all blocks
 }
 
 func (s *indexState) encode() []byte {
@@ -85,11 +85,11 @@ type arrivalTime [arrivalLen]byte
 
 // blockKey is the decoded database key of a block of receipts.
 type blockKey struct {
-	lastSeq        uint64 // journal record of the newest receipt
-	newestOrdinal  uint64 // ordinal of the newest receipt
+	lastSeq        uint64 // journal sequence number of the newest receipt
+	newestOrdinal  uint64 // running number of the newest receipt; the first is 1
 	numReceipts    int
 	oldest, newest arrivalTime
-	contentSize    uint32 // size of the texts that the journal holds for the block's requests
+	contentSize    uint32 // bytes of prompts and responses that the journal holds for the block's requests
 }
 
 func (k *blockKey) encode() []byte {

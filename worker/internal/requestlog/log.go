@@ -54,7 +54,7 @@ const (
 type Log struct {
 	cfg        Config
 	log        *zap.Logger
-	newRecords chan struct{} // capacity 1
+	newRecords chan struct{} // signals Run that the journal has new records; capacity 1
 
 	mu        sync.RWMutex // read-locked while store is used, write-locked while it is replaced
 	store     *store       // nil after Close

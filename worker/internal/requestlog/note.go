@@ -44,8 +44,8 @@ func ParseNote(r journal.Record) Note {
 	return Note{Kind: r.Kind, Request: bulkhead.RequestID(r.Data[:requestIDSize]), Data: r.Data[requestIDSize:]}
 }
 
-// addNote indexes the note of journal record seq. It stores a score in the database, and keeps a text in
-// memory until the request's receipt arrives.
+// addNote indexes a logged prompt, response or feedback score from the journal record seq. It stores a score in
+// the database, and keeps a text in memory until the request's receipt arrives.
 func (b *batch) addNote(seq uint64, n Note) error {
 	texts, hasPrompt := b.store.pendingTexts[n.Request]
 	switch {

@@ -36,7 +36,7 @@ type store struct {
 	aead            cipher.AEAD
 	state           indexState                 // owned by the single writer; see publish
 	publishedState  atomic.Pointer[indexState] // copy of state for readers
-	bytesSinceCheck int64                      // bytes written since flatten last checked level 0
+	bytesSinceCheck int64                      // bytes written since compactLevel0 last checked level 0
 	prunedBeforeSeq uint64                     // blocks of records before this one have been pruned
 
 	pendingTexts map[bulkhead.RequestID][]byte // logged texts whose receipt has not arrived; owned by the writer
@@ -67,7 +67,7 @@ func openStore(cfg *Config) (s *store, err error) {
 		WithSyncWrites(false). // the index can be rebuilt from the journal
 		WithDetectConflicts(false).
 		WithNumVersionsToKeep(1).
-		WithNumCompactors(0). // their tickers would keep an idle worker busy; see maintain
+		WithNumCompactors(0). // their tickers would keep an idle worker busy; see pruneAndCompact
 		WithNumLevelZeroTables(maxLevel0Tables).
 		WithNumLevelZeroTablesStall(stallLevel0Tables).
 		WithMemTableSize(memtableBytes).

@@ -108,8 +108,8 @@ func (b *batch) commit(applied uint64) error {
 	return nil
 }
 
-// pruneAndCompact deletes the blocks of records before oldest, which the journal has dropped, and compacts the
-// database in place of Badger's background compactors.
+// pruneAndCompact deletes the index entries whose journal sequence numbers are below oldest, since the journal has
+// dropped those records. It then compacts the database, in place of Badger's background compactors.
 func (s *store) pruneAndCompact(oldest uint64) (err error) {
 	for more := oldest > s.prunedBeforeSeq; more; {
 		if more, err = s.pruneOneBatch(oldest); err != nil {

@@ -136,7 +136,8 @@ func layerOn(name, detail string) control.Layer {
 	return control.Layer{Name: name, On: true, Detail: detail}
 }
 
-// layerFromError returns a layer that is on with the given detail if err is nil, and otherwise off.
+// layerFromError returns the status of the named isolation mechanism: active with the given detail if err is nil,
+// and otherwise inactive.
 func layerFromError(name, detail string, err error) control.Layer {
 	if err != nil {
 		return layerOff(name, err.Error())

@@ -10,8 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// inheritedLayers reports the layers that the spawner has set up. It must be called while /proc is still
-// readable. namespaces states whether the configuration asks for namespaces.
+// inheritedLayers reports the isolation mechanisms, such as namespaces, that the parent process (the spawner) has
+// set up. It must be called while /proc is still readable. namespaces states whether the configuration asks for
+// namespaces.
 //
 // The spawner creates all namespaces in one clone call. The IPC and UTS namespaces cannot be detected
 // directly, so they count as present if the process has PID 1.

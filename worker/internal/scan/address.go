@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// urlKey returns key if servers accept a URL as its value, and nil otherwise.
+// urlKey returns the JSON key unchanged if model servers accept a URL as its value, and nil otherwise.
 func urlKey(key []byte) []byte {
 	if bytes.HasSuffix(key, []byte("url")) || slices.Contains([]string{"image", "images", "mask", "video"}, string(key)) {
 		return key

@@ -103,7 +103,8 @@ func (s *scanner) readContentField(kind fieldKind, key []byte) *bulkhead.Error {
 	return s.readValue()
 }
 
-// readValueIn reads a value that belongs to region r.
+// readValueIn reads a JSON value with the scanner's region set to r. The region, such as the prompt or the tool
+// definitions, determines which nested members are inspected.
 func (s *scanner) readValueIn(r requestRegion) *bulkhead.Error {
 	outer := s.region
 	s.region = r

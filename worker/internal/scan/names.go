@@ -23,13 +23,13 @@ const (
 	fieldMedia         // media that become part of the prompt
 	fieldTools
 	fieldStoredObject     // refers to an object that the provider stores
-	fieldOptions          // an object that may contain such a reference, or a limit on output tokens
+	fieldOptions          // an options object that may refer to data stored at the provider, or limit output tokens
 	fieldHostedTools      // makes the provider run tools
 	fieldOpaque           // a known field whose value is not inspected
 	fieldUpstreamOverride // would select the upstream host or its credential
 )
 
-// maxFieldName is the length in bytes of the longest name that classify knows.
+// maxFieldName is the length in bytes of the longest name that classifyField knows.
 const maxFieldName = 32
 
 // classifyField returns the kind of the field with exactly this key.
@@ -88,7 +88,7 @@ func classifyField(key []byte) fieldKind {
 	return fieldUnknown
 }
 
-// classifyFoldedField is like classify, but ignores case as a lenient parser would.
+// classifyFoldedField is like classifyField, but ignores case as a lenient parser would.
 func classifyFoldedField(key []byte) fieldKind {
 	var buf [maxFieldName]byte
 	folded, ok := foldCase(&buf, key)

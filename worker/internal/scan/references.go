@@ -11,7 +11,7 @@ type promptItem struct {
 	isEncrypted bool // it has encrypted_content
 }
 
-// promptItemDepth is the depth of the keys of such an element: body, array, element.
+// promptItemDepth is the JSON nesting depth of the keys of an element of the prompt's array: body, array, element.
 const promptItemDepth = 3
 
 // noteStoredObject records that a field refers to an object that the provider stores.

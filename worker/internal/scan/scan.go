@@ -130,9 +130,9 @@ type scanner struct {
 	item     promptItem // the element of the prompt that is being read
 
 	// These fields describe the media value that is being read.
-	urlTokens   int64  // its tokens if it is a URL
-	mediaIsText bool   // its type says that it is text
-	urlKey      []byte // its key, if its strings may be URLs
+	urlTokens   int64  // estimated tokens of the media value if it is a URL
+	mediaIsText bool   // the media value's "type" member says that it is text
+	urlKey      []byte // JSON key of the media value, if its strings may be URLs
 }
 
 // requestRegion is the part of the request that the scanner is in. It determines which nested members are

@@ -21,7 +21,7 @@ import (
 const Prefix = "bh_"
 
 const (
-	secretLen   = 32 // random bytes
+	secretLen   = 32 // number of random bytes in an API key
 	bodyLen     = 43 // base-62 digits of the random bytes; 62^43 > 2^256
 	checksumLen = 6  // base-62 digits of the checksum; 62^6 > 2^32
 

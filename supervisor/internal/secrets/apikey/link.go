@@ -26,8 +26,8 @@ const (
 	linkKDFContext = "bulkhead/wrapped-key/1" // HKDF context for the link's encryption key
 )
 
-// ErrLink is returned for a string that is not a link token, and for a key that was
-// sealed with another token.
+// ErrLink is returned for a string that is not the token of a one-time link (see Link), and by Link.Open for an
+// API key that was encrypted for a different link.
 var ErrLink = errors.New("not a link token of this gateway")
 
 // Link is a one-time link that delivers a new API key to one recipient. Its token has the form

@@ -29,13 +29,14 @@ type AgentConfig struct {
 	Log       *zap.Logger      // nil disables logging
 }
 
-// Agent performs this node's part of every erasure.
+// Agent performs this node's part of erasing a tenant: it stops the tenant's worker, destroys the node's copy of
+// the tenant's key share, deletes the tenant's files, and confirms each step to the cluster.
 type Agent struct {
 	cfg AgentConfig
 
 	// These two fields belong to eraseRestoredTenants and are used only by the goroutine of Run.
 	lastRestoreScan    time.Time // time of the last scan
-	restoreCountAtScan uint64    // the state's number of snapshot restores at the last successful scan
+	restoreCountAtScan uint64    // how many Raft snapshots had been restored when the last scan succeeded
 
 	mu            sync.Mutex
 	retryAtByTask map[string]time.Time // by task name: when a failed task is attempted again
@@ -121,16 +122,16 @@ func (a *Agent) hasWork(view *state.View, erasure *command.Erasure) bool {
 	return a.needsLateTombstone(erasure)
 }
 
-// needsLateTombstone reports whether the erasure has passed StepShred although this node has no tombstone
-// for the share, because it joined or got a new disk later. The tombstone prevents a backup from
-// restoring the share to this node.
+// needsLateTombstone reports whether this node must still record that the tenant's key share was destroyed. That
+// is the case if the node joined or got a new disk after the erasure had passed StepShred. The record (tombstone)
+// prevents a backup from restoring the share to this node.
 func (a *Agent) needsLateTombstone(erasure *command.Erasure) bool {
 	return stepIndex(erasure.Step) > stepIndex(command.StepShred) && len(erasure.ShareID) > 0 &&
 		!hasTombstone(a.cfg.Shares, erasure.Tenant, erasure.ShareID)
 }
 
-// ownsJournal reports whether this node commits the tenant's receipts to the ledger. That is the case once
-// the tenant is assigned to it and it has taken over the journal by beginning an epoch.
+// ownsJournal reports whether this node is responsible for sending the usage receipts in the tenant's journal to
+// the cluster's ledger. That is the case once the tenant is assigned to this node and a worker has started here.
 func (a *Agent) ownsJournal(view *state.View, id bulkhead.TenantID) bool {
 	t, ok := view.Tenant(id)
 	if !ok || t.Epoch == 0 {

@@ -28,13 +28,14 @@ func (d *Driver) blockedReason(view *state.View, erasure *command.Erasure) strin
 	return ""
 }
 
-// acceptLossDelay is how long an erasure still waits for the last receipts when their loss is accepted. A
-// healthy worker commits them sooner.
+// acceptLossDelay is how long an erasure still waits for the tenant's last usage receipts after the operator has
+// agreed to proceed without them. A healthy worker commits them sooner.
 const acceptLossDelay = 30 * time.Second
 
-// drainBlockedReason returns why StepDrain cannot complete, or "". Only the tenant's current node must
-// confirm the step, because it has taken over the journals of all earlier nodes. Other nodes may still run
-// a fenced worker, which EraseFiles kills.
+// drainBlockedReason returns why the step that stops the tenant's worker and collects its last receipts
+// (StepDrain) cannot complete, or "" if it can. Only the tenant's current node must confirm the step, because it
+// has taken over the journals of all earlier nodes. Other nodes may still run a replaced worker, which EraseFiles
+// kills.
 func (d *Driver) drainBlockedReason(view *state.View, erasure *command.Erasure) string {
 	t, ok := view.Tenant(erasure.Tenant)
 	if !ok || t.Epoch == 0 || hasTombstone(d.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {

@@ -96,7 +96,7 @@ func TestErasureCompletesDespiteAnyTwoCrashes(t *testing.T) {
 	}
 }
 
-// The hold is placed before each operation in turn.
+// The test repeats the erasure many times, and each time places the legal hold before a different operation.
 func TestLegalHoldEitherPreventsAllDestructionOrIsRejected(t *testing.T) {
 	for _, st := range scenarios() {
 		t.Run(st.name, func(t *testing.T) {

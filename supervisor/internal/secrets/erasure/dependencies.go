@@ -34,7 +34,8 @@ type AuditRecorder interface {
 	Record(ctx context.Context, log string, e audit.Event) error
 }
 
-// Shares is this node's store of key shares; see shares.Store.
+// Shares is this node's store of key shares; see shares.Store. A key share is a per-tenant secret without which
+// the tenant's data cannot be decrypted.
 type Shares interface {
 	// Destroy makes the tenant's share unreadable in memory and on disk, and durably
 	// stores a tombstone. It does so even if the share is not on this node, to keep it
@@ -75,9 +76,9 @@ const (
 	// restoredReason is the reason given for erasing a tenant again after a backup has restored it.
 	restoredReason = "restored from a backup after its erasure"
 
-	auditTimeout      = 10 * time.Second // for committing an audit event
+	auditTimeout      = 10 * time.Second // maximum time to commit an audit event
 	proposeTimeout    = 20 * time.Second
-	reconcileInterval = time.Second            // for progress that depends on time, or after a missed notification
+	reconcileInterval = time.Second            // maximum time between two checks, in case nothing signals a change
 	minReconcileGap   = 100 * time.Millisecond // limits the rate of reconciliation in a busy cluster
 )
 

@@ -25,7 +25,8 @@ func (s *sim) runRounds(n int) {
 	}
 }
 
-// The certificate must not claim that data on the removed node's disk was destroyed.
+// When a node that is down is removed from the cluster, the erasure completes without it. The certificate of
+// destruction must not claim that the data on that node's disk was destroyed.
 func TestErasureWaitsForDownNodeUntilItIsRemoved(t *testing.T) {
 	s := newSim(t, 3)
 	s.nodes[2].down = true

@@ -55,7 +55,7 @@ const (
 	failWithoutEffect       // the operation returns an error and has no effect
 	failWithEffect          // the operation returns an error but takes effect
 	failAndApplyLater       // a proposal returns an error and is applied later; other operations just fail
-	numFaults               // number of values
+	numFaults               // number of fault constants
 )
 
 var errSim = errors.New("simulated failure")

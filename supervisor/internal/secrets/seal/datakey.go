@@ -13,7 +13,8 @@ import (
 // ShareSize is the length of a key share in bytes.
 const ShareSize = 32
 
-// NewShare returns a new random key share.
+// NewShare returns a new random key share: a per-tenant secret that is needed, in addition to the cluster key, to
+// decrypt the tenant's data key.
 func NewShare() []byte {
 	share := make([]byte, ShareSize)
 	rand.Read(share)

@@ -25,8 +25,8 @@ const escrowFormat = "bulkhead-key-shares-v1"
 // need far less.
 const maxEscrowSize = 64 << 20
 
-// Escrow is the decrypted content of an escrow file. Together with a snapshot and the
-// cluster key, the file is a complete backup.
+// Escrow is the decrypted content of an escrow file, which is an offline backup of all tenants' key shares.
+// Together with a Raft snapshot and the cluster key, the file is a complete backup.
 type Escrow struct {
 	Format  string    `json:"format"`
 	Node    string    `json:"node"` // the node that wrote the file

@@ -179,7 +179,8 @@ func TestDamagedFileIsReplacedFromAPeer(t *testing.T) {
 	})
 }
 
-// The share is still on the disks at that point. Only the erasure agent removes it.
+// The test runs after an erasure has marked the key share for destruction, but before the erasure agent has
+// removed it from the nodes' disks.
 func TestShareMarkedForDestructionIsNeitherServedNorAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)

@@ -65,7 +65,7 @@ func hasLiveShare(view *state.View, t *state.Tenant) bool {
 type reconciler struct {
 	exchange         *Exchange
 	scannedIndex     uint64 // Raft index of the state at the last scan
-	restoreCount     uint64 // the state's number of snapshot restores at the last scan
+	restoreCount     uint64 // how many Raft snapshots had been restored at the time of the last scan
 	missingShares    map[bulkhead.TenantID]struct{}
 	verifiedShareIDs map[bulkhead.TenantID]string // IDs of the shares whose files were verified since the last sweep
 	toDestroy        map[shareKey]struct{}        // shares of erased tenants that are still on this node
@@ -131,8 +131,9 @@ func (r *reconciler) resetBackoff() {
 	r.nextAttempt = time.Time{}
 }
 
-// scheduleDestruction queues a share for destruction if its tenant's erasure is past StepShred. During
-// StepShred the share is destroyed by erasure.Agent, which also writes the audit records.
+// scheduleDestruction queues a key share for destruction if its tenant's erasure is past the step that destroys
+// shares (StepShred), so that the share should no longer exist. During that step, erasure.Agent destroys the share
+// and writes the audit records.
 func (r *reconciler) scheduleDestruction(view *state.View, tenant bulkhead.TenantID, id []byte) {
 	if e, _ := view.Erasure(tenant); e.Step == command.StepShred || !isMarkedForDestruction(view, tenant, id) {
 		return
@@ -169,7 +170,8 @@ func (r *reconciler) repair(ctx context.Context) <-chan time.Time {
 	return time.After(time.Until(r.nextAttempt))
 }
 
-// destroyQueued destroys the shares that came back after their erasure.
+// destroyQueued destroys the key shares of erased tenants that have reappeared on this node, for example because a
+// disk image was restored.
 func (r *reconciler) destroyQueued() {
 	for k := range r.toDestroy {
 		if err := r.exchange.cfg.Store.Destroy(k.tenant, k.id[:]); err != nil {

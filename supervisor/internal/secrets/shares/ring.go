@@ -21,8 +21,8 @@ type Ring struct {
 	pendingShares map[bulkhead.TenantID]pendingShare
 }
 
-// pendingShare identifies the share of a data key that is being created. The tenant's slot
-// distinguishes the tenant from a later one with the same name.
+// pendingShare identifies the key share of a data key that is being created. It includes the tenant's slot number
+// in the cluster state, which distinguishes the tenant from a later one with the same name.
 type pendingShare struct {
 	slot uint32
 	id   []byte

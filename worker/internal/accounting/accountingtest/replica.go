@@ -23,8 +23,9 @@ type Replica struct {
 	mu                 sync.Mutex
 	acksPaused         bool                    // acknowledgments are paused
 	segmentsByFirstSeq map[uint64]*segmentCopy // keyed by the segment's first record
-	lastStoredSeq      uint64                  // newest stored record
-	ackedSeq           uint64                  // newest record that was acknowledged on arrival
+	lastStoredSeq      uint64                  // sequence number of the newest stored record
+	// Sequence number of the newest record that was acknowledged on arrival.
+	ackedSeq uint64
 }
 
 // segmentCopy holds the part of a segment that the replica has received.
