@@ -68,7 +68,7 @@ func (n *Node) applyAsLeader(ctx context.Context, cmd command.Command, raw []byt
 // After a key revocation it waits until the no-op entry is committed, so that the key stays revoked
 // even on a node that later restarts without a quorum. A failure does not undo the command.
 func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
-	_, isReceipts := cmd.(*command.CommitReceipts) // frequent, and not urgent for followers
+	_, isReceipts := cmd.(*command.CommitReceipts) // usage commits are frequent, and followers can learn of them later
 	if isReceipts || n.countOtherVoters() == 0 {
 		return
 	}
@@ -82,7 +82,8 @@ func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
 	}
 }
 
-// announceCommitLoop appends one no-op entry for all calls of announceCommit since the previous one.
+// announceCommitLoop appends a no-op Raft entry whenever announceCommit has asked for one. Requests that
+// arrive close together share one entry.
 func (n *Node) announceCommitLoop() {
 	for {
 		select {

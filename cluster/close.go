@@ -124,7 +124,7 @@ func (n *Node) close() error {
 // shutdown closes the connections, raft and the disk, in that order.
 func (n *Node) shutdown() error {
 	var err error
-	if n.raftConns != nil { // first, so that other nodes stop relying on this node
+	if n.raftConns != nil { // close the connections first, so that other nodes stop relying on this node
 		err = n.raftConns.Close()
 	}
 	callsDone := make(chan struct{})

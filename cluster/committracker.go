@@ -17,9 +17,10 @@ import (
 // GetLog clears the Extensions so that they are not replicated.
 type commitTracker struct {
 	logStore
-	stagedCommit     atomic.Uint64 // commit index to store with the next write
-	lastIndex        atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
-	maxRestoredIndex uint64        // upper bound for GetCommitIndex; set once before raft starts
+	stagedCommit atomic.Uint64 // commit index to store with the next write
+	lastIndex    atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
+	// highest commit index that raft may restore at startup; set once before raft starts
+	maxRestoredIndex uint64
 }
 
 var (

@@ -71,7 +71,7 @@ type Stream interface {
 
 const (
 	maxAppendEntries  = 256
-	trailingLogs      = 32768 // entries that are kept after a snapshot, for lagging members
+	trailingLogs      = 32768 // number of log entries that are kept after a snapshot, for lagging members
 	maxNodeID         = 128
 	maxRaftMultiplier = 10
 

@@ -32,9 +32,9 @@ const (
 	idFile              = "node-id"
 	joiningFile         = "joining"
 	walDir              = "wal"
-	snapshotDir         = "snapshots" // fixed by raft's snapshot store
+	snapshotDir         = "snapshots" // this directory name is hard-coded in raft's snapshot store
 	snapshotsRetained   = 2
-	segmentBytes        = 16 << 20 // preallocated; holds hours of a few small commands per second
+	segmentBytes        = 16 << 20 // size of each preallocated log file; enough for hours of typical load
 	logCacheEntries     = 512
 	offlineStallTimeout = time.Hour // StallTimeout for operator commands on a stopped node
 )

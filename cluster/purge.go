@@ -71,7 +71,7 @@ func (n *Node) purge(ctx context.Context) error {
 // to move, it takes another snapshot first.
 func (n *Node) rotateLog(ctx context.Context) error {
 	for {
-		var tooManyErr error // hidden from the stall guard, which would stop the node
+		var tooManyErr error // kept apart, because an error returned to the stall guard would stop the node
 		err := n.disk.guard.write("rotate log", func() error {
 			err := n.disk.rotatingLog.rotate()
 			if errors.Is(err, errTooManyEntries) {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	peersFile     = "peers.json" // the new voters; applied once, at the next start
+	peersFile     = "peers.json" // lists the voters that replace the current ones at the next start
 	peersInfoFile = "peers.info" // the last known members; an operator can rename it to peersFile
 )
 

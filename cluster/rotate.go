@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// carryOverFile holds the log's entries while they move to a new segment.
+// carryOverFile is the file that keeps a copy of the Raft log's entries while they are moved to a new segment file.
 const carryOverFile = "carry.json"
 
 // maxCarryOverBytes is the maximum total size of the entries that rotate moves, in bytes.

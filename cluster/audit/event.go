@@ -15,8 +15,8 @@ func TenantLog(id bulkhead.TenantID) string { return "tenant/" + string(id) }
 // Phase tells whether an event was recorded before or after its action.
 type Phase string
 
-// The phases. An intent without an outcome means that the node stopped in between, so it is unknown
-// whether the action took effect.
+// The phases in which an audit event is recorded. An intent without an outcome means that the node stopped
+// in between, so it is unknown whether the action took effect.
 const (
 	Intent  Phase = "intent"  // recorded before the action takes effect
 	Outcome Phase = "outcome" // recorded after the action has completed or was rejected
@@ -46,7 +46,7 @@ type Event struct {
 // Result is how an action ended.
 type Result string
 
-// The results.
+// The ways in which an audited action can end.
 const (
 	Pending Result = "pending" // the result of an intent, before the outcome is known
 	Done    Result = "done"
@@ -67,9 +67,9 @@ type Actor struct {
 
 // Size limits in bytes.
 const (
-	MaxText   = 512       // for each string of an Event
-	MaxDetail = 32 << 10  // for Event.Before and Event.After
-	MaxLine   = 128 << 10 // for an encoded Record
+	MaxText   = 512       // maximum size of each string of an Event
+	MaxDetail = 32 << 10  // maximum size of Event.Before and of Event.After
+	MaxLine   = 128 << 10 // maximum size of an encoded Record
 )
 
 // Record is an event together with its position in a log.

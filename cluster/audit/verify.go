@@ -27,8 +27,8 @@ func (d *CorruptionError) Error() string {
 // A Verifier is not safe for concurrent use. Its memory use does not grow with the log.
 type Verifier struct {
 	log                Log                     // position after the last added line
-	pendingRootsBySize map[uint64]receipt.Hash // roots of the checkpoints not yet reached, by size
-	verifiedSize       uint64                  // size of the last checkpoint that matched
+	pendingRootsBySize map[uint64]receipt.Hash // Merkle roots of the checkpoints not yet reached, by record count
+	verifiedSize       uint64                  // number of records covered by the last checkpoint that matched
 	err                error                   // first error; all later calls return it
 
 	// chainBroken is set if the last line's Prev is not the hash of the line before it. One of the

@@ -43,7 +43,7 @@ func buildLog(t testing.TB, name string, n int) (log Log, lines [][]byte, roots 
 	return log, lines, roots
 }
 
-// firstCorruptSeq verifies the lines against the checkpoints in points. It returns the sequence number
+// firstCorruptSeq verifies the lines against the checkpoints. It returns the sequence number
 // of the record reported as corrupt, or 0.
 func firstCorruptSeq(t testing.TB, name string, lines [][]byte, checkpoints map[uint64]receipt.Hash) uint64 {
 	t.Helper()

@@ -22,7 +22,7 @@ import (
 const (
 	fetchRetryDelay   = 5 * time.Second // pause before Run repeats a failed fetch
 	scanInterval      = time.Hour       // time between scans for missing, damaged and orphaned blobs
-	orphanGracePeriod = 24 * time.Hour  // time an uploaded blob is kept before the state must reference it
+	orphanGracePeriod = 24 * time.Hour  // how long an uploaded blob is kept if the cluster state never references it
 )
 
 // Run keeps the directory in line with the cluster state until ctx ends. It fetches referenced

@@ -97,7 +97,7 @@ func Open(cfg Config) *Store {
 			err = errors.Join(err, sweepErr)
 		}
 	}
-	if err != nil { // The leftovers only waste disk space.
+	if err != nil { // Incomplete files that remain only waste disk space.
 		cfg.Log.Warn("failed to remove incomplete blobs", zap.Error(err))
 	}
 	return &Store{cfg: cfg, repairNow: make(chan struct{}, 1)}

@@ -15,8 +15,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster"
 )
 
-// stabilityPeriod is the nodes' Config.StableFor. It is shorter than the default, because every scenario waits
-// for it while the cluster forms.
+// stabilityPeriod is how long a new member must stay caught up before it can become a voter
+// (Config.StableFor). It is shorter than the default, because every scenario waits for it while the cluster
+// forms.
 const stabilityPeriod = 3 * time.Second
 
 // Cluster is a set of nodes on one Network. Its methods must be called from one goroutine.

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// expect runs the step "expect" with the arguments a.
+// expect runs a scenario line that begins with "expect": it checks the condition that the arguments a name.
 func (s *scenario) expect(a []string) error {
 	switch line := strings.Join(a, " "); {
 	case a[0] == "leader":

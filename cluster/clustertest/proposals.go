@@ -62,7 +62,7 @@ func (l *proposalLog) check(final bulkhead.Epoch) error {
 		}
 	}
 	if !l.listsAllEpochs {
-		return nil // after a restore, older epochs are not in the list
+		return nil // after a restore, the recorded outcomes lack the earlier commands
 	}
 	if n := uint64(len(l.ackedEpochs)); uint64(final) < n || uint64(final) > n+uint64(l.unknownCount) {
 		return fmt.Errorf("%d commands acknowledged, %d unknown, %d applied", n, l.unknownCount, final)

@@ -34,8 +34,8 @@ type UnwrapKey struct {
 	Hash []byte `json:"hash"`
 }
 
-// RecordLaunchCheck records that a project has passed the launch check. It fails with
-// project_not_found if the project does not exist. The result is nil.
+// RecordLaunchCheck records that a project has passed the launch check, a review of its readiness for
+// production. It fails with project_not_found if the project does not exist. The result is nil.
 type RecordLaunchCheck struct {
 	Tenant  bulkhead.TenantID `json:"tenant"`
 	Project string            `json:"project"`

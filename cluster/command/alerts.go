@@ -29,7 +29,7 @@ type Alert struct {
 	Ack       *AlertAck         `json:"ack,omitempty"`
 }
 
-// DigestRule is the Rule of the daily usage report, which is delivered like an alert.
+// DigestRule is the value of Alert.Rule that marks the daily usage report, which is delivered like an alert.
 const DigestRule = "digest"
 
 // AlertAck records who acknowledged an alert and why. An acknowledgment lifts the alert's limits.

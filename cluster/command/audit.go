@@ -9,7 +9,7 @@ type AppendAudit struct {
 	Entries []AuditEntry `json:"entries"`
 }
 
-// MaxAuditEntries is the maximum number of entries in one AppendAudit, and of anchors
+// MaxAuditEntries is the maximum number of entries in one AppendAudit, and of signed checkpoints
 // in one AnchorAudit.
 const MaxAuditEntries = 256
 

@@ -96,8 +96,9 @@ type DataKey struct {
 	ShareID []byte `json:"share_id"`
 }
 
-// BeginEpoch starts a new epoch of a tenant on a node, which fences all earlier workers. It fails
-// with not_assigned unless the tenant is assigned to the node. The result is the new epoch.
+// BeginEpoch increments a tenant's epoch, the fencing token of its worker process, so that a new worker can
+// start on a node and all earlier workers are rejected. It fails with not_assigned unless the tenant is
+// assigned to the node. The result is the new epoch.
 type BeginEpoch struct {
 	Tenant    bulkhead.TenantID `json:"tenant"`
 	Node      string            `json:"node"`
@@ -112,11 +113,12 @@ type BeginEpoch struct {
 //
 // This command is frequent, so its batch is stored as raw bytes, not as JSON.
 type CommitReceipts struct {
-	Tenant bulkhead.TenantID // the key of this tenant's epoch must have signed the batch
+	Tenant bulkhead.TenantID // tenant whose current worker must have signed the batch
 	Batch  []byte
 }
 
-// Since returns the highest feature level that any upserted object requires.
+// Since returns the cluster feature level (the version of the command set that all nodes support) that is
+// needed to store the objects in c.Upsert.
 func (c *Apply) Since() uint32 {
 	var level uint32
 	for _, o := range c.Upsert {

@@ -16,7 +16,8 @@ type BeginErasure struct {
 	Recipient string `json:"recipient,omitempty"`
 	NotBefore int64  `json:"not_before,omitempty"` // Unix milliseconds; the data is kept until then
 
-	// AcceptLoss lets the erasure continue even if the last receipts cannot be committed.
+	// AcceptLoss lets the erasure continue even if the tenant's last usage records (receipts) cannot be
+	// committed for billing.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 
 	// IfDigest, if not empty, rejects a new erasure with plan_changed unless
@@ -32,7 +33,7 @@ const (
 	StepShred       = "shred"     // every node destroys its key share and the tenant's files
 	StepDeleteState = "forget"    // the tenant's objects, key hashes and sealed data key are deleted from the state
 	StepSnapshots   = "snapshots" // every node deletes the Raft log and snapshots from before that deletion
-	StepCertify     = "certify"   // the certificate is signed
+	StepCertify     = "certify"   // the certificate that attests the erasure is signed
 	StepDone        = "done"
 )
 
@@ -51,7 +52,8 @@ type Erasure struct {
 	KeysRevoked  int               `json:"keys_revoked"`
 	ShareID      []byte            `json:"share_id,omitempty"`      // SHA-256 of the key share that is destroyed; final when StepShred begins
 	ExportSHA256 []byte            `json:"export_sha256,omitempty"` // SHA-256 of the exported archive
-	// no export was possible, because a backup restored the tenant after its key share was destroyed
+	// ExportLost means that the data could not be exported: the tenant came back with a restored backup, but
+	// the secret needed to decrypt its data had already been destroyed.
 	ExportLost bool   `json:"export_lost,omitempty"`
 	DataKeySHA []byte `json:"data_key_sha,omitempty"` // SHA-256 of the sealed data key that is deleted; set when StepShred begins
 	// nodes that have completed their part of StepDrain, StepShred or StepSnapshots
@@ -59,7 +61,7 @@ type Erasure struct {
 	Passed      []Confirmation `json:"passed,omitempty"`  // completed steps with their end time; Node is empty
 	Waiting     string         `json:"waiting,omitempty"` // human-readable reason why the current step has not finished
 	FinishedAt  int64          `json:"finished_at,omitempty"`
-	Certificate []byte         `json:"certificate,omitempty"` // signed note
+	Certificate []byte         `json:"certificate,omitempty"` // certificate that attests the erasure, as a signed note
 }
 
 // Confirmation records that a node has completed its part of an erasure step.
@@ -88,8 +90,10 @@ type AdvanceErasure struct {
 	Next         string            `json:"next,omitempty"`
 	Node         string            `json:"node,omitempty"`          // node that has completed its part of Step
 	ExportSHA256 []byte            `json:"export_sha256,omitempty"` // SHA-256 of the archive; only in StepExport
-	Certificate  []byte            `json:"certificate,omitempty"`   // signed note; only in StepCertify
-	// no export is possible because the key share is destroyed; only in StepExport
+	// signed certificate that attests the erasure; only in StepCertify
+	Certificate []byte `json:"certificate,omitempty"`
+	// ExportLost reports that the data cannot be exported, because the secret needed to decrypt it has been
+	// destroyed. It is valid only in StepExport.
 	ExportLost bool   `json:"export_lost,omitempty"`
 	Waiting    string `json:"waiting,omitempty"`
 }

@@ -10,8 +10,9 @@ type Node struct {
 	Version string `json:"version,omitempty"` // version of its build, for display only
 	Level   uint32 `json:"level"`             // highest feature level that its build supports
 	// random ID of the disk that stores its journal replicas; changes when the disk is wiped
-	DiskID    string            `json:"disk_id"`
-	Boot      string            `json:"boot,omitempty"`       // random ID of the node's latest start
+	DiskID string `json:"disk_id"`
+	// random ID that the node's process generated when it last started
+	Boot      string            `json:"boot,omitempty"`
 	Starts    uint64            `json:"starts,omitempty"`     // number of times the node has started
 	RaftIndex uint64            `json:"raft_index,omitempty"` // the node has stored the Raft log at least up to this index
 	Capacity  Capacity          `json:"capacity,omitzero"`    // memory and CPU available to its workers
@@ -105,10 +106,11 @@ type Move struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	From   string            `json:"from,omitempty"`
 	To     string            `json:"to,omitempty"`
-	Voters []Replica         `json:"voters,omitempty"` // initial voters; ignored if the tenant already has voters
+	// first voting replicas of the tenant's journal; ignored if it already has some
+	Voters []Replica `json:"voters,omitempty"`
 }
 
-// Assign performs 1 to 4096 moves. A failed move does not prevent the others. The result lists the
+// Assign moves 1 to 4096 tenants between nodes. A failed move does not prevent the others. The result lists the
 // tenants that moved. If all moves fail, the command fails with the error of the first.
 type Assign struct {
 	Moves []Move `json:"moves"`

@@ -5,17 +5,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// OfferSlices replaces the inventory that a node offers for slices. The inventory lists only the MIG
-// instances that Bulkhead did not create. A node proposes the command at startup and when its
-// inventory changes, never periodically.
+// OfferSlices replaces the list of GPUs and other resources that a node offers to tenants as slices. The
+// inventory lists only the MIG instances that Bulkhead did not create. A node proposes the command at
+// startup and when its inventory changes, never periodically.
 type OfferSlices struct {
 	Node      string        `json:"node"`
 	Inventory gpu.Inventory `json:"inventory"`
 }
 
-// BindSlice reports the state and placement of a slice claim. The node that runs the tenant proposes
-// it. The binding is deleted when the tenant moves or the claim is changed or deleted. The result is
-// the state.Binding.
+// BindSlice reports the state of a tenant's request for a GPU slice (a claim) and which part of a GPU it
+// got. The node that runs the tenant proposes it. The binding is deleted when the tenant moves or the claim
+// is changed or deleted. The result is the state.Binding.
 //
 // Errors: slice_taken if the node does not offer the placement or another claim has it; not_assigned
 // if the node does not run the tenant.

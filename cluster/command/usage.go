@@ -20,7 +20,8 @@ type ArchiveUsage struct {
 	First        string            `json:"first"`           // earliest day in the file, YYYY-MM-DD
 	Salt         []byte            `json:"salt"`            // 32 random bytes needed to decrypt the file; deleted when the tenant is erased
 	RegisteredAt int64             `json:"registered_at"`   // Unix milliseconds
-	Moved        bool              `json:"moved,omitempty"` // set in the second proposal
+	// the nodes have fetched the file, so its rows can be deleted from the state
+	Moved bool `json:"moved,omitempty"`
 }
 
 // ShareCosts records each tenant's share of the platform's shared costs for a month. Only the first

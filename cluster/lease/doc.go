@@ -33,7 +33,7 @@ const (
 	// Margin is how much longer than TTL the leader counts a lease, from when it
 	// received the request. It covers the errors of both clocks and ConfirmationTTL.
 	Margin = 650 * time.Millisecond
-	// ConfirmationTTL is how long a leader may grant leases after a majority confirmed it.
+	// ConfirmationTTL is how long a leader may grant leases after a majority confirmed that it is still the leader.
 	ConfirmationTTL = 500 * time.Millisecond
 
 	renewTimeout        = 500 * time.Millisecond // timeout of one renewal request

@@ -189,8 +189,9 @@ func (h *Holder) withLock(f func()) {
 	f()
 }
 
-// expireIfDue gives the lease up if its deadline has passed. It first removes or restores the
-// deadline if the node has become, or is no longer, the only member.
+// expireIfDue brings the lease in line with the membership and the clock. A node that has become the only
+// member acquires a lease without a deadline, and a node that is no longer the only member returns to the
+// deadline of its last grant. The lease is then given up if its deadline has passed.
 func (h *Holder) expireIfDue() {
 	sole := h.cfg.IsSoleMember()
 	switch {

@@ -25,7 +25,8 @@ type Page struct {
 	closed bool
 }
 
-// NewPage returns a page whose lease is expired.
+// NewPage creates the shared memory that publishes the lease deadline to the workers. It initially shows an
+// expired lease.
 func NewPage() (*Page, error) {
 	fd, err := unix.MemfdCreate("bulkhead-lease", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {

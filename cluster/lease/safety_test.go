@@ -108,7 +108,7 @@ type simulation struct {
 	node               *simNode
 	mu                 sync.Mutex
 	leader             *simLeader // receives the renewals; not always the current leader
-	expiredIncarnation int        // latest incarnation whose lease a leader reported as expired, or -1
+	expiredIncarnation int        // latest generation of workers whose lease a leader reported as expired, or -1
 	violations         []string
 	expirations        int // number of times a leader reported the lease as expired
 }

@@ -9,13 +9,13 @@ import (
 // times must come from the same Clock.
 type Table struct {
 	leaseDuration    time.Duration // duration of a granted lease as the leader counts it
-	confirmationTTL  time.Duration // how long leases may be granted after a confirmation
+	confirmationTTL  time.Duration // how long leases may be granted after a majority confirmed the leadership
 	assumedLeaseTime time.Duration // how long after Reset a node without a renewal is assumed to hold a lease
 
 	mu             sync.Mutex
 	isLeader       bool
 	confirmedAt    time.Duration // latest moment at which a majority confirmed the leadership
-	resetAt        time.Duration // time of the last Reset
+	resetAt        time.Duration // time of the last Reset, which starts a term of leadership
 	renewalsByNode map[string]renewal
 }
 

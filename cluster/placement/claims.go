@@ -6,16 +6,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Claim is a tenant's request for a slice of the node that runs the tenant.
+// Claim is a tenant's request for a slice, a reserved share of the GPU, CPU and memory of the node that runs
+// the tenant.
 type Claim struct {
 	gpu.Request
 	Labels map[string]string // labels that the node must have
 }
 
-// RejectionReason returns why the node cannot run the tenant, or "" if it can. It ignores claims.
+// RejectionReason returns why the node cannot run the tenant, or "" if it can. It ignores the tenant's
+// requests for GPU slices.
 func RejectionReason(n Node, t Tenant) string { return (&nodeState{Node: n}).rejectionReason(&t) }
 
-// fitsClaims reports whether each of the tenant's claims has a slice of the node or could get one.
+// fitsClaims reports whether the node has allocated, or could allocate, every GPU slice that the tenant requests.
 func (n *nodeState) fitsClaims(t *Tenant) bool {
 	_, all := n.allocateClaims(t)
 	return all
@@ -43,7 +45,7 @@ func (n *nodeState) allocateClaims(t *Tenant) (allocations []gpu.Allocation, all
 	return allocations, allFit
 }
 
-// hasSliceOf reports whether the tenant has a slice of the node.
+// hasSliceOf reports whether a GPU slice is allocated to the tenant on this node.
 func (n *nodeState) hasSliceOf(t *Tenant) bool {
 	return slices.ContainsFunc(n.Allocations, func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
 }

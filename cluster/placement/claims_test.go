@@ -32,7 +32,7 @@ func TestPlanPrefersNodeThatFitsClaims(t *testing.T) {
 		name   string
 		nodes  func(n []Node)
 		claims []Claim
-		want   string // node
+		want   string // node on which the tenant must be placed
 	}{
 		{"the only one with a GPU", func(n []Node) { n[2].Offer = gpuInventory("a") }, []Claim{halfGPUClaim("acme", "c1")}, "n3"},
 		{"the only one with room", func(n []Node) {
@@ -132,7 +132,7 @@ func TestRelocateMovesTenantToNodeThatFitsClaims(t *testing.T) {
 	}
 }
 
-// Rebalancing must not restart a model server.
+// Rebalancing must not move a tenant that has a GPU slice, because that would restart its model server.
 func TestRebalancingSkipsTenantsWithSlices(t *testing.T) {
 	mine := halfGPUClaim("acme", "c1")
 	f := Input{Nodes: threeNodes()[:2], Tenants: []Tenant{{ID: "acme", Assigned: "n1", Load: 1, Claims: []Claim{mine}}, {ID: "other", Assigned: "n1", Load: 1}}}

@@ -27,7 +27,7 @@ const ReplicationFactor = 3
 // that the leader has are less precise than that anyway.
 const maxReplicaLag = 4096
 
-// Input is everything that a decision depends on. Nodes and Tenants may be in any
+// Input is everything that a decision about the placement of tenants depends on. Nodes and Tenants may be in any
 // order.
 type Input struct {
 	Nodes   []Node   // all members
@@ -46,7 +46,7 @@ type Node struct {
 	Outdated    bool // the node's build does not support the cluster's feature level
 	Capacity    command.Capacity
 	Labels      map[string]string
-	Offer       gpu.Inventory    // resources that the node offers for slices
+	Offer       gpu.Inventory    // GPUs and other resources that tenants can reserve on the node
 	Allocations []gpu.Allocation // slices that are allocated on the node
 }
 
@@ -61,7 +61,7 @@ type Tenant struct {
 	Reserve  command.Capacity  // capacity reserved for the tenant on its node
 	Load     float64           // long-term load; nonnegative, in any unit that is the same for all tenants
 	Busy     bool              // the tenant has requests in flight
-	Claims   []Claim           // the tenant's slice claims
+	Claims   []Claim           // the tenant's requests for GPU slices
 
 	Voters    []command.Replica
 	Learners  []command.Replica
@@ -71,7 +71,7 @@ type Tenant struct {
 
 // Position is the end of a journal replica.
 type Position struct {
-	Epoch bulkhead.Epoch `json:"epoch"` // epoch of the last group of records
+	Epoch bulkhead.Epoch `json:"epoch"` // epoch of the worker that wrote the last record
 	Seq   uint64         `json:"seq"`
 }
 
@@ -85,6 +85,6 @@ type Unplaced struct {
 type Repair struct {
 	Tenant   bulkhead.TenantID
 	Epoch    bulkhead.Epoch
-	Voters   []command.Replica // unchanged
-	Learners []command.Replica // complete new list
+	Voters   []command.Replica // the current voting replicas, which a repair does not change
+	Learners []command.Replica // all non-voting replicas after the repair
 }

@@ -42,10 +42,10 @@ func replicaRank(p *nodeState) int {
 
 func byNode(x, y command.Replica) int { return cmp.Compare(x.Node, y.Node) }
 
-// Repairs returns the journals whose learners must change. A replica is missing if a voter's disk was
-// wiped, its node was removed, or the cluster had too few nodes when the tenant was created. A node
-// that is merely down is not replaced, because its replica is still valid. Learners whose disk or
-// node is gone are dropped.
+// Repairs returns the journals whose learners (new replicas that do not vote yet) must change to replace
+// missing replicas. A replica is missing if a voter's disk was wiped, its node was removed, or the cluster
+// had too few nodes when the tenant was created. A node that is merely down is not replaced, because its
+// replica is still valid. Learners whose disk or node is gone are dropped.
 func Repairs(f Input) (list []Repair) {
 	pl := newPlanner(f)
 	for i := range pl.tenants {

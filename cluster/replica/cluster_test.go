@@ -206,7 +206,7 @@ func (o *testOwner) close() {
 	})
 }
 
-// write appends a group of n records, syncs, and waits for the quorum.
+// write appends a batch of n records, syncs, and waits for the quorum.
 func (o *testOwner) write(n, padding int) error {
 	var ids []uint64
 	for range n {

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// listSegments returns the first record of each segment in dir, oldest first.
+// listSegments returns the sequence number of the first record of each segment file in dir, oldest first.
 func listSegments(dir Dir) ([]uint64, error) {
 	names, err := dir.List()
 	if err != nil {
@@ -42,16 +42,16 @@ func readHeader(f File, first uint64) (segment.Header, []byte, error) {
 	return h, b, nil
 }
 
-// cursor reads the groups of a journal in order from its files, even while they are
-// being written. It is not safe for concurrent use.
+// cursor reads a journal's groups (batches of records that were written together) in order from its files,
+// even while they are being written. It is not safe for concurrent use.
 type cursor struct {
 	dir          Dir
 	f            File
 	header       segment.Header
 	headerSector []byte        // sector that contains the segment's header
-	position     Point         // end of the previous group
-	lastGroup    segment.Group // the previous group
-	nextOffset   int64         // offset of the next group
+	position     Point         // end of the group of records that was read last
+	lastGroup    segment.Group // the group of records that was read last
+	nextOffset   int64         // file offset of the next group of records
 	buf          []byte
 }
 
@@ -96,8 +96,8 @@ func (w *cursor) openSegmentOf(seq uint64) (found bool, err error) {
 	return true, w.openSegment(firsts[i])
 }
 
-// seek moves to the group after p. It returns ErrPosition if p is not a point of the
-// journal, and ErrExpired if the journal begins after p.
+// seek moves to the group of records that follows p. It returns ErrPosition if no group of this journal ends
+// at p, and ErrExpired if the journal begins after p.
 func (w *cursor) seek(p Point) error {
 	found, err := w.openSegmentOf(p.Seq + 1)
 	if err != nil {
@@ -125,7 +125,7 @@ func (w *cursor) seek(p Point) error {
 	return nil
 }
 
-// lastPoint returns the last group end at or before record seq, or the beginning of the
+// lastPoint returns the last boundary between groups of records at or before record seq, or the beginning of the
 // journal if that is later.
 func (w *cursor) lastPoint(seq uint64) (Point, error) {
 	found, err := w.openSegmentOf(seq)
@@ -139,14 +139,14 @@ func (w *cursor) lastPoint(seq uint64) (Point, error) {
 	}
 }
 
-// skipGroup moves past one group of the current segment. It returns false if there is none
+// skipGroup moves past one group of records in the current segment. It returns false if there is none
 // that ends at or before limit.
 func (w *cursor) skipGroup(limit uint64) (bool, error) {
 	groups, err := w.advance(limit, segment.MaxGroup, 1)
 	return groups > 0, err
 }
 
-// readAfter returns the groups after p up to record limit; see next.
+// readAfter returns the next chunk of records that follow p, up to the sequence number limit; see next.
 func (w *cursor) readAfter(p Point, limit uint64) (chunk, error) {
 	if w.f == nil || w.position != p {
 		if err := w.seek(p); err != nil {
@@ -190,7 +190,7 @@ func (w *cursor) next(limit uint64, maxBytes int) (chunk, error) {
 	}
 }
 
-// skipToEnd moves past all readable groups and returns the end of the last one.
+// skipToEnd moves past all readable groups of records and returns the end of the last one.
 func (w *cursor) skipToEnd() (Point, error) {
 	for {
 		r, err := w.next(^uint64(0), maxChunkBytes)
@@ -200,7 +200,7 @@ func (w *cursor) skipToEnd() (Point, error) {
 	}
 }
 
-// read moves past the next groups of this segment. It leaves them in buf, after the
+// read moves past the next groups of records in this segment. It leaves them in buf, after the
 // sector with the header, and returns their size in bytes.
 func (w *cursor) read(limit uint64, maxBytes int) (int, error) {
 	from := w.nextOffset
@@ -231,7 +231,8 @@ func (w *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err erro
 		if errors.Is(err, segment.ErrForged) {
 			return n, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		if err != nil && maxGroups == 1 && size == skipReadBytes { // The group may be longer than the window.
+		if err != nil && maxGroups == 1 && size == skipReadBytes {
+			// The group may be longer than the bytes that were read.
 			if have, err = w.fillBuffer(min(int64(maxBytes), w.header.Size-w.nextOffset)); err != nil {
 				return n, err
 			}
@@ -249,7 +250,7 @@ func (w *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err erro
 	return n, nil
 }
 
-// skipReadBytes is how many bytes are read at once when only a single group is skipped.
+// skipReadBytes is how many bytes are read at once when the cursor skips only a single group of records.
 const skipReadBytes = 8 << 10
 
 // fillBuffer reads up to size bytes at w.nextOffset into buf, after the space for a header.

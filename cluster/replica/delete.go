@@ -27,7 +27,7 @@ func (st *Store) DeleteTenant(tenant bulkhead.TenantID, epoch bulkhead.Epoch) er
 	}
 	tr.ownerMu.Unlock()
 
-	// A poisoned replica can be deleted too: the state of its files no longer matters.
+	// A replica that a disk error has disabled can be deleted too: the state of its files no longer matters.
 	if err := errors.Join(tr.loadPromiseOnce(), tr.close()); err != nil && tr.poisonErr == nil {
 		return fmt.Errorf("delete replica of %s: %w", tenant, err)
 	}

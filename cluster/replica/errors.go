@@ -15,15 +15,16 @@ var (
 	// ErrDamaged (log_damaged) means that a replica is damaged. From Failover, it means that
 	// enough voters responded but too many of their replicas are damaged.
 	ErrDamaged = errors.New("journal replica is damaged")
-	// ErrBehindLedger (behind_ledger) means that the ledger has committed a record that is
+	// ErrBehindLedger (behind_ledger) means that the usage ledger in the Raft state has committed a record that is
 	// missing even from the most advanced replica.
 	ErrBehindLedger = errors.New("the most advanced journal replica is behind the ledger")
-	// ErrFenced (fenced) means that a newer epoch has begun.
+	// ErrFenced (fenced) means that a newer epoch has begun: another worker has taken over the journal, so
+	// the caller may no longer write to it.
 	ErrFenced = errors.New("a newer epoch has begun")
 	// ErrWrongDisk means that the node's disk ID differs from the ID in the request.
 	ErrWrongDisk = errors.New("disk ID does not match")
-	// ErrPosition means that a request refers to a point at which the replica does not end or
-	// through which it does not pass.
+	// ErrPosition means that a request refers to a journal position that is not the replica's end or is not
+	// part of the replica's history.
 	ErrPosition = errors.New("replica position does not match")
 	// ErrLowSpace (low_space) means that there is no space for the next segment.
 	ErrLowSpace = errors.New("no space for the replica")
@@ -49,7 +50,7 @@ var wireErrors = map[byte]error{
 	6: ErrBusy, 7: ErrProtocol, 8: ErrExpired, 9: ErrDamaged, 10: ErrClosed,
 }
 
-// fencedError wraps ErrFenced and carries the epoch that this node has promised.
+// fencedError wraps ErrFenced and carries the epoch that this node has promised, below which it rejects all requests.
 type fencedError struct{ promisedEpoch bulkhead.Epoch }
 
 func (f *fencedError) Unwrap() error { return ErrFenced }
@@ -81,7 +82,7 @@ var errOtherPeerError = errors.New("request failed on the peer")
 // peerError is the error that a peer sent in an error frame.
 type peerError struct {
 	code          byte
-	promisedEpoch bulkhead.Epoch // epoch that the peer has promised; 0 if unknown
+	promisedEpoch bulkhead.Epoch // the peer rejects requests of epochs below this one; 0 if unknown
 	text          string         // the peer's error message, for logs
 }
 

@@ -18,11 +18,11 @@ type FailoverRequest struct {
 	Tenant bulkhead.TenantID
 	Epoch  bulkhead.Epoch    // the new epoch that Raft assigned to this node
 	Voters []command.Replica // voters of the journal at that epoch
-	MinSeq uint64            // last record that the ledger has committed; the journal must contain it
+	MinSeq uint64            // sequence number of the last record committed for billing; the journal must contain it
 }
 
 const (
-	sealTimeout    = 5 * time.Second        // time limit for a quorum to respond to Seal
+	sealTimeout    = 5 * time.Second        // time limit for a quorum of replicas to promise to reject older epochs
 	sealRetryDelay = 200 * time.Millisecond // pause between attempts to reach a node
 )
 
@@ -105,8 +105,8 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 	return tr.handOverToWorker(req.Epoch, best)
 }
 
-// sealLocal promises epoch on this node and returns the local replica's position. After success,
-// the caller must call release.
+// sealLocal makes this node's replica reject all epochs older than epoch and returns the local replica's
+// position. After success, the caller must call release.
 func (tr *tenantReplica) sealLocal(ctx context.Context, epoch bulkhead.Epoch) (Position, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -135,7 +135,7 @@ func (tr *tenantReplica) release() {
 	}
 }
 
-// sealResult is a voter's response to Seal.
+// sealResult is a voter's response to Seal, the request to reject older epochs and report where its replica ends.
 type sealResult struct {
 	voter command.Replica
 	conn  *peerConn // nil for this node's own replica
@@ -164,7 +164,7 @@ func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealR
 		switch {
 		case v == self.voter:
 			requests.Go(func() { results <- self })
-		case v.Node == st.cfg.Node: // This voter is a previous disk of this node.
+		case v.Node == st.cfg.Node: // This voter's replica was on a disk that this node no longer has.
 			continue
 		default:
 			requests.Go(func() { results <- st.sealPeer(ctx, v, req) })
@@ -219,8 +219,8 @@ func (st *Store) quorumError(need, have, damaged int, reasons []error) error {
 	return fmt.Errorf("%w: %d of the %d needed%s", cause, have, need, text)
 }
 
-// sealPeer seals the replica on another node. It retries until it succeeds, fails permanently, or
-// ctx ends.
+// sealPeer makes the replica on another node reject epochs older than req.Epoch. It retries until it
+// succeeds, fails permanently, or ctx ends.
 func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverRequest) sealResult {
 	for {
 		l, pos, err := st.dial(ctx, to, req.Tenant, req.Epoch)
@@ -240,8 +240,8 @@ func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverR
 	}
 }
 
-// catchUp makes this node's replica equal to best. It tries the sealed replicas in turn, and the
-// hash chain verifies that their records are the right ones.
+// catchUp makes this node's replica end at best, the position of the most advanced replica. It tries to copy
+// from the peers in results in turn, and the hash chain verifies that their records are the right ones.
 func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, local, best Position, results []sealResult) error {
 	var errs []error
 	// Make two passes, because a truncation in the first may have emptied the local replica.
@@ -259,7 +259,7 @@ func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, loca
 		stop := context.AfterFunc(ctx, func() { a.conn.Close() })
 		err = tr.pullFromPeer(epoch, local, best, a)
 		stop()
-		a.conn.Close() // After an error, the stream may be out of step.
+		a.conn.Close() // After an error, responses may no longer match their requests.
 		if err == nil {
 			return nil
 		}
@@ -275,7 +275,7 @@ func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, loca
 	return errors.Join(errs...)
 }
 
-// positionInEpoch returns the local replica's position, or ErrFenced if another epoch is promised.
+// positionInEpoch returns the local replica's position, or ErrFenced if the replica has since moved to another epoch.
 func (tr *tenantReplica) positionInEpoch(epoch bulkhead.Epoch) (Position, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()

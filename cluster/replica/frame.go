@@ -54,7 +54,7 @@ const (
 const protocolVersion = 1
 
 const (
-	maxChunkBytes = control.MaxChunkSize // maximum bytes of groups in a frame
+	maxChunkBytes = control.MaxChunkSize // maximum bytes of journal data in a frame
 	maxNameLen    = 256                  // maximum length of a tenant ID or disk ID
 	maxErrorLen   = 1024                 // maximum length of an error message
 	maxFrameBytes = maxChunkBytes + 2048
@@ -69,7 +69,7 @@ type Point struct {
 
 // Position describes the extent and the health of a replica. The embedded Point is its end.
 type Position struct {
-	Epoch bulkhead.Epoch // epoch of the last group; 0 if the replica is empty
+	Epoch bulkhead.Epoch // epoch in which the last record was written; 0 if the replica is empty
 	Point
 	DiskID     string // ID of the disk that holds the replica
 	Base       Point  // start of the replica; retention has removed earlier records
@@ -80,15 +80,15 @@ type Position struct {
 // countsTowardQuorum reports whether the replica is neither damaged nor incomplete.
 func (p *Position) countsTowardQuorum() bool { return !p.Damaged && !p.Incomplete }
 
-// chunk holds consecutive groups of one segment, byte for byte as in its file. A chunk at offset
+// chunk holds consecutive groups of records from one journal segment, byte for byte as in its file. A chunk at offset
 // 0 starts with the sector that contains the segment's header.
 type chunk struct {
-	prev            Point  // point before the first group
+	prev            Point  // journal position just before the chunk's first record
 	segmentFirstSeq uint64 // sequence number of the segment's first record, which names the file
 	offset          int64  // offset of data in the segment file
 	data            []byte
-	// committedSeq is the last record that the owner knows to be on a quorum. An expired segment is
-	// removed only after the record that expired it is committed.
+	// committedSeq is the last record that the owner knows to be on a quorum. A segment that retention has
+	// dropped is deleted only after the record that announced this is on a quorum.
 	committedSeq uint64
 }
 

@@ -12,26 +12,28 @@ import (
 // journal is the set of segment files of one replica, opened for writing. It is not safe for
 // concurrent use.
 //
-// A group is written only after every record up to the group's Floor has been synced. That makes
-// it possible to tell a torn write after a power failure from damage; see worker/segment.
+// Records are written in batches called groups. Each group names an earlier record, its Floor, and is
+// written only after every record up to that one has been synced. That makes it possible to tell a torn
+// write after a power failure from damage; see worker/segment.
 type journal struct {
 	dir           Dir
 	prealloc      *preallocator
 	segments      []segment.Header // headers of the segments, oldest first; the last segment is being written
 	f             File             // file of the last segment
-	writeOffset   int64            // offset in f of the next group
-	head          Point            // end of the last group
-	epoch         bulkhead.Epoch   // epoch of the last group
-	oldestKeptSeq uint64           // first record that retention keeps
+	writeOffset   int64            // offset in f at which the next records are written
+	head          Point            // position after the last record
+	epoch         bulkhead.Epoch   // epoch in which the last record was written
+	oldestKeptSeq uint64           // sequence number of the first record that retention keeps
 	// retentionSeq is the record that set oldestKeptSeq, or a later one. Segments before oldestKeptSeq
 	// are removed only once committedSeq, the last record known to be on a quorum, reaches
 	// retentionSeq. Until then a truncation could still undo the change.
 	retentionSeq, committedSeq uint64
-	syncedSeq                  uint64 // last durable record
+	syncedSeq                  uint64 // sequence number of the last durable record
 	dirty                      bool   // there are writes that have not been synced
 	base                       Point  // start of the replica while it has no segments
-	resetSeq                   uint64 // first record after the last reset; see epochPromise.resetSeq
-	damageErr                  error  // why the records after head are unreadable; nil if the replica is intact
+	// first sequence number after the replica was last emptied; see epochPromise.resetSeq
+	resetSeq  uint64
+	damageErr error // why the records after head are unreadable; nil if the replica is intact
 }
 
 // openJournal opens the replica in dir. It reads the newest segment and the headers of the others,
@@ -84,7 +86,7 @@ func (j *journal) readNewestSegment(first uint64) (unsynced, tornEnd int64, err 
 	if size, err := f.Size(); err != nil || size != h.Size {
 		return 0, 0, errors.Join(fmt.Errorf("%w: segment %s has %d bytes, not %d", ErrDamaged, name, size, h.Size), err)
 	}
-	// A group's Floor shows which earlier groups had been synced when it was written.
+	// Each group of records names, in Floor, the last record that had been synced when the group was written.
 	type groupOffset struct {
 		last uint64
 		off  int64
@@ -225,7 +227,7 @@ func (j *journal) startPoint() Point {
 	return Point{j.segments[0].First - 1, j.segments[0].Chain}
 }
 
-// pointAt returns the last group end at or before record seq, or the start of the replica if
+// pointAt returns the last boundary between groups of records at or before record seq, or the start of the replica if
 // that is later.
 func (j *journal) pointAt(seq uint64) (Point, error) {
 	seq = min(seq, j.head.Seq)
@@ -290,8 +292,9 @@ func (j *journal) append(c chunk, maxEpoch bulkhead.Epoch) error {
 	return nil
 }
 
-// writableGroups returns how many of the groups may be written when records up to synced are
-// durable, and their size in bytes.
+// writableGroups returns how many of the groups of records may be written without another sync, and their
+// size in bytes. A group may be written once the record that it names as its Floor is durable; synced is the
+// last durable record.
 func writableGroups(groups []segment.Group, synced uint64) (n int, size int64) {
 	for n < len(groups) && groups[n].Floor <= synced {
 		size += groups[n].Bytes
@@ -310,7 +313,7 @@ func (j *journal) advance(g segment.Group) {
 }
 
 // nextSegmentSize guesses the size of the next segment: the worker's segments grow up to a
-// maximum. After a wrong guess, append must wait for a spare of the right size.
+// maximum. After a wrong guess, append must wait until a file of the right size has been preallocated.
 func nextSegmentSize(segs []segment.Header) int64 {
 	const growth, full = 4, 4 << 20
 	size := segs[len(segs)-1].Size

@@ -99,8 +99,8 @@ type owner struct {
 
 	mu               sync.Mutex
 	head             Point             // end of the worker's journal
-	epochFirstSeq    uint64            // first record of this epoch; 0 until it is written
-	newestSegmentSeq uint64            // first record of the segment that contains head
+	epochFirstSeq    uint64            // sequence number of the first record of this epoch; 0 until it is written
+	newestSegmentSeq uint64            // sequence number of the first record in the newest segment
 	replicas         Replicas          // current voters and learners
 	proposedVoters   []command.Replica // proposed voters, which may already be in effect; nil if there is no proposal
 	previousVoters   []command.Replica // voters that the pending proposal replaces
@@ -108,14 +108,15 @@ type owner struct {
 	peers            map[command.Replica]*peer
 	recentChunks     []chunk       // the newest contiguous chunks of the journal
 	recentBytes      int           // size of the data in recentChunks
-	committedSeq     uint64        // last record that is on a quorum
+	committedSeq     uint64        // sequence number of the last record that a quorum has stored
 	damageErr        error         // damage found in this node's own replica, if any
 	changed          chan struct{} // closed and replaced when a field above changes
 
 	wakeAck chan struct{} // wakes sendAcks when committedSeq advances
 }
 
-// registerOwner makes o the tenant's owner. It fails unless the failover to o's epoch has completed.
+// registerOwner records o as the sender that replicates the tenant's journal from this node. It fails unless
+// the failover to o's epoch has completed.
 func (tr *tenantReplica) registerOwner(o *owner) error {
 	tr.ownerMu.Lock()
 	defer tr.ownerMu.Unlock()

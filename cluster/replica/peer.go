@@ -14,13 +14,14 @@ import (
 const (
 	minReconnectDelay   = 50 * time.Millisecond
 	maxReconnectDelay   = time.Second
-	wrongDiskRetryDelay = 5 * time.Second       // reconnect delay after ErrWrongDisk; a replaced disk rarely comes back
-	maxUnackedBytes     = 2 << 20               // maximum unacknowledged bytes per peer
-	stallTimeout        = 20 * time.Second      // time without an acknowledgment after which a stream is closed
-	rereadDelay         = 20 * time.Millisecond // pause when the worker has announced a group but not yet written it
+	wrongDiskRetryDelay = 5 * time.Second  // reconnect delay after ErrWrongDisk; a replaced disk rarely comes back
+	maxUnackedBytes     = 2 << 20          // maximum unacknowledged bytes per peer
+	stallTimeout        = 20 * time.Second // time without an acknowledgment after which a stream is closed
+	// pause before rereading records that the worker has announced but not yet written to disk
+	rereadDelay = 20 * time.Millisecond
 )
 
-// peer is the owner's view of the replica on one other node.
+// peer tracks the replication of a journal from this node to one other node.
 type peer struct {
 	owner   *owner
 	replica command.Replica
@@ -30,11 +31,11 @@ type peer struct {
 	// Guarded by o.mu.
 	connected        bool
 	countsForQuorum  bool        // the replica is complete, so ackedSeq counts toward a quorum
-	ackedSeq         uint64      // last record that the replica has synced
+	ackedSeq         uint64      // sequence number of the last record that the replica has synced
 	unacked          []sentChunk // chunks that have not been acknowledged yet
-	sentSeq          uint64      // last record sent
+	sentSeq          uint64      // sequence number of the last record sent
 	unackedBytes     int         // total bytes of the unacknowledged chunks
-	markCompleteSent bool        // a typeMarkComplete frame has been sent
+	markCompleteSent bool        // the peer has been told that its replica has all records again
 	lastProgress     time.Time   // time of the last acknowledgment, or of the first send after an idle period
 	err              error       // why the peer is disconnected
 }
@@ -258,7 +259,7 @@ func (p *peer) recordSentLocked(last uint64, bytes int) {
 }
 
 // nextFromFiles reads the next frame from this node's own files. The frame is nil if the
-// worker has announced a group but not written it yet.
+// worker has announced records but not written them to disk yet.
 func (p *peer) nextFromFiles(w *cursor, at Point) (*frame, Point, error) {
 	p.owner.mu.Lock()
 	limit, newest := p.owner.head.Seq, p.owner.newestSegmentSeq

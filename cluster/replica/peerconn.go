@@ -25,7 +25,7 @@ type peerConn struct {
 	writeBuf []byte // reused for sent frames
 }
 
-// dial opens a stream to another node's store, seals its replica with epoch and returns the
+// dial opens a stream to another node's store, makes its replica reject epochs older than epoch, and returns the
 // replica's position.
 func (st *Store) dial(
 	ctx context.Context, to command.Replica, tenant bulkhead.TenantID, epoch bulkhead.Epoch,
@@ -111,7 +111,7 @@ func (pc *peerConn) peerErrorOr(err error) error {
 	return err
 }
 
-// findPoint returns the last group end at or before record seq in the peer's replica.
+// findPoint returns the last boundary between groups of records at or before record seq in the peer's replica.
 func (pc *peerConn) findPoint(seq uint64) (Point, error) {
 	f, err := pc.call(&frame{typ: typeFindPoint, seq: seq}, typePoint)
 	if err == nil && f.seq != seq {
@@ -120,7 +120,7 @@ func (pc *peerConn) findPoint(seq uint64) (Point, error) {
 	return f.point, err
 }
 
-// fetch reads the groups after p from the peer's replica. The chunk is empty if the replica ends
+// fetch reads the next records after p from the peer's replica. The chunk is empty if the replica ends
 // at p.
 func (pc *peerConn) fetch(p Point) (chunk, error) {
 	f, err := pc.call(&frame{typ: typeFetch, point: p}, typeChunk)

@@ -12,8 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// epochPromise is a store's durable metadata about one tenant's replica. Each tenant has one promise
-// file, next to the file with the disk ID. Integers are big-endian:
+// epochPromise is a store's durable metadata about one tenant's replica, above all its promise to reject
+// requests from older epochs. Each tenant has one promise file, next to the file with the disk ID. Integers
+// are big-endian:
 //
 //	 0        4           12      13    16            24    28
 //	+--------+-----------+-------+------+-------------+-----+
@@ -24,8 +25,9 @@ type epochPromise struct {
 	// incomplete means that the replica has lost acknowledged records. It does not count toward a
 	// quorum until an owner confirms that it is complete.
 	incomplete bool
-	// resetSeq is the first record after the replica was last reset, or 0 if it never was. The
-	// replica's first groups may refer to older segments that it does not have.
+	// resetSeq is the sequence number at which the replica restarted when all its records were last
+	// discarded, or 0 if that never happened. Segment files before this number are expected to be missing,
+	// so their absence is not reported as damage.
 	resetSeq uint64
 }
 
@@ -55,8 +57,8 @@ func parsePromise(b []byte) (epochPromise, error) {
 	return epochPromise{bulkhead.Epoch(binary.BigEndian.Uint64(b[4:])), b[12] == 1, binary.BigEndian.Uint64(b[16:])}, nil
 }
 
-// loadPromise reads a tenant's promise. It returns the zero promise if there is no
-// file.
+// loadPromise reads the file that records the oldest epoch that a tenant's replica still accepts. It returns
+// the zero promise if there is no file.
 func loadPromise(dir Dir, tenant bulkhead.TenantID) (epochPromise, error) {
 	b, err := readSmallFile(dir, string(tenant)+promiseSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -68,7 +70,7 @@ func loadPromise(dir Dir, tenant bulkhead.TenantID) (epochPromise, error) {
 	return parsePromise(b)
 }
 
-// save makes the promise durable.
+// save atomically writes p to the tenant's promise file in dir and syncs it.
 func (p epochPromise) save(dir Dir, tenant bulkhead.TenantID) error {
 	if err := writeFileAtomic(dir, string(tenant)+promiseSuffix, p.encode()); err != nil {
 		return fmt.Errorf("save promise: %w", err)

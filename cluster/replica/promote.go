@@ -102,7 +102,7 @@ func (o *owner) promoteOne(ctx context.Context, learner command.Replica) error {
 	o.mu.Lock()
 	if o.proposedVoters == nil && learner == (command.Replica{}) {
 		o.mu.Unlock()
-		return nil // The pending promotion has been settled in the meantime.
+		return nil // The result of the pending promotion has become known in the meantime.
 	}
 	if o.proposedVoters == nil {
 		o.previousVoters = o.replicas.Voters
@@ -166,8 +166,8 @@ func (o *owner) syncLocal() error {
 type Status struct {
 	Tenant        bulkhead.TenantID
 	Epoch         bulkhead.Epoch
-	Head          uint64 // last record written
-	Committed     uint64 // last record that is on a quorum; 0 until a record of this epoch is
+	Head          uint64 // sequence number of the last record written
+	Committed     uint64 // last sequence number that a quorum has stored; 0 until that includes a record of this epoch
 	Reconfiguring bool   // a change of the voters is in progress
 	Peers         []PeerStatus
 }
@@ -178,8 +178,8 @@ type PeerStatus struct {
 	Voter     bool
 	Connected bool
 	Counted   bool   // the replica is complete, so it can count toward a quorum
-	Acked     uint64 // last record that the replica has synced
-	Lag       uint64 // records behind Head
+	Acked     uint64 // sequence number of the last record that the replica has synced
+	Lag       uint64 // number of records by which the replica trails Status.Head
 	Err       error  // why it is not connected
 }
 

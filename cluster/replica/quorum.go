@@ -32,7 +32,8 @@ func sameSet(a, b []command.Replica) bool {
 // quorumSize returns the size of a majority of n voters.
 func quorumSize(n int) int { return n/2 + 1 }
 
-// withVoter returns voters with learner added, or substituted for the previous disk of its node.
+// withVoter returns voters with learner added. If a voter is on the same node, with a disk that has since
+// been replaced, learner takes its place.
 func withVoter(voters []command.Replica, learner command.Replica) []command.Replica {
 	set := slices.Clone(voters)
 	for i, v := range set {

@@ -39,7 +39,7 @@ func TestPeersEnforceMaxBytes(t *testing.T) {
 			must(t, err)
 			total += info.Size()
 		}
-		if total > maxBytes+segment { // allow for one preallocated spare
+		if total > maxBytes+segment { // allow for one preallocated segment file
 			t.Errorf("%s has %d bytes", n.id, total)
 		}
 	}

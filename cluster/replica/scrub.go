@@ -107,8 +107,9 @@ func (tr *tenantReplica) handleDamage(damage error) error {
 	return err
 }
 
-// tryHandleDamage calls handleDamage for an owner that found the damage itself. It does nothing if
-// tr.mu is locked, because the goroutine that holds it may be waiting for this owner to stop.
+// tryHandleDamage calls handleDamage when o, the sender of the journal, has found damage in its local files.
+// It does nothing if tr.mu is locked, because the goroutine that holds it may be waiting for this owner to
+// stop.
 func (tr *tenantReplica) tryHandleDamage(o *owner, damage error) {
 	o.mu.Lock()
 	known := o.damageErr != nil

@@ -20,7 +20,7 @@ func (j *journal) appendSegment(c chunk, maxEpoch bulkhead.Epoch) error {
 		return err
 	}
 	if len(groups) == 0 {
-		return nil // the header is sent again with its first group
+		return nil // a header without records is ignored; it is sent again with the first records
 	}
 	if err := j.sync(); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (j *journal) checkSegment(c chunk) (segment.Header, error) {
 	return h, nil
 }
 
-// installSegment writes data to the spare file s and durably renames it to the segment that starts at first.
+// installSegment writes data to the preallocated file s and durably renames it to the segment that starts at first.
 func (j *journal) installSegment(s *spareFile, first uint64, data []byte) error {
 	if _, err := s.f.WriteAt(data, 0); err != nil {
 		return err
@@ -91,8 +91,8 @@ func (j *journal) installSegment(s *spareFile, first uint64, data []byte) error 
 	return j.dir.Sync()
 }
 
-// parseGroups splits data into groups. It returns ErrProtocol unless they are complete, continue
-// from prev, and have nondecreasing epochs between minEpoch and maxEpoch.
+// parseGroups splits data into groups, the batches in which records are written. It returns ErrProtocol
+// unless they are complete, continue from prev, and have nondecreasing epochs between minEpoch and maxEpoch.
 func parseGroups(h *segment.Header, prev Point, data []byte, minEpoch, maxEpoch bulkhead.Epoch) (groups []segment.Group, err error) {
 	for len(data) > 0 {
 		g, err := segment.ParseGroup(h, prev.Hash, prev.Seq+1, data)

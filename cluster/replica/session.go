@@ -27,9 +27,9 @@ type session struct {
 	writeBuf    []byte // reused for sent frames
 	hello       hello
 	replica     *tenantReplica
-	sealed      bool   // Seal succeeded, so the session counts in tenantReplica.useCount
+	sealed      bool   // the replica accepted the session's epoch, so the session keeps it open (useCount)
 	needsAck    bool   // records have been appended but not yet acknowledged
-	damageCount int    // tenantReplica.damageCount when Seal succeeded
+	damageCount int    // the replica's damage count when the session began, to detect damage found later
 	fetchCursor cursor // read position after the previous Fetch
 }
 
@@ -174,7 +174,7 @@ func (s *session) handle(ctx context.Context, f *frame) (*frame, error) {
 	return nil, fmt.Errorf("%w: frame of type %d", ErrProtocol, f.typ)
 }
 
-// seal promises the stream's epoch and returns the replica's position.
+// seal makes the replica reject epochs older than the stream's epoch and returns the replica's position.
 func (s *session) seal(ctx context.Context, f *frame) (*frame, error) {
 	if f.epoch != s.hello.epoch {
 		return nil, fmt.Errorf("%w: Seal of epoch %d in a stream of %d", ErrProtocol, f.epoch, s.hello.epoch)
@@ -200,7 +200,7 @@ func (s *session) positionAfter(err error) (*frame, error) {
 	return &frame{typ: typePosition, position: pos}, err
 }
 
-// fetch returns the groups that follow p.
+// fetch returns the next chunk of records after the position p in the local replica.
 func (s *session) fetch(p Point) (chunk, error) {
 	s.fetchCursor.dir = s.replica.dir
 	return s.fetchCursor.readAfter(p, s.replica.journal.head.Seq)

@@ -62,9 +62,10 @@ type sim struct {
 	maxAckedSeq          uint64
 	failoverHistory      []failoverResult              // all successful failovers
 	syncedByNode         [simNodeCount]map[record]bool // records synced on each disk since it was last wiped
-	recoveredRecords     map[record]bool               // records that workers recovered from truncated suffixes
-	lastID               uint64                        // ID of the latest record written
-	trace                func(string, ...any)
+	// records that workers read from the files in which truncated records are saved
+	recoveredRecords map[record]bool
+	lastID           uint64 // ID of the latest record written
+	trace            func(string, ...any)
 
 	recordCount, failoverCount, faultCount int
 }
@@ -88,7 +89,7 @@ type simNode struct {
 	disk             *memDisk
 	view             *processDiskView
 	store            *Store
-	ctx              context.Context // of the process
+	ctx              context.Context // canceled when the simulated process is killed
 	cancel           context.CancelFunc
 	up               bool
 	bootCount        int // increases with each start of the node

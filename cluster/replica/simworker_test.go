@@ -108,8 +108,8 @@ func (s *sim) checkAckedRecords() error {
 	return nil
 }
 
-// recoverSuffixes treats truncated suffixes as a real worker does: it removes a suffix file once
-// the record that accounts for it has been acknowledged.
+// recoverSuffixes handles the files in which truncated records (suffixes) are saved, as a real worker does:
+// it removes a suffix file once the record that accounts for it has been acknowledged.
 func (s *sim) recoverSuffixes(w *simWorker) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -131,13 +131,13 @@ func (s *sim) recoverSuffixes(w *simWorker) {
 	}
 }
 
-// listSuffixes returns the names of the truncated suffix files in a directory.
+// listSuffixes returns the names of the files in dir that hold records truncated from the end of a replica.
 func listSuffixes(dir Dir) ([]string, error) {
 	names, err := dir.List()
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.TruncatedExt) }), err
 }
 
-// readSuffix returns the records in a truncated suffix file.
+// readSuffix returns the records in a file that was saved when the end of a replica was truncated.
 func readSuffix(dir Dir, name string) map[record]bool {
 	all := map[record]bool{}
 	f, err := dir.Open(name, false)

@@ -20,8 +20,9 @@ type StoreConfig struct {
 	// Dir returns the directory of a tenant's journal. It is required. The last two directories
 	// of the path may belong to the tenant's worker. Missing directories are created.
 	Dir func(bulkhead.TenantID) string
-	// MetaDir holds the disk ID and the promises. It is required, and no worker may be able to
-	// write to it. It must be on the same disk as the journals, so that both are lost together.
+	// MetaDir holds the disk ID and, for each tenant, the oldest epoch that its replica still accepts. It is
+	// required, and no worker may be able to write to it. It must be on the same disk as the journals, so
+	// that both are lost together.
 	MetaDir string
 	// Open opens a stream to the replica service of another node; required. ctx limits
 	// only the opening.
@@ -157,9 +158,9 @@ type LocalStatus struct {
 	Tenant     bulkhead.TenantID
 	Promised   bulkhead.Epoch // older epochs are rejected
 	Owned      bulkhead.Epoch // epoch of the local worker that writes the journal; 0 if there is none
-	Incomplete bool           // the replica is not counted until it is repaired
+	Incomplete bool           // the replica lost records and does not count toward a quorum until it is repaired
 	Loaded     bool           // the replica is in use, so Epoch and Seq are set
-	Epoch      bulkhead.Epoch // epoch of the last group
+	Epoch      bulkhead.Epoch // epoch in which the last record was written
 	Seq        uint64         // sequence number of the last record
 	Err        error          // most recent problem: ErrPoisoned, ErrLowSpace, ErrDamaged or nil
 }

@@ -12,11 +12,12 @@ import (
 )
 
 const (
-	// maxSuffixRecords is the number of records that are saved from a replica if it is unknown
+	// maxSuffixRecords is how many of a replica's last records are saved before it is truncated, if it is unknown
 	// where its history diverged.
 	maxSuffixRecords = 1 << 16
-	// suffixRecordTimeout is how long a truncation waits for the worker to record a saved suffix.
-	// The wait is bounded because the worker may need the waiting replica for its quorum.
+	// suffixRecordTimeout is how long a truncation waits for the worker to account for the usage in the
+	// records that the truncation will remove. The wait is bounded because the worker may need the waiting
+	// replica for its quorum.
 	suffixRecordTimeout = 5 * time.Second
 )
 
@@ -72,7 +73,7 @@ func saveTruncatedSuffix(
 	return name, nil
 }
 
-// copySuffix writes the groups between two points to f and returns the point that it
+// copySuffix writes the records between two journal positions to f and returns the point that it
 // reached.
 func copySuffix(f File, from, to Point, fetch func(Point) (chunk, error)) (Point, error) {
 	var h segment.Header
@@ -103,8 +104,9 @@ func copySuffix(f File, from, to Point, fetch func(Point) (chunk, error)) (Point
 	return from, nil
 }
 
-// waitSuffixRecorded waits, at most for suffixRecordTimeout, until the worker has removed the
-// suffix file name from dir. After a timeout, the file is the only evidence of its records.
+// waitSuffixRecorded waits, at most for suffixRecordTimeout, until the worker has accounted for the
+// truncated records in the file name, which it signals by removing the file from dir. After a timeout, the
+// file is the only evidence of its records.
 func waitSuffixRecorded(ctx context.Context, dir Dir, name string) error {
 	for end := time.Now().Add(suffixRecordTimeout); time.Now().Before(end); sleep(ctx, suffixRecordTimeout/50) {
 		f, err := dir.Open(name, false)

@@ -11,21 +11,22 @@ import (
 	"go.uber.org/zap"
 )
 
-// tenantReplica holds a Store's state for one tenant: its promise and its replica of the journal.
+// tenantReplica holds a Store's state for one tenant: its replica of the journal and the oldest epoch that
+// the replica still accepts.
 type tenantReplica struct {
 	store   *Store
 	tenant  bulkhead.TenantID
 	limiter byteLimiter // limits the rate at which other nodes write to this replica
 
 	mu            sync.Mutex // held during disk I/O, never during network I/O
-	promiseLoaded bool       // promise has been read from disk
+	promiseLoaded bool       // the field promise has been read from disk
 	promise       epochPromise
 	fencedEpoch   bulkhead.Epoch        // workers of older epochs are known to have ended on this node
 	ownedEpoch    bulkhead.Epoch        // epoch of the local worker that writes the journal; 0 if the store may write it
 	dir           Dir                   // directory of the open journal
 	journal       *journal              // nil while the replica is closed
 	useCount      int                   // number of streams and failovers that keep the replica open
-	streams       map[net.Conn]struct{} // incoming streams that have sealed the replica
+	streams       map[net.Conn]struct{} // incoming streams whose epoch the replica has accepted
 	poisonErr     error                 // disk error after which the replica is unusable until a restart
 	lastErr       error                 // most recent error, reported by Store.LocalStatuses
 
@@ -39,8 +40,8 @@ type tenantReplica struct {
 	failoverPos Position       // end of the journal when that failover completed
 }
 
-// loadPromiseOnce reads the promise from disk on its first call. Like all methods in this file, it requires
-// tr.mu to be held.
+// loadPromiseOnce reads the replica's metadata (tr.promise) from disk on its first call. Like all methods in
+// this file, it requires tr.mu to be held.
 func (tr *tenantReplica) loadPromiseOnce() error {
 	if tr.poisonErr != nil {
 		return tr.poisonErr
@@ -96,8 +97,8 @@ func (tr *tenantReplica) markIncomplete(err error) error {
 	return errors.Join(err, tr.close()) // The next open verifies every segment.
 }
 
-// savePromise makes p durable and current. If the disk is full, the old promise stays in effect,
-// because the file is replaced atomically.
+// savePromise writes the replica's metadata p to disk and then stores it in tr.promise. If the disk is full,
+// the old promise stays in effect, because the file is replaced atomically.
 func (tr *tenantReplica) savePromise(p epochPromise) error {
 	err := p.save(tr.store.metadataDir, tr.tenant)
 	if full := wrapLowSpace(err); errors.Is(full, ErrLowSpace) {
@@ -231,8 +232,8 @@ func (tr *tenantReplica) truncate(t truncation) error {
 
 	// An empty directory does not record where the replica begins, so after a crash the replica
 	// would appear never to have held the records before t.to, which it acknowledged. It must
-	// therefore be marked as incomplete first. A reset needs no mark: a replica that does not pass
-	// through t.to was not part of the quorum that allowed retention to advance that far.
+	// therefore be marked as incomplete first. Removing all records (t.removeAll) needs no mark: a replica
+	// that does not pass through t.to was not part of the quorum that allowed retention to advance that far.
 	becomesEmpty := !t.removeAll && t.to == pos.Base && t.to.Seq > 0
 	if becomesEmpty && !tr.promise.incomplete {
 		if err := tr.savePromise(tr.promise.withIncomplete()); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// truncate removes all records after to, which must be the end of a group; otherwise it returns
+// truncate removes all records after to, which must be the end of a group of records; otherwise it returns
 // ErrPosition. It removes the newest segments and groups first and syncs after each step, so that
 // after a power failure the replica may be too long but never looks damaged.
 //
@@ -42,7 +42,7 @@ func (j *journal) truncate(to Point) error {
 }
 
 // truncationOffsets returns the first record of the segment that contains to, and the offsets of
-// the group ends from to onward. offsets is empty if no group of the segment remains.
+// the boundaries between groups of records, from to onward. offsets is empty if no group of the segment remains.
 func (j *journal) truncationOffsets(w *cursor, to Point) (segmentFirst uint64, offsets []int64, err error) {
 	found, err := w.openSegmentOf(to.Seq)
 	if err != nil {
@@ -75,7 +75,7 @@ func (j *journal) truncationOffsets(w *cursor, to Point) (segmentFirst uint64, o
 	}
 }
 
-// reset removes all records; the next one must follow base.
+// reset removes all records. The replica then begins at the position base.
 func (j *journal) reset(base Point) error {
 	if err := j.closeSegment(); err != nil {
 		return err
@@ -111,7 +111,7 @@ func (j *journal) removeFrom(first uint64) error {
 	return nil
 }
 
-// zeroGroups zeroes the segment between the first and the last offset, one group at a time
+// zeroGroups zeroes the segment between the first and the last offset, one group of records at a time
 // from the end.
 func (j *journal) zeroGroups(first uint64, offsets []int64) error {
 	name := segment.SegmentName(first)

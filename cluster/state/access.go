@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	dayMillis = 24 * 3600 * 1000 // milliseconds
+	dayMillis = 24 * 3600 * 1000 // length of a day in milliseconds
 
 	maxWrappedKeys     = 4096
 	maxCiphertextBytes = 4 << 10        // maximum size of a wrapped key in bytes
@@ -21,10 +21,10 @@ const (
 	grantRetention     = 365 * dayMillis // how long a grant is kept after it ends
 )
 
-// scopeLogs is the only scope that a grant can have.
+// scopeLogs permits reading a tenant's request log. It is the only scope that an access grant can have.
 const scopeLogs = "logs"
 
-// createWrappedKey stores a wrapped API key and deletes the expired ones.
+// createWrappedKey stores an encrypted API key for one-time retrieval and deletes the expired ones.
 func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
 	w := *cmd
 	if err := checkWrappedKey(&w); err != nil {
@@ -67,8 +67,8 @@ func checkWrappedKey(w *command.CreateWrappedKey) error {
 	return nil
 }
 
-// unwrapKey deletes a wrapped key and returns its sealed bytes. All failures return the same error,
-// so that guessing reveals nothing.
+// unwrapKey deletes an API key that was stored for one-time retrieval and returns its ciphertext. All
+// failures return the same error, so that guessing reveals nothing.
 func (t *tx) unwrapKey(cmd *command.UnwrapKey) ([]byte, error) {
 	w, ok := t.wrappedKeys.get(cmd.ID)
 	if !ok || w.ExpiresAt <= t.nowMillis || subtle.ConstantTimeCompare(w.Hash, cmd.Hash) != 1 {

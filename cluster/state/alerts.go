@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	alertRetention = 40 * dayMillis // longer than a month, so that a monthly budget alert is not sent twice
-	maxAlerts      = 512            // maximum number of alerts per tenant
-	maxAlertText   = 4 << 10        // maximum length of an alert's text in bytes
+	// how long alerts are kept; longer than a month, so that a monthly budget alert is not sent twice
+	alertRetention = 40 * dayMillis
+	maxAlerts      = 512     // maximum number of alerts per tenant
+	maxAlertText   = 4 << 10 // maximum length of an alert's text in bytes
 	maxAlertSinks  = 64
 )
 

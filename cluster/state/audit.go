@@ -28,10 +28,11 @@ type AuditLine struct {
 // auditRecords holds the recent records of all audit logs and lists the archive files with the
 // older ones.
 type auditRecords struct {
-	lines          tree[*AuditLine] // keyed by big-endian N; once non-empty, it always keeps the latest record
+	// keyed by big-endian AuditLine.N; once non-empty, it always keeps the latest record
+	lines          tree[*AuditLine]
 	sizeBytes      int
-	lastLineNumber uint64                      // N of the last line
-	archives       tree[*command.ArchiveAudit] // keyed by big-endian First
+	lastLineNumber uint64                      // position of the latest record among the records of all logs
+	archives       tree[*command.ArchiveAudit] // archive files, keyed by the big-endian number of their first record
 }
 
 func (r auditRecords) add(l *AuditLine) auditRecords {

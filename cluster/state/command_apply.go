@@ -103,7 +103,7 @@ func (t *tx) execute(env Envelope) (any, error) {
 	t.results = t.results.add(&cachedResult{
 		ID: env.ID, Index: t.appliedIndex, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.secretsOwner,
 	})
-	touched := t.change // copy, so that the feed does not keep the whole tx alive
+	touched := t.change // copy, so that the change feed does not keep the whole tx alive
 	t.changes = t.changes.add(t.appliedIndex, &touched)
 	return result, nil
 }

@@ -36,8 +36,9 @@ const (
 	envelopeVersion = 1
 	prefixLen       = 4
 	maxHeaderBytes  = 1 << 10
-	maxTimeMs       = 1 << 52 // about the year 144,000; keeps times within the range of time.Time
-	typeUnused      = 0       // reserved, so that zeroed bytes never decode as a command
+	// latest timestamp of a command, about the year 144,000; keeps times within the range of time.Time
+	maxTimeMs  = 1 << 52
+	typeUnused = 0 // reserved, so that zeroed bytes never decode as a command
 )
 
 var (
@@ -162,7 +163,7 @@ func (e *Envelope) decodeBody(h envelopeHeader, t, ver byte, body []byte) error 
 	if b, ok := cmd.(*command.CommitReceipts); ok {
 		b.Batch = body
 		b.Tenant = bulkhead.TenantID(h.Tenant)
-		return nil // deduplicated by its sequence numbers, not by its ID
+		return nil // a batch of receipts is deduplicated by its sequence numbers, not by the command ID
 	}
 	sum := sha256.New()
 	sum.Write([]byte{t, ver})

@@ -104,7 +104,7 @@ func (h commandHandler) asIdempotent() commandHandler {
 	return h
 }
 
-// rowForCommand returns the row for the type of cmd, or nil if there is none.
+// rowForCommand returns the entry of the commands table for the type of cmd, or nil if there is none.
 func rowForCommand(cmd command.Command) *commandDef {
 	for i := range commands {
 		if commands[i].matches(cmd) {
@@ -114,7 +114,7 @@ func rowForCommand(cmd command.Command) *commandDef {
 	return nil
 }
 
-// rowOfNumber returns the row with the command number n, or nil if there is none.
+// rowOfNumber returns the entry of the commands table with the command number n, or nil if there is none.
 func rowOfNumber(n byte) *commandDef {
 	for i := range commands {
 		if commands[i].number == n {

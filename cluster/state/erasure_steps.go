@@ -145,9 +145,9 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 	return record.Erasure, nil
 }
 
-// recordDestroyedKeys records which data key and key share will be destroyed. They are final only
-// when StepShred begins, because until then a worker that starts for the export can create the
-// tenant's first data key.
+// recordDestroyedKeys records in e which encryption key of the tenant will be destroyed, and which key
+// share, the secret that is needed to decrypt that key. They are final only when StepShred begins, because
+// until then a worker that starts for the export can create the tenant's first data key.
 func (t *tx) recordDestroyedKeys(e *command.Erasure) {
 	rec, ok := t.tenants.get(string(e.Tenant))
 	if !ok || len(rec.DataKey) == 0 {

@@ -78,7 +78,7 @@ func (t *tx) checkRotatable(old *command.Key) error {
 	return nil
 }
 
-// checkPersonal returns an error if a personal key is for prod or is valid for more
+// checkPersonal returns an error if a personal API key is for the environment prod or is valid for more
 // than 30 days.
 func (t *tx) checkPersonal(k *command.Key) error {
 	switch {

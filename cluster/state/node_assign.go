@@ -19,8 +19,8 @@ type Replicas struct {
 	Learners []command.Replica `json:"learners,omitempty"`
 }
 
-// assignTenants performs every valid move and returns the tenants that moved. It does not raise their Rev,
-// because a tenant's configuration does not depend on its node.
+// assignTenants performs every valid move and returns the tenants that moved. It does not raise their
+// configuration revision (Rev), because a tenant's configuration does not depend on its node.
 func (t *tx) assignTenants(cmd *command.Assign) (moved []bulkhead.TenantID, err error) {
 	if len(cmd.Moves) == 0 || len(cmd.Moves) > maxMoves {
 		return moved, invalidCommandError("moves", "A command must move 1 to 4096 tenants.")

@@ -26,7 +26,7 @@ type removedNode struct {
 }
 
 // joinNode adds a node to the cluster and marks its join token as used. If the ID belonged to a
-// former member, only its incarnation number carries over.
+// former member, only its incarnation number, which counts the joins under this ID, carries over.
 func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 	token, err := t.usableJoinToken(cmd.Token)
 	if err != nil {

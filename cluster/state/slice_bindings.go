@@ -12,11 +12,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Offer is the inventory that a node offers for slices.
+// Offer lists the GPUs and other resources that a node offers to tenants as slices.
 type Offer = command.OfferSlices
 
-// Binding is the state and placement of a slice claim on the node that runs its tenant. It is
-// deleted when the tenant moves or the claim is changed or deleted.
+// Binding records the state of a tenant's request for a GPU slice (a claim) and which part of a GPU it got
+// on the node that runs its tenant. It is deleted when the tenant moves or the claim is changed or deleted.
 type Binding struct {
 	command.BindSlice
 	Generation uint64 `json:"generation"` // log index of the command that last changed the placement
@@ -27,8 +27,8 @@ func (v *View) Offers() []Offer {
 	return values(v.sliceOffers, "")
 }
 
-// Bindings returns the bindings of a tenant's claims, sorted by claim. A claim that its node has
-// not processed yet has no binding.
+// Bindings returns the allocations for a tenant's GPU slice requests (claims), sorted by claim. A claim that
+// its node has not processed yet has no binding.
 func (v *View) Bindings(id bulkhead.TenantID) []Binding {
 	return values(v.sliceBindings, bindingKey(id, ""))
 }
@@ -81,7 +81,7 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	return b, nil
 }
 
-// unbindSlices deletes the bindings of a tenant except those on the node keep.
+// unbindSlices deletes a tenant's GPU slice allocations (bindings), except those on the node keep.
 func (t *tx) unbindSlices(id bulkhead.TenantID, keep string) {
 	t.sliceBindings.scanPrefix(bindingKey(id, ""), func(key string, b *Binding) bool {
 		if b.Node != keep {
@@ -91,7 +91,7 @@ func (t *tx) unbindSlices(id bulkhead.TenantID, keep string) {
 	})
 }
 
-// claim returns a tenant's slice claim, or nil if it does not exist.
+// claim returns the tenant's request for a GPU slice that has this name, or nil if it does not exist.
 func (v *View) claim(id bulkhead.TenantID, name string) *manifest.SliceClaim {
 	o, ok := v.objects.get(refKey(claimRef(id, name)))
 	if !ok {
@@ -130,7 +130,7 @@ func checkBinding(b *command.BindSlice) error {
 	return nil
 }
 
-// checkSlices returns an error if bindings contradict each other or the rest of the state.
+// checkSlices returns an error if the GPU slice allocations (bindings) contradict each other or the rest of the state.
 func (v *View) checkSlices() error {
 	var err error
 	v.sliceOffers.scan("", func(node string, _ *Offer) bool {

@@ -48,8 +48,8 @@ func (s *State) PreserveOnRestore(present *View) error {
 	return nil
 }
 
-// resetAllLogs starts a new journal for every tenant of v. Each journal's generation is also new to
-// the disks of present, so that they delete any data under the tenant's name.
+// resetAllLogs starts a new journal for every tenant of v. Each journal gets a generation number that the
+// nodes of present have not seen, so that they delete any data under the tenant's name.
 func (v *View) resetAllLogs(present *View) {
 	v.tenants.scan("", func(id string, rec *tenant) bool {
 		if rec.Deleted {
@@ -95,7 +95,7 @@ func (v *View) preserveAudit(present *View) {
 func (v *View) preserveJournals(present *View) (err error) {
 	present.tenants.scan("", func(id string, current *tenant) bool {
 		saved, exists := v.tenants.get(id)
-		sameTenant := exists && !saved.Deleted && saved.Slot == current.Slot // not merely the same name
+		sameTenant := exists && !saved.Deleted && saved.Slot == current.Slot // a slot is never reused, unlike a name
 		logWasReset := sameTenant && current.Log != saved.Log
 		if len(current.DataKey) == 0 && !logWasReset {
 			return true
@@ -126,9 +126,9 @@ func (v *View) preserveJournals(present *View) (err error) {
 	return err
 }
 
-// reviveTenant adds a tenant of present to v and returns its record with an empty ledger. It first
-// deletes the objects, keys and grants of any earlier tenant with the same name, because they would
-// give access to the current tenant.
+// reviveTenant adds a tenant from the current state, present, to the restored state v, and returns its
+// record with no committed usage. It first deletes the objects, keys and grants of any earlier tenant with
+// the same name, because they would give access to the current tenant.
 func (v *View) reviveTenant(present *View, id string, is *tenant) (tenant, error) {
 	for _, kind := range manifest.Kinds() {
 		for _, o := range v.ObjectsOf(kind, bulkhead.TenantID(id)) {

@@ -78,7 +78,8 @@ func TestRestoreKeepsDataKeysCreatedAfterBackup(t *testing.T) {
 }
 
 // TestRestoreDropsTenantsOfUnrelatedCluster restores the backup of a lost cluster on a new node that has
-// its own tenants. They cannot be kept, because their slots belong to other tenants in the backup.
+// its own tenants. They cannot be kept, because their slot numbers, which determine their user IDs, belong
+// to other tenants in the backup.
 func TestRestoreDropsTenantsOfUnrelatedCluster(t *testing.T) {
 	lost, fresh := newFixture(t), newFixture(t)
 	lost.mustApply(initCluster("n1"))

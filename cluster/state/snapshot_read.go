@@ -46,7 +46,7 @@ func (r *sectionReader) readView() (*View, error) {
 	for _, s := range sections() {
 		if s.minLevel > 1 {
 			if next, err := r.r.Peek(1); err == nil && next[0] != s.id {
-				continue // empty sections of a higher level are left out
+				continue // a section that a later feature level added is omitted if it is empty
 			}
 		}
 		add, end := s.read(v)

@@ -21,23 +21,23 @@ type View struct {
 	appliedIndex    uint64 // Raft log index of the last applied command
 	clockMillis     int64  // highest timestamp of any command so far, Unix milliseconds
 	platformRev     uint64 // index of the last change of an object that belongs to no tenant
-	tenantSlotCount uint32 // number of slots assigned so far
+	tenantSlotCount uint32 // number of Tenant.Slot values assigned so far, which is also the next value
 
-	objects            tree[*object]                  // by refKey
+	objects            tree[*object]                  // manifest objects, by refKey
 	retiredGenerations tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey
 	tenants            tree[*tenant]                  // by tenant; deleted ones stay as tombstones
 	keys               tree[*command.Key]             // by key ID
 	keyIDsByHash       tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
 	keysByTenant       tree[*command.Key]             // keys by tenantKeyIndex
-	usage              tree[packedTotals]             // by UsageRow.key
-	usageArchives      tree[*command.ArchiveUsage]    // by usageArchiveKey
-	receiptArchives    tree[*command.ArchiveReceipts] // by receiptArchiveKey
+	usage              tree[packedTotals]             // usage totals that are not archived yet, by UsageRow.key
+	usageArchives      tree[*command.ArchiveUsage]    // files of archived usage, by usageArchiveKey
+	receiptArchives    tree[*command.ArchiveReceipts] // files of archived receipts, by receiptArchiveKey
 	archivedTotals     tree[packedTotals]             // monthly totals of archived usage, by UsageRow.key
 	results            resultCache                    // results of the latest commands
 
-	corrections  tree[*Correction]         // by correctionKey
-	alerts       tree[*command.Alert]      // by alertKey
-	sharedCosts  tree[*command.ShareCosts] // by month
+	corrections  tree[*Correction]         // corrections of charges, by correctionKey
+	alerts       tree[*command.Alert]      // usage alerts, by alertKey
+	sharedCosts  tree[*command.ShareCosts] // tenants' shares of the platform's costs, by month
 	priceHistory tree[*priceBookDelta]     // former versions of price books, by priceBookDeltaKey
 
 	cluster       *Cluster            // nil until InitCluster is applied
@@ -45,18 +45,19 @@ type View struct {
 	nodes         tree[*command.Node] // members, by ID
 	removedNodes  tree[*removedNode]  // former members, by ID
 	joinTokens    tree[*joinToken]    // by ID
-	tenantsByNode tree[bool]          // assigned tenants, by node NUL tenant
+	tenantsByNode tree[bool]          // set of assignments, keyed by node ID and tenant ID joined with a NUL byte
 
-	auditRecords  auditRecords                    // recent audit records
-	auditLogs     tree[*audit.Log]                // size and last hash of each audit log, by name
-	auditAnchors  tree[*command.Anchor]           // newest checkpoints, by log
-	keyStats      tree[*keyStats]                 // by key ID
-	wrappedKeys   tree[*command.CreateWrappedKey] // by ID
-	grants        tree[*command.AccessGrant]      // by tenant NUL id
-	erasures      tree[*erasure]                  // by erasureKey
-	legalHolds    tree[*legalHold]                // by tenant
-	sliceOffers   tree[*Offer]                    // by node
-	sliceBindings tree[*Binding]                  // by bindingKey
+	auditRecords auditRecords                    // recent audit records
+	auditLogs    tree[*audit.Log]                // size and last hash of each audit log, by name
+	auditAnchors tree[*command.Anchor]           // newest checkpoints, by log
+	keyStats     tree[*keyStats]                 // by key ID
+	wrappedKeys  tree[*command.CreateWrappedKey] // by ID
+	// access grants, keyed by tenant ID and grant ID joined with a NUL byte
+	grants        tree[*command.AccessGrant]
+	erasures      tree[*erasure]   // running and finished erasures of tenants' data, by erasureKey
+	legalHolds    tree[*legalHold] // by tenant
+	sliceOffers   tree[*Offer]     // resources that each node offers for GPU slices, by node ID
+	sliceBindings tree[*Binding]   // allocated GPU slices, by bindingKey
 
 	changes       changeFeed // changes made by the latest commands; not replicated
 	rollbackCount uint64     // number of restores of an older state; not replicated
@@ -70,24 +71,27 @@ type object struct {
 
 // Meta is the metadata of an object.
 type Meta struct {
-	Generation uint64 `json:"generation"`            // starts at 1 and increases with every change of the spec
-	CreatedAt  int64  `json:"created_at"`            // Unix milliseconds
-	UpdatedAt  int64  `json:"updated_at"`            // Unix milliseconds
-	LaunchedAt int64  `json:"launched_at,omitempty"` // for a project: when it last passed the launch check, in Unix milliseconds
+	Generation uint64 `json:"generation"` // starts at 1 and increases with every change of the spec
+	CreatedAt  int64  `json:"created_at"` // Unix milliseconds
+	UpdatedAt  int64  `json:"updated_at"` // Unix milliseconds
+	// for a project: when it last passed the production readiness check, in Unix milliseconds
+	LaunchedAt int64 `json:"launched_at,omitempty"`
 }
 
-// Tenant is a tenant's configuration together with its worker's epoch and its ledger position.
+// Tenant is a tenant's configuration together with its worker's epoch (a fencing token) and how much of its
+// usage has been committed.
 type Tenant struct {
-	ID            bulkhead.TenantID
-	Spec          manifest.Tenant
-	Suspended     bool
-	Erasing       bool           // an erasure is running: requests are rejected, and from StepShred on no worker runs
+	ID        bulkhead.TenantID
+	Spec      manifest.Tenant
+	Suspended bool
+	// the tenant's data is being erased: requests are rejected, and from StepShred on no worker runs
+	Erasing       bool
 	CreatedAt     int64          // Unix milliseconds
 	Rev           uint64         // index of the last command that affected the worker's configuration
-	Epoch         bulkhead.Epoch // 0 if no worker has ever started
-	Node          string         // node that began the epoch
-	Assigned      string         // node that may begin an epoch; empty if the tenant is unassigned
-	PublicKey     []byte         // Ed25519 key of the epoch
+	Epoch         bulkhead.Epoch // fencing token that increases with each worker start; 0 if none has started
+	Node          string         // node that started the tenant's latest worker
+	Assigned      string         // node that may start the tenant's worker; empty if the tenant is unassigned
+	PublicKey     []byte         // Ed25519 key that verifies the receipts of the current worker
 	DataKey       []byte         // sealed with the cluster key and the key share; nil until it is created
 	ShareID       []byte         // SHA-256 of the key share that is needed to open DataKey
 	Slot          uint32         // small unique number, never reused; the worker's uid is a base plus Slot

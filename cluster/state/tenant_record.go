@@ -14,7 +14,7 @@ const (
 	maxWrappedDataKey = 4 << 10 // maximum size of a wrapped data key in bytes
 	maxNodeLen        = 128     // maximum length of a node ID in bytes
 
-	maxEpochStep = 1 << 32 // maximum number of epochs that a restored state may be behind
+	maxEpochStep = 1 << 32 // largest jump of a tenant's epoch in one command, as needed after restoring an old backup
 )
 
 // tenant is the stored record of a tenant, separate from its manifest object. The record of a
@@ -38,8 +38,9 @@ type tenant struct {
 	TreeRoot   []byte         `json:"tree_root,omitempty"`
 	Frontier   []byte         `json:"frontier"` // receipt.Frontier, encoded
 
-	RowsDay    int64    `json:"rows_day,omitempty"` // the latest day with new usage rows, in days since 1970
-	Rows       int      `json:"rows,omitempty"`     // number of new usage rows on RowsDay, including those over the limit
+	RowsDay int64 `json:"rows_day,omitempty"` // the latest day with new usage rows, in days since 1970
+	// number of usage rows created on RowsDay, including those over the daily limit
+	Rows       int      `json:"rows,omitempty"`
 	Currencies []string `json:"currencies,omitempty"`
 
 	Voters   []command.Replica `json:"voters,omitempty"` // sorted
@@ -52,7 +53,7 @@ func (t *tenant) clearPlacement() {
 	t.Voters, t.Learners = nil, nil
 }
 
-// createTenant creates a tenant's record with a new slot and an empty ledger. If a deleted tenant
+// createTenant creates a tenant's record with a new slot number and no committed usage. If a deleted tenant
 // had the same name, the epochs continue from its last one, which keeps its workers fenced, and its
 // usage is moved aside so that the new tenant is not charged for it.
 func (t *tx) createTenant(id bulkhead.TenantID) error {
@@ -84,7 +85,7 @@ func (t *tx) dropTenant(id bulkhead.TenantID) {
 	t.alerts = t.alerts.delPrefix(alertKey(id, ""))
 }
 
-// putTenant stores a record and sets its Rev to this command's index.
+// putTenant stores a record and sets its configuration revision (Rev) to this command's log index.
 func (t *tx) putTenant(id bulkhead.TenantID, rec *tenant) {
 	rec.Rev = t.appliedIndex
 	t.storeTenant(id, rec)

@@ -24,8 +24,8 @@ func (t *tx) resetLog(cmd *command.ResetLog) error {
 }
 
 // startNewLog changes a tenant's record so that its next worker starts a new journal with a new
-// data key, on any node. Committed usage stays, but receipts that were not archived can no longer
-// be proven.
+// data key, on any node. Committed usage stays, but receipts that were not archived no longer
+// have Merkle inclusion proofs.
 func (v *View) startNewLog(id bulkhead.TenantID, rec *tenant) {
 	rec.Log++
 	rec.DataKey, rec.ShareID = nil, nil

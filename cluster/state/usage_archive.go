@@ -15,11 +15,12 @@ const (
 	monthLayout = "2006-01"
 	saltSize    = 32 // size of an archive file's salt in bytes
 
-	// maxArchivedTotals limits the totals that archiving a month or erasing a tenant leaves in the
+	// maxArchivedTotals is the maximum number of summary rows that archiving a month or erasing a tenant leaves in the
 	// state, because a compromised worker can invent model names.
 	maxArchivedTotals = 256
 
-	sharedCostsRetention = 12 // number of months whose shared costs are kept; longer than any statement takes
+	// number of months whose shared costs are kept; longer than it takes to issue any statement
+	sharedCostsRetention = 12
 )
 
 // UsageArchives returns a tenant's usage archive files: first the pending file, if any, whose Moved
@@ -107,7 +108,8 @@ func (t *tx) markArchivedRows(rows []*UsageRow) {
 		}
 		t.usage = t.usage.del(r.key())
 		r.ArchiveMark = pendingArchiveMonth
-		if marked := t.findRow(tree[*UsageRow]{}, r); marked != nil { // marked for an earlier file that was lost
+		if marked := t.findRow(tree[*UsageRow]{}, r); marked != nil {
+			// an earlier archive file, since lost, already contained such a row
 			r.Add(&marked.Totals)
 		}
 		t.usage = t.usage.put(r.key(), r.pack())

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// CommitResult is the position of a tenant's ledger after a CommitReceipts command.
+// CommitResult tells how much of a tenant's usage has been committed for billing after a CommitReceipts command.
 type CommitResult struct {
 	AppliedSeq uint64 // sequence number of the last committed journal record
 	TreeSize   uint64 // number of committed receipts
@@ -62,7 +62,8 @@ func (t *tx) commitReceipts(cmd *command.CommitReceipts) (corrections CommitResu
 	return rec.ledgerPosition(), nil
 }
 
-// ledgerPosition returns the end of the tenant's ledger.
+// ledgerPosition returns how far the tenant's usage has been committed: the last journal record, and the
+// size and root of the Merkle tree of its receipts.
 func (t *tenant) ledgerPosition() CommitResult {
 	return CommitResult{AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: slices.Clone(t.TreeRoot)}
 }
@@ -137,7 +138,7 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 	return nil
 }
 
-// findRow returns the row with the same dimensions as row, from pending or else from the state. It
+// findRow returns the row with the same dimensions as row, from fresh or else from the state. It
 // returns nil if there is none.
 func (t *tx) findRow(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 	key := row.key()
@@ -152,9 +153,11 @@ func (t *tx) findRow(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 
 // These limits bound the memory that a compromised worker can consume on every node.
 const (
-	maxUsageRowsPerDay = 16384          // new usage rows per tenant and UTC day; further usage is merged under the model OtherName
-	maxCurrencies      = 16             // currencies per tenant
-	maxUsageAge        = 62 * dayMillis // milliseconds; merged usage that is older is attributed to the oldest day in this range
+	// maximum number of new usage rows per tenant and UTC day; further usage is merged under the model OtherName
+	maxUsageRowsPerDay = 16384
+	maxCurrencies      = 16 // maximum number of currencies per tenant
+	// how many milliseconds back usage over the row limit can be dated; older usage gets that date
+	maxUsageAge = 62 * dayMillis
 )
 
 // countNewRow counts a new usage row and reports whether it is within the tenant's daily limit.
@@ -185,7 +188,7 @@ func (t *tenant) addCurrency(name string) error {
 	return nil
 }
 
-// checkRowKey reports whether the row's key exists. It returns an error if the key belongs to
+// checkRowKey reports whether the API key that a usage row names exists. It returns an error if the key belongs to
 // another tenant, project, environment or account, so that a worker can neither charge others nor
 // invent names.
 //

@@ -9,7 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Correction is an applied command.CorrectUsage with the attribution that the state machine added.
+// Correction is an applied command.CorrectUsage with the details that the state machine added, such as the
+// cost center.
 type Correction struct {
 	command.CorrectUsage
 	CostCenter string `json:"cost_center,omitempty"`

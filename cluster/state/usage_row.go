@@ -19,7 +19,7 @@ type UsageRow struct {
 	CostCenter  string // the paying cost center at the time of the commit
 	Tier        string // the tenant's tier at the time of the commit
 	Hosting     string // HostingOwn or HostingExternal; empty without a provider, or if it was deleted before the commit
-	ArchiveMark string // "+" if the row is in the pending archive file; later usage goes into another row
+	ArchiveMark string // "+" while the row is being moved to an archive file; later usage goes into another row
 	receipt.Totals
 }
 

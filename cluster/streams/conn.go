@@ -71,7 +71,7 @@ func muxConfig(log *zap.Logger) *yamux.Config {
 	c.AcceptBacklog = acceptBacklog
 	c.EnableKeepAlive = false // session.monitorLiveness replaces it
 	c.MaxStreamWindowSize = streamWindowBytes
-	c.StreamOpenTimeout = 0                 // session.monitorLiveness covers it
+	c.StreamOpenTimeout = 0                 // session.monitorLiveness already detects a peer that does not respond
 	c.StreamCloseTimeout = 15 * time.Minute // time for a slow client to read the rest of the data
 	c.LogOutput, c.Logger = nil, muxLog{log.Sugar()}
 	return c

@@ -15,7 +15,8 @@ import (
 const (
 	livenessInterval = 500 * time.Millisecond
 	pingAfterIdle    = 1500 * time.Millisecond // time without received data after which the peer is pinged
-	// time without received data after which the session is closed; plus livenessInterval, it is below 5 s
+	// closeAfterIdle is the time without received data after which the session is closed. It is chosen so
+	// that a dead peer is detected within 5 s, including the delay until the next check.
 	closeAfterIdle = 4 * time.Second
 
 	prefaceTimeout = 5 * time.Second // time for a peer to name the service of a new stream

@@ -23,7 +23,8 @@ const (
 
 const (
 	handshakeTimeout = 5 * time.Second // time from accepting or dialing a connection until it must be admitted
-	connectTimeout   = 2 * time.Second // for the TCP connection alone; the kernel repeats a lost SYN after 1 s
+	// time limit for the TCP connection alone; the kernel repeats a lost SYN after 1 s
+	connectTimeout = 2 * time.Second
 )
 
 // Config configures a Transport. Its functions are called concurrently, at every handshake, and

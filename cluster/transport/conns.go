@@ -26,7 +26,7 @@ const maxRaftConns = 16
 // conn is a connection with another node, or with this one. Transport.conns lists it
 // until it is closed, so that Disconnect finds it.
 type conn struct {
-	net.Conn          // TLS
+	net.Conn          // the TLS connection
 	raw      net.Conn // the TCP connection underneath TLS
 	t        *Transport
 	peer     string
@@ -123,8 +123,8 @@ type Port struct {
 // so a cluster node that is opened again needs a new port.
 func (t *Transport) Raft() *Port { return t.port(protoRaft) }
 
-// Streams returns the port for package streams, which carries tenants' requests and journal
-// replication.
+// Streams returns the Port for the multiplexed connections of package streams, which carries tenants'
+// requests and journal replication.
 func (t *Transport) Streams() *Port { return t.port(protoStreams) }
 
 func (t *Transport) port(proto string) *Port {

@@ -88,7 +88,8 @@ func (c abortingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// A subdirectory is served as a class of its own. Neither ".." nor a symlink escapes the root.
+// The files in a subdirectory are fetched under the name class/SUBDIRECTORY. Neither ".." nor a symlink
+// escapes the root.
 func TestFetchStaysInsideServedDirectory(t *testing.T) {
 	tc := newTestCluster(t, nil)
 	a, b := tc.startNode("a"), tc.startNode("b")

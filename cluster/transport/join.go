@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	maxConcurrentJoins = 4 // joining nodes that are served at a time
+	maxConcurrentJoins = 4 // maximum number of join requests that are served at a time
 	maxJoinRequest     = 64 << 10
 	maxJoinResponse    = 1 << 20
 	joinTimeout        = 30 * time.Second // time limit of a JoinHandler
