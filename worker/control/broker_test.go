@@ -52,7 +52,7 @@ func tcpPair(t *testing.T) (near, far *net.TCPConn) {
 	return conn.(*net.TCPConn), other.(*net.TCPConn)
 }
 
-func TestBrokerDialPassesConnection(t *testing.T) {
+func TestDialThroughBrokerReturnsUsableConnection(t *testing.T) {
 	client, server := newBrokerPair(t)
 	near, far := tcpPair(t)
 	go func() {

@@ -30,8 +30,8 @@ func (e *BrokerError) Error() string {
 
 // Retry-After values for a hosted model that is starting or has failed.
 const (
-	retryAfterStarting = 5 * time.Second
-	retryAfterFailed   = 30 * time.Second
+	retryAfterModelStarting = 5 * time.Second
+	retryAfterModelFailed   = 30 * time.Second
 )
 
 // ClientError converts e to an error for the client if e reports an unavailable hosted model. It
@@ -42,9 +42,9 @@ func (e *BrokerError) ClientError() *bulkhead.Error {
 		return nil
 	}
 	clientErr := bulkhead.NewError(code, e.Detail)
-	clientErr.RetryAfter = retryAfterFailed
+	clientErr.RetryAfter = retryAfterModelFailed
 	if code == bulkhead.CodeModelStarting {
-		clientErr.RetryAfter = retryAfterStarting
+		clientErr.RetryAfter = retryAfterModelStarting
 	}
 	return clientErr.WithCause(e)
 }

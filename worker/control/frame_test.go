@@ -27,7 +27,7 @@ func socketPair(t *testing.T, kind int) (a, b *os.File) {
 	return a, b
 }
 
-func TestConnRoundTrip(t *testing.T) {
+func TestSentControlMessagesAreReceivedUnchanged(t *testing.T) {
 	a, b := socketPair(t, unix.SOCK_STREAM)
 	down, up := NewConn(a), NewConn(b)
 	go func() {

@@ -48,13 +48,13 @@ type Bind struct {
 
 // StartServer tells the init process to build the sandbox and start the server. Call it once.
 func (b *Broker) StartServer(ctx context.Context, start ServerStart) error {
-	_, err := b.callInit(ctx, BrokerRequest{Op: OpServerStart, Server: &start}, 0)
+	_, err := b.callSandboxInit(ctx, BrokerRequest{Op: OpServerStart, Server: &start}, 0)
 	return err
 }
 
 // ConnectServer returns a socket that is connected to the model server.
 func (b *Broker) ConnectServer(ctx context.Context) (*os.File, error) {
-	result, err := b.callInit(ctx, BrokerRequest{Op: OpServerConnect}, 1)
+	result, err := b.callSandboxInit(ctx, BrokerRequest{Op: OpServerConnect}, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -63,12 +63,12 @@ func (b *Broker) ConnectServer(ctx context.Context) (*os.File, error) {
 
 // StopServer sends SIGTERM to the model server. The init process exits when the server does.
 func (b *Broker) StopServer(ctx context.Context) error {
-	_, err := b.callInit(ctx, BrokerRequest{Op: OpServerStop}, 0)
+	_, err := b.callSandboxInit(ctx, BrokerRequest{Op: OpServerStop}, 0)
 	return err
 }
 
-// callInit is like call, but reduces a *BrokerError to its Detail text.
-func (b *Broker) callInit(ctx context.Context, req BrokerRequest, wantFiles int) (brokerResult, error) {
+// callSandboxInit is like call, but reduces a *BrokerError to its Detail text.
+func (b *Broker) callSandboxInit(ctx context.Context, req BrokerRequest, wantFiles int) (brokerResult, error) {
 	result, err := b.call(ctx, req, wantFiles)
 	var refused *BrokerError
 	if errors.As(err, &refused) {

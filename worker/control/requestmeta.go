@@ -51,8 +51,8 @@ type User struct {
 }
 
 const (
-	userIDDigits = 16  // hex digits in a user ID
-	maxOwnerSize = 256 // maximum size of User.Owner in bytes
+	userIDDigits      = 16  // hex digits in a user ID
+	maxUserOwnerBytes = 256 // maximum size of User.Owner in bytes
 )
 
 // UserID returns the permanent ID of a user, which takes the place of an API key's ID. sum is the
@@ -175,7 +175,7 @@ func parseUser(s string) *User {
 		return nil
 	}
 	hasControl := strings.ContainsFunc(u.Owner, func(r rune) bool { return r < ' ' || r == 0x7f })
-	if u.Owner == "" || len(u.Owner) > maxOwnerSize || !utf8.ValidString(u.Owner) || hasControl {
+	if u.Owner == "" || len(u.Owner) > maxUserOwnerBytes || !utf8.ValidString(u.Owner) || hasControl {
 		return nil
 	}
 	return &u

@@ -70,7 +70,7 @@ func killOnSyscalls(calls ...uint32) error {
 	return nil
 }
 
-func TestBrokerNeedsNoSocketCalls(t *testing.T) {
+func TestBrokerClientWorksWhenSeccompForbidsCreatingSockets(t *testing.T) {
 	near, far := tcpPair(t)
 	a, b := socketPair(t, unix.SOCK_SEQPACKET)
 	server, err := FileBrokerConn(b)

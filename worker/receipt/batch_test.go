@@ -76,7 +76,7 @@ func TestBatchIsSmallerThanItsReceipts(t *testing.T) {
 	for i := range 64 {
 		r := largestReceipt()
 		if i%2 == 1 {
-			r = largestSliceUsage()
+			r = largestSliceUsageReceipt()
 		}
 		r.Tenant = "acme"
 		r.Seq = uint64(i + 1)
@@ -117,8 +117,8 @@ func TestBatchRevealsNoRequestOrUserDetails(t *testing.T) {
 	}
 }
 
-// TestImpossibleSumsAreInvalid covers sums that a compromised worker could sign.
-func TestImpossibleSumsAreInvalid(t *testing.T) {
+// TestUsageTotalsThatNoReceiptsCouldProduceAreInvalid covers sums that a compromised worker could sign.
+func TestUsageTotalsThatNoReceiptsCouldProduceAreInvalid(t *testing.T) {
 	r := sampleReceipt()
 	good := sumReceipts([]Receipt{r, r}, time.UTC)[0]
 	if !good.valid(2) || good.valid(1) {
@@ -165,8 +165,8 @@ func TestTotalsSaturateInsteadOfOverflowing(t *testing.T) {
 	}
 }
 
-// TestExcessSumsAreRejectedWithBoundedMemory sends as many sums as fit into a batch of one receipt.
-func TestExcessSumsAreRejectedWithBoundedMemory(t *testing.T) {
+// TestBatchWithMoreTotalsThanReceiptsIsRejectedWithBoundedMemory sends as many sums as fit into a batch of one receipt.
+func TestBatchWithMoreTotalsThanReceiptsIsRejectedWithBoundedMemory(t *testing.T) {
 	body := append(make([]byte, 32), "["+strings.Repeat("{},", 300_000)+"{}]\n"...)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -286,7 +286,7 @@ func FuzzVerifyBatch(f *testing.F) {
 // FuzzDecodeBatchBody bypasses the signature check, which would reject all mutated input.
 func FuzzDecodeBatchBody(f *testing.F) {
 	r := sampleReceipt()
-	text, err := json.Marshal(sumReceipts([]Receipt{r, largestSliceUsage()}, time.UTC))
+	text, err := json.Marshal(sumReceipts([]Receipt{r, largestSliceUsageReceipt()}, time.UTC))
 	if err != nil {
 		f.Fatal(err)
 	}

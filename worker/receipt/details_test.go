@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestFailedAttemptsAreConsecutive checks that each failed attempt starts when the previous one
+// TestEachFailedAttemptStartsWhenThePreviousOneEnds checks that each failed attempt starts when the previous one
 // ends, and that the result of Join decodes into the original receipt and details.
-func TestFailedAttemptsAreConsecutive(t *testing.T) {
+func TestEachFailedAttemptStartsWhenThePreviousOneEnds(t *testing.T) {
 	r := sampleReceipt()
 	r.Code, r.QueueMS = "upstream_timeout", 20
 	d := Details{Client: "192.0.2.7"}

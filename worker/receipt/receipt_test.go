@@ -23,8 +23,8 @@ func sampleReceipt() Receipt {
 	}
 }
 
-// largestSliceUsage returns the slice usage receipt with the longest encoding.
-func largestSliceUsage() Receipt {
+// largestSliceUsageReceipt returns the slice usage receipt with the longest encoding.
+func largestSliceUsageReceipt() Receipt {
 	r := largestReceipt()
 	r.Code = ""
 	r.KeyOwner = ""
@@ -33,7 +33,7 @@ func largestSliceUsage() Receipt {
 	r.RequestHash = ""
 	r.ResponseHash = ""
 	r.Claim = strings.Repeat(`"`, maxNameLen)
-	r.Interval = strings.Repeat(`"`, maxIntervalLen)
+	r.Interval = strings.Repeat(`"`, maxUsageIntervalIDLen)
 	r.Profile = strings.Repeat(`"`, maxNameLen)
 	r.HeldMS = math.MaxInt64
 	return r
@@ -60,7 +60,7 @@ func largestReceipt() Receipt {
 	long := strings.Repeat
 	return Receipt{
 		Tenant: bulkhead.TenantID(long("a", 63)), Seq: math.MaxUint64, Epoch: math.MaxUint64, Request: "req_0123456789abcdef0123456789abcdef",
-		Attempt: maxAttempt, Outcome: bulkhead.RefusedPolicy, Unknown: true, Code: long(`"`, maxCodeLen), Status: 599,
+		Attempt: maxAttempt, Outcome: bulkhead.RefusedPolicy, Unknown: true, Code: long(`"`, maxErrorCodeLen), Status: 599,
 		StartedAt: maxUnixMillis, SettledAt: maxUnixMillis, Day: "9999-12-31",
 		Project: long(`"`, maxNameLen), Env: long(`"`, maxNameLen), Account: long(`"`, maxNameLen), Key: bulkhead.KeyID(long(`"`, maxNameLen)),
 		KeyOwner: long(`"`, maxTextLen), User: long(`\`, maxTextLen), Feature: long(`\`, maxTextLen),
@@ -104,7 +104,7 @@ func TestAppendJSONMatchesEncodingJSON(t *testing.T) {
 			}
 		}
 	}
-	for _, r := range []Receipt{{}, sampleReceipt(), largestReceipt(), largestSliceUsage()} {
+	for _, r := range []Receipt{{}, sampleReceipt(), largestReceipt(), largestSliceUsageReceipt()} {
 		if got, want := r.AppendJSON(nil), marshalWithStdlib(t, r); !bytes.Equal(got, want) {
 			t.Errorf("%s, want\n%s", got, want)
 		}
@@ -178,7 +178,7 @@ func TestParseRejectsNonCanonicalInput(t *testing.T) {
 }
 
 func TestValidateRejectsOutOfRangeFields(t *testing.T) {
-	for _, r := range []Receipt{sampleReceipt(), largestReceipt(), largestSliceUsage()} {
+	for _, r := range []Receipt{sampleReceipt(), largestReceipt(), largestSliceUsageReceipt()} {
 		if err := r.Validate(); err != nil {
 			t.Fatal(err)
 		}
@@ -203,7 +203,7 @@ func TestValidateRejectsOutOfRangeFields(t *testing.T) {
 		"day":              func(r *Receipt) { r.Day = "2023-13-01" },
 		"day form":         func(r *Receipt) { r.Day = "2023-1-001" },
 		"project length":   func(r *Receipt) { r.Project = strings.Repeat("a", maxNameLen+1) },
-		"code length":      func(r *Receipt) { r.Code = strings.Repeat("a", maxCodeLen+1) },
+		"code length":      func(r *Receipt) { r.Code = strings.Repeat("a", maxErrorCodeLen+1) },
 		"env control":      func(r *Receipt) { r.Env = "a\nb" },
 		"user control":     func(r *Receipt) { r.User = "a\x1b[2J" },
 		"user C1":          func(r *Receipt) { r.User = "a\u009b" },
@@ -248,7 +248,7 @@ func TestValidateRejectsOutOfRangeFields(t *testing.T) {
 		"final":    func(r *Receipt) { r.Final = true },
 		"user":     func(r *Receipt) { r.User = "ann" },
 	} {
-		r := largestSliceUsage()
+		r := largestSliceUsageReceipt()
 		change(&r)
 		if err := r.Validate(); !errors.Is(err, ErrInvalid) {
 			t.Errorf("held time, %s: %v", name, err)
@@ -282,7 +282,7 @@ func TestSanitizeMakesAnyStringValid(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	for _, r := range []Receipt{{}, sampleReceipt(), largestReceipt(), largestSliceUsage()} {
+	for _, r := range []Receipt{{}, sampleReceipt(), largestReceipt(), largestSliceUsageReceipt()} {
 		f.Add(r.AppendJSON(nil))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {

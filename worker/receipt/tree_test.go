@@ -20,7 +20,7 @@ func (l tlogStore) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	return out, nil
 }
 
-func TestFrontierRootMatchesTlog(t *testing.T) {
+func TestIncrementalMerkleRootMatchesTlogPackage(t *testing.T) {
 	var f Frontier
 	var l tlogStore
 	for n := int64(0); n < 300; n++ {
@@ -57,7 +57,7 @@ func TestFrontierRootMatchesTlog(t *testing.T) {
 	}
 }
 
-func TestFrontierRejectsMalformedEncoding(t *testing.T) {
+func TestMalformedMerkleTreeStateIsRejected(t *testing.T) {
 	var f Frontier
 	for i := range 5 {
 		f.Append(LeafHash([]byte{byte(i)}))

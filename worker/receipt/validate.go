@@ -13,13 +13,13 @@ import (
 
 // Maximum lengths of a receipt's strings, in bytes.
 const (
-	maxNameLen      = 63  // project, environment, service account, provider, endpoint, key ID
-	maxCodeLen      = 48  // maximum length of an error code
-	maxCurrencyLen  = 16  // maximum length of a currency name
-	maxModelLen     = 128 // model, upstream model
-	maxTextLen      = 256 // key owner, user, feature, masked values, instructions
-	maxPriceBookLen = 84  // price book name with its generation
-	maxIntervalLen  = 200 // maximum length of the ID of a GPU slice usage interval
+	maxNameLen            = 63  // project, environment, service account, provider, endpoint, key ID
+	maxErrorCodeLen       = 48  // maximum length of an error code
+	maxCurrencyLen        = 16  // maximum length of a currency name
+	maxModelLen           = 128 // model, upstream model
+	maxTextLen            = 256 // key owner, user, feature, masked values, instructions
+	maxPriceBookLen       = 84  // price book name with its generation
+	maxUsageIntervalIDLen = 200 // maximum length of the ID of a GPU slice usage interval
 )
 
 // maxUnixMillis is the last millisecond of the year 9999, in Unix milliseconds.
@@ -84,13 +84,13 @@ func (r *Receipt) validateStrings() error {
 		name, value string
 		max         int
 	}{
-		{"code", r.Code, maxCodeLen}, {"project", r.Project, maxNameLen}, {"env", r.Env, maxNameLen},
+		{"code", r.Code, maxErrorCodeLen}, {"project", r.Project, maxNameLen}, {"env", r.Env, maxNameLen},
 		{"service_account", r.Account, maxNameLen}, {"key_id", string(r.Key), maxNameLen},
 		{"endpoint", r.Endpoint, maxNameLen}, {"provider", r.Provider, maxNameLen}, {"currency", r.Currency, maxCurrencyLen},
 		{"price_book", r.PriceBook, maxPriceBookLen}, {"model", r.Model, maxModelLen}, {"upstream_model", r.UpstreamModel, maxModelLen},
 		{"key_owner", r.KeyOwner, maxTextLen}, {"user", r.User, maxTextLen}, {"feature", r.Feature, maxTextLen},
 		{"found", r.Masked, maxTextLen}, {"instructions", r.Instructions, maxTextLen},
-		{"claim", r.Claim, maxNameLen}, {"interval", r.Interval, maxIntervalLen}, {"profile", r.Profile, maxNameLen},
+		{"claim", r.Claim, maxNameLen}, {"interval", r.Interval, maxUsageIntervalIDLen}, {"profile", r.Profile, maxNameLen},
 	} {
 		if len(t.value) > t.max || !isPlainText(t.value) {
 			return invalidFieldError(t.name, t.value)
@@ -145,7 +145,7 @@ func (r *Receipt) Sanitize() {
 	sanitizeString(&r.Feature, maxTextLen)
 	sanitizeString(&r.Masked, maxTextLen)
 	sanitizeString(&r.Instructions, maxTextLen)
-	sanitizeString(&r.Code, maxCodeLen)
+	sanitizeString(&r.Code, maxErrorCodeLen)
 	sanitizeString(&r.Endpoint, maxNameLen)
 }
 

@@ -96,7 +96,7 @@ func SectorsFor(n int) int { return (GroupHeaderSize + n + SectorPayloadSize - 1
 // the group's header and ciphertext.
 func AppendSectors(dst []byte, seed uint32, first, floor uint64, body []byte) []byte {
 	n := SectorsFor(len(body) - GroupHeaderSize)
-	s := sectorHeader{groupSectors: uint16(n), firstSeq: first, floorSeq: floor}
+	s := sectorHeader{groupSectors: uint16(n), firstSeq: first, syncedUpToSeq: floor}
 	for rest := body; int(s.index) < n; s.index++ {
 		at := len(dst)
 		dst = slices.Grow(dst, SectorSize)[:at+SectorSize]
@@ -137,7 +137,7 @@ func parsePayload(header sectorHeader, payload []byte, before *[32]byte) (g Grou
 	g = Group{
 		First:       header.firstSeq,
 		Last:        header.firstSeq + uint64(count) - 1,
-		Floor:       header.floorSeq,
+		Floor:       header.syncedUpToSeq,
 		Incarnation: binary.BigEndian.Uint64(payload[8:]),
 		Checkpoint:  binary.BigEndian.Uint64(payload[16:]),
 		Oldest:      binary.BigEndian.Uint64(payload[24:]),
@@ -164,8 +164,8 @@ func parsePayload(header sectorHeader, payload []byte, before *[32]byte) (g Grou
 
 // sectorHeader is the decoded header of one sector of a group.
 type sectorHeader struct {
-	index, groupSectors uint16
-	firstSeq, floorSeq  uint64
+	index, groupSectors     uint16
+	firstSeq, syncedUpToSeq uint64
 }
 
 // encode writes h and the sector's checksum into the sector b, whose payload must be in place.
@@ -173,7 +173,7 @@ func (h sectorHeader) encode(b []byte, seed uint32) {
 	binary.BigEndian.PutUint16(b[4:], h.index)
 	binary.BigEndian.PutUint16(b[6:], h.groupSectors)
 	binary.BigEndian.PutUint64(b[8:], h.firstSeq)
-	binary.BigEndian.PutUint64(b[16:], h.floorSeq)
+	binary.BigEndian.PutUint64(b[16:], h.syncedUpToSeq)
 	binary.BigEndian.PutUint32(b, crc32.Update(seed, castagnoli, b[4:SectorSize]))
 }
 
@@ -184,7 +184,7 @@ func parseSectorHeader(b []byte, seed uint32) (s sectorHeader, ok bool) {
 	}
 	s = sectorHeader{binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:]),
 		binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])}
-	return s, s.index < s.groupSectors && s.floorSeq < s.firstSeq && int(s.groupSectors) <= maxSectors
+	return s, s.index < s.groupSectors && s.syncedUpToSeq < s.firstSeq && int(s.groupSectors) <= maxSectors
 }
 
 const maxSectors = (MaxGroup + SectorPayloadSize - 1) / SectorPayloadSize
@@ -197,5 +197,5 @@ func (h *sectorHeader) accept(i int, seq uint64, b []byte, seed uint32) bool {
 		*h = header
 		ok = ok && header.firstSeq == seq
 	}
-	return ok && header == sectorHeader{uint16(i), h.groupSectors, h.firstSeq, h.floorSeq}
+	return ok && header == sectorHeader{uint16(i), h.groupSectors, h.firstSeq, h.syncedUpToSeq}
 }

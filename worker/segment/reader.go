@@ -161,7 +161,7 @@ func (r *Reader) CheckTornWrite() (end int64, err error) {
 			return 0, fmt.Errorf("sector at offset %d is damaged", at)
 		case s.firstSeq < r.nextSeq:
 			return 0, fmt.Errorf("sector at offset %d belongs to record %d, which is not after record %d", at, s.firstSeq, r.nextSeq-1)
-		case s.floorSeq >= r.nextSeq:
+		case s.syncedUpToSeq >= r.nextSeq:
 			return 0, fmt.Errorf("record %d at offset %d was synced and is damaged", r.nextSeq, r.nextOffset)
 		}
 		end = at + SectorSize

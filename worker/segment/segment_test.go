@@ -122,7 +122,7 @@ func TestSegmentNameRoundTrip(t *testing.T) {
 	}
 }
 
-func TestReaderReturnsGroupsInOrder(t *testing.T) {
+func TestReaderReturnsRecordGroupsInWriteOrder(t *testing.T) {
 	s := sampleSegment()
 	r := NewReader(bytes.NewReader(s.file()), s.header)
 	at := int64(SectorSize)
@@ -158,7 +158,7 @@ func TestReaderReturnsGroupsInOrder(t *testing.T) {
 	}
 }
 
-func TestParseGroupRejectsTornMisplacedAndForgedGroups(t *testing.T) {
+func TestPartlyWrittenMisplacedOrForgedRecordGroupsAreRejected(t *testing.T) {
 	s := newSegmentBuilder(8<<10, 1)
 	s.add(3, 2, 900, 0)
 	data, want := s.bytes[SectorSize:], s.groups[0]

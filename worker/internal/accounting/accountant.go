@@ -118,33 +118,33 @@ type Epoch struct {
 // Accountant admits and settles the requests of one tenant. It is safe for concurrent use once Begin
 // has returned.
 type Accountant struct {
-	cfg             Config
-	journal         *journal.Journal
-	limiter         *limits.Limiter
-	queue           *queue.Queue
-	outbox          *outbox
-	indexer         *indexer
-	checkpointer    *checkpointer
-	shipper         *replication.Shipper // nil if the journal has no replicas
-	archive         archiveState
-	intents         openIntents
-	idempotencyKeys *idempotency.Index
-	sliceProgress   sliceProgress
-	epochs          epochHistory // used by Begin, and afterwards only by maintenanceLoop
-	// unfinishedBySuffix holds, by file name, the requests that were still unfinished when the import of a file of
-	// records lost in a failover was interrupted (see recoverTruncated). Only maintenanceLoop uses it.
-	unfinishedBySuffix map[string]*unfinishedRequests
-	recentRequests     recentRequests // lets CheckResend tell whether a resent request has already run
-	networks           clientNetworks
-	epoch              bulkhead.Epoch // set by Begin
-	epochBegun         bool           // Begin has succeeded
+	cfg                  Config
+	journal              *journal.Journal
+	limiter              *limits.Limiter
+	queue                *queue.Queue
+	outbox               *outbox
+	indexer              *indexer
+	checkpointer         *checkpointer
+	shipper              *replication.Shipper // nil if the journal has no replicas
+	archive              archiveState
+	intents              openIntents
+	idempotencyKeys      *idempotency.Index
+	sliceBillingProgress sliceBillingProgress
+	epochs               epochHistory // used by Begin, and afterwards only by maintenanceLoop
+	// unfinishedByLostRecordsFile holds, by file name, the requests that were still unfinished when the import of a file of
+	// records lost in a failover was interrupted (see recoverRecordsLostInFailover). Only maintenanceLoop uses it.
+	unfinishedByLostRecordsFile map[string]*unfinishedRequests
+	recentRequests              recentRequests // lets CheckResend tell whether a resent request has already run
+	networks                    clientNetworks
+	epoch                       bulkhead.Epoch // set by Begin
+	epochBegun                  bool           // Begin has succeeded
 
 	// The tenant's tier is "dedicated", so every request is recorded on the replicas before it is sent.
 	isDedicatedTier    atomic.Bool
-	zone               atomic.Pointer[time.Location]
+	timeZone           atomic.Pointer[time.Location]
 	retention          atomic.Pointer[retentionTable]
-	expiredSegments    atomic.Pointer[expiredRange] // nil unless expired segments await deletion
-	loggedContentBytes atomic.Int64                 // size of the prompts and responses that this process has logged
+	expiredSegments    atomic.Pointer[expiredSegmentRange] // nil unless expired segments await deletion
+	loggedContentBytes atomic.Int64                        // size of the prompts and responses that this process has logged
 
 	scoreMu sync.Mutex // held while RecordScore counts a request's scores and adds one
 
@@ -152,12 +152,12 @@ type Accountant struct {
 	// write-locked while a checkpoint reads both.
 	settleMu sync.RWMutex
 
-	poisoned   chan struct{} // closed when a disk error has made the journal unwritable
-	poisonOnce sync.Once
-	background sync.WaitGroup
-	closing    chan struct{}
-	closeOnce  sync.Once
-	closeErr   error
+	journalFailed     chan struct{} // closed when a disk error has made the journal unwritable
+	journalFailedOnce sync.Once
+	background        sync.WaitGroup
+	closing           chan struct{}
+	closeOnce         sync.Once
+	closeErr          error
 }
 
 // Open opens the journal and sets up the limits of cfg.TenantConfig. The counters are empty until Begin.
@@ -205,15 +205,15 @@ func Open(cfg Config) (*Accountant, error) {
 			Dir: cfg.RequestLogDir, Tenant: cfg.Tenant, DataKey: slices.Clone(cfg.DataKey),
 			Source: j.ReplicatedView(), MinFree: cfg.MinFree, Log: cfg.Log,
 		}),
-		checkpointer:       checkpoints,
-		shipper:            shipper,
-		archive:            archiveState{aead: bundleCipher, due: make(chan struct{}, 1)},
-		intents:            openIntents{seqByReservationID: map[uint64]uint64{}},
-		idempotencyKeys:    idempotency.NewIndex(),
-		sliceProgress:      sliceProgress{lastBySequence: map[string]chargedInterval{}},
-		unfinishedBySuffix: map[string]*unfinishedRequests{},
-		poisoned:           make(chan struct{}),
-		closing:            make(chan struct{}),
+		checkpointer:                checkpoints,
+		shipper:                     shipper,
+		archive:                     archiveState{aead: bundleCipher, due: make(chan struct{}, 1)},
+		intents:                     openIntents{seqByReservationID: map[uint64]uint64{}},
+		idempotencyKeys:             idempotency.NewIndex(),
+		sliceBillingProgress:        sliceBillingProgress{lastBySequence: map[string]chargedInterval{}},
+		unfinishedByLostRecordsFile: map[string]*unfinishedRequests{},
+		journalFailed:               make(chan struct{}),
+		closing:                     make(chan struct{}),
 	}
 	a.cfg.DataKey = nil
 	a.applyConfig(cfg.TenantConfig)
@@ -242,7 +242,7 @@ func (a *Accountant) applyConfig(cfg *control.TenantConfig) {
 		a.retention.Store(next)
 	}
 	if zone, err := time.LoadLocation(cfg.Tenant.TimeZone); err == nil {
-		a.zone.Store(zone)
+		a.timeZone.Store(zone)
 	}
 }
 
@@ -264,7 +264,7 @@ func (a *Accountant) Query(ctx context.Context, f requestlog.Filter, fn func(lin
 
 // queryAt is like Query, but evaluates retention periods at the time now.
 func (a *Accountant) queryAt(ctx context.Context, now time.Time, f requestlog.Filter, fn func(line []byte) error) error {
-	f.Refine = (&queryRefiner{accountant: a, now: now, grep: f.Grep, includeContent: f.Content}).refine
+	f.Refine = (&logQueryPostProcessor{accountant: a, now: now, grep: f.Grep, includeContent: f.Content}).refine
 	if err := a.journal.Sync(ctx); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
 	}
@@ -289,7 +289,7 @@ func (a *Accountant) RecordRefusal(rec receipt.Receipt, details receipt.Details,
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()
-	return a.checkPoisoned(p.Wait(ctx))
+	return a.signalIfJournalFailed(p.Wait(ctx))
 }
 
 // durabilityTimeout limits every wait for a record to become durable, so that requests fail instead of
@@ -314,11 +314,11 @@ func (a *Accountant) appendReceipt(
 		out := rec.AppendJSON(dst)
 		a.outbox.add(seq, out[len(dst):])
 		a.idempotencyKeys.Finish(rec)
-		a.sliceProgress.add(rec)
+		a.sliceBillingProgress.add(rec)
 		return out
 	})
 	a.indexer.notify()
-	return p, a.checkPoisoned(err)
+	return p, a.signalIfJournalFailed(err)
 }
 
 const _ = uint(journal.MaxDetails - receipt.MaxDetails) // compile-time check that the longest details fit
@@ -326,25 +326,25 @@ const _ = uint(journal.MaxDetails - receipt.MaxDetails) // compile-time check th
 // waitDurable waits until the record p has reached its durability level. It returns errNotReplicated if
 // the record is durable on this node but lacks a quorum of replicas.
 func (a *Accountant) waitDurable(ctx context.Context, p journal.Pending) error {
-	err := a.checkPoisoned(p.Wait(ctx))
+	err := a.signalIfJournalFailed(p.Wait(ctx))
 	if err != nil && a.shipper != nil && p.Reached(journal.Synced) {
 		return fmt.Errorf("%w: %w", errNotReplicated, err)
 	}
 	return err
 }
 
-// checkPoisoned returns err unchanged. If err shows that a disk error has made the journal permanently unwritable
+// signalIfJournalFailed returns err unchanged. If err shows that a disk error has made the journal permanently unwritable
 // (journal.ErrPoisoned), it also closes the channel returned by Poisoned.
-func (a *Accountant) checkPoisoned(err error) error {
+func (a *Accountant) signalIfJournalFailed(err error) error {
 	if errors.Is(err, journal.ErrPoisoned) {
-		a.poisonOnce.Do(func() { close(a.poisoned) })
+		a.journalFailedOnce.Do(func() { close(a.journalFailed) })
 	}
 	return err
 }
 
 // Poisoned returns a channel that is closed once a write or sync of the journal has failed, after which this
 // process cannot write any more records.
-func (a *Accountant) Poisoned() <-chan struct{} { return a.poisoned }
+func (a *Accountant) Poisoned() <-chan struct{} { return a.journalFailed }
 
 // NextBatch returns the next batch of receipts for the ledger, signed with key, or nil if no receipts
 // are ready. Unless pipelined is set, it also returns nil until Ack has confirmed the previous batch.
@@ -358,7 +358,7 @@ func (a *Accountant) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, 
 	if replicated < newest {
 		ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 		defer cancel()
-		if err := a.checkPoisoned(a.journal.Sync(ctx)); err != nil {
+		if err := a.signalIfJournalFailed(a.journal.Sync(ctx)); err != nil {
 			return nil, fmt.Errorf("sync journal: %w", err)
 		}
 		a.syncReplicas(ctx)
@@ -366,7 +366,7 @@ func (a *Accountant) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, 
 	}
 
 	return a.outbox.nextBatch(func(batch *receipt.Batch) ([]byte, error) {
-		batch.Zone = a.zone.Load()
+		batch.Zone = a.timeZone.Load()
 		return receipt.SignBatch(batch, key)
 	}, replicated, pipelined)
 }
@@ -382,7 +382,7 @@ func (a *Accountant) syncReplicas(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, replicaSyncTimeout)
 	defer cancel()
-	_ = a.checkPoisoned(a.journal.Flush(ctx, journal.Replicated))
+	_ = a.signalIfJournalFailed(a.journal.Flush(ctx, journal.Replicated))
 }
 
 // BatchDue returns a channel that receives a value when a batch should be sent without waiting for the
@@ -409,7 +409,7 @@ func (a *Accountant) dropOldSegments() error {
 	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()
 	a.journal.Expire(a.lastExpiredSeq())
-	err := a.checkPoisoned(a.journal.Retain(ctx, a.lastDisposableSeq()))
+	err := a.signalIfJournalFailed(a.journal.Retain(ctx, a.lastDeletableRecordSeq()))
 	a.signalArchiveDue()
 	if a.shipper != nil && errors.Is(err, context.DeadlineExceeded) {
 		a.cfg.Log.Warn("keeping old journal segments because the replicas are behind", zap.Error(err))

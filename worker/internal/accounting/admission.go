@@ -42,7 +42,7 @@ type Admission struct {
 	reservation *limits.Reservation
 	// Functions that Settle calls to release the reservations of earlier attempts that may have been charged.
 	deferredSettlements []func()
-	pending             journal.Pending // handle of the newest journal record that announces an upstream attempt
+	pendingIntentWrite  journal.Pending // handle of the newest journal record that announces an upstream attempt
 	settled             atomic.Bool
 }
 
@@ -83,7 +83,7 @@ type Settlement struct {
 // IsSettled reports whether the request already has its receipt.
 func (a *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func() Plan) (*Admission, error) {
 	if err := a.journal.Health(); err != nil {
-		return nil, ErrJournalUnavailable.WithCause(a.checkPoisoned(err))
+		return nil, ErrJournalUnavailable.WithCause(a.signalIfJournalFailed(err))
 	}
 
 	adm := &Admission{accountant: a}
@@ -171,8 +171,8 @@ func (adm *Admission) writeIntent(kind journal.Kind) error {
 		adm.accountant.intents.add(adm.reservation.ID, seq)
 		return appendIntent(dst, intent{id: adm.reservation.ID, tokens: tokens, cost: cost}, &fallback)
 	})
-	adm.pending = p
-	return adm.accountant.checkPoisoned(err)
+	adm.pendingIntentWrite = p
+	return adm.accountant.signalIfJournalFailed(err)
 }
 
 // unknownOutcomeReceipt returns the receipt that recovery records if the current attempt is never
@@ -196,11 +196,11 @@ func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt
 }
 
 // waitForIntent waits until the journal record that announces the current upstream attempt is durable. If that
-// fails or ctx has ended, it ends the request with a final receipt and returns a settledError.
+// fails or ctx has ended, it ends the request with a final receipt and returns a alreadySettledError.
 func (adm *Admission) waitForIntent(ctx context.Context) error {
 	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
-	err := adm.accountant.waitDurable(waitCtx, adm.pending)
+	err := adm.accountant.waitDurable(waitCtx, adm.pendingIntentWrite)
 	if err == nil && ctx.Err() == nil {
 		return nil
 	}
@@ -215,9 +215,9 @@ func (adm *Admission) waitForIntent(ctx context.Context) error {
 		err = settleErr
 	}
 	if err != nil {
-		return &settledError{ClientError(err)}
+		return &alreadySettledError{ClientError(err)}
 	}
-	return &settledError{context.Cause(ctx)}
+	return &alreadySettledError{context.Cause(ctx)}
 }
 
 // canceledResult returns the result of a request whose context ended before anything was sent. The
@@ -230,15 +230,15 @@ func canceledResult(ctx context.Context) Result {
 	return Result{Outcome: bulkhead.Canceled, Code: bulkhead.CodeClientDisconnected, Status: 499}
 }
 
-// settledError wraps an error after which the request already has its final receipt.
-type settledError struct{ error }
+// alreadySettledError wraps an error after which the request already has its final receipt.
+type alreadySettledError struct{ error }
 
-func (e *settledError) Unwrap() error { return e.error }
+func (e *alreadySettledError) Unwrap() error { return e.error }
 
 // IsSettled reports whether the request that failed with err already has its final receipt. If not, the
 // caller must write one with RecordRefusal.
 func IsSettled(err error) bool {
-	var s *settledError
+	var s *alreadySettledError
 	return errors.As(err, &s)
 }
 
@@ -327,7 +327,7 @@ var ErrLimitExceeded = errors.New("the limits have no room for another attempt")
 // admission must still be settled.
 func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error {
 	if err := adm.accountant.journal.Health(); err != nil { // the current attempt can still be settled
-		return ErrJournalUnavailable.WithCause(adm.accountant.checkPoisoned(err))
+		return ErrJournalUnavailable.WithCause(adm.accountant.signalIfJournalFailed(err))
 	}
 
 	failed := adm.buildReceipt(res)
@@ -362,7 +362,7 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
-	if err := adm.accountant.waitDurable(wait, adm.pending); err != nil {
+	if err := adm.accountant.waitDurable(wait, adm.pendingIntentWrite); err != nil {
 		return ClientError(err)
 	}
 	return ctx.Err()

@@ -35,9 +35,9 @@ type Bundle struct {
 // cluster state was restored from an older backup.
 var ErrDropped = errors.New("the journal no longer has these receipts")
 
-// lastDisposableSeq returns the sequence number up to which journal records may be deleted, because crash
+// lastDeletableRecordSeq returns the sequence number up to which journal records may be deleted, because crash
 // recovery, the usage ledger and the receipt archive no longer need them.
-func (a *Accountant) lastDisposableSeq() uint64 {
+func (a *Accountant) lastDeletableRecordSeq() uint64 {
 	return min(a.checkpointer.lastUnneededSeq(), a.archive.archivedSeq.Load())
 }
 

@@ -11,7 +11,7 @@ import (
 
 // The journal deletes a segment only after the archive has its receipts. The archived receipts must be
 // identical to those in the journal.
-func TestSegmentsAreKeptUntilArchived(t *testing.T) {
+func TestJournalFilesAreKeptUntilTheirReceiptsAreArchived(t *testing.T) {
 	cfg := configIn(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 1<<20
 	f := openWith(t, cfg, accountingtest.NewLedger(t))

@@ -37,7 +37,7 @@ func (a *Accountant) checkpointDue() bool {
 func (a *Accountant) writeCheckpoint(level journal.Durability) error {
 	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()
-	if err := a.checkPoisoned(a.journal.Sync(ctx)); err != nil {
+	if err := a.signalIfJournalFailed(a.journal.Sync(ctx)); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
 	}
 
@@ -52,14 +52,14 @@ func (a *Accountant) writeCheckpoint(level journal.Durability) error {
 		return err
 	}
 	if err := a.appendCheckpointState(at, file); err != nil {
-		return fmt.Errorf("write checkpoint state: %w", a.checkPoisoned(err))
+		return fmt.Errorf("write checkpoint state: %w", a.signalIfJournalFailed(err))
 	}
 	p, err := a.journal.Append(journal.KindCheckpoint, level, func(dst []byte, _ uint64) []byte { return append(dst, marker...) })
 	if err == nil {
 		err = p.Wait(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("write checkpoint marker: %w", a.checkPoisoned(err))
+		return fmt.Errorf("write checkpoint marker: %w", a.signalIfJournalFailed(err))
 	}
 
 	if !p.Reached(journal.Replicated) {
@@ -84,7 +84,7 @@ func (a *Accountant) appendCheckpointState(at uint64, file []byte) error {
 	if err := a.writeIdempotencyRecords(a.idempotencyKeys.Records()...); err != nil {
 		return err
 	}
-	return a.writeSliceProgress()
+	return a.writeSliceBillingProgress()
 }
 
 // ensureCheckpointReplicated writes a new checkpoint if the journal has replicas but the newest checkpoint

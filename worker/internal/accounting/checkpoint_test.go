@@ -162,7 +162,7 @@ func (f *fixture) restoreCheckpointInto(limiter *limits.Limiter, marker uint64, 
 		f.t.Fatal(err)
 	}
 	at, oldest = binary.BigEndian.Uint64(data), binary.BigEndian.Uint64(data[8:])
-	snapshot, err := f.checkpointer.aead.Open(nil, nil, file, data[:markerHeaderSize])
+	snapshot, err := f.checkpointer.aead.Open(nil, nil, file, data[:checkpointMarkerHeaderSize])
 	if err == nil {
 		err = limiter.Restore(snapshot)
 	}
@@ -174,7 +174,7 @@ func (f *fixture) restoreCheckpointInto(limiter *limits.Limiter, marker uint64, 
 
 // A settlement changes the counters before it appends its record. A checkpoint between these two steps
 // would be inconsistent with the journal, so it has to wait.
-func TestCheckpointWaitsForSettlement(t *testing.T) {
+func TestCheckpointWaitsWhileRequestUsageIsBeingRecorded(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	f.settleMu.RLock()
 	done := make(chan error, 1)
@@ -246,7 +246,7 @@ func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 			if err := f.Close(); err != nil {
 				t.Fatal(err)
 			}
-			whole := crashImage(t, dir)
+			whole := copyFilesAsAfterCrash(t, dir)
 			corrupt(t, checkpointFile(t, f))
 			a := mustOpen(t, cfg)
 			defer a.Close()
@@ -357,7 +357,7 @@ func runChildProcess(t *testing.T, dir string) {
 	if _, err := fmt.Sscan(os.Getenv(childEpochEnv), &epoch); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.Begin(Epoch{Number: epoch, Frontier: emptyFrontier(t)}); err != nil {
+	if err := a.Begin(Epoch{Number: epoch, Frontier: encodedEmptyMerkleTree(t)}); err != nil {
 		t.Fatal(err)
 	}
 	a.runRequest(t.Context(), 0) // gives recovery something to do even if the kill comes immediately

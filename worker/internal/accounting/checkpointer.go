@@ -40,8 +40,8 @@ type checkpointer struct {
 //	| 8, BE    | 8, BE              | 32                  |
 //	+----------+--------------------+---------------------+
 const (
-	markerHeaderSize = 16
-	markerSize       = markerHeaderSize + sha256.Size
+	checkpointMarkerHeaderSize = 16
+	checkpointMarkerSize       = checkpointMarkerHeaderSize + sha256.Size
 )
 
 // deriveCipher derives a cipher for the given purpose from the tenant's data key.
@@ -76,7 +76,7 @@ func (c *checkpointer) filePath(at uint64) string {
 // includes, and oldest the first record that recovery must replay. It returns the marker for the journal
 // and the content of the file.
 func (c *checkpointer) writeFile(at, oldest uint64, snapshot []byte) (marker, sealed []byte, err error) {
-	marker = binary.BigEndian.AppendUint64(make([]byte, 0, markerSize), at)
+	marker = binary.BigEndian.AppendUint64(make([]byte, 0, checkpointMarkerSize), at)
 	marker = binary.BigEndian.AppendUint64(marker, oldest)
 	sealed = c.aead.Seal(nil, nil, snapshot, marker)
 	if err := durable.Replace(c.filePath(at), sealed); err != nil {
@@ -130,8 +130,8 @@ func (c *checkpointer) loadNewest(j *journal.Journal) (at, oldest uint64, snapsh
 	if !errors.Is(err, errStopReplay) {
 		return 0, 0, nil, fmt.Errorf("read checkpoint marker: %w", err)
 	}
-	if len(marker) != markerSize {
-		return 0, 0, nil, fmt.Errorf("read checkpoint marker: %d bytes, want %d", len(marker), markerSize)
+	if len(marker) != checkpointMarkerSize {
+		return 0, 0, nil, fmt.Errorf("read checkpoint marker: %d bytes, want %d", len(marker), checkpointMarkerSize)
 	}
 	at, oldest = binary.BigEndian.Uint64(marker), binary.BigEndian.Uint64(marker[8:])
 
@@ -150,15 +150,15 @@ func (c *checkpointer) loadNewest(j *journal.Journal) (at, oldest uint64, snapsh
 	return at, oldest, snapshot, nil
 }
 
-// journalPartBytes is the size of the parts into which large data is split for the journal.
-const journalPartBytes = 64 << 10
+// maxRecordPartBytes is the size of the parts into which large data is split for the journal.
+const maxRecordPartBytes = 64 << 10
 
 // copyToJournal appends the content of a checkpoint file to the journal, so that the replicas get it too. at is
 // the checkpoint's sequence number. Each KindCheckpointPart record holds at (8 bytes, big-endian) and the next
 // part of the file. Recovery replays from record at+1 or earlier, so retention keeps the parts as long as the
 // checkpoint is needed.
 func (c *checkpointer) copyToJournal(j *journal.Journal, at uint64, file []byte) error {
-	for part := range slices.Chunk(file, journalPartBytes) {
+	for part := range slices.Chunk(file, maxRecordPartBytes) {
 		_, err := j.Append(journal.KindCheckpointPart, journal.Written, func(dst []byte, _ uint64) []byte {
 			return append(binary.BigEndian.AppendUint64(dst, at), part...)
 		})
@@ -199,10 +199,10 @@ func (c *checkpointer) isInJournal(j *journal.Journal) bool {
 // decrypt checks an encrypted checkpoint file against marker, the journal record that holds its hash, and returns
 // the limit counters saved in the file.
 func (c *checkpointer) decrypt(sealed, marker []byte) ([]byte, error) {
-	if sum := sha256.Sum256(sealed); !bytes.Equal(sum[:], marker[markerHeaderSize:]) {
+	if sum := sha256.Sum256(sealed); !bytes.Equal(sum[:], marker[checkpointMarkerHeaderSize:]) {
 		return nil, errors.New("the checkpoint file does not match its marker")
 	}
-	snapshot, err := c.aead.Open(nil, nil, sealed, marker[:markerHeaderSize])
+	snapshot, err := c.aead.Open(nil, nil, sealed, marker[:checkpointMarkerHeaderSize])
 	if err != nil {
 		return nil, fmt.Errorf("open checkpoint: %w", err)
 	}

@@ -30,7 +30,7 @@ func (a *Accountant) hasSpaceForContent(size int64) bool {
 	indexed, seq := a.indexer.contentSize()
 	unindexed := min(a.journal.BytesAfter(seq), a.loggedContentBytes.Load()) // an upper bound
 	quota := a.journal.Quota()
-	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDisposableSeq()) <= quota/8*5
+	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDeletableRecordSeq()) <= quota/8*5
 }
 
 // logContent appends the prompt and response of a request to the journal, ahead of its receipt. It returns the
@@ -49,15 +49,15 @@ func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first u
 		_, err = response.AppendTo(a.journal, journal.Written)
 	}
 	if err != nil {
-		a.cfg.Log.Warn("failed to log the prompt and response", zap.String("request_id", string(request)), zap.Error(a.checkPoisoned(err)))
+		a.cfg.Log.Warn("failed to log the prompt and response", zap.String("request_id", string(request)), zap.Error(a.signalIfJournalFailed(err)))
 		return 0
 	}
 	return p.Seq
 }
 
-// queryRefiner post-processes the results of one request log query. It hides what has outlived its retention
+// logQueryPostProcessor post-processes the results of one request log query. It hides what has outlived its retention
 // period, and searches or attaches the logged prompts and responses.
-type queryRefiner struct {
+type logQueryPostProcessor struct {
 	accountant     *Accountant
 	now            time.Time
 	grep           string // see requestlog.Filter.Grep
@@ -68,7 +68,7 @@ type queryRefiner struct {
 
 // refine implements requestlog.Filter.Refine. It omits a record that has expired or whose texts lack
 // the search phrase.
-func (q *queryRefiner) refine(r *receipt.Receipt, line []byte) ([]byte, error) {
+func (q *logQueryPostProcessor) refine(r *receipt.Receipt, line []byte) ([]byte, error) {
 	retention := q.accountant.retention.Load().lookup(r)
 	age := q.now.Sub(time.UnixMilli(r.SettledAt))
 	if age >= retention.Log {
@@ -102,7 +102,7 @@ func (c *Content) contains(phrase string) bool {
 // readContent returns the logged prompt and response of a request, or nil if the journal does not have them. line
 // is the request's entry in the request log, and r its receipt. A journal segment can only be read from its start,
 // and a query goes from newest to oldest, so readContent caches all texts that it passes.
-func (q *queryRefiner) readContent(r *receipt.Receipt, line []byte) (*Content, error) {
+func (q *logQueryPostProcessor) readContent(r *receipt.Receipt, line []byte) (*Content, error) {
 	first, _ := q.accountant.journal.SegmentOf(contentSeqOf(line))
 	if first == 0 {
 		return nil, nil

@@ -50,7 +50,7 @@ func (f *fixture) remainingTokens() int64 {
 // If the provider may have charged for a failed attempt, the next attempt needs a second reservation, and
 // is refused if the limits do not allow that. After a crash, both reservations count, but the request
 // counts once.
-func TestAttemptAfterPossibleChargeNeedsOwnReservation(t *testing.T) {
+func TestRetryReservesTokensAgainIfProviderMayHaveChargedForFailedAttempt(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		ceiling         int64 // daily token limit; each attempt reserves 30
@@ -97,7 +97,7 @@ func TestAttemptAfterPossibleChargeNeedsOwnReservation(t *testing.T) {
 				if err := f.journal.Sync(timeoutContext(t)); err != nil {
 					t.Fatal(err)
 				}
-				again := configIn(crashImage(t, dir))
+				again := configIn(copyFilesAsAfterCrash(t, dir))
 				again.TenantConfig = cfg.TenantConfig
 				f = openWith(t, again, ledger)
 				if got := c.ceiling - f.remainingTokens(); got != c.afterward {
@@ -199,7 +199,7 @@ func TestAccountantRecoversAfterCrashAtEachStep(t *testing.T) {
 				if err := f.journal.Sync(timeoutContext(t)); err != nil {
 					t.Fatal(err)
 				}
-				got := describeOutcomes(recoverAndCheck(t, crashImage(t, dir), ledger))
+				got := describeOutcomes(recoverAndCheck(t, copyFilesAsAfterCrash(t, dir), ledger))
 				want := []string{"served//false"} // the request that preceded the step
 				if c.want != "" {
 					want = append(want, c.want)
@@ -222,7 +222,7 @@ func (f *fixture) mustCheckpoint() {
 
 // After a crash between two attempts, the first restart writes the request's final receipt. Later restarts
 // must not write another one.
-func TestRequestBetweenAttemptsEndsOnce(t *testing.T) {
+func TestCrashBetweenRetriesYieldsOneFinalReceiptAcrossRestarts(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
 	adm := f.admit(newID())
@@ -234,7 +234,7 @@ func TestRequestBetweenAttemptsEndsOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 3 {
-		dir = crashImage(t, dir)
+		dir = copyFilesAsAfterCrash(t, dir)
 		f = openFixture(t, dir, ledger) // never closed before the copy, so there is no checkpoint
 		q := f.checkConsistency()[string(adm.current.Request)]
 		if q == nil || q.finalReceipts != 1 || q.lastReceipt.Attempt != 1 {
@@ -244,13 +244,13 @@ func TestRequestBetweenAttemptsEndsOnce(t *testing.T) {
 }
 
 // If Begin fails, the counters may reflect an incomplete replay, so Close must not save them.
-func TestFailedBeginLeavesNoCheckpoint(t *testing.T) {
+func TestFailedStartupRecoveryWritesNoCheckpoint(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
 	f.admit(newID())
-	image := crashImage(t, dir)
+	image := copyFilesAsAfterCrash(t, dir)
 	a := mustOpen(t, configIn(image))
-	stale := Epoch{Number: f.epoch, Frontier: emptyFrontier(t)}
+	stale := Epoch{Number: f.epoch, Frontier: encodedEmptyMerkleTree(t)}
 	if err := a.Begin(stale); err == nil {
 		t.Fatal("Begin accepted a stale epoch")
 	}
@@ -262,8 +262,8 @@ func TestFailedBeginLeavesNoCheckpoint(t *testing.T) {
 	}
 }
 
-// emptyFrontier returns the encoded state of an empty Merkle tree, as a ledger without receipts would send it.
-func emptyFrontier(t *testing.T) []byte {
+// encodedEmptyMerkleTree returns the encoded state of an empty Merkle tree, as a ledger without receipts would send it.
+func encodedEmptyMerkleTree(t *testing.T) []byte {
 	raw, err := new(receipt.Frontier).MarshalBinary()
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 // The test records a refused, a served and an interrupted request. After a crash, the request log must
 // have the details of each, and the batch for the ledger must contain none of them.
-func TestDetailsReachRequestLogButNotLedger(t *testing.T) {
+func TestRequestDiagnosticsReachRequestLogButNotBillingLedger(t *testing.T) {
 	t.Parallel()
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openWith(t, configWithRequestLog(dir), ledger)
@@ -42,7 +42,7 @@ func TestDetailsReachRequestLogButNotLedger(t *testing.T) {
 			f.settle(adm, servedResult(7, 8))
 		}
 	}
-	f = openWith(t, configWithRequestLog(crashImage(t, dir)), ledger)
+	f = openWith(t, configWithRequestLog(copyFilesAsAfterCrash(t, dir)), ledger)
 	err := f.Query(timeoutContext(t), requestlog.Filter{}, func(raw []byte) error {
 		var r receipt.Record
 		if err := json.Unmarshal(raw, &r); err != nil {

@@ -70,13 +70,13 @@ func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
 
 // After a failed sync, every operation fails and the Poisoned channel is closed. The next process records
 // the running request as an unknown outcome.
-func TestFailedSyncPoisonsAccountant(t *testing.T) {
+func TestFailedDiskSyncMakesAllLaterAccountingFail(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	cfg, disk := configIn(dir), accountingtest.NewDisk()
 	cfg.FS = disk
 	f := openWith(t, cfg, ledger)
 	adm := f.admit(newID())
-	image := crashImage(t, dir)
+	image := copyFilesAsAfterCrash(t, dir)
 	disk.FailSyncs()
 	if _, err := adm.Settle(timeoutContext(t), servedResult(1, 1)); !errors.Is(err, ErrPoisoned) {
 		t.Fatalf("settled on a broken disk: %v", err)
@@ -103,7 +103,7 @@ func TestFailedSyncPoisonsAccountant(t *testing.T) {
 
 // Admit returns only after the intent is synced. If the client disconnects during that wait, the request
 // costs nothing.
-func TestAdmitWaitsForIntentSync(t *testing.T) {
+func TestRequestIsAdmittedOnlyAfterItsJournalRecordIsSynced(t *testing.T) {
 	cfg, disk := configIn(t.TempDir()), accountingtest.NewDisk()
 	cfg.FS = disk
 	f := openWith(t, cfg, accountingtest.NewLedger(t))
@@ -132,7 +132,7 @@ func TestAdmitWaitsForIntentSync(t *testing.T) {
 	}
 }
 
-func TestSecondSettleFails(t *testing.T) {
+func TestSettlingARequestTwiceFails(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	adm := f.admit(newID())
 	f.settle(adm, servedResult(1, 2))
@@ -210,7 +210,7 @@ func TestQueuedRequestCountsAgainstLimitsAtAdmissionTime(t *testing.T) {
 	f.settle(adm, servedResult(1, 2))
 	f.settle(f.admit(newID()), servedResult(1, 2))
 	want := formatCounters(f.limiter.Snapshot())
-	if got := formatCounters(openFixture(t, crashImage(t, dir), ledger).limiter.Snapshot()); got != want {
+	if got := formatCounters(openFixture(t, copyFilesAsAfterCrash(t, dir), ledger).limiter.Snapshot()); got != want {
 		t.Errorf("after a restart:\n%swant\n%s", got, want)
 	}
 }

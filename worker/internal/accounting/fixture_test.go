@@ -174,9 +174,9 @@ func (f *fixture) admit(id bulkhead.RequestID) *Admission {
 	return adm
 }
 
-// crashImage copies the journal and its checkpoint to a new directory, in the state in which a killed
+// copyFilesAsAfterCrash copies the journal and its checkpoint to a new directory, in the state in which a killed
 // process would leave them. Nothing may write to the journal during the copy.
-func crashImage(t testing.TB, from string) string {
+func copyFilesAsAfterCrash(t testing.TB, from string) string {
 	t.Helper()
 	to := t.TempDir()
 	for _, name := range []string{"journal", "journal-checkpoint"} { // the request log is rebuilt from the journal
@@ -343,7 +343,7 @@ func (f *fixture) checkConsistency() map[string]*requestSummary {
 // recovery. All three must be consistent and have the same counters. It returns the requests in the journal.
 func recoverAndCheck(t testing.TB, image string, ledger *accountingtest.Ledger) map[string]*requestSummary {
 	t.Helper()
-	scratch := crashImage(t, image)
+	scratch := copyFilesAsAfterCrash(t, image)
 	if err := os.RemoveAll(filepath.Join(scratch, "journal-checkpoint")); err != nil {
 		t.Fatal(err)
 	}

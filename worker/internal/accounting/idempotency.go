@@ -40,7 +40,7 @@ func (a *Accountant) ClaimIdempotencyKey(
 
 	response, err := a.readStoredResponse(ctx, record)
 	if err != nil {
-		return nil, nil, ErrJournalUnavailable.WithCause(a.checkPoisoned(err))
+		return nil, nil, ErrJournalUnavailable.WithCause(a.signalIfJournalFailed(err))
 	}
 	if response == nil {
 		return nil, nil, idempotency.ErrKeyConsumed
@@ -85,7 +85,7 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 	}
 
 	unwritten := len(data)
-	for part := range slices.Chunk(data, journalPartBytes) {
+	for part := range slices.Chunk(data, maxRecordPartBytes) {
 		chunk := idempotency.Chunk{Key: record.Key.ID, Remaining: unwritten - len(part), Data: part}
 		_, err := a.journal.Append(journal.KindStoredResponse, journal.Written, func(dst []byte, seq uint64) []byte {
 			a.idempotencyKeys.AddChunk(seq, chunk)
@@ -95,7 +95,7 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 			// The index may already count the failed chunk, so mark its bytes as missing again.
 			a.idempotencyKeys.AddChunk(0, idempotency.Chunk{Key: record.Key.ID, Remaining: unwritten})
 			a.cfg.Log.Warn("failed to store a response for idempotent replay",
-				zap.String("request_id", string(record.RequestID())), zap.Error(a.checkPoisoned(err)))
+				zap.String("request_id", string(record.RequestID())), zap.Error(a.signalIfJournalFailed(err)))
 			return
 		}
 		unwritten = chunk.Remaining
@@ -104,12 +104,12 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 
 // writeIdempotencyRecords appends the current state of the records to the journal.
 func (a *Accountant) writeIdempotencyRecords(records ...*idempotency.Record) error {
-	for batch := range slices.Chunk(records, journalPartBytes/idempotency.RecordSize) {
+	for batch := range slices.Chunk(records, maxRecordPartBytes/idempotency.RecordSize) {
 		_, err := a.journal.Append(journal.KindIdempotency, journal.Written, func(dst []byte, _ uint64) []byte {
 			return a.idempotencyKeys.AppendRecords(dst, batch)
 		})
 		if err != nil {
-			return fmt.Errorf("write idempotency records: %w", a.checkPoisoned(err))
+			return fmt.Errorf("write idempotency records: %w", a.signalIfJournalFailed(err))
 		}
 	}
 	return nil
@@ -128,7 +128,7 @@ func (a *Accountant) RecordReplay(ctx context.Context, final receipt.Receipt, de
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
 	if err := a.waitDurable(ctx, pending); err != nil {
-		return &settledError{ClientError(err)}
+		return &alreadySettledError{ClientError(err)}
 	}
 	return nil
 }

@@ -31,8 +31,8 @@ func (f *fixture) claimIdempotencyKey(n int) *idempotency.Record {
 	return c
 }
 
-// admitClaim admits the request that has claimed an idempotency key with the record c.
-func (f *fixture) admitClaim(c *idempotency.Record) *Admission {
+// admitIdempotentRequest admits the request that has claimed an idempotency key with the record c.
+func (f *fixture) admitIdempotentRequest(c *idempotency.Record) *Admission {
 	f.t.Helper()
 	adm, err := f.Admit(timeoutContext(f.t), queue.Ticket{Key: "key_bot"}, func() Plan {
 		p := newPlan(c.RequestID())
@@ -91,41 +91,41 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 	}{
 		{"claimed", func(*fixture, *idempotency.Record) {}, free},
 		{"claim written, no intent", func(f *fixture, c *idempotency.Record) { f.writeIdempotencyRecords(c) }, free},
-		{"intent", func(f *fixture, c *idempotency.Record) { f.admitClaim(c) }, consumed},
+		{"intent", func(f *fixture, c *idempotency.Record) { f.admitIdempotentRequest(c) }, consumed},
 		{"half a response", func(f *fixture, c *idempotency.Record) {
-			f.admitClaim(c)
+			f.admitIdempotentRequest(c)
 			f.idempotencyKeys.AddChunk(1, idempotency.Chunk{Key: c.Key.ID, Remaining: 10, Data: make([]byte, 10)})
 			f.writeIdempotencyRecords(c)
 		}, consumed},
 		{"response, no receipt", func(f *fixture, c *idempotency.Record) {
-			f.admitClaim(c)
+			f.admitIdempotentRequest(c)
 			f.storeResponse(c, response)
 		}, consumed},
-		{"served", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), withResponse) }, replayed},
-		{"served, response not stored", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), servedResult(3, 4)) }, consumed},
+		{"served", func(f *fixture, c *idempotency.Record) { f.settle(f.admitIdempotentRequest(c), withResponse) }, replayed},
+		{"served, response not stored", func(f *fixture, c *idempotency.Record) { f.settle(f.admitIdempotentRequest(c), servedResult(3, 4)) }, consumed},
 		{"served by the second attempt", func(f *fixture, c *idempotency.Record) {
-			adm := f.admitClaim(c)
+			adm := f.admitIdempotentRequest(c)
 			next(f, adm)
 			f.settle(adm, withResponse)
 		}, replayed},
-		{"failed without a charge", func(f *fixture, c *idempotency.Record) { f.settle(f.admitClaim(c), failed) }, free},
+		{"failed without a charge", func(f *fixture, c *idempotency.Record) { f.settle(f.admitIdempotentRequest(c), failed) }, free},
 		{"failed, perhaps charged", func(f *fixture, c *idempotency.Record) {
 			r := failed
 			r.Unknown = true
-			f.settle(f.admitClaim(c), r)
+			f.settle(f.admitIdempotentRequest(c), r)
 		}, consumed},
 		{"failed and charged", func(f *fixture, c *idempotency.Record) {
 			r := failed
 			r.Usage = servedResult(1, 1).Usage
-			f.settle(f.admitClaim(c), r)
+			f.settle(f.admitIdempotentRequest(c), r)
 		}, consumed},
 		{"between two attempts", func(f *fixture, c *idempotency.Record) {
-			r := f.admitClaim(c).buildReceipt(failed)
+			r := f.admitIdempotentRequest(c).buildReceipt(failed)
 			if _, err := f.appendReceipt(journal.KindSettle, journal.Written, r, nil); err != nil {
 				f.t.Fatal(err)
 			}
 		}, free},
-		{"second attempt", func(f *fixture, c *idempotency.Record) { next(f, f.admitClaim(c)) }, consumed},
+		{"second attempt", func(f *fixture, c *idempotency.Record) { next(f, f.admitIdempotentRequest(c)) }, consumed},
 		{"refused", func(f *fixture, c *idempotency.Record) {
 			if err := f.RecordRefusal(newAttempt(c.RequestID()).Receipt, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
 				f.t.Fatal(err)
@@ -153,7 +153,7 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 			if err := f.journal.Sync(timeoutContext(t)); err != nil {
 				t.Fatal(err)
 			}
-			image := crashImage(t, dir)
+			image := copyFilesAsAfterCrash(t, dir)
 			for _, after := range []string{"a crash", "a clean shutdown"} {
 				again := openFixture(t, image, ledger)
 				for n, step := range steps {
@@ -177,13 +177,13 @@ func TestIdempotencyKeysSurvivePowerFailure(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
 	response := responseOfSize(700 << 10)
-	adm := f.admitClaim(f.claimIdempotencyKey(1))
+	adm := f.admitIdempotentRequest(f.claimIdempotencyKey(1))
 	sent := f.LastSeq()
 	r := servedResult(1, 2)
 	r.Response = response
 	f.settle(adm, r)
 	received := f.LastSeq()
-	image := crashImage(t, dir)
+	image := copyFilesAsAfterCrash(t, dir)
 	names, err := filepath.Glob(filepath.Join(image, "journal", "*.seg"))
 	if err != nil || len(names) < 2 {
 		t.Fatalf("segments %v, %v", names, err)
@@ -217,7 +217,7 @@ func TestIdempotencyKeysSurvivePowerFailure(t *testing.T) {
 			if last[n] >= received {
 				want = "replayed"
 			}
-			again := openFixture(t, crashImage(t, image), ledger)
+			again := openFixture(t, copyFilesAsAfterCrash(t, image), ledger)
 			if got := again.retryIdempotent(1, response); got != want {
 				t.Errorf("cut after record %d (intent %d, receipt %d): the retry is %s, want %s", last[n], sent, received, got, want)
 			}
@@ -256,7 +256,7 @@ func TestIdempotencyKeysSurviveFailover(t *testing.T) {
 		response := responseOfSize(100 << 10)
 		r := servedResult(1, 2)
 		r.Response = response
-		adm := f.admitClaim(f.claimIdempotencyKey(1))
+		adm := f.admitIdempotentRequest(f.claimIdempotencyKey(1))
 		replica.PauseAcks()
 		if _, err := adm.Settle(t.Context(), r); ClientError(err).Code != ErrReplicationTimeout.Code {
 			t.Fatalf("Settle without acknowledgments = %v, want a replication timeout", err)
@@ -290,7 +290,7 @@ func TestResponseIsNotStoredInFullJournal(t *testing.T) {
 	f := openWith(t, cfg, accountingtest.NewLedger(t))
 	r := servedResult(1, 2)
 	r.Response = responseOfSize(100 << 10)
-	adm := f.admitClaim(f.claimIdempotencyKey(1))
+	adm := f.admitIdempotentRequest(f.claimIdempotencyKey(1))
 	for err := error(nil); err == nil; { // until the quota is used up
 		_, err = f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
 	}

@@ -39,7 +39,7 @@ func TestLedgerEqualsSumOfReceipts(t *testing.T) {
 							ledger.Commit(raw)
 						}
 					}
-					dir = crashImage(t, dir)
+					dir = copyFilesAsAfterCrash(t, dir)
 					f = openFixture(t, dir, ledger)
 				default:
 					f.runRandomRequest(random)

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// batchDueReceipts is the number of queued receipts at which a batch is sent without waiting for the
+	// receiptsPerImmediateBatch is the number of queued receipts at which a batch is sent without waiting for the
 	// next interval.
-	batchDueReceipts = 512
+	receiptsPerImmediateBatch = 512
 	// maxBatchPayload limits the size of a batch's receipts, in bytes. It leaves space within
 	// receipt.MaxBatch for the headers of the batch and of the Raft command that carries it.
 	maxBatchPayload = receipt.MaxBatch - receipt.BatchOverhead - 16<<10
@@ -30,8 +30,8 @@ type outbox struct {
 	sentSeq      uint64          // sequence number of the last journal record covered by a batch
 	committedSeq uint64          // sequence number of the last journal record that the ledger has committed
 	// Receipts up to this sequence number are sent at once, not with the next periodic batch.
-	urgentSeq uint64
-	frontier  receipt.Frontier // state of the Merkle tree over all receipts, including the newest batch
+	sendImmediatelyUpToSeq uint64
+	receiptTree            receipt.Frontier // state of the Merkle tree over all receipts, including the newest batch
 }
 
 // queuedReceipt is a canonical receipt and the number of its journal record.
@@ -49,7 +49,7 @@ func newOutbox(tenant bulkhead.TenantID) *outbox {
 func (o *outbox) begin(epoch bulkhead.Epoch, applied uint64, frontier []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if err := o.frontier.UnmarshalBinary(frontier); err != nil {
+	if err := o.receiptTree.UnmarshalBinary(frontier); err != nil {
 		return fmt.Errorf("read receipt tree: %w", err)
 	}
 	o.epoch = epoch
@@ -75,15 +75,15 @@ func (o *outbox) flush() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if n := len(o.pending); n > 0 {
-		o.urgentSeq = o.pending[n-1].seq
+		o.sendImmediatelyUpToSeq = o.pending[n-1].seq
 	}
 	o.signalIfDue()
-	return max(o.urgentSeq, o.sentSeq)
+	return max(o.sendImmediatelyUpToSeq, o.sentSeq)
 }
 
 // signalIfDue notifies o.batchDue if a batch is due and none is in flight. The caller must hold o.mu.
 func (o *outbox) signalIfDue() {
-	if (len(o.pending) >= batchDueReceipts || o.urgentSeq > o.sentSeq) && o.sentSeq == o.committedSeq {
+	if (len(o.pending) >= receiptsPerImmediateBatch || o.sendImmediatelyUpToSeq > o.sentSeq) && o.sentSeq == o.committedSeq {
 		select {
 		case o.batchDue <- struct{}{}:
 		default:
@@ -111,7 +111,7 @@ func (o *outbox) nextBatch(sign func(*receipt.Batch) ([]byte, error), upTo uint6
 	}
 
 	batch := receipt.Batch{Tenant: o.tenant, Epoch: o.epoch, From: o.sentSeq + 1}
-	tree := o.frontier.Clone()
+	tree := o.receiptTree.Clone()
 	size := 0
 	for _, queued := range o.pending {
 		size += 4 + len(queued.raw)
@@ -133,7 +133,7 @@ func (o *outbox) nextBatch(sign func(*receipt.Batch) ([]byte, error), upTo uint6
 	}
 	o.pending = append([]queuedReceipt(nil), o.pending[len(batch.Leaves):]...) // release the sent receipts
 	o.sentSeq = batch.To
-	o.frontier = tree
+	o.receiptTree = tree
 	return raw, nil
 }
 

@@ -30,7 +30,7 @@ func (f *fixture) verifiedBatch(pipelined bool) *receipt.Batch {
 
 // Each batch starts where the previous one ended and contains only synced records. Without pipelining,
 // only one batch is in flight.
-func TestBatchesAreContiguous(t *testing.T) {
+func TestReceiptBatchesCoverJournalWithoutGaps(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	if b := f.verifiedBatch(false); b != nil {
 		t.Fatalf("got batch %d..%d without any receipts", b.From, b.To)
@@ -91,7 +91,7 @@ func TestReceiptsCountOnceAfterLostAck(t *testing.T) {
 	}
 	f.admit(newID()) // this request is running at the time of the crash
 
-	f = openFixture(t, crashImage(t, dir), ledger)
+	f = openFixture(t, copyFilesAsAfterCrash(t, dir), ledger)
 	f.commitAll()
 	requests, tokens := int64(0), int64(0)
 	for _, r := range ledger.Rows() {
@@ -106,18 +106,18 @@ func TestReceiptsCountOnceAfterLostAck(t *testing.T) {
 	}
 }
 
-func TestBeginFailsIfLedgerIsAheadOfJournal(t *testing.T) {
+func TestStartupFailsIfLedgerHasRecordsMissingFromJournal(t *testing.T) {
 	a := mustOpen(t, configIn(t.TempDir()))
 	defer a.Close()
-	if err := a.Begin(Epoch{Number: 1, AppliedSeq: 7, Frontier: emptyFrontier(t)}); err == nil {
+	if err := a.Begin(Epoch{Number: 1, AppliedSeq: 7, Frontier: encodedEmptyMerkleTree(t)}); err == nil {
 		t.Error("Begin succeeded although the journal lacks committed records")
 	}
 }
 
 // BatchDue fires when enough receipts are waiting. Receipts that do not fit into one batch go into the next.
-func TestFullBatchesAreSignaledAndSplit(t *testing.T) {
+func TestManyQueuedReceiptsTriggerSendingAndAreSplitIntoBatches(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
-	for range batchDueReceipts {
+	for range receiptsPerImmediateBatch {
 		rec := newAttempt(newID()).Receipt
 		rec.Status = 400
 		if err := f.RecordRefusal(rec, receipt.Details{}, bulkhead.RefusedPolicy); err != nil {
@@ -130,12 +130,12 @@ func TestFullBatchesAreSignaledAndSplit(t *testing.T) {
 		t.Error("no signal that a batch is due")
 	}
 	f.commitAll()
-	if rows := f.ledger.Rows(); len(rows) != 1 || rows[0].Requests != batchDueReceipts {
+	if rows := f.ledger.Rows(); len(rows) != 1 || rows[0].Requests != receiptsPerImmediateBatch {
 		t.Errorf("the ledger has %+v", rows)
 	}
 
 	o := newOutbox(accountingtest.Tenant)
-	if err := o.begin(1, 0, emptyFrontier(t)); err != nil {
+	if err := o.begin(1, 0, encodedEmptyMerkleTree(t)); err != nil {
 		t.Fatal(err)
 	}
 	raw := make([]byte, 4000)

@@ -18,9 +18,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// beginTimeout limits the wait for the replicas to acknowledge the first records of an epoch. It is long
+// startupReplicationTimeout limits the wait for the replicas to acknowledge the first records of an epoch. It is long
 // because a replica may have to catch up first.
-const beginTimeout = time.Minute
+const startupReplicationTimeout = time.Minute
 
 // attemptID identifies an attempt of a request.
 type attemptID struct {
@@ -68,7 +68,7 @@ func (a *Accountant) Begin(e Epoch) error {
 	a.epoch = e.Number
 	timeout := durabilityTimeout
 	if a.shipper != nil {
-		timeout = beginTimeout
+		timeout = startupReplicationTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -82,7 +82,7 @@ func (a *Accountant) Begin(e Epoch) error {
 	a.epochs.begin(e.Number, p.Seq)
 	a.recentRequests.begin(p.Seq, e.ExclusiveSince)
 
-	if err := a.finishRequests(ctx, found); err != nil {
+	if err := a.finishInterruptedRequests(ctx, found); err != nil {
 		return fmt.Errorf("record unknown outcomes: %w", err)
 	}
 
@@ -110,7 +110,7 @@ func (a *Accountant) restoreFromJournal(applied uint64) (*unfinishedRequests, er
 	err = a.journal.Replay(from, func(r journal.Record) error {
 		a.epochs.replay(r)
 		a.idempotencyKeys.Replay(r)
-		if err := a.sliceProgress.replay(r); err != nil {
+		if err := a.sliceBillingProgress.replay(r); err != nil {
 			return err
 		}
 		if r.Kind.IsReceipt() && r.Seq > applied {
@@ -210,7 +210,7 @@ func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found
 		return nil
 	}
 
-	// If the attempt's fallback receipt is not Final, the request has already ended; see recoverIntent.
+	// If the attempt's fallback receipt is not Final, the request has already ended; see recoverLostIntent.
 	requestContinues := !rec.Final && open.receipt.Final
 	switch {
 	case requestContinues:
@@ -241,7 +241,7 @@ func clearCharge(r *receipt.Receipt) {
 }
 
 // replayRefusal applies a KindRefuse record. If the record ended a request between two attempts (see
-// finishRequests), it releases that request's reservation. Other refused requests have none.
+// finishInterruptedRequests), it releases that request's reservation. Other refused requests have none.
 func (a *Accountant) replayRefusal(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
 	if len(found.betweenAttempts) == 0 {
 		return nil
@@ -262,10 +262,10 @@ func (a *Accountant) replayRefusal(r journal.Record, updateLimits bool, found *u
 	return nil
 }
 
-// finishRequests records a final receipt for every unfinished request. An open attempt gets an unknown
+// finishInterruptedRequests records a final receipt for every unfinished request. An open attempt gets an unknown
 // outcome, and its whole reservation counts as used. A request between two attempts is recorded as
 // failed, and its reservation is released.
-func (a *Accountant) finishRequests(ctx context.Context, found *unfinishedRequests) error {
+func (a *Accountant) finishInterruptedRequests(ctx context.Context, found *unfinishedRequests) error {
 	var last journal.Pending
 	for _, open := range sortedBySeq(found.intents) {
 		a.limiter.SettleUncertainID(open.reservationID, 0, 0)
@@ -316,7 +316,7 @@ func (a *Accountant) maintenanceLoop() {
 		}
 
 		if a.shipper != nil {
-			a.recoverTruncated()
+			a.recoverRecordsLostInFailover()
 		}
 		if time.Since(lastExpiryCheck) > expiryCheckInterval {
 			lastExpiryCheck = time.Now()

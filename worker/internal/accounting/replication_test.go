@@ -40,7 +40,7 @@ func (f *fixture) tryAdmit() (*Admission, error) {
 
 // Before a request is sent upstream, its journal record must reach the replicas if a rate limit, a budget or the
 // dedicated tier applies. Otherwise it only has to reach the local disk.
-func TestIntentWaitsForReplicasOnlyWhenRequired(t *testing.T) {
+func TestAdmissionWaitsForReplicasOnlyWithLimitsOrDedicatedTier(t *testing.T) {
 	one, many := int64(1000), bulkhead.Money(1e12)
 	for name, c := range map[string]struct {
 		limits *manifest.Limits
@@ -87,7 +87,7 @@ func TestIntentWaitsForReplicasOnlyWhenRequired(t *testing.T) {
 
 // If the replicas do not acknowledge a receipt, the client gets an error, but the receipt counts once. It
 // reaches the ledger and the request log only after the replicas have acknowledged it.
-func TestSettleWaitsForReplicas(t *testing.T) {
+func TestFinishingRequestWaitsUntilReceiptIsReplicated(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := configWithRequestLog(t.TempDir())
@@ -129,7 +129,7 @@ func TestSettleWaitsForReplicas(t *testing.T) {
 
 // Begin succeeds only once the replicas have the new worker's first journal record, and the receipts that it wrote
 // for requests that the crash interrupted.
-func TestBeginWaitsForReplicas(t *testing.T) {
+func TestStartupWaitsUntilFirstJournalRecordsAreReplicated(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -137,7 +137,7 @@ func TestBeginWaitsForReplicas(t *testing.T) {
 		if _, err := f.tryAdmit(); err != nil { // never settled
 			t.Fatal(err)
 		}
-		image := crashImage(t, dir)
+		image := copyFilesAsAfterCrash(t, dir)
 		f.Close()
 
 		cfg := configIn(image)
@@ -149,7 +149,7 @@ func TestBeginWaitsForReplicas(t *testing.T) {
 		serve, _ := ledger.Begin()
 		start := time.Now()
 		err := a.Begin(epochOf(serve))
-		if !IsReplicationTimeout(err) || time.Since(start) != beginTimeout {
+		if !IsReplicationTimeout(err) || time.Since(start) != startupReplicationTimeout {
 			t.Fatalf("%v after %v", err, time.Since(start))
 		}
 	})
@@ -218,7 +218,7 @@ func TestCheckpointIsReplicatedWhenReplicasAreAdded(t *testing.T) {
 		t.Error("the checkpoint was not copied into the replicated journal")
 	}
 	want := formatCounters(again.limiter.Snapshot())
-	image := crashImage(t, dir)
+	image := copyFilesAsAfterCrash(t, dir)
 	if err := os.RemoveAll(filepath.Join(image, "journal-checkpoint")); err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +233,7 @@ func TestCheckpointIsReplicatedWhenReplicasAreAdded(t *testing.T) {
 
 // If the replica connection breaks, the journal keeps working locally, and only operations that need the
 // replicas fail.
-func TestBrokenReplicaConnectionDoesNotPoisonJournal(t *testing.T) {
+func TestJournalKeepsWorkingLocallyAfterReplicaConnectionBreaks(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
 		f, replica := openReplicated(t, t.TempDir(), ledger, nil, "")

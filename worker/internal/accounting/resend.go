@@ -20,7 +20,7 @@ var errMayHaveExecuted = bulkhead.NewError(bulkhead.CodeUpstreamOutcomeUnknown,
 
 // ErrRunning is the error for a request that the gateway resends while the original is still running.
 // IsSettled is true for it, because the original request writes the receipt.
-var ErrRunning error = &settledError{errMayHaveExecuted}
+var ErrRunning error = &alreadySettledError{errMayHaveExecuted}
 
 // ErrNotExecuted is the error for a request that the gateway lost and cannot resend, although it was never
 // sent to a provider.
@@ -34,22 +34,22 @@ var ErrNotExecuted = &bulkhead.Error{
 type recentRequests struct {
 	mu                   sync.Mutex
 	epochFirstSeq        uint64 // sequence number of the first record that this worker process wrote
-	exclusiveSinceMillis int64  // since when no other node has served the tenant, in Unix milliseconds
+	soleOwnerSinceMillis int64  // since when no other node has served the tenant, in Unix milliseconds
 	cursor               *journal.Cursor
 	indexedSeq           uint64                      // sequence number of the last record that maybeSentByID includes
 	maybeSentByID        map[bulkhead.RequestID]bool // true if the request may have been sent to a provider
 }
 
-// resendLookBack is the number of records that are searched for a request, counted back from the start of
+// resendSearchWindowRecords is the number of records that are searched for a request, counted back from the start of
 // the current epoch or, in a long epoch, from the newest record. That covers every request that still
 // awaits a response: its intent or receipt is recent, or Begin has recorded an unknown outcome for it.
-const resendLookBack = 20_000
+const resendSearchWindowRecords = 20_000
 
 // maxClockSkew is the largest assumed difference between the clocks of two nodes.
 const maxClockSkew = time.Minute
 
 func (recent *recentRequests) begin(first uint64, since int64) {
-	recent.epochFirstSeq, recent.exclusiveSinceMillis = first, since
+	recent.epochFirstSeq, recent.soleOwnerSinceMillis = first, since
 }
 
 // CheckResend decides whether a request that the gateway has resent may run. It returns nil if the journal
@@ -63,21 +63,21 @@ func (a *Accountant) CheckResend(id bulkhead.RequestID, intentsReplicated bool) 
 	recent.mu.Lock()
 	defer recent.mu.Unlock()
 
-	maybeOnOtherNode := recent.exclusiveSinceMillis > 0 && id.Time().Before(time.UnixMilli(recent.exclusiveSinceMillis).Add(maxClockSkew))
+	maybeOnOtherNode := recent.soleOwnerSinceMillis > 0 && id.Time().Before(time.UnixMilli(recent.soleOwnerSinceMillis).Add(maxClockSkew))
 	if maybeOnOtherNode && !intentsReplicated {
-		return &settledError{errMayHaveExecuted.WithCause(errors.New("the tenant has moved, and its intents were not replicated"))}
+		return &alreadySettledError{errMayHaveExecuted.WithCause(errors.New("the tenant has moved, and its intents were not replicated"))}
 	}
 	if err := recent.catchUp(a); err != nil {
 		a.cfg.Log.Error("search the journal for a resent request", zap.String("request_id", string(id)), zap.Error(err))
-		return &settledError{errMayHaveExecuted.WithCause(err)}
+		return &alreadySettledError{errMayHaveExecuted.WithCause(err)}
 	}
 
 	sent, found := recent.maybeSentByID[id]
 	switch {
 	case sent:
-		return &settledError{errMayHaveExecuted}
+		return &alreadySettledError{errMayHaveExecuted}
 	case found:
-		return &settledError{ErrNotExecuted}
+		return &alreadySettledError{ErrNotExecuted}
 	}
 	return nil
 }
@@ -93,15 +93,15 @@ func (a *Accountant) ReplicatesIntents(scope limits.Scope) bool {
 // ones. The caller must hold recent.mu.
 func (recent *recentRequests) catchUp(a *Accountant) error {
 	head := a.LastSeq()
-	if recent.cursor == nil || head > recent.indexedSeq+resendLookBack {
+	if recent.cursor == nil || head > recent.indexedSeq+resendSearchWindowRecords {
 		if recent.cursor != nil {
 			recent.cursor.Close()
 		}
 		from := recent.epochFirstSeq
-		if head > recent.epochFirstSeq+resendLookBack {
+		if head > recent.epochFirstSeq+resendSearchWindowRecords {
 			from = head
 		}
-		recent.cursor, recent.maybeSentByID = a.journal.Cursor(max(from, resendLookBack+1)-resendLookBack), map[bulkhead.RequestID]bool{}
+		recent.cursor, recent.maybeSentByID = a.journal.Cursor(max(from, resendSearchWindowRecords+1)-resendSearchWindowRecords), map[bulkhead.RequestID]bool{}
 	}
 
 	recent.indexedSeq = head

@@ -25,7 +25,7 @@ func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.commitAll() // so that recovery does not replay these records
-	image := crashImage(t, dir)
+	image := copyFilesAsAfterCrash(t, dir)
 	for _, row := range []struct {
 		name   string
 		id     bulkhead.RequestID
@@ -43,7 +43,7 @@ func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 		{"queued here, long after another node", queued, time.Now().Add(-time.Hour), false, nil},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			a := mustOpen(t, configIn(crashImage(t, image)))
+			a := mustOpen(t, configIn(copyFilesAsAfterCrash(t, image)))
 			defer a.Close()
 			serve, _ := ledger.Begin()
 			epoch := epochOf(serve)
@@ -67,7 +67,7 @@ func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 
 // A request can also be resent to the same worker after a broken connection. CheckResend must then find
 // records that were appended since its previous call.
-func TestResendToSameWorkerIsDetected(t *testing.T) {
+func TestDuplicateRequestSentToSameWorkerIsDetected(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	for range 3 {
 		id := newID()

@@ -89,16 +89,16 @@ func (a *Accountant) expireSegments(now time.Time) error {
 	if first <= a.journal.Oldest() {
 		return nil
 	}
-	a.expiredSegments.Store(&expiredRange{first - 1, retention})
+	a.expiredSegments.Store(&expiredSegmentRange{first - 1, retention})
 	return a.writeCheckpoint(journal.Replicated)
 }
 
 // appendPadding appends size bytes of padding records to the journal.
 func (a *Accountant) appendPadding(size int64) error {
-	zeros := make([]byte, min(size, journalPartBytes))
-	for ; size > 0; size -= journalPartBytes {
+	zeros := make([]byte, min(size, maxRecordPartBytes))
+	for ; size > 0; size -= maxRecordPartBytes {
 		_, err := a.journal.Append(journal.KindPadding, journal.Written, func(dst []byte, _ uint64) []byte {
-			return append(dst, zeros[:min(size, journalPartBytes)]...)
+			return append(dst, zeros[:min(size, maxRecordPartBytes)]...)
 		})
 		if err != nil {
 			return err
@@ -107,9 +107,9 @@ func (a *Accountant) appendPadding(size int64) error {
 	return nil
 }
 
-// expiredRange identifies the oldest journal segments, whose requests have all outlived their retention periods.
+// expiredSegmentRange identifies the oldest journal segments, whose requests have all outlived their retention periods.
 // It is valid only for the retention settings with which it was computed.
-type expiredRange struct {
+type expiredSegmentRange struct {
 	lastSeq   uint64 // sequence number of the last record in the expired segments
 	retention *retentionTable
 }

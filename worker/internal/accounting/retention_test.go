@@ -136,7 +136,7 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 
 // Content beyond a quarter of the journal's quota is dropped, also after a restart. The requests themselves
 // are still logged.
-func TestContentIsLimitedToQuarterOfQuota(t *testing.T) {
+func TestLoggedPromptsAndResponsesUseAtMostQuarterOfDiskQuota(t *testing.T) {
 	cfg, ledger := configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 4<<20
 	requests := fullOrShort(40, 12)
@@ -163,7 +163,7 @@ func TestContentIsLimitedToQuarterOfQuota(t *testing.T) {
 }
 
 // Phrase searches and scores give the same results after the request log is rebuilt from the journal.
-func TestSearchAndScoresSurviveRebuild(t *testing.T) {
+func TestTextSearchAndFeedbackScoresSurviveRequestLogRebuild(t *testing.T) {
 	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	for i := range 70 {
 		f.serveWithContent(fmt.Sprintf("about order %d %s", i, strings.Repeat("x ", 4000)), "done")

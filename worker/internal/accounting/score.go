@@ -47,7 +47,7 @@ func (a *Accountant) RecordScore(ctx context.Context, project, env string, id bu
 		err = a.waitDurable(ctx, p)
 	}
 	if err != nil {
-		return ClientError(a.checkPoisoned(err))
+		return ClientError(a.signalIfJournalFailed(err))
 	}
 	return nil
 }

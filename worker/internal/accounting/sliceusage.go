@@ -50,7 +50,7 @@ func (a *Accountant) RecordSliceUsage(
 	}
 	ctx, cancel := context.WithTimeout(ctx, durabilityTimeout)
 	defer cancel()
-	if err := a.checkPoisoned(a.journal.Flush(ctx, journal.Replicated)); err != nil {
+	if err := a.signalIfJournalFailed(a.journal.Flush(ctx, journal.Replicated)); err != nil {
 		return fmt.Errorf("sync slice usage: %w", err)
 	}
 	return nil
@@ -62,11 +62,11 @@ func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template rece
 	if err != nil {
 		return err
 	}
-	a.sliceProgress.Lock()
-	defer a.sliceProgress.Unlock()
+	a.sliceBillingProgress.Lock()
+	defer a.sliceBillingProgress.Unlock()
 
 	remaining := usage.Millis
-	last := a.sliceProgress.lastBySequence[sequence]
+	last := a.sliceBillingProgress.lastBySequence[sequence]
 	if n == last.number {
 		remaining -= last.chargedMillis
 	}
@@ -88,10 +88,10 @@ func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template rece
 	return nil
 }
 
-// sliceProgress tracks which intervals of GPU slice usage have been charged, so that none is charged twice. The
+// sliceBillingProgress tracks which intervals of GPU slice usage have been charged, so that none is charged twice. The
 // intervals are numbered within named sequences. The progress changes only with journal records, so a replay
 // reproduces it. It is locked while such records are appended.
-type sliceProgress struct {
+type sliceBillingProgress struct {
 	sync.Mutex
 	lastBySequence map[string]chargedInterval // by sequence name; see control.SliceUsage.ID
 }
@@ -104,7 +104,7 @@ type chargedInterval struct {
 }
 
 // add advances the progress by the GPU slice time that the receipt r charges. It ignores receipts of requests.
-func (p *sliceProgress) add(r *receipt.Receipt) {
+func (p *sliceBillingProgress) add(r *receipt.Receipt) {
 	if r.HeldMS == 0 {
 		return
 	}
@@ -130,7 +130,7 @@ func (p *sliceProgress) add(r *receipt.Receipt) {
 const sliceProgressHeaderSize = 2 * 8
 
 // replay updates the progress from the next record of a replay.
-func (p *sliceProgress) replay(r journal.Record) error {
+func (p *sliceBillingProgress) replay(r journal.Record) error {
 	if r.Kind == journal.KindSliceUsage {
 		rec, err := receipt.Parse(r.Data)
 		if err != nil {
@@ -147,12 +147,12 @@ func (p *sliceProgress) replay(r journal.Record) error {
 	return nil
 }
 
-// writeSliceProgress saves in the journal how far GPU slice usage has been charged, with one KindSliceProgress
+// writeSliceBillingProgress saves in the journal how far GPU slice usage has been charged, with one KindSliceProgress
 // record for each sequence of usage intervals.
-func (a *Accountant) writeSliceProgress() error {
-	a.sliceProgress.Lock()
-	defer a.sliceProgress.Unlock()
-	for s, last := range a.sliceProgress.lastBySequence {
+func (a *Accountant) writeSliceBillingProgress() error {
+	a.sliceBillingProgress.Lock()
+	defer a.sliceBillingProgress.Unlock()
+	for s, last := range a.sliceBillingProgress.lastBySequence {
 		_, err := a.journal.Append(journal.KindSliceProgress, journal.Written, func(dst []byte, _ uint64) []byte {
 			for _, v := range [...]uint64{last.number, uint64(last.chargedMillis)} {
 				dst = binary.BigEndian.AppendUint64(dst, v)
@@ -160,7 +160,7 @@ func (a *Accountant) writeSliceProgress() error {
 			return append(dst, s...)
 		})
 		if err != nil {
-			return fmt.Errorf("write slice progress: %w", a.checkPoisoned(err))
+			return fmt.Errorf("write slice progress: %w", a.signalIfJournalFailed(err))
 		}
 	}
 	return nil

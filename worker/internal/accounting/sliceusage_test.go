@@ -54,7 +54,7 @@ func chargedMillis(t *testing.T, j *journal.Journal) map[string]int64 {
 
 // The test simulates repeated crashes, with and without checkpoints, and sends every interval again after
 // each restart.
-func TestSliceUsageIsChargedOnce(t *testing.T) {
+func TestGPUSliceTimeIsChargedOnceDespiteCrashesAndResends(t *testing.T) {
 	for _, checkpoint := range checkpointVariants() {
 		t.Run("checkpoint "+checkpoint, func(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
@@ -73,7 +73,7 @@ func TestSliceUsageIsChargedOnce(t *testing.T) {
 				f.mustCheckpoint()
 			}
 			for restart := range 3 {
-				dir = crashImage(t, dir) // without Close, so there is no final checkpoint
+				dir = copyFilesAsAfterCrash(t, dir) // without Close, so there is no final checkpoint
 				f = openFixture(t, dir, ledger)
 				for n, ms := range []int64{1001, 500, 900} {
 					f.recordSliceUsage(sliceInterval(n+1, ms))
@@ -99,14 +99,14 @@ func TestSliceUsageIsChargedOnce(t *testing.T) {
 }
 
 // An old interval that is sent again is not charged, even if the journal has deleted its receipts.
-func TestOldSliceUsageIsNotChargedAgain(t *testing.T) {
+func TestResentGPUSliceTimeIsNotChargedAgainAfterItsReceiptsAreDeleted(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	cfg := configIn(dir)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 1<<20
 	f := openWith(t, cfg, ledger)
 	f.recordSliceUsage(sliceInterval(7, 10))
 	f.fillUntilSegmentDeleted()
-	dir = crashImage(t, dir)
+	dir = copyFilesAsAfterCrash(t, dir)
 	f = openFixture(t, dir, ledger)
 	f.recordSliceUsage(sliceInterval(7, 10))
 	f.recordSliceUsage(sliceInterval(6, 99))
@@ -121,7 +121,7 @@ func TestOldSliceUsageIsNotChargedAgain(t *testing.T) {
 
 // RecordSliceUsage succeeds only once the replicas have the receipts. A node that takes over from a replica
 // does not charge an interval again.
-func TestSliceUsageWaitsForReplicas(t *testing.T) {
+func TestChargingGPUSliceTimeWaitsUntilReceiptsAreReplicated(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
 		f, replica := openReplicated(t, t.TempDir(), ledger, generousLimits(), "")

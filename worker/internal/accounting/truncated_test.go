@@ -20,9 +20,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// truncatedFileOf returns the name and content of the file in which a replica would save all records of the
+// lostRecordsFileOf returns the name and content of the file in which a replica would save all records of the
 // journal in dir, if a failover had discarded them.
-func truncatedFileOf(t testing.TB, dir string) (name string, suffix []byte) {
+func lostRecordsFileOf(t testing.TB, dir string) (name string, suffix []byte) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "journal", "*.seg"))
 	if err != nil {
@@ -46,9 +46,9 @@ func truncatedFileOf(t testing.TB, dir string) (name string, suffix []byte) {
 	return name, suffix
 }
 
-// deliverTruncatedFile stores a file of records that were lost in a failover in the journal directory, as a
+// deliverLostRecordsFile stores a file of records that were lost in a failover in the journal directory, as a
 // replica would.
-func deliverTruncatedFile(t testing.TB, dir, name string, suffix []byte) {
+func deliverLostRecordsFile(t testing.TB, dir, name string, suffix []byte) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(dir, "journal", name), suffix, 0o600); err != nil {
 		t.Fatal(err)
@@ -66,28 +66,28 @@ func openWithReplica(t testing.TB, dir string, ledger *accountingtest.Ledger, li
 // The truncated suffixes then arrive in any order and repeatedly, between crashes and further failovers that
 // truncate more records. In the end, every synced intent must have exactly one outcome, which is the one in
 // the suffix unless recovery had already recorded another, and the counters must match the journal.
-func TestTruncatedRecordsAreRecoveredOnce(t *testing.T) {
+func TestRecordsLostInFailoverAreCountedOnceWhenDeliveredLater(t *testing.T) {
 	for seed := range uint64(fullOrShort(20, 3)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := &failoverScenario{
-				t: t, rng: rand.New(rand.NewPCG(seed, 7)), ledger: accountingtest.NewLedger(t), singleSuffix: seed%4 == 0,
-				admittedIDs: map[string]bool{}, outputTokensByID: map[string]int64{}, suffixesByName: map[string][]byte{},
+				t: t, rng: rand.New(rand.NewPCG(seed, 7)), ledger: accountingtest.NewLedger(t), deliverOnlyOneFile: seed%4 == 0,
+				admittedIDs: map[string]bool{}, outputTokensByID: map[string]int64{}, lostRecordFilesByName: map[string][]byte{},
 			}
 			s.run()
 		})
 	}
 }
 
-// failoverScenario is one random run of TestTruncatedRecordsAreRecoveredOnce.
+// failoverScenario is one random run of TestRecordsLostInFailoverAreCountedOnceWhenDeliveredLater.
 type failoverScenario struct {
 	t      *testing.T
 	rng    *rand.Rand
 	ledger *accountingtest.Ledger
 	// Only one file of lost records is delivered, with all records of the first node.
-	singleSuffix     bool
-	admittedIDs      map[string]bool   // IDs of all admitted requests
-	outputTokensByID map[string]int64  // output tokens of the settled requests, by ID
-	suffixesByName   map[string][]byte // files of records that were lost in a failover, by name
+	deliverOnlyOneFile    bool
+	admittedIDs           map[string]bool   // IDs of all admitted requests
+	outputTokensByID      map[string]int64  // output tokens of the settled requests, by ID
+	lostRecordFilesByName map[string][]byte // files of records that were lost in a failover, by name
 }
 
 func (s *failoverScenario) run() {
@@ -95,16 +95,16 @@ func (s *failoverScenario) run() {
 	dir := t.TempDir()
 	f := openWithReplica(t, dir, s.ledger, nil)
 	s.serveRequests(f, 5)
-	successorDir := crashImage(t, dir)
+	successorDir := copyFilesAsAfterCrash(t, dir)
 	replicated := summarizeJournal(t, f.journal)
 
 	// The first node is now partitioned, so its successor lacks the following requests.
 	for range 3 {
-		if s.singleSuffix {
-			clear(s.suffixesByName)
+		if s.deliverOnlyOneFile {
+			clear(s.lostRecordFilesByName)
 		}
 		s.serveRequests(f, 1+s.rng.IntN(6))
-		s.saveSuffix(crashImage(t, dir))
+		s.saveLostRecords(copyFilesAsAfterCrash(t, dir))
 	}
 	f.Close()
 	for round := range 4 {
@@ -112,10 +112,10 @@ func (s *failoverScenario) run() {
 	}
 
 	f = openWithReplica(t, successorDir, s.ledger, nil)
-	for name, suffix := range s.suffixesByName {
-		deliverTruncatedFile(t, successorDir, name, suffix)
+	for name, suffix := range s.lostRecordFilesByName {
+		deliverLostRecordsFile(t, successorDir, name, suffix)
 	}
-	f.recoverTruncated()
+	f.recoverRecordsLostInFailover()
 	if left, err := f.journal.TruncatedFiles(); len(left) > 0 || err != nil {
 		t.Errorf("TruncatedFiles = %v, %v; want none", left, err)
 	}
@@ -124,7 +124,7 @@ func (s *failoverScenario) run() {
 	for id := range s.admittedIDs {
 		if q := all[id]; q == nil {
 			t.Errorf("request %s is missing", id)
-		} else if replicated[id] == nil && s.singleSuffix && q.lastReceipt.Usage.Output != s.outputTokensByID[id] {
+		} else if replicated[id] == nil && s.deliverOnlyOneFile && q.lastReceipt.Usage.Output != s.outputTokensByID[id] {
 			t.Errorf("request %s: %+v, want the %d output tokens in the suffix", id, q.lastReceipt, s.outputTokensByID[id])
 		}
 	}
@@ -164,10 +164,10 @@ func (s *failoverScenario) serveRequests(f *fixture, n int) {
 	}
 }
 
-// saveSuffix saves the records of the journal in dir as if a failover had discarded them, for later delivery.
-func (s *failoverScenario) saveSuffix(dir string) {
-	name, suffix := truncatedFileOf(s.t, dir)
-	s.suffixesByName[name] = suffix
+// saveLostRecords saves the records of the journal in dir as if a failover had discarded them, for later delivery.
+func (s *failoverScenario) saveLostRecords(dir string) {
+	name, suffix := lostRecordsFileOf(s.t, dir)
+	s.lostRecordFilesByName[name] = suffix
 }
 
 // runSuccessor simulates the worker that takes over the journal in dir. It imports a random subset of the files of
@@ -179,7 +179,7 @@ func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir
 	if serveRequests {
 		s.serveRequests(f, 3)
 	}
-	truncate := !s.singleSuffix && s.rng.IntN(3) == 0
+	truncate := !s.deliverOnlyOneFile && s.rng.IntN(3) == 0
 	if !truncate && s.rng.IntN(2) == 0 {
 		f.commitAll() // lets the next replay start at the checkpoint
 	}
@@ -187,16 +187,16 @@ func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir
 		f.mustCheckpoint()
 	}
 
-	beforeRecovery := crashImage(s.t, dir)
-	for name, suffix := range s.suffixesByName {
+	beforeRecovery := copyFilesAsAfterCrash(s.t, dir)
+	for name, suffix := range s.lostRecordFilesByName {
 		if s.rng.IntN(2) == 0 {
-			deliverTruncatedFile(s.t, dir, name, suffix)
-			f.recoverTruncated()
+			deliverLostRecordsFile(s.t, dir, name, suffix)
+			f.recoverRecordsLostInFailover()
 		}
 	}
-	afterRecovery := crashImage(s.t, dir)
+	afterRecovery := copyFilesAsAfterCrash(s.t, dir)
 	if truncate {
-		s.saveSuffix(afterRecovery)
+		s.saveLostRecords(afterRecovery)
 		return beforeRecovery
 	}
 	return afterRecovery
@@ -204,22 +204,22 @@ func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir
 
 // If a limit applies, nothing is sent upstream before the replicas have acknowledged the record that announces the
 // attempt. If a failover loses that record, the request has therefore cost nothing, and recovery ignores it.
-func TestTruncatedUnreplicatedIntentIsNotCharged(t *testing.T) {
+func TestRequestStillAwaitingReplicationAtFailoverIsNotCharged(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		f, replica := openReplicated(t, dir, ledger, generousLimits(), "")
-		successorDir := crashImage(t, dir)
+		successorDir := copyFilesAsAfterCrash(t, dir)
 		replica.PauseAcks()
 		go f.tryAdmit()
 		synctest.Wait()
-		name, suffix := truncatedFileOf(t, crashImage(t, dir))
+		name, suffix := lostRecordsFileOf(t, copyFilesAsAfterCrash(t, dir))
 		time.Sleep(time.Minute)
 		f.Close()
 
 		next := openWithReplica(t, successorDir, ledger, generousLimits())
 		defer next.Close()
-		deliverTruncatedFile(t, successorDir, name, suffix)
+		deliverLostRecordsFile(t, successorDir, name, suffix)
 		time.Sleep(2 * time.Second) // lets maintenanceLoop find the file
 		synctest.Wait()
 		if got := describeOutcomes(next.checkConsistency()); len(got) > 0 {
@@ -233,7 +233,7 @@ func TestTruncatedUnreplicatedIntentIsNotCharged(t *testing.T) {
 
 // The list of each epoch's last counted record must fit into one journal record and survive encoding. Records of
 // epochs that are not in the list, for example because they are too old, are treated as already counted.
-func TestEpochHistoryRoundTrip(t *testing.T) {
+func TestEpochHistoryFitsInOneRecordAndSurvivesEncoding(t *testing.T) {
 	var p epochHistory
 	for e := range uint64(maxEpochSpans + 10) {
 		p.begin(bulkhead.Epoch(2*e+1), 10*e+1)
@@ -262,7 +262,7 @@ func TestEpochHistoryRoundTrip(t *testing.T) {
 
 // A request has two attempts, and the surviving copy of the journal ends before the first, between the two,
 // or after both. After recovery, the request must have one final receipt and no open reservation.
-func TestTruncatedRetryGetsOneFinalReceipt(t *testing.T) {
+func TestRetriedRequestWithRecordsLostInFailoverGetsOneFinalReceipt(t *testing.T) {
 	for _, known := range []int{0, 1, 2} {
 		t.Run(fmt.Sprint(known, " attempts replicated"), func(t *testing.T) {
 			ledger, dir := accountingtest.NewLedger(t), t.TempDir()
@@ -273,7 +273,7 @@ func TestTruncatedRetryGetsOneFinalReceipt(t *testing.T) {
 					t.Fatal(err)
 				}
 				if attempts == known {
-					successorDir = crashImage(t, dir)
+					successorDir = copyFilesAsAfterCrash(t, dir)
 				}
 			}
 			reached(0)
@@ -290,12 +290,12 @@ func TestTruncatedRetryGetsOneFinalReceipt(t *testing.T) {
 			if err := f.journal.Sync(timeoutContext(t)); err != nil {
 				t.Fatal(err)
 			}
-			name, suffix := truncatedFileOf(t, crashImage(t, dir))
+			name, suffix := lostRecordsFileOf(t, copyFilesAsAfterCrash(t, dir))
 			f.Close()
 
 			next := openWithReplica(t, successorDir, ledger, nil)
-			deliverTruncatedFile(t, successorDir, name, suffix)
-			next.recoverTruncated()
+			deliverLostRecordsFile(t, successorDir, name, suffix)
+			next.recoverRecordsLostInFailover()
 			for id, q := range next.checkConsistency() { // also checks that there is one final receipt
 				if known < 2 && q.lastReceipt.Usage.Output != 4 {
 					t.Errorf("request %s: %+v", id, q.lastReceipt)
@@ -304,7 +304,7 @@ func TestTruncatedRetryGetsOneFinalReceipt(t *testing.T) {
 			if open := next.limiter.OpenIDs(); len(open) > 0 {
 				t.Errorf("reservations %v are open", open)
 			}
-			successorDir = crashImage(t, successorDir)
+			successorDir = copyFilesAsAfterCrash(t, successorDir)
 			next.Close()
 			again := openWithReplica(t, successorDir, ledger, nil)
 			defer again.Close()

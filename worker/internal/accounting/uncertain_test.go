@@ -12,7 +12,7 @@ import (
 // The provider's charge for an interrupted response without a usage report is unknown. The bill then has the
 // estimate, while the limit keeps the whole reservation, also after a restart. Other responses release the
 // unused part of their reservation.
-func TestInterruptedResponseKeepsItsReservation(t *testing.T) {
+func TestInterruptedResponseCountsAllReservedTokensAgainstLimit(t *testing.T) {
 	usage := &bulkhead.Usage{Input: 5, Output: 2}
 	canceled := Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Usage: usage}
 	failed := Result{Outcome: bulkhead.Failed, Code: "upstream_interrupted", Status: 502, Usage: usage}
@@ -63,7 +63,7 @@ func TestInterruptedResponseKeepsItsReservation(t *testing.T) {
 
 // A stream that outgrows its reservation gets released tokens before the requests that wait for admission.
 // It is cut off only if those tokens are not enough.
-func TestStreamExtensionsHavePriorityOverAdmissions(t *testing.T) {
+func TestRunningStreamGetsFreedTokensBeforeQueuedRequests(t *testing.T) {
 	cfg, dailyTokens := configIn(t.TempDir()), int64(100)
 	cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &dailyTokens}})
 	f := openWith(t, cfg, accountingtest.NewLedger(t))

@@ -57,8 +57,8 @@ type Config struct {
 
 // Registry holds the adapters of a tenant. It is safe for concurrent use.
 type Registry struct {
-	cfg            Config
-	linkedAdapters map[string]provider.Adapter // by adapter name; read-only
+	cfg             Config
+	builtInAdapters map[string]provider.Adapter // by adapter name; read-only
 
 	mu                sync.Mutex
 	closed            bool
@@ -79,7 +79,7 @@ type plugin struct {
 func New(cfg Config) *Registry {
 	return &Registry{
 		cfg: cfg,
-		linkedAdapters: map[string]provider.Adapter{
+		builtInAdapters: map[string]provider.Adapter{
 			"anthropic": anthropic.New(),
 			"bedrock":   bedrock.New(),
 			"echo":      echo.New(),
@@ -93,7 +93,7 @@ func New(cfg Config) *Registry {
 // Adapter returns the adapter of p. If that is a plugin, it starts it if necessary and waits until
 // it is ready.
 func (r *Registry) Adapter(ctx context.Context, p *control.Provider) (provider.Adapter, error) {
-	if adapter := r.linkedAdapters[p.Adapter]; adapter != nil && !p.Plugin {
+	if adapter := r.builtInAdapters[p.Adapter]; adapter != nil && !p.Plugin {
 		return adapter, nil
 	}
 	pl, err := r.ensurePlugin(p)

@@ -145,7 +145,7 @@ func mustTranslate(t *testing.T, r *Registry, p *control.Provider) provider.Adap
 	return a
 }
 
-func TestLinkedAdaptersNeedNoProcess(t *testing.T) {
+func TestBuiltInAdaptersStartNoPluginProcess(t *testing.T) {
 	r, s := newRegistry(t)
 	for _, name := range []string{"openai", "echo"} {
 		if a := mustTranslate(t, r, &control.Provider{Name: "p", Adapter: name}); a.Info().Name != name {

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// vectorPrefix precedes the first number of a vector. Whitespace may follow the key and the colon.
-	vectorPrefix = `"embedding":[`
-	// flushBytes is the number of bytes that are encoded at once. As a multiple of 3 it needs no padding.
-	flushBytes = 3 << 10
+	// embeddingArrayPrefix precedes the first number of a vector. Whitespace may follow the key and the colon.
+	embeddingArrayPrefix = `"embedding":[`
+	// base64BlockBytes is the number of bytes that are encoded at once. As a multiple of 3 it needs no padding.
+	base64BlockBytes = 3 << 10
 	// maxNumberBytes is the length at which a number is truncated.
 	maxNumberBytes = 64
 )
@@ -21,7 +21,7 @@ const (
 // numbers with their base64 form. openai-node always requests base64, and reads numbers as an empty
 // vector. The zero value is ready for use.
 type Base64Encoder struct {
-	matchedPrefixLen int // length of the prefix of vectorPrefix that the latest bytes match
+	matchedPrefixLen int // length of the prefix of embeddingArrayPrefix that the latest bytes match
 	inVector         bool
 	numberText       []byte // text of the current number
 	pendingFloats    []byte // little-endian float32 values that have not been encoded yet
@@ -39,13 +39,13 @@ func (e *Base64Encoder) Feed(chunk []byte) []byte {
 			if !isSpace && len(e.numberText) < maxNumberBytes {
 				e.numberText = append(e.numberText, c)
 			}
-		case e.matchedPrefixLen == len(vectorPrefix):
+		case e.matchedPrefixLen == len(embeddingArrayPrefix):
 			if !isSpace {
 				out = e.startVector(out, c)
 			}
 		default:
 			e.advanceMatch(c, isSpace)
-			if e.matchedPrefixLen < len(vectorPrefix) { // the bracket is withheld until the next byte is known
+			if e.matchedPrefixLen < len(embeddingArrayPrefix) { // the bracket is withheld until the next byte is known
 				out = append(out, c)
 			}
 		}
@@ -53,10 +53,10 @@ func (e *Base64Encoder) Feed(chunk []byte) []byte {
 	return out
 }
 
-// advanceMatch compares c with the next byte of vectorPrefix.
+// advanceMatch compares c with the next byte of embeddingArrayPrefix.
 func (e *Base64Encoder) advanceMatch(c byte, isSpace bool) {
 	switch {
-	case c == vectorPrefix[e.matchedPrefixLen]:
+	case c == embeddingArrayPrefix[e.matchedPrefixLen]:
 		e.matchedPrefixLen++
 	case isSpace && e.matchedPrefixLen >= len(`"embedding"`):
 		// Whitespace may follow the key.
@@ -67,7 +67,7 @@ func (e *Base64Encoder) advanceMatch(c byte, isSpace bool) {
 	}
 }
 
-// startVector handles the first byte after vectorPrefix. It leaves an array alone that does not
+// startVector handles the first byte after embeddingArrayPrefix. It leaves an array alone that does not
 // start with a number.
 func (e *Base64Encoder) startVector(out []byte, first byte) []byte {
 	e.matchedPrefixLen = 0
@@ -88,7 +88,7 @@ func (e *Base64Encoder) endNumber(out []byte, last bool) []byte {
 	}
 	e.numberText = e.numberText[:0]
 	e.pendingFloats = binary.LittleEndian.AppendUint32(e.pendingFloats, math.Float32bits(float32(value)))
-	if !last && len(e.pendingFloats) < flushBytes {
+	if !last && len(e.pendingFloats) < base64BlockBytes {
 		return out
 	}
 

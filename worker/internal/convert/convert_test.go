@@ -165,7 +165,7 @@ func TestConvertingInvalidResponseFails(t *testing.T) {
 	}
 }
 
-func TestDocumentFindsEndAndOutlineForAnyChunking(t *testing.T) {
+func TestEndAndAbridgedCopyOfJSONDocumentDoNotDependOnChunking(t *testing.T) {
 	long := strings.Repeat(`\\\"x`, 2000)
 	list := strings.Repeat(`{"embedding":[0.1,-2e-5],"s":"],"},`, 4000)
 	for _, tc := range []struct{ in, outline string }{
@@ -187,7 +187,7 @@ func TestDocumentFindsEndAndOutlineForAnyChunking(t *testing.T) {
 				t.Errorf("chunks of %d: %d bytes of %d, complete %v", size, n, len(tc.in), complete)
 			}
 			short := d.Outline()
-			if (tc.outline != "" && string(short) != tc.outline) || len(short) > maxOutlineString+maxOutlineLists+1000 {
+			if (tc.outline != "" && string(short) != tc.outline) || len(short) > maxAbridgedStringBytes+abridgeArraysAboveBytes+1000 {
 				t.Errorf("chunks of %d: outline of %d bytes: %.200s", size, len(short), short)
 			}
 			if tc.outline == "" && string(rawjson.Find(short, "usage")) != `{"n":1}` {

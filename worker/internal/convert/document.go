@@ -3,12 +3,12 @@ package convert
 import "bytes"
 
 const (
-	// maxOutlineString is the number of bytes of each string that are kept in the abridged copy of a JSON document
+	// maxAbridgedStringBytes is the number of bytes of each string that are kept in the abridged copy of a JSON document
 	// (see Document.Outline).
-	maxOutlineString = 4 << 10
-	// maxOutlineLists is the size in bytes of the abridged copy of a JSON document (see Document.Outline) above
+	maxAbridgedStringBytes = 4 << 10
+	// abridgeArraysAboveBytes is the size in bytes of the abridged copy of a JSON document (see Document.Outline) above
 	// which further array elements are omitted.
-	maxOutlineLists = 64 << 10
+	abridgeArraysAboveBytes = 64 << 10
 )
 
 // Document finds the end of a JSON object or array that arrives in chunks. It does not validate the
@@ -59,7 +59,7 @@ func (d *Document) Feed(chunk []byte) (n int, complete bool) {
 				d.skippingArray = false
 			}
 		case ',':
-			if d.depth == 2 && d.inArray && len(d.outline) > maxOutlineLists {
+			if d.depth == 2 && d.inArray && len(d.outline) > abridgeArraysAboveBytes {
 				d.skippingArray = true
 			}
 		}
@@ -91,13 +91,13 @@ func (d *Document) feedString(chunk []byte) int {
 		ends, d.escaped = false, false
 	}
 
-	d.appendOutline(chunk[:min(n, max(maxOutlineString-d.stringBytes, 0))])
+	d.appendOutline(chunk[:min(n, max(maxAbridgedStringBytes-d.stringBytes, 0))])
 	d.stringBytes += n
 	if !ends {
 		return n
 	}
 
-	if d.stringBytes > maxOutlineString && d.KeepOutline && !d.skippingArray {
+	if d.stringBytes > maxAbridgedStringBytes && d.KeepOutline && !d.skippingArray {
 		d.outline = bytes.TrimRight(d.outline, `\`) // the truncation may have split an escape sequence
 	}
 	d.inString = false

@@ -39,8 +39,8 @@ import (
 
 // Grace periods for running requests when the worker stops without a Drain message.
 const (
-	orphanGrace   = 10 * time.Second // grace period after the supervisor has exited
-	poisonedGrace = time.Second      // after a disk error in the journal, requests only need time to report the error
+	graceAfterSupervisorExit = 10 * time.Second // grace period after the supervisor has exited
+	graceAfterJournalFailure = time.Second      // after a disk error in the journal, requests only need time to report the error
 )
 
 // worker is the state of the worker process. Only the control loop writes its fields.
@@ -226,15 +226,15 @@ func (w *worker) controlLoop() error {
 	for {
 		var m controlMessage
 		select {
-		case <-w.poisoned():
+		case <-w.journalFailed():
 			err := newFatalError("journal_poisoned", accounting.ErrPoisoned)
-			return errors.Join(err, w.drain(poisonedGrace))
+			return errors.Join(err, w.drain(graceAfterJournalFailure))
 		case m = <-messages:
 		}
 
 		switch {
 		case errors.Is(m.err, io.EOF), errors.Is(m.err, net.ErrClosed):
-			return w.drain(orphanGrace)
+			return w.drain(graceAfterSupervisorExit)
 		case m.err != nil:
 			return fmt.Errorf("receive: %w", m.err)
 		case m.kind == control.TypeDrain:
@@ -276,9 +276,9 @@ func (w *worker) handleDrain(raw []byte) error {
 	return w.control.Send(control.TypeDrained, control.Drained{HeadSeq: w.lastSeq()})
 }
 
-// poisoned returns a channel that is closed once a disk error has made the journal unwritable, or nil if the
+// journalFailed returns a channel that is closed once a disk error has made the journal unwritable, or nil if the
 // journal is not open yet.
-func (w *worker) poisoned() <-chan struct{} {
+func (w *worker) journalFailed() <-chan struct{} {
 	if w.accountant == nil {
 		return nil
 	}

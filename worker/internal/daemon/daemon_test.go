@@ -51,7 +51,7 @@ func TestWorkerServesDrainsAndRestarts(t *testing.T) {
 }
 
 // The worker sends a Status message when the state of a target changes, and at no other time.
-func TestStatusIsSentOnlyOnChange(t *testing.T) {
+func TestWorkerSendsStatusOnlyWhenUpstreamHealthChanges(t *testing.T) {
 	sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 	sup.startServing()
 	sup.mustChat("a")
@@ -272,7 +272,7 @@ func TestDrainCancelsRequestsAtDeadline(t *testing.T) {
 }
 
 // After a failed sync, the worker refuses requests and exits.
-func TestPoisonedJournalStopsWorker(t *testing.T) {
+func TestWorkerExitsAfterJournalDiskError(t *testing.T) {
 	sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 	sup.startServing()
 	sup.mustChat("a")
@@ -306,7 +306,7 @@ func TestRequestCounterWaitsForAllRequests(t *testing.T) {
 
 // GPU slice usage becomes signed receipts, which are split between the keys that used the model and idle time.
 // These receipts do not appear as requests in the request log.
-func TestSliceUsageBecomesReceipts(t *testing.T) {
+func TestGPUSliceTimeIsBilledWithSignedReceipts(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	sup := startWorker(t, dir, ledger)
 	for i := range sup.start.TenantConfig.Providers {

@@ -36,7 +36,7 @@ func newQueryHandler(accountant *accounting.Accountant, log *zap.Logger) http.Ha
 	mux.HandleFunc("GET /limits", s.serveLimits)
 	mux.HandleFunc("GET /receipts", s.serveReceipts)
 	mux.HandleFunc("POST /receipts", s.serveReceipts)
-	mux.HandleFunc("GET /bundle", s.serveBundle)
+	mux.HandleFunc("GET /bundle", s.serveReceiptArchiveBundle)
 	return mux
 }
 
@@ -91,18 +91,18 @@ func (s *queryServer) serveLimits(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveReceipts responds with leaves of the receipt Merkle tree; see sendLeaves.
+// serveReceipts responds with leaves of the receipt Merkle tree; see sendMerkleTreeLeaves.
 func (s *queryServer) serveReceipts(w http.ResponseWriter, r *http.Request) {
-	if err := sendLeaves(w, r, s.accountant); err != nil {
+	if err := sendMerkleTreeLeaves(w, r, s.accountant); err != nil {
 		s.log.Warn("send receipts", zap.Error(err))
 		panic(http.ErrAbortHandler) // so that a partial list does not look complete
 	}
 }
 
-// serveBundle responds with the next encrypted file of receipts that the supervisor should archive. The query
+// serveReceiptArchiveBundle responds with the next encrypted file of receipts that the supervisor should archive. The query
 // parameters safe, after and count are the arguments of Accountant.NextBundle. The status is 204 if nothing needs
 // archiving, and 410 if the journal no longer has the receipts.
-func (s *queryServer) serveBundle(w http.ResponseWriter, r *http.Request) {
+func (s *queryServer) serveReceiptArchiveBundle(w http.ResponseWriter, r *http.Request) {
 	bundle, err := s.accountant.NextBundle(uintParam(r, "safe"), uintParam(r, "after"), uintParam(r, "count"))
 	switch {
 	case errors.Is(err, accounting.ErrDropped):
@@ -123,10 +123,10 @@ func uintParam(r *http.Request, name string) uint64 {
 	return n
 }
 
-// sendLeaves writes leaves of the receipt Merkle tree in the format of receipt.AppendLeaf. For GET, it reads
+// sendMerkleTreeLeaves writes leaves of the receipt Merkle tree in the format of receipt.AppendLeaf. For GET, it reads
 // the journal records in the range (after, to] given by the query parameters. For POST, it reads the archive
 // bundle in the request body.
-func sendLeaves(w http.ResponseWriter, r *http.Request, accountant *accounting.Accountant) error {
+func sendMerkleTreeLeaves(w http.ResponseWriter, r *http.Request, accountant *accounting.Accountant) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	request := bulkhead.RequestID(r.URL.Query().Get("request"))
 	send := func(canonical []byte) error {

@@ -44,7 +44,7 @@ func TestWorkerReplicatesJournalForFailover(t *testing.T) {
 	}
 }
 
-func TestDrainBeforeServeExitsCleanly(t *testing.T) {
+func TestWorkerExitsCleanlyIfShutDownBeforeItServes(t *testing.T) {
 	sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 	sup.send(control.TypeStart, sup.start)
 	sup.expectMessage(control.TypeHello)

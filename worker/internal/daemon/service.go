@@ -37,22 +37,22 @@ const (
 // again, and one request may exceed the budget.
 const bodyMemoryDivisor = 12
 
-// settleGrace limits how long a shutdown waits for canceled requests to write their receipts.
-const settleGrace = 5 * time.Second
+// shutdownReceiptTimeout limits how long a shutdown waits for canceled requests to write their receipts.
+const shutdownReceiptTimeout = 5 * time.Second
 
 // service holds the servers, connections and background tasks that run between Serve and the drain.
 type service struct {
-	worker          *worker
-	caller          *call.Caller
-	runningRequests requestCounter
-	requestServer   *http.Server
-	queryHTTPServer *http.Server
-	broker          *control.Broker
-	pool            *upstream.Pool
-	adapters        *adapters.Registry
-	chargeTasks     sync.WaitGroup // goroutines started by chargeSliceUsage
-	stop            chan struct{}  // closed to stop sendReceipts and sendStatus
-	stopped         chan struct{}  // closed when sendReceipts has returned
+	worker            *worker
+	caller            *call.Caller
+	runningRequests   requestCounter
+	requestServer     *http.Server
+	queryHTTPServer   *http.Server
+	broker            *control.Broker
+	pool              *upstream.Pool
+	adapters          *adapters.Registry
+	sliceBillingTasks sync.WaitGroup // goroutines started by chargeSliceUsage
+	stop              chan struct{}  // closed to stop sendReceipts and sendStatus
+	stopped           chan struct{}  // closed when sendReceipts has returned
 }
 
 // sockets holds the listeners and the broker connection that the worker inherits from the spawner.
@@ -138,10 +138,10 @@ func (s *service) close(ctx context.Context) {
 	if err := s.requestServer.Shutdown(ctx); err != nil {
 		s.requestServer.Close()
 		s.caller.CancelAll()
-		s.runningRequests.wait(settleGrace)
+		s.runningRequests.wait(shutdownReceiptTimeout)
 	}
 	s.queryHTTPServer.Close()
-	s.chargeTasks.Wait() // their receipts must be included in the final batches
+	s.sliceBillingTasks.Wait() // their receipts must be included in the final batches
 	close(s.stop)
 	<-s.stopped
 	s.adapters.Close()
@@ -151,7 +151,7 @@ func (s *service) close(ctx context.Context) {
 
 // chargeSliceUsage records the usage in the background, and replies to the supervisor once it is durable.
 func (s *service) chargeSliceUsage(usage control.SliceUsage) {
-	s.chargeTasks.Go(func() {
+	s.sliceBillingTasks.Go(func() {
 		result := control.SliceUsageResult{ID: usage.ID}
 		if err := s.caller.ChargeSliceTime(context.Background(), usage); err != nil {
 			result.Error = err.Error()
@@ -208,7 +208,7 @@ const statusInterval = time.Second
 // sendStatus sends the worker's status and telemetry to the supervisor whenever the status changes, but at
 // most once per statusInterval.
 func (s *service) sendStatus() {
-	defer s.sendReport()
+	defer s.sendTelemetry()
 	for {
 		select {
 		case <-s.stop:
@@ -218,7 +218,7 @@ func (s *service) sendStatus() {
 		if err := s.worker.control.Send(control.TypeStatus, s.caller.Status()); err != nil {
 			return // the supervisor has exited
 		}
-		s.sendReport()
+		s.sendTelemetry()
 		select {
 		case <-s.stop:
 			return
@@ -227,8 +227,8 @@ func (s *service) sendStatus() {
 	}
 }
 
-// sendReport sends the traces and metric samples collected since the previous call, if there are any.
-func (s *service) sendReport() {
+// sendTelemetry sends the traces and metric samples collected since the previous call, if there are any.
+func (s *service) sendTelemetry() {
 	if r := s.caller.TakeReport(); len(r.Traces)+len(r.Samples) > 0 {
 		_ = s.worker.control.Send(control.TypeReport, r) // fails only if the supervisor has exited
 	}

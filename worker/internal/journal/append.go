@@ -24,15 +24,15 @@ const (
 // batch collects records until the writer goroutine takes them. Until then Journal.mu guards it, and
 // afterwards the writer owns it.
 type batch struct {
-	plaintext        []byte // encoded, unencrypted records
-	recordEnds       []int  // end offset of each record in plaintext
-	firstSeq         uint64 // sequence number of the first record
-	headerUpdates    []headerUpdate
-	spaceBytes       int64  // disk space reserved for the batch, as counted in Journal.queuedBytes
-	lastSeq          uint64 // last sequence number in the journal once the batch is written
-	needsSync        bool   // a caller waits for Synced or Replicated
-	needsReplication bool   // a caller waits for Replicated
-	flushRequested   bool   // Flush was called, so the writer processes the batch even if it is empty
+	plaintext         []byte // encoded, unencrypted records
+	recordEnds        []int  // end offset of each record in plaintext
+	firstSeq          uint64 // sequence number of the first record
+	headerUpdates     []headerUpdate
+	reservedDiskBytes int64  // disk space reserved for the batch, as counted in Journal.queuedBytes
+	lastSeq           uint64 // last sequence number in the journal once the batch is written
+	needsSync         bool   // a caller waits for Synced or Replicated
+	needsReplication  bool   // a caller waits for Replicated
+	flushRequested    bool   // Flush was called, so the writer processes the batch even if it is empty
 
 	// doneByLevel[level] is closed when the batch has reached that durability level or failed to. In the latter
 	// case, errByLevel[level] is set first.
@@ -186,7 +186,7 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 	case KindCheckpoint:
 		j.checkpointSeq = p.Seq
 	}
-	j.startPreparingLocked()
+	j.startPreallocationLocked()
 	return p, nil
 }
 
@@ -248,7 +248,7 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 	case KindEpoch:
 		b.headerUpdates = append(b.headerUpdates, headerUpdate{recordIndex: len(b.recordEnds) - 1, epoch: j.epoch})
 	}
-	b.spaceBytes += space
+	b.reservedDiskBytes += space
 	b.needsSync = b.needsSync || level >= Synced
 	b.needsReplication = b.needsReplication || level == Replicated
 

@@ -92,9 +92,9 @@ func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []in
 	return cfg, readImage(t, cfg.Dir), segment.SegmentName(1), ends
 }
 
-// TestTornLastGroupIsDiscarded loses every possible subset of the last group's sectors. Earlier records
+// TestPartlyWrittenLastRecordsAreDiscardedOnOpen loses every possible subset of the last group's sectors. Earlier records
 // must survive, and the journal must accept new ones.
-func TestTornLastGroupIsDiscarded(t *testing.T) {
+func TestPartlyWrittenLastRecordsAreDiscardedOnOpen(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	first, last := ends[len(ends)-2], ends[len(ends)-1]
 	sectors := int((last - first) / segment.SectorSize)
@@ -140,10 +140,10 @@ func countRecords(t testing.TB, cfg Config) (n uint64, err error) {
 	return n, err
 }
 
-// TestZeroingFromAnyByteIsDetectedOrRecovered zeroes the file from each byte offset on. Within a sector, a power
+// TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite zeroes the file from each byte offset on. Within a sector, a power
 // failure cannot cause that, so Open must fail. At a sector boundary, it looks either like a rollback, which only
 // Config.AnchorSeq reveals, or like an interrupted last write, which is discarded.
-func TestZeroingFromAnyByteIsDetectedOrRecovered(t *testing.T) {
+func TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	total, err := countRecords(t, cfg)
 	if err != nil {
@@ -183,9 +183,9 @@ func TestZeroingFromAnyByteIsDetectedOrRecovered(t *testing.T) {
 	}
 }
 
-// TestLossOfSyncedGroupIsDamage zeroes sectors of records that, according to the header of a later write, had
+// TestLossOfSyncedRecordsIsReportedAsDamage zeroes sectors of records that, according to the header of a later write, had
 // already been synced. A power failure cannot explain that.
-func TestLossOfSyncedGroupIsDamage(t *testing.T) {
+func TestLossOfSyncedRecordsIsReportedAsDamage(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	for i := range len(ends) - 2 {
 		for at := ends[i]; at < ends[i+1]; at += segment.SectorSize {
@@ -299,7 +299,7 @@ func TestMissingOrCorruptSegmentIsDamage(t *testing.T) {
 	}
 }
 
-func TestAnchorDetectsRollback(t *testing.T) {
+func TestRollbackIsDetectedWithExternallyStoredHash(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
@@ -332,7 +332,7 @@ func TestAnchorDetectsRollback(t *testing.T) {
 	}
 }
 
-func TestAnchorIsCheckedInOlderSegments(t *testing.T) {
+func TestExternallyStoredHashIsAlsoCheckedInOlderSegments(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes = minSegmentSize
 	j := mustOpen(t, cfg)

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestDetailsStayWithTheirRecords fills several segments with records whose details have many different
+// TestReplayReturnsEachRecordWithTheDetailsAppendedWithIt fills several segments with records whose details have many different
 // lengths, and replays them from several positions.
-func TestDetailsStayWithTheirRecords(t *testing.T) {
+func TestReplayReturnsEachRecordWithTheDetailsAppendedWithIt(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	cfg.SegmentBytes = minSegmentSize
@@ -57,9 +57,9 @@ func TestDetailsStayWithTheirRecords(t *testing.T) {
 	readAll(t, j, last+1)
 }
 
-// TestEveryKindIsReadBackUnchanged uses data that starts with a run of 0xff bytes, to show that
+// TestEveryRecordKindIsReadBackUnchanged uses data that starts with a run of 0xff bytes, to show that
 // the kind alone, and not a prefix of the data, identifies a record.
-func TestEveryKindIsReadBackUnchanged(t *testing.T) {
+func TestEveryRecordKindIsReadBackUnchanged(t *testing.T) {
 	t.Parallel()
 	j := mustOpen(t, testConfig(t))
 	mustBegin(t, j)

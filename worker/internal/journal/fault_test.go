@@ -140,7 +140,7 @@ func tryAppend(t *testing.T, j *Journal, kind Kind) error {
 	return p.Wait(testContext(t))
 }
 
-func TestDiskErrorPoisonsJournal(t *testing.T) {
+func TestDiskErrorMakesAllLaterAppendsFail(t *testing.T) {
 	eio := &fs.PathError{Op: "test", Path: "disk", Err: syscall.EIO}
 	for name, arm := range map[string]func(*faultyFS){
 		"sync":   func(f *faultyFS) { f.onSync = func(string) error { return eio } },
@@ -196,9 +196,9 @@ func TestDiskErrorPoisonsJournal(t *testing.T) {
 	}
 }
 
-// TestLowSpaceRefusesIntentsButAcceptsSettlements fills a journal that cannot grow. Once space is
+// TestLowDiskSpaceRefusesNewRequestsButAcceptsReceiptsOfRunningOnes fills a journal that cannot grow. Once space is
 // available again, the journal must recover.
-func TestLowSpaceRefusesIntentsButAcceptsSettlements(t *testing.T) {
+func TestLowDiskSpaceRefusesNewRequestsButAcceptsReceiptsOfRunningOnes(t *testing.T) {
 	full := &fs.PathError{Op: "fallocate", Path: "disk", Err: syscall.ENOSPC}
 	for name, arm := range map[string]func(*faultyFS, *Config) func(){
 		"disk full": func(f *faultyFS, _ *Config) func() {
@@ -263,7 +263,7 @@ func TestLowSpaceRefusesIntentsButAcceptsSettlements(t *testing.T) {
 			}
 			f.set(restoreSpace)
 			j.mu.Lock()
-			j.lastPrepareAt = j.lastPrepareAt.Add(-2 * prepareRetryInterval)
+			j.lastPreallocationAt = j.lastPreallocationAt.Add(-2 * preallocationRetryInterval)
 			j.mu.Unlock()
 			j.Health() // starts the preparation
 			for ctx := testContext(t); j.Health() != nil; {
@@ -291,14 +291,14 @@ func TestOpenOnFullDiskFailsAndLeavesNoFiles(t *testing.T) {
 
 // A file that was preallocated for the next segment must still be usable after a restart, even if the disk has
 // filled up since.
-func TestSpareSegmentSurvivesRestart(t *testing.T) {
+func TestPreallocatedSegmentFileIsReusedAfterRestart(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	for {
 		mustAppend(t, j, KindSettle, Synced)
 		j.mu.Lock()
-		n := len(j.spares)
+		n := len(j.spareSegments)
 		j.mu.Unlock()
 		if n > 0 {
 			break
@@ -316,7 +316,7 @@ func TestSpareSegmentSurvivesRestart(t *testing.T) {
 	}
 }
 
-func TestRetainDropsOnlyCoveredAndCheckpointedSegments(t *testing.T) {
+func TestRetentionDeletesOnlyUnneededSegmentsBeforeLastCheckpoint(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes, cfg.MaxBytes = minSegmentSize, 8*minSegmentSize
 	j := mustOpen(t, cfg)

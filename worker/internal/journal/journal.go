@@ -96,12 +96,12 @@ func (c *Config) setDefaults() {
 
 // Journal is an open journal. Its methods are safe for concurrent use.
 type Journal struct {
-	cfg         Config
-	fs          FS
-	log         *zap.Logger
-	keys        *keyring
-	incarnation uint64 // random number chosen by Open; part of every nonce
-	lock        io.Closer
+	cfg          Config
+	fs           FS
+	log          *zap.Logger
+	keys         *keyring
+	sessionNonce uint64 // random number chosen by Open; part of every nonce
+	lock         io.Closer
 
 	// filesMu is read-locked while a cursor reads and write-locked while segments are deleted. It must
 	// be acquired before mu.
@@ -116,7 +116,7 @@ type Journal struct {
 	lastSeq      uint64    // sequence number of the newest record, written or queued
 	epoch        bulkhead.Epoch
 	epochStarted bool  // this process has appended its epoch record
-	poisonErr    error // non-nil after a failed write or sync
+	fatalDiskErr error // non-nil after a failed write or sync
 	closing      bool
 
 	// Disk space, in bytes.
@@ -125,14 +125,14 @@ type Journal struct {
 	openIntents  int           // number of upstream attempts whose receipt has yet to be appended
 	queuedBytes  int64         // upper bound of the space that the unwritten records need
 	// Disk space of the longest record so far that is neither an intent nor a receipt.
-	longestRecordBytes int64
-	segmentFreeBytes   int64        // free space in the newest segment, before subtracting queuedBytes
-	spares             []*spareFile // zeroed files that are ready to become segments
-	uncheckedSpares    []*spareFile // preallocated segment files left by an earlier process, which may not be zeroed
-	preparingSpares    bool         // prepareSpares is preallocating a file for the next segment
-	lastSpareNumber    int          // number in the name of the newest preallocated segment file
-	lastPrepareAt      time.Time    // start of the last attempt to preallocate a segment file
-	lowSpaceErr        error        // error of the last attempt to preallocate a segment file, if it failed
+	longestRecordBytes      int64
+	segmentFreeBytes        int64               // free space in the newest segment, before subtracting queuedBytes
+	spareSegments           []*spareSegmentFile // zeroed files that are ready to become segments
+	unverifiedSpareSegments []*spareSegmentFile // preallocated segment files left by an earlier process, which may not be zeroed
+	preallocating           bool                // preallocateSegments is preallocating a file for the next segment
+	lastSpareNumber         int                 // number in the name of the newest preallocated segment file
+	lastPreallocationAt     time.Time           // start of the last attempt to preallocate a segment file
+	lowSpaceErr             error               // error of the last attempt to preallocate a segment file, if it failed
 
 	// Durability and retention.
 	segments         []segmentFile // oldest first; the last one is being written
@@ -170,7 +170,7 @@ func Open(cfg Config) (*Journal, error) {
 	rand.Read(random[:])
 	j := &Journal{
 		cfg: cfg, fs: cfg.FS, log: cfg.Log, keys: k,
-		incarnation:  binary.BigEndian.Uint64(random[:]),
+		sessionNonce: binary.BigEndian.Uint64(random[:]),
 		spaceChanged: make(chan struct{}),
 	}
 	j.currentBatch = j.newBatch(nil)
@@ -233,15 +233,15 @@ func (j *Journal) Health() error {
 		return err
 	}
 	if j.lowSpaceErr != nil {
-		j.retryPreparingLocked()
+		j.retryPreallocationLocked()
 	}
 	return j.lowSpaceErr
 }
 
 // errLocked returns an error if the journal is poisoned or closed.
 func (j *Journal) errLocked() error {
-	if j.poisonErr != nil {
-		return j.poisonErr
+	if j.fatalDiskErr != nil {
+		return j.fatalDiskErr
 	}
 	if j.closing {
 		return ErrClosed
@@ -295,7 +295,7 @@ func (j *Journal) Close() error {
 	j.mu.Lock()
 	j.failUnackedLocked(ErrClosed)
 	j.mu.Unlock()
-	return errors.Join(j.poisonErr, j.closeFiles())
+	return errors.Join(j.fatalDiskErr, j.closeFiles())
 }
 
 func (j *Journal) closeFiles() error {
@@ -303,7 +303,7 @@ func (j *Journal) closeFiles() error {
 	if j.writer.f != nil {
 		errs = append(errs, j.writer.f.Close())
 	}
-	for _, s := range append(j.spares, j.uncheckedSpares...) {
+	for _, s := range append(j.spareSegments, j.unverifiedSpareSegments...) {
 		errs = append(errs, s.f.Close())
 	}
 	if j.lock != nil {

@@ -114,17 +114,17 @@ type Record struct {
 // recordHeaderSize is the size of a record's kind and length fields, in bytes.
 const recordHeaderSize = 1 + 4
 
-// maxSettlementGroup is the size in bytes of a disk write (a group) that holds only the longest possible receipt
+// maxReceiptWriteBytes is the size in bytes of a disk write (a group) that holds only the longest possible receipt
 // with its details.
-const maxSettlementGroup = segment.GroupHeaderSize + 2*recordHeaderSize + MaxDetails + MaxRequestData + sealOverhead
+const maxReceiptWriteBytes = segment.GroupHeaderSize + 2*recordHeaderSize + MaxDetails + MaxRequestData + sealOverhead
 
-// settlementSpace is the disk space, in bytes, that every running upstream attempt reserves so that its receipt
+// reservedBytesPerReceipt is the disk space, in bytes, that every running upstream attempt reserves so that its receipt
 // can always be written.
-const settlementSpace = int64(maxSettlementGroup+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
+const reservedBytesPerReceipt = int64(maxReceiptWriteBytes+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
-// housekeepingSpace is the disk space reserved for records that no request causes, in bytes: epochs,
+// reservedHousekeepingBytes is the disk space reserved for records that no request causes, in bytes: epochs,
 // retention, and a few unknown outcomes after a restart.
-const housekeepingSpace = 4 * settlementSpace
+const reservedHousekeepingBytes = 4 * reservedBytesPerReceipt
 
 var errMalformedRecord = errors.New("malformed record")
 

@@ -51,7 +51,7 @@ func (j *Journal) recover() error {
 	if err != nil {
 		return err
 	}
-	if err := j.checkAnchor(state); err != nil {
+	if err := j.checkForRollback(state); err != nil {
 		return err
 	}
 
@@ -72,7 +72,7 @@ func (j *Journal) listSegments() (firsts []uint64, err error) {
 		if first, ok := segment.ParseSegmentName(e.Name()); ok {
 			firsts = append(firsts, first)
 		} else if strings.HasPrefix(e.Name(), sparePrefix) {
-			if err := j.adoptSpare(e.Name()); err != nil {
+			if err := j.reuseSpareSegment(e.Name()); err != nil {
 				return nil, fmt.Errorf("open %s: %w", e.Name(), err)
 			}
 		}
@@ -81,9 +81,9 @@ func (j *Journal) listSegments() (firsts []uint64, err error) {
 	return firsts, nil
 }
 
-// adoptSpare opens a preallocated segment file that an earlier process left, or deletes it if its size is invalid.
+// reuseSpareSegment opens a preallocated segment file that an earlier process left, or deletes it if its size is invalid.
 // If the disk is full, the file is needed for the receipts of the requests that the crash interrupted.
-func (j *Journal) adoptSpare(name string) error {
+func (j *Journal) reuseSpareSegment(name string) error {
 	path := filepath.Join(j.cfg.Dir, name)
 	f, err := j.fs.Open(path, true)
 	if err != nil {
@@ -96,7 +96,7 @@ func (j *Journal) adoptSpare(name string) error {
 	if n, err := strconv.Atoi(strings.TrimPrefix(name, sparePrefix)); err == nil {
 		j.lastSpareNumber = max(j.lastSpareNumber, n)
 	}
-	j.uncheckedSpares = append(j.uncheckedSpares, &spareFile{name: name, f: f, size: size})
+	j.unverifiedSpareSegments = append(j.unverifiedSpareSegments, &spareSegmentFile{name: name, f: f, size: size})
 	return nil
 }
 
@@ -108,19 +108,19 @@ func (j *Journal) createFirstSegment() error {
 	size := min(int64(firstSegmentSize), j.cfg.SegmentBytes)
 	j.lastSpareNumber++ // avoid the name of a spare that listSegments has opened
 	name := sparePrefix + strconv.Itoa(j.lastSpareNumber)
-	f, err := j.createSpare(name, size)
+	f, err := j.createSpareSegment(name, size)
 	if err != nil {
 		return j.lowSpaceError(err)
 	}
 
-	s := &spareFile{name: name, f: f, size: size}
+	s := &spareSegmentFile{name: name, f: f, size: size}
 	h := newHeader(size, 1, 0, 0, [32]byte{})
 	seal, err := j.keys.newSealer(&h)
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
 	j.writer = writer{f: f, header: h, sealer: seal, segmentBytes: size, oldestSeq: 1, buf: h.Append(nil, j.keys.signHeader)}
-	if err := j.installSpare(s, 1); err != nil {
+	if err := j.activateSpareSegment(s, 1); err != nil {
 		return fmt.Errorf("begin segment %s: %w", segment.SegmentName(1), err)
 	}
 	j.resumeAt(&recoveryState{seg: segmentFile{h}, end: position{off: segment.SectorSize}, oldestSeq: 1})
@@ -181,7 +181,7 @@ func (j *Journal) readGroups(state *recoveryState) error {
 		state.epoch = g.Epoch
 		state.checkpointSeq = g.Checkpoint
 		state.oldestSeq = g.Oldest
-		state.captureAnchor(j.cfg.AnchorSeq, s)
+		state.captureChainHashAt(j.cfg.AnchorSeq, s)
 		err := s.forEachRecord(g.First, func(Record) error { return nil })
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -207,9 +207,9 @@ func (j *Journal) readGroups(state *recoveryState) error {
 	return nil
 }
 
-// captureAnchor saves the hash chain's current value if the group of records that s has just read ends with record
+// captureChainHashAt saves the hash chain's current value if the group of records that s has just read ends with record
 // seq. Open compares the value with Config.AnchorHash to detect a rollback.
-func (state *recoveryState) captureAnchor(seq uint64, s *groupScanner) {
+func (state *recoveryState) captureChainHashAt(seq uint64, s *groupScanner) {
 	if seq != 0 && s.Group().Last == seq {
 		state.anchorHash, state.foundAnchor = s.Chain(), true
 	}
@@ -244,9 +244,9 @@ func (j *Journal) checkSegments(firsts []uint64, state *recoveryState) (leftover
 	return firsts[:keep], nil
 }
 
-// checkAnchor detects a journal that was rolled back or replaced. It returns ErrDamaged if the journal ends before
+// checkForRollback detects a journal that was rolled back or replaced. It returns ErrDamaged if the journal ends before
 // the record Config.AnchorSeq, or if its hash there differs from Config.AnchorHash.
-func (j *Journal) checkAnchor(state *recoveryState) error {
+func (j *Journal) checkForRollback(state *recoveryState) error {
 	seq := j.cfg.AnchorSeq
 	if seq == 0 {
 		return nil
@@ -258,7 +258,7 @@ func (j *Journal) checkAnchor(state *recoveryState) error {
 		return nil
 	}
 	if !state.foundAnchor {
-		if err := j.findAnchor(state, seq); err != nil {
+		if err := j.findChainHashAt(state, seq); err != nil {
 			return err
 		}
 	}
@@ -268,8 +268,8 @@ func (j *Journal) checkAnchor(state *recoveryState) error {
 	return nil
 }
 
-// findAnchor searches the segments for the chain hash after record seq and stores it in state.
-func (j *Journal) findAnchor(state *recoveryState, seq uint64) error {
+// findChainHashAt searches the segments for the chain hash after record seq and stores it in state.
+func (j *Journal) findChainHashAt(state *recoveryState, seq uint64) error {
 	for i, seg := range j.segments {
 		if seg.First-1 == seq {
 			state.anchorHash, state.foundAnchor = seg.Chain, true
@@ -281,7 +281,7 @@ func (j *Journal) findAnchor(state *recoveryState, seq uint64) error {
 		c := j.Cursor(seg.First)
 		defer c.Close()
 		return c.advance(j.segments[i:], seq, func(s *groupScanner) error {
-			state.captureAnchor(seq, s)
+			state.captureChainHashAt(seq, s)
 			return nil
 		})
 	}

@@ -122,7 +122,7 @@ func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*group
 	}
 	for s.Seq() <= upTo && s.next() {
 		if err := fn(s); err != nil {
-			return asDamage(err)
+			return wrapMalformedAsDamaged(err)
 		}
 	}
 	switch {
@@ -139,8 +139,8 @@ func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*group
 	return nil
 }
 
-// asDamage wraps err in ErrDamaged if it reports a malformed record.
-func asDamage(err error) error {
+// wrapMalformedAsDamaged wraps err in ErrDamaged if it reports a malformed record.
+func wrapMalformedAsDamaged(err error) error {
 	if errors.Is(err, errMalformedRecord) {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

@@ -55,7 +55,7 @@ func canceledContext() context.Context {
 	return ctx
 }
 
-func TestShippedChunksMatchSegmentFiles(t *testing.T) {
+func TestDataSentToReplicasMatchesSegmentFiles(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes = minSegmentSize
 	s := &fakeReplicator{}
@@ -98,7 +98,7 @@ func TestShippedChunksMatchSegmentFiles(t *testing.T) {
 	}
 }
 
-func TestReplicatedRequiresLocalSyncAndAck(t *testing.T) {
+func TestRecordCountsAsReplicatedOnlyAfterLocalSyncAndReplicaAck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := testConfig(t)
 		gate := make(chan struct{}, 100)
@@ -218,7 +218,7 @@ func TestRecordsNeedNewReplicaAckAfterReopen(t *testing.T) {
 	}
 }
 
-func TestCloseAndPoisonEndWaitForReplication(t *testing.T) {
+func TestCloseAndDiskErrorUnblockCallersWaitingForReplication(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.Replicator = &fakeReplicator{}
 	j := mustOpen(t, cfg)
@@ -256,7 +256,7 @@ func TestCloseAndPoisonEndWaitForReplication(t *testing.T) {
 }
 
 // Records of different epochs must be written in separate groups, even if they are in the same batch.
-func TestGroupNeverSpansEpochs(t *testing.T) {
+func TestRecordsOfDifferentEpochsAreWrittenSeparately(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	j.mu.Lock() // so that the writer takes them together
@@ -308,7 +308,7 @@ func TestGroupNeverSpansEpochs(t *testing.T) {
 }
 
 // Retention must not delete segments that a node may still need after a failover.
-func TestRetainWaitsForReplication(t *testing.T) {
+func TestOldSegmentsAreDeletedOnlyAfterReplicasAcknowledge(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes, cfg.MaxBytes = minSegmentSize, 4*minSegmentSize
 	cfg.Replicator = &fakeReplicator{}

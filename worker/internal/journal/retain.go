@@ -21,7 +21,7 @@ func (j *Journal) Retain(ctx context.Context, covered uint64) error {
 	}
 	defer j.filesMu.Unlock()
 
-	p, dropped, err := j.appendRetention(covered)
+	p, dropped, err := j.appendRetentionRecord(covered)
 	if err != nil || len(dropped) == 0 {
 		return err
 	}
@@ -75,10 +75,10 @@ func (j *Journal) BytesAfter(seq uint64) (n int64) {
 	return n
 }
 
-// appendRetention selects the old segments to delete and returns their first record numbers. If there are any, it
+// appendRetentionRecord selects the old segments to delete and returns their first record numbers. If there are any, it
 // appends a KindRetention record that announces the deletion. covered is the newest record that the caller no
 // longer needs.
-func (j *Journal) appendRetention(covered uint64) (Pending, []uint64, error) {
+func (j *Journal) appendRetentionRecord(covered uint64) (Pending, []uint64, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := j.errLocked(); err != nil {

@@ -17,8 +17,8 @@ type segmentFile struct {
 	segment.Header
 }
 
-// spareFile is a zero-filled, synced file that will become a segment.
-type spareFile struct {
+// spareSegmentFile is a zero-filled, synced file that will become a segment.
+type spareSegmentFile struct {
 	name string // file name in the directory of the journal
 	f    File
 	size int64

@@ -12,23 +12,23 @@ import (
 	"go.uber.org/zap"
 )
 
-// spaceTimeout is how long a record waits for a new segment before it fails with ErrLowSpace.
-const spaceTimeout = 5 * time.Second
+// diskSpaceWaitTimeout is how long a record waits for a new segment before it fails with ErrLowSpace.
+const diskSpaceWaitTimeout = 5 * time.Second
 
-// prepareRetryInterval is the minimum time between two attempts to preallocate a segment file while disk space is
+// preallocationRetryInterval is the minimum time between two attempts to preallocate a segment file while disk space is
 // low.
-const prepareRetryInterval = time.Second
+const preallocationRetryInterval = time.Second
 
-// maxUnusedAtEnd is the most space, in bytes, that stays unused at the end of a segment because the next intent or
+// maxUnusedSegmentTailBytes is the most space, in bytes, that stays unused at the end of a segment because the next intent or
 // receipt did not fit. Large records can waste more, so addLocked counts their size twice.
-const maxUnusedAtEnd = settlementSpace
+const maxUnusedSegmentTailBytes = reservedBytesPerReceipt
 
 // availableSpaceLocked returns the disk space that new records can use in the worst case, in
 // bytes.
 func (j *Journal) availableSpaceLocked() int64 {
 	n := j.segmentFreeBytes - j.queuedBytes
-	for _, s := range j.spares {
-		n += s.size - segment.SectorSize - maxUnusedAtEnd
+	for _, s := range j.spareSegments {
+		n += s.size - segment.SectorSize - maxUnusedSegmentTailBytes
 	}
 	return n
 }
@@ -37,19 +37,19 @@ func (j *Journal) availableSpaceLocked() int64 {
 // bytes. The receipt of an upstream attempt may use the space that was reserved when the attempt began. All other
 // kinds must leave that space free.
 func (j *Journal) requiredSpaceLocked(kind Kind) int64 {
-	reserved := int64(j.openIntents) * settlementSpace
+	reserved := int64(j.openIntents) * reservedBytesPerReceipt
 	switch {
 	case kind == KindSettle || kind == KindUnknown:
-		return settlementSpace
+		return reservedBytesPerReceipt
 	case kind.isSmall():
-		return reserved + 2*settlementSpace + housekeepingSpace // the record and its settlement
+		return reserved + 2*reservedBytesPerReceipt + reservedHousekeepingBytes // the record and its settlement
 	case kind.isLarge():
-		return reserved + housekeepingSpace + 2*j.longestRecordBytes
+		return reserved + reservedHousekeepingBytes + 2*j.longestRecordBytes
 	}
-	return reserved + settlementSpace
+	return reserved + reservedBytesPerReceipt
 }
 
-// waitForSpaceLocked waits up to spaceTimeout until there is space for a record of the given kind, and
+// waitForSpaceLocked waits up to diskSpaceWaitTimeout until there is space for a record of the given kind, and
 // otherwise fails with ErrLowSpace. It releases j.mu while it waits.
 func (j *Journal) waitForSpaceLocked(kind Kind) error {
 	var deadline <-chan time.Time
@@ -61,13 +61,13 @@ func (j *Journal) waitForSpaceLocked(kind Kind) error {
 			return nil
 		}
 		if j.lowSpaceErr != nil {
-			j.retryPreparingLocked()
+			j.retryPreallocationLocked()
 			return j.lowSpaceErr
 		}
 
-		j.startPreparingLocked()
+		j.startPreallocationLocked()
 		if deadline == nil {
-			timer := time.NewTimer(spaceTimeout)
+			timer := time.NewTimer(diskSpaceWaitTimeout)
 			defer timer.Stop()
 			deadline = timer.C
 		}
@@ -93,57 +93,57 @@ func (j *Journal) sizeLocked() (n int64) {
 	for _, s := range j.segments {
 		n += s.Size
 	}
-	for _, s := range j.spares {
+	for _, s := range j.spareSegments {
 		n += s.size
 	}
-	for _, s := range j.uncheckedSpares {
+	for _, s := range j.unverifiedSpareSegments {
 		n += s.size
 	}
 	return n
 }
 
-// needsSpareLocked reports whether another file should be preallocated for a future segment. That is the case if
+// needsSpareSegmentLocked reports whether another file should be preallocated for a future segment. That is the case if
 // the newest segment is half full and there is no such file, if running requests have reserved most of the
 // available space, or if the longest record so far would not fit.
-func (j *Journal) needsSpareLocked() bool {
+func (j *Journal) needsSpareSegmentLocked() bool {
 	half := j.segments[len(j.segments)-1].Size / 2
-	fillingUp := len(j.spares) == 0 && j.segmentFreeBytes-j.queuedBytes < half
+	fillingUp := len(j.spareSegments) == 0 && j.segmentFreeBytes-j.queuedBytes < half
 	return fillingUp || j.availableSpaceLocked() < max(j.requiredSpaceLocked(KindIntent)*3/2, j.requiredSpaceLocked(KindCheckpoint))
 }
 
-// startPreparingLocked starts preallocating a segment file in the background, if one is needed and prepareSpares
+// startPreallocationLocked starts preallocating a segment file in the background, if one is needed and preallocateSegments
 // is not running yet.
-func (j *Journal) startPreparingLocked() {
-	if j.preparingSpares || j.lowSpaceErr != nil || j.errLocked() != nil || !j.needsSpareLocked() {
+func (j *Journal) startPreallocationLocked() {
+	if j.preallocating || j.lowSpaceErr != nil || j.errLocked() != nil || !j.needsSpareSegmentLocked() {
 		return
 	}
-	j.preparingSpares = true
-	j.tasks.Go(j.prepareSpares)
+	j.preallocating = true
+	j.tasks.Go(j.preallocateSegments)
 }
 
-// retryPreparingLocked restarts prepareSpares after it failed for lack of space, unless the last
-// attempt was less than prepareRetryInterval ago.
-func (j *Journal) retryPreparingLocked() {
-	if j.preparingSpares || j.errLocked() != nil || time.Since(j.lastPrepareAt) < prepareRetryInterval {
+// retryPreallocationLocked restarts preallocateSegments after it failed for lack of space, unless the last
+// attempt was less than preallocationRetryInterval ago.
+func (j *Journal) retryPreallocationLocked() {
+	if j.preallocating || j.errLocked() != nil || time.Since(j.lastPreallocationAt) < preallocationRetryInterval {
 		return
 	}
-	j.preparingSpares = true
-	j.tasks.Go(j.prepareSpares)
+	j.preallocating = true
+	j.tasks.Go(j.preallocateSegments)
 }
 
-// prepareSpares preallocates files for future segments until no more are needed. If that fails, it sets
+// preallocateSegments preallocates files for future segments until no more are needed. If that fails, it sets
 // j.lowSpaceErr. Only one call runs at a time.
-func (j *Journal) prepareSpares() {
+func (j *Journal) preallocateSegments() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	defer func() {
-		j.preparingSpares = false
+		j.preallocating = false
 		j.notifySpaceLocked()
 	}()
 
-	for j.errLocked() == nil && j.needsSpareLocked() {
-		j.lastPrepareAt = time.Now()
-		s, err := j.prepareSpareLocked()
+	for j.errLocked() == nil && j.needsSpareSegmentLocked() {
+		j.lastPreallocationAt = time.Now()
+		s, err := j.preallocateSegmentLocked()
 		if err != nil {
 			if j.lowSpaceErr == nil {
 				j.log.Warn("no space for the next journal segment", zap.Error(err))
@@ -151,18 +151,18 @@ func (j *Journal) prepareSpares() {
 			j.lowSpaceErr = err
 			return
 		}
-		j.spares = append(j.spares, s)
+		j.spareSegments = append(j.spareSegments, s)
 		j.notifySpaceLocked()
 	}
 	j.lowSpaceErr = nil // there is enough space
 }
 
-// prepareSpareLocked returns a zero-filled file for a future segment, which is either one that Open found or a new
+// preallocateSegmentLocked returns a zero-filled file for a future segment, which is either one that Open found or a new
 // file. It releases j.mu during I/O.
-func (j *Journal) prepareSpareLocked() (*spareFile, error) {
-	if n := len(j.uncheckedSpares); n > 0 {
-		s := j.uncheckedSpares[n-1]
-		j.uncheckedSpares = j.uncheckedSpares[:n-1]
+func (j *Journal) preallocateSegmentLocked() (*spareSegmentFile, error) {
+	if n := len(j.unverifiedSpareSegments); n > 0 {
+		s := j.unverifiedSpareSegments[n-1]
+		j.unverifiedSpareSegments = j.unverifiedSpareSegments[:n-1]
 		j.mu.Unlock()
 		err := durable.Zero(s.f, 0, s.size, true, nil)
 		j.mu.Lock()
@@ -179,15 +179,15 @@ func (j *Journal) prepareSpareLocked() (*spareFile, error) {
 	j.lastSpareNumber++
 	name := sparePrefix + strconv.Itoa(j.lastSpareNumber)
 	j.mu.Unlock()
-	f, err := j.createSpare(name, size)
+	f, err := j.createSpareSegment(name, size)
 	j.mu.Lock()
 	if err != nil {
 		return nil, j.lowSpaceError(err)
 	}
-	return &spareFile{name: name, f: f, size: size}, nil
+	return &spareSegmentFile{name: name, f: f, size: size}, nil
 }
 
-func (j *Journal) createSpare(name string, size int64) (File, error) {
+func (j *Journal) createSpareSegment(name string, size int64) (File, error) {
 	free, err := j.fs.Free(j.cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -206,8 +206,8 @@ func (j *Journal) lowSpaceError(err error) error {
 // by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the quota is used up.
 func (j *Journal) nextSpareSizeLocked() (int64, error) {
 	last := j.segments[len(j.segments)-1].Size
-	if n := len(j.spares); n > 0 {
-		last = j.spares[n-1].size
+	if n := len(j.spareSegments); n > 0 {
+		last = j.spareSegments[n-1].size
 	}
 	left := (j.cfg.MaxBytes - j.sizeLocked()) / segment.SectorSize * segment.SectorSize
 	size := min(max(last*segmentGrowthFactor, minSegmentSize), j.cfg.SegmentBytes, left)

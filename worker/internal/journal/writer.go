@@ -39,12 +39,12 @@ func (j *Journal) writeLoop() {
 		b := j.nextBatch()
 		if b == nil {
 			if err := j.syncFile(); err != nil {
-				j.poison(nil, err)
+				j.failPermanently(nil, err)
 			}
 			return
 		}
 		if err := j.writeBatch(b); err != nil {
-			j.poison(b, err)
+			j.failPermanently(b, err)
 			return
 		}
 	}
@@ -54,9 +54,9 @@ func (j *Journal) writeLoop() {
 // groupCommitDelay before each batch, to collect more records.
 const (
 	// Minimum number of running requests for the delay; with fewer, it would mostly add latency.
-	groupCommitMinIntents = 8
-	groupCommitMinRate    = 2000 // records per second above which the load counts as high
-	groupCommitDelay      = 2 * time.Millisecond
+	groupCommitMinRunningRequests = 8
+	groupCommitMinRate            = 2000 // records per second above which the load counts as high
+	groupCommitDelay              = 2 * time.Millisecond
 )
 
 // rateMeter estimates the rate of incoming records from moving averages of the batch size and of the
@@ -86,7 +86,7 @@ func (j *Journal) nextBatch() *batch {
 		}
 		j.writerWake.Wait()
 	}
-	if j.openIntents >= groupCommitMinIntents && j.writer.rate.isHigh() {
+	if j.openIntents >= groupCommitMinRunningRequests && j.writer.rate.isHigh() {
 		j.mu.Unlock()
 		time.Sleep(groupCommitDelay)
 		j.mu.Lock()
@@ -134,7 +134,7 @@ func (j *Journal) finishWrite(b *batch) {
 	w := &j.writer
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.queuedBytes -= b.spaceBytes
+	j.queuedBytes -= b.reservedDiskBytes
 	j.segmentFreeBytes = w.segmentBytes - w.end.off
 	if !w.dirty {
 		j.durableEnd = w.end
@@ -146,7 +146,7 @@ func (j *Journal) finishWrite(b *batch) {
 	if j.spaceWaiters > 0 {
 		j.notifySpaceLocked()
 	}
-	j.startPreparingLocked()
+	j.startPreallocationLocked()
 }
 
 // writeGroup writes one group with as many records of b as fit, beginning with index
@@ -157,7 +157,7 @@ func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
 	if n == 0 {
 		return j.startSegment(b, from)
 	}
-	w.encodeGroup(w.buf[:0], b, from, n, j.incarnation)
+	w.encodeGroup(w.buf[:0], b, from, n, j.sessionNonce)
 	if _, err := w.f.WriteAt(w.buf, w.end.off); err != nil {
 		return 0, fmt.Errorf("write record %d: %w", b.firstSeq+uint64(from), err)
 	}
@@ -222,7 +222,7 @@ func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 	if err := j.syncFile(); err != nil {
 		return 0, err
 	}
-	s, err := j.takeSpare()
+	s, err := j.takeSpareSegment()
 	if err != nil {
 		return 0, err
 	}
@@ -240,8 +240,8 @@ func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 	w.header = h
 	w.sealer = seal
 	w.segmentBytes = s.size
-	w.encodeGroup(h.Append(w.buf[:0], j.keys.signHeader), b, from, n, j.incarnation)
-	if err := j.installSpare(s, first); err != nil {
+	w.encodeGroup(h.Append(w.buf[:0], j.keys.signHeader), b, from, n, j.sessionNonce)
+	if err := j.activateSpareSegment(s, first); err != nil {
 		return 0, errors.Join(fmt.Errorf("begin segment %s: %w", segment.SegmentName(first), err), old.Close())
 	}
 
@@ -258,9 +258,9 @@ func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 	return n, nil
 }
 
-// installSpare writes the writer's buffer to the start of s, syncs it, and renames s to the segment
+// activateSpareSegment writes the writer's buffer to the start of s, syncs it, and renames s to the segment
 // that starts with record first.
-func (j *Journal) installSpare(s *spareFile, first uint64) error {
+func (j *Journal) activateSpareSegment(s *spareSegmentFile, first uint64) error {
 	if _, err := s.f.WriteAt(j.writer.buf, 0); err != nil {
 		return err
 	}
@@ -274,12 +274,12 @@ func (j *Journal) installSpare(s *spareFile, first uint64) error {
 	return j.fs.SyncDir(dir)
 }
 
-// takeSpare removes and returns the next preallocated segment file. It waits if one is being prepared.
-func (j *Journal) takeSpare() (*spareFile, error) {
+// takeSpareSegment removes and returns the next preallocated segment file. It waits if one is being prepared.
+func (j *Journal) takeSpareSegment() (*spareSegmentFile, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for len(j.spares) == 0 {
-		if !j.preparingSpares { // waitForSpaceLocked prevents this
+	for len(j.spareSegments) == 0 {
+		if !j.preallocating { // waitForSpaceLocked prevents this
 			return nil, fmt.Errorf("%w: no segment is prepared", ErrLowSpace)
 		}
 		changed := j.spaceChanged
@@ -287,8 +287,8 @@ func (j *Journal) takeSpare() (*spareFile, error) {
 		<-changed
 		j.mu.Lock()
 	}
-	s := j.spares[0]
-	j.spares = j.spares[1:]
+	s := j.spareSegments[0]
+	j.spareSegments = j.spareSegments[1:]
 	j.segmentFreeBytes = s.size - segment.SectorSize
 	return s, nil
 }
@@ -306,21 +306,21 @@ func (j *Journal) syncFile() error {
 	return nil
 }
 
-// poison makes all waiting callers and all later appends fail with ErrPoisoned. b is the batch that was
+// failPermanently makes all waiting callers and all later appends fail with ErrPoisoned. b is the batch that was
 // being written, or nil.
-func (j *Journal) poison(b *batch, cause error) {
+func (j *Journal) failPermanently(b *batch, cause error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.poisonErr = fmt.Errorf("%w: %w", ErrPoisoned, cause)
+	j.fatalDiskErr = fmt.Errorf("%w: %w", ErrPoisoned, cause)
 	j.log.Error("journal is poisoned", zap.Error(cause))
 	for _, b := range [...]*batch{b, j.currentBatch} {
 		if b != nil {
 			for level := range Durability(numDurabilityLevels) {
-				b.finish(level, j.poisonErr)
+				b.finish(level, j.fatalDiskErr)
 			}
 		}
 	}
-	j.failUnackedLocked(j.poisonErr)
+	j.failUnackedLocked(j.fatalDiskErr)
 	j.currentBatch = j.newBatch(nil)
 	j.notifySpaceLocked()
 }

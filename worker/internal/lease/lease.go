@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// safetyMargin is the lease time that must remain for Check to succeed.
-const safetyMargin = 250 * time.Millisecond
+// minRemainingLeaseTime is the lease time that must remain for Check to succeed.
+const minRemainingLeaseTime = 250 * time.Millisecond
 
 // ErrLost is the error for clients when the node's lease has expired or is about to.
 var ErrLost = &bulkhead.Error{
@@ -60,7 +60,7 @@ func (p *Page) Close() error {
 	return nil
 }
 
-// Check returns nil if the lease is valid for more than safetyMargin, and ErrLost otherwise. It costs
+// Check returns nil if the lease is valid for more than minRemainingLeaseTime, and ErrLost otherwise. It costs
 // one system call, or none if the lease never expires.
 func (p *Page) Check() error {
 	if p == nil {
@@ -71,7 +71,7 @@ func (p *Page) Check() error {
 		return nil
 	}
 	var now unix.Timespec
-	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) != nil || now.Nano()+int64(safetyMargin) >= until {
+	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) != nil || now.Nano()+int64(minRemainingLeaseTime) >= until {
 		return ErrLost
 	}
 	return nil

@@ -40,13 +40,13 @@ func mapPage(t testing.TB) (*cluster.Page, *Page) {
 	return supervisor, worker
 }
 
-func TestCheckFailsWithinSafetyMarginOfExpiry(t *testing.T) {
+func TestLeaseCheckFailsShortlyBeforeExpiry(t *testing.T) {
 	supervisor, worker := mapPage(t)
 	for _, c := range []struct {
 		until int64
 		held  bool
 	}{
-		{0, false}, {math.MinInt64, false}, {math.MaxInt64, true}, {int64(bootTime(t) + safetyMargin), false},
+		{0, false}, {math.MinInt64, false}, {math.MaxInt64, true}, {int64(bootTime(t) + minRemainingLeaseTime), false},
 		{int64(bootTime(t) + time.Hour), true}, {int64(bootTime(t) - 1), false},
 	} {
 		supervisor.SetDeadline(c.until)
@@ -64,7 +64,7 @@ func TestCheckFailsWithinSafetyMarginOfExpiry(t *testing.T) {
 	}
 }
 
-func TestMapRejectsPipe(t *testing.T) {
+func TestMemoryMappingLeaseFromAPipeFails(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

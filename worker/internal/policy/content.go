@@ -14,9 +14,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
-// collectMasking derives from r.policies the maskers that hide sensitive values, and the labels that mark
+// buildMaskersAndLabels derives from r.policies the maskers that hide sensitive values, and the labels that mark
 // responses as AI-generated.
-func (r *ruleSet) collectMasking() {
+func (r *ruleSet) buildMaskersAndLabels() {
 	var all, platform []pii.Rule
 	for _, p := range r.policies {
 		if p.Spec.Masking != nil {
@@ -54,8 +54,8 @@ func (r *ruleSet) collectInstructions(candidates []control.Instructions, project
 	r.instructionVersions = strings.Join(versions, " ")
 }
 
-// maskerWithout returns a masker with all built-in detectors of sensitive values except the named ones.
-func maskerWithout(excluded ...string) *pii.Masker {
+// maskerWithoutDetectors returns a masker with all built-in detectors of sensitive values except the named ones.
+func maskerWithoutDetectors(excluded ...string) *pii.Masker {
 	detectors := slices.DeleteFunc(manifest.Detectors(), func(name string) bool { return slices.Contains(excluded, name) })
 	return pii.New([]pii.Rule{{Masking: &manifest.Masking{Detectors: detectors}}})
 }

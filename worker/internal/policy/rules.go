@@ -51,7 +51,7 @@ func newRuleSet(config *control.TenantConfig, project, env, account string) *rul
 		rules.maxLatency = shorterLimit(rules.maxLatency, p.Spec.MaxLatency)
 		rules.maxTTFT = shorterLimit(rules.maxTTFT, p.Spec.MaxTTFT)
 	}
-	rules.collectMasking()
+	rules.buildMaskersAndLabels()
 	rules.collectInstructions(config.Instructions, project, env)
 	return rules
 }

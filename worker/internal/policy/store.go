@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// revisionTimeout is how long a request waits for the worker to receive the revision of the tenant's configuration
+// configRevisionWaitTimeout is how long a request waits for the worker to receive the revision of the tenant's configuration
 // that the gateway already had when it forwarded the request.
-const revisionTimeout = 5 * time.Second
+const configRevisionWaitTimeout = 5 * time.Second
 
 // Store holds the latest View and lets requests wait for a newer revision. It is safe for
 // concurrent use.
@@ -62,7 +62,7 @@ func (s *Store) WaitForRevision(ctx context.Context, rev uint64) (*View, error) 
 		return view, nil
 	}
 
-	timer := time.NewTimer(revisionTimeout)
+	timer := time.NewTimer(configRevisionWaitTimeout)
 	defer timer.Stop()
 	for view.Config.Rev < rev {
 		select {

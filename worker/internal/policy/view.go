@@ -54,8 +54,8 @@ func NewView(config *control.TenantConfig) *View {
 		prices:       make(map[modelID]control.PriceSchedule, len(config.Prices.Entries)),
 		envRules:     map[envID]*ruleSet{},
 		accountRules: map[envAccountID]*ruleSet{},
-		tagMasker:    maskerWithout("email", "ip"),
-		textMasker:   maskerWithout(),
+		tagMasker:    maskerWithoutDetectors("email", "ip"),
+		textMasker:   maskerWithoutDetectors(),
 	}
 	if zone, err := time.LoadLocation(config.Tenant.TimeZone); err == nil {
 		v.timeZone = zone

@@ -33,15 +33,15 @@ import (
 // Values are encrypted with AES-256-GCM. The nonce is the key's prefix and the sequence number, and the
 // associated data is the key. The cipher key is derived from the salt, which is new for each rebuild.
 const (
-	blockPrefix = 'r'
-	wordsPrefix = 'w'
-	scorePrefix = 'f'
-	stateKey    = 's'
+	blockPrefix      = 'r'
+	wordFilterPrefix = 'w'
+	scorePrefix      = 'f'
+	stateKey         = 's'
 
-	requestIDLen = 16 // size of a binary request ID
-	arrivalLen   = 6  // size of the arrival time at the start of a request ID
-	blockKeyLen  = 1 + 8 + 8 + 2 + 2*arrivalLen + 4
-	gcmTagLen    = 16 // size of the AES-GCM authentication tag
+	requestIDLen        = 16 // size of a binary request ID
+	arrivalTimestampLen = 6  // size of the arrival time at the start of a request ID
+	blockKeyLen         = 1 + 8 + 8 + 2 + 2*arrivalTimestampLen + 4
+	gcmTagLen           = 16 // size of the AES-GCM authentication tag
 
 	maxBlockReceipts = 64
 	maxBlockBytes    = 48 << 10 // a block stays below maxValueSize even if it is incompressible
@@ -52,19 +52,19 @@ const (
 
 // indexState is the database's metadata entry. Every transaction updates it.
 type indexState struct {
-	salt          [16]byte
-	appliedSeq    uint64 // sequence number of the last journal record that has been indexed
-	newestOrdinal uint64 // running number of the newest receipt; the first is 1
-	prunedOrdinal uint64 // running number of the newest receipt that has been deleted
-	contentSize   uint64 // total bytes of the logged prompts and responses of all blocks
+	salt                    [16]byte
+	appliedSeq              uint64 // sequence number of the last journal record that has been indexed
+	newestReceiptNumber     uint64 // running number of the newest receipt; the first is 1
+	lastPrunedReceiptNumber uint64 // running number of the newest receipt that has been deleted
+	contentSize             uint64 // total bytes of the logged prompts and responses of all blocks
 }
 
 func (s *indexState) encode() []byte {
 	b := append(make([]byte, 0, stateLen), stateVersion)
 	b = append(b, s.salt[:]...)
 	b = binary.BigEndian.AppendUint64(b, s.appliedSeq)
-	b = binary.BigEndian.AppendUint64(b, s.newestOrdinal)
-	b = binary.BigEndian.AppendUint64(b, s.prunedOrdinal)
+	b = binary.BigEndian.AppendUint64(b, s.newestReceiptNumber)
+	b = binary.BigEndian.AppendUint64(b, s.lastPrunedReceiptNumber)
 	return binary.BigEndian.AppendUint64(b, s.contentSize)
 }
 
@@ -74,28 +74,28 @@ func (s *indexState) decode(b []byte) error {
 	}
 	copy(s.salt[:], b[1:])
 	s.appliedSeq = binary.BigEndian.Uint64(b[17:])
-	s.newestOrdinal = binary.BigEndian.Uint64(b[25:])
-	s.prunedOrdinal = binary.BigEndian.Uint64(b[33:])
+	s.newestReceiptNumber = binary.BigEndian.Uint64(b[25:])
+	s.lastPrunedReceiptNumber = binary.BigEndian.Uint64(b[33:])
 	s.contentSize = binary.BigEndian.Uint64(b[41:])
 	return nil
 }
 
 // arrivalTime is the big-endian timestamp at the start of a binary request ID.
-type arrivalTime [arrivalLen]byte
+type arrivalTime [arrivalTimestampLen]byte
 
 // blockKey is the decoded database key of a block of receipts.
 type blockKey struct {
-	lastSeq        uint64 // journal sequence number of the newest receipt
-	newestOrdinal  uint64 // running number of the newest receipt; the first is 1
-	numReceipts    int
-	oldest, newest arrivalTime
-	contentSize    uint32 // bytes of prompts and responses that the journal holds for the block's requests
+	lastSeq             uint64 // journal sequence number of the newest receipt
+	newestReceiptNumber uint64 // running number of the newest receipt; the first is 1
+	numReceipts         int
+	oldest, newest      arrivalTime
+	contentSize         uint32 // bytes of prompts and responses that the journal holds for the block's requests
 }
 
 func (k *blockKey) encode() []byte {
 	b := append(make([]byte, 0, blockKeyLen), blockPrefix)
 	b = binary.BigEndian.AppendUint64(b, ^k.lastSeq)
-	b = binary.BigEndian.AppendUint64(b, k.newestOrdinal)
+	b = binary.BigEndian.AppendUint64(b, k.newestReceiptNumber)
 	b = binary.BigEndian.AppendUint16(b, uint16(k.numReceipts))
 	b = append(b, k.oldest[:]...)
 	return binary.BigEndian.AppendUint32(append(b, k.newest[:]...), k.contentSize)
@@ -106,12 +106,12 @@ func (k *blockKey) decode(b []byte) error {
 		return fmt.Errorf("%w: key of %d bytes", errDamaged, len(b))
 	}
 	k.lastSeq = ^binary.BigEndian.Uint64(b[1:])
-	k.newestOrdinal = binary.BigEndian.Uint64(b[9:])
+	k.newestReceiptNumber = binary.BigEndian.Uint64(b[9:])
 	k.numReceipts = int(binary.BigEndian.Uint16(b[17:]))
 	copy(k.oldest[:], b[19:])
 	copy(k.newest[:], b[25:])
 	k.contentSize = binary.BigEndian.Uint32(b[31:])
-	if k.numReceipts == 0 || uint64(k.numReceipts) > k.newestOrdinal {
+	if k.numReceipts == 0 || uint64(k.numReceipts) > k.newestReceiptNumber {
 		return fmt.Errorf("%w: block of %d receipts", errDamaged, k.numReceipts)
 	}
 	return nil
@@ -119,7 +119,7 @@ func (k *blockKey) decode(b []byte) error {
 
 // mayContain reports whether the block can contain receipts of the request with the given ID.
 func (k *blockKey) mayContain(id [requestIDLen]byte) bool {
-	return bytes.Compare(k.oldest[:], id[:arrivalLen]) <= 0 && bytes.Compare(id[:arrivalLen], k.newest[:]) <= 0
+	return bytes.Compare(k.oldest[:], id[:arrivalTimestampLen]) <= 0 && bytes.Compare(id[:arrivalTimestampLen], k.newest[:]) <= 0
 }
 
 // block collects receipts until it is written to the database.
@@ -132,7 +132,7 @@ type block struct {
 
 // add appends the receipt raw of journal record seq, and its details.
 func (b *block) add(seq uint64, id [requestIDLen]byte, raw, details []byte) {
-	at := arrivalTime(id[:arrivalLen])
+	at := arrivalTime(id[:arrivalTimestampLen])
 	if b.numReceipts == 0 || bytes.Compare(at[:], b.oldest[:]) < 0 {
 		b.oldest = at
 	}
@@ -188,7 +188,7 @@ func decryptBlock(aead cipher.AEAD, k *blockKey, key, value []byte) ([][]byte, e
 	return receipts, nil
 }
 
-var errNoRequest = errors.New("receipt has no request ID")
+var errNoRequestID = errors.New("receipt has no request ID")
 
 // binaryRequestID extracts the request ID from a canonical receipt without parsing it. That is safe
 // because no member before the ID contains text from the client.
@@ -196,10 +196,10 @@ func binaryRequestID(raw []byte) (id [requestIDLen]byte, err error) {
 	const name = `"request_id":"req_`
 	i := bytes.Index(raw, []byte(name))
 	if i < 0 || len(raw) < i+len(name)+2*requestIDLen {
-		return id, errNoRequest
+		return id, errNoRequestID
 	}
 	if _, err := hex.Decode(id[:], raw[i+len(name):][:2*requestIDLen]); err != nil {
-		return id, errNoRequest
+		return id, errNoRequestID
 	}
 	return id, nil
 }

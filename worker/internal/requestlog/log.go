@@ -106,7 +106,7 @@ func (l *Log) openOrRecreate() (*store, error) {
 // openExisting opens the existing database if its files match the manifest and it is not ahead of the
 // journal.
 func (l *Log) openExisting() (*store, error) {
-	if err := consumeManifest(l.cfg.Dir, l.cfg.DataKey); err != nil {
+	if err := verifyAndDeleteManifest(l.cfg.Dir, l.cfg.DataKey); err != nil {
 		return nil, err
 	}
 	s, err := openStore(&l.cfg)

@@ -204,7 +204,7 @@ func TestUncleanShutdownCausesRebuild(t *testing.T) {
 	}
 }
 
-func TestDifferentDataKeyCausesRebuild(t *testing.T) {
+func TestIndexIsRebuiltWhenEncryptionKeyDiffers(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
 	appendReceipts(t, j, 10)
@@ -397,9 +397,9 @@ func TestRecordsDroppedFromJournalArePruned(t *testing.T) {
 	}
 }
 
-// TestLevel0IsCompactedDuringLongWrite fills many memtables in one batch. Without compaction, Badger
+// TestBadgerLevel0TablesAreCompactedDuringLongWrite fills many memtables in one batch. Without compaction, Badger
 // would block forever once level 0 is full.
-func TestLevel0IsCompactedDuringLongWrite(t *testing.T) {
+func TestBadgerLevel0TablesAreCompactedDuringLongWrite(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 36 MB; TestLevel0IsCompactedAcrossRestarts also covers compaction")
 	}
@@ -426,7 +426,7 @@ func TestLevel0IsCompactedDuringLongWrite(t *testing.T) {
 }
 
 // Every clean Close adds a table to level 0.
-func TestLevel0IsCompactedAcrossRestarts(t *testing.T) {
+func TestBadgerLevel0TablesAreCompactedAcrossRestarts(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
 	for range fullOrShort(3*maxLevel0Tables, maxLevel0Tables+2) {

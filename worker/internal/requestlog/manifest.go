@@ -39,8 +39,8 @@ func writeManifest(dir string, key []byte) error {
 	return os.WriteFile(filepath.Join(dir, manifestFile), text, 0o600)
 }
 
-// consumeManifest deletes the manifest in dir and returns an error unless the files match it.
-func consumeManifest(dir string, key []byte) error {
+// verifyAndDeleteManifest deletes the manifest in dir and returns an error unless the files match it.
+func verifyAndDeleteManifest(dir string, key []byte) error {
 	path := filepath.Join(dir, manifestFile)
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -133,11 +133,11 @@ func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 	q.hasScores = len(s.staleScores(txn, math.MaxUint64, 1)) > 0
 	prefix, visit := byte(blockPrefix), s.scanBlock
 	if q.Grep != "" {
-		prefix, visit = wordsPrefix, s.scanBlockIfWordsMatch
+		prefix, visit = wordFilterPrefix, s.scanBlockIfWordsMatch
 	}
 	it := txn.NewIterator(badger.IteratorOptions{PrefetchValues: false, Prefix: []byte{prefix}})
 	defer it.Close()
-	expect := current.newestOrdinal
+	expect := current.newestReceiptNumber
 	for it.Rewind(); it.Valid(); it.Next() {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -146,7 +146,7 @@ func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 		if err := k.decode(it.Item().Key()); err != nil {
 			return err
 		}
-		if k.newestOrdinal != expect {
+		if k.newestReceiptNumber != expect {
 			return fmt.Errorf("%w: receipt %d is missing", errDamaged, expect)
 		}
 		expect -= uint64(k.numReceipts)
@@ -157,8 +157,8 @@ func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 			return err
 		}
 	}
-	if expect != current.prunedOrdinal {
-		return fmt.Errorf("%w: receipts %d to %d are missing", errDamaged, current.prunedOrdinal+1, expect)
+	if expect != current.lastPrunedReceiptNumber {
+		return fmt.Errorf("%w: receipts %d to %d are missing", errDamaged, current.lastPrunedReceiptNumber+1, expect)
 	}
 	return nil
 }

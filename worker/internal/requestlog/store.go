@@ -31,13 +31,13 @@ const (
 
 // store is an open Badger database with the layout described in layout.go.
 type store struct {
-	db              *badger.DB
-	log             *zap.Logger
-	aead            cipher.AEAD
-	state           indexState                 // owned by the single writer; see publish
-	publishedState  atomic.Pointer[indexState] // copy of state for readers
-	bytesSinceCheck int64                      // bytes written since compactLevel0 last checked level 0
-	prunedBeforeSeq uint64                     // blocks of records before this one have been pruned
+	db                        *badger.DB
+	log                       *zap.Logger
+	aead                      cipher.AEAD
+	state                     indexState                 // owned by the single writer; see publish
+	publishedState            atomic.Pointer[indexState] // copy of state for readers
+	bytesSinceCompactionCheck int64                      // bytes written since compactLevel0 last checked level 0
+	prunedBeforeSeq           uint64                     // blocks of records before this one have been pruned
 
 	pendingTexts map[bulkhead.RequestID][]byte // logged texts whose receipt has not arrived; owned by the writer
 }
@@ -86,7 +86,7 @@ func openStore(cfg *Config) (s *store, err error) {
 	}
 	s = &store{
 		db: db, log: cfg.Log, pendingTexts: map[bulkhead.RequestID][]byte{},
-		bytesSinceCheck: memtableBytes, // check level 0 soon, because each Close may have added a table
+		bytesSinceCompactionCheck: memtableBytes, // check level 0 soon, because each Close may have added a table
 	}
 	if err := s.load(cfg.DataKey, cfg.Tenant); err != nil {
 		return nil, errors.Join(err, db.Close())

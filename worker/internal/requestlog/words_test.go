@@ -16,9 +16,9 @@ import (
 
 var grepTestRecords = flag.Int("records", 2000, "number of requests in TestGrepForRareWordOpensFewBlocks")
 
-// TestGrepForRareWordOpensFewBlocks searches for a rare word, and logs the records visited and the CPU time next to
+// TestSearchForRareWordReadsFewIndexBlocks searches for a rare word, and logs the records visited and the CPU time next to
 // those of a full scan. Each request has a unique number and 40 words from a vocabulary of 50,000.
-func TestGrepForRareWordOpensFewBlocks(t *testing.T) {
+func TestSearchForRareWordReadsFewIndexBlocks(t *testing.T) {
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
@@ -62,7 +62,7 @@ func TestGrepForRareWordOpensFewBlocks(t *testing.T) {
 }
 
 // Pruning must subtract the texts of dropped records from the content size, and delete their keys.
-func TestNotesArePrunedWithTheirRecords(t *testing.T) {
+func TestLoggedTextsAndScoresArePrunedWithTheirRequests(t *testing.T) {
 	j, r := testJournal(t), testReceipt(4)
 	_, err1 := (Note{journal.KindPrompt, r.Request, []byte("falcon")}).AppendTo(j, journal.Written)
 	_, err2 := j.AppendWithDetails([]byte(`{"content":2}`), journal.KindRefuse, journal.Written, func(dst []byte, _ uint64) []byte { return r.AppendJSON(dst) })

@@ -71,11 +71,11 @@ func (b *batch) flushBlock() error {
 	if b.block.numReceipts == 0 {
 		return nil
 	}
-	b.state.newestOrdinal += uint64(b.block.numReceipts)
-	b.block.newestOrdinal = b.state.newestOrdinal
+	b.state.newestReceiptNumber += uint64(b.block.numReceipts)
+	b.block.newestReceiptNumber = b.state.newestReceiptNumber
 	key, value := b.block.encrypt(b.store.aead)
 	b.state.contentSize += uint64(b.block.contentSize)
-	index, words := append([]byte{wordsPrefix}, key[1:]...), newBloomFilter(b.block.words)
+	index, words := append([]byte{wordFilterPrefix}, key[1:]...), newBloomFilter(b.block.words)
 	if b.block.wordsIncomplete {
 		words = bloomFilter{0xff} // all bits set, so it matches every word
 	}
@@ -88,7 +88,7 @@ func (b *batch) flushBlock() error {
 
 func (b *batch) set(key, value []byte) error {
 	b.txnFreeBytes -= int64(len(key) + len(value))
-	b.store.bytesSinceCheck += int64(len(key) + len(value))
+	b.store.bytesSinceCompactionCheck += int64(len(key) + len(value))
 	return b.txn.SetEntry(badger.NewEntry(key, value))
 }
 
@@ -123,10 +123,10 @@ func (s *store) pruneAndCompact(oldest uint64) (err error) {
 // compactLevel0 compacts level 0 if it has grown. Without compactors, Badger would block all writes forever
 // once level 0 has stallLevel0Tables tables.
 func (s *store) compactLevel0() error {
-	if s.bytesSinceCheck < memtableBytes/2 {
+	if s.bytesSinceCompactionCheck < memtableBytes/2 {
 		return nil
 	}
-	s.bytesSinceCheck = 0
+	s.bytesSinceCompactionCheck = 0
 	if s.db.Levels()[0].NumTables < maxLevel0Tables {
 		return nil
 	}
@@ -154,9 +154,9 @@ func (s *store) pruneOneBatch(oldest uint64) (more bool, err error) {
 		if k.lastSeq >= oldest {
 			break
 		}
-		keys = append(keys, it.Item().KeyCopy(nil), append([]byte{wordsPrefix}, it.Item().Key()[1:]...))
+		keys = append(keys, it.Item().KeyCopy(nil), append([]byte{wordFilterPrefix}, it.Item().Key()[1:]...))
 		next.contentSize -= uint64(k.contentSize)
-		next.prunedOrdinal = k.newestOrdinal
+		next.lastPrunedReceiptNumber = k.newestReceiptNumber
 	}
 	it.Close()
 

@@ -18,7 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func TestDataPathDependsOnNamespacesAndProfile(t *testing.T) {
+func TestWritableDirectoryDependsOnNamespacesAndProcessKind(t *testing.T) {
 	for _, c := range []struct {
 		cfg     control.Sandbox
 		profile Profile
@@ -36,7 +36,7 @@ func TestDataPathDependsOnNamespacesAndProfile(t *testing.T) {
 	}
 }
 
-func TestMissingRequiredLayerIsAnError(t *testing.T) {
+func TestMissingRequiredIsolationMechanismIsAnError(t *testing.T) {
 	layers := []control.Layer{layerOn("seccomp", ""), layerOff("net", "because")}
 	if err := requireLayers([]string{"seccomp"}, layers); err != nil {
 		t.Error(err)

@@ -9,9 +9,9 @@ import (
 // Offsets of the fields of struct seccomp_data. The argument layout assumes a little-endian machine, which
 // all supported architectures are.
 const (
-	offNumber = 0
-	offArch   = 4
-	offArgs   = 16
+	syscallNumberOffset = 0
+	archOffset          = 4
+	argsOffset          = 16
 )
 
 // argCondition is true if the system call argument with the index arg, ANDed with mask, equals want. The upper 32
@@ -44,8 +44,8 @@ type filterRules struct {
 const (
 	retAllow        = unix.SECCOMP_RET_ALLOW
 	retKill         = unix.SECCOMP_RET_KILL_PROCESS
-	retPerm         = unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)
-	retNosys        = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)
+	retEPERM        = unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)
+	retENOSYS       = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)
 	x32Bit          = 0x40000000 // set in the numbers of x32 system calls
 	maxInstructions = 4096       // maximum number of instructions that the kernel accepts
 )
@@ -54,11 +54,11 @@ const (
 // instructions can rely on the accumulator holding the system call number.
 func assembleFilter(r filterRules) ([]unix.SockFilter, error) {
 	p := []unix.SockFilter{
-		bpfLoad(offArch), bpfJumpEqual(r.arch, 1, 0), bpfReturn(retKill),
-		bpfLoad(offNumber),
+		bpfLoad(archOffset), bpfJumpEqual(r.arch, 1, 0), bpfReturn(retKill),
+		bpfLoad(syscallNumberOffset),
 	}
 	if r.killX32 {
-		p = append(p, jumpAtLeast(x32Bit, 0, 1), bpfReturn(retKill))
+		p = append(p, bpfJumpAtLeast(x32Bit, 0, 1), bpfReturn(retKill))
 	}
 	for _, g := range r.conditional {
 		block, err := g.compile()
@@ -70,12 +70,12 @@ func assembleFilter(r filterRules) ([]unix.SockFilter, error) {
 	for _, list := range []struct {
 		calls  []uint32
 		action uint32
-	}{{r.allow, retAllow}, {r.kill, retKill}, {r.unimplemented, retNosys}} {
+	}{{r.allow, retAllow}, {r.kill, retKill}, {r.unimplemented, retENOSYS}} {
 		for _, call := range list.calls {
 			p = append(p, bpfJumpEqual(call, 0, 1), bpfReturn(list.action))
 		}
 	}
-	p = append(p, jumpAtLeast(r.highestKnownCall+1, 0, 1), bpfReturn(retNosys), bpfReturn(retPerm))
+	p = append(p, bpfJumpAtLeast(r.highestKnownCall+1, 0, 1), bpfReturn(retENOSYS), bpfReturn(retEPERM))
 	if len(p) > maxInstructions {
 		return nil, fmt.Errorf("filter has %d instructions, but the kernel accepts at most %d", len(p), maxInstructions)
 	}
@@ -88,7 +88,7 @@ func (c conditionalCall) compile() ([]unix.SockFilter, error) {
 	for _, alternative := range c.alternatives {
 		body = append(body, compileAlternative(alternative)...)
 	}
-	body = append(body, bpfReturn(retPerm))
+	body = append(body, bpfReturn(retEPERM))
 	if len(body) > 255 {
 		return nil, fmt.Errorf("conditions of call %d need %d instructions, but a jump can skip at most 255", c.call, len(body))
 	}
@@ -106,7 +106,7 @@ func compileAlternative(conditions []argCondition) []unix.SockFilter {
 			if mask == 0 {
 				continue
 			}
-			code = append(code, bpfLoad(uint32(offArgs+8*c.argIndex+4*half)))
+			code = append(code, bpfLoad(uint32(argsOffset+8*c.argIndex+4*half)))
 			if mask != 1<<32-1 {
 				code = append(code, bpfAnd(mask))
 			}
@@ -136,8 +136,8 @@ func bpfJumpEqual(k uint32, ifTrue, ifFalse uint8) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, Jt: ifTrue, Jf: ifFalse, K: k}
 }
 
-// jumpAtLeast is like bpfJumpEqual, but tests whether the accumulator is at least k.
-func jumpAtLeast(k uint32, ifTrue, ifFalse uint8) unix.SockFilter {
+// bpfJumpAtLeast is like bpfJumpEqual, but tests whether the accumulator is at least k.
+func bpfJumpAtLeast(k uint32, ifTrue, ifFalse uint8) unix.SockFilter {
 	return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JGE | unix.BPF_K, Jt: ifTrue, Jf: ifFalse, K: k}
 }
 

@@ -72,7 +72,7 @@ func expectedAction(r filterRules, arch, call uint32, args [6]uint64) uint32 {
 				return retAllow
 			}
 		}
-		return retPerm
+		return retEPERM
 	}
 	switch {
 	case slices.Contains(r.allow, call):
@@ -80,9 +80,9 @@ func expectedAction(r filterRules, arch, call uint32, args [6]uint64) uint32 {
 	case slices.Contains(r.kill, call):
 		return retKill
 	case slices.Contains(r.unimplemented, call), call > r.highestKnownCall:
-		return retNosys
+		return retENOSYS
 	}
-	return retPerm
+	return retEPERM
 }
 
 func TestCompiledFilterMatchesRules(t *testing.T) {
@@ -119,7 +119,7 @@ func TestCompiledFilterMatchesRules(t *testing.T) {
 	}
 }
 
-func TestWorkerAndPluginFiltersDecideKnownCalls(t *testing.T) {
+func TestWorkerAndPluginSeccompFiltersAllowAndDenyExpectedSyscalls(t *testing.T) {
 	worker, plugin := newFilterVM(t, seccompRules(Worker, 1)), newFilterVM(t, seccompRules(Plugin, 1))
 	type args = [6]uint64
 	cases := []struct {
@@ -128,27 +128,27 @@ func TestWorkerAndPluginFiltersDecideKnownCalls(t *testing.T) {
 		args           args
 		worker, plugin uint32
 	}{
-		{"unix socket", unix.SYS_SOCKET, args{unix.AF_UNIX, unix.SOCK_STREAM | unix.SOCK_CLOEXEC | unix.SOCK_NONBLOCK}, retPerm, retAllow},
-		{"unix datagrams", unix.SYS_SOCKET, args{unix.AF_UNIX, unix.SOCK_DGRAM}, retPerm, retPerm},
-		{"unix packets", unix.SYS_SOCKET, args{unix.AF_UNIX, unix.SOCK_SEQPACKET}, retPerm, retPerm},
-		{"internet socket", unix.SYS_SOCKET, args{unix.AF_INET, unix.SOCK_STREAM}, retPerm, retPerm},
-		{"connect", unix.SYS_CONNECT, args{3}, retPerm, retPerm},
-		{"bind", unix.SYS_BIND, args{3}, retPerm, retAllow},
+		{"unix socket", unix.SYS_SOCKET, args{unix.AF_UNIX, unix.SOCK_STREAM | unix.SOCK_CLOEXEC | unix.SOCK_NONBLOCK}, retEPERM, retAllow},
+		{"unix datagrams", unix.SYS_SOCKET, args{unix.AF_UNIX, unix.SOCK_DGRAM}, retEPERM, retEPERM},
+		{"unix packets", unix.SYS_SOCKET, args{unix.AF_UNIX, unix.SOCK_SEQPACKET}, retEPERM, retEPERM},
+		{"internet socket", unix.SYS_SOCKET, args{unix.AF_INET, unix.SOCK_STREAM}, retEPERM, retEPERM},
+		{"connect", unix.SYS_CONNECT, args{3}, retEPERM, retEPERM},
+		{"bind", unix.SYS_BIND, args{3}, retEPERM, retAllow},
 		{"send", unix.SYS_SENDTO, args{3, 1, 1, 0, 0, 0}, retAllow, retAllow},
-		{"send to an address", unix.SYS_SENDTO, args{3, 1, 1, 0, 0x7000, 16}, retPerm, retPerm},
-		{"send to a high address", unix.SYS_SENDTO, args{3, 1, 1, 0, 1 << 40, 16}, retPerm, retPerm},
-		{"fast open", unix.SYS_SENDMSG, args{3, 1, unix.MSG_FASTOPEN | unix.MSG_NOSIGNAL}, retPerm, retPerm},
+		{"send to an address", unix.SYS_SENDTO, args{3, 1, 1, 0, 0x7000, 16}, retEPERM, retEPERM},
+		{"send to a high address", unix.SYS_SENDTO, args{3, 1, 1, 0, 1 << 40, 16}, retEPERM, retEPERM},
+		{"fast open", unix.SYS_SENDMSG, args{3, 1, unix.MSG_FASTOPEN | unix.MSG_NOSIGNAL}, retEPERM, retEPERM},
 		{"thread", unix.SYS_CLONE, args{threadFlags | unix.CLONE_SETTLS}, retAllow, retAllow},
-		{"process", unix.SYS_CLONE, args{uint64(unix.SIGCHLD)}, retPerm, retPerm},
-		{"thread in a user namespace", unix.SYS_CLONE, args{threadFlags | unix.CLONE_NEWUSER}, retPerm, retPerm},
+		{"process", unix.SYS_CLONE, args{uint64(unix.SIGCHLD)}, retEPERM, retEPERM},
+		{"thread in a user namespace", unix.SYS_CLONE, args{threadFlags | unix.CLONE_NEWUSER}, retEPERM, retEPERM},
 		{"execute by path", unix.SYS_EXECVE, args{}, retKill, retKill},
 		{"execute by descriptor", unix.SYS_EXECVEAT, args{4, 1, 1, 1, unix.AT_EMPTY_PATH}, retKill, retAllow},
-		{"execute below a directory", unix.SYS_EXECVEAT, args{4, 1, 1, 1, 0}, retKill, retPerm},
+		{"execute below a directory", unix.SYS_EXECVEAT, args{4, 1, 1, 1, 0}, retKill, retEPERM},
 		{"signal to itself", unix.SYS_TGKILL, args{1, 5, uint64(unix.SIGURG)}, retAllow, retAllow},
-		{"signal to another", unix.SYS_TGKILL, args{2, 5, uint64(unix.SIGURG)}, retPerm, retPerm},
-		{"signal to all", unix.SYS_KILL, args{allBits, 9}, retPerm, retPerm},
-		{"unknown call", 4000, args{}, retNosys, retNosys},
-		{"clone3", unix.SYS_CLONE3, args{}, retNosys, retNosys},
+		{"signal to another", unix.SYS_TGKILL, args{2, 5, uint64(unix.SIGURG)}, retEPERM, retEPERM},
+		{"signal to all", unix.SYS_KILL, args{allBits, 9}, retEPERM, retEPERM},
+		{"unknown call", 4000, args{}, retENOSYS, retENOSYS},
+		{"clone3", unix.SYS_CLONE3, args{}, retENOSYS, retENOSYS},
 	}
 	for _, c := range cases {
 		if got := worker.decide(auditArch, c.call, c.args); got != c.worker {
@@ -168,7 +168,7 @@ func TestWorkerAndPluginFiltersDecideKnownCalls(t *testing.T) {
 	}
 }
 
-func TestServerFilterDecidesKnownCalls(t *testing.T) {
+func TestModelServerSeccompFilterAllowsAndDeniesExpectedSyscalls(t *testing.T) {
 	server := newFilterVM(t, seccompRules(Server, 1))
 	type args = [6]uint64
 	for _, c := range []struct {
@@ -179,18 +179,18 @@ func TestServerFilterDecidesKnownCalls(t *testing.T) {
 	}{
 		{"internet socket", unix.SYS_SOCKET, args{unix.AF_INET, unix.SOCK_STREAM}, retAllow},
 		{"list of interfaces", unix.SYS_SOCKET, args{unix.AF_NETLINK, unix.SOCK_RAW, unix.NETLINK_ROUTE}, retAllow},
-		{"netfilter", unix.SYS_SOCKET, args{unix.AF_NETLINK, unix.SOCK_RAW, unix.NETLINK_NETFILTER}, retPerm},
-		{"vsock", unix.SYS_SOCKET, args{unix.AF_VSOCK, unix.SOCK_STREAM}, retPerm},
+		{"netfilter", unix.SYS_SOCKET, args{unix.AF_NETLINK, unix.SOCK_RAW, unix.NETLINK_NETFILTER}, retEPERM},
+		{"vsock", unix.SYS_SOCKET, args{unix.AF_VSOCK, unix.SOCK_STREAM}, retEPERM},
 		{"process", unix.SYS_CLONE, args{uint64(unix.SIGCHLD) | unix.CLONE_VM | unix.CLONE_VFORK}, retAllow},
-		{"process in a network namespace", unix.SYS_CLONE, args{uint64(unix.SIGCHLD) | unix.CLONE_NEWNET}, retPerm},
+		{"process in a network namespace", unix.SYS_CLONE, args{uint64(unix.SIGCHLD) | unix.CLONE_NEWNET}, retEPERM},
 		{"execute", unix.SYS_EXECVE, args{}, retAllow},
 		{"executable memory", unix.SYS_MMAP, args{0, 4096, unix.PROT_EXEC}, retAllow},
 		{"anonymous file", unix.SYS_MEMFD_CREATE, args{}, retAllow},
-		{"mount", unix.SYS_MOUNT, args{}, retPerm},
-		{"mount attributes", unix.SYS_MOUNT_SETATTR, args{}, retPerm},
-		{"device node", unix.SYS_MKNODAT, args{}, retPerm},
-		{"clone3", unix.SYS_CLONE3, args{}, retNosys},
-		{"unknown call", highestCall + 1, args{}, retNosys},
+		{"mount", unix.SYS_MOUNT, args{}, retEPERM},
+		{"mount attributes", unix.SYS_MOUNT_SETATTR, args{}, retEPERM},
+		{"device node", unix.SYS_MKNODAT, args{}, retEPERM},
+		{"clone3", unix.SYS_CLONE3, args{}, retENOSYS},
+		{"unknown call", highestSyscallNumber + 1, args{}, retENOSYS},
 	} {
 		if got := server.decide(auditArch, c.call, c.args); got != c.want {
 			t.Errorf("%s: %#x, want %#x", c.name, got, c.want)
@@ -218,7 +218,7 @@ func TestNoSyscallHasTwoFilterRules(t *testing.T) {
 	}
 }
 
-func TestAssembleRejectsTooManyConditions(t *testing.T) {
+func TestSeccompFilterWithTooManyConditionsFailsToCompile(t *testing.T) {
 	long := conditionalCall{call: 1}
 	for range 100 {
 		long.alternatives = append(long.alternatives, []argCondition{argIsNull(0)})

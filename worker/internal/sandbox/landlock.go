@@ -19,9 +19,9 @@ const pluginRights = ll.AccessFSReadFile | ll.AccessFSReadDir | ll.AccessFSWrite
 
 // Masks of all access rights and scopes that Landlock currently defines. Older kernels support a subset.
 const (
-	allFS        = 1<<17 - 1
-	allNetRights = 1<<4 - 1
-	allScopes    = 1<<2 - 1
+	allFileRights     = 1<<17 - 1
+	allNetRights      = 1<<4 - 1
+	allLandlockScopes = 1<<2 - 1
 )
 
 // applyLandlock restricts file access to dir. If the kernel supports it, it also denies TCP ports, signals to
@@ -41,7 +41,7 @@ func applyLandlock(dir string, profile Profile) control.Layer {
 		// Without the right, files cannot be moved between directories.
 		rights &^= ll.AccessFSRefer
 	}
-	all, err := landlock.NewConfig(landlock.AccessFSSet(allFS), landlock.AccessNetSet(allNetRights), landlock.ScopedSet(allScopes))
+	all, err := landlock.NewConfig(landlock.AccessFSSet(allFileRights), landlock.AccessNetSet(allNetRights), landlock.ScopedSet(allLandlockScopes))
 	if err != nil {
 		return layerOff("landlock", err.Error())
 	}

@@ -26,9 +26,9 @@ const (
 	defaultFileBytes   = 256 << 20
 )
 
-// maxSignals limits pending signals and timers. They also count against the creator of the user namespace, so
+// maxPendingSignals limits pending signals and timers. They also count against the creator of the user namespace, so
 // a process without this limit could prevent all other workers from starting.
-const maxSignals = 256
+const maxPendingSignals = 256
 
 // limitResources lowers the resource limits of the process. The error names the limits that it could not lower.
 func limitResources(cfg control.Sandbox, profile Profile) error {
@@ -46,7 +46,7 @@ func limitResources(cfg control.Sandbox, profile Profile) error {
 		{"data", unix.RLIMIT_DATA, uint64(cmp.Or(cfg.MemoryBytes, defaultMemoryBytes))},
 		{"memlock", unix.RLIMIT_MEMLOCK, 64 << 10},
 		{"msgqueue", unix.RLIMIT_MSGQUEUE, 0},
-		{"sigpending", unix.RLIMIT_SIGPENDING, maxSignals},
+		{"sigpending", unix.RLIMIT_SIGPENDING, maxPendingSignals},
 	}
 	// The kernel counts threads per UID. If the UID is shared, other programs would count against the limit
 	// and could prevent the Go runtime from creating threads.
@@ -64,7 +64,7 @@ func limitServerResources() error {
 		// kernel starts that program despite a limit of 0, but not with the special limit of 1.
 		{"core", unix.RLIMIT_CORE, 1},
 		{"msgqueue", unix.RLIMIT_MSGQUEUE, 0},
-		{"sigpending", unix.RLIMIT_SIGPENDING, maxSignals},
+		{"sigpending", unix.RLIMIT_SIGPENDING, maxPendingSignals},
 		{"nproc", unix.RLIMIT_NPROC, maxServerThreads},
 	})
 }

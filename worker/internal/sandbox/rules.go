@@ -14,8 +14,8 @@ func seccompRules(profile Profile, pid int) filterRules {
 		return serverRules()
 	}
 	r := filterRules{
-		arch: auditArch, killX32: hasX32, highestKnownCall: highestCall,
-		allow:         slices.Concat(commonCalls, archCalls),
+		arch: auditArch, killX32: hasX32, highestKnownCall: highestSyscallNumber,
+		allow:         slices.Concat(commonAllowedSyscalls, archAllowedSyscalls),
 		conditional:   conditionalCalls(pid),
 		unimplemented: []uint32{unix.SYS_CLONE3}, // passes its flags in memory, which a filter cannot inspect
 		kill:          slices.Clone(forbiddenCalls),
@@ -24,7 +24,7 @@ func seccompRules(profile Profile, pid int) filterRules {
 		r.kill = append(r.kill, unix.SYS_EXECVEAT)
 		return r
 	}
-	r.allow = append(r.allow, pluginCalls...)
+	r.allow = append(r.allow, pluginAllowedSyscalls...)
 	r.conditional = append(r.conditional,
 		// Allow only Unix stream sockets, which go-plugin listens on.
 		conditionalCall{unix.SYS_SOCKET, [][]argCondition{{
@@ -35,8 +35,8 @@ func seccompRules(profile Profile, pid int) filterRules {
 	return r
 }
 
-// commonCalls lists the calls that workers and plugins may make with any arguments.
-var commonCalls = []uint32{
+// commonAllowedSyscalls lists the calls that workers and plugins may make with any arguments.
+var commonAllowedSyscalls = []uint32{
 	// memory
 	unix.SYS_BRK, unix.SYS_MUNMAP, unix.SYS_MREMAP, unix.SYS_MADVISE, unix.SYS_MINCORE, unix.SYS_MSYNC,
 	unix.SYS_MLOCK, unix.SYS_MLOCK2, unix.SYS_MUNLOCK,
@@ -66,8 +66,8 @@ var commonCalls = []uint32{
 	unix.SYS_GETSOCKOPT, unix.SYS_GETSOCKNAME, unix.SYS_GETPEERNAME,
 }
 
-// pluginCalls lists the additional calls that a plugin needs to listen on a Unix socket.
-var pluginCalls = []uint32{unix.SYS_BIND, unix.SYS_LISTEN}
+// pluginAllowedSyscalls lists the additional calls that a plugin needs to listen on a Unix socket.
+var pluginAllowedSyscalls = []uint32{unix.SYS_BIND, unix.SYS_LISTEN}
 
 // forbiddenCalls lists calls that a worker or plugin never has a legitimate reason to make. They indicate a
 // compromise, so the filter kills the process.

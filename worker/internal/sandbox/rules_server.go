@@ -16,7 +16,7 @@ import (
 // can work without them.
 func serverRules() filterRules {
 	r := filterRules{
-		arch: auditArch, killX32: hasX32, highestKnownCall: highestCall,
+		arch: auditArch, killX32: hasX32, highestKnownCall: highestSyscallNumber,
 		unimplemented: []uint32{unix.SYS_CLONE3}, // C libraries fall back to clone, whose flags the filter can inspect
 		conditional: []conditionalCall{
 			{unix.SYS_CLONE, [][]argCondition{{argMasked(0, namespaceFlags, 0)}}},
@@ -26,7 +26,7 @@ func serverRules() filterRules {
 				[]argCondition{argEquals(0, unix.AF_NETLINK), argEquals(2, unix.NETLINK_ROUTE)})},
 		},
 	}
-	denied := slices.Concat(forbiddenCalls, serverDeniedCalls, archServerDenied, []uint32{unix.SYS_CLONE, unix.SYS_CLONE3, unix.SYS_SOCKET})
+	denied := slices.Concat(forbiddenCalls, serverDeniedCalls, archSyscallsDeniedToServers, []uint32{unix.SYS_CLONE, unix.SYS_CLONE3, unix.SYS_SOCKET})
 	for call := range r.highestKnownCall + 1 {
 		if call == unix.SYS_EXECVE || !slices.Contains(denied, call) {
 			r.allow = append(r.allow, call)

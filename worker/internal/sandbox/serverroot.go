@@ -39,7 +39,7 @@ func buildRoot(start control.ServerStart) error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
-	trees, err := openTrees(start)
+	trees, err := cloneHostMounts(start)
 	if err != nil {
 		return err
 	}
@@ -83,8 +83,8 @@ func mountProc() error {
 	return unix.Mount("/proc", "proc", "", unix.MS_BIND|unix.MS_REC, "")
 }
 
-// openTrees clones the mounts that the new root needs. It must run while the host's paths are still visible.
-func openTrees(start control.ServerStart) (trees []mountTree, err error) {
+// cloneHostMounts clones the mounts that the new root needs. It must run while the host's paths are still visible.
+func cloneHostMounts(start control.ServerStart) (trees []mountTree, err error) {
 	for _, path := range systemPaths {
 		switch fd, err := openTree(path); {
 		case err == nil:

@@ -9,8 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// urlKey returns the JSON key unchanged if model servers accept a URL as its value, and nil otherwise.
-func urlKey(key []byte) []byte {
+// keyIfAcceptsURL returns the JSON key unchanged if model servers accept a URL as its value, and nil otherwise.
+func keyIfAcceptsURL(key []byte) []byte {
 	if bytes.HasSuffix(key, []byte("url")) || slices.Contains([]string{"image", "images", "mask", "video"}, string(key)) {
 		return key
 	}

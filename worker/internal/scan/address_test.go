@@ -84,7 +84,7 @@ func TestMediaURLsMustBePublicHTTP(t *testing.T) {
 	}
 }
 
-func TestFormRejectsURLsButNotFlagsWithSimilarNames(t *testing.T) {
+func TestMultipartFormRejectsURLFieldsButNotBooleansWithSimilarNames(t *testing.T) {
 	for _, c := range []struct {
 		name, value string
 		allowed     bool

@@ -63,7 +63,7 @@ func (s *scanner) readFieldValue(kind fieldKind, key []byte) *bulkhead.Error {
 			return s.rejectValue("service_tier", "must be a string")
 		}
 	case fieldBackground:
-		return s.readBackground()
+		return s.rejectBackgroundMode()
 	default:
 		return s.readContentField(kind, key)
 	}
@@ -258,9 +258,9 @@ func (s *scanner) readInteger(param string, limit int64) (v int64, set bool, err
 	return v, true, nil
 }
 
-// readBackground rejects background responses. The provider generates them after the request has
+// rejectBackgroundMode rejects background responses. The provider generates them after the request has
 // ended, so they cannot be metered.
-func (s *scanner) readBackground() *bulkhead.Error {
+func (s *scanner) rejectBackgroundMode() *bulkhead.Error {
 	if s.endpoint.Endpoint != bulkhead.Responses {
 		return s.readValue()
 	}

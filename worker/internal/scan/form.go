@@ -70,7 +70,7 @@ func (f *formScanner) readPart(part provider.FormPart, value []byte) *bulkhead.E
 func isURLPart(name string, value []byte) bool {
 	key := []byte(strings.TrimSuffix(strings.ToLower(name), "[]"))
 	isFlag := string(value) == "true" || string(value) == "false"
-	return urlKey(key) != nil && !isFlag && !bytes.HasPrefix(value, []byte("data:"))
+	return keyIfAcceptsURL(key) != nil && !isFlag && !bytes.HasPrefix(value, []byte("data:"))
 }
 
 // documentsPerSearchUnit is the number of documents that Cohere ranks for one search unit.

@@ -73,7 +73,7 @@ func (k *keySet) insert(object uint32, at int) bool {
 		k.grow()
 	}
 	e := indexSlot{object, uint32(maphash.Bytes(k.seed, k.keyStack[at])), uint32(at)}
-	for i := k.firstProbe(e); ; i = (i + 1) % len(k.index) {
+	for i := k.firstProbeSlot(e); ; i = (i + 1) % len(k.index) {
 		o := k.index[i]
 		if o.objectNumber == 0 {
 			k.index[i] = e
@@ -86,9 +86,9 @@ func (k *keySet) insert(object uint32, at int) bool {
 	}
 }
 
-// firstProbe returns the slot at which the search for e starts. It mixes in the object's number, so
+// firstProbeSlot returns the slot at which the search for e starts. It mixes in the object's number, so
 // that many objects with the same keys spread over the index.
-func (k *keySet) firstProbe(e indexSlot) int {
+func (k *keySet) firstProbeSlot(e indexSlot) int {
 	return int(e.hash^e.objectNumber*0x9e3779b1) & (len(k.index) - 1)
 }
 
@@ -99,7 +99,7 @@ func (k *keySet) grow() {
 		if e.objectNumber == 0 {
 			continue
 		}
-		i := k.firstProbe(e)
+		i := k.firstProbeSlot(e)
 		for k.index[i].objectNumber != 0 {
 			i = (i + 1) % len(k.index)
 		}

@@ -18,8 +18,8 @@ const (
 	// counts width x height / 750, at most about 1,600. OpenAI's gpt-4o counts 85, plus 170 for each
 	// of at most 8 tiles.
 	imageTokens = 1600
-	// pageTokens applies to a page of a PDF file. Anthropic counts 1,500 to 3,000 for text and image.
-	pageTokens = 3000
+	// tokensPerPDFPage applies to a page of a PDF file. Anthropic counts 1,500 to 3,000 for text and image.
+	tokensPerPDFPage = 3000
 	// Gemini counts 32 tokens per second of audio, and 263 more for video. OpenAI counts 10 for audio.
 	audioTokensPerSecond = 32
 	videoTokensPerSecond = 263 + audioTokensPerSecond
@@ -27,7 +27,7 @@ const (
 	audioBytesPerSecond = 8000
 	videoBytesPerSecond = 125_000
 	// remoteFileTokens applies to a document, audio or video that the provider fetches from a URL.
-	remoteFileTokens = 10 * pageTokens
+	remoteFileTokens = 10 * tokensPerPDFPage
 )
 
 // isMediaKey reports whether the value of a key inside the prompt is or contains media.
@@ -52,7 +52,7 @@ func (s *scanner) readMedia(key []byte) *bulkhead.Error {
 
 	promptBytes, mediaTokens := s.summary.PromptBytes, s.summary.MediaTokens
 	outerURLKey := s.urlKey
-	s.urlKey = urlKey(key)
+	s.urlKey = keyIfAcceptsURL(key)
 	err := s.readValueIn(inMedia)
 	s.urlKey = outerURLKey
 
@@ -108,7 +108,7 @@ func fileTokens(head, data []byte) int64 {
 	case strings.HasPrefix(kind, "image/"):
 		return imageTokens
 	case kind == "application/pdf":
-		return pageTokens * countPDFPages(data)
+		return tokensPerPDFPage * countPDFPages(data)
 	case kind == "audio/wave" && n >= 32 && binary.LittleEndian.Uint32(file[28:]) > 0: // the byte rate in the WAV header
 		return 1 + audioTokensPerSecond*size/int64(binary.LittleEndian.Uint32(file[28:]))
 	case strings.HasPrefix(kind, "video/"):

@@ -21,14 +21,14 @@ func (s *scanner) noteStoredObject(field []byte) {
 	}
 }
 
-// checkReference records whether a nested key, whose value comes next, refers to a stored object.
-func (s *scanner) checkReference(key []byte) {
+// detectStoredObjectReference records whether a nested key, whose value comes next, refers to a stored object.
+func (s *scanner) detectStoredObjectReference(key []byte) {
 	if s.atEmptyValue() {
 		return
 	}
 	isOptionID := string(key) == "id" && s.region == inOptions
 	isContainerID := string(key) == "container" && s.at('"')
-	if isStoredID(key) || isOptionID || isContainerID {
+	if isStoredObjectIDKey(key) || isOptionID || isContainerID {
 		s.noteStoredObject(key)
 	}
 
@@ -47,9 +47,9 @@ func (s *scanner) checkReference(key []byte) {
 	}
 }
 
-// endItem evaluates a complete element of the prompt. An element with an ID and no content stands
+// finishPromptItem evaluates a complete element of the prompt. An element with an ID and no content stands
 // for a stored object, whatever its type. So does reasoning, unless it has encrypted content.
-func (s *scanner) endItem() {
+func (s *scanner) finishPromptItem() {
 	isStoredReasoning := s.item.isReasoning && !s.item.isEncrypted
 	if s.item.hasID && (!s.item.hasContent || isStoredReasoning) {
 		s.noteStoredObject([]byte("input"))
@@ -66,10 +66,10 @@ func (s *scanner) atEmptyValue() bool {
 	return bytes.HasPrefix(rest, []byte("null")) || bytes.HasPrefix(rest, []byte(`""`))
 }
 
-// isStoredID reports whether a key holds IDs of objects that a provider stores. Unknown keys that
+// isStoredObjectIDKey reports whether a key holds IDs of objects that a provider stores. Unknown keys that
 // end in _id or _ids count as such. The exceptions link parts of one conversation, or have meaning
 // only to the client.
-func isStoredID(key []byte) bool {
+func isStoredObjectIDKey(key []byte) bool {
 	switch string(key) {
 	case "call_id", "tool_call_id", "tool_use_id", "caller_id", "tool_id", "approval_request_id", "user_id", "download_id", "tab_id":
 		return false
@@ -84,9 +84,9 @@ func hasSuffixFold(key []byte, suffix string) bool {
 	return len(key) > len(suffix) && bytes.EqualFold(key[len(key)-len(suffix):], []byte(suffix))
 }
 
-// isFreeform reports whether a key holds JSON whose structure the client defines, such as the
+// isClientDefinedJSONKey reports whether a key holds JSON whose structure the client defines, such as the
 // arguments of a tool call or a schema.
-func isFreeform(key []byte) bool {
+func isClientDefinedJSONKey(key []byte) bool {
 	switch string(key) {
 	case "input", "arguments", "parameters", "input_schema", "output_schema", "input_examples", "schema", "metadata", "headers":
 		return true

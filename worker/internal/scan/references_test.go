@@ -9,7 +9,7 @@ import (
 
 // The table has every field with which the published APIs of OpenAI (openai-go 3.111) and Anthropic
 // (anthropic-sdk-go 1.84) refer to a stored object.
-func TestStoredObjectReferencesAreDetected(t *testing.T) {
+func TestReferencesToObjectsStoredAtProviderAreDetected(t *testing.T) {
 	for body, want := range map[string]string{
 		// Responses: whole fields.
 		`{"previous_response_id":"resp_1"}`:                            "previous_response_id",
@@ -76,7 +76,7 @@ func TestStoredObjectReferencesAreDetected(t *testing.T) {
 	}
 }
 
-func TestEscapesDoNotHideReferences(t *testing.T) {
+func TestJSONEscapesDoNotHideReferencesToObjectsStoredAtProvider(t *testing.T) {
 	for _, item := range []string{
 		`{"type":"reasoning","id":"rs_1","summary":[],"content":[{"type":"reasoning_text","text":"x"}]}`,
 		`{"type":"reas\u006fning","id":"rs_1","summary":[],"content":[{"type":"reasoning_text","text":"x"}]}`,

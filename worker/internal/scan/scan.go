@@ -213,7 +213,7 @@ func (s *scanner) readObject(kind objectKind) *bulkhead.Error {
 		case s.at('}'):
 			s.keys.close(object)
 			if s.region == inPrompt && s.depth == promptItemDepth {
-				s.endItem()
+				s.finishPromptItem()
 			}
 			s.closeContainer()
 			return nil
@@ -272,13 +272,13 @@ func (s *scanner) readMember(key []byte) *bulkhead.Error {
 			return s.readMaxOutput(key)
 		}
 	}
-	s.checkReference(key)
+	s.detectStoredObjectReference(key)
 	if s.region == inMedia {
 		defer func(outer []byte) { s.urlKey = outer }(s.urlKey)
-		s.urlKey = urlKey(key)
+		s.urlKey = keyIfAcceptsURL(key)
 	}
 	switch {
-	case isFreeform(key):
+	case isClientDefinedJSONKey(key):
 		return s.readValueIn(inUninspected)
 	case s.region == inPrompt && isMediaKey(key):
 		return s.readMedia(key)
@@ -290,8 +290,8 @@ func (s *scanner) readMember(key []byte) *bulkhead.Error {
 	return s.readValue()
 }
 
-// toolDepth is the depth of the keys of a tool: body, array, tool.
-const toolDepth = 3
+// toolKeyNestingDepth is the depth of the keys of a tool: body, array, tool.
+const toolKeyNestingDepth = 3
 
 // readType reads the string that states the type of a media value, prompt item or tool.
 func (s *scanner) readType() *bulkhead.Error {
@@ -310,7 +310,7 @@ func (s *scanner) readType() *bulkhead.Error {
 			s.noteStoredObject([]byte("input"))
 		}
 	case inTools:
-		if s.depth == toolDepth && string(kind) != "function" && string(kind) != "custom" {
+		if s.depth == toolKeyNestingDepth && string(kind) != "function" && string(kind) != "custom" {
 			s.summary.HasHostedTools = true
 		}
 	}

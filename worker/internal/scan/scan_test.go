@@ -178,7 +178,7 @@ func TestInvalidOrAmbiguousBodiesAreRejected(t *testing.T) {
 	}
 }
 
-func TestSummaryHasModelLimitsAndSizes(t *testing.T) {
+func TestRequestSummaryReportsModelOutputTokenLimitsAndPromptSize(t *testing.T) {
 	base := func(body string) scan.Summary {
 		return scan.Summary{N: 1, BestOf: 1, Prompts: 1, PromptBytes: int64(len(body) - 3*strings.Count(body, `\u`))}
 	}

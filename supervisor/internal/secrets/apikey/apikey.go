@@ -21,12 +21,12 @@ import (
 const Prefix = "bh_"
 
 const (
-	secretLen   = 32 // number of random bytes in an API key
-	bodyLen     = 43 // base-62 digits of the random bytes; 62^43 > 2^256
-	checksumLen = 6  // base-62 digits of the checksum; 62^6 > 2^32
+	secretLen        = 32 // number of random bytes in an API key
+	encodedSecretLen = 43 // base-62 digits of the random bytes; 62^43 > 2^256
+	checksumLen      = 6  // base-62 digits of the checksum; 62^6 > 2^32
 
 	// Len is the length of a key in bytes.
-	Len = len(Prefix) + bodyLen + checksumLen
+	Len = len(Prefix) + encodedSecretLen + checksumLen
 
 	base62Alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 )
@@ -41,7 +41,7 @@ func NewKey() (secret string, hash [32]byte) {
 	rand.Read(random[:]) // never returns an error
 	b := make([]byte, Len)
 	copy(b, Prefix)
-	encodeBase62(b[len(Prefix):len(Prefix)+bodyLen], new(big.Int).SetBytes(random[:]))
+	encodeBase62(b[len(Prefix):len(Prefix)+encodedSecretLen], new(big.Int).SetBytes(random[:]))
 	encodeBase62(b[Len-checksumLen:], new(big.Int).SetUint64(uint64(crc32.ChecksumIEEE(b[:Len-checksumLen]))))
 	return string(b), HashKey(b)
 }

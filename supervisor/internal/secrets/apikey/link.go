@@ -20,7 +20,7 @@ const (
 	linkIDLen = 20 // lowercase hex digits of the key ID
 
 	// LinkLen is the length of a link token in bytes.
-	LinkLen = len(LinkPrefix) + linkIDLen + bodyLen + checksumLen
+	LinkLen = len(LinkPrefix) + linkIDLen + encodedSecretLen + checksumLen
 
 	keyIDPrefix    = "key_"
 	linkKDFContext = "bulkhead/wrapped-key/1" // HKDF context for the link's encryption key

@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-const linkedKey = "key_0123456789abcdef0123"
+const testKeyID = "key_0123456789abcdef0123"
 
 func newLink(t testing.TB) Link {
 	t.Helper()
-	l, err := NewLink(linkedKey)
+	l, err := NewLink(testKeyID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestLinkTokenDecryptsSealedKey(t *testing.T) {
 		if got, err := back.Open(sealed); got != key || err != nil {
 			t.Fatalf("Open = %q, %v", got, err)
 		}
-		if back.KeyID() != linkedKey || back.ID() == "" || !bytes.Equal(back.Hash(), l.Hash()) {
+		if back.KeyID() != testKeyID || back.ID() == "" || !bytes.Equal(back.Hash(), l.Hash()) {
 			t.Fatalf("link of %s, hash %x", back.KeyID(), back.Hash())
 		}
 	}
@@ -77,7 +77,7 @@ func TestMalformedLinkTokensAndKeyIDsAreRejected(t *testing.T) {
 	for name, s := range map[string]string{
 		"empty": "", "a key": key, "short": token[1:], "long": token + "0",
 		"other prefix": "bhx_" + token[4:], "id in capitals": token[:4] + strings.Repeat("A", linkIDLen) + token[4+linkIDLen:],
-		"too large": token[:4+linkIDLen] + strings.Repeat("z", bodyLen) + token[LinkLen-checksumLen:],
+		"too large": token[:4+linkIDLen] + strings.Repeat("z", encodedSecretLen) + token[LinkLen-checksumLen:],
 		"no digit":  token[:30] + "-" + token[31:],
 	} {
 		if _, err := ParseLink(s); !errors.Is(err, ErrLink) {

@@ -77,7 +77,7 @@ func TestChecksumRejectsStringsThatOnlyLookLikeKeys(t *testing.T) {
 		return string(b)
 	}
 	for range 500 {
-		key, link := Prefix+text(bodyLen+checksumLen), LinkPrefix+strings.Repeat("0a", linkIDLen/2)+text(bodyLen+checksumLen)
+		key, link := Prefix+text(encodedSecretLen+checksumLen), LinkPrefix+strings.Repeat("0a", linkIDLen/2)+text(encodedSecretLen+checksumLen)
 		if !find["bh_"].MatchString(key) || !find["bhl_"].MatchString(link) {
 			t.Fatalf("no look-alikes: %s %s", key, link)
 		}

@@ -35,8 +35,8 @@ type Agent struct {
 	cfg AgentConfig
 
 	// These two fields belong to eraseRestoredTenants and are used only by the goroutine of Run.
-	lastRestoreScan    time.Time // time of the last scan
-	restoreCountAtScan uint64    // how many Raft snapshots had been restored when the last scan succeeded
+	lastRestoreScan            time.Time // time of the last scan
+	snapshotRestoresAtLastScan uint64    // how many Raft snapshots had been restored when the last scan succeeded
 
 	mu            sync.Mutex
 	retryAtByTask map[string]time.Time // by task name: when a failed task is attempted again
@@ -75,7 +75,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 	var tasks sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentTasks)
 	for _, erasure := range view.Erasures() {
-		if erasure.Step == command.StepSnapshots || !a.isDue(erasure.ID+erasure.Step) || !a.hasWork(view, &erasure) {
+		if erasure.Step == command.StepSnapshots || !a.isTaskDue(erasure.ID+erasure.Step) || !a.hasWork(view, &erasure) {
 			continue
 		}
 		slots <- struct{}{}
@@ -105,7 +105,7 @@ func (a *Agent) runTask(ctx context.Context, name string, erasure *command.Erasu
 		zap.String("step", erasure.Step), zap.Error(err))
 }
 
-func (a *Agent) isDue(name string) bool {
+func (a *Agent) isTaskDue(name string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return !a.cfg.Now().Before(a.retryAtByTask[name])
@@ -119,13 +119,13 @@ func (a *Agent) hasWork(view *state.View, erasure *command.Erasure) bool {
 	case command.StepShred:
 		return !isConfirmedBy(erasure, command.StepShred, a.cfg.Node)
 	}
-	return a.needsLateTombstone(erasure)
+	return a.lacksTombstoneForDestroyedShare(erasure)
 }
 
-// needsLateTombstone reports whether this node must still record that the tenant's key share was destroyed. That
+// lacksTombstoneForDestroyedShare reports whether this node must still record that the tenant's key share was destroyed. That
 // is the case if the node joined or got a new disk after the erasure had passed StepShred. The record (tombstone)
 // prevents a backup from restoring the share to this node.
-func (a *Agent) needsLateTombstone(erasure *command.Erasure) bool {
+func (a *Agent) lacksTombstoneForDestroyedShare(erasure *command.Erasure) bool {
 	return stepIndex(erasure.Step) > stepIndex(command.StepShred) && len(erasure.ShareID) > 0 &&
 		!hasTombstone(a.cfg.Shares, erasure.Tenant, erasure.ShareID)
 }
@@ -152,7 +152,7 @@ func (a *Agent) performStep(ctx context.Context, view *state.View, erasure *comm
 		}
 		return a.confirmStep(ctx, erasure)
 	case command.StepShred:
-		if err := a.shred(ctx, erasure, shareIDOf(view, erasure)); err != nil {
+		if err := a.destroyDataWithAudit(ctx, erasure, shareIDOf(view, erasure)); err != nil {
 			return err
 		}
 		return a.confirmStep(ctx, erasure)
@@ -172,12 +172,12 @@ func (a *Agent) confirmStep(ctx context.Context, erasure *command.Erasure) error
 	})
 }
 
-// shred destroys this node's data of a tenant, and records the intent and the outcome in the tenant's
+// destroyDataWithAudit destroys this node's data of a tenant, and records the intent and the outcome in the tenant's
 // audit log.
-func (a *Agent) shred(ctx context.Context, erasure *command.Erasure, share []byte) error {
+func (a *Agent) destroyDataWithAudit(ctx context.Context, erasure *command.Erasure, share []byte) error {
 	log := audit.TenantLog(erasure.Tenant)
-	event := nodeEvent(erasure, a.cfg.Node, ActionErased)
-	event.After = stepDetail(command.StepShred)
+	event := newErasureAuditEvent(erasure, a.cfg.Node, ActionErased)
+	event.After = stepAuditDetail(command.StepShred)
 	event.Op += "/shred/" + a.cfg.Node
 	event.Phase, event.Result = audit.Intent, audit.Pending
 	if err := recordEvent(ctx, a.cfg.Audit, log, event); err != nil {
@@ -217,7 +217,7 @@ func (a *Agent) purgeSnapshots(ctx context.Context, view *state.View) {
 			waiting = append(waiting, erasure)
 		}
 	}
-	if len(waiting) == 0 || !a.isDue("purge") {
+	if len(waiting) == 0 || !a.isTaskDue("purge") {
 		return
 	}
 	a.runTask(ctx, "purge", &waiting[0], func(ctx context.Context) error {
@@ -237,7 +237,7 @@ func (a *Agent) purgeSnapshots(ctx context.Context, view *state.View) {
 // eraseRestoredTenants finds erased tenants that were brought back by restoring a backup, and erases them
 // again. It scans after every restore, and also periodically in case this node was down at the time.
 func (a *Agent) eraseRestoredTenants(ctx context.Context, view *state.View) {
-	if a.restoreCountAtScan == view.RestoreCount() && !a.lastRestoreScan.IsZero() &&
+	if a.snapshotRestoresAtLastScan == view.RestoreCount() && !a.lastRestoreScan.IsZero() &&
 		a.cfg.Now().Sub(a.lastRestoreScan) < restoreScanInterval {
 		return
 	}
@@ -257,13 +257,13 @@ func (a *Agent) eraseRestoredTenants(ctx context.Context, view *state.View) {
 	}
 	a.lastRestoreScan = a.cfg.Now()
 	if complete {
-		a.restoreCountAtScan = view.RestoreCount()
+		a.snapshotRestoresAtLastScan = view.RestoreCount()
 	}
 }
 
 func (a *Agent) eraseAgain(ctx context.Context, id bulkhead.TenantID) error {
-	erasure := command.Erasure{ID: NewID(), Tenant: id, Reason: restoredReason}
-	event := nodeEvent(&erasure, a.cfg.Node, ActionRestored)
+	erasure := command.Erasure{ID: NewID(), Tenant: id, Reason: reasonErasedAgainAfterRestore}
+	event := newErasureAuditEvent(&erasure, a.cfg.Node, ActionRestored)
 	event.Phase, event.Result = audit.Single, audit.Done
 	for _, log := range []string{audit.TenantLog(id), audit.Platform} {
 		if err := recordEvent(ctx, a.cfg.Audit, log, event); err != nil {

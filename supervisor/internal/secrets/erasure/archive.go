@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// maxPartSize is the maximum size of a file in an archive, in bytes. It also limits memory
+// maxArchiveFileBytes is the maximum size of a file in an archive, in bytes. It also limits memory
 // use, since tar needs the size of a file before its content.
-const maxPartSize = 4 << 20
+const maxArchiveFileBytes = 4 << 20
 
 // archive is a tar file that is being written.
 type archive struct {
@@ -55,10 +55,10 @@ type splitWriter struct {
 // Write implements io.Writer.
 func (w *splitWriter) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0; {
-		n := min(len(rest), maxPartSize-len(w.pending))
+		n := min(len(rest), maxArchiveFileBytes-len(w.pending))
 		w.pending = append(w.pending, rest[:n]...)
 		rest = rest[n:]
-		if len(w.pending) < maxPartSize {
+		if len(w.pending) < maxArchiveFileBytes {
 			break
 		}
 		end := bytes.LastIndexByte(w.pending, '\n') + 1

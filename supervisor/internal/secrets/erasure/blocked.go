@@ -21,16 +21,16 @@ func (d *Driver) blockedReason(view *state.View, erasure *command.Erasure) strin
 		}
 		return "the archive for " + erasure.Recipient + " has not been downloaded"
 	case command.StepRetain:
-		return d.retainBlockedReason(view, erasure)
+		return d.retentionBlockedReason(view, erasure)
 	case command.StepShred, command.StepSnapshots:
 		return d.unconfirmedReason(view, erasure)
 	}
 	return ""
 }
 
-// acceptLossDelay is how long an erasure still waits for the tenant's last usage receipts after the operator has
+// waitBeforeAcceptingReceiptLoss is how long an erasure still waits for the tenant's last usage receipts after the operator has
 // agreed to proceed without them. A healthy worker commits them sooner.
-const acceptLossDelay = 30 * time.Second
+const waitBeforeAcceptingReceiptLoss = 30 * time.Second
 
 // drainBlockedReason returns why the step that stops the tenant's worker and collects its last receipts
 // (StepDrain) cannot complete, or "" if it can. Only the tenant's current node must confirm the step, because it
@@ -41,7 +41,7 @@ func (d *Driver) drainBlockedReason(view *state.View, erasure *command.Erasure) 
 	if !ok || t.Epoch == 0 || hasTombstone(d.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
 		return "" // the tenant has no receipts, or they can no longer be decrypted
 	}
-	if erasure.AcceptLoss && d.cfg.Now().Sub(time.UnixMilli(erasure.StepAt)) >= acceptLossDelay {
+	if erasure.AcceptLoss && d.cfg.Now().Sub(time.UnixMilli(erasure.StepAt)) >= waitBeforeAcceptingReceiptLoss {
 		return ""
 	}
 	switch {
@@ -53,10 +53,10 @@ func (d *Driver) drainBlockedReason(view *state.View, erasure *command.Erasure) 
 	return ""
 }
 
-// retainBlockedReason returns why StepRetain cannot complete, or "". The retention period is over once
+// retentionBlockedReason returns why StepRetain cannot complete, or "". The retention period is over once
 // either the state's clock or the local clock has passed it, because the state's clock does not advance in
 // an idle cluster.
-func (d *Driver) retainBlockedReason(view *state.View, erasure *command.Erasure) string {
+func (d *Driver) retentionBlockedReason(view *state.View, erasure *command.Erasure) string {
 	if reason, held := view.LegalHold(erasure.Tenant); held {
 		return "legal hold: " + reason
 	}

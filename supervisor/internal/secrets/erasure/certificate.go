@@ -69,9 +69,9 @@ type AuditHead struct {
 	Root string `json:"root"` // base64-encoded root hash of the log's RFC 6962 Merkle tree
 }
 
-// methodStatements returns the certificate's description of how the data was destroyed. Auditors rely on
+// destructionMethodStatements returns the certificate's description of how the data was destroyed. Auditors rely on
 // these statements, so they must be accurate.
-func methodStatements() []string {
+func destructionMethodStatements() []string {
 	return []string{
 		"Cryptographic erase as defined in NIST SP 800-88r2: the tenant's log was encrypted from its first byte " +
 			"with AES-256-GCM and a data key used only for this tenant.",
@@ -84,8 +84,8 @@ func methodStatements() []string {
 	}
 }
 
-// notCoveredStatements returns the certificate's list of data that the erasure does not destroy.
-func notCoveredStatements() []string {
+// dataNotDestroyedStatements returns the certificate's list of data that the erasure does not destroy.
+func dataNotDestroyedStatements() []string {
 	return []string{
 		"Copies of key shares that were escrowed outside the nodes.",
 		"Disk blocks that held files of the tenant's own language models: the files were deleted, " +
@@ -112,8 +112,8 @@ func buildCertificate(view *state.View, erasure *command.Erasure, cluster string
 		KeysRevoked: erasure.KeysRevoked,
 		Export:      hex.EncodeToString(erasure.ExportSHA256),
 		Usage:       usageTotals(view, erasure.Tenant),
-		Method:      methodStatements(),
-		NotCovered:  notCoveredStatements(),
+		Method:      destructionMethodStatements(),
+		NotCovered:  dataNotDestroyedStatements(),
 	}
 	drained := slices.ContainsFunc(erasure.Confirmed, func(w command.Confirmation) bool { return w.Step == command.StepDrain })
 	if erasure.AcceptLoss && !drained {

@@ -15,7 +15,7 @@ func sampleCertificate() *Certificate {
 		Started: at, Certified: at.Add(time.Hour), Steps: []CompletedStep{{"drain", at}, {"export", at}},
 		Nodes: []NodeConfirmation{{"n1", "shred", at}, {"n2", "shred", at}}, Share: "aa", DataKey: "bb", KeysRevoked: 3,
 		Usage:    []Total{{"", 1, 0, 0, "0"}, {"USD", 12, 34, 56, "1.25"}},
-		AuditLog: AuditHead{"tenant/acme", 7, "cm9vdA=="}, Method: methodStatements(), NotCovered: notCoveredStatements(),
+		AuditLog: AuditHead{"tenant/acme", 7, "cm9vdA=="}, Method: destructionMethodStatements(), NotCovered: dataNotDestroyedStatements(),
 	}
 }
 
@@ -49,7 +49,7 @@ func TestSignedCertificateRoundTrips(t *testing.T) {
 	}
 }
 
-func TestChangedCertificateIsRefused(t *testing.T) {
+func TestTamperedErasureCertificateFailsVerification(t *testing.T) {
 	raw, vkey, signer := signWithTestKey(t, sampleCertificate())
 	other, otherKey, err := note.GenerateKey(nil, "bank/erasure")
 	if err != nil {

@@ -19,9 +19,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// writeObjects writes the tenant's objects as input for 'bulkhead apply', without
+// writeTenantManifests writes the tenant's objects as input for 'bulkhead apply', without
 // credentials.
-func writeObjects(w io.Writer, view *state.View, id bulkhead.TenantID) error {
+func writeTenantManifests(w io.Writer, view *state.View, id bulkhead.TenantID) error {
 	var objects []manifest.Object
 	if o, _, ok := view.Object(manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}); ok {
 		objects = append(objects, o)
@@ -37,8 +37,8 @@ func writeObjects(w io.Writer, view *state.View, id bulkhead.TenantID) error {
 	return documents.Write(w, objects)
 }
 
-// writeKeys writes the properties of the tenant's keys as CSV, without their hashes.
-func writeKeys(w io.Writer, view *state.View, id bulkhead.TenantID) error {
+// writeAPIKeysCSV writes the properties of the tenant's keys as CSV, without their hashes.
+func writeAPIKeysCSV(w io.Writer, view *state.View, id bulkhead.TenantID) error {
 	out := csv.NewWriter(w)
 	out.Write([]string{
 		"id", "display", "project", "env", "service_account", "owner", "service", "label", "personal", "models",

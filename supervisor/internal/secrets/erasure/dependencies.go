@@ -73,8 +73,8 @@ const (
 )
 
 const (
-	// restoredReason is the reason given for erasing a tenant again after a backup has restored it.
-	restoredReason = "restored from a backup after its erasure"
+	// reasonErasedAgainAfterRestore is the reason given for erasing a tenant again after a backup has restored it.
+	reasonErasedAgainAfterRestore = "restored from a backup after its erasure"
 
 	auditTimeout      = 10 * time.Second // maximum time to commit an audit event
 	proposeTimeout    = 20 * time.Second

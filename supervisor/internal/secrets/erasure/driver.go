@@ -114,9 +114,9 @@ func (d *Driver) tryAdvance(ctx context.Context, erasure *command.Erasure) (adva
 // audit log before and the outcome after the proposal.
 func (d *Driver) proposeStep(ctx context.Context, erasure *command.Erasure, cmd *command.AdvanceErasure) error {
 	irreversible := cmd.Next == command.StepShred || cmd.Next == command.StepSnapshots || cmd.Next == command.StepDone
-	event := nodeEvent(erasure, d.cfg.Node, ActionErased)
+	event := newErasureAuditEvent(erasure, d.cfg.Node, ActionErased)
 	event.Op += "/" + cmd.Next
-	event.Before, event.After = stepDetail(cmd.Step), stepDetail(cmd.Next)
+	event.Before, event.After = stepAuditDetail(cmd.Step), stepAuditDetail(cmd.Next)
 	if irreversible {
 		event.Phase, event.Result = audit.Intent, audit.Pending
 		if err := recordEvent(ctx, d.cfg.Audit, audit.TenantLog(erasure.Tenant), event); err != nil {
@@ -140,11 +140,11 @@ func (d *Driver) proposeStep(ctx context.Context, erasure *command.Erasure, cmd 
 	return err
 }
 
-// stepDetail returns the JSON detail of an audit event for a step. Step names need no escaping.
-func stepDetail(step string) json.RawMessage { return json.RawMessage(`{"step":"` + step + `"}`) }
+// stepAuditDetail returns the JSON detail of an audit event for a step. Step names need no escaping.
+func stepAuditDetail(step string) json.RawMessage { return json.RawMessage(`{"step":"` + step + `"}`) }
 
-// nodeEvent returns an audit event about an erasure, with the node as the actor.
-func nodeEvent(erasure *command.Erasure, node, action string) audit.Event {
+// newErasureAuditEvent returns an audit event about an erasure, with the node as the actor.
+func newErasureAuditEvent(erasure *command.Erasure, node, action string) audit.Event {
 	return audit.Event{
 		Op: erasure.ID, Action: action, Tenant: erasure.Tenant, Actor: audit.Actor{Subject: "node/" + node, Method: "node"},
 		Object: "Tenant " + string(erasure.Tenant), Reason: truncateReason(erasure.Reason), Node: node,

@@ -51,7 +51,7 @@ func TestErasureWaitsForDownNodeUntilItIsRemoved(t *testing.T) {
 	}
 }
 
-func TestDrainWaitsForNewOwnerAfterFailover(t *testing.T) {
+func TestErasureWaitsForTenantsNewNodeAfterFailover(t *testing.T) {
 	s := newSim(t, 3)
 	s.beginErasure()
 	s.nodes[0].down, s.leaderIndex = true, 1
@@ -69,13 +69,13 @@ func TestDrainWaitsForNewOwnerAfterFailover(t *testing.T) {
 	if p := s.erasure(); p.Step != command.StepShred {
 		t.Fatalf("after n2 took over: %+v", p)
 	}
-	s.nodes[0].down, s.nodes[0].hasUncommitted = false, false // n2 has committed the receipts in n1's journal
+	s.nodes[0].down, s.nodes[0].hasUncommittedReceipts = false, false // n2 has committed the receipts in n1's journal
 	s.runUntilErased(20)
 }
 
-func TestAcceptLossUnblocksDrainAndIsStatedInCertificate(t *testing.T) {
+func TestAcceptingLossOfUsageRecordsUnblocksErasureAndIsStatedInCertificate(t *testing.T) {
 	s := newSim(t, 3)
-	s.nodes[0].unreadableJournal, s.nodes[0].hasUncommitted = true, false // a journal that no worker can open
+	s.nodes[0].unreadableJournal, s.nodes[0].hasUncommittedReceipts = true, false // a journal that no worker can open
 	s.beginErasure()
 	s.runRounds(5)
 	if p := s.erasure(); p.Step != command.StepDrain {
@@ -121,12 +121,12 @@ func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
 		}
 		p := s.erasure()
 		s.wantRevokedKeys = p.KeysRevoked
-		s.checkDone(&p)
+		s.checkErasureComplete(&p)
 		again := s.hasAuditEvent(p.ID + " single " + ActionRestored)
 		switch {
 		case recipient != "" && !p.ExportLost:
 			t.Errorf("waits for an export that is no longer possible: %+v", p)
-		case recipient == "" && p.Reason != restoredReason:
+		case recipient == "" && p.Reason != reasonErasedAgainAfterRestore:
 			t.Errorf("erased again for %q", p.Reason)
 		}
 		if recipient == "" && !again && !strings.Contains(strings.Join(s.auditEvents, "\n"), "single "+ActionRestored) {
@@ -138,7 +138,7 @@ func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
 	}
 }
 
-func TestNodeThatJoinsAfterErasureGetsTombstone(t *testing.T) {
+func TestNodeThatJoinsAfterErasureRecordsTenantKeyAsDestroyed(t *testing.T) {
 	s := newSim(t, 3)
 	s.beginErasure()
 	s.runUntilErased(30)
@@ -156,7 +156,7 @@ func TestNodeThatJoinsAfterErasureGetsTombstone(t *testing.T) {
 	}
 }
 
-func TestTenantWithoutShareOrWorkerIsErased(t *testing.T) {
+func TestTenantThatNeverStartedAWorkerCanBeErased(t *testing.T) {
 	plain := newEmptySim(t, 1)
 	plain.nodes[0].hasShare = false
 	plain.mustApply(&command.Apply{Upsert: tenantObjects()})
@@ -210,7 +210,7 @@ func TestCanceledErasureDestroysNothingAndCanBeRestarted(t *testing.T) {
 	s.runUntilErased(20)
 }
 
-func TestLongReasonIsTruncatedAtCharacterBoundary(t *testing.T) {
+func TestLongAuditReasonIsTruncatedAtCharacterBoundary(t *testing.T) {
 	for _, n := range []int{1, audit.MaxText, audit.MaxText + 1, 2 * audit.MaxText} {
 		reason := strings.Repeat("€", n)
 		if got := truncateReason(reason); len(got) > audit.MaxText || !utf8.ValidString(got) || !strings.HasPrefix(reason, got) {

@@ -56,9 +56,9 @@ func (e *Exporter) VerifierKey() string { return e.cfg.VerifierKey }
 
 // Approximate sizes in an archive, for EstimateSize.
 const (
-	bytesPerRequest  = 900
-	bytesPerEvent    = 700
-	baseArchiveBytes = 16 << 10
+	estimatedBytesPerRequest    = 900
+	estimatedBytesPerAuditEvent = 700
+	baseArchiveBytes            = 16 << 10
 )
 
 // EstimateSize returns the approximate size of the tenant's archive in bytes.
@@ -66,7 +66,7 @@ func (e *Exporter) EstimateSize(tenant bulkhead.TenantID) int64 {
 	view := e.cfg.Cluster.State().View()
 	t, _ := view.Tenant(tenant)
 	log, _ := view.AuditLog(audit.TenantLog(tenant))
-	return baseArchiveBytes + int64(t.TreeSize)*bytesPerRequest + int64(log.Size)*bytesPerEvent
+	return baseArchiveBytes + int64(t.TreeSize)*estimatedBytesPerRequest + int64(log.Size)*estimatedBytesPerAuditEvent
 }
 
 // CheckRecipient returns an error unless recipient is an age X25519 public key.
@@ -130,10 +130,10 @@ func (e *Exporter) writeFiles(ctx context.Context, out *archive, view *state.Vie
 	if err := out.addFile("README.txt", []byte(readme(id, view))); err != nil {
 		return err
 	}
-	if err := out.addSplitFile("objects", ".yaml", func(w io.Writer) error { return writeObjects(w, view, id) }); err != nil {
+	if err := out.addSplitFile("objects", ".yaml", func(w io.Writer) error { return writeTenantManifests(w, view, id) }); err != nil {
 		return err
 	}
-	if err := out.addSplitFile("keys", ".csv", func(w io.Writer) error { return writeKeys(w, view, id) }); err != nil {
+	if err := out.addSplitFile("keys", ".csv", func(w io.Writer) error { return writeAPIKeysCSV(w, view, id) }); err != nil {
 		return err
 	}
 	if err := out.addSplitFile("usage", ".ndjson", func(w io.Writer) error { return writeUsage(w, e.cfg.Usage, id) }); err != nil {

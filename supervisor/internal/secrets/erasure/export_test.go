@@ -152,7 +152,7 @@ func TestExportContainsAllDataExceptSecrets(t *testing.T) {
 	var log strings.Builder
 	for _, name := range names {
 		if strings.HasPrefix(name, "requests-") {
-			if len(files[name]) > maxPartSize || !strings.HasSuffix(files[name], "\n") {
+			if len(files[name]) > maxArchiveFileBytes || !strings.HasSuffix(files[name], "\n") {
 				t.Errorf("%s: %d bytes, cut within a line: %v", name, len(files[name]), !strings.HasSuffix(files[name], "\n"))
 			}
 			log.WriteString(files[name])
@@ -262,11 +262,11 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-func TestSplitFileRejectsOverlongLineAndAcceptsEmptyData(t *testing.T) {
+func TestSplittingExportIntoFilesRejectsOverlongLineAndAcceptsEmptyData(t *testing.T) {
 	var raw bytes.Buffer
 	a := &archive{tar: tar.NewWriter(&raw)}
 	if err := a.addSplitFile("x", ".txt", func(w io.Writer) error {
-		_, err := w.Write(bytes.Repeat([]byte("y"), maxPartSize))
+		_, err := w.Write(bytes.Repeat([]byte("y"), maxArchiveFileBytes))
 		return err
 	}); err == nil {
 		t.Error("a line longer than a file was accepted")

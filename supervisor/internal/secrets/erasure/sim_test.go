@@ -72,7 +72,7 @@ type simNode struct {
 	hasShare, hasFiles, hasWorker bool // whether the node still has the tenant's key share, files and worker process
 	shareID                       []byte
 	tombstones                    map[string]bool
-	hasUncommitted                bool   // the node has receipts that are not in the ledger
+	hasUncommittedReceipts        bool   // the node has receipts that are not in the ledger
 	unreadableJournal             bool   // the node has a journal that no worker can decrypt
 	filesErased                   bool   // EraseFiles has run
 	purgedAtIndex                 uint64 // state index at the last rewrite of the Raft log and snapshots
@@ -94,7 +94,7 @@ func newSim(t testing.TB, nodes int) *sim {
 	s.mustApply(&command.Assign{Moves: []command.Move{{Tenant: tenantName, To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "disk-n1"}}}}})
 	s.mustApply(&command.SetDataKey{Tenant: tenantName, Wrapped: []byte("wrapped"), ShareID: shareID()})
 	s.mustApply(&command.BeginEpoch{Tenant: tenantName, Node: "n1", PublicKey: make([]byte, 32)})
-	s.nodes[0].hasWorker, s.nodes[0].hasUncommitted = true, true
+	s.nodes[0].hasWorker, s.nodes[0].hasUncommittedReceipts = true, true
 	return s
 }
 
@@ -115,7 +115,7 @@ func newEmptySim(t testing.TB, nodes int) *sim {
 	for i := range nodes {
 		s.addNode(fmt.Sprintf("n%d", i+1))
 	}
-	s.mustApply(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: memberOf("n1")})
+	s.mustApply(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: newClusterMember("n1")})
 	for _, n := range s.nodes[1:] {
 		s.join(n.id)
 	}
@@ -146,14 +146,14 @@ func (s *sim) addNode(id string) *simNode {
 	return n
 }
 
-func memberOf(id string) command.Node {
+func newClusterMember(id string) command.Node {
 	return command.Node{ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id}
 }
 
 func (s *sim) join(id string) {
 	token, key := "token-"+id, sha256.Sum256([]byte(id))
 	s.mustApply(&command.CreateJoinToken{ID: token, Key: key[:], ExpiresAt: s.now.Add(time.Hour).UnixMilli()})
-	s.mustApply(&command.JoinNode{Token: token, Node: memberOf(id)})
+	s.mustApply(&command.JoinNode{Token: token, Node: newClusterMember(id)})
 }
 
 // start creates a new agent and driver, as a restarted process would.
@@ -335,7 +335,7 @@ func (n *simNode) Drain(context.Context, bulkhead.TenantID) error {
 		if n.unreadableJournal {
 			return errors.New("no worker can open the journal")
 		}
-		n.hasWorker, n.hasUncommitted = false, false
+		n.hasWorker, n.hasUncommittedReceipts = false, false
 		return nil
 	})
 }
@@ -344,7 +344,7 @@ func (n *simNode) Drain(context.Context, bulkhead.TenantID) error {
 func (n *simNode) EraseFiles(context.Context, bulkhead.TenantID) error {
 	return n.runOp("erase files", nil, func() error {
 		n.requireDestructionAllowed("erases files")
-		if n.hasUncommitted {
+		if n.hasUncommittedReceipts {
 			n.t.Fatalf("%s: files erased with uncommitted receipts", n.id)
 		}
 		if n.hasShare {
@@ -396,7 +396,7 @@ func (s *sim) runUntilErased(rounds int) {
 	s.t.Helper()
 	for range rounds {
 		if p := s.erasure(); p.Step == command.StepDone {
-			s.checkDone(&p)
+			s.checkErasureComplete(&p)
 			return
 		} else if p.Step == command.StepExport && p.Recipient != "" {
 			sum := sha256.Sum256([]byte("archive"))
@@ -407,7 +407,7 @@ func (s *sim) runUntilErased(rounds int) {
 	s.t.Fatalf("not done after %d rounds: %+v\n%s", rounds, s.erasure(), strings.Join(s.opNames, "\n"))
 }
 
-func (s *sim) checkDone(p *command.Erasure) {
+func (s *sim) checkErasureComplete(p *command.Erasure) {
 	s.t.Helper()
 	if len(s.certificates) != 1 {
 		s.t.Fatalf("%d certificates", len(s.certificates))

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// noteEd25519 is the algorithm identifier for Ed25519 in the key encoding of signed notes.
-const noteEd25519 = 1
+// signedNoteAlgorithmEd25519 is the algorithm identifier for Ed25519 in the key encoding of signed notes.
+const signedNoteAlgorithmEd25519 = 1
 
 // AuditSigner returns a signer of C2SP signed notes, used for audit log checkpoints and erasure
 // certificates. Its Ed25519 key is derived from the cluster key and name, so it is the same on every
@@ -25,7 +25,7 @@ func (b *Box) AuditSigner(name string) (note.Signer, error) {
 	defer clear(seed)
 	// vkey has the form NAME+HASH+KEY, and a valid name contains no plus sign.
 	hash, _, _ := strings.Cut(strings.TrimPrefix(vkey, name+"+"), "+")
-	private := base64.StdEncoding.EncodeToString(append([]byte{noteEd25519}, seed...))
+	private := base64.StdEncoding.EncodeToString(append([]byte{signedNoteAlgorithmEd25519}, seed...))
 	signer, err := note.NewSigner("PRIVATE+KEY+" + name + "+" + hash + "+" + private)
 	if err != nil {
 		return nil, fmt.Errorf("audit key %q: %w", name, err)

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-func TestAuditNoteVerifiesOnlyWithSameClusterKeyAndName(t *testing.T) {
+func TestAuditSignatureVerifiesOnlyWithSameClusterKeyAndSignerName(t *testing.T) {
 	const name = "bulkhead.example/audit"
 	signer, err := testBox(t, "one", 1).AuditSigner(name)
 	if err != nil {

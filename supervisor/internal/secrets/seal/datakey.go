@@ -52,7 +52,7 @@ func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 	if err != nil {
 		return nil, err
 	}
-	inner, _, err := b.unwrapOuter(ctx, wrapped, aad)
+	inner, _, err := b.decryptWithClusterKey(ctx, wrapped, aad)
 	if err != nil {
 		return nil, fmt.Errorf("unwrap data key of %s: %w", tenant, err)
 	}
@@ -66,9 +66,9 @@ func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 	return key, nil
 }
 
-// unwrapOuter removes the outer encryption of a wrapped data key. It also returns the index of the
+// decryptWithClusterKey removes the outer encryption of a wrapped data key. It also returns the index of the
 // cluster key that succeeded; 0 is the current key.
-func (b *Box) unwrapOuter(ctx context.Context, wrapped, aad []byte) (inner []byte, keyIndex int, err error) {
+func (b *Box) decryptWithClusterKey(ctx context.Context, wrapped, aad []byte) (inner []byte, keyIndex int, err error) {
 	for i, root := range b.keys.Load().wrappingKeys {
 		if inner, err = root.Decrypt(ctx, wrapped, aad); err == nil {
 			return inner, i, nil
@@ -81,7 +81,7 @@ func (b *Box) unwrapOuter(ctx context.Context, wrapped, aad []byte) (inner []byt
 // share is not needed. It returns nil if the data key is already wrapped with the current key.
 func (b *Box) RewrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapped, shareID []byte) ([]byte, error) {
 	aad := b.dataKeyAAD(tenant, shareID)
-	inner, keyIndex, err := b.unwrapOuter(ctx, wrapped, aad)
+	inner, keyIndex, err := b.decryptWithClusterKey(ctx, wrapped, aad)
 	if err != nil || keyIndex == 0 {
 		return nil, err
 	}

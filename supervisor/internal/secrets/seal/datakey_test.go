@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func TestDataKeyUnwrapsOnlyWithItsTenantClusterAndShare(t *testing.T) {
+func TestDataKeyDecryptsOnlyWithMatchingTenantClusterKeyAndKeyShare(t *testing.T) {
 	box1, share := testBox(t, "one", 1), NewShare()
 	key, wrapped, err := box1.NewDataKey(t.Context(), "acme", share)
 	if err != nil {

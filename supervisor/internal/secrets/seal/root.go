@@ -17,8 +17,8 @@ type Root interface {
 	Decrypt(ctx context.Context, sealed, aad []byte) ([]byte, error)
 }
 
-// rootVersion is the first byte of every ciphertext of a memoryRoot. It identifies the algorithm.
-const rootVersion = 1
+// ciphertextFormatVersion is the first byte of every ciphertext of a memoryRoot. It identifies the algorithm.
+const ciphertextFormatVersion = 1
 
 // memoryRoot implements Root with a key in memory. Random 96-bit nonces are safe for 2^32
 // encryptions, and a cluster needs one per tenant.
@@ -37,11 +37,11 @@ func newMemoryRoot(key []byte) (*memoryRoot, error) {
 }
 
 func (r *memoryRoot) Encrypt(_ context.Context, plain, aad []byte) ([]byte, error) {
-	return r.aead.Seal([]byte{rootVersion}, nil, plain, aad), nil
+	return r.aead.Seal([]byte{ciphertextFormatVersion}, nil, plain, aad), nil
 }
 
 func (r *memoryRoot) Decrypt(_ context.Context, sealed, aad []byte) ([]byte, error) {
-	if len(sealed) == 0 || sealed[0] != rootVersion {
+	if len(sealed) == 0 || sealed[0] != ciphertextFormatVersion {
 		return nil, fmt.Errorf("%w: unknown version", ErrOpen)
 	}
 	plain, err := r.aead.Open(nil, nil, sealed[1:], aad)

@@ -30,7 +30,7 @@ func testBox(t *testing.T, cluster string, seed byte) *Box {
 	return b
 }
 
-func TestCredentialOpensOnlyForItsTenantProviderAndCluster(t *testing.T) {
+func TestCredentialDecryptsOnlyForItsTenantProviderAndCluster(t *testing.T) {
 	box1 := testBox(t, "one", 1)
 	sealed, err := Seal(box1.PublicKey(), CredentialContext("acme", "main"), []byte("sk-secret"))
 	if err != nil {

@@ -141,7 +141,7 @@ func TestDestroyRemovesLeftoversOfFailedPut(t *testing.T) {
 	}, func(*memDirectory) {})
 }
 
-func TestDamagedFileCanBeRepairedAfterEveryCrash(t *testing.T) {
+func TestDamagedKeyShareFileCanBeRepairedAfterCrashAtAnyStep(t *testing.T) {
 	share := seal.NewShare()
 	id := seal.ShareID(share)
 	k, _ := newShareKey("acme", id)
@@ -175,7 +175,7 @@ func TestDamagedFileCanBeRepairedAfterEveryCrash(t *testing.T) {
 	})
 }
 
-func TestDestroySurvivesEveryCrash(t *testing.T) {
+func TestKeyShareDestructionCanBeCompletedAfterCrashAtAnyStep(t *testing.T) {
 	share := seal.NewShare()
 	id := seal.ShareID(share)
 	forEachFailure(t, func(t *testing.T, m *memDirectory) bool {

@@ -68,7 +68,7 @@ func (s *Store) erase(k shareKey) error {
 		s.shares[k] = nil
 	}
 	for _, name := range []string{k.shareFile() + tempSuffix, k.shareFile()} {
-		if err := s.shred(name); err != nil {
+		if err := s.overwriteAndDeleteFile(name); err != nil {
 			return err
 		}
 	}
@@ -79,9 +79,9 @@ func (s *Store) erase(k shareKey) error {
 	return nil
 }
 
-// shred overwrites a file in place and deletes it. It returns nil if the file does not
+// overwriteAndDeleteFile overwrites a file in place and deletes it. It returns nil if the file does not
 // exist. It writes random bytes first, which disks cannot compress or deduplicate.
-func (s *Store) shred(name string) error {
+func (s *Store) overwriteAndDeleteFile(name string) error {
 	noise := make([]byte, fileSize)
 	rand.Read(noise)
 	for _, b := range [][]byte{noise, make([]byte, fileSize)} {

@@ -75,7 +75,7 @@ func restoreAll(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulk
 	return out
 }
 
-func TestEscrowRestoresLostSharesButNotDestroyedShares(t *testing.T) {
+func TestBackupRestoresLostKeySharesButNotDestroyedOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		w.createTenant("globex")
@@ -123,7 +123,7 @@ func TestEscrowRestoresLostSharesButNotDestroyedShares(t *testing.T) {
 }
 
 // Only one other member has a tombstone; neither this node nor the state has a record of the destruction.
-func TestEscrowRestoreIsRejectedByTombstoneOnPeer(t *testing.T) {
+func TestRestoringKeyShareFromBackupFailsIfAnotherNodeDestroyedIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		n1 := w.nodes["n1"]
@@ -189,7 +189,7 @@ func TestInvalidEscrowFilesAndRecipientsAreRejected(t *testing.T) {
 	}
 }
 
-func TestManySharesAreUploadedInBatches(t *testing.T) {
+func TestLargeKeyShareBackupIsRestoredInBatches(t *testing.T) {
 	box, err := seal.New("test", []byte("0123456789abcdef0123456789abcdef"))
 	if err != nil {
 		t.Fatal(err)

@@ -22,7 +22,7 @@ func errorCode(err error) string {
 	return ""
 }
 
-func TestShareReachesEveryMember(t *testing.T) {
+func TestKeyShareIsReplicatedToEveryNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		key, id := w.nodes["n1"].createDataKey("acme")
@@ -73,7 +73,7 @@ func TestNewDataKeyRequiresMajorityAndReusesShareOnRetry(t *testing.T) {
 	})
 }
 
-func TestThreeOfFiveMembersAreSufficient(t *testing.T) {
+func TestDataKeyCanBeCreatedWithThreeOfFiveNodesReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 5)
 		w.partition("n3", "n4", "n5")
@@ -250,7 +250,7 @@ func TestShareOnRestoredDiskIsNotServedAndIsDestroyedAgain(t *testing.T) {
 }
 
 // The state can lose the record of an erasure when an older snapshot is restored.
-func TestTombstoneAppliesEvenIfStateHasNoErasure(t *testing.T) {
+func TestDestroyedKeyShareStaysUnusableEvenIfClusterStateHasNoRecordOfErasure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		_, id := w.nodes["n1"].createDataKey("acme")
@@ -273,7 +273,7 @@ func TestTombstoneAppliesEvenIfStateHasNoErasure(t *testing.T) {
 	})
 }
 
-func TestUnusedShareOfConcurrentDataKeyCanBeForgotten(t *testing.T) {
+func TestKeyShareThatLostDataKeyCreationRaceCanBeDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		n1, n2 := w.nodes["n1"], w.nodes["n2"]
@@ -298,7 +298,7 @@ func TestUnusedShareOfConcurrentDataKeyCanBeForgotten(t *testing.T) {
 	})
 }
 
-func TestSoleMemberStoresShareAndCannotRecoverALostOne(t *testing.T) {
+func TestSingleNodeClusterStoresKeyShareAndCannotRecoverALostOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newSimCluster(t, 1).nodes["n1"]
 		key, id := n.createDataKey("acme")

@@ -28,10 +28,10 @@ const (
 	shareMagic     = "BHS1"
 	tombstoneMagic = "BHD1"
 
-	idOffset     = 4
-	secretOffset = 36
-	nameOffset   = 68
-	nameEnd      = 132
+	idOffset         = 4
+	secretOffset     = 36
+	tenantNameOffset = 68
+	tenantNameEnd    = 132
 
 	shareSuffix     = ".share"
 	tombstoneSuffix = ".destroyed"
@@ -48,7 +48,7 @@ type shareKey struct {
 
 func newShareKey(tenant bulkhead.TenantID, id []byte) (shareKey, error) {
 	k := shareKey{tenant: tenant}
-	if !bulkhead.ValidName(string(tenant)) || len(tenant) > nameEnd-nameOffset {
+	if !bulkhead.ValidName(string(tenant)) || len(tenant) > tenantNameEnd-tenantNameOffset {
 		return k, fmt.Errorf("key share: invalid tenant name %q", tenant)
 	}
 	if len(id) != len(k.id) {
@@ -91,8 +91,8 @@ func encodeFile(magic string, k shareKey, secret []byte) []byte {
 	b := make([]byte, fileSize)
 	copy(b, magic)
 	copy(b[idOffset:], k.id[:])
-	copy(b[secretOffset:nameOffset], secret)
-	copy(b[nameOffset:nameEnd], k.tenant)
+	copy(b[secretOffset:tenantNameOffset], secret)
+	copy(b[tenantNameOffset:tenantNameEnd], k.tenant)
 	binary.BigEndian.PutUint32(b[fileSize-4:], crc32.Checksum(b[:fileSize-4], castagnoli))
 	return b
 }
@@ -106,7 +106,7 @@ func checkFile(b []byte, magic string, k shareKey) error {
 		return fmt.Errorf("%w: does not begin with %q", ErrDamaged, magic)
 	case binary.BigEndian.Uint32(b[fileSize-4:]) != crc32.Checksum(b[:fileSize-4], castagnoli):
 		return fmt.Errorf("%w: wrong checksum", ErrDamaged)
-	case !bytes.Equal(b[idOffset:secretOffset], k.id[:]) || string(bytes.TrimRight(b[nameOffset:nameEnd], "\x00")) != string(k.tenant):
+	case !bytes.Equal(b[idOffset:secretOffset], k.id[:]) || string(bytes.TrimRight(b[tenantNameOffset:tenantNameEnd], "\x00")) != string(k.tenant):
 		return fmt.Errorf("%w: the content does not match the file name", ErrDamaged)
 	}
 	return nil
@@ -117,7 +117,7 @@ func decodeShare(b []byte, k shareKey) ([]byte, error) {
 	if err := checkFile(b, shareMagic, k); err != nil {
 		return nil, err
 	}
-	share := bytes.Clone(b[secretOffset:nameOffset])
+	share := bytes.Clone(b[secretOffset:tenantNameOffset])
 	if err := k.verifyShare(share); err != nil {
 		clear(share)
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -63,14 +63,14 @@ func hasLiveShare(view *state.View, t *state.Tenant) bool {
 
 // reconciler is the state of Exchange.Run.
 type reconciler struct {
-	exchange         *Exchange
-	scannedIndex     uint64 // Raft index of the state at the last scan
-	restoreCount     uint64 // how many Raft snapshots had been restored at the time of the last scan
-	missingShares    map[bulkhead.TenantID]struct{}
-	verifiedShareIDs map[bulkhead.TenantID]string // IDs of the shares whose files were verified since the last sweep
-	toDestroy        map[shareKey]struct{}        // shares of erased tenants that are still on this node
-	backoff          time.Duration
-	nextAttempt      time.Time // earliest time of the next attempt to fetch or destroy shares
+	exchange                   *Exchange
+	scannedRaftIndex           uint64 // Raft index of the state at the last scan
+	snapshotRestoresAtLastScan uint64 // how many Raft snapshots had been restored at the time of the last scan
+	missingShares              map[bulkhead.TenantID]struct{}
+	verifiedShareIDs           map[bulkhead.TenantID]string // IDs of the shares whose files were verified since the last sweep
+	toDestroy                  map[shareKey]struct{}        // shares of erased tenants that are still on this node
+	backoff                    time.Duration
+	nextAttempt                time.Time // earliest time of the next attempt to fetch or destroy shares
 }
 
 // scan finds missing shares and shares that must be destroyed. It examines only the tenants that have
@@ -78,10 +78,10 @@ type reconciler struct {
 func (r *reconciler) scan(verifyAll bool) {
 	view := r.exchange.cfg.Cluster.State().View()
 	var touched []bulkhead.TenantID
-	historyIsComplete := view.Changes(r.scannedIndex, func(_ []bulkhead.KeyID, tenants []bulkhead.TenantID, _ bool) {
+	historyIsComplete := view.Changes(r.scannedRaftIndex, func(_ []bulkhead.KeyID, tenants []bulkhead.TenantID, _ bool) {
 		touched = append(touched, tenants...)
 	})
-	if verifyAll || !historyIsComplete || r.restoreCount != view.RestoreCount() {
+	if verifyAll || !historyIsComplete || r.snapshotRestoresAtLastScan != view.RestoreCount() {
 		touched = view.Tenants()
 		r.missingShares, r.toDestroy = map[bulkhead.TenantID]struct{}{}, map[shareKey]struct{}{}
 		for _, h := range r.exchange.cfg.Store.List() {
@@ -91,7 +91,7 @@ func (r *reconciler) scan(verifyAll bool) {
 	if verifyAll || r.verifiedShareIDs == nil {
 		r.verifiedShareIDs = map[bulkhead.TenantID]string{}
 	}
-	r.scannedIndex, r.restoreCount = view.Index(), view.RestoreCount()
+	r.scannedRaftIndex, r.snapshotRestoresAtLastScan = view.Index(), view.RestoreCount()
 	for _, id := range touched {
 		r.scanTenant(view, id)
 	}

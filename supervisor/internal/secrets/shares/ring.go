@@ -24,8 +24,8 @@ type Ring struct {
 // pendingShare identifies the key share of a data key that is being created. It includes the tenant's slot number
 // in the cluster state, which distinguishes the tenant from a later one with the same name.
 type pendingShare struct {
-	slot uint32
-	id   []byte
+	tenantSlot uint32
+	id         []byte
 }
 
 // NewRing returns a Ring that stores and fetches shares through exchange.
@@ -56,7 +56,7 @@ func (r *Ring) pendingOrNewShare(tenant bulkhead.TenantID) []byte {
 	t, _ := r.exchange.cfg.Cluster.State().View().Tenant(tenant)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := r.pendingShares[tenant]; b.id != nil && b.slot == t.Slot {
+	if b := r.pendingShares[tenant]; b.id != nil && b.tenantSlot == t.Slot {
 		if share, err := r.exchange.cfg.Store.Get(tenant, b.id); err == nil {
 			return share
 		}

@@ -10,11 +10,11 @@ import (
 )
 
 // The share's file is damaged on two of three nodes, while they are running or stopped.
-func TestSweepRepairsDamagedShareFiles(t *testing.T) {
+func TestPeriodicCheckRepairsDamagedKeyShareFiles(t *testing.T) {
 	damages := map[string]func(path string, good []byte) error{
 		"flipped id":     func(p string, b []byte) error { b[idOffset] ^= 1; return os.WriteFile(p, b, 0o600) },
 		"flipped secret": func(p string, b []byte) error { b[secretOffset+7] ^= 4; return os.WriteFile(p, b, 0o600) },
-		"flipped filler": func(p string, b []byte) error { b[nameEnd+100] ^= 1; return os.WriteFile(p, b, 0o600) },
+		"flipped filler": func(p string, b []byte) error { b[tenantNameEnd+100] ^= 1; return os.WriteFile(p, b, 0o600) },
 		"cut":            func(p string, b []byte) error { return os.WriteFile(p, b[:fileSize/2], 0o600) },
 		"empty":          func(p string, _ []byte) error { return os.WriteFile(p, nil, 0o600) },
 		"zeros":          func(p string, _ []byte) error { return os.WriteFile(p, make([]byte, fileSize), 0o600) },

@@ -95,7 +95,7 @@ func newStore(dir directory, clock func() time.Time, log *zap.Logger) (*Store, e
 // indexFile records a share or tombstone file that exists at startup. It shreds a partly written file.
 func (s *Store) indexFile(name string) error {
 	if base, unfinished := strings.CutSuffix(name, tempSuffix); unfinished {
-		if err := s.shred(name); err != nil {
+		if err := s.overwriteAndDeleteFile(name); err != nil {
 			return fmt.Errorf("remove the unfinished %s: %w", base, err)
 		}
 		return s.dir.Sync()
@@ -167,7 +167,7 @@ func (s *Store) save(k shareKey, share []byte) error {
 
 // createAtomically atomically creates a file.
 func (s *Store) createAtomically(name string, b []byte) error {
-	if err := s.shred(name + tempSuffix); err != nil {
+	if err := s.overwriteAndDeleteFile(name + tempSuffix); err != nil {
 		return err
 	}
 	if err := s.dir.Create(name+tempSuffix, b); err != nil {

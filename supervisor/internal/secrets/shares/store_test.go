@@ -91,7 +91,7 @@ func TestDamagedFileIsReportedAndRepairedByPut(t *testing.T) {
 	flip := func(at int) []byte { b := bytes.Clone(whole); b[at] ^= 0x10; return b }
 	for name, content := range map[string][]byte{
 		"empty": {}, "cut": whole[:100], "one byte short": whole[:fileSize-1], "longer": append(bytes.Clone(whole), 0),
-		"zeros": make([]byte, fileSize), "magic": flip(0), "id": flip(idOffset), "secret": flip(secretOffset + 5), "name": flip(nameOffset),
+		"zeros": make([]byte, fileSize), "magic": flip(0), "id": flip(idOffset), "secret": flip(secretOffset + 5), "name": flip(tenantNameOffset),
 		"padding": flip(3000), "checksum": flip(fileSize - 1), "another tenant's": encodeFile(shareMagic, moved, share),
 		"another share under the id": encodeFile(shareMagic, k, seal.NewShare()), "a tombstone": encodeTombstone(k, time.Now()),
 	} {
@@ -173,7 +173,7 @@ func TestDestroyOverwritesShareOnDiskAndInMemory(t *testing.T) {
 	}
 }
 
-func TestDestroyOfAbsentSharePreventsLaterPut(t *testing.T) {
+func TestDestroyingAbsentKeySharePreventsStoringItLater(t *testing.T) {
 	s, share := openStore(t, filepath.Join(t.TempDir(), "shares")), seal.NewShare()
 	if err := s.Destroy("acme", seal.ShareID(share)); err != nil {
 		t.Fatal(err)
@@ -200,7 +200,7 @@ func TestDamagedTombstoneStillMarksShareDestroyed(t *testing.T) {
 	}
 }
 
-func TestForgetLeavesNoTombstone(t *testing.T) {
+func TestForgetDeletesKeyShareWithoutMarkingItDestroyed(t *testing.T) {
 	s, share := openStore(t, filepath.Join(t.TempDir(), "shares")), seal.NewShare()
 	id := seal.ShareID(share)
 	if err := errors.Join(s.Put("acme", id, share), s.Forget("acme", id), s.Forget("acme", id)); err != nil {
