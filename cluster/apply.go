@@ -77,7 +77,7 @@ func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
 		return
 	}
 	select {
-	case n.wakeAnnouncer <- struct{}{}:
+	case n.commitAnnounceRequests <- struct{}{}:
 	default:
 	}
 }
@@ -87,7 +87,7 @@ func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
 func (n *Node) announceCommitLoop() {
 	for {
 		select {
-		case <-n.wakeAnnouncer:
+		case <-n.commitAnnounceRequests:
 			_ = n.callRaft(context.Background(), "announce commit", func() error { return n.raft.Barrier(time.Second).Error() })
 		case <-n.done:
 			return
@@ -99,7 +99,7 @@ func (n *Node) announceCommitLoop() {
 func (n *Node) outcomeOf(f raft.ApplyFuture) attemptOutcome {
 	err := f.Error()
 	switch {
-	case hadNoEffect(err):
+	case raftCallHadNoEffect(err):
 		return attemptOutcome{status: statusNotApplied, err: err}
 	case err != nil:
 		return attemptOutcome{status: statusUnknown, err: err}

@@ -6,7 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func TestOnlyTheLeaderProposesAsLeader(t *testing.T) {
+func TestLeaderOnlyProposalFailsOnFollowers(t *testing.T) {
 	t.Parallel()
 	tr := newTestCluster(t)
 	leader := tr.waitForLeader(t, "")
@@ -14,7 +14,7 @@ func TestOnlyTheLeaderProposesAsLeader(t *testing.T) {
 	if err := leader.VerifyLeader(ctx); err != nil {
 		t.Errorf("leader: %v", err)
 	}
-	if _, err := leader.ProposeAsLeader(ctx, createAcme()); err != nil {
+	if _, err := leader.ProposeAsLeader(ctx, createAcmeTenant()); err != nil {
 		t.Errorf("leader: %v", err)
 	}
 	propose(t, leader, initCluster("c1"))

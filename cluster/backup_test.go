@@ -36,7 +36,7 @@ func wantRejection(t *testing.T, err error, code string) {
 
 func TestInspectSnapshotDescribesContents(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, initCluster("c-one"))
 	propose(t, n, createKey("k1", 1))
 	info, err := InspectSnapshot(bytes.NewReader(saveSnapshot(t, n)))
@@ -50,7 +50,7 @@ func TestInspectSnapshotDescribesContents(t *testing.T) {
 
 func TestSnapshotCorruptionIsDetectedAtAnyOffset(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, createKey("k1", 1))
 	good := saveSnapshot(t, n)
 	stride := 1
@@ -79,7 +79,7 @@ func TestSnapshotCorruptionIsDetectedAtAnyOffset(t *testing.T) {
 
 func TestRestoreRollsBackAndAcceptsNewCommands(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, createKey("k1", 1))
 	propose(t, n, &command.RevokeKey{ID: "k1"})
 	want, err := n.State().View().Sum()
@@ -108,10 +108,10 @@ func TestRestoreRollsBackAndAcceptsNewCommands(t *testing.T) {
 }
 
 // A cluster without tenants accepts another cluster's snapshot, so that a lost cluster can be rebuilt.
-func TestForeignSnapshotIsRejectedIfClusterHasTenants(t *testing.T) {
+func TestSnapshotOfAnotherClusterIsRejectedIfClusterHasTenants(t *testing.T) {
 	one, two := openNode(t, Config{Dir: t.TempDir(), Version: "v7"}), openNode(t, Config{Dir: t.TempDir()})
 	propose(t, one, initCluster("c-one"))
-	propose(t, one, createAcme())
+	propose(t, one, createAcmeTenant())
 	saved := saveSnapshot(t, one)
 	if info, err := InspectSnapshot(bytes.NewReader(saved)); err != nil || info.Version != "v7" || info.ClusterID != "c-one" {
 		t.Errorf("%+v, %v", info, err)
@@ -149,7 +149,7 @@ func TestSnapshotOfEarlierBuildIsRefused(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	old := saveSnapshot(t, n)
 	old[len(backupMagic)+1] = backupVersion - 1
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 
 	if err := n.RestoreSnapshot(testContext(t), bytes.NewReader(old)); !errors.Is(err, ErrOldSnapshot) {
 		t.Errorf("got %v, want ErrOldSnapshot", err)

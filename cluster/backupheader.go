@@ -21,11 +21,11 @@ import (
 //
 // The id field holds the cluster ID, a NUL byte and the version of the build.
 const (
-	backupMagic       = "BHBACKUP"
-	backupVersion     = 3
-	backupPrefixBytes = 12                 // size of the fields before the cluster ID
-	backupFixedBytes  = 8 + 8 + 8 + 32 + 4 // size of the fields after the cluster ID
-	maxClusterID      = 256
+	backupMagic               = "BHBACKUP"
+	backupVersion             = 3
+	backupFieldsBeforeIDBytes = 12                 // size of the fields before the cluster ID
+	backupFieldsAfterIDBytes  = 8 + 8 + 8 + 32 + 4 // size of the fields after the cluster ID
+	maxClusterIDBytes         = 256
 )
 
 // ErrOldSnapshot is returned for a snapshot that an earlier build saved in another format.
@@ -63,7 +63,7 @@ func (h *backupHeader) encode() []byte {
 }
 
 func readBackupHeader(r io.Reader) (h backupHeader, err error) {
-	b := make([]byte, backupPrefixBytes, backupPrefixBytes+maxClusterID+backupFixedBytes)
+	b := make([]byte, backupFieldsBeforeIDBytes, backupFieldsBeforeIDBytes+maxClusterIDBytes+backupFieldsAfterIDBytes)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return h, fmt.Errorf("read header: %w", err)
 	}
@@ -77,19 +77,19 @@ func readBackupHeader(r io.Reader) (h backupHeader, err error) {
 		return h, fmt.Errorf("version %d is not known to this build", version)
 	}
 	id := int(binary.BigEndian.Uint16(b[10:]))
-	if id > maxClusterID {
+	if id > maxClusterIDBytes {
 		return h, fmt.Errorf("cluster ID of %d bytes is too long", id)
 	}
-	b = b[:backupPrefixBytes+id+backupFixedBytes]
-	if _, err := io.ReadFull(r, b[backupPrefixBytes:]); err != nil {
+	b = b[:backupFieldsBeforeIDBytes+id+backupFieldsAfterIDBytes]
+	if _, err := io.ReadFull(r, b[backupFieldsBeforeIDBytes:]); err != nil {
 		return h, fmt.Errorf("read header: %w", err)
 	}
 	end := len(b) - 4
 	if crc32.Checksum(b[:end], crc32.MakeTable(crc32.Castagnoli)) != binary.BigEndian.Uint32(b[end:]) {
 		return h, errors.New("the header is damaged")
 	}
-	f := b[backupPrefixBytes+id:]
-	h.clusterID, h.buildVersion, _ = strings.Cut(string(b[backupPrefixBytes:backupPrefixBytes+id]), "\x00")
+	f := b[backupFieldsBeforeIDBytes+id:]
+	h.clusterID, h.buildVersion, _ = strings.Cut(string(b[backupFieldsBeforeIDBytes:backupFieldsBeforeIDBytes+id]), "\x00")
 	h.logIndex = binary.BigEndian.Uint64(f)
 	h.savedAtMillis = int64(binary.BigEndian.Uint64(f[8:]))
 	h.stateBytes = int64(binary.BigEndian.Uint64(f[16:]))

@@ -11,7 +11,7 @@ import (
 // A node computes its state's checksums at a fixed index and gets the same ones when it replays the log.
 func TestStateChecksumsAreReproducedOnReplay(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir(), SnapshotThreshold: 1 << 30})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	var all sync.WaitGroup
 	for range 64 {
 		all.Go(func() {

@@ -45,7 +45,7 @@ func (n *Node) callRaft(ctx context.Context, op string, call func() error) error
 		switch {
 		case err == nil:
 			return nil
-		case hadNoEffect(err):
+		case raftCallHadNoEffect(err):
 			return unavailableError(fmt.Errorf("%s: %w", op, err))
 		case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
 			return fmt.Errorf("%s: %w: %w", op, ErrUnknownOutcome, err)
@@ -60,8 +60,8 @@ func (n *Node) callRaft(ctx context.Context, op string, call func() error) error
 	}
 }
 
-// hadNoEffect reports whether an error from raft guarantees that the call had no effect.
-func hadNoEffect(err error) bool {
+// raftCallHadNoEffect reports whether an error from raft guarantees that the call had no effect.
+func raftCallHadNoEffect(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) ||
 		errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrAbortedByRestore)
 }

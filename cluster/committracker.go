@@ -17,8 +17,8 @@ import (
 // GetLog clears the Extensions so that they are not replicated.
 type commitTracker struct {
 	logStore
-	stagedCommit atomic.Uint64 // commit index to store with the next write
-	lastIndex    atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
+	stagedCommitIndex atomic.Uint64 // commit index to store with the next write
+	lastIndex         atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
 	// highest commit index that raft may restore at startup; set once before raft starts
 	maxRestoredIndex uint64
 }
@@ -32,9 +32,9 @@ var (
 // commit index follows, 8 bytes big endian.
 const commitExtensionTag = 'c'
 
-// maxScannedEntries is how many entries GetCommitIndex reads backward to find a commit index. The last entry
+// maxCommitIndexScanEntries is how many entries GetCommitIndex reads backward to find a commit index. The last entry
 // lacks one only if the log's suffix was truncated, and a write has at most maxAppendEntries entries.
-const maxScannedEntries = 4 * maxAppendEntries
+const maxCommitIndexScanEntries = 4 * maxAppendEntries
 
 func (t *commitTracker) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l}) }
 
@@ -43,7 +43,7 @@ func (t *commitTracker) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	last := *logs[len(logs)-1] // modify a copy, because raft keeps using the entries
-	last.Extensions = binary.BigEndian.AppendUint64([]byte{commitExtensionTag}, t.stagedCommit.Load())
+	last.Extensions = binary.BigEndian.AppendUint64([]byte{commitExtensionTag}, t.stagedCommitIndex.Load())
 	logs = slices.Clone(logs)
 	logs[len(logs)-1] = &last
 	err := t.logStore.StoreLogs(logs)
@@ -61,7 +61,7 @@ func (t *commitTracker) GetLog(index uint64, l *raft.Log) error {
 
 // StageCommitIndex implements raft.CommitTrackingLogStore.
 func (t *commitTracker) StageCommitIndex(index uint64) error {
-	t.stagedCommit.Store(index)
+	t.stagedCommitIndex.Store(index)
 	return nil
 }
 
@@ -71,7 +71,7 @@ func (t *commitTracker) GetCommitIndex() (uint64, error) {
 	if err != nil || last == 0 {
 		return 0, err
 	}
-	for i := last; i >= first && last-i < maxScannedEntries; i-- {
+	for i := last; i >= first && last-i < maxCommitIndexScanEntries; i-- {
 		var l raft.Log
 		if err := t.logStore.GetLog(i, &l); err != nil {
 			return 0, fmt.Errorf("read log entry %d: %w", i, err)

@@ -72,15 +72,15 @@ type Stream interface {
 const (
 	maxAppendEntries  = 256
 	trailingLogs      = 32768 // number of log entries that are kept after a snapshot, for lagging members
-	maxNodeID         = 128
+	maxNodeIDBytes    = 128
 	maxRaftMultiplier = 10
 
-	heartbeatTimeout = 500 * time.Millisecond
-	leaseTimeout     = 250 * time.Millisecond
+	heartbeatTimeout   = 500 * time.Millisecond
+	leaderLeaseTimeout = 250 * time.Millisecond
 )
 
 func (c Config) withDefaults() (Config, error) {
-	if c.NodeID == "" || len(c.NodeID) > maxNodeID {
+	if c.NodeID == "" || len(c.NodeID) > maxNodeIDBytes {
 		return c, errors.New("the node ID must have 1 to 128 bytes")
 	}
 	if c.Dir == "" {
@@ -122,7 +122,7 @@ func (c *Config) raftConfig(log *raftLogger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.NodeID)
 	rc.Logger = log
-	rc.HeartbeatTimeout, rc.LeaderLeaseTimeout = c.scaleDuration(heartbeatTimeout), c.scaleDuration(leaseTimeout)
+	rc.HeartbeatTimeout, rc.LeaderLeaseTimeout = c.scaleDuration(heartbeatTimeout), c.scaleDuration(leaderLeaseTimeout)
 	rc.ElectionTimeout = rc.HeartbeatTimeout
 	rc.CommitTimeout = 50 * time.Millisecond
 	rc.MaxAppendEntries = maxAppendEntries

@@ -20,9 +20,9 @@ type contactTracker struct {
 
 // memberContact describes the latest response of one member.
 type memberContact struct {
-	respondedAt time.Time // time of the response
-	lastIndex   uint64    // last index of the member's log at that time
-	stableSince time.Time // start of the period in which the member has been continuously alive and caught up
+	respondedAt   time.Time // time of the response
+	lastIndex     uint64    // last index of the member's log at that time
+	caughtUpSince time.Time // start of the period in which the member has been continuously alive and caught up
 }
 
 func newContactTracker(last func() uint64, gap time.Duration) *contactTracker {
@@ -36,7 +36,7 @@ func (c *contactTracker) record(id string, last uint64) {
 	defer c.mu.Unlock()
 	p, known := c.latestByMember[id]
 	if !known || now.Sub(p.respondedAt) > c.aliveTimeout || last+maxLagEntries < end {
-		p.stableSince = now
+		p.caughtUpSince = now
 	}
 	p.respondedAt, p.lastIndex = now, last
 	c.latestByMember[id] = p

@@ -28,7 +28,7 @@ func runChildNode(dir string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if _, err := n.Propose(ctx, createAcme()); err != nil {
+	if _, err := n.Propose(ctx, createAcmeTenant()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}

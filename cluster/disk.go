@@ -28,15 +28,15 @@ import (
 //	carry.json      log entries that Purge is moving to a new segment; left behind only by a crash
 //	peers.info      the members, for operators; if renamed to peers.json, it replaces the voters (see Recover)
 const (
-	lockFile            = "lock"
-	idFile              = "node-id"
-	joiningFile         = "joining"
-	walDir              = "wal"
-	snapshotDir         = "snapshots" // this directory name is hard-coded in raft's snapshot store
-	snapshotsRetained   = 2
-	segmentBytes        = 16 << 20 // size of each preallocated log file; enough for hours of typical load
-	logCacheEntries     = 512
-	offlineStallTimeout = time.Hour // StallTimeout for operator commands on a stopped node
+	lockFile                = "lock"
+	idFile                  = "node-id"
+	joiningFile             = "joining"
+	walDir                  = "wal"
+	snapshotDir             = "snapshots" // this directory name is hard-coded in raft's snapshot store
+	snapshotsRetained       = 2
+	segmentBytes            = 16 << 20 // size of each preallocated log file; enough for hours of typical load
+	logCacheEntries         = 512
+	stoppedNodeWriteTimeout = time.Hour // StallTimeout for operator commands on a stopped node
 )
 
 // disk holds the open files and stores of a node.
@@ -46,7 +46,7 @@ type disk struct {
 	wal      *wal.WAL
 
 	rotatingLog *rotatingLog
-	guard       *stallGuard
+	stallGuard  *stallGuard
 	stableStore raft.StableStore
 	logs        *commitTracker
 	snapshots   raft.SnapshotStore
@@ -73,23 +73,23 @@ func (d *disk) open(cfg *Config, log *raftLogger, onFailure func(error)) (err er
 		return err
 	}
 	d.wal, err = wal.Open(wdir, wal.WithLogger(log.Named("wal")), wal.WithSegmentSize(segmentBytes),
-		wal.WithSegmentFiler(segment.NewFiler(wdir, privateFS{walfs.New()})))
+		wal.WithSegmentFiler(segment.NewFiler(wdir, ownerOnlyFS{walfs.New()})))
 	if err != nil {
 		return fmt.Errorf("open log %s: %w", wdir, err)
 	}
 	if err := makeTreePrivate(wdir); err != nil {
 		return err
 	}
-	if err := recoverCarryOver(d.wal, cfg.Dir); err != nil {
+	if err := finishInterruptedRotation(d.wal, cfg.Dir); err != nil {
 		return err
 	}
 	if err := removeUnfinishedSnapshots(cfg.Dir); err != nil {
 		return err
 	}
 	d.rotatingLog = &rotatingLog{logStore: d.wal, dir: cfg.Dir}
-	d.guard = &stallGuard{logStore: d.rotatingLog, writeTimeout: cfg.StallTimeout, beforeWrite: cfg.BeforeWrite, onFailure: onFailure}
-	d.stableStore = guardedStableStore{d.wal, d.guard}
-	cache, err := raft.NewLogCache(logCacheEntries, d.guard)
+	d.stallGuard = &stallGuard{logStore: d.rotatingLog, writeTimeout: cfg.StallTimeout, beforeWrite: cfg.BeforeWrite, onFailure: onFailure}
+	d.stableStore = guardedStableStore{d.wal, d.stallGuard}
+	cache, err := raft.NewLogCache(logCacheEntries, d.stallGuard)
 	if err != nil {
 		return fmt.Errorf("open log %s: %w", wdir, err)
 	}
@@ -98,8 +98,8 @@ func (d *disk) open(cfg *Config, log *raftLogger, onFailure func(error)) (err er
 	return err
 }
 
-// prepareRestore configures the commit tracker before raft starts and returns the last index on disk.
-func (d *disk) prepareRestore() (last uint64, err error) {
+// prepareLogReplay configures the commit tracker before raft starts and returns the last index on disk.
+func (d *disk) prepareLogReplay() (last uint64, err error) {
 	snap, err := d.usableSnapshotIndex()
 	if err != nil {
 		return 0, err
@@ -196,10 +196,10 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// privateFS creates raft-wal's segment files with mode 0600; raft-wal itself uses 0644.
-type privateFS struct{ *walfs.FS }
+// ownerOnlyFS creates raft-wal's segment files with mode 0600; raft-wal itself uses 0644.
+type ownerOnlyFS struct{ *walfs.FS }
 
-func (p privateFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
+func (p ownerOnlyFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	f, err := p.FS.Create(dir, name, size)
 	if err == nil {
 		err = os.Chmod(filepath.Join(dir, name), 0o600)

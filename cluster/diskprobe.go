@@ -28,12 +28,12 @@ func (n *Node) probeDiskLoop() {
 		if n.IsSoleMember() {
 			continue // no other node could take over, so stopping would only prolong the outage
 		}
-		if now := n.disk.guard.finishedWrites.Load(); now != seen {
+		if now := n.disk.stallGuard.finishedWrites.Load(); now != seen {
 			seen = now
 			continue
 		}
-		_ = n.disk.guard.write("touch the disk", n.disk.probeWrite) // on failure, the guard stops the node
-		seen = n.disk.guard.finishedWrites.Load()
+		_ = n.disk.stallGuard.write("touch the disk", n.disk.probeWrite) // on failure, the guard stops the node
+		seen = n.disk.stallGuard.finishedWrites.Load()
 	}
 }
 

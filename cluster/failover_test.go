@@ -152,7 +152,7 @@ func TestAcknowledgedCommandsSurviveLeaderKills(t *testing.T) {
 		rounds = 1
 	}
 	tr := newTestCluster(t)
-	propose(t, tr.waitForLeader(t, ""), createAcme())
+	propose(t, tr.waitForLeader(t, ""), createAcmeTenant())
 	propose(t, tr.waitForLeader(t, ""), initCluster("c1"))
 	for round := range rounds {
 		w := &writeLoad{acksByEpoch: map[bulkhead.Epoch]int{}}
@@ -240,11 +240,11 @@ func (tr *testCluster) wantEqualStates(t *testing.T) {
 func TestLeadershipTransferKeepsClusterWritable(t *testing.T) {
 	t.Parallel()
 	tr := newTestCluster(t)
-	propose(t, tr.waitForLeader(t, ""), createAcme())
+	propose(t, tr.waitForLeader(t, ""), createAcmeTenant())
 	propose(t, tr.waitForLeader(t, ""), initCluster("c1"))
 	for range 5 {
 		old := tr.waitForLeader(t, "")
-		for len(old.successors()) < 2 { // wait until both followers have responded
+		for len(old.leadershipCandidates()) < 2 { // wait until both followers have responded
 			time.Sleep(time.Millisecond)
 		}
 		began := time.Now()

@@ -56,7 +56,7 @@ func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, er
 	fromNewerBuild := errors.Is(err, state.ErrUnknown) || (err == nil && env.Command == nil)
 	switch {
 	case fromNewerBuild:
-		return ForwardResult{Rejection: toRejection(levelTooLow())}, nil // it must not enter the log
+		return ForwardResult{Rejection: toRejection(featureLevelTooLowError())}, nil // it must not enter the log
 	case err != nil:
 		return ForwardResult{}, bulkhead.NewError(bulkhead.CodeInvalidCommand, "The change cannot be decoded.").WithCause(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestCommandAboveFeatureLevelIsRejected(t *testing.T) {
+func TestCommandNotSupportedByAllNodesIsRejected(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	type futureCommand struct{}
 	if err := n.checkFeatureLevel(&futureCommand{}); err != nil {
@@ -31,7 +31,7 @@ func TestCommandAboveFeatureLevelIsRejected(t *testing.T) {
 // A command forwarded by a newer build must not enter the log, where it would stop this node.
 func TestUnknownCommandDoesNotEnterTheLog(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	raw, err := state.Encode(createAcme(), "x", time.Now())
+	raw, err := state.Encode(createAcmeTenant(), "x", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,14 +44,14 @@ func TestUnknownCommandDoesNotEnterTheLog(t *testing.T) {
 	}
 	_, err = n.HandleForward(testContext(t), []byte("nonsense"))
 	wantRejection(t, err, "invalid_command")
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 }
 
 // A forwarded command must produce the same result and error as a local one.
 func TestForwardedResultsMatchLocalResults(t *testing.T) {
 	n, twin := openNode(t, Config{Dir: t.TempDir()}), openNode(t, Config{Dir: t.TempDir()})
 	for i, cmd := range []command.Command{
-		createAcme(), createKey("k1", 1), &command.RevokeKey{ID: "k1"}, &command.RevokeKey{ID: "none"},
+		createAcmeTenant(), createKey("k1", 1), &command.RevokeKey{ID: "k1"}, &command.RevokeKey{ID: "none"},
 		&command.SetSuspended{Tenant: "acme"}, &command.SetDataKey{Tenant: "acme", Wrapped: []byte("w"), ShareID: make([]byte, 32)},
 		initCluster("c-one"), beginEpoch(),
 	} {
@@ -82,7 +82,7 @@ func TestForwardedResultsMatchLocalResults(t *testing.T) {
 	}
 }
 
-func TestForwardResultsAreClassified(t *testing.T) {
+func TestLeaderResponseTellsWhetherForwardedCommandWasApplied(t *testing.T) {
 	unreachable := bulkhead.NewError(bulkhead.CodeNodeUnreachable, "no")
 	for _, c := range []struct {
 		what   string
@@ -108,7 +108,7 @@ func TestForwardResultsAreClassified(t *testing.T) {
 }
 
 // A rejection is not final while an earlier attempt may still be applied.
-func TestRejectionAfterLostAttemptIsUnknownOutcome(t *testing.T) {
+func TestRejectedRetryReportsUnknownOutcomeIfEarlierAttemptMayStillApply(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	rejection := &bulkhead.Error{Kind: bulkhead.Conflict, Code: "some_conflict", Message: "no"}
 	for _, inFlight := range []bool{false, true} {
@@ -120,7 +120,7 @@ func TestRejectionAfterLostAttemptIsUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestMemberIsStableOnlyAfterStayingCaughtUp(t *testing.T) {
+func TestMemberIsPromotableOnlyAfterStayingCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := uint64(5000)
 		c := newContactTracker(func() uint64 { return end }, time.Second)
@@ -134,7 +134,7 @@ func TestMemberIsStableOnlyAfterStayingCaughtUp(t *testing.T) {
 		stable := func(want bool, when string) {
 			t.Helper()
 			p, alive := c.latest("n2")
-			if got := alive && time.Since(p.stableSince) >= n.cfg.StableFor; got != want {
+			if got := alive && time.Since(p.caughtUpSince) >= n.cfg.StableFor; got != want {
 				t.Errorf("%s: stable %v, want %v", when, got, want)
 			}
 		}

@@ -25,14 +25,14 @@ func newRaftLog(l *zap.Logger) *raftLogger {
 	return &raftLogger{log: l.WithOptions(zap.WithCaller(false))}
 }
 
-// isRoutine reports whether msg is a warning that Raft logs during a normal start. Such messages are logged
+// isRoutineStartupWarning reports whether msg is a warning that Raft logs during a normal start. Such messages are logged
 // at debug level, because leader changes are reported elsewhere.
-func (l *raftLogger) isRoutine(msg string) bool {
+func (l *raftLogger) isRoutineStartupWarning(msg string) bool {
 	return msg == "heartbeat timeout reached, starting election" || msg == "skipping application of old log"
 }
 
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
-	if level == hclog.Warn && l.isRoutine(msg) {
+	if level == hclog.Warn && l.isRoutineStartupWarning(msg) {
 		level = hclog.Debug
 	}
 	if ce := l.log.Check(zapLevel(level), msg); ce != nil {

@@ -64,12 +64,14 @@ func (n *Node) Barrier(ctx context.Context) error {
 // TransferLeadership hands the leadership to the live voter with the longest log, which takes a few
 // milliseconds. It returns an Unavailable error if this node is not the leader or no other voter is
 // alive. After any other error, the leadership may or may not have moved.
-func (n *Node) TransferLeadership(ctx context.Context) error { return n.transferTo(ctx, n.successors) }
+func (n *Node) TransferLeadership(ctx context.Context) error {
+	return n.transferTo(ctx, n.leadershipCandidates)
+}
 
 // TransferLeadershipTo is like TransferLeadership but selects the voter id, which must be alive.
 func (n *Node) TransferLeadershipTo(ctx context.Context, id string) error {
 	return n.transferTo(ctx, func() []string {
-		if slices.Contains(n.successors(), id) {
+		if slices.Contains(n.leadershipCandidates(), id) {
 			return []string{id}
 		}
 		return nil
@@ -102,8 +104,8 @@ func (n *Node) transferTo(ctx context.Context, targets func() []string) error {
 	return err
 }
 
-// successors returns the IDs of the other live voters, ordered by decreasing log length.
-func (n *Node) successors() []string {
+// leadershipCandidates returns the IDs of the other live voters, ordered by decreasing log length.
+func (n *Node) leadershipCandidates() []string {
 	type successor struct {
 		id   string
 		last uint64

@@ -58,7 +58,7 @@ func (n *Node) fillReplicationStatus(m *Member) {
 	if p.lastIndex < end {
 		m.Lag = end - p.lastIndex
 	}
-	m.Stable = alive && m.Lag < maxLagEntries && time.Since(p.stableSince) >= n.cfg.StableFor
+	m.Stable = alive && m.Lag < maxLagEntries && time.Since(p.caughtUpSince) >= n.cfg.StableFor
 }
 
 // AddNonvoter adds a node as a member that receives the log but does not vote. It is idempotent.
@@ -66,7 +66,7 @@ func (n *Node) fillReplicationStatus(m *Member) {
 // AddNonvoter, Promote, Demote and RemoveMember return an Unavailable error if this node is not the
 // leader, another *bulkhead.Error if the change is rejected, or ErrUnknownOutcome.
 func (n *Node) AddNonvoter(ctx context.Context, id string) error {
-	if id == "" || len(id) > maxNodeID {
+	if id == "" || len(id) > maxNodeIDBytes {
 		return bulkhead.NewError(bulkhead.CodeInvalidNode, "A node ID must have 1 to 128 bytes.")
 	}
 	return n.changeMembership(ctx, id, func([]Member, *Member) error { return nil }, func(m *Member, timeout time.Duration) raft.Future {

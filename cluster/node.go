@@ -16,13 +16,13 @@ import (
 
 // Node is a running member of the Raft cluster. It is safe for concurrent use.
 type Node struct {
-	cfg         Config
-	fsm         *fsm
-	disk        *disk
-	contacts    *contactTracker
-	raftConns   io.Closer  // closes the Raft connections
-	raft        *raft.Raft // nil until raft has started
-	indexAtOpen uint64     // last log index on disk when the node was opened
+	cfg                Config
+	fsm                *fsm
+	disk               *disk
+	contacts           *contactTracker
+	raftConns          io.Closer  // closes the Raft connections
+	raft               *raft.Raft // nil until raft has started
+	lastLogIndexAtOpen uint64     // last log index on disk when the node was opened
 
 	restoreMu      sync.RWMutex // write-locked during RestoreSnapshot, which would discard concurrent commands
 	checksums      checksumHistory
@@ -34,14 +34,14 @@ type Node struct {
 	membershipMu   sync.Mutex    // serializes membership changes
 	purgeSemaphore chan struct{} // semaphore that serializes calls of Purge
 
-	membershipChanged chan struct{} // signals persistMembershipLoop; capacity 1
-	wakeAnnouncer     chan struct{} // signals announceCommitLoop; capacity 1
-	failedCh          chan struct{} // closed when the node stops because of a failure
-	done              chan struct{} // closed by Close
-	closeOnce         sync.Once
-	closeErr          error
-	backgroundTasks   sync.WaitGroup // the node's background goroutines
-	raftCalls         sync.WaitGroup // goroutines that wait for raft on behalf of a caller
+	membershipChanged      chan struct{} // signals persistMembershipLoop; capacity 1
+	commitAnnounceRequests chan struct{} // signals announceCommitLoop; capacity 1
+	failedCh               chan struct{} // closed when the node stops because of a failure
+	done                   chan struct{} // closed by Close
+	closeOnce              sync.Once
+	closeErr               error
+	backgroundTasks        sync.WaitGroup // the node's background goroutines
+	raftCalls              sync.WaitGroup // goroutines that wait for raft on behalf of a caller
 
 	mu         sync.Mutex
 	closed     bool  // Close or Abort was called
@@ -83,12 +83,12 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 		return nil, err
 	}
 	n = &Node{
-		cfg:               cfg,
-		membershipChanged: make(chan struct{}, 1),
-		wakeAnnouncer:     make(chan struct{}, 1),
-		purgeSemaphore:    make(chan struct{}, 1),
-		failedCh:          make(chan struct{}),
-		done:              make(chan struct{}),
+		cfg:                    cfg,
+		membershipChanged:      make(chan struct{}, 1),
+		commitAnnounceRequests: make(chan struct{}, 1),
+		purgeSemaphore:         make(chan struct{}, 1),
+		failedCh:               make(chan struct{}),
+		done:                   make(chan struct{}),
 	}
 	n.stateChanged, _ = n.Watch()
 	n.fsm = &fsm{state: state.New(), onApply: n.afterApply, onFailure: n.fail, onMembershipChange: n.notifyMembershipChanged}
@@ -143,7 +143,7 @@ func (n *Node) prepareDisk(rc *raft.Config, trans raft.Transport, voters []strin
 	if err != nil {
 		return fmt.Errorf("prepare the Raft directory: %w", err)
 	}
-	if n.indexAtOpen, err = n.disk.prepareRestore(); err != nil {
+	if n.lastLogIndexAtOpen, err = n.disk.prepareLogReplay(); err != nil {
 		return err
 	}
 	return n.disk.writeNodeID(n.cfg.NodeID)
@@ -202,7 +202,7 @@ func (n *Node) State() *state.State { return n.fsm.state }
 
 // OpenedAt returns the last log index that was on disk when the node was opened. An
 // unexpectedly low index shows that the disk was rolled back.
-func (n *Node) OpenedAt() uint64 { return n.indexAtOpen }
+func (n *Node) OpenedAt() uint64 { return n.lastLogIndexAtOpen }
 
 // Healthy returns nil if the node is running and a leader is known. Otherwise it returns the reason.
 func (n *Node) Healthy() error {

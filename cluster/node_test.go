@@ -75,8 +75,8 @@ func propose(t *testing.T, n *Node, cmd command.Command) any {
 	return r
 }
 
-// createAcme returns a command that creates the tenant acme with one project and one service account.
-func createAcme() *command.Apply {
+// createAcmeTenant returns a command that creates the tenant acme with one project and one service account.
+func createAcmeTenant() *command.Apply {
 	return &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
 		{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: "acme", Name: "chat"}, Spec: &manifest.Project{
@@ -87,7 +87,7 @@ func createAcme() *command.Apply {
 	}}
 }
 
-// createKey returns a command that creates a key for the service account of createAcme.
+// createKey returns a command that creates a key for the service account of createAcmeTenant.
 func createKey(id string, hash byte) *command.CreateKey {
 	h := make([]byte, 32)
 	h[0] = hash
@@ -106,7 +106,7 @@ func wantRevoked(t *testing.T, st *state.State, id bulkhead.KeyID) {
 
 func TestStateSurvivesRestart(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, initCluster("c1"))
 	propose(t, n, createKey("k1", 1))
 	propose(t, n, createKey("k2", 2))
@@ -135,7 +135,7 @@ func TestStateSurvivesRestart(t *testing.T) {
 
 func TestSnapshotTruncatesLogAndRestoresState(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, createKey("k1", 1))
 	propose(t, n, &command.RevokeKey{ID: "k1"})
 	if err := n.raft.ReloadConfig(raft.ReloadableConfig{
@@ -160,7 +160,7 @@ func TestSnapshotTruncatesLogAndRestoresState(t *testing.T) {
 func TestNodeFilesAreAccessibleOnlyToOwner(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
 	n := openNode(t, Config{Dir: dir})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	reopen(t, n)
 	files := 0
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -244,7 +244,7 @@ func TestRetryAfterUnknownOutcomeAppliesOnce(t *testing.T) {
 			<-*c
 		}
 	}})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, initCluster("c1"))
 	release := make(chan struct{})
 	hold.Store(&release)
@@ -288,7 +288,7 @@ func TestChangeNotificationsAreCoalesced(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	other, stop := n.Watch()
 	defer stop()
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, createKey("k1", 1))
 	for name, c := range map[string]<-chan struct{}{"Changed": n.Changed(), "Watch": other} {
 		select {
@@ -307,7 +307,7 @@ func TestChangeNotificationsAreCoalesced(t *testing.T) {
 func TestUnknownCommandStopsTheNode(t *testing.T) {
 	stopped := make(chan error, 1)
 	n := openNode(t, Config{Dir: t.TempDir(), FailStop: func(err error) { stopped <- err }})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	before := n.State().Index()
 	f := n.raft.Apply([]byte{99, 1, 0, 0}, time.Minute)
 	if err := f.Error(); err != nil {
@@ -332,7 +332,7 @@ func TestCloseIsIdempotentAndFinal(t *testing.T) {
 	if err := errors.Join(n.Close(), n.Close()); err != nil {
 		t.Fatal(err)
 	}
-	_, err := n.Propose(testContext(t), createAcme())
+	_, err := n.Propose(testContext(t), createAcmeTenant())
 	var e *bulkhead.Error
 	if !errors.As(err, &e) || e.Kind != bulkhead.Unavailable {
 		t.Errorf("Propose on a closed node = %v, want unavailable", err)
@@ -369,7 +369,7 @@ func BenchmarkPropose(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer n.Close()
-	for _, cmd := range []command.Command{createAcme(), initCluster("c1")} {
+	for _, cmd := range []command.Command{createAcmeTenant(), initCluster("c1")} {
 		if _, err := n.Propose(b.Context(), cmd); err != nil {
 			b.Fatal(err)
 		}

@@ -82,10 +82,10 @@ func (n *Node) checkFeatureLevel(cmd command.Command) error {
 	if !ok || state.LevelOf(cmd) <= c.Level {
 		return nil
 	}
-	return levelTooLow()
+	return featureLevelTooLowError()
 }
 
-func levelTooLow() *bulkhead.Error {
+func featureLevelTooLowError() *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeLevelTooLow,
 		"Not every node of the cluster supports this change yet. Finish the upgrade first.")
 }

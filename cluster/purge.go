@@ -72,7 +72,7 @@ func (n *Node) purge(ctx context.Context) error {
 func (n *Node) rotateLog(ctx context.Context) error {
 	for {
 		var tooManyErr error // kept apart, because an error returned to the stall guard would stop the node
-		err := n.disk.guard.write("rotate log", func() error {
+		err := n.disk.stallGuard.write("rotate log", func() error {
 			err := n.disk.rotatingLog.rotate()
 			if errors.Is(err, errTooManyEntries) {
 				tooManyErr, err = err, nil

@@ -59,7 +59,7 @@ func filesWithCanary(t *testing.T, dir string) (files []string) {
 // state. The canaries then remain only in the log and the snapshots.
 func plantAndEraseCanaries(t *testing.T, n *Node, nodes ...string) {
 	t.Helper()
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, initCluster("c1"))
 	k := createKey("k1", 0)
 	k.Key.Hash = keyCanary()
@@ -77,8 +77,8 @@ func plantAndEraseCanaries(t *testing.T, n *Node, nodes ...string) {
 	step(command.StepDeleteState, command.StepSnapshots, "")
 }
 
-// createGlobex returns a command that creates an unrelated tenant.
-func createGlobex() *command.Apply {
+// createGlobexTenant returns a command that creates an unrelated tenant.
+func createGlobexTenant() *command.Apply {
 	return &command.Apply{Upsert: []manifest.Object{{
 		Ref:  manifest.Ref{Kind: manifest.KindTenant, Name: "globex"},
 		Spec: &manifest.Tenant{Owner: "o@globex.example", CostCenter: "CC-2"},
@@ -115,7 +115,7 @@ func TestPurgeRemovesErasedDataFromDisk(t *testing.T) {
 	if got, err := n.State().View().Sum(); err != nil || got != want {
 		t.Errorf("after the restart: sum %x, %v; want %x", got, err, want)
 	}
-	propose(t, n, createGlobex())
+	propose(t, n, createGlobexTenant())
 	wantPurged(t, n)
 }
 
@@ -167,7 +167,7 @@ func TestLogRotationSurvivesCrashes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := openNode(t, Config{Dir: t.TempDir()})
-			propose(t, n, createAcme())
+			propose(t, n, createAcmeTenant())
 			propose(t, n, createKey("k1", 1))
 			propose(t, n, &command.RevokeKey{ID: "k1"})
 			if err := n.Abort(); err != nil {
@@ -189,7 +189,7 @@ func TestLogRotationSurvivesCrashes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := durable.Replace(filepath.Join(cfg.Dir, carryOverFile), raw); err != nil {
+			if err := durable.Replace(filepath.Join(cfg.Dir, rotationBackupFile), raw); err != nil {
 				t.Fatal(err)
 			}
 			crash(t, d, entries)
@@ -198,16 +198,16 @@ func TestLogRotationSurvivesCrashes(t *testing.T) {
 			}
 			again := openNode(t, n.cfg)
 			wantRevoked(t, again.State(), "k1")
-			if _, err := os.Stat(filepath.Join(cfg.Dir, carryOverFile)); !os.IsNotExist(err) {
+			if _, err := os.Stat(filepath.Join(cfg.Dir, rotationBackupFile)); !os.IsNotExist(err) {
 				t.Errorf("the file is still there: %v", err)
 			}
 		})
 	}
 }
 
-func TestOpenClearsUnfinishedFiles(t *testing.T) {
+func TestStartupDeletesTemporaryFilesLeftByCrash(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -245,7 +245,7 @@ func TestPurgeWorksOnLeaderAndFollowers(t *testing.T) {
 	}
 	tr.crash(t, "n2")
 	tr.restart(t, "n2")
-	propose(t, tr.waitForLeader(t, ""), createGlobex())
+	propose(t, tr.waitForLeader(t, ""), createGlobexTenant())
 	tr.wantEqualStates(t)
 	for _, id := range []string{"n1", "n2", "n3"} {
 		wantPurged(t, tr.node(id))

@@ -54,7 +54,7 @@ func (n *Node) crash(t *testing.T) {
 
 func TestSingleVoterCommitsWithNetworkTransport(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir(), Stream: listen(t, "n1")[0]})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	if tenant, ok := n.State().View().Tenant("acme"); !ok || tenant.Slot != 0 {
 		t.Errorf("tenant: %+v, %v", tenant, ok)
 	}
@@ -75,9 +75,9 @@ func TestRestartWithoutQuorumAppliesCommittedEntries(t *testing.T) {
 		nodes = append(nodes, n)
 	}
 	leader := waitLeader(t, nodes)
-	propose(t, leader, createAcme())
+	propose(t, leader, createAcmeTenant())
 	propose(t, leader, initCluster("c1"))
-	last := epochsUntilSnapshot(t, leader)
+	last := proposeUntilSnapshotTaken(t, leader)
 	propose(t, leader, createKey("k1", 1))
 	propose(t, leader, &command.RevokeKey{ID: "k1"})
 	for range 10 {
@@ -127,9 +127,9 @@ func waitLeader(t *testing.T, nodes []*Node) *Node {
 	}
 }
 
-// epochsUntilSnapshot proposes commands until the node has automatically taken the snapshot that contains its
+// proposeUntilSnapshotTaken proposes commands until the node has automatically taken the snapshot that contains its
 // configuration. It returns the last epoch.
-func epochsUntilSnapshot(t *testing.T, n *Node) (last bulkhead.Epoch) {
+func proposeUntilSnapshotTaken(t *testing.T, n *Node) (last bulkhead.Epoch) {
 	t.Helper()
 	if _, ok := n.State().View().Cluster(); !ok {
 		propose(t, n, initCluster("c1"))
@@ -166,7 +166,7 @@ func awaitEpoch(t *testing.T, n *Node, want bulkhead.Epoch) {
 // a snapshot would never become the leader again.
 func TestRestartWithoutSnapshotKeepsVoters(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	propose(t, n, createKey("k1", 1))
 	propose(t, n, &command.RevokeKey{ID: "k1"})
 	n.crash(t)
@@ -186,8 +186,8 @@ func TestRestartWithManyUnsnapshottedEntriesDoesNotHang(t *testing.T) {
 		t.Skip("writes 36,000 commands")
 	}
 	n := openNode(t, Config{Dir: t.TempDir(), SnapshotThreshold: 1 << 30})
-	propose(t, n, createAcme())
-	epochsUntilSnapshot(t, n)
+	propose(t, n, createAcmeTenant())
+	proposeUntilSnapshotTaken(t, n)
 	ignorable := []byte{ignorableBit | 99, 1, 0, 0}
 	copy(ignorable[2:], []byte{0, byte(len(`{"id":"x","at_ms":1}`))})
 	ignorable = append(ignorable, `{"id":"x","at_ms":1}`...)

@@ -62,7 +62,7 @@ func Recover(dir, nodeID string, voters []string) error {
 // inspectDisk opens a stopped node's directory.
 func inspectDisk(cfg *Config) (*disk, error) {
 	c := *cfg
-	c.StallTimeout = offlineStallTimeout
+	c.StallTimeout = stoppedNodeWriteTimeout
 	return openDisk(&c, newRaftLog(zap.NewNop()), func(error) {})
 }
 
@@ -71,8 +71,8 @@ func checkVoters(nodeID string, voters []string) error {
 		return fmt.Errorf("node %q must be one of the voters %q", nodeID, voters)
 	}
 	for i, id := range voters {
-		if id == "" || len(id) > maxNodeID || slices.Contains(voters[:i], id) {
-			return fmt.Errorf("voters %q: IDs must be unique and have 1 to %d bytes", voters, maxNodeID)
+		if id == "" || len(id) > maxNodeIDBytes || slices.Contains(voters[:i], id) {
+			return fmt.Errorf("voters %q: IDs must be unique and have 1 to %d bytes", voters, maxNodeIDBytes)
 		}
 	}
 	return nil

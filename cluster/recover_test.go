@@ -21,7 +21,7 @@ func networkedConfig(t *testing.T, dir string) Config {
 func TestReopenedSoleMemberKeepsStateAndReportsStatus(t *testing.T) {
 	dir := t.TempDir()
 	n := openNode(t, Config{Dir: dir})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	last := n.Status().LastIndex
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestReopenedSoleMemberKeepsStateAndReportsStatus(t *testing.T) {
 }
 
 // A node that is waiting to join keeps waiting, even if it is restarted without Config.Join.
-func TestJoiningNodeNeverBootstraps(t *testing.T) {
+func TestNodeWaitingToJoinNeverStartsItsOwnCluster(t *testing.T) {
 	t.Parallel()
 	cfg := networkedConfig(t, t.TempDir())
 	cfg.Join = true
@@ -62,7 +62,7 @@ func TestJoiningNodeNeverBootstraps(t *testing.T) {
 		cfg := networkedConfig(t, cfg.Dir)
 		cfg.Join, cfg.ProposeTimeout = join, 1500*time.Millisecond // a bootstrapped node would become the leader within one second
 		n := openNode(t, cfg)
-		_, err := n.Propose(testContext(t), createAcme())
+		_, err := n.Propose(testContext(t), createAcmeTenant())
 		wantRejection(t, err, "cluster_unavailable")
 		if m, err := n.Members(); err != nil || len(m) != 0 {
 			t.Errorf("members %v, %v", m, err)
@@ -108,9 +108,9 @@ func TestRecoverRejectsInvalidArguments(t *testing.T) {
 	}
 }
 
-func TestRenamingPeersInfoRecoversCluster(t *testing.T) {
+func TestClusterRecoversAfterOperatorRenamesPeersInfoToPeersJSON(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	info := filepath.Join(n.cfg.Dir, peersInfoFile)
 	ctx := testContext(t)
 	for ctx.Err() == nil {
@@ -143,9 +143,9 @@ func TestRenamingPeersInfoRecoversCluster(t *testing.T) {
 	wantOpenError(t, n.cfg, "does not name node n1")
 }
 
-func TestWaitAppliedHasADeadline(t *testing.T) {
+func TestWaitingForLogIndexTimesOut(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	propose(t, n, createAcme())
+	propose(t, n, createAcmeTenant())
 	if err := n.Barrier(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func TestCloseReturnsWhenDiskHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	stalled.Store(true)
-	if _, err := n.Propose(testContext(t), createAcme()); !errors.Is(err, ErrUnknownOutcome) {
+	if _, err := n.Propose(testContext(t), createAcmeTenant()); !errors.Is(err, ErrUnknownOutcome) {
 		t.Errorf("a proposal on a hung disk: %v", err)
 	}
 	if err := <-failed; !strings.Contains(err.Error(), "the disk has not responded") {
@@ -223,7 +223,7 @@ func lastIndexOnDisk(dir string) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("last index in %s: %w", dir, err)
 	}
-	last, err := d.prepareRestore()
+	last, err := d.prepareLogReplay()
 	if err = errors.Join(err, d.close()); err != nil {
 		return 0, fmt.Errorf("last index in %s: %w", dir, err)
 	}

@@ -13,13 +13,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// carryOverFile is the file that keeps a copy of the Raft log's entries while they are moved to a new segment file.
-const carryOverFile = "carry.json"
+// rotationBackupFile is the file that keeps a copy of the Raft log's entries while they are moved to a new segment file.
+const rotationBackupFile = "carry.json"
 
-// maxCarryOverBytes is the maximum total size of the entries that rotate moves, in bytes.
-const maxCarryOverBytes = 32 << 20
+// maxRotatedEntryBytes is the maximum total size of the entries that rotate moves, in bytes.
+const maxRotatedEntryBytes = 32 << 20
 
-// errTooManyEntries means that the log holds more than maxCarryOverBytes bytes of entries.
+// errTooManyEntries means that the log holds more than maxRotatedEntryBytes bytes of entries.
 var errTooManyEntries = errors.New("too many log entries were appended since the snapshot")
 
 // rotatingLog is a log store that can move its entries to a new segment file. raft-wal
@@ -67,8 +67,8 @@ func (l *rotatingLog) LastIndex() (uint64, error) {
 	return l.logStore.LastIndex()
 }
 
-// rotate writes the entries to carryOverFile, deletes them from the log (which removes its segment files)
-// and appends them again. After a crash, either the log or the file is complete, and recoverCarryOver
+// rotate writes the entries to rotationBackupFile, deletes them from the log (which removes its segment files)
+// and appends them again. After a crash, either the log or the file is complete, and finishInterruptedRotation
 // finishes the move.
 func (l *rotatingLog) rotate() error {
 	l.mu.Lock()
@@ -81,7 +81,7 @@ func (l *rotatingLog) rotate() error {
 	if err != nil {
 		return fmt.Errorf("encode the log's entries: %w", err)
 	}
-	path := filepath.Join(l.dir, carryOverFile)
+	path := filepath.Join(l.dir, rotationBackupFile)
 	if err := durable.Replace(path, raw); err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (l *rotatingLog) rotate() error {
 	return durable.Remove(path)
 }
 
-// readAll returns all entries of the log, or errTooManyEntries if they exceed maxCarryOverBytes bytes.
+// readAll returns all entries of the log, or errTooManyEntries if they exceed maxRotatedEntryBytes bytes.
 func (l *rotatingLog) readAll() ([]*raft.Log, error) {
 	first, last, err := logBounds(l.logStore)
 	if err != nil || last == 0 {
@@ -108,7 +108,7 @@ func (l *rotatingLog) readAll() ([]*raft.Log, error) {
 			return nil, fmt.Errorf("read log entry %d: %w", i, err)
 		}
 		size += len(e.Data)
-		if size > maxCarryOverBytes {
+		if size > maxRotatedEntryBytes {
 			return nil, errTooManyEntries
 		}
 		entries = append(entries, e)
@@ -128,10 +128,10 @@ func storeAll(store raft.LogStore, entries []*raft.Log) error {
 	return nil
 }
 
-// recoverCarryOver finishes a rotate that a crash interrupted: it writes the missing
+// finishInterruptedRotation finishes a rotate that a crash interrupted: it writes the missing
 // entries back to the log.
-func recoverCarryOver(store raft.LogStore, dir string) error {
-	path := filepath.Join(dir, carryOverFile)
+func finishInterruptedRotation(store raft.LogStore, dir string) error {
+	path := filepath.Join(dir, rotationBackupFile)
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

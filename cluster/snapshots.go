@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// privateSnapshots restricts raft's snapshots to modes 0600 (files) and 0700 (directories); raft creates
+// ownerOnlySnapshotStore restricts raft's snapshots to modes 0600 (files) and 0700 (directories); raft creates
 // them world-readable. Until a snapshot is complete, the mode of its parent directory protects it.
-type privateSnapshots struct {
+type ownerOnlySnapshotStore struct {
 	raft.SnapshotStore
 	dir string
 }
@@ -19,26 +19,26 @@ func openSnapshots(dir string, log *raftLogger) (raft.SnapshotStore, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
-	s := privateSnapshots{store, filepath.Join(dir, snapshotDir)}
+	s := ownerOnlySnapshotStore{store, filepath.Join(dir, snapshotDir)}
 	return s, makeTreePrivate(s.dir)
 }
 
-func (s privateSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
+func (s ownerOnlySnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
 	if err != nil {
 		return nil, err
 	}
-	return &privateSink{sink, s.dir}, nil
+	return &ownerOnlySnapshotSink{sink, s.dir}, nil
 }
 
-// privateSink restricts the modes of a snapshot's files once the snapshot is complete.
-type privateSink struct {
+// ownerOnlySnapshotSink restricts the modes of a snapshot's files once the snapshot is complete.
+type ownerOnlySnapshotSink struct {
 	raft.SnapshotSink
 	dir string
 }
 
-func (s *privateSink) Close() error {
+func (s *ownerOnlySnapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func (m *memLog) StoreLogs(logs []*raft.Log) error {
 
 func commandEntry(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 1, Type: raft.LogCommand} }
 
-func TestStallGuardStopsNodeOnStalledWrite(t *testing.T) {
+func TestNodeStopsWhenRaftLogWriteHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &memLog{InmemStore: raft.NewInmemStore()}
 		var failures []error
@@ -61,7 +61,7 @@ func TestStallGuardStopsNodeOnStalledWrite(t *testing.T) {
 	})
 }
 
-func TestStallGuardStopsNodeOnFailedWrite(t *testing.T) {
+func TestNodeStopsWhenRaftLogWriteFails(t *testing.T) {
 	disk := errors.New("input/output error")
 	store := &memLog{InmemStore: raft.NewInmemStore(), beforeWrite: func() error { return disk }}
 	var failures []error

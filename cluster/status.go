@@ -38,7 +38,7 @@ func (n *Node) Status() Status {
 		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.appliedIndex(),
 		LeaderChanges: n.leaderChanges.Load(), FailureTolerance: -1, LastContact: -1,
 	}
-	s.FsyncP50, s.FsyncP99 = n.disk.guard.latencies.quantiles()
+	s.FsyncP50, s.FsyncP99 = n.disk.stallGuard.latencies.quantiles()
 	if metas, err := n.disk.snapshots.List(); err == nil && len(metas) > 0 {
 		s.SnapshotIndex = metas[0].Index
 	}

@@ -38,7 +38,7 @@ func (l Log) Append(atMS int64, e Event) (Log, []byte, error) {
 
 // advance returns the position after the record r, whose encoding is line.
 func (l Log) advance(r Record, line []byte) (Log, error) {
-	f, err := l.frontier()
+	f, err := l.merkleFrontier()
 	if err != nil {
 		return l, err
 	}
@@ -53,14 +53,14 @@ func (l Log) advance(r Record, line []byte) (Log, error) {
 
 // Root returns the root hash of the log's Merkle tree.
 func (l Log) Root() (receipt.Hash, error) {
-	f, err := l.frontier()
+	f, err := l.merkleFrontier()
 	if err != nil {
 		return receipt.Hash{}, err
 	}
 	return f.Root(), nil
 }
 
-func (l Log) frontier() (*receipt.Frontier, error) {
+func (l Log) merkleFrontier() (*receipt.Frontier, error) {
 	f := new(receipt.Frontier)
 	if len(l.Frontier) == 0 {
 		return f, nil

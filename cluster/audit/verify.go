@@ -26,10 +26,10 @@ func (d *CorruptionError) Error() string {
 //
 // A Verifier is not safe for concurrent use. Its memory use does not grow with the log.
 type Verifier struct {
-	log                Log                     // position after the last added line
-	pendingRootsBySize map[uint64]receipt.Hash // Merkle roots of the checkpoints not yet reached, by record count
-	verifiedSize       uint64                  // number of records covered by the last checkpoint that matched
-	err                error                   // first error; all later calls return it
+	log                       Log                     // position after the last added line
+	pendingRootsBySize        map[uint64]receipt.Hash // Merkle roots of the checkpoints not yet reached, by record count
+	checkpointVerifiedRecords uint64                  // number of records covered by the last checkpoint that matched
+	err                       error                   // first error; all later calls return it
 
 	// chainBroken is set if the last line's Prev is not the hash of the line before it. One of the
 	// two lines was modified, and the next line shows which.
@@ -39,7 +39,7 @@ type Verifier struct {
 // NewVerifier returns a Verifier that continues after the trusted position from. Pass Log{Name: name}
 // to verify a log from its beginning.
 func NewVerifier(from Log) *Verifier {
-	return &Verifier{log: from, pendingRootsBySize: map[uint64]receipt.Hash{}, verifiedSize: from.Size}
+	return &Verifier{log: from, pendingRootsBySize: map[uint64]receipt.Hash{}, checkpointVerifiedRecords: from.Size}
 }
 
 // Expect registers a checkpoint: the first size records must have the given root. It must be called
@@ -74,13 +74,13 @@ func (v *Verifier) Add(line []byte) error {
 	r, err := ReadRecord(line)
 	switch {
 	case err != nil:
-		return v.firstCorruption(seq, err.Error())
+		return v.reportEarliestCorruption(seq, err.Error())
 	case r.Log != v.log.Name:
-		return v.firstCorruption(seq, "belongs to the log "+r.Log)
+		return v.reportEarliestCorruption(seq, "belongs to the log "+r.Log)
 	case r.Seq > seq:
-		return v.firstCorruption(seq, fmt.Sprintf("is missing; found record %d instead", r.Seq))
+		return v.reportEarliestCorruption(seq, fmt.Sprintf("is missing; found record %d instead", r.Seq))
 	case r.Seq < seq:
-		return v.firstCorruption(seq, fmt.Sprintf("found record %d instead", r.Seq))
+		return v.reportEarliestCorruption(seq, fmt.Sprintf("found record %d instead", r.Seq))
 	}
 
 	linked := r.Prev == hex.EncodeToString(v.log.Head)
@@ -117,14 +117,14 @@ func (v *Verifier) checkRoot(root receipt.Hash) error {
 	}
 	if have != root {
 		return v.recordCorruption(v.log.Size,
-			fmt.Sprintf("does not match the signed checkpoint: the log was changed after record %d", v.verifiedSize))
+			fmt.Sprintf("does not match the signed checkpoint: the log was changed after record %d", v.checkpointVerifiedRecords))
 	}
-	v.verifiedSize = v.log.Size
+	v.checkpointVerifiedRecords = v.log.Size
 	return nil
 }
 
-// firstCorruption reports corruption at seq, unless the chain was already broken before seq.
-func (v *Verifier) firstCorruption(seq uint64, reason string) error {
+// reportEarliestCorruption reports corruption at seq, unless the chain was already broken before seq.
+func (v *Verifier) reportEarliestCorruption(seq uint64, reason string) error {
 	if v.chainBroken {
 		return v.reportBrokenChain(true)
 	}
@@ -135,7 +135,7 @@ func (v *Verifier) firstCorruption(seq uint64, reason string) error {
 // following line does not link to the last record. The earlier record is blamed unless the last is
 // not intact or a checkpoint has verified the earlier one.
 func (v *Verifier) reportBrokenChain(lastIntact bool) error {
-	if lastIntact && v.verifiedSize != v.log.Size-1 {
+	if lastIntact && v.checkpointVerifiedRecords != v.log.Size-1 {
 		return v.recordCorruption(v.log.Size-1, "was changed: the next record contains a different hash for it")
 	}
 	return v.recordCorruption(v.log.Size, "was changed: it does not link to the previous record, or the next record does not link to it")

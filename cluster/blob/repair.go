@@ -45,7 +45,7 @@ func (s *Store) Run(ctx context.Context, changed <-chan struct{}) {
 		previous = referenced
 
 		// A scan continues until no blob is due for verification.
-		scan = scan && s.scrubOne(ctx, referenced)
+		scan = scan && s.verifyNextDueBlob(ctx, referenced)
 		if scan {
 			continue
 		}
@@ -167,9 +167,9 @@ func (s *Store) Missing() []string {
 	return slices.Compact(names)
 }
 
-// scrubOne verifies one blob that is due for verification and calls MarkDamaged if the content
+// verifyNextDueBlob verifies one blob that is due for verification and calls MarkDamaged if the content
 // does not match its SHA-256. It returns false if no blob was due.
-func (s *Store) scrubOne(ctx context.Context, referenced map[string]Item) bool {
+func (s *Store) verifyNextDueBlob(ctx context.Context, referenced map[string]Item) bool {
 	for name, item := range referenced {
 		file := filepath.Join(s.cfg.Dir, name)
 		info, err := os.Stat(file)

@@ -234,7 +234,7 @@ func TestRunReplacesDamagedBlob(t *testing.T) {
 }
 
 // An orphaned blob is deleted after a day, but not while the node's state may be out of date.
-func TestRunDeletesOrphansAfterGracePeriod(t *testing.T) {
+func TestUnreferencedBlobIsDeletedAfterGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		var current atomic.Bool

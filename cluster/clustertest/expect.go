@@ -51,7 +51,7 @@ func (s *scenario) expectLeader(a []string) error {
 	ok := leader != ""
 	switch {
 	case len(a) == 1 && a[0] == "same":
-		ok = leader == s.markedLeadership.leader
+		ok = leader == s.savedLeaderAndTerms.leader
 	case len(a) == 1:
 		ok = leader == a[0]
 	case len(a) == 2 && a[0] == "not":
@@ -64,7 +64,7 @@ func (s *scenario) expectLeader(a []string) error {
 }
 
 func (s *scenario) expectSameTerm() error {
-	for id, term := range s.markedLeadership.terms {
+	for id, term := range s.savedLeaderAndTerms.terms {
 		n := s.Node(id)
 		if n == nil {
 			continue

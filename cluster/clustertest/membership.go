@@ -69,7 +69,7 @@ func (s *scenario) onLeader(do func(context.Context, *cluster.Node) error) error
 	return do(ctx, leader)
 }
 
-func (s *scenario) memberVerbs() map[string]stepVerb {
+func (s *scenario) membershipStepVerbs() map[string]stepVerb {
 	change := func(do func(l *cluster.Node, ctx context.Context, id string) error) stepVerb {
 		return stepVerb{1, func(a []string) error {
 			return s.onLeader(func(ctx context.Context, l *cluster.Node) error { return do(l, ctx, a[0]) })

@@ -22,13 +22,13 @@ const tenant = bulkhead.TenantID("acme")
 // proposalLog records the outcomes of proposals. Each proposed command increments one tenant's epoch, so
 // the final epoch reveals a command that was lost or applied twice.
 type proposalLog struct {
-	mu           sync.Mutex
-	ackedEpochs  []bulkhead.Epoch // results of the acknowledged commands
-	unknownCount int              // number of commands whose outcome stayed unknown
+	mu                  sync.Mutex
+	ackedEpochs         []bulkhead.Epoch // results of the acknowledged commands
+	unknownOutcomeCount int              // number of commands whose outcome stayed unknown
 
-	// listsAllEpochs is true if every command since the tenant was created is recorded here, so that
+	// recordsAllCommands is true if every command since the tenant was created is recorded here, so that
 	// check can compare their number with the final epoch. A restore clears it.
-	listsAllEpochs bool
+	recordsAllCommands bool
 }
 
 func newProposalLog() *proposalLog { return &proposalLog{} }
@@ -44,8 +44,8 @@ func (l *proposalLog) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ackedEpochs = nil
-	l.unknownCount = 0
-	l.listsAllEpochs = false
+	l.unknownOutcomeCount = 0
+	l.recordsAllCommands = false
 }
 
 // check verifies the recorded outcomes against the tenant's final epoch.
@@ -61,11 +61,11 @@ func (l *proposalLog) check(final bulkhead.Epoch) error {
 			return fmt.Errorf("epoch %d was acknowledged, the state is at %d", e, final)
 		}
 	}
-	if !l.listsAllEpochs {
+	if !l.recordsAllCommands {
 		return nil // after a restore, the recorded outcomes lack the earlier commands
 	}
-	if n := uint64(len(l.ackedEpochs)); uint64(final) < n || uint64(final) > n+uint64(l.unknownCount) {
-		return fmt.Errorf("%d commands acknowledged, %d unknown, %d applied", n, l.unknownCount, final)
+	if n := uint64(len(l.ackedEpochs)); uint64(final) < n || uint64(final) > n+uint64(l.unknownOutcomeCount) {
+		return fmt.Errorf("%d commands acknowledged, %d unknown, %d applied", n, l.unknownOutcomeCount, final)
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (s *scenario) ensureTenant(ctx context.Context, n *cluster.Node) error {
 		return nil
 	}
 	s.proposals.mu.Lock()
-	s.proposals.listsAllEpochs = true
+	s.proposals.recordsAllCommands = true
 	s.proposals.mu.Unlock()
 	_, err := n.ProposeID(ctx, "the-tenant", &command.Apply{Upsert: []manifest.Object{
 		{
@@ -116,7 +116,7 @@ func (s *scenario) proposeOnce(ctx context.Context, n *cluster.Node) error {
 	switch {
 	case errors.Is(err, cluster.ErrUnknownOutcome):
 		s.proposals.mu.Lock()
-		s.proposals.unknownCount++
+		s.proposals.unknownOutcomeCount++
 		s.proposals.mu.Unlock()
 		return err
 	case err != nil:

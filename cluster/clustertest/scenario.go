@@ -74,12 +74,12 @@ func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string
 // scenario holds the state of one call of RunScenario.
 type scenario struct {
 	*Cluster
-	ctx              context.Context
-	logf             func(string, ...any)
-	aliases          map[string]string // node IDs by alias
-	proposals        *proposalLog
-	snapshotsByName  map[string][]byte // saved snapshots by name
-	markedLeadership struct {
+	ctx                 context.Context
+	logf                func(string, ...any)
+	aliases             map[string]string // node IDs by alias
+	proposals           *proposalLog
+	snapshotsByName     map[string][]byte // saved snapshots by name
+	savedLeaderAndTerms struct {
 		leader string
 		terms  map[string]uint64
 	}
@@ -157,7 +157,7 @@ func (s *scenario) verbs() map[string]stepVerb {
 		"stall":   {1, func(a []string) error { return s.Stall(a[0]) }},
 		"sleep":   {1, s.sleep},
 		"delay":   {1, s.setNetworkDelay},
-		"mark":    {0, s.markLeadership},
+		"mark":    {0, s.saveLeaderAndTerms},
 		"expect":  {1, s.expect},
 		"propose": {1, s.propose},
 		"begin":   {1, s.beginLoad},
@@ -165,7 +165,7 @@ func (s *scenario) verbs() map[string]stepVerb {
 		"revoke":  {2, s.revokeKey},
 	}
 	maps.Copy(all, s.networkVerbs())
-	maps.Copy(all, s.memberVerbs())
+	maps.Copy(all, s.membershipStepVerbs())
 	return all
 }
 
@@ -236,10 +236,10 @@ func (s *scenario) setNetworkDelay(a []string) error {
 	return err
 }
 
-func (s *scenario) markLeadership([]string) error {
-	s.markedLeadership.leader, s.markedLeadership.terms = s.Leader(), map[string]uint64{}
+func (s *scenario) saveLeaderAndTerms([]string) error {
+	s.savedLeaderAndTerms.leader, s.savedLeaderAndTerms.terms = s.Leader(), map[string]uint64{}
 	for _, id := range s.Running() {
-		s.markedLeadership.terms[id] = s.Node(id).Status().Term
+		s.savedLeaderAndTerms.terms[id] = s.Node(id).Status().Term
 	}
 	return nil
 }

@@ -19,11 +19,11 @@ func TestClusterSurvivesFaultScenarios(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) { runInBubble(t, string(text)) })
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) { runInVirtualTime(t, string(text)) })
 	}
 }
 
-func runInBubble(t *testing.T, text string) {
+func runInVirtualTime(t *testing.T, text string) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(dir)

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	maxListedProblems = 20  // maximum number of problems listed in one error
-	maxKeyListLength  = 256 // maximum number of models, and of endpoints, per key
-	maxEndpointLen    = 64  // maximum length of an endpoint name in bytes
-	maxSourceNetworks = 64  // maximum number of source networks per key
+	maxProblemsPerError        = 20  // maximum number of problems listed in one error
+	maxModelsOrEndpointsPerKey = 256 // maximum number of models, and of endpoints, per key
+	maxEndpointLen             = 64  // maximum length of an endpoint name in bytes
+	maxSourceNetworks          = 64  // maximum number of source networks per key
 )
 
 // Check returns an invalid_manifest error if any object is invalid by itself. The state machine
@@ -26,8 +26,8 @@ func (c *Apply) Check() error {
 			problems = append(problems, p.String())
 		}
 	}
-	if more := len(problems) - maxListedProblems; more > 0 {
-		problems = append(problems[:maxListedProblems], fmt.Sprintf("and %d more", more))
+	if more := len(problems) - maxProblemsPerError; more > 0 {
+		problems = append(problems[:maxProblemsPerError], fmt.Sprintf("and %d more", more))
 	}
 	if len(problems) > 0 {
 		return bulkhead.NewError(bulkhead.CodeInvalidManifest, strings.Join(problems, "; "))
@@ -41,7 +41,7 @@ func (c *CreateKey) Check() error {
 	switch k := &c.Key; {
 	case len(k.Sources) > maxSourceNetworks || slices.ContainsFunc(k.Sources, func(s string) bool { return !validSourceNetwork(s) }):
 		return invalidCommand("sources", "A key can have at most 64 source networks, each in a form such as 192.0.2.0/24 or 2001:db8::/32.")
-	case len(k.Models) > maxKeyListLength || len(k.Endpoints) > maxKeyListLength:
+	case len(k.Models) > maxModelsOrEndpointsPerKey || len(k.Endpoints) > maxModelsOrEndpointsPerKey:
 		return invalidCommand("models", "A key can list at most 256 models and 256 endpoints.")
 	case slices.ContainsFunc(k.Models, func(m string) bool { return !bulkhead.ValidModel(m) }):
 		return invalidCommand("models", "The key's list of models contains an invalid model name.")

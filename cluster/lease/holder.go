@@ -49,8 +49,8 @@ type HolderConfig struct {
 
 // Holder keeps a node's lease renewed. It is safe for concurrent use.
 type Holder struct {
-	cfg      HolderConfig
-	leaseEnd func(sent, responded time.Duration) time.Duration // computes the end of a granted lease; tests replace it
+	cfg             HolderConfig
+	computeLeaseEnd func(sent, responded time.Duration) time.Duration // computes the end of a granted lease; tests replace it
 
 	transitionLock chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
 	held           atomic.Bool           // written only while transitionLock is held
@@ -79,7 +79,7 @@ func NewHolder(cfg HolderConfig) (*Holder, error) {
 	}
 	return &Holder{
 		cfg: cfg, transitionLock: make(chan struct{}, 1), renewNow: make(chan struct{}, 1),
-		leaseEnd: func(sent, _ time.Duration) time.Duration { return sent + TTL },
+		computeLeaseEnd: func(sent, _ time.Duration) time.Duration { return sent + TTL },
 	}, nil
 }
 
@@ -133,7 +133,7 @@ func (h *Holder) expiryLoop(ctx context.Context) {
 	for {
 		select {
 		case <-timer.C:
-			h.withLock(h.expireIfDue)
+			h.withLock(h.reconcileLease)
 			wait := expiryCheckInterval
 			if left := h.Remaining(); left > 0 {
 				wait = min(wait, left)
@@ -167,7 +167,7 @@ func (h *Holder) renewLoop(ctx context.Context) {
 // renewOnce requests one renewal. If the lease has already expired, for example because the process
 // was paused, it calls OnLost first, so that the old workers stop before the request is sent.
 func (h *Holder) renewOnce(ctx context.Context) error {
-	h.withLock(h.expireIfDue)
+	h.withLock(h.reconcileLease)
 	sent := h.cfg.Clock.Now()
 	call, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
@@ -189,10 +189,10 @@ func (h *Holder) withLock(f func()) {
 	f()
 }
 
-// expireIfDue brings the lease in line with the membership and the clock. A node that has become the only
+// reconcileLease brings the lease in line with the membership and the clock. A node that has become the only
 // member acquires a lease without a deadline, and a node that is no longer the only member returns to the
 // deadline of its last grant. The lease is then given up if its deadline has passed.
-func (h *Holder) expireIfDue() {
+func (h *Holder) reconcileLease() {
 	sole := h.cfg.IsSoleMember()
 	switch {
 	case sole && h.Deadline() != noDeadline:
@@ -216,12 +216,12 @@ func (h *Holder) giveUpLease() {
 // acceptGrant installs a lease that was requested at the time sent. If the old lease expired while
 // the response was in transit, it is given up first, because other nodes may already run its tenants.
 func (h *Holder) acceptGrant(sent time.Duration) {
-	h.expireIfDue()
+	h.reconcileLease()
 	if !h.held.Load() && !h.cfg.Ready() {
 		return
 	}
 	now := h.cfg.Clock.Now()
-	until := h.leaseEnd(sent, now)
+	until := h.computeLeaseEnd(sent, now)
 	h.lastGrantEnd = max(h.lastGrantEnd, until)
 	if until <= now || until <= h.Deadline() {
 		return

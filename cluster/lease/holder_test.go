@@ -89,7 +89,7 @@ func startHolder(t *testing.T) (*fakeNode, *Holder, func()) {
 	return s, h, stop
 }
 
-func TestLeaseIsLostOnceAndGainedAgain(t *testing.T) {
+func TestLeaseExpiresWhileRenewalsFailAndIsReacquiredAfterward(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, h, stop := startHolder(t)
 		time.Sleep(time.Minute + 100*time.Millisecond) // between two renewals
@@ -166,7 +166,7 @@ func TestLeaseIsMeasuredFromRequestTime(t *testing.T) {
 }
 
 // No deadline may be published while OnLost runs, however long it takes.
-func TestNoDeadlineIsPublishedWhileWorkersAreKilled(t *testing.T) {
+func TestNewLeaseIsNotPublishedUntilOldWorkersAreKilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeNode{start: time.Now()}
 		killing := false
@@ -202,7 +202,7 @@ type deadlineFunc func(ns int64)
 
 func (f deadlineFunc) SetDeadline(ns int64) { f(ns) }
 
-func TestNewHolderRequiresOnLost(t *testing.T) {
+func TestLeaseHolderRequiresLeaseLostCallback(t *testing.T) {
 	if _, err := NewHolder(HolderConfig{Renew: func(context.Context) error { return nil }, Page: deadlineFunc(nil)}); err == nil {
 		t.Error("a holder that cannot kill was made")
 	}

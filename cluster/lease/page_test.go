@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestPageIsReadOnlyForChildProcesses(t *testing.T) {
+func TestSharedLeaseMemoryIsReadOnlyForChildProcesses(t *testing.T) {
 	p, err := NewPage()
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +51,7 @@ func TestPageIsReadOnlyForChildProcesses(t *testing.T) {
 	}
 }
 
-func TestPageShowsNoLeaseWhenClosed(t *testing.T) {
+func TestClosingSharedLeaseMemoryResetsDeadlineToZeroForReaders(t *testing.T) {
 	p, err := NewPage()
 	if err != nil {
 		t.Fatal(err)

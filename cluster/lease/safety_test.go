@@ -64,11 +64,11 @@ func (o *driftingClock) Now() time.Duration {
 type simNode struct {
 	clock *driftingClock
 
-	mu            sync.Mutex
-	deadlineNanos int64
-	incarnation   int // incremented whenever new workers are started
-	workersAlive  bool
-	leaseLosses   int
+	mu               sync.Mutex
+	deadlineNanos    int64
+	workerGeneration int // incremented whenever new workers are started
+	workersAlive     bool
+	leaseLosses      int
 }
 
 func (n *simNode) SetDeadline(ns int64) {
@@ -90,7 +90,7 @@ func (n *simNode) startWorkers() {
 	defer n.mu.Unlock()
 	if !n.workersAlive { // a faulty holder may not have killed the old workers
 		n.workersAlive = true
-		n.incarnation++
+		n.workerGeneration++
 	}
 }
 
@@ -98,19 +98,19 @@ func (n *simNode) startWorkers() {
 func (n *simNode) workersServing() (incarnation int, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.incarnation, n.workersAlive && n.deadlineNanos > int64(n.clock.read())
+	return n.workerGeneration, n.workersAlive && n.deadlineNanos > int64(n.clock.read())
 }
 
 // simulation holds the state of one simulated run.
 type simulation struct {
-	rnd                *rand.Rand
-	rndMu              sync.Mutex
-	node               *simNode
-	mu                 sync.Mutex
-	leader             *simLeader // receives the renewals; not always the current leader
-	expiredIncarnation int        // latest generation of workers whose lease a leader reported as expired, or -1
-	violations         []string
-	expirations        int // number of times a leader reported the lease as expired
+	rnd                     *rand.Rand
+	rndMu                   sync.Mutex
+	node                    *simNode
+	mu                      sync.Mutex
+	leader                  *simLeader // receives the renewals; not always the current leader
+	expiredWorkerGeneration int        // latest generation of workers whose lease a leader reported as expired, or -1
+	violations              []string
+	expirations             int // number of times a leader reported the lease as expired
 }
 
 type simLeader struct {
@@ -195,9 +195,9 @@ func (w *simulation) checkSafety(l *simLeader) {
 		if serving {
 			w.violations = append(w.violations, "a leader calls the node gone while its workers believe in the lease")
 		}
-		w.expiredIncarnation = incarnation
+		w.expiredWorkerGeneration = incarnation
 	}
-	if serving && incarnation == w.expiredIncarnation {
+	if serving && incarnation == w.expiredWorkerGeneration {
 		w.violations = append(w.violations, "workers whose node was called gone believe in a lease again")
 	}
 }
@@ -208,7 +208,7 @@ func simulate(t *testing.T, seed uint64, v mutation) (errs []string, calls, loss
 	synctest.Test(t, func(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		start := time.Now()
-		w := &simulation{rnd: rnd, expiredIncarnation: -1}
+		w := &simulation{rnd: rnd, expiredWorkerGeneration: -1}
 		w.node = &simNode{clock: newDriftingClock(rnd, start, true)}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -309,11 +309,11 @@ func TestWorkersNeverServeAfterLeaseIsReportedExpired(t *testing.T) {
 func TestSimulationDetectsBrokenSafetyRules(t *testing.T) {
 	for _, v := range []mutation{
 		{name: "the node counts from the response", mutateHolder: func(h *Holder) {
-			h.leaseEnd = func(_, received time.Duration) time.Duration { return received + TTL }
+			h.computeLeaseEnd = func(_, received time.Duration) time.Duration { return received + TTL }
 		}},
-		{name: "no margin", mutateTable: func(t *Table) { t.leaseDuration, t.assumedLeaseTime = TTL, TTL }},
-		{name: "a new leader does not wait", mutateTable: func(t *Table) { t.assumedLeaseTime = 0 }},
-		{name: "a leader grants without confirmation", mutateTable: func(t *Table) { t.confirmationTTL = time.Hour }},
+		{name: "no margin", mutateTable: func(t *Table) { t.leaseDuration, t.assumedLeaseAfterElection = TTL, TTL }},
+		{name: "a new leader does not wait", mutateTable: func(t *Table) { t.assumedLeaseAfterElection = 0 }},
+		{name: "a leader grants without confirmation", mutateTable: func(t *Table) { t.leadershipConfirmationTTL = time.Hour }},
 		{name: "a late response revives the workers", mutateHolder: func(h *Holder) { h.cfg.OnLost = func() {} }},
 	} {
 		t.Run(v.name, func(t *testing.T) {

@@ -8,15 +8,15 @@ import (
 // Table is the leader's in-memory record of all nodes' leases. It is safe for concurrent use. All
 // times must come from the same Clock.
 type Table struct {
-	leaseDuration    time.Duration // duration of a granted lease as the leader counts it
-	confirmationTTL  time.Duration // how long leases may be granted after a majority confirmed the leadership
-	assumedLeaseTime time.Duration // how long after Reset a node without a renewal is assumed to hold a lease
+	leaseDuration             time.Duration // duration of a granted lease as the leader counts it
+	leadershipConfirmationTTL time.Duration // how long leases may be granted after a majority confirmed the leadership
+	assumedLeaseAfterElection time.Duration // how long after Reset a node without a renewal is assumed to hold a lease
 
-	mu             sync.Mutex
-	isLeader       bool
-	confirmedAt    time.Duration // latest moment at which a majority confirmed the leadership
-	resetAt        time.Duration // time of the last Reset, which starts a term of leadership
-	renewalsByNode map[string]renewal
+	mu                    sync.Mutex
+	isLeader              bool
+	leadershipConfirmedAt time.Duration // latest moment at which a majority confirmed the leadership
+	resetAt               time.Duration // time of the last Reset, which starts a term of leadership
+	renewalsByNode        map[string]renewal
 }
 
 // renewal is a node's latest renewal.
@@ -29,10 +29,10 @@ type renewal struct {
 // NewTable returns a table that grants nothing until Reset.
 func NewTable() *Table {
 	return &Table{
-		leaseDuration:    TTL + Margin,
-		confirmationTTL:  ConfirmationTTL,
-		assumedLeaseTime: TTL + Margin,
-		renewalsByNode:   map[string]renewal{},
+		leaseDuration:             TTL + Margin,
+		leadershipConfirmationTTL: ConfirmationTTL,
+		assumedLeaseAfterElection: TTL + Margin,
+		renewalsByNode:            map[string]renewal{},
 	}
 }
 
@@ -43,7 +43,7 @@ func (t *Table) Reset(now time.Duration) {
 	defer t.mu.Unlock()
 	t.isLeader = true
 	t.resetAt = now
-	t.confirmedAt = 0
+	t.leadershipConfirmedAt = 0
 	clear(t.renewalsByNode)
 }
 
@@ -59,7 +59,7 @@ func (t *Table) Stop() {
 func (t *Table) Confirm(asked time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.confirmedAt = max(t.confirmedAt, asked)
+	t.leadershipConfirmedAt = max(t.leadershipConfirmedAt, asked)
 }
 
 // RecordRenewal records a renewal request that was received at the time at, and reports whether the
@@ -68,7 +68,7 @@ func (t *Table) Confirm(asked time.Duration) {
 func (t *Table) RecordRenewal(node, boot string, at time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.isLeader || t.confirmedAt < t.resetAt || at-t.confirmedAt >= t.confirmationTTL {
+	if !t.isLeader || t.leadershipConfirmedAt < t.resetAt || at-t.leadershipConfirmedAt >= t.leadershipConfirmationTTL {
 		return false
 	}
 	old := t.renewalsByNode[node]
@@ -104,7 +104,7 @@ func (t *Table) expiresAt(node string) time.Duration {
 	r, ok := t.renewalsByNode[node]
 	switch {
 	case !ok:
-		return t.resetAt + t.assumedLeaseTime
+		return t.resetAt + t.assumedLeaseAfterElection
 	case r.released:
 		return r.renewedAt
 	}

@@ -8,8 +8,8 @@ import (
 
 const second = time.Second
 
-// expiryAfter is the time after its last renewal at which the leader considers a lease expired.
-const expiryAfter = TTL + Margin
+// expiryAfterLastRenewal is the time after its last renewal at which the leader considers a lease expired.
+const expiryAfterLastRenewal = TTL + Margin
 
 func TestNewLeaderAssumesEveryNodeHasFullLease(t *testing.T) {
 	tab := NewTable()
@@ -32,17 +32,17 @@ func TestNewLeaderAssumesEveryNodeHasFullLease(t *testing.T) {
 		at   time.Duration
 		want []string
 	}{
-		{100*second + expiryAfter - 1, nil},
-		{100*second + expiryAfter, []string{"n2", "n3"}},
-		{100*second + expiryAfter + ConfirmationTTL - 2, []string{"n2", "n3"}},
-		{100*second + expiryAfter + ConfirmationTTL, nodes},
+		{100*second + expiryAfterLastRenewal - 1, nil},
+		{100*second + expiryAfterLastRenewal, []string{"n2", "n3"}},
+		{100*second + expiryAfterLastRenewal + ConfirmationTTL - 2, []string{"n2", "n3"}},
+		{100*second + expiryAfterLastRenewal + ConfirmationTTL, nodes},
 	} {
 		if got := tab.Expired(c.at, nodes); !slices.Equal(got, c.want) {
 			t.Errorf("gone at %v: %v, want %v", c.at, got, c.want)
 		}
 	}
 	tab.Reset(105 * second)
-	if got := tab.Expired(105*second+expiryAfter-1, nodes); got != nil {
+	if got := tab.Expired(105*second+expiryAfterLastRenewal-1, nodes); got != nil {
 		t.Errorf("gone within the second term: %v", got)
 	}
 	tab.Stop()
@@ -54,7 +54,7 @@ func TestNewLeaderAssumesEveryNodeHasFullLease(t *testing.T) {
 	}
 }
 
-func TestConfirmationFromBeforeResetIsIgnored(t *testing.T) {
+func TestLeadershipConfirmationRequestedBeforeNewTermIsIgnored(t *testing.T) {
 	tab := NewTable()
 	tab.Reset(100 * second)
 	tab.Confirm(100*second - ConfirmationTTL/2) // requested before Reset, confirmed after it
@@ -63,7 +63,7 @@ func TestConfirmationFromBeforeResetIsIgnored(t *testing.T) {
 	}
 }
 
-func TestReleaseIsImmediateAndAppliesOnlyToItsProcess(t *testing.T) {
+func TestLeaseReleaseIsImmediateAndDoesNotAffectRestartedProcess(t *testing.T) {
 	tab := NewTable()
 	tab.Reset(0)
 	renewed := func(boot string, at time.Duration) {
@@ -104,7 +104,7 @@ func TestReorderedRenewalsDoNotShortenLease(t *testing.T) {
 	tab.Confirm(10 * second)
 	tab.RecordRenewal("n1", "b", 10*second+100*time.Millisecond)
 	tab.RecordRenewal("n1", "b", 10*second)
-	if at, _ := tab.ExpiresAt("n1"); at != 10*second+expiryAfter+100*time.Millisecond {
+	if at, _ := tab.ExpiresAt("n1"); at != 10*second+expiryAfterLastRenewal+100*time.Millisecond {
 		t.Errorf("gone at %v", at)
 	}
 }

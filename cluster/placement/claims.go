@@ -17,15 +17,15 @@ type Claim struct {
 // requests for GPU slices.
 func RejectionReason(n Node, t Tenant) string { return (&nodeState{Node: n}).rejectionReason(&t) }
 
-// fitsClaims reports whether the node has allocated, or could allocate, every GPU slice that the tenant requests.
-func (n *nodeState) fitsClaims(t *Tenant) bool {
-	_, all := n.allocateClaims(t)
+// fitsGPUClaims reports whether the node has allocated, or could allocate, every GPU slice that the tenant requests.
+func (n *nodeState) fitsGPUClaims(t *Tenant) bool {
+	_, all := n.allocateGPUClaims(t)
 	return all
 }
 
-// allocateClaims returns the node's allocations plus those that the tenant's claims would get, and
+// allocateGPUClaims returns the node's allocations plus those that the tenant's claims would get, and
 // reports whether every claim fits. It does not modify the node.
-func (n *nodeState) allocateClaims(t *Tenant) (allocations []gpu.Allocation, allFit bool) {
+func (n *nodeState) allocateGPUClaims(t *Tenant) (allocations []gpu.Allocation, allFit bool) {
 	allocations = slices.Clip(n.Allocations)
 	allFit = true
 	for _, c := range t.Claims {
@@ -45,7 +45,7 @@ func (n *nodeState) allocateClaims(t *Tenant) (allocations []gpu.Allocation, all
 	return allocations, allFit
 }
 
-// hasSliceOf reports whether a GPU slice is allocated to the tenant on this node.
-func (n *nodeState) hasSliceOf(t *Tenant) bool {
+// hasGPUSliceOf reports whether a GPU slice is allocated to the tenant on this node.
+func (n *nodeState) hasGPUSliceOf(t *Tenant) bool {
 	return slices.ContainsFunc(n.Allocations, func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
 }

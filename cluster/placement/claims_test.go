@@ -25,7 +25,7 @@ func allocationOf(c Claim, uuid string, start int) gpu.Allocation {
 	return gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, SlicePlacement: gpu.SlicePlacement{GPU: uuid, Profile: c.Profile, ID: 2, Start: start, Size: 4, Resources: c.Resources}}
 }
 
-func TestPlanPrefersNodeThatFitsClaims(t *testing.T) {
+func TestPlanPrefersNodeWithRoomForRequestedGPUSlices(t *testing.T) {
 	labeled := halfGPUClaim("acme", "c1")
 	labeled.Labels = map[string]string{"zone": "b"}
 	for _, c := range []struct {
@@ -71,7 +71,7 @@ func TestPlanPrefersNodeThatFitsClaims(t *testing.T) {
 }
 
 // Within one plan, the claims of already placed tenants use up capacity although they are not bound yet.
-func TestClaimsAreCountedAsTenantsArePlaced(t *testing.T) {
+func TestGPURequestsOfTenantsPlacedEarlierInPlanUseUpCapacity(t *testing.T) {
 	f := Input{Nodes: threeNodes()}
 	f.Nodes[0].Offer, f.Nodes[1].Offer = gpuInventory("a"), gpuInventory("b")
 	for _, id := range []string{"a", "b", "c", "d"} {
@@ -87,7 +87,7 @@ func TestClaimsAreCountedAsTenantsArePlaced(t *testing.T) {
 	}
 }
 
-func TestRelocateMovesTenantToNodeThatFitsClaims(t *testing.T) {
+func TestTenantMovesToNodeWithRoomForRequestedGPUSlices(t *testing.T) {
 	mine := halfGPUClaim("acme", "c1")
 	for _, c := range []struct {
 		name   string
@@ -133,7 +133,7 @@ func TestRelocateMovesTenantToNodeThatFitsClaims(t *testing.T) {
 }
 
 // Rebalancing must not move a tenant that has a GPU slice, because that would restart its model server.
-func TestRebalancingSkipsTenantsWithSlices(t *testing.T) {
+func TestRebalancingSkipsTenantsWithGPUSlices(t *testing.T) {
 	mine := halfGPUClaim("acme", "c1")
 	f := Input{Nodes: threeNodes()[:2], Tenants: []Tenant{{ID: "acme", Assigned: "n1", Load: 1, Claims: []Claim{mine}}, {ID: "other", Assigned: "n1", Load: 1}}}
 	f.Nodes[0].Offer, f.Nodes[1].Offer = gpuInventory("a"), gpuInventory("b")

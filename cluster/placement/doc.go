@@ -22,10 +22,10 @@ import (
 // nodes.
 const ReplicationFactor = 3
 
-// maxReplicaLag is the number of records by which a replica may trail the best replica and still
+// maxReplicaLagRecords is the number of records by which a replica may trail the best replica and still
 // count as up to date. A failover fetches that many records almost instantly, and the positions
 // that the leader has are less precise than that anyway.
-const maxReplicaLag = 4096
+const maxReplicaLagRecords = 4096
 
 // Input is everything that a decision about the placement of tenants depends on. Nodes and Tenants may be in any
 // order.

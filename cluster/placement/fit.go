@@ -41,9 +41,9 @@ func newPlanner(f Input) *planner {
 	pl.tenants = slices.SortedFunc(slices.Values(f.Tenants), func(x, y Tenant) int { return cmp.Compare(x.ID, y.ID) })
 	for i := range pl.tenants {
 		t := &pl.tenants[i]
-		pl.totalWeight += weight(t)
+		pl.totalWeight += tenantLoadWeight(t)
 		if p := pl.byID[t.Assigned]; p != nil {
-			p.adjustTotals(t, 1)
+			p.adjustResourceTotals(t, 1)
 		}
 		for _, r := range slices.Concat(t.Voters, t.Learners) {
 			if p := pl.byID[r.Node]; p != nil && p.DiskID == r.DiskID {
@@ -54,20 +54,20 @@ func newPlanner(f Input) *planner {
 	return pl
 }
 
-// weight returns a tenant's load plus a small constant, so that idle tenants are spread
+// tenantLoadWeight returns a tenant's load plus a small constant, so that idle tenants are spread
 // over the nodes as well.
-func weight(t *Tenant) float64 {
+func tenantLoadWeight(t *Tenant) float64 {
 	const idle = 0.01
 	return idle + max(0, t.Load)
 }
 
-// adjustTotals adds the tenant to the node's totals if sign is 1, and removes it if sign is -1.
-func (n *nodeState) adjustTotals(t *Tenant, sign int64) {
+// adjustResourceTotals adds the tenant to the node's totals if sign is 1, and removes it if sign is -1.
+func (n *nodeState) adjustResourceTotals(t *Tenant, sign int64) {
 	n.reserved.MemoryBytes += sign * t.Reserve.MemoryBytes
 	n.reserved.CPUMilli += sign * t.Reserve.CPUMilli
-	n.weight += float64(sign) * weight(t)
+	n.weight += float64(sign) * tenantLoadWeight(t)
 	if sign > 0 {
-		n.Allocations, _ = n.allocateClaims(t)
+		n.Allocations, _ = n.allocateGPUClaims(t)
 	} else {
 		n.Allocations = slices.DeleteFunc(slices.Clone(n.Allocations), func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
 	}
@@ -88,8 +88,8 @@ func (n *nodeState) unavailableReason() string {
 	return ""
 }
 
-// constraintReason returns why the tenant's pin or labels exclude the node, or "" if they do not.
-func (n *nodeState) constraintReason(t *Tenant) string {
+// violatedConstraintReason returns why the tenant's pin or labels exclude the node, or "" if they do not.
+func (n *nodeState) violatedConstraintReason(t *Tenant) string {
 	if t.Pin != "" && t.Pin != n.ID {
 		return "the tenant is pinned to " + t.Pin
 	}
@@ -106,9 +106,9 @@ func (n *nodeState) missingLabelReason(labels map[string]string) string {
 	return ""
 }
 
-// replicaReason returns why the node cannot take over the tenant's journal, or "" if it can. The
+// missingReplicaReason returns why the node cannot take over the tenant's journal, or "" if it can. The
 // node's current disk must be one of the journal's voters.
-func (n *nodeState) replicaReason(t *Tenant) string {
+func (n *nodeState) missingReplicaReason(t *Tenant) string {
 	if len(t.Voters) == 0 || slices.Contains(t.Voters, command.Replica{Node: n.ID, DiskID: n.DiskID}) {
 		return ""
 	}
@@ -118,8 +118,8 @@ func (n *nodeState) replicaReason(t *Tenant) string {
 	return "has no replica of the tenant's journal"
 }
 
-// capacityReason returns why the node lacks capacity for the tenant, or "" if it has enough.
-func (n *nodeState) capacityReason(t *Tenant) string {
+// insufficientCapacityReason returns why the node lacks capacity for the tenant, or "" if it has enough.
+func (n *nodeState) insufficientCapacityReason(t *Tenant) string {
 	if m := n.Capacity.MemoryBytes; m > 0 && n.reserved.MemoryBytes+t.Reserve.MemoryBytes > m {
 		return fmt.Sprintf("has %d MiB of memory left", max(0, m-n.reserved.MemoryBytes)>>20)
 	}
@@ -131,7 +131,7 @@ func (n *nodeState) capacityReason(t *Tenant) string {
 
 // rejectionReason returns the first reason why the node cannot run the tenant, or "" if it can.
 func (n *nodeState) rejectionReason(t *Tenant) string {
-	return cmp.Or(n.constraintReason(t), n.unavailableReason(), n.replicaReason(t), n.capacityReason(t))
+	return cmp.Or(n.violatedConstraintReason(t), n.unavailableReason(), n.missingReplicaReason(t), n.insufficientCapacityReason(t))
 }
 
 // candidates returns the nodes that can run the tenant and the reasons why the others cannot.
@@ -162,8 +162,8 @@ func (pl *planner) candidates(t *Tenant) (eligible []*nodeState, reason string) 
 // chooseNode returns the best node for the tenant among the eligible nodes.
 func (pl *planner) chooseNode(t *Tenant, eligible []*nodeState) *nodeState {
 	eligible = filterPreferred(eligible, (*nodeState).hasDiskSpace)
-	eligible = filterPreferred(eligible, func(p *nodeState) bool { return p.fitsClaims(t) })
-	eligible = withCurrentReplica(t, filterPreferred(eligible, (*nodeState).isStable))
+	eligible = filterPreferred(eligible, func(p *nodeState) bool { return p.fitsGPUClaims(t) })
+	eligible = nodesWithUpToDateReplica(t, filterPreferred(eligible, (*nodeState).isStable))
 	return slices.MaxFunc(eligible, func(x, y *nodeState) int {
 		return cmp.Or(cmp.Compare(pl.scoreNode(x, t), pl.scoreNode(y, t)),
 			cmp.Compare(rendezvousHash(t.ID, x.ID), rendezvousHash(t.ID, y.ID)))
@@ -182,9 +182,9 @@ func filterPreferred(eligible []*nodeState, good func(*nodeState) bool) []*nodeS
 	return list
 }
 
-// withCurrentReplica returns the eligible nodes whose replica of the tenant's journal is at most
-// maxReplicaLag records behind the best one among them.
-func withCurrentReplica(t *Tenant, eligible []*nodeState) []*nodeState {
+// nodesWithUpToDateReplica returns the eligible nodes whose replica of the tenant's journal is at most
+// maxReplicaLagRecords records behind the best one among them.
+func nodesWithUpToDateReplica(t *Tenant, eligible []*nodeState) []*nodeState {
 	var best Position
 	for _, p := range eligible {
 		at := t.Positions[p.ID]
@@ -194,7 +194,7 @@ func withCurrentReplica(t *Tenant, eligible []*nodeState) []*nodeState {
 	}
 	return slices.DeleteFunc(slices.Clone(eligible), func(p *nodeState) bool {
 		at := t.Positions[p.ID]
-		return at.Epoch != best.Epoch || at.Seq+maxReplicaLag < best.Seq
+		return at.Epoch != best.Epoch || at.Seq+maxReplicaLagRecords < best.Seq
 	})
 }
 
@@ -203,7 +203,7 @@ func withCurrentReplica(t *Tenant, eligible []*nodeState) []*nodeState {
 // than it can gain by another. The node's load is compared with the load of the whole
 // cluster, so without reservations the least loaded node wins.
 func (pl *planner) scoreNode(p *nodeState, t *Tenant) float64 {
-	score := math.Pow(10, freeFraction(p.weight+weight(t), pl.totalWeight+weight(t)))
+	score := math.Pow(10, freeFraction(p.weight+tenantLoadWeight(t), pl.totalWeight+tenantLoadWeight(t)))
 	score += math.Pow(10, freeFraction(float64(p.reserved.MemoryBytes+t.Reserve.MemoryBytes), float64(p.Capacity.MemoryBytes)))
 	score += math.Pow(10, freeFraction(float64(p.reserved.CPUMilli+t.Reserve.CPUMilli), float64(p.Capacity.CPUMilli)))
 	// Round, so that ties do not depend on the order in which the weights were summed.

@@ -36,7 +36,7 @@ func (pl *planner) tenantsWithoutNode() (list []*Tenant) {
 			list = append(list, t)
 		}
 	}
-	slices.SortStableFunc(list, func(x, y *Tenant) int { return cmp.Compare(weight(y), weight(x)) })
+	slices.SortStableFunc(list, func(x, y *Tenant) int { return cmp.Compare(tenantLoadWeight(y), tenantLoadWeight(x)) })
 	return list
 }
 
@@ -44,9 +44,9 @@ func (pl *planner) tenantsWithoutNode() (list []*Tenant) {
 func (pl *planner) move(t *Tenant, to *nodeState) command.Move {
 	m := command.Move{Tenant: t.ID, From: t.Assigned, To: to.ID}
 	if from := pl.byID[t.Assigned]; from != nil {
-		from.adjustTotals(t, -1)
+		from.adjustResourceTotals(t, -1)
 	}
-	to.adjustTotals(t, 1)
+	to.adjustResourceTotals(t, 1)
 	if len(t.Voters) == 0 {
 		m.Voters = pl.chooseVoters(t, to)
 		t.Voters = m.Voters
@@ -64,7 +64,7 @@ func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
 	var list []*Tenant
 	for i := range pl.tenants {
 		t := &pl.tenants[i]
-		if p := pl.byID[t.Assigned]; p != nil && p.Alive && (p.Full || p.mustEvict(t) || !p.fitsClaims(t)) {
+		if p := pl.byID[t.Assigned]; p != nil && p.Alive && (p.Full || p.mustEvict(t) || !p.fitsGPUClaims(t)) {
 			list = append(list, t)
 		}
 	}
@@ -74,7 +74,7 @@ func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
 		if from := pl.byID[t.Assigned]; !from.mustEvict(t) {
 			// The move is optional, so consider only nodes that solve the tenant's problem.
 			eligible = slices.DeleteFunc(eligible, func(p *nodeState) bool {
-				improves := from.Full || p.fitsClaims(t)
+				improves := from.Full || p.fitsGPUClaims(t)
 				return p.Full || !improves
 			})
 			if len(eligible) == 0 {
@@ -91,7 +91,9 @@ func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
 }
 
 // mustEvict reports whether the tenant must not stay on this node.
-func (n *nodeState) mustEvict(t *Tenant) bool { return n.Draining || n.constraintReason(t) != "" }
+func (n *nodeState) mustEvict(t *Tenant) bool {
+	return n.Draining || n.violatedConstraintReason(t) != ""
+}
 
 // compareMoveOrder orders tenants for relocation: idle before busy, then light before heavy.
 func compareMoveOrder(x, y *Tenant) int {
@@ -101,5 +103,5 @@ func compareMoveOrder(x, y *Tenant) int {
 		}
 		return 1
 	}
-	return cmp.Compare(weight(x), weight(y))
+	return cmp.Compare(tenantLoadWeight(x), tenantLoadWeight(y))
 }

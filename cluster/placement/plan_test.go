@@ -111,7 +111,7 @@ func TestPlanRespectsNodeHealthAndConstraints(t *testing.T) {
 	}
 }
 
-func TestCapacityIsCountedAsTenantsArePlaced(t *testing.T) {
+func TestTenantsPlacedEarlierInPlanUseUpNodeCapacity(t *testing.T) {
 	f := Input{Nodes: threeNodes()}
 	for i := range f.Nodes {
 		f.Nodes[i].Capacity.MemoryBytes = gib
@@ -169,7 +169,7 @@ func TestRelocateMovesIdleTenantsFirst(t *testing.T) {
 }
 
 // A tenant leaves a node with a full disk only for a node that has disk space.
-func TestRelocateLeavesFullDiskOnlyForFreeDisk(t *testing.T) {
+func TestTenantLeavesNodeWithFullDiskOnlyForNodeWithFreeSpace(t *testing.T) {
 	f := Input{Nodes: threeNodes(), Tenants: []Tenant{
 		{ID: "any", Assigned: "n1"}, {ID: "stays", Assigned: "n2"},
 		{ID: "pinned", Assigned: "n1", Pin: "n1"},

@@ -80,14 +80,14 @@ func rebalanceOnce(f Input) (command.Move, bool) {
 	var worst float64
 	for i := range pl.tenants {
 		t := &pl.tenants[i]
-		if t.Assigned != from.ID || t.Busy || from.hasSliceOf(t) {
+		if t.Assigned != from.ID || t.Busy || from.hasGPUSliceOf(t) {
 			continue
 		}
 		to := pl.leastLoadedTarget(t, from)
 		if to == nil {
 			continue
 		}
-		if peak := max(from.weight-weight(t), to.weight+weight(t)); peak < from.weight && (best == nil || peak < worst) {
+		if peak := max(from.weight-tenantLoadWeight(t), to.weight+tenantLoadWeight(t)); peak < from.weight && (best == nil || peak < worst) {
 			best = t
 			target = to
 			worst = peak
@@ -103,7 +103,7 @@ func rebalanceOnce(f Input) (command.Move, bool) {
 // or nil.
 func (pl *planner) leastLoadedTarget(t *Tenant, from *nodeState) *nodeState {
 	eligible, _ := pl.candidates(t)
-	eligible = slices.DeleteFunc(withCurrentReplica(t, eligible), func(p *nodeState) bool { return p == from || p.Flapping || p.Full })
+	eligible = slices.DeleteFunc(nodesWithUpToDateReplica(t, eligible), func(p *nodeState) bool { return p == from || p.Flapping || p.Full })
 	if len(eligible) == 0 {
 		return nil
 	}

@@ -14,7 +14,7 @@ func (pl *planner) chooseVoters(t *Tenant, owner *nodeState) []command.Replica {
 	others := slices.DeleteFunc(slices.Clone(pl.nodes), func(p *nodeState) bool { return p == owner || p.DiskID == "" })
 	slices.SortFunc(others, func(x, y *nodeState) int {
 		return cmp.Or(
-			cmp.Compare(replicaRank(x), replicaRank(y)),
+			cmp.Compare(newReplicaNodeRank(x), newReplicaNodeRank(y)),
 			cmp.Compare(x.replicaCount, y.replicaCount),
 			cmp.Compare(rendezvousHash(t.ID, y.ID), rendezvousHash(t.ID, x.ID)),
 		)
@@ -29,8 +29,8 @@ func (pl *planner) chooseVoters(t *Tenant, owner *nodeState) []command.Replica {
 	return voters
 }
 
-// replicaRank rates how suitable a node is for a new replica. Lower is better.
-func replicaRank(p *nodeState) int {
+// newReplicaNodeRank rates how suitable a node is for a new replica. Lower is better.
+func newReplicaNodeRank(p *nodeState) int {
 	switch {
 	case p.Alive && !p.Silent && !p.Draining && !p.Full:
 		return 0
@@ -65,7 +65,7 @@ func Repairs(f Input) (list []Repair) {
 func UnderReplicated(f Input) (tenants int) {
 	pl := newPlanner(f)
 	for i := range pl.tenants {
-		if t := &pl.tenants[i]; len(t.Voters) > 0 && (pl.missingVoters(t) > 0 || pl.isRepairing(t)) {
+		if t := &pl.tenants[i]; len(t.Voters) > 0 && (pl.countMissingVoters(t) > 0 || pl.isRepairing(t)) {
 			tenants++
 		}
 	}
@@ -79,8 +79,8 @@ func (pl *planner) isRepairing(t *Tenant) bool {
 	})
 }
 
-// missingVoters returns how many more voters the tenant's journal needs.
-func (pl *planner) missingVoters(t *Tenant) int {
+// countMissingVoters returns how many more voters the tenant's journal needs.
+func (pl *planner) countMissingVoters(t *Tenant) int {
 	good := 0
 	for _, v := range t.Voters {
 		if pl.replicaExists(v) {
@@ -92,7 +92,7 @@ func (pl *planner) missingVoters(t *Tenant) int {
 
 // chooseLearners returns the learners that the tenant's journal should have, one per missing voter.
 func (pl *planner) chooseLearners(t *Tenant) []command.Replica {
-	missing := pl.missingVoters(t)
+	missing := pl.countMissingVoters(t)
 	keep := slices.DeleteFunc(slices.Clone(t.Learners), func(r command.Replica) bool {
 		return !pl.replicaExists(r) || slices.Contains(t.Voters, r)
 	})
@@ -118,7 +118,7 @@ func (pl *planner) newLearners(t *Tenant, keep []command.Replica, n int) []comma
 	slices.SortFunc(free, func(x, y *nodeState) int {
 		// Prefer to rebuild a wiped voter's replica on the same node.
 		return cmp.Or(
-			cmp.Compare(voterRank(t, y), voterRank(t, x)),
+			cmp.Compare(existingVoterRank(t, y), existingVoterRank(t, x)),
 			cmp.Compare(x.replicaCount, y.replicaCount),
 			cmp.Compare(rendezvousHash(t.ID, y.ID), rendezvousHash(t.ID, x.ID)),
 		)
@@ -133,9 +133,9 @@ func (pl *planner) newLearners(t *Tenant, keep []command.Replica, n int) []comma
 	return list
 }
 
-// voterRank returns 1 if the node is one of the tenant's voters, even with an earlier disk, and 0
+// existingVoterRank returns 1 if the node is one of the tenant's voters, even with an earlier disk, and 0
 // otherwise.
-func voterRank(t *Tenant, p *nodeState) int {
+func existingVoterRank(t *Tenant, p *nodeState) int {
 	if slices.ContainsFunc(t.Voters, func(r command.Replica) bool { return r.Node == p.ID }) {
 		return 1
 	}

@@ -131,7 +131,7 @@ func TestPlanDoesNotDependOnInputOrder(t *testing.T) {
 }
 
 // Rebalancing starts after ImbalanceDelay, moves one idle tenant per MoveInterval and terminates.
-func TestReturningNodeIsFilledSlowly(t *testing.T) {
+func TestTenantsMoveGraduallyToRecoveredNode(t *testing.T) {
 	f := randomInput(rand.New(rand.NewPCG(5, 5)), 3, 60)
 	f.Nodes[2].Alive = false
 	moves, _ := Plan(f)
@@ -168,7 +168,7 @@ func TestReturningNodeIsFilledSlowly(t *testing.T) {
 	}
 }
 
-func TestShortImbalanceMovesNothing(t *testing.T) {
+func TestBriefLoadImbalanceMovesNoTenants(t *testing.T) {
 	f := randomInput(rand.New(rand.NewPCG(5, 5)), 3, 60)
 	for i := range f.Tenants {
 		f.Tenants[i].Assigned = "n1"

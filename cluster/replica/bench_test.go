@@ -19,8 +19,8 @@ func BenchmarkQuorumAppend(b *testing.B) {
 	for _, size := range []int{200, 4000} {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
 			plain := measurePlainSyncs(b, size, b.N)
-			r := newTestCluster(b, 3)
-			o, err := r.startOwner(0, OwnerConfig{})
+			tc := newTestCluster(b, 3)
+			o, err := tc.startOwner(0, OwnerConfig{})
 			must(b, err)
 			must(b, o.waitForCatchUp("n1"))
 			must(b, o.waitForCatchUp("n2"))
@@ -37,7 +37,7 @@ func BenchmarkQuorumAppend(b *testing.B) {
 			b.ReportMetric(float64(percentile(took, 50))/float64(percentile(plain, 50)), "p50-ratio")
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "appends/s")
 			o.close()
-			for _, n := range r.nodes {
+			for _, n := range tc.nodes {
 				n.stop()
 			}
 		})
@@ -47,8 +47,8 @@ func BenchmarkQuorumAppend(b *testing.B) {
 // BenchmarkQuorumThroughput appends groups of 16 records without waiting for acknowledgements,
 // so that the stream is pipelined and one sync on a peer covers several groups.
 func BenchmarkQuorumThroughput(b *testing.B) {
-	r := newTestCluster(b, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(b, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(b, err)
 	must(b, o.waitForCatchUp("n1"))
 	must(b, o.waitForCatchUp("n2"))

@@ -12,7 +12,7 @@ import (
 
 // An incoming stream can block in Fence, waiting for a worker to exit or for a replicated state
 // that has stopped advancing. That must not prevent the node from shutting down.
-func TestCloseInterruptsStreamBlockedInFence(t *testing.T) {
+func TestCloseInterruptsStreamWaitingForOldWorkerToStop(t *testing.T) {
 	waiting := make(chan struct{})
 	there, err := OpenStore(StoreConfig{
 		Node: "n1", MetaDir: t.TempDir(), MinFree: -1, Dir: func(bulkhead.TenantID) string { return t.TempDir() },

@@ -45,29 +45,29 @@ type testNode struct {
 }
 
 func newTestCluster(t testing.TB, n int) *testCluster {
-	r := &testCluster{t: t}
+	tc := &testCluster{t: t}
 	for i := range n {
-		r.nodes = append(r.nodes, &testNode{cluster: r, id: fmt.Sprintf("n%d", i), dir: t.TempDir(), down: true, faults: &faultDisk{FS: Disk()}})
+		tc.nodes = append(tc.nodes, &testNode{cluster: tc, id: fmt.Sprintf("n%d", i), dir: t.TempDir(), down: true, faults: &faultDisk{FS: Disk()}})
 	}
-	for _, n := range r.nodes {
+	for _, n := range tc.nodes {
 		n.start()
 	}
 	t.Cleanup(func() {
-		for _, n := range r.nodes {
+		for _, n := range tc.nodes {
 			n.stop()
 		}
 	})
-	return r
+	return tc
 }
 
 func (n *testNode) journalDir() string {
 	return filepath.Join(n.dir, "tenants", string(tenant), "data", "journal")
 }
 
-func (r *testCluster) addr(node string) string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, to := range r.nodes {
+func (tc *testCluster) addr(node string) string {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	for _, to := range tc.nodes {
 		if to.id == node && !to.down {
 			return to.ln.Addr().String()
 		}
@@ -132,8 +132,8 @@ func (n *testNode) stop() {
 	}
 }
 
-func (r *testCluster) voters() (all []command.Replica) {
-	for _, n := range r.nodes {
+func (tc *testCluster) voters() (all []command.Replica) {
+	for _, n := range tc.nodes {
 		all = append(all, command.Replica{Node: n.id, DiskID: n.store.DiskID()})
 	}
 	return all
@@ -152,15 +152,15 @@ type testOwner struct {
 }
 
 // startOwner fails the tenant over to node i in a new epoch and starts a fake worker there.
-func (r *testCluster) startOwner(i int, cfg OwnerConfig) (*testOwner, error) {
-	r.epoch++
-	n := r.nodes[i]
+func (tc *testCluster) startOwner(i int, cfg OwnerConfig) (*testOwner, error) {
+	tc.epoch++
+	n := tc.nodes[i]
 	if cfg.Voters == nil {
-		cfg.Voters = r.voters()
+		cfg.Voters = tc.voters()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if _, err := n.store.Failover(ctx, FailoverRequest{Tenant: tenant, Epoch: r.epoch, Voters: cfg.Voters}); err != nil {
+	if _, err := n.store.Failover(ctx, FailoverRequest{Tenant: tenant, Epoch: tc.epoch, Voters: cfg.Voters}); err != nil {
 		return nil, err
 	}
 	here, there := net.Pipe()
@@ -169,11 +169,11 @@ func (r *testCluster) startOwner(i int, cfg OwnerConfig) (*testOwner, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.writer, err = openJournalWriter(dir, r.epoch, 64<<10, func(p control.JournalChunk) { o.sock.queue <- p })
+	o.writer, err = openJournalWriter(dir, tc.epoch, 64<<10, func(p control.JournalChunk) { o.sock.queue <- p })
 	if err != nil {
 		return nil, err
 	}
-	cfg.Tenant, cfg.Epoch = tenant, r.epoch
+	cfg.Tenant, cfg.Epoch = tenant, tc.epoch
 	cfg.WorkerConn = there
 	go func() {
 		defer close(o.done)
@@ -194,7 +194,7 @@ func (r *testCluster) startOwner(i int, cfg OwnerConfig) (*testOwner, error) {
 			o.close()
 		}
 	}
-	r.t.Cleanup(o.close)
+	tc.t.Cleanup(o.close)
 	return o, o.write(1, 0)
 }
 
@@ -273,7 +273,7 @@ func (n *testNode) waitForError(target error) {
 	testbed.Eventually(n.cluster.t, fmt.Sprintf("%s to report %q", n.id, target), func() bool { return n.reportsError(target) })
 }
 
-// writeSeveralSegments writes more than recentBufferBytes, which fills several segments, so that
+// writeSeveralSegments writes more than maxRecentChunkBytes, which fills several segments, so that
 // a lagging peer must be served from disk. Under -short it writes fewer and larger records.
 func (o *testOwner) writeSeveralSegments(t testing.TB) {
 	t.Helper()
@@ -287,19 +287,19 @@ func (o *testOwner) writeSeveralSegments(t testing.TB) {
 }
 
 // requireSameSegments fails the test unless the given nodes have identical segment files.
-func (r *testCluster) requireSameSegments(of ...int) {
-	r.t.Helper()
+func (tc *testCluster) requireSameSegments(of ...int) {
+	tc.t.Helper()
 	var want map[string]string
 	for _, i := range of {
 		have := map[string]string{}
-		names, err := filepath.Glob(filepath.Join(r.nodes[i].journalDir(), "*.seg"))
+		names, err := filepath.Glob(filepath.Join(tc.nodes[i].journalDir(), "*.seg"))
 		if err != nil || len(names) == 0 {
-			r.t.Fatalf("segments of node %d: %v %v", i, names, err)
+			tc.t.Fatalf("segments of node %d: %v %v", i, names, err)
 		}
 		for _, name := range names {
 			b, err := os.ReadFile(name)
 			if err != nil {
-				r.t.Fatal(err)
+				tc.t.Fatal(err)
 			}
 			have[filepath.Base(name)] = string(b)
 		}
@@ -307,11 +307,11 @@ func (r *testCluster) requireSameSegments(of ...int) {
 			want = have
 		}
 		if len(have) != len(want) {
-			r.t.Errorf("node %d has %d segments, node %d has %d", i, len(have), of[0], len(want))
+			tc.t.Errorf("node %d has %d segments, node %d has %d", i, len(have), of[0], len(want))
 		}
 		for name, b := range have {
 			if want[name] != b {
-				r.t.Errorf("segment %s differs on node %d", name, i)
+				tc.t.Errorf("segment %s differs on node %d", name, i)
 			}
 		}
 	}
@@ -324,16 +324,16 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func TestFailoverKeepsRecordsAndFencesOldOwner(t *testing.T) {
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+func TestFailoverKeepsRecordsAndFencesOldWriter(t *testing.T) {
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
-	r.requireSameSegments(0, 1, 2)
+	tc.requireSameSegments(0, 1, 2)
 	head := o.writer.journal.head
-	o2, err := r.startOwner(1, OwnerConfig{}) // fences the worker on n0
+	o2, err := tc.startOwner(1, OwnerConfig{}) // fences the worker on n0
 	must(t, err)
 	<-o.done
 	if !errors.Is(o.err, ErrFenced) {
@@ -344,16 +344,16 @@ func TestFailoverKeepsRecordsAndFencesOldOwner(t *testing.T) {
 	}
 	must(t, o2.waitForCatchUp("n0"))
 	must(t, o2.waitForCatchUp("n2"))
-	r.requireSameSegments(0, 1, 2)
+	tc.requireSameSegments(0, 1, 2)
 }
 
 // A failover with a stale epoch returns the highest epoch that any replica has promised,
 // including the local replica. A retry above that epoch finds all records.
-func TestStaleFailoverReportsPromisedEpoch(t *testing.T) {
+func TestFailoverWithStaleEpochReportsHighestEpochKnownToReplicas(t *testing.T) {
 	t.Parallel() // waits for the quorum timeout
-	r := newTestCluster(t, 3)
-	r.epoch = 29
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	tc.epoch = 29
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 20 {
 		must(t, o.write(2, 500))
@@ -361,31 +361,31 @@ func TestStaleFailoverReportsPromisedEpoch(t *testing.T) {
 	head := o.writer.journal.head.Seq
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
-	for i := range r.nodes { // as after restoring an older Raft snapshot, which resets the epoch
-		_, err := r.nodes[i].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 10, Voters: r.voters()})
+	for i := range tc.nodes { // as after restoring an older Raft snapshot, which resets the epoch
+		_, err := tc.nodes[i].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 10, Voters: tc.voters()})
 		if got := PromisedEpoch(err); got != 30 || !errors.Is(err, ErrFenced) {
 			t.Errorf("node %d: promised %d, %v", i, got, err)
 		}
 	}
-	wiped := r.nodes[1] // learns the promised epoch only from its peers
+	wiped := tc.nodes[1] // learns the promised epoch only from its peers
 	wiped.stop()
 	must(t, os.RemoveAll(wiped.dir))
 	wiped.start()
-	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 11, Voters: r.voters()})
+	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 11, Voters: tc.voters()})
 	if got := PromisedEpoch(err); got != 30 {
 		t.Errorf("wiped node: promised %d, %v", got, err)
 	}
-	pos, err := wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: r.voters()})
+	pos, err := wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: tc.voters()})
 	if err != nil || pos.Seq != head {
 		t.Errorf("took over record %d of %d: %v", pos.Seq, head, err)
 	}
-	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: r.voters()})
+	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: tc.voters()})
 	if got := PromisedEpoch(err); got != 31 { // the same epoch twice
 		t.Errorf("again: promised %d, %v", got, err)
 	}
-	r.nodes[2].stop()
-	r.nodes[0].stop()
-	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 40, Voters: r.voters()})
+	tc.nodes[2].stop()
+	tc.nodes[0].stop()
+	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 40, Voters: tc.voters()})
 	if got := PromisedEpoch(err); got != 0 || !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("alone: promised %d, %v", got, err)
 	}
@@ -393,22 +393,22 @@ func TestStaleFailoverReportsPromisedEpoch(t *testing.T) {
 
 func TestLaggingReplicaCatchesUp(t *testing.T) {
 	t.Parallel() // waits for the quorum timeout
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.write(2, 100))
 	must(t, o.waitForCatchUp("n2"))
-	voters := r.voters()
-	r.nodes[2].stop()
+	voters := tc.voters()
+	tc.nodes[2].stop()
 	o.writeSeveralSegments(t)
-	r.nodes[2].start()
+	tc.nodes[2].start()
 	must(t, o.waitForCatchUp("n2"))
-	r.requireSameSegments(0, 2)
-	r.nodes[1].stop()
+	tc.requireSameSegments(0, 2)
+	tc.nodes[1].stop()
 	must(t, o.write(1, 0)) // the quorum now depends on n2
 	o.close()
-	r.nodes[0].stop()
-	if _, err := r.startOwner(2, OwnerConfig{Voters: voters}); !errors.Is(err, ErrNoQuorum) {
+	tc.nodes[0].stop()
+	if _, err := tc.startOwner(2, OwnerConfig{Voters: voters}); !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("failover without a quorum: %v", err)
 	}
 	var e *bulkhead.Error

@@ -55,17 +55,17 @@ type cursor struct {
 	buf          []byte
 }
 
-func (w *cursor) Close() {
-	if w.f != nil {
-		w.f.Close()
-		w.f = nil
+func (cur *cursor) Close() {
+	if cur.f != nil {
+		cur.f.Close()
+		cur.f = nil
 	}
 }
 
 // openSegment moves to the beginning of the segment whose first record is first.
-func (w *cursor) openSegment(first uint64) error {
+func (cur *cursor) openSegment(first uint64) error {
 	name := segment.SegmentName(first)
-	f, err := w.dir.Open(name, false)
+	f, err := cur.dir.Open(name, false)
 	if err != nil {
 		return fmt.Errorf("open segment %s: %w", name, err)
 	}
@@ -74,18 +74,18 @@ func (w *cursor) openSegment(first uint64) error {
 		f.Close()
 		return fmt.Errorf("segment %s: %w", name, err)
 	}
-	w.Close()
-	w.f = f
-	w.header, w.headerSector = h, head
-	w.nextOffset = segment.SectorSize
-	w.position = Point{first - 1, h.Chain}
+	cur.Close()
+	cur.f = f
+	cur.header, cur.headerSector = h, head
+	cur.nextOffset = segment.SectorSize
+	cur.position = Point{first - 1, h.Chain}
 	return nil
 }
 
 // openSegmentOf opens the newest segment that begins at or before record seq, or else the
 // oldest segment. found is false if there is no segment.
-func (w *cursor) openSegmentOf(seq uint64) (found bool, err error) {
-	firsts, err := listSegments(w.dir)
+func (cur *cursor) openSegmentOf(seq uint64) (found bool, err error) {
+	firsts, err := listSegments(cur.dir)
 	if err != nil || len(firsts) == 0 {
 		return false, err
 	}
@@ -93,13 +93,13 @@ func (w *cursor) openSegmentOf(seq uint64) (found bool, err error) {
 	if !exact {
 		i = max(i-1, 0)
 	}
-	return true, w.openSegment(firsts[i])
+	return true, cur.openSegment(firsts[i])
 }
 
 // seek moves to the group of records that follows p. It returns ErrPosition if no group of this journal ends
 // at p, and ErrExpired if the journal begins after p.
-func (w *cursor) seek(p Point) error {
-	found, err := w.openSegmentOf(p.Seq + 1)
+func (cur *cursor) seek(p Point) error {
+	found, err := cur.openSegmentOf(p.Seq + 1)
 	if err != nil {
 		return err
 	}
@@ -107,82 +107,82 @@ func (w *cursor) seek(p Point) error {
 		if p != (Point{}) {
 			return fmt.Errorf("%w: no record %d in an empty journal", ErrPosition, p.Seq)
 		}
-		w.Close()
-		w.position = p
+		cur.Close()
+		cur.position = p
 		return nil
 	}
-	if w.position.Seq > p.Seq {
-		return fmt.Errorf("%w: begins with record %d", ErrExpired, w.position.Seq+1)
+	if cur.position.Seq > p.Seq {
+		return fmt.Errorf("%w: begins with record %d", ErrExpired, cur.position.Seq+1)
 	}
-	for w.position.Seq < p.Seq {
-		if more, err := w.skipGroup(p.Seq); err != nil || !more {
+	for cur.position.Seq < p.Seq {
+		if more, err := cur.skipGroup(p.Seq); err != nil || !more {
 			return errors.Join(fmt.Errorf("%w: no group ends with record %d", ErrPosition, p.Seq), err)
 		}
 	}
-	if w.position != p {
+	if cur.position != p {
 		return fmt.Errorf("%w: hash chain differs at record %d", ErrPosition, p.Seq)
 	}
 	return nil
 }
 
-// lastPoint returns the last boundary between groups of records at or before record seq, or the beginning of the
+// lastBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the beginning of the
 // journal if that is later.
-func (w *cursor) lastPoint(seq uint64) (Point, error) {
-	found, err := w.openSegmentOf(seq)
+func (cur *cursor) lastBoundaryAtOrBefore(seq uint64) (Point, error) {
+	found, err := cur.openSegmentOf(seq)
 	if err != nil || !found {
 		return Point{}, err
 	}
 	for {
-		if more, err := w.skipGroup(seq); err != nil || !more {
-			return w.position, err
+		if more, err := cur.skipGroup(seq); err != nil || !more {
+			return cur.position, err
 		}
 	}
 }
 
 // skipGroup moves past one group of records in the current segment. It returns false if there is none
 // that ends at or before limit.
-func (w *cursor) skipGroup(limit uint64) (bool, error) {
-	groups, err := w.advance(limit, segment.MaxGroup, 1)
+func (cur *cursor) skipGroup(limit uint64) (bool, error) {
+	groups, err := cur.advance(limit, segment.MaxGroup, 1)
 	return groups > 0, err
 }
 
 // readAfter returns the next chunk of records that follow p, up to the sequence number limit; see next.
-func (w *cursor) readAfter(p Point, limit uint64) (chunk, error) {
-	if w.f == nil || w.position != p {
-		if err := w.seek(p); err != nil {
+func (cur *cursor) readAfter(p Point, limit uint64) (chunk, error) {
+	if cur.f == nil || cur.position != p {
+		if err := cur.seek(p); err != nil {
 			return chunk{}, err
 		}
 	}
-	return w.next(limit, maxChunkBytes-maxChunkBytes/4)
+	return cur.next(limit, maxChunkBytes-maxChunkBytes/4)
 }
 
 // next returns the following groups from one segment: at most maxBytes bytes, and only records up
 // to limit. If there are none yet, the chunk is empty. Its data is valid until the next call.
-func (w *cursor) next(limit uint64, maxBytes int) (chunk, error) {
+func (cur *cursor) next(limit uint64, maxBytes int) (chunk, error) {
 	for {
-		r := chunk{prev: w.position, segmentFirstSeq: w.header.First, offset: w.nextOffset}
-		if w.f != nil {
-			n, err := w.read(limit, maxBytes)
+		result := chunk{prev: cur.position, segmentFirstSeq: cur.header.First, offset: cur.nextOffset}
+		if cur.f != nil {
+			n, err := cur.read(limit, maxBytes)
 			if err != nil {
 				return chunk{}, err
 			}
 			if n > 0 {
-				r.data = w.buf[segment.SectorSize:][:n]
-				if r.offset == segment.SectorSize {
-					r.offset, r.data = 0, w.buf[:segment.SectorSize+n]
+				result.data = cur.buf[segment.SectorSize:][:n]
+				if result.offset == segment.SectorSize {
+					result.offset, result.data = 0, cur.buf[:segment.SectorSize+n]
 				}
-				return r, nil
+				return result, nil
 			}
 		}
-		if w.f != nil && w.position.Seq+1 == w.header.First {
-			return chunk{prev: w.position}, nil // Only the newest segment can be empty.
+		if cur.f != nil && cur.position.Seq+1 == cur.header.First {
+			return chunk{prev: cur.position}, nil // Only the newest segment can be empty.
 		}
-		err := w.openSegment(w.position.Seq + 1)
+		err := cur.openSegment(cur.position.Seq + 1)
 		if errors.Is(err, fs.ErrNotExist) {
-			return chunk{prev: w.position}, nil
+			return chunk{prev: cur.position}, nil
 		}
-		if err == nil && w.position != r.prev {
-			err = fmt.Errorf("%w: segment %d does not continue the hash chain", ErrDamaged, w.header.First)
+		if err == nil && cur.position != result.prev {
+			err = fmt.Errorf("%w: segment %d does not continue the hash chain", ErrDamaged, cur.header.First)
 		}
 		if err != nil {
 			return chunk{}, err
@@ -191,49 +191,49 @@ func (w *cursor) next(limit uint64, maxBytes int) (chunk, error) {
 }
 
 // skipToEnd moves past all readable groups of records and returns the end of the last one.
-func (w *cursor) skipToEnd() (Point, error) {
+func (cur *cursor) skipToEnd() (Point, error) {
 	for {
-		r, err := w.next(^uint64(0), maxChunkBytes)
-		if err != nil || len(r.data) == 0 {
-			return w.position, err
+		batch, err := cur.next(^uint64(0), maxChunkBytes)
+		if err != nil || len(batch.data) == 0 {
+			return cur.position, err
 		}
 	}
 }
 
 // read moves past the next groups of records in this segment. It leaves them in buf, after the
 // sector with the header, and returns their size in bytes.
-func (w *cursor) read(limit uint64, maxBytes int) (int, error) {
-	from := w.nextOffset
-	if _, err := w.advance(limit, maxBytes, 0); err != nil {
+func (cur *cursor) read(limit uint64, maxBytes int) (int, error) {
+	from := cur.nextOffset
+	if _, err := cur.advance(limit, maxBytes, 0); err != nil {
 		return 0, err
 	}
-	copy(w.buf, w.headerSector)
-	return int(w.nextOffset - from), nil
+	copy(cur.buf, cur.headerSector)
+	return int(cur.nextOffset - from), nil
 }
 
 // advance moves past the next groups of the current segment and returns their number. It passes
 // at most maxGroups groups (0 is unlimited) and maxBytes bytes, and only groups that end at or
 // before record limit.
-func (w *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err error) {
-	size := min(int64(maxBytes)/segment.SectorSize*segment.SectorSize, w.header.Size-w.nextOffset)
-	if size <= 0 || w.position.Seq >= limit {
+func (cur *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err error) {
+	size := min(int64(maxBytes)/segment.SectorSize*segment.SectorSize, cur.header.Size-cur.nextOffset)
+	if size <= 0 || cur.position.Seq >= limit {
 		return 0, nil
 	}
 	if maxGroups == 1 {
-		size = min(size, skipReadBytes)
+		size = min(size, singleGroupReadBytes)
 	}
-	have, err := w.fillBuffer(size)
+	have, err := cur.fillBuffer(size)
 	if err != nil {
 		return 0, err
 	}
 	for maxGroups == 0 || n < maxGroups {
-		g, err := segment.ParseGroup(&w.header, w.position.Hash, w.position.Seq+1, have)
+		g, err := segment.ParseGroup(&cur.header, cur.position.Hash, cur.position.Seq+1, have)
 		if errors.Is(err, segment.ErrForged) {
 			return n, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		if err != nil && maxGroups == 1 && size == skipReadBytes {
+		if err != nil && maxGroups == 1 && size == singleGroupReadBytes {
 			// The group may be longer than the bytes that were read.
-			if have, err = w.fillBuffer(min(int64(maxBytes), w.header.Size-w.nextOffset)); err != nil {
+			if have, err = cur.fillBuffer(min(int64(maxBytes), cur.header.Size-cur.nextOffset)); err != nil {
 				return n, err
 			}
 			size = 0
@@ -244,26 +244,26 @@ func (w *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err erro
 		}
 		n++
 		have = have[g.Bytes:]
-		w.nextOffset += g.Bytes
-		w.position, w.lastGroup = Point{g.Last, g.Chain}, g
+		cur.nextOffset += g.Bytes
+		cur.position, cur.lastGroup = Point{g.Last, g.Chain}, g
 	}
 	return n, nil
 }
 
-// skipReadBytes is how many bytes are read at once when the cursor skips only a single group of records.
-const skipReadBytes = 8 << 10
+// singleGroupReadBytes is how many bytes are read at once when the cursor skips only a single group of records.
+const singleGroupReadBytes = 8 << 10
 
 // fillBuffer reads up to size bytes at w.nextOffset into buf, after the space for a header.
-func (w *cursor) fillBuffer(size int64) ([]byte, error) {
+func (cur *cursor) fillBuffer(size int64) ([]byte, error) {
 	need := segment.SectorSize + int(size)
-	if cap(w.buf) < need {
-		w.buf = make([]byte, need)
+	if cap(cur.buf) < need {
+		cur.buf = make([]byte, need)
 	}
-	w.buf = w.buf[:need]
-	have := w.buf[segment.SectorSize:]
-	n, err := w.f.ReadAt(have, w.nextOffset)
+	cur.buf = cur.buf[:need]
+	have := cur.buf[segment.SectorSize:]
+	n, err := cur.f.ReadAt(have, cur.nextOffset)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: read segment of record %d: %w", ErrDamaged, w.header.First, err)
+		return nil, fmt.Errorf("%w: read segment of record %d: %w", ErrDamaged, cur.header.First, err)
 	}
 	return have[:n], nil
 }

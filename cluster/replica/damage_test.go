@@ -38,15 +38,15 @@ func editFile(t testing.TB, name string, edit func(b []byte)) {
 	must(t, os.WriteFile(name, b, 0o600))
 }
 
-// usedLength returns the length of a segment without its trailing zeros.
-func usedLength(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
+// lengthWithoutTrailingZeros returns the length of a segment without its trailing zeros.
+func lengthWithoutTrailingZeros(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
 
 // The owner repairs each kind of damage on a peer's disk, after which the replica counts toward
 // the quorum again.
 func TestDamagedReplicaIsRepaired(t *testing.T) {
 	t.Parallel()
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))
@@ -54,12 +54,12 @@ func TestDamagedReplicaIsRepaired(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 7))
 	for _, at := range []string{"newest", "oldest", "header", "torn", "gone"} {
 		t.Run(at, func(t *testing.T) {
-			n := r.nodes[2]
+			n := tc.nodes[2]
 			n.stop()
 			names := n.segments(t)
 			newest := names[len(names)-1]
 			flip := func(from int) func([]byte) {
-				return func(b []byte) { b[from+rng.IntN(usedLength(b)-from)] ^= 1 << rng.IntN(8) }
+				return func(b []byte) { b[from+rng.IntN(lengthWithoutTrailingZeros(b)-from)] ^= 1 << rng.IntN(8) }
 			}
 			switch at {
 			case "newest":
@@ -69,7 +69,7 @@ func TestDamagedReplicaIsRepaired(t *testing.T) {
 			case "header":
 				editFile(t, newest, func(b []byte) { b[rng.IntN(segment.SectorSize)] ^= 4 })
 			case "torn":
-				editFile(t, newest, func(b []byte) { clear(b[(usedLength(b)-1)/segment.SectorSize*segment.SectorSize:]) })
+				editFile(t, newest, func(b []byte) { clear(b[(lengthWithoutTrailingZeros(b)-1)/segment.SectorSize*segment.SectorSize:]) })
 			case "gone":
 				must(t, os.Remove(names[len(names)/2]))
 			}
@@ -83,7 +83,7 @@ func TestDamagedReplicaIsRepaired(t *testing.T) {
 			}
 			must(t, o.write(1, 100))
 			must(t, o.waitForCatchUp("n2"))
-			r.requireSameSegments(0, 2)
+			tc.requireSameSegments(0, 2)
 			if err := n.store.Scrub(t.Context(), tenant); err != nil {
 				t.Errorf("scrub of a repaired replica: %v", err)
 			}
@@ -99,8 +99,8 @@ func TestDamagedReplicaIsRepaired(t *testing.T) {
 // A damaged local replica does not count toward the quorum, so the failover needs both peers.
 func TestFailoverRepairsLocalReplica(t *testing.T) {
 	t.Parallel() // waits for the quorum timeout
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 50 {
 		must(t, o.write(1, 700))
@@ -108,31 +108,31 @@ func TestFailoverRepairsLocalReplica(t *testing.T) {
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
 	o.close()
-	voters := r.voters()
-	n := r.nodes[1]
+	voters := tc.voters()
+	n := tc.nodes[1]
 	n.stop()
 	names := n.segments(t)
 	editFile(t, names[len(names)-1], func(b []byte) { b[segment.SectorSize+30] ^= 1 })
 	n.start()
-	r.nodes[0].stop()
-	if _, err := r.startOwner(1, OwnerConfig{Voters: voters}); !errors.Is(err, ErrDamaged) {
+	tc.nodes[0].stop()
+	if _, err := tc.startOwner(1, OwnerConfig{Voters: voters}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("failover with a damaged replica and one peer: %v", err)
 	}
-	r.nodes[0].start()
-	o, err = r.startOwner(1, OwnerConfig{Voters: voters})
+	tc.nodes[0].start()
+	o, err = tc.startOwner(1, OwnerConfig{Voters: voters})
 	must(t, err)
 	must(t, o.waitForCatchUp("n0"))
-	r.requireSameSegments(0, 1)
+	tc.requireSameSegments(0, 1)
 }
 
-func TestPromisedEpochSurvivesRestart(t *testing.T) {
-	r := newTestCluster(t, 3)
-	r.epoch = 6
-	o, err := r.startOwner(0, OwnerConfig{})
+func TestReplicaStillRejectsOlderEpochsAfterRestart(t *testing.T) {
+	tc := newTestCluster(t, 3)
+	tc.epoch = 6
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.write(1, 0))
 	o.close()
-	for _, n := range r.nodes {
+	for _, n := range tc.nodes {
 		diskID := n.store.DiskID()
 		n.stop()
 		n.start()
@@ -140,16 +140,16 @@ func TestPromisedEpochSurvivesRestart(t *testing.T) {
 			t.Errorf("the disk ID of %s changed", n.id)
 		}
 	}
-	_, err = r.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 6, Voters: r.voters()})
+	_, err = tc.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 6, Voters: tc.voters()})
 	var e *bulkhead.Error
 	if !errors.Is(err, ErrFenced) || !errors.As(err, &e) || e.Code != "fenced" || e.Kind != bulkhead.Unavailable {
 		t.Errorf("an epoch below the promised one: %v", err)
 	}
-	_, err = r.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 3})
+	_, err = tc.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: tc.voters(), MinSeq: 3})
 	if !errors.Is(err, ErrBehindLedger) {
 		t.Errorf("failover with MinSeq beyond the journal: %v", err)
 	}
-	pos, err := r.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 2})
+	pos, err := tc.nodes[1].store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: tc.voters(), MinSeq: 2})
 	if err != nil || pos.Seq != 2 {
 		t.Errorf("failover with MinSeq at the end of the journal: %+v, %v", pos, err)
 	}
@@ -159,10 +159,10 @@ func TestPromisedEpochSurvivesRestart(t *testing.T) {
 // caught up, and the promotion is retried if its outcome is unknown.
 func TestWipedDiskRejoinsAsNewVoter(t *testing.T) {
 	t.Parallel()
-	r := newTestCluster(t, 3)
+	tc := newTestCluster(t, 3)
 	updates := make(chan Replicas, 1)
 	asked := make(chan Replicas, 4)
-	o, err := r.startOwner(0, OwnerConfig{Updates: updates, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
+	o, err := tc.startOwner(0, OwnerConfig{Updates: updates, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
 		asked <- want
 		if len(asked) == 1 {
 			return Replicas{}, errors.New("outcome unknown")
@@ -171,7 +171,7 @@ func TestWipedDiskRejoinsAsNewVoter(t *testing.T) {
 	}})
 	must(t, err)
 	o.writeSeveralSegments(t)
-	n, voters := r.nodes[2], r.voters()
+	n, voters := tc.nodes[2], tc.voters()
 	n.stop()
 	must(t, os.RemoveAll(n.dir))
 	must(t, os.MkdirAll(n.dir, 0o700))
@@ -196,19 +196,19 @@ func TestWipedDiskRejoinsAsNewVoter(t *testing.T) {
 		}
 	}
 	must(t, o.waitForCatchUp("n2"))
-	r.nodes[1].stop()
+	tc.nodes[1].stop()
 	must(t, o.write(1, 0)) // the quorum now depends on the new disk
-	r.requireSameSegments(0, 2)
+	tc.requireSameSegments(0, 2)
 }
 
 func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
 	t.Parallel() // waits for the quorum timeout
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
-	n := r.nodes[2]
+	n := tc.nodes[2]
 	n.faults.setErrors(syscall.EIO, nil)
 	must(t, o.write(1, 0)) // n0 and n1 form the quorum
 	n.waitForError(ErrPoisoned)
@@ -217,8 +217,8 @@ func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
 	for range 5 {
 		must(t, o.write(1, 0))
 	}
-	r.nodes[1].stop()
-	if _, err := r.startOwner(0, OwnerConfig{}); !errors.Is(err, ErrNoQuorum) {
+	tc.nodes[1].stop()
+	if _, err := tc.startOwner(0, OwnerConfig{}); !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("failover that needs the poisoned replica for its quorum: %v", err)
 	}
 	if again := n.faults.datasyncCount(); again != syncs {
@@ -226,10 +226,10 @@ func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
 	}
 	n.stop()
 	n.start() // a restart rereads the files from disk
-	o, err = r.startOwner(0, OwnerConfig{})
+	o, err = tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n2"))
-	r.requireSameSegments(0, 2)
+	tc.requireSameSegments(0, 2)
 }
 
 func (d *faultDisk) datasyncCount() int {
@@ -239,11 +239,11 @@ func (d *faultDisk) datasyncCount() int {
 }
 
 func TestReplicaRecoversFromFullDisk(t *testing.T) {
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n2"))
-	n := r.nodes[2]
+	n := tc.nodes[2]
 	n.faults.setErrors(nil, syscall.ENOSPC)
 	o.writeSeveralSegments(t)
 	n.waitForError(ErrLowSpace)
@@ -252,14 +252,14 @@ func TestReplicaRecoversFromFullDisk(t *testing.T) {
 	if n.reportsError(ErrLowSpace) {
 		t.Error("the disk is still reported as full")
 	}
-	r.requireSameSegments(0, 2)
+	tc.requireSameSegments(0, 2)
 }
 
 // If a power failure loses any sectors of the last group, opening the journal drops that group
 // and keeps all earlier groups.
-func TestOpenDropsPartiallyWrittenLastGroup(t *testing.T) {
+func TestOpenDropsPartiallyWrittenLastBatchOfRecords(t *testing.T) {
 	d := newMemDisk()
-	dir, err := d.view().OpenDir("journal", true)
+	dir, err := d.newProcessView().OpenDir("journal", true)
 	must(t, err)
 	p, err := openJournalWriter(dir, 1, 64<<10, func(control.JournalChunk) {})
 	must(t, err)
@@ -285,7 +285,7 @@ func TestOpenDropsPartiallyWrittenLastGroup(t *testing.T) {
 				torn = true
 			}
 		}
-		dir, err := d.view().OpenDir("journal", false)
+		dir, err := d.newProcessView().OpenDir("journal", false)
 		must(t, err)
 		j, err := openJournal(dir, &preallocator{dir: dir}, 0, false)
 		must(t, err)
@@ -360,20 +360,20 @@ func TestDirLockIsExclusive(t *testing.T) {
 // A promise that cannot be written because the disk is full is rejected, but the replica is not
 // poisoned. It counts toward the quorum again as soon as there is space.
 func TestReplicaRecoversFromFullDiskDuringFailover(t *testing.T) {
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
-	n := r.nodes[2]
+	n := tc.nodes[2]
 	n.faults.failMetadataWrites(syscall.ENOSPC)
-	_, err = r.startOwner(0, OwnerConfig{})
+	_, err = tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	n.waitForError(ErrLowSpace)
 	n.faults.failMetadataWrites(nil)
-	r.nodes[1].stop()
-	o, err = r.startOwner(0, OwnerConfig{})
+	tc.nodes[1].stop()
+	o, err = tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n2"))
-	r.requireSameSegments(0, 2)
+	tc.requireSameSegments(0, 2)
 }

@@ -21,7 +21,7 @@ func (st *Store) DeleteTenant(tenant bulkhead.TenantID, epoch bulkhead.Epoch) er
 	defer tr.mu.Unlock()
 
 	tr.ownerMu.Lock()
-	tr.readyEpoch = 0
+	tr.failoverCompletedEpoch = 0
 	if tr.owner != nil {
 		tr.owner.stop(fmt.Errorf("%w: the tenant's data is destroyed", ErrFenced))
 	}
@@ -37,7 +37,7 @@ func (st *Store) DeleteTenant(tenant bulkhead.TenantID, epoch bulkhead.Epoch) er
 			return fmt.Errorf("delete replica of %s: %w", tenant, err)
 		}
 	}
-	tr.fencedEpoch, tr.ownedEpoch = 0, 0
+	tr.fencedEpoch, tr.localWriterEpoch = 0, 0
 	tr.lastErr = tr.poisonErr
 	return nil
 }

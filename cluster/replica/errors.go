@@ -74,7 +74,7 @@ func PromisedEpoch(err error) bulkhead.Epoch {
 	return 0
 }
 
-const codeOther = 255
+const unknownErrorCode = 255
 
 // errOtherPeerError stands for a peer's error that has no code in wireErrors.
 var errOtherPeerError = errors.New("request failed on the peer")
@@ -86,32 +86,32 @@ type peerError struct {
 	text          string         // the peer's error message, for logs
 }
 
-func (r *peerError) Unwrap() error {
-	if err, ok := wireErrors[r.code]; ok {
+func (e *peerError) Unwrap() error {
+	if err, ok := wireErrors[e.code]; ok {
 		return err
 	}
 	return errOtherPeerError
 }
 
-func (r *peerError) Error() string {
-	if r.promisedEpoch > 0 {
-		return fmt.Sprintf("%v (epoch %d is promised): %s", r.Unwrap(), r.promisedEpoch, r.text)
+func (e *peerError) Error() string {
+	if e.promisedEpoch > 0 {
+		return fmt.Sprintf("%v (epoch %d is promised): %s", e.Unwrap(), e.promisedEpoch, e.text)
 	}
-	return fmt.Sprintf("%v: %s", r.Unwrap(), r.text)
+	return fmt.Sprintf("%v: %s", e.Unwrap(), e.text)
 }
 
 // newPeerError converts err to the contents of an error frame.
 func newPeerError(err error, promised bulkhead.Epoch) *peerError {
-	r := &peerError{code: codeOther, promisedEpoch: promised, text: err.Error()}
+	peerErr := &peerError{code: unknownErrorCode, promisedEpoch: promised, text: err.Error()}
 	for code, sentinel := range wireErrors {
 		if errors.Is(err, sentinel) {
-			r.code = code
+			peerErr.code = code
 		}
 	}
-	if len(r.text) > maxErrorLen {
-		r.text = r.text[:maxErrorLen]
+	if len(peerErr.text) > maxErrorLen {
+		peerErr.text = peerErr.text[:maxErrorLen]
 	}
-	return r
+	return peerErr
 }
 
 // unavailableError returns the *bulkhead.Error with which Failover reports err.

@@ -74,9 +74,9 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 	self := sealResult{voter: command.Replica{Node: st.cfg.Node, DiskID: st.diskID}, pos: local}
 	results, err := st.sealQuorum(ctx, req, self)
 	defer func() {
-		for _, a := range results {
-			if a.conn != nil {
-				a.conn.Close()
+		for _, result := range results {
+			if result.conn != nil {
+				result.conn.Close()
 			}
 		}
 	}()
@@ -84,11 +84,11 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 		return Position{}, err
 	}
 
-	slices.SortStableFunc(results, func(a, tr sealResult) int {
+	slices.SortStableFunc(results, func(result, tr sealResult) int {
 		switch {
-		case st.prefersReplica(a.pos, tr.pos):
+		case st.prefersReplica(result.pos, tr.pos):
 			return -1
-		case st.prefersReplica(tr.pos, a.pos):
+		case st.prefersReplica(tr.pos, result.pos):
 			return 1
 		}
 		return 0
@@ -113,7 +113,7 @@ func (tr *tenantReplica) sealLocal(ctx context.Context, epoch bulkhead.Epoch) (P
 	if err := tr.promiseEpoch(ctx, epoch); err != nil {
 		return Position{}, err
 	}
-	if tr.ownedEpoch == epoch {
+	if tr.localWriterEpoch == epoch {
 		return Position{}, fmt.Errorf("failover to epoch %d has already completed: %w", epoch, &fencedError{epoch})
 	}
 	pos, err := tr.position()
@@ -152,9 +152,9 @@ func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealR
 	defer func() {
 		cancel()
 		go func() { requests.Wait(); close(results) }()
-		for a := range results { // Close the connections of voters that responded too late.
-			if a.conn != nil {
-				a.conn.Close()
+		for result := range results { // Close the connections of voters that responded too late.
+			if result.conn != nil {
+				result.conn.Close()
 			}
 		}
 	}()
@@ -175,28 +175,28 @@ func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealR
 	damaged := 0
 	var reasons []error
 	for range asked {
-		var a sealResult
+		var result sealResult
 		select {
-		case a = <-results:
+		case result = <-results:
 		case <-ctx.Done():
-			a.err = context.Cause(ctx)
-			reasons = append(reasons, a.err)
+			result.err = context.Cause(ctx)
+			reasons = append(reasons, result.err)
 			return counted, st.quorumError(need, len(counted), damaged, reasons)
 		}
 		switch {
-		case a.err != nil:
-			reasons = append(reasons, a.err)
-			if errors.Is(a.err, ErrFenced) {
-				return counted, a.err
+		case result.err != nil:
+			reasons = append(reasons, result.err)
+			if errors.Is(result.err, ErrFenced) {
+				return counted, result.err
 			}
-		case !a.pos.countsTowardQuorum():
+		case !result.pos.countsTowardQuorum():
 			damaged++
-			reasons = append(reasons, fmt.Errorf("node %s: %w up to record %d", a.voter.Node, ErrDamaged, a.pos.Seq))
-			if a.conn != nil {
-				a.conn.Close()
+			reasons = append(reasons, fmt.Errorf("node %s: %w up to record %d", result.voter.Node, ErrDamaged, result.pos.Seq))
+			if result.conn != nil {
+				result.conn.Close()
 			}
 		default:
-			counted = append(counted, a)
+			counted = append(counted, result)
 		}
 		if len(counted) >= need {
 			return counted, nil
@@ -213,8 +213,8 @@ func (st *Store) quorumError(need, have, damaged int, reasons []error) error {
 		cause = ErrDamaged
 	}
 	text := ""
-	for _, r := range reasons {
-		text += "; " + r.Error()
+	for _, reason := range reasons {
+		text += "; " + reason.Error()
 	}
 	return fmt.Errorf("%w: %d of the %d needed%s", cause, have, need, text)
 }
@@ -223,9 +223,9 @@ func (st *Store) quorumError(need, have, damaged int, reasons []error) error {
 // succeeds, fails permanently, or ctx ends.
 func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverRequest) sealResult {
 	for {
-		l, pos, err := st.dial(ctx, to, req.Tenant, req.Epoch)
+		conn, pos, err := st.dial(ctx, to, req.Tenant, req.Epoch)
 		if err == nil {
-			return sealResult{voter: to, conn: l, pos: pos}
+			return sealResult{voter: to, conn: conn, pos: pos}
 		}
 		if errors.Is(err, ErrFenced) || errors.Is(err, ErrWrongDisk) || errors.Is(err, ErrProtocol) || errors.Is(err, ErrPoisoned) {
 			return sealResult{voter: to, err: err}
@@ -245,21 +245,21 @@ func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverR
 func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, local, best Position, results []sealResult) error {
 	var errs []error
 	// Make two passes, because a truncation in the first may have emptied the local replica.
-	for i, a := range slices.Concat(results, results) {
-		if a.conn == nil {
+	for i, result := range slices.Concat(results, results) {
+		if result.conn == nil {
 			continue
 		}
 		var err error
 		if i >= len(results) {
-			if a.conn, a.pos, err = tr.store.dial(ctx, a.voter, tr.tenant, epoch); err != nil {
+			if result.conn, result.pos, err = tr.store.dial(ctx, result.voter, tr.tenant, epoch); err != nil {
 				errs = append(errs, err)
 				continue
 			}
 		}
-		stop := context.AfterFunc(ctx, func() { a.conn.Close() })
-		err = tr.pullFromPeer(epoch, local, best, a)
+		stop := context.AfterFunc(ctx, func() { result.conn.Close() })
+		err = tr.pullFromPeer(epoch, local, best, result)
 		stop()
-		a.conn.Close() // After an error, responses may no longer match their requests.
+		result.conn.Close() // After an error, responses may no longer match their requests.
 		if err == nil {
 			return nil
 		}
@@ -268,15 +268,15 @@ func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, loca
 			break
 		}
 		var posErr error
-		if local, posErr = tr.positionInEpoch(epoch); posErr != nil {
+		if local, posErr = tr.positionUnlessFenced(epoch); posErr != nil {
 			return errors.Join(append(errs, posErr)...)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// positionInEpoch returns the local replica's position, or ErrFenced if the replica has since moved to another epoch.
-func (tr *tenantReplica) positionInEpoch(epoch bulkhead.Epoch) (Position, error) {
+// positionUnlessFenced returns the local replica's position, or ErrFenced if the replica has since moved to another epoch.
+func (tr *tenantReplica) positionUnlessFenced(epoch bulkhead.Epoch) (Position, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if tr.promise.epoch != epoch {
@@ -293,9 +293,9 @@ func (tr *tenantReplica) pullFromPeer(epoch bulkhead.Epoch, local, best Position
 		return fmt.Errorf("open journal directory: %w", err)
 	}
 	defer dir.Close()
-	w := &cursor{dir: dir}
-	defer w.Close()
-	at, found, err := findCommonPoint(w, local.extent(), from.conn, from.pos.extent())
+	cur := &cursor{dir: dir}
+	defer cur.Close()
+	at, found, err := findCommonPoint(cur, local.extent(), from.conn, from.pos.extent())
 	if err != nil {
 		return err
 	}
@@ -307,8 +307,8 @@ func (tr *tenantReplica) pullFromPeer(epoch bulkhead.Epoch, local, best Position
 	tr.store.log.Info("fetching journal from another replica", zap.String("tenant", string(tr.tenant)), zap.String("node", from.voter.Node),
 		zap.Uint64("from", t.to.Seq), zap.Uint64("to", best.Seq))
 	if t.removeAll || local.Damaged || local.Point != at {
-		fetchLocal := func(p Point) (chunk, error) { return w.readAfter(p, local.Seq) }
-		if _, err := saveTruncatedSuffix(dir, tr.store.cfg.Node, t, w.lastPoint, fetchLocal); err != nil {
+		fetchLocal := func(p Point) (chunk, error) { return cur.readAfter(p, local.Seq) }
+		if _, err := saveTruncatedSuffix(dir, tr.store.cfg.Node, t, cur.lastBoundaryAtOrBefore, fetchLocal); err != nil {
 			return err
 		}
 		if err := tr.truncateLocal(epoch, t); err != nil {
@@ -316,16 +316,16 @@ func (tr *tenantReplica) pullFromPeer(epoch bulkhead.Epoch, local, best Position
 		}
 	}
 
-	pos, err := tr.positionInEpoch(epoch)
+	pos, err := tr.positionUnlessFenced(epoch)
 	for head := pos.Point; err == nil && head != best.Point; {
-		r, err := from.conn.fetch(head)
+		fetched, err := from.conn.fetch(head)
 		if err != nil {
 			return err
 		}
-		if len(r.data) == 0 {
+		if len(fetched.data) == 0 {
 			return fmt.Errorf("node %s: replica ends at record %d, not %d: %w", from.voter.Node, head.Seq, best.Seq, ErrPosition)
 		}
-		if head, err = tr.appendLocal(epoch, r); err != nil {
+		if head, err = tr.appendLocal(epoch, fetched); err != nil {
 			return err
 		}
 	}
@@ -341,7 +341,7 @@ func (tr *tenantReplica) truncateLocal(epoch bulkhead.Epoch, t truncation) error
 	return tr.truncate(t)
 }
 
-func (tr *tenantReplica) appendLocal(epoch bulkhead.Epoch, r chunk) (Point, error) {
+func (tr *tenantReplica) appendLocal(epoch bulkhead.Epoch, fetched chunk) (Point, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if tr.promise.epoch != epoch {
@@ -350,7 +350,7 @@ func (tr *tenantReplica) appendLocal(epoch bulkhead.Epoch, r chunk) (Point, erro
 	if err := tr.open(); err != nil {
 		return Point{}, tr.recordError(err)
 	}
-	if err := tr.recordError(tr.journal.append(r, epoch)); err != nil {
+	if err := tr.recordError(tr.journal.append(fetched, epoch)); err != nil {
 		return Point{}, err
 	}
 	return tr.journal.head, nil
@@ -377,9 +377,9 @@ func (tr *tenantReplica) handOverToWorker(epoch bulkhead.Epoch, best Position) (
 	if err := tr.close(); err != nil {
 		return Position{}, tr.poison(err)
 	}
-	tr.ownedEpoch = epoch
+	tr.localWriterEpoch = epoch
 	tr.ownerMu.Lock()
 	defer tr.ownerMu.Unlock()
-	tr.readyEpoch, tr.failoverPos = epoch, pos
+	tr.failoverCompletedEpoch, tr.failoverPos = epoch, pos
 	return pos, nil
 }

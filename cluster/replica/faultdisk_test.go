@@ -47,7 +47,7 @@ func (d faultDir) wrap(name string, f File, err error) (File, error) {
 		return nil, err
 	}
 	_, isSegment := segment.ParseSegmentName(name)
-	return faultFile{f, d.d, isSegment || strings.HasPrefix(name, sparePrefix)}, nil
+	return faultFile{f, d.d, isSegment || strings.HasPrefix(name, preallocatedFilePrefix)}, nil
 }
 
 func (d faultDir) Open(name string, write bool) (File, error) {

@@ -292,12 +292,12 @@ func (p *frameParser) position() Position {
 }
 
 func (p *frameParser) chunk() chunk {
-	r := chunk{prev: p.point(), segmentFirstSeq: p.uint64(), offset: int64(p.uint64()), committedSeq: p.uint64()}
-	r.data, p.rest = p.rest, nil
-	validOffset := r.offset >= 0 && r.offset <= segment.MaxSegment && r.offset%segment.SectorSize == 0
-	validSize := len(r.data) <= maxChunkBytes && len(r.data)%segment.SectorSize == 0
+	parsed := chunk{prev: p.point(), segmentFirstSeq: p.uint64(), offset: int64(p.uint64()), committedSeq: p.uint64()}
+	parsed.data, p.rest = p.rest, nil
+	validOffset := parsed.offset >= 0 && parsed.offset <= segment.MaxSegment && parsed.offset%segment.SectorSize == 0
+	validSize := len(parsed.data) <= maxChunkBytes && len(parsed.data)%segment.SectorSize == 0
 	if !validOffset || !validSize {
 		p.malformed = true
 	}
-	return r
+	return parsed
 }

@@ -69,18 +69,18 @@ func TestMalformedFramesAreRejected(t *testing.T) {
 
 func TestPeerErrorsRoundTrip(t *testing.T) {
 	for code, want := range wireErrors {
-		r := newPeerError(want, 5)
-		if r.code != code {
-			t.Errorf("%v has code %d, want %d", want, r.code, code)
+		peerErr := newPeerError(want, 5)
+		if peerErr.code != code {
+			t.Errorf("%v has code %d, want %d", want, peerErr.code, code)
 		}
-		f := frame{typ: typeError, err: r}
+		f := frame{typ: typeError, err: peerErr}
 		got, _, err := readFrame(bufio.NewReader(bytes.NewReader(f.appendTo(nil))), nil)
 		if err != nil || !errors.Is(got.err, want) {
 			t.Errorf("%v became %v, %v", want, got.err, err)
 		}
 	}
 	long := newPeerError(errors.New(string(make([]byte, 5000))), 0)
-	if len(long.text) > maxErrorLen || long.code != codeOther {
+	if len(long.text) > maxErrorLen || long.code != unknownErrorCode {
 		t.Errorf("text of %d bytes, code %d", len(long.text), long.code)
 	}
 }

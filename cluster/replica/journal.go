@@ -24,13 +24,13 @@ type journal struct {
 	head          Point            // position after the last record
 	epoch         bulkhead.Epoch   // epoch in which the last record was written
 	oldestKeptSeq uint64           // sequence number of the first record that retention keeps
-	// retentionSeq is the record that set oldestKeptSeq, or a later one. Segments before oldestKeptSeq
+	// retentionChangeSeq is the record that set oldestKeptSeq, or a later one. Segments before oldestKeptSeq
 	// are removed only once committedSeq, the last record known to be on a quorum, reaches
-	// retentionSeq. Until then a truncation could still undo the change.
-	retentionSeq, committedSeq uint64
-	syncedSeq                  uint64 // sequence number of the last durable record
-	dirty                      bool   // there are writes that have not been synced
-	base                       Point  // start of the replica while it has no segments
+	// retentionChangeSeq. Until then a truncation could still undo the change.
+	retentionChangeSeq, committedSeq uint64
+	syncedSeq                        uint64 // sequence number of the last durable record
+	dirty                            bool   // there are writes that have not been synced
+	base                             Point  // start of the replica while it has no segments
 	// first sequence number after the replica was last emptied; see epochPromise.resetSeq
 	resetSeq  uint64
 	damageErr error // why the records after head are unreadable; nil if the replica is intact
@@ -59,7 +59,7 @@ func openJournal(dir Dir, s *preallocator, resetAt uint64, deep bool) (*journal,
 		err = j.readAll()
 	}
 	if err != nil {
-		return j, j.salvage(firsts, err)
+		return j, j.findLastIntactRecord(firsts, err)
 	}
 	if err := j.repairTail(unsynced, tornEnd); err != nil {
 		return nil, errors.Join(err, j.f.Close())
@@ -113,7 +113,7 @@ func (j *journal) readNewestSegment(first uint64) (unsynced, tornEnd int64, err 
 	if at == segment.SectorSize && first != 1 {
 		return 0, 0, fmt.Errorf("%w: segment %s has lost its first group", ErrDamaged, name)
 	}
-	unsynced, j.retentionSeq = j.writeOffset, j.head.Seq
+	unsynced, j.retentionChangeSeq = j.writeOffset, j.head.Seq
 	if len(pending) > 0 {
 		unsynced = pending[0].off
 	}
@@ -127,12 +127,12 @@ func (j *journal) readHeaders(firsts []uint64) (leftovers []uint64, err error) {
 	newest := len(firsts) - 1
 	i := newest
 	for ; i > 0 && j.segments[0].PrevFirst == firsts[i-1]; i-- {
-		w := cursor{dir: j.dir}
-		if err = w.openSegment(firsts[i-1]); err != nil {
+		cur := cursor{dir: j.dir}
+		if err = cur.openSegment(firsts[i-1]); err != nil {
 			break
 		}
-		j.segments = slices.Insert(j.segments, 0, w.header)
-		w.Close()
+		j.segments = slices.Insert(j.segments, 0, cur.header)
+		cur.Close()
 	}
 	oldestIndex := slices.Index(firsts, j.oldestKeptSeq)
 	gapAfterOldest := oldestIndex >= 0 && i > oldestIndex
@@ -146,21 +146,21 @@ func (j *journal) readHeaders(firsts []uint64) (leftovers []uint64, err error) {
 // readAll reads every group in the segments that are kept, and returns ErrDamaged if
 // one is unreadable.
 func (j *journal) readAll() error {
-	w := cursor{dir: j.dir}
-	defer w.Close()
-	if err := w.openSegment(j.segments[0].First); err != nil {
+	cur := cursor{dir: j.dir}
+	defer cur.Close()
+	if err := cur.openSegment(j.segments[0].First); err != nil {
 		return err
 	}
-	end, err := w.skipToEnd()
+	end, err := cur.skipToEnd()
 	if err == nil && end != j.head {
 		err = fmt.Errorf("%w: the groups after record %d cannot be read", ErrDamaged, end.Seq)
 	}
 	return err
 }
 
-// salvage scans a damaged replica to find its last good record. If cause is not ErrDamaged, it
+// findLastIntactRecord scans a damaged replica to find its last good record. If cause is not ErrDamaged, it
 // only closes the open segment and returns cause.
-func (j *journal) salvage(firsts []uint64, cause error) error {
+func (j *journal) findLastIntactRecord(firsts []uint64, cause error) error {
 	if j.f != nil {
 		j.f.Close()
 		j.f = nil
@@ -177,14 +177,14 @@ func (j *journal) salvage(firsts []uint64, cause error) error {
 	j.epoch = 0
 	j.head, j.base = Point{}, Point{}
 
-	w := cursor{dir: j.dir}
-	defer w.Close()
-	if err := w.openSegment(from); err != nil {
+	cur := cursor{dir: j.dir}
+	defer cur.Close()
+	if err := cur.openSegment(from); err != nil {
 		return nil
 	}
-	j.base = w.position
-	j.head, _ = w.skipToEnd()
-	j.epoch = w.lastGroup.Epoch
+	j.base = cur.position
+	j.head, _ = cur.skipToEnd()
+	j.epoch = cur.lastGroup.Epoch
 	return nil
 }
 
@@ -227,16 +227,16 @@ func (j *journal) startPoint() Point {
 	return Point{j.segments[0].First - 1, j.segments[0].Chain}
 }
 
-// pointAt returns the last boundary between groups of records at or before record seq, or the start of the replica if
+// lastBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the start of the replica if
 // that is later.
-func (j *journal) pointAt(seq uint64) (Point, error) {
+func (j *journal) lastBoundaryAtOrBefore(seq uint64) (Point, error) {
 	seq = min(seq, j.head.Seq)
 	if base := j.startPoint(); seq <= base.Seq {
 		return base, nil
 	}
-	w := cursor{dir: j.dir}
-	defer w.Close()
-	return w.lastPoint(seq)
+	cur := cursor{dir: j.dir}
+	defer cur.Close()
+	return cur.lastBoundaryAtOrBefore(seq)
 }
 
 // append writes a chunk whose groups have epochs up to maxEpoch. The groups are durable after
@@ -268,12 +268,12 @@ func (j *journal) append(c chunk, maxEpoch bulkhead.Epoch) error {
 
 	data := c.data
 	for len(groups) > 0 {
-		n, size := writableGroups(groups, j.syncedSeq)
+		n, size := groupsWritableWithoutSync(groups, j.syncedSeq)
 		if n == 0 {
 			if err := j.sync(); err != nil {
 				return err
 			}
-			n, size = writableGroups(groups, j.syncedSeq)
+			n, size = groupsWritableWithoutSync(groups, j.syncedSeq)
 			if n == 0 {
 				return fmt.Errorf("%w: floor %d before record %d", ErrProtocol, groups[0].Floor, groups[0].First)
 			}
@@ -292,10 +292,10 @@ func (j *journal) append(c chunk, maxEpoch bulkhead.Epoch) error {
 	return nil
 }
 
-// writableGroups returns how many of the groups of records may be written without another sync, and their
+// groupsWritableWithoutSync returns how many of the groups of records may be written without another sync, and their
 // size in bytes. A group may be written once the record that it names as its Floor is durable; synced is the
 // last durable record.
-func writableGroups(groups []segment.Group, synced uint64) (n int, size int64) {
+func groupsWritableWithoutSync(groups []segment.Group, synced uint64) (n int, size int64) {
 	for n < len(groups) && groups[n].Floor <= synced {
 		size += groups[n].Bytes
 		n++
@@ -306,7 +306,7 @@ func writableGroups(groups []segment.Group, synced uint64) (n int, size int64) {
 // advance moves the end of the replica past the group g, which has just been written.
 func (j *journal) advance(g segment.Group) {
 	if g.Oldest != j.oldestKeptSeq {
-		j.retentionSeq = g.Last
+		j.retentionChangeSeq = g.Last
 	}
 	j.head = Point{g.Last, g.Chain}
 	j.epoch, j.oldestKeptSeq = g.Epoch, g.Oldest
@@ -339,7 +339,7 @@ func (j *journal) sync() error {
 // removeExpired removes the segments that contain only records before j.oldestKeptSeq, once the record
 // that set j.oldestKeptSeq is on a quorum.
 func (j *journal) removeExpired() error {
-	if j.retentionSeq > j.committedSeq {
+	if j.retentionChangeSeq > j.committedSeq {
 		return nil
 	}
 	n := 0

@@ -67,8 +67,8 @@ func (d *memDisk) powerFail(rng *rand.Rand) {
 	}
 }
 
-// view returns a new process's access to the disk.
-func (d *memDisk) view() *processDiskView { return &processDiskView{d: d} }
+// newProcessView returns a new process's access to the disk.
+func (d *memDisk) newProcessView() *processDiskView { return &processDiskView{d: d} }
 
 // processDiskView implements FS for one simulated process. After kill, its operations fail.
 type processDiskView struct {

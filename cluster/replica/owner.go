@@ -40,10 +40,10 @@ type OwnerConfig struct {
 }
 
 const (
-	// recentBufferBytes is how much of the newest journal data is kept in memory. Peers that are
+	// maxRecentChunkBytes is how much of the newest journal data is kept in memory. Peers that are
 	// further behind are served from the files.
-	recentBufferBytes = 256 << 10
-	promoteRetryDelay = time.Second // pause after a failed promotion
+	maxRecentChunkBytes = 256 << 10
+	promoteRetryDelay   = time.Second // pause after a failed promotion
 )
 
 // Replicate sends the worker's journal to the other nodes, and reports to the worker up to which
@@ -120,7 +120,7 @@ type owner struct {
 func (tr *tenantReplica) registerOwner(o *owner) error {
 	tr.ownerMu.Lock()
 	defer tr.ownerMu.Unlock()
-	if tr.readyEpoch != o.cfg.Epoch || tr.readyEpoch == 0 {
+	if tr.failoverCompletedEpoch != o.cfg.Epoch || tr.failoverCompletedEpoch == 0 {
 		return fmt.Errorf("%w: no failover to epoch %d has completed on this node", ErrFenced, o.cfg.Epoch)
 	}
 	if tr.owner != nil {
@@ -199,12 +199,12 @@ func (o *owner) acceptChunk(h *segment.Header, p control.JournalChunk) (err erro
 		o.epochFirstSeq = parsed[0].First
 	}
 
-	r := chunk{prev: o.head, segmentFirstSeq: p.Segment, offset: p.Offset, data: slices.Clone(p.Data)}
+	accepted := chunk{prev: o.head, segmentFirstSeq: p.Segment, offset: p.Offset, data: slices.Clone(p.Data)}
 	last := parsed[len(parsed)-1]
 	o.head, o.newestSegmentSeq = Point{last.Last, last.Chain}, p.Segment
-	o.recentChunks = append(o.recentChunks, r)
-	o.recentBytes += len(r.data)
-	for o.recentBytes > recentBufferBytes && len(o.recentChunks) > 1 {
+	o.recentChunks = append(o.recentChunks, accepted)
+	o.recentBytes += len(accepted.data)
+	for o.recentBytes > maxRecentChunkBytes && len(o.recentChunks) > 1 {
 		o.recentBytes -= len(o.recentChunks[0].data)
 		o.recentChunks[0].data = nil
 		o.recentChunks = o.recentChunks[1:]
@@ -225,12 +225,12 @@ func (o *owner) readLocalHeader(first uint64) (segment.Header, error) {
 		return segment.Header{}, err
 	}
 	defer dir.Close()
-	w := cursor{dir: dir}
-	defer w.Close()
-	if err := w.openSegment(first); err != nil {
+	cur := cursor{dir: dir}
+	defer cur.Close()
+	if err := cur.openSegment(first); err != nil {
 		return segment.Header{}, err
 	}
-	return w.header, nil
+	return cur.header, nil
 }
 
 func (o *owner) openDir() (Dir, error) {

@@ -18,7 +18,7 @@ const (
 	maxUnackedBytes     = 2 << 20          // maximum unacknowledged bytes per peer
 	stallTimeout        = 20 * time.Second // time without an acknowledgment after which a stream is closed
 	// pause before rereading records that the worker has announced but not yet written to disk
-	rereadDelay = 20 * time.Millisecond
+	unwrittenDataRetryDelay = 20 * time.Millisecond
 )
 
 // peer tracks the replication of a journal from this node to one other node.
@@ -82,35 +82,35 @@ func (p *peer) run(ctx context.Context) {
 // ends.
 func (p *peer) runSession(ctx context.Context) error {
 	o := p.owner
-	l, pos, err := o.store.dial(ctx, p.replica, o.cfg.Tenant, o.cfg.Epoch)
+	conn, pos, err := o.store.dial(ctx, p.replica, o.cfg.Tenant, o.cfg.Epoch)
 	if err != nil {
 		return err
 	}
-	defer l.Close()
-	defer context.AfterFunc(ctx, func() { l.Close() })()
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	dir, err := o.openDir()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	w := &cursor{dir: dir}
-	defer w.Close()
-	pos, err = p.truncateDivergence(ctx, l, pos, w)
+	cur := &cursor{dir: dir}
+	defer cur.Close()
+	pos, err = p.truncateDivergence(ctx, conn, pos, cur)
 	if err != nil {
 		return err
 	}
 	p.markConnected(pos)
-	if err := l.conn.SetReadDeadline(time.Time{}); err != nil {
+	if err := conn.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	o.tasks.Go(func() {
-		err := p.receiveLoop(l)
+		err := p.receiveLoop(conn)
 		cancel(err)
-		l.Close()
+		conn.Close()
 	})
-	err = p.sendLoop(ctx, l, w, pos.Point)
+	err = p.sendLoop(ctx, conn, cur, pos.Point)
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause // Prefer the error that the peer sent, if any.
 	}
@@ -132,15 +132,15 @@ func (p *peer) markConnected(pos Position) {
 // truncateDivergence truncates the peer's replica so that it is a prefix of this journal. Before truncating, it
 // waits until the first record of the epoch is written: only then is it certain that the replica's
 // extra records are not part of the journal.
-func (p *peer) truncateDivergence(ctx context.Context, l *peerConn, pos Position, w *cursor) (Position, error) {
-	base, err := w.lastPoint(0)
+func (p *peer) truncateDivergence(ctx context.Context, conn *peerConn, pos Position, cur *cursor) (Position, error) {
+	base, err := cur.lastBoundaryAtOrBefore(0)
 	if err != nil {
-		return pos, p.checkLocalDamage(err)
+		return pos, p.reportIfLocalDamage(err)
 	}
 	p.owner.mu.Lock()
 	head := p.owner.head
 	p.owner.mu.Unlock()
-	at, found, err := findCommonPoint(w, extent{base, head}, l, pos.extent())
+	at, found, err := findCommonPoint(cur, extent{base, head}, conn, pos.extent())
 	if err != nil {
 		return pos, err
 	}
@@ -156,23 +156,23 @@ func (p *peer) truncateDivergence(ctx context.Context, l *peerConn, pos Position
 	if !found || nothingSalvageable {
 		t.to, t.removeAll = base, true
 	}
-	suffixFile, err := saveTruncatedSuffix(w.dir, p.replica.Node, t, l.findPoint, l.fetch)
+	suffixFile, err := saveTruncatedSuffix(cur.dir, p.replica.Node, t, conn.findPoint, conn.fetch)
 	if err == nil && suffixFile != "" {
-		err = waitSuffixRecorded(ctx, w.dir, suffixFile)
+		err = waitTruncatedRecordsAccounted(ctx, cur.dir, suffixFile)
 	}
 	if err != nil {
 		return pos, err
 	}
-	pos, err = l.truncate(t)
+	pos, err = conn.truncate(t)
 	if err == nil && (pos.Point != t.to || pos.Damaged) {
 		err = fmt.Errorf("node %s: %w: replica ends at record %d after truncation to %d", p.replica.Node, ErrPosition, pos.Seq, t.to.Seq)
 	}
 	return pos, err
 }
 
-// checkLocalDamage returns err, an error from reading this node's own replica. If err is
+// reportIfLocalDamage returns err, an error from reading this node's own replica. If err is
 // ErrDamaged, it first marks that replica as damaged.
-func (p *peer) checkLocalDamage(err error) error {
+func (p *peer) reportIfLocalDamage(err error) error {
 	if errors.Is(err, ErrDamaged) {
 		p.owner.replica.tryHandleDamage(p.owner, err)
 	}
@@ -197,13 +197,13 @@ func (p *peer) waitForFirstRecord(ctx context.Context) error {
 }
 
 // sendLoop sends the records after the point at, and then new records as they are written.
-func (p *peer) sendLoop(ctx context.Context, l *peerConn, w *cursor, at Point) error {
+func (p *peer) sendLoop(ctx context.Context, conn *peerConn, cur *cursor, at Point) error {
 	for {
 		f, next, needFiles := p.nextFromMemory(at)
 		if f == nil && needFiles {
 			var err error
-			if f, next, err = p.nextFromFiles(w, at); err != nil {
-				return p.checkLocalDamage(fmt.Errorf("read local journal after record %d: %w", at.Seq, err))
+			if f, next, err = p.nextFromFiles(cur, at); err != nil {
+				return p.reportIfLocalDamage(fmt.Errorf("read local journal after record %d: %w", at.Seq, err))
 			}
 		}
 		if f == nil {
@@ -212,7 +212,7 @@ func (p *peer) sendLoop(ctx context.Context, l *peerConn, w *cursor, at Point) e
 			}
 			continue
 		}
-		if err := l.send(f); err != nil {
+		if err := conn.send(f); err != nil {
 			return err
 		}
 		at = next
@@ -234,7 +234,7 @@ func (p *peer) nextFromMemory(at Point) (f *frame, next Point, needFiles bool) {
 	if at == o.head || p.unackedBytes >= maxUnackedBytes {
 		return nil, at, false
 	}
-	i, found := slices.BinarySearchFunc(o.recentChunks, at.Seq, func(r chunk, seq uint64) int { return cmp.Compare(r.prev.Seq, seq) })
+	i, found := slices.BinarySearchFunc(o.recentChunks, at.Seq, func(recent chunk, seq uint64) int { return cmp.Compare(recent.prev.Seq, seq) })
 	if !found || o.recentChunks[i].prev != at {
 		return nil, at, true
 	}
@@ -260,25 +260,25 @@ func (p *peer) recordSentLocked(last uint64, bytes int) {
 
 // nextFromFiles reads the next frame from this node's own files. The frame is nil if the
 // worker has announced records but not written them to disk yet.
-func (p *peer) nextFromFiles(w *cursor, at Point) (*frame, Point, error) {
+func (p *peer) nextFromFiles(cur *cursor, at Point) (*frame, Point, error) {
 	p.owner.mu.Lock()
 	limit, newest := p.owner.head.Seq, p.owner.newestSegmentSeq
 	p.owner.mu.Unlock()
-	r, err := w.readAfter(at, limit)
-	if err == nil && len(r.data) == 0 && w.header.First < newest {
-		err = fmt.Errorf("%w: segment of record %d does not reach the next one", ErrDamaged, w.header.First)
+	batch, err := cur.readAfter(at, limit)
+	if err == nil && len(batch.data) == 0 && cur.header.First < newest {
+		err = fmt.Errorf("%w: segment of record %d does not reach the next one", ErrDamaged, cur.header.First)
 	}
-	if err != nil || len(r.data) == 0 {
+	if err != nil || len(batch.data) == 0 {
 		return nil, at, err
 	}
 	p.owner.mu.Lock()
 	defer p.owner.mu.Unlock()
-	p.recordSentLocked(w.position.Seq, len(r.data))
-	r.committedSeq = p.owner.committedSeq
-	return &frame{typ: typeAppend, chunk: r}, w.position, nil
+	p.recordSentLocked(cur.position.Seq, len(batch.data))
+	batch.committedSeq = p.owner.committedSeq
+	return &frame{typ: typeAppend, chunk: batch}, cur.position, nil
 }
 
-// wait blocks until there may be something to send, or at most for rereadDelay if poll is set. It
+// wait blocks until there may be something to send, or at most for unwrittenDataRetryDelay if poll is set. It
 // returns an error if the peer has acknowledged nothing for stallTimeout.
 func (p *peer) wait(ctx context.Context, poll bool) error {
 	p.owner.mu.Lock()
@@ -288,7 +288,7 @@ func (p *peer) wait(ctx context.Context, poll bool) error {
 	if poll || waiting {
 		d := stallTimeout
 		if poll {
-			d = rereadDelay
+			d = unwrittenDataRetryDelay
 		}
 		timer := time.NewTimer(d)
 		defer timer.Stop()
@@ -307,9 +307,9 @@ func (p *peer) wait(ctx context.Context, poll bool) error {
 }
 
 // receiveLoop processes the peer's responses until the stream ends.
-func (p *peer) receiveLoop(l *peerConn) error {
+func (p *peer) receiveLoop(conn *peerConn) error {
 	for {
-		f, err := l.receive()
+		f, err := conn.receive()
 		if err == nil {
 			err = p.handleResponse(&f)
 		}

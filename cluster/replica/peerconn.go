@@ -34,9 +34,9 @@ func (st *Store) dial(
 	if err != nil {
 		return nil, Position{}, fmt.Errorf("reach node %s: %w", to.Node, err)
 	}
-	l := &peerConn{replica: to, conn: conn, r: bufio.NewReader(conn)}
+	pc := &peerConn{replica: to, conn: conn, r: bufio.NewReader(conn)}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	pos, err := l.handshake(tenant, epoch)
+	pos, err := pc.handshake(tenant, epoch)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
@@ -44,7 +44,7 @@ func (st *Store) dial(
 		conn.Close()
 		return nil, Position{}, err
 	}
-	return l, pos, nil
+	return pc, pos, nil
 }
 
 // handshake sends Hello and Seal, and checks that the expected disk responds.
@@ -145,20 +145,20 @@ func (p *Position) extent() extent { return extent{p.Base, p.Point} }
 
 // findCommonPoint returns the last point that the local journal and the peer's replica share,
 // using binary search over the range that both retain. found is false if there is no such point.
-func findCommonPoint(local *cursor, localExtent extent, l *peerConn, peerExtent extent) (at Point, found bool, err error) {
+func findCommonPoint(local *cursor, localExtent extent, conn *peerConn, peerExtent extent) (at Point, found bool, err error) {
 	lo, hi := max(localExtent.base.Seq, peerExtent.base.Seq), min(localExtent.head.Seq, peerExtent.head.Seq)
 	if lo > hi {
 		return Point{}, false, nil
 	}
 	compareAt := func(seq uint64) (Point, bool, error) {
-		p, err := l.findPoint(seq)
+		p, err := conn.findPoint(seq)
 		if err != nil {
 			return Point{}, false, err
 		}
 		if p.Seq <= localExtent.base.Seq { // The point precedes the local journal, so there is nothing to read.
 			return p, p == localExtent.base, nil
 		}
-		q, err := local.lastPoint(p.Seq)
+		q, err := local.lastBoundaryAtOrBefore(p.Seq)
 		return p, p == q, err
 	}
 	if p, shared, err := compareAt(hi); err != nil || shared {

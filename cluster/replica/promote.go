@@ -30,7 +30,7 @@ func (o *owner) promoteLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		o.mu.Lock()
 		changed := o.changed
-		learner, ready := o.nextLearnerLocked()
+		learner, ready := o.nextPromotableLearnerLocked()
 		o.mu.Unlock()
 		if !ready {
 			select {
@@ -57,31 +57,31 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// nextLearnerLocked returns a learner that is at most maxPromoteLagRecords records behind, and whether there
+// nextPromotableLearnerLocked returns a learner that is at most maxPromoteLagRecords records behind, and whether there
 // is a promotion to run. If an earlier promotion's result is unknown, it returns the zero Replica
 // and true, so that this promotion is retried first.
-func (o *owner) nextLearnerLocked() (command.Replica, bool) {
+func (o *owner) nextPromotableLearnerLocked() (command.Replica, bool) {
 	if o.committedSeq == 0 {
 		return command.Replica{}, false
 	}
 	if o.proposedVoters != nil {
 		return command.Replica{}, true
 	}
-	for _, l := range o.replicas.Learners {
-		if l == o.self {
-			return l, true
+	for _, learner := range o.replicas.Learners {
+		if learner == o.self {
+			return learner, true
 		}
-		if p := o.peers[l]; p != nil && p.connected && p.countsForQuorum && p.ackedSeq+maxPromoteLagRecords >= o.head.Seq {
-			return l, true
+		if p := o.peers[learner]; p != nil && p.connected && p.countsForQuorum && p.ackedSeq+maxPromoteLagRecords >= o.head.Seq {
+			return learner, true
 		}
 	}
 	return command.Replica{}, false
 }
 
-// votersWith returns the voters after the promotion of learner. The learner replaces the previous
+// votersAfterPromoting returns the voters after the promotion of learner. The learner replaces the previous
 // disk of its node, or else a voter whose node has been removed, if there is one. o.mu must be
 // held.
-func (o *owner) votersWith(learner command.Replica) []command.Replica {
+func (o *owner) votersAfterPromoting(learner command.Replica) []command.Replica {
 	voters := o.replicas.Voters
 	sameNode := slices.ContainsFunc(voters, func(v command.Replica) bool { return v.Node == learner.Node })
 	if o.cfg.IsRemoved != nil && !sameNode {
@@ -106,7 +106,7 @@ func (o *owner) promoteOne(ctx context.Context, learner command.Replica) error {
 	}
 	if o.proposedVoters == nil {
 		o.previousVoters = o.replicas.Voters
-		o.proposedReplicas = Replicas{o.votersWith(learner), withoutReplica(o.replicas.Learners, learner)}
+		o.proposedReplicas = Replicas{o.votersAfterPromoting(learner), withoutReplica(o.replicas.Learners, learner)}
 		o.proposedVoters = o.proposedReplicas.Voters
 	}
 	previous, want := o.previousVoters, o.proposedReplicas

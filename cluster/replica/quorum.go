@@ -67,10 +67,10 @@ func quorumSeq(voters []command.Replica, self command.Replica, head uint64, acke
 	return seqs[len(seqs)-quorumSize(len(seqs))]
 }
 
-// moreAdvanced reports whether a failover prefers replica a to replica b: the later epoch wins,
+// isMoreUpToDate reports whether a failover prefers replica a to replica b: the later epoch wins,
 // then the greater length. Length alone is not enough, because the end of a long replica may come
 // from an earlier owner and may never have been acknowledged.
-func moreAdvanced(a, b Position) bool {
+func isMoreUpToDate(a, b Position) bool {
 	if a.Epoch != b.Epoch {
 		return a.Epoch > b.Epoch
 	}

@@ -30,7 +30,7 @@ func TestQuorumSeqIsHighestSeqStoredByMajority(t *testing.T) {
 	}
 }
 
-func TestWithVoterAddsOrReplacesReplica(t *testing.T) {
+func TestNewVoterIsAddedOrReplacesVoterOnSameNode(t *testing.T) {
 	for _, c := range []struct{ voters, learner, want string }{
 		{"ab", "c", "abc"}, {"abc", "b", "abc"},
 	} {
@@ -45,13 +45,13 @@ func TestWithVoterAddsOrReplacesReplica(t *testing.T) {
 	}
 }
 
-func TestMoreAdvancedComparesEpochBeforeLength(t *testing.T) {
+func TestReplicasAreRankedByEpochBeforeLength(t *testing.T) {
 	long, late := Position{Epoch: 2, Point: Point{Seq: 90}}, Position{Epoch: 3, Point: Point{Seq: 10}}
-	if moreAdvanced(long, late) || !moreAdvanced(late, long) {
+	if isMoreUpToDate(long, late) || !isMoreUpToDate(late, long) {
 		t.Error("a later epoch must win over a longer journal")
 	}
 	longer := Position{Epoch: 2, Point: Point{Seq: 91}}
-	if !moreAdvanced(longer, long) || moreAdvanced(long, long) {
+	if !isMoreUpToDate(longer, long) || isMoreUpToDate(long, long) {
 		t.Error("within an epoch, the longer journal must win")
 	}
 }

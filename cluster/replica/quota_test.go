@@ -7,16 +7,16 @@ import (
 
 // Peers store at most MaxBytes of a journal, regardless of how much the worker writes. A worker
 // that deletes old segments can write indefinitely.
-func TestPeersEnforceMaxBytes(t *testing.T) {
+func TestPeersEnforceReplicaSizeLimit(t *testing.T) {
 	t.Parallel()
 	const segment, maxBytes = 64 << 10, 6 * 64 << 10
-	r := newTestCluster(t, 3)
-	for _, n := range r.nodes[1:] {
+	tc := newTestCluster(t, 3)
+	for _, n := range tc.nodes[1:] {
 		n.stop()
 		n.maxBytes = maxBytes
 		n.start()
 	}
-	o, err := r.startOwner(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 30 {
 		p := o.writer
@@ -26,10 +26,10 @@ func TestPeersEnforceMaxBytes(t *testing.T) {
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
 	for range 30 { // the worker stops deleting segments and does not wait for acknowledgements
-		r.lastID++
-		must(t, o.writer.write([]uint64{r.lastID}, 20<<10))
+		tc.lastID++
+		must(t, o.writer.write([]uint64{tc.lastID}, 20<<10))
 	}
-	for _, n := range r.nodes[1:] {
+	for _, n := range tc.nodes[1:] {
 		n.waitForError(ErrLowSpace)
 		files, err := os.ReadDir(n.journalDir())
 		must(t, err)

@@ -154,10 +154,10 @@ func (o *owner) maybeStepDownLocked() {
 // retention removes meanwhile are skipped. The end of the newest segment is not
 // checked, because only its writer knows it.
 func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, limiter byteLimiter) error {
-	w := cursor{dir: dir}
-	defer w.Close()
+	cur := cursor{dir: dir}
+	defer cur.Close()
 	for i, first := range firsts {
-		err := w.openSegment(first)
+		err := cur.openSegment(first)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -168,7 +168,7 @@ func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, limiter byteLi
 			if err := limiter.wait(ctx, scrubStepBytes); err != nil {
 				return err
 			}
-			n, err := w.advance(^uint64(0), scrubStepBytes, 0)
+			n, err := cur.advance(^uint64(0), scrubStepBytes, 0)
 			if err != nil {
 				return err
 			}
@@ -176,9 +176,9 @@ func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, limiter byteLi
 				break
 			}
 		}
-		if i+1 < len(firsts) && w.position.Seq+1 != firsts[i+1] {
+		if i+1 < len(firsts) && cur.position.Seq+1 != firsts[i+1] {
 			return fmt.Errorf("%w: segment %d ends with record %d, but the next segment begins with %d",
-				ErrDamaged, first, w.position.Seq, firsts[i+1])
+				ErrDamaged, first, cur.position.Seq, firsts[i+1])
 		}
 	}
 	return nil

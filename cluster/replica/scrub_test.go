@@ -13,35 +13,35 @@ import (
 
 // corruptOldestSegment flips a bit in the oldest segment of a running node. Normal operation does
 // not read that segment again.
-func (r *testCluster) corruptOldestSegment(node int) {
-	names := r.nodes[node].segments(r.t)
+func (tc *testCluster) corruptOldestSegment(node int) {
+	names := tc.nodes[node].segments(tc.t)
 	if len(names) < 2 {
-		r.t.Fatal("the replica needs at least two segments")
+		tc.t.Fatal("the replica needs at least two segments")
 	}
-	editFile(r.t, names[0], func(b []byte) { b[segment.SectorSize+30] ^= 4 })
+	editFile(tc.t, names[0], func(b []byte) { b[segment.SectorSize+30] ^= 4 })
 }
 
 // newReplicatedJournal returns three nodes that all store the same journal of several segments.
 func newReplicatedJournal(t *testing.T) (*testCluster, *testOwner) {
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
-	return r, o
+	return tc, o
 }
 
 func TestDamageFoundByScrubIsRepairedWithoutRestart(t *testing.T) {
-	r, o := newReplicatedJournal(t)
-	n := r.nodes[2]
-	r.corruptOldestSegment(2)
+	tc, o := newReplicatedJournal(t)
+	n := tc.nodes[2]
+	tc.corruptOldestSegment(2)
 	if err := n.store.Scrub(t.Context(), tenant); !errors.Is(err, ErrDamaged) {
 		t.Fatalf("scrub of a damaged replica: %v", err)
 	}
 	must(t, o.write(1, 100))
 	must(t, o.waitForCatchUp("n2"))
-	r.requireSameSegments(0, 2)
+	tc.requireSameSegments(0, 2)
 	if err := n.store.Scrub(t.Context(), tenant); err != nil {
 		t.Errorf("scrub of the repaired replica: %v", err)
 	}
@@ -49,18 +49,18 @@ func TestDamageFoundByScrubIsRepairedWithoutRestart(t *testing.T) {
 
 // An owner with a damaged replica stops, so that the next failover repairs it from the peers. It
 // keeps running while too few peers are healthy, because that failover could not succeed.
-func TestDamagedOwnerStopsOncePeersAreHealthy(t *testing.T) {
-	r, o := newReplicatedJournal(t)
-	r.nodes[2].stop()
+func TestPrimaryWithDamagedReplicaStepsDownOncePeersAreHealthy(t *testing.T) {
+	tc, o := newReplicatedJournal(t)
+	tc.nodes[2].stop()
 	must(t, o.waitForDisconnect("n2"))
-	r.corruptOldestSegment(0)
-	if err := r.nodes[0].store.Scrub(t.Context(), tenant); !errors.Is(err, ErrDamaged) {
+	tc.corruptOldestSegment(0)
+	if err := tc.nodes[0].store.Scrub(t.Context(), tenant); !errors.Is(err, ErrDamaged) {
 		t.Fatalf("scrub of the owner's replica: %v", err)
 	}
 	for range 20 {
 		must(t, o.write(1, 100))
 	}
-	r.nodes[2].start()
+	tc.nodes[2].start()
 	select {
 	case <-o.done:
 	case <-time.After(time.Minute):
@@ -69,27 +69,27 @@ func TestDamagedOwnerStopsOncePeersAreHealthy(t *testing.T) {
 	if !errors.Is(o.err, ErrDamaged) {
 		t.Errorf("Replicate returned %v", o.err)
 	}
-	o, err := r.startOwner(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n1"))
-	r.requireSameSegments(0, 1)
-	if err := r.nodes[0].store.Scrub(t.Context(), tenant); err != nil {
+	tc.requireSameSegments(0, 1)
+	if err := tc.nodes[0].store.Scrub(t.Context(), tenant); err != nil {
 		t.Errorf("scrub of the repaired replica: %v", err)
 	}
 }
 
 // The owner finds the damage when it reads the old segment to send it to a learner.
-func TestOwnerStopsWhenCatchUpReadsDamagedSegment(t *testing.T) {
-	r := newTestCluster(t, 4)
-	voters := r.voters()[:3]
+func TestPrimaryStepsDownWhenItReadsDamagedSegmentForLaggingPeer(t *testing.T) {
+	tc := newTestCluster(t, 4)
+	voters := tc.voters()[:3]
 	updates := make(chan Replicas, 1)
-	o, err := r.startOwner(0, OwnerConfig{Voters: voters, Updates: updates})
+	o, err := tc.startOwner(0, OwnerConfig{Voters: voters, Updates: updates})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
-	r.corruptOldestSegment(0)
-	updates <- Replicas{Voters: voters, Learners: r.voters()[3:]}
+	tc.corruptOldestSegment(0)
+	updates <- Replicas{Voters: voters, Learners: tc.voters()[3:]}
 	select {
 	case <-o.done:
 	case <-time.After(time.Minute):

@@ -33,7 +33,7 @@ func (j *journal) appendSegment(c chunk, maxEpoch bulkhead.Epoch) error {
 		total += s.Size
 	}
 	if maxEpoch := j.prealloc.maxBytes; maxEpoch > 0 && total > maxEpoch {
-		return fmt.Errorf("%w: %w: the journal would have %d bytes, at most %d are allowed", errNotReady, ErrLowSpace, total, maxEpoch)
+		return fmt.Errorf("%w: %w: the journal would have %d bytes, at most %d are allowed", errSegmentNotPreallocated, ErrLowSpace, total, maxEpoch)
 	}
 	s, err := j.prealloc.take(h.Size)
 	if err != nil {
@@ -78,7 +78,7 @@ func (j *journal) checkSegment(c chunk) (segment.Header, error) {
 }
 
 // installSegment writes data to the preallocated file s and durably renames it to the segment that starts at first.
-func (j *journal) installSegment(s *spareFile, first uint64, data []byte) error {
+func (j *journal) installSegment(s *preallocatedFile, first uint64, data []byte) error {
 	if _, err := s.f.WriteAt(data, 0); err != nil {
 		return err
 	}

@@ -20,17 +20,17 @@ const (
 
 // session serves one stream from another node.
 type session struct {
-	store       *Store
-	conn        net.Conn
-	r           *bufio.Reader
-	readBuf     []byte // reused for received frames
-	writeBuf    []byte // reused for sent frames
-	hello       hello
-	replica     *tenantReplica
-	sealed      bool   // the replica accepted the session's epoch, so the session keeps it open (useCount)
-	needsAck    bool   // records have been appended but not yet acknowledged
-	damageCount int    // the replica's damage count when the session began, to detect damage found later
-	fetchCursor cursor // read position after the previous Fetch
+	store              *Store
+	conn               net.Conn
+	r                  *bufio.Reader
+	readBuf            []byte // reused for received frames
+	writeBuf           []byte // reused for sent frames
+	hello              hello
+	replica            *tenantReplica
+	sealed             bool   // the replica accepted the session's epoch, so the session keeps it open (useCount)
+	needsAck           bool   // records have been appended but not yet acknowledged
+	damageCountAtStart int    // the replica's damage count when the session began, to detect damage found later
+	fetchCursor        cursor // read position after the previous Fetch
 }
 
 // HandleStream serves one stream from the node peer until it ends. It is the handler of
@@ -150,7 +150,7 @@ func (s *session) handle(ctx context.Context, f *frame) (*frame, error) {
 	if s.hello.epoch < tr.promise.epoch {
 		return nil, fmt.Errorf("%w: epoch %d is promised, but the request has epoch %d", ErrFenced, tr.promise.epoch, s.hello.epoch)
 	}
-	if s.damageCount != tr.damageCount {
+	if s.damageCountAtStart != tr.damageCount {
 		return nil, fmt.Errorf("%w: found since the stream began", ErrDamaged)
 	}
 	if err := tr.open(); err != nil {
@@ -161,15 +161,15 @@ func (s *session) handle(ctx context.Context, f *frame) (*frame, error) {
 		s.needsAck = true
 		return nil, tr.recordError(tr.journal.append(f.chunk, s.hello.epoch))
 	case typeFindPoint:
-		p, err := tr.journal.pointAt(f.seq)
+		p, err := tr.journal.lastBoundaryAtOrBefore(f.seq)
 		return &frame{typ: typePoint, seq: f.seq, point: p}, tr.recordError(err)
 	case typeFetch:
-		r, err := s.fetch(f.point)
-		return &frame{typ: typeChunk, chunk: r}, tr.recordError(err)
+		fetched, err := s.fetch(f.point)
+		return &frame{typ: typeChunk, chunk: fetched}, tr.recordError(err)
 	case typeTruncate:
-		return s.positionAfter(tr.truncate(f.truncate))
+		return s.positionFrameOrError(tr.truncate(f.truncate))
 	case typeMarkComplete:
-		return s.positionAfter(tr.markComplete(f.seq))
+		return s.positionFrameOrError(tr.markComplete(f.seq))
 	}
 	return nil, fmt.Errorf("%w: frame of type %d", ErrProtocol, f.typ)
 }
@@ -182,17 +182,17 @@ func (s *session) seal(ctx context.Context, f *frame) (*frame, error) {
 	if err := s.replica.promiseEpoch(ctx, f.epoch); err != nil {
 		return nil, err
 	}
-	resp, err := s.positionAfter(nil)
+	resp, err := s.positionFrameOrError(nil)
 	if err == nil && !s.sealed {
-		s.sealed, s.damageCount = true, s.replica.damageCount
+		s.sealed, s.damageCountAtStart = true, s.replica.damageCount
 		s.replica.useCount++
 		s.replica.streams[s.conn] = struct{}{}
 	}
 	return resp, err
 }
 
-// positionAfter returns err if an operation failed with it, and otherwise a Position frame.
-func (s *session) positionAfter(err error) (*frame, error) {
+// positionFrameOrError returns err if an operation failed with it, and otherwise a Position frame.
+func (s *session) positionFrameOrError(err error) (*frame, error) {
 	if err != nil {
 		return nil, err
 	}

@@ -126,7 +126,7 @@ func (n *simNode) replica() command.Replica {
 }
 
 func (n *simNode) start() {
-	n.view = n.disk.view()
+	n.view = n.disk.newProcessView()
 	k, err := OpenStore(StoreConfig{Node: n.id, MetaDir: "meta", MinFree: -1, FS: n.view, Log: n.traceLogger(),
 		Dir: func(bulkhead.TenantID) string { return "journal" }, Open: n.dial, Fence: n.fence,
 		RateLimit: RateLimit{Rate: -1}})
@@ -216,12 +216,12 @@ func (s *sim) finishFailover(t failoverResult) error {
 	}
 	here, there := net.Pipe()
 	w := &simWorker{
-		n:              n,
-		epoch:          t.epoch,
-		sock:           newChunkSocket(here),
-		updates:        make(chan Replicas, 16),
-		writtenBySeq:   map[uint64]record{},
-		ackSeqBySuffix: map[string]uint64{},
+		n:                     n,
+		epoch:                 t.epoch,
+		sock:                  newChunkSocket(here),
+		updates:               make(chan Replicas, 16),
+		writtenBySeq:          map[uint64]record{},
+		ackSeqByTruncatedFile: map[string]uint64{},
 	}
 	w.writer, err = openJournalWriter(dir, t.epoch, s.segmentSize, func(p control.JournalChunk) { w.sock.queue <- p })
 	if err != nil {
@@ -275,8 +275,8 @@ func (s *sim) promote(epoch bulkhead.Epoch, want Replicas) (Replicas, error) {
 	return want, nil
 }
 
-// settle runs all goroutines until they block, checks the invariants and processes finished failovers.
-func (s *sim) settle() error {
+// runUntilIdleAndCheck runs all goroutines until they block, checks the invariants and processes finished failovers.
+func (s *sim) runUntilIdleAndCheck() error {
 	for {
 		synctest.Wait()
 		if err := s.checkAckedRecords(); err != nil {
@@ -288,7 +288,7 @@ func (s *sim) settle() error {
 		s.workers = slices.DeleteFunc(s.workers, func(w *simWorker) bool { return w.killed })
 		s.mu.Unlock()
 		if s.mutant == mutantForgetsPromise {
-			s.forgetPromises()
+			s.clearPromisedEpochs()
 		}
 		if len(events) == 0 {
 			return nil
@@ -301,11 +301,11 @@ func (s *sim) settle() error {
 	}
 }
 
-// forgetPromises clears the promised epoch on all idle nodes, for the mutantForgetsPromise mutant.
-func (s *sim) forgetPromises() {
+// clearPromisedEpochs clears the promised epoch on all idle nodes, for the mutantForgetsPromise mutant.
+func (s *sim) clearPromisedEpochs() {
 	for _, n := range s.nodes {
 		if n.up && n.pendingFailovers == 0 && n.store.replicas[tenant] != nil {
-			if b := n.store.replicas[tenant]; b.ownedEpoch == 0 {
+			if b := n.store.replicas[tenant]; b.localWriterEpoch == 0 {
 				b.promise.epoch = 0
 			}
 		}
@@ -351,14 +351,14 @@ func (s *sim) run(steps int) (err error) {
 	defer s.shutDown()
 	s.startFailover(s.nodes[0])
 	for range steps {
-		if err := s.settle(); err != nil {
+		if err := s.runUntilIdleAndCheck(); err != nil {
 			return err
 		}
 		if err := s.step(); err != nil {
 			return err
 		}
 	}
-	if err := s.settle(); err != nil {
+	if err := s.runUntilIdleAndCheck(); err != nil {
 		return err
 	}
 	if s.mutant != noMutant {

@@ -97,7 +97,7 @@ func (s *sim) replaceDisk(n *simNode) {
 	n.disk = newMemDisk()
 	n.disk.delaysSync = noSync
 	if s.mutant == ignoresDiskID {
-		dir, _ := n.disk.view().OpenDir("meta", true)
+		dir, _ := n.disk.newProcessView().OpenDir("meta", true)
 		writeFileAtomic(dir, diskIDFile, []byte(old))
 	}
 	n.start()
@@ -158,7 +158,7 @@ func (s *sim) healAndCheckLiveness() error {
 			s.startFailover(s.nodes[s.rng.IntN(simNodeCount)])
 		}
 		for range 400 {
-			if err := s.settle(); err != nil {
+			if err := s.runUntilIdleAndCheck(); err != nil {
 				return err
 			}
 			queues := s.net.readyQueues()
@@ -166,8 +166,8 @@ func (s *sim) healAndCheckLiveness() error {
 				time.Sleep(200 * time.Millisecond)
 				continue
 			}
-			for _, l := range queues {
-				s.net.deliver(l)
+			for _, queue := range queues {
+				s.net.deliver(queue)
 			}
 			for _, w := range s.workers {
 				w.mu.Lock()

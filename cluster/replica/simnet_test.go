@@ -31,7 +31,7 @@ type recordedStream struct {
 // simConn is a simulated stream. Queue 0 carries frames from the dialing node, queue 1 to it.
 type simConn struct {
 	fromNode, toNode int
-	ends             [4]net.Conn
+	pipeEnds         [4]net.Conn
 	queues           [2]frameQueue
 	sentFrames       [][]byte
 }
@@ -55,17 +55,17 @@ func (n *simNet) open(from, to int) (net.Conn, error) {
 		return nil, errUnreachable
 	}
 	c := &simConn{fromNode: from, toNode: to}
-	c.ends[0], c.ends[1] = net.Pipe()
-	c.ends[2], c.ends[3] = net.Pipe()
+	c.pipeEnds[0], c.pipeEnds[1] = net.Pipe()
+	c.pipeEnds[2], c.pipeEnds[3] = net.Pipe()
 	n.conns = append(n.conns, c)
 	for i := range c.queues {
 		c.queues[i].out = make(chan []byte, 1<<14)
-		n.tasks.Go(func() { n.collectFrames(c, i, c.ends[1+i]) })
-		n.tasks.Go(func() { n.forward(c.queues[i].out, c.ends[2-i]) })
+		n.tasks.Go(func() { n.collectFrames(c, i, c.pipeEnds[1+i]) })
+		n.tasks.Go(func() { n.forward(c.queues[i].out, c.pipeEnds[2-i]) })
 	}
 	k, ctx := target.store, target.ctx
-	n.tasks.Go(func() { k.HandleStream(ctx, n.s.nodes[from].id, c.ends[3]) })
-	return c.ends[0], nil
+	n.tasks.Go(func() { k.HandleStream(ctx, n.s.nodes[from].id, c.pipeEnds[3]) })
+	return c.pipeEnds[0], nil
 }
 
 // collectFrames reads frames from src into queue i of the stream.
@@ -114,10 +114,10 @@ func (n *simNet) readyQueues() (all []*frameQueue) {
 			continue
 		}
 		for i := range c.queues {
-			l := &c.queues[i]
-			pending := len(l.frames) > 0 || l.senderClosed
-			if pending && !l.closeDelivered {
-				all = append(all, l)
+			queue := &c.queues[i]
+			pending := len(queue.frames) > 0 || queue.senderClosed
+			if pending && !queue.closeDelivered {
+				all = append(all, queue)
 			}
 		}
 	}
@@ -125,30 +125,30 @@ func (n *simNet) readyQueues() (all []*frameQueue) {
 }
 
 // deliver passes the next frame to the receiver, or closes the stream if there is none.
-func (n *simNet) deliver(l *frameQueue) {
+func (n *simNet) deliver(queue *frameQueue) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(l.frames) > 0 {
-		l.out <- l.frames[0]
-		l.frames = l.frames[1:]
+	if len(queue.frames) > 0 {
+		queue.out <- queue.frames[0]
+		queue.frames = queue.frames[1:]
 		return
 	}
-	l.closeDelivered = true
-	close(l.out)
+	queue.closeDelivered = true
+	close(queue.out)
 }
 
 // injectFrameFault drops (how = 0), duplicates (1) or reorders (2) the next frame of a queue.
-func (n *simNet) injectFrameFault(l *frameQueue, how int) {
+func (n *simNet) injectFrameFault(queue *frameQueue, how int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
-	case len(l.frames) == 0:
+	case len(queue.frames) == 0:
 	case how == 0:
-		l.frames = l.frames[1:]
+		queue.frames = queue.frames[1:]
 	case how == 1:
-		l.frames = slices.Insert(l.frames, 0, l.frames[0])
-	case len(l.frames) > 1:
-		l.frames[0], l.frames[1] = l.frames[1], l.frames[0]
+		queue.frames = slices.Insert(queue.frames, 0, queue.frames[0])
+	case len(queue.frames) > 1:
+		queue.frames[0], queue.frames[1] = queue.frames[1], queue.frames[0]
 	}
 }
 
@@ -160,7 +160,7 @@ func (n *simNet) disconnect(which func(*simConn) bool) {
 		if !which(c) {
 			return false
 		}
-		for _, e := range c.ends {
+		for _, e := range c.pipeEnds {
 			e.Close()
 		}
 		for i := range c.queues {

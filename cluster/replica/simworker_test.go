@@ -15,18 +15,18 @@ import (
 
 // simWorker is a fake worker that writes numbered records on a simulated node.
 type simWorker struct {
-	n              *simNode
-	epoch          bulkhead.Epoch
-	writer         *journalWriter
-	sock           *chunkSocket
-	updates        chan Replicas
-	mu             sync.Mutex
-	quorumSeq      uint64            // highest sequence number that Replicate has acknowledged
-	checkedSeq     uint64            // highest sequence number that sim.checkAckedRecords has verified
-	writtenBySeq   map[uint64]record // records that this worker wrote, by sequence number
-	killed         bool
-	syncedSeq      uint64            // highest sequence number that has been added to sim.syncedByNode
-	ackSeqBySuffix map[string]uint64 // for each truncated suffix, the record that must be acknowledged before the file is removed
+	n                     *simNode
+	epoch                 bulkhead.Epoch
+	writer                *journalWriter
+	sock                  *chunkSocket
+	updates               chan Replicas
+	mu                    sync.Mutex
+	quorumSeq             uint64            // highest sequence number that Replicate has acknowledged
+	checkedSeq            uint64            // highest sequence number that sim.checkAckedRecords has verified
+	writtenBySeq          map[uint64]record // records that this worker wrote, by sequence number
+	killed                bool
+	syncedSeq             uint64            // highest sequence number that has been added to sim.syncedByNode
+	ackSeqByTruncatedFile map[string]uint64 // for each truncated suffix, the record that must be acknowledged before the file is removed
 }
 
 func (w *simWorker) kill() {
@@ -85,7 +85,7 @@ func (s *sim) checkAckedRecords() error {
 			}
 		}
 		w.mu.Unlock()
-		s.recoverSuffixes(w)
+		s.recoverTruncatedRecords(w)
 		for ; w.checkedSeq < upTo; w.checkedSeq++ {
 			seq := w.checkedSeq + 1
 			r, ok := w.writtenBySeq[seq]
@@ -108,37 +108,37 @@ func (s *sim) checkAckedRecords() error {
 	return nil
 }
 
-// recoverSuffixes handles the files in which truncated records (suffixes) are saved, as a real worker does:
+// recoverTruncatedRecords handles the files in which truncated records (suffixes) are saved, as a real worker does:
 // it removes a suffix file once the record that accounts for it has been acknowledged.
-func (s *sim) recoverSuffixes(w *simWorker) {
+func (s *sim) recoverTruncatedRecords(w *simWorker) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.killed || w.checkedSeq == 0 {
 		return
 	}
-	names, err := listSuffixes(w.writer.journal.dir)
+	names, err := listTruncatedRecordFiles(w.writer.journal.dir)
 	if err != nil {
 		return // the node has crashed
 	}
 	for _, name := range names {
-		if at, read := w.ackSeqBySuffix[name]; !read {
-			w.ackSeqBySuffix[name] = w.writer.journal.head.Seq + 1
+		if at, read := w.ackSeqByTruncatedFile[name]; !read {
+			w.ackSeqByTruncatedFile[name] = w.writer.journal.head.Seq + 1
 		} else if w.checkedSeq >= at {
-			maps.Copy(s.recoveredRecords, readSuffix(w.writer.journal.dir, name))
+			maps.Copy(s.recoveredRecords, readTruncatedRecords(w.writer.journal.dir, name))
 			w.writer.journal.dir.Remove(name)
-			delete(w.ackSeqBySuffix, name)
+			delete(w.ackSeqByTruncatedFile, name)
 		}
 	}
 }
 
-// listSuffixes returns the names of the files in dir that hold records truncated from the end of a replica.
-func listSuffixes(dir Dir) ([]string, error) {
+// listTruncatedRecordFiles returns the names of the files in dir that hold records truncated from the end of a replica.
+func listTruncatedRecordFiles(dir Dir) ([]string, error) {
 	names, err := dir.List()
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.TruncatedExt) }), err
 }
 
-// readSuffix returns the records in a file that was saved when the end of a replica was truncated.
-func readSuffix(dir Dir, name string) map[record]bool {
+// readTruncatedRecords returns the records in a file that was saved when the end of a replica was truncated.
+func readTruncatedRecords(dir Dir, name string) map[record]bool {
 	all := map[record]bool{}
 	f, err := dir.Open(name, false)
 	if err != nil {
@@ -186,9 +186,9 @@ func (s *sim) checkNoSyncedRecordLost() error {
 		for _, r := range records {
 			have[r] = true
 		}
-		names, _ := listSuffixes(dir)
+		names, _ := listTruncatedRecordFiles(dir)
 		for _, name := range names {
-			maps.Copy(have, readSuffix(dir, name))
+			maps.Copy(have, readTruncatedRecords(dir, name))
 		}
 	}
 	for i, records := range s.syncedByNode {

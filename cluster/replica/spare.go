@@ -11,12 +11,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// sparePrefix starts the names of zeroed files that will become segments. The worker's journal
+// preallocatedFilePrefix starts the names of zeroed files that will become segments. The worker's journal
 // uses the same prefix, so the worker and the store can use each other's spare files.
-const sparePrefix = "spare-"
+const preallocatedFilePrefix = "spare-"
 
-// spareFile is a zero-filled, synced file.
-type spareFile struct {
+// preallocatedFile is a zero-filled, synced file.
+type preallocatedFile struct {
 	name string
 	f    File
 	size int64
@@ -30,7 +30,7 @@ type preallocator struct {
 	maxBytes     int64 // limit on the total size of the replica's segments; 0 is unlimited
 
 	mu          sync.Mutex
-	readySpare  *spareFile
+	readyFile   *preallocatedFile
 	prepareDone chan struct{} // closed when the running preparation ends; nil if none is running
 	closing     bool
 }
@@ -39,7 +39,7 @@ type preallocator struct {
 func (s *preallocator) prepare(size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing || s.prepareDone != nil || s.readySpare != nil {
+	if s.closing || s.prepareDone != nil || s.readyFile != nil {
 		return
 	}
 	done := make(chan struct{})
@@ -47,36 +47,36 @@ func (s *preallocator) prepare(size int64) {
 	go func() {
 		made, _ := s.reuseOrCreate(size) // After a failure, take tries again and reports the error.
 		s.mu.Lock()
-		s.readySpare, s.prepareDone = made, nil
+		s.readyFile, s.prepareDone = made, nil
 		s.mu.Unlock()
 		close(done)
 	}()
 }
 
 // take returns a spare file of this size, and makes one if none is ready.
-func (s *preallocator) take(size int64) (*spareFile, error) {
+func (s *preallocator) take(size int64) (*preallocatedFile, error) {
 	s.wait()
 	s.mu.Lock()
-	ready := s.readySpare
-	s.readySpare = nil
+	ready := s.readyFile
+	s.readyFile = nil
 	s.mu.Unlock()
 	if ready != nil {
 		if ready.size == size {
 			return ready, nil
 		}
 		if err := errors.Join(ready.f.Close(), s.dir.Remove(ready.name)); err != nil {
-			return nil, fmt.Errorf("%w: remove %s: %w", errNotReady, ready.name, err)
+			return nil, fmt.Errorf("%w: remove %s: %w", errSegmentNotPreallocated, ready.name, err)
 		}
 	}
 	made, err := s.reuseOrCreate(size)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errNotReady, err)
+		return nil, fmt.Errorf("%w: %w", errSegmentNotPreallocated, err)
 	}
 	return made, nil
 }
 
-// errNotReady means that the next segment could not be preallocated. The replica is unchanged.
-var errNotReady = errors.New("the next segment is not ready")
+// errSegmentNotPreallocated means that the next segment could not be preallocated. The replica is unchanged.
+var errSegmentNotPreallocated = errors.New("the next segment is not ready")
 
 func (s *preallocator) wait() {
 	s.mu.Lock()
@@ -93,11 +93,11 @@ func (s *preallocator) Close() error {
 	s.closing = true
 	s.mu.Unlock()
 	s.wait()
-	if s.readySpare == nil {
+	if s.readyFile == nil {
 		return nil
 	}
-	f := s.readySpare.f
-	s.readySpare = nil
+	f := s.readyFile.f
+	s.readyFile = nil
 	return f.Close()
 }
 
@@ -105,7 +105,7 @@ var errClosing = errors.New("replica is being closed")
 
 // reuseOrCreate reuses a spare file of this size or creates one. If the disk is full, it first
 // removes spare files of other sizes.
-func (s *preallocator) reuseOrCreate(size int64) (*spareFile, error) {
+func (s *preallocator) reuseOrCreate(size int64) (*preallocatedFile, error) {
 	names, err := s.dir.List()
 	if err != nil {
 		return nil, fmt.Errorf("list journal: %w", err)
@@ -113,7 +113,7 @@ func (s *preallocator) reuseOrCreate(size int64) (*spareFile, error) {
 	last := 0
 	var others []string
 	for _, name := range names {
-		digits, ok := strings.CutPrefix(name, sparePrefix)
+		digits, ok := strings.CutPrefix(name, preallocatedFilePrefix)
 		if !ok {
 			continue
 		}
@@ -121,11 +121,11 @@ func (s *preallocator) reuseOrCreate(size int64) (*spareFile, error) {
 			last = max(last, n)
 		}
 		if f := s.reuse(name, size); f != nil {
-			return &spareFile{name, f, size}, nil
+			return &preallocatedFile{name, f, size}, nil
 		}
 		others = append(others, name)
 	}
-	name := sparePrefix + strconv.Itoa(last+1)
+	name := preallocatedFilePrefix + strconv.Itoa(last+1)
 	f, err := s.create(name, size)
 	if errors.Is(err, ErrLowSpace) && len(others) > 0 {
 		for _, other := range others {
@@ -138,7 +138,7 @@ func (s *preallocator) reuseOrCreate(size int64) (*spareFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("prepare segment: %w", err)
 	}
-	return &spareFile{name, f, size}, nil
+	return &preallocatedFile{name, f, size}, nil
 }
 
 // reuse opens the spare file name if it has this size, and makes sure that it is

@@ -40,7 +40,7 @@ type StoreConfig struct {
 	Log       *zap.Logger
 }
 
-const defaultMinFree = 256 << 20
+const defaultMinFreeBytes = 256 << 20
 
 // Store manages a node's replicas of all tenants' journals. It is safe for concurrent use.
 type Store struct {
@@ -70,7 +70,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 		cfg.Log = zap.NewNop()
 	}
 	if cfg.MinFree == 0 {
-		cfg.MinFree = defaultMinFree
+		cfg.MinFree = defaultMinFreeBytes
 	}
 	meta, err := cfg.FS.OpenDir(cfg.MetaDir, true)
 	if err != nil {
@@ -84,7 +84,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open replica store directory: %w", err), meta.Close())
 	}
-	return &Store{cfg: cfg, fs: cfg.FS, metadataDir: meta, diskID: diskID, log: cfg.Log, prefersReplica: moreAdvanced,
+	return &Store{cfg: cfg, fs: cfg.FS, metadataDir: meta, diskID: diskID, log: cfg.Log, prefersReplica: isMoreUpToDate,
 		replicas: map[bulkhead.TenantID]*tenantReplica{}, conns: map[net.Conn]context.CancelFunc{}}, nil
 }
 
@@ -189,7 +189,7 @@ func (tr *tenantReplica) localStatus() LocalStatus {
 	s := LocalStatus{
 		Tenant:     tr.tenant,
 		Promised:   tr.promise.epoch,
-		Owned:      tr.ownedEpoch,
+		Owned:      tr.localWriterEpoch,
 		Incomplete: tr.promise.incomplete,
 		Err:        tr.lastErr,
 	}

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// maxSuffixRecords is how many of a replica's last records are saved before it is truncated, if it is unknown
+	// maxSavedTruncatedRecords is how many of a replica's last records are saved before it is truncated, if it is unknown
 	// where its history diverged.
-	maxSuffixRecords = 1 << 16
-	// suffixRecordTimeout is how long a truncation waits for the worker to account for the usage in the
+	maxSavedTruncatedRecords = 1 << 16
+	// truncatedRecordsAccountingTimeout is how long a truncation waits for the worker to account for the usage in the
 	// records that the truncation will remove. The wait is bounded because the worker may need the waiting
 	// replica for its quorum.
-	suffixRecordTimeout = 5 * time.Second
+	truncatedRecordsAccountingTimeout = 5 * time.Second
 )
 
 // saveTruncatedSuffix copies the encrypted records that t will remove from node's replica to a
@@ -31,7 +31,7 @@ func saveTruncatedSuffix(
 ) (name string, err error) {
 	from := t.to
 	if t.removeAll {
-		from, err = findPoint(t.from.Seq - min(t.from.Seq, maxSuffixRecords))
+		from, err = findPoint(t.from.Seq - min(t.from.Seq, maxSavedTruncatedRecords))
 		if errors.Is(err, ErrDamaged) {
 			return "", nil // The replica is damaged from its start.
 		}
@@ -42,9 +42,9 @@ func saveTruncatedSuffix(
 	if from == t.from {
 		return "", nil
 	}
-	r, err := fetch(from)
-	if err == nil && r.offset > 0 { // Start at the segment's beginning, because its header is needed for reading.
-		from, err = findPoint(r.segmentFirstSeq - 1)
+	fetched, err := fetch(from)
+	if err == nil && fetched.offset > 0 { // Start at the segment's beginning, because its header is needed for reading.
+		from, err = findPoint(fetched.segmentFirstSeq - 1)
 	}
 	if errors.Is(err, ErrDamaged) {
 		return "", nil
@@ -58,7 +58,7 @@ func saveTruncatedSuffix(
 	if err != nil {
 		return "", fmt.Errorf("save truncated suffix: %w", wrapLowSpace(err))
 	}
-	end, err := copySuffix(f, from, t.from, fetch)
+	end, err := copyRecordRange(f, from, t.from, fetch)
 	if err == nil {
 		err = f.Datasync()
 	}
@@ -73,17 +73,17 @@ func saveTruncatedSuffix(
 	return name, nil
 }
 
-// copySuffix writes the records between two journal positions to f and returns the point that it
+// copyRecordRange writes the records between two journal positions to f and returns the point that it
 // reached.
-func copySuffix(f File, from, to Point, fetch func(Point) (chunk, error)) (Point, error) {
+func copyRecordRange(f File, from, to Point, fetch func(Point) (chunk, error)) (Point, error) {
 	var h segment.Header
 	for off := int64(0); from != to; {
-		r, err := fetch(from)
+		fetched, err := fetch(from)
 		if errors.Is(err, ErrDamaged) {
 			return from, nil
 		}
-		data := r.data
-		if err == nil && r.offset == 0 && len(data) > 0 {
+		data := fetched.data
+		if err == nil && fetched.offset == 0 && len(data) > 0 {
 			h, err = segment.ParseHeader(data)
 			data = data[segment.SectorSize:]
 		}
@@ -94,21 +94,21 @@ func copySuffix(f File, from, to Point, fetch func(Point) (chunk, error)) (Point
 		if err != nil || len(groups) == 0 {
 			return from, errors.Join(fmt.Errorf("%w: replica ends at record %d, not %d", ErrPosition, from.Seq, to.Seq), err)
 		}
-		if _, err := f.WriteAt(r.data, off); err != nil {
+		if _, err := f.WriteAt(fetched.data, off); err != nil {
 			return from, err
 		}
-		off += int64(len(r.data))
+		off += int64(len(fetched.data))
 		last := groups[len(groups)-1]
 		from = Point{last.Last, last.Chain}
 	}
 	return from, nil
 }
 
-// waitSuffixRecorded waits, at most for suffixRecordTimeout, until the worker has accounted for the
+// waitTruncatedRecordsAccounted waits, at most for truncatedRecordsAccountingTimeout, until the worker has accounted for the
 // truncated records in the file name, which it signals by removing the file from dir. After a timeout, the
 // file is the only evidence of its records.
-func waitSuffixRecorded(ctx context.Context, dir Dir, name string) error {
-	for end := time.Now().Add(suffixRecordTimeout); time.Now().Before(end); sleep(ctx, suffixRecordTimeout/50) {
+func waitTruncatedRecordsAccounted(ctx context.Context, dir Dir, name string) error {
+	for end := time.Now().Add(truncatedRecordsAccountingTimeout); time.Now().Before(end); sleep(ctx, truncatedRecordsAccountingTimeout/50) {
 		f, err := dir.Open(name, false)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil

@@ -9,7 +9,7 @@ import (
 // An isolated owner keeps writing while another node becomes the owner. When the old owner
 // returns, its unreplicated records reach the new owner's journal directory as a truncated
 // suffix, and its replica is truncated.
-func TestTruncatedSuffixReachesNewOwner(t *testing.T) {
+func TestUnreplicatedRecordsOfOldPrimaryAreSavedOnNewPrimaryBeforeTruncation(t *testing.T) {
 	r := newTestCluster(t, 3)
 	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
@@ -39,14 +39,14 @@ func TestTruncatedSuffixReachesNewOwner(t *testing.T) {
 	defer here.Close()
 	var name string
 	testbed.Eventually(t, "the truncated suffix to arrive", func() bool {
-		names, _ := listSuffixes(here)
+		names, _ := listTruncatedRecordFiles(here)
 		if len(names) != 1 {
 			return false
 		}
 		name = names[0]
 		return true
 	})
-	got := readSuffix(here, name)
+	got := readTruncatedRecords(here, name)
 	for r := range want {
 		if !got[r] {
 			t.Errorf("record %v is missing from the suffix", r)
@@ -60,8 +60,8 @@ func TestTruncatedSuffixReachesNewOwner(t *testing.T) {
 
 // A replica whose first segment header is unreadable is replaced entirely.
 func TestFailoverReplacesReplicaWithDamagedHeader(t *testing.T) {
-	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	tc := newTestCluster(t, 3)
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 5 {
 		must(t, o.write(1, 700))
@@ -69,12 +69,12 @@ func TestFailoverReplacesReplicaWithDamagedHeader(t *testing.T) {
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
 	o.close()
-	voters := r.voters()
-	n := r.nodes[1]
+	voters := tc.voters()
+	n := tc.nodes[1]
 	n.stop()
 	editFile(t, n.segments(t)[0], func(b []byte) { b[30] ^= 4 })
 	n.start()
-	o, err = r.startOwner(1, OwnerConfig{Voters: voters})
+	o, err = tc.startOwner(1, OwnerConfig{Voters: voters})
 	must(t, err)
 	o.close()
 }

@@ -18,26 +18,26 @@ type tenantReplica struct {
 	tenant  bulkhead.TenantID
 	limiter byteLimiter // limits the rate at which other nodes write to this replica
 
-	mu            sync.Mutex // held during disk I/O, never during network I/O
-	promiseLoaded bool       // the field promise has been read from disk
-	promise       epochPromise
-	fencedEpoch   bulkhead.Epoch        // workers of older epochs are known to have ended on this node
-	ownedEpoch    bulkhead.Epoch        // epoch of the local worker that writes the journal; 0 if the store may write it
-	dir           Dir                   // directory of the open journal
-	journal       *journal              // nil while the replica is closed
-	useCount      int                   // number of streams and failovers that keep the replica open
-	streams       map[net.Conn]struct{} // incoming streams whose epoch the replica has accepted
-	poisonErr     error                 // disk error after which the replica is unusable until a restart
-	lastErr       error                 // most recent error, reported by Store.LocalStatuses
+	mu               sync.Mutex // held during disk I/O, never during network I/O
+	promiseLoaded    bool       // the field promise has been read from disk
+	promise          epochPromise
+	fencedEpoch      bulkhead.Epoch        // workers of older epochs are known to have ended on this node
+	localWriterEpoch bulkhead.Epoch        // epoch of the local worker that writes the journal; 0 if the store may write it
+	dir              Dir                   // directory of the open journal
+	journal          *journal              // nil while the replica is closed
+	useCount         int                   // number of streams and failovers that keep the replica open
+	streams          map[net.Conn]struct{} // incoming streams whose epoch the replica has accepted
+	poisonErr        error                 // disk error after which the replica is unusable until a restart
+	lastErr          error                 // most recent error, reported by Store.LocalStatuses
 
 	damageCount int // number of times damage was found while the replica was in use
 
 	// ownerMu may be locked while mu is held, never the reverse. Replicate locks only ownerMu, so
 	// it can return while another goroutine holds mu and waits for StoreConfig.Fence.
-	ownerMu     sync.Mutex
-	owner       *owner         // the running call of Replicate, if any
-	readyEpoch  bulkhead.Epoch // epoch whose failover has completed and for which Replicate may start; 0 after fencing
-	failoverPos Position       // end of the journal when that failover completed
+	ownerMu                sync.Mutex
+	owner                  *owner         // the running call of Replicate, if any
+	failoverCompletedEpoch bulkhead.Epoch // epoch whose failover has completed and for which Replicate may start; 0 after fencing
+	failoverPos            Position       // end of the journal when that failover completed
 }
 
 // loadPromiseOnce reads the replica's metadata (tr.promise) from disk on its first call. Like all methods in
@@ -78,7 +78,7 @@ func (tr *tenantReplica) recordError(err error) error {
 		return tr.poison(err)
 	case errors.Is(err, ErrDamaged):
 		return tr.markIncomplete(err)
-	case errors.Is(err, errNotReady):
+	case errors.Is(err, errSegmentNotPreallocated):
 		tr.lastErr = err
 	}
 	return err
@@ -134,7 +134,7 @@ func (tr *tenantReplica) promiseEpoch(ctx context.Context, epoch bulkhead.Epoch)
 	}
 
 	tr.ownerMu.Lock()
-	tr.readyEpoch = 0
+	tr.failoverCompletedEpoch = 0
 	if tr.owner != nil {
 		tr.owner.stop(fmt.Errorf("%w: %d", ErrFenced, epoch))
 	}
@@ -152,7 +152,7 @@ func (tr *tenantReplica) promiseEpoch(ctx context.Context, epoch bulkhead.Epoch)
 			tr.lastErr = nil
 		}
 	}
-	tr.fencedEpoch, tr.ownedEpoch = epoch, 0
+	tr.fencedEpoch, tr.localWriterEpoch = epoch, 0
 	return nil
 }
 
@@ -162,8 +162,8 @@ func (tr *tenantReplica) open() error {
 	if tr.journal != nil {
 		return nil
 	}
-	if tr.ownedEpoch != 0 {
-		return fmt.Errorf("%w: a worker writes it in epoch %d", ErrBusy, tr.ownedEpoch)
+	if tr.localWriterEpoch != 0 {
+		return fmt.Errorf("%w: a worker writes it in epoch %d", ErrBusy, tr.localWriterEpoch)
 	}
 	dir, err := tr.store.fs.OpenDir(tr.store.cfg.Dir(tr.tenant), true)
 	if err != nil {

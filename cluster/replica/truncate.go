@@ -20,9 +20,9 @@ func (j *journal) truncate(to Point) error {
 	if err := j.sync(); err != nil {
 		return err
 	}
-	w := cursor{dir: j.dir}
-	defer w.Close()
-	first, offsets, err := j.truncationOffsets(&w, to)
+	cur := cursor{dir: j.dir}
+	defer cur.Close()
+	first, offsets, err := j.truncationOffsets(&cur, to)
 	if err != nil {
 		return err
 	}
@@ -30,9 +30,9 @@ func (j *journal) truncate(to Point) error {
 		return err
 	}
 	if len(offsets) == 0 {
-		return errors.Join(j.removeFrom(first), j.reopen(to))
+		return errors.Join(j.removeSegmentsFrom(first), j.reopen(to))
 	}
-	if err := j.removeFrom(first + 1); err != nil {
+	if err := j.removeSegmentsFrom(first + 1); err != nil {
 		return err
 	}
 	if err := j.zeroGroups(first, offsets); err != nil {
@@ -43,35 +43,35 @@ func (j *journal) truncate(to Point) error {
 
 // truncationOffsets returns the first record of the segment that contains to, and the offsets of
 // the boundaries between groups of records, from to onward. offsets is empty if no group of the segment remains.
-func (j *journal) truncationOffsets(w *cursor, to Point) (segmentFirst uint64, offsets []int64, err error) {
-	found, err := w.openSegmentOf(to.Seq)
+func (j *journal) truncationOffsets(cur *cursor, to Point) (segmentFirst uint64, offsets []int64, err error) {
+	found, err := cur.openSegmentOf(to.Seq)
 	if err != nil {
 		return 0, nil, err
 	}
 	if !found {
 		return 0, nil, fmt.Errorf("%w: replica is empty", ErrPosition)
 	}
-	for w.position.Seq < to.Seq {
-		if more, err := w.skipGroup(to.Seq); err != nil || !more {
+	for cur.position.Seq < to.Seq {
+		if more, err := cur.skipGroup(to.Seq); err != nil || !more {
 			break
 		}
 	}
-	if w.position != to {
+	if cur.position != to {
 		return 0, nil, fmt.Errorf("%w: replica does not pass through record %d", ErrPosition, to.Seq)
 	}
-	if w.nextOffset == segment.SectorSize {
-		return w.header.First, nil, nil
+	if cur.nextOffset == segment.SectorSize {
+		return cur.header.First, nil, nil
 	}
-	offsets = append(offsets, w.nextOffset)
+	offsets = append(offsets, cur.nextOffset)
 	if j.damageErr != nil {
-		return w.header.First, append(offsets, w.header.Size), nil
+		return cur.header.First, append(offsets, cur.header.Size), nil
 	}
 	for {
-		more, err := w.skipGroup(^uint64(0))
+		more, err := cur.skipGroup(^uint64(0))
 		if err != nil || !more {
-			return w.header.First, offsets, err
+			return cur.header.First, offsets, err
 		}
-		offsets = append(offsets, w.nextOffset)
+		offsets = append(offsets, cur.nextOffset)
 	}
 }
 
@@ -81,7 +81,7 @@ func (j *journal) reset(base Point) error {
 		return err
 	}
 	j.resetSeq = base.Seq + 1
-	return errors.Join(j.removeFrom(0), j.reopen(base))
+	return errors.Join(j.removeSegmentsFrom(0), j.reopen(base))
 }
 
 // closeSegment syncs and closes the newest segment.
@@ -94,8 +94,8 @@ func (j *journal) closeSegment() error {
 	return err
 }
 
-// removeFrom removes the segments whose first record is first or later, newest first.
-func (j *journal) removeFrom(first uint64) error {
+// removeSegmentsFrom removes the segments whose first record is first or later, newest first.
+func (j *journal) removeSegmentsFrom(first uint64) error {
 	names, err := listSegments(j.dir)
 	if err != nil {
 		return err

@@ -67,10 +67,10 @@ func (p *journalWriter) write(ids []uint64, padding int) error {
 		h = j.segments[len(j.segments)-1]
 		fits = j.writeOffset+int64(segment.SectorsFor(len(text)))*segment.SectorSize <= h.Size
 	}
-	r := chunk{prev: j.head, segmentFirstSeq: h.First, offset: j.writeOffset, committedSeq: p.quorumSeq}
+	batch := chunk{prev: j.head, segmentFirstSeq: h.First, offset: j.writeOffset, committedSeq: p.quorumSeq}
 	if fits {
-		r.data = segment.AppendSectors(nil, h.Seed(), g.First, p.syncedSeq, body)
-		if r.offset == segment.SectorSize { // an empty journal has only a header, which is rewritten
+		batch.data = segment.AppendSectors(nil, h.Seed(), g.First, p.syncedSeq, body)
+		if batch.offset == segment.SectorSize { // an empty journal has only a header, which is rewritten
 			fits = false
 		}
 	}
@@ -89,15 +89,15 @@ func (p *journalWriter) write(ids []uint64, padding int) error {
 			return sum[:]
 		})
 		data = segment.AppendSectors(data, next.Seed(), g.First, g.First-1, body)
-		r = chunk{prev: j.head, segmentFirstSeq: next.First, committedSeq: p.quorumSeq, data: data}
+		batch = chunk{prev: j.head, segmentFirstSeq: next.First, committedSeq: p.quorumSeq, data: data}
 	}
-	if err := j.append(r, p.epoch); err != nil {
+	if err := j.append(batch, p.epoch); err != nil {
 		return err
 	}
-	if r.offset == 0 {
+	if batch.offset == 0 {
 		p.syncedSeq = j.syncedSeq
 	}
-	p.onChunk(control.JournalChunk{Segment: r.segmentFirstSeq, Offset: r.offset, Data: bytes.Clone(r.data)})
+	p.onChunk(control.JournalChunk{Segment: batch.segmentFirstSeq, Offset: batch.offset, Data: bytes.Clone(batch.data)})
 	return nil
 }
 
@@ -123,18 +123,18 @@ func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
 	if err != nil || len(firsts) == 0 {
 		return all, Point{}, Point{}, err
 	}
-	w := cursor{dir: dir}
-	defer w.Close()
-	if err := w.openSegment(firsts[0]); err != nil {
+	cur := cursor{dir: dir}
+	defer cur.Close()
+	if err := cur.openSegment(firsts[0]); err != nil {
 		return nil, Point{}, Point{}, err
 	}
-	base = w.position
+	base = cur.position
 	for {
-		f, err := dir.Open(segment.SegmentName(w.header.First), false)
+		f, err := dir.Open(segment.SegmentName(cur.header.First), false)
 		if err != nil {
 			return nil, base, head, err
 		}
-		r := segment.NewReader(f, w.header)
+		r := segment.NewReader(f, cur.header)
 		for r.Next() {
 			g, text := r.Group(), r.Ciphertext()
 			for i := uint64(0); i <= g.Last-g.First; i++ {
@@ -146,7 +146,7 @@ func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
 		if r.Err() != nil {
 			return nil, base, head, r.Err()
 		}
-		if err := w.openSegment(head.Seq + 1); err != nil || w.position != head {
+		if err := cur.openSegment(head.Seq + 1); err != nil || cur.position != head {
 			return all, base, head, nil
 		}
 	}

@@ -13,12 +13,12 @@ import (
 const (
 	dayMillis = 24 * 3600 * 1000 // length of a day in milliseconds
 
-	maxWrappedKeys     = 4096
-	maxCiphertextBytes = 4 << 10        // maximum size of a wrapped key in bytes
-	maxWrappedKeyLife  = 30 * dayMillis // maximum lifetime of a wrapped key in milliseconds
-	maxGrants          = 1024           // maximum number of grants per tenant, including those that ended within a year
-	maxGrantLife       = 30 * dayMillis
-	grantRetention     = 365 * dayMillis // how long a grant is kept after it ends
+	maxWrappedKeys              = 4096
+	maxCiphertextBytes          = 4 << 10        // maximum size of a wrapped key in bytes
+	maxWrappedKeyLifetimeMillis = 30 * dayMillis // maximum lifetime of a wrapped key in milliseconds
+	maxAccessGrantsPerTenant    = 1024           // maximum number of grants per tenant, including those that ended within a year
+	maxGrantLifetimeMillis      = 30 * dayMillis
+	grantRetention              = 365 * dayMillis // how long a grant is kept after it ends
 )
 
 // scopeLogs permits reading a tenant's request log. It is the only scope that an access grant can have.
@@ -30,7 +30,7 @@ func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
 	if err := checkWrappedKey(&w); err != nil {
 		return err
 	}
-	if w.ExpiresAt <= t.nowMillis || w.ExpiresAt > t.nowMillis+maxWrappedKeyLife {
+	if w.ExpiresAt <= t.nowMillis || w.ExpiresAt > t.nowMillis+maxWrappedKeyLifetimeMillis {
 		return invalidCommandError("expires_at", "A wrapped key must expire in the future and within 30 days.")
 	}
 	if err := t.checkTenantUsable(w.Tenant); err != nil {
@@ -75,7 +75,7 @@ func (t *tx) unwrapKey(cmd *command.UnwrapKey) ([]byte, error) {
 		return nil, bulkhead.NewError(bulkhead.CodeWrapNotFound, "The link is not valid, has expired or has already been used.")
 	}
 	t.wrappedKeys = t.wrappedKeys.del(w.ID)
-	t.secretsOwner = w.Tenant
+	t.resultSecretsTenant = w.Tenant
 	t.deleteExpiredWrappedKeys()
 	return w.Sealed, nil
 }
@@ -96,7 +96,7 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 	if err := checkGrant(&g); err != nil {
 		return err
 	}
-	if g.ExpiresAt <= t.nowMillis || g.ExpiresAt > t.nowMillis+maxGrantLife {
+	if g.ExpiresAt <= t.nowMillis || g.ExpiresAt > t.nowMillis+maxGrantLifetimeMillis {
 		return invalidCommandError("expires_at", "A grant must end in the future and within 30 days.")
 	}
 	if _, err := t.liveTenant(g.Tenant); err != nil {
@@ -107,7 +107,7 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 	if _, ok := t.grants.get(key); ok {
 		return bulkhead.NewError(bulkhead.CodeGrantExists, "A grant with this ID already exists.")
 	}
-	if len(t.Grants(g.Tenant)) >= maxGrants {
+	if len(t.Grants(g.Tenant)) >= maxAccessGrantsPerTenant {
 		return bulkhead.NewError(bulkhead.CodeTooManyGrants, "The tenant has reached the limit of 1024 grants per year.")
 	}
 	t.grants = t.grants.put(key, &g)

@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// TestRestoreRejectsInconsistentAccessState checks that Restore validates audit logs, erasures, keys and
+// TestRestoreRejectsInconsistentAuditLogsErasuresKeysAndGrants checks that Restore validates audit logs, erasures, keys and
 // grants even if every checksum of the snapshot is correct.
-func TestRestoreRejectsInconsistentAccessState(t *testing.T) {
+func TestRestoreRejectsInconsistentAuditLogsErasuresKeysAndGrants(t *testing.T) {
 	base := *newPopulatedFixture(t).state.View()
 	if err := New().Restore(bytes.NewReader(viewSnapshot(t, &base))); err != nil {
 		t.Fatal(err)
@@ -31,12 +31,12 @@ func TestRestoreRejectsInconsistentAccessState(t *testing.T) {
 		"log size does not match its tree": func(v *View) { log(v, func(l *audit.Log) { l.Size = 2 }) },
 		"log time in the future":           func(v *View) { log(v, func(l *audit.Log) { l.At = v.clockMillis + 1 }) },
 		"log without records":              func(v *View) { v.auditRecords = auditRecords{} },
-		"records without a log":            func(v *View) { v.auditLogs, v.auditAnchors = tree[*audit.Log]{}, tree[*command.Anchor]{} },
+		"records without a log":            func(v *View) { v.auditLogs, v.auditCheckpoints = tree[*audit.Log]{}, tree[*command.Anchor]{} },
 		"gap in the records": func(v *View) {
 			v.auditRecords = v.auditRecords.add(&AuditLine{N: 3, Log: audit.Platform, Seq: 1, Line: []byte("x")})
 		},
 		"checkpoint beyond the end of its log": func(v *View) {
-			v.auditAnchors = v.auditAnchors.put(audit.Platform, &command.Anchor{Log: audit.Platform, Size: 9, Note: []byte("n")})
+			v.auditCheckpoints = v.auditCheckpoints.put(audit.Platform, &command.Anchor{Log: audit.Platform, Size: 9, Note: []byte("n")})
 		},
 		"statistics of an unknown key": func(v *View) { v.keyStats = v.keyStats.put("k9", &keyStats{Key: "k9"}) },
 		"legal hold on an unknown tenant": func(v *View) {

@@ -25,7 +25,7 @@ func rotateKey(old, id string, edit ...func(*command.RotateKey)) *command.Rotate
 	return cmd
 }
 
-func TestKeyInheritsServiceAndValidatesSources(t *testing.T) {
+func TestAPIKeyInheritsServiceNameAndRejectsInvalidSourceNetworks(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	k := fx.mustApply(createKey("acme", "k1")).(command.Key)
@@ -165,9 +165,9 @@ func TestKeyLastUsedTimeTracksLatestRequest(t *testing.T) {
 	}
 }
 
-// TestUserUsageIsAttributedToExistingAccount checks requests that were authenticated with a user's token
+// TestSignedInUserUsageIsAttributedToServiceAccountOnlyIfItExists checks requests that were authenticated with a user's token
 // instead of an API key. They count under their project and service account only if those exist.
-func TestUserUsageIsAttributedToExistingAccount(t *testing.T) {
+func TestSignedInUserUsageIsAttributedToServiceAccountOnlyIfItExists(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	as := func(key, project, account string) receipt.Receipt {
 		return w.nextReceipt(func(r *receipt.Receipt) {

@@ -9,10 +9,10 @@ import (
 
 const (
 	// how long alerts are kept; longer than a month, so that a monthly budget alert is not sent twice
-	alertRetention = 40 * dayMillis
-	maxAlerts      = 512     // maximum number of alerts per tenant
-	maxAlertText   = 4 << 10 // maximum length of an alert's text in bytes
-	maxAlertSinks  = 64
+	alertRetention     = 40 * dayMillis
+	maxAlertsPerTenant = 512     // maximum number of alerts per tenant
+	maxAlertTextBytes  = 4 << 10 // maximum length of an alert's text in bytes
+	maxAlertSinks      = 64
 )
 
 // Alerts returns a tenant's alerts, oldest first. If tenant is empty, it returns those of all
@@ -93,7 +93,7 @@ func (t *tx) pruneAlerts(tenant bulkhead.TenantID) {
 	for i, a := range all {
 		tooOld := a.At+alertRetention < t.nowMillis
 		expiredDigest := a.Rule == command.DigestRule && a.ExpiresAt < t.nowMillis
-		overQuota := len(all)-i >= maxAlerts
+		overQuota := len(all)-i >= maxAlertsPerTenant
 		if tooOld || expiredDigest || overQuota {
 			t.alerts = t.alerts.del(alertKey(tenant, a.ID))
 		}
@@ -106,9 +106,9 @@ func checkAlert(a *command.Alert) error {
 		return invalidCommandError("tenant", "The tenant name is not valid.")
 	case !validRandomID(a.ID) || a.Rule == "" || a.ExpiresAt <= 0 || a.At < 0:
 		return invalidCommandError("id", "An alert must have an ID, a rule and an expiry.")
-	case len(a.Rule)+len(a.Subject)+len(a.Text) > maxAlertText || len(a.Sinks) > maxAlertSinks:
+	case len(a.Rule)+len(a.Subject)+len(a.Text) > maxAlertTextBytes || len(a.Sinks) > maxAlertSinks:
 		return invalidCommandError("text", "An alert can have at most 4096 bytes of text and 64 sinks.")
-	case a.Ack != nil && len(a.Ack.By)+len(a.Ack.Reason) > maxAlertText:
+	case a.Ack != nil && len(a.Ack.By)+len(a.Ack.Reason) > maxAlertTextBytes:
 		return invalidCommandError("ack", "The reason can have at most 4096 bytes.")
 	}
 	return nil

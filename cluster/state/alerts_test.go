@@ -18,9 +18,9 @@ func (fx *fixture) setAlert(id string, change func(*command.Alert)) *command.Set
 	return &command.SetAlerts{Alerts: []command.Alert{a}}
 }
 
-// TestRepeatedAlertOnlyAddsDeliveriesAndAck checks that setting an existing alert keeps its content and
+// TestStoringExistingAlertOnlyAddsDeliveriesAndAcknowledgment checks that setting an existing alert keeps its content and
 // only records further deliveries and the first acknowledgment.
-func TestRepeatedAlertOnlyAddsDeliveriesAndAck(t *testing.T) {
+func TestStoringExistingAlertOnlyAddsDeliveriesAndAcknowledgment(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.mustApply(fx.setAlert("a1", func(a *command.Alert) { a.Sinks = []string{"one", "two"} }))
@@ -59,7 +59,7 @@ func TestOldAlertsArePruned(t *testing.T) {
 	fx.mustApply(fx.setAlert("now", nil))
 	has("next", "now")
 	var many []string
-	for i := range maxAlerts {
+	for i := range maxAlertsPerTenant {
 		many = append(many, fmt.Sprintf("%04d", i))
 		fx.mustApply(fx.setAlert(many[i], nil))
 	}
@@ -68,9 +68,9 @@ func TestOldAlertsArePruned(t *testing.T) {
 	has()
 }
 
-// TestAlertLimitsBumpTenantRevision checks that the tenant's revision changes when an alert imposes
+// TestAlertThatThrottlesTenantChangesItsConfigRevision checks that the tenant's revision changes when an alert imposes
 // limits and when an acknowledgment lifts them, but not for other alerts.
-func TestAlertLimitsBumpTenantRevision(t *testing.T) {
+func TestAlertThatThrottlesTenantChangesItsConfigRevision(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	rev := func(grows bool, cmd command.Command) {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	maxCheckpointLen = 2 << 10 // maximum size of a signed checkpoint in bytes
-	maxAuditArchives = 1 << 16 // maximum number of files in one ArchiveAudit
+	maxCheckpointLen        = 2 << 10 // maximum size of a signed checkpoint in bytes
+	maxFilesPerAuditArchive = 1 << 16 // maximum number of files in one ArchiveAudit
 )
 
 // AuditLine is one encoded audit record with its position.
@@ -76,7 +76,7 @@ func (t *tx) archiveAudit(cmd *command.ArchiveAudit) error {
 }
 
 func checkAuditArchive(c *command.ArchiveAudit) error {
-	if c.First == 0 || c.Last < c.First || len(c.Files) == 0 || len(c.Files) > maxAuditArchives {
+	if c.First == 0 || c.Last < c.First || len(c.Files) == 0 || len(c.Files) > maxFilesPerAuditArchive {
 		return invalidCommandError("files", "An audit archive must cover at least one record and have 1 to 65536 files.")
 	}
 	for _, f := range c.Files {
@@ -126,7 +126,7 @@ func checkAuditEntry(e *command.AuditEntry) error {
 		}
 	}
 	for _, raw := range [...]json.RawMessage{v.Before, v.After} {
-		if !validDetail(raw) {
+		if !validAuditDetailJSON(raw) {
 			return invalidCommandError("event", "The details of an event must be valid JSON of at most 32768 bytes.")
 		}
 	}
@@ -143,9 +143,9 @@ func checkAuditEntry(e *command.AuditEntry) error {
 	return nil
 }
 
-// validDetail reports whether raw is valid JSON that fits audit.MaxDetail once it is encoded in a
+// validAuditDetailJSON reports whether raw is valid JSON that fits audit.MaxDetail once it is encoded in a
 // record. The encoding escapes HTML characters, which then take six bytes each.
-func validDetail(raw json.RawMessage) bool {
+func validAuditDetailJSON(raw json.RawMessage) bool {
 	if len(raw) == 0 {
 		return true
 	}
@@ -166,29 +166,29 @@ func validAuditResult(r audit.Result) bool {
 	return false
 }
 
-// anchorAudit stores the newest checkpoint of each log. It does not verify signatures,
+// storeAuditCheckpoints stores the newest checkpoint of each log. It does not verify signatures,
 // but it ignores a checkpoint that is larger than its log.
-func (t *tx) anchorAudit(cmd *command.AnchorAudit) error {
+func (t *tx) storeAuditCheckpoints(cmd *command.AnchorAudit) error {
 	if n := len(cmd.Anchors); n == 0 || n > command.MaxAuditEntries {
 		return invalidCommandError("anchors", "A command must have 1 to 256 checkpoints.")
 	}
 	for i := range cmd.Anchors {
 		a := cmd.Anchors[i]
-		if err := checkAnchor(&a); err != nil {
+		if err := checkAuditCheckpoint(&a); err != nil {
 			return err
 		}
 		log, ok := t.auditLogs.get(a.Log)
 		if !ok || a.Size > log.Size {
 			continue
 		}
-		if kept, ok := t.auditAnchors.get(a.Log); !ok || a.Size > kept.Size {
-			t.auditAnchors = t.auditAnchors.put(a.Log, &a)
+		if kept, ok := t.auditCheckpoints.get(a.Log); !ok || a.Size > kept.Size {
+			t.auditCheckpoints = t.auditCheckpoints.put(a.Log, &a)
 		}
 	}
 	return nil
 }
 
-func checkAnchor(a *command.Anchor) error {
+func checkAuditCheckpoint(a *command.Anchor) error {
 	switch {
 	case !validAuditLogName(a.Log):
 		return invalidCommandError("log", "The name of an audit log must be platform or tenant/NAME.")
@@ -218,7 +218,7 @@ func (v *View) AuditLogs() []audit.Log {
 // Anchor returns the newest signed checkpoint of a log. It reports false if there is
 // none.
 func (v *View) Anchor(log string) (command.Anchor, bool) {
-	a, ok := v.auditAnchors.get(log)
+	a, ok := v.auditCheckpoints.get(log)
 	if !ok {
 		return command.Anchor{}, false
 	}

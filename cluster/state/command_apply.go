@@ -25,10 +25,10 @@ type ApplyResult struct {
 // change, so an abandoned tx has no effect.
 type tx struct {
 	View
-	nowMillis    int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
-	change       commandChanges
-	secretsOwner bulkhead.TenantID                // tenant whose secrets are in the command's result, if any
-	decodeResult func(*cachedResult) (any, error) // (*cachedResult).decode; a direct call would form an initialization cycle with commands
+	nowMillis           int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
+	change              commandChanges
+	resultSecretsTenant bulkhead.TenantID                // tenant whose secrets are in the command's result, if any
+	decodeResult        func(*cachedResult) (any, error) // (*cachedResult).decode; a direct call would form an initialization cycle with commands
 }
 
 // Apply applies the command at a log index and returns its result. The result is nil if the command
@@ -62,7 +62,7 @@ func (s *State) Apply(index uint64, env Envelope) (result any, err error) {
 // does not modify v.
 func (v *View) DryRun(cmd command.Command) (*View, error) {
 	next := v.beginTx(v.appliedIndex+1, Envelope{At: time.UnixMilli(v.clockMillis)})
-	_, err := rowForCommand(cmd).apply(next, cmd)
+	_, err := commandDefFor(cmd).apply(next, cmd)
 	return &next.View, err
 }
 
@@ -80,7 +80,7 @@ func (t *tx) execute(env Envelope) (any, error) {
 	if env.Command == nil {
 		return nil, nil // a skippable command of a newer build
 	}
-	row := rowForCommand(env.Command)
+	row := commandDefFor(env.Command)
 	if row == nil {
 		return nil, fmt.Errorf("%w: %T", ErrUnknown, env.Command)
 	}
@@ -101,7 +101,7 @@ func (t *tx) execute(env Envelope) (any, error) {
 		return nil, fmt.Errorf("cache the result of command %s: %w", env.ID, err)
 	}
 	t.results = t.results.add(&cachedResult{
-		ID: env.ID, Index: t.appliedIndex, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.secretsOwner,
+		ID: env.ID, Index: t.appliedIndex, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.resultSecretsTenant,
 	})
 	touched := t.change // copy, so that the change feed does not keep the whole tx alive
 	t.changes = t.changes.add(t.appliedIndex, &touched)

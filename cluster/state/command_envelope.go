@@ -28,17 +28,17 @@ const MaxSize = 1 << 20
 // MaxIDLen is the maximum length of a command's ID in bytes.
 const MaxIDLen = 128
 
-// ignorableBit is the bit of a command number that allows a build to skip the command if it does not
+// skippableCommandBit is the bit of a command number that allows a build to skip the command if it does not
 // support it.
-const ignorableBit = 0x80
+const skippableCommandBit = 0x80
 
 const (
-	envelopeVersion = 1
-	prefixLen       = 4
-	maxHeaderBytes  = 1 << 10
+	envelopeVersion     = 1
+	envelopePrefixBytes = 4
+	maxHeaderBytes      = 1 << 10
 	// latest timestamp of a command, about the year 144,000; keeps times within the range of time.Time
-	maxTimeMs  = 1 << 52
-	typeUnused = 0 // reserved, so that zeroed bytes never decode as a command
+	maxTimeMs             = 1 << 52
+	reservedCommandNumber = 0 // reserved, so that zeroed bytes never decode as a command
 )
 
 var (
@@ -85,7 +85,7 @@ func checkCommand(cmd command.Command) error {
 
 // encodeUnchecked is like Encode but does not call the command's Check method.
 func encodeUnchecked(cmd command.Command, id string, at time.Time) ([]byte, error) {
-	row := rowForCommand(cmd)
+	row := commandDefFor(cmd)
 	if row == nil {
 		return nil, fmt.Errorf("encode command: %w: %T", ErrUnknown, cmd)
 	}
@@ -104,7 +104,7 @@ func encodeUnchecked(cmd command.Command, id string, at time.Time) ([]byte, erro
 	if len(head) > maxHeaderBytes {
 		return nil, fmt.Errorf("encode command: header of %d bytes, at most %d", len(head), maxHeaderBytes)
 	}
-	n := prefixLen + len(head) + len(body)
+	n := envelopePrefixBytes + len(head) + len(body)
 	if n > MaxSize {
 		return nil, fmt.Errorf("encode command: %w: %d bytes, at most %d", ErrTooLarge, n, MaxSize)
 	}
@@ -129,31 +129,31 @@ func Decode(raw []byte) (Envelope, error) {
 	if len(raw) > MaxSize {
 		return Envelope{}, fmt.Errorf("decode command: %w: %d bytes, at most %d", ErrTooLarge, len(raw), MaxSize)
 	}
-	if len(raw) < prefixLen || raw[0]&^ignorableBit == typeUnused {
+	if len(raw) < envelopePrefixBytes || raw[0]&^skippableCommandBit == reservedCommandNumber {
 		return Envelope{}, fmt.Errorf("decode command: %w: no type", ErrMalformed)
 	}
 	n := int(binary.BigEndian.Uint16(raw[2:]))
-	if n > maxHeaderBytes || len(raw) < prefixLen+n {
+	if n > maxHeaderBytes || len(raw) < envelopePrefixBytes+n {
 		return Envelope{}, fmt.Errorf("decode command: %w: header of %d bytes", ErrMalformed, n)
 	}
 	var h envelopeHeader
-	if err := decodeStrict(raw[prefixLen:prefixLen+n], &h); err != nil {
+	if err := decodeStrict(raw[envelopePrefixBytes:envelopePrefixBytes+n], &h); err != nil {
 		return Envelope{}, fmt.Errorf("decode command header: %w", err)
 	}
 	if err := h.check(); err != nil {
 		return Envelope{}, fmt.Errorf("decode command: %w: %w", ErrMalformed, err)
 	}
 	env := Envelope{ID: h.ID, At: time.UnixMilli(h.At).UTC()}
-	if err := env.decodeBody(h, raw[0], raw[1], raw[prefixLen+n:]); err != nil {
+	if err := env.decodeBody(h, raw[0], raw[1], raw[envelopePrefixBytes+n:]); err != nil {
 		return Envelope{}, err
 	}
 	return env, nil
 }
 
 func (e *Envelope) decodeBody(h envelopeHeader, t, ver byte, body []byte) error {
-	row := rowOfNumber(t)
+	row := commandDefByNumber(t)
 	if row == nil || ver != envelopeVersion {
-		if t&ignorableBit != 0 {
+		if t&skippableCommandBit != 0 {
 			return nil
 		}
 		return fmt.Errorf("decode command: %w: type %d, version %d", ErrUnknown, t, ver)

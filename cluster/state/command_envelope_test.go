@@ -34,7 +34,7 @@ func TestStoredCommandsRoundTrip(t *testing.T) {
 	}
 }
 
-func TestChecksumDependsOnlyOnCommand(t *testing.T) {
+func TestCommandChecksumIgnoresIDAndTimestamp(t *testing.T) {
 	sum := func(cmd command.Command, id string, when time.Time) [32]byte {
 		raw, err := Encode(cmd, id, when)
 		if err != nil {
@@ -73,7 +73,7 @@ func TestDecodeRejectsMalformedCommands(t *testing.T) {
 	}{
 		{"empty", nil, ErrMalformed},
 		{"zeros", make([]byte, 100), ErrMalformed},
-		{"only the ignorable bit", edit(func(b []byte) []byte { b[0] = ignorableBit; return b }), ErrMalformed},
+		{"only the ignorable bit", edit(func(b []byte) []byte { b[0] = skippableCommandBit; return b }), ErrMalformed},
 		{"unknown type", edit(func(b []byte) []byte { b[0] = 99; return b }), ErrUnknown},
 		{"newer version", edit(func(b []byte) []byte { b[1] = 2; return b }), ErrUnknown},
 		{"truncated header", good[:10], ErrMalformed},
@@ -101,10 +101,10 @@ func TestDecodeRejectsMalformedCommands(t *testing.T) {
 	}
 }
 
-func TestIgnorableCommandsAreSkipped(t *testing.T) {
+func TestUnknownCommandsMarkedSkippableAreSkipped(t *testing.T) {
 	for _, raw := range [][]byte{
-		append([]byte{ignorableBit | 99, 7, 0, 20}, `{"id":"x","at_ms":1}whatever it is`...),
-		append([]byte{ignorableBit | 3, 1, 0, 20}, `{"id":"x","at_ms":1}`...),
+		append([]byte{skippableCommandBit | 99, 7, 0, 20}, `{"id":"x","at_ms":1}whatever it is`...),
+		append([]byte{skippableCommandBit | 3, 1, 0, 20}, `{"id":"x","at_ms":1}`...),
 	} {
 		env, err := Decode(raw)
 		if err != nil || env.Command != nil || env.ID != "x" {
@@ -137,7 +137,7 @@ func FuzzDecode(f *testing.F) {
 	for _, raw := range goldenCommands(f) {
 		f.Add(raw)
 	}
-	f.Add([]byte{ignorableBit | 99, 7, 0, 20})
+	f.Add([]byte{skippableCommandBit | 99, 7, 0, 20})
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		env, err := Decode(raw)
 		if err != nil {
@@ -157,7 +157,7 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("decoded %+v does not encode: %v", env, err)
 		}
 		back, err := Decode(again)
-		if err != nil || back.ID != env.ID || !back.At.Equal(env.At) || rowForCommand(back.Command) != rowForCommand(env.Command) {
+		if err != nil || back.ID != env.ID || !back.At.Equal(env.At) || commandDefFor(back.Command) != commandDefFor(env.Command) {
 			t.Fatalf("%+v became %+v, %v", env, back, err)
 		}
 	})

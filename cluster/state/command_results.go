@@ -78,7 +78,7 @@ func (w resultCache) lookup(row *commandDef, env *Envelope) (result any, known b
 
 // decode returns the cached result as the result type of its command.
 func (d *cachedResult) decode() (any, error) {
-	row := rowOfNumber(d.Type)
+	row := commandDefByNumber(d.Type)
 	if row == nil || row.isIdempotent {
 		return nil, fmt.Errorf("result of command %s: type %d has no cached results", d.ID, d.Type)
 	}

@@ -38,7 +38,7 @@ var commands = [...]commandDef{
 	{16, 1, withResult((*tx).setReplicas).requiringCluster()},
 	{17, 1, withoutResult((*tx).setFeatureLevel).requiringCluster()},
 	{18, 1, withoutResult((*tx).appendAudit)},
-	{19, 1, withoutResult((*tx).anchorAudit)},
+	{19, 1, withoutResult((*tx).storeAuditCheckpoints)},
 	{20, 1, withResult((*tx).rotateKey)},
 	{21, 1, withoutResult((*tx).createWrappedKey)},
 	{22, 1, withResult((*tx).unwrapKey)},
@@ -55,7 +55,7 @@ var commands = [...]commandDef{
 	{33, 1, withoutResult((*tx).setAlerts)},
 	{34, 1, withoutResult((*tx).correctUsage)},
 	{35, 1, withoutResult((*tx).archiveAudit)},
-	{36, 1, withoutResult((*tx).resetLog)},
+	{36, 1, withoutResult((*tx).resetTenantJournal)},
 	{37, 1, withoutResult((*tx).rekeySecrets).asIdempotent()},
 	{38, 1, withoutResult((*tx).shareCosts)},
 	{39, 1, withoutResult((*tx).recordLaunchCheck)},
@@ -104,8 +104,8 @@ func (h commandHandler) asIdempotent() commandHandler {
 	return h
 }
 
-// rowForCommand returns the entry of the commands table for the type of cmd, or nil if there is none.
-func rowForCommand(cmd command.Command) *commandDef {
+// commandDefFor returns the entry of the commands table for the type of cmd, or nil if there is none.
+func commandDefFor(cmd command.Command) *commandDef {
 	for i := range commands {
 		if commands[i].matches(cmd) {
 			return &commands[i]
@@ -114,8 +114,8 @@ func rowForCommand(cmd command.Command) *commandDef {
 	return nil
 }
 
-// rowOfNumber returns the entry of the commands table with the command number n, or nil if there is none.
-func rowOfNumber(n byte) *commandDef {
+// commandDefByNumber returns the entry of the commands table with the command number n, or nil if there is none.
+func commandDefByNumber(n byte) *commandDef {
 	for i := range commands {
 		if commands[i].number == n {
 			return &commands[i]
@@ -136,7 +136,7 @@ func Level() (newest uint32) {
 // LevelOf returns the feature level that the cluster needs before cmd may be proposed. A build that
 // does not support that level would have to stop at the command.
 func LevelOf(cmd command.Command) uint32 {
-	row := rowForCommand(cmd)
+	row := commandDefFor(cmd)
 	if row == nil {
 		return Level() + 1
 	}
@@ -149,7 +149,7 @@ func LevelOf(cmd command.Command) uint32 {
 // DecodeResult decodes the JSON of a result that Apply returned for cmd. Nodes forward
 // results to each other in this form.
 func DecodeResult(cmd command.Command, raw []byte) (any, error) {
-	row := rowForCommand(cmd)
+	row := commandDefFor(cmd)
 	if row == nil {
 		return nil, fmt.Errorf("decode result: %w: %T", ErrUnknown, cmd)
 	}

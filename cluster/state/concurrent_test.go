@@ -59,7 +59,7 @@ func largeState(b *testing.B, n int) *State {
 	for i := range n {
 		k := createKey("acme", fmt.Sprintf("key-%08d", i)).Key
 		v.keys = v.keys.put(string(k.ID), &k)
-		v.keysByTenant = v.keysByTenant.put(tenantKeyIndex(k.Tenant, k.ID), &k)
+		v.keysByTenant = v.keysByTenant.put(tenantAPIKeyTreeKey(k.Tenant, k.ID), &k)
 		v.keyIDsByHash = v.keyIDsByHash.put(string(k.Hash), k.ID)
 		r := &UsageRow{Tenant: "acme", CostCenter: "CC-1042", Hosting: HostingExternal, Dimensions: receipt.Dimensions{
 			Project: "chat", Env: "prod", Account: "bot", Key: string(k.ID), Model: "tiny", Day: "2026-01-01",

@@ -20,7 +20,7 @@ func (t *tx) deleteErasedTenant(id bulkhead.TenantID) error {
 	})
 	t.dropTenant(id)
 	t.anonymizeUsage(id)
-	t.detachCorrections(id, string(id))
+	t.moveAndAnonymizeCorrections(id, string(id))
 	t.rangeTenantKeys(id, func(old *command.Key) bool {
 		if len(old.Hash) > 0 {
 			t.keyIDsByHash = t.keyIDsByHash.del(string(old.Hash))

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxRecipientLen     = 256      // maximum length of an age public key in bytes
-	maxErasureCertBytes = 16 << 10 // maximum size of an erasure certificate in bytes
+	maxExportPublicKeyLen = 256      // maximum length of an age public key in bytes
+	maxErasureCertBytes   = 16 << 10 // maximum size of an erasure certificate in bytes
 )
 
 // erasure is a stored erasure with the index of the command that began it. The index
@@ -57,7 +57,7 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 		if cmd.AcceptLoss && !record.AcceptLoss {
 			record.AcceptLoss = true
 			t.putErasure(&record)
-			t.touchTenant(cmd.Tenant)
+			t.markTenantChanged(cmd.Tenant)
 		}
 		return record.Erasure, nil
 	}
@@ -85,7 +85,7 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 		return true
 	})
 	rec.Erasing = true
-	t.putTenant(cmd.Tenant, &rec)
+	t.storeTenantAndBumpRev(cmd.Tenant, &rec)
 	t.putErasure(&record)
 	return record.Erasure, nil
 }
@@ -98,7 +98,7 @@ func checkErasure(e *command.Erasure) error {
 		return invalidCommandError("reason", "An erasure must have a reason of 1 to 512 bytes.")
 	case e.By == "" || len(e.By) > maxTextLen:
 		return invalidCommandError("by", "An erasure must name its requester in 1 to 256 bytes.")
-	case !isPrintableASCII(e.Recipient, maxRecipientLen):
+	case !isPrintableASCII(e.Recipient, maxExportPublicKeyLen):
 		return invalidCommandError("recipient", "The recipient of the export must be an age public key.")
 	case e.NotBefore < 0 || e.StartedAt < 0 || e.StepAt < 0 || e.FinishedAt < 0 || e.KeysRevoked < 0:
 		return invalidCommandError("not_before", "Times must not be negative.")
@@ -141,7 +141,7 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 		}
 	}
 	t.putErasure(&record)
-	t.touchTenant(cmd.Tenant)
+	t.markTenantChanged(cmd.Tenant)
 	return record.Erasure, nil
 }
 
@@ -181,7 +181,7 @@ func (t *tx) recordProgress(e *command.Erasure, cmd *command.AdvanceErasure) err
 		return nil
 	}
 	needsConfirmation := e.Step == command.StepDrain || e.Step == command.StepShred || e.Step == command.StepSnapshots
-	if len(cmd.Node) > maxNodeLen || !needsConfirmation {
+	if len(cmd.Node) > maxNodeIDLen || !needsConfirmation {
 		return invalidCommandError("node", "Nodes can confirm only the steps drain, shred and snapshots.")
 	}
 	if _, err := t.member(cmd.Node); err != nil {
@@ -211,7 +211,7 @@ func (t *tx) checkTransition(e *command.Erasure, next string) error {
 		}
 	}
 	if stepPrecedes(e.Step, command.StepShred) && next == command.StepShred {
-		if err := t.checkDestroyable(e); err != nil {
+		if err := t.checkDataMayBeDestroyed(e); err != nil {
 			return err
 		}
 	}
@@ -228,9 +228,9 @@ func (t *tx) checkTransition(e *command.Erasure, next string) error {
 	return nil
 }
 
-// checkDestroyable returns an error if the data must still be kept: during a legal hold, before
+// checkDataMayBeDestroyed returns an error if the data must still be kept: during a legal hold, before
 // NotBefore, or until the requested export has been downloaded.
-func (t *tx) checkDestroyable(e *command.Erasure) error {
+func (t *tx) checkDataMayBeDestroyed(e *command.Erasure) error {
 	if err := t.checkNoLegalHold(e.Tenant); err != nil {
 		return err
 	}
@@ -272,7 +272,7 @@ func (t *tx) cancelErasure(cmd *command.CancelErasure) error {
 	}
 	t.erasures = t.erasures.del(erasureKey(cmd.Tenant, record.Index))
 	rec.Erasing = false
-	t.putTenant(cmd.Tenant, &rec)
+	t.storeTenantAndBumpRev(cmd.Tenant, &rec)
 	return nil
 }
 
@@ -321,9 +321,9 @@ func (t *tx) checkTenantUsable(id bulkhead.TenantID) error {
 	return err
 }
 
-// checkNotShredding returns an error if the destruction of the tenant's data has begun. Before
+// checkDataDestructionNotStarted returns an error if the destruction of the tenant's data has begun. Before
 // that, a worker may still run to produce the export.
-func (t *tx) checkNotShredding(id bulkhead.TenantID) error {
+func (t *tx) checkDataDestructionNotStarted(id bulkhead.TenantID) error {
 	if record, ok := t.runningErasure(id); ok && !stepPrecedes(record.Step, command.StepShred) {
 		return tenantErasingError(id)
 	}

@@ -257,7 +257,7 @@ func TestErasureStepsEnforceTheirPreconditions(t *testing.T) {
 	}
 }
 
-func TestShreddingWaitsForRetentionPeriod(t *testing.T) {
+func TestDataDestructionWaitsForRetentionPeriod(t *testing.T) {
 	fx := newActiveTenantFixture(t)
 	begin := beginErasure("acme")
 	begin.NotBefore = fx.timeAfter(3600_000)
@@ -267,9 +267,9 @@ func TestShreddingWaitsForRetentionPeriod(t *testing.T) {
 	fx.mustApply(advanceErasure(e, command.StepShred))
 }
 
-// TestDataKeyCanBeSetUntilShredding checks that an erasing tenant can still get its first data key,
+// TestErasingTenantCanGetEncryptionKeyUntilDataDestructionBegins checks that an erasing tenant can still get its first data key,
 // because a worker must start to write the export.
-func TestDataKeyCanBeSetUntilShredding(t *testing.T) {
+func TestErasingTenantCanGetEncryptionKeyUntilDataDestructionBegins(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	e := fx.mustApply(beginErasure("acme")).(command.Erasure)
@@ -284,7 +284,7 @@ func TestDataKeyCanBeSetUntilShredding(t *testing.T) {
 	fx.mustReject("tenant_erasing", setDataKey("globex", "w"))
 }
 
-func TestShreddingRequiresExportOrAcceptedLoss(t *testing.T) {
+func TestDataDestructionWaitsUntilRequestedExportIsDoneOrImpossible(t *testing.T) {
 	fx := newActiveTenantFixture(t)
 	begin := beginErasure("acme")
 	begin.Recipient = "age1recipient"
@@ -337,7 +337,7 @@ func TestLegalHoldBlocksErasureAndDeletion(t *testing.T) {
 	fx.mustApply(&command.Apply{Delete: refsOf(createTenant("acme").Upsert...)})
 }
 
-func TestTenantWithDataCannotBeDeletedByApply(t *testing.T) {
+func TestTenantWithDataCannotBeDeletedByApplyingManifests(t *testing.T) {
 	for name, use := range map[string]func(fx *fixture){
 		"data key": func(fx *fixture) { fx.mustApply(setDataKey("acme", "w")) },
 		"usage": func(fx *fixture) {

@@ -196,7 +196,7 @@ func FuzzDecodeResult(f *testing.F) {
 	f.Add(byte(16), []byte(`{"voters":[{"node":"n1","disk_id":"r"}]}`))
 	f.Add(byte(10), []byte(`{"id":"n1","labels":{"a":"b"}}`))
 	f.Fuzz(func(t *testing.T, number byte, raw []byte) {
-		row := rowOfNumber(number)
+		row := commandDefByNumber(number)
 		if row == nil {
 			return
 		}

@@ -95,11 +95,11 @@ func newGoldenFixture(t testing.TB) *fixture {
 		}),
 		w.nextReceipt(func(r *receipt.Receipt) { r.Key = "user_1" }),
 		w.nextReceipt(func(r *receipt.Receipt) { r.Key = "made-after-the-backup" }),
-		w.nextReceipt(asSliceTime),
+		w.nextReceipt(asGPUSliceReceipt),
 	)
 	fx.mustReject("receipts_invalid", w.signBatch([]receipt.Receipt{w.nextReceipt(func(r *receipt.Receipt) { r.Project = "other" })}))
 	w.seq--
-	w.commit(w.nextReceipt(), w.nextReceipt(func(r *receipt.Receipt) { r.Key, r.Attempt = "user_2", 2 }), w.nextReceipt(asSliceTime))
+	w.commit(w.nextReceipt(), w.nextReceipt(func(r *receipt.Receipt) { r.Key, r.Attempt = "user_2", 2 }), w.nextReceipt(asGPUSliceReceipt))
 	archive, _ := archiveMonth(fx, "acme", "2023-11")
 	fx.mustReject("usage_changed", completeArchive(archive))
 	fx.mustApply(archive)
@@ -239,7 +239,7 @@ func newGoldenFixture(t testing.TB) *fixture {
 	fx.mustApply(&command.SetDraining{ID: "n1"})
 	fx.mustApply(moveTenant("left", "", "n1"))
 	left := newFakeWorker(fx, "left", "left")
-	left.commit(left.nextReceipt(), left.nextReceipt(func(r *receipt.Receipt) { r.Model = "big" }), left.nextReceipt(asSliceTime))
+	left.commit(left.nextReceipt(), left.nextReceipt(func(r *receipt.Receipt) { r.Model = "big" }), left.nextReceipt(asGPUSliceReceipt))
 	e, _ := fx.state.View().Erasure("left")
 	fx.finishErasure(e)
 	return fx
@@ -276,9 +276,9 @@ func TestGoldenLogsReplayToSameState(t *testing.T) {
 	}
 }
 
-// TestLoggedCommandIsNotValidatedAgain checks that a command that an older build accepted is applied even
+// TestCommandAcceptedByOlderBuildIsReplayedWithoutRevalidation checks that a command that an older build accepted is applied even
 // if this build would refuse to propose it.
-func TestLoggedCommandIsNotValidatedAgain(t *testing.T) {
+func TestCommandAcceptedByOlderBuildIsReplayedWithoutRevalidation(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	odd := providerObject("acme", "odd")

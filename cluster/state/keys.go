@@ -15,14 +15,14 @@ const (
 	maxTextLen = 256 // maximum length of a key's owner, label and similar fields
 	maxIDLen   = 64  // maximum length of a key ID
 
-	// maxImportedLife is the maximum lifetime of an imported key in milliseconds. The extra hour
+	// maxImportedKeyLifetimeMillis is the maximum lifetime of an imported key in milliseconds. The extra hour
 	// allows for a proposer whose clock is ahead.
-	maxImportedLife = 90*dayMillis + dayMillis/24
+	maxImportedKeyLifetimeMillis = 90*dayMillis + dayMillis/24
 )
 
 func (t *tx) createKey(cmd *command.CreateKey) (command.Key, error) {
 	k := cmd.Key
-	k.Predecessor, t.secretsOwner = "", k.Tenant
+	k.Predecessor, t.resultSecretsTenant = "", k.Tenant
 	return t.addKey(k)
 }
 
@@ -37,10 +37,10 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 	if k.ExpiresAt != 0 && k.ExpiresAt <= t.nowMillis {
 		return k, invalidCommandError("expires_at", "The key's expiry is in the past.")
 	}
-	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.nowMillis+maxImportedLife) {
+	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.nowMillis+maxImportedKeyLifetimeMillis) {
 		return k, invalidCommandError("expires_at", "An imported key must expire within 90 days.")
 	}
-	if err := t.checkPersonal(&k); err != nil {
+	if err := t.checkPersonalKey(&k); err != nil {
 		return k, err
 	}
 	account, err := t.serviceAccountOf(&k)
@@ -70,7 +70,7 @@ func (t *tx) revokeKey(cmd *command.RevokeKey) (command.Key, error) {
 	if !ok {
 		return command.Key{}, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quoteTruncated(string(cmd.ID))+".")
 	}
-	t.secretsOwner = old.Tenant
+	t.resultSecretsTenant = old.Tenant
 	if old.RevokedAt != 0 {
 		return *old, nil
 	}
@@ -119,7 +119,7 @@ func (t *tx) transferKeyOwnership(o *manifest.Object) {
 
 func (t *tx) putKey(k *command.Key) {
 	t.keys = t.keys.put(string(k.ID), k)
-	t.keysByTenant = t.keysByTenant.put(tenantKeyIndex(k.Tenant, k.ID), k)
+	t.keysByTenant = t.keysByTenant.put(tenantAPIKeyTreeKey(k.Tenant, k.ID), k)
 	t.change.keys = append(t.change.keys, k.ID)
 	t.bumpTenantRev(k.Tenant)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-const maxPersonalLife = 30 * dayMillis // maximum lifetime of a personal key in milliseconds
+const maxPersonalKeyLifetimeMillis = 30 * dayMillis // maximum lifetime of a personal key in milliseconds
 
 // keyStats holds the usage statistics of one key, derived from its receipts.
 type keyStats struct {
@@ -43,7 +43,7 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	k.Service = cmp.Or(k.Service, old.Service)
 	k.Label = cmp.Or(k.Label, old.Label)
 	k.Predecessor = old.ID
-	t.secretsOwner = k.Tenant
+	t.resultSecretsTenant = k.Tenant
 	if made, err = t.addKey(k); err != nil {
 		return made, err
 	}
@@ -78,15 +78,15 @@ func (t *tx) checkRotatable(old *command.Key) error {
 	return nil
 }
 
-// checkPersonal returns an error if a personal API key is for the environment prod or is valid for more
+// checkPersonalKey returns an error if a personal API key is for the environment prod or is valid for more
 // than 30 days.
-func (t *tx) checkPersonal(k *command.Key) error {
+func (t *tx) checkPersonalKey(k *command.Key) error {
 	switch {
 	case !k.Personal:
 		return nil
 	case k.Env == "prod":
 		return invalidCommandError("env", "A personal key cannot be used in prod.")
-	case k.ExpiresAt == 0 || k.ExpiresAt > t.nowMillis+maxPersonalLife:
+	case k.ExpiresAt == 0 || k.ExpiresAt > t.nowMillis+maxPersonalKeyLifetimeMillis:
 		return invalidCommandError("expires_at", "A personal key must expire within 30 days.")
 	}
 	return nil

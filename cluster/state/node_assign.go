@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	maxMoves    = 4096 // maximum number of moves in one command
-	maxReplicas = 7    // maximum number of voters, and of learners, per tenant
+	maxTenantMovesPerCommand = 4096 // maximum number of moves in one command
+	maxReplicas              = 7    // maximum number of voters, and of learners, per tenant
 )
 
 // Replicas lists the replicas of a tenant's journal, sorted by node.
@@ -22,7 +22,7 @@ type Replicas struct {
 // assignTenants performs every valid move and returns the tenants that moved. It does not raise their
 // configuration revision (Rev), because a tenant's configuration does not depend on its node.
 func (t *tx) assignTenants(cmd *command.Assign) (moved []bulkhead.TenantID, err error) {
-	if len(cmd.Moves) == 0 || len(cmd.Moves) > maxMoves {
+	if len(cmd.Moves) == 0 || len(cmd.Moves) > maxTenantMovesPerCommand {
 		return moved, invalidCommandError("moves", "A command must move 1 to 4096 tenants.")
 	}
 	moved = []bulkhead.TenantID{}
@@ -65,7 +65,7 @@ func (t *tx) applyMove(m *command.Move) error {
 		}
 	}
 	rec.Assigned = m.To
-	t.storeTenant(m.Tenant, &rec)
+	t.storeTenantKeepingRev(m.Tenant, &rec)
 	return nil
 }
 
@@ -104,7 +104,7 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (current Replicas, err error)
 	}
 	if !slices.Equal(voters, rec.Voters) || !slices.Equal(learners, rec.Learners) {
 		rec.Voters, rec.Learners = voters, learners
-		t.storeTenant(cmd.Tenant, &rec)
+		t.storeTenantKeepingRev(cmd.Tenant, &rec)
 	}
 	return Replicas{Voters: rec.Voters, Learners: rec.Learners}, nil
 }

@@ -56,7 +56,7 @@ func TestAssignMovesTenantOnlyFromExpectedNode(t *testing.T) {
 	fx.mustReject("node_unknown", moveTenant("acme", "n1", "n9"))
 	fx.mustReject("tenant_not_found", moveTenant("nobody", "", "n1"))
 	fx.mustReject("invalid_command", &command.Assign{})
-	fx.mustReject("invalid_command", &command.Assign{Moves: make([]command.Move, maxMoves+1)})
+	fx.mustReject("invalid_command", &command.Assign{Moves: make([]command.Move, maxTenantMovesPerCommand+1)})
 
 	fx.mustApply(&command.SetDraining{ID: "n3", Draining: true})
 	fx.mustReject("node_draining", moveTenant("acme", "n1", "n3"))
@@ -91,7 +91,7 @@ func TestAssignRejectsInvalidVoters(t *testing.T) {
 	}
 }
 
-func TestEpochBeginsOnlyOnAssignedNode(t *testing.T) {
+func TestOnlyAssignedNodeCanStartTenantWorkerEpoch(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	epoch := func(node string) *command.BeginEpoch {
 		return &command.BeginEpoch{Tenant: "acme", Node: node, PublicKey: make([]byte, 32)}
@@ -110,9 +110,9 @@ func TestEpochBeginsOnlyOnAssignedNode(t *testing.T) {
 	fx.mustReject("not_assigned", &command.BeginEpoch{Tenant: "globex", Node: "n1", PublicKey: make([]byte, 32)})
 }
 
-// TestEpochExceedsEpochsPromisedByReplicas covers the case after restoring an older snapshot, when the
+// TestNewEpochExceedsHighestEpochKnownToReplicas covers the case after restoring an older snapshot, when the
 // replicas have promised epochs that the state has no record of.
-func TestEpochExceedsEpochsPromisedByReplicas(t *testing.T) {
+func TestNewEpochExceedsHighestEpochKnownToReplicas(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	epoch := &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32), After: 41}
 	if got := fx.mustApply(epoch); got != bulkhead.Epoch(42) {
@@ -192,7 +192,7 @@ func TestReplicasOfLostNodesAreReplaced(t *testing.T) {
 	fx.mustReject("node_removed", set(c, append(c, old[0]), nil))
 }
 
-func TestAcceptLossDropsOnlyLostVoters(t *testing.T) {
+func TestForcedReplicaChangeRemovesOnlyVotersWhoseDisksAreLost(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	fx.mustApply(createTenant("globex"))
 	all := replicasOn(fx, "n1", "n2", "n3")

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	maxCACertBytes = 64 << 10              // maximum size of the CA certificate in bytes
-	maxCAKey       = 16 << 10              // maximum size of the sealed CA key in bytes
-	maxJoinTokens  = 256                   // maximum number of stored join tokens
-	maxTokenLife   = 30 * 24 * 3600 * 1000 // maximum lifetime of a join token in milliseconds
+	maxCACertBytes             = 64 << 10              // maximum size of the CA certificate in bytes
+	maxCAKeyBytes              = 16 << 10              // maximum size of the sealed CA key in bytes
+	maxJoinTokens              = 256                   // maximum number of stored join tokens
+	maxJoinTokenLifetimeMillis = 30 * 24 * 3600 * 1000 // maximum lifetime of a join token in milliseconds
 )
 
 // Cluster is the data that all members of a cluster share.
@@ -52,7 +52,7 @@ func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 		rec, _ := t.tenants.get(string(id))
 		next := *rec
 		next.Assigned, next.Voters = n.ID, only
-		t.storeTenant(id, &next)
+		t.storeTenantKeepingRev(id, &next)
 	}
 	return n, nil
 }
@@ -63,7 +63,7 @@ func checkCluster(c *Cluster) error {
 		return invalidCommandError("id", "The cluster ID must have 1 to 63 characters of a-z, 0-9 and inner hyphens.")
 	case len(c.CACert) == 0 || len(c.CACert) > maxCACertBytes:
 		return invalidCommandError("ca_cert", "The CA certificate must have 1 to 65536 bytes.")
-	case len(c.CAKey) == 0 || len(c.CAKey) > maxCAKey:
+	case len(c.CAKey) == 0 || len(c.CAKey) > maxCAKeyBytes:
 		return invalidCommandError("ca_key", "The sealed CA key must have 1 to 16384 bytes.")
 	}
 	return nil
@@ -79,7 +79,7 @@ func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 	if err := checkJoinToken(&token); err != nil {
 		return err
 	}
-	if cmd.ExpiresAt <= t.nowMillis || cmd.ExpiresAt > t.nowMillis+maxTokenLife {
+	if cmd.ExpiresAt <= t.nowMillis || cmd.ExpiresAt > t.nowMillis+maxJoinTokenLifetimeMillis {
 		return invalidCommandError("expires_at", "A join token must expire in the future and within 30 days.")
 	}
 	kept := t.joinTokens
@@ -133,7 +133,7 @@ func (t *tx) setFeatureLevel(cmd *command.SetLevel) error {
 	}
 	if cmd.Level < t.cluster.Level {
 		return bulkhead.NewError(bulkhead.CodeLevelLowered,
-			"The feature level is "+formatLevel(t.cluster.Level)+" and never goes back.")
+			"The feature level is "+formatFeatureLevel(t.cluster.Level)+" and never goes back.")
 	}
 	lowest, behind := uint32(math.MaxUint32), ""
 	t.nodes.scan("", func(id string, n *command.Node) bool {
@@ -144,7 +144,7 @@ func (t *tx) setFeatureLevel(cmd *command.SetLevel) error {
 	})
 	if lowest < cmd.Level {
 		return bulkhead.NewError(bulkhead.CodeLevelUnsupported,
-			"The build of node "+quoteTruncated(behind)+" supports only feature level "+formatLevel(lowest)+".")
+			"The build of node "+quoteTruncated(behind)+" supports only feature level "+formatFeatureLevel(lowest)+".")
 	}
 	c := *t.cluster
 	c.Level = cmd.Level
@@ -160,8 +160,8 @@ func (t *tx) checkFeatureLevel(supported uint32) error {
 		return nil
 	}
 	return bulkhead.NewError(bulkhead.CodeBuildTooOld,
-		"The cluster is at feature level "+formatLevel(t.cluster.Level)+
-			", but this build supports only level "+formatLevel(supported)+". Upgrade the node.")
+		"The cluster is at feature level "+formatFeatureLevel(t.cluster.Level)+
+			", but this build supports only level "+formatFeatureLevel(supported)+". Upgrade the node.")
 }
 
-func formatLevel(n uint32) string { return strconv.FormatUint(uint64(n), 10) }
+func formatFeatureLevel(n uint32) string { return strconv.FormatUint(uint64(n), 10) }

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	maxNodes       = 7       // maximum number of members; more would slow down writes without adding safety
-	maxAddrLen     = 300     // maximum length of a node's address in bytes
-	maxVersionLen  = 128     // maximum length of a build version in bytes
-	maxRandomIDLen = 64      // maximum length of a disk, boot, token or cluster ID
-	maxCapacity    = 1 << 60 // upper bound for memory in bytes and for CPU in thousandths of a core
+	maxNodes              = 7       // maximum number of members; more would slow down writes without adding safety
+	maxAddrLen            = 300     // maximum length of a node's address in bytes
+	maxVersionLen         = 128     // maximum length of a build version in bytes
+	maxRandomIDLen        = 64      // maximum length of a disk, boot, token or cluster ID
+	maxNodeResourceAmount = 1 << 60 // upper bound for memory in bytes and for CPU in thousandths of a core
 )
 
 // removedNode is a former member of the cluster. Incarnation keeps its old certificates invalid.
@@ -163,7 +163,7 @@ func (t *tx) removeNode(cmd *command.RemoveNode) error {
 		rec, _ := t.tenants.get(string(id))
 		next := *rec
 		next.Assigned = ""
-		t.storeTenant(id, &next)
+		t.storeTenantKeepingRev(id, &next)
 	}
 	t.nodes = t.nodes.del(n.ID)
 	t.sliceOffers = t.sliceOffers.del(n.ID)
@@ -249,7 +249,7 @@ func missingAddrError() error {
 }
 
 // validCapacity reports whether n is a plausible amount of memory or CPU.
-func validCapacity(n int64) bool { return n >= 0 && n <= maxCapacity }
+func validCapacity(n int64) bool { return n >= 0 && n <= maxNodeResourceAmount }
 
 // validRandomID reports whether s is a valid random ID: 1 to 64 printable ASCII
 // characters.

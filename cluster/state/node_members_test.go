@@ -112,7 +112,7 @@ func TestInitClusterRejectsInvalidFields(t *testing.T) {
 		"no certificate": func(c *command.InitCluster) { c.CACert = nil },
 		"certificate":    func(c *command.InitCluster) { c.CACert = make([]byte, maxCACertBytes+1) },
 		"no key":         func(c *command.InitCluster) { c.CAKey = nil },
-		"key":            func(c *command.InitCluster) { c.CAKey = make([]byte, maxCAKey+1) },
+		"key":            func(c *command.InitCluster) { c.CAKey = make([]byte, maxCAKeyBytes+1) },
 		"node id":        func(c *command.InitCluster) { c.Node.ID = "N1" },
 		"no host":        func(c *command.InitCluster) { c.Node.Addr = ":8082" },
 		"no port":        func(c *command.InitCluster) { c.Node.Addr = "n1:" },
@@ -125,7 +125,7 @@ func TestInitClusterRejectsInvalidFields(t *testing.T) {
 		"boot":           func(c *command.InitCluster) { c.Node.Boot = strings.Repeat("b", maxRandomIDLen+1) },
 		"version":        func(c *command.InitCluster) { c.Node.Version = strings.Repeat("v", maxVersionLen+1) },
 		"memory":         func(c *command.InitCluster) { c.Node.Capacity.MemoryBytes = -1 },
-		"cpu":            func(c *command.InitCluster) { c.Node.Capacity.CPUMilli = maxCapacity + 1 },
+		"cpu":            func(c *command.InitCluster) { c.Node.Capacity.CPUMilli = maxNodeResourceAmount + 1 },
 		"label":          func(c *command.InitCluster) { c.Node.Labels = map[string]string{"a b": ""} },
 		"label value":    func(c *command.InitCluster) { c.Node.Labels = map[string]string{"a": "\x00"} },
 	} {
@@ -208,7 +208,7 @@ func TestJoinTokensAreValidatedAndLimited(t *testing.T) {
 		"key":     func(c *command.CreateJoinToken) { c.Key = []byte("short") },
 		"expired": func(c *command.CreateJoinToken) { c.ExpiresAt = fx.now.UnixMilli() },
 		"lifetime too long": func(c *command.CreateJoinToken) {
-			c.ExpiresAt = fx.now.UnixMilli() + maxTokenLife + time.Hour.Milliseconds()
+			c.ExpiresAt = fx.now.UnixMilli() + maxJoinTokenLifetimeMillis + time.Hour.Milliseconds()
 		},
 		"before 1970": func(c *command.CreateJoinToken) { c.ExpiresAt = -1 },
 	} {
@@ -286,7 +286,7 @@ func TestInvalidNodeStartIsRejected(t *testing.T) {
 	fx.mustReject("invalid_command", cmd)
 }
 
-func TestRemovedNodeRejoinsAsNewIncarnation(t *testing.T) {
+func TestRemovedNodeRejoinsWithHigherIncarnationNumber(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	fx.mustApply(createTenant("globex"))
 	fx.mustApply(&command.Assign{Moves: []command.Move{
@@ -355,7 +355,7 @@ func TestFeatureLevelIsLimitedByOldestBuild(t *testing.T) {
 	fx.mustReject("build_too_old", startNode(old, "downgraded"))
 }
 
-func TestNodesRevChangesOnlyWithMembership(t *testing.T) {
+func TestNodeListRevisionChangesOnlyWithMembership(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	if fx.state.View().NodesRev() != 0 {

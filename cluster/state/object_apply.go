@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	maxNamePart    = 256 // maximum length of any part of a Ref in bytes
-	maxKeysInError = 20  // maximum number of keys listed in an error
+	maxRefPartBytes = 256 // maximum length of any part of a Ref in bytes
+	maxKeysInError  = 20  // maximum number of keys listed in an error
 )
 
 // applyObjects atomically deletes and then upserts manifest objects. It returns an error if an
@@ -72,7 +72,7 @@ func checkRefs(cmd *command.Apply) error {
 func checkRef(seen *tree[bool], ref manifest.Ref) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
 		isModelName := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part) // may contain spaces and non-ASCII letters
-		if !isModelName && !isPrintableASCII(part, maxNamePart) {
+		if !isModelName && !isPrintableASCII(part, maxRefPartBytes) {
 			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name contains characters that are not allowed.")
 		}
 	}
@@ -99,7 +99,7 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 	t.objects = t.objects.del(key)
 	// Receipts refer to price book versions forever, and uncommitted receipts may name a deleted provider.
 	if ref.Kind == manifest.KindPriceBook || ref.Kind == manifest.KindProvider || ref.Kind == manifest.KindModel {
-		t.retiredGenerations = t.retiredGenerations.put(key, o.Meta.Generation)
+		t.deletedObjectGenerations = t.deletedObjectGenerations.put(key, o.Meta.Generation)
 	}
 	if ref.Kind == manifest.KindTenant {
 		if err := t.checkTenantHasNoData(bulkhead.TenantID(ref.Name)); err != nil {
@@ -107,7 +107,7 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 		}
 		t.dropTenant(bulkhead.TenantID(ref.Name))
 	}
-	t.touchObject(ref)
+	t.bumpDependentTenantRevs(ref)
 	return nil
 }
 
@@ -155,11 +155,11 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 		}
 		t.objects = t.objects.put(key, &object{o, meta})
 		res.Updated = append(res.Updated, o.Ref)
-		t.touchObject(o.Ref)
+		t.bumpDependentTenantRevs(o.Ref)
 		return nil
 	}
-	last, _ := t.retiredGenerations.get(key)
-	t.retiredGenerations = t.retiredGenerations.del(key)
+	last, _ := t.deletedObjectGenerations.get(key)
+	t.deletedObjectGenerations = t.deletedObjectGenerations.del(key)
 	t.objects = t.objects.put(key, &object{o, Meta{Generation: last + 1, CreatedAt: t.nowMillis, UpdatedAt: t.nowMillis}})
 	if o.Kind == manifest.KindTenant {
 		if _, ok := t.runningErasure(bulkhead.TenantID(o.Name)); ok {
@@ -170,13 +170,13 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 		}
 	}
 	res.Created = append(res.Created, o.Ref)
-	t.touchObject(o.Ref)
+	t.bumpDependentTenantRevs(o.Ref)
 	return nil
 }
 
-// touchObject raises the revision (Rev) of every tenant whose configuration depends on the object. A changed
+// bumpDependentTenantRevs raises the revision (Rev) of every tenant whose configuration depends on the object. A changed
 // request for a GPU slice loses its allocation (binding), which was made for the previous spec.
-func (t *tx) touchObject(ref manifest.Ref) {
+func (t *tx) bumpDependentTenantRevs(ref manifest.Ref) {
 	if ref.Kind == manifest.KindSliceClaim {
 		t.sliceBindings = t.sliceBindings.del(bindingKey(ref.Tenant, ref.Name))
 	}

@@ -96,7 +96,7 @@ func TestObjectsAreSortedAndVersioned(t *testing.T) {
 	}
 }
 
-func TestTenantRevChangesOnlyWithItsPolicy(t *testing.T) {
+func TestTenantRevisionChangesOnlyWhenItsConfigurationChanges(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(upsert(tenantObject("other")))
 	fx.mustApply(createTenant("acme"))
@@ -133,7 +133,7 @@ func TestTenantRevChangesOnlyWithItsPolicy(t *testing.T) {
 	moves("data key", false, false, setDataKey("acme", "w"))
 }
 
-func TestRecreatedTenantInheritsOnlyEpoch(t *testing.T) {
+func TestTenantReusingErasedNameInheritsOnlyFencingEpoch(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	w.commit(w.nextReceipt())
 	fx.mustApply(setDataKey("acme", "first"))
@@ -198,7 +198,7 @@ func TestKeyCreationIsValidatedAndRevocationIsFinal(t *testing.T) {
 	}
 }
 
-func TestEpochsIncreaseAndFirstDataKeyWins(t *testing.T) {
+func TestWorkerEpochsIncreaseAndTenantEncryptionKeyIsSetOnlyOnce(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.assignTenants()

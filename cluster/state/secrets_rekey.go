@@ -10,7 +10,7 @@ import (
 func (t *tx) rekeySecrets(cmd *command.Rekey) error {
 	now := map[string][]byte{}
 	for _, s := range cmd.Secrets {
-		if len(s.Old) == 0 || len(s.New) == 0 || len(s.New) > maxCAKey+maxWrappedDataKey+manifest.MaxSealed {
+		if len(s.Old) == 0 || len(s.New) == 0 || len(s.New) > maxCAKeyBytes+maxWrappedDataKeyBytes+manifest.MaxSealed {
 			return invalidCommandError("secrets", "Each secret must have an old and a new sealed value.")
 		}
 		now[string(s.Old)] = s.New

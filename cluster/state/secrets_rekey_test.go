@@ -8,9 +8,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestRekeyReplacesOnlyUnchangedSecrets checks that every kind of encrypted secret is replaced, unless it
+// TestReencryptionSkipsSecretsChangedSinceItWasPrepared checks that every kind of encrypted secret is replaced, unless it
 // has changed since the command was prepared.
-func TestRekeyReplacesOnlyUnchangedSecrets(t *testing.T) {
+func TestReencryptionSkipsSecretsChangedSinceItWasPrepared(t *testing.T) {
 	fx := newFixture(t)
 	fx.assignTenants()
 	fx.mustApply(createTenant("acme"))
@@ -37,7 +37,7 @@ func TestRekeyReplacesOnlyUnchangedSecrets(t *testing.T) {
 	}
 }
 
-func TestKeyIsSuspendedOnlyThroughItsTenant(t *testing.T) {
+func TestSuspendingAPIKeyUnderAnotherTenantIsRejected(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.mustApply(createTenant("globex"))
@@ -51,7 +51,7 @@ func TestKeyIsSuspendedOnlyThroughItsTenant(t *testing.T) {
 
 func TestOnlyTwelveMonthsOfSharedCostsAreKept(t *testing.T) {
 	fx := newFixture(t)
-	for n := range sharedCostsRetention + 1 {
+	for n := range sharedCostsRetentionMonths + 1 {
 		fx.mustApply(&command.ShareCosts{Month: fmt.Sprintf("20%02d-11", 20+n)})
 	}
 	_, first := fx.state.View().SharedCosts("2020-11")

@@ -39,7 +39,7 @@ func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	if _, err := t.member(cmd.Node); err != nil {
 		return err
 	}
-	if err := checkOffer(cmd); err != nil {
+	if err := checkGPUOffer(cmd); err != nil {
 		return err
 	}
 	t.sliceOffers = t.sliceOffers.put(cmd.Node, cmd)
@@ -49,7 +49,7 @@ func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 // bindSlice records the state and placement of a claim. An unchanged placement is not checked
 // again, so that a node can report it as lost.
 func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
-	if err := checkBinding(cmd); err != nil {
+	if err := checkSliceBinding(cmd); err != nil {
 		return b, err
 	}
 	rec, err := t.liveTenant(cmd.Tenant)
@@ -61,7 +61,7 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 		return b, bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+claimRef(cmd.Tenant, cmd.Claim).String()+".")
 	}
 	if cmd.ClaimGeneration != claim.Meta.Generation {
-		return b, sliceTakenError("The claim has changed since it was read.")
+		return b, gpuSliceTakenError("The claim has changed since it was read.")
 	}
 	offer, ok := t.sliceOffers.get(cmd.Node)
 	if !ok || rec.Assigned != cmd.Node {
@@ -72,12 +72,12 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	if old, ok := t.sliceBindings.get(key); ok && samePlacement(old.Placement, cmd.Placement) {
 		b.Generation = old.Generation
 	} else if cmd.Placement != nil {
-		if err := t.checkCapacity(&b, claim.Object.Spec.(*manifest.SliceClaim), &offer.Inventory); err != nil {
+		if err := t.checkSliceCapacity(&b, claim.Object.Spec.(*manifest.SliceClaim), &offer.Inventory); err != nil {
 			return Binding{}, err
 		}
 	}
 	t.sliceBindings = t.sliceBindings.put(key, &b)
-	t.touchTenant(cmd.Tenant)
+	t.markTenantChanged(cmd.Tenant)
 	return b, nil
 }
 
@@ -91,8 +91,8 @@ func (t *tx) unbindSlices(id bulkhead.TenantID, keep string) {
 	})
 }
 
-// claim returns the tenant's request for a GPU slice that has this name, or nil if it does not exist.
-func (v *View) claim(id bulkhead.TenantID, name string) *manifest.SliceClaim {
+// sliceClaim returns the tenant's request for a GPU slice that has this name, or nil if it does not exist.
+func (v *View) sliceClaim(id bulkhead.TenantID, name string) *manifest.SliceClaim {
 	o, ok := v.objects.get(refKey(claimRef(id, name)))
 	if !ok {
 		return nil
@@ -115,7 +115,7 @@ func samePlacement(a, b *gpu.SlicePlacement) bool {
 	return *a == *b
 }
 
-func checkBinding(b *command.BindSlice) error {
+func checkSliceBinding(b *command.BindSlice) error {
 	placed := b.Placement != nil
 	switch {
 	case !slices.Contains([]string{"pending", "bound", "ready", "lost"}, b.State):
@@ -130,8 +130,8 @@ func checkBinding(b *command.BindSlice) error {
 	return nil
 }
 
-// checkSlices returns an error if the GPU slice allocations (bindings) contradict each other or the rest of the state.
-func (v *View) checkSlices() error {
+// checkSliceBindings returns an error if the GPU slice allocations (bindings) contradict each other or the rest of the state.
+func (v *View) checkSliceBindings() error {
 	var err error
 	v.sliceOffers.scan("", func(node string, _ *Offer) bool {
 		if _, ok := v.nodes.get(node); !ok {
@@ -143,7 +143,7 @@ func (v *View) checkSlices() error {
 		rec, ok := v.tenants.get(string(b.Tenant))
 		_, offered := v.sliceOffers.get(b.Node)
 		switch {
-		case !ok || v.claim(b.Tenant, b.Claim) == nil:
+		case !ok || v.sliceClaim(b.Tenant, b.Claim) == nil:
 			err = errors.New("it does not exist")
 		case !offered || rec.Assigned != b.Node:
 			err = fmt.Errorf("it is bound on %q, which does not run its tenant", b.Node)

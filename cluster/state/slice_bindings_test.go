@@ -96,7 +96,7 @@ func newGPUFixture(t testing.TB) *fixture {
 	return fx
 }
 
-func TestSliceIsBoundOnlyWhereItFits(t *testing.T) {
+func TestGPUSliceIsAllocatedOnlyWhereItFits(t *testing.T) {
 	type inventory = gpu.Inventory
 	acme := func(claim string, p *gpu.SlicePlacement) *command.BindSlice { return bindClaim("acme", claim, "n1", p) }
 	globex := func(claim string, p *gpu.SlicePlacement) *command.BindSlice {
@@ -179,9 +179,9 @@ func TestSliceIsBoundOnlyWhereItFits(t *testing.T) {
 	}
 }
 
-// TestBindingGenerationChangesOnlyWithPlacement checks that a change of state keeps the generation,
+// TestGPUAllocationGenerationChangesOnlyWhenSliceMoves checks that a change of state keeps the generation,
 // because the node's driver rejects calls with an outdated generation.
-func TestBindingGenerationChangesOnlyWithPlacement(t *testing.T) {
+func TestGPUAllocationGenerationChangesOnlyWhenSliceMoves(t *testing.T) {
 	fx := newGPUFixture(t)
 	first := fx.mustApply(bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0))).(Binding)
 	fx.mustApply(offerGPUs("n1")) // both GPUs have disappeared
@@ -195,7 +195,7 @@ func TestBindingGenerationChangesOnlyWithPlacement(t *testing.T) {
 	}
 }
 
-func TestBindingEndsWithItsClaimTenantOrNode(t *testing.T) {
+func TestGPUAllocationIsReleasedWhenItsClaimTenantOrNodeGoesAway(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		end  func(fx *fixture)
@@ -228,7 +228,7 @@ func TestBindingEndsWithItsClaimTenantOrNode(t *testing.T) {
 	}
 }
 
-func TestInvalidSliceOfferIsRejected(t *testing.T) {
+func TestInvalidGPUInventoryOfNodeIsRejected(t *testing.T) {
 	newGPUFixture(t).mustReject("node_unknown", offerGPUs(""))
 	for name, edit := range map[string]func(*command.OfferSlices){
 		"negative memory":    func(o *command.OfferSlices) { o.Inventory.Host.MemoryBytes = -1 },
@@ -268,9 +268,9 @@ func TestHostedModelReferencesAreEnforced(t *testing.T) {
 	fx.mustReject("still_referenced", deleteObject(modelObject("acme", "own", "c1")))
 }
 
-// TestSlicesNeverOverlap applies random commands and checks that no two slices share part of a GPU, that
+// TestGPUSlicesNeverOverlap applies random commands and checks that no two slices share part of a GPU, that
 // an exclusive GPU has only one tenant, and that the state survives a snapshot.
-func TestSlicesNeverOverlap(t *testing.T) {
+func TestGPUSlicesNeverOverlap(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		fx := newGPUFixture(t)
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
@@ -342,7 +342,7 @@ func checkSliceInvariants(rt *rapid.T, v *View) {
 				tenants[b.Placement.GPU] = map[bulkhead.TenantID]bool{}
 			}
 			tenants[b.Placement.GPU][id] = true
-			exclusive[b.Placement.GPU] = exclusive[b.Placement.GPU] || v.claim(id, b.Claim).ExclusiveGPU
+			exclusive[b.Placement.GPU] = exclusive[b.Placement.GPU] || v.sliceClaim(id, b.Claim).ExclusiveGPU
 		}
 	}
 	for uuid := range tenants {
@@ -352,7 +352,7 @@ func checkSliceInvariants(rt *rapid.T, v *View) {
 	}
 }
 
-func TestRestoreRejectsInconsistentSlices(t *testing.T) {
+func TestRestoreRejectsInconsistentGPUAllocations(t *testing.T) {
 	base := *newPopulatedFixture(t).state.View()
 	bound := func(v *View, edit func(*Binding)) {
 		b := *mustFind(v.sliceBindings.get(bindingKey("acme", "c1")))

@@ -14,10 +14,10 @@ const (
 	maxSlicesPerGPU = 64 // maximum number of slices per GPU; also limits every number in its layout
 )
 
-// checkCapacity returns an error if the node does not offer the placement of b or has too few
+// checkSliceCapacity returns an error if the node does not offer the placement of b or has too few
 // resources left for it. These rules also apply when old logs are replayed, so they must never
 // change. For that reason they do not use package gpu, with which the nodes choose placements.
-func (t *tx) checkCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
+func (t *tx) checkSliceCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
 	others, left := t.otherBindingsOnNode(b), inv.Host
 	for _, o := range others {
 		left.CPUMilli -= o.Placement.CPUMilli
@@ -25,26 +25,26 @@ func (t *tx) checkCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inve
 	}
 	p := b.Placement
 	if p.CPUMilli > left.CPUMilli || p.MemoryBytes > left.MemoryBytes {
-		return sliceTakenError("Node " + quoteTruncated(b.Node) + " has too little CPU or memory left for the slice.")
+		return gpuSliceTakenError("Node " + quoteTruncated(b.Node) + " has too little CPU or memory left for the slice.")
 	}
 	if p.GPU == "" {
 		if *p != (gpu.SlicePlacement{Resources: p.Resources}) {
-			return sliceTakenError("A slice without a GPU cannot have a MIG profile.")
+			return gpuSliceTakenError("A slice without a GPU cannot have a MIG profile.")
 		}
 		return nil
 	}
 	i := slices.IndexFunc(inv.GPUs, func(c gpu.Device) bool { return c.UUID == p.GPU })
 	if i < 0 || inv.GPUs[i].Fault != "" {
-		return sliceTakenError("Node " + quoteTruncated(b.Node) + " does not offer the GPU " + quoteTruncated(p.GPU) + ".")
+		return gpuSliceTakenError("Node " + quoteTruncated(b.Node) + " does not offer the GPU " + quoteTruncated(p.GPU) + ".")
 	}
 	others = slices.DeleteFunc(others, func(o *Binding) bool { return o.Placement.GPU != p.GPU })
 	for _, o := range others {
-		if theirs := t.claim(o.Tenant, o.Claim); o.Tenant != b.Tenant && (claim.ExclusiveGPU || theirs.ExclusiveGPU) {
-			return sliceTakenError("The GPU " + quoteTruncated(p.GPU) + " cannot be shared with another tenant.")
+		if theirs := t.sliceClaim(o.Tenant, o.Claim); o.Tenant != b.Tenant && (claim.ExclusiveGPU || theirs.ExclusiveGPU) {
+			return gpuSliceTakenError("The GPU " + quoteTruncated(p.GPU) + " cannot be shared with another tenant.")
 		}
 	}
 	if !gpuFits(&inv.GPUs[i], p, others) {
-		return sliceTakenError("The placement on the GPU " + quoteTruncated(p.GPU) + " is taken, or the GPU does not offer it.")
+		return gpuSliceTakenError("The placement on the GPU " + quoteTruncated(p.GPU) + " is taken, or the GPU does not offer it.")
 	}
 	return nil
 }
@@ -111,9 +111,9 @@ func placementsOverlap(a, b *gpu.SlicePlacement) bool {
 	return wholeGPU || rangesIntersect
 }
 
-// checkOffer returns an error if an offer has numbers that could overflow the arithmetic of
-// checkCapacity.
-func checkOffer(o *command.OfferSlices) error {
+// checkGPUOffer returns an error if an offer has numbers that could overflow the arithmetic of
+// checkSliceCapacity.
+func checkGPUOffer(o *command.OfferSlices) error {
 	host := o.Inventory.Host
 	if !bulkhead.ValidName(o.Node) || !validCapacity(host.CPUMilli) || !validCapacity(host.MemoryBytes) {
 		return invalidCommandError("host", "An offer must have a valid node ID and plausible, nonnegative resources.")
@@ -140,6 +140,6 @@ func validGPU(c *gpu.Device) bool {
 		!slices.ContainsFunc(c.Instances, func(i gpu.Instance) bool { return !small(i.Start, i.Size) })
 }
 
-func sliceTakenError(message string) error {
+func gpuSliceTakenError(message string) error {
 	return bulkhead.NewError(bulkhead.CodeSliceTaken, message)
 }

@@ -38,7 +38,7 @@ func (v *View) indexKeys() error {
 	var tenants treeBuilder[*command.Key]
 	slices.SortStableFunc(all, func(a, b *command.Key) int { return strings.Compare(string(a.Tenant), string(b.Tenant)) })
 	for _, k := range all {
-		if err := tenants.add(tenantKeyIndex(k.Tenant, k.ID), k); err != nil {
+		if err := tenants.add(tenantAPIKeyTreeKey(k.Tenant, k.ID), k); err != nil {
 			return fmt.Errorf("key %s: %w", k.ID, err)
 		}
 	}
@@ -60,7 +60,7 @@ func (v *View) indexKeys() error {
 // checkConsistency returns an error if the sections of the state contradict each other. Commands
 // rely on their consistency.
 func (v *View) checkConsistency() error {
-	err := errors.Join(v.checkNodes(), v.checkAuditCount(), v.checkSlices())
+	err := errors.Join(v.checkNodes(), v.checkAuditCount(), v.checkSliceBindings())
 	objects := v.Objects(manifest.KindTenant)
 	for _, o := range objects {
 		if rec, ok := v.tenants.get(o.Name); !ok || rec.Deleted {
@@ -80,7 +80,7 @@ func (v *View) checkConsistency() error {
 		err = errors.New("two tenants have the same slot")
 	}
 	v.tenants.scan("", func(id string, rec *tenant) bool {
-		if wrong := errors.Join(v.checkPlacement(rec), v.checkErasing(bulkhead.TenantID(id), rec)); wrong != nil {
+		if wrong := errors.Join(v.checkPlacement(rec), v.checkErasureConsistency(bulkhead.TenantID(id), rec)); wrong != nil {
 			err = fmt.Errorf("tenant %q: %w", id, wrong)
 		}
 		return err == nil
@@ -159,8 +159,8 @@ func (v *View) checkPlacement(rec *tenant) error {
 	return nil
 }
 
-// checkErasing returns an error if a tenant's record contradicts the state of its erasure.
-func (v *View) checkErasing(id bulkhead.TenantID, rec *tenant) error {
+// checkErasureConsistency returns an error if a tenant's record contradicts the state of its erasure.
+func (v *View) checkErasureConsistency(id bulkhead.TenantID, rec *tenant) error {
 	record, ok := v.runningErasure(id)
 	gone := ok && !stepPrecedes(record.Step, command.StepSnapshots)
 	switch {

@@ -35,10 +35,10 @@ func (s *State) PreserveOnRestore(present *View) error {
 		v.preserveAudit(present)
 		err = v.preserveJournals(present)
 	} else {
-		v.resetAllLogs(present)
+		v.resetAllJournals(present)
 	}
 	if err == nil {
-		v.unassignOrphans()
+		v.unassignTenantsOfUnknownNodes()
 		err = v.checkConsistency()
 	}
 	if err != nil {
@@ -48,9 +48,9 @@ func (s *State) PreserveOnRestore(present *View) error {
 	return nil
 }
 
-// resetAllLogs starts a new journal for every tenant of v. Each journal gets a generation number that the
+// resetAllJournals starts a new journal for every tenant of v. Each journal gets a generation number that the
 // nodes of present have not seen, so that they delete any data under the tenant's name.
-func (v *View) resetAllLogs(present *View) {
+func (v *View) resetAllJournals(present *View) {
 	v.tenants.scan("", func(id string, rec *tenant) bool {
 		if rec.Deleted {
 			return true
@@ -59,14 +59,14 @@ func (v *View) resetAllLogs(present *View) {
 		if current, ok := present.tenants.get(id); ok {
 			next.Log = max(next.Log, current.Log)
 		}
-		v.startNewLog(bulkhead.TenantID(id), &next)
+		v.startNewJournal(bulkhead.TenantID(id), &next)
 		v.tenants = v.tenants.put(id, &next)
 		return true
 	})
 }
 
-// unassignOrphans clears the placement of tenants whose nodes are not cluster members.
-func (v *View) unassignOrphans() {
+// unassignTenantsOfUnknownNodes clears the placement of tenants whose nodes are not cluster members.
+func (v *View) unassignTenantsOfUnknownNodes() {
 	v.tenants.scan("", func(id string, rec *tenant) bool {
 		if v.checkPlacement(rec) != nil {
 			next := *rec
@@ -84,7 +84,7 @@ func (v *View) preserveAudit(present *View) {
 		return
 	}
 	v.auditRecords = present.auditRecords
-	v.auditLogs, v.auditAnchors = present.auditLogs, present.auditAnchors
+	v.auditLogs, v.auditCheckpoints = present.auditLogs, present.auditCheckpoints
 	v.clockMillis = max(v.clockMillis, present.clockMillis) // no record may be later than the clock
 }
 
@@ -105,13 +105,13 @@ func (v *View) preserveJournals(present *View) (err error) {
 		if sameTenant {
 			next = *saved
 		} else {
-			next, err = v.reviveTenant(present, id, current)
+			next, err = v.addTenantMissingFromBackup(present, id, current)
 			if err != nil {
 				return false
 			}
 		}
 		if logWasReset {
-			v.startNewLog(bulkhead.TenantID(id), &next)
+			v.startNewJournal(bulkhead.TenantID(id), &next)
 		}
 
 		next.Rev = v.appliedIndex
@@ -126,10 +126,10 @@ func (v *View) preserveJournals(present *View) (err error) {
 	return err
 }
 
-// reviveTenant adds a tenant from the current state, present, to the restored state v, and returns its
+// addTenantMissingFromBackup adds a tenant from the current state, present, to the restored state v, and returns its
 // record with no committed usage. It first deletes the objects, keys and grants of any earlier tenant with
 // the same name, because they would give access to the current tenant.
-func (v *View) reviveTenant(present *View, id string, is *tenant) (tenant, error) {
+func (v *View) addTenantMissingFromBackup(present *View, id string, is *tenant) (tenant, error) {
 	for _, kind := range manifest.Kinds() {
 		for _, o := range v.ObjectsOf(kind, bulkhead.TenantID(id)) {
 			v.objects = v.objects.del(refKey(o.Ref))
@@ -144,7 +144,7 @@ func (v *View) reviveTenant(present *View, id string, is *tenant) (tenant, error
 	frontier, err := new(receipt.Frontier).MarshalBinary()
 	ref := refKey(tenantRef(bulkhead.TenantID(id)))
 	if o, ok := present.objects.get(ref); ok {
-		v.objects, v.retiredGenerations = v.objects.put(ref, o), v.retiredGenerations.del(ref)
+		v.objects, v.deletedObjectGenerations = v.objects.put(ref, o), v.deletedObjectGenerations.del(ref)
 	}
 	return tenant{Slot: is.Slot, Suspended: is.Suspended, Frontier: frontier}, err
 }

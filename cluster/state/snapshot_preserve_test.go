@@ -95,9 +95,9 @@ func TestRestoreDropsTenantsOfUnrelatedCluster(t *testing.T) {
 	}
 }
 
-// TestRestoreKeepsRecreatedTenant covers a tenant that was erased after the backup and whose name was then
+// TestRestoreKeepsNewTenantThatReusedErasedTenantsName covers a tenant that was erased after the backup and whose name was then
 // reused. The new tenant's log must be kept, and the old tenant's API keys must not return.
-func TestRestoreKeepsRecreatedTenant(t *testing.T) {
+func TestRestoreKeepsNewTenantThatReusedErasedTenantsName(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("x"))
 	fx.mustApply(createKey("x", "k1"))
@@ -116,9 +116,9 @@ func TestRestoreKeepsRecreatedTenant(t *testing.T) {
 	}
 }
 
-// TestLedgerContinuesAfterLogReset abandons a tenant's log, once with ResetLog and once by restoring a
+// TestUsageCommitsContinueAfterTenantJournalIsDiscarded abandons a tenant's log, once with ResetLog and once by restoring a
 // backup on new machines. In both cases a worker with an empty journal continues the committed ledger.
-func TestLedgerContinuesAfterLogReset(t *testing.T) {
+func TestUsageCommitsContinueAfterTenantJournalIsDiscarded(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	fx.mustApply(appendAudit(audit.Platform))
 	fx.mustApply(setDataKey("acme", "old"))
@@ -187,9 +187,9 @@ func TestRestoreKeepsCurrentMembers(t *testing.T) {
 	}
 }
 
-// TestRestoreKeepsLogThatWasResetAfterBackup checks that the tenant continues with its new log and that
+// TestRestoreKeepsTenantJournalStartedAfterBackup checks that the tenant continues with its new log and that
 // the log's records are committed from the beginning.
-func TestRestoreKeepsLogThatWasResetAfterBackup(t *testing.T) {
+func TestRestoreKeepsTenantJournalStartedAfterBackup(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	fx.mustApply(appendAudit(audit.Platform))
 	fx.mustApply(setDataKey("acme", "old"))

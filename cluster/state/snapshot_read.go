@@ -23,7 +23,7 @@ func (s *State) Restore(r io.Reader) error {
 		return fmt.Errorf("restore: %w", err)
 	}
 	old := s.view.Load()
-	v.changes.droppedUpToIndex, v.rollbackCount = v.feedFloorAfterRestore(old), old.rollbackCount
+	v.changes.droppedUpToIndex, v.rollbackCount = v.changeFeedStartAfterRestore(old), old.rollbackCount
 	if v.appliedIndex < old.appliedIndex {
 		v.rollbackCount++
 	}

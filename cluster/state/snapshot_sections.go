@@ -27,7 +27,7 @@ type sectionDef struct {
 func sections() []sectionDef {
 	return []sectionDef{
 		{1, "objects", 1, jsonCodec(func(v *View) *tree[*object] { return &v.objects }, objectRecordKey)},
-		{2, "deleted objects", 1, treeCodec(func(v *View) *tree[uint64] { return &v.retiredGenerations },
+		{2, "deleted objects", 1, treeCodec(func(v *View) *tree[uint64] { return &v.deletedObjectGenerations },
 			appendRetiredGeneration, parseRetiredGeneration)},
 		{3, "tenants", 1, treeCodec(func(v *View) *tree[*tenant] { return &v.tenants }, appendTenant, parseTenant)},
 		{4, "keys", 1, jsonCodec(func(v *View) *tree[*command.Key] { return &v.keys }, apiKeyRecordKey)},
@@ -40,7 +40,7 @@ func sections() []sectionDef {
 		{11, "audit logs", 1, jsonCodec(func(v *View) *tree[*audit.Log] { return &v.auditLogs }, auditLogRecordKey)},
 		{12, "audit records", 1, treeCodec(func(v *View) *tree[*AuditLine] { return &v.auditRecords.lines },
 			appendAuditRecord, parseAuditRecord)},
-		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.auditAnchors }, anchorRecordKey)},
+		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.auditCheckpoints }, anchorRecordKey)},
 		{14, "key statistics", 1, jsonCodec(func(v *View) *tree[*keyStats] { return &v.keyStats }, keyStatsRecordKey)},
 		{15, "wrapped keys", 1, jsonCodec(func(v *View) *tree[*command.CreateWrappedKey] { return &v.wrappedKeys }, wrappedKeyRecordKey)},
 		{16, "grants", 1, jsonCodec(func(v *View) *tree[*command.AccessGrant] { return &v.grants }, grantRecordKey)},
@@ -53,7 +53,7 @@ func sections() []sectionDef {
 		{23, "archived receipts", 1, jsonCodec(func(v *View) *tree[*command.ArchiveReceipts] { return &v.receiptArchives },
 			receiptArchiveKey)},
 		{24, "alerts", 1, jsonCodec(func(v *View) *tree[*command.Alert] { return &v.alerts }, alertRecordKey)},
-		{25, "corrections", 1, jsonCodec(func(v *View) *tree[*Correction] { return &v.corrections }, correctionKey)},
+		{25, "corrections", 1, jsonCodec(func(v *View) *tree[*Correction] { return &v.usageCorrections }, correctionKey)},
 		{26, "audit archives", 1, jsonCodec(func(v *View) *tree[*command.ArchiveAudit] { return &v.auditRecords.archives },
 			auditArchiveRecordKey)},
 		{27, "price books", 1, jsonCodec(func(v *View) *tree[*priceBookDelta] { return &v.priceHistory }, priceBookRecordKey)},
@@ -279,7 +279,7 @@ func anchorRecordKey(v *View, a *command.Anchor) (string, error) {
 	if log, ok := v.auditLogs.get(a.Log); !ok || a.Size > log.Size {
 		return "", fmt.Errorf("checkpoint of size %d exceeds the log %q", a.Size, a.Log)
 	}
-	return a.Log, checkAnchor(a)
+	return a.Log, checkAuditCheckpoint(a)
 }
 
 func keyStatsRecordKey(v *View, u *keyStats) (string, error) {
@@ -308,11 +308,11 @@ func legalHoldRecordKey(_ *View, h *legalHold) (string, error) {
 	return string(h.Tenant), checkLegalHold(h)
 }
 
-func offerRecordKey(_ *View, o *Offer) (string, error) { return o.Node, checkOffer(o) }
+func offerRecordKey(_ *View, o *Offer) (string, error) { return o.Node, checkGPUOffer(o) }
 
 func bindingRecordKey(v *View, b *Binding) (string, error) {
 	if b.Generation > v.appliedIndex {
 		return "", fmt.Errorf("binding of claim %q has an index beyond the snapshot", b.Claim)
 	}
-	return bindingKey(b.Tenant, b.Claim), checkBinding(&b.BindSlice)
+	return bindingKey(b.Tenant, b.Claim), checkSliceBinding(&b.BindSlice)
 }

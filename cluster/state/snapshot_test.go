@@ -129,7 +129,7 @@ func TestStateClockIsMonotonic(t *testing.T) {
 	}
 }
 
-func TestIgnorableCommandOnlyAdvancesIndex(t *testing.T) {
+func TestSkippedUnknownCommandOnlyAdvancesLogIndex(t *testing.T) {
 	fx := newPopulatedFixture(t)
 	before := fx.contentChecksum()
 	if r, err := fx.state.Apply(fx.logIndex+1, Envelope{ID: "x", At: fx.now}); r != nil || err != nil {

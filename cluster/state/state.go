@@ -23,22 +23,22 @@ type View struct {
 	platformRev     uint64 // index of the last change of an object that belongs to no tenant
 	tenantSlotCount uint32 // number of Tenant.Slot values assigned so far, which is also the next value
 
-	objects            tree[*object]                  // manifest objects, by refKey
-	retiredGenerations tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey
-	tenants            tree[*tenant]                  // by tenant; deleted ones stay as tombstones
-	keys               tree[*command.Key]             // by key ID
-	keyIDsByHash       tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
-	keysByTenant       tree[*command.Key]             // keys by tenantKeyIndex
-	usage              tree[packedTotals]             // usage totals that are not archived yet, by UsageRow.key
-	usageArchives      tree[*command.ArchiveUsage]    // files of archived usage, by usageArchiveKey
-	receiptArchives    tree[*command.ArchiveReceipts] // files of archived receipts, by receiptArchiveKey
-	archivedTotals     tree[packedTotals]             // monthly totals of archived usage, by UsageRow.key
-	results            resultCache                    // results of the latest commands
+	objects                  tree[*object]                  // manifest objects, by refKey
+	deletedObjectGenerations tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey
+	tenants                  tree[*tenant]                  // by tenant; deleted ones stay as tombstones
+	keys                     tree[*command.Key]             // by key ID
+	keyIDsByHash             tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
+	keysByTenant             tree[*command.Key]             // keys by tenantAPIKeyTreeKey
+	usage                    tree[packedTotals]             // usage totals that are not archived yet, by UsageRow.key
+	usageArchives            tree[*command.ArchiveUsage]    // files of archived usage, by usageArchiveKey
+	receiptArchives          tree[*command.ArchiveReceipts] // files of archived receipts, by receiptArchiveKey
+	archivedTotals           tree[packedTotals]             // monthly totals of archived usage, by UsageRow.key
+	results                  resultCache                    // results of the latest commands
 
-	corrections  tree[*Correction]         // corrections of charges, by correctionKey
-	alerts       tree[*command.Alert]      // usage alerts, by alertKey
-	sharedCosts  tree[*command.ShareCosts] // tenants' shares of the platform's costs, by month
-	priceHistory tree[*priceBookDelta]     // former versions of price books, by priceBookDeltaKey
+	usageCorrections tree[*Correction]         // corrections of charges, by correctionKey
+	alerts           tree[*command.Alert]      // usage alerts, by alertKey
+	sharedCosts      tree[*command.ShareCosts] // tenants' shares of the platform's costs, by month
+	priceHistory     tree[*priceBookDelta]     // former versions of price books, by priceBookDeltaKey
 
 	cluster       *Cluster            // nil until InitCluster is applied
 	nodesRev      uint64              // index of the last change of the cluster or its nodes, except by RecordRaftIndexes
@@ -47,11 +47,11 @@ type View struct {
 	joinTokens    tree[*joinToken]    // by ID
 	tenantsByNode tree[bool]          // set of assignments, keyed by node ID and tenant ID joined with a NUL byte
 
-	auditRecords auditRecords                    // recent audit records
-	auditLogs    tree[*audit.Log]                // size and last hash of each audit log, by name
-	auditAnchors tree[*command.Anchor]           // newest checkpoints, by log
-	keyStats     tree[*keyStats]                 // by key ID
-	wrappedKeys  tree[*command.CreateWrappedKey] // by ID
+	auditRecords     auditRecords                    // recent audit records
+	auditLogs        tree[*audit.Log]                // size and last hash of each audit log, by name
+	auditCheckpoints tree[*command.Anchor]           // newest checkpoints, by log
+	keyStats         tree[*keyStats]                 // by key ID
+	wrappedKeys      tree[*command.CreateWrappedKey] // by ID
 	// access grants, keyed by tenant ID and grant ID joined with a NUL byte
 	grants        tree[*command.AccessGrant]
 	erasures      tree[*erasure]   // running and finished erasures of tenants' data, by erasureKey

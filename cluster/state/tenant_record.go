@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	maxWrappedDataKey = 4 << 10 // maximum size of a wrapped data key in bytes
-	maxNodeLen        = 128     // maximum length of a node ID in bytes
+	maxWrappedDataKeyBytes = 4 << 10 // maximum size of a wrapped data key in bytes
+	maxNodeIDLen           = 128     // maximum length of a node ID in bytes
 
-	maxEpochStep = 1 << 32 // largest jump of a tenant's epoch in one command, as needed after restoring an old backup
+	maxEpochIncrease = 1 << 32 // largest jump of a tenant's epoch in one command, as needed after restoring an old backup
 )
 
 // tenant is the stored record of a tenant, separate from its manifest object. The record of a
@@ -64,11 +64,11 @@ func (t *tx) createTenant(id bulkhead.TenantID) error {
 	rec := tenant{Slot: t.tenantSlotCount, Frontier: frontier}
 	if old, ok := t.tenants.get(string(id)); ok {
 		rec.Epoch = old.Epoch
-		t.detachUsage(id)
-		t.detachCorrections(id, "("+string(id)+")")
+		t.moveUsageToDeletedTenantName(id)
+		t.moveAndAnonymizeCorrections(id, "("+string(id)+")")
 	}
 	t.tenantSlotCount++
-	t.putTenant(id, &rec)
+	t.storeTenantAndBumpRev(id, &rec)
 	return nil
 }
 
@@ -80,19 +80,19 @@ func (t *tx) dropTenant(id bulkhead.TenantID) {
 	next.Deleted, next.Erasing = true, false
 	next.DataKey, next.ShareID = nil, nil
 	next.clearPlacement()
-	t.putTenant(id, &next)
+	t.storeTenantAndBumpRev(id, &next)
 	t.unbindSlices(id, "")
 	t.alerts = t.alerts.delPrefix(alertKey(id, ""))
 }
 
-// putTenant stores a record and sets its configuration revision (Rev) to this command's log index.
-func (t *tx) putTenant(id bulkhead.TenantID, rec *tenant) {
+// storeTenantAndBumpRev stores a record and sets its configuration revision (Rev) to this command's log index.
+func (t *tx) storeTenantAndBumpRev(id bulkhead.TenantID, rec *tenant) {
 	rec.Rev = t.appliedIndex
-	t.storeTenant(id, rec)
+	t.storeTenantKeepingRev(id, rec)
 }
 
-// touchTenant adds the tenant to this command's entry in the change feed.
-func (t *tx) touchTenant(id bulkhead.TenantID) {
+// markTenantChanged adds the tenant to this command's entry in the change feed.
+func (t *tx) markTenantChanged(id bulkhead.TenantID) {
 	if n := len(t.change.tenants); n == 0 || t.change.tenants[n-1] != id {
 		t.change.tenants = append(t.change.tenants, id)
 	}
@@ -102,7 +102,7 @@ func (t *tx) touchTenant(id bulkhead.TenantID) {
 func (t *tx) bumpTenantRev(id bulkhead.TenantID) {
 	if rec, ok := t.tenants.get(string(id)); ok && rec.Rev != t.appliedIndex {
 		next := *rec
-		t.putTenant(id, &next)
+		t.storeTenantAndBumpRev(id, &next)
 	}
 }
 
@@ -127,7 +127,7 @@ func (t *tx) setSuspended(cmd *command.SetSuspended) error {
 		return nil
 	}
 	rec.Suspended = cmd.Suspended
-	t.putTenant(cmd.Tenant, &rec)
+	t.storeTenantAndBumpRev(cmd.Tenant, &rec)
 	return nil
 }
 
@@ -136,21 +136,21 @@ func (t *tx) setDataKey(cmd *command.SetDataKey) (current command.DataKey, err e
 	if err != nil {
 		return current, err
 	}
-	t.secretsOwner = cmd.Tenant
+	t.resultSecretsTenant = cmd.Tenant
 	if len(rec.DataKey) > 0 {
 		return command.DataKey{Wrapped: rec.DataKey, ShareID: rec.ShareID}, nil
 	}
-	if err := t.checkNotShredding(cmd.Tenant); err != nil {
+	if err := t.checkDataDestructionNotStarted(cmd.Tenant); err != nil {
 		return current, err
 	}
-	if n := len(cmd.Wrapped); n == 0 || n > maxWrappedDataKey {
+	if n := len(cmd.Wrapped); n == 0 || n > maxWrappedDataKeyBytes {
 		return current, invalidCommandError("wrapped", "A sealed data key must have 1 to 4096 bytes.")
 	}
 	if len(cmd.ShareID) != sha256.Size {
 		return current, invalidCommandError("share_id", "The share ID must be a 32-byte SHA-256 hash.")
 	}
 	rec.DataKey, rec.ShareID = cmd.Wrapped, cmd.ShareID
-	t.storeTenant(cmd.Tenant, &rec)
+	t.storeTenantKeepingRev(cmd.Tenant, &rec)
 	return command.DataKey{Wrapped: rec.DataKey, ShareID: rec.ShareID}, nil
 }
 
@@ -162,28 +162,28 @@ func (t *tx) beginEpoch(cmd *command.BeginEpoch) (epoch bulkhead.Epoch, err erro
 	if len(cmd.PublicKey) != ed25519.PublicKeySize {
 		return epoch, invalidCommandError("public_key", "The key of an epoch must be a 32-byte Ed25519 public key.")
 	}
-	if cmd.Node == "" || len(cmd.Node) > maxNodeLen {
+	if cmd.Node == "" || len(cmd.Node) > maxNodeIDLen {
 		return epoch, invalidCommandError("node", "The node ID must have 1 to 128 bytes.")
 	}
 	if rec.Assigned != cmd.Node {
 		return epoch, notAssignedError(cmd.Tenant, cmd.Node)
 	}
-	if err := t.checkNotShredding(cmd.Tenant); err != nil {
+	if err := t.checkDataDestructionNotStarted(cmd.Tenant); err != nil {
 		return epoch, err
 	}
-	if cmd.After > rec.Epoch+maxEpochStep {
+	if cmd.After > rec.Epoch+maxEpochIncrease {
 		return epoch, invalidCommandError("after", "The replica's epoch is implausibly far ahead of the cluster state.")
 	}
 	rec.Epoch = max(rec.Epoch, cmd.After) + 1
 	rec.Node, rec.PublicKey = cmd.Node, cmd.PublicKey
-	t.storeTenant(cmd.Tenant, &rec)
+	t.storeTenantKeepingRev(cmd.Tenant, &rec)
 	return rec.Epoch, nil
 }
 
-// storeTenant stores a record without changing its Rev and keeps the index by node up to date. Use
+// storeTenantKeepingRev stores a record without changing its Rev and keeps the index by node up to date. Use
 // it for changes that do not affect the worker's configuration, so that the worker is not asked to
 // reapply it.
-func (t *tx) storeTenant(id bulkhead.TenantID, rec *tenant) {
+func (t *tx) storeTenantKeepingRev(id bulkhead.TenantID, rec *tenant) {
 	previous := ""
 	if old, ok := t.tenants.get(string(id)); ok {
 		previous = old.Assigned
@@ -196,7 +196,7 @@ func (t *tx) storeTenant(id bulkhead.TenantID, rec *tenant) {
 		t.unbindSlices(id, rec.Assigned)
 	}
 	t.tenants = t.tenants.put(string(id), rec)
-	t.touchTenant(id)
+	t.markTenantChanged(id)
 }
 
 func notAssignedError(id bulkhead.TenantID, node string) error {

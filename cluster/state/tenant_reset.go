@@ -6,27 +6,27 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// resetLog abandons the journal of a suspended tenant.
-func (t *tx) resetLog(cmd *command.ResetLog) error {
+// resetTenantJournal abandons the journal of a suspended tenant.
+func (t *tx) resetTenantJournal(cmd *command.ResetLog) error {
 	rec, err := t.liveTenant(cmd.Tenant)
 	if err != nil {
 		return err
 	}
-	if err := t.checkNotShredding(cmd.Tenant); err != nil {
+	if err := t.checkDataDestructionNotStarted(cmd.Tenant); err != nil {
 		return err
 	}
 	if !rec.Suspended {
 		return bulkhead.NewError(bulkhead.CodeTenantNotSuspended, "A tenant must be suspended before its log is reset.")
 	}
-	t.startNewLog(cmd.Tenant, &rec)
-	t.putTenant(cmd.Tenant, &rec)
+	t.startNewJournal(cmd.Tenant, &rec)
+	t.storeTenantAndBumpRev(cmd.Tenant, &rec)
 	return nil
 }
 
-// startNewLog changes a tenant's record so that its next worker starts a new journal with a new
+// startNewJournal changes a tenant's record so that its next worker starts a new journal with a new
 // data key, on any node. Committed usage stays, but receipts that were not archived no longer
 // have Merkle inclusion proofs.
-func (v *View) startNewLog(id bulkhead.TenantID, rec *tenant) {
+func (v *View) startNewJournal(id bulkhead.TenantID, rec *tenant) {
 	rec.Log++
 	rec.DataKey, rec.ShareID = nil, nil
 	rec.AppliedSeq = 0

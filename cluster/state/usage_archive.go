@@ -15,12 +15,12 @@ const (
 	monthLayout = "2006-01"
 	saltSize    = 32 // size of an archive file's salt in bytes
 
-	// maxArchivedTotals is the maximum number of summary rows that archiving a month or erasing a tenant leaves in the
+	// maxArchivedSummaryRows is the maximum number of summary rows that archiving a month or erasing a tenant leaves in the
 	// state, because a compromised worker can invent model names.
-	maxArchivedTotals = 256
+	maxArchivedSummaryRows = 256
 
 	// number of months whose shared costs are kept; longer than it takes to issue any statement
-	sharedCostsRetention = 12
+	sharedCostsRetentionMonths = 12
 )
 
 // UsageArchives returns a tenant's usage archive files: first the pending file, if any, whose Moved
@@ -71,7 +71,7 @@ func (t *tx) archiveUsage(cmd *command.ArchiveUsage) error {
 	if err := checkUsageArchive(cmd); err != nil {
 		return err
 	}
-	key, nextKey := usageArchiveKey(cmd.Tenant, cmd.Month), usageArchiveKey(cmd.Tenant, pendingArchiveMonth)
+	key, nextKey := usageArchiveKey(cmd.Tenant, cmd.Month), usageArchiveKey(cmd.Tenant, pendingArchiveMarker)
 	current, hasCurrent := t.usageArchives.get(key)
 	pending, hasPending := t.usageArchives.get(nextKey)
 
@@ -107,8 +107,8 @@ func (t *tx) markArchivedRows(rows []*UsageRow) {
 			continue
 		}
 		t.usage = t.usage.del(r.key())
-		r.ArchiveMark = pendingArchiveMonth
-		if marked := t.findRow(tree[*UsageRow]{}, r); marked != nil {
+		r.ArchiveMark = pendingArchiveMarker
+		if marked := t.findUsageRow(tree[*UsageRow]{}, r); marked != nil {
 			// an earlier archive file, since lost, already contained such a row
 			r.Add(&marked.Totals)
 		}
@@ -118,7 +118,7 @@ func (t *tx) markArchivedRows(rows []*UsageRow) {
 
 // deleteArchivedRows replaces the tenant's marked rows with their monthly totals.
 func (t *tx) deleteArchivedRows(cmd *command.ArchiveUsage) {
-	room := maxArchivedTotals - len(t.ArchivedTotals(cmd))
+	room := maxArchivedSummaryRows - len(t.ArchivedTotals(cmd))
 	t.UsageOf(cmd.Tenant, func(r UsageRow) bool {
 		if r.ArchiveMark != "" {
 			t.usage = t.usage.del(r.key())
@@ -161,7 +161,7 @@ func (t *tx) shareCosts(cmd *command.ShareCosts) error {
 		return bulkhead.NewError(bulkhead.CodeUsageChanged, "The month's costs have already been shared.")
 	}
 	t.sharedCosts = t.sharedCosts.put(month, cmd)
-	if t.sharedCosts.len() > sharedCostsRetention {
+	if t.sharedCosts.len() > sharedCostsRetentionMonths {
 		t.sharedCosts = t.sharedCosts.del(t.sharedCosts.firstKey())
 	}
 	return nil
@@ -178,7 +178,7 @@ func sharedCostsKey(_ *View, c *command.ShareCosts) (string, error) {
 // anonymizeUsage replaces all usage of an erased tenant with monthly totals. It also removes the
 // tenant's archive files from the state, together with the salts that are needed to decrypt them.
 func (t *tx) anonymizeUsage(tenant bulkhead.TenantID) {
-	prefix, room := string(tenant)+"\x00", maxArchivedTotals
+	prefix, room := string(tenant)+"\x00", maxArchivedSummaryRows
 	t.usage.scanPrefix(prefix, func(key string, p packedTotals) bool {
 		r := new(UsageRow).unpack(key, p)
 		t.usage = t.usage.del(key)
@@ -193,9 +193,9 @@ func (t *tx) anonymizeUsage(tenant bulkhead.TenantID) {
 	t.receiptArchives = t.receiptArchives.delPrefix(prefix)
 }
 
-// detachUsage moves the usage of a deleted tenant to "(NAME)", which is not a valid tenant name, so
+// moveUsageToDeletedTenantName moves the usage of a deleted tenant to "(NAME)", which is not a valid tenant name, so
 // that a new tenant with the same name does not inherit it.
-func (t *tx) detachUsage(tenant bulkhead.TenantID) {
+func (t *tx) moveUsageToDeletedTenantName(tenant bulkhead.TenantID) {
 	t.usage.scanPrefix(string(tenant)+"\x00", func(key string, p packedTotals) bool {
 		r := new(UsageRow).unpack(key, p)
 		t.usage = t.usage.del(key)
@@ -232,14 +232,14 @@ func validChecksum(s string) bool {
 func usageArchiveRecordKey(_ *View, c *command.ArchiveUsage) (string, error) {
 	month := c.Month
 	if !c.Moved {
-		month = pendingArchiveMonth
+		month = pendingArchiveMarker
 	}
 	return usageArchiveKey(c.Tenant, month), checkUsageArchive(c)
 }
 
-// pendingArchiveMonth replaces the month in the tree key of a tenant's pending archive file. It is also
+// pendingArchiveMarker replaces the month in the tree key of a tenant's pending archive file. It is also
 // the UsageRow.ArchiveMark of the rows in that file.
-const pendingArchiveMonth = "+"
+const pendingArchiveMarker = "+"
 
 // usageArchiveKey returns the tree key of a month's archive file. Files are sorted by tenant and
 // month.

@@ -92,9 +92,9 @@ func TestArchivingUsageCountsEveryReceiptOnce(t *testing.T) {
 	}
 }
 
-// TestMonthIsArchivedInSuccessiveFiles checks that each file of a month takes the rows that are still in
+// TestMonthOfUsageIsArchivedInSuccessiveFiles checks that each file of a month takes the rows that are still in
 // the state, and that the final file may add no rows.
-func TestMonthIsArchivedInSuccessiveFiles(t *testing.T) {
+func TestMonthOfUsageIsArchivedInSuccessiveFiles(t *testing.T) {
 	t.Parallel()
 	fx, w := newLedgerFixture(t)
 	w.commit(w.nextReceipt(func(r *receipt.Receipt) { r.Day = "2023-11-10" }), w.nextReceipt())
@@ -132,12 +132,12 @@ func TestMonthIsArchivedInSuccessiveFiles(t *testing.T) {
 	}
 }
 
-// TestArchivedTotalsAreBounded checks that model names invented by a compromised worker do not stay in the
+// TestNumberOfSummaryRowsForArchivedUsageIsBounded checks that model names invented by a compromised worker do not stay in the
 // state forever.
-func TestArchivedTotalsAreBounded(t *testing.T) {
+func TestNumberOfSummaryRowsForArchivedUsageIsBounded(t *testing.T) {
 	t.Parallel()
 	fx, w := newLedgerFixture(t)
-	const invented = 2 * maxArchivedTotals
+	const invented = 2 * maxArchivedSummaryRows
 	for _, day := range []string{"2023-10-31", "2023-11-01"} {
 		var batch []receipt.Receipt
 		for i := range invented {
@@ -149,7 +149,7 @@ func TestArchivedTotalsAreBounded(t *testing.T) {
 	fx.mustApply(c)
 	fx.mustApply(completeArchive(c))
 	fx.erase("acme")
-	if left := usageRows(fx.state); len(left) != 2*(maxArchivedTotals+1) || sumRows(left).Requests != 2*invented {
+	if left := usageRows(fx.state); len(left) != 2*(maxArchivedSummaryRows+1) || sumRows(left).Requests != 2*invented {
 		t.Errorf("%d totals with %d requests", len(left), sumRows(left).Requests)
 	}
 }

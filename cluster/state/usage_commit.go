@@ -26,37 +26,37 @@ type CommitResult struct {
 //
 // Workers are not trusted. The whole batch is rejected if it names another tenant's key, or a key
 // with the wrong project, environment or account.
-func (t *tx) commitReceipts(cmd *command.CommitReceipts) (corrections CommitResult, err error) {
+func (t *tx) commitReceipts(cmd *command.CommitReceipts) (result CommitResult, err error) {
 	old, ok := t.tenants.get(string(cmd.Tenant))
 	if !ok {
-		return corrections, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(cmd.Tenant))+".")
+		return result, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(cmd.Tenant))+".")
 	}
 	if old.Epoch == 0 || len(old.PublicKey) != ed25519.PublicKeySize {
-		return corrections, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The tenant has no epoch, so the signature cannot be verified.")
+		return result, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The tenant has no epoch, so the signature cannot be verified.")
 	}
 	batch, err := receipt.VerifyBatch(cmd.Batch, old.PublicKey)
 	if err != nil {
-		return corrections, invalidBatchError(err)
+		return result, invalidBatchError(err)
 	}
 	if batch.Tenant != cmd.Tenant {
-		return corrections, invalidBatchError(fmt.Errorf("batch of tenant %s", batch.Tenant))
+		return result, invalidBatchError(fmt.Errorf("batch of tenant %s", batch.Tenant))
 	}
 	if batch.Epoch != old.Epoch {
-		return corrections, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The receipts do not belong to the tenant's current epoch.")
+		return result, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The receipts do not belong to the tenant's current epoch.")
 	}
 	if batch.To <= old.AppliedSeq {
 		return old.ledgerPosition(), nil
 	}
 	if batch.From != old.AppliedSeq+1 {
-		return corrections, bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder,
+		return result, bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder,
 			fmt.Sprintf("The ledger continues at record %d; the batch begins at %d.", old.AppliedSeq+1, batch.From))
 	}
 	rec := *old
 	if err := rec.extendLedger(batch); err != nil {
-		return corrections, err
+		return result, err
 	}
 	if err := t.addUsage(batch, &rec); err != nil {
-		return corrections, err
+		return result, err
 	}
 	t.tenants = t.tenants.put(string(cmd.Tenant), &rec)
 	return rec.ledgerPosition(), nil
@@ -97,7 +97,7 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 	for i := range batch.Sums {
 		s := &batch.Sums[i]
 		row := &UsageRow{Tenant: string(batch.Tenant), Dimensions: s.Dimensions}
-		known, err := t.checkRowKey(row)
+		known, err := t.checkUsageRowAPIKey(row)
 		if err != nil {
 			return invalidBatchError(err)
 		}
@@ -107,19 +107,19 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 		} else if _, ok := t.keys.get(row.Key); ok && row.Profile == "" {
 			uses = t.addKeyStats(uses, s)
 		}
-		t.attributeRow(row)
+		t.setTrustedUsageDimensions(row)
 		if err := rec.addCurrency(row.Currency); err != nil {
 			return invalidBatchError(err)
 		}
-		sum := t.findRow(fresh, row)
-		if sum == nil && !rec.countNewRow(t.nowMillis) {
+		sum := t.findUsageRow(fresh, row)
+		if sum == nil && !rec.countNewUsageRow(t.nowMillis) {
 			row.Dimensions = receipt.Dimensions{
 				Model:    OtherName,
 				Day:      max(row.Day, dateOf(t.nowMillis-maxUsageAge)),
 				Currency: row.Currency,
 			}
 			row.Hosting = ""
-			sum = t.findRow(fresh, row)
+			sum = t.findUsageRow(fresh, row)
 		}
 		if sum == nil {
 			sum = row
@@ -138,9 +138,9 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 	return nil
 }
 
-// findRow returns the row with the same dimensions as row, from fresh or else from the state. It
+// findUsageRow returns the row with the same dimensions as row, from fresh or else from the state. It
 // returns nil if there is none.
-func (t *tx) findRow(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
+func (t *tx) findUsageRow(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 	key := row.key()
 	if sum, ok := fresh.get(key); ok {
 		return sum
@@ -160,8 +160,8 @@ const (
 	maxUsageAge = 62 * dayMillis
 )
 
-// countNewRow counts a new usage row and reports whether it is within the tenant's daily limit.
-func (t *tenant) countNewRow(now int64) bool {
+// countNewUsageRow counts a new usage row and reports whether it is within the tenant's daily limit.
+func (t *tenant) countNewUsageRow(now int64) bool {
 	if today := now / dayMillis; today != t.RowsDay {
 		t.RowsDay, t.Rows = today, 0
 	}
@@ -188,7 +188,7 @@ func (t *tenant) addCurrency(name string) error {
 	return nil
 }
 
-// checkRowKey reports whether the API key that a usage row names exists. It returns an error if the key belongs to
+// checkUsageRowAPIKey reports whether the API key that a usage row names exists. It returns an error if the key belongs to
 // another tenant, project, environment or account, so that a worker can neither charge others nor
 // invent names.
 //
@@ -196,7 +196,7 @@ func (t *tenant) addCurrency(name string) error {
 // caller attributes its usage to the tenant without a key, because a rejection would block the
 // tenant's ledger forever. Signed-in users have no stored key; for them, known means that their
 // service account exists.
-func (t *tx) checkRowKey(r *UsageRow) (known bool, err error) {
+func (t *tx) checkUsageRowAPIKey(r *UsageRow) (known bool, err error) {
 	if r.Key == "" {
 		if r.Project != "" || r.Env != "" || r.Account != "" {
 			return false, errors.New("a project without a key")

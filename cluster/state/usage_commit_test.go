@@ -90,7 +90,7 @@ func unknownCost(bound bulkhead.Money) func(*receipt.Receipt) {
 	}
 }
 
-func TestRepeatedBatchSucceedsWithoutBeingCounted(t *testing.T) {
+func TestResentUsageBatchSucceedsWithoutBeingCountedTwice(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	cmd := w.signBatch([]receipt.Receipt{w.nextReceipt(), w.nextReceipt()})
 	first := fx.mustApply(cmd)
@@ -105,7 +105,7 @@ func TestRepeatedBatchSucceedsWithoutBeingCounted(t *testing.T) {
 	}
 }
 
-func TestBatchWithoutReceiptsAdvancesLedger(t *testing.T) {
+func TestEmptyUsageBatchAdvancesCommittedJournalPosition(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	w.seq += 5 // journal records that are not receipts
 	if res := w.commit(); res.AppliedSeq != 5 || res.TreeSize != 0 || res.TreeRoot != nil {
@@ -182,7 +182,7 @@ func TestUsageOfUnknownKeyIsAttributedToTenant(t *testing.T) {
 	}
 }
 
-func TestReceiptCommitIsFencedByEpoch(t *testing.T) {
+func TestUsageSignedByReplacedWorkerIsRejected(t *testing.T) {
 	fx, old := newLedgerFixture(t)
 	late := old.signBatch([]receipt.Receipt{old.nextReceipt()})
 	now := newFakeWorker(fx, "acme", "k1")

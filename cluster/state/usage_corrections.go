@@ -21,7 +21,7 @@ type Correction struct {
 // Corrections calls fn for each correction of a tenant, sorted by day. If tenant is empty, it does
 // so for all tenants.
 func (v *View) Corrections(tenant bulkhead.TenantID, fn func(c *Correction)) {
-	v.corrections.scanPrefix(string(tenant), func(_ string, c *Correction) bool {
+	v.usageCorrections.scanPrefix(string(tenant), func(_ string, c *Correction) bool {
 		if tenant == "" || c.Tenant == tenant {
 			fn(c)
 		}
@@ -46,13 +46,13 @@ func (t *tx) correctUsage(cmd *command.CorrectUsage) error {
 	if _, ok := t.tenants.get(string(cmd.Tenant)); !ok {
 		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(cmd.Tenant))+".")
 	}
-	if _, ok := t.corrections.get(key); ok {
+	if _, ok := t.usageCorrections.get(key); ok {
 		return bulkhead.NewError(bulkhead.CodeCorrectionExists,
 			"This evidence has already been used to correct this model's usage on this day.")
 	}
 	if cmd.Kind == "unknown" {
 		sum := c.Amount
-		t.corrections.scanPrefix(strings.TrimSuffix(key, cmd.Evidence), func(_ string, old *Correction) bool {
+		t.usageCorrections.scanPrefix(strings.TrimSuffix(key, cmd.Evidence), func(_ string, old *Correction) bool {
 			if old.Currency == cmd.Currency {
 				sum = sum.Plus(old.Amount)
 			}
@@ -64,20 +64,20 @@ func (t *tx) correctUsage(cmd *command.CorrectUsage) error {
 		}
 	}
 	row := c.Row()
-	t.attributeRow(&row)
+	t.setTrustedUsageDimensions(&row)
 	c.CostCenter, c.Hosting = row.CostCenter, row.Hosting
-	t.corrections = t.corrections.put(key, c)
+	t.usageCorrections = t.usageCorrections.put(key, c)
 	return nil
 }
 
-// detachCorrections moves a tenant's corrections to the tenant name to and removes their reason and
+// moveAndAnonymizeCorrections moves a tenant's corrections to the tenant name to and removes their reason and
 // author.
-func (t *tx) detachCorrections(tenant bulkhead.TenantID, to string) {
-	t.corrections.scanPrefix(string(tenant)+"\x00", func(key string, old *Correction) bool {
+func (t *tx) moveAndAnonymizeCorrections(tenant bulkhead.TenantID, to string) {
+	t.usageCorrections.scanPrefix(string(tenant)+"\x00", func(key string, old *Correction) bool {
 		c := *old
 		c.Tenant = bulkhead.TenantID(to)
 		c.Reason, c.By = "", ""
-		t.corrections = t.corrections.del(key).put(to+strings.TrimPrefix(key, string(tenant)), &c)
+		t.usageCorrections = t.usageCorrections.del(key).put(to+strings.TrimPrefix(key, string(tenant)), &c)
 		return true
 	})
 }

@@ -14,17 +14,17 @@ func (v *View) ReceiptArchives(tenant bulkhead.TenantID) []command.ArchiveReceip
 	return values(v.receiptArchives, tenantPrefix(tenant))
 }
 
-// An archive file with fewer than smallArchiveReceipts receipts counts as smallArchiveRows usage rows against
+// An archive file with fewer than smallArchiveThresholdReceipts receipts counts as usageRowsChargedPerSmallArchive usage rows against
 // its tenant's daily limit. Otherwise a compromised worker could fill the state with one file per receipt.
 const (
-	smallArchiveReceipts = 1 << 10
-	smallArchiveRows     = 8
+	smallArchiveThresholdReceipts   = 1 << 10
+	usageRowsChargedPerSmallArchive = 8
 )
 
 // CheckArchive returns an error if a file with count receipts is small and the tenant has reached
 // its daily limit of new usage rows, against which small files count.
 func (v *View) CheckArchive(id bulkhead.TenantID, count uint64) error {
-	if t, ok := v.tenants.get(string(id)); ok && count < smallArchiveReceipts && t.atCardinalityLimit(v.clockMillis) {
+	if t, ok := v.tenants.get(string(id)); ok && count < smallArchiveThresholdReceipts && t.atCardinalityLimit(v.clockMillis) {
 		return bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker has archived too many small receipt files today.")
 	}
 	return nil
@@ -49,14 +49,14 @@ func (t *tx) archiveReceipts(cmd *command.ArchiveReceipts) error {
 	if !ok || !contiguous || !committed {
 		return bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder, "The receipts do not continue the archive or are not committed.")
 	}
-	if cmd.Count < smallArchiveReceipts {
+	if cmd.Count < smallArchiveThresholdReceipts {
 		if err := t.CheckArchive(cmd.Tenant, cmd.Count); err != nil {
 			return err
 		}
 		old, _ := t.tenants.get(string(cmd.Tenant))
 		rec := *old
-		rec.countNewRow(t.nowMillis)
-		rec.Rows += smallArchiveRows - 1
+		rec.countNewUsageRow(t.nowMillis)
+		rec.Rows += usageRowsChargedPerSmallArchive - 1
 		t.tenants = t.tenants.put(string(cmd.Tenant), &rec)
 	}
 	t.receiptArchives = t.receiptArchives.put(key, cmd)

@@ -45,9 +45,9 @@ func TestReceiptArchivesMustBeContiguousAndCommitted(t *testing.T) {
 	}
 }
 
-// TestSmallReceiptArchivesAreBounded checks that a compromised worker cannot fill every node with archive
+// TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited checks that a compromised worker cannot fill every node with archive
 // files of one receipt each, and that its tenant is reported.
-func TestSmallReceiptArchivesAreBounded(t *testing.T) {
+func TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited(t *testing.T) {
 	t.Parallel()
 	fx, w := newLedgerFixture(t)
 	w.commit(w.nextReceipt())
@@ -61,7 +61,7 @@ func TestSmallReceiptArchivesAreBounded(t *testing.T) {
 		}
 		made++
 	}
-	if limit := uint64(maxUsageRowsPerDay / smallArchiveRows); made < limit-1 || made > limit {
+	if limit := uint64(maxUsageRowsPerDay / usageRowsChargedPerSmallArchive); made < limit-1 || made > limit {
 		t.Errorf("%d small files, want %d", made, limit)
 	}
 	if got := fx.state.View().TenantsAtCardinalityLimit(); len(got) != 1 || got[0] != "acme" {

@@ -77,9 +77,9 @@ func (r *UsageRow) unpack(key string, p packedTotals) *UsageRow {
 // dateOf returns the UTC date, as YYYY-MM-DD, of a Unix time in milliseconds.
 func dateOf(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) }
 
-// attributeRow sets the dimensions of a row that the worker is not trusted with: the cost center,
+// setTrustedUsageDimensions sets the dimensions of a row that the worker is not trusted with: the cost center,
 // tier and hosting. It also caps the day and replaces the name of an unknown provider.
-func (t *tx) attributeRow(r *UsageRow) {
+func (t *tx) setTrustedUsageDimensions(r *UsageRow) {
 	r.Day = min(r.Day, dateOf(t.nowMillis+dayMillis)) // some time zones are ahead of UTC
 	tenant := bulkhead.TenantID(r.Tenant)
 	if o, ok := t.objects.get(refKey(tenantRef(tenant))); ok {
@@ -101,7 +101,7 @@ func (t *tx) attributeRow(r *UsageRow) {
 			}
 			return
 		}
-		_, previous := t.retiredGenerations.get(refKey(ref))
+		_, previous := t.deletedObjectGenerations.get(refKey(ref))
 		known = known || previous
 	}
 	if !known {

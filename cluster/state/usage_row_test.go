@@ -55,7 +55,7 @@ func TestErasedUsageIsAnonymized(t *testing.T) {
 		w.nextReceipt(func(r *receipt.Receipt) { r.Model = "other" }),
 		w.nextReceipt(func(r *receipt.Receipt) { r.Key = "user_1" }),
 		w.nextReceipt(func(r *receipt.Receipt) { r.UpstreamModel = "big" }),
-		w.nextReceipt(asSliceTime),
+		w.nextReceipt(asGPUSliceReceipt),
 	)
 	fx.erase("acme")
 	for _, r := range usageRows(fx.state) {
@@ -67,9 +67,9 @@ func TestErasedUsageIsAnonymized(t *testing.T) {
 	checkRequests(t, fx.state, upstream, map[string]int64{"main/tiny": 3, "main/big": 1, "(other)/": 0})
 }
 
-// TestUsageIsAttributedToHosting checks that only hosted models and self-hosted providers count as
+// TestUsageIsClassifiedAsSelfHostedOrExternal checks that only hosted models and self-hosted providers count as
 // "own". A private address alone does not, because vendors offer private endpoints too.
-func TestUsageIsAttributedToHosting(t *testing.T) {
+func TestUsageIsClassifiedAsSelfHostedOrExternal(t *testing.T) {
 	fx := newGPUFixture(t)
 	fx.mustApply(createKey("acme", "k1"))
 	private := providerObject("", "private")

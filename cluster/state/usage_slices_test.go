@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// asSliceTime turns a receipt into a receipt for a GPU slice that was held for one second.
-func asSliceTime(r *receipt.Receipt) {
+// asGPUSliceReceipt turns a receipt into a receipt for a GPU slice that was held for one second.
+func asGPUSliceReceipt(r *receipt.Receipt) {
 	*r = receipt.Receipt{
 		Tenant: r.Tenant, Seq: r.Seq, Epoch: r.Epoch, Request: r.Request, Outcome: bulkhead.Served, Status: 200,
 		StartedAt: r.StartedAt + 1000, SettledAt: r.SettledAt, Day: r.Day, Project: r.Project, Env: r.Env, Account: r.Account, Key: r.Key,
@@ -17,10 +17,10 @@ func asSliceTime(r *receipt.Receipt) {
 	}
 }
 
-func TestSliceTimeIsCommittedSeparatelyFromRequests(t *testing.T) {
+func TestGPUTimeIsRecordedSeparatelyFromRequestUsage(t *testing.T) {
 	fx, w := newLedgerFixture(t)
-	w.commit(w.nextReceipt(), w.nextReceipt(asSliceTime), w.nextReceipt(asSliceTime), w.nextReceipt(asSliceTime, withoutAttribution),
-		w.nextReceipt(asSliceTime, func(r *receipt.Receipt) { r.Profile = "cpu" }))
+	w.commit(w.nextReceipt(), w.nextReceipt(asGPUSliceReceipt), w.nextReceipt(asGPUSliceReceipt), w.nextReceipt(asGPUSliceReceipt, withoutAttribution),
+		w.nextReceipt(asGPUSliceReceipt, func(r *receipt.Receipt) { r.Profile = "cpu" }))
 	before, requests := fx.state.View().LastUsed("k1")
 	got := map[string]int64{}
 	for _, r := range usageRows(fx.state) {
@@ -42,7 +42,7 @@ func TestSliceTimeIsCommittedSeparatelyFromRequests(t *testing.T) {
 	if again := restoredCopy(t, fx.state); checksumOf(t, again.View()) != checksumOf(t, fx.state.View()) || len(usageRows(again)) != len(got) {
 		t.Error("a snapshot loses rows")
 	}
-	fx.mustReject("receipts_invalid", w.signBatch([]receipt.Receipt{w.nextReceipt(asSliceTime, func(r *receipt.Receipt) { r.Project = "other" })}))
+	fx.mustReject("receipts_invalid", w.signBatch([]receipt.Receipt{w.nextReceipt(asGPUSliceReceipt, func(r *receipt.Receipt) { r.Project = "other" })}))
 }
 
 func TestUsageRowEncodingRoundTrips(t *testing.T) {

@@ -178,7 +178,7 @@ func tenantRef(id bulkhead.TenantID) manifest.Ref {
 	return manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}
 }
 
-// tenantKeyIndex returns the key under which an API key is stored in View.keysByTenant.
-func tenantKeyIndex(tenant bulkhead.TenantID, id bulkhead.KeyID) string {
+// tenantAPIKeyTreeKey returns the key under which an API key is stored in View.keysByTenant.
+func tenantAPIKeyTreeKey(tenant bulkhead.TenantID, id bulkhead.KeyID) string {
 	return string(tenant) + "\x00" + string(id)
 }

@@ -61,10 +61,10 @@ func (v *View) Changes(since uint64, fn func(keys []bulkhead.KeyID, tenants []bu
 // may have decreased.
 func (v *View) RestoreCount() uint64 { return v.rollbackCount }
 
-// feedFloorAfterRestore returns the log index up to which the change feed has no entries after v was
+// changeFeedStartAfterRestore returns the log index up to which the change feed has no entries after v was
 // restored in place of old. It is above every earlier index, so that readers of old reread everything. If
 // old was empty, it is the index of v.
-func (v *View) feedFloorAfterRestore(old *View) uint64 {
+func (v *View) changeFeedStartAfterRestore(old *View) uint64 {
 	if old.appliedIndex == 0 {
 		return v.appliedIndex
 	}

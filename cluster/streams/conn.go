@@ -46,7 +46,7 @@ func (w *sessionConn) Read(b []byte) (int, error) {
 }
 
 func (w *sessionConn) Write(b []byte) (int, error) {
-	if len(w.pendingHeader) == 0 && bodyFollows(b) {
+	if len(w.pendingHeader) == 0 && isNonEmptyDataFrameHeader(b) {
 		w.pendingHeader = append(w.pendingHeader, b...)
 		return len(b), nil
 	}
@@ -60,9 +60,9 @@ func (w *sessionConn) Write(b []byte) (int, error) {
 	return max(n-held, 0), err
 }
 
-// bodyFollows reports whether b is the header of a data frame (type 0) that is not
+// isNonEmptyDataFrameHeader reports whether b is the header of a data frame (type 0) that is not
 // empty.
-func bodyFollows(b []byte) bool {
+func isNonEmptyDataFrameHeader(b []byte) bool {
 	return len(b) == frameHeaderBytes && b[1] == 0 && binary.BigEndian.Uint32(b[8:]) > 0
 }
 

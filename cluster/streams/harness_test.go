@@ -18,9 +18,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const testTimeout = 60 * time.Second // limits operations that would otherwise hang
 
-// runInBubble runs f under synctest. Two garbage collections before and after empty yamux's
+// runInVirtualTime runs f under synctest. Two garbage collections before and after empty yamux's
 // sync.Pool of timers, because a timer must not be used outside the bubble that created it.
-func runInBubble(t *testing.T, f func(*testing.T)) {
+func runInVirtualTime(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	runtime.GC()
 	runtime.GC()

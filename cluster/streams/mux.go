@@ -39,9 +39,9 @@ type Mux struct {
 	port Port
 	log  *zap.Logger
 
-	mu        sync.Mutex
-	handlers  map[string]Handler
-	outbounds map[[2]string]*outboundSession // by node and service
+	mu               sync.Mutex
+	handlers         map[string]Handler
+	outboundSessions map[[2]string]*outboundSession // by node and service
 }
 
 // New returns a Mux that uses port. log may be nil.
@@ -49,7 +49,7 @@ func New(port Port, log *zap.Logger) *Mux {
 	if log == nil {
 		log = zap.NewNop()
 	}
-	return &Mux{port: port, log: log, handlers: map[string]Handler{}, outbounds: map[[2]string]*outboundSession{}}
+	return &Mux{port: port, log: log, handlers: map[string]Handler{}, outboundSessions: map[[2]string]*outboundSession{}}
 }
 
 // HandleStream sets the handler of a service. The name has 1 to 64 characters of a-z,
@@ -104,14 +104,14 @@ type outboundSession struct {
 // does not offer the service, the first Read returns the error.
 func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) {
 	m.mu.Lock()
-	l := m.outbounds[[2]string{node, service}]
-	if l == nil {
-		l = &outboundSession{}
-		m.outbounds[[2]string{node, service}] = l
+	outbound := m.outboundSessions[[2]string{node, service}]
+	if outbound == nil {
+		outbound = &outboundSession{}
+		m.outboundSessions[[2]string{node, service}] = outbound
 	}
 	m.mu.Unlock()
 	for {
-		s, dialing, err := m.sessionOrDial(l, node)
+		s, dialing, err := m.sessionOrDial(outbound, node)
 		if err != nil {
 			return nil, err
 		}
@@ -132,40 +132,40 @@ func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) 
 
 // sessionOrDial returns l's session if it is open. Otherwise it starts a dial if necessary and
 // returns a channel that is closed when the dial ends, or the last error during the backoff.
-func (m *Mux) sessionOrDial(l *outboundSession, node string) (*session, <-chan struct{}, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (m *Mux) sessionOrDial(outbound *outboundSession, node string) (*session, <-chan struct{}, error) {
+	outbound.mu.Lock()
+	defer outbound.mu.Unlock()
 	switch {
-	case l.session != nil && !l.session.isBroken():
-		return l.session, nil, nil
-	case l.dialDone == nil && time.Now().Before(l.retryAt):
-		return nil, nil, l.err
-	case l.dialDone == nil:
-		l.dialDone = make(chan struct{})
-		go m.dial(l, node)
+	case outbound.session != nil && !outbound.session.isBroken():
+		return outbound.session, nil, nil
+	case outbound.dialDone == nil && time.Now().Before(outbound.retryAt):
+		return nil, nil, outbound.err
+	case outbound.dialDone == nil:
+		outbound.dialDone = make(chan struct{})
+		go m.dial(outbound, node)
 	}
-	return nil, l.dialDone, nil
+	return nil, outbound.dialDone, nil
 }
 
 // dial opens a session and watches it until it ends, or records the error.
-func (m *Mux) dial(l *outboundSession, node string) {
+func (m *Mux) dial(outbound *outboundSession, node string) {
 	conn, err := m.port.DialNode(node, dialTimeout)
 	var s *session
 	if err == nil {
 		s, err = m.newSession(conn, true)
 	}
-	l.mu.Lock()
-	l.err = err
+	outbound.mu.Lock()
+	outbound.err = err
 	if err == nil {
-		l.session, l.failedDials = s, 0
+		outbound.session, outbound.failedDials = s, 0
 	} else {
-		delay := min(minBackoff<<min(l.failedDials, 8), maxBackoff)
-		l.failedDials++
-		l.retryAt = time.Now().Add(delay/2 + rand.N(delay/2+1))
+		delay := min(minBackoff<<min(outbound.failedDials, 8), maxBackoff)
+		outbound.failedDials++
+		outbound.retryAt = time.Now().Add(delay/2 + rand.N(delay/2+1))
 	}
-	close(l.dialDone)
-	l.dialDone = nil
-	l.mu.Unlock()
+	close(outbound.dialDone)
+	outbound.dialDone = nil
+	outbound.mu.Unlock()
 	if s != nil {
 		s.monitorLiveness()
 	}

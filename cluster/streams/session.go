@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	livenessInterval = 500 * time.Millisecond
-	pingAfterIdle    = 1500 * time.Millisecond // time without received data after which the peer is pinged
+	livenessCheckInterval = 500 * time.Millisecond
+	pingAfterIdle         = 1500 * time.Millisecond // time without received data after which the peer is pinged
 	// closeAfterIdle is the time without received data after which the session is closed. It is chosen so
 	// that a dead peer is detected within 5 s, including the delay until the next check.
 	closeAfterIdle = 4 * time.Second
@@ -73,7 +73,7 @@ func (s *session) serveStreams() {
 func (s *session) monitorLiveness() {
 	var running sync.WaitGroup
 	defer running.Wait()
-	tick := time.NewTicker(livenessInterval)
+	tick := time.NewTicker(livenessCheckInterval)
 	defer tick.Stop()
 	var pinging atomic.Bool
 	for {

@@ -21,7 +21,7 @@ func TestEachServiceUsesOneConnectionPerNode(t *testing.T) {
 		rounds = 3
 	}
 	for range rounds {
-		runInBubble(t, func(t *testing.T) {
+		runInVirtualTime(t, func(t *testing.T) {
 			a, b, _ := startPair(t)
 			var wg sync.WaitGroup
 			for range 4 {
@@ -29,15 +29,15 @@ func TestEachServiceUsesOneConnectionPerNode(t *testing.T) {
 				wg.Go(func() { mustPing(t, b, "a") })
 			}
 			wg.Wait()
-			first := a.outbounds[[2]string{"b", "echo"}].session
+			first := a.outboundSessions[[2]string{"b", "echo"}].session
 			time.Sleep(time.Minute) // an idle session stays open
 			mustPing(t, a, "b")
-			if a.outbounds[[2]string{"b", "echo"}].session != first {
+			if a.outboundSessions[[2]string{"b", "echo"}].session != first {
 				t.Error("the session was replaced")
 			}
 			b.HandleStream("other", func(context.Context, string, net.Conn) {})
 			_ = open(t, a, "b", "other").Close()
-			if a.outbounds[[2]string{"b", "other"}].session == first {
+			if a.outboundSessions[[2]string{"b", "other"}].session == first {
 				t.Error("two services share a connection")
 			}
 		})
@@ -45,7 +45,7 @@ func TestEachServiceUsesOneConnectionPerNode(t *testing.T) {
 }
 
 func TestPartitionIsDetectedAndSessionReconnects(t *testing.T) {
-	runInBubble(t, func(t *testing.T) {
+	runInVirtualTime(t, func(t *testing.T) {
 		a, b, n := startPair(t)
 		ended := make(chan struct{})
 		b.HandleStream("hold", func(ctx context.Context, _ string, c net.Conn) {
@@ -88,7 +88,7 @@ func TestPartitionIsDetectedAndSessionReconnects(t *testing.T) {
 // A node loses power and restarts before its peer has noticed. The restarted node reaches the
 // peer immediately, and the peer reaches it within the keepalive timeout.
 func TestSessionReconnectsToRestartedNode(t *testing.T) {
-	runInBubble(t, func(t *testing.T) {
+	runInVirtualTime(t, func(t *testing.T) {
 		n := memnet.New()
 		a, _ := start(t, n, "a")
 		_, stop := start(t, n, "b")
@@ -110,7 +110,7 @@ func TestSessionReconnectsToRestartedNode(t *testing.T) {
 
 // Open returns when its context ends, even though the shared dial continues.
 func TestOpenHonorsContextDeadline(t *testing.T) {
-	runInBubble(t, func(t *testing.T) {
+	runInVirtualTime(t, func(t *testing.T) {
 		a, _, n := startPair(t)
 		n.Partition("a", "b", true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -125,7 +125,7 @@ func TestOpenHonorsContextDeadline(t *testing.T) {
 	})
 }
 
-func TestClosingPortCancelsHandlers(t *testing.T) {
+func TestClosingListenerAndConnectionsCancelsStreamHandlers(t *testing.T) {
 	n := memnet.New()
 	a, _ := start(t, n, "a")
 	b, stop := start(t, n, "b")

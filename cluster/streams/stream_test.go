@@ -38,7 +38,7 @@ func TestStalledStreamsDoNotBlockOthers(t *testing.T) {
 		})
 	}
 	testbed.Eventually(t, "the uploads to start", func() bool {
-		return a.outbounds[[2]string{"b", "upload"}].session.mux.NumStreams() >= 16
+		return a.outboundSessions[[2]string{"b", "upload"}].session.mux.NumStreams() >= 16
 	})
 	for range 20 {
 		c := open(t, a, "b", "upload")
@@ -148,7 +148,7 @@ func TestCloseStopsRemoteWriter(t *testing.T) {
 		t.Fatalf("writer got %v", err)
 	}
 	testbed.Eventually(t, "the stream to be released", func() bool {
-		return a.outbounds[[2]string{"b", "pour"}].session.mux.NumStreams() == 0
+		return a.outboundSessions[[2]string{"b", "pour"}].session.mux.NumStreams() == 0
 	})
 }
 

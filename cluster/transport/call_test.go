@@ -239,7 +239,7 @@ func TestConcurrentCallsSucceed(t *testing.T) {
 	all.Wait()
 }
 
-func TestClosingNodeAcknowledgesOnlyHandledCalls(t *testing.T) {
+func TestCallDuringShutdownSucceedsOnlyIfItsHandlerRan(t *testing.T) {
 	rounds := 20
 	if testing.Short() {
 		rounds = 3

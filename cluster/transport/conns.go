@@ -13,10 +13,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// admittedByte is the first byte that the server sends after the TLS handshake. A TLS 1.3
+// connAcceptedByte is the first byte that the server sends after the TLS handshake. A TLS 1.3
 // client needs it, because the handshake alone does not show that the server accepted
 // its certificate.
-const admittedByte = 'A'
+const connAcceptedByte = 'A'
 
 // maxRaftConns is the number of Raft connections that a peer may have open to this node; Raft
 // uses about five. A connection beyond the limit closes the oldest, which may be left over from
@@ -222,7 +222,7 @@ func (t *Transport) admit(c *conn, clearPending func()) error {
 }
 
 func (c *conn) sendAdmission() error {
-	if _, err := c.Write([]byte{admittedByte}); err != nil {
+	if _, err := c.Write([]byte{connAcceptedByte}); err != nil {
 		return fmt.Errorf("admit a connection: %w", err)
 	}
 	return c.SetDeadline(time.Time{})
@@ -252,7 +252,7 @@ func (c *conn) awaitAdmission(ctx context.Context) error {
 	if _, err := io.ReadFull(c, b[:]); err != nil {
 		return fmt.Errorf("wait to be admitted: %w", errors.Join(wrapTLSAlert(err), ctx.Err()))
 	}
-	if b[0] != admittedByte {
+	if b[0] != connAcceptedByte {
 		return fmt.Errorf("unexpected admission byte %#x from peer", b[0])
 	}
 	if !stop() {

@@ -301,5 +301,5 @@ func admitsClient(t *testing.T, addr string, cfg *tls.Config) bool {
 	defer conn.Close()
 	var b [1]byte
 	_, err = io.ReadFull(conn, b[:])
-	return err == nil && b[0] == admittedByte
+	return err == nil && b[0] == connAcceptedByte
 }

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	maxConcurrentJoins = 4 // maximum number of join requests that are served at a time
-	maxJoinRequest     = 64 << 10
-	maxJoinResponse    = 1 << 20
-	joinTimeout        = 30 * time.Second // time limit of a JoinHandler
+	maxConcurrentJoins   = 4 // maximum number of join requests that are served at a time
+	maxJoinRequestBytes  = 64 << 10
+	maxJoinResponseBytes = 1 << 20
+	joinTimeout          = 30 * time.Second // time limit of a JoinHandler
 )
 
 // JoinRequest is the request of a node that wants to join. Its contents are not to be
@@ -78,13 +78,13 @@ func (t *Transport) serveJoin(tc *tls.Conn, clearPending func()) {
 		busy := bulkhead.NewError(bulkhead.CodeNodeBusy, "Other nodes are joining; try again.")
 		reply.Error = ToWire(busy)
 	}
-	if err := WriteMessage(tc, maxJoinResponse, reply); err != nil { // The joining node notices a truncated message.
+	if err := WriteMessage(tc, maxJoinResponseBytes, reply); err != nil { // The joining node notices a truncated message.
 		t.cfg.Log.Warn("failed to send a join response", zap.Error(err))
 	}
 }
 
 func readJoin(tc *tls.Conn) (req JoinRequest, err error) {
-	if err := ReadMessage(tc, maxJoinRequest, &req); err != nil {
+	if err := ReadMessage(tc, maxJoinRequestBytes, &req); err != nil {
 		return req, err
 	}
 	req.Remote = tc.RemoteAddr().String()

@@ -68,7 +68,7 @@ func joinConfig(t *testing.T, tc *testCluster, tok ca.Token) JoinConfig {
 	}
 }
 
-func TestJoinIssuesWorkingCertificateOnce(t *testing.T) {
+func TestJoinTokenYieldsWorkingCertificateOnlyOnce(t *testing.T) {
 	tc := newTestCluster(t, nil)
 	a := tc.startNode("a")
 	d := newFakeJoinServer(tc, a)
@@ -251,7 +251,7 @@ func TestIdleHandshakesDoNotBlockOtherClients(t *testing.T) {
 	}
 }
 
-func TestPendingLimitEvictsOldestConnOfHost(t *testing.T) {
+func TestTooManyUnauthenticatedConnectionsFromHostCloseTheOldest(t *testing.T) {
 	var p pendingConns
 	conns := make([]net.Conn, maxPendingPerHost+1)
 	for i := range conns {

@@ -134,10 +134,10 @@ func sendJoinRequest(ctx context.Context, tc *tls.Conn, request JoinRequest) (re
 	if err := tc.SetDeadline(deadline); err != nil {
 		return reply, err
 	}
-	if err := WriteMessage(tc, maxJoinRequest, request); err != nil {
+	if err := WriteMessage(tc, maxJoinRequestBytes, request); err != nil {
 		return reply, err
 	}
-	err = ReadMessage(tc, maxJoinResponse, &reply)
+	err = ReadMessage(tc, maxJoinResponseBytes, &reply)
 	return reply, err
 }
 

@@ -18,7 +18,7 @@ var _ interface {
 	DialNode(id string, timeout time.Duration) (net.Conn, error)
 } = (*Port)(nil)
 
-func TestRaftPortDialsAcceptsAndReopens(t *testing.T) {
+func TestRaftListenerDialsAcceptsAndCanBeReopened(t *testing.T) {
 	tc := newTestCluster(t, nil)
 	a, b := tc.startNode("a"), tc.startNode("b")
 	ra, rb := a.Raft(), b.Raft()

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unackedTimeout is how long the kernel waits for an acknowledgement before it closes a
+// tcpAckTimeout is how long the kernel waits for an acknowledgement before it closes a
 // connection. Raft's connections have no other check for a dead peer.
-const unackedTimeout = 4500 * time.Millisecond
+const tcpAckTimeout = 4500 * time.Millisecond
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -29,6 +29,6 @@ func enableKeepAlive(c net.Conn) {
 		return
 	}
 	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(unackedTimeout.Milliseconds()))
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(tcpAckTimeout.Milliseconds()))
 	})
 }
