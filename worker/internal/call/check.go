@@ -15,7 +15,8 @@ import (
 const (
 	// moderationsEndpoint is the API endpoint of the external moderation service that checks prompts.
 	moderationsEndpoint bulkhead.Endpoint = "moderations"
-	// maxModerationResponseBytes is the size in bytes at which the response of an external moderation service is truncated.
+	// maxModerationResponseBytes is the size in bytes at which the response of an external moderation
+	// service is truncated.
 	maxModerationResponseBytes = 1 << 20
 )
 

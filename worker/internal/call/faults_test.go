@@ -30,7 +30,7 @@ import (
 )
 
 var (
-	faultSeedCount = flag.Int("faults.seeds", 40, "number of seeds in TestBudgetsHoldWhenProvidersFail without -short")
+	faultSeedCount = flag.Int("faults.seeds", 40, "number of seeds in TestBudgetsAreNotExceededWhenProvidersFail without -short")
 	faultSeed      = flag.Uint64("faults.seed", 0, "run only this seed")
 )
 

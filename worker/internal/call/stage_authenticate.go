@@ -18,7 +18,7 @@ var errDraining = &bulkhead.Error{
 var errMissingModel = bulkhead.NewError(bulkhead.CodeMissingRequiredParameter, `The request must name a model in the field "model".`).
 	WithParam("model")
 
-// authenticate sets req.view to a configuration that is at least as new as the gateway's, and
+// authenticate sets req.configView to a configuration that is at least as new as the gateway's, and
 // req.key to the sender's key. It rejects the request if that key is no longer valid.
 func authenticate(req *request) error {
 	view, err := req.waitForConfig()

@@ -181,7 +181,7 @@ func (req *request) rescanBody() error {
 	return nil
 }
 
-// isCompleteJSON reports whether the body is JSON that shrink has not shortened.
+// isCompleteJSON reports whether the body is JSON that dropLongFields has not shortened.
 func (b *requestBody) isCompleteJSON() bool { return b.summary.Fields != nil }
 
 // dropLongFields reduces the body to its short top-level fields. From these an adapter can still tell in

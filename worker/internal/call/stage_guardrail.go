@@ -19,7 +19,7 @@ func (req *request) guardrailRequest() guardrail.Request {
 	}
 }
 
-// filterFields removes the fields and tools that the route strips and lists them in req.strippedNames.
+// filterFields removes the fields and tools that the route strips and lists them in req.strippedFieldNames.
 // It rejects the request if the route refuses one of them.
 func filterFields(req *request) error {
 	if err := req.rescanBody(); err != nil {

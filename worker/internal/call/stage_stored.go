@@ -19,7 +19,7 @@ type storedResponseReference struct {
 }
 
 // resolveStoredResponse decodes the ID of the stored response that the request reads or continues,
-// and sets req.storedRef. In the body of a continuation, it replaces that ID with the provider's.
+// and sets req.storedResponseRef. In the body of a continuation, it replaces that ID with the provider's.
 func resolveStoredResponse(req *request) error {
 	if !req.usesResponsesAPI() {
 		return nil

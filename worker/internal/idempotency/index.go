@@ -55,7 +55,8 @@ type Index struct {
 	runningByRequest map[bulkhead.RequestID]*Record
 	// endedRecords is ordered oldest first. It may hold records whose key was since claimed again.
 	endedRecords []*Record
-	// largeResponseBytes is the total size of the stored responses in ended that are larger than smallResponseBytes.
+	// largeResponseBytes is the total size of the stored responses in endedRecords that are larger than
+	// smallResponseBytes.
 	largeResponseBytes int64
 }
 

@@ -134,7 +134,12 @@ func (l *Limiter) addReservationToPolicyBucket(r *Reservation, b *bucket) {
 	if b.id.Project != "" {
 		from = &r.bucketShares[Environment]
 	}
-	s := bucketShare{initialSlot: from.initialSlot, extensionSlot: from.extensionSlot, extensionTokens: from.extensionTokens, burstRefundBase: -1}
+	s := bucketShare{
+		initialSlot:     from.initialSlot,
+		extensionSlot:   from.extensionSlot,
+		extensionTokens: from.extensionTokens,
+		burstRefundBase: -1,
+	}
 	s.restore(r, b, from.day.dateKey, from.month.dateKey)
 	r.bucketShares = append(r.bucketShares, s)
 }

@@ -35,9 +35,9 @@ func replay(t *rapid.T, l *limits.Limiter, records []journalRecord) {
 	}
 }
 
-// TestJournalReplayRebuildsSameCountersAsRunningLimiter writes a journal while requests run, with intents in a different order
-// than their reservations, and takes a checkpoint at a random moment. The states rebuilt from the
-// checkpoint and from the whole journal must both match the live state.
+// TestJournalReplayRebuildsSameCountersAsRunningLimiter writes a journal while requests run, with intents in
+// a different order than their reservations, and takes a checkpoint at a random moment. The states rebuilt
+// from the checkpoint and from the whole journal must both match the live state.
 func TestJournalReplayRebuildsSameCountersAsRunningLimiter(t *testing.T) {
 	policy := tenantConfig("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(5000))}})
 	rapid.Check(t, func(t *rapid.T) {

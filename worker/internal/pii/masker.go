@@ -24,7 +24,7 @@ type Rule struct {
 type Masker struct {
 	nextMasker *Masker // the masker for rules with other actions, or nil
 
-	// These two fields describe this masker and all that follow it through next.
+	// These two fields describe this masker and all that follow it through nextMasker.
 	inspectsResponses bool // a rule has an action for responses
 	hasFreeTextRules  bool // a rule has patterns, words or the injection detector
 
@@ -200,7 +200,7 @@ func (m *Masker) enableBuiltins(detectors detectorSet) {
 	}
 }
 
-// matchesFreeText reports whether m itself, ignoring m.next, has a rule that can match arbitrary text.
+// matchesFreeText reports whether m itself, ignoring m.nextMasker, has a rule that can match arbitrary text.
 func (m *Masker) matchesFreeText() bool {
 	return len(m.patterns)+len(m.wordsByFirstLetter) > 0 || m.injection != nil
 }

@@ -31,7 +31,7 @@ func (m *Masker) find(text, field string) []match {
 	return matches
 }
 
-// findWithOwnRules returns the matches of m's own rules, without those of the maskers that follow in m.next.
+// findWithOwnRules returns the matches of m's own rules, without those of the maskers that follow in m.nextMasker.
 // It drops matches that lie within another.
 func (m *Masker) findWithOwnRules(text, field string) []match {
 	matches := m.findBuiltin(text, field)

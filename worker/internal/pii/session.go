@@ -228,7 +228,8 @@ func (s *Session) placeholderFor(detectorName, value string, dir direction) stri
 		return placeholder
 	}
 	s.placeholderCountByDetector[detectorName]++
-	placeholder := "[" + strings.ToUpper(detectorName) + "_" + strconv.Itoa(s.placeholderNumberOffset+s.placeholderCountByDetector[detectorName]) + "]"
+	placeholder := "[" + strings.ToUpper(detectorName) + "_" +
+		strconv.Itoa(s.placeholderNumberOffset+s.placeholderCountByDetector[detectorName]) + "]"
 	s.placeholderByValue[value] = placeholder
 	s.valueByPlaceholder[placeholder] = value
 	if dir == inResponse {

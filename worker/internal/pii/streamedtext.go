@@ -15,8 +15,8 @@ const maxWithheldValueBytes = 96
 // streamedText is the state of one text that arrives in deltas.
 type streamedText struct {
 	withheldText  string        // the withheld end, which may be the start of a placeholder or a value
-	precedingText string        // the last keywordContextBytes before pending, for detectors that need keywords
-	template      deltaTemplate // the text's latest event, which is copied to deliver the pending text
+	precedingText string        // the keywordContextBytes before withheldText, for keyword detection
+	template      deltaTemplate // the text's latest event, which is copied to deliver withheldText
 	json          *jsonState    // set if the text is JSON, such as the arguments of a tool call
 
 	isUserFacing bool // the text is shown to the user, so it gets the AI-generated notice if it is prose
@@ -35,8 +35,8 @@ func (t deltaTemplate) withDelta(delta string) []byte {
 	return rawjson.Splice(t.data, []rawjson.Edit{{Start: t.start, End: t.end, Text: rawjson.Quote(delta)}})
 }
 
-// releaseWithheldText removes the part of t.pending that later deltas cannot affect, and returns it in the form that
-// the client gets. If ended is true, that is all of it.
+// releaseWithheldText removes the part of t.withheldText that later deltas cannot affect, and returns it in
+// the form that the client gets. If ended is true, that is all of it.
 func (s *Session) releaseWithheldText(t *streamedText, ended bool) string {
 	n := len(t.withheldText)
 	if !ended {
@@ -65,7 +65,7 @@ func (s *Session) releaseWithheldText(t *streamedText, ended bool) string {
 	return restored
 }
 
-// stablePrefixLen returns the length of the part of t.pending that contains neither an incomplete
+// stablePrefixLen returns the length of the part of t.withheldText that contains neither an incomplete
 // placeholder nor a value that may continue.
 func (s *Session) stablePrefixLen(t *streamedText) int {
 	text := t.withheldText

@@ -288,13 +288,13 @@ var complianceControls = []Control{
 		Item:           "50(4), EU",
 		Requirement:    "visible disclosure of generated text",
 		Implementation: "a Policy's labels add a line at the end of each text",
-		Tests:          []string{"TestLabelEndsProseOnceButNotJSONOrToolCalls"},
+		Tests:          []string{"TestAIGeneratedNoticeIsAppendedOnceToProseButNotToJSONOrToolCalls"},
 	},
 	{
 		Standard:       standardAILabels,
 		Item:           "4 and 5, China",
 		Requirement:    "explicit and implicit labels",
 		Implementation: "see 50(4) and 50(2); files that models generate are not labeled",
-		Tests:          []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded", "TestLabelEndsProseOnceButNotJSONOrToolCalls"},
+		Tests:          []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded", "TestAIGeneratedNoticeIsAppendedOnceToProseButNotToJSONOrToolCalls"},
 	},
 }
