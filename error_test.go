@@ -24,7 +24,7 @@ func TestErrorBodyNeverContainsCause(t *testing.T) {
 	}
 }
 
-// The SDKs fail if a key is missing.
+// OpenAI's SDKs fail to parse an error body that lacks one of the standard JSON keys.
 func TestOpenAIErrorBodyHasAllKeys(t *testing.T) {
 	var got struct{ Error map[string]any }
 	if err := json.Unmarshal((&bulkhead.Error{Kind: bulkhead.InvalidRequest, Message: "x"}).Body(bulkhead.OpenAI, "req_1"), &got); err != nil {
@@ -37,7 +37,7 @@ func TestOpenAIErrorBodyHasAllKeys(t *testing.T) {
 	}
 }
 
-// Codex 0.177 retries 30 times after a 5xx response with any other code.
+// The Codex CLI (0.177) retries a 5xx response 30 times unless its error code is server_is_overloaded.
 func TestRefusedUpstreamUsesCodeThatStopsCodexRetries(t *testing.T) {
 	e := bulkhead.NewError(bulkhead.CodeUpstreamAuthFailed, "No.")
 	const want = `{"error":{"message":"No.","type":"server_error","param":null,"code":"server_is_overloaded","request_id":"req_1","details":{"error_code":"upstream_auth_failed"}}}`

@@ -12,7 +12,7 @@ type APIFormat uint8
 const (
 	OpenAI          APIFormat = iota // {"error":{"message","type","param","code","request_id"}}
 	Anthropic                        // {"type":"error","error":{"type","message"},"request_id"}
-	OpenAIResponses                  // like OpenAI, except for errors inside a stream and for UpstreamRefused
+	OpenAIResponses                  // like OpenAI, but with its own stream error events and UpstreamRefused code
 )
 
 // responsesOverloaded is the code of the Responses API that makes Codex stop retrying and
@@ -63,7 +63,7 @@ func (e *Error) Body(format APIFormat, id RequestID) []byte {
 
 	detail := e.OpenAIDetail(id)
 	if format == OpenAIResponses && e.Kind == UpstreamRefused {
-		// Codex retries 30 times after a 5xx response with any other code.
+		// The Codex CLI retries a 5xx response 30 times unless it has this error code.
 		detail.Code = new(responsesOverloaded)
 		detail.Details = &gatewayCode{e.Code}
 	}

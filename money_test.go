@@ -75,7 +75,7 @@ func TestTotalMatchesBigIntAndSaturates(t *testing.T) {
 	least := new(big.Int).Not(most)
 	draw := func(t *rapid.T, name string) (bulkhead.Total, *big.Int) {
 		b := [16]byte(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, name))
-		for i := range rapid.IntRange(0, 16).Draw(t, name+" is short") { // also small ones, of both signs
+		for i := range rapid.IntRange(0, 16).Draw(t, name+" is short") { // also small values, of both signs
 			b[i] = byte(int8(b[15]) >> 7)
 		}
 		v := new(big.Int).SetBytes(b[:])
@@ -103,7 +103,7 @@ func TestTotalMatchesBigIntAndSaturates(t *testing.T) {
 		b, y := draw(t, "b")
 		check(t, "a", a, x)
 		check(t, "a + b", a.Plus(b), new(big.Int).Add(x, y))
-		if x.Cmp(least) > 0 && y.Cmp(least) > 0 { // else a pico less
+		if x.Cmp(least) > 0 && y.Cmp(least) > 0 { // negating the smallest Total saturates, which is off by one
 			check(t, "|a|", a.Abs(), new(big.Int).Abs(x))
 			check(t, "b + (0 - a)", b.Plus(bulkhead.Total{}.Minus(a)), new(big.Int).Sub(y, x))
 		}

@@ -61,7 +61,7 @@ const (
 var classes = [NumClasses]struct {
 	name     string
 	kind     ClassKind
-	fallback Class               // see Class.PriceFallback
+	fallback Class               // class whose price applies if this one has none
 	counter  func(*Usage) *int64 // returns the field that counts the class
 }{
 	{"input", PromptTokens, ClassInput, func(u *Usage) *int64 { return &u.Input }},
@@ -81,7 +81,7 @@ var classes = [NumClasses]struct {
 	{"web_searches", NonTokenUnits, 14, func(u *Usage) *int64 { return &u.WebSearches }},
 }
 
-// Name returns the name of the class in receipts and price books.
+// Name returns the name of the usage class, such as "cache_read", as billing records and price lists spell it.
 func (c Class) Name() string { return classes[c].name }
 
 // Kind reports whether the class counts prompt tokens, generated tokens or other units.
@@ -180,8 +180,8 @@ func (r *Rates) Cost(u Usage) (cost Money) {
 	return cost
 }
 
-// MaxRate returns the highest rate among the classes of the given kind. Reservations use it,
-// because the class of a token is not known before the response.
+// MaxRate returns the highest rate among the classes of the given kind. It is used to reserve budget for
+// a request, because the class of a token is not known before the response.
 func (r *Rates) MaxRate(kind ClassKind) (highest Money) {
 	for c, rate := range r {
 		if classes[c].kind == kind {

@@ -50,9 +50,9 @@ func TestSampleFilesAreValid(t *testing.T) {
 				t.Errorf("%s would replace the prices of the cluster to which it is applied", name)
 			}
 			if p, ok := o.Spec.(*manifest.Provider); ok && p.Credential != nil {
-				p.Credential.Sealed = []byte{1} // the CLI seals credentials before it sends them
+				p.Credential.Sealed = []byte{1} // stands for the ciphertext that the CLI would send
 			}
-			// the weights are uploaded separately
+			// A sample may refer to model weights without defining them, because they are uploaded separately.
 			if m, ok := o.Spec.(*manifest.Model); ok && !strings.Contains(string(raw), "kind: Weights") {
 				objects = append(objects, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWeights, Name: m.Weights},
 					Spec: &manifest.Weights{Files: []manifest.WeightFile{{Name: "a.gguf", SHA256: strings.Repeat("0", 64)}}}})

@@ -45,7 +45,7 @@ type Admin struct {
 
 // Cluster configures the cluster port and the cluster key. The key is never stored in Raft.
 type Cluster struct {
-	// cluster name to which sealed secrets are bound; must be the same on every node and never change
+	// cluster name, used in encrypting stored secrets; must be the same on every node and never change
 	Name   string `yaml:"name"`
 	Listen string `yaml:"listen"` // host:port for traffic between nodes
 	// host:port at which other nodes reach this node; default: listen, if that has a specific host
@@ -88,7 +88,7 @@ type Worker struct {
 	QueueLen        int           `yaml:"queue_len"`        // maximum number of queued requests
 	QueueTimeout    time.Duration `yaml:"queue_timeout"`    // maximum time that a request waits in the queue
 	KeepAlive       time.Duration `yaml:"keep_alive"`       // interval of keep-alive comments on idle streams
-	ReceiptInterval time.Duration `yaml:"receipt_interval"` // maximum delay before usage is committed to the ledger
+	ReceiptInterval time.Duration `yaml:"receipt_interval"` // maximum delay before usage is recorded for billing
 }
 
 // Gateway limits each tenant's use of the shared inference port, so that one tenant cannot starve
@@ -111,7 +111,7 @@ type Gateway struct {
 	Origins      []string      `yaml:"origins"`       // CORS origins that may call the API from a browser; default: none
 }
 
-// Journal limits the disk usage of each tenant's journal.
+// Journal limits the disk usage of each tenant's journal, the append-only log of its requests and usage.
 type Journal struct {
 	Segment Size `yaml:"segment"`  // size of one segment file
 	Quota   Size `yaml:"quota"`    // total size of a tenant's segment files

@@ -13,7 +13,7 @@ import (
 type placementSearch struct {
 	moveLimit        int
 	exclusiveTenants map[string]bool // tenants with an exclusive slice; the slices of all other tenants are interchangeable
-	sliceKinds       []Request       // the distinct kinds of slices
+	sliceKinds       []Request       // one request for each group of interchangeable slices
 	countByKind      []int           // number of requested slices of each kind
 }
 
@@ -29,7 +29,8 @@ type partialPlan struct {
 	previous   *partialPlan
 }
 
-// slot is a placement for a slice of the given kind, which is an index into placementSearch.sliceKinds.
+// slot is a position on a GPU that a plan reserves for any slice of one kind (size and exclusivity).
+// kindIndex is an index into placementSearch.sliceKinds.
 type slot struct {
 	kindIndex int
 	placement SlicePlacement
@@ -105,7 +106,7 @@ func (s *placementSearch) changesOn(c gpuState) []*partialPlan {
 		}
 	}
 
-	// fill records w and every extension of it by placements from rest.
+	// fill records the plan w, and recursively every plan that adds more of the slots in rest to it.
 	var fill func(c gpuState, rest []slot, w partialPlan)
 	fill = func(c gpuState, rest []slot, w partialPlan) {
 		all.add(&w)
@@ -118,7 +119,8 @@ func (s *placementSearch) changesOn(c gpuState) []*partialPlan {
 		}
 	}
 
-	// leave tries keeping and moving each slice in rest, and then calls fill.
+	// leave recursively tries both options for each existing slice in rest, keeping it on this GPU or moving
+	// it away. For each combination it calls fill to add new slices.
 	var leave func(c gpuState, rest []Allocation, w partialPlan)
 	leave = func(c gpuState, rest []Allocation, w partialPlan) {
 		if len(rest) == 0 {
@@ -140,15 +142,16 @@ func (s *placementSearch) changesOn(c gpuState) []*partialPlan {
 	return all.plans
 }
 
-// withUnplaced returns a copy of w in which more is added to the unplaced count of a kind.
+// withUnplaced returns a copy of w in which the number of slices of the given kind that still need a
+// position is increased by more, which may be negative.
 func (w partialPlan) withUnplaced(kind, more int) partialPlan {
 	w.unplacedByKind = slices.Clone(w.unplacedByKind)
 	w.unplacedByKind[kind] += more
 	return w
 }
 
-// surplusSlots returns the number of reserved placements beyond the requested ones. Each of them
-// implies a move on another GPU.
+// surplusSlots returns how many more GPU positions a plan has reserved than there are requested slices.
+// Each extra position is meant for an existing slice that must move there from another GPU.
 func surplusSlots(open, wants []int) (n int) {
 	for k := range open {
 		n += max(0, -open[k]-wants[k])
@@ -156,7 +159,8 @@ func surplusSlots(open, wants []int) (n int) {
 	return n
 }
 
-// extendPlans combines each plan with each change on the next GPU and returns the best plan for every state.
+// extendPlans combines each plan with each change on the next GPU and returns, for each distinct set of
+// still unplaced slices, the combination with the fewest moves.
 func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPlan {
 	next, none := planSet{indexByState: map[string]int{}}, make([]int, len(s.sliceKinds))
 	for _, w := range plans {
@@ -173,13 +177,14 @@ func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPla
 	return next.plans
 }
 
-// planSet keeps the plan with the fewest moves for each state, in order of first insertion.
+// planSet holds partial plans in order of first insertion. Of the plans that leave the same slices
+// unplaced (the same state), it keeps only the one that moves the fewest existing slices.
 type planSet struct {
 	plans        []*partialPlan
-	indexByState map[string]int // index into plans by encoded state
+	indexByState map[string]int // index into plans, keyed by a plan's encoded counts of unplaced slices
 }
 
-// add inserts w unless the set has a plan for the same state with no more moves.
+// add inserts w, unless the set has a plan that leaves the same slices unplaced and needs no more moves.
 func (t *planSet) add(w *partialPlan) {
 	var key []byte
 	for _, n := range w.unplacedByKind {

@@ -16,8 +16,8 @@ type Driver interface {
 	Inventory(ctx context.Context) (Inventory, error)
 
 	// Ensure creates the MIG instance at p, with one compute instance that fills it, unless it
-	// exists. It never changes another instance. fence increases with each change of the node's
-	// slice bindings; a call with a lower fence than an earlier call fails with ErrStale.
+	// exists. It never changes another instance. fence is a fencing token that increases whenever the node's
+	// GPU assignments change; a call with a lower fence than an earlier call fails with ErrStale.
 	Ensure(ctx context.Context, p SlicePlacement, fence uint64) (Instance, error)
 
 	// Remove destroys the MIG instance at p, if there is one. It fails with ErrStale if the

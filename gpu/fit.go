@@ -2,8 +2,8 @@ package gpu
 
 import "cmp"
 
-// Request describes the slice that a claim asks for. At most one of Profile, VRAM and Whole is set;
-// if none is, the slice has no GPU.
+// Request describes the slice (a share of a node's CPU, memory and GPU) that a tenant's SliceClaim asks
+// for. At most one of Profile, VRAM and Whole is set; if none is, the slice has no GPU.
 type Request struct {
 	Tenant    string `json:"tenant"`
 	Claim     string `json:"claim"`
@@ -14,7 +14,7 @@ type Request struct {
 	Resources
 }
 
-// Allocation is a slice that is assigned to a claim.
+// Allocation is a share of a node's CPU, memory and GPU that has been assigned to a tenant's SliceClaim.
 type Allocation struct {
 	Tenant    string `json:"tenant"`
 	Claim     string `json:"claim"`
@@ -33,8 +33,8 @@ func Fit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, error
 	return SlicePlacement{}, n.explainFailure(want)
 }
 
-// TryFit is like Fit, but does not explain a failure, which takes thousands of times longer than
-// finding a placement.
+// TryFit is like Fit, but reports a failure only as false. Computing the explanation in Fit's error
+// takes thousands of times longer than finding a placement.
 func TryFit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, bool) {
 	return newNode(inv, taken, want).bestPlacement(want)
 }
@@ -70,8 +70,9 @@ func (n *node) bestPlacement(w Request) (best SlicePlacement, ok bool) {
 	return best, ok
 }
 
-// countPlacementsLeft returns the number of placements that w's tenant could still use on the GPU. If w is
-// exclusive, it adds those that other tenants could use.
+// countPlacementsLeft returns the number of positions on the GPU at which w's tenant could still create
+// a MIG instance. If w asks for exclusive use of the GPU, it adds the positions that other tenants could
+// use.
 func (c *gpuState) countPlacementsLeft(w Request) (n int) {
 	by := []Request{{Tenant: w.Tenant}}
 	if w.Exclusive {

@@ -1,6 +1,6 @@
 package gpu
 
-// Inventory lists the resources that a node has for slices.
+// Inventory lists the CPU, memory and GPUs that a node can divide among tenants' model servers.
 type Inventory struct {
 	Boot   string    `json:"boot"`             // the kernel's boot ID; MIG instances do not survive a reboot
 	Driver string    `json:"driver,omitempty"` // version of the NVIDIA driver; empty if there is none
@@ -40,8 +40,8 @@ type Profile struct {
 	Max         int    `json:"max"`    // maximum number of instances of this profile on one GPU
 }
 
-// SlicePlacement is the location of a slice on a node. It identifies at most one slice at a time, and
-// stays valid across reboots.
+// SlicePlacement is the location of a slice (a tenant's share of a GPU) on a node: which GPU, and which
+// part of it. It identifies at most one slice at a time, and stays valid across reboots.
 type SlicePlacement struct {
 	Resources
 	GPU     string `json:"gpu,omitempty"`     // UUID of the GPU; empty if the slice has none

@@ -9,7 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// slot is a placement on a GPU with seven compute slices, in the reference model.
+// slot is one possible position of a MIG instance on a GPU with seven compute slices. The tests use
+// slots as an independent model of the hardware.
 type slot struct {
 	profile    string
 	id         int

@@ -19,7 +19,8 @@ type gpuState struct {
 	allocations []Allocation
 }
 
-// newNode returns the node with the allocations taken, except for those of the claims in wants.
+// newNode returns the state of a node with the inventory inv and the existing allocations in taken. It
+// omits the allocations that belong to a request in wants, because those are about to be placed again.
 func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
 	n := &node{inv: inv, freeHost: inv.Host}
 	for i := range inv.GPUs {
@@ -33,7 +34,7 @@ func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
 	return n
 }
 
-// belongsTo reports whether the allocation is for the claim of w.
+// belongsTo reports whether the allocation has the same tenant and SliceClaim name as the request w.
 func (t *Allocation) belongsTo(w Request) bool { return t.Tenant == w.Tenant && t.Claim == w.Claim }
 
 // unclaimedInstances returns, as allocations, the MIG instances of a GPU that match none in taken.
@@ -174,7 +175,8 @@ func (c *gpuState) withAllocation(t Allocation) gpuState {
 	return gpuState{Device: c.Device, allocations: append(slices.Clip(c.allocations), t)}
 }
 
-// claimedAllocations returns the GPU's allocations that belong to a claim.
+// claimedAllocations returns the GPU's allocations that belong to a tenant's SliceClaim, which excludes
+// MIG instances that other programs created.
 func (c *gpuState) claimedAllocations() (on []Allocation) {
 	for _, t := range c.allocations {
 		if t.Claim != "" {
@@ -184,7 +186,7 @@ func (c *gpuState) claimedAllocations() (on []Allocation) {
 	return on
 }
 
-// allocationAt returns the allocation that satisfies the request at p.
+// allocationAt returns the Allocation that results from granting the request at the GPU position p.
 func (w *Request) allocationAt(p SlicePlacement) Allocation {
 	return Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p}
 }

@@ -143,7 +143,8 @@ func TestPlanUsesProfileSizesOfEachGPUModel(t *testing.T) {
 	}
 }
 
-// To empty one GPU, its slices must move to the other, which another program also uses.
+// The request needs an empty GPU, so all slices on one GPU must move to the second GPU. The second
+// cannot be emptied instead, because another program has a MIG instance on it.
 func TestPlanMovesAtMostThreeSlices(t *testing.T) {
 	for full := range 2 {
 		inv := gpu.Inventory{GPUs: gputest.Devices("n1", "H200", "H200")}

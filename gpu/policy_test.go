@@ -17,7 +17,8 @@ type simulatedDemand struct {
 	meanSlices      float64 // mean number of concurrent slices if none were rejected
 }
 
-// countRejected returns how many of n claims found no placement. Every strategy gets the same claims.
+// countRejected simulates n requests for GPU slices and returns how many did not fit. The sequence of
+// requests is deterministic, so that placement strategies can be compared.
 func (c *simulatedDemand) countRejected(n int) (refused int) {
 	demand, dice := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 	type slice struct {

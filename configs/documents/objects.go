@@ -88,7 +88,7 @@ type metadata struct {
 	Name    string `json:"name"`
 	Tenant  string `json:"tenant,omitempty"`
 	Project string `json:"project,omitempty"`
-	// Revision is manifest.Object.Revision as a decimal string.
+	// Revision is the version of the stored object that this document is based on, as a decimal string.
 	Revision string `json:"revision,omitempty"`
 }
 

@@ -21,7 +21,8 @@ func decode(t *testing.T, text string) []manifest.Object {
 	return objects
 }
 
-// withSealedCredentials gives every provider credential a sealed value, as the CLI does before it sends objects.
+// withSealedCredentials gives every provider credential a dummy ciphertext, because the CLI encrypts
+// credentials before it sends objects to the server.
 func withSealedCredentials(objects []manifest.Object) []manifest.Object {
 	for _, o := range objects {
 		if p, ok := o.Spec.(*manifest.Provider); ok && p.Credential != nil {

@@ -65,9 +65,9 @@ func jsonToNode(dec *json.Decoder) (*yaml.Node, error) {
 	return n, err
 }
 
-// Write writes objects as YAML documents that Read accepts. An unsealed credential is written as its
-// env or file source. A sealed credential is replaced with a comment, and applying such a document
-// keeps the stored credential.
+// Write writes objects as YAML documents that Read accepts. A credential that is not yet encrypted is
+// written as its env or file source. An encrypted (sealed) credential is replaced with a comment, and
+// applying such a document keeps the stored credential.
 func Write(w io.Writer, objects []manifest.Object) error {
 	for i, o := range objects {
 		text, err := encodeObject(o)

@@ -26,7 +26,8 @@ func (a *ServiceAccount) check(c *objectChecker) {
 
 func (a *ServiceAccount) checkReferences(c *referenceChecker, from Ref) { c.checkProjectExists(from) }
 
-// checkProjectExists reports a problem if the project that the object belongs to is not in the set.
+// checkProjectExists reports a problem if the project that the object belongs to is not among the
+// objects being checked.
 func (c *referenceChecker) checkProjectExists(from Ref) {
 	if !c.knownRefs[Ref{Kind: KindProject, Tenant: from.Tenant, Name: from.Project}] {
 		c.addProblem(from, "metadata.project", fmt.Sprintf("project %q of tenant %q does not exist", from.Project, from.Tenant))

@@ -53,7 +53,7 @@ func Check(objects []Object) []Problem {
 
 // referenceChecker collects the problems found while the references within a set of objects are checked.
 type referenceChecker struct {
-	knownRefs     map[Ref]bool    // objects in the set, plus a Route for each model that a provider lists
+	knownRefs     map[Ref]bool    // objects being checked, plus an implicit Route for each provider model
 	providerNames map[string]bool // names of the providers and hosted models of all tenants and the platform
 	currency      string          // currency of the platform's default price book; empty if there is none
 	problems      []Problem
@@ -63,7 +63,9 @@ func (c *referenceChecker) addProblem(ref Ref, field, reason string) {
 	c.problems = append(c.problems, Problem{Ref: ref, Field: field, Reason: reason})
 }
 
-// buildIndex records the provider names, the platform's currency and the models that need no route.
+// buildIndex fills the checker's lookup tables from objects: the provider names, the currency of the
+// platform's prices, and the models that clients can request without a Route because a provider lists
+// them.
 func (c *referenceChecker) buildIndex(objects []Object) {
 	c.providerNames = map[string]bool{}
 	for _, o := range objects {

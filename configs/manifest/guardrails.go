@@ -33,8 +33,8 @@ func Languages() []string {
 	return []string{"ar", "de", "el", "en", "es", "fr", "he", "hi", "it", "ja", "kk", "ko", "pl", "pt", "ru", "th", "tr", "uk", "zh"}
 }
 
-// ProfilePolicy expands p.Profile into the policy that it abbreviates, for the environments of p.
-// It returns nil if the profile is unknown.
+// ProfilePolicy returns the predefined set of restrictions that p.Profile names, as a Policy that
+// applies to the same environments as p. It returns nil if the profile is unknown.
 func (p *Policy) ProfilePolicy() *Policy {
 	b := &Policy{Environments: p.Environments, Masking: &Masking{Profile: p.Profile}, LogContent: ContentMasked}
 	switch p.Profile {
@@ -73,7 +73,8 @@ func (p *Policy) checkGuardrails(c *objectChecker) {
 	}
 }
 
-// hasEnvironmentRules reports whether p sets a field that cannot be limited to service accounts.
+// hasEnvironmentRules reports whether p sets a restriction that always applies to a whole environment,
+// and so is invalid in a policy that selects individual service accounts.
 func (p *Policy) hasEnvironmentRules() bool {
 	restrictsKeys := p.PersonalKeys != nil || p.MaxKeyLife != ""
 	restrictsLog := p.LogContent != "" || p.LogRetention != "" || p.ContentRetention != ""

@@ -54,7 +54,8 @@ func matchesError(err error, want string) bool {
 	return want != "" && strings.Contains(err.Error(), want)
 }
 
-// A hosted model needs its claim, its weights and a name that no provider has.
+// A self-hosted Model must refer to an existing SliceClaim (its CPU and GPU reservation) and existing
+// Weights, and must not have the name of a provider.
 func TestHostedModelReferencesAreChecked(t *testing.T) {
 	objects := withSealedCredentials(decode(t, coreManifest+`
 ---

@@ -51,7 +51,8 @@ type Spec interface {
 
 // referringSpec is implemented by specs that refer to other objects.
 type referringSpec interface {
-	// checkReferences reports each reference of the object from whose target is not in the set.
+	// checkReferences adds a problem to c for each object that this spec refers to but that does not exist.
+	// from identifies the object that has this spec.
 	checkReferences(c *referenceChecker, from Ref)
 }
 
@@ -61,7 +62,7 @@ type referringSpec interface {
 var kindTable = []struct {
 	kind  Kind
 	scope Scope
-	since uint32 // feature level that the cluster needs before an object of this kind is applied
+	since uint32 // feature level (cluster-wide schema version) that introduced this kind
 	spec  Spec   // a nil pointer of the spec's type
 	doc   string // description for the manifest reference, in Markdown
 }{
@@ -119,7 +120,7 @@ func (k Kind) Scope() Scope {
 	return kindTable[k.index()].scope
 }
 
-// Since returns the feature level that the cluster needs for objects of the kind (see package
+// Since returns the minimum feature level (cluster-wide schema version) for objects of the kind (see package
 // state). For an unknown kind it returns a level that no build supports.
 func (k Kind) Since() uint32 {
 	if !k.Known() {

@@ -7,7 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// A masking that detects nothing or is too expensive is rejected with the name of the field.
+// A configuration for masking personal data is rejected if it enables no detector or would be too
+// expensive to evaluate. The error must name the field.
 func TestInvalidMaskingIsRejected(t *testing.T) {
 	for _, c := range []struct {
 		m    manifest.Masking

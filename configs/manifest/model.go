@@ -11,12 +11,13 @@ import (
 
 const (
 	maxCommandArgs   = 64
-	maxArgumentBytes = 1024 // bytes
+	maxArgumentBytes = 1024 // length of one argument of the model server's command
 	maxIdleTime      = 30 * 24 * time.Hour
 )
 
-// Model is a hosted model: a sandboxed model server that runs on one of the tenant's slices.
-// Routes, prices and reports treat it as a provider with the object's name.
+// Model is a hosted model: a sandboxed model server that runs on a slice, a share of a node's CPU,
+// memory and GPU that the tenant has reserved. Routes, prices and reports treat it as a provider with
+// the object's name.
 type Model struct {
 	Claim         string `json:"claim" doc:"Name of the tenant's SliceClaim that the server runs on."`
 	Engine        string `json:"engine" doc:"llama.cpp, vllm or command."`
@@ -48,7 +49,7 @@ func (m *Model) ColdStart() time.Duration {
 }
 
 // IdleTimes returns the idle time after which the server is stopped and the idle time after which
-// its slice is released. Zero means never.
+// its reserved CPU, memory and GPU are released. Zero means never.
 func (m *Model) IdleTimes() (sleep, release time.Duration) {
 	if m.Idle == nil || m.MinReady > 0 {
 		return 0, 0

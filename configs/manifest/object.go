@@ -32,7 +32,7 @@ func (r Ref) String() string {
 	return fmt.Sprintf("%s %s", r.Kind, s)
 }
 
-// SecretName returns the name to which the object's sealed credential is bound within its tenant.
+// SecretName returns the name under which the object's credential is encrypted (sealed) within its tenant.
 // The names of different kinds never collide, so a credential that was sealed for a Provider cannot
 // be opened for an AlertRule.
 func (r Ref) SecretName() string {

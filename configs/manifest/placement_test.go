@@ -31,7 +31,7 @@ func TestOnlyDedicatedTenantsCanBePinned(t *testing.T) {
 	if problems := manifest.Check(shared); problems != nil {
 		t.Errorf("labels of a standard tenant: %v", problems)
 	}
-	// A pinned tenant cannot be changed to the standard tier while it keeps its pin.
+	// A tenant that is pinned to a node must stay in the dedicated tier, so this change must be rejected.
 	objects[0].Spec.(*manifest.Tenant).Tier = "standard"
 	if problems := manifest.Check(objects); len(problems) != 1 || problems[0].Field != "spec.placement.node" {
 		t.Errorf("a pinned standard tenant: %v", problems)

@@ -10,12 +10,12 @@ import (
 // thousand tokens would overflow bulkhead.Money.
 const maxPerToken = bulkhead.Money(100_000_000_000_000)
 
-// maxPricePerUnits is the largest allowed value of Price.Per.
+// maxPricePerUnits is the largest allowed value of Price.Per, the number of tokens that a quoted price covers.
 const maxPricePerUnits = 1_000_000_000_000
 
-// Rates returns the price of one token or unit of each class. Classes without a price get that of
-// their fallback class. A price that is not a whole number of pico-units per token is an error and
-// is never rounded.
+// Rates returns the price of one token or unit of each usage class (input, output, cache read and so
+// on). Classes without a price get that of their fallback class. A price that is not a whole number of
+// pico-units per token is an error and is never rounded.
 func (p *Price) Rates() (bulkhead.Rates, error) {
 	t, bad := p.parseRates()
 	if bad != nil {

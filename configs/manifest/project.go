@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Project is a product of a tenant.
+// Project is one application or product of a tenant. It groups environments and service accounts.
 type Project struct {
 	CostCenter   string                 `json:"cost_center,omitempty" doc:"Cost center that pays for the project. Default: the tenant's."`
 	Environments map[string]Environment `json:"environments" doc:"At least one of prod, test and sandbox. The defaults of an environment depend on its name."`
@@ -30,7 +30,8 @@ type Environment struct {
 	Launch           string   `json:"launch,omitempty" doc:"If set to required, new keys must expire within ten minutes until the project has passed bulkhead doctor --launch."`
 }
 
-// LaunchRequired is the value of Environment.Launch that makes the launch check mandatory.
+// LaunchRequired is the value of Environment.Launch that makes the launch check, a checklist of a
+// project's readiness for production, mandatory.
 const LaunchRequired = "required"
 
 // Summary implements Spec.

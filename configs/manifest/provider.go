@@ -15,7 +15,7 @@ import (
 const (
 	maxProviderOptions = 32
 	maxListLength      = 256
-	MaxSealed          = 64 << 10 // maximum size of a sealed credential in bytes
+	MaxSealed          = 64 << 10 // maximum size of an encrypted credential in bytes
 	maxTimeout         = time.Hour
 )
 
@@ -69,7 +69,7 @@ type CredentialHolder interface {
 }
 
 // Credential is a secret of a provider or an alert rule. In a manifest, Env or File tells the CLI
-// where to read it. The CLI seals the secret to the cluster's key and sends only Sealed.
+// where to read it. The CLI encrypts the secret with the cluster's public key and sends only Sealed.
 type Credential struct {
 	Env    string `json:"-" yaml:"env" doc:"Name of an environment variable of \x60bulkhead apply\x60 that contains the secret."`
 	File   string `json:"-" yaml:"file" doc:"Path of a file that contains the secret, instead of env."`
@@ -172,7 +172,7 @@ func validPort(s string) bool {
 }
 
 func (p *Provider) checkReferences(c *referenceChecker, from Ref) {
-	// An empty adapter comes from the preset, and presets use only built-in adapters.
+	// If no adapter is named, the provider's preset supplies one, and that is always built in.
 	needsPlugin := p.Plugin || (p.Adapter != "" && !LinkedIn(p.Adapter))
 	if needsPlugin && !c.knownRefs[Ref{Kind: KindPlugin, Name: p.Adapter}] {
 		c.addProblem(from, "spec.adapter", fmt.Sprintf("no plugin %q is registered (see bulkhead plugin add)", p.Adapter))

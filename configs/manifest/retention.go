@@ -15,8 +15,8 @@ type Retention struct {
 	Content time.Duration // for the prompt and response text; at most Log
 }
 
-// Within returns r capped at the log and content retentions of a manifest, such as "90d". An empty
-// string imposes no cap.
+// Within returns r with Log lowered to at most log and Content to at most content. Both arguments are
+// periods as written in a manifest, such as "90d". An empty string imposes no cap.
 func (r Retention) Within(log, content string) Retention {
 	return Retention{min(r.Log, parseRetention(log)), min(r.Content, parseRetention(log), parseRetention(content))}
 }

@@ -13,7 +13,7 @@ const (
 	maxTargets         = 16
 	maxTargetWeight    = 1_000_000
 	maxRouteMapEntries = 32
-	maxParameterBytes  = 16 << 10 // bytes
+	maxParameterBytes  = 16 << 10 // size of the value of one request parameter that a route sets
 )
 
 // The values of Route.Order.
@@ -111,7 +111,9 @@ func validPermission(name, value string) bool {
 	return value == Allow || value == Refuse
 }
 
-// checkSettings validates a map of a route. requirement describes the entries that valid accepts.
+// checkSettings validates a map-valued field of a Route, such as its permissions: the map must not be
+// too large, and valid must accept each entry. requirement describes a valid entry for the error
+// message.
 func (c *objectChecker) checkSettings(field string, m map[string]string, valid func(k, v string) bool, requirement string) {
 	if len(m) > maxRouteMapEntries {
 		c.addProblem(field, fmt.Sprintf("more than %d entries", maxRouteMapEntries))

@@ -77,7 +77,7 @@ func (e Environment) Effective(name string) Settings {
 	return s
 }
 
-// WithPolicies returns s restricted by those of the policies that apply to its environment.
+// WithPolicies returns s tightened by each of the given policies that applies to the environment of s.
 func (s Settings) WithPolicies(policies ...*Policy) Settings {
 	s.RequiredTags = slices.Clone(s.RequiredTags)
 	for _, p := range policies {

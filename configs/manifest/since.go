@@ -5,9 +5,10 @@ import (
 	"strconv"
 )
 
-// Since returns the feature level that the cluster needs before the object is applied. It is the
-// highest level of the object's kind and of the fields that the object sets. A field that was added
-// after its kind declares its level in a struct tag such as `since:"2"`.
+// Since returns the feature level (a schema version that all nodes support) that the cluster needs
+// before the object is applied. It is the highest level of the object's kind and of the fields that the
+// object sets. A field that was added after its kind declares its level in a struct tag such as
+// `since:"2"`.
 func (o Object) Since() uint32 {
 	level := o.Kind.Since()
 	if o.Spec != nil {
@@ -16,7 +17,8 @@ func (o Object) Since() uint32 {
 	return level
 }
 
-// levelOfValue returns the highest `since` tag among the fields that are set in v, at any depth.
+// levelOfValue returns the cluster feature level (schema version) that v requires: the highest number in
+// the `since` struct tags of the fields that are set in v, at any depth.
 func levelOfValue(v reflect.Value) (level uint32) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
@@ -47,7 +49,7 @@ func levelOfField(f reflect.StructField) uint32 {
 	return uint32(n)
 }
 
-// MaxLevel returns the highest feature level of any kind or field.
+// MaxLevel returns the highest cluster feature level (schema version) that any manifest kind or field requires.
 func MaxLevel() (level uint32) {
 	for _, row := range kindTable {
 		level = max(level, row.since, levelOfType(reflect.TypeOf(row.spec)))
@@ -55,7 +57,8 @@ func MaxLevel() (level uint32) {
 	return level
 }
 
-// levelOfType returns the highest `since` tag among the fields of t, at any depth.
+// levelOfType returns the highest cluster feature level (schema version) in the `since` struct tags of
+// the fields of t, at any depth.
 func levelOfType(t reflect.Type) (level uint32) {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:

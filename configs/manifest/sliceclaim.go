@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	maxCPU        = 1024    // cores per slice
-	maxSliceBytes = 1 << 44 // host memory per slice
+	maxCPU        = 1024    // cores that one SliceClaim may request
+	maxSliceBytes = 1 << 44 // host memory that one SliceClaim may request
 	minSliceBytes = 64 << 20
 )
 

@@ -34,7 +34,7 @@ func TestWarningsReportLikelyMistakes(t *testing.T) {
 	for name, c := range map[string]struct {
 		objects []manifest.Object
 		want    int
-		one     string // one warning that must be among the results
+		one     string // text of a warning that Warnings must return, possibly among others
 	}{
 		"project above tenant":        {[]manifest.Object{tenant(all(5)), project(all(99), empty)}, 9, "Project fraud/scoring: spec.limits.daily.cost: 99.00 has no effect: the limit of Tenant fraud is 5.00"},
 		"environment above it":        {[]manifest.Object{tenant(nil), project(all(5), manifest.Environment{Limits: all(6)})}, 9, ""},

@@ -27,7 +27,8 @@ type Preset struct {
 	BaseURL string            `json:"base_url"`          // may contain placeholders such as {name}; the Provider must then set base_url
 	Auth    string            `json:"auth,omitempty"`    // default for manifest.Provider.Auth
 	Options map[string]string `json:"options,omitempty"` // default adapter options
-	// billing when a client disconnects: nothing, generated (tokens so far) or all; empty if unknown
+	// Cancel says what the provider charges for a request whose client disconnects: "nothing", "generated"
+	// (the tokens so far) or "all". It is empty if that is unknown.
 	Cancel string  `json:"cancel,omitempty"`
 	Note   string  `json:"note,omitempty"` // remark shown to users
 	Models []Model `json:"models,omitempty"`

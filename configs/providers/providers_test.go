@@ -73,7 +73,8 @@ func asObjects(p *manifest.Provider) []manifest.Object {
 	return []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "p"}, Spec: p}}
 }
 
-// The supervisor does not link the adapters, so adapterOptions duplicates their declarations.
+// The program that validates manifests does not import the provider adapters, so adapterOptions is a
+// copy of the options that they declare. The copy must stay in sync.
 func TestOptionTableMatchesAdapters(t *testing.T) {
 	for _, a := range []provider.Adapter{anthropic.New(), bedrock.New(), echo.New(), gemini.New(), openai.New()} {
 		info := a.Info()

@@ -36,7 +36,7 @@ type Client struct {
 
 	mu             sync.Mutex
 	stuckProcesses int           // number of processes that have survived SIGKILL
-	highestFence   uint64        // highest fence seen so far
+	highestFence   uint64        // highest fencing token so far; calls with a lower one are rejected
 	lastInventory  gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
 }
 
@@ -85,7 +85,7 @@ func (c *Client) Close() error {
 
 // The timeouts of calls. Listing MIG instances can take 10 s under load.
 const (
-	startTimeout     = 10 * time.Second // short, because the node's start waits for it
+	startTimeout     = 10 * time.Second // for the first driver probe; short, because it delays node startup
 	inventoryTimeout = 30 * time.Second
 	changeTimeout    = 60 * time.Second
 	sampleTimeout    = 5 * time.Second
@@ -174,7 +174,7 @@ func (c *Client) Watch(ctx context.Context, report func(gpu.Event)) error {
 	return c.runAgent(ctx, request{Verb: verbWatch}, func(a response) { report(a.Event) })
 }
 
-// advanceFence records fence, or returns gpu.ErrStale if a higher one was seen before.
+// advanceFence records the fencing token of a call, or returns gpu.ErrStale if a higher one was seen before.
 func (c *Client) advanceFence(fence uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -196,7 +196,8 @@ func (b *driverFixture) testUnsupportedPlacement() {
 	b.wantInstances()
 }
 
-// testFullGPU creates instances one by one and tries every placement after each.
+// testFullGPU fills the GPU with MIG instances one by one. After each, it tries to create an instance at
+// every position, to check that the driver accepts only those that fit.
 func (b *driverFixture) testFullGPU() {
 	var have []gpu.Instance
 	for _, p := range b.allPlacements() {

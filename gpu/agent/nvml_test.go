@@ -255,7 +255,7 @@ func (n *nvmlClient) testFailedGPU() {
 			n.Errorf("a card that the driver does not find again is %+v", c)
 		}
 	}
-	n.lastInventory = gpu.Inventory{} // as in a new supervisor
+	n.lastInventory = gpu.Inventory{} // forget the cached GPU list, as after a restart
 	_, err := n.Inventory(n.Context())
 	n.wantError(err, gpu.ErrLost)
 	n.injectFault("nvmlDeviceGetGpuInstances 4")

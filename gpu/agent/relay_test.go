@@ -143,7 +143,7 @@ func TestFenceIsEnforcedAcrossAgentProcesses(t *testing.T) {
 	if _, err := c.Ensure(t.Context(), p, 9); err != nil {
 		t.Fatal(err)
 	}
-	s.Reboot() // the Sim forgets the fence, as a new agent process does
+	s.Reboot() // the simulator forgets the highest fencing token, as a new agent process does
 	if _, err := c.Ensure(t.Context(), p, 8); !errors.Is(err, gpu.ErrStale) {
 		t.Errorf("an older binding: %v", err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// The verbs are the methods of gpu.Driver.
+// The verbs of a request. Each names the method of gpu.Driver that the agent process calls.
 const (
 	verbInventory = "inventory"
 	verbEnsure    = "ensure"
@@ -25,7 +25,7 @@ type request struct {
 	Placement gpu.SlicePlacement `json:"placement"`
 	UUID      string             `json:"uuid,omitempty"`
 	Fence     uint64             `json:"fence,omitempty"`
-	UUIDs     []string           `json:"uuids,omitempty"` // argument of verbSample
+	UUIDs     []string           `json:"uuids,omitempty"` // GPUs or MIG instances whose utilization verbSample reads
 }
 
 // response is the agent's message to the supervisor. It holds the result of the verb, or an error.

@@ -52,7 +52,7 @@ func (h Host) Prepare() error {
 			migErr = errors.Join(migErr, h.enableMIG(uuid))
 		}
 	}
-	if gpus, err = h.listGPUs(); err != nil { // the minors may have changed with the mode
+	if gpus, err = h.listGPUs(); err != nil { // enabling MIG may have changed the minor device numbers
 		return err
 	}
 	return errors.Join(migErr, h.createDeviceFiles(gpus))
@@ -158,8 +158,9 @@ func (h Host) createDeviceFiles(gpus map[string]int) error {
 	return err
 }
 
-// checkCapabilityNumbers verifies that ComputeInstance agrees with the driver's table for the last
-// capability of a GPU.
+// checkCapabilityNumbers verifies that this package computes the same minor numbers for the MIG
+// capability device files (/dev/nvidia-caps) as the NVIDIA driver lists. It compares the last one of the
+// GPU.
 func (h Host) checkCapabilityNumbers(minor int) error {
 	table, err := readKeyValues(filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), " ")
 	last := fmt.Sprintf("gpu%d/gi%d/ci%d/access", minor, MaxInstances-1, MaxCompute-1)

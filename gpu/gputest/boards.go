@@ -9,12 +9,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// profileLayout holds the properties of a MIG profile that are the same on all boards with as many slices.
+// profileLayout holds the properties of a MIG profile that are the same on all GPU models with the same
+// number of compute slices.
 type profileLayout struct {
 	id, computeSlices          int
 	name                       string // start of the profile's name, before the memory size
 	suffix                     string
-	sizeIndex                  int // index into the board's sizes
+	sizeIndex                  int // index into the GPU model's list of profile memory sizes
 	starts                     []int
 	memorySlices, maxInstances int
 }

@@ -136,7 +136,8 @@ func (s *Sim) ensureInstance(ctx context.Context, p gpu.SlicePlacement, fence ui
 	return c.describeInstance(i), s.runHook(ctx, Respond)
 }
 
-// gpuForChange returns the GPU of p if its instances may be changed now, and records fence.
+// gpuForChange returns the GPU that p refers to, or an error if MIG instances cannot be created or
+// removed on it now. It also records the fencing token, so that later calls with a lower one fail.
 func (s *Sim) gpuForChange(p gpu.SlicePlacement, fence uint64) (*simGPU, error) {
 	i := slices.IndexFunc(s.gpus, func(c *simGPU) bool { return c.UUID == p.GPU })
 	switch {

@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Driver implements gpu.Driver with NVML. It is meant for one call per process and ignores fences,
+// Driver implements gpu.Driver with NVML. It is meant for one call per process and ignores fencing tokens,
 // because agent.Client checks them across processes.
 type Driver struct {
 	Log io.Writer // receives a line for each missing NVML function and each GPU that is skipped

@@ -169,7 +169,7 @@ func (c *gpuHandle) readInstance(k migProfile, gi nvml.GpuInstance) (i instance,
 	for id := range nvml.COMPUTE_INSTANCE_PROFILE_COUNT {
 		profile, ret := gi.GetComputeInstanceProfileInfo(id, nvml.COMPUTE_INSTANCE_ENGINE_PROFILE_SHARED)
 		if ret != nvml.SUCCESS {
-			continue // the instance is too small for it
+			continue // the GPU instance is too small for this compute profile
 		}
 		if i.fullProfile == nil && int(profile.SliceCount) == k.Compute {
 			i.fullProfile = &profile

@@ -43,7 +43,8 @@ func modelVersion(model string) int {
 	return 100*major + minor
 }
 
-// requestBuilder builds Messages requests for a model. Its value is the model's version.
+// requestBuilder builds requests of Anthropic's Messages API for one Claude model. Its integer value is
+// the model's version as modelVersion returns it, such as 407 for version 4.7.
 type requestBuilder int
 
 // build returns the Messages body for t.

@@ -75,7 +75,7 @@ func TestMessagesRequestPassesThroughUnchanged(t *testing.T) {
 	}
 }
 
-// Each row holds the fields that are added to a short chat request.
+// Each test case lists JSON fields that are added to a minimal chat request.
 func TestOpenAIRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	const hi, tools = `"messages":[{"role":"user","content":"hi"}]`, `,"tools":[{"type":"function","function":{"name":"a.b","parameters":{"type":"object","properties":{}}}},{"type":"function","function":{"name":"c"}}]`
 	const declared = `"tools":[{"input_schema":{"type":"object","properties":{}},"name":"a_0x2Eb"},{"input_schema":{"type":"object"},"name":"c"}]`

@@ -34,7 +34,7 @@ func (*Adapter) Info() provider.Info {
 		Name: "bedrock", Version: "1.0.0",
 		Endpoints:  []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses, bulkhead.Messages},
 		AuthHeader: "Authorization", AuthPrefix: "Bearer ",
-		Options: append(anthropic.New().Info().Options, // for Claude
+		Options: append(anthropic.New().Info().Options, // Claude models use the Anthropic adapter
 			provider.Option{Name: "region", Doc: "The region for which requests are signed, if base_url does not contain it."}),
 	}
 }
@@ -47,8 +47,9 @@ func (*Adapter) Request(ctx context.Context, c *provider.Call) (*provider.Reques
 	return translate.BuildRequest(c, operationPath(c, "converse", "converse-stream"), (&requestBuilder{model: c.Model}).build)
 }
 
-// operationPath returns the URL path of the operation plain, or of stream for a streaming call. The
-// model ID may be an ARN, whose colons and slashes must be percent-encoded.
+// operationPath returns the URL path of a Bedrock operation on the model of c. plain and stream are the
+// names of the non-streaming and the streaming operation; c.Stream selects one. The model ID may be an
+// ARN, whose colons and slashes must be percent-encoded.
 func operationPath(c *provider.Call, plain, stream string) string {
 	if c.Stream {
 		plain = stream

@@ -29,7 +29,7 @@ type contentBlock struct {
 		Input           json.RawMessage // an object, or in a stream a string that holds a fragment of its JSON
 	}
 	ReasoningContent struct {
-		Text          string // in a stream
+		Text          string // reasoning text of a stream delta
 		ReasoningText struct{ Text string }
 	}
 }

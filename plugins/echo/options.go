@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// ErrCut is returned by Respond when the option "cut" aborts a response.
+// ErrCut is returned by Respond when the fault injection option "cut" makes it abort a response midway.
 var ErrCut = errors.New("response aborted by the option cut")
 
 // Options control how echo responds. Adapter.Info documents each of them. The zero value responds

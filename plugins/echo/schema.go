@@ -31,7 +31,7 @@ type exampleBuilder struct {
 }
 
 const (
-	maxExampleValues = 1000 // values in one example
+	maxExampleValues = 1000 // maximum number of JSON values in one generated example
 	maxOptionalDepth = 8    // depth from which optional content is omitted, because schemas can be recursive
 )
 

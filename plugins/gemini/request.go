@@ -168,7 +168,7 @@ func (b requestBuilder) buildFunctionResponse(p translate.Part) (jsonObject, err
 	if p.Failed {
 		key = "error"
 	}
-	id, _, _ := b.decodeCallID(p) // the ID was checked with the call
+	id, _, _ := b.decodeCallID(p) // already validated for the matching tool call
 	return jsonObject{
 		"id":       id,
 		"name":     p.Name,

@@ -30,7 +30,7 @@ const (
 	defaultStartTimeout = 30 * time.Second // generous, so that a busy machine does not look like a broken plugin
 	defaultCallTimeout  = 10 * time.Second
 	restartLimitWindow  = time.Minute
-	maxStartsPerWindow  = 5 // within restartLimitWindow
+	maxStartsPerWindow  = 5 // process starts allowed within restartLimitWindow
 )
 
 // ErrClosed is the cause of the error that calls return after Close.

@@ -24,7 +24,7 @@ type process struct {
 	rpc     wire.AdapterClient
 	runner  *launchRunner
 	once    sync.Once
-	stopped chan struct{} // closed by retire
+	stopped chan struct{} // closed by stop, when the process has exited or is being killed
 }
 
 // stop kills the process without waiting for it. Calls in flight fail.

@@ -90,7 +90,7 @@ func (s *stream) validateDelta(d *provider.Delta, inputSize int) error {
 	if d.Output < 0 || d.Output > bulkhead.MaxTokens {
 		return errors.New("the plugin's token estimate is out of range")
 	}
-	s.outputTokens = max(s.outputTokens, d.Output) // the estimate must not decrease
+	s.outputTokens = max(s.outputTokens, d.Output) // a plugin must not lower its output token estimate
 	d.Output = s.outputTokens
 	u, invalid := sanitizeUsage(d.Usage, d.UsageInvalid)
 	if u != nil || invalid {

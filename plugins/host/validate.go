@@ -12,9 +12,9 @@ import (
 
 // Limits on the values that a plugin returns.
 const (
-	maxMessageLength = 512  // bytes of a message for the client
-	maxNameLength    = 64   // bytes of a name or code
-	maxValueLength   = 4096 // bytes of a header value or path
+	maxMessageLength = 512  // maximum bytes of an error message for the client
+	maxNameLength    = 64   // maximum bytes of a name or error code
+	maxValueLength   = 4096 // maximum bytes of a header value or path
 	maxHeaders       = 32
 	maxRetryMs       = 3600 * 1000
 )

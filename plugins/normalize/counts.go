@@ -192,7 +192,7 @@ func (c *usageCounts) parseField(kind fieldKind, value []byte, parent fieldKind,
 	case iterationsArray:
 		c.parseIterations(value, depth)
 	case audioInput, imageInput:
-		// These names have a defined meaning only inside a breakdown.
+		// An audio or image count is input or output depending on the details object that contains it.
 		switch parent {
 		case promptDetails:
 			c.parseCount(kind, value)
@@ -347,7 +347,7 @@ func (c *usageCounts) totalPromptTokens(cacheTokens int64) int64 {
 			in = max(in-thinking, 0)
 		}
 		cacheIsExtra = false
-	case out == 0 && thinking == 0: // the output count is missing, and explains the difference
+	case out == 0 && thinking == 0: // no output was reported, so the rest of the total is output
 	case unexplained > 0 && unexplained == c.byKind[audioInput]:
 		// Mistral excludes audio from the prompt count. A recorded response had 6 prompt_tokens,
 		// 375 audio_tokens, 2 completion_tokens and 383 total_tokens.

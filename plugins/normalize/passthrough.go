@@ -13,7 +13,7 @@ import (
 type Passthrough struct {
 	reports           UsageReports
 	estimator         provider.OutputEstimator
-	generationStopped bool // the model has stopped generating, so further events are terminal
+	generationStopped bool // the model has stopped generating, so further events go to Delta.Terminal
 	sawFinalEvent     bool // the final event has arrived
 }
 

@@ -181,9 +181,9 @@ func matchErrorPatterns(text string) (code bulkhead.Code, groups map[string]stri
 }
 
 const (
-	maxFlattenedSize = 8 << 10 // bytes of a flattened error that are searched
-	maxValueSize     = 1 << 10 // bytes of a single value in it
-	maxErrorDepth    = 8       // nesting depth of its JSON
+	maxFlattenedSize = 8 << 10 // maximum bytes of an error body that are searched
+	maxValueSize     = 1 << 10 // maximum bytes of one JSON value in an error body
+	maxErrorDepth    = 8       // maximum JSON nesting depth of an error body
 )
 
 // flattenJSON writes an error body as lines of the form "name=value". The body may be an object, an

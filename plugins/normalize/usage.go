@@ -24,9 +24,9 @@ type UsageReports struct {
 	// as one-hour writes, unless the provider breaks them down.
 	HourCache bool
 
-	merged              bulkhead.Usage // all reports so far, merged
+	merged              bulkhead.Usage // token counts of all usage reports so far, merged
 	hasCount            bool           // at least one count was reported, possibly 0
-	hasImplausibleCount bool           // a count was implausible
+	hasImplausibleCount bool           // a reported count was invalid or contradicted another
 	serviceTier         string         // the most recently reported service tier
 }
 

@@ -149,7 +149,7 @@ func assistantMessage(parts []translate.Part, thinking string) jsonObject {
 		}
 	}
 	o := jsonObject{"role": "assistant", "tool_calls": calls, thinking: joinText(parts, translate.Thinking)}.OmitEmpty()
-	delete(o, "") // no field for reasoning is configured
+	delete(o, "") // drop the reasoning if no field name is configured for it
 	o["content"] = joinText(parts, translate.Text)
 	return o
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// Each row holds the fields that are added to a short request or replace its fields.
+// Each test case lists JSON fields that are added to a minimal request or replace its fields.
 func TestMessagesRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	const hi = `"messages":[{"role":"user","content":"hi"}]`
 	const tools = `,"tools":[{"name":"f","input_schema":{"type":"object"}},{"name":"g","input_schema":{"type":"object"}}]`

@@ -29,8 +29,9 @@ type requestFields struct {
 	model, streamOptions, n, prompt byteRange
 	hasReasoningField               bool // the request has a field that only reasoning models accept
 
-	// outputLimits has one group of spans in the order of outputLimitNames for each of three
-	// objects: the request itself, its "options" and its "extra_body".
+	// outputLimits holds the positions of max_tokens and its equivalents, in the order of outputLimitNames.
+	// The list repeats for each of three JSON objects: the request itself, its "options" and its
+	// "extra_body".
 	outputLimits [3 * len(outputLimitNames)]byteRange
 }
 

@@ -15,9 +15,9 @@ import (
 // that make SDKs fail. It implements provider.Stream.
 //
 // The response is complete at [DONE], or if the stream ends after every choice had a
-// finish_reason. The event with the last finish_reason and all later events are terminal. If text
-// follows nevertheless, this provider's finish reasons do not mark the end, and only [DONE] is
-// terminal.
+// finish_reason. The event with the last finish_reason and all later events are terminal, that is, held
+// back from the client until the usage is recorded. If text follows nevertheless, this provider's finish
+// reasons do not mark the end, and only [DONE] is terminal.
 type chunkStream struct {
 	call               *provider.Call
 	estimator          provider.OutputEstimator
@@ -28,8 +28,8 @@ type chunkStream struct {
 	sawTextAfterFinish bool        // text followed the last finish_reason
 	inTerminalPart     bool        // further events go to terminalEvents instead of dataEvents
 	done               bool        // the response is complete
-	dataEvents         eventBuffer // becomes Delta.Data
-	terminalEvents     eventBuffer // becomes Delta.Terminal
+	dataEvents         eventBuffer // events to send to the client at once (Delta.Data)
+	terminalEvents     eventBuffer // closing events, held until usage is recorded (Delta.Terminal)
 }
 
 // choiceState tracks one choice of a stream.
@@ -145,8 +145,9 @@ func (s *chunkStream) handleDone() *provider.Failure {
 	return nil
 }
 
-// trackProgress counts the text of c and decides whether c and the following events are terminal.
-// If text follows events that were held back as terminal, it releases them.
+// trackProgress adds the text of c to the output token estimate. It also decides whether c and the
+// following events end the response, in which case they are held back until the usage is recorded. If
+// more text follows such held events, it releases them.
 func (s *chunkStream) trackProgress(c *chunk) {
 	s.estimator.Add(c.textBytes)
 	if s.inTerminalPart && c.textBytes > 0 {
@@ -390,8 +391,9 @@ func (s *choiceState) renumberToolCalls(c *chunk, at int, delta []byte) {
 	})
 }
 
-// clientIndex returns the index under which the client receives the tool call delta call, to which
-// the provider gave the index given. A delta with a new ID and a name starts a new call.
+// clientIndex returns the tool call index to send to the client for call, a streamed fragment of a tool
+// call. given is the index that the provider sent, which may not be unique. A delta with a new ID and a
+// name starts a new call.
 func (s *choiceState) clientIndex(given int64, call []byte) int64 {
 	id := rawjson.Find(call, "id")
 	current, known := s.callsByIndex[given]

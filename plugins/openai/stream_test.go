@@ -53,7 +53,8 @@ func TestUnrequestedChoicesUseBoundedMemory(t *testing.T) {
 }
 
 func TestParallelToolCallsGetUniqueIndexes(t *testing.T) {
-	for name, c := range map[string]struct{ calls, want string }{ // index, id and name of each piece; the index that clients get
+	// calls lists the index, ID and name of each tool call delta; want lists the indexes that clients get.
+	for name, c := range map[string]struct{ calls, want string }{
 		"as it should be":         {"0 a f,0 - -,1 b f,0 - -,1 - -", "00101"},
 		"one for all":             {"0 a f,0 - -,0 b f,0 - -,0 b -,0 c g", "001112"},
 		"none":                    {"- a f,- - -,- b f", "001"},

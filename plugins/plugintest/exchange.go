@@ -14,7 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// generateExchanges returns exchanges that a local adapter generates itself, and nil for other adapters.
+// generateExchanges returns sample request-response pairs for an adapter that generates its own
+// responses (Info.Local). It returns nil for an adapter that calls a provider.
 func generateExchanges(t *testing.T, a provider.Adapter) []Exchange {
 	if !a.Info().Local {
 		return nil
@@ -42,7 +43,8 @@ func generateExchanges(t *testing.T, a provider.Adapter) []Exchange {
 	return out
 }
 
-// collectResponse returns the whole body that a local adapter generates for c, and its input bound.
+// collectResponse returns the whole response body for c from an adapter that generates its own
+// responses, and the adapter's upper bound of the prompt tokens.
 func collectResponse(ctx context.Context, a provider.Adapter, c *provider.Call) (body []byte, bound int64, err error) {
 	r, err := a.Request(ctx, c)
 	if err != nil {
@@ -59,7 +61,8 @@ func collectResponse(ctx context.Context, a provider.Adapter, c *provider.Call) 
 	return out.Bytes(), r.InputBound, err
 }
 
-// testExchange checks the translation of x, and for a stream that batching does not change it.
+// testExchange checks how the adapter translates the provider response in x. For a stream, it also
+// checks that the result does not depend on how many events are passed at a time.
 func testExchange(t *testing.T, a provider.Adapter, x Exchange, o Options) {
 	if !x.Call.Stream {
 		checkResponse(t, a, x)

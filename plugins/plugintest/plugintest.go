@@ -34,7 +34,7 @@ type Exchange struct {
 
 // Options holds the adapter-specific input of the suite.
 type Options struct {
-	Exchanges  []Exchange // local adapters need none
+	Exchanges  []Exchange // sample calls and provider responses; not needed with Info.Local
 	UsageField string     // name of a token count in the provider's usage, e.g. "prompt_tokens"
 }
 

@@ -19,7 +19,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/plugintest"
 )
 
-// The SDK calls the echo adapter directly, and through the openai adapter.
+// OpenAI's Go SDK is tested against two gateways: one with the echo adapter, and one with the openai
+// adapter that uses the first as its provider.
 func TestOfficialSDKWorksWithAdapters(t *testing.T) {
 	directives := map[string]string{"directives": "true"}
 	direct := httptest.NewServer(&plugintest.Gateway{Adapter: echo.New(), Options: directives})

@@ -185,9 +185,9 @@ type Delta struct {
 	// The worker holds them back until the usage is recorded, or until more Data follows.
 	Terminal []byte
 
-	Usage        *bulkhead.Usage // all usage reports so far, merged; nil if there were none
-	UsageInvalid bool            // see Response.UsageInvalid
-	Tier         string          // see Response.Tier
+	Usage        *bulkhead.Usage // token usage that the provider has reported so far; nil if none
+	UsageInvalid bool            // part of the reported usage was negative, fractional or contradictory
+	Tier         string          // service tier that the provider reported; empty for the default tier
 	Output       int64           // estimate of the output tokens delivered so far; see OutputEstimator
 	Done         bool            // the response is complete, and further events are not read
 

@@ -22,11 +22,13 @@ import (
 // callIDPattern matches the IDs of tool calls and results in the requests of all providers.
 var callIDPattern = regexp.MustCompile(`"(?:id|tool_call_id|toolUseId|tool_use_id)":"([^"]*)"`)
 
-// markerPattern matches the markers that RandomRequest puts into texts, and cache breakpoints.
+// markerPattern matches the unique words, such as "w4_", with which RandomRequest tags each text so that
+// it can be traced through a translation. It also matches the field names of cache breakpoints.
 var markerPattern = regexp.MustCompile(`[wkg]\d+_|cache_control|cachePoint`)
 
-// expectedMarkers returns the markers that the provider named to must receive for t, in order, and the
-// IDs of the tool calls and results.
+// expectedMarkers returns the unique words and cache breakpoints of t that must appear, in order, in the
+// translated request for the provider whose name is in to. It also returns the IDs of the tool calls and
+// results.
 func expectedMarkers(t *translate.Request, to string) (markers, ids []string) {
 	var walk func(parts []translate.Part)
 	walk = func(parts []translate.Part) {
@@ -44,7 +46,7 @@ func expectedMarkers(t *translate.Request, to string) (markers, ids []string) {
 			markers = append(markers, markerPattern.FindAllString(text, -1)...)
 			switch {
 			case p.Cache == "":
-			case to == "claude": // JSON is sorted here, so it comes before the text
+			case to == "claude": // JSON keys are sorted, so cache_control precedes the text
 				markers = slices.Insert(markers, begins, "cache_control")
 			case to == "nova":
 				markers = append(markers, "cachePoint")
@@ -60,8 +62,8 @@ func expectedMarkers(t *translate.Request, to string) (markers, ids []string) {
 	return markers, ids
 }
 
-// findMarkers returns the markers in text. Signatures sort last, because providers differ in where
-// they put them.
+// findMarkers returns the unique test words and cache breakpoints in a translated request body. Words
+// from thinking signatures sort last, because providers differ in where they put them.
 func findMarkers(text []byte) []string {
 	all := markerPattern.FindAllString(string(text), -1)
 	slices.SortStableFunc(all, func(a, b string) int { return strings.Count(a[:1], "g") - strings.Count(b[:1], "g") })

@@ -76,7 +76,7 @@ func (o jsonObject) parsePart(kind string) Part {
 	switch kind {
 	case "text", "input_text", "output_text", "summary_text", "reasoning_text", "refusal", "tool_reference":
 		p.Text = o.takeString("text") + o.takeString("refusal") + o.takeString("tool_name")
-		o.takeRaw("citations") // they belong to an earlier response
+		o.takeRaw("citations") // discard citations, which only annotate an earlier response
 	case "image", "image_url", "input_image":
 		p.Kind, p.Media = Image, o.parseMedia()
 	case "document", "file", "input_file":
@@ -106,8 +106,8 @@ func (o jsonObject) parsePart(kind string) Part {
 		p.Failed = o.takeBool("is_error")
 		p.Parts = append(o.takeParts("content"), o.takeParts("output")...)
 	case "item_reference":
-		// Clients send references unless they set store to false. A reference to a reasoning
-		// item can be dropped; any other would lose content.
+		// Clients of the Responses API refer to earlier items by ID unless they set store to false. A reference
+		// to a reasoning item can be dropped; any other would lose content.
 		p.Kind = Thinking
 		if !strings.HasPrefix(o.takeString("id"), "rs_") {
 			o.rejectField(o.path, "the item itself, since this provider stores none: set store to false")

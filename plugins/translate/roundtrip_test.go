@@ -123,7 +123,7 @@ func writeChat(t *Request) jsonMap {
 			switch p := &m.Parts[i]; p.Kind {
 			case Thinking:
 				message["reasoning_content"] = p.Text
-				p.Signature = "" // it has no place for it
+				p.Signature = "" // Chat Completions has no field for a thinking signature
 			case ToolCall:
 				calls = append(calls, jsonMap{"id": p.ID, "type": "function", "function": jsonMap{"name": p.Name, "arguments": p.Arguments}})
 			case ToolResult:
@@ -258,7 +258,7 @@ func writeMessages(t *Request) jsonMap {
 	}
 	config := jsonMap{}
 	if t.Format != nil {
-		t.Format.Name = "" // it has no place for it
+		t.Format.Name = "" // the Messages API has no field for a format's name
 		config["format"] = jsonMap{"type": "json_schema", "schema": t.Format.Schema}
 	}
 	if t.Reasoning != nil {

@@ -129,7 +129,7 @@ func (w *Writer) renderUsage() string {
 	if u.OutputTokens() == 0 {
 		u.Output = w.estimator.Output()
 	}
-	if !w.hasFinishReason { // LangChain adds the counts of the first event to those of the last
+	if !w.hasFinishReason { // LangChain sums the usage of the first and last events
 		u.Output, u.Reasoning = 0, 0
 	}
 	written := u.CacheWrite + u.CacheWriteHour

@@ -67,12 +67,12 @@ type Writer struct {
 	estimator       provider.OutputEstimator
 	nextSequence    int // sequence number of the next event
 
-	data, terminalData bytes.Buffer // Data and Terminal of the provider.Delta that is being built
+	data, terminalData bytes.Buffer // pending output: events to send now, and events that end the response
 }
 
 const (
 	maxPendingSpace = 1 << 10 // bytes of leading whitespace that are held back before a text block opens
-	maxBlocks       = 1 << 12 // content blocks in one response
+	maxBlocks       = 1 << 12 // maximum number of content blocks in one response
 )
 
 // blockKind identifies the type of a content block. The kinds of tool calls sort last.
@@ -90,7 +90,7 @@ const (
 type block struct {
 	kind         blockKind
 	index        int               // position in Writer.blocks
-	toolCallKey  string            // the adapter's key of the tool call
+	toolCallKey  string            // identifies the tool call in calls of Writer.Arguments
 	id           string            // the tool call's ID as the client sees it
 	text         []byte            // the text, or the arguments of the tool call
 	sentBytes    int               // number of bytes of text that have been sent to the client
@@ -336,8 +336,8 @@ func (w *Writer) finishArguments(b *block) {
 	}
 }
 
-// emitEvents appends the events of a template to the current Delta. Events after the finish reason are
-// terminal, so the worker holds them back until the usage is recorded.
+// emitEvents appends the events of a template to the current Delta. Events after the finish reason go to
+// Delta.Terminal, where the worker holds them back until the usage is recorded.
 func (w *Writer) emitEvents(template string, b *block, s string) {
 	switch {
 	case w.nonStreaming || w.failure != nil || template == "":

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// InvoiceLine is the total of one meter of one model on one day.
+// InvoiceLine is the total of one kind of usage, such as output tokens, for one model on one day.
 type InvoiceLine struct {
 	Day    string // YYYY-MM-DD in UTC
 	Model  string // empty for a tool charge

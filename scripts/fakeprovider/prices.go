@@ -36,11 +36,11 @@ func listPrices() map[string]priceSchedule {
 
 // Charge is the provider's billing record for one request.
 type Charge struct {
-	ID     string // X-Client-Request-Id
+	ID     string // the request's X-Client-Request-Id header
 	At     time.Time
 	Model  string
 	Fault  Fault
-	Tokens [NumMeters]int64 // all zero if the request is not billed
+	Tokens [NumMeters]int64 // billed count of each kind of usage; all zero if the request is free
 }
 
 // Free reports whether nothing is charged.

@@ -66,7 +66,7 @@ func validateExamples(t *testing.T, page, kinds, parents string) {
 			continue
 		}
 		for _, object := range objects {
-			// The CLI seals credentials before the server validates them.
+			// The server validates only encrypted credentials, so stand in for the CLI, which encrypts them.
 			if spec, ok := object.Spec.(manifest.CredentialHolder); ok && spec.Secret() != nil {
 				spec.Secret().Sealed = []byte{1}
 			}

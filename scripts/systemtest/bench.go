@@ -167,7 +167,8 @@ func median(values []float64) float64 {
 }
 
 // measureSyncedWrites measures the smallest durable write below dir, 4 KiB followed by fdatasync,
-// 20 times a second. It is the control for latencies that include a synced journal.
+// 20 times a second. It is the baseline for request latencies, which include synced writes to the
+// gateway's usage journal.
 func measureSyncedWrites(dir string, duration time.Duration) (record.LoadResult, error) {
 	file, err := os.Create(filepath.Join(dir, "sync-control"))
 	if err != nil {
@@ -202,7 +203,7 @@ func measureSyncedWrites(dir string, duration time.Duration) (record.LoadResult,
 	return record.LoadResult{OK: len(latencies), P50: record.Quantile(latencies, 0.5), P99: record.Quantile(latencies, 0.99)}, nil
 }
 
-// printKeyLookupBenchmark runs the Go benchmark of the key table, if the toolchain is available.
+// printKeyLookupBenchmark runs the Go benchmark of API key lookups, if the toolchain is available.
 func printKeyLookupBenchmark() {
 	fmt.Println("\nLookup of one API key among a million, which the gateway does for every request")
 	out, err := exec.Command("go", "test", "-run", "^$", "-bench", "Lookup1M/table|Lookup1M/map", "-benchmem",

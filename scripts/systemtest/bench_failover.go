@@ -40,7 +40,7 @@ func (b *clusterBench) startProber(via *node, tenant string) (*prober, error) {
 	return &prober{generator: generator, logPath: file.Name()}, err
 }
 
-// stop may be called repeatedly.
+// stop kills the prober's load generator. It may be called repeatedly.
 func (p *prober) stop() { stopLoad(p.generator) }
 
 // requests returns the requests that have finished so far, in order of completion.
@@ -70,7 +70,7 @@ func (p *prober) waitUntilServed(since time.Time) (time.Duration, error) {
 
 // windowSummary summarizes the requests that were in flight during a period.
 type windowSummary struct {
-	latencies []time.Duration // of successful requests, sorted
+	latencies []time.Duration // latencies of the successful requests, sorted
 	errors    record.ErrorCounts
 }
 
@@ -97,7 +97,7 @@ func summarizeWindow(requests []record.ClientRequest, from, to time.Time) window
 // of another node.
 type nodeLoss struct {
 	recoveryTime    time.Duration      // from the kill until the tenant is served again
-	errors          record.ErrorCounts // of the tenant, including requests in flight at the kill
+	errors          record.ErrorCounts // the tenant's failed requests, including those in flight at the kill
 	bystanderBefore windowSummary
 	bystanderDuring windowSummary
 }
@@ -143,7 +143,8 @@ func (b *clusterBench) measureFailovers() error {
 	return nil
 }
 
-// prepareOwner moves the leadership to or away from the node of unpinnedTenant, and returns that node.
+// prepareOwner returns the node that runs the worker of unpinnedTenant, after making sure that this node
+// is the Raft leader if makeLeader is true, and a follower otherwise.
 func (b *clusterBench) prepareOwner(makeLeader bool) (*node, error) {
 	owner, err := b.cluster.workerNode(unpinnedTenant, b.keysByTenant[unpinnedTenant])
 	if err != nil {

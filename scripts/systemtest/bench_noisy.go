@@ -21,7 +21,7 @@ type noisyNeighbor struct {
 	killPlugins bool     // its plugin process is killed continuously
 }
 
-// noisyNeighbors starts with the baseline.
+// noisyNeighbors lists the kinds of misbehavior to measure. The first entry is the baseline without any.
 var noisyNeighbors = []noisyNeighbor{
 	{name: "no neighbor", isBaseline: true},
 	{name: "flood"},
@@ -32,11 +32,12 @@ var noisyNeighbors = []noisyNeighbor{
 	{name: "plugin crash loop", flags: []string{"-model", "plugin"}, killPlugins: true},
 }
 
-// victimResults holds the rounds of one victim beside one neighbor, with two simultaneous controls.
+// victimResults holds repeated latency measurements of a well-behaved tenant (the victim) while another
+// tenant misbehaves, and two baselines that were measured at the same time.
 type victimResults struct {
 	victim       loadResults
-	directClient loadResults // a client of the provider itself: the latency of the generator and the machine
-	diskWrites   loadResults // synced writes, of which each request through Bulkhead needs two
+	directClient loadResults // baseline: latency of a client that calls the mock provider directly
+	diskWrites   loadResults // baseline: latency of a synced disk write; each gateway request needs two
 }
 
 // victimErrors returns the victim's errors over all rounds.
@@ -107,8 +108,8 @@ func (b *bench) createNeighborTenants() (attacker, victim loadTarget, err error)
 	return b.node.chatTarget(attackerKey), b.node.chatTarget(victimKey), cli.Apply(provider.Manifests())
 }
 
-// measureVictim measures the victim at 20 requests per second beside the neighbor, and appends the
-// round to results.
+// measureVictim measures the latency of the victim tenant at 20 requests per second while the attacker
+// tenant misbehaves as neighbor describes. It appends the measurement to results.
 func (b *bench) measureVictim(neighbor noisyNeighbor, attacker, victim loadTarget, results *victimResults) error {
 	if !neighbor.isBaseline {
 		flags := slices.Concat([]string{"-c", "256", "-d", "5m", "-timeout", "1m"}, neighbor.flags)

@@ -30,7 +30,7 @@ type nodeChaos struct {
 	rng        *rand.Rand
 	tenants    []*chaosTenant
 	generators []*testbed.Child
-	killCounts map[string]int   // by kind of process
+	killCounts map[string]int   // number of kills, by kind of process
 	peakMiB    map[string]int64 // largest resident size, by kind of process
 }
 
@@ -161,7 +161,7 @@ func (c *nodeChaos) startGenerators() error {
 	for _, t := range c.tenants {
 		flags := []string{"-c", "3"}
 		if t.tokenLimit == cappedTokenLimit {
-			flags = []string{"-rate", "60"} // Rejections are so fast that a closed loop would spin.
+			flags = []string{"-rate", "60"} // Limit the rate, or instant rejections would waste CPU.
 		}
 		flags = append(flags, "-d", "1h", "-max-tokens", "256", "-mix", "-cancel", "0.1", "-timeout", "20s", "-pause", "50ms",
 			"-mock", "l=5 c=20 d=1 k="+t.name, "-out", c.clientLogPath(t))
@@ -215,7 +215,7 @@ func (c *nodeChaos) killRandomProcess(kind, titlePrefix string) {
 	}
 }
 
-// sampleMemory updates peakMiB.
+// sampleMemory reads the resident memory of the node's processes and records new maximums in peakMiB.
 func (c *nodeChaos) sampleMemory() {
 	supervisor, _ := testbed.ReadProcess(c.node.Process.Pid)
 	for kind, processes := range map[string][]testbed.ProcessInfo{
@@ -252,7 +252,7 @@ func (c *nodeChaos) verify() error {
 }
 
 func (c *nodeChaos) collectHistories() ([]invariant.History, error) {
-	// One more request starts each worker, which resolves the intents that the last crash left open.
+	// One more request starts each worker, which then logs the requests that the last crash interrupted.
 	for _, t := range c.tenants {
 		_, err := c.runLoad(c.node.chatTarget(t.apiKey),
 			"-n", "1", "-c", "1", "-d", "20s", "-max-tokens", "256", "-mock", "k="+t.name, "-out", c.clientLogPath(t))

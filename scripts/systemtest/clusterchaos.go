@@ -20,7 +20,8 @@ const (
 	// hostDiskSize is the size of each host's sparse disk image.
 	hostDiskSize = 1 << 30
 
-	// maxHealthyLag exceeds the number of journal records in flight under the test's load.
+	// maxHealthyLag is the number of journal records by which a replica may lag and still count as healthy.
+	// It exceeds the number of records in flight under the test's load.
 	maxHealthyLag = 2000
 
 	// maxOutage is far longer than a failover. It detects tenants that never recover.
@@ -243,7 +244,7 @@ func (c *clusterChaos) verify() error {
 }
 
 func (c *clusterChaos) collectHistories() ([]invariant.History, error) {
-	// One more request starts each worker, which resolves the intents that the last fault left open.
+	// One more request starts each worker, which then logs the requests that the last fault interrupted.
 	for _, t := range c.tenants {
 		if err := c.traffic.waitUntilAvailable(t); err != nil {
 			return nil, err

@@ -24,7 +24,7 @@ import (
 const (
 	dialTimeout       = time.Second
 	probeInterval     = 250 * time.Millisecond
-	maxProbesInFlight = 40 // per tenant
+	maxProbesInFlight = 40 // maximum number of concurrent availability probes per tenant
 )
 
 // traffic runs two clients for each tenant of the cluster test. One mixes streaming, non-streaming
@@ -38,7 +38,7 @@ type traffic struct {
 
 	mu               sync.Mutex
 	log              *os.File                          // every request, for diagnosis only
-	requestsByTenant map[string][]record.ClientRequest // by tenant; only those that received an ID
+	requestsByTenant map[string][]record.ClientRequest // requests whose response had a request ID
 	availableTimes   map[string][]time.Time            // by tenant: when it was served or rate-limited
 	outcomeCounts    map[string]int
 }
@@ -198,7 +198,8 @@ func describeOutcome(req record.ClientRequest, kind requestKind) string {
 func sendChat(ctx context.Context, client *http.Client, url string, t *chaosTenant, stream bool) (record.ClientRequest, error) {
 	result := record.ClientRequest{Tenant: t.name}
 
-	// The provider reports only 8 input tokens, because a new worker reserves no more for this text.
+	// i=8 makes the mock provider report 8 input tokens. A higher count could exceed the tokens that a newly
+	// started worker reserves for this prompt, and so overshoot the tenant's limit.
 	const format = `{"model":"mock","max_tokens":256,"stream":%t,"messages":[{"role":"user","content":"[[mock l=5 c=10 d=5 i=8 k=%s]]"}]}`
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(fmt.Sprintf(format, stream, t.name)))
 	if err != nil {

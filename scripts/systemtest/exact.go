@@ -21,8 +21,9 @@ const (
 	burstTokens       = burstInputTokens + burstOutputTokens
 )
 
-// maxRetainedTokens bounds the reservation that a limit retains for an aborted request, whose
-// actual charge is unknown: its prompt bytes, a chat template's overhead and its max_tokens.
+// maxRetainedTokens is the most tokens that an aborted request can count against a limit. Its actual
+// usage is unknown, so the gateway keeps its initial estimate: the prompt bytes, a chat template's
+// overhead and its max_tokens.
 const maxRetainedTokens = 700
 
 // burstNodeConfig raises the node's capacity, so that only the tenants' limits reject requests.
@@ -59,7 +60,7 @@ type burstCounts struct {
 	served         int64
 	loggedTokens   int64
 	unknownOutcome int64
-	interrupted    int64 // admitted but not served, so the limit retains the entire reservation
+	interrupted    int64 // admitted but not completed, so their estimated usage counts against the limit
 }
 
 // exactLimitsTest checks on a single node that limits admit exactly as many requests as they allow.

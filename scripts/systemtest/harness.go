@@ -25,7 +25,7 @@ type harness struct {
 	*options
 	dir         string
 	serverIP    string         // address on which the mock provider and the proxy listen
-	layout      machine.Layout // zero unless the run is a benchmark
+	layout      machine.Layout // CPU pinning of the processes; zero unless the run is a benchmark
 	providerURL string         // base URL of the mock provider, without /v1
 	servers     []*testbed.Child
 }
@@ -126,7 +126,8 @@ func (t loadTarget) loadFlags(flags []string) []string {
 	return slices.Concat(selection, flags)
 }
 
-// withoutCPUMeasurement returns the target without CPU measurement, which saves its final delay.
+// withoutCPUMeasurement returns a copy of t for which the load generator measures no CPU time. The
+// generator then skips the wait before its final CPU reading.
 func (t loadTarget) withoutCPUMeasurement() loadTarget {
 	t.measuredPIDs = ""
 	return t

@@ -58,12 +58,13 @@ type chaosTenant struct {
 	name          string
 	dedicated     bool   // has the tier "dedicated" instead of "standard"
 	usesPlugin    bool   // its adapter runs as a plugin process
-	tokenLimit    int64  // per day; 0 means no limit
+	tokenLimit    int64  // maximum tokens per day; 0 means no limit
 	limitIncrease int64  // tokens that administrators periodically add to tokenLimit
 	apiKey        string // set by createChaosTenants
 }
 
-// isDurable reports whether each upstream call of the tenant requires a replicated intent.
+// isDurable reports whether the gateway replicates a record of each of the tenant's upstream calls
+// before making it, so that no charge is lost with a node.
 func (t *chaosTenant) isDurable() bool { return t.dedicated || t.tokenLimit > 0 }
 
 func (h *harness) chaosTenantManifests(t *chaosTenant) string {

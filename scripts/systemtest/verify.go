@@ -30,9 +30,9 @@ func readLedger(cli testbed.CLI) (map[string]testbed.UsageRow, error) {
 	return byTenant, err
 }
 
-// checkLedger waits until the ledger agrees with the request logs; receipts are committed about
-// once a second. It also verifies that settled tokens, plus those of requests with an unknown
-// outcome, stay within each tenant's limit.
+// checkLedger waits until the cluster's usage totals (the ledger) agree with the request logs; workers
+// report their usage about once a second. It also verifies that billed tokens, plus those of requests
+// with an unknown outcome, stay within each tenant's limit.
 func checkLedger(cli testbed.CLI, histories []invariant.History) error {
 	return testbed.Retry(time.Minute, func() error {
 		rows, err := readLedger(cli)

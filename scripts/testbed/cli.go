@@ -133,7 +133,7 @@ type LogRecord struct {
 	Outcome      string
 	Code         string
 	Attempts     int
-	Epoch        uint64 // epoch of the worker that settled the request
+	Epoch        uint64 // identifies the run of the tenant's worker that logged the request
 	InputTokens  int64  `json:"input_tokens"`
 	OutputTokens int64  `json:"output_tokens"`
 	Cost         string

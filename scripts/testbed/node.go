@@ -39,7 +39,7 @@ type Node struct {
 	// namespace. It defaults to exec.Command.
 	Command func(program string, args ...string) *exec.Cmd
 
-	Dir        string // holds the files below
+	Dir        string // directory with the node's data, log and configuration
 	DataDir    string
 	TempDir    string // the supervisor's TMPDIR
 	LogPath    string // the supervisor's standard error, appended to on every start
@@ -194,7 +194,7 @@ func (n *Node) stdoutPath() string { return filepath.Join(n.Dir, "stdout") }
 func (n *Node) discoverEndpoints() error {
 	switch {
 	case n.ListenAddr != "" && n.Token != "":
-		return nil // They cannot have changed, and clients may be reading them concurrently.
+		return nil // The URLs are fixed, and clients may be reading them concurrently.
 	case n.Args[0] == "dev":
 		return n.readDevEnv()
 	default:

@@ -15,7 +15,7 @@ import (
 // Upstream is an in-process fake provider that implements OpenAI's API and records every request.
 // A directive in the prompt controls each response; see Directive.
 //
-// An Upstream with only URL set stands for any other server in a test's manifests.
+// To point a test's manifests at another server, use an Upstream in which only URL is set.
 type Upstream struct {
 	URL string // base URL without /v1
 
@@ -47,7 +47,7 @@ func StartUpstream() *Upstream {
 	return u
 }
 
-// Close releases all gates and shuts the server down.
+// Close unblocks all responses that are waiting at a Gate and shuts the server down.
 func (u *Upstream) Close() {
 	u.mu.Lock()
 	for _, gate := range u.gates {

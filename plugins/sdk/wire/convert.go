@@ -5,7 +5,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// FromInfo converts an adapter's description.
+// FromInfo converts an adapter's description to its protobuf message.
 func FromInfo(i provider.Info) *Info {
 	w := &Info{Name: i.Name, Version: i.Version, AuthHeader: i.AuthHeader, AuthPrefix: i.AuthPrefix, Local: i.Local}
 	for _, e := range i.Endpoints {
@@ -17,7 +17,7 @@ func FromInfo(i provider.Info) *Info {
 	return w
 }
 
-// Provider is the reverse of FromInfo.
+// Provider converts the protobuf message back to the type that adapters use. It reverses FromInfo.
 func (w *Info) Provider() provider.Info {
 	i := provider.Info{
 		Name:       w.GetName(),
@@ -35,7 +35,7 @@ func (w *Info) Provider() provider.Info {
 	return i
 }
 
-// FromCall converts a call; the body is shared.
+// FromCall converts a client's call to its protobuf message. The body is not copied.
 func FromCall(c *provider.Call) *Call {
 	return &Call{
 		Endpoint: string(c.Endpoint), Model: c.Model, Body: c.Body, Stream: c.Stream,
@@ -44,7 +44,7 @@ func FromCall(c *provider.Call) *Call {
 	}
 }
 
-// Provider is the reverse of FromCall.
+// Provider converts the protobuf message back to the type that adapters use. It reverses FromCall.
 func (w *Call) Provider() *provider.Call {
 	return &provider.Call{
 		Endpoint: bulkhead.Endpoint(w.GetEndpoint()), Model: w.GetModel(), Body: w.GetBody(), Stream: w.GetStream(),
@@ -53,7 +53,7 @@ func (w *Call) Provider() *provider.Call {
 	}
 }
 
-// FromRequest converts a translated request; the body is shared.
+// FromRequest converts an upstream request to its protobuf message. The body is not copied.
 func FromRequest(r *provider.Request) *RequestReply {
 	return &RequestReply{
 		Method: r.Method, Path: r.Path, Query: r.Query, Header: r.Header, Body: r.Body, Type: r.ContentType,
@@ -61,7 +61,7 @@ func FromRequest(r *provider.Request) *RequestReply {
 	}
 }
 
-// Provider is the reverse of FromRequest.
+// Provider converts the protobuf message back to the type that adapters use. It reverses FromRequest.
 func (w *RequestReply) Provider() *provider.Request {
 	return &provider.Request{
 		Method: w.GetMethod(), Path: w.GetPath(), Query: w.GetQuery(), Header: w.GetHeader(), Body: w.GetBody(), ContentType: w.GetType(),
@@ -69,7 +69,7 @@ func (w *RequestReply) Provider() *provider.Request {
 	}
 }
 
-// FromResponse converts a translated response; the body is shared.
+// FromResponse converts a translated response to its protobuf message. The body is not copied.
 func FromResponse(a *provider.Response) *ResponseReply {
 	return &ResponseReply{
 		Body:         a.Body,
@@ -82,7 +82,7 @@ func FromResponse(a *provider.Response) *ResponseReply {
 	}
 }
 
-// Provider is the reverse of FromResponse.
+// Provider converts the protobuf message back to the type that adapters use. It reverses FromResponse.
 func (w *ResponseReply) Provider() *provider.Response {
 	a := &provider.Response{
 		ContentType:  w.GetType(),
@@ -97,7 +97,7 @@ func (w *ResponseReply) Provider() *provider.Response {
 	return a
 }
 
-// FromDelta converts a translated batch; its bytes are shared.
+// FromDelta converts a translated batch of stream events to its protobuf message, without copying the events.
 func FromDelta(d *provider.Delta) *Delta {
 	return &Delta{
 		Data: d.Data, Terminal: d.Terminal, Usage: FromUsage(d.Usage), UsageInvalid: d.UsageInvalid, Tier: d.Tier,
@@ -105,7 +105,7 @@ func FromDelta(d *provider.Delta) *Delta {
 	}
 }
 
-// Provider is the reverse of FromDelta.
+// Provider converts the protobuf message back to the type that adapters use. It reverses FromDelta.
 func (w *Delta) Provider() provider.Delta {
 	return provider.Delta{
 		Data: w.GetData(), Terminal: w.GetTerminal(), Usage: w.GetUsage().Provider(), UsageInvalid: w.GetUsageInvalid(), Tier: w.GetTier(),
@@ -113,7 +113,7 @@ func (w *Delta) Provider() provider.Delta {
 	}
 }
 
-// FromUsage converts a usage report; nil stays nil.
+// FromUsage converts token usage to its protobuf message. It returns nil if u is nil.
 func FromUsage(u *bulkhead.Usage) *Usage {
 	if u == nil {
 		return nil
@@ -130,7 +130,7 @@ func FromUsage(u *bulkhead.Usage) *Usage {
 	return w
 }
 
-// Provider is the reverse of FromUsage.
+// Provider converts the protobuf message back to the type that adapters use. It reverses FromUsage.
 func (w *Usage) Provider() *bulkhead.Usage {
 	if w == nil {
 		return nil
@@ -142,7 +142,7 @@ func (w *Usage) Provider() *bulkhead.Usage {
 	return u
 }
 
-// FromFailure converts a provider's failure; nil stays nil.
+// FromFailure converts a provider's failure to its protobuf message. It returns nil if f is nil.
 func FromFailure(f *provider.Failure) *Failure {
 	if f == nil {
 		return nil
@@ -153,7 +153,8 @@ func FromFailure(f *provider.Failure) *Failure {
 	}
 }
 
-// Provider is the reverse of FromFailure. A kind above 255 becomes 255, which is not a defined kind.
+// Provider converts the protobuf message back to the type that adapters use. It reverses FromFailure. A
+// kind above 255 becomes 255, which is not a defined kind.
 func (w *Failure) Provider() *provider.Failure {
 	if w == nil {
 		return nil
@@ -164,12 +165,12 @@ func (w *Failure) Provider() *provider.Failure {
 	}
 }
 
-// FromError converts an error for the client. The underlying cause is not transmitted.
+// FromError converts a client-facing error to its protobuf message. The underlying cause is not transmitted.
 func FromError(e *bulkhead.Error) *Error {
 	return &Error{Kind: uint32(e.Kind), Code: string(e.Code), Message: e.Message, Param: e.Param}
 }
 
-// Provider is the reverse of FromError; nil stays nil.
+// Provider converts the protobuf message back to the type that adapters use. It reverses FromError; nil stays nil.
 func (w *Error) Provider() *bulkhead.Error {
 	if w == nil {
 		return nil

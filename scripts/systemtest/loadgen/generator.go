@@ -26,11 +26,11 @@ type generator struct {
 	requestSeq    atomic.Int64
 
 	mu              sync.Mutex
-	latencies       []time.Duration // of successful requests
+	latencies       []time.Duration // total duration of each successful request
 	headerLatencies []time.Duration // time to the response headers of successful requests
 	errors          record.ErrorCounts
 	canceledCount   int
-	requestLog      *json.Encoder // nil without -out
+	requestLog      *json.Encoder // writes one JSON line per request; nil without the -out flag
 }
 
 func newGenerator(c config) (*generator, error) {

@@ -50,7 +50,7 @@ func main() {
 	}
 }
 
-// callCounts counts the requests that carry one label.
+// callCounts counts the requests whose prompts have the same label (k=) in their [[mock ...]] directive.
 type callCounts struct {
 	Requests int `json:"requests"`
 	Complete int `json:"complete"` // requests whose 200 response was written entirely
@@ -58,7 +58,7 @@ type callCounts struct {
 
 type server struct {
 	mu      sync.Mutex
-	counts  map[string]callCounts // by label
+	counts  map[string]callCounts // request counts by the label in the prompt's directive
 	callLog *json.Encoder         // nil if calls are not logged
 }
 

@@ -4,20 +4,20 @@ package main
 // contain % are format strings.
 type apiFormat struct {
 	conversationField string // name of the field that holds the messages
-	defaultMembers    string // members of every request that does not have maxTokensMember
+	defaultMembers    string // JSON members added to each request that sets no output token limit
 
 	// Optional members of a request.
 	toolsMember, schemaMember, thinkingMember, maxTokensMember string
 
 	maxTokensReason string // finish reason of a response that reached maxTokens
-	userMessage     string // a user message around its content parts
+	userMessage     string // format string of a user message; takes its content parts
 
 	// Content parts.
 	textPart, imagePart, documentPart string
 
-	toolResult          string // one tool result, from the call ID and a text
+	toolResult          string // format string of one tool result; takes the call ID and a text
 	toolResultSeparator string
-	toolResultMessages  string // the joined tool results as messages, one per line
+	toolResultMessages  string // format string that wraps the joined tool results in messages, one per line
 }
 
 const (

@@ -44,7 +44,7 @@ type feature struct {
 type session struct {
 	context.Context
 	*client
-	models []string // all models of the matrix
+	models []string // names of all models that the compatibility test covers
 }
 
 // request sends a conversation to a model. members are additional JSON members of the request.
@@ -71,7 +71,7 @@ func (s *session) toolResults(calls []toolCall) []any {
 	var results []string
 	for _, call := range calls {
 		var arguments struct{ City string }
-		_ = json.Unmarshal([]byte(call.Arguments), &arguments) // A missing city shows in the model's next response.
+		_ = json.Unmarshal([]byte(call.Arguments), &arguments) // Bad arguments make a later check fail.
 		results = append(results, fmt.Sprintf(s.api.toolResult, call.ID, "sunny in "+arguments.City))
 	}
 

@@ -18,7 +18,7 @@ import (
 	"sync"
 )
 
-// row is one row of the matrix, with one cell for each model.
+// row is one row of the SDK compatibility table: the results of one feature test, one for each model.
 type row struct {
 	Client  string   `json:"client"`
 	Feature string   `json:"feature"`

@@ -7,13 +7,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/systemtest/internal/record"
 )
 
-// History is everything that was recorded about one tenant, together with its guarantees.
+// History holds what the clients, the provider and the gateway's request log recorded about one tenant
+// during a test, and which billing guarantees apply to that tenant.
 type History struct {
 	Tenant string
 
-	// Durable is true if every upstream call requires a replicated intent, as for a dedicated tenant
-	// or a tenant with a limit. Otherwise, the loss of a node may also lose the record of a call
-	// whose response no client received completely.
+	// Durable is true if the gateway replicates a record of every upstream call before making it, as for a
+	// dedicated tenant or a tenant with a limit. Otherwise, the loss of a node may also lose the record of a
+	// call whose response no client received completely.
 	Durable bool
 
 	// TokenLimit bounds the tokens of the entire history. 0 means no limit.

@@ -7,13 +7,15 @@ import (
 	"slices"
 )
 
-// inFlightMicros is how long after the first call of a new epoch a call of the previous epoch may
-// still arrive, because it was sent earlier and delayed in the network or in a queue.
+// inFlightMicros is how long after the first provider call of a tenant's new worker a call of its
+// previous worker may still arrive, because it was sent earlier and delayed in the network or in a
+// queue.
 const inFlightMicros = 250_000
 
-// CheckFencing verifies that a tenant had one active worker at a time: each epoch calls the
-// provider from one node, no call of an epoch arrives after the first call of a later epoch, and
-// calls without a log record come from the node that owned the tenant at that time.
+// CheckFencing verifies that a tenant had one active worker at a time. An epoch is the number of one run
+// of the tenant's worker. The rules are that each epoch calls the provider from one node, no call of an
+// epoch arrives after the first call of a later epoch, and calls without a log record come from the node
+// that owned the tenant at that time.
 func CheckFencing(calls []Call, log Log) []error {
 	calls = slices.Clone(calls)
 	slices.SortStableFunc(calls, func(a, b Call) int { return cmp.Compare(a.ArrivalMicros, b.ArrivalMicros) })
@@ -27,7 +29,7 @@ func CheckFencing(calls []Call, log Log) []error {
 	return violations
 }
 
-// epochSpan is the period in which the node that owned an epoch called the provider.
+// epochSpan is the period from the first to the last provider call of one epoch (one run of a tenant's worker).
 type epochSpan struct {
 	epoch               uint64
 	firstCall, lastCall Call
@@ -43,10 +45,11 @@ func (s epochSpan) millisAfterStart(call Call) int64 {
 	return (call.ArrivalMicros - s.firstCall.ArrivalMicros) / 1000
 }
 
-// epochTimeline holds the spans of a tenant's epochs in ascending order.
+// epochTimeline holds the active period of each epoch (run of a tenant's worker), oldest first.
 type epochTimeline []epochSpan
 
-// epochThatLogged returns the epoch that logged a known outcome for call, if there is one.
+// epochThatLogged returns the epoch (run of the tenant's worker) that wrote the outcome of call to the
+// request log. ok is false if no known outcome was logged.
 func epochThatLogged(call Call, log Log) (epoch uint64, ok bool) {
 	for _, r := range log[call.RequestID] {
 		if r.Attempts == call.Attempt && r.Code != CodeOutcomeUnknown {
@@ -56,8 +59,9 @@ func epochThatLogged(call Call, log Log) (epoch uint64, ok bool) {
 	return 0, false
 }
 
-// buildTimeline derives the epochs' spans from calls, which are sorted by arrival. It also returns
-// a violation for each call that a second node made during an epoch.
+// buildTimeline derives the active period of each epoch (run of the tenant's worker) from the provider
+// calls, which are sorted by arrival. It also returns a violation for each call that a second node made
+// during an epoch.
 func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
 	callsByEpoch := map[uint64][]Call{}
 	for _, call := range calls {
@@ -74,7 +78,8 @@ func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
 		first := slices.IndexFunc(epochCalls, func(call Call) bool { return call.Node == owner })
 		span := epochSpan{epoch: epoch, firstCall: epochCalls[first]}
 
-		// An epoch also settles calls that the previous owner sent, but those arrive early.
+		// A worker may also log calls that the tenant's previous node sent. Those arrive before or just after
+		// the worker's own first call, so only later calls from another node are violations.
 		for _, call := range epochCalls {
 			if call.Node == owner {
 				span.lastCall = call
@@ -97,7 +102,7 @@ func busiestNode(calls []Call) string {
 	return slices.MaxFunc(slices.Sorted(maps.Keys(counts)), func(a, b string) int { return counts[a] - counts[b] })
 }
 
-// checkArrival returns an error if call arrived after its sender should have been fenced.
+// checkArrival returns an error if call reached the provider after a newer worker had replaced its sender.
 func (t epochTimeline) checkArrival(call Call, log Log) error {
 	if epoch, ok := epochThatLogged(call, log); ok {
 		next := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch > epoch })
@@ -108,7 +113,8 @@ func (t epochTimeline) checkArrival(call Call, log Log) error {
 		return nil
 	}
 
-	// The call's own epoch did not settle it: a later epoch resolved it, or it was lost with a node.
+	// The worker that sent the call did not log its outcome. Either a later worker logged it as unknown, or
+	// the record was lost with a node.
 	for _, r := range log[call.RequestID] {
 		i := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch == r.Epoch })
 		if i >= 0 && r.Attempts == call.Attempt && t[i].isWellAfterStart(call) && t[i].firstCall.Node != call.Node {
@@ -119,8 +125,9 @@ func (t epochTimeline) checkArrival(call Call, log Log) error {
 	return t.checkUnsettledCall(call)
 }
 
-// checkUnsettledCall verifies that the sender of a call that no epoch settled could have owned the
-// tenant: in the current epoch, in the next one, or in an epoch between them that left no trace.
+// checkUnsettledCall checks a provider call whose outcome no worker logged. The node that sent it must
+// have been running the tenant's worker: in the epoch (worker run) that was current when the call
+// arrived, in the next one, or in an epoch between them that logged nothing.
 func (t epochTimeline) checkUnsettledCall(call Call) error {
 	var current, next *epochSpan
 	for i := range t {
@@ -134,7 +141,7 @@ func (t epochTimeline) checkUnsettledCall(call Call) error {
 		return nil
 	}
 
-	// If there is no next epoch, a final epoch without a trace cannot be ruled out. Chaos tests
+	// After the last known worker run, there may have been another one that logged nothing. Chaos tests
 	// avoid that case by ending with a served request for each tenant.
 	currentHadEnded := current.lastCall.ArrivalMicros <= call.ArrivalMicros
 	couldBeSuccessor := next == nil || next.firstCall.Node == call.Node || next.epoch > current.epoch+1

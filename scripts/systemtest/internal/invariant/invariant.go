@@ -21,7 +21,7 @@ type Call struct {
 	RequestID     string
 	Attempt       int
 	Node          string // the host that sent it
-	ArrivalMicros int64  // in Unix microseconds
+	ArrivalMicros int64  // when the call reached the provider, in Unix microseconds
 	Charged       bool   // the provider responded with status 200
 	Tokens        int64  // input and output tokens that the provider reported
 }
@@ -69,8 +69,8 @@ const (
 	// OutcomeServed is the outcome of a request that succeeded.
 	OutcomeServed = "served"
 
-	// CodeOutcomeUnknown marks a request that was in flight during a crash, and that the worker of
-	// a later epoch resolved.
+	// CodeOutcomeUnknown marks a request that was in flight during a crash, and that a restarted worker
+	// logged without knowing its result.
 	CodeOutcomeUnknown = "outcome_unknown"
 )
 

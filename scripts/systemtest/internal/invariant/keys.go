@@ -18,7 +18,8 @@ const (
 	RevokeKey KeyAction = "revoke"
 )
 
-// finishRevocation is the second step of a confirmed revocation. It exists only in the model.
+// finishRevocation is the second step of a confirmed revocation. Tests never perform it; CheckKeys adds
+// it to mark the moment from which all nodes reject the key.
 const finishRevocation KeyAction = "finish"
 
 // KeyOperation is one operation on an API key. A use belongs in a history only if the key was
@@ -27,12 +28,13 @@ type KeyOperation struct {
 	KeyID  string
 	Action KeyAction
 	OK     bool  // a use was accepted; a creation or revocation was confirmed
-	Begin  int64 // in Unix microseconds
+	Begin  int64 // start of the operation, in Unix microseconds
 	End    int64 // 0 if the outcome is unknown: the operation may take effect later, or never
 	Client int   // identifies the goroutine
 }
 
-// keyState is the state of a key in the model. A key only moves to later states.
+// keyState is the state of an API key in the linearizability checker's model. A key never returns to an
+// earlier state.
 type keyState int
 
 const (

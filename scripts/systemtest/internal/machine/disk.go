@@ -20,7 +20,7 @@ const releaseTimeout = 20 * time.Second
 type Disk struct {
 	Dir       string // mount point
 	imagePath string // path of the sparse image file
-	sizeBytes int64  // in bytes
+	sizeBytes int64  // capacity of the disk
 }
 
 // CheckDisks returns an error that explains why simulated disks are unavailable, or nil.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// withDisk calls body with an empty disk, under Confine.
+// withDisk calls body with an empty simulated disk, in a child process with its own mount and PID namespaces.
 func withDisk(t *testing.T, body func(d *Disk)) {
 	t.Helper()
 	runConfined(t, CheckDisks(), "", func() {

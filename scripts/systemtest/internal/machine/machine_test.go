@@ -112,7 +112,7 @@ func TestNetworkFaultsAffectOnlyTheIntendedLinks(t *testing.T) {
 		for _, fault := range []struct {
 			name   string
 			inject func() error
-			want   [4]int // by index in links
+			want   [4]int // expected probe result for each element of links
 		}{
 			{"none", func() error { return nil }, [4]int{probeReachable, probeReachable, probeReachable, probeReachable}},
 			{"partition", func() error { return Partition("n0", "n1") }, [4]int{probeTimedOut, probeTimedOut, probeReachable, probeReachable}},

@@ -18,7 +18,7 @@ import (
 type Placement struct {
 	Host        string        // simulated host; empty means the current network namespace
 	ClockOffset time.Duration // added to the monotonic and boot-time clocks
-	Pinned      bool          // restricts the process to CPU
+	Pinned      bool          // run only on the core that the CPU field names
 	CPU         int
 	Nice        int           // 0 leaves the priority unchanged
 	TimeSlice   time.Duration // scheduler time slice (Linux 6.12 and later); 0 keeps the default

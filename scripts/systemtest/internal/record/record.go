@@ -22,8 +22,8 @@ type LoadResult struct {
 	P99        float64     `json:"p99_ms"`
 	Max        float64     `json:"max_ms"`
 	HeadersP50 float64     `json:"headers_p50_ms"`               // median time to the response headers
-	CPU        float64     `json:"cpu_us_per_request,omitempty"` // of the measured processes, in microseconds
-	RSS        int64       `json:"rss_kib,omitempty"`            // of the measured processes, at the end
+	CPU        float64     `json:"cpu_us_per_request,omitempty"` // gateway CPU time per request, in microseconds
+	RSS        int64       `json:"rss_kib,omitempty"`            // gateway's resident memory at the end, in KiB
 }
 
 // ErrorCounts maps an error message to the number of requests that failed with it.
@@ -53,8 +53,8 @@ type ClientRequest struct {
 	Error          string `json:"error,omitempty"`
 	StartMicros    int64  `json:"at_us"` // scheduled start, in Unix microseconds
 	DurationMicros int64  `json:"took_us"`
-	Tenant         string `json:"tenant,omitempty"` // set by the cluster test only
-	Node           string `json:"node,omitempty"`   // set by the cluster test only
+	Tenant         string `json:"tenant,omitempty"` // sending tenant; cluster test only
+	Node           string `json:"node,omitempty"`   // node that was called; cluster test only
 }
 
 // Served reports whether the client received a complete response with status 200.
@@ -69,13 +69,13 @@ func (r ClientRequest) End() time.Time { return time.UnixMicro(r.StartMicros + r
 // ProviderCall is one request as the mock provider observed and billed it.
 type ProviderCall struct {
 	ClientRequestID string `json:"client_request_id"` // "<request ID>-<attempt>", from X-Client-Request-Id
-	Label           string `json:"label"`             // from the prompt's directive
+	Label           string `json:"label"`             // the k= value of the prompt's [[mock ...]] directive
 	Complete        bool   `json:"complete"`          // the entire response was written
 	Status          int    `json:"status"`            // 0 if the provider never responded
 	InputTokens     int    `json:"input"`
 	OutputTokens    int    `json:"output"`
 	Peer            string `json:"peer"` // the caller's IP address
-	ArrivalMicros   int64  `json:"at"`   // in Unix microseconds
+	ArrivalMicros   int64  `json:"at"`   // when the request arrived, in Unix microseconds
 }
 
 // ReadLines decodes a file of JSON lines. It skips malformed lines, because the writer may have
