@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	maintenanceInterval       = time.Second     // time between two rounds of the maintainer's tasks
+	maintenanceInterval       = time.Second     // time between two rounds of the leader's maintenance tasks
 	replicaRepairInterval     = 3 * time.Second // time between two checks for missing journal replicas
 	raftIndexRecordInterval   = 5 * time.Second // time between two updates of the nodes' Raft indexes in the state
 	maxReplicaRepairsPerRound = 32
@@ -80,7 +80,8 @@ func (m *leaderMaintenance) reconcileMembership(ctx context.Context, view *state
 }
 
 // changeMembership calls change for the node and logs the outcome under the name of the action.
-func (m *leaderMaintenance) changeMembership(ctx context.Context, action, node string, change func(ctx context.Context, node string) error) {
+func (m *leaderMaintenance) changeMembership(ctx context.Context, action, node string,
+	change func(ctx context.Context, node string) error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	step := action + " " + node

@@ -122,8 +122,8 @@ func survivingReplicas(view *state.View, replicas []command.Replica, excludedNod
 	return surviving
 }
 
-// dropReplicasOfJournalsWithoutQuorum drops the lost replicas of every journal that has lost its quorum. It returns an error
-// that names the tenants without any surviving replica.
+// dropReplicasOfJournalsWithoutQuorum drops the lost replicas of every journal that has lost its quorum.
+// It returns an error that names the tenants without any surviving replica.
 func (a *clusterAdmin) dropReplicasOfJournalsWithoutQuorum(ctx context.Context) error {
 	var unrecoverable []bulkhead.TenantID
 	for _, id := range tenantsWithoutQuorum(a.cluster.State().View(), "") {

@@ -91,7 +91,8 @@ func (t *Telemetry) mergeOverflowSeries(family *dto.MetricFamily) {
 
 // isOverflowTenant reports whether label names a tenant that exceeds the cardinality limit.
 func (t *Telemetry) isOverflowTenant(label *dto.LabelPair) bool {
-	return label.GetName() == "tenant" && t.tenantLabelLimiter.valueFor(bulkhead.TenantID(label.GetValue()), label.GetValue()) == overflowLabel
+	return label.GetName() == "tenant" &&
+		t.tenantLabelLimiter.valueFor(bulkhead.TenantID(label.GetValue()), label.GetValue()) == overflowLabel
 }
 
 // anonymizeLabels replaces the tenant-specific label values of metric with overflowLabel. It returns

@@ -116,7 +116,8 @@ func (t *Tenant) Stats() Stats {
 	open := len(t.openConns)
 	t.mu.Unlock()
 	return Stats{
-		Dials: t.connsPassedToWorker.Load(), Denied: t.deniedRequests.Load(), Busy: t.throttledRequests.Load(), Failed: t.failedRequests.Load(),
+		Dials: t.connsPassedToWorker.Load(), Denied: t.deniedRequests.Load(), Busy: t.throttledRequests.Load(),
+		Failed:  t.failedRequests.Load(),
 		Revoked: t.revokedConns.Load(), Open: open, Requests: t.requestCount.Load(),
 	}
 }

@@ -148,8 +148,8 @@ func (d *tenantDirs) markUncommittedUsage(id bulkhead.TenantID) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// clearUncommittedUsageMarker removes the marker file that markUncommittedUsage created. The removal is not synced: if the marker
-// reappears after a power failure, the worker is only started once unnecessarily.
+// clearUncommittedUsageMarker removes the marker file that markUncommittedUsage created. The removal is not
+// synced: if the marker reappears after a power failure, the worker is only started once unnecessarily.
 func (d *tenantDirs) clearUncommittedUsageMarker(id bulkhead.TenantID) error {
 	if err := os.Remove(d.path(id, uncommittedUsageMarkerFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("mark the receipts of %s as committed: %w", id, err)

@@ -83,7 +83,8 @@ func decodeWorkerFatalError(payload []byte) error {
 	if err != nil {
 		return err
 	}
-	err = fmt.Errorf("worker cannot serve: %q: %q", truncateText(fatal.Reason, maxErrorTextBytes), truncateText(fatal.Detail, maxErrorTextBytes))
+	err = fmt.Errorf("worker cannot serve: %q: %q", truncateText(fatal.Reason, maxErrorTextBytes),
+		truncateText(fatal.Detail, maxErrorTextBytes))
 	if fatal.Reason == string(bulkhead.CodeLogDamaged) {
 		return bulkhead.NewError(bulkhead.CodeLogDamaged, bulkhead.CodeLogDamaged.Message()).WithCause(err)
 	}
