@@ -33,7 +33,7 @@ func TestCodeTableIsSortedAndComplete(t *testing.T) {
 	}
 }
 
-func TestUnknownCodeIsInternal(t *testing.T) {
+func TestUnknownErrorCodeCountsAsInternalError(t *testing.T) {
 	if kind := bulkhead.Code("made_up").Kind(); kind != bulkhead.Internal {
 		t.Errorf("Kind() = %d, want Internal", kind)
 	}

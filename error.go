@@ -42,8 +42,8 @@ type kindSpec struct {
 	anthropicType string // error.type in Anthropic's API
 }
 
-// kinds is the read-only table of all error kinds.
-var kinds = [...]kindSpec{
+// errorKindSpecs is the read-only table of all error kinds.
+var errorKindSpecs = [...]kindSpec{
 	Internal:         {http.StatusInternalServerError, "server_error", "api_error"},
 	InvalidRequest:   {http.StatusBadRequest, "invalid_request_error", "invalid_request_error"},
 	Unauthenticated:  {http.StatusUnauthorized, "authentication_error", "authentication_error"},
@@ -66,10 +66,10 @@ var kinds = [...]kindSpec{
 
 // spec returns the table row of k. An unknown kind, which a plugin could send, counts as Internal.
 func (k Kind) spec() kindSpec {
-	if int(k) >= len(kinds) {
-		return kinds[Internal]
+	if int(k) >= len(errorKindSpecs) {
+		return errorKindSpecs[Internal]
 	}
-	return kinds[k]
+	return errorKindSpecs[k]
 }
 
 // Error is an error that can be reported to a client. Message must not contain a provider's

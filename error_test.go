@@ -38,7 +38,7 @@ func TestOpenAIErrorBodyHasAllKeys(t *testing.T) {
 }
 
 // The Codex CLI (0.177) retries a 5xx response 30 times unless its error code is server_is_overloaded.
-func TestRefusedUpstreamUsesCodeThatStopsCodexRetries(t *testing.T) {
+func TestProviderRefusalUsesErrorCodeThatStopsCodexCLIFromRetrying(t *testing.T) {
 	e := bulkhead.NewError(bulkhead.CodeUpstreamAuthFailed, "No.")
 	const want = `{"error":{"message":"No.","type":"server_error","param":null,"code":"server_is_overloaded","request_id":"req_1","details":{"error_code":"upstream_auth_failed"}}}`
 	if got := string(e.Body(bulkhead.OpenAIResponses, "req_1")); got != want || e.Status() != http.StatusServiceUnavailable {

@@ -15,9 +15,9 @@ const (
 	OpenAIResponses                  // like OpenAI, but with its own stream error events and UpstreamRefused code
 )
 
-// responsesOverloaded is the code of the Responses API that makes Codex stop retrying and
+// responsesAPIOverloadedCode is the code of the Responses API that makes Codex stop retrying and
 // suggest another model.
-const responsesOverloaded Code = "server_is_overloaded"
+const responsesAPIOverloadedCode Code = "server_is_overloaded"
 
 // OpenAIErrorDetail is the "error" object of an error response in OpenAI's API.
 type OpenAIErrorDetail struct {
@@ -64,7 +64,7 @@ func (e *Error) Body(format APIFormat, id RequestID) []byte {
 	detail := e.OpenAIDetail(id)
 	if format == OpenAIResponses && e.Kind == UpstreamRefused {
 		// The Codex CLI retries a 5xx response 30 times unless it has this error code.
-		detail.Code = new(responsesOverloaded)
+		detail.Code = new(responsesAPIOverloadedCode)
 		detail.Details = &gatewayCode{e.Code}
 	}
 	return mustMarshal(openAIErrorBody{detail})
@@ -95,10 +95,10 @@ func (e *Error) ResponsesCode() Code {
 		if e.Code == CodeUpstreamQuotaExhausted {
 			return "insufficient_quota"
 		}
-		return responsesOverloaded
+		return responsesAPIOverloadedCode
 	case Internal, Upstream, Unavailable, UpstreamTimeout:
 		if e.Code == CodeUpstreamOverloaded {
-			return responsesOverloaded
+			return responsesAPIOverloadedCode
 		}
 		return "server_error"
 	case InvalidRequest:

@@ -18,8 +18,8 @@ import (
 type Money int64
 
 const (
-	picoDigits = 12                // number of decimal places of Money
-	picoUnit   = 1_000_000_000_000 // pico-units per currency unit
+	picoDigits           = 12                // number of decimal places of Money
+	picosPerCurrencyUnit = 1_000_000_000_000 // pico-units per currency unit
 )
 
 // ErrMoneyRange is returned when an amount does not fit in its type.
@@ -49,8 +49,8 @@ func (m Money) Append(dst []byte) []byte {
 	if m < 0 {
 		dst, n = append(dst, '-'), -n
 	}
-	dst = strconv.AppendUint(dst, n/picoUnit, 10)
-	frac := strconv.AppendUint(nil, n%picoUnit+picoUnit, 10) // a leading 1 keeps the zeros
+	dst = strconv.AppendUint(dst, n/picosPerCurrencyUnit, 10)
+	frac := strconv.AppendUint(nil, n%picosPerCurrencyUnit+picosPerCurrencyUnit, 10) // a leading 1 keeps the zeros
 	end := len(frac)
 	for end > 3 && frac[end-1] == '0' {
 		end--
@@ -169,7 +169,7 @@ func TotalFromDecimal128(b [16]byte) Total {
 
 // ParseTotal is like ParseMoney, but returns a Total.
 func ParseTotal(s string) (Total, error) {
-	if m, ok := parsePlain(s); ok {
+	if m, ok := parseSimpleDecimal(s); ok {
 		return TotalOf(m), nil
 	}
 	bad := func() (Total, error) {
@@ -196,9 +196,9 @@ func ParseTotal(s string) (Total, error) {
 	return t, nil
 }
 
-// parsePlain is the fast path of ParseTotal (30 times faster) for amounts below one million that
+// parseSimpleDecimal is the fast path of ParseTotal (30 times faster) for amounts below one million that
 // have no sign or exponent. It returns false for any other input.
-func parsePlain(s string) (Money, bool) {
+func parseSimpleDecimal(s string) (Money, bool) {
 	whole, frac, _ := strings.Cut(s, ".")
 	endsWithPoint := len(frac) == 0 && len(s) > len(whole)
 	if len(whole) == 0 || len(whole) > 6 || len(frac) > picoDigits || endsWithPoint {

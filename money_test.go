@@ -41,7 +41,7 @@ func TestMoneyParsesAndFormatsExactly(t *testing.T) {
 }
 
 // Money has fast paths for parsing and formatting, which must agree with those of Total.
-func TestMoneyAgreesWithTotal(t *testing.T) {
+func TestMoneyParsesAndFormatsLikeThe128BitTotalType(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := bulkhead.Money(rapid.Int64().Draw(t, "pico"))
 		if got, want := m.String(), bulkhead.TotalOf(m).String(); got != want {
@@ -54,7 +54,7 @@ func TestMoneyAgreesWithTotal(t *testing.T) {
 	})
 }
 
-func TestMoneySaturates(t *testing.T) {
+func TestMoneyArithmeticSaturatesInsteadOfOverflowing(t *testing.T) {
 	if got := bulkhead.Money(1e9).Times(1e12); got != math.MaxInt64 {
 		t.Errorf("Times overflows to %d", got)
 	}

@@ -57,8 +57,8 @@ const (
 	NonTokenUnits                    // images, seconds, characters or searches
 )
 
-// classes is the read-only table of usage classes, in the order of the fields of Usage.
-var classes = [NumClasses]struct {
+// usageClasses is the read-only table of usage classes, in the order of the fields of Usage.
+var usageClasses = [NumClasses]struct {
 	name     string
 	kind     ClassKind
 	fallback Class               // class whose price applies if this one has none
@@ -82,22 +82,22 @@ var classes = [NumClasses]struct {
 }
 
 // Name returns the name of the usage class, such as "cache_read", as billing records and price lists spell it.
-func (c Class) Name() string { return classes[c].name }
+func (c Class) Name() string { return usageClasses[c].name }
 
 // Kind reports whether the class counts prompt tokens, generated tokens or other units.
-func (c Class) Kind() ClassKind { return classes[c].kind }
+func (c Class) Kind() ClassKind { return usageClasses[c].kind }
 
 // PriceFallback returns the class whose price applies if c has no price of its own. A class
 // without a fallback returns itself.
-func (c Class) PriceFallback() Class { return classes[c].fallback }
+func (c Class) PriceFallback() Class { return usageClasses[c].fallback }
 
 // Counter returns a pointer to the field of u that counts class c.
-func (u *Usage) Counter(c Class) *int64 { return classes[c].counter(u) }
+func (u *Usage) Counter(c Class) *int64 { return usageClasses[c].counter(u) }
 
 // sum returns the total count of all classes of the given kind.
 func (u *Usage) sum(kind ClassKind) (sum int64) {
 	for c, n := range u.counts() {
-		if classes[c].kind == kind {
+		if usageClasses[c].kind == kind {
 			sum += n
 		}
 	}
@@ -116,7 +116,7 @@ func (u *Usage) counts() [NumClasses]int64 {
 // Add adds v to u, class by class, saturating at the largest int64.
 func (u *Usage) Add(v Usage) {
 	for c, count := range v.counts() {
-		n := classes[c].counter(u)
+		n := usageClasses[c].counter(u)
 		*n += count
 		if *n < 0 {
 			*n = math.MaxInt64
@@ -160,8 +160,8 @@ func (u Usage) Valid() bool {
 // reports whether all counts were valid.
 func (u Usage) Sanitized() (sanitized Usage, valid bool) {
 	valid = true
-	for c := range classes {
-		if n := classes[c].counter(&u); *n < 0 || *n > MaxTokens {
+	for c := range usageClasses {
+		if n := usageClasses[c].counter(&u); *n < 0 || *n > MaxTokens {
 			*n = 0
 			valid = false
 		}
@@ -184,7 +184,7 @@ func (r *Rates) Cost(u Usage) (cost Money) {
 // a request, because the class of a token is not known before the response.
 func (r *Rates) MaxRate(kind ClassKind) (highest Money) {
 	for c, rate := range r {
-		if classes[c].kind == kind {
+		if usageClasses[c].kind == kind {
 			highest = max(highest, rate)
 		}
 	}

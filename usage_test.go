@@ -6,7 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func TestEachUsageClassHasOneKindAndItsOwnPrice(t *testing.T) {
+func TestEachUsageCounterIsSummedAsInputOutputOrNeitherAndPricedAtItsOwnRate(t *testing.T) {
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		var u bulkhead.Usage
 		*u.Counter(c) = 7

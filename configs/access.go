@@ -159,7 +159,7 @@ func (v *validator) checkIssuer(path string, i *Issuer) {
 	for n := range i.Roles {
 		v.checkRoleRule(fmt.Sprintf("%s.roles[%d]", path, n), &i.Roles[n])
 	}
-	v.checkRequestScopes(path, i)
+	v.checkRequestAttributionRules(path, i)
 }
 
 func (v *validator) checkIssuerURL(path string, i *Issuer) {
@@ -227,7 +227,7 @@ func (v *validator) checkTenantSelector(path, tenant string, claim bool) {
 	}
 }
 
-func (v *validator) checkRequestScopes(path string, i *Issuer) {
+func (v *validator) checkRequestAttributionRules(path string, i *Issuer) {
 	switch data := len(i.Audiences.Data) > 0; {
 	case data && len(i.RequestScopes) == 0:
 		v.add(path+".request_scopes", "must have a rule that attributes users' requests (or remove audiences.data)")

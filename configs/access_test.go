@@ -18,7 +18,7 @@ access:
     request_scopes: [{tenant: acme, project: p, env: test, service_account: people}]
 `
 
-func TestAccessDefaultsAreFilledIn(t *testing.T) {
+func TestOmittedSingleSignOnSettingsGetDefaults(t *testing.T) {
 	s, err := Decode("s.yaml", strings.NewReader(validIssuerConfig))
 	if err != nil {
 		t.Fatal(err)

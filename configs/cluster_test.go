@@ -41,7 +41,7 @@ func TestThreeNodeSamplesFormOneCluster(t *testing.T) {
 	}
 }
 
-func TestAdvertiseDefaultsToSpecificListenAddress(t *testing.T) {
+func TestAdvertisedAddressDefaultsToListenAddressUnlessThatIsAWildcard(t *testing.T) {
 	for _, tt := range []struct {
 		cluster, want string
 		reachable     bool

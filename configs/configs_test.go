@@ -182,7 +182,7 @@ func TestSizeTextRoundTrips(t *testing.T) {
 	}
 }
 
-func TestCoresTextRoundTrips(t *testing.T) {
+func TestCPUCoreCountRoundTripsThroughText(t *testing.T) {
 	for text, want := range map[string]Cores{"0": 0, "8": 8000, "7.5": 7500, "0.25": 250, "0.001": 1, "999999.999": 999999999} {
 		var c Cores
 		if err := c.UnmarshalText([]byte(text)); err != nil || c != want || c.String() != text {
@@ -219,7 +219,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-func TestOriginsMustBeInCanonicalForm(t *testing.T) {
+func TestCORSOriginsMustBeSpelledAsBrowsersSendThem(t *testing.T) {
 	for origin, want := range map[string]bool{
 		"https://chat.bank.example": true, "http://localhost:3000": true, "https://10.0.0.7:8443": true, "http://[::1]:443": true,
 		"": false, "*": false, "null": false, "https://*.bank.example": false, "chat.bank.example": false, "https://": false,

@@ -18,7 +18,7 @@ func (s Slices) UsesMIG(uuid string) bool {
 	return slices.Contains(s.MIG, uuid) || slices.Contains(s.MIG, "all")
 }
 
-func (v *validator) checkSlices(s Slices) {
+func (v *validator) checkModelServerResources(s Slices) {
 	for n, uuid := range s.MIG {
 		if uuid != "all" && !strings.HasPrefix(uuid, "GPU-") {
 			v.add(fmt.Sprintf("slices.mig[%d]", n), fmt.Sprintf("%.80q is not a GPU: use its UUID (GPU-...) or all", uuid))

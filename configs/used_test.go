@@ -19,10 +19,10 @@ import (
 	"testing"
 )
 
-// TestEverySettingIsRead finds settings that are parsed and validated but have no effect. It
+// TestEveryConfigSettingIsUsedByNonTestCode finds settings that are parsed and validated but have no effect. It
 // type-checks the supervisor and requires that non-test code reads every field of Server somewhere
 // outside validation and the filling in of defaults.
-func TestEverySettingIsRead(t *testing.T) {
+func TestEveryConfigSettingIsUsedByNonTestCode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles and type-checks the supervisor")
 	}
@@ -96,22 +96,22 @@ func collectFieldReads(file *ast.File, info *types.Info, skipValidation bool, re
 	ast.Inspect(file, func(node ast.Node) bool {
 		switch node := node.(type) {
 		case *ast.FuncDecl:
-			return !skipValidation || !isValidation(node)
+			return !skipValidation || !isValidationOrDefaultsFunc(node)
 		case *ast.AssignStmt:
 			for _, target := range node.Lhs {
 				assigned[target] = true
 			}
 		case *ast.SelectorExpr:
 			if sel := info.Selections[node]; sel != nil && sel.Kind() == types.FieldVal && !assigned[node] {
-				markFieldPath(sel, read)
+				markSelectedFieldAsRead(sel, read)
 			}
 		}
 		return true
 	})
 }
 
-// markFieldPath adds the field that sel selects to read, along with the embedded fields that lead to it.
-func markFieldPath(sel *types.Selection, read map[string]bool) {
+// markSelectedFieldAsRead adds the field that sel selects to read, along with the embedded fields that lead to it.
+func markSelectedFieldAsRead(sel *types.Selection, read map[string]bool) {
 	typ := sel.Recv()
 	for _, index := range sel.Index() {
 		if pointer, ok := typ.Underlying().(*types.Pointer); ok {
@@ -123,9 +123,11 @@ func markFieldPath(sel *types.Selection, read map[string]bool) {
 	}
 }
 
-// isValidation reports whether fn is unexported or is Validate. The settings take effect in other
+// isValidationOrDefaultsFunc reports whether fn is unexported or is Validate. The settings take effect in other
 // packages, or through exported helpers of this package such as TLS.Enabled.
-func isValidation(fn *ast.FuncDecl) bool { return !fn.Name.IsExported() || fn.Name.Name == "Validate" }
+func isValidationOrDefaultsFunc(fn *ast.FuncDecl) bool {
+	return !fn.Name.IsExported() || fn.Name.Name == "Validate"
+}
 
 // settingPaths returns the YAML path of every field below typ, keyed like collectFieldReads does.
 func settingPaths(typ reflect.Type, prefix string) map[string]string {

@@ -27,7 +27,7 @@ func (s Server) problems() []problem {
 	v.checkAccess(s.Access)
 	v.checkCluster(s.Cluster)
 	v.checkLabelsAndCapacity(s.Node)
-	v.checkSlices(s.Slices)
+	v.checkModelServerResources(s.Slices)
 	v.checkIsolation(s.Isolation)
 	v.checkWorker(s.Worker)
 	v.checkGateway(s.Gateway)

@@ -23,10 +23,10 @@ type partialPlan struct {
 	// counts placements that are reserved for slices that later GPUs give up.
 	unplacedByKind []int
 
-	evicted    []Allocation // slices that move off this GPU
-	slots      []slot       // placements that are created on this GPU
-	totalMoves int          // number of moved slices on this GPU and all before it
-	previous   *partialPlan
+	slicesMovedAway []Allocation // slices that move off this GPU
+	newPlacements   []slot       // placements that are created on this GPU
+	totalMoves      int          // number of moved slices on this GPU and all before it
+	previous        *partialPlan
 }
 
 // slot is a position on a GPU that a plan reserves for any slice of one kind (size and exclusivity).
@@ -36,8 +36,8 @@ type slot struct {
 	placement SlicePlacement
 }
 
-// arrange finds placements for all requests together, moving at most limit existing slices.
-func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
+// placeAllWithMoveLimit finds placements for all requests together, moving at most limit existing slices.
+func (n *node) placeAllWithMoveLimit(wants []Request, limit int) (Arrangement, bool) {
 	all := slices.Clone(wants)
 	for _, c := range n.gpus {
 		for _, t := range c.claimedAllocations() {
@@ -48,7 +48,7 @@ func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 		return Arrangement{}, false
 	}
 	s := &placementSearch{moveLimit: limit, exclusiveTenants: map[string]bool{}}
-	s.collectKinds(all)
+	s.collectSliceKinds(all)
 	s.countByKind = make([]int, len(s.sliceKinds))
 	for _, w := range wants {
 		if w.needsGPU() {
@@ -57,7 +57,7 @@ func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 	}
 	plans := []*partialPlan{{unplacedByKind: s.countByKind}}
 	for _, c := range n.gpus {
-		plans = s.extendPlans(plans, s.changesOn(c))
+		plans = s.extendPlans(plans, s.possibleChangesOnGPU(c))
 	}
 	for _, w := range plans {
 		if !slices.ContainsFunc(w.unplacedByKind, func(n int) bool { return n != 0 }) {
@@ -67,20 +67,20 @@ func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 	return Arrangement{}, false
 }
 
-// collectKinds fills s.exclusiveTenants and s.sliceKinds from all requested and existing slices.
-func (s *placementSearch) collectKinds(all []Request) {
+// collectSliceKinds fills s.exclusiveTenants and s.sliceKinds from all requested and existing slices.
+func (s *placementSearch) collectSliceKinds(all []Request) {
 	for _, w := range all {
 		s.exclusiveTenants[w.Tenant] = s.exclusiveTenants[w.Tenant] || w.Exclusive
 	}
 	for _, w := range all {
 		if w.needsGPU() && s.kindIndex(w) < 0 {
-			s.sliceKinds = append(s.sliceKinds, s.kindOf(w))
+			s.sliceKinds = append(s.sliceKinds, s.sliceKindOf(w))
 		}
 	}
 }
 
-// kindOf returns w without the fields that do not affect its placement on a GPU.
-func (s *placementSearch) kindOf(w Request) Request {
+// sliceKindOf returns w without the fields that do not affect its placement on a GPU.
+func (s *placementSearch) sliceKindOf(w Request) Request {
 	w.Claim, w.Resources = "", Resources{}
 	if !s.exclusiveTenants[w.Tenant] {
 		w.Tenant = ""
@@ -89,11 +89,13 @@ func (s *placementSearch) kindOf(w Request) Request {
 }
 
 // kindIndex returns the index of w's kind in s.sliceKinds, or -1.
-func (s *placementSearch) kindIndex(w Request) int { return slices.Index(s.sliceKinds, s.kindOf(w)) }
+func (s *placementSearch) kindIndex(w Request) int {
+	return slices.Index(s.sliceKinds, s.sliceKindOf(w))
+}
 
-// changesOn returns the possible changes on one GPU. In each of them some existing slices move
+// possibleChangesOnGPU returns the possible changes on one GPU. In each of them some existing slices move
 // away, and then some new placements are created.
-func (s *placementSearch) changesOn(c gpuState) []*partialPlan {
+func (s *placementSearch) possibleChangesOnGPU(c gpuState) []*partialPlan {
 	start := partialPlan{unplacedByKind: make([]int, len(s.sliceKinds))}
 	if c.Fault != "" {
 		return []*partialPlan{&start}
@@ -111,9 +113,9 @@ func (s *placementSearch) changesOn(c gpuState) []*partialPlan {
 	fill = func(c gpuState, rest []slot, w partialPlan) {
 		all.add(&w)
 		for i, sp := range rest {
-			next, want := w.withUnplaced(sp.kindIndex, -1), &s.sliceKinds[sp.kindIndex]
-			if next.totalMoves+surplusSlots(next.unplacedByKind, s.countByKind) <= s.moveLimit && c.fits(want, &sp.placement) {
-				next.slots = append(slices.Clip(w.slots), sp)
+			next, want := w.withUnplacedSlicesAdded(sp.kindIndex, -1), &s.sliceKinds[sp.kindIndex]
+			if next.totalMoves+countUnrequestedPlacements(next.unplacedByKind, s.countByKind) <= s.moveLimit && c.fits(want, &sp.placement) {
+				next.newPlacements = append(slices.Clip(w.newPlacements), sp)
 				fill(c.withAllocation(want.allocationAt(sp.placement)), rest[i+1:], next)
 			}
 		}
@@ -129,8 +131,8 @@ func (s *placementSearch) changesOn(c gpuState) []*partialPlan {
 		}
 		leave(c.withAllocation(rest[0]), rest[1:], w)
 		if w.totalMoves < s.moveLimit {
-			next := w.withUnplaced(s.kindIndex(rest[0].asRequest()), 1)
-			next.evicted = append(slices.Clip(w.evicted), rest[0])
+			next := w.withUnplacedSlicesAdded(s.kindIndex(rest[0].asRequest()), 1)
+			next.slicesMovedAway = append(slices.Clip(w.slicesMovedAway), rest[0])
 			next.totalMoves++
 			leave(c, rest[1:], next)
 		}
@@ -142,17 +144,17 @@ func (s *placementSearch) changesOn(c gpuState) []*partialPlan {
 	return all.plans
 }
 
-// withUnplaced returns a copy of w in which the number of slices of the given kind that still need a
+// withUnplacedSlicesAdded returns a copy of w in which the number of slices of the given kind that still need a
 // position is increased by more, which may be negative.
-func (w partialPlan) withUnplaced(kind, more int) partialPlan {
+func (w partialPlan) withUnplacedSlicesAdded(kind, more int) partialPlan {
 	w.unplacedByKind = slices.Clone(w.unplacedByKind)
 	w.unplacedByKind[kind] += more
 	return w
 }
 
-// surplusSlots returns how many more GPU positions a plan has reserved than there are requested slices.
+// countUnrequestedPlacements returns how many more GPU positions a plan has reserved than there are requested slices.
 // Each extra position is meant for an existing slice that must move there from another GPU.
-func surplusSlots(open, wants []int) (n int) {
+func countUnrequestedPlacements(open, wants []int) (n int) {
 	for k := range open {
 		n += max(0, -open[k]-wants[k])
 	}
@@ -169,8 +171,8 @@ func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPla
 			for k, n := range st.unplacedByKind {
 				open[k] += n
 			}
-			if moves := w.totalMoves + st.totalMoves; moves+surplusSlots(open, none) <= s.moveLimit {
-				next.add(&partialPlan{unplacedByKind: open, evicted: st.evicted, slots: st.slots, totalMoves: moves, previous: w})
+			if moves := w.totalMoves + st.totalMoves; moves+countUnrequestedPlacements(open, none) <= s.moveLimit {
+				next.add(&partialPlan{unplacedByKind: open, slicesMovedAway: st.slicesMovedAway, newPlacements: st.newPlacements, totalMoves: moves, previous: w})
 			}
 		}
 	}
@@ -205,8 +207,8 @@ func (s *placementSearch) buildArrangement(w *partialPlan, wants []Request) (a A
 	free := make([][]SlicePlacement, len(s.sliceKinds))
 	var leave []Allocation
 	for ; w != nil; w = w.previous {
-		leave = append(leave, w.evicted...)
-		for _, sp := range w.slots {
+		leave = append(leave, w.slicesMovedAway...)
+		for _, sp := range w.newPlacements {
 			free[sp.kindIndex] = append(free[sp.kindIndex], sp.placement)
 		}
 	}

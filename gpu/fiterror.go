@@ -37,7 +37,7 @@ func (n *node) explainFailure(w Request) *FitError {
 		return n.explainUnsupported(w)
 	case !n.hasHostResources(w):
 		return &FitError{
-			Reason: "the node has " + n.freeHost.describe() + " left for model servers",
+			Reason: "the node has " + n.freeCPUAndMemory.describe() + " left for model servers",
 			Remedy: "would fit after slices of other claims ended",
 		}
 	}
@@ -48,15 +48,15 @@ func (n *node) explainFailure(w Request) *FitError {
 			moved = append(moved, m.Allocation)
 		}
 		m.Remedy = "would fit after " + describeAllocations(moved) + " moved"
-	} else if ended := n.fewestBlockers(w); ended != nil {
+	} else if ended := n.fewestAllocationsBlocking(w); ended != nil {
 		m.Remedy = "would fit after " + describeAllocations(ended) + " ended"
 	}
 	return m
 }
 
-// fewestBlockers returns the smallest set of allocations whose removal would make room for w. It
+// fewestAllocationsBlocking returns the smallest set of allocations whose removal would make room for w. It
 // returns nil if every placement is also blocked by an instance that belongs to no claim.
-func (n *node) fewestBlockers(w Request) (fewest []Allocation) {
+func (n *node) fewestAllocationsBlocking(w Request) (fewest []Allocation) {
 	for _, c := range n.gpus {
 		for _, p := range c.placementsFor(w) {
 			rest, ended := gpuState{Device: c.Device}, []Allocation{}
@@ -119,7 +119,7 @@ func (w *Request) describeGPU() string {
 func describeAllocations(all []Allocation) string {
 	var names []string
 	for i, t := range all {
-		if i == maxMoves {
+		if i == maxSliceMovesPerPlan {
 			names = append(names, fmt.Sprintf("%d others", len(all)-i))
 			break
 		}

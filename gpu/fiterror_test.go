@@ -11,7 +11,7 @@ import (
 
 // The test node has two GPUs. One is in MIG mode, and the tenants "fraud" and "hr" have instances at its
 // memory slices 1 and 5. The other is allocated as a whole.
-func TestFitErrorExplainsReasonAndRemedy(t *testing.T) {
+func TestErrorExplainsWhyGPURequestDoesNotFitAndWhatWouldHelp(t *testing.T) {
 	cut, whole := gputest.Devices("n1", "H200")[0], gputest.Devices("n2", "A30")[0]
 	whole.MIG, whole.Profiles = false, nil
 	slice := func(tenant, claim string, start int) gpu.Allocation {

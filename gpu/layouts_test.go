@@ -67,7 +67,7 @@ func countFreeSlots(memory uint8) (n int) {
 	return n
 }
 
-func TestFitBlocksFewestPlacementsInEveryLayout(t *testing.T) {
+func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 	all := allLayouts()
 	if len(all) != 723 {
 		t.Fatalf("%d layouts; want 723", len(all))

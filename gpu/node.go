@@ -7,9 +7,9 @@ import (
 
 // node is a node's inventory together with its allocations.
 type node struct {
-	inv      Inventory
-	freeHost Resources // CPU and memory that are not allocated
-	gpus     []gpuState
+	inv              Inventory
+	freeCPUAndMemory Resources // CPU and memory that are not allocated
+	gpus             []gpuState
 }
 
 // gpuState is a GPU together with its allocations. A MIG instance that belongs to no claim appears
@@ -22,7 +22,7 @@ type gpuState struct {
 // newNode returns the state of a node with the inventory inv and the existing allocations in taken. It
 // omits the allocations that belong to a request in wants, because those are about to be placed again.
 func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
-	n := &node{inv: inv, freeHost: inv.Host}
+	n := &node{inv: inv, freeCPUAndMemory: inv.Host}
 	for i := range inv.GPUs {
 		n.gpus = append(n.gpus, gpuState{Device: &inv.GPUs[i], allocations: unclaimedInstances(&inv.GPUs[i], taken)})
 	}
@@ -52,8 +52,8 @@ func unclaimedInstances(c *Device, taken []Allocation) (on []Allocation) {
 
 // allocate adds t to the node.
 func (n *node) allocate(t Allocation) {
-	n.freeHost.CPUMilli -= t.CPUMilli
-	n.freeHost.MemoryBytes -= t.MemoryBytes
+	n.freeCPUAndMemory.CPUMilli -= t.CPUMilli
+	n.freeCPUAndMemory.MemoryBytes -= t.MemoryBytes
 	if c := n.findGPU(t.GPU); c != nil {
 		c.allocations = append(c.allocations, t)
 	}
@@ -71,7 +71,7 @@ func (n *node) findGPU(uuid string) *gpuState {
 
 // hasHostResources reports whether the node has enough free CPU and memory for all wants.
 func (n *node) hasHostResources(wants ...Request) bool {
-	left := n.freeHost
+	left := n.freeCPUAndMemory
 	for _, w := range wants {
 		left.CPUMilli -= w.CPUMilli
 		left.MemoryBytes -= w.MemoryBytes

@@ -145,7 +145,7 @@ func TestPlanUsesProfileSizesOfEachGPUModel(t *testing.T) {
 
 // The request needs an empty GPU, so all slices on one GPU must move to the second GPU. The second
 // cannot be emptied instead, because another program has a MIG instance on it.
-func TestPlanMovesAtMostThreeSlices(t *testing.T) {
+func TestPlanRelocatesAtMostThreeMIGInstancesToMakeRoom(t *testing.T) {
 	for full := range 2 {
 		inv := gpu.Inventory{GPUs: gputest.Devices("n1", "H200", "H200")}
 		inv.GPUs[1-full].Instances = []gpu.Instance{{ID: 1, Start: 0, Size: 2}}

@@ -2,8 +2,8 @@ package gpu
 
 import "sort"
 
-// maxMoves is the maximum number of slices that a plan moves. Each move restarts a model server.
-const maxMoves = 3
+// maxSliceMovesPerPlan is the maximum number of slices that a plan moves. Each move restarts a model server.
+const maxSliceMovesPerPlan = 3
 
 // Arrangement is a plan for placing several requests on one node.
 type Arrangement struct {
@@ -30,7 +30,7 @@ func Plan(inv Inventory, taken []Allocation, wants []Request) (Arrangement, erro
 		return a, nil
 	}
 	first := wants[sort.Search(len(wants)-1, func(i int) bool {
-		_, ok := n.arrange(wants[:i+1], maxMoves)
+		_, ok := n.placeAllWithMoveLimit(wants[:i+1], maxSliceMovesPerPlan)
 		return !ok
 	})]
 	if _, ok := n.bestPlacement(first); ok {
@@ -55,8 +55,8 @@ func (n *node) allocateInOrder(wants []Request) (placements []SlicePlacement, ok
 // arrangeWithFewestMoves finds placements for all wants together. It raises the limit on moves step
 // by step, because a search with a low limit is fast.
 func (n *node) arrangeWithFewestMoves(wants []Request) (a Arrangement, ok bool) {
-	for limit := 0; limit <= maxMoves && !ok; limit++ {
-		a, ok = n.arrange(wants, limit)
+	for limit := 0; limit <= maxSliceMovesPerPlan && !ok; limit++ {
+		a, ok = n.placeAllWithMoveLimit(wants, limit)
 	}
 	return a, ok
 }

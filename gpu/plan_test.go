@@ -14,10 +14,10 @@ import (
 
 // node is a simulated node with its GPUs and current allocations.
 type node struct {
-	sim         *gputest.Sim
-	freeHost    gpu.Resources
-	allocations []gpu.Allocation
-	fence       uint64
+	sim              *gputest.Sim
+	freeCPUAndMemory gpu.Resources
+	allocations      []gpu.Allocation
+	fence            uint64
 }
 
 func (n *node) inventory(t *rapid.T) gpu.Inventory {
@@ -25,7 +25,7 @@ func (n *node) inventory(t *rapid.T) gpu.Inventory {
 	if err != nil {
 		t.Fatal(err)
 	}
-	inv.Host = n.freeHost
+	inv.Host = n.freeCPUAndMemory
 	return inv
 }
 
@@ -60,7 +60,7 @@ func (n *node) stop(t *rapid.T, gone gpu.Allocation) {
 
 // checkInvariants checks the rules that the simulated GPUs do not enforce themselves.
 func (n *node) checkInvariants(t *rapid.T) {
-	left := n.freeHost
+	left := n.freeCPUAndMemory
 	for i, a := range n.allocations {
 		left.CPUMilli -= a.CPUMilli
 		left.MemoryBytes -= a.MemoryBytes
@@ -99,7 +99,7 @@ func randomRequest(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
 // result of Fit and Plan.
 func checkRandomPlans(t *rapid.T) {
 	models := rapid.SliceOfN(rapid.SampledFrom([]string{"A30", "A100-40", "H200"}), 1, 3).Draw(t, "models")
-	n := &node{sim: gputest.New("n1", models...), freeHost: gpu.Resources{CPUMilli: 24_000, MemoryBytes: 16 << 30}}
+	n := &node{sim: gputest.New("n1", models...), freeCPUAndMemory: gpu.Resources{CPUMilli: 24_000, MemoryBytes: 16 << 30}}
 	claims := 0
 	next := func(t *rapid.T) gpu.Request {
 		claims++

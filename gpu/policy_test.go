@@ -12,9 +12,9 @@ import (
 
 // simulatedDemand generates claims with a given mix of profiles and random lifetimes.
 type simulatedDemand struct {
-	inv             gpu.Inventory
-	choosePlacement func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool)
-	meanSlices      float64 // mean number of concurrent slices if none were rejected
+	inv                  gpu.Inventory
+	choosePlacement      func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool)
+	meanConcurrentSlices float64 // mean number of concurrent slices if none were rejected
 }
 
 // countRejected simulates n requests for GPU slices and returns how many did not fit. The sequence of
@@ -28,7 +28,7 @@ func (c *simulatedDemand) countRejected(n int) (refused int) {
 	var on []slice
 	now := 0.0
 	for range n {
-		now += demand.ExpFloat64() / c.meanSlices
+		now += demand.ExpFloat64() / c.meanConcurrentSlices
 		life, k := demand.ExpFloat64(), demand.IntN(100)
 		on = slices.DeleteFunc(on, func(s slice) bool { return s.end <= now })
 		var taken []gpu.Allocation
@@ -51,7 +51,7 @@ func (c *simulatedDemand) countRejected(n int) (refused int) {
 	return refused
 }
 
-func TestFitRejectsFewerClaimsThanSimplerStrategies(t *testing.T) {
+func TestGPUPlacementRejectsFewerRequestsThanSimplerStrategies(t *testing.T) {
 	for _, node := range []struct {
 		gpus   int
 		load   float64

@@ -32,7 +32,7 @@ func withSealedCredentials(objects []manifest.Object) []manifest.Object {
 	return objects
 }
 
-const coreManifest = `
+const sampleManifestYAML = `
 kind: Tenant
 metadata: {name: fraud}
 spec:
@@ -75,8 +75,8 @@ spec:
     - {provider: main, model: tiny, per: 1000000, input: "0.25", output: 2.00, cache_read: "0.025"}
 `
 
-func TestCoreKindsAreDecoded(t *testing.T) {
-	objects := decode(t, coreManifest)
+func TestCommonManifestKindsAreDecodedFromYAML(t *testing.T) {
+	objects := decode(t, sampleManifestYAML)
 	if len(objects) != 6 {
 		t.Fatalf("got %d objects, want 6", len(objects))
 	}
@@ -185,7 +185,7 @@ func priceBookYAML(fields string) string {
 }
 
 func TestDocumentErrorsPointToFieldLine(t *testing.T) {
-	docs, err := Read("x.yaml", strings.NewReader(coreManifest))
+	docs, err := Read("x.yaml", strings.NewReader(sampleManifestYAML))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestDocumentErrorsPointToFieldLine(t *testing.T) {
 }
 
 func TestEncodedObjectsDecodeUnchanged(t *testing.T) {
-	objects := decode(t, coreManifest)
+	objects := decode(t, sampleManifestYAML)
 	objects[0].Spec.(*manifest.Tenant).DisplayName = `yes: "no" # ~ é`
 	objects[0].Spec.(*manifest.Tenant).CostCenter = "007"
 	objects[1].Spec.(*manifest.Provider).Options = map[string]string{"b": "1e3", "a": "true", "c": "", "d": "- x", "e": "null", "f": "*a", "g": "two\nlines\n"}
@@ -222,7 +222,7 @@ func TestReadErrorIsWrapped(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(coreManifest)
+	f.Add(sampleManifestYAML)
 	f.Add(priceBookYAML("input: 1e-6, output: 0"))
 	f.Add("kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, display_name: 'x', limits: {daily: {cost: 1}}}\n")
 	f.Add("kind: Plugin\n---\n---\nkind: Route\nmetadata: {name: a/b:c}\nspec: {targets: [{provider: a, model: b}]}\n")

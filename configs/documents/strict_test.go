@@ -163,7 +163,7 @@ func TestExplainShowsSourceLineOfError(t *testing.T) {
 	}
 }
 
-func TestErrorPositionFallsBackToNearestAncestorField(t *testing.T) {
+func TestErrorAboutMissingFieldPointsToLineOfItsNearestParent(t *testing.T) {
 	f, err := Parse("x.yaml", strings.NewReader("---\n# one\n---\nname: a\nsub:\n  name: b\n"), 1<<20)
 	if err != nil {
 		t.Fatal(err)

@@ -77,12 +77,12 @@ func (rule *AlertRule) check(c *objectChecker) {
 		c.addProblem("spec.rules", "is missing; list the rules that should "+rule.Action+" a tenant")
 	}
 	c.checkLimits("spec.limits", rule.Limits)
-	rule.checkSink(c)
+	rule.checkDestination(c)
 	c.checkCredential(rule.Credential)
 }
 
-// checkSink validates the destination of the alerts.
-func (rule *AlertRule) checkSink(c *objectChecker) {
+// checkDestination validates the destination of the alerts.
+func (rule *AlertRule) checkDestination(c *objectChecker) {
 	u, err := url.Parse(rule.URL)
 	switch {
 	case rule.Format == "" && rule.URL == "" && rule.From == "" && rule.To == nil && rule.Credential == nil:

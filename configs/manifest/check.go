@@ -83,9 +83,9 @@ func (c *referenceChecker) buildIndex(objects []Object) {
 	}
 }
 
-// isVisible reports whether the tenant can use an object of this kind and name, because either the
+// existsForTenantOrPlatform reports whether the tenant can use an object of this kind and name, because either the
 // tenant or the platform has one.
-func (c *referenceChecker) isVisible(kind Kind, tenant bulkhead.TenantID, name string) bool {
+func (c *referenceChecker) existsForTenantOrPlatform(kind Kind, tenant bulkhead.TenantID, name string) bool {
 	return c.knownRefs[Ref{Kind: kind, Name: name}] || c.knownRefs[Ref{Kind: kind, Tenant: tenant, Name: name}]
 }
 
@@ -125,8 +125,8 @@ func (c *objectChecker) checkRef() {
 	}
 
 	scope := c.ref.Kind.Scope()
-	c.checkParent("metadata.tenant", string(c.ref.Tenant), scope >= TenantScope, scope != PlatformScope)
-	c.checkParent("metadata.project", c.ref.Project, scope == ProjectScope, scope == ProjectScope)
+	c.checkTenantOrProjectName("metadata.tenant", string(c.ref.Tenant), scope >= TenantScope, scope != PlatformScope)
+	c.checkTenantOrProjectName("metadata.project", c.ref.Project, scope == ProjectScope, scope == ProjectScope)
 }
 
 // checkName validates a required name. hint tells the user which names are accepted.
@@ -139,8 +139,8 @@ func (c *objectChecker) checkName(field, s string, valid func(string) bool, hint
 	}
 }
 
-// checkParent validates the tenant or project in an object's metadata.
-func (c *objectChecker) checkParent(field, s string, required, allowed bool) {
+// checkTenantOrProjectName validates the tenant or project in an object's metadata.
+func (c *objectChecker) checkTenantOrProjectName(field, s string, required, allowed bool) {
 	switch {
 	case s == "" && required:
 		c.addProblem(field, "is missing")

@@ -60,7 +60,7 @@ func (p *Policy) checkGuardrails(c *objectChecker) {
 			c.addProblem(fmt.Sprintf("spec.service_accounts[%d]", i), fmt.Sprintf("%.80q is not a valid name", name))
 		}
 	}
-	if len(p.ServiceAccounts) > 0 && p.hasEnvironmentRules() {
+	if len(p.ServiceAccounts) > 0 && p.hasEnvironmentWideRestrictions() {
 		c.addProblem("spec.service_accounts", "limits, personal_keys, required_tags, max_key_life, log_content, retentions and profile "+
 			"apply to whole environments; move them to another policy")
 	}
@@ -73,16 +73,16 @@ func (p *Policy) checkGuardrails(c *objectChecker) {
 	}
 }
 
-// hasEnvironmentRules reports whether p sets a restriction that always applies to a whole environment,
+// hasEnvironmentWideRestrictions reports whether p sets a restriction that always applies to a whole environment,
 // and so is invalid in a policy that selects individual service accounts.
-func (p *Policy) hasEnvironmentRules() bool {
+func (p *Policy) hasEnvironmentWideRestrictions() bool {
 	restrictsKeys := p.PersonalKeys != nil || p.MaxKeyLife != ""
 	restrictsLog := p.LogContent != "" || p.LogRetention != "" || p.ContentRetention != ""
 	return restrictsKeys || restrictsLog || p.Limits != nil || len(p.RequiredTags) > 0 || p.Profile != ""
 }
 
 func (p *Policy) checkReferences(c *referenceChecker, from Ref) {
-	if p.Check != nil && !c.isVisible(KindProvider, from.Tenant, p.Check.Provider) {
-		c.addProblem(from, "spec.check.provider", notVisibleMessage("provider", from.Tenant, p.Check.Provider))
+	if p.Check != nil && !c.existsForTenantOrPlatform(KindProvider, from.Tenant, p.Check.Provider) {
+		c.addProblem(from, "spec.check.provider", missingReferenceMessage("provider", from.Tenant, p.Check.Provider))
 	}
 }

@@ -56,8 +56,8 @@ func matchesError(err error, want string) bool {
 
 // A self-hosted Model must refer to an existing SliceClaim (its CPU and GPU reservation) and existing
 // Weights, and must not have the name of a provider.
-func TestHostedModelReferencesAreChecked(t *testing.T) {
-	objects := withSealedCredentials(decode(t, coreManifest+`
+func TestSelfHostedModelNeedsExistingWeightsResourceClaimAndUniqueName(t *testing.T) {
+	objects := withSealedCredentials(decode(t, sampleManifestYAML+`
 ---
 kind: Model
 metadata: {name: main, tenant: fraud}

@@ -49,11 +49,11 @@ func (c *objectChecker) checkLimits(field string, l *Limits) {
 	if l.Burst != nil && l.RequestsPerMinute == nil {
 		c.addProblem(field+".burst", "requires requests_per_minute, which sets the steady rate")
 	}
-	c.checkWindow(field+".daily", l.Daily)
-	c.checkWindow(field+".monthly", l.Monthly)
+	c.checkCalendarLimits(field+".daily", l.Daily)
+	c.checkCalendarLimits(field+".monthly", l.Monthly)
 }
 
-func (c *objectChecker) checkWindow(field string, w *Window) {
+func (c *objectChecker) checkCalendarLimits(field string, w *Window) {
 	if w == nil {
 		return
 	}

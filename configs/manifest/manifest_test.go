@@ -32,7 +32,7 @@ func withSealedCredentials(objects []manifest.Object) []manifest.Object {
 	return objects
 }
 
-const coreManifest = `
+const sampleManifestYAML = `
 kind: Tenant
 metadata: {name: fraud}
 spec:
@@ -159,13 +159,13 @@ func TestCheckRejectsMalformedObjects(t *testing.T) {
 }
 
 func TestDiffListsCreatedUpdatedAndPrunedObjects(t *testing.T) {
-	current := withSealedCredentials(decode(t, coreManifest))
+	current := withSealedCredentials(decode(t, sampleManifestYAML))
 	plugin := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPlugin, Name: "x"}, Spec: &manifest.Plugin{SHA256: strings.Repeat("a", 64), Size: 1}}
 	current = append(current, plugin)
-	if p := manifest.Diff(current, withSealedCredentials(decode(t, coreManifest)), true); !p.Empty() || len(p.Unchanged) != 6 {
+	if p := manifest.Diff(current, withSealedCredentials(decode(t, sampleManifestYAML)), true); !p.Empty() || len(p.Unchanged) != 6 {
 		t.Fatalf("the same again: %+v", p)
 	}
-	changed := withSealedCredentials(decode(t, strings.Replace(coreManifest, "burst: 50", "burst: 51", 1)))[:5]
+	changed := withSealedCredentials(decode(t, strings.Replace(sampleManifestYAML, "burst: 50", "burst: 51", 1)))[:5]
 	changed = append(changed, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "new"}, Spec: &manifest.Tenant{Owner: "a@b", CostCenter: "CC-1"}})
 	p := manifest.Diff(current, changed, false)
 	if len(p.Created) != 1 || len(p.Updated) != 1 || len(p.Unchanged) != 4 || len(p.Pruned) != 0 {
@@ -181,7 +181,7 @@ func TestDiffListsCreatedUpdatedAndPrunedObjects(t *testing.T) {
 	}
 }
 
-func TestCredentialSourceIsNotSerialized(t *testing.T) {
+func TestCredentialEnvAndFileFieldsAreOmittedFromJSON(t *testing.T) {
 	c := manifest.Credential{Env: "SECRET", File: "/path", Sealed: []byte("x")}
 	o := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "a"}, Spec: &manifest.Provider{Adapter: "echo", Credential: &c}}
 	d := c

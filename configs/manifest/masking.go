@@ -22,9 +22,9 @@ const (
 const (
 	maxMaskingPatterns = 32
 	maxMaskingWords    = 1000
-	// maxPatternInstructions is the maximum number of instructions in a compiled pattern. It bounds the matching
+	// maxRegexpProgramSize is the maximum number of instructions in a compiled pattern. It bounds the matching
 	// cost per byte of text.
-	maxPatternInstructions = 500
+	maxRegexpProgramSize = 500
 )
 
 // Masking configures which personal data and secrets are detected in requests and responses, and
@@ -84,7 +84,7 @@ func (m *Masking) check(c *objectChecker, field string) {
 			c.addProblem(at, "is not a valid regular expression: "+err.Error())
 		} else if re.MatchString("") {
 			c.addProblem(at, "must not match the empty string")
-		} else if regexpProgramSize(pattern) > maxPatternInstructions {
+		} else if regexpProgramSize(pattern) > maxRegexpProgramSize {
 			c.addProblem(at, "is too large; use fewer alternatives or repetitions")
 		}
 	}

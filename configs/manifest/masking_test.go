@@ -9,7 +9,7 @@ import (
 
 // A configuration for masking personal data is rejected if it enables no detector or would be too
 // expensive to evaluate. The error must name the field.
-func TestInvalidMaskingIsRejected(t *testing.T) {
+func TestInvalidPersonalDataMaskingSettingsAreRejected(t *testing.T) {
 	for _, c := range []struct {
 		m    manifest.Masking
 		want string

@@ -108,10 +108,10 @@ func (m *Model) checkReferences(c *referenceChecker, from Ref) {
 	if !c.knownRefs[Ref{Kind: KindSliceClaim, Tenant: from.Tenant, Name: m.Claim}] {
 		c.addProblem(from, "spec.claim", fmt.Sprintf("tenant %q has no SliceClaim %q", from.Tenant, m.Claim))
 	}
-	if m.Weights != "" && !c.isVisible(KindWeights, from.Tenant, m.Weights) {
-		c.addProblem(from, "spec.weights", notVisibleMessage("Weights", from.Tenant, m.Weights)+"; see bulkhead weights add")
+	if m.Weights != "" && !c.existsForTenantOrPlatform(KindWeights, from.Tenant, m.Weights) {
+		c.addProblem(from, "spec.weights", missingReferenceMessage("Weights", from.Tenant, m.Weights)+"; see bulkhead weights add")
 	}
-	if c.isVisible(KindProvider, from.Tenant, from.Name) {
+	if c.existsForTenantOrPlatform(KindProvider, from.Tenant, from.Name) {
 		c.addProblem(from, "metadata.name",
 			"is already the name of a provider of the tenant; hosted models and providers share one namespace")
 	}

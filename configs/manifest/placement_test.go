@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestOnlyDedicatedTenantsCanBePinned(t *testing.T) {
+func TestOnlyDedicatedTierTenantsCanBePinnedToANode(t *testing.T) {
 	const text = "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: a@b\n  tier: dedicated\n  placement: {node: n1, labels: {zone: a, bank.example/gpu: \"\"}}\n  cost_center: CC-1\n"
 	objects := decode(t, text)
 	p := objects[0].Spec.(*manifest.Tenant).Placement

@@ -29,8 +29,8 @@ type Change struct {
 	New   string `json:"new,omitempty"` // new value as JSON; empty if the field is removed
 }
 
-// maxListedChanges is the maximum number of changes listed per object. A price book can have thousands.
-const maxListedChanges = 50
+// maxListedChangesPerObject is the maximum number of changes listed per object. A price book can have thousands.
+const maxListedChangesPerObject = 50
 
 // Empty reports whether applying would change nothing.
 func (p Plan) Empty() bool { return len(p.Created)+len(p.Updated)+len(p.Pruned) == 0 }
@@ -111,8 +111,8 @@ func diffObjects(before, after Object) []Change {
 		out = append(out, c)
 	}
 	diffJSON("spec", toJSONValue(before.Spec), toJSONValue(after.Spec), add)
-	if more := len(out) - maxListedChanges; more > 0 {
-		out = append(out[:maxListedChanges], Change{Ref: after.Ref, Field: fmt.Sprintf("and %d more", more)})
+	if more := len(out) - maxListedChangesPerObject; more > 0 {
+		out = append(out[:maxListedChangesPerObject], Change{Ref: after.Ref, Field: fmt.Sprintf("and %d more", more)})
 	}
 	return out
 }

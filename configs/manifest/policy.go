@@ -55,7 +55,7 @@ func (p *Policy) restrictsAnything() bool {
 	restrictsAccess := len(p.Models) > 0 || len(p.Endpoints) > 0
 	restrictsCalls := p.MaxLatency != "" || p.MaxTTFT != "" || p.MaxPrompt != nil
 	hasGuardrails := p.Masking != nil || p.Check != nil || len(p.Languages) > 0 || p.Instructions != "" || p.Labels != nil
-	return restrictsAccess || restrictsCalls || hasGuardrails || p.hasEnvironmentRules()
+	return restrictsAccess || restrictsCalls || hasGuardrails || p.hasEnvironmentWideRestrictions()
 }
 
 func (p *Policy) check(c *objectChecker) {

@@ -6,12 +6,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// maxPerToken is the highest price of one token: 100 currency units. At a higher price, a hundred
+// maxPricePerToken is the highest price of one token: 100 currency units. At a higher price, a hundred
 // thousand tokens would overflow bulkhead.Money.
-const maxPerToken = bulkhead.Money(100_000_000_000_000)
+const maxPricePerToken = bulkhead.Money(100_000_000_000_000)
 
-// maxPricePerUnits is the largest allowed value of Price.Per, the number of tokens that a quoted price covers.
-const maxPricePerUnits = 1_000_000_000_000
+// maxTokensPerQuotedPrice is the largest allowed value of Price.Per, the number of tokens that a quoted price covers.
+const maxTokensPerQuotedPrice = 1_000_000_000_000
 
 // Rates returns the price of one token or unit of each usage class (input, output, cache read and so
 // on). Classes without a price get that of their fallback class. A price that is not a whole number of
@@ -38,8 +38,8 @@ func (p *Price) classPrices() [bulkhead.NumClasses]*string {
 
 // parseRates implements Rates and returns an error for each invalid field.
 func (p *Price) parseRates() (t bulkhead.Rates, bad []priceError) {
-	if p.Per < 1 || p.Per > maxPricePerUnits {
-		return t, []priceError{{"per", fmt.Sprintf("must be between 1 and %d tokens", int64(maxPricePerUnits))}}
+	if p.Per < 1 || p.Per > maxTokensPerQuotedPrice {
+		return t, []priceError{{"per", fmt.Sprintf("must be between 1 and %d tokens", int64(maxTokensPerQuotedPrice))}}
 	}
 	for i, text := range p.classPrices() {
 		c, per := bulkhead.Class(i), p.Per
@@ -50,7 +50,7 @@ func (p *Price) parseRates() (t bulkhead.Rates, bad []priceError) {
 			t[c] = t[c.PriceFallback()] // the fallback class has a lower index, so it is already set
 			continue
 		}
-		m, problem := parsePerToken(*text, per)
+		m, problem := parsePricePerToken(*text, per)
 		if problem != "" {
 			bad = append(bad, priceError{c.Name(), problem})
 		}
@@ -59,9 +59,9 @@ func (p *Price) parseRates() (t bulkhead.Rates, bad []priceError) {
 	return t, bad
 }
 
-// parsePerToken converts the decimal price s of per tokens to the price of one token. If s is invalid,
+// parsePricePerToken converts the decimal price s of per tokens to the price of one token. If s is invalid,
 // problem gives the reason.
-func parsePerToken(s string, per int64) (price bulkhead.Money, problem string) {
+func parsePricePerToken(s string, per int64) (price bulkhead.Money, problem string) {
 	if s == "" {
 		return 0, "is missing; a price of 0 must be stated explicitly"
 	}
@@ -73,8 +73,8 @@ func parsePerToken(s string, per int64) (price bulkhead.Money, problem string) {
 		return 0, "must not be negative"
 	case int64(m)%per != 0:
 		return 0, fmt.Sprintf("%s per %d is not a whole number of pico-units (1e-12) per token", s, per)
-	case m/bulkhead.Money(per) > maxPerToken:
-		return 0, fmt.Sprintf("exceeds %s per token", maxPerToken)
+	case m/bulkhead.Money(per) > maxPricePerToken:
+		return 0, fmt.Sprintf("exceeds %s per token", maxPricePerToken)
 	}
 	return m / bulkhead.Money(per), ""
 }

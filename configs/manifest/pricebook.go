@@ -93,7 +93,7 @@ func (b *PriceBook) check(c *objectChecker) {
 			c.addProblem(field+"."+e.class, e.reason)
 		}
 	}
-	b.checkConditions(c)
+	b.checkPriceOverlapsAndGaps(c)
 	b.checkSurcharges(c)
 }
 

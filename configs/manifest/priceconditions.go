@@ -66,9 +66,9 @@ func (l priceEntry) overlaps(o priceEntry) bool {
 	return l.Tier == o.Tier && l.Above == o.Above && l.fromMillis < o.untilMillis && o.fromMillis < l.untilMillis
 }
 
-// checkConditions verifies that exactly one price applies to each request for a priced model. Prices must not
+// checkPriceOverlapsAndGaps verifies that exactly one price applies to each request for a priced model. Prices must not
 // overlap, and at any time every service tier must have a price for every prompt length threshold.
-func (b *PriceBook) checkConditions(c *objectChecker) {
+func (b *PriceBook) checkPriceOverlapsAndGaps(c *objectChecker) {
 	models := map[modelKey][]priceEntry{}
 	for i, p := range b.Prices {
 		field := fmt.Sprintf("spec.prices[%d]", i)
@@ -94,7 +94,7 @@ func (b *PriceBook) checkConditions(c *objectChecker) {
 	}
 	for _, lines := range models {
 		for _, l := range lines {
-			if !coversAllRequests(lines, l.fromMillis) || !coversAllRequests(lines, l.untilMillis) {
+			if !pricesCoverAllRequestsOrNone(lines, l.fromMillis) || !pricesCoverAllRequestsOrNone(lines, l.untilMillis) {
 				c.addProblem(fmt.Sprintf("spec.prices[%d]", l.index), fmt.Sprintf("%s/%s would have requests without a price: "+
 					"at any time, it needs a price without tier and above, and one for each combination of the two",
 					l.Provider, l.Model))
@@ -104,9 +104,9 @@ func (b *PriceBook) checkConditions(c *objectChecker) {
 	}
 }
 
-// coversAllRequests reports whether the prices that are valid at the given time cover either every request
+// pricesCoverAllRequestsOrNone reports whether the prices that are valid at the given time cover either every request
 // or none. The prices must not overlap.
-func coversAllRequests(lines []priceEntry, at int64) bool {
+func pricesCoverAllRequestsOrNone(lines []priceEntry, at int64) bool {
 	tiers := map[string]bool{"": true}
 	lengths := map[int64]bool{0: true}
 	n := 0

@@ -9,7 +9,7 @@ import (
 
 // A price book is invalid if two prices apply to the same request, or if only some requests for a
 // model have a price.
-func TestPriceConditionsMustNotOverlapOrLeaveGaps(t *testing.T) {
+func TestExactlyOnePriceMustApplyToEachRequestForAPricedModel(t *testing.T) {
 	line := func(from, until, tier string, above int64) manifest.Price {
 		return manifest.Price{Provider: "main", Model: "m", Per: 1, Input: "1", Output: "1", From: from, Until: until, Tier: tier, Above: above}
 	}

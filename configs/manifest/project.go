@@ -63,9 +63,9 @@ func (p *Project) check(c *objectChecker) {
 func (p *Project) checkReferences(c *referenceChecker, from Ref) {
 	for env, e := range p.Environments {
 		for i, m := range e.Models {
-			if !c.isVisible(KindRoute, from.Tenant, m) {
+			if !c.existsForTenantOrPlatform(KindRoute, from.Tenant, m) {
 				field := fmt.Sprintf("spec.environments.%s.models[%d]", env, i)
-				c.addProblem(from, field, notVisibleMessage("route", from.Tenant, m))
+				c.addProblem(from, field, missingReferenceMessage("route", from.Tenant, m))
 			}
 		}
 	}

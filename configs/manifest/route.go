@@ -86,8 +86,8 @@ func (r *Route) check(c *objectChecker) {
 	}
 	c.checkOptionalDuration("spec.max_latency", r.MaxLatency, time.Millisecond, maxTimeout)
 	c.checkOptionalDuration("spec.max_ttft", r.MaxTTFT, time.Millisecond, maxTimeout)
-	c.checkSettings("spec.parameters", r.Parameters, validParameter, "values must have at most 16 KiB")
-	c.checkSettings("spec.permissions", r.Permissions, validPermission,
+	c.checkRouteMapField("spec.parameters", r.Parameters, validParameter, "values must have at most 16 KiB")
+	c.checkRouteMapField("spec.permissions", r.Permissions, validPermission,
 		"values must be allow, strip or refuse (media_urls cannot be stripped)")
 	for i, t := range r.Targets {
 		field := fmt.Sprintf("spec.targets[%d]", i)
@@ -111,10 +111,10 @@ func validPermission(name, value string) bool {
 	return value == Allow || value == Refuse
 }
 
-// checkSettings validates a map-valued field of a Route, such as its permissions: the map must not be
+// checkRouteMapField validates a map-valued field of a Route, such as its permissions: the map must not be
 // too large, and valid must accept each entry. requirement describes a valid entry for the error
 // message.
-func (c *objectChecker) checkSettings(field string, m map[string]string, valid func(k, v string) bool, requirement string) {
+func (c *objectChecker) checkRouteMapField(field string, m map[string]string, valid func(k, v string) bool, requirement string) {
 	if len(m) > maxRouteMapEntries {
 		c.addProblem(field, fmt.Sprintf("more than %d entries", maxRouteMapEntries))
 	}
@@ -134,15 +134,15 @@ func (c *objectChecker) checkTokenCount(field string, n int64) {
 
 func (r *Route) checkReferences(c *referenceChecker, from Ref) {
 	for i, t := range r.Targets {
-		if !c.isVisible(KindProvider, from.Tenant, t.Provider) && !c.isVisible(KindModel, from.Tenant, t.Provider) {
-			c.addProblem(from, fmt.Sprintf("spec.targets[%d].provider", i), notVisibleMessage("provider", from.Tenant, t.Provider))
+		if !c.existsForTenantOrPlatform(KindProvider, from.Tenant, t.Provider) && !c.existsForTenantOrPlatform(KindModel, from.Tenant, t.Provider) {
+			c.addProblem(from, fmt.Sprintf("spec.targets[%d].provider", i), missingReferenceMessage("provider", from.Tenant, t.Provider))
 		}
 	}
 }
 
-// notVisibleMessage returns the message for a reference to an object that neither the tenant nor the
+// missingReferenceMessage returns the message for a reference to an object that neither the tenant nor the
 // platform has.
-func notVisibleMessage(kind string, tenant bulkhead.TenantID, name string) string {
+func missingReferenceMessage(kind string, tenant bulkhead.TenantID, name string) string {
 	if tenant == "" {
 		return fmt.Sprintf("the platform has no %s %q", kind, name)
 	}

@@ -72,7 +72,7 @@ func (e Environment) Effective(name string) Settings {
 	if e.PersonalKeys != nil {
 		s.PersonalKeys = *e.PersonalKeys
 	}
-	s.capKeyLife(e.MaxKeyLife)
+	s.capKeyLifetime(e.MaxKeyLife)
 	s.requireTags(e.RequiredTags)
 	return s
 }
@@ -88,7 +88,7 @@ func (s Settings) WithPolicies(policies ...*Policy) Settings {
 		if p.LogContent != "" && slices.Index(logContentLevels(), p.LogContent) < slices.Index(logContentLevels(), s.Content) {
 			s.Content = p.LogContent
 		}
-		s.capKeyLife(p.MaxKeyLife)
+		s.capKeyLifetime(p.MaxKeyLife)
 		s.requireTags(p.RequiredTags)
 	}
 	return s
@@ -117,8 +117,8 @@ func (s Settings) KeyExpiry(created, expires int64, personal bool) int64 {
 	return latest
 }
 
-// capKeyLife lowers the maximum key lifetimes to the duration life, unless life is empty.
-func (s *Settings) capKeyLife(life string) {
+// capKeyLifetime lowers the maximum key lifetimes to the duration life, unless life is empty.
+func (s *Settings) capKeyLifetime(life string) {
 	if life == "" {
 		return
 	}

@@ -12,39 +12,39 @@ import (
 func (o Object) Since() uint32 {
 	level := o.Kind.Since()
 	if o.Spec != nil {
-		level = max(level, levelOfValue(reflect.ValueOf(o.Spec)))
+		level = max(level, featureLevelOfValue(reflect.ValueOf(o.Spec)))
 	}
 	return level
 }
 
-// levelOfValue returns the cluster feature level (schema version) that v requires: the highest number in
+// featureLevelOfValue returns the cluster feature level (schema version) that v requires: the highest number in
 // the `since` struct tags of the fields that are set in v, at any depth.
-func levelOfValue(v reflect.Value) (level uint32) {
+func featureLevelOfValue(v reflect.Value) (level uint32) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			return levelOfValue(v.Elem())
+			return featureLevelOfValue(v.Elem())
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			level = max(level, levelOfValue(v.Index(i)))
+			level = max(level, featureLevelOfValue(v.Index(i)))
 		}
 	case reflect.Map:
 		for _, value := range v.Seq2() {
-			level = max(level, levelOfValue(value))
+			level = max(level, featureLevelOfValue(value))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() && !v.Field(i).IsZero() {
-				level = max(level, levelOfField(f), levelOfValue(v.Field(i)))
+				level = max(level, featureLevelOfField(f), featureLevelOfValue(v.Field(i)))
 			}
 		}
 	}
 	return level
 }
 
-// levelOfField returns the feature level in a field's `since` tag, or 0 if it has none.
-func levelOfField(f reflect.StructField) uint32 {
+// featureLevelOfField returns the feature level in a field's `since` tag, or 0 if it has none.
+func featureLevelOfField(f reflect.StructField) uint32 {
 	n, _ := strconv.ParseUint(f.Tag.Get("since"), 10, 32)
 	return uint32(n)
 }
@@ -52,21 +52,21 @@ func levelOfField(f reflect.StructField) uint32 {
 // MaxLevel returns the highest cluster feature level (schema version) that any manifest kind or field requires.
 func MaxLevel() (level uint32) {
 	for _, row := range kindTable {
-		level = max(level, row.since, levelOfType(reflect.TypeOf(row.spec)))
+		level = max(level, row.since, featureLevelOfType(reflect.TypeOf(row.spec)))
 	}
 	return level
 }
 
-// levelOfType returns the highest cluster feature level (schema version) in the `since` struct tags of
+// featureLevelOfType returns the highest cluster feature level (schema version) in the `since` struct tags of
 // the fields of t, at any depth.
-func levelOfType(t reflect.Type) (level uint32) {
+func featureLevelOfType(t reflect.Type) (level uint32) {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
-		return levelOfType(t.Elem())
+		return featureLevelOfType(t.Elem())
 	case reflect.Struct:
 		for i := range t.NumField() {
 			if f := t.Field(i); f.IsExported() {
-				level = max(level, levelOfField(f), levelOfType(f.Type))
+				level = max(level, featureLevelOfField(f), featureLevelOfType(f.Type))
 			}
 		}
 	}

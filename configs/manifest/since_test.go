@@ -6,7 +6,7 @@ import (
 )
 
 // No field has a `since` tag until a release adds one, so this test declares its own spec.
-func TestFieldRaisesFeatureLevelOnlyWhenSet(t *testing.T) {
+func TestNewManifestFieldRequiresNewerClusterVersionOnlyWhenSet(t *testing.T) {
 	type block struct {
 		Later int `since:"3"`
 	}
@@ -25,11 +25,11 @@ func TestFieldRaisesFeatureLevelOnlyWhenSet(t *testing.T) {
 		{spec{Second: "x", List: []block{{Later: 1}}}, 3},
 		{spec{ByName: map[string]*block{"a": {Later: 1}}}, 3},
 	} {
-		if got := levelOfValue(reflect.ValueOf(&tt.spec)); got != tt.want {
+		if got := featureLevelOfValue(reflect.ValueOf(&tt.spec)); got != tt.want {
 			t.Errorf("%+v needs feature level %d, want %d", tt.spec, got, tt.want)
 		}
 	}
-	if got := levelOfType(reflect.TypeFor[*spec]()); got != 3 {
+	if got := featureLevelOfType(reflect.TypeFor[*spec]()); got != 3 {
 		t.Errorf("the highest tag is %d, want 3", got)
 	}
 }

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	maxCPU        = 1024    // cores that one SliceClaim may request
-	maxSliceBytes = 1 << 44 // host memory that one SliceClaim may request
-	minSliceBytes = 64 << 20
+	maxSliceCPUCores    = 1024    // cores that one SliceClaim may request
+	maxSliceMemoryBytes = 1 << 44 // host memory that one SliceClaim may request
+	minSliceMemoryBytes = 64 << 20
 )
 
 // SliceClaim is a tenant's request for a share of a node on which one model server runs.
@@ -62,16 +62,16 @@ func (s *SliceClaim) check(c *objectChecker) {
 		c.addProblem("spec.profile", "must be the name of a MIG profile, such as 1g.18gb; see bulkhead gpu list")
 	}
 	if s.VRAM != "" {
-		c.checkSize("spec.vram", s.VRAM, 1, maxSliceBytes)
+		c.checkSize("spec.vram", s.VRAM, 1, maxSliceMemoryBytes)
 	}
 	if s.GPU != "" && s.GPU != "whole" {
 		c.addProblem("spec.gpu", fmt.Sprintf(`%.40q is not valid; use "whole", or set profile or vram instead`, s.GPU))
 	}
-	if s.CPU < 0 || s.CPU > maxCPU {
-		c.addProblem("spec.cpu", fmt.Sprintf("must be between 1 and %d cores", maxCPU))
+	if s.CPU < 0 || s.CPU > maxSliceCPUCores {
+		c.addProblem("spec.cpu", fmt.Sprintf("must be between 1 and %d cores", maxSliceCPUCores))
 	}
 	if s.Memory != "" {
-		c.checkSize("spec.memory", s.Memory, minSliceBytes, maxSliceBytes)
+		c.checkSize("spec.memory", s.Memory, minSliceMemoryBytes, maxSliceMemoryBytes)
 	}
 	if s.ExclusiveGPU && !s.HasGPU() {
 		c.addProblem("spec.exclusive_gpu", "the slice has no GPU")

@@ -56,8 +56,8 @@ func Warnings(objects []Object, selected func(Ref) bool) []Problem {
 	return l.warnings
 }
 
-// maxInputOutputRatio is the largest ratio of input price to output price that causes no warning.
-const maxInputOutputRatio = 20
+// maxInputToOutputPriceRatio is the largest ratio of input price to output price that causes no warning.
+const maxInputToOutputPriceRatio = 20
 
 // linter holds an index of a set of objects and the warnings found so far.
 type linter struct {
@@ -125,11 +125,11 @@ func (l *linter) lint(o Object) {
 		}
 	case *ServiceAccount:
 		project := Ref{Kind: KindProject, Tenant: o.Tenant, Name: o.Project}
-		l.warnIfAboveParents(o.Ref, "spec.limits.", s.Limits, tenant, project)
+		l.warnIfLimitExceedsParentLimit(o.Ref, "spec.limits.", s.Limits, tenant, project)
 	case *Project:
-		l.warnIfAboveParents(o.Ref, "spec.limits.", s.Limits, tenant)
+		l.warnIfLimitExceedsParentLimit(o.Ref, "spec.limits.", s.Limits, tenant)
 		for name, e := range s.Environments {
-			l.warnIfAboveParents(o.Ref, "spec.environments."+name+".limits.", e.Limits, tenant, o.Ref)
+			l.warnIfLimitExceedsParentLimit(o.Ref, "spec.environments."+name+".limits.", e.Limits, tenant, o.Ref)
 		}
 
 		prod, hasProd := s.Environments["prod"]
@@ -151,9 +151,9 @@ func (l *linter) lintPrices(ref Ref, prices []Price) {
 
 		rates, _ := p.Rates() // Check reports invalid prices
 		input, output := rates[bulkhead.ClassInput], rates[bulkhead.ClassOutput]
-		if output > 0 && output < input/maxInputOutputRatio {
+		if output > 0 && output < input/maxInputToOutputPriceRatio {
 			l.warn(ref, field, fmt.Sprintf("output costs less than 1/%d of input; are both prices for the same number of tokens?",
-				maxInputOutputRatio))
+				maxInputToOutputPriceRatio))
 		}
 	}
 }
@@ -168,8 +168,8 @@ func (l *linter) warnIfUnpriced(ref Ref, field, provider, model string) {
 	}
 }
 
-// warnIfAboveParents warns about each limit that exceeds the same limit of one of the parents.
-func (l *linter) warnIfAboveParents(ref Ref, fieldPrefix string, limits *Limits, parents ...Ref) {
+// warnIfLimitExceedsParentLimit warns about each limit that exceeds the same limit of one of the parents.
+func (l *linter) warnIfLimitExceedsParentLimit(ref Ref, fieldPrefix string, limits *Limits, parents ...Ref) {
 	for name, value := range limits.Values() {
 		for _, parent := range parents {
 			parentValue, ok := l.limits[parent].Values()[name]

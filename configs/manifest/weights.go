@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	maxWeightFiles = 512
-	maxWeightBytes = 1 << 43 // maximum size of one file
+	maxWeightFiles     = 512
+	maxWeightFileBytes = 1 << 43 // maximum size of one file
 )
 
 // Weights lists the files of a language model. It is registered with `bulkhead weights add`.
@@ -50,8 +50,8 @@ func (w *Weights) check(c *objectChecker) {
 		if !validSHA256(f.SHA256) {
 			c.addProblem(field+".sha256", "must be 64 lowercase hex digits")
 		}
-		if f.Size < 0 || f.Size > maxWeightBytes {
-			c.addProblem(field+".size", fmt.Sprintf("must be between 0 and %d bytes", int64(maxWeightBytes)))
+		if f.Size < 0 || f.Size > maxWeightFileBytes {
+			c.addProblem(field+".size", fmt.Sprintf("must be between 0 and %d bytes", int64(maxWeightFileBytes)))
 		}
 	}
 }

@@ -80,7 +80,7 @@ func buildDashboard() (dashboard.Dashboard, error) {
 }
 
 // board.json must match the generated dashboard and conform to the schema of Grafana's SDK.
-func TestDashboardIsCurrentAndValid(t *testing.T) {
+func TestGrafanaDashboardFileMatchesGeneratorAndSchema(t *testing.T) {
 	made, err := buildDashboard()
 	mustSucceed(t, err)
 	want, err := json.MarshalIndent(made, "", "  ")

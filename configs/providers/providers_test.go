@@ -75,7 +75,7 @@ func asObjects(p *manifest.Provider) []manifest.Object {
 
 // The program that validates manifests does not import the provider adapters, so adapterOptions is a
 // copy of the options that they declare. The copy must stay in sync.
-func TestOptionTableMatchesAdapters(t *testing.T) {
+func TestListOfValidOptionsMatchesOptionsThatAdaptersDeclare(t *testing.T) {
 	for _, a := range []provider.Adapter{anthropic.New(), bedrock.New(), echo.New(), gemini.New(), openai.New()} {
 		info := a.Info()
 		declared := map[string][]string{}
@@ -108,7 +108,7 @@ func TestProviderInheritsSettingsFromPreset(t *testing.T) {
 	}
 }
 
-func TestTargetInheritsModelDefaults(t *testing.T) {
+func TestRouteTargetInheritsModelSettingsFromProviderPreset(t *testing.T) {
 	cohere, openai := &manifest.Provider{Preset: "cohere"}, &manifest.Provider{Preset: "openai"}
 	for _, tt := range []struct {
 		p        *manifest.Provider
@@ -125,7 +125,7 @@ func TestTargetInheritsModelDefaults(t *testing.T) {
 	}
 }
 
-func TestCheckSuggestsSimilarNames(t *testing.T) {
+func TestMisspelledPresetOrOptionErrorSuggestsSimilarName(t *testing.T) {
 	for want, p := range map[string]*manifest.Provider{
 		`spec.preset: there is no preset "antropic"; did you mean anthropic?`:                                 {Preset: "antropic"},
 		"spec.options.max_tokns_field: the adapter openai has no such option; did you mean max_tokens_field?": {Adapter: "openai", BaseURL: "http://x", Options: map[string]string{"max_tokns_field": "x"}},

@@ -34,10 +34,10 @@ type Client struct {
 	log           *zap.Logger
 	callSemaphore chan struct{} // holds a token while a call runs, so that calls run one at a time
 
-	mu             sync.Mutex
-	stuckProcesses int           // number of processes that have survived SIGKILL
-	highestFence   uint64        // highest fencing token so far; calls with a lower one are rejected
-	lastInventory  gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
+	mu                  sync.Mutex
+	stuckProcesses      int           // number of processes that have survived SIGKILL
+	highestFencingToken uint64        // highest fencing token so far; calls with a lower one are rejected
+	lastInventory       gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
 }
 
 // Start opens the agent program and probes the driver once. The error wraps gpu.ErrAbsent if the
@@ -85,10 +85,10 @@ func (c *Client) Close() error {
 
 // The timeouts of calls. Listing MIG instances can take 10 s under load.
 const (
-	startTimeout     = 10 * time.Second // for the first driver probe; short, because it delays node startup
-	inventoryTimeout = 30 * time.Second
-	changeTimeout    = 60 * time.Second
-	sampleTimeout    = 5 * time.Second
+	startTimeout             = 10 * time.Second // for the first driver probe; short, because it delays node startup
+	inventoryTimeout         = 30 * time.Second
+	instanceChangeTimeout    = 60 * time.Second
+	utilizationSampleTimeout = 5 * time.Second
 )
 
 // call waits for earlier calls to finish and then runs one request with the given timeout.
@@ -140,10 +140,10 @@ func (c *Client) Inventory(ctx context.Context) (gpu.Inventory, error) {
 
 // Ensure implements gpu.Driver.
 func (c *Client) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (gpu.Instance, error) {
-	if err := c.advanceFence(fence); err != nil {
+	if err := c.advanceFencingToken(fence); err != nil {
 		return gpu.Instance{}, err
 	}
-	a, err := c.call(ctx, changeTimeout, request{Verb: verbEnsure, Placement: p, Fence: fence})
+	a, err := c.call(ctx, instanceChangeTimeout, request{Verb: verbEnsure, Placement: p, Fence: fence})
 	if err != nil {
 		return gpu.Instance{}, err
 	}
@@ -156,16 +156,16 @@ func (c *Client) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64)
 
 // Remove implements gpu.Driver.
 func (c *Client) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
-	if err := c.advanceFence(fence); err != nil {
+	if err := c.advanceFencingToken(fence); err != nil {
 		return err
 	}
-	_, err := c.call(ctx, changeTimeout, request{Verb: verbRemove, Placement: p, UUID: uuid, Fence: fence})
+	_, err := c.call(ctx, instanceChangeTimeout, request{Verb: verbRemove, Placement: p, UUID: uuid, Fence: fence})
 	return err
 }
 
 // Sample implements gpu.Driver.
 func (c *Client) Sample(ctx context.Context, uuids []string) ([]gpu.Sample, error) {
-	a, err := c.call(ctx, sampleTimeout, request{Verb: verbSample, UUIDs: uuids})
+	a, err := c.call(ctx, utilizationSampleTimeout, request{Verb: verbSample, UUIDs: uuids})
 	return a.Samples, err
 }
 
@@ -174,14 +174,14 @@ func (c *Client) Watch(ctx context.Context, report func(gpu.Event)) error {
 	return c.runAgent(ctx, request{Verb: verbWatch}, func(a response) { report(a.Event) })
 }
 
-// advanceFence records the fencing token of a call, or returns gpu.ErrStale if a higher one was seen before.
-func (c *Client) advanceFence(fence uint64) error {
+// advanceFencingToken records the fencing token of a call, or returns gpu.ErrStale if a higher one was seen before.
+func (c *Client) advanceFencingToken(fence uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if fence < c.highestFence {
-		return fmt.Errorf("change for binding %d after one for %d: %w", fence, c.highestFence, gpu.ErrStale)
+	if fence < c.highestFencingToken {
+		return fmt.Errorf("change for binding %d after one for %d: %w", fence, c.highestFencingToken, gpu.ErrStale)
 	}
-	c.highestFence = fence
+	c.highestFencingToken = fence
 	return nil
 }
 

@@ -26,9 +26,9 @@ func runConformance(t *testing.T, open func(*testing.T) (gpu.Driver, *gputest.Si
 		{"what does not exist", false, (*driverFixture).testUnsupportedPlacement},
 		{"no room", false, (*driverFixture).testFullGPU},
 		{"removal", false, (*driverFixture).testRemoval},
-		{"an older binding", false, (*driverFixture).testStaleFence},
+		{"an older binding", false, (*driverFixture).testStaleFencingToken},
 		{"cancelled", false, (*driverFixture).testCanceledContext},
-		{"half an instance", true, (*driverFixture).testPartialInstance},
+		{"half an instance", true, (*driverFixture).testGPUInstanceWithoutComputeInstance},
 		{"a response is lost", true, (*driverFixture).testLostResponse},
 		{"in use", true, (*driverFixture).testInstanceInUse},
 		{"reboot", true, (*driverFixture).testReboot},
@@ -237,7 +237,7 @@ func (b *driverFixture) testRemoval() {
 	b.wantInstances(second)
 }
 
-func (b *driverFixture) testStaleFence() {
+func (b *driverFixture) testStaleFencingToken() {
 	p := b.allPlacements()[0]
 	i, err := b.driver.Ensure(b.Context(), p, 7)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 
 // This file holds the conformance tests that inject faults and so need a Sim behind the driver.
 
-func (b *driverFixture) testPartialInstance() {
+func (b *driverFixture) testGPUInstanceWithoutComputeInstance() {
 	p := b.allPlacements()[0]
 	b.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
 	_, err := b.driver.Ensure(b.Context(), p, 1)

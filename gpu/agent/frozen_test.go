@@ -65,7 +65,7 @@ func (n *nvmlClient) testUnkillableAgents() {
 		cancel()
 		n.wantError(err, gpu.ErrTimeout)
 	}
-	if left := n.countStuck(); left != maxStuckProcesses {
+	if left := n.countStuckProcesses(); left != maxStuckProcesses {
 		n.Fatalf("%d agents count as stuck, want %d", left, maxStuckProcesses)
 	}
 	_, err := n.Inventory(n.Context())
@@ -74,7 +74,7 @@ func (n *nvmlClient) testUnkillableAgents() {
 	thaw()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		_, err := n.Inventory(n.Context())
-		left := n.countStuck()
+		left := n.countStuckProcesses()
 		if err == nil && left == 0 {
 			break
 		}
@@ -87,7 +87,7 @@ func (n *nvmlClient) testUnkillableAgents() {
 	}
 }
 
-func (n *nvmlClient) countStuck() int {
+func (n *nvmlClient) countStuckProcesses() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.stuckProcesses

@@ -111,13 +111,13 @@ const h200UUID = "GPU-00000000-0000-4000-8000-000000000000"
 
 var testPlacement = gpu.SlicePlacement{GPU: h200UUID, ID: 0, Start: 3, Size: 1}
 
-func TestNVMLDriverConformsAndSurvivesLibraryFaults(t *testing.T) {
+func TestNVMLDriverPassesConformanceSuiteAndSurvivesLibraryFaults(t *testing.T) {
 	r := newNVMLFixture(t)
 	t.Run("conforms", func(t *testing.T) {
 		runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.startClient(t, r.libraryPath), nil })
 	})
 	for name, test := range map[string]func(*nvmlClient){
-		"errors": (*nvmlClient).testErrorMapping, "half an instance": (*nvmlClient).testPartialInstance, "hang": (*nvmlClient).testHang, "crash": (*nvmlClient).testCrash,
+		"errors": (*nvmlClient).testErrorMapping, "half an instance": (*nvmlClient).testGPUInstanceWithoutComputeInstance, "hang": (*nvmlClient).testHang, "crash": (*nvmlClient).testCrash,
 		"failed card": (*nvmlClient).testFailedGPU, "event": (*nvmlClient).testEvents, "confined": (*nvmlClient).testSandbox, "restarts": (*nvmlClient).testRestarts,
 		"stuck in the kernel": (*nvmlClient).testUnkillableAgents, "without a supervisor": (*nvmlClient).testAgentExitsWithSupervisor,
 	} {
@@ -180,7 +180,7 @@ func (n *nvmlClient) testErrorMapping() {
 	}
 }
 
-func (n *nvmlClient) testPartialInstance() {
+func (n *nvmlClient) testGPUInstanceWithoutComputeInstance() {
 	n.injectFault("nvmlGpuInstanceCreateComputeInstance 23")
 	_, err := n.Ensure(n.Context(), testPlacement, 1)
 	n.wantError(err, gpu.ErrNoCapacity)
@@ -208,7 +208,7 @@ func (n *nvmlClient) testHang() {
 	defer cancel()
 	_, err := n.Inventory(ctx)
 	n.wantError(err, gpu.ErrTimeout)
-	if n.countStuck() != 0 || !strings.Contains(err.Error(), "killed") {
+	if n.countStuckProcesses() != 0 || !strings.Contains(err.Error(), "killed") {
 		n.Errorf("the agent that hangs was left alive: %v", err)
 	}
 	n.injectFault("")

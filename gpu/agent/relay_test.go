@@ -14,12 +14,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// relayEnv names the environment variable that makes the test binary act as an agent that relays to
+// relaySocketEnvVar names the environment variable that makes the test binary act as an agent that relays to
 // the given socket. The driver then lives in the test, so its state survives the agent's death.
-const relayEnv = "AGENT_RELAY"
+const relaySocketEnvVar = "AGENT_RELAY"
 
 func TestMain(m *testing.M) {
-	if path := os.Getenv(relayEnv); path != "" {
+	if path := os.Getenv(relaySocketEnvVar); path != "" {
 		runRelayAgent(path)
 		return
 	}
@@ -65,7 +65,7 @@ func startWithSim(t *testing.T, s *gputest.Sim) (c *Client, die func() error) {
 		}
 	}()
 	t.Cleanup(func() { l.Close(); os.RemoveAll(dir) })
-	return startClient(t, Config{Binary: testExecutable(t), Env: []string{relayEnv + "=" + l.Addr().String()}}), func() error { return (*last.Load()).Close() }
+	return startClient(t, Config{Binary: testExecutable(t), Env: []string{relaySocketEnvVar + "=" + l.Addr().String()}}), func() error { return (*last.Load()).Close() }
 }
 
 func testExecutable(t *testing.T) string {
@@ -110,7 +110,7 @@ func TestSimulatorBehindAgentMeetsDriverContract(t *testing.T) {
 	})
 }
 
-func TestEnsureRecoversFromAgentKilledAtAnyStep(t *testing.T) {
+func TestMIGInstanceCreationRecoversFromAgentKilledAtAnyStep(t *testing.T) {
 	for _, step := range []gputest.Step{gputest.CreateGI, gputest.CreateCI, gputest.Respond} {
 		t.Run(string(step), func(t *testing.T) {
 			s := gputest.New("n1", "H200")
@@ -136,7 +136,7 @@ func TestEnsureRecoversFromAgentKilledAtAnyStep(t *testing.T) {
 	}
 }
 
-func TestFenceIsEnforcedAcrossAgentProcesses(t *testing.T) {
+func TestStaleFencingTokenIsRejectedEvenByANewAgentProcess(t *testing.T) {
 	s := gputest.New("n1", "H200")
 	c, _ := startWithSim(t, s)
 	p := gpu.SlicePlacement{GPU: gputest.Devices("n1", "H200")[0].UUID, Start: 0, Size: 1}
@@ -149,7 +149,7 @@ func TestFenceIsEnforcedAcrossAgentProcesses(t *testing.T) {
 	}
 }
 
-func TestStartReportsMissingProgramAsAbsent(t *testing.T) {
+func TestStartReturnsErrAbsentIfAgentProgramIsMissing(t *testing.T) {
 	if _, err := Start(Config{Binary: filepath.Join(t.TempDir(), "bulkhead-gpu")}); !errors.Is(err, gpu.ErrAbsent) {
 		t.Errorf("no program: %v", err)
 	}

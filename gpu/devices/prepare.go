@@ -146,7 +146,7 @@ func (h Host) createDeviceFiles(gpus map[string]int) error {
 		minor := gpus[uuid]
 		all := []deviceFile{{fmt.Sprintf("/dev/nvidia%d", minor), nvidiaMajor, minor, 0o666, 0}}
 		if caps != 0 {
-			if err := h.checkCapabilityNumbers(minor); err != nil {
+			if err := h.checkMIGCapabilityMinors(minor); err != nil {
 				return err
 			}
 			for n := GPUInstance(minor, 0); n < GPUInstance(minor, MaxInstances); n++ {
@@ -158,10 +158,10 @@ func (h Host) createDeviceFiles(gpus map[string]int) error {
 	return err
 }
 
-// checkCapabilityNumbers verifies that this package computes the same minor numbers for the MIG
+// checkMIGCapabilityMinors verifies that this package computes the same minor numbers for the MIG
 // capability device files (/dev/nvidia-caps) as the NVIDIA driver lists. It compares the last one of the
 // GPU.
-func (h Host) checkCapabilityNumbers(minor int) error {
+func (h Host) checkMIGCapabilityMinors(minor int) error {
 	table, err := readKeyValues(filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), " ")
 	last := fmt.Sprintf("gpu%d/gi%d/ci%d/access", minor, MaxInstances-1, MaxCompute-1)
 	want := ComputeInstance(minor, MaxInstances-1, MaxCompute-1)

@@ -121,7 +121,7 @@ func TestPrepareReportsGPUThatCannotEnterMIGMode(t *testing.T) {
 	}
 }
 
-func TestPrepareRejectsUnexpectedCapabilityNumbers(t *testing.T) {
+func TestPrepareFailsIfDriverNumbersMIGDeviceFilesUnexpectedly(t *testing.T) {
 	h := newFakeHost(t)
 	writeFile(t, filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), "gpu0/gi14/ci7/access 999\n", 0o600)
 	if err := h.Prepare(); err == nil || !strings.Contains(err.Error(), `"999", not 137`) {

@@ -55,7 +55,7 @@ func (s *Sim) Reboot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bootCount++
-	s.highestFence = 0
+	s.highestFencingToken = 0
 	for _, c := range s.gpus {
 		c.faultReason = ""
 		c.instances, c.processes = nil, nil
@@ -81,7 +81,7 @@ func (s *Sim) SetMIG(on bool) error {
 func (s *Sim) CreateForeign(p gpu.SlicePlacement) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, err := s.gpuForChange(p, s.highestFence)
+	c, err := s.findModifiableGPU(p, s.highestFencingToken)
 	if err != nil {
 		return gpu.Instance{}, err
 	}

@@ -14,14 +14,14 @@ import (
 // Sim is a [gpu.Driver] whose GPUs exist only in memory. Its additional methods simulate failures and
 // the actions of other programs. It is safe for concurrent use.
 type Sim struct {
-	mu                sync.Mutex
-	nodeID            string
-	gpus              []*simGPU
-	bootCount         int
-	migDevicesCreated int // number of MIG devices created so far, used in their UUIDs
-	highestFence      uint64
-	accessDenied      bool
-	hooks             map[Step][]func() error
+	mu                  sync.Mutex
+	nodeID              string
+	gpus                []*simGPU
+	bootCount           int
+	migDevicesCreated   int // number of MIG devices created so far, used in their UUIDs
+	highestFencingToken uint64
+	accessDenied        bool
+	hooks               map[Step][]func() error
 
 	events     []gpu.Event
 	eventAdded chan struct{} // closed and replaced when an event is appended
@@ -114,7 +114,7 @@ func (s *Sim) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (g
 }
 
 func (s *Sim) ensureInstance(ctx context.Context, p gpu.SlicePlacement, fence uint64) (none gpu.Instance, err error) {
-	c, err := s.gpuForChange(p, fence)
+	c, err := s.findModifiableGPU(p, fence)
 	if err != nil {
 		return none, err
 	}
@@ -136,9 +136,9 @@ func (s *Sim) ensureInstance(ctx context.Context, p gpu.SlicePlacement, fence ui
 	return c.describeInstance(i), s.runHook(ctx, Respond)
 }
 
-// gpuForChange returns the GPU that p refers to, or an error if MIG instances cannot be created or
+// findModifiableGPU returns the GPU that p refers to, or an error if MIG instances cannot be created or
 // removed on it now. It also records the fencing token, so that later calls with a lower one fail.
-func (s *Sim) gpuForChange(p gpu.SlicePlacement, fence uint64) (*simGPU, error) {
+func (s *Sim) findModifiableGPU(p gpu.SlicePlacement, fence uint64) (*simGPU, error) {
 	i := slices.IndexFunc(s.gpus, func(c *simGPU) bool { return c.UUID == p.GPU })
 	switch {
 	case i < 0:
@@ -149,10 +149,10 @@ func (s *Sim) gpuForChange(p gpu.SlicePlacement, fence uint64) (*simGPU, error) 
 		return nil, gpu.ErrUnsupported
 	case s.accessDenied:
 		return nil, gpu.ErrDenied
-	case fence < s.highestFence:
+	case fence < s.highestFencingToken:
 		return nil, gpu.ErrStale
 	}
-	s.highestFence = fence
+	s.highestFencingToken = fence
 	return s.gpus[i], nil
 }
 
@@ -209,7 +209,7 @@ func (s *Sim) addComputeInstance(c *simGPU, i *simInstance) {
 func (s *Sim) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, err := s.gpuForChange(p, fence)
+	c, err := s.findModifiableGPU(p, fence)
 	if err == nil {
 		err = s.removeInstance(ctx, c, p, uuid)
 	}

@@ -100,10 +100,10 @@ func (d Driver) Ensure(_ context.Context, p gpu.SlicePlacement, _ uint64) (none 
 	if len(i.computeInstances) > 0 {
 		return i.Instance, nil
 	}
-	if i.fullProfile == nil {
+	if i.fullSizeComputeProfile == nil {
 		return none, fmt.Errorf("%w: no compute instance has all %d slices", gpu.ErrUnsupported, k.Compute)
 	}
-	if _, ret := i.handle.CreateComputeInstance(i.fullProfile); ret != nvml.SUCCESS {
+	if _, ret := i.handle.CreateComputeInstance(i.fullSizeComputeProfile); ret != nvml.SUCCESS {
 		return none, errorFromReturn("create a compute instance", ret)
 	}
 	full, err := c.readInstance(k, i.handle)

@@ -31,10 +31,10 @@ type migProfile struct {
 // instance is a GPU instance with its compute instances.
 type instance struct {
 	gpu.Instance
-	handle           nvml.GpuInstance
-	computeInstances []nvml.ComputeInstance
-	fullProfile      *nvml.ComputeInstanceProfileInfo // profile of a compute instance that spans the whole GPU instance
-	device           nvml.Device                      // the MIG device; set only if there is a compute instance
+	handle                 nvml.GpuInstance
+	computeInstances       []nvml.ComputeInstance
+	fullSizeComputeProfile *nvml.ComputeInstanceProfileInfo // profile of a compute instance that spans the whole GPU instance
+	device                 nvml.Device                      // the MIG device; set only if there is a compute instance
 }
 
 // listGPUs returns the GPUs sorted by UUID. It logs and skips a GPU whose identity cannot be read.
@@ -171,8 +171,8 @@ func (c *gpuHandle) readInstance(k migProfile, gi nvml.GpuInstance) (i instance,
 		if ret != nvml.SUCCESS {
 			continue // the GPU instance is too small for this compute profile
 		}
-		if i.fullProfile == nil && int(profile.SliceCount) == k.Compute {
-			i.fullProfile = &profile
+		if i.fullSizeComputeProfile == nil && int(profile.SliceCount) == k.Compute {
+			i.fullSizeComputeProfile = &profile
 		}
 		some, ret := gi.GetComputeInstances(&profile)
 		if err := errorFromReturn("list compute instances", ret); err != nil {

@@ -63,7 +63,7 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 	if !needsTranslation(c) {
 		return finishRequest(c, &provider.Request{
 			Path:     "/v1/" + string(c.Endpoint),
-			Body:     removeForeignThinking(c.Body),
+			Body:     removeOtherProvidersThinking(c.Body),
 			Verbatim: true,
 		}), nil
 	}

@@ -18,7 +18,7 @@ import (
 
 type jsonObject = map[string]any
 
-func TestConversationSurvivesRoundTripThroughChat(t *testing.T) {
+func TestConversationIsUnchangedAfterTranslationToChatCompletionsAndBack(t *testing.T) {
 	for seed := range uint64(testbed.Scale(500)) {
 		body, err := json.Marshal(randomConversation(rand.New(rand.NewPCG(seed, 1))))
 		if err != nil {
@@ -55,20 +55,20 @@ func normalizedContent(t *testing.T, body []byte) (out jsonObject) {
 	if err := json.Unmarshal(raw, &out); err != nil {
 		t.Fatal(err)
 	}
-	stripEquivalentFields(out)
+	normalizeEquivalentJSON(out)
 	return out
 }
 
-func stripEquivalentFields(v any) {
+func normalizeEquivalentJSON(v any) {
 	switch v := v.(type) {
 	case []any:
 		for _, e := range v {
-			stripEquivalentFields(e)
+			normalizeEquivalentJSON(e)
 		}
 	case map[string]any:
 		delete(v, "Field")
 		for _, e := range v {
-			stripEquivalentFields(e)
+			normalizeEquivalentJSON(e)
 		}
 	}
 }

@@ -17,8 +17,8 @@ type jsonObject = translate.Object
 // A thinking signature that goes to a client of another API gets one of these prefixes. When the
 // client sends it back, thinking without such a prefix is dropped, because Anthropic would reject it.
 const (
-	signaturePrefix = "anthropic_"
-	redactedPrefix  = "anthropic-hidden_" // followed by the data of a redacted_thinking block
+	signaturePrefix        = "anthropic_"
+	redactedThinkingPrefix = "anthropic-hidden_" // followed by the data of a redacted_thinking block
 )
 
 // defaultMaxTokens is sent if the request has no output limit, because the API requires max_tokens.
@@ -26,8 +26,8 @@ const defaultMaxTokens = 16 << 10
 
 // The model versions, in the form of modelVersion, from which the API behaves differently.
 const (
-	firstWithAdaptiveThinking = 406
-	firstWithFixedSampling    = 407 // rejects a temperature, top_p or top_k other than the default
+	firstVersionWithAdaptiveThinking = 406
+	firstVersionWithFixedSampling    = 407 // rejects a temperature, top_p or top_k other than the default
 )
 
 // modelVersion returns 100*major+minor of a Claude model, such as 407 for claude-opus-4-7-20260416
@@ -65,7 +65,7 @@ func (version requestBuilder) build(t *translate.Request) (jsonObject, error) {
 			customSampling = true
 		}
 		outOfRange := n > 1 && name != "top_k"
-		rejectedByModel := customSampling && version >= firstWithFixedSampling
+		rejectedByModel := customSampling && version >= firstVersionWithFixedSampling
 		if outOfRange || rejectedByModel {
 			return nil, translate.UnsupportedField(name)
 		}
@@ -78,7 +78,7 @@ func (version requestBuilder) build(t *translate.Request) (jsonObject, error) {
 	if r := t.Reasoning; r != nil && !r.Off {
 		// Older models need a token budget instead of an effort, and no model can combine thinking
 		// with a forced tool call or custom sampling.
-		if version < firstWithAdaptiveThinking || t.ToolChoice.Required || customSampling {
+		if version < firstVersionWithAdaptiveThinking || t.ToolChoice.Required || customSampling {
 			t.Changed = append(t.Changed, "reasoning")
 		} else {
 			output["effort"] = strings.Replace(r.Effort, "minimal", "low", 1)
@@ -134,7 +134,7 @@ func buildBlocks(parts []translate.Part) (out []jsonObject, err error) {
 			}
 			b = jsonObject{"type": "text", "text": p.Text}
 		case translate.Thinking:
-			if data, ok := strings.CutPrefix(p.Signature, redactedPrefix); ok {
+			if data, ok := strings.CutPrefix(p.Signature, redactedThinkingPrefix); ok {
 				b = jsonObject{"type": "redacted_thinking", "data": data}
 			} else if signature, ok := strings.CutPrefix(p.Signature, signaturePrefix); ok {
 				b = jsonObject{"type": "thinking", "thinking": p.Text, "signature": signature}

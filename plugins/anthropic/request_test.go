@@ -76,7 +76,7 @@ func TestMessagesRequestPassesThroughUnchanged(t *testing.T) {
 }
 
 // Each test case lists JSON fields that are added to a minimal chat request.
-func TestOpenAIRequestIsTranslatedOrRejectedByField(t *testing.T) {
+func TestOpenAIRequestIsTranslatedOrErrorNamesUnsupportedField(t *testing.T) {
 	const hi, tools = `"messages":[{"role":"user","content":"hi"}]`, `,"tools":[{"type":"function","function":{"name":"a.b","parameters":{"type":"object","properties":{}}}},{"type":"function","function":{"name":"c"}}]`
 	const declared = `"tools":[{"input_schema":{"type":"object","properties":{}},"name":"a_0x2Eb"},{"input_schema":{"type":"object"},"name":"c"}]`
 	called := func(result string) string {
@@ -127,7 +127,7 @@ func TestOpenAIRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	}
 }
 
-func TestThinkingIsSentBackUnchanged(t *testing.T) {
+func TestThinkingBlocksReturnToAnthropicUnchangedInNextTurn(t *testing.T) {
 	const events = startEvent + thinkingEvents + `data: {"type":"content_block_start","index":1,"content_block":{"type":"redacted_thinking","data":"ZGF0YQ=="}}
 
 data: {"type":"content_block_stop","index":1}

@@ -74,7 +74,7 @@ func (p *contentBlock) writeTo(key string, w *translate.Writer) {
 		w.Signature(signaturePrefix + p.Signature)
 	}
 	if p.Data != "" {
-		w.Signature(redactedPrefix + p.Data)
+		w.Signature(redactedThinkingPrefix + p.Data)
 	}
 	if p.Type == "tool_use" {
 		w.ToolCall(key, p.ID, unescapeName(p.Name))

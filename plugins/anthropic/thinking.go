@@ -7,15 +7,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// removeForeignThinking returns a Messages request without the thinking blocks of other providers.
+// removeOtherProvidersThinking returns a Messages request without the thinking blocks of other providers.
 // Anthropic rejects thinking that it has not signed.
-func removeForeignThinking(body []byte) []byte {
-	if !foreignSignature.Match(body) {
+func removeOtherProvidersThinking(body []byte) []byte {
+	if !nonAnthropicSignaturePattern.Match(body) {
 		return body
 	}
 	return mapArrayField(body, "messages", func(message []byte) []byte {
 		message = mapArrayField(message, "content", func(block []byte) []byte {
-			if kind, _ := rawjson.String(rawjson.Find(block, "type")); kind == "thinking" && foreignSignature.Match(block) {
+			if kind, _ := rawjson.String(rawjson.Find(block, "type")); kind == "thinking" && nonAnthropicSignaturePattern.Match(block) {
 				return nil
 			}
 			return block
@@ -27,8 +27,8 @@ func removeForeignThinking(body []byte) []byte {
 	})
 }
 
-// foreignSignature matches a thinking signature that is empty or comes from the Gemini adapter.
-var foreignSignature = regexp.MustCompile(`"signature"\s*:\s*"(?:"|gemini_)`)
+// nonAnthropicSignaturePattern matches a thinking signature that is empty or comes from the Gemini adapter.
+var nonAnthropicSignaturePattern = regexp.MustCompile(`"signature"\s*:\s*"(?:"|gemini_)`)
 
 // mapArrayField returns a copy of object in which each element of the named array is replaced by
 // the result of f, or removed if that is nil. If the field is not an array, object is returned as is.

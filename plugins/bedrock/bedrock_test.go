@@ -22,7 +22,7 @@ func toolDefinition(name string) string {
 	return `,"tools":[{"type":"function","function":{"name":"` + name + `","parameters":{"type":"object","properties":{"a":{"$ref":"#"}}}}}]`
 }
 
-func TestRequestIsTranslatedToConverseOrRejectedByField(t *testing.T) {
+func TestRequestIsTranslatedToConverseOrErrorNamesUnsupportedField(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		endpoint bulkhead.Endpoint
@@ -68,7 +68,7 @@ func TestRequestIsTranslatedToConverseOrRejectedByField(t *testing.T) {
 	}
 }
 
-func TestReasoningUsesFieldOfModelVendor(t *testing.T) {
+func TestReasoningSettingIsSentInTheFieldThatTheModelVendorExpects(t *testing.T) {
 	for _, c := range [][3]string{ // model, extra request fields, expected additionalModelRequestFields
 		{"global.amazon.nova-2-lite-v1:0", `"reasoning_effort":"xhigh"`, `{"reasoningConfig":{"maxReasoningEffort":"high","type":"enabled"}}`},
 		{"global.amazon.nova-2-lite-v1:0", `"reasoning_effort":"high","max_tokens":9`, `{"reasoningConfig":{"maxReasoningEffort":"medium","type":"enabled"}}`},
@@ -115,7 +115,7 @@ func TestStreamIsIncompleteUntilMetadataEvent(t *testing.T) {
 	}
 }
 
-func TestExceptionBecomesFailure(t *testing.T) {
+func TestBedrockExceptionIsMappedToGatewayError(t *testing.T) {
 	for name, want := range map[string]bulkhead.Code{
 		"throttlingException": "upstream_rate_limited", "serviceUnavailableException": "upstream_overloaded", "modelStreamErrorException": "upstream_error",
 		"validationException": "upstream_invalid_request", "modelTimeoutException": "upstream_timeout", "tomorrowException": "upstream_error",

@@ -9,11 +9,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestLinkedAdapterConforms(t *testing.T) {
+func TestAdapterPassesConformanceSuiteInProcess(t *testing.T) {
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return bedrock.New() }, conformanceOptions())
 }
 
-func TestPluginConforms(t *testing.T) {
+func TestAdapterPassesConformanceSuiteAsPluginProcess(t *testing.T) {
 	if testing.Short() {
 		t.Skip("links a program; the short run tests the plugin protocol with the echo and openai adapters")
 	}

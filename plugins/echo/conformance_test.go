@@ -8,11 +8,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestLinkedAdapterConforms(t *testing.T) {
+func TestAdapterPassesConformanceSuiteInProcess(t *testing.T) {
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return echo.New() }, plugintest.Options{UsageField: "prompt_tokens"})
 }
 
-func TestPluginConforms(t *testing.T) {
+func TestAdapterPassesConformanceSuiteAsPluginProcess(t *testing.T) {
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/echo/bulkhead-provider-echo")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, plugintest.Options{UsageField: "prompt_tokens"})

@@ -49,7 +49,7 @@ func chatCall(text string, stream bool) *provider.Call {
 	}
 }
 
-func TestDirectivesControlResponse(t *testing.T) {
+func TestOptionsEmbeddedInPromptControlEchoResponse(t *testing.T) {
 	for _, c := range []struct {
 		text   string
 		stream bool
@@ -75,7 +75,7 @@ func TestDirectivesControlResponse(t *testing.T) {
 	}
 }
 
-func TestInvalidDirectivesAreRejected(t *testing.T) {
+func TestInvalidOptionsEmbeddedInPromptAreRejected(t *testing.T) {
 	for _, text := range []string{"[[echo nonsense=1]]", "[[echo latency=-1s]]", "[[echo chunks=x]]", "[[echo fail=200]]", "[[echo tokens=99999999]]"} {
 		if _, err := New().Request(t.Context(), chatCall(text, false)); bulkhead.AsError(err).Kind != bulkhead.InvalidRequest {
 			t.Errorf("%s: %v", text, err)
@@ -88,7 +88,7 @@ func TestInvalidDirectivesAreRejected(t *testing.T) {
 	}
 }
 
-func TestDirectivesAreIgnoredUnlessEnabled(t *testing.T) {
+func TestOptionsEmbeddedInPromptAreIgnoredUnlessEnabled(t *testing.T) {
 	c := chatCall("a [[echo fail=503]]", false)
 	c.Options = nil
 	if status, events, err := runCall(t.Context(), c); status != 200 || err != nil || !strings.Contains(events[0], "[[echo fail=503]]") {

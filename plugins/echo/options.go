@@ -19,8 +19,8 @@ type Options struct {
 	Tool, Directives                bool
 }
 
-// applyDirective applies the first [[echo ...]] directive in text and returns text without it.
-func (o *Options) applyDirective(text string) (string, error) {
+// applyPromptDirective applies the first [[echo ...]] directive in text and returns text without it.
+func (o *Options) applyPromptDirective(text string) (string, error) {
 	before, after, _ := strings.Cut(text, "[[echo ")
 	body, after, ok := strings.Cut(after, "]]")
 	if !ok {

@@ -51,7 +51,7 @@ func parseRequest(c *provider.Call) (*request, error) {
 		}
 	}
 	if req.options.Directives {
-		if req.text, err = req.options.applyDirective(req.text); err != nil {
+		if req.text, err = req.options.applyPromptDirective(req.text); err != nil {
 			return nil, bulkhead.NewError(bulkhead.CodeInvalidRequest, "The echo directive is wrong: "+err.Error()+".")
 		}
 	}

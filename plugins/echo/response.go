@@ -39,7 +39,7 @@ func newResponse(c *provider.Call, req *request) *response {
 		}
 		r.text = strings.Join(words[:n], " ")
 	}
-	r.text = applyFormat(req.format, r.text)
+	r.text = applyResponseFormat(req.format, r.text)
 	if r.toolName != "" {
 		r.text = `{"text":` + rawjson.Quote(r.text) + `}`
 		r.finish = translate.ToolCalls

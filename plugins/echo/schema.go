@@ -10,21 +10,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// applyFormat wraps text in JSON that matches f. It returns text unchanged if f is nil.
-func applyFormat(f *translate.Format, text string) string {
+// applyResponseFormat wraps text in JSON that matches f. It returns text unchanged if f is nil.
+func applyResponseFormat(f *translate.Format, text string) string {
 	switch {
 	case f == nil:
 		return text
 	case f.Schema == nil:
 		return `{"text":` + rawjson.Quote(text) + `}`
 	}
-	e := exampleBuilder{rootSchema: f.Schema, nextString: rawjson.Quote(text), valuesLeft: maxExampleValues}
+	e := schemaExampleBuilder{rootSchema: f.Schema, nextString: rawjson.Quote(text), valuesLeft: maxExampleValues}
 	return e.buildValue(f.Schema, 0)
 }
 
-// exampleBuilder builds a JSON value that satisfies the types, properties and alternatives of a
+// schemaExampleBuilder builds a JSON value that satisfies the types, properties and alternatives of a
 // JSON Schema. The first string in the value is the echoed text.
-type exampleBuilder struct {
+type schemaExampleBuilder struct {
 	rootSchema json.RawMessage // the whole schema, for resolving $ref
 	nextString string          // the next string value, quoted
 	valuesLeft int             // number of values that may still be generated
@@ -35,7 +35,7 @@ const (
 	maxOptionalDepth = 8    // depth from which optional content is omitted, because schemas can be recursive
 )
 
-// schema holds the JSON Schema keywords that exampleBuilder supports.
+// schema holds the JSON Schema keywords that schemaExampleBuilder supports.
 type schema struct {
 	Ref        string            `json:"$ref"`
 	Const      json.RawMessage   `json:"const"`
@@ -50,7 +50,7 @@ type schema struct {
 }
 
 // buildValue returns a JSON value for the schema raw, which is at the given nesting depth.
-func (e *exampleBuilder) buildValue(raw json.RawMessage, depth int) string {
+func (e *schemaExampleBuilder) buildValue(raw json.RawMessage, depth int) string {
 	var s schema
 	e.valuesLeft--
 	if e.valuesLeft < 0 || json.Unmarshal(raw, &s) != nil {
@@ -106,7 +106,7 @@ func (e *exampleBuilder) buildValue(raw json.RawMessage, depth int) string {
 }
 
 // resolveRef returns the subschema that a reference such as #/$defs/name points to.
-func (e *exampleBuilder) resolveRef(ref string) json.RawMessage {
+func (e *schemaExampleBuilder) resolveRef(ref string) json.RawMessage {
 	at := []byte(e.rootSchema)
 	for _, name := range strings.Split(ref, "/")[1:] {
 		at = rawjson.Find(at, name)

@@ -15,7 +15,7 @@ const (
 	toolCallMessage = `{"role":"assistant","tool_calls":[{"id":"a","type":"function","function":{"name":"f","arguments":"{\"x\":1}"}},{"id":"b","type":"function","function":{"name":"g","arguments":""}}]}`
 )
 
-func TestRequestIsTranslatedOrRejectedByField(t *testing.T) {
+func TestRequestIsTranslatedOrErrorNamesUnsupportedField(t *testing.T) {
 	for _, c := range []struct {
 		name, model string
 		endpoint    bulkhead.Endpoint

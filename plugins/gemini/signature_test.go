@@ -14,7 +14,7 @@ import (
 
 // The conversation is that of ai.google.dev/gemini-api/docs/thought-signatures, with a client that
 // keeps only the ID, name and arguments of a call.
-func TestThoughtSignatureSurvivesInCallID(t *testing.T) {
+func TestThoughtSignatureIsRecoveredFromToolCallIDInNextTurn(t *testing.T) {
 	first := `{"candidates":[{"content":{"role":"model","parts":[` +
 		`{"functionCall":{"name":"check_flight","args":{"flight":"AA100"}},"thoughtSignature":"<Signature A+/=>"},` +
 		`{"functionCall":{"name":"book_taxi","args":{"time":"10 AM"}}}]},"finishReason":"STOP"}]}`

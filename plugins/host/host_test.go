@@ -126,7 +126,7 @@ func TestInvalidRepliesAreRejectedOrSanitized(t *testing.T) {
 	}
 }
 
-func TestInvalidDeltasAreRejectedOrSanitized(t *testing.T) {
+func TestInvalidStreamOutputFromPluginIsRejectedOrSanitized(t *testing.T) {
 	a := plugintest.Start(t, pluginConfig(t, "liar"))
 	for _, fault := range []string{"stream-flood", "stream-partial", "stream-output", "stream-error"} {
 		s, err := a.Stream(t.Context(), &provider.Call{Model: fault})

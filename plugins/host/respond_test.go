@@ -27,7 +27,7 @@ func startFaultyPlugin(t *testing.T) (a *host.Adapter, kill func()) {
 	return plugintest.Start(t, cfg), func() { last.Kill() }
 }
 
-func TestRespondFailsIfPluginIsKilled(t *testing.T) {
+func TestResponseGeneratedByPluginFailsIfPluginIsKilled(t *testing.T) {
 	a, kill := startFaultyPlugin(t)
 	for range 2 {
 		err := a.Respond(t.Context(), &provider.Call{}, &provider.Request{}, func(status int, data []byte) error {

@@ -12,8 +12,8 @@ import (
 // maxSocketPath is the maximum length in bytes of a Unix socket address.
 const maxSocketPath = 107
 
-// errForeignAddress is returned if a plugin announces an address outside its socket directory.
-var errForeignAddress = errors.New("want a unix socket inside the plugin's own directory")
+// errAddressOutsideSocketDir is returned if a plugin announces an address outside its socket directory.
+var errAddressOutsideSocketDir = errors.New("want a unix socket inside the plugin's own directory")
 
 // launchRunner implements go-plugin's runner.Runner with Config.Launch.
 type launchRunner struct {
@@ -113,7 +113,7 @@ func (r *launchRunner) PluginToHost(network, addr string) (string, string, error
 	l := r.launchedProcess()
 	if network != "unix" || len(addr) > maxSocketPath || filepath.Clean(addr) != addr ||
 		filepath.Dir(addr) != filepath.Clean(l.SocketDir) {
-		return "", "", errForeignAddress
+		return "", "", errAddressOutsideSocketDir
 	}
 	r.mu.Lock()
 	r.path = addr
@@ -123,7 +123,7 @@ func (r *launchRunner) PluginToHost(network, addr string) (string, string, error
 
 // HostToPlugin implements runner.AddrTranslator. It always fails, because the host does not listen.
 func (r *launchRunner) HostToPlugin(string, string) (string, string, error) {
-	return "", "", errForeignAddress
+	return "", "", errAddressOutsideSocketDir
 }
 
 // socketPath returns the address that PluginToHost accepted.

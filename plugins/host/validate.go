@@ -12,11 +12,11 @@ import (
 
 // Limits on the values that a plugin returns.
 const (
-	maxMessageLength = 512  // maximum bytes of an error message for the client
-	maxNameLength    = 64   // maximum bytes of a name or error code
-	maxValueLength   = 4096 // maximum bytes of a header value or path
-	maxHeaders       = 32
-	maxRetryMs       = 3600 * 1000
+	maxMessageLength    = 512  // maximum bytes of an error message for the client
+	maxNameLength       = 64   // maximum bytes of a name or error code
+	maxValueLength      = 4096 // maximum bytes of a header value or path
+	maxHeaders          = 32
+	maxRetryAfterMillis = 3600 * 1000
 )
 
 // validateInfo checks a plugin's description of itself.
@@ -88,7 +88,7 @@ func sanitizeFailure(f *provider.Failure) {
 	if !isPrintable(f.Param, maxNameLength) {
 		f.Param = ""
 	}
-	f.RetryAfter = min(max(f.RetryAfter, 0), maxRetryMs)
+	f.RetryAfter = min(max(f.RetryAfter, 0), maxRetryAfterMillis)
 }
 
 // sanitizeError replaces the fields of a plugin's error that may not be shown to a client, and returns e.

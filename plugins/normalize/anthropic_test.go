@@ -6,7 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func TestAnthropicUsageReportsAreMergedIntoClasses(t *testing.T) {
+func TestAnthropicUsageEventsAreMergedIntoSeparateTokenCounts(t *testing.T) {
 	type u = bulkhead.Usage
 	for name, c := range map[string]struct {
 		hour    bool

@@ -13,26 +13,26 @@ type fieldKind uint8
 
 // The kinds before numCountKinds hold a number. The others need special parsing.
 const (
-	promptCount         fieldKind = iota // prompt tokens, usually including cached tokens
-	uncachedPromptCount                  // prompt tokens, excluding cache counts of the "extra" kinds
-	toolPromptCount                      // extra prompt tokens of tools that the provider ran
-	audioInput                           // audio tokens included in the prompt
-	imageInput                           // image tokens included in the prompt
-	audioOutput                          // audio tokens included in the output
-	imageOutput                          // image tokens included in the output
-	cacheReadIncluded                    // tokens read from the cache, included in the prompt
-	cacheReadExtra                       // tokens read from the cache, in addition to the prompt
-	cacheWriteIncluded                   // tokens written to the cache, included in the prompt
-	cacheWriteExtra                      // tokens written to the cache, in addition to the prompt
-	cacheWriteHour                       // cache writes with a time to live of one hour
-	cacheWriteShort                      // cache writes with a time to live of five minutes
-	outputCount                          // generated tokens
-	reasoningIncluded                    // reasoning tokens included in the output
-	reasoningExtra                       // reasoning tokens in addition to the output
-	totalCount                           // all prompt and output tokens
-	webSearches                          // web searches
-	audioSeconds                         // seconds of audio
-	searchUnits                          // Cohere's billing unit for reranking
+	promptCount                  fieldKind = iota // prompt tokens, usually including cached tokens
+	uncachedPromptCount                           // prompt tokens, excluding cache counts of the "extra" kinds
+	toolPromptCount                               // extra prompt tokens of tools that the provider ran
+	audioInput                                    // audio tokens included in the prompt
+	imageInput                                    // image tokens included in the prompt
+	audioOutput                                   // audio tokens included in the output
+	imageOutput                                   // image tokens included in the output
+	cacheReadIncludedInPrompt                     // tokens read from the cache, included in the prompt
+	cacheReadExcludedFromPrompt                   // tokens read from the cache, in addition to the prompt
+	cacheWriteIncludedInPrompt                    // tokens written to the cache, included in the prompt
+	cacheWriteExcludedFromPrompt                  // tokens written to the cache, in addition to the prompt
+	cacheWriteHour                                // cache writes with a time to live of one hour
+	cacheWriteFiveMinutes                         // cache writes with a time to live of five minutes
+	outputCount                                   // generated tokens
+	reasoningIncludedInOutput                     // reasoning tokens included in the output
+	reasoningExcludedFromOutput                   // reasoning tokens in addition to the output
+	totalCount                                    // all prompt and output tokens
+	webSearches                                   // web searches
+	audioSeconds                                  // seconds of audio
+	searchUnits                                   // Cohere's billing unit for reranking
 	numCountKinds
 
 	detailsObject       // an object with further counts
@@ -43,7 +43,7 @@ const (
 	outputBreakdown     // an array that breaks down the output tokens
 	cacheWriteBreakdown // an array that breaks down the cache writes
 	iterationsArray     // an array of usage objects, one for each model call that the provider made
-	cacheSemantics      // a string that says whether the prompt count includes cached tokens
+	cacheInclusionMode  // a string that says whether the prompt count includes cached tokens
 	serviceTier         // the service tier in which the request was served
 )
 
@@ -60,9 +60,9 @@ var usageFields = [...]struct {
 	{"total_tokens", totalCount},
 	{"prompt_tokens_details", promptDetails},
 	{"completion_tokens_details", outputDetails},
-	{"cached_tokens", cacheReadIncluded}, // at the top level at Moonshot: promptfoo/promptfoo PR 10132
-	{"cache_write_tokens", cacheWriteIncluded},
-	{"reasoning_tokens", reasoningIncluded}, // at the top level at SGLang: sgl-project/sglang PR 15562
+	{"cached_tokens", cacheReadIncludedInPrompt}, // at the top level at Moonshot: promptfoo/promptfoo PR 10132
+	{"cache_write_tokens", cacheWriteIncludedInPrompt},
+	{"reasoning_tokens", reasoningIncludedInOutput}, // at the top level at SGLang: sgl-project/sglang PR 15562
 	{"audio_tokens", audioInput},
 	{"image_tokens", imageInput},
 
@@ -73,28 +73,28 @@ var usageFields = [...]struct {
 	{"output_tokens_details", outputDetails},
 
 	// DeepSeek: api-docs.deepseek.com/guides/kv_cache
-	{"prompt_cache_hit_tokens", cacheReadIncluded},
+	{"prompt_cache_hit_tokens", cacheReadIncludedInPrompt},
 
 	// Mistral: vercel/ai PR 14889
-	{"num_cached_tokens", cacheReadIncluded},
+	{"num_cached_tokens", cacheReadIncludedInPrompt},
 	{"prompt_token_details", promptDetails},
 
 	// Perplexity: docs.perplexity.ai/guides/pricing
 	{"citation_tokens", toolPromptCount},
 
 	// LiteLLM and new-api: docs.litellm.ai/docs/completion/prompt_caching; QuantumNous/new-api, dto/openai_response.go
-	{"cache_creation_tokens", cacheWriteIncluded},
-	{"cached_creation_tokens", cacheWriteIncluded},
-	{"usage_semantic", cacheSemantics},
+	{"cache_creation_tokens", cacheWriteIncludedInPrompt},
+	{"cached_creation_tokens", cacheWriteIncludedInPrompt},
+	{"usage_semantic", cacheInclusionMode},
 
 	// Anthropic: platform.claude.com/docs/en/build-with-claude/prompt-caching.
 	// LiteLLM and Qwen use these names, but include the counts in prompt_tokens.
-	{"cache_read_input_tokens", cacheReadExtra},
-	{"cache_creation_input_tokens", cacheWriteExtra},
+	{"cache_read_input_tokens", cacheReadExcludedFromPrompt},
+	{"cache_creation_input_tokens", cacheWriteExcludedFromPrompt},
 	{"cache_creation", detailsObject},
 	{"ephemeral_1h_input_tokens", cacheWriteHour},
-	{"ephemeral_5m_input_tokens", cacheWriteShort},
-	{"thinking_tokens", reasoningIncluded},
+	{"ephemeral_5m_input_tokens", cacheWriteFiveMinutes},
+	{"thinking_tokens", reasoningIncludedInOutput},
 	{"server_tool_use", detailsObject},
 	{"web_search_requests", webSearches},
 	// compaction and advisors are counted only here: platform.claude.com/docs/en/build-with-claude/compaction
@@ -103,9 +103,9 @@ var usageFields = [...]struct {
 	// Gemini: ai.google.dev/api/generate-content#UsageMetadata
 	{"promptTokenCount", promptCount},
 	{"toolUsePromptTokenCount", toolPromptCount},
-	{"cachedContentTokenCount", cacheReadIncluded},
+	{"cachedContentTokenCount", cacheReadIncludedInPrompt},
 	{"candidatesTokenCount", outputCount},
-	{"thoughtsTokenCount", reasoningExtra},
+	{"thoughtsTokenCount", reasoningExcludedFromOutput},
 	{"totalTokenCount", totalCount},
 	{"promptTokensDetails", promptBreakdown},
 	{"cacheTokensDetails", cacheReadBreakdown},
@@ -115,8 +115,8 @@ var usageFields = [...]struct {
 	{"inputTokens", uncachedPromptCount},
 	{"outputTokens", outputCount},
 	{"totalTokens", totalCount},
-	{"cacheReadInputTokens", cacheReadExtra},
-	{"cacheWriteInputTokens", cacheWriteExtra},
+	{"cacheReadInputTokens", cacheReadExcludedFromPrompt},
+	{"cacheWriteInputTokens", cacheWriteExcludedFromPrompt},
 	{"cacheDetails", cacheWriteBreakdown},
 
 	// Ollama, also behind Open WebUI: ollama/ollama, docs/api.md
@@ -125,7 +125,7 @@ var usageFields = [...]struct {
 
 	// llama.cpp's timings: ggml-org/llama.cpp, tools/server/README.md
 	{"prompt_n", uncachedPromptCount},
-	{"cache_n", cacheReadExtra},
+	{"cache_n", cacheReadExcludedFromPrompt},
 	{"predicted_n", outputCount},
 
 	{"usage", detailsObject}, // inside Groq's x_groq
@@ -145,12 +145,12 @@ var usageFields = [...]struct {
 
 // usageCounts holds the numbers of one usage object as the provider reported them.
 type usageCounts struct {
-	byKind          [numCountKinds]int64 // count of each fieldKind; 0 if it was not reported
-	cacheIsExtra    bool                 // the object declares that the prompt count excludes cached tokens
-	hasCount        bool                 // at least one count was reported, possibly 0
-	hasInvalidField bool                 // a field had an invalid value and was ignored
-	serviceTier     string               // service tier; empty if none was reported
-	iterationsSum   bulkhead.Usage       // sum of the "iterations" array
+	byKind              [numCountKinds]int64 // count of each fieldKind; 0 if it was not reported
+	promptExcludesCache bool                 // the object declares that the prompt count excludes cached tokens
+	hasAnyTokenCount    bool                 // at least one count was reported, possibly 0
+	hasInvalidField     bool                 // a field had an invalid value and was ignored
+	serviceTier         string               // service tier; empty if none was reported
+	iterationsSum       bulkhead.Usage       // sum of the "iterations" array
 }
 
 // maxDetailsDepth is the nesting depth up to which objects inside a usage object are parsed.
@@ -179,8 +179,8 @@ func (c *usageCounts) parseObject(raw []byte, kind fieldKind, depth int) {
 // parseField adds one field of the given kind to c. parent is the kind of the enclosing object.
 func (c *usageCounts) parseField(kind fieldKind, value []byte, parent fieldKind, depth int) {
 	switch kind {
-	case cacheSemantics:
-		c.cacheIsExtra = string(value) == `"anthropic"`
+	case cacheInclusionMode:
+		c.promptExcludesCache = string(value) == `"anthropic"`
 	case serviceTier:
 		c.setTier(parseTier(value))
 	case detailsObject, promptDetails, outputDetails:
@@ -218,7 +218,7 @@ func (c *usageCounts) parseCount(kind fieldKind, value []byte) {
 		return
 	}
 	c.byKind[kind] = max(c.byKind[kind], n)
-	c.hasCount = true
+	c.hasAnyTokenCount = true
 }
 
 // setTier records a service tier. Anthropic reports several fields at once; a special tier or speed
@@ -255,7 +255,7 @@ var breakdownLabels = map[string]fieldKind{
 	"IMAGE": imageInput,
 	"VIDEO": imageInput,
 	"1h":    cacheWriteHour,
-	"5m":    cacheWriteShort,
+	"5m":    cacheWriteFiveMinutes,
 }
 
 // parseBreakdown adds a JSON array of objects that each hold a label and a token count, as Gemini
@@ -295,16 +295,16 @@ func (c *usageCounts) parseBreakdown(list []byte, listKind fieldKind) {
 // count includes another, the total decides; if the counts still contradict each other, the larger
 // is used. valid is false if a field was invalid or there was a contradiction.
 func (c *usageCounts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, valid bool) {
-	cacheReads := max(c.byKind[cacheReadIncluded], c.byKind[cacheReadExtra])
-	cacheWrites := max(c.byKind[cacheWriteIncluded], c.byKind[cacheWriteExtra], c.byKind[cacheWriteHour]+c.byKind[cacheWriteShort])
+	cacheReads := max(c.byKind[cacheReadIncludedInPrompt], c.byKind[cacheReadExcludedFromPrompt])
+	cacheWrites := max(c.byKind[cacheWriteIncludedInPrompt], c.byKind[cacheWriteExcludedFromPrompt], c.byKind[cacheWriteHour]+c.byKind[cacheWriteFiveMinutes])
 	if endpoint == bulkhead.Embeddings {
-		return splitIntoClasses(max(c.byKind[promptCount], c.byKind[uncachedPromptCount], c.byKind[totalCount]), cacheReads,
+		return toDisjointTokenCounts(max(c.byKind[promptCount], c.byKind[uncachedPromptCount], c.byKind[totalCount]), cacheReads,
 			cacheWrites, 0, 0), !c.hasInvalidField
 	}
 
 	in := c.totalPromptTokens(cacheReads + cacheWrites)
 	out, hidden, consistent := c.totalOutputTokens(in)
-	u = splitIntoClasses(in, cacheReads, cacheWrites, out, hidden)
+	u = toDisjointTokenCounts(in, cacheReads, cacheWrites, out, hidden)
 	moveTokens(&u.CacheWriteHour, &u.CacheWrite, c.byKind[cacheWriteHour])
 	moveTokens(&u.AudioInput, &u.Input, c.byKind[audioInput])
 	moveTokens(&u.ImageInput, &u.Input, c.byKind[imageInput])
@@ -332,13 +332,13 @@ func moveTokens(to, from *int64, n int64) {
 func (c *usageCounts) totalPromptTokens(cacheTokens int64) int64 {
 	in := max(c.byKind[promptCount], c.byKind[uncachedPromptCount])
 	out := c.byKind[outputCount]
-	thinking := max(c.byKind[reasoningIncluded], c.byKind[reasoningExtra])
+	thinking := max(c.byKind[reasoningIncludedInOutput], c.byKind[reasoningExcludedFromOutput])
 	unexplained := max(c.byKind[totalCount]-in-c.byKind[toolPromptCount]-out, 0) // tokens that appear only in the total
 
-	onlyExtraCacheFields := c.byKind[cacheReadIncluded]+c.byKind[cacheWriteIncluded] == 0
+	onlyExtraCacheFields := c.byKind[cacheReadIncludedInPrompt]+c.byKind[cacheWriteIncludedInPrompt] == 0
 	totalAllowsExtra := c.byKind[promptCount] == 0 || c.byKind[totalCount] == 0 || unexplained >= cacheTokens
 	namesImplyExtra := onlyExtraCacheFields && totalAllowsExtra
-	cacheIsExtra := c.cacheIsExtra || namesImplyExtra
+	cacheIsExtra := c.promptExcludesCache || namesImplyExtra
 
 	switch {
 	case in == 0 && unexplained > 0: // the prompt count is missing
@@ -368,7 +368,7 @@ func (c *usageCounts) totalPromptTokens(cacheTokens int64) int64 {
 // reasoning, given a prompt of in tokens. consistent is false if the counts contradict each other.
 func (c *usageCounts) totalOutputTokens(in int64) (out, hidden int64, consistent bool) {
 	out = c.byKind[outputCount]
-	hidden = max(c.byKind[reasoningIncluded], c.byKind[reasoningExtra])
+	hidden = max(c.byKind[reasoningIncludedInOutput], c.byKind[reasoningExcludedFromOutput])
 	unexplained := max(c.byKind[totalCount]-in-out, 0) // tokens that appear only in the total
 	switch {
 	case out == 0 && hidden == 0: // the output count is missing
@@ -377,7 +377,7 @@ func (c *usageCounts) totalOutputTokens(in int64) (out, hidden int64, consistent
 		return out + unexplained, unexplained, true
 	case unexplained >= hidden: // xAI excludes reasoning from the output count: docs.x.ai
 		return out + unexplained, unexplained, unexplained == hidden
-	case c.byKind[reasoningExtra] > 0 && c.byKind[totalCount] == 0,
+	case c.byKind[reasoningExcludedFromOutput] > 0 && c.byKind[totalCount] == 0,
 		hidden/2 > out: // Perplexity's deep research excludes reasoning from both the output count and the total
 		return out + hidden, hidden, true
 	}

@@ -179,6 +179,6 @@ func parseRetryDelay(text string) time.Duration {
 // MarkUncharged sets f.NotCharged according to whether the provider delivered no text and reported
 // no usage before the failure. It returns f.
 func MarkUncharged(f *provider.Failure, textBytes int64, r *UsageReports) *provider.Failure {
-	f.NotCharged = textBytes == 0 && r.merged.Total() == 0
+	f.NotCharged = textBytes == 0 && r.mergedUsage.Total() == 0
 	return f
 }

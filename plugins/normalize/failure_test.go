@@ -104,7 +104,7 @@ var recordedErrors = []struct {
 	{"proxy", 504, `<html>`, "504 upstream_timeout", ""},
 }
 
-func TestRecordedErrorsAreClassified(t *testing.T) {
+func TestRealProviderErrorsMapToExpectedGatewayErrors(t *testing.T) {
 	for _, r := range recordedErrors {
 		f := ParseFailure(r.status, []byte(r.body), []byte(sampleRequest))
 		e := f.ClientError()
@@ -126,7 +126,7 @@ func TestRecordedErrorsAreClassified(t *testing.T) {
 	}
 }
 
-func TestEveryPatternMatchesRecordedError(t *testing.T) {
+func TestEveryErrorPatternMatchesAtLeastOneRealProviderError(t *testing.T) {
 	var all strings.Builder
 	for _, r := range recordedErrors {
 		all.WriteByte('\n')
@@ -142,7 +142,7 @@ func TestEveryPatternMatchesRecordedError(t *testing.T) {
 }
 
 // The test inserts a secret into every string of every recorded error.
-func TestProviderTextNeverReachesClient(t *testing.T) {
+func TestProviderErrorTextNeverReachesClient(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, r := range recordedErrors {
 		var form any

@@ -181,16 +181,16 @@ func matchErrorPatterns(text string) (code bulkhead.Code, groups map[string]stri
 }
 
 const (
-	maxFlattenedSize = 8 << 10 // maximum bytes of an error body that are searched
-	maxValueSize     = 1 << 10 // maximum bytes of one JSON value in an error body
-	maxErrorDepth    = 8       // maximum JSON nesting depth of an error body
+	maxFlattenedErrorBytes = 8 << 10 // maximum bytes of an error body that are searched
+	maxValueSize           = 1 << 10 // maximum bytes of one JSON value in an error body
+	maxErrorDepth          = 8       // maximum JSON nesting depth of an error body
 )
 
 // flattenJSON writes an error body as lines of the form "name=value". The body may be an object, an
 // array, plain text, or JSON inside a string. Array elements get the name of their array. Fields
 // named "input" are skipped, because servers echo the request in them.
 func flattenJSON(out *strings.Builder, name string, raw []byte, depth int) {
-	if name == "input" || rawjson.IsNull(raw) || depth > maxErrorDepth || out.Len() > maxFlattenedSize {
+	if name == "input" || rawjson.IsNull(raw) || depth > maxErrorDepth || out.Len() > maxFlattenedErrorBytes {
 		return
 	}
 	text, isString := rawjson.String(raw)

@@ -24,8 +24,8 @@ type UsageReports struct {
 	// as one-hour writes, unless the provider breaks them down.
 	HourCache bool
 
-	merged              bulkhead.Usage // token counts of all usage reports so far, merged
-	hasCount            bool           // at least one count was reported, possibly 0
+	mergedUsage         bulkhead.Usage // token counts of all usage reports so far, merged
+	hasAnyTokenCount    bool           // at least one count was reported, possibly 0
 	hasImplausibleCount bool           // a reported count was invalid or contradicted another
 	serviceTier         string         // the most recently reported service tier
 }
@@ -79,16 +79,16 @@ func (r *UsageReports) Add(name, value []byte) {
 	c.parseObject(value, detailsObject, 0)
 	u, valid := c.normalize(r.Endpoint)
 	r.serviceTier = cmp.Or(c.serviceTier, r.serviceTier)
-	r.hasCount = r.hasCount || c.hasCount
+	r.hasAnyTokenCount = r.hasAnyTokenCount || c.hasAnyTokenCount
 	r.hasImplausibleCount = r.hasImplausibleCount || !valid
-	if r.HourCache && c.byKind[cacheWriteHour]+c.byKind[cacheWriteShort] == 0 && r.merged.CacheWrite == 0 {
+	if r.HourCache && c.byKind[cacheWriteHour]+c.byKind[cacheWriteFiveMinutes] == 0 && r.mergedUsage.CacheWrite == 0 {
 		moveTokens(&u.CacheWriteHour, &u.CacheWrite, u.CacheWrite)
 	}
-	if r.merged == (bulkhead.Usage{}) {
-		r.merged = u
+	if r.mergedUsage == (bulkhead.Usage{}) {
+		r.mergedUsage = u
 		return
 	}
-	r.merged = mergeUsage(r.merged, u, complete, complete && c.byKind[promptCount]+c.byKind[totalCount] == 0)
+	r.mergedUsage = mergeUsage(r.mergedUsage, u, complete, complete && c.byKind[promptCount]+c.byKind[totalCount] == 0)
 }
 
 // AddChoices calls Add for each field of each choice in the "choices" array of a response.
@@ -103,15 +103,15 @@ func (r *UsageReports) AddChoices(list []byte) {
 }
 
 // Sum returns the merged counts of all reports so far, or zero counts if there were none.
-func (r *UsageReports) Sum() bulkhead.Usage { return r.merged }
+func (r *UsageReports) Sum() bulkhead.Usage { return r.mergedUsage }
 
 // Usage returns the plausible part of all reports, or nil if there were none, and whether a count
 // was implausible. The prompt or output count is 0 if no report included it.
 func (r *UsageReports) Usage() (u *bulkhead.Usage, invalid bool) {
-	if !r.hasCount {
+	if !r.hasAnyTokenCount {
 		return nil, r.hasImplausibleCount
 	}
-	sum := r.merged
+	sum := r.mergedUsage
 	return &sum, r.hasImplausibleCount
 }
 
@@ -136,7 +136,7 @@ func mergeUsage(earlier, later bulkhead.Usage, complete, disjoint bool) bulkhead
 	if disjoint {
 		input = pick(a.Input, b.Input) + read + written
 	}
-	u := splitIntoClasses(input, read, written, pick(a.OutputTokens(), b.OutputTokens()), pick(a.Reasoning, b.Reasoning))
+	u := toDisjointTokenCounts(input, read, written, pick(a.OutputTokens(), b.OutputTokens()), pick(a.Reasoning, b.Reasoning))
 
 	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
 		n := pick(*earlier.Counter(c), *later.Counter(c))
@@ -149,9 +149,9 @@ func mergeUsage(earlier, later bulkhead.Usage, complete, disjoint bool) bulkhead
 	return u
 }
 
-// splitIntoClasses converts overlapping counts to disjoint classes. input includes the cache tokens
+// toDisjointTokenCounts converts overlapping counts to disjoint classes. input includes the cache tokens
 // read and written, and output includes reasoning.
-func splitIntoClasses(input, read, written, output, reasoning int64) bulkhead.Usage {
+func toDisjointTokenCounts(input, read, written, output, reasoning int64) bulkhead.Usage {
 	input, output = min(input, bulkhead.MaxTokens), min(output, bulkhead.MaxTokens)
 	read = min(read, input)
 	written = min(written, input-read)

@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func TestOnlyCompleteUsageReportReducesTokenCounts(t *testing.T) {
+func TestLaterUsageReportLowersTokenCountsOnlyIfItHasInputAndOutput(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	some := func() int64 { return max(0, r.Int64N(40)-10) }
 	for range 5000 {

@@ -19,13 +19,13 @@ type jsonObject = translate.Object
 // the conversation contains reasoning from another provider, which OpenAI would reject.
 func needsTranslation(c *provider.Call) bool {
 	if c.Endpoint == bulkhead.Responses {
-		return c.Options["responses"] == "off" || foreignReasoning.Match(c.Body)
+		return c.Options["responses"] == "off" || nonOpenAIReasoningPattern.Match(c.Body)
 	}
 	return c.Endpoint == bulkhead.Messages
 }
 
-// foreignReasoning matches a reasoning item that another provider produced.
-var foreignReasoning = regexp.MustCompile(`"encrypted_content"\s*:\s*"(?:gemini_|anthropic|unsigned)`)
+// nonOpenAIReasoningPattern matches a reasoning item that another provider produced.
+var nonOpenAIReasoningPattern = regexp.MustCompile(`"encrypted_content"\s*:\s*"(?:gemini_|anthropic|unsigned)`)
 
 // translateToChat returns the Chat Completions request for a call in another client API.
 func translateToChat(c *provider.Call) (*provider.Request, error) {

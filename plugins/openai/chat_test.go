@@ -12,7 +12,7 @@ import (
 )
 
 // Each test case lists JSON fields that are added to a minimal request or replace its fields.
-func TestMessagesRequestIsTranslatedOrRejectedByField(t *testing.T) {
+func TestAnthropicRequestIsTranslatedOrErrorNamesUnsupportedField(t *testing.T) {
 	const hi = `"messages":[{"role":"user","content":"hi"}]`
 	const tools = `,"tools":[{"name":"f","input_schema":{"type":"object"}},{"name":"g","input_schema":{"type":"object"}}]`
 	history := func(block string) string {
@@ -55,7 +55,7 @@ func TestMessagesRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	}
 }
 
-func TestChatStreamsBecomeSequentialMessagesBlocks(t *testing.T) {
+func TestChatStreamIsTranslatedToNonOverlappingAnthropicContentBlocks(t *testing.T) {
 	chunk := func(delta string) string { return `data: {"choices":[{"index":0,"delta":` + delta + `}]}` + "\n\n" }
 	call := func(head, arguments string) string {
 		return chunk(`{"tool_calls":[{` + head + `"function":{"name":"f","arguments":` + arguments + `}}]}`)

@@ -9,11 +9,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestLinkedAdapterConforms(t *testing.T) {
+func TestAdapterPassesConformanceSuiteInProcess(t *testing.T) {
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return openai.New() }, conformanceOptions())
 }
 
-func TestPluginConforms(t *testing.T) {
+func TestAdapterPassesConformanceSuiteAsPluginProcess(t *testing.T) {
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/openai/bulkhead-provider-openai")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, conformanceOptions())

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestRequestIsEditedInPlace(t *testing.T) {
+func TestRewritingModelAndLimitsLeavesOtherRequestBytesUnchanged(t *testing.T) {
 	big := map[string]string{"max_tokens_field": "max_completion_tokens"}
 	for _, c := range []struct {
 		name     string
@@ -103,7 +103,7 @@ func BenchmarkRequest(b *testing.B) {
 	}
 }
 
-func TestReasoningOfOtherProvidersForcesTranslation(t *testing.T) {
+func TestResponsesRequestWithNonOpenAIReasoningIsSentAsChatCompletion(t *testing.T) {
 	for _, member := range []string{`"encrypted_content":"gemini_a"`, `"encrypted_content": "gemini_a"`} {
 		c := provider.Call{Endpoint: bulkhead.Responses, Model: "m", Body: []byte(`{"input":[{"type":"reasoning","summary":[],` + member + `},{"role":"user","content":"hi"}]}`)}
 		if r, err := New().Request(t.Context(), &c); err != nil || r.Path != "/chat/completions" {

@@ -140,7 +140,7 @@ func TestUsageOfResponsesAPIServersIsParsed(t *testing.T) {
 	}
 }
 
-func TestRandomUsageSurvivesEveryReportFormat(t *testing.T) {
+func TestRandomTokenCountsAreParsedCorrectlyFromEveryUsageFormat(t *testing.T) {
 	dialects := map[string]func(u bulkhead.Usage) string{
 		"OpenAI chat": func(u bulkhead.Usage) string {
 			return fmt.Sprintf(`"usage":{"prompt_tokens":%d,"completion_tokens":%d,"total_tokens":%d,"prompt_tokens_details":{"cached_tokens":%d,"cache_write_tokens":%d},"completion_tokens_details":{"reasoning_tokens":%d}}`,

@@ -26,7 +26,7 @@ type chunkStream struct {
 	commonFields       []byte        // JSON fields of the first chunk that every chunk repeats, such as its ID
 	reports            normalize.UsageReports
 	sawTextAfterFinish bool        // text followed the last finish_reason
-	inTerminalPart     bool        // further events go to terminalEvents instead of dataEvents
+	holdingFinalEvents bool        // further events go to terminalEvents instead of dataEvents
 	done               bool        // the response is complete
 	dataEvents         eventBuffer // events to send to the client at once (Delta.Data)
 	terminalEvents     eventBuffer // closing events, held until usage is recorded (Delta.Terminal)
@@ -35,14 +35,14 @@ type chunkStream struct {
 // choiceState tracks one choice of a stream.
 type choiceState struct {
 	index         int64
-	finished      bool                  // a finish_reason has arrived and no text has followed it
-	hasToolCalls  bool                  // the choice contains a tool call
-	callsByIndex  map[int64]indexedCall // tool calls by the index that the provider gave them
-	nextCallIndex int64                 // lowest index above those of all tool calls so far
+	finished      bool                      // a finish_reason has arrived and no text has followed it
+	hasToolCalls  bool                      // the choice contains a tool call
+	callsByIndex  map[int64]indexedToolCall // tool calls by the index that the provider gave them
+	nextCallIndex int64                     // lowest index above those of all tool calls so far
 }
 
-// indexedCall holds the ID of a tool call and the index under which the client receives it.
-type indexedCall struct {
+// indexedToolCall holds the ID of a tool call and the index under which the client receives it.
+type indexedToolCall struct {
 	id    string
 	index int64
 }
@@ -67,7 +67,7 @@ func (s *chunkStream) Translate(events []byte) (provider.Delta, error) {
 		fail = s.handleEvent(event, at)
 		at += len(event)
 	}
-	if len(events) == 0 && !s.done && s.countFinished() >= s.requestedChoices {
+	if len(events) == 0 && !s.done && s.countFinishedChoices() >= s.requestedChoices {
 		s.done = true
 		s.terminalEvents.appendCopy([]byte(doneEvent))
 	}
@@ -106,7 +106,7 @@ func (s *chunkStream) handleEvent(raw []byte, at int) *provider.Failure {
 	if err != nil {
 		return normalize.MarkUncharged(normalize.InvalidResponse(), s.estimator.Bytes(), &s.reports)
 	}
-	s.trackProgress(&c)
+	s.trackTextAndResponseEnd(&c)
 
 	onlyBlankError := c.errorValue != nil && c.numChoices < 0 && rawjson.IsNull(c.usage)
 	if !isBlank(c.errorValue) || string(e.Name) == "error" || onlyBlankError {
@@ -139,31 +139,31 @@ func (s *chunkStream) handleDone() *provider.Failure {
 			return f
 		}
 	}
-	s.inTerminalPart, s.done = true, true
+	s.holdingFinalEvents, s.done = true, true
 	s.addMissingFinishReasons()
 	s.send(doneEvent)
 	return nil
 }
 
-// trackProgress adds the text of c to the output token estimate. It also decides whether c and the
+// trackTextAndResponseEnd adds the text of c to the output token estimate. It also decides whether c and the
 // following events end the response, in which case they are held back until the usage is recorded. If
 // more text follows such held events, it releases them.
-func (s *chunkStream) trackProgress(c *chunk) {
+func (s *chunkStream) trackTextAndResponseEnd(c *chunk) {
 	s.estimator.Add(c.textBytes)
-	if s.inTerminalPart && c.textBytes > 0 {
-		s.sawTextAfterFinish, s.inTerminalPart = true, false
+	if s.holdingFinalEvents && c.textBytes > 0 {
+		s.sawTextAfterFinish, s.holdingFinalEvents = true, false
 		if held := s.terminalEvents.bytes(); held != nil {
 			s.dataEvents.appendCopy(held)
 			s.terminalEvents.reset(s.terminalEvents.batch)
 		}
 	}
-	if !s.inTerminalPart && !s.sawTextAfterFinish {
-		s.inTerminalPart = s.countFinished() >= s.requestedChoices
+	if !s.holdingFinalEvents && !s.sawTextAfterFinish {
+		s.holdingFinalEvents = s.countFinishedChoices() >= s.requestedChoices
 	}
 }
 
-// countFinished returns the number of choices that have a finish_reason.
-func (s *chunkStream) countFinished() (n int) {
+// countFinishedChoices returns the number of choices that have a finish_reason.
+func (s *chunkStream) countFinishedChoices() (n int) {
 	for i := range s.choices {
 		if s.choices[i].finished {
 			n++
@@ -194,7 +194,7 @@ func (s *chunkStream) addMissingFinishReasons() {
 
 // forwardUnchanged sends the bytes start..end of the current batch to the client.
 func (s *chunkStream) forwardUnchanged(start, end int) {
-	if s.inTerminalPart {
+	if s.holdingFinalEvents {
 		s.terminalEvents.appendRange(start, end)
 	} else {
 		s.dataEvents.appendRange(start, end)
@@ -203,7 +203,7 @@ func (s *chunkStream) forwardUnchanged(start, end int) {
 
 // send sends a new or repaired event to the client.
 func (s *chunkStream) send(event string) {
-	if s.inTerminalPart {
+	if s.holdingFinalEvents {
 		s.terminalEvents.appendCopy([]byte(event))
 	} else {
 		s.dataEvents.appendCopy([]byte(event))
@@ -362,8 +362,8 @@ func (c *chunk) repairDelta(at int, raw []byte, delta byteRange, isFirst bool) {
 	}
 }
 
-// maxTrackedCalls bounds the number of tool calls of one choice whose indexes are remembered.
-const maxTrackedCalls = 1 << 10
+// maxTrackedToolCalls bounds the number of tool calls of one choice whose indexes are remembered.
+const maxTrackedToolCalls = 1 << 10
 
 // renumberToolCalls adds edits to c that give each tool call in delta a unique index, because some
 // servers use the same index for all calls, or none. delta starts at offset at of the event's data.
@@ -372,7 +372,7 @@ func (s *choiceState) renumberToolCalls(c *chunk, at int, delta []byte) {
 	_ = rawjson.EachElement(rawjson.Find(delta, "tool_calls"), func(call []byte) bool {
 		raw := rawjson.Find(call, "index")
 		given, _ := rawjson.TokenCount(raw)
-		index := s.clientIndex(given, call)
+		index := s.clientToolCallIndex(given, call)
 		if index == given && raw != nil {
 			return true
 		}
@@ -391,10 +391,10 @@ func (s *choiceState) renumberToolCalls(c *chunk, at int, delta []byte) {
 	})
 }
 
-// clientIndex returns the tool call index to send to the client for call, a streamed fragment of a tool
+// clientToolCallIndex returns the tool call index to send to the client for call, a streamed fragment of a tool
 // call. given is the index that the provider sent, which may not be unique. A delta with a new ID and a
 // name starts a new call.
-func (s *choiceState) clientIndex(given int64, call []byte) int64 {
+func (s *choiceState) clientToolCallIndex(given int64, call []byte) int64 {
 	id := rawjson.Find(call, "id")
 	current, known := s.callsByIndex[given]
 	hasNewID := !isBlank(id) && string(id) != current.id
@@ -405,10 +405,10 @@ func (s *choiceState) clientIndex(given int64, call []byte) int64 {
 
 	index := max(given, s.nextCallIndex)
 	s.nextCallIndex = index + 1
-	if s.callsByIndex == nil || len(s.callsByIndex) > maxTrackedCalls {
-		s.callsByIndex = map[int64]indexedCall{}
+	if s.callsByIndex == nil || len(s.callsByIndex) > maxTrackedToolCalls {
+		s.callsByIndex = map[int64]indexedToolCall{}
 	}
-	s.callsByIndex[given] = indexedCall{string(id), index}
+	s.callsByIndex[given] = indexedToolCall{string(id), index}
 	return index
 }
 

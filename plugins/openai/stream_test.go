@@ -39,7 +39,7 @@ const (
 	doneLine    = "data: [DONE]\n\n"
 )
 
-func TestUnrequestedChoicesUseBoundedMemory(t *testing.T) {
+func TestStreamWithMoreChoicesThanRequestedUsesBoundedMemory(t *testing.T) {
 	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
 	for i := range 100 {
 		mustTranslate(t, s, strings.Replace(textEvent, `"index":0`, fmt.Sprintf(`"index":%d`, i), 1))
@@ -93,7 +93,7 @@ func TestParallelToolCallsGetUniqueIndexes(t *testing.T) {
 	}
 }
 
-func TestEventsAreTerminalFromLastFinishReason(t *testing.T) {
+func TestStreamEventsAreHeldBackOnceEveryChoiceHasFinished(t *testing.T) {
 	for _, c := range []struct {
 		name, body string
 		endpoint   bulkhead.Endpoint
@@ -121,7 +121,7 @@ func TestEventsAreTerminalFromLastFinishReason(t *testing.T) {
 	}
 }
 
-func TestStreamEndIsDetectedAndRepaired(t *testing.T) {
+func TestEndOfStreamIsDetectedAndMissingFinalEventsAreAdded(t *testing.T) {
 	const (
 		head  = `data: {"id":"c1","object":"chat.completion.chunk","created":1,"model":"m","choices":[`
 		again = `data: {"choices":[{"index":0,"delta":{"content":"on"},"finish_reason":null}]}` + "\n\n"
@@ -218,7 +218,7 @@ func TestErrorEventsBecomeFailures(t *testing.T) {
 	}
 }
 
-func TestOutputEstimateRespectsLimit(t *testing.T) {
+func TestEstimatedOutputTokensAreCappedByMaxTokens(t *testing.T) {
 	s := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
 	if d := mustTranslate(t, s, textEvent+textEvent); d.Output != 3 {
 		t.Errorf("without an output limit: %d, want a quarter of the bytes", d.Output)

@@ -14,9 +14,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// generateExchanges returns sample request-response pairs for an adapter that generates its own
+// generateSampleExchanges returns sample request-response pairs for an adapter that generates its own
 // responses (Info.Local). It returns nil for an adapter that calls a provider.
-func generateExchanges(t *testing.T, a provider.Adapter) []Exchange {
+func generateSampleExchanges(t *testing.T, a provider.Adapter) []Exchange {
 	if !a.Info().Local {
 		return nil
 	}

@@ -47,7 +47,7 @@ func Run(t *testing.T, newAdapter func(*testing.T) provider.Adapter, o Options) 
 	t.Run("garbage", func(t *testing.T) { testMalformedResponses(t, newAdapter(t)) })
 	t.Run("exchanges", func(t *testing.T) {
 		a := newAdapter(t)
-		for _, x := range append(o.Exchanges, generateExchanges(t, a)...) {
+		for _, x := range append(o.Exchanges, generateSampleExchanges(t, a)...) {
 			t.Run(x.Name, func(t *testing.T) { testExchange(t, a, x, o) })
 		}
 	})
@@ -203,7 +203,7 @@ func testMalformedResponses(t *testing.T, a provider.Adapter) {
 
 // testConcurrentUse translates all exchanges at the same time.
 func testConcurrentUse(t *testing.T, a provider.Adapter, o Options) {
-	exchanges := slices.Concat(o.Exchanges, generateExchanges(t, a))
+	exchanges := slices.Concat(o.Exchanges, generateSampleExchanges(t, a))
 	var wg sync.WaitGroup
 	for i := range 4 * len(exchanges) {
 		x := exchanges[i%len(exchanges)]

@@ -219,7 +219,7 @@ func checkErrorStatuses(t *testing.T, c openaisdk.Client) {
 	}
 }
 
-func TestSDKRaisesErrorsInStartedStreams(t *testing.T) {
+func TestOpenAISDKReportsErrorsThatOccurMidStream(t *testing.T) {
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		io.WriteString(w, map[string]string{

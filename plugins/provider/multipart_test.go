@@ -10,7 +10,7 @@ import (
 )
 
 // Forms as common clients send them must still be accepted.
-func TestAmbiguousFormsAreRejected(t *testing.T) {
+func TestMultipartFormsThatParsersCouldReadDifferentlyAreRejected(t *testing.T) {
 	const model, end = "Content-Disposition: form-data; name=\"model\"\r\n\r\ntiny\r\n", "--b--\r\n"
 	for name, c := range map[string]struct {
 		body, kind string

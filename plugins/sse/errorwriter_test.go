@@ -51,7 +51,7 @@ func parseResponseEvents(t *testing.T, events []byte) (out []responseEvent) {
 	return out
 }
 
-func TestResponseFailedContinuesCurrentResponse(t *testing.T) {
+func TestFailureEventKeepsResponseIDAndSequenceNumbersOfTheStream(t *testing.T) {
 	e := &bulkhead.Error{Kind: bulkhead.InvalidRequest, Code: bulkhead.CodeContextLengthExceeded, Message: "m"}
 	trap := `"delta":"\"sequence_number\":99,\"id\":\"x\""`
 	for name, sent := range map[string][]string{
@@ -82,7 +82,7 @@ func TestResponseFailedContinuesCurrentResponse(t *testing.T) {
 	}
 }
 
-func TestResponseIsCreatedBeforeItFails(t *testing.T) {
+func TestResponseCreatedEventIsSentBeforeFailureEventIfStillMissing(t *testing.T) {
 	s := sse.ErrorWriter{Format: bulkhead.OpenAIResponses, Request: "req_1"}
 	s.Observe([]byte(": keep-alive\n\n"))
 	got := parseResponseEvents(t, s.ErrorEvents(bulkhead.AsError(nil)))

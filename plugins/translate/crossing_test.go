@@ -37,7 +37,7 @@ var failoverProviders = []struct {
 }
 
 // Thinking signatures must return to the provider that made them, and reach no other.
-func TestConversationContinuesAtAnotherProvider(t *testing.T) {
+func TestConversationWithThinkingAndToolCallsCanSwitchProviders(t *testing.T) {
 	for _, from := range failoverProviders {
 		for _, to := range failoverProviders {
 			for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses} {
@@ -67,7 +67,7 @@ func TestConversationContinuesAtAnotherProvider(t *testing.T) {
 						t.Errorf("%s to %s, %s: id %s", from.name, to.name, e, id[1])
 					}
 				}
-				if markers, calls := markerPattern.FindAllString(string(r.Body), -1), callIDPattern.FindAllStringSubmatch(string(r.Body), -1); !slices.Equal(markers, []string{"w1_", "w2_", "w3_", "w4_", "w5_"}) ||
+				if markers, calls := tracerWordOrCacheBreakpointPattern.FindAllString(string(r.Body), -1), callIDPattern.FindAllStringSubmatch(string(r.Body), -1); !slices.Equal(markers, []string{"w1_", "w2_", "w3_", "w4_", "w5_"}) ||
 					len(calls) != 4 || calls[0][1] != calls[2][1] || calls[1][1] != calls[3][1] || calls[0][1] == calls[1][1] {
 					t.Errorf("%s to %s, %s: %s of calls %s in %s", from.name, to.name, e, markers, calls, r.Body)
 				}

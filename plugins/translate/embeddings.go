@@ -20,7 +20,7 @@ type Embeddings struct {
 // ParseEmbeddings parses the embeddings request in c. An error is a *bulkhead.Error that names the
 // invalid field. Input in the form of token IDs is not supported.
 func ParseEmbeddings(c *provider.Call) (e Embeddings, err error) {
-	o := openRequest(c)
+	o := newRequestParser(c)
 	o.takeRaw("encoding_format")
 	e.Texts = o.takeStrings("input")
 	e.Dimensions = o.takePositiveInt("dimensions")

@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func TestInstructionsPrecedeClientSystemPrompt(t *testing.T) {
+func TestGatewaySystemPromptIsInsertedBeforeClientSystemPrompt(t *testing.T) {
 	for _, c := range []struct {
 		endpoint   bulkhead.Endpoint
 		body, want string

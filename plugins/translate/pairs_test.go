@@ -22,14 +22,14 @@ import (
 // callIDPattern matches the IDs of tool calls and results in the requests of all providers.
 var callIDPattern = regexp.MustCompile(`"(?:id|tool_call_id|toolUseId|tool_use_id)":"([^"]*)"`)
 
-// markerPattern matches the unique words, such as "w4_", with which RandomRequest tags each text so that
+// tracerWordOrCacheBreakpointPattern matches the unique words, such as "w4_", with which RandomRequest tags each text so that
 // it can be traced through a translation. It also matches the field names of cache breakpoints.
-var markerPattern = regexp.MustCompile(`[wkg]\d+_|cache_control|cachePoint`)
+var tracerWordOrCacheBreakpointPattern = regexp.MustCompile(`[wkg]\d+_|cache_control|cachePoint`)
 
-// expectedMarkers returns the unique words and cache breakpoints of t that must appear, in order, in the
+// expectedTracerWordsAndCacheBreakpoints returns the unique words and cache breakpoints of t that must appear, in order, in the
 // translated request for the provider whose name is in to. It also returns the IDs of the tool calls and
 // results.
-func expectedMarkers(t *translate.Request, to string) (markers, ids []string) {
+func expectedTracerWordsAndCacheBreakpoints(t *translate.Request, to string) (markers, ids []string) {
 	var walk func(parts []translate.Part)
 	walk = func(parts []translate.Part) {
 		for _, p := range parts {
@@ -43,7 +43,7 @@ func expectedMarkers(t *translate.Request, to string) (markers, ids []string) {
 					text = ""
 				}
 			}
-			markers = append(markers, markerPattern.FindAllString(text, -1)...)
+			markers = append(markers, tracerWordOrCacheBreakpointPattern.FindAllString(text, -1)...)
 			switch {
 			case p.Cache == "":
 			case to == "claude": // JSON keys are sorted, so cache_control precedes the text
@@ -62,10 +62,10 @@ func expectedMarkers(t *translate.Request, to string) (markers, ids []string) {
 	return markers, ids
 }
 
-// findMarkers returns the unique test words and cache breakpoints in a translated request body. Words
+// findTracerWordsAndCacheBreakpoints returns the unique test words and cache breakpoints in a translated request body. Words
 // from thinking signatures sort last, because providers differ in where they put them.
-func findMarkers(text []byte) []string {
-	all := markerPattern.FindAllString(string(text), -1)
+func findTracerWordsAndCacheBreakpoints(text []byte) []string {
+	all := tracerWordOrCacheBreakpointPattern.FindAllString(string(text), -1)
 	slices.SortStableFunc(all, func(a, b string) int { return strings.Count(a[:1], "g") - strings.Count(b[:1], "g") })
 	return all
 }
@@ -73,9 +73,9 @@ func findMarkers(text []byte) []string {
 // failedResultPattern matches a tool result that is marked as failed.
 var failedResultPattern = regexp.MustCompile(`"is_error":true|"status":"error"|"response":\{"error"`)
 
-// firstOccurrences returns for each ID the index of its first occurrence, so that lists can be
+// firstOccurrenceIndexes returns for each ID the index of its first occurrence, so that lists can be
 // compared after IDs were rewritten.
-func firstOccurrences(list []string) []int {
+func firstOccurrenceIndexes(list []string) []int {
 	out := make([]int, len(list))
 	for i, s := range list {
 		list[i] = s[strings.Index(s, ":")+1:]
@@ -84,7 +84,7 @@ func firstOccurrences(list []string) []int {
 	return out
 }
 
-func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
+func TestTranslationFromEveryClientAPIToEveryProviderKeepsAllContent(t *testing.T) {
 	served := 0
 	for seed := range uint64(testbed.Scale(200)) {
 		for _, to := range failoverProviders {
@@ -119,18 +119,18 @@ func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 					return slices.Concat(rawjson.Find(body, "messages"), rawjson.Find(body, "contents"), rawjson.Find(body, "input"))
 				}
 				lost := bytes.Contains(raw, []byte(`"cache_control"`)) && !bytes.Contains(r.Body, []byte(`"cache`))
-				want, calls := expectedMarkers(turn, to.name)
+				want, calls := expectedTracerWordsAndCacheBreakpoints(turn, to.name)
 				switch got := prompt(r.Body); {
 				case r.Verbatim && (to.name != "claude" || !mixed):
 					if !bytes.Equal(got, prompt(raw)) {
 						t.Fatalf("seed %d, %s to %s: %s\n%s", seed, e, to.name, raw, r.Body)
 					}
-				case !slices.Equal(findMarkers(got), findMarkers([]byte(strings.Join(want, " ")))):
-					t.Fatalf("seed %d, %s to %s: %s\n%s\ngot  %s\nwant %s", seed, e, to.name, raw, r.Body, findMarkers(got), want)
+				case !slices.Equal(findTracerWordsAndCacheBreakpoints(got), findTracerWordsAndCacheBreakpoints([]byte(strings.Join(want, " ")))):
+					t.Fatalf("seed %d, %s to %s: %s\n%s\ngot  %s\nwant %s", seed, e, to.name, raw, r.Body, findTracerWordsAndCacheBreakpoints(got), want)
 				case !r.Verbatim && slices.ContainsFunc(turn.Messages, func(m translate.Message) bool { return m.Role == translate.System }) != slices.ContainsFunc(r.Changed, func(field string) bool { return strings.Contains(field, "[") }),
 					len(failedResultPattern.FindAll(got, -1)) != len(failedResultPattern.FindAll(raw, -1)) && !slices.Contains(r.Changed, "is_error"), lost != slices.Contains(r.Changed, "cache_control"):
 					t.Fatalf("seed %d, %s to %s: %s\n%s\nnobody says what is lost: %s", seed, e, to.name, raw, r.Body, r.Changed)
-				case !slices.Equal(firstOccurrences(callIDPattern.FindAllString(string(got), -1)), firstOccurrences(calls)):
+				case !slices.Equal(firstOccurrenceIndexes(callIDPattern.FindAllString(string(got), -1)), firstOccurrenceIndexes(calls)):
 					t.Fatalf("seed %d, %s to %s: %s\n%s\nthe ids are not those of %s", seed, e, to.name, raw, r.Body, calls)
 				}
 			}
@@ -142,7 +142,7 @@ func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 }
 
 // A provider's prompt cache works only if earlier turns are translated to the same bytes.
-func TestPromptPrefixIsStableAcrossTurns(t *testing.T) {
+func TestEarlierTurnsTranslateToSameBytesAsConversationGrows(t *testing.T) {
 	for seed := range uint64(testbed.Scale(100)) {
 		for _, to := range failoverProviders {
 			for e, write := range translate.Encoders {

@@ -28,7 +28,7 @@ service_tier="standard_only" speed="standard" top_logprobs=0 truncation="disable
 //
 // A single parser handles all client APIs, because a field name means the same in each API that has it.
 func ParseRequest(c *provider.Call) (*Request, error) {
-	o := openRequest(c)
+	o := newRequestParser(c)
 	r := o.parser
 	if !slices.Contains([]string{"", "2023-06-01", "2026-10-21"}, c.Header["Anthropic-Version"]) {
 		r.rejectField("anthropic-version", "2023-06-01 or 2026-10-21 for this provider")
@@ -103,7 +103,7 @@ func (p *parser) parseOptions(o jsonObject, c *provider.Call) {
 
 	thinking := o.takeObject("thinking")
 	kind := thinking.takeString("type")
-	effort := cmp.Or(o.takeEffort("reasoning_effort"), o.takeObject("reasoning").takeEffort("effort"), config.takeEffort("effort"))
+	effort := cmp.Or(o.takeReasoningEffort("reasoning_effort"), o.takeObject("reasoning").takeReasoningEffort("effort"), config.takeReasoningEffort("effort"))
 	if kind != "" || effort != "" {
 		request.Reasoning = &Reasoning{
 			Off:    kind == "disabled" || effort == "none",
@@ -128,8 +128,8 @@ func (p *parser) parseFormat(o jsonObject) {
 	}
 }
 
-// takeEffort returns the reasoning effort in the named field, or "" if the field is absent.
-func (o jsonObject) takeEffort(name string) string {
+// takeReasoningEffort returns the reasoning effort in the named field, or "" if the field is absent.
+func (o jsonObject) takeReasoningEffort(name string) string {
 	effort := o.takeString(name)
 	if !slices.Contains([]string{"", "none", "minimal", "low", "medium", "high", "xhigh", "max"}, effort) {
 		o.rejectField(o.fieldPath(name), "none, minimal, low, medium, high, xhigh or max")

@@ -43,8 +43,8 @@ type jsonObject struct {
 	path string // such as messages[2]; empty for the request body itself
 }
 
-// openRequest creates a parser for the request in c and returns the top-level object.
-func openRequest(c *provider.Call) jsonObject {
+// newRequestParser creates a parser for the request in c and returns the top-level object.
+func newRequestParser(c *provider.Call) jsonObject {
 	r := &parser{request: &Request{Stream: c.Stream, unhandledFields: map[string]json.RawMessage{}}, toolResultsByID: map[string][]Part{}}
 	o := r.openObject("", c.Body)
 	o.takeRaw("model")

@@ -253,7 +253,7 @@ func TestUnknownAnthropicVersionIsRejected(t *testing.T) {
 	}
 }
 
-func TestDefaultFieldsOfRealClientsAreDropped(t *testing.T) {
+func TestHarmlessFieldsThatRealClientsSendByDefaultAreDroppedNotRejected(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, body, dropped string }{
 		{"nothing", `{"input":"q","store":null}`, ""},
@@ -276,7 +276,7 @@ func TestDefaultFieldsOfRealClientsAreDropped(t *testing.T) {
 	}
 }
 
-func TestTakenFieldIsNotReportedAsUnsupported(t *testing.T) {
+func TestFieldConsumedByAdapterIsNotReportedAsUnsupported(t *testing.T) {
 	t.Parallel()
 	turn, err := ParseRequest(&provider.Call{Endpoint: chatAPI, Body: []byte(`{"input":"q","seed":7,"n":2,"text":{"verbosity":"low"}}`)})
 	if err != nil {

@@ -56,16 +56,16 @@ var responsesTemplates = apiTemplates{
 		`"output_tokens":%[5]d,"output_tokens_details":{"reasoning_tokens":%[6]d},"total_tokens":%[7]d}`,
 	finishReasons: [...]string{
 		Stopped:           "null",
-		Length:            truncatedDetails,
+		Length:            maxTokensIncompleteDetails,
 		ToolCalls:         "null",
 		Filtered:          `{"reason":"content_filter"}`,
-		Paused:            truncatedDetails,
+		Paused:            maxTokensIncompleteDetails,
 		stoppedAtSequence: "null",
 	},
 }
 
-// truncatedDetails is the incomplete_details value of a response that reached its output limit.
-const truncatedDetails = `{"reason":"max_output_tokens"}`
+// maxTokensIncompleteDetails is the incomplete_details value of a response that reached its output limit.
+const maxTokensIncompleteDetails = `{"reason":"max_output_tokens"}`
 
 // The templates of the events that open and close an output item.
 var (

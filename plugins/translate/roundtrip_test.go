@@ -43,7 +43,7 @@ var Encoders = map[bulkhead.Endpoint]func(*Request) jsonMap{chatAPI: writeChat, 
 
 func RandomRequest(r *rand.Rand) *Request {
 	n := 0
-	mark := func(prefix string) string { n++; return fmt.Sprint(prefix, n, "_") } // unique markers, which markerPattern matches
+	mark := func(prefix string) string { n++; return fmt.Sprint(prefix, n, "_") } // unique markers, which tracerWordOrCacheBreakpointPattern matches
 	word := func() string {
 		return [...]string{"a", "b c", "é\n", `"\`, "{}", "null"}[r.IntN(6)] + [...]string{"", mark(" w"), mark("\nw")}[r.IntN(3)]
 	}

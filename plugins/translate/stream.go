@@ -57,7 +57,7 @@ func (*stream) Close() {}
 // Translate implements provider.Stream.
 func (s *stream) Translate(events []byte) (provider.Delta, error) {
 	s.data.Reset()
-	s.terminalData.Reset()
+	s.finalEventData.Reset()
 	if len(events) == 0 && s.hasFinishReason {
 		s.Done()
 	}
@@ -72,7 +72,7 @@ func (s *stream) Translate(events []byte) (provider.Delta, error) {
 	}
 	return provider.Delta{
 		Data:         s.data.Bytes(),
-		Terminal:     s.terminalData.Bytes(),
+		Terminal:     s.finalEventData.Bytes(),
 		Usage:        s.usage,
 		UsageInvalid: s.usageInvalid,
 		Tier:         s.reports.Tier(),

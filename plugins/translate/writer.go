@@ -52,10 +52,10 @@ type Writer struct {
 	singleToolCall bool              // drop tool calls after the first, because few providers can disable parallel calls
 	templateVars   map[string]string // template variables of the response
 
-	blocks         []*block
-	openBlockIndex int    // index of the open block; later blocks are buffered tool calls
-	toolCallCount  int    // number of tool calls so far
-	pendingSpace   string // whitespace that has arrived after the last block and has not been sent
+	blocks            []*block
+	openBlockIndex    int    // index of the open block; later blocks are buffered tool calls
+	toolCallCount     int    // number of tool calls so far
+	pendingWhitespace string // whitespace that has arrived after the last block and has not been sent
 
 	reason          FinishReason
 	hasFinishReason bool // a finish reason has arrived and no content has followed it
@@ -67,12 +67,12 @@ type Writer struct {
 	estimator       provider.OutputEstimator
 	nextSequence    int // sequence number of the next event
 
-	data, terminalData bytes.Buffer // pending output: events to send now, and events that end the response
+	data, finalEventData bytes.Buffer // pending output: events to send now, and events that end the response
 }
 
 const (
-	maxPendingSpace = 1 << 10 // bytes of leading whitespace that are held back before a text block opens
-	maxBlocks       = 1 << 12 // maximum number of content blocks in one response
+	maxPendingWhitespaceBytes = 1 << 10 // bytes of leading whitespace that are held back before a text block opens
+	maxBlocks                 = 1 << 12 // maximum number of content blocks in one response
 )
 
 // blockKind identifies the type of a content block. The kinds of tool calls sort last.
@@ -104,19 +104,19 @@ func (w *Writer) Text(piece string) {
 		return
 	}
 	if w.openBlockIndex == len(w.blocks) || w.blocks[w.openBlockIndex].kind != textBlock {
-		w.pendingSpace += piece
-		if len(w.pendingSpace) < maxPendingSpace && strings.TrimSpace(w.pendingSpace) == "" {
+		w.pendingWhitespace += piece
+		if len(w.pendingWhitespace) < maxPendingWhitespaceBytes && strings.TrimSpace(w.pendingWhitespace) == "" {
 			return
 		}
-		piece = w.pendingSpace
+		piece = w.pendingWhitespace
 	}
-	w.appendText(w.blockOfKind(textBlock), piece)
+	w.appendText(w.ensureOpenBlock(textBlock), piece)
 }
 
 // Thinking appends a piece of the model's visible reasoning.
 func (w *Writer) Thinking(piece string) {
 	if piece != "" && w.failure == nil {
-		w.appendText(w.blockOfKind(thinkingBlock), piece)
+		w.appendText(w.ensureOpenBlock(thinkingBlock), piece)
 	}
 }
 
@@ -126,7 +126,7 @@ func (w *Writer) Signature(signature string) {
 	if w.failure != nil {
 		return
 	}
-	b := w.blockOfKind(thinkingBlock)
+	b := w.ensureOpenBlock(thinkingBlock)
 	b.templateVars["signature"] = rawjson.Quote(signature)
 	b.templateVars["encrypted"] = b.templateVars["signature"]
 	w.closeBlock()
@@ -241,9 +241,9 @@ func (w *Writer) ensureStarted() {
 	}
 }
 
-// blockOfKind returns the open block if it has kind k. Otherwise it closes all blocks and opens a
+// ensureOpenBlock returns the open block if it has kind k. Otherwise it closes all blocks and opens a
 // new one.
-func (w *Writer) blockOfKind(k blockKind) *block {
+func (w *Writer) ensureOpenBlock(k blockKind) *block {
 	if w.openBlockIndex == len(w.blocks) || w.blocks[w.openBlockIndex].kind != k {
 		for w.openBlockIndex < len(w.blocks) {
 			w.closeBlock()
@@ -260,7 +260,7 @@ func (w *Writer) appendBlock(b *block) {
 	w.ensureStarted()
 	w.hasFinishReason = false
 	w.reason = Stopped
-	w.pendingSpace = ""
+	w.pendingWhitespace = ""
 
 	b.index = len(w.blocks)
 	if b.index >= maxBlocks {
@@ -304,7 +304,7 @@ func (w *Writer) closeBlock() {
 	b := w.blocks[w.openBlockIndex]
 	b.templateVars["status"] = w.reason.status()
 	if b.kind >= toolCallBlock {
-		w.finishArguments(b)
+		w.finishToolCallArguments(b)
 	}
 	w.flushText(b, len(b.text))
 	if b.sentBytes > 0 {
@@ -320,9 +320,9 @@ func (w *Writer) closeBlock() {
 	}
 }
 
-// finishArguments validates the arguments of a tool call that has ended, and unwraps the input of
+// finishToolCallArguments validates the arguments of a tool call that has ended, and unwraps the input of
 // a custom tool. Incomplete JSON is accepted only in a truncated response.
-func (w *Writer) finishArguments(b *block) {
+func (w *Writer) finishToolCallArguments(b *block) {
 	if len(bytes.TrimSpace(b.text)) == 0 {
 		b.text = append(b.text, "{}"...)
 	}
@@ -342,7 +342,7 @@ func (w *Writer) emitEvents(template string, b *block, s string) {
 	switch {
 	case w.nonStreaming || w.failure != nil || template == "":
 	case w.hasFinishReason:
-		w.terminalData.WriteString(w.expandTemplate(template, b, s))
+		w.finalEventData.WriteString(w.expandTemplate(template, b, s))
 	default:
 		w.data.WriteString(w.expandTemplate(template, b, s))
 	}

@@ -302,7 +302,7 @@ func checkEqual(t *testing.T, got, want *parsedResponse, known bool) {
 	}
 }
 
-func TestStrictClientsSeeProviderContentInEveryAPI(t *testing.T) {
+func TestTranslatedResponseIsValidAndKeepsAllContentInEveryClientAPI(t *testing.T) {
 	for seed := range uint64(testbed.Scale(500)) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := newScript(r)
@@ -388,7 +388,7 @@ func TestResponsesMatchGoldenFiles(t *testing.T) {
 	}
 }
 
-func TestInvalidResponseIsChargedOnlyAfterOutput(t *testing.T) {
+func TestFailedResponseIsBilledOnlyIfProviderSentOutputOrUsage(t *testing.T) {
 	overloaded := &translate.ProviderError{Failure: provider.NewFailure(bulkhead.CodeUpstreamOverloaded)}
 	for name, c := range map[string]struct {
 		say  func(w *translate.Writer) error
@@ -474,7 +474,7 @@ func TestToolCallsAreStreamedWithoutDelay(t *testing.T) {
 	}
 }
 
-func TestArgumentsTruncatedByLimitAreAccepted(t *testing.T) {
+func TestToolCallArgumentsCutOffByMaxTokensAreAccepted(t *testing.T) {
 	say := func(w *translate.Writer) error {
 		w.ToolCall("", "", "f")
 		w.Arguments("", `{"city":"B`)
@@ -492,7 +492,7 @@ func TestArgumentsTruncatedByLimitAreAccepted(t *testing.T) {
 	}
 }
 
-func TestOutputEstimateStaysWithinLimit(t *testing.T) {
+func TestEstimatedOutputTokensAreCappedByMaxTokens(t *testing.T) {
 	long := []writerStep{func(w *translate.Writer) { w.Text(strings.Repeat("incomprehensible", 3)) }}
 	for _, c := range []struct {
 		body      string
@@ -506,7 +506,7 @@ func TestOutputEstimateStaysWithinLimit(t *testing.T) {
 	}
 }
 
-func TestOnlyFirstCallIsSentIfParallelCallsAreDisabled(t *testing.T) {
+func TestOnlyFirstToolCallIsSentIfParallelToolCallsAreDisabled(t *testing.T) {
 	for e, body := range map[bulkhead.Endpoint]string{
 		bulkhead.ChatCompletions: `{"model":"m \"1\"","parallel_tool_calls":false}`,
 		bulkhead.Responses:       `{"model":"m \"1\"","parallel_tool_calls":false}`,
@@ -530,7 +530,7 @@ func TestOnlyFirstCallIsSentIfParallelCallsAreDisabled(t *testing.T) {
 	}
 }
 
-func TestEndlessResponseIsMeteredAndStopped(t *testing.T) {
+func TestEndlessWhitespaceIsCountedAsOutputAndEndlessToolCallsFail(t *testing.T) {
 	const rounds = 5000
 	var blanks, calls []writerStep
 	for range rounds {

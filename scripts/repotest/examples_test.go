@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 )
 
-// exampleParentObjects are the objects that the examples in the documentation refer to.
-const exampleParentObjects = `kind: Tenant
+// manifestsReferencedByDocExamples are the objects that the examples in the documentation refer to.
+const manifestsReferencedByDocExamples = `kind: Tenant
 metadata: {name: support}
 spec: {owner: o@bank.example, cost_center: CC-1}
 ---
@@ -39,14 +39,14 @@ func TestProviderAndRouteExamplesAreValid(t *testing.T) {
 	for _, page := range append(pages, "docs/routes.md") {
 		// The LiteLLM guide shows commands instead of manifests; an end-to-end test runs them.
 		if page != "docs/from-litellm.md" {
-			validateExamples(t, page, "Provider|Route", exampleParentObjects)
+			validateExamples(t, page, "Provider|Route", manifestsReferencedByDocExamples)
 		}
 	}
 }
 
 func TestPolicyAndAlertRuleExamplesAreValid(t *testing.T) {
 	for _, page := range []string{"docs/policies.md", "OPERATIONS.md"} {
-		validateExamples(t, page, "AlertRule|Policy", exampleParentObjects+exampleProject)
+		validateExamples(t, page, "AlertRule|Policy", manifestsReferencedByDocExamples+exampleProject)
 	}
 }
 
@@ -88,7 +88,7 @@ func troubleshootingSection(t *testing.T) string {
 	return section
 }
 
-func TestTroubleshootingCoversEveryGatewayFailure(t *testing.T) {
+func TestTroubleshootingGuideListsEveryInternalAndUnavailableErrorCode(t *testing.T) {
 	section := troubleshootingSection(t)
 	for _, spec := range bulkhead.Codes() {
 		gatewayFailure := spec.Kind == bulkhead.Unavailable || spec.Kind == bulkhead.Internal

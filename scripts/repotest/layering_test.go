@@ -37,7 +37,7 @@ var restrictedDependencies = []struct {
 	{"github.com/opencontainers/cgroups", "one package owns the cgroup tree", []string{"supervisor/internal/workload/spawn"}},
 }
 
-func TestRestrictedDependenciesHaveOnlyListedImporters(t *testing.T) {
+func TestRestrictedThirdPartyModulesAreImportedOnlyByAllowedPackages(t *testing.T) {
 	for dir, pkg := range listPackages(t) {
 		for _, rule := range restrictedDependencies {
 			for _, imported := range pkg.Imports {

@@ -9,7 +9,7 @@ import (
 )
 
 // On macOS and Windows the bulkhead program contains only the CLI.
-func TestCLIBuildsWithoutNodeOnMacOSAndWindows(t *testing.T) {
+func TestCLIBuildsWithoutServerCodeOnMacOSAndWindows(t *testing.T) {
 	nodeOnly := []string{"github.com/hashicorp/raft", modulePath + "/supervisor/internal/node"}
 	for _, system := range []string{"darwin", "windows"} {
 		for linked := range strings.FieldsSeq(runGoFor(t, system, "list", "-deps", "./"+supervisorProgram)) {

@@ -9,7 +9,7 @@ import (
 
 // golangci-lint checks line length and complexity. This test checks the remaining rules of the
 // section "Code style" in CONTRIBUTING.md.
-func TestCodeHasOneStepPerLine(t *testing.T) {
+func TestSourceCodeDoesNotPackSeveralStatementsIntoOneLine(t *testing.T) {
 	positions, files := parseSources(t)
 	for _, file := range files {
 		ast.Inspect(file, func(node ast.Node) bool {
@@ -25,7 +25,7 @@ func TestCodeHasOneStepPerLine(t *testing.T) {
 func styleViolation(node ast.Node) string {
 	switch node := node.(type) {
 	case *ast.IfStmt:
-		if hasUnrelatedInit(node) {
+		if hasInitUnusedByCondition(node) {
 			return "move the statement out of the if header"
 		}
 	case *ast.AssignStmt:
@@ -41,9 +41,9 @@ func styleViolation(node ast.Node) string {
 	return ""
 }
 
-// hasUnrelatedInit reports whether the header of stmt has a statement whose result the condition
+// hasInitUnusedByCondition reports whether the header of stmt has a statement whose result the condition
 // does not use.
-func hasUnrelatedInit(stmt *ast.IfStmt) bool {
+func hasInitUnusedByCondition(stmt *ast.IfStmt) bool {
 	if stmt.Init == nil {
 		return false
 	}

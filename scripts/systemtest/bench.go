@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unreachedLimits enables every kind of limit at a level that a benchmark never reaches.
-const unreachedLimits = `{requests_per_minute: 100000000, tokens_per_minute: 100000000000, concurrency: 100000, ` +
+// veryHighTenantLimitsYAML enables every kind of limit at a level that a benchmark never reaches.
+const veryHighTenantLimitsYAML = `{requests_per_minute: 100000000, tokens_per_minute: 100000000000, concurrency: 100000, ` +
 	`daily: {requests: 1000000000, tokens: 1000000000000, cost: "1000000.00"}, monthly: {cost: "9000000.00"}}`
 
 var benchPrices = priceBook(1_000_000, "0.25", "2.00")
@@ -49,7 +49,7 @@ func benchmarkCommand(measure func(*bench) error) func(*options) error {
 		if err := h.startProvider(false); err != nil {
 			return err
 		}
-		proxyURL, proxyPID, err := h.startToolServer(h.layout.Gateway, "bareproxy", h.providerURL)
+		proxyURL, proxyPID, err := h.startHelperServer(h.layout.Gateway, "bareproxy", h.providerURL)
 		if err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (b *bench) printEnvironment() {
 // createMeteredTenant creates a tenant on the single node with all limits and prices enabled, and
 // returns its API key.
 func (b *bench) createMeteredTenant(name string) (string, error) {
-	key, err := b.createTenant(b.node.CLI(), testbed.Tenant{Name: name, Limits: unreachedLimits})
+	key, err := b.createTenant(b.node.CLI(), testbed.Tenant{Name: name, Limits: veryHighTenantLimitsYAML})
 	if err != nil {
 		return "", err
 	}

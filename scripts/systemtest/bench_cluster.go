@@ -17,8 +17,8 @@ type clusterBench struct {
 	cluster      *cluster
 	keysByTenant map[string]string // API key by tenant
 
-	// bystanderErrors counts failed requests of tenants that a node loss or a flood must not affect.
-	bystanderErrors int
+	// unaffectedTenantErrors counts failed requests of tenants that a node loss or a flood must not affect.
+	unaffectedTenantErrors int
 }
 
 // measureCluster prints the cost of planned operations, failover, forwarding and replication.
@@ -39,8 +39,8 @@ func (b *bench) measureCluster() error {
 			return err
 		}
 	}
-	if b.failOnBystanderErrors && cb.bystanderErrors > 0 {
-		return fmt.Errorf("%d requests of unaffected tenants failed during node losses and floods", cb.bystanderErrors)
+	if b.failOnBystanderErrors && cb.unaffectedTenantErrors > 0 {
+		return fmt.Errorf("%d requests of unaffected tenants failed during node losses and floods", cb.unaffectedTenantErrors)
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func (b *clusterBench) setUp() error {
 
 // addTenant creates a tenant with all limits and stores its key. pinnedTo may be nil.
 func (b *clusterBench) addTenant(name string, dedicated bool, pinnedTo *node) error {
-	tenant := testbed.Tenant{Name: name, Limits: unreachedLimits, ExtraSpec: tierSpec(dedicated)}
+	tenant := testbed.Tenant{Name: name, Limits: veryHighTenantLimitsYAML, ExtraSpec: tierSpec(dedicated)}
 	if pinnedTo != nil {
 		tenant.ExtraSpec += ", placement: {labels: {seat: " + pinnedTo.ID + "}}"
 	}
@@ -117,7 +117,7 @@ func (b *clusterBench) measureForwarding() error {
 	fmt.Println("\nForwarding: 1 KiB requests and responses, CPU time of all nodes per request; ratios to the first row")
 	key := b.keysByTenant["standard-a"]
 	err := b.printComparison("entry node", []string{"the owner", "another node"},
-		[]loadTarget{b.cluster.measuredTarget(b.cluster.nodes[0], key), b.cluster.measuredTarget(b.cluster.nodes[1], key)})
+		[]loadTarget{b.cluster.loadTargetWithCPUMeasurement(b.cluster.nodes[0], key), b.cluster.loadTargetWithCPUMeasurement(b.cluster.nodes[1], key)})
 	if err != nil {
 		return err
 	}
@@ -140,9 +140,9 @@ func (b *clusterBench) measureReplication() error {
 	owner := b.cluster.nodes[0]
 	names := []string{"single node", "three replicas, standard", "three replicas, dedicated"}
 	loaded := []loadTarget{
-		b.node.measuredTarget(singleKeyA),
-		b.cluster.measuredTarget(owner, b.keysByTenant["standard-a"]),
-		b.cluster.measuredTarget(owner, b.keysByTenant["dedicated-a"]),
+		b.node.loadTargetWithCPUMeasurement(singleKeyA),
+		b.cluster.loadTargetWithCPUMeasurement(owner, b.keysByTenant["standard-a"]),
+		b.cluster.loadTargetWithCPUMeasurement(owner, b.keysByTenant["dedicated-a"]),
 	}
 	victims := []loadTarget{
 		b.node.chatTarget(singleKeyB),
@@ -189,7 +189,7 @@ func (b *clusterBench) printFloodEffect(rowName string, attacker, victim loadTar
 	}
 
 	failed := flooded.Errors.Total()
-	b.bystanderErrors += failed
+	b.unaffectedTenantErrors += failed
 	fmt.Printf("%-34s %8.2f %8.2f %9.2f %9.2f %7.2f %9s\n", rowName, baseline.P50, baseline.P99, flooded.P50, flooded.P99,
 		flooded.P99/baseline.P99, fmt.Sprintf("%d/%d", failed, flooded.OK+failed))
 	return nil

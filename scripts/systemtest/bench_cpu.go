@@ -49,7 +49,7 @@ func (b *bench) measureCPUCost() error {
 
 	for _, w := range fullOrShort(b, slices.Concat(closedLoopWorkloads, pacedWorkloads), closedLoopWorkloads) {
 		flags := slices.Concat(w.flags, []string{"-d", fullOrShort(b, "6s", "2s")})
-		results, err := b.measureInTurns([]loadTarget{b.proxy, b.node.measuredTarget(key)}, cpuCostRounds, "2s", flags...)
+		results, err := b.measureInTurns([]loadTarget{b.proxy, b.node.loadTargetWithCPUMeasurement(key)}, cpuCostRounds, "2s", flags...)
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
@@ -62,23 +62,23 @@ func (b *bench) measureCPUCost() error {
 	return nil
 }
 
-// comparePeer prints the CPU time per request and the memory of the bare proxy, Bulkhead and the
+// compareWithOtherGateway prints the CPU time per request and the memory of the bare proxy, Bulkhead and the
 // gateway that the flag -peer starts.
-func (b *bench) comparePeer() error {
-	if b.peerCommand == "" {
+func (b *bench) compareWithOtherGateway() error {
+	if b.otherGatewayCommand == "" {
 		return errors.New("-peer is required; docs/why.md has an example")
 	}
 	key, err := b.createMeteredTenant("bench")
 	if err != nil {
 		return err
 	}
-	peer, err := b.startPeer()
+	peer, err := b.startOtherGateway()
 	if err != nil {
 		return err
 	}
 
 	names := []string{"proxy", "bulkhead", "peer"}
-	targets := []loadTarget{b.proxy, b.node.measuredTarget(key), peer}
+	targets := []loadTarget{b.proxy, b.node.loadTargetWithCPUMeasurement(key), peer}
 	for _, w := range closedLoopWorkloads {
 		results, err := b.measureInTurns(targets, cpuCostRounds, "3s", slices.Concat(w.flags, []string{"-d", "3s"})...)
 		if err != nil {
@@ -92,23 +92,23 @@ func (b *bench) comparePeer() error {
 	return nil
 }
 
-// startPeer runs the -peer command on the gateway's CPU.
-func (b *bench) startPeer() (loadTarget, error) {
+// startOtherGateway runs the -peer command on the gateway's CPU.
+func (b *bench) startOtherGateway() (loadTarget, error) {
 	port, err := testbed.FreePort()
 	if err != nil {
 		return loadTarget{}, err
 	}
-	cmd := b.layout.Gateway.Command("sh", "-c", "exec "+b.peerCommand)
+	cmd := b.layout.Gateway.Command("sh", "-c", "exec "+b.otherGatewayCommand)
 	cmd.Env = append(os.Environ(), fmt.Sprint("PORT=", port), "UPSTREAM="+b.providerURL+"/v1")
 	cmd.Stderr = os.Stderr
 
 	addr := fmt.Sprintf("%s:%d", loopbackIP, port)
 	pid, err := b.startServer(cmd, addr)
-	return loadTarget{url: "http://" + addr + chatPath, apiKey: b.peerKey, measuredPIDs: fmt.Sprint(pid)}, err
+	return loadTarget{url: "http://" + addr + chatPath, apiKey: b.otherGatewayAPIKey, measuredPIDs: fmt.Sprint(pid)}, err
 }
 
-// maskingPrompt is about 1 KB long and contains a card number and an email address.
-var maskingPrompt = " Charge 4539 1488 0343 6467 and tell ann.lee@bank.example. " +
+// promptWithPersonalData is about 1 KB long and contains a card number and an email address.
+var promptWithPersonalData = " Charge 4539 1488 0343 6467 and tell ann.lee@bank.example. " +
 	strings.Repeat("The client asks about the fees of the account and the rate of the loan; see section 12. ", 12)
 
 // measureMasking prints the CPU cost of all detectors, and their delay of a stream's first text.
@@ -124,7 +124,7 @@ func (b *bench) measureMasking() error {
 		if err != nil {
 			return err
 		}
-		targets = append(targets, b.node.measuredTarget(key))
+		targets = append(targets, b.node.loadTargetWithCPUMeasurement(key))
 		if t.masking == "" {
 			continue
 		}
@@ -135,7 +135,7 @@ func (b *bench) measureMasking() error {
 	}
 
 	const rounds = 15
-	results, err := b.measureInTurns(targets, rounds, "1s", "-text", maskingPrompt, "-max-tokens", "256", "-d", fullOrShort(b, "2s", "1s"))
+	results, err := b.measureInTurns(targets, rounds, "1s", "-text", promptWithPersonalData, "-max-tokens", "256", "-d", fullOrShort(b, "2s", "1s"))
 	if err != nil {
 		return err
 	}
@@ -158,9 +158,9 @@ func (b *bench) measureMasking() error {
 
 var nonEmptyContent = regexp.MustCompile(`"content":"[^"]`)
 
-// timeToFirstText returns the time from sending maskingPrompt to the first event with content.
+// timeToFirstText returns the time from sending promptWithPersonalData to the first event with content.
 func (b *bench) timeToFirstText(key string) (time.Duration, error) {
-	body := `{"model":"mock","stream":true,"messages":[{"role":"user","content":"[[mock c=10 d=10]]` + maskingPrompt + `"}]}`
+	body := `{"model":"mock","stream":true,"messages":[{"role":"user","content":"[[mock c=10 d=10]]` + promptWithPersonalData + `"}]}`
 	start := time.Now()
 	resp, err := b.node.Open(context.Background(), key, "chat/completions", body)
 	if err != nil {

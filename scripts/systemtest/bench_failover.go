@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// settleTime is how long a measurement continues after the event that it observes.
-const settleTime = 500 * time.Millisecond
+// measureTimeAfterEvent is how long a measurement continues after the event that it observes.
+const measureTimeAfterEvent = 500 * time.Millisecond
 
 // warmUpTime returns how long a measurement runs before the event that it observes.
 func (b *clusterBench) warmUpTime() time.Duration {
@@ -102,13 +102,13 @@ type nodeLoss struct {
 	bystanderDuring windowSummary
 }
 
-// bystanderOn returns the name of the tenant that is pinned to n.
-func bystanderOn(n *node) string { return "bystander-" + n.ID }
+// tenantPinnedTo returns the name of the tenant that is pinned to n.
+func tenantPinnedTo(n *node) string { return "bystander-" + n.ID }
 
 // measureFailovers prints the effect of killing followers and leaders.
 func (b *clusterBench) measureFailovers() error {
 	for _, n := range b.cluster.nodes {
-		if err := b.addTenant(bystanderOn(n), false, n); err != nil {
+		if err := b.addTenant(tenantPinnedTo(n), false, n); err != nil {
 			return err
 		}
 	}
@@ -126,7 +126,7 @@ func (b *clusterBench) measureFailovers() error {
 	} {
 		var losses []nodeLoss
 		for range c.rounds {
-			owner, err := b.prepareOwner(c.isLeader)
+			owner, err := b.setLeadershipOfTenantNode(c.isLeader)
 			if err != nil {
 				return err
 			}
@@ -136,16 +136,16 @@ func (b *clusterBench) measureFailovers() error {
 			}
 			losses = append(losses, loss)
 		}
-		b.bystanderErrors += printNodeLosses(c.name, losses)
+		b.unaffectedTenantErrors += printNodeLosses(c.name, losses)
 	}
 	fmt.Println("Reference: tenants return after 4-5 s (a 4 s lease, failover and start) and others are unaffected;")
 	fmt.Println("the next admin write succeeds after 0.95 s (p50), 1.3 s (max)")
 	return nil
 }
 
-// prepareOwner returns the node that runs the worker of unpinnedTenant, after making sure that this node
+// setLeadershipOfTenantNode returns the node that runs the worker of unpinnedTenant, after making sure that this node
 // is the Raft leader if makeLeader is true, and a follower otherwise.
-func (b *clusterBench) prepareOwner(makeLeader bool) (*node, error) {
+func (b *clusterBench) setLeadershipOfTenantNode(makeLeader bool) (*node, error) {
 	owner, err := b.cluster.workerNode(unpinnedTenant, b.keysByTenant[unpinnedTenant])
 	if err != nil {
 		return nil, err
@@ -178,7 +178,7 @@ func (b *clusterBench) killAndRestart(owner *node) (nodeLoss, error) {
 		return nodeLoss{}, err
 	}
 	defer tenant.stop()
-	bystander, err := b.startProber(survivors[1], bystanderOn(survivors[1]))
+	bystander, err := b.startProber(survivors[1], tenantPinnedTo(survivors[1]))
 	if err != nil {
 		return nodeLoss{}, err
 	}
@@ -199,7 +199,7 @@ func (b *clusterBench) killAndRestart(owner *node) (nodeLoss, error) {
 	if err != nil {
 		return nodeLoss{}, err
 	}
-	time.Sleep(settleTime)
+	time.Sleep(measureTimeAfterEvent)
 	end := time.Now()
 	tenant.stop()
 	bystander.stop()
@@ -301,7 +301,7 @@ func (b *clusterBench) measureDrain() (before, during windowSummary, err error) 
 	if err := b.cluster.runClusterCommand("drain", owner.ID, "--wait", "--timeout", "50s"); err != nil {
 		return windowSummary{}, windowSummary{}, err
 	}
-	time.Sleep(settleTime)
+	time.Sleep(measureTimeAfterEvent)
 	end := time.Now()
 	probes.stop()
 
@@ -326,9 +326,9 @@ func (b *clusterBench) measureLeadershipTransfers() error {
 		if err := b.cluster.runClusterCommand("transfer"); err != nil {
 			return err
 		}
-		time.Sleep(settleTime)
+		time.Sleep(measureTimeAfterEvent)
 		transfers = append(transfers, period{from, time.Now()})
-		time.Sleep(settleTime)
+		time.Sleep(measureTimeAfterEvent)
 	}
 	stopWriting()
 	writer.Wait()

@@ -35,9 +35,9 @@ var noisyNeighbors = []noisyNeighbor{
 // victimResults holds repeated latency measurements of a well-behaved tenant (the victim) while another
 // tenant misbehaves, and two baselines that were measured at the same time.
 type victimResults struct {
-	victim       loadResults
-	directClient loadResults // baseline: latency of a client that calls the mock provider directly
-	diskWrites   loadResults // baseline: latency of a synced disk write; each gateway request needs two
+	victim                   loadResults
+	directToProviderBaseline loadResults // baseline: latency of a client that calls the mock provider directly
+	diskWrites               loadResults // baseline: latency of a synced disk write; each gateway request needs two
 }
 
 // victimErrors returns the victim's errors over all rounds.
@@ -140,7 +140,7 @@ func (b *bench) measureVictim(neighbor noisyNeighbor, attacker, victim loadTarge
 	controls.Wait()
 
 	results.victim = append(results.victim, result)
-	results.directClient = append(results.directClient, direct)
+	results.directToProviderBaseline = append(results.directToProviderBaseline, direct)
 	results.diskWrites = append(results.diskWrites, disk)
 	return errors.Join(err, directErr, diskErr)
 }
@@ -170,7 +170,7 @@ func printNoisyNeighbors(viaProxy, viaGateway []victimResults) {
 			total += result.OK
 		}
 		return fmt.Sprintf(" %8.2f %8.2f %7.2f %9s %8.2f %7.2f |", r.victim.p50(), r.victim.p99(), r.victim.p99()/baseline.victim.p99(),
-			fmt.Sprintf("%d/%d", failed, total), r.directClient.p99(), r.diskWrites.p99())
+			fmt.Sprintf("%d/%d", failed, total), r.directToProviderBaseline.p99(), r.diskWrites.p99())
 	}
 
 	fmt.Println("\nLatency in ms of a victim at 20 requests/s beside a neighbor on 256 connections; the ratio is of p99 to the first row")

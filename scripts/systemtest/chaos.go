@@ -57,7 +57,7 @@ func newNodeChaos(o *options, testName string) (*nodeChaos, error) {
 			{name: "linked-3", tokenLimit: unreachableLimit},
 			{name: "plugin-1", tokenLimit: unreachableLimit, usesPlugin: true},
 			{name: "plugin-2", tokenLimit: unreachableLimit, usesPlugin: true},
-			{name: "capped", tokenLimit: cappedTokenLimit},
+			{name: "capped", tokenLimit: reachableDailyTokenLimit},
 		},
 		killCounts: map[string]int{},
 		peakMiB:    map[string]int64{},
@@ -74,7 +74,7 @@ func runChaos(o *options) error {
 }
 
 func runPowerCut(o *options) error {
-	return o.runConfined(machine.CheckDisks(), "", func() error {
+	return o.runInNewNamespaces(machine.CheckDisks(), "", func() error {
 		c, err := newNodeChaos(o, "powercut")
 		if err != nil {
 			return err
@@ -160,7 +160,7 @@ func (c *nodeChaos) clientLogPath(t *chaosTenant) string {
 func (c *nodeChaos) startGenerators() error {
 	for _, t := range c.tenants {
 		flags := []string{"-c", "3"}
-		if t.tokenLimit == cappedTokenLimit {
+		if t.tokenLimit == reachableDailyTokenLimit {
 			flags = []string{"-rate", "60"} // Limit the rate, or instant rejections would waste CPU.
 		}
 		flags = append(flags, "-d", "1h", "-max-tokens", "256", "-mix", "-cancel", "0.1", "-timeout", "20s", "-pause", "50ms",
@@ -291,7 +291,7 @@ func printHistorySummary(histories []invariant.History) {
 			if call.Charged {
 				chargedCalls++
 			}
-			if call.Charged && h.TokenLimit == cappedTokenLimit {
+			if call.Charged && h.TokenLimit == reachableDailyTokenLimit {
 				cappedTokens += call.Tokens
 			}
 		}
@@ -304,5 +304,5 @@ func printHistorySummary(histories []invariant.History) {
 	fmt.Printf("chaos: %d responses started, %d were complete, %d requests were rejected by a limit\n",
 		statusCounts[http.StatusOK], countServed(histories), statusCounts[http.StatusTooManyRequests])
 	fmt.Printf("chaos: the provider charged %d calls, %d outcomes are unknown; the capped tenant was charged %d of %d tokens\n",
-		chargedCalls, unknownOutcomes, cappedTokens, cappedTokenLimit)
+		chargedCalls, unknownOutcomes, cappedTokens, reachableDailyTokenLimit)
 }

@@ -192,8 +192,8 @@ func (c *cluster) workerNode(tenant, key string) (*node, error) {
 	return c.nodes[index], nil
 }
 
-// measuredTarget returns the chat endpoint of via, and measures the CPU time of all nodes.
-func (c *cluster) measuredTarget(via *node, key string) loadTarget {
+// loadTargetWithCPUMeasurement returns the chat endpoint of via, and measures the CPU time of all nodes.
+func (c *cluster) loadTargetWithCPUMeasurement(via *node, key string) loadTarget {
 	var pids []string
 	for _, n := range c.nodes {
 		pids = append(pids, fmt.Sprint(n.Process.Pid))

@@ -20,9 +20,9 @@ const (
 	// hostDiskSize is the size of each host's sparse disk image.
 	hostDiskSize = 1 << 30
 
-	// maxHealthyLag is the number of journal records by which a replica may lag and still count as healthy.
+	// maxHealthyReplicaLagRecords is the number of journal records by which a replica may lag and still count as healthy.
 	// It exceeds the number of records in flight under the test's load.
-	maxHealthyLag = 2000
+	maxHealthyReplicaLagRecords = 2000
 
 	// maxOutage is far longer than a failover. It detects tenants that never recover.
 	maxOutage = 90 * time.Second
@@ -51,13 +51,13 @@ func clusterChaosTenants() []*chaosTenant {
 		{name: "plugin", usesPlugin: true},
 		{name: "dedicated-1", dedicated: true},
 		{name: "dedicated-2", dedicated: true},
-		{name: "capped", tokenLimit: cappedTokenLimit},
+		{name: "capped", tokenLimit: reachableDailyTokenLimit},
 		{name: "raised", tokenLimit: 20_000, limitIncrease: 5_000},
 	}
 }
 
 func runClusterChaos(o *options) error {
-	return o.runConfined(errors.Join(machine.CheckHosts(), machine.CheckDisks()), machine.ClientHost, func() error {
+	return o.runInNewNamespaces(errors.Join(machine.CheckHosts(), machine.CheckDisks()), machine.ClientHost, func() error {
 		c := &clusterChaos{
 			rng:            rand.New(rand.NewPCG(o.seed, o.seed)),
 			tenants:        clusterChaosTenants(),
@@ -122,7 +122,7 @@ func (c *clusterChaos) setUp() error {
 			return err
 		}
 	}
-	if err := c.cluster.waitUntilHealthy(maxHealthyLag); err != nil {
+	if err := c.cluster.waitUntilHealthy(maxHealthyReplicaLagRecords); err != nil {
 		return err
 	}
 	return c.createChaosTenants(c.cluster.cli(), c.tenants)
@@ -169,7 +169,7 @@ func (c *clusterChaos) injectAndRecover(f fault, n *node) error {
 	if err := errors.Join(f.inject(c, n), machine.HealNetwork()); err != nil {
 		return err
 	}
-	if err := c.cluster.waitUntilHealthy(maxHealthyLag); err != nil {
+	if err := c.cluster.waitUntilHealthy(maxHealthyReplicaLagRecords); err != nil {
 		return fmt.Errorf("the cluster did not recover: %w", err)
 	}
 	c.traffic.faultyNode.Store(nil)
@@ -210,7 +210,7 @@ func (c *clusterChaos) printReport() {
 
 // verify checks all invariants after the last fault.
 func (c *clusterChaos) verify() error {
-	if err := c.cluster.waitUntilHealthy(maxHealthyLag); err != nil {
+	if err := c.cluster.waitUntilHealthy(maxHealthyReplicaLagRecords); err != nil {
 		return fmt.Errorf("the cluster is not healthy at the end: %w", err)
 	}
 	histories, err := c.collectHistories()
@@ -232,7 +232,7 @@ func (c *clusterChaos) verify() error {
 			violations = append(violations, fmt.Errorf("ledger of %s: %w", n.ID, err))
 		}
 	}
-	violations = append(violations, testbed.Retry(time.Minute, c.checkStatesEqual))
+	violations = append(violations, testbed.Retry(time.Minute, c.checkRaftStatesEqual))
 	if err := joinViolations(violations); err != nil {
 		return err
 	}
@@ -268,7 +268,7 @@ func (c *clusterChaos) collectHistories() ([]invariant.History, error) {
 		}
 		histories = append(histories, invariant.History{
 			Tenant:     t.name,
-			Durable:    t.isDurable(),
+			Durable:    t.recordsCallsBeforeSending(),
 			TokenLimit: t.tokenLimit,
 			Requests:   c.traffic.requestsByTenant[t.name],
 			Calls:      calls[t.name],
@@ -278,9 +278,9 @@ func (c *clusterChaos) collectHistories() ([]invariant.History, error) {
 	return histories, nil
 }
 
-// checkStatesEqual returns an error unless all nodes are at the same Raft index and have the same
+// checkRaftStatesEqual returns an error unless all nodes are at the same Raft index and have the same
 // state digest.
-func (c *clusterChaos) checkStatesEqual() error {
+func (c *clusterChaos) checkRaftStatesEqual() error {
 	type stateDigest struct {
 		Index  uint64
 		Digest string

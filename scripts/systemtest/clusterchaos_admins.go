@@ -34,7 +34,7 @@ func startAdmins(h *harness, c *cluster, tenants []*chaosTenant) *simulatedAdmin
 
 	var unlimitedTenants []string
 	for _, t := range tenants {
-		if !t.isDurable() && !t.usesPlugin {
+		if !t.recordsCallsBeforeSending() && !t.usesPlugin {
 			unlimitedTenants = append(unlimitedTenants, t.name)
 		}
 		if t.limitIncrease > 0 {

@@ -47,7 +47,7 @@ var allFaults = []fault{
 	{name: "old-disk", inject: (*clusterChaos).rollBackDisk},
 	{name: "transfer", inject: (*clusterChaos).transferLeadership},
 	{name: "drain", inject: (*clusterChaos).drainNode},
-	{name: "upgrade", inject: (*clusterChaos).switchBuild, checkAvailable: checkOtherBuild},
+	{name: "upgrade", inject: (*clusterChaos).switchNodeVersion, checkAvailable: checkOtherBuild},
 }
 
 // selectFaults returns the faults that -only permits and that are available in this run.
@@ -56,7 +56,7 @@ func selectFaults(o *options) ([]fault, error) {
 	for _, f := range allFaults {
 		knownNames = append(knownNames, f.name)
 	}
-	wanted, err := parseSelection(o.onlyNames, knownNames)
+	wanted, err := parseSelection(o.selectedCaseNames, knownNames)
 	if err != nil {
 		return nil, err
 	}
@@ -339,9 +339,9 @@ func (c *clusterChaos) whileDrained(n *node, action func() error) error {
 	return c.cluster.runClusterCommand("drain", n.ID, "--off")
 }
 
-// switchBuild moves a node from the build under test to the other build, or back, as in a rolling
+// switchNodeVersion moves a node from the build under test to the other build, or back, as in a rolling
 // upgrade. The cluster therefore runs mixed builds most of the time.
-func (c *clusterChaos) switchBuild(n *node) error {
+func (c *clusterChaos) switchNodeVersion(n *node) error {
 	return c.whileDrained(n, func() error {
 		n.shutDown()
 		if filepath.Dir(n.Program) == c.binDir {

@@ -21,10 +21,10 @@ const (
 	burstTokens       = burstInputTokens + burstOutputTokens
 )
 
-// maxRetainedTokens is the most tokens that an aborted request can count against a limit. Its actual
+// maxTokensCountedPerAbortedRequest is the most tokens that an aborted request can count against a limit. Its actual
 // usage is unknown, so the gateway keeps its initial estimate: the prompt bytes, a chat template's
 // overhead and its max_tokens.
-const maxRetainedTokens = 700
+const maxTokensCountedPerAbortedRequest = 700
 
 // burstNodeConfig raises the node's capacity, so that only the tenants' limits reject requests.
 const burstNodeConfig = `gateway: {in_flight: 8000, connections: 8000, buffered_bytes: 1GiB}
@@ -257,7 +257,7 @@ func (c limitCase) check(x burstCounts, requests int64) error {
 		report("the provider charged %d requests, but the limit allows %d", x.providerCalls, c.allowedRequests)
 	}
 	limit := c.allowedRequests * burstTokens
-	if unused := limit - x.loggedTokens; unused < 0 || unused >= burstTokens+x.interrupted*maxRetainedTokens {
+	if unused := limit - x.loggedTokens; unused < 0 || unused >= burstTokens+x.interrupted*maxTokensCountedPerAbortedRequest {
 		report("%d of %d tokens are logged, with %d interrupted requests", x.loggedTokens, limit, x.interrupted)
 	}
 	allAgree := x.clientOK == c.allowedRequests && x.clientRejected == requests-c.allowedRequests &&

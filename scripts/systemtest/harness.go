@@ -73,18 +73,18 @@ func (h *harness) startProvider(logCalls bool) error {
 		args = []string{h.callLogPath()}
 	}
 	var err error
-	h.providerURL, _, err = h.startToolServer(h.layout.Provider, "mockprovider", args...)
+	h.providerURL, _, err = h.startHelperServer(h.layout.Provider, "mockprovider", args...)
 	return err
 }
 
-// startToolServer starts a tool whose first argument is its listen address.
-func (h *harness) startToolServer(placement machine.Placement, tool string, args ...string) (url string, pid int, err error) {
+// startHelperServer starts a tool whose first argument is its listen address.
+func (h *harness) startHelperServer(placement machine.Placement, tool string, args ...string) (url string, pid int, err error) {
 	port, err := testbed.FreePort()
 	if err != nil {
 		return "", 0, err
 	}
 	addr := fmt.Sprintf("%s:%d", h.serverIP, port)
-	pid, err = h.startServer(h.toolCommand(placement, tool, append([]string{addr}, args...)), addr)
+	pid, err = h.startServer(h.helperCommand(placement, tool, append([]string{addr}, args...)), addr)
 	return "http://" + addr, pid, err
 }
 
@@ -104,7 +104,7 @@ func (h *harness) startServer(cmd *exec.Cmd, addr string) (pid int, err error) {
 	})
 }
 
-func (h *harness) toolCommand(placement machine.Placement, tool string, args []string) *exec.Cmd {
+func (h *harness) helperCommand(placement machine.Placement, tool string, args []string) *exec.Cmd {
 	cmd := placement.Command(filepath.Join(h.toolsDir, tool), args...)
 	cmd.Stderr = os.Stderr
 	return cmd
@@ -136,7 +136,7 @@ func (t loadTarget) withoutCPUMeasurement() loadTarget {
 // runLoad runs loadgen with the given flags and returns its result.
 func (h *harness) runLoad(to loadTarget, flags ...string) (record.LoadResult, error) {
 	var result record.LoadResult
-	out, err := h.toolCommand(h.layout.Client, "loadgen", to.loadFlags(flags)).Output()
+	out, err := h.helperCommand(h.layout.Client, "loadgen", to.loadFlags(flags)).Output()
 	if err != nil {
 		return result, fmt.Errorf("loadgen %v: %w", flags, err)
 	}
@@ -155,7 +155,7 @@ func (h *harness) runErrorFreeLoad(to loadTarget, flags ...string) (record.LoadR
 
 // startLoad starts loadgen in the background. The caller stops it with stopLoad.
 func (h *harness) startLoad(placement machine.Placement, to loadTarget, flags ...string) (*testbed.Child, error) {
-	return testbed.Start(h.toolCommand(placement, "loadgen", to.loadFlags(flags)))
+	return testbed.Start(h.helperCommand(placement, "loadgen", to.loadFlags(flags)))
 }
 
 // stopLoad kills a background load generator. It may be called repeatedly.

@@ -46,7 +46,7 @@ var systemTests = []systemTest{
 	{"bench-noisy", "measure a tenant's latency beside noisy neighbors", benchmarkCommand((*bench).measureNoisyNeighbors)},
 	{"bench-masking", "measure the cost of masking", benchmarkCommand((*bench).measureMasking)},
 	{"bench-cluster", "measure failover, forwarding and replication", benchmarkCommand((*bench).measureCluster)},
-	{"bench-peer", "compare CPU time and memory with another gateway", benchmarkCommand((*bench).comparePeer)},
+	{"bench-peer", "compare CPU time and memory with another gateway", benchmarkCommand((*bench).compareWithOtherGateway)},
 	{"failing-providers", "show how OpenAI's SDKs experience failing providers with and without Bulkhead", runFailingProviders},
 }
 
@@ -54,7 +54,7 @@ var systemTests = []systemTest{
 type options struct {
 	binDir, toolsDir             string
 	seed                         uint64
-	onlyNames                    string
+	selectedCaseNames            string
 	requestCount                 int
 	killCount, powerCutCount     int
 	faultCount                   int
@@ -62,8 +62,8 @@ type options struct {
 	otherBinDir                  string
 	soakDuration                 time.Duration
 	short, failOnBystanderErrors bool
-	peerCommand                  string
-	peerKey                      string
+	otherGatewayCommand          string
+	otherGatewayAPIKey           string
 }
 
 func newFlagSet(o *options) *flag.FlagSet {
@@ -71,7 +71,7 @@ func newFlagSet(o *options) *flag.FlagSet {
 	flags.StringVar(&o.binDir, "bin", "bin", "directory of the programs under test")
 	flags.StringVar(&o.toolsDir, "tools", "", "directory of loadgen, mockprovider and bareproxy (default: build them)")
 	flags.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano()), "seed of the random faults")
-	flags.StringVar(&o.onlyNames, "only", "", "cluster, mutants: comma-separated faults or mutants to use (default: all)")
+	flags.StringVar(&o.selectedCaseNames, "only", "", "cluster, mutants: comma-separated faults or mutants to use (default: all)")
 	flags.IntVar(&o.requestCount, "n", 0, "exact: parallel requests (default 1000); failing-providers: requests per provider (default 14)")
 	flags.IntVar(&o.killCount, "kills", 1000, "chaos: number of kills")
 	flags.IntVar(&o.powerCutCount, "cuts", 20, "powercut: number of power cuts")
@@ -82,8 +82,8 @@ func newFlagSet(o *options) *flag.FlagSet {
 	flags.BoolVar(&o.short, "short", false, "bench: take a few minutes instead of about 25")
 	flags.BoolVar(&o.failOnBystanderErrors, "check", false,
 		"bench: fail if a noisy neighbor or a node loss causes errors for another tenant")
-	flags.StringVar(&o.peerCommand, "peer", "", "bench-peer: shell command that serves the model \"mock\" of $UPSTREAM on 127.0.0.1:$PORT")
-	flags.StringVar(&o.peerKey, "peer-key", "", "bench-peer: API key of the other gateway")
+	flags.StringVar(&o.otherGatewayCommand, "peer", "", "bench-peer: shell command that serves the model \"mock\" of $UPSTREAM on 127.0.0.1:$PORT")
+	flags.StringVar(&o.otherGatewayAPIKey, "peer-key", "", "bench-peer: API key of the other gateway")
 
 	flags.Usage = func() {
 		fmt.Fprint(os.Stderr, "Usage: go run ./scripts/systemtest TEST [FLAG ...]\n\nTests:\n")
@@ -172,9 +172,9 @@ func (o *options) inheritedFlags() []string {
 	return []string{fmt.Sprintf("-seed=%d", o.seed), "-tools=" + o.toolsDir}
 }
 
-// runConfined repeats the current command line under machine.Confine, and calls test in that
+// runInNewNamespaces repeats the current command line under machine.Confine, and calls test in that
 // process. It skips the test if unavailable is not nil.
-func (o *options) runConfined(unavailable error, host string, test func() error) error {
+func (o *options) runInNewNamespaces(unavailable error, host string, test func() error) error {
 	switch {
 	case unavailable != nil:
 		return fmt.Errorf("%w: %w", errSkipped, unavailable)

@@ -30,8 +30,8 @@ type mutant struct {
 	violationPattern string // regular expression for the violation in that command's output
 }
 
-// lostRecordFinding matches the violations that a lost journal record causes.
-const lostRecordFinding = `the client received the complete response|missing from the log|the ledger has`
+// lostRecordViolationPattern matches the violations that a lost journal record causes.
+const lostRecordViolationPattern = `the client received the complete response|missing from the log|the ledger has`
 
 var mutants = []mutant{
 	{
@@ -40,7 +40,7 @@ var mutants = []mutant{
 		original:         "adm.accountant.waitDurable(ctx, p)",
 		replacement:      "func(journal.Pending) error { return ctx.Err() }(p)",
 		testArgs:         "powercut -cuts 6",
-		violationPattern: lostRecordFinding,
+		violationPattern: lostRecordViolationPattern,
 	},
 	{
 		name:             "skip-fsync",
@@ -48,7 +48,7 @@ var mutants = []mutant{
 		original:         "unix.Fdatasync(int(f.Fd()))",
 		replacement:      "error(nil)",
 		testArgs:         "powercut -cuts 6",
-		violationPattern: lostRecordFinding + `|worker.failed`, // The worker may notice the gaps in its journal.
+		violationPattern: lostRecordViolationPattern + `|worker.failed`, // The worker may notice the gaps in its journal.
 	},
 	{
 		name:             "quorum-of-one",
@@ -56,7 +56,7 @@ var mutants = []mutant{
 		original:         "return seqs[len(seqs)-quorumSize(len(seqs))]",
 		replacement:      "return seqs[len(seqs)-1]",
 		testArgs:         "cluster -faults 8 -only cut-off,isolate,unplug,wipe",
-		violationPattern: lostRecordFinding,
+		violationPattern: lostRecordViolationPattern,
 	},
 	{
 		name:             "overlong-lease",
@@ -81,7 +81,7 @@ func runMutants(o *options) error {
 	for _, m := range mutants {
 		names = append(names, m.name)
 	}
-	selected, err := parseSelection(o.onlyNames, names)
+	selected, err := parseSelection(o.selectedCaseNames, names)
 	if err != nil {
 		return err
 	}

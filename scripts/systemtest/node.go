@@ -120,8 +120,8 @@ func (n *node) chatTarget(key string) loadTarget {
 	return loadTarget{url: n.URL + chatPath, apiKey: key}
 }
 
-// measuredTarget is like chatTarget, and also measures the CPU time of the node's processes.
-func (n *node) measuredTarget(key string) loadTarget {
+// loadTargetWithCPUMeasurement is like chatTarget, and also measures the CPU time of the node's processes.
+func (n *node) loadTargetWithCPUMeasurement(key string) loadTarget {
 	return loadTarget{url: n.URL + chatPath, apiKey: key, measuredPIDs: fmt.Sprint(n.Process.Pid)}
 }
 

@@ -60,7 +60,7 @@ func runSoak(o *options) error {
 	}
 
 	// A first wave allocates the long-lived resources, which are not leaks.
-	if err := s.runWave(time.Second); err != nil {
+	if err := s.runLoadWave(time.Second); err != nil {
 		return err
 	}
 	time.Sleep(2 * soakIdleTimeout)
@@ -70,7 +70,7 @@ func runSoak(o *options) error {
 	if err != nil {
 		return err
 	}
-	printGrowth(samples)
+	printResourceGrowth(samples)
 	return s.checkDescriptorsReleased(descriptorsBefore)
 }
 
@@ -111,7 +111,7 @@ func (s *soakTest) runWavesAndSample() ([]resourceSample, error) {
 
 	var err error
 	for err == nil && time.Since(start) < s.soakDuration {
-		err = s.runWave(2 * time.Second)
+		err = s.runLoadWave(2 * time.Second)
 		time.Sleep(3 * soakIdleTimeout / 2)
 	}
 	stopSampling()
@@ -119,8 +119,8 @@ func (s *soakTest) runWavesAndSample() ([]resourceSample, error) {
 	return samples, err
 }
 
-// runWave loads all tenants at once with streaming, non-streaming and aborted requests.
-func (s *soakTest) runWave(duration time.Duration) error {
+// runLoadWave loads all tenants at once with streaming, non-streaming and aborted requests.
+func (s *soakTest) runLoadWave(duration time.Duration) error {
 	errs := make([]error, len(s.apiKeys))
 	var wg sync.WaitGroup
 	for i, key := range s.apiKeys {
@@ -167,9 +167,9 @@ func (s *soakTest) checkDescriptorsReleased(before int) error {
 	})
 }
 
-// printGrowth prints the range and the slope of each resource. It ignores the first quarter of
+// printResourceGrowth prints the range and the slope of each resource. It ignores the first quarter of
 // the samples, during which caches and heaps fill up.
-func printGrowth(samples []resourceSample) {
+func printResourceGrowth(samples []resourceSample) {
 	if len(samples) < 4 {
 		fmt.Println("soak: too few samples to compute slopes")
 		return

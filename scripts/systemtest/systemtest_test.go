@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestMutantsApplyToCurrentSource(t *testing.T) {
+func TestMutationTestPatchesStillMatchTheSourceCode(t *testing.T) {
 	for _, m := range mutants {
 		if _, err := m.writeOverlay("../..", t.TempDir()); err != nil {
 			t.Errorf("%s: %v", m.name, err)
@@ -27,19 +27,19 @@ func TestFaultsAreSelectedByUniqueName(t *testing.T) {
 		if f.checkAvailable != nil {
 			continue
 		}
-		selected, err := selectFaults(&options{onlyNames: f.name})
+		selected, err := selectFaults(&options{selectedCaseNames: f.name})
 		if err != nil || len(selected) != 1 || selected[0].name != f.name || selected[0].inject == nil {
 			t.Errorf("-only %s selects %v, %v", f.name, selected, err)
 		}
 	}
 	for _, only := range []string{"unknown", "upgrade"} { // "upgrade" requires -other.
-		if _, err := selectFaults(&options{onlyNames: only}); err == nil {
+		if _, err := selectFaults(&options{selectedCaseNames: only}); err == nil {
 			t.Errorf("-only %s was accepted", only)
 		}
 	}
 }
 
-func TestChaosTenantManifestsReflectTierPluginAndLimit(t *testing.T) {
+func TestGeneratedTenantYAMLContainsConfiguredTierPluginAndLimit(t *testing.T) {
 	h := &harness{providerURL: "http://10.77.77.13:9001"}
 	for _, tenant := range clusterChaosTenants() {
 		manifests := h.chaosTenantManifests(tenant)
@@ -55,7 +55,7 @@ func TestChaosTenantManifestsReflectTierPluginAndLimit(t *testing.T) {
 	}
 }
 
-func TestLimitCheckRejectsOneRequestTooManyOrTooFew(t *testing.T) {
+func TestBurstVerificationFailsIfLimitAdmittedOneRequestTooManyOrTooFew(t *testing.T) {
 	const requests = 1000
 	tokenLimit := limitCase{allowedRequests: 40}
 	tokenLimitWithAborts := limitCase{allowedRequests: 40, abortSome: true}
@@ -93,7 +93,7 @@ func TestLimitCheckRejectsOneRequestTooManyOrTooFew(t *testing.T) {
 	}
 }
 
-func TestLongestGapIncludesBothEndsOfThePeriod(t *testing.T) {
+func TestLongestOutageIncludesTimeBeforeFirstAndAfterLastSuccess(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		seconds        []int64

@@ -50,8 +50,8 @@ func (h *harness) addOpenAIPlugin(cli testbed.CLI) error {
 	return err
 }
 
-// cappedTokenLimit is a daily token limit that a tenant reaches in the middle of a chaos test.
-const cappedTokenLimit = 400_000
+// reachableDailyTokenLimit is a daily token limit that a tenant reaches in the middle of a chaos test.
+const reachableDailyTokenLimit = 400_000
 
 // chaosTenant is a tenant of a chaos test.
 type chaosTenant struct {
@@ -63,9 +63,9 @@ type chaosTenant struct {
 	apiKey        string // set by createChaosTenants
 }
 
-// isDurable reports whether the gateway replicates a record of each of the tenant's upstream calls
+// recordsCallsBeforeSending reports whether the gateway replicates a record of each of the tenant's upstream calls
 // before making it, so that no charge is lost with a node.
-func (t *chaosTenant) isDurable() bool { return t.dedicated || t.tokenLimit > 0 }
+func (t *chaosTenant) recordsCallsBeforeSending() bool { return t.dedicated || t.tokenLimit > 0 }
 
 func (h *harness) chaosTenantManifests(t *chaosTenant) string {
 	tenant := testbed.Tenant{Name: t.name, ExtraSpec: tierSpec(t.dedicated)}

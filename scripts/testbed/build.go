@@ -13,7 +13,7 @@ import (
 // pkg and output are relative to dir, or to the working directory if dir is empty. flags are
 // passed to `go build`.
 func Build(dir, output, pkg string, flags ...string) error {
-	if err := trackSources(dir); err != nil {
+	if err := registerSourcesWithTestCache(dir); err != nil {
 		return fmt.Errorf("build %s: %w", pkg, err)
 	}
 
@@ -42,9 +42,9 @@ func ModuleRoot(dir string) (string, error) {
 	return "", fmt.Errorf("no go.mod at or above %q", dir)
 }
 
-// trackSources reads every source directory of the module that contains dir. The test cache
+// registerSourcesWithTestCache reads every source directory of the module that contains dir. The test cache
 // records these reads, so a test that builds a program runs again when any source changes.
-func trackSources(dir string) error {
+func registerSourcesWithTestCache(dir string) error {
 	root, err := ModuleRoot(dir)
 	if err != nil {
 		return err

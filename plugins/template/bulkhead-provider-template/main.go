@@ -40,7 +40,7 @@ func (adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, 
 			return nil, translate.UnsupportedField("reasoning")
 		}
 
-		lines, err := buildLines(r)
+		lines, err := buildProviderMessages(r)
 		if err != nil {
 			return nil, err
 		}
@@ -58,8 +58,8 @@ func (adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, 
 	})
 }
 
-// buildLines converts the conversation to the provider's format, which supports only text.
-func buildLines(r *translate.Request) ([]translate.Object, error) {
+// buildProviderMessages converts the conversation to the provider's format, which supports only text.
+func buildProviderMessages(r *translate.Request) ([]translate.Object, error) {
 	roles := map[translate.Role]string{translate.User: "user", translate.Assistant: "model", translate.System: "system"}
 	system := translate.Message{Role: translate.System, Parts: r.System}
 

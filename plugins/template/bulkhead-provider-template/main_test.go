@@ -9,7 +9,7 @@ import (
 )
 
 // Replace the exchanges with responses recorded from your provider.
-func TestAdapterConforms(t *testing.T) {
+func TestAdapterPassesConformanceSuite(t *testing.T) {
 	o := plugintest.Options{UsageField: "input_tokens"}
 	for _, e := range (adapter{}).Info().Endpoints {
 		o.Exchanges = append(o.Exchanges, plugintest.Exchange{

@@ -60,7 +60,7 @@ type exchange struct {
 // from the sequence number, so that their proportions are exact.
 func (g *generator) sendRequest(conn *connection, start time.Time) {
 	n := g.requestSeq.Add(1)
-	mixedStream := g.mixStreams && n%2 == 1
+	mixedStream := g.mixStreamingAndPlain && n%2 == 1
 	cancel := float64(n%100) < g.cancelFraction*100
 	x := exchange{
 		start:       start,

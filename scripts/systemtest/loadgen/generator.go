@@ -104,7 +104,7 @@ func (g *generator) run() (record.LoadResult, error) {
 	if len(g.pids) == 0 || requests == 0 {
 		return result, nil
 	}
-	time.Sleep(g.drainTime)
+	time.Sleep(g.finalCPUReadingDelay)
 	cpuAfter, rss, err := testbed.ResourceUsage(g.pids...)
 	result.CPU = float64((cpuAfter - cpuBefore).Microseconds()) / float64(requests)
 	result.RSS = rss

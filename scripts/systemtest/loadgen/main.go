@@ -19,12 +19,12 @@ import (
 
 // config holds the command-line flags; see parseFlags for their meaning.
 type config struct {
-	name, url, apiKey, model string
-	mockDirective            string
-	promptText               string
-	promptBytes              int
-	maxTokens                int
-	stream, mixStreams       bool
+	name, url, apiKey, model     string
+	mockDirective                string
+	promptText                   string
+	promptBytes                  int
+	maxTokens                    int
+	stream, mixStreamingAndPlain bool
 
 	connections       int
 	totalRequests     int
@@ -36,9 +36,9 @@ type config struct {
 	errorPause        time.Duration
 	cancelFraction    float64
 
-	pids      []int
-	drainTime time.Duration
-	outPath   string
+	pids                 []int
+	finalCPUReadingDelay time.Duration
+	outPath              string
 }
 
 func parseFlags() config {
@@ -52,7 +52,7 @@ func parseFlags() config {
 	flag.IntVar(&c.promptBytes, "prompt", 1024, "prompt size in bytes")
 	flag.IntVar(&c.maxTokens, "max-tokens", 0, "max_tokens of each request (0 omits it)")
 	flag.BoolVar(&c.stream, "stream", false, "request streaming responses")
-	flag.BoolVar(&c.mixStreams, "mix", false, "request a streaming response in every second request")
+	flag.BoolVar(&c.mixStreamingAndPlain, "mix", false, "request a streaming response in every second request")
 
 	flag.IntVar(&c.connections, "c", 64, "number of connections in a closed loop")
 	flag.IntVar(&c.totalRequests, "n", 0, "total number of requests (0 runs for the duration -d)")
@@ -74,7 +74,7 @@ func parseFlags() config {
 		}
 		return nil
 	})
-	flag.DurationVar(&c.drainTime, "drain", 1500*time.Millisecond, "delay before the final CPU reading, so that deferred work counts")
+	flag.DurationVar(&c.finalCPUReadingDelay, "drain", 1500*time.Millisecond, "delay before the final CPU reading, so that deferred work counts")
 	flag.StringVar(&c.outPath, "out", "", "file to which one JSON line per request is appended")
 	flag.Parse()
 	return c

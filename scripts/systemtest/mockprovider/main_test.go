@@ -39,7 +39,7 @@ func TestStreamIsWrittenEventByEvent(t *testing.T) {
 	}
 }
 
-func TestLargeBodyKeepsDirectiveAndStreamField(t *testing.T) {
+func TestMockSettingsAndStreamFlagAreFoundInLargeRequestBody(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// inFlightMicros is how long after the first provider call of a tenant's new worker a call of its
+// maxCallTransitMicros is how long after the first provider call of a tenant's new worker a call of its
 // previous worker may still arrive, because it was sent earlier and delayed in the network or in a
 // queue.
-const inFlightMicros = 250_000
+const maxCallTransitMicros = 250_000
 
 // CheckFencing verifies that a tenant had one active worker at a time. An epoch is the number of one run
 // of the tenant's worker. The rules are that each epoch calls the provider from one node, no call of an
@@ -22,7 +22,7 @@ func CheckFencing(calls []Call, log Log) []error {
 
 	timeline, violations := buildTimeline(calls, log)
 	for _, call := range calls {
-		if err := timeline.checkArrival(call, log); err != nil {
+		if err := timeline.checkCallNotFromReplacedWorker(call, log); err != nil {
 			violations = append(violations, err)
 		}
 	}
@@ -35,9 +35,9 @@ type epochSpan struct {
 	firstCall, lastCall Call
 }
 
-// isWellAfterStart reports whether call arrived too late to have been sent before the span began.
-func (s epochSpan) isWellAfterStart(call Call) bool {
-	return call.ArrivalMicros > s.firstCall.ArrivalMicros+inFlightMicros
+// wasSentAfterStart reports whether call arrived too late to have been sent before the span began.
+func (s epochSpan) wasSentAfterStart(call Call) bool {
+	return call.ArrivalMicros > s.firstCall.ArrivalMicros+maxCallTransitMicros
 }
 
 // millisAfterStart returns the time from the first call of the span to call.
@@ -48,9 +48,9 @@ func (s epochSpan) millisAfterStart(call Call) int64 {
 // epochTimeline holds the active period of each epoch (run of a tenant's worker), oldest first.
 type epochTimeline []epochSpan
 
-// epochThatLogged returns the epoch (run of the tenant's worker) that wrote the outcome of call to the
+// epochThatLoggedOutcome returns the epoch (run of the tenant's worker) that wrote the outcome of call to the
 // request log. ok is false if no known outcome was logged.
-func epochThatLogged(call Call, log Log) (epoch uint64, ok bool) {
+func epochThatLoggedOutcome(call Call, log Log) (epoch uint64, ok bool) {
 	for _, r := range log[call.RequestID] {
 		if r.Attempts == call.Attempt && r.Code != CodeOutcomeUnknown {
 			return r.Epoch, true
@@ -65,7 +65,7 @@ func epochThatLogged(call Call, log Log) (epoch uint64, ok bool) {
 func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
 	callsByEpoch := map[uint64][]Call{}
 	for _, call := range calls {
-		if epoch, ok := epochThatLogged(call, log); ok {
+		if epoch, ok := epochThatLoggedOutcome(call, log); ok {
 			callsByEpoch[epoch] = append(callsByEpoch[epoch], call)
 		}
 	}
@@ -74,7 +74,7 @@ func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
 	var violations []error
 	for _, epoch := range slices.Sorted(maps.Keys(callsByEpoch)) {
 		epochCalls := callsByEpoch[epoch]
-		owner := busiestNode(epochCalls)
+		owner := nodeWithMostCalls(epochCalls)
 		first := slices.IndexFunc(epochCalls, func(call Call) bool { return call.Node == owner })
 		span := epochSpan{epoch: epoch, firstCall: epochCalls[first]}
 
@@ -83,7 +83,7 @@ func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
 		for _, call := range epochCalls {
 			if call.Node == owner {
 				span.lastCall = call
-			} else if span.isWellAfterStart(call) {
+			} else if span.wasSentAfterStart(call) {
 				violations = append(violations, fmt.Errorf("%s: epoch %d called the provider from %s (%s) and from %s (%s)",
 					call.Tenant, epoch, owner, span.firstCall.RequestID, call.Node, call.RequestID))
 			}
@@ -93,8 +93,8 @@ func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
 	return timeline, violations
 }
 
-// busiestNode returns the node that sent most of the calls, which must not be empty.
-func busiestNode(calls []Call) string {
+// nodeWithMostCalls returns the node that sent most of the calls, which must not be empty.
+func nodeWithMostCalls(calls []Call) string {
 	counts := map[string]int{}
 	for _, call := range calls {
 		counts[call.Node]++
@@ -102,11 +102,11 @@ func busiestNode(calls []Call) string {
 	return slices.MaxFunc(slices.Sorted(maps.Keys(counts)), func(a, b string) int { return counts[a] - counts[b] })
 }
 
-// checkArrival returns an error if call reached the provider after a newer worker had replaced its sender.
-func (t epochTimeline) checkArrival(call Call, log Log) error {
-	if epoch, ok := epochThatLogged(call, log); ok {
+// checkCallNotFromReplacedWorker returns an error if call reached the provider after a newer worker had replaced its sender.
+func (t epochTimeline) checkCallNotFromReplacedWorker(call Call, log Log) error {
+	if epoch, ok := epochThatLoggedOutcome(call, log); ok {
 		next := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch > epoch })
-		if next >= 0 && t[next].isWellAfterStart(call) {
+		if next >= 0 && t[next].wasSentAfterStart(call) {
 			return fmt.Errorf("%s: %s of epoch %d reached the provider %d ms after the first call of epoch %d",
 				call.Tenant, call, epoch, t[next].millisAfterStart(call), t[next].epoch)
 		}
@@ -117,21 +117,21 @@ func (t epochTimeline) checkArrival(call Call, log Log) error {
 	// the record was lost with a node.
 	for _, r := range log[call.RequestID] {
 		i := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch == r.Epoch })
-		if i >= 0 && r.Attempts == call.Attempt && t[i].isWellAfterStart(call) && t[i].firstCall.Node != call.Node {
+		if i >= 0 && r.Attempts == call.Attempt && t[i].wasSentAfterStart(call) && t[i].firstCall.Node != call.Node {
 			return fmt.Errorf("%s: %s, resolved by epoch %d, reached the provider %d ms after that epoch's first call",
 				call.Tenant, call, r.Epoch, t[i].millisAfterStart(call))
 		}
 	}
-	return t.checkUnsettledCall(call)
+	return t.checkSenderOfUnloggedCall(call)
 }
 
-// checkUnsettledCall checks a provider call whose outcome no worker logged. The node that sent it must
+// checkSenderOfUnloggedCall checks a provider call whose outcome no worker logged. The node that sent it must
 // have been running the tenant's worker: in the epoch (worker run) that was current when the call
 // arrived, in the next one, or in an epoch between them that logged nothing.
-func (t epochTimeline) checkUnsettledCall(call Call) error {
+func (t epochTimeline) checkSenderOfUnloggedCall(call Call) error {
 	var current, next *epochSpan
 	for i := range t {
-		if t[i].isWellAfterStart(call) {
+		if t[i].wasSentAfterStart(call) {
 			current = &t[i]
 		} else if next == nil {
 			next = &t[i]

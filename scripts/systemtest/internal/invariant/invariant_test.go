@@ -25,7 +25,7 @@ func expectViolation(t *testing.T, violations []error, want string) {
 	}
 }
 
-func TestCheckFencingDetectsCallsFromFencedNodes(t *testing.T) {
+func TestCheckFencingDetectsProviderCallsFromNodeThatNoLongerOwnsTenant(t *testing.T) {
 	call := func(requestID, node string, millis int64) Call {
 		return Call{Tenant: "t", RequestID: requestID, Attempt: 1, Node: node, ArrivalMicros: millis * 1000, Charged: true}
 	}

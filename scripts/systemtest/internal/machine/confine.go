@@ -18,12 +18,12 @@ const Self = "/proc/self/exe"
 
 // The first arguments that select a helper in RunHelper.
 const (
-	placeHelperArg = "helper:place"
-	initHelperArg  = "helper:init"
+	placementHelperArg = "helper:place"
+	initHelperArg      = "helper:init"
 )
 
-// confinedEnv is set in the environment of a program that Confine has started.
-const confinedEnv = "BULKHEAD_SYSTEMTEST_CONFINED"
+// inNamespacesEnvVar is set in the environment of a program that Confine has started.
+const inNamespacesEnvVar = "BULKHEAD_SYSTEMTEST_CONFINED"
 
 // netnsDir is the directory of iproute2's named network namespaces.
 const netnsDir = "/run/netns"
@@ -36,7 +36,7 @@ func RunHelper() {
 	}
 	var err error
 	switch os.Args[1] {
-	case placeHelperArg:
+	case placementHelperArg:
 		err = execWithPlacement(os.Args[2], os.Args[3:])
 	case initHelperArg:
 		err = runInit(os.Args[2], os.Args[3:])
@@ -65,7 +65,7 @@ func CheckHosts() error {
 }
 
 // IsConfined reports whether Confine started this process.
-func IsConfined() bool { return os.Getenv(confinedEnv) != "" }
+func IsConfined() bool { return os.Getenv(inNamespacesEnvVar) != "" }
 
 // Confine runs the current program with args in new mount and PID namespaces and waits for it. If
 // host is not empty, it first creates the simulated hosts and runs the program on that one. When
@@ -103,7 +103,7 @@ func runInit(host string, args []string) error {
 	}
 
 	cmd := Placement{Host: host}.Command(Self, args...)
-	cmd.Env = append(os.Environ(), confinedEnv+"=1")
+	cmd.Env = append(os.Environ(), inNamespacesEnvVar+"=1")
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// releaseTimeout bounds the wait for killed processes to release a disk.
-const releaseTimeout = 20 * time.Second
+// diskReleaseTimeout bounds the wait for killed processes to release a disk.
+const diskReleaseTimeout = 20 * time.Second
 
 // Disk is an ext4 image that is mounted through a loop device. It is not safe for concurrent use.
 type Disk struct {
@@ -65,7 +65,7 @@ func (d *Disk) mount() error { return runTool("mount", "-o", "loop", d.imagePath
 
 // Unmount unmounts the disk. It retries while killed processes still have files open.
 func (d *Disk) Unmount() error {
-	return testbed.Retry(releaseTimeout, func() error { return runTool("umount", d.Dir) })
+	return testbed.Retry(diskReleaseTimeout, func() error { return runTool("umount", d.Dir) })
 }
 
 // Wipe replaces the disk with an empty one. No files may be open.
@@ -84,7 +84,7 @@ func (d *Disk) Wipe() error {
 // While a dying process still has the disk in its own mount namespace, the kernel reuses the
 // failed file system. Remount therefore repeats until a write succeeds.
 func (d *Disk) Remount() error {
-	return testbed.Retry(releaseTimeout, func() error {
+	return testbed.Retry(diskReleaseTimeout, func() error {
 		if err := d.Unmount(); err != nil {
 			return err
 		}

@@ -69,7 +69,7 @@ func TestWipeRemovesAllFiles(t *testing.T) {
 	})
 }
 
-func TestFullDiskRejectsWritesUntilUnfilled(t *testing.T) {
+func TestFullDiskRejectsWritesUntilSpaceIsFreed(t *testing.T) {
 	withDisk(t, func(d *Disk) {
 		requireNoError(t, d.Fill())
 		if err := os.WriteFile(filepath.Join(d.Dir, "x"), make([]byte, 64<<10), 0o600); !errors.Is(err, unix.ENOSPC) {

@@ -152,7 +152,7 @@ func TestClockOffsetIncreasesUptime(t *testing.T) {
 	})
 }
 
-func TestConfineCleansUpAfterCrash(t *testing.T) {
+func TestNamespacedProgramLeavesNothingBehindAfterCrash(t *testing.T) {
 	if err := CheckHosts(); err != nil {
 		t.Skip(err)
 	}

@@ -29,7 +29,7 @@ type Placement struct {
 func (p Placement) Command(program string, args ...string) *exec.Cmd {
 	if p != (Placement{}) {
 		encoded, _ := json.Marshal(p)
-		args = append([]string{placeHelperArg, string(encoded), program}, args...)
+		args = append([]string{placementHelperArg, string(encoded), program}, args...)
 		program = Self
 	}
 	cmd := exec.Command(program, args...)
@@ -115,9 +115,9 @@ type Layout struct {
 	Limitations       []string  // parts of the layout that this machine does not allow
 }
 
-// generatorTimeSlice lets the load generators and the provider run as soon as they wake up. With
+// loadGeneratorTimeSlice lets the load generators and the provider run as soon as they wake up. With
 // the default they would wait 3 to 6 ms for another task, which would inflate the gateway's p99.
-const generatorTimeSlice = 100 * time.Microsecond
+const loadGeneratorTimeSlice = 100 * time.Microsecond
 
 // NewLayout returns the best Layout that this machine allows.
 func NewLayout() Layout {
@@ -149,7 +149,7 @@ func NewLayout() Layout {
 		p := shared
 		if isRoot {
 			p.Nice = nice
-			p.TimeSlice = generatorTimeSlice
+			p.TimeSlice = loadGeneratorTimeSlice
 		}
 		return p
 	}
