@@ -165,7 +165,8 @@ func TestTotalsSaturateInsteadOfOverflowing(t *testing.T) {
 	}
 }
 
-// TestBatchWithMoreTotalsThanReceiptsIsRejectedWithBoundedMemory sends as many sums as fit into a batch of one receipt.
+// TestBatchWithMoreTotalsThanReceiptsIsRejectedWithBoundedMemory sends as many sums as fit into a batch of one
+// receipt.
 func TestBatchWithMoreTotalsThanReceiptsIsRejectedWithBoundedMemory(t *testing.T) {
 	body := append(make([]byte, 32), "["+strings.Repeat("{},", 300_000)+"{}]\n"...)
 	var before, after runtime.MemStats

@@ -131,8 +131,9 @@ type Accountant struct {
 	idempotencyKeys      *idempotency.Index
 	sliceBillingProgress sliceBillingProgress
 	epochs               epochHistory // used by Begin, and afterwards only by maintenanceLoop
-	// unfinishedByLostRecordsFile holds, by file name, the requests that were still unfinished when the import of a file of
-	// records lost in a failover was interrupted (see recoverRecordsLostInFailover). Only maintenanceLoop uses it.
+	// unfinishedByLostRecordsFile holds, by file name, the requests that were still unfinished when the import of
+	// a file of records lost in a failover was interrupted (see recoverRecordsLostInFailover). Only
+	// maintenanceLoop uses it.
 	unfinishedByLostRecordsFile map[string]*unfinishedRequests
 	recentRequests              recentRequests // lets CheckResend tell whether a resent request has already run
 	networks                    clientNetworks
@@ -333,8 +334,8 @@ func (a *Accountant) waitDurable(ctx context.Context, p journal.Pending) error {
 	return err
 }
 
-// signalIfJournalFailed returns err unchanged. If err shows that a disk error has made the journal permanently unwritable
-// (journal.ErrPoisoned), it also closes the channel returned by Poisoned.
+// signalIfJournalFailed returns err unchanged. If err shows that a disk error has made the journal permanently
+// unwritable (journal.ErrPoisoned), it also closes the channel returned by Poisoned.
 func (a *Accountant) signalIfJournalFailed(err error) error {
 	if errors.Is(err, journal.ErrPoisoned) {
 		a.journalFailedOnce.Do(func() { close(a.journalFailed) })

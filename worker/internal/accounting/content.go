@@ -49,7 +49,8 @@ func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first u
 		_, err = response.AppendTo(a.journal, journal.Written)
 	}
 	if err != nil {
-		a.cfg.Log.Warn("failed to log the prompt and response", zap.String("request_id", string(request)), zap.Error(a.signalIfJournalFailed(err)))
+		a.cfg.Log.Warn("failed to log the prompt and response", zap.String("request_id", string(request)),
+			zap.Error(a.signalIfJournalFailed(err)))
 		return 0
 	}
 	return p.Seq

@@ -262,7 +262,8 @@ func TestFailedStartupRecoveryWritesNoCheckpoint(t *testing.T) {
 	}
 }
 
-// encodedEmptyMerkleTree returns the encoded state of an empty Merkle tree, as a ledger without receipts would send it.
+// encodedEmptyMerkleTree returns the encoded state of an empty Merkle tree, as a ledger without receipts would
+// send it.
 func encodedEmptyMerkleTree(t *testing.T) []byte {
 	raw, err := new(receipt.Frontier).MarshalBinary()
 	if err != nil {

@@ -107,8 +107,8 @@ func (a *Accountant) appendPadding(size int64) error {
 	return nil
 }
 
-// expiredSegmentRange identifies the oldest journal segments, whose requests have all outlived their retention periods.
-// It is valid only for the retention settings with which it was computed.
+// expiredSegmentRange identifies the oldest journal segments, whose requests have all outlived their retention
+// periods. It is valid only for the retention settings with which it was computed.
 type expiredSegmentRange struct {
 	lastSeq   uint64 // sequence number of the last record in the expired segments
 	retention *retentionTable

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// recoverRecordsLostInFailover counts the usage in journal records that were lost in a failover. A node that had such records
-// removes them from its replica and later delivers them as a file, called a truncated suffix (see
+// recoverRecordsLostInFailover counts the usage in journal records that were lost in a failover. A node that had
+// such records removes them from its replica and later delivers them as a file, called a truncated suffix (see
 // segment.TruncatedExt). Each upstream attempt (intent) in the file gets the outcome found there, or an unknown
 // outcome. These attempts count in the current limit windows and cannot be refused.
 //

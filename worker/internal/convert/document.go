@@ -3,11 +3,11 @@ package convert
 import "bytes"
 
 const (
-	// maxAbridgedStringBytes is the number of bytes of each string that are kept in the abridged copy of a JSON document
-	// (see Document.Outline).
+	// maxAbridgedStringBytes is the number of bytes of each string that are kept in the abridged copy of a JSON
+	// document (see Document.Outline).
 	maxAbridgedStringBytes = 4 << 10
-	// abridgeArraysAboveBytes is the size in bytes of the abridged copy of a JSON document (see Document.Outline) above
-	// which further array elements are omitted.
+	// abridgeArraysAboveBytes is the size in bytes of the abridged copy of a JSON document (see Document.Outline)
+	// above which further array elements are omitted.
 	abridgeArraysAboveBytes = 64 << 10
 )
 

@@ -99,9 +99,9 @@ func (s *queryServer) serveReceipts(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveReceiptArchiveBundle responds with the next encrypted file of receipts that the supervisor should archive. The query
-// parameters safe, after and count are the arguments of Accountant.NextBundle. The status is 204 if nothing needs
-// archiving, and 410 if the journal no longer has the receipts.
+// serveReceiptArchiveBundle responds with the next encrypted file of receipts that the supervisor should archive.
+// The query parameters safe, after and count are the arguments of Accountant.NextBundle. The status is 204 if
+// nothing needs archiving, and 410 if the journal no longer has the receipts.
 func (s *queryServer) serveReceiptArchiveBundle(w http.ResponseWriter, r *http.Request) {
 	bundle, err := s.accountant.NextBundle(uintParam(r, "safe"), uintParam(r, "after"), uintParam(r, "count"))
 	switch {

@@ -92,8 +92,8 @@ func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []in
 	return cfg, readImage(t, cfg.Dir), segment.SegmentName(1), ends
 }
 
-// TestPartlyWrittenLastRecordsAreDiscardedOnOpen loses every possible subset of the last group's sectors. Earlier records
-// must survive, and the journal must accept new ones.
+// TestPartlyWrittenLastRecordsAreDiscardedOnOpen loses every possible subset of the last group's sectors. Earlier
+// records must survive, and the journal must accept new ones.
 func TestPartlyWrittenLastRecordsAreDiscardedOnOpen(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	first, last := ends[len(ends)-2], ends[len(ends)-1]
@@ -140,9 +140,9 @@ func countRecords(t testing.TB, cfg Config) (n uint64, err error) {
 	return n, err
 }
 
-// TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite zeroes the file from each byte offset on. Within a sector, a power
-// failure cannot cause that, so Open must fail. At a sector boundary, it looks either like a rollback, which only
-// Config.AnchorSeq reveals, or like an interrupted last write, which is discarded.
+// TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite zeroes the file from each byte offset on. Within a
+// sector, a power failure cannot cause that, so Open must fail. At a sector boundary, it looks either like a
+// rollback, which only Config.AnchorSeq reveals, or like an interrupted last write, which is discarded.
 func TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	total, err := countRecords(t, cfg)
@@ -183,8 +183,8 @@ func TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite(t *testing.T) {
 	}
 }
 
-// TestLossOfSyncedRecordsIsReportedAsDamage zeroes sectors of records that, according to the header of a later write, had
-// already been synced. A power failure cannot explain that.
+// TestLossOfSyncedRecordsIsReportedAsDamage zeroes sectors of records that, according to the header of a later
+// write, had already been synced. A power failure cannot explain that.
 func TestLossOfSyncedRecordsIsReportedAsDamage(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	for i := range len(ends) - 2 {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestReplayReturnsEachRecordWithTheDetailsAppendedWithIt fills several segments with records whose details have many different
-// lengths, and replays them from several positions.
+// TestReplayReturnsEachRecordWithTheDetailsAppendedWithIt fills several segments with records whose details have
+// many different lengths, and replays them from several positions.
 func TestReplayReturnsEachRecordWithTheDetailsAppendedWithIt(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)

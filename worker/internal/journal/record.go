@@ -118,8 +118,8 @@ const recordHeaderSize = 1 + 4
 // with its details.
 const maxReceiptWriteBytes = segment.GroupHeaderSize + 2*recordHeaderSize + MaxDetails + MaxRequestData + sealOverhead
 
-// reservedBytesPerReceipt is the disk space, in bytes, that every running upstream attempt reserves so that its receipt
-// can always be written.
+// reservedBytesPerReceipt is the disk space, in bytes, that every running upstream attempt reserves so that its
+// receipt can always be written.
 const reservedBytesPerReceipt = int64(maxReceiptWriteBytes+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
 // reservedHousekeepingBytes is the disk space reserved for records that no request causes, in bytes: epochs,

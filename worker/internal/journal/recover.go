@@ -81,8 +81,8 @@ func (j *Journal) listSegments() (firsts []uint64, err error) {
 	return firsts, nil
 }
 
-// reuseSpareSegment opens a preallocated segment file that an earlier process left, or deletes it if its size is invalid.
-// If the disk is full, the file is needed for the receipts of the requests that the crash interrupted.
+// reuseSpareSegment opens a preallocated segment file that an earlier process left, or deletes it if its size is
+// invalid. If the disk is full, the file is needed for the receipts of the requests that the crash interrupted.
 func (j *Journal) reuseSpareSegment(name string) error {
 	path := filepath.Join(j.cfg.Dir, name)
 	f, err := j.fs.Open(path, true)
@@ -207,8 +207,8 @@ func (j *Journal) readGroups(state *recoveryState) error {
 	return nil
 }
 
-// captureChainHashAt saves the hash chain's current value if the group of records that s has just read ends with record
-// seq. Open compares the value with Config.AnchorHash to detect a rollback.
+// captureChainHashAt saves the hash chain's current value if the group of records that s has just read ends with
+// record seq. Open compares the value with Config.AnchorHash to detect a rollback.
 func (state *recoveryState) captureChainHashAt(seq uint64, s *groupScanner) {
 	if seq != 0 && s.Group().Last == seq {
 		state.anchorHash, state.foundAnchor = s.Chain(), true
@@ -244,8 +244,8 @@ func (j *Journal) checkSegments(firsts []uint64, state *recoveryState) (leftover
 	return firsts[:keep], nil
 }
 
-// checkForRollback detects a journal that was rolled back or replaced. It returns ErrDamaged if the journal ends before
-// the record Config.AnchorSeq, or if its hash there differs from Config.AnchorHash.
+// checkForRollback detects a journal that was rolled back or replaced. It returns ErrDamaged if the journal ends
+// before the record Config.AnchorSeq, or if its hash there differs from Config.AnchorHash.
 func (j *Journal) checkForRollback(state *recoveryState) error {
 	seq := j.cfg.AnchorSeq
 	if seq == 0 {

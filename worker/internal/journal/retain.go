@@ -75,9 +75,9 @@ func (j *Journal) BytesAfter(seq uint64) (n int64) {
 	return n
 }
 
-// appendRetentionRecord selects the old segments to delete and returns their first record numbers. If there are any, it
-// appends a KindRetention record that announces the deletion. covered is the newest record that the caller no
-// longer needs.
+// appendRetentionRecord selects the old segments to delete and returns their first record numbers. If there are
+// any, it appends a KindRetention record that announces the deletion. covered is the newest record that the caller
+// no longer needs.
 func (j *Journal) appendRetentionRecord(covered uint64) (Pending, []uint64, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

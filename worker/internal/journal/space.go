@@ -15,12 +15,12 @@ import (
 // diskSpaceWaitTimeout is how long a record waits for a new segment before it fails with ErrLowSpace.
 const diskSpaceWaitTimeout = 5 * time.Second
 
-// preallocationRetryInterval is the minimum time between two attempts to preallocate a segment file while disk space is
-// low.
+// preallocationRetryInterval is the minimum time between two attempts to preallocate a segment file while disk
+// space is low.
 const preallocationRetryInterval = time.Second
 
-// maxUnusedSegmentTailBytes is the most space, in bytes, that stays unused at the end of a segment because the next intent or
-// receipt did not fit. Large records can waste more, so addLocked counts their size twice.
+// maxUnusedSegmentTailBytes is the most space, in bytes, that stays unused at the end of a segment because the
+// next intent or receipt did not fit. Large records can waste more, so addLocked counts their size twice.
 const maxUnusedSegmentTailBytes = reservedBytesPerReceipt
 
 // availableSpaceLocked returns the disk space that new records can use in the worst case, in
@@ -102,8 +102,8 @@ func (j *Journal) sizeLocked() (n int64) {
 	return n
 }
 
-// needsSpareSegmentLocked reports whether another file should be preallocated for a future segment. That is the case if
-// the newest segment is half full and there is no such file, if running requests have reserved most of the
+// needsSpareSegmentLocked reports whether another file should be preallocated for a future segment. That is the
+// case if the newest segment is half full and there is no such file, if running requests have reserved most of the
 // available space, or if the longest record so far would not fit.
 func (j *Journal) needsSpareSegmentLocked() bool {
 	half := j.segments[len(j.segments)-1].Size / 2
@@ -111,8 +111,8 @@ func (j *Journal) needsSpareSegmentLocked() bool {
 	return fillingUp || j.availableSpaceLocked() < max(j.requiredSpaceLocked(KindIntent)*3/2, j.requiredSpaceLocked(KindCheckpoint))
 }
 
-// startPreallocationLocked starts preallocating a segment file in the background, if one is needed and preallocateSegments
-// is not running yet.
+// startPreallocationLocked starts preallocating a segment file in the background, if one is needed and
+// preallocateSegments is not running yet.
 func (j *Journal) startPreallocationLocked() {
 	if j.preallocating || j.lowSpaceErr != nil || j.errLocked() != nil || !j.needsSpareSegmentLocked() {
 		return
@@ -157,8 +157,8 @@ func (j *Journal) preallocateSegments() {
 	j.lowSpaceErr = nil // there is enough space
 }
 
-// preallocateSegmentLocked returns a zero-filled file for a future segment, which is either one that Open found or a new
-// file. It releases j.mu during I/O.
+// preallocateSegmentLocked returns a zero-filled file for a future segment, which is either one that Open found or
+// a new file. It releases j.mu during I/O.
 func (j *Journal) preallocateSegmentLocked() (*spareSegmentFile, error) {
 	if n := len(j.unverifiedSpareSegments); n > 0 {
 		s := j.unverifiedSpareSegments[n-1]

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// configRevisionWaitTimeout is how long a request waits for the worker to receive the revision of the tenant's configuration
-// that the gateway already had when it forwarded the request.
+// configRevisionWaitTimeout is how long a request waits for the worker to receive the revision of the tenant's
+// configuration that the gateway already had when it forwarded the request.
 const configRevisionWaitTimeout = 5 * time.Second
 
 // Store holds the latest View and lets requests wait for a newer revision. It is safe for

@@ -401,7 +401,7 @@ func TestRecordsDroppedFromJournalArePruned(t *testing.T) {
 // would block forever once level 0 is full.
 func TestBadgerLevel0TablesAreCompactedDuringLongWrite(t *testing.T) {
 	if testing.Short() {
-		t.Skip("writes 36 MB; TestLevel0IsCompactedAcrossRestarts also covers compaction")
+		t.Skip("writes 36 MB; TestBadgerLevel0TablesAreCompactedAcrossRestarts also covers compaction")
 	}
 	j := testJournal(t)
 	l := mustOpen(t, testConfig(t, j))

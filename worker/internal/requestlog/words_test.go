@@ -14,10 +14,10 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-var grepTestRecords = flag.Int("records", 2000, "number of requests in TestGrepForRareWordOpensFewBlocks")
+var grepTestRecords = flag.Int("records", 2000, "number of requests in TestSearchForRareWordReadsFewIndexBlocks")
 
-// TestSearchForRareWordReadsFewIndexBlocks searches for a rare word, and logs the records visited and the CPU time next to
-// those of a full scan. Each request has a unique number and 40 words from a vocabulary of 50,000.
+// TestSearchForRareWordReadsFewIndexBlocks searches for a rare word, and logs the records visited and the CPU time
+// next to those of a full scan. Each request has a unique number and 40 words from a vocabulary of 50,000.
 func TestSearchForRareWordReadsFewIndexBlocks(t *testing.T) {
 	must := func(_ any, err error) {
 		t.Helper()

@@ -8,8 +8,8 @@ const (
 	highestSyscallNumber = 467 // open_tree_attr, Linux 6.15
 )
 
-// archAllowedSyscalls lists the calls that workers and plugins may make on amd64 in addition to commonAllowedSyscalls. They are
-// legacy variants of those calls, or needed at program startup.
+// archAllowedSyscalls lists the calls that workers and plugins may make on amd64 in addition to
+// commonAllowedSyscalls. They are legacy variants of those calls, or needed at program startup.
 var archAllowedSyscalls = []uint32{
 	unix.SYS_NEWFSTATAT, unix.SYS_ARCH_PRCTL, unix.SYS_EPOLL_WAIT, unix.SYS_EPOLL_CREATE, unix.SYS_EVENTFD, unix.SYS_POLL, unix.SYS_SELECT,
 	unix.SYS_OPEN, unix.SYS_STAT, unix.SYS_LSTAT, unix.SYS_ACCESS, unix.SYS_READLINK, unix.SYS_UNLINK, unix.SYS_RMDIR,

@@ -41,7 +41,8 @@ func applyLandlock(dir string, profile Profile) control.Layer {
 		// Without the right, files cannot be moved between directories.
 		rights &^= ll.AccessFSRefer
 	}
-	all, err := landlock.NewConfig(landlock.AccessFSSet(allFileRights), landlock.AccessNetSet(allNetRights), landlock.ScopedSet(allLandlockScopes))
+	all, err := landlock.NewConfig(landlock.AccessFSSet(allFileRights), landlock.AccessNetSet(allNetRights),
+		landlock.ScopedSet(allLandlockScopes))
 	if err != nil {
 		return layerOff("landlock", err.Error())
 	}

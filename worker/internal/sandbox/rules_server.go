@@ -26,7 +26,8 @@ func serverRules() filterRules {
 				[]argCondition{argEquals(0, unix.AF_NETLINK), argEquals(2, unix.NETLINK_ROUTE)})},
 		},
 	}
-	denied := slices.Concat(forbiddenCalls, serverDeniedCalls, archSyscallsDeniedToServers, []uint32{unix.SYS_CLONE, unix.SYS_CLONE3, unix.SYS_SOCKET})
+	denied := slices.Concat(forbiddenCalls, serverDeniedCalls, archSyscallsDeniedToServers,
+		[]uint32{unix.SYS_CLONE, unix.SYS_CLONE3, unix.SYS_SOCKET})
 	for call := range r.highestKnownCall + 1 {
 		if call == unix.SYS_EXECVE || !slices.Contains(denied, call) {
 			r.allow = append(r.allow, call)

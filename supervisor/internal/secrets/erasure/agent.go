@@ -122,9 +122,9 @@ func (a *Agent) hasWork(view *state.View, erasure *command.Erasure) bool {
 	return a.lacksTombstoneForDestroyedShare(erasure)
 }
 
-// lacksTombstoneForDestroyedShare reports whether this node must still record that the tenant's key share was destroyed. That
-// is the case if the node joined or got a new disk after the erasure had passed StepShred. The record (tombstone)
-// prevents a backup from restoring the share to this node.
+// lacksTombstoneForDestroyedShare reports whether this node must still record that the tenant's key share was
+// destroyed. That is the case if the node joined or got a new disk after the erasure had passed StepShred. The
+// record (tombstone) prevents a backup from restoring the share to this node.
 func (a *Agent) lacksTombstoneForDestroyedShare(erasure *command.Erasure) bool {
 	return stepIndex(erasure.Step) > stepIndex(command.StepShred) && len(erasure.ShareID) > 0 &&
 		!hasTombstone(a.cfg.Shares, erasure.Tenant, erasure.ShareID)

@@ -28,8 +28,8 @@ func (d *Driver) blockedReason(view *state.View, erasure *command.Erasure) strin
 	return ""
 }
 
-// waitBeforeAcceptingReceiptLoss is how long an erasure still waits for the tenant's last usage receipts after the operator has
-// agreed to proceed without them. A healthy worker commits them sooner.
+// waitBeforeAcceptingReceiptLoss is how long an erasure still waits for the tenant's last usage receipts after the
+// operator has agreed to proceed without them. A healthy worker commits them sooner.
 const waitBeforeAcceptingReceiptLoss = 30 * time.Second
 
 // drainBlockedReason returns why the step that stops the tenant's worker and collects its last receipts

@@ -106,7 +106,8 @@ func checkFile(b []byte, magic string, k shareKey) error {
 		return fmt.Errorf("%w: does not begin with %q", ErrDamaged, magic)
 	case binary.BigEndian.Uint32(b[fileSize-4:]) != crc32.Checksum(b[:fileSize-4], castagnoli):
 		return fmt.Errorf("%w: wrong checksum", ErrDamaged)
-	case !bytes.Equal(b[idOffset:secretOffset], k.id[:]) || string(bytes.TrimRight(b[tenantNameOffset:tenantNameEnd], "\x00")) != string(k.tenant):
+	case !bytes.Equal(b[idOffset:secretOffset], k.id[:]) ||
+		string(bytes.TrimRight(b[tenantNameOffset:tenantNameEnd], "\x00")) != string(k.tenant):
 		return fmt.Errorf("%w: the content does not match the file name", ErrDamaged)
 	}
 	return nil
