@@ -46,7 +46,8 @@ type finder struct {
 func (f *finder) run() bool {
 	s := f.text
 	for i := 0; i < len(s); i++ {
-		for i+4 < len(s) && detectorTriggerBytes[s[i]]|detectorTriggerBytes[s[i+1]]|detectorTriggerBytes[s[i+2]]|detectorTriggerBytes[s[i+3]] == 0 {
+		for i+4 < len(s) && detectorTriggerBytes[s[i]]|detectorTriggerBytes[s[i+1]]|
+			detectorTriggerBytes[s[i+2]]|detectorTriggerBytes[s[i+3]] == 0 {
 			i += 4
 		}
 		if detectorTriggerBytes[s[i]] == 0 {
