@@ -35,7 +35,7 @@ func TestUnknownCommandDoesNotEnterTheLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, typ := range []byte{99, 99 | ignorableBit} {
+	for _, typ := range []byte{99, 99 | skippableCommandBit} {
 		raw[0] = typ
 		f, err := n.HandleForward(testContext(t), raw)
 		if err != nil || f.Rejection == nil || f.Rejection.Code != "level_too_low" {

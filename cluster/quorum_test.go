@@ -177,8 +177,8 @@ func TestRestartWithoutSnapshotKeepsVoters(t *testing.T) {
 	wantRevoked(t, n.State(), "k1")
 }
 
-// ignorableBit is the bit of a command number that allows builds to skip the command if they do not support it.
-const ignorableBit = 0x80
+// skippableCommandBit is the bit of a command number that allows builds to skip the command if they do not support it.
+const skippableCommandBit = 0x80
 
 // Regression test: raft v1.8.0 hangs at startup if it has to restore more than 128 batches of committed entries.
 func TestRestartWithManyUnsnapshottedEntriesDoesNotHang(t *testing.T) {
@@ -188,7 +188,7 @@ func TestRestartWithManyUnsnapshottedEntriesDoesNotHang(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir(), SnapshotThreshold: 1 << 30})
 	propose(t, n, createAcmeTenant())
 	proposeUntilSnapshotTaken(t, n)
-	ignorable := []byte{ignorableBit | 99, 1, 0, 0}
+	ignorable := []byte{skippableCommandBit | 99, 1, 0, 0}
 	copy(ignorable[2:], []byte{0, byte(len(`{"id":"x","at_ms":1}`))})
 	ignorable = append(ignorable, `{"id":"x","at_ms":1}`...)
 	var last raft.ApplyFuture

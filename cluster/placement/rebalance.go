@@ -87,7 +87,8 @@ func rebalanceOnce(f Input) (command.Move, bool) {
 		if to == nil {
 			continue
 		}
-		if peak := max(from.weight-tenantLoadWeight(t), to.weight+tenantLoadWeight(t)); peak < from.weight && (best == nil || peak < worst) {
+		if peak := max(from.weight-tenantLoadWeight(t), to.weight+tenantLoadWeight(t)); peak < from.weight &&
+			(best == nil || peak < worst) {
 			best = t
 			target = to
 			worst = peak
@@ -103,7 +104,8 @@ func rebalanceOnce(f Input) (command.Move, bool) {
 // or nil.
 func (pl *planner) leastLoadedTarget(t *Tenant, from *nodeState) *nodeState {
 	eligible, _ := pl.candidates(t)
-	eligible = slices.DeleteFunc(nodesWithUpToDateReplica(t, eligible), func(p *nodeState) bool { return p == from || p.Flapping || p.Full })
+	eligible = slices.DeleteFunc(nodesWithUpToDateReplica(t, eligible),
+		func(p *nodeState) bool { return p == from || p.Flapping || p.Full })
 	if len(eligible) == 0 {
 		return nil
 	}

@@ -234,7 +234,8 @@ func (p *peer) nextFromMemory(at Point) (f *frame, next Point, needFiles bool) {
 	if at == o.head || p.unackedBytes >= maxUnackedBytes {
 		return nil, at, false
 	}
-	i, found := slices.BinarySearchFunc(o.recentChunks, at.Seq, func(recent chunk, seq uint64) int { return cmp.Compare(recent.prev.Seq, seq) })
+	i, found := slices.BinarySearchFunc(o.recentChunks, at.Seq,
+		func(recent chunk, seq uint64) int { return cmp.Compare(recent.prev.Seq, seq) })
 	if !found || o.recentChunks[i].prev != at {
 		return nil, at, true
 	}

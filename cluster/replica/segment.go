@@ -33,7 +33,8 @@ func (j *journal) appendSegment(c chunk, maxEpoch bulkhead.Epoch) error {
 		total += s.Size
 	}
 	if maxEpoch := j.prealloc.maxBytes; maxEpoch > 0 && total > maxEpoch {
-		return fmt.Errorf("%w: %w: the journal would have %d bytes, at most %d are allowed", errSegmentNotPreallocated, ErrLowSpace, total, maxEpoch)
+		return fmt.Errorf("%w: %w: the journal would have %d bytes, at most %d are allowed", errSegmentNotPreallocated,
+			ErrLowSpace, total, maxEpoch)
 	}
 	s, err := j.prealloc.take(h.Size)
 	if err != nil {

@@ -55,7 +55,7 @@ type sim struct {
 	epoch                bulkhead.Epoch
 	replicaSet           Replicas
 	loseNextPromoteReply bool             // the next Promote succeeds but returns an error
-	finishedFailovers    []failoverResult // finished failovers that settle has not processed yet
+	finishedFailovers    []failoverResult // finished failovers that runUntilIdleAndCheck has not processed yet
 	shuttingDown         bool
 	workers              []*simWorker
 	ackedBySeq           map[uint64]record // acknowledged records by sequence number

@@ -27,8 +27,9 @@ type tx struct {
 	View
 	nowMillis           int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
 	change              commandChanges
-	resultSecretsTenant bulkhead.TenantID                // tenant whose secrets are in the command's result, if any
-	decodeResult        func(*cachedResult) (any, error) // (*cachedResult).decode; a direct call would form an initialization cycle with commands
+	resultSecretsTenant bulkhead.TenantID // tenant whose secrets are in the command's result, if any
+	// (*cachedResult).decode; a direct call would form an initialization cycle with commands
+	decodeResult func(*cachedResult) (any, error)
 }
 
 // Apply applies the command at a log index and returns its result. The result is nil if the command

@@ -22,7 +22,8 @@ func (v *View) GPUAllocations(node string) (list []gpu.Allocation) {
 	v.sliceBindings.scan("", func(_ string, b *Binding) bool {
 		if b.Node == node && b.Placement != nil {
 			list = append(list, gpu.Allocation{
-				Tenant: string(b.Tenant), Claim: b.Claim, Exclusive: v.sliceClaim(b.Tenant, b.Claim).ExclusiveGPU, SlicePlacement: *b.Placement,
+				Tenant: string(b.Tenant), Claim: b.Claim, Exclusive: v.sliceClaim(b.Tenant, b.Claim).ExclusiveGPU,
+				SlicePlacement: *b.Placement,
 			})
 		}
 		return true

@@ -23,8 +23,9 @@ type View struct {
 	platformRev     uint64 // index of the last change of an object that belongs to no tenant
 	tenantSlotCount uint32 // number of Tenant.Slot values assigned so far, which is also the next value
 
-	objects                  tree[*object]                  // manifest objects, by refKey
-	deletedObjectGenerations tree[uint64]                   // last generation of deleted price books, providers and hosted models, by refKey
+	objects tree[*object] // manifest objects, by refKey
+	// last generation of deleted price books, providers and hosted models, by refKey
+	deletedObjectGenerations tree[uint64]
 	tenants                  tree[*tenant]                  // by tenant; deleted ones stay as tombstones
 	keys                     tree[*command.Key]             // by key ID
 	keyIDsByHash             tree[bulkhead.KeyID]           // key IDs by hash, to keep hashes unique
