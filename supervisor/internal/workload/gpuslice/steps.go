@@ -166,8 +166,8 @@ func (m *Manager) executeStep(ctx context.Context, s gpuStep) {
 }
 
 // persistPendingInstanceCreation records on disk that the step s is about to create a MIG instance,
-// so that the instance is recognized after a crash. create is false if s removes an instance, or if its reservation has been retired
-// in the meantime.
+// so that the instance is recognized after a crash. create is false if s removes an instance,
+// or if its reservation has been retired in the meantime.
 func (m *Manager) persistPendingInstanceCreation(s gpuStep) (create bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
