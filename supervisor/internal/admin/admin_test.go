@@ -22,7 +22,7 @@ func TestNewRejectsEmptyConfig(t *testing.T) {
 // GET, HEAD and OPTIONS must never reach the state machine, whatever the path.
 func TestSafeMethodsDoNotChangeState(t *testing.T) {
 	f := newAcmeFixture(t)
-	key := f.createKey(botKeyRequest("prod"))
+	key := f.createKey(serviceAccountKeyRequest("prod"))
 	index := f.view().Index()
 	fillParams := strings.NewReplacer("{id}", string(key.ID), "{tenant}", "acme", "{name}", "x")
 
@@ -43,7 +43,7 @@ func TestSafeMethodsDoNotChangeState(t *testing.T) {
 	}
 }
 
-func TestUnknownRoutesReturnProblems(t *testing.T) {
+func TestUnknownRoutesReturnProblemJSONErrors(t *testing.T) {
 	f := newFixture(t)
 	f.expect(405, "POST", "/status", nil).mustContain("allowed methods are GET")
 	f.expect(404, "GET", "/nothing", nil)
@@ -80,8 +80,8 @@ func TestRepeatedWriteWithIdempotencyKeyTakesEffectOnce(t *testing.T) {
 
 	// The server does not store the key's secret, so it can return only the ID again.
 	create := f.withHeader(wire.HeaderIdempotencyKey, "create-0001")
-	key := create.createKey(botKeyRequest("prod"))
-	repeated := create.expect(409, "POST", "/keys", botKeyRequest("prod"))
+	key := create.createKey(serviceAccountKeyRequest("prod"))
+	repeated := create.expect(409, "POST", "/keys", serviceAccountKeyRequest("prod"))
 	if !strings.Contains(repeated.body, string(key.ID)) || strings.Contains(repeated.body, key.Key) {
 		t.Errorf("repeated creation: got %v, want the key's ID but not its secret", repeated)
 	}
@@ -97,18 +97,18 @@ func TestRepeatedWriteWithIdempotencyKeyTakesEffectOnce(t *testing.T) {
 }
 
 func TestIdempotencyKeysAreScopedToTheCaller(t *testing.T) {
-	f := newBankFixture(t).withHeader(wire.HeaderIdempotencyKey, "deploy-2026")
-	first := f.withToken(acmeOwner).createKey(botKeyRequest("prod"))
+	f := newMultiTenantFixture(t).withHeader(wire.HeaderIdempotencyKey, "deploy-2026")
+	first := f.withToken(acmeOwner).createKey(serviceAccountKeyRequest("prod"))
 	second := f.withToken(globexOwner).createKey(wire.CreateKey{Tenant: "globex", Project: "shop", Env: "prod", ServiceAccount: "bot"})
 	if first.ID == second.ID || first.Key == second.Key {
 		t.Errorf("two users received the same key: %+v and %+v", first, second)
 	}
-	f.withToken(acmeOwner).expect(409, "POST", "/keys", botKeyRequest("prod"))
+	f.withToken(acmeOwner).expect(409, "POST", "/keys", serviceAccountKeyRequest("prod"))
 	f.withToken(platformAdmin).expect(200, "PUT", "/plugins/x", elfMagic)
 }
 
 func TestOverlongFiltersAreRejected(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	long := strings.Repeat("%25_", 2500)
 	for _, prefix := range []string{
 		"/objects?name=", "/objects?tenant=", "/keys?tenant=", "/usage?by=", "/usage?tenant=", "/orphans?tenant=",

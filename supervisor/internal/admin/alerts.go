@@ -32,21 +32,21 @@ type alertHandlers struct {
 
 func (h *alertHandlers) register(api *API) {
 	registerOperation(api, get("list-alerts", "/alerts", "List the usage alerts of the last 40 days, newest first"),
-		h.describeList("alerts"), h.listAlerts)
+		h.authzResourceFuncForList("alerts"), h.listAlerts)
 	registerOperation(api, post("ack-alert", "/tenants/{tenant}/alerts/{id}/ack",
 		"Acknowledge an alert and lift the limits that it imposed"),
-		h.describeAck, h.ackAlert)
+		h.authzResourceForAlertAck, h.ackAlert)
 	registerOperation(api, post("test-alert-rule", "/alert-rules/{name}/test", "Send a test message to the destination of an AlertRule"),
-		h.describeRuleTest, h.sendTestAlert)
+		h.authzResourceForAlertRuleTest, h.sendTestAlert)
 	registerOperation(api, get("usage-digest", "/tenants/{tenant}/digest", "Get the daily usage report for the tenant's owner"),
-		h.describeTenant, h.getDailyDigest)
+		h.authzResourceForTenantRead, h.getDailyDigest)
 }
 
 func (h *alertHandlers) listAlerts(ctx context.Context, in *tenantFilterInput) (*response[[]wire.Alert], error) {
 	view := h.view()
 	alerts := []wire.Alert{}
 	for _, alert := range slices.Backward(view.Alerts(bulkhead.TenantID(in.Tenant))) {
-		if alert.Rule == command.DigestRule || !isTenantListed(ctx, in.Tenant, alert.Tenant) {
+		if alert.Rule == command.DigestRule || !shouldListTenant(ctx, in.Tenant, alert.Tenant) {
 			continue
 		}
 		row := wire.Alert{
@@ -75,12 +75,12 @@ type ackAlertInput struct {
 	ID     string `path:"id" maxLength:"64"`
 }
 
-// describeAck returns the resource to authorize for acknowledging an alert. If the alert is throttling the
+// authzResourceForAlertAck returns the resource to authorize for acknowledging an alert. If the alert is throttling the
 // tenant, only platform administrators may acknowledge it, because that lifts limits which the platform may have
 // imposed.
-func (h *alertHandlers) describeAck(ctx context.Context, in *ackAlertInput) (authz.Resource, error) {
+func (h *alertHandlers) authzResourceForAlertAck(ctx context.Context, in *ackAlertInput) (authz.Resource, error) {
 	alert, _ := h.view().Alert(bulkhead.TenantID(in.Tenant), in.ID)
-	resource, err := h.tenantResource(in.Tenant)
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "alert " + in.ID
 	resource.Before = alert.Text
 
@@ -100,7 +100,7 @@ func (h *alertHandlers) ackAlert(ctx context.Context, in *ackAlertInput) (*noCon
 
 	ack := &command.AlertAck{By: callerName(ctx), Reason: authz.CallerFrom(ctx).Reason, At: time.Now().UnixMilli()}
 	cmd := &command.SetAlerts{Alerts: []command.Alert{{Tenant: tenant, ID: in.ID, Ack: ack}}}
-	_, err := h.commitAndEnforce(ctx, "acknowledge alert", in.commandID, cmd, tenant)
+	_, err := h.commitAndAwaitEnforcement(ctx, "acknowledge alert", in.commandID, cmd, tenant)
 	return nil, err
 }
 
@@ -109,9 +109,9 @@ type alertRuleInput struct {
 	Tenant string `query:"tenant" maxLength:"63" doc:"The tenant that owns the rule. Default: the platform."`
 }
 
-func (h *alertHandlers) describeRuleTest(_ context.Context, in *alertRuleInput) (resource authz.Resource, err error) {
+func (h *alertHandlers) authzResourceForAlertRuleTest(_ context.Context, in *alertRuleInput) (resource authz.Resource, err error) {
 	if in.Tenant != "" {
-		resource, err = h.tenantResource(in.Tenant)
+		resource, err = h.authzResourceForTenant(in.Tenant)
 	}
 	resource.Object = string(manifest.KindAlertRule) + " " + in.Name
 	return resource, err
@@ -121,7 +121,7 @@ func (h *alertHandlers) describeRuleTest(_ context.Context, in *alertRuleInput) 
 func (h *alertHandlers) sendTestAlert(ctx context.Context, in *alertRuleInput) (*noContent, error) {
 	err := h.alerter.SendTest(ctx, manifest.Ref{Kind: manifest.KindAlertRule, Tenant: bulkhead.TenantID(in.Tenant), Name: in.Name})
 	if _, ok := errors.AsType[*bulkhead.Error](err); ok {
-		return nil, h.toProblem("test alert rule", err)
+		return nil, h.toHTTPError("test alert rule", err)
 	}
 	if err != nil {
 		return nil, problem.New(http.StatusBadGateway, bulkhead.CodeNotificationFailed, "the message was not accepted: "+err.Error())
@@ -132,7 +132,7 @@ func (h *alertHandlers) sendTestAlert(ctx context.Context, in *alertRuleInput) (
 func (h *alertHandlers) getDailyDigest(ctx context.Context, in *tenantReadInput) (*response[wire.Digest], error) {
 	text, err := h.alerter.Digest(ctx, bulkhead.TenantID(in.Tenant), time.Now())
 	if err != nil {
-		return nil, h.toProblem("build usage digest", err)
+		return nil, h.toHTTPError("build usage digest", err)
 	}
 	return respond(wire.Digest{Text: text}), nil
 }

@@ -21,7 +21,7 @@ type applyInput struct {
 	WriteInput
 	Body wire.Apply
 
-	// plan is set by describeApply, so that the handler executes exactly the plan that was authorized
+	// plan is set by authzResourceForApply, so that the handler executes exactly the plan that was authorized
 	// and recorded.
 	plan applyPlan
 }
@@ -52,10 +52,10 @@ func (p *applyPlan) buildCommand() *command.Apply {
 	return cmd
 }
 
-// describeApply returns the resource to authorize and audit for an apply request. It checks that the caller may
+// authzResourceForApply returns the resource to authorize and audit for an apply request. It checks that the caller may
 // write the objects, computes the plan and stores it in the input. Callers other than platform administrators
 // may include only objects that they may write, and unchanged objects that they may read.
-func (h *objectHandlers) describeApply(ctx context.Context, in *applyInput) (authz.Resource, error) {
+func (h *objectHandlers) authzResourceForApply(ctx context.Context, in *applyInput) (authz.Resource, error) {
 	caller := authz.CallerFrom(ctx)
 	view := h.view()
 
@@ -73,20 +73,20 @@ func (h *objectHandlers) describeApply(ctx context.Context, in *applyInput) (aut
 	plan.view = view
 	plan.desiredObjects = slices.Clone(in.Body.Objects)
 	plan.problems = h.keepUnchangedCredentials(view, plan.desiredObjects)
-	managed := managedObjects(caller.Principal, current, refsOf(plan.desiredObjects), resource.Tenants)
+	managed := objectsInApplyScope(caller.Principal, current, refsOf(plan.desiredObjects), resource.Tenants)
 	plan.diff = manifest.Diff(managed, plan.desiredObjects, in.Body.Prune)
 	plan.validate(current)
 
 	// Without changes, the attempt is recorded in the log of every tenant that the request names.
 	if len(plan.problems) == 0 && !plan.diff.Empty() {
-		plan.describeChanges(&resource, current, in.Body.DryRun)
+		plan.addChangesToAuditResource(&resource, current, in.Body.DryRun)
 	}
 	return resource, nil
 }
 
-// describeChanges narrows resource to the objects that the plan changes, and adds their old and new
+// addChangesToAuditResource narrows resource to the objects that the plan changes, and adds their old and new
 // content for the audit log.
-func (p *applyPlan) describeChanges(resource *authz.Resource, current []manifest.Object, dryRun bool) {
+func (p *applyPlan) addChangesToAuditResource(resource *authz.Resource, current []manifest.Object, dryRun bool) {
 	changed := p.changedRefs()
 	resource.Tenants, resource.Platform = owningTenants(changed)
 	if !dryRun {
@@ -117,7 +117,7 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 	cmd := plan.buildCommand()
 	after, err := plan.view.DryRun(cmd)
 	if err != nil {
-		return nil, h.toProblem("apply", err)
+		return nil, h.toHTTPError("apply", err)
 	}
 	expiredKeys := newlyExpiredKeys(plan.view, after, time.Now())
 	out := wire.Applied{Plan: plan.diff, Effects: describeExpiredKeys(expiredKeys), Warnings: plan.warnings}
@@ -128,7 +128,7 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 		out.DryRun = true
 		out.PlanDigest, err = applyPlanDigest(plan.view, cmd, expiredKeys)
 		if err != nil {
-			return nil, h.toProblem("apply", err)
+			return nil, h.toHTTPError("apply", err)
 		}
 		return respond(out), nil
 	}
@@ -138,12 +138,12 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 		return respond(out), nil
 	}
 	if in.Body.PlanDigest != "" {
-		if err := pinConfirmedPlan(plan.view, cmd, expiredKeys, in.Body.PlanDigest); err != nil {
-			return nil, h.toProblem("apply", err)
+		if err := requirePlanMatchesDigest(plan.view, cmd, expiredKeys, in.Body.PlanDigest); err != nil {
+			return nil, h.toHTTPError("apply", err)
 		}
 	}
 
-	_, err = h.commitAndEnforce(ctx, "apply", in.commandID, cmd, affectedTenants(h.view(), plan.changedRefs())...)
+	_, err = h.commitAndAwaitEnforcement(ctx, "apply", in.commandID, cmd, affectedTenants(h.view(), plan.changedRefs())...)
 	return respond(out), err
 }
 
@@ -162,10 +162,10 @@ func applyPlanDigest(view *state.View, cmd *command.Apply, expiredKeys []command
 	return hashID(sha256.Size, "bulkhead/apply-plan", parts...), nil
 }
 
-// pinConfirmedPlan returns a plan_changed error unless cmd is the plan with the confirmed digest. It also
+// requirePlanMatchesDigest returns a plan_changed error unless cmd is the plan with the confirmed digest. It also
 // makes cmd conditional, so that the state machine rejects it if one of its objects changes before the
 // command is committed.
-func pinConfirmedPlan(view *state.View, cmd *command.Apply, expiredKeys []command.Key, confirmed string) error {
+func requirePlanMatchesDigest(view *state.View, cmd *command.Apply, expiredKeys []command.Key, confirmed string) error {
 	digest, err := applyPlanDigest(view, cmd, expiredKeys)
 	if err != nil {
 		return err

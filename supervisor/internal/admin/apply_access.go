@@ -22,10 +22,10 @@ func checkApplyAccess(caller *authz.Caller, view *state.View, tenants []bulkhead
 
 	for _, object := range objects {
 		stored := storedSpec(view, object.Ref)
-		if gainsNetworkPrivilege(stored, object.Spec) {
+		if newlyAllowsPrivateOrSelfHostedURL(stored, object.Spec) {
 			return authz.Deny("only a platform administrator may set allow_private or hosting: own on %s for this address", object.Ref)
 		}
-		if gainsHostCommand(stored, object.Spec) {
+		if runsNewCommandOnHost(stored, object.Spec) {
 			return authz.Deny("only a platform administrator may let %s run this command", object.Ref)
 		}
 	}
@@ -73,22 +73,22 @@ func refsNeedingWriteAccess(principal access.Principal, view *state.View, object
 	return refs
 }
 
-// gainsNetworkPrivilege reports whether desired may reach private addresses or counts as self-hosted,
+// newlyAllowsPrivateOrSelfHostedURL reports whether desired may reach private addresses or counts as self-hosted,
 // although stored did not have that privilege for the same URL. stored is nil for a new object.
-func gainsNetworkPrivilege(stored, desired manifest.Spec) bool {
+func newlyAllowsPrivateOrSelfHostedURL(stored, desired manifest.Spec) bool {
 	storedURL, storedAllowsPrivate := credentialDestination(stored)
 	desiredURL, desiredAllowsPrivate := credentialDestination(desired)
 	if storedURL != desiredURL {
-		return desiredAllowsPrivate || declaresOwnHosting(desired)
+		return desiredAllowsPrivate || isSelfHostedProvider(desired)
 	}
 
 	gainsPrivate := desiredAllowsPrivate && !storedAllowsPrivate
-	gainsOwnHosting := declaresOwnHosting(desired) && !declaresOwnHosting(stored)
+	gainsOwnHosting := isSelfHostedProvider(desired) && !isSelfHostedProvider(stored)
 	return gainsPrivate || gainsOwnHosting
 }
 
-// declaresOwnHosting reports whether spec is a Provider with "hosting: own".
-func declaresOwnHosting(spec manifest.Spec) bool {
+// isSelfHostedProvider reports whether spec is a Provider with "hosting: own".
+func isSelfHostedProvider(spec manifest.Spec) bool {
 	provider, ok := spec.(*manifest.Provider)
 	return ok && provider.Hosting == manifest.HostingOwn
 }
@@ -105,9 +105,9 @@ func credentialDestination(spec manifest.Spec) (url string, allowPrivate bool) {
 	return "", false
 }
 
-// gainsHostCommand reports whether desired is a Model that runs a program on the host which the stored version
+// runsNewCommandOnHost reports whether desired is a Model that runs a program on the host which the stored version
 // of that Model does not already run.
-func gainsHostCommand(stored, desired manifest.Spec) bool {
+func runsNewCommandOnHost(stored, desired manifest.Spec) bool {
 	model, ok := desired.(*manifest.Model)
 	if !ok || len(model.Command) == 0 {
 		return false
@@ -116,10 +116,10 @@ func gainsHostCommand(stored, desired manifest.Spec) bool {
 	return !ok || !slices.Equal(storedModel.Command, model.Command)
 }
 
-// managedObjects returns the stored objects that an apply is compared with and may therefore prune. For
+// objectsInApplyScope returns the stored objects that an apply is compared with and may therefore prune. For
 // a platform administrator those are all objects. For other principals they are the requested objects,
 // and the writable objects of the tenants that the request names.
-func managedObjects(
+func objectsInApplyScope(
 	principal access.Principal, current []manifest.Object, requested []manifest.Ref, tenants []bulkhead.TenantID,
 ) []manifest.Object {
 	if principal.IsPlatformAdmin() {

@@ -13,15 +13,15 @@ func maxKeyLifePolicy(lifetime string) string {
 	return "kind: Policy\nmetadata: {name: house}\nspec: {environments: [prod], max_key_life: " + lifetime + "}\n"
 }
 
-func TestPlanReportsKeysThatAShorterLifetimeExpires(t *testing.T) {
+func TestApplyReportsAPIKeysThatExpireWhenMaxLifetimeIsShortened(t *testing.T) {
 	f := newFixture(t)
 	f.Cluster.AdvanceClock(-2 * time.Hour)
-	f.apply(bankManifest)
+	f.apply(multiTenantManifest)
 	globexKey := wire.CreateKey{Tenant: "globex", Project: "shop", Env: "prod", ServiceAccount: "bot"}
-	for _, req := range []wire.CreateKey{botKeyRequest("prod"), botKeyRequest("test"), globexKey, globexKey} {
+	for _, req := range []wire.CreateKey{serviceAccountKeyRequest("prod"), serviceAccountKeyRequest("test"), globexKey, globexKey} {
 		f.createKey(req)
 	}
-	revoked := f.createKey(botKeyRequest("prod"))
+	revoked := f.createKey(serviceAccountKeyRequest("prod"))
 	f.expect(200, "POST", keyPath(revoked.ID, "revoke"), nil)
 
 	for lifetime, want := range map[string][]string{

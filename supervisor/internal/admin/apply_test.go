@@ -129,7 +129,7 @@ func TestPruneDeletesOnlyWritableObjectsOfTheNamedTenants(t *testing.T) {
 		project     = "kind: Project\nmetadata: {name: web, tenant: acme}\nspec: {environments: {prod: {}, test: {}, sandbox: {}}}\n"
 		account     = "kind: ServiceAccount\nmetadata: {name: new, tenant: acme, project: web}\nspec: {owner: dev@bank.example}\n"
 	)
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	f.users.add(ownerOfBoth, tenantRoles{"acme": access.Owner, "globex": access.Owner})
 	f.apply("kind: Provider\nmetadata: {name: shared}\nspec: {adapter: openai, base_url: \"https://up.example/v1\"}\n")
 	f.apply("kind: Route\nmetadata: {name: all}\nspec: {targets: [{provider: shared, model: m}]}\n")
@@ -159,7 +159,7 @@ func TestApplyDoesNotRevealWhetherUnreadableObjectsMatch(t *testing.T) {
 		policy  = "kind: Policy\nmetadata: {name: house}\nspec: {models: [tiny]}\n"
 		account = "kind: ServiceAccount\nmetadata: {name: bot, tenant: acme, project: web}\nspec: {owner: dev@bank.example}\n---\n"
 	)
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	f.apply(policy)
 	f.withToken(acmeOwner).expect(403, "POST", "/apply", wire.Apply{Objects: f.parseManifest(account + policy), DryRun: true})
 
@@ -174,7 +174,7 @@ func TestApplyDoesNotRevealWhetherUnreadableObjectsMatch(t *testing.T) {
 
 // An owner must be able to apply the output of "bulkhead get all", which includes the Tenant itself.
 func TestUnchangedObjectsNeedNoWritePermission(t *testing.T) {
-	f := newBankFixture(t).withToken(acmeOwner)
+	f := newMultiTenantFixture(t).withToken(acmeOwner)
 	var list wire.Objects
 	f.get("/objects").decode(&list)
 
@@ -192,9 +192,9 @@ func TestUnchangedObjectsNeedNoWritePermission(t *testing.T) {
 }
 
 func TestDryRunIfDestructiveOptionPreventsDeletions(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	claim := manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: "acme", Name: "cpu"}
-	objects := slices.DeleteFunc(f.parseManifest(bankManifest), func(object manifest.Object) bool { return object.Ref == claim })
+	objects := slices.DeleteFunc(f.parseManifest(multiTenantManifest), func(object manifest.Object) bool { return object.Ref == claim })
 
 	for _, dryRunIfDestructive := range []bool{true, false} {
 		plan := f.applyRequest(wire.Apply{Objects: objects, Prune: true, DryRunIfDestructive: dryRunIfDestructive})
@@ -208,7 +208,7 @@ func TestDryRunIfDestructiveOptionPreventsDeletions(t *testing.T) {
 // A tenant owner can keep the access to a private address that an administrator has allowed, but can neither
 // allow it nor move it to another address.
 func TestOnlyPlatformAdminAllowsPrivateAddresses(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	steps := []struct {
 		token, host, fields string
 		status              int
@@ -239,8 +239,8 @@ func TestOnlyPlatformAdminAllowsPrivateAddresses(t *testing.T) {
 	f.withToken(acmeOwner).expectApply(403, rule)
 }
 
-func TestChangedInstructionsRequireANewVersion(t *testing.T) {
-	f := newBankFixture(t).withToken(acmeOwner)
+func TestChangingInstructionsTextWithoutChangingItsVersionIsRejected(t *testing.T) {
+	f := newMultiTenantFixture(t).withToken(acmeOwner)
 	steps := []struct {
 		spec   string
 		status int
@@ -257,10 +257,10 @@ func TestChangedInstructionsRequireANewVersion(t *testing.T) {
 	}
 }
 
-func TestApplyRecordsInEachAuditLogOnlyItsOwnChanges(t *testing.T) {
+func TestEachTenantsAuditLogShowsOnlyItsOwnChangesFromAnApply(t *testing.T) {
 	f := newFixture(t)
 	f.apply(strings.ReplaceAll(acmeManifest, "upstream.example", "old.example"))
-	f.resetRecords()
+	f.clearRecordedEventsAndCalls()
 	f.apply(acmeManifest + `---
 kind: Tenant
 metadata: {name: globex}

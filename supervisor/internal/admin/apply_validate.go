@@ -42,7 +42,7 @@ func (p *applyPlan) validate(current []manifest.Object) {
 		p.warnings = append(p.warnings, warning.String())
 	}
 	if len(p.problems) == 0 {
-		p.warnings = append(p.warnings, tenfoldPriceWarnings(p.view, p.desiredObjects)...)
+		p.warnings = append(p.warnings, warnAboutTenfoldPriceChanges(p.view, p.desiredObjects)...)
 	}
 }
 
@@ -136,9 +136,9 @@ func unknownEndpointReason(entry string) string {
 	return fmt.Sprintf("%.64q is not an endpoint", entry) + documents.Suggest(entry, names)
 }
 
-// tenfoldPriceWarnings returns a warning for each price that rises or falls by more than a factor of ten,
+// warnAboutTenfoldPriceChanges returns a warning for each price that rises or falls by more than a factor of ten,
 // which usually means that it is given in the wrong unit.
-func tenfoldPriceWarnings(view *state.View, objects []manifest.Object) []string {
+func warnAboutTenfoldPriceChanges(view *state.View, objects []manifest.Object) []string {
 	var warnings []string
 	for _, object := range objects {
 		desired, ok := object.Spec.(*manifest.PriceBook)

@@ -41,18 +41,18 @@ type auditHandlers struct {
 func (h *auditHandlers) register(api *API) {
 	search := get("audit", "/audit", "Search an audit log, newest first; by default the platform's")
 	registerOperation(api, search.withJSONLines("One record per line.", schemaOf[audit.Record](api)),
-		h.describeSearch, h.search)
+		h.authzResourceForSearch, h.search)
 
 	verify := get("verify-audit", "/audit/verify", "Verify this node's replica of an audit log; by default of all logs")
 	registerOperation(api, verify.withJSONLines("One log per line, and then a summary with end and ok.", schemaOf[auditlog.LogReport](api)),
-		h.describeVerify, h.verify)
+		h.authzResourceForVerify, h.verify)
 
 	export := get("export-audit", "/audit/export", "Export an audit log for offline verification; by default the platform's")
 	registerOperation(api, export.withJSONLines("The records with their signed checkpoints.", nil),
-		h.describeExport, h.export)
+		h.authzResourceForExport, h.export)
 
 	registerOperation(api, get("audit-key", "/audit/key", "Get the public key that verifies checkpoints and exports"),
-		describePlatform[noInput]("key of the audit log"), h.getVerifierKey)
+		authzResourceFuncForPlatform[noInput]("key of the audit log"), h.getVerifierKey)
 }
 
 // selectedLogName returns the name of the log that query selects, or defaultLog if it selects none.
@@ -73,10 +73,10 @@ func selectedLogName(query *wire.AuditLogQuery, defaultLog string) (string, erro
 	return log, nil
 }
 
-// logResource returns the resource to authorize for a request that reads an audit log. For a tenant's log that
+// authzResourceForAuditLog returns the resource to authorize for a request that reads an audit log. For a tenant's log that
 // is the tenant, even if it has been erased. For the platform's log, and for all logs at once, it is the
 // platform.
-func (h *auditHandlers) logResource(query *wire.AuditLogQuery, defaultLog string) (authz.Resource, error) {
+func (h *auditHandlers) authzResourceForAuditLog(query *wire.AuditLogQuery, defaultLog string) (authz.Resource, error) {
 	log, err := selectedLogName(query, defaultLog)
 	switch {
 	case err != nil:
@@ -98,16 +98,16 @@ func (h *auditHandlers) logResource(query *wire.AuditLogQuery, defaultLog string
 	return resource, nil
 }
 
-// storedLogName is like selectedLogName, but fails if this node does not store audit logs.
-func (h *auditHandlers) storedLogName(query *wire.AuditLogQuery, defaultLog string) (string, error) {
+// selectLogNameIfStoreExists is like selectedLogName, but fails if this node does not store audit logs.
+func (h *auditHandlers) selectLogNameIfStoreExists(query *wire.AuditLogQuery, defaultLog string) (string, error) {
 	if h.store == nil {
 		return "", errNoAuditStore
 	}
 	return selectedLogName(query, defaultLog)
 }
 
-func (h *auditHandlers) describeSearch(_ context.Context, query *wire.AuditQuery) (authz.Resource, error) {
-	resource, err := h.logResource(&query.AuditLogQuery, audit.Platform)
+func (h *auditHandlers) authzResourceForSearch(_ context.Context, query *wire.AuditQuery) (authz.Resource, error) {
+	resource, err := h.authzResourceForAuditLog(&query.AuditLogQuery, audit.Platform)
 	if err == nil && query.Action != "" {
 		err = checkAuditAction(query.Action)
 	}
@@ -129,7 +129,7 @@ func checkAuditAction(action string) error {
 }
 
 func (h *auditHandlers) search(_ context.Context, in *wire.AuditQuery) (*huma.StreamResponse, error) {
-	log, err := h.storedLogName(&in.AuditLogQuery, audit.Platform)
+	log, err := h.selectLogNameIfStoreExists(&in.AuditLogQuery, audit.Platform)
 	if err != nil {
 		return nil, err
 	}
@@ -156,12 +156,12 @@ func (h *auditHandlers) search(_ context.Context, in *wire.AuditQuery) (*huma.St
 	}), nil
 }
 
-func (h *auditHandlers) describeVerify(_ context.Context, query *wire.AuditLogQuery) (authz.Resource, error) {
-	return h.logResource(query, allAuditLogs)
+func (h *auditHandlers) authzResourceForVerify(_ context.Context, query *wire.AuditLogQuery) (authz.Resource, error) {
+	return h.authzResourceForAuditLog(query, allAuditLogs)
 }
 
 func (h *auditHandlers) verify(_ context.Context, query *wire.AuditLogQuery) (*huma.StreamResponse, error) {
-	log, err := h.storedLogName(query, allAuditLogs)
+	log, err := h.selectLogNameIfStoreExists(query, allAuditLogs)
 	if err != nil {
 		return nil, err
 	}
@@ -184,12 +184,12 @@ func (h *auditHandlers) verify(_ context.Context, query *wire.AuditLogQuery) (*h
 	}), nil
 }
 
-func (h *auditHandlers) describeExport(_ context.Context, query *wire.AuditLogQuery) (authz.Resource, error) {
-	return h.logResource(query, audit.Platform)
+func (h *auditHandlers) authzResourceForExport(_ context.Context, query *wire.AuditLogQuery) (authz.Resource, error) {
+	return h.authzResourceForAuditLog(query, audit.Platform)
 }
 
 func (h *auditHandlers) export(_ context.Context, query *wire.AuditLogQuery) (*huma.StreamResponse, error) {
-	log, err := h.storedLogName(query, audit.Platform)
+	log, err := h.selectLogNameIfStoreExists(query, audit.Platform)
 	if err != nil {
 		return nil, err
 	}

@@ -82,7 +82,7 @@ func TestInvalidAuditQueriesAreRejected(t *testing.T) {
 }
 
 func TestListOverSeveralTenantsIsRecordedInEachOfTheirLogs(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	f.withToken(userOfTwoTenants).get("/objects")
 	f.checkAuditEvents("tenant/acme single list-objects done", "tenant/globex single list-objects done")
 }
@@ -95,7 +95,7 @@ func TestDangerousOperationsRequireAReason(t *testing.T) {
 	f.checkAuditEvents("platform single remove-node failed", "platform single restore-snapshot failed")
 }
 
-func TestOptionalReasonIsValidatedAndRecorded(t *testing.T) {
+func TestOptionalReasonHeaderIsValidatedAndWrittenToAuditLog(t *testing.T) {
 	f := newFixture(t).withToken(platformAdmin)
 	for name, reason := range map[string]string{
 		"too long":          strings.Repeat("x", 513),
@@ -114,7 +114,7 @@ func TestOptionalReasonIsValidatedAndRecorded(t *testing.T) {
 }
 
 func TestAuditedOperationsFailWhileTheAuditLogIsUnavailable(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	before := f.stateHash()
 	f.AuditRecorder.Fail(func(audit.Event) error { return errors.New("secret detail") })
 
@@ -150,7 +150,7 @@ func TestAuditedOperationsFailWhileTheAuditLogIsUnavailable(t *testing.T) {
 
 // Withholding the response would lose the new API key's secret. The audit log then has the event from before the
 // write but none from after it, which shows that the result is unknown.
-func TestWriteSucceedsIfOnlyItsOutcomeCannotBeRecorded(t *testing.T) {
+func TestWriteSucceedsEvenIfAuditingItsResultFails(t *testing.T) {
 	f := newAcmeFixture(t)
 	f.AuditRecorder.Fail(func(event audit.Event) error {
 		if event.Phase == audit.Outcome {
@@ -159,14 +159,14 @@ func TestWriteSucceedsIfOnlyItsOutcomeCannotBeRecorded(t *testing.T) {
 		return nil
 	})
 
-	key := f.withToken(acmeOwner).createKey(botKeyRequest("prod"))
+	key := f.withToken(acmeOwner).createKey(serviceAccountKeyRequest("prod"))
 	if _, ok := f.view().Key(key.ID); !ok || key.Key == "" {
 		t.Errorf("key %s was not stored or not returned", key.ID)
 	}
 	f.checkAuditEvents("tenant/acme intent create-key pending")
 }
 
-func TestOutcomeIsRecordedAfterTheClientDisconnects(t *testing.T) {
+func TestResultOfAWriteIsAuditedEvenIfTheClientDisconnects(t *testing.T) {
 	f := newAcmeFixture(t)
 	ctx, disconnect := context.WithCancel(t.Context())
 	defer disconnect()

@@ -104,7 +104,7 @@ func TestIncompletePrincipalIsRejectedInProduction(t *testing.T) {
 }
 
 func TestIdentityProviderOutageReturns503(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	for _, err := range []error{
 		&bulkhead.Error{Kind: bulkhead.Unavailable, Code: "issuer_unavailable", Message: "x"},
 		errors.New("secret detail"),
@@ -124,7 +124,7 @@ func TestIdentityProviderOutageReturns503(t *testing.T) {
 }
 
 func TestWhoamiListsRolesAndAllowedActions(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	whoami := func(token string) (out wire.Whoami) {
 		f.withToken(token).get("/whoami").decode(&out)
 		return out

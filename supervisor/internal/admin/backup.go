@@ -51,24 +51,24 @@ type backupHandlers struct {
 func (h *backupHandlers) register(api *API) {
 	save := get("save-snapshot", "/cluster/snapshot", "Download a snapshot of the replicated state, without the cluster key and key shares")
 	registerOperation(api, save.withBinaryResponse("The snapshot."),
-		describePlatform[noInput]("the replicated state"), h.saveSnapshot)
+		authzResourceFuncForPlatform[noInput]("the replicated state"), h.saveSnapshot)
 
 	restore := put("restore-snapshot", "/cluster/snapshot", "Replace the state of all members with a snapshot")
 	registerOperation(api, restore.withBinaryRequest("The snapshot."),
-		describePlatform[restoreSnapshotInput]("the replicated state"), h.restoreSnapshot)
+		authzResourceFuncForPlatform[restoreSnapshotInput]("the replicated state"), h.restoreSnapshot)
 
 	drill := post("drill-snapshot", "/cluster/snapshot/drill", "Report the effects that restoring a snapshot would have")
 	registerOperation(api, drill.withBinaryRequest("The snapshot."),
-		describePlatform[SnapshotUpload]("a snapshot"), h.drillSnapshot)
+		authzResourceFuncForPlatform[SnapshotUpload]("a snapshot"), h.dryRunSnapshotRestore)
 
 	escrow := post("save-shares", "/cluster/shares/escrow", "Download the tenants' key shares as an encrypted escrow file")
 	registerOperation(api, escrow.withBinaryResponse("An age-encrypted file."),
-		describeSaveShares, h.saveShares)
+		authzResourceForSaveShares, h.saveShares)
 
 	registerOperation(api, put("restore-shares", "/cluster/shares", "Restore key shares from an escrow file to the members"),
-		describePlatform[restoreSharesInput](keySharesObject), h.restoreShares)
+		authzResourceFuncForPlatform[restoreSharesInput](keySharesAuditObjectName), h.restoreShares)
 	registerOperation(api, post("rekey-cluster", "/cluster/rekey", "Seal every secret again with the first key in the nodes' key files"),
-		describePlatform[WriteInput]("cluster key"), h.rekeyCluster)
+		authzResourceFuncForPlatform[WriteInput]("cluster key"), h.rekeyCluster)
 }
 
 func (h *backupHandlers) rekeyCluster(ctx context.Context, _ *WriteInput) (*response[wire.Rekeyed], error) {
@@ -77,7 +77,7 @@ func (h *backupHandlers) rekeyCluster(ctx context.Context, _ *WriteInput) (*resp
 	}
 	result, err := h.rekey(ctx)
 	if err != nil {
-		return nil, h.toProblem("change the cluster key", err)
+		return nil, h.toHTTPError("change the cluster key", err)
 	}
 	authz.CallerFrom(ctx).SetAuditAfter(result)
 	return respond(result), nil
@@ -122,7 +122,7 @@ func restorePlanDigest(snapshotHash hash.Hash, view *state.View) string {
 	return hashID(sha256.Size, "bulkhead/restore-plan", string(snapshotHash.Sum(nil)), view.InventoryDigest(""))
 }
 
-func (h *backupHandlers) drillSnapshot(ctx context.Context, in *SnapshotUpload) (*response[wire.SnapshotDrill], error) {
+func (h *backupHandlers) dryRunSnapshotRestore(ctx context.Context, in *SnapshotUpload) (*response[wire.SnapshotDrill], error) {
 	if h.snapshots == nil {
 		return nil, errNoSnapshots
 	}
@@ -137,7 +137,7 @@ func (h *backupHandlers) drillSnapshot(ctx context.Context, in *SnapshotUpload) 
 		_, err = io.Copy(io.Discard, body)
 	}
 	if err != nil {
-		return nil, h.toProblem("drill snapshot", err)
+		return nil, h.toHTTPError("drill snapshot", err)
 	}
 
 	drill.PlanDigest = restorePlanDigest(snapshotHash, view)
@@ -157,13 +157,13 @@ func (h *backupHandlers) restoreSnapshot(ctx context.Context, in *restoreSnapsho
 		return nil, errNoSnapshots
 	}
 
-	body := &confirmedSnapshotReader{body: bufio.NewReader(in.body), hash: sha256.New(), view: h.view, planDigest: in.PlanDigest}
+	body := &digestCheckingSnapshotReader{body: bufio.NewReader(in.body), hash: sha256.New(), view: h.view, planDigest: in.PlanDigest}
 	err := h.snapshots.RestoreSnapshot(context.WithoutCancel(ctx), body)
 	if body.planChanged.Load() {
 		err = state.PlanChangedError() // RestoreSnapshot has seen only a truncated file.
 	}
 	if err != nil {
-		return nil, h.toProblem(action, err)
+		return nil, h.toHTTPError(action, err)
 	}
 
 	h.log.Warn("a snapshot was restored", zap.Uint64("index", h.view().Index()))
@@ -175,10 +175,10 @@ func (h *backupHandlers) restoreSnapshot(ctx context.Context, in *restoreSnapsho
 	return respond(out), nil
 }
 
-// confirmedSnapshotReader reads an uploaded snapshot. Before it returns the last bytes, it checks that the
+// digestCheckingSnapshotReader reads an uploaded snapshot. Before it returns the last bytes, it checks that the
 // snapshot and the cluster state still match the plan digest that the user confirmed, and fails otherwise. The
 // check comes last because the state can change during an upload, which can take minutes.
-type confirmedSnapshotReader struct {
+type digestCheckingSnapshotReader struct {
 	body *bufio.Reader
 	hash hash.Hash
 	view func() *state.View
@@ -189,7 +189,7 @@ type confirmedSnapshotReader struct {
 	planChanged atomic.Bool
 }
 
-func (r *confirmedSnapshotReader) Read(p []byte) (int, error) {
+func (r *digestCheckingSnapshotReader) Read(p []byte) (int, error) {
 	n, err := r.body.Read(p)
 	if n == 0 || r.planDigest == "" {
 		return n, err

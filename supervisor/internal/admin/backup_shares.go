@@ -26,21 +26,21 @@ type KeyShares interface {
 	Restore(ctx context.Context, sealed []byte) ([]shares.Restored, error)
 }
 
-// keySharesObject names the key shares in audit events.
-const keySharesObject = "the tenants' key shares"
+// keySharesAuditObjectName names the key shares in audit events.
+const keySharesAuditObjectName = "the tenants' key shares"
 
 var errNoKeyShares = huma.Error501NotImplemented("this node does not store key shares")
 
 type saveSharesInput struct{ Body wire.SaveShares }
 
-// savedSharesDetail is recorded in the audit log when key shares are saved.
-type savedSharesDetail struct {
+// savedSharesAuditDetail is recorded in the audit log when key shares are saved.
+type savedSharesAuditDetail struct {
 	Recipient string `json:"recipient"`
 	Tenants   int    `json:"tenants,omitempty"`
 	SHA256    string `json:"sha256,omitempty"` // hash of the encrypted backup file
 }
 
-func parseRecipient(in *saveSharesInput) (age.Recipient, error) {
+func parseAgeRecipient(in *saveSharesInput) (age.Recipient, error) {
 	recipient, err := shares.ParseRecipient(in.Body.Recipient)
 	if err != nil {
 		return nil, problem.InvalidParam("body.recipient", err.Error())
@@ -48,26 +48,26 @@ func parseRecipient(in *saveSharesInput) (age.Recipient, error) {
 	return recipient, nil
 }
 
-func describeSaveShares(_ context.Context, in *saveSharesInput) (authz.Resource, error) {
-	_, err := parseRecipient(in)
-	return authz.Resource{Object: keySharesObject, After: savedSharesDetail{Recipient: in.Body.Recipient}}, err
+func authzResourceForSaveShares(_ context.Context, in *saveSharesInput) (authz.Resource, error) {
+	_, err := parseAgeRecipient(in)
+	return authz.Resource{Object: keySharesAuditObjectName, After: savedSharesAuditDetail{Recipient: in.Body.Recipient}}, err
 }
 
 func (h *backupHandlers) saveShares(ctx context.Context, in *saveSharesInput) (*huma.StreamResponse, error) {
 	if h.shares == nil {
 		return nil, errNoKeyShares
 	}
-	recipient, err := parseRecipient(in)
+	recipient, err := parseAgeRecipient(in)
 	if err != nil {
 		return nil, err
 	}
 	file, count, err := h.shares.Save(ctx, recipient)
 	if err != nil {
-		return nil, h.toProblem("save key shares", err)
+		return nil, h.toHTTPError("save key shares", err)
 	}
 
 	sum := sha256.Sum256(file)
-	authz.CallerFrom(ctx).SetAuditAfter(savedSharesDetail{Recipient: in.Body.Recipient, Tenants: count, SHA256: hex.EncodeToString(sum[:])})
+	authz.CallerFrom(ctx).SetAuditAfter(savedSharesAuditDetail{Recipient: in.Body.Recipient, Tenants: count, SHA256: hex.EncodeToString(sum[:])})
 	h.log.Warn("key shares were saved to a file", zap.Int("tenants", count), zap.String("recipient", in.Body.Recipient))
 
 	return &huma.StreamResponse{Body: func(resp huma.Context) {
@@ -80,8 +80,8 @@ func (h *backupHandlers) saveShares(ctx context.Context, in *saveSharesInput) (*
 
 type restoreSharesInput struct{ Body wire.RestoreShares }
 
-// restoredSharesDetail is recorded in the audit log when key shares are restored.
-type restoredSharesDetail struct {
+// restoredSharesAuditDetail is recorded in the audit log when key shares are restored.
+type restoredSharesAuditDetail struct {
 	Tenants []string `json:"tenants"`
 	Refused []string `json:"refused,omitempty"`
 }
@@ -92,11 +92,11 @@ func (h *backupHandlers) restoreShares(ctx context.Context, in *restoreSharesInp
 	}
 	results, err := h.shares.Restore(ctx, in.Body.Sealed)
 	if err != nil {
-		return nil, h.toProblem("restore key shares", err)
+		return nil, h.toHTTPError("restore key shares", err)
 	}
 
 	out := wire.SharesRestored{Shares: make([]wire.RestoredShare, 0, len(results))}
-	var detail restoredSharesDetail
+	var detail restoredSharesAuditDetail
 	for _, result := range results {
 		tenant := string(result.Tenant)
 		out.Shares = append(out.Shares, wire.RestoredShare{Tenant: tenant, ID: result.ID, Error: result.Error})

@@ -65,8 +65,8 @@ type base struct {
 // view returns an immutable snapshot of the current state.
 func (b *base) view() *state.View { return b.cluster.State().View() }
 
-// toProblem converts an error of a dependency into the error for the client.
-func (b *base) toProblem(action string, err error) error {
+// toHTTPError converts an error of a dependency into the error for the client.
+func (b *base) toHTTPError(action string, err error) error {
 	return problem.FromError(b.log, action, err)
 }
 
@@ -74,14 +74,14 @@ func (b *base) toProblem(action string, err error) error {
 func (b *base) commitCommand(ctx context.Context, action, commandID string, cmd command.Command) (any, error) {
 	result, err := b.cluster.ProposeID(ctx, commandID, cmd)
 	if err != nil {
-		return nil, b.toProblem(action, err)
+		return nil, b.toHTTPError(action, err)
 	}
 	b.log.Info(action, zap.String("op", commandID))
 	return result, nil
 }
 
-// commitAndEnforce commits cmd, waits until every node enforces it for the given tenants, and returns its result.
-func (b *base) commitAndEnforce(ctx context.Context, action, commandID string, cmd command.Command,
+// commitAndAwaitEnforcement commits cmd, waits until every node enforces it for the given tenants, and returns its result.
+func (b *base) commitAndAwaitEnforcement(ctx context.Context, action, commandID string, cmd command.Command,
 	tenants ...bulkhead.TenantID) (any, error) {
 	result, err := b.commitCommand(ctx, action, commandID, cmd)
 	if err != nil {
@@ -151,22 +151,22 @@ func (b *base) requireTenant(id bulkhead.TenantID) error {
 	return nil
 }
 
-// tenantResource returns the resource to authorize and audit for a request that acts on one tenant. If the
+// authzResourceForTenant returns the resource to authorize and audit for a request that acts on one tenant. If the
 // tenant does not exist, it also returns a 404 error.
-func (b *base) tenantResource(name string) (authz.Resource, error) {
+func (b *base) authzResourceForTenant(name string) (authz.Resource, error) {
 	id := bulkhead.TenantID(name)
 	return authz.Resource{Tenants: []bulkhead.TenantID{id}, Object: "Tenant " + name}, b.requireTenant(id)
 }
 
-// describeTenant returns the resource to authorize for a read whose URL path names a tenant. It is an
+// authzResourceForTenantRead returns the resource to authorize for a read whose URL path names a tenant. It is an
 // authz.DescribeFunc.
-func (b *base) describeTenant(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
-	return b.tenantResource(in.Tenant)
+func (b *base) authzResourceForTenantRead(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
+	return b.authzResourceForTenant(in.Tenant)
 }
 
-// listResource returns the resource to authorize for a list request. The list is restricted to tenant or, if
+// authzResourceForList returns the resource to authorize for a list request. The list is restricted to tenant or, if
 // that is empty, covers all tenants that the caller may see. Each of those tenants gets an audit record.
-func listResource(ctx context.Context, tenant, object string) authz.Resource {
+func authzResourceForList(ctx context.Context, tenant, object string) authz.Resource {
 	if tenant != "" {
 		return authz.Resource{Tenants: []bulkhead.TenantID{bulkhead.TenantID(tenant)}, Object: object}
 	}
@@ -174,20 +174,20 @@ func listResource(ctx context.Context, tenant, object string) authz.Resource {
 	return authz.Resource{Tenants: visible, Object: object}
 }
 
-// checkedListResource is like listResource, but also returns a 404 error for an unknown tenant.
-func (b *base) checkedListResource(ctx context.Context, tenant, object string) (authz.Resource, error) {
-	resource := listResource(ctx, tenant, object)
+// authzResourceForListOrNotFound is like authzResourceForList, but also returns a 404 error for an unknown tenant.
+func (b *base) authzResourceForListOrNotFound(ctx context.Context, tenant, object string) (authz.Resource, error) {
+	resource := authzResourceForList(ctx, tenant, object)
 	if tenant == "" {
 		return resource, nil
 	}
 	return resource, b.requireTenant(bulkhead.TenantID(tenant))
 }
 
-// describeList returns a function that determines the resource to authorize for a list request with an optional
+// authzResourceFuncForList returns a function that determines the resource to authorize for a list request with an optional
 // tenant filter. object names the list in audit events.
-func (b *base) describeList(object string) authz.DescribeFunc[tenantFilterInput] {
+func (b *base) authzResourceFuncForList(object string) authz.DescribeFunc[tenantFilterInput] {
 	return func(ctx context.Context, in *tenantFilterInput) (authz.Resource, error) {
-		return b.checkedListResource(ctx, in.Tenant, object)
+		return b.authzResourceForListOrNotFound(ctx, in.Tenant, object)
 	}
 }
 
@@ -196,9 +196,9 @@ func matchesFilter[S ~string](filter string, value S) bool {
 	return filter == "" || filter == string(value)
 }
 
-// isTenantListed reports whether a list includes the rows of a tenant. They must pass the optional tenant
+// shouldListTenant reports whether a list includes the rows of a tenant. They must pass the optional tenant
 // filter, and the caller must be allowed to see them.
-func isTenantListed(ctx context.Context, tenantFilter string, tenant bulkhead.TenantID) bool {
+func shouldListTenant(ctx context.Context, tenantFilter string, tenant bulkhead.TenantID) bool {
 	return matchesFilter(tenantFilter, tenant) && authz.CallerFrom(ctx).CanSeeTenant(tenant)
 }
 

@@ -25,30 +25,30 @@ type Statements interface {
 // billingHandlers serves statements, receipts, corrections and price books.
 type billingHandlers struct {
 	*base
-	usage      Usage
-	statements Statements
-	prover     *proof.Prover
-	workers    Workers
+	usage         Usage
+	statements    Statements
+	receiptProver *proof.Prover
+	workers       Workers
 }
 
 func (h *billingHandlers) register(api *API) {
 	registerOperation(api, get("list-statements", "/statements", "List the closed months of tenants"),
-		h.describeList("statements"), h.listStatements)
+		h.authzResourceFuncForList("statements"), h.listStatements)
 	registerOperation(api, get("get-statement", "/statements/{tenant}/{month}", "Get a tenant's signed statement for a month"),
-		h.describeStatement, h.getStatement)
+		h.authzResourceForStatement, h.getStatement)
 	registerOperation(api, post("correct-charge", "/corrections",
 		"Correct a tenant's charges for a day; it appears on the current month's statement"),
-		h.describeCorrection, h.correctCharge)
+		h.authzResourceForCorrection, h.correctCharge)
 	registerOperation(api, get("get-receipt", "/receipts/{tenant}/{request}", "Get the receipt of a request with its inclusion proof"),
-		h.describeReceipt, h.getReceipt)
+		h.authzResourceForReceipt, h.getReceipt)
 	registerOperation(api, get("list-prices", "/prices", "List the versions of price books, newest first"),
-		describePrices, h.listPrices)
+		authzResourceForPrices, h.listPrices)
 }
 
 func (h *billingHandlers) listStatements(ctx context.Context, in *tenantFilterInput) (*response[[]wire.ClosedMonth], error) {
 	months := []wire.ClosedMonth{}
 	for _, archive := range h.view().UsageArchives("") {
-		if archive.Final && isTenantListed(ctx, in.Tenant, archive.Tenant) {
+		if archive.Final && shouldListTenant(ctx, in.Tenant, archive.Tenant) {
 			month := wire.ClosedMonth{Tenant: archive.Tenant, Month: archive.Month, Bytes: archive.Size, Moved: archive.Moved}
 			months = append(months, month)
 		}
@@ -61,27 +61,27 @@ type statementInput struct {
 	Month  string `path:"month" pattern:"^[0-9]{4}-[0-9]{2}$" doc:"YYYY-MM"`
 }
 
-func (h *billingHandlers) describeStatement(_ context.Context, in *statementInput) (authz.Resource, error) {
-	return h.tenantResource(in.Tenant)
+func (h *billingHandlers) authzResourceForStatement(_ context.Context, in *statementInput) (authz.Resource, error) {
+	return h.authzResourceForTenant(in.Tenant)
 }
 
 func (h *billingHandlers) getStatement(_ context.Context, in *statementInput) (*response[wire.Statement], error) {
 	note, err := h.statements.Statement(bulkhead.TenantID(in.Tenant), in.Month)
 	if err != nil {
-		return nil, h.toProblem("read statement", err)
+		return nil, h.toHTTPError("read statement", err)
 	}
 	return respond(wire.Statement{Note: string(note)}), nil
 }
 
-// describeCorrection returns the resource to authorize for a billing correction. It also overwrites the
+// authzResourceForCorrection returns the resource to authorize for a billing correction. It also overwrites the
 // correction's Bound, which clients may not choose. If the correction sets the price of provider calls whose
 // cost was unknown, Bound is the most that those calls can have cost according to the usage ledger. The state
 // machine rejects corrections that add up to more.
-func (h *billingHandlers) describeCorrection(_ context.Context, in *bodyInput[command.CorrectUsage]) (authz.Resource, error) {
+func (h *billingHandlers) authzResourceForCorrection(_ context.Context, in *bodyInput[command.CorrectUsage]) (authz.Resource, error) {
 	correction := &in.Body
 	correction.Bound = bulkhead.Total{}
 
-	resource, err := h.tenantResource(string(correction.Tenant))
+	resource, err := h.authzResourceForTenant(string(correction.Tenant))
 	resource.Object = "charges of " + correction.Day
 	resource.After = correction
 	if err != nil || correction.Kind != "unknown" {
@@ -97,7 +97,7 @@ func (h *billingHandlers) describeCorrection(_ context.Context, in *bodyInput[co
 		Tenant: correction.Tenant,
 	})
 	if err != nil {
-		return resource, h.toProblem("usage report", err)
+		return resource, h.toHTTPError("usage report", err)
 	}
 	for i := range rows {
 		row := &rows[i]
@@ -120,8 +120,8 @@ type receiptInput struct {
 	Request string `path:"request" maxLength:"64" doc:"ID of the request."`
 }
 
-func (h *billingHandlers) describeReceipt(_ context.Context, in *receiptInput) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+func (h *billingHandlers) authzResourceForReceipt(_ context.Context, in *receiptInput) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "receipt of " + in.Request
 	return resource, err
 }
@@ -131,20 +131,20 @@ func (h *billingHandlers) getReceipt(ctx context.Context, in *receiptInput) (*re
 	queryReceipts := func(ctx context.Context, params url.Values, body io.Reader) (io.ReadCloser, error) {
 		return queryWorker(ctx, h.workers, tenant, "receipts", params, body)
 	}
-	receiptProof, err := h.prover.Prove(ctx, tenant, bulkhead.RequestID(in.Request), queryReceipts)
+	receiptProof, err := h.receiptProver.Prove(ctx, tenant, bulkhead.RequestID(in.Request), queryReceipts)
 	if err != nil {
-		return nil, h.toProblem("prove receipt", err)
+		return nil, h.toHTTPError("prove receipt", err)
 	}
 	return respond(receiptProof), nil
 }
 
-// describePrices returns the resource to authorize for listing price books. If the requested version has the
+// authzResourceForPrices returns the resource to authorize for listing price books. If the requested version has the
 // form TENANT/NAME, it also restricts the query to that tenant.
-func describePrices(ctx context.Context, query *wire.PricesQuery) (authz.Resource, error) {
+func authzResourceForPrices(ctx context.Context, query *wire.PricesQuery) (authz.Resource, error) {
 	if tenant, _, ok := strings.Cut(query.Version, "/"); ok {
 		query.Tenant = tenant
 	}
-	resource := listResource(ctx, query.Tenant, "price books")
+	resource := authzResourceForList(ctx, query.Tenant, "price books")
 	resource.After = query
 	return resource, nil
 }
@@ -152,7 +152,7 @@ func describePrices(ctx context.Context, query *wire.PricesQuery) (authz.Resourc
 func (h *billingHandlers) listPrices(ctx context.Context, query *wire.PricesQuery) (*response[[]wire.PriceBookVersion], error) {
 	versions := []wire.PriceBookVersion{}
 	h.view().RangePriceBooks(func(book state.PriceBookVersion) bool {
-		if !isTenantListed(ctx, query.Tenant, book.Tenant) {
+		if !shouldListTenant(ctx, query.Tenant, book.Tenant) {
 			return true
 		}
 		version := wire.PriceBookVersion{

@@ -34,8 +34,8 @@ func throttlingAlert(tenant bulkhead.TenantID) command.Alert {
 	}
 }
 
-func TestCorrectionsCannotExceedTheRecordedUpperBound(t *testing.T) {
-	f := newBankFixture(t).withToken(platformAdmin)
+func TestBillingCorrectionsCannotExceedMaximumPossibleCostOfRequests(t *testing.T) {
+	f := newMultiTenantFixture(t).withToken(platformAdmin)
 	f.CommitReceipts(t, unknownCostReceipt("acme"))
 	correction := func(evidenceDigit, fields string) string {
 		return fmt.Sprintf(`{"tenant":"acme","day":"2026-01-08","provider":"(other)","kind":"unknown",
@@ -50,7 +50,7 @@ func TestCorrectionsCannotExceedTheRecordedUpperBound(t *testing.T) {
 }
 
 func TestOnlyPlatformAdminAcknowledgesThrottlingAlert(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	f.propose(&command.SetAlerts{Alerts: []command.Alert{throttlingAlert("acme")}})
 	f.withToken(acmeOwner).expect(403, "POST", "/tenants/acme/alerts/"+alertID+"/ack", nil)
 	f.withToken(platformAdmin).expect(204, "POST", "/tenants/acme/alerts/"+alertID+"/ack", nil)

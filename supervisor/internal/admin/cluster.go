@@ -48,24 +48,24 @@ type clusterHandlers struct {
 
 func (h *clusterHandlers) register(api *API) {
 	registerOperation(api, get("status", "/status", "Show the status of this node"),
-		describePlatform[nodeStatusInput](""), h.showNodeStatus)
+		authzResourceFuncForPlatform[nodeStatusInput](""), h.showNodeStatus)
 	registerOperation(api, get("cluster-status", "/cluster", "Show the members, leader, leases and placement"),
-		describePlatform[noInput](""), h.showClusterStatus)
+		authzResourceFuncForPlatform[noInput](""), h.showClusterStatus)
 	registerOperation(api, post("create-join-token", "/cluster/tokens", "Create a token with which one node can join").withStatusCreated(),
-		describeJoinToken, h.createJoinToken)
+		authzResourceForJoinToken, h.createJoinToken)
 	registerOperation(api, post("drain-node", "/cluster/nodes/{id}/drain", "Start or stop moving a node's tenants to other nodes"),
-		describeDrain, h.drainNode)
+		authzResourceForDrain, h.drainNode)
 	registerOperation(api, post("transfer-leadership", "/cluster/transfer", "Make another node the leader"),
-		describeTransfer, h.transferLeadership)
+		authzResourceForLeaderTransfer, h.transferLeadership)
 	registerOperation(api, del("remove-node", "/cluster/nodes/{id}", "Remove a node from the cluster permanently"),
-		describeRemoveNode, h.removeNode)
+		authzResourceForRemoveNode, h.removeNode)
 }
 
 // clusterStatus returns the status of the cluster, or the error for the client.
 func (b *base) clusterStatus(ctx context.Context, membership Membership) (*wire.ClusterStatus, error) {
 	status, err := membership.Status(ctx)
 	if err != nil {
-		return nil, b.toProblem("cluster status", err)
+		return nil, b.toHTTPError("cluster status", err)
 	}
 	if status.Nodes == nil {
 		status.Nodes = []wire.NodeStatus{}
@@ -114,7 +114,7 @@ func (h *clusterHandlers) showNodeStatus(_ context.Context, in *nodeStatusInput)
 	if in.Digest {
 		sum, err := view.Sum()
 		if err != nil {
-			return nil, h.toProblem("hash the state", err)
+			return nil, h.toHTTPError("hash the state", err)
 		}
 		status.Digest = hex.EncodeToString(sum[:])
 	}
@@ -129,7 +129,7 @@ func (h *clusterHandlers) showClusterStatus(ctx context.Context, _ *noInput) (*r
 	return respond(*status), nil
 }
 
-func describeJoinToken(_ context.Context, in *bodyInput[wire.CreateJoinToken]) (authz.Resource, error) {
+func authzResourceForJoinToken(_ context.Context, in *bodyInput[wire.CreateJoinToken]) (authz.Resource, error) {
 	return authz.Resource{Object: "join token", After: in.Body}, nil
 }
 
@@ -140,7 +140,7 @@ func (h *clusterHandlers) createJoinToken(ctx context.Context, in *bodyInput[wir
 	}
 	token, err := h.membership.NewToken(ctx, in.commandID, ttl)
 	if err != nil {
-		return nil, h.toProblem("create join token", err)
+		return nil, h.toHTTPError("create join token", err)
 	}
 	authz.CallerFrom(ctx).SetAuditAfter(map[string]any{"id": token.ID, "expires_at": token.ExpiresAt})
 	return respond(token), nil
@@ -152,7 +152,7 @@ type drainInput struct {
 	Body wire.Drain
 }
 
-func describeDrain(_ context.Context, in *drainInput) (authz.Resource, error) {
+func authzResourceForDrain(_ context.Context, in *drainInput) (authz.Resource, error) {
 	return authz.Resource{Object: "Node " + in.ID, After: in.Body}, nil
 }
 
@@ -161,13 +161,13 @@ func (h *clusterHandlers) drainNode(ctx context.Context, in *drainInput) (*respo
 		return nil, err
 	}
 	if err := h.membership.SetDraining(ctx, in.commandID, in.ID, !in.Body.Off); err != nil {
-		return nil, h.toProblem("drain node", err)
+		return nil, h.toHTTPError("drain node", err)
 	}
 	node, err := h.memberStatus(ctx, in.ID)
 	return respond(node), err
 }
 
-func describeTransfer(_ context.Context, in *bodyInput[wire.Transfer]) (authz.Resource, error) {
+func authzResourceForLeaderTransfer(_ context.Context, in *bodyInput[wire.Transfer]) (authz.Resource, error) {
 	return authz.Resource{Object: "leadership", After: in.Body}, nil
 }
 
@@ -184,7 +184,7 @@ func (h *clusterHandlers) transferLeadership(ctx context.Context, in *bodyInput[
 
 	leader, err := h.membership.Transfer(ctx, in.Body.To)
 	if err != nil {
-		return nil, h.toProblem("transfer leadership", err)
+		return nil, h.toHTTPError("transfer leadership", err)
 	}
 	out := wire.Transferred{Leader: leader}
 	authz.CallerFrom(ctx).SetAuditAfter(out)
@@ -197,7 +197,7 @@ type removeNodeInput struct {
 	AcceptLoss bool   `query:"accept_loss" doc:"Remove the node even if journals lose the majority of their replicas. Records that only the lost replicas held are discarded."`
 }
 
-func describeRemoveNode(_ context.Context, in *removeNodeInput) (authz.Resource, error) {
+func authzResourceForRemoveNode(_ context.Context, in *removeNodeInput) (authz.Resource, error) {
 	return authz.Resource{Object: "Node " + in.ID, After: map[string]bool{"accept_loss": in.AcceptLoss}}, nil
 }
 
@@ -227,7 +227,7 @@ func (h *clusterHandlers) removeNode(ctx context.Context, in *removeNodeInput) (
 	}
 
 	if err := h.membership.Remove(ctx, in.commandID, in.ID, in.AcceptLoss); err != nil {
-		return nil, h.toProblem("remove node", err)
+		return nil, h.toHTTPError("remove node", err)
 	}
 	return nil, nil
 }

@@ -25,7 +25,7 @@ func checkMembershipCalls(f *fixture, want ...string) {
 
 func markNodeN3Down(status *wire.ClusterStatus) { status.Nodes[2].Alive = false }
 
-func TestClusterStatusIsReturnedUnchanged(t *testing.T) {
+func TestClusterStatusEndpointReturnsTheStatusReportedByMembership(t *testing.T) {
 	f := newFixture(t)
 	var status wire.ClusterStatus
 	f.get("/cluster").decode(&status)
@@ -42,7 +42,7 @@ func TestNodeStatusIncludesStateDigestOnRequest(t *testing.T) {
 	var plain, before, after wire.Status
 	f.get("/status").decode(&plain)
 	f.get("/status?digest=true").decode(&before)
-	f.createKey(botKeyRequest("prod"))
+	f.createKey(serviceAccountKeyRequest("prod"))
 	f.get("/status?digest=true").decode(&after)
 
 	if plain.Digest != "" {
@@ -129,7 +129,7 @@ func TestRemovingAVoterMustLeaveTwoLiveVoters(t *testing.T) {
 	}
 }
 
-func TestAcceptLossIsPassedOnButDoesNotOverrideTheVoterCheck(t *testing.T) {
+func TestNodeRemovalAcceptingDataLossStillRequiresEnoughLiveVoters(t *testing.T) {
 	f := newFixture(t)
 	f.expect(204, "DELETE", "/cluster/nodes/n3?accept_loss=true", nil)
 	// A node whose earlier removal was interrupted is no longer listed in the status.
@@ -165,7 +165,7 @@ func TestWritesWaitUntilEveryNodeEnforcesThem(t *testing.T) {
 		}
 	}
 
-	key := f.createKey(botKeyRequest("prod"))
+	key := f.createKey(serviceAccountKeyRequest("prod"))
 	checkWaited("create key")
 	f.expect(200, "POST", keyPath(key.ID, "revoke"), nil)
 	checkWaited("revoke key")
@@ -178,16 +178,16 @@ func TestWritesWaitUntilEveryNodeEnforcesThem(t *testing.T) {
 	}
 }
 
-func TestUnresponsiveNodeFailsWritesExceptKeyCreation(t *testing.T) {
+func TestWritesOtherThanAPIKeyCreationFailIfANodeDoesNotConfirmThem(t *testing.T) {
 	f := newAcmeFixture(t)
-	key := f.createKey(botKeyRequest("prod"))
+	key := f.createKey(serviceAccountKeyRequest("prod"))
 	f.membership.Fail(errors.New("n3 does not respond"))
 
 	f.expect(504, "POST", keyPath(key.ID, "revoke"), nil).mustContain("not every node has confirmed")
 	f.expect(504, "POST", "/tenants/acme/resume", nil)
 
 	// The response is the only opportunity to return the new key's secret.
-	if f.createKey(botKeyRequest("prod")).Key == "" {
+	if f.createKey(serviceAccountKeyRequest("prod")).Key == "" {
 		t.Error("the new key's secret was lost")
 	}
 }

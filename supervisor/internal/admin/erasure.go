@@ -39,40 +39,40 @@ func (h *erasureHandlers) register(api *API) {
 	const erasurePath = "/tenants/{tenant}/erasure"
 	registerOperation(api, post("erase-tenant", erasurePath,
 		"Revoke a tenant's keys and start erasing its data, or return the erasure in progress"),
-		h.describeErase, h.eraseTenant)
+		h.authzResourceForErase, h.eraseTenant)
 	registerOperation(api, get("show-erasure", erasurePath, "Show how much data a tenant has and the progress of its erasure"),
-		h.describeTenantOrErasure, h.showErasure)
+		h.authzResourceForLiveOrErasedTenant, h.showErasure)
 	registerOperation(api, del("cancel-erasure", erasurePath, "Cancel an erasure that has not started to destroy data; keys stay revoked"),
-		h.describeCancel, h.cancelErasure)
+		h.authzResourceForCancel, h.cancelErasure)
 	registerOperation(api, get("list-erasures", "/erasures", "List erasures, including finished ones"),
-		describePlatform[noInput]("erasures"), h.listErasures)
+		authzResourceFuncForPlatform[noInput]("erasures"), h.listErasures)
 	registerOperation(api, post("hold-tenant", "/tenants/{tenant}/hold", "Place a tenant under legal hold, or release the hold"),
-		h.describeHold, h.setLegalHold)
+		h.authzResourceForLegalHold, h.setLegalHold)
 	registerOperation(api, get("show-certificate", "/tenants/{tenant}/certificate",
 		"Get the certificate of destruction of an erased tenant"),
-		h.describeTenantOrErasure, h.showCertificate)
+		h.authzResourceForLiveOrErasedTenant, h.showCertificate)
 
 	const exportPath = "/tenants/{tenant}/export"
 	export := get("export-tenant", exportPath, "Download all data of a tenant as a tar archive that is encrypted to an age key")
 	registerOperation(api, export.withBinaryResponse("The archive. A truncated archive fails to decrypt."),
-		h.describeExport, h.exportTenant)
+		h.authzResourceForExport, h.exportTenant)
 	registerOperation(api, post("confirm-export", exportPath,
 		"Confirm that the archive for which an erasure waits was downloaded completely"),
-		h.describeConfirmExport, h.confirmExport)
+		h.authzResourceForConfirmExport, h.confirmExport)
 }
 
-// describeTenantOrErasure returns the resource to authorize for a read whose URL path names a tenant. Unlike
-// describeTenant, it also accepts a tenant that has been erased.
-func (h *erasureHandlers) describeTenantOrErasure(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+// authzResourceForLiveOrErasedTenant returns the resource to authorize for a read whose URL path names a tenant. Unlike
+// authzResourceForTenantRead, it also accepts a tenant that has been erased.
+func (h *erasureHandlers) authzResourceForLiveOrErasedTenant(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	if _, ok := h.view().Erasure(bulkhead.TenantID(in.Tenant)); ok {
 		return resource, nil
 	}
 	return resource, err
 }
 
-func (h *erasureHandlers) describeErase(_ context.Context, in *tenantBodyInput[wire.BeginErasure]) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+func (h *erasureHandlers) authzResourceForErase(_ context.Context, in *tenantBodyInput[wire.BeginErasure]) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Platform = true
 	resource.After = in.Body
 	if err == nil {
@@ -82,7 +82,7 @@ func (h *erasureHandlers) describeErase(_ context.Context, in *tenantBodyInput[w
 	// Check the export's encryption key first, so that the error does not reveal whether the tenant exists.
 	if in.Body.Recipient != "" {
 		if err := erasure.CheckRecipient(in.Body.Recipient); err != nil {
-			return resource, h.toProblem("erase tenant", err)
+			return resource, h.toHTTPError("erase tenant", err)
 		}
 	}
 	return resource, err
@@ -106,7 +106,7 @@ func (h *erasureHandlers) eraseTenant(ctx context.Context, in *tenantBodyInput[w
 		cmd.NotBefore = in.Body.NotBefore.UnixMilli()
 	}
 
-	result, err := h.commitAndEnforce(ctx, "erase tenant", in.commandID, cmd, tenant)
+	result, err := h.commitAndAwaitEnforcement(ctx, "erase tenant", in.commandID, cmd, tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -118,8 +118,8 @@ func (h *erasureHandlers) eraseTenant(ctx context.Context, in *tenantBodyInput[w
 	return respond(toWireErasure(&started)), nil
 }
 
-func (h *erasureHandlers) describeCancel(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+func (h *erasureHandlers) authzResourceForCancel(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Platform = true
 	if current, ok := h.view().Erasure(bulkhead.TenantID(in.Tenant)); ok {
 		resource.Before = map[string]string{"id": current.ID, "step": current.Step}
@@ -133,13 +133,13 @@ func (h *erasureHandlers) cancelErasure(ctx context.Context, in *tenantWriteInpu
 	if !ok {
 		return nil, problem.New(http.StatusNotFound, bulkhead.CodeErasureNotFound, "the tenant is not being erased")
 	}
-	_, err := h.commitAndEnforce(ctx, "cancel erasure", in.commandID, &command.CancelErasure{Tenant: tenant, ID: current.ID}, tenant)
+	_, err := h.commitAndAwaitEnforcement(ctx, "cancel erasure", in.commandID, &command.CancelErasure{Tenant: tenant, ID: current.ID}, tenant)
 	return nil, err
 }
 
-func (h *erasureHandlers) describeHold(_ context.Context, in *tenantBodyInput[wire.HoldTenant]) (authz.Resource, error) {
+func (h *erasureHandlers) authzResourceForLegalHold(_ context.Context, in *tenantBodyInput[wire.HoldTenant]) (authz.Resource, error) {
 	reason, isHeld := h.view().LegalHold(bulkhead.TenantID(in.Tenant))
-	resource, err := h.tenantResource(in.Tenant)
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Platform = true
 	resource.Before = map[string]any{"hold": isHeld, "reason": reason}
 	resource.After = in.Body

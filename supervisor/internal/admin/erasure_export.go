@@ -24,14 +24,14 @@ type exportInput struct {
 	Recipient string `query:"recipient" required:"true" maxLength:"256" doc:"The age public key (age1...) to which the archive is encrypted."`
 }
 
-func (h *erasureHandlers) describeExport(_ context.Context, in *exportInput) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+func (h *erasureHandlers) authzResourceForExport(_ context.Context, in *exportInput) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "export of " + in.Tenant
 	resource.After = map[string]string{"recipient": in.Recipient}
 
 	// Check the export's encryption key first, so that the error does not reveal whether the tenant exists.
 	if err := erasure.CheckRecipient(in.Recipient); err != nil {
-		return resource, h.toProblem("export tenant", err)
+		return resource, h.toHTTPError("export tenant", err)
 	}
 	return resource, err
 }
@@ -44,7 +44,7 @@ func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*h
 		return nil, huma.Error501NotImplemented("this node cannot export tenants")
 	}
 	tenant := bulkhead.TenantID(in.Tenant)
-	if current, ok := h.view().Erasure(tenant); ok && isDestructiveStep(current.Step) {
+	if current, ok := h.view().Erasure(tenant); ok && isErasureStepDestroyingData(current.Step) {
 		return nil, problem.New(http.StatusConflict, bulkhead.CodeErasureInProgress,
 			"the tenant's data is being destroyed and can no longer be exported")
 	}
@@ -52,7 +52,7 @@ func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*h
 	return &huma.StreamResponse{Body: func(resp huma.Context) {
 		resp.SetHeader("Content-Type", mediaTypeBinary)
 		resp.SetHeader(wire.HeaderExpectedBytes, strconv.FormatInt(h.exporter.EstimateSize(tenant), 10))
-		body := &trackingWriter{w: resp.BodyWriter()}
+		body := &writeDetectingWriter{w: resp.BodyWriter()}
 		err := h.exporter.Export(ctx, body, tenant, in.Recipient)
 		if err == nil {
 			return
@@ -62,7 +62,7 @@ func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*h
 		if body.wasWritten {
 			panic(http.ErrAbortHandler)
 		}
-		doc := h.toProblem("export tenant", err)
+		doc := h.toHTTPError("export tenant", err)
 		resp.SetHeader("Content-Type", problem.ContentType)
 		resp.SetStatus(problem.Status(doc))
 		if err := json.NewEncoder(body).Encode(doc); err != nil {
@@ -71,20 +71,20 @@ func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*h
 	}}, nil
 }
 
-// trackingWriter is a writer that records whether it was written to.
-type trackingWriter struct {
+// writeDetectingWriter is a writer that records whether it was written to.
+type writeDetectingWriter struct {
 	w          io.Writer
 	wasWritten bool
 }
 
-func (t *trackingWriter) Write(p []byte) (int, error) {
+func (t *writeDetectingWriter) Write(p []byte) (int, error) {
 	t.wasWritten = true
 	return t.w.Write(p)
 }
 
-// isDestructiveStep reports whether an erasure at this step is destroying data. It returns false for a
+// isErasureStepDestroyingData reports whether an erasure at this step is destroying data. It returns false for a
 // finished erasure, because a new tenant may have the same name by then.
-func isDestructiveStep(step string) bool {
+func isErasureStepDestroyingData(step string) bool {
 	switch step {
 	case command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify:
 		return true
@@ -92,8 +92,8 @@ func isDestructiveStep(step string) bool {
 	return false
 }
 
-func (h *erasureHandlers) describeConfirmExport(_ context.Context, in *tenantBodyInput[wire.ConfirmExport]) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+func (h *erasureHandlers) authzResourceForConfirmExport(_ context.Context, in *tenantBodyInput[wire.ConfirmExport]) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "export of " + in.Tenant
 	resource.After = in.Body
 	return resource, err

@@ -76,8 +76,8 @@ metadata: {name: org/fast, tenant: acme}
 spec: {targets: [{provider: main, model: tiny}]}
 `
 
-// bankManifest defines the tenants acme and globex, and the empty tenant spare.
-const bankManifest = `
+// multiTenantManifest defines the tenants acme and globex, and the empty tenant spare.
+const multiTenantManifest = `
 kind: Tenant
 metadata: {name: acme}
 spec: {owner: owner@bank.example, cost_center: CC-1}
@@ -187,7 +187,7 @@ type fixture struct {
 	membership *admintest.Membership
 	log        *observer.ObservedLogs
 
-	// idsByName maps names to the IDs that newBankFixture created. "{NAME}" in a request path is replaced with the ID.
+	// idsByName maps names to the IDs that newMultiTenantFixture created. "{NAME}" in a request path is replaced with the ID.
 	idsByName map[string]string
 }
 
@@ -219,17 +219,17 @@ func newAcmeFixture(t *testing.T) *fixture {
 	t.Helper()
 	f := newFixture(t)
 	f.apply(acmeManifest)
-	f.resetRecords()
+	f.clearRecordedEventsAndCalls()
 	return f
 }
 
-// newBankFixture starts an API with the objects of bankManifest, four keys and a grant.
-func newBankFixture(t *testing.T) *fixture {
+// newMultiTenantFixture starts an API with the objects of multiTenantManifest, four keys and a grant.
+func newMultiTenantFixture(t *testing.T) *fixture {
 	t.Helper()
 	f := newFixture(t)
-	f.apply(bankManifest)
+	f.apply(multiTenantManifest)
 
-	personal := botKeyRequest("test")
+	personal := serviceAccountKeyRequest("test")
 	personal.Personal = true
 	globex := wire.CreateKey{Tenant: "globex", Project: "shop", Env: "prod", ServiceAccount: "bot"}
 	var grant wire.Grant
@@ -237,18 +237,18 @@ func newBankFixture(t *testing.T) *fixture {
 	f.withToken(acmeOwner).expect(201, "POST", "/tenants/acme/grants", newGrant).decode(&grant)
 
 	f.idsByName = map[string]string{
-		"prod-key":     string(f.withToken(acmeOwner).createKey(botKeyRequest("prod")).ID),
-		"test-key":     string(f.withToken(acmeOwner).createKey(botKeyRequest("test")).ID),
+		"prod-key":     string(f.withToken(acmeOwner).createKey(serviceAccountKeyRequest("prod")).ID),
+		"test-key":     string(f.withToken(acmeOwner).createKey(serviceAccountKeyRequest("test")).ID),
 		"personal-key": string(f.withToken(acmeUser).createKey(personal).ID),
 		"globex-key":   string(f.withToken(globexOwner).createKey(globex).ID),
 		"grant":        grant.ID,
 	}
-	f.resetRecords()
+	f.clearRecordedEventsAndCalls()
 	return f
 }
 
-// resetRecords discards the audit events and the calls that the fakes have recorded.
-func (f *fixture) resetRecords() {
+// clearRecordedEventsAndCalls discards the audit events and the calls that the fakes have recorded.
+func (f *fixture) clearRecordedEventsAndCalls() {
 	f.AuditRecorder.TakeEvents()
 	f.Cluster.Awaited()
 	f.membership.Calls()
@@ -416,8 +416,8 @@ func (f *fixture) expectApply(status int, yaml string) {
 	f.expect(status, "POST", "/apply", wire.Apply{Objects: f.parseManifest(yaml)})
 }
 
-// botKeyRequest returns a request for a key of the service account acme/web/bot.
-func botKeyRequest(env string) wire.CreateKey {
+// serviceAccountKeyRequest returns a request for a key of the service account acme/web/bot.
+func serviceAccountKeyRequest(env string) wire.CreateKey {
 	return wire.CreateKey{Tenant: "acme", Project: "web", Env: env, ServiceAccount: "bot"}
 }
 
@@ -519,8 +519,8 @@ func (f *fixture) routesByOperation() map[string]string {
 	return routes
 }
 
-// servedReceipt returns the receipt of a request that has just been served.
-func servedReceipt(tenant bulkhead.TenantID, env string) receipt.Receipt {
+// successfulRequestReceipt returns the receipt of a request that has just been served.
+func successfulRequestReceipt(tenant bulkhead.TenantID, env string) receipt.Receipt {
 	now := time.Now()
 	return receipt.Receipt{
 		Request: bulkhead.NewRequestID(now), Attempt: 1, Final: true,

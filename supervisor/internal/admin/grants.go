@@ -23,18 +23,18 @@ type grantHandlers struct{ *base }
 func (h *grantHandlers) register(api *API) {
 	const grants = "/tenants/{tenant}/grants"
 	registerOperation(api, post("create-grant", grants, "Let a user read the tenant's request log for a limited time").withStatusCreated(),
-		h.describeCreate, h.createGrant)
+		h.authzResourceForCreate, h.createGrant)
 	registerOperation(api, get("list-grants", grants, "List the tenant's active and expired grants"),
-		h.describeTenant, h.listGrants)
+		h.authzResourceForTenantRead, h.listGrants)
 	registerOperation(api, del("revoke-grant", grants+"/{id}", "Revoke a grant before it expires"),
-		h.describeRevoke, h.revokeGrant)
+		h.authzResourceForRevoke, h.revokeGrant)
 }
 
-// describeCreate returns the resource to authorize for creating a grant. It also normalizes the grantee and
+// authzResourceForCreate returns the resource to authorize for creating a grant. It also normalizes the grantee and
 // checks that it is an email address. Only the identity provider could check that the user exists.
-func (h *grantHandlers) describeCreate(_ context.Context, in *tenantBodyInput[wire.CreateGrant]) (authz.Resource, error) {
+func (h *grantHandlers) authzResourceForCreate(_ context.Context, in *tenantBodyInput[wire.CreateGrant]) (authz.Resource, error) {
 	in.Body.To = strings.ToLower(in.Body.To)
-	resource, err := h.tenantResource(in.Tenant)
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "grant to " + in.Body.To
 	resource.After = in.Body
 
@@ -62,7 +62,7 @@ func (h *grantHandlers) createGrant(ctx context.Context, in *tenantBodyInput[wir
 
 	stored, ok := h.findGrant(grant.Tenant, grant.ID)
 	if !ok {
-		return nil, h.toProblem("create grant", fmt.Errorf("grant %s is missing from the state after it was committed", grant.ID))
+		return nil, h.toHTTPError("create grant", fmt.Errorf("grant %s is missing from the state after it was committed", grant.ID))
 	}
 	out := toWireGrant(&stored, now)
 	authz.CallerFrom(ctx).SetAuditAfter(out)
@@ -85,8 +85,8 @@ type revokeGrantInput struct {
 	ID     string `path:"id" maxLength:"64"`
 }
 
-func (h *grantHandlers) describeRevoke(ctx context.Context, in *revokeGrantInput) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+func (h *grantHandlers) authzResourceForRevoke(ctx context.Context, in *revokeGrantInput) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	if err != nil {
 		return resource, err
 	}
@@ -103,7 +103,7 @@ func (h *grantHandlers) describeRevoke(ctx context.Context, in *revokeGrantInput
 
 func (h *grantHandlers) revokeGrant(ctx context.Context, in *revokeGrantInput) (*noContent, error) {
 	tenant := bulkhead.TenantID(in.Tenant)
-	_, err := h.commitAndEnforce(ctx, "revoke grant", in.commandID, &command.RevokeAccess{ID: in.ID, Tenant: tenant}, tenant)
+	_, err := h.commitAndAwaitEnforcement(ctx, "revoke grant", in.commandID, &command.RevokeAccess{ID: in.ID, Tenant: tenant}, tenant)
 	return nil, err
 }
 

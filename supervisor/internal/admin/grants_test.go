@@ -27,9 +27,9 @@ func createTestEnvGrant(f *fixture) wire.Grant {
 	return grant
 }
 
-func TestPlatformAdminReadsContentOnlyWithAGrantAndAReason(t *testing.T) {
-	f := newBankFixture(t).withToken(platformAdmin)
-	f.CommitReceipts(t, servedReceipt("acme", "prod"), servedReceipt("acme", "test"))
+func TestPlatformAdminReadsTenantLogsOnlyWithAnAccessGrantAndAReason(t *testing.T) {
+	f := newMultiTenantFixture(t).withToken(platformAdmin)
+	f.CommitReceipts(t, successfulRequestReceipt("acme", "prod"), successfulRequestReceipt("acme", "test"))
 	f.expect(403, "GET", testLogPath, nil)
 	f.expect(403, "POST", grantsPath, testEnvGrant)
 
@@ -46,9 +46,9 @@ func TestPlatformAdminReadsContentOnlyWithAGrantAndAReason(t *testing.T) {
 
 func TestUseOfAGrantIsRecordedInTheTenantsAuditLog(t *testing.T) {
 	const reason = "incident 8: grüße"
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	grant := createTestEnvGrant(f)
-	f.resetRecords()
+	f.clearRecordedEventsAndCalls()
 	f.withToken(platformAdmin).withReason(reason).get(testLogPath + "&model=fast")
 
 	events := f.AuditRecorder.TakeEvents()
@@ -69,9 +69,9 @@ func TestUseOfAGrantIsRecordedInTheTenantsAuditLog(t *testing.T) {
 }
 
 func TestRevokingAGrantEndsAccessAndOpenStreams(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	grant := createTestEnvGrant(f)
-	f.resetRecords()
+	f.clearRecordedEventsAndCalls()
 
 	followed := make(chan response, 1)
 	go func() { followed <- f.withToken(platformAdmin).do("GET", testLogPath+"&follow=true", nil) }()
@@ -93,7 +93,7 @@ func TestRevokingAGrantEndsAccessAndOpenStreams(t *testing.T) {
 }
 
 func TestInvalidGrantsAreRejected(t *testing.T) {
-	f := newBankFixture(t).withToken(acmeOwner)
+	f := newMultiTenantFixture(t).withToken(acmeOwner)
 	for name, req := range map[string]wire.CreateGrant{
 		"31 days":             {To: "a@b.example", Reason: "x", ExpiresIn: int64((31 * day).Seconds())},
 		"no expiry":           {To: "a@b.example", Reason: "x"},
@@ -109,7 +109,7 @@ func TestInvalidGrantsAreRejected(t *testing.T) {
 	}
 }
 
-func TestAdminTokenNeedsAGrantUnlessConfiguredToReadContent(t *testing.T) {
+func TestAdminTokenNeedsAccessGrantForTenantLogsUnlessExemptedByConfig(t *testing.T) {
 	newAcmeFixture(t).get("/logs?tenant=acme")
 
 	f := newFixture(t, func(cfg *admin.Config) { cfg.Auth.TokenReadsContent = false })

@@ -15,7 +15,7 @@ import (
 // The tests in this file check that a user learns nothing about the tenants in which the user has no role.
 
 func TestForeignTenantIsIndistinguishableFromMissingTenant(t *testing.T) {
-	f := newBankFixture(t).withToken(acmeOwner)
+	f := newMultiTenantFixture(t).withToken(acmeOwner)
 	toMissing := strings.NewReplacer("globex", "ghosts").Replace
 	tests := []struct{ method, path, body string }{
 		{"GET", "/objects?tenant=globex", ""},
@@ -43,8 +43,8 @@ func TestForeignTenantIsIndistinguishableFromMissingTenant(t *testing.T) {
 	}
 }
 
-func TestForeignKeyIsIndistinguishableFromMissingKey(t *testing.T) {
-	f := newBankFixture(t)
+func TestAPIKeyOfAnotherTenantIsIndistinguishableFromMissingKey(t *testing.T) {
+	f := newMultiTenantFixture(t)
 	const missingID = "key_00000000000000000000"
 	for _, token := range []string{acmeOwner, acmeUser} {
 		foreign := f.withToken(token).expect(404, "POST", "/keys/{globex-key}/revoke", nil)
@@ -55,8 +55,8 @@ func TestForeignKeyIsIndistinguishableFromMissingKey(t *testing.T) {
 	}
 }
 
-// mentionedNames returns the space-separated names of the tenants and keys of newBankFixture that occur in body.
-func mentionedNames(f *fixture, body string) string {
+// tenantAndKeyNamesIn returns the space-separated names of the tenants and keys of newMultiTenantFixture that occur in body.
+func tenantAndKeyNamesIn(f *fixture, body string) string {
 	var found []string
 	for _, tenant := range []string{"acme", "globex", "spare"} {
 		if strings.Contains(body, `"`+tenant+`"`) {
@@ -72,7 +72,7 @@ func mentionedNames(f *fixture, body string) string {
 }
 
 func TestUnfilteredListsContainOnlyVisibleObjectsAndKeys(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	tests := []struct{ token, objects, keys string }{
 		{platformAdmin, "acme globex spare", "acme globex prod-key test-key personal-key globex-key"},
 		{platformAuditor, "acme globex spare", "acme globex prod-key test-key personal-key globex-key"},
@@ -85,23 +85,23 @@ func TestUnfilteredListsContainOnlyVisibleObjectsAndKeys(t *testing.T) {
 	}
 	for _, tt := range tests {
 		for path, want := range map[string]string{"/objects": tt.objects, "/keys": tt.keys} {
-			if got := mentionedNames(f, f.withToken(tt.token).get(path).body); got != want {
+			if got := tenantAndKeyNamesIn(f, f.withToken(tt.token).get(path).body); got != want {
 				t.Errorf("%s as %s mentions %q, want %q", path, tt.token, got, want)
 			}
 		}
 	}
 
 	for _, path := range []string{"/objects", "/keys"} {
-		if got := mentionedNames(f, f.withToken(userWithoutRole).expect(403, "GET", path, nil).body); got != "" {
+		if got := tenantAndKeyNamesIn(f, f.withToken(userWithoutRole).expect(403, "GET", path, nil).body); got != "" {
 			t.Errorf("%s without a role mentions %q", path, got)
 		}
 	}
 }
 
 func TestUsageReportContainsOnlyVisibleTenants(t *testing.T) {
-	f := newBankFixture(t)
-	f.CommitReceipts(t, servedReceipt("acme", "prod"))
-	f.CommitReceipts(t, servedReceipt("globex", "prod"))
+	f := newMultiTenantFixture(t)
+	f.CommitReceipts(t, successfulRequestReceipt("acme", "prod"))
+	f.CommitReceipts(t, successfulRequestReceipt("globex", "prod"))
 
 	for token, want := range map[string][]string{
 		platformAdmin:    {"acme", "globex"},
@@ -132,7 +132,7 @@ func TestUsageReportContainsOnlyVisibleTenants(t *testing.T) {
 
 // The number of omitted rows must not reveal other tenants either.
 func TestActivityStreamContainsOnlyVisibleTenants(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	for token, want := range map[string]string{
 		platformAdmin:    "[acme globex] and 1 more",
 		acmeUser:         "[acme] and 0 more",
@@ -152,7 +152,7 @@ func TestActivityStreamContainsOnlyVisibleTenants(t *testing.T) {
 }
 
 func TestBillingListsContainOnlyVisibleTenants(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
 		f.apply(fmt.Sprintf("kind: PriceBook\nmetadata: {name: default, tenant: %s}\nspec: {currency: USD, prices: []}\n", tenant))
 		f.CommitReceipts(t, unknownCostReceipt(tenant))
@@ -178,7 +178,7 @@ func TestBillingListsContainOnlyVisibleTenants(t *testing.T) {
 	}
 }
 
-func TestSliceListContainsOnlyVisibleTenants(t *testing.T) {
+func TestGPUSliceListContainsOnlyTenantsVisibleToCaller(t *testing.T) {
 	f := newGPUFixture(t)
 	for token, want := range map[string][]bulkhead.TenantID{
 		platformAdmin: {"acme", "acme", "globex"},

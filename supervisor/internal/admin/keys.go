@@ -29,32 +29,32 @@ const keyIDPrefix = "key_"
 type keyHandlers struct {
 	*base
 	usage             Usage
-	linkAuditThrottle invalidLinkThrottle
+	linkAuditThrottle invalidLinkAuditThrottle
 }
 
 func (h *keyHandlers) register(api *API) {
 	registerOperation(api, post("create-key", "/keys",
 		"Create a key; the key or its link is shown only in this response").withStatusCreated(),
-		h.describeCreate, h.createKey)
+		h.authzResourceForCreate, h.createKey)
 	registerOperation(api, post("rotate-key", "/keys/{id}/rotate",
 		"Create a successor with the same scopes; both keys overlap").withStatusCreated(),
-		h.describeRotate, h.rotateKey)
+		h.authzResourceForRotate, h.rotateKey)
 	registerOperation(api, post("revoke-key", "/keys/{id}/revoke", "Revoke a key permanently on all nodes"),
-		h.describeKey, h.revokeKey)
+		h.authzResourceForKeyAction, h.revokeKey)
 	registerOperation(api, post("suspend-key", "/keys/{id}/suspend", "Reject a key on all nodes until it is resumed"),
-		h.describeKey, h.suspendKey)
+		h.authzResourceForKeyAction, h.suspendKey)
 	registerOperation(api, post("resume-key", "/keys/{id}/resume", "Accept a suspended key again"),
-		h.describeKey, h.resumeKey)
+		h.authzResourceForKeyAction, h.resumeKey)
 	registerOperation(api, post("revoke-keys", "/keys/revoke", "Revoke all keys of a user or a service account on all nodes"),
-		h.describeRevokeKeys, h.revokeKeys)
+		h.authzResourceForRevokeKeys, h.revokeKeys)
 	registerOperation(api, post("unwrap-key", "/unwrap", "Exchange the token of a one-time link for its key; needs no other credential"),
-		h.describeUnwrap, h.unwrapKey)
+		h.authzResourceForOneTimeLink, h.redeemOneTimeLink)
 	registerOperation(api, post("pass-launch", "/launches", "Record that a project passed the launch check, which allows long-lived keys"),
-		h.describeLaunch, h.recordLaunchCheck)
+		h.authzResourceForLaunchCheck, h.recordLaunchCheck)
 	registerOperation(api, get("list-keys", "/keys", "List keys"),
-		h.describeList("keys"), h.listKeys)
+		h.authzResourceFuncForList("keys"), h.listKeys)
 	registerOperation(api, get("key-rotations", "/keys/rotations", "List rotated keys that are still valid, and whether they are in use"),
-		h.describeList("keys"), h.listRotations)
+		h.authzResourceFuncForList("keys"), h.listRotations)
 }
 
 type keyInput struct {
@@ -68,17 +68,17 @@ type rotateKeyInput struct {
 	Body *wire.RotateKey
 }
 
-func (h *keyHandlers) describeKey(_ context.Context, in *keyInput) (authz.Resource, error) {
-	return h.keyResource(in.ID)
+func (h *keyHandlers) authzResourceForKeyAction(_ context.Context, in *keyInput) (authz.Resource, error) {
+	return h.authzResourceForKeyID(in.ID)
 }
 
-func (h *keyHandlers) describeRotate(_ context.Context, in *rotateKeyInput) (authz.Resource, error) {
-	return h.keyResource(in.ID)
+func (h *keyHandlers) authzResourceForRotate(_ context.Context, in *rotateKeyInput) (authz.Resource, error) {
+	return h.authzResourceForKeyID(in.ID)
 }
 
-// keyResource returns the resource to authorize for a request that acts on one API key. A missing key and a key
+// authzResourceForKeyID returns the resource to authorize for a request that acts on one API key. A missing key and a key
 // that the caller may not see get the same response.
-func (h *keyHandlers) keyResource(id string) (authz.Resource, error) {
+func (h *keyHandlers) authzResourceForKeyID(id string) (authz.Resource, error) {
 	if !strings.HasPrefix(id, keyIDPrefix) {
 		// The value may be a secret key that was pasted by mistake, so it is neither echoed nor recorded.
 		return authz.Resource{Object: "Key"}, problem.New(http.StatusNotFound, bulkhead.CodeKeyNotFound,
@@ -105,7 +105,7 @@ func keyNotFound(id string) error {
 	return problem.New(http.StatusNotFound, bulkhead.CodeKeyNotFound, fmt.Sprintf("there is no key %.64q", id))
 }
 
-func (h *keyHandlers) describeCreate(ctx context.Context, in *bodyInput[wire.CreateKey]) (authz.Resource, error) {
+func (h *keyHandlers) authzResourceForCreate(ctx context.Context, in *bodyInput[wire.CreateKey]) (authz.Resource, error) {
 	audited := in.Body
 	audited.Hash = "" // An imported key may be weak enough to be guessed from its hash.
 
@@ -148,7 +148,7 @@ func (h *keyHandlers) createKey(ctx context.Context, in *bodyInput[wire.CreateKe
 	if err := h.proposeBestEffort(ctx, "create key", in.commandID, &command.CreateKey{Key: key}, key.Tenant); err != nil {
 		return nil, err
 	}
-	return h.deliverKey(ctx, in.commandID, &key, secret, req.WrapSeconds)
+	return h.respondWithSecretOrLink(ctx, in.commandID, &key, secret, req.WrapSeconds)
 }
 
 // deriveKeyID returns the ID of the key that the write with commandID creates. A repeated write therefore
@@ -203,7 +203,7 @@ func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*respo
 		successor.Owner = req.Owner
 	}
 
-	lifetime, err := successorLifetime(effectiveSettings(view, old.Tenant, old.Project, old.Env), &old)
+	lifetime, err := replacementKeyLifetime(effectiveSettings(view, old.Tenant, old.Project, old.Env), &old)
 	if err != nil {
 		return nil, err
 	}
@@ -216,16 +216,16 @@ func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*respo
 	if err != nil {
 		return nil, err
 	}
-	cmd := &command.RotateKey{Old: old.ID, Key: successor, OldExpiresAt: overlapEnd(now, req.OverlapSeconds).UnixMilli()}
+	cmd := &command.RotateKey{Old: old.ID, Key: successor, OldExpiresAt: rotatedKeyExpiry(now, req.OverlapSeconds).UnixMilli()}
 	if err := h.proposeBestEffort(ctx, "rotate key", in.commandID, cmd, successor.Tenant); err != nil {
 		return nil, err
 	}
-	return h.deliverKey(ctx, in.commandID, &successor, secret, req.WrapSeconds)
+	return h.respondWithSecretOrLink(ctx, in.commandID, &successor, secret, req.WrapSeconds)
 }
 
-// overlapEnd returns when the old key of a rotation expires. Without an overlap that is a minute ago, so
+// rotatedKeyExpiry returns when the old key of a rotation expires. Without an overlap that is a minute ago, so
 // that the key is invalid immediately even on nodes whose clocks are behind.
-func overlapEnd(now time.Time, overlapSeconds *int64) time.Time {
+func rotatedKeyExpiry(now time.Time, overlapSeconds *int64) time.Time {
 	switch {
 	case overlapSeconds == nil:
 		return now.Add(defaultRotationOverlap)
@@ -235,9 +235,9 @@ func overlapEnd(now time.Time, overlapSeconds *int64) time.Time {
 	return now.Add(time.Duration(*overlapSeconds) * time.Second)
 }
 
-// deliverKey returns the response with a new key's secret or, if wrapSeconds is not 0, with a one-time link
-// to it. If the link cannot be stored, the secret is lost, so deliverKey revokes the key.
-func (h *keyHandlers) deliverKey(
+// respondWithSecretOrLink returns the response with a new key's secret or, if wrapSeconds is not 0, with a one-time link
+// to it. If the link cannot be stored, the secret is lost, so respondWithSecretOrLink revokes the key.
+func (h *keyHandlers) respondWithSecretOrLink(
 	ctx context.Context, commandID string, key *command.Key, secret string, wrapSeconds int64,
 ) (*response[wire.KeyCreated], error) {
 	view := h.view()
@@ -253,10 +253,10 @@ func (h *keyHandlers) deliverKey(
 	}
 
 	out.ExpiresAt = time.Now().Add(time.Duration(wrapSeconds) * time.Second).UTC().Truncate(time.Millisecond)
-	token, err := h.createLink(ctx, commandID, key, secret, out.ExpiresAt)
+	token, err := h.createOneTimeLink(ctx, commandID, key, secret, out.ExpiresAt)
 	if err != nil {
 		h.revokeUndeliveredKey(context.WithoutCancel(ctx), commandID, key)
-		return nil, h.toProblem("wrap key", err)
+		return nil, h.toHTTPError("wrap key", err)
 	}
 	out.LinkToken = token
 	out.Link = oneTimeLinkPath + "#" + token
@@ -265,7 +265,7 @@ func (h *keyHandlers) deliverKey(
 
 // revokeUndeliveredKey revokes a key whose secret will never reach the client. It only logs a failure.
 func (h *keyHandlers) revokeUndeliveredKey(ctx context.Context, commandID string, key *command.Key) {
-	_, err := h.commitAndEnforce(ctx, "revoke undelivered key", subcommandID(commandID, "revoke"),
+	_, err := h.commitAndAwaitEnforcement(ctx, "revoke undelivered key", subcommandID(commandID, "revoke"),
 		&command.RevokeKey{ID: key.ID}, key.Tenant)
 	if err != nil {
 		h.log.Error("an undelivered key could not be revoked", zap.String("key", string(key.ID)), zap.Error(err))
@@ -302,8 +302,8 @@ func (h *keyHandlers) updateKey(ctx context.Context, in *keyInput, action string
 	return respond(out), nil
 }
 
-func (h *keyHandlers) describeLaunch(_ context.Context, in *bodyInput[wire.Launch]) (authz.Resource, error) {
-	resource, err := h.tenantResource(string(in.Body.Tenant))
+func (h *keyHandlers) authzResourceForLaunchCheck(_ context.Context, in *bodyInput[wire.Launch]) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(string(in.Body.Tenant))
 	resource.Object = "Project " + string(in.Body.Tenant) + "/" + in.Body.Project
 	return resource, err
 }

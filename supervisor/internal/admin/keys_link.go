@@ -24,9 +24,9 @@ const oneTimeLinkPath = basePath + "/unwrap"
 var errInvalidLink = problem.New(http.StatusNotFound, bulkhead.CodeWrapNotFound,
 	"the link is not valid, has expired or was used already; if you did not use it, the key may be compromised: have it revoked")
 
-// createLink stores the secret of key, encrypted with a new token, and returns that token. The token itself
+// createOneTimeLink stores the secret of key, encrypted with a new token, and returns that token. The token itself
 // is not stored.
-func (h *keyHandlers) createLink(ctx context.Context, commandID string, key *command.Key, secret string, expiry time.Time) (string, error) {
+func (h *keyHandlers) createOneTimeLink(ctx context.Context, commandID string, key *command.Key, secret string, expiry time.Time) (string, error) {
 	link, err := apikey.NewLink(string(key.ID))
 	if err != nil {
 		return "", err
@@ -47,11 +47,11 @@ func (h *keyHandlers) createLink(ctx context.Context, commandID string, key *com
 	return link.Token(), err
 }
 
-// describeUnwrap returns the resource to authorize for opening a one-time link, by finding the API key to which
+// authzResourceForOneTimeLink returns the resource to authorize for opening a one-time link, by finding the API key to which
 // the link's token belongs. An attempt with a used or expired token is recorded in the audit log of the key's
 // tenant, because the key may have been stolen. A token that belongs to no key is a guess, and is counted like
 // other invalid credentials.
-func (h *keyHandlers) describeUnwrap(_ context.Context, in *bodyInput[wire.Unwrap]) (authz.Resource, error) {
+func (h *keyHandlers) authzResourceForOneTimeLink(_ context.Context, in *bodyInput[wire.Unwrap]) (authz.Resource, error) {
 	link, err := apikey.ParseLink(in.Body.Token)
 	if err != nil {
 		return authz.Resource{InvalidCredential: true}, errInvalidLink
@@ -78,9 +78,9 @@ func (h *keyHandlers) describeUnwrap(_ context.Context, in *bodyInput[wire.Unwra
 	return resource, errInvalidLink
 }
 
-// unwrapKey returns the key of a one-time link. If several requests use the same link, the state machine
+// redeemOneTimeLink returns the key of a one-time link. If several requests use the same link, the state machine
 // decides which of them gets the key.
-func (h *keyHandlers) unwrapKey(ctx context.Context, in *bodyInput[wire.Unwrap]) (*response[wire.Unwrapped], error) {
+func (h *keyHandlers) redeemOneTimeLink(ctx context.Context, in *bodyInput[wire.Unwrap]) (*response[wire.Unwrapped], error) {
 	link, err := apikey.ParseLink(in.Body.Token)
 	if err != nil {
 		return nil, errInvalidLink
@@ -98,35 +98,35 @@ func (h *keyHandlers) unwrapKey(ctx context.Context, in *bodyInput[wire.Unwrap])
 	sealed, _ := result.([]byte)
 	secret, err := link.Open(sealed)
 	if err != nil {
-		return nil, h.toProblem("unwrap key", err)
+		return nil, h.toHTTPError("unwrap key", err)
 	}
 	return respond(wire.Unwrapped{ID: bulkhead.KeyID(link.KeyID()), Key: secret}), nil
 }
 
 const (
-	// invalidLinkInterval is the minimum time between two audit events about invalid links to one key.
-	invalidLinkInterval = time.Minute
-	// maxThrottledKeys is the number of API keys that an invalidLinkThrottle tracks at most. When it is reached,
+	// invalidLinkAuditInterval is the minimum time between two audit events about invalid links to one key.
+	invalidLinkAuditInterval = time.Minute
+	// maxKeysTrackedByLinkThrottle is the number of API keys that an invalidLinkAuditThrottle tracks at most. When it is reached,
 	// the throttle forgets all keys.
-	maxThrottledKeys = 1024
+	maxKeysTrackedByLinkThrottle = 1024
 )
 
-// invalidLinkThrottle limits audit events about invalid links. Without it, knowing a key's ID would be
+// invalidLinkAuditThrottle limits audit events about invalid links. Without it, knowing a key's ID would be
 // enough to flood the tenant's audit log. The zero value is ready for use.
-type invalidLinkThrottle struct {
+type invalidLinkAuditThrottle struct {
 	mu             sync.Mutex
 	lastAuditByKey map[bulkhead.KeyID]time.Time
 }
 
 // shouldRecord reports whether an attempt with an invalid link to key gets an audit event.
-func (t *invalidLinkThrottle) shouldRecord(key bulkhead.KeyID, now time.Time) bool {
+func (t *invalidLinkAuditThrottle) shouldRecord(key bulkhead.KeyID, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if last, ok := t.lastAuditByKey[key]; ok && now.Sub(last) < invalidLinkInterval {
+	if last, ok := t.lastAuditByKey[key]; ok && now.Sub(last) < invalidLinkAuditInterval {
 		return false
 	}
-	if t.lastAuditByKey == nil || len(t.lastAuditByKey) >= maxThrottledKeys {
+	if t.lastAuditByKey == nil || len(t.lastAuditByKey) >= maxKeysTrackedByLinkThrottle {
 		t.lastAuditByKey = map[bulkhead.KeyID]time.Time{}
 	}
 	t.lastAuditByKey[key] = now

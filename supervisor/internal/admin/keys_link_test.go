@@ -16,15 +16,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// wrappedKeyRequest returns a request for a key that is delivered through a one-time link.
-func wrappedKeyRequest() wire.CreateKey {
-	req := botKeyRequest("prod")
+// keyRequestWithOneTimeLink returns a request for a key that is delivered through a one-time link.
+func keyRequestWithOneTimeLink() wire.CreateKey {
+	req := serviceAccountKeyRequest("prod")
 	req.WrapSeconds = 3600
 	return req
 }
 
-// unwrap opens a link without authentication, and ends the test unless the response has the given status.
-func (f *fixture) unwrap(status int, linkToken string) response {
+// redeemOneTimeLink opens a link without authentication, and ends the test unless the response has the given status.
+func (f *fixture) redeemOneTimeLink(status int, linkToken string) response {
 	f.t.Helper()
 	return f.withHeader("Authorization", "").expect(status, "POST", "/unwrap", wire.Unwrap{Token: linkToken})
 }
@@ -41,7 +41,7 @@ func (f *fixture) stateText() string {
 func TestOneTimeLinkRevealsItsKeyOnce(t *testing.T) {
 	f := newAcmeFixture(t)
 	var created wire.KeyCreated
-	resp := f.withToken(acmeOwner).expect(201, "POST", "/keys", wrappedKeyRequest())
+	resp := f.withToken(acmeOwner).expect(201, "POST", "/keys", keyRequestWithOneTimeLink())
 	resp.decode(&created)
 	if created.Key != "" || strings.Contains(resp.body, "bh_") || created.Link != apiPrefix+"/unwrap#"+created.LinkToken {
 		t.Fatalf("got %v, want a link instead of the key", resp)
@@ -51,20 +51,20 @@ func TestOneTimeLinkRevealsItsKeyOnce(t *testing.T) {
 	}
 
 	var unwrapped wire.Unwrapped
-	f.unwrap(200, created.LinkToken).decode(&unwrapped)
+	f.redeemOneTimeLink(200, created.LinkToken).decode(&unwrapped)
 	if unwrapped.ID != created.ID || !strings.HasPrefix(unwrapped.Key, "bh_") {
 		t.Errorf("unwrapped %+v, want key %s", unwrapped, created.ID)
 	}
-	f.unwrap(404, created.LinkToken).mustContain(`"wrap_not_found"`)
+	f.redeemOneTimeLink(404, created.LinkToken).mustContain(`"wrap_not_found"`)
 }
 
-func TestUseAndReuseOfALinkAreAudited(t *testing.T) {
+func TestUseAndReuseOfAOneTimeKeyLinkAreAudited(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKeyRequest())
+	created := f.createKey(keyRequestWithOneTimeLink())
 	object := "Key " + string(created.ID)
-	f.resetRecords()
+	f.clearRecordedEventsAndCalls()
 
-	f.unwrap(200, created.LinkToken)
+	f.redeemOneTimeLink(200, created.LinkToken)
 	events := f.AuditRecorder.TakeEvents()
 	if len(events) != 2 || events[0].Phase != audit.Intent || events[1].Result != audit.Done {
 		t.Fatalf("events of the first use = %+v, want an intent and an outcome", events)
@@ -73,7 +73,7 @@ func TestUseAndReuseOfALinkAreAudited(t *testing.T) {
 		t.Errorf("intent = %+v", e)
 	}
 
-	f.unwrap(404, created.LinkToken)
+	f.redeemOneTimeLink(404, created.LinkToken)
 	events = f.AuditRecorder.TakeEvents()
 	if len(events) != 1 {
 		t.Fatalf("events of the second use = %+v, want one", events)
@@ -83,21 +83,21 @@ func TestUseAndReuseOfALinkAreAudited(t *testing.T) {
 	}
 
 	// Reuse is recorded at most once a minute, so that an anonymous caller cannot flood the log.
-	f.unwrap(404, created.LinkToken)
+	f.redeemOneTimeLink(404, created.LinkToken)
 	f.checkAuditEvents()
 }
 
-func TestGuessedLinkLooksLikeAUsedLinkAndIsOnlyCounted(t *testing.T) {
+func TestGuessedKeyLinkGetsSameErrorAsUsedLinkAndCountsAsAuthFailure(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKeyRequest())
+	created := f.createKey(keyRequestWithOneTimeLink())
 	var unwrapped wire.Unwrapped
-	f.unwrap(200, created.LinkToken).decode(&unwrapped)
-	used := f.unwrap(404, created.LinkToken)
-	f.resetRecords()
+	f.redeemOneTimeLink(200, created.LinkToken).decode(&unwrapped)
+	used := f.redeemOneTimeLink(404, created.LinkToken)
+	f.clearRecordedEventsAndCalls()
 
 	guesses := []string{"", "x", "bhl_" + strings.Repeat("0", 69), unwrapped.Key, strings.Replace(created.LinkToken, "bhl_", "bhx_", 1)}
 	for _, guess := range guesses {
-		if resp := f.unwrap(404, guess); resp.body != used.body {
+		if resp := f.redeemOneTimeLink(404, guess); resp.body != used.body {
 			t.Errorf("guessed link: %v\nused link: %v", resp, used)
 		}
 	}
@@ -110,13 +110,13 @@ func TestGuessedLinkLooksLikeAUsedLinkAndIsOnlyCounted(t *testing.T) {
 // The secrets must not leak even if a client sends them in the wrong place or in a malformed body.
 func TestKeyAndLinkTokenAreNeverStoredLoggedOrEchoed(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKeyRequest())
+	created := f.createKey(keyRequestWithOneTimeLink())
 	token := created.LinkToken
 	texts := []string{f.stateText()}
 
 	var unwrapped wire.Unwrapped
-	f.unwrap(200, token).decode(&unwrapped)
-	texts = append(texts, f.unwrap(404, token).body, f.unwrap(404, unwrapped.Key).body)
+	f.redeemOneTimeLink(200, token).decode(&unwrapped)
+	texts = append(texts, f.redeemOneTimeLink(404, token).body, f.redeemOneTimeLink(404, unwrapped.Key).body)
 
 	for _, secret := range []string{unwrapped.Key, token, "bh_" + unwrapped.Key} {
 		id := bulkhead.KeyID(secret[:min(len(secret), 64)])
@@ -163,36 +163,36 @@ func checkNoSecret(t *testing.T, text, secret string) {
 	}
 }
 
-func TestRevokingAKeyInvalidatesItsLink(t *testing.T) {
+func TestRevokingAnAPIKeyInvalidatesItsOneTimeRetrievalLink(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKeyRequest())
+	created := f.createKey(keyRequestWithOneTimeLink())
 	f.expect(200, "POST", keyPath(created.ID, "revoke"), nil)
-	f.unwrap(404, created.LinkToken)
+	f.redeemOneTimeLink(404, created.LinkToken)
 }
 
 func TestRotationCanDeliverTheNewKeyThroughALink(t *testing.T) {
 	f := newAcmeFixture(t)
-	old := f.createKey(wrappedKeyRequest())
+	old := f.createKey(keyRequestWithOneTimeLink())
 	successor := f.rotateKey(old.ID, wire.RotateKey{WrapSeconds: 60})
 
 	var unwrapped wire.Unwrapped
-	f.unwrap(200, successor.LinkToken).decode(&unwrapped)
+	f.redeemOneTimeLink(200, successor.LinkToken).decode(&unwrapped)
 	if unwrapped.ID != successor.ID {
 		t.Errorf("the link revealed key %s, want %s", unwrapped.ID, successor.ID)
 	}
-	f.unwrap(200, old.LinkToken)
+	f.redeemOneTimeLink(200, old.LinkToken)
 }
 
-func TestLinkIsNotConsumedIfItsUseCannotBeAudited(t *testing.T) {
+func TestOneTimeKeyLinkStaysUsableIfItsUseCannotBeAudited(t *testing.T) {
 	f := newAcmeFixture(t)
-	created := f.createKey(wrappedKeyRequest())
+	created := f.createKey(keyRequestWithOneTimeLink())
 	f.AuditRecorder.Fail(func(audit.Event) error { return errors.New("disk full") })
-	f.unwrap(503, created.LinkToken)
+	f.redeemOneTimeLink(503, created.LinkToken)
 	f.AuditRecorder.Fail(nil)
-	f.unwrap(200, created.LinkToken)
+	f.redeemOneTimeLink(200, created.LinkToken)
 }
 
-func TestKeyIsRevokedIfItsLinkCannotBeStored(t *testing.T) {
+func TestNewAPIKeyIsRevokedIfItsOneTimeLinkCannotBeStored(t *testing.T) {
 	f := newAcmeFixture(t)
 	attempts := 0
 	f.Cluster.SetProposeHook(func(cmd command.Command) error {
@@ -203,7 +203,7 @@ func TestKeyIsRevokedIfItsLinkCannotBeStored(t *testing.T) {
 		return nil
 	})
 
-	f.expect(503, "POST", "/keys", wrappedKeyRequest())
+	f.expect(503, "POST", "/keys", keyRequestWithOneTimeLink())
 	if keys := f.view().Keys("acme"); attempts != 1 || len(keys) != 1 || keys[0].RevokedAt == 0 {
 		t.Errorf("after %d attempts to store the link, keys = %+v; want one revoked key", attempts, keys)
 	}

@@ -81,7 +81,7 @@ func (h *keyHandlers) listRotations(ctx context.Context, in *tenantFilterInput) 
 	})
 
 	if err := h.countRequestsSinceRotation(view, rotations, now); err != nil {
-		return nil, h.toProblem("count requests of rotated keys", err)
+		return nil, h.toHTTPError("count requests of rotated keys", err)
 	}
 	slices.SortStableFunc(rotations, compareRotationExpiry)
 	return respond(wire.Rotations{Rotations: rotations}), nil

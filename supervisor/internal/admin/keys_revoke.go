@@ -82,8 +82,8 @@ func keyHolderName(req *wire.RevokeKeys) string {
 	return strings.Join(parts, " at ")
 }
 
-func (h *keyHandlers) describeRevokeKeys(_ context.Context, in *bodyInput[wire.RevokeKeys]) (authz.Resource, error) {
-	resource, err := h.tenantResource(string(in.Body.Tenant))
+func (h *keyHandlers) authzResourceForRevokeKeys(_ context.Context, in *bodyInput[wire.RevokeKeys]) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(string(in.Body.Tenant))
 	resource.Object = "keys of " + keyHolderName(&in.Body)
 	resource.After = in.Body
 	return resource, err
@@ -125,7 +125,7 @@ func (h *keyHandlers) revokeKeys(ctx context.Context, in *bodyInput[wire.RevokeK
 func (h *keyHandlers) executeRevocation(ctx context.Context, in *bodyInput[wire.RevokeKeys], plan *revocationPlan) error {
 	// An empty plan succeeds with any digest, so that a confirmed request can be retried safely.
 	if in.Body.PlanDigest != "" && len(plan.keysToRevoke) > 0 && in.Body.PlanDigest != plan.digest() {
-		return h.toProblem("revoke keys", state.PlanChangedError())
+		return h.toHTTPError("revoke keys", state.PlanChangedError())
 	}
 	for _, id := range plan.keysToRevoke {
 		if _, err := h.commitCommand(ctx, "revoke key", subcommandID(in.commandID, string(id)), &command.RevokeKey{ID: id}); err != nil {

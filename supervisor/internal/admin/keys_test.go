@@ -52,7 +52,7 @@ func newKeyFixture(t *testing.T, age time.Duration) *fixture {
 	f := newFixture(t)
 	f.Cluster.AdvanceClock(-age)
 	f.apply(keyPolicyManifest)
-	f.resetRecords()
+	f.clearRecordedEventsAndCalls()
 	return f
 }
 
@@ -91,7 +91,7 @@ func isWithinTolerance(got, want, tolerance time.Duration) bool {
 
 func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 	f := newAcmeFixture(t)
-	key := f.createKey(botKeyRequest("prod"))
+	key := f.createKey(serviceAccountKeyRequest("prod"))
 	if err := apikey.ParseKey([]byte(key.Key)); err != nil || !strings.HasPrefix(string(key.ID), "key_") {
 		t.Fatalf("key %+v is malformed: %v", key, err)
 	}
@@ -127,9 +127,9 @@ func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 	}
 }
 
-func TestNewKeyHasNormalizedSourcesAndTheMaximumLifetime(t *testing.T) {
+func TestNewAPIKeyHasNormalizedSourceCIDRsAndDefaultsToMaximumLifetime(t *testing.T) {
 	f := newKeyFixture(t, 0)
-	req := botKeyRequest("prod")
+	req := serviceAccountKeyRequest("prod")
 	req.Label = "ci"
 	req.Service = "invoices"
 	req.Sources = []string{"10.1.2.3/8", "192.0.2.7", "::ffff:192.0.2.7", "2001:db8::1", "10.0.0.0/8"}
@@ -169,7 +169,7 @@ func TestInvalidKeyRequestsAreRejected(t *testing.T) {
 		{"owner is a formula", 422, func(req *wire.CreateKey) { req.Owner = "=cmd|x" }},
 	}
 	for _, tt := range tests {
-		req := botKeyRequest("prod")
+		req := serviceAccountKeyRequest("prod")
 		tt.edit(&req)
 		if resp := f.do("POST", "/keys", req); resp.status != tt.status {
 			t.Errorf("%s: got %v, want status %d", tt.name, resp, tt.status)
@@ -181,7 +181,7 @@ func TestInvalidKeyRequestsAreRejected(t *testing.T) {
 }
 
 func personalKeyRequest() wire.CreateKey {
-	req := botKeyRequest("test")
+	req := serviceAccountKeyRequest("test")
 	req.Personal = true
 	req.Label = "=cmd|' /C calc'!A0" // A label may look like a spreadsheet formula; exports escape it.
 	return req
@@ -254,10 +254,10 @@ func TestPersonalKeyIsShortLivedAndManagedByItsUser(t *testing.T) {
 	}
 }
 
-func TestRotationCopiesRestrictionsAndKeepsOldKeyForTheOverlap(t *testing.T) {
+func TestKeyRotationCopiesRestrictionsAndKeepsOldKeyValidForGracePeriod(t *testing.T) {
 	f := newKeyFixture(t, 0)
 	f.apply("kind: Provider\nmetadata: {name: up, tenant: acme}\nspec: {adapter: echo, models: [fast]}\n")
-	req := botKeyRequest("prod")
+	req := serviceAccountKeyRequest("prod")
 	req.Label = "ci"
 	req.Sources = []string{"10.0.0.0/8"}
 	req.Models = []string{"fast"}
@@ -292,10 +292,10 @@ func TestRotationListShowsWhetherOldKeysAreStillUsed(t *testing.T) {
 		f.get("/keys/rotations" + query).decode(&list)
 		return list.Rotations
 	}
-	used, idle := f.createKey(botKeyRequest("prod")), f.createKey(botKeyRequest("prod"))
+	used, idle := f.createKey(serviceAccountKeyRequest("prod")), f.createKey(serviceAccountKeyRequest("prod"))
 	successor := f.rotateKey(used.ID, nil)
 	f.rotateKey(idle.ID, wire.RotateKey{OverlapSeconds: new(int64(3600))})
-	f.rotateKey(f.createKey(botKeyRequest("test")).ID, wire.RotateKey{OverlapSeconds: new(int64(0))})
+	f.rotateKey(f.createKey(serviceAccountKeyRequest("test")).ID, wire.RotateKey{OverlapSeconds: new(int64(0))})
 	f.recordKeyUse(used.ID, time.Now().Add(time.Minute))
 
 	rotations := listRotations("")
@@ -325,7 +325,7 @@ func TestRotationListShowsWhetherOldKeysAreStillUsed(t *testing.T) {
 	f.withToken(acmeOwner).expect(404, "GET", "/keys/rotations?tenant=globex", nil)
 }
 
-func TestRevokingByOwnerKeepsAndListsServiceKeys(t *testing.T) {
+func TestRevokingAUsersKeysLeavesServiceKeysValidAndListsThem(t *testing.T) {
 	f := newKeyFixture(t, 0)
 	create := func(req wire.CreateKey, keyOwner string) {
 		req.Owner = keyOwner
@@ -333,9 +333,9 @@ func TestRevokingByOwnerKeepsAndListsServiceKeys(t *testing.T) {
 	}
 	create(personalKeyRequest(), "Leaver@acme.example")
 	create(personalKeyRequest(), "leaver@acme.example")
-	create(botKeyRequest("prod"), "leaver@acme.example")
-	create(botKeyRequest("test"), "stayer@acme.example")
-	f.resetRecords()
+	create(serviceAccountKeyRequest("prod"), "leaver@acme.example")
+	create(serviceAccountKeyRequest("test"), "stayer@acme.example")
+	f.clearRecordedEventsAndCalls()
 
 	// revoke returns "ENV revoked" or "ENV kept" for each key in the response.
 	revoke := func(token string, req wire.RevokeKeys) []string {

@@ -233,9 +233,9 @@ func newKeyExpiry(settings manifest.Settings, req *wire.CreateKey, now time.Time
 	return req.ExpiresAt, nil
 }
 
-// successorLifetime returns the lifetime of old, limited by settings. 0 means unlimited. The successor of
+// replacementKeyLifetime returns the lifetime of old, limited by settings. 0 means unlimited. The successor of
 // an imported key gets the maximum lifetime.
-func successorLifetime(settings manifest.Settings, old *command.Key) (time.Duration, error) {
+func replacementKeyLifetime(settings manifest.Settings, old *command.Key) (time.Duration, error) {
 	if old.Personal && !settings.PersonalKeys {
 		return 0, personalKeysForbidden(settings.Env)
 	}

@@ -29,24 +29,24 @@ type modelHandlers struct {
 
 func (h *modelHandlers) register(api *API) {
 	registerOperation(api, get("list-models", "/models", "Show the status of a tenant's hosted models"),
-		h.describeModels, h.listModels)
+		h.authzResourceForModelList, h.listModels)
 	// A model server may print prompts, so reading its output needs the same permission as reading the request
 	// log.
 	registerOperation(api, get("model-output", "/models/{model}/output", "Show the recent output of a hosted model's servers"),
-		h.describeOutput, h.showOutput)
+		h.authzResourceForServerOutput, h.showModelServerOutput)
 
 	// This only stores a file. The Weights object that refers to it is applied like any other object.
 	upload := put("upload-weights", "/weights/{name}/files/{sha256}", "Upload a file of a model, unless this node has it already")
 	registerOperation(api, upload.withBinaryRequest("The file."),
-		h.describeUpload, h.uploadWeights)
+		h.authzResourceForUpload, h.uploadWeights)
 }
 
 type listModelsInput struct {
 	Tenant string `query:"tenant" required:"true" maxLength:"63"`
 }
 
-func (h *modelHandlers) describeModels(_ context.Context, in *listModelsInput) (authz.Resource, error) {
-	return h.tenantResource(in.Tenant)
+func (h *modelHandlers) authzResourceForModelList(_ context.Context, in *listModelsInput) (authz.Resource, error) {
+	return h.authzResourceForTenant(in.Tenant)
 }
 
 func (h *modelHandlers) listModels(ctx context.Context, in *listModelsInput) (*response[wire.HostedModels], error) {
@@ -58,13 +58,13 @@ type modelOutputInput struct {
 	Tenant string `query:"tenant" required:"true" maxLength:"63"`
 }
 
-func (h *modelHandlers) describeOutput(_ context.Context, in *modelOutputInput) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+func (h *modelHandlers) authzResourceForServerOutput(_ context.Context, in *modelOutputInput) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "output of the model " + in.Model
 	return resource, err
 }
 
-func (h *modelHandlers) showOutput(ctx context.Context, in *modelOutputInput) (*response[wire.HostedModels], error) {
+func (h *modelHandlers) showModelServerOutput(ctx context.Context, in *modelOutputInput) (*response[wire.HostedModels], error) {
 	return h.queryModels(ctx, in.Tenant, in.Model)
 }
 
@@ -74,7 +74,7 @@ func (h *modelHandlers) queryModels(ctx context.Context, tenant, outputOf string
 	}
 	models, err := h.models.Models(ctx, bulkhead.TenantID(tenant), outputOf)
 	if err != nil {
-		return nil, h.toProblem("query hosted models", err)
+		return nil, h.toHTTPError("query hosted models", err)
 	}
 	return respond(models), nil
 }
@@ -87,9 +87,9 @@ type uploadWeightsInput struct {
 	Size   int64  `query:"size" required:"true" minimum:"0" doc:"Size of the body in bytes."`
 }
 
-func (h *modelHandlers) describeUpload(_ context.Context, in *uploadWeightsInput) (resource authz.Resource, err error) {
+func (h *modelHandlers) authzResourceForUpload(_ context.Context, in *uploadWeightsInput) (resource authz.Resource, err error) {
 	if in.Tenant != "" {
-		resource, err = h.tenantResource(in.Tenant)
+		resource, err = h.authzResourceForTenant(in.Tenant)
 	}
 	resource.Object = manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(in.Tenant), Name: in.Name}.String()
 	resource.After = manifest.WeightFile{SHA256: in.SHA256, Size: in.Size}
@@ -106,7 +106,7 @@ func (h *modelHandlers) uploadWeights(_ context.Context, in *uploadWeightsInput)
 
 	digest, size, err := h.weightStore.Put(owner, in.Size, in.body)
 	if err != nil && size <= in.Size {
-		return nil, h.toProblem("store weights", err)
+		return nil, h.toHTTPError("store weights", err)
 	}
 	if digest != in.SHA256 || size != in.Size {
 		return nil, problem.InvalidParam("sha256", "does not match the body: the file was changed during the upload")

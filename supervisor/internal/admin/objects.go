@@ -30,18 +30,18 @@ type objectHandlers struct {
 func (h *objectHandlers) register(api *API) {
 	apply := post("apply", "/apply", "Apply manifests atomically")
 	apply.MaxBodyBytes = 2 * state.MaxSize // The state machine's own size limit gives a clearer error.
-	registerOperation(api, apply, h.describeApply, h.apply)
+	registerOperation(api, apply, h.authzResourceForApply, h.apply)
 
 	registerOperation(api, get("list-objects", "/objects", "List objects of the desired state"),
-		describeObjects, h.listObjects)
+		authzResourceForObjectList, h.listObjects)
 	registerOperation(api, del("delete-object", "/objects", "Delete an object that no other object refers to"),
-		h.describeDelete, h.deleteObject)
+		h.authzResourceForDelete, h.deleteObject)
 	registerOperation(api, get("sealing-key", "/sealing-key", "Get the public key to which credentials are sealed"),
-		describePlatform[noInput]("sealing key"), h.getSealingKey)
+		authzResourceFuncForPlatform[noInput]("sealing key"), h.getSealingKey)
 }
 
-func describeObjects(ctx context.Context, query *wire.ObjectsQuery) (authz.Resource, error) {
-	resource := listResource(ctx, query.Tenant, "desired state")
+func authzResourceForObjectList(ctx context.Context, query *wire.ObjectsQuery) (authz.Resource, error) {
+	resource := authzResourceForList(ctx, query.Tenant, "desired state")
 	resource.After = query
 	return resource, nil
 }
@@ -60,7 +60,7 @@ func (h *objectHandlers) listObjects(ctx context.Context, query *wire.ObjectsQue
 		matches := matchesFilter(string(kind), object.Kind) &&
 			matchesFilter(query.Project, object.Project) &&
 			matchesFilter(query.Name, object.Name)
-		if !matches || !isTenantListed(ctx, query.Tenant, authz.OwningTenant(object.Ref)) {
+		if !matches || !shouldListTenant(ctx, query.Tenant, authz.OwningTenant(object.Ref)) {
 			continue
 		}
 		_, meta, _ := view.Object(object.Ref)
@@ -84,7 +84,7 @@ func (in *deleteObjectInput) ref() (manifest.Ref, error) {
 	return manifest.Ref{Kind: kind, Tenant: bulkhead.TenantID(in.Tenant), Project: in.Project, Name: in.Name}, err
 }
 
-func (h *objectHandlers) describeDelete(ctx context.Context, in *deleteObjectInput) (authz.Resource, error) {
+func (h *objectHandlers) authzResourceForDelete(ctx context.Context, in *deleteObjectInput) (authz.Resource, error) {
 	ref, err := in.ref()
 	if err != nil {
 		return authz.Resource{}, err
@@ -108,7 +108,7 @@ func (h *objectHandlers) deleteObject(ctx context.Context, in *deleteObjectInput
 		return nil, err
 	}
 	refs := []manifest.Ref{ref}
-	_, err = h.commitAndEnforce(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs},
+	_, err = h.commitAndAwaitEnforcement(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs},
 		affectedTenants(h.view(), refs)...)
 	return nil, err
 }

@@ -37,7 +37,7 @@ func TestOnlyUnreferencedObjectsCanBeDeleted(t *testing.T) {
 	f.expect(409, "DELETE", "/objects?kind=Provider&tenant=acme&name=main", nil).mustContain("Route acme/org/fast")
 	f.expect(404, "DELETE", "/objects?kind=Route&tenant=acme&name=other", nil)
 
-	f.resetRecords()
+	f.clearRecordedEventsAndCalls()
 	f.expect(204, "DELETE", "/objects?kind=Route&tenant=acme&name=org/fast", nil)
 	f.checkAwaitedTenants("acme")
 }

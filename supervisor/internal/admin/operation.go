@@ -83,9 +83,9 @@ func registerOperation[I, O any](api *API, op operation, describe authz.Describe
 	authz.Register(api.guard, api.huma, op.Operation, describe, handler)
 }
 
-// describePlatform returns an authz.DescribeFunc for an operation that acts on the installation as a whole
+// authzResourceFuncForPlatform returns an authz.DescribeFunc for an operation that acts on the installation as a whole
 // instead of on a tenant. object names the resource in audit events.
-func describePlatform[I any](object string) authz.DescribeFunc[I] {
+func authzResourceFuncForPlatform[I any](object string) authz.DescribeFunc[I] {
 	return func(context.Context, *I) (authz.Resource, error) {
 		return authz.Resource{Object: object}, nil
 	}

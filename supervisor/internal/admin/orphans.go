@@ -19,18 +19,18 @@ import (
 
 // Values of wire.Orphan.Reason, which says why an item is listed as unused or ownerless.
 const (
-	reasonUnused        = "unused"
-	reasonNeverUsed     = "never_used"
-	reasonExpired       = "expired"
-	reasonOwnerless     = "ownerless"
-	reasonNoAccount     = "no_account"
-	reasonNoEnvironment = "no_environment"
-	reasonNoKeys        = "no_keys"
-	reasonOwnedByUser   = "owned"
+	reasonUnused                = "unused"
+	reasonNeverUsed             = "never_used"
+	reasonExpired               = "expired"
+	reasonOwnerless             = "ownerless"
+	reasonServiceAccountDeleted = "no_account"
+	reasonEnvironmentDeleted    = "no_environment"
+	reasonNoKeys                = "no_keys"
+	reasonOwnedByUser           = "owned"
 )
 
-// orphanGraceDays is for how many days a new item is not reported merely because it has not been used yet.
-const orphanGraceDays = 7
+// neverUsedGracePeriodDays is for how many days a new item is not reported merely because it has not been used yet.
+const neverUsedGracePeriodDays = 7
 
 // orphanReportLimitations is included in every report, so that an empty report is not misread.
 var orphanReportLimitations = []string{
@@ -39,31 +39,31 @@ var orphanReportLimitations = []string{
 	"requests of the last few seconds, which are not in the ledger yet",
 }
 
-// orphanHandlers serves the report of unused and ownerless keys, service accounts and tenants.
-type orphanHandlers struct{ *base }
+// unusedResourceHandlers serves the report of unused and ownerless keys, service accounts and tenants.
+type unusedResourceHandlers struct{ *base }
 
-func (h *orphanHandlers) register(api *API) {
+func (h *unusedResourceHandlers) register(api *API) {
 	registerOperation(api, get("list-orphans", "/orphans",
 		"List keys, service accounts and tenants that are unused or have no valid owner"),
 		h.describeOrphans, h.listOrphans)
 }
 
-func (h *orphanHandlers) describeOrphans(ctx context.Context, query *wire.OrphansQuery) (authz.Resource, error) {
-	return h.checkedListResource(ctx, query.Tenant, "orphans")
+func (h *unusedResourceHandlers) describeOrphans(ctx context.Context, query *wire.OrphansQuery) (authz.Resource, error) {
+	return h.authzResourceForListOrNotFound(ctx, query.Tenant, "orphans")
 }
 
-func (h *orphanHandlers) listOrphans(ctx context.Context, query *wire.OrphansQuery) (*response[wire.Orphans], error) {
+func (h *unusedResourceHandlers) listOrphans(ctx context.Context, query *wire.OrphansQuery) (*response[wire.Orphans], error) {
 	now := time.Now()
-	finder := orphanFinder{view: h.view(), now: now, unusedCutoff: now.AddDate(0, 0, -query.UnusedDays), orphans: []wire.Orphan{}}
+	finder := unusedResourceFinder{view: h.view(), now: now, unusedCutoff: now.AddDate(0, 0, -query.UnusedDays), orphans: []wire.Orphan{}}
 	for _, id := range finder.view.Tenants() {
 		tenant, _ := finder.view.Tenant(id)
-		if tenant.Erasing || !isTenantListed(ctx, query.Tenant, id) {
+		if tenant.Erasing || !shouldListTenant(ctx, query.Tenant, id) {
 			continue
 		}
 		if query.Owner != "" {
 			finder.findOwnedBy(&tenant, query.Owner)
 		} else {
-			finder.findInTenant(&tenant)
+			finder.findUnusedInTenant(&tenant)
 		}
 	}
 
@@ -78,9 +78,9 @@ func (h *orphanHandlers) listOrphans(ctx context.Context, query *wire.OrphansQue
 	return respond(wire.Orphans{Orphans: finder.orphans, UnusedDays: query.UnusedDays, NotChecked: orphanReportLimitations}), nil
 }
 
-// orphanFinder collects the unused and ownerless keys, service accounts and tenants in one snapshot of the
+// unusedResourceFinder collects the unused and ownerless keys, service accounts and tenants in one snapshot of the
 // state.
-type orphanFinder struct {
+type unusedResourceFinder struct {
 	view         *state.View
 	now          time.Time
 	unusedCutoff time.Time // an item that was last used before this time counts as unused
@@ -90,10 +90,10 @@ type orphanFinder struct {
 // accountName identifies a service account within a tenant.
 type accountName struct{ project, name string }
 
-// addOrphan adds item to the report, unless it is too new to be reported for that reason.
-func (f *orphanFinder) addOrphan(item wire.Orphan, reason, explanation, remedy string) {
+// addReportEntry adds item to the report, unless it is too new to be reported for that reason.
+func (f *unusedResourceFinder) addReportEntry(item wire.Orphan, reason, explanation, remedy string) {
 	isNotUsedYet := reason == reasonNeverUsed || reason == reasonNoKeys
-	isNew := item.CreatedAt.After(f.unusedCutoff) && item.CreatedAt.After(f.now.AddDate(0, 0, -orphanGraceDays))
+	isNew := item.CreatedAt.After(f.unusedCutoff) && item.CreatedAt.After(f.now.AddDate(0, 0, -neverUsedGracePeriodDays))
 	if isNotUsedYet && isNew {
 		return
 	}
@@ -104,9 +104,9 @@ func (f *orphanFinder) addOrphan(item wire.Orphan, reason, explanation, remedy s
 	f.orphans = append(f.orphans, item)
 }
 
-// findInTenant adds a tenant's unused and ownerless keys and service accounts to the report, and also the tenant
+// findUnusedInTenant adds a tenant's unused and ownerless keys and service accounts to the report, and also the tenant
 // itself if it is unused.
-func (f *orphanFinder) findInTenant(tenant *state.Tenant) {
+func (f *unusedResourceFinder) findUnusedInTenant(tenant *state.Tenant) {
 	hasActiveKey := map[accountName]bool{}
 	for _, key := range f.view.Keys(tenant.ID) {
 		if key.RevokedAt != 0 {
@@ -125,17 +125,17 @@ func (f *orphanFinder) findInTenant(tenant *state.Tenant) {
 
 // findOwnedBy reports everything in a tenant that must be handed over when owner leaves. It omits service
 // keys of the owner's service accounts, because they follow their account to its new owner.
-func (f *orphanFinder) findOwnedBy(tenant *state.Tenant, owner string) {
+func (f *unusedResourceFinder) findOwnedBy(tenant *state.Tenant, owner string) {
 	if strings.EqualFold(tenant.Spec.Owner, owner) {
-		f.addOrphan(orphanForTenant(tenant), reasonOwnedByUser, "its owner has full access to it", "apply it with another owner")
+		f.addReportEntry(unusedReportEntryForTenant(tenant), reasonOwnedByUser, "its owner has full access to it", "apply it with another owner")
 	}
 
 	ownsAccount := map[accountName]bool{}
 	for _, account := range f.view.ObjectsOf(manifest.KindServiceAccount, tenant.ID) {
-		item := orphanForAccount(&account)
+		item := unusedReportEntryForAccount(&account)
 		if strings.EqualFold(item.Owner, owner) {
 			ownsAccount[accountName{account.Project, account.Name}] = true
-			f.addOrphan(item, reasonOwnedByUser, "its keys stay valid", "apply it with another owner, who also gets its keys")
+			f.addReportEntry(item, reasonOwnedByUser, "its keys stay valid", "apply it with another owner, who also gets its keys")
 		}
 	}
 
@@ -144,76 +144,76 @@ func (f *orphanFinder) findOwnedBy(tenant *state.Tenant, owner string) {
 			continue
 		}
 		if key.Personal {
-			f.addOrphan(orphanForKey(&key), reasonOwnedByUser, "it is a personal key", "bulkhead key revoke "+string(key.ID))
+			f.addReportEntry(unusedReportEntryForKey(&key), reasonOwnedByUser, "it is a personal key", "bulkhead key revoke "+string(key.ID))
 		} else if !ownsAccount[accountName{key.Project, key.Account}] {
-			f.addOrphan(orphanForKey(&key), reasonOwnedByUser, "a service uses it", "bulkhead key rotate "+string(key.ID)+" --owner EMAIL")
+			f.addReportEntry(unusedReportEntryForKey(&key), reasonOwnedByUser, "a service uses it", "bulkhead key rotate "+string(key.ID)+" --owner EMAIL")
 		}
 	}
 }
 
 // checkKey adds an unrevoked API key to the report once for each problem that it has, such as being unused,
 // expired or ownerless.
-func (f *orphanFinder) checkKey(key *command.Key) {
+func (f *unusedResourceFinder) checkKey(key *command.Key) {
 	lastUsed, _ := f.view.LastUsed(key.ID)
-	item := orphanForKey(key)
+	item := unusedReportEntryForKey(key)
 	item.CreatedAt = timeFromMillis(key.CreatedAt)
 	item.LastUsed = timeFromMillis(lastUsed)
 	revoke := "bulkhead key revoke " + string(key.ID)
 
 	if !manifest.ValidOwner(key.Owner) {
-		f.addOrphan(item, reasonOwnerless, "its owner is not an email address", "create a key with an owner and "+revoke)
+		f.addReportEntry(item, reasonOwnerless, "its owner is not an email address", "create a key with an owner and "+revoke)
 	}
-	if reason, explanation := f.missingScopeReason(key); reason != "" {
-		f.addOrphan(item, reason, explanation, revoke)
+	if reason, explanation := f.deletedKeyParentReason(key); reason != "" {
+		f.addReportEntry(item, reason, explanation, revoke)
 	}
 
 	askThenRevoke := "ask " + key.Owner + ", then " + revoke
 	switch {
 	case !isKeyActive(key, f.now):
-		f.addOrphan(item, reasonExpired, "it expired on "+timeFromMillis(key.ExpiresAt).Format(time.DateOnly)+" and is not revoked", revoke)
+		f.addReportEntry(item, reasonExpired, "it expired on "+timeFromMillis(key.ExpiresAt).Format(time.DateOnly)+" and is not revoked", revoke)
 	case lastUsed == 0:
-		f.addOrphan(item, reasonNeverUsed, "never used, created "+item.CreatedAt.Format(time.DateOnly), askThenRevoke)
+		f.addReportEntry(item, reasonNeverUsed, "never used, created "+item.CreatedAt.Format(time.DateOnly), askThenRevoke)
 	case item.LastUsed.Before(f.unusedCutoff):
-		f.addOrphan(item, reasonUnused, "last used "+item.LastUsed.Format(time.DateOnly), askThenRevoke)
+		f.addReportEntry(item, reasonUnused, "last used "+item.LastUsed.Format(time.DateOnly), askThenRevoke)
 	}
 }
 
-// missingScopeReason returns a reason if the key's project, environment or service account no longer exists.
-func (f *orphanFinder) missingScopeReason(key *command.Key) (reason, explanation string) {
+// deletedKeyParentReason returns a reason if the key's project, environment or service account no longer exists.
+func (f *unusedResourceFinder) deletedKeyParentReason(key *command.Key) (reason, explanation string) {
 	projectRef := manifest.Ref{Kind: manifest.KindProject, Tenant: key.Tenant, Name: key.Project}
 	project, ok := storedSpec(f.view, projectRef).(*manifest.Project)
 	if !ok {
-		return reasonNoEnvironment, "its project no longer exists"
+		return reasonEnvironmentDeleted, "its project no longer exists"
 	}
 	if _, ok := project.Environments[key.Env]; !ok {
-		return reasonNoEnvironment, "its environment no longer exists"
+		return reasonEnvironmentDeleted, "its environment no longer exists"
 	}
 
 	accountRef := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: key.Tenant, Project: key.Project, Name: key.Account}
 	if storedSpec(f.view, accountRef) == nil {
-		return reasonNoAccount, fmt.Sprintf("its service account %s no longer exists", key.Account)
+		return reasonServiceAccountDeleted, fmt.Sprintf("its service account %s no longer exists", key.Account)
 	}
 	return "", ""
 }
 
 // checkAccount reports a service account that has no valid owner or no active key.
-func (f *orphanFinder) checkAccount(account *manifest.Object, hasActiveKey bool) {
+func (f *unusedResourceFinder) checkAccount(account *manifest.Object, hasActiveKey bool) {
 	_, meta, _ := f.view.Object(account.Ref)
-	item := orphanForAccount(account)
+	item := unusedReportEntryForAccount(account)
 	item.CreatedAt = timeFromMillis(meta.CreatedAt)
 
 	if !manifest.ValidOwner(item.Owner) {
-		f.addOrphan(item, reasonOwnerless, "its owner is not an email address", "apply it with an owner")
+		f.addReportEntry(item, reasonOwnerless, "its owner is not an email address", "apply it with an owner")
 	}
 	if !hasActiveKey {
 		remedy := fmt.Sprintf("bulkhead delete ServiceAccount %s --tenant %s --project %s", account.Name, account.Tenant, account.Project)
-		f.addOrphan(item, reasonNoKeys, "it has no active key", remedy)
+		f.addReportEntry(item, reasonNoKeys, "it has no active key", remedy)
 	}
 }
 
 // checkTenant reports a tenant that has no active key or no recent usage.
-func (f *orphanFinder) checkTenant(tenant *state.Tenant, hasActiveKey bool) {
-	item := orphanForTenant(tenant)
+func (f *unusedResourceFinder) checkTenant(tenant *state.Tenant, hasActiveKey bool) {
+	item := unusedReportEntryForTenant(tenant)
 	item.CreatedAt = timeFromMillis(tenant.CreatedAt)
 	lastDay := f.lastUsageDay(tenant.ID)
 	if lastUsed, err := time.Parse(time.DateOnly, lastDay); err == nil {
@@ -222,18 +222,18 @@ func (f *orphanFinder) checkTenant(tenant *state.Tenant, hasActiveKey bool) {
 
 	remedy := "ask " + tenant.Spec.Owner + ", then bulkhead tenant delete " + string(tenant.ID) + " --reason unused"
 	if !hasActiveKey {
-		f.addOrphan(item, reasonNoKeys, "it has no active key", remedy)
+		f.addReportEntry(item, reasonNoKeys, "it has no active key", remedy)
 	}
 	switch {
 	case lastDay == "":
-		f.addOrphan(item, reasonNeverUsed, "it never had a request", remedy)
+		f.addReportEntry(item, reasonNeverUsed, "it never had a request", remedy)
 	case lastDay < f.unusedCutoff.In(ledger.TimeZone(f.view, tenant.ID)).Format(time.DateOnly):
-		f.addOrphan(item, reasonUnused, "last request "+lastDay, remedy)
+		f.addReportEntry(item, reasonUnused, "last request "+lastDay, remedy)
 	}
 }
 
 // lastUsageDay returns the last date on which the tenant had usage, including archived months, or "".
-func (f *orphanFinder) lastUsageDay(tenant bulkhead.TenantID) string {
+func (f *unusedResourceFinder) lastUsageDay(tenant bulkhead.TenantID) string {
 	var last string
 	f.view.UsageOf(tenant, func(row state.UsageRow) bool {
 		last = max(last, row.Day)
@@ -245,9 +245,9 @@ func (f *orphanFinder) lastUsageDay(tenant bulkhead.TenantID) string {
 	return last
 }
 
-// orphanForKey returns an entry for the report of unused and ownerless items that identifies an API key. The
+// unusedReportEntryForKey returns an entry for the report of unused and ownerless items that identifies an API key. The
 // reason is not yet filled in.
-func orphanForKey(key *command.Key) wire.Orphan {
+func unusedReportEntryForKey(key *command.Key) wire.Orphan {
 	return wire.Orphan{
 		Kind:    "Key",
 		Tenant:  key.Tenant,
@@ -259,15 +259,15 @@ func orphanForKey(key *command.Key) wire.Orphan {
 	}
 }
 
-// orphanForAccount returns an entry for the report of unused and ownerless items that identifies a service
+// unusedReportEntryForAccount returns an entry for the report of unused and ownerless items that identifies a service
 // account. The reason is not yet filled in.
-func orphanForAccount(account *manifest.Object) wire.Orphan {
+func unusedReportEntryForAccount(account *manifest.Object) wire.Orphan {
 	owner := account.Spec.(*manifest.ServiceAccount).Owner
 	return wire.Orphan{Kind: string(account.Kind), Tenant: account.Tenant, Project: account.Project, Name: account.Name, Owner: owner}
 }
 
-// orphanForTenant returns an entry for the report of unused and ownerless items that identifies a tenant. The
+// unusedReportEntryForTenant returns an entry for the report of unused and ownerless items that identifies a tenant. The
 // reason is not yet filled in.
-func orphanForTenant(tenant *state.Tenant) wire.Orphan {
+func unusedReportEntryForTenant(tenant *state.Tenant) wire.Orphan {
 	return wire.Orphan{Kind: string(manifest.KindTenant), Tenant: tenant.ID, Name: string(tenant.ID), Owner: tenant.Spec.Owner}
 }

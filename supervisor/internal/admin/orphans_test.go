@@ -9,8 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// orphanAge is an age at which a never-used object is reported as unused, because its first week has passed.
-const orphanAge = 8 * day
+// ageWhenReportedAsUnused is an age at which a never-used object is reported as unused, because its first week has passed.
+const ageWhenReportedAsUnused = 8 * day
 
 // checkOrphans compares the orphans, formatted as "KIND TENANT NAME REASON", with want in any order.
 func checkOrphans(f *fixture, query string, want ...string) {
@@ -36,13 +36,13 @@ func checkOrphans(f *fixture, query string, want ...string) {
 
 func createKeyExpiringIn(f *fixture, remaining time.Duration) wire.KeyCreated {
 	f.t.Helper()
-	req := botKeyRequest("prod")
+	req := serviceAccountKeyRequest("prod")
 	req.ExpiresAt = time.Now().Add(remaining)
 	return f.createKey(req)
 }
 
-func TestUnusedKeysAccountsAndTenantsAreOrphans(t *testing.T) {
-	f := newKeyFixture(t, orphanAge)
+func TestOrphanReportListsUnusedKeysServiceAccountsAndTenants(t *testing.T) {
+	f := newKeyFixture(t, ageWhenReportedAsUnused)
 	idle := createKeyExpiringIn(f, time.Hour)
 	f.recordKeyUse(idle.ID, time.Now().Add(-100*day))
 	neverUsed := createKeyExpiringIn(f, time.Hour)
@@ -62,8 +62,8 @@ func TestUnusedKeysAccountsAndTenantsAreOrphans(t *testing.T) {
 	f.expect(422, "GET", "/orphans?unused_days=-1", nil)
 }
 
-func TestExpiredKeyIsAnOrphanAndDoesNotCountAsAKey(t *testing.T) {
-	f := newKeyFixture(t, orphanAge)
+func TestOrphanReportListsExpiredKeyAndTreatsItsAccountAsHavingNoKeys(t *testing.T) {
+	f := newKeyFixture(t, ageWhenReportedAsUnused)
 	expired := createKeyExpiringIn(f, -time.Hour)
 	checkOrphans(f, "?tenant=acme",
 		"Key acme "+string(expired.ID)+" expired",

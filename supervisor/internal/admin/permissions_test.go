@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 )
 
-// matrixCallers are the columns of the permission matrix. The admin token is configured to read content.
-var matrixCallers = []string{admintest.Token, platformAdmin, platformAuditor, acmeOwner, acmePowerUser, acmeUser, tenantAuditor, globexOwner, userWithoutRole}
+// permissionMatrixTokens are the columns of the permission matrix. The admin token is configured to read content.
+var permissionMatrixTokens = []string{admintest.Token, platformAdmin, platformAuditor, acmeOwner, acmePowerUser, acmeUser, tenantAuditor, globexOwner, userWithoutRole}
 
 // verdict is the expected treatment of a request.
 type verdict byte
@@ -42,15 +42,15 @@ const (
 
 // The audit logs that can receive the events of a request.
 var (
-	platformLog = []string{"platform"}
-	acmeLog     = []string{"tenant/acme"}
-	spareLog    = []string{"tenant/spare"}
-	bothLogs    = []string{"platform", "tenant/acme"}
+	platformLog              = []string{"platform"}
+	acmeLog                  = []string{"tenant/acme"}
+	spareTenantAuditLog      = []string{"tenant/spare"}
+	platformAndAcmeAuditLogs = []string{"platform", "tenant/acme"}
 )
 
 // matrixRow is a request and its expected treatment for each caller.
 type matrixRow struct {
-	verdictPerCaller string // one verdict for each of matrixCallers
+	verdictPerCaller string // one verdict for each of permissionMatrixTokens
 	operation        string
 	audit            auditMode
 	auditLogs        []string
@@ -95,7 +95,7 @@ var permissionMatrix = []matrixRow{
 	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", tenantBody},
 	{"AADDDDDDD", "apply", auditedWrite, platformLog, 200, "POST", "/apply", priceBookBody},
 	{"AADADDDHH", "delete-object", auditedWrite, acmeLog, 204, "DELETE", "/objects?kind=Route&tenant=acme&name=fast", ""},
-	{"AADHHHHHH", "delete-object", auditedWrite, spareLog, 204, "DELETE", "/objects?kind=Tenant&name=spare", ""},
+	{"AADHHHHHH", "delete-object", auditedWrite, spareTenantAuditLog, 204, "DELETE", "/objects?kind=Tenant&name=spare", ""},
 	{"AAAADDDAD", "sealing-key", auditedRead, platformLog, 200, "GET", "/sealing-key", ""},
 
 	{"AADADDDHH", "create-key", auditedWrite, acmeLog, 201, "POST", "/keys", keyBody("prod", "")},
@@ -157,9 +157,9 @@ var permissionMatrix = []matrixRow{
 	{"AADDDDDHH", "suspend-tenant", auditedWrite, acmeLog, 200, "POST", "/tenants/acme/suspend", ""},
 	{"AADDDDDHH", "resume-tenant", auditedWrite, acmeLog, 200, "POST", "/tenants/acme/resume", ""},
 
-	{"AADDDDDHH", "erase-tenant", auditedWrite, bothLogs, 200, "POST", "/tenants/acme/erasure", `{}`},
-	{"FFDDDDDHH", "cancel-erasure", auditedWrite, bothLogs, 404, "DELETE", "/tenants/acme/erasure", ""},
-	{"AADDDDDHH", "hold-tenant", auditedWrite, bothLogs, 200, "POST", "/tenants/acme/hold", `{"hold":true}`},
+	{"AADDDDDHH", "erase-tenant", auditedWrite, platformAndAcmeAuditLogs, 200, "POST", "/tenants/acme/erasure", `{}`},
+	{"FFDDDDDHH", "cancel-erasure", auditedWrite, platformAndAcmeAuditLogs, 404, "DELETE", "/tenants/acme/erasure", ""},
+	{"AADDDDDHH", "hold-tenant", auditedWrite, platformAndAcmeAuditLogs, 200, "POST", "/tenants/acme/hold", `{"hold":true}`},
 	{"AAADDDDDD", "list-erasures", auditedRead, platformLog, 200, "GET", "/erasures", ""},
 	{"AAAADDAHH", "show-erasure", auditedRead, acmeLog, 200, "GET", "/tenants/acme/erasure", ""},
 	{"FFFFDDFHH", "show-certificate", auditedRead, acmeLog, 404, "GET", "/tenants/acme/certificate", ""},
@@ -243,13 +243,13 @@ func (row *matrixRow) matchesRoute(route string) bool {
 }
 
 func TestEveryOperationIsAuthorizedAndAudited(t *testing.T) {
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	for _, row := range permissionMatrix {
 		row.check(f, "invalid-token", unauthenticated)
-		for i, token := range matrixCallers {
+		for i, token := range permissionMatrixTokens {
 			// Creating a fixture is the expensive part, so one is used until a request changes its state.
 			if changedState := row.check(f, token, verdict(row.verdictPerCaller[i])); changedState {
-				f = newBankFixture(t)
+				f = newMultiTenantFixture(t)
 			}
 		}
 	}

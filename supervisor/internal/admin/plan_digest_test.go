@@ -36,8 +36,8 @@ func withPlanDigest(f *fixture, req wire.Apply) wire.Apply {
 	return req
 }
 
-// newConfirmedPrune returns a fixture and a confirmed request that updates a route and prunes the policy "old".
-func newConfirmedPrune(t *testing.T) (*fixture, wire.Apply) {
+// newFixtureWithConfirmedPruneRequest returns a fixture and a confirmed request that updates a route and prunes the policy "old".
+func newFixtureWithConfirmedPruneRequest(t *testing.T) (*fixture, wire.Apply) {
 	t.Helper()
 	f := newAcmeFixture(t)
 	f.apply(modelPolicy("old", "tiny"))
@@ -54,7 +54,7 @@ func expectPlanChanged(f *fixture, method, path string, body any) {
 	}
 }
 
-func TestApplyRejectsAChangedPlan(t *testing.T) {
+func TestApplyIsRejectedIfItsChangesDifferFromTheConfirmedDryRun(t *testing.T) {
 	changes := map[string]func(*fixture, *wire.Apply){
 		"new object to prune":      func(f *fixture, _ *wire.Apply) { f.apply(modelPolicy("new", "tiny")) },
 		"pruned object was edited": func(f *fixture, _ *wire.Apply) { f.apply(modelPolicy("old", "big")) },
@@ -67,26 +67,26 @@ func TestApplyRejectsAChangedPlan(t *testing.T) {
 	}
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
-			f, req := newConfirmedPrune(t)
+			f, req := newFixtureWithConfirmedPruneRequest(t)
 			change(f, &req)
 			expectPlanChanged(f, "POST", "/apply", req)
 		})
 	}
 }
 
-func TestApplyRejectsAPlanThatWouldExpireMoreKeys(t *testing.T) {
+func TestApplyIsRejectedIfMoreKeysWouldExpireThanInTheConfirmedDryRun(t *testing.T) {
 	f := newKeyFixture(t, 2*time.Hour)
-	f.createKey(botKeyRequest("prod"))
+	f.createKey(serviceAccountKeyRequest("prod"))
 	req := withPlanDigest(f, wire.Apply{Objects: f.parseManifest(maxKeyLifePolicy("1h"))})
 
-	f.createKey(botKeyRequest("prod"))
+	f.createKey(serviceAccountKeyRequest("prod"))
 	expectPlanChanged(f, "POST", "/apply", req)
 }
 
 // The concurrent write is committed after the handler has compared the digest, so only the state machine can
 // detect it.
-func TestApplyRejectsAChangeBetweenCheckAndCommit(t *testing.T) {
-	f, req := newConfirmedPrune(t)
+func TestConfirmedApplyFailsIfAConcurrentWriteCommitsFirst(t *testing.T) {
+	f, req := newFixtureWithConfirmedPruneRequest(t)
 	f.Cluster.SetProposeHook(func(command.Command) error {
 		f.Cluster.SetProposeHook(nil)
 		f.propose(&command.Apply{Upsert: f.parseManifest(modelPolicy("old", "big"))})
@@ -100,8 +100,8 @@ func TestApplyRejectsAChangeBetweenCheckAndCommit(t *testing.T) {
 }
 
 func TestConfirmedApplySurvivesUnrelatedChangesAndRetries(t *testing.T) {
-	f, req := newConfirmedPrune(t)
-	f.createKey(botKeyRequest("prod"))
+	f, req := newFixtureWithConfirmedPruneRequest(t)
+	f.createKey(serviceAccountKeyRequest("prod"))
 
 	applied := f.applyRequest(req)
 	if applied.DryRun || formatRefs(applied.Pruned) != "Policy/old" || formatRefs(applied.Updated) != "Route/org/fast" {
@@ -112,7 +112,7 @@ func TestConfirmedApplySurvivesUnrelatedChangesAndRetries(t *testing.T) {
 	}
 }
 
-func TestBulkRevocationRejectsAChangedPlan(t *testing.T) {
+func TestBulkRevocationIsRejectedIfKeysChangedSinceTheDryRun(t *testing.T) {
 	f := newAcmeFixture(t)
 	confirm := func() wire.RevokeKeys {
 		var plan wire.RevokedKeys
@@ -120,9 +120,9 @@ func TestBulkRevocationRejectsAChangedPlan(t *testing.T) {
 		return wire.RevokeKeys{Tenant: "acme", ServiceAccount: "bot", PlanDigest: plan.PlanDigest}
 	}
 
-	f.createKey(botKeyRequest("prod"))
+	f.createKey(serviceAccountKeyRequest("prod"))
 	stale := confirm()
-	added := f.createKey(botKeyRequest("prod"))
+	added := f.createKey(serviceAccountKeyRequest("prod"))
 	expectPlanChanged(f, "POST", "/keys/revoke", stale)
 
 	current := confirm()
@@ -133,7 +133,7 @@ func TestBulkRevocationRejectsAChangedPlan(t *testing.T) {
 	}
 }
 
-func TestErasureIsRejectedIfTenantChangedSinceThePlan(t *testing.T) {
+func TestTenantErasureIsRejectedIfTenantChangedSinceThePreview(t *testing.T) {
 	const path = "/tenants/acme/erasure"
 	f := newAcmeFixture(t)
 	confirm := func() wire.BeginErasure {
@@ -143,7 +143,7 @@ func TestErasureIsRejectedIfTenantChangedSinceThePlan(t *testing.T) {
 	}
 
 	stale := confirm()
-	f.createKey(botKeyRequest("prod"))
+	f.createKey(serviceAccountKeyRequest("prod"))
 	expectPlanChanged(f, "POST", path, stale)
 	if _, ok := f.view().Erasure("acme"); ok {
 		t.Fatal("the erasure has started")
@@ -151,12 +151,12 @@ func TestErasureIsRejectedIfTenantChangedSinceThePlan(t *testing.T) {
 
 	// Neither traffic nor changes outside the tenant invalidate the confirmation.
 	current := confirm()
-	f.CommitReceipts(t, servedReceipt("acme", "prod"))
+	f.CommitReceipts(t, successfulRequestReceipt("acme", "prod"))
 	f.apply(modelPolicy("unrelated", "tiny"))
 	f.expect(200, "POST", path, current)
 }
 
-func TestSnapshotRestoreRejectsAChangedPlan(t *testing.T) {
+func TestSnapshotRestoreIsRejectedIfItNoLongerMatchesTheDryRun(t *testing.T) {
 	f := newAcmeFixture(t)
 	confirmedPath := func(snapshot string) string {
 		var drill wire.SnapshotDrill
@@ -166,7 +166,7 @@ func TestSnapshotRestoreRejectsAChangedPlan(t *testing.T) {
 
 	expectPlanChanged(f.withBinaryBody(), "PUT", confirmedPath("another snapshot"), "snapshot")
 	stale := confirmedPath("snapshot")
-	f.createKey(botKeyRequest("prod"))
+	f.createKey(serviceAccountKeyRequest("prod"))
 	expectPlanChanged(f.withBinaryBody(), "PUT", stale, "snapshot")
 	if slices.Contains(f.membership.Calls(), "restore") {
 		t.Fatal("an unconfirmed snapshot was restored")

@@ -29,12 +29,12 @@ type pluginHandlers struct {
 func (h *pluginHandlers) register(api *API) {
 	add := put("add-plugin", "/plugins/{name}", "Upload a plugin binary and register it by its SHA-256")
 	registerOperation(api, add.withBinaryRequest(fmt.Sprintf("A static Linux binary of at most %d bytes.", maxPluginBytes)),
-		h.describeAdd, h.addPlugin)
+		h.authzResourceForAdd, h.addPlugin)
 
 	registerOperation(api, get("list-plugins", "/plugins", "List registered plugins"),
-		describePlatform[noInput]("plugins"), h.listPlugins)
+		authzResourceFuncForPlatform[noInput]("plugins"), h.listPlugins)
 	registerOperation(api, del("remove-plugin", "/plugins/{name}", "Remove a plugin that no provider uses"),
-		h.describeRemove, h.removePlugin)
+		h.authzResourceForRemove, h.removePlugin)
 }
 
 type addPluginInput struct {
@@ -49,18 +49,18 @@ type removePluginInput struct {
 
 func pluginRef(name string) manifest.Ref { return manifest.Ref{Kind: manifest.KindPlugin, Name: name} }
 
-func (h *pluginHandlers) describeAdd(_ context.Context, in *addPluginInput) (authz.Resource, error) {
-	return h.pluginResource(in.Name), nil
+func (h *pluginHandlers) authzResourceForAdd(_ context.Context, in *addPluginInput) (authz.Resource, error) {
+	return h.authzResourceForPlugin(in.Name), nil
 }
 
-func (h *pluginHandlers) describeRemove(_ context.Context, in *removePluginInput) (authz.Resource, error) {
-	return h.pluginResource(in.Name), nil
+func (h *pluginHandlers) authzResourceForRemove(_ context.Context, in *removePluginInput) (authz.Resource, error) {
+	return h.authzResourceForPlugin(in.Name), nil
 }
 
-// pluginResource returns the resource to authorize and audit for a request that acts on one plugin, with the
+// authzResourceForPlugin returns the resource to authorize and audit for a request that acts on one plugin, with the
 // hash of its current binary. The hash of an upload is not known yet; addPlugin adds it to the final audit
 // event.
-func (h *pluginHandlers) pluginResource(name string) authz.Resource {
+func (h *pluginHandlers) authzResourceForPlugin(name string) authz.Resource {
 	resource := authz.Resource{Object: string(manifest.KindPlugin) + " " + name}
 	if plugin, ok := storedSpec(h.view(), pluginRef(name)).(*manifest.Plugin); ok {
 		resource.Before = map[string]string{"sha256": plugin.SHA256}
@@ -85,7 +85,7 @@ func (h *pluginHandlers) addPlugin(ctx context.Context, in *addPluginInput) (*re
 	}
 	plugin, err := h.storeBinary(in.body)
 	if err != nil {
-		return nil, h.toProblem("store plugin", err)
+		return nil, h.toHTTPError("store plugin", err)
 	}
 	authz.CallerFrom(ctx).SetAuditAfter(plugin)
 
@@ -123,20 +123,20 @@ func (h *pluginHandlers) checkAndRegister(ctx context.Context, in *addPluginInpu
 	// Opening fails if the same binary belonged to a plugin that was removed during the upload.
 	binary, err := h.store.Open(plugin.SHA256)
 	if err != nil {
-		return h.toProblem(action, err)
+		return h.toHTTPError(action, err)
 	}
 	defer binary.Close()
 	if err := h.checkPlugin(in.Name, plugin.SHA256, binary); err != nil {
-		return h.toProblem(action, bulkhead.NewError(bulkhead.CodeInvalidPlugin, "The plugin cannot run: "+err.Error()+"."))
+		return h.toHTTPError(action, bulkhead.NewError(bulkhead.CodeInvalidPlugin, "The plugin cannot run: "+err.Error()+"."))
 	}
 
 	cmd := &command.Apply{Upsert: []manifest.Object{{Ref: pluginRef(in.Name), Spec: plugin}}}
-	_, err = h.commitAndEnforce(ctx, action, in.commandID, cmd, h.view().Tenants()...)
+	_, err = h.commitAndAwaitEnforcement(ctx, action, in.commandID, cmd, h.view().Tenants()...)
 	return err
 }
 
 func (h *pluginHandlers) removePlugin(ctx context.Context, in *removePluginInput) (*noContent, error) {
 	cmd := &command.Apply{Delete: []manifest.Ref{pluginRef(in.Name)}}
-	_, err := h.commitAndEnforce(ctx, "remove plugin", in.commandID, cmd, h.view().Tenants()...)
+	_, err := h.commitAndAwaitEnforcement(ctx, "remove plugin", in.commandID, cmd, h.view().Tenants()...)
 	return nil, err
 }

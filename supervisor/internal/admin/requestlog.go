@@ -24,15 +24,15 @@ import (
 
 // Settings for following request logs.
 const (
-	followInterval   = time.Second // time between two polls
-	defaultTailLines = 10          // default number of existing lines to send first
+	logFollowPollInterval = time.Second // time between two polls
+	defaultTailLines      = 10          // default number of existing lines to send first
 
-	// followIdlePolls is the number of polls without new usage of a tenant after which its worker is no longer
+	// maxIdlePollsOfWorker is the number of polls without new usage of a tenant after which its worker is no longer
 	// queried, so that the idle worker can be stopped.
-	followIdlePolls = 2
-	// followLookback is how far before the previous poll the next poll starts to search for new records. The
+	maxIdlePollsOfWorker = 2
+	// logFollowPollOverlap is how far before the previous poll the next poll starts to search for new records. The
 	// overlap is needed because the clocks of nodes differ.
-	followLookback = time.Minute
+	logFollowPollOverlap = time.Minute
 )
 
 // Lengths of a request ID and of its shortest accepted prefix, including "req_".
@@ -51,17 +51,17 @@ type requestLogHandlers struct {
 func (h *requestLogHandlers) register(api *API) {
 	logs := get("logs", "/logs", "Stream a tenant's request log, newest first")
 	registerOperation(api, logs.withJSONLines("One request per line.", schemaOf[wire.LogLine](api)),
-		h.describeLogs, h.streamLogs)
+		h.authzResourceForLogs, h.streamLogs)
 
 	registerOperation(api, get("list-requests", "/requests",
 		"List requests across tenants, newest first, without users, costs and content"),
-		describeRequests, h.listRequests)
+		authzResourceForRequestList, h.listRequests)
 	follow := get("follow-requests", "/requests/follow", "Stream recent requests across tenants, oldest first, and then new ones")
 	registerOperation(api, follow.withJSONLines("One request per line.", schemaOf[wire.RequestLine](api)),
-		describeRequests, h.followRequests)
+		authzResourceForRequestList, h.followRequests)
 
 	registerOperation(api, get("latency", "/latency", "Show the median and 99th percentile latency of recent requests"),
-		h.describeList("latency"), h.reportLatency)
+		h.authzResourceFuncForList("latency"), h.reportLatency)
 }
 
 // logFilterParams returns the filters of query as parameters for a worker's query socket.
@@ -104,24 +104,24 @@ func logFilterParams(query *wire.LogsQuery) url.Values {
 	return params
 }
 
-// finalRecordParams returns the filters of query as parameters for a worker. A request can have one record per
+// lastAttemptFilterParams returns the filters of query as parameters for a worker. A request can have one record per
 // upstream attempt; the parameters select only the last.
-func finalRecordParams(query *wire.LogsQuery) url.Values {
+func lastAttemptFilterParams(query *wire.LogsQuery) url.Values {
 	params := logFilterParams(query)
 	params.Set("final", "true")
 	return params
 }
 
-// skipRecordsBeforePoll adds a start time to params, so that the worker skips the records that the previous
+// setStartTimeFromLastPoll adds a start time to params, so that the worker skips the records that the previous
 // poll, at polledAt, has already covered. Otherwise a filter that matches nothing would scan the whole log in
 // every poll.
-func skipRecordsBeforePoll(params url.Values, polledAt time.Time) {
-	params.Set("settled", polledAt.Add(-followLookback).Format(time.RFC3339Nano))
+func setStartTimeFromLastPoll(params url.Values, polledAt time.Time) {
+	params.Set("settled", polledAt.Add(-logFollowPollOverlap).Format(time.RFC3339Nano))
 }
 
-// describeLogs validates a log query and adds its filters to the audit event, so that auditors can tell
+// authzResourceForLogs validates a log query and adds its filters to the audit event, so that auditors can tell
 // which records were read.
-func (h *requestLogHandlers) describeLogs(_ context.Context, query *wire.LogsQuery) (authz.Resource, error) {
+func (h *requestLogHandlers) authzResourceForLogs(_ context.Context, query *wire.LogsQuery) (authz.Resource, error) {
 	filter := map[string]string{}
 	for name, values := range logFilterParams(query) {
 		filter[name] = values[0]
@@ -130,7 +130,7 @@ func (h *requestLogHandlers) describeLogs(_ context.Context, query *wire.LogsQue
 		filter["grep"] = "(not recorded)" // Search terms are tenant content, and the audit log outlives the tenant.
 	}
 
-	resource, err := h.tenantResource(query.Tenant)
+	resource, err := h.authzResourceForTenant(query.Tenant)
 	resource.Env = query.Env
 	resource.Object = "log of " + query.Tenant
 	resource.After = map[string]any{"filter": filter}
@@ -169,9 +169,9 @@ func checkSearchTerms(terms string) error {
 // so that an unavailable worker is reported as a problem document.
 func (h *requestLogHandlers) streamLogs(ctx context.Context, query *wire.LogsQuery) (*huma.StreamResponse, error) {
 	tenant := bulkhead.TenantID(query.Tenant)
-	body, err := queryWorker(ctx, h.workers, tenant, "logs", finalRecordParams(query), nil)
+	body, err := queryWorker(ctx, h.workers, tenant, "logs", lastAttemptFilterParams(query), nil)
 	if err != nil {
-		return nil, h.toProblem("query log", err)
+		return nil, h.toHTTPError("query log", err)
 	}
 	authz.CallerFrom(ctx).OnDiscard(func() { body.Close() })
 
@@ -183,7 +183,7 @@ func (h *requestLogHandlers) streamLogs(ctx context.Context, query *wire.LogsQue
 
 		defer body.Close()
 		encoder := newLogEncoder(out)
-		return forEachFinalRecord(body, tenant, query.Env, func(record *receipt.Record) error {
+		return forEachLastAttemptRecord(body, tenant, query.Env, func(record *receipt.Record) error {
 			return encoder.Encode(toLogLine(record))
 		})
 	}), nil
@@ -199,12 +199,12 @@ func newLogEncoder(out lineWriter) *json.Encoder {
 // followLogs sends the most recent lines of a request log, oldest first, and then each new line until ctx
 // ends. It fails as soon as the caller may no longer read the log.
 func (h *requestLogHandlers) followLogs(ctx context.Context, out lineWriter, query *wire.LogsQuery) error {
-	params := finalRecordParams(query)
+	params := lastAttemptFilterParams(query)
 	if query.Limit == 0 {
 		params.Set("limit", strconv.Itoa(defaultTailLines))
 	}
 	encoder := newLogEncoder(out)
-	cursors := ledgerCursors{}
+	cursors := lastSeenUsageSeqByTenant{}
 	lastSent := new(receipt.Record)
 
 	for idlePolls := 0; ; idlePolls++ {
@@ -216,16 +216,16 @@ func (h *requestLogHandlers) followLogs(ctx context.Context, out lineWriter, que
 		}
 
 		var pollErr error
-		if idlePolls < followIdlePolls {
+		if idlePolls < maxIdlePollsOfWorker {
 			polledAt := time.Now()
 			lastSent, pollErr = h.sendNewLines(ctx, encoder, query, params, lastSent)
 			params.Del("limit")
-			skipRecordsBeforePoll(params, polledAt)
+			setStartTimeFromLastPoll(params, polledAt)
 		}
 		if err := errors.Join(pollErr, out.flushToClient()); err != nil {
 			return err
 		}
-		if !sleep(ctx, followInterval) {
+		if !sleep(ctx, logFollowPollInterval) {
 			return nil
 		}
 	}
@@ -233,7 +233,7 @@ func (h *requestLogHandlers) followLogs(ctx context.Context, out lineWriter, que
 
 // reauthorizeLogs returns an error unless the tenant still exists and the caller may still read its log.
 func (h *requestLogHandlers) reauthorizeLogs(ctx context.Context, query *wire.LogsQuery) error {
-	resource, err := h.describeLogs(ctx, query)
+	resource, err := h.authzResourceForLogs(ctx, query)
 	if err != nil {
 		return err
 	}
@@ -252,7 +252,7 @@ func (h *requestLogHandlers) sendNewLines(
 	}
 
 	var newestFirst []*receipt.Record
-	err = forEachFinalRecord(http.MaxBytesReader(nil, body, maxWorkerBufferedBytes), tenant, query.Env, func(record *receipt.Record) error {
+	err = forEachLastAttemptRecord(http.MaxBytesReader(nil, body, maxWorkerBufferedBytes), tenant, query.Env, func(record *receipt.Record) error {
 		isNew := cmp.Or(cmp.Compare(record.Epoch, lastSent.Epoch), cmp.Compare(record.Seq, lastSent.Seq)) > 0
 		if !isNew {
 			return errStopReading
@@ -269,14 +269,14 @@ func (h *requestLogHandlers) sendNewLines(
 	return lastSent, err
 }
 
-// ledgerCursors holds, for each tenant, the sequence number of the last usage record that a log stream has seen
+// lastSeenUsageSeqByTenant holds, for each tenant, the sequence number of the last usage record that a log stream has seen
 // in the billing ledger. Streams use it to query only the workers that have new records, so that idle workers
 // can be stopped.
-type ledgerCursors map[bulkhead.TenantID]uint64
+type lastSeenUsageSeqByTenant map[bulkhead.TenantID]uint64
 
 // advance stores the sequence number of the tenant's newest usage record, and reports whether there were new
 // records since the last call.
-func (c ledgerCursors) advance(view *state.View, id bulkhead.TenantID) bool {
+func (c lastSeenUsageSeqByTenant) advance(view *state.View, id bulkhead.TenantID) bool {
 	tenant, _ := view.Tenant(id)
 	moved := c[id] != tenant.AppliedSeq
 	c[id] = tenant.AppliedSeq

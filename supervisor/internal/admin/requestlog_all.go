@@ -36,7 +36,7 @@ const (
 	latencyWindow     = 15 * time.Minute
 )
 
-func describeRequests(_ context.Context, query *wire.RequestsQuery) (authz.Resource, error) {
+func authzResourceForRequestList(_ context.Context, query *wire.RequestsQuery) (authz.Resource, error) {
 	resource := authz.Resource{Object: "requests of " + cmp.Or(query.Tenant, "all tenants"), After: query}
 	return resource, checkRequestIDPrefix(query.Request)
 }
@@ -45,20 +45,20 @@ func (h *requestLogHandlers) listRequests(ctx context.Context, query *wire.Reque
 	if h.flushLedger != nil {
 		h.flushLedger() // The ledger determines which tenants were active.
 	}
-	tenants, params := planRequestsQuery(h.view(), query)
+	tenants, params := tenantsAndParamsForRequestsQuery(h.view(), query)
 	return respond(h.mergeRequests(ctx, tenants, params, query.Limit)), nil
 }
 
-// planRequestsQuery returns the tenants whose logs may have requests that match query, and the parameters
+// tenantsAndParamsForRequestsQuery returns the tenants whose logs may have requests that match query, and the parameters
 // with which to query their workers.
-func planRequestsQuery(view *state.View, query *wire.RequestsQuery) ([]bulkhead.TenantID, url.Values) {
+func tenantsAndParamsForRequestsQuery(view *state.View, query *wire.RequestsQuery) ([]bulkhead.TenantID, url.Values) {
 	from := query.From
 	if query.Request != "" {
 		from = bulkhead.RequestID(padRequestID(query.Request)).Time().Add(-time.Minute)
 	} else if from.IsZero() {
 		from = time.Now().Add(-time.Hour)
 	}
-	params := finalRecordParams(&wire.LogsQuery{
+	params := lastAttemptFilterParams(&wire.LogsQuery{
 		Env:     query.Env,
 		Model:   query.Model,
 		Request: query.Request,
@@ -162,7 +162,7 @@ func (h *requestLogHandlers) queryRequests(
 	defer body.Close()
 
 	var lines []wire.RequestLine
-	err = forEachFinalRecord(http.MaxBytesReader(nil, body, maxWorkerBufferedBytes), tenant, "", func(record *receipt.Record) error {
+	err = forEachLastAttemptRecord(http.MaxBytesReader(nil, body, maxWorkerBufferedBytes), tenant, "", func(record *receipt.Record) error {
 		if len(lines) == limit {
 			return errStopReading
 		}
@@ -199,9 +199,9 @@ func (h *requestLogHandlers) followRequests(_ context.Context, query *wire.Reque
 	return h.streamLines("follow requests", func(ctx context.Context, out lineWriter) error {
 		encoder := json.NewEncoder(out)
 		lastSeen := map[bulkhead.RequestID]time.Time{} // Polls overlap, so a request can be returned again.
-		cursors := ledgerCursors{}
+		cursors := lastSeenUsageSeqByTenant{}
 		cursors.advanceAll(h.view(), query.Tenant)
-		tenants, params := planRequestsQuery(h.view(), query)
+		tenants, params := tenantsAndParamsForRequestsQuery(h.view(), query)
 
 		for {
 			if err := authz.CallerFrom(ctx).Reauthorize(ctx, authz.Resource{}); err != nil {
@@ -220,10 +220,10 @@ func (h *requestLogHandlers) followRequests(_ context.Context, query *wire.Reque
 			}
 
 			maps.DeleteFunc(lastSeen, func(_ bulkhead.RequestID, seenAt time.Time) bool {
-				return polledAt.Sub(seenAt) > 2*followLookback
+				return polledAt.Sub(seenAt) > 2*logFollowPollOverlap
 			})
-			skipRecordsBeforePoll(params, polledAt)
-			if !sleep(ctx, followInterval) {
+			setStartTimeFromLastPoll(params, polledAt)
+			if !sleep(ctx, logFollowPollInterval) {
 				return nil
 			}
 			tenants = cursors.advanceAll(h.view(), query.Tenant)
@@ -233,7 +233,7 @@ func (h *requestLogHandlers) followRequests(_ context.Context, query *wire.Reque
 
 // advanceAll advances the cursors of all tenants that pass the optional filter, and returns the tenants
 // whose cursors have moved.
-func (c ledgerCursors) advanceAll(view *state.View, tenantFilter string) []bulkhead.TenantID {
+func (c lastSeenUsageSeqByTenant) advanceAll(view *state.View, tenantFilter string) []bulkhead.TenantID {
 	var moved []bulkhead.TenantID
 	for _, id := range view.Tenants() {
 		if matchesFilter(tenantFilter, id) && c.advance(view, id) {
@@ -245,8 +245,8 @@ func (c ledgerCursors) advanceAll(view *state.View, tenantFilter string) []bulkh
 
 func (h *requestLogHandlers) reportLatency(ctx context.Context, in *tenantFilterInput) (*response[wire.Latency], error) {
 	query := &wire.LogsQuery{Outcome: string(bulkhead.Served), From: time.Now().Add(-latencyWindow), Limit: latencySampleSize}
-	tenants := recentlyActiveTenants(h.view(), query.From, func(id bulkhead.TenantID) bool { return isTenantListed(ctx, in.Tenant, id) })
-	sample := h.mergeRequests(ctx, tenants, finalRecordParams(query), query.Limit)
+	tenants := recentlyActiveTenants(h.view(), query.From, func(id bulkhead.TenantID) bool { return shouldListTenant(ctx, in.Tenant, id) })
+	sample := h.mergeRequests(ctx, tenants, lastAttemptFilterParams(query), query.Limit)
 
 	out := wire.Latency{Requests: len(sample.Requests), Unresponsive: sample.Unresponsive}
 	if len(sample.Requests) > 0 {

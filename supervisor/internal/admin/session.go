@@ -19,12 +19,12 @@ type sessionHandlers struct {
 
 func (h *sessionHandlers) register(api *API) {
 	registerOperation(api, get("whoami", "/whoami", "Show the caller's identity, roles and permitted operations"),
-		describePlatform[noInput](""), whoami)
+		authzResourceFuncForPlatform[noInput](""), whoami)
 	registerOperation(api, get("sign-in", "/sign-in", "List the identity providers; needs no token"),
-		describePlatform[noInput](""), h.listProviders)
+		authzResourceFuncForPlatform[noInput](""), h.listProviders)
 	registerOperation(api, post("console-link", "/console/links",
 		"Create a link that signs one browser in to this node's console as the caller"),
-		describePlatform[WriteInput]("console"), h.createConsoleLink)
+		authzResourceFuncForPlatform[WriteInput]("console"), h.createConsoleLink)
 }
 
 func whoami(ctx context.Context, _ *noInput) (*response[wire.Whoami], error) {

@@ -11,23 +11,23 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// sliceHandlers serves the operations that report on GPUs and their slices.
-type sliceHandlers struct {
+// gpuSliceHandlers serves the operations that report on GPUs and their slices.
+type gpuSliceHandlers struct {
 	*base
 	membership Membership
 }
 
-func (h *sliceHandlers) register(api *API) {
+func (h *gpuSliceHandlers) register(api *API) {
 	registerOperation(api, get("list-gpus", "/gpus", "List the hardware that the nodes offer to model servers, and its allocations"),
-		describePlatform[noInput]("GPUs"), h.listGPUs)
+		authzResourceFuncForPlatform[noInput]("GPUs"), h.listGPUs)
 	registerOperation(api, get("list-slices", "/slices", "Show the status of slice claims"),
-		h.describeList("slices"), h.listSlices)
+		h.authzResourceFuncForList("slices"), h.listSlices)
 	registerOperation(api, post("plan-slices", "/slices/plan",
 		"Report where claims would fit and which slices would have to move; changes nothing"),
-		describePlatform[planSlicesInput]("plan of slices"), h.planSlices)
+		authzResourceFuncForPlatform[planSlicesInput]("plan of slices"), h.planSlices)
 }
 
-func (h *sliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[wire.Hardware], error) {
+func (h *gpuSliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[wire.Hardware], error) {
 	status, err := h.clusterStatus(ctx, h.membership)
 	if err != nil {
 		return nil, err
@@ -51,15 +51,15 @@ func (h *sliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[wir
 			node.Free.MemoryBytes -= allocation.MemoryBytes
 		}
 		for _, device := range offer.Inventory.GPUs {
-			node.GPUs = append(node.GPUs, wire.GPUHardware{Device: device, Free: freeSlices(device, node.Taken)})
+			node.GPUs = append(node.GPUs, wire.GPUHardware{Device: device, Free: freeGPUSlicesByProfile(device, node.Taken)})
 		}
 		nodes = append(nodes, node)
 	}
 	return respond(wire.Hardware{Nodes: nodes}), nil
 }
 
-// freeSlices returns how many more slices of each profile fit on device, omitting profiles that do not fit.
-func freeSlices(device gpu.Device, allocations []gpu.Allocation) []wire.FreeSlices {
+// freeGPUSlicesByProfile returns how many more slices of each profile fit on device, omitting profiles that do not fit.
+func freeGPUSlicesByProfile(device gpu.Device, allocations []gpu.Allocation) []wire.FreeSlices {
 	free := []wire.FreeSlices{}
 	if count := countFittingSlices(device, allocations, gpu.Request{Whole: true}); count > 0 {
 		free = append(free, wire.FreeSlices{Profile: "whole", Count: count})
@@ -86,20 +86,20 @@ func countFittingSlices(device gpu.Device, allocations []gpu.Allocation, request
 	}
 }
 
-func (h *sliceHandlers) listSlices(ctx context.Context, in *tenantFilterInput) (*response[wire.Slices], error) {
+func (h *gpuSliceHandlers) listSlices(ctx context.Context, in *tenantFilterInput) (*response[wire.Slices], error) {
 	view := h.view()
 	out := wire.Slices{Slices: []wire.Slice{}}
 	for _, claim := range view.Objects(manifest.KindSliceClaim) {
-		if isTenantListed(ctx, in.Tenant, claim.Tenant) {
-			out.Slices = append(out.Slices, claimStatus(view, claim))
+		if shouldListTenant(ctx, in.Tenant, claim.Tenant) {
+			out.Slices = append(out.Slices, gpuSliceClaimStatus(view, claim))
 		}
 	}
 	return respond(out), nil
 }
 
-// claimStatus returns the status of a SliceClaim (a tenant's request for a part of a GPU), according to the
+// gpuSliceClaimStatus returns the status of a SliceClaim (a tenant's request for a part of a GPU), according to the
 // slice that is allocated to it, if any.
-func claimStatus(view *state.View, claim manifest.Object) wire.Slice {
+func gpuSliceClaimStatus(view *state.View, claim manifest.Object) wire.Slice {
 	status := wire.Slice{
 		Tenant:    claim.Tenant,
 		Claim:     claim.Name,

@@ -19,7 +19,7 @@ type planSlicesInput struct{ Body wire.Objects }
 
 // planSlices simulates on which nodes and GPUs the submitted SliceClaim objects would be placed, one tenant
 // after another.
-func (h *sliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*response[wire.SlicePlan], error) {
+func (h *gpuSliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*response[wire.SlicePlan], error) {
 	var problems []manifest.Problem
 	var tenants []bulkhead.TenantID
 	for _, object := range in.Body.Objects {
@@ -43,28 +43,28 @@ func (h *sliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*r
 	slices.Sort(tenants)
 	for _, tenant := range slices.Compact(tenants) {
 		if err := ctx.Err(); err != nil {
-			return nil, h.toProblem("plan slices", err)
+			return nil, h.toHTTPError("plan slices", err)
 		}
 		planner.placeTenant(tenant)
 	}
 	return respond(planner.result()), nil
 }
 
-// slicePlanner simulates the placement of slice claims (requests for a part of a GPU) on nodes.
-type slicePlanner struct {
+// gpuSlicePlanner simulates the placement of slice claims (requests for a part of a GPU) on nodes.
+type gpuSlicePlanner struct {
 	view             *state.View
 	submittedObjects []manifest.Object
 	nodes            []plannedNode
-	unplaced         []wire.PlannedSlice // submitted claims that do not fit, with the reasons
+	unplacedClaims   []wire.PlannedSlice // submitted claims that do not fit, with the reasons
 }
 
 // plannedNode is a node with the GPU slice claims that the simulation has placed on it.
 type plannedNode struct {
 	placement.Node
-	keptSlices       []gpu.Allocation // existing slices of submitted claims that are unchanged
+	unchangedSlices  []gpu.Allocation // existing slices of submitted claims that are unchanged
 	newSliceRequests []gpu.Request    // claims that need new slices
-	// arrangement says where newSliceRequests go, and which existing slices must move to make room.
-	arrangement gpu.Arrangement
+	// gpuArrangement says where newSliceRequests go, and which existing slices must move to make room.
+	gpuArrangement gpu.Arrangement
 }
 
 // nodeCandidate is the result of trying to place one tenant's GPU slice claims on one node.
@@ -78,8 +78,8 @@ type nodeCandidate struct {
 
 // newSlicePlanner returns a planner that starts from the current GPU allocations. It leaves out the allocations
 // of claims that the submitted objects change, because those are placed anew.
-func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []manifest.Object) *slicePlanner {
-	p := &slicePlanner{view: view, submittedObjects: submitted}
+func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []manifest.Object) *gpuSlicePlanner {
+	p := &gpuSlicePlanner{view: view, submittedObjects: submitted}
 	isReplaced := func(allocation gpu.Allocation) bool {
 		claim, ok := p.submittedClaim(allocation.Tenant, allocation.Claim)
 		stored, _, _ := view.Object(claim.Ref)
@@ -103,7 +103,7 @@ func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []m
 }
 
 // submittedClaim returns the SliceClaim with the given tenant and name if the request contains it.
-func (p *slicePlanner) submittedClaim(tenant, name string) (manifest.Object, bool) {
+func (p *gpuSlicePlanner) submittedClaim(tenant, name string) (manifest.Object, bool) {
 	for _, object := range p.submittedObjects {
 		if object.Kind == manifest.KindSliceClaim && string(object.Tenant) == tenant && object.Name == name {
 			return object, true
@@ -114,8 +114,8 @@ func (p *slicePlanner) submittedClaim(tenant, name string) (manifest.Object, boo
 
 // placeTenant places all of the tenant's GPU slice claims on the best node, and records the submitted claims
 // that do not fit.
-func (p *slicePlanner) placeTenant(id bulkhead.TenantID) {
-	tenant := p.desiredTenant(id)
+func (p *gpuSlicePlanner) placeTenant(id bulkhead.TenantID) {
+	tenant := p.placementConstraintsOfTenant(id)
 	var best *nodeCandidate
 	reasons := map[string][]string{} // by claim, the reason of each node that rejects it
 	for i := range p.nodes {
@@ -136,17 +136,17 @@ func (p *slicePlanner) placeTenant(id bulkhead.TenantID) {
 		isPlaced := best != nil && best.rejectionsByClaim[claim.Claim] == ""
 		if isSubmitted && !isPlaced {
 			reason := cmp.Or(strings.Join(reasons[claim.Claim], "; "), "no node offers resources for slices")
-			p.unplaced = append(p.unplaced, wire.PlannedSlice{Tenant: claim.Tenant, Claim: claim.Claim, Reason: reason})
+			p.unplacedClaims = append(p.unplacedClaims, wire.PlannedSlice{Tenant: claim.Tenant, Claim: claim.Claim, Reason: reason})
 		}
 	}
 }
 
-// desiredTenant returns the placement constraints that the tenant would have with the submitted objects. It
+// placementConstraintsOfTenant returns the placement constraints that the tenant would have with the submitted objects. It
 // omits pending claims that were not submitted, which simply stay pending.
-func (p *slicePlanner) desiredTenant(id bulkhead.TenantID) placement.Tenant {
+func (p *gpuSlicePlanner) placementConstraintsOfTenant(id bulkhead.TenantID) placement.Tenant {
 	var current []manifest.Object
 	for _, claim := range p.view.ObjectsOf(manifest.KindSliceClaim, id) {
-		if claimStatus(p.view, claim).Placement != nil {
+		if gpuSliceClaimStatus(p.view, claim).Placement != nil {
 			current = append(current, claim)
 		}
 	}
@@ -173,9 +173,9 @@ func (p *slicePlanner) desiredTenant(id bulkhead.TenantID) placement.Tenant {
 }
 
 // tryNode places as many of the tenant's claims as possible on a copy of p.nodes[index], and ranks the result.
-func (p *slicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidate {
+func (p *gpuSlicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidate {
 	node := p.nodes[index]
-	node.keptSlices = slices.Clip(node.keptSlices) // Appending must not write into the original's array.
+	node.unchangedSlices = slices.Clip(node.unchangedSlices) // Appending must not write into the original's array.
 	tenantRejection := placement.RejectionReason(node.Node, tenant)
 	rejected := map[string]string{}
 
@@ -185,7 +185,7 @@ func (p *slicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidat
 		})
 		if existing >= 0 {
 			if _, ok := p.submittedClaim(claim.Tenant, claim.Claim); ok {
-				node.keptSlices = append(node.keptSlices, node.Allocations[existing])
+				node.unchangedSlices = append(node.unchangedSlices, node.Allocations[existing])
 			}
 			continue
 		}
@@ -203,10 +203,10 @@ func (p *slicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidat
 			continue
 		}
 		node.newSliceRequests = requests
-		node.arrangement = arrangement
+		node.gpuArrangement = arrangement
 	}
 
-	newMoves := len(node.arrangement.Moves) - len(p.nodes[index].arrangement.Moves)
+	newMoves := len(node.gpuArrangement.Moves) - len(p.nodes[index].gpuArrangement.Moves)
 	rank := candidateRank(len(rejected), newMoves, node.ID == tenant.Assigned)
 	return &nodeCandidate{nodeIndex: index, node: node, rejectionsByClaim: rejected, canRunTenant: tenantRejection == "", rank: rank}
 }
@@ -227,19 +227,19 @@ func candidateRank(rejectedClaims, moves int, isCurrentNode bool) []int {
 
 // result returns the planned placement of the submitted claims, sorted by tenant and name, and the existing GPU
 // slices that must move to make room.
-func (p *slicePlanner) result() wire.SlicePlan {
-	plan := wire.SlicePlan{Claims: p.unplaced, Moves: []wire.PlannedMove{}}
+func (p *gpuSlicePlanner) result() wire.SlicePlan {
+	plan := wire.SlicePlan{Claims: p.unplacedClaims, Moves: []wire.PlannedMove{}}
 	for _, node := range p.nodes {
 		addClaim := func(tenant, claim string, at gpu.SlicePlacement) {
 			plan.Claims = append(plan.Claims, wire.PlannedSlice{Tenant: tenant, Claim: claim, Node: node.ID, Placement: &at})
 		}
-		for _, allocation := range node.keptSlices {
+		for _, allocation := range node.unchangedSlices {
 			addClaim(allocation.Tenant, allocation.Claim, allocation.SlicePlacement)
 		}
 		for i, request := range node.newSliceRequests {
-			addClaim(request.Tenant, request.Claim, node.arrangement.Placements[i])
+			addClaim(request.Tenant, request.Claim, node.gpuArrangement.Placements[i])
 		}
-		for _, move := range node.arrangement.Moves {
+		for _, move := range node.gpuArrangement.Moves {
 			plan.Moves = append(plan.Moves, wire.PlannedMove{Node: node.ID, Move: move})
 		}
 	}

@@ -18,14 +18,14 @@ func sliceClaim(tenant bulkhead.TenantID, name, spec string) string {
 	return fmt.Sprintf("kind: SliceClaim\nmetadata: {name: %s, tenant: %s}\nspec: %s\n", name, tenant, spec)
 }
 
-// newGPUFixture extends newBankFixture with three nodes, each with the label rack=ID:
+// newGPUFixture extends newMultiTenantFixture with three nodes, each with the label rack=ID:
 //
 //   - n1 runs all tenants and has one GPU, with a small slice in each half.
 //   - n2 is a replica of the tenant spare and offers only CPUs.
 //   - n3 offers nothing.
 func newGPUFixture(t *testing.T) *fixture {
 	t.Helper()
-	f := newBankFixture(t)
+	f := newMultiTenantFixture(t)
 	node := func(id string) command.Node {
 		return command.Node{ID: id, Addr: id + ".example:8082", Level: 2, DiskID: "disk-" + id, Labels: map[string]string{"rack": id}}
 	}
@@ -68,7 +68,7 @@ func planNewClaim(f *fixture, tenant bulkhead.TenantID, spec string) (planned wi
 	return plan.Claims[i], len(plan.Moves)
 }
 
-func TestSlicePlanPlacesAClaimOrExplainsWhyItWaits(t *testing.T) {
+func TestGPUPlacementPreviewAssignsANodeOrExplainsWhyRequestDoesNotFit(t *testing.T) {
 	f := newGPUFixture(t)
 	tests := []struct {
 		name   string

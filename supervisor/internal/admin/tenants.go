@@ -22,15 +22,15 @@ type tenantHandlers struct {
 
 func (h *tenantHandlers) register(api *API) {
 	registerOperation(api, get("list-tenants", "/tenants", "List tenants with their nodes and states"),
-		describePlatform[wire.TenantsQuery]("tenants"), h.listTenants)
+		authzResourceFuncForPlatform[wire.TenantsQuery]("tenants"), h.listTenants)
 	registerOperation(api, post("suspend-tenant", "/tenants/{tenant}/suspend", "Reject all requests of a tenant and stop its worker"),
-		h.describeSuspension(true), h.suspendTenant)
+		h.authzResourceFuncForSuspension(true), h.suspendTenant)
 	registerOperation(api, post("resume-tenant", "/tenants/{tenant}/resume", "Serve a suspended tenant again"),
-		h.describeSuspension(false), h.resumeTenant)
+		h.authzResourceFuncForSuspension(false), h.resumeTenant)
 	registerOperation(api, post("renew-log", "/tenants/{tenant}/renew", "Discard a tenant's lost or damaged journal and start a new one"),
-		h.describeResetLog, h.resetLog)
+		h.authzResourceForResetLog, h.resetRequestLog)
 	registerOperation(api, get("show-worker", "/tenants/{tenant}/worker", "Show the status of a tenant's worker without starting it"),
-		h.describeTenant, h.showWorker)
+		h.authzResourceForTenantRead, h.showWorker)
 }
 
 func (h *tenantHandlers) listTenants(ctx context.Context, query *wire.TenantsQuery) (*response[wire.Tenants], error) {
@@ -87,11 +87,11 @@ func toTenantRow(view *state.View, id bulkhead.TenantID, failure string) wire.Te
 	}
 }
 
-// describeSuspension returns a function that determines the resource to authorize and audit for suspending or
+// authzResourceFuncForSuspension returns a function that determines the resource to authorize and audit for suspending or
 // resuming a tenant.
-func (h *tenantHandlers) describeSuspension(suspended bool) authz.DescribeFunc[tenantWriteInput] {
+func (h *tenantHandlers) authzResourceFuncForSuspension(suspended bool) authz.DescribeFunc[tenantWriteInput] {
 	return func(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
-		resource, err := h.tenantResource(in.Tenant)
+		resource, err := h.authzResourceForTenant(in.Tenant)
 		if tenant, ok := h.view().Tenant(bulkhead.TenantID(in.Tenant)); ok {
 			resource.Before = map[string]bool{"suspended": tenant.Suspended}
 		}
@@ -113,17 +113,17 @@ func (h *tenantHandlers) resumeTenant(ctx context.Context, in *tenantWriteInput)
 }
 
 func (h *tenantHandlers) setSuspended(ctx context.Context, action, commandID string, id bulkhead.TenantID, suspended bool) error {
-	_, err := h.commitAndEnforce(ctx, action, commandID, &command.SetSuspended{Tenant: id, Suspended: suspended}, id)
+	_, err := h.commitAndAwaitEnforcement(ctx, action, commandID, &command.SetSuspended{Tenant: id, Suspended: suspended}, id)
 	return err
 }
 
-func (h *tenantHandlers) describeResetLog(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
-	return h.tenantResource(in.Tenant)
+func (h *tenantHandlers) authzResourceForResetLog(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
+	return h.authzResourceForTenant(in.Tenant)
 }
 
-// resetLog replaces a tenant's request log with an empty one. It suspends the tenant meanwhile, so that no
+// resetRequestLog replaces a tenant's request log with an empty one. It suspends the tenant meanwhile, so that no
 // worker has the old log open, and restores the previous suspension state even if the reset fails.
-func (h *tenantHandlers) resetLog(ctx context.Context, in *tenantWriteInput) (*response[wire.TenantState], error) {
+func (h *tenantHandlers) resetRequestLog(ctx context.Context, in *tenantWriteInput) (*response[wire.TenantState], error) {
 	const action = "renew log"
 	id := bulkhead.TenantID(in.Tenant)
 	before, _ := h.view().Tenant(id)
@@ -131,7 +131,7 @@ func (h *tenantHandlers) resetLog(ctx context.Context, in *tenantWriteInput) (*r
 	// The suspensions get random command IDs, because a repeated request must execute them again.
 	err := h.setSuspended(ctx, action, randomCommandID(), id, true)
 	if err == nil {
-		_, err = h.commitAndEnforce(ctx, action, in.commandID, &command.ResetLog{Tenant: id}, id)
+		_, err = h.commitAndAwaitEnforcement(ctx, action, in.commandID, &command.ResetLog{Tenant: id}, id)
 	}
 	restoreErr := h.setSuspended(context.WithoutCancel(ctx), action, randomCommandID(), id, before.Suspended)
 	if err := cmp.Or(err, restoreErr); err != nil {
@@ -148,7 +148,7 @@ func (h *tenantHandlers) showWorker(ctx context.Context, in *tenantReadInput) (*
 	}
 	status, err := h.workerStatus(ctx, bulkhead.TenantID(in.Tenant))
 	if err != nil {
-		return nil, h.toProblem("get worker status", err)
+		return nil, h.toHTTPError("get worker status", err)
 	}
 	return respond(status), nil
 }

@@ -24,7 +24,7 @@ func TestTenantCanBeSuspendedAndResumed(t *testing.T) {
 
 // Resetting a tenant's request log suspends the tenant temporarily. The tenant must be resumed after a failure,
 // and again after a retry with the same idempotency key.
-func TestFailedLogRenewalResumesTenantAndCanBeRetried(t *testing.T) {
+func TestFailedRequestLogResetLeavesTenantUnsuspendedAndCanBeRetried(t *testing.T) {
 	f := newAcmeFixture(t).withHeader(wire.HeaderIdempotencyKey, "renew-0001")
 	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if _, ok := cmd.(*command.ResetLog); ok {
@@ -45,7 +45,7 @@ func TestFailedLogRenewalResumesTenantAndCanBeRetried(t *testing.T) {
 }
 
 // A worker keeps deleting expired records until it receives a new revision of its tenant.
-func TestLegalHoldAdvancesTenantRevision(t *testing.T) {
+func TestPlacingALegalHoldIncrementsTheTenantsConfigRevision(t *testing.T) {
 	f := newAcmeFixture(t)
 	before, _ := f.view().Tenant("acme")
 	f.expect(200, "POST", "/tenants/acme/hold", wire.HoldTenant{Hold: true})

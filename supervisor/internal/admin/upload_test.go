@@ -60,7 +60,7 @@ func TestPluginInUseIsNeitherRemovedNorPruned(t *testing.T) {
 	}
 }
 
-func TestWeightsAreStoredOnlyForTheirTenant(t *testing.T) {
+func TestUploadedModelWeightsAreStoredOnlyForTheirTenant(t *testing.T) {
 	const content = "\x02\x00\x00\x00\x00\x00\x00\x00{}" // an empty safetensors file
 	f := newAcmeFixture(t).withBinaryBody()
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(content)))

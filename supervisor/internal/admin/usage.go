@@ -34,19 +34,19 @@ type usageHandlers struct {
 
 func (h *usageHandlers) register(api *API) {
 	registerOperation(api, get("usage-report", "/usage", "Sum usage and cost, grouped by the given dimensions"),
-		describeReport, h.reportUsage)
+		authzResourceForUsageReport, h.reportUsage)
 	registerOperation(api, get("usage-explain", "/usage/explain",
 		"Explain the cost difference to the previous period, largest cause first"),
-		describeExplain, h.explainCostChange)
+		authzResourceForCostExplanation, h.explainCostChange)
 	registerOperation(api, get("limits", "/limits", "List the limits that apply to a tenant's requests, closest to exhaustion first"),
-		h.describeLimits, h.listLimits)
+		h.authzResourceForLimits, h.listLimits)
 	registerOperation(api, get("overview", "/overview", "Compare today's spending with yesterday's and with the budgets"),
-		h.describeList("usage"), h.getOverview)
+		h.authzResourceFuncForList("usage"), h.getOverview)
 
 	// Activity is streamed because polling would add an audit event for every frame and tenant.
 	activity := get("watch-activity", "/activity", "Stream request rates, usage and limits of the busiest tenants")
 	registerOperation(api, activity.withJSONLines("One frame per line.", schemaOf[wire.Activity](api)),
-		h.describeActivity, h.watchActivity)
+		h.authzResourceForActivity, h.watchActivity)
 }
 
 // ledgerQuery returns the query for filter, restricted to the tenants that the caller may see.
@@ -86,8 +86,8 @@ func (usageRow) Schema(huma.Registry) *huma.Schema {
 	return schema
 }
 
-func describeReport(ctx context.Context, in *wire.UsageQuery) (authz.Resource, error) {
-	resource := listResource(ctx, in.Tenant, "usage")
+func authzResourceForUsageReport(ctx context.Context, in *wire.UsageQuery) (authz.Resource, error) {
+	resource := authzResourceForList(ctx, in.Tenant, "usage")
 	resource.After = in
 	return resource, nil
 }
@@ -103,7 +103,7 @@ func (h *usageHandlers) reportUsage(ctx context.Context, in *wire.UsageQuery) (*
 
 	rows, err := h.usage.Report(query)
 	if err != nil {
-		return nil, h.toProblem("usage report", err)
+		return nil, h.toHTTPError("usage report", err)
 	}
 	// An erased tenant still has usage, so a missing tenant is an error only if there are no rows.
 	if len(rows) == 0 && in.Tenant != "" {
@@ -119,8 +119,8 @@ func (h *usageHandlers) reportUsage(ctx context.Context, in *wire.UsageQuery) (*
 	return respond(out), nil
 }
 
-func describeExplain(ctx context.Context, in *wire.UsageFilter) (authz.Resource, error) {
-	resource := listResource(ctx, in.Tenant, "usage")
+func authzResourceForCostExplanation(ctx context.Context, in *wire.UsageFilter) (authz.Resource, error) {
+	resource := authzResourceForList(ctx, in.Tenant, "usage")
 	resource.After = in
 	return resource, nil
 }
@@ -128,13 +128,13 @@ func describeExplain(ctx context.Context, in *wire.UsageFilter) (authz.Resource,
 func (h *usageHandlers) explainCostChange(ctx context.Context, in *wire.UsageFilter) (*response[[]ledger.CostDriver], error) {
 	parts, err := h.usage.Explain(ledgerQuery(ctx, *in))
 	if err != nil {
-		return nil, h.toProblem("explain usage", err)
+		return nil, h.toHTTPError("explain usage", err)
 	}
 	return respond(parts), nil
 }
 
-func (h *usageHandlers) describeLimits(_ context.Context, in *wire.LimitsQuery) (authz.Resource, error) {
-	resource, err := h.tenantResource(in.Tenant)
+func (h *usageHandlers) authzResourceForLimits(_ context.Context, in *wire.LimitsQuery) (authz.Resource, error) {
+	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "limits of " + in.Tenant
 	return resource, err
 }
@@ -166,7 +166,7 @@ func (h *usageHandlers) listLimits(ctx context.Context, in *wire.LimitsQuery) (*
 	scope := url.Values{"project": {in.Project}, "env": {in.Env}, "account": {in.Account}, "key": {in.Key}}
 	limits, err := QueryLimits(ctx, h.workers, tenant, scope)
 	if err != nil {
-		return nil, h.toProblem("query limits", err)
+		return nil, h.toHTTPError("query limits", err)
 	}
 	return respond(limits), nil
 }

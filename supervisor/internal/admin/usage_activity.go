@@ -15,12 +15,12 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// activityFrameInterval is the time between two updates of the live activity stream. It is also the timeout for
+// activityUpdateInterval is the time between two updates of the live activity stream. It is also the timeout for
 // asking a worker how much of its limits is used.
-const activityFrameInterval = 2 * time.Second
+const activityUpdateInterval = 2 * time.Second
 
-func (h *usageHandlers) describeActivity(ctx context.Context, query *wire.ActivityQuery) (authz.Resource, error) {
-	return h.checkedListResource(ctx, query.Tenant, "activity")
+func (h *usageHandlers) authzResourceForActivity(ctx context.Context, query *wire.ActivityQuery) (authz.Resource, error) {
+	return h.authzResourceForListOrNotFound(ctx, query.Tenant, "activity")
 }
 
 // watchActivity streams periodic snapshots (frames) of the tenants' request rates, usage and limits. It computes
@@ -34,7 +34,7 @@ func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQ
 	}
 	frame, err := stream.nextFrame(ctx)
 	if err != nil {
-		return nil, h.toProblem("watch activity", err)
+		return nil, h.toHTTPError("watch activity", err)
 	}
 
 	return h.streamLines("watch activity", func(ctx context.Context, out lineWriter) error {
@@ -46,7 +46,7 @@ func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQ
 			if err := out.flushToClient(); err != nil {
 				return err
 			}
-			if !sleep(ctx, time.Until(frame.At.Add(activityFrameInterval))) {
+			if !sleep(ctx, time.Until(frame.At.Add(activityUpdateInterval))) {
 				return nil
 			}
 
@@ -81,7 +81,7 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 	view := s.handlers.view()
 	tenants := []wire.TenantActivity{}
 	for _, id := range view.Tenants() {
-		if !isTenantListed(ctx, s.query.Tenant, id) {
+		if !shouldListTenant(ctx, s.query.Tenant, id) {
 			continue
 		}
 		tenant, _ := view.Tenant(id)
@@ -110,7 +110,7 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 		return 1
 	})
 	shown := tenants[:min(len(tenants), s.query.Rows)]
-	s.handlers.addClosestLimits(ctx, shown)
+	s.handlers.addLimitsClosestToExhaustion(ctx, shown)
 	return wire.Activity{At: query.Now, Tenants: shown, More: len(tenants) - len(shown)}, nil
 }
 
@@ -139,10 +139,10 @@ func sumByTenant(rows []ledger.Row) (sums map[bulkhead.TenantID]wire.TenantActiv
 	return sums, sortCosts
 }
 
-// addClosestLimits queries the tenants' workers in parallel for the limit that is closest to exhaustion. It
+// addLimitsClosestToExhaustion queries the tenants' workers in parallel for the limit that is closest to exhaustion. It
 // does not wake the worker of a tenant that had no request today.
-func (h *usageHandlers) addClosestLimits(ctx context.Context, tenants []wire.TenantActivity) {
-	ctx, cancel := context.WithTimeout(ctx, activityFrameInterval)
+func (h *usageHandlers) addLimitsClosestToExhaustion(ctx context.Context, tenants []wire.TenantActivity) {
+	ctx, cancel := context.WithTimeout(ctx, activityUpdateInterval)
 	defer cancel()
 
 	var wg sync.WaitGroup

@@ -21,14 +21,14 @@ func (h *usageHandlers) getOverview(ctx context.Context, in *tenantFilterInput) 
 	query.Compare = true
 	rows, err := h.usage.Report(query)
 	if err != nil {
-		return nil, h.toProblem("usage report", err)
+		return nil, h.toHTTPError("usage report", err)
 	}
 
 	out := wire.Overview{Totals: make([]wire.Spending, 1), Top: []wire.Spending{}}
 	budgets := map[bulkhead.TenantID]*bulkhead.Total{}
 	var totalBudget bulkhead.Total
 	h.view().RangeTenantSpecs(func(id bulkhead.TenantID, spec *manifest.Tenant) {
-		if !isTenantListed(ctx, in.Tenant, id) {
+		if !shouldListTenant(ctx, in.Tenant, id) {
 			return
 		}
 		out.Tenants++
@@ -43,7 +43,7 @@ func (h *usageHandlers) getOverview(ctx context.Context, in *tenantFilterInput) 
 		tenant := bulkhead.TenantID(row.Values[0])
 		out.Totals = addToCurrencyTotal(out.Totals, row, budgets[tenant] != nil)
 		if tenant != "" {
-			out.Top = insertIfTop(out.Top, tenant, row, budgets[tenant])
+			out.Top = insertIfAmongTopSpenders(out.Top, tenant, row, budgets[tenant])
 		}
 	}
 
@@ -68,9 +68,9 @@ func addToCurrencyTotal(totals []wire.Spending, row *ledger.Row, hasBudget bool)
 	return totals
 }
 
-// insertIfTop inserts a tenant's row into top, which is sorted by descending cost, if it is among the
+// insertIfAmongTopSpenders inserts a tenant's row into top, which is sorted by descending cost, if it is among the
 // maxTopTenants most expensive. That is cheaper than sorting all rows.
-func insertIfTop(top []wire.Spending, tenant bulkhead.TenantID, row *ledger.Row, budget *bulkhead.Total) []wire.Spending {
+func insertIfAmongTopSpenders(top []wire.Spending, tenant bulkhead.TenantID, row *ledger.Row, budget *bulkhead.Total) []wire.Spending {
 	rank := sort.Search(len(top), func(i int) bool { return top[i].Cost.Cmp(row.Cost) < 0 })
 	if rank >= maxTopTenants {
 		return top

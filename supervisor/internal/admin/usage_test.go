@@ -15,7 +15,7 @@ func requestID(digit string) string { return "req_" + strings.Repeat(digit, 32) 
 // Request a is served on its second attempt, b is served immediately, and c fails.
 func commitThreeRequests(f *fixture) bulkhead.KeyID {
 	f.t.Helper()
-	key := f.createKey(botKeyRequest("prod")).ID
+	key := f.createKey(serviceAccountKeyRequest("prod")).ID
 	served := func(digit string) receipt.Receipt {
 		return receipt.Receipt{
 			Tenant: "acme", Request: bulkhead.RequestID(requestID(digit)), Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200,
@@ -58,8 +58,8 @@ func TestUsageReportCountsEachRequestOnce(t *testing.T) {
 	f.expect(422, "GET", "/usage?from=someday", nil)
 }
 
-func TestActivityStreamFlushesFramesAndIsAuditedOnce(t *testing.T) {
-	f := newBankFixture(t)
+func TestLiveUsageStreamFlushesUpdatesAndWritesOneAuditEvent(t *testing.T) {
+	f := newMultiTenantFixture(t)
 	resp := f.withToken(acmeOwner).get("/activity?frames=2")
 	if strings.Count(resp.body, "\n") != 2 || !resp.flushed {
 		t.Errorf("got %v (flushed: %t), want two flushed frames", resp, resp.flushed)

@@ -103,15 +103,15 @@ func (b *workerResponseBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// errStopReading can be returned by the callback of forEachFinalRecord to stop without an error.
+// errStopReading can be returned by the callback of forEachLastAttemptRecord to stop without an error.
 var errStopReading = errors.New("stop reading")
 
-// forEachFinalRecord reads a worker's request log from r and calls fn for the final record of each request.
+// forEachLastAttemptRecord reads a worker's request log from r and calls fn for the final record of each request.
 // That record's details also describe the earlier attempts.
 //
 // It fails at a record of another tenant or, if env is set, of another environment, because the caller may
 // not be allowed to see it.
-func forEachFinalRecord(r io.Reader, tenant bulkhead.TenantID, env string, fn func(*receipt.Record) error) error {
+func forEachLastAttemptRecord(r io.Reader, tenant bulkhead.TenantID, env string, fn func(*receipt.Record) error) error {
 	scanner := bufio.NewScanner(r)
 	scanner.Buffer(make([]byte, 4<<10), maxWorkerLineBytes)
 	for scanner.Scan() {

@@ -13,7 +13,7 @@ func (a *app) alertsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "alerts", Short: "List budget and usage alerts, newest first", Args: noArgs,
 		Long: "List the alerts of the last 40 days, newest first. A rule fires at most once a day per subject, or once a month\n" +
-			"for a monthly budget. An AlertRule object sends alerts by mail, chat or webhook.\n\nRules:\n" + a.programs.AlertRules,
+			"for a monthly budget. An AlertRule object sends alerts by mail, chat or webhook.\n\nRules:\n" + a.daemonEntryPoints.AlertRules,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			api, err := a.newClient()
 			if err != nil {

@@ -218,7 +218,7 @@ func withSourceLocations(err error, docs []documents.Document) error {
 }
 
 func (a *app) printApplied(result wire.Applied) error {
-	out, err := a.standardFormat()
+	out, err := a.standardOutputFormat()
 	if err != nil {
 		return err
 	}

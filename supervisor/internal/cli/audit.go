@@ -32,7 +32,7 @@ type auditFilter struct {
 
 func (a *app) auditCommand() *cobra.Command {
 	var f auditFilter
-	l := &recordPrinter{app: a, logName: "audit log", toCells: auditCells}
+	l := &recordPrinter{app: a, logName: "audit log", toCells: auditRecordTableCells}
 	l.Columns = []string{"at", "seq", "phase", "action", "actor", "role", "address", "object", "result", "reason", "request", "log"}
 	l.shortColumns = []string{"at", "action", "actor", "object", "result", "reason"}
 	c := &cobra.Command{
@@ -164,8 +164,8 @@ func parseTimeFlag(flag, value string, endOfDay bool) (time.Time, error) {
 	return t.UTC(), nil
 }
 
-// auditCells converts an audit record in JSON to table cells. It ignores fields that a newer node added.
-func auditCells(line []byte) ([]string, error) {
+// auditRecordTableCells converts an audit record in JSON to table cells. It ignores fields that a newer node added.
+func auditRecordTableCells(line []byte) ([]string, error) {
 	var r audit.Record
 	if err := json.Unmarshal(line, &r); err != nil {
 		return nil, fmt.Errorf("read record: %w", err)

@@ -119,7 +119,7 @@ func TestAuditExportVerifiesWithoutANode(t *testing.T) {
 	}
 }
 
-func TestAuditCoverageIsPrinted(t *testing.T) {
+func TestAuditCoverageCommandPrintsComplianceControls(t *testing.T) {
 	t.Parallel()
 	s := &shell{t: t, env: map[string]string{}}
 	if out := s.mustRun("audit", "coverage"); !strings.Contains(out, "10.2.1.3") ||

@@ -33,7 +33,7 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 			case file != "" && tenant != "":
 				return usageErrorf("--file and --tenant cannot be used together: an export contains one log")
 			case file != "":
-				return a.verifyExport(file, key)
+				return a.verifyAuditExport(file, key)
 			}
 			return a.verifyAudit(cmd.Context(), tenant)
 		},
@@ -115,9 +115,9 @@ func auditVerifyTable(reports []auditlog.LogReport) output.Table {
 	return t
 }
 
-// verifyExport verifies an exported audit log offline.
-func (a *app) verifyExport(path, key string) error {
-	verifier, err := readVerifier(key)
+// verifyAuditExport verifies an exported audit log offline.
+func (a *app) verifyAuditExport(path, key string) error {
+	verifier, err := readVerifierKey(key)
 	if err != nil {
 		return err
 	}
@@ -130,11 +130,11 @@ func (a *app) verifyExport(path, key string) error {
 	if err != nil {
 		return fmt.Errorf("%s failed verification: %w", path, err)
 	}
-	return a.print(bundleTable(report), report)
+	return a.print(auditExportReportTable(report), report)
 }
 
-// readVerifier parses key as a verifier key or, failing that, as the name of a file that contains one.
-func readVerifier(key string) (note.Verifier, error) {
+// readVerifierKey parses key as a verifier key or, failing that, as the name of a file that contains one.
+func readVerifierKey(key string) (note.Verifier, error) {
 	v, err := note.NewVerifier(strings.TrimSpace(key))
 	if err == nil {
 		return v, nil
@@ -149,8 +149,8 @@ func readVerifier(key string) (note.Verifier, error) {
 	return v, nil
 }
 
-// fetchVerifier returns the key with which the cluster signs audit checkpoints and statements.
-func fetchVerifier(ctx context.Context, api *client.Client) (note.Verifier, error) {
+// fetchVerifierKey returns the key with which the cluster signs audit checkpoints and statements.
+func fetchVerifierKey(ctx context.Context, api *client.Client) (note.Verifier, error) {
 	k, err := api.AuditKey(ctx)
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func fetchVerifier(ctx context.Context, api *client.Client) (note.Verifier, erro
 	return verifier, nil
 }
 
-func bundleTable(r auditlog.BundleReport) output.Table {
+func auditExportReportTable(r auditlog.BundleReport) output.Table {
 	t := output.NewTable("log", "records", "checkpoints", "first", "last", "signed_as")
 	const layout = "2006-01-02T15:04:05.000Z"
 	t.Add(r.Log, strconv.FormatUint(r.Records, 10), strconv.Itoa(r.Checkpoints), r.First.Format(layout), r.Last.Format(layout), r.Origin)
@@ -219,7 +219,7 @@ func (a *app) auditExportCommand() *cobra.Command {
 // exportAudit downloads a log to path. The file appears only once it is complete, verified and synced.
 // Verifying with the node's own key proves only that the download is intact.
 func (a *app) exportAudit(ctx context.Context, api *client.Client, q wire.AuditLogQuery, path string) error {
-	key, err := fetchVerifier(ctx, api)
+	key, err := fetchVerifierKey(ctx, api)
 	if err != nil {
 		return err
 	}
@@ -247,7 +247,7 @@ func (a *app) exportAudit(ctx context.Context, api *client.Client, q wire.AuditL
 	if err := f.Commit(); err != nil {
 		return fmt.Errorf("write export: %w", err)
 	}
-	return a.print(bundleTable(report), report)
+	return a.print(auditExportReportTable(report), report)
 }
 
 func (a *app) auditCoverageCommand() *cobra.Command {

@@ -23,7 +23,7 @@ import (
 
 // This test follows a month end: it reconciles invoices, makes corrections, closes the month, and verifies
 // the statement offline.
-func TestMonthCanBeReconciledClosedAndVerified(t *testing.T) {
+func TestBillingMonthCanBeReconciledFinalizedAndItsStatementVerified(t *testing.T) {
 	t.Parallel()
 	f, key := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
@@ -169,7 +169,7 @@ func checkStatement(t *testing.T, s *shell, nodeURL, key string) {
 		s.tempFile("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
 }
 
-func TestCommandsDocumentedInQuestionsPageSucceed(t *testing.T) {
+func TestExampleCommandsInQuestionsMarkdownFileSucceed(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/questions.md")
 	if err != nil {
@@ -206,7 +206,7 @@ func TestFiltersNamingUnknownObjectsFail(t *testing.T) {
 }
 
 // The test message ignores the rule's filters and quiet hours, and a delivery failure is reported.
-func TestAlertsTestCommandSendsMessageToSink(t *testing.T) {
+func TestAlertsTestCommandSendsTestMessageToTheRulesDestination(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := newShell(t, f.URL)

@@ -65,7 +65,7 @@ type Streams struct {
 // Main runs the command in args, which excludes the program name, and returns the exit status.
 // Canceling ctx interrupts the command.
 func Main(ctx context.Context, args []string, s Streams, p Programs) int {
-	a := &app{streams: s, programs: p}
+	a := &app{streams: s, daemonEntryPoints: p}
 	root := a.rootCommand()
 	root.SetArgs(args)
 	root.SetIn(s.In)
@@ -111,9 +111,9 @@ func usageErrorf(format string, args ...any) error { return &usageError{fmt.Erro
 
 // app holds the global flags and the state of one invocation.
 type app struct {
-	streams    Streams
-	programs   Programs
-	exitStatus int // exit status if the command returns no error
+	streams           Streams
+	daemonEntryPoints Programs
+	exitStatus        int // exit status if the command returns no error
 
 	addr, tokenFile, caFile string
 	contextName             string         // name of the selected cluster in contexts.json; empty if there is none
@@ -132,7 +132,7 @@ func (a *app) rootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		Args:          noArgs,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-		Version:       a.programs.Version,
+		Version:       a.daemonEntryPoints.Version,
 		PersistentPreRun: func(*cobra.Command, []string) {
 			if a.outputFlag == output.FormatWide {
 				a.outputFlag, a.showAllColumns = output.FormatTable, true

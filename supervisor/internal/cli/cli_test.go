@@ -360,7 +360,7 @@ func TestAddressAndTokenComeFromFlagsOrEnvironment(t *testing.T) {
 }
 
 // The token must not follow a redirect. An address that is not an admin port gets a clear, sanitized error.
-func TestRedirectsAndForeignServersAreRejected(t *testing.T) {
+func TestCLIRejectsRedirectsAndServersThatAreNotTheAdminAPI(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	thief := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the redirect was followed") }))
@@ -403,7 +403,7 @@ func TestRetriedKeyCreateMakesOneKey(t *testing.T) {
 	}
 }
 
-func TestNodeCommandsCallInjectedImplementations(t *testing.T) {
+func TestServerDevAndDoctorCommandsCallTheInjectedFunctions(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	var got []any

@@ -96,9 +96,9 @@ func (a *app) adminAddrs() ([]string, error) {
 	return parseAddrs(list)
 }
 
-// newGateway returns a client for the inference API at addr, which may end in /v1. If addr is empty, it
+// newInferenceClient returns a client for the inference API at addr, which may end in /v1. If addr is empty, it
 // uses BULKHEAD_URL.
-func (a *app) newGateway(addr string) (*launchcheck.Gateway, error) {
+func (a *app) newInferenceClient(addr string) (*launchcheck.Gateway, error) {
 	addr = cmp.Or(addr, a.streams.Getenv("BULKHEAD_URL"))
 	if addr == "" {
 		return nil, usageErrorf("no inference API address: set BULKHEAD_URL or use --url")

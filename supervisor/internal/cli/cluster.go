@@ -16,7 +16,7 @@ func (a *app) clusterCommand() *cobra.Command {
 	return newCommandGroup("cluster", "Manage the cluster",
 		a.clusterInitCommand(), a.clusterTokenCommand(), a.clusterJoinCommand(), a.clusterStatusCommand(),
 		a.clusterDrainCommand(), a.clusterTransferCommand(), a.clusterRemoveCommand(),
-		a.snapshotCommand(), a.sharesCommand(), a.clusterRekeyCommand(), a.clusterRecoverCommand())
+		a.snapshotCommand(), a.keySharesCommand(), a.clusterRekeyCommand(), a.clusterRecoverCommand())
 }
 
 func (a *app) clusterTokenCommand() *cobra.Command {
@@ -66,7 +66,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out, err := a.standardFormat()
+			out, err := a.standardOutputFormat()
 			if err != nil {
 				return err
 			}

@@ -16,9 +16,9 @@ import (
 // maxJoinTokenBytes limits the size of a join token.
 const maxJoinTokenBytes = 16 << 10
 
-// offlineCommand returns a command that works on the data directory of a stopped node, which it finds
+// newStoppedNodeCommand returns a command that works on the data directory of a stopped node, which it finds
 // through --config.
-func (a *app) offlineCommand(use, short string, run func(cmd *cobra.Command, path string, cfg configs.Server) error) *cobra.Command {
+func (a *app) newStoppedNodeCommand(use, short string, run func(cmd *cobra.Command, path string, cfg configs.Server) error) *cobra.Command {
 	var path string
 	c := &cobra.Command{
 		Use: use, Short: short, Args: noArgs,
@@ -26,7 +26,7 @@ func (a *app) offlineCommand(use, short string, run func(cmd *cobra.Command, pat
 			if err := requireFlags(cmd, "config"); err != nil {
 				return err
 			}
-			if a.programs.Cluster == nil {
+			if a.daemonEntryPoints.Cluster == nil {
 				return errors.New("this build has no cluster support")
 			}
 			cfg, err := loadConfig(path)
@@ -41,13 +41,13 @@ func (a *app) offlineCommand(use, short string, run func(cmd *cobra.Command, pat
 }
 
 func (a *app) clusterInitCommand() *cobra.Command {
-	return a.offlineCommand("init --config FILE", "Prepare a stopped node as the first member of a multi-node cluster",
+	return a.newStoppedNodeCommand("init --config FILE", "Prepare a stopped node as the first member of a multi-node cluster",
 		func(cmd *cobra.Command, path string, cfg configs.Server) error {
 			out, err := a.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML)
 			if err != nil {
 				return err
 			}
-			f, err := a.programs.Cluster.Init(cmd.Context(), cfg)
+			f, err := a.daemonEntryPoints.Cluster.Init(cmd.Context(), cfg)
 			if err != nil {
 				return err
 			}
@@ -70,13 +70,13 @@ cluster.listen address that the other nodes can reach.
 func (a *app) clusterJoinCommand() *cobra.Command {
 	var token, file string
 	var peers []string
-	c := a.offlineCommand("join --config FILE --token TOKEN", "Join a stopped, empty node to a cluster",
+	c := a.newStoppedNodeCommand("join --config FILE --token TOKEN", "Join a stopped, empty node to a cluster",
 		func(cmd *cobra.Command, path string, cfg configs.Server) error {
 			secret, err := a.readJoinToken(token, file)
 			if err != nil {
 				return err
 			}
-			if err := a.programs.Cluster.Join(cmd.Context(), cfg, secret, peers); err != nil {
+			if err := a.daemonEntryPoints.Cluster.Join(cmd.Context(), cfg, secret, peers); err != nil {
 				return err
 			}
 			return output.Write(a.streams.Out,
@@ -120,12 +120,12 @@ func (a *app) readJoinToken(token, file string) (string, error) {
 
 func (a *app) clusterRecoverCommand() *cobra.Command {
 	var voters []string
-	c := a.offlineCommand("recover --config FILE --voter ID", "Recover a cluster that has permanently lost its quorum",
+	c := a.newStoppedNodeCommand("recover --config FILE --voter ID", "Recover a cluster that has permanently lost its quorum",
 		func(cmd *cobra.Command, _ string, cfg configs.Server) error {
 			if len(voters) == 0 {
 				voters = []string{cfg.NodeID}
 			}
-			if err := a.programs.Cluster.Recover(cmd.Context(), cfg, voters); err != nil {
+			if err := a.daemonEntryPoints.Cluster.Recover(cmd.Context(), cfg, voters); err != nil {
 				return err
 			}
 			return output.Write(a.streams.Out,
@@ -168,7 +168,7 @@ Nodes reread the key file when the command runs. If they use systemd credentials
 			if err != nil {
 				return err
 			}
-			next, err := a.programs.Cluster.NextKey(cfg)
+			next, err := a.daemonEntryPoints.Cluster.NextKey(cfg)
 			if err != nil {
 				return err
 			}

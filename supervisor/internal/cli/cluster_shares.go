@@ -24,12 +24,12 @@ import (
 // ageHeader is the first line of every age-encrypted file.
 const ageHeader = "age-encryption.org/v1\n"
 
-// maxIdentitiesBytes limits the size of a file of age private keys.
-const maxIdentitiesBytes = 64 << 10
+// maxAgeIdentityFileBytes limits the size of a file of age private keys.
+const maxAgeIdentityFileBytes = 64 << 10
 
-func (a *app) sharesCommand() *cobra.Command {
+func (a *app) keySharesCommand() *cobra.Command {
 	return newCommandGroup("shares", "Back up and restore the tenants' key shares, which snapshots do not contain",
-		a.sharesSaveCommand(), a.sharesRestoreCommand())
+		a.keySharesSaveCommand(), a.keySharesRestoreCommand())
 }
 
 // savedShares is the output of cluster shares save.
@@ -39,7 +39,7 @@ type savedShares struct {
 	SHA256 string `json:"sha256"`
 }
 
-func (a *app) sharesSaveCommand() *cobra.Command {
+func (a *app) keySharesSaveCommand() *cobra.Command {
 	var recipient, file string
 	c := &cobra.Command{
 		Use: "save --recipient age1... -f FILE", Short: "Write the key shares of all tenants to an encrypted file",
@@ -72,15 +72,15 @@ func (a *app) sharesSaveCommand() *cobra.Command {
 	return c
 }
 
-// maxEscrowBytes limits the size of a file of key shares.
-const maxEscrowBytes = 256 << 20
+// maxKeyShareBackupBytes limits the size of a file of key shares.
+const maxKeyShareBackupBytes = 256 << 20
 
 // saveShares downloads the encrypted key shares to path, which it replaces atomically.
 func saveShares(ctx context.Context, api *client.Client, recipient, path string) (out savedShares, err error) {
 	var body bytes.Buffer
 	save := func(r io.Reader) error {
 		body.Reset() // Discard the partial response of a node that failed.
-		_, err := io.Copy(&body, io.LimitReader(r, maxEscrowBytes))
+		_, err := io.Copy(&body, io.LimitReader(r, maxKeyShareBackupBytes))
 		return err
 	}
 	if err := api.SaveShares(ctx, recipient, save); err != nil {
@@ -96,7 +96,7 @@ func saveShares(ctx context.Context, api *client.Client, recipient, path string)
 	return savedShares{path, body.Len(), hex.EncodeToString(sum[:])}, nil
 }
 
-func (a *app) sharesRestoreCommand() *cobra.Command {
+func (a *app) keySharesRestoreCommand() *cobra.Command {
 	var file, identity string
 	c := &cobra.Command{
 		Use: "restore -f FILE --identity KEYFILE", Short: "Restore key shares from a file to the cluster's nodes", Args: noArgs,
@@ -107,7 +107,7 @@ func (a *app) sharesRestoreCommand() *cobra.Command {
 			if file == "" || identity == "" {
 				return usageErrorf("%s: -f FILE and --identity KEYFILE are required", cmd.CommandPath())
 			}
-			all, err := readShares(file, identity)
+			all, err := readKeyShareBackup(file, identity)
 			if err != nil {
 				return err
 			}
@@ -124,13 +124,13 @@ func (a *app) sharesRestoreCommand() *cobra.Command {
 	return c
 }
 
-func readShares(file, identity string) (*shares.Escrow, error) {
+func readKeyShareBackup(file, identity string) (*shares.Escrow, error) {
 	keys, err := os.Open(identity)
 	if err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
 	defer keys.Close()
-	identities, err := age.ParseIdentities(io.LimitReader(keys, maxIdentitiesBytes))
+	identities, err := age.ParseIdentities(io.LimitReader(keys, maxAgeIdentityFileBytes))
 	if err != nil {
 		return nil, fmt.Errorf("identity %s does not contain an age private key: %w", identity, err)
 	}

@@ -20,12 +20,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/shares"
 )
 
-// unwatchedCluster adapts the fixture's cluster for package shares. It never signals a change.
-type unwatchedCluster struct{ admin.Cluster }
+// clusterWithoutChangeNotifications adapts the fixture's cluster for package shares. It never signals a change.
+type clusterWithoutChangeNotifications struct{ admin.Cluster }
 
-func (w unwatchedCluster) State() *state.State { return w.Cluster.State() }
+func (w clusterWithoutChangeNotifications) State() *state.State { return w.Cluster.State() }
 
-func (unwatchedCluster) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+func (clusterWithoutChangeNotifications) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
 func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	t.Parallel()
@@ -38,7 +38,7 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	var ring *shares.Ring
 	f := admintest.Start(t, nil, nil, func(cfg *admin.Config) {
 		exchange, err := shares.NewExchange(shares.Config{
-			Node: "n1", Store: store, Cluster: unwatchedCluster{cfg.State.Cluster}, Peers: noPeers{},
+			Node: "n1", Store: store, Cluster: clusterWithoutChangeNotifications{cfg.State.Cluster}, Peers: noPeers{},
 		})
 		if err != nil {
 			t.Fatal(err)

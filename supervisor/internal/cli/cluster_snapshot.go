@@ -80,10 +80,10 @@ func rewind(f *os.File) error {
 }
 
 func (a *app) inspectSnapshot(r io.Reader) (wire.SnapshotInfo, error) {
-	if a.programs.Cluster == nil {
+	if a.daemonEntryPoints.Cluster == nil {
 		return wire.SnapshotInfo{}, errors.New("this build has no cluster support")
 	}
-	info, err := a.programs.Cluster.InspectSnapshot(r)
+	info, err := a.daemonEntryPoints.Cluster.InspectSnapshot(r)
 	if err != nil {
 		return info, fmt.Errorf("inspect snapshot: %w", err)
 	}
@@ -114,7 +114,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 		Use: "restore FILE", Short: "Restore the whole cluster from a snapshot, after showing the losses and asking for confirmation",
 		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			d, err := a.drillSnapshot(cmd.Context(), args[0])
+			d, err := a.dryRunSnapshotRestore(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -124,7 +124,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			}
 			var confirmedDigest string
 			if !yes {
-				a.describeDrill(a.streams.Err, &d)
+				a.printRestoreDryRun(a.streams.Err, &d)
 				confirmedDigest = d.PlanDigest
 			}
 			if err := a.confirm(cmd.Context(), yes); err != nil {
@@ -154,7 +154,7 @@ func (a *app) snapshotDrillCommand() *cobra.Command {
 		Long: "Test whether a snapshot can be restored on this cluster, and show the changes that a restore would undo. Nothing is\n" +
 			"changed. The exit status is 1 if the cluster key does not match or a key share is missing.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			d, err := a.drillSnapshot(cmd.Context(), args[0])
+			d, err := a.dryRunSnapshotRestore(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -167,14 +167,14 @@ func (a *app) snapshotDrillCommand() *cobra.Command {
 			if err := a.print(snapshotTable(d.SnapshotInfo), d); err != nil {
 				return err
 			}
-			a.describeDrill(a.streams.Out, &d)
+			a.printRestoreDryRun(a.streams.Out, &d)
 			return nil
 		},
 	}
 }
 
-// drillSnapshot has a node simulate a restore of the snapshot at path.
-func (a *app) drillSnapshot(ctx context.Context, path string) (wire.SnapshotDrill, error) {
+// dryRunSnapshotRestore has a node simulate a restore of the snapshot at path.
+func (a *app) dryRunSnapshotRestore(ctx context.Context, path string) (wire.SnapshotDrill, error) {
 	api, upload, err := a.prepareSnapshotUpload(path)
 	if err != nil {
 		return wire.SnapshotDrill{}, err
@@ -192,8 +192,8 @@ func (a *app) prepareSnapshotUpload(path string) (*client.Client, client.Upload,
 	return api, a.fileUpload(path, size), err
 }
 
-// describeDrill writes the effects of a restore to w.
-func (a *app) describeDrill(w io.Writer, d *wire.SnapshotDrill) {
+// printRestoreDryRun writes the effects of a restore to w.
+func (a *app) printRestoreDryRun(w io.Writer, d *wire.SnapshotDrill) {
 	printList := func(what string, list []string) {
 		const maxListed = 10
 		if len(list) == 0 {

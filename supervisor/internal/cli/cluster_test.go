@@ -71,7 +71,7 @@ admin: {listen: "127.0.0.1:8081"}
 cluster: {name: c, listen: "127.0.0.1:8082", key_file: /nonexistent/key}
 `
 
-func TestOfflineClusterCommandsCallClusterOps(t *testing.T) {
+func TestCommandsForAStoppedNodeDelegateToTheClusterOpsInterface(t *testing.T) {
 	t.Parallel()
 	s, _, _, o := startClusterMember(t)
 	path := s.tempFile("n2.yaml", nodeConfig)

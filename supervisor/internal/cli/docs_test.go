@@ -145,7 +145,7 @@ func TestManifestReferenceIsUpToDate(t *testing.T) {
 					takes = "block"
 				}
 			}
-			fmt.Fprintf(&out, "| `%s` | %s%s | %s |\n", f.Name, takes, requiredSuffix(f), strings.ReplaceAll(f.Doc, "|", `\|`))
+			fmt.Fprintf(&out, "| `%s` | %s%s | %s |\n", f.Name, takes, requiredFieldHelpSuffix(f), strings.ReplaceAll(f.Doc, "|", `\|`))
 		}
 		for _, f := range inner {
 			if f.Type != reflect.TypeFor[manifest.Limits]() || strings.HasPrefix(title, "Tenant") {

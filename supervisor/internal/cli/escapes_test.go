@@ -9,7 +9,7 @@ import (
 )
 
 // A compromised worker puts control characters into the name of a limit.
-func TestTopSanitizesControlCharacters(t *testing.T) {
+func TestTopCommandSanitizesControlCharactersInOutput(t *testing.T) {
 	t.Parallel()
 	s, _ := startNodeWithTeams(t)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -47,7 +47,7 @@ func (a *app) explainCommand() *cobra.Command {
 			writeHelpEntry(&out, title+describeType(fieldType), doc)
 			for _, f := range nestedFields(fieldType) {
 				out.WriteByte('\n')
-				writeHelpEntry(&out, "  "+f.Name+describeType(f.Type)+requiredSuffix(f), f.Doc)
+				writeHelpEntry(&out, "  "+f.Name+describeType(f.Type)+requiredFieldHelpSuffix(f), f.Doc)
 			}
 			return output.Write(a.streams.Out, []byte(out.String()))
 		},
@@ -100,7 +100,7 @@ func describeType(t reflect.Type) string {
 	return " [text]"
 }
 
-func requiredSuffix(f manifest.Field) string {
+func requiredFieldHelpSuffix(f manifest.Field) string {
 	if f.Required {
 		return " (required)"
 	}

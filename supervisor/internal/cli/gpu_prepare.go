@@ -30,7 +30,7 @@ func (a *app) gpuPrepareCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("group %s: %w", group, err)
 			}
-			return a.programs.PrepareGPUs(gid, cfg, a.streams.Out)
+			return a.daemonEntryPoints.PrepareGPUs(gid, cfg, a.streams.Out)
 		},
 	}
 	c.Flags().StringVar(&path, "config", "/etc/bulkhead/server.yaml", "configuration file of the node")

@@ -87,7 +87,7 @@ func TestGPUListShowsAllocationsAndFreeSlices(t *testing.T) {
 	}
 }
 
-func TestGPUSlicesShowsClaimStates(t *testing.T) {
+func TestGPUSlicesCommandShowsStatusOfEachGPUAllocationRequest(t *testing.T) {
 	t.Parallel()
 	s, _ := startNodeWithGPU(t)
 	expectRows(t, s.csvRows("gpu", "slices"),
@@ -99,7 +99,7 @@ func TestGPUSlicesShowsClaimStates(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "there is no tenant", "gpu", "slices", "--tenant", "nobody")
 }
 
-func TestGPUPlanPlacesClaimsWithoutChangingState(t *testing.T) {
+func TestGPUPlanCommandPreviewsPlacementWithoutChangingCluster(t *testing.T) {
 	t.Parallel()
 	s, f := startNodeWithGPU(t)
 	before := f.Cluster.State().Index()

@@ -107,7 +107,7 @@ func parseUntyped(name string, r io.Reader) (any, error) {
 
 // fetchLiteLLM reads the models, teams and keys of a running proxy and stores them in source.
 func (a *app) fetchLiteLLM(ctx context.Context, url, key string, source *litellm.Source) error {
-	proxy, err := a.newGateway(url)
+	proxy, err := a.newInferenceClient(url)
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func (a *app) instructionsCommand() *cobra.Command {
 			if len(keys) == 0 {
 				return usageErrorf("%s: --key-file is required", cmd.CommandPath())
 			}
-			gateway, err := a.newGateway(url)
+			gateway, err := a.newInferenceClient(url)
 			if err != nil {
 				return err
 			}

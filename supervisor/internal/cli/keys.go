@@ -64,12 +64,12 @@ func (a *app) keyCreateCommand() *cobra.Command {
 	f.StringSliceVar(&k.Endpoints, "endpoint", nil, "allow only this endpoint, such as chat/completions; may be repeated")
 	f.StringSliceVar(&k.Sources, "source", nil, "allow only this address or CIDR, such as 10.1.0.0/16; may be repeated")
 	durationVar(f, &expires, "expires-in", 0, "lifetime of the key, such as 720h (default: the maximum that policies allow)")
-	durationVar(f, &wrap, "wrap", 0, wrapFlagUsage)
+	durationVar(f, &wrap, "wrap", 0, oneTimeLinkFlagHelp)
 	limits = addKeyLimitFlags(c)
 	return c
 }
 
-const wrapFlagUsage = "print a single-use link to the key instead of the key, valid for this long, such as 1h"
+const oneTimeLinkFlagHelp = "print a single-use link to the key instead of the key, valid for this long, such as 1h"
 
 // wholeSeconds converts the value of a duration flag to seconds. It rejects negative and fractional values.
 func wholeSeconds(flag string, d time.Duration) (int64, error) {
@@ -100,7 +100,7 @@ func (a *app) keyRotateCommand() *cobra.Command {
 		},
 	}
 	durationVar(c.Flags(), &overlap, "overlap", 24*time.Hour, "how long the old key stays valid, at most 2160h; 0 revokes it immediately")
-	durationVar(c.Flags(), &wrap, "wrap", 0, wrapFlagUsage)
+	durationVar(c.Flags(), &wrap, "wrap", 0, oneTimeLinkFlagHelp)
 	c.Flags().StringVar(&owner, "owner", "", "email address of the new key's owner (default: the old key's owner)")
 	return c
 }
@@ -117,7 +117,7 @@ func keyIDArg(cmd *cobra.Command, args []string) error {
 // createAndPrintKey calls create and prints the new key or its link. It checks the output format first,
 // because the key cannot be shown again.
 func (a *app) createAndPrintKey(create func(*client.Client) (wire.KeyCreated, error)) error {
-	if _, err := a.standardFormat(); err != nil {
+	if _, err := a.standardOutputFormat(); err != nil {
 		return err
 	}
 	api, err := a.newClient()

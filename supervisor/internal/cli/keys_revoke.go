@@ -164,7 +164,7 @@ func (a *app) keyUnwrapCommand() *cobra.Command {
 		Use: "unwrap TOKEN", Short: "Redeem a single-use link and print its key; use - to read the token from standard input",
 		Args: exactArgs("TOKEN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := a.standardFormat(); err != nil {
+			if _, err := a.standardOutputFormat(); err != nil {
 				return err
 			}
 			token, err := a.parseLinkToken(args[0])

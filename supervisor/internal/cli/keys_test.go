@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-const ownedManifest = `kind: Tenant
+const tenantWithOwnersManifest = `kind: Tenant
 metadata: {name: acme}
 spec: {owner: owner@acme.example, cost_center: CC-1, limits: {concurrency: 64}}
 ---
@@ -23,11 +23,11 @@ metadata: {name: bot, tenant: acme, project: web}
 spec: {owner: dev@acme.example}
 `
 
-var createBotKey = []string{"key", "create", "--tenant", "acme", "--project", "web", "--service-account", "bot", "-o", "json"}
+var createKeyBaseArgs = []string{"key", "create", "--tenant", "acme", "--project", "web", "--service-account", "bot", "-o", "json"}
 
 // keyCreateArgs returns a key create command for the account bot, followed by args.
 func keyCreateArgs(args ...string) []string {
-	return append(append([]string{}, createBotKey...), args...)
+	return append(append([]string{}, createKeyBaseArgs...), args...)
 }
 
 func decodeJSON(t *testing.T, out string) map[string]any {
@@ -39,10 +39,10 @@ func decodeJSON(t *testing.T, out string) map[string]any {
 	return v
 }
 
-func TestWrappedKeyCanBeUnwrappedOnce(t *testing.T) {
+func TestAPIKeyCanBeRetrievedFromItsOneTimeLinkOnlyOnce(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	made := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod", "--wrap", "1h")...))
 	token, _ := made["link_token"].(string)
 	if made["key"] != nil || !strings.HasPrefix(token, "bhl_") ||
@@ -66,7 +66,7 @@ func TestWrappedKeyCanBeUnwrappedOnce(t *testing.T) {
 func TestKeyCreateFlagsAreValidatedAndStored(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	made := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "test", "--personal", "--owner", "me@acme.example", "--label", "=cmd|' /C calc'!A0",
 		"--source", "10.0.0.0/8", "--source", "192.0.2.7", "--expires-in", "1h")...))
 	k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(made["id"].(string)))
@@ -93,10 +93,10 @@ func TestKeyCreateFlagsAreValidatedAndStored(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "wrap_seconds", keyCreateArgs("--env", "test", "--wrap", "1s")...)
 }
 
-func TestRotatedKeyIsListedDuringOverlap(t *testing.T) {
+func TestOldKeyIsListedWhileStillValidAfterRotation(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	old := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod")...))["id"].(string)
 	next := decodeJSON(t, s.mustRun("key", "rotate", old, "--overlap", "2h", "-o", "json"))["id"].(string)
 	if out := s.mustRun("key", "rotations", "--tenant", "acme", "-o", "csv"); !strings.Contains(out,
@@ -115,8 +115,8 @@ func TestRotatedKeyIsListedDuringOverlap(t *testing.T) {
 func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
-	s.mustRun("apply", "-f", s.tempFile("globex.yaml", strings.ReplaceAll(ownedManifest, "acme", "globex")))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
+	s.mustRun("apply", "-f", s.tempFile("globex.yaml", strings.ReplaceAll(tenantWithOwnersManifest, "acme", "globex")))
 	personal := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "test", "--personal", "--owner", "dev@acme.example")...))["id"].(string)
 	service := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod")...))["id"].(string)
 	named := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod", "--owner", "other@acme.example")...))["id"].(string)
@@ -145,7 +145,7 @@ func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 	if strings.Count(left, "\n") != 2 || !strings.Contains(left, "ServiceAccount,acme,web,,bot,") {
 		t.Errorf("to hand over:\n%s", left)
 	}
-	s.mustRun("apply", "-f", s.tempFile("heir.yaml", strings.ReplaceAll(ownedManifest, "dev@", "heir@")))
+	s.mustRun("apply", "-f", s.tempFile("heir.yaml", strings.ReplaceAll(tenantWithOwnersManifest, "dev@", "heir@")))
 	if out := s.mustRun("get", "orphans", "--owner", "dev@acme.example", "-o", "csv"); strings.Count(out, "\n") != 1 {
 		t.Errorf("after the handover:\n%s", out)
 	}
@@ -174,7 +174,7 @@ func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 func TestKeyCanBeSuspendedAndResumed(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	id := decodeJSON(t, s.mustRun(keyCreateArgs("--env", "prod")...))["id"].(string)
 	for _, verb := range []string{"suspend", "resume"} {
 		s.mustRun("key", verb, id)
@@ -190,10 +190,10 @@ func TestKeyCanBeSuspendedAndResumed(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "there is no key", "key", "suspend", "key_none")
 }
 
-func TestOrphansListsUnusedObjectsWithRemedy(t *testing.T) {
+func TestGetOrphansCommandListsUnusedObjectsWithSuggestedFix(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	if out := s.mustRun("get", "orphans"); strings.Contains(out, "acme") {
 		t.Errorf("newly created objects are listed as orphans:\n%s", out)
 	}

@@ -40,11 +40,11 @@ func (a *app) runLaunchCheck(cmd *cobra.Command, o launchOptions) error {
 	if err != nil {
 		return usageErrorf("--team: %w", err)
 	}
-	if _, err := a.standardFormat(); err != nil {
+	if _, err := a.standardOutputFormat(); err != nil {
 		return err
 	}
 	a.auditReason = cmp.Or(a.auditReason, "launch check")
-	checker, err := a.newChecker(ctx, o.gatewayURL, o.model)
+	checker, err := a.newLaunchChecker(ctx, o.gatewayURL, o.model)
 	if err != nil {
 		return err
 	}
@@ -61,9 +61,9 @@ func (a *app) runLaunchCheck(cmd *cobra.Command, o launchOptions) error {
 	return errors.Join(a.printFindings(findings), ctx.Err())
 }
 
-// newChecker returns a launch checker that sends its requests for model to the inference API at url.
-func (a *app) newChecker(ctx context.Context, url, model string) (*launchcheck.Checker, error) {
-	gateway, err := a.newGateway(url)
+// newLaunchChecker returns a launch checker that sends its requests for model to the inference API at url.
+func (a *app) newLaunchChecker(ctx context.Context, url, model string) (*launchcheck.Checker, error) {
+	gateway, err := a.newInferenceClient(url)
 	if err != nil {
 		return nil, err
 	}

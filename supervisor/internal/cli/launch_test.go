@@ -76,13 +76,13 @@ spec:
 `
 
 // fakeGateway is a minimal inference API. It takes keys, scopes and limits from the real state, commits real
-// receipts, and misbehaves in the way that faultName names.
+// receipts, and misbehaves in the way that injectedFault names.
 type fakeGateway struct {
 	fixture          *admintest.Fixture
 	t                *testing.T
 	mu               sync.Mutex
 	servedCountByKey map[bulkhead.KeyID]int64
-	faultName        string
+	injectedFault    string
 	requests         []string // the environment, model and outcome of each request
 	onRequest        func()
 }
@@ -98,7 +98,7 @@ func (d *fakeGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	json.NewDecoder(r.Body).Decode(&body)
 	request := bulkhead.NewRequestID(time.Now())
-	if d.faultName == "one request id" {
+	if d.injectedFault == "one request id" {
 		request = bulkhead.RequestID("req_" + strings.Repeat("a", 32))
 	}
 	w.Header().Set("X-Request-Id", string(request))
@@ -112,12 +112,12 @@ func (d *fakeGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Write(err.Body(bulkhead.OpenAI, request))
 		return
 	}
-	if d.faultName == "provider down" {
+	if d.injectedFault == "provider down" {
 		w.WriteHeader(http.StatusBadGateway)
 		return
 	}
 	w.Header().Set("X-Bulkhead-Cost", "0.00000625")
-	if d.faultName == "other cost" {
+	if d.injectedFault == "other cost" {
 		w.Header().Set("X-Bulkhead-Cost", "0.01")
 	}
 	fmt.Fprint(w, `{"choices":[]}`)
@@ -133,20 +133,20 @@ func (d *fakeGateway) admit(r *http.Request, model string) (command.Key, *bulkhe
 		}
 		return true
 	})
-	if k.ID == "" || (k.RevokedAt != 0 && d.faultName != "revoked key works") {
+	if k.ID == "" || (k.RevokedAt != 0 && d.injectedFault != "revoked key works") {
 		return k, bulkhead.NewError(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
 	}
 	project, _, _ := st.View().Object(manifest.Ref{Kind: manifest.KindProject, Tenant: k.Tenant, Name: k.Project})
 	env := project.Spec.(*manifest.Project).Environments[k.Env]
-	if len(env.Models) > 0 && !slices.Contains(env.Models, model) && d.faultName != "models open" {
+	if len(env.Models) > 0 && !slices.Contains(env.Models, model) && d.injectedFault != "models open" {
 		return k, bulkhead.NewError(bulkhead.CodeModelNotAllowed, "This API key may not use this model.")
 	}
-	if slices.Contains(env.RequiredTags, "feature") && r.Header.Get("X-Bulkhead-Feature") == "" && d.faultName != "tags open" {
+	if slices.Contains(env.RequiredTags, "feature") && r.Header.Get("X-Bulkhead-Feature") == "" && d.injectedFault != "tags open" {
 		return k, bulkhead.NewError(bulkhead.CodeMissingTag, "The request lacks the required tag feature.")
 	}
 	account, _, ok := st.View().Object(manifest.Ref{Kind: manifest.KindServiceAccount,
 		Tenant: k.Tenant, Project: k.Project, Name: k.Account})
-	if ok && d.servedCountByKey[k.ID] >= *account.Spec.(*manifest.ServiceAccount).Limits.Daily.Requests && d.faultName != "no limit" {
+	if ok && d.servedCountByKey[k.ID] >= *account.Spec.(*manifest.ServiceAccount).Limits.Daily.Requests && d.injectedFault != "no limit" {
 		return k, bulkhead.NewError(bulkhead.CodeDailyRequestsExceeded, "The service account's limit of requests per day is reached.")
 	}
 	d.servedCountByKey[k.ID]++
@@ -174,7 +174,7 @@ func (d *fakeGateway) commitReceipt(k *command.Key, request bulkhead.RequestID, 
 		rec.Currency = ""
 		rec.PriceBook = ""
 	}
-	if d.faultName == "no feature" {
+	if d.injectedFault == "no feature" {
 		rec.Feature = ""
 	}
 	d.fixture.CommitReceipts(d.t, rec)
@@ -209,7 +209,7 @@ func (s *shell) runLaunchCheck(args ...string) (status int, found []launchFindin
 	return status, found, errs
 }
 
-func TestLaunchCheckPassesForReadyTeams(t *testing.T) {
+func TestPreLaunchCheckPassesForCorrectlyConfiguredTeams(t *testing.T) {
 	t.Parallel()
 	s, d := startLaunchFixture(t, readyTeamsManifest)
 	status, found, errs := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
@@ -270,12 +270,12 @@ func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
 	create := []string{"key", "create", "--tenant", "globex", "--project", "shop", "--service-account", "bot", "--env"}
 	s.mustFail(cli.ExitFailure, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
 	s.mustRun(append(create, "prod", "--expires-in", "10m")...)
-	d.faultName = "no limit"
+	d.injectedFault = "no limit"
 	if status, _, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure {
 		t.Fatalf("exit %d", status)
 	}
 	s.mustFail(cli.ExitFailure, "requires a launch check", append(create, "prod")...)
-	d.faultName = ""
+	d.injectedFault = ""
 	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitOK {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
@@ -285,7 +285,7 @@ func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
 	s.mustRun(append(create, "prod")...)
 }
 
-func TestLaunchCheckNeedsANonProdEnvironmentButNoProd(t *testing.T) {
+func TestPreLaunchCheckRequiresANonProdEnvironmentWhileProdIsOptional(t *testing.T) {
 	t.Parallel()
 	const prod = "    prod: {limits: {daily: {cost: \"10.00\"}}}\n"
 	const sandbox = "    sandbox: {limits: {daily: {cost: \"1.00\"}}}\n"
@@ -371,7 +371,7 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 				s.mustRun(append([]string{"key", "create", "--tenant", "acme", "--project", "web"}, tt.create...)...)
 				living++
 			}
-			d.faultName = tt.fault
+			d.injectedFault = tt.fault
 			teams := []string{"--team", "acme/web"}
 			if name == "shared owner" {
 				teams = append(teams, "--team", "globex/shop")
@@ -391,10 +391,10 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 	}
 }
 
-func TestLaunchCheckSkipsLedgerIfRequestFails(t *testing.T) {
+func TestPreLaunchCheckSkipsBillingVerificationIfTestRequestFails(t *testing.T) {
 	t.Parallel()
 	s, d := startLaunchFixture(t, readyTeamsManifest)
-	d.faultName = "provider down"
+	d.injectedFault = "provider down"
 	_, found, _ := s.runLaunchCheck("--team", "acme/web")
 	for _, f := range found {
 		if (f.Check == "cost recorded" && f.Why != "no request was served") || (f.Check == "request" && f.Result != "FAIL") {
@@ -439,7 +439,7 @@ func TestLaunchCheckRequiresConfirmation(t *testing.T) {
 	s.mustFail(cli.ExitUsage, "set BULKHEAD_URL or use --url", "doctor", "--launch", "--team", "acme/web", "--yes")
 }
 
-func TestLaunchCheckReportsMissingTeamAndGateway(t *testing.T) {
+func TestPreLaunchCheckReportsMissingTeamAndMissingGateway(t *testing.T) {
 	t.Parallel()
 	s, d := startLaunchFixture(t, readyTeamsManifest)
 	status, found, _ := s.runLaunchCheck("--team", "acme/nothing", "--team", "ghost/web")

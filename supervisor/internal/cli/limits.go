@@ -26,7 +26,7 @@ func (a *app) limitsCommand() *cobra.Command {
 				return err
 			}
 			if q.Tenant == "" {
-				q.Tenant, err = soleTenant(cmd, api)
+				q.Tenant, err = onlyAccessibleTenant(cmd, api)
 				if err != nil {
 					return err
 				}
@@ -47,9 +47,9 @@ func (a *app) limitsCommand() *cobra.Command {
 	return c
 }
 
-// printNearestLimit prints the tenant's most heavily used limit. This is optional information, so it prints
+// printLimitClosestToExhaustion prints the tenant's most heavily used limit. This is optional information, so it prints
 // nothing if the caller lacks permission, the worker is unavailable, or there are no limits.
-func (a *app) printNearestLimit(ctx context.Context, api *client.Client, tenant string) error {
+func (a *app) printLimitClosestToExhaustion(ctx context.Context, api *client.Client, tenant string) error {
 	list, _ := api.Limits(ctx, wire.LimitsQuery{Tenant: tenant})
 	if len(list) == 0 {
 		return nil
@@ -59,8 +59,8 @@ func (a *app) printNearestLimit(ctx context.Context, api *client.Client, tenant 
 		c.Limit, strings.TrimSpace(c.Level+" "+c.Name), 100*c.Utilization, truncateDecimal(c.Remaining), truncateDecimal(c.Max), tenant)
 }
 
-// soleTenant returns the name of the only tenant that the caller can access, or a usage error.
-func soleTenant(cmd *cobra.Command, api *client.Client) (string, error) {
+// onlyAccessibleTenant returns the name of the only tenant that the caller can access, or a usage error.
+func onlyAccessibleTenant(cmd *cobra.Command, api *client.Client) (string, error) {
 	list, err := api.ListObjects(cmd.Context(), wire.ObjectsQuery{Kind: string(manifest.KindTenant)})
 	if err != nil {
 		return "", err

@@ -18,11 +18,11 @@ import (
 
 // logsOptions holds the flags of bulkhead logs.
 type logsOptions struct {
-	query   wire.LogsQuery
-	since   time.Duration
-	at      string
-	groupBy []string
-	limit   int
+	query      wire.LogsQuery
+	since      time.Duration
+	atTimeFlag string
+	groupBy    []string
+	limit      int
 }
 
 func (a *app) logsCommand() *cobra.Command {
@@ -32,7 +32,7 @@ func (a *app) logsCommand() *cobra.Command {
 		Long: "Search the request log, newest first.\n\n" +
 			"Without --tenant, platform operators see the time, target and outcome of all tenants' requests, but no content.\n" +
 			"With --tenant, -o csv, -o json and the table for a single --request show all recorded fields and attempts.\n\n" +
-			"Markers in tables: " + markerLegend + ".",
+			"Markers in tables: " + usageAccuracyLegend + ".",
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.runLogs(cmd, &opts) },
 	}
 	f, q := c.Flags(), &opts.query
@@ -49,8 +49,8 @@ func (a *app) logsCommand() *cobra.Command {
 	f.BoolVar(&q.Content, "content", false, "include prompts and responses, if the environment logs them")
 	f.StringVar(&q.Grep, "grep", "", "only requests whose logged prompt or response contains these words in order, ignoring case")
 	durationVar(f, &opts.since, "since", 0, "only requests newer than this, such as 1h")
-	f.StringVar(&opts.at, "at", "", `only this minute or hour in local time, such as 10:42, 10h or "2026-12-24 10:42"`)
-	f.StringSliceVar(&opts.groupBy, "by", nil, "print totals, highest cost first, grouped by any of "+strings.Join(logDimensions(), ","))
+	f.StringVar(&opts.atTimeFlag, "at", "", `only this minute or hour in local time, such as 10:42, 10h or "2026-12-24 10:42"`)
+	f.StringSliceVar(&opts.groupBy, "by", nil, "print totals, highest cost first, grouped by any of "+strings.Join(logGroupByFields(), ","))
 	c.MarkFlagsMutuallyExclusive("since", "at")
 	c.MarkFlagsMutuallyExclusive("request", "by")
 	addLimitFlag(c, &opts.limit)
@@ -62,8 +62,8 @@ func (a *app) runLogs(cmd *cobra.Command, opts *logsOptions) error {
 	if opts.since > 0 {
 		q.From = time.Now().Add(-opts.since).UTC().Truncate(time.Second)
 	}
-	if opts.at != "" {
-		from, length, err := parseAtFlag(opts.at, time.Now())
+	if opts.atTimeFlag != "" {
+		from, length, err := parseAtFlag(opts.atTimeFlag, time.Now())
 		if err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func (a *app) printLogStream(r io.Reader) error {
 			if err := json.Unmarshal(text, &line); err != nil {
 				return fmt.Errorf("read log: %w", err)
 			}
-			text = []byte(output.Printable(strings.Join(summaryCells(&line), "  ")))
+			text = []byte(output.Printable(strings.Join(requestLogSummaryCells(&line), "  ")))
 		}
 		if err := output.Write(a.streams.Out, append(text, '\n')); err != nil {
 			return err
@@ -196,7 +196,7 @@ func (a *app) logPrinter(l *recordPrinter, singleRequest bool) func(io.Reader) e
 		return a.printRequest
 	}
 	marked := false
-	l.Columns, l.shortColumns = summaryColumns(), []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
+	l.Columns, l.shortColumns = requestLogSummaryColumns(), []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
 	if full {
 		l.Columns, _ = logFields(new(wire.LogLine))
 	}
@@ -210,12 +210,12 @@ func (a *app) logPrinter(l *recordPrinter, singleRequest bool) func(io.Reader) e
 			return cells, nil
 		}
 		marked = marked || line.Estimated || line.Suspect || line.Unknown || line.Unpriced
-		return summaryCells(&line), nil
+		return requestLogSummaryCells(&line), nil
 	}
 	return func(r io.Reader) error {
 		err := l.print(r)
 		if marked {
-			fmt.Fprintln(a.streams.Err, "bulkhead: "+markerLegend)
+			fmt.Fprintln(a.streams.Err, "bulkhead: "+usageAccuracyLegend)
 		}
 		return err
 	}

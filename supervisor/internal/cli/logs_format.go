@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// markerLegend explains the markers that summaryCells puts before tokens and costs.
-const markerLegend = "~ estimated by the gateway, ! implausible provider usage was capped, <= upper bound, ? unknown"
+// usageAccuracyLegend explains the markers that requestLogSummaryCells puts before tokens and costs.
+const usageAccuracyLegend = "~ estimated by the gateway, ! implausible provider usage was capped, <= upper bound, ? unknown"
 
 // failedAttemptsField is the JSON name of the only field of a log line that is a list.
 const failedAttemptsField = "tried"
@@ -64,16 +64,16 @@ func describeAttempts(line *wire.LogLine) []string {
 	return out
 }
 
-func summaryColumns() []string {
+func requestLogSummaryColumns() []string {
 	return []string{
 		"started_at", "request_id", "project", "env", "model", "provider", "status", "attempts",
 		"input_tokens", "output_tokens", "cost", "latency_ms", "code",
 	}
 }
 
-// summaryCells returns the cells for summaryColumns. Tokens and cost carry a marker (see markerLegend)
+// requestLogSummaryCells returns the cells for requestLogSummaryColumns. Tokens and cost carry a marker (see usageAccuracyLegend)
 // unless they are exactly as the provider reported them.
-func summaryCells(line *wire.LogLine) []string {
+func requestLogSummaryCells(line *wire.LogLine) []string {
 	marker := ""
 	switch {
 	case line.Estimated:

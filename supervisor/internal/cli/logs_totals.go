@@ -16,8 +16,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
-// atFlagLayouts lists the formats of the --at flag, each with the length of the period that it denotes.
-var atFlagLayouts = []struct {
+// atFlagTimeLayouts lists the formats of the --at flag, each with the length of the period that it denotes.
+var atFlagTimeLayouts = []struct {
 	layout string
 	length time.Duration
 }{
@@ -32,7 +32,7 @@ var atFlagLayouts = []struct {
 // parseAtFlag returns the minute, hour or day that text denotes in the time zone of now. A time without a
 // date means its most recent occurrence.
 func parseAtFlag(text string, now time.Time) (from time.Time, length time.Duration, err error) {
-	for _, form := range atFlagLayouts {
+	for _, form := range atFlagTimeLayouts {
 		t, err := time.ParseInLocation(form.layout, text, now.Location())
 		if err != nil {
 			continue
@@ -48,9 +48,9 @@ func parseAtFlag(text string, now time.Time) (from time.Time, length time.Durati
 	return from, 0, usageErrorf("--at: %q is not a time such as 10:42, 10h or %q", text, "2026-12-24 10:42")
 }
 
-// logDimensions returns the fields by which logs --by can group. Some, such as user and feature, exist only
+// logGroupByFields returns the fields by which logs --by can group. Some, such as user and feature, exist only
 // in the tenant's request log and not in the ledger.
-func logDimensions() []string {
+func logGroupByFields() []string {
 	return []string{"user", "feature", "endpoint", "code", "outcome", "client", "key_id", "key_owner",
 		"service_account", "project", "env", "model", "provider", "instructions", "hour"}
 }
@@ -68,8 +68,8 @@ type logTotal struct {
 // printLogTotals prints the totals of the requests that q selects, grouped by the dimensions in by.
 func (a *app) printLogTotals(ctx context.Context, api *client.Client, q wire.LogsQuery, by []string) error {
 	for _, name := range by {
-		if !slices.Contains(logDimensions(), name) {
-			return usageErrorf("--by: unknown field %q; use any of %s", name, strings.Join(logDimensions(), ","))
+		if !slices.Contains(logGroupByFields(), name) {
+			return usageErrorf("--by: unknown field %q; use any of %s", name, strings.Join(logGroupByFields(), ","))
 		}
 	}
 	sums := map[string]*logTotal{}

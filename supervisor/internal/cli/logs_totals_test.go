@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestLogsByFlagGroupsAndSumsRequests(t *testing.T) {
+func TestLogsCommandWithGroupByFlagSumsRequestsPerGroup(t *testing.T) {
 	t.Parallel()
 	s := shellWithStubLog(t, 5, func(i int) any {
 		line := wire.LogLine{Feature: "faq", User: "cust-" + string(rune('0'+i%2)), Outcome: "served", InputTokens: 10,
@@ -45,7 +45,7 @@ func TestAllTenantLogsPrintOneJSONObjectPerLine(t *testing.T) {
 	}
 }
 
-func TestAtFlagSelectsMostRecentPeriod(t *testing.T) {
+func TestLogsAtFlagResolvesToMostRecentMatchingMinuteHourOrDay(t *testing.T) {
 	t.Parallel()
 	zone := time.FixedZone("", 2*60*60)
 	now := time.Date(2026, 3, 1, 10, 30, 0, 0, zone)

@@ -61,7 +61,7 @@ func (a *app) getCommand() *cobra.Command {
 				return err
 			}
 			if kind == manifest.KindTenant && name != "" && a.isTableOutput() {
-				return a.printNearestLimit(cmd.Context(), api, name)
+				return a.printLimitClosestToExhaustion(cmd.Context(), api, name)
 			}
 			return nil
 		},

@@ -12,7 +12,7 @@ import (
 
 // A command that shows a plan must execute only that plan, even if another user changes the cluster while
 // the command waits at its prompt.
-func TestConfirmedCommandFailsIfItsPlanHasChanged(t *testing.T) {
+func TestCommandFailsIfPreviewedChangesBecomeStaleDuringConfirmation(t *testing.T) {
 	t.Parallel()
 	addPolicy := func(s *shell) {
 		s.mustRun("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: added}\nspec: {models: [tiny]}\n"))
@@ -28,7 +28,7 @@ func TestConfirmedCommandFailsIfItsPlanHasChanged(t *testing.T) {
 		{
 			name: "apply --prune",
 			args: func(s *shell) []string {
-				return []string{"apply", "--prune", "-f", s.tempFile("acme.yaml", ownedManifest)}
+				return []string{"apply", "--prune", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest)}
 			},
 			confirmation: "y",
 			change:       addPolicy,
@@ -62,7 +62,7 @@ func TestConfirmedCommandFailsIfItsPlanHasChanged(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			s, f, membership, _ := startClusterMember(t)
-			s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest+"---\nkind: Policy\nmetadata: {name: old}\nspec: {models: [tiny]}\n"))
+			s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest+"---\nkind: Policy\nmetadata: {name: old}\nspec: {models: [tiny]}\n"))
 			addKey(s)
 			args := tt.args(s)
 
@@ -119,7 +119,7 @@ func TestRevocationNamesTheTenantsThatItFinishedBeforeFailing(t *testing.T) {
 			"--personal", "--owner", "dev@acme.example")
 	}
 	for _, tenant := range []string{"acme", "globex"} {
-		manifests := strings.NewReplacer("name: acme", "name: "+tenant, "tenant: acme", "tenant: "+tenant).Replace(ownedManifest)
+		manifests := strings.NewReplacer("name: acme", "name: "+tenant, "tenant: acme", "tenant: "+tenant).Replace(tenantWithOwnersManifest)
 		s.mustRun("apply", "-f", s.tempFile("tenant.yaml", manifests))
 		addKey(tenant)
 	}

@@ -13,16 +13,16 @@ import (
 func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	s.mustRun(keyCreateArgs("--env", "prod")...)
 	s.mustRun(keyCreateArgs("--env", "test")...)
-	more := s.tempFile("more.yaml", strings.Replace(ownedManifest, "{concurrency: 64}", "{concurrency: 32, daily: {requests: 5}}", 1))
+	more := s.tempFile("more.yaml", strings.Replace(tenantWithOwnersManifest, "{concurrency: 64}", "{concurrency: 32, daily: {requests: 5}}", 1))
 	plan := s.mustRun("apply", "-f", more, "--dry-run")
 	if !strings.Contains(plan,
 		"~ Tenant acme\n    spec.limits.concurrency: 64 -> 32\n    spec.limits.daily: (none) -> {\"requests\":5}\n") {
 		t.Errorf("the fields:\n%s", plan)
 	}
-	prune := []string{"apply", "-f", s.tempFile("acme.yaml", ownedManifest), "--prune"}
+	prune := []string{"apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest), "--prune"}
 	for answer, want := range map[string]int{"n\n": cli.ExitFailure, "": cli.ExitFailure, "y\n": cli.ExitOK} {
 		s.mustRun("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
 		s.isTerminal, s.stdin = true, answer
@@ -37,7 +37,7 @@ func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 		}
 	}
 	// A dry run fails with the same message as the real change.
-	tenant := s.tempFile("tenant.yaml", strings.Split(ownedManifest, "---")[0])
+	tenant := s.tempFile("tenant.yaml", strings.Split(tenantWithOwnersManifest, "---")[0])
 	for _, args := range [][]string{{"--dry-run"}, {"--yes"}} {
 		s.mustFail(cli.ExitFailure, "These keys belong to objects that would be deleted: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
 	}
@@ -46,7 +46,7 @@ func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 func TestApplyRejectsStaleRevision(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	read := s.mustRun("get", "tenant", "acme", "-o", "yaml")
 	edit := func(to string) string { return s.tempFile(to+".yaml", strings.Replace(read, "CC-1", to, 1)) }
 	s.mustRun("apply", "-f", edit("CC-2"))
@@ -62,14 +62,14 @@ func TestApplyRejectsStaleRevision(t *testing.T) {
 func TestInterruptAbortsConfirmationPrompt(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	s.mustRun(keyCreateArgs("--env", "test")...)
 	s.mustRun("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
 	asked := 0
 	for _, args := range [][]string{
 		{"tenant", "delete", "acme", "--reason", "x"},
 		{"key", "revoke", "--service-account", "bot", "--tenant", "acme"},
-		{"apply", "-f", s.tempFile("acme.yaml", ownedManifest), "--prune"},
+		{"apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest), "--prune"},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		keyboard, hand := io.Pipe() // Nothing is ever typed.
@@ -99,7 +99,7 @@ func (w writerFunc) Write(b []byte) (int, error) { w(b); return len(b), nil }
 func TestInvalidFilterValuesAreRejected(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
 	s.mustFail(cli.ExitUsage, "is not an environment", "logs", "--tenant", "acme", "--env", "nope")
 	s.mustFail(cli.ExitFailure, "did you mean revoke-key?", "audit", "--action", "revoke-kay")
 }

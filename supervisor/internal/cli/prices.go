@@ -23,7 +23,7 @@ var errNoPriceBook = errors.New("unknown price book")
 func (a *app) pricesCommand() *cobra.Command {
 	return newCommandGroup("prices", "Inspect, compare and import price books",
 		a.pricesListCommand(), a.pricesShowCommand(), a.pricesDiffCommand(),
-		a.pricesPreviewCommand(), a.pricesSharedCommand(), a.pricesImportCommand())
+		a.pricesPreviewCommand(), a.pricesSharedCostCommand(), a.pricesImportCommand())
 }
 
 func (a *app) pricesListCommand() *cobra.Command {

@@ -54,7 +54,7 @@ func (a *app) pricesImportCommand() *cobra.Command {
 				if unknown, ok := errors.AsType[*litellm.UnknownPriceError](err); ok {
 					a.exitStatus = ExitFailure
 					fmt.Fprintf(a.streams.Err, "%s:%d: skipped %s: %s\n",
-						args[0], lineOf(raw, key, unknown.Field), output.Printable(name), output.Printable(err.Error()))
+						args[0], lineNumberOfModelField(raw, key, unknown.Field), output.Printable(name), output.Printable(err.Error()))
 				} else if err != nil {
 					return err
 				}
@@ -82,9 +82,9 @@ func (a *app) pricesImportCommand() *cobra.Command {
 	return newCommandGroup("import", "Create a price book from a published price list", c)
 }
 
-// lineOf returns the line number of a model's field in the JSON text raw. If the field does not occur after the
+// lineNumberOfModelField returns the line number of a model's field in the JSON text raw. If the field does not occur after the
 // model's name, it returns the line of that name.
-func lineOf(raw []byte, model, field string) int {
+func lineNumberOfModelField(raw []byte, model, field string) int {
 	at := max(0, bytes.Index(raw, []byte(`"`+model+`"`)))
 	at += max(0, bytes.Index(raw[at:], []byte(`"`+field+`"`)))
 	return 1 + bytes.Count(raw[:at], []byte("\n"))

@@ -68,7 +68,7 @@ func queryForMonth(q ledger.Query, month string) (ledger.Query, error) {
 	return q.Normalize()
 }
 
-func (a *app) pricesSharedCommand() *cobra.Command {
+func (a *app) pricesSharedCostCommand() *cobra.Command {
 	var month string
 	c := &cobra.Command{
 		Use: "shared", Short: "Show how the platform's shared costs of a month are divided among tenants", Args: noArgs,

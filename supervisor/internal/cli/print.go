@@ -20,8 +20,8 @@ func (a *app) outputFormat(allowed ...output.Format) (output.Format, error) {
 	return a.outputFlag, nil
 }
 
-// standardFormat is outputFormat for the formats that most commands support.
-func (a *app) standardFormat() (output.Format, error) {
+// standardOutputFormat is outputFormat for the formats that most commands support.
+func (a *app) standardOutputFormat() (output.Format, error) {
 	return a.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML, output.FormatCSV)
 }
 
@@ -33,7 +33,7 @@ func (a *app) isTableOutput() bool {
 // print writes a result in the format chosen with -o. The table and CSV formats print t; JSON and
 // YAML print value.
 func (a *app) print(t output.Table, value any) error {
-	format, err := a.standardFormat()
+	format, err := a.standardOutputFormat()
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ func (a *app) serverCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.programs.Server(cmd.Context(), cfg)
+			return a.daemonEntryPoints.Server(cmd.Context(), cfg)
 		},
 	}
 	c.Flags().StringVar(&path, "config", "", "configuration file of the node")
@@ -55,7 +55,7 @@ func (a *app) devCommand() *cobra.Command {
 				return fmt.Errorf("resolve data directory: %w", err)
 			}
 			opts.Data = data
-			return a.programs.Dev(cmd.Context(), opts)
+			return a.daemonEntryPoints.Dev(cmd.Context(), opts)
 		},
 	}
 	c.Flags().StringVar(&opts.Data, "data", "./.bulkhead", "data directory")
@@ -90,7 +90,7 @@ func (a *app) doctorCommand() *cobra.Command {
 					return err
 				}
 			}
-			return a.programs.Doctor(cmd.Context(), opts)
+			return a.daemonEntryPoints.Doctor(cmd.Context(), opts)
 		},
 	}
 	c.Flags().StringVar(&path, "config", "", "check against this node configuration")
@@ -106,7 +106,7 @@ func (a *app) versionCommand() *cobra.Command {
 				Version  string `json:"version"`
 				Go       string `json:"go"`
 				Platform string `json:"platform"`
-			}{a.programs.Version, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
+			}{a.daemonEntryPoints.Version, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
 			t := output.NewTable("version", "go", "platform")
 			t.Add(v.Version, v.Go, v.Platform)
 			return a.print(t, v)
@@ -118,7 +118,7 @@ func (a *app) spawnerCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "spawner", Hidden: true, DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			a.exitStatus = a.programs.Spawner()
+			a.exitStatus = a.daemonEntryPoints.Spawner()
 			return nil
 		},
 	}

@@ -58,7 +58,7 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 			if err := requireFlags(cmd, "key"); err != nil {
 				return err
 			}
-			verifier, err := readVerifier(key)
+			verifier, err := readVerifierKey(key)
 			if err != nil {
 				return err
 			}

@@ -23,7 +23,7 @@ import (
 
 // A usage receipt lets a client verify offline the request, the response, the charge and the monthly statement
 // that includes it. For a forged receipt, the error names the part that was changed.
-func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
+func TestUsageReceiptCanBeVerifiedOfflineAndForgeryIsDetected(t *testing.T) {
 	t.Parallel()
 	f, key := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
@@ -125,7 +125,7 @@ func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
 }
 
-func TestDroppedReceiptsDoNotBlockLaterProofs(t *testing.T) {
+func TestLaterUsageReceiptsStayProvableAfterOlderOnesAreLost(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := newShell(t, f.URL)

@@ -51,7 +51,7 @@ func (p *recordPrinter) resolveLimit(cmd *cobra.Command) (int, error) {
 
 // print prints the records in r, and reports on standard error if it omits some.
 func (p *recordPrinter) print(r io.Reader) error {
-	out, err := p.standardFormat()
+	out, err := p.standardOutputFormat()
 	if err != nil {
 		return err
 	}

@@ -70,7 +70,7 @@ func (a *app) statementShowCommand() *cobra.Command {
 				}
 				return nil
 			}
-			key, err := fetchVerifier(cmd.Context(), api)
+			key, err := fetchVerifierKey(cmd.Context(), api)
 			if err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func (a *app) statementVerifyCommand() *cobra.Command {
 			if err := requireFlags(cmd, "key"); err != nil {
 				return err
 			}
-			verifier, err := readVerifier(key)
+			verifier, err := readVerifierKey(key)
 			if err != nil {
 				return err
 			}

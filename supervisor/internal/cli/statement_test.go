@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-func TestStatementWithMarkupAndSharedCostPrintsInEveryFormat(t *testing.T) {
+func TestBillingStatementWithPriceMarkupAndSharedCostPrintsInEveryFormat(t *testing.T) {
 	t.Parallel()
 	const usd = bulkhead.Money(1_000_000_000_000)
 	f, key := admintest.NewAudited(t)

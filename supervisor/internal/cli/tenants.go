@@ -17,7 +17,7 @@ func (a *app) tenantCommand() *cobra.Command {
 		a.tenantListCommand(), a.tenantWorkerCommand(),
 		a.tenantActionCommand("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
 		a.tenantActionCommand("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
-		a.tenantRenewCommand(), a.tenantDeleteCommand(), a.tenantHoldCommand(),
+		a.tenantResetLogCommand(), a.tenantDeleteCommand(), a.tenantHoldCommand(),
 		a.tenantExportCommand(), a.tenantCertificateCommand(), a.tenantErasuresCommand())
 }
 
@@ -70,7 +70,7 @@ func (a *app) listTenants(ctx context.Context, all bool) error {
 	return a.print(t, list.Tenants)
 }
 
-func (a *app) tenantRenewCommand() *cobra.Command {
+func (a *app) tenantResetLogCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use: "renew NAME --reason WHY [--yes]", Short: "Discard a tenant's lost or unreadable log and start a new log",

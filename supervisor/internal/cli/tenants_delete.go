@@ -23,7 +23,7 @@ type tenantDeletion struct {
 	name string
 
 	skipConfirmation, waitIfBlocked, cancel bool
-	acceptLoss                              bool
+	acceptUsageDataLoss                     bool
 	exportRecipient, exportFile             string
 	notBefore                               string
 	timeout                                 time.Duration
@@ -47,7 +47,7 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 	f.BoolVar(&d.skipConfirmation, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&d.waitIfBlocked, "wait", false, "also wait for a retention date, a legal hold or another user's export")
 	f.BoolVar(&d.cancel, "cancel", false, "cancel an erasure that has not destroyed any data yet; keys stay revoked")
-	f.BoolVar(&d.acceptLoss, "accept-loss", false,
+	f.BoolVar(&d.acceptUsageDataLoss, "accept-loss", false,
 		"continue without the last receipts if the tenant's worker cannot start; also applies to a running erasure")
 	f.StringVar(&d.exportRecipient, "recipient", "",
 		"age public key; nothing is destroyed until an export encrypted to it has been downloaded")
@@ -109,11 +109,11 @@ func (d *tenantDeletion) mustRequestErasure(status *wire.ErasureStatus) bool {
 		return true
 	}
 	// --accept-loss can unblock an erasure that is waiting for the tenant's worker.
-	return d.acceptLoss && e.Step == command.StepDrain
+	return d.acceptUsageDataLoss && e.Step == command.StepDrain
 }
 
 func (d *tenantDeletion) buildRequest() (wire.BeginErasure, error) {
-	b := wire.BeginErasure{Recipient: d.exportRecipient, AcceptLoss: d.acceptLoss}
+	b := wire.BeginErasure{Recipient: d.exportRecipient, AcceptLoss: d.acceptUsageDataLoss}
 	if d.notBefore == "" {
 		return b, nil
 	}
@@ -179,7 +179,7 @@ func (d *tenantDeletion) pollErasure(ctx context.Context, status wire.ErasureSta
 					return err
 				}
 			} else if !d.waitIfBlocked && isErasureBlocked(&status) {
-				return d.printBlocked(&status)
+				return d.printBlockedErasureStatus(&status)
 			}
 		}
 		select {
@@ -215,8 +215,8 @@ func isErasureBlocked(status *wire.ErasureStatus) bool {
 	return e.Step == command.StepRetain || awaitsExport
 }
 
-// printBlocked prints the status of a blocked erasure.
-func (d *tenantDeletion) printBlocked(status *wire.ErasureStatus) error {
+// printBlockedErasureStatus prints the status of a blocked erasure.
+func (d *tenantDeletion) printBlockedErasureStatus(status *wire.ErasureStatus) error {
 	d.setStatusLine("")
 	return d.print(erasureTable(*status.Erasure), status.Erasure)
 }

@@ -39,7 +39,7 @@ func (a *app) tenantExportCommand() *cobra.Command {
 			}
 			ctx, name := cmd.Context(), args[0]
 			// Check before the download: an export that started earlier may lack the last records.
-			isAwaited, err := a.isExportAwaited(ctx, api, name, recipient)
+			isAwaited, err := a.isErasureWaitingForExport(ctx, api, name, recipient)
 			if err != nil {
 				return err
 			}
@@ -62,9 +62,9 @@ func (a *app) tenantExportCommand() *cobra.Command {
 	return c
 }
 
-// isExportAwaited reports whether an erasure is waiting for an export to recipient. It returns false for a
+// isErasureWaitingForExport reports whether an erasure is waiting for an export to recipient. It returns false for a
 // caller who may export but may not view erasures.
-func (a *app) isExportAwaited(ctx context.Context, api *client.Client, name, recipient string) (bool, error) {
+func (a *app) isErasureWaitingForExport(ctx context.Context, api *client.Client, name, recipient string) (bool, error) {
 	status, err := fetchErasureStatus(ctx, api, name)
 	if hasStatus(err, http.StatusForbidden, http.StatusNotFound) {
 		return false, nil

@@ -25,21 +25,21 @@ import (
 
 // fakeErasureNode implements the node's side of an erasure, without processes or files.
 type fakeErasureNode struct {
-	mu               sync.Mutex
-	isShareDestroyed map[string]bool
+	mu                  sync.Mutex
+	isKeyShareDestroyed map[string]bool
 }
 
 func (e *fakeErasureNode) Destroy(_ bulkhead.TenantID, id []byte) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.isShareDestroyed[string(id)] = true
+	e.isKeyShareDestroyed[string(id)] = true
 	return nil
 }
 
 func (e *fakeErasureNode) Destroyed(_ bulkhead.TenantID, id []byte) (time.Time, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return time.Time{}, e.isShareDestroyed[string(id)]
+	return time.Time{}, e.isKeyShareDestroyed[string(id)]
 }
 
 func (*fakeErasureNode) Drain(context.Context, bulkhead.TenantID) error      { return nil }
@@ -48,9 +48,9 @@ func (*fakeErasureNode) Purge(context.Context) error                         { r
 func (*fakeErasureNode) Leading() bool                                       { return true }
 func (*fakeErasureNode) Watch() (<-chan struct{}, func())                    { return nil, func() {} }
 
-// startErasingNode starts a node that has the tenant acme and runs erasures. It also returns the key that
+// startNodeWithTenantErasure starts a node that has the tenant acme and runs erasures. It also returns the key that
 // verifies the certificates.
-func startErasingNode(t *testing.T) (*shell, *admintest.Fixture, string) {
+func startNodeWithTenantErasure(t *testing.T) (*shell, *admintest.Fixture, string) {
 	t.Helper()
 	skey, vkey, err := note.GenerateKey(nil, "test/erasure")
 	if err != nil {
@@ -64,7 +64,7 @@ func startErasingNode(t *testing.T) (*shell, *admintest.Fixture, string) {
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Workloads.Exporter = exports })
 	exports.Exporter = erasure.NewExporter(erasure.ExporterConfig{Cluster: f.Cluster,
 		Workers: f.Workers, Usage: ledger.NewLedger(f.Cluster), VerifierKey: vkey})
-	node := &fakeErasureNode{isShareDestroyed: map[string]bool{}}
+	node := &fakeErasureNode{isKeyShareDestroyed: map[string]bool{}}
 	driver, err := erasure.NewDriver(erasure.DriverConfig{
 		Node: "n1", Name: "test", Cluster: f.Cluster, Watch: node, Leadership: node, Shares: node, Signer: signer, Audit: f.AuditRecorder,
 	})
@@ -93,7 +93,7 @@ type lateBoundExporter struct{ *erasure.Exporter }
 
 func TestTenantDeleteRequiresConfirmation(t *testing.T) {
 	t.Parallel()
-	s, f, _ := startErasingNode(t)
+	s, f, _ := startNodeWithTenantErasure(t)
 	s.mustFail(cli.ExitUsage, "--reason is required", "tenant", "delete", "acme", "--yes")
 	s.mustFail(cli.ExitUsage, "--export requires --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
 	s.mustFail(cli.ExitUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
@@ -118,9 +118,9 @@ func TestTenantDeleteRequiresConfirmation(t *testing.T) {
 	}
 }
 
-func TestTenantDeleteEndsWithACertificate(t *testing.T) {
+func TestTenantDeleteProducesACertificateOfDataDestruction(t *testing.T) {
 	t.Parallel()
-	s, f, vkey := startErasingNode(t)
+	s, f, vkey := startNodeWithTenantErasure(t)
 	var done struct {
 		Erasure     struct{ Step string }
 		Certificate string
@@ -155,9 +155,9 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 	s.mustFail(cli.ExitUsage, "--key is required", "tenant", "certificate", "--verify", file)
 }
 
-func TestTenantDeleteIsBlockedByHoldAndRetention(t *testing.T) {
+func TestTenantDeleteIsBlockedByLegalHoldAndRetentionPeriod(t *testing.T) {
 	t.Parallel()
-	s, f, _ := startErasingNode(t)
+	s, f, _ := startNodeWithTenantErasure(t)
 	s.mustFail(cli.ExitUsage, "--reason is required", "tenant", "hold", "acme")
 	s.mustRun("tenant", "hold", "acme", "--reason", "case 7")
 	s.mustFail(cli.ExitFailure, "under legal hold", "tenant", "delete", "acme", "--reason", "x", "--yes")
@@ -180,7 +180,7 @@ func TestTenantDeleteIsBlockedByHoldAndRetention(t *testing.T) {
 
 func TestTenantDeleteWaitsForExport(t *testing.T) {
 	t.Parallel()
-	s, f, vkey := startErasingNode(t)
+	s, f, vkey := startNodeWithTenantErasure(t)
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -224,6 +224,6 @@ func TestTenantDeleteWaitsForExport(t *testing.T) {
 
 func TestGenericDeleteOfTenantSuggestsTenantDeleteCommand(t *testing.T) {
 	t.Parallel()
-	s, _, _ := startErasingNode(t)
+	s, _, _ := startNodeWithTenantErasure(t)
 	s.mustFail(cli.ExitFailure, "tenant delete", "delete", "tenant", "acme")
 }

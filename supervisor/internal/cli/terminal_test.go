@@ -52,7 +52,7 @@ func TestUsageReportOmitsZeroColumns(t *testing.T) {
 	}
 }
 
-func TestProviderTestShowsProgress(t *testing.T) {
+func TestProviderTestCommandShowsProgress(t *testing.T) {
 	t.Parallel()
 	s, _ := startLaunchFixture(t, readyTeamsManifest+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
 	for _, s.isTerminal = range []bool{true, false} {

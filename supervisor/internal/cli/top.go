@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	topHistoryFrames    = 10               // number of frames in a tenant's sparkline
-	topFullWidth        = 100              // terminal width needed to show all columns
-	topFramesPerRequest = 30               // updates per API request; 30 last one minute
-	topIdleTimeout      = 30 * time.Second // a stream without a frame for this long is abandoned
+	topSparklineSampleCount  = 10               // number of frames in a tenant's sparkline
+	topMinWidthForAllColumns = 100              // terminal width needed to show all columns
+	topUpdatesPerRequest     = 30               // updates per API request; 30 last one minute
+	topIdleTimeout           = 30 * time.Second // a stream without a frame for this long is abandoned
 )
 
 // topView holds the state of bulkhead top. Its exported fields are the JSON and YAML output.
@@ -50,7 +50,7 @@ func (a *app) topCommand() *cobra.Command {
 			if width, _ := a.screenSize(); width > 0 && a.outputFlag == "" {
 				return t.runLive(cmd.Context())
 			}
-			if err := t.readFrames(cmd.Context(), 2, func() {}); err != nil {
+			if err := t.readActivityUpdates(cmd.Context(), 2, func() {}); err != nil {
 				return err
 			}
 			if t.More > 0 {
@@ -70,7 +70,7 @@ func (t *topView) runLive(ctx context.Context) error {
 	fmt.Fprint(t.app.streams.Out, "\x1b[?1049h")
 	defer fmt.Fprint(t.app.streams.Out, "\x1b[?1049l")
 	for {
-		err := t.readFrames(ctx, topFramesPerRequest, func() { t.draw("") })
+		err := t.readActivityUpdates(ctx, topUpdatesPerRequest, func() { t.draw("") })
 		p, isProblem := errors.AsType[*client.Problem](err)
 		isClientError := isProblem && p.Status < http.StatusInternalServerError
 		switch {
@@ -88,9 +88,9 @@ func (t *topView) runLive(ctx context.Context) error {
 	}
 }
 
-// readFrames reads the given number of updates (frames) from the activity stream, and calls show after storing
+// readActivityUpdates reads the given number of updates (frames) from the activity stream, and calls show after storing
 // each in t.
-func (t *topView) readFrames(ctx context.Context, frames int, show func()) error {
+func (t *topView) readActivityUpdates(ctx context.Context, frames int, show func()) error {
 	api, err := t.app.newClient() // A new client refreshes an expiring login session.
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func (t *topView) update(ctx context.Context, api *client.Client, frame wire.Act
 	rates := map[bulkhead.TenantID][]float64{}
 	for _, r := range frame.Tenants {
 		past := append(slices.Clone(t.rateHistory[r.Tenant]), r.Rate)
-		rates[r.Tenant] = past[max(0, len(past)-topHistoryFrames):]
+		rates[r.Tenant] = past[max(0, len(past)-topSparklineSampleCount):]
 	}
 	var st wire.ClusterStatus
 	if !t.isNodeListDenied {
@@ -142,17 +142,17 @@ func (t *topView) tenantTable() output.Table {
 			cost = append(cost, parseNumber(amount).FloatString(decimalPlaces(parseNumber(amount)))+" "+currency)
 		}
 		slices.Sort(cost)
-		limit, _ := limitCell(r)
+		limit, _ := formatMostUsedLimit(r)
 		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate),
-			fmt.Sprintf("%*s", topHistoryFrames, output.Sparkline(t.rateHistory[r.Tenant])),
+			fmt.Sprintf("%*s", topSparklineSampleCount, output.Sparkline(t.rateHistory[r.Tenant])),
 			fmt.Sprintf("%5d", r.Requests), fmt.Sprintf("%6d", r.Failed), fmt.Sprintf("%7d", r.Refused), strings.Join(cost, " + "), limit)
 	}
 	return out
 }
 
-// limitCell returns the table cell for the tenant's limit that is closest to exhaustion, and the style for the
+// formatMostUsedLimit returns the table cell for the tenant's limit that is closest to exhaustion, and the style for the
 // tenant's row.
-func limitCell(r wire.TenantActivity) (text string, s textStyle) {
+func formatMostUsedLimit(r wire.TenantActivity) (text string, s textStyle) {
 	switch {
 	case r.Suspended:
 		return "suspended", yellow
@@ -195,14 +195,14 @@ func (t *topView) draw(warning string) {
 		add(unstyled, "")
 	}
 	tenants := t.tenantTable()
-	if width < topFullWidth {
+	if width < topMinWidthForAllColumns {
 		tenants = tenants.Select("tenant", "req/s", "failed", "refused", "cost", "nearest_limit")
 	}
 	heading, rows := tableLines(tenants)
 	add(bold, heading)
 	fit := max(0, min(len(t.Tenants), height-len(lines)-1))
 	for i, r := range t.Tenants[:fit] {
-		_, s := limitCell(r)
+		_, s := formatMostUsedLimit(r)
 		add(s, rows[i])
 	}
 	if more := t.More + len(t.Tenants) - fit; more > 0 {

@@ -40,7 +40,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 			add("configuration", checkUpgradeConfig(path))
 			add("feature level", checkFeatureLevel(st.Level, state.Level()))
 			add("cluster", checkClusterHealth(&st))
-			add("order", planRestartOrder(st.Nodes, a.programs.Version))
+			add("order", planRestartOrder(st.Nodes, a.daemonEntryPoints.Version))
 			return a.print(t, t.Records())
 		},
 	}

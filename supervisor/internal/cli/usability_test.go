@@ -17,7 +17,7 @@ import (
 
 // The selected CLI context applies only if no flag or variable gives an address, so that the context's token is
 // never sent to another address.
-func TestContextSuppliesAddressAndToken(t *testing.T) {
+func TestSavedCLIContextSuppliesServerAddressAndToken(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
 	s.env = map[string]string{"XDG_CONFIG_HOME": t.TempDir()}

@@ -37,7 +37,7 @@ func (p *usageFlags) addByFlag(c *cobra.Command) {
 // query validates the flags as the node would, and returns the normalized query.
 func (p *usageFlags) query(compare bool) (ledger.Query, error) {
 	for _, name := range p.groupBy {
-		if slices.Contains(logDimensions(), name) && !slices.Contains(ledger.Dimensions(), name) {
+		if slices.Contains(logGroupByFields(), name) && !slices.Contains(ledger.Dimensions(), name) {
 			return ledger.Query{}, usageErrorf("--by %s is available only from the request log: bulkhead logs --tenant TENANT --by %s",
 				name, name)
 		}
@@ -51,10 +51,10 @@ func (p *usageFlags) query(compare bool) (ledger.Query, error) {
 	return q, nil
 }
 
-// comparisonCommand sets up c to compare a period with the previous period. The period is given by an
+// configurePeriodComparisonCommand sets up c to compare a period with the previous period. The period is given by an
 // argument, a flag such as --week, or --from and --to. The default is the current month, or all time if the
 // report is grouped by month.
-func (p *usageFlags) comparisonCommand(c *cobra.Command, run func(*cobra.Command, ledger.Query) error) *cobra.Command {
+func (p *usageFlags) configurePeriodComparisonCommand(c *cobra.Command, run func(*cobra.Command, ledger.Query) error) *cobra.Command {
 	periodFlags := make([]bool, len(ledger.RelativePeriods()))
 	for i, word := range ledger.RelativePeriods() {
 		c.Flags().BoolVar(&periodFlags[i], word, false, "same as PERIOD "+word)
@@ -91,7 +91,7 @@ func (p *usageFlags) comparisonCommand(c *cobra.Command, run func(*cobra.Command
 func (a *app) usageCommand() *cobra.Command {
 	var p usageFlags
 	var v costReportOptions
-	c := p.comparisonCommand(&cobra.Command{
+	c := p.configurePeriodComparisonCommand(&cobra.Command{
 		Use: "usage [PERIOD]", Short: "Show usage and cost by tenant, compared with the previous period",
 		Long: "Show usage and cost, highest cost first. By default, this month so far is compared with the same days of last month.\n\n" +
 			"PERIOD is today, yesterday, week, month, or a date such as 2026, 2026-11, 2026-W48 or 2026-11-30, in each tenant's\n" +
@@ -103,7 +103,7 @@ func (a *app) usageCommand() *cobra.Command {
 			q.Sort = "cost"
 		}
 		v.sortColumn = q.Sort
-		return a.fetchAndPrintBill(cmd.Context(), &v, q)
+		return a.fetchAndPrintCostReport(cmd.Context(), &v, q)
 	})
 	p.addByFlag(c)
 	c.Flags().StringVar(&p.sortColumn, "sort", "", "sort by this numeric column, descending (default: cost, or time if grouped by time)")
@@ -117,14 +117,14 @@ func (a *app) usageCommand() *cobra.Command {
 func (a *app) usageExplainCommand() *cobra.Command {
 	var p usageFlags
 	var v costReportOptions
-	c := p.comparisonCommand(&cobra.Command{
+	c := p.configurePeriodComparisonCommand(&cobra.Command{
 		Use: "explain [PERIOD]", Short: "Explain why the cost grew or shrank, largest cause first",
 		Long: "Explain why the cost grew or shrank, largest cause first. By default it compares this month so far with the same days of\n" +
 			"last month. The causes add up to the difference exactly. A table shows the first ten; use --top 0 for all.\n" +
 			"PERIOD is as for bulkhead usage.",
 	}, func(cmd *cobra.Command, q ledger.Query) error {
 		if a.isTableOutput() {
-			if err := a.fetchAndPrintBill(cmd.Context(), &costReportOptions{}, q); err != nil {
+			if err := a.fetchAndPrintCostReport(cmd.Context(), &costReportOptions{}, q); err != nil {
 				return err
 			}
 			if !cmd.Flags().Changed("top") {
@@ -216,8 +216,8 @@ func (a *app) printUsageReport(ctx context.Context, q ledger.Query, asParquet bo
 	return a.print(t, rows)
 }
 
-// fetchAndPrintBill runs the report for q and prints it with printCostReport.
-func (a *app) fetchAndPrintBill(ctx context.Context, v *costReportOptions, q ledger.Query) error {
+// fetchAndPrintCostReport runs the report for q and prints it with printCostReport.
+func (a *app) fetchAndPrintCostReport(ctx context.Context, v *costReportOptions, q ledger.Query) error {
 	t, rows, err := a.fetchUsage(ctx, q)
 	if err != nil {
 		return err

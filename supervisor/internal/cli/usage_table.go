@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxBillWidth is the maximum line width of a cost table without -o wide.
-const maxBillWidth = 100
+// maxCostTableWidth is the maximum line width of a cost table without -o wide.
+const maxCostTableWidth = 100
 
 // costReportOptions controls how a cost report is displayed.
 type costReportOptions struct {
@@ -67,7 +67,7 @@ func sumRows(t *output.Table, label string, numLabels int, rows [][]string) (out
 			out = append(out, make([]string, len(row)))
 		}
 		for i, cell := range row {
-			out[at][i] = addCells(out[at][i], cell)
+			out[at][i] = sumDecimalCells(out[at][i], cell)
 			if i < numLabels || i == owner {
 				out[at][i] = " "
 			}
@@ -77,9 +77,9 @@ func sumRows(t *output.Table, label string, numLabels int, rows [][]string) (out
 	return out
 }
 
-// addCells returns the exact sum of two decimal cells. If either is not a number, it returns the first
+// sumDecimalCells returns the exact sum of two decimal cells. If either is not a number, it returns the first
 // cell that is not empty.
-func addCells(a, b string) string {
+func sumDecimalCells(a, b string) string {
 	x, errX := bulkhead.ParseTotal(a)
 	y, errY := bulkhead.ParseTotal(b)
 	if errX != nil || errY != nil {
@@ -93,9 +93,9 @@ func addCells(a, b string) string {
 }
 
 // formatCostReport prepares a cost report for a terminal. It keeps the most important non-zero columns that fit
-// into maxBillWidth and right-aligns numbers. The rows from index numDataRows on are totals.
+// into maxCostTableWidth and right-aligns numbers. The rows from index numDataRows on are totals.
 func formatCostReport(t *output.Table, opts *costReportOptions, numLabels, numDataRows int) output.Table {
-	addComparison(t, opts, numLabels, numDataRows)
+	addPeriodComparisonColumns(t, opts, numLabels, numDataRows)
 	var order []string
 	preferred := []string{
 		"cost", opts.sortColumn, "plot", "change", "%", "currency", "unpriced", "unknown", "unknown_cost", "owner",
@@ -108,7 +108,7 @@ func formatCostReport(t *output.Table, opts *costReportOptions, numLabels, numDa
 	}
 
 	var kept []string
-	room := maxBillWidth
+	room := maxCostTableWidth
 	for i, name := range order {
 		at := slices.Index(t.Columns, name)
 		if at < 0 {
@@ -139,9 +139,9 @@ func formatCostReport(t *output.Table, opts *costReportOptions, numLabels, numDa
 	return t.Select(kept...)
 }
 
-// addComparison rounds the amounts in t, and adds columns for the change since the previous period and
+// addPeriodComparisonColumns rounds the amounts in t, and adds columns for the change since the previous period and
 // for the --plot bars.
-func addComparison(t *output.Table, opts *costReportOptions, numLabels, numDataRows int) {
+func addPeriodComparisonColumns(t *output.Table, opts *costReportOptions, numLabels, numDataRows int) {
 	cost := slices.Index(t.Columns, "cost")
 	before := slices.Index(t.Columns, "cost_before")
 	maxCost := new(big.Rat)

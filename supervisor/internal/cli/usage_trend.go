@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
-// maxTrendDays is the number of days that a report's sparkline covers at most.
-const maxTrendDays = 31
+// maxSparklineDays is the number of days that a report's sparkline covers at most.
+const maxSparklineDays = 31
 
 // addCostSparklines adds a sparkline of the daily cost to each row of t, the report for q. All sparklines cover the
 // same days, ending with the last day that has any usage.
@@ -34,7 +34,7 @@ func (a *app) addCostSparklines(ctx context.Context, q ledger.Query, t *output.T
 	}
 	var days []string
 	at, _ := time.Parse(time.DateOnly, last)
-	for at.Format(time.DateOnly) >= first && len(days) < maxTrendDays {
+	for at.Format(time.DateOnly) >= first && len(days) < maxSparklineDays {
 		days = slices.Insert(days, 0, at.Format(time.DateOnly))
 		at = at.AddDate(0, 0, -1)
 	}

@@ -79,7 +79,7 @@ func (a formAction) submit(p *pageContext) error {
 	a.exposeToTemplates(p)
 	var err error
 	if a.HasPlan() {
-		err = a.planOrApply(p)
+		err = a.previewOrApplyChanges(p)
 	} else {
 		err = a.execute(p)
 	}
@@ -117,9 +117,9 @@ func notConfirmedError(name string) error {
 	return userError(http.StatusUnprocessableEntity, "Nothing was done: type %s to confirm.", name)
 }
 
-// planOrApply applies the form's manifests if the form carries the digest of their plan and the user has typed
+// previewOrApplyChanges applies the form's manifests if the form carries the digest of their plan and the user has typed
 // the name of the first object. Otherwise, or if the plan has changed since, it shows the current plan.
-func (a formAction) planOrApply(p *pageContext) error {
+func (a formAction) previewOrApplyChanges(p *pageContext) error {
 	objects, err := a.buildObjects(p)
 	if err != nil {
 		return err
@@ -127,15 +127,15 @@ func (a formAction) planOrApply(p *pageContext) error {
 	name := objects[0].Name
 	digest := p.Param("plan_digest")
 	if digest == "" {
-		return renderPlan(p, objects, nil)
+		return renderChangePreview(p, objects, nil)
 	}
 	if p.Param("confirm") != name {
-		return renderPlan(p, objects, notConfirmedError(name))
+		return renderChangePreview(p, objects, notConfirmedError(name))
 	}
 
 	_, err = p.client().Apply(p.ctx(), wire.Apply{Objects: objects, PlanDigest: digest})
 	if problem, ok := errors.AsType[*client.Problem](err); ok && problem.Code == string(bulkhead.CodePlanChanged) {
-		return renderPlan(p, objects, err)
+		return renderChangePreview(p, objects, err)
 	}
 	if err != nil {
 		return err
@@ -147,16 +147,16 @@ func (a formAction) planOrApply(p *pageContext) error {
 	return p.redirect(p.URL(a.Parent))
 }
 
-// planView is the data of the template "plan", which previews the changes of a form and asks for confirmation.
-type planView struct {
+// changePreviewData is the data of the template "plan", which previews the changes of a form and asks for confirmation.
+type changePreviewData struct {
 	Plan         any        // a wire.Applied as decoded JSON
 	ConfirmName  string     // the text that the user must type to confirm
 	HiddenFields url.Values // the original form, with the plan's digest
 }
 
-// renderPlan shows the plan for objects with a form that confirms it. rejection, if not nil, is the reason why
+// renderChangePreview shows the plan for objects with a form that confirms it. rejection, if not nil, is the reason why
 // the previous confirmation was not accepted.
-func renderPlan(p *pageContext, objects []manifest.Object, rejection error) error {
+func renderChangePreview(p *pageContext, objects []manifest.Object, rejection error) error {
 	plan, err := p.client().Apply(p.ctx(), wire.Apply{Objects: objects, DryRun: true})
 	decoded, err := asJSON(plan, err)
 	if err != nil {
@@ -166,7 +166,7 @@ func renderPlan(p *pageContext, objects []manifest.Object, rejection error) erro
 	p.form.Del("confirm")
 	p.form.Del("idempotency_key")
 	p.form.Set("plan_digest", plan.PlanDigest)
-	p.Result = planView{Plan: decoded, ConfirmName: objects[0].Name, HiddenFields: p.form}
+	p.Result = changePreviewData{Plan: decoded, ConfirmName: objects[0].Name, HiddenFields: p.form}
 
 	status := http.StatusOK
 	if rejection != nil {

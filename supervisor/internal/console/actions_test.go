@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestLimitsChangeOnlyAfterThePlanIsConfirmed(t *testing.T) {
+func TestTenantLimitsChangeOnlyAfterUserConfirmsThePreview(t *testing.T) {
 	f := newFixture(t)
 	b, owner := f.signIn("admin"), f.signIn("owner")
 	const raise = "set-limits?tenant=fraud&revision=1&daily_cost=555.00"
@@ -42,7 +42,7 @@ func TestLimitsFormReplacesOnlyTheLimits(t *testing.T) {
 	b.expect(200, b.newGetRequest("tenant?tenant=fraud"), "Fraud prevention")
 }
 
-func TestNewTenantIsReadyForKeys(t *testing.T) {
+func TestAPIKeyCanBeCreatedRightAfterCreatingATenant(t *testing.T) {
 	b := newFixture(t).signIn("admin")
 	b.expect(404, b.newGetRequest("tenant?tenant=new"))
 
@@ -56,7 +56,7 @@ func policyManifest(tenant, model string) string {
 	return "kind: Policy\r\nmetadata: {name: few, tenant: " + tenant + "}\r\nspec: {models: [" + model + "]}"
 }
 
-func TestChangedPlanIsShownAgainInsteadOfApplied(t *testing.T) {
+func TestStalePreviewIsShownAgainInsteadOfBeingApplied(t *testing.T) {
 	f := newFixture(t)
 	b, colleague := f.signIn("owner"), f.signIn("admin")
 	allowedModel := func() string {
@@ -124,12 +124,12 @@ func TestOperatorActionsRequireThePlatformAdminRole(t *testing.T) {
 	}
 }
 
-func TestAuditorCanVerifyAuditLogAndStatement(t *testing.T) {
+func TestAuditorCanVerifyAuditLogAndBillingStatement(t *testing.T) {
 	f := newFixture(t).withSampleData()
 	b := f.signIn("tenant-auditor")
 	b.expect(200, b.newPostRequest("verify-audit"), "is intact", "tenant/fraud", "!support")
 
-	downloaded := b.expect(200, b.newGetRequest("statement.note?month="+f.closedMonth)).Body.String()
+	downloaded := b.expect(200, b.newGetRequest("statement.note?month="+f.finalizedBillingMonth)).Body.String()
 	pasted := strings.ReplaceAll(downloaded, "\n", "\r\n")
 	b.expect(200, b.newPostRequest("verify-statement", "note", pasted), "Verified", "812.34")
 	b.expect(422, b.newPostRequest("verify-statement", "note", strings.Replace(pasted, "812.34", "812.33", 1)), "is not valid")
@@ -185,7 +185,7 @@ func (b *fakeBrowser) countAuditRecords(action string) int {
 	return strings.Count(b.expect(200, b.newGetRequest("audit?all=true&action="+action)).Body.String(), "<data")
 }
 
-func TestErrorsCiteLineNumbersOnlyForTypedManifests(t *testing.T) {
+func TestFormErrorsIncludeLineNumbersOnlyForUserEnteredYAML(t *testing.T) {
 	b := newFixture(t).signIn("admin")
 	b.expect(422, b.newPostRequest("set-limits?tenant=fraud", "daily_cost", "-1"), "must not be negative", "!form:")
 	b.expect(422, b.newPostRequest("edit-policy?tenant=fraud", "document", "a: ["), "form:2")

@@ -108,7 +108,7 @@ func (a templateAPI) usageReport(from string, query wire.UsageQuery) (any, error
 
 // AuditRecords returns the audit records that match the URL parameters "all", "actor", "action" and "before".
 func (a templateAPI) AuditRecords() ([]any, error) {
-	before, err := a.page.beforeSeqParam()
+	before, err := a.page.parsePaginationCursor()
 	if err != nil {
 		return nil, err
 	}
@@ -126,9 +126,9 @@ func (a templateAPI) AuditRecords() ([]any, error) {
 	return records, err
 }
 
-// beforeSeqParam returns the URL parameter "before", or 0 if it is absent. It is the pagination cursor of a log:
+// parsePaginationCursor returns the URL parameter "before", or 0 if it is absent. It is the pagination cursor of a log:
 // only records with a lower sequence number are shown.
-func (p *pageContext) beforeSeqParam() (uint64, error) {
+func (p *pageContext) parsePaginationCursor() (uint64, error) {
 	before, err := strconv.ParseUint(cmp.Or(p.Param("before"), "0"), 10, 64)
 	if err != nil {
 		return 0, userError(http.StatusUnprocessableEntity, "%.40q is not a sequence number.", p.Param("before"))
@@ -136,42 +136,42 @@ func (p *pageContext) beforeSeqParam() (uint64, error) {
 	return before, nil
 }
 
-// optionalResult is the result of a call whose failure leaves the rest of the page usable.
-type optionalResult struct {
+// valueOrErrorMessage is the result of a call whose failure leaves the rest of the page usable.
+type valueOrErrorMessage struct {
 	Value jsonObject // nil if the call failed; a list is in the entry "items"
 	Error string     // message for the user if the call failed
 }
 
-func newOptionalResult(value any, err error) optionalResult {
+func newOptionalResult(value any, err error) valueOrErrorMessage {
 	if err != nil {
 		_, message := explainError(err)
-		return optionalResult{Error: message}
+		return valueOrErrorMessage{Error: message}
 	}
 	if object, ok := value.(jsonObject); ok {
-		return optionalResult{Value: object}
+		return valueOrErrorMessage{Value: object}
 	}
-	return optionalResult{Value: jsonObject{"items": value}}
+	return valueOrErrorMessage{Value: jsonObject{"items": value}}
 }
 
 // TryCluster returns the status of the cluster. A failure is reported in the result, so that the rest of the
 // page still renders.
-func (a templateAPI) TryCluster() optionalResult { return newOptionalResult(a.Cluster()) }
+func (a templateAPI) TryCluster() valueOrErrorMessage { return newOptionalResult(a.Cluster()) }
 
 // TryWorker returns the status of the tenant's worker process (a wire.Worker). A failure is reported in the
 // result, so that the rest of the page still renders.
-func (a templateAPI) TryWorker() optionalResult {
+func (a templateAPI) TryWorker() valueOrErrorMessage {
 	return newOptionalResult(asJSON(a.page.client().Worker(a.page.ctx(), a.page.Tenant)))
 }
 
 // TryLimits returns the tenant's limits and their use (a list of control.LimitStatus). A failure is reported in
 // the result, so that the rest of the page still renders.
-func (a templateAPI) TryLimits() optionalResult {
+func (a templateAPI) TryLimits() valueOrErrorMessage {
 	return newOptionalResult(asJSON(a.page.client().Limits(a.page.ctx(), wire.LimitsQuery{Tenant: a.page.Tenant})))
 }
 
 // TryModels returns the status of the tenant's hosted models (a wire.HostedModels). A failure is reported in the
 // result, so that the rest of the page still renders.
-func (a templateAPI) TryModels() optionalResult {
+func (a templateAPI) TryModels() valueOrErrorMessage {
 	return newOptionalResult(asJSON(a.page.client().ListModels(a.page.ctx(), a.page.Tenant)))
 }
 

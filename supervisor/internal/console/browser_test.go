@@ -26,7 +26,7 @@ func TestEveryPageRendersInChromium(t *testing.T) {
 	}
 	f.withSampleData()
 
-	node := exec.CommandContext(t.Context(), "node", "../../../scripts/compat/browser/screens.mjs", f.url, f.sampleRequestID, f.closedMonth)
+	node := exec.CommandContext(t.Context(), "node", "../../../scripts/compat/browser/screens.mjs", f.url, f.sampleRequestID, f.finalizedBillingMonth)
 	node.Stdout, node.Stderr = os.Stdout, os.Stderr
 	f.requireNoError(node.Run())
 }

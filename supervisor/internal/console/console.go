@@ -103,7 +103,7 @@ func (c *Console) registerPages() {
 	c.handlePublic(http.MethodGet, "{$}", func(p *pageContext) error { return p.redirect("overview") })
 	c.handlePublic(http.MethodGet, "{other}", func(*pageContext) error { return userError(http.StatusNotFound, "There is no such page.") })
 	c.handlePublic(http.MethodGet, "sign-in", func(p *pageContext) error { return p.renderSignIn(http.StatusOK, "") })
-	c.handlePublic(http.MethodPost, "sign-in", (*pageContext).redeemLink)
+	c.handlePublic(http.MethodPost, "sign-in", (*pageContext).redeemSignInLink)
 	c.handlePublic(http.MethodGet, "sso", (*pageContext).beginSSO)
 	c.handlePublic(http.MethodGet, "callback", (*pageContext).finishSSO)
 	c.handlePublic(http.MethodPost, "sign-out", (*pageContext).signOut)

@@ -60,8 +60,8 @@ type fixture struct {
 	keysByProject map[string]bulkhead.KeyID // one key per TENANT/PROJECT
 
 	// These are set by withSampleData.
-	sampleRequestID string // ID of the newest request of the tenant fraud
-	closedMonth     string
+	sampleRequestID       string // ID of the newest request of the tenant fraud
+	finalizedBillingMonth string
 
 	mu                sync.Mutex
 	logs              map[bulkhead.TenantID][]receipt.Record
@@ -294,7 +294,7 @@ func (f *fixture) withSampleData() *fixture {
 	f.requireNoError(err)
 
 	past := time.Now().UTC().AddDate(0, 0, -70)
-	f.closedMonth = past.Format("2006-01")
+	f.finalizedBillingMonth = past.Format("2006-01")
 	for i, team := range slices.Sorted(maps.Keys(f.keysByProject)) {
 		n := int64(i)
 		f.CommitReceipts(f.t, f.servedReceipt(team, past, 81234+n*977, 0), f.servedReceipt(team, past, 145078-n*9133, 1))

@@ -18,10 +18,10 @@ import (
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		// These return a <data> element with both the formatted and the exact value.
-		"count":       func(v any) template.HTML { return dataElement(v, formatNumber(v, 0)) },
-		"ms":          func(v any) template.HTML { return dataElement(v, formatNumber(v, 0)+" ms") },
-		"money":       func(v any) template.HTML { return dataElement(v, formatMoney(v)) },
-		"dataElement": dataElement,
+		"count":       func(v any) template.HTML { return htmlDataElement(v, formatNumber(v, 0)) },
+		"ms":          func(v any) template.HTML { return htmlDataElement(v, formatNumber(v, 0)+" ms") },
+		"money":       func(v any) template.HTML { return htmlDataElement(v, formatMoney(v)) },
+		"dataElement": htmlDataElement,
 
 		"formatNumber": formatNumber,
 		"formatMoney":  formatMoney,
@@ -39,7 +39,7 @@ func templateFuncs() template.FuncMap {
 
 		"list":        func(items ...any) []any { return items },
 		"where":       filterByField,
-		"chartMaxima": chartMaxima,
+		"chartMaxima": chartAxisMaxByCurrency,
 		"page":        pageOrDefault,
 		"random":      rand.Text,
 		"fail":        func(status int, message string) (string, error) { return "", userError(status, "%s", message) },
@@ -87,8 +87,8 @@ func toJSON(value any) (string, error) {
 	return string(raw), err
 }
 
-// dataElement returns a <data> element that displays formatted and carries the API's exact value.
-func dataElement(exact any, formatted string) template.HTML {
+// htmlDataElement returns a <data> element that displays formatted and carries the API's exact value.
+func htmlDataElement(exact any, formatted string) template.HTML {
 	value := template.HTMLEscapeString(cmp.Or(toText(exact), "0"))
 	return template.HTML(fmt.Sprintf(`<data value="%s" title="%s">%s</data>`, value, value, template.HTMLEscapeString(formatted)))
 }
@@ -152,9 +152,9 @@ func filterByField(field string, value, list any) []any {
 	return matches
 }
 
-// chartMaxima returns the top of the vertical axis for each currency in a usage report: the highest cost, rounded
+// chartAxisMaxByCurrency returns the top of the vertical axis for each currency in a usage report: the highest cost, rounded
 // up to one significant digit.
-func chartMaxima(report any) map[string]float64 {
+func chartAxisMaxByCurrency(report any) map[string]float64 {
 	maxima := map[string]float64{}
 	for _, row := range jsonObjects(report) {
 		currency, cost := toText(row["currency"]), toFloat(row["cost"])

@@ -91,7 +91,7 @@ func runLaunchCheck(p *pageContext) (any, error) {
 	p.form.Set("reason", cmp.Or(p.Param("reason"), "launch check"))
 
 	// The check makes several writes, which must not share the form's idempotency key.
-	api := p.clientWithKey("")
+	api := p.clientWithIdempotencyKey("")
 	return asJSON(p.console.cfg.Launch(p.ctx(), api, p.Tenant+"/"+project, p.Param("model")))
 }
 
@@ -180,8 +180,8 @@ func parseLimits(p *pageContext) (*manifest.Limits, error) {
 		TokensPerMinute:   form.parseCount("tokens_per_minute"),
 		Burst:             form.parseCount("burst"),
 		Concurrency:       form.parseCount("concurrency"),
-		Daily:             form.parseWindow("daily"),
-		Monthly:           form.parseWindow("monthly"),
+		Daily:             form.parseLimitsForPeriod("daily"),
+		Monthly:           form.parseLimitsForPeriod("monthly"),
 	}
 	if limits == (manifest.Limits{}) {
 		return nil, form.err
@@ -216,8 +216,8 @@ func (f *limitsForm) parseCost(field string) *bulkhead.Money {
 	return &cost
 }
 
-// parseWindow parses the fields PREFIX_requests, PREFIX_tokens and PREFIX_cost.
-func (f *limitsForm) parseWindow(prefix string) *manifest.Window {
+// parseLimitsForPeriod parses the fields PREFIX_requests, PREFIX_tokens and PREFIX_cost.
+func (f *limitsForm) parseLimitsForPeriod(prefix string) *manifest.Window {
 	window := manifest.Window{
 		Requests: f.parseCount(prefix + "_requests"),
 		Tokens:   f.parseCount(prefix + "_tokens"),

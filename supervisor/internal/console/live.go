@@ -80,7 +80,7 @@ func (a templateAPI) Requests() (any, error) {
 }
 
 func (a templateAPI) tenantLogRequests() (any, error) {
-	before, err := a.page.beforeSeqParam()
+	before, err := a.page.parsePaginationCursor()
 	if err != nil {
 		return nil, err
 	}

@@ -13,25 +13,25 @@ type page struct {
 	Group  string // heading under which the navigation lists it; empty if it is not listed
 	Parent string // name of the listed page that leads to it, if it is not listed itself
 
-	navOperations []string // the navigation lists it for users who may call one of these API operations
-	needsTenant   bool     // a tenant must be selected first
-	isFragment    bool     // the script loads it into another page, so it has no layout
+	operationsThatShowNavLink []string // the navigation lists it for users who may call one of these API operations
+	needsTenant               bool     // a tenant must be selected first
+	isFragment                bool     // the script loads it into another page, so it has no layout
 }
 
 // pages lists all pages in the order of the navigation.
 var pages = []page{
-	{Name: "overview", Title: "Overview", Group: "Monitoring", navOperations: []string{"overview"}},
-	{Name: "tenant", Title: "Limits and spend", Group: "Monitoring", navOperations: []string{"limits"}, needsTenant: true},
-	{Name: "requests", Title: "Requests", Group: "Monitoring", navOperations: []string{"logs", "list-requests"}},
-	{Name: "keys", Title: "Keys", Group: "Access", navOperations: []string{"list-keys"}, needsTenant: true},
-	{Name: "users", Title: "Users and grants", Group: "Access", navOperations: []string{"list-objects"}, needsTenant: true},
-	{Name: "policies", Title: "Policies", Group: "Access", navOperations: []string{"list-objects"}},
-	{Name: "routes", Title: "Providers and routes", Group: "Infrastructure", navOperations: []string{"list-objects"}},
-	{Name: "gpus", Title: "GPUs and models", Group: "Infrastructure", navOperations: []string{"list-slices"}},
-	{Name: "cluster", Title: "Cluster", Group: "Infrastructure", navOperations: []string{"cluster-status"}},
-	{Name: "audit", Title: "Audit log", Group: "Compliance", navOperations: []string{"audit"}},
-	{Name: "statements", Title: "Statements", Group: "Compliance", navOperations: []string{"list-statements"}},
-	{Name: "launch", Title: "Launch check", Group: "Compliance", navOperations: []string{"pass-launch"}, needsTenant: true},
+	{Name: "overview", Title: "Overview", Group: "Monitoring", operationsThatShowNavLink: []string{"overview"}},
+	{Name: "tenant", Title: "Limits and spend", Group: "Monitoring", operationsThatShowNavLink: []string{"limits"}, needsTenant: true},
+	{Name: "requests", Title: "Requests", Group: "Monitoring", operationsThatShowNavLink: []string{"logs", "list-requests"}},
+	{Name: "keys", Title: "Keys", Group: "Access", operationsThatShowNavLink: []string{"list-keys"}, needsTenant: true},
+	{Name: "users", Title: "Users and grants", Group: "Access", operationsThatShowNavLink: []string{"list-objects"}, needsTenant: true},
+	{Name: "policies", Title: "Policies", Group: "Access", operationsThatShowNavLink: []string{"list-objects"}},
+	{Name: "routes", Title: "Providers and routes", Group: "Infrastructure", operationsThatShowNavLink: []string{"list-objects"}},
+	{Name: "gpus", Title: "GPUs and models", Group: "Infrastructure", operationsThatShowNavLink: []string{"list-slices"}},
+	{Name: "cluster", Title: "Cluster", Group: "Infrastructure", operationsThatShowNavLink: []string{"cluster-status"}},
+	{Name: "audit", Title: "Audit log", Group: "Compliance", operationsThatShowNavLink: []string{"audit"}},
+	{Name: "statements", Title: "Statements", Group: "Compliance", operationsThatShowNavLink: []string{"list-statements"}},
+	{Name: "launch", Title: "Launch check", Group: "Compliance", operationsThatShowNavLink: []string{"pass-launch"}, needsTenant: true},
 	{Name: "tenants", Title: "Tenants"},
 	{Name: "request", Title: "Request", Parent: "requests", needsTenant: true},
 	{Name: "statement", Title: "Statement", Parent: "statements", needsTenant: true},
@@ -58,7 +58,7 @@ func (pg page) serve(p *pageContext) error {
 func (p *pageContext) Navigation() []page {
 	var listed []page
 	for _, pg := range pages {
-		if p.Can(pg.navOperations...) {
+		if p.Can(pg.operationsThatShowNavLink...) {
 			listed = append(listed, pg)
 		}
 	}

@@ -50,7 +50,7 @@ func TestEveryPageRendersOrIsDeniedAccordingToRole(t *testing.T) {
 		}
 
 		for _, pg := range pages {
-			url := pg.Name + "?tenant=fraud&month=" + f.closedMonth + "&request=" + f.sampleRequestID
+			url := pg.Name + "?tenant=fraud&month=" + f.finalizedBillingMonth + "&request=" + f.sampleRequestID
 			checkNoActiveContent(t, b.expect(statusByLetter[access[pg.Name][i]], b.newGetRequest(url), forbidden...))
 		}
 
@@ -116,7 +116,7 @@ func TestUserInputIsEscapedOnPagesAndForms(t *testing.T) {
 	}
 }
 
-func TestPromptsRequireAGrantAndReadsAreAudited(t *testing.T) {
+func TestViewingPromptsRequiresAnAccessGrantAndIsAudited(t *testing.T) {
 	f := newFixture(t).withSampleData()
 	b, owner := f.signIn("admin"), f.signIn("owner")
 	page := "request?tenant=fraud&content=true&request=" + f.sampleRequestID
@@ -193,7 +193,7 @@ func TestOverviewListsTheTenMostExpensiveTenants(t *testing.T) {
 	}
 }
 
-func TestChartScalesBarsToARoundMaximum(t *testing.T) {
+func TestCostChartAxisMaximumIsRoundedUp(t *testing.T) {
 	f := newFixture(t)
 	f.setTimeZonesToNoon()
 	firstDay := time.Now().Add(-29 * 24 * time.Hour)

@@ -81,13 +81,13 @@ func TestStatusPagesAreAuditedButWorkWithoutTheAuditLog(t *testing.T) {
 	readStatus()
 }
 
-// floodingWorkers respond to every query with 5,000 copies of a record, regardless of its limit.
-type floodingWorkers struct {
+// limitIgnoringWorkers respond to every query with 5,000 copies of a record, regardless of its limit.
+type limitIgnoringWorkers struct {
 	record    receipt.Record
 	readToEnd atomic.Bool
 }
 
-func (f *floodingWorkers) Query(context.Context, bulkhead.TenantID) (*http.Client, func(), error) {
+func (f *limitIgnoringWorkers) Query(context.Context, bulkhead.TenantID) (*http.Client, func(), error) {
 	return inProcessClient(func(w http.ResponseWriter, _ *http.Request) {
 		for range 5000 {
 			if err := json.NewEncoder(w).Encode(f.record); err != nil {
@@ -98,8 +98,8 @@ func (f *floodingWorkers) Query(context.Context, bulkhead.TenantID) (*http.Clien
 	}), func() {}, nil
 }
 
-func TestRequestListReadsOnlyLimitRecordsFromAWorker(t *testing.T) {
-	var workers floodingWorkers
+func TestRequestListStopsReadingFromWorkerOnceLimitIsReached(t *testing.T) {
+	var workers limitIgnoringWorkers
 	f := newFixture(t, func(cfg *admin.Config) { cfg.Workloads.Workers = &workers })
 	f.recordRequests(f.servedReceipt("fraud/scoring", time.Now(), 1, 0))
 	workers.record = f.logs["fraud"][0]
@@ -129,7 +129,7 @@ func TestFullSessionStoreEvictsFromUsersWithMostSessions(t *testing.T) {
 	}
 }
 
-func TestCrossSiteSignInWarnsAndDropsTheReason(t *testing.T) {
+func TestCrossSiteSignInShowsWarningAndStripsAuditReasonFromRedirect(t *testing.T) {
 	b := &fakeBrowser{fixture: newFixture(t)}
 	const warning = `id="cross-site-warning"`
 	for site, want := range map[string]string{"none": "!" + warning, "cross-site": warning, "same-site": warning} {
@@ -170,7 +170,7 @@ func TestBackgroundRequestsDoNotKeepTheSessionAlive(t *testing.T) {
 	}
 }
 
-func TestLiveViewsPerSessionAreLimited(t *testing.T) {
+func TestConcurrentLiveRequestStreamsPerSessionAreLimited(t *testing.T) {
 	b := newFixture(t).signIn("owner")
 	for i := range maxLiveStreams + 1 {
 		want := http.StatusOK

@@ -18,8 +18,8 @@ const (
 	sessionIdleTimeout = 30 * time.Minute
 	maxSessionLifetime = 10 * time.Hour
 
-	// tokenRenewalMargin is how long before its expiry an SSO token is renewed.
-	tokenRenewalMargin = 30 * time.Second
+	// renewTokenBeforeExpiry is how long before its expiry an SSO token is renewed.
+	renewTokenBeforeExpiry = 30 * time.Second
 
 	// These limits count both sessions and unused sign-in links.
 	maxSessionsPerUser = 16
@@ -97,18 +97,18 @@ func (s *Sessions) evictOldest(matches func(*session) bool) {
 	delete(s.byID, oldestID)
 }
 
-// lookupMode selects the side effect of Sessions.find on the session that it finds.
-type lookupMode int
+// sessionLookupMode selects the side effect of Sessions.find on the session that it finds.
+type sessionLookupMode int
 
 const (
-	lookupPeek   lookupMode = iota // leave the session unchanged
-	lookupTouch                    // restart its idle timeout
-	lookupRemove                   // end it
+	lookupPeek   sessionLookupMode = iota // leave the session unchanged
+	lookupTouch                           // restart its idle timeout
+	lookupRemove                          // end it
 )
 
 // find returns the session with the given secret. It returns nil if there is none, it has expired, or it is bound
 // to a browser with a different fingerprint.
-func (s *Sessions) find(secret, fingerprint string, mode lookupMode) *session {
+func (s *Sessions) find(secret, fingerprint string, mode sessionLookupMode) *session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -135,7 +135,7 @@ func (s *session) bearerToken(ctx context.Context) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	expiresSoon := !s.token.Expiry.IsZero() && time.Until(s.token.Expiry) < tokenRenewalMargin
+	expiresSoon := !s.token.Expiry.IsZero() && time.Until(s.token.Expiry) < renewTokenBeforeExpiry
 	if s.provider != nil && expiresSoon {
 		// Finish even if the browser disconnects, because the response has the only copy of the next refresh token.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), identityProviderTimeout)

@@ -106,7 +106,7 @@ func addSession(s *Sessions, user string) (secret string) {
 func TestLinksAndSessionsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Sessions
-		checkLifetime := func(name, secret string, mode lookupMode, wantMinutes int) {
+		checkLifetime := func(name, secret string, mode sessionLookupMode, wantMinutes int) {
 			minutes := 0
 			time.Sleep(time.Second) // Avoid looking at the exact instant of the expiry.
 			for minutes < 1000 && s.find(secret, "", mode) != nil {

@@ -73,7 +73,7 @@ func (p *pageContext) cookieValue(suffix string) string {
 }
 
 // findSession returns the browser's session, or nil.
-func (p *pageContext) findSession(mode lookupMode) *session {
+func (p *pageContext) findSession(mode sessionLookupMode) *session {
 	return p.console.cfg.Sessions.find(p.cookieValue(sessionCookie), p.browserFingerprint(), mode)
 }
 
@@ -85,8 +85,8 @@ func (p *pageContext) renderSignIn(status int, errorMessage string) error {
 	return p.render(status, "sign-in")
 }
 
-// redeemLink exchanges a one-time link, or just its secret, for a session.
-func (p *pageContext) redeemLink() error {
+// redeemSignInLink exchanges a one-time link, or just its secret, for a session.
+func (p *pageContext) redeemSignInLink() error {
 	if err := p.readForm(maxSignInFormBytes); err != nil {
 		return err
 	}

@@ -14,10 +14,10 @@ import (
 )
 
 var (
-	templateActionPattern = regexp.MustCompile(`\{\{.*?\}\}`)
-	stringLiteralPattern  = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
-	jsonFieldPattern      = regexp.MustCompile(`\.([a-z][a-z0-9_]*)`)
-	whereFieldPattern     = regexp.MustCompile(`where "(\w+)"`)
+	templateActionPattern    = regexp.MustCompile(`\{\{.*?\}\}`)
+	stringLiteralPattern     = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	jsonFieldPattern         = regexp.MustCompile(`\.([a-z][a-z0-9_]*)`)
+	templateWhereCallPattern = regexp.MustCompile(`where "(\w+)"`)
 )
 
 // A template renders a JSON field that does not exist as empty, so renaming a field would otherwise go unnoticed.
@@ -25,7 +25,7 @@ func TestTemplatesUseOnlyJSONFieldsThatTheAPIReturns(t *testing.T) {
 	known := apiFieldNames(t)
 	addJSONFieldNames(known, reflect.TypeFor[archive.Statement]())
 	addJSONFieldNames(known, reflect.TypeFor[wire.AuditVerifySummary]())
-	// These fields come from optionalResult and Config.Launch.
+	// These fields come from valueOrErrorMessage and Config.Launch.
 	for _, name := range []string{"items", "check", "why"} {
 		known[name] = true
 	}
@@ -41,7 +41,7 @@ func TestTemplatesUseOnlyJSONFieldsThatTheAPIReturns(t *testing.T) {
 		}
 		for _, action := range templateActionPattern.FindAllString(string(source), -1) {
 			uses := jsonFieldPattern.FindAllStringSubmatch(stringLiteralPattern.ReplaceAllString(action, ""), -1)
-			for _, use := range append(uses, whereFieldPattern.FindAllStringSubmatch(action, -1)...) {
+			for _, use := range append(uses, templateWhereCallPattern.FindAllStringSubmatch(action, -1)...) {
 				if !known[use[1]] {
 					t.Errorf("%s: %s uses the unknown field %s", file, action, use[1])
 				}

@@ -15,22 +15,22 @@ import (
 // client returns an API client that acts as the signed-in user. Its writes use the form's idempotency key, so
 // a form that is submitted twice takes effect once.
 func (p *pageContext) client() *client.Client {
-	return p.clientWithKey(p.Param("idempotency_key"))
+	return p.clientWithIdempotencyKey(p.Param("idempotency_key"))
 }
 
-// clientWithKey is like client with the given idempotency key. If that is empty, each write gets its own.
-func (p *pageContext) clientWithKey(idempotencyKey string) *client.Client {
+// clientWithIdempotencyKey is like client with the given idempotency key. If that is empty, each write gets its own.
+func (p *pageContext) clientWithIdempotencyKey(idempotencyKey string) *client.Client {
 	cfg := &p.console.cfg
 	api, _ := client.New(client.Config{ // It can fail only with a CAFile.
 		Addrs:  []string{"http://" + cfg.Node},
 		Token:  p.session.bearerToken(p.ctx()),
 		Reason: p.Param("reason"),
 		Transport: &handlerTransport{
-			handler:           cfg.API,
-			remoteAddr:        p.r.RemoteAddr,
-			idempotencyKey:    idempotencyKey,
-			recordStatusReads: !p.isBackgroundRequest(),
-			log:               cfg.Log,
+			handler:          cfg.API,
+			remoteAddr:       p.r.RemoteAddr,
+			idempotencyKey:   idempotencyKey,
+			auditStatusReads: !p.isBackgroundRequest(),
+			log:              cfg.Log,
 		},
 	})
 	return api
@@ -42,9 +42,9 @@ type handlerTransport struct {
 	handler        http.Handler
 	remoteAddr     string // the browser's address and port
 	idempotencyKey string // if not empty, replaces the key that the client generated
-	// recordStatusReads asks the API to audit status reads too, through the header wire.HeaderRecord.
-	recordStatusReads bool
-	log               *zap.Logger
+	// auditStatusReads asks the API to audit status reads too, through the header wire.HeaderRecord.
+	auditStatusReads bool
+	log              *zap.Logger
 }
 
 // RoundTrip returns once the handler has written its headers. The handler keeps running until it finishes or
@@ -53,7 +53,7 @@ func (t *handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(r.Context())
 	r = r.Clone(ctx)
 	r.RemoteAddr = t.remoteAddr
-	r.Header.Set(wire.HeaderRecord, strconv.FormatBool(t.recordStatusReads))
+	r.Header.Set(wire.HeaderRecord, strconv.FormatBool(t.auditStatusReads))
 	if t.idempotencyKey != "" {
 		r.Header.Set(wire.HeaderIdempotencyKey, t.idempotencyKey)
 	}

@@ -146,10 +146,10 @@ func (c *Checker) checkKeys(t Team) {
 				account, strings.Join(envs, " and ")))
 		}
 	}
-	c.addProblemFinding(t, "", "keys separated", fmt.Sprintf("%d keys, no service account in two environments", len(keys)), shared...)
-	c.addProblemFinding(t, "", "keys expire", "all keys outside prod expire",
+	c.addPassOrFailFinding(t, "", "keys separated", fmt.Sprintf("%d keys, no service account in two environments", len(keys)), shared...)
+	c.addPassOrFailFinding(t, "", "keys expire", "all keys outside prod expire",
 		formatProblemList("keys outside prod that never expire", neverExpiring))
-	c.addProblemFinding(t, "", "keys owned", "every key has an owner",
+	c.addPassOrFailFinding(t, "", "keys owned", "every key has an owner",
 		formatProblemList("keys whose owner is not an email address", ownerless))
 }
 
@@ -187,7 +187,7 @@ func (c *Checker) checkOwners(teams []Team) {
 		if len(owners) == 1 && strings.EqualFold(owners[0], tenant.Owner) {
 			problem = tenant.Owner + " is the only owner of the tenant, its service accounts and its keys"
 		}
-		c.addProblemFinding(t, "", check, "services have owners other than the tenant's owner", problem)
+		c.addPassOrFailFinding(t, "", check, "services have owners other than the tenant's owner", problem)
 	}
 
 	for _, owner := range slices.Sorted(maps.Keys(teamsByOwner)) {

@@ -137,7 +137,7 @@ func (c *Checker) CheckTeams(ctx context.Context, teams []Team) ([]Finding, erro
 	for _, t := range teams {
 		if !c.hasFailed(t) {
 			err := c.cfg.Admin.PassLaunch(ctx, wire.Launch{Tenant: t.Tenant, Project: t.Project})
-			c.addProblemFinding(t, "", "launch recorded", "the project has passed", errorText(err))
+			c.addPassOrFailFinding(t, "", "launch recorded", "the project has passed", errorText(err))
 		}
 	}
 	return c.findings, nil
@@ -172,9 +172,9 @@ func (c *Checker) addFinding(t Team, env, check string, result Result, detail st
 	c.findings = append(c.findings, Finding{t.String(), env, check, result, detail})
 }
 
-// addProblemFinding adds a failed finding that lists the non-empty problems or, if there are none, a passed finding
+// addPassOrFailFinding adds a failed finding that lists the non-empty problems or, if there are none, a passed finding
 // with the text success.
-func (c *Checker) addProblemFinding(t Team, env, check, success string, problems ...string) {
+func (c *Checker) addPassOrFailFinding(t Team, env, check, success string, problems ...string) {
 	problems = slices.DeleteFunc(problems, func(p string) bool { return p == "" })
 	if len(problems) > 0 {
 		c.addFinding(t, env, check, Failed, strings.Join(problems, "; "))

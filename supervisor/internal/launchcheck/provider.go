@@ -22,28 +22,28 @@ var ErrNoModel = errors.New("no model of the provider is known")
 
 // providerProbe is a request that tests one capability of a provider.
 type providerProbe struct {
-	name             string
-	extraFields      string // JSON appended to the basic chat completion
-	expectedText     string // text that the response must contain
-	adviceIfMissing  string // explanation if it does not
-	adviceIfRejected string // advice if the request fails; the default is from errorAdvice
+	name                        string
+	extraRequestJSONFields      string // JSON appended to the basic chat completion
+	expectedText                string // text that the response must contain
+	adviceIfExpectedTextMissing string // explanation if it does not
+	adviceIfRejected            string // advice if the request fails; the default is from errorAdvice
 }
 
-const noToolsAdvice = " If tools cannot be enabled on its server, set unsupported: [tools] on the targets of its routes."
+const toolCallingUnsupportedAdvice = " If tools cannot be enabled on its server, set unsupported: [tools] on the targets of its routes."
 
 var providerProbes = []providerProbe{
-	{name: "connection and credential", expectedText: `"choices"`, adviceIfMissing: "the response has no choices"},
-	{name: "usage", expectedText: `"total_tokens"`, adviceIfMissing: "it does not report usage, so charges are estimated"},
+	{name: "connection and credential", expectedText: `"choices"`, adviceIfExpectedTextMissing: "the response has no choices"},
+	{name: "usage", expectedText: `"total_tokens"`, adviceIfExpectedTextMissing: "it does not report usage, so charges are estimated"},
 	{
-		name: "stream", extraFields: `,"stream":true`, expectedText: "data: [DONE]",
-		adviceIfMissing: "its stream does not end properly", adviceIfRejected: " Clients must not request streams.",
+		name: "stream", extraRequestJSONFields: `,"stream":true`, expectedText: "data: [DONE]",
+		adviceIfExpectedTextMissing: "its stream does not end properly", adviceIfRejected: " Clients must not request streams.",
 	},
 	{
 		name: "tools",
-		extraFields: `,"tool_choice":"required","tools":[{"type":"function","function":` +
+		extraRequestJSONFields: `,"tool_choice":"required","tools":[{"type":"function","function":` +
 			`{"name":"weather","parameters":{"type":"object","properties":{"city":{"type":"string"}}}}}]`,
-		expectedText:    `"weather"`,
-		adviceIfMissing: "it did not call the tool." + noToolsAdvice, adviceIfRejected: noToolsAdvice,
+		expectedText:                `"weather"`,
+		adviceIfExpectedTextMissing: "it did not call the tool." + toolCallingUnsupportedAdvice, adviceIfRejected: toolCallingUnsupportedAdvice,
 	},
 }
 
@@ -112,7 +112,7 @@ func (c *Checker) findUpstreamModel(tenant bulkhead.TenantID, provider string) s
 // probeProvider creates the team's project and a route of the same name to target, and sends providerProbes.
 func (c *Checker) probeProvider(ctx context.Context, team Team, target manifest.Target) error {
 	route := team.Project
-	tr := &envTrial{environment: environment{team: team, name: "test"}, account: "provider-test"}
+	tr := &environmentTestRun{environment: environment{team: team, name: "test"}, account: "provider-test"}
 	objects := []manifest.Object{
 		{
 			Ref:  manifest.Ref{Kind: manifest.KindProject, Tenant: team.Tenant, Name: team.Project},
@@ -127,8 +127,8 @@ func (c *Checker) probeProvider(ctx context.Context, team Team, target manifest.
 		return err
 	}
 	defer c.removeObjects(ctx, team, objects)
-	defer c.removeCredentials(ctx, team, []*envTrial{tr})
-	if err := c.createCredentials(ctx, team, []*envTrial{tr}, int64(len(providerProbes))); err != nil {
+	defer c.removeCredentials(ctx, team, []*environmentTestRun{tr})
+	if err := c.createCredentials(ctx, team, []*environmentTestRun{tr}, int64(len(providerProbes))); err != nil {
 		return err
 	}
 
@@ -136,7 +136,7 @@ func (c *Checker) probeProvider(ctx context.Context, team Team, target manifest.
 		c.cfg.Progress(i, len(providerProbes), probe.name)
 		start := time.Now()
 		body := fmt.Appendf(nil, `{"model":%q,"max_tokens":256,"messages":[{"role":"user","content":"How warm is it in Rome?"}]%s}`,
-			route, probe.extraFields)
+			route, probe.extraRequestJSONFields)
 		resp, err := c.cfg.Gateway.ChatCompletion(ctx, tr.key.Key, body, true)
 		switch {
 		case err != nil:
@@ -144,11 +144,11 @@ func (c *Checker) probeProvider(ctx context.Context, team Team, target manifest.
 		case resp.Status != http.StatusOK:
 			advice := cmp.Or(probe.adviceIfRejected, errorAdvice[resp.Code])
 			c.addFinding(team, "", probe.name, Failed, fmt.Sprintf("%s: %s%s", target.Model, resp, advice))
-			if probe.extraFields == "" {
+			if probe.extraRequestJSONFields == "" {
 				return nil // If a basic request fails, the other probes cannot succeed.
 			}
 		case !bytes.Contains(resp.Body, []byte(probe.expectedText)):
-			c.addFinding(team, "", probe.name, Failed, fmt.Sprintf("%s responded, but %s", target.Model, probe.adviceIfMissing))
+			c.addFinding(team, "", probe.name, Failed, fmt.Sprintf("%s responded, but %s", target.Model, probe.adviceIfExpectedTextMissing))
 		default:
 			elapsed := time.Since(start).Round(time.Millisecond)
 			c.addFinding(team, "", probe.name, Passed, fmt.Sprintf("%s responded in %s", target.Model, elapsed))

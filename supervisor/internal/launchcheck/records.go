@@ -20,16 +20,16 @@ import (
 
 // The request log and the ledger are updated shortly after a request, so the checks poll them.
 const (
-	recordingWaitTimeout = 20 * time.Second
-	pollInterval         = 200 * time.Millisecond
+	usageRecordWaitTimeout = 20 * time.Second
+	pollInterval           = 200 * time.Millisecond
 )
 
 // errNotRecorded means that a record is missing, but may still arrive.
 var errNotRecorded = errors.New("not recorded")
 
-// pollUntilRecorded calls attempt until it returns something other than errNotRecorded, or recordingWaitTimeout has passed.
+// pollUntilRecorded calls attempt until it returns something other than errNotRecorded, or usageRecordWaitTimeout has passed.
 func pollUntilRecorded(ctx context.Context, attempt func() error) error {
-	timeout := time.After(recordingWaitTimeout)
+	timeout := time.After(usageRecordWaitTimeout)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
@@ -41,7 +41,7 @@ func pollUntilRecorded(ctx context.Context, attempt func() error) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-timeout:
-			return fmt.Errorf("%w after %s", err, recordingWaitTimeout)
+			return fmt.Errorf("%w after %s", err, usageRecordWaitTimeout)
 		case <-tick.C:
 		}
 	}
@@ -49,7 +49,7 @@ func pollUntilRecorded(ctx context.Context, attempt func() error) error {
 
 // checkLogRecord verifies that the served request is in the request log exactly once, with the right
 // project, environment, account and tags.
-func (c *Checker) checkLogRecord(ctx context.Context, tr *envTrial) {
+func (c *Checker) checkLogRecord(ctx context.Context, tr *environmentTestRun) {
 	const check = "log record"
 	id := tr.servedResponse.RequestID
 	if id == "" {
@@ -80,7 +80,7 @@ func (c *Checker) checkLogRecord(ctx context.Context, tr *envTrial) {
 	if hasDetails {
 		keyProblem = describeMismatch("key", string(line.KeyID), string(tr.key.ID))
 	}
-	c.addProblemFinding(tr.team, tr.name, check, fmt.Sprintf("request %s is in the log of %s", line.RequestID, tr.name),
+	c.addPassOrFailFinding(tr.team, tr.name, check, fmt.Sprintf("request %s is in the log of %s", line.RequestID, tr.name),
 		describeMismatch("project", line.Project, tr.team.Project),
 		describeMismatch("environment", line.Env, tr.name),
 		describeMismatch("service account", line.Account, tr.account),
@@ -96,7 +96,7 @@ func (c *Checker) checkLogRecord(ctx context.Context, tr *envTrial) {
 
 // fetchLogLines returns the log lines of the served request. If the caller may not read the tenant's log,
 // it falls back to the platform's request metadata, which has no keys or tags.
-func (c *Checker) fetchLogLines(ctx context.Context, tr *envTrial) ([]wire.LogLine, error) {
+func (c *Checker) fetchLogLines(ctx context.Context, tr *environmentTestRun) ([]wire.LogLine, error) {
 	var lines []wire.LogLine
 	var logErr error
 	if !c.isLogAccessDenied {
@@ -130,7 +130,7 @@ func (c *Checker) fetchLogLines(ctx context.Context, tr *envTrial) ([]wire.LogLi
 
 // checkTagsLogged verifies that the request can be attributed to an owner, a cost center and a service. It
 // checks the feature tag only if the environment logs full records.
-func (c *Checker) checkTagsLogged(tr *envTrial, line *wire.LogLine) {
+func (c *Checker) checkTagsLogged(tr *environmentTestRun, line *wire.LogLine) {
 	tags := map[string]string{
 		manifest.TagOwner:      line.KeyOwner,
 		manifest.TagCostCenter: cmp.Or(c.project(tr.team).CostCenter, c.tenant(tr.team).CostCenter),
@@ -148,11 +148,11 @@ func (c *Checker) checkTagsLogged(tr *envTrial, line *wire.LogLine) {
 	if tr.settings.Log == manifest.LogFull {
 		featureProblem = describeMismatch("feature", line.Feature, launchCheckName)
 	}
-	c.addProblemFinding(tr.team, tr.name, "tags present", "owner, cost center and service are known",
+	c.addPassOrFailFinding(tr.team, tr.name, "tags present", "owner, cost center and service are known",
 		formatProblemList("missing", missing), featureProblem)
 }
 
-// usageRow holds the fields of a usage report row that checkLedger examines.
+// usageRow holds the fields of a usage report row that checkUsageWasBilled examines.
 type usageRow struct {
 	Project      string `json:"project"`
 	Env          string `json:"env"`
@@ -163,9 +163,9 @@ type usageRow struct {
 	Cost         string `json:"cost"`
 }
 
-// checkLedger verifies that the test requests of tr are in the billing ledger, under the team's project only,
+// checkUsageWasBilled verifies that the test requests of tr are in the billing ledger, under the team's project only,
 // with the cost that the response header reported.
-func (c *Checker) checkLedger(ctx context.Context, tr *envTrial) {
+func (c *Checker) checkUsageWasBilled(ctx context.Context, tr *environmentTestRun) {
 	const check = "cost recorded"
 	if tr.servedResponse.Status != http.StatusOK {
 		c.addFinding(tr.team, tr.name, check, Skipped, "no request was served")
@@ -201,7 +201,7 @@ func (c *Checker) checkLedger(ctx context.Context, tr *envTrial) {
 	}
 
 	row := rows[0]
-	c.addProblemFinding(tr.team, tr.name, check, "on project "+tr.team.Project+", cost "+cmp.Or(tr.servedResponse.Cost, "not reported"),
+	c.addPassOrFailFinding(tr.team, tr.name, check, "on project "+tr.team.Project+", cost "+cmp.Or(tr.servedResponse.Cost, "not reported"),
 		describeMismatch("project", row.Project, tr.team.Project),
 		describeMismatch("environment", row.Env, tr.name),
 		describeMismatch("service account", row.Account, tr.account),
@@ -212,7 +212,7 @@ func (c *Checker) checkLedger(ctx context.Context, tr *envTrial) {
 }
 
 // fetchUsageRows returns the usage that the billing ledger has recorded for the temporary API key of tr.
-func (c *Checker) fetchUsageRows(ctx context.Context, tr *envTrial) ([]usageRow, error) {
+func (c *Checker) fetchUsageRows(ctx context.Context, tr *environmentTestRun) ([]usageRow, error) {
 	report, err := c.cfg.Admin.UsageReport(ctx, wire.UsageQuery{
 		UsageFilter: wire.UsageFilter{Tenant: string(tr.team.Tenant)},
 		By:          "project,env,service_account,key",

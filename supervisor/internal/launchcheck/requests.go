@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// envTrial holds the temporary credentials and the observed responses for one environment.
-type envTrial struct {
+// environmentTestRun holds the temporary credentials and the observed responses for one environment.
+type environmentTestRun struct {
 	environment
 	account          string // name of the temporary service account
 	key              wire.KeyCreated
@@ -36,15 +36,15 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 	if len(envs) == 1 {
 		success = "the project has no prod, so only " + envs[0].name + " is checked"
 	}
-	c.addProblemFinding(t, "", "environments", success, errorText(err))
+	c.addPassOrFailFinding(t, "", "environments", success, errorText(err))
 	if err != nil {
 		return
 	}
 
-	trials := make([]*envTrial, len(envs))
+	trials := make([]*environmentTestRun, len(envs))
 	for i, e := range envs {
 		c.checkLimitsPresent(e)
-		trials[i] = &envTrial{
+		trials[i] = &environmentTestRun{
 			environment: e,
 			account:     fmt.Sprintf("%s-%s-%s", launchCheckName, e.name, c.runID),
 			model:       c.chooseModel(e, envs),
@@ -65,21 +65,21 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 		c.checkProdModelForbidden(ctx, trials[0], trials[1])
 	}
 	for _, tr := range trials {
-		c.checkRequestAndLimit(ctx, tr)
+		c.checkFirstRequestServedAndSecondLimited(ctx, tr)
 	}
 	for _, tr := range trials {
 		c.checkRevocation(ctx, tr)
 	}
 	for _, tr := range trials {
 		c.checkLogRecord(ctx, tr)
-		c.checkLedger(ctx, tr)
+		c.checkUsageWasBilled(ctx, tr)
 	}
 	c.checkRequestIDsUnique(t, trials)
 }
 
 // createCredentials creates a temporary service account and API key for each environment under test. Each
 // account is limited to dailyRequests requests per day.
-func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*envTrial, dailyRequests int64) error {
+func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*environmentTestRun, dailyRequests int64) error {
 	owner := c.tenant(t).Owner
 	if me, err := c.cfg.Admin.Whoami(ctx); err == nil && manifest.ValidOwner(me.Email) {
 		owner = me.Email
@@ -112,7 +112,7 @@ func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*envTr
 
 // removeCredentials revokes the keys and deletes the service accounts of the trials, even if ctx has been
 // canceled. It revokes by account, which also covers a key whose creation was interrupted.
-func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*envTrial) {
+func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*environmentTestRun) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 
@@ -127,7 +127,7 @@ func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*envTr
 			problems = append(problems, fmt.Sprintf("service account %s was not deleted: %v", tr.account, err))
 		}
 	}
-	c.addProblemFinding(t, "", "cleaned up", "the temporary keys and service accounts were removed", problems...)
+	c.addPassOrFailFinding(t, "", "cleaned up", "the temporary keys and service accounts were removed", problems...)
 }
 
 func accountRef(t Team, name string) manifest.Ref {
@@ -142,7 +142,7 @@ func isNotFound(err error) bool {
 
 // sendChatCompletion sends a small chat completion with the trial's key. If there is no response, it adds a failed
 // finding for check and returns false.
-func (c *Checker) sendChatCompletion(ctx context.Context, tr *envTrial, check, model string, tagged bool) (Response, bool) {
+func (c *Checker) sendChatCompletion(ctx context.Context, tr *environmentTestRun, check, model string, tagged bool) (Response, bool) {
 	body, _ := json.Marshal(map[string]any{ // Encoding these types cannot fail.
 		"model":      model,
 		"max_tokens": 8,
@@ -169,12 +169,12 @@ func (c *Checker) checkOwnerRequired(ctx context.Context, t Team) {
 	case !isProblem || p.Status != http.StatusUnprocessableEntity:
 		problem = err.Error()
 	}
-	c.addProblemFinding(t, "", "required tags", "a service account without an owner is rejected", problem)
+	c.addPassOrFailFinding(t, "", "required tags", "a service account without an owner is rejected", problem)
 }
 
 // checkTagsRequired verifies that an untagged request is rejected, if the environment requires a tag that
 // clients set.
-func (c *Checker) checkTagsRequired(ctx context.Context, tr *envTrial) {
+func (c *Checker) checkTagsRequired(ctx context.Context, tr *environmentTestRun) {
 	const check = "required tags"
 	clientTags := slices.DeleteFunc(slices.Clone(tr.settings.RequiredTags), func(tag string) bool {
 		return tag != manifest.TagFeature && tag != manifest.TagUser
@@ -191,11 +191,11 @@ func (c *Checker) checkTagsRequired(ctx context.Context, tr *envTrial) {
 	if resp.Status != http.StatusForbidden || resp.Code != bulkhead.CodeMissingTag {
 		problem = fmt.Sprintf("a request without %v got %s, expected 403 missing_tag", clientTags, resp)
 	}
-	c.addProblemFinding(tr.team, tr.name, check, fmt.Sprintf("a request without %v is rejected", clientTags), problem)
+	c.addPassOrFailFinding(tr.team, tr.name, check, fmt.Sprintf("a request without %v is rejected", clientTags), problem)
 }
 
 // checkProdModelForbidden verifies that the test key cannot use a model that only prod may use.
-func (c *Checker) checkProdModelForbidden(ctx context.Context, prod, test *envTrial) {
+func (c *Checker) checkProdModelForbidden(ctx context.Context, prod, test *environmentTestRun) {
 	const check = "models separated"
 	i := slices.IndexFunc(prod.allowedModels, func(m string) bool { return !slices.Contains(test.allowedModels, m) })
 	if i < 0 {
@@ -211,12 +211,12 @@ func (c *Checker) checkProdModelForbidden(ctx context.Context, prod, test *envTr
 	if resp.Status != http.StatusForbidden {
 		problem = fmt.Sprintf("a request for %s, which only prod may use, got %s, expected 403", model, resp)
 	}
-	c.addProblemFinding(test.team, test.name, check, model+", which only prod may use, is rejected", problem)
+	c.addPassOrFailFinding(test.team, test.name, check, model+", which only prod may use, is rejected", problem)
 }
 
-// checkRequestAndLimit verifies that the first request is served and that the second exceeds the account's
+// checkFirstRequestServedAndSecondLimited verifies that the first request is served and that the second exceeds the account's
 // limit of one request a day.
-func (c *Checker) checkRequestAndLimit(ctx context.Context, tr *envTrial) {
+func (c *Checker) checkFirstRequestServedAndSecondLimited(ctx context.Context, tr *environmentTestRun) {
 	var ok bool
 	tr.servedResponse, ok = c.sendChatCompletion(ctx, tr, "request", tr.model, true)
 	if !ok {
@@ -229,7 +229,7 @@ func (c *Checker) checkRequestAndLimit(ctx context.Context, tr *envTrial) {
 	case tr.servedResponse.RequestID == "":
 		problem = "the response has no x-request-id"
 	}
-	c.addProblemFinding(tr.team, tr.name, "request", fmt.Sprintf("model %s responded", tr.model), problem)
+	c.addPassOrFailFinding(tr.team, tr.name, "request", fmt.Sprintf("model %s responded", tr.model), problem)
 	if problem != "" {
 		return
 	}
@@ -243,11 +243,11 @@ func (c *Checker) checkRequestAndLimit(ctx context.Context, tr *envTrial) {
 		problem = fmt.Sprintf("the second request under a limit of one a day got %s, expected 429 daily_requests_exceeded",
 			tr.rejectedResponse)
 	}
-	c.addProblemFinding(tr.team, tr.name, check, "the second request is rejected by the account's limit", problem)
+	c.addPassOrFailFinding(tr.team, tr.name, check, "the second request is rejected by the account's limit", problem)
 }
 
 // checkRevocation revokes the temporary API key of tr and verifies that it is rejected immediately.
-func (c *Checker) checkRevocation(ctx context.Context, tr *envTrial) {
+func (c *Checker) checkRevocation(ctx context.Context, tr *environmentTestRun) {
 	const check = "revocation"
 	if _, err := c.cfg.Admin.RevokeKey(ctx, string(tr.key.ID)); err != nil {
 		c.addFinding(tr.team, tr.name, check, Failed, err.Error())
@@ -261,11 +261,11 @@ func (c *Checker) checkRevocation(ctx context.Context, tr *envTrial) {
 	if resp.Status != http.StatusUnauthorized {
 		problem = fmt.Sprintf("the revoked key got %s, expected 401", resp)
 	}
-	c.addProblemFinding(tr.team, tr.name, check, "the revoked key is rejected", problem)
+	c.addPassOrFailFinding(tr.team, tr.name, check, "the revoked key is rejected", problem)
 }
 
 // checkRequestIDsUnique verifies that no two test requests, in any of the environments, got the same request ID.
-func (c *Checker) checkRequestIDsUnique(t Team, trials []*envTrial) {
+func (c *Checker) checkRequestIDsUnique(t Team, trials []*environmentTestRun) {
 	envByID := map[bulkhead.RequestID]string{}
 	problem := ""
 	for _, tr := range trials {
@@ -276,5 +276,5 @@ func (c *Checker) checkRequestIDsUnique(t Team, trials []*envTrial) {
 			envByID[id] = tr.name
 		}
 	}
-	c.addProblemFinding(t, "", "unique request IDs", "every request has its own ID", problem)
+	c.addPassOrFailFinding(t, "", "unique request IDs", "every request has its own ID", problem)
 }

@@ -85,7 +85,7 @@ func Start(t testing.TB, log *zap.Logger, membership *Membership, configure func
 
 	f := &Fixture{
 		Cluster:       newCluster(),
-		Box:           newSealBox(t),
+		Box:           newFixedKeySealBox(t),
 		Workers:       newWorkers(),
 		AuditRecorder: new(AuditRecorder),
 		PluginDir:     t.TempDir(),
@@ -123,7 +123,7 @@ func Start(t testing.TB, log *zap.Logger, membership *Membership, configure func
 // prover of usage receipts and the alerter.
 func (f *Fixture) setUpBilling(t testing.TB) admin.BillingConfig {
 	t.Helper()
-	signer, verifierKey := auditKeys(t, f.Box)
+	signer, verifierKey := newAuditSigningKeys(t, f.Box)
 	verifier, err := note.NewVerifier(verifierKey)
 	requireNoError(t, err)
 
@@ -168,17 +168,17 @@ func (f *Fixture) setUpBilling(t testing.TB) admin.BillingConfig {
 	return admin.BillingConfig{Usage: usage, Statements: f.Archive, Receipts: f.Receipts, Alerter: f.Alerter}
 }
 
-// newSealBox returns a seal.Box whose key is the same in every test.
-func newSealBox(t testing.TB) *seal.Box {
+// newFixedKeySealBox returns a seal.Box whose key is the same in every test.
+func newFixedKeySealBox(t testing.TB) *seal.Box {
 	t.Helper()
 	box, err := seal.New(clusterName, []byte("0123456789abcdef0123456789abcdef"))
 	requireNoError(t, err)
 	return box
 }
 
-// auditKeys returns the signer of audit log checkpoints and billing statements, and the public key that verifies
+// newAuditSigningKeys returns the signer of audit log checkpoints and billing statements, and the public key that verifies
 // its signatures.
-func auditKeys(t testing.TB, box *seal.Box) (signer note.Signer, verifierKey string) {
+func newAuditSigningKeys(t testing.TB, box *seal.Box) (signer note.Signer, verifierKey string) {
 	t.Helper()
 	signer, err := box.AuditSigner(clusterName)
 	requireNoError(t, err)

@@ -16,7 +16,7 @@ import (
 // also returns the key that verifies checkpoints. Each of options can adjust the API's configuration.
 func NewAudited(t testing.TB, options ...func(*admin.Config)) (f *Fixture, verifierKey string) {
 	t.Helper()
-	signer, verifierKey := auditKeys(t, newSealBox(t))
+	signer, verifierKey := newAuditSigningKeys(t, newFixedKeySealBox(t))
 	f = Start(t, nil, nil, func(cfg *admin.Config) {
 		startAuditLog(t, cfg, signer, verifierKey)
 		for _, option := range options {

@@ -133,10 +133,10 @@ func (f *Fixture) AssignTenants(t testing.TB) {
 // receiptSigner signs batches of usage receipts in place of a tenant's worker. It is valid for one epoch, which
 // is one run of that worker with its own signing key.
 type receiptSigner struct {
-	key     ed25519.PrivateKey
-	epoch   bulkhead.Epoch
-	tree    receipt.Frontier
-	lastSeq uint64 // sequence number of the last receipt
+	key        ed25519.PrivateKey
+	epoch      bulkhead.Epoch
+	merkleTree receipt.Frontier
+	lastSeq    uint64 // sequence number of the last receipt
 }
 
 // CommitReceipts adds receipts (the usage records of requests) of one tenant to the billing ledger and to the
@@ -144,7 +144,7 @@ type receiptSigner struct {
 func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 	t.Helper()
 	tenant := receipts[0].Tenant
-	signer := f.signerOf(t, tenant)
+	signer := f.receiptSignerForTenant(t, tenant)
 	batch := &receipt.Batch{
 		Tenant: tenant,
 		Epoch:  signer.epoch,
@@ -162,13 +162,13 @@ func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 
 		line := r.AppendJSON(nil)
 		batch.Leaves = append(batch.Leaves, line)
-		signer.tree.Append(receipt.LeafHash(line))
+		signer.merkleTree.Append(receipt.LeafHash(line))
 		f.Workers.appendToLog(tenant, line)
 	}
 
 	batch.To = signer.lastSeq
-	batch.TreeSize = signer.tree.Size()
-	batch.Root = signer.tree.Root()
+	batch.TreeSize = signer.merkleTree.Size()
+	batch.Root = signer.merkleTree.Root()
 	signed, err := receipt.SignBatch(batch, signer.key)
 	requireNoError(t, err)
 	_, err = f.Cluster.Propose(context.Background(), &command.CommitReceipts{Tenant: tenant, Batch: signed})
@@ -180,15 +180,15 @@ func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 // committed receipt.
 func (f *Fixture) FailOver(t testing.TB, tenant bulkhead.TenantID) {
 	t.Helper()
-	previous := f.signerOf(t, tenant)
+	previous := f.receiptSignerForTenant(t, tenant)
 	delete(f.Cluster.signers, tenant)
-	next := f.signerOf(t, tenant)
-	next.tree, next.lastSeq = previous.tree, previous.lastSeq
+	next := f.receiptSignerForTenant(t, tenant)
+	next.merkleTree, next.lastSeq = previous.merkleTree, previous.lastSeq
 }
 
-// signerOf returns the signer of the tenant's usage receipts. If there is none, it generates a key and registers
+// receiptSignerForTenant returns the signer of the tenant's usage receipts. If there is none, it generates a key and registers
 // it with the cluster, as a starting worker does.
-func (f *Fixture) signerOf(t testing.TB, tenant bulkhead.TenantID) *receiptSigner {
+func (f *Fixture) receiptSignerForTenant(t testing.TB, tenant bulkhead.TenantID) *receiptSigner {
 	t.Helper()
 	if signer, ok := f.Cluster.signers[tenant]; ok {
 		return signer

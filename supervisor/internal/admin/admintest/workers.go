@@ -32,10 +32,10 @@ type Workers struct {
 	// deleted before they could be archived.
 	Dropped int
 
-	mu               sync.Mutex
-	receiptsByTenant map[bulkhead.TenantID][][]byte // receipts as JSON; the one at index i has sequence number i+1
-	truncatesLogs    bool
-	activeLeaseCount int
+	mu                    sync.Mutex
+	receiptsByTenant      map[bulkhead.TenantID][][]byte // receipts as JSON; the one at index i has sequence number i+1
+	simulateTruncatedLogs bool
+	unreleasedQueryCount  int
 }
 
 func newWorkers() *Workers { return &Workers{receiptsByTenant: map[bulkhead.TenantID][][]byte{}} }
@@ -44,14 +44,14 @@ func newWorkers() *Workers { return &Workers{receiptsByTenant: map[bulkhead.Tena
 func (w *Workers) SetTruncate(truncate bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.truncatesLogs = truncate
+	w.simulateTruncatedLogs = truncate
 }
 
 // Leases returns how many calls of Query have not yet been followed by a call of their release function.
 func (w *Workers) Leases() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.activeLeaseCount
+	return w.unreleasedQueryCount
 }
 
 func (w *Workers) appendToLog(tenant bulkhead.TenantID, line []byte) {
@@ -64,11 +64,11 @@ func (w *Workers) appendToLog(tenant bulkhead.TenantID, line []byte) {
 func (w *Workers) Query(_ context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.activeLeaseCount++
+	w.unreleasedQueryCount++
 	release := func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.activeLeaseCount--
+		w.unreleasedQueryCount--
 	}
 	return &http.Client{Transport: workerTransport{workers: w, tenant: tenant}}, release, nil
 }
@@ -107,7 +107,7 @@ func (t workerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 
 	resp := recorder.Result()
-	if w.truncatesLogs && req.URL.Path == "/logs" {
+	if w.simulateTruncatedLogs && req.URL.Path == "/logs" {
 		resp.Body = io.NopCloser(io.MultiReader(resp.Body, iotest.ErrReader(io.ErrUnexpectedEOF)))
 	}
 	return resp, nil

@@ -22,8 +22,8 @@ import (
 const (
 	// auditCommitTimeout limits the time to commit one audit event.
 	auditCommitTimeout = 5 * time.Second
-	// maxConcurrentRecords limits how many audit logs one request writes to at a time.
-	maxConcurrentRecords = 64
+	// maxConcurrentAuditWrites limits how many audit logs one request writes to at a time.
+	maxConcurrentAuditWrites = 64
 	// auditRetryAfter is the delay suggested to a client whose request could not be recorded.
 	auditRetryAfter = 5 * time.Second
 )
@@ -45,13 +45,13 @@ func (r *request) skipsAudit() bool {
 	return rule.Unaudited && (needsNoRole || !r.caller.forceAudit)
 }
 
-// recordIntent records that a write is about to be executed. If it fails, the write must not run.
-func (r *request) recordIntent(ctx context.Context) error {
+// auditBeforeWrite records that a write is about to be executed. If it fails, the write must not run.
+func (r *request) auditBeforeWrite(ctx context.Context) error {
 	err := r.record(ctx, r.newEvent(audit.Intent, audit.Pending), r.resource.Before, r.resource.After)
 	if err != nil {
 		// The event may have been written to some of the audit logs. Follow it there with a failed outcome.
-		r.recordOutcome(ctx, errAuditUnavailable)
-		return r.auditFailure(ctx, err)
+		r.auditAfterWrite(ctx, errAuditUnavailable)
+		return r.reportAuditFailure(ctx, err)
 	}
 	return nil
 }
@@ -68,14 +68,14 @@ func (r *request) recordRejection(ctx context.Context, rejection error) error {
 	}
 
 	status := problem.Status(rejection)
-	_, hasHiddenTenant := r.hiddenTenant()
+	_, hasHiddenTenant := r.firstTenantHiddenFromCaller()
 	deniedAsNotFound := status == http.StatusNotFound && hasHiddenTenant
 	result := audit.Failed
 	if status == http.StatusForbidden || deniedAsNotFound {
 		result = audit.Denied
 	}
 
-	if err := r.recordSingleEvent(ctx, result, rejection, nil); err != nil {
+	if err := r.auditReadOrRejection(ctx, result, rejection, nil); err != nil {
 		return err
 	}
 	return rejection
@@ -88,27 +88,27 @@ func (r *request) recordHandlerResult(ctx context.Context, handlerErr error) err
 		return handlerErr
 	}
 	if r.isWrite {
-		r.recordOutcome(ctx, handlerErr)
+		r.auditAfterWrite(ctx, handlerErr)
 		return handlerErr
 	}
 
-	after := r.caller.auditAfterValue
+	after := r.caller.newValueForAuditEvent
 	if after == nil {
 		after = r.resource.After
 	}
-	if err := r.recordSingleEvent(ctx, auditResult(handlerErr), handlerErr, after); err != nil {
-		if r.caller.onDiscard != nil {
-			r.caller.onDiscard()
+	if err := r.auditReadOrRejection(ctx, auditResult(handlerErr), handlerErr, after); err != nil {
+		if r.caller.onResponseDiscarded != nil {
+			r.caller.onResponseDiscarded()
 		}
 		return err
 	}
 	return handlerErr
 }
 
-// recordSingleEvent records the only event of a read or of a rejected request, even if the client has
+// auditReadOrRejection records the only event of a read or of a rejected request, even if the client has
 // disconnected. On failure it returns the error for the client, unless the operation must keep working
 // without the audit log.
-func (r *request) recordSingleEvent(ctx context.Context, result audit.Result, responseErr error, after any) error {
+func (r *request) auditReadOrRejection(ctx context.Context, result audit.Result, responseErr error, after any) error {
 	event := withResponseStatus(r.newEvent(audit.Single, result), responseErr)
 	err := r.record(context.WithoutCancel(ctx), event, nil, after)
 	if err == nil {
@@ -119,21 +119,21 @@ func (r *request) recordSingleEvent(ctx context.Context, result audit.Result, re
 		r.guard.node.Log.Warn("serving "+r.caller.rule.Action+" without an audit record", subject, zap.Error(err))
 		return nil
 	}
-	return r.auditFailure(ctx, err)
+	return r.reportAuditFailure(ctx, err)
 }
 
-// recordOutcome records how a write ended, even if the client has disconnected. It only logs and
+// auditAfterWrite records how a write ended, even if the client has disconnected. It only logs and
 // counts a failure, because the write cannot be undone.
-func (r *request) recordOutcome(ctx context.Context, responseErr error) {
+func (r *request) auditAfterWrite(ctx context.Context, responseErr error) {
 	event := withResponseStatus(r.newEvent(audit.Outcome, auditResult(responseErr)), responseErr)
-	if err := r.record(context.WithoutCancel(ctx), event, nil, r.caller.auditAfterValue); err != nil {
-		r.guard.unrecordedOutcomes.Inc()
+	if err := r.record(context.WithoutCancel(ctx), event, nil, r.caller.newValueForAuditEvent); err != nil {
+		r.guard.failedOutcomeAuditCounter.Inc()
 		r.guard.node.Log.Error("record the outcome of "+r.caller.rule.Action, zap.String("request", event.Request), zap.Error(err))
 	}
 }
 
-// auditFailure logs that the request could not be recorded, and returns the 503 error for the client.
-func (r *request) auditFailure(ctx context.Context, cause error) error {
+// reportAuditFailure logs that the request could not be recorded, and returns the 503 error for the client.
+func (r *request) reportAuditFailure(ctx context.Context, cause error) error {
 	r.guard.node.Log.Error("record "+r.caller.rule.Action, zap.String("request", string(r.caller.requestID)), zap.Error(cause))
 
 	err := errAuditUnavailable
@@ -198,11 +198,11 @@ func auditResult(err error) audit.Result {
 // record writes event to every audit log that the request concerns. It returns the first error.
 func (r *request) record(ctx context.Context, event audit.Event, before, after any) error {
 	if r.auditLogs == nil {
-		r.auditLogs = r.selectLogs()
+		r.auditLogs = r.selectAuditLogs()
 	}
 
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(maxConcurrentRecords)
+	group.SetLimit(maxConcurrentAuditWrites)
 	for _, log := range r.auditLogs {
 		logEvent := r.eventForLog(log, event, before, after)
 		group.Go(func() error {
@@ -221,17 +221,17 @@ func (r *request) eventForLog(log logDestination, event audit.Event, before, aft
 		before, after = r.resource.ForTenant(log.tenant)
 	}
 	event.Tenant = log.tenant
-	event.Before = encodeDetail(before)
-	event.After = encodeDetail(after)
+	event.Before = encodeAuditDetail(before)
+	event.After = encodeAuditDetail(after)
 	if r.resource.Changed != nil {
 		event.Object = joinRefs(r.resource.Changed, log)
 	}
 	return event
 }
 
-// selectLogs returns the audit logs that record the request. A request for a tenant that never
+// selectAuditLogs returns the audit logs that record the request. A request for a tenant that never
 // existed goes to the platform's log, so that a made-up name cannot create a log.
-func (r *request) selectLogs() []logDestination {
+func (r *request) selectAuditLogs() []logDestination {
 	var logs []logDestination
 	needsPlatformLog := r.resource.Platform || len(r.resource.Tenants) == 0
 	view := r.guard.node.View()
@@ -297,9 +297,9 @@ func truncate(s string) string {
 	return strings.ToValidUTF8(s[:audit.MaxText], "")
 }
 
-// encodeDetail returns value as JSON of at most audit.MaxDetail bytes. It replaces a larger value by
+// encodeAuditDetail returns value as JSON of at most audit.MaxDetail bytes. It replaces a larger value by
 // its summary (see Summarizer) or, failing that, by its length and hash.
-func encodeDetail(value any) json.RawMessage {
+func encodeAuditDetail(value any) json.RawMessage {
 	if value == nil {
 		return nil
 	}

@@ -32,16 +32,16 @@ type request struct {
 	auditLogs []logDestination
 }
 
-// admit authorizes the request and, for a write, records in the audit log that it is about to run. describeErr
+// authorizeAndAuditStart authorizes the request and, for a write, records in the audit log that it is about to run. describeErr
 // is the error of the operation's DescribeFunc. If admit returns an error, the handler must not run.
-func (r *request) admit(ctx context.Context, describeErr error) error {
+func (r *request) authorizeAndAuditStart(ctx context.Context, describeErr error) error {
 	if err := r.rejectionError(describeErr); err != nil {
 		return r.recordRejection(ctx, err)
 	}
 
 	r.admitted = true
 	if r.isWrite && !r.caller.rule.Unaudited {
-		return r.recordIntent(ctx)
+		return r.auditBeforeWrite(ctx)
 	}
 	return nil
 }
@@ -118,12 +118,12 @@ func (r *request) notFound() error {
 	if r.resource.NotFound != nil {
 		return r.resource.NotFound
 	}
-	tenant, _ := r.hiddenTenant()
+	tenant, _ := r.firstTenantHiddenFromCaller()
 	return TenantNotFound(tenant)
 }
 
-// hiddenTenant returns the first tenant of the resource that the caller may not see.
-func (r *request) hiddenTenant() (tenant bulkhead.TenantID, ok bool) {
+// firstTenantHiddenFromCaller returns the first tenant of the resource that the caller may not see.
+func (r *request) firstTenantHiddenFromCaller() (tenant bulkhead.TenantID, ok bool) {
 	for _, tenant := range r.resource.Tenants {
 		if !r.caller.Principal.CanSee(tenant) {
 			return tenant, true

@@ -37,9 +37,9 @@ type Caller struct {
 	requestID bulkhead.RequestID
 	// forceAudit records even a status read, which is normally not audited. The header wire.HeaderRecord sets
 	// it.
-	forceAudit      bool
-	auditAfterValue any    // auditAfterValue is the "after" value of the request's audit event; see SetAuditAfter.
-	onDiscard       func() // onDiscard frees a streamed response that will not be sent; see OnDiscard.
+	forceAudit            bool
+	newValueForAuditEvent any    // newValueForAuditEvent is the "after" value of the request's audit event; see SetAuditAfter.
+	onResponseDiscarded   func() // onResponseDiscarded frees a streamed response that will not be sent; see OnDiscard.
 }
 
 type callerContextKey struct{}
@@ -56,11 +56,11 @@ func CallerFrom(ctx context.Context) *Caller {
 
 // SetAuditAfter sets the "after" value of the audit event that records the outcome. Handlers use it
 // for results that are unknown beforehand. The value must not contain secrets.
-func (c *Caller) SetAuditAfter(after any) { c.auditAfterValue = after }
+func (c *Caller) SetAuditAfter(after any) { c.newValueForAuditEvent = after }
 
 // OnDiscard registers a function that frees the resources of a streamed response. It is called if the
 // response is discarded because the read could not be recorded.
-func (c *Caller) OnDiscard(release func()) { c.onDiscard = release }
+func (c *Caller) OnDiscard(release func()) { c.onResponseDiscarded = release }
 
 // CanSeeTenant reports whether the list that the caller requested may include rows of the tenant.
 func (c *Caller) CanSeeTenant(tenant bulkhead.TenantID) bool {

@@ -69,9 +69,9 @@ type Guard struct {
 	cfg  Config
 	node Node
 
-	publicPatterns        map[string]bool // ServeMux patterns of the operations that need no credential
-	operationsWithoutRule []string        // IDs of the operations that have no rule in package access
-	unrecordedOutcomes    prometheus.Counter
+	publicPatterns            map[string]bool // ServeMux patterns of the operations that need no credential
+	operationsWithoutRule     []string        // IDs of the operations that have no rule in package access
+	failedOutcomeAuditCounter prometheus.Counter
 }
 
 // NewGuard returns a Guard without operations. It fails if a required field of cfg is missing.
@@ -87,7 +87,7 @@ func NewGuard(cfg Config, node Node) (*Guard, error) {
 		Name: "bulkhead_admin_outcomes_unrecorded_total",
 		Help: "Changes that were made but whose outcome is missing from the audit log.",
 	})
-	return &Guard{cfg: cfg, node: node, publicPatterns: map[string]bool{}, unrecordedOutcomes: lostOutcomes}, nil
+	return &Guard{cfg: cfg, node: node, publicPatterns: map[string]bool{}, failedOutcomeAuditCounter: lostOutcomes}, nil
 }
 
 // CheckRules returns an error if an operation was passed to Register that has no rule in package
@@ -134,7 +134,7 @@ func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe Desc
 
 		resource, err := describe(ctx, in)
 		req := &request{guard: g, caller: caller, resource: resource, isWrite: op.Method != http.MethodGet}
-		if err := req.admit(ctx, err); err != nil {
+		if err := req.authorizeAndAuditStart(ctx, err); err != nil {
 			return nil, err
 		}
 

@@ -20,8 +20,8 @@ const (
 	// responds; without the probe, each such node would cost the full timeout of a request.
 	probeTimeout = 2 * time.Second
 
-	// unresponsiveTimeout is how long a node whose probe timed out has to start its response.
-	unresponsiveTimeout = 10 * time.Second
+	// unresponsiveNodeResponseTimeout is how long a node whose probe timed out has to start its response.
+	unresponsiveNodeResponseTimeout = 10 * time.Second
 )
 
 var errUnresponsive = errors.New("the node accepts connections but does not respond")
@@ -141,12 +141,12 @@ func (c *Client) isReady(ctx context.Context, addr string) (bool, error) {
 }
 
 // tryNode sends req to one address. It returns a *retryableError if another node may be tried. An
-// unresponsive node must start its response within unresponsiveTimeout, except for an upload.
+// unresponsive node must start its response within unresponsiveNodeResponseTimeout, except for an upload.
 func (c *Client) tryNode(ctx context.Context, addr string, unresponsive bool, req *encodedRequest, out any) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
-	timer := time.AfterFunc(unresponsiveTimeout, func() {
+	timer := time.AfterFunc(unresponsiveNodeResponseTimeout, func() {
 		if unresponsive && req.upload == nil {
 			cancel(errUnresponsive)
 		}

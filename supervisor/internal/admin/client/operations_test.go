@@ -90,7 +90,7 @@ func sampleArgument(ctx context.Context, typ reflect.Type) reflect.Value {
 	return value
 }
 
-func TestEveryOperationHasExactlyOneMethod(t *testing.T) {
+func TestEveryAPIOperationHasExactlyOneClientMethod(t *testing.T) {
 	operations := serverOperations(t)
 	methodsByPattern := map[string][]string{}
 	var currentMethod string
@@ -130,7 +130,7 @@ func TestEveryOperationHasExactlyOneMethod(t *testing.T) {
 	}
 }
 
-func TestQueryOmitsZeroFieldsUnlessTheDefaultDiffers(t *testing.T) {
+func TestQueryStringOmitsZeroValuesUnlessServerDefaultIsNonZero(t *testing.T) {
 	var got string
 	api := newClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		got = r.URL.RawQuery

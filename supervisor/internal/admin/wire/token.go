@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// maxTokenFile is the maximum size of a token file in bytes.
-const maxTokenFile = 1024
+// maxTokenFileBytes is the maximum size of a token file in bytes.
+const maxTokenFileBytes = 1024
 
 // ReadToken returns the token in the file at path, without surrounding white space. It fails unless
 // the file is a regular file that only its owner can access. It checks the open file, not the path,
@@ -31,7 +31,7 @@ func ReadToken(path string) (string, error) {
 		return "", fmt.Errorf("token file %s: mode %04o, want a regular file with mode 0600", path, st.Mode().Perm())
 	}
 
-	raw, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
+	raw, err := io.ReadAll(io.LimitReader(f, maxTokenFileBytes))
 	if err != nil {
 		return "", fmt.Errorf("read token file: %w", err)
 	}

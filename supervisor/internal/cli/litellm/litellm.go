@@ -49,29 +49,29 @@ const MissingPrefix = "missing: "
 
 // conversion holds the state of one call of Convert.
 type conversion struct {
-	target    Target
-	config    map[string]any
-	providers map[string]*manifest.Provider // by name
-	// identitiesByName maps the name of each generated provider to its address and API key, so that equal
+	outputSettings Target
+	config         map[string]any
+	providers      map[string]*manifest.Provider // by name
+	// addressAndKeyByProviderName maps the name of each generated provider to its address and API key, so that equal
 	// providers are merged. It also holds the PROJECT/ACCOUNT names that are already taken.
-	identitiesByName map[string]string
-	routes           map[string]*manifest.Route
-	prices           map[string][]manifest.Price // by provider and model
-	notes            map[string]bool
-	objects          []manifest.Object
+	addressAndKeyByProviderName map[string]string
+	routes                      map[string]*manifest.Route
+	prices                      map[string][]manifest.Price // by provider and model
+	migrationNotes              map[string]bool
+	objects                     []manifest.Object
 }
 
 // Convert converts a proxy's configuration to manifests and key imports.
 func Convert(s Source, to Target) Result {
 	config := asMap(s.Config)
 	c := &conversion{
-		target:           to,
-		config:           config,
-		providers:        map[string]*manifest.Provider{},
-		identitiesByName: map[string]string{},
-		routes:           map[string]*manifest.Route{},
-		prices:           map[string][]manifest.Price{},
-		notes:            map[string]bool{},
+		outputSettings:              to,
+		config:                      config,
+		providers:                   map[string]*manifest.Provider{},
+		addressAndKeyByProviderName: map[string]string{},
+		routes:                      map[string]*manifest.Route{},
+		prices:                      map[string][]manifest.Price{},
+		migrationNotes:              map[string]bool{},
 	}
 	for _, m := range asList(config["model_list"]) {
 		c.addDeployment(asMap(m))
@@ -102,11 +102,11 @@ func Convert(s Source, to Target) Result {
 	}
 	keys := c.addTeams(s.Teams, s.Keys)
 	manifest.Sort(c.objects)
-	return Result{c.objects, keys, slices.Sorted(maps.Keys(c.notes))}
+	return Result{c.objects, keys, slices.Sorted(maps.Keys(c.migrationNotes))}
 }
 
 func (c *conversion) addNote(format string, args ...any) {
-	c.notes[fmt.Sprintf(format, args...)] = true
+	c.migrationNotes[fmt.Sprintf(format, args...)] = true
 }
 
 func (c *conversion) addObject(kind manifest.Kind, tenant bulkhead.TenantID, project, name string, spec manifest.Spec) {

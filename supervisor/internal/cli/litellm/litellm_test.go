@@ -18,7 +18,7 @@ import (
 var updateGolden = flag.Bool("update", false, "write the golden files")
 
 // The conversion of each sample must also be deterministic, contain no secret, and pass validation.
-func TestSamplesMatchGoldenFiles(t *testing.T) {
+func TestConvertedLiteLLMConfigsMatchGoldenFiles(t *testing.T) {
 	names, err := filepath.Glob("testdata/*.golden")
 	if err != nil || len(names) < 8 {
 		t.Fatal(names, err)

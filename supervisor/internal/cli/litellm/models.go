@@ -32,8 +32,8 @@ func (c *conversion) addDeployment(m map[string]any) {
 	vendor, ok := presetsByModelPrefix[prefix]
 	p, problem := providerSpec(vendor.preset, params)
 	switch mode := asString(info["mode"]); {
-	case asString(params[unsetVariableKey]) != "":
-		problem = "environment variable is not set: " + asString(params[unsetVariableKey])
+	case asString(params[missingEnvVarMapKey]) != "":
+		problem = "environment variable is not set: " + asString(params[missingEnvVarMapKey])
 	case id == "":
 		problem = "no upstream model is given"
 	case !ok || (prefix == "vertex_ai" && strings.HasPrefix(id, "claude")):
@@ -73,9 +73,9 @@ func (c *conversion) addDeployment(m map[string]any) {
 	c.addParameters(name, r, params)
 }
 
-// unsetVariableKey is the key under which resolveParams reports a variable that has no value. The leading
+// missingEnvVarMapKey is the key under which resolveParams reports a variable that has no value. The leading
 // space keeps it distinct from LiteLLM's fields.
-const unsetVariableKey = " unset"
+const missingEnvVarMapKey = " unset"
 
 // resolveParams returns a deployment's parameters merged with those of its named credential, and with
 // environment variables expanded. References to secrets are not expanded.
@@ -92,10 +92,10 @@ func (c *conversion) resolveParams(params map[string]any) map[string]any {
 		if !ok || slices.Contains(secretFields, field) {
 			continue
 		}
-		value := cmp.Or(asString(asMap(c.config["environment_variables"])[variable]), c.target.Getenv(variable))
+		value := cmp.Or(asString(asMap(c.config["environment_variables"])[variable]), c.outputSettings.Getenv(variable))
 		out[field] = value
-		if value == "" && slices.Contains(convertedFields, field) {
-			out[unsetVariableKey] = variable
+		if value == "" && slices.Contains(handledDeploymentFields, field) {
+			out[missingEnvVarMapKey] = variable
 		}
 	}
 	return out
@@ -149,11 +149,11 @@ func (c *conversion) addProvider(p manifest.Provider, env string, params map[str
 		stem = slug(u.Hostname(), stem)
 	}
 	name := stem
-	for n := 2; c.identitiesByName[name] != "" && c.identitiesByName[name] != id; n++ {
+	for n := 2; c.addressAndKeyByProviderName[name] != "" && c.addressAndKeyByProviderName[name] != id; n++ {
 		name = fmt.Sprintf("%s-%d", stem, n)
 	}
-	if c.identitiesByName[name] == "" {
-		c.identitiesByName[name], c.providers[name] = id, &p
+	if c.addressAndKeyByProviderName[name] == "" {
+		c.addressAndKeyByProviderName[name], c.providers[name] = id, &p
 		variable, named := strings.CutPrefix(key, "os.environ/")
 		if key == "" && !p.AllowPrivate {
 			variable = env
@@ -183,7 +183,7 @@ func (c *conversion) addParameters(name string, r *manifest.Route, params map[st
 			value = string(raw)
 		}
 		switch old, ok := r.Parameters[field]; {
-		case v == nil || field == unsetVariableKey || slices.Contains(convertedFields, field) ||
+		case v == nil || field == missingEnvVarMapKey || slices.Contains(handledDeploymentFields, field) ||
 			slices.Contains(secretFields, field) || strings.Contains(field, "cost"):
 		case field == "rpm" || field == "tpm" || field == "max_parallel_requests":
 			c.addNote("model %s: %s is skipped; limits apply to tenants, projects and keys", name, field)
@@ -221,5 +221,5 @@ func (c *conversion) addPriceBook() {
 	for _, id := range slices.Sorted(maps.Keys(c.prices)) {
 		b.Prices = append(b.Prices, c.prices[id]...)
 	}
-	c.addObject(manifest.KindPriceBook, c.target.Tenant, "", manifest.DefaultPriceBook, b)
+	c.addObject(manifest.KindPriceBook, c.outputSettings.Tenant, "", manifest.DefaultPriceBook, b)
 }

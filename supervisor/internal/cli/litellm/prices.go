@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// classByField maps LiteLLM's fields for the price of one token or unit to Bulkhead's usage classes.
-var classByField = map[string]string{
+// usageClassByPriceField maps LiteLLM's fields for the price of one token or unit to Bulkhead's usage classes.
+var usageClassByPriceField = map[string]string{
 	"input_cost_per_token":                      "input",
 	"output_cost_per_token":                     "output",
 	"output_cost_per_reasoning_token":           "reasoning",
@@ -35,8 +35,8 @@ var classByField = map[string]string{
 var (
 	// priceFieldPattern matches the names of fields that might affect the price.
 	priceFieldPattern = regexp.MustCompile("cost|pric|multiplier|provider_specific_entry")
-	// conditionPattern splits a field name into its base name, prompt size threshold and service tier.
-	conditionPattern = regexp.MustCompile(`^(.+?)(?:_above_(\d+)k_tokens)?(?:_(batches|fast|flex|priority))?$`)
+	// priceFieldSuffixPattern splits a field name into its base name, prompt size threshold and service tier.
+	priceFieldSuffixPattern = regexp.MustCompile(`^(.+?)(?:_above_(\d+)k_tokens)?(?:_(batches|fast|flex|priority))?$`)
 )
 
 // UnknownPriceError reports a field that might be a price but cannot be interpreted. The model must then be
@@ -62,8 +62,8 @@ func Prices(provider, model string, described map[string]any, ignored func(field
 	s := priceTable{}
 	for _, name := range slices.Sorted(maps.Keys(described)) {
 		v := described[name]
-		part := conditionPattern.FindStringSubmatch(name)
-		class := classByField[part[1]]
+		part := priceFieldSuffixPattern.FindStringSubmatch(name)
+		class := usageClassByPriceField[part[1]]
 		if sizes := asMap(v); name == "search_context_cost_per_query" &&
 			sizes["search_context_size_low"] == sizes["search_context_size_high"] {
 			class, v = "web_searches", sizes["search_context_size_medium"]

@@ -38,8 +38,8 @@ var supportedModes = []string{"", "chat", "completion", "embedding", "responses"
 // The fields of a deployment's litellm_params. A field in none of these lists is never copied, because it
 // might be a secret.
 var (
-	// convertedFields are converted to provider or target settings, or need no conversion.
-	convertedFields = []string{"model", "api_base", "api_version", "extra_body", "max_tokens",
+	// handledDeploymentFields are converted to provider or target settings, or need no conversion.
+	handledDeploymentFields = []string{"model", "api_base", "api_version", "extra_body", "max_tokens",
 		"weight", "order", "timeout", "vertex_project", "vertex_location",
 		"aws_region_name", "custom_llm_provider", "litellm_credential_name", "tenant_id", "client_id",
 		"use_in_pass_through", "max_retries", "drop_params"}
@@ -62,9 +62,9 @@ var knownTeamAndKeyFields = []string{"team_id", "team_alias", "models", "rpm_lim
 	"model_spend", "metadata", "members", "members_with_roles", "admins", "keys",
 	"members_count", "keys_count", "model_id", "object_permission_id", "rotation_count", "last_rotation_at", "key_rotation_at"}
 
-// settingNotes maps each known global LiteLLM setting to the message that tells the user about its conversion.
+// migrationNoteBySetting maps each known global LiteLLM setting to the message that tells the user about its conversion.
 // The message is empty if the setting is converted or is unnecessary in Bulkhead.
-var settingNotes = map[string]string{
+var migrationNoteBySetting = map[string]string{
 	"model_list": "", "fallbacks": "", "context_window_fallbacks": "", "default_fallbacks": "",
 	"model_group_alias": "", "routing_strategy": "",
 	"num_retries": "", "allowed_fails": "", "cooldown_time": "", "request_timeout": "", "timeout": "", "enable_pre_call_checks": "",

@@ -45,7 +45,7 @@ func (c *conversion) applySettings() map[string]any {
 		}
 	}
 	for name, v := range all {
-		if why, ok := settingNotes[name]; !ok && isSet(v) {
+		if why, ok := migrationNoteBySetting[name]; !ok && isSet(v) {
 			c.addNote(MissingPrefix+"setting %s: is not supported", name)
 		} else if why != "" {
 			c.addNote("setting %s: %s", name, why)
@@ -54,9 +54,9 @@ func (c *conversion) applySettings() map[string]any {
 	return all
 }
 
-// primaryWeightFactor multiplies the weights of a weighted route's own targets, so that its fallback targets
+// nonFallbackWeightMultiplier multiplies the weights of a weighted route's own targets, so that its fallback targets
 // get almost no traffic while those are healthy.
-const primaryWeightFactor = 10_000
+const nonFallbackWeightMultiplier = 10_000
 
 // addFallback appends the targets of the route other to the route name. own holds each route's targets
 // without fallbacks.
@@ -70,7 +70,7 @@ func (c *conversion) addFallback(name, other string, own map[string][]manifest.T
 		r.Targets = slices.Clone(r.Targets)
 		for i := range r.Targets {
 			if r.Order == manifest.Weighted {
-				r.Targets[i].Weight = max(r.Targets[i].Weight, 1) * primaryWeightFactor
+				r.Targets[i].Weight = max(r.Targets[i].Weight, 1) * nonFallbackWeightMultiplier
 			}
 		}
 	}
@@ -100,7 +100,7 @@ func (c *conversion) addTeams(teams, keys []any) (out []wire.CreateKey) {
 			taken[name] = true
 			allowed[name] = models
 			c.noteUnknownFields("team "+name, t)
-			c.addObject(manifest.KindProject, c.target.Tenant, "", name,
+			c.addObject(manifest.KindProject, c.outputSettings.Tenant, "", name,
 				&manifest.Project{Environments: map[string]manifest.Environment{"prod": {Models: models}},
 					Limits: c.convertLimits("team "+name, t, models)})
 		}
@@ -129,10 +129,10 @@ func mergeSharedBudget(v any) map[string]any {
 // nil if the key has expired or its restrictions cannot be expressed. allowed lists the project's models.
 func (c *conversion) addKey(k map[string]any, project string, allowed []string) []wire.CreateKey {
 	name := slug(asString(k["key_alias"]), fmt.Sprintf("key-%.8s", asString(k["token"])))
-	if id := project + "/" + name; c.identitiesByName[id] != "" {
+	if id := project + "/" + name; c.addressAndKeyByProviderName[id] != "" {
 		name = fmt.Sprintf("%s-%.8s", name, asString(k["token"]))
 	} else {
-		c.identitiesByName[id] = name
+		c.addressAndKeyByProviderName[id] = name
 	}
 	subject := "key " + name
 	end, err := time.Parse(time.RFC3339, asString(k["expires"]))
@@ -142,21 +142,21 @@ func (c *conversion) addKey(k map[string]any, project string, allowed []string) 
 	endpoints, served := c.allowedEndpoints(k)
 	models, ok := c.allowedModels(subject, k)
 	switch {
-	case !ok || (!end.IsZero() && end.Before(c.target.Now)):
+	case !ok || (!end.IsZero() && end.Before(c.outputSettings.Now)):
 		return nil
 	case !served || (err != nil && k["expires"] != nil):
 		c.addNote(MissingPrefix+"%s: its allowed routes or its expiry cannot be converted", subject)
 		return nil
-	case end.After(c.target.Now.Add(90 * 24 * time.Hour)):
+	case end.After(c.outputSettings.Now.Add(90 * 24 * time.Hour)):
 		end = time.Time{} // Use the longest lifetime that is allowed for imported keys.
 	}
 	c.noteUnknownFields(subject, k)
 	if len(models) > 0 {
 		allowed = models
 	}
-	c.addObject(manifest.KindServiceAccount, c.target.Tenant, project, name,
-		&manifest.ServiceAccount{Owner: c.target.Owner, Limits: c.convertLimits(subject, k, allowed)})
-	return []wire.CreateKey{{Tenant: c.target.Tenant, Project: project, Env: "prod", ServiceAccount: name, Label: asString(k["key_alias"]),
+	c.addObject(manifest.KindServiceAccount, c.outputSettings.Tenant, project, name,
+		&manifest.ServiceAccount{Owner: c.outputSettings.Owner, Limits: c.convertLimits(subject, k, allowed)})
+	return []wire.CreateKey{{Tenant: c.outputSettings.Tenant, Project: project, Env: "prod", ServiceAccount: name, Label: asString(k["key_alias"]),
 		Hash: asString(k["token"]), Display: asString(k["key_name"]), Models: models, Endpoints: endpoints, ExpiresAt: end}}
 }
 

@@ -26,8 +26,8 @@ var columns = []string{"team", "project", "owner", "service", "budget", "cost_ce
 var columnAliases = map[string]string{"tenant": "team", "service_account": "service", "monthly_budget": "budget",
 	"cost_centre": "cost_center", "environment": "environments", "env": "environments"}
 
-// defaultLimits holds the requests per minute and the concurrency of a new team, by tier.
-var defaultLimits = map[string][2]int64{"": {600, 32}, "standard": {600, 32}, "dedicated": {3000, 128}}
+// defaultRPMAndConcurrencyByTier holds the requests per minute and the concurrency of a new team, by tier.
+var defaultRPMAndConcurrencyByTier = map[string][2]int64{"": {600, 32}, "standard": {600, 32}, "dedicated": {3000, 128}}
 
 // tableReader accumulates the objects that the rows describe.
 type tableReader struct {
@@ -116,7 +116,7 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 	}
 	tenant, isNew := copySpec[manifest.Tenant](t, manifest.Ref{Kind: manifest.KindTenant, Name: team})
 	if isNew {
-		base := defaultLimits[row["tier"]]
+		base := defaultRPMAndConcurrencyByTier[row["tier"]]
 		tenant.Owner, tenant.CostCenter = row["owner"], team
 		tenant.Limits = &manifest.Limits{RequestsPerMinute: &base[0], Concurrency: &base[1]}
 	}
@@ -159,7 +159,7 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 			return
 		}
 		if _, ok := environments[env]; !ok {
-			minute := defaultLimits[tenant.Tier][0]
+			minute := defaultRPMAndConcurrencyByTier[tenant.Tier][0]
 			if env != "prod" {
 				minute /= 10 // Environments other than prod get a tenth of the team's requests per minute.
 			}

@@ -73,7 +73,7 @@ func TestUserWithoutARoleCanOnlyCallWhoami(t *testing.T) {
 	}
 }
 
-func TestAuditorsCanNeitherWriteNorReadContent(t *testing.T) {
+func TestAuditorsCanNeitherMakeChangesNorReadTenantContent(t *testing.T) {
 	harmless := []string{
 		"sign-in", "whoami", "unwrap-key", "console-link",
 		"list-objects", "sealing-key", "list-keys", "key-rotations", "list-orphans", "list-grants",
@@ -161,7 +161,7 @@ func TestRolesCanWriteOnlyTheirManifestKinds(t *testing.T) {
 	}
 }
 
-func TestRolesApplyToThePlatformOrToTenants(t *testing.T) {
+func TestEachRoleIsClassifiedAsPlatformRoleOrTenantRoleOrBoth(t *testing.T) {
 	tests := []struct {
 		role             access.Role
 		platform, tenant bool

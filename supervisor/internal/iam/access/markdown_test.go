@@ -13,7 +13,7 @@ import (
 
 var updateGolden = flag.Bool("update", false, "regenerate TABLE.md")
 
-func TestTableDocumentMatchesRules(t *testing.T) {
+func TestPermissionsMarkdownTableMatchesAccessRules(t *testing.T) {
 	want := tableMarkdown()
 	if *updateGolden {
 		if err := os.WriteFile("TABLE.md", []byte(want), 0o644); err != nil {
@@ -56,9 +56,9 @@ func tableMarkdown() string {
 	var b strings.Builder
 	b.WriteString(tableHeader)
 	for _, rule := range access.Table() {
-		cells := []string{"~" + rule.Action + "~", platformCell(rule, access.PlatformAdmin), platformCell(rule, access.Auditor)}
+		cells := []string{"~" + rule.Action + "~", platformRoleMarkdownCell(rule, access.PlatformAdmin), platformRoleMarkdownCell(rule, access.Auditor)}
 		for _, role := range []access.Role{access.Owner, access.PowerUser, access.User, access.Auditor} {
-			cells = append(cells, tenantCell(rule, role))
+			cells = append(cells, tenantRoleMarkdownCell(rule, role))
 		}
 		cells = append(cells, textIf(rule.RequiresReason, "required"), textIf(!rule.Unaudited, "yes"))
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(cells, " | "))
@@ -67,7 +67,7 @@ func tableMarkdown() string {
 	return strings.ReplaceAll(b.String(), "~", "`")
 }
 
-func platformCell(rule access.Rule, role access.Role) string {
+func platformRoleMarkdownCell(rule access.Rule, role access.Role) string {
 	if rule.Public {
 		return "public"
 	}
@@ -77,7 +77,7 @@ func platformCell(rule access.Rule, role access.Role) string {
 	return textIf(rule.Grantable, "grant")
 }
 
-func tenantCell(rule access.Rule, role access.Role) string {
+func tenantRoleMarkdownCell(rule access.Rule, role access.Role) string {
 	if rule.Public {
 		return "public"
 	}

@@ -27,15 +27,15 @@ const (
 	minArchiveInterval = 10 * time.Second
 
 	// An archive is due after recordsPerArchive records. If the records in the state take up more than
-	// largeRetainedBytes, it is already due after minArchiveRecords.
-	recordsPerArchive  = 1024
-	minArchiveRecords  = 64
-	largeRetainedBytes = 8 << 20
+	// earlyArchiveThresholdBytes, it is already due after minArchiveRecords.
+	recordsPerArchive          = 1024
+	minArchiveRecords          = 64
+	earlyArchiveThresholdBytes = 8 << 20
 
 	// New events are refused while the audit records in the replicated state exceed this number or this total
 	// size.
-	maxRetainedRecords = 16 << 10
-	maxRetainedBytes   = 64 << 20
+	maxRecordsInRaftState     = 16 << 10
+	maxRecordBytesInRaftState = 64 << 20
 )
 
 // runArchiver archives records whenever this node is the leader, until ctx is canceled.
@@ -83,10 +83,10 @@ func (s *Store) archiveIfDue(ctx context.Context) error {
 // isArchiveDue reports whether the records that are not archived yet are enough for a file.
 func (logs snapshot) isArchiveDue() bool {
 	pending := logs.unarchivedRecords()
-	if exceedsRetentionLimit(logs.View) {
+	if stateHoldsTooManyAuditRecords(logs.View) {
 		return pending > 0
 	}
-	if _, size := logs.AuditRetained(); size > largeRetainedBytes {
+	if _, size := logs.AuditRetained(); size > earlyArchiveThresholdBytes {
 		return pending >= minArchiveRecords
 	}
 	return pending >= recordsPerArchive
@@ -104,22 +104,22 @@ func (s *Store) nextArchiveStart(ctx context.Context, view *state.View) (first u
 	// The previous file may have been lost with the leader that wrote it. If the state still holds its
 	// records, the next archive replaces it.
 	isLocal := s.hasFiles(previous.Files)
-	if !isLocal && retainsRecordsFrom(view, previous.First) {
+	if !isLocal && stateStillHoldsRecordsFrom(view, previous.First) {
 		return previous.First, true
 	}
 
 	// If this node can neither distribute the previous file nor write it again, waiting might never end.
 	// It therefore stops waiting well before the state is full.
 	retained, _ := view.AuditRetained()
-	mustWait := isLocal || retained < maxRetainedRecords/2
+	mustWait := isLocal || retained < maxRecordsInRaftState/2
 	if mustWait && !s.cfg.IsReplicated(ctx, previous.Files) {
 		return 0, false
 	}
 	return previous.Last + 1, true
 }
 
-// retainsRecordsFrom reports whether the state still holds the record at index first and all later ones.
-func retainsRecordsFrom(view *state.View, first uint64) bool {
+// stateStillHoldsRecordsFrom reports whether the state still holds the record at index first and all later ones.
+func stateStillHoldsRecordsFrom(view *state.View, first uint64) bool {
 	return view.AuditSince(first-1, func(state.AuditLine) bool { return false })
 }
 
@@ -169,8 +169,8 @@ func (s *Store) writeArchiveFile(view *state.View, first uint64) (command.AuditF
 	return command.AuditFile{SHA256: digest, Size: size}, nil
 }
 
-// exceedsRetentionLimit reports whether the state holds too many audit records to accept more.
-func exceedsRetentionLimit(view *state.View) bool {
+// stateHoldsTooManyAuditRecords reports whether the state holds too many audit records to accept more.
+func stateHoldsTooManyAuditRecords(view *state.View) bool {
 	records, size := view.AuditRetained()
-	return records > maxRetainedRecords || size > maxRetainedBytes
+	return records > maxRecordsInRaftState || size > maxRecordBytesInRaftState
 }

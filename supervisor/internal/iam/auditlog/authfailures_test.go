@@ -55,7 +55,7 @@ func TestAuthFailuresAreCountedPerSourceAndMinute(t *testing.T) {
 	})
 }
 
-func TestAuthFailureEventsAreBounded(t *testing.T) {
+func TestNumberOfAuditEventsForAuthFailuresIsBounded(t *testing.T) {
 	const total = 5001
 	failures := NewAuthFailures(nil)
 	for i := range total - 1 {

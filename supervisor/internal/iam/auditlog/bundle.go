@@ -55,10 +55,10 @@ func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
 	}
 
 	bundle := &bundleWriter{
-		out:   bufio.NewWriterSize(w, bundleBufferSize),
-		key:   s.verifierKey,
-		log:   log,
-		chain: audit.NewVerifier(audit.Log{Name: name}),
+		out:               bufio.NewWriterSize(w, bundleBufferSize),
+		key:               s.verifierKey,
+		log:               log,
+		hashChainVerifier: audit.NewVerifier(audit.Log{Name: name}),
 	}
 	if err := writeJSONLine(bundle.out, bundleHeader{Format: bundleFormat, Log: name, Records: log.Size, Key: s.cfg.Key}); err != nil {
 		return err
@@ -79,21 +79,21 @@ func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
 
 // bundleWriter writes the body of a bundle, and verifies each line before writing it.
 type bundleWriter struct {
-	out   *bufio.Writer
-	key   note.Verifier
-	log   audit.Log
-	chain *audit.Verifier
+	out               *bufio.Writer
+	key               note.Verifier
+	log               audit.Log
+	hashChainVerifier *audit.Verifier
 }
 
 // writeLine copies a record or archived checkpoint, unless it belongs to another log or the log is complete.
 func (b *bundleWriter) writeLine(line []byte) error {
-	if logOfLine(line) != b.log.Name || b.chain.Log().Size == b.log.Size {
+	if logNameInJSONLine(line) != b.log.Name || b.hashChainVerifier.Log().Size == b.log.Size {
 		return nil
 	}
 	if signed := checkpointInLine(line); signed != nil {
 		return b.writeCheckpoint(signed)
 	}
-	if err := b.chain.Add(line); err != nil {
+	if err := b.hashChainVerifier.Add(line); err != nil {
 		return err
 	}
 	b.out.Write(line) // A bufio.Writer returns an error again from the next call.
@@ -101,11 +101,11 @@ func (b *bundleWriter) writeLine(line []byte) error {
 }
 
 func (b *bundleWriter) writeCheckpoint(signed []byte) error {
-	checkpoint, err := openCheckpoint(b.log.Name, signed, b.key)
+	checkpoint, err := verifyAndParseCheckpoint(b.log.Name, signed, b.key)
 	if err != nil {
 		return fmt.Errorf("export %s: %w", b.log.Name, err)
 	}
-	if err := b.chain.Expect(checkpoint.Size, checkpoint.Root); err != nil {
+	if err := b.hashChainVerifier.Expect(checkpoint.Size, checkpoint.Root); err != nil {
 		return err
 	}
 	return writeJSONLine(b.out, checkpointOrEndLine{Checkpoint: string(signed)})
@@ -113,7 +113,7 @@ func (b *bundleWriter) writeCheckpoint(signed []byte) error {
 
 // finish checks that no record is missing, writes the end marker and flushes the output.
 func (b *bundleWriter) finish() error {
-	if err := b.chain.Finish(); err != nil {
+	if err := b.hashChainVerifier.Finish(); err != nil {
 		return err
 	}
 	if err := writeJSONLine(b.out, checkpointOrEndLine{End: b.log.Size}); err != nil {
@@ -157,7 +157,7 @@ type bundleReader struct {
 	lines             *bufio.Scanner
 	key               note.Verifier
 	header            bundleHeader
-	chain             *audit.Verifier
+	hashChainVerifier *audit.Verifier
 	signedRecordCount uint64 // number of records that the newest checkpoint covers
 	report            BundleReport
 }
@@ -188,7 +188,7 @@ func (b *bundleReader) readHeader() error {
 	if err := checkLogName(b.header.Log); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalidBundle, err)
 	}
-	b.chain = audit.NewVerifier(audit.Log{Name: b.header.Log})
+	b.hashChainVerifier = audit.NewVerifier(audit.Log{Name: b.header.Log})
 	b.report.Log = b.header.Log
 	return nil
 }
@@ -213,14 +213,14 @@ func (b *bundleReader) readBody() error {
 		}
 	}
 
-	if err := b.chain.Finish(); err != nil {
+	if err := b.hashChainVerifier.Finish(); err != nil {
 		return err
 	}
 	return fmt.Errorf("%w: the file is truncated after record %d", ErrInvalidBundle, b.report.Records)
 }
 
 func (b *bundleReader) addCheckpoint(signed []byte) error {
-	checkpoint, err := openCheckpoint(b.report.Log, signed, b.key)
+	checkpoint, err := verifyAndParseCheckpoint(b.report.Log, signed, b.key)
 	if err != nil {
 		return err
 	}
@@ -229,15 +229,15 @@ func (b *bundleReader) addCheckpoint(signed []byte) error {
 		b.signedRecordCount = checkpoint.Size
 		b.report.Origin = checkpoint.Origin
 	}
-	return b.chain.Expect(checkpoint.Size, checkpoint.Root)
+	return b.hashChainVerifier.Expect(checkpoint.Size, checkpoint.Root)
 }
 
 func (b *bundleReader) addRecord(line []byte) error {
-	if err := b.chain.Add(line); err != nil {
+	if err := b.hashChainVerifier.Add(line); err != nil {
 		return err
 	}
 	b.report.Records++
-	b.report.Last = time.UnixMilli(b.chain.Log().At).UTC()
+	b.report.Last = time.UnixMilli(b.hashChainVerifier.Log().At).UTC()
 	if b.report.Records == 1 {
 		b.report.First = b.report.Last
 	}
@@ -246,7 +246,7 @@ func (b *bundleReader) addRecord(line []byte) error {
 
 // checkEnd checks that the header, the end marker and the newest checkpoint agree with the number of records.
 func (b *bundleReader) checkEnd(endMarker uint64) error {
-	if err := b.chain.Finish(); err != nil {
+	if err := b.hashChainVerifier.Finish(); err != nil {
 		return err
 	}
 	records := b.report.Records

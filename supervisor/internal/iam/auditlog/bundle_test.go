@@ -12,8 +12,8 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// newBundles exports a log of acme with ten records and two checkpoints, and a log of another tenant.
-func newBundles(t *testing.T) (acme, globex []byte, key note.Verifier) {
+// exportSampleAuditLogs exports a log of acme with ten records and two checkpoints, and a log of another tenant.
+func exportSampleAuditLogs(t *testing.T) (acme, globex []byte, key note.Verifier) {
 	t.Helper()
 	c := newFakeCluster(t)
 	c.appendIdenticalEvents(acmeLog, 5)
@@ -30,8 +30,8 @@ func newBundles(t *testing.T) (acme, globex []byte, key note.Verifier) {
 	return export(acmeLog), export("tenant/globex"), newVerifier(t, c.verifierKey)
 }
 
-func TestBundleIsVerifiedWithThePublicKey(t *testing.T) {
-	bundle, _, key := newBundles(t)
+func TestAuditExportIsVerifiedWithThePublicKey(t *testing.T) {
+	bundle, _, key := exportSampleAuditLogs(t)
 	report, err := VerifyBundle(bytes.NewReader(bundle), key)
 	requireNoError(t, err)
 	if report.Log != acmeLog || report.Records != 10 || report.Checkpoints != 2 ||
@@ -45,7 +45,7 @@ func TestBundleIsVerifiedWithThePublicKey(t *testing.T) {
 	}
 }
 
-func TestBundleIncludesArchivedRecords(t *testing.T) {
+func TestAuditExportIncludesArchivedRecords(t *testing.T) {
 	c, leader := newArchivedCluster(t)
 	var bundle bytes.Buffer
 	requireNoError(t, leader.Export(t.Context(), acmeLog, &bundle))
@@ -54,8 +54,8 @@ func TestBundleIncludesArchivedRecords(t *testing.T) {
 	}
 }
 
-func TestTamperedBundleIsRejected(t *testing.T) {
-	bundle, globex, key := newBundles(t)
+func TestTamperedAuditExportIsRejected(t *testing.T) {
+	bundle, globex, key := exportSampleAuditLogs(t)
 	lines := bytes.SplitAfter(bundle, []byte("\n")) // the header, two checkpoints, ten records and the end marker
 	insertForeignRecord := func(lines [][]byte, i int) [][]byte {
 		lines[i] = bytes.SplitAfter(globex, []byte("\n"))[3]
@@ -95,8 +95,8 @@ func TestTamperedBundleIsRejected(t *testing.T) {
 	}
 }
 
-func TestChangingAnyByteOfTheRecordsInvalidatesTheBundle(t *testing.T) {
-	bundle, _, key := newBundles(t)
+func TestChangingAnyByteOfTheRecordsInvalidatesTheAuditExport(t *testing.T) {
+	bundle, _, key := exportSampleAuditLogs(t)
 	step := 1
 	if testing.Short() {
 		step = 7

@@ -13,15 +13,15 @@ import (
 const (
 	integrityCheckInterval = 24 * time.Hour
 
-	// After a failed check or damage, the next check follows after minRecheckDelay plus recheckDelayFactor
+	// After a failed check or damage, the next check follows after minRecheckDelay plus recheckDelayPerCheckDuration
 	// times the duration of the last one. This limits rechecking to about 5% of the time.
-	minRecheckDelay    = 5 * time.Second
-	recheckDelayFactor = 20
+	minRecheckDelay              = 5 * time.Second
+	recheckDelayPerCheckDuration = 20
 
-	// missingFileGrace is how long after the node starts a missing archive file is not yet reported as damage,
+	// missingFileStartupGracePeriod is how long after the node starts a missing archive file is not yet reported as damage,
 	// because it may still be fetched from another node.
-	missingFileGrace    = 10 * time.Minute
-	catchUpPollInterval = 250 * time.Millisecond
+	missingFileStartupGracePeriod = 10 * time.Minute
+	catchUpPollInterval           = 250 * time.Millisecond
 )
 
 // runIntegrityChecker verifies all logs after the start, every day and on request, until ctx is canceled.
@@ -36,7 +36,7 @@ func (s *Store) runIntegrityChecker(ctx context.Context, recorder EventRecorder)
 
 		wait := integrityCheckInterval
 		if err != nil || s.Damaged() > 0 {
-			wait = minRecheckDelay + recheckDelayFactor*time.Since(start)
+			wait = minRecheckDelay + recheckDelayPerCheckDuration*time.Since(start)
 		}
 		select {
 		case <-time.After(wait):
@@ -46,8 +46,8 @@ func (s *Store) runIntegrityChecker(ctx context.Context, recorder EventRecorder)
 	}
 }
 
-// requestCheck makes runIntegrityChecker start its next check immediately.
-func (s *Store) requestCheck() {
+// requestIntegrityCheck makes runIntegrityChecker start its next check immediately.
+func (s *Store) requestIntegrityCheck() {
 	select {
 	case s.checkRequested <- struct{}{}:
 	default:
@@ -57,7 +57,7 @@ func (s *Store) requestCheck() {
 // waitUntilCaughtUp waits until this node has the current state and has fetched the archive files that it
 // lacks. An earlier check would report those files as damage.
 func (s *Store) waitUntilCaughtUp(ctx context.Context) {
-	fetchDeadline := time.Now().Add(missingFileGrace)
+	fetchDeadline := time.Now().Add(missingFileStartupGracePeriod)
 	for ctx.Err() == nil {
 		isFetching := s.canFetchMissingFiles() && time.Now().Before(fetchDeadline)
 		if s.cfg.IsCurrent() && s.Ready() == nil && !isFetching {
@@ -86,14 +86,14 @@ func (s *Store) checkLogs(ctx context.Context, recorder EventRecorder) error {
 		if !report.OK {
 			damaged++
 		}
-		errs = append(errs, s.recordDamageChange(ctx, recorder, report))
+		errs = append(errs, s.recordCorruptionOrRepair(ctx, recorder, report))
 	}
 	s.damagedLogCount.Store(damaged)
 	return errors.Join(errs...)
 }
 
-// recordDamageChange records that a log is damaged or repaired, unless that was already recorded.
-func (s *Store) recordDamageChange(ctx context.Context, recorder EventRecorder, report LogReport) error {
+// recordCorruptionOrRepair records that a log is damaged or repaired, unless that was already recorded.
+func (s *Store) recordCorruptionOrRepair(ctx context.Context, recorder EventRecorder, report LogReport) error {
 	event := audit.Event{
 		Op:     randomID(),
 		Phase:  audit.Single,
@@ -108,7 +108,7 @@ func (s *Store) recordDamageChange(ctx context.Context, recorder EventRecorder, 
 		event.Result = audit.Failed
 		firstDamaged = report.Findings[0].From
 	}
-	if s.reportedDamageByLog[report.Log] == firstDamaged {
+	if s.lastReportedCorruptSeqByLog[report.Log] == firstDamaged {
 		return nil
 	}
 
@@ -125,6 +125,6 @@ func (s *Store) recordDamageChange(ctx context.Context, recorder EventRecorder, 
 	if err := recorder.Record(ctx, audit.Platform, event); err != nil {
 		return err
 	}
-	s.reportedDamageByLog[report.Log] = firstDamaged
+	s.lastReportedCorruptSeqByLog[report.Log] = firstDamaged
 	return nil
 }

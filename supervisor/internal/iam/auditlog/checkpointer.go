@@ -15,12 +15,12 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// A log is signed when its oldest unsigned record is maxUnsignedAge old, or when it has maxUnsignedRecords
+// A log is signed when its oldest unsigned record is maxRecordAgeBeforeCheckpoint old, or when it has maxRecordsBeforeCheckpoint
 // unsigned records. Both conditions are checked every checkpointPollInterval.
 const (
-	checkpointPollInterval = time.Second
-	maxUnsignedAge         = time.Minute
-	maxUnsignedRecords     = 256
+	checkpointPollInterval       = time.Second
+	maxRecordAgeBeforeCheckpoint = time.Minute
+	maxRecordsBeforeCheckpoint   = 256
 )
 
 // CheckpointerConfig configures a Checkpointer. All fields except Log are required.
@@ -66,15 +66,15 @@ func (c *Checkpointer) Run(ctx context.Context) {
 			clear(c.unsignedSince)
 			continue
 		}
-		err := c.commitCheckpoints(ctx, c.dueLogs(time.Now()))
+		err := c.commitCheckpoints(ctx, c.logsDueForCheckpoint(time.Now()))
 		if err != nil && ctx.Err() == nil {
 			c.cfg.Log.Warn("sign audit checkpoints", zap.Error(err))
 		}
 	}
 }
 
-// dueLogs returns the logs that need a new checkpoint.
-func (c *Checkpointer) dueLogs(now time.Time) []audit.Log {
+// logsDueForCheckpoint returns the logs that need a new checkpoint.
+func (c *Checkpointer) logsDueForCheckpoint(now time.Time) []audit.Log {
 	view := c.cfg.View()
 	var due []audit.Log
 	for _, log := range view.AuditLogs() {
@@ -86,7 +86,7 @@ func (c *Checkpointer) dueLogs(now time.Time) []audit.Log {
 		if _, ok := c.unsignedSince[log.Name]; !ok {
 			c.unsignedSince[log.Name] = now
 		}
-		if log.Size-latest.Size >= maxUnsignedRecords || now.Sub(c.unsignedSince[log.Name]) >= maxUnsignedAge {
+		if log.Size-latest.Size >= maxRecordsBeforeCheckpoint || now.Sub(c.unsignedSince[log.Name]) >= maxRecordAgeBeforeCheckpoint {
 			due = append(due, log)
 		}
 	}
@@ -123,9 +123,9 @@ func signCheckpoint(cluster string, signer note.Signer, log audit.Log) ([]byte, 
 	return audit.SignCheckpoint(signer, audit.Origin(cluster, log.Name), log.Size, root)
 }
 
-// openCheckpoint verifies the signature of a checkpoint and that it belongs to log. It accepts any cluster
+// verifyAndParseCheckpoint verifies the signature of a checkpoint and that it belongs to log. It accepts any cluster
 // name, because the cluster may have been renamed since.
-func openCheckpoint(log string, signed []byte, key note.Verifier) (audit.Checkpoint, error) {
+func verifyAndParseCheckpoint(log string, signed []byte, key note.Verifier) (audit.Checkpoint, error) {
 	checkpoint, err := audit.OpenCheckpoint(signed, key)
 	if err != nil {
 		return checkpoint, err

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-func TestLeaderCheckpointsLogsThatHaveGrown(t *testing.T) {
+func TestLeaderSignsCheckpointsForAuditLogsWithNewRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t)
 		var isLeader atomic.Bool
@@ -30,8 +30,8 @@ func TestLeaderCheckpointsLogsThatHaveGrown(t *testing.T) {
 		isLeader.Store(true)
 		checkSignedAfter(30*time.Second, 0, "after half a minute")
 		checkSignedAfter(35*time.Second, 3, "after a minute")
-		c.appendIdenticalEvents(acmeLog, maxUnsignedRecords)
-		checkSignedAfter(2*time.Second, 3+maxUnsignedRecords, "after many records")
+		c.appendIdenticalEvents(acmeLog, maxRecordsBeforeCheckpoint)
+		checkSignedAfter(2*time.Second, 3+maxRecordsBeforeCheckpoint, "after many records")
 
 		latest, _ := c.View().Anchor(acmeLog)
 		checkpoint, err := audit.OpenCheckpoint(latest.Note, newVerifier(t, c.verifierKey))
@@ -49,7 +49,7 @@ func TestLeaderCheckpointsLogsThatHaveGrown(t *testing.T) {
 	})
 }
 
-func TestManyCheckpointsAreSplitIntoSeveralCommands(t *testing.T) {
+func TestLargeBatchOfCheckpointsIsSplitIntoSeveralRaftCommands(t *testing.T) {
 	c := newFakeCluster(t)
 	for i := range command.MaxAuditEntries + 5 {
 		c.appendIdenticalEvents(fmt.Sprintf("tenant/t%d", i), 1)

@@ -17,16 +17,16 @@ type Control struct {
 func Coverage() []Control { return slices.Clone(complianceControls) }
 
 const (
-	standardPCI      = "PCI DSS 4.0.1"
-	standardISO      = "ISO/IEC 27001:2022"
-	standardNIST     = "NIST SP 800-53 r5"
-	standardAILabels = "Labels of generated content: EU 2024/1689 (AI Act), China's measures of 2025"
+	standardPCI               = "PCI DSS 4.0.1"
+	standardISO               = "ISO/IEC 27001:2022"
+	standardNIST              = "NIST SP 800-53 r5"
+	standardAIContentLabeling = "Labels of generated content: EU 2024/1689 (AI Act), China's measures of 2025"
 )
 
 // Groups of actions that several controls refer to.
 var (
-	auditReads        = []string{"audit", "verify-audit", "export-audit", "audit-key"}
-	credentialChanges = []string{
+	auditLogReadActions = []string{"audit", "verify-audit", "export-audit", "audit-key"}
+	credentialChanges   = []string{
 		"create-key", "rotate-key", "revoke-key", "revoke-keys", "unwrap-key", "create-grant", "revoke-grant", "create-join-token",
 	}
 	objectChanges = []string{"apply", "delete-object", "add-plugin", "remove-plugin", "remove-node"}
@@ -34,7 +34,7 @@ var (
 		"apply", "delete-object", "suspend-tenant", "resume-tenant",
 		"drain-node", "transfer-leadership", "save-snapshot", "restore-snapshot",
 	}
-	damageEvents = []string{ActionDamaged, ActionRepaired}
+	logCorruptionActions = []string{ActionDamaged, ActionRepaired}
 )
 
 var complianceControls = []Control{
@@ -59,7 +59,7 @@ var complianceControls = []Control{
 		Item:           "10.2.1.3",
 		Requirement:    "access to audit logs",
 		Implementation: "reading, verifying and exporting an audit log are themselves recorded",
-		Actions:        auditReads,
+		Actions:        auditLogReadActions,
 		Tests:          []string{"TestAuditLogAccessIsItselfAudited"},
 	},
 	{
@@ -106,7 +106,7 @@ var complianceControls = []Control{
 		Item:           "10.3.1",
 		Requirement:    "read access limited by need",
 		Implementation: "roles grant access per tenant; only the owner of the files and directories can read them",
-		Actions:        auditReads,
+		Actions:        auditLogReadActions,
 		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestArchiveFilesAreAccessibleOnlyToTheirOwner"},
 	},
 	{
@@ -128,7 +128,7 @@ var complianceControls = []Control{
 		Item:           "10.3.4",
 		Requirement:    "change detection",
 		Implementation: "a hash chain, a Merkle tree and signed checkpoints are verified at every start and every day",
-		Actions:        damageEvents,
+		Actions:        logCorruptionActions,
 		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
 	},
 	{
@@ -150,7 +150,7 @@ var complianceControls = []Control{
 		Item:           "10.7.2-3",
 		Requirement:    "detection of and response to logging failures",
 		Implementation: "requests fail with 503 audit_unavailable; metrics and events report damage and repair",
-		Actions:        damageEvents,
+		Actions:        logCorruptionActions,
 		Tests: []string{
 			"TestRecordFailsWithoutArchiveDirectory",
 			"TestStoreIsNotReadyWhileArchivingIsBehind",
@@ -170,7 +170,7 @@ var complianceControls = []Control{
 		Item:           "A.8.15",
 		Requirement:    "production, protection and analysis of logs",
 		Implementation: "see PCI DSS 10.2 and 10.3",
-		Actions:        auditReads,
+		Actions:        auditLogReadActions,
 		Tests:          []string{"TestSearchFiltersRecords", "TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
 	},
 	{
@@ -208,7 +208,7 @@ var complianceControls = []Control{
 		Item:           "AU-5",
 		Requirement:    "response to failures",
 		Implementation: "an operation fails within five seconds if it cannot be recorded",
-		Actions:        damageEvents,
+		Actions:        logCorruptionActions,
 		Tests:          []string{"TestRecordReturnsWithinItsTimeout", "TestRecordFailsWithoutArchiveDirectory"},
 	},
 	{
@@ -216,7 +216,7 @@ var complianceControls = []Control{
 		Item:           "AU-6",
 		Requirement:    "review, analysis and reporting",
 		Implementation: "bulkhead audit filters records and prints one JSON object per line",
-		Actions:        auditReads,
+		Actions:        auditLogReadActions,
 		Tests:          []string{"TestSearchFiltersRecords"},
 	},
 	{
@@ -246,7 +246,7 @@ var complianceControls = []Control{
 		Item:           "AU-9(3)",
 		Requirement:    "cryptographic protection",
 		Implementation: "see PCI DSS 10.3.4",
-		Actions:        damageEvents,
+		Actions:        logCorruptionActions,
 		Tests: []string{
 			"TestRecordsLeaveTheStateOnlyAfterReplication",
 			"TestVerifyNamesTheFirstDamagedRecord",
@@ -276,7 +276,7 @@ var complianceControls = []Control{
 		Tests:          []string{"TestConcurrentEventsAreBatched", "TestInvalidEventDoesNotFailItsBatch"},
 	},
 	{
-		Standard:    standardAILabels,
+		Standard:    standardAIContentLabeling,
 		Item:        "50(2), EU",
 		Requirement: "machine-readable marking of generated content",
 		Implementation: "a Policy's labels add the header x-bulkhead-ai-generated; the signed receipt has the " +
@@ -284,14 +284,14 @@ var complianceControls = []Control{
 		Tests: []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded"},
 	},
 	{
-		Standard:       standardAILabels,
+		Standard:       standardAIContentLabeling,
 		Item:           "50(4), EU",
 		Requirement:    "visible disclosure of generated text",
 		Implementation: "a Policy's labels add a line at the end of each text",
 		Tests:          []string{"TestAIGeneratedNoticeIsAppendedOnceToProseButNotToJSONOrToolCalls"},
 	},
 	{
-		Standard:       standardAILabels,
+		Standard:       standardAIContentLabeling,
 		Item:           "4 and 5, China",
 		Requirement:    "explicit and implicit labels",
 		Implementation: "see 50(4) and 50(2); files that models generate are not labeled",

@@ -41,7 +41,7 @@ func TestComplianceControlsCiteExistingActionsAndTests(t *testing.T) {
 	}
 }
 
-func TestCoverageHasOneCompleteControlForEachRequiredItem(t *testing.T) {
+func TestEachComplianceRequirementIsDocumentedCompletelyAndOnlyOnce(t *testing.T) {
 	covered := map[string]bool{}
 	for _, control := range Coverage() {
 		id := control.Standard + " " + control.Item
@@ -92,7 +92,7 @@ func repositoryTests(t *testing.T) map[string]bool {
 	return names
 }
 
-func TestComplianceDocumentMatchesCoverage(t *testing.T) {
+func TestGeneratedComplianceDocumentIsUpToDate(t *testing.T) {
 	path := filepath.Join(repoRoot, "COMPLIANCE.md")
 	want := complianceMarkdown()
 	if *updateGolden {

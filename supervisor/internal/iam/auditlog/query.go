@@ -104,7 +104,7 @@ func (s *search) scan(ctx context.Context, lines [][]byte) (done bool, err error
 		return false, err
 	}
 	for _, line := range slices.Backward(lines) {
-		if logOfLine(line) != s.query.Log {
+		if logNameInJSONLine(line) != s.query.Log {
 			continue
 		}
 		record, err := audit.ReadRecord(line)

@@ -97,7 +97,7 @@ func TestRecordTimesNeverDecrease(t *testing.T) {
 	}
 }
 
-func TestLogNameAndTenantOfAcceptOnlyValidTenants(t *testing.T) {
+func TestConversionBetweenTenantAndAuditLogNameRejectsInvalidNames(t *testing.T) {
 	log, ok := LogName("acme")
 	if !ok || log != acmeLog {
 		t.Errorf("LogName(acme) = %q, %t", log, ok)

@@ -44,7 +44,7 @@ func newRecorder(proposer Proposer) *Recorder {
 	return NewRecorder(RecorderConfig{Node: "n1", Proposer: proposer, Store: fakeStore{}})
 }
 
-func recordApply(ctx context.Context, r *Recorder) error {
+func recordSampleApplyEvent(ctx context.Context, r *Recorder) error {
 	return r.Record(ctx, audit.Platform, newEvent("apply"))
 }
 
@@ -56,7 +56,7 @@ func checkUnavailable(t *testing.T, err error) {
 	}
 }
 
-func TestRecordIsCommittedWhenItReturns(t *testing.T) {
+func TestAuditEventIsCommittedByTheTimeRecordReturns(t *testing.T) {
 	c := newFakeCluster(t)
 	r := newRecorder(c)
 	defer r.Close()
@@ -70,17 +70,17 @@ func TestRecordIsCommittedWhenItReturns(t *testing.T) {
 	}
 }
 
-func TestUnrecordableEventFailsWithoutAProposal(t *testing.T) {
+func TestRecordFailsBeforeRaftIfLogNameIsInvalidOrRecorderUnavailable(t *testing.T) {
 	var sizes []int
 	proposer := slowProposer(0, &sizes)
 
 	r := newRecorder(proposer)
 	checkUnavailable(t, r.Record(t.Context(), "tenant/../x", newEvent("apply")))
 	r.Close()
-	checkUnavailable(t, recordApply(t.Context(), r))
+	checkUnavailable(t, recordSampleApplyEvent(t.Context(), r))
 
 	notReady := NewRecorder(RecorderConfig{Node: "n1", Proposer: proposer, Store: fakeStore{errors.New("disk full")}})
-	checkUnavailable(t, recordApply(t.Context(), notReady))
+	checkUnavailable(t, recordSampleApplyEvent(t.Context(), notReady))
 	notReady.Close()
 
 	if len(sizes) != 0 {
@@ -96,7 +96,7 @@ func TestConcurrentEventsAreBatched(t *testing.T) {
 		defer r.Close()
 
 		start := time.Now()
-		requireNoError(t, recordApply(t.Context(), r))
+		requireNoError(t, recordSampleApplyEvent(t.Context(), r))
 		if elapsed := time.Since(start); elapsed != commitTime {
 			t.Errorf("a single event took %v, want no delay beyond the commit", elapsed)
 		}
@@ -104,7 +104,7 @@ func TestConcurrentEventsAreBatched(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 300 {
 			wg.Go(func() {
-				if err := recordApply(t.Context(), r); err != nil {
+				if err := recordSampleApplyEvent(t.Context(), r); err != nil {
 					t.Error(err)
 				}
 			})
@@ -140,7 +140,7 @@ func TestRecordReturnsWithinItsTimeout(t *testing.T) {
 				for range 3 {
 					wg.Go(func() {
 						start := time.Now()
-						checkUnavailable(t, recordApply(t.Context(), r))
+						checkUnavailable(t, recordSampleApplyEvent(t.Context(), r))
 						if elapsed := time.Since(start); elapsed > defaultRecordTimeout {
 							t.Errorf("Record took %v", elapsed)
 						}
@@ -153,17 +153,17 @@ func TestRecordReturnsWithinItsTimeout(t *testing.T) {
 	}
 }
 
-func TestCanceledEventIsNotProposed(t *testing.T) {
+func TestCanceledAuditEventIsNotSubmittedToRaft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sizes []int
 		r := newRecorder(slowProposer(time.Second, &sizes))
-		go recordApply(t.Context(), r) // The next event has to wait in the queue behind this one.
+		go recordSampleApplyEvent(t.Context(), r) // The next event has to wait in the queue behind this one.
 		synctest.Wait()
 
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		start := time.Now()
-		checkUnavailable(t, recordApply(ctx, r))
+		checkUnavailable(t, recordSampleApplyEvent(ctx, r))
 		if elapsed := time.Since(start); elapsed != 10*time.Millisecond {
 			t.Errorf("Record took %v, want it to end with its context", elapsed)
 		}
@@ -176,7 +176,7 @@ func TestCanceledEventIsNotProposed(t *testing.T) {
 	})
 }
 
-func TestUnknownOutcomeIsRetriedWithTheSameID(t *testing.T) {
+func TestCommitWithUnknownOutcomeIsRetriedWithTheSameCommandID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ids []string
 		r := newRecorder(proposerFunc(func(_ context.Context, id string, _ *command.AppendAudit) error {
@@ -188,7 +188,7 @@ func TestUnknownOutcomeIsRetriedWithTheSameID(t *testing.T) {
 		}))
 		defer r.Close()
 
-		requireNoError(t, recordApply(t.Context(), r))
+		requireNoError(t, recordSampleApplyEvent(t.Context(), r))
 		if ids[0] == "" || !slices.Equal(ids, slices.Repeat(ids[:1], 4)) {
 			t.Errorf("command IDs = %q, want the same ID four times", ids)
 		}

@@ -62,9 +62,9 @@ type Store struct {
 	damagedLogCount atomic.Int64
 
 	lastArchivedAt time.Time // used only by runArchiver
-	// reportedDamageByLog holds, for each log, the sequence number of the damaged record that was last reported.
+	// lastReportedCorruptSeqByLog holds, for each log, the sequence number of the damaged record that was last reported.
 	// Only runIntegrityChecker uses it.
-	reportedDamageByLog map[string]uint64
+	lastReportedCorruptSeqByLog map[string]uint64
 }
 
 // OpenStore returns a Store. It fails if cfg.Key is not the verifier key of cfg.Signer.
@@ -79,7 +79,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &Store{cfg: cfg, verifierKey: key, checkRequested: make(chan struct{}, 1), reportedDamageByLog: map[string]uint64{}}, nil
+	return &Store{cfg: cfg, verifierKey: key, checkRequested: make(chan struct{}, 1), lastReportedCorruptSeqByLog: map[string]uint64{}}, nil
 }
 
 // Run archives records and checks the logs until ctx is canceled. It reports damage and repairs to
@@ -113,7 +113,7 @@ func (s *Store) Ready() error {
 	// If every record is already in an archive file, accept one more despite the limit. Archived records leave
 	// the replicated state only when the next file is written, and that needs a new record.
 	logs := s.snapshot()
-	if exceedsRetentionLimit(logs.View) && logs.unarchivedRecords() > 0 {
+	if stateHoldsTooManyAuditRecords(logs.View) && logs.unarchivedRecords() > 0 {
 		return errors.New("too many audit records are waiting to be archived")
 	}
 	return nil
@@ -186,9 +186,9 @@ func (s *Store) forEachLine(ctx context.Context, logs snapshot, fn func(line []b
 	return err
 }
 
-// logOfLine returns the log of a record or archived checkpoint. It avoids decoding the line, in which "log"
+// logNameInJSONLine returns the log of a record or archived checkpoint. It avoids decoding the line, in which "log"
 // is always the first field.
-func logOfLine(line []byte) string {
+func logNameInJSONLine(line []byte) string {
 	rest := bytes.TrimPrefix(line, []byte(`{"log":"`))
 	name, _, _ := bytes.Cut(rest, []byte(`"`))
 	return string(name)
@@ -196,7 +196,7 @@ func logOfLine(line []byte) string {
 
 // checkpointInLine returns the signed checkpoint in a line of an archive file, or nil if the line is a record.
 func checkpointInLine(line []byte) []byte {
-	if !bytes.HasPrefix(line, []byte(`{"log":"`+logOfLine(line)+`","checkpoint":`)) {
+	if !bytes.HasPrefix(line, []byte(`{"log":"`+logNameInJSONLine(line)+`","checkpoint":`)) {
 		return nil
 	}
 	var control checkpointOrEndLine

@@ -35,7 +35,7 @@ func newArchivedCluster(t *testing.T) (c *fakeCluster, leader *testNode) {
 	return c, leader
 }
 
-func TestRecordsLeaveTheStateOnlyAfterReplication(t *testing.T) {
+func TestAuditRecordsStayInRaftStateUntilTheirArchiveFileIsReplicated(t *testing.T) {
 	c, leader := newArchivedCluster(t)
 	leader.requireIntact(acmeLog, 1010)
 	if report := leader.requireIntact(audit.Platform, 100); report.Signed != 100 || report.Checkpoints < 2 {
@@ -80,7 +80,7 @@ func TestArchiveFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
 	}))
 }
 
-func TestNewLeaderReplacesAnArchiveThatItLacks(t *testing.T) {
+func TestNewLeaderRewritesAnAuditArchiveFileThatItDoesNotHave(t *testing.T) {
 	c, oldLeader := newArchivedCluster(t)
 	newLeader := newNode(c, nil)
 	c.appendIdenticalEvents(acmeLog, 1100)
@@ -160,7 +160,7 @@ func TestVerifyNamesTheFirstDamagedRecord(t *testing.T) {
 	}
 }
 
-func TestDamageIsRecordedOnceAndDoesNotBlockNewEvents(t *testing.T) {
+func TestAuditLogCorruptionIsReportedOnceAndDoesNotBlockNewEvents(t *testing.T) {
 	c, leader := newArchivedCluster(t)
 	leader.editFirstFile(func(content []byte) []byte { return editRecord(content, 7, changeActor) })
 
@@ -229,7 +229,7 @@ func TestRecordFailsWithoutArchiveDirectory(t *testing.T) {
 func TestStoreIsNotReadyWhileArchivingIsBehind(t *testing.T) {
 	c := newFakeCluster(t)
 	node := newNode(c, nil)
-	c.appendIdenticalEvents(audit.Platform, maxRetainedRecords)
+	c.appendIdenticalEvents(audit.Platform, maxRecordsInRaftState)
 	requireNoError(t, node.Ready())
 	c.appendIdenticalEvents(audit.Platform, 1)
 	if node.Ready() == nil {

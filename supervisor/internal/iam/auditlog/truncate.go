@@ -42,9 +42,9 @@ type truncatedDetail struct {
 	Bytes  int    `json:"bytes"` // length of the original value
 }
 
-// maxDetailPrefix is how many bytes of an oversized Before or After value are kept. It is well below the size
+// truncatedDetailPrefixBytes is how many bytes of an oversized Before or After value are kept. It is well below the size
 // limit because JSON escaping can turn one byte into six.
-const maxDetailPrefix = audit.MaxDetail / 8
+const truncatedDetailPrefixBytes = audit.MaxDetail / 8
 
 // truncateDetail returns a Before or After value as valid JSON of at most audit.MaxDetail bytes.
 func truncateDetail(detail json.RawMessage) json.RawMessage {
@@ -56,8 +56,8 @@ func truncateDetail(detail json.RawMessage) json.RawMessage {
 		return encoded
 	}
 
-	prefix := string(detail[:min(len(detail), maxDetailPrefix)])
-	encoded, err = json.Marshal(truncatedDetail{Prefix: truncateText(prefix, maxDetailPrefix), Bytes: len(detail)})
+	prefix := string(detail[:min(len(detail), truncatedDetailPrefixBytes)])
+	encoded, err = json.Marshal(truncatedDetail{Prefix: truncateText(prefix, truncatedDetailPrefixBytes), Bytes: len(detail)})
 	if err != nil {
 		panic("internal error: encode detail: " + err.Error())
 	}

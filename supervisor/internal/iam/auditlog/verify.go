@@ -44,7 +44,7 @@ func (s *Store) Verify(ctx context.Context, log string, fn func(LogReport) error
 
 	for _, report := range reports {
 		if !report.OK {
-			s.requestCheck()
+			s.requestIntegrityCheck()
 		}
 		if err := fn(report); err != nil {
 			return err
@@ -74,7 +74,7 @@ func (s *Store) verifyLogs(ctx context.Context, name string) ([]LogReport, error
 	}
 
 	err := s.forEachLine(ctx, logs, func(line []byte) error {
-		if verifier := byName[logOfLine(line)]; verifier != nil {
+		if verifier := byName[logNameInJSONLine(line)]; verifier != nil {
 			verifier.addLine(line)
 		}
 		return nil
@@ -92,9 +92,9 @@ func (s *Store) verifyLogs(ctx context.Context, name string) ([]LogReport, error
 
 // logVerifier builds the report of one log from its lines.
 type logVerifier struct {
-	chain  *audit.Verifier
-	key    note.Verifier
-	report LogReport
+	hashChainVerifier *audit.Verifier
+	key               note.Verifier
+	report            LogReport
 }
 
 // newLogVerifier returns a verifier that expects the size and root of log.
@@ -104,11 +104,11 @@ func newLogVerifier(log audit.Log, key note.Verifier) (*logVerifier, error) {
 		return nil, err
 	}
 	v := &logVerifier{
-		chain:  audit.NewVerifier(audit.Log{Name: log.Name}),
-		key:    key,
-		report: LogReport{Log: log.Name, Records: log.Size, Root: base64.StdEncoding.EncodeToString(root[:])},
+		hashChainVerifier: audit.NewVerifier(audit.Log{Name: log.Name}),
+		key:               key,
+		report:            LogReport{Log: log.Name, Records: log.Size, Root: base64.StdEncoding.EncodeToString(root[:])},
 	}
-	v.recordFailure(v.chain.Expect(log.Size, root))
+	v.recordFailure(v.hashChainVerifier.Expect(log.Size, root))
 	return v, nil
 }
 
@@ -117,19 +117,19 @@ func (v *logVerifier) addLine(line []byte) {
 	if signed := checkpointInLine(line); signed != nil {
 		v.addCheckpoint(signed)
 	} else if len(v.report.Findings) == 0 {
-		v.recordFailure(v.chain.Add(line))
+		v.recordFailure(v.hashChainVerifier.Add(line))
 	}
 }
 
 func (v *logVerifier) addCheckpoint(signed []byte) {
-	checkpoint, err := openCheckpoint(v.report.Log, signed, v.key)
+	checkpoint, err := verifyAndParseCheckpoint(v.report.Log, signed, v.key)
 	if err != nil {
 		v.recordFailure(err)
 		return
 	}
 	v.report.Checkpoints++
 	v.report.Signed = max(v.report.Signed, checkpoint.Size)
-	v.recordFailure(v.chain.Expect(checkpoint.Size, checkpoint.Root))
+	v.recordFailure(v.hashChainVerifier.Expect(checkpoint.Size, checkpoint.Root))
 }
 
 // recordFailure adds err to the report, unless it is nil or the report already has a finding.
@@ -137,7 +137,7 @@ func (v *logVerifier) recordFailure(err error) {
 	if err == nil || len(v.report.Findings) > 0 {
 		return
 	}
-	seq, reason := v.chain.Log().Size+1, err.Error()
+	seq, reason := v.hashChainVerifier.Log().Size+1, err.Error()
 	if corruption, ok := errors.AsType[*audit.CorruptionError](err); ok {
 		seq, reason = corruption.Seq, corruption.Reason
 	}
@@ -145,7 +145,7 @@ func (v *logVerifier) recordFailure(err error) {
 }
 
 func (v *logVerifier) finish() LogReport {
-	v.recordFailure(v.chain.Finish())
+	v.recordFailure(v.hashChainVerifier.Finish())
 	v.report.OK = len(v.report.Findings) == 0
 	if !v.report.OK {
 		v.report.Root = ""

@@ -47,7 +47,7 @@ func TestOnlyTheFirstOAuthCallbackIsAccepted(t *testing.T) {
 	}
 }
 
-func TestRefusalIsReturnedButNotEchoedToTheBrowser(t *testing.T) {
+func TestOAuthErrorIsReturnedToCallerButNotEchoedToTheBrowser(t *testing.T) {
 	handler := newCallbackHandler("s")
 	w := sendCallback(handler, "GET", "/callback?state=s&error=access_denied&error_description=<script>no</script>")
 	if result := <-handler.result; result.err == nil || !strings.Contains(result.err.Error(), "access_denied") {

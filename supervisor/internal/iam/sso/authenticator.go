@@ -24,9 +24,9 @@ const MaxTokenBytes = 24 << 10
 
 // These errors do not depend on the token, so that a response does not reveal which check failed.
 var (
-	errInvalidToken  = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
-	errNoScope       = bulkhead.NewError(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests.")
-	errGroupsOmitted = bulkhead.NewError(bulkhead.CodeMemberNotAllowed,
+	errInvalidToken           = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
+	errUserMayNotSendRequests = bulkhead.NewError(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests.")
+	errGroupsOmitted          = bulkhead.NewError(bulkhead.CodeMemberNotAllowed,
 		"The holder of this token may not send requests: "+access.GroupsOmittedHint+".")
 
 	errIssuerUnavailable = &bulkhead.Error{
@@ -131,18 +131,18 @@ func (a *Authenticator) IdentifyUser(ctx context.Context, token string) (User, e
 		return User{}, errInvalidToken
 	}
 
-	scope, tenant := a.requestScope(id)
+	scope, tenant := a.findScopeRuleAndTenant(id)
 	if scope == nil && id.groupsOmitted {
 		return User{}, errGroupsOmitted
 	}
 	if scope == nil {
-		return User{}, errNoScope
+		return User{}, errUserMayNotSendRequests
 	}
 	return User{ID: id.userID, Tenant: tenant, User: control.User{
 		Project:   scope.Project,
 		Env:       scope.Env,
 		Account:   scope.ServiceAccount,
-		Owner:     id.nameForReceipts(),
+		Owner:     id.userNameForUsageRecords(),
 		ExpiresAt: id.expiresAt.UnixMilli(),
 	}}, nil
 }

@@ -66,7 +66,7 @@ func TestForgedAndMalformedTokensAreRejected(t *testing.T) {
 		"truncated signature":     signed + "." + signature[:40],
 		"line break in signature": signed + "." + signature[:10] + "\n" + signature[10:],
 		"base64 padding":          parts[0] + "=." + parts[1] + "." + signature,
-		"unused bit set":          setUnusedBit(valid),
+		"unused bit set":          setUnusedBase64Bit(valid),
 		"flipped signature bit":   flipSignatureBit(t, valid),
 		"changed tenant claim":    replaceInClaims(t, valid, `"globex"`, `"acme"`),
 

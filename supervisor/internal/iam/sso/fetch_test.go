@@ -53,7 +53,7 @@ func TestUnusableCAFileIsRejected(t *testing.T) {
 }
 
 // A bad response from the issuer must neither provide a key nor be reported as an invalid token.
-func TestUnsafeIssuerResponsesCountAsAnOutage(t *testing.T) {
+func TestBadIssuerResponseIsReportedAsUnavailableNotAsInvalidToken(t *testing.T) {
 	idp := newFakeIssuer(t)
 	override := func(pathSuffix, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, req *http.Request) {

@@ -55,9 +55,9 @@ func flipSignatureBit(tb testing.TB, token string) string {
 	})
 }
 
-// setUnusedBit changes the last character of a token without changing the decoded signature. The last
+// setUnusedBase64Bit changes the last character of a token without changing the decoded signature. The last
 // character of a 256-byte signature has four unused bits.
-func setUnusedBit(token string) string {
+func setUnusedBase64Bit(token string) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	last := strings.IndexByte(alphabet, token[len(token)-1])
 	return token[:len(token)-1] + string(alphabet[last|1])

@@ -46,7 +46,7 @@ func blockedTransport(idp *fakeIssuer, release <-chan struct{}) roundTripFunc {
 	}
 }
 
-func TestKeyRotationTakesEffectWithTheFirstNewToken(t *testing.T) {
+func TestFirstTokenSignedWithARotatedIssuerKeyIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)

@@ -73,8 +73,8 @@ func (id *identity) isValid(now time.Time) bool {
 	return now.Before(id.expiresAt) && id.keyGeneration == id.issuer.keyGeneration.Load()
 }
 
-// nameForReceipts returns a nonempty, printable name that identifies the user in the usage records of requests.
-func (id *identity) nameForReceipts() string {
+// userNameForUsageRecords returns a nonempty, printable name that identifies the user in the usage records of requests.
+func (id *identity) userNameForUsageRecords() string {
 	if id.email != "" {
 		return id.email
 	}
@@ -84,8 +84,8 @@ func (id *identity) nameForReceipts() string {
 	return string(id.userID)
 }
 
-// ruleTenants returns the tenants to which a rule with the given Tenant and TenantClaim fields applies.
-func (id *identity) ruleTenants(tenant string, fromClaim bool) []bulkhead.TenantID {
+// tenantsSelectedByRule returns the tenants to which a rule with the given Tenant and TenantClaim fields applies.
+func (id *identity) tenantsSelectedByRule(tenant string, fromClaim bool) []bulkhead.TenantID {
 	if fromClaim {
 		return id.claimedTenants
 	}
@@ -132,23 +132,23 @@ func (a *Authenticator) tenantRole(id *identity, tenant bulkhead.TenantID) acces
 	}
 	for _, rule := range id.matchedRules {
 		role := access.Role(rule.Role)
-		if role.IsTenantRole() && slices.Contains(id.ruleTenants(rule.Tenant, rule.TenantClaim), tenant) {
+		if role.IsTenantRole() && slices.Contains(id.tenantsSelectedByRule(rule.Tenant, rule.TenantClaim), tenant) {
 			return role
 		}
 	}
 	return ""
 }
 
-// requestScope returns the first scope rule that applies to the user, and the tenant that it selects. The rule
+// findScopeRuleAndTenant returns the first scope rule that applies to the user, and the tenant that it selects. The rule
 // determines the project, environment and account to which the user's requests are charged. It is nil if no rule
 // applies.
-func (a *Authenticator) requestScope(id *identity) (*configs.ScopeRule, bulkhead.TenantID) {
+func (a *Authenticator) findScopeRuleAndTenant(id *identity) (*configs.ScopeRule, bulkhead.TenantID) {
 	for i := range id.issuer.cfg.RequestScopes {
 		scope := &id.issuer.cfg.RequestScopes[i]
 		if scope.Group != "" && !slices.Contains(id.groups, scope.Group) {
 			continue
 		}
-		for _, tenant := range id.ruleTenants(scope.Tenant, scope.TenantClaim) {
+		for _, tenant := range id.tenantsSelectedByRule(scope.Tenant, scope.TenantClaim) {
 			if a.canSendRequests(id, tenant) {
 				return scope, tenant
 			}

@@ -87,7 +87,7 @@ func TestClaimsDetermineTenantRoles(t *testing.T) {
 	}
 }
 
-func TestClaimsDetermineTheRequestScope(t *testing.T) {
+func TestTokenClaimsDetermineTheTenantProjectAndAccountOfRequests(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
 	tests := []struct {
@@ -122,7 +122,7 @@ func TestClaimsDetermineTheRequestScope(t *testing.T) {
 	}
 }
 
-func TestCachedTokenFollowsTheCreationAndDeletionOfTenants(t *testing.T) {
+func TestRolesOfCachedTokenUpdateWhenTenantsAreCreatedOrDeleted(t *testing.T) {
 	idp := newFakeIssuer(t)
 	var owner string // empty while the tenants do not exist
 	cfg := newConfig(issuerURL, idp)
@@ -142,7 +142,7 @@ func TestCachedTokenFollowsTheCreationAndDeletionOfTenants(t *testing.T) {
 	}
 }
 
-func TestOmittedGroupsAreReported(t *testing.T) {
+func TestTokenWhoseIssuerOmittedTheGroupsClaimIsFlagged(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
 	distributed := func(claim string) jsonObject {
