@@ -101,8 +101,8 @@ func (recent *recentRequests) catchUp(a *Accountant) error {
 		if head > recent.epochFirstSeq+resendSearchWindowRecords {
 			from = head
 		}
-		recent.cursor, recent.maybeSentByID = a.journal.Cursor(max(from,
-			resendSearchWindowRecords+1)-resendSearchWindowRecords), map[bulkhead.RequestID]bool{}
+		recent.cursor = a.journal.Cursor(max(from, resendSearchWindowRecords+1) - resendSearchWindowRecords)
+		recent.maybeSentByID = map[bulkhead.RequestID]bool{}
 	}
 
 	recent.indexedSeq = head
